@@ -59,6 +59,7 @@ func isDone(val any) bool { return parse(script.Reply{Val: val}).code == done }
 // heardTake takes in the answer to a take. It needs mu, as all these do.
 func (n *name) heardTake(c *command, reply script.Reply, a answer) {
 	w := c.waiter
+	w.doubts = w.doubts && reply.Err != nil // only an answer ends the doubt
 	for _, o := range n.line {
 		o.heard = o.heard || o.asked && reply.Err == nil
 	}

@@ -16,7 +16,7 @@ func (n *name) takeInTurn(w *waiter, now time.Time) *command {
 	if w.kind.Queue.Wait != nil {
 		s.Wait = w.kind.Queue.Wait(w.limit)
 	}
-	w.asked, w.woken, w.doubts = true, false, false
+	w.asked, w.woken = true, false
 	return &command{script: w.kind.Take, state: s, waiter: w, grants: true, hear: n.heardTake}
 }
 

@@ -2,9 +2,13 @@ package faults
 
 import (
 	"context"
+	"net"
+	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
@@ -106,30 +110,50 @@ func TestHandleIsGoodAgainThoughARequestIsLost(t *testing.T) {
 }
 
 // A fair lock is granted to a waiter whose answer is lost, and another waiter of the same client leaves. Its word doesn't
-// take the lock, nor the turn, from the first one.
+// take the lock, nor the turn, from the first one; also if nobody can connect for a while after that.
 func TestGrantWithoutAnswerWhileAnotherWaiterLeaves(t *testing.T) {
-	p, c := connectVia(t, server, readTimeout(100*time.Millisecond))
-	held, err := connect(t).FairLock(t.Name()).Lock(t.Context())
-	require.NoError(t, err)
-	ctx, leave := context.WithCancel(t.Context())
-	defer leave()
-	stands := func(ctx context.Context, c *holdfast.Client, place int64) <-chan result {
-		got := async(func() (*holdfast.Hold, error) { return c.FairLock(t.Name()).Lock(ctx) })
-		eventually(t, "it stands in the queue", func() bool {
-			return server.Client(t).LLen(t.Context(), "redisson_lock_queue:{"+t.Name()+"}").Val() == place
-		})
-		return got
-	}
-	first, second, behind := stands(t.Context(), c, 1), stands(ctx, c, 2), stands(t.Context(), connect(t), 3)
+	for what, cutOff := range map[string]bool{"lost": false, "lost, and no connection": true} {
+		t.Run(what, func(t *testing.T) {
+			var unreachable atomic.Bool
+			p, c := connectVia(t, server, func(o *redis.Options) {
+				o.ReadTimeout, o.DialerRetries = 100*time.Millisecond, 1
+				o.Dialer = func(ctx context.Context, network, addr string) (net.Conn, error) {
+					if unreachable.Load() {
+						return nil, &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}
+					}
+					return new(net.Dialer).DialContext(ctx, network, addr)
+				}
+			}, holdfast.WithCommandTimeout(600*time.Millisecond))
+			held, err := connect(t).FairLock(t.Name()).Lock(t.Context())
+			require.NoError(t, err)
+			ctx, leave := context.WithCancel(t.Context())
+			defer leave()
+			stands := func(ctx context.Context, c *holdfast.Client, place int64) <-chan result {
+				got := async(func() (*holdfast.Hold, error) { return c.FairLock(t.Name()).Lock(ctx) })
+				eventually(t, "it stands in the queue", func() bool {
+					return server.Client(t).LLen(t.Context(), "redisson_lock_queue:{"+t.Name()+"}").Val() == place
+				})
+				return got
+			}
+			first, second, behind := stands(t.Context(), c, 1), stands(ctx, c, 2), stands(t.Context(), connect(t), 3)
 
-	lost := p.Add(faultproxy.Rule{Match: sending(t, "take_fair.lua"), Times: 1, Do: faultproxy.DropReply})
-	require.NoError(t, held.Unlock(t.Context()))
-	<-lost.Done()
-	leave()
-	require.Error(t, (<-second).err)
-	for _, next := range []<-chan result{first, behind} {
-		got := await(t, next, prompt, "it is its turn")
-		require.NoError(t, got.err)
-		require.NoError(t, got.hold.Unlock(t.Context()))
+			lost := p.Add(faultproxy.Rule{Match: sending(t, "take_fair.lua"), Times: 1, Do: faultproxy.DropReply})
+			require.NoError(t, held.Unlock(t.Context()))
+			<-lost.Done()
+			if cutOff {
+				unreachable.Store(true)
+				p.Cut()
+				_, err := c.FairLock(t.Name()).TryLock(t.Context()) // meanwhile the first one has asked again, in vain
+				require.ErrorIs(t, err, holdfast.ErrUnavailable)
+			}
+			leave()
+			require.Error(t, (<-second).err)
+			unreachable.Store(false)
+			for _, next := range []<-chan result{first, behind} {
+				got := await(t, next, prompt, "it is its turn")
+				require.NoError(t, got.err)
+				require.NoError(t, got.hold.Unlock(t.Context()))
+			}
+		})
 	}
 }
