@@ -85,6 +85,7 @@ linters:
             - $gostd
             - github.com/google/uuid
             - github.com/holdfast-go/holdfast/internal/
+            - github.com/holdfast-go/holdfast/watchdog # lies below what holds leases
             - github.com/redis/go-redis/v9
             - github.com/stretchr/testify
             - go.uber.org/goleak
@@ -92,7 +93,6 @@ linters:
           deny:
             - {pkg: github.com/holdfast-go/holdfast$, desc: imports point down; the root is the top}
             - {pkg: github.com/holdfast-go/holdfast/pubsub, desc: imports point down; take the hub as a small interface}
-            - {pkg: github.com/holdfast-go/holdfast/watchdog, desc: imports point down; take renewal as a function}
         layer-pubsub:
           list-mode: strict
           files:
@@ -111,7 +111,9 @@ linters:
             - ${config-path}/watchdog/**
           allow:
             - $gostd
-            - github.com/holdfast-go/holdfast/internal/
+            - github.com/holdfast-go/holdfast/internal/errs
+            - github.com/holdfast-go/holdfast/internal/lease
+            - github.com/holdfast-go/holdfast/internal/task
             - github.com/holdfast-go/holdfast/watchdog
             - github.com/redis/go-redis/v9
             - github.com/stretchr/testify

@@ -51,7 +51,6 @@ func AtLeast(d time.Duration) rlock.Option { return rlock.AtLeast(d) }
 // process, with New or Open. All methods may be called from any goroutine.
 type Client struct {
 	services *hold.Services
-	watchdog *watchdog.Watchdog
 	hub      *pubsub.Hub
 	tasks    *task.Group
 	owned    redis.UniversalClient // closed with the client; nil if the caller's
@@ -135,8 +134,7 @@ func newClient(rdb, owned redis.UniversalClient, set settings) *Client {
 	if set.observe != nil {
 		cfg.Observe = c.services.TellRenewal
 	}
-	c.watchdog = watchdog.New(cfg)
-	c.services.Watchdog = c.watchdog
+	c.services.Watchdog = watchdog.New(cfg)
 	return c
 }
 

@@ -6,15 +6,21 @@ import (
 	"sync"
 
 	"github.com/redis/go-redis/v9"
-
-	"github.com/holdfast-go/holdfast/internal/task"
 )
+
+// Tasks owns the goroutines of a hub, so that its user can wait for their end.
+type Tasks interface {
+	// Go runs f on a new goroutine and reports whether it did. It may refuse once Context has ended.
+	Go(f func()) bool
+	// Context ends when the goroutines are to end.
+	Context() context.Context
+}
 
 // Hub hands out subscriptions. Make it with New.
 type Hub struct {
 	rdb     redis.UniversalClient
 	sharded func(context.Context) (bool, error)
-	tasks   *task.Group
+	tasks   Tasks
 	log     *slog.Logger
 
 	// mu guards all links and topics. See link.
@@ -33,7 +39,7 @@ type Hub struct {
 // whether channels are subscribed to by SSUBSCRIBE, on the node of their slot; it
 // is asked until it answers, and not at all if it is nil: SUBSCRIBE then. The
 // hub's goroutines belong to tasks, and end with it.
-func New(rdb redis.UniversalClient, sharded func(context.Context) (bool, error), tasks *task.Group, log *slog.Logger) *Hub {
+func New(rdb redis.UniversalClient, sharded func(context.Context) (bool, error), tasks Tasks, log *slog.Logger) *Hub {
 	h := &Hub{rdb: rdb, sharded: sharded, tasks: tasks, log: log, shards: make(map[string]*link)}
 	h.nowhere = h.newLink(verbs{}, nil)
 	h.nowhere.run = h.route

@@ -11,7 +11,6 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast/internal/keys"
-	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 const (
@@ -74,7 +73,7 @@ type link struct {
 	// without a connection that breaks.
 	serving func(context.Context) (string, error)
 	verbs   verbs
-	tasks   *task.Group
+	tasks   Tasks
 	log     *slog.Logger
 	kick    chan struct{} // one slot: there may be something to do for run
 
@@ -210,7 +209,7 @@ func (l *link) sleep(d time.Duration) bool {
 	select {
 	case <-t.C:
 		return true
-	case <-l.tasks.Done():
+	case <-l.tasks.Context().Done():
 		return false
 	}
 }
@@ -227,7 +226,7 @@ func (l *link) awaitTopics() bool {
 		}
 		select {
 		case <-l.kick:
-		case <-l.tasks.Done():
+		case <-l.tasks.Context().Done():
 			return false
 		}
 	}

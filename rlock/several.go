@@ -11,8 +11,8 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
-	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/watchdog"
 )
 
 // several is the inside of a Hold that is made of others: the members of a multi lock,
@@ -189,7 +189,7 @@ func (s *several) StayFor(d time.Duration) error {
 // what is left has to be released.
 func (s *several) ranOut() bool {
 	if s.fixed {
-		if _, ranOut := errors.AsType[*lease.RanOutError](context.Cause(s.Context())); ranOut {
+		if _, ranOut := errors.AsType[*watchdog.RanOutError](context.Cause(s.Context())); ranOut {
 			return true
 		}
 	}

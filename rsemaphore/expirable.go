@@ -7,7 +7,6 @@ import (
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/keys"
-	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/object"
 	"github.com/holdfast-go/holdfast/internal/wait"
 )
@@ -38,7 +37,6 @@ type Expirable struct {
 type expirable struct {
 	common
 	ledger *ledger
-	leased lease.Subject // its permits
 }
 
 // NewExpirable makes a semaphore on a client's services. Users call
@@ -49,8 +47,7 @@ func NewExpirable(s *hold.Services, name string) *Expirable {
 	line := permitsKey(key)
 	c := newCounter(s, name, permitsScript, line)
 	c.line = line
-	leased := lease.Subject{Name: name, Key: c.RedisKey(), Kind: HandleKind}
-	return &Expirable{&expirable{common: common{c}, ledger: ledgerOf(s), leased: leased}}
+	return &Expirable{&expirable{common: common{c}, ledger: ledgerOf(s)}}
 }
 
 // permitsKey is the key of the permits in use.

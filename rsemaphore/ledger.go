@@ -11,8 +11,8 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
-	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/watchdog"
 )
 
 // ledger is the permits that one client has, however many objects took them.
@@ -44,7 +44,7 @@ func ledgerOf(s *hold.Services) *ledger {
 type record struct {
 	*expirable
 	id    id
-	lease lease.Lease
+	lease watchdog.Lease
 	story *hold.Story
 
 	// Guarded by ledger.mu.
@@ -64,7 +64,7 @@ func (l *ledger) add(ctx context.Context, e *expirable, ids []id, asked time.Tim
 	}
 	for n, i := range ids {
 		r := &record{expirable: e, id: i, story: l.NewStory(e.about(ctx, 1, i.String()), asked)}
-		r.lease.Subject, r.lease.Field, r.lease.Holder = &e.leased, i.String(), r
+		r.lease = watchdog.Lease{Name: e.c.Name(), Key: e.c.RedisKey(), Kind: HandleKind, Field: i.String(), Holder: r}
 		if renewed {
 			r.lease.Renew = renewal
 		}
@@ -101,9 +101,9 @@ func (l *ledger) findOne(key string, i id) *record {
 	return l.records[permitKey{key, i}]
 }
 
-// LeaseEnded implements lease.Holder. What is released isn't lost, though a renewal finds it gone:
+// LeaseEnded implements watchdog.Holder. What is released isn't lost, though a renewal finds it gone:
 // whoever releases it ends it.
-func (r *record) LeaseEnded(_ *lease.Lease, why error) {
+func (r *record) LeaseEnded(_ *watchdog.Lease, why error) {
 	r.ledger.mu.Lock()
 	explained := r.going && !r.lease.Passed(time.Now())
 	r.ledger.mu.Unlock()

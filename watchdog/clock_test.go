@@ -33,8 +33,8 @@ func TestSuspendedMachine(t *testing.T) {
 	b.Watchdog = makeWatchdog(Config{Lease: leaseTime, Batch: 100, Renew: renewed, Tasks: b.tasks, Log: slog.New(slog.DiscardHandler)})
 	defer b.close()
 	short := b.take(true)
-	keep := func(d time.Duration, r *lease.Renewal) *lease.Lease {
-		l := &lease.Lease{Subject: &lease.Subject{Name: "n"}, Holder: b, Renew: r}
+	keep := func(d time.Duration, r *lease.Renewal) *Lease {
+		l := &Lease{Name: "n", Holder: b, Renew: r}
 		l.Extend(time.Now(), d)
 		b.Keep(l)
 		return l
@@ -46,9 +46,9 @@ func TestSuspendedMachine(t *testing.T) {
 	require.Less(t, time.Until(now), time.Minute, "the monotonic clock stood still")
 	found := b.look(now)
 	require.Len(t, found.over, 2)
-	require.ElementsMatch(t, []*lease.Lease{short, long}, []*lease.Lease{found.over[0].Lease, found.over[1].Lease})
+	require.ElementsMatch(t, []*Lease{short, long}, []*Lease{found.over[0].Lease, found.over[1].Lease})
 	require.Len(t, found.batches, 1, "what is still ours is renewed at once")
-	require.Equal(t, []*lease.Lease{alive}, found.batches[0].leases)
+	require.Equal(t, []*Lease{alive}, found.batches[0].leases)
 	for _, l := range found.over {
 		require.True(t, l.Expire(now, l.why))
 	}
@@ -61,35 +61,35 @@ func TestFixedLeaseOutlivesASuspension(t *testing.T) {
 	b.Watchdog = makeWatchdog(Config{Lease: leaseTime, Batch: 100, Renew: renewed, Tasks: b.tasks, Log: slog.New(slog.DiscardHandler)})
 	defer b.close()
 	began := time.Now()
-	ring := func(lasts time.Duration) *lease.Lease {
-		l := &lease.Lease{Subject: &lease.Subject{Name: "n"}, Holder: b}
+	ring := func(lasts time.Duration) *Lease {
+		l := &Lease{Name: "n", Holder: b}
 		l.Extend(began, lasts)
 		b.Keep(l)
 		return l
 	}
 	far, near := ring(2*leaseTime), ring(leaseTime/4)
 	b.look(began)
-	require.NotNil(t, near.Watch.Alarm)
-	require.Nil(t, far.Watch.Alarm)
+	require.NotNil(t, near.alarm)
+	require.Nil(t, far.alarm)
 
 	const slept = 7 * time.Second
 	now := suspended(began.Add(time.Second/4), slept)
-	alarm := near.Watch.Alarm
+	alarm := near.alarm
 	require.Empty(t, b.look(now).over)
-	require.NotSame(t, alarm, near.Watch.Alarm, "it would ring late")
+	require.NotSame(t, alarm, near.alarm, "it would ring late")
 	require.Less(t, near.Left(now), leaseTime/4-slept)
-	require.Nil(t, far.Watch.Alarm)
+	require.Nil(t, far.alarm)
 	b.look(suspended(began.Add(2*leaseTime-b.period), slept)) // as the plan is
 	b.Watchdog.mu.Lock()
 	defer b.Watchdog.mu.Unlock()
-	require.NotNil(t, far.Watch.Alarm, "nobody sees to its end")
+	require.NotNil(t, far.alarm, "nobody sees to its end")
 }
 
 // Answers to renewals of before may come after the lease was kept anew.
 func TestLateAnswersAfterKeptAnew(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		answer := make(chan struct{})
-		b := newBench(func(ctx context.Context, ls []*lease.Lease) []lease.Result {
+		b := newBench(func(ctx context.Context, ls []*Lease) []Result {
 			<-answer
 			return renewed(ctx, ls)
 		})
@@ -97,14 +97,14 @@ func TestLateAnswersAfterKeptAnew(t *testing.T) {
 		l := b.take(true)
 		sleep(leaseTime / 2)
 		b.Watchdog.mu.Lock()
-		require.Greater(t, l.Watch.Sent, int32(1), "some in flight")
+		require.Greater(t, l.sent, int32(1), "some in flight")
 		b.Watchdog.mu.Unlock()
 		b.Stop(l)
 		b.Keep(l)
 		close(answer)
 		sleep(0)
 		b.Watchdog.mu.Lock()
-		require.Zero(t, l.Watch.Sent)
+		require.Zero(t, l.sent)
 		b.Watchdog.mu.Unlock()
 		sleep(2 * leaseTime)
 		require.NoError(t, b.reason(l))
@@ -121,7 +121,7 @@ func TestLongFixedLeaseEndsOnTime(t *testing.T) {
 		w := New(Config{Lease: 10 * time.Second, Batch: 100, Tasks: tasks, Log: slog.New(slog.DiscardHandler)})
 		synctest.Wait() // it sleeps
 		ended := make(chan time.Time, 1)
-		l := &lease.Lease{Subject: &lease.Subject{Name: "n"}, Holder: endedAt(ended)}
+		l := &Lease{Name: "n", Holder: endedAt(ended)}
 		start := time.Now()
 		l.Extend(start, 6*time.Second)
 		w.Keep(l)
@@ -131,7 +131,7 @@ func TestLongFixedLeaseEndsOnTime(t *testing.T) {
 
 type endedAt chan time.Time
 
-func (c endedAt) LeaseEnded(*lease.Lease, error) { c <- time.Now() }
+func (c endedAt) LeaseEnded(*Lease, error) { c <- time.Now() }
 
 // A hold that was extended for longer than a renewal gives isn't renewed without a pause.
 func TestExtendedLeaseIsRenewedOnceAPeriod(t *testing.T) {
@@ -139,12 +139,12 @@ func TestExtendedLeaseIsRenewedOnceAPeriod(t *testing.T) {
 		tasks := task.NewGroup()
 		defer func() { tasks.Stop(); tasks.Wait() }()
 		var renewals atomic.Int32
-		w := New(Config{Lease: 3 * time.Second, Batch: 100, Tasks: tasks, Log: slog.New(slog.DiscardHandler), Renew: func(_ context.Context, ls []*lease.Lease) []lease.Result {
+		w := New(Config{Lease: 3 * time.Second, Batch: 100, Tasks: tasks, Log: slog.New(slog.DiscardHandler), Renew: func(_ context.Context, ls []*Lease) []Result {
 			renewals.Add(1)
 			time.Sleep(time.Millisecond) // the server's time
-			return []lease.Result{{Verdict: lease.Renewed, Asked: time.Now()}}
+			return []Result{{Verdict: Renewed, Asked: time.Now()}}
 		}})
-		l := &lease.Lease{Subject: &lease.Subject{Name: "n"}, Renew: &lease.Renewal{}, Holder: endedAt(make(chan time.Time, 1))}
+		l := &Lease{Name: "n", Renew: &lease.Renewal{}, Holder: endedAt(make(chan time.Time, 1))}
 		l.Extend(time.Now(), time.Minute)
 		w.Keep(l)
 		time.Sleep(30 * time.Second)

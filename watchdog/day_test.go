@@ -26,26 +26,26 @@ func TestDayOfThousandHolds(t *testing.T) {
 	)
 	synctest.Test(t, func(t *testing.T) {
 		var calls atomic.Int64
-		times := make(map[*lease.Lease]*atomic.Int64, holds)
+		times := make(map[*Lease]*atomic.Int64, holds)
 		tasks := task.NewGroup()
 		w := New(Config{
 			Lease: lasts, Batch: batch, Tasks: tasks, Log: slog.New(slog.DiscardHandler),
-			Renew: func(_ context.Context, ls []*lease.Lease) []lease.Result {
+			Renew: func(_ context.Context, ls []*Lease) []Result {
 				calls.Add(1)
 				asked := time.Now()
-				rs := make([]lease.Result, len(ls))
+				rs := make([]Result, len(ls))
 				for i, l := range ls {
 					times[l].Add(1)
-					rs[i] = lease.Result{Verdict: lease.Renewed, Asked: asked}
+					rs[i] = Result{Verdict: Renewed, Asked: asked}
 				}
 				return rs
 			},
 		})
 		var k keeper
 		var renewal lease.Renewal
-		all := make([]*lease.Lease, holds)
+		all := make([]*Lease, holds)
 		for i := range all {
-			l := &lease.Lease{Subject: &lease.Subject{Name: strconv.Itoa(i), Key: strconv.Itoa(i)}, Field: "c:o", Holder: &k, Renew: &renewal}
+			l := &Lease{Name: strconv.Itoa(i), Key: strconv.Itoa(i), Field: "c:o", Holder: &k, Renew: &renewal}
 			l.Extend(time.Now(), lasts)
 			all[i], times[l] = l, new(atomic.Int64)
 		}

@@ -4,17 +4,29 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"sync"
 	"time"
 
-	"github.com/holdfast-go/holdfast/internal/lease"
-	"github.com/holdfast-go/holdfast/internal/task"
 	"github.com/holdfast-go/holdfast/watchdog"
 )
+
+// group owns goroutines until its context ends.
+type group struct {
+	sync.WaitGroup
+	ctx context.Context //nolint:containedctx // the life of the goroutines
+}
+
+func (g *group) Context() context.Context { return g.ctx }
+
+func (g *group) Go(f func()) bool {
+	g.WaitGroup.Go(f)
+	return true
+}
 
 // printer is a holder that says what it is told.
 type printer struct{ told chan struct{} }
 
-func (p printer) LeaseEnded(_ *lease.Lease, why error) {
+func (p printer) LeaseEnded(_ *watchdog.Lease, why error) {
 	fmt.Println(why)
 	close(p.told)
 }
@@ -22,22 +34,23 @@ func (p printer) LeaseEnded(_ *lease.Lease, why error) {
 // A client gives its watchdog a way to renew, and leases to keep. Here the
 // first renewal finds that the key is gone.
 func ExampleWatchdog() {
-	tasks := task.NewGroup()
+	ctx, stop := context.WithCancel(context.Background())
+	tasks := &group{ctx: ctx}
 	w := watchdog.New(watchdog.Config{
 		Lease: 60 * time.Millisecond,
 		Batch: 100,
-		Renew: func(_ context.Context, ls []*lease.Lease) []lease.Result {
-			return []lease.Result{{Verdict: lease.Gone}}
+		Renew: func(_ context.Context, ls []*watchdog.Lease) []watchdog.Result {
+			return []watchdog.Result{{Verdict: watchdog.Gone}}
 		},
 		Tasks: tasks,
 		Log:   slog.New(slog.DiscardHandler),
 	})
 	p := printer{make(chan struct{})}
-	l := &lease.Lease{Subject: &lease.Subject{Name: "order:42"}, Renew: &lease.Renewal{}, Holder: p}
+	l := &watchdog.Lease{Name: "order:42", Renew: "by PEXPIRE", Holder: p}
 	l.Extend(time.Now(), time.Minute)
 	w.Keep(l)
 	<-p.told
-	tasks.Stop()
+	stop()
 	tasks.Wait()
 	fmt.Println("kept:", w.Len())
 	// Output:

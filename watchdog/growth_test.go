@@ -43,9 +43,9 @@ func renewAll(t *testing.T, n int) time.Duration {
 	w.began = asked
 	var k keeper
 	var renewal lease.Renewal
-	all := make([]*lease.Lease, n)
+	all := make([]*Lease, n)
 	for i := range all {
-		all[i] = &lease.Lease{Subject: &lease.Subject{Name: "n", Key: "n"}, Field: "c:o", Holder: &k, Renew: &renewal}
+		all[i] = &Lease{Name: "n", Key: "n", Field: "c:o", Holder: &k, Renew: &renewal}
 		all[i].Extend(asked, leaseTime)
 		w.Keep(all[i])
 	}

@@ -15,7 +15,7 @@ type todo struct {
 
 // ended is a lease that has ended, and why.
 type ended struct {
-	*lease.Lease
+	*Lease
 	why error
 }
 
@@ -29,9 +29,9 @@ func (w *Watchdog) look(now time.Time) (t todo) {
 	var soon [ticksPerPeriod / 2]int        // how many are due in each of the next ticks
 	for i := len(w.kept) - 1; i >= 0; i-- { // backwards: see dropLocked
 		l, due := w.kept[i].Lease, w.kept[i].due
-		if jumped && l.Watch.Alarm != nil { // it would ring too late
-			l.Watch.Alarm.Stop()
-			l.Watch.Alarm = nil
+		if jumped && l.alarm != nil { // it would ring too late
+			l.alarm.Stop()
+			l.alarm = nil
 			w.watchEnd(l, now)
 		}
 		switch {
@@ -81,14 +81,14 @@ func (w *Watchdog) clockJumped(now time.Time) bool {
 }
 
 // attend sees to a lease that is due.
-func (w *Watchdog) attend(l *lease.Lease, now time.Time) {
+func (w *Watchdog) attend(l *Lease, now time.Time) {
 	ends := w.watchEnd(l, now)
 	switch {
 	case l.Renew == nil && ends: // its alarm is set
-		w.kept[l.Watch.Place-1].due = never
+		w.kept[l.place-1].due = never
 	case l.Renew == nil:
 		w.plan(l, now.Add(l.Left(now)-w.period))
-	case l.Watch.Sent >= maxUnanswered:
+	case l.sent >= maxUnanswered:
 		w.plan(l, now.Add(w.tick))
 	default:
 		w.enqueue(w.serverOf(l), l)
@@ -111,7 +111,7 @@ func (w *Watchdog) fillUp(now time.Duration, soon []int) {
 	}
 	for i := 0; i < len(w.kept) && ahead > 0; i++ {
 		l, wait := w.kept[i].Lease, w.kept[i].due-now
-		if wait <= 0 || wait >= ahead || l.Renew == nil || l.Watch.Sent > 0 { // the answer to one in flight may still come
+		if wait <= 0 || wait >= ahead || l.Renew == nil || l.sent > 0 { // the answer to one in flight may still come
 			continue
 		}
 		if s := w.servers[w.idOf(l)]; s != nil && w.room(s) > 0 {
@@ -122,19 +122,19 @@ func (w *Watchdog) fillUp(now time.Duration, soon []int) {
 
 // watchEnd sets an alarm for the deadline of a lease, if that is near. Then nothing that
 // hangs can hold up its end. It reports whether there is an alarm now.
-func (w *Watchdog) watchEnd(l *lease.Lease, now time.Time) bool {
+func (w *Watchdog) watchEnd(l *Lease, now time.Time) bool {
 	left := l.Left(now)
-	if l.Watch.Alarm == nil && l.Watch.Place > 0 && left <= w.period {
-		l.Watch.Alarm = time.AfterFunc(left, func() { w.cfg.Tasks.Go(func() { w.expire(l) }) })
+	if l.alarm == nil && l.place > 0 && left <= w.period {
+		l.alarm = time.AfterFunc(left, func() { w.cfg.Tasks.Go(func() { w.expire(l) }) })
 	}
-	return l.Watch.Alarm != nil
+	return l.alarm != nil
 }
 
 // expire ends a lease whose alarm has rung, unless it was extended since it was set.
-func (w *Watchdog) expire(l *lease.Lease) {
+func (w *Watchdog) expire(l *Lease) {
 	w.mu.Lock()
-	l.Watch.Alarm = nil
-	if l.Watch.Place == 0 {
+	l.alarm = nil
+	if l.place == 0 {
 		w.mu.Unlock()
 		return // stopped
 	}

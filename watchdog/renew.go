@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
-	"github.com/holdfast-go/holdfast/internal/lease"
 )
 
 const (
@@ -23,7 +22,7 @@ const (
 
 // id names a server, and a way of renewing.
 type id struct {
-	renewal *lease.Renewal
+	renewal any
 	server  any // nil if there is one, and where it isn't known yet
 }
 
@@ -39,12 +38,12 @@ type server struct {
 // batch is one call of Renew.
 type batch struct {
 	server *server
-	leases []*lease.Lease
+	leases []*Lease
 	until  time.Time // an answer should have come by then
 	stuck  bool      // none did
 }
 
-func (w *Watchdog) idOf(l *lease.Lease) id {
+func (w *Watchdog) idOf(l *Lease) id {
 	name := id{renewal: l.Renew}
 	if w.cfg.Server != nil {
 		name.server = w.cfg.Server(l.Key)
@@ -52,7 +51,7 @@ func (w *Watchdog) idOf(l *lease.Lease) id {
 	return name
 }
 
-func (w *Watchdog) serverOf(l *lease.Lease) *server {
+func (w *Watchdog) serverOf(l *Lease) *server {
 	name := w.idOf(l)
 	s := w.servers[name]
 	if s == nil {
@@ -71,13 +70,13 @@ func (w *Watchdog) room(s *server) int {
 }
 
 // enqueue has a lease renewed as soon as there is a place in flight.
-func (w *Watchdog) enqueue(s *server, l *lease.Lease) {
+func (w *Watchdog) enqueue(s *server, l *Lease) {
 	if w.room(s) == 0 {
 		s.waiting = append(s.waiting, &batch{server: s})
 	}
 	last := s.waiting[len(s.waiting)-1]
 	last.leases = append(last.leases, l)
-	w.kept[l.Watch.Place-1].due = never
+	w.kept[l.place-1].due = never
 }
 
 // start returns the next batch that is to be sent; nil if there is none, or no place in flight.
@@ -85,7 +84,7 @@ func (w *Watchdog) start(s *server, now time.Time) *batch {
 	for len(s.waiting) > 0 && len(s.flying)-s.stuck < maxInFlight {
 		b := s.waiting[0]
 		s.waiting = s.waiting[1:]
-		b.leases = slices.DeleteFunc(b.leases, func(l *lease.Lease) bool { return l.Watch.Place == 0 }) // stopped since
+		b.leases = slices.DeleteFunc(b.leases, func(l *Lease) bool { return l.place == 0 }) // stopped since
 		if len(b.leases) == 0 {
 			continue
 		}
@@ -95,7 +94,7 @@ func (w *Watchdog) start(s *server, now time.Time) *batch {
 		}
 		b.until = now.Add(max(left/4, w.tick))
 		for _, l := range b.leases {
-			l.Watch.Sent++
+			l.sent++
 			w.plan(l, b.until) // another try if this one isn't answered by then
 		}
 		s.flying = append(s.flying, b)
@@ -122,35 +121,35 @@ func (w *Watchdog) renew(b *batch) {
 }
 
 // land takes in the results of a batch, and returns the next one.
-func (w *Watchdog) land(b *batch, results []lease.Result) *batch {
-	var lost []*lease.Lease
+func (w *Watchdog) land(b *batch, results []Result) *batch {
+	var lost []*Lease
 	var failed error
 	var told []int // of those that are still watched
 	w.mu.Lock()
 	now := time.Now()
 	for i, l := range b.leases {
-		l.Watch.Sent--
-		if l.Watch.Place == 0 {
+		l.sent--
+		if l.place == 0 {
 			continue // stopped or over since
 		}
 		if w.cfg.Observe != nil {
 			told = append(told, i)
 		}
 		switch r := results[i]; r.Verdict {
-		case lease.Renewed:
-			l.Watch.LastErr = nil
+		case Renewed:
+			l.lastErr = nil
 			l.Extend(r.Asked, w.cfg.Lease)
 			at := w.nextRenewal(l)
 			if next := r.Asked.Add(w.period); next.After(at) { // it has a longer lease than it was given now
 				at = next
 			}
 			w.plan(l, at)
-		case lease.Gone:
+		case Gone:
 			w.dropLocked(l)
 			lost = append(lost, l)
 		default:
-			l.Watch.LastErr, failed = r.Err, r.Err
-			if l.Watch.Sent == 0 {
+			l.lastErr, failed = r.Err, r.Err
+			if l.sent == 0 {
 				w.plan(l, now.Add(w.tick))
 			}
 		}
@@ -180,10 +179,10 @@ func (w *Watchdog) land(b *batch, results []lease.Result) *batch {
 }
 
 // whyEnded is what the holder of a lease is told that ran out.
-func whyEnded(l *lease.Lease) error {
+func whyEnded(l *Lease) error {
 	why := l.RanOut()
-	if l.Watch.LastErr != nil {
-		why = fmt.Errorf("%w; the last renewal failed: %w", why, l.Watch.LastErr)
+	if l.lastErr != nil {
+		why = fmt.Errorf("%w; the last renewal failed: %w", why, l.lastErr)
 	}
 	return why
 }

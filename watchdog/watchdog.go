@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/lease"
-	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 const (
@@ -22,6 +21,14 @@ const (
 	wallJump = 50 * time.Millisecond
 )
 
+// Tasks owns the goroutines of a watchdog, so that its user can wait for their end.
+type Tasks interface {
+	// Go runs f on a new goroutine and reports whether it did. It may refuse once Context has ended.
+	Go(f func()) bool
+	// Context ends when the goroutines are to end.
+	Context() context.Context
+}
+
 // Config is what a watchdog needs.
 type Config struct {
 	// Lease is what a renewal asks for.
@@ -30,17 +37,17 @@ type Config struct {
 	Batch int
 	// Renew asks for a fresh lease for each of ls, which are on one server and share
 	// l.Renew, and returns a result for each. It ends by itself when no answer comes.
-	Renew func(ctx context.Context, ls []*lease.Lease) []lease.Result
+	Renew func(ctx context.Context, ls []*Lease) []Result
 	// Server tells the servers apart that may hang one by one: it returns something
 	// comparable for the one that has a key, nil if it isn't known, and doesn't wait. It
 	// is nil if there is one server.
 	Server func(key string) any
-	// Tasks owns the goroutines; the watchdog ends when it closes.
-	Tasks *task.Group
+	// Tasks owns the goroutines; the watchdog ends with its context.
+	Tasks Tasks
 	Log   *slog.Logger
 	// Observe is told the result of each renewal that wasn't overtaken by the end
 	// of its lease, after the lease has it, and under no mutex; may be nil.
-	Observe func(*lease.Lease, lease.Result)
+	Observe func(*Lease, Result)
 }
 
 // Watchdog renews leases until they are stopped. Make it with New.
@@ -68,7 +75,7 @@ type Watchdog struct {
 // kept is a lease, and when there is something to do about it. That stands here, and not in the
 // lease, so that a look at a hundred thousand goes over memory that lies together.
 type kept struct {
-	*lease.Lease
+	*Lease
 	due time.Duration // since the watchdog began
 }
 
@@ -96,21 +103,21 @@ func makeWatchdog(cfg Config) *Watchdog {
 
 // Keep watches l from now on: its deadline, and its renewals if it has a
 // Renewal. Keeping a lease that is kept, or over, changes nothing.
-func (w *Watchdog) Keep(l *lease.Lease) {
+func (w *Watchdog) Keep(l *Lease) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if l.Watch.Place == 0 {
+	if l.place == 0 {
 		w.keepLocked(l)
 	}
 }
 
-func (w *Watchdog) keepLocked(l *lease.Lease) {
+func (w *Watchdog) keepLocked(l *Lease) {
 	if l.Over() {
 		return
 	}
 	w.used = true
 	w.kept = append(w.kept, kept{l, never})
-	l.Watch.Place = len(w.kept)
+	l.place = len(w.kept)
 	switch now := time.Now(); {
 	case l.Renew != nil:
 		w.plan(l, w.nextRenewal(l))
@@ -122,15 +129,15 @@ func (w *Watchdog) keepLocked(l *lease.Lease) {
 }
 
 // nextRenewal is when a lease is to be renewed.
-func (w *Watchdog) nextRenewal(l *lease.Lease) time.Time {
+func (w *Watchdog) nextRenewal(l *Lease) time.Time {
 	asked, d := l.Present()
 	return asked.Add(min(w.period, (d-lease.Margin(d))/2))
 }
 
 // plan notes when a lease is to be looked at.
-func (w *Watchdog) plan(l *lease.Lease, at time.Time) {
+func (w *Watchdog) plan(l *Lease, at time.Time) {
 	due := at.Sub(w.began)
-	w.kept[l.Watch.Place-1].due, w.next = due, min(w.next, due)
+	w.kept[l.place-1].due, w.next = due, min(w.next, due)
 	w.wakeBefore(at)
 }
 
@@ -147,33 +154,33 @@ func (w *Watchdog) wakeBefore(at time.Time) {
 // Stop ends the watching of l. After it no renewal of l is begun, and the answer
 // to one in flight changes nothing; its script touches the key only while the
 // owner's field is there.
-func (w *Watchdog) Stop(l *lease.Lease) {
+func (w *Watchdog) Stop(l *Lease) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.dropLocked(l)
 }
 
 // dropLocked forgets a lease, and puts the last one in its place.
-func (w *Watchdog) dropLocked(l *lease.Lease) {
-	if place := l.Watch.Place; place > 0 {
+func (w *Watchdog) dropLocked(l *Lease) {
+	if place := l.place; place > 0 {
 		last := len(w.kept) - 1
 		w.kept[place-1] = w.kept[last]
-		w.kept[place-1].Watch.Place = place
+		w.kept[place-1].place = place
 		w.kept[last] = kept{} // so that it can be collected
 		w.kept = w.kept[:last]
-		l.Watch.Place = 0
+		l.place = 0
 	}
-	if l.Watch.Alarm != nil {
-		l.Watch.Alarm.Stop()
-		l.Watch.Alarm = nil
+	if l.alarm != nil {
+		l.alarm.Stop()
+		l.alarm = nil
 	}
 }
 
 // Reschedule looks at l's deadline again after it was moved.
-func (w *Watchdog) Reschedule(l *lease.Lease) {
+func (w *Watchdog) Reschedule(l *Lease) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if l.Watch.Place > 0 {
+	if l.place > 0 {
 		w.dropLocked(l)
 		w.keepLocked(l)
 	}
@@ -203,7 +210,7 @@ func (w *Watchdog) run() {
 		}
 		timer.Reset(todo.sleep)
 		select {
-		case <-w.cfg.Tasks.Done():
+		case <-w.cfg.Tasks.Context().Done():
 			return
 		case <-w.wake:
 		case <-timer.C:

@@ -21,20 +21,20 @@ import (
 // keeper is a holder that remembers what it was told.
 type keeper struct {
 	mu    sync.Mutex
-	ended map[*lease.Lease]error
-	at    map[*lease.Lease]time.Time
+	ended map[*Lease]error
+	at    map[*Lease]time.Time
 }
 
-func (k *keeper) LeaseEnded(l *lease.Lease, why error) {
+func (k *keeper) LeaseEnded(l *Lease, why error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.ended == nil {
-		k.ended, k.at = map[*lease.Lease]error{}, map[*lease.Lease]time.Time{}
+		k.ended, k.at = map[*Lease]error{}, map[*Lease]time.Time{}
 	}
 	k.ended[l], k.at[l] = why, time.Now()
 }
 
-func (k *keeper) reason(l *lease.Lease) error {
+func (k *keeper) reason(l *Lease) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.ended[l]
@@ -53,11 +53,11 @@ type bench struct {
 
 const leaseTime = 30 * time.Second
 
-func newBench(answer func(ctx context.Context, ls []*lease.Lease) []lease.Result) *bench {
+func newBench(answer func(ctx context.Context, ls []*Lease) []Result) *bench {
 	b := &bench{tasks: task.NewGroup()}
 	b.Watchdog = New(Config{
 		Lease: leaseTime, Batch: 100, Tasks: b.tasks, Log: slog.New(slog.DiscardHandler),
-		Renew: func(ctx context.Context, ls []*lease.Lease) []lease.Result {
+		Renew: func(ctx context.Context, ls []*Lease) []Result {
 			b.mu.Lock()
 			b.calls = append(b.calls, len(ls))
 			b.mu.Unlock()
@@ -73,8 +73,8 @@ func (b *bench) close() {
 }
 
 // take makes a lease that was just granted, and has it kept.
-func (b *bench) take(renewed bool) *lease.Lease {
-	l := &lease.Lease{Subject: &lease.Subject{Name: "n", Key: "n"}, Field: "c:o", Holder: b}
+func (b *bench) take(renewed bool) *Lease {
+	l := &Lease{Name: "n", Key: "n", Field: "c:o", Holder: b}
 	if renewed {
 		l.Renew = &b.renewal
 	}
@@ -92,18 +92,18 @@ func (b *bench) sent() (calls, names int) {
 	return len(b.calls), names
 }
 
-func renewed(_ context.Context, ls []*lease.Lease) []lease.Result {
-	rs := make([]lease.Result, len(ls))
+func renewed(_ context.Context, ls []*Lease) []Result {
+	rs := make([]Result, len(ls))
 	for i := range rs {
-		rs[i] = lease.Result{Verdict: lease.Renewed, Asked: time.Now()}
+		rs[i] = Result{Verdict: Renewed, Asked: time.Now()}
 	}
 	return rs
 }
 
-func unknown(_ context.Context, ls []*lease.Lease) []lease.Result {
-	rs := make([]lease.Result, len(ls))
+func unknown(_ context.Context, ls []*Lease) []Result {
+	rs := make([]Result, len(ls))
 	for i := range rs {
-		rs[i] = lease.Result{Err: errs.ErrUnavailable}
+		rs[i] = Result{Err: errs.ErrUnavailable}
 	}
 	return rs
 }
@@ -128,7 +128,7 @@ func TestStoppedBeforeTheFirstLook(t *testing.T) {
 				b := newBench(renewed)
 				defer b.close()
 				sleep(0) // it sleeps
-				var ls []*lease.Lease
+				var ls []*Lease
 				for range leases {
 					ls = append(ls, b.take(true))
 				}
@@ -166,7 +166,7 @@ func TestRenewsEveryThirdAndKeepsForever(t *testing.T) {
 func TestLostWhenRedisStopsAnswering(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		start := time.Now()
-		b := newBench(func(ctx context.Context, ls []*lease.Lease) []lease.Result {
+		b := newBench(func(ctx context.Context, ls []*Lease) []Result {
 			if time.Since(start) <= 10*time.Second {
 				return renewed(ctx, ls)
 			}
@@ -190,7 +190,7 @@ func TestStuckRenewalIsTriedOnAnotherConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		first := true
 		var mu sync.Mutex
-		b := newBench(func(ctx context.Context, ls []*lease.Lease) []lease.Result {
+		b := newBench(func(ctx context.Context, ls []*Lease) []Result {
 			mu.Lock()
 			stuck := first
 			first = false
@@ -213,7 +213,7 @@ func TestStuckRenewalOfAShortLease(t *testing.T) {
 		var calls atomic.Int32
 		tasks := task.NewGroup()
 		defer func() { tasks.Stop(); tasks.Wait() }()
-		w := New(Config{Lease: time.Second, Batch: 100, Tasks: tasks, Log: slog.New(slog.DiscardHandler), Renew: func(ctx context.Context, ls []*lease.Lease) []lease.Result {
+		w := New(Config{Lease: time.Second, Batch: 100, Tasks: tasks, Log: slog.New(slog.DiscardHandler), Renew: func(ctx context.Context, ls []*Lease) []Result {
 			if calls.Add(1)%2 == 1 { // each second connection is dead
 				time.Sleep(time.Second)
 				return unknown(ctx, ls)
@@ -221,7 +221,7 @@ func TestStuckRenewalOfAShortLease(t *testing.T) {
 			return renewed(ctx, ls)
 		}})
 		var k keeper
-		l := &lease.Lease{Subject: &lease.Subject{Name: "n"}, Renew: &lease.Renewal{}, Holder: &k}
+		l := &Lease{Name: "n", Renew: &lease.Renewal{}, Holder: &k}
 		l.Extend(time.Now(), time.Second)
 		w.Keep(l)
 		for range 400 {
@@ -238,7 +238,7 @@ func TestFailedRenewalsAreRetriedNotHammered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		failing := true
 		var mu sync.Mutex
-		b := newBench(func(ctx context.Context, ls []*lease.Lease) []lease.Result {
+		b := newBench(func(ctx context.Context, ls []*Lease) []Result {
 			mu.Lock()
 			defer mu.Unlock()
 			if failing {
@@ -275,10 +275,10 @@ func TestFailedRenewalsAreRetriedNotHammered(t *testing.T) {
 
 func TestGoneIsToldAtTheRenewal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench(func(_ context.Context, ls []*lease.Lease) []lease.Result {
-			rs := make([]lease.Result, len(ls))
+		b := newBench(func(_ context.Context, ls []*Lease) []Result {
+			rs := make([]Result, len(ls))
 			for i := range rs {
-				rs[i] = lease.Result{Verdict: lease.Gone, Asked: time.Now()}
+				rs[i] = Result{Verdict: Gone, Asked: time.Now()}
 			}
 			return rs
 		})
@@ -298,7 +298,7 @@ func TestGoneIsToldAtTheRenewal(t *testing.T) {
 // what is answered to one under way at the release changes nothing.
 func TestStopAndKeepCantOvertake(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench(func(ctx context.Context, ls []*lease.Lease) []lease.Result {
+		b := newBench(func(ctx context.Context, ls []*Lease) []Result {
 			select {
 			case <-time.After(rand.N(5 * time.Second)):
 			case <-ctx.Done():
@@ -310,7 +310,7 @@ func TestStopAndKeepCantOvertake(t *testing.T) {
 		for range 200 {
 			wg.Go(func() {
 				for range 20 {
-					l := &lease.Lease{Subject: &lease.Subject{Name: "n"}, Holder: b, Renew: &b.renewal}
+					l := &Lease{Name: "n", Holder: b, Renew: &b.renewal}
 					l.Extend(time.Now(), leaseTime)
 					var both sync.WaitGroup
 					both.Go(func() { b.Keep(l) })
@@ -361,7 +361,7 @@ func TestStuckBatchesAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var mu sync.Mutex
 		inFlight, most := 0, 0
-		b := newBench(func(ctx context.Context, ls []*lease.Lease) []lease.Result {
+		b := newBench(func(ctx context.Context, ls []*Lease) []Result {
 			mu.Lock()
 			inFlight++
 			most = max(most, inFlight)
@@ -370,7 +370,7 @@ func TestStuckBatchesAreBounded(t *testing.T) {
 			return unknown(ctx, ls)
 		})
 		defer b.close()
-		var ls []*lease.Lease
+		var ls []*Lease
 		for range 3000 {
 			ls = append(ls, b.take(true))
 		}
@@ -390,7 +390,7 @@ func TestStuckBatchesAreBounded(t *testing.T) {
 func TestStuckBatchesLeavePlaces(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var silent atomic.Bool
-		b := newBench(func(ctx context.Context, ls []*lease.Lease) []lease.Result {
+		b := newBench(func(ctx context.Context, ls []*Lease) []Result {
 			if silent.Load() {
 				<-ctx.Done() // longer than any lease
 				return unknown(ctx, ls)
@@ -429,7 +429,7 @@ func TestFixedLeaseKeptInTheSleepEndsInTime(t *testing.T) {
 		defer b.close()
 		for d := time.Second; d < 2*leaseTime; d += time.Second {
 			sleep(time.Minute)
-			l := &lease.Lease{Subject: &lease.Subject{Name: "n", Key: "n"}, Field: "c:o", Holder: b}
+			l := &Lease{Name: "n", Key: "n", Field: "c:o", Holder: b}
 			l.Extend(time.Now(), d)
 			b.Keep(l)
 			sleep(d - lease.Margin(d))
@@ -474,7 +474,7 @@ func TestNothingIsLeftOfHoldsThatWent(t *testing.T) {
 
 func TestCloseEndsEverything(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench(func(ctx context.Context, ls []*lease.Lease) []lease.Result {
+		b := newBench(func(ctx context.Context, ls []*Lease) []Result {
 			<-ctx.Done()
 			require.True(t, errors.Is(context.Cause(ctx), errs.ErrClosed))
 			return unknown(ctx, ls)
@@ -490,12 +490,12 @@ func TestCloseEndsEverything(t *testing.T) {
 // others are renewed as ever, and those that it has end in time.
 func TestHungServerCostsItsOwn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		hangs := func(ls []*lease.Lease) bool { return ls[0].Key == "hangs" }
+		hangs := func(ls []*Lease) bool { return ls[0].Key == "hangs" }
 		b := &bench{tasks: task.NewGroup()}
 		b.Watchdog = New(Config{
 			Lease: leaseTime, Batch: 10, Tasks: b.tasks, Log: slog.New(slog.DiscardHandler),
 			Server: func(key string) any { return key },
-			Renew: func(ctx context.Context, ls []*lease.Lease) []lease.Result {
+			Renew: func(ctx context.Context, ls []*Lease) []Result {
 				for _, l := range ls {
 					require.Equal(t, ls[0].Key, l.Key, "one server in a batch")
 				}
@@ -506,13 +506,13 @@ func TestHungServerCostsItsOwn(t *testing.T) {
 			},
 		})
 		defer b.close()
-		keep := func(server string) *lease.Lease {
-			l := &lease.Lease{Subject: &lease.Subject{Name: "n", Key: server}, Holder: b, Renew: &b.renewal}
+		keep := func(server string) *Lease {
+			l := &Lease{Name: "n", Key: server, Holder: b, Renew: &b.renewal}
 			l.Extend(time.Now(), leaseTime)
 			b.Keep(l)
 			return l
 		}
-		var lost, kept []*lease.Lease
+		var lost, kept []*Lease
 		for range 1000 {
 			lost, kept = append(lost, keep("hangs")), append(kept, keep("works"))
 		}

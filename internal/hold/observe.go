@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/event"
-	"github.com/holdfast-go/holdfast/internal/lease"
+	"github.com/holdfast-go/holdfast/watchdog"
 )
 
 // Tell hands an event to the observer. Make one only if Observe isn't nil. A
@@ -125,13 +125,13 @@ func (s *Services) Released(about event.Subject, err error) {
 
 // TellRenewal tells what became of a renewal that was answered or not. A lease
 // that is gone is told as a loss.
-func (s *Services) TellRenewal(l *lease.Lease, r lease.Result) {
+func (s *Services) TellRenewal(l *watchdog.Lease, r watchdog.Result) {
 	subject := event.Subject{Name: l.Name, Kind: l.Kind, Owner: l.Field, Permits: 1, Context: context.Background()}
 	switch r.Verdict {
-	case lease.Renewed:
+	case watchdog.Renewed:
 		s.Tell(event.Renewed{Subject: subject, Until: l.Deadline()})
-	case lease.Unknown:
+	case watchdog.Unknown:
 		s.Tell(event.RenewalFailed{Subject: subject, Err: r.Err, Until: l.Deadline()})
-	case lease.Gone:
+	case watchdog.Gone:
 	}
 }

@@ -12,19 +12,12 @@ import (
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/event"
 	"github.com/holdfast-go/holdfast/internal/keys"
-	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/numbered"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
 	"github.com/holdfast-go/holdfast/internal/wait"
+	"github.com/holdfast-go/holdfast/watchdog"
 )
-
-// Watchdog keeps leases; see package watchdog.
-type Watchdog interface {
-	Keep(*lease.Lease)
-	Stop(*lease.Lease)
-	Reschedule(*lease.Lease)
-}
 
 // Services are what all locks of one client share.
 type Services struct {
@@ -32,7 +25,7 @@ type Services struct {
 	Runner   *script.Runner
 	Tasks    *task.Group
 	Loop     *wait.Loop
-	Watchdog Watchdog
+	Watchdog *watchdog.Watchdog
 	// Clocks are what is known of the servers' clocks.
 	Clocks *clock.Clocks
 	// Numbered sends what must count once and can't be read off a name.

@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/event"
 	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/watchdog"
 )
 
 // Answers of a lock's scripts: {code, server's time, …}, with 0 in the place of a time that nobody asked for.
@@ -309,13 +310,12 @@ func (n *name) trust(r *record, w *waiter, asked time.Time, a answer) {
 		r.stays = max(r.stays, a.now+w.atLeast.Milliseconds())
 	}
 	r.pending = false
-	subject := &lease.Subject{Name: n.title, Key: n.key, Kind: w.kind.ID}
 	switch {
 	case !w.renewed:
-		r.lease = &lease.Lease{Subject: subject, Field: n.field, Holder: n}
+		r.lease = &watchdog.Lease{Name: n.title, Key: n.key, Kind: w.kind.ID, Field: n.field, Holder: n}
 		r.lease.Extend(asked, min(left, w.lease))
 	case n.kept == nil || !n.kept.Extend(asked, left):
-		n.kept = &lease.Lease{Subject: subject, Field: n.field, Holder: n, Renew: w.kind.Renewal}
+		n.kept = &watchdog.Lease{Name: n.title, Key: n.key, Kind: w.kind.ID, Field: n.field, Holder: n, Renew: w.kind.Renewal}
 		n.kept.Extend(asked, left)
 		fallthrough
 	default:

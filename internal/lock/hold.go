@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/owner"
+	"github.com/holdfast-go/holdfast/watchdog"
 )
 
 // held is the inside of a Hold. The name doesn't lead to it, nor to its context, so that
@@ -72,7 +73,7 @@ func (r *record) notHeld() error {
 		return fmt.Errorf("%w: the hold of %s ended with it", errs.ErrClosed, errs.Quote(r.name.title))
 	}
 	e := &errs.NotHeldError{Name: r.name.title, Reason: reasonOf(r.over)}
-	var ranOut *lease.RanOutError
+	var ranOut *watchdog.RanOutError
 	if r.lease != nil && r.lease.Renew == nil && errors.As(r.over, &ranOut) {
 		e.Lease, e.Ago = r.lease.Duration(), max(time.Since(r.lease.Deadline()), 0)
 	}
@@ -119,7 +120,7 @@ func (n *name) drop(r *record, why error) bool {
 }
 
 // stopUnused ends a lease that no hold is on any more.
-func (n *name) stopUnused(l *lease.Lease) {
+func (n *name) stopUnused(l *watchdog.Lease) {
 	if l == nil || slices.ContainsFunc(n.in, func(o *record) bool { return o.lease == l }) {
 		return
 	}

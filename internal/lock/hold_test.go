@@ -9,14 +9,14 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
-	"github.com/holdfast-go/holdfast/internal/lease"
+	"github.com/holdfast-go/holdfast/watchdog"
 )
 
 // After a stop of the process the watchdog and the holder see at the same time that the lease
 // is over. The holder's first look is right even if the watchdog was first, and hasn't come to
 // the context yet.
 func TestFirstLookWhileTheWatchdogEndsTheHold(t *testing.T) {
-	l := &lease.Lease{Subject: &lease.Subject{Name: "a"}}
+	l := &watchdog.Lease{Name: "a"}
 	l.Extend(time.Now().Add(-time.Minute), time.Second)
 	l.Close()
 	n := &name{names: &names{}, conversation: &conversation{}}
@@ -29,9 +29,9 @@ func TestFirstLookWhileTheWatchdogEndsTheHold(t *testing.T) {
 // A release takes the hold out first, and then ends its context. On a busy machine the next one
 // may be in before that: who looks at the context learns it all the same.
 func TestContextOfAHoldThatIsReleasedAtThisMoment(t *testing.T) {
-	l := &lease.Lease{Subject: &lease.Subject{Name: "a"}}
+	l := &watchdog.Lease{Name: "a"}
 	l.Extend(time.Now(), time.Minute)
-	n := &name{names: &names{Services: &hold.Services{Watchdog: alarms{}}}, conversation: &conversation{}}
+	n := &name{names: &names{Services: &hold.Services{Watchdog: &watchdog.Watchdog{}}}, conversation: &conversation{}}
 	h := &held{record: &record{name: n, lease: l, trace: &trace{}}, parent: t.Context()}
 	n.in = inside{h.record}
 	ctx := h.Context()

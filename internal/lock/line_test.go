@@ -7,14 +7,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
-	"github.com/holdfast-go/holdfast/internal/lease"
+	"github.com/holdfast-go/holdfast/watchdog"
 )
 
 // A waiter in a Queue whose time was over, and who stays for one more answer, is refused when
 // another one of its client gets in. Its place in Redis goes, too.
 func TestRefusedWaitersGiveUpTheirPlace(t *testing.T) {
 	s := tell(t, "a write")
-	s.holds["a"].lease = &lease.Lease{}
+	s.holds["a"].lease = &watchdog.Lease{}
 	s.holds["a"].lease.Extend(time.Now(), time.Minute)
 	w := &waiter{kind: &Kind{Queue: &Queue{}}, once: true, spot: "c:o:1", queued: make(chan struct{}), done: make(chan struct{})}
 	s.name.line = []*waiter{w}
@@ -30,7 +30,7 @@ func TestRefusedWaitersGiveUpTheirPlace(t *testing.T) {
 func TestWaitersHearOfAnEndThatACallerSawFirst(t *testing.T) {
 	s := tell(t, "a write")
 	n := s.name
-	l := &lease.Lease{Subject: &lease.Subject{}}
+	l := &watchdog.Lease{}
 	l.Extend(time.Now().Add(-time.Minute), time.Second)
 	s.holds["a"].lease = l
 	n.ours, n.running, n.kick = true, true, make(chan struct{}, 1)

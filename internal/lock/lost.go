@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/owner"
+	"github.com/holdfast-go/holdfast/watchdog"
 )
 
 // lost ends all holds: Redis says that the name isn't this client's.
@@ -27,11 +28,11 @@ func (n *name) lost(why error) {
 	}
 }
 
-// LeaseEnded implements lease.Holder.
-func (n *name) LeaseEnded(l *lease.Lease, why error) {
+// LeaseEnded implements watchdog.Holder.
+func (n *name) LeaseEnded(l *watchdog.Lease, why error) {
 	n.mu.Lock()
 	defer n.unlock()
-	var ranOut *lease.RanOutError
+	var ranOut *watchdog.RanOutError
 	switch {
 	case !slices.ContainsFunc(n.in, func(r *record) bool { return r.lease == l }): // news of an earlier hold
 		return
@@ -68,7 +69,7 @@ func (n *name) expireNow() {
 }
 
 // ranOut ends the holds on a lease whose time is over.
-func (n *name) ranOut(l *lease.Lease, why error) {
+func (n *name) ranOut(l *watchdog.Lease, why error) {
 	for _, r := range slices.Clone(n.in) {
 		if r.lease == l {
 			n.lose(r, why)

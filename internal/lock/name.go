@@ -9,10 +9,10 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
-	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/owner"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/wait"
+	"github.com/holdfast-go/holdfast/watchdog"
 )
 
 // names are all names that one client holds or waits for.
@@ -64,7 +64,7 @@ type name struct {
 	doubt  bool
 	reads  int // the holds that Redis was told of
 	writes int
-	kept   *lease.Lease // of the holds that are renewed
+	kept   *watchdog.Lease // of the holds that are renewed
 	// turnEnds is until when this client may hand the name on among its callers.
 	turnEnds time.Time
 	// longest is the longest lease asked for since the name was free.
@@ -191,7 +191,7 @@ type record struct {
 	name  *name
 	kind  *Kind
 	place owner.Place // where the call that took it came from
-	lease *lease.Lease
+	lease *watchdog.Lease
 	since time.Time // of the grant
 
 	// outer is the hold that let this one in: its owner has entered again.

@@ -20,6 +20,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
 	"github.com/holdfast-go/holdfast/internal/wait"
+	"github.com/holdfast-go/holdfast/watchdog"
 )
 
 const client = "c"
@@ -53,7 +54,7 @@ func play(t *testing.T, test func(t *testing.T, s *stage)) {
 			Runner:   script.NewRunner(rdb, slog.New(slog.DiscardHandler), tasks),
 			Tasks:    tasks,
 			Loop:     &wait.Loop{Subscribe: func(string) wait.Subscription { return newSilent() }, Poll: time.Minute, Patience: 3 * time.Second, Closed: stopped},
-			Watchdog: alarms{},
+			Watchdog: watchdog.New(watchdog.Config{Lease: 30 * time.Second, Batch: 100, Renew: renewNone, Tasks: tasks}),
 			Clocks:   clock.New(false),
 			Lease:    30 * time.Second,
 			Patience: 3 * time.Second,
@@ -221,18 +222,10 @@ func (s *stage) take(d time.Duration) {
 	s.holder, s.ends = "other:go:1", time.Now().Add(d)
 }
 
-// alarms ends leases, and renews none.
-type alarms struct{}
-
-func (alarms) Keep(l *lease.Lease) {
-	time.AfterFunc(time.Until(l.Deadline()), func() {
-		if !l.Expire(time.Now(), l.RanOut()) {
-			alarms{}.Keep(l)
-		}
-	})
+// renewNone leaves every renewal without an answer: the stage's leases end at their deadlines.
+func renewNone(_ context.Context, ls []*watchdog.Lease) []watchdog.Result {
+	return make([]watchdog.Result, len(ls))
 }
-func (alarms) Stop(*lease.Lease)       {}
-func (alarms) Reschedule(*lease.Lease) {}
 
 // silence is a subscription that stands at once, and on which nothing is heard.
 type silence struct {
