@@ -6,6 +6,8 @@ import (
 	"sync"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 // Tasks owns the goroutines of a hub, so that its user can wait for their end.
@@ -130,9 +132,4 @@ func (s *Subscription) Close() {
 	})
 }
 
-func (s *Subscription) notify() {
-	select {
-	case s.wake <- struct{}{}:
-	default: // a wake-up is waiting already
-	}
-}
+func (s *Subscription) notify() { task.Wake(s.wake) }

@@ -11,6 +11,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast/internal/keys"
+	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 const (
@@ -167,12 +168,7 @@ func (l *link) leave(s *Subscription) {
 	l.nudge()
 }
 
-func (l *link) nudge() {
-	select {
-	case l.kick <- struct{}{}:
-	default:
-	}
-}
+func (l *link) nudge() { task.Wake(l.kick) }
 
 // keep keeps a connection as long as there are channels.
 func (l *link) keep() {
@@ -196,21 +192,10 @@ func (l *link) keep() {
 		} else {
 			l.log.Warn("holdfast: pub/sub connection lost, connecting again", "cause", err)
 		}
-		if !l.sleep(pause/2 + rand.N(pause/2)) {
+		if !task.Sleep(pause/2+rand.N(pause/2), l.tasks.Context().Done()) {
 			return
 		}
 		pause = min(2*pause, maxReconnect)
-	}
-}
-
-func (l *link) sleep(d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-l.tasks.Context().Done():
-		return false
 	}
 }
 

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 // route is the life of the link to nowhere: it finds the link of each channel
@@ -30,7 +32,7 @@ func (h *Hub) route() {
 		}
 		// go-redis looks for the slots behind our back: give it the time.
 		h.reload(h.tasks.Context())
-		if !h.nowhere.sleep(pause/2 + rand.N(pause/2)) {
+		if !task.Sleep(pause/2+rand.N(pause/2), h.tasks.Context().Done()) {
 			return
 		}
 		trouble = time.Now()

@@ -5,10 +5,10 @@ import (
 	"reflect"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
+	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 // member is one lock of a multi lock or a quorum.
@@ -87,16 +87,4 @@ func errNoHold(l Locker) error {
 
 // forEach runs f for 0 to n-1, all at once, and returns the errors when the last one has
 // returned.
-func forEach(n int, f func(i int) error) []error {
-	each := make([]error, n)
-	if n == 1 {
-		each[0] = f(0)
-		return each
-	}
-	var wg sync.WaitGroup
-	for i := range n {
-		wg.Go(func() { each[i] = f(i) })
-	}
-	wg.Wait()
-	return each
-}
+func forEach(n int, f func(i int) error) []error { return task.Each(n, n, f) }

@@ -5,11 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
-	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/script"
 )
@@ -24,12 +22,8 @@ import (
 // taking is one call of Lock or TryLock.
 type taking struct {
 	*MultiLock
-	ctx      context.Context //nolint:containedctx // lives as long as the call
-	pass     []Option        // those that members are given
-	lease    time.Duration   // fixed; 0: renewed
-	atLeast  time.Duration   // see AtLeast
-	waits    bool
-	deadline time.Time // of the wait; zero: that of ctx
+	terms
+	ctx context.Context //nolint:containedctx // lives as long as the call
 
 	holds []*Hold   // what is taken so far, by member
 	last  *Hold     // the latest of them: its context is inside all
@@ -40,27 +34,12 @@ type taking struct {
 const tries = 3
 
 func (l *MultiLock) acquire(ctx context.Context, opts []Option, forever bool) (*Hold, error) {
-	if err := l.check(ctx, "lock"); err != nil {
-		return nil, err
-	}
-	o, err := hold.Collect(opts)
+	terms, err := l.termsOf(ctx, opts, forever)
 	if err != nil {
 		return nil, err
 	}
 	l.taken.sweep(ctx)
-	t := &taking{MultiLock: l, ctx: ctx, atLeast: o.AtLeast, waits: forever && !o.WaitSet || o.Wait > 0}
-	if o.LeaseSet {
-		t.lease, t.pass = o.Lease, []Option{Lease(o.Lease)}
-	}
-	if o.AtLeast > 0 {
-		t.pass = append(t.pass, AtLeast(o.AtLeast), hold.Later)
-	}
-	if o.Later { // it is a member itself
-		t.atLeast = 0
-	}
-	if o.Wait > 0 {
-		t.deadline = time.Now().Add(o.Wait)
-	}
+	t := &taking{MultiLock: l, terms: terms, ctx: ctx}
 	ranOut, first := 0, -1
 	for round := 0; ; round++ {
 		refused, err := t.round(first)
@@ -71,7 +50,7 @@ func (l *MultiLock) acquire(ctx context.Context, opts []Option, forever bool) (*
 			return nil, errors.Join(t.explain(refused, err), undo)
 		}
 		if errors.Is(err, errs.ErrLost) {
-			if t.lease > 0 { // it may be too short
+			if t.fixed > 0 { // it may be too short
 				ranOut++
 			}
 		} else if !errors.Is(err, errs.ErrNotAcquired) && !script.Temporary(err) {
@@ -81,13 +60,11 @@ func (l *MultiLock) acquire(ctx context.Context, opts []Option, forever bool) (*
 			return nil, t.explain(refused, err)
 		}
 		if round > 0 {
-			pause(ctx, t.deadline, t.longest(round))
+			t.pause(ctx, t.longest(round))
 		}
 		first = refused
 	}
 }
-
-func (t *taking) isLate() bool { return !t.deadline.IsZero() && !time.Now().Before(t.deadline) }
 
 // round waits for the first member, if there is one to wait for, and then tries the others.
 // It returns which member refused, or -1 if what was taken ended too early.
@@ -109,7 +86,7 @@ func (t *taking) round(first int) (refused int, err error) {
 			return i, err
 		}
 	}
-	if t.lease > 0 {
+	if t.fixed > 0 {
 		if err := t.align(); err != nil {
 			return -1, err
 		}
@@ -153,7 +130,7 @@ func (t *taking) take(i int, wait bool) (err error) {
 // align has a fixed lease end for all members when it does for the last one that was taken:
 // it counts from there.
 func (t *taking) align() error {
-	end, margin := t.last.ExpiresAt(), lease.Margin(t.lease)
+	end, margin := t.last.ExpiresAt(), lease.Margin(t.fixed)
 	var older []*Hold
 	for _, h := range t.holds {
 		if end.Sub(h.ExpiresAt()) > margin {
@@ -170,8 +147,8 @@ func (t *taking) align() error {
 // tooShort is the error of an acquisition whose first members were over before the last one
 // was taken.
 func (t *taking) tooShort(cause error) error {
-	if t.lease > 0 && errors.Is(cause, errs.ErrLost) {
-		return fmt.Errorf("%w; the lease of %v was used up, or its key gone, before all members were taken: all were released, choose a longer one", cause, t.lease)
+	if t.fixed > 0 && errors.Is(cause, errs.ErrLost) {
+		return fmt.Errorf("%w; the lease of %v was used up, or its key gone, before all members were taken: all were released, choose a longer one", cause, t.fixed)
 	}
 	return cause
 }
@@ -179,13 +156,9 @@ func (t *taking) tooShort(cause error) error {
 // hold makes one hold of all.
 func (t *taking) hold() *Hold {
 	s := &several{
-		name: t.name, need: len(t.holds), members: t.holds, from: t.ctx, inside: t.last.Context, fixed: t.lease > 0, resume: t.resume,
+		name: t.name, need: len(t.holds), members: t.holds, from: t.ctx, inside: t.last.Context, fixed: t.fixed > 0, resume: t.resume,
 	}
-	if t.atLeast > 0 { // it counts from here
-		_ = s.StayFor(t.atLeast) // if it is lost by now, its context says so
-	}
-	t.taken.note(s)
-	return &Hold{s}
+	return t.handOut(s, t.atLeast)
 }
 
 // explain is the error of a call that ends with that of a member.
@@ -264,18 +237,4 @@ func (t *taking) longest(round int) time.Duration {
 		d = max(d, time.Since(t.since))
 	}
 	return min(d<<min(round, 3), longPause)
-}
-
-// pause waits for a random time of up to d, or until ctx or the deadline ends it.
-func pause(ctx context.Context, deadline time.Time, d time.Duration) {
-	d = rand.N(d)
-	if !deadline.IsZero() {
-		d = min(d, max(time.Until(deadline), 0))
-	}
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
-	}
 }

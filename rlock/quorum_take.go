@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
-	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/owner"
 	"github.com/holdfast-go/holdfast/internal/script"
@@ -38,39 +37,20 @@ const (
 // voting is one call of QuorumLock's Lock or TryLock.
 type voting struct {
 	*QuorumLock
+	terms
 	from  context.Context //nolint:containedctx // the caller's; lives as long as the call
 	ctx   context.Context //nolint:containedctx // the same, with one owner for all members
-	pass  []Option        // those that members are given
-	lease time.Duration
-	fixed bool
-	// atLeast is how long it stays taken: see AtLeast.
-	atLeast time.Duration
+	lease time.Duration   // the fixed one, or that of the members' clients
 }
 
 func (l *QuorumLock) acquire(ctx context.Context, opts []Option, forever bool) (*Hold, error) {
-	if err := l.check(ctx, "lock"); err != nil {
-		return nil, err
-	}
-	o, err := hold.Collect(opts)
+	terms, err := l.termsOf(ctx, opts, forever)
 	if err != nil {
 		return nil, err
 	}
-	v := &voting{QuorumLock: l, from: ctx, ctx: ctx, lease: l.lease, fixed: o.LeaseSet, atLeast: o.AtLeast}
+	v := &voting{QuorumLock: l, terms: terms, from: ctx, ctx: ctx, lease: cmp.Or(terms.fixed, l.lease)}
 	if owner.From(ctx) == nil {
 		v.ctx = owner.WithInner(ctx, owner.Mint())
-	}
-	if v.fixed {
-		v.lease, v.pass = o.Lease, []Option{Lease(o.Lease)}
-	}
-	if o.AtLeast > 0 {
-		v.pass = append(v.pass, AtLeast(o.AtLeast), hold.Later)
-	}
-	if o.Later { // it is a member itself
-		v.atLeast = 0
-	}
-	waits, deadline := forever && !o.WaitSet, time.Time{}
-	if o.Wait > 0 {
-		waits, deadline = true, time.Now().Add(o.Wait)
 	}
 	ranOut := 0
 	var last error // of the round before
@@ -89,12 +69,12 @@ func (l *QuorumLock) acquire(ctx context.Context, opts []Option, forever bool) (
 		if errors.Is(err, errs.ErrLost) {
 			ranOut++
 		}
-		if final || !waits || ranOut == tries {
+		if final || !v.waits || ranOut == tries {
 			return nil, err
 		}
 		last = err
-		pause(ctx, deadline, min(max(shortRetry, 2*time.Since(start))<<min(round, 5), longRetry))
-		if ctx.Err() == nil && !deadline.IsZero() && !time.Now().Before(deadline) {
+		v.pause(ctx, min(max(shortRetry, 2*time.Since(start))<<min(round, 5), longRetry))
+		if ctx.Err() == nil && v.isLate() {
 			return nil, err
 		}
 	}
@@ -103,7 +83,7 @@ func (l *QuorumLock) acquire(ctx context.Context, opts []Option, forever bool) (
 // round asks all members at once. It returns the hold, or why there is none, and whether
 // that is so for good.
 func (v *voting) round() (h *Hold, final bool, err error) {
-	s := &several{name: v.name, need: v.need, from: v.from, fixed: v.fixed, perMember: perServer(v.lease)}
+	s := &several{name: v.name, need: v.need, from: v.from, fixed: v.fixed > 0, perMember: perServer(v.lease)}
 	s.inside = sync.OnceValue(func() context.Context { return newQuorumContext(s) })
 	granted, failed := v.askAll()
 	for _, g := range granted {
@@ -116,11 +96,7 @@ func (v *voting) round() (h *Hold, final bool, err error) {
 	case s.over() != nil:
 		err = fmt.Errorf("%w: %s: its lease of %v was used up before a majority of its members was taken: choose a longer one", errs.ErrLost, errs.Quote(v.name), v.lease)
 	default:
-		if v.atLeast > 0 { // it counts from here
-			_ = s.StayFor(v.atLeast) // if it is lost by now, its context says so
-		}
-		v.taken.note(s)
-		return &Hold{s}, false, nil
+		return v.handOut(s, v.atLeast), false, nil
 	}
 	if undo := v.undo(s.members); undo != nil {
 		err = errors.Join(err, undo)

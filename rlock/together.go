@@ -5,12 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 // together is what a MultiLock and a QuorumLock have in common: several locks, so many of which
@@ -30,6 +32,54 @@ func (l *together) check(ctx context.Context, what string) error {
 		return hold.ErrNilContext(what, l.name)
 	}
 	return l.err
+}
+
+// terms are what the options of one Lock or TryLock mean for several locks.
+type terms struct {
+	pass     []Option      // those that members are given
+	fixed    time.Duration // the lease; 0: it is renewed
+	atLeast  time.Duration // see AtLeast
+	waits    bool
+	deadline time.Time // of the wait; zero: that of the context
+}
+
+// termsOf checks a call and reads its options. forever: it waits unless they say otherwise.
+func (l *together) termsOf(ctx context.Context, opts []Option, forever bool) (terms, error) {
+	o, err := hold.Collect(opts)
+	t := terms{waits: forever && !o.WaitSet || o.Wait > 0}
+	if o.LeaseSet {
+		t.fixed, t.pass = o.Lease, []Option{Lease(o.Lease)}
+	}
+	if o.AtLeast > 0 {
+		t.pass = append(t.pass, AtLeast(o.AtLeast), hold.Later)
+	}
+	if !o.Later { // else it is a member itself
+		t.atLeast = o.AtLeast
+	}
+	if o.Wait > 0 {
+		t.deadline = time.Now().Add(o.Wait)
+	}
+	return t, cmp.Or(l.check(ctx, "lock"), err)
+}
+
+func (t terms) isLate() bool { return !t.deadline.IsZero() && !time.Now().Before(t.deadline) }
+
+// pause waits for a random time of up to d, or until ctx or the deadline ends it.
+func (t terms) pause(ctx context.Context, d time.Duration) {
+	d = rand.N(d)
+	if !t.deadline.IsZero() {
+		d = min(d, time.Until(t.deadline))
+	}
+	task.Sleep(d, ctx.Done())
+}
+
+// handOut makes what the caller gets, once enough members are taken. A minimum time counts from here.
+func (l *together) handOut(s *several, atLeast time.Duration) *Hold {
+	if atLeast > 0 {
+		_ = s.StayFor(atLeast) // if it is lost by now, its context says so
+	}
+	l.taken.note(s)
+	return &Hold{s}
 }
 
 // Name is the members' names, joined by commas; that of a quorum is the one that they share, if

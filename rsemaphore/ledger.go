@@ -4,14 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"sync"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/task"
 	"github.com/holdfast-go/holdfast/watchdog"
 )
 
@@ -241,20 +242,8 @@ func (l *ledger) Drain(ctx context.Context) error {
 		p.ids, p.records = append(p.ids, r.id), append(p.records, r)
 	}
 	// Side by side: a server that hangs must not keep those on others.
-	var g errgroup.Group
-	g.SetLimit(hold.DrainedAtOnce)
-	each := make(chan error, len(names))
-	for _, p := range names {
-		g.Go(func() error {
-			each <- p.releaseAll(ctx)
-			return nil
-		})
-	}
-	_ = g.Wait() // no goroutine of it fails
-	close(each)
-	for err := range each {
-		failed = append(failed, err)
-	}
+	all := slices.Collect(maps.Values(names))
+	failed = append(failed, task.Each(len(all), hold.DrainedAtOnce, func(i int) error { return all[i].releaseAll(ctx) })...)
 	return errors.Join(failed...)
 }
 

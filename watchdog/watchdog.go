@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/lease"
+	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 const (
@@ -144,10 +145,7 @@ func (w *Watchdog) plan(l *Lease, at time.Time) {
 // wakeBefore wakes the goroutine if it would look later than that.
 func (w *Watchdog) wakeBefore(at time.Time) {
 	if w.asleepUntil.After(at) {
-		select {
-		case w.wake <- struct{}{}:
-		default:
-		}
+		task.Wake(w.wake)
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/owner"
 	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 // An owner enters again while Redis is silent, and its lease runs out meanwhile. The second call
@@ -167,7 +168,7 @@ func TestNothingIsGrantedAfterClose(t *testing.T) {
 		n.mu.Lock()
 		n.heardTake(c, script.Reply{Asked: time.Now()}, answer{code: done, left: s.Lease.Milliseconds()})
 		require.Empty(t, n.in)
-		require.False(t, isClosed(w.done))
+		require.False(t, task.IsClosed(w.done))
 		n.line = nil
 		n.changed()
 		n.unlock()
@@ -181,7 +182,7 @@ func TestWaiterThatIsInBeforeItWaits(t *testing.T) {
 	close(w.queued)
 	close(w.done)
 	require.NoError(t, (&name{}).await(t.Context(), w))
-	require.True(t, isClosed(sub.closed))
+	require.True(t, task.IsClosed(sub.closed))
 }
 
 // A reader is detached while another one of its client is on its way in. They have one holder in

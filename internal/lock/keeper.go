@@ -9,11 +9,10 @@ import (
 	"strings"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/owner"
+	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 // HeldLock is a hold of this process, for lists.
@@ -45,36 +44,22 @@ func (ns *names) holds() []HeldLock {
 // confirmed that nothing of this client is left there.
 func (ns *names) Drain(ctx context.Context) error {
 	ns.draining.Store(true)
-	var g errgroup.Group // not WithContext: one failure must not keep the others from being released
-	g.SetLimit(hold.DrainedAtOnce)
-	failed := make(chan error, 1)
-	var all []error
-	collected := make(chan struct{})
-	go func() {
-		defer close(collected)
-		for err := range failed {
-			all = append(all, err)
+	all := ns.all()
+	return errors.Join(task.Each(len(all), hold.DrainedAtOnce, func(i int) error { return all[i].drain(ctx) })...)
+}
+
+// drain releases the holds of one name, the latest first.
+func (n *name) drain(ctx context.Context) (failed error) {
+	n.hurry()
+	for r := n.latest(); r != nil; r = n.latest() {
+		if ctx.Err() != nil {
+			return errors.Join(failed, fmt.Errorf("%w: %s is left to its lease: %w", errs.ErrUncertain, errs.Quote(n.title), errContext(ctx)))
 		}
-	}()
-	for _, n := range ns.all() {
-		g.Go(func() error {
-			n.hurry()
-			for r := n.latest(); r != nil; r = n.latest() {
-				if ctx.Err() != nil {
-					failed <- fmt.Errorf("%w: %s is left to its lease: %w", errs.ErrUncertain, errs.Quote(n.title), errContext(ctx))
-					return nil
-				}
-				if err := n.release(ctx, r); err != nil && !errors.Is(err, errs.ErrNotHeld) {
-					failed <- err
-				}
-			}
-			return nil
-		})
+		if err := n.release(ctx, r); !errors.Is(err, errs.ErrNotHeld) {
+			failed = errors.Join(failed, err)
+		}
 	}
-	_ = g.Wait() // no goroutine of it fails
-	close(failed)
-	<-collected
-	return errors.Join(all...)
+	return failed
 }
 
 // hurry has the name's goroutine see that the client is about to close: nothing is waited for.

@@ -27,6 +27,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/object"
 	"github.com/holdfast-go/holdfast/internal/owner"
+	"github.com/holdfast-go/holdfast/internal/task"
 	"github.com/holdfast-go/holdfast/internal/wait"
 )
 
@@ -211,7 +212,7 @@ func (n *name) await(ctx context.Context, w *waiter) error {
 	if w.queued != nil {
 		defer n.deafen(w)
 	}
-	if isClosed(w.done) {
+	if task.IsClosed(w.done) {
 		if ctx.Err() != nil { // meanwhile
 			return n.giveUp(w, n.errLeft(ctx, w))
 		}
@@ -320,7 +321,7 @@ func (n *name) giveUp(w *waiter, why func() error) error {
 	n.mu.Lock()
 	defer n.unlock()
 	n.converse()
-	if isClosed(w.done) {
+	if task.IsClosed(w.done) {
 		if r := w.record; r != nil && r.alive() {
 			r.stays = 0      // nothing was done under it
 			if w.first > 0 { // the handle that it asked for stays good

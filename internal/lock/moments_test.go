@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/owner"
 	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 // An owner enters again for a minute, and releases its first hold before Redis has answered. Nobody
@@ -54,7 +55,7 @@ func TestRefusedWriterBesideAReader(t *testing.T) {
 		c := n.take(writer, time.Now())
 		n.heardTake(c, script.Reply{Asked: time.Now()}, answer{code: others, left: 1000})
 		require.ErrorIs(t, writer.err, errs.ErrNotAcquired)
-		require.False(t, isClosed(reader.done))
+		require.False(t, task.IsClosed(reader.done))
 		_, eager := n.admit()
 		require.True(t, eager)
 		n.line = nil

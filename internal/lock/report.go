@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/owner"
 	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 // stack is where a hold was taken: enough callers to find the first outside of this
@@ -165,7 +166,7 @@ func (n *name) errLeft(ctx context.Context, w *waiter) func() error {
 // ended says why nothing new may begin: the context, or Close; nil if it may.
 func (ns *names) ended(ctx context.Context, title string) error {
 	switch {
-	case isClosed(ns.Loop.Closed) || ns.draining.Load():
+	case task.IsClosed(ns.Loop.Closed) || ns.draining.Load():
 		return fmt.Errorf("%w: waiting for %s", errs.ErrClosed, errs.Quote(title))
 	case ctx.Err() != nil:
 		return fmt.Errorf("holdfast: waiting for %s: %w", errs.Quote(title), errContext(ctx))

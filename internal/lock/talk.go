@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/owner"
 	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 const (
@@ -38,10 +39,7 @@ type command struct {
 // mu. A client that is closed starts nothing: its callers are told.
 func (n *name) changed() {
 	if n.running {
-		select {
-		case n.kick <- struct{}{}:
-		default:
-		}
+		task.Wake(n.kick)
 		return
 	}
 	n.converse()
@@ -228,7 +226,7 @@ func (n *name) rest(until time.Time) bool {
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.listening = n.listening || ready != nil && isClosed(ready)
+	n.listening = n.listening || ready != nil && task.IsClosed(ready)
 	n.askAt = n.yields // the news of its own release isn't for this client
 	// Others have their turn first: Redis tells all who wait in the same order, so the first would get in again.
 	if now := time.Now(); n.behind > 0 && !now.Before(n.yields) {
@@ -236,15 +234,6 @@ func (n *name) rest(until time.Time) bool {
 		n.askAt = now.Add(turn + othersFirst)
 	}
 	return true
-}
-
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
 }
 
 // next decides what to do: send a command, sleep until a moment, or, where both results

@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
+	"github.com/holdfast-go/holdfast/internal/task"
 	"github.com/holdfast-go/holdfast/internal/wait"
 )
 
@@ -36,7 +37,7 @@ func TestSubscriptionEndsAfterHandingOnFromInside(t *testing.T) {
 		require.NoError(t, next.Unlock(t.Context()))
 		time.Sleep(time.Minute)
 		require.Len(t, subs, 1)
-		require.True(t, isClosed(subs[0].closed), "nobody holds or wants the name, and the subscription stands")
+		require.True(t, task.IsClosed(subs[0].closed), "nobody holds or wants the name, and the subscription stands")
 	})
 }
 

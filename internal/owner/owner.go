@@ -6,6 +6,7 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/hex"
+	"fmt"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -34,14 +35,7 @@ var (
 )
 
 // Mint makes an owner that nobody else has.
-func Mint() *Token {
-	t := &Token{}
-	t.Mint()
-	return t
-}
-
-// Mint makes the zero token an owner that nobody else has.
-func (t *Token) Mint() { t.n = minted.Add(1) }
+func Mint() *Token { return &Token{n: minted.Add(1)} }
 
 // Chosen makes an owner with the caller's id. It is checked at the first call
 // that uses it.
@@ -90,12 +84,4 @@ func (t *Token) Check() error {
 func From(ctx context.Context) *Token { return At(ctx).Owner }
 
 // ErrNone is the error of a call whose context comes from nowhere.
-var ErrNone = &noOwnerError{}
-
-type noOwnerError struct{}
-
-func (*noOwnerError) Error() string {
-	return errs.ErrNoOwner.Error() + ": pass Hold.Context(), or a context made by holdfast.WithOwner that was also given to Lock"
-}
-
-func (*noOwnerError) Unwrap() error { return errs.ErrNoOwner }
+var ErrNone = fmt.Errorf("%w: pass Hold.Context(), or a context made by holdfast.WithOwner that was also given to Lock", errs.ErrNoOwner)

@@ -6,9 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-	"golang.org/x/sync/errgroup"
-
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/task"
 )
@@ -87,15 +84,10 @@ func ContextError(ctx context.Context) error {
 func (r *Runner) Batch(ctx context.Context, calls []Call) []Reply {
 	replies := make([]Reply, len(calls))
 	if len(calls) > 0 && r.confirms(&calls[0]) { // a batch is of one kind
-		var g errgroup.Group
-		g.SetLimit(confirmedAtOnce)
-		for i, c := range calls {
-			g.Go(func() error {
-				replies[i] = r.Once(ctx, c)
-				return nil
-			})
-		}
-		_ = g.Wait() // see above
+		task.Each(len(calls), confirmedAtOnce, func(i int) error {
+			replies[i] = r.Once(ctx, calls[i])
+			return nil
+		})
 		return replies
 	}
 	todo := make([]int, len(calls))
@@ -124,22 +116,11 @@ func (r *Runner) batch(ctx context.Context, calls []Call, todo []int, replies []
 	}
 	exec(ctx, pipe)
 	for i, n := range todo {
-		err := answered(cmds[i], connected(cmds[i].Err()))
-		switch {
-		case err == nil || errors.Is(err, redis.Nil):
-			r.recovered()
-			replies[n] = Reply{Val: cmds[i].Val(), Asked: asked}
-		case fateOf(err) == noScript && !load:
+		copied := sentCopy{cmd: cmds[i], wasSent: true, err: answered(cmds[i], connected(cmds[i].Err()))}
+		if copied.needsText() && !load {
 			unloaded = append(unloaded, n)
-		default:
-			f := fateOf(err)
-			if f == maybeRan || f == notYet {
-				r.failed(err)
-			}
-			if f == maybeRan || f == notYet || distrusted(err) {
-				r.reloadTopology(ctx)
-			}
-			replies[n] = Reply{Asked: asked, MaybeRan: f == maybeRan, Err: calls[n].explain(err)}
+		} else {
+			replies[n] = r.reply(ctx, &calls[n], asked, copied)
 		}
 	}
 	return unloaded

@@ -160,26 +160,27 @@ func (r Reply) Int() int64 {
 // whether another follows. It waits for as long as the go-redis client reads, also if ctx
 // ends. An error says by MaybeRan whether the copy may have run, or may run yet.
 func (r *Runner) Once(ctx context.Context, c Call) Reply {
-	reply := Reply{Asked: time.Now()}
-	for load := false; ; load = true {
-		copied := r.send(ctx, c, load)
-		err := copied.err
-		if err == nil || errors.Is(err, redis.Nil) {
-			r.recovered()
-			r.lanes.quick.Store(time.Since(reply.Asked) < quick)
-			reply.Val = copied.cmd.Val()
-			r.judge(&c, &reply, copied.acks)
-			return reply
-		}
-		r.lanes.quick.Store(false)
-		if !copied.wasSent {
-			reply.Err = Explain(err)
-			return reply
-		}
+	asked := time.Now()
+	copied := r.send(ctx, c, false)
+	if copied.needsText() {
+		copied = r.send(ctx, c, true)
+	}
+	r.lanes.quick.Store(copied.isAnswered() && time.Since(asked) < quick)
+	return r.reply(ctx, &c, asked, copied)
+}
+
+// reply tells what became of a copy, and notes what that says about the server.
+func (r *Runner) reply(ctx context.Context, c *Call, asked time.Time, copied sentCopy) Reply {
+	reply, err := Reply{Asked: asked}, copied.err
+	switch {
+	case copied.isAnswered():
+		r.recovered()
+		reply.Val = copied.cmd.Val()
+		r.judge(c, &reply, copied.acks)
+	case !copied.wasSent:
+		reply.Err = Explain(err)
+	default:
 		fate := fateOf(err)
-		if fate == noScript && !load {
-			continue
-		}
 		if fate != refused {
 			r.failed(err)
 		}
@@ -187,9 +188,9 @@ func (r *Runner) Once(ctx context.Context, c Call) Reply {
 			r.reloadTopology(ctx)
 		}
 		reply.Err, reply.MaybeRan = c.explain(err), fate == maybeRan || copied.ran && fate != refused
-		reply.HalfRan = halfRan(err) || copied.ran && fate == refused // WAIT was, behind the script
-		return reply
+		reply.HalfRan = halfRan(err) || copied.ran && fate == refused // the script ran, and WAIT was refused
 	}
+	return reply
 }
 
 // sentCopy is what became of one copy of a request.
@@ -200,6 +201,11 @@ type sentCopy struct {
 	ran     bool  // the script was answered, whatever err says of replicas
 	err     error // go-redis' own
 }
+
+func (s sentCopy) isAnswered() bool { return s.err == nil || errors.Is(s.err, redis.Nil) }
+
+// needsText reports whether the server doesn't know the script yet.
+func (s sentCopy) needsText() bool { return s.err != nil && s.wasSent && fateOf(s.err) == noScript }
 
 // send sends one copy. load: with the text of the script.
 func (r *Runner) send(ctx context.Context, c Call, load bool) (s sentCopy) {

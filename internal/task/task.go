@@ -76,14 +76,7 @@ func (g *Group) WaitFor(d time.Duration) bool {
 		g.wg.Wait()
 		close(gone)
 	}()
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-gone:
-		return true
-	case <-t.C:
-		return false
-	}
+	return !Sleep(d, gone)
 }
 
 // Leave runs f on a goroutine of the group's and returns its result, or false as soon as leave

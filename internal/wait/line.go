@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 // lines are where goroutines of one client stand that want the same. Only the first of each asks
@@ -93,7 +94,7 @@ func (ls *lines) leave(p *place) {
 func (ls *lines) listening(p *place) Subscription {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	if sub := p.line.sub; sub != nil && isClosed(sub.Ready()) {
+	if sub := p.line.sub; sub != nil && task.IsClosed(sub.Ready()) {
 		return sub
 	}
 	return nil
@@ -138,18 +139,6 @@ func (l *Loop) Freed(name string) {
 		if k.name != name {
 			continue
 		}
-		select {
-		case line.poke <- struct{}{}:
-		default:
-		}
-	}
-}
-
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
+		task.Wake(line.poke)
 	}
 }

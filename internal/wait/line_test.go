@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 func TestLineIsServedInOrderAndOnlyItsFirstAsks(t *testing.T) {
@@ -240,7 +241,7 @@ func TestTurnThatComesAtOnceIsNotTheFirst(t *testing.T) {
 	first := ls.join(key, Outcome{}, nil)
 	second := ls.join(key, Outcome{}, nil)
 	ls.leave(first)
-	require.True(t, isClosed(second.turn))
+	require.True(t, task.IsClosed(second.turn))
 	require.True(t, first.first)
 	require.False(t, second.first)
 	ls.leave(second)

@@ -1,6 +1,10 @@
 package wait
 
-import "sync"
+import (
+	"sync"
+
+	"github.com/holdfast-go/holdfast/internal/task"
+)
 
 // Listener hears several channels as one.
 type Listener struct {
@@ -36,10 +40,7 @@ func (n *Listener) Add(channel string) (leave func()) {
 			case <-n.stop:
 				return
 			}
-			select {
-			case n.Wake <- struct{}{}:
-			default:
-			}
+			task.Wake(n.Wake)
 		}
 	})
 	return sync.OnceFunc(func() { close(left) })

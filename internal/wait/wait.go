@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 const (
@@ -265,7 +266,7 @@ func (w *waiter) refused(out Outcome) error {
 func (w *waiter) left(last error) error {
 	var err error
 	switch {
-	case isClosed(w.Closed):
+	case task.IsClosed(w.Closed):
 		err = fmt.Errorf("%w: waiting for %s", errs.ErrClosed, errs.Quote(w.Name))
 	case w.ctx.Err() != nil:
 		err = fmt.Errorf("holdfast: waiting for %s: %w", errs.Quote(w.Name), script.ContextError(w.ctx))
