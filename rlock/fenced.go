@@ -109,6 +109,8 @@ func (l *FencedLock) DeleteToken(ctx context.Context) (bool, error) {
 }
 
 var (
+	//go:embed token.lua
+	tokenSrc string
 	//go:embed take_fenced.lua
 	takeFencedSrc string
 	//go:embed raise_token.lua
@@ -116,7 +118,7 @@ var (
 	//go:embed delete_token.lua
 	deleteTokenSrc string
 
-	takeFencedScript  = script.New("take_fenced.lua", holderSrc+takeFencedSrc)
-	raiseTokenScript  = script.New("raise_token.lua", holderSrc+raiseTokenSrc)
-	deleteTokenScript = script.New("delete_token.lua", holderSrc+deleteTokenSrc)
+	takeFencedScript  = script.New("take_fenced.lua", holderSrc+tokenSrc+takeFencedSrc)
+	raiseTokenScript  = script.New("raise_token.lua", holderSrc+tokenSrc+raiseTokenSrc)
+	deleteTokenScript = script.New("delete_token.lua", holderSrc+tokenSrc+deleteTokenSrc)
 )

@@ -72,17 +72,3 @@ local function tell(channel)
   local told = redis.pcall('PUBLISH', channel, '0')
   return type(told) == 'number' and told or -1
 end
-
--- last_token returns the last fencing token, nil if the key holds none.
-local function last_token(key)
-  local last = redis.pcall('GET', key) -- pcall: a key of another type
-  if last == false then
-    return 0
-  end
-  if type(last) == 'table' and not string.find(last.err, 'WRONGTYPE', 1, true) then
-    redis.call('GET', key) -- a right that is missing: say so
-  end
-  if type(last) == 'string' and (last == '0' or string.find(last, '^[1-9]%d*$')) then
-    return tonumber(last)
-  end
-end

@@ -266,20 +266,16 @@ func briefly(ctx context.Context) (context.Context, context.CancelFunc) {
 // process sends a command, alone or together with others to the same server, and returns when
 // it has its answer.
 func (r *Runner) process(ctx context.Context, c *Call, cmd command) (err error) {
-	bound := r.sending
 	if c.brief {
-		bound = briefly
 		defer func() { // on a caller's goroutine, who may recover, and leave the answer unheard
 			if p := recover(); p != nil {
 				err = fmt.Errorf("a hook of the go-redis client panicked: %v", p)
 			}
 		}()
 	}
-	ctx, cancel := bound(ctx)
-	defer cancel()
 	server := r.Server(c.key())
 	if server == nil && r.cluster != nil {
-		return r.rdb.Process(ctx, cmd)
+		return r.single(ctx, cmd, c.brief)
 	}
 	r.lanes.mu.Lock()
 	l := r.lanes.to(server)
@@ -287,7 +283,7 @@ func (r *Runner) process(ctx context.Context, c *Call, cmd command) (err error) 
 		l.inFlight++
 		r.lanes.mu.Unlock()
 		defer r.lanes.landed(l)
-		return r.single(ctx, cmd)
+		return r.single(ctx, cmd, c.brief)
 	}
 	g, first := l.join(cmd)
 	r.lanes.mu.Unlock()
@@ -299,8 +295,10 @@ func (r *Runner) process(ctx context.Context, c *Call, cmd command) (err error) 
 	defer r.lanes.landed(l)
 	defer close(g.back)
 	if len(g.cmds) == 1 {
-		return r.single(ctx, cmd)
+		return r.single(ctx, cmd, c.brief)
 	}
+	ctx, cancel := r.sending(ctx)
+	defer cancel()
 	pipe := r.rdb.Pipeline()
 	_ = pipe.BatchProcess(ctx, g.cmds...) // queues only
 	exec(ctx, pipe)
@@ -315,7 +313,13 @@ const mistrust = time.Minute
 
 // single sends one command by itself. After one without an answer all idle connections may be dead, as when a
 // firewall has forgotten them, and each would cost the time of a read: go-redis has others for pipelines.
-func (r *Runner) single(ctx context.Context, cmd command) error {
+func (r *Runner) single(ctx context.Context, cmd command, brief bool) error {
+	bound := r.sending
+	if brief {
+		bound = briefly
+	}
+	ctx, cancel := bound(ctx)
+	defer cancel()
 	if at := r.trouble.silence.Load(); at == nil || time.Since(*at) > mistrust || r.cluster != nil {
 		return r.rdb.Process(ctx, cmd)
 	}
