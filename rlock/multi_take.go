@@ -168,9 +168,9 @@ func (t *taking) explain(refused int, err error) error {
 	case t.ctx.Err() != nil:
 		return errLeft(t.ctx, t.name, err)
 	case isTaken && len(t.members) > 1:
-		return fmt.Errorf("%w, by its member %s", &errs.NotAcquiredError{Name: t.name, Remaining: taken.Remaining}, errs.Quote(t.members[refused].Name()))
+		return fmt.Errorf("%w, by its member %s", &errs.NotAcquiredError{Name: t.name, Remaining: taken.Remaining, Holder: taken.Holder}, errs.Quote(t.members[refused].Name()))
 	case isTaken:
-		return &errs.NotAcquiredError{Name: t.name, Remaining: taken.Remaining}
+		return &errs.NotAcquiredError{Name: t.name, Remaining: taken.Remaining, Holder: taken.Holder}
 	case errors.Is(err, errs.ErrNotAcquired): // a Locker of the user's own
 		return fmt.Errorf("%w: %w", &errs.NotAcquiredError{Name: t.name, Remaining: -1}, err)
 	}

@@ -176,14 +176,14 @@ func (v *voting) explain(err error) error {
 // servers answer, or because of something that another try won't change.
 func (v *voting) verdict(granted int, failed []error) (final bool, err error) {
 	var silent, broken []error
-	var remaining []time.Duration
+	var refusals []errs.NotAcquiredError
 	for _, err := range failed {
 		var taken *errs.NotAcquiredError
 		switch {
 		case errors.As(err, &taken):
-			remaining = append(remaining, taken.Remaining)
+			refusals = append(refusals, *taken)
 		case errors.Is(err, errs.ErrNotAcquired):
-			remaining = append(remaining, -1)
+			refusals = append(refusals, errs.NotAcquiredError{Remaining: -1})
 		case script.Temporary(err):
 			silent = append(silent, err)
 		default:
@@ -193,12 +193,13 @@ func (v *voting) verdict(granted int, failed []error) (final bool, err error) {
 	switch {
 	case len(broken) > len(v.members)-v.need:
 		return true, fmt.Errorf("holdfast: lock %s: %w", errs.Quote(v.name), errors.Join(broken...))
-	case granted+len(remaining) >= v.need:
+	case granted+len(refusals) >= v.need:
 		// Once as many are free as are missing; a negative time, without an end, is the longest.
-		slices.SortFunc(remaining, func(a, b time.Duration) int { return cmp.Compare(uint64(a), uint64(b)) })
-		return false, &errs.NotAcquiredError{Name: v.name, Remaining: remaining[v.need-granted-1]}
+		slices.SortFunc(refusals, func(a, b errs.NotAcquiredError) int { return cmp.Compare(uint64(a.Remaining), uint64(b.Remaining)) })
+		last := refusals[v.need-granted-1]
+		return false, &errs.NotAcquiredError{Name: v.name, Remaining: last.Remaining, Holder: last.Holder}
 	}
-	return false, fmt.Errorf("%w: lock %s: %d of its %d members answered: %w", errs.ErrUnavailable, errs.Quote(v.name), granted+len(remaining), len(v.members),
+	return false, fmt.Errorf("%w: lock %s: %d of its %d members answered: %w", errs.ErrUnavailable, errs.Quote(v.name), granted+len(refusals), len(v.members),
 		errors.Join(append(silent, broken...)...))
 }
 

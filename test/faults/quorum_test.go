@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
@@ -53,6 +54,19 @@ func (f *three) lockAll(t *testing.T) (h *holdfast.Hold) {
 		return true
 	})
 	return h
+}
+
+// Several locks say who is in the way, as a single one does.
+func TestRefusalOfSeveralNamesTheHolder(t *testing.T) {
+	f := newThree(t, holdfast.WithLabel("orders-7f9c"))
+	h, other := f.lockAll(t), threeOf(t, f.servers)
+	c := connect(t)
+	for _, l := range []rlock.Locker{other.quorum, c.MultiLock(other.locks...), c.MultiLock(other.locks[0])} {
+		_, err := l.TryLock(t.Context())
+		require.ErrorIs(t, err, holdfast.ErrNotAcquired)
+		assert.ErrorContains(t, err, "orders-7f9c")
+	}
+	require.NoError(t, h.Unlock(t.Context()))
 }
 
 // One server of three that is down, stopped or slow doesn't matter.
