@@ -35,7 +35,7 @@ demo-svg: ## the moving picture of the README, made of what the demo prints
 llms: ## llms.txt, for coding assistants, made of the code
 	@go run ./test/llms > .llms.new && mv .llms.new llms.txt
 
-bench-peers: ## beside other libraries, 4 minutes; writes docs/benchmarks.md and its picture; ROUNDS=1 is the short form
+bench-peers: ## beside other libraries, 5 minutes; writes docs/benchmarks.md and its picture; ROUNDS=1 is the short form
 	@scripts/test.sh --setup
 	@go run ./test/bench/peers -rounds $(or $(ROUNDS),3) -out docs
 

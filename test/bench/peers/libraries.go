@@ -12,6 +12,8 @@ import (
 	"github.com/go-redsync/redsync/v4"
 	"github.com/go-redsync/redsync/v4/redis/goredis/v9"
 	"github.com/redis/go-redis/v9"
+	"github.com/redis/rueidis"
+	"github.com/redis/rueidis/rueidislock"
 
 	"github.com/holdfast-go/holdfast"
 )
@@ -65,6 +67,12 @@ var contestants = []contestant{
 		open:     openRedislock(5 * time.Millisecond),
 	},
 	{
+		Name:     "rueidislock",
+		Module:   "github.com/redis/rueidis",
+		Settings: "`KeyMajority: 1` and `NoLoopTracking`, as it advises for one server, and 1 s for an answer (`TryNextAfter`): waiters are notified; the lease of 5 s is renewed",
+		open:     openRueidislock,
+	},
+	{
 		Name:     "bare loop",
 		Module:   "github.com/redis/go-redis/v9",
 		Settings: "`SetNX` again and again without a pause, and a script that deletes the key if it is still one's own",
@@ -111,6 +119,35 @@ func openRedislock(pause time.Duration) func(string) (lockFunc, io.Closer, error
 			return lock.Release, err
 		}, rdb, nil
 	}
+}
+
+func openRueidislock(addr string) (lockFunc, io.Closer, error) {
+	locker, err := rueidislock.NewLocker(rueidislock.LockerOption{
+		ClientOption: rueidis.ClientOption{InitAddress: []string{addr}},
+		KeyMajority:  1, NoLoopTracking: true, TryNextAfter: time.Second,
+	})
+	return func(ctx context.Context, name string) (func(context.Context) error, error) {
+		// It releases a lock when the context of the call ends. Here that must end the wait alone.
+		waiting, cancel := context.WithCancel(context.WithoutCancel(ctx))
+		stop := context.AfterFunc(ctx, cancel)
+		_, release, err := locker.WithContext(waiting, name)
+		if !stop() || err != nil {
+			cancel()
+			return nil, errors.Join(err, ctx.Err())
+		}
+		return func(context.Context) error {
+			defer cancel()
+			release() // waits for Redis, and reports nothing
+			return nil
+		}, nil
+	}, rueidisCloser{locker}, err
+}
+
+type rueidisCloser struct{ locker rueidislock.Locker }
+
+func (c rueidisCloser) Close() error {
+	c.locker.Close()
+	return nil
 }
 
 // unlockScript returns nil, for go-redis an error, if the lock was lost.

@@ -56,18 +56,18 @@ func TestTwoHoldersAreSeen(t *testing.T) {
 
 func TestPageSaysWhoIsAhead(t *testing.T) {
 	rows := []row{
-		{"a", rate, []float64{5000, 6170, 1, 1, 1, 99960}},
-		{"b", rate, []float64{5000, 1, 2500, 1, 1, 99960}},
-		{"c", delay, []float64{0.333, 95, 4, 50, 4.5, 0.1}},
-		{"d", delay, []float64{1.05, 95, 4, 50, 1, 0.1}},
+		{"a", rate, []float64{5000, 6170, 1, 1, 1, 1, 99960}},
+		{"b", rate, []float64{5000, 1, 2500, 1, 1, 1, 99960}},
+		{"c", delay, []float64{0.333, 95, 4, 50, 4.5, 9, 0.1}},
+		{"d", delay, []float64{1.05, 95, 4, 50, 1, 9, 0.1}},
 	}
 	text, err := page{Rows: rows, Contestants: contestants}.markdown()
 	require.NoError(t, err)
 	for _, line := range []string{
-		"| a | " + rate + " | 5,000 | 6,170 | 1 | 1 | 1 | 100,000 | redsync: 1.2 times |\n",
-		"| b | " + rate + " | 5,000 | 1 | 2,500 | 1 | 1 | 100,000 | holdfast: 2.0 times |\n",
-		"| c | " + delay + " | 0.333 | 95 | 4 | 50 | 4.5 | 0.1 | holdfast: 12.0 times |\n",
-		"| d | " + delay + " | 1.05 | 95 | 4 | 50 | 1 | 0.1 | none |\n",
+		"| a | " + rate + " | 5,000 | 6,170 | 1 | 1 | 1 | 1 | 100,000 | redsync: 1.2 times |\n",
+		"| b | " + rate + " | 5,000 | 1 | 2,500 | 1 | 1 | 1 | 100,000 | holdfast: 2.0 times |\n",
+		"| c | " + delay + " | 0.333 | 95 | 4 | 50 | 4.5 | 9 | 0.1 | holdfast: 12.0 times |\n",
+		"| d | " + delay + " | 1.05 | 95 | 4 | 50 | 1 | 9 | 0.1 | none |\n",
 	} {
 		require.Contains(t, string(text), line)
 	}
