@@ -3,6 +3,7 @@ package bench
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -13,46 +14,51 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// Bar: 64 goroutines of one client on one name, 2000 acquisitions: at most 3
-// commands each, all served, one at a time.
+// Bar: 64 goroutines of one client take one name equally often, one at a time: at least 10 times
+// what the floor does alone, at most 0.3 commands each, the longest wait at most 5 times the median.
+// A wait lasts from a goroutine's release to its next grant. Figures are medians of the rounds.
 func BenchmarkContended64(b *testing.B) {
-	const goroutines, acquisitions = 64, 2000
-	s := newSide(b, server.Options())
+	const goroutines, each, rounds, alone = 64, 100, 15, 500
+	s, f, ctx := newSide(b, server.Options()), newFloor(b), b.Context()
 	l := s.Lock("contended")
 	for b.Loop() {
+		var ratios, spreads []float64
 		s.commands.Reset()
-		var wg sync.WaitGroup
-		inside, served := 0, 0 // guarded by the lock
-		todo := make(chan struct{}, acquisitions)
-		for range acquisitions {
-			todo <- struct{}{}
+		for range rounds {
+			start := time.Now()
+			for range alone {
+				f.pair(ctx, b)
+			}
+			least := time.Since(start).Seconds() / alone
+
+			var wg sync.WaitGroup
+			waits := make([]float64, 0, goroutines*each) // guarded by the lock
+			start = time.Now()
+			for range goroutines {
+				wg.Go(func() {
+					since := time.Now()
+					for range each {
+						h, err := l.Lock(ctx)
+						if err == nil {
+							now := time.Now()
+							waits, since = append(waits, now.Sub(since).Seconds()), now
+							err = h.Unlock(ctx)
+						}
+						if err != nil {
+							b.Error(err)
+							return
+						}
+					}
+				})
+			}
+			wg.Wait()
+			ratios = append(ratios, least*goroutines*each/time.Since(start).Seconds())
+			require.Len(b, waits, goroutines*each, "two were inside at once")
+			spreads = append(spreads, slices.Max(waits)/median(waits))
 		}
-		close(todo)
-		start := time.Now()
-		for range goroutines {
-			wg.Go(func() {
-				for range todo {
-					h, err := l.Lock(context.Background())
-					if err != nil {
-						b.Error(err)
-						return
-					}
-					inside++
-					if inside != 1 {
-						b.Errorf("%d inside", inside)
-					}
-					inside--
-					served++
-					if err := h.Unlock(context.Background()); err != nil {
-						b.Error(err)
-					}
-				}
-			})
-		}
-		wg.Wait()
-		require.Equal(b, acquisitions, served)
-		b.ReportMetric(float64(s.commands.Total())/acquisitions, "commands/acquisition")
-		b.ReportMetric(float64(time.Since(start).Microseconds())/acquisitions, "µs/acquisition")
+		b.ReportMetric(median(ratios), "of_floor")
+		b.ReportMetric(median(spreads), "longest/median_wait")
+		b.ReportMetric(float64(s.commands.Total())/(rounds*goroutines*each), "commands/acquisition")
 	}
 	b.ReportMetric(0, "ns/op")
 }

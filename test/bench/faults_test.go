@@ -272,6 +272,9 @@ func child(role string) int {
 	if url, ok := strings.CutPrefix(role, turnsRole); ok {
 		return turnsChild(url)
 	}
+	if addr, ok := strings.CutPrefix(role, handOverRole); ok {
+		return handOverChild(addr)
+	}
 	if strings.HasPrefix(role, semaphoreRole) {
 		return semaphoreChild(role)
 	}

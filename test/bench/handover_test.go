@@ -2,12 +2,17 @@ package bench
 
 import (
 	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
 	"testing"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
+	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
 )
 
@@ -42,54 +47,67 @@ func BenchmarkDistant(b *testing.B) {
 	b.ReportMetric(0, "ns/op")
 }
 
-// Bar: from one client's Unlock to the grant of another that waits, at most 2.5 times as long as
+const handOverRole = "hand-over "
+
+// Bar: from one process's Unlock to the grant of another that waits, at most 2.5 times as long as
 // for one that asks again without a pause.
 func BenchmarkHandOver(b *testing.B) {
 	const rounds = 300
+	holder, f, ctx := newSide(b, server.Options()), newFloor(b), b.Context()
+	_, out := startChild(b, handOverRole+server.Addr())
+	grants := json.NewDecoder(out)
+	// handOver has the other process wait in one of the two ways, and returns the µs until it is in.
+	handOver := func(way string, release func() error) float64 {
+		asked := serverCalls(b, f.rdb, "evalsha")
+		require.NoError(b, f.rdb.RPush(ctx, "hand-over:way", way).Err())
+		eventually(b, 20*time.Second, "it waits", func() bool { return serverCalls(b, f.rdb, "evalsha") >= asked+2 })
+		released, granted := time.Now(), time.Time{}
+		require.NoError(b, release())
+		require.NoError(b, grants.Decode(&granted))
+		return float64(granted.Sub(released).Microseconds())
+	}
 	for b.Loop() {
-		holder, waiter, f := newSide(b, server.Options()), newSide(b, server.Options()), newFloor(b)
-		ctx := context.Background()
 		var notified, spinning []float64
 		for range rounds {
 			hold, err := holder.Lock("hand-over").Lock(ctx)
 			require.NoError(b, err)
-			waiter.commands.Reset()
-			in := make(chan time.Time)
-			go func() {
-				next, err := waiter.Lock("hand-over").Lock(ctx)
-				in <- time.Now()
-				if err != nil || next.Unlock(ctx) != nil {
-					b.Error("the waiter failed")
-				}
-				in <- time.Now()
-			}()
-			eventually(b, 20*time.Second, "it waits", func() bool { return waiter.commands.Count("evalsha") >= 2 })
-			start := time.Now()
-			require.NoError(b, hold.Unlock(ctx))
-			notified = append(notified, float64((<-in).Sub(start).Microseconds()))
-			<-in
+			notified = append(notified, handOver("notified", func() error { return hold.Unlock(ctx) }))
 
 			require.NoError(b, f.lock.Run(ctx, f.rdb, []string{"floor"}, "owner", 30000).Err())
-			asked := make(chan struct{}, 1)
-			go func() {
-				var err error
-				for n := 0; n == 0 && err == nil; {
-					n, err = f.lock.Run(ctx, f.rdb, []string{"floor"}, "next", 30000).Int()
-					select {
-					case asked <- struct{}{}:
-					default:
-					}
-				}
-				in <- time.Now()
-			}()
-			<-asked
-			start = time.Now()
-			require.NoError(b, f.unlock.Run(ctx, f.rdb, []string{"floor", "channel"}, "owner").Err())
-			spinning = append(spinning, float64((<-in).Sub(start).Microseconds()))
-			require.NoError(b, f.unlock.Run(ctx, f.rdb, []string{"floor", "channel"}, "next").Err())
+			spinning = append(spinning, handOver("spinning", func() error {
+				return f.unlock.Run(ctx, f.rdb, []string{"floor", "channel"}, "owner").Err()
+			}))
 		}
 		b.ReportMetric(median(notified), "µs")
 		b.ReportMetric(median(notified)/median(spinning), "of_spinning")
 	}
 	b.ReportMetric(0, "ns/op")
+}
+
+// handOverChild is the process that waits. It prints the time of each grant, until it is killed.
+func handOverChild(addr string) int {
+	ctx, f := context.Background(), floorOn(redis.NewClient(&redis.Options{Addr: addr}))
+	c, err := holdfast.Open("redis://" + addr)
+	for err == nil {
+		var way []string
+		var granted time.Time
+		switch way, err = f.rdb.BLPop(ctx, 0, "hand-over:way").Result(); {
+		case err != nil:
+		case way[1] == "notified":
+			var hold *holdfast.Hold
+			if hold, err = c.Lock("hand-over").Lock(ctx); err == nil {
+				granted, err = time.Now(), hold.Unlock(ctx)
+			}
+		default:
+			for n := 0; n == 0 && err == nil; {
+				n, err = f.lock.Run(ctx, f.rdb, []string{"floor"}, "next", 30000).Int()
+			}
+			granted, err = time.Now(), errors.Join(err, f.unlock.Run(ctx, f.rdb, []string{"floor", "channel"}, "next").Err())
+		}
+		if err == nil {
+			err = json.NewEncoder(os.Stdout).Encode(granted)
+		}
+	}
+	fmt.Fprintln(os.Stderr, err)
+	return 1
 }

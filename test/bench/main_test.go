@@ -1,5 +1,5 @@
 // Package bench measures what holdfast promises: `make bench`. Everything runs
-// in one process against one redis-server that the run starts; rival code takes
+// against a redis-server that the run starts; rival code takes
 // turns with ours, round by round, so that a busy machine slows both.
 package bench
 

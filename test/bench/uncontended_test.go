@@ -18,9 +18,11 @@ type floor struct {
 	lock, unlock *redis.Script
 }
 
-func newFloor(b testing.TB) *floor {
+func newFloor(b testing.TB) *floor { return floorOn(server.Client(b)) }
+
+func floorOn(rdb *redis.Client) *floor {
 	return &floor{
-		rdb: server.Client(b),
+		rdb: rdb,
 		lock: redis.NewScript(`
 			if redis.call('EXISTS', KEYS[1]) == 1 then return 0 end
 			redis.call('HSET', KEYS[1], ARGV[1], 1)
@@ -57,7 +59,7 @@ func pair(ctx context.Context, b testing.TB, l holdfast.Locker) {
 }
 
 // Bar: 2 commands, both EVALSHA; at least 0.7 of the floor's throughput, 0.85 without a context that can end, median
-// of the rounds; at most 25 allocations above it.
+// of the rounds.
 func BenchmarkUncontended(b *testing.B) {
 	const rounds, pairs = 30, 500
 	for name, ctx := range map[string]func() (context.Context, context.CancelFunc){
