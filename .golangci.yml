@@ -218,7 +218,7 @@ linters:
   exclusions:
     generated: strict
     rules:
-      # `defer hold.Unlock(ctx)` is how holds are given back, and the README shows
+      # `defer hold.Unlock(ctx)` is how holds are released, and the README shows
       # it; in tests and programs, what is closed on the way out has no error worth
       # reading.
       - path: (_test\.go|internal/(faultproxy|locktest|redistest|scripttest)/.*|^(cmd|examples|integration|holdfasttest|test/bench/peers)/.*)$

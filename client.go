@@ -236,7 +236,7 @@ func (c *Client) Resume(ctx context.Context, handle string, opts ...rlock.Option
 // rolling deploy calls, after the work under its locks has ended. Work that goes on
 // loses its protection: its context ends with ErrReleased, and its own Unlock is
 // ErrNotHeld. When ctx ends, what is still held is left to expire, and named in the
-// error. Errors: those of the releases, joined; ErrUncertain if a request under way has no answer.
+// error. Errors: those of the releases, joined; ErrUncertain if a request in flight has no answer.
 func (c *Client) Shutdown(ctx context.Context) error {
 	if err := checkContext(ctx, "Shutdown"); err != nil {
 		return errors.Join(err, c.Close())

@@ -9,7 +9,7 @@ var (
 	// long. Never used for a failure of Redis.
 	ErrNotAcquired = errs.ErrNotAcquired
 	// ErrNotHeld: there is nothing to give back or extend. A *NotHeldError says
-	// why: never held, expired or lost, already given back.
+	// why: never held, expired or lost, already released.
 	ErrNotHeld = errs.ErrNotHeld
 	// ErrLost: the hold ended without its holder's doing. It is the cause with
 	// which Hold.Context ends.

@@ -31,7 +31,7 @@ func ExampleClient() {
 	}
 	fmt.Println("holding", hold.Name())
 	fmt.Println("unlock:", hold.Unlock(ctx))
-	fmt.Println("shutdown:", client.Shutdown(ctx)) // gives back what is still held
+	fmt.Println("shutdown:", client.Shutdown(ctx)) // releases what is still held
 	// Output:
 	// holding example:order
 	// unlock: <nil>
@@ -92,7 +92,7 @@ func ExampleNotHeldError() {
 	fmt.Println(why())
 	// Output:
 	// never held by this owner
-	// already given back
+	// already released
 	// expired or lost
 }
 

@@ -82,7 +82,7 @@ func TestGuardGivesBack(t *testing.T) {
 				require.NoError(t, err)
 				require.Equal(t, 1, n)
 			}
-			require.False(t, exists(t, rdb, t.Name()), "not given back")
+			require.False(t, exists(t, rdb, t.Name()), "not released")
 			require.ErrorIs(t, context.Cause(held), holdfast.ErrReleased)
 		})
 	}

@@ -52,7 +52,7 @@ func (c *Client) Inspect(ctx context.Context, name string) (Info, error) {
 // h[ae]llo) and have a primitive: locks of all kinds, semaphores, latches, rate
 // limiters, each once. Numbers of other programs look like semaphores, and are
 // shown as KindCounter; what is no primitive is left out. Locks that are free
-// don't exist in Redis, but for the tokens of fenced ones.
+// don't exist in Redis, except for the tokens of fenced ones.
 //
 //	for info, err := range client.Locks(ctx, "order:*") { … }
 //

@@ -17,7 +17,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// listed goes through Locks and answers what it saw; each name once.
+// listed goes through Locks and returns what it saw; each name once.
 func listed(t *testing.T, c *holdfast.Client, pattern string) map[string]holdfast.Kind {
 	t.Helper()
 	found := make(map[string]holdfast.Kind)

@@ -79,7 +79,7 @@ func TestHoldBelongsToWhoTookIt(t *testing.T) {
 	_, err = l.TryLock(other)
 	require.ErrorIs(t, err, holdfast.ErrNotAcquired)
 	require.ErrorIs(t, l.Unlock(other), holdfast.ErrNotHeld)
-	require.NoError(t, h.Unlock(other), "a Hold needs no owner to be given back")
+	require.NoError(t, h.Unlock(other), "a Hold needs no owner to be released")
 }
 
 // Ids that can't be told apart from other things in Redis are refused.

@@ -345,7 +345,7 @@ func (t *Table) failed(ctx context.Context, what string, err error) error {
 // tries is how often a write is tried whose refusal can't be explained.
 const tries = 3
 
-// check checks token and columns, and answers the columns quoted.
+// check checks token and columns, and returns the columns quoted.
 func (t *Table) check(token int64, set []Assignment) ([]string, error) {
 	if err := checkToken(token); err != nil {
 		return nil, err

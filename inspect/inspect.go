@@ -16,7 +16,7 @@ var inspectSrc string
 
 var inspectScript = script.New("inspect.lua", inspectSrc)
 
-// One answers what stands at a name, in one round trip.
+// One returns what stands at a name, in one round trip.
 func One(ctx context.Context, s *hold.Services, name string) (Info, error) {
 	if ctx == nil {
 		return Info{}, hold.ErrNilContext("inspect", name)

@@ -47,7 +47,7 @@ local function text(key)
   return typeOf(key) == 'string' and redis.call('STRLEN', key) <= 20 and redis.call('GET', key)
 end
 
--- reads answers how long the longest of an owner's n read holds lasts.
+-- reads returns how long the longest of an owner's n read holds lasts.
 local function reads(owner, n)
   local longest = -2
   for i = math.max(1, n - 99), n do
@@ -57,7 +57,7 @@ local function reads(owner, n)
   return longest
 end
 
--- left answers how many permits the window of a limiter has, -1 if nothing says so.
+-- left returns how many permits the window of a limiter has, -1 if nothing says so.
 local function left(rate, interval)
   if typeOf(KEYS[10]) ~= 'zset' then
     return rate

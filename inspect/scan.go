@@ -26,7 +26,7 @@ const (
 	pageSize = 200
 )
 
-// All answers what stands at the names that match pattern.
+// All returns what stands at the names that match pattern.
 func All(ctx context.Context, s *hold.Services, pattern string) iter.Seq2[Info, error] {
 	return func(yield func(Info, error) bool) {
 		w := &walk{Services: s, ctx: ctx, mapper: newMapper(s.MapName), seen: make(map[string]bool), yield: yield}

@@ -18,7 +18,7 @@ import (
 // expiry, and what waits are not.
 const watchEvery = time.Second
 
-// Watch answers what stands at a name, and again after each change.
+// Watch returns what stands at a name, and again after each change.
 func Watch(ctx context.Context, s *hold.Services, name string) iter.Seq2[Info, error] {
 	return func(yield func(Info, error) bool) {
 		if ctx == nil {

@@ -57,7 +57,7 @@ func (b *bench) close() {
 	b.tasks.Wait()
 }
 
-// channel answers a channel name that no other test uses.
+// channel returns a channel name that no other test uses.
 func (b *bench) channel(i int) string { return fmt.Sprintf("%s:%d", b.t.Name(), i) }
 
 func (b *bench) subscribed(channel string) bool {

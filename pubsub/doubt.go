@@ -42,7 +42,7 @@ func (h *Hub) clustered() bool {
 	return ok
 }
 
-// left answers the nodes that aren't the masters of their links' channels any more.
+// left returns the nodes that aren't the masters of their links' channels any more.
 // One channel of each is looked at: a slot that moves alone tells by itself.
 func (h *Hub) left() map[string]bool {
 	cluster, ok := h.rdb.(*redis.ClusterClient)
@@ -93,7 +93,7 @@ func (l *link) begin() {
 	}
 }
 
-// proveLocked answers what a link in doubt has to do now, and otherwise when it has
+// proveLocked returns what a link in doubt has to do now, and otherwise when it has
 // to be looked at again; zero: it isn't in doubt.
 func (l *link) proveLocked(now time.Time) (kind string, again time.Time) {
 	if !l.renewAt.IsZero() {

@@ -10,8 +10,8 @@ import (
 )
 
 // go-redis' failover client closes the connections of commands when a sentinel names
-// a new master, and leaves those of pub/sub where they are. Who has commands under way
-// is told by Doubt. Who only waits would hear nothing until the old master is made a
+// a new master, and leaves those of pub/sub where they are. A client that has commands in flight
+// is told by Doubt. A client that only waits would hear nothing until the old master is made a
 // replica, some two seconds later: so a quiet link looks where the commands go.
 
 // lookEvery is how often.
@@ -74,7 +74,7 @@ func (l *link) follow() {
 
 // due reports whether to go on, as long as there is a connection, and whether to look:
 // somebody waits for a message and none has come for a while, or where commands go
-// isn't known yet. Who may not go on doesn't follow any more, in the same moment: the
+// isn't known yet. A link that may not go on doesn't follow any more, in the same moment: the
 // next connection begins another.
 func (l *link) due(now time.Time) (goOn, look bool) {
 	l.mu.Lock()

@@ -75,7 +75,7 @@ func TestAllSlotsAreAskedForTogether(t *testing.T) {
 	}
 }
 
-// Of several commands under way a refusal is the answer to the first that has none.
+// Of several commands in flight a refusal is the answer to the first that has none.
 func TestRefusalAmongSeveralCommands(t *testing.T) {
 	l := newShardLink("a{1}", "b{1}", "a{2}", "b{2}", "a{3}", "b{3}")
 	states := func(channels []string) (s []state) {

@@ -75,7 +75,7 @@ func (h *Hub) Subscribe(channel string) *Subscription {
 	return s
 }
 
-// topicLocked answers the channel's topic, and makes it if there is none.
+// topicLocked returns the channel's topic, and makes it if there is none.
 func (h *Hub) topicLocked(channel string) *topic {
 	home := h.nowhere
 	if h.plain != nil {

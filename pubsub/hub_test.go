@@ -121,7 +121,7 @@ func TestThousandChannelsAtOnce(t *testing.T) {
 	require.Zero(t, b.log.count(lostText), b.log)
 }
 
-// Whoever comes while a command is under way waits for the next one, which
+// Whoever comes while a command is in flight waits for the next one, which
 // takes them all.
 func TestOneSubscribeAtATime(t *testing.T) {
 	p := faultproxy.New(t, server.Addr())

@@ -86,12 +86,12 @@ type link struct {
 	// open are the topics with something to do: wanted, or without a waiter.
 	// What is confirmed and in use, which may be many thousands, is not looked at.
 	open map[string]*topic
-	// pending are the channels of the commands under way, which are of one kind.
+	// pending are the channels of the commands in flight, which are of one kind.
 	// pendingFrom is when they were sent, or answered last.
 	pending     map[string]struct{}
 	pendingKind string
 	pendingFrom time.Time
-	// sent are the commands under way, in their order: an error is the answer to the
+	// sent are the commands in flight, in their order: an error is the answer to the
 	// first that has none yet.
 	sent       [][]string
 	lastRead   time.Time
@@ -130,10 +130,10 @@ func (h *Hub) newLink(v verbs, connect func(context.Context) *redis.PubSub) *lin
 	return l
 }
 
-// carries answers the channel's topic, unless it is about to go.
+// carries returns the channel's topic, unless it is about to go.
 func (l *link) carries(channel string) *topic {
 	t := l.topics[channel]
-	if t == nil || t.state == leaving { // an UNSUBSCRIBE under way is answered first
+	if t == nil || t.state == leaving { // an UNSUBSCRIBE in flight is answered first
 		return nil
 	}
 	return t
@@ -231,7 +231,7 @@ func (l *link) dropUnusedLocked() {
 // noteLocked keeps open true after a change of t.
 func (l *link) noteLocked(t *topic) {
 	switch {
-	case l.topics[t.channel] != t: // made anew while its UNSUBSCRIBE was under way
+	case l.topics[t.channel] != t: // made anew while its UNSUBSCRIBE was in flight
 	case t.state == wanted, len(t.subs) == 0:
 		l.open[t.channel] = t
 	default:
@@ -345,7 +345,7 @@ func send(ctx context.Context, ps *redis.PubSub, kind string, channels []string)
 // bare is a command without channels.
 var bare = [][]string{nil}
 
-// next decides what to send now: commands of one kind, which are then under way
+// next decides what to send now: commands of one kind, which are then in flight
 // together; and how long to sleep when nothing comes.
 func (l *link) next(now time.Time) (kind string, commands [][]string, sleep time.Duration) {
 	l.mu.Lock()
@@ -434,7 +434,7 @@ func (l *link) together(channels []string) (commands [][]string) {
 	return commands
 }
 
-// sendLocked notes a command as under way.
+// sendLocked notes a command as in flight.
 func (l *link) sendLocked(kind string, channels []string, now time.Time) {
 	to := asked
 	if kind == l.verbs.unsubscribe {

@@ -90,13 +90,13 @@ func (l *link) answered(kind, channel string) {
 		case leaving:
 			delete(l.topics, channel)
 			delete(l.open, channel)
-		case wanted, confirmed: // made anew while the UNSUBSCRIBE was under way
+		case wanted, confirmed: // made anew while the UNSUBSCRIBE was in flight
 		}
 	}
 	l.answeredLocked(channel)
 }
 
-// answeredLocked notes that something under way has its answer.
+// answeredLocked notes that something in flight has its answer.
 func (l *link) answeredLocked(channels ...string) {
 	for _, c := range channels {
 		delete(l.pending, c)
@@ -108,7 +108,7 @@ func (l *link) answeredLocked(channels ...string) {
 	}
 }
 
-// refusedLocked answers the channels of the first command that has no answer yet.
+// refusedLocked returns the channels of the first command that has no answer yet.
 func (l *link) refusedLocked() []string {
 	for ; len(l.sent) > 0; l.sent = l.sent[1:] {
 		for _, c := range l.sent[0] {
@@ -127,7 +127,7 @@ func (l *link) refused(err error) {
 	}
 }
 
-// refuse answers the channel that was refused, if it was one alone. moved: this
+// refuse returns the channel that was refused, if it was one alone. moved: this
 // node doesn't serve it now.
 func (l *link) refuse(moved bool) (channel string) {
 	l.mu.Lock()

@@ -72,7 +72,7 @@ func (h *Hub) settle(ctx context.Context) error {
 	return nil
 }
 
-// shardOf answers the link to the node that has the channel's slot: the only one
+// shardOf returns the link to the node that has the channel's slot: the only one
 // there is, if it isn't a cluster.
 func (h *Hub) shardOf(ctx context.Context, channel string) (*link, error) {
 	addr, connect := "", func(ctx context.Context) *redis.PubSub { return h.rdb.SSubscribe(ctx) }

@@ -73,7 +73,7 @@ func newPeer(t testing.TB) *peer {
 	return &peer{newClient(t, rdb, noPoll), sent}
 }
 
-// await starts n calls of Await on each latch, and answers where they report once
+// await starts n calls of Await on each latch, and returns where they report once
 // all are parked: refused, subscribed, and refused once more.
 func (p *peer) await(t testing.TB, n int, latches ...*rlatch.Latch) <-chan error {
 	t.Helper()

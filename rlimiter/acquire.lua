@@ -28,7 +28,7 @@ function operations.acquire(wanted, member, ...)
   end
   local w = look()
 
-  -- refuse answers when the grant that was made at this time leaves the window.
+  -- refuse returns when the grant that was made at this time leaves the window.
   local function refuse(at)
     if w.drop > 0 then
       tidy(w, 0)

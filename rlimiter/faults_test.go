@@ -29,7 +29,7 @@ func throughProxy(t testing.TB, read time.Duration, opts ...holdfast.Option) (*h
 
 var anyScript = faultproxy.Cmd("EVALSHA", "EVAL")
 
-// What is sent twice is taken, or given back, once; also if the first copy runs when
+// What is sent twice is taken, or released, once; also if the first copy runs when
 // the second has been answered.
 func TestAcquireSentTwiceCountsOnce(t *testing.T) {
 	c, proxy := throughProxy(t, 200*time.Millisecond)
@@ -59,7 +59,7 @@ func TestAcquireSentTwiceCountsOnce(t *testing.T) {
 	require.EqualValues(t, left, available(t, watch))
 }
 
-// An acquisition whose caller leaves while its reply is under way takes nothing in
+// An acquisition whose caller leaves while its reply is in flight takes nothing in
 // the end, whether it ran or not.
 func TestCancelledAcquireGivesItsGrantBack(t *testing.T) {
 	for _, hold := range []func(<-chan struct{}) faultproxy.Action{faultproxy.HoldReply, faultproxy.HoldRequest} {

@@ -120,7 +120,7 @@ const (
 	beyond    = 3  // more wanted than the rate
 	uncounted = 4  // ask again
 	grantedIn = 10 // refused: granted in so many ms less this
-	remaining = 10 // so many permits, and this, are still to be given back
+	remaining = 10 // so many permits, and this, are still to be released
 )
 
 // errUncounted is the answer of a large window most of which is over. Redis counts
@@ -149,7 +149,7 @@ func (l *Limiter) acquire(ctx context.Context, n int64, spec wait.Spec) (err err
 }
 
 func (l *Limiter) ask(ctx context.Context, n int64, spec wait.Spec, deadline time.Time) error {
-	// One line, whatever the number: who wants many is not overtaken by those who
+	// One line, whatever the number: a caller that wants many is not overtaken by those who
 	// want one. There is nothing to hear: the answer to a try says when the next
 	// one is due.
 	spec.Line, spec.Wanted = l.o.RedisKey(), 1

@@ -243,7 +243,7 @@ func TestUpdateKeepsTheWindow(t *testing.T) {
 	require.EqualValues(t, 10, available(t, l))
 }
 
-// Grants that are given back by the hundred, and numbers beyond 32 bits.
+// Grants that are released by the hundred, and numbers beyond 32 bits.
 func TestManyPermits(t *testing.T) {
 	l := connect(t).RateLimiter(name(t))
 	ctx := t.Context()

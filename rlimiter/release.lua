@@ -3,9 +3,9 @@
 -- KEYS     see window.lua
 -- ARGV     n: number of permits
 --
--- Returns  1  given back, as many of them as were in the window
+-- Returns  1  released, as many of them as were in the window
 --          2  no rate is set
---          10 + n  n of them are still to be given back: more grants have to leave
+--          10 + n  n of them are still to be released: more grants have to leave
 --             for them than one command can take out
 -- Writes   value, permits      Publishes  nothing
 -- Repeat   see record.lua

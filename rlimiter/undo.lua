@@ -4,7 +4,7 @@
 -- ARGV     member: of the grant
 --
 -- Returns  1  taken back
---          0  it isn't there: not granted, out of the window, or given back
+--          0  it isn't there: not granted, out of the window, or released
 -- Writes   value and permits, of all clients or of this one      Publishes  nothing
 -- Repeat   see record.lua
 function operations.undo(member)

@@ -140,7 +140,7 @@ local function restamp(ahead, now)
   outlive()
 end
 
--- look answers what the window is at this moment:
+-- look returns what the window is at this moment:
 -- now, edge  ms; grants before edge have left the window. One at edge itself is an
 --            interval old in whole ms, and may be younger by less than one
 -- expired    how many grants have left, but still stand in the set
@@ -195,7 +195,7 @@ local function look()
 end
 
 -- tidy drops grants that have left the window, and writes how many permits are left
--- when some more are taken; below 0: given back.
+-- when some more are taken; below 0: released.
 local function tidy(w, taken)
   if w.live == 0 then
     redis.call('UNLINK', permits)

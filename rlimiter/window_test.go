@@ -112,7 +112,7 @@ func TestWindowAgainstAModel(t *testing.T) {
 			require.Equal(t, w.rate, available(t, l))
 		}
 	}
-	t.Logf("%d granted, %d refused, %d times given back", granted, refused, given)
+	t.Logf("%d granted, %d refused, %d times released", granted, refused, given)
 	require.Greater(t, granted, 50)
 	require.Greater(t, refused, 50)
 }

@@ -98,7 +98,7 @@ type order struct {
 }
 
 // wait starts a waiter, which notes that it got in and does what then says:
-// gives back, if nil.
+// releases, if nil.
 func (o *order) wait(who string, l rlock.Locker, then func(*rlock.Hold) error, opts ...rlock.Option) {
 	o.wg.Go(func() {
 		h, err := l.Lock(holdfast.WithOwnerID(context.Background(), who), opts...)
@@ -479,7 +479,7 @@ func TestPlainAndFairExclude(t *testing.T) {
 
 		h = held(t, fair)
 		require.NoError(t, l.rdb.Set(t.Context(), key, "x", 0).Err())
-		require.NoError(t, h.Unlock(t.Context()), "what is held can be given back")
+		require.NoError(t, h.Unlock(t.Context()), "what is held can be released")
 		require.NoError(t, l.rdb.Del(t.Context(), key).Err())
 	}
 }

@@ -6,7 +6,7 @@
 -- ARGV[2]  channel  of the lock; each waiter's is <channel>:<holder>
 -- ARGV[3]  stays    see free.lua
 --
--- Returns  {1, now, listeners}  given back; -1: the notification was refused
+-- Returns  {1, now, listeners}  released; -1: the notification was refused
 --          {0, now}             the holder doesn't have it; the lock was left alone
 -- Writes   KEYS[1]      Publishes  '0' to who is next
 -- Repeat   safe: no holder comes back

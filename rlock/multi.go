@@ -12,7 +12,7 @@ import (
 // members, and whoever wants one of them alone contends with it.
 //
 // A lock that is given twice is taken once. Nobody waits for a member while holding
-// others: who is refused one releases all, waits for that one alone, and begins again
+// others: a caller that is refused one releases all, waits for that one alone, and begins again
 // with it, so that multi locks over the same names in another order can't block each
 // other. There is no promise of fairness: one that wants many contended names may see
 // many that want one of them go by.

@@ -46,7 +46,7 @@ local function pairs_of(flat)
 end
 
 -- shift moves the places of a ZRANGE ... WITHSCORES answer by so many ms, all
--- in one command, and answers the latest.
+-- in one command, and returns the latest.
 local function shift(flat, by)
   local moved, last = {}, 0
   for i = 1, #flat, 2 do
@@ -59,9 +59,9 @@ local function shift(flat, by)
   return last
 end
 
--- next_up answers who is to be told that the lock is free: the first who counts,
+-- next_up returns who is to be told that the lock is free: the first who counts,
 -- or, if nobody does, the first, who may just be late. besides is passed over.
--- pcall: a key of another type must not keep the lock from being given back.
+-- pcall: a key of another type must not keep the lock from being released.
 local function next_up(besides)
   local first = redis.pcall('LINDEX', queue, 0)
   if type(first) ~= 'string' then

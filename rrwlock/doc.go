@@ -15,7 +15,7 @@
 // # Fairness
 //
 // Phases take turns. While a writer waits, owners that hold nothing yet don't begin
-// to read; who reads already may enter again. When a writer is done, those readers
+// to read; a caller that reads already may enter again. When a writer is done, those readers
 // that have waited for it get in together, before the next writer. Their turn lasts
 // until the last of them is in, a second at most. A waiter that dies keeps others
 // back for 5 s (a writer) or a second (a reader) at most.

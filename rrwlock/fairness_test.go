@@ -193,7 +193,7 @@ func TestNobodyStarves(t *testing.T) {
 			for range 5 {
 				before := served.Load()
 				unlock(t, got(t, locking(t.Context(), sides[1](clients[0].RWLock(t.Name()))), "it starves"))
-				// One phase of the others, and what was under way when it asked; not their
+				// One phase of the others, and what was in flight when it asked; not their
 				// stream, which serves 600 a second.
 				require.Less(t, served.Load()-before, int64(240))
 			}

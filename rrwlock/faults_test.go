@@ -233,6 +233,6 @@ func TestShutdownGivesBack(t *testing.T) {
 	require.NoError(t, c.Shutdown(t.Context()))
 	require.ErrorIs(t, (<-w).err, holdfast.ErrClosed)
 	require.ErrorIs(t, (<-r).err, holdfast.ErrClosed)
-	unlock(t, got(t, after, "it was all given back"))
+	unlock(t, got(t, after, "it was all released"))
 	nothingLeft(t, rdb, t.Name())
 }

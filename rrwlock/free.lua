@@ -8,7 +8,7 @@
 -- ARGV[4]  stays    until then it stays taken, though nobody has it, by the server's clock in
 --                   ms; 0: it doesn't
 --
--- Returns  {1, now, listeners}  given back; -1: the notification was refused
+-- Returns  {1, now, listeners}  released; -1: the notification was refused
 --          {0, now}             the holder isn't in, or its time was over: nothing of it is
 --                               left now
 -- Writes   KEYS[1], KEYS[3], the key of the client's read holds

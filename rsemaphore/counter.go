@@ -75,7 +75,7 @@ func (s common) Name() string { return s.c.Name() }
 // permits are taken keeps its number. Errors: ErrInvalid for a bad number or
 // name, or if the name holds something else, which stays untouched; ErrUncertain
 // if it may have been done but no answer came; ErrUnavailable; ErrDenied;
-// ErrClosed; the context's, who leaves at once when it ends. Redisson:
+// ErrClosed; the context's, at once when it ends. Redisson:
 // trySetPermits(int).
 func (s common) TrySetPermits(ctx context.Context, n int64) (bool, error) { return s.trySet(ctx, n, 0) }
 
@@ -120,7 +120,7 @@ func (s common) Expire(ctx context.Context, d time.Duration) (bool, error) {
 }
 
 // Delete removes the semaphore and reports whether it was there. Permits that have holders go
-// with it: these are told at the next renewal. Who waits goes on waiting, until permits are set
+// with it: these are told at the next renewal. A caller that waits goes on waiting, until permits are set
 // anew. Plain permits that are released after that, also those of a call that was cancelled, come on
 // top of the new ones: delete a semaphore when nobody uses it. Errors: as TrySetPermits.
 func (s common) Delete(ctx context.Context) (bool, error) {
@@ -159,7 +159,7 @@ func (c *counter) count(what string, n, least int64) error {
 	return nil
 }
 
-// ttl refuses a time to live that isn't positive, and answers whole milliseconds.
+// ttl refuses a time to live that isn't positive, and returns whole milliseconds.
 func (c *counter) ttl(what string, d time.Duration) (int64, error) {
 	if d <= 0 {
 		return 0, errs.Invalid("%s %s: a time of %v is not positive: to remove it use Delete", what, errs.Quote(c.Name()), d)

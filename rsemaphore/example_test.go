@@ -50,7 +50,7 @@ func ExampleExpirable() {
 
 	e := client.ExpirableSemaphore("rsemaphore-example:workers")
 	_, _ = e.TrySetPermits(ctx, 3)
-	permits, _ := e.AcquireN(ctx, 2) // renewed until they are given back
+	permits, _ := e.AcquireN(ctx, 2) // renewed until they are released
 	available, _ := e.Available(ctx)
 	fmt.Println("left:", available)
 
@@ -80,7 +80,7 @@ func ExamplePermit() {
 	fmt.Println(context.Cause(work))
 	// Output:
 	// <nil> <nil>
-	// holdfast: hold given back
+	// holdfast: hold released
 }
 
 // A permit passes to another process by a handle, once.

@@ -21,7 +21,7 @@ const (
 
 // Expirable is a semaphore whose permits have an id and a lease: Redisson's
 // RPermitExpirableSemaphore, on the same keys. What nobody releases or renews is free
-// again when its lease ends, by the server's clock: who waits for it is served at that
+// again when its lease ends, by the server's clock: a caller that waits for it is served at that
 // moment. It has no state of its own: any number of objects for one name, in any number
 // of processes, are one semaphore. (Java clients judge leases by their own clocks:
 // beside them clocks must agree.)

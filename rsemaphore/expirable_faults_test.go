@@ -75,7 +75,7 @@ func TestCancelledAcquireIsUndoneExpirable(t *testing.T) {
 	require.ErrorIs(t, <-back, context.Canceled)
 	f.Remove()
 	close(release)
-	eventually(t, "they are given back", func() bool { return acquired(t, look) == 0 && available(t, look) == 5 })
+	eventually(t, "they are released", func() bool { return acquired(t, look) == 0 && available(t, look) == 5 })
 }
 
 // Acquisitions that are cancelled at any moment eat no permit.
@@ -107,7 +107,7 @@ func TestCancelledAcquiresEatNoPermitExpirable(t *testing.T) {
 	require.Zero(t, members(t, t.Name()))
 }
 
-// A context that has ended doesn't keep permits from being given back.
+// A context that has ended doesn't keep permits from being released.
 func TestReleaseWithAnEndedContextExpirable(t *testing.T) {
 	e := connect(t).ExpirableSemaphore(t.Name())
 	set(t, e, 2)

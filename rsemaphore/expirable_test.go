@@ -92,7 +92,7 @@ func TestExpirableGivesAndTakes(t *testing.T) {
 	n, err := e.TryRelease(ctx, ps[0].ID(), unknown, ps[0].ID())
 	require.NoError(t, err)
 	require.Equal(t, 1, n)
-	require.NoError(t, e.Release(ctx, ps[1].ID(), ps[1].ID()), "named twice, given back once")
+	require.NoError(t, e.Release(ctx, ps[1].ID(), ps[1].ID()), "named twice, released once")
 	require.NoError(t, p.Context().Err())
 	require.NoError(t, p.Release(ctx))
 	require.ErrorIs(t, context.Cause(p.Context()), holdfast.ErrReleased)

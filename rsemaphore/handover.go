@@ -117,7 +117,7 @@ func (e *Expirable) parseHandle(text string) (id, error) {
 	}
 	h, err := hold.ParseHandle(text)
 	if err != nil {
-		return "", errs.Invalid("this is neither a handle of a permit nor an id: pass the text that Permit.Detach answered")
+		return "", errs.Invalid("this is neither a handle of a permit nor an id: pass the text that Permit.Detach returned")
 	}
 	if h.Kind != HandleKind || string(h.Name) != e.Name() {
 		return "", errs.Invalid("the handle is of a %s of %s, not of a permit of %s", h.Kind, errs.Quote(string(h.Name)), errs.Quote(e.Name()))

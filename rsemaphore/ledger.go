@@ -34,7 +34,7 @@ type permitKey struct {
 
 var _ hold.Keeper = (*ledger)(nil)
 
-// ledgerOf answers the client's ledger.
+// ledgerOf returns the client's ledger.
 func ledgerOf(s *hold.Services) *ledger {
 	return s.Keeper("permits", func() hold.Keeper {
 		return &ledger{Services: s, records: make(map[permitKey]*record)}
@@ -55,7 +55,7 @@ type record struct {
 }
 
 // add records permits that were granted: a lease of d, asked for at asked. It
-// answers false if the client is being shut down: they have to be given back.
+// answers false if the client is being shut down: they have to be released.
 func (l *ledger) add(ctx context.Context, e *expirable, ids []id, asked time.Time, d time.Duration, renewed bool) ([]*Permit, bool) {
 	permits := make([]*Permit, len(ids))
 	l.mu.Lock()
@@ -82,7 +82,7 @@ func (l *ledger) add(ctx context.Context, e *expirable, ids []id, asked time.Tim
 
 func (r *record) key() permitKey { return permitKey{r.lease.Key, r.id} }
 
-// find answers the records that there are of ids.
+// find returns the records that there are of ids.
 func (l *ledger) find(key string, ids []id) []*record {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -190,7 +190,7 @@ func (r *record) look() {
 	}
 }
 
-// take refuses all that are to come and answers the records that there are.
+// take refuses all that are to come and returns the records that there are.
 func (l *ledger) take() []*record {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -40,7 +40,7 @@ func TestOutageAmidManyPermits(t *testing.T) {
 		require.Less(t, time.Since(began), 2*time.Second)
 		require.Positive(t, outage.Hits())
 		outage.Remove()
-		eventually(t, "they are given back", func() bool { return acquired(t, e) == 0 && available(t, e) == many })
+		eventually(t, "they are released", func() bool { return acquired(t, e) == 0 && available(t, e) == many })
 	})
 	t.Run("waits", func(t *testing.T) {
 		e, outage := begin(t, 400*time.Millisecond)

@@ -52,7 +52,7 @@ func TestCopiesFromBeforeAnOutage(t *testing.T) {
 	require.EqualValues(t, 7, available(t, s))
 }
 
-// While Redis' memory is full it refuses what may need more. What is given back arrives
+// While Redis' memory is full it refuses what may need more. What is released arrives
 // all the same.
 func TestReleaseWhileMemoryIsFull(t *testing.T) {
 	srv := redistest.Start(t)
@@ -73,7 +73,7 @@ func TestReleaseWhileMemoryIsFull(t *testing.T) {
 }
 
 // One that hangs doesn't keep its neighbours: a caller leaves when its context ends, and
-// what it was granted meanwhile is given back.
+// what it was granted meanwhile is released.
 func TestNeighboursOfAStuckRequest(t *testing.T) {
 	c, proxy := through(t)
 	s := c.Semaphore(t.Name())
@@ -92,7 +92,7 @@ func TestNeighboursOfAStuckRequest(t *testing.T) {
 		require.ErrorIs(t, <-left, context.DeadlineExceeded)
 	}
 	proxy.Blackhole(false)
-	eventually(t, "it isn't given back", func() bool { return taken(t, t.Name(), "8") })
+	eventually(t, "it isn't released", func() bool { return taken(t, t.Name(), "8") })
 	require.NoError(t, c.Shutdown(t.Context()))
 	require.True(t, taken(t, t.Name(), "8"))
 }

@@ -130,7 +130,7 @@ func (c *counter) giveBack(all bool, ids []id) object.Step {
 }
 
 // release gives permits back and returns how many there were; -i if the i-th of all isn't
-// there, and so none was given back.
+// there, and so none was released.
 func (e *expirable) release(ctx context.Context, all bool, ids []id) (int, error) {
 	if len(ids) <= perCommand {
 		return e.releaseSome(ctx, all, ids)
@@ -232,7 +232,7 @@ func (e *Expirable) TryRelease(ctx context.Context, ids ...string) (int, error) 
 }
 
 func (e *expirable) releaseIDs(ctx context.Context, all bool, texts []string) (int, error) {
-	if ctx == nil { // giving back should not fail over that
+	if ctx == nil { // releasing should not fail over that
 		ctx = context.Background()
 	}
 	ids, err := e.parseIDs("release of", texts, all)

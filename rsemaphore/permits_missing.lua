@@ -1,4 +1,4 @@
--- permits_missing.lua: look whether permits are there, before they are given back in
+-- permits_missing.lua: look whether permits are there, before they are released in
 -- several commands.
 --
 -- KEYS     see expired.lua

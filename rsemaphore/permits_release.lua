@@ -4,9 +4,9 @@
 -- ARGV     channel: told the new number of free permits; all: '1': all or none, '0': those
 --          that are there; then ids, each once, a thousand at most
 --
--- Returns  2 * m      m permits were given back
+-- Returns  2 * m      m permits were released
 --          2 * m + 1  likewise, but the notification was refused: waiters poll
---          -i         the i-th is unknown or has expired, and none was given back
+--          -i         the i-th is unknown or has expired, and none was released
 -- Writes   KEYS[1] unless it is absent, KEYS[3]      Publishes  the number of free permits
 --          if it changed
 -- Repeat   see record.lua

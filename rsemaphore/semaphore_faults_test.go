@@ -100,7 +100,7 @@ func TestCancelledAcquireIsUndone(t *testing.T) {
 		require.ErrorIs(t, <-back, context.Canceled)
 		f.Remove()
 		close(release)
-		eventually(t, "it is given back", func() bool { return taken(t, t.Name(), "5") })
+		eventually(t, "it is released", func() bool { return taken(t, t.Name(), "5") })
 	}
 	require.NoError(t, c.Shutdown(t.Context()))
 	require.True(t, taken(t, t.Name(), "5"))
@@ -142,7 +142,7 @@ func TestCancelledAcquiresEatNoPermit(t *testing.T) {
 	require.True(t, taken(t, t.Name(), "5"))
 }
 
-// A context that has ended doesn't keep a permit from being given back.
+// A context that has ended doesn't keep a permit from being released.
 func TestReleaseWithAnEndedContext(t *testing.T) {
 	s := connect(t).Semaphore(t.Name())
 	set(t, s, 1)
@@ -156,7 +156,7 @@ func TestReleaseWithAnEndedContext(t *testing.T) {
 	require.EqualValues(t, 1, available(t, s))
 }
 
-// A release without an answer goes on behind its caller, and counts once.
+// A release without an answer goes on in the background, and counts once.
 func TestReleaseGoesOnBehindItsCaller(t *testing.T) {
 	c, proxy := through(t, holdfast.WithCommandTimeout(300*time.Millisecond))
 	s := c.Semaphore(t.Name())
@@ -166,7 +166,7 @@ func TestReleaseGoesOnBehindItsCaller(t *testing.T) {
 	require.ErrorIs(t, s.Release(t.Context(), 2), holdfast.ErrUncertain)
 	require.True(t, taken(t, t.Name(), "1"))
 	proxy.Blackhole(false)
-	eventually(t, "it is given back", func() bool { return taken(t, t.Name(), "3") })
+	eventually(t, "it is released", func() bool { return taken(t, t.Name(), "3") })
 }
 
 func TestClosedClientRefuses(t *testing.T) {

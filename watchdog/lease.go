@@ -91,7 +91,7 @@ func (l *Lease) Duration() time.Duration {
 	return l.duration
 }
 
-// Present answers when the present lease was asked for, and how long it is.
+// Present returns when the present lease was asked for, and how long it is.
 func (l *Lease) Present() (asked time.Time, d time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -134,7 +134,7 @@ func (e *RanOutError) Error() string {
 	return fmt.Sprintf("%v: %s: its lease ran out", errs.ErrLost, errs.Quote(e.Name))
 }
 
-// Unwrap answers ErrLost.
+// Unwrap returns ErrLost.
 func (e *RanOutError) Unwrap() error { return errs.ErrLost }
 
 // RanOut is the error for a deadline that has passed.
@@ -157,7 +157,7 @@ func (l *Lease) endLocked(why error) bool {
 	return true
 }
 
-// Close ends the lease without a loss: the hold was given back.
+// Close ends the lease without a loss: the hold was released.
 func (l *Lease) Close() {
 	l.mu.Lock()
 	l.ended = true

@@ -37,7 +37,7 @@ func TestLease(t *testing.T) {
 	})
 }
 
-// A lease that was given back is over without a loss.
+// A lease that was released is over without a loss.
 func TestClosedLeaseIsNoLoss(t *testing.T) {
 	h := &holder{}
 	l := &Lease{Holder: h}

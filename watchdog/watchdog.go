@@ -62,7 +62,7 @@ type Watchdog struct {
 	// mu comes before a lease's own. LeaseEnded is never called under it.
 	mu      sync.Mutex
 	kept    []kept
-	servers map[id]*server // those to which something is to be sent, or under way
+	servers map[id]*server // those to which something is to be sent, or in flight
 	// used: something was kept since the last look. Then the goroutine looks
 	// again soon, so that short holds one after the other don't wake it each.
 	used bool

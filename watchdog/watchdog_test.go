@@ -295,7 +295,7 @@ func TestGoneIsToldAtTheRenewal(t *testing.T) {
 }
 
 // A renewal never outlives the release, however the two overlap; and
-// what is answered to one under way at the release changes nothing.
+// what is answered to one in flight at the release changes nothing.
 func TestStopAndKeepCantOvertake(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(func(ctx context.Context, ls []*Lease) []Result {
@@ -480,7 +480,7 @@ func TestCloseEndsEverything(t *testing.T) {
 			return unknown(ctx, ls)
 		})
 		b.take(true)
-		sleep(leaseTime / 2) // a renewal is under way
+		sleep(leaseTime / 2) // a renewal is in flight
 		b.close()
 		// The bubble fails if a goroutine outlives this.
 	})

@@ -143,7 +143,7 @@ func usage(format string, args ...any) error {
 	return exitError{exitUsage, fmt.Errorf(format, args...)}
 }
 
-// end says what went wrong, and answers the exit code for it.
+// end says what went wrong, and returns the exit code for it.
 func (p *program) end(err error) int {
 	if err == nil {
 		return 0
@@ -183,7 +183,7 @@ func (p *program) say(format string, args ...any) {
 	fmt.Fprintf(p.stderr, "holdfast: %s\n", text)
 }
 
-// redisURL answers where Redis is, or "" if nobody said so.
+// redisURL returns where Redis is, or "" if nobody said so.
 func (p *program) redisURL() string {
 	if p.redisFlag != "" {
 		return p.redisFlag
@@ -211,7 +211,7 @@ func (e environ) get(name string) string {
 	return ""
 }
 
-// with answers a copy in which the variables have these values; without those
+// with returns a copy in which the variables have these values; without those
 // whose value is empty.
 func (e environ) with(values map[string]string) environ {
 	var out environ

@@ -95,7 +95,7 @@ func (d *demoCmd) play(ctx context.Context, p *program) error {
 	return nil
 }
 
-// redis answers the URL of the Redis to use, and starts one if none was given.
+// redis returns the URL of the Redis to use, and starts one if none was given.
 func (d *demoCmd) redis(ctx context.Context, p *program, show *reporter) (url string, stop func(), err error) {
 	if url := p.redisURL(); url != "" {
 		show.event(event{Event: "redis", Text: "using the Redis that was given"})

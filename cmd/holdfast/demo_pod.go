@@ -154,7 +154,7 @@ func (d *demoPodRun) nightly(ctx context.Context) error {
 	if err := hold.Unlock(ctx); err != nil {
 		return err
 	}
-	d.say(podReleased, "report done, lock given back")
+	d.say(podReleased, "report done, lock released")
 	return nil
 }
 

@@ -91,7 +91,7 @@ func (r *reporter) event(e event) {
 	fmt.Fprintf(r.out, "%s  %s  %s\n", r.palette.paint(fmt.Sprintf("%7.3fs", e.At), color.Faint), who, text)
 }
 
-// verdict shows the checks, and answers whether all of them hold.
+// verdict shows the checks, and returns whether all of them hold.
 func (r *reporter) verdict(found result) bool {
 	ok := true
 	for _, c := range found.Checks {

@@ -207,7 +207,7 @@ func (s *story) alive() []int {
 	return ns
 }
 
-// take answers the next event, and an error when the story can't go on.
+// take returns the next event, and an error when the story can't go on.
 func (s *story) take() (event, error) {
 	select {
 	case e := <-s.fleet.events:

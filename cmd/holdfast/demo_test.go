@@ -79,7 +79,7 @@ func TestDemoForPeople(t *testing.T) {
 	require.Empty(t, keys, "it cleans up")
 }
 
-// podProcess answers the process of the first pod that comes up.
+// podProcess returns the process of the first pod that comes up.
 func podProcess(t *testing.T, c *child) *os.Process {
 	t.Helper()
 	for {

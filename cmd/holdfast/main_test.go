@@ -128,7 +128,7 @@ func (s *splitter) Write(b []byte) (int, error) {
 	}
 }
 
-// line answers the next line of stdout.
+// line returns the next line of stdout.
 func (c *child) line() string {
 	c.t.Helper()
 	select {
@@ -149,7 +149,7 @@ func (c *child) signal(s os.Signal) {
 	require.NoError(c.t, c.cmd.Process.Signal(s))
 }
 
-// end answers the exit code, and everything on stdout, when the program and all
+// end returns the exit code, and everything on stdout, when the program and all
 // that it left behind have ended.
 func (c *child) end() (code int, stdout, stderr string) {
 	c.t.Helper()

@@ -141,7 +141,7 @@ func (c *runCmd) open(p *program) (*holdfast.Client, error) {
 }
 
 // acquire takes the lock, unless a signal comes first. What it got when both
-// come together is given back.
+// come together is released.
 func (c *runCmd) acquire(p *program, client *holdfast.Client, signals <-chan os.Signal) (*holdfast.Hold, error) {
 	var opts []rlock.Option
 	if c.Lease != nil {
@@ -174,7 +174,7 @@ func (c *runCmd) acquire(p *program, client *holdfast.Client, signals <-chan os.
 	return hold, err
 }
 
-// supervise runs the command and answers its end as an exitError.
+// supervise runs the command and returns its end as an exitError.
 func (c *runCmd) supervise(p *program, cmd *exec.Cmd, hold *holdfast.Hold, signals <-chan os.Signal) error {
 	run, err := start(cmd)
 	if err != nil {

@@ -31,7 +31,7 @@ func catchSignals() (signals <-chan os.Signal, stop func()) {
 }
 
 // interruptible makes a context that ends at the first signal. settle stops
-// listening for it, which leaves later signals in the channel, and answers the
+// listening for it, which leaves later signals in the channel, and returns the
 // one that came, if any. Without a signal the context goes on.
 func interruptible(signals <-chan os.Signal) (ctx context.Context, settle func() error) {
 	ctx, cancel := context.WithCancelCause(context.Background())

@@ -1,6 +1,6 @@
 // Batch starts on four pods at once, and on none before all four are ready: each
 // loads its part of the data, counts the latch down, and waits for it to open.
-// Nobody is in charge: who comes first sets the count.
+// Nobody is in charge: the one that comes first sets the count.
 //
 //	go run ./examples/batch
 //	go run ./examples/batch -without-latch   starts too early, and says so

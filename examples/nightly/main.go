@@ -1,5 +1,5 @@
 // Nightly is a job that every one of three pods has in its schedule, and that
-// has to run once: who gets the lock runs it, who doesn't steps aside. A pod
+// has to run once: the pod that gets the lock runs it, the others step aside. A pod
 // whose clock is late finds the lock free, and the work done.
 //
 //	go run ./examples/nightly

@@ -81,7 +81,7 @@ type till struct {
 	who string
 }
 
-// book books a payment once, and answers its receipt each time.
+// book books a payment once, and returns its receipt each time.
 func (t *till) book(ctx context.Context, c callback) (receipt string, err error) {
 	booked := t.Prefix + "booked:" + c.Key
 	receipt, err = t.DB.Get(ctx, booked).Result()

@@ -46,7 +46,7 @@ func run(ctx context.Context, s *stage.Stage) error {
 	if _, err := pods[2].ExpirableSemaphore("connections").Acquire(ctx); err != nil {
 		return err
 	}
-	if err := pods[2].Close(); err != nil { // nothing is given back, as in a crash
+	if err := pods[2].Close(); err != nil { // nothing is released, as in a crash
 		return err
 	}
 	stage.Say("pod 3", "takes a permit, and dies")

@@ -24,7 +24,7 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// play makes a short run, and answers its exit code, its output and its last line.
+// play makes a short run, and returns its exit code, its output and its last line.
 func play(t *testing.T, args ...string) (code int, output, last string) {
 	t.Helper()
 	var out bytes.Buffer

@@ -183,7 +183,7 @@ func (f *fleet) finish(ctx context.Context, limit time.Duration) (wrong []string
 	return wrong
 }
 
-// early answers which processes ended though nobody asked them to.
+// early returns which processes ended though nobody asked them to.
 func (f *fleet) early() (ended []string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

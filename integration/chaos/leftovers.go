@@ -67,7 +67,7 @@ func (x excuse) place(queue, place string) bool {
 	return err == nil && slices.Contains(x.killed, process)
 }
 
-// leftovers answers what the clients, all of which have ended, left in the servers.
+// leftovers returns what the clients, all of which have ended, left in the servers.
 // The holds of those that were killed have a lease to run out.
 func leftovers(ctx context.Context, top *topology.Topology, x excuse) (left []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*lease+patience/2)

@@ -64,7 +64,7 @@ type world struct {
 	tell    func(format string, args ...any)
 
 	events *history.Writer
-	// changing counts the faults under way that may change who is a master.
+	// changing counts the present faults that may change who is a master.
 	changing atomic.Int64
 
 	mu    sync.Mutex

@@ -29,7 +29,7 @@ const (
 	prefix     = "chaos:"        // of all names
 	generation = 5 * time.Second // after which others are used
 
-	// settles is how long calls under way may take after the clients were told to
+	// settles is how long calls in flight may take after the clients were told to
 	// stop, when nothing is broken any more.
 	settles = 15 * time.Second
 

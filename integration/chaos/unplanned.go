@@ -85,7 +85,7 @@ func (l *lookout) masters(ctx context.Context) string {
 	return strings.Join(names, " ")
 }
 
-// close ends the watch, and answers what was seen.
+// close ends the watch, and returns what was seen.
 func (l *lookout) close() []history.Event {
 	l.stop()
 	l.wg.Wait()

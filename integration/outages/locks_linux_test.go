@@ -152,7 +152,7 @@ func (w *work) meet(op operation) {
 		w.take(op.again)
 	}
 	for i := len(w.holds) - 1; i >= 0; i-- {
-		w.unanswered(w.holds[i].Unlock(w.ctx)) // it may be lost, or given back
+		w.unanswered(w.holds[i].Unlock(w.ctx)) // it may be lost, or released
 	}
 }
 

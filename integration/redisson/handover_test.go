@@ -217,7 +217,7 @@ func (p *table) javaWaits(t *testing.T) <-chan error {
 	return got
 }
 
-// taken waits for what must come by a message, and answers how long it took.
+// taken waits for what must come by a message, and returns how long it took.
 func taken(t *testing.T, got <-chan error, since time.Time) time.Duration {
 	t.Helper()
 	select {
@@ -230,7 +230,7 @@ func taken(t *testing.T, got <-chan error, since time.Time) time.Duration {
 	}
 }
 
-// Whatever is given back goes to and fro between the sides within 100 ms, by messages
+// Whatever is released goes to and fro between the sides within 100 ms, by messages
 // alone: in the median, as a machine may stop either side for a while. Leases are long
 // and fixed, so that nothing else could wake a waiter, and none asks in between.
 func TestHandOver(t *testing.T) {
@@ -326,7 +326,7 @@ func TestReleasesThatRedissonDoesNotTell(t *testing.T) {
 			wants   func(c *holdfast.Client, name string) holdfast.Locker
 			take    func(o *redisson.Owner, name string)
 			give    func(o *redisson.Owner, name string)
-			left    func(o *redisson.Owner, name string) // what is given back at the end
+			left    func(o *redisson.Owner, name string) // what is released at the end
 		}{
 			"spin unlock": {
 				channel: lockChannel, wants: plainLock,

@@ -210,13 +210,13 @@ type Object struct {
 	names      []string
 }
 
-// Object answers an object: kind is the factory method of RedissonClient without
+// Object returns an object: kind is the factory method of RedissonClient without
 // its "get", or ReadLock or WriteLock.
 func (o *Owner) Object(kind, name string) *Object { return o.object(kind, name) }
 
 func (o *Owner) object(kind, name string) *Object { return &Object{owner: o, kind: kind, name: name} }
 
-// MultiLock answers a multi lock of plain locks.
+// MultiLock returns a multi lock of plain locks.
 func (o *Owner) MultiLock(names ...string) *Object {
 	return &Object{owner: o, kind: "MultiLock", names: names}
 }
@@ -253,7 +253,7 @@ type Exception struct{ Class, Message string }
 
 func (e *Exception) Error() string { return e.Class + ": " + e.Message }
 
-// Future is a call under way.
+// Future is a call in flight.
 type Future struct {
 	tb    testing.TB
 	id    int
@@ -285,7 +285,7 @@ func (f *Future) Err() error {
 	}
 }
 
-// Answer waits for the end of the call and answers what it returned, as JSON;
+// Answer waits for the end of the call and returns what it returned, as JSON;
 // nil if it threw.
 func (f *Future) Answer() json.RawMessage {
 	<-f.done

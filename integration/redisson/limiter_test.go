@@ -268,7 +268,7 @@ func TestLimiterStampsOfJava(t *testing.T) {
 	}
 }
 
-// Permits that are given back: Redisson counts them as free, and leaves their grant in
+// Permits that are released: Redisson counts them as free, and leaves their grant in
 // the window, which makes them free once more when it runs out. holdfast takes the
 // grant out, so that an interval never sees more than the rate of permits kept.
 func TestLimiterRelease(t *testing.T) {
@@ -285,7 +285,7 @@ func TestLimiterRelease(t *testing.T) {
 		require.NoError(t, err)
 		half := now.Add(per / 2)
 		redistest.Eventually(t, prompt, func() bool { return rdb.Time(t.Context()).Val().After(half) }, "half an interval")
-		require.NoError(t, try(), "what was given back is free")
+		require.NoError(t, try(), "what was released is free")
 		require.NoError(t, acquire())
 		grants := end()
 		require.Len(t, grants, 3)

@@ -24,8 +24,8 @@ type side struct {
 	take func()              // gets what keeps the other side out
 	try  func() bool         // asks for what the other side has
 	wait func() <-chan error // waits for it; nil where no message ends a wait
-	give func()              // gives back what take got
-	done func()              // gives back what try or wait got
+	give func()              // releases what take got
+	done func()              // releases what try or wait got
 	// parked says that a Java waiter would hear of a release, see
 	// TestReleaseOfAWriterIsMissed.
 	parked func() bool
@@ -33,7 +33,7 @@ type side struct {
 
 // primitive is one that both sides have, under a name that is mapped.
 type primitive struct {
-	// channel is where it is told that something was given back: % is the key.
+	// channel is where it is told that something was released: % is the key.
 	channel string
 	// lock: it needs no setting, and leaves nothing behind.
 	lock bool
@@ -212,7 +212,7 @@ var primitives = map[string]primitive{
 			}
 		},
 	},
-	"RateLimiter": { // nothing is given back, so there is nothing to be told
+	"RateLimiter": { // nothing is released, so there is nothing to be told
 		mine: func(t *testing.T, c *holdfast.Client, name string) side {
 			t.Helper()
 			l := c.RateLimiter(name)
@@ -374,7 +374,7 @@ func (p pair) round(t *testing.T, has, wants side) {
 	}
 }
 
-// find answers what has the name in it, which is the mapped one everywhere.
+// find returns what has the name in it, which is the mapped one everywhere.
 func (p pair) find(t *testing.T, ask func(pattern string) *redis.StringSliceCmd) []string {
 	t.Helper()
 	found, err := ask("*" + p.name + "*").Result()

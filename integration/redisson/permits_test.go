@@ -61,7 +61,7 @@ func TestSemaphoreOfBothSides(t *testing.T) {
 	})
 }
 
-// Permit ids that one side took are given back by the other; those of a JVM come
+// Permit ids that one side took are released by the other; those of a JVM come
 // back when their lease is over, and wake who waits.
 func TestPermitsOfBothSides(t *testing.T) {
 	versions(t, func(t *testing.T, j *redisson.JVM) {
@@ -76,7 +76,7 @@ func TestPermitsOfBothSides(t *testing.T) {
 		require.False(t, redisson.Get[bool](theirs.Call("tryRelease", id)))
 		p, err := e.Acquire(t.Context())
 		require.NoError(t, err)
-		theirs.Call("release", p.ID()).OK() // Java gives back what Go took
+		theirs.Call("release", p.ID()).OK() // Java releases what Go took
 		select {
 		case <-p.Context().Done():
 			require.ErrorIs(t, context.Cause(p.Context()), holdfast.ErrLost)
@@ -108,7 +108,7 @@ func TestPermitsOfBothSides(t *testing.T) {
 		require.NoError(t, err)
 		require.Greater(t, left, time.Hour)
 
-		// Go waits for what Java gives back, by its id. All leases are long: their ends are
+		// Go waits for what Java releases, by its id. All leases are long: their ends are
 		// looked at, too.
 		require.NoError(t, renewed.Release(t.Context()))
 		theirs.Call("acquire", fixed.Milliseconds(), redisson.Millis).OK()

@@ -23,7 +23,7 @@ type java struct {
 	threads map[string]int
 }
 
-// of answers an object as a thread of the record uses it.
+// of returns an object as a thread of the record uses it.
 func (s *java) of(thread int, kind, name string) *redisson.Object {
 	o := s.jvm.Owner(s, strconv.Itoa(thread))
 	if _, ok := s.threads[o.Field()]; !ok {

@@ -317,7 +317,7 @@ func goWork(rdb *redis.Client, c *holdfast.Client, base string, until time.Time)
 	return crew.wait()
 }
 
-// ended waits for the end of a Java call, and answers what it returned.
+// ended waits for the end of a Java call, and returns what it returned.
 func ended(f *redisson.Future) (string, error) {
 	select {
 	case <-f.Done():
@@ -562,7 +562,7 @@ func TestSoak(t *testing.T) {
 	require.NoError(t, err)
 	if lost := sides["Java"].Kinds["semaphore"].Unknown + sides["Go"].Kinds["semaphore"].Unknown; lost == 0 {
 		require.EqualValues(t, permits, free)
-	} else { // each of them was taken or given back, or it was not
+	} else { // each of them was taken or released, or it was not
 		require.GreaterOrEqual(t, free, int64(permits-lost))
 	}
 	redistest.Eventually(t, 30*time.Second, func() bool { // the longest lease
@@ -571,7 +571,7 @@ func TestSoak(t *testing.T) {
 	}, "permits are missing")
 	granted, err := rdb.Get(t.Context(), "guard:limiter").Int64()
 	require.NoError(t, err)
-	// So many windows began, and one was under way.
+	// So many windows began, and one had begun before.
 	require.LessOrEqual(t, granted, int64(soakRate)*int64(time.Since(began)/time.Second+2))
 	redistest.Eventually(t, 30*time.Second, func() bool { // the longest lease
 		n, err := rdb.Exists(t.Context(), base+"lock", base+"fair", base+"fenced", base+"rw", base+"m1", base+"m2").Result()

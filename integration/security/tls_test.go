@@ -114,7 +114,7 @@ func TestTLS(t *testing.T) {
 	})
 }
 
-// terminate answers the address of a listener that takes TLS off what it passes on.
+// terminate returns the address of a listener that takes TLS off what it passes on.
 func terminate(t *testing.T, ca *authority, cert certFiles, to string) (addr string) {
 	pair, err := tls.LoadX509KeyPair(cert.cert, cert.key)
 	require.NoError(t, err)

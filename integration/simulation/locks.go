@@ -215,7 +215,7 @@ func (a *actor) seeInQueue(op history.Op) (off context.CancelFunc) {
 	return off
 }
 
-// watch notes until when a hold is certain: its context ends, or it is given back
+// watch notes until when a hold is certain: its context ends, or it is released
 // (see give).
 func (a *actor) watch(id int64, hold context.Context) {
 	alive := hold.Err() == nil // else it was lost while the client stood still

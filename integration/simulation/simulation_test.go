@@ -39,7 +39,7 @@ type found struct {
 const patience = time.Minute
 
 // simulate runs a history and checks it. One that stands still, because a goroutine waits
-// for a mutex that nobody gives back, can't be ended: the process is.
+// for a mutex that nobody releases, can't be ended: the process is.
 func simulate(t *testing.T, p plan) (f found) {
 	f.plan = p
 	stuck := time.AfterFunc(patience, func() {

@@ -51,7 +51,7 @@ func main() {
 	}
 }
 
-// run soaks a server of its own, and answers what is wrong.
+// run soaks a server of its own, and returns what is wrong.
 func run(ctx context.Context, cfg config, svg string, out io.Writer) error {
 	srv, stop, err := redistest.StartMain()
 	if err != nil {

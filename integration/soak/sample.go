@@ -104,7 +104,7 @@ func (r *result) sample(ctx context.Context, admin *redis.Client, out io.Writer)
 	}
 }
 
-// judge prints each curve's growth, and answers those that grew too much.
+// judge prints each curve's growth, and returns those that grew too much.
 func (r *result) judge(out io.Writer) (wrong []error) {
 	for _, s := range r.series {
 		from, to, enough := s.growth()
@@ -129,7 +129,7 @@ func (s *series) bound(from float64) float64 {
 	return from*(1+s.share) + s.more
 }
 
-// growth answers the medians of the first and of the last quarter of what was
+// growth returns the medians of the first and of the last quarter of what was
 // measured since it settled, and whether that is enough to judge.
 func (s *series) growth() (from, to float64, enough bool) {
 	first, _ := slices.BinarySearch(s.at, s.settles)

@@ -98,7 +98,7 @@ func soak(ctx context.Context, cfg config, srv *redistest.Server, out io.Writer)
 	return r, nil
 }
 
-// faults takes things away that have to come back, and answers how often.
+// faults takes things away that have to come back, and returns how often.
 func faults(ctx context.Context, admin *redis.Client, rnd *rand.Rand) (n int) {
 	tick := time.NewTicker(5 * time.Second)
 	defer tick.Stop()
@@ -123,7 +123,7 @@ func faults(ctx context.Context, admin *redis.Client, rnd *rand.Rand) (n int) {
 	}
 }
 
-// leftovers waits until nothing is there but what expires, and answers what stays.
+// leftovers waits until nothing is there but what expires, and returns what stays.
 func leftovers(ctx context.Context, admin *redis.Client, goroutines int) (left []error) {
 	var found []error
 	look := func() bool {

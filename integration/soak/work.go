@@ -39,7 +39,7 @@ func (things) remove(ctx context.Context, c *holdfast.Client) error {
 	var errs []error
 	for i := range shared {
 		s, e := c.Semaphore(name("semaphore", i)), c.ExpirableSemaphore(name("expirable", i))
-		// What a request took whose caller has left is given back behind him.
+		// What a request took whose caller has left is released behind him.
 		until, enough := context.WithTimeout(ctx, settles)
 		err := s.Acquire(until, permits)
 		if err != nil {
@@ -75,7 +75,7 @@ type worker struct {
 	things        things
 }
 
-// mine answers a name that nobody has used before, nor will.
+// mine returns a name that nobody has used before, nor will.
 func (w *worker) mine(kind string) string {
 	w.round++
 	return fmt.Sprintf("%s-of-%d-%d", kind, w.id, w.round)
@@ -167,7 +167,7 @@ func (w *worker) lock(ctx context.Context, what string, l rlock.Locker) {
 		}
 		after := context.WithoutCancel(ctx)
 		switch {
-		case way < 2: // it isn't given back: its lease ends
+		case way < 2: // it isn't released: its lease ends
 			return nil
 		case way < 10:
 			err = h.Extend(after, 2*w.cfg.lease)

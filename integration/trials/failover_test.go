@@ -47,7 +47,7 @@ var disasters = []disaster{
 	},
 }
 
-// connect makes a go-redis client as users have it, but for one setting: a server
+// connect makes a go-redis client as users have it, except for one setting: a server
 // that is stopped, not dead, holds each command for as long as the read timeout,
 // which is 3 s by default.
 func connect(top *topology.Topology) redis.UniversalClient {

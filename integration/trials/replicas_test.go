@@ -120,7 +120,7 @@ func (p promotion) run(tb testing.TB) (r promoted) {
 	}
 	close(over)
 	if p.confirm == 0 {
-		master.Kill() // at once: what is under way has been granted by it or by none
+		master.Kill() // at once: what is in flight has been granted by it or by none
 	} else {
 		wg.Wait() // or it would be killed while they wait for replicas, and grant nothing
 		master.Kill()

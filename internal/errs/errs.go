@@ -14,7 +14,7 @@ var (
 	ErrNotAcquired   = errors.New("holdfast: not acquired")
 	ErrNotHeld       = errors.New("holdfast: not held")
 	ErrLost          = errors.New("holdfast: hold lost")
-	ErrReleased      = errors.New("holdfast: hold given back")
+	ErrReleased      = errors.New("holdfast: hold released")
 	ErrNoOwner       = errors.New("holdfast: context carries no owner")
 	ErrReentry       = errors.New("holdfast: owner holds it already")
 	ErrUpgrade       = errors.New("holdfast: a reader can't become the writer")
@@ -89,7 +89,7 @@ func (r Reason) String() string {
 	case Lost:
 		return "expired or lost"
 	case GivenBack:
-		return "already given back"
+		return "already released"
 	default:
 		return "never held by this owner"
 	}

@@ -52,7 +52,7 @@ type Refused struct {
 	Err error
 }
 
-// Released says: a hold or permit was given back by its holder.
+// Released says: its holder has ended a hold or permit.
 type Released struct {
 	Subject
 	// Held is the time from the grant to now.

@@ -42,7 +42,7 @@ func ParseHandle(s string) (Handle, error) {
 	text, ok := strings.CutPrefix(s, handlePrefix)
 	b, err := base64.RawURLEncoding.DecodeString(text)
 	if !ok || err != nil || json.Unmarshal(b, &h) != nil || len(h.Members) == 0 && (h.Field == "" || h.Kind == MultiKind) {
-		return Handle{}, errs.Invalid("this is no handle of a hold: pass the text that Hold.Detach answered")
+		return Handle{}, errs.Invalid("this is no handle of a hold: pass the text that Hold.Detach returned")
 	}
 	return h, nil
 }

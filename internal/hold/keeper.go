@@ -12,15 +12,15 @@ import (
 // Keeper keeps holds of one kind: those of locks, or permits.
 // There is one per client and kind.
 type Keeper interface {
-	// Drain takes no new ones, gives back all that there are, and answers what
-	// could not be given back.
+	// Drain takes no new ones, releases all that there are, and answers what
+	// could not be released.
 	Drain(ctx context.Context) error
 	// Abandon takes no new ones, and ends all here with ErrClosed; in Redis
 	// they are left to expire.
 	Abandon()
 }
 
-// DrainedAtOnce is how many names are given back side by side at the end of a client. Where a server is silent
+// DrainedAtOnce is how many names are released side by side at the end of a client. Where a server is silent
 // each of them takes the command timeout.
 const DrainedAtOnce = 1000
 
@@ -29,13 +29,13 @@ const DrainedAtOnce = 1000
 type keepers struct {
 	mu     sync.Mutex
 	byKind map[string]Keeper
-	// pending counts the requests under way; idle is closed when there are none
+	// pending counts the requests in flight; idle is closed when there are none
 	// any more, nil if nobody waits for that.
 	pending int
 	idle    chan struct{}
 }
 
-// Keeper answers the client's keeper of a kind, made by first at the first call.
+// Keeper returns the client's keeper of a kind, made by first at the first call.
 func (s *Services) Keeper(kind string, first func() Keeper) Keeper {
 	k := &s.keepers
 	k.mu.Lock()
@@ -80,7 +80,7 @@ func (k *keepers) all() []Keeper {
 }
 
 // drain has every keeper give back what it keeps, and waits until no request is
-// under way, for as long as within at most.
+// in flight, for as long as within at most.
 func (k *keepers) drain(ctx context.Context, within time.Duration) (failed []error) {
 	for _, keeper := range k.all() {
 		if err := keeper.Drain(ctx); err != nil {
@@ -93,7 +93,7 @@ func (k *keepers) drain(ctx context.Context, within time.Duration) (failed []err
 	return failed
 }
 
-// settle waits until no request is under way, and reports whether that is so.
+// settle waits until no request is in flight, and reports whether that is so.
 func (k *keepers) settle(ctx context.Context, within time.Duration) bool {
 	k.mu.Lock()
 	if k.pending == 0 {

@@ -54,7 +54,7 @@ func (s *Story) subject(ctx context.Context) event.Subject {
 	return about
 }
 
-// Released tells that it was given back; err says that Redis may not know.
+// Released tells that it was released; err says that Redis may not know.
 func (s *Story) Released(ctx context.Context, err error) {
 	if s != nil {
 		s.tellEnd(event.Released{Subject: s.subject(ctx), Held: time.Since(s.since), Err: err})
@@ -116,7 +116,7 @@ func (s *Services) Acquiring(about event.Subject) (ended func(err error, got ...
 	}
 }
 
-// Released tells that permits without a holder were given back.
+// Released tells that permits without a holder were released.
 func (s *Services) Released(about event.Subject, err error) {
 	if s.Observe != nil {
 		s.Tell(event.Released{Subject: about, Err: err})

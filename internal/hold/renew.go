@@ -24,7 +24,7 @@ func (s *Services) Renew(ctx context.Context, ls []*watchdog.Lease) []watchdog.R
 	return results
 }
 
-// group answers which places of ls may share a script call.
+// group returns which places of ls may share a script call.
 func (s *Services) group(ls []*watchdog.Lease) [][]int {
 	bySlot := make(map[int][]int)
 	for i, l := range ls {
@@ -45,7 +45,7 @@ func (s *Services) group(ls []*watchdog.Lease) [][]int {
 // cut off would otherwise go on "renewing".
 func renewing(any) bool { return true }
 
-// renew sends one call a group, fills in results, and answers the places, one
+// renew sends one call a group, fills in results, and returns the places, one
 // each, that were refused because of the company they were in.
 func (s *Services) renew(ctx context.Context, ls []*watchdog.Lease, groups [][]int, results []watchdog.Result) (refused [][]int) {
 	calls := make([]script.Call, len(groups))

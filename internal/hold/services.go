@@ -63,7 +63,7 @@ func (s *Services) Drain(ctx context.Context) error {
 	return errors.Join(s.keepers.drain(ctx, s.Patience)...)
 }
 
-// Settle waits until nothing is under way that began with Begin.
+// Settle waits until nothing is in flight that began with Begin.
 func (s *Services) Settle(within time.Duration) { s.keepers.settle(context.Background(), within) }
 
 // Abandon ends all holds here; in Redis they are left to expire.

@@ -159,7 +159,7 @@ func TestNothingIsGrantedAfterClose(t *testing.T) {
 	play(t, func(t *testing.T, s *stage) {
 		ns := namesOf(s.Services)
 		n := ns.use("name", "", "name")
-		n.converse()
+		n.needConversation()
 		defer n.endUse()
 		w := &waiter{kind: s.plain, lease: s.Lease, renewed: true, waits: true, done: make(chan struct{})}
 		n.line = []*waiter{w}

@@ -123,7 +123,7 @@ func (l *Lock) forced(holders []string) {
 	if len(n.in) > 0 && slices.ContainsFunc(holders, func(h string) bool { return strings.HasPrefix(h, n.field) }) {
 		n.lost(fmt.Errorf("%w: %s was forced open", errs.ErrLost, errs.Quote(l.Name())))
 	}
-	n.converse()
+	n.needConversation()
 	n.askAt = time.Time{}
 	n.changed()
 }

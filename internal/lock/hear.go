@@ -74,7 +74,7 @@ func (n *name) heardTake(c *command, reply script.Reply, a answer) {
 	case a.code == gone && w.handle.Field != "": // it is taken up already, or has run out
 		n.refuse(w, &errs.NotHeldError{Name: n.title, Reason: errs.Lost})
 	case a.code == gone: // what this client has beside
-		n.missing()
+		n.keyIsGone()
 	case a.code == foreign:
 		n.refuse(w, errForeign)
 	case a.code == badToken:
@@ -85,7 +85,7 @@ func (n *name) heardTake(c *command, reply script.Reply, a answer) {
 // takeFailed: a take had no answer, or was refused.
 func (n *name) takeFailed(c *command, reply script.Reply) {
 	w := c.waiter
-	n.unsent()
+	n.askAgainForAll()
 	ran := reply.MaybeRan || reply.HalfRan
 	if ran && w.queued != nil {
 		w.doubts = true
@@ -93,11 +93,11 @@ func (n *name) takeFailed(c *command, reply script.Reply) {
 	}
 	switch {
 	case ran && n.ours:
-		n.reads = unknown // see wrong
+		n.reads = unknown // see needsUpdate
 	case ran && w.queued == nil: // else its place, or what it got, goes when it leaves
 		n.mayStand = later(n.mayStand, reply.Asked.Add(c.state.Lease))
 		n.doubt = true        // it may have ended what this client had before
-		n.askAt = time.Time{} // who waits gets what it may have taken
+		n.askAt = time.Time{} // a caller that waits gets what it may have taken
 	}
 	i := slices.Index(n.line, w)
 	switch {
@@ -108,10 +108,10 @@ func (n *name) takeFailed(c *command, reply script.Reply) {
 		n.line = slices.Delete(n.line, i, i+1)
 		if w.queued != nil {
 			w.fail = reply.Err
-			n.left = append(n.left, w)
+			n.departed = append(n.departed, w)
 			break
 		}
-		n.words = append(n.words, &word{waiter: w, fail: reply.Err, done: make(chan error, 1)})
+		n.changes = append(n.changes, &change{waiter: w, fail: reply.Err, done: make(chan error, 1)})
 	case !reply.MaybeRan && !script.Temporary(reply.Err),
 		errors.Is(reply.Err, errs.ErrDenied) && time.Since(n.failing) > n.Patience: // an error that nobody knows stays
 		n.refuse(w, reply.Err)
@@ -124,7 +124,7 @@ func (n *name) granted(c *command, asked time.Time, a answer) {
 	w, left := c.waiter, time.Duration(a.left)*time.Millisecond
 	shared := w.kind.Queue != nil && w.kind.Queue.Shared && w.handle.Field == ""
 	if n.ours && !shared && c.state.Holder != n.field { // else Redis would have refused it
-		n.missing()
+		n.keyIsGone()
 	}
 	i := slices.Index(n.line, w)
 	stale := w.isStale(asked, left)
@@ -157,11 +157,11 @@ func (n *name) granted(c *command, asked time.Time, a answer) {
 		return
 	}
 	n.line = slices.Delete(n.line, i, i+1)
-	if n.passing != nil && n.passing.word != nil && len(n.in) > 0 { // both have one holder in Redis
+	if n.passing != nil && n.passing.change != nil && len(n.in) > 0 { // both have one holder in Redis
 		n.endPass(n.errInsideDetached(len(n.in) + 1))
 	}
 	r := n.enter(w, outer, max(a.more, w.handle.Token), time.Now())
-	n.trust(r, w, asked, a)
+	n.giveLease(r, w, asked, a)
 	w.finish(r, nil)
 	for _, o := range slices.Clone(n.line) {
 		if o.once && o.asked {
@@ -202,7 +202,7 @@ func (n *name) refused(c *command, left time.Duration, who string) {
 		n.refuse(w, n.errRefused(w, left))
 		return
 	default:
-		n.stands(w, left)
+		n.waitInQueue(w, left)
 		return
 	}
 	if !n.ours {
@@ -235,11 +235,11 @@ func (n *name) errRefused(w *waiter, left time.Duration) error {
 	if w.handle.Field != "" { // somebody has taken it up before
 		return &errs.NotHeldError{Name: n.title, Reason: errs.Lost}
 	}
-	return n.hinted(w, n.errTaken(left))
+	return n.withHint(w, n.errTaken(left))
 }
 
-// stands: a waiter has its place in a Queue, and is told when it is next.
-func (n *name) stands(w *waiter, left time.Duration) {
+// waitInQueue: a waiter has its place in a Queue, and is told when it is next.
+func (n *name) waitInQueue(w *waiter, left time.Duration) {
 	if !slices.Contains(n.line, w) {
 		return // it has left meanwhile: nobody would end its subscription
 	}
@@ -281,7 +281,7 @@ func (n *name) enterAgain(w *waiter, outer *record) {
 	}
 	r := n.enter(w, outer, token, time.Now())
 	r.lease, r.pending = outer.lease, true // until Redis has answered
-	n.words = append(n.words, &word{record: r, waiter: w, lease: w.life(), done: make(chan error, 1)})
+	n.changes = append(n.changes, &change{record: r, waiter: w, lease: w.life(), done: make(chan error, 1)})
 }
 
 // token is that of the holds that are in; 0: none of them is fenced.
@@ -301,8 +301,8 @@ func (n *name) enter(w *waiter, outer *record, token int64, now time.Time) *reco
 	return r
 }
 
-// trust gives a hold its lease: the time left that an answer tells, from asked.
-func (n *name) trust(r *record, w *waiter, asked time.Time, a answer) {
+// giveLease gives a hold its lease: the time left that an answer tells, from asked.
+func (n *name) giveLease(r *record, w *waiter, asked time.Time, a answer) {
 	left := time.Duration(a.left) * time.Millisecond
 	before := r.lease // of the hold that let it in
 	r.stays = w.handle.Stays
@@ -322,7 +322,7 @@ func (n *name) trust(r *record, w *waiter, asked time.Time, a answer) {
 		r.lease = n.kept
 	}
 	if w.life()-left > spare/2 { // the server's clock was ahead, or the request took long: the time is known now
-		n.words = append(n.words, &word{record: r, lease: w.lease, done: make(chan error, 1)})
+		n.changes = append(n.changes, &change{record: r, lease: w.lease, done: make(chan error, 1)})
 	}
 	n.Watchdog.Keep(r.lease)
 	n.stopUnused(before)
@@ -335,28 +335,28 @@ func (n *name) heardKeep(c *command, reply script.Reply, a answer) {
 	case script.IsWrongType(reply.Err):
 		n.lost(fmt.Errorf("%w: %s: the key holds something else", errs.ErrLost, errs.Quote(n.title)))
 	case reply.Err != nil && (reply.MaybeRan || script.Temporary(reply.Err)) && !errors.Is(reply.Err, errs.ErrNotReplicated):
-		n.unsent()
+		n.askAgainForAll()
 		n.mayStand = later(n.mayStand, reply.Asked.Add(c.state.Lease)) // it may last longer there than here
 	case reply.Err != nil:
 		n.reads, n.writes = c.state.Reads, c.state.Writes
 		unconfirmed := errors.Is(reply.Err, errs.ErrNotReplicated)
-		for _, w := range c.words {
+		for _, w := range c.changes {
 			switch {
 			case w.waiter != nil && w.fail == nil:
 				n.drop(w.record, reply.Err)
 				n.stopUnused(w.record.lease)
 				w.fail = reply.Err
 				if !unconfirmed {
-					n.tell(w, nil)
+					n.finishChange(w, nil)
 				}
 			case unconfirmed && w.lease > 0:
-				n.tell(w, fmt.Errorf("%w: %w", errs.ErrUncertain, reply.Err))
+				n.finishChange(w, fmt.Errorf("%w: %w", errs.ErrUncertain, reply.Err))
 			case !unconfirmed:
-				n.tell(w, reply.Err)
+				n.finishChange(w, reply.Err)
 			}
 		}
 		if unconfirmed {
-			n.reads = unknown // see wrong
+			n.reads = unknown // see needsUpdate
 		}
 	case a.code == done:
 		n.reads, n.writes = c.state.Reads, c.state.Writes
@@ -364,29 +364,29 @@ func (n *name) heardKeep(c *command, reply script.Reply, a answer) {
 		if n.kept != nil {
 			n.kept.Extend(reply.Asked, left)
 		}
-		for _, w := range c.words {
+		for _, w := range c.changes {
 			switch {
 			case w.fail != nil:
 			case w.waiter != nil && w.record.alive() && w.waiter.isStale(reply.Asked, left):
 				w.waiter.stale++
 				continue // Redis is asked once more
 			case w.waiter != nil && w.record.alive():
-				n.trust(w.record, w.waiter, reply.Asked, a)
+				n.giveLease(w.record, w.waiter, reply.Asked, a)
 				w.waiter.finish(w.record, nil)
 			case w.lease > 0 && w.record.alive():
 				w.record.lease.Extend(reply.Asked, min(left, w.lease))
 				n.Watchdog.Reschedule(w.record.lease)
 			}
-			n.tell(w, nil)
+			n.finishChange(w, nil)
 		}
 	default:
-		n.missing()
+		n.keyIsGone()
 	}
 }
 
-// missing: Redis says that this client doesn't have the name. If its lease has run out by now,
-// that is no loss for who had left before: see settle.
-func (n *name) missing() {
+// keyIsGone: Redis says that this client doesn't have the name. If its lease has run out by now,
+// that is no loss for a caller that had left before: see settle.
+func (n *name) keyIsGone() {
 	n.expire(time.Now())
 	if n.ours {
 		n.lost(fmt.Errorf("%w: %s: the key is gone, or somebody else's", errs.ErrLost, errs.Quote(n.title)))
@@ -400,19 +400,19 @@ func (n *name) heardFree(c *command, reply script.Reply, a answer) {
 	}
 	if reply.Err != nil {
 		n.doubt = n.doubt || reply.MaybeRan
-		n.unsent()
+		n.askAgainForAll()
 		if !reply.MaybeRan && !script.Temporary(reply.Err) { // refused, and it may be so for a while
 			n.pause = script.Pause(script.MaxPause)
 			n.retryAt = time.Now().Add(script.MaxPause)
-			for _, w := range c.words {
-				n.tell(w, reply.Err)
+			for _, w := range c.changes {
+				n.finishChange(w, reply.Err)
 			}
 		}
 		return
 	}
 	n.mayStand, n.stays = time.Time{}, 0
-	n.openAstray()
-	n.settle(c.words, a.code == done)
+	n.freeAstray()
+	n.settle(c.changes, a.code == done)
 	n.askAt, n.behind = time.Time{}, 0
 	switch {
 	case a.left < 0:
@@ -432,12 +432,12 @@ const maxLeft = 1000
 
 // heardLeave: a place that could not be given up ends by itself.
 func (n *name) heardLeave(c *command, reply script.Reply, _ answer) {
-	i := slices.Index(n.left, c.waiter)
-	if i < 0 || reply.Err != nil && (reply.MaybeRan || script.Temporary(reply.Err)) && len(n.left) < maxLeft {
+	i := slices.Index(n.departed, c.waiter)
+	if i < 0 || reply.Err != nil && (reply.MaybeRan || script.Temporary(reply.Err)) && len(n.departed) < maxLeft {
 		return // it needs its place after all; or again, after a pause
 	}
-	w := n.left[i]
-	n.left = slices.Delete(n.left, i, i+1)
+	w := n.departed[i]
+	n.departed = slices.Delete(n.departed, i, i+1)
 	if w.fail != nil {
 		w.finish(nil, w.fail)
 		w.fail = nil
@@ -451,24 +451,24 @@ func (n *name) heardLeave(c *command, reply script.Reply, _ answer) {
 
 // settle tells callers what became of their releases: ours says that the name was this
 // client's until then.
-func (n *name) settle(words []*word, ours bool) {
+func (n *name) settle(changes []*change, ours bool) {
 	now := time.Now()
-	for _, w := range slices.Clone(words) {
+	for _, w := range slices.Clone(changes) {
 		if ours || n.doubt || now.After(w.ends) {
-			n.tell(w, nil)
+			n.finishChange(w, nil)
 		} else {
-			n.tell(w, &errs.NotHeldError{Name: n.title, Reason: errs.Lost})
+			n.finishChange(w, &errs.NotHeldError{Name: n.title, Reason: errs.Lost})
 		}
 	}
 }
 
-// tell ends a caller's wait for Redis' word.
-func (n *name) tell(w *word, err error) {
-	if i := slices.Index(n.words, w); i >= 0 {
+// finishChange ends a caller's wait for Redis' answer.
+func (n *name) finishChange(w *change, err error) {
+	if i := slices.Index(n.changes, w); i >= 0 {
 		if i == 0 { // as nearly always
-			n.words = n.words[1:]
+			n.changes = n.changes[1:]
 		} else {
-			n.words = slices.Delete(slices.Clone(n.words), i, i+1)
+			n.changes = slices.Delete(slices.Clone(n.changes), i, i+1)
 		}
 		if errors.Is(err, errs.ErrLost) && w.record != nil && errors.Is(w.record.over, errs.ErrReleased) { // it was lost before
 			w.record.over = errs.ErrLost

@@ -169,7 +169,7 @@ func (n *name) releaseChosen(ctx context.Context, r *record, over bool) error {
 			return r.notHeld()
 		}
 	}
-	if !n.takeOut(r) && r.outer != nil && n.ours && len(n.in) > 0 && n.isRight() { // Redis never heard of it
+	if !n.takeOut(r) && r.outer != nil && n.ours && len(n.in) > 0 && n.countsAgree() { // Redis never heard of it
 		if len(n.line) > 0 { // the next one may come from inside, too
 			n.changed()
 		}
@@ -177,8 +177,8 @@ func (n *name) releaseChosen(ctx context.Context, r *record, over bool) error {
 		r.story.Released(ctx, nil)
 		return nil
 	}
-	w := &word{record: r, ends: r.lease.Deadline(), done: make(chan error, 1)}
-	n.words = append(n.words, w)
+	w := &change{record: r, ends: r.lease.Deadline(), done: make(chan error, 1)}
+	n.changes = append(n.changes, w)
 	n.speak()
 	err := n.confirm(ctx, w, "unlock", over)
 	if errors.Is(err, errs.ErrLost) {
@@ -190,8 +190,8 @@ func (n *name) releaseChosen(ctx context.Context, r *record, over bool) error {
 	return err
 }
 
-// word is a caller that waits until Redis has confirmed what it changed.
-type word struct {
+// change is a release, an extension or a re-entry whose caller waits until Redis has confirmed it.
+type change struct {
 	record *record
 	waiter *waiter       // it has entered again
 	lease  time.Duration // it wants a longer lease
@@ -200,13 +200,13 @@ type word struct {
 	done   chan error    // one slot
 }
 
-// confirm waits for Redis' word on a change. over: the caller's context had ended before,
+// confirm waits for Redis' answer to a change. over: the caller's context had ended before,
 // which doesn't keep it from releasing. Nor does the end of a hold that the context comes
 // from.
-func (n *name) confirm(ctx context.Context, w *word, what string, over bool) error {
+func (n *name) confirm(ctx context.Context, w *change, what string, over bool) error {
 	select {
 	case err := <-w.done:
-		return n.said(what, err)
+		return n.explainAnswer(what, err)
 	default:
 	}
 	until := time.Now().Add(n.Patience)
@@ -219,7 +219,7 @@ func (n *name) confirm(ctx context.Context, w *word, what string, over bool) err
 	for {
 		select {
 		case err := <-w.done:
-			return n.said(what, err)
+			return n.explainAnswer(what, err)
 		case <-leave:
 			if cause := context.Cause(ctx); errors.Is(cause, errs.ErrReleased) || errors.Is(cause, errs.ErrLost) {
 				leave = nil
@@ -237,8 +237,8 @@ func (n *name) confirm(ctx context.Context, w *word, what string, over bool) err
 	}
 }
 
-// said is Redis' word on a change, for the caller.
-func (n *name) said(what string, err error) error {
+// explainAnswer is Redis' answer to a change, for the caller.
+func (n *name) explainAnswer(what string, err error) error {
 	if err == nil || errors.Is(err, errs.ErrNotHeld) {
 		return err
 	}
@@ -268,8 +268,8 @@ func (h *held) Extend(ctx context.Context, d time.Duration) error {
 		n.unlock()
 		return fmt.Errorf("holdfast: extend %s: %w", errs.Quote(n.title), errContext(ctx))
 	}
-	w := &word{record: h.record, lease: lease.Round(d), ends: h.lease.Deadline(), done: make(chan error, 1)}
-	n.words = append(n.words, w)
+	w := &change{record: h.record, lease: lease.Round(d), ends: h.lease.Deadline(), done: make(chan error, 1)}
+	n.changes = append(n.changes, w)
 	n.speak()
 	return n.confirm(ctx, w, "extend", false)
 }
@@ -285,7 +285,7 @@ func (h *held) StayFor(d time.Duration) error {
 	}
 	h.stays = max(h.stays, n.serverTime(n.key, now)+d.Milliseconds())
 	if asked, lasts := h.lease.Present(); asked.Add(lasts + spare/2).Before(now.Add(d)) {
-		n.words = append(n.words, &word{record: h.record, ends: h.lease.Deadline(), done: make(chan error, 1)})
+		n.changes = append(n.changes, &change{record: h.record, ends: h.lease.Deadline(), done: make(chan error, 1)})
 		n.changed()
 	}
 	return nil

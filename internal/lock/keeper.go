@@ -40,7 +40,7 @@ func (ns *names) holds() []HeldLock {
 	return all
 }
 
-// Drain implements hold.Keeper: it releases all holds. Each name is a request under way until Redis has
+// Drain implements hold.Keeper: it releases all holds. Each name is a request in flight until Redis has
 // confirmed that nothing of this client is left there.
 func (ns *names) Drain(ctx context.Context) error {
 	ns.draining.Store(true)
@@ -50,7 +50,7 @@ func (ns *names) Drain(ctx context.Context) error {
 
 // drain releases the holds of one name, the latest first.
 func (n *name) drain(ctx context.Context) (failed error) {
-	n.hurry()
+	n.wakeToClose()
 	for r := n.latest(); r != nil; r = n.latest() {
 		if ctx.Err() != nil {
 			return errors.Join(failed, fmt.Errorf("%w: %s is left to its lease: %w", errs.ErrUncertain, errs.Quote(n.title), errContext(ctx)))
@@ -62,8 +62,8 @@ func (n *name) drain(ctx context.Context) (failed error) {
 	return failed
 }
 
-// hurry has the name's goroutine see that the client is about to close: nothing is waited for.
-func (n *name) hurry() {
+// wakeToClose has the name's goroutine see that the client is about to close: nothing is waited for.
+func (n *name) wakeToClose() {
 	n.mu.Lock()
 	defer n.unlock()
 	if n.running {
@@ -89,10 +89,10 @@ func (ns *names) Abandon() {
 	places := false // those who wait are told; their places should go with them
 	for _, n := range ns.all() {
 		n.mu.Lock()
-		places = places || n.conversation != nil && len(n.left) > 0 || slices.ContainsFunc(n.line, func(w *waiter) bool { return w.spot != "" })
+		places = places || n.conversation != nil && len(n.departed) > 0 || slices.ContainsFunc(n.line, func(w *waiter) bool { return w.spot != "" })
 		if n.abandoned = len(n.in) > 0; n.abandoned {
-			for _, w := range slices.Clone(n.words) { // of holds beside these
-				n.tell(w, errs.ErrClosed)
+			for _, w := range slices.Clone(n.changes) { // of holds beside these
+				n.finishChange(w, errs.ErrClosed)
 			}
 		}
 		for len(n.in) > 0 {
@@ -100,7 +100,7 @@ func (ns *names) Abandon() {
 		}
 		n.users++ // until endUse
 		n.unlock()
-		n.hurry()
+		n.wakeToClose()
 		n.endUse()
 	}
 	if places {

@@ -22,7 +22,7 @@ func TestRefusedWaitersGiveUpTheirPlace(t *testing.T) {
 	<-w.done
 	require.ErrorIs(t, w.err, errs.ErrNotAcquired)
 	require.Empty(t, s.name.line)
-	require.Equal(t, []*waiter{w}, s.name.left)
+	require.Equal(t, []*waiter{w}, s.name.departed)
 }
 
 // The lease of a hold is over, and whoever calls next sees it before the watchdog does: those

@@ -97,7 +97,7 @@ func (l *Lock) acquire(ctx context.Context, opts []hold.Option, forever bool, fr
 	if err := l.begin(ctx, n, w); err != nil {
 		return nil, l.explain(ctx, err)
 	}
-	err = n.await(ctx, w)         // who has sent the command itself is in already
+	err = n.await(ctx, w)         // a caller that has sent the command itself is in already
 	if errors.Is(err, errPanic) { // else w.panic may still be written
 		panic(w.panic)
 	}
@@ -134,7 +134,7 @@ func (n *name) arrive(w *waiter) (ask bool, err error) {
 	case ok && outer != nil && n.enterAtOnce(w, outer):
 		return false, nil
 	}
-	n.converse()
+	n.needConversation()
 	switch {
 	case ok:
 	case w.once:
@@ -162,7 +162,7 @@ type waiter struct {
 	later   bool          // that counts from StayFor on
 	waits   bool
 	once    bool // the next answer decides: it doesn't wait, or no longer
-	// nonReentrant: who is in already is told ErrReentry.
+	// nonReentrant: a caller that is in already is told ErrReentry.
 	nonReentrant bool
 	limit        time.Duration // how long it waits; 0: until its context ends
 	handle       hold.Handle   // of a detached hold that it wants to take up
@@ -199,7 +199,7 @@ func (w *waiter) finish(r *record, err error) {
 
 const (
 	// firstAnswer is how long a short wait lasts at least where Redis hasn't answered yet:
-	// who waits for a millisecond wants to know whether the name is taken. lastAnswer is
+	// a caller that waits for a millisecond wants to know whether the name is taken. lastAnswer is
 	// the same for the last question at the end of a wait.
 	firstAnswer = 500 * time.Millisecond
 	lastAnswer  = 250 * time.Millisecond
@@ -210,7 +210,7 @@ const (
 // await waits until a caller is in, or may not wait any longer.
 func (n *name) await(ctx context.Context, w *waiter) error {
 	if w.queued != nil {
-		defer n.deafen(w)
+		defer n.unsubscribe(w)
 	}
 	if task.IsClosed(w.done) {
 		if ctx.Err() != nil { // meanwhile
@@ -273,8 +273,8 @@ func (n *name) await(ctx context.Context, w *waiter) error {
 	}
 }
 
-// deafen ends the subscription of one in a Queue that is in, or gone.
-func (n *name) deafen(w *waiter) {
+// unsubscribe ends the subscription of one in a Queue that is in, or gone.
+func (n *name) unsubscribe(w *waiter) {
 	n.mu.Lock()
 	sub := w.sub
 	n.mu.Unlock()
@@ -320,7 +320,7 @@ func (n *name) askOnceMore(w *waiter, last *bool) time.Duration {
 func (n *name) giveUp(w *waiter, why func() error) error {
 	n.mu.Lock()
 	defer n.unlock()
-	n.converse()
+	n.needConversation()
 	if task.IsClosed(w.done) {
 		if r := w.record; r != nil && r.alive() {
 			r.stays = 0      // nothing was done under it
@@ -337,13 +337,13 @@ func (n *name) giveUp(w *waiter, why func() error) error {
 		return why()
 	}
 	matters := w.spot != "" || w.first > 0 || len(n.line) <= 1 // to Redis, or to the name's goroutine; else a crowd that leaves takes long
-	for _, word := range n.words {
-		if word.waiter == w { // it was entering again
+	for _, change := range n.changes {
+		if change.waiter == w { // it was entering again
 			matters = true
-			if word.record != nil {
-				n.takeOut(word.record)
+			if change.record != nil {
+				n.takeOut(change.record)
 			}
-			word.waiter = nil
+			change.waiter = nil
 		}
 	}
 	n.leavePlace(w)

@@ -23,8 +23,8 @@ func (n *name) lost(why error) {
 		n.lose(n.in[len(n.in)-1], why)
 	}
 	n.stays = 0
-	for _, w := range slices.Clone(n.words) {
-		n.tell(w, &errs.NotHeldError{Name: n.title, Reason: errs.Lost})
+	for _, w := range slices.Clone(n.changes) {
+		n.finishChange(w, &errs.NotHeldError{Name: n.title, Reason: errs.Lost})
 	}
 }
 
@@ -90,15 +90,15 @@ func (n *name) lose(r *record, why error) {
 		return
 	}
 	n.stopUnused(r.lease)
-	for _, w := range slices.Clone(n.words) {
+	for _, w := range slices.Clone(n.changes) {
 		if w.record != r {
 			continue
 		}
 		if w.waiter != nil && w.fail == nil { // it wanted to enter again; now it is one like all others
 			n.line = append([]*waiter{w.waiter}, n.line...)
-			n.left = slices.DeleteFunc(n.left, func(o *waiter) bool { return o == w.waiter })
+			n.departed = slices.DeleteFunc(n.departed, func(o *waiter) bool { return o == w.waiter })
 		}
-		n.tell(w, r.notHeld())
+		n.finishChange(w, r.notHeld())
 	}
 	if r.pending {
 		return // nobody has it yet

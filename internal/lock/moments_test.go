@@ -47,7 +47,7 @@ func TestLeaseOfWhoLeftWhileItsOwnerEnteredAgain(t *testing.T) {
 func TestRefusedWriterBesideAReader(t *testing.T) {
 	play(t, func(t *testing.T, s *stage) {
 		n := namesOf(s.Services).use("name", "", "name")
-		n.converse()
+		n.needConversation()
 		defer n.endUse()
 		writer := &waiter{kind: s.plain, lease: s.Lease, renewed: true, once: true, done: make(chan struct{})}
 		reader := &waiter{kind: s.reader, lease: s.Lease, renewed: true, once: true, done: make(chan struct{})}
@@ -201,13 +201,13 @@ func TestUnlockWhileAHoldIsDetached(t *testing.T) {
 func TestNothingIsLoggedUnderTheMutex(t *testing.T) {
 	play(t, func(t *testing.T, s *stage) {
 		n := namesOf(s.Services).use("name", "", "name")
-		n.converse()
+		n.needConversation()
 		defer n.endUse()
 		looks := &looking{Handler: slog.DiscardHandler, n: n}
 		s.Log = slog.New(looks)
 		w := &waiter{kind: s.plain}
 		n.mu.Lock()
-		n.left = []*waiter{w}
+		n.departed = []*waiter{w}
 		n.heardLeave(&command{waiter: w}, script.Reply{Err: os.ErrInvalid}, answer{})
 		n.heardFree(&command{}, script.Reply{}, answer{code: done, left: -1})
 		n.unlock()
@@ -274,7 +274,7 @@ func TestHandleOfACallerThatLeavesAtTheLastMoment(t *testing.T) {
 	play(t, func(t *testing.T, s *stage) {
 		const holder = "x:detached:0"
 		n := namesOf(s.Services).use("name", "", "name")
-		n.converse()
+		n.needConversation()
 		defer n.endUse()
 		w := &waiter{kind: s.plain, lease: s.Lease, renewed: true, once: true, handle: hold.Handle{Field: holder}, done: make(chan struct{})}
 		next := &waiter{kind: s.plain, lease: s.Lease, renewed: true, once: true, done: make(chan struct{})}
@@ -375,13 +375,13 @@ func (b bell) Wake() <-chan struct{} { return b.wake }
 func TestOtherClientsHaveTheirTurnFirst(t *testing.T) {
 	play(t, func(t *testing.T, s *stage) {
 		n := namesOf(s.Services).use("name", "", "name")
-		n.converse()
+		n.needConversation()
 		defer n.endUse()
 		b := bell{newSilent(), make(chan struct{}, 1)}
 		n.sub, n.listening = b, true
 		asksIn := func() time.Duration {
 			b.wake <- struct{}{}
-			require.True(t, n.rest(time.Now().Add(time.Hour)))
+			require.True(t, n.sleep(time.Now().Add(time.Hour)))
 			return max(time.Until(n.askAt), 0)
 		}
 		const listeners = 4 // this client counts, too

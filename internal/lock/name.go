@@ -44,13 +44,13 @@ type name struct {
 	nameKey
 	title string // as the user wrote it
 
-	mu    sync.Mutex
-	in    inside
-	line  []*waiter // callers that want to get in, in the order of their coming
-	words []*word   // callers that wait for Redis to confirm what they changed
-	users int       // calls in flight
-	ends  []func()  // see unlock
-	after []func()  // likewise
+	mu      sync.Mutex
+	in      inside
+	line    []*waiter // callers that want to get in, in the order of their coming
+	changes []*change // what Redis has yet to confirm
+	users   int       // calls in flight
+	ends    []func()  // see unlock
+	after   []func()  // likewise
 
 	// What Redis has of this client.
 
@@ -102,12 +102,12 @@ type conversation struct {
 	failure    error         // why the last command had no answer; nil: it had
 	failing    time.Time     // since when
 	warned     bool
-	left       []*waiter // callers that are gone, and may have a place in a Queue
+	departed   []*waiter // callers that are gone, and may have a place in a Queue
 	late       []*waiter // callers of whom a request without an answer may come late: see leaveAgain
 }
 
-// converse sees to it that there is one. It needs mu.
-func (n *name) converse() {
+// needConversation sees to it that there is one. It needs mu.
+func (n *name) needConversation() {
 	if n.conversation == nil {
 		n.conversation = &conversation{kick: make(chan struct{}, 1)}
 	}
@@ -155,7 +155,7 @@ func (n *name) endUse() {
 	if n.users > 0 || n.running {
 		return
 	}
-	if len(n.words)+len(n.line) == 0 { // else the client was closed meanwhile
+	if len(n.changes)+len(n.line) == 0 { // else the client was closed meanwhile
 		n.conversation = nil
 	}
 	if len(n.in) > 0 || ns.byKey[n.nameKey] != n {
@@ -268,7 +268,7 @@ func (n *name) mayEnter(p *owner.Place, mode Mode) (outer *record, ok bool, err 
 	return outer, reads == ownReads && writes == ownWrites, nil
 }
 
-// reads reports whether a call from p comes from inside a read hold.
+// readsInside reports whether a call from p comes from inside a read hold.
 func (n *name) readsInside(p *owner.Place) bool {
 	for r := n.innermost(p); r != nil; r = r.outer {
 		if r.alive() && r.kind.Mode == Read {

@@ -16,8 +16,8 @@ import (
 
 // passing is a hold on its way to a holder in Redis that only a handle names.
 type passing struct {
-	to   string
-	word *word // who waits for it; nil: a handle is put back that nobody has taken up
+	to     string
+	change *change // who waits for it; nil: a handle is put back that nobody has taken up
 	// refused is who tried to take it up, and is told once it is back, and why not.
 	refused *waiter
 	why     error
@@ -86,8 +86,8 @@ func (h *held) detach(to string) (stays int64, err error) {
 		return 0, err
 	}
 	stays = n.staysUntil()
-	w := &word{record: h.record, ends: h.lease.Deadline(), done: make(chan error, 1)}
-	p := &passing{to: to, word: w}
+	w := &change{record: h.record, ends: h.lease.Deadline(), done: make(chan error, 1)}
+	p := &passing{to: to, change: w}
 	n.passing = p
 	n.changed()
 	n.unlock()
@@ -96,7 +96,7 @@ func (h *held) detach(to string) (stays int64, err error) {
 		n.mu.Lock()
 		select {
 		case err = <-w.done: // it was answered at the last moment
-			err = n.said(what, err)
+			err = n.explainAnswer(what, err)
 		default:
 			if n.passing == p { // it is over, whatever becomes of it
 				n.abandonPass()
@@ -131,19 +131,19 @@ func (n *name) heardPass(_ *command, reply script.Reply, a answer) {
 		return
 	}
 	switch {
-	case reply.Err == nil && (a.code == done || p.word == nil):
+	case reply.Err == nil && (a.code == done || p.change == nil):
 		n.ours, n.mayStand = false, time.Time{}
-		if p.word != nil {
-			n.takeOut(p.word.record)
+		if p.change != nil {
+			n.takeOut(p.change.record)
 			n.stays = 0 // the handle has it now
-			n.tooLate(p.word.record)
+			n.refuseChanges(p.change.record)
 		}
-		n.settle(n.words, a.code == done) // of holds before it, which were handed on
+		n.settle(n.changes, a.code == done) // of holds before it, which were handed on
 		n.endPass(nil)
 	case reply.Err == nil:
 		n.lost(fmt.Errorf("%w: %s: the key is gone, or somebody else's", errs.ErrLost, errs.Quote(n.title)))
 	case reply.MaybeRan || script.Temporary(reply.Err): // once more, until nobody waits any longer
-		if p.word == nil && !time.Now().Before(p.until) {
+		if p.change == nil && !time.Now().Before(p.until) {
 			n.ours = false
 			n.endPass(nil)
 		}
@@ -154,11 +154,11 @@ func (n *name) heardPass(_ *command, reply script.Reply, a answer) {
 	}
 }
 
-// tooLate answers those who wanted to release or extend a hold while it was passed on.
-func (n *name) tooLate(r *record) {
-	for _, w := range slices.Clone(n.words) {
+// refuseChanges returns those who wanted to release or extend a hold while it was passed on.
+func (n *name) refuseChanges(r *record) {
+	for _, w := range slices.Clone(n.changes) {
 		if w.record == r {
-			n.tell(w, r.notHeld())
+			n.finishChange(w, r.notHeld())
 		}
 	}
 }
@@ -167,8 +167,8 @@ func (n *name) tooLate(r *record) {
 func (n *name) endPass(err error) {
 	p := n.passing
 	n.passing = nil
-	if p.word != nil {
-		p.word.done <- err
+	if p.change != nil {
+		p.change.done <- err
 	}
 	if p.refused != nil {
 		p.refused.finish(nil, p.why)
@@ -179,7 +179,7 @@ func (n *name) endPass(err error) {
 // it can't be told apart any more, and ends.
 func (n *name) putBack(w *waiter, why error) {
 	if len(n.in) > 0 {
-		n.reads = unknown // see wrong
+		n.reads = unknown // see needsUpdate
 		n.stays = max(n.stays, w.handle.Stays)
 		if why != nil {
 			w.finish(nil, why)
@@ -199,15 +199,15 @@ func (n *name) abandonPass() {
 	lost := n.state(n.kind, time.Now())
 	lost.Holder, lost.Stays = p.to, n.staysUntil()
 	n.astray = append(n.astray, lost)
-	if p.word != nil {
-		n.takeOut(p.word.record)
+	if p.change != nil {
+		n.takeOut(p.change.record)
 	}
 	n.passing = nil // not before: the name may be another's, and isn't handed on
 	n.changed()
 }
 
-// openAstray releases what handles hold that nobody was given.
-func (n *name) openAstray() {
+// freeAstray releases what handles hold that nobody was given.
+func (n *name) freeAstray() {
 	astray, kind := n.astray, n.kind
 	n.astray = nil
 	for _, lost := range astray {

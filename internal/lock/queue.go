@@ -23,7 +23,7 @@ func (n *name) takeInTurn(w *waiter, now time.Time) *command {
 // leavePlace has the place in a Queue given up of one that needs it no more.
 func (n *name) leavePlace(w *waiter) {
 	if w.spot != "" {
-		n.left = append(n.left, w)
+		n.departed = append(n.departed, w)
 	}
 }
 
@@ -46,7 +46,7 @@ func (n *name) leaveAgain(now time.Time) (next time.Time) {
 			next = sooner(next, w.late)
 			return false
 		case !slices.Contains(n.line, w):
-			n.left = append(n.left, w)
+			n.departed = append(n.departed, w)
 		}
 		return true
 	})
@@ -55,10 +55,10 @@ func (n *name) leaveAgain(now time.Time) (next time.Time) {
 
 // giveUpPlace gives up the place in Redis of a waiter that is gone.
 func (n *name) giveUpPlace() *command {
-	if len(n.left) == 0 {
+	if len(n.departed) == 0 {
 		return nil
 	}
-	w := n.left[0]
+	w := n.departed[0]
 	s := State{Key: n.key, Holder: n.newField(w.place.Owner), Place: w.spot, Channel: w.kind.Channel(n.key)}
 	if n.ours {
 		s.Other = n.field
@@ -70,7 +70,7 @@ func (n *name) giveUpPlace() *command {
 }
 
 // queue returns the waiter whose turn it is to show Redis that it waits, or when that is. Of those of whom one asks
-// for all, another one does if its answer decides. Who may have the name without knowing it asks before all others of
+// for all, another one does if its answer decides. A waiter that may have the name without knowing it asks before all others of
 // this client: to the scripts their requests say that what was granted before is wanted by nobody.
 func (n *name) queue(now time.Time) (first *waiter, next time.Time) {
 	oneAsks := false

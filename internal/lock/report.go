@@ -111,11 +111,11 @@ func (n *name) errInside(w *waiter) error {
 			left = max(left, time.Until(r.lease.Deadline())+lease.Margin(r.lease.Duration()))
 		}
 	}
-	return n.hinted(w, n.errTaken(left))
+	return n.withHint(w, n.errTaken(left))
 }
 
-// hinted adds to an error that the caller may wait for itself. It needs mu.
-func (n *name) hinted(w *waiter, err error) error {
+// withHint adds to an error that the caller may wait for itself. It needs mu.
+func (n *name) withHint(w *waiter, err error) error {
 	if hint := n.insideOf(&w.place); hint != "" {
 		return fmt.Errorf("%w: %s", err, hint)
 	}
@@ -124,7 +124,7 @@ func (n *name) hinted(w *waiter, err error) error {
 
 // keptOut reports whether it is somebody of this client who keeps w out. It needs mu.
 func (n *name) keptOut(w *waiter) bool {
-	if slices.ContainsFunc(n.words, func(o *word) bool { return o.waiter == w }) { // it is entering again
+	if slices.ContainsFunc(n.changes, func(o *change) bool { return o.waiter == w }) { // it is entering again
 		return false
 	}
 	_, free, _ := n.mayEnter(&w.place, w.kind.Mode)

@@ -24,15 +24,15 @@ const (
 
 // command is one that is in flight.
 type command struct {
-	script func(State) script.Call
-	state  State
-	waiter *waiter // take, pass: who gets in
-	words  []*word // whom the answer concerns
-	hear   func(*command, script.Reply, answer)
-	grants bool          // it counts only if enough replicas have it
-	brief  bool          // a caller sends it itself
-	delay  time.Duration // after a refusal, by Kind.Delay
-	panic  any           // of that
+	script  func(State) script.Call
+	state   State
+	waiter  *waiter   // take, pass: who gets in
+	changes []*change // those that the answer confirms
+	hear    func(*command, script.Reply, answer)
+	grants  bool          // it counts only if enough replicas have it
+	brief   bool          // a caller sends it itself
+	delay   time.Duration // after a refusal, by Kind.Delay
+	panic   any           // of that
 }
 
 // changed lets the name's goroutine look again, and starts it if there is none. It needs
@@ -42,7 +42,7 @@ func (n *name) changed() {
 		task.Wake(n.kick)
 		return
 	}
-	n.converse()
+	n.needConversation()
 	n.running = n.Tasks.Go(func() { n.talk(nil) })
 }
 
@@ -58,10 +58,10 @@ func (n *name) speak() {
 }
 
 func (n *name) speakBriefly() {
-	n.converse()
+	n.needConversation()
 	n.running = true
 	c, _ := n.next(time.Now())
-	defer n.goOn() // also after a panic in the user's log, who may recover from it
+	defer n.continueInBackground() // also after a panic in the user's log, who may recover from it
 	n.unlock()
 	if c != nil {
 		c.brief = true
@@ -69,15 +69,15 @@ func (n *name) speakBriefly() {
 	}
 }
 
-// goOn ends the caller's part of the conversation. If there is more to say, or to wait for, a goroutine
-// does that. When the client is closed there is none: then the caller gives back what there is, and asks for
+// continueInBackground ends the caller's part of the conversation. If there is more to say, or to wait for, a goroutine
+// does that. When the client is closed there is none: then the caller releases what there is, and asks for
 // nothing more.
-func (n *name) goOn() {
+func (n *name) continueInBackground() {
 	for {
 		n.mu.Lock()
 		c, until := n.next(time.Now())
 		if c == nil && until.IsZero() {
-			n.fallSilent()
+			n.endConversation()
 			return
 		}
 		gone := n.Tasks.Go(func() { n.talk(c) })
@@ -105,18 +105,18 @@ func (n *name) talk(c *command) {
 			break
 		}
 		n.unlock()
-		if c == nil && !n.rest(until) { // the client is closed
+		if c == nil && !n.sleep(until) { // the client is closed
 			n.mu.Lock()
 			n.running = false
 			n.mu.Unlock()
 			return
 		}
 	}
-	n.fallSilent()
+	n.endConversation()
 }
 
-// fallSilent ends the conversation: there is nothing more to say. It needs mu, and lets go of it.
-func (n *name) fallSilent() {
+// endConversation ends the conversation: there is nothing more to say. It needs mu, and lets go of it.
+func (n *name) endConversation() {
 	n.running = false
 	if sub := n.sub; sub != nil && len(n.line) == 0 { // nobody needs it
 		n.sub, n.listening = nil, false
@@ -154,7 +154,7 @@ func (n *name) send(c *command) {
 	case reply.Err == nil:
 		n.failure, n.failing, n.warned, n.pause, n.retryAt = nil, time.Time{}, false, 0, time.Time{}
 		if a.code == late || a.code == old { // the time is known now, the next number is larger
-			n.unsent()
+			n.askAgainForAll()
 			return
 		}
 	case reply.MaybeRan || script.Temporary(reply.Err):
@@ -193,15 +193,15 @@ func (n *name) logFailure(err error) {
 	})
 }
 
-// unsent has everybody asked for again: a command had no answer.
-func (n *name) unsent() {
+// askAgainForAll has everybody asked for again: a command had no answer.
+func (n *name) askAgainForAll() {
 	for _, w := range n.line {
 		w.asked = false
 	}
 }
 
-// rest waits until something happens, and returns false when the client is closed.
-func (n *name) rest(until time.Time) bool {
+// sleep waits until something happens, and returns false when the client is closed.
+func (n *name) sleep(until time.Time) bool {
 	n.mu.Lock()
 	sub, listening := n.sub, n.listening
 	n.mu.Unlock()
@@ -255,26 +255,26 @@ func (n *name) next(now time.Time) (*command, time.Time) {
 	// The name is ours, as far as Redis was told.
 	case n.ours && len(n.in) == 0:
 		return n.free(now), time.Time{}
-	case n.ours && (len(n.words) > 0 || !n.lagging && n.wrong(now)):
+	case n.ours && (len(n.changes) > 0 || !n.lagging && n.needsUpdate(now)):
 		return n.keep(now), time.Time{}
 	// It isn't, but something of ours may stand there.
-	case !n.ours && now.Before(n.mayStand) && (len(n.words) > 0 || n.staysUntil() > 0 || newcomer == nil || newcomer.kind.Queue != nil && newcomer.handle.Field == ""):
+	case !n.ours && now.Before(n.mayStand) && (len(n.changes) > 0 || n.staysUntil() > 0 || newcomer == nil || newcomer.kind.Queue != nil && newcomer.handle.Field == ""):
 		return n.free(now), time.Time{}
-	case !n.ours && len(n.words) > 0: // nothing can stand there any more
-		n.settle(n.words, false)
+	case !n.ours && len(n.changes) > 0: // nothing can stand there any more
+		n.settle(n.changes, false)
 		return n.next(now)
 	// Somebody wants it.
 	case queuing != nil && queuing.doubts:
 		return n.take(queuing, now), time.Time{}
-	case len(n.left) > 0: // first: those who wait ask again and again
+	case len(n.departed) > 0: // first: those who wait ask again and again
 		return n.giveUpPlace(), time.Time{}
-	case newcomer != nil && eager: // a free name is asked for at once
+	case newcomer != nil && eager: // a single try doesn't wait for askAt
 		return n.take(newcomer, now), time.Time{}
 	case queuing != nil:
 		return n.take(queuing, now), time.Time{}
 	case newcomer == nil:
 		return nil, next
-	case !now.Before(n.askAt): // after a refusal that waits
+	case !now.Before(n.askAt): // at once, unless it was refused before
 		return n.take(newcomer, now), time.Time{}
 	}
 	return nil, sooner(next, n.askAt)
@@ -288,13 +288,13 @@ func sooner(a, b time.Time) time.Time {
 	return a
 }
 
-// wrong reports whether Redis has something else than it should.
-func (n *name) wrong(now time.Time) bool {
-	return n.ours && !n.isRight() || !n.ours && now.Before(n.mayStand)
+// needsUpdate reports whether Redis has something else than it should.
+func (n *name) needsUpdate(now time.Time) bool {
+	return n.ours && !n.countsAgree() || !n.ours && now.Before(n.mayStand)
 }
 
-// isRight reports whether Redis was told how many holds there are.
-func (n *name) isRight() bool {
+// countsAgree reports whether Redis was told how many holds there are.
+func (n *name) countsAgree() bool {
 	reads, writes := n.in.counts()
 	return reads == n.reads && writes == n.writes
 }
@@ -325,7 +325,7 @@ func (n *name) admit() (newcomer *waiter, eager bool) {
 				n.enterAgain(w, outer)
 			}
 		case ok && w.queued == nil:
-			// Who has the handle of a detached hold goes first: nobody else gets in before.
+			// A caller that has the handle of a detached hold goes first: nobody else gets in before.
 			if newcomer == nil || newcomer.handle.Field == "" && w.handle.Field != "" {
 				newcomer = w
 			}
@@ -440,7 +440,7 @@ func (n *name) take(w *waiter, now time.Time) *command {
 }
 
 // asksFor reports whether the answer to w is one to o, too. What becomes of a handle concerns
-// nobody else, and who wants the name in another way may be told otherwise.
+// nobody else, and a caller that wants the name in another way may be told otherwise.
 func (w *waiter) asksFor(o *waiter) bool {
 	return o == w || w.handle.Field == "" && o.handle.Field == "" && w.kind.ID == o.kind.ID
 }
@@ -449,14 +449,14 @@ func (w *waiter) asksFor(o *waiter) bool {
 func (n *name) keep(now time.Time) *command {
 	s, grants := n.state(n.kind, now), false
 	s.Number = n.number.Add(1)
-	for _, w := range n.words {
+	for _, w := range n.changes {
 		grants = grants || w.lease > 0
 		if w.record != nil {
 			s.add(w.record.kind.Mode, 0, w.lease)
 		}
 	}
 	n.longest = max(n.longest, s.Lease)
-	return &command{script: n.kind.Keep, state: s, words: n.words, grants: grants, hear: n.heardKeep}
+	return &command{script: n.kind.Keep, state: s, changes: n.changes, grants: grants, hear: n.heardKeep}
 }
 
 // free gives the name back. Until a take is answered nobody is let in.
@@ -467,5 +467,5 @@ func (n *name) free(now time.Time) *command {
 	}
 	s := n.state(n.kind, now)
 	s.Stays = n.stays
-	return &command{script: n.kind.Free, state: s, words: n.words, hear: n.heardFree}
+	return &command{script: n.kind.Free, state: s, changes: n.changes, hear: n.heardFree}
 }

@@ -90,7 +90,7 @@ func (n *name) catchUp() {
 	n.mu.Lock()
 	defer n.unlock()
 	n.lagging = false
-	if n.ours && n.wrong(time.Now()) {
+	if n.ours && n.needsUpdate(time.Now()) {
 		n.changed()
 	}
 }

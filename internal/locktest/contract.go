@@ -76,7 +76,7 @@ var names struct {
 	n int
 }
 
-// name answers a name that no other test uses.
+// name returns a name that no other test uses.
 func name(t *testing.T) string {
 	names.Lock()
 	defer names.Unlock()

@@ -100,7 +100,7 @@ const (
 	// Followed is asked for until it is known what became of it: for what has to be
 	// undone if it was done.
 	Followed
-	// Delivered is sent until it is done: for what is given back.
+	// Delivered is sent until it is done: for what is released.
 	Delivered
 )
 

@@ -197,7 +197,7 @@ func (n *counter) waits() int {
 	return len(l.waiting)
 }
 
-// What is given back arrives after an outage that was longer than its end, once.
+// What is released arrives after an outage that was longer than its end, once.
 func TestDeliveredAfterAnOutage(t *testing.T) {
 	n := newCounter(t, 200*time.Millisecond)
 	settled := make(chan Reply, 1)
@@ -244,7 +244,7 @@ func TestFateIsUnknownInTheEnd(t *testing.T) {
 	require.EqualValues(t, 1, n.value())
 }
 
-// A full memory refuses nothing that is numbered: what is given back arrives.
+// A full memory refuses nothing that is numbered: what is released arrives.
 func TestFullMemory(t *testing.T) {
 	full := redistest.Start(t)
 	rdb := full.Client(t)

@@ -23,7 +23,7 @@ if ARGV[3] == '0' then
 end
 local said = redis.call('GET', record)
 -- Also for a record that isn't there: after a write that needs no memory Redis refuses
--- no other, however full it is. What is given back has to arrive.
+-- no other, however full it is. What is released has to arrive.
 redis.call('PEXPIRE', record, ARGV[2])
 if said then
   local last, answers = string.match(said, '^(%d+) (.*)$')

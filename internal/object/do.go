@@ -33,7 +33,7 @@ type Step struct {
 // if it hasn't run; ErrDenied; ErrInvalid if the key holds something else; ErrClosed; the
 // context's.
 func (o *Object) Do(ctx context.Context, what string, d Delivery, step Step) (numbered.Reply, error) {
-	if ctx == nil && d == Eventually { // giving back should not fail over that
+	if ctx == nil && d == Eventually { // releasing should not fail over that
 		ctx = context.Background()
 	}
 	if err := o.Check(ctx, what); err != nil {
@@ -78,7 +78,7 @@ func (o *Object) do(ctx context.Context, op numbered.Operation, settled func(num
 
 func (o *Object) logUndelivered(what string, reply numbered.Reply) {
 	if reply.Err != nil {
-		o.Log.Error("holdfast: something that was to be given back may not have arrived", "request", what, "name", o.name, "cause", reply.Err)
+		o.Log.Error("holdfast: something that was to be released may not have arrived", "request", what, "name", o.name, "cause", reply.Err)
 	}
 }
 

@@ -69,8 +69,8 @@ type Delivery int
 const (
 	// AtMostNow drops it: it may have run or not.
 	AtMostNow Delivery = iota
-	// Eventually goes on behind the caller, also if ctx had ended before the call: for what
-	// is given back.
+	// Eventually goes on in the background, also if ctx had ended before the call: for what
+	// is released.
 	Eventually
 )
 

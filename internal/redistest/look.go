@@ -27,7 +27,7 @@ func EachMaster(ctx context.Context, rdb redis.UniversalClient, f func(context.C
 
 var private = regexp.MustCompile(`:holdfast:.*\b(?:req|last):`)
 
-// Keys are the keys on all masters whose names contain part, but for the markers
+// Keys are the keys on all masters whose names contain part, except for the markers
 // of requests and the records of clients' last commands, which go by themselves.
 func Keys(ctx context.Context, rdb redis.UniversalClient, part string) (found []string, err error) {
 	err = EachMaster(ctx, rdb, func(ctx context.Context, master redis.UniversalClient) error {

@@ -45,7 +45,7 @@ func (s *Server) StartReplica(tb testing.TB, args ...string) *Server {
 
 var errOffline = errors.New("the master doesn't count it as online")
 
-// follows answers why a replica doesn't follow its master yet, or nil. Its own
+// follows returns why a replica doesn't follow its master yet, or nil. Its own
 // word comes too early: the master sends it nothing until it has said so.
 func (s *Server) follows(ctx context.Context, master *redis.Client) error {
 	info, err := master.Info(ctx, "replication").Result()

@@ -41,7 +41,7 @@ type Watch struct {
 	Failover  time.Duration // how long a failover may take; a next one waits for twice as long. 0: the server's default
 }
 
-// sentinelArgs writes the file of a sentinel, and answers how it is started.
+// sentinelArgs writes the file of a sentinel, and returns how it is started.
 func sentinelArgs(dir string, w Watch) ([]string, error) {
 	host, port, err := net.SplitHostPort(w.Master.Addr())
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 
 // Do sends a request until it is answered, until ctx ends, until the time given has passed, or
 // until the client is closed. It returns at that moment, also while a connection is stuck: the
-// copy that is under way may run yet. Errors: ErrUnavailable and a cause if nothing answered;
+// copy that is in flight may run yet. Errors: ErrUnavailable and a cause if nothing answered;
 // the context's, with why there was no answer; ErrDenied if the server refused; ErrClosed.
 func (r *Runner) Do(ctx context.Context, until time.Time, c Call) Reply {
 	bound, cancel := context.WithDeadlineCause(ctx, until, ErrPatience)
@@ -79,7 +79,7 @@ func ContextError(ctx context.Context) error {
 }
 
 // Batch sends requests once each, in one pipeline (one per node on a cluster),
-// and answers them in order. What failed may be sent again by the caller. Requests that replicas
+// and returns them in order. What failed may be sent again by the caller. Requests that replicas
 // have to confirm go side by side: WAIT speaks of one connection.
 func (r *Runner) Batch(ctx context.Context, calls []Call) []Reply {
 	replies := make([]Reply, len(calls))
@@ -101,7 +101,7 @@ func (r *Runner) Batch(ctx context.Context, calls []Call) []Reply {
 	return replies
 }
 
-// batch sends the calls numbered in todo and answers those that met NOSCRIPT.
+// batch sends the calls numbered in todo and returns those that met NOSCRIPT.
 func (r *Runner) batch(ctx context.Context, calls []Call, todo []int, replies []Reply, load bool) (unloaded []int) {
 	ctx, cancel := r.sending(ctx)
 	defer cancel()

@@ -27,7 +27,7 @@ const confirmedAtOnce = 8
 // Replicated is the request as it is sent by a client that wants replicas to
 // confirm: with WAIT behind it, on its connection. If too few of them do, and
 // granted says of the answer that it granted something, the reply has a
-// *NotReplicatedError, its Val beside it, and MaybeRan: who undoes a request
+// *NotReplicatedError, its Val beside it, and MaybeRan: a caller that undoes a request
 // without an answer undoes this one too. For a client that doesn't ask for
 // replicas it changes nothing. Whatever grants something has to write, also a
 // further copy: WAIT speaks of what its connection wrote.

@@ -240,7 +240,7 @@ const (
 )
 
 // IsQuick reports whether the next command will have its answer at once, as far as one can tell: the
-// last one had, and none is under way. Who sends it Briefly needn't be able to leave meanwhile. It is
+// last one had, and none is in flight. A caller that sends it Briefly needn't be able to leave meanwhile. It is
 // false where a command can't be bounded (on a cluster, and if the go-redis client has no
 // ContextTimeoutEnabled), and where replicas have to confirm.
 func (r *Runner) IsQuick() bool {

@@ -80,7 +80,7 @@ func (g *Group) WaitFor(d time.Duration) bool {
 }
 
 // Leave runs f on a goroutine of the group's and returns its result, or false as soon as leave
-// or the group is closed. In that case f goes on behind the caller's back, and abandoned gets
+// or the group is closed. In that case f goes on in the background, and abandoned gets
 // the result; nil if that doesn't matter. A closed group has f run on the caller's goroutine:
 // it meets the end by itself, and at once.
 func Leave[T any](g *Group, leave <-chan struct{}, f func() T, abandoned func(T)) (T, bool) {

@@ -133,7 +133,7 @@ func (b *bench) tries(who string) func(context.Context, time.Time) (Outcome, err
 	}
 }
 
-// call is one acquisition under way.
+// call is one acquisition in flight.
 type call struct {
 	b    *bench
 	err  error         // once it is over

@@ -132,7 +132,7 @@ func (ls *lines) known(p *place) (Outcome, error) {
 
 // Freed tells all lines of a name that permits came free of which no notification tells.
 func (l *Loop) Freed(name string) {
-	l.freed.Add(1) // first: who isn't in line yet looks at it when it is
+	l.freed.Add(1) // first: a caller that isn't in line yet looks at it when it is
 	l.lines.mu.Lock()
 	defer l.lines.mu.Unlock()
 	for k, line := range l.lines.byKey {

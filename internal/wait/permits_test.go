@@ -170,7 +170,7 @@ func TestFreedBeforeStandingInLine(t *testing.T) {
 		b = newBench(func(context.Context, string, time.Time) (Outcome, error) {
 			n++
 			if n == 1 {
-				b.Freed(name) // the answer is under way already
+				b.Freed(name) // the answer is in flight already
 			}
 			return Outcome{TTL: time.Hour, Granted: n == 2}, nil
 		})

@@ -18,7 +18,7 @@ import (
 const (
 	// settle is added to a time that Redis names, which it rounds.
 	settle = time.Millisecond
-	// firstTry is what the first try gets at least: who waits for a millisecond
+	// firstTry is what the first try gets at least: a caller that waits for a millisecond
 	// wants an answer from Redis, not word that there was none yet. laterTry is
 	// the same for one that begins shortly before the end of the wait: by so
 	// much a wait can be late where Redis doesn't answer.
@@ -98,7 +98,7 @@ type waiter struct {
 	pause time.Duration
 }
 
-// Acquire tries until it is granted. It answers nil then, ErrNotAcquired with
+// Acquire tries until it is granted. It returns nil then, ErrNotAcquired with
 // name and remaining time when the time to wait is over and somebody else holds
 // the name, ErrUnavailable when Redis didn't say, the context's error when that
 // ended, and ErrClosed.
@@ -187,7 +187,7 @@ func (w *waiter) loop(asks bool) error {
 	}
 }
 
-// silence is the subscription of who hears nothing.
+// silence is the subscription of a caller that hears nothing.
 type silence struct{}
 
 func (silence) Ready() <-chan struct{} { return nil }

@@ -532,7 +532,7 @@ func TestLastLookThatFailsIsNotCalledTaken(t *testing.T) {
 	}
 }
 
-// A burst of messages while a try is under way is one more try, not many.
+// A burst of messages while a try is in flight is one more try, not many.
 func TestMessagesMergeWhileATryIsUnderWay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		gate := make(chan struct{})

@@ -201,7 +201,7 @@ func BenchmarkCutLink200(b *testing.B) {
 	b.ReportMetric(0, "ns/op")
 }
 
-// cutLink holds n names, cuts the link at a random moment, and answers how long
+// cutLink holds n names, cuts the link at a random moment, and returns how long
 // before its key's end each holder's context ended.
 func cutLink(b testing.TB, n int, lease time.Duration) []time.Duration {
 	srv := server

@@ -91,7 +91,7 @@ func TestLoneCallerLeavesASilentServer(t *testing.T) {
 	require.Less(t, time.Since(began), prompt) // reads last for ever
 }
 
-// Close waits for the command that a lone caller has sent, and what it was granted is given back:
+// Close waits for the command that a lone caller has sent, and what it was granted is released:
 // nobody would hold the lock until its lease is over.
 func TestCloseWhileALoneCallerAsks(t *testing.T) {
 	rdb := server.Client(t)

@@ -128,7 +128,7 @@ func TestForcedOpenByACallerWhoLeft(t *testing.T) {
 	require.ErrorIs(t, context.Cause(h.Context()), holdfast.ErrLost)
 }
 
-// An outer hold that is given back while the inner one's members run out, one after
+// An outer hold that is released while the inner one's members run out, one after
 // the other, leaves nothing behind, also where nobody has looked at a clock.
 func TestUnlockWhileAnInnerLeaseRunsOut(t *testing.T) {
 	t.Parallel()

@@ -350,7 +350,7 @@ func TestTimesAreKeptWithoutAServer(t *testing.T) {
 	})
 }
 
-// A context that is over still gives back.
+// A context that is over still releases.
 func TestUnlockWithAnEndedContext(t *testing.T) {
 	t.Parallel() // it waits for deadlines
 	c, rdb := connect(t, holdfast.WithLease(never)), server.Client(t)

@@ -27,7 +27,7 @@ import (
 func tokenKey(name string) string { return "redisson_lock_token:{" + name + "}" }
 
 // redissonLock does what a Redisson client does that takes a fenced lock which is
-// free, and answers its token.
+// free, and returns its token.
 func redissonLock(t testing.TB, rdb *redis.Client, name, owner string) int64 {
 	t.Helper()
 	token, err := redis.NewScript(`

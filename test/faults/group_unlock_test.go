@@ -29,7 +29,7 @@ func (b *behind) Unlock(ctx context.Context) error {
 }
 
 // An Unlock by the multi lock, beside a re-entry of its owner that has one member and
-// waits for the answer of the other, gives back the hold that there was, and leaves
+// waits for the answer of the other, releases the hold that there was, and leaves
 // the re-entry alone.
 func TestMultiUnlockBesideAnAcquisition(t *testing.T) {
 	rdb := server.Client(t)
@@ -128,7 +128,7 @@ func TestQuorumUnlockOfOtherMembers(t *testing.T) {
 	inner, err := f.quorum.Lock(outer.Context(), rlock.Lease(time.Minute)) // else the servers aren't asked
 	require.NoError(t, err)
 	f.servers[0].Resume()
-	// Nothing is under way there any more once it answers to this.
+	// Nothing is in flight there any more once it answers to this.
 	again, err := f.locks[0].Lock(outer.Context())
 	require.NoError(t, err)
 	require.NoError(t, again.Unlock(t.Context()))
@@ -154,7 +154,7 @@ func ofThree(t *testing.T, test func(t *testing.T, ls []rlock.Locker, l *rlock.M
 	}
 }
 
-// What is left of the newest hold is given back, with what is missing told, and not
+// What is left of the newest hold is released, with what is missing told, and not
 // that of the hold around it.
 func TestMultiUnlockOfWhatIsLeft(t *testing.T) {
 	ofThree(t, func(t *testing.T, ls []rlock.Locker, l *rlock.MultiLock) {
@@ -170,8 +170,8 @@ func TestMultiUnlockOfWhatIsLeft(t *testing.T) {
 	})
 }
 
-// A multi lock one of whose members was lost, given back once more, was lost, although
-// the others were given back: errors.As agrees with errors.Is.
+// A multi lock one of whose members was lost, released once more, was lost, although
+// the others were released: errors.As agrees with errors.Is.
 func TestMultiUnlockAfterALoss(t *testing.T) {
 	ofThree(t, func(t *testing.T, ls []rlock.Locker, l *rlock.MultiLock) {
 		h, err := l.Lock(holdfast.WithOwner(t.Context()))
@@ -191,7 +191,7 @@ func requireLost(t *testing.T, err error) {
 	require.Equal(t, holdfast.Lost, e.Reason)
 }
 
-// A multi lock inside another, and one that was resumed, are given back whole, too;
+// A multi lock inside another, and one that was resumed, are released whole, too;
 // members that were taken one at a time each by its own Unlock, which the end of
 // another doesn't cut short.
 func TestMultiUnlockOfOthers(t *testing.T) {

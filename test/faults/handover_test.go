@@ -14,7 +14,7 @@ import (
 )
 
 // A multi lock one of whose members is lost, and another of which can't be taken up,
-// is of no use to anybody: what was taken up of it is given back.
+// is of no use to anybody: what was taken up of it is released.
 func TestResumeOfAMultiLockInPieces(t *testing.T) {
 	rdb := server.Client(t)
 	for name, second := range map[string]func(c *holdfast.Client, names ...string) rlock.Locker{
@@ -39,7 +39,7 @@ func TestResumeOfAMultiLockInPieces(t *testing.T) {
 			})
 			_, err = c.Resume(t.Context(), handle)
 			require.ErrorIs(t, err, holdfast.ErrUnavailable)
-			eventually(t, "the second member is given back", func() bool {
+			eventually(t, "the second member is released", func() bool {
 				return slices.Equal(leftKeys(t, rdb, t.Name()), []string{last})
 			})
 			require.ErrorIs(t, err, holdfast.ErrLost)
@@ -49,7 +49,7 @@ func TestResumeOfAMultiLockInPieces(t *testing.T) {
 }
 
 // A member that was resumed and can't be put back, because its new owner has entered
-// it once more, is given back, instead of being renewed for nobody.
+// it once more, is released, instead of being renewed for nobody.
 func TestResumedMemberThatCannotBePutBack(t *testing.T) {
 	p, c := connectVia(t, server, readTimeout(100*time.Millisecond), holdfast.WithLease(never), holdfast.WithCommandTimeout(400*time.Millisecond))
 	first, last := t.Name()+"-0", t.Name()+"-1"
@@ -68,7 +68,7 @@ func TestResumedMemberThatCannotBePutBack(t *testing.T) {
 	in, err := c.Lock(first).Lock(ctx)
 	require.NoError(t, err)
 	require.ErrorIs(t, await(t, call, prompt, "its patience is over").err, holdfast.ErrUnavailable)
-	eventually(t, "the resumed hold is given back", func() bool {
+	eventually(t, "the resumed hold is released", func() bool {
 		n, err := c.Lock(first).HoldCount(ctx)
 		return err == nil && n == 1
 	})
@@ -218,7 +218,7 @@ func TestDetachWhileTheHoldIsRenewed(t *testing.T) {
 	require.NoError(t, h.Unlock(t.Context()))
 }
 
-// A multi lock that has lost a member can't be detached any more: the others are given back.
+// A multi lock that has lost a member can't be detached any more: the others are released.
 func TestDetachOfAMultiLockThatLostAMember(t *testing.T) {
 	rdb := server.Client(t)
 	c := connect(t, holdfast.WithLease(time.Second))

@@ -16,7 +16,7 @@ import (
 )
 
 // kinds are what a client makes, each as a trial of one name: taken, waited for
-// by another client, passed on, given back.
+// by another client, passed on, released.
 var kinds = map[string]func(t *testing.T, a, b *holdfast.Client, name string) error{
 	"lock": passes(func(c *holdfast.Client, name string) rlock.Locker { return c.Lock(name) }),
 	"fair": passes(func(c *holdfast.Client, name string) rlock.Locker { return c.FairLock(name) }),

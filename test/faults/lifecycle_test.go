@@ -126,13 +126,13 @@ func TestShutdown(t *testing.T) {
 	require.NoError(t, taken.Unlock(t.Context()))
 }
 
-// What is being acquired while Shutdown runs is given back, too: when it
+// What is being acquired while Shutdown runs is released, too: when it
 // returns no key is left, even if the connection is closed with it.
 func TestShutdownUnderLoad(t *testing.T) {
 	srv := redistest.Start(t)
 	rdb := srv.Client(t)
 	p := faultproxy.New(t, srv.Addr())
-	p.SetLatency(time.Microsecond, 5*time.Millisecond) // so that much is under way
+	p.SetLatency(time.Microsecond, 5*time.Millisecond) // so that much is in flight
 	for round := range 20 {
 		c, err := holdfast.Open("redis://"+p.Addr(), holdfast.WithLease(never))
 		require.NoError(t, err)
@@ -150,7 +150,7 @@ func TestShutdownUnderLoad(t *testing.T) {
 						return
 					}
 					if j%3 > 0 {
-						_ = h.Unlock(ctx) // ErrClosed, or given back by Shutdown
+						_ = h.Unlock(ctx) // ErrClosed, or released by Shutdown
 					}
 				}
 			})

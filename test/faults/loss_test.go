@@ -82,7 +82,7 @@ func TestDeadlineIsBeforeTheServersExpiry(t *testing.T) {
 	}
 }
 
-// A grant that was under way for longer than its lease is no hold: it is asked
+// A grant that was in flight for longer than its lease is no hold: it is asked
 // for again, and counts once.
 func TestGrantOlderThanItsLease(t *testing.T) {
 	t.Parallel() // it waits

@@ -124,7 +124,7 @@ func loadScripts(t testing.TB, rdb *redis.Client) {
 // anyScript matches every script.
 var anyScript = faultproxy.Cmd("evalsha", "eval")
 
-// leftKeys are the keys whose name contains part, but for the markers of
+// leftKeys are the keys whose name contains part, except for the markers of
 // requests, which go by themselves.
 func leftKeys(t testing.TB, rdb *redis.Client, part string) []string {
 	t.Helper()
@@ -265,7 +265,7 @@ func async(f func() (*holdfast.Hold, error)) <-chan result {
 	return c
 }
 
-// await answers an acquisition's result, which has to come within d.
+// await returns an acquisition's result, which has to come within d.
 func await(t testing.TB, c <-chan result, d time.Duration, what string) result {
 	t.Helper()
 	select {

@@ -53,7 +53,7 @@ func randomMembers(c *holdfast.Client, name string) (ms []multiMember) {
 // A writer counts so much where a reader counts one.
 const oneWriter = 1000
 
-// inside counts in Redis who is inside, by weight, and answers who was there that
+// inside counts in Redis who is inside, by weight, and returns who was there that
 // should not have been.
 func inside(ctx context.Context, rdb *redis.Client, ms []multiMember, sign int64) error {
 	seen := map[string]bool{}
@@ -81,7 +81,7 @@ func inside(ctx context.Context, rdb *redis.Client, ms []multiMember, sign int64
 	return nil
 }
 
-// multiRace has a crowd take random multi locks, round after round, and answers the
+// multiRace has a crowd take random multi locks, round after round, and returns the
 // longest time that one waited.
 func multiRace(rdb *redis.Client, name string) (time.Duration, error) {
 	c, err := holdfast.New(rdb, holdfast.WithLease(never), holdfast.WithPollFallback(never))

@@ -238,7 +238,7 @@ func TestMultiLeaseUsedUpOnTheWay(t *testing.T) {
 		t.Run(what, func(t *testing.T) {
 			_, err := l.TryLock(t.Context(), append(opts, holdfast.Lease(250*time.Millisecond))...)
 			require.ErrorIs(t, err, holdfast.ErrLost)
-			require.Empty(t, leftKeys(t, rdb, "TestMultiLeaseUsedUpOnTheWay"), "all were given back")
+			require.Empty(t, leftKeys(t, rdb, "TestMultiLeaseUsedUpOnTheWay"), "all were released")
 		})
 	}
 	t.Run("long enough", func(t *testing.T) {
@@ -265,7 +265,7 @@ func TestMultiLeaseRunsOutAsOne(t *testing.T) {
 		outer, inner *holdfast.Hold
 	}
 	for name, check := range map[string]func(t *testing.T, b both){
-		"the outer hold is given back": func(t *testing.T, b both) {
+		"the outer hold is released": func(t *testing.T, b both) {
 			require.NoError(t, b.outer.Unlock(t.Context()))
 			requireNoKeys(t, rdb, t.Name())
 			require.ErrorIs(t, b.inner.Unlock(t.Context()), holdfast.ErrLost)
@@ -323,7 +323,7 @@ func TestMultiLeaseRunsOutAsOne(t *testing.T) {
 	})
 }
 
-// Who gives back, or opens, with the hold's own context isn't cut short by what the
+// Who releases, or opens, with the hold's own context isn't cut short by what the
 // first member's answer ends. What the caller ends does.
 func TestFromInsideTheHold(t *testing.T) {
 	rdb := server.Client(t)
@@ -408,7 +408,7 @@ func TestMultiMemberIsLost(t *testing.T) {
 	}
 }
 
-// A member that its own Locker gives back is missing: the context ends.
+// A member that its own Locker releases is missing: the context ends.
 func TestMultiMemberIsGivenBack(t *testing.T) {
 	c := connect(t)
 	ls := members(t, c, multiWays["plain"], 3)
@@ -464,7 +464,7 @@ func TestMultiInvalid(t *testing.T) {
 	require.NoError(t, h.Context().Err(), "it is held as before")
 	require.NoError(t, h.Unlock(t.Context()))
 
-	// A lock that isn't re-entrant says so, and the others are given back.
+	// A lock that isn't re-entrant says so, and the others are released.
 	ctx := holdfast.WithOwner(t.Context())
 	_, err = c.Lock(n + "2").Lock(ctx)
 	require.NoError(t, err)

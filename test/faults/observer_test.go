@@ -50,7 +50,7 @@ func (d *witness) kinds() string {
 	return strings.Join(words, " ")
 }
 
-// of answers the events of one type.
+// of returns the events of one type.
 func of[E holdfast.Event](d *witness) (found []E) {
 	for _, e := range d.all() {
 		if e, ok := e.(E); ok {
@@ -107,7 +107,7 @@ func TestObserverIsToldOfHolds(t *testing.T) {
 	require.Equal(t, holdfast.Subject{Name: t.Name(), Kind: "lock", Permits: 1}, who(refused[0]))
 	require.NoError(t, theirs.Unlock(t.Context()))
 
-	// Detached and resumed: given back here, acquired there.
+	// Detached and resumed: released here, acquired there.
 	h, err = l.Lock(ctx)
 	require.NoError(t, err)
 	handle, err := h.Detach()
@@ -182,7 +182,7 @@ func TestObserverIsToldOfRenewals(t *testing.T) {
 func TestObserverSeesOneEndPerHold(t *testing.T) {
 	var d witness
 	p, c := connectVia(t, server, readTimeout(200*time.Millisecond), holdfast.WithObserver(d.note), holdfast.WithCommandTimeout(time.Second))
-	// One is given back without an answer, one is left to Close, one is normal.
+	// One is released without an answer, one is left to Close, one is normal.
 	cut, err := c.Lock(t.Name() + "-cut").Lock(t.Context())
 	require.NoError(t, err)
 	_, err = c.Lock(t.Name() + "-left").Lock(t.Context())

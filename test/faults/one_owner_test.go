@@ -40,7 +40,7 @@ func TestUnlocksOfOneOwnerAtOnce(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		// A hold that was given back twice leaves another one: give that back.
+		// A hold that was released twice leaves another one: give that back.
 		for l.Unlock(ctx) == nil {
 		}
 		locked, err := l.IsLocked(ctx)

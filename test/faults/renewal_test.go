@@ -45,7 +45,7 @@ func TestRenewalOutlivesFailures(t *testing.T) {
 }
 
 // outlives has a hold outlive one lost answer, and the next one of its name a lease
-// that wasn't saved. It answers false if a hold is lost, for which its context must
+// that wasn't saved. It returns false if a hold is lost, for which its context must
 // have ended.
 func outlives(t *testing.T, lease, noticed time.Duration) bool {
 	rdb := server.Client(t)

@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest/record"
 )
 
-// records are of two versions of Redisson. The steps are the same, but for locks
+// records are of two versions of Redisson. The steps are the same, except for locks
 // that only the newer one has.
 var records = []string{"redisson-4.7.0.txt", "redisson-4.7.0-only.txt", "redisson-3.52.0.txt"}
 
@@ -32,7 +32,7 @@ var calls = map[string]func(*stage){
 	"CountDownLatch name with braces": latchWithBraces,
 }
 
-// What holdfast leaves after each call is what Redisson leaves, but for the
+// What holdfast leaves after each call is what Redisson leaves, except for the
 // listed differences; every section and every step of the records is played.
 func TestRecords(t *testing.T) {
 	played := make(map[string]record.Section)

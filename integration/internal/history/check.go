@@ -143,7 +143,7 @@ func Check(h *History, o Options) Verdict {
 	return c.verdict
 }
 
-// check is one check under way.
+// check is one check that is running.
 type check struct {
 	Options
 	history *History

@@ -6,7 +6,7 @@
 //
 // Each process appends to a file of its own, one JSON text a line: the begin of a
 // call before it is made, its end after it has returned. A process that is killed
-// loses at most the ends of the calls under way; such a call has no end, and is
+// loses at most the ends of the calls in flight; such a call has no end, and is
 // open: it may take effect at any later moment, or never. The nemesis writes
 // events into a file of the same form. Load puts files together.
 //
@@ -16,10 +16,10 @@
 //
 // # Outcomes
 //
-// [Done]: granted, or given back. [Refused]: somebody else has it, or the time was
-// over; always legal. [Lost]: what was to be given back or extended had been lost,
+// [Done]: granted, or released. [Refused]: somebody else has it, or the time was
+// over; always legal. [Lost]: what was to be released or extended had been lost,
 // and the holder was told. [Unknown]: no answer came, or none that decides; what it
-// may have taken is undone behind the caller. [Failed]: an error that nothing
+// may have taken is undone in the background. [Failed]: an error that nothing
 // explains, which is a violation.
 //
 // # When a hold is certain
@@ -82,7 +82,7 @@
 // for the others, so that an order exists for what is left if and only if one existed
 // before; a test compares the two on random histories. Calls that would take
 // something and have no answer are left out, and those that would give have given.
-// Looks keep their time, and may see as much more taken as was under way. Then hardly
+// Looks keep their time, and may see as much more taken as was in flight. Then hardly
 // anything overlaps, and thousands of calls of a name are decided in milliseconds; a
 // search that takes longer than its limit has failed. The models:
 //
@@ -103,7 +103,7 @@
 // was killed meanwhile included, and none without a bound waits for 10 s, without a
 // fault, for what nobody can have; no process reports goroutines, connections, holds or
 // subscriptions that were left. What is left in the servers the runner looks for: keys,
-// but for numbers that were set; places in queues, but for those of killed processes;
+// but for numbers that were set; places in queues, except for those of killed processes;
 // subscriptions; connections. The records of clients' last commands about permits, counts
 // and rates outlive them, and are judged by having no more than 11 minutes to live.
 //

@@ -256,7 +256,7 @@ func (c *check) calm(op *Op, from, to int64) int64 {
 	return from
 }
 
-// killed answers when a process was killed; 0 if it was not.
+// killed returns when a process was killed; 0 if it was not.
 func (c *check) killed(process int) int64 {
 	for _, e := range c.history.Events {
 		if e.Killed && e.Process != nil && *e.Process == process {
@@ -278,10 +278,10 @@ func (c *check) about(names []string, v *view) *view {
 	return all
 }
 
-// held answers when a name may have been held, by order of begin: from half a grace
+// held returns when a name may have been held, by order of begin: from half a grace
 // before the end of each call that took it (a grant that takes longer to be told has
 // met a fault), or from the begin of one that may have, until one lease after it was
-// given back or known of.
+// released or known of.
 func (c *check) held(v *view) []span {
 	given := make(map[key]int64)
 	for _, op := range v.ops {

@@ -22,7 +22,7 @@ var models = map[Kind]porcupine.Model{
 	Latch:     latchModel,
 }
 
-// Model answers the model of a kind. It partitions by name. A limiter has none,
+// Model returns the model of a kind. It partitions by name. A limiter has none,
 // since time is part of what it does.
 func Model(k Kind) (porcupine.Model, bool) {
 	m, ok := models[k]

@@ -64,9 +64,9 @@ func TestModelsTellRightFromWrong(t *testing.T) {
 		"lock: a wrong count": {Lock, false, calls{
 			did(1, 2, Acquire, "a"), did(3, 4, HoldCount, "a", value(2)),
 		}},
-		"lock: refused although free":    {Lock, true, calls{did(1, 2, Acquire, "a", refused)}},
-		"lock: given back by a stranger": {Lock, false, calls{did(1, 2, Acquire, "a"), did(3, 4, Release, "b")}},
-		"lock: entered again":            {Lock, true, calls{did(1, 2, Acquire, "a"), did(3, 4, Acquire, "a")}},
+		"lock: refused although free":  {Lock, true, calls{did(1, 2, Acquire, "a", refused)}},
+		"lock: released by a stranger": {Lock, false, calls{did(1, 2, Acquire, "a"), did(3, 4, Release, "b")}},
+		"lock: entered again":          {Lock, true, calls{did(1, 2, Acquire, "a"), did(3, 4, Acquire, "a")}},
 		"lock: entered again, although not re-entrant": {Lock, false, calls{
 			did(1, 2, Acquire, "a", once), did(3, 4, Acquire, "a", once),
 		}},
@@ -137,7 +137,7 @@ func TestModelsTellRightFromWrong(t *testing.T) {
 			did(1, 2, Set, "", n(1)), did(3, 4, Acquire, "", n(1), maybe), did(5, 6, Available, "", value(2)),
 		}},
 
-		"expirable: given back by id": {Expirable, true, calls{
+		"expirable: released by id": {Expirable, true, calls{
 			did(1, 2, Set, "", n(2)), did(3, 4, Acquire, "a", ids("x", "y")), did(5, 6, Release, "", of("x")), did(7, 8, Acquire, "b", ids("z")),
 		}},
 		"expirable: one too many": {Expirable, false, calls{
@@ -146,7 +146,7 @@ func TestModelsTellRightFromWrong(t *testing.T) {
 		"expirable: one permit twice": {Expirable, false, calls{
 			did(1, 2, Set, "", n(2)), did(3, 4, Acquire, "a", ids("x")), did(7, 8, Acquire, "b", ids("x")),
 		}},
-		"expirable: given back twice": {Expirable, false, calls{
+		"expirable: released twice": {Expirable, false, calls{
 			did(1, 2, Set, "", n(2)), did(3, 4, Acquire, "a", ids("x")), did(5, 6, Release, "", of("x")), did(7, 8, Release, "", of("x")),
 		}},
 		"expirable: a permit vanished": {Expirable, false, calls{

@@ -90,7 +90,7 @@ func (op *Op) step(name string) step {
 
 func (op *Op) answer() answer { return answer{outcome: op.Outcome, value: op.Value} }
 
-// takes reports whether a call takes something that is given back.
+// takes reports whether a call takes something that is released.
 func (op *Op) takes() bool { return op.Call == Acquire || op.Call == Read }
 
 // takesOver reports whether a call takes up a hold that was there already.

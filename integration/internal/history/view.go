@@ -135,7 +135,7 @@ func (v *view) held() {
 			s.loose = true
 			if op.Call == Available {
 				if op.Process != Judge || len(v.losses) > 0 || !v.wasSet() {
-					continue // what is renewed, lost or about to be given back counts, too
+					continue // what is renewed, lost or about to be released counts, too
 				}
 			}
 			v.add(s, op.answer(), op.Start, op.End)
@@ -143,7 +143,7 @@ func (v *view) held() {
 	}
 }
 
-// certainOf answers when what was acquired was held for sure. A loss of data takes
+// certainOf returns when what was acquired was held for sure. A loss of data takes
 // away its time and one lease more: until then the holder is told, or the hold has
 // turned out to be there still. It does so only for what was, or may have been,
 // acquired before the data were there again.
@@ -174,7 +174,7 @@ func (v *view) certainOf(op *Op) []span {
 	return all
 }
 
-// possession answers when its client asked for the name that it has had since, at this
+// possession returns when its client asked for the name that it has had since, at this
 // acquisition. Callers of one client hand a name on, and enter again, in memory: until the
 // client hears of a loss, none of them can. Redis is asked for a fixed lease, and for all that
 // read and write.
@@ -184,7 +184,7 @@ func (v *view) possession(op *Op) int64 {
 	}
 	if v.began == nil {
 		v.began = make(map[*Op]int64)
-		gone := make(map[key]int64) // when what was acquired was given back
+		gone := make(map[key]int64) // when what was acquired was released
 		var taken []*Op
 		for _, o := range v.ops {
 			switch {
@@ -246,7 +246,7 @@ func without(all []span, hole span) (left []span) {
 	return left
 }
 
-// end answers the moment from which nothing is known of a name without holders: a
+// end returns the moment from which nothing is known of a name without holders: a
 // loss of data takes all that follows.
 func (v *view) end() int64 {
 	end := int64(math.MaxInt64)
@@ -318,8 +318,8 @@ func (v *view) setBefore(at int64) bool {
 const undoing = 10 * time.Second
 
 // settled answers from when on a call changes nothing any more. One without an
-// answer, or that was refused, may have taken something that is given back behind
-// the caller, and what was to be given back is so behind the caller, too: as long
+// answer, or that was refused, may have taken something that is released behind
+// the caller, and what was to be released is so in the background, too: as long
 // as the process lives. One that is killed in the midst of it leaves that for ever.
 func (v *view) settled(op *Op) int64 {
 	if op.Outcome == Done {

@@ -83,7 +83,7 @@ func (w *Writer) next() int64 {
 	return w.last
 }
 
-// Begin records a call that is about to be made, and answers its ID. It sets
+// Begin records a call that is about to be made, and returns its ID. It sets
 // Process, ID and Start.
 func (w *Writer) Begin(op Op) int64 {
 	op.Process, op.ID, op.Start = w.process, w.next(), Now()
@@ -157,7 +157,7 @@ func (w *Writer) Report(r Report) {
 	w.write(line{Report: &r})
 }
 
-// Close closes the file, and answers the first error of all its records.
+// Close closes the file, and returns the first error of all its records.
 func (w *Writer) Close() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -103,7 +103,7 @@ func (r *Register) serve(c net.Conn) {
 	}
 }
 
-// write takes up a token unless it has seen a larger one, and answers the largest.
+// write takes up a token unless it has seen a larger one, and returns the largest.
 func (r *Register) write(q request) int64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -121,7 +121,7 @@ type Link struct {
 // Dial makes a link. Nothing is sent.
 func Dial(addr string) *Link { return &Link{addr: addr} }
 
-// Write writes under a token, and answers the largest that the register has seen:
+// Write writes under a token, and returns the largest that the register has seen:
 // if that is another, nothing was written.
 func (l *Link) Write(name, owner string, token int64) (newest int64, err error) {
 	if l.conn == nil {

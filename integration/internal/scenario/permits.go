@@ -20,11 +20,11 @@ import (
 
 // permits are what is acquired in numbers.
 type permits struct {
-	// take acquires one and answers how it is given back.
+	// take acquires one and answers how it is released.
 	take func(ctx context.Context) (giveBack func(context.Context) error, err error)
 	// left is how many there are for others.
 	left func(ctx context.Context) (int64, error)
-	// keep: what was acquired isn't given back after a cancellation. A limiter takes the
+	// keep: what was acquired isn't released after a cancellation. A limiter takes the
 	// newest grants out, and that may be one which is being undone at that moment.
 	keep  bool
 	total int64
@@ -32,7 +32,7 @@ type permits struct {
 
 const (
 	supply = 5
-	rate   = 1000 // of the limiter, whose permits aren't given back
+	rate   = 1000 // of the limiter, whose permits aren't released
 )
 
 // supplies are all kinds of permits, each of which has permits under name.
@@ -121,7 +121,7 @@ func (p Place) CancelledAcquiresEatNoPermit(t *testing.T) {
 	}
 }
 
-// PermitsCountOnce loses replies: what is sent again is taken, and given back, once.
+// PermitsCountOnce loses replies: what is sent again is taken, and released, once.
 func (p Place) PermitsCountOnce(t *testing.T) {
 	c := p.Via(t, locktest.Link{Read: 200 * time.Millisecond})
 	for kind, s := range supplies(t, c.Client, p.Connect(t), t.Name()) {

@@ -144,7 +144,7 @@ func openLatch(ctx context.Context, a, b *holdfast.Client, name string) error {
 }
 
 // waitForRate takes what there is, waits for what the window brings, and for what
-// is given back, which wakes those of the same client.
+// is released, which wakes those of the same client.
 func waitForRate(ctx context.Context, a, b *holdfast.Client, name string) error {
 	ours, theirs := a.RateLimiter(name), b.RateLimiter(name)
 	if _, err := ours.TrySetRate(ctx, rlimiter.Overall, 2, 50*time.Millisecond); err != nil {

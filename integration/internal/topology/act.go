@@ -22,7 +22,7 @@ func (t *Topology) Failover(ctx context.Context, n *Node) (*Node, error) {
 	var request func(context.Context) error
 	switch t.kind {
 	case Sentinel:
-		// Refused while one is under way, and until replicas have been looked at.
+		// Refused while one is in flight, and until replicas have been looked at.
 		request = func(ctx context.Context) error {
 			return t.sentinels[0].admin.Do(ctx, "sentinel", "failover", masterName).Err()
 		}

@@ -354,7 +354,7 @@ func (t *Topology) awaitCluster(ctx context.Context) error {
 	})
 }
 
-// agree answers an error unless all nodes of a cluster give each the same role,
+// agree returns an error unless all nodes of a cluster give each the same role,
 // master and slots.
 func (t *Topology) agree(ctx context.Context) error {
 	var first string

@@ -31,7 +31,7 @@ const (
 // Kinds are all of them.
 func Kinds() []Kind { return []Kind{Single, Replicated, Sentinel, Cluster} }
 
-// ParseKind answers the kind of that name.
+// ParseKind returns the kind of that name.
 func ParseKind(name string) (Kind, error) {
 	if k := Kind(name); slices.Contains(Kinds(), k) {
 		return k, nil

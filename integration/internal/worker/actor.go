@@ -73,7 +73,7 @@ func (a *actor) chance(p float64) bool { return a.Float64() < p }
 
 func (a *actor) upTo(d time.Duration) time.Duration { return time.Duration(a.Int64N(int64(d))) }
 
-// call records one call, and answers how it ended and its ID.
+// call records one call, and returns how it ended and its ID.
 func (a *actor) call(op history.Op, do func(id int64, r *history.Result) error) (history.Result, int64) {
 	op.Worker = a.worker
 	id := a.Begin(op)

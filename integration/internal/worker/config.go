@@ -4,7 +4,7 @@
 //
 // A process is told what to do by one line of JSON, a Config, on its standard
 // input; it stops when that is closed, or by SIGTERM: it begins nothing more, lets
-// the calls under way come to their end, looks for holds and subscriptions that were
+// the calls in flight come to their end, looks for holds and subscriptions that were
 // forgotten, closes the client, looks for what was left, and writes a Report as the last line of its history.
 package worker
 
@@ -62,7 +62,7 @@ type Config struct {
 	// guard nothing.
 	Register string `json:"register,omitempty"`
 
-	// Settle is how long the calls under way have at the stop; default 30 s.
+	// Settle is how long the calls in flight have at the stop; default 30 s.
 	Settle time.Duration `json:"settle,omitempty"`
 }
 

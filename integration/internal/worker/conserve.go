@@ -12,7 +12,7 @@ import (
 
 // Conserve looks at the permits of all semaphores of a history, after all its
 // processes have ended, and writes down how many are free: those that were set are
-// all back, but for what processes that were killed have taken along. (Of permits
+// all back, except for what processes that were killed have taken along. (Of permits
 // with a lease these come back, too: Conserve waits for that, up to twice the lease
 // that the processes used.) It works as the judge, in whose file w writes.
 func Conserve(ctx context.Context, c Config, h *history.History, w *history.Writer) (err error) {

@@ -26,7 +26,7 @@ func dial(c Config) (redis.UniversalClient, error) {
 		defer cancel()
 		return d.DialContext(ctx, network, addr)
 	}
-	pool := 4 * c.Goroutines // each may have a call that it left under way
+	pool := 4 * c.Goroutines // each may have a call that it left in flight
 	switch c.Topology {
 	case Single:
 		return redis.NewClient(&redis.Options{

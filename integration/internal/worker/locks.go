@@ -85,7 +85,7 @@ func (a *actor) useLock() {
 	op := history.Op{Kind: history.Lock, Flavor: "plain", Name: a.nameOf(history.Lock, i)}
 	l := rlock.Locker(a.client.Lock(op.Name))
 	again := 0.2
-	// Names that are taken by one kind alone, mostly: what a spin lock gives back
+	// Names that are taken by one kind alone, mostly: what a spin lock releases
 	// nobody is told, so that others would wait for their poll.
 	switch i % 3 {
 	case 0:

@@ -44,7 +44,7 @@ func (p *process) rest() error {
 	}
 }
 
-// left answers the holds and subscriptions of this process, in words. It looks at the
+// left returns the holds and subscriptions of this process, in words. It looks at the
 // keys, not through the library.
 func (p *process) left(ctx context.Context) (left []string, err error) {
 	pipe := p.rdb.Pipeline()

@@ -35,11 +35,11 @@ type process struct {
 
 	mu     sync.Mutex
 	counts map[string]int
-	busy   atomic.Int64 // goroutines that have a call under way, or might begin one
+	busy   atomic.Int64 // goroutines that have a call in flight, or might begin one
 }
 
 // Main is a process: it reads its Config from in, works until in is closed or
-// SIGTERM comes, and answers the exit code.
+// SIGTERM comes, and returns the exit code.
 func Main(in io.Reader, errs io.Writer) int {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
@@ -153,7 +153,7 @@ func (p *process) work(ctx context.Context) error {
 func (p *process) close() error {
 	done := make(chan error, 1)
 	go func() {
-		// What is under way behind the callers comes to its end first.
+		// What is in flight in the background comes to its end first.
 		ctx, cancel := context.WithTimeout(context.Background(), p.Settle)
 		defer cancel()
 		done <- p.client.Shutdown(ctx)

@@ -132,7 +132,7 @@ func toLua(l *lua.LState, v any) lua.LValue {
 	panic(fmt.Sprintf("server: miniredis answers a %T", v))
 }
 
-// write answers a client with what a script has returned.
+// write returns a client with what a script has returned.
 func write(c *mini.Peer, v lua.LValue) {
 	switch v := v.(type) {
 	case lua.LString:

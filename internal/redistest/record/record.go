@@ -35,7 +35,7 @@ type Section struct {
 	Steps []Step
 }
 
-// String is the section as a file has it, but for the order of things.
+// String is the section as a file has it, except for the order of things.
 func (s Section) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "# %s\n", s.Name)
@@ -137,7 +137,7 @@ type idNames struct{ seen []string }
 
 var rawByte = regexp.MustCompile(`\\x[0-9a-f]{2}`)
 
-// of answers a member with its 16 random bytes replaced by a name: alone in
+// of returns a member with its 16 random bytes replaced by a name: alone in
 // expiring permits, packed between a length and a number in grants of a limiter.
 func (n *idNames) of(member string) string {
 	if !rawByte.MatchString(member) {
