@@ -246,3 +246,15 @@ func FuzzOpen(f *testing.F) {
 	f.Add("redis+sentinel://user:" + escaped + "@a,,b/0?master=m&addr=c")
 	f.Fuzz(func(t *testing.T, url string) { requireOpensOrKeepsSecret(t, url, false) })
 }
+
+func TestLabelNamesTheConnections(t *testing.T) {
+	c, err := holdfast.Open(server.URL(), holdfast.WithLabel("orders-7f9c"))
+	require.NoError(t, err)
+	defer c.Close()
+	require.NoError(t, c.Ping(t.Context()))
+	require.Contains(t, server.Client(t).ClientList(t.Context()).Val(), " name=orders-7f9c ")
+	for _, bad := range []string{"", "a:b", "a/b", "a b", "done.a", strings.Repeat("a", 101)} {
+		_, err := holdfast.Open(server.URL(), holdfast.WithLabel(bad))
+		require.ErrorIs(t, err, holdfast.ErrInvalid, bad)
+	}
+}

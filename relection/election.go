@@ -1,6 +1,7 @@
 package relection
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/lock"
 	"github.com/holdfast-go/holdfast/internal/owner"
 	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/task"
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
@@ -20,9 +22,16 @@ import (
 // for one name are one election. All methods may be called from any goroutine.
 type Election struct{ lock *lock.Lock }
 
+// termKind is the fenced lock, except that Shutdown doesn't take it from a leader that still works.
+var termKind = func() lock.Kind {
+	k := *rlock.Kind("fenced")
+	k.ReleasesItself = true
+	return k
+}()
+
 // New makes an election on a client's services. Users call Client.Election.
 func New(s *hold.Services, name string) *Election {
-	return &Election{lock.New(s, rlock.Kind("fenced"), name, true)}
+	return &Election{lock.New(s, &termKind, name, true)}
 }
 
 // Name is the name that the election was made with.
@@ -32,7 +41,7 @@ func (e *Election) Name() string { return e.lock.Name() }
 const stepAside = 250 * time.Millisecond
 
 // lastWord is how long a leader stays at most to proclaim a term that is over already.
-const lastWord = 100 * time.Millisecond
+const lastWord = 500 * time.Millisecond
 
 // Run runs for the election again and again, until ctx ends: it waits until it is elected, calls
 // lead, and steps down when lead has returned. The context that lead gets ends with ctx, and
@@ -43,7 +52,9 @@ const lastWord = 100 * time.Millisecond
 //   - The term is lost, since Redis couldn't be reached for a whole lease, for example: whatever
 //     lead returns then, Run is a candidate again. The loss is logged.
 //
-// It waits for lead in each case, and keeps the lease as long as that takes.
+// It waits for lead in each case, and keeps the lease as long as that takes, until the client is closed.
+// Client.Shutdown ends lead's context, and waits for lead for the command timeout (3 s); after that the
+// term is left to its lease.
 //
 // Errors: that of lead; the context's, when ctx has ended; ErrInvalid for a bad name, or if it
 // holds something else; ErrReentry if ctx comes from a term of this election; ErrDenied;
@@ -64,17 +75,16 @@ func (e *Election) Run(ctx context.Context, lead func(ctx context.Context, t Ter
 			return err
 		default:
 			ended, err := e.term(h, lead)
-			if ended != nil { // if the client is closed Lock says so
+			if errors.Is(ended, errs.ErrClosed) {
+				return errors.Join(fmt.Errorf("%w: running for %s", errs.ErrClosed, errs.Quote(e.Name())), err)
+			}
+			if ended != nil {
 				e.lock.Log.Warn("holdfast: a term ended early, running again", "name", e.Name(), "cause", ended, "returned", err)
 			} else if err != nil && (ctx.Err() == nil || !errors.Is(err, ctx.Err())) {
 				return err
 			}
 		}
-		timer := time.NewTimer(stepAside)
-		select {
-		case <-timer.C:
-		case <-ctx.Done():
-			timer.Stop()
+		if !task.Sleep(stepAside, ctx.Done()) {
 			return fmt.Errorf("holdfast: running for %s: %w", errs.Quote(e.Name()), script.ContextError(ctx))
 		}
 	}
@@ -84,7 +94,7 @@ func (e *Election) Run(ctx context.Context, lead func(ctx context.Context, t Ter
 // client closed.
 func (e *Election) term(h hold.Impl, lead func(context.Context, Term) error) (ended, err error) {
 	t := &term{election: e, hold: h}
-	begins, giveUp := context.WithCancel(h.Context())
+	begins, giveUp := context.WithCancel(context.WithoutCancel(h.Context()))
 	defer giveUp()
 	defer func() {
 		if why := context.Cause(h.Context()); errors.Is(why, errs.ErrLost) || errors.Is(why, errs.ErrClosed) {
@@ -93,7 +103,9 @@ func (e *Election) term(h hold.Impl, lead func(context.Context, Term) error) (en
 		timer := time.AfterFunc(lastWord, giveUp)
 		t.saying.Wait()
 		timer.Stop()
-		if uerr := h.Unlock(context.Background()); uerr != nil && !errors.Is(uerr, errs.ErrNotHeld) {
+		if uerr := h.Unlock(context.Background()); errors.Is(uerr, errs.ErrLost) {
+			ended = cmp.Or(ended, uerr)
+		} else if uerr != nil && !errors.Is(uerr, errs.ErrNotHeld) {
 			e.lock.Log.Warn("holdfast: stepping down has no answer: the next leader may have to wait for the lease", "name", e.Name(), "cause", uerr)
 		}
 	}()
@@ -154,6 +166,7 @@ func (t *term) proclaim(ctx context.Context, step int, value string) error {
 		return script.NewCall(proclaimScript, []string{key, e.news()}, until, t.hold.Owner(), t.hold.Token(), step, value, e.news())
 	})
 	if err == nil && !said {
+		e.lock.Lose([]string{t.hold.Owner()}, "was gone at a proclamation")
 		return &errs.NotHeldError{Name: e.Name(), Reason: errs.Lost}
 	}
 	return err

@@ -224,9 +224,11 @@ func TestIdleCandidateIsQuiet(t *testing.T) {
 	go func() {
 		over <- c.Election(t.Name()).Run(ctx, func(context.Context, relection.Term) error { return nil })
 	}()
-	redistest.Eventually(t, prompt, func() bool { return commands.Total() >= 2 }, "it asks when it listens")
+	redistest.Eventually(t, prompt, func() bool { return commands.Count("evalsha") >= 2 }, "it asks when it listens")
+	began := time.Now()
 	commands.Reset()
-	redistest.Eventually(t, prompt, func() bool { return commands.Total() >= 5 }, "it polls")
+	redistest.Eventually(t, prompt, func() bool { return commands.Total() >= 6 }, "it polls")
+	require.GreaterOrEqual(t, time.Since(began), 3*200*time.Millisecond, "the first three may come at once")
 	require.Equal(t, commands.Total(), commands.Count("evalsha")+commands.Count("eval"))
 	stop()
 	require.ErrorIs(t, <-over, context.Canceled)

@@ -59,10 +59,11 @@ func (e *Election) Leader(ctx context.Context) (Leader, error) {
 // Watch returns who leads now, and then each change in its order: a new term, a new value, and
 // nobody, a Leader for which Exists is false. Between two terms nobody leads, however short that
 // is. A leader that dies is gone when its lease is over. Of more than 50 changes at once the
-// latest are told.
+// latest are told. A value that is proclaimed at once may come together with the term's beginning.
 //
 // It ends with an error: ErrInvalid, ErrDenied, ErrClosed, the context's. While Redis doesn't
-// answer it says so once, with ErrUnavailable, and goes on.
+// answer it says so once, with ErrUnavailable, and goes on. When Redis answers again it returns the
+// present state, also if that is the same as before.
 func (e *Election) Watch(ctx context.Context) iter.Seq2[Leader, error] {
 	return func(yield func(Leader, error) bool) {
 		if ctx == nil {
@@ -80,6 +81,8 @@ func (e *Election) Watch(ctx context.Context) iter.Seq2[Leader, error] {
 				return
 			case err != nil && !silent && !yield(Leader{}, err):
 				return
+			case err == nil && silent && len(states) == 0: // the outage is over
+				states = append(states, v.last)
 			}
 			silent = err != nil
 			for _, l := range states {

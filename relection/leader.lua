@@ -23,8 +23,9 @@ for i = 1, #all, 4 do
 end
 for i = seen > 0 and seen + 4 or 1, #all, 4 do
   local token = tonumber(all[i + 1])
-  -- If Redis has lost data, tokens may begin anew: whoever leads now is new in any case.
-  local new = all[i] == holder and holder ~= ARGV[1]
+  -- If Redis has lost data, tokens may begin anew: whoever leads now is new in any case. So is
+  -- the last value of the same leader, if the later one that the caller knows was lost.
+  local new = all[i] == holder and (holder ~= ARGV[1] or i + 3 == #all)
   if seen > 0 or new or token > known or token == known and tonumber(all[i + 2]) > step then
     for j = i, i + 3 do
       said[#said + 1] = all[j]

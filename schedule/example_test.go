@@ -98,7 +98,7 @@ func Example_election() {
 	defer server.Close()
 	ctx, stop := context.WithCancel(context.Background()) // ends with the process
 
-	scheduler, _ := gocron.NewScheduler()
+	scheduler, _ := gocron.NewScheduler(gocron.WithStopTimeout(time.Hour)) // longer than any job
 	defer scheduler.Shutdown()
 	_, _ = scheduler.NewJob(gocron.CronJob("* * * * * *", true), gocron.NewTask(func() {
 		fmt.Println("the leader makes the report")

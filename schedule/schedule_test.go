@@ -5,14 +5,17 @@ import (
 	"errors"
 	"log/slog"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/go-co-op/gocron/v2"
 	"github.com/robfig/cron/v3"
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/relection"
 	"github.com/holdfast-go/holdfast/schedule"
 )
 
@@ -163,4 +166,29 @@ func TestNameThatHoldsData(t *testing.T) {
 	err := schedule.Once(connect(t, server), t.Name(), func(context.Context) error { return nil }, logTo(&log))(t.Context())
 	require.ErrorIs(t, err, holdfast.ErrInvalid)
 	require.Contains(t, log.String(), "a job was skipped")
+}
+
+// Both schedulers run all the time. Jobs run in the one that leads, and move with the term.
+func TestElectionAsElector(t *testing.T) {
+	var elections [2]*relection.Election
+	var runs [2]atomic.Int64
+	for i := range elections {
+		elections[i] = connect(t, server).Election(t.Name())
+		s, err := gocron.NewScheduler(gocron.WithDistributedElector(elections[i]))
+		require.NoError(t, err)
+		defer func() { require.NoError(t, s.Shutdown()) }()
+		_, err = s.NewJob(gocron.DurationJob(20*time.Millisecond), gocron.NewTask(func() { runs[i].Add(1) }),
+			gocron.WithSingletonMode(gocron.LimitModeReschedule))
+		require.NoError(t, err)
+		s.Start()
+	}
+	enough := errors.New("enough")
+	for i, e := range elections {
+		require.ErrorIs(t, e.Run(t.Context(), func(context.Context, relection.Term) error {
+			before := runs[1-i].Load()
+			redistest.Eventually(t, 10*time.Second, func() bool { return runs[i].Load() >= 10 }, "the leader runs the job")
+			require.LessOrEqual(t, runs[1-i].Load(), before+1, "one run may have begun in the term before")
+			return enough
+		}), enough)
+	}
 }

@@ -88,7 +88,7 @@ func (k *keepers) drain(ctx context.Context, within time.Duration) (failed []err
 		}
 	}
 	if !k.settle(ctx, within) {
-		failed = append(failed, fmt.Errorf("%w: a request has no answer yet: what it takes or releases is left to its lease", errs.ErrUncertain))
+		failed = append(failed, fmt.Errorf("%w: a request has no answer yet, or a leader still works: what it holds is left to its lease", errs.ErrUncertain))
 	}
 	return failed
 }

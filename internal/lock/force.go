@@ -26,7 +26,7 @@ func (l *Lock) ForceUnlock(ctx context.Context) (bool, error) {
 		if reply.Err != nil || code != done && (code != gone || !reply.Resent) { // an earlier copy may have opened it
 			return false
 		}
-		l.forced(holders)
+		l.Lose(holders, "was forced open")
 		return true
 	}
 	// It goes on behind a caller who leaves: this client's holders have to learn of it.
@@ -114,14 +114,15 @@ func (l *Lock) ErrToken() error {
 		errs.Quote(l.Name()), errs.Quote(l.kind.TokenKey(l.RedisKey())))
 }
 
-// forced tells this client's holders that the lock was opened by force.
-func (l *Lock) forced(holders []string) {
+// Lose ends this client's holds if they are among holders, which Redis has no more. why follows the
+// name in the error.
+func (l *Lock) Lose(holders []string, why string) {
 	n := l.use()
 	defer n.endUse()
 	n.mu.Lock()
 	defer n.unlock()
 	if len(n.in) > 0 && slices.ContainsFunc(holders, func(h string) bool { return strings.HasPrefix(h, n.field) }) {
-		n.lost(fmt.Errorf("%w: %s was forced open", errs.ErrLost, errs.Quote(l.Name())))
+		n.lost(fmt.Errorf("%w: %s %s", errs.ErrLost, errs.Quote(l.Name()), why))
 	}
 	n.needConversation()
 	n.askAt = time.Time{}

@@ -55,11 +55,24 @@ func (n *name) drain(ctx context.Context) (failed error) {
 		if ctx.Err() != nil {
 			return errors.Join(failed, fmt.Errorf("%w: %s is left to its lease: %w", errs.ErrUncertain, errs.Quote(n.title), errContext(ctx)))
 		}
+		if r.kind.ReleasesItself {
+			n.askToRelease(r)
+			break
+		}
 		if err := n.release(ctx, r); !errors.Is(err, errs.ErrNotHeld) {
 			failed = errors.Join(failed, err)
 		}
 	}
 	return failed
+}
+
+// askToRelease ends the context of a hold, which stays held.
+func (n *name) askToRelease(r *record) {
+	n.mu.Lock()
+	defer n.unlock()
+	if end := r.end; end != nil {
+		n.ends = append(n.ends, func() { end(errs.ErrClosed) })
+	}
 }
 
 // wakeToClose has the name's goroutine see that the client is about to close: nothing is waited for.
@@ -111,14 +124,14 @@ func (ns *names) Abandon() {
 // Holds are all present holds of a client, the oldest first.
 func Holds(s *hold.Services) []HeldLock { return namesOf(s).holds() }
 
-// IsOurs reports, without asking Redis, whether somebody of this client holds the lock.
+// IsOurs reports, without asking Redis, whether somebody of this client holds the name as this kind of lock.
 func (l *Lock) IsOurs() bool {
 	n := l.use()
 	defer n.endUse()
 	n.mu.Lock()
 	defer n.unlock()
 	n.expire(time.Now())
-	return len(n.in) > 0
+	return slices.ContainsFunc(n.in, func(r *record) bool { return r.kind == l.kind })
 }
 
 // HolderID is the part behind the client's id of who holds the innermost lock that ctx comes

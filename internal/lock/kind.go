@@ -48,6 +48,9 @@ type Kind struct {
 	Delay func(refusals int) time.Duration
 	// TokenKey is where a fenced lock's last token stands.
 	TokenKey func(key string) string
+	// ReleasesItself: a holder surely releases once its context has ended, so Shutdown does no more
+	// than end that.
+	ReleasesItself bool
 	// Queue is what a kind has whose waiters stand in line in Redis.
 	Queue *Queue
 }

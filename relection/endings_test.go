@@ -1,0 +1,144 @@
+package relection_test
+
+import (
+	"context"
+	"errors"
+	"iter"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+	"github.com/stretchr/testify/require"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/faultproxy"
+	"github.com/holdfast-go/holdfast/internal/keys"
+	"github.com/holdfast-go/holdfast/relection"
+)
+
+var errEnough = errors.New("enough")
+
+// A loss may show before the next renewal. The term is over then, and Run is a candidate again.
+func TestLossBetweenTwoRenewals(t *testing.T) {
+	for _, foundBy := range []string{"Proclaim", "stepping down"} {
+		t.Run(foundBy, func(t *testing.T) {
+			e, terms := connect(t).Election(t.Name()), 0
+			err := e.Run(t.Context(), func(ctx context.Context, term relection.Term) error {
+				if terms++; terms == 2 {
+					return errEnough
+				}
+				require.NoError(t, term.Proclaim(ctx, "here"))
+				require.NoError(t, relection.Server().Client(t).Del(t.Context(), t.Name()).Err())
+				if foundBy == "Proclaim" {
+					require.ErrorIs(t, term.Proclaim(t.Context(), "gone"), holdfast.ErrLost)
+					require.Error(t, ctx.Err())
+					require.ErrorIs(t, e.IsLeader(ctx), holdfast.ErrNotLeader)
+				}
+				return errors.New("the database has seen a larger token")
+			})
+			require.ErrorIs(t, err, errEnough)
+		})
+	}
+}
+
+// Shutdown ends the term's context, but nobody else leads before the work has ended.
+func TestShutdownWaitsForTheLeader(t *testing.T) {
+	c, other := connect(t, holdfast.WithCommandTimeout(prompt)), connect(t).FencedLock(t.Name())
+	down := make(chan error, 1)
+	err := c.Election(t.Name()).Run(t.Context(), func(ctx context.Context, _ relection.Term) error {
+		go func() { down <- c.Shutdown(t.Context()) }()
+		<-ctx.Done()
+		_, err := other.TryLock(t.Context(), holdfast.Wait(200*time.Millisecond))
+		require.ErrorIs(t, err, holdfast.ErrNotAcquired)
+		return ctx.Err()
+	})
+	require.ErrorIs(t, err, holdfast.ErrClosed)
+	require.NoError(t, <-down)
+	_, err = other.TryLock(t.Context())
+	require.NoError(t, err, "the successor needn't wait for the lease")
+}
+
+func TestShutdownLeavesASlowLeaderToItsLease(t *testing.T) {
+	c := connect(t, holdfast.WithCommandTimeout(500*time.Millisecond))
+	err := c.Election(t.Name()).Run(t.Context(), func(context.Context, relection.Term) error {
+		require.ErrorIs(t, c.Shutdown(t.Context()), holdfast.ErrUncertain)
+		_, err := connect(t).FencedLock(t.Name()).TryLock(t.Context())
+		require.ErrorIs(t, err, holdfast.ErrNotAcquired)
+		return nil
+	})
+	require.ErrorIs(t, err, holdfast.ErrClosed)
+}
+
+func TestLockOfTheSameNameIsNoLeader(t *testing.T) {
+	c := connect(t)
+	require.ErrorIs(t, c.Lock(t.Name()).Do(t.Context(), c.Election(t.Name()).IsLeader), holdfast.ErrNotLeader)
+}
+
+// watch returns a function that waits for the next thing that Watch says.
+func watch(t *testing.T, c *holdfast.Client) func() (relection.Leader, error) {
+	ctx, cancel := context.WithTimeout(t.Context(), prompt)
+	next, stop := iter.Pull2(c.Election(t.Name()).Watch(ctx))
+	t.Cleanup(func() {
+		cancel()
+		stop()
+	})
+	return func() (relection.Leader, error) {
+		l, err, _ := next()
+		return l, err
+	}
+}
+
+func TestWatchTellsOfATermThatIsCancelledAtOnce(t *testing.T) {
+	next := watch(t, connect(t))
+	_, err := next()
+	require.NoError(t, err)
+	e := connect(t).Election(t.Name())
+	for range 5 {
+		ctx, stop := context.WithCancel(t.Context())
+		require.ErrorIs(t, e.Run(ctx, func(context.Context, relection.Term) error {
+			stop()
+			return nil
+		}), context.Canceled)
+		for _, exists := range []bool{true, false} {
+			l, err := next()
+			require.NoError(t, err)
+			require.Equal(t, exists, l.Exists())
+		}
+	}
+}
+
+// After an outage the last thing that Watch has said is what Redis has.
+func TestWatchAfterAnOutage(t *testing.T) {
+	for meanwhile, want := range map[string]string{"nothing": "second", "a new value": "third", "a value is lost": "first"} {
+		t.Run(meanwhile, func(t *testing.T) {
+			server := relection.Server()
+			p := faultproxy.New(t, server.Addr())
+			c, err := holdfast.New(server.Client(t, func(o *redis.Options) { o.Addr = p.Addr() }),
+				holdfast.WithCommandTimeout(time.Second), holdfast.WithPollFallback(100*time.Millisecond))
+			require.NoError(t, err)
+			defer c.Close()
+			err = connect(t).Election(t.Name()).Run(t.Context(), func(ctx context.Context, term relection.Term) error {
+				require.NoError(t, errors.Join(term.Proclaim(ctx, "first"), term.Proclaim(ctx, "second")))
+				next := watch(t, c)
+				_, err := next()
+				require.NoError(t, err)
+				p.Refuse(true)
+				p.Cut()
+				_, err = next()
+				require.ErrorIs(t, err, holdfast.ErrUnavailable)
+				switch meanwhile {
+				case "a new value":
+					require.NoError(t, term.Proclaim(ctx, "third"))
+				case "a value is lost": // as in a failover
+					require.NoError(t, server.Client(t).LTrim(ctx, keys.Private(t.Name(), "leader"), 0, -5).Err())
+				}
+				p.Refuse(false)
+				l, err := next()
+				require.NoError(t, err)
+				require.Equal(t, want, l.Value)
+				return errEnough
+			})
+			require.ErrorIs(t, err, errEnough)
+		})
+	}
+}
