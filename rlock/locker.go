@@ -118,6 +118,11 @@ func Lease(d time.Duration) Option { return hold.Lease(d) }
 // and its lease. ForceUnlock opens it earlier. Zero is no minimum time; a negative one, or less than a millisecond, is
 // ErrInvalid.
 //
+// Choose more than the clocks differ plus the command timeout (3 s): a try without an answer is
+// repeated for so long, and may find the name free again. With a shorter d it is first repeated after
+// 50 ms, so that a single lost reply does no harm. That needs a client made by Open, or with
+// ContextTimeoutEnabled, and works neither on a cluster nor with WithReplicas.
+//
 // For a MultiLock, and a quorum, the time counts for each member, from when all were taken. A
 // read-write lock stays taken in the way in which its client had it last.
 func AtLeast(d time.Duration) Option { return hold.AtLeast(d) }

@@ -28,11 +28,11 @@
 //
 // Each process looks at its own clock. One that is late finds the lock free if the job was short,
 // and would run the job again. So the lock stays taken for a while after the job began: see
-// [AtLeast], and set it if your clocks differ by more than 9 s or your jobs run more often than
+// [AtLeast], and set it if your clocks differ by more than 6 s or your jobs run more often than
 // every 10 s.
 //
-// gocron's DurationJob counts from the start of each process, so the processes run it at different
-// times. Use CronJob, or start all at the same time with gocron.WithStartAt.
+// gocron's DurationJob and robfig's @every count from the start of each process, so the processes run
+// the job at different times. Use a cron expression, or start all at the same time with gocron.WithStartAt.
 //
 // # When Redis is down
 //

@@ -22,7 +22,8 @@ const defaultAtLeast = 9 * time.Second
 // 9 s. With 0 it is locked only while it runs. Other times below 1 ms are holdfast.ErrInvalid, and
 // the job doesn't run.
 //
-// Choose more than the clocks of your processes differ, and less than the time between two runs:
+// Choose more than the clocks of your processes differ, and less than the time between two runs. If you
+// can, add the 3 s for which a call may go on without an answer.
 //
 //   - Too short: a process whose clock is late runs the job a second time.
 //   - Too long: the next run finds the job still locked, and is skipped. The process that ran the

@@ -108,8 +108,8 @@ func startJob(tb testing.TB, url string, ticks int) (tries func() []try) {
 // jobs is what came of a job's ticks.
 type jobs struct {
 	once int
-	// late are ticks at which it ran twice, or not at all, since this machine woke a
-	// process so late that its try belonged to another tick.
+	// late are ticks at which it ran twice, or not at all, since a try came so late that it
+	// belonged to another tick: the machine was busy, or many replies in a row were lost.
 	late int
 	// unknown are ticks at which nobody got an answer.
 	unknown int
@@ -173,7 +173,7 @@ func runJobs(tb testing.TB, ticks int) (sound, lossy jobs, lost int) {
 		Do:    faultproxy.DropReply,
 	})
 	direct := startJob(tb, server.URL(), ticks)
-	viaProxy := startJob(tb, "redis://"+p.Addr()+"?read_timeout=50ms", ticks)
+	viaProxy := startJob(tb, "redis://"+p.Addr(), ticks)
 	return judge(direct(), ticks), judge(viaProxy(), ticks), replies.Hits()
 }
 
@@ -193,12 +193,15 @@ func BenchmarkJobRunsOnce100(b *testing.B) {
 	const ticks = 100
 	for b.Loop() {
 		sound, lossy, lost := runJobs(b, ticks)
-		rows := [][]string{{"link", "ticks", "one run", "process woken too late", "no answer for anybody", "calls without an answer"}}
+		rows := [][]string{{"link", "ticks", "one run", "a try came too late", "no answer for anybody", "calls without an answer"}}
 		for _, r := range []struct {
 			link string
 			jobs
 		}{{"sound", sound}, {fmt.Sprintf("%d replies lost", lost), lossy}} {
 			rows = append(rows, []string{r.link, fmt.Sprint(ticks), fmt.Sprint(r.once), fmt.Sprint(r.late), fmt.Sprint(r.unknown), fmt.Sprint(r.failed)})
+			if r.once != ticks {
+				b.Errorf("%s: one run at %d of %d ticks", r.link, r.once, ticks)
+			}
 			for _, f := range r.faults {
 				b.Errorf("%s: %s", r.link, f)
 			}

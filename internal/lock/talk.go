@@ -137,8 +137,12 @@ func (n *name) send(c *command) {
 	if c.grants {
 		call = call.Replicated(isDone)
 	}
-	if c.brief {
+	switch w := c.waiter; {
+	case c.brief:
 		call = call.Briefly()
+	case w != nil && !w.waits && w.atLeast > 0 && w.atLeast < n.Patience:
+		// A try that is repeated after the minimum time of another process would run the job again.
+		call = n.Runner.Urgently(call, asked.Sub(w.began))
 	}
 	reply := n.Runner.Once(context.Background(), call)
 	a := parse(reply)

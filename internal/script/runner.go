@@ -88,6 +88,7 @@ type Call struct {
 	args    []any
 	granted func(val any) bool // see Replicated
 	brief   bool               // see Briefly
+	within  time.Duration      // how long it waits for an answer; 0: as long as the go-redis client reads
 }
 
 // NewCall makes a request.
@@ -166,6 +167,9 @@ func (r *Runner) Once(ctx context.Context, c Call) Reply {
 		copied = r.send(ctx, c, true)
 	}
 	r.lanes.quick.Store(copied.isAnswered() && time.Since(asked) < quick)
+	if copied.isAnswered() {
+		r.lanes.took.Store(int64(min(time.Since(asked), longestConnect/2)))
+	}
 	return r.reply(ctx, &c, asked, copied)
 }
 
@@ -255,12 +259,19 @@ func (r *Runner) IsQuick() bool {
 // Briefly is the request as it is sent by a caller that can't leave, after IsQuick: it waits for an
 // answer for 50 ms at most, and then gives up the connection.
 func (c Call) Briefly() Call {
-	c.brief = true
+	c.brief, c.within = true, soon
 	return c
 }
 
-func briefly(ctx context.Context) (context.Context, context.CancelFunc) {
-	return context.WithTimeout(ctx, soon)
+// Urgently is the request as it is sent by a caller that would rather ask again than wait long. It
+// waits for an answer as long as the caller has waited so far, at least 50 ms, and twice as long as
+// the last answer took. After a quarter of a second,
+// and where commands can't be bounded (see IsQuick), it is sent like any other.
+func (r *Runner) Urgently(c Call, waited time.Duration) Call {
+	if r.bounded && r.Replicas.N == 0 && waited < 5*soon {
+		c.within = max(soon, waited, 2*time.Duration(r.lanes.took.Load()))
+	}
+	return c
 }
 
 // process sends a command, alone or together with others to the same server, and returns when
@@ -275,15 +286,15 @@ func (r *Runner) process(ctx context.Context, c *Call, cmd command) (err error) 
 	}
 	server := r.Server(c.key())
 	if server == nil && r.cluster != nil {
-		return r.single(ctx, cmd, c.brief)
+		return r.single(ctx, cmd, c.within)
 	}
 	r.lanes.mu.Lock()
 	l := r.lanes.to(server)
-	if l.inFlight < direct || c.brief {
+	if l.inFlight < direct || c.within > 0 {
 		l.inFlight++
 		r.lanes.mu.Unlock()
 		defer r.lanes.landed(l)
-		return r.single(ctx, cmd, c.brief)
+		return r.single(ctx, cmd, c.within)
 	}
 	g, first := l.join(cmd)
 	r.lanes.mu.Unlock()
@@ -295,7 +306,7 @@ func (r *Runner) process(ctx context.Context, c *Call, cmd command) (err error) 
 	defer r.lanes.landed(l)
 	defer close(g.back)
 	if len(g.cmds) == 1 {
-		return r.single(ctx, cmd, c.brief)
+		return r.single(ctx, cmd, c.within)
 	}
 	ctx, cancel := r.sending(ctx)
 	defer cancel()
@@ -313,12 +324,13 @@ const mistrust = time.Minute
 
 // single sends one command by itself. After one without an answer all idle connections may be dead, as when a
 // firewall has forgotten them, and each would cost the time of a read: go-redis has others for pipelines.
-func (r *Runner) single(ctx context.Context, cmd command, brief bool) error {
-	bound := r.sending
-	if brief {
-		bound = briefly
+func (r *Runner) single(ctx context.Context, cmd command, within time.Duration) error {
+	var cancel context.CancelFunc
+	if within > 0 {
+		ctx, cancel = context.WithTimeout(ctx, within)
+	} else {
+		ctx, cancel = r.sending(ctx)
 	}
-	ctx, cancel := bound(ctx)
 	defer cancel()
 	if at := r.trouble.silence.Load(); at == nil || time.Since(*at) > mistrust || r.cluster != nil {
 		return r.rdb.Process(ctx, cmd)

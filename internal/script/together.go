@@ -26,7 +26,8 @@ const (
 type lanes struct {
 	mu       sync.Mutex
 	byServer map[any]*lane
-	quick    atomic.Bool // the last command had its answer at once
+	quick    atomic.Bool  // the last command had its answer at once
+	took     atomic.Int64 // how long the last answer took, as a time.Duration
 }
 
 // lane is what is on its way to one server, for as long as there is something. The mutex of

@@ -200,3 +200,25 @@ func TestMinimumTimeOfADetachWithoutAnswer(t *testing.T) {
 		return strings.HasPrefix(held[0], "done.")
 	})
 }
+
+// A try that sat out the read timeout would ask again when a short minimum time is over, and run the
+// job a second time.
+func TestLostRefusalIsAskedForAgainWithinTheMinimumTime(t *testing.T) {
+	const least = 2 * time.Second
+	p, c := connectVia(t, server, readTimeout(2*least), holdfast.WithCommandTimeout(5*least))
+	p.Add(faultproxy.Rule{Match: sending(t, "take.lua"), Times: 1, Do: faultproxy.DropReply})
+	job := func(c *holdfast.Client) error {
+		return c.Lock(t.Name()).Do(t.Context(), func(context.Context) error { return nil }, rlock.Wait(0), rlock.AtLeast(least))
+	}
+	require.NoError(t, job(connect(t)))
+	require.ErrorIs(t, job(c), holdfast.ErrNotAcquired)
+}
+
+// Asking again early doesn't keep a distant server from being heard.
+func TestShortMinimumTimeOnASlowLink(t *testing.T) {
+	p, c := connectVia(t, server, nil, holdfast.WithCommandTimeout(prompt))
+	p.SetLatency(200*time.Millisecond, 200*time.Millisecond)
+	h, err := c.Lock(t.Name()).TryLock(t.Context(), rlock.AtLeast(time.Second))
+	require.NoError(t, err)
+	require.NoError(t, h.Unlock(t.Context()))
+}
