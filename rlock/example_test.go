@@ -189,3 +189,23 @@ func ExampleFairLock() {
 	// true
 	// true
 }
+
+// Only a job that has started keeps the others away.
+func ExampleMayStay() {
+	client, _ := holdfast.Open(rlock.URL())
+	defer client.Close()
+	ctx := context.Background()
+
+	lock := client.Lock("rlock-example:may-stay")
+	for _, started := range []bool{false, true} {
+		hold, _ := lock.TryLock(ctx, rlock.MayStay(time.Minute))
+		if started {
+			_ = hold.AtLeast(time.Minute)
+		}
+		_ = hold.Unlock(ctx)
+		fmt.Println(lock.IsLocked(ctx))
+	}
+	// Output:
+	// false <nil>
+	// true <nil>
+}

@@ -126,3 +126,10 @@ func Lease(d time.Duration) Option { return hold.Lease(d) }
 // For a MultiLock, and a quorum, the time counts for each member, from when all were taken. A
 // read-write lock stays taken in the way in which its client had it last.
 func AtLeast(d time.Duration) Option { return hold.AtLeast(d) }
+
+// MayStay prepares for a later Hold.AtLeast(d): if the process dies or is cut off after the grant, the
+// name stays taken for d, as with AtLeast. But Unlock frees it at once unless Hold.AtLeast was called. Use
+// it instead of AtLeast where a job that fails to start is to be left to others. Errors: as AtLeast.
+func MayStay(d time.Duration) Option {
+	return func(o *hold.Options) { o.AtLeast, o.Later = d, true }
+}

@@ -121,7 +121,7 @@ func ResumeMulti(ctx context.Context, c *hold.Services, handle string, resume re
 		return nil, err
 	}
 	if o.AtLeast > 0 { // it counts once all are taken up
-		opts = append(opts[:len(opts):len(opts)], hold.Later)
+		opts = append(opts[:len(opts):len(opts)], MayStay(o.AtLeast))
 	}
 	free, err := c.TakeHandle(ctx, "resume", name, handle)
 	if err != nil {

@@ -51,7 +51,7 @@ func (l *together) termsOf(ctx context.Context, opts []Option, forever bool) (te
 		t.fixed, t.pass = o.Lease, []Option{Lease(o.Lease)}
 	}
 	if o.AtLeast > 0 {
-		t.pass = append(t.pass, AtLeast(o.AtLeast), hold.Later)
+		t.pass = append(t.pass, MayStay(o.AtLeast))
 	}
 	if !o.Later { // else it is a member itself
 		t.atLeast = o.AtLeast

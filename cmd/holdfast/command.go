@@ -28,11 +28,15 @@ func start(cmd *exec.Cmd) (*command, error) {
 		defer runtime.UnlockOSThread()
 		defer undo()
 		err := cmd.Start()
-		started <- err
-		if err == nil {
-			_ = cmd.Wait() // the answer is in ProcessState
-			close(c.ended)
+		if err != nil {
+			started <- err
+			return
 		}
+		dismiss := c.guard()
+		started <- nil
+		_ = cmd.Wait() // the answer is in ProcessState
+		dismiss()
+		close(c.ended)
 	}()
 	if err := <-started; err != nil {
 		return nil, err

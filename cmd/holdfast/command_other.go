@@ -17,6 +17,10 @@ func ownGroup() *syscall.SysProcAttr { return nil }
 
 func keepRunning(bool) (undo func()) { return func() {} }
 
+func surviveClosedPipes() (undo func()) { return func() {} }
+
+func (c *command) guard() (dismiss func()) { return func() {} }
+
 func (c *command) passOn(os.Signal) {}
 
 // terminate kills: there is no gentler way.

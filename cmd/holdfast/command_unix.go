@@ -4,7 +4,9 @@ package main
 
 import (
 	"os"
+	"os/exec"
 	"os/signal"
+	"strconv"
 	"syscall"
 )
 
@@ -30,9 +32,33 @@ func keepRunning(group bool) (undo func()) {
 	if !group {
 		return func() {}
 	}
+	return ignore(syscall.SIGTSTP)
+}
+
+// surviveClosedPipes makes a write to a stderr without a reader fail, instead of ending this process.
+func surviveClosedPipes() (undo func()) { return ignore(syscall.SIGPIPE) }
+
+func ignore(s os.Signal) (undo func()) {
 	ignored := make(chan os.Signal, 1) // not signal.Ignore, which the command would inherit
-	signal.Notify(ignored, syscall.SIGTSTP)
+	signal.Notify(ignored, s)
 	return func() { signal.Stop(ignored) }
+}
+
+// guard has the command's process group killed if this process dies: a shell waits for the end of a
+// pipe that only we keep open. Where there is no shell, dieWithParent is all there is.
+func (c *command) guard() (dismiss func()) {
+	if !c.group {
+		return func() {}
+	}
+	sh := exec.Command("/bin/sh", "-c", `read -r _; kill -s KILL -- "-$1"`, "holdfast-guard", strconv.Itoa(c.cmd.Process.Pid))
+	sh.SysProcAttr = ownGroup()
+	if _, err := sh.StdinPipe(); err != nil || sh.Start() != nil {
+		return func() {}
+	}
+	return func() {
+		_ = sh.Process.Kill() // fails if somebody else has ended it
+		_ = sh.Wait()         // says that it was killed, and closes the pipe
+	}
 }
 
 // passOn sends a signal that we got to the command. What a terminal sends its

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/holdfast-go/holdfast"
@@ -37,9 +38,9 @@ Examples:
   # The same line in the crontab of each machine: one of them runs it.
   0 3 * * *  holdfast run report --at-least 10m --quiet -- ./report.sh
 
-The lock is renewed while COMMAND runs. If it is lost all the same (Redis lost it or couldn't be reached, or its --lease is over), COMMAND gets SIGTERM, and after --grace SIGKILL. COMMAND has a process group of its own, which these and all other signals are sent to; if it reads from a terminal, it stays in the terminal's. On Linux it is killed if holdfast is.
+The lock is renewed while COMMAND runs. If it is lost all the same (Redis lost it or couldn't be reached, or its --lease is over), COMMAND gets SIGTERM, and after --grace SIGKILL. COMMAND has a process group of its own, which these and all other signals are sent to; if it reads from a terminal, it stays in the terminal's. If holdfast is killed, that group is, too (this needs /bin/sh); without a group, on Linux, COMMAND alone. A script needs its #! line.
 
-COMMAND finds HOLDFAST_NAME and HOLDFAST_OWNER (the lock's field in Redis) in its environment. Signals to holdfast are passed on to it: HUP, INT, QUIT, TERM, USR1, USR2. While still waiting for the lock, they end holdfast.
+COMMAND finds HOLDFAST_NAME and HOLDFAST_OWNER (the lock's field in Redis) in its environment, and in HOLDFAST_OUTER the owners of runs further out: a run inside another one of the same NAME can't get the lock, and says so. Signals to holdfast are passed on to it: HUP, INT, QUIT, TERM, USR1, USR2. While still waiting for the lock, they end holdfast.
 
 Exit code: that of COMMAND, or one of these. Whatever is not COMMAND's own doing has a line on stderr that begins with "holdfast:".
 
@@ -89,6 +90,7 @@ func (c *runCmd) Run(p *program) error {
 	}
 	defer client.Close()
 
+	defer surviveClosedPipes()()
 	signals, stop := catchSignals()
 	defer stop()
 	hold, err := c.acquire(p, client, signals)
@@ -101,6 +103,7 @@ func (c *runCmd) Run(p *program) error {
 	cmd.Env = p.env.with(map[string]string{
 		"HOLDFAST_NAME":  hold.Name(),
 		"HOLDFAST_OWNER": hold.Owner(),
+		"HOLDFAST_OUTER": strings.Join(p.outerOwners(), " "),
 		"HOLDFAST_TOKEN": token(hold),
 	})
 	err = c.supervise(p, cmd, hold, signals)
@@ -143,7 +146,7 @@ func (c *runCmd) open(p *program) (*holdfast.Client, error) {
 // acquire takes the lock, unless a signal comes first. What it got when both
 // come together is released.
 func (c *runCmd) acquire(p *program, client *holdfast.Client, signals <-chan os.Signal) (*holdfast.Hold, error) {
-	var opts []rlock.Option
+	opts := []rlock.Option{rlock.MayStay(c.AtLeast)}
 	if c.Lease != nil {
 		opts = append(opts, holdfast.Lease(*c.Lease))
 	}
@@ -180,9 +183,18 @@ func (c *runCmd) supervise(p *program, cmd *exec.Cmd, hold *holdfast.Hold, signa
 	if err != nil {
 		return startError(cmd.Path, err)
 	}
+	var saying sync.WaitGroup // a full stderr must not keep the command from being stopped
+	defer saying.Wait()
+	said := make(chan string, 3) // no more is ever said
+	defer close(said)
+	saying.Go(func() {
+		for line := range said {
+			p.say("%s", line)
+		}
+	})
 	if c.AtLeast > 0 { // not before: where nothing was started, another machine may run it
 		if err := hold.AtLeast(c.AtLeast); err != nil {
-			p.say("%v", err)
+			said <- err.Error()
 		}
 	}
 	lost := hold.Context().Done() // nobody else ends this context
@@ -201,17 +213,17 @@ func (c *runCmd) supervise(p *program, cmd *exec.Cmd, hold *holdfast.Hold, signa
 			lost = nil
 			cause := context.Cause(hold.Context())
 			if c.Grace == 0 {
-				p.say("%v: the command gets SIGKILL", cause)
+				said <- fmt.Sprintf("%v: the command gets SIGKILL", cause)
 				run.kill()
 				continue
 			}
-			p.say("%v: the command gets SIGTERM, and in %v SIGKILL", cause, c.Grace)
+			said <- fmt.Sprintf("%v: the command gets SIGTERM, and in %v SIGKILL", cause, c.Grace)
 			run.terminate()
 			timer := time.NewTimer(c.Grace)
 			defer timer.Stop()
 			kill = timer.C
 		case <-kill:
-			p.say("the command didn't end within %v: it gets SIGKILL", c.Grace)
+			said <- fmt.Sprintf("the command didn't end within %v: it gets SIGKILL", c.Grace)
 			run.kill()
 		}
 	}

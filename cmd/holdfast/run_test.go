@@ -130,6 +130,8 @@ func TestRunInsideItself(t *testing.T) {
 	code, _, stderr := holdfastRun(t, "run", lockName(t), "--", self, "run", lockName(t), "--", "true")
 	require.Equal(t, exitTaken, code)
 	require.Contains(t, stderr, hint)
+	_, _, stderr = holdfastRun(t, "run", lockName(t), "--", self, "run", lockName(t)+":between", "--", self, "run", lockName(t), "--", "true")
+	require.Contains(t, stderr, hint)
 	code, _, stderr = holdfastRun(t, "run", lockName(t), "--", self, "run", lockName(t)+":inner", "--", "true")
 	require.Zero(t, code)
 	require.Empty(t, stderr)

@@ -3,11 +3,16 @@
 package main
 
 import (
+	"os"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/holdfast-go/holdfast/internal/faultproxy"
 )
 
 // script is a shell command that says ready, does what a trap says when it is
@@ -122,4 +127,65 @@ func TestSignalEndsTheWait(t *testing.T) {
 			requireFree(t, lockName(t))
 		})
 	}
+}
+
+// The command is stopped also if the line that says so can't be written.
+func TestLossWhileNobodyReadsStderr(t *testing.T) {
+	for how, first := range map[string]string{"full": "cat /dev/zero >&2 &", "closed": ""} {
+		t.Run(how, func(t *testing.T) {
+			r, w, err := os.Pipe()
+			require.NoError(t, err)
+			defer r.Close()
+			defer w.Close()
+			job := script(first + "\nexec 2>/dev/null; trap 'echo stopped; exit' TERM")
+			c := beginOn(t, w, nil, append([]string{"run", lockName(t), "--watchdog", "1s"}, job...)...)
+			require.Equal(t, "ready", c.line())
+			if how == "closed" {
+				require.NoError(t, r.Close())
+			}
+			lose(t)
+			require.Equal(t, "stopped", c.line())
+		})
+	}
+}
+
+// What the command has started doesn't go on beside the next holder.
+func TestKilledRunTakesTheWholeCommandAlong(t *testing.T) {
+	c := begin(t, nil, "run", lockName(t), "--", "sh", "-c", "trap 'echo watched' USR1; (trap '' USR1; echo ready; sleep 10; echo survived) & wait; wait")
+	require.Equal(t, "ready", c.line())
+	c.signal(syscall.SIGUSR1) // it is passed on once holdfast has finished starting the command
+	require.Equal(t, "watched", c.line())
+	c.signal(syscall.SIGKILL)
+	_, stdout, _ := c.end()
+	require.NotContains(t, stdout, "survived")
+}
+
+// The grant alone has the minimum time: the machine may die before it says anything more.
+func TestMinimumTimeNeedsNoSecondCommand(t *testing.T) {
+	p, look := faultproxy.New(t, shared.Addr()), rdb(t)
+	never := make(chan struct{})
+	defer close(never)
+	p.Add(faultproxy.Rule{
+		Match: func([]string) bool { return look.Exists(t.Context(), lockName(t)).Val() == 1 },
+		Do:    faultproxy.HoldRequest(never),
+	})
+	c := begin(t, nil, append([]string{"run", lockName(t), "--redis", "redis://" + p.Addr(), "--at-least", "1h"}, script("")...)...)
+	require.Equal(t, "ready", c.line())
+	require.Greater(t, look.PTTL(t.Context(), lockName(t)).Val(), 59*time.Minute)
+}
+
+// The line of the guide, in the crontabs of three machines.
+func TestCrontabLine(t *testing.T) {
+	guide, err := os.ReadFile("../../docs/jobs.md")
+	require.NoError(t, err)
+	line := regexp.MustCompile(`(?m)^0 3 \* \* \* +\S+/holdfast (.* --) \S+$`).FindSubmatch(guide)
+	require.NotNil(t, line)
+	require.NoError(t, rdb(t).Del(t.Context(), "report").Err())
+	mail := ""
+	for range 3 {
+		code, stdout, stderr := holdfastRun(t, append(strings.Fields(string(line[1])), "echo", "ran")...)
+		require.Zero(t, code)
+		mail += stdout + stderr
+	}
+	require.Equal(t, "ran\n", mail)
 }

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -62,10 +63,16 @@ func waitsFor(client *holdfast.Client, name string, i holdfast.Info, err error) 
 	return fmt.Sprintf(" for %s, who has %q", who, name)
 }
 
+// outerOwners are the holders of all the runs that this process was started under.
+func (p *program) outerOwners() []string {
+	return strings.Fields(p.env.get("HOLDFAST_OUTER") + " " + p.env.get("HOLDFAST_OWNER"))
+}
+
 // warnOfItself says so if this process waits for the holdfast run that started it: a command that
 // takes the lock under which it runs would only seem to hang.
 func (p *program) warnOfItself(ctx context.Context, client *holdfast.Client, name string) {
-	if p.env.get("HOLDFAST_NAME") != name {
+	outer := p.outerOwners()
+	if len(outer) == 0 {
 		return
 	}
 	info, err := client.Inspect(ctx, name)
@@ -73,7 +80,7 @@ func (p *program) warnOfItself(ctx context.Context, client *holdfast.Client, nam
 		return
 	}
 	for _, h := range info.Holders {
-		if !h.Done && h.Owner == p.env.get("HOLDFAST_OWNER") {
+		if !h.Done && slices.Contains(outer, h.Owner) {
 			p.say("%q is held by the holdfast run that started this one: it won't be free before this command ends. Take another name inside", name)
 		}
 	}

@@ -14,7 +14,7 @@ type Options struct {
 	Lease    time.Duration
 	LeaseSet bool
 	AtLeast  time.Duration
-	Later    bool
+	Later    bool // AtLeast counts from Impl.StayFor on: see rlock.MayStay
 }
 
 // Option sets one of them.
@@ -32,12 +32,8 @@ func Lease(d time.Duration) Option {
 
 // AtLeast is what users call rlock.AtLeast.
 func AtLeast(d time.Duration) Option {
-	return func(o *Options) { o.AtLeast = d }
+	return func(o *Options) { o.AtLeast, o.Later = d, false }
 }
-
-// Later has the time of AtLeast count from Impl.StayFor on. Until then it only bounds the life of the
-// key: a member of several locks may be released because another one can't be had.
-func Later(o *Options) { o.Later = true }
 
 // Collect applies opts and checks what they say.
 func Collect(opts []Option) (Options, error) {
