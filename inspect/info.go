@@ -150,7 +150,8 @@ type Rate struct {
 	Available int64
 }
 
-// Held reports whether somebody is in: a holder, or a permit that is out.
+// Held reports whether something is taken: a lock, also one that only stays taken for its minimum
+// time (see Holder.Done), or a permit.
 func (i Info) Held() bool { return i.HolderCount > 0 || i.PermitCount > 0 }
 
 // IsLock reports whether a lock stands there, of whichever kind.

@@ -1,5 +1,6 @@
 // Package pubsub shares one subscription connection among all waiters of a
-// client. It knows channels and wake-ups, and nothing of locks.
+// client. It knows channels and wake-ups, and nothing of locks. Every holdfast.Client has
+// a hub: you need this package only to build a primitive of your own.
 //
 // # States of a channel
 //
@@ -22,7 +23,7 @@
 //     a confirmation after a reconnect. A full slot stays full: wake-ups merge, and
 //     no waiter can block the receive loop.
 //   - Within a second after Close of the last subscription, nothing is left on the
-//     server. After Close of the client, neither connection nor goroutine is left.
+//     server. When the goroutines of its [Tasks] have ended, no connection is left.
 //
 // # What is not promised
 //
@@ -43,7 +44,7 @@
 //
 // # Sharded pub/sub
 //
-// A [link] is one connection and its channels. Without shards a hub has one link. On
+// A link is one connection and its channels. Without shards a hub has one link. On
 // a cluster with sharded pub/sub it has one for each node that serves a channel.
 // Some channels have no known node: their slot has moved, or the node is gone.
 // They belong to a link without a connection, whose goroutine finds their node and

@@ -1,6 +1,7 @@
 package pubsub
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"sync"
@@ -40,9 +41,9 @@ type Hub struct {
 // New makes a hub on rdb. It connects at the first subscription. sharded tells
 // whether channels are subscribed to by SSUBSCRIBE, on the node of their slot; it
 // is asked until it answers, and not at all if it is nil: SUBSCRIBE then. The
-// hub's goroutines belong to tasks, and end with it.
+// hub's goroutines belong to tasks, and end with it. A nil log is silent.
 func New(rdb redis.UniversalClient, sharded func(context.Context) (bool, error), tasks Tasks, log *slog.Logger) *Hub {
-	h := &Hub{rdb: rdb, sharded: sharded, tasks: tasks, log: log, shards: make(map[string]*link)}
+	h := &Hub{rdb: rdb, sharded: sharded, tasks: tasks, log: cmp.Or(log, slog.New(slog.DiscardHandler)), shards: make(map[string]*link)}
 	h.nowhere = h.newLink(verbs{}, nil)
 	h.nowhere.run = h.route
 	if sharded == nil {

@@ -1,11 +1,12 @@
 // Package watchdog renews the leases of one client, and reports in time when
-// it can't. It knows keys and time; its user tells it how to renew a lease.
+// it can't. It knows keys and time; its user tells it how to renew a lease. Every
+// holdfast.Client has a watchdog: you need this package only to build a primitive of your own.
 //
 // # Renewals
 //
 // A lease is renewed a third of its length after the last renewal was sent. All leases stand in
 // one list, beside the times at which they are due. One goroutine goes over it whenever some are,
-// which takes less than a millisecond for a hundred thousand. It makes batches for each [server],
+// which takes less than a millisecond for a hundred thousand. It makes batches for each server,
 // and sends them on goroutines that go on until none waits. A batch that isn't full
 // also takes leases that are due soon, so leases that began at different moments are
 // renewed together after a while.
@@ -41,5 +42,6 @@
 //     look at the context goes on.
 //   - That the loss of a lease in Redis (deleted, evicted, lost in a failover) is noticed
 //     before the next renewal.
+//   - That holders are told anything after the context of [Tasks] has ended: end their leases first.
 //   - That the deadline holds if the server's clock jumps forward.
 package watchdog

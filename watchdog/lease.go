@@ -20,7 +20,7 @@ type Lease struct {
 	// Renew is a comparable value that tells Config.Renew how to renew it. Leases with the same
 	// one share batches. It is nil for a lease that isn't renewed.
 	Renew  any
-	Holder Holder
+	Holder Holder // may be nil
 
 	// Guarded by the watchdog's mutex.
 	place   int   // among those that are kept, from 1; 0: it isn't
@@ -53,7 +53,7 @@ const (
 // Result is the verdict on one lease.
 type Result struct {
 	Verdict Verdict
-	Asked   time.Time // the new lease counts from here
+	Asked   time.Time // the new lease counts from here; zero: from the call of Renew
 	Err     error     // why it is Unknown
 }
 
@@ -151,7 +151,7 @@ func (l *Lease) endLocked(why error) bool {
 	first := !l.ended
 	l.ended = true
 	l.mu.Unlock()
-	if first {
+	if first && l.Holder != nil {
 		l.Holder.LeaseEnded(l, why)
 	}
 	return true

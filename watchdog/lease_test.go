@@ -1,6 +1,7 @@
 package watchdog
 
 import (
+	"context"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/lease"
+	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 type holder struct{ ended []error }
@@ -46,4 +48,26 @@ func TestClosedLeaseIsNoLoss(t *testing.T) {
 	require.True(t, l.Over())
 	require.True(t, l.Expire(time.Now().Add(time.Hour), errs.ErrLost))
 	require.Empty(t, h.ended)
+}
+
+// What a user leaves out has a default: nothing spins, and nothing panics at the first failure.
+func TestDefaults(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		tasks, verdicts := task.NewGroup(), make(chan Verdict, 2)
+		defer tasks.Wait()
+		defer tasks.Stop()
+		verdicts <- Renewed
+		verdicts <- Renewed
+		close(verdicts) // Unknown from then on
+		w := New(Config{Tasks: tasks, Renew: func(context.Context, []*Lease) []Result {
+			return []Result{{Verdict: <-verdicts, Err: errs.ErrUnavailable}}
+		}})
+		l := &Lease{Renew: true}
+		l.Extend(time.Now(), leaseTime)
+		w.Keep(l)
+		sleep(45 * time.Second)
+		require.False(t, l.Over())
+		sleep(10 * time.Second)
+		require.True(t, l.Over())
+	})
 }

@@ -1,6 +1,7 @@
 package watchdog
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -39,6 +40,7 @@ type server struct {
 type batch struct {
 	server *server
 	leases []*Lease
+	sent   time.Time
 	until  time.Time // an answer should have come by then
 	stuck  bool      // none did
 }
@@ -92,7 +94,7 @@ func (w *Watchdog) start(s *server, now time.Time) *batch {
 		for _, l := range b.leases {
 			left = min(left, l.Left(now))
 		}
-		b.until = now.Add(max(left/4, w.tick))
+		b.sent, b.until = now, now.Add(max(left/4, w.tick))
 		for _, l := range b.leases {
 			l.sent++
 			w.plan(l, b.until) // another try if this one isn't answered by then
@@ -137,7 +139,7 @@ func (w *Watchdog) land(b *batch, results []Result) *batch {
 		}
 		switch r := results[i]; r.Verdict {
 		case Renewed:
-			l.lastErr = nil
+			l.lastErr, r.Asked = nil, cmp.Or(r.Asked, b.sent)
 			l.Extend(r.Asked, w.cfg.Lease)
 			at := w.nextRenewal(l)
 			if next := r.Asked.Add(w.period); next.After(at) { // it has a longer lease than it was given now

@@ -1,6 +1,7 @@
 package watchdog
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"math"
@@ -30,11 +31,11 @@ type Tasks interface {
 	Context() context.Context
 }
 
-// Config is what a watchdog needs.
+// Config is what a watchdog needs. Renew and Tasks must be set.
 type Config struct {
-	// Lease is what a renewal asks for.
+	// Lease is what a renewal asks for. Default: 30 s.
 	Lease time.Duration
-	// Batch is the largest number of leases in one call of Renew.
+	// Batch is the largest number of leases in one call of Renew. Default: 100.
 	Batch int
 	// Renew asks for a fresh lease for each of ls, which are on one server and share
 	// l.Renew, and returns a result for each. It ends by itself when no answer comes.
@@ -45,7 +46,7 @@ type Config struct {
 	Server func(key string) any
 	// Tasks owns the goroutines; the watchdog ends with its context.
 	Tasks Tasks
-	Log   *slog.Logger
+	Log   *slog.Logger // nil: silent
 	// Observe is told the result of each renewal that wasn't overtaken by the end
 	// of its lease, after the lease has it, and under no mutex; may be nil.
 	Observe func(*Lease, Result)
@@ -91,6 +92,8 @@ func New(cfg Config) *Watchdog {
 }
 
 func makeWatchdog(cfg Config) *Watchdog {
+	cfg.Lease, cfg.Batch = cmp.Or(cfg.Lease, 30*time.Second), cmp.Or(cfg.Batch, 100)
+	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	period := cfg.Lease / 3
 	return &Watchdog{
 		cfg:     cfg,
@@ -102,8 +105,8 @@ func makeWatchdog(cfg Config) *Watchdog {
 	}
 }
 
-// Keep watches l from now on: its deadline, and its renewals if it has a
-// Renewal. Keeping a lease that is kept, or over, changes nothing.
+// Keep watches l from now on: its deadline, and its renewals if its Renew
+// is set. Keeping a lease that is kept, or over, changes nothing.
 func (w *Watchdog) Keep(l *Lease) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -13,7 +13,7 @@ import (
 
 type lsCmd struct {
 	All     bool    `help:"Show fenced locks that are free, too: their tokens stay in Redis."`
-	Held    bool    `help:"Show only what somebody holds."`
+	Held    bool    `help:"Show only what somebody holds, or what stays taken for its minimum time."`
 	Stuck   bool    `help:"Show only what is held without expiry: it stays taken even if its holder is dead."`
 	Sort    lsOrder `placeholder:"name|time|waiting" help:"Order: by name (default), the longest time left first, or the most waiting first."`
 	JSON    bool    `name:"json" help:"One JSON object per line."`
