@@ -1,5 +1,5 @@
-// Schedule is a nightly report in the schedules (gocron) of three pods: one of
-// them makes it. The clock of the third pod is late, but the report isn't made
+// Schedule is a nightly report in the schedules (gocron) of three processes: one of
+// them makes it. The clock of the third one is late, but the report isn't made
 // again.
 //
 //	go run ./examples/schedule
@@ -8,9 +8,12 @@ package main
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
-	"sync/atomic"
+	"os"
+	"os/exec"
+	"sync"
 	"time"
 
 	"github.com/go-co-op/gocron/v2"
@@ -21,78 +24,88 @@ import (
 	"github.com/holdfast-go/holdfast/schedule"
 )
 
-var withoutLock = flag.Bool("without-lock", false, "show what happens without")
+var (
+	withoutLock = flag.Bool("without-lock", false, "show what happens without")
+	// The program starts itself three times, with these.
+	label  = flag.String("pod", "", "be the pod of this name")
+	late   = flag.Duration("late", 0, "how late the pod's clock is")
+	prefix = flag.String("prefix", "", "of the keys that the pods share")
+)
 
 func main() {
 	flag.Parse()
-	stage.Main(run)
+	if *label != "" {
+		stage.Main(pod)
+	} else {
+		stage.Main(run)
+	}
 }
 
-func run(ctx context.Context, s *stage.Stage) error {
-	pods, stop, err := s.Pods(3)
+// pod is one process of the service. It ends when its job has had its turn.
+func pod(ctx context.Context, s *stage.Stage) error {
+	client, err := holdfast.Open(s.URL, holdfast.WithPrefix(*prefix), holdfast.WithLabel(*label))
 	if err != nil {
 		return err
 	}
-	defer stop()
+	defer client.Close()
 
-	var reports atomic.Int64
-	night := time.Now().Add(500 * time.Millisecond)
-	over := make(chan struct{}, len(pods))
-	for i, pod := range pods {
-		who, at := fmt.Sprint("pod ", i+1), night
-		if i == 2 {
-			at = at.Add(300 * time.Millisecond) // its clock is late
-		}
-		scheduler, err := start(pod, at, who, func() {
-			stage.Say(who, "makes the report")
-			reports.Add(1)
-		}, over)
-		if err != nil {
-			return err
-		}
-		defer scheduler.Shutdown()
+	var options []gocron.SchedulerOption
+	if !*withoutLock {
+		// Clocks differ by less than a minute, and the job runs once a day.
+		options = append(options, gocron.WithDistributedLocker(schedule.NewLocker(client, schedule.AtLeast(time.Minute))))
 	}
-	for range pods {
-		select {
-		case <-over:
-		case <-ctx.Done():
-			return ctx.Err()
-		}
+	scheduler, err := gocron.NewScheduler(options...)
+	if err != nil {
+		return err
 	}
+	defer scheduler.Shutdown()
 
-	if n := reports.Load(); n != 1 {
+	over, night := make(chan error, 1), time.Now().Add(time.Second+*late)
+	_, err = scheduler.NewJob(
+		gocron.OneTimeJob(gocron.OneTimeJobStartDateTime(night)), // in a real service: gocron.CronJob("0 3 * * *", false)
+		gocron.NewTask(func() {
+			stage.Say(*label, "makes the report")
+			over <- s.DB.Incr(ctx, *prefix+"reports").Err()
+		}),
+		gocron.WithName("report"),
+		gocron.WithEventListeners(gocron.AfterLockError(func(_ uuid.UUID, _ string, err error) {
+			stage.Say(*label, "steps aside: %v", err)
+			over <- nil
+		})),
+	)
+	if err != nil {
+		return err
+	}
+	scheduler.Start()
+	select {
+	case err := <-over:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// run starts the pods, and counts their reports.
+func run(ctx context.Context, s *stage.Stage) error {
+	self, err := os.Executable()
+	if err != nil {
+		return err
+	}
+	var pods sync.WaitGroup
+	var failed [3]error
+	for i, late := range []string{"0s", "0s", "300ms"} {
+		cmd := exec.CommandContext(ctx, self, fmt.Sprint("-pod=pod-", i+1), "-late="+late, "-prefix="+s.Prefix, fmt.Sprint("-without-lock=", *withoutLock))
+		cmd.Env, cmd.Stdout, cmd.Stderr = append(os.Environ(), "HOLDFAST_REDIS_URL="+s.URL), os.Stdout, os.Stderr
+		pods.Go(func() { failed[i] = cmd.Run() })
+	}
+	pods.Wait()
+	n, err := s.DB.Get(ctx, s.Prefix+"reports").Int()
+	if err := errors.Join(errors.Join(failed[:]...), err); err != nil {
+		return err
+	}
+	if n != 1 {
 		return fmt.Errorf("the report was made %d times", n)
 	}
 	stage.Say("", "one report was made")
 	return nil
-}
-
-// start starts the schedule of a pod. over is told when the pod has had its turn.
-func start(pod *holdfast.Client, at time.Time, who string, report func(), over chan<- struct{}) (gocron.Scheduler, error) {
-	var options []gocron.SchedulerOption
-	if !*withoutLock {
-		// Clocks differ by less than a minute, and the job runs once a day.
-		options = append(options, gocron.WithDistributedLocker(schedule.NewLocker(pod, schedule.AtLeast(time.Minute))))
-	}
-	scheduler, err := gocron.NewScheduler(options...)
-	if err != nil {
-		return nil, err
-	}
-	_, err = scheduler.NewJob(
-		gocron.OneTimeJob(gocron.OneTimeJobStartDateTime(at)), // in a real service: gocron.CronJob("0 3 * * *", false)
-		gocron.NewTask(report),
-		gocron.WithName("report"),
-		gocron.WithEventListeners(
-			gocron.AfterJobRuns(func(uuid.UUID, string) { over <- struct{}{} }),
-			gocron.AfterLockError(func(_ uuid.UUID, _ string, err error) {
-				stage.Say(who, "steps aside: %v", err)
-				over <- struct{}{}
-			}),
-		),
-	)
-	if err != nil {
-		return nil, err
-	}
-	scheduler.Start()
-	return scheduler, nil
 }
