@@ -181,11 +181,11 @@ func TestCrontabLine(t *testing.T) {
 	line := regexp.MustCompile(`(?m)^0 3 \* \* \* +\S+/holdfast (.* --) \S+$`).FindSubmatch(guide)
 	require.NotNil(t, line)
 	require.NoError(t, rdb(t).Del(t.Context(), "report").Err())
-	mail := ""
+	var mail strings.Builder
 	for range 3 {
 		code, stdout, stderr := holdfastRun(t, append(strings.Fields(string(line[1])), "echo", "ran")...)
 		require.Zero(t, code)
-		mail += stdout + stderr
+		mail.WriteString(stdout + stderr)
 	}
-	require.Equal(t, "ran\n", mail)
+	require.Equal(t, "ran\n", mail.String())
 }

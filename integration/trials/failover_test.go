@@ -365,8 +365,13 @@ func TestFormerMasterKeepsRunning(t *testing.T) {
 		chans, err := old.Admin().PubSubChannels(ctx, "*kept*").Result()
 		return err == nil && len(chans) == 1
 	})
+	require.NoError(t, top.Await(ctx)) // the replicas have the lock
 	require.NoError(t, old.Pause())
 	_, _ = newMaster(t, top, old, map[*topology.Node]bool{old: true})
+	// Sentinels learn of it one by one. A lock that is granted by the old master meanwhile is lost.
+	eventually(t, prompt, "the commands of both go to the new master", func() bool {
+		return a.rdb.Ping(ctx).Err() == nil && b.rdb.Ping(ctx).Err() == nil
+	})
 	require.NoError(t, old.Resume())
 	from := time.Now()
 	require.NoError(t, h.Unlock(ctx))
