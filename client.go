@@ -235,7 +235,7 @@ func (c *Client) Resume(ctx context.Context, handle string, opts ...rlock.Option
 // Shutdown releases all holds, tells waiters ErrClosed, and closes the client: what a
 // rolling deploy calls, after the work under its locks has ended. Work that goes on
 // loses its protection: its context ends with ErrReleased, and its own Unlock is
-// ErrNotHeld. The leader of an election keeps its term until its work has ended: see
+// ErrNotHeld. The leader of an election gets the command timeout to end its work: see
 // [relection.Election.Run]. When ctx ends, what is still held is left to expire, and named in the
 // error. Errors: those of the releases, joined; ErrUncertain if a request in flight has no answer,
 // or a leader still works.

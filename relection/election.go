@@ -54,7 +54,8 @@ const lastWord = 500 * time.Millisecond
 //
 // It waits for lead in each case, and keeps the lease as long as that takes, until the client is closed.
 // Client.Shutdown ends lead's context, and waits for lead for the command timeout (3 s); after that the
-// term is left to its lease.
+// term is left to its lease. Other locks that lead holds are released at once. So for an orderly
+// end cancel ctx, wait for Run, and then call Shutdown.
 //
 // Errors: that of lead; the context's, when ctx has ended; ErrInvalid for a bad name, or if it
 // holds something else; ErrReentry if ctx comes from a term of this election; ErrDenied;
@@ -90,7 +91,7 @@ func (e *Election) Run(ctx context.Context, lead func(ctx context.Context, t Ter
 	}
 }
 
-// term leads once. ended is why the term was over before lead returned, if it was: lost, or the
+// term leads once. ended is why the term was over before it stepped down, if it was: lost, or the
 // client closed.
 func (e *Election) term(h hold.Impl, lead func(context.Context, Term) error) (ended, err error) {
 	t := &term{election: e, hold: h}

@@ -48,14 +48,16 @@ func TestShutdownWaitsForTheLeader(t *testing.T) {
 	err := c.Election(t.Name()).Run(t.Context(), func(ctx context.Context, _ relection.Term) error {
 		go func() { down <- c.Shutdown(t.Context()) }()
 		<-ctx.Done()
+		require.ErrorIs(t, c.Election(t.Name()).IsLeader(ctx), holdfast.ErrNotLeader, "no new job may begin")
 		_, err := other.TryLock(t.Context(), holdfast.Wait(200*time.Millisecond))
 		require.ErrorIs(t, err, holdfast.ErrNotAcquired)
 		return ctx.Err()
 	})
 	require.ErrorIs(t, err, holdfast.ErrClosed)
 	require.NoError(t, <-down)
-	_, err = other.TryLock(t.Context())
+	h, err := other.TryLock(t.Context())
 	require.NoError(t, err, "the successor needn't wait for the lease")
+	require.NoError(t, h.Unlock(t.Context()))
 }
 
 func TestShutdownLeavesASlowLeaderToItsLease(t *testing.T) {

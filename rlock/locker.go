@@ -119,9 +119,10 @@ func Lease(d time.Duration) Option { return hold.Lease(d) }
 // ErrInvalid.
 //
 // Choose more than the clocks differ plus the command timeout (3 s): a try without an answer is
-// repeated for so long, and may find the name free again. With a shorter d it is first repeated after
-// 50 ms, so that a single lost reply does no harm. That needs a client made by Open, or with
-// ContextTimeoutEnabled, and works neither on a cluster nor with WithReplicas.
+// repeated for so long, and may find the name free again. With a d below the command timeout, a call
+// that doesn't wait repeats its try early (after 50 ms if Redis has been quick), so that a single lost
+// reply does no harm; on a slow link that may delay a client's first call by half a second. It needs a
+// client made by Open, or with ContextTimeoutEnabled, and works neither on a cluster nor with WithReplicas.
 //
 // For a MultiLock, and a quorum, the time counts for each member, from when all were taken. A
 // read-write lock stays taken in the way in which its client had it last.
@@ -129,7 +130,8 @@ func AtLeast(d time.Duration) Option { return hold.AtLeast(d) }
 
 // MayStay prepares for a later Hold.AtLeast(d): if the process dies or is cut off after the grant, the
 // name stays taken for d, as with AtLeast. But Unlock frees it at once unless Hold.AtLeast was called. Use
-// it instead of AtLeast where a job that fails to start is to be left to others. Errors: as AtLeast.
+// it instead of AtLeast where a job that fails to start is to be left to others; of the two the
+// last one counts. Errors: as AtLeast.
 func MayStay(d time.Duration) Option {
 	return func(o *hold.Options) { o.AtLeast, o.Later = d, true }
 }

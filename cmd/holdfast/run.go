@@ -240,7 +240,7 @@ func giveBack(p *program, hold *holdfast.Hold, ended error) error {
 	case errors.Is(err, holdfast.ErrLost):
 		return exitError{exitLost, fmt.Errorf("%w: the lock was lost before the command had ended", err)}
 	default:
-		p.say("%v: the lock stays taken for its lease at most", err)
+		p.say("%v: the lock stays taken for its lease at most, or for --at-least if that is longer", err)
 		return ended
 	}
 }

@@ -138,7 +138,7 @@ func TestLossWhileNobodyReadsStderr(t *testing.T) {
 			defer r.Close()
 			defer w.Close()
 			job := script(first + "\nexec 2>/dev/null; trap 'echo stopped; exit' TERM")
-			c := beginOn(t, w, nil, append([]string{"run", lockName(t), "--watchdog", "1s"}, job...)...)
+			c := beginOn(t, w, nil, append([]string{"run", lockName(t), "--watchdog", "3s"}, job...)...)
 			require.Equal(t, "ready", c.line())
 			if how == "closed" {
 				require.NoError(t, r.Close())

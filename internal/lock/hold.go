@@ -317,6 +317,9 @@ func (h *held) Context() context.Context {
 		h.ctx = ctx
 		h.name.mu.Lock()
 		over := h.over
+		if over == nil && h.closing {
+			over = errs.ErrClosed
+		}
 		h.end = end
 		h.name.mu.Unlock()
 		if over != nil {

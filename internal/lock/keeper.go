@@ -70,6 +70,7 @@ func (n *name) drain(ctx context.Context) (failed error) {
 func (n *name) askToRelease(r *record) {
 	n.mu.Lock()
 	defer n.unlock()
+	r.closing = true
 	if end := r.end; end != nil {
 		n.ends = append(n.ends, func() { end(errs.ErrClosed) })
 	}
@@ -124,14 +125,15 @@ func (ns *names) Abandon() {
 // Holds are all present holds of a client, the oldest first.
 func Holds(s *hold.Services) []HeldLock { return namesOf(s).holds() }
 
-// IsOurs reports, without asking Redis, whether somebody of this client holds the name as this kind of lock.
+// IsOurs reports, without asking Redis, whether somebody of this client holds the name as this kind
+// of lock, and wasn't asked to release it.
 func (l *Lock) IsOurs() bool {
 	n := l.use()
 	defer n.endUse()
 	n.mu.Lock()
 	defer n.unlock()
 	n.expire(time.Now())
-	return slices.ContainsFunc(n.in, func(r *record) bool { return r.kind == l.kind })
+	return slices.ContainsFunc(n.in, func(r *record) bool { return r.kind == l.kind && !r.closing })
 }
 
 // HolderID is the part behind the client's id of who holds the innermost lock that ctx comes

@@ -203,6 +203,7 @@ type record struct {
 	// pending: it has entered again, and Redis hasn't confirmed that yet.
 	pending bool
 	leaving bool // a call is about to release it
+	closing bool // Shutdown waits for its release: see Kind.ReleasesItself
 	// stays is until when the name stays taken for its sake, by the server's clock in ms; 0: not
 	// longer than it lasts. See rlock.AtLeast.
 	stays int64

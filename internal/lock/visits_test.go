@@ -146,3 +146,15 @@ func TestTryOfAnotherKindBesideAWaiter(t *testing.T) {
 		require.Error(t, (<-waits).err)
 	})
 }
+
+// Shutdown may come between the grant and the holder's first look at its context.
+func TestHoldIsAskedToReleaseBeforeItHasAContext(t *testing.T) {
+	play(t, func(t *testing.T, s *stage) {
+		s.plain.ReleasesItself = true
+		h, err := s.lock(s.plain).Lock(t.Context())
+		require.NoError(t, err)
+		require.NoError(t, namesOf(s.Services).Drain(t.Context()))
+		require.ErrorIs(t, context.Cause(h.Context()), errs.ErrClosed)
+		require.NoError(t, h.Unlock(t.Context()))
+	})
+}

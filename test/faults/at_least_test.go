@@ -206,12 +206,16 @@ func TestMinimumTimeOfADetachWithoutAnswer(t *testing.T) {
 func TestLostRefusalIsAskedForAgainWithinTheMinimumTime(t *testing.T) {
 	const least = 2 * time.Second
 	p, c := connectVia(t, server, readTimeout(2*least), holdfast.WithCommandTimeout(5*least))
-	p.Add(faultproxy.Rule{Match: sending(t, "take.lua"), Times: 1, Do: faultproxy.DropReply})
+	_, err := c.Lock(t.Name()).IsLocked(t.Context()) // it connects
+	require.NoError(t, err)
+	lost := p.Add(faultproxy.Rule{Match: sending(t, "take.lua"), Times: 1, Do: faultproxy.DropReply})
 	job := func(c *holdfast.Client) error {
 		return c.Lock(t.Name()).Do(t.Context(), func(context.Context) error { return nil }, rlock.Wait(0), rlock.AtLeast(least))
 	}
 	require.NoError(t, job(connect(t)))
 	require.ErrorIs(t, job(c), holdfast.ErrNotAcquired)
+	require.Equal(t, 1, lost.Hits())
+	require.NoError(t, server.Client(t).Del(t.Context(), t.Name()).Err())
 }
 
 // Asking again early doesn't keep a distant server from being heard.
