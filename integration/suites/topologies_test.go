@@ -56,19 +56,30 @@ func TestTopologies(t *testing.T) {
 				t.Run("ProcessStopped", func(t *testing.T) { t.Parallel(); p.Stopped(t) })
 				t.Run("PermitsCountOnce", func(t *testing.T) { t.Parallel(); p.PermitsCountOnce(t) })
 				t.Run("CancelledAcquiresEatNoPermit", func(t *testing.T) { t.Parallel(); p.CancelledAcquiresEatNoPermit(t) })
-				t.Run("MultiInterruptedHalfWay", func(t *testing.T) { t.Parallel(); p.MultiInterruptedHalfWay(t) })
 				if kind == topology.Cluster {
-					t.Run("ThousandsOfHolds", func(t *testing.T) { t.Parallel(); p.ThousandsOfHolds(t, 2000) })
 					t.Run("SlotMovesPlain", func(t *testing.T) { t.Parallel(); scenario.SlotMovesWhileSomeoneWaits(t, top, holdfast.Off) })
 					t.Run("SlotMovesSharded", func(t *testing.T) { t.Parallel(); scenario.SlotMovesWhileSomeoneWaits(t, top, holdfast.On) })
 				}
 			})
 			// These are alone with the servers.
 			if kind == topology.Cluster {
+				t.Run("ThousandsOfHolds", func(t *testing.T) { p.ThousandsOfHolds(t, 2000) })
 				t.Run("ScriptsAreFlushed", func(t *testing.T) { scenario.ScriptsAreFlushed(t, top) })
 				t.Run("NamesOfAllKinds", func(t *testing.T) { p.NamesOfAllKinds(t) })
 			}
 			t.Run("Evicted", func(t *testing.T) { p.Evicted(t) })
+		})
+	}
+}
+
+// This scenario gives each answer 300 ms. Beside the contracts, which keep the processors busy, one can
+// take longer than that.
+func TestMultiInterruptedHalfWay(t *testing.T) {
+	for _, kind := range topology.Kinds() {
+		t.Run(string(kind), func(t *testing.T) {
+			t.Parallel()
+			_, p := start(t, kind)
+			p.MultiInterruptedHalfWay(t)
 		})
 	}
 }
