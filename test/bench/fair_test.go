@@ -67,7 +67,7 @@ func fairChild(role string) int {
 	var wg sync.WaitGroup
 	for range n {
 		wg.Go(func() {
-			h, err := c.FairLock(words[2]).Lock(ctx)
+			h, err := c.FairLock(words[2]).Lock(holdfast.WithOwner(ctx))
 			if err == nil {
 				err = log.RPush(ctx, words[2]+":log", h.Owner()).Err()
 			}
@@ -125,6 +125,14 @@ func calls(b *testing.B, rdb *redis.Client) (scripts, inside int64) {
 	return scripts, inside
 }
 
+// owners cuts the numbers off: a waiter holds the lock under another number than it had in the queue.
+func owners(holders []string) (all []string) {
+	for _, h := range holders {
+		all = append(all, h[:strings.LastIndexByte(h, ':')])
+	}
+	return all
+}
+
 // handOff has a lock go through the hands of waiters in 4 processes, and answers
 // what a hand-off cost, and what a waiter in all.
 func handOff(b *testing.B, waiters int) (commands, inAll, inside float64) {
@@ -154,7 +162,7 @@ func handOff(b *testing.B, waiters int) (commands, inAll, inside float64) {
 	eventually(b, time.Minute, "all served", func() bool { return look.LLen(ctx, log).Val() == int64(waiters) })
 	eventually(b, time.Minute, "the last has given it back", func() bool { return look.Exists(ctx, name).Val() == 0 })
 	after, insideAfter := calls(b, look)
-	require.Equal(b, queue, look.LRange(ctx, log, 0, -1).Val(), "not in the order of arrival")
+	require.Equal(b, owners(queue), owners(look.LRange(ctx, log, 0, -1).Val()), "not in the order of arrival")
 	n := float64(waiters)
 	// RPUSH of the log, and our own looks, are not the scripts'.
 	return float64(after-scripts) / n, float64(after-before) / n, float64(insideAfter-calledInside) / n
