@@ -294,8 +294,8 @@ func (n *name) token() (token int64) {
 
 // enter makes a hold.
 func (n *name) enter(w *waiter, outer *record, token int64, now time.Time) *record {
-	t := &trace{where: w.where, title: n.title, owner: n.field, renewed: w.renewed, log: n.Log}
-	r := &record{name: n, kind: w.kind, place: w.place, since: now, outer: outer, field: n.field, token: token, trace: t}
+	t := &trace{where: w.where, title: n.title, field: n.field, renewed: w.renewed, log: n.Log}
+	r := &record{name: n, kind: w.kind, place: w.place, since: now, outer: outer, token: token, trace: t}
 	r.story = n.NewStory(event.Subject{Name: n.title, Kind: w.kind.ID, Owner: n.field, Permits: 1}, now)
 	n.in = append(n.in, r)
 	return r

@@ -40,7 +40,7 @@ func watchForgotten(h *held) {
 	runtime.AddCleanup(h, func(t *trace) {
 		if !t.out.Load() && t.renewed {
 			t.log.Error("holdfast: a hold was dropped without Unlock: it stays held until the client is closed",
-				"name", t.title, "owner", t.owner, "taken", t.where)
+				"name", t.title, "owner", t.field, "taken", t.where)
 		}
 	}, h.trace)
 }

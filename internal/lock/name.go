@@ -61,10 +61,13 @@ type name struct {
 	abandoned bool
 	// doubt: a command without an answer may have freed the name. That it is gone then
 	// isn't a loss.
-	doubt  bool
-	reads  int // the holds that Redis was told of
-	writes int
-	kept   *watchdog.Lease // of the holds that are renewed
+	doubt   bool
+	running bool        // the conversation is going on
+	lagging bool        // lag is set
+	lag     *time.Timer // when Redis will be told how many holds there are
+	reads   int         // the holds that Redis was told of
+	writes  int
+	kept    *watchdog.Lease // of the holds that are renewed
 	// turnEnds is until when this client may hand the name on among its callers.
 	turnEnds time.Time
 	// longest is the longest lease asked for since the name was free.
@@ -78,9 +81,6 @@ type name struct {
 	passing  *passing // a hold on its way to a handle
 	astray   []State  // what handles may hold that nobody was given
 
-	lag     *time.Timer // when Redis will be told how many holds there are
-	lagging bool        // it is set
-	running bool        // the conversation
 	*conversation
 }
 
@@ -196,7 +196,6 @@ type record struct {
 
 	// outer is the hold that let this one in: its owner has entered again.
 	outer *record
-	field string // the holder in Redis
 	token int64
 	over  error // why it is over; nil: alive
 	end   context.CancelCauseFunc
@@ -220,7 +219,7 @@ type trace struct {
 	renewed bool
 	where   stack // where it was taken
 	title   string
-	owner   string
+	field   string // the holder in Redis
 	log     *slog.Logger
 }
 
