@@ -50,7 +50,7 @@ func (l *QuorumLock) acquire(ctx context.Context, opts []Option, forever bool) (
 	}
 	v := &voting{QuorumLock: l, terms: terms, from: ctx, ctx: ctx, lease: cmp.Or(terms.fixed, l.lease)}
 	if owner.From(ctx) == nil {
-		v.ctx = owner.WithInner(ctx, owner.Mint())
+		v.ctx = owner.WithInner(ctx, owner.MintHidden())
 	}
 	ranOut := 0
 	var last error // of the round before

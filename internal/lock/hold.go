@@ -23,6 +23,7 @@ type held struct {
 	parent context.Context //nolint:containedctx // the hold's context derives from it
 	once   sync.Once       // makes ctx: many holds do without
 	ctx    *lease.Context
+	watch  runtime.Cleanup // see watchForgotten
 }
 
 var _ hold.Impl = (*held)(nil)
@@ -35,9 +36,12 @@ func newHold(ctx context.Context, r *record) hold.Impl {
 }
 
 // watchForgotten logs a hold whose last reference is gone: it stays held, renewed until
-// the client is closed.
+// the client is closed. An explicit owner needs no reference: it unlocks with its context.
 func watchForgotten(h *held) {
-	runtime.AddCleanup(h, func(t *trace) {
+	if o := h.place.Owner; o != nil && !o.Hidden() {
+		return
+	}
+	h.watch = runtime.AddCleanup(h, func(t *trace) {
 		if !t.out.Load() && t.renewed {
 			t.log.Error("holdfast: a hold was dropped without Unlock: it stays held until the client is closed",
 				"name", t.title, "owner", t.field, "taken", t.where)
@@ -65,7 +69,10 @@ func (h *held) ExpiresAt() time.Time {
 }
 
 // Unlock implements hold.Impl.
-func (h *held) Unlock(ctx context.Context) error { return h.name.release(ctx, h.record) }
+func (h *held) Unlock(ctx context.Context) error {
+	h.watch.Stop() // this call may have the last reference
+	return h.name.release(ctx, h.record)
+}
 
 // notHeld is the error of a hold that is over.
 func (r *record) notHeld() error {

@@ -19,8 +19,9 @@ const maxID = 1024
 
 // Token is an explicit owner: whoever has a context with it is that owner, as a thread is.
 type Token struct {
-	n  uint64 // of a minted one
-	id string // of a chosen one: any context may be this owner again
+	n      uint64 // of a minted one
+	id     string // of a chosen one: any context may be this owner again
+	hidden bool   // see MintHidden
 }
 
 // process is random per process, so that ids of two processes differ even
@@ -36,6 +37,12 @@ var (
 
 // Mint makes an owner that nobody else has.
 func Mint() *Token { return &Token{n: minted.Add(1)} }
+
+// MintHidden makes an owner for this module's own use: no context of the user's has it.
+func MintHidden() *Token { return &Token{n: minted.Add(1), hidden: true} }
+
+// Hidden reports whether MintHidden made it.
+func (t *Token) Hidden() bool { return t.hidden }
 
 // Chosen makes an owner with the caller's id. It is checked at the first call
 // that uses it.

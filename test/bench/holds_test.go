@@ -14,9 +14,9 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// Bar: 5000 renewed holds, lease 6 s, for 30 s: at most 30 commands a second,
+// Bar: 5000 renewed holds, lease 6 s, for 30 s: at most 26 commands a second,
 // the same in the last 10 s as in the first, also after 100,000 pairs before;
-// goroutines independent of the number of holds, none lost, at most 2 KiB of
+// goroutines independent of the number of holds, none lost, at most 1.2 KB of
 // heap a hold.
 func BenchmarkHolds5000(b *testing.B) {
 	const holds = 5000

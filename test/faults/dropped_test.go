@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
@@ -94,6 +95,7 @@ func TestForgottenHoldStaysHeld(t *testing.T) {
 	require.Len(t, held, 1)
 	require.Equal(t, t.Name(), held[0].Name)
 	require.Contains(t, held[0].Where, "dropped_test.go:")
+	require.NoError(t, c.Shutdown(t.Context()))
 }
 
 // A holder learns of a loss by the log, too.
@@ -105,4 +107,60 @@ func TestLossIsLogged(t *testing.T) {
 	require.NoError(t, rdb.Del(t.Context(), t.Name()).Err())
 	locktest.RequireLost(t, h)
 	eventually(t, "the loss is logged", func() bool { return log.about("hold lost", "level=ERROR", t.Name()) == 1 })
+}
+
+// collectDropped returns when the collector has reported the holds that nobody refers to: one that is
+// dropped here is logged, and then another one.
+func collectDropped(t testing.TB, log *logged, c *holdfast.Client) {
+	t.Helper()
+	for range 2 {
+		name := uuid.NewString()
+		acquireAndDrop(t, t.Context(), c.Lock(name), 1)
+		collected(t, "a dropped hold is logged", func() bool { return log.about("dropped without Unlock", name) > 0 })
+	}
+}
+
+// Ported code keeps no Hold: it unlocks with its owner's context.
+func TestHoldOfAnOwnerIsNotDropped(t *testing.T) {
+	log, c := logging(t)
+	ctx, l := holdfast.WithOwner(t.Context()), c.Lock(t.Name())
+	acquireAndDrop(t, ctx, l, 1)
+	collectDropped(t, log, c)
+	require.NoError(t, l.Unlock(ctx))
+	require.Zero(t, log.about("dropped", t.Name()))
+}
+
+// askedContext calls a function when it is asked whether it has ended.
+type askedContext struct {
+	context.Context //nolint:containedctx // it is a context
+	asked           func()
+}
+
+func (c askedContext) Err() error {
+	c.asked()
+	return c.Context.Err()
+}
+
+// Unlock is the last use of a hold, and the collector may run in the middle of it.
+func TestHoldIsNotDroppedInItsUnlock(t *testing.T) {
+	log, c := logging(t)
+	h, err := c.Lock(t.Name()).Lock(t.Context())
+	require.NoError(t, err)
+	require.NoError(t, h.Unlock(askedContext{t.Context(), func() { collectDropped(t, log, c) }}))
+	require.Zero(t, log.about("dropped", t.Name()))
+}
+
+// A quorum has an owner of its own, with which the user can't unlock.
+func TestForgottenQuorumIsLogged(t *testing.T) {
+	log := &logged{}
+	var members []rlock.Locker
+	for range 3 {
+		c, err := holdfast.Open(redistest.Start(t).URL(), holdfast.WithLogger(log.logger()))
+		require.NoError(t, err)
+		t.Cleanup(func() { require.NoError(t, c.Close()) })
+		members = append(members, c.Lock(t.Name()))
+	}
+	_, err := rlock.Quorum(members...).Lock(context.Background())
+	require.NoError(t, err)
+	collected(t, "it is logged", func() bool { return log.about("dropped without Unlock", t.Name()) > 0 })
 }
