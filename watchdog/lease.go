@@ -23,15 +23,15 @@ type Lease struct {
 	Holder Holder // may be nil
 
 	// Guarded by the watchdog's mutex.
-	place   int   // among those that are kept, from 1; 0: it isn't
-	sent    int32 // renewals in flight: more than one if an earlier one got no answer in time
+	place   int // among those that are kept, from 1; 0: it isn't
 	lastErr error
 	alarm   *time.Timer // rings at the deadline, when that is near
+	sent    int32       // renewals in flight: more than one if an earlier one got no answer in time
 
 	mu       sync.Mutex
+	ended    bool
 	duration time.Duration
 	deadline time.Time // a margin before what was asked for is over
-	ended    bool
 }
 
 // Holder is told when a lease is lost.
