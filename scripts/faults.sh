@@ -29,7 +29,7 @@ for name in "${@%.patch}"; do
   from=$SECONDS
   if ./simulation.test -test.run '^TestHistories$' -for "${FOR:-1m}" -first "${FIRST:-1}" -enough 1 >log 2>&1; then
     unseen+=("$name")
-    echo "NOT FOUND: $name: $(grep -m 1 '^simulation:' log)"
+    echo "NOT FOUND: $name: $(grep '^simulation:' log | tail -n 1)"
   elif ! grep -q VIOLATION: log; then
     cat log
     exit 1

@@ -25,6 +25,7 @@ type world struct {
 	record  *record
 	server  *server.Server
 	clients []*client
+	copying sync.Mutex // late copies run one by one, so that it is clear which one made a key
 
 	mu     sync.Mutex
 	back   time.Duration  // by how much the server's clock was set back in all
@@ -126,6 +127,8 @@ func (w *world) runAgain(commands []byte) {
 	if back && w.kind.numbered {
 		return
 	}
+	w.copying.Lock()
+	defer w.copying.Unlock()
 	for _, args := range link.Commands(commands) {
 		if server.IsScript(args) {
 			w.record.say(func() string { return "FAULT a copy runs: " + server.Describe(args) })
@@ -133,8 +136,12 @@ func (w *world) runAgain(commands []byte) {
 			db, key := w.server.DB(), args[3]
 			wasFree := !db.Exists(key)
 			w.server.Run(args)
-			if wasFree && db.Exists(key) { // until the request's end, unless its client has something to say
-				w.record.shut(db.TTL(key))
+			switch {
+			case !wasFree || !db.Exists(key):
+			case w.kind.numbered || strings.HasPrefix(server.Describe(args), "take"):
+				w.record.shut(db.TTL(key)) // until the request's end, unless its client has something to say
+			default:
+				w.record.report(history.Judge, fmt.Errorf("a late copy that is no take made the key: %s", server.Describe(args)))
 			}
 		}
 	}
