@@ -63,8 +63,7 @@ type name struct {
 	// isn't a loss.
 	doubt   bool
 	running bool        // the conversation is going on
-	lagging bool        // lag is set
-	lag     *time.Timer // when Redis will be told how many holds there are
+	lag     *time.Timer // runs while Redis needn't know yet how many holds there are; else nil
 	reads   int         // the holds that Redis was told of
 	writes  int
 	kept    *watchdog.Lease // of the holds that are renewed

@@ -259,7 +259,7 @@ func (n *name) next(now time.Time) (*command, time.Time) {
 	// The name is ours, as far as Redis was told.
 	case n.ours && len(n.in) == 0:
 		return n.free(now), time.Time{}
-	case n.ours && (len(n.changes) > 0 || !n.lagging && n.needsUpdate(now)):
+	case n.ours && (len(n.changes) > 0 || n.lag == nil && n.needsUpdate(now)):
 		return n.keep(now), time.Time{}
 	// It isn't, but something of ours may stand there.
 	case !n.ours && now.Before(n.mayStand) && (len(n.changes) > 0 || n.staysUntil() > 0 || newcomer == nil || newcomer.kind.Queue != nil && newcomer.handle.Field == ""):

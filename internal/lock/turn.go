@@ -74,13 +74,8 @@ func (n *name) enterAtOnce(w *waiter, outer *record) bool {
 	r := n.enter(w, outer, token, w.began)
 	r.lease = n.kept
 	w.finish(r, nil)
-	if !n.lagging {
-		n.lagging = true
-		if n.lag == nil {
-			n.lag = time.AfterFunc(shortStay, n.catchUp)
-		} else {
-			n.lag.Reset(shortStay)
-		}
+	if n.lag == nil {
+		n.lag = time.AfterFunc(shortStay, n.catchUp)
 	}
 	return true
 }
@@ -89,8 +84,17 @@ func (n *name) enterAtOnce(w *waiter, outer *record) bool {
 func (n *name) catchUp() {
 	n.mu.Lock()
 	defer n.unlock()
-	n.lagging = false
-	if n.ours && n.needsUpdate(time.Now()) {
+	n.lag = nil
+	if !n.ours || n.countsAgree() {
+		return
+	}
+	var left time.Duration // until the oldest hold that Redis doesn't know has stayed long enough
+	if told := n.reads + n.writes; n.reads != unknown && told < len(n.in) {
+		left = shortStay - time.Since(n.in[told].since)
+	}
+	if left > 0 {
+		n.lag = time.AfterFunc(left, n.catchUp)
+	} else {
 		n.changed()
 	}
 }
