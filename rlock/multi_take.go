@@ -112,7 +112,7 @@ func (t *taking) take(i int, wait bool) (err error) {
 	case t.deadline.IsZero():
 		h, err = m.Lock(ctx, t.pass...)
 	default:
-		h, err = m.TryLock(ctx, append(t.pass[:len(t.pass):len(t.pass)], Wait(time.Until(t.deadline)))...)
+		h, err = m.TryLock(ctx, append(t.pass, Wait(time.Until(t.deadline)))...)
 	}
 	if err == nil && h == nil {
 		err = errNoHold(m)

@@ -14,7 +14,8 @@ type Options struct {
 	Lease    time.Duration
 	LeaseSet bool
 	AtLeast  time.Duration
-	Later    bool // AtLeast counts from Impl.StayFor on: see rlock.MayStay
+	Later    bool   // AtLeast counts from Impl.StayFor on: see rlock.MayStay
+	caller   *Stack // see CalledFrom
 }
 
 // Option sets one of them.

@@ -73,7 +73,7 @@ func (l *Lock) acquire(ctx context.Context, opts []hold.Option, forever bool, fr
 	}
 	waits := from.Field == "" && (forever && !o.WaitSet || o.Wait > 0)
 	w := &waiter{
-		kind: l.kind, place: *place, lease: l.Lease, renewed: !o.LeaseSet, atLeast: o.AtLeast, later: o.Later, began: time.Now(), where: caller(),
+		kind: l.kind, place: *place, lease: l.Lease, renewed: !o.LeaseSet, atLeast: o.AtLeast, later: o.Later, began: time.Now(), where: o.Caller(),
 		nonReentrant: l.nonReentrant, waits: waits, once: !waits, limit: o.Wait, handle: from, done: make(chan struct{}),
 	}
 	if o.LeaseSet {
@@ -168,7 +168,7 @@ type waiter struct {
 	handle       hold.Handle   // of a detached hold that it wants to take up
 	first        uint64        // the number of the first try of that
 	began        time.Time
-	where        stack
+	where        hold.Stack
 
 	// Guarded by the name's mutex until done is closed.
 

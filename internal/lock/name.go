@@ -216,7 +216,7 @@ func (r *record) alive() bool { return r.over == nil }
 type trace struct {
 	out     atomic.Bool // the hold is over; its context may not have ended yet
 	renewed bool
-	where   stack // where it was taken
+	where   hold.Stack // where it was taken
 	title   string
 	field   string // the holder in Redis
 	log     *slog.Logger

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
-	"runtime"
 	"slices"
 	"strings"
 	"time"
@@ -17,42 +15,6 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
 )
-
-// stack is where a hold was taken: enough callers to find the first outside of this
-// module. They are given names only when somebody asks.
-type stack [12]uintptr
-
-func caller() (s stack) {
-	runtime.Callers(4, s[:])
-	return s
-}
-
-// module is the path of this module, whose own functions a user doesn't want to be shown.
-const module = "github.com/holdfast-go/holdfast"
-
-// String is the file and line of the first caller outside of this module.
-func (s stack) String() string {
-	frames := runtime.CallersFrames(s[:])
-	for {
-		f, more := frames.Next()
-		if f.Function != "" && !isOurs(f.Function) {
-			return fmt.Sprintf("%s:%d", filepath.Join(filepath.Base(filepath.Dir(f.File)), filepath.Base(f.File)), f.Line)
-		}
-		if !more {
-			return "an unknown place"
-		}
-	}
-}
-
-// isOurs reports whether a function is the library's, not a test's or an example's.
-func isOurs(function string) bool {
-	rest, ok := strings.CutPrefix(function, module)
-	dot := strings.IndexByte(rest, '.')
-	if !ok || dot < 0 || strings.HasPrefix(rest[dot:], ".Test") {
-		return false
-	}
-	return slices.Contains([]string{"", "/rlock", "/internal/lock"}, rest[:dot])
-}
 
 // insideOf explains a wait for a hold that the caller comes from: with an older context it
 // waits for itself. It is empty for everybody else. It needs mu.

@@ -2,6 +2,7 @@ package faults
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"runtime"
 	"strings"
@@ -15,6 +16,7 @@ import (
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/locktest"
 	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/relection"
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
@@ -163,4 +165,63 @@ func TestForgottenQuorumIsLogged(t *testing.T) {
 	_, err := rlock.Quorum(members...).Lock(context.Background())
 	require.NoError(t, err)
 	collected(t, "it is logged", func() bool { return log.about("dropped without Unlock", t.Name()) > 0 })
+}
+
+// A handler for JSON doesn't ask a value for its String.
+func TestJSONLogSaysWhereAHoldWasTaken(t *testing.T) {
+	log := &logged{}
+	c := connect(t, holdfast.WithLogger(slog.New(slog.NewJSONHandler(log, nil))))
+	acquireAndDrop(t, t.Context(), c.Lock(t.Name()), 1)
+	collected(t, "it is logged", func() bool { return log.about("dropped without Unlock") > 0 })
+	require.Equal(t, 1, log.about(`"taken":"faults/dropped_test.go:`))
+	require.NoError(t, c.Shutdown(t.Context()))
+}
+
+// Whatever takes the lock for a user, the place is the user's line.
+func TestHoldsSayTheLineOfTheUser(t *testing.T) {
+	type work = func(context.Context) error
+	for how, run := range map[string]func(context.Context, *holdfast.Client, string, work) error{
+		"Do": func(ctx context.Context, c *holdfast.Client, name string, f work) error {
+			return c.Lock(name).Do(ctx, f)
+		},
+		"multi lock": func(ctx context.Context, c *holdfast.Client, name string, f work) error {
+			return c.MultiLock(c.FairLock(name)).Do(ctx, f)
+		},
+		"quorum": func(ctx context.Context, c *holdfast.Client, name string, f work) error {
+			return rlock.Quorum(c.Lock(name)).Do(ctx, f, holdfast.Wait(prompt))
+		},
+		"guard of a quorum in a multi lock": func(ctx context.Context, c *holdfast.Client, name string, f work) error {
+			lock := func(name string) rlock.Locker { return c.MultiLock(rlock.Quorum(c.Lock(name))) }
+			_, err := holdfast.GuardWith(lock, func(ctx context.Context, _ string) (int, error) { return 0, f(ctx) }, holdfast.Wait(prompt))(ctx, name)
+			return err
+		},
+		"resumed multi lock": func(ctx context.Context, c *holdfast.Client, name string, f work) error {
+			h, err := c.MultiLock(c.MultiLock(c.Lock(name))).Lock(ctx)
+			if err != nil {
+				return err
+			}
+			handle, err := h.Detach()
+			if err != nil {
+				return err
+			}
+			if h, err = c.Resume(ctx, handle); err != nil {
+				return err
+			}
+			return errors.Join(f(ctx), h.Unlock(ctx))
+		},
+		"election": func(ctx context.Context, c *holdfast.Client, name string, f work) error {
+			return c.Election(name).Run(ctx, func(ctx context.Context, _ relection.Term) error { return f(ctx) })
+		},
+	} {
+		t.Run(how, func(t *testing.T) {
+			c, enough := connect(t), errors.New("enough")
+			var held []holdfast.HeldLock
+			require.ErrorIs(t, run(t.Context(), c, t.Name(), func(context.Context) error {
+				held = c.Holds()
+				return enough
+			}), enough)
+			require.Len(t, held, 1)
+			require.Contains(t, held[0].Where, "dropped_test.go:")
+		})
+	}
 }
