@@ -158,7 +158,7 @@ func TestLossOfAnEarlierHoldComesLate(t *testing.T) {
 func TestNothingIsGrantedAfterClose(t *testing.T) {
 	play(t, func(t *testing.T, s *stage) {
 		ns := namesOf(s.Services)
-		n := ns.use("name", "", "name")
+		n := s.lock(s.plain).use()
 		n.needConversation()
 		defer n.endUse()
 		w := &waiter{kind: s.plain, lease: s.Lease, renewed: true, waits: true, done: make(chan struct{})}

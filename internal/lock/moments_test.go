@@ -46,7 +46,7 @@ func TestLeaseOfWhoLeftWhileItsOwnerEnteredAgain(t *testing.T) {
 // read, says nothing about who wants to read.
 func TestRefusedWriterBesideAReader(t *testing.T) {
 	play(t, func(t *testing.T, s *stage) {
-		n := namesOf(s.Services).use("name", "", "name")
+		n := s.lock(s.plain).use()
 		n.needConversation()
 		defer n.endUse()
 		writer := &waiter{kind: s.plain, lease: s.Lease, renewed: true, once: true, done: make(chan struct{})}
@@ -200,7 +200,7 @@ func TestUnlockWhileAHoldIsDetached(t *testing.T) {
 // A log handler is the user's code, which may look at the lock.
 func TestNothingIsLoggedUnderTheMutex(t *testing.T) {
 	play(t, func(t *testing.T, s *stage) {
-		n := namesOf(s.Services).use("name", "", "name")
+		n := s.lock(s.plain).use()
 		n.needConversation()
 		defer n.endUse()
 		looks := &looking{Handler: slog.DiscardHandler, n: n}
@@ -273,7 +273,7 @@ func TestNextInLineAfterAHandleWithoutAnswer(t *testing.T) {
 func TestHandleOfACallerThatLeavesAtTheLastMoment(t *testing.T) {
 	play(t, func(t *testing.T, s *stage) {
 		const holder = "x:detached:0"
-		n := namesOf(s.Services).use("name", "", "name")
+		n := s.lock(s.plain).use()
 		n.needConversation()
 		defer n.endUse()
 		w := &waiter{kind: s.plain, lease: s.Lease, renewed: true, once: true, handle: hold.Handle{Field: holder}, done: make(chan struct{})}
@@ -374,7 +374,7 @@ func (b bell) Wake() <-chan struct{} { return b.wake }
 // released it, and sooner only if nobody takes it.
 func TestOtherClientsHaveTheirTurnFirst(t *testing.T) {
 	play(t, func(t *testing.T, s *stage) {
-		n := namesOf(s.Services).use("name", "", "name")
+		n := s.lock(s.plain).use()
 		n.needConversation()
 		defer n.endUse()
 		b := bell{newSilent(), make(chan struct{}, 1)}

@@ -3,6 +3,7 @@ package lock
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -126,14 +127,14 @@ func (n *name) unlock() {
 	}
 }
 
-// use returns the name of a key, and keeps it until endUse.
-func (ns *names) use(key, family, title string) *name {
+// use returns the name that the lock is on, and keeps it until endUse.
+func (l *Lock) use() *name {
+	ns, k := l.names, nameKey{l.RedisKey(), l.kind.Family}
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
-	k := nameKey{key, family}
 	n := ns.byKey[k]
 	if n == nil {
-		n = &name{names: ns, nameKey: k, title: title}
+		n = &name{names: ns, nameKey: k, title: l.Name()}
 		ns.byKey[k] = n
 		ns.Begin()
 	}
@@ -162,6 +163,52 @@ func (n *name) endUse() {
 	}
 	delete(ns.byKey, n.nameKey)
 	ns.End()
+}
+
+// arrive lets a caller in that comes from inside, or refuses it, or puts it in line. Then Redis is asked, unless
+// somebody of this client keeps the caller out.
+func (n *name) arrive(w *waiter) (inLine bool, err error) {
+	n.mu.Lock()
+	n.expire(w.began)
+	outer, ok, err := n.mayEnter(&w.place, w.kind.Mode)
+	if err == nil {
+		err = n.refusal(w, ok)
+	}
+	if err != nil || ok && outer != nil && n.enterAtOnce(w, outer) {
+		n.unlock()
+		return false, err
+	}
+	n.needConversation()
+	if len(n.line) == 0 && !n.listening {
+		n.askAt = time.Time{} // what an earlier caller was told may be old
+	}
+	w.done = make(chan struct{})
+	if w.kind.Queue != nil && w.waits {
+		w.queued = make(chan struct{})
+	}
+	n.line = append(n.line, w)
+	if ok || w.queued != nil {
+		n.speak() // lets go of mu
+	} else {
+		n.unlock()
+	}
+	return true, nil
+}
+
+// refusal says why a caller that arrives may neither enter nor wait; nil if it may. It needs mu.
+func (n *name) refusal(w *waiter, mayEnter bool) error {
+	upgrades := func(w *waiter) bool { return w.kind.Mode == Write && n.readsInside(&w.place) }
+	switch {
+	case w.nonReentrant && n.innermost(&w.place) != nil:
+		return errs.ErrReentry
+	case mayEnter:
+	case w.once:
+		n.needConversation()
+		return n.errInside(w)
+	case upgrades(w) && slices.ContainsFunc(n.line, upgrades): // two siblings would wait for each other
+		return errs.ErrUpgrade
+	}
+	return nil
 }
 
 // all are the present names.

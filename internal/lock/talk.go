@@ -325,7 +325,9 @@ func (n *name) admit() (newcomer *waiter, eager bool) {
 			n.line = append(n.line[:i], n.line[i+1:]...)
 			i--
 			n.leavePlace(w)
-			if !n.enterAtOnce(w, outer) {
+			if n.enterAtOnce(w, outer) {
+				close(w.done)
+			} else {
 				n.enterAgain(w, outer)
 			}
 		case ok && w.queued == nil:

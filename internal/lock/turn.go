@@ -73,7 +73,7 @@ func (n *name) enterAtOnce(w *waiter, outer *record) bool {
 	}
 	r := n.enter(w, outer, token, w.began)
 	r.lease = n.kept
-	w.finish(r, nil)
+	w.record = r
 	if n.lag == nil {
 		n.lag = time.AfterFunc(shortStay, n.catchUp)
 	}

@@ -1,0 +1,175 @@
+package lock
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/task"
+)
+
+const (
+	// firstAnswer is how long a short wait lasts at least where Redis hasn't answered yet:
+	// a caller that waits for a millisecond wants to know whether the name is taken. lastAnswer is
+	// the same for the last question at the end of a wait.
+	firstAnswer = 500 * time.Millisecond
+	lastAnswer  = 250 * time.Millisecond
+	// itself is after how long a caller is told that it may wait for itself.
+	itself = time.Second
+)
+
+// await waits until a caller is in, or may not wait any longer.
+func (n *name) await(ctx context.Context, w *waiter) error {
+	if w.queued != nil {
+		defer n.unsubscribe(w)
+	}
+	if task.IsClosed(w.done) {
+		if ctx.Err() != nil { // meanwhile
+			return n.giveUp(w, n.errLeft(ctx, w))
+		}
+		return w.err
+	}
+	over := time.Time{} // zero: only the context ends the wait
+	switch {
+	case w.once:
+		over = w.began.Add(n.Patience)
+	case w.limit > 0:
+		over = w.began.Add(w.limit)
+	}
+	queued, ready, wake := w.queued, (<-chan struct{})(nil), (<-chan struct{})(nil)
+	warned, last := false, false
+	timer := time.NewTimer(itself)
+	defer timer.Stop()
+	for {
+		next := time.Until(over)
+		if !warned && (over.IsZero() || next > itself) {
+			next = itself
+		}
+		if over.IsZero() && warned {
+			timer.Stop()
+		} else {
+			timer.Reset(next)
+		}
+		select {
+		case <-w.done:
+			return w.err
+		case <-queued:
+			queued, ready, wake = nil, w.sub.Ready(), w.sub.Wake()
+			continue
+		case <-ready:
+			ready = nil
+			n.askNow(w)
+			continue
+		case <-wake:
+			n.askNow(w)
+			continue
+		case <-ctx.Done():
+			return n.giveUp(w, n.errLeft(ctx, w))
+		case <-n.Loop.Closed:
+			return n.giveUp(w, n.errLeft(ctx, w))
+		case <-timer.C:
+		}
+		if now := time.Now(); over.IsZero() || now.Before(over) {
+			if !warned {
+				warned = true
+				n.warnItself(w)
+			}
+			continue
+		}
+		if more := n.askOnceMore(w, &last); more > 0 {
+			over = time.Now().Add(more)
+			continue
+		}
+		return n.giveUp(w, func() error { return n.errOver(w) })
+	}
+}
+
+// unsubscribe ends the subscription of one in a Queue that is in, or gone.
+func (n *name) unsubscribe(w *waiter) {
+	n.mu.Lock()
+	sub := w.sub
+	n.mu.Unlock()
+	if sub != nil {
+		sub.Close()
+	}
+}
+
+// askNow has Redis asked for one in a Queue, who may be next.
+func (n *name) askNow(w *waiter) {
+	n.mu.Lock()
+	defer n.unlock()
+	w.askAt, w.woken = time.Time{}, true
+	n.changed()
+}
+
+// askOnceMore returns how much longer a caller stays whose time is over: a release may have gone
+// unseen, and a server that has fallen silent since its last answer isn't one that refuses.
+func (n *name) askOnceMore(w *waiter, last *bool) time.Duration {
+	n.mu.Lock()
+	defer n.unlock()
+	if *last {
+		return 0
+	}
+	*last = true
+	if w.once || n.keptOut(w) {
+		return 0
+	}
+	w.once = true
+	defer n.changed()
+	if !w.heard && time.Since(w.began) < firstAnswer {
+		return max(time.Until(w.began.Add(firstAnswer)), lastAnswer)
+	}
+	if n.failure != nil {
+		return 0
+	}
+	w.asked, w.heard, w.askAt = false, false, time.Time{}
+	return lastAnswer
+}
+
+// giveUp takes a caller out of the line. If it got in meanwhile, and nobody told it, its
+// hold is released behind it.
+func (n *name) giveUp(w *waiter, why func() error) error {
+	n.mu.Lock()
+	defer n.unlock()
+	n.needConversation()
+	if task.IsClosed(w.done) {
+		if r := w.record; r != nil && r.alive() {
+			r.stays = 0      // nothing was done under it
+			if w.first > 0 { // the handle that it asked for stays good
+				n.drop(r, errs.ErrReleased)
+				n.putBack(w, nil)
+			}
+			n.takeOut(r)
+			n.changed()
+		}
+		if w.err != nil && !errors.Is(w.err, errs.ErrNotAcquired) {
+			return w.err
+		}
+		return why()
+	}
+	matters := w.spot != "" || w.first > 0 || len(n.line) <= 1 // to Redis, or to the name's goroutine; else a crowd that leaves takes long
+	for _, change := range n.changes {
+		if change.waiter == w { // it was entering again
+			matters = true
+			if change.record != nil {
+				n.takeOut(change.record)
+			}
+			change.waiter = nil
+		}
+	}
+	n.leavePlace(w)
+	if w.first > 0 { // likewise
+		n.putBack(w, nil)
+	}
+	for i, o := range n.line {
+		if o == w {
+			n.line = append(n.line[:i:i], n.line[i+1:]...)
+			break
+		}
+	}
+	if matters {
+		n.changed()
+	}
+	return why()
+}
