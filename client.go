@@ -213,6 +213,7 @@ func (c *Client) Election(name string) *relection.Election { return relection.Ne
 // comes before that is settled waits for it. The handle of a multi lock is taken up
 // member by member; if one of them is lost, the others are released.
 func (c *Client) Resume(ctx context.Context, handle string, opts ...rlock.Option) (*rlock.Hold, error) {
+	opts = hold.CallerAt(1).AddTo(opts)
 	if err := checkContext(ctx, "Resume"); err != nil {
 		return nil, err
 	}

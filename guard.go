@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
@@ -39,7 +40,7 @@ func GuardWith[Req, Resp any](lock func(Req) rlock.Locker, fn func(context.Conte
 		err = lock(req).Do(ctx, func(ctx context.Context) (err error) {
 			resp, err = fn(ctx, req)
 			return err
-		}, opts...)
+		}, hold.CallerAt(1).AddTo(opts)...)
 		return resp, err
 	}
 }

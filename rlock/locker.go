@@ -82,7 +82,7 @@ type Locker interface {
 
 // do is Do for any Locker.
 func do(ctx context.Context, l Locker, fn func(ctx context.Context) error, opts []Option) (err error) {
-	h, err := l.Lock(ctx, opts...)
+	h, err := l.Lock(ctx, hold.CallerAt(2).AddTo(opts)...)
 	if err != nil {
 		return err
 	}

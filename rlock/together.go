@@ -46,9 +46,9 @@ type terms struct {
 // termsOf checks a call and reads its options. forever: it waits unless they say otherwise.
 func (l *together) termsOf(ctx context.Context, opts []Option, forever bool) (terms, error) {
 	o, err := hold.Collect(opts)
-	t := terms{waits: forever && !o.WaitSet || o.Wait > 0, pass: []Option{hold.CalledFrom(o.Caller())}}
+	t := terms{waits: forever && !o.WaitSet || o.Wait > 0}
 	if o.LeaseSet {
-		t.fixed, t.pass = o.Lease, append(t.pass, Lease(o.Lease))
+		t.fixed, t.pass = o.Lease, []Option{Lease(o.Lease)}
 	}
 	if o.AtLeast > 0 {
 		t.pass = append(t.pass, MayStay(o.AtLeast))
@@ -59,7 +59,8 @@ func (l *together) termsOf(ctx context.Context, opts []Option, forever bool) (te
 	if o.Wait > 0 {
 		t.deadline = time.Now().Add(o.Wait)
 	}
-	t.pass = slices.Clip(t.pass) // members may append to it, side by side
+	caller := cmp.Or(o.Caller, hold.CallerAt(3)) // behind acquire and Lock
+	t.pass = slices.Clip(caller.AddTo(t.pass))   // members may append to it, side by side
 	return t, cmp.Or(l.check(ctx, "lock"), err)
 }
 

@@ -15,7 +15,7 @@ type Options struct {
 	LeaseSet bool
 	AtLeast  time.Duration
 	Later    bool   // AtLeast counts from Impl.StayFor on: see rlock.MayStay
-	caller   *Stack // see CalledFrom
+	Caller   Caller // 0: the lock was called directly
 }
 
 // Option sets one of them.

@@ -61,6 +61,9 @@ func (l *Lock) acquire(ctx context.Context, opts []hold.Option, forever bool, fr
 	if err != nil {
 		return nil, err
 	}
+	if o.Caller == 0 {
+		o.Caller = hold.CallerAt(3) // behind Lock, and the method of rlock or relection
+	}
 	place := owner.At(ctx)
 	if place.Owner != nil {
 		if err := place.Owner.Check(); err != nil {
@@ -69,7 +72,7 @@ func (l *Lock) acquire(ctx context.Context, opts []hold.Option, forever bool, fr
 	}
 	waits := from.Field == "" && (forever && !o.WaitSet || o.Wait > 0)
 	w := &waiter{
-		kind: l.kind, place: *place, lease: l.Lease, renewed: !o.LeaseSet, atLeast: o.AtLeast, later: o.Later, began: time.Now(), where: o.Caller(),
+		kind: l.kind, place: *place, lease: l.Lease, renewed: !o.LeaseSet, atLeast: o.AtLeast, later: o.Later, began: time.Now(), where: o.Caller,
 		nonReentrant: l.nonReentrant, waits: waits, once: !waits, limit: o.Wait, handle: from,
 	}
 	if o.LeaseSet {
@@ -119,7 +122,7 @@ type waiter struct {
 	handle       hold.Handle   // of a detached hold that it wants to take up
 	first        uint64        // the number of the first try of that
 	began        time.Time
-	where        hold.Stack
+	where        hold.Caller
 
 	// Guarded by the name's mutex until done is closed.
 

@@ -263,7 +263,7 @@ func (r *record) alive() bool { return r.over == nil }
 type trace struct {
 	out     atomic.Bool // the hold is over; its context may not have ended yet
 	renewed bool
-	where   hold.Stack // where it was taken
+	where   hold.Caller // where it was taken
 	title   string
 	field   string // the holder in Redis
 	log     *slog.Logger

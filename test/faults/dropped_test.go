@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"runtime"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -184,6 +185,13 @@ func TestHoldsSayTheLineOfTheUser(t *testing.T) {
 		"Do": func(ctx context.Context, c *holdfast.Client, name string, f work) error {
 			return c.Lock(name).Do(ctx, f)
 		},
+		"TryLock of a multi lock": func(ctx context.Context, c *holdfast.Client, name string, f work) error {
+			h, err := c.MultiLock(c.Lock(name)).TryLock(ctx)
+			if err != nil {
+				return err
+			}
+			return errors.Join(f(ctx), h.Unlock(ctx))
+		},
 		"multi lock": func(ctx context.Context, c *holdfast.Client, name string, f work) error {
 			return c.MultiLock(c.FairLock(name)).Do(ctx, f)
 		},
@@ -215,13 +223,16 @@ func TestHoldsSayTheLineOfTheUser(t *testing.T) {
 	} {
 		t.Run(how, func(t *testing.T) {
 			c, enough := connect(t), errors.New("enough")
+			_, _, here, _ := runtime.Caller(0)
 			var held []holdfast.HeldLock
 			require.ErrorIs(t, run(t.Context(), c, t.Name(), func(context.Context) error {
 				held = c.Holds()
 				return enough
 			}), enough)
 			require.Len(t, held, 1)
-			require.Contains(t, held[0].Where, "dropped_test.go:")
+			line, err := strconv.Atoi(strings.TrimPrefix(held[0].Where, "faults/dropped_test.go:"))
+			require.NoError(t, err)
+			require.Less(t, line, here, "it is a caller further out")
 		})
 	}
 }
