@@ -117,6 +117,9 @@ func Main(args []string, stdin io.Reader, stdout, stderr io.Writer, env []string
 	if err != nil {
 		return p.end(err)
 	}
+	if len(args) > 0 && args[0] == "help" { // as with go and git
+		args = append([]string{"--help"}, args[1:]...)
+	}
 	ctx, err := parser.Parse(args)
 	switch {
 	case errors.Is(err, errHelp):

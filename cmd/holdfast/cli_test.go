@@ -81,6 +81,8 @@ func TestHelpAndVersion(t *testing.T) {
 	env := []string{"HOLDFAST_REDIS_URL=redis://:pa55word@h"}
 	for args, want := range map[string]string{
 		"--help":         "Commands:",
+		"help":           "Commands:",
+		"help unlock":    "1 if it was free",
 		"run --help":     "Usage: holdfast run [flags] NAME [flags] -- COMMAND [ARG ...]\n\nRun a command",
 		"--version":      "holdfast (devel), library",
 		"ls --version":   "holdfast (devel), library",
