@@ -1,8 +1,10 @@
 package lock
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"time"
@@ -57,6 +59,58 @@ func isHolder(field string) bool { return strings.Contains(field, ":") }
 // isDone reports whether a script did what it was asked for.
 func isDone(val any) bool { return parse(script.Reply{Val: val}).code == done }
 
+// hear takes in what became of a command: first what holds for all, then, under mu, by the command's own function.
+func (n *name) hear(c *command, reply script.Reply) {
+	a := parse(reply)
+	if a.now > 0 {
+		n.Clocks.Learn(n.key, a.now, reply.Asked, time.Now())
+	}
+	if c.waiter != nil && a.code == others && c.waiter.kind.Delay != nil {
+		c.askDelay(n.refusals + 1) // a user's function: not under mu
+	}
+	n.mu.Lock()
+	defer n.unlock()
+	switch {
+	case reply.Err == nil:
+		n.failure, n.failing, n.warned, n.pause, n.retryAt = nil, time.Time{}, false, 0, time.Time{}
+		if a.code == late || a.code == old { // the time is known now, the next number is larger
+			n.askAgainForAll()
+			return
+		}
+	case reply.MaybeRan || script.Temporary(reply.Err):
+		n.failure = reply.Err
+		n.logFailure(reply.Err)
+		n.retryAt = time.Now().Add(n.pause.Next(reply.Asked, reply.Err))
+	}
+	c.hear(c, reply, a)
+}
+
+// askDelay asks how long a waiter sleeps. A panic is the caller's, who is told.
+func (c *command) askDelay(refusals int) {
+	defer func() { c.panic = recover() }()
+	c.delay = c.waiter.kind.Delay(refusals)
+}
+
+// logFailure says that Redis doesn't answer: as a warning after a second, once.
+func (n *name) logFailure(err error) {
+	now, level := time.Now(), slog.LevelDebug
+	if n.failing.IsZero() {
+		n.failing = now
+	} else if !n.warned && now.Sub(n.failing) > time.Second {
+		n.warned, level = true, slog.LevelWarn
+	}
+	n.after = append(n.after, func() {
+		n.Log.Log(context.Background(), level, "holdfast: no answer, sending again", "name", n.title, "cause", err)
+	})
+}
+
+// askAgainForAll has everybody asked for again: a command had no answer.
+func (n *name) askAgainForAll() {
+	for _, w := range n.line {
+		w.asked = false
+	}
+}
+
 // heardTake takes in the answer to a take. It needs mu, as all these do.
 func (n *name) heardTake(c *command, reply script.Reply, a answer) {
 	w := c.waiter
@@ -82,7 +136,7 @@ func (n *name) heardTake(c *command, reply script.Reply, a answer) {
 	}
 }
 
-// takeFailed: a take had no answer, or was refused.
+// takeFailed: a take had no answer, or an error for one.
 func (n *name) takeFailed(c *command, reply script.Reply) {
 	w := c.waiter
 	n.askAgainForAll()
@@ -118,8 +172,8 @@ func (n *name) takeFailed(c *command, reply script.Reply) {
 	}
 }
 
-// granted: Redis says that the name is this client's. The caller enters, its hold is given its lease, and it
-// is told. All else is for grants that came late, for handles and queues.
+// granted: Redis says that the name is this client's. It becomes ours, the caller enters, its hold is given
+// its lease, and it is told. The early returns are for grants that nobody can use.
 func (n *name) granted(c *command, asked time.Time, a answer) {
 	w, left := c.waiter, time.Duration(a.left)*time.Millisecond
 	shared := w.kind.Queue != nil && w.kind.Queue.Shared && w.handle.Field == ""
@@ -134,10 +188,7 @@ func (n *name) granted(c *command, asked time.Time, a answer) {
 		return
 	}
 	if !n.ours {
-		n.ours, n.doubt, n.mayStand = true, false, time.Time{}
-		n.longest, n.stays = max(c.state.Lease, left), 0
-		n.turnEnds = asked.Add(n.turnLength(asked))
-		n.kind, n.field, n.kept, n.lasts = w.kind, c.state.Holder, nil, time.Time{}
+		n.becomeOurs(c, asked, left)
 		if shared && c.state.Other != "" {
 			n.field = c.state.Other
 		}
@@ -170,6 +221,14 @@ func (n *name) granted(c *command, asked time.Time, a answer) {
 			}
 		}
 	}
+}
+
+// becomeOurs notes that this client has the name from now on, and forgets how it had it before.
+func (n *name) becomeOurs(c *command, asked time.Time, left time.Duration) {
+	n.ours, n.doubt, n.mayStand = true, false, time.Time{}
+	n.longest, n.stays = max(c.state.Lease, left), 0
+	n.turnEnds = asked.Add(n.turnLength(asked))
+	n.kind, n.field, n.kept, n.lasts = c.waiter.kind, c.state.Holder, nil, time.Time{}
 }
 
 // unknown is how many holds Redis was told of, after a command without an answer.

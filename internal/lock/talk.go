@@ -2,7 +2,6 @@ package lock
 
 import (
 	"context"
-	"log/slog"
 	"strconv"
 	"time"
 
@@ -57,11 +56,12 @@ func (n *name) speak() {
 	n.unlock()
 }
 
+// speakBriefly sends one command on the caller's goroutine. It needs mu, and lets go of it.
 func (n *name) speakBriefly() {
 	n.needConversation()
 	n.running = true
 	c, _ := n.next(time.Now())
-	defer n.continueInBackground() // also after a panic in the user's log, who may recover from it
+	defer n.stopSpeaking() // also after a panic in the user's log, who may recover from it
 	n.unlock()
 	if c != nil {
 		c.brief = true
@@ -69,10 +69,10 @@ func (n *name) speakBriefly() {
 	}
 }
 
-// continueInBackground ends the caller's part of the conversation. If there is more to say, or to wait for, a goroutine
+// stopSpeaking ends the caller's part of the conversation. If there is more to say, or to wait for, a goroutine
 // does that. When the client is closed there is none: then the caller releases what there is, and asks for
 // nothing more.
-func (n *name) continueInBackground() {
+func (n *name) stopSpeaking() {
 	for {
 		n.mu.Lock()
 		c, until := n.next(time.Now())
@@ -144,29 +144,7 @@ func (n *name) send(c *command) {
 		// A try that is repeated after the minimum time of another process would run the job again.
 		call = n.Runner.Urgently(call, asked.Sub(w.began))
 	}
-	reply := n.Runner.Once(context.Background(), call)
-	a := parse(reply)
-	if a.now > 0 {
-		n.Clocks.Learn(n.key, a.now, asked, time.Now())
-	}
-	if c.waiter != nil && a.code == others && c.waiter.kind.Delay != nil {
-		c.askDelay(n.refusals + 1) // a user's function: not under mu
-	}
-	n.mu.Lock()
-	defer n.unlock()
-	switch {
-	case reply.Err == nil:
-		n.failure, n.failing, n.warned, n.pause, n.retryAt = nil, time.Time{}, false, 0, time.Time{}
-		if a.code == late || a.code == old { // the time is known now, the next number is larger
-			n.askAgainForAll()
-			return
-		}
-	case reply.MaybeRan || script.Temporary(reply.Err):
-		n.failure = reply.Err
-		n.logFailure(reply.Err)
-		n.retryAt = time.Now().Add(n.pause.Next(asked, reply.Err))
-	}
-	c.hear(c, reply, a)
+	n.hear(c, n.Runner.Once(context.Background(), call))
 }
 
 // serverTime is what the server's clock will say at a moment. Until it has answered for the first
@@ -176,32 +154,6 @@ func (ns *names) serverTime(key string, at time.Time) int64 {
 		return ms
 	}
 	return at.UnixMilli()
-}
-
-// askDelay asks how long a waiter sleeps. A panic is the caller's, who is told.
-func (c *command) askDelay(refusals int) {
-	defer func() { c.panic = recover() }()
-	c.delay = c.waiter.kind.Delay(refusals)
-}
-
-// logFailure says that Redis doesn't answer: as a warning after a second, once.
-func (n *name) logFailure(err error) {
-	now, level := time.Now(), slog.LevelDebug
-	if n.failing.IsZero() {
-		n.failing = now
-	} else if !n.warned && now.Sub(n.failing) > time.Second {
-		n.warned, level = true, slog.LevelWarn
-	}
-	n.after = append(n.after, func() {
-		n.Log.Log(context.Background(), level, "holdfast: no answer, sending again", "name", n.title, "cause", err)
-	})
-}
-
-// askAgainForAll has everybody asked for again: a command had no answer.
-func (n *name) askAgainForAll() {
-	for _, w := range n.line {
-		w.asked = false
-	}
 }
 
 // sleep waits until something happens, and returns false when the client is closed.
@@ -278,7 +230,7 @@ func (n *name) next(now time.Time) (*command, time.Time) {
 		return n.take(queuing, now), time.Time{}
 	case newcomer == nil:
 		return nil, next
-	case !now.Before(n.askAt): // at once, unless it was refused before
+	case !now.Before(n.askAt): // a first try ends here: askAt is zero until it is refused
 		return n.take(newcomer, now), time.Time{}
 	}
 	return nil, sooner(next, n.askAt)
