@@ -48,7 +48,6 @@ type topic struct {
 	channel string
 	link    *link         // that carries it
 	ready   chan struct{} // closed at the first confirmation
-	isReady bool
 	subs    map[*Subscription]struct{}
 	state   state
 	// alone: its SUBSCRIBE must not carry others, since one that carried

@@ -8,6 +8,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 // over is a context that has ended. On a connection that stands, all calls are given
@@ -79,8 +80,7 @@ func (l *link) answered(kind, channel string) {
 			t.state, t.alone = confirmed, false
 			l.noteLocked(t)
 			l.sound = true
-			if !t.isReady {
-				t.isReady = true
+			if !task.IsClosed(t.ready) {
 				close(t.ready)
 				break
 			}
@@ -88,8 +88,7 @@ func (l *link) answered(kind, channel string) {
 				s.notify() // what was published in between is lost: look again
 			}
 		case leaving:
-			delete(l.topics, channel)
-			delete(l.open, channel)
+			l.dropLocked(t)
 		case wanted, confirmed: // made anew while the UNSUBSCRIBE was in flight
 		}
 	}

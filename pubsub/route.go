@@ -2,7 +2,9 @@ package pubsub
 
 import (
 	"context"
+	"maps"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -47,10 +49,7 @@ func (h *Hub) settle(ctx context.Context) error {
 		return err
 	}
 	h.mu.Lock()
-	var homeless []*topic
-	for _, t := range h.nowhere.topics {
-		homeless = append(homeless, t)
-	}
+	homeless := slices.Collect(maps.Values(h.nowhere.topics))
 	if !sharded && h.plain == nil {
 		h.plain = h.newPlain()
 	}

@@ -137,9 +137,7 @@ func (v *voting) askAll() (granted []vote, failed []error) {
 		}
 		granted = append(granted, got)
 		if len(granted) == v.need && len(granted)+len(failed) < len(v.members) {
-			timer := time.NewTimer(max(time.Since(start), shortRetry))
-			defer timer.Stop()
-			grace = timer.C
+			grace = time.After(max(time.Since(start), shortRetry))
 		}
 	}
 	return granted, failed

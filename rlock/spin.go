@@ -22,9 +22,7 @@ type SpinLock struct{ single }
 func NewSpinLock(s *hold.Services, name string, b Backoff, opts ...LockOption) *SpinLock {
 	b, err := backoff(b)
 	l := &SpinLock{newSingle(s, spinKind(b), name, opts)}
-	if err != nil {
-		l.m.Refuse(err)
-	}
+	l.m.Refuse(err)
 	return l
 }
 

@@ -167,11 +167,7 @@ func (c *counter) ttl(what string, d time.Duration) (int64, error) {
 	return lease.Round(d).Milliseconds(), nil
 }
 
-func (c *counter) add(ctx context.Context, what string, d object.Delivery, n int64, there bool) (bool, error) {
-	ifThere := 0
-	if there {
-		ifThere = 1
-	}
+func (c *counter) add(ctx context.Context, what string, d object.Delivery, n int64, ifThere bool) (bool, error) {
 	r, err := c.change(ctx, what, d, "add", n, c.channel, ifThere)
 	if err == nil && r == tooMany {
 		err = errs.Invalid("%s %s: %d more permits and the number would not fit into 53 bits; nothing was changed", what, errs.Quote(c.Name()), n)

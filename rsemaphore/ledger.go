@@ -195,55 +195,39 @@ func (l *ledger) take() []*record {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.draining = true
-	all := make([]*record, 0, len(l.records))
-	for _, r := range l.records {
-		all = append(all, r)
-	}
-	return all
+	return slices.Collect(maps.Values(l.records))
 }
 
-// parting is the permits of one name that a client releases at its end.
-type parting struct {
-	*expirable
-	ids     []id
-	records []*record
-}
-
-func (p *parting) releaseAll(ctx context.Context) (failed error) {
-	for len(p.ids) > 0 {
-		n := min(len(p.ids), maxAtOnce)
-		err := p.releaseOrLeave(ctx, p.ids[:n])
-		for _, r := range p.records[:n] {
+// releaseAll releases permits of one name that have ended here.
+func releaseAll(ctx context.Context, records []*record) (failed error) {
+	for some := range slices.Chunk(records, maxAtOnce) {
+		ids := make([]id, len(some))
+		for i, r := range some {
+			ids[i] = r.id
+		}
+		err := some[0].releaseOrLeave(ctx, ids)
+		for _, r := range some {
 			r.story.Released(ctx, err)
 		}
 		failed = joined(failed, err)
-		p.ids, p.records = p.ids[n:], p.records[n:]
 	}
 	return failed
 }
 
 // Drain implements hold.Keeper.
 func (l *ledger) Drain(ctx context.Context) error {
-	names := make(map[string]*parting)
+	names := make(map[string][]*record)
 	var failed []error
 	for _, r := range l.take() {
 		if ctx.Err() != nil {
 			failed = append(failed, fmt.Errorf("%w: permit %v of %s is left to its lease: %w", errs.ErrUncertain, r.id, errs.Quote(r.lease.Name), script.ContextError(ctx)))
-			continue
+		} else if r.end(errs.ErrReleased) {
+			names[r.lease.Key] = append(names[r.lease.Key], r)
 		}
-		if !r.end(errs.ErrReleased) {
-			continue
-		}
-		p := names[r.lease.Key]
-		if p == nil {
-			p = &parting{expirable: r.expirable}
-			names[r.lease.Key] = p
-		}
-		p.ids, p.records = append(p.ids, r.id), append(p.records, r)
 	}
 	// Side by side: a server that hangs must not keep those on others.
 	all := slices.Collect(maps.Values(names))
-	failed = append(failed, task.Each(len(all), hold.DrainedAtOnce, func(i int) error { return all[i].releaseAll(ctx) })...)
+	failed = append(failed, task.Each(len(all), hold.DrainedAtOnce, func(i int) error { return releaseAll(ctx, all[i]) })...)
 	return errors.Join(failed...)
 }
 

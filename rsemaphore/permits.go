@@ -121,11 +121,7 @@ var renewal = &lease.Renewal{Call: func(ks, ids []string, d time.Duration) scrip
 // giveBack is the operation that gives permits back: all of them or none, or those that
 // are there.
 func (c *counter) giveBack(all bool, ids []id) object.Step {
-	ifAll := 0
-	if all {
-		ifAll = 1
-	}
-	argv := append(make([]any, 0, 2+len(ids)), c.channel, ifAll)
+	argv := append(make([]any, 0, 2+len(ids)), c.channel, all)
 	return object.Step{Do: "release", Args: appendIDs(argv, ids)}
 }
 

@@ -144,14 +144,14 @@ func readAcquire(r numbered.Reply) (wait.Outcome, error) {
 // in the background until it has counted, once, or the client is closed; ErrDenied;
 // ErrClosed. Redisson: release(int).
 func (s *Semaphore) Release(ctx context.Context, n int64) error {
-	if err := s.c.count("release of", n, 1); err != nil {
-		return err
-	}
 	_, err := s.release(ctx, n, false)
 	return err
 }
 
 func (s *Semaphore) release(ctx context.Context, n int64, ifThere bool) (bool, error) {
+	if err := s.c.count("release of", n, 1); err != nil {
+		return false, err
+	}
 	there, err := s.c.add(ctx, "release of", object.Eventually, n, ifThere)
 	if there || errors.Is(err, errs.ErrUncertain) || errors.Is(err, errs.ErrUnavailable) {
 		s.c.Released(s.subject(ctx, n), err)
@@ -163,9 +163,6 @@ func (s *Semaphore) release(ctx context.Context, n int64, ifThere bool) (bool, e
 // reports whether it was there, and doesn't bring it into being. Redisson:
 // releaseIfExists(int).
 func (s *Semaphore) ReleaseIfExists(ctx context.Context, n int64) (bool, error) {
-	if err := s.c.count("release of", n, 1); err != nil {
-		return false, err
-	}
 	return s.release(ctx, n, true)
 }
 

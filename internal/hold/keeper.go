@@ -2,7 +2,10 @@ package hold
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -72,29 +75,25 @@ func (s *Services) End() {
 func (k *keepers) all() []Keeper {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	all := make([]Keeper, 0, len(k.byKind))
-	for _, keeper := range k.byKind {
-		all = append(all, keeper)
-	}
-	return all
+	return slices.Collect(maps.Values(k.byKind))
 }
 
-// drain has every keeper give back what it keeps, and waits until no request is
-// in flight, for as long as within at most.
-func (k *keepers) drain(ctx context.Context, within time.Duration) (failed []error) {
-	for _, keeper := range k.all() {
-		if err := keeper.Drain(ctx); err != nil {
-			failed = append(failed, err)
-		}
+// Drain takes no new holds, and returns when all present ones are released and what was
+// being acquired is undone, or when ctx ends.
+func (s *Services) Drain(ctx context.Context) error {
+	var failed []error
+	for _, keeper := range s.keepers.all() {
+		failed = append(failed, keeper.Drain(ctx))
 	}
-	if !k.settle(ctx, within) {
+	if !s.Settle(ctx, s.Patience) {
 		failed = append(failed, fmt.Errorf("%w: a request has no answer yet, or a leader still works: what it holds is left to its lease", errs.ErrUncertain))
 	}
-	return failed
+	return errors.Join(failed...)
 }
 
-// settle waits until no request is in flight, and reports whether that is so.
-func (k *keepers) settle(ctx context.Context, within time.Duration) bool {
+// Settle waits until no request is in flight, and reports whether that is so.
+func (s *Services) Settle(ctx context.Context, within time.Duration) bool {
+	k := &s.keepers
 	k.mu.Lock()
 	if k.pending == 0 {
 		k.mu.Unlock()
@@ -105,19 +104,18 @@ func (k *keepers) settle(ctx context.Context, within time.Duration) bool {
 	}
 	idle := k.idle
 	k.mu.Unlock()
-	timer := time.NewTimer(within)
-	defer timer.Stop()
 	select {
 	case <-idle:
 		return true
 	case <-ctx.Done():
-	case <-timer.C:
+	case <-time.After(within):
 	}
 	return false
 }
 
-func (k *keepers) abandon() {
-	for _, keeper := range k.all() {
+// Abandon ends all holds here; in Redis they are left to expire.
+func (s *Services) Abandon() {
+	for _, keeper := range s.keepers.all() {
 		keeper.Abandon()
 	}
 }

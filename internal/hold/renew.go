@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/keys"
@@ -34,11 +36,7 @@ func (s *Services) group(ls []*watchdog.Lease) [][]int {
 		}
 		bySlot[slot] = append(bySlot[slot], i)
 	}
-	groups := make([][]int, 0, len(bySlot))
-	for _, g := range bySlot {
-		groups = append(groups, g)
-	}
-	return groups
+	return slices.Collect(maps.Values(bySlot))
 }
 
 // renewing: a renewal that replicas don't confirm is none. An old master that was

@@ -2,7 +2,6 @@ package hold
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"sync"
@@ -56,18 +55,6 @@ func (s *Services) Key(name string) (string, error) {
 	key := s.MapName(name)
 	return key, keys.Check(key)
 }
-
-// Drain takes no new holds, and returns when all present ones are released and what was
-// being acquired is undone, or when ctx ends.
-func (s *Services) Drain(ctx context.Context) error {
-	return errors.Join(s.keepers.drain(ctx, s.Patience)...)
-}
-
-// Settle waits until nothing is in flight that began with Begin.
-func (s *Services) Settle(within time.Duration) { s.keepers.settle(context.Background(), within) }
-
-// Abandon ends all holds here; in Redis they are left to expire.
-func (s *Services) Abandon() { s.keepers.abandon() }
 
 // Muted notes that a script's PUBLISH was refused.
 func (s *Services) Muted(key string) {

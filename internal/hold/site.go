@@ -30,9 +30,7 @@ func (s *Services) Site(kind, key string, err error) Site {
 			site.Server, site.DB = o.Addr, o.DB
 		}
 	case *redis.ClusterClient:
-		addrs := slices.Clone(c.Options().Addrs)
-		slices.Sort(addrs)
-		site.Server = strings.Join(addrs, ",")
+		site.Server = strings.Join(slices.Sorted(slices.Values(c.Options().Addrs)), ",")
 	}
 	return site
 }

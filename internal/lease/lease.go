@@ -16,10 +16,7 @@ const Max = 100 * 365 * 24 * time.Hour
 // Round makes whole milliseconds of d, as Redis counts them: up, so that a
 // positive lease never becomes none, and at most Max.
 func Round(d time.Duration) time.Duration {
-	if d > Max {
-		d = Max
-	}
-	return (d + time.Millisecond - 1).Truncate(time.Millisecond)
+	return (min(d, Max) + time.Millisecond - 1).Truncate(time.Millisecond)
 }
 
 // Check refuses a time that is zero or negative, and one so short that a unit is missing: 30 is

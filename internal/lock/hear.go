@@ -147,7 +147,7 @@ func (n *name) takeFailed(c *command, reply script.Reply) {
 	}
 	switch {
 	case ran && n.ours:
-		n.reads = unknown // see needsUpdate
+		n.reads = unknown // see countsAgree
 	case ran && w.queued == nil: // else its place, or what it got, goes when it leaves
 		n.mayStand = later(n.mayStand, reply.Asked.Add(c.state.Lease))
 		n.doubt = true        // it may have ended what this client had before
@@ -415,7 +415,7 @@ func (n *name) heardKeep(c *command, reply script.Reply, a answer) {
 			}
 		}
 		if unconfirmed {
-			n.reads = unknown // see needsUpdate
+			n.reads = unknown // see countsAgree
 		}
 	case a.code == done:
 		n.reads, n.writes = c.state.Reads, c.state.Writes

@@ -103,10 +103,15 @@ func (n *name) takeOut(r *record) (handedOn bool) {
 		n.stopUnused(r.lease)
 	}
 	n.remember(r, errs.GivenBack)
-	if end := r.end; end != nil {
-		n.ends = append(n.ends, func() { end(errs.ErrReleased) })
-	}
+	n.endContext(r, errs.ErrReleased)
 	return handedOn
+}
+
+// endContext ends the context of a hold, if it has one, as soon as mu is let go.
+func (n *name) endContext(r *record, why error) {
+	if end := r.end; end != nil {
+		n.ends = append(n.ends, func() { end(why) })
+	}
 }
 
 // drop takes a hold out. It returns false if it was out already.

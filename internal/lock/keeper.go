@@ -71,9 +71,7 @@ func (n *name) askToRelease(r *record) {
 	n.mu.Lock()
 	defer n.unlock()
 	r.closing = true
-	if end := r.end; end != nil {
-		n.ends = append(n.ends, func() { end(errs.ErrClosed) })
-	}
+	n.endContext(r, errs.ErrClosed)
 }
 
 // wakeToClose has the name's goroutine see that the client is about to close: nothing is waited for.
@@ -118,7 +116,7 @@ func (ns *names) Abandon() {
 		n.endUse()
 	}
 	if places {
-		ns.Settle(lastPlaces)
+		ns.Settle(context.Background(), lastPlaces)
 	}
 }
 

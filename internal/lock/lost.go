@@ -104,9 +104,7 @@ func (n *name) lose(r *record, why error) {
 		return // nobody has it yet
 	}
 	n.remember(r, errs.Lost)
-	if end := r.end; end != nil {
-		n.ends = append(n.ends, func() { end(why) })
-	}
+	n.endContext(r, why)
 	n.after = append(n.after, func() {
 		if !errors.Is(why, errs.ErrClosed) {
 			n.Log.Error("holdfast: hold lost", "name", n.title, "owner", r.field, "why", why)

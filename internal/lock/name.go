@@ -3,6 +3,7 @@ package lock
 import (
 	"context"
 	"log/slog"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -215,11 +216,7 @@ func (n *name) refusal(w *waiter, mayEnter bool) error {
 func (ns *names) all() []*name {
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
-	list := make([]*name, 0, len(ns.byKey))
-	for _, n := range ns.byKey {
-		list = append(list, n)
-	}
-	return list
+	return slices.Collect(maps.Values(ns.byKey))
 }
 
 // Mode is how a name is held.

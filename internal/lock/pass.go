@@ -179,7 +179,7 @@ func (n *name) endPass(err error) {
 // it can't be told apart any more, and ends.
 func (n *name) putBack(w *waiter, why error) {
 	if len(n.in) > 0 {
-		n.reads = unknown // see needsUpdate
+		n.reads = unknown // see countsAgree
 		n.stays = max(n.stays, w.handle.Stays)
 		if why != nil {
 			w.finish(nil, why)

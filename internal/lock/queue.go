@@ -55,9 +55,6 @@ func (n *name) leaveAgain(now time.Time) (next time.Time) {
 
 // giveUpPlace gives up the place in Redis of a waiter that is gone.
 func (n *name) giveUpPlace() *command {
-	if len(n.departed) == 0 {
-		return nil
-	}
 	w := n.departed[0]
 	s := State{Key: n.key, Holder: n.newField(w.place.Owner), Place: w.spot, Channel: w.kind.Channel(n.key)}
 	if n.ours {

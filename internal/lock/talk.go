@@ -211,7 +211,7 @@ func (n *name) next(now time.Time) (*command, time.Time) {
 	// The name is ours, as far as Redis was told.
 	case n.ours && len(n.in) == 0:
 		return n.free(now), time.Time{}
-	case n.ours && (len(n.changes) > 0 || n.lag == nil && n.needsUpdate(now)):
+	case n.ours && (len(n.changes) > 0 || n.lag == nil && !n.countsAgree()):
 		return n.keep(now), time.Time{}
 	// It isn't, but something of ours may stand there.
 	case !n.ours && now.Before(n.mayStand) && (len(n.changes) > 0 || n.staysUntil() > 0 || newcomer == nil || newcomer.kind.Queue != nil && newcomer.handle.Field == ""):
@@ -242,11 +242,6 @@ func sooner(a, b time.Time) time.Time {
 		return b
 	}
 	return a
-}
-
-// needsUpdate reports whether Redis has something else than it should.
-func (n *name) needsUpdate(now time.Time) bool {
-	return n.ours && !n.countsAgree() || !n.ours && now.Before(n.mayStand)
 }
 
 // countsAgree reports whether Redis was told how many holds there are.

@@ -3,6 +3,7 @@ package lock
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
@@ -162,12 +163,7 @@ func (n *name) giveUp(w *waiter, why func() error) error {
 	if w.first > 0 { // likewise
 		n.putBack(w, nil)
 	}
-	for i, o := range n.line {
-		if o == w {
-			n.line = append(n.line[:i:i], n.line[i+1:]...)
-			break
-		}
-	}
+	n.line = slices.DeleteFunc(n.line, func(o *waiter) bool { return o == w })
 	if matters {
 		n.changed()
 	}

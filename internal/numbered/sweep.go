@@ -2,6 +2,7 @@ package numbered
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/script"
@@ -42,11 +43,8 @@ func (c *Client) sweep() {
 			return
 		}
 		calls, done := c.forgettable()
-		for len(calls) > 0 {
-			n := min(len(calls), sweepAtOnce)
-			// What fails stays until it expires.
-			c.Runner.Batch(context.Background(), calls[:n])
-			calls = calls[n:]
+		for some := range slices.Chunk(calls, sweepAtOnce) {
+			c.Runner.Batch(context.Background(), some) // what fails stays until it expires
 		}
 		if done {
 			return

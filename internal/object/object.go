@@ -37,7 +37,7 @@ func (o *Object) Name() string { return o.name }
 // RedisKey is the name as it stands in Redis.
 func (o *Object) RedisKey() string { return o.key }
 
-// Refuse has every call answer err, unless the name is bad already: for a
+// Refuse has every call return err, unless that is nil or the name is bad already: for a
 // primitive with rules of its own for names.
 func (o *Object) Refuse(err error) {
 	if o.err == nil {

@@ -43,10 +43,8 @@ func (r *Runner) Rest(p *Pause, asked time.Time, why error, key string, over <-c
 		level = slog.LevelWarn
 	}
 	r.log.Log(context.Background(), level, "holdfast: no answer, sending again", "key", key, "cause", why)
-	timer := time.NewTimer(d)
-	defer timer.Stop()
 	select {
-	case <-timer.C:
+	case <-time.After(d):
 	case <-over:
 	case <-r.tasks.Done():
 	}

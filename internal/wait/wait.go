@@ -116,9 +116,7 @@ func (l *Loop) Acquire(ctx context.Context, s Spec) error {
 	}
 	if !s.Forever {
 		w.deadline = time.Now().Add(s.Wait)
-		timer := time.NewTimer(s.Wait)
-		defer timer.Stop()
-		w.over = timer.C
+		w.over = time.After(s.Wait)
 	}
 	if s.Line == "" {
 		return w.loop(true)
@@ -170,20 +168,17 @@ func (w *waiter) loop(asks bool) error {
 			ready = sub.Ready()
 		}
 		asks = true
-		timer := time.NewTimer(w.sleep())
 		select {
 		case <-ready:
 			ready = nil
 		case <-sub.Wake():
 		case <-poke:
-		case <-timer.C:
+		case <-time.After(w.sleep()):
 		case <-w.over:
-			timer.Stop()
 			return w.lastTry(ready != nil || w.Channel == "")
 		case <-w.ctx.Done(): // ask says so
 		case <-w.Closed:
 		}
-		timer.Stop()
 	}
 }
 
