@@ -396,6 +396,7 @@ func (n *name) heardKeep(c *command, reply script.Reply, a answer) {
 	case reply.Err != nil && (reply.MaybeRan || script.Temporary(reply.Err)) && !errors.Is(reply.Err, errs.ErrNotReplicated):
 		n.askAgainForAll()
 		n.mayStand = later(n.mayStand, reply.Asked.Add(c.state.Lease)) // it may last longer there than here
+		n.reads = unknown                                              // see countsAgree
 	case reply.Err != nil:
 		n.reads, n.writes = c.state.Reads, c.state.Writes
 		unconfirmed := errors.Is(reply.Err, errs.ErrNotReplicated)

@@ -96,15 +96,14 @@ func reasonOf(over error) errs.Reason {
 }
 
 // takeOut ends a hold because its holder releases it: from now on it is over here,
-// whatever Redis will say. It reports whether the next in line is in.
-func (n *name) takeOut(r *record) (handedOn bool) {
+// whatever Redis will say. The next in line may be in then.
+func (n *name) takeOut(r *record) {
 	n.drop(r, errs.ErrReleased)
-	if handedOn = n.handOn(r); !handedOn {
+	if !n.handOn(r) {
 		n.stopUnused(r.lease)
 	}
 	n.remember(r, errs.GivenBack)
 	n.endContext(r, errs.ErrReleased)
-	return handedOn
 }
 
 // endContext ends the context of a hold, if it has one, as soon as mu is let go.
@@ -127,6 +126,9 @@ func (n *name) drop(r *record, why error) bool {
 			n.in = append(n.in[:i], n.in[i+1:]...)
 			break
 		}
+	}
+	if len(n.in) > 0 {
+		n.in[0].uncounted = false // the name can't be held by nobody
 	}
 	return true
 }
@@ -181,7 +183,8 @@ func (n *name) releaseChosen(ctx context.Context, r *record, over bool) error {
 			return r.notHeld()
 		}
 	}
-	if !n.takeOut(r) && r.outer != nil && n.ours && len(n.in) > 0 && n.countsAgree() { // Redis never heard of it
+	n.takeOut(r)
+	if r.uncounted && n.ours { // Redis never heard of it
 		if len(n.line) > 0 { // the next one may come from inside, too
 			n.changed()
 		}

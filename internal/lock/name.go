@@ -65,7 +65,7 @@ type name struct {
 	// isn't a loss.
 	doubt   bool
 	running bool        // the conversation is going on
-	lag     *time.Timer // runs while Redis needn't know yet how many holds there are; else nil
+	lag     *time.Timer // rings when an uncounted hold may have stayed long enough; else nil
 	reads   int         // the holds that Redis was told of
 	writes  int
 	kept    *watchdog.Lease // of the holds that are renewed
@@ -175,7 +175,7 @@ func (n *name) arrive(w *waiter) (inLine bool, err error) {
 	if err == nil {
 		err = n.refusal(w, ok)
 	}
-	if err != nil || ok && outer != nil && n.enterAtOnce(w, outer) {
+	if err != nil || ok && outer != nil && n.enterAtOnce(w, outer, w.began) {
 		n.unlock()
 		return false, err
 	}
@@ -242,6 +242,9 @@ type record struct {
 	token int64
 	over  error // why it is over; nil: alive
 	end   context.CancelCauseFunc
+	// uncounted: it has entered again in memory, less than shortStay ago, and no command counts it. The
+	// oldest hold of a name never is.
+	uncounted bool
 	// pending: it has entered again, and Redis hasn't confirmed that yet.
 	pending bool
 	leaving bool // a call is about to release it

@@ -211,7 +211,7 @@ func (n *name) next(now time.Time) (*command, time.Time) {
 	// The name is ours, as far as Redis was told.
 	case n.ours && len(n.in) == 0:
 		return n.free(now), time.Time{}
-	case n.ours && (len(n.changes) > 0 || n.lag == nil && !n.countsAgree()):
+	case n.ours && (len(n.changes) > 0 || !n.countsAgree()):
 		return n.keep(now), time.Time{}
 	// It isn't, but something of ours may stand there.
 	case !n.ours && now.Before(n.mayStand) && (len(n.changes) > 0 || n.staysUntil() > 0 || newcomer == nil || newcomer.kind.Queue != nil && newcomer.handle.Field == ""):
@@ -246,8 +246,19 @@ func sooner(a, b time.Time) time.Time {
 
 // countsAgree reports whether Redis was told how many holds there are.
 func (n *name) countsAgree() bool {
-	reads, writes := n.in.counts()
-	return reads == n.reads && writes == n.writes
+	var s State
+	for _, r := range n.in {
+		s.add(r.kind.Mode, r.count(), 0)
+	}
+	return s.Reads == n.reads && s.Writes == n.writes
+}
+
+// count is what a hold adds to the number in Redis.
+func (r *record) count() int {
+	if r.uncounted {
+		return 0
+	}
+	return 1
 }
 
 // admit lets those enter again who come from inside, and returns the first of the others
@@ -272,7 +283,7 @@ func (n *name) admit() (newcomer *waiter, eager bool) {
 			n.line = append(n.line[:i], n.line[i+1:]...)
 			i--
 			n.leavePlace(w)
-			if n.enterAtOnce(w, outer) {
+			if n.enterAtOnce(w, outer, time.Now()) {
 				close(w.done)
 			} else {
 				n.enterAgain(w, outer)
@@ -300,7 +311,7 @@ func (n *name) state(kind *Kind, now time.Time) State {
 		s.Channel = kind.Channel(n.key)
 	}
 	for _, r := range n.in {
-		s.add(r.kind.Mode, 1, r.remaining(now, n.Lease))
+		s.add(r.kind.Mode, r.count(), r.remaining(now, n.Lease))
 		s.Token = max(s.Token, r.token)
 	}
 	s.lasts(n.timeTo(n.staysUntil(), now))

@@ -60,9 +60,9 @@ func (n *name) trusted(now time.Time) bool {
 
 // enterAtOnce lets a caller in that comes from inside outer, without a word of Redis. Redis is
 // told a moment later how many holds there are, and not at all if this one is over by then.
-func (n *name) enterAtOnce(w *waiter, outer *record) bool {
+func (n *name) enterAtOnce(w *waiter, outer *record, now time.Time) bool {
 	shared := w.kind.Queue != nil && w.kind.Queue.Shared // Redis knows its readers from its writers
-	if outer.pending || outer.lease != n.kept || shared || !w.renewed || w.atLeast > 0 || w.handle.Field != "" || n.passing != nil || !n.trusted(w.began) {
+	if outer.pending || outer.lease != n.kept || shared || !w.renewed || w.atLeast > 0 || w.handle.Field != "" || n.passing != nil || !n.trusted(now) {
 		return false
 	}
 	token := int64(0)
@@ -71,8 +71,8 @@ func (n *name) enterAtOnce(w *waiter, outer *record) bool {
 			return false
 		}
 	}
-	r := n.enter(w, outer, token, w.began)
-	r.lease = n.kept
+	r := n.enter(w, outer, token, now)
+	r.lease, r.uncounted = n.kept, true
 	w.record = r
 	if n.lag == nil {
 		n.lag = time.AfterFunc(shortStay, n.catchUp)
@@ -80,21 +80,19 @@ func (n *name) enterAtOnce(w *waiter, outer *record) bool {
 	return true
 }
 
-// catchUp tells Redis of those who entered again a moment ago, and are still inside.
+// catchUp has those count who entered again a moment ago, and are still inside.
 func (n *name) catchUp() {
 	n.mu.Lock()
 	defer n.unlock()
 	n.lag = nil
-	if !n.ours || n.countsAgree() {
-		return
+	for _, r := range n.in { // the oldest first
+		if left := shortStay - time.Since(r.since); r.uncounted && left > 0 {
+			n.lag = time.AfterFunc(left, n.catchUp)
+			break
+		}
+		r.uncounted = false
 	}
-	var left time.Duration // until the oldest hold that Redis doesn't know has stayed long enough
-	if told := n.reads + n.writes; n.reads != unknown && told < len(n.in) {
-		left = shortStay - time.Since(n.in[told].since)
-	}
-	if left > 0 {
-		n.lag = time.AfterFunc(left, n.catchUp)
-	} else {
+	if n.ours && !n.countsAgree() {
 		n.changed()
 	}
 }
