@@ -9,6 +9,9 @@ import "github.com/holdfast-go/holdfast/internal/lock"
 //	Owner string      the holder in Redis
 //	Since time.Time   when it was granted
 //	Where string      file and line of the call that took it
+//
+// Where is unknown for a call that is itself a go statement. For a job of module schedule it is a
+// line of that module.
 type HeldLock = lock.HeldLock
 
 // Holds lists the locks that this client holds now, the oldest first: what to look at when a

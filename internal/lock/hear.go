@@ -82,7 +82,7 @@ func (n *name) hear(c *command, reply script.Reply) {
 		n.logFailure(reply.Err)
 		n.retryAt = time.Now().Add(n.pause.Next(reply.Asked, reply.Err))
 	}
-	c.hear(c, reply, a)
+	c.onAnswer(c, reply, a)
 }
 
 // askDelay asks how long a waiter sleeps. A panic is the caller's, who is told.
@@ -251,7 +251,7 @@ func (w *waiter) isStale(asked time.Time, left time.Duration) bool {
 func (n *name) refused(c *command, left time.Duration, who string) {
 	w := c.waiter
 	n.refusals++
-	n.remaining, n.holder = left, who
+	n.remaining, n.takenBy = left, who
 	if who != "" && !strings.Contains(who, "/") && !strings.Contains(who, ":detached:") { // ids of our clients have a label
 		n.besideJava = time.Now()
 	}
@@ -320,7 +320,7 @@ func (n *name) waitInQueue(w *waiter, left time.Duration) {
 }
 
 func (n *name) errTaken(left time.Duration) error {
-	return &errs.NotAcquiredError{Name: n.title, Remaining: left, Holder: n.holder}
+	return &errs.NotAcquiredError{Name: n.title, Remaining: left, Holder: n.takenBy}
 }
 
 // refuse ends the wait of one in line.

@@ -28,13 +28,6 @@ type held struct {
 
 var _ hold.Impl = (*held)(nil)
 
-// newHold makes what the caller gets.
-func newHold(ctx context.Context, r *record) hold.Impl {
-	h := &held{record: r, parent: ctx}
-	watchForgotten(h)
-	return h
-}
-
 // watchForgotten logs a hold whose last reference is gone: it stays held, renewed until
 // the client is closed. An explicit owner needs no reference: it unlocks with its context.
 func watchForgotten(h *held) {

@@ -106,6 +106,13 @@ func (l *Lock) acquire(ctx context.Context, opts []hold.Option, forever bool, fr
 	return newHold(ctx, w.record), nil
 }
 
+// newHold makes what the caller gets.
+func newHold(ctx context.Context, r *record) hold.Impl {
+	h := &held{record: r, parent: ctx}
+	watchForgotten(h)
+	return h
+}
+
 // waiter is a call of Lock or TryLock.
 type waiter struct {
 	kind    *Kind

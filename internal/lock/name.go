@@ -99,7 +99,7 @@ type conversation struct {
 	refusals   int
 	besideJava time.Time     // when a client of Redisson was seen to have the name
 	remaining  time.Duration // of the holder's lease, at the last refusal
-	holder     string        // who that was
+	takenBy    string        // who that was
 	failure    error         // why the last command had no answer; nil: it had
 	failing    time.Time     // since when
 	warned     bool

@@ -122,7 +122,7 @@ func (n *name) pass(now time.Time) *command {
 		s.Writes, s.WriteLease = 1, s.Lease
 	}
 	n.longest = max(n.longest, s.Lease)
-	return &command{script: n.kind.Pass, state: s, hear: n.heardPass}
+	return &command{script: n.kind.Pass, state: s, onAnswer: n.heardPass}
 }
 
 func (n *name) heardPass(_ *command, reply script.Reply, a answer) {

@@ -17,7 +17,7 @@ func (n *name) takeInTurn(w *waiter, now time.Time) *command {
 		s.Wait = w.kind.Queue.Wait(w.limit)
 	}
 	w.asked, w.woken = true, false
-	return &command{script: w.kind.Take, state: s, waiter: w, grants: true, hear: n.heardTake}
+	return &command{script: w.kind.Take, state: s, waiter: w, grants: true, onAnswer: n.heardTake}
 }
 
 // leavePlace has the place in a Queue given up of one that needs it no more.
@@ -63,7 +63,7 @@ func (n *name) giveUpPlace() *command {
 	if w.kind.Queue.Wait != nil {
 		s.Wait = w.kind.Queue.Wait(w.limit)
 	}
-	return &command{script: w.kind.Queue.Leave, state: s, waiter: w, hear: n.heardLeave}
+	return &command{script: w.kind.Queue.Leave, state: s, waiter: w, onAnswer: n.heardLeave}
 }
 
 // queue returns the waiter whose turn it is to show Redis that it waits, or when that is. Of those of whom one asks

@@ -66,7 +66,7 @@ func (n *name) errInside(w *waiter) error {
 	if w.handle.Field != "" { // somebody has taken it up before
 		return &errs.NotHeldError{Name: n.title, Reason: errs.Lost}
 	}
-	n.holder = n.field
+	n.takenBy = n.field
 	left := time.Duration(-1)
 	for _, r := range n.in {
 		if r.lease != nil {

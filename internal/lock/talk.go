@@ -23,15 +23,15 @@ const (
 
 // command is one that is in flight.
 type command struct {
-	script  func(State) script.Call
-	state   State
-	waiter  *waiter   // take, pass: who gets in
-	changes []*change // those that the answer confirms
-	hear    func(*command, script.Reply, answer)
-	grants  bool          // it counts only if enough replicas have it
-	brief   bool          // a caller sends it itself
-	delay   time.Duration // after a refusal, by Kind.Delay
-	panic   any           // of that
+	script   func(State) script.Call
+	state    State
+	waiter   *waiter   // take, pass: who gets in
+	changes  []*change // those that the answer confirms
+	onAnswer func(*command, script.Reply, answer)
+	grants   bool          // it counts only if enough replicas have it
+	brief    bool          // a caller sends it itself
+	delay    time.Duration // after a refusal, by Kind.Delay
+	panic    any           // of that
 }
 
 // changed lets the name's goroutine look again, and starts it if there is none. It needs
@@ -80,11 +80,11 @@ func (n *name) stopSpeaking() {
 			n.endConversation()
 			return
 		}
-		gone := n.Tasks.Go(func() { n.talk(c) })
+		started := n.Tasks.Go(func() { n.talk(c) })
 		last := c == nil || c.grants && c.waiter != nil
-		n.running = gone || !last
+		n.running = started || !last
 		n.unlock()
-		if gone || last {
+		if started || last {
 			return
 		}
 		c.brief = true
@@ -200,8 +200,8 @@ func (n *name) next(now time.Time) (*command, time.Time) {
 		n.ours, n.mayStand = false, time.Time{}
 	}
 	newcomer, eager := n.admit()
-	queuing, next := n.queue(now) // this and the next: only where waiters stand in a Queue
-	next = sooner(next, n.leaveAgain(now))
+	queuing, wakeAt := n.queue(now) // this and the next: only where waiters stand in a Queue
+	wakeAt = sooner(wakeAt, n.leaveAgain(now))
 	if now.Before(n.retryAt) {
 		return nil, n.retryAt
 	}
@@ -229,11 +229,11 @@ func (n *name) next(now time.Time) (*command, time.Time) {
 	case queuing != nil:
 		return n.take(queuing, now), time.Time{}
 	case newcomer == nil:
-		return nil, next
+		return nil, wakeAt
 	case !now.Before(n.askAt): // a first try ends here: askAt is zero until it is refused
 		return n.take(newcomer, now), time.Time{}
 	}
-	return nil, sooner(next, n.askAt)
+	return nil, sooner(wakeAt, n.askAt)
 }
 
 // sooner returns the earlier of two moments; zero is none.
@@ -395,12 +395,12 @@ func (n *name) take(w *waiter, now time.Time) *command {
 	}
 	if w.handle.Field != "" {
 		s.Other, s.Back, s.First = w.handle.Field, true, w.first
-		return &command{script: w.kind.Pass, state: s, waiter: w, grants: true, hear: n.heardTake}
+		return &command{script: w.kind.Pass, state: s, waiter: w, grants: true, onAnswer: n.heardTake}
 	}
 	if n.ours && w.kind.Queue != nil {
 		s.Holder = n.newField(w.place.Owner)
 	}
-	return &command{script: w.kind.Take, state: s, waiter: w, grants: true, hear: n.heardTake}
+	return &command{script: w.kind.Take, state: s, waiter: w, grants: true, onAnswer: n.heardTake}
 }
 
 // asksFor reports whether the answer to w is one to o, too. What becomes of a handle concerns
@@ -420,7 +420,7 @@ func (n *name) keep(now time.Time) *command {
 		}
 	}
 	n.longest = max(n.longest, s.Lease)
-	return &command{script: n.kind.Keep, state: s, changes: n.changes, grants: grants, hear: n.heardKeep}
+	return &command{script: n.kind.Keep, state: s, changes: n.changes, grants: grants, onAnswer: n.heardKeep}
 }
 
 // free gives the name back. Until a take is answered nobody is let in.
@@ -431,5 +431,5 @@ func (n *name) free(now time.Time) *command {
 	}
 	s := n.state(n.kind, now)
 	s.Stays = n.stays
-	return &command{script: n.kind.Free, state: s, changes: n.changes, hear: n.heardFree}
+	return &command{script: n.kind.Free, state: s, changes: n.changes, onAnswer: n.heardFree}
 }
