@@ -31,7 +31,7 @@ import (
 // were lost doesn't run later.
 //
 // With TLS, servers are trusted by the system's roots, or by those of the PEM file
-// tls_ca_file alone. tls_cert_file and tls_key_file are the client's own certificate
+// tls_ca_file alone; Open reads them. tls_cert_file and tls_key_file are the client's own certificate
 // and key, which are read again for every connection. A server has to have a
 // certificate for the host it is reached by, or for tls_server_name. (For anything
 // else set go-redis' TLSConfig, and give its client to New.)

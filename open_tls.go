@@ -114,6 +114,12 @@ func (f tlsFiles) apply(cfg *tls.Config, many bool) error {
 		if !cfg.RootCAs.AppendCertsFromPEM(pem) {
 			return errs.Invalid("tls_ca_file %q has no certificate in PEM form", f.ca)
 		}
+	} else if !cfg.InsecureSkipVerify {
+		// Else the first handshake reads them, hundreds of files, in the time of a command.
+		var err error
+		if cfg.RootCAs, err = x509.SystemCertPool(); err != nil {
+			return errs.Invalid("the system's root certificates can't be read, name others by tls_ca_file: %v", err)
+		}
 	}
 	switch {
 	case f.cert == "" && f.key == "":
