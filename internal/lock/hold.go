@@ -380,10 +380,7 @@ func (l *Lock) placeOf(ctx context.Context) (*owner.Place, error) {
 	if p.Owner == nil && p.Inside == nil {
 		return nil, owner.ErrNone
 	}
-	if p.Owner != nil {
-		return p, p.Owner.Check()
-	}
-	return p, nil
+	return p, p.Owner.Check()
 }
 
 // toUnlock is the hold that an Unlock with a context from p means: the latest that was

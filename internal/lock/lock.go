@@ -65,10 +65,8 @@ func (l *Lock) acquire(ctx context.Context, opts []hold.Option, forever bool, fr
 		o.Caller = hold.CallerAt(3) // behind Lock, and the method of rlock or relection
 	}
 	place := owner.At(ctx)
-	if place.Owner != nil {
-		if err := place.Owner.Check(); err != nil {
-			return nil, err
-		}
+	if err := place.Owner.Check(); err != nil {
+		return nil, err
 	}
 	waits := from.Field == "" && (forever && !o.WaitSet || o.Wait > 0)
 	w := &waiter{

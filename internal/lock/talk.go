@@ -367,14 +367,11 @@ func (n *name) timeTo(until int64, now time.Time) time.Duration {
 // newField makes the holder that the next take writes. The number never comes back,
 // also for an owner whose id was chosen, and after a try without an answer.
 func (ns *names) newField(o *owner.Token) string {
-	b := make([]byte, 0, 80)
-	b = append(append(b, ns.ClientID...), ':')
+	id := "go"
 	if o != nil {
-		b = o.AppendID(b)
-	} else {
-		b = append(b, "go"...)
+		id = o.ID()
 	}
-	return string(strconv.AppendUint(append(b, ':'), ns.number.Add(1), 10))
+	return ns.ClientID + ":" + id + ":" + strconv.FormatUint(ns.number.Add(1), 10)
 }
 
 // take asks for the name on behalf of w.

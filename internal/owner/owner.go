@@ -19,9 +19,8 @@ const maxID = 1024
 
 // Token is an explicit owner: whoever has a context with it is that owner, as a thread is.
 type Token struct {
-	n      uint64 // of a minted one
-	id     string // of a chosen one: any context may be this owner again
-	hidden bool   // see MintHidden
+	id     string
+	hidden bool // see MintHidden
 }
 
 // process is random per process, so that ids of two processes differ even
@@ -36,10 +35,10 @@ var (
 )
 
 // Mint makes an owner that nobody else has.
-func Mint() *Token { return &Token{n: minted.Add(1)} }
+func Mint() *Token { return &Token{id: process + "-" + strconv.FormatUint(minted.Add(1), 32)} }
 
 // MintHidden makes an owner for this module's own use: no context of the user's has it.
-func MintHidden() *Token { return &Token{n: minted.Add(1), hidden: true} }
+func MintHidden() *Token { return &Token{id: Mint().id, hidden: true} }
 
 // Hidden reports whether MintHidden made it.
 func (t *Token) Hidden() bool { return t.hidden }
@@ -49,34 +48,16 @@ func (t *Token) Hidden() bool { return t.hidden }
 func Chosen(id string) *Token { return &Token{id: id} }
 
 // ID is the owner's id as the caller knows it.
-func (t *Token) ID() string { return string(t.AppendID(nil)) }
-
-// AppendID appends the id to b.
-func (t *Token) AppendID(b []byte) []byte {
-	if t.Chosen() {
-		return append(b, t.id...)
-	}
-	b = append(b, process...)
-	return strconv.AppendUint(append(b, '-'), t.n, 32)
-}
-
-// Chosen reports whether the id is the caller's own, so that whoever knows it
-// can be this owner, whether the token is still there or not.
-func (t *Token) Chosen() bool { return t.n == 0 }
+func (t *Token) ID() string { return t.id }
 
 // Same reports whether two tokens are one owner: an id that was learned from one context may
 // be chosen for another.
-func (t *Token) Same(o *Token) bool {
-	if t.Chosen() != o.Chosen() {
-		return t.ID() == o.ID()
-	}
-	return t == o || t.n == o.n && t.id == o.id
-}
+func (t *Token) Same(o *Token) bool { return t.id == o.id }
 
-// Check refuses ids that can't be told apart from other things in Redis.
+// Check refuses ids that can't be told apart from other things in Redis. To have no owner is fine.
 func (t *Token) Check() error {
 	switch {
-	case !t.Chosen():
+	case t == nil:
 	case t.id == "":
 		return errs.Invalid("owner id is empty: give WithOwnerID a non-empty id, or use WithOwner")
 	case strings.HasSuffix(t.id, ":write"):

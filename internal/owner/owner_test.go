@@ -17,7 +17,9 @@ func TestMintedIDsDiffer(t *testing.T) {
 		seen[id] = true
 	}
 	require.NoError(t, Mint().Check())
-	require.False(t, Mint().Chosen())
+	minted := Mint()
+	require.True(t, minted.Same(Chosen(minted.ID())))
+	require.False(t, minted.Same(Mint()))
 }
 
 func TestChosenIDs(t *testing.T) {
