@@ -1,10 +1,12 @@
 package rlatch
 
 import (
+	"cmp"
 	"context"
 	_ "embed"
 	"errors"
 	"fmt"
+	"strconv"
 	"strings"
 	"time"
 
@@ -87,7 +89,7 @@ func (l *Latch) TrySetCount(ctx context.Context, n int64) (bool, error) {
 	if n < 0 || n > maxCount {
 		return false, errs.Invalid("%s %s: %d is not between 0 and 2^53", what, errs.Quote(l.o.Name()), n)
 	}
-	reply, err := l.change(ctx, what, object.AtMostNow, l.set(n), doneMute)
+	reply, err := l.change(ctx, what, numbered.Dropped, l.set(n), doneMute)
 	return reply != 0, err
 }
 
@@ -97,7 +99,7 @@ func (l *Latch) TrySetCount(ctx context.Context, n int64) (bool, error) {
 // Errors: ErrUncertain if no answer came, or ctx ended before it: it goes on in the
 // background until it has counted or the client is closed; ErrInvalid if the name is bad or holds something else; ErrDenied; ErrClosed.
 func (l *Latch) CountDown(ctx context.Context) error {
-	_, err := l.change(ctx, "count down latch", object.Eventually, l.countDown(), countedMute)
+	_, err := l.change(ctx, "count down latch", numbered.Delivered, l.countDown(), countedMute)
 	return err
 }
 
@@ -106,12 +108,12 @@ func (l *Latch) CountDown(ctx context.Context) error {
 // Java are not: Redisson takes the notification for that of a new count, and looks
 // only at the next one.) Errors: as TrySetCount.
 func (l *Latch) Delete(ctx context.Context) (bool, error) {
-	reply, err := l.change(ctx, "delete latch", object.AtMostNow, l.remove(), doneMute)
+	reply, err := l.change(ctx, "delete latch", numbered.Dropped, l.remove(), doneMute)
 	return reply != 0, err
 }
 
 // change has something done, and notes if nobody could be told.
-func (l *Latch) change(ctx context.Context, what string, d object.Delivery, step object.Step, mute int64) (int64, error) {
+func (l *Latch) change(ctx context.Context, what string, d numbered.Leaving, step object.Step, mute int64) (int64, error) {
 	reply, err := l.o.Do(ctx, what, d, step)
 	if err != nil {
 		return 0, err
@@ -141,8 +143,8 @@ func (l *Latch) Count(ctx context.Context) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	count, ok := parseCount(n)
-	if !ok {
+	count, err := strconv.ParseInt(n, 10, 64)
+	if err != nil {
 		return 0, l.noCount(ctx)
 	}
 	return max(count, 0), nil
@@ -175,9 +177,19 @@ func (l *Latch) TryAwait(ctx context.Context, opts ...Option) error {
 }
 
 func (l *Latch) await(ctx context.Context, spec wait.Spec) error {
+	const what = "await latch"
+	if err := l.o.Check(ctx, what); err != nil {
+		return err
+	}
+	l.o.Begin()
+	defer l.o.End()
 	var seen any // what the first look found
-	spec.Channel = l.channel
-	return l.o.Await(ctx, "await latch", spec, func() script.Call { return l.look(seen) }, func(reply script.Reply) (wait.Outcome, error) {
+	spec.Name, spec.Channel = l.Name(), l.channel
+	spec.Try = func(ctx context.Context, until time.Time) (wait.Outcome, error) {
+		reply, err := l.o.Look(ctx, what, cmp.Or(until, time.Now().Add(l.o.Patience)), l.look(seen))
+		if err != nil {
+			return wait.Outcome{}, err
+		}
 		switch n := reply.Int(); n {
 		case open:
 			return wait.Outcome{Granted: true}, nil
@@ -189,5 +201,6 @@ func (l *Latch) await(ctx context.Context, spec wait.Spec) error {
 			}
 			return wait.Outcome{TTL: -1}, nil
 		}
-	})
+	}
+	return l.o.Loop.Acquire(ctx, spec)
 }

@@ -1,8 +1,6 @@
 package rlatch
 
 import (
-	"strconv"
-
 	"github.com/holdfast-go/holdfast/internal/object"
 	"github.com/holdfast-go/holdfast/internal/script"
 )
@@ -28,11 +26,4 @@ func (l *Latch) look(seen any) script.Call {
 		return script.NewCall(awaitScript, ks, life)
 	}
 	return script.NewCall(awaitScript, ks, life, seen)
-}
-
-// parseCount reads what the scripts take for a count. One that no int64 holds
-// can't have been set here.
-func parseCount(s string) (int64, bool) {
-	n, err := strconv.ParseInt(s, 10, 64)
-	return n, err == nil
 }

@@ -228,7 +228,7 @@ func (l *Limiter) Release(ctx context.Context, n int64) error {
 	}
 	about := l.subject(ctx, n)
 	for {
-		reply, err := l.o.Do(ctx, what, object.Eventually, l.giveBack(n))
+		reply, err := l.o.Do(ctx, what, numbered.Delivered, l.giveBack(n))
 		switch {
 		case errors.Is(err, errs.ErrUncertain), errors.Is(err, errs.ErrUnavailable):
 			l.o.Released(about, err)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/lease"
+	"github.com/holdfast-go/holdfast/internal/numbered"
 	"github.com/holdfast-go/holdfast/internal/object"
 )
 
@@ -131,7 +132,7 @@ func (l *Limiter) configure(ctx context.Context, how string, k Kind, n int64, pe
 	if err != nil {
 		return false, err
 	}
-	reply, err := l.o.Do(ctx, settingRate, object.AtMostNow, l.setRate(how, c))
+	reply, err := l.o.Do(ctx, settingRate, numbered.Dropped, l.setRate(how, c))
 	l.changed() // also if that isn't known
 	return reply.N == 1, err
 }
@@ -192,7 +193,7 @@ func (l *Limiter) Expire(ctx context.Context, d time.Duration) (bool, error) {
 	if d <= 0 {
 		return false, errs.Invalid("%s %s: %v is not positive", what, errs.Quote(l.Name()), d)
 	}
-	reply, err := l.o.Do(ctx, what, object.AtMostNow, l.expire(lease.Round(d).Milliseconds()))
+	reply, err := l.o.Do(ctx, what, numbered.Dropped, l.expire(lease.Round(d).Milliseconds()))
 	return reply.N == 1, err
 }
 
@@ -200,7 +201,7 @@ func (l *Limiter) Expire(ctx context.Context, d time.Duration) (bool, error) {
 // limiter excepted, and reports whether a rate was set. Callers that wait get
 // ErrInvalid at their next try, unless a rate is set again. Errors: as TrySetRate.
 func (l *Limiter) Delete(ctx context.Context) (bool, error) {
-	reply, err := l.o.Do(ctx, "delete limiter", object.AtMostNow, l.remove())
+	reply, err := l.o.Do(ctx, "delete limiter", numbered.Dropped, l.remove())
 	l.changed() // also if that isn't known
 	return reply.N == 1, err
 }

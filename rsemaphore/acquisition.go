@@ -16,7 +16,7 @@ import (
 
 // acquisition is one call of Acquire.
 type acquisition struct {
-	*expirable
+	*Expirable
 	lease time.Duration
 
 	got   []id

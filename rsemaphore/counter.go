@@ -83,7 +83,7 @@ func (s common) trySet(ctx context.Context, n, ttl int64) (bool, error) {
 	if err := s.c.count("set the permits of", n, 0); err != nil {
 		return false, err
 	}
-	r, err := s.c.change(ctx, "set the permits of", object.AtMostNow, "set", n, s.c.channel, ttl)
+	r, err := s.c.change(ctx, "set the permits of", numbered.Dropped, "set", n, s.c.channel, ttl)
 	return r != missing, err
 }
 
@@ -94,7 +94,7 @@ func (s common) AddPermits(ctx context.Context, n int64) error {
 	if err := s.c.count("add permits to", n, -maxPermits-1); err != nil {
 		return err
 	}
-	_, err := s.c.add(ctx, "add permits to", object.AtMostNow, n, false)
+	_, err := s.c.add(ctx, "add permits to", numbered.Dropped, n, false)
 	return err
 }
 
@@ -115,7 +115,7 @@ func (s common) Expire(ctx context.Context, d time.Duration) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	r, err := s.c.change(ctx, "expire", object.AtMostNow, "expire", ttl)
+	r, err := s.c.change(ctx, "expire", numbered.Dropped, "expire", ttl)
 	return r != missing, err
 }
 
@@ -124,12 +124,12 @@ func (s common) Expire(ctx context.Context, d time.Duration) (bool, error) {
 // anew. Plain permits that are released after that, also those of a call that was cancelled, come on
 // top of the new ones: delete a semaphore when nobody uses it. Errors: as TrySetPermits.
 func (s common) Delete(ctx context.Context) (bool, error) {
-	r, err := s.c.change(ctx, "delete", object.AtMostNow, "delete")
+	r, err := s.c.change(ctx, "delete", numbered.Dropped, "delete")
 	return r != missing, err
 }
 
 // change has an operation done that returns unheard if nobody could be told.
-func (c *counter) change(ctx context.Context, what string, d object.Delivery, do string, args ...any) (int64, error) {
+func (c *counter) change(ctx context.Context, what string, d numbered.Leaving, do string, args ...any) (int64, error) {
 	reply, err := c.Do(ctx, what, d, object.Step{Do: do, Args: args})
 	if err != nil {
 		return 0, err
@@ -167,7 +167,7 @@ func (c *counter) ttl(what string, d time.Duration) (int64, error) {
 	return lease.Round(d).Milliseconds(), nil
 }
 
-func (c *counter) add(ctx context.Context, what string, d object.Delivery, n int64, ifThere bool) (bool, error) {
+func (c *counter) add(ctx context.Context, what string, d numbered.Leaving, n int64, ifThere bool) (bool, error) {
 	r, err := c.change(ctx, what, d, "add", n, c.channel, ifThere)
 	if err == nil && r == tooMany {
 		err = errs.Invalid("%s %s: %d more permits and the number would not fit into 53 bits; nothing was changed", what, errs.Quote(c.Name()), n)

@@ -5,9 +5,10 @@ import (
 	"fmt"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/event"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/keys"
-	"github.com/holdfast-go/holdfast/internal/object"
+	"github.com/holdfast-go/holdfast/internal/numbered"
 	"github.com/holdfast-go/holdfast/internal/wait"
 )
 
@@ -30,11 +31,6 @@ const (
 // 2^53 fit (Java clients read 32 bits). All methods may be called from any goroutine.
 // The package comment says who is served when several wait.
 type Expirable struct {
-	*expirable
-}
-
-// expirable keeps what Expirable shares with Semaphore out of its method set.
-type expirable struct {
 	common
 	ledger *ledger
 }
@@ -47,7 +43,7 @@ func NewExpirable(s *hold.Services, name string) *Expirable {
 	line := permitsKey(key)
 	c := newCounter(s, name, permitsScript, line)
 	c.line = line
-	return &Expirable{&expirable{common: common{c}, ledger: ledgerOf(s)}}
+	return &Expirable{common{c}, ledgerOf(s)}
 }
 
 // permitsKey is the key of the permits in use.
@@ -98,7 +94,7 @@ func first(ps []*Permit, err error) (*Permit, error) {
 	return ps[0], nil
 }
 
-func (e *expirable) acquire(ctx context.Context, n int, opts []Option, forever bool) (permits []*Permit, err error) {
+func (e *Expirable) acquire(ctx context.Context, n int, opts []Option, forever bool) (permits []*Permit, err error) {
 	c := e.c
 	if n < 1 || n > maxAtOnce {
 		return nil, errs.Invalid("acquire of %s: %d permits: give a number from 1 to %d", errs.Quote(c.Name()), n, maxAtOnce)
@@ -112,7 +108,7 @@ func (e *expirable) acquire(ctx context.Context, n int, opts []Option, forever b
 	}
 	ended := c.Acquiring(e.about(ctx, n, ""))
 	defer func() { ended(err, stories(permits)...) }()
-	a := &acquisition{expirable: e, lease: c.Lease}
+	a := &acquisition{Expirable: e, lease: c.Lease}
 	if o.LeaseSet {
 		a.lease = o.Lease
 	}
@@ -139,7 +135,7 @@ func (e *Expirable) SetPermits(ctx context.Context, n int64) error {
 	if err := e.c.count("set the permits of", n, 0); err != nil {
 		return err
 	}
-	_, err := e.c.change(ctx, "set the permits of", object.AtMostNow, "total", n, e.c.channel)
+	_, err := e.c.change(ctx, "set the permits of", numbered.Dropped, "total", n, e.c.channel)
 	return err
 }
 
@@ -165,4 +161,17 @@ func (e *Expirable) Available(ctx context.Context) (int64, error) {
 func (e *Expirable) Acquired(ctx context.Context) (int64, error) {
 	n, err := e.look(ctx, nil)
 	return n.used, err
+}
+
+// about is what events about n permits are about; owner is the id of a single one.
+func (e *Expirable) about(ctx context.Context, n int, owner string) event.Subject {
+	return event.Subject{Name: e.c.Name(), Kind: HandleKind, Owner: owner, Permits: int64(n), Context: ctx}
+}
+
+func stories(ps []*Permit) []*hold.Story {
+	all := make([]*hold.Story, len(ps))
+	for i, p := range ps {
+		all[i] = p.record.story
+	}
+	return all
 }

@@ -99,10 +99,10 @@ func (e *Expirable) Resume(ctx context.Context, handle string, opts ...Option) (
 	case own != nil && own.end(errs.ErrReleased):
 		own.story.Released(ctx, nil)
 	}
-	permits, ok := e.ledger.add(ctx, e.expirable, to, asked, d, !o.LeaseSet)
+	permits, ok := e.ledger.add(ctx, e, to, asked, d, !o.LeaseSet)
 	if !ok {
 		// Back to the handle: whoever has it may try elsewhere.
-		_, err := e.c.Do(context.WithoutCancel(ctx), resuming, object.Eventually, pass(to[0], from))
+		_, err := e.c.Do(context.WithoutCancel(ctx), resuming, numbered.Delivered, pass(to[0], from))
 		return nil, joined(fmt.Errorf("%w: %s %s", errs.ErrClosed, resuming, errs.Quote(e.Name())), err)
 	}
 	return permits[0], nil

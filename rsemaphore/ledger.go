@@ -43,7 +43,7 @@ func ledgerOf(s *hold.Services) *ledger {
 
 // record is what the client knows of a permit.
 type record struct {
-	*expirable
+	*Expirable
 	id    id
 	lease watchdog.Lease
 	story *hold.Story
@@ -56,7 +56,7 @@ type record struct {
 
 // add records permits that were granted: a lease of d, asked for at asked. It
 // answers false if the client is being shut down: they have to be released.
-func (l *ledger) add(ctx context.Context, e *expirable, ids []id, asked time.Time, d time.Duration, renewed bool) ([]*Permit, bool) {
+func (l *ledger) add(ctx context.Context, e *Expirable, ids []id, asked time.Time, d time.Duration, renewed bool) ([]*Permit, bool) {
 	permits := make([]*Permit, len(ids))
 	l.mu.Lock()
 	if l.draining {
@@ -64,7 +64,7 @@ func (l *ledger) add(ctx context.Context, e *expirable, ids []id, asked time.Tim
 		return nil, false
 	}
 	for n, i := range ids {
-		r := &record{expirable: e, id: i, story: l.NewStory(e.about(ctx, 1, i.String()), asked)}
+		r := &record{Expirable: e, id: i, story: l.NewStory(e.about(ctx, 1, i.String()), asked)}
 		r.lease = watchdog.Lease{Name: e.c.Name(), Key: e.c.RedisKey(), Kind: HandleKind, Field: i.String(), Holder: r}
 		if renewed {
 			r.lease.Renew = renewal

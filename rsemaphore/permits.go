@@ -84,7 +84,7 @@ func parseID(name, text string) (id, error) {
 }
 
 // parseIDs reads ids, each of which counts once.
-func (e *expirable) parseIDs(what string, texts []string, all bool) ([]id, error) {
+func (e *Expirable) parseIDs(what string, texts []string, all bool) ([]id, error) {
 	if len(texts) > maxAtOnce {
 		return nil, errs.Invalid("%s %s: %d permits: give at most %d", what, errs.Quote(e.c.Name()), len(texts), maxAtOnce)
 	}
@@ -127,7 +127,7 @@ func (c *counter) giveBack(all bool, ids []id) object.Step {
 
 // release gives permits back and returns how many there were; -i if the i-th of all isn't
 // there, and so none was released.
-func (e *expirable) release(ctx context.Context, all bool, ids []id) (int, error) {
+func (e *Expirable) release(ctx context.Context, all bool, ids []id) (int, error) {
 	if len(ids) <= perCommand {
 		return e.releaseSome(ctx, all, ids)
 	}
@@ -155,13 +155,13 @@ func (e *expirable) release(ctx context.Context, all bool, ids []id) (int, error
 
 // releaseOrLeave releases those permits that are there. A caller whose context ends leaves
 // at once, with ErrUncertain, and the release goes on in the background.
-func (e *expirable) releaseOrLeave(ctx context.Context, ids []id) error {
+func (e *Expirable) releaseOrLeave(ctx context.Context, ids []id) error {
 	_, err := e.releaseBehind(ctx, ctx.Done(), false, ids)
 	return err
 }
 
 // releaseBehind is release for a caller that may leave.
-func (e *expirable) releaseBehind(ctx context.Context, leave <-chan struct{}, all bool, ids []id) (int, error) {
+func (e *Expirable) releaseBehind(ctx context.Context, leave <-chan struct{}, all bool, ids []id) (int, error) {
 	type result struct {
 		n   int
 		err error
@@ -178,8 +178,8 @@ func (e *expirable) releaseBehind(ctx context.Context, leave <-chan struct{}, al
 	return got.n, got.err
 }
 
-func (e *expirable) releaseSome(ctx context.Context, all bool, ids []id) (int, error) {
-	reply, err := e.c.Do(ctx, "release of", object.Eventually, e.c.giveBack(all, ids))
+func (e *Expirable) releaseSome(ctx context.Context, all bool, ids []id) (int, error) {
+	reply, err := e.c.Do(ctx, "release of", numbered.Delivered, e.c.giveBack(all, ids))
 	switch {
 	case err != nil:
 		return 0, err
@@ -192,10 +192,10 @@ func (e *expirable) releaseSome(ctx context.Context, all bool, ids []id) (int, e
 
 // missing returns the number of the first permit that isn't there, counted from 1; else 0.
 // If nobody can tell, the release that follows finds out.
-func (e *expirable) missing(ctx context.Context, ids []id) (int, error) {
+func (e *Expirable) missing(ctx context.Context, ids []id) (int, error) {
 	before := 0
 	for some := range slices.Chunk(ids, perCommand) {
-		reply, err := e.c.Do(context.WithoutCancel(ctx), "release of", object.AtMostNow, object.Step{Do: "missing", Args: appendIDs(nil, some)})
+		reply, err := e.c.Do(context.WithoutCancel(ctx), "release of", numbered.Dropped, object.Step{Do: "missing", Args: appendIDs(nil, some)})
 		switch {
 		case errors.Is(err, errs.ErrUncertain), errors.Is(err, errs.ErrUnavailable):
 			return 0, nil
@@ -227,7 +227,7 @@ func (e *Expirable) TryRelease(ctx context.Context, ids ...string) (int, error) 
 	return e.releaseIDs(ctx, false, ids)
 }
 
-func (e *expirable) releaseIDs(ctx context.Context, all bool, texts []string) (int, error) {
+func (e *Expirable) releaseIDs(ctx context.Context, all bool, texts []string) (int, error) {
 	if ctx == nil { // releasing should not fail over that
 		ctx = context.Background()
 	}
@@ -296,8 +296,8 @@ func (e *Expirable) Extend(ctx context.Context, id string, d time.Duration) erro
 	return e.extend(ctx, i, lease.Round(d))
 }
 
-func (e *expirable) extend(ctx context.Context, i id, d time.Duration) error {
-	reply, err := e.c.Do(ctx, "extend a permit of", object.AtMostNow, object.Step{Do: "extend", Args: []any{string(i), d.Milliseconds(), e.c.channel}, Grants: isThere})
+func (e *Expirable) extend(ctx context.Context, i id, d time.Duration) error {
+	reply, err := e.c.Do(ctx, "extend a permit of", numbered.Dropped, object.Step{Do: "extend", Args: []any{string(i), d.Milliseconds(), e.c.channel}, Grants: isThere})
 	if err != nil {
 		return err
 	}
@@ -340,7 +340,7 @@ type numbers struct {
 	lasts      time.Duration
 }
 
-func (e *expirable) look(ctx context.Context, i *id) (numbers, error) {
+func (e *Expirable) look(ctx context.Context, i *id) (numbers, error) {
 	var argv []any
 	if i != nil {
 		argv = []any{string(*i)}

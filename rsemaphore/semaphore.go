@@ -152,7 +152,7 @@ func (s *Semaphore) release(ctx context.Context, n int64, ifThere bool) (bool, e
 	if err := s.c.count("release of", n, 1); err != nil {
 		return false, err
 	}
-	there, err := s.c.add(ctx, "release of", object.Eventually, n, ifThere)
+	there, err := s.c.add(ctx, "release of", numbered.Delivered, n, ifThere)
 	if there || errors.Is(err, errs.ErrUncertain) || errors.Is(err, errs.ErrUnavailable) {
 		s.c.Released(s.subject(ctx, n), err)
 	}
@@ -176,7 +176,7 @@ func (s *Semaphore) Available(ctx context.Context) (int64, error) { return s.c.f
 // what was missing, and is forgiven: afterwards there are 0. Errors: as TrySetPermits;
 // after ErrUncertain they may have been taken. Redisson: drainPermits.
 func (s *Semaphore) Drain(ctx context.Context) (int64, error) {
-	reply, err := s.c.Do(ctx, "drain", object.AtMostNow, object.Step{Do: "drain"})
+	reply, err := s.c.Do(ctx, "drain", numbered.Dropped, object.Step{Do: "drain"})
 	if err != nil {
 		return 0, err
 	}

@@ -28,29 +28,26 @@ type Step struct {
 	undoes bool
 }
 
-// Do has something done to the object, once, and returns the answer. After an error d says what becomes of it. Errors: ErrUncertain if it
+// Do has something done to the object, once, and returns the answer. After an error d says what becomes of it:
+// what is Delivered is sent also if ctx has ended before. Errors: ErrUncertain if it
 // may have run but no answer came, with the context's error if that ended; ErrUnavailable
 // if it hasn't run; ErrDenied; ErrInvalid if the key holds something else; ErrClosed; the
 // context's.
-func (o *Object) Do(ctx context.Context, what string, d Delivery, step Step) (numbered.Reply, error) {
-	if ctx == nil && d == Eventually { // releasing should not fail over that
+func (o *Object) Do(ctx context.Context, what string, d numbered.Leaving, step Step) (numbered.Reply, error) {
+	if ctx == nil && d == numbered.Delivered { // releasing should not fail over that
 		ctx = context.Background()
 	}
 	if err := o.Check(ctx, what); err != nil {
 		return numbered.Reply{}, err
 	}
-	op := o.operation(step, time.Now().Add(o.Patience), numbered.Dropped)
-	switch {
-	case d == Eventually:
-		op.Leaving = numbered.Delivered
-		if ctx.Err() != nil {
-			ctx = context.WithoutCancel(ctx)
+	if ctx.Err() != nil {
+		if d != numbered.Delivered {
+			return numbered.Reply{}, o.Gone(ctx, what, o.name, nil)
 		}
-	case ctx.Err() != nil:
-		return numbered.Reply{}, o.Gone(ctx, what, o.name, nil)
+		ctx = context.WithoutCancel(ctx)
 	}
-	reply := o.do(ctx, op, func(reply numbered.Reply) {
-		if d == Eventually {
+	reply := o.do(ctx, o.operation(step, time.Now().Add(o.Patience), d), func(reply numbered.Reply) {
+		if d == numbered.Delivered {
 			o.logUndelivered(what, reply)
 		}
 	})

@@ -7,6 +7,7 @@ import (
 	"context"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
@@ -62,18 +63,6 @@ func (o *Object) Check(ctx context.Context, what string) error {
 	return err
 }
 
-// Delivery is what becomes of a request whose caller leaves, or that has no
-// answer within the command timeout.
-type Delivery int
-
-const (
-	// AtMostNow drops it: it may have run or not.
-	AtMostNow Delivery = iota
-	// Eventually goes on in the background, also if ctx had ended before the call: for what
-	// is released.
-	Eventually
-)
-
 // foreignMark opens the error of a script that found a value of the right type
 // which is nothing of ours: WRONGTYPE holdfast: what it is
 const foreignMark = "WRONGTYPE holdfast: "
@@ -107,4 +96,20 @@ func Ask[T any](ctx context.Context, o *Object, what string, run func(context.Co
 		return zero, fmt.Errorf("holdfast: %s %s: %w", what, errs.Quote(o.name), err)
 	}
 	return val, nil
+}
+
+// Look runs a script that changes nothing, until an answer comes, ctx ends or the time given has
+// passed. Errors: as Ask.
+func (o *Object) Look(ctx context.Context, what string, until time.Time, call script.Call) (script.Reply, error) {
+	if err := o.Check(ctx, what); err != nil {
+		return script.Reply{}, err
+	}
+	reply := o.Runner.Do(ctx, until, call)
+	switch {
+	case script.IsWrongType(reply.Err):
+		return reply, o.Foreign(ctx, reply.Err)
+	case reply.Err != nil:
+		return reply, fmt.Errorf("holdfast: %s %s: %w", what, errs.Quote(o.name), reply.Err)
+	}
+	return reply, nil
 }

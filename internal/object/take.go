@@ -61,7 +61,7 @@ func (t *taker) try(ctx context.Context, until time.Time) (wait.Outcome, error) 
 	case errors.Is(reply.Err, errs.ErrNotReplicated):
 		if ctx.Err() != nil {
 			t.undoBehind(undo)
-		} else if undone, err := t.Do(ctx, t.What, Eventually, undo); err == nil && t.Undone != nil { // Redis answers: nothing is left when the caller learns of it
+		} else if undone, err := t.Do(ctx, t.What, numbered.Delivered, undo); err == nil && t.Undone != nil { // Redis answers: nothing is left when the caller learns of it
 			t.Undone(undone.Answer)
 		}
 		reply.MaybeRan = false
