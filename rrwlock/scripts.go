@@ -72,12 +72,8 @@ func newKind(id string, mode lock.Mode, place time.Duration, oneAsks bool) *lock
 		Family:  "rw",
 		Channel: channel,
 		Take: func(s lock.State) script.Call {
-			waits := int64(0)
-			if s.Beat > 0 {
-				waits = s.Beat.Milliseconds()
-			}
 			return script.NewCall(takeScript, allKeys(s.Key), s.Holder, s.Until, s.Other, id,
-				s.Reads, s.ReadLease.Milliseconds(), s.Writes, s.WriteLease.Milliseconds(), waits, s.Place)
+				s.Reads, s.ReadLease.Milliseconds(), s.Writes, s.WriteLease.Milliseconds(), s.Beat.Milliseconds(), s.Place)
 		},
 		Keep: func(s lock.State) script.Call {
 			return script.NewCall(keepScript, allKeys(s.Key), s.Holder, s.Until,

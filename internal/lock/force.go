@@ -29,7 +29,8 @@ func (l *Lock) ForceUnlock(ctx context.Context) (bool, error) {
 		l.Lose(holders, "was forced open")
 		return true
 	}
-	// It goes on behind a caller who leaves: this client's holders have to learn of it.
+	// It goes on behind a caller who leaves: this client's holders have to learn of it. A caller who
+	// stays tells them itself, since that may end its own context.
 	reply, stayed := task.Leave(l.Tasks, ctx.Done(), func() script.Reply { return l.names.force(context.WithoutCancel(ctx), l.kind, l.RedisKey(), holders) },
 		func(reply script.Reply) { did(reply) })
 	switch {
@@ -54,13 +55,8 @@ func (l *Lock) noAnswer(what string, reply script.Reply) error {
 
 // force opens a name if it is still held by those who were seen there.
 func (ns *names) force(ctx context.Context, kind *Kind, key string, holders []string) script.Reply {
-	s := State{Key: key, Holders: holders}
-	if kind.Channel != nil {
-		s.Channel = kind.Channel(key)
-	}
 	return ns.request(ctx, key, func(until int64) script.Call {
-		s.Until = until
-		return kind.Force(s)
+		return kind.Force(State{Key: key, Channel: kind.channel(key), Holders: holders, Until: until})
 	})
 }
 
@@ -96,11 +92,7 @@ func (l *Lock) Change(ctx context.Context, what string, call func(key string, un
 	case a.code == badToken:
 		return false, l.ErrToken()
 	case a.code == others:
-		left := time.Duration(a.left) * time.Millisecond
-		if a.left < 0 {
-			left = -1
-		}
-		return false, fmt.Errorf("holdfast: %s %s: it is held: %w", what, errs.Quote(l.Name()), &errs.NotAcquiredError{Name: l.Name(), Remaining: left})
+		return false, fmt.Errorf("holdfast: %s %s: it is held: %w", what, errs.Quote(l.Name()), &errs.NotAcquiredError{Name: l.Name(), Remaining: a.remaining()})
 	}
 	return a.code == done, nil
 }

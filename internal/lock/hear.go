@@ -36,6 +36,9 @@ type answer struct {
 	who  string
 }
 
+// remaining is the time left; -1 without an expiry.
+func (a answer) remaining() time.Duration { return max(time.Duration(a.left)*time.Millisecond, -1) }
+
 func parse(r script.Reply) answer {
 	var a answer
 	list, _ := r.Val.([]any)
@@ -77,7 +80,7 @@ func (n *name) hear(c *command, reply script.Reply) {
 			n.askAgainForAll()
 			return
 		}
-	case reply.MaybeRan || script.Temporary(reply.Err):
+	case reply.Unanswered():
 		n.failure = reply.Err
 		n.logFailure(reply.Err)
 		n.retryAt = time.Now().Add(n.pause.Next(reply.Asked, reply.Err))
@@ -124,7 +127,7 @@ func (n *name) heardTake(c *command, reply script.Reply, a answer) {
 	case a.code == done:
 		n.granted(c, reply.Asked, a)
 	case a.code == others:
-		n.refused(c, max(time.Duration(a.left)*time.Millisecond, -1), a.who)
+		n.refused(c, a.remaining(), a.who)
 	case a.code == gone && w.handle.Field != "": // it is taken up already, or has run out
 		n.refuse(w, &errs.NotHeldError{Name: n.title, Reason: errs.Lost})
 	case a.code == gone: // what this client has beside
@@ -166,7 +169,7 @@ func (n *name) takeFailed(c *command, reply script.Reply) {
 			break
 		}
 		n.changes = append(n.changes, &change{waiter: w, fail: reply.Err, done: make(chan error, 1)})
-	case !reply.MaybeRan && !script.Temporary(reply.Err),
+	case !reply.Unanswered(),
 		errors.Is(reply.Err, errs.ErrDenied) && time.Since(n.failing) > n.Patience: // an error that nobody knows stays
 		n.refuse(w, reply.Err)
 	}
@@ -175,7 +178,7 @@ func (n *name) takeFailed(c *command, reply script.Reply) {
 // granted: Redis says that the name is this client's. It becomes ours, the caller enters, its hold is given
 // its lease, and it is told. The early returns are for grants that nobody can use.
 func (n *name) granted(c *command, asked time.Time, a answer) {
-	w, left := c.waiter, time.Duration(a.left)*time.Millisecond
+	w, left := c.waiter, a.remaining()
 	shared := w.kind.Queue != nil && w.kind.Queue.Shared && w.handle.Field == ""
 	if n.ours && !shared && c.state.Holder != n.field { // else Redis would have refused it
 		n.keyIsGone()
@@ -362,7 +365,7 @@ func (n *name) enter(w *waiter, outer *record, token int64, now time.Time) *reco
 
 // giveLease gives a hold its lease: the time left that an answer tells, from asked.
 func (n *name) giveLease(r *record, w *waiter, asked time.Time, a answer) {
-	left := time.Duration(a.left) * time.Millisecond
+	left := a.remaining()
 	before := r.lease // of the hold that let it in
 	r.stays = w.handle.Stays
 	if w.atLeast > 0 && !w.later {
@@ -389,11 +392,11 @@ func (n *name) giveLease(r *record, w *waiter, asked time.Time, a answer) {
 
 // heardKeep takes in what Redis says to the present state.
 func (n *name) heardKeep(c *command, reply script.Reply, a answer) {
-	left := time.Duration(a.left) * time.Millisecond
+	left := a.remaining()
 	switch {
 	case script.IsWrongType(reply.Err):
 		n.lost(fmt.Errorf("%w: %s: the key holds something else", errs.ErrLost, errs.Quote(n.title)))
-	case reply.Err != nil && (reply.MaybeRan || script.Temporary(reply.Err)) && !errors.Is(reply.Err, errs.ErrNotReplicated):
+	case reply.Unanswered() && !errors.Is(reply.Err, errs.ErrNotReplicated):
 		n.askAgainForAll()
 		n.mayStand = later(n.mayStand, reply.Asked.Add(c.state.Lease)) // it may last longer there than here
 		n.reads = unknown                                              // see countsAgree
@@ -461,7 +464,7 @@ func (n *name) heardFree(c *command, reply script.Reply, a answer) {
 	if reply.Err != nil {
 		n.doubt = n.doubt || reply.MaybeRan
 		n.askAgainForAll()
-		if !reply.MaybeRan && !script.Temporary(reply.Err) { // refused, and it may be so for a while
+		if !reply.Unanswered() { // refused, and it may be so for a while
 			n.pause = script.Pause(script.MaxPause)
 			n.retryAt = time.Now().Add(script.MaxPause)
 			for _, w := range c.changes {
@@ -493,7 +496,7 @@ const maxLeft = 1000
 // heardLeave: a place that could not be given up ends by itself.
 func (n *name) heardLeave(c *command, reply script.Reply, _ answer) {
 	i := slices.Index(n.departed, c.waiter)
-	if i < 0 || reply.Err != nil && (reply.MaybeRan || script.Temporary(reply.Err)) && len(n.departed) < maxLeft {
+	if i < 0 || reply.Unanswered() && len(n.departed) < maxLeft {
 		return // it needs its place after all; or again, after a pause
 	}
 	w := n.departed[i]

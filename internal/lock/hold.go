@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/owner"
+	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/watchdog"
 )
 
@@ -114,9 +115,9 @@ func (n *name) drop(r *record, why error) bool {
 	r.over = why
 	r.out.Store(true)
 	n.stays = max(n.stays, r.stays)
-	for i := len(n.in) - 1; i >= 0; i-- {
-		if n.in[i] == r {
-			n.in = append(n.in[:i], n.in[i+1:]...)
+	for i, o := range slices.Backward(n.in) {
+		if o == r {
+			n.in = slices.Delete(n.in, i, i+1)
 			break
 		}
 	}
@@ -236,7 +237,7 @@ func (n *name) confirm(ctx context.Context, w *change, what string, over bool) e
 				}
 				continue
 			}
-			return fmt.Errorf("%w: %s %s: %w (%w)", errs.ErrUncertain, what, errs.Quote(n.title), errContext(ctx), n.lastFailure())
+			return fmt.Errorf("%w: %s %s: %w (%w)", errs.ErrUncertain, what, errs.Quote(n.title), script.ContextError(ctx), n.lastFailure())
 		case <-timer.C:
 			return fmt.Errorf("%w: %s %s: %w", errs.ErrUncertain, what, errs.Quote(n.title), n.lastFailure())
 		case <-n.Tasks.Done():
@@ -274,7 +275,7 @@ func (h *held) Extend(ctx context.Context, d time.Duration) error {
 	}
 	if over {
 		n.unlock()
-		return fmt.Errorf("holdfast: extend %s: %w", errs.Quote(n.title), errContext(ctx))
+		return fmt.Errorf("holdfast: extend %s: %w", errs.Quote(n.title), script.ContextError(ctx))
 	}
 	w := &change{record: h.record, lease: lease.Round(d), ends: h.lease.Deadline(), done: make(chan error, 1)}
 	n.changes = append(n.changes, w)

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/owner"
+	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
 )
 
@@ -53,7 +54,7 @@ func (n *name) drain(ctx context.Context) (failed error) {
 	n.wakeToClose()
 	for r := n.latest(); r != nil; r = n.latest() {
 		if ctx.Err() != nil {
-			return errors.Join(failed, fmt.Errorf("%w: %s is left to its lease: %w", errs.ErrUncertain, errs.Quote(n.title), errContext(ctx)))
+			return errors.Join(failed, fmt.Errorf("%w: %s is left to its lease: %w", errs.ErrUncertain, errs.Quote(n.title), script.ContextError(ctx)))
 		}
 		if r.kind.ReleasesItself {
 			n.askToRelease(r)

@@ -55,6 +55,13 @@ type Kind struct {
 	Queue *Queue
 }
 
+func (k *Kind) channel(key string) string {
+	if k.Channel == nil {
+		return ""
+	}
+	return k.Channel(key)
+}
+
 // Queue is a line in Redis, in which each waiter has a place of its own. It asks for the lock
 // three times a Beat, to show that it lives.
 type Queue struct {

@@ -142,7 +142,7 @@ func (n *name) heardPass(_ *command, reply script.Reply, a answer) {
 		n.endPass(nil)
 	case reply.Err == nil:
 		n.lost(fmt.Errorf("%w: %s: the key is gone, or somebody else's", errs.ErrLost, errs.Quote(n.title)))
-	case reply.MaybeRan || script.Temporary(reply.Err): // once more, until nobody waits any longer
+	case reply.Unanswered(): // once more, until nobody waits any longer
 		if p.change == nil && !time.Now().Before(p.until) {
 			n.ours = false
 			n.endPass(nil)

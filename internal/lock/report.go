@@ -131,12 +131,10 @@ func (ns *names) ended(ctx context.Context, title string) error {
 	case task.IsClosed(ns.Loop.Closed) || ns.draining.Load():
 		return fmt.Errorf("%w: waiting for %s", errs.ErrClosed, errs.Quote(title))
 	case ctx.Err() != nil:
-		return fmt.Errorf("holdfast: waiting for %s: %w", errs.Quote(title), errContext(ctx))
+		return fmt.Errorf("holdfast: waiting for %s: %w", errs.Quote(title), script.ContextError(ctx))
 	}
 	return nil
 }
-
-func errContext(ctx context.Context) error { return script.ContextError(ctx) }
 
 // errPanic stands for a panic of the user's backoff, which goes on in the caller.
 var errPanic = errors.New("the backoff panicked")

@@ -306,10 +306,7 @@ func (n *name) admit() (newcomer *waiter, eager bool) {
 
 // state is how the name is held now, as scripts are told it.
 func (n *name) state(kind *Kind, now time.Time) State {
-	s := State{Key: n.key, Holder: n.field}
-	if kind.Channel != nil {
-		s.Channel = kind.Channel(n.key)
-	}
+	s := State{Key: n.key, Holder: n.field, Channel: kind.channel(n.key)}
 	for _, r := range n.in {
 		s.add(r.kind.Mode, r.count(), r.remaining(now, n.Lease))
 		s.Token = max(s.Token, r.token)

@@ -52,7 +52,7 @@ func (l *line) send(wishes []*wish) bool {
 		case reply.Err == nil:
 			c.end(fmt.Errorf("%w: %v is no answer of a numbered script", errs.ErrDenied, reply.Val))
 			return true
-		case !reply.MaybeRan && !script.Temporary(reply.Err):
+		case !reply.Unanswered():
 			c.end(reply.Err)
 			return !closed
 		case closed:

@@ -35,7 +35,7 @@ func (r *Runner) Do(ctx context.Context, until time.Time, c Call) Reply {
 		if !answered {
 			return Reply{Asked: asked, Err: r.GaveUp(bound, last), MaybeRan: true}
 		}
-		if !reply.MaybeRan && !Temporary(reply.Err) {
+		if !reply.Unanswered() {
 			reply.Asked, reply.Resent, reply.MaybeRan = asked, resent, resent && reply.Err != nil
 			return reply
 		}

@@ -151,6 +151,9 @@ type Reply struct {
 	Err error
 }
 
+// Unanswered reports whether there was no answer, or one that means "later": another copy may have one.
+func (r Reply) Unanswered() bool { return r.Err != nil && (r.MaybeRan || Temporary(r.Err)) }
+
 // Int is the answer as a number. Scripts of this module answer numbers.
 func (r Reply) Int() int64 {
 	n, _ := r.Val.(int64)

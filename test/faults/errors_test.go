@@ -416,3 +416,17 @@ func TestSilenceOfTheServerIsLogged(t *testing.T) {
 	require.Equal(t, 1, said())
 	srv.Restart()
 }
+
+// ForceUnlock ends the context of the hold. A caller that came with it is told its success all the same.
+func TestForceUnlockFromInside(t *testing.T) {
+	t.Parallel()
+	l := connect(t).Lock(t.Name())
+	for range 50 {
+		h, err := l.Lock(t.Context())
+		require.NoError(t, err)
+		opened, err := l.ForceUnlock(h.Context())
+		require.NoError(t, err)
+		require.True(t, opened)
+		require.ErrorIs(t, context.Cause(h.Context()), holdfast.ErrLost)
+	}
+}
