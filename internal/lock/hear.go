@@ -1,10 +1,7 @@
 package lock
 
 import (
-	"context"
 	"errors"
-	"fmt"
-	"log/slog"
 	"slices"
 	"strings"
 	"time"
@@ -92,19 +89,6 @@ func (n *name) hear(c *command, reply script.Reply) {
 func (c *command) askDelay(refusals int) {
 	defer func() { c.panic = recover() }()
 	c.delay = c.waiter.kind.Delay(refusals)
-}
-
-// logFailure says that Redis doesn't answer: as a warning after a second, once.
-func (n *name) logFailure(err error) {
-	now, level := time.Now(), slog.LevelDebug
-	if n.failing.IsZero() {
-		n.failing = now
-	} else if !n.warned && now.Sub(n.failing) > time.Second {
-		n.warned, level = true, slog.LevelWarn
-	}
-	n.after = append(n.after, func() {
-		n.Log.Log(context.Background(), level, "holdfast: no answer, sending again", "name", n.title, "cause", err)
-	})
 }
 
 // askAgainForAll has everybody asked for again: a command had no answer.
@@ -292,40 +276,6 @@ func (n *name) refused(c *command, left time.Duration, who string) {
 	}
 }
 
-// errRefused is what one in line is told that asked once.
-func (n *name) errRefused(w *waiter, left time.Duration) error {
-	if w.handle.Field != "" { // somebody has taken it up before
-		return &errs.NotHeldError{Name: n.title, Reason: errs.Lost}
-	}
-	return n.withHint(w, n.errTaken(left))
-}
-
-// waitInQueue: a waiter has its place in a Queue, and is told when it is next.
-func (n *name) waitInQueue(w *waiter, left time.Duration) {
-	if !slices.Contains(n.line, w) {
-		return // it has left meanwhile: nobody would end its subscription
-	}
-	longest := min(n.Loop.Poll, w.kind.Queue.Beat/3)
-	if left >= 0 {
-		longest = min(longest, left+time.Millisecond)
-	}
-	if !w.woken { // else the answer is older than the news
-		w.askAt = time.Now().Add(max(longest, time.Millisecond))
-	}
-	if w.sub == nil {
-		channel := w.kind.Channel(n.key)
-		if w.kind.Queue.Channel != nil {
-			channel = w.kind.Queue.Channel(n.key, w.spot)
-		}
-		w.sub = n.Loop.Subscribe(channel)
-		close(w.queued)
-	}
-}
-
-func (n *name) errTaken(left time.Duration) error {
-	return &errs.NotAcquiredError{Name: n.title, Remaining: left, Holder: n.takenBy}
-}
-
 // refuse ends the wait of one in line.
 func (n *name) refuse(w *waiter, err error) {
 	if i := slices.Index(n.line, w); i >= 0 {
@@ -333,25 +283,6 @@ func (n *name) refuse(w *waiter, err error) {
 		n.leavePlace(w)
 		w.finish(nil, err)
 	}
-}
-
-// enterAgain lets a caller in that comes from inside. Redis has to confirm it.
-func (n *name) enterAgain(w *waiter, outer *record) {
-	token := int64(0)
-	if w.kind.TokenKey != nil {
-		token = n.token()
-	}
-	r := n.enter(w, outer, token, time.Now())
-	r.lease, r.pending = outer.lease, true // until Redis has answered
-	n.changes = append(n.changes, &change{record: r, waiter: w, lease: w.life(), done: make(chan error, 1)})
-}
-
-// token is that of the holds that are in; 0: none of them is fenced.
-func (n *name) token() (token int64) {
-	for _, r := range n.in {
-		token = max(token, r.token)
-	}
-	return token
 }
 
 // enter makes a hold.
@@ -388,160 +319,6 @@ func (n *name) giveLease(r *record, w *waiter, asked time.Time, a answer) {
 	}
 	n.Watchdog.Keep(r.lease)
 	n.stopUnused(before)
-}
-
-// heardKeep takes in what Redis says to the present state.
-func (n *name) heardKeep(c *command, reply script.Reply, a answer) {
-	left := a.remaining()
-	switch {
-	case script.IsWrongType(reply.Err):
-		n.lost(fmt.Errorf("%w: %s: the key holds something else", errs.ErrLost, errs.Quote(n.title)))
-	case reply.Unanswered() && !errors.Is(reply.Err, errs.ErrNotReplicated):
-		n.askAgainForAll()
-		n.mayStand = later(n.mayStand, reply.Asked.Add(c.state.Lease)) // it may last longer there than here
-		n.reads = unknown                                              // see countsAgree
-	case reply.Err != nil:
-		n.reads, n.writes = c.state.Reads, c.state.Writes
-		unconfirmed := errors.Is(reply.Err, errs.ErrNotReplicated)
-		for _, w := range c.changes {
-			switch {
-			case w.waiter != nil && w.fail == nil:
-				n.drop(w.record, reply.Err)
-				n.stopUnused(w.record.lease)
-				w.fail = reply.Err
-				if !unconfirmed {
-					n.finishChange(w, nil)
-				}
-			case unconfirmed && w.lease > 0:
-				n.finishChange(w, fmt.Errorf("%w: %w", errs.ErrUncertain, reply.Err))
-			case !unconfirmed:
-				n.finishChange(w, reply.Err)
-			}
-		}
-		if unconfirmed {
-			n.reads = unknown // see countsAgree
-		}
-	case a.code == done:
-		n.reads, n.writes = c.state.Reads, c.state.Writes
-		n.lasts = later(n.lasts, time.Now().Add(left))
-		if n.kept != nil {
-			n.kept.Extend(reply.Asked, left)
-		}
-		for _, w := range c.changes {
-			switch {
-			case w.fail != nil:
-			case w.waiter != nil && w.record.alive() && w.waiter.isStale(reply.Asked, left):
-				w.waiter.stale++
-				continue // Redis is asked once more
-			case w.waiter != nil && w.record.alive():
-				n.giveLease(w.record, w.waiter, reply.Asked, a)
-				w.waiter.finish(w.record, nil)
-			case w.lease > 0 && w.record.alive():
-				w.record.lease.Extend(reply.Asked, min(left, w.lease))
-				n.Watchdog.Reschedule(w.record.lease)
-			}
-			n.finishChange(w, nil)
-		}
-	default:
-		n.keyIsGone()
-	}
-}
-
-// keyIsGone: Redis says that this client doesn't have the name. If its lease has run out by now,
-// that is no loss for a caller that had left before: see settle.
-func (n *name) keyIsGone() {
-	n.expire(time.Now())
-	if n.ours {
-		n.lost(fmt.Errorf("%w: %s: the key is gone, or somebody else's", errs.ErrLost, errs.Quote(n.title)))
-	}
-}
-
-// heardFree takes in what became of a release.
-func (n *name) heardFree(c *command, reply script.Reply, a answer) {
-	if script.IsWrongType(reply.Err) { // nothing of this client's stands there
-		reply.Err, a = nil, answer{code: gone}
-	}
-	if reply.Err != nil {
-		n.doubt = n.doubt || reply.MaybeRan
-		n.askAgainForAll()
-		if !reply.Unanswered() { // refused, and it may be so for a while
-			n.pause = script.Pause(script.MaxPause)
-			n.retryAt = time.Now().Add(script.MaxPause)
-			for _, w := range c.changes {
-				n.finishChange(w, reply.Err)
-			}
-		}
-		return
-	}
-	n.mayStand, n.stays = time.Time{}, 0
-	n.freeAstray()
-	n.settle(c.changes, a.code == done)
-	n.askAt, n.behind = time.Time{}, 0
-	switch {
-	case a.left < 0:
-		n.after = append(n.after, func() { n.Muted(n.key) })
-	case a.left != 1 && n.sub != nil && n.listening, a.left > 0 && n.sub == nil: // others wait, too
-		n.yields = time.Now().Add(othersFirst)
-		n.askAt = n.yields
-		n.behind = int(a.left) - 1
-		if n.sub != nil { // this client counts, too
-			n.behind--
-		}
-	}
-}
-
-// maxLeft bounds the places that are given up later because Redis doesn't answer.
-const maxLeft = 1000
-
-// heardLeave: a place that could not be given up ends by itself.
-func (n *name) heardLeave(c *command, reply script.Reply, _ answer) {
-	i := slices.Index(n.departed, c.waiter)
-	if i < 0 || reply.Unanswered() && len(n.departed) < maxLeft {
-		return // it needs its place after all; or again, after a pause
-	}
-	w := n.departed[i]
-	n.departed = slices.Delete(n.departed, i, i+1)
-	if w.fail != nil {
-		w.finish(nil, w.fail)
-		w.fail = nil
-	}
-	if reply.Err != nil && !errors.Is(reply.Err, errs.ErrClosed) && !script.IsWrongType(reply.Err) {
-		n.after = append(n.after, func() {
-			n.Log.Warn("holdfast: the place of a waiter that left could not be given up; it ends by itself", "name", n.title, "cause", reply.Err)
-		})
-	}
-}
-
-// settle tells callers what became of their releases: ours says that the name was this
-// client's until then.
-func (n *name) settle(changes []*change, ours bool) {
-	now := time.Now()
-	for _, w := range slices.Clone(changes) {
-		if ours || n.doubt || now.After(w.ends) {
-			n.finishChange(w, nil)
-		} else {
-			n.finishChange(w, &errs.NotHeldError{Name: n.title, Reason: errs.Lost})
-		}
-	}
-}
-
-// finishChange ends a caller's wait for Redis' answer.
-func (n *name) finishChange(w *change, err error) {
-	if i := slices.Index(n.changes, w); i >= 0 {
-		if i == 0 { // as nearly always
-			n.changes = n.changes[1:]
-		} else {
-			n.changes = slices.Delete(slices.Clone(n.changes), i, i+1)
-		}
-		if errors.Is(err, errs.ErrLost) && w.record != nil && errors.Is(w.record.over, errs.ErrReleased) { // it was lost before
-			w.record.over = errs.ErrLost
-			n.remember(w.record, errs.Lost)
-		}
-		if w.fail != nil && w.waiter != nil {
-			w.waiter.finish(nil, w.fail)
-		}
-		w.done <- err
-	}
 }
 
 func later(a, b time.Time) time.Time {

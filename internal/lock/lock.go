@@ -4,10 +4,11 @@
 //	lock.go    Lock and TryLock: from the call to the hold
 //	name.go    a name as this client knows it: who is in, and who may enter beside them
 //	talk.go    the name's conversation with Redis: what to send next
-//	hear.go    what the answers mean
+//	hear.go    what the answer to a take means
 //	wait.go    the caller waits for that, or leaves
 //	hold.go    what a holder does: Unlock, Extend, the hold's context
-//	turn.go    handing on within a client, and entering again, without a word of Redis
+//	change.go  it waits until Redis has confirmed that: the answers to keep and free
+//	turn.go    handing on within a client, and entering again
 //	lost.go    holds that end without their holder
 //	queue.go   the places in Redis of those who wait in a queue there
 //	pass.go    Detach and Resume

@@ -3,6 +3,7 @@ package lock
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -145,4 +146,13 @@ func (ns *names) ending(n *name, o *owner.Token) errs.Reason {
 	ns.endings.mu.Lock()
 	defer ns.endings.mu.Unlock()
 	return ns.endings.reasons[endingKey{n.nameKey, o.ID()}]
+}
+
+// keyIsGone: Redis says that this client doesn't have the name. If its lease has run out by now,
+// that is no loss for a caller that had left before: see settle.
+func (n *name) keyIsGone() {
+	n.expire(time.Now())
+	if n.ours {
+		n.lost(fmt.Errorf("%w: %s: the key is gone, or somebody else's", errs.ErrLost, errs.Quote(n.title)))
+	}
 }

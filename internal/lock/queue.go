@@ -1,9 +1,16 @@
 package lock
 
 import (
+	"errors"
 	"slices"
 	"time"
+
+	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/script"
 )
+
+// maxLeft bounds the places that are given up later because Redis doesn't answer.
+const maxLeft = 1000
 
 // takeInTurn asks for the name on behalf of a waiter in a Queue, also while somebody of this
 // client is in: it has a place like all others.
@@ -87,4 +94,63 @@ func (n *name) queue(now time.Time) (first *waiter, next time.Time) {
 		return first, time.Time{}
 	}
 	return nil, first.askAt
+}
+
+// waitInQueue: a waiter has its place in a Queue, and is told when it is next.
+func (n *name) waitInQueue(w *waiter, left time.Duration) {
+	if !slices.Contains(n.line, w) {
+		return // it has left meanwhile: nobody would end its subscription
+	}
+	longest := min(n.Loop.Poll, w.kind.Queue.Beat/3)
+	if left >= 0 {
+		longest = min(longest, left+time.Millisecond)
+	}
+	if !w.woken { // else the answer is older than the news
+		w.askAt = time.Now().Add(max(longest, time.Millisecond))
+	}
+	if w.sub == nil {
+		channel := w.kind.Channel(n.key)
+		if w.kind.Queue.Channel != nil {
+			channel = w.kind.Queue.Channel(n.key, w.spot)
+		}
+		w.sub = n.Loop.Subscribe(channel)
+		close(w.queued)
+	}
+}
+
+// heardLeave: a place that could not be given up ends by itself.
+func (n *name) heardLeave(c *command, reply script.Reply, _ answer) {
+	i := slices.Index(n.departed, c.waiter)
+	if i < 0 || reply.Unanswered() && len(n.departed) < maxLeft {
+		return // it needs its place after all; or again, after a pause
+	}
+	w := n.departed[i]
+	n.departed = slices.Delete(n.departed, i, i+1)
+	if w.fail != nil {
+		w.finish(nil, w.fail)
+		w.fail = nil
+	}
+	if reply.Err != nil && !errors.Is(reply.Err, errs.ErrClosed) && !script.IsWrongType(reply.Err) {
+		n.after = append(n.after, func() {
+			n.Log.Warn("holdfast: the place of a waiter that left could not be given up; it ends by itself", "name", n.title, "cause", reply.Err)
+		})
+	}
+}
+
+// unsubscribe ends the subscription of one in a Queue that is in, or gone.
+func (n *name) unsubscribe(w *waiter) {
+	n.mu.Lock()
+	sub := w.sub
+	n.mu.Unlock()
+	if sub != nil {
+		sub.Close()
+	}
+}
+
+// askNow has Redis asked for one in a Queue, who may be next.
+func (n *name) askNow(w *waiter) {
+	n.mu.Lock()
+	defer n.unlock()
+	w.askAt, w.woken = time.Time{}, true
+	n.changed()
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"time"
@@ -176,4 +177,29 @@ func (l *Lock) wrongType(ctx context.Context, err error) error {
 		}
 	}
 	return l.Foreign(ctx, err)
+}
+
+// errRefused is what one in line is told that asked once.
+func (n *name) errRefused(w *waiter, left time.Duration) error {
+	if w.handle.Field != "" { // somebody has taken it up before
+		return &errs.NotHeldError{Name: n.title, Reason: errs.Lost}
+	}
+	return n.withHint(w, n.errTaken(left))
+}
+
+func (n *name) errTaken(left time.Duration) error {
+	return &errs.NotAcquiredError{Name: n.title, Remaining: left, Holder: n.takenBy}
+}
+
+// logFailure says that Redis doesn't answer: as a warning after a second, once.
+func (n *name) logFailure(err error) {
+	now, level := time.Now(), slog.LevelDebug
+	if n.failing.IsZero() {
+		n.failing = now
+	} else if !n.warned && now.Sub(n.failing) > time.Second {
+		n.warned, level = true, slog.LevelWarn
+	}
+	n.after = append(n.after, func() {
+		n.Log.Log(context.Background(), level, "holdfast: no answer, sending again", "name", n.title, "cause", err)
+	})
 }

@@ -96,3 +96,22 @@ func (n *name) catchUp() {
 		n.changed()
 	}
 }
+
+// enterAgain lets a caller in that comes from inside. Redis has to confirm it.
+func (n *name) enterAgain(w *waiter, outer *record) {
+	token := int64(0)
+	if w.kind.TokenKey != nil {
+		token = n.token()
+	}
+	r := n.enter(w, outer, token, time.Now())
+	r.lease, r.pending = outer.lease, true // until Redis has answered
+	n.changes = append(n.changes, &change{record: r, waiter: w, lease: w.life(), done: make(chan error, 1)})
+}
+
+// token is that of the holds that are in; 0: none of them is fenced.
+func (n *name) token() (token int64) {
+	for _, r := range n.in {
+		token = max(token, r.token)
+	}
+	return token
+}

@@ -86,24 +86,6 @@ func (n *name) await(ctx context.Context, w *waiter) error {
 	}
 }
 
-// unsubscribe ends the subscription of one in a Queue that is in, or gone.
-func (n *name) unsubscribe(w *waiter) {
-	n.mu.Lock()
-	sub := w.sub
-	n.mu.Unlock()
-	if sub != nil {
-		sub.Close()
-	}
-}
-
-// askNow has Redis asked for one in a Queue, who may be next.
-func (n *name) askNow(w *waiter) {
-	n.mu.Lock()
-	defer n.unlock()
-	w.askAt, w.woken = time.Time{}, true
-	n.changed()
-}
-
 // askOnceMore returns how much longer a caller stays whose time is over: a release may have gone
 // unseen, and a server that has fallen silent since its last answer isn't one that refuses.
 func (n *name) askOnceMore(w *waiter, last *bool) time.Duration {

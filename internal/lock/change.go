@@ -1,0 +1,200 @@
+package lock
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/script"
+)
+
+// change is a release, an extension or a re-entry whose caller waits until Redis has confirmed it.
+type change struct {
+	record *record
+	waiter *waiter       // it has entered again
+	lease  time.Duration // it wants a longer lease
+	ends   time.Time     // the lease that it had: after that the key may be gone by itself
+	fail   error         // what the waiter is told once Redis has forgotten its grant
+	done   chan error    // one slot
+}
+
+// confirm waits for Redis' answer to a change. over: the caller's context had ended before,
+// which doesn't keep it from releasing. Nor does the end of a hold that the context comes
+// from.
+func (n *name) confirm(ctx context.Context, w *change, what string, over bool) error {
+	select {
+	case err := <-w.done:
+		return n.explainAnswer(what, err)
+	default:
+	}
+	until := time.Now().Add(n.Patience)
+	timer := time.NewTimer(n.Patience)
+	defer timer.Stop()
+	leave := ctx.Done()
+	if over {
+		leave = nil
+	}
+	for {
+		select {
+		case err := <-w.done:
+			return n.explainAnswer(what, err)
+		case <-leave:
+			if cause := context.Cause(ctx); errors.Is(cause, errs.ErrReleased) || errors.Is(cause, errs.ErrLost) {
+				leave = nil
+				if deadline, ok := ctx.Deadline(); ok && deadline.Before(until) { // of its caller's
+					timer.Reset(time.Until(deadline))
+				}
+				continue
+			}
+			return fmt.Errorf("%w: %s %s: %w (%w)", errs.ErrUncertain, what, errs.Quote(n.title), script.ContextError(ctx), n.lastFailure())
+		case <-timer.C:
+			return fmt.Errorf("%w: %s %s: %w", errs.ErrUncertain, what, errs.Quote(n.title), n.lastFailure())
+		case <-n.Tasks.Done():
+			return fmt.Errorf("%w: %s %s", errs.ErrClosed, what, errs.Quote(n.title))
+		}
+	}
+}
+
+// explainAnswer is Redis' answer to a change, for the caller.
+func (n *name) explainAnswer(what string, err error) error {
+	if err == nil || errors.Is(err, errs.ErrNotHeld) {
+		return err
+	}
+	return fmt.Errorf("holdfast: %s %s: %w", what, errs.Quote(n.title), err)
+}
+
+// lastFailure is why Redis hasn't answered.
+func (n *name) lastFailure() error {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.conversation != nil && n.failure != nil { // else it was answered just now
+		return n.failure
+	}
+	return fmt.Errorf("%w within %v", errs.ErrUnavailable, n.Patience)
+}
+
+// heardKeep takes in what Redis says to the present state.
+func (n *name) heardKeep(c *command, reply script.Reply, a answer) {
+	left := a.remaining()
+	switch {
+	case script.IsWrongType(reply.Err):
+		n.lost(fmt.Errorf("%w: %s: the key holds something else", errs.ErrLost, errs.Quote(n.title)))
+	case reply.Unanswered() && !errors.Is(reply.Err, errs.ErrNotReplicated):
+		n.askAgainForAll()
+		n.mayStand = later(n.mayStand, reply.Asked.Add(c.state.Lease)) // it may last longer there than here
+		n.reads = unknown                                              // see countsAgree
+	case reply.Err != nil:
+		n.reads, n.writes = c.state.Reads, c.state.Writes
+		unconfirmed := errors.Is(reply.Err, errs.ErrNotReplicated)
+		for _, w := range c.changes {
+			switch {
+			case w.waiter != nil && w.fail == nil:
+				n.drop(w.record, reply.Err)
+				n.stopUnused(w.record.lease)
+				w.fail = reply.Err
+				if !unconfirmed {
+					n.finishChange(w, nil)
+				}
+			case unconfirmed && w.lease > 0:
+				n.finishChange(w, fmt.Errorf("%w: %w", errs.ErrUncertain, reply.Err))
+			case !unconfirmed:
+				n.finishChange(w, reply.Err)
+			}
+		}
+		if unconfirmed {
+			n.reads = unknown // see countsAgree
+		}
+	case a.code == done:
+		n.reads, n.writes = c.state.Reads, c.state.Writes
+		n.lasts = later(n.lasts, time.Now().Add(left))
+		if n.kept != nil {
+			n.kept.Extend(reply.Asked, left)
+		}
+		for _, w := range c.changes {
+			switch {
+			case w.fail != nil:
+			case w.waiter != nil && w.record.alive() && w.waiter.isStale(reply.Asked, left):
+				w.waiter.stale++
+				continue // Redis is asked once more
+			case w.waiter != nil && w.record.alive():
+				n.giveLease(w.record, w.waiter, reply.Asked, a)
+				w.waiter.finish(w.record, nil)
+			case w.lease > 0 && w.record.alive():
+				w.record.lease.Extend(reply.Asked, min(left, w.lease))
+				n.Watchdog.Reschedule(w.record.lease)
+			}
+			n.finishChange(w, nil)
+		}
+	default:
+		n.keyIsGone()
+	}
+}
+
+// heardFree takes in what became of a release.
+func (n *name) heardFree(c *command, reply script.Reply, a answer) {
+	if script.IsWrongType(reply.Err) { // nothing of this client's stands there
+		reply.Err, a = nil, answer{code: gone}
+	}
+	if reply.Err != nil {
+		n.doubt = n.doubt || reply.MaybeRan
+		n.askAgainForAll()
+		if !reply.Unanswered() { // refused, and it may be so for a while
+			n.pause = script.Pause(script.MaxPause)
+			n.retryAt = time.Now().Add(script.MaxPause)
+			for _, w := range c.changes {
+				n.finishChange(w, reply.Err)
+			}
+		}
+		return
+	}
+	n.mayStand, n.stays = time.Time{}, 0
+	n.freeAstray()
+	n.settle(c.changes, a.code == done)
+	n.askAt, n.behind = time.Time{}, 0
+	switch {
+	case a.left < 0:
+		n.after = append(n.after, func() { n.Muted(n.key) })
+	case a.left != 1 && n.sub != nil && n.listening, a.left > 0 && n.sub == nil: // others wait, too
+		n.yields = time.Now().Add(othersFirst)
+		n.askAt = n.yields
+		n.behind = int(a.left) - 1
+		if n.sub != nil { // this client counts, too
+			n.behind--
+		}
+	}
+}
+
+// settle tells callers what became of their releases: ours says that the name was this
+// client's until then.
+func (n *name) settle(changes []*change, ours bool) {
+	now := time.Now()
+	for _, w := range slices.Clone(changes) {
+		if ours || n.doubt || now.After(w.ends) {
+			n.finishChange(w, nil)
+		} else {
+			n.finishChange(w, &errs.NotHeldError{Name: n.title, Reason: errs.Lost})
+		}
+	}
+}
+
+// finishChange ends a caller's wait for Redis' answer.
+func (n *name) finishChange(w *change, err error) {
+	if i := slices.Index(n.changes, w); i >= 0 {
+		if i == 0 { // as nearly always
+			n.changes = n.changes[1:]
+		} else {
+			n.changes = slices.Delete(slices.Clone(n.changes), i, i+1)
+		}
+		if errors.Is(err, errs.ErrLost) && w.record != nil && errors.Is(w.record.over, errs.ErrReleased) { // it was lost before
+			w.record.over = errs.ErrLost
+			n.remember(w.record, errs.Lost)
+		}
+		if w.fail != nil && w.waiter != nil {
+			w.waiter.finish(nil, w.fail)
+		}
+		w.done <- err
+	}
+}
