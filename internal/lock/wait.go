@@ -31,70 +31,49 @@ func (n *name) await(ctx context.Context, w *waiter) error {
 		}
 		return w.err
 	}
-	over := time.Time{} // zero: only the context ends the wait
+	var over <-chan time.Time // nil: only the context ends the wait
 	switch {
 	case w.once:
-		over = w.began.Add(n.Patience)
+		over = time.After(n.Patience - time.Since(w.began))
 	case w.limit > 0:
-		over = w.began.Add(w.limit)
+		over = time.After(w.limit - time.Since(w.began))
 	}
-	queued, ready, wake := w.queued, (<-chan struct{})(nil), (<-chan struct{})(nil)
-	warned, last := false, false
-	timer := time.NewTimer(itself)
-	defer timer.Stop()
+	var ready, wake <-chan struct{} // in a Queue
+	queued, long, last := w.queued, time.After(itself), false
 	for {
-		next := time.Until(over)
-		if !warned && (over.IsZero() || next > itself) {
-			next = itself
-		}
-		if over.IsZero() && warned {
-			timer.Stop()
-		} else {
-			timer.Reset(next)
-		}
 		select {
 		case <-w.done:
 			return w.err
 		case <-queued:
 			queued, ready, wake = nil, w.sub.Ready(), w.sub.Wake()
-			continue
 		case <-ready:
 			ready = nil
 			n.askNow(w)
-			continue
 		case <-wake:
 			n.askNow(w)
-			continue
 		case <-ctx.Done():
 			return n.giveUp(w, n.errLeft(ctx, w))
 		case <-n.Loop.Closed:
 			return n.giveUp(w, n.errLeft(ctx, w))
-		case <-timer.C:
-		}
-		if now := time.Now(); over.IsZero() || now.Before(over) {
-			if !warned {
-				warned = true
-				n.warnItself(w)
+		case <-long:
+			n.warnItself(w)
+		case <-over:
+			if !last {
+				if more := n.askOnceMore(w); more > 0 {
+					over, last = time.After(more), true
+					continue
+				}
 			}
-			continue
+			return n.giveUp(w, func() error { return n.errOver(w) })
 		}
-		if more := n.askOnceMore(w, &last); more > 0 {
-			over = time.Now().Add(more)
-			continue
-		}
-		return n.giveUp(w, func() error { return n.errOver(w) })
 	}
 }
 
 // askOnceMore returns how much longer a caller stays whose time is over: a release may have gone
 // unseen, and a server that has fallen silent since its last answer isn't one that refuses.
-func (n *name) askOnceMore(w *waiter, last *bool) time.Duration {
+func (n *name) askOnceMore(w *waiter) time.Duration {
 	n.mu.Lock()
 	defer n.unlock()
-	if *last {
-		return 0
-	}
-	*last = true
 	if w.once || n.keptOut(w) {
 		return 0
 	}
