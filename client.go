@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"reflect"
 	"sync"
 	"time"
 
@@ -72,7 +71,7 @@ type Client struct {
 // commands go (CLIENT INFO): go-redis leaves its subscriptions at a master that was
 // replaced.
 func New(rdb redis.UniversalClient, opts ...Option) (*Client, error) {
-	if v := reflect.ValueOf(rdb); rdb == nil || v.Kind() == reflect.Pointer && v.IsNil() {
+	if errs.IsNil(rdb) {
 		return nil, errs.Invalid("New was given a nil go-redis client: pass the result of redis.NewClient")
 	}
 	if _, ring := rdb.(*redis.Ring); ring {

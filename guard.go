@@ -26,7 +26,7 @@ func Guard[Req, Resp any](c *Client, key func(Req) string, fn func(context.Conte
 }
 
 // GuardWith is Guard for any kind of lock: the one that lock returns for a request. With a
-// FencedLock fn finds its token by rlock.FromContext(ctx).
+// FencedLock fn finds its token by rlock.FromContext(ctx). A nil lock is ErrInvalid.
 //
 //	holdfast.GuardWith(func(r Transfer) rlock.Locker { return client.FencedLock("account:" + r.From) }, transfer)
 func GuardWith[Req, Resp any](lock func(Req) rlock.Locker, fn func(context.Context, Req) (Resp, error), opts ...rlock.Option) func(context.Context, Req) (Resp, error) {
@@ -37,7 +37,11 @@ func GuardWith[Req, Resp any](lock func(Req) rlock.Locker, fn func(context.Conte
 		if err := checkContext(ctx, "Guard"); err != nil {
 			return resp, err
 		}
-		err = lock(req).Do(ctx, func(ctx context.Context) (err error) {
+		l := lock(req)
+		if errs.IsNil(l) {
+			return resp, errs.Invalid("GuardWith got no lock for a request: return one for each")
+		}
+		err = l.Do(ctx, func(ctx context.Context) (err error) {
 			resp, err = fn(ctx, req)
 			return err
 		}, hold.CallerAt(1).AddTo(opts)...)

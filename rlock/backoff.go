@@ -3,7 +3,6 @@ package rlock
 import (
 	"math"
 	"math/rand/v2"
-	"reflect"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
@@ -83,7 +82,7 @@ func (b ConstantBackoff) check() error {
 
 // backoff checks b, and puts the default in place of none.
 func backoff(b Backoff) (Backoff, error) {
-	if v := reflect.ValueOf(b); b == nil || v.Kind() == reflect.Pointer && v.IsNil() {
+	if errs.IsNil(b) {
 		return ExponentialBackoff{}, nil
 	}
 	if c, ok := b.(interface{ check() error }); ok {

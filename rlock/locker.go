@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
 )
 
@@ -76,12 +77,15 @@ type Locker interface {
 	// if fn panics.
 	//
 	// Errors: those of Lock, and fn didn't run; else that of fn, joined with that of Unlock:
-	// ErrLost if the hold ended before fn did.
+	// ErrLost if the hold ended before fn did. A nil fn is ErrInvalid.
 	Do(ctx context.Context, fn func(ctx context.Context) error, opts ...Option) error
 }
 
 // do is Do for any Locker.
 func do(ctx context.Context, l Locker, fn func(ctx context.Context) error, opts []Option) (err error) {
+	if fn == nil {
+		return errs.Invalid("run under lock %s: the function is nil: pass the work to do", errs.Quote(l.Name()))
+	}
 	h, err := l.Lock(ctx, hold.CallerAt(2).AddTo(opts)...)
 	if err != nil {
 		return err

@@ -21,7 +21,7 @@ type member struct {
 func locate(locks []Locker) ([]member, error) {
 	ms := make([]member, len(locks))
 	for i, l := range locks {
-		if v := reflect.ValueOf(l); l == nil || v.Kind() == reflect.Pointer && v.IsNil() {
+		if errs.IsNil(l) {
 			return nil, errs.Invalid("lock number %d of several is nil: give it locks only", i+1)
 		}
 		ms[i].Locker = l
@@ -41,7 +41,7 @@ func (l *single) site() hold.Site { return l.m.Site() }
 func joinNames(locks []Locker) string {
 	names := make([]string, 0, len(locks))
 	for _, l := range locks {
-		if v := reflect.ValueOf(l); l != nil && (v.Kind() != reflect.Pointer || !v.IsNil()) {
+		if !errs.IsNil(l) {
 			names = append(names, l.Name())
 		}
 	}

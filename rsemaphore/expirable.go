@@ -77,8 +77,11 @@ func (e *Expirable) TryAcquire(ctx context.Context, opts ...Option) (*Permit, er
 
 // Do runs fn with Permit.Context while it has a permit, and releases it afterwards, also if fn
 // panics. Errors: those of Acquire, and fn didn't run; else that of fn, joined with that of the
-// release: ErrLost if the permit was gone before fn ended.
+// release: ErrLost if the permit was gone before fn ended. A nil fn is ErrInvalid.
 func (e *Expirable) Do(ctx context.Context, fn func(ctx context.Context) error, opts ...Option) (err error) {
+	if fn == nil {
+		return errs.Invalid("run with a permit of %s: the function is nil: pass the work to do", errs.Quote(e.Name()))
+	}
 	p, err := e.Acquire(ctx, opts...)
 	if err != nil {
 		return err

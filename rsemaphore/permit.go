@@ -34,7 +34,7 @@ func newPermit(ctx context.Context, r *record) *Permit {
 // forgotten logs a permit whose last reference is gone: it stays taken.
 func (r *record) forgotten() {
 	if r.notHeld() == nil {
-		r.c.Log.Error("holdfast: a permit was dropped without Release: it stays taken until the client is closed", "name", r.lease.Name, "permit", r.lease.Field)
+		r.c.Log.Error("holdfast: a permit was dropped without Release: it stays taken until it is released by its id, or the client is closed", "name", r.lease.Name, "permit", r.lease.Field)
 	}
 }
 

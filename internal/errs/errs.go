@@ -5,6 +5,7 @@ package errs
 import (
 	"errors"
 	"fmt"
+	"reflect"
 	"strings"
 	"time"
 )
@@ -135,6 +136,12 @@ func (e *NotReplicatedError) Is(target error) bool { return target == ErrNotRepl
 // Invalid makes an ErrInvalid whose text says what is wrong and how to mend it.
 func Invalid(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", ErrInvalid, fmt.Sprintf(format, args...))
+}
+
+// IsNil reports whether an argument is nil, or a pointer that is.
+func IsNil(arg any) bool {
+	v := reflect.ValueOf(arg)
+	return arg == nil || v.Kind() == reflect.Pointer && v.IsNil()
 }
 
 // maxQuoted keeps a 64 KiB name from filling a log line.

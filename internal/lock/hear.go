@@ -140,22 +140,22 @@ func (n *name) takeFailed(c *command, reply script.Reply) {
 		n.doubt = true        // it may have ended what this client had before
 		n.askAt = time.Time{} // a caller that waits gets what it may have taken
 	}
-	i := slices.Index(n.line, w)
+	i, err := slices.Index(n.line, w), n.explainAnswer("lock", reply.Err)
 	switch {
-	case errors.Is(reply.Err, errs.ErrNotReplicated) && i >= 0 && w.handle.Field != "": // the handle stays good
+	case errors.Is(err, errs.ErrNotReplicated) && i >= 0 && w.handle.Field != "": // the handle stays good
 		n.line = slices.Delete(n.line, i, i+1)
-		n.putBack(w, reply.Err)
-	case (errors.Is(reply.Err, errs.ErrNotReplicated) || reply.HalfRan) && i >= 0: // nothing is left when the caller learns of it
+		n.putBack(w, err)
+	case (errors.Is(err, errs.ErrNotReplicated) || reply.HalfRan) && i >= 0: // nothing is left when the caller learns of it
 		n.line = slices.Delete(n.line, i, i+1)
 		if w.queued != nil {
-			w.fail = reply.Err
+			w.fail = err
 			n.departed = append(n.departed, w)
 			break
 		}
-		n.changes = append(n.changes, &change{waiter: w, fail: reply.Err, done: make(chan error, 1)})
+		n.changes = append(n.changes, &change{waiter: w, fail: err, done: make(chan error, 1)})
 	case !reply.Unanswered(),
-		errors.Is(reply.Err, errs.ErrDenied) && time.Since(n.failing) > n.Patience: // an error that nobody knows stays
-		n.refuse(w, reply.Err)
+		errors.Is(err, errs.ErrDenied) && time.Since(n.failing) > n.Patience: // an error that nobody knows stays
+		n.refuse(w, err)
 	}
 }
 

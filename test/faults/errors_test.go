@@ -430,3 +430,41 @@ func TestForceUnlockFromInside(t *testing.T) {
 		require.ErrorIs(t, context.Cause(h.Context()), holdfast.ErrLost)
 	}
 }
+
+// Where there is nothing to run, or nothing to lock, the call says so, and takes nothing.
+func TestNothingToRunOrToLock(t *testing.T) {
+	t.Parallel()
+	c := connect(t, holdfast.WithObserver(func(e holdfast.Event) { t.Errorf("%T", e) }))
+	l, permits := c.Lock(t.Name()), c.ExpirableSemaphore(t.Name()+"-permits")
+	require.NoError(t, permits.SetPermits(t.Context(), 1))
+	guarded := func(l rlock.Locker) error {
+		run := func(context.Context, int) (int, error) { return 0, nil }
+		_, err := holdfast.GuardWith(func(int) rlock.Locker { return l }, run)(t.Context(), 0)
+		return err
+	}
+	for what, call := range map[string]func() error{
+		"lock":          func() error { return l.Do(t.Context(), nil) },
+		"multi lock":    func() error { return c.MultiLock(l).Do(t.Context(), nil) },
+		"quorum":        func() error { return rlock.Quorum(l).Do(t.Context(), nil) },
+		"permit":        func() error { return permits.Do(t.Context(), nil) },
+		"no lock":       func() error { return guarded(nil) },
+		"a nil pointer": func() error { return guarded((*rlock.Lock)(nil)) },
+	} {
+		t.Run(what, func(t *testing.T) {
+			require.NotPanics(t, func() { require.ErrorIs(t, call(), holdfast.ErrInvalid) })
+		})
+	}
+}
+
+// What Redis refuses says which lock was asked for.
+func TestRefusalNamesTheLock(t *testing.T) {
+	t.Parallel()
+	rdb := redistest.Start(t).Client(t)
+	require.NoError(t, rdb.ConfigSet(t.Context(), "maxmemory", "1").Err())
+	c := newClient(t, rdb)
+	for _, l := range []rlock.Locker{c.Lock("order:17"), c.FencedLock("order:17")} {
+		_, err := l.TryLock(t.Context())
+		require.ErrorIs(t, err, holdfast.ErrDenied)
+		require.ErrorContains(t, err, `lock "order:17"`)
+	}
+}
