@@ -58,7 +58,7 @@ func (n *name) confirm(ctx context.Context, w *change, what string, over bool) e
 	}
 }
 
-// explainAnswer is Redis' answer to a change, for the caller.
+// explainAnswer is what became of a command, for the caller.
 func (n *name) explainAnswer(what string, err error) error {
 	if err == nil || errors.Is(err, errs.ErrNotHeld) {
 		return err
@@ -94,7 +94,7 @@ func (n *name) heardKeep(c *command, reply script.Reply, a answer) {
 			case w.waiter != nil && w.fail == nil:
 				n.drop(w.record, reply.Err)
 				n.stopUnused(w.record.lease)
-				w.fail = reply.Err
+				w.fail = n.explainAnswer("lock", reply.Err)
 				if !unconfirmed {
 					n.finishChange(w, nil)
 				}

@@ -29,7 +29,7 @@ type Step struct {
 }
 
 // Do has something done to the object, once, and returns the answer. After an error d says what becomes of it:
-// what is Delivered is sent also if ctx has ended before. Errors: ErrUncertain if it
+// Dropped, or Delivered, which is sent also if ctx has ended before. Errors: ErrUncertain if it
 // may have run but no answer came, with the context's error if that ended; ErrUnavailable
 // if it hasn't run; ErrDenied; ErrInvalid if the key holds something else; ErrClosed; the
 // context's.

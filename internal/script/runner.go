@@ -152,6 +152,7 @@ type Reply struct {
 }
 
 // Unanswered reports whether there was no answer, or one that means "later": another copy may have one.
+// A grant that replicas haven't confirmed counts, too.
 func (r Reply) Unanswered() bool { return r.Err != nil && (r.MaybeRan || Temporary(r.Err)) }
 
 // Int is the answer as a number. Scripts of this module answer numbers.

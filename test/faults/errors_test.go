@@ -460,10 +460,13 @@ func TestNothingToRunOrToLock(t *testing.T) {
 func TestRefusalNamesTheLock(t *testing.T) {
 	t.Parallel()
 	rdb := redistest.Start(t).Client(t)
-	require.NoError(t, rdb.ConfigSet(t.Context(), "maxmemory", "1").Err())
-	c := newClient(t, rdb)
-	for _, l := range []rlock.Locker{c.Lock("order:17"), c.FencedLock("order:17")} {
-		_, err := l.TryLock(t.Context())
+	l := newClient(t, rdb).Lock("order:17")
+	other := newClient(t, rdb).Lock("order:17")
+	h, err := l.Lock(t.Context())
+	require.NoError(t, err)
+	require.NoError(t, rdb.Do(t.Context(), "acl", "setuser", "default", "-@scripting").Err())
+	for _, l := range []rlock.Locker{other, l} { // the second enters again
+		_, err := l.TryLock(h.Context(), holdfast.Lease(never))
 		require.ErrorIs(t, err, holdfast.ErrDenied)
 		require.ErrorContains(t, err, `lock "order:17"`)
 	}
