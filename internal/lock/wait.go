@@ -40,6 +40,9 @@ func (n *name) await(ctx context.Context, w *waiter) error {
 	}
 	var ready, wake <-chan struct{} // in a Queue
 	queued, long, last := w.queued, time.After(itself), false
+	if w.limit > 0 && w.limit <= itself {
+		long = nil // its error says it
+	}
 	for {
 		select {
 		case <-w.done:
