@@ -116,10 +116,7 @@ func (f tlsFiles) apply(cfg *tls.Config, many bool) error {
 		}
 	} else if !cfg.InsecureSkipVerify {
 		// Else the first handshake reads them, hundreds of files, in the time of a command.
-		var err error
-		if cfg.RootCAs, err = x509.SystemCertPool(); err != nil {
-			return errs.Invalid("the system's root certificates can't be read, name others by tls_ca_file: %v", err)
-		}
+		_, _ = x509.SystemCertPool() // Go keeps the result: a handshake tells the error
 	}
 	switch {
 	case f.cert == "" && f.key == "":
