@@ -33,6 +33,7 @@ func NewLock(s *hold.Services, name string, opts ...LockOption) *Lock {
 // plainKind is the re-entrant lock.
 var plainKind = &lock.Kind{
 	ID:      "lock",
+	Mode:    lock.Write,
 	Channel: channel,
 	Take: func(s lock.State) script.Call {
 		return script.NewCall(takeScript, []string{s.Key}, s.Holder, s.Until, s.Lease.Milliseconds(), s.Writes)

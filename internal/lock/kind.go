@@ -10,6 +10,15 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
+// Mode is how a name is held.
+type Mode int
+
+// The two modes. An exclusive lock writes.
+const (
+	Write Mode = iota
+	Read
+)
+
 // Kind is one kind of lock: its scripts, and what it needs besides.
 type Kind struct {
 	// ID names the kind in handles and events.

@@ -219,15 +219,6 @@ func (ns *names) all() []*name {
 	return slices.Collect(maps.Values(ns.byKey))
 }
 
-// Mode is how a name is held.
-type Mode int
-
-// The two modes. An exclusive lock writes.
-const (
-	Write Mode = iota
-	Read
-)
-
 // record is one hold, as this client knows it. The name's mutex guards what follows its
 // empty line.
 type record struct {
