@@ -133,19 +133,19 @@ func releaseAll(ctx context.Context, holds []*Hold) []error {
 // verdict is the outcome of something that was done to each member: a success if it was
 // one for as many as needed.
 func verdict(need int, each []error) error {
-	done, lost := 0, 0
+	done, gone := 0, 0
 	for _, err := range each {
 		switch {
 		case err == nil:
 			done++
-		case errors.Is(err, errs.ErrLost):
-			lost++
+		case errors.Is(err, errs.ErrLost), errors.Is(err, errs.ErrNotHeld):
+			gone++
 		}
 	}
 	if done >= need {
 		return nil
 	}
-	if len(each)-lost >= need { // enough of them may be held
+	if len(each)-gone >= need { // enough of them may be held
 		each = slices.DeleteFunc(each, func(err error) bool { return errors.Is(err, errs.ErrLost) })
 	}
 	return lossFirst(each)

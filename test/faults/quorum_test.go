@@ -205,3 +205,20 @@ func TestQuorumInvalid(t *testing.T) {
 	}
 	require.Empty(t, leftKeys(t, server.Client(t), n))
 }
+
+// With a bare majority one loss is the loss of all: the member that was never taken doesn't make up for it.
+func TestQuorumLosesABareMajority(t *testing.T) {
+	t.Parallel()
+	f := newThree(t)
+	other, err := f.locks[2].Lock(t.Context())
+	require.NoError(t, err)
+	ctx := holdfast.WithOwner(t.Context())
+	h, err := f.quorum.Lock(ctx)
+	require.NoError(t, err)
+	_, err = f.locks[0].ForceUnlock(t.Context())
+	require.NoError(t, err)
+	locktest.RequireLost(t, h)
+	require.ErrorIs(t, rlock.Quorum(f.locks...).Unlock(ctx), holdfast.ErrLost)
+	require.ErrorIs(t, f.quorum.Unlock(ctx), holdfast.ErrLost)
+	require.NoError(t, other.Unlock(t.Context()))
+}
