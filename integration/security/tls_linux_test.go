@@ -1,0 +1,32 @@
+package security
+
+import (
+	"os"
+	"os/exec"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// Open reads the system's roots. On a starved machine that takes seconds, which the first
+// command doesn't have.
+func TestTLSRootsAreReadByOpen(t *testing.T) {
+	const fresh = "HOLDFAST_TEST_FRESH_PROCESS" // a process reads them once
+	if os.Getenv(fresh) == "" {
+		again := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
+		again.Env = append(os.Environ(), fresh+"=1")
+		out, err := again.CombinedOutput()
+		require.NoError(t, err, "%s", out)
+		return
+	}
+	ca := newAuthority(t, "authority")
+	s := startTLS(t, ca, ca.issue(t, "server", true, tomorrow()), "--requirepass", password)
+	p := trusting(ca, ca.issue(t, "client", false, tomorrow()))
+	delete(p, "tls_ca_file")
+	t.Setenv("SSL_CERT_FILE", ca.file)
+	c := open(t, s.url("rediss", s.addr, p))
+	require.NoError(t, os.Remove(ca.file))
+	h, err := c.Lock("n").Lock(within(t, prompt))
+	require.NoError(t, err)
+	require.NoError(t, h.Unlock(within(t, prompt)))
+}
