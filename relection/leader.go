@@ -3,7 +3,7 @@ package relection
 import (
 	"cmp"
 	"context"
-	_ "embed"
+	"embed"
 	"fmt"
 	"iter"
 	"strconv"
@@ -16,14 +16,12 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
-var (
-	//go:embed proclaim.lua
-	proclaimSrc string
-	//go:embed leader.lua
-	leaderSrc string
+//go:embed *.lua
+var lua embed.FS
 
-	proclaimScript = script.New("proclaim.lua", proclaimSrc)
-	leaderScript   = script.New("leader.lua", leaderSrc)
+var (
+	proclaimScript = script.Load(lua, "proclaim.lua")
+	leaderScript   = script.Load(lua, "leader.lua")
 )
 
 // Leader is who leads. The zero value stands for nobody.

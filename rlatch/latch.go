@@ -3,7 +3,7 @@ package rlatch
 import (
 	"cmp"
 	"context"
-	_ "embed"
+	"embed"
 	"errors"
 	"fmt"
 	"strconv"
@@ -51,20 +51,12 @@ func NewLatch(s *hold.Services, name string) *Latch {
 	return l
 }
 
-var (
-	//go:embed await.lua
-	awaitSrc string
-	//go:embed count.lua
-	countSrc string
-	//go:embed countdown.lua
-	countDownSrc string
-	//go:embed delete.lua
-	deleteSrc string
-	//go:embed set.lua
-	setSrc string
+//go:embed *.lua
+var lua embed.FS
 
-	awaitScript = script.New("await.lua", awaitSrc)
-	latchScript = numbered.NewScript("count.lua", countSrc, countDownSrc, deleteSrc, setSrc)
+var (
+	awaitScript = script.Load(lua, "await.lua")
+	latchScript = numbered.NewScript("count.lua", script.Read(lua, "count.lua", "countdown.lua", "delete.lua", "set.lua"))
 )
 
 // Answers of the scripts.

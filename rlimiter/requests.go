@@ -2,7 +2,7 @@ package rlimiter
 
 import (
 	"crypto/rand"
-	_ "embed"
+	"embed"
 	"encoding/binary"
 
 	"github.com/holdfast-go/holdfast/internal/numbered"
@@ -12,26 +12,12 @@ import (
 
 // One function per operation: the places of KEYS and ARGV are known here alone.
 
-var (
-	//go:embed window.lua
-	windowSrc string
-	//go:embed acquire.lua
-	acquireSrc string
-	//go:embed undo.lua
-	undoSrc string
-	//go:embed release.lua
-	releaseSrc string
-	//go:embed available.lua
-	availableSrc string
-	//go:embed rate.lua
-	rateSrc string
-	//go:embed expire.lua
-	expireSrc string
-	//go:embed delete.lua
-	deleteSrc string
+//go:embed *.lua
+var lua embed.FS
 
-	limiterScript   = numbered.NewScript("limiter.lua", windowSrc, acquireSrc, undoSrc, releaseSrc, rateSrc, expireSrc, deleteSrc)
-	availableScript = script.New("available.lua", windowSrc+availableSrc)
+var (
+	limiterScript   = numbered.NewScript("limiter.lua", script.Read(lua, "window.lua", "acquire.lua", "undo.lua", "release.lua", "rate.lua", "expire.lua", "delete.lua"))
+	availableScript = script.Load(lua, "window.lua", "available.lua")
 )
 
 // newMember makes up what a grant of n permits is called in the sorted set: Lua's struct

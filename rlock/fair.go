@@ -1,7 +1,6 @@
 package rlock
 
 import (
-	_ "embed"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/hold"
@@ -35,21 +34,10 @@ func NewFairLock(s *hold.Services, name string, opts ...LockOption) *FairLock {
 }
 
 var (
-	//go:embed queue.lua
-	queueSrc string
-	//go:embed take_fair.lua
-	takeFairSrc string
-	//go:embed free_fair.lua
-	freeFairSrc string
-	//go:embed force_fair.lua
-	forceFairSrc string
-	//go:embed leave.lua
-	leaveSrc string
-
-	takeFairScript  = script.New("take_fair.lua", holderSrc+queueSrc+takeFairSrc)
-	freeFairScript  = script.New("free_fair.lua", holderSrc+queueSrc+freeFairSrc)
-	forceFairScript = script.New("force_fair.lua", holderSrc+queueSrc+forceFairSrc)
-	leaveScript     = script.New("leave.lua", holderSrc+queueSrc+leaveSrc)
+	takeFairScript  = script.Load(lua, "holder.lua", "queue.lua", "take_fair.lua")
+	freeFairScript  = script.Load(lua, "holder.lua", "queue.lua", "free_fair.lua")
+	forceFairScript = script.Load(lua, "holder.lua", "queue.lua", "force_fair.lua")
+	leaveScript     = script.Load(lua, "holder.lua", "queue.lua", "leave.lua")
 )
 
 const (

@@ -2,7 +2,6 @@ package rlock
 
 import (
 	"context"
-	_ "embed"
 	"errors"
 	"strconv"
 
@@ -109,16 +108,7 @@ func (l *FencedLock) DeleteToken(ctx context.Context) (bool, error) {
 }
 
 var (
-	//go:embed token.lua
-	tokenSrc string
-	//go:embed take_fenced.lua
-	takeFencedSrc string
-	//go:embed raise_token.lua
-	raiseTokenSrc string
-	//go:embed delete_token.lua
-	deleteTokenSrc string
-
-	takeFencedScript  = script.New("take_fenced.lua", holderSrc+tokenSrc+takeFencedSrc)
-	raiseTokenScript  = script.New("raise_token.lua", holderSrc+tokenSrc+raiseTokenSrc)
-	deleteTokenScript = script.New("delete_token.lua", holderSrc+tokenSrc+deleteTokenSrc)
+	takeFencedScript  = script.Load(lua, "holder.lua", "token.lua", "take_fenced.lua")
+	raiseTokenScript  = script.Load(lua, "holder.lua", "token.lua", "raise_token.lua")
+	deleteTokenScript = script.Load(lua, "holder.lua", "token.lua", "delete_token.lua")
 )

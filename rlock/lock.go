@@ -2,7 +2,7 @@ package rlock
 
 import (
 	"context"
-	_ "embed"
+	"embed"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/hold"
@@ -58,31 +58,17 @@ var plainKind = &lock.Kind{
 	Renewal: renewal,
 }
 
-var (
-	//go:embed holder.lua
-	holderSrc string
-	//go:embed take.lua
-	takeSrc string
-	//go:embed keep.lua
-	keepSrc string
-	//go:embed free.lua
-	freeSrc string
-	//go:embed force.lua
-	forceSrc string
-	//go:embed pass.lua
-	passSrc string
-	//go:embed renew.lua
-	renewSrc string
-	//go:embed look.lua
-	lookSrc string
+//go:embed *.lua
+var lua embed.FS
 
-	takeScript  = script.New("take.lua", holderSrc+takeSrc)
-	keepScript  = script.New("keep.lua", holderSrc+keepSrc)
-	freeScript  = script.New("free.lua", holderSrc+freeSrc)
-	forceScript = script.New("force.lua", holderSrc+forceSrc)
-	passScript  = script.New("pass.lua", holderSrc+passSrc)
-	renewScript = script.New("renew.lua", renewSrc)
-	lookScript  = script.New("look.lua", holderSrc+lookSrc)
+var (
+	takeScript  = script.Load(lua, "holder.lua", "take.lua")
+	keepScript  = script.Load(lua, "holder.lua", "keep.lua")
+	freeScript  = script.Load(lua, "holder.lua", "free.lua")
+	forceScript = script.Load(lua, "holder.lua", "force.lua")
+	passScript  = script.Load(lua, "holder.lua", "pass.lua")
+	renewScript = script.Load(lua, "renew.lua")
+	lookScript  = script.Load(lua, "holder.lua", "look.lua")
 )
 
 // channel is the one that Redisson publishes on.

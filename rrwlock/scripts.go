@@ -2,7 +2,7 @@ package rrwlock
 
 import (
 	"context"
-	_ "embed"
+	"embed"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -22,34 +22,18 @@ const (
 	readersTurn = time.Second
 )
 
-var (
-	//go:embed readers.lua
-	readersSrc string
-	//go:embed take.lua
-	takeSrc string
-	//go:embed keep.lua
-	keepSrc string
-	//go:embed free.lua
-	freeSrc string
-	//go:embed force.lua
-	forceSrc string
-	//go:embed pass.lua
-	passSrc string
-	//go:embed leave.lua
-	leaveSrc string
-	//go:embed renew.lua
-	renewSrc string
-	//go:embed look.lua
-	lookSrc string
+//go:embed *.lua
+var lua embed.FS
 
-	takeScript  = script.New("take.lua", readersSrc+takeSrc)
-	keepScript  = script.New("keep.lua", readersSrc+keepSrc)
-	freeScript  = script.New("free.lua", readersSrc+freeSrc)
-	forceScript = script.New("force.lua", readersSrc+forceSrc)
-	passScript  = script.New("pass.lua", readersSrc+passSrc)
-	leaveScript = script.New("leave.lua", readersSrc+leaveSrc)
-	renewScript = script.New("renew.lua", readersSrc+renewSrc)
-	lookScript  = script.New("look.lua", readersSrc+lookSrc)
+var (
+	takeScript  = script.Load(lua, "readers.lua", "take.lua")
+	keepScript  = script.Load(lua, "readers.lua", "keep.lua")
+	freeScript  = script.Load(lua, "readers.lua", "free.lua")
+	forceScript = script.Load(lua, "readers.lua", "force.lua")
+	passScript  = script.Load(lua, "readers.lua", "pass.lua")
+	leaveScript = script.Load(lua, "readers.lua", "leave.lua")
+	renewScript = script.Load(lua, "readers.lua", "renew.lua")
+	lookScript  = script.Load(lua, "readers.lua", "look.lua")
 )
 
 // Handles are of one of two kinds.

@@ -2,7 +2,7 @@ package rsemaphore
 
 import (
 	"context"
-	_ "embed"
+	"embed"
 	"errors"
 	"fmt"
 	"strconv"
@@ -19,22 +19,12 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
-var (
-	//go:embed number.lua
-	numberSrc string
-	//go:embed add.lua
-	addSrc string
-	//go:embed set.lua
-	setSrc string
-	//go:embed expire.lua
-	expireSrc string
-	//go:embed delete.lua
-	deleteSrc string
-)
+//go:embed *.lua
+var lua embed.FS
 
 // counting makes a script of the operations that both kinds have, and of those in files.
 func counting(name string, files ...string) *script.Script {
-	return numbered.NewScript(name, append([]string{numberSrc, addSrc, setSrc, expireSrc, deleteSrc}, files...)...)
+	return numbered.NewScript(name, script.Read(lua, "number.lua", "add.lua", "set.lua", "expire.lua", "delete.lua")+script.Read(lua, files...))
 }
 
 // Answers of the scripts that change a number.

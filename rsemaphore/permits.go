@@ -3,7 +3,6 @@ package rsemaphore
 import (
 	"context"
 	"crypto/rand"
-	_ "embed"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -22,31 +21,12 @@ import (
 )
 
 var (
-	//go:embed expired.lua
-	expiredSrc string
-	//go:embed permits_acquire.lua
-	acquirePermitsSrc string
-	//go:embed permits_release.lua
-	releasePermitsSrc string
-	//go:embed permits_missing.lua
-	missingPermitsSrc string
-	//go:embed permits_extend.lua
-	extendPermitSrc string
-	//go:embed permits_resume.lua
-	resumePermitSrc string
-	//go:embed permits_set.lua
-	setPermitsSrc string
-	//go:embed permits_renew.lua
-	renewPermitsSrc string
-	//go:embed permits_look.lua
-	lookSrc string
-
 	permitsScript = counting(
-		"permits", expiredSrc, acquirePermitsSrc, releasePermitsSrc, missingPermitsSrc,
-		extendPermitSrc, resumePermitSrc, setPermitsSrc,
+		"permits", "expired.lua", "permits_acquire.lua", "permits_release.lua", "permits_missing.lua",
+		"permits_extend.lua", "permits_resume.lua", "permits_set.lua",
 	)
-	renewPermits = script.New("permits_renew.lua", renewPermitsSrc)
-	lookScript   = script.New("permits_look.lua", lookSrc)
+	renewPermits = script.Load(lua, "permits_renew.lua")
+	lookScript   = script.Load(lua, "permits_look.lua")
 )
 
 // id is the 16 random bytes by which a permit is known in Redis.

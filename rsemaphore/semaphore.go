@@ -2,7 +2,6 @@ package rsemaphore
 
 import (
 	"context"
-	_ "embed"
 	"errors"
 	"time"
 
@@ -27,14 +26,7 @@ func Wait(d time.Duration) Option { return hold.Wait(d) }
 // as a century; zero and less is ErrInvalid.
 func Lease(d time.Duration) Option { return hold.Lease(d) }
 
-var (
-	//go:embed acquire.lua
-	acquireSrc string
-	//go:embed drain.lua
-	drainSrc string
-
-	semaphoreScript = counting("semaphore", acquireSrc, drainSrc)
-)
+var semaphoreScript = counting("semaphore", "acquire.lua", "drain.lua")
 
 // Answers of acquire.lua.
 const (

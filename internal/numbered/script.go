@@ -1,29 +1,23 @@
 package numbered
 
 import (
-	_ "embed"
+	"embed"
 	"strconv"
 	"strings"
 
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
-var (
-	//go:embed record.lua
-	recordSrc string
-	//go:embed perform.lua
-	performSrc string
-	//go:embed forget.lua
-	forgetSrc string
+//go:embed *.lua
+var lua embed.FS
 
-	forgetScript = script.New("forget.lua", forgetSrc)
-)
+var forgetScript = script.Load(lua, "forget.lua")
 
-// NewScript makes a script of the files between record.lua and perform.lua. They
+// NewScript makes a script of the text of files, between record.lua and perform.lua. They
 // define the operations. What may be wanted of one name at the same time stands in one
 // script, so that it can travel in one command.
-func NewScript(name string, files ...string) *script.Script {
-	return script.New(name, recordSrc+strings.Join(files, "")+performSrc)
+func NewScript(name, files string) *script.Script {
+	return script.New(name, script.Read(lua, "record.lua")+files+script.Read(lua, "perform.lua"))
 }
 
 // Answer is what an operation returned.

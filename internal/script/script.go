@@ -6,6 +6,7 @@ package script
 
 import (
 	"crypto/sha1" //nolint:gosec // Redis names scripts by their SHA-1
+	"embed"
 	"encoding/hex"
 	"strings"
 )
@@ -37,6 +38,24 @@ func New(name, src string) *Script {
 	s.publishes = s.plain != s.sharded
 	all = append(all, s)
 	return s
+}
+
+// Load makes a script of files, one behind the other. It has the name of the last one.
+func Load(files embed.FS, names ...string) *Script {
+	return New(names[len(names)-1], Read(files, names...))
+}
+
+// Read returns the text of files, one behind the other. It panics if one is missing: scripts are made when
+// the program starts, so any test shows that.
+func Read(files embed.FS, names ...string) (src string) {
+	for _, name := range names {
+		text, err := files.ReadFile(name)
+		if err != nil {
+			panic(err)
+		}
+		src += string(text)
+	}
+	return src
 }
 
 // all are the scripts of the program. They are made when it starts.
