@@ -154,3 +154,15 @@ func Quote(name string) string {
 	}
 	return fmt.Sprintf("%q… (%d bytes)", name[:maxQuoted], len(name))
 }
+
+// QuoteAll renders keys for an error text: the first dozen, since a batch carries many.
+func QuoteAll(keys []string) string {
+	var quoted []string
+	for i, key := range keys {
+		if i == 12 {
+			return strings.Join(quoted, ", ") + ", …"
+		}
+		quoted = append(quoted, Quote(key))
+	}
+	return strings.Join(quoted, ", ")
+}

@@ -1,12 +1,16 @@
 package script
 
 import (
+	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 
@@ -44,117 +48,128 @@ var temporary = []string{
 }
 
 func fateOf(err error) fate {
-	var reply redis.Error
-	if errors.As(err, &reply) {
-		text := bare(reply)
-		switch {
-		case strings.HasPrefix(text, "NOSCRIPT"):
-			return noScript
-		case hasAnyPrefix(text, temporary):
-			return notYet
-		case hasAnyPrefix(text, refusals), raisedInScript(reply):
-			return refused
-		default:
-			return maybeRan
-		}
-	}
-	var op *net.OpError
 	switch {
-	case errors.Is(err, redis.ErrClosed), distrusted(err):
+	case needsText(err):
+		return noScript
+	case says(err, temporary...):
+		return notYet
+	case says(err, refusals...), raisedInScript(err), errors.Is(err, redis.ErrClosed), distrusted(err):
 		return refused
-	case errors.Is(err, redis.ErrPoolTimeout), errors.Is(err, redis.ErrPoolExhausted), errors.Is(err, errNoConnection),
-		errors.As(err, &op) && op.Op == "dial":
+	case isDial(err), isAny(err, redis.ErrPoolTimeout, redis.ErrPoolExhausted, errNoConnection):
 		return notYet
 	}
 	return maybeRan
 }
 
+// needsText reports whether the server doesn't know the script yet.
+func needsText(err error) bool { return says(err, "NOSCRIPT") }
+
+// isDial reports whether no connection could be made.
+func isDial(err error) bool {
+	op, ok := errors.AsType[*net.OpError](err)
+	return ok && op.Op == "dial"
+}
+
 // distrusted reports whether the two sides of a connection came to no agreement on
 // TLS: asking again would not change that.
 func distrusted(err error) bool {
-	var (
-		cert *tls.CertificateVerificationError // we don't trust the server
-		head tls.RecordHeaderError             // it speaks no TLS
-	)
-	// Without a Conn the record came later, when a command may have run.
-	if errors.As(err, &cert) || errors.As(err, &head) && head.Conn != nil {
-		return true
-	}
-	if err == nil {
-		return false
-	}
-	// An alert of the server's. Their type is not exported.
-	_, alert, ok := strings.Cut(err.Error(), "remote error: tls: ")
-	return ok && hasAnyOf(alert, "certificate", "access denied", "handshake failure", "protocol version")
+	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
+	head, noTLS := errors.AsType[tls.RecordHeaderError](err)       // without a Conn the record came later, when a command may have run
+	_, alert, _ := strings.Cut(err.Error(), "remote error: tls: ") // of the server's: their type is not exported
+	return untrusted || noTLS && head.Conn != nil || hasAnyOf(alert, "certificate", "access denied", "handshake failure", "protocol version")
+}
+
+func isAny(err error, targets ...error) bool {
+	return slices.ContainsFunc(targets, func(target error) bool { return errors.Is(err, target) })
 }
 
 func hasAnyOf(s string, parts ...string) bool {
 	return slices.ContainsFunc(parts, func(p string) bool { return strings.Contains(s, p) })
 }
 
-// isReply reports whether the server, or a proxy, answered with an error.
-func isReply(err error) bool {
-	var reply redis.Error
-	return errors.As(err, &reply)
-}
-
-// bare is the text of an error reply without what Redis 6 puts before an error
-// that was raised inside a script.
-func bare(reply redis.Error) string {
+// said is the text of an error reply, of the server or a proxy, without what Redis 6 puts before an error
+// that was raised inside a script. It is empty for any other error.
+func said(err error) string {
+	reply, ok := errors.AsType[redis.Error](err)
+	if !ok {
+		return ""
+	}
 	text := reply.Error()
-	// The embedded server of tests puts a stack trace around it.
 	if i := strings.Index(text, "WRONGTYPE"); i > 0 && strings.HasPrefix(text, "ERR Error compiling script") {
-		line, _, _ := strings.Cut(text[i:], "\n")
-		return line
+		return text[i:] // the embedded server of tests puts a stack trace around it
 	}
-	if !strings.HasPrefix(text, "ERR Error running script") {
-		return text
-	}
-	if i := strings.LastIndex(text, "@user_script:"); i >= 0 {
-		if _, inner, ok := strings.Cut(text[i+len("@user_script:"):], ": "); ok {
-			return strings.TrimPrefix(inner, "-")
-		}
+	if inner := inRedis6.FindStringSubmatch(text); inner != nil {
+		return inner[1]
 	}
 	return text
 }
 
-func hasAnyPrefix(s string, prefixes []string) bool {
-	for _, p := range prefixes {
-		if len(s) >= len(p) && strings.EqualFold(s[:len(p)], p) { // servers differ in capitals
-			return true
-		}
-	}
-	return false
+// says reports whether err is an error reply that begins in one of these ways.
+func says(err error, prefixes ...string) bool {
+	text := strings.ToUpper(said(err)) // servers differ in capitals
+	return text != "" && slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(text, strings.ToUpper(p)) })
+}
+
+var (
+	inRedis6 = regexp.MustCompile(`(?s)^ERR Error running script.*@user_script:.*?: -?(.*)`)
+	// raisedAt is the line of a script on which an error was raised: the last one that is named.
+	raisedAt = regexp.MustCompile(`(?s).*@user_script: ?(\d+)`)
+	// called is a command in a line of a script.
+	called = regexp.MustCompile(`redis\.p?call\(['"]([A-Za-z]+)['"]`)
+)
+
+// raisedInScript reports whether a line of a script failed. It would fail again.
+func raisedInScript(err error) bool { return said(err) != "" && raisedAt.MatchString(err.Error()) }
+
+// halfRan reports whether a script was stopped where it may have written: by a right
+// that its user lacks, or a value that it didn't expect. What it did before stands. The other errors
+// come at its first write at the latest.
+func halfRan(err error) bool {
+	return raisedInScript(err) && !says(err, "WRONGTYPE", "OOM") && !says(err, temporary...)
 }
 
 // Explain turns go-redis' error into one that a caller can branch on, with the
 // cause in it.
 func Explain(err error) error {
-	var reply redis.Error
 	switch {
 	case errors.Is(err, redis.ErrClosed):
 		return fmt.Errorf("%w: the go-redis client under it was closed: %w", errs.ErrClosed, err)
-	case distrusted(err):
-		return fmt.Errorf("%w: %w", errs.ErrDenied, err)
-	case !errors.As(err, &reply):
+	case said(err) == "" && !distrusted(err), says(err, temporary...):
 		return fmt.Errorf("%w: %w", errs.ErrUnavailable, err)
-	case strings.HasPrefix(bare(reply), "WRONGTYPE"):
+	case says(err, "WRONGTYPE"):
 		return fmt.Errorf("%w: %w", errWrongType, err)
-	case hasAnyPrefix(bare(reply), temporary):
-		return fmt.Errorf("%w: %w", errs.ErrUnavailable, err)
-	case wantsPassword(bare(reply)):
+	case says(err, "NOAUTH", "ERR Protocol error: unauthenticated "): // the second to a request of many words
 		return fmt.Errorf("%w: this server wants a password: redis://user:password@host: %w", errs.ErrDenied, err)
-	case strings.HasPrefix(bare(reply), "WRONGPASS"):
+	case says(err, "WRONGPASS"):
 		return fmt.Errorf("%w: the server knows no such user, or another password: redis://user:password@host (special characters escaped): %w", errs.ErrDenied, err)
-	default:
-		return fmt.Errorf("%w: %w", errs.ErrDenied, err)
 	}
+	return fmt.Errorf("%w: %w", errs.ErrDenied, err)
 }
 
-// wantsPassword reports whether a server refused because nobody said who asks. To
-// a request of many words it says so in terms of its protocol.
-func wantsPassword(text string) bool {
-	return strings.HasPrefix(text, "NOAUTH") || strings.HasPrefix(text, "ERR Protocol error: unauthenticated ")
+// explain is Explain, and says which right a user lacks: servers tell of a command
+// that a script may not run without its name, and of a key without its.
+func (c *Call) explain(err error) error {
+	explained, text := Explain(err), err.Error()
+	// From outside a script, and from inside one, as Redis 6.2 and 7.0 and later servers word it.
+	if !errors.Is(explained, errs.ErrDenied) || !hasAnyOf(text, "NOPERM", "The user executing the script can't", "ACL failure in script") {
+		return explained
+	}
+	what := []string{c.script.name}
+	if at := raisedAt.FindStringSubmatch(text); at != nil {
+		n, _ := strconv.Atoi(at[1]) // digits: a line that isn't there says nothing
+		if lines := strings.Split(c.script.Source(), "\n"); n >= 1 && n <= len(lines) {
+			for _, command := range called.FindAllStringSubmatch(lines[n-1], -1) {
+				what = append(what, fmt.Sprintf("line %d: %s", n, strings.ToUpper(command[1])))
+			}
+		}
+	}
+	if strings.Contains(text, "key") {
+		what = append(what, "the keys are "+errs.QuoteAll(c.keys))
+	}
+	if len(what) == 1 {
+		return explained
+	}
+	return fmt.Errorf("%w (%s)", explained, strings.Join(what, ", "))
 }
 
 var errWrongType = errors.New("the key holds another type")
@@ -166,9 +181,47 @@ func IsWrongType(err error) bool { return errors.Is(err, errWrongType) }
 // Company reports whether a call on several keys may have failed because of one of
 // them: a key that the user has no right to, or one in a slot that moves.
 func Company(err error) bool {
-	var reply redis.Error
-	return errors.As(err, &reply) && (!hasAnyPrefix(bare(reply), temporary) || strings.HasPrefix(bare(reply), "TRYAGAIN"))
+	return said(err) != "" && !says(err, temporary...) || says(err, "TRYAGAIN")
 }
 
 // Temporary reports whether asking again later may succeed.
 func Temporary(err error) bool { return errors.Is(err, errs.ErrUnavailable) }
+
+// What commands without an answer say about the way to the server, as bits.
+const (
+	none int32 = iota
+	// silent: no answer came in time.
+	silent
+	// moved: a connection broke or couldn't be made, or the server isn't a master.
+	moved
+)
+
+// troubleOf tells the kinds of failures apart.
+func troubleOf(err error) int32 {
+	timeout, ok := errors.AsType[net.Error](err)
+	switch {
+	case says(err, "READONLY", "MASTERDOWN"), isDial(err) && !errors.Is(err, context.Canceled):
+		return moved // before the next: a dial that took too long matches DeadlineExceeded
+	case said(err) != "", isAny(err, context.Canceled, context.DeadlineExceeded, redis.ErrClosed, redis.ErrPoolTimeout, redis.ErrPoolExhausted):
+		return none // nothing to do with the way there
+	case ok && timeout.Timeout():
+		return silent
+	}
+	return moved
+}
+
+// failed notes that a command had no answer, or one that means "later".
+func (r *Runner) failed(err error) {
+	kind := troubleOf(err)
+	if kind == silent {
+		r.silence.Store(new(time.Now()))
+	}
+	r.trouble.Or(kind)
+}
+
+// recovered notes that one was answered.
+func (r *Runner) recovered() {
+	if kinds := r.trouble.Swap(none); kinds != none && r.Recovered != nil {
+		r.Recovered(kinds&moved != 0)
+	}
+}

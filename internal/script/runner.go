@@ -4,12 +4,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
-	"os"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/task"
 )
 
@@ -25,370 +30,217 @@ type Runner struct {
 	Reads time.Duration
 
 	rdb     redis.UniversalClient
-	cluster *redis.ClusterClient // nil on a single server
+	cluster *redis.ClusterClient // the same; nil on a single server
 	bounded bool                 // the deadline of a context ends a command
 	log     *slog.Logger
 	tasks   *task.Group // owns the commands that Do doesn't wait for any more
 
-	sharding sharding
-	trouble  trouble
-	lanes    lanes
+	mayShard bool
+	sharding atomic.Int32              // a Sharding; Auto until the cluster was asked
+	trouble  atomic.Int32              // of all commands since the last answer
+	silence  atomic.Pointer[time.Time] // when a command was silent last; nil: never
+	quick    atomic.Bool               // the last command had its answer at once
+	took     atomic.Int64              // how long the last answer took, as a time.Duration
+
+	mu    sync.Mutex
+	lanes map[any]*lane // by Server
 }
 
 // NewRunner makes a runner. log and tasks may be nil for one that only sends by Once.
 func NewRunner(rdb redis.UniversalClient, log *slog.Logger, tasks *task.Group) *Runner {
-	r := &Runner{rdb: rdb, log: log, tasks: tasks}
-	switch c := rdb.(type) {
-	case *redis.Client:
+	r := &Runner{rdb: rdb, log: log, tasks: tasks, lanes: make(map[any]*lane)}
+	if c, ok := rdb.(*redis.Client); ok {
 		o := c.Options()
 		r.bounded = o.ContextTimeoutEnabled && o.ReadTimeout >= 0 && o.WriteTimeout >= 0 // else it sets no deadlines
-	case *redis.ClusterClient:
-		r.cluster = c // go-redis may ask its nodes for other things first: nothing bounds that
 	}
+	r.cluster, _ = rdb.(*redis.ClusterClient)
+	r.Shard(Auto)
 	return r
 }
 
 // Redis is the client that commands without a script go through.
 func (r *Runner) Redis() redis.UniversalClient { return r.rdb }
 
-// Cluster reports whether keys are spread over slots.
-func (r *Runner) Cluster() bool { return r.cluster != nil }
-
-// ended is a context for calls that mustn't wait.
-var ended = func() context.Context {
-	ctx, cancel := context.WithCancel(context.Background())
-	cancel()
-	return ctx
-}()
-
-// Server tells the servers of a cluster apart: it returns something comparable for the one
-// that has a key, or nil if that isn't known. It doesn't wait.
-func (r *Runner) Server(key string) any {
-	if r.cluster == nil {
-		return nil
-	}
-	node, err := r.cluster.MasterForKey(ended, key)
-	if err != nil {
-		return nil
-	}
-	return node
-}
-
-// Places in the argument list of an EVALSHA.
-const (
-	argVerb = iota
-	argScript
-	argNumKeys
-	argKeys
-)
-
-// Call is one request: a script with its keys and arguments.
-type Call struct {
-	script  *Script
-	args    []any
-	granted func(val any) bool // see Replicated
-	brief   bool               // see Briefly
-	within  time.Duration      // how long it waits for an answer; 0: as long as the go-redis client reads
-}
-
-// NewCall makes a request.
-func NewCall(s *Script, keys []string, argv ...any) Call {
-	args := make([]any, argKeys, argKeys+len(keys)+len(argv))
-	args[argVerb], args[argScript], args[argNumKeys] = verbSHA, s.plain.sha, len(keys)
-	for _, k := range keys {
-		args = append(args, k)
-	}
-	return Call{script: s, args: append(args, argv...)}
-}
-
-// Verbs, boxed once.
-var (
-	verbSHA  any = "evalsha"
-	verbEval any = "eval"
-)
-
-// command makes the command for one sending. load sends the text instead of
-// its hash, which also loads it: the answer to NOSCRIPT.
-func (c *Call) command(ctx context.Context, sharded, load bool) command {
-	args, t := c.args, c.script.plain
-	if sharded {
-		t = c.script.sharded
-	}
-	if load || sharded {
-		verb, which := verbSHA, t.sha
-		if load {
-			verb, which = verbEval, t.src
-		}
-		args = append([]any{verb, which}, c.args[argNumKeys:]...)
-	}
-	return command{redis.NewCmd(ctx, args...)}
-}
-
-// command is a redis.Cmd that go-redis doesn't send a second time on its own.
-type command struct{ *redis.Cmd }
-
-// NoRetry implements redis.Cmder.
-func (command) NoRetry() bool { return true }
-
-// Reply is what became of a request.
-type Reply struct {
-	// Val is the answer of the script, if Err is nil.
-	Val any
-	// Asked is the moment before the first copy that may have run was sent:
-	// a lease counts from here.
-	Asked time.Time
-	// Resent says that an earlier copy may have run before the one that was
-	// answered.
-	Resent bool
-	// MaybeRan says, beside an error, that a copy may have run or may run yet.
-	MaybeRan bool
-	// HalfRan says, beside an error, that the script was stopped on its way, as by a
-	// right that its user lacks. What it did before stands: a caller that acquired has
-	// to undo it.
-	HalfRan bool
-	// Err is a *NotReplicatedError, with Val beside it, if the script granted
-	// what too few replicas have; see Call.Replicated.
-	Err error
-}
-
-// Unanswered reports whether there was no answer, or one that means "later": another copy may have one.
-// A grant that replicas haven't confirmed counts, too.
-func (r Reply) Unanswered() bool { return r.Err != nil && (r.MaybeRan || Temporary(r.Err)) }
-
-// Int is the answer as a number. Scripts of this module answer numbers.
-func (r Reply) Int() int64 {
-	n, _ := r.Val.(int64)
-	return n
-}
-
 // Once sends one copy of a request, and tells what became of it: the caller decides
 // whether another follows. It waits for as long as the go-redis client reads, also if ctx
 // ends. An error says by MaybeRan whether the copy may have run, or may run yet.
-func (r *Runner) Once(ctx context.Context, c Call) Reply {
-	asked := time.Now()
-	copied := r.send(ctx, c, false)
-	if copied.needsText() {
-		copied = r.send(ctx, c, true)
-	}
-	r.lanes.quick.Store(copied.isAnswered() && time.Since(asked) < quick)
-	if copied.isAnswered() {
-		r.lanes.took.Store(int64(min(time.Since(asked), longestConnect/2)))
-	}
-	return r.reply(ctx, &c, asked, copied)
-}
+func (r *Runner) Once(ctx context.Context, c Call) Reply { return r.once(ctx, &c, false) }
 
-// reply tells what became of a copy, and notes what that says about the server.
-func (r *Runner) reply(ctx context.Context, c *Call, asked time.Time, copied sentCopy) Reply {
-	reply, err := Reply{Asked: asked}, copied.err
-	switch {
-	case copied.isAnswered():
-		r.recovered()
-		reply.Val = copied.cmd.Val()
-		r.judge(c, &reply, copied.acks)
-	case !copied.wasSent:
-		reply.Err = Explain(err)
-	default:
-		fate := fateOf(err)
-		if fate != refused {
-			r.failed(err)
-		}
-		if fate != refused || distrusted(err) {
-			r.reloadTopology(ctx)
-		}
-		reply.Err, reply.MaybeRan = c.explain(err), fate == maybeRan || copied.ran && fate != refused
-		reply.HalfRan = halfRan(err) || copied.ran && fate == refused // the script ran, and WAIT was refused
+// once is Once. load: the server doesn't know the script yet.
+func (r *Runner) once(ctx context.Context, c *Call, load bool) Reply {
+	asked := time.Now()
+	text, err := r.textOf(ctx, c.script)
+	if err != nil {
+		return Reply{Asked: asked, Err: Explain(err)}
+	}
+	val, acks, err := r.send(ctx, c, text, load)
+	if needsText(err) {
+		val, acks, err = r.send(ctx, c, text, true)
+	}
+	took := time.Since(asked)
+	r.quick.Store(err == nil && took < quick)
+	if err == nil {
+		r.took.Store(int64(min(took, longestConnect/2)))
+	}
+	reply := r.reply(ctx, c, asked, val, err)
+	if err == nil && r.confirms(c) && acks < int64(r.Replicas.N) && c.granted(val) {
+		reply.Err, reply.MaybeRan = &errs.NotReplicatedError{Acks: int(acks), Want: r.Replicas.N, Timeout: r.Replicas.Timeout}, true
 	}
 	return reply
 }
 
-// sentCopy is what became of one copy of a request.
-type sentCopy struct {
-	cmd     command
-	wasSent bool  // or it wasn't known how
-	acks    int64 // of replicas
-	ran     bool  // the script was answered, whatever err says of replicas
-	err     error // go-redis' own
+// reply tells what became of a copy, and notes what that says about the server. A value beside an error
+// means that the script ran, and WAIT failed.
+func (r *Runner) reply(ctx context.Context, c *Call, asked time.Time, val any, err error) Reply {
+	if err == nil {
+		r.recovered()
+		return Reply{Asked: asked, Val: val}
+	}
+	fate, ran := fateOf(err), val != nil
+	if fate != refused {
+		r.failed(err)
+	}
+	if r.cluster != nil && (fate != refused || distrusted(err)) {
+		// Else it would go on asking a dead node for up to a minute. go-redis does this in the background.
+		r.cluster.ReloadState(ctx)
+	}
+	return Reply{Asked: asked, Err: c.explain(err), MaybeRan: fate == maybeRan || ran && fate != refused, HalfRan: halfRan(err) || ran && fate == refused}
 }
 
-func (s sentCopy) isAnswered() bool { return s.err == nil || errors.Is(s.err, redis.Nil) }
+// Batch sends requests once each, in one pipeline (one per node on a cluster),
+// and returns their replies in order. Requests that replicas have to confirm go side by side: WAIT speaks
+// of one connection.
+func (r *Runner) Batch(ctx context.Context, calls []Call) []Reply {
+	replies := make([]Reply, len(calls))
+	if len(calls) > 0 && r.confirms(&calls[0]) { // a batch is of one kind
+		task.Each(len(calls), confirmedAtOnce, func(i int) error {
+			replies[i] = r.Once(ctx, calls[i])
+			return nil
+		})
+		return replies
+	}
+	asked, cmds := time.Now(), make([]redis.Cmder, len(calls))
+	for i, c := range calls {
+		text, _ := r.textOf(ctx, c.script) // undecided, it goes out as it is: what waits will then poll
+		cmds[i] = c.command(ctx, text, false)
+	}
+	r.exec(ctx, r.rdb.Pipeline(), cmds...)
+	var loading sync.WaitGroup
+	for i, cmd := range cmds {
+		if val, err := result(cmd.(command), cmd.Err()); needsText(err) {
+			loading.Go(func() { replies[i] = r.once(ctx, &calls[i], true) })
+		} else {
+			replies[i] = r.reply(ctx, &calls[i], asked, val, err)
+		}
+	}
+	loading.Wait()
+	return replies
+}
 
-// needsText reports whether the server doesn't know the script yet.
-func (s sentCopy) needsText() bool { return s.err != nil && s.wasSent && fateOf(s.err) == noScript }
+// Do sends a request until it is answered, until ctx ends, until the time given has passed, or
+// until the client is closed. It returns at that moment, also while a connection is stuck: the
+// copy that is in flight may run yet. Errors: ErrUnavailable and a cause if nothing answered;
+// the context's, with why there was no answer; ErrDenied if the server refused; ErrClosed.
+func (r *Runner) Do(ctx context.Context, until time.Time, c Call) Reply {
+	bound, cancel := context.WithDeadlineCause(ctx, until, ErrPatience)
+	defer cancel()
+	var (
+		asked  = time.Now()
+		resent bool  // an earlier copy may have run
+		last   error // why it had no answer
+		pause  Pause
+	)
+	for {
+		if bound.Err() != nil || r.tasks.Context().Err() != nil {
+			return Reply{Asked: asked, Err: r.GaveUp(bound, last), MaybeRan: resent}
+		}
+		sent := time.Now()
+		if !resent {
+			asked = sent // nothing has run so far
+		}
+		reply, answered := task.Leave(r.tasks, bound.Done(), func() Reply { return r.Once(context.WithoutCancel(ctx), c) }, nil)
+		if !answered {
+			return Reply{Asked: asked, Err: r.GaveUp(bound, last), MaybeRan: true}
+		}
+		if !reply.Unanswered() {
+			reply.Asked, reply.Resent, reply.MaybeRan = asked, resent, resent && reply.Err != nil
+			return reply
+		}
+		resent, last = resent || reply.MaybeRan, reply.Err
+		r.Rest(&pause, sent, last, c.keys[0], bound.Done())
+	}
+}
 
-// send sends one copy. load: with the text of the script.
-func (r *Runner) send(ctx context.Context, c Call, load bool) (s sentCopy) {
-	sharded, err := r.shards(ctx, &c)
-	if err != nil {
-		s.err = err
-		return s
+// GaveUp is the error of a caller that waits no longer, with the last failure, if there was one:
+// ctx has ended, or the client was closed.
+func (r *Runner) GaveUp(ctx context.Context, last error) error {
+	var err error
+	switch {
+	case r.tasks.Context().Err() != nil:
+		err = errs.ErrClosed
+	case !errors.Is(context.Cause(ctx), ErrPatience):
+		err = ContextError(ctx)
+	case last == nil:
+		return fmt.Errorf("%w: %w", errs.ErrUnavailable, ErrPatience)
+	default:
+		return last
 	}
-	s.cmd, s.wasSent = c.command(ctx, sharded, load), true
-	if !r.confirms(&c) {
-		s.err = answered(s.cmd, connected(r.process(ctx, &c, s.cmd)))
-		return s
+	if last != nil {
+		return fmt.Errorf("%w (%w)", err, last)
 	}
-	to, err := r.serverOf(ctx, c.key())
-	if err != nil {
-		s.err = err
-		return s
+	return err
+}
+
+// ErrPatience is the cause of a deadline that is ours, not the caller's: errors
+// don't mention it.
+var ErrPatience = errors.New("the time for an answer is over")
+
+// ContextError is the context's error together with its cause, where the cause
+// says more.
+func ContextError(ctx context.Context) error {
+	err, cause := ctx.Err(), context.Cause(ctx)
+	if errors.Is(cause, err) {
+		return cause
 	}
-	s.acks, s.ran, s.err = r.sendConfirmed(ctx, to, s.cmd)
-	if to := r.redirected(ctx, s.err); to != nil {
-		s.cmd = c.command(ctx, sharded, load)
-		s.acks, s.ran, s.err = r.sendConfirmed(ctx, to, s.cmd)
-	}
-	return s
+	return fmt.Errorf("%w: %w", err, cause)
 }
 
 const (
-	// quick is how long the last command may have taken for the next one to go Briefly, and soon
-	// how long that may take.
-	quick = 5 * time.Millisecond
-	soon  = 50 * time.Millisecond
+	firstPause = 20 * time.Millisecond
+	// MaxPause is the longest Pause.
+	MaxPause = 500 * time.Millisecond
 )
 
-// IsQuick reports whether the next command will have its answer at once, as far as one can tell: the
-// last one had, and none is in flight. A caller that sends it Briefly needn't be able to leave meanwhile. It is
-// false where a command can't be bounded (on a cluster, and if the go-redis client has no
-// ContextTimeoutEnabled), and where replicas have to confirm.
-func (r *Runner) IsQuick() bool {
-	if !r.bounded || r.Replicas.N > 0 || !r.lanes.quick.Load() {
-		return false
+// Pause is how long to wait until a command is sent again that had no answer: longer each time.
+// The zero value is for the first time, which is at once.
+type Pause time.Duration
+
+// Next returns how long to wait now. asked is when the last copy was sent, and err why it had no
+// answer: the time that this took counts.
+func (p *Pause) Next(asked time.Time, err error) time.Duration {
+	d := time.Duration(*p)
+	longer := 2 * d
+	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) {
+		// go-redis may have a hundred connections that ended like this one, and meets another each time.
+		longer = d + time.Millisecond
 	}
-	r.lanes.mu.Lock()
-	defer r.lanes.mu.Unlock()
-	return len(r.lanes.byServer) == 0
+	*p = Pause(min(max(longer, firstPause), MaxPause))
+	d = d/2 + rand.N(d/2+1)
+	return max(d-time.Since(asked), min(d, firstPause))
 }
 
-// Briefly is the request as it is sent by a caller that can't leave, after IsQuick: it waits for an
-// answer for 50 ms at most, and then gives up the connection.
-func (c Call) Briefly() Call {
-	c.brief, c.within = true, soon
-	return c
-}
-
-// Urgently is the request as it is sent by a caller that would rather ask again than wait long. It
-// waits for an answer as long as the caller has waited so far, at least 50 ms, and twice as long as
-// the last answer took. After a quarter of a second,
-// and where commands can't be bounded (see IsQuick), it is sent like any other.
-func (r *Runner) Urgently(c Call, waited time.Duration) Call {
-	if r.bounded && r.Replicas.N == 0 && waited < 5*soon {
-		c.within = max(soon, waited, 2*time.Duration(r.lanes.took.Load()))
+// Rest logs that a request had no answer, and waits until it is to be sent again, or until over or the
+// client is closed.
+func (r *Runner) Rest(p *Pause, asked time.Time, why error, key string, over <-chan struct{}) {
+	level, before := slog.LevelDebug, *p
+	d := p.Next(asked, why)
+	if *p == Pause(MaxPause) && before != *p { // once, after a second or so
+		level = slog.LevelWarn
 	}
-	return c
-}
-
-// process sends a command, alone or together with others to the same server, and returns when
-// it has its answer.
-func (r *Runner) process(ctx context.Context, c *Call, cmd command) (err error) {
-	if c.brief {
-		defer func() { // on a caller's goroutine, who may recover, and leave the answer unheard
-			if p := recover(); p != nil {
-				err = fmt.Errorf("a hook of the go-redis client panicked: %v", p)
-			}
-		}()
-	}
-	server := r.Server(c.key())
-	if server == nil && r.cluster != nil {
-		return r.single(ctx, cmd, c.within)
-	}
-	r.lanes.mu.Lock()
-	l := r.lanes.to(server)
-	if l.inFlight < direct || c.within > 0 {
-		l.inFlight++
-		r.lanes.mu.Unlock()
-		defer r.lanes.landed(l)
-		return r.single(ctx, cmd, c.within)
-	}
-	g, first := l.join(cmd)
-	r.lanes.mu.Unlock()
-	if !first {
-		<-g.back
-		return cmd.Err()
-	}
-	l = r.lanes.depart(l, g)
-	defer r.lanes.landed(l)
-	defer close(g.back)
-	if len(g.cmds) == 1 {
-		return r.single(ctx, cmd, c.within)
-	}
-	ctx, cancel := r.sending(ctx)
-	defer cancel()
-	pipe := r.rdb.Pipeline()
-	_ = pipe.BatchProcess(ctx, g.cmds...) // queues only
-	exec(ctx, pipe)
-	if r.cluster != nil {
-		doubt(g.cmds)
-	}
-	return cmd.Err()
-}
-
-// mistrust is how long idle connections aren't used after one was silent: by then the kernel has found out which are dead.
-const mistrust = time.Minute
-
-// single sends one command by itself. After one without an answer all idle connections may be dead, as when a
-// firewall has forgotten them, and each would cost the time of a read: go-redis has others for pipelines.
-func (r *Runner) single(ctx context.Context, cmd command, within time.Duration) error {
-	var cancel context.CancelFunc
-	if within > 0 {
-		ctx, cancel = context.WithTimeout(ctx, within)
-	} else {
-		ctx, cancel = r.sending(ctx)
-	}
-	defer cancel()
-	if at := r.trouble.silence.Load(); at == nil || time.Since(*at) > mistrust || r.cluster != nil {
-		return r.rdb.Process(ctx, cmd)
-	}
-	pipe := r.rdb.Pipeline()
-	_ = pipe.Process(ctx, cmd) // queues only
-	exec(ctx, pipe)
-	return cmd.Err()
-}
-
-// longestConnect is how long one sending of a command waits for a connection. go-redis
-// tries five times for 5 s, unless the context ends: longer than callers wait, or Close.
-// It goes on trying without us, and that connection serves the next command.
-const longestConnect = 1500 * time.Millisecond
-
-// sending is the context of one sending. Its deadline is that of the read, if the client heeds it; that it
-// is cancelled earlier ends connecting alone.
-func (r *Runner) sending(ctx context.Context) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithTimeout(ctx, max(r.Reads, longestConnect)+r.Replicas.Timeout)
-	timer := time.AfterFunc(longestConnect, cancel)
-	return ctx, func() {
-		timer.Stop()
-		cancel()
-	}
-}
-
-// errNoConnection: nothing was sent.
-var errNoConnection = fmt.Errorf("no connection in time: %w", os.ErrDeadlineExceeded)
-
-// connected tells the end of the time for connecting from that of a read: for the first
-// alone go-redis returns the context's error as it is.
-func connected(err error) error {
-	if err == context.Canceled || err == context.DeadlineExceeded { //nolint:errorlint,err113 // see above
-		return errNoConnection
-	}
-	return err
-}
-
-// errNothing: a hook of the go-redis client has kept an error back. No script of ours answers nothing.
-var errNothing = errors.New("go-redis returned neither an answer nor an error: one of its hooks keeps errors back")
-
-// answered is the error of a command, errNothing if there is neither that nor an answer.
-func answered(cmd command, err error) error {
-	if err == nil && cmd.Val() == nil {
-		return errNothing
-	}
-	return err
-}
-
-// reloadTopology makes a cluster client look for the slots again: it would
-// otherwise go on asking a dead node for up to a minute, also where it can't even
-// connect to it. go-redis does so behind our back, some times a second at most.
-func (r *Runner) reloadTopology(ctx context.Context) {
-	if r.cluster != nil {
-		r.cluster.ReloadState(ctx)
+	r.log.Log(context.Background(), level, "holdfast: no answer, sending again", "key", key, "cause", why)
+	select {
+	case <-time.After(d):
+	case <-over:
+	case <-r.tasks.Done():
 	}
 }

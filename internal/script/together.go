@@ -4,9 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
-	"sync"
-	"sync/atomic"
+	"os"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -22,130 +20,226 @@ const (
 	largestGroup = 100
 )
 
-// lanes are the ways to the servers: one, or that of each node of a cluster.
-type lanes struct {
-	mu       sync.Mutex
-	byServer map[any]*lane
-	quick    atomic.Bool  // the last command had its answer at once
-	took     atomic.Int64 // how long the last answer took, as a time.Duration
-}
-
-// lane is what is on its way to one server, for as long as there is something. The mutex of
-// lanes guards it.
+// lane is the way to one server. The runner's mutex guards it.
 type lane struct {
-	server   any
-	inFlight int
-	next     *group // waits to go
+	inFlight chan struct{} // has a token for each command, or group, without an answer
+	next     *group        // waits to go
 }
 
 // group is commands that travel in one pipeline. The caller that brings the first one sends them.
 type group struct {
 	cmds []redis.Cmder
-	free chan struct{} // closed when it may go
+	full chan struct{} // closed when it takes no more
 	back chan struct{} // closed when all have their answers
 }
 
-// exec sends a pipeline. Each of its commands has an error of its own; those that a hook kept back
+// laneTo returns the lane to a server. It needs mu.
+func (r *Runner) laneTo(server any) *lane {
+	if r.lanes[server] == nil {
+		r.lanes[server] = &lane{inFlight: make(chan struct{}, direct)}
+	}
+	return r.lanes[server]
+}
+
+// send sends one copy of a request, and returns its answer, and how many replicas have it. load: with the
+// text of the script.
+func (r *Runner) send(ctx context.Context, c *Call, t text, load bool) (val any, acks int64, err error) {
+	if r.confirms(c) {
+		return r.sendConfirmed(ctx, c, t, load)
+	}
+	if c.brief {
+		defer func() { // on a caller's goroutine, who may recover, and leave the answer unheard
+			if p := recover(); p != nil {
+				err = fmt.Errorf("a hook of the go-redis client panicked: %v", p)
+			}
+		}()
+	}
+	cmd := c.command(ctx, t, load)
+	val, err = result(cmd, r.travel(ctx, c, cmd))
+	return val, 0, err
+}
+
+// travel sends a command, alone or together with others to the same server, and returns when
+// it has its answer.
+func (r *Runner) travel(ctx context.Context, c *Call, cmd command) error {
+	server := r.Server(c.keys[0])
+	if server == nil && r.cluster != nil {
+		return r.single(ctx, cmd, 0)
+	}
+	r.mu.Lock()
+	l := r.laneTo(server)
+	inFlight := l.inFlight
+	select {
+	case inFlight <- struct{}{}:
+		defer func() { <-inFlight }()
+	default:
+		if c.within == 0 {
+			return r.join(ctx, server, l, cmd)
+		}
+	}
+	r.mu.Unlock()
+	return r.single(ctx, cmd, c.within)
+}
+
+// join has a command travel with the next group. It needs mu, and lets go of it.
+func (r *Runner) join(ctx context.Context, server any, l *lane, cmd command) error {
+	first := l.next == nil
+	if first {
+		l.next = &group{full: make(chan struct{}), back: make(chan struct{})}
+	}
+	g := l.next
+	if g.cmds = append(g.cmds, cmd); len(g.cmds) == largestGroup {
+		l.next = nil
+		close(g.full)
+	}
+	r.mu.Unlock()
+	if !first {
+		<-g.back
+		return cmd.Err()
+	}
+	defer close(g.back)
+	stuck := false
+	select {
+	case l.inFlight <- struct{}{}:
+		defer func() { <-l.inFlight }()
+	case <-g.full:
+	case <-time.After(longestJoin):
+		stuck = true
+	}
+	r.mu.Lock()
+	if l.next == g {
+		l.next = nil
+	}
+	if stuck && r.lanes[server] == l { // the next commands find a new lane, with nothing in flight
+		delete(r.lanes, server)
+	}
+	r.mu.Unlock()
+	if len(g.cmds) == 1 {
+		return r.single(ctx, cmd, 0)
+	}
+	r.exec(ctx, r.rdb.Pipeline(), g.cmds...)
+	if r.cluster != nil {
+		doubt(g.cmds)
+	}
+	return cmd.Err()
+}
+
+// exec sends commands in a pipeline. Each has an error of its own then; those that a hook kept back
 // have the hook's. On a cluster, where some may have to be sent to another node, go-redis gives the end of
 // the context to all, also to those that were answered.
-func exec(ctx context.Context, pipe redis.Pipeliner) {
-	cmds, err := pipe.Exec(ctx)
-	if err == nil {
-		return
-	}
+func (r *Runner) exec(ctx context.Context, pipe redis.Pipeliner, cmds ...redis.Cmder) {
+	ctx, cancel := r.sending(ctx)
+	defer cancel()
+	_ = pipe.BatchProcess(ctx, cmds...) // queues only
+	_, err := pipe.Exec(ctx)
 	for _, cmd := range cmds {
-		cmd, ok := cmd.(command)
-		switch {
+		switch cmd, ok := cmd.(command); {
 		case !ok:
 		case cmd.Err() == nil && cmd.Val() == nil:
 			cmd.SetErr(err)
-		case cmd.Val() != nil && connected(cmd.Err()) == errNoConnection: //nolint:errorlint // as connected returns it
+		case cmd.Val() != nil && errors.Is(connected(cmd.Err()), errNoConnection):
 			cmd.SetErr(nil)
 		}
 	}
 }
 
-// doubt has commands count as sent that a node of a cluster didn't take: go-redis sends them again in a
-// second pipeline, and leaves the first error if that one breaks.
-func doubt(cmds []redis.Cmder) {
-	for _, cmd := range cmds {
-		var op *net.OpError
-		err := cmd.Err()
-		if redis.HasErrorPrefix(err, "MOVED") || redis.HasErrorPrefix(err, "ASK") || errors.As(err, &op) && op.Op == "dial" {
-			cmd.SetErr(fmt.Errorf("no answer after a redirection: %v", err)) //nolint:errorlint // it must not look like one that wasn't sent
-		}
+// mistrust is how long idle connections aren't used after one was silent: by then the kernel has found out which are dead.
+const mistrust = time.Minute
+
+// single sends one command by itself. After one without an answer all idle connections may be dead, as when a
+// firewall has forgotten them, and each would cost the time of a read: go-redis has others for pipelines.
+func (r *Runner) single(ctx context.Context, cmd command, within time.Duration) error {
+	var cancel context.CancelFunc
+	if within > 0 {
+		ctx, cancel = context.WithTimeout(ctx, within)
+	} else {
+		ctx, cancel = r.sending(ctx)
+	}
+	defer cancel()
+	if at := r.silence.Load(); at == nil || time.Since(*at) > mistrust || r.cluster != nil {
+		return r.rdb.Process(ctx, cmd)
+	}
+	r.exec(ctx, r.rdb.Pipeline(), cmd)
+	return cmd.Err()
+}
+
+const (
+	// quick is how long the last command may have taken for the next one to go Briefly, and soon
+	// how long that may take.
+	quick = 5 * time.Millisecond
+	soon  = 50 * time.Millisecond
+)
+
+// canBound reports whether the time that a command takes can be bounded. On a cluster go-redis may ask the
+// nodes for other things first, and replicas take their own time.
+func (r *Runner) canBound() bool { return r.bounded && r.Replicas.N == 0 }
+
+// IsQuick reports whether the next command will have its answer at once, as far as one can tell: the
+// last one had, and none is in flight. A caller that sends it Briefly needn't be able to leave meanwhile.
+func (r *Runner) IsQuick() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.quick.Load() && r.canBound() && len(r.laneTo(nil).inFlight) == 0
+}
+
+// Briefly is the request as it is sent by a caller that can't leave, after IsQuick: it waits for an
+// answer for 50 ms at most, and then gives up the connection.
+func (c Call) Briefly() Call {
+	c.brief, c.within = true, soon
+	return c
+}
+
+// Urgently is the request as it is sent by a caller that would rather ask again than wait long. It
+// waits for an answer as long as the caller has waited so far, at least 50 ms, and twice as long as
+// the last answer took. After a quarter of a second,
+// and where commands can't be bounded, it is sent like any other.
+func (r *Runner) Urgently(c Call, waited time.Duration) Call {
+	if r.canBound() && waited < 5*soon {
+		c.within = max(soon, waited, 2*time.Duration(r.took.Load()))
+	}
+	return c
+}
+
+// longestConnect is how long one sending of a command waits for a connection. go-redis
+// tries five times for 5 s, unless the context ends: longer than callers wait, or Close.
+// It goes on trying without us, and that connection serves the next command.
+const longestConnect = 1500 * time.Millisecond
+
+// sending is the context of one sending. Its deadline is that of the read, if the client heeds it; that it
+// is cancelled earlier ends connecting alone.
+func (r *Runner) sending(ctx context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithTimeout(ctx, max(r.Reads, longestConnect)+r.Replicas.Timeout)
+	timer := time.AfterFunc(longestConnect, cancel)
+	return ctx, func() {
+		timer.Stop()
+		cancel()
 	}
 }
 
-// to returns the lane to a server. It needs mu.
-func (x *lanes) to(server any) *lane {
-	l := x.byServer[server]
-	if l == nil {
-		if x.byServer == nil {
-			x.byServer = make(map[any]*lane)
-		}
-		l = &lane{server: server}
-		x.byServer[server] = l
+// errNoConnection: nothing was sent.
+var errNoConnection = fmt.Errorf("no connection in time: %w", os.ErrDeadlineExceeded)
+
+// connected tells the end of the time for connecting from that of a read: for the first
+// alone go-redis returns the context's error as it is.
+func connected(err error) error {
+	if err == context.Canceled || err == context.DeadlineExceeded { //nolint:errorlint,err113 // see above
+		return errNoConnection
 	}
-	return l
+	return err
 }
 
-// join adds a command to the group that goes next, and reports whether it is the first.
-func (l *lane) join(cmd command) (g *group, first bool) {
-	g = l.next
-	if first = g == nil; first {
-		g = &group{free: make(chan struct{}), back: make(chan struct{})}
-		l.next = g
-	}
-	g.cmds = append(g.cmds, cmd)
-	if len(g.cmds) == largestGroup {
-		l.release()
-	}
-	return g, first
-}
+// errNothing: a hook of the go-redis client has kept an error back. No script of ours answers nothing.
+var errNothing = errors.New("go-redis returned neither an answer nor an error: one of its hooks keeps errors back")
 
-// release lets the next group go.
-func (l *lane) release() {
-	if l.next != nil {
-		l.inFlight++
-		close(l.next.free)
-		l.next = nil
+// result is the answer to a command that go-redis ended with err, or why there is none.
+func result(cmd command, err error) (any, error) {
+	switch {
+	case errors.Is(err, redis.Nil):
+		return nil, nil
+	case err != nil:
+		return nil, connected(err)
+	case cmd.Val() == nil:
+		return nil, errNothing
 	}
-}
-
-// depart waits until a group may go, and returns the lane that it takes: a new one if nothing
-// moves on its own.
-func (x *lanes) depart(l *lane, g *group) *lane {
-	timer := time.NewTimer(longestJoin)
-	defer timer.Stop()
-	select {
-	case <-g.free:
-		return l
-	case <-timer.C:
-	}
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	if l.next != g { // it was let go just now
-		return l
-	}
-	l.next = nil
-	if x.byServer[l.server] == l {
-		delete(x.byServer, l.server)
-	}
-	l = x.to(l.server)
-	l.inFlight++
-	return l
-}
-
-// landed notes that a command, or a group, has its answer.
-func (x *lanes) landed(l *lane) {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	l.inFlight--
-	if l.inFlight < direct {
-		l.release()
-	}
-	if l.inFlight == 0 && x.byServer[l.server] == l {
-		delete(x.byServer, l.server)
-	}
+	return cmd.Val(), nil
 }

@@ -86,7 +86,7 @@ func TestCommandsTravelTogether(t *testing.T) {
 		s.answer <- struct{}{}
 		s.answer <- struct{}{}
 		calls.Wait()
-		require.Empty(t, r.lanes.byServer)
+		require.Empty(t, r.laneTo(nil).inFlight)
 
 		call(2) // on connections that hang
 		s.arrived()
@@ -103,7 +103,7 @@ func TestCommandsTravelTogether(t *testing.T) {
 			s.answer <- struct{}{}
 		}
 		calls.Wait()
-		require.Empty(t, r.lanes.byServer)
+		require.Empty(t, r.laneTo(nil).inFlight)
 
 		call(2)
 		s.arrived()
@@ -111,7 +111,7 @@ func TestCommandsTravelTogether(t *testing.T) {
 		require.Equal(t, []int{largestGroup, largestGroup}, s.arrived()[9:])
 		close(s.answer)
 		calls.Wait()
-		require.Empty(t, r.lanes.byServer)
+		require.Empty(t, r.laneTo(nil).inFlight)
 	})
 }
 
