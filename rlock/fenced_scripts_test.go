@@ -141,7 +141,7 @@ func TestSpinScriptsPublishNothing(t *testing.T) {
 		state := as("a:x:1", 0, 0)
 		state.Holders = []string{"a:x:1"}
 		answer := b.Run(quiet(end), state, s60)
-		require.Equal(t, []int64{scripttest.Done, 0}, []int64{answer[0], answer[2]}, "nobody listens")
+		require.Equal(t, []int64{scripttest.Done, 0}, []int64{answer[0], answer[len(answer)-1]}, "nobody listens")
 		require.Equal(t, free, b.Look())
 	}
 	require.NoError(t, b.Redis.Publish(t.Context(), "the end of "+t.Name(), "").Err())

@@ -6,8 +6,8 @@
 -- ARGV[3]  stays    until then it stays taken, though nobody has it, by the server's clock in
 --                   ms; 0: it becomes free
 --
--- Returns  {1, 0, listeners}  released; -1: the notification was refused
---          {0, 0}             this client doesn't have it; the lock was left alone
+-- Returns  listeners  released; -1: the notification was refused
+--          {0, 0}     this client doesn't have it; the lock was left alone
 -- Writes   KEYS[1]      Publishes  '0': who waits learns for how long yet
 -- Repeat   safe: later holders of this client have a larger number
 local lock, holder, channel, stays = KEYS[1], ARGV[1], ARGV[2], tonumber(ARGV[3])
@@ -23,4 +23,4 @@ end
 if stays > 0 then
   stay(lock, holder, stays - clock())
 end
-return { 1, 0, tell(channel) }
+return tell(channel)

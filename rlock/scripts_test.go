@@ -93,7 +93,7 @@ func TestLateTakeEndsWithItsRequest(t *testing.T) {
 		b := newBench(t)
 		answer := b.Run(plainKind.Take, as("a:x:1", 1, s120), s30)
 		require.EqualValues(t, scripttest.Done, answer[0])
-		require.LessOrEqual(t, answer[2], s30.Milliseconds(), "the caller is told")
+		require.WithinDuration(t, b.Now(), time.UnixMilli(answer[1]), 10*time.Second, "the caller is told the time, and so how much is left")
 		require.Equal(t, "a:x:1#1=30s", b.Look())
 		require.EqualValues(t, scripttest.Taken, b.Run(plainKind.Take, as("b:y:1", 1, s30), s60)[0])
 		require.EqualValues(t, scripttest.Done, next(b)[0], what)

@@ -6,7 +6,7 @@
 -- ARGV[3]  lease   integer > 0, milliseconds
 -- ARGV[4]  count   the number of holds that there are then
 --
--- Returns  {1, now, left}  taken, for so many ms
+-- Returns  now             taken: for the lease from then, or until the request ends if that is earlier
 --          {2, now, left, holder}  somebody else has it, for so many ms; -1: without expiry
 --          {3, now}        the request had ended; nothing was written
 --          {4, now}        a later request of this client was there before
@@ -24,4 +24,4 @@ if not left then
 end
 redis.call('HSET', lock, holder, count)
 redis.call('PEXPIRE', lock, left == tonumber(lease) and lease or left) -- Redis is slow to make text of a number
-return { 1, now, left }
+return now

@@ -93,6 +93,8 @@ func newKind(id string, mode lock.Mode, place time.Duration, oneAsks bool) *lock
 		},
 		Queue: &lock.Queue{
 			Beat:    place,
+			Wait:    func(time.Duration) time.Duration { return 0 },
+			Channel: func(key, _ string) string { return channel(key) },
 			OneAsks: oneAsks,
 			Shared:  true,
 			Leave: func(s lock.State) script.Call {

@@ -10,77 +10,60 @@ import (
 	"github.com/holdfast-go/holdfast/internal/keys"
 )
 
-// Clock is what this client knows of one server's clock. The zero value knows nothing.
-// It is never ahead of the server by more than the server's clock was set back since
-// the last answer: an answer's time counts from the moment at which it arrived.
-type Clock struct {
-	mu     sync.Mutex
-	server int64     // milliseconds since 1970, by the server
-	at     time.Time // when it said so, by the monotonic clock; zero: not known
+// reading is what a server's clock said, and when. It is never ahead of the server by more than the server's
+// clock was set back since: an answer's time counts from the moment at which it arrived.
+type reading struct {
+	server int64     // milliseconds since 1970
+	at     time.Time // by the monotonic clock
 }
 
-// At is the server's time at a moment, in milliseconds since 1970, and whether it is
-// known.
-func (c *Clock) At(now time.Time) (ms int64, known bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.atLocked(now), !c.at.IsZero()
-}
+func (r reading) later(now time.Time) int64 { return r.server + now.Sub(r.at).Milliseconds() }
 
-func (c *Clock) atLocked(now time.Time) int64 {
-	return c.server + now.Sub(c.at).Milliseconds()
-}
-
-// Learn takes the server's time from an answer to a question that was sent at asked
-// and answered at received. What was known before is kept if the answer agrees with it:
-// then it is the better estimate.
-func (c *Clock) Learn(ms int64, asked, received time.Time) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if !c.at.IsZero() {
-		known := c.atLocked(received)
-		if known >= ms && known <= ms+received.Sub(asked).Milliseconds()+1 {
-			return
-		}
-	}
-	c.server, c.at = ms, received
-}
+// anySlot is where the reading of any server stands: of the only one, or of the last that answered.
+const anySlot = -1
 
 // Clocks are those of all servers of a client: one, or one per master of a cluster.
 type Clocks struct {
-	any   Clock
-	slots *sync.Map // slot -> *Clock; nil on a single server
+	cluster bool
+
+	mu     sync.Mutex
+	bySlot map[int]reading
 }
 
 // New makes clocks that know nothing.
-func New(cluster bool) *Clocks {
-	c := &Clocks{}
-	if cluster {
-		c.slots = &sync.Map{}
+func New(cluster bool) *Clocks { return &Clocks{cluster: cluster, bySlot: make(map[int]reading)} }
+
+// slots are those whose readings count for a key, the best first.
+func (c *Clocks) slots(key string) []int {
+	if c.cluster {
+		return []int{keys.Slot(key), anySlot}
 	}
-	return c
+	return []int{anySlot}
 }
 
-// At is the time of the server that has key; see Clock.At. On a cluster a server that
-// hasn't answered yet is taken to agree with the others.
+// At is the time of the server that has key at a moment, in milliseconds since 1970. On a cluster a server that
+// hasn't answered yet is taken to agree with the others. If none has, it isn't known, and taken to agree with ours.
 func (c *Clocks) At(key string, now time.Time) (ms int64, known bool) {
-	if c.slots != nil {
-		if own, ok := c.slots.Load(keys.Slot(key)); ok {
-			return own.(*Clock).At(now)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, slot := range c.slots(key) {
+		if r, ok := c.bySlot[slot]; ok {
+			return r.later(now), true
 		}
 	}
-	return c.any.At(now)
+	return now.UnixMilli(), false
 }
 
-// Learn takes the time from an answer about key; see Clock.Learn.
+// Learn takes the server's time from an answer about key to a question that was sent at asked
+// and answered at received. What was known before is kept if the answer agrees with it:
+// then it is the better estimate.
 func (c *Clocks) Learn(key string, ms int64, asked, received time.Time) {
-	c.any.Learn(ms, asked, received)
-	if c.slots != nil {
-		slot := keys.Slot(key)
-		own, ok := c.slots.Load(slot)
-		if !ok {
-			own, _ = c.slots.LoadOrStore(slot, &Clock{})
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, slot := range c.slots(key) {
+		r, ok := c.bySlot[slot]
+		if known := r.later(received); !ok || known < ms || known > ms+received.Sub(asked).Milliseconds()+1 {
+			c.bySlot[slot] = reading{ms, received}
 		}
-		own.(*Clock).Learn(ms, asked, received)
 	}
 }

@@ -12,29 +12,29 @@ import (
 func TestNeverAhead(t *testing.T) {
 	start := time.Now()
 	after := func(ms int) time.Time { return start.Add(time.Duration(ms) * time.Millisecond) }
-	var c Clock
-	_, known := c.At(start)
+	c := New(false)
+	_, known := c.At("key", start)
 	require.False(t, known)
 
-	c.Learn(1000, after(0), after(40)) // in truth 1000 was between 0 and 40
-	ms, known := c.At(after(40))
+	c.Learn("key", 1000, after(0), after(40)) // in truth 1000 was between 0 and 40
+	ms, known := c.At("key", after(40))
 	require.True(t, known)
 	require.EqualValues(t, 1000, ms)
 
-	c.Learn(1070, after(80), after(81)) // a quick answer shows that it is 1070 now, not 1041
-	ms, _ = c.At(after(81))
+	c.Learn("key", 1070, after(80), after(81)) // a quick answer shows that it is 1070 now, not 1041
+	ms, _ = c.At("key", after(81))
 	require.EqualValues(t, 1070, ms)
 
-	c.Learn(1100, after(100), after(400)) // a slow one knows less: what was known is kept
-	ms, _ = c.At(after(400))
+	c.Learn("key", 1100, after(100), after(400)) // a slow one knows less: what was known is kept
+	ms, _ = c.At("key", after(400))
 	require.EqualValues(t, 1389, ms)
 
-	c.Learn(500, after(500), after(501)) // the clock was set back
-	ms, _ = c.At(after(501))
+	c.Learn("key", 500, after(500), after(501)) // the clock was set back
+	ms, _ = c.At("key", after(501))
 	require.EqualValues(t, 500, ms)
 
-	c.Learn(90_000, after(600), after(601)) // and ahead
-	ms, _ = c.At(after(602))
+	c.Learn("key", 90_000, after(600), after(601)) // and ahead
+	ms, _ = c.At("key", after(602))
 	require.EqualValues(t, 90_001, ms)
 }
 

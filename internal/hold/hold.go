@@ -3,8 +3,17 @@
 package hold
 
 import (
+	"cmp"
 	"context"
+	"fmt"
+	"log/slog"
+	"path"
+	"runtime"
+	"slices"
 	"time"
+
+	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/lease"
 )
 
 // Impl is the inside of a rlock.Hold, which documents the methods and checks the arguments: no
@@ -25,3 +34,96 @@ type Impl interface {
 	// PutBack ends the hold, and makes the handle good again by which it was taken up.
 	PutBack(handle string) error
 }
+
+// Options are the settings of one acquisition.
+type Options struct {
+	Wait     time.Duration
+	WaitSet  bool
+	Lease    time.Duration
+	LeaseSet bool
+	AtLeast  time.Duration
+	Later    bool   // AtLeast counts from Impl.StayFor on: see rlock.MayStay
+	Caller   Caller // 0: the lock was called directly
+}
+
+// Option sets one of them.
+type Option func(*Options)
+
+// Wait is what users call rlock.Wait.
+func Wait(d time.Duration) Option {
+	return func(o *Options) { o.Wait, o.WaitSet = min(d, lease.Max), true }
+}
+
+// Lease is what users call rlock.Lease.
+func Lease(d time.Duration) Option {
+	return func(o *Options) { o.Lease, o.LeaseSet = d, true }
+}
+
+// AtLeast is what users call rlock.AtLeast.
+func AtLeast(d time.Duration) Option {
+	return func(o *Options) { o.AtLeast, o.Later = d, false }
+}
+
+// Collect applies opts and checks what they say.
+func Collect(opts []Option) (Options, error) {
+	if len(opts) == 0 {
+		return Options{}, nil
+	}
+	var o Options
+	for _, set := range opts {
+		if set != nil {
+			set(&o)
+		}
+	}
+	var badLease, badMinimum error
+	if o.LeaseSet {
+		badLease = lease.Check(o.Lease, "lease")
+	}
+	if o.AtLeast != 0 {
+		badMinimum = lease.Check(o.AtLeast, "minimum time")
+	}
+	o.Lease, o.AtLeast = lease.Round(o.Lease), lease.Round(o.AtLeast)
+	return o, cmp.Or(badLease, badMinimum)
+}
+
+// CollectFor is Collect for what is no lock: it has no minimum time, and a lease only if leased.
+func CollectFor(what, name string, opts []Option, leased bool) (Options, error) {
+	o, err := Collect(opts)
+	switch {
+	case err != nil:
+	case o.AtLeast > 0:
+		err = errs.Invalid("%s %s: only locks have a minimum time: leave the option AtLeast out", what, errs.Quote(name))
+	case o.LeaseSet && !leased:
+		err = errs.Invalid("%s %s: it has no lease: leave the option Lease out (permits that have one are those of ExpirableSemaphore)", what, errs.Quote(name))
+	}
+	return o, err
+}
+
+// Caller is the user's line that asked for a lock. It is given a name only when somebody asks.
+type Caller uintptr
+
+// CallerAt returns the line that is so many calls further out: 1 is the one that called the
+// function that asks.
+func CallerAt(depth int) Caller {
+	var pc [1]uintptr
+	runtime.Callers(2+depth, pc[:])
+	return Caller(pc[0])
+}
+
+// AddTo returns opts for a lock that is taken on behalf of c, unless they name a caller already.
+// All that takes locks for a user does so: Do, Guard, Resume, several locks as one.
+func (c Caller) AddTo(opts []Option) []Option {
+	return append(slices.Clip(opts), func(o *Options) { o.Caller = cmp.Or(o.Caller, c) })
+}
+
+// String is the file and line.
+func (c Caller) String() string {
+	f, _ := runtime.CallersFrames([]uintptr{uintptr(c)}).Next()
+	if f.Function == "" || f.Function == "runtime.goexit" { // as in: go lock.Do(…)
+		return "an unknown place"
+	}
+	return fmt.Sprintf("%s/%s:%d", path.Base(path.Dir(f.File)), path.Base(f.File), f.Line)
+}
+
+// LogValue implements slog.LogValuer. Without it a log in JSON would show a number.
+func (c Caller) LogValue() slog.Value { return slog.StringValue(c.String()) }

@@ -3,14 +3,13 @@ package hold
 import (
 	"context"
 	"runtime/debug"
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/event"
-	"github.com/holdfast-go/holdfast/watchdog"
 )
 
-// Tell hands an event to the observer. Make one only if Observe isn't nil. A
+// Tell hands an event to the observer. A
 // panic of the observer's is logged and ends here: it would otherwise take down,
 // from whichever goroutine, a process that holds locks.
 func (s *Services) Tell(e event.Event) {
@@ -33,9 +32,8 @@ type Story struct {
 	about    event.Subject
 	since    time.Time // of the grant
 
-	mu          sync.Mutex
-	begun, over bool
-	end         event.Event // if it came too early
+	end    atomic.Pointer[event.Event] // the first one counts
+	halves atomic.Int32                // that have happened: the beginning was told, the end is known
 }
 
 // NewStory begins the story of what was granted at that moment.
@@ -70,26 +68,15 @@ func (s *Story) Lost(ctx context.Context, cause error) {
 
 // tellEnd tells the end, unless one was told before.
 func (s *Story) tellEnd(e event.Event) {
-	s.mu.Lock()
-	now := s.begun && !s.over
-	if !s.begun && !s.over {
-		s.end = e
-	}
-	s.over = true
-	s.mu.Unlock()
-	if now {
-		s.services.Tell(e)
+	if s.end.CompareAndSwap(nil, &e) {
+		s.halfDone()
 	}
 }
 
-func (s *Story) tellBegin(e event.Event) {
-	s.services.Tell(e)
-	s.mu.Lock()
-	s.begun = true
-	end := s.end
-	s.mu.Unlock()
-	if end != nil {
-		s.services.Tell(end)
+// halfDone tells the end once that is known, and the beginning was told.
+func (s *Story) halfDone() {
+	if s.halves.Add(1) == 2 {
+		s.services.Tell(*s.end.Load())
 	}
 }
 
@@ -111,27 +98,13 @@ func (s *Services) Acquiring(about event.Subject) (ended func(err error, got ...
 			s.Tell(event.Acquired{Subject: about, Waited: waited})
 		}
 		for _, g := range got {
-			g.tellBegin(event.Acquired{Subject: g.subject(about.Context), Waited: waited})
+			s.Tell(event.Acquired{Subject: g.subject(about.Context), Waited: waited})
+			g.halfDone()
 		}
 	}
 }
 
 // Released tells that permits without a holder were released.
 func (s *Services) Released(about event.Subject, err error) {
-	if s.Observe != nil {
-		s.Tell(event.Released{Subject: about, Err: err})
-	}
-}
-
-// TellRenewal tells what became of a renewal that was answered or not. A lease
-// that is gone is told as a loss.
-func (s *Services) TellRenewal(l *watchdog.Lease, r watchdog.Result) {
-	subject := event.Subject{Name: l.Name, Kind: l.Kind, Owner: l.Field, Permits: 1, Context: context.Background()}
-	switch r.Verdict {
-	case watchdog.Renewed:
-		s.Tell(event.Renewed{Subject: subject, Until: l.Deadline()})
-	case watchdog.Unknown:
-		s.Tell(event.RenewalFailed{Subject: subject, Err: r.Err, Until: l.Deadline()})
-	case watchdog.Gone:
-	}
+	s.Tell(event.Released{Subject: about, Err: err})
 }

@@ -2,12 +2,12 @@ package hold
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/event"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/script"
@@ -19,16 +19,7 @@ import (
 // on a cluster. A call that is refused as a whole is asked name by name, so
 // that one bad name (an ACL, a slot that moves) doesn't cost the others theirs.
 func (s *Services) Renew(ctx context.Context, ls []*watchdog.Lease) []watchdog.Result {
-	results := make([]watchdog.Result, len(ls))
-	if refused := s.renew(ctx, ls, s.group(ls), results); len(refused) > 0 {
-		s.renew(ctx, ls, refused, results)
-	}
-	return results
-}
-
-// group returns which places of ls may share a script call.
-func (s *Services) group(ls []*watchdog.Lease) [][]int {
-	bySlot := make(map[int][]int)
+	bySlot := make(map[int][]int) // places in ls
 	for i, l := range ls {
 		slot := 0
 		if s.Runner.Cluster() {
@@ -36,23 +27,24 @@ func (s *Services) group(ls []*watchdog.Lease) [][]int {
 		}
 		bySlot[slot] = append(bySlot[slot], i)
 	}
-	return slices.Collect(maps.Values(bySlot))
+	results := make([]watchdog.Result, len(ls))
+	for groups := slices.Collect(maps.Values(bySlot)); len(groups) > 0; {
+		groups = s.renew(ctx, ls, groups, results)
+	}
+	return results
 }
-
-// renewing: a renewal that replicas don't confirm is none. An old master that was
-// cut off would otherwise go on "renewing".
-func renewing(any) bool { return true }
 
 // renew sends one call a group, fills in results, and returns the places, one
 // each, that were refused because of the company they were in.
 func (s *Services) renew(ctx context.Context, ls []*watchdog.Lease, groups [][]int, results []watchdog.Result) (refused [][]int) {
 	calls := make([]script.Call, len(groups))
 	for i, g := range groups {
-		ks, fields := make([]string, len(g)), make([]string, len(g))
-		for j, n := range g {
-			ks[j], fields[j] = ls[n].Key, ls[n].Field
+		var ks, fields []string
+		for _, n := range g {
+			ks, fields = append(ks, ls[n].Key), append(fields, ls[n].Field)
 		}
-		calls[i] = ls[g[0]].Renew.(*lease.Renewal).Call(ks, fields, s.Lease).Replicated(renewing)
+		// A renewal that replicas don't confirm is none: an old master that was cut off would go on "renewing".
+		calls[i] = ls[g[0]].Renew.(*lease.Renewal).Call(ks, fields, s.Lease).Replicated(func(any) bool { return true })
 	}
 	for i, reply := range s.Runner.Batch(ctx, calls) {
 		g := groups[i]
@@ -61,21 +53,29 @@ func (s *Services) renew(ctx context.Context, ls []*watchdog.Lease, groups [][]i
 			reply.Err = fmt.Errorf("%w: renewal answered %v for %d names", errs.ErrUnavailable, reply.Val, len(g))
 		}
 		for j, n := range g {
-			r := watchdog.Result{Asked: reply.Asked, Err: reply.Err}
+			results[n] = watchdog.Result{Asked: reply.Asked, Err: reply.Err}
 			switch {
-			case errors.Is(reply.Err, errs.ErrNotReplicated) && len(there) == len(g) && there[j] == int64(0):
-				r.Verdict, r.Err = watchdog.Gone, nil // here already; who else has that is no matter
-			case reply.Err != nil:
-				if len(g) > 1 && script.Company(reply.Err) {
-					refused = append(refused, []int{n})
-				}
-			case there[j] == int64(1):
-				r.Verdict = watchdog.Renewed
-			default:
-				r.Verdict = watchdog.Gone
+			case len(there) == len(g) && there[j] != int64(1): // whether replicas have that is no matter
+				results[n].Verdict, results[n].Err = watchdog.Gone, nil
+			case reply.Err == nil:
+				results[n].Verdict = watchdog.Renewed
+			case len(g) > 1 && script.Company(reply.Err):
+				refused = append(refused, []int{n})
 			}
-			results[n] = r
 		}
 	}
 	return refused
+}
+
+// TellRenewal tells what became of a renewal that was answered or not. A lease
+// that is gone is told as a loss.
+func (s *Services) TellRenewal(l *watchdog.Lease, r watchdog.Result) {
+	subject := event.Subject{Name: l.Name, Kind: l.Kind, Owner: l.Field, Permits: 1, Context: context.Background()}
+	switch r.Verdict {
+	case watchdog.Renewed:
+		s.Tell(event.Renewed{Subject: subject, Until: l.Deadline()})
+	case watchdog.Unknown:
+		s.Tell(event.RenewalFailed{Subject: subject, Err: r.Err, Until: l.Deadline()})
+	case watchdog.Gone:
+	}
 }

@@ -1,7 +1,9 @@
 package hold
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"sync"
@@ -42,7 +44,12 @@ type Services struct {
 	// Observe is told events; nil if nobody wants to know. See Tell.
 	Observe func(event.Event)
 
-	keepers keepers
+	keepers sync.Map // kind -> Keeper
+
+	mu      sync.Mutex
+	pending int           // requests in flight that a shutdown must not cut off
+	idle    chan struct{} // closed when there are none any more; nil if nobody waits for that
+
 	handles handles
 	muted   sync.Once // logs once that PUBLISH is refused
 }
@@ -72,39 +79,37 @@ func (s *Services) Send(ctx context.Context, c script.Call) script.Reply {
 // should: what, or if that is empty a value of the type that Redis says.
 func (s *Services) InvalidKey(ctx context.Context, name, key, what string) error {
 	if what == "" {
-		what = "a value of another type"
-		t, err := Query(ctx, s, func(ctx context.Context) (string, error) { return s.Runner.Redis().Type(ctx, key).Result() })
-		if err == nil {
-			what = "a " + t
-		}
+		what = "a " + cmp.Or(s.TypeOf(ctx, key), "value of another type")
 	}
 	return errs.Invalid("name %s: the key %s holds %s; it was left untouched. Use one kind per name: holdfast inspect %[2]s shows what it is and who is in",
 		errs.Quote(name), errs.Quote(key), what)
 }
 
+// TypeOf returns the type of a key, for the text of an error; "" if Redis doesn't tell.
+func (s *Services) TypeOf(ctx context.Context, key string) string {
+	t, _ := Query(ctx, s, func(ctx context.Context) (string, error) { return s.Runner.Redis().Type(ctx, key).Result() })
+	return t
+}
+
 // Query runs a reading command, and leaves it at the end of ctx or of the command timeout.
-func Query[T any](ctx context.Context, s *Services, run func(context.Context) (T, error)) (T, error) {
-	type result struct {
-		val T
-		err error
-	}
-	var zero T
+func Query[T any](ctx context.Context, s *Services, run func(context.Context) (T, error)) (none T, _ error) {
 	if s.Tasks.Context().Err() != nil {
-		return zero, errs.ErrClosed
+		return none, errs.ErrClosed
 	}
 	bound, cancel := context.WithTimeoutCause(ctx, s.Patience, script.ErrPatience)
 	defer cancel()
-	res, ok := task.Leave(s.Tasks, bound.Done(), func() result {
-		val, err := run(bound)
-		return result{val, err}
+	var val T // not to be read after leaving
+	err, stayed := task.Leave(s.Tasks, bound.Done(), func() (err error) {
+		val, err = run(bound)
+		return err
 	}, nil)
 	switch {
-	case ok && res.err == nil:
-		return res.val, nil
-	case !ok || bound.Err() != nil:
-		return zero, s.Runner.GaveUp(bound, nil)
+	case stayed && err == nil:
+		return val, nil
+	case !stayed || bound.Err() != nil:
+		return none, s.Runner.GaveUp(bound, nil)
 	}
-	return zero, script.Explain(res.err)
+	return none, script.Explain(err)
 }
 
 // Gone is the error of a call whose caller had to leave before an answer, with the last failure,
@@ -116,4 +121,86 @@ func (s *Services) Gone(ctx context.Context, what, name string, last error) erro
 // ErrNilContext is the error of a call that was given no context.
 func ErrNilContext(what, name string) error {
 	return errs.Invalid("%s %s: the context is nil: pass context.Background()", what, errs.Quote(name))
+}
+
+// Keeper keeps holds of one kind: those of locks, or permits.
+// There is one per client and kind.
+type Keeper interface {
+	// Drain takes no new ones, releases all that there are, and answers what
+	// could not be released.
+	Drain(ctx context.Context) error
+	// Abandon takes no new ones, and ends all here with ErrClosed; in Redis
+	// they are left to expire.
+	Abandon()
+}
+
+// DrainedAtOnce is how many names are released side by side at the end of a client. Where a server is silent
+// each of them takes the command timeout.
+const DrainedAtOnce = 1000
+
+// Keeper returns the client's keeper of a kind, made by first at the first call.
+func (s *Services) Keeper(kind string, first func() Keeper) Keeper {
+	keeper, ok := s.keepers.Load(kind)
+	if !ok {
+		keeper, _ = s.keepers.LoadOrStore(kind, first())
+	}
+	return keeper.(Keeper)
+}
+
+// Begin notes a request that Shutdown should wait for, until End.
+func (s *Services) Begin() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.pending++
+}
+
+// End is the counterpart of Begin.
+func (s *Services) End() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.pending--; s.pending == 0 && s.idle != nil {
+		close(s.idle)
+		s.idle = nil
+	}
+}
+
+// Drain takes no new holds, and returns when all present ones are released and what was
+// being acquired is undone, or when ctx ends.
+func (s *Services) Drain(ctx context.Context) error {
+	var failed []error
+	for _, keeper := range s.keepers.Range {
+		failed = append(failed, keeper.(Keeper).Drain(ctx))
+	}
+	if !s.Settle(ctx, s.Patience) {
+		failed = append(failed, fmt.Errorf("%w: a request has no answer yet, or a leader still works: what it holds is left to its lease", errs.ErrUncertain))
+	}
+	return errors.Join(failed...)
+}
+
+// Settle waits until no request is in flight, and reports whether that is so.
+func (s *Services) Settle(ctx context.Context, within time.Duration) bool {
+	s.mu.Lock()
+	if s.pending == 0 {
+		s.mu.Unlock()
+		return true
+	}
+	if s.idle == nil {
+		s.idle = make(chan struct{})
+	}
+	idle := s.idle
+	s.mu.Unlock()
+	select {
+	case <-idle:
+		return true
+	case <-ctx.Done():
+	case <-time.After(within):
+	}
+	return false
+}
+
+// Abandon ends all holds here; in Redis they are left to expire.
+func (s *Services) Abandon() {
+	for _, keeper := range s.keepers.Range {
+		keeper.(Keeper).Abandon()
+	}
 }

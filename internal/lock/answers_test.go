@@ -284,3 +284,12 @@ func TestLostAnswerBesideAWaiter(t *testing.T) {
 		require.ErrorIs(t, (<-first).err, context.Canceled)
 	})
 }
+
+// A take that ran late is answered with the server's time alone. The key ends with the request, and so must the hold.
+func TestGrantOfALateTakeIsShorter(t *testing.T) {
+	take := &command{grants: true, state: State{Lease: 30 * time.Second, Until: 100_000}}
+	for now, left := range map[int64]time.Duration{60_000: 30 * time.Second, 70_000: 30 * time.Second, 99_000: time.Second} {
+		a := take.read(script.Reply{Val: now})
+		require.Equal(t, answer{code: done, now: now, left: left.Milliseconds()}, a)
+	}
+}

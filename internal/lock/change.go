@@ -21,19 +21,21 @@ type change struct {
 	done   chan error    // one slot
 }
 
+// addChange notes a change for the next command. It needs mu.
+func (n *name) addChange(w *change) *change {
+	w.done = make(chan error, 1)
+	n.changes = append(n.changes, w)
+	return w
+}
+
 // confirm waits for Redis' answer to a change. over: the caller's context had ended before,
 // which doesn't keep it from releasing. Nor does the end of a hold that the context comes
 // from.
 func (n *name) confirm(ctx context.Context, w *change, what string, over bool) error {
-	select {
-	case err := <-w.done:
-		return n.explainAnswer(what, err)
-	default:
+	if len(w.done) > 0 { // the caller has sent the command itself
+		return n.explainAnswer(what, <-w.done)
 	}
-	until := time.Now().Add(n.Patience)
-	timer := time.NewTimer(n.Patience)
-	defer timer.Stop()
-	leave := ctx.Done()
+	until, timeout, leave := time.Now().Add(n.Patience), time.After(n.Patience), ctx.Done()
 	if over {
 		leave = nil
 	}
@@ -45,12 +47,12 @@ func (n *name) confirm(ctx context.Context, w *change, what string, over bool) e
 			if cause := context.Cause(ctx); errors.Is(cause, errs.ErrReleased) || errors.Is(cause, errs.ErrLost) {
 				leave = nil
 				if deadline, ok := ctx.Deadline(); ok && deadline.Before(until) { // of its caller's
-					timer.Reset(time.Until(deadline))
+					timeout = time.After(time.Until(deadline))
 				}
 				continue
 			}
 			return fmt.Errorf("%w: %s %s: %w (%w)", errs.ErrUncertain, what, errs.Quote(n.title), script.ContextError(ctx), n.lastFailure())
-		case <-timer.C:
+		case <-timeout:
 			return fmt.Errorf("%w: %s %s: %w", errs.ErrUncertain, what, errs.Quote(n.title), n.lastFailure())
 		case <-n.Tasks.Done():
 			return fmt.Errorf("%w: %s %s", errs.ErrClosed, what, errs.Quote(n.title))
@@ -85,9 +87,9 @@ func (n *name) heardKeep(c *command, reply script.Reply, a answer) {
 	case reply.Unanswered() && !errors.Is(reply.Err, errs.ErrNotReplicated):
 		n.askAgainForAll()
 		n.mayStand = later(n.mayStand, reply.Asked.Add(c.state.Lease)) // it may last longer there than here
-		n.reads = unknown                                              // see countsAgree
+		n.told = unknown
 	case reply.Err != nil:
-		n.reads, n.writes = c.state.Reads, c.state.Writes
+		n.told = c.state.counts()
 		unconfirmed := errors.Is(reply.Err, errs.ErrNotReplicated)
 		for _, w := range c.changes {
 			switch {
@@ -105,10 +107,10 @@ func (n *name) heardKeep(c *command, reply script.Reply, a answer) {
 			}
 		}
 		if unconfirmed {
-			n.reads = unknown // see countsAgree
+			n.told = unknown
 		}
 	case a.code == done:
-		n.reads, n.writes = c.state.Reads, c.state.Writes
+		n.told = c.state.counts()
 		n.lasts = later(n.lasts, time.Now().Add(left))
 		if n.kept != nil {
 			n.kept.Extend(reply.Asked, left)
@@ -144,9 +146,7 @@ func (n *name) heardFree(c *command, reply script.Reply, a answer) {
 		if !reply.Unanswered() { // refused, and it may be so for a while
 			n.pause = script.Pause(script.MaxPause)
 			n.retryAt = time.Now().Add(script.MaxPause)
-			for _, w := range c.changes {
-				n.finishChange(w, reply.Err)
-			}
+			n.finishAll(c.changes, reply.Err)
 		}
 		return
 	}
@@ -159,8 +159,7 @@ func (n *name) heardFree(c *command, reply script.Reply, a answer) {
 		n.after = append(n.after, func() { n.Muted(n.key) })
 	case a.left != 1 && n.sub != nil && n.listening, a.left > 0 && n.sub == nil: // others wait, too
 		n.yields = time.Now().Add(othersFirst)
-		n.askAt = n.yields
-		n.behind = int(a.left) - 1
+		n.askAt, n.behind = n.yields, int(a.left)-1
 		if n.sub != nil { // this client counts, too
 			n.behind--
 		}
@@ -171,30 +170,38 @@ func (n *name) heardFree(c *command, reply script.Reply, a answer) {
 // client's until then.
 func (n *name) settle(changes []*change, ours bool) {
 	now := time.Now()
-	for _, w := range slices.Clone(changes) {
+	for _, w := range changes {
 		if ours || n.doubt || now.After(w.ends) {
 			n.finishChange(w, nil)
 		} else {
-			n.finishChange(w, &errs.NotHeldError{Name: n.title, Reason: errs.Lost})
+			n.finishChange(w, n.errNotHeld(errs.Lost))
 		}
 	}
 }
 
-// finishChange ends a caller's wait for Redis' answer.
-func (n *name) finishChange(w *change, err error) {
-	if i := slices.Index(n.changes, w); i >= 0 {
-		if i == 0 { // as nearly always
-			n.changes = n.changes[1:]
-		} else {
-			n.changes = slices.Delete(slices.Clone(n.changes), i, i+1)
-		}
-		if errors.Is(err, errs.ErrLost) && w.record != nil && errors.Is(w.record.over, errs.ErrReleased) { // it was lost before
-			w.record.over = errs.ErrLost
-			n.remember(w.record, errs.Lost)
-		}
-		if w.fail != nil && w.waiter != nil {
-			w.waiter.finish(nil, w.fail)
-		}
-		w.done <- err
+// finishAll tells the callers of changes the same.
+func (n *name) finishAll(changes []*change, err error) {
+	for _, w := range changes {
+		n.finishChange(w, err)
 	}
+}
+
+// finishChange ends a caller's wait for Redis' answer, unless that is over.
+func (n *name) finishChange(w *change, err error) {
+	switch i := slices.Index(n.changes, w); i {
+	case -1:
+		return
+	case 0: // as nearly always
+		n.changes = n.changes[1:]
+	default:
+		n.changes = slices.Concat(n.changes[:i], n.changes[i+1:])
+	}
+	if errors.Is(err, errs.ErrLost) && w.record != nil && errors.Is(w.record.over, errs.ErrReleased) { // it was lost before
+		w.record.over = errs.ErrLost
+		n.remember(w.record, errs.Lost)
+	}
+	if w.fail != nil && w.waiter != nil {
+		w.waiter.finish(nil, w.fail)
+	}
+	w.done <- err
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/object"
 	"github.com/holdfast-go/holdfast/internal/owner"
 	"github.com/holdfast-go/holdfast/internal/script"
@@ -21,6 +22,9 @@ func (l *Lock) ForceUnlock(ctx context.Context) (bool, error) {
 	if err != nil || len(holders) == 0 {
 		return false, err
 	}
+	force := func(key string, until int64) script.Call {
+		return l.kind.Force(State{Key: key, Channel: l.kind.channel(key), Holders: holders, Until: until})
+	}
 	did := func(reply script.Reply) bool {
 		code := parse(reply).code
 		if reply.Err != nil || code != done && (code != gone || !reply.Resent) { // an earlier copy may have opened it
@@ -31,8 +35,7 @@ func (l *Lock) ForceUnlock(ctx context.Context) (bool, error) {
 	}
 	// It goes on behind a caller who leaves: this client's holders have to learn of it. A caller who
 	// stays tells them itself, since that may end its own context.
-	reply, stayed := task.Leave(l.Tasks, ctx.Done(), func() script.Reply { return l.names.force(context.WithoutCancel(ctx), l.kind, l.RedisKey(), holders) },
-		func(reply script.Reply) { did(reply) })
+	reply, stayed := task.Leave(l.Tasks, ctx.Done(), func() script.Reply { return l.request(context.WithoutCancel(ctx), force) }, func(reply script.Reply) { did(reply) })
 	switch {
 	case !stayed:
 		return false, l.noAnswer("force unlock", script.Reply{Err: l.Runner.GaveUp(ctx, nil), MaybeRan: true})
@@ -53,27 +56,21 @@ func (l *Lock) noAnswer(what string, reply script.Reply) error {
 	return err
 }
 
-// force opens a name if it is still held by those who were seen there.
-func (ns *names) force(ctx context.Context, kind *Kind, key string, holders []string) script.Reply {
-	return ns.request(ctx, key, func(until int64) script.Call {
-		return kind.Force(State{Key: key, Channel: kind.channel(key), Holders: holders, Until: until})
-	})
-}
-
 // request sends a request that isn't part of a name's conversation. All its copies end at
 // the same time, a command timeout from now by the server's clock: none runs later.
-func (ns *names) request(ctx context.Context, key string, call func(until int64) script.Call) script.Reply {
-	ends := time.Now().Add(ns.Patience)
+func (l *Lock) request(ctx context.Context, call func(key string, until int64) script.Call) script.Reply {
+	key, ends := l.RedisKey(), time.Now().Add(l.Patience)
 	for {
 		asked := time.Now()
-		reply := ns.Runner.Do(ctx, ends, call(ns.serverTime(key, ends)))
+		until, _ := l.Clocks.At(key, ends)
+		reply := l.Runner.Do(ctx, ends, call(key, until))
 		a := parse(reply)
 		if reply.Err != nil || a.code != late {
 			return reply
 		}
-		ns.Clocks.Learn(key, a.now, asked, time.Now())
+		l.Clocks.Learn(key, a.now, asked, time.Now())
 		if !time.Now().Before(ends) {
-			return script.Reply{Err: fmt.Errorf("%w within %v", errs.ErrUnavailable, ns.Patience), MaybeRan: reply.Resent}
+			return script.Reply{Err: fmt.Errorf("%w within %v", errs.ErrUnavailable, l.Patience), MaybeRan: reply.Resent}
 		}
 	}
 }
@@ -84,17 +81,17 @@ func (l *Lock) Change(ctx context.Context, what string, call func(key string, un
 	if err := l.Check(ctx, what); err != nil {
 		return false, err
 	}
-	reply := l.names.request(ctx, l.RedisKey(), func(until int64) script.Call { return call(l.RedisKey(), until) })
-	a := parse(reply)
-	switch {
+	reply := l.request(ctx, call)
+	switch a := parse(reply); {
 	case reply.Err != nil:
 		return false, l.noAnswer(what, reply)
 	case a.code == badToken:
 		return false, l.ErrToken()
 	case a.code == others:
 		return false, fmt.Errorf("holdfast: %s %s: it is held: %w", what, errs.Quote(l.Name()), &errs.NotAcquiredError{Name: l.Name(), Remaining: a.remaining()})
+	default:
+		return a.code == done, nil
 	}
-	return a.code == done, nil
 }
 
 // MaxToken is the largest fencing token: a number of a Lua script is exact below 2^53.
@@ -122,26 +119,18 @@ func (l *Lock) Lose(holders []string, why string) {
 }
 
 // look returns who is in, as Redis names them.
-func (l *Lock) look(ctx context.Context) ([]string, error) {
-	const what = "force unlock"
-	reply, err := l.Look(ctx, what, time.Now().Add(l.Patience), l.kind.Look(l.RedisKey()))
-	switch {
-	case err != nil:
-		return nil, err
-	case parse(reply).code == foreign:
-		return nil, l.Foreign(ctx, nil)
-	}
-	var holders []string
+func (l *Lock) look(ctx context.Context) (holders []string, err error) {
+	reply, err := l.Look(ctx, "force unlock", time.Now().Add(l.Patience), l.kind.Look(l.RedisKey()))
 	list, _ := reply.Val.([]any)
-	for _, field := range list[min(2, len(list)):] {
-		switch text, ok := field.(string); {
-		case ok && !isHolder(text):
-			return nil, l.Foreign(ctx, nil)
-		case ok:
+	for _, field := range list {
+		if text, ok := field.(string); ok {
 			holders = append(holders, text)
 		}
 	}
-	return holders, nil
+	if err == nil && (parse(reply).code == foreign || slices.ContainsFunc(holders, func(h string) bool { return !isHolder(h) })) {
+		return nil, l.Foreign(ctx, nil)
+	}
+	return holders, err
 }
 
 // IsLocked reports whether anybody holds the lock.
@@ -191,11 +180,7 @@ func (l *Lock) HoldCount(ctx context.Context) (int, error) {
 // countWith is how many holds of a mode a call from p shares: those that have entered through
 // each other.
 func (n *name) countWith(p *owner.Place, mode Mode) (count int) {
-	r := n.innermost(p)
-	if r == nil {
-		return 0
-	}
-	first := r.first()
+	first := n.innermost(p).first()
 	for _, o := range n.in {
 		if o.kind.Mode == mode && o.first() == first {
 			count++
@@ -204,9 +189,9 @@ func (n *name) countWith(p *owner.Place, mode Mode) (count int) {
 	return count
 }
 
-// first is the hold with which its owner came in.
+// first is the hold with which its owner came in; nil for none.
 func (r *record) first() *record {
-	for r.outer != nil {
+	for r != nil && r.outer != nil {
 		r = r.outer
 	}
 	return r
@@ -221,4 +206,55 @@ func (l *Lock) TTL(ctx context.Context) (time.Duration, error) {
 		d = 0
 	}
 	return d, err
+}
+
+// Site returns where l is.
+func (l *Lock) Site() hold.Site {
+	return l.Services.Site(l.kind.ID, l.RedisKey(), l.Valid(context.Background(), "lock"))
+}
+
+// HeldLock is a hold of this process, for lists.
+type HeldLock struct {
+	Name  string
+	Kind  string
+	Owner string    // the holder in Redis
+	Since time.Time // of the grant
+	Where string    // file and line of the call that took it
+}
+
+// Holds are all present holds of a client, the oldest first.
+func Holds(s *hold.Services) (all []HeldLock) {
+	for _, n := range namesOf(s).all() {
+		n.mu.Lock()
+		for _, r := range n.in {
+			if !r.pending {
+				all = append(all, HeldLock{Name: n.title, Kind: r.kind.ID, Owner: r.field, Since: r.since, Where: r.where.String()})
+			}
+		}
+		n.mu.Unlock()
+	}
+	slices.SortFunc(all, func(a, b HeldLock) int { return a.Since.Compare(b.Since) })
+	return all
+}
+
+// IsOurs reports, without asking Redis, whether somebody of this client holds the name as this kind
+// of lock, and wasn't asked to release it.
+func (l *Lock) IsOurs() bool {
+	n := l.use()
+	defer n.endUse()
+	n.mu.Lock()
+	defer n.unlock()
+	n.expire(time.Now())
+	return slices.ContainsFunc(n.in, func(r *record) bool { return r.kind == l.kind && !r.closing })
+}
+
+// HolderID is the part behind the client's id of who holds the innermost lock that ctx comes
+// from, and whether it comes from one.
+func HolderID(ctx context.Context) (string, bool) {
+	inside := owner.At(ctx).Inside
+	if len(inside) == 0 {
+		return "", false
+	}
+	_, id, _ := strings.Cut(inside[0].(*record).field, ":")
+	return id, true
 }

@@ -13,7 +13,8 @@ import (
 	"github.com/holdfast-go/holdfast/watchdog"
 )
 
-// Answers of a lock's scripts: {code, server's time, …}, with 0 in the place of a time that nobody asked for.
+// Answers of a lock's scripts: {code, server's time, …}, with 0 in the place of a time that nobody asked for. See also
+// command.read.
 const (
 	gone     = 0 // this client doesn't hold it; nothing was written
 	done     = 1 // take, keep, pass: {…, time left, token}; free, force: {…, listeners}
@@ -53,15 +54,28 @@ func parse(r script.Reply) answer {
 	return a
 }
 
+// read reads the answer to a command. Where one number says it all, a script that is done returns only
+// that: a take the server's time, a free how many listen. A list costs Redis a tenth more.
+func (c *command) read(r script.Reply) answer {
+	switch number, isNumber := r.Val.(int64); {
+	case !isNumber:
+		return parse(r)
+	case c.grants:
+		return answer{code: done, now: number, left: min(c.state.Until-number, c.state.Lease.Milliseconds())}
+	default:
+		return answer{code: done, left: number}
+	}
+}
+
 // isHolder reports whether a lock may have written a field: all holders have a client and an owner.
 func isHolder(field string) bool { return strings.Contains(field, ":") }
 
 // isDone reports whether a script did what it was asked for.
-func isDone(val any) bool { return parse(script.Reply{Val: val}).code == done }
+func isDone(val any) bool { return (&command{}).read(script.Reply{Val: val}).code == done }
 
 // hear takes in what became of a command: first what holds for all, then, under mu, by the command's own function.
 func (n *name) hear(c *command, reply script.Reply) {
-	a := parse(reply)
+	a := c.read(reply)
 	if a.now > 0 {
 		n.Clocks.Learn(n.key, a.now, reply.Asked, time.Now())
 	}
@@ -82,7 +96,7 @@ func (n *name) hear(c *command, reply script.Reply) {
 		n.logFailure(reply.Err)
 		n.retryAt = time.Now().Add(n.pause.Next(reply.Asked, reply.Err))
 	}
-	c.onAnswer(c, reply, a)
+	c.onAnswer(n, c, reply, a)
 }
 
 // askDelay asks how long a waiter sleeps. A panic is the caller's, who is told.
@@ -112,8 +126,8 @@ func (n *name) heardTake(c *command, reply script.Reply, a answer) {
 		n.granted(c, reply.Asked, a)
 	case a.code == others:
 		n.refused(c, a.remaining(), a.who)
-	case a.code == gone && w.handle.Field != "": // it is taken up already, or has run out
-		n.refuse(w, &errs.NotHeldError{Name: n.title, Reason: errs.Lost})
+	case a.code == gone && w.handle != "": // it is taken up already, or has run out
+		n.refuse(w, n.errNotHeld(errs.Lost))
 	case a.code == gone: // what this client has beside
 		n.keyIsGone()
 	case a.code == foreign:
@@ -134,28 +148,28 @@ func (n *name) takeFailed(c *command, reply script.Reply) {
 	}
 	switch {
 	case ran && n.ours:
-		n.reads = unknown // see countsAgree
+		n.told = unknown
 	case ran && w.queued == nil: // else its place, or what it got, goes when it leaves
 		n.mayStand = later(n.mayStand, reply.Asked.Add(c.state.Lease))
 		n.doubt = true        // it may have ended what this client had before
 		n.askAt = time.Time{} // a caller that waits gets what it may have taken
 	}
-	i, err := slices.Index(n.line, w), n.explainAnswer("lock", reply.Err)
+	err := n.explainAnswer("lock", reply.Err)
+	unconfirmed := errors.Is(err, errs.ErrNotReplicated)
 	switch {
-	case errors.Is(err, errs.ErrNotReplicated) && i >= 0 && w.handle.Field != "": // the handle stays good
-		n.line = slices.Delete(n.line, i, i+1)
-		n.putBack(w, err)
-	case (errors.Is(err, errs.ErrNotReplicated) || reply.HalfRan) && i >= 0: // nothing is left when the caller learns of it
-		n.line = slices.Delete(n.line, i, i+1)
-		if w.queued != nil {
-			w.fail = err
-			n.departed = append(n.departed, w)
-			break
+	case !unconfirmed && !reply.HalfRan:
+		if !reply.Unanswered() || errors.Is(err, errs.ErrDenied) && time.Since(n.failing) > n.Patience { // an error that nobody knows stays
+			n.refuse(w, err)
 		}
-		n.changes = append(n.changes, &change{waiter: w, fail: err, done: make(chan error, 1)})
-	case !reply.Unanswered(),
-		errors.Is(err, errs.ErrDenied) && time.Since(n.failing) > n.Patience: // an error that nobody knows stays
-		n.refuse(w, err)
+	// What was written is undone first: nothing is left when the caller learns of it.
+	case !n.leaveLine(w):
+	case unconfirmed && w.handle != "": // the handle stays good
+		n.putBack(w, err)
+	case w.queued != nil:
+		w.fail = err
+		n.departed = append(n.departed, w)
+	default:
+		n.addChange(&change{waiter: w, fail: err})
 	}
 }
 
@@ -163,13 +177,12 @@ func (n *name) takeFailed(c *command, reply script.Reply) {
 // its lease, and it is told. The early returns are for grants that nobody can use.
 func (n *name) granted(c *command, asked time.Time, a answer) {
 	w, left := c.waiter, a.remaining()
-	shared := w.kind.Queue != nil && w.kind.Queue.Shared && w.handle.Field == ""
+	shared := w.kind.Queue != nil && w.kind.Queue.Shared && w.handle == ""
 	if n.ours && !shared && c.state.Holder != n.field { // else Redis would have refused it
 		n.keyIsGone()
 	}
-	i := slices.Index(n.line, w)
-	stale := w.isStale(asked, left)
-	if stale && i >= 0 && w.queued != nil && !shared { // it keeps its turn, and asks again
+	waits, stale := slices.Contains(n.line, w), w.isStale(asked, left)
+	if stale && waits && w.queued != nil && !shared { // it keeps its turn, and asks again
 		w.stale++
 		w.doubts = true
 		return
@@ -180,31 +193,31 @@ func (n *name) granted(c *command, asked time.Time, a answer) {
 			n.field = c.state.Other
 		}
 	}
-	n.reads, n.writes = c.state.Reads, c.state.Writes
+	n.told = c.state.counts()
 	n.refusals, n.askAt = 0, time.Time{}
-	if i < 0 || stale || n.draining.Load() { // it has left, or the grant came too late to be trusted: see next
+	if !waits || stale || n.draining.Load() { // it has left, or the grant came too late to be trusted: see next
 		w.stale++
-		if w.handle.Field != "" { // the handle stays good
+		if w.handle != "" { // the handle stays good
 			n.putBack(w, nil)
 		}
 		return
 	}
 	outer, ok, _ := n.mayEnter(&w.place, w.kind.Mode)
-	if !ok && w.handle.Field == "" { // a sibling has entered in memory meanwhile
+	if !ok && w.handle == "" { // a sibling has entered in memory meanwhile
 		w.asked = false
 		return
 	}
-	n.line = slices.Delete(n.line, i, i+1)
+	n.leaveLine(w)
 	if n.passing != nil && n.passing.change != nil && len(n.in) > 0 { // both have one holder in Redis
 		n.endPass(n.errInsideDetached(len(n.in) + 1))
 	}
-	r := n.enter(w, outer, max(a.more, w.handle.Token), time.Now())
+	r := n.enter(w, outer, max(a.more, w.token), time.Now())
 	n.giveLease(r, w, asked, a)
 	w.finish(r, nil)
 	for _, o := range slices.Clone(n.line) {
 		if o.once && o.asked {
 			if _, ok, _ := n.mayEnter(&o.place, o.kind.Mode); !ok {
-				n.refuse(o, n.errRefused(o, left))
+				n.refuse(o, n.errRefused(o, left, n.field))
 			}
 		}
 	}
@@ -218,20 +231,23 @@ func (n *name) becomeOurs(c *command, asked time.Time, left time.Duration) {
 	n.kind, n.field, n.kept, n.lasts = c.waiter.kind, c.state.Holder, nil, time.Time{}
 }
 
-// unknown is how many holds Redis was told of, after a command without an answer.
-const unknown = -1
-
 // staleTries is how often a grant that came too late is asked for again.
 const staleTries = 3
 
 // isStale reports whether a grant is to be asked for again: little of its lease is left, because
 // the answer came late, or because the server's clock had jumped ahead of what this client knew.
 func (w *waiter) isStale(asked time.Time, left time.Duration) bool {
-	if !w.renewed {
-		left = min(left, w.lease)
-	}
+	left = w.usable(left)
 	short := left < w.lease/4 || time.Since(asked) >= left-lease.Margin(left)
 	return short && w.lease >= 10*lease.Margin(w.lease) && w.stale < staleTries
+}
+
+// usable is how much of the time that a key has left is for w: a fixed lease ends when it should.
+func (w *waiter) usable(left time.Duration) time.Duration {
+	if w.renewed {
+		return left
+	}
+	return min(left, w.lease)
 }
 
 // refused: somebody else has the name.
@@ -245,7 +261,7 @@ func (n *name) refused(c *command, left time.Duration, who string) {
 	switch {
 	case w.queued == nil:
 	case w.once:
-		n.refuse(w, n.errRefused(w, left))
+		n.refuse(w, n.errRefused(w, left, who))
 		return
 	default:
 		n.waitInQueue(w, left)
@@ -265,21 +281,25 @@ func (n *name) refused(c *command, left time.Duration, who string) {
 		// Not only for the one that asked: it may go now, while others wait.
 		n.sub = n.Loop.Subscribe(w.kind.Channel(n.key))
 	}
-	if left >= 0 {
-		longest = min(longest, left+time.Millisecond)
-	}
-	n.askAt = time.Now().Add(max(longest, time.Millisecond))
+	n.askAt = askAgainAt(longest, left)
 	for _, o := range slices.Clone(n.line) {
 		if o.once && o.asked && o.queued == nil { // in a Queue its own answer counts
-			n.refuse(o, n.errRefused(o, left))
+			n.refuse(o, n.errRefused(o, left, who))
 		}
 	}
 }
 
+// askAgainAt is when to ask again after a refusal: after longest, or when the time is over that the holder has left.
+func askAgainAt(longest, left time.Duration) time.Time {
+	if left >= 0 {
+		longest = min(longest, left+time.Millisecond)
+	}
+	return time.Now().Add(max(longest, time.Millisecond))
+}
+
 // refuse ends the wait of one in line.
 func (n *name) refuse(w *waiter, err error) {
-	if i := slices.Index(n.line, w); i >= 0 {
-		n.line = slices.Delete(n.line, i, i+1)
+	if n.leaveLine(w) {
 		n.leavePlace(w)
 		w.finish(nil, err)
 	}
@@ -298,24 +318,19 @@ func (n *name) enter(w *waiter, outer *record, token int64, now time.Time) *reco
 func (n *name) giveLease(r *record, w *waiter, asked time.Time, a answer) {
 	left := a.remaining()
 	before := r.lease // of the hold that let it in
-	r.stays = w.handle.Stays
+	r.stays, r.pending = w.stays, false
 	if w.atLeast > 0 && !w.later {
 		r.stays = max(r.stays, a.now+w.atLeast.Milliseconds())
 	}
-	r.pending = false
-	switch {
-	case !w.renewed:
+	if r.lease = n.kept; !w.renewed || n.kept == nil || !n.kept.Extend(asked, left) {
 		r.lease = &watchdog.Lease{Name: n.title, Key: n.key, Kind: w.kind.ID, Field: n.field, Holder: n}
-		r.lease.Extend(asked, min(left, w.lease))
-	case n.kept == nil || !n.kept.Extend(asked, left):
-		n.kept = &watchdog.Lease{Name: n.title, Key: n.key, Kind: w.kind.ID, Field: n.field, Holder: n, Renew: w.kind.Renewal}
-		n.kept.Extend(asked, left)
-		fallthrough
-	default:
-		r.lease = n.kept
+		if w.renewed {
+			r.lease.Renew, n.kept = w.kind.Renewal, r.lease
+		}
+		r.lease.Extend(asked, w.usable(left))
 	}
 	if w.life()-left > spare/2 { // the server's clock was ahead, or the request took long: the time is known now
-		n.changes = append(n.changes, &change{record: r, lease: w.lease, done: make(chan error, 1)})
+		n.addChange(&change{record: r, lease: w.lease})
 	}
 	n.Watchdog.Keep(r.lease)
 	n.stopUnused(before)

@@ -24,23 +24,25 @@ type held struct {
 	parent context.Context //nolint:containedctx // the hold's context derives from it
 	once   sync.Once       // makes ctx: many holds do without
 	ctx    *lease.Context
-	watch  runtime.Cleanup // see watchForgotten
+	watch  runtime.Cleanup // see newHeld
 }
 
 var _ hold.Impl = (*held)(nil)
 
-// watchForgotten logs a hold whose last reference is gone: it stays held, renewed until
+// newHeld makes what the caller gets. A hold whose last reference is gone is logged: it stays held, renewed until
 // the client is closed. An explicit owner needs no reference: it unlocks with its context.
-func watchForgotten(h *held) {
-	if o := h.place.Owner; o != nil && !o.Hidden() {
-		return
+func newHeld(ctx context.Context, r *record) *held {
+	h := &held{record: r, parent: ctx}
+	if o := r.place.Owner; r.renewed && (o == nil || o.Hidden()) {
+		h.watch = runtime.AddCleanup(h, (*trace).logForgotten, r.trace)
 	}
-	h.watch = runtime.AddCleanup(h, func(t *trace) {
-		if !t.out.Load() && t.renewed {
-			t.log.Error("holdfast: a hold was dropped without Unlock: it stays held until the client is closed",
-				"name", t.title, "owner", t.field, "taken", t.where)
-		}
-	}, h.trace)
+	return h
+}
+
+func (t *trace) logForgotten() {
+	if !t.out.Load() {
+		t.log.Error("holdfast: a hold was dropped without Unlock: it stays held until the client is closed", "name", t.title, "owner", t.field, "taken", t.where)
+	}
 }
 
 // Name implements hold.Impl.
@@ -73,9 +75,8 @@ func (r *record) notHeld() error {
 	if errors.Is(r.over, errs.ErrClosed) {
 		return fmt.Errorf("%w: the hold of %s ended with it", errs.ErrClosed, errs.Quote(r.name.title))
 	}
-	e := &errs.NotHeldError{Name: r.name.title, Reason: reasonOf(r.over)}
-	var ranOut *watchdog.RanOutError
-	if r.lease != nil && r.lease.Renew == nil && errors.As(r.over, &ranOut) {
+	e := r.name.errNotHeld(reasonOf(r.over))
+	if isRanOut(r.over) && r.lease.Renew == nil {
 		e.Lease, e.Ago = r.lease.Duration(), max(time.Since(r.lease.Deadline()), 0)
 	}
 	return e
@@ -115,11 +116,8 @@ func (n *name) drop(r *record, why error) bool {
 	r.over = why
 	r.out.Store(true)
 	n.stays = max(n.stays, r.stays)
-	for i, o := range slices.Backward(n.in) {
-		if o == r {
-			n.in = slices.Delete(n.in, i, i+1)
-			break
-		}
+	if i := slices.Index(n.in, r); i >= 0 {
+		n.in = slices.Delete(n.in, i, i+1)
 	}
 	if len(n.in) > 0 {
 		n.in[0].uncounted = false // the name can't be held by nobody
@@ -159,23 +157,19 @@ func (n *name) releaseChosen(ctx context.Context, r *record, over bool) error {
 	if ctx == nil { // releasing should not fail over that
 		ctx = context.Background()
 	}
-	switch {
-	case r.leaving: // another call is about to release it
-		defer n.unlock()
-		return &errs.NotHeldError{Name: n.title, Reason: errs.GivenBack}
-	case !r.alive():
+	if r.leaving { // another call is about to release it
+		n.unlock()
+		return n.errNotHeld(errs.GivenBack)
+	}
+	if r.alive() && r.end != nil && len(n.line) > 0 { // its context ends before the next one is let in
+		r.leaving = true
+		n.endContext(r, errs.ErrReleased)
+		n.unlock()
+		n.mu.Lock()
+	}
+	if !r.alive() {
 		defer n.unlock()
 		return r.notHeld()
-	}
-	if end := r.end; end != nil && len(n.line) > 0 { // before the next one is let in
-		r.leaving = true
-		n.unlock()
-		end(errs.ErrReleased)
-		n.mu.Lock()
-		if !r.alive() {
-			defer n.unlock()
-			return r.notHeld()
-		}
 	}
 	n.takeOut(r)
 	if r.uncounted && n.ours { // Redis never heard of it
@@ -186,8 +180,7 @@ func (n *name) releaseChosen(ctx context.Context, r *record, over bool) error {
 		r.story.Released(ctx, nil)
 		return nil
 	}
-	w := &change{record: r, ends: r.lease.Deadline(), done: make(chan error, 1)}
-	n.changes = append(n.changes, w)
+	w := n.addChange(&change{record: r, ends: r.lease.Deadline()})
 	n.speak()
 	err := n.confirm(ctx, w, "unlock", over)
 	if errors.Is(err, errs.ErrLost) {
@@ -212,8 +205,7 @@ func (h *held) Extend(ctx context.Context, d time.Duration) error {
 		n.unlock()
 		return fmt.Errorf("holdfast: extend %s: %w", errs.Quote(n.title), script.ContextError(ctx))
 	}
-	w := &change{record: h.record, lease: lease.Round(d), ends: h.lease.Deadline(), done: make(chan error, 1)}
-	n.changes = append(n.changes, w)
+	w := n.addChange(&change{record: h.record, lease: lease.Round(d), ends: h.lease.Deadline()})
 	n.speak()
 	return n.confirm(ctx, w, "extend", false)
 }
@@ -227,9 +219,9 @@ func (h *held) StayFor(d time.Duration) error {
 	if !h.alive() {
 		return h.notHeld()
 	}
-	h.stays = max(h.stays, n.serverTime(n.key, now)+d.Milliseconds())
+	h.stays = max(h.stays, n.serverTime(now)+d.Milliseconds())
 	if asked, lasts := h.lease.Present(); asked.Add(lasts + spare/2).Before(now.Add(d)) {
-		n.changes = append(n.changes, &change{record: h.record, ends: h.lease.Deadline(), done: make(chan error, 1)})
+		n.addChange(&change{record: h.record, ends: h.lease.Deadline()})
 		n.changed()
 	}
 	return nil
@@ -257,7 +249,7 @@ func (h *held) look() {
 // Context implements hold.Impl.
 func (h *held) Context() context.Context {
 	h.once.Do(func() {
-		ctx, end := lease.NewContext(h.parent, fmt.Sprintf("Hold(%q)", h.name.title), &owner.Place{Inside: h.record}, h, h.look)
+		ctx, end := lease.NewContext(h.parent, fmt.Sprintf("Hold(%q)", h.name.title), &owner.Place{Inside: []owner.Hold{h.record}}, h, h.look)
 		h.ctx = ctx
 		h.name.mu.Lock()
 		over := h.over
@@ -288,20 +280,18 @@ func (l *Lock) Unlock(ctx context.Context) error {
 	n.expire(time.Now())
 	r := n.toUnlock(place, l.kind.Mode)
 	if r == nil {
-		n.unlock()
-		return &errs.NotHeldError{Name: l.Name(), Reason: l.reason(n, place)}
+		defer n.unlock()
+		return n.errNotHeld(n.whyNotHeld(place))
 	}
 	return n.releaseChosen(ctx, r, over)
 }
 
-// reason says why a caller holds nothing.
-func (l *Lock) reason(n *name, p *owner.Place) errs.Reason {
+// whyNotHeld says why a caller holds nothing. It needs mu.
+func (n *name) whyNotHeld(p *owner.Place) errs.Reason {
 	if p.Owner != nil {
-		return n.ending(n, p.Owner)
+		return n.endings.get(endingKey{n.nameKey, p.Owner.ID()})
 	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if r := n.nearest(p); r != nil && r.over != nil {
+	if r := n.nearest(p); r != nil && !r.alive() {
 		return reasonOf(r.over)
 	}
 	return errs.NeverHeld
@@ -313,7 +303,7 @@ func (l *Lock) placeOf(ctx context.Context) (*owner.Place, error) {
 		return nil, err
 	}
 	p := owner.At(ctx)
-	if p.Owner == nil && p.Inside == nil {
+	if p.Owner == nil && len(p.Inside) == 0 {
 		return nil, owner.ErrNone
 	}
 	return p, p.Owner.Check()
@@ -322,9 +312,9 @@ func (l *Lock) placeOf(ctx context.Context) (*owner.Place, error) {
 // toUnlock is the hold that an Unlock with a context from p means: the latest that was
 // taken with this context or further in, else the nearest that the context comes from.
 func (n *name) toUnlock(p *owner.Place, mode Mode) *record {
-	for i := len(n.in) - 1; i >= 0; i-- {
-		if n.in[i].releasable(mode) && n.in[i].place.ComesFrom(p) {
-			return n.in[i]
+	for _, r := range slices.Backward(n.in) {
+		if r.releasable(mode) && r.place.ComesFrom(p) {
+			return r
 		}
 	}
 	for r := n.innermost(p); r != nil; r = r.outer {

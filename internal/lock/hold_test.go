@@ -33,7 +33,7 @@ func TestContextOfAHoldThatIsReleasedAtThisMoment(t *testing.T) {
 	l.Extend(time.Now(), time.Minute)
 	n := &name{names: &names{Services: &hold.Services{Watchdog: &watchdog.Watchdog{}}}, conversation: &conversation{}}
 	h := &held{record: &record{name: n, lease: l, trace: &trace{}}, parent: t.Context()}
-	n.in = inside{h.record}
+	n.in = []*record{h.record}
 	ctx := h.Context()
 	require.NoError(t, ctx.Err())
 	n.takeOut(h.record) // what comes after it hasn't happened yet

@@ -78,7 +78,7 @@ type Queue struct {
 	// it waits, 0 if it doesn't say.
 	Wait func(limit time.Duration) time.Duration
 	Beat time.Duration
-	// Channel tells a waiter that it is next; nil: the lock's own does.
+	// Channel tells a waiter that it is next.
 	Channel func(key, place string) string
 	// OneAsks: of the waiters of a client only the first asks.
 	OneAsks bool
@@ -132,6 +132,9 @@ func (s *State) add(mode Mode, holds int, d time.Duration) {
 	}
 	s.Lease = max(s.ReadLease, s.WriteLease)
 }
+
+// counts are its Reads and Writes.
+func (s *State) counts() counts { return counts{Read: s.Reads, Write: s.Writes} }
 
 // lasts has the name stay taken for so long at least, as it is held.
 func (s *State) lasts(d time.Duration) {

@@ -1,32 +1,33 @@
 // Package lock is what all kinds of locks do alike. Memory decides who of this client is
 // in and who is next; Redis decides which client has the name.
 //
-//	lock.go    Lock and TryLock: from the call to the hold
+//	kind.go    what kinds of locks differ in
+//	lock.go    Lock and TryLock: from the call, over the wait, to the hold
 //	name.go    a name as this client knows it: who is in, and who may enter beside them
 //	talk.go    the name's conversation with Redis: what to send next
 //	hear.go    what the answer to a take means
-//	wait.go    the caller waits for that, or leaves
 //	hold.go    what a holder does: Unlock, Extend, the hold's context
 //	change.go  it waits until Redis has confirmed that: the answers to keep and free
 //	turn.go    handing on within a client, and entering again
-//	lost.go    holds that end without their holder
+//	lost.go    holds that end without their holder, and the end of a client
 //	queue.go   the places in Redis of those who wait in a queue there
 //	pass.go    Detach and Resume
 //	force.go   what is done to others, and questions
-//	keeper.go  the end of a client
 //	report.go  errors and warnings
-//	kind.go    what kinds of locks differ in
 package lock
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/event"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/object"
 	"github.com/holdfast-go/holdfast/internal/owner"
+	"github.com/holdfast-go/holdfast/internal/task"
 	"github.com/holdfast-go/holdfast/internal/wait"
 )
 
@@ -59,23 +60,17 @@ func (l *Lock) acquire(ctx context.Context, opts []hold.Option, forever bool, fr
 		return nil, err
 	}
 	o, err := hold.Collect(opts)
-	if err != nil {
+	place := owner.At(ctx)
+	if err := cmp.Or(err, place.Owner.Check()); err != nil {
 		return nil, err
 	}
 	if o.Caller == 0 {
 		o.Caller = hold.CallerAt(3) // behind Lock, and the method of rlock or relection
 	}
-	place := owner.At(ctx)
-	if err := place.Owner.Check(); err != nil {
-		return nil, err
-	}
 	waits := from.Field == "" && (forever && !o.WaitSet || o.Wait > 0)
 	w := &waiter{
-		kind: l.kind, place: *place, lease: l.Lease, renewed: !o.LeaseSet, atLeast: o.AtLeast, later: o.Later, began: time.Now(), where: o.Caller,
-		nonReentrant: l.nonReentrant, waits: waits, once: !waits, limit: o.Wait, handle: from,
-	}
-	if o.LeaseSet {
-		w.lease = o.Lease
+		kind: l.kind, place: *place, lease: cmp.Or(o.Lease, l.Lease), renewed: !o.LeaseSet, atLeast: o.AtLeast, later: o.Later, began: time.Now(), where: o.Caller,
+		nonReentrant: l.nonReentrant, waits: waits, once: !waits, limit: o.Wait, handle: from.Field, token: from.Token, stays: from.Stays,
 	}
 	n := l.use()
 	defer n.endUse()
@@ -89,7 +84,7 @@ func (l *Lock) acquire(ctx context.Context, opts []hold.Option, forever bool, fr
 			}
 		}()
 	}
-	if err := n.ended(ctx, n.title); err != nil {
+	if err := n.ended(ctx); err != nil {
 		return nil, err
 	}
 	inLine, err := n.arrive(w)
@@ -102,14 +97,7 @@ func (l *Lock) acquire(ctx context.Context, opts []hold.Option, forever bool, fr
 	if err != nil {
 		return nil, l.explain(ctx, err)
 	}
-	return newHold(ctx, w.record), nil
-}
-
-// newHold makes what the caller gets.
-func newHold(ctx context.Context, r *record) hold.Impl {
-	h := &held{record: r, parent: ctx}
-	watchForgotten(h)
-	return h
+	return newHeld(ctx, w.record), nil
 }
 
 // waiter is a call of Lock or TryLock.
@@ -125,10 +113,14 @@ type waiter struct {
 	// nonReentrant: a caller that is in already is told ErrReentry.
 	nonReentrant bool
 	limit        time.Duration // how long it waits; 0: until its context ends
-	handle       hold.Handle   // of a detached hold that it wants to take up
-	first        uint64        // the number of the first try of that
 	began        time.Time
 	where        hold.Caller
+
+	// Of a detached hold that it wants to take up: see hold.Handle.
+
+	handle       string // its holder in Redis
+	token, stays int64
+	first        uint64 // the number of the first try
 
 	// Guarded by the name's mutex until done is closed.
 
@@ -157,7 +149,124 @@ func (w *waiter) finish(r *record, err error) {
 	close(w.done)
 }
 
-// Site returns where l is.
-func (l *Lock) Site() hold.Site {
-	return l.Services.Site(l.kind.ID, l.RedisKey(), l.Valid(context.Background(), "lock"))
+const (
+	// firstAnswer is how long a short wait lasts at least where Redis hasn't answered yet:
+	// a caller that waits for a millisecond wants to know whether the name is taken. lastAnswer is
+	// the same for the last question at the end of a wait.
+	firstAnswer = 500 * time.Millisecond
+	lastAnswer  = 250 * time.Millisecond
+	// itself is after how long a caller is told that it may wait for itself.
+	itself = time.Second
+)
+
+// await waits until a caller is in, or may not wait any longer.
+func (n *name) await(ctx context.Context, w *waiter) error {
+	if w.queued != nil {
+		defer n.unsubscribe(w)
+	}
+	if task.IsClosed(w.done) {
+		if ctx.Err() != nil { // meanwhile
+			return n.giveUp(w, n.ended(ctx))
+		}
+		return w.err
+	}
+	var over <-chan time.Time // nil: only the context ends the wait
+	switch {
+	case w.once:
+		over = time.After(n.Patience - time.Since(w.began))
+	case w.limit > 0:
+		over = time.After(w.limit - time.Since(w.began))
+	}
+	var ready, wake <-chan struct{} // in a Queue
+	queued, long := w.queued, time.After(itself)
+	if w.limit > 0 && w.limit <= itself {
+		long = nil // its error says it
+	}
+	for {
+		select {
+		case <-w.done:
+			return w.err
+		case <-queued:
+			queued, ready, wake = nil, w.sub.Ready(), w.sub.Wake()
+		case <-ready:
+			ready = nil
+			n.askNow(w)
+		case <-wake:
+			n.askNow(w)
+		case <-ctx.Done():
+			return n.giveUp(w, n.ended(ctx))
+		case <-n.Loop.Closed:
+			return n.giveUp(w, n.ended(ctx))
+		case <-long:
+			n.warnItself(w)
+		case <-over:
+			more := n.askOnceMore(w)
+			if more == 0 {
+				return n.giveUp(w, nil)
+			}
+			over = time.After(more)
+		}
+	}
+}
+
+// askOnceMore returns how much longer a caller stays whose time is over: a release may have gone
+// unseen, and a server that has fallen silent since its last answer isn't one that refuses.
+func (n *name) askOnceMore(w *waiter) time.Duration {
+	n.mu.Lock()
+	defer n.unlock()
+	if w.once || n.keptOut(w) {
+		return 0
+	}
+	w.once = true
+	defer n.changed()
+	if !w.heard && time.Since(w.began) < firstAnswer {
+		return max(time.Until(w.began.Add(firstAnswer)), lastAnswer)
+	}
+	if n.failure != nil {
+		return 0
+	}
+	w.asked, w.heard, w.askAt = false, false, time.Time{}
+	return lastAnswer
+}
+
+// giveUp takes a caller out of the line. If it got in meanwhile, and nobody told it, its
+// hold is released behind it. left is why it leaves; nil: its time is over.
+func (n *name) giveUp(w *waiter, left error) error {
+	n.mu.Lock()
+	defer n.unlock()
+	n.needConversation()
+	if task.IsClosed(w.done) {
+		if r := w.record; r != nil && r.alive() {
+			r.stays = 0      // nothing was done under it
+			if w.first > 0 { // the handle that it asked for stays good
+				n.drop(r, errs.ErrReleased)
+				n.putBack(w, nil)
+			}
+			n.takeOut(r)
+			n.changed()
+		}
+		if w.err != nil && !errors.Is(w.err, errs.ErrNotAcquired) {
+			return w.err
+		}
+		return n.errGaveUp(w, left)
+	}
+	matters := w.spot != "" || w.first > 0 || len(n.line) <= 1 // to Redis, or to the name's goroutine; else a crowd that leaves takes long
+	for _, change := range n.changes {
+		if change.waiter == w { // it was entering again
+			matters = true
+			if change.record != nil {
+				n.takeOut(change.record)
+			}
+			change.waiter = nil
+		}
+	}
+	n.leaveLine(w)
+	n.leavePlace(w)
+	if w.first > 0 { // likewise
+		n.putBack(w, nil)
+	}
+	if matters {
+		n.changed()
+	}
+	return n.errGaveUp(w, left)
 }

@@ -4,13 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/lease"
-	"github.com/holdfast-go/holdfast/internal/owner"
+	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/task"
 	"github.com/holdfast-go/holdfast/watchdog"
 )
 
@@ -18,26 +21,34 @@ import (
 func (n *name) lost(why error) {
 	n.ours, n.kept = false, nil
 	if n.passing != nil {
-		n.endPass(&errs.NotHeldError{Name: n.title, Reason: errs.Lost})
+		n.endPass(n.errNotHeld(errs.Lost))
 	}
+	n.loseAll(why)
+	n.stays = 0
+	n.finishAll(n.changes, n.errNotHeld(errs.Lost))
+}
+
+// loseAll ends all holds, the latest first.
+func (n *name) loseAll(why error) {
 	for len(n.in) > 0 {
 		n.lose(n.in[len(n.in)-1], why)
 	}
-	n.stays = 0
-	for _, w := range slices.Clone(n.changes) {
-		n.finishChange(w, &errs.NotHeldError{Name: n.title, Reason: errs.Lost})
-	}
+}
+
+// isRanOut reports whether a hold ended because its time was over.
+func isRanOut(why error) bool {
+	_, ok := errors.AsType[*watchdog.RanOutError](why)
+	return ok
 }
 
 // LeaseEnded implements watchdog.Holder.
 func (n *name) LeaseEnded(l *watchdog.Lease, why error) {
 	n.mu.Lock()
 	defer n.unlock()
-	var ranOut *watchdog.RanOutError
 	switch {
 	case !slices.ContainsFunc(n.in, func(r *record) bool { return r.lease == l }): // news of an earlier hold
 		return
-	case errors.As(why, &ranOut):
+	case isRanOut(why):
 		n.ranOut(l, why)
 	case n.passing != nil: // it may be with its new holder already: the answer to that tells
 		n.passing.gone = why
@@ -91,16 +102,7 @@ func (n *name) lose(r *record, why error) {
 		return
 	}
 	n.stopUnused(r.lease)
-	for _, w := range slices.Clone(n.changes) {
-		if w.record != r {
-			continue
-		}
-		if w.waiter != nil && w.fail == nil { // it wanted to enter again; now it is one like all others
-			n.line = append([]*waiter{w.waiter}, n.line...)
-			n.departed = slices.DeleteFunc(n.departed, func(o *waiter) bool { return o == w.waiter })
-		}
-		n.finishChange(w, r.notHeld())
-	}
+	n.finishChangesOf(r)
 	if r.pending {
 		return // nobody has it yet
 	}
@@ -114,11 +116,26 @@ func (n *name) lose(r *record, why error) {
 	})
 }
 
-// endings remember how the last holds of explicit owners ended, so that an Unlock
-// without a hold can say which kind of 'not held' it is.
-type endings struct {
-	mu      sync.Mutex
-	reasons map[endingKey]errs.Reason
+// finishChangesOf tells those who wanted to change a hold that it is over.
+func (n *name) finishChangesOf(r *record) {
+	for _, w := range n.changes {
+		if w.record != r {
+			continue
+		}
+		if w.waiter != nil && w.fail == nil { // it wanted to enter again; now it is one like all others
+			n.line = slices.Insert(n.line, 0, w.waiter)
+			n.departed = slices.DeleteFunc(n.departed, func(o *waiter) bool { return o == w.waiter })
+		}
+		n.finishChange(w, r.notHeld())
+	}
+}
+
+// remember notes how the hold of an explicit owner ended, so that an Unlock without a hold can say which kind
+// of 'not held' it is.
+func (n *name) remember(r *record, reason errs.Reason) {
+	if o := r.place.Owner; o != nil {
+		n.endings.set(endingKey{n.nameKey, o.ID()}, reason)
+	}
 }
 
 type endingKey struct {
@@ -126,26 +143,25 @@ type endingKey struct {
 	owner string
 }
 
-// maxEndings is how many there are before all are forgotten.
-const maxEndings = 4096
-
-func (ns *names) remember(r *record, reason errs.Reason) {
-	if r.place.Owner == nil {
-		return
-	}
-	e := &ns.endings
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if e.reasons == nil || len(e.reasons) >= maxEndings {
-		e.reasons = make(map[endingKey]errs.Reason)
-	}
-	e.reasons[endingKey{r.name.nameKey, r.place.Owner.ID()}] = reason
+// recent is a map that forgets everything when it has some thousand entries.
+type recent[K comparable, V any] struct {
+	mu      sync.Mutex
+	entries map[K]V
 }
 
-func (ns *names) ending(n *name, o *owner.Token) errs.Reason {
-	ns.endings.mu.Lock()
-	defer ns.endings.mu.Unlock()
-	return ns.endings.reasons[endingKey{n.nameKey, o.ID()}]
+func (r *recent[K, V]) get(key K) V {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.entries[key]
+}
+
+func (r *recent[K, V]) set(key K, value V) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.entries == nil || len(r.entries) >= 4096 {
+		r.entries = make(map[K]V)
+	}
+	r.entries[key] = value
 }
 
 // keyIsGone: Redis says that this client doesn't have the name. If its lease has run out by now,
@@ -153,6 +169,78 @@ func (ns *names) ending(n *name, o *owner.Token) errs.Reason {
 func (n *name) keyIsGone() {
 	n.expire(time.Now())
 	if n.ours {
-		n.lost(fmt.Errorf("%w: %s: the key is gone, or somebody else's", errs.ErrLost, errs.Quote(n.title)))
+		n.lost(n.errGone())
 	}
+}
+
+// Drain implements hold.Keeper: it releases all holds. Each name is a request in flight until Redis has
+// confirmed that nothing of this client is left there.
+func (ns *names) Drain(ctx context.Context) error {
+	ns.draining.Store(true)
+	all := ns.all()
+	return errors.Join(task.Each(len(all), hold.DrainedAtOnce, func(i int) error { return all[i].drain(ctx) })...)
+}
+
+// drain releases the holds of one name, the latest first.
+func (n *name) drain(ctx context.Context) (failed error) {
+	for r := n.nextToDrain(); r != nil; r = n.nextToDrain() {
+		if ctx.Err() != nil {
+			return errors.Join(failed, fmt.Errorf("%w: %s is left to its lease: %w", errs.ErrUncertain, errs.Quote(n.title), script.ContextError(ctx)))
+		}
+		if err := n.release(ctx, r); !errors.Is(err, errs.ErrNotHeld) {
+			failed = errors.Join(failed, err)
+		}
+	}
+	return failed
+}
+
+// nextToDrain returns the latest hold; nil if there is none, or if it releases itself: then its context ends.
+func (n *name) nextToDrain() *record {
+	n.mu.Lock()
+	defer n.unlock()
+	if n.running { // its goroutine waits for nothing any more
+		n.changed()
+	}
+	if len(n.in) == 0 {
+		return nil
+	}
+	r := n.in[len(n.in)-1]
+	if r.closing = r.kind.ReleasesItself; r.closing {
+		n.endContext(r, errs.ErrClosed)
+		return nil
+	}
+	return r
+}
+
+// lastPlaces is how long Abandon waits for those who leave a Queue.
+const lastPlaces = time.Second
+
+// Abandon implements hold.Keeper: it ends all holds here; in Redis they are left to expire.
+func (ns *names) Abandon() {
+	ns.draining.Store(true)
+	places := false // those who wait are told; their places should go with them
+	for _, n := range ns.all() {
+		n.mu.Lock()
+		places = places || n.conversation != nil && len(n.departed) > 0 || slices.ContainsFunc(n.line, func(w *waiter) bool { return w.spot != "" })
+		if n.abandoned = len(n.in) > 0; n.abandoned {
+			n.finishAll(n.changes, errs.ErrClosed) // of holds beside these
+			n.loseAll(errs.ErrClosed)
+		}
+		if n.running {
+			n.changed()
+		}
+		n.users++ // until endUse
+		n.unlock()
+		n.endUse()
+	}
+	if places {
+		ns.Settle(context.Background(), lastPlaces)
+	}
+}
+
+// all are the present names.
+func (ns *names) all() []*name {
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
+	return slices.Collect(maps.Values(ns.byKey))
 }

@@ -276,7 +276,7 @@ func TestHandleOfACallerThatLeavesAtTheLastMoment(t *testing.T) {
 		n := s.lock(s.plain).use()
 		n.needConversation()
 		defer n.endUse()
-		w := &waiter{kind: s.plain, lease: s.Lease, renewed: true, once: true, handle: hold.Handle{Field: holder}, done: make(chan struct{})}
+		w := &waiter{kind: s.plain, lease: s.Lease, renewed: true, once: true, handle: holder, done: make(chan struct{})}
 		next := &waiter{kind: s.plain, lease: s.Lease, renewed: true, once: true, done: make(chan struct{})}
 		n.mu.Lock()
 		n.line = []*waiter{w}
@@ -288,7 +288,7 @@ func TestHandleOfACallerThatLeavesAtTheLastMoment(t *testing.T) {
 		n.line = append(n.line, next)
 		n.unlock()
 		require.NotNil(t, w.record)
-		require.ErrorIs(t, n.giveUp(w, func() error { return context.Canceled }), context.Canceled)
+		require.ErrorIs(t, n.giveUp(w, context.Canceled), context.Canceled)
 		time.Sleep(time.Second)
 		require.Equal(t, holder, s.present())
 		<-next.done

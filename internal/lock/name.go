@@ -3,7 +3,6 @@ package lock
 import (
 	"context"
 	"log/slog"
-	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -25,8 +24,9 @@ type names struct {
 	mu       sync.Mutex // locked before a name's
 	byKey    map[nameKey]*name
 	draining atomic.Bool // Shutdown or Close has begun: nothing new is granted
-	reported map[string]time.Time
-	endings  endings
+
+	warnings recent[string, time.Time]      // by name: when a wait for itself was logged
+	endings  recent[endingKey, errs.Reason] // how the last holds of explicit owners ended
 }
 
 type nameKey struct{ key, family string }
@@ -47,9 +47,9 @@ type name struct {
 	title string // as the user wrote it
 
 	mu      sync.Mutex
-	in      inside
+	in      []*record // the holds that are alive, the latest last
 	line    []*waiter // callers that want to get in, in the order of their coming
-	changes []*change // what Redis has yet to confirm
+	changes []*change // what Redis has yet to confirm; never changed in place
 	users   int       // calls in flight
 	ends    []func()  // see unlock
 	after   []func()  // likewise
@@ -64,10 +64,9 @@ type name struct {
 	// doubt: a command without an answer may have freed the name. That it is gone then
 	// isn't a loss.
 	doubt   bool
-	running bool        // the conversation is going on
-	lag     *time.Timer // rings when an uncounted hold may have stayed long enough; else nil
-	reads   int         // the holds that Redis was told of
-	writes  int
+	running bool            // the conversation is going on
+	lag     *time.Timer     // rings when an uncounted hold may have stayed long enough; else nil
+	told    counts          // the holds that Redis was told of
 	kept    *watchdog.Lease // of the holds that are renewed
 	// turnEnds is until when this client may hand the name on among its callers.
 	turnEnds time.Time
@@ -79,8 +78,8 @@ type name struct {
 	stays int64
 	// mayStand: until then something may stand in Redis that nobody here wants.
 	mayStand time.Time
-	passing  *passing // a hold on its way to a handle
-	astray   []State  // what handles may hold that nobody was given
+	passing  *passing      // a hold on its way to a handle
+	astray   []script.Call // they free what handles may hold that nobody was given
 
 	*conversation
 }
@@ -88,7 +87,7 @@ type name struct {
 // conversation is what a name's goroutine remembers between its commands. A name that is only held
 // has none: there may be many thousands.
 type conversation struct {
-	kick       chan struct{} // one slot: something has changed
+	kick       chan struct{} // one slot: tells the goroutine that something has changed
 	sub        wait.Subscription
 	listening  bool      // the subscription was confirmed
 	askAt      time.Time // after a refusal: when to ask again
@@ -110,7 +109,7 @@ type conversation struct {
 // needConversation sees to it that there is one. It needs mu.
 func (n *name) needConversation() {
 	if n.conversation == nil {
-		n.conversation = &conversation{kick: make(chan struct{}, 1)}
+		n.conversation = &conversation{}
 	}
 }
 
@@ -120,10 +119,7 @@ func (n *name) unlock() {
 	ends, after := n.ends, n.after
 	n.ends, n.after = nil, nil
 	n.mu.Unlock()
-	for _, f := range ends {
-		f()
-	}
-	for _, f := range after {
+	for _, f := range append(ends, after...) {
 		f()
 	}
 }
@@ -152,18 +148,16 @@ func (n *name) endUse() {
 	defer ns.mu.Unlock()
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.users--
-	if n.users > 0 || n.running {
+	if n.users--; n.users > 0 || n.running {
 		return
 	}
 	if len(n.changes)+len(n.line) == 0 { // else the client was closed meanwhile
 		n.conversation = nil
 	}
-	if len(n.in) > 0 || ns.byKey[n.nameKey] != n {
-		return
+	if len(n.in) == 0 && ns.byKey[n.nameKey] == n {
+		delete(ns.byKey, n.nameKey)
+		ns.End()
 	}
-	delete(ns.byKey, n.nameKey)
-	ns.End()
 }
 
 // arrive lets a caller in that comes from inside, or refuses it, or puts it in line. Then Redis is asked, unless
@@ -196,27 +190,28 @@ func (n *name) arrive(w *waiter) (inLine bool, err error) {
 	return true, nil
 }
 
+// leaveLine takes a waiter out of the line, and reports whether it stood there. It needs mu.
+func (n *name) leaveLine(w *waiter) bool {
+	i := slices.Index(n.line, w)
+	if i >= 0 {
+		n.line = slices.Delete(n.line, i, i+1)
+	}
+	return i >= 0
+}
+
 // refusal says why a caller that arrives may neither enter nor wait; nil if it may. It needs mu.
 func (n *name) refusal(w *waiter, mayEnter bool) error {
-	upgrades := func(w *waiter) bool { return w.kind.Mode == Write && n.readsInside(&w.place) }
+	upgrades := func(w *waiter) bool { return w.kind.Mode == Write && n.innermost(&w.place).around()[Read] > 0 }
 	switch {
 	case w.nonReentrant && n.innermost(&w.place) != nil:
 		return errs.ErrReentry
 	case mayEnter:
 	case w.once:
-		n.needConversation()
 		return n.errInside(w)
 	case upgrades(w) && slices.ContainsFunc(n.line, upgrades): // two siblings would wait for each other
 		return errs.ErrUpgrade
 	}
 	return nil
-}
-
-// all are the present names.
-func (ns *names) all() []*name {
-	ns.mu.Lock()
-	defer ns.mu.Unlock()
-	return slices.Collect(maps.Values(ns.byKey))
 }
 
 // record is one hold, as this client knows it. The name's mutex guards what follows its
@@ -260,20 +255,20 @@ type trace struct {
 	log     *slog.Logger
 }
 
-// inside are the holds of one name that are alive, the latest last: who is in, and who
-// may enter beside them. It knows nothing of Redis.
-type inside []*record
+// counts are numbers of holds, by Mode.
+type counts [2]int
 
-// counts returns how many holds there are of each mode.
-func (in inside) counts() (reads, writes int) {
-	for _, r := range in {
-		if r.kind.Mode == Read {
-			reads++
-		} else {
-			writes++
+// unknown is what Redis was told, after a command without an answer.
+var unknown = counts{-1, -1}
+
+// around counts a hold, and those through which it has entered, as far as they are alive.
+func (r *record) around() (holds counts) {
+	for ; r != nil; r = r.outer {
+		if r.alive() {
+			holds[r.kind.Mode]++
 		}
 	}
-	return reads, writes
+	return holds
 }
 
 // mayEnter reports whether a call from p may enter in this mode beside those who are in:
@@ -284,45 +279,27 @@ func (n *name) mayEnter(p *owner.Place, mode Mode) (outer *record, ok bool, err 
 	if len(n.in) == 0 {
 		return nil, true, nil
 	}
+	var all counts
+	for _, r := range n.in {
+		all[r.kind.Mode]++
+	}
 	outer = n.innermost(p)
-	reads, writes := n.in.counts()
-	var ownReads, ownWrites int
-	for r := outer; r != nil; r = r.outer {
-		switch {
-		case !r.alive():
-		case r.kind.Mode == Read:
-			ownReads++
-		default:
-			ownWrites++
-		}
-	}
-	if mode == Read {
-		return outer, writes == ownWrites, nil
-	}
-	if ownReads > 0 && ownWrites == 0 {
+	switch own := outer.around(); {
+	case mode == Read:
+		return outer, own[Write] == all[Write], nil
+	case own[Read] > 0 && own[Write] == 0:
 		return outer, false, errs.ErrUpgrade
+	default:
+		return outer, own == all, nil
 	}
-	return outer, reads == ownReads && writes == ownWrites, nil
-}
-
-// readsInside reports whether a call from p comes from inside a read hold.
-func (n *name) readsInside(p *owner.Place) bool {
-	for r := n.innermost(p); r != nil; r = r.outer {
-		if r.alive() && r.kind.Mode == Read {
-			return true
-		}
-	}
-	return false
 }
 
 // innermost is the hold of n, still alive, that a place is inside of: the latest that was
 // taken directly as its explicit owner, or the nearest that its context comes from.
 func (n *name) innermost(p *owner.Place) *record {
-	if p.Owner != nil {
-		for i := len(n.in) - 1; i >= 0; i-- {
-			if o := n.in[i].place.Owner; o != nil && o.Same(p.Owner) {
-				return n.in[i]
-			}
+	for _, r := range slices.Backward(n.in) {
+		if p.Owner.Same(r.place.Owner) {
+			return r
 		}
 	}
 	r := n.nearest(p)
@@ -333,16 +310,16 @@ func (n *name) innermost(p *owner.Place) *record {
 }
 
 // nearest is the nearest hold of n that a context comes from, alive or not.
-func (n *name) nearest(p *owner.Place) (found *record) {
-	p.Enclosing(func(h owner.Hold) bool {
+func (n *name) nearest(p *owner.Place) *record {
+	for _, h := range p.Inside {
 		if r, ok := h.(*record); ok && r.name.names == n.names && r.name.nameKey == n.nameKey { // a name is forgotten, and made anew
-			found = r
-		} else {
-			found = n.nearest(h.TakenAt())
+			return r
 		}
-		return found != nil
-	})
-	return found
+		if r := n.nearest(h.TakenAt()); r != nil {
+			return r
+		}
+	}
+	return nil
 }
 
 // TakenAt implements owner.Hold.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/google/uuid"
@@ -18,7 +17,7 @@ import (
 type passing struct {
 	to     string
 	change *change // who waits for it; nil: a handle is put back that nobody has taken up
-	// refused is who tried to take it up, and is told once it is back, and why not.
+	// refused is who tried to take it up, and is told once it is back why not, unless that is nil.
 	refused *waiter
 	why     error
 	first   uint64    // the number of the first try to take it up
@@ -51,9 +50,8 @@ func (h *held) PutBack(handle string) error {
 
 // Detachable implements hold.Impl.
 func (h *held) Detachable() error {
-	n := h.name
-	n.mu.Lock()
-	defer n.unlock()
+	h.name.mu.Lock()
+	defer h.name.unlock()
 	return h.detachable()
 }
 
@@ -94,13 +92,10 @@ func (h *held) detach(to string) (stays int64, err error) {
 	err = n.confirm(context.Background(), w, what, false)
 	if errors.Is(err, errs.ErrUncertain) {
 		n.mu.Lock()
-		select {
-		case err = <-w.done: // it was answered at the last moment
-			err = n.explainAnswer(what, err)
-		default:
-			if n.passing == p { // it is over, whatever becomes of it
-				n.abandonPass()
-			}
+		if len(w.done) > 0 { // it was answered at the last moment
+			err = n.explainAnswer(what, <-w.done)
+		} else if n.passing == p { // it is over, whatever becomes of it
+			n.abandonPass()
 		}
 		n.unlock()
 	}
@@ -122,7 +117,7 @@ func (n *name) pass(now time.Time) *command {
 		s.Writes, s.WriteLease = 1, s.Lease
 	}
 	n.longest = max(n.longest, s.Lease)
-	return &command{script: n.kind.Pass, state: s, onAnswer: n.heardPass}
+	return &command{script: n.kind.Pass, state: s, onAnswer: (*name).heardPass}
 }
 
 func (n *name) heardPass(_ *command, reply script.Reply, a answer) {
@@ -136,12 +131,12 @@ func (n *name) heardPass(_ *command, reply script.Reply, a answer) {
 		if p.change != nil {
 			n.takeOut(p.change.record)
 			n.stays = 0 // the handle has it now
-			n.refuseChanges(p.change.record)
+			n.finishChangesOf(p.change.record)
 		}
 		n.settle(n.changes, a.code == done) // of holds before it, which were handed on
 		n.endPass(nil)
 	case reply.Err == nil:
-		n.lost(fmt.Errorf("%w: %s: the key is gone, or somebody else's", errs.ErrLost, errs.Quote(n.title)))
+		n.lost(n.errGone())
 	case reply.Unanswered(): // once more, until nobody waits any longer
 		if p.change == nil && !time.Now().Before(p.until) {
 			n.ours = false
@@ -154,15 +149,6 @@ func (n *name) heardPass(_ *command, reply script.Reply, a answer) {
 	}
 }
 
-// refuseChanges returns those who wanted to release or extend a hold while it was passed on.
-func (n *name) refuseChanges(r *record) {
-	for _, w := range slices.Clone(n.changes) {
-		if w.record == r {
-			n.finishChange(w, r.notHeld())
-		}
-	}
-}
-
 // endPass tells those who wait for a hold on its way what became of it.
 func (n *name) endPass(err error) {
 	p := n.passing
@@ -170,7 +156,7 @@ func (n *name) endPass(err error) {
 	if p.change != nil {
 		p.change.done <- err
 	}
-	if p.refused != nil {
+	if p.why != nil {
 		p.refused.finish(nil, p.why)
 	}
 }
@@ -179,17 +165,14 @@ func (n *name) endPass(err error) {
 // it can't be told apart any more, and ends.
 func (n *name) putBack(w *waiter, why error) {
 	if len(n.in) > 0 {
-		n.reads = unknown // see countsAgree
-		n.stays = max(n.stays, w.handle.Stays)
+		n.told = unknown
+		n.stays = max(n.stays, w.stays)
 		if why != nil {
 			w.finish(nil, why)
 		}
 		return
 	}
-	n.passing = &passing{to: w.handle.Field, why: why, first: w.first, until: time.Now().Add(max(n.longest, n.Lease))}
-	if why != nil {
-		n.passing.refused = w
-	}
+	n.passing = &passing{to: w.handle, refused: w, why: why, first: w.first, until: time.Now().Add(max(n.longest, n.Lease))}
 }
 
 // abandonPass ends a hold that may be on its way: it is released under both holders, the
@@ -198,7 +181,7 @@ func (n *name) abandonPass() {
 	p := n.passing
 	lost := n.state(n.kind, time.Now())
 	lost.Holder, lost.Stays = p.to, n.staysUntil()
-	n.astray = append(n.astray, lost)
+	n.astray = append(n.astray, n.kind.Free(lost))
 	if p.change != nil {
 		n.takeOut(p.change.record)
 	}
@@ -208,17 +191,14 @@ func (n *name) abandonPass() {
 
 // freeAstray releases what handles hold that nobody was given.
 func (n *name) freeAstray() {
-	astray, kind := n.astray, n.kind
-	n.astray = nil
-	for _, lost := range astray {
-		n.after = append(n.after, func() {
-			n.Tasks.Go(func() {
-				if reply := n.Runner.Do(n.Tasks.Context(), time.Now().Add(n.Patience), kind.Free(lost)); reply.Err != nil {
-					n.Log.Warn("holdfast: a detach without an answer could not be undone; the lease ends the hold", "name", n.title, "cause", reply.Err)
-				}
-			})
+	for _, free := range n.astray {
+		n.Tasks.Go(func() {
+			if reply := n.Send(n.Tasks.Context(), free); reply.Err != nil {
+				n.Log.Warn("holdfast: a detach without an answer could not be undone; the lease ends the hold", "name", n.title, "cause", reply.Err)
+			}
 		})
 	}
+	n.astray = nil
 }
 
 // Resume takes up the hold that a handle stands for.

@@ -19,12 +19,9 @@ func (n *name) takeInTurn(w *waiter, now time.Time) *command {
 		w.spot = n.newField(w.place.Owner)
 	}
 	s := n.stateWith(w, now)
-	s.Holder, s.Place, s.Beat = n.newField(w.place.Owner), w.spot, w.kind.Queue.Beat
-	if w.kind.Queue.Wait != nil {
-		s.Wait = w.kind.Queue.Wait(w.limit)
-	}
+	s.Holder, s.Place, s.Wait, s.Beat = n.newField(w.place.Owner), w.spot, w.kind.Queue.Wait(w.limit), w.kind.Queue.Beat
 	w.asked, w.woken = true, false
-	return &command{script: w.kind.Take, state: s, waiter: w, grants: true, onAnswer: n.heardTake}
+	return &command{script: w.kind.Take, state: s, waiter: w, grants: true, onAnswer: (*name).heardTake}
 }
 
 // leavePlace has the place in a Queue given up of one that needs it no more.
@@ -63,14 +60,11 @@ func (n *name) leaveAgain(now time.Time) (next time.Time) {
 // giveUpPlace gives up the place in Redis of a waiter that is gone.
 func (n *name) giveUpPlace() *command {
 	w := n.departed[0]
-	s := State{Key: n.key, Holder: n.newField(w.place.Owner), Place: w.spot, Channel: w.kind.Channel(n.key)}
+	s := State{Key: n.key, Holder: n.newField(w.place.Owner), Place: w.spot, Wait: w.kind.Queue.Wait(w.limit), Channel: w.kind.Channel(n.key)}
 	if n.ours {
 		s.Other = n.field
 	}
-	if w.kind.Queue.Wait != nil {
-		s.Wait = w.kind.Queue.Wait(w.limit)
-	}
-	return &command{script: w.kind.Queue.Leave, state: s, waiter: w, onAnswer: n.heardLeave}
+	return &command{script: w.kind.Queue.Leave, state: s, waiter: w, onAnswer: (*name).heardLeave}
 }
 
 // queue returns the waiter whose turn it is to show Redis that it waits, or when that is. Of those of whom one asks
@@ -101,19 +95,11 @@ func (n *name) waitInQueue(w *waiter, left time.Duration) {
 	if !slices.Contains(n.line, w) {
 		return // it has left meanwhile: nobody would end its subscription
 	}
-	longest := min(n.Loop.Poll, w.kind.Queue.Beat/3)
-	if left >= 0 {
-		longest = min(longest, left+time.Millisecond)
-	}
 	if !w.woken { // else the answer is older than the news
-		w.askAt = time.Now().Add(max(longest, time.Millisecond))
+		w.askAt = askAgainAt(min(n.Loop.Poll, w.kind.Queue.Beat/3), left)
 	}
 	if w.sub == nil {
-		channel := w.kind.Channel(n.key)
-		if w.kind.Queue.Channel != nil {
-			channel = w.kind.Queue.Channel(n.key, w.spot)
-		}
-		w.sub = n.Loop.Subscribe(channel)
+		w.sub = n.Loop.Subscribe(w.kind.Queue.Channel(n.key, w.spot))
 		close(w.queued)
 	}
 }
@@ -140,10 +126,9 @@ func (n *name) heardLeave(c *command, reply script.Reply, _ answer) {
 // unsubscribe ends the subscription of one in a Queue that is in, or gone.
 func (n *name) unsubscribe(w *waiter) {
 	n.mu.Lock()
-	sub := w.sub
-	n.mu.Unlock()
-	if sub != nil {
-		sub.Close()
+	defer n.mu.Unlock()
+	if w.sub != nil {
+		w.sub.Close()
 	}
 }
 

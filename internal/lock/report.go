@@ -1,16 +1,15 @@
 package lock
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
-	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/owner"
 	"github.com/holdfast-go/holdfast/internal/script"
@@ -32,57 +31,49 @@ func (n *name) insideOf(p *owner.Place) string {
 // each name, since siblings that take turns, or wait for another hold of this process, do so rightly.
 func (n *name) warnItself(w *waiter) {
 	n.mu.Lock()
-	hint := n.insideOf(&w.place)
-	behind := ""
-	if len(n.in) > 0 {
-		behind = n.in[len(n.in)-1].where.String()
+	if len(n.in) == 0 || time.Since(n.warnings.get(n.title)) < time.Hour {
+		n.mu.Unlock()
+		return
 	}
+	n.warnings.set(n.title, time.Now())
+	hint, behind := n.insideOf(&w.place), n.in[len(n.in)-1].where
 	n.mu.Unlock()
-	switch {
-	case hint == "" && behind == "" || !n.firstThisHour(n.title):
-	case hint != "":
+	if hint != "" {
 		n.Log.Warn("holdfast: waiting for itself? "+hint, "name", n.title, "waits", w.where)
-	default:
-		n.Log.Warn("holdfast: waiting for another hold of this process: if that one waits for this call in turn, pass it the hold's Context()",
-			"name", n.title, "held", behind, "waits", w.where)
+		return
 	}
+	n.Log.Warn("holdfast: waiting for another hold of this process: if that one waits for this call in turn, pass it the hold's Context()",
+		"name", n.title, "held", behind.String(), "waits", w.where)
 }
 
-func (ns *names) firstThisHour(title string) bool {
-	ns.mu.Lock()
-	defer ns.mu.Unlock()
-	now := time.Now()
-	if now.Sub(ns.reported[title]) < time.Hour {
-		return false
+// errRefused is what a caller is told who can't have the name, since holder has it for so long. It needs mu.
+func (n *name) errRefused(w *waiter, left time.Duration, holder string) error {
+	if w.handle != "" { // somebody has taken it up before
+		return n.errNotHeld(errs.Lost)
 	}
-	if ns.reported == nil || len(ns.reported) >= maxEndings {
-		ns.reported = make(map[string]time.Time)
-	}
-	ns.reported[title] = now
-	return true
-}
-
-// errInside refuses a caller that one of this client keeps out. It needs mu.
-func (n *name) errInside(w *waiter) error {
-	if w.handle.Field != "" { // somebody has taken it up before
-		return &errs.NotHeldError{Name: n.title, Reason: errs.Lost}
-	}
-	n.takenBy = n.field
-	left := time.Duration(-1)
-	for _, r := range n.in {
-		if r.lease != nil {
-			left = max(left, time.Until(r.lease.Deadline())+lease.Margin(r.lease.Duration()))
-		}
-	}
-	return n.withHint(w, n.errTaken(left))
-}
-
-// withHint adds to an error that the caller may wait for itself. It needs mu.
-func (n *name) withHint(w *waiter, err error) error {
+	err := &errs.NotAcquiredError{Name: n.title, Remaining: left, Holder: holder}
 	if hint := n.insideOf(&w.place); hint != "" {
 		return fmt.Errorf("%w: %s", err, hint)
 	}
 	return err
+}
+
+// errInside is errRefused for a caller that one of this client keeps out.
+func (n *name) errInside(w *waiter) error {
+	left := time.Duration(-1)
+	for _, r := range n.in {
+		left = max(left, time.Until(r.lease.Deadline())+lease.Margin(r.lease.Duration()))
+	}
+	return n.errRefused(w, left, n.field)
+}
+
+func (n *name) errNotHeld(why errs.Reason) *errs.NotHeldError {
+	return &errs.NotHeldError{Name: n.title, Reason: why}
+}
+
+// errGone is the cause of a loss that Redis tells.
+func (n *name) errGone() error {
+	return fmt.Errorf("%w: %s: the key is gone, or somebody else's", errs.ErrLost, errs.Quote(n.title))
 }
 
 // keptOut reports whether it is somebody of this client who keeps w out. It needs mu.
@@ -94,45 +85,33 @@ func (n *name) keptOut(w *waiter) bool {
 	return !free
 }
 
-// errOver is the error of a wait whose time is over. It needs mu.
-func (n *name) errOver(w *waiter) error {
+// errGaveUp is the error of a caller that waits no longer. left is why it has left, its context or Close; nil: its
+// time is over. A caller that has left is told who has the name in words only: it isn't "not acquired". It needs mu.
+func (n *name) errGaveUp(w *waiter, left error) error {
+	var taken error
 	switch {
+	case left != nil && n.failure != nil:
+		return fmt.Errorf("%w (%w)", left, n.failure)
 	case n.keptOut(w):
-		return n.errInside(w)
-	case n.failure == nil && w.heard:
-		return n.errTaken(n.remaining)
+		taken = n.errInside(w)
 	case n.failure != nil:
-		return fmt.Errorf("holdfast: lock %s: %w", errs.Quote(n.title), n.failure)
+		return n.explainAnswer("lock", n.failure)
+	case left == nil && w.heard, left != nil && n.refusals > 0:
+		taken = &errs.NotAcquiredError{Name: n.title, Remaining: n.remaining, Holder: n.takenBy}
 	}
-	return fmt.Errorf("%w: lock %s: the time to wait is over", errs.ErrUnavailable, errs.Quote(n.title))
+	if left != nil && taken != nil {
+		return fmt.Errorf("%w (%v)", left, taken) //nolint:errorlint // see above
+	}
+	return cmp.Or(left, taken, fmt.Errorf("%w: lock %s: the time to wait is over", errs.ErrUnavailable, errs.Quote(n.title)))
 }
 
-// errLeft makes the error of a caller that left because its context or the client ended.
-// What it returns needs mu, but it mustn't have it itself: see isOver.
-func (n *name) errLeft(ctx context.Context, w *waiter) func() error {
-	err := n.ended(ctx, n.title)
-	return func() error {
-		switch {
-		case err == nil:
-			return n.errOver(w)
-		case n.failure != nil:
-			return fmt.Errorf("%w (%w)", err, n.failure)
-		case n.keptOut(w):
-			return fmt.Errorf("%w (%v)", err, n.errInside(w)) //nolint:errorlint // it isn't "not acquired": the caller left
-		case n.refusals > 0:
-			return fmt.Errorf("%w (%v)", err, n.errTaken(n.remaining)) //nolint:errorlint // likewise
-		}
-		return err
-	}
-}
-
-// ended says why nothing new may begin: the context, or Close; nil if it may.
-func (ns *names) ended(ctx context.Context, title string) error {
+// ended says why nothing new may begin: the context, or Close; nil if it may. Not under mu: see isOver.
+func (n *name) ended(ctx context.Context) error {
 	switch {
-	case task.IsClosed(ns.Loop.Closed) || ns.draining.Load():
-		return fmt.Errorf("%w: waiting for %s", errs.ErrClosed, errs.Quote(title))
+	case task.IsClosed(n.Loop.Closed) || n.draining.Load():
+		return fmt.Errorf("%w: waiting for %s", errs.ErrClosed, errs.Quote(n.title))
 	case ctx.Err() != nil:
-		return fmt.Errorf("holdfast: waiting for %s: %w", errs.Quote(title), script.ContextError(ctx))
+		return fmt.Errorf("holdfast: waiting for %s: %w", errs.Quote(n.title), script.ContextError(ctx))
 	}
 	return nil
 }
@@ -166,29 +145,12 @@ func (l *Lock) explain(ctx context.Context, err error) error {
 // wrongType explains a key of another type: the lock's, or one of its further ones.
 func (l *Lock) wrongType(ctx context.Context, err error) error {
 	if l.kind.More != nil {
-		t, terr := hold.Query(ctx, l.Services, func(ctx context.Context) (string, error) { return l.Runner.Redis().Type(ctx, l.RedisKey()).Result() })
-		if terr == nil && (t == "hash" || t == "none") {
-			var quoted []string
-			for _, key := range l.kind.More(l.RedisKey()) {
-				quoted = append(quoted, errs.Quote(key))
-			}
+		if t := l.TypeOf(ctx, l.RedisKey()); t == "hash" || t == "none" {
 			return errs.Invalid("name %s: one of its further keys, %s, holds a value of another type; it was left untouched: choose another name",
-				errs.Quote(l.Name()), strings.Join(quoted, ", "))
+				errs.Quote(l.Name()), errs.QuoteAll(l.kind.More(l.RedisKey())))
 		}
 	}
 	return l.Foreign(ctx, err)
-}
-
-// errRefused is what one in line is told that asked once.
-func (n *name) errRefused(w *waiter, left time.Duration) error {
-	if w.handle.Field != "" { // somebody has taken it up before
-		return &errs.NotHeldError{Name: n.title, Reason: errs.Lost}
-	}
-	return n.withHint(w, n.errTaken(left))
-}
-
-func (n *name) errTaken(left time.Duration) error {
-	return &errs.NotAcquiredError{Name: n.title, Remaining: left, Holder: n.takenBy}
 }
 
 // logFailure says that Redis doesn't answer: as a warning after a second, once.

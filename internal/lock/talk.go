@@ -27,7 +27,7 @@ type command struct {
 	state    State
 	waiter   *waiter   // take, pass: who gets in
 	changes  []*change // those that the answer confirms
-	onAnswer func(*command, script.Reply, answer)
+	onAnswer func(*name, *command, script.Reply, answer)
 	grants   bool          // it counts only if enough replicas have it
 	brief    bool          // a caller sends it itself
 	delay    time.Duration // after a refusal, by Kind.Delay
@@ -39,21 +39,26 @@ type command struct {
 func (n *name) changed() {
 	if n.running {
 		task.Wake(n.kick)
-		return
+	} else {
+		n.startTalking(nil)
 	}
+}
+
+// startTalking starts the name's goroutine, unless the client is closed. It needs mu.
+func (n *name) startTalking(first *command) {
 	n.needConversation()
-	n.running = n.Tasks.Go(func() { n.talk(nil) })
+	n.kick = make(chan struct{}, 1)
+	n.running = n.Tasks.Go(func() { n.talk(first) })
 }
 
 // speak does what changed does, for a caller that will wait for the answer. If that comes at once, most likely, the
 // caller sends the command itself: to hand it to another goroutine, and the answer back, takes as long
 // as Redis does. It needs mu, and lets go of it.
 func (n *name) speak() {
-	if !n.running && !n.draining.Load() && n.Runner.IsQuick() && n.Tasks.Do(n.speakBriefly) {
-		return
+	if n.running || n.draining.Load() || !n.Runner.IsQuick() || !n.Tasks.Do(n.speakBriefly) {
+		n.changed()
+		n.unlock()
 	}
-	n.changed()
-	n.unlock()
 }
 
 // speakBriefly sends one command on the caller's goroutine. It needs mu, and lets go of it.
@@ -80,13 +85,12 @@ func (n *name) stopSpeaking() {
 			n.endConversation()
 			return
 		}
-		started := n.Tasks.Go(func() { n.talk(c) })
-		last := c == nil || c.grants && c.waiter != nil
-		n.running = started || !last
-		n.unlock()
-		if started || last {
+		if n.startTalking(c); n.running || c == nil || c.grants && c.waiter != nil {
+			n.unlock()
 			return
 		}
+		n.running = true
+		n.unlock()
 		c.brief = true
 		n.send(c)
 	}
@@ -131,7 +135,7 @@ func (n *name) endConversation() {
 func (n *name) send(c *command) {
 	asked := time.Now()
 	if c.state.Lease > 0 {
-		c.state.Until = n.serverTime(n.key, asked.Add(max(c.state.Lease, shortest)+spare))
+		c.state.Until = n.serverTime(asked.Add(max(c.state.Lease, shortest) + spare))
 	}
 	call := c.script(c.state)
 	if c.grants {
@@ -149,11 +153,9 @@ func (n *name) send(c *command) {
 
 // serverTime is what the server's clock will say at a moment. Until it has answered for the first
 // time it is taken to agree with ours: if it is ahead, it says so, and the request is sent again.
-func (ns *names) serverTime(key string, at time.Time) int64 {
-	if ms, known := ns.Clocks.At(key, at); known {
-		return ms
-	}
-	return at.UnixMilli()
+func (n *name) serverTime(at time.Time) int64 {
+	ms, _ := n.Clocks.At(n.key, at)
+	return ms
 }
 
 // sleep waits until something happens, and returns false when the client is closed.
@@ -168,12 +170,10 @@ func (n *name) sleep(until time.Time) bool {
 			ready = sub.Ready()
 		}
 	}
-	timer := time.NewTimer(time.Until(until))
-	defer timer.Stop()
 	select {
 	case <-n.kick:
 		return true
-	case <-timer.C:
+	case <-time.After(time.Until(until)):
 		return true
 	case <-n.Tasks.Done():
 		return false
@@ -211,10 +211,10 @@ func (n *name) next(now time.Time) (*command, time.Time) {
 	// The name is ours, as far as Redis was told.
 	case n.ours && len(n.in) == 0:
 		return n.free(now), time.Time{}
-	case n.ours && (len(n.changes) > 0 || !n.countsAgree()):
+	case n.ours && (len(n.changes) > 0 || n.counted() != n.told):
 		return n.keep(now), time.Time{}
 	// It isn't, but something of ours may stand there.
-	case !n.ours && now.Before(n.mayStand) && (len(n.changes) > 0 || n.staysUntil() > 0 || newcomer == nil || newcomer.kind.Queue != nil && newcomer.handle.Field == ""):
+	case !n.ours && now.Before(n.mayStand) && (len(n.changes) > 0 || n.staysUntil() > 0 || newcomer == nil || newcomer.kind.Queue != nil && newcomer.handle == ""):
 		return n.free(now), time.Time{}
 	case !n.ours && len(n.changes) > 0: // nothing can stand there any more
 		n.settle(n.changes, false)
@@ -244,13 +244,12 @@ func sooner(a, b time.Time) time.Time {
 	return a
 }
 
-// countsAgree reports whether Redis was told how many holds there are.
-func (n *name) countsAgree() bool {
-	var s State
+// counted are the holds that Redis is to know of.
+func (n *name) counted() (holds counts) {
 	for _, r := range n.in {
-		s.add(r.kind.Mode, r.count(), 0)
+		holds[r.kind.Mode] += r.count()
 	}
-	return s.Reads == n.reads && s.Writes == n.writes
+	return holds
 }
 
 // count is what a hold adds to the number in Redis.
@@ -271,26 +270,26 @@ func (n *name) admit() (newcomer *waiter, eager bool) {
 		if outer != nil && w.nonReentrant {
 			err = errs.ErrReentry
 		}
-		inVain := ok && outer != nil && w.handle.Field != "" && w.kind.Mode == Write // a good handle would keep outer out
+		inVain := ok && outer != nil && w.handle != "" && w.kind.Mode == Write // a good handle would keep outer out
 		if err == nil && (!ok && w.once || inVain) {
 			err = n.errInside(w)
 		}
-		switch {
+		switch token, hasToken := n.tokenFor(w); {
 		case err != nil:
 			n.refuse(w, err)
 			i--
-		case ok && outer != nil && n.ours && n.passing == nil && w.handle.Field == "" && (w.kind.TokenKey == nil || n.token() > 0):
-			n.line = append(n.line[:i], n.line[i+1:]...)
+		case ok && outer != nil && n.ours && n.passing == nil && w.handle == "" && hasToken:
+			n.leaveLine(w)
 			i--
 			n.leavePlace(w)
 			if n.enterAtOnce(w, outer, time.Now()) {
 				close(w.done)
 			} else {
-				n.enterAgain(w, outer)
+				n.enterAgain(w, outer, token)
 			}
 		case ok && w.queued == nil:
 			// A caller that has the handle of a detached hold goes first: nobody else gets in before.
-			if newcomer == nil || newcomer.handle.Field == "" && w.handle.Field != "" {
+			if newcomer == nil || newcomer.handle == "" && w.handle != "" {
 				newcomer = w
 			}
 			if w.once && !w.asked && !eager {
@@ -318,9 +317,6 @@ func (n *name) state(kind *Kind, now time.Time) State {
 // remaining is how long a hold lasts unless something happens: one that is renewed for a
 // whole lease of the client at least.
 func (r *record) remaining(now time.Time, whole time.Duration) time.Duration {
-	if r.lease == nil {
-		return whole
-	}
 	asked, d := r.lease.Present()
 	left := lease.Round(max(d-now.Sub(asked), time.Millisecond))
 	if r.lease.Renew != nil {
@@ -333,7 +329,7 @@ func (r *record) remaining(now time.Time, whole time.Duration) time.Duration {
 func (n *name) stateWith(w *waiter, now time.Time) State {
 	s := n.state(w.kind, now)
 	s.add(w.kind.Mode, 1, w.life())
-	s.lasts(n.timeTo(w.handle.Stays, now))
+	s.lasts(n.timeTo(w.stays, now))
 	if n.ours {
 		s.Other = n.field
 	}
@@ -347,7 +343,7 @@ func (n *name) staysUntil() int64 {
 	for _, r := range n.in {
 		until = max(until, r.stays)
 	}
-	if until > 0 && until > n.serverTime(n.key, time.Now()) {
+	if until > 0 && until > n.serverTime(time.Now()) {
 		return until
 	}
 	return 0
@@ -358,7 +354,7 @@ func (n *name) timeTo(until int64, now time.Time) time.Duration {
 	if until == 0 {
 		return 0
 	}
-	return time.Duration(until-n.serverTime(n.key, now)) * time.Millisecond
+	return time.Duration(until-n.serverTime(now)) * time.Millisecond
 }
 
 // newField makes the holder that the next take writes. The number never comes back,
@@ -376,7 +372,7 @@ func (n *name) take(w *waiter, now time.Time) *command {
 	if w.queued != nil {
 		return n.takeInTurn(w, now)
 	}
-	if w.handle.Field != "" && w.first == 0 {
+	if w.handle != "" && w.first == 0 {
 		w.first = n.number.Load() + 1
 	}
 	if !n.ours {
@@ -387,20 +383,20 @@ func (n *name) take(w *waiter, now time.Time) *command {
 	for _, o := range n.line {
 		o.asked = o.asked || w.asksFor(o)
 	}
-	if w.handle.Field != "" {
-		s.Other, s.Back, s.First = w.handle.Field, true, w.first
-		return &command{script: w.kind.Pass, state: s, waiter: w, grants: true, onAnswer: n.heardTake}
+	if w.handle != "" {
+		s.Other, s.Back, s.First = w.handle, true, w.first
+		return &command{script: w.kind.Pass, state: s, waiter: w, grants: true, onAnswer: (*name).heardTake}
 	}
 	if n.ours && w.kind.Queue != nil {
 		s.Holder = n.newField(w.place.Owner)
 	}
-	return &command{script: w.kind.Take, state: s, waiter: w, grants: true, onAnswer: n.heardTake}
+	return &command{script: w.kind.Take, state: s, waiter: w, grants: true, onAnswer: (*name).heardTake}
 }
 
 // asksFor reports whether the answer to w is one to o, too. What becomes of a handle concerns
 // nobody else, and a caller that wants the name in another way may be told otherwise.
 func (w *waiter) asksFor(o *waiter) bool {
-	return o == w || w.handle.Field == "" && o.handle.Field == "" && w.kind.ID == o.kind.ID
+	return o == w || w.handle == "" && o.handle == "" && w.kind.ID == o.kind.ID
 }
 
 // keep tells Redis how the name is held now.
@@ -414,7 +410,7 @@ func (n *name) keep(now time.Time) *command {
 		}
 	}
 	n.longest = max(n.longest, s.Lease)
-	return &command{script: n.kind.Keep, state: s, changes: n.changes, grants: grants, onAnswer: n.heardKeep}
+	return &command{script: n.kind.Keep, state: s, changes: n.changes, grants: grants, onAnswer: (*name).heardKeep}
 }
 
 // free gives the name back. Until a take is answered nobody is let in.
@@ -425,5 +421,5 @@ func (n *name) free(now time.Time) *command {
 	}
 	s := n.state(n.kind, now)
 	s.Stays = n.stays
-	return &command{script: n.kind.Free, state: s, changes: n.changes, onAnswer: n.heardFree}
+	return &command{script: n.kind.Free, state: s, changes: n.changes, onAnswer: (*name).heardFree}
 }

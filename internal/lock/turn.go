@@ -33,7 +33,7 @@ func (n *name) handOn(r *record) bool {
 	}
 	now, w := time.Now(), n.line[0]
 	switch {
-	case !r.kind.handsOn() || !w.kind.handsOn() || !w.renewed || w.handle.Field != "",
+	case !r.kind.handsOn() || !w.kind.handsOn() || !w.renewed || w.handle != "",
 		r.place.Owner != nil || w.place.Owner != nil,
 		w.atLeast > 0 || n.staysUntil() > 0,
 		now.After(n.turnEnds) || !n.trusted(now),
@@ -62,14 +62,12 @@ func (n *name) trusted(now time.Time) bool {
 // told a moment later how many holds there are, and not at all if this one is over by then.
 func (n *name) enterAtOnce(w *waiter, outer *record, now time.Time) bool {
 	shared := w.kind.Queue != nil && w.kind.Queue.Shared // Redis knows its readers from its writers
-	if outer.pending || outer.lease != n.kept || shared || !w.renewed || w.atLeast > 0 || w.handle.Field != "" || n.passing != nil || !n.trusted(now) {
+	if outer.pending || outer.lease != n.kept || shared || !w.renewed || w.atLeast > 0 || w.handle != "" || n.passing != nil || !n.trusted(now) {
 		return false
 	}
-	token := int64(0)
-	if w.kind.TokenKey != nil {
-		if token = n.token(); token == 0 {
-			return false
-		}
+	token, ok := n.tokenFor(w)
+	if !ok {
+		return false
 	}
 	r := n.enter(w, outer, token, now)
 	r.lease, r.uncounted = n.kept, true
@@ -92,26 +90,26 @@ func (n *name) catchUp() {
 		}
 		r.uncounted = false
 	}
-	if n.ours && !n.countsAgree() {
+	if n.ours && n.counted() != n.told {
 		n.changed()
 	}
 }
 
 // enterAgain lets a caller in that comes from inside. Redis has to confirm it.
-func (n *name) enterAgain(w *waiter, outer *record) {
-	token := int64(0)
-	if w.kind.TokenKey != nil {
-		token = n.token()
-	}
+func (n *name) enterAgain(w *waiter, outer *record, token int64) {
 	r := n.enter(w, outer, token, time.Now())
 	r.lease, r.pending = outer.lease, true // until Redis has answered
-	n.changes = append(n.changes, &change{record: r, waiter: w, lease: w.life(), done: make(chan error, 1)})
+	n.addChange(&change{record: r, waiter: w, lease: w.life()})
 }
 
-// token is that of the holds that are in; 0: none of them is fenced.
-func (n *name) token() (token int64) {
+// tokenFor returns the token of a caller that enters again: that of the holds that are in, if it wants one. ok is
+// false if none of them is fenced: then it has to ask Redis.
+func (n *name) tokenFor(w *waiter) (token int64, ok bool) {
+	if w.kind.TokenKey == nil {
+		return 0, true
+	}
 	for _, r := range n.in {
 		token = max(token, r.token)
 	}
-	return token
+	return token, token > 0
 }

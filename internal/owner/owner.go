@@ -5,8 +5,8 @@ package owner
 import (
 	"context"
 	"crypto/rand"
-	"encoding/hex"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -26,12 +26,8 @@ type Token struct {
 // process is random per process, so that ids of two processes differ even
 // where both chose the same client id.
 var (
-	process = func() string {
-		var b [6]byte
-		_, _ = rand.Read(b[:]) // crypto/rand never fails: it aborts the program instead
-		return hex.EncodeToString(b[:])
-	}()
-	minted atomic.Uint64
+	process = strings.ToLower(rand.Text()[:10])
+	minted  atomic.Uint64
 )
 
 // Mint makes an owner that nobody else has.
@@ -51,8 +47,8 @@ func Chosen(id string) *Token { return &Token{id: id} }
 func (t *Token) ID() string { return t.id }
 
 // Same reports whether two tokens are one owner: an id that was learned from one context may
-// be chosen for another.
-func (t *Token) Same(o *Token) bool { return t.id == o.id }
+// be chosen for another. Nil is nobody.
+func (t *Token) Same(o *Token) bool { return t != nil && o != nil && t.id == o.id }
 
 // Check refuses ids that can't be told apart from other things in Redis. To have no owner is fine.
 func (t *Token) Check() error {
@@ -73,3 +69,61 @@ func From(ctx context.Context) *Token { return At(ctx).Owner }
 
 // ErrNone is the error of a call whose context comes from nowhere.
 var ErrNone = fmt.Errorf("%w: pass Hold.Context(), or a context made by holdfast.WithOwner that was also given to Lock", errs.ErrNoOwner)
+
+// Place is where a call comes from, as its context tells.
+type Place struct {
+	// Owner is the explicit owner; nil: none.
+	Owner *Token
+	// Inside is the innermost hold that the context comes from; several, of locks that were taken
+	// together. An explicit owner starts outside all holds, unless it was made to stay inside.
+	Inside []Hold
+}
+
+// Hold is what a place may be inside of.
+type Hold interface {
+	// TakenAt is the place of the call that took it.
+	TakenAt() *Place
+}
+
+// ContextKey is the key under which a context carries its *Place. A hold's context
+// returns its own.
+type ContextKey struct{}
+
+var nowhere Place
+
+// At returns the context's place, never nil.
+func At(ctx context.Context) *Place {
+	if p, _ := ctx.Value(ContextKey{}).(*Place); p != nil {
+		return p
+	}
+	return &nowhere
+}
+
+// With returns a context that acquires as t, outside all holds.
+func With(ctx context.Context, t *Token) context.Context {
+	return context.WithValue(ctx, ContextKey{}, &Place{Owner: t})
+}
+
+// WithInner returns a context that acquires as t, inside the holds that ctx is inside.
+func WithInner(ctx context.Context, t *Token) context.Context {
+	return context.WithValue(ctx, ContextKey{}, &Place{Owner: t, Inside: At(ctx).Inside})
+}
+
+// Join returns ctx for a caller that is inside the holds of all of inner, which are the
+// contexts of holds.
+func Join(ctx context.Context, inner ...context.Context) context.Context {
+	var all []Hold
+	for _, c := range inner {
+		all = append(all, At(c).Inside...)
+	}
+	return context.WithValue(ctx, ContextKey{}, &Place{Inside: all})
+}
+
+// Within reports whether ctx comes from outer, or from a hold that was taken with it.
+func Within(ctx, outer context.Context) bool { return At(ctx).ComesFrom(At(outer)) }
+
+// ComesFrom reports whether p is q, or further in.
+func (p *Place) ComesFrom(q *Place) bool {
+	inOneHold := p.Owner == nil && q.Owner == nil && len(p.Inside) > 0 && len(q.Inside) > 0 && p.Inside[0] == q.Inside[0]
+	return inOneHold || p.Owner.Same(q.Owner) || slices.ContainsFunc(p.Inside, func(h Hold) bool { return h.TakenAt().ComesFrom(q) })
+}

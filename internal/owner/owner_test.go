@@ -37,16 +37,16 @@ func TestPlaces(t *testing.T) {
 	token := Mint()
 	require.Same(t, token, From(With(ctx, token)))
 	outer := &fakeHold{}
-	inside := context.WithValue(ctx, ContextKey{}, &Place{Inside: outer})
+	inside := context.WithValue(ctx, ContextKey{}, &Place{Inside: []Hold{outer}})
 	inner := &fakeHold{at: At(inside)}
-	further := context.WithValue(inside, ContextKey{}, &Place{Inside: inner})
+	further := context.WithValue(inside, ContextKey{}, &Place{Inside: []Hold{inner}})
 	require.True(t, Within(further, inside))
 	require.False(t, Within(inside, further))
 	require.False(t, Within(further, ctx), "everybody comes from nowhere")
 	require.False(t, Within(With(further, token), inside), "an explicit owner starts outside")
 	require.True(t, Within(WithInner(further, token), inside), "unless it was made to stay inside")
-	joined := Join(ctx, inside, context.WithValue(ctx, ContextKey{}, &Place{Inside: &fakeHold{}}))
-	require.Len(t, At(joined).Beside, 1)
+	joined := Join(ctx, inside, context.WithValue(ctx, ContextKey{}, &Place{Inside: []Hold{&fakeHold{}}}))
+	require.Len(t, At(joined).Inside, 2)
 }
 
 type fakeHold struct{ at *Place }

@@ -79,6 +79,9 @@ func (s *Scripts) Run(make func(lock.State) script.Call, state lock.State, d tim
 	state.Key, state.Channel, state.Until = s.Key, "channel", s.Now().Add(d).UnixMilli()
 	reply := script.NewRunner(s.Redis, nil, nil).Once(context.Background(), make(state))
 	require.NoError(s.T, reply.Err)
+	if n, isNumber := reply.Val.(int64); isNumber { // what a take or a free has to say when it is done
+		return []int64{Done, n}
+	}
 	var answer []int64
 	for _, part := range reply.Val.([]any) {
 		if n, ok := part.(int64); ok { // not who has the lock

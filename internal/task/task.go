@@ -7,13 +7,14 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/holdfast-go/holdfast/internal/errs"
 )
 
 // Group starts goroutines until it is closed, and then waits for them.
 type Group struct {
-	mu     sync.Mutex
-	closed bool
+	mu     sync.Mutex // no goroutine begins between Stop and Wait
 	wg     sync.WaitGroup
 	ctx    context.Context //nolint:containedctx // the life of the goroutines is what a Group is
 	cancel context.CancelCauseFunc
@@ -36,7 +37,7 @@ func (g *Group) Context() context.Context { return g.ctx }
 func (g *Group) Go(f func()) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.closed {
+	if g.ctx.Err() != nil {
 		return false
 	}
 	g.wg.Go(f)
@@ -47,7 +48,7 @@ func (g *Group) Go(f func()) bool {
 // it did: not after Close.
 func (g *Group) Do(f func()) bool {
 	g.mu.Lock()
-	if g.closed {
+	if g.ctx.Err() != nil {
 		g.mu.Unlock()
 		return false
 	}
@@ -61,8 +62,7 @@ func (g *Group) Do(f func()) bool {
 // Stop ends the group's context and takes no new goroutines. It doesn't wait.
 func (g *Group) Stop() {
 	g.mu.Lock()
-	g.closed = true // under mu, so that no Go falls between this and Wait
-	g.mu.Unlock()
+	defer g.mu.Unlock()
 	g.cancel(errs.ErrClosed)
 }
 
@@ -107,4 +107,51 @@ func Leave[T any](g *Group, leave <-chan struct{}, f func() T, abandoned func(T)
 	close(left)
 	var zero T
 	return zero, false
+}
+
+// Each runs f for 0 to n-1 side by side, at most limit at a time, and returns their errors. One
+// that fails doesn't stop the others.
+func Each(n, limit int, f func(i int) error) []error {
+	if n == 1 {
+		return []error{f(0)}
+	}
+	each := make([]error, n)
+	var g errgroup.Group
+	g.SetLimit(limit)
+	for i := range n {
+		g.Go(func() error {
+			each[i] = f(i)
+			return nil
+		})
+	}
+	_ = g.Wait() // the errors are in each
+	return each
+}
+
+// Sleep waits for d. It returns false as soon as stop is closed.
+func Sleep(d time.Duration, stop <-chan struct{}) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-stop:
+		return false
+	}
+}
+
+// IsClosed reports whether a channel on which nothing is sent has been closed.
+func IsClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
+
+// Wake fills a channel with one slot, unless it is full: wake-ups merge, and never block.
+func Wake(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
 }
