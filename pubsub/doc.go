@@ -44,8 +44,8 @@
 //
 // # Sharded pub/sub
 //
-// A link is one connection and its channels. Without shards a hub has one link. On
-// a cluster with sharded pub/sub it has one for each node that serves a channel.
+// A link has some channels, and one connection at a time. Without shards a hub has one
+// link. On a cluster with sharded pub/sub it has one for each node that serves a channel.
 // Some channels have no known node: their slot has moved, or the node is gone.
 // They belong to a link without a connection, whose goroutine finds their node and
 // moves them there. When a channel that was confirmed before is confirmed again,

@@ -1,21 +1,16 @@
 package pubsub
 
 import (
+	"context"
 	"errors"
+	"maps"
+	"strings"
 	"time"
 
 	"github.com/redis/go-redis/v9"
-)
 
-const (
-	// proofWithin is how long a link in doubt has for a sign of life once it is asked.
-	proofWithin = 500 * time.Millisecond
-	// settled is how old a connection has to be before it is made anew because of a
-	// doubt: a connection that breaks again and again isn't worth more.
-	settled = time.Second
+	"github.com/holdfast-go/holdfast/internal/task"
 )
-
-var errMoved = errors.New("the server may have another role by now")
 
 // Doubt tells the hub that commands had failed and work again. What was published
 // meanwhile may have been lost: a server that was stopped closes no connection, and
@@ -25,101 +20,111 @@ var errMoved = errors.New("the server may have another role by now")
 // of a client without a cluster is made anew, where the commands go now. In a
 // cluster it is if its channels have another master.
 func (h *Hub) Doubt(moved bool) {
-	left := h.left()
 	h.mu.Lock()
-	defer h.mu.Unlock()
-	now := time.Now()
-	if h.plain != nil {
-		h.plain.doubtLocked(now, moved && !h.clustered())
-	}
-	for addr, l := range h.shards {
-		l.doubtLocked(now, left[addr] || moved && !h.clustered())
-	}
-}
-
-func (h *Hub) clustered() bool {
-	_, ok := h.rdb.(*redis.ClusterClient)
-	return ok
-}
-
-// left returns the nodes that aren't the masters of their links' channels any more.
-// One channel of each is looked at: a slot that moves alone tells by itself.
-func (h *Hub) left() map[string]bool {
-	cluster, ok := h.rdb.(*redis.ClusterClient)
-	if !ok {
-		return nil
-	}
-	h.mu.Lock()
-	sample := make(map[string]string)
-	for addr, l := range h.shards {
-		for channel := range l.topics {
-			sample[addr] = channel
-			break
-		}
-	}
+	links := maps.Clone(h.links)
 	h.mu.Unlock()
-	left := make(map[string]bool)
-	for addr, channel := range sample {
-		node, err := cluster.MasterForKey(h.tasks.Context(), channel)
-		left[addr] = err == nil && node.Options().Addr != addr
+	for addr, l := range links {
+		renew := moved
+		if h.cluster != nil {
+			renew = l.sharded() && l.hasOtherMaster(addr)
+		}
+		h.mu.Lock()
+		l.doubtLocked(renew)
+		h.mu.Unlock()
 	}
-	return left
 }
 
-func (l *link) doubtLocked(now time.Time, moved bool) {
-	if l.begun.IsZero() {
-		return // there is no connection
+// hasOtherMaster reports whether the node at addr isn't the master of the link's channels
+// any more. One channel is looked at: a slot that moves alone tells by itself.
+func (l *link) hasOtherMaster(addr string) bool {
+	var sample *topic
+	l.hub.mu.Lock()
+	for _, sample = range l.topics {
+		break
 	}
-	if l.inDoubt.IsZero() {
-		l.inDoubt = now
+	l.hub.mu.Unlock()
+	if sample == nil {
+		return false
 	}
-	if moved && l.renewAt.IsZero() {
-		l.renewAt = now
-		if at := l.begun.Add(settled); at.After(now) {
-			l.renewAt = at
+	node, err := l.hub.cluster.MasterForKey(l.hub.tasks.Context(), sample.channel)
+	return err == nil && node.Options().Addr != addr
+}
+
+// doubtLocked has the connection prove that it is alive; moved has it made anew, too.
+func (l *link) doubtLocked(moved bool) {
+	if c := l.conn; c != nil {
+		c.doubted, c.moved = true, c.moved || moved
+		task.Wake(l.kick)
+	}
+}
+
+// go-redis' failover client closes the connections of commands when a sentinel names
+// a new master, and leaves those of pub/sub where they are. A client that has commands in flight
+// is told by Doubt. A client that only waits would hear nothing until the old master is made a
+// replica, some two seconds later: so a quiet link looks where the commands go.
+
+// lookEvery is how often.
+const lookEvery = 500 * time.Millisecond
+
+// failover reports whether the hub's client asks sentinels where the master is.
+func (h *Hub) failover() bool {
+	c, ok := h.rdb.(*redis.Client)
+	return ok && c.Options().Addr == "FailoverClient" // as go-redis calls it
+}
+
+var errNowhere = errors.New("CLIENT INFO tells no laddr")
+
+// serving is the server that commands go to, as it calls itself.
+func (h *Hub) serving(ctx context.Context) (addr string, err error) {
+	info, err := h.rdb.Do(ctx, "client", "info").Text()
+	if err != nil {
+		return "", err
+	}
+	for word := range strings.FieldsSeq(info) {
+		if at, ok := strings.CutPrefix(word, "laddr="); ok {
+			return at, nil
 		}
 	}
-	l.nudge()
+	return "", errNowhere // before Redis 6.2
 }
 
-// begin notes that a connection is made from now on.
-func (l *link) begin() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.heardLocked()
-	l.begun, l.inDoubt, l.askedAt, l.renewAt = l.lastRead, time.Time{}, time.Time{}, time.Time{}
-	if l.serving != nil && !l.following {
-		l.following = l.tasks.Go(l.follow)
-	}
-}
-
-// proveLocked returns what a link in doubt has to do now, and otherwise when it has
-// to be looked at again; zero: it isn't in doubt.
-func (l *link) proveLocked(now time.Time) (kind string, again time.Time) {
-	if !l.renewAt.IsZero() {
-		if !now.Before(l.renewAt) {
-			return "moved", now
+// follow looks until the link has no connection any more, or the server doesn't tell.
+// There is one at a time: a look may take as long as a read, and longer than sessions.
+func (l *link) follow() {
+	ctx := l.hub.tasks.Context()
+	for tick := time.Tick(lookEvery); l.look(ctx); {
+		select {
+		case <-tick:
+		case <-ctx.Done():
+			return
 		}
-		again = l.renewAt
 	}
+}
+
+// look asks where commands go if that isn't known yet, or if somebody waits for a message and
+// none has come for a while. It reports whether to go on. If not, it has cleared following
+// in the same moment, so the next connection starts another follow.
+func (l *link) look(ctx context.Context) bool {
+	l.hub.mu.Lock()
+	connected := l.conn != nil
+	due := connected && (l.server == "" || len(l.topics) > 0 && time.Since(l.conn.lastRead) >= lookEvery)
+	l.following = connected
+	l.hub.mu.Unlock()
+	if !due {
+		return connected
+	}
+	at, err := l.serving(ctx)
+	l.hub.mu.Lock()
+	defer l.hub.mu.Unlock()
+	_, isReply := errors.AsType[redis.Error](err)
 	switch {
-	case l.inDoubt.IsZero():
-		return "", again
-	case l.lastRead.After(l.inDoubt):
-		l.inDoubt, l.askedAt = time.Time{}, time.Time{}
-		return "", again
-	case l.askedAt.IsZero():
-		// The time counts from here, not from the doubt: a busy machine may be late.
-		l.askedAt = now
-		if !l.pinged {
-			l.pinged = true
-			return "ping", now
+	case err == nil:
+		if l.server != "" && l.server != at {
+			l.doubtLocked(true)
 		}
-	case now.Sub(l.askedAt) >= proofWithin:
-		return "dead", now
+		l.server = at
+	case errors.Is(err, errNowhere), isReply && !redis.IsLoadingError(err) && !redis.HasErrorPrefix(err, "BUSY"):
+		l.following = false // it may not ask: asking again would fill the server's log
 	}
-	if at := l.askedAt.Add(proofWithin); again.IsZero() || at.Before(again) {
-		again = at
-	}
-	return "", again
+	return l.following
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast/internal/keys"
@@ -41,15 +42,28 @@ func BenchmarkShardedChannels(b *testing.B) {
 // newShardLink is the link of one shard that a test drives by itself.
 func newShardLink(channels ...string) *link {
 	h := New(nil, func(context.Context) (bool, error) { return true, nil }, task.NewGroup(), slog.New(slog.DiscardHandler))
-	l := h.newLink(shardedVerbs, nil)
+	l := h.linkLocked("shard", shardedVerbs)
 	l.running = true // by the test
-	l.heard()
+	l.begin()
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, c := range channels {
-		l.takeLocked(&topic{channel: c, ready: make(chan struct{}), subs: map[*Subscription]struct{}{{}: {}}})
+		l.takeLocked(&topic{channel: c, ready: make(chan struct{}), subs: map[*Subscription]bool{{}: true}})
 	}
 	return l
+}
+
+// replyError is an error that the server has sent.
+type replyError string
+
+func (e replyError) Error() string { return string(e) }
+func (replyError) RedisError()     {}
+
+const noPermission = replyError("NOPERM No permissions to access a channel")
+
+// answer gives l the server's answer for one channel.
+func answer(l *link, verb, channel string) {
+	l.receive(&redis.Subscription{Kind: verb, Channel: channel}, nil)
 }
 
 // If each slot waited for the answer of the one before, and was looked for among all
@@ -63,51 +77,59 @@ func TestAllSlotsAreAskedForTogether(t *testing.T) {
 		slots[keys.Slot(names[i])] = true
 	}
 	l := newShardLink(names...)
-	kind, commands, _ := l.next(time.Now())
+	kind, commands, _, _ := l.next(time.Now())
 	require.Len(t, commands, len(slots))
 	for _, channels := range commands {
 		for _, c := range channels {
-			l.answered(kind, c)
+			answer(l, kind, c)
 		}
 	}
 	for _, c := range names {
-		require.Equal(t, confirmed, l.topics[c].state)
+		require.True(t, l.topics[c].confirmed)
 	}
 }
 
 // Of several commands in flight a refusal is the answer to the first that has none.
 func TestRefusalAmongSeveralCommands(t *testing.T) {
 	l := newShardLink("a{1}", "b{1}", "a{2}", "b{2}", "a{3}", "b{3}")
-	states := func(channels []string) (s []state) {
+	const wanted, asked, confirmed = "wanted", "asked", "confirmed"
+	states := func(channels []string) (s []string) {
 		for _, c := range channels {
-			s = append(s, l.topics[c].state)
+			switch {
+			case l.conn.pending[c]:
+				s = append(s, asked)
+			case l.topics[c].confirmed:
+				s = append(s, confirmed)
+			default:
+				s = append(s, wanted)
+			}
 		}
 		return s
 	}
 
-	kind, commands, _ := l.next(time.Now())
+	kind, commands, _, _ := l.next(time.Now())
 	require.Equal(t, "ssubscribe", kind)
 	require.Len(t, commands, 3)
 	for _, channels := range commands {
 		require.Len(t, channels, 2)
 		require.Equal(t, keys.Slot(channels[0]), keys.Slot(channels[1]))
 	}
-	l.answered(kind, commands[0][0])
-	l.answered(kind, commands[0][1])
-	require.Empty(t, l.refuse(false), "of several it isn't known which was refused")
-	require.Equal(t, []state{confirmed, confirmed}, states(commands[0]))
-	require.Equal(t, []state{wanted, wanted}, states(commands[1]))
-	require.Equal(t, []state{asked, asked}, states(commands[2]))
-	_, none, _ := l.next(time.Now())
+	answer(l, kind, commands[0][0])
+	answer(l, kind, commands[0][1])
+	require.Empty(t, l.receive(nil, noPermission), "of several it isn't known which was refused")
+	require.Equal(t, []string{confirmed, confirmed}, states(commands[0]))
+	require.Equal(t, []string{wanted, wanted}, states(commands[1]))
+	require.Equal(t, []string{asked, asked}, states(commands[2]))
+	_, none, _, _ := l.next(time.Now())
 	require.Empty(t, none, "the third has no answer yet")
-	l.answered(kind, commands[2][0])
-	l.answered(kind, commands[2][1])
+	answer(l, kind, commands[2][0])
+	answer(l, kind, commands[2][1])
 
-	kind, again, _ := l.next(time.Now())
+	kind, again, _, _ := l.next(time.Now())
 	require.Equal(t, "ssubscribe", kind)
 	require.Len(t, again, 2, "one by one")
-	l.answered(kind, again[0][0])
-	require.Equal(t, again[1][0], l.refuse(false))
-	_, none, _ = l.next(time.Now())
+	answer(l, kind, again[0][0])
+	require.Equal(t, again[1][0], l.receive(nil, noPermission))
+	_, none, _, _ = l.next(time.Now())
 	require.Empty(t, none, "it is asked for again later")
 }

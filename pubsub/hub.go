@@ -5,6 +5,7 @@ import (
 	"context"
 	"log/slog"
 	"sync"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 
@@ -22,18 +23,20 @@ type Tasks interface {
 // Hub hands out subscriptions. Make it with New.
 type Hub struct {
 	rdb     redis.UniversalClient
+	cluster *redis.ClusterClient // rdb, if it is one
 	sharded func(context.Context) (bool, error)
 	tasks   Tasks
 	log     *slog.Logger
 
-	// mu guards all links and topics. See link.
+	// mu guards all links, connections and topics, so that a channel can move from link
+	// to link. It is a leaf: no call to Redis, to the log or to a waiter under it.
 	mu sync.Mutex
+	// links are all links: the two below by their names, those of shards by the address of their node.
+	links map[string]*link
 	// plain is the one link without shards; nil until that is decided.
 	plain *link
-	// nowhere has the channels whose link isn't known yet.
+	// nowhere has the channels whose link isn't known yet. It never connects.
 	nowhere *link
-	// shards are the links of sharded pub/sub, by the address of the node.
-	shards map[string]*link
 	// stale: a node didn't serve a channel that it should.
 	stale bool
 }
@@ -43,22 +46,22 @@ type Hub struct {
 // is asked until it answers, and not at all if it is nil: SUBSCRIBE then. The
 // hub's goroutines belong to tasks, and end with it. A nil log is silent.
 func New(rdb redis.UniversalClient, sharded func(context.Context) (bool, error), tasks Tasks, log *slog.Logger) *Hub {
-	h := &Hub{rdb: rdb, sharded: sharded, tasks: tasks, log: cmp.Or(log, slog.New(slog.DiscardHandler)), shards: make(map[string]*link)}
-	h.nowhere = h.newLink(verbs{}, nil)
+	h := &Hub{rdb: rdb, sharded: sharded, tasks: tasks, log: cmp.Or(log, slog.New(slog.DiscardHandler)), links: make(map[string]*link)}
+	h.cluster, _ = rdb.(*redis.ClusterClient)
+	h.nowhere = h.linkLocked("nowhere", verbs{})
 	h.nowhere.run = h.route
 	if sharded == nil {
-		h.plain = h.newPlain()
+		h.usePlainLocked()
 	}
 	return h
 }
 
-func (h *Hub) newPlain() *link {
-	// Without a channel go-redis doesn't connect yet.
-	l := h.newLink(plainVerbs, func(ctx context.Context) *redis.PubSub { return h.rdb.Subscribe(ctx) })
+// usePlainLocked puts all new channels on one link without shards.
+func (h *Hub) usePlainLocked() {
+	h.plain = h.linkLocked("plain", plainVerbs)
 	if h.failover() {
-		l.serving = h.serving
+		h.plain.serving = h.serving
 	}
-	return l
 }
 
 // Subscribe registers a waiter on channel. It returns at once; Ready tells when
@@ -66,32 +69,20 @@ func (h *Hub) newPlain() *link {
 func (h *Hub) Subscribe(channel string) *Subscription {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	t := h.topicLocked(channel)
-	s := &Subscription{hub: h, topic: t, wake: make(chan struct{}, 1)}
-	t.subs[s] = struct{}{}
-	t.link.noteLocked(t)
-	if t.state == wanted {
-		t.link.nudge()
-	}
+	s := &Subscription{hub: h, topic: h.topicLocked(channel), wake: make(chan struct{}, 1)}
+	s.topic.subs[s] = true
 	return s
 }
 
 // topicLocked returns the channel's topic, and makes it if there is none.
 func (h *Hub) topicLocked(channel string) *topic {
-	home := h.nowhere
-	if h.plain != nil {
-		home = h.plain
-	}
-	if t := home.carries(channel); t != nil {
-		return t
-	}
-	for _, l := range h.shards {
-		if t := l.carries(channel); t != nil {
+	for _, l := range h.links {
+		if t := l.topics[channel]; t != nil {
 			return t
 		}
 	}
-	t := &topic{channel: channel, ready: make(chan struct{}), subs: make(map[*Subscription]struct{})}
-	home.takeLocked(t)
+	t := &topic{channel: channel, ready: make(chan struct{}), subs: make(map[*Subscription]bool)}
+	cmp.Or(h.plain, h.nowhere).takeLocked(t)
 	return t
 }
 
@@ -99,14 +90,34 @@ func (h *Hub) topicLocked(channel string) *topic {
 func (h *Hub) Channels() int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	n := len(h.nowhere.topics)
-	if h.plain != nil {
-		n += len(h.plain.topics)
-	}
-	for _, l := range h.shards {
+	n := 0
+	for _, l := range h.links {
 		n += len(l.topics)
 	}
 	return n
+}
+
+// topic is one channel with its waiters. One link has it at a time.
+type topic struct {
+	channel string
+	link    *link
+	ready   chan struct{} // closed at the first confirmation
+	subs    map[*Subscription]bool
+	// confirmed: the present connection of its link carries it.
+	confirmed bool
+	// alone: its SUBSCRIBE must not carry others, since one that carried
+	// several was refused.
+	alone bool
+	// refusedUntil: not asked for before then.
+	refusedUntil time.Time
+	// idleSince is when the last waiter left.
+	idleSince time.Time
+}
+
+func (t *topic) wakeAll() {
+	for s := range t.subs {
+		task.Wake(s.wake)
+	}
 }
 
 // Subscription is one waiter's place on a channel.
@@ -114,7 +125,6 @@ type Subscription struct {
 	hub   *Hub
 	topic *topic
 	wake  chan struct{} // one slot
-	close sync.Once
 }
 
 // Ready is closed once the server has confirmed the channel.
@@ -126,11 +136,13 @@ func (s *Subscription) Wake() <-chan struct{} { return s.wake }
 
 // Close takes the waiter off the channel. It doesn't wait for the server.
 func (s *Subscription) Close() {
-	s.close.Do(func() {
-		s.hub.mu.Lock()
-		defer s.hub.mu.Unlock()
-		s.topic.link.leave(s)
-	})
+	s.hub.mu.Lock()
+	defer s.hub.mu.Unlock()
+	t := s.topic
+	isLast := t.subs[s] && len(t.subs) == 1
+	delete(t.subs, s)
+	if isLast {
+		t.idleSince = time.Now()
+		t.link.noteLocked(t)
+	}
 }
-
-func (s *Subscription) notify() { task.Wake(s.wake) }

@@ -140,10 +140,10 @@ func TestSubscribeBetweenPingAndPong(t *testing.T) {
 	b.ready(b.channel(1))
 	gate := make(chan struct{})
 	ping := p.Add(faultproxy.Rule{Match: faultproxy.Cmd("ping"), Do: faultproxy.HoldReply(gate)})
-	b.plain.mu.Lock()
-	b.plain.lastRead = time.Now().Add(-pingAfter) // as if it had been quiet
-	b.plain.mu.Unlock()
-	b.plain.nudge()
+	b.mu.Lock()
+	b.plain.conn.heard(time.Now().Add(-pingAfter)) // as if it had been quiet
+	b.mu.Unlock()
+	task.Wake(b.plain.kick)
 	b.await(ping.Done(), "ping")
 	s := b.Subscribe(b.channel(2))
 	b.handled()
@@ -157,10 +157,10 @@ func TestConnectionWithoutChannelsIsClosed(t *testing.T) {
 	b.ready(b.channel(1)).Close()
 	b.nothingLeft()
 	require.Equal(t, 1, p.Conns())
-	b.plain.mu.Lock()
-	b.plain.emptySince = time.Now().Add(-idleAfter) // as if it had been long
-	b.plain.mu.Unlock()
-	b.plain.nudge()
+	b.mu.Lock()
+	b.plain.lastDrop = time.Now().Add(-idleAfter) // as if it had been long
+	b.mu.Unlock()
+	task.Wake(b.plain.kick)
 	redistest.Eventually(t, prompt, func() bool { return p.Conns() == 0 }, "the connection is kept")
 	require.Empty(t, b.log.String())
 
@@ -176,11 +176,12 @@ func TestSlowConnectionIsKept(t *testing.T) {
 	b = newBench(t, server, nil, func(o *redis.Options) {
 		dial := redis.NewDialer(o)
 		o.Dialer = func(ctx context.Context, network, addr string) (net.Conn, error) {
-			b.plain.mu.Lock()
+			b.mu.Lock()
 			long := time.Now().Add(-2*pingAfter - time.Second) // as if it had begun then
-			b.plain.lastRead, b.plain.pendingFrom = long, long
-			b.plain.mu.Unlock()
-			b.plain.nudge() // somebody has come meanwhile
+			b.plain.conn.heard(long)
+			b.plain.conn.pendingFrom = long
+			b.mu.Unlock()
+			task.Wake(b.plain.kick) // somebody has come meanwhile
 			return dial(ctx, network, addr)
 		}
 	})
@@ -260,9 +261,9 @@ func TestCloseWithNothingAskedFor(t *testing.T) {
 		p.Cut()
 		redistest.Eventually(t, prompt, func() bool { return b.log.count(lostText) > 0 }, "no word of the cut")
 		redistest.Eventually(t, prompt, func() bool { // it sleeps in a session
-			b.plain.mu.Lock()
-			defer b.plain.mu.Unlock()
-			return time.Since(b.plain.lastRead) > 10*minReconnect
+			b.mu.Lock()
+			defer b.mu.Unlock()
+			return b.plain.conn != nil && time.Since(b.plain.conn.lastRead) > 10*minReconnect
 		}, "no new session")
 		ends(b)
 	})
@@ -314,24 +315,26 @@ func TestLinkSchedule(t *testing.T) {
 	now := time.Now()
 	fresh := func() *link {
 		l := New(nil, nil, task.NewGroup(), slog.New(slog.DiscardHandler)).plain
-		l.lastRead = now
+		l.begin()
+		l.conn.heard(now)
+		l.lastDrop = now
 		return l
 	}
-	topicIn := func(l *link, channel string, st state) *topic {
-		tp := &topic{channel: channel, ready: make(chan struct{}), subs: map[*Subscription]struct{}{}, state: st}
-		tp.subs[&Subscription{}] = struct{}{}
+	const wanted, confirmed = false, true
+	topicIn := func(l *link, channel string, isConfirmed bool) *topic {
+		tp := &topic{channel: channel, ready: make(chan struct{}), subs: map[*Subscription]bool{{}: true}, confirmed: isConfirmed}
 		l.topics[channel] = tp
 		l.noteLocked(tp)
 		return tp
 	}
 	kind := func(l *link, after time.Duration) string {
-		k, _, _ := l.next(now.Add(after))
-		return k
+		verb, _, _, err := l.next(now.Add(after))
+		return verb + map[error]string{errDead: "dead", errIdle: "idle", errMoved: "moved"}[err]
 	}
 
 	l := fresh()
 	topicIn(l, "a", confirmed)
-	_, _, sleep := l.next(now)
+	_, _, sleep, _ := l.next(now)
 	require.Equal(t, pingAfter, sleep)
 	require.Empty(t, kind(l, pingAfter-1))
 	require.Equal(t, "ping", kind(l, pingAfter))
@@ -344,23 +347,23 @@ func TestLinkSchedule(t *testing.T) {
 	l = fresh() // pongs come, the answer to SUBSCRIBE doesn't
 	topicIn(l, "a", wanted)
 	require.Equal(t, "subscribe", kind(l, 0))
-	l.lastRead = now.Add(2*pingAfter - time.Second)
+	l.conn.heard(now.Add(2*pingAfter - time.Second))
 	require.Empty(t, kind(l, 2*pingAfter-1))
 	require.Equal(t, "dead", kind(l, 2*pingAfter))
 
 	l = fresh()
 	require.Empty(t, kind(l, 0))
 	for d := time.Duration(0); d < idleAfter; d += time.Second {
-		l.lastRead = now.Add(d)
+		l.conn.heard(now.Add(d))
 		require.Empty(t, kind(l, d))
 	}
-	l.lastRead = now.Add(idleAfter)
+	l.conn.heard(now.Add(idleAfter))
 	require.Equal(t, "idle", kind(l, idleAfter))
 
 	l = fresh()
 	refused := topicIn(l, "a", wanted)
 	refused.refusedUntil = now.Add(time.Second)
-	k, _, sleep := l.next(now)
+	k, _, sleep, _ := l.next(now)
 	require.Empty(t, k)
 	require.Equal(t, time.Second, sleep)
 	require.Equal(t, "subscribe", kind(l, time.Second))
@@ -370,7 +373,7 @@ func TestLinkSchedule(t *testing.T) {
 	clear(leaving.subs)
 	leaving.idleSince = now
 	l.noteLocked(leaving)
-	k, _, sleep = l.next(now)
+	k, _, sleep, _ = l.next(now)
 	require.Empty(t, k)
 	require.Equal(t, linger, sleep)
 	require.Equal(t, "unsubscribe", kind(l, linger))

@@ -193,21 +193,24 @@ func TestChannelMadeAnewOutlivesTheOldOne(t *testing.T) {
 		<-tasks.Done() // no channel finds its way while we look
 		return false, ctx.Err()
 	}, tasks, slog.New(slog.DiscardHandler))
-	shard := h.newLink(shardedVerbs, nil)
-	shard.astray = h.astray
-	shard.running = true // by this test
 	h.mu.Lock()
-	h.shards["shard"] = shard
-	old := &topic{channel: "c", ready: make(chan struct{}), subs: make(map[*Subscription]struct{})}
+	shard := h.linkLocked("shard", shardedVerbs)
+	shard.running = true // by this test
+	old := &topic{channel: "c", ready: make(chan struct{}), subs: make(map[*Subscription]bool)}
 	shard.takeLocked(old)
-	shard.sendLocked(shardedVerbs.unsubscribe, []string{"c"}, time.Now())
+	old.confirmed = true
 	h.mu.Unlock()
+	shard.begin()
+	verb, _, _, err := shard.next(time.Now())
+	require.NoError(t, err)
+	require.Equal(t, shardedVerbs.unsubscribe, verb)
 
 	s := h.Subscribe("c")
 	defer s.Close()
 	shard.reset()
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	require.NotSame(t, old, s.topic)
 	require.Same(t, s.topic, h.nowhere.topics["c"])
 	require.Empty(t, shard.topics)
 }
