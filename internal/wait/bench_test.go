@@ -173,7 +173,7 @@ func (b *bench) idle(t *testing.T) {
 	t.Helper()
 	open, _ := b.subscriptions()
 	require.Zero(t, open, "subscriptions are left")
-	require.Empty(t, b.lines.byKey, "lines are left")
+	require.Empty(t, b.lines, "lines are left")
 }
 
 // lock is a server with one lock.

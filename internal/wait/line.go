@@ -1,21 +1,11 @@
 package wait
 
 import (
-	"container/list"
-	"fmt"
-	"sync"
+	"cmp"
 
-	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
 )
-
-// lines are where goroutines of one client stand that want the same. Only the first of each asks
-// Redis. The mutex guards all of them.
-type lines struct {
-	mu    sync.Mutex
-	byKey map[lineKey]*line
-}
 
 // lineKey is a name, and the number of permits that is wanted of it.
 type lineKey struct {
@@ -23,122 +13,101 @@ type lineKey struct {
 	wanted int64
 }
 
-// line is there as long as somebody stands in it.
+// line is where goroutines of one client stand that want the same. Only the one that has the
+// turn asks Redis. A line is there as long as somebody stands in it.
 type line struct {
-	key    lineKey
-	places list.List     // of *place, the first one first
-	sub    Subscription  // nil: nobody listens yet
-	poke   chan struct{} // one slot: wakes the first where no message will
+	key lineKey
+	// turn has one slot, which is full while somebody has the turn. The others wait to fill it,
+	// and a channel serves them in the order of their arrival.
+	turn chan struct{}
+	poke chan struct{} // one slot: wakes the one that has the turn where no message will
+	sub  Subscription  // belongs to the one that has the turn; nil: nobody listens yet
 
-	out Outcome // what Redis answered last
-	err error   // or why it didn't
+	// Guarded by Loop.mu.
+	length int
+	known  answer // the last one that anybody got
 }
 
-// place is one waiter's place in a line.
-type place struct {
-	line  *line
-	at    *list.Element
-	first bool          // from the beginning
-	turn  chan struct{} // closed when it is first
+// hasLine reports whether somebody stands in a line.
+func (l *Loop) hasLine(key lineKey) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.lines[key] != nil
 }
 
-var errNoAnswerYet = fmt.Errorf("%w: no answer yet", errs.ErrUnavailable)
-
-// stand reports whether somebody stands in a line.
-func (ls *lines) stand(key lineKey) bool {
-	ls.mu.Lock()
-	defer ls.mu.Unlock()
-	return ls.byKey[key] != nil
+// join puts a waiter at the end of a line. If nobody stands there it has the turn at once, and
+// its answer is what is known. A key without a name gives it a line of its own.
+func (w *waiter) join(key lineKey) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.lines == nil {
+		w.lines = make(map[lineKey]*line)
+	}
+	if w.line = w.lines[key]; w.line == nil {
+		w.line = &line{key: key, turn: make(chan struct{}, 1), poke: make(chan struct{}, 1), known: w.answer}
+		w.line.turn <- struct{}{}
+		w.hasTurn = true
+	}
+	if key.name != "" {
+		w.lines[key] = w.line
+	}
+	w.line.length++
 }
 
-// join returns a place at the end of a line. If nobody stands there, out and err are what is known.
-func (ls *lines) join(key lineKey, out Outcome, err error) *place {
-	ls.mu.Lock()
-	defer ls.mu.Unlock()
-	l := ls.byKey[key]
-	if l == nil {
-		if ls.byKey == nil {
-			ls.byKey = make(map[lineKey]*line)
+// leaveLine passes the turn on, if the waiter has it. The next one then asks: this is how a
+// wake-up is handed on.
+func (w *waiter) leaveLine() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.hasTurn {
+		<-w.line.turn
+	}
+	if w.line.length--; w.line.length == 0 {
+		delete(w.lines, w.line.key)
+		if w.line.sub != nil {
+			w.line.sub.Close()
 		}
-		l = &line{key: key, poke: make(chan struct{}, 1), out: out, err: err}
-		ls.byKey[key] = l
-	}
-	p := &place{line: l, first: l.places.Len() == 0, turn: make(chan struct{})}
-	if p.first {
-		close(p.turn)
-	}
-	p.at = l.places.PushBack(p)
-	return p
-}
-
-// leave gives a place up. Whoever is next then asks: this is how a wake-up is handed on.
-func (ls *lines) leave(p *place) {
-	ls.mu.Lock()
-	defer ls.mu.Unlock()
-	l := p.line
-	first := l.places.Front() == p.at
-	l.places.Remove(p.at)
-	next := l.places.Front()
-	switch {
-	case next == nil:
-		delete(ls.byKey, l.key)
-		if l.sub != nil {
-			l.sub.Close()
-		}
-	case first:
-		close(next.Value.(*place).turn)
 	}
 }
 
-// listening returns the subscription of a line if it stands, else nil.
-func (ls *lines) listening(p *place) Subscription {
-	ls.mu.Lock()
-	defer ls.mu.Unlock()
-	if sub := p.line.sub; sub != nil && task.IsClosed(sub.Ready()) {
-		return sub
+// awaitTurn waits for the turn. If the wait is over before, it returns why, with what Redis
+// has told the line.
+func (w *waiter) awaitTurn() error {
+	select {
+	case w.line.turn <- struct{}{}:
+		w.hasTurn = true
+		return nil
+	case <-w.ctx.Done():
+	case <-w.Closed:
+	case <-w.over:
 	}
-	return nil
+	w.mu.Lock()
+	w.answer = w.line.known
+	w.mu.Unlock()
+	return cmp.Or(w.interrupted(), w.result())
 }
 
-// listen returns the subscription of a line, and makes it if there is none.
-func (ls *lines) listen(p *place, subscribe func(string) Subscription, channel string) Subscription {
-	ls.mu.Lock()
-	defer ls.mu.Unlock()
-	if p.line.sub == nil {
-		p.line.sub = subscribe(channel)
-	}
-	return p.line.sub
-}
-
-// learn notes what Redis answered the first in line. An error that asking again won't mend
+// tellLine notes the waiter's answer for those behind it. An error that asking again won't mend
 // concerns that one caller, not the name.
-func (ls *lines) learn(p *place, out Outcome, err error) {
-	ls.mu.Lock()
-	defer ls.mu.Unlock()
+func (w *waiter) tellLine() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
 	switch {
-	case out.Granted:
-		p.line.err = nil
-	case err == nil || script.Temporary(err):
-		p.line.out, p.line.err = out, err
+	case w.out.Granted:
+		w.line.known.err = nil
+	case w.err == nil || script.Temporary(w.err):
+		w.line.known = w.answer
 	}
-}
-
-// known is what Redis answered last.
-func (ls *lines) known(p *place) (Outcome, error) {
-	ls.mu.Lock()
-	defer ls.mu.Unlock()
-	return p.line.out, p.line.err
 }
 
 // Freed tells all lines of a name that permits came free of which no notification tells.
 func (l *Loop) Freed(name string) {
 	l.freed.Add(1) // first: a caller that isn't in line yet looks at it when it is
-	l.lines.mu.Lock()
-	defer l.lines.mu.Unlock()
-	for k, line := range l.lines.byKey {
-		if k.name != name {
-			continue
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for key, line := range l.lines {
+		if key.name == name {
+			task.Wake(line.poke)
 		}
-		task.Wake(line.poke)
 	}
 }

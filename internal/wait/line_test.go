@@ -10,7 +10,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
-	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 func TestLineIsServedInOrderAndOnlyItsFirstAsks(t *testing.T) {
@@ -236,13 +235,14 @@ func TestRefusalOfOneIsNotTheNextOnes(t *testing.T) {
 // Who joins behind another one has to ask when its turn comes, also if that is at once, since the other one has just left:
 // what it was told before is old.
 func TestTurnThatComesAtOnceIsNotTheFirst(t *testing.T) {
-	var ls lines
-	key := lineKey{name, 0}
-	first := ls.join(key, Outcome{}, nil)
-	second := ls.join(key, Outcome{}, nil)
-	ls.leave(first)
-	require.True(t, task.IsClosed(second.turn))
-	require.True(t, first.first)
-	require.False(t, second.first)
-	ls.leave(second)
+	loop, key := &Loop{}, lineKey{name, 0}
+	first, second := &waiter{Loop: loop}, &waiter{Loop: loop, ctx: t.Context()}
+	first.join(key)
+	second.join(key)
+	first.leaveLine()
+	require.True(t, first.hasTurn)
+	require.False(t, second.hasTurn, "it goes the way of those who waited, and asks")
+	require.NoError(t, second.awaitTurn())
+	second.leaveLine()
+	require.Empty(t, loop.lines)
 }

@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -79,23 +80,32 @@ type Loop struct {
 	Patience time.Duration
 	Closed   <-chan struct{}
 
-	lines lines
 	freed atomic.Uint64 // calls of Freed
+
+	mu    sync.Mutex
+	lines map[lineKey]*line
 }
+
+// answer is what Redis said to a try, or why it said nothing.
+type answer struct {
+	out Outcome
+	err error
+}
+
+var errNoAnswerYet = fmt.Errorf("%w: no answer yet", errs.ErrUnavailable)
 
 // waiter is one acquisition that may wait.
 type waiter struct {
 	*Loop
 	Spec
+	answer                    // the last one
 	ctx      context.Context  //nolint:containedctx // lives as long as the call
 	deadline time.Time        // zero: forever
 	over     <-chan time.Time // fires at the deadline
-	place    *place           // in line; nil without one
-	tried    bool
-
-	out   Outcome // what Redis said last
-	last  error   // or why it said nothing
-	pause time.Duration
+	least    time.Duration    // what the next try gets, even beyond the deadline
+	pause    time.Duration    // after a try without an answer
+	line     *line            // nil until it stands in one
+	hasTurn  bool
 }
 
 // Acquire tries until it is granted. It returns nil then, ErrNotAcquired with
@@ -103,162 +113,141 @@ type waiter struct {
 // the name, ErrUnavailable when Redis didn't say, the context's error when that
 // ended, and ErrClosed.
 func (l *Loop) Acquire(ctx context.Context, s Spec) error {
-	w := &waiter{Loop: l, Spec: s, ctx: ctx}
-	if err := w.left(nil); err != nil {
+	w := &waiter{Loop: l, Spec: s, ctx: ctx, least: firstTry}
+	if err := w.interrupted(); err != nil {
 		return err
 	}
 	if !s.Forever && s.Wait <= 0 {
-		out, err := s.Try(ctx, time.Now().Add(l.Patience))
-		if err != nil || out.Granted {
-			return err
-		}
-		return w.refused(out)
+		w.out, w.err = s.Try(ctx, time.Now().Add(l.Patience))
+		return w.result()
 	}
 	if !s.Forever {
-		w.deadline = time.Now().Add(s.Wait)
-		w.over = time.After(s.Wait)
+		w.deadline, w.over = time.Now().Add(s.Wait), time.After(s.Wait)
 	}
-	if s.Line == "" {
-		return w.loop(true)
-	}
-	key, freed, asks := lineKey{s.Line, s.Wanted}, l.freed.Load(), true
-	w.out, w.last = Outcome{TTL: -1}, errNoAnswerYet
-	if !l.lines.stand(key) {
+	key, freed := lineKey{s.Line, s.Wanted}, l.freed.Load()
+	w.answer = answer{Outcome{TTL: -1}, errNoAnswerYet}
+	asked := !l.hasLine(key)
+	if asked {
 		if done, err := w.ask(); done {
 			return err
 		}
-		asks = false // again when it listens
 	}
-	w.place = l.lines.join(key, w.out, w.last)
-	defer l.lines.leave(w.place)
-	if !w.place.first {
-		if done, err := w.awaitTurn(); done {
+	w.join(key)
+	defer w.leaveLine()
+	if !w.hasTurn {
+		if err := w.awaitTurn(); err != nil {
 			return err
 		}
-		asks = true // what it was told may be old by now
+		asked = false // what it was told may be old by now
 	}
-	asks = asks || freed != l.freed.Load() // others were told to ask, before it stood here
-	return w.loop(asks)
+	missed := s.Line != "" && freed != l.freed.Load() // others were told to ask, before it stood here
+	return w.loop(!asked || missed)
 }
 
 // loop asks and sleeps in turn. asks: it begins with asking.
 func (w *waiter) loop(asks bool) error {
-	sub, ready, poke := Subscription(silence{}), (<-chan struct{})(nil), (<-chan struct{})(nil)
-	listens := w.Channel == ""
-	if w.place != nil {
-		poke = w.place.line.poke
-		if there := w.lines.listening(w.place); there != nil { // since before it asks: once is enough
-			sub, listens = there, true
-		}
-	}
-	for {
+	// If the subscription stands before it asks, once is enough. Else it asks again when it does.
+	listens := w.line.sub != nil && task.IsClosed(w.line.sub.Ready())
+	for ; ; asks = true {
 		if asks {
 			if done, err := w.ask(); done {
 				return err
 			}
 		}
-		if !listens {
-			listens = true
-			if w.place != nil {
-				sub = w.lines.listen(w.place, w.Subscribe, w.Channel)
-			} else {
-				sub = w.Subscribe(w.Channel)
-				defer sub.Close()
+		var ready, wake <-chan struct{}
+		if w.Channel != "" {
+			if w.line.sub == nil {
+				w.line.sub = w.Subscribe(w.Channel)
 			}
-			ready = sub.Ready()
+			wake = w.line.sub.Wake()
+			if !listens {
+				ready = w.line.sub.Ready()
+			}
 		}
-		asks = true
 		select {
 		case <-ready:
-			ready = nil
-		case <-sub.Wake():
-		case <-poke:
+			listens = true
+		case <-wake:
+		case <-w.line.poke:
 		case <-time.After(w.sleep()):
 		case <-w.over:
-			return w.lastTry(ready != nil || w.Channel == "")
+			if !listens && w.err == nil { // a release may have gone unseen
+				w.try()
+			}
+			return w.result()
 		case <-w.ctx.Done(): // ask says so
 		case <-w.Closed:
 		}
 	}
 }
 
-// silence is the subscription of a caller that hears nothing.
-type silence struct{}
-
-func (silence) Ready() <-chan struct{} { return nil }
-func (silence) Wake() <-chan struct{}  { return nil }
-func (silence) Close()                 {}
-
 // ask asks once, and reports whether the wait is over with that.
 func (w *waiter) ask() (done bool, err error) {
-	if err := w.left(w.last); err != nil {
+	if err := w.interrupted(); err != nil {
 		return true, err
 	}
-	before := w.last
-	w.out, w.last = w.try()
+	before := w.err
+	w.try()
 	switch {
-	case w.last == nil && w.out.Granted:
+	case w.err == nil && w.out.Granted:
 		return true, nil
-	case w.last == nil:
+	case w.err == nil:
 		w.pause = 0
-	case script.Temporary(w.last):
+	case script.Temporary(w.err):
 		w.pause = min(max(2*w.pause, firstPause), longestPause)
 	case w.pause > 0 && w.ctx.Err() != nil: // it ended during this try: the one before knows what is wrong
-		return true, fmt.Errorf("%w (%w)", w.last, before)
+		return true, fmt.Errorf("%w (%w)", w.err, before)
 	default:
-		return true, w.last
+		return true, w.err
 	}
-	if err := w.left(w.last); err != nil {
-		return true, err
+	err = w.interrupted()
+	if err == nil && !w.deadline.IsZero() && !time.Now().Before(w.deadline) { // the answer came late, but it came
+		err = w.result()
 	}
-	if !w.deadline.IsZero() && !time.Now().Before(w.deadline) { // the answer came late, but it came
-		return true, w.late(w.out, w.last)
-	}
-	return false, nil
+	return err != nil, err
 }
 
-// awaitTurn waits until this waiter is first in its line, and reports whether the wait is over
-// before.
-func (w *waiter) awaitTurn() (done bool, err error) {
-	select {
-	case <-w.place.turn: // or any of the others: select takes any of what is due
-		return false, nil
-	case <-w.ctx.Done():
-	case <-w.Closed:
-	case <-w.over:
-		return true, w.late(w.lines.known(w.place))
+// try asks once, within the time that is left.
+func (w *waiter) try() {
+	ctx, until := w.ctx, w.deadline
+	if !until.IsZero() {
+		until = time.Now().Add(max(time.Until(until), w.least))
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadlineCause(ctx, until, script.ErrPatience)
+		defer cancel()
 	}
-	w.out, w.last = w.lines.known(w.place)
-	return true, w.left(w.last)
-}
-
-// lastTry ends a wait. If there were no notifications, a release may have gone
-// unseen, so Redis is asked once more.
-func (w *waiter) lastTry(unseen bool) error {
-	if unseen && w.last == nil {
-		if w.out, w.last = w.try(); w.last == nil && w.out.Granted {
-			return nil
-		}
+	w.least = laterTry
+	w.out, w.err = w.Try(ctx, until)
+	if !until.IsZero() && w.ctx.Err() == nil && errors.Is(w.err, context.DeadlineExceeded) { // our deadline, not the caller's
+		w.err = fmt.Errorf("%w: %s: the time to wait is over and no answer came", errs.ErrUnavailable, errs.Quote(w.Name))
 	}
-	return w.late(w.out, w.last)
-}
-
-// late is the error of a wait whose time is over.
-func (w *waiter) late(out Outcome, last error) error {
-	if last != nil {
-		return last
+	if w.line != nil {
+		w.tellLine()
 	}
-	return w.refused(out)
 }
 
-// refused is the error of a caller who was told out and waits no longer.
-func (w *waiter) refused(out Outcome) error {
-	return &errs.NotAcquiredError{Name: w.Name, Remaining: out.TTL, Wanted: w.Wanted, Free: out.Free, Unset: out.Unset}
+// sleep is how long to wait for a message.
+func (w *waiter) sleep() time.Duration {
+	switch {
+	case w.err != nil:
+		return w.pause
+	case w.out.TTL < 0:
+		return w.Poll
+	}
+	return min(max(w.out.TTL, time.Millisecond)+settle, w.Poll)
 }
 
-// left says why no further try is due, the context or Close, with why the last one had no
-// answer, or that it was refused; nil if one may be.
-func (w *waiter) left(last error) error {
+// result is what a caller gets that waits no longer: nil if its last try was granted.
+func (w *waiter) result() error {
+	if w.err != nil || w.out.Granted {
+		return w.err
+	}
+	return &errs.NotAcquiredError{Name: w.Name, Remaining: w.out.TTL, Wanted: w.Wanted, Free: w.out.Free, Unset: w.out.Unset}
+}
+
+// interrupted returns an error if the context has ended or the client is closed. It tells why the
+// last try had no answer, or that it was refused.
+func (w *waiter) interrupted() error {
 	var err error
 	switch {
 	case task.IsClosed(w.Closed):
@@ -269,54 +258,10 @@ func (w *waiter) left(last error) error {
 		return nil
 	}
 	switch {
-	case last != nil:
-		return fmt.Errorf("%w (%w)", err, last)
+	case w.err != nil:
+		return fmt.Errorf("%w (%w)", err, w.err)
 	case w.out != Outcome{}:
-		return fmt.Errorf("%w (%v)", err, w.refused(w.out)) //nolint:errorlint // it isn't "not acquired": the caller left
-	}
-	return err
-}
-
-// sleep is how long to wait for a message.
-func (w *waiter) sleep() time.Duration {
-	switch {
-	case w.last != nil:
-		return w.pause
-	case w.out.TTL < 0:
-		return w.Poll
-	}
-	return min(max(w.out.TTL, time.Millisecond)+settle, w.Poll)
-}
-
-// try asks once, within the time that is left.
-func (w *waiter) try() (Outcome, error) {
-	ctx, until := w.ctx, w.deadline
-	if !until.IsZero() {
-		least := laterTry
-		if !w.tried {
-			least = firstTry
-		}
-		if soon := time.Now().Add(least); soon.After(until) {
-			until = soon
-		}
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithDeadlineCause(ctx, until, script.ErrPatience)
-		defer cancel()
-	}
-	w.tried = true
-	out, err := w.Try(ctx, until)
-	err = w.ours(err)
-	if w.place != nil {
-		w.lines.learn(w.place, out, err)
-	}
-	return out, err
-}
-
-// ours replaces the error of a try that ended by our own deadline, not by the
-// caller's context.
-func (w *waiter) ours(err error) error {
-	if err != nil && w.ctx.Err() == nil && errors.Is(err, context.DeadlineExceeded) && !w.deadline.IsZero() {
-		return fmt.Errorf("%w: %s: the time to wait is over and no answer came", errs.ErrUnavailable, errs.Quote(w.Name))
+		return fmt.Errorf("%w (%v)", err, w.result()) //nolint:errorlint // it isn't "not acquired": the caller left
 	}
 	return err
 }
