@@ -6,11 +6,8 @@ import (
 	"embed"
 	"errors"
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
-
-	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
@@ -33,17 +30,14 @@ const maxCount = 1 << 53
 type Latch struct {
 	o       *object.Object
 	channel string
-	opened  string        // the key that says when it was opened last
-	life    time.Duration // of that key: longer than those who wait sleep
+	opened  string // the key that says when it was opened last
 }
 
 // NewLatch makes a latch on a client's services. Users call Client.Latch.
 func NewLatch(s *hold.Services, name string) *Latch {
 	o := object.New(s, name)
-	l := &Latch{o: o, life: max(2*time.Minute, 3*s.Loop.Poll)}
 	key := o.RedisKey()
-	l.channel = "redisson_countdownlatch__channel__{" + key + "}"
-	l.opened = keys.Private(key, "opened")
+	l := &Latch{o: o, channel: "redisson_countdownlatch__channel__{" + key + "}", opened: keys.Private(key, "opened")}
 	o.Operates(latchScript, "a string that is no count", l.opened)
 	if s.Runner.MayShard() && strings.Contains(key, "{") {
 		o.Refuse(errs.Invalid("name %s: on a cluster a latch's name can't have braces: its channel, %s, falls into another slot than its key; use a name without them", errs.Quote(name), errs.Quote(l.channel)))
@@ -79,10 +73,9 @@ func (l *Latch) Name() string { return l.o.Name() }
 func (l *Latch) TrySetCount(ctx context.Context, n int64) (bool, error) {
 	const what = "set count of latch"
 	if n < 0 || n > maxCount {
-		return false, errs.Invalid("%s %s: %d is not between 0 and 2^53", what, errs.Quote(l.o.Name()), n)
+		return false, l.o.Invalid(what, "%d is not between 0 and 2^53", n)
 	}
-	reply, err := l.change(ctx, what, numbered.Dropped, l.set(n), doneMute)
-	return reply != 0, err
+	return l.change(ctx, what, numbered.Operation{Do: "set", Args: []any{n, l.channel}}, doneMute)
 }
 
 // CountDown takes one off the count, and at zero lets all waiters go. An open
@@ -91,7 +84,7 @@ func (l *Latch) TrySetCount(ctx context.Context, n int64) (bool, error) {
 // Errors: ErrUncertain if no answer came, or ctx ended before it: it goes on in the
 // background until it has counted or the client is closed; ErrInvalid if the name is bad or holds something else; ErrDenied; ErrClosed.
 func (l *Latch) CountDown(ctx context.Context) error {
-	_, err := l.change(ctx, "count down latch", numbered.Delivered, l.countDown(), countedMute)
+	_, err := l.change(ctx, "count down latch", numbered.Operation{Do: "countdown", Args: []any{l.channel}, Leaving: numbered.Delivered}, countedMute)
 	return err
 }
 
@@ -100,24 +93,17 @@ func (l *Latch) CountDown(ctx context.Context) error {
 // Java are not: Redisson takes the notification for that of a new count, and looks
 // only at the next one.) Errors: as TrySetCount.
 func (l *Latch) Delete(ctx context.Context) (bool, error) {
-	reply, err := l.change(ctx, "delete latch", numbered.Dropped, l.remove(), doneMute)
-	return reply != 0, err
+	return l.change(ctx, "delete latch", numbered.Operation{Do: "delete", Args: []any{l.channel}}, doneMute)
 }
 
-// change has something done, and notes if nobody could be told.
-func (l *Latch) change(ctx context.Context, what string, d numbered.Leaving, step object.Step, mute int64) (int64, error) {
-	reply, err := l.o.Do(ctx, what, d, step)
-	if err != nil {
-		return 0, err
-	}
+// change has an operation done, and reports whether it changed anything. mute is its answer
+// if nobody could be told.
+func (l *Latch) change(ctx context.Context, what string, op numbered.Operation, mute int64) (bool, error) {
+	reply, err := l.o.Do(ctx, what, op)
 	if reply.N == mute {
 		l.o.Muted(l.o.RedisKey())
 	}
-	return reply.N, nil
-}
-
-func (l *Latch) noCount(ctx context.Context) error {
-	return l.o.InvalidKey(ctx, l.o.Name(), l.o.RedisKey(), "a string that is no count")
+	return reply.N != 0, err
 }
 
 // Count is the present count: 0 for an open latch. It is what Redis says at that
@@ -125,21 +111,8 @@ func (l *Latch) noCount(ctx context.Context) error {
 // Errors: ErrInvalid if the name is bad or holds something else; ErrUnavailable;
 // ErrDenied; ErrClosed; the context's.
 func (l *Latch) Count(ctx context.Context) (int64, error) {
-	n, err := object.Ask(ctx, l.o, "look at latch", func(ctx context.Context) (string, error) {
-		val, err := l.o.Runner.Redis().Get(ctx, l.o.RedisKey()).Result()
-		if errors.Is(err, redis.Nil) {
-			return "0", nil
-		}
-		return val, err
-	})
-	if err != nil {
-		return 0, err
-	}
-	count, err := strconv.ParseInt(n, 10, 64)
-	if err != nil {
-		return 0, l.noCount(ctx)
-	}
-	return max(count, 0), nil
+	count, err := l.o.Number(ctx, "look at latch")
+	return max(count, 0), err
 }
 
 // Await waits until the latch is open or ctx ends, also while Redis doesn't
@@ -170,29 +143,25 @@ func (l *Latch) TryAwait(ctx context.Context, opts ...Option) error {
 
 func (l *Latch) await(ctx context.Context, spec wait.Spec) error {
 	const what = "await latch"
-	if err := l.o.Check(ctx, what); err != nil {
-		return err
-	}
-	l.o.Begin()
-	defer l.o.End()
-	var seen any // what the first look found
-	spec.Name, spec.Channel = l.Name(), l.channel
+	var seen []any // what the first look found
+	spec.Channel = l.channel
 	spec.Try = func(ctx context.Context, until time.Time) (wait.Outcome, error) {
-		reply, err := l.o.Look(ctx, what, cmp.Or(until, time.Now().Add(l.o.Patience)), l.look(seen))
-		if err != nil {
+		reply, err := l.o.Look(ctx, what, cmp.Or(until, time.Now().Add(l.o.Patience)), l.look(seen...))
+		switch {
+		case err != nil:
 			return wait.Outcome{}, err
+		case reply.Int() == noCountSeen:
+			return wait.Outcome{}, l.o.NotOurs(ctx)
+		case seen == nil:
+			seen = []any{reply.Int() - closed}
 		}
-		switch n := reply.Int(); n {
-		case open:
-			return wait.Outcome{Granted: true}, nil
-		case noCountSeen:
-			return wait.Outcome{}, l.noCount(ctx)
-		default:
-			if seen == nil {
-				seen = n - closed
-			}
-			return wait.Outcome{TTL: -1}, nil
-		}
+		return wait.Outcome{Granted: reply.Int() == open, TTL: -1}, nil
 	}
-	return l.o.Loop.Acquire(ctx, spec)
+	return l.o.Await(ctx, what, spec)
+}
+
+// look makes the call of await.lua. seen is empty at the first look.
+func (l *Latch) look(seen ...any) script.Call {
+	life := max(2*time.Minute, 3*l.o.Loop.Poll) // of the key opened: longer than waiters sleep
+	return script.NewCall(awaitScript, []string{l.o.RedisKey(), l.opened}, append([]any{life.Milliseconds()}, seen...)...)
 }

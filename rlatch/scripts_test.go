@@ -11,7 +11,6 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/numbered"
-	"github.com/holdfast-go/holdfast/internal/object"
 	"github.com/holdfast-go/holdfast/internal/redistest/copies"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/wait"
@@ -39,14 +38,26 @@ func newBench(t *testing.T, name string) *bench {
 	return b
 }
 
-func (b *bench) run(s object.Step) string {
+func (b *bench) set(n int64) numbered.Operation {
+	return numbered.Operation{Do: "set", Args: []any{n, b.channel}}
+}
+
+func (b *bench) countDown() numbered.Operation {
+	return numbered.Operation{Do: "countdown", Args: []any{b.channel}}
+}
+
+func (b *bench) remove() numbered.Operation {
+	return numbered.Operation{Do: "delete", Args: []any{b.channel}}
+}
+
+func (b *bench) run(s numbered.Operation) string {
 	b.t.Helper()
 	return b.Run(s.Do, s.Args...)
 }
 
-func (b *bench) ask(seen any) int64 {
+func (b *bench) ask(seen ...any) int64 {
 	b.t.Helper()
-	reply := b.o.Runner.Once(b.t.Context(), b.look(seen))
+	reply := b.o.Runner.Once(b.t.Context(), b.look(seen...))
 	require.NoError(b.t, reply.Err)
 	return reply.Int()
 }
@@ -64,7 +75,7 @@ func TestCopiesOfRequests(t *testing.T) {
 	b := newBench(t, t.Name())
 	for _, s := range []struct {
 		name   string
-		step   object.Step
+		step   numbered.Operation
 		answer string
 		state  string
 	}{
@@ -84,7 +95,7 @@ func TestCopiesOfRequests(t *testing.T) {
 		{"4 to 3", b.countDown(), "1", "3 true"},
 	} {
 		if s.name == "1 to 0" {
-			b.ask(nil) // somebody waits
+			b.ask() // somebody waits
 		}
 		require.Equal(t, s.answer, b.run(s.step), s.name)
 		require.Equal(t, s.state, b.state(), s.name)
@@ -107,7 +118,7 @@ func TestNothingIsLeft(t *testing.T) {
 func TestLookKnowsItsRound(t *testing.T) {
 	b := newBench(t, t.Name())
 	b.run(b.set(1))
-	first := b.ask(nil)
+	first := b.ask()
 	require.EqualValues(t, closed, first, "never opened before")
 	require.EqualValues(t, first, b.ask(first-closed), "still the same round")
 
@@ -116,7 +127,7 @@ func TestLookKnowsItsRound(t *testing.T) {
 	b.run(b.set(1))
 	require.EqualValues(t, 0, b.ask(first-closed), "its round is over")
 
-	second := b.ask(nil)
+	second := b.ask()
 	require.Greater(t, second, first)
 	require.EqualValues(t, second, b.ask(second-closed), "the round before is none of its business")
 	require.NoError(t, b.rdb.Del(t.Context(), b.opened).Err())

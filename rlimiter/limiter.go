@@ -3,6 +3,9 @@ package rlimiter
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
+	"embed"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"math"
@@ -14,7 +17,16 @@ import (
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/numbered"
 	"github.com/holdfast-go/holdfast/internal/object"
+	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/wait"
+)
+
+//go:embed *.lua
+var lua embed.FS
+
+var (
+	limiterScript   = numbered.NewScript("limiter.lua", script.Read(lua, "window.lua", "acquire.lua", "undo.lua", "release.lua", "rate.lua", "expire.lua", "delete.lua"))
+	availableScript = script.Load(lua, "window.lua", "available.lua")
 )
 
 // Option sets how one TryAcquire waits: Wait.
@@ -43,23 +55,18 @@ type LimiterOption func(*Limiter)
 // (see EnsureRate). Options are those of TrySetRate: KeepAlive has limiters go that nobody uses.
 // What TrySetRate refuses is ErrInvalid from the first acquisition.
 func Default(k Kind, n int64, per time.Duration, opts ...RateOption) LimiterOption {
-	return func(l *Limiter) {
-		c, err := l.newConfig(settingRate, k, n, per, opts)
-		l.initial, l.err = l.setRate("", c).Args[1:], err
-	}
+	return func(l *Limiter) { l.initial, l.err = l.rateArgs(k, n, per, opts) }
 }
 
 // NewLimiter makes a limiter on a client's services. Users call
 // Client.RateLimiter.
 func NewLimiter(s *hold.Services, name string, opts ...LimiterOption) *Limiter {
 	o := object.New(s, name)
-	l := &Limiter{o: o}
-	for _, suffix := range []string{"", ":" + s.ClientID} {
-		for _, label := range []string{"value", "permits"} {
-			l.window = append(l.window, keys.Suffixed(o.RedisKey(), label+suffix))
-		}
-	}
-	l.window = append(l.window, keys.Private(o.RedisKey(), "rate:"+s.ClientID))
+	key, own := o.RedisKey(), ":"+s.ClientID
+	l := &Limiter{o: o, window: []string{
+		keys.Suffixed(key, "value"), keys.Suffixed(key, "permits"),
+		keys.Suffixed(key, "value"+own), keys.Suffixed(key, "permits"+own), keys.Private(key, "rate"+own),
+	}}
 	o.Operates(limiterScript, "a hash that is no rate limiter", l.window...)
 	for _, set := range opts {
 		if set != nil {
@@ -77,13 +84,13 @@ const maxPermits = math.MaxUint32
 
 func (l *Limiter) checkPermits(what string, n int64) error {
 	if n < 1 || n > maxPermits {
-		return errs.Invalid("%s %s: %d is not between 1 and 2^32-1", what, errs.Quote(l.Name()), n)
+		return l.o.Invalid(what, "%d is not between 1 and 2^32-1", n)
 	}
 	return nil
 }
 
 func (l *Limiter) noRate(what string) error {
-	return errs.Invalid("%s %s: it has no rate: set a rate first, with TrySetRate", what, errs.Quote(l.Name()))
+	return l.o.Invalid(what, "it has no rate: set a rate first, with TrySetRate")
 }
 
 const acquiring = "acquire permits of limiter"
@@ -113,9 +120,8 @@ func (l *Limiter) TryAcquire(ctx context.Context, n int64, opts ...Option) error
 	return l.acquire(ctx, n, wait.Spec{Wait: set.Wait})
 }
 
-// Answers of acquire.lua and release.lua.
+// Answers of acquire.lua and release.lua, beside numbered.Granted.
 const (
-	granted   = 1
 	unset     = 2  // no rate
 	beyond    = 3  // more wanted than the rate
 	uncounted = 4  // ask again
@@ -127,63 +133,64 @@ const (
 // it in steps: each call does one of them.
 var errUncounted = errors.New("the window isn't counted yet")
 
-func (l *Limiter) acquire(ctx context.Context, n int64, spec wait.Spec) (err error) {
+func (l *Limiter) acquire(ctx context.Context, n int64, spec wait.Spec) error {
 	if err := cmp.Or(l.err, l.checkPermits(acquiring, n), l.o.Check(ctx, acquiring)); err != nil {
 		return err
 	}
 	ended := l.o.Acquiring(l.subject(ctx, n))
-	defer func() { ended(err) }()
-	var deadline time.Time
-	if spec.Wait > 0 {
-		deadline = time.Now().Add(spec.Wait)
-	}
-	for {
-		err := l.ask(ctx, n, spec, deadline)
-		if !errors.Is(err, errUncounted) {
-			return err
-		}
-		if !deadline.IsZero() {
-			spec.Wait = time.Until(deadline)
-		}
-	}
-}
-
-func (l *Limiter) ask(ctx context.Context, n int64, spec wait.Spec, deadline time.Time) error {
 	// One line, whatever the number: a caller that wants many is not overtaken by those who
 	// want one. There is nothing to hear: the answer to a try says when the next
 	// one is due.
 	spec.Line, spec.Wanted = l.o.RedisKey(), 1
-	err := l.o.Take(ctx, spec, object.Taking{
+	deadline := time.Now().Add(max(spec.Wait, 0))
+	taking := object.Taking{
 		What: acquiring,
-		Ask: func() (ask, undo object.Step) {
+		Ask: func() (ask, undo numbered.Operation) {
 			member := newMember(n)
-			return l.take(n, member), l.untake(member)
+			return l.take(n, member), numbered.Operation{Do: "undo", Args: []any{member}}
 		},
 		ByName: true,
-		Read: func(reply numbered.Reply) (wait.Outcome, error) {
-			switch reply.N {
-			case granted:
-				return wait.Outcome{Granted: true}, nil
+		Refused: func(answer int64) (wait.Outcome, error) {
+			switch answer {
 			case unset:
 				return wait.Outcome{}, l.noRate(acquiring)
 			case beyond:
-				return wait.Outcome{}, errs.Invalid("%s %s: %d are more than the rate, so they can never be had at once: ask for fewer at a time", acquiring, errs.Quote(l.Name()), n)
+				return wait.Outcome{}, l.o.Invalid(acquiring, "%d are more than the rate, so they can never be had at once: ask for fewer at a time", n)
 			case uncounted:
 				return wait.Outcome{}, errUncounted
 			}
-			due := time.Duration(reply.N-grantedIn) * time.Millisecond
-			if !deadline.IsZero() && time.Until(deadline) < due {
-				return wait.Outcome{}, l.refusal(n, due)
+			due := time.Duration(answer-grantedIn) * time.Millisecond
+			if !spec.Forever && time.Until(deadline) < due { // waiting is of no use
+				return wait.Outcome{}, &errs.NotAcquiredError{Remaining: due}
 			}
 			return wait.Outcome{TTL: due}, nil
 		},
-		Undone: func(numbered.Answer) { l.changed() },
-	})
-	var refused *errs.NotAcquiredError
-	if errors.As(err, &refused) {
-		return l.refusal(n, refused.Remaining)
+		Undone: func(int64) { l.changed() },
 	}
+	err := l.o.Take(ctx, spec, taking)
+	for errors.Is(err, errUncounted) {
+		spec.Wait = time.Until(deadline)
+		err = l.o.Take(ctx, spec, taking)
+	}
+	if refused, ok := errors.AsType[*errs.NotAcquiredError](err); ok {
+		err = refusal{&errs.NotAcquiredError{Name: l.Name(), Remaining: refused.Remaining, Wanted: n}}
+	}
+	ended(err)
 	return err
+}
+
+// take is the operation that asks for a grant of n permits.
+func (l *Limiter) take(n int64, member string) numbered.Operation {
+	return numbered.Operation{Do: "acquire", Args: append([]any{n, member}, l.initial...)}
+}
+
+// newMember makes up what a grant of n permits is called in the sorted set: Lua's struct
+// format Bc0I.
+func newMember(n int64) string {
+	b := make([]byte, 17, 21)
+	b[0] = 16
+	_, _ = rand.Read(b[1:])                                       // never fails: it aborts the program instead
+	return string(binary.LittleEndian.AppendUint32(b, uint32(n))) //nolint:gosec // checked: at most 32 bits
 }
 
 // subject is what events about n permits are about.
@@ -197,16 +204,12 @@ func (l *Limiter) changed() { l.o.Loop.Freed(l.o.RedisKey()) }
 // refusal is a NotAcquiredError with a text of its own.
 type refusal struct{ cause *errs.NotAcquiredError }
 
-func (l *Limiter) refusal(n int64, due time.Duration) error {
-	return refusal{&errs.NotAcquiredError{Name: l.Name(), Remaining: due, Wanted: n}}
-}
-
 func (r refusal) Error() string {
-	c := r.cause
-	if c.Remaining < 0 {
-		return fmt.Sprintf("%v: limiter %s: %d permits", errs.ErrNotAcquired, errs.Quote(c.Name), c.Wanted)
+	text := fmt.Sprintf("%v: limiter %s: %d permits", errs.ErrNotAcquired, errs.Quote(r.cause.Name), r.cause.Wanted)
+	if r.cause.Remaining < 0 {
+		return text
 	}
-	return fmt.Sprintf("%v: limiter %s: %d permits, to be had in %v", errs.ErrNotAcquired, errs.Quote(c.Name), c.Wanted, c.Remaining)
+	return fmt.Sprintf("%s, to be had in %v", text, r.cause.Remaining)
 }
 
 func (r refusal) Unwrap() error { return r.cause }
@@ -228,7 +231,7 @@ func (l *Limiter) Release(ctx context.Context, n int64) error {
 	}
 	about := l.subject(ctx, n)
 	for {
-		reply, err := l.o.Do(ctx, what, numbered.Delivered, l.giveBack(n))
+		reply, err := l.o.Do(ctx, what, numbered.Operation{Do: "release", Args: []any{n}, Leaving: numbered.Delivered})
 		switch {
 		case errors.Is(err, errs.ErrUncertain), errors.Is(err, errs.ErrUnavailable):
 			l.o.Released(about, err)
@@ -264,4 +267,9 @@ func (l *Limiter) Available(ctx context.Context) (int64, error) {
 			return 0, l.noRate(what)
 		}
 	}
+}
+
+// look makes the call of available.lua, which has no record: the key stands in its place.
+func (l *Limiter) look() script.Call {
+	return script.NewCall(availableScript, append([]string{l.o.RedisKey(), l.o.RedisKey()}, l.window...))
 }

@@ -2,12 +2,9 @@ package rlimiter
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"strconv"
 	"time"
 
-	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/numbered"
 	"github.com/holdfast-go/holdfast/internal/object"
@@ -57,35 +54,30 @@ func KeepAlive(d time.Duration) RateOption {
 // maxRate is the largest rate: up to here Lua and Java agree on numbers.
 const maxRate = 1 << 53
 
-// newConfig checks what a rate is to be. The interval is rounded up to whole
-// milliseconds.
-func (l *Limiter) newConfig(what string, k Kind, n int64, per time.Duration, opts []RateOption) (Config, error) {
+// rateArgs checks what a rate is to be, and returns it as the scripts take it. Times are
+// rounded up to whole milliseconds.
+func (l *Limiter) rateArgs(k Kind, n int64, per time.Duration, opts []RateOption) ([]any, error) {
 	c := Config{Kind: k, Rate: n, Interval: lease.Round(per)}
 	for _, set := range opts {
 		if set != nil {
 			set(&c)
 		}
 	}
-	wrong := ""
 	switch {
 	case k != Overall && k != PerClient:
-		wrong = fmt.Sprintf("%v is no kind: take Overall or PerClient", k)
+		return nil, l.o.Invalid(settingRate, "%v is no kind: take Overall or PerClient", k)
 	case n < 1 || n > maxRate:
-		wrong = fmt.Sprintf("rate %d is not between 1 and 2^53", n)
+		return nil, l.o.Invalid(settingRate, "rate %d is not between 1 and 2^53", n)
 	case per <= 0:
-		wrong = fmt.Sprintf("interval %v is not positive", per)
+		return nil, l.o.Invalid(settingRate, "interval %v is not positive", per)
 	case per < time.Millisecond:
-		wrong = fmt.Sprintf("interval %v is less than a millisecond: is a unit missing, as in 5*time.Second?", per)
+		return nil, l.o.Invalid(settingRate, "interval %v is less than a millisecond: is a unit missing, as in 5*time.Second?", per)
 	case c.KeepAlive < 0:
-		wrong = fmt.Sprintf("keep alive %v is negative: leave it out to keep the limiter for ever", c.KeepAlive)
+		return nil, l.o.Invalid(settingRate, "keep alive %v is negative: leave it out to keep the limiter for ever", c.KeepAlive)
 	case c.KeepAlive > 0 && lease.Round(c.KeepAlive) < c.Interval:
-		wrong = fmt.Sprintf("keep alive %v is shorter than the interval %v: the limiter would forget what it has granted", c.KeepAlive, per)
+		return nil, l.o.Invalid(settingRate, "keep alive %v is shorter than the interval %v: the limiter would forget what it has granted", c.KeepAlive, per)
 	}
-	if wrong != "" {
-		return c, errs.Invalid("%s %s: %s", what, errs.Quote(l.Name()), wrong)
-	}
-	c.KeepAlive = lease.Round(c.KeepAlive)
-	return c, nil
+	return []any{c.Rate, c.Interval.Milliseconds(), int(c.Kind), lease.Round(c.KeepAlive).Milliseconds()}, nil
 }
 
 const settingRate = "set rate of limiter"
@@ -128,11 +120,11 @@ func (l *Limiter) EnsureRate(ctx context.Context, k Kind, n int64, per time.Dura
 }
 
 func (l *Limiter) configure(ctx context.Context, how string, k Kind, n int64, per time.Duration, opts []RateOption) (bool, error) {
-	c, err := l.newConfig(settingRate, k, n, per, opts)
+	args, err := l.rateArgs(k, n, per, opts)
 	if err != nil {
 		return false, err
 	}
-	reply, err := l.o.Do(ctx, settingRate, numbered.Dropped, l.setRate(how, c))
+	reply, err := l.o.Do(ctx, settingRate, numbered.Operation{Do: "rate", Args: append([]any{how}, args...)})
 	l.changed() // also if that isn't known
 	return reply.N == 1, err
 }
@@ -140,9 +132,8 @@ func (l *Limiter) configure(ctx context.Context, how string, k Kind, n int64, pe
 // Config is what the rate was set to. Errors: as Available.
 func (l *Limiter) Config(ctx context.Context) (Config, error) {
 	const what = "look at limiter"
-	fields := []string{"rate", "interval", "type", "keepAliveTime"}
 	vals, err := object.Ask(ctx, l.o, what, func(ctx context.Context) ([]any, error) {
-		return l.o.Runner.Redis().HMGet(ctx, l.o.RedisKey(), fields...).Result()
+		return l.o.Runner.Redis().HMGet(ctx, l.o.RedisKey(), "rate", "interval", "type", "keepAliveTime").Result()
 	})
 	if err != nil {
 		return Config{}, err
@@ -150,25 +141,17 @@ func (l *Limiter) Config(ctx context.Context) (Config, error) {
 	if vals[0] == nil {
 		return Config{}, l.noRate(what)
 	}
+	if vals[3] == nil { // an older Redisson's
+		vals[3] = "0"
+	}
 	var nums [4]int64
-	var bad error
-	for i, v := range vals {
-		s, ok := v.(string)
-		if !ok && fields[i] == "keepAliveTime" {
-			continue // an older Redisson's
+	for i, val := range vals {
+		text, _ := val.(string)
+		if nums[i], err = strconv.ParseInt(text, 10, 64); err != nil {
+			return Config{}, l.o.NotOurs(ctx)
 		}
-		var err error
-		nums[i], err = strconv.ParseInt(s, 10, 64)
-		bad = errors.Join(bad, err)
 	}
-	if bad != nil {
-		return Config{}, l.o.InvalidKey(ctx, l.Name(), l.o.RedisKey(), "a hash that is no rate limiter")
-	}
-	return Config{
-		Kind: Kind(nums[2]), Rate: nums[0],
-		Interval:  millis(nums[1]),
-		KeepAlive: millis(nums[3]),
-	}, nil
+	return Config{Rate: nums[0], Interval: millis(nums[1]), Kind: Kind(nums[2]), KeepAlive: millis(nums[3])}, nil
 }
 
 // millis is n milliseconds, at most the longest time there is for us.
@@ -178,10 +161,7 @@ func millis(n int64) time.Duration {
 
 // Exists reports whether a rate is set. Errors: as Available.
 func (l *Limiter) Exists(ctx context.Context) (bool, error) {
-	return object.Ask(ctx, l.o, "look at limiter", func(ctx context.Context) (bool, error) {
-		n, err := l.o.Runner.Redis().Exists(ctx, l.o.RedisKey()).Result()
-		return n == 1, err
-	})
+	return l.o.KeyExists(ctx, "look at limiter")
 }
 
 // Expire has the limiter go after d, a positive time in whole milliseconds, rounded
@@ -191,9 +171,9 @@ func (l *Limiter) Exists(ctx context.Context) (bool, error) {
 func (l *Limiter) Expire(ctx context.Context, d time.Duration) (bool, error) {
 	const what = "expire limiter"
 	if d <= 0 {
-		return false, errs.Invalid("%s %s: %v is not positive", what, errs.Quote(l.Name()), d)
+		return false, l.o.Invalid(what, "%v is not positive", d)
 	}
-	reply, err := l.o.Do(ctx, what, numbered.Dropped, l.expire(lease.Round(d).Milliseconds()))
+	reply, err := l.o.Do(ctx, what, numbered.Operation{Do: "expire", Args: []any{lease.Round(d).Milliseconds()}})
 	return reply.N == 1, err
 }
 
@@ -201,7 +181,7 @@ func (l *Limiter) Expire(ctx context.Context, d time.Duration) (bool, error) {
 // limiter excepted, and reports whether a rate was set. Callers that wait get
 // ErrInvalid at their next try, unless a rate is set again. Errors: as TrySetRate.
 func (l *Limiter) Delete(ctx context.Context) (bool, error) {
-	reply, err := l.o.Do(ctx, "delete limiter", numbered.Dropped, l.remove())
+	reply, err := l.o.Do(ctx, "delete limiter", numbered.Operation{Do: "delete"})
 	l.changed() // also if that isn't known
 	return reply.N == 1, err
 }

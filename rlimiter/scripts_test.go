@@ -13,7 +13,6 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/numbered"
-	"github.com/holdfast-go/holdfast/internal/object"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/internal/redistest/copies"
 	"github.com/holdfast-go/holdfast/internal/script"
@@ -41,7 +40,20 @@ func newBench(t *testing.T) *bench {
 	return b
 }
 
-func (b *bench) run(s object.Step) int64 {
+const granted = numbered.Granted
+
+func operation(do string, args ...any) numbered.Operation {
+	return numbered.Operation{Do: do, Args: args}
+}
+
+func (b *bench) setRate(how string, c Config) numbered.Operation {
+	b.t.Helper()
+	args, err := b.rateArgs(c.Kind, c.Rate, c.Interval, []RateOption{KeepAlive(c.KeepAlive)})
+	require.NoError(b.t, err)
+	return operation("rate", append([]any{how}, args...)...)
+}
+
+func (b *bench) run(s numbered.Operation) int64 {
 	b.t.Helper()
 	n, err := strconv.ParseInt(b.Run(s.Do, s.Args...), 10, 64)
 	require.NoError(b.t, err)
@@ -89,19 +101,19 @@ func (b *bench) state() string {
 // Whatever copies of a request arrive when, the window is the same.
 func TestCopiesOfRequests(t *testing.T) {
 	b := newBench(t)
-	rate := func(how string, k Kind, n int64, keep time.Duration) object.Step {
+	rate := func(how string, k Kind, n int64, keep time.Duration) numbered.Operation {
 		return b.setRate(how, Config{Kind: k, Rate: n, Interval: time.Hour, KeepAlive: keep})
 	}
-	take := func(n int64) object.Step { return b.take(n, newMember(n)) }
+	take := func(n int64) numbered.Operation { return b.take(n, newMember(n)) }
 	const refused = -1 // with a time
 	for _, s := range []struct {
 		name  string
-		step  object.Step
+		step  numbered.Operation
 		reply int64
 		state string
 	}{
 		{"take without a rate", take(1), unset, "[<nil> <nil>] 0s [ 0 0] [ 0 0]"},
-		{"give back without a rate", b.giveBack(1), unset, "[<nil> <nil>] 0s [ 0 0] [ 0 0]"},
+		{"give back without a rate", operation("release", 1), unset, "[<nil> <nil>] 0s [ 0 0] [ 0 0]"},
 		{"update without a rate", rate("update", Overall, 9, 0), 0, "[<nil> <nil>] 0s [ 0 0] [ 0 0]"},
 		{"try to set", rate("try", Overall, 5, 0), 1, "[5 0] 0s [ 0 0] [ 0 0]"},
 		{"try to set again", rate("try", PerClient, 7, 0), 0, "[5 0] 0s [ 0 0] [ 0 0]"},
@@ -110,19 +122,19 @@ func TestCopiesOfRequests(t *testing.T) {
 		{"take 6, never", take(6), beyond, "[5 0] 0s [3 1 2] [ 0 0]"},
 		{"take 3", take(3), granted, "[5 0] 0s [0 2 5] [ 0 0]"},
 		{"take 1, too many", take(1), refused, "[5 0] 0s [0 2 5] [ 0 0]"},
-		{"give 1 back, a part of a grant", b.giveBack(1), 1, "[5 0] 0s [1 2 4] [ 0 0]"},
-		{"give 3 back, a grant and a part", b.giveBack(3), 1, "[5 0] 0s [4 1 1] [ 0 0]"},
-		{"give back more than there is", b.giveBack(9), 1, "[5 0] 0s [5 0 0] [ 0 0]"},
+		{"give 1 back, a part of a grant", operation("release", 1), 1, "[5 0] 0s [1 2 4] [ 0 0]"},
+		{"give 3 back, a grant and a part", operation("release", 3), 1, "[5 0] 0s [4 1 1] [ 0 0]"},
+		{"give back more than there is", operation("release", 9), 1, "[5 0] 0s [5 0 0] [ 0 0]"},
 		{"take all", take(5), granted, "[5 0] 0s [0 1 5] [ 0 0]"},
 		{"raise", rate("update", Overall, 8, 2*time.Hour), 1, "[8 0] 2h0m0s [3 1 5] [ 0 0]"},
 		{"lower", rate("update", Overall, 4, 3*time.Hour), 1, "[4 0] 3h0m0s [-1 1 5] [ 0 0]"},
 		{"take 1 after lowering", take(1), refused, "[4 0] 3h0m0s [-1 1 5] [ 0 0]"},
 		{"per client", rate("set", PerClient, 3, 0), 1, "[3 1] 0s [-1 1 5] [ 0 0]"},
 		{"take 1 per client", take(1), granted, "[3 1] 0s [-1 1 5] [2 1 1]"},
-		{"expire", b.expire(60_000), 1, "[3 1] 1m0s [-1 1 5] [2 1 1]"},
+		{"expire", operation("expire", 60_000), 1, "[3 1] 1m0s [-1 1 5] [2 1 1]"},
 		{"clear", rate("set", PerClient, 2, 0), 1, "[2 1] 1m0s [-1 1 5] [ 0 0]"},
-		{"delete", b.remove(), 1, "[<nil> <nil>] 0s [ 0 0] [ 0 0]"},
-		{"delete nothing", b.remove(), 0, "[<nil> <nil>] 0s [ 0 0] [ 0 0]"},
+		{"delete", operation("delete"), 1, "[<nil> <nil>] 0s [ 0 0] [ 0 0]"},
+		{"delete nothing", operation("delete"), 0, "[<nil> <nil>] 0s [ 0 0] [ 0 0]"},
 		{"set anew", rate("try", Overall, 2, 0), 1, "[2 0] 0s [ 0 0] [ 0 0]"},
 		{"take 1", take(1), granted, "[2 0] 0s [1 1 1] [ 0 0]"},
 	} {
@@ -142,7 +154,7 @@ func TestLateCopyAfterTheInterval(t *testing.T) {
 	b.run(b.setRate("try", Config{Rate: 3, Interval: 50 * time.Millisecond}))
 	require.EqualValues(t, granted, b.acquire(3))
 	redistest.Eventually(t, 10*time.Second, func() bool { return b.free() == 3 }, "the window doesn't empty")
-	b.run(b.remove()) // and every copy of what was sent before
+	b.run(operation("delete")) // and every copy of what was sent before
 	require.Zero(t, b.total(1))
 }
 
@@ -161,7 +173,7 @@ func TestUndoneAcquisition(t *testing.T) {
 					require.EqualValues(t, granted, b.run(b.take(4, member)))
 				}
 				b.run(b.setRate("update", other))
-				require.Equal(t, ran, b.run(b.untake(member)) == 1)
+				require.Equal(t, ran, b.run(operation("undo", member)) == 1)
 				b.run(b.setRate("update", Config{Kind: kind, Rate: 9, Interval: time.Hour}))
 				require.Equal(t, want, b.state())
 			})

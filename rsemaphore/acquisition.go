@@ -1,12 +1,14 @@
 package rsemaphore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/numbered"
 	"github.com/holdfast-go/holdfast/internal/object"
@@ -14,86 +16,106 @@ import (
 	"github.com/holdfast-go/holdfast/internal/wait"
 )
 
-// acquisition is one call of Acquire.
+// acquisition is one call of Acquire or Resume.
 type acquisition struct {
 	*Expirable
-	lease time.Duration
+	what    string // names it in errors
+	wanted  int
+	lease   time.Duration
+	renewed bool
 
 	got   []id
 	asked time.Time // before the first of them was asked for
 }
 
-// take takes as many permits as spec wants. More than fit into one command are taken in
+func (e *Expirable) newAcquisition(what string, wanted int, set hold.Options) *acquisition {
+	return &acquisition{Expirable: e, what: what, wanted: wanted, lease: cmp.Or(set.Lease, e.o.Lease), renewed: !set.LeaseSet}
+}
+
+// run has take get the permits from Redis, records them, and tells the observer. If the client is
+// being shut down by then, it calls undo.
+func (a *acquisition) run(ctx context.Context, take, undo func() error) (permits []*Permit, err error) {
+	if err := a.o.Check(ctx, a.what); err != nil {
+		return nil, err
+	}
+	var stories []*hold.Story
+	ended := a.o.Acquiring(a.about(ctx, a.wanted, ""))
+	defer func() { ended(err, stories...) }()
+	a.o.Begin() // Shutdown waits until what was taken is recorded, or undone
+	defer a.o.End()
+	if err := take(); err != nil {
+		return nil, err
+	}
+	if permits = a.ledger.add(ctx, a); permits == nil {
+		return nil, joined(fmt.Errorf("%w: %s %s", errs.ErrClosed, a.what, errs.Quote(a.Name())), undo())
+	}
+	for _, p := range permits {
+		stories = append(stories, p.record.story)
+	}
+	return permits, nil
+}
+
+// takeAll takes the permits that are wanted. More than fit into one command are taken in
 // several: each asks that those still to come are free, too. If others were faster in
 // between, or Redis doesn't answer, what was taken is released, and the wait goes on.
-func (a *acquisition) take(ctx context.Context, spec wait.Spec) error {
-	began, all := time.Now(), int(spec.Wanted)
+func (a *acquisition) takeAll(ctx context.Context, spec wait.Spec) error {
+	deadline := time.Now().Add(max(spec.Wait, 0))
 	for {
-		err := a.takeSome(ctx, spec, all)
+		err := a.takeSome(ctx, spec)
 		if err != nil {
 			return err // nothing was taken
 		}
-		for err == nil && len(a.got) < all {
-			err = a.takeSome(ctx, wait.Spec{Wanted: spec.Wanted}, all)
+		for err == nil && len(a.got) < a.wanted {
+			err = a.takeSome(ctx, wait.Spec{Wanted: spec.Wanted})
 		}
-		switch {
-		case err != nil:
-		case !a.isOver(a.asked):
+		if err == nil && a.isOver(a.asked) {
+			err = fmt.Errorf("%w: acquire of %s: the lease of %v was over before the last of %d permits was taken: choose a longer one", errs.ErrLost, errs.Quote(a.Name()), a.lease, a.wanted)
+		}
+		if err == nil {
 			return nil
-		default:
-			err = fmt.Errorf("%w: acquire of %s: the lease of %v was over before the last of %d permits was taken: choose a longer one", errs.ErrLost, errs.Quote(a.c.Name()), a.lease, all)
 		}
-		taken := len(a.got)
-		undone := a.releaseOrLeave(ctx, a.got)
+		undone := a.releaseAny(ctx, a.got)
 		if errors.Is(undone, errs.ErrUncertain) { // it goes on in the background
 			undone = nil
 		}
-		a.got = nil
-		var refused *errs.NotAcquiredError
-		switch {
-		case errors.As(err, &refused):
-			refused.Free += int64(taken)
-		case !script.Temporary(err) || ctx.Err() != nil:
+		if refused, ok := errors.AsType[*errs.NotAcquiredError](err); ok {
+			refused.Free += int64(len(a.got))
+		} else if !script.Temporary(err) || ctx.Err() != nil {
 			return joined(err, undone)
 		}
-		if !spec.Forever {
-			if spec.Wait -= time.Since(began); spec.Wait <= 0 {
-				return err
-			}
-			began = time.Now()
+		a.got, spec.Wait = nil, time.Until(deadline)
+		if !spec.Forever && spec.Wait <= 0 {
+			return err
 		}
 	}
 }
 
-// takeSome takes the next of all permits, as many as fit into one command. Each try asks
+// takeSome takes the next permits, as many as fit into one command. Each try asks
 // for ids of its own, so that undoing one touches nothing of another.
-func (a *acquisition) takeSome(ctx context.Context, spec wait.Spec, all int) error {
-	wanted := all - len(a.got)
+func (a *acquisition) takeSome(ctx context.Context, spec wait.Spec) error {
+	wanted := a.wanted - len(a.got)
 	var ids []id
-	return a.c.Take(ctx, spec, object.Taking{
-		What: "acquire of",
-		Ask: func() (ask, undo object.Step) {
+	return a.o.Take(ctx, spec, object.Taking{
+		What: acquiring,
+		Ask: func() (ask, undo numbered.Operation) {
 			ids = newIDs(min(wanted, perCommand))
-			argv := append(make([]any, 0, 3+len(ids)), wanted, a.lease.Milliseconds(), a.c.channel)
-			return object.Step{Do: "acquire", Args: appendIDs(argv, ids)}, a.c.giveBack(false, ids)
+			return numbered.Operation{Do: "acquire", Args: withIDs(ids, wanted, a.lease.Milliseconds(), a.channel)}, a.releaseOp(false, ids)
 		},
-		ByName: true,
-		Undone: func(answer numbered.Answer) { a.c.heard(answer.N&1 == 1) },
-		Read:   a.read,
-		Granted: func(reply numbered.Reply) {
+		ByName:  true,
+		Refused: readPermitsRefusal,
+		Granted: func(asked time.Time) error {
+			if a.isOver(asked) {
+				return fmt.Errorf("%w: acquire of %s: the answer came after the end of its lease", errs.ErrUnavailable, errs.Quote(a.Name()))
+			}
 			if len(a.got) == 0 {
-				a.asked = reply.Asked
+				a.asked = asked
 			}
 			a.got = append(a.got, ids...)
+			return nil
 		},
+		Undone: func(answer int64) { a.released(answer) },
 	})
 }
-
-// Answers of permits_acquire.lua.
-const (
-	refusedFrom = 16
-	freeBits    = 14 // m < 2^14 are free
-)
 
 // shortestTrue is the shortest lease that is worth asking for again when a grant
 // comes after its end: a shorter one than a slow round trip never comes in time.
@@ -101,26 +123,95 @@ const shortestTrue = 100 * time.Millisecond
 
 // isOver reports whether permits that were asked for then have expired by now.
 func (a *acquisition) isOver(asked time.Time) bool {
-	return a.lease >= shortestTrue && !time.Now().Before(asked.Add(a.lease-lease.Margin(a.lease)))
+	return a.lease >= shortestTrue && time.Since(asked) >= a.lease-lease.Margin(a.lease)
 }
 
-func (a *acquisition) read(r numbered.Reply) (wait.Outcome, error) {
-	switch n := r.N; {
-	case n == granted:
-		if a.isOver(r.Asked) {
-			return wait.Outcome{Granted: true}, fmt.Errorf("%w: acquire of %s: the answer came after the end of its lease", errs.ErrUnavailable, errs.Quote(a.c.Name()))
-		}
-		return wait.Outcome{Granted: true, TTL: -1}, nil
-	case n == unset:
-		return wait.Outcome{TTL: -1, Unset: true}, nil
-	case n >= refusedFrom:
-		n -= refusedFrom
-		out := wait.Outcome{TTL: -1, Free: n & (1<<freeBits - 1)}
-		if ms := n>>freeBits - 1; ms >= 0 {
-			out.TTL = time.Duration(ms) * time.Millisecond
-		}
-		return out, nil
-	default:
-		return wait.Outcome{TTL: -1}, nil
+// readPermitsRefusal reads a refusal of permits_acquire.lua.
+func readPermitsRefusal(answer int64) (wait.Outcome, error) {
+	const refusedFrom, freeBelow = 16, 1 << 14
+	out := wait.Outcome{TTL: -1, Unset: answer == unset}
+	if answer -= refusedFrom; answer >= 0 {
+		out.Free = answer % freeBelow
+		out.TTL = max(-1, time.Duration(answer/freeBelow-1)*time.Millisecond)
 	}
+	return out, nil
+}
+
+// HandleKind names permits in handles.
+const HandleKind = "permit"
+
+// Detach ends the permit here and returns a handle with which Expirable.Resume takes it
+// up elsewhere, once, in this process or another. The permit stays taken, for a whole
+// lease from now; its id is good until it is taken up. Errors: ErrNotHeld, with ErrLost
+// if it was lost; after any other it is held as before: ErrUncertain, ErrUnavailable,
+// ErrDenied, ErrClosed.
+func (p *Permit) Detach() (handle string, err error) {
+	r := p.record
+	r.look()
+	if err := r.err(); err != nil {
+		return "", err
+	}
+	if err := r.extend(context.Background(), r.id, max(r.o.Lease, r.lease.Duration())); err != nil {
+		return "", err
+	}
+	if !r.end(errs.ErrReleased) {
+		return "", r.err()
+	}
+	r.story.Released(context.Background(), nil)
+	return hold.Handle{Kind: HandleKind, Name: []byte(p.Name()), Field: p.ID()}.String(), nil
+}
+
+// Resume takes up a permit that Permit.Detach let go of, or any whose id is known,
+// whoever took it: it gets a new id, so that nobody else has it any more, and is
+// renewed here from now on, or has the fixed lease of Lease(d). A handle works once.
+// Errors: ErrInvalid if this is no handle of a permit of this semaphore, and no id;
+// ErrNotHeld, with ErrLost, if the permit ran out, was released, or somebody has taken
+// it up before; else as TryAcquire. When ctx ends meanwhile the handle stays good.
+func (e *Expirable) Resume(ctx context.Context, handle string, opts ...Option) (p *Permit, err error) {
+	set, err := hold.CollectFor(resuming, e.Name(), opts, true)
+	from, badHandle := e.parseHandle(handle)
+	if err := cmp.Or(err, badHandle); err != nil {
+		return nil, err
+	}
+	a, to := e.newAcquisition(resuming, 1, set), newIDs(1)[0]
+	pass := func(from, to id) numbered.Operation {
+		return numbered.Operation{Do: "resume", Args: []any{string(from), string(to), a.lease.Milliseconds()}, Leaving: numbered.Delivered}
+	}
+	take := func() error {
+		settle := e.letGo(ctx, from) // it may be this client's, by its id
+		err := e.o.Take(ctx, wait.Spec{Wait: set.Wait}, object.Taking{
+			What:   resuming,
+			Ask:    func() (ask, undo numbered.Operation) { return pass(from, to), pass(to, from) },
+			ByName: true,
+			Refused: func(int64) (wait.Outcome, error) {
+				return wait.Outcome{}, &errs.NotHeldError{Name: e.Name(), Reason: errs.Lost}
+			},
+			Granted: func(asked time.Time) error {
+				a.got, a.asked = []id{to}, asked
+				return nil
+			},
+		})
+		settle(err == nil, err)
+		return err
+	}
+	undo := func() error { // back to the handle: whoever has it may try elsewhere
+		_, err := e.o.Do(context.WithoutCancel(ctx), resuming, pass(to, from))
+		return err
+	}
+	return first(a.run(ctx, take, undo))
+}
+
+// parseHandle reads a handle, or an id.
+func (e *Expirable) parseHandle(text string) (id, error) {
+	if i, err := decodeID(text); err == nil {
+		return i, nil
+	}
+	h, err := hold.ParseHandle(text)
+	if err != nil {
+		return "", errs.Invalid("this is neither a handle of a permit nor an id: pass the text that Permit.Detach returned")
+	}
+	if h.Kind != HandleKind || string(h.Name) != e.Name() {
+		return "", errs.Invalid("the handle is of a %s of %s, not of a permit of %s", h.Kind, errs.Quote(string(h.Name)), errs.Quote(e.Name()))
+	}
+	return e.parseID(h.Field)
 }

@@ -1,15 +1,20 @@
 package rsemaphore
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/event"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/keys"
+	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/numbered"
-	"github.com/holdfast-go/holdfast/internal/wait"
+	"github.com/holdfast-go/holdfast/internal/object"
+	"github.com/holdfast-go/holdfast/internal/script"
 )
 
 const (
@@ -18,6 +23,15 @@ const (
 	// perCommand is how many of them travel in one command: Redis does nothing else for
 	// some microseconds each.
 	perCommand = 100
+)
+
+var (
+	permitsScript = counting(
+		"permits", "expired.lua", "permits_acquire.lua", "permits_release.lua", "permits_missing.lua",
+		"permits_extend.lua", "permits_resume.lua", "permits_set.lua",
+	)
+	renewPermits = script.Load(lua, "permits_renew.lua")
+	lookScript   = script.Load(lua, "permits_look.lua")
 )
 
 // Expirable is a semaphore whose permits have an id and a lease: Redisson's
@@ -31,19 +45,17 @@ const (
 // 2^53 fit (Java clients read 32 bits). All methods may be called from any goroutine.
 // The package comment says who is served when several wait.
 type Expirable struct {
-	common
+	counter
 	ledger *ledger
 }
 
 // NewExpirable makes a semaphore on a client's services. Users call
 // Client.ExpirableSemaphore.
 func NewExpirable(s *hold.Services, name string) *Expirable {
-	key, _ := s.Key(name) // a bad name is told by the first call
-	// A line beside that of plain permits under the name: its first knows of leases.
-	line := permitsKey(key)
-	c := newCounter(s, name, permitsScript, line)
-	c.line = line
-	return &Expirable{common{c}, ledgerOf(s)}
+	o := object.New(s, name)
+	// Its line is not that of plain permits under the name: the first in it knows of leases.
+	permits := permitsKey(o.RedisKey())
+	return &Expirable{newCounter(o, permits, permitsScript, permits), ledgerOf(s)}
 }
 
 // permitsKey is the key of the permits in use.
@@ -90,6 +102,14 @@ func (e *Expirable) Do(ctx context.Context, fn func(ctx context.Context) error, 
 	return fn(p.Context())
 }
 
+// joined is errors.Join that leaves a single error as it is.
+func joined(first, second error) error {
+	if first == nil || second == nil {
+		return cmp.Or(first, second)
+	}
+	return errors.Join(first, second)
+}
+
 func first(ps []*Permit, err error) (*Permit, error) {
 	if err != nil {
 		return nil, err
@@ -97,48 +117,28 @@ func first(ps []*Permit, err error) (*Permit, error) {
 	return ps[0], nil
 }
 
-func (e *Expirable) acquire(ctx context.Context, n int, opts []Option, forever bool) (permits []*Permit, err error) {
-	c := e.c
+func (e *Expirable) acquire(ctx context.Context, n int, opts []Option, blocks bool) ([]*Permit, error) {
 	if n < 1 || n > maxAtOnce {
-		return nil, errs.Invalid("acquire of %s: %d permits: give a number from 1 to %d", errs.Quote(c.Name()), n, maxAtOnce)
+		return nil, e.o.Invalid(acquiring, "%d permits: give a number from 1 to %d", n, maxAtOnce)
 	}
-	o, err := hold.CollectFor("acquire of", c.Name(), opts, true)
+	set, err := hold.CollectFor(acquiring, e.Name(), opts, true)
 	if err != nil {
 		return nil, err
 	}
-	if err := c.Check(ctx, "acquire of"); err != nil {
-		return nil, err
-	}
-	ended := c.Acquiring(e.about(ctx, n, ""))
-	defer func() { ended(err, stories(permits)...) }()
-	a := &acquisition{Expirable: e, lease: c.Lease}
-	if o.LeaseSet {
-		a.lease = o.Lease
-	}
-	spec := wait.Spec{
-		Line: c.line, Wanted: int64(n), Channel: c.channel,
-		Forever: forever && !o.WaitSet, Wait: o.Wait,
-	}
-	c.Begin() // Shutdown waits until what was taken is recorded, or released
-	defer c.End()
-	if err := a.take(ctx, spec); err != nil {
-		return nil, err
-	}
-	permits, ok := e.ledger.add(ctx, e, a.got, a.asked, a.lease, !o.LeaseSet)
-	if !ok {
-		return nil, joined(fmt.Errorf("%w: acquire of %s", errs.ErrClosed, errs.Quote(c.Name())), e.releaseOrLeave(ctx, a.got))
-	}
-	return permits, nil
+	a := e.newAcquisition(acquiring, n, set)
+	take := func() error { return a.takeAll(ctx, e.waitFor(int64(n), set, blocks)) }
+	undo := func() error { return e.releaseAny(ctx, a.got) }
+	return a.run(ctx, take, undo)
 }
 
 // SetPermits sets the total number of permits, 0 or more, those in use included.
 // If more are in use, they stay so, and the number of free ones is negative until
 // enough have come back. Errors: as TrySetPermits. Redisson: setPermits(int).
 func (e *Expirable) SetPermits(ctx context.Context, n int64) error {
-	if err := e.c.count("set the permits of", n, 0); err != nil {
+	if err := e.count(setting, n, 0); err != nil {
 		return err
 	}
-	_, err := e.c.change(ctx, "set the permits of", numbered.Dropped, "total", n, e.c.channel)
+	_, err := e.change(ctx, setting, numbered.Operation{Do: "total", Args: []any{n, e.channel}})
 	return err
 }
 
@@ -147,7 +147,7 @@ func (e *Expirable) SetPermits(ctx context.Context, n int64) error {
 // ErrUnavailable, ErrDenied, ErrInvalid, ErrClosed, the context's. Redisson:
 // getPermits.
 func (e *Expirable) Permits(ctx context.Context) (int64, error) {
-	n, err := e.look(ctx, nil)
+	n, err := e.look(ctx)
 	return n.free + n.used, err
 }
 
@@ -155,26 +155,97 @@ func (e *Expirable) Permits(ctx context.Context) (int64, error) {
 // lease has ended. It is negative while more are in use than there should be.
 // Errors: as Permits. Redisson: availablePermits.
 func (e *Expirable) Available(ctx context.Context) (int64, error) {
-	n, err := e.look(ctx, nil)
+	n, err := e.look(ctx)
 	return n.free, err
 }
 
 // Acquired is the number of permits in use at that moment. Errors: as Permits.
 // Redisson: acquiredPermits.
 func (e *Expirable) Acquired(ctx context.Context) (int64, error) {
-	n, err := e.look(ctx, nil)
+	n, err := e.look(ctx)
 	return n.used, err
+}
+
+// Extend gives a permit, whoever took it, a lease of at least d from now; a fixed
+// lease counts anew. It never shortens one. Errors: ErrInvalid for a d that is not
+// positive; ErrNotHeld if the permit is unknown or has expired, with ErrInvalid if
+// it can be none; ErrUncertain if no answer came; ErrUnavailable; ErrDenied;
+// ErrClosed; the context's. Redisson: updateLeaseTime.
+func (e *Expirable) Extend(ctx context.Context, id string, d time.Duration) error {
+	i, err := e.parseID(id)
+	if err != nil {
+		return err
+	}
+	if d <= 0 {
+		return errs.Invalid("extend a permit of %s by %v: give a positive time", errs.Quote(e.Name()), d)
+	}
+	return e.extend(ctx, i, lease.Round(d))
+}
+
+func (e *Expirable) extend(ctx context.Context, i id, d time.Duration) error {
+	op := numbered.Operation{Do: "extend", Args: []any{string(i), d.Milliseconds(), e.channel}, Grants: true}
+	reply, err := e.o.Do(ctx, "extend a permit of", op)
+	switch r := e.own(i); {
+	case err != nil:
+		return err
+	case reply.N == missing && r == nil:
+		return e.notHeld(i, errs.NeverHeld)
+	case reply.N == missing:
+		r.end(r.lost("was gone when it was extended"))
+		return r.err()
+	case r != nil && r.lease.Extend(reply.Asked, d):
+		e.o.Watchdog.Reschedule(&r.lease)
+	}
+	return nil
+}
+
+func (e *Expirable) notHeld(i id, reason errs.Reason) error {
+	return fmt.Errorf("permit %v: %w", i, &errs.NotHeldError{Name: e.Name(), Reason: reason})
+}
+
+// LeaseOf is how long a permit lasts unless it is renewed; negative if it never
+// expires, as one of Redisson's without a lease. Errors: ErrNotHeld if it is
+// unknown or has expired, with ErrInvalid if it can be none; else as Permits.
+// Redisson: getLeaseTime.
+func (e *Expirable) LeaseOf(ctx context.Context, id string) (time.Duration, error) {
+	i, err := e.parseID(id)
+	if err != nil {
+		return 0, err
+	}
+	n, err := e.look(ctx, string(i))
+	if err == nil && n.lasts == 0 {
+		err = e.notHeld(i, errs.NeverHeld)
+	}
+	return n.lasts, err
+}
+
+// numbers are what permits_look.lua reads.
+type numbers struct {
+	free, used int64
+	lasts      time.Duration
+}
+
+// look runs permits_look.lua, whose argument is the id of a permit, if any.
+func (e *Expirable) look(ctx context.Context, argv ...any) (n numbers, err error) {
+	key := e.o.RedisKey()
+	reply, err := e.o.Look(ctx, looking, time.Now().Add(e.o.Patience), script.NewCall(lookScript, []string{key, permitsKey(key)}, argv...))
+	got, _ := reply.Val.([]any)
+	if err != nil || len(got) < 4 {
+		return n, cmp.Or(err, fmt.Errorf("permits_look.lua answered %v", reply.Val))
+	}
+	text, _ := got[0].(string)
+	expired, _ := got[1].(int64)
+	n.used, _ = got[2].(int64)
+	lasts, _ := got[3].(int64)
+	n.lasts = time.Duration(lasts) * time.Millisecond
+	if text != "" {
+		n.free, err = e.o.ParseNumber(ctx, text)
+		n.free += expired
+	}
+	return n, err
 }
 
 // about is what events about n permits are about; owner is the id of a single one.
 func (e *Expirable) about(ctx context.Context, n int, owner string) event.Subject {
-	return event.Subject{Name: e.c.Name(), Kind: HandleKind, Owner: owner, Permits: int64(n), Context: ctx}
-}
-
-func stories(ps []*Permit) []*hold.Story {
-	all := make([]*hold.Story, len(ps))
-	for i, p := range ps {
-		all[i] = p.record.story
-	}
-	return all
+	return event.Subject{Name: e.Name(), Kind: HandleKind, Owner: owner, Permits: int64(n), Context: ctx}
 }

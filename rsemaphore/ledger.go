@@ -2,15 +2,19 @@ package rsemaphore
 
 import (
 	"context"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"maps"
+	"runtime"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
+	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
 	"github.com/holdfast-go/holdfast/watchdog"
@@ -18,8 +22,6 @@ import (
 
 // ledger is the permits that one client has, however many objects took them.
 type ledger struct {
-	*hold.Services
-
 	// mu guards the records too. It is never held over a call to Redis, to the
 	// watchdog or to a context. Lock order: watchdog, ledger, lease.
 	mu       sync.Mutex
@@ -37,7 +39,7 @@ var _ hold.Keeper = (*ledger)(nil)
 // ledgerOf returns the client's ledger.
 func ledgerOf(s *hold.Services) *ledger {
 	return s.Keeper("permits", func() hold.Keeper {
-		return &ledger{Services: s, records: make(map[permitKey]*record)}
+		return &ledger{records: make(map[permitKey]*record)}
 	}).(*ledger)
 }
 
@@ -47,80 +49,93 @@ type record struct {
 	id    id
 	lease watchdog.Lease
 	story *hold.Story
+	going atomic.Bool // see letGo
 
 	// Guarded by ledger.mu.
 	over   error                   // why it is over; nil: it is held
-	going  bool                    // it is being released by its id, or taken up under another one
 	cancel context.CancelCauseFunc // ends the permit's context, if somebody has asked for it
 }
 
-// add records permits that were granted: a lease of d, asked for at asked. It
-// answers false if the client is being shut down: they have to be released.
-func (l *ledger) add(ctx context.Context, e *Expirable, ids []id, asked time.Time, d time.Duration, renewed bool) ([]*Permit, bool) {
-	permits := make([]*Permit, len(ids))
+// renewal is shared by all permits.
+var renewal = &lease.Renewal{Call: func(ks, ids []string, d time.Duration) script.Call {
+	sets := make([]string, len(ks))
+	argv := append(make([]any, 0, 1+len(ids)), d.Milliseconds())
+	for i, k := range ks {
+		sets[i] = permitsKey(k)
+		raw, _ := hex.DecodeString(ids[i]) // of id.String
+		argv = append(argv, string(raw))
+	}
+	return script.NewCall(renewPermits, sets, argv...)
+}}
+
+// add records the permits that an acquisition got. It returns none if the client is being shut
+// down: they have to be released.
+func (l *ledger) add(ctx context.Context, a *acquisition) (permits []*Permit) {
 	l.mu.Lock()
 	if l.draining {
 		l.mu.Unlock()
-		return nil, false
+		return nil
 	}
-	for n, i := range ids {
-		r := &record{Expirable: e, id: i, story: l.NewStory(e.about(ctx, 1, i.String()), asked)}
-		r.lease = watchdog.Lease{Name: e.c.Name(), Key: e.c.RedisKey(), Kind: HandleKind, Field: i.String(), Holder: r}
-		if renewed {
+	for _, i := range a.got {
+		r := &record{Expirable: a.Expirable, id: i, story: a.o.NewStory(a.about(ctx, 1, i.String()), a.asked)}
+		r.lease = watchdog.Lease{Name: a.Name(), Key: a.o.RedisKey(), Kind: HandleKind, Field: i.String(), Holder: r}
+		p := &Permit{record: r, parent: ctx}
+		if a.renewed {
 			r.lease.Renew = renewal
+			runtime.AddCleanup(p, (*record).forgotten, r)
 		}
-		r.lease.Extend(asked, d)
-		l.records[r.key()] = r
-		permits[n] = newPermit(ctx, r)
+		r.lease.Extend(a.asked, a.lease)
+		l.records[permitKey{r.lease.Key, i}] = r
+		permits = append(permits, p)
 	}
 	l.mu.Unlock()
 	for _, p := range permits {
-		l.Watchdog.Keep(&p.record.lease)
+		a.o.Watchdog.Keep(&p.record.lease)
 	}
-	return permits, true
+	return permits
 }
 
-func (r *record) key() permitKey { return permitKey{r.lease.Key, r.id} }
+// own returns the record of a permit that this client has, or nil.
+func (e *Expirable) own(i id) *record {
+	e.ledger.mu.Lock()
+	defer e.ledger.mu.Unlock()
+	return e.ledger.records[permitKey{e.o.RedisKey(), i}]
+}
 
-// find returns the records that there are of ids.
-func (l *ledger) find(key string, ids []id) []*record {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	var found []*record
+// letGo notes that permits are being released by their ids, or taken up under other ones. Those
+// that this client has are then not lost if a renewal finds them gone. The caller tells settle
+// whether they were released, and with which error.
+func (e *Expirable) letGo(ctx context.Context, ids ...id) (settle func(released bool, err error)) {
+	var ours []*record
 	for _, i := range ids {
-		if r := l.records[permitKey{key, i}]; r != nil {
-			found = append(found, r)
+		if r := e.own(i); r != nil {
+			r.going.Store(true)
+			ours = append(ours, r)
 		}
 	}
-	return found
+	return func(released bool, err error) {
+		for _, r := range ours {
+			r.going.Store(released)
+			switch {
+			case released && r.end(errs.ErrReleased):
+				r.story.Released(ctx, err)
+			case !released && r.lease.Over(): // it was found gone meanwhile
+				r.end(r.lost("is gone"))
+			}
+		}
+	}
 }
 
-// findOne is find for one; nil if there is none.
-func (l *ledger) findOne(key string, i id) *record {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.records[permitKey{key, i}]
+// lost makes the cause of a loss.
+func (r *record) lost(how string) error {
+	return fmt.Errorf("%w: %s: permit %v %s", errs.ErrLost, errs.Quote(r.Name()), r.id, how)
 }
 
 // LeaseEnded implements watchdog.Holder. What is released isn't lost, though a renewal finds it gone:
 // whoever releases it ends it.
 func (r *record) LeaseEnded(_ *watchdog.Lease, why error) {
-	r.ledger.mu.Lock()
-	explained := r.going && !r.lease.Passed(time.Now())
-	r.ledger.mu.Unlock()
-	if !explained {
+	if !r.going.Load() || r.lease.Passed(time.Now()) {
 		r.end(why)
-	}
-}
-
-// goes notes whether a permit is being released by its id. If that has failed, and it was found gone meanwhile, it is
-// lost.
-func (r *record) goes(going bool) {
-	r.ledger.mu.Lock()
-	r.going = going
-	r.ledger.mu.Unlock()
-	if !going && r.lease.Over() {
-		r.end(fmt.Errorf("%w: %s: permit %v is gone", errs.ErrLost, errs.Quote(r.lease.Name), r.id))
 	}
 }
 
@@ -135,38 +150,37 @@ func (r *record) end(why error) bool {
 	}
 	r.over = why
 	cancel := r.cancel
-	delete(l.records, r.key())
+	delete(l.records, permitKey{r.lease.Key, r.id})
 	l.mu.Unlock()
 
 	if cancel != nil { // first of all: it must not look alive
 		cancel(why)
 	}
 	r.lease.Close()
-	l.Watchdog.Stop(&r.lease)
+	r.o.Watchdog.Stop(&r.lease)
 	if errors.Is(why, errs.ErrReleased) {
 		return true
 	}
 	r.story.Lost(context.Background(), why)
 	if !errors.Is(why, errs.ErrClosed) {
-		l.Log.Error("holdfast: permit lost", "name", r.lease.Name, "permit", r.lease.Field, "why", why)
+		r.o.Log.Error("holdfast: permit lost", "name", r.lease.Name, "permit", r.lease.Field, "why", why)
 	}
 	return true
 }
 
-// notHeld is the error of a permit that is over, or nil.
-func (r *record) notHeld() error {
+// err is the error of a permit that is over, or nil.
+func (r *record) err() error {
 	r.ledger.mu.Lock()
 	defer r.ledger.mu.Unlock()
-	reason := errs.Lost
 	switch {
 	case r.over == nil:
 		return nil
 	case errors.Is(r.over, errs.ErrClosed):
 		return fmt.Errorf("%w: permit %v of %s ended with it", errs.ErrClosed, r.id, errs.Quote(r.lease.Name))
 	case errors.Is(r.over, errs.ErrReleased):
-		reason = errs.GivenBack
+		return r.notHeld(r.id, errs.GivenBack)
 	}
-	return fmt.Errorf("permit %v: %w", r.id, &errs.NotHeldError{Name: r.lease.Name, Reason: reason})
+	return r.notHeld(r.id, errs.Lost)
 }
 
 // look ends the permit if its time is over, or its context, if another goroutine has ended the
@@ -205,7 +219,7 @@ func releaseAll(ctx context.Context, records []*record) (failed error) {
 		for i, r := range some {
 			ids[i] = r.id
 		}
-		err := some[0].releaseOrLeave(ctx, ids)
+		err := some[0].releaseAny(ctx, ids)
 		for _, r := range some {
 			r.story.Released(ctx, err)
 		}

@@ -2,8 +2,10 @@ package rsemaphore
 
 import (
 	"context"
+	"crypto/rand"
+	"encoding/hex"
 	"fmt"
-	"runtime"
+	"slices"
 	"sync"
 	"time"
 
@@ -15,26 +17,18 @@ import (
 // it stays taken, and is renewed, until the client is closed or the process ends, which is
 // logged as an error.
 type Permit struct {
+	// Nothing that record leads to leads back to the Permit, so that the collector can tell when nobody
+	// could release it any more.
 	record *record
 	parent context.Context //nolint:containedctx // the permit's context derives from it
 	once   sync.Once       // makes ctx: many permits do without
 	ctx    context.Context //nolint:containedctx // see parent
 }
 
-// newPermit makes what the caller gets. Nothing that record leads to leads back to it, so that
-// the collector can tell when nobody could release it any more.
-func newPermit(ctx context.Context, r *record) *Permit {
-	p := &Permit{record: r, parent: ctx}
-	if r.lease.Renew != nil {
-		runtime.AddCleanup(p, (*record).forgotten, r)
-	}
-	return p
-}
-
 // forgotten logs a permit whose last reference is gone: it stays taken.
 func (r *record) forgotten() {
-	if r.notHeld() == nil {
-		r.c.Log.Error("holdfast: a permit was dropped without Release: it stays taken until it is released by its id, or the client is closed", "name", r.lease.Name, "permit", r.lease.Field)
+	if r.err() == nil {
+		r.o.Log.Error("holdfast: a permit was dropped without Release: it stays taken until it is released by its id, or the client is closed", "name", r.lease.Name, "permit", r.lease.Field)
 	}
 }
 
@@ -73,7 +67,7 @@ func (p *Permit) look() { p.record.look() }
 // before the moment at which it may be free in Redis. It moves with each renewal. It is
 // zero once the permit was released or lost.
 func (p *Permit) ExpiresAt() time.Time {
-	if p.record.notHeld() != nil {
+	if p.record.err() != nil {
 		return time.Time{}
 	}
 	return p.record.lease.Deadline()
@@ -88,7 +82,7 @@ func (p *Permit) Release(ctx context.Context) error {
 	r := p.record
 	r.look()
 	if !r.end(errs.ErrReleased) {
-		return r.notHeld()
+		return r.err()
 	}
 	n, err := r.release(ctx, true, []id{r.id})
 	if err != nil || n >= 0 {
@@ -98,8 +92,54 @@ func (p *Permit) Release(ctx context.Context) error {
 	r.ledger.mu.Lock()
 	r.over = errs.ErrLost
 	r.ledger.mu.Unlock()
-	r.ledger.Log.Error("holdfast: permit lost", "name", p.Name(), "permit", p.ID(), "why", "it was gone at its release")
-	err = r.notHeld()
+	r.o.Log.Error("holdfast: permit lost", "name", p.Name(), "permit", p.ID(), "why", "it was gone at its release")
+	err = r.err()
 	r.story.Lost(ctx, err)
 	return err
+}
+
+// id is the 16 random bytes by which a permit is known in Redis.
+type id string
+
+const idSize = 16
+
+// String is the id as users see it: 32 hex digits.
+func (i id) String() string { return hex.EncodeToString([]byte(i)) }
+
+func newIDs(n int) []id {
+	ids := make([]id, n)
+	for i := range ids {
+		var b [idSize]byte
+		_, _ = rand.Read(b[:]) // crypto/rand never fails: it aborts the program instead
+		ids[i] = id(b[:])
+	}
+	return ids
+}
+
+// withIDs returns the arguments of an operation: argv, and then ids.
+func withIDs(ids []id, argv ...any) []any {
+	argv = slices.Grow(argv, len(ids))
+	for _, i := range ids {
+		argv = append(argv, string(i))
+	}
+	return argv
+}
+
+// decodeID reads an id that a user gives.
+func decodeID(text string) (id, error) {
+	b, err := hex.DecodeString(text)
+	if err != nil || len(b) != idSize {
+		return "", errs.Invalid("%s is no id of a permit, which has 32 hex digits", errs.Quote(text))
+	}
+	return id(b), nil
+}
+
+// parseID is decodeID for a permit that has to be held: a text that can be no id is not held, and
+// wrong besides.
+func (e *Expirable) parseID(text string) (id, error) {
+	i, err := decodeID(text)
+	if err != nil {
+		return "", fmt.Errorf("%w, %w", err, &errs.NotHeldError{Name: e.Name(), Reason: errs.NeverHeld})
+	}
+	return i, nil
 }

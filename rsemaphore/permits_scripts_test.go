@@ -12,7 +12,6 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfast-go/holdfast/internal/numbered"
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
@@ -163,11 +162,10 @@ func TestRefusalSaysWhenEnoughWillHaveExpired(t *testing.T) {
 	for i, lease := range []int{50000, 20000, 80000} {
 		require.Equal(t, "1", b.Run("acquire", 1, lease, channel, letter('a'+byte(i))))
 	}
-	a := &acquisition{Expirable: &Expirable{}}
 	for n, want := range map[int]time.Duration{2: 20 * time.Second, 3: 50 * time.Second, 4: 80 * time.Second, 5: -1} {
 		answer, err := strconv.ParseInt(b.Run("acquire", n, 1000, channel, letter('p')), 10, 64)
 		require.NoError(t, err)
-		out, err := a.read(numbered.Reply{Answer: numbered.Answer{N: answer}})
+		out, err := readPermitsRefusal(answer)
 		require.NoError(t, err)
 		require.False(t, out.Granted)
 		require.EqualValues(t, 1, out.Free)

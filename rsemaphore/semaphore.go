@@ -1,6 +1,7 @@
 package rsemaphore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -28,9 +29,8 @@ func Lease(d time.Duration) Option { return hold.Lease(d) }
 
 var semaphoreScript = counting("semaphore", "acquire.lua", "drain.lua")
 
-// Answers of acquire.lua.
+// Refusals of acquire.lua.
 const (
-	granted   = 1
 	unset     = 2  // refused: there is no number
 	freeAbove = 10 // 10 + m: m are free
 )
@@ -44,19 +44,20 @@ const (
 // A semaphore that was never set has no permits; Acquire on it waits. Numbers up
 // to 2^53 fit (Java clients read 32 bits). All methods may be called from any
 // goroutine. The package comment says who is served when several wait.
-type Semaphore struct{ common }
+type Semaphore struct{ counter }
 
 // NewSemaphore makes a semaphore on a client's services. Users call
 // Client.Semaphore.
 func NewSemaphore(s *hold.Services, name string) *Semaphore {
-	return &Semaphore{common{newCounter(s, name, semaphoreScript)}}
+	o := object.New(s, name)
+	return &Semaphore{newCounter(o, o.RedisKey(), semaphoreScript)}
 }
 
 // TrySetPermitsFor is TrySetPermits for a semaphore that goes after ttl, a
 // positive time in whole milliseconds, rounded up. Redisson: trySetPermits(int,
 // Duration).
 func (s *Semaphore) TrySetPermitsFor(ctx context.Context, n int64, ttl time.Duration) (bool, error) {
-	ms, err := s.c.ttl("set the permits of", ttl)
+	ms, err := s.ttl(setting, ttl)
 	if err != nil {
 		return false, err
 	}
@@ -82,30 +83,19 @@ func (s *Semaphore) TryAcquire(ctx context.Context, n int64, opts ...Option) err
 	return s.acquire(ctx, n, opts, false)
 }
 
-func (s *Semaphore) acquire(ctx context.Context, n int64, opts []Option, forever bool) error {
-	c := s.c
-	if err := c.count("acquire of", n, 1); err != nil {
+func (s *Semaphore) acquire(ctx context.Context, n int64, opts []Option, blocks bool) error {
+	set, err := hold.CollectFor(acquiring, s.Name(), opts, false)
+	if err := cmp.Or(s.count(acquiring, n, 1), err, s.o.Check(ctx, acquiring)); err != nil {
 		return err
 	}
-	o, err := hold.CollectFor("acquire of", c.Name(), opts, false)
-	if err != nil {
-		return err
-	}
-	if err := c.Check(ctx, "acquire of"); err != nil {
-		return err
-	}
-	spec := wait.Spec{
-		Line: c.line, Wanted: n, Channel: c.channel,
-		Forever: forever && !o.WaitSet, Wait: o.Wait,
-	}
-	ended := c.Acquiring(s.subject(ctx, n))
-	err = c.Take(ctx, spec, object.Taking{
-		What: "acquire of",
-		Ask: func() (ask, undo object.Step) {
-			return object.Step{Do: "acquire", Args: []any{n}}, object.Step{Do: "add", Args: []any{n, c.channel, 1}}
+	ended := s.o.Acquiring(s.subject(ctx, n))
+	err = s.o.Take(ctx, s.waitFor(n, set, blocks), object.Taking{
+		What: acquiring,
+		Ask: func() (ask, undo numbered.Operation) {
+			return numbered.Operation{Do: "acquire", Args: []any{n}}, s.add(n, true, numbered.Delivered)
 		},
-		Undone: func(a numbered.Answer) { c.heard(a.N == unheard) },
-		Read:   readAcquire,
+		Refused: readRefusal,
+		Undone:  func(answer int64) { s.wakeIf(answer == unheard) },
 	})
 	ended(err)
 	return err
@@ -116,18 +106,12 @@ func (s *Semaphore) subject(ctx context.Context, n int64) event.Subject {
 	return event.Subject{Name: s.Name(), Kind: "semaphore", Permits: n, Context: ctx}
 }
 
-// readAcquire reads the answer of acquire.lua.
-func readAcquire(r numbered.Reply) (wait.Outcome, error) {
-	switch n := r.N; {
-	case n == granted:
-		return wait.Outcome{Granted: true, TTL: -1}, nil
-	case n == unset:
-		return wait.Outcome{TTL: -1, Unset: true}, nil
-	case n >= freeAbove:
-		return wait.Outcome{TTL: -1, Free: n - freeAbove}, nil
-	default:
-		return wait.Outcome{TTL: -1, Free: n}, nil
+// readRefusal reads a refusal of acquire.lua.
+func readRefusal(answer int64) (wait.Outcome, error) {
+	if answer >= freeAbove {
+		return wait.Outcome{TTL: -1, Free: answer - freeAbove}, nil
 	}
+	return wait.Outcome{TTL: -1, Free: min(answer, 0), Unset: answer == unset}, nil
 }
 
 // Release releases n permits, or adds new ones: nobody knows whose they are. It does so
@@ -141,12 +125,12 @@ func (s *Semaphore) Release(ctx context.Context, n int64) error {
 }
 
 func (s *Semaphore) release(ctx context.Context, n int64, ifThere bool) (bool, error) {
-	if err := s.c.count("release of", n, 1); err != nil {
+	if err := s.count(releasing, n, 1); err != nil {
 		return false, err
 	}
-	there, err := s.c.add(ctx, "release of", numbered.Delivered, n, ifThere)
+	there, err := s.change(ctx, releasing, s.add(n, ifThere, numbered.Delivered))
 	if there || errors.Is(err, errs.ErrUncertain) || errors.Is(err, errs.ErrUnavailable) {
-		s.c.Released(s.subject(ctx, n), err)
+		s.o.Released(s.subject(ctx, n), err)
 	}
 	return there, err
 }
@@ -162,15 +146,12 @@ func (s *Semaphore) ReleaseIfExists(ctx context.Context, n int64) (bool, error) 
 // never set, negative after permits in use were taken away. Errors:
 // ErrUnavailable, ErrDenied, ErrInvalid, ErrClosed, the context's. Redisson:
 // availablePermits.
-func (s *Semaphore) Available(ctx context.Context) (int64, error) { return s.c.free(ctx) }
+func (s *Semaphore) Available(ctx context.Context) (int64, error) { return s.o.Number(ctx, looking) }
 
 // Drain takes all free permits and returns how many there were; a negative number is
 // what was missing, and is forgiven: afterwards there are 0. Errors: as TrySetPermits;
 // after ErrUncertain they may have been taken. Redisson: drainPermits.
 func (s *Semaphore) Drain(ctx context.Context) (int64, error) {
-	reply, err := s.c.Do(ctx, "drain", numbered.Dropped, object.Step{Do: "drain"})
-	if err != nil {
-		return 0, err
-	}
-	return reply.N, nil
+	reply, err := s.o.Do(ctx, "drain", numbered.Operation{Do: "drain"})
+	return reply.N, err
 }

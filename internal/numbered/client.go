@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/base64"
+	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -20,6 +21,9 @@ import (
 // its operations: so long after an outage began the client still learns what became of
 // a command.
 const life = 10 * time.Minute
+
+// ErrNoAnswer is the error of an operation whose time was over before any copy had failed.
+var ErrNoAnswer = fmt.Errorf("%w: %w", errs.ErrUnavailable, script.ErrPatience)
 
 // Config is what a Client works with.
 type Config struct {
@@ -38,12 +42,9 @@ type Client struct {
 	life time.Duration // the constant, but in tests
 	last atomic.Uint64 // number of the last command
 
-	// mu guards the fields below. Lock order: Client, line.
+	// mu guards the lines, and the wishes in them.
 	mu    sync.Mutex
-	lines map[string]*line
-	idle  []*line // that have come to rest since the last look of the sweeper
-	// sweeps: the sweeper runs.
-	sweeps bool
+	lines map[string]*line // the sweeper runs as long as there are any
 }
 
 // New makes a client. It sends nothing.
@@ -80,14 +81,13 @@ type Operation struct {
 	// First has it go before those that wait: for what is undone, which makes room for
 	// them.
 	First bool
+	// Grants says that replicas have to have the answer Granted, if the client asks for them.
+	Grants bool
 	// Leaving is what becomes of it when the caller leaves without an answer.
 	Leaving Leaving
-	// Settled is called, on a goroutine of the client's, when it is known what became
-	// of an operation whose caller has left; see Reply.Pending. May be nil.
+	// Settled is called once if the caller has left (Reply.Left), when it is known what became
+	// of the operation. It must not wait for Redis. May be nil.
 	Settled func(Reply)
-	// Grants reports whether an answer grants something that replicas have to have,
-	// for a client that asks for them. Nil: they needn't.
-	Grants func(Answer) bool
 }
 
 // Leaving is what becomes of an operation whose caller leaves without an answer. One
@@ -117,60 +117,52 @@ type Reply struct {
 	// MaybeRan says, beside an error, that the operation may have run, or may run yet.
 	MaybeRan bool
 	// Left says that the caller's time or context ended before there was an answer.
+	// Operation.Settled learns the rest.
 	Left bool
-	// Pending says, beside Left, that Settled will be called.
-	Pending bool
 }
 
 // Do has an operation done. It returns when there is an answer, at op.Until, when ctx
 // ends, or when the client is closed.
 func (c *Client) Do(ctx context.Context, op Operation) Reply {
-	w := &wish{Operation: op, done: make(chan struct{})}
+	w := &wish{Operation: op, reply: make(chan Reply, 1)}
 	l := c.enter(w)
 	if l == nil {
 		return Reply{Err: errs.ErrClosed}
 	}
 	var over <-chan time.Time
 	if !op.Until.IsZero() {
-		timer := time.NewTimer(time.Until(op.Until))
-		defer timer.Stop()
-		over = timer.C
+		over = time.After(time.Until(op.Until))
 	}
 	select {
-	case <-w.done:
-		return w.reply
+	case reply := <-w.reply:
+		return reply
 	case <-over:
 	case <-ctx.Done():
 	case <-c.Tasks.Done():
 	}
-	return l.leave(w)
-}
-
-// Go has an operation done that nobody waits for: Settled is called in the end. It
-// reports whether it will be: not after Close.
-func (c *Client) Go(op Operation) bool {
-	return c.enter(&wish{Operation: op, left: true}) != nil
+	if l.leave(w) {
+		l.finish(Reply{Err: ErrNoAnswer}, w)
+	}
+	return <-w.reply
 }
 
 // enter puts a wish into the line of its name, and has the line served. It returns nil
 // if the client is closed.
 func (c *Client) enter(w *wish) *line {
-	key := w.On.key
 	c.mu.Lock()
-	l := c.lines[key]
+	defer c.mu.Unlock()
+	if len(c.lines) == 0 {
+		c.Tasks.Go(c.sweep)
+	}
+	l := c.lines[w.On.key]
 	if l == nil {
-		l = &line{Client: c, key: key}
-		c.lines[key] = l
+		l = &line{Client: c, key: w.On.key}
+		c.lines[l.key] = l
 	}
-	l.mu.Lock()
-	c.mu.Unlock()
-	defer l.mu.Unlock()
-	if !l.served {
-		if !c.Tasks.Go(l.serve) {
-			return nil
-		}
-		l.served = true
+	if !l.served && !c.Tasks.Go(l.serve) {
+		return nil
 	}
+	l.served = true
 	if w.First {
 		l.waiting = slices.Insert(l.waiting, 0, w)
 	} else {

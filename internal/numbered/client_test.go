@@ -57,6 +57,12 @@ func (n *counter) add(ctx context.Context, leaving Leaving, by int64) Reply {
 	return n.Do(ctx, n.operation(leaving, by))
 }
 
+// start has an operation delivered that nobody waits for, and reports whether it will be settled.
+func (n *counter) start(op Operation) bool {
+	op.Until = time.Now()
+	return n.Do(context.Background(), op).Left
+}
+
 func (n *counter) value() int64 {
 	v, err := n.look.Get(context.Background(), n.key).Int64()
 	require.NoError(n.t, err)
@@ -141,7 +147,7 @@ func TestCallerLeaves(t *testing.T) {
 	for _, c := range []struct {
 		leaving Leaving
 		sent    bool
-		told    bool
+		goesOn  bool
 	}{
 		{Dropped, true, true},
 		{Followed, true, true},
@@ -155,7 +161,7 @@ func TestCallerLeaves(t *testing.T) {
 			arrives := make(chan struct{})
 			held := n.proxy.Add(faultproxy.Rule{Match: scripts, Do: faultproxy.HoldReply(arrives)})
 			if !c.sent { // something else is in flight
-				require.True(t, n.Go(n.operation(Delivered, 0)))
+				require.True(t, n.start(n.operation(Delivered, 0)))
 				<-held.Done()
 			}
 			ctx, cancel := context.WithCancel(t.Context())
@@ -171,10 +177,14 @@ func TestCallerLeaves(t *testing.T) {
 			}
 			cancel()
 			reply := <-back
-			require.Equal(t, [3]bool{true, c.sent || c.leaving == Delivered, c.told}, [3]bool{reply.Left, reply.MaybeRan, reply.Pending})
+			require.Equal(t, [2]bool{true, c.sent || c.leaving == Delivered}, [2]bool{reply.Left, reply.MaybeRan})
+			if !c.goesOn {
+				require.Len(t, settled, 1, "it is settled at once")
+				require.False(t, (<-settled).MaybeRan)
+			}
 			held.Remove()
 			close(arrives)
-			if !c.told {
+			if !c.goesOn {
 				require.EqualValues(t, 5, n.add(t.Context(), Dropped, 5).N, "it is dropped")
 				return
 			}
@@ -191,10 +201,7 @@ func TestCallerLeaves(t *testing.T) {
 func (n *counter) waits() int {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	l := n.lines[n.key]
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return len(l.waiting)
+	return len(n.lines[n.key].waiting)
 }
 
 // What is released arrives after an outage that was longer than its end, once.
@@ -205,10 +212,10 @@ func TestDeliveredAfterAnOutage(t *testing.T) {
 	op := n.operation(Delivered, 1)
 	op.Settled = func(r Reply) { settled <- r }
 	reply := n.Do(t.Context(), op)
-	require.True(t, reply.Left && reply.MaybeRan && reply.Pending)
+	require.True(t, reply.Left && reply.MaybeRan)
 	failing := n.operation(Dropped, 10)
 	reply = n.Do(t.Context(), failing)
-	require.True(t, reply.Left && !reply.MaybeRan && !reply.Pending, "it waited behind the other, and was never sent")
+	require.True(t, reply.Left && !reply.MaybeRan, "it waited behind the other, and was never sent")
 	n.proxy.Blackhole(false)
 	require.NoError(t, (<-settled).Err)
 	require.EqualValues(t, 1, n.value())
@@ -237,7 +244,7 @@ func TestFateIsUnknownInTheEnd(t *testing.T) {
 	settled := make(chan Reply, 1)
 	op := n.operation(Delivered, 1)
 	op.Settled = func(r Reply) { settled <- r }
-	require.True(t, n.Do(t.Context(), op).Pending)
+	require.True(t, n.Do(t.Context(), op).Left)
 	reply := <-settled
 	require.ErrorIs(t, reply.Err, errs.ErrUnavailable)
 	require.True(t, reply.MaybeRan)
@@ -273,14 +280,12 @@ func TestRecordsAreRemoved(t *testing.T) {
 
 	n.proxy.Add(faultproxy.Rule{Match: scripts, Times: 1, Do: faultproxy.DropReply})
 	require.NoError(t, n.add(t.Context(), Dropped, 1).Err)
-	redistest.Eventually(t, prompt, func() bool { n.mu.Lock(); defer n.mu.Unlock(); return len(n.idle) == 1 }, "the line doesn't rest")
+	redistest.Eventually(t, prompt, func() bool { n.mu.Lock(); defer n.mu.Unlock(); return !n.lines[n.key].served }, "the line doesn't rest")
 	n.mu.Lock()
 	l := n.lines[n.key]
-	l.mu.Lock()
-	l.used = l.used.Add(-time.Hour)
-	l.mu.Unlock()
+	l.keepUntil = l.keepUntil.Add(-life / 2) // as if minutes had passed
 	n.mu.Unlock()
-	calls, done := n.forgettable()
+	calls, done := n.forgetIdle()
 	require.Empty(t, calls)
 	require.False(t, done)
 }
@@ -293,7 +298,7 @@ func TestClosed(t *testing.T) {
 	for range 2 {
 		op := n.operation(Delivered, 1)
 		op.Settled = func(r Reply) { settled <- r }
-		require.True(t, n.Go(op))
+		require.True(t, n.start(op))
 	}
 	back := make(chan Reply, 1)
 	go func() { back <- n.add(t.Context(), Dropped, 1) }()
@@ -306,5 +311,5 @@ func TestClosed(t *testing.T) {
 	}
 	n.Tasks.Wait()
 	require.ErrorIs(t, n.add(t.Context(), Dropped, 1).Err, errs.ErrClosed)
-	require.False(t, n.Go(n.operation(Delivered, 1)))
+	require.False(t, n.start(n.operation(Delivered, 1)))
 }

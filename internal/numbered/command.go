@@ -2,9 +2,12 @@ package numbered
 
 import (
 	"context"
+	"embed"
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
@@ -41,12 +44,12 @@ func (l *line) send(wishes []*wish) bool {
 				c.write()
 				continue
 			}
-			l.note(nil)
+			l.noteFailure(nil)
 			c.settle(said, reply.Err, received.Sub(reply.Asked))
 			return true
 		}
 		c.unsure = c.unsure || reply.MaybeRan || reply.HalfRan
-		l.note(reply.Err)
+		l.noteFailure(reply.Err)
 		closed := l.Tasks.Context().Err() != nil
 		switch {
 		case reply.Err == nil:
@@ -67,7 +70,7 @@ func (l *line) send(wishes []*wish) bool {
 			return true
 		case !script.Temporary(reply.Err) && passed(c.asked, l.Timeout):
 			// An error that nobody knows, as that of a proxy: it may never end.
-			l.dismiss(wishes, reply.Err)
+			l.dismiss(wishes)
 		}
 		l.Runner.Rest(&l.pause, reply.Asked, reply.Err, l.key, nil)
 	}
@@ -79,7 +82,6 @@ func (c *command) write() {
 	server, known := c.Clocks.At(c.key, now)
 	argv := make([]any, 2, 2+4*len(c.wishes))
 	argv[0], argv[1] = c.number, (c.life + c.Timeout).Milliseconds()
-	replicated := false
 	for _, w := range c.wishes {
 		end := int64(0)
 		if known {
@@ -90,10 +92,9 @@ func (c *command) write() {
 			end = server + left.Milliseconds()
 		}
 		argv = append(append(argv, end, len(w.Args), w.Do), w.Args...)
-		replicated = replicated || w.Grants != nil
 	}
 	c.call = script.NewCall(c.wishes[0].On.script, c.wishes[0].On.keys, argv...)
-	if replicated {
+	if slices.ContainsFunc(c.wishes, func(w *wish) bool { return w.Grants }) {
 		c.call = c.call.Replicated(c.grants)
 	}
 }
@@ -102,7 +103,7 @@ func (c *command) write() {
 func (c *command) grants(val any) bool {
 	said, _ := readRecord(val)
 	for i, w := range c.wishes {
-		if w.Grants != nil && i < len(said.answers) && said.answers[i] != late && w.Grants(readAnswer(said.answers[i])) {
+		if w.Grants && i < len(said.answers) && said.answers[i].N == Granted {
 			return true
 		}
 	}
@@ -112,25 +113,22 @@ func (c *command) grants(val any) bool {
 // settle tells the answers. err is nil, or says that replicas don't have them. took is
 // how long the last copy took.
 func (c *command) settle(said record, err error, took time.Duration) {
-	c.expectStrays()
+	c.keepRecord()
 	if said.number != c.number || len(said.answers) != len(c.wishes) {
-		c.finishAll(c.wishes, Reply{Err: fmt.Errorf("%w: the record of this client's commands is that of another", errs.ErrUnavailable), MaybeRan: true})
+		c.finish(Reply{Err: fmt.Errorf("%w: the record of this client's commands is that of another", errs.ErrUnavailable), MaybeRan: true}, c.wishes...)
 		return
 	}
 	var again []*wish
 	for i, w := range c.wishes {
-		answer := said.answers[i]
-		switch {
-		case answer != late:
-			reply := Reply{Answer: readAnswer(answer), Asked: c.asked}
-			if w.Grants != nil && w.Grants(reply.Answer) {
-				reply.Err, reply.MaybeRan = err, err != nil
-			}
-			c.finish(w, reply)
+		switch answer := said.answers[i]; {
+		case w.Grants && answer.N == Granted:
+			c.finish(Reply{Answer: answer, Asked: c.asked, Err: err, MaybeRan: err != nil}, w)
+		case answer.Other != late:
+			c.finish(Reply{Answer: answer, Asked: c.asked}, w)
 		case c.unsure && passed(c.asked, c.life): // the record of an earlier copy may have gone
-			c.finish(w, Reply{Err: c.unavailable().Err, MaybeRan: true})
+			c.finish(Reply{Err: ErrNoAnswer, MaybeRan: true}, w)
 		case w.Leaving != Delivered && !w.Until.IsZero() && time.Until(w.Until) <= took:
-			c.finish(w, c.unavailable())
+			c.finish(Reply{Err: ErrNoAnswer}, w)
 		default: // the client's idea of the time was wrong, or its caller waits on
 			again = append(again, w)
 		}
@@ -140,17 +138,20 @@ func (c *command) settle(said record, err error, took time.Duration) {
 
 // end tells that there is no answer.
 func (c *command) end(err error) {
-	c.expectStrays()
-	c.finishAll(c.wishes, Reply{Err: err, MaybeRan: c.unsure})
+	c.keepRecord()
+	c.finish(Reply{Err: err, MaybeRan: c.unsure}, c.wishes...)
 }
 
-// expectStrays notes that the record has to stay for copies that weren't answered.
-func (c *command) expectStrays() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.line.number, c.used = c.number, time.Now()
+// keepRecord notes how long the record has to stay: until the end of the command's operations,
+// and for its whole life if a copy wasn't answered.
+func (c *command) keepRecord() {
+	stay := quiet + c.Timeout
 	if c.unsure {
-		c.strays = c.used.Add(c.life)
+		stay = max(stay, c.life)
+	}
+	c.line.number = c.number
+	if until := time.Now().Add(stay); until.After(c.keepUntil) {
+		c.keepUntil = until
 	}
 }
 
@@ -166,4 +167,64 @@ func (c *command) wanted() bool {
 func passed(t time.Time, d time.Duration) bool {
 	now := time.Now()
 	return now.Sub(t) >= d || now.Round(0).Sub(t.Round(0)) >= d
+}
+
+//go:embed *.lua
+var lua embed.FS
+
+var forgetScript = script.Load(lua, "forget.lua")
+
+// NewScript makes a script of the text of files, between record.lua and perform.lua. They
+// define the operations. What may be wanted of one name at the same time stands in one
+// script, so that it can travel in one command.
+func NewScript(name, files string) *script.Script {
+	return script.New(name, script.Read(lua, "record.lua")+files+script.Read(lua, "perform.lua"))
+}
+
+// Answer is what an operation returned.
+type Answer struct {
+	N int64
+	// Other is the word that it returned in place of a number, if any.
+	Other string
+}
+
+const (
+	// Granted is the number with which every operation says that it granted something.
+	Granted = 1
+	// OtherType says that a key holds a value of another type.
+	OtherType = "type"
+	// OtherValue says that a key holds a value that can't be ours.
+	OtherValue = "value"
+	// late says that the operation came after its end. Callers never see it.
+	late = "late"
+)
+
+// record is what a script returned.
+type record struct {
+	now     int64 // of the server, in ms
+	number  uint64
+	answers []Answer
+}
+
+// readRecord reads the reply of a script; ok is false if it is none.
+func readRecord(val any) (r record, ok bool) {
+	parts, _ := val.([]any)
+	if len(parts) != 3 {
+		return r, false
+	}
+	now, okNow := parts[0].(int64)
+	number, okNumber := parts[1].(int64)
+	answers, okAnswers := parts[2].(string)
+	for text := range strings.FieldsSeq(answers) {
+		r.answers = append(r.answers, readAnswer(text))
+	}
+	r.now, r.number = now, uint64(max(number, 0))
+	return r, okNow && okNumber && okAnswers
+}
+
+func readAnswer(text string) Answer {
+	if n, err := strconv.ParseInt(text, 10, 64); err == nil {
+		return Answer{N: n}
+	}
+	return Answer{Other: text}
 }

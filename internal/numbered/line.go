@@ -1,13 +1,14 @@
 package numbered
 
 import (
-	"fmt"
+	"cmp"
+	"context"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 // A command carries at most so many operations, and so many arguments unless it is one
@@ -17,15 +18,11 @@ const (
 	maxArgs       = 1000
 )
 
-// wish is an operation on its way. Its fields are guarded by its line's mu.
+// wish is an operation on its way.
 type wish struct {
 	Operation
-	sent bool // a copy may have run, or may run yet
-	left bool // the caller has left
-	over bool // reply is final
-	// done is closed when reply is there, unless the caller has left.
-	done  chan struct{}
-	reply Reply
+	reply chan Reply // one slot: gets the one reply for the caller, under Client.mu
+	left  bool       // that reply says Left
 }
 
 // line is what a client wants of one name. One goroutine serves it as long as there is
@@ -34,147 +31,149 @@ type line struct {
 	*Client
 	key string
 
-	mu      sync.Mutex
+	// Guarded by Client.mu.
 	served  bool
 	waiting []*wish // not in flight
-	listed  bool    // it is in Client.idle
-	// number is that of the last command that was sent, at used.
-	number uint64
-	used   time.Time
-	// strays: until then a copy may arrive that wasn't answered, and has to find the
-	// record.
-	strays time.Time
+	failed  error   // why the last copy wasn't answered; only the serving goroutine writes it
 
-	// failed is why the last copy wasn't answered: errors of callers who leave say it.
-	failed error
-
-	pause script.Pause // of the serving goroutine: before the next copy
+	// These belong to the serving goroutine, and to the sweeper while there is none.
+	pause     script.Pause // before the next copy
+	number    uint64       // of the last command that may have run
+	keepUntil time.Time    // until then a copy may arrive, and has to find the record
 }
 
-func (l *line) note(failed error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.failed = failed
-}
-
-// leave takes back a wish whose caller leaves, as far as that is possible.
-func (l *line) leave(w *wish) Reply {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if w.over || w.left { // a moment ago
-		return w.reply
-	}
-	w.left = true
-	reply := Reply{Left: true, MaybeRan: w.sent || w.Leaving == Delivered, Pending: true, Err: l.failed}
-	if !w.sent && w.Leaving != Delivered {
-		if i := slices.Index(l.waiting, w); i >= 0 {
-			l.waiting = slices.Delete(l.waiting, i, i+1)
-			w.over, reply.Pending = true, false
-		}
-	}
-	return reply
-}
-
-// finish tells what became of a wish.
-func (l *line) finish(w *wish, reply Reply) {
-	l.mu.Lock()
-	w.over = true
-	left := w.left
-	if !left {
-		w.reply = reply
-	}
-	l.mu.Unlock()
-	switch {
-	case !left:
-		close(w.done)
-	case w.Settled != nil:
-		w.Settled(reply)
-	}
-}
-
-// dismiss tells those who wait for a command why it has no answer, and lets them go as if
-// they had left.
-func (l *line) dismiss(wishes []*wish, why error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, w := range wishes {
-		if !w.left {
-			w.left, w.reply = true, Reply{Left: true, MaybeRan: true, Pending: true, Err: why}
-			close(w.done)
+// serve sends commands until nothing waits.
+func (l *line) serve() {
+	open := true
+	for wishes := l.next(); len(wishes) > 0; wishes = l.next() {
+		if open {
+			open = l.send(wishes)
+		} else {
+			l.finish(Reply{Err: errs.ErrClosed}, wishes...)
 		}
 	}
 }
 
 // next takes the wishes that travel together: the first that waits, and those behind it
-// that its script can do.
+// that its script can do. If there are none the line is no longer served.
 func (l *line) next() []*wish {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if len(l.waiting) == 0 {
-		l.served = false
-		return nil
-	}
 	n, args := 0, 0
 	for _, w := range l.waiting {
 		args += len(w.Args)
 		if n > 0 && (n == maxOperations || args > maxArgs || w.On.script != l.waiting[0].On.script) {
 			break
 		}
-		w.sent = true // as good as: the caller who leaves now can't take it back
 		n++
 	}
 	wishes := slices.Clone(l.waiting[:n])
-	l.waiting = slices.Delete(l.waiting, 0, n)
+	l.waiting, l.served = slices.Delete(l.waiting, 0, n), n > 0
 	return wishes
 }
 
 // putBack has wishes that surely haven't run wait again, in front of the others, unless
 // nobody wants them any more.
 func (l *line) putBack(wishes []*wish) {
+	var wanted, unwanted []*wish
 	l.mu.Lock()
-	var unwanted []*wish
-	wishes = slices.DeleteFunc(wishes, func(w *wish) bool {
-		w.sent = false
+	for _, w := range wishes {
 		if w.left && w.Leaving != Delivered {
 			unwanted = append(unwanted, w)
-			return true
+		} else {
+			wanted = append(wanted, w)
 		}
-		return false
-	})
-	l.waiting = slices.Insert(l.waiting, 0, wishes...)
+	}
+	l.waiting = slices.Insert(l.waiting, 0, wanted...)
 	l.mu.Unlock()
-	for _, w := range unwanted {
-		l.finish(w, l.unavailable())
+	l.finish(Reply{Err: cmp.Or(l.failed, ErrNoAnswer)}, unwanted...)
+}
+
+// finish tells what became of wishes: their callers, or Settled of those who have left.
+func (l *line) finish(reply Reply, wishes ...*wish) {
+	for _, w := range wishes {
+		l.mu.Lock()
+		left := w.left
+		if !left {
+			w.reply <- reply
+		}
+		l.mu.Unlock()
+		if left && w.Settled != nil {
+			w.Settled(reply)
+		}
 	}
 }
 
-// unavailable is the reply for an operation that surely hasn't run.
-func (l *line) unavailable() Reply {
+// leave makes the reply for a caller that leaves, unless one came a moment ago. It takes the
+// wish back if that is still possible, and reports whether it did.
+func (l *line) leave(w *wish) (takenBack bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.failed != nil {
-		return Reply{Err: l.failed}
+	if len(w.reply) > 0 {
+		return false
 	}
-	return Reply{Err: fmt.Errorf("%w: %w", errs.ErrUnavailable, script.ErrPatience)}
+	if i := slices.Index(l.waiting, w); i >= 0 && w.Leaving != Delivered {
+		l.waiting, takenBack = slices.Delete(l.waiting, i, i+1), true
+	}
+	w.left = true
+	w.reply <- Reply{Left: true, MaybeRan: !takenBack, Err: l.failed}
+	return takenBack
 }
 
-// serve sends commands until nothing waits.
-func (l *line) serve() {
-	for wishes := l.next(); wishes != nil; wishes = l.next() {
-		if l.send(wishes) {
+// dismiss tells the callers of a command in flight why it has no answer, and lets them go as if
+// they had left.
+func (l *line) dismiss(wishes []*wish) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, w := range wishes {
+		if !w.left {
+			w.left = true
+			w.reply <- Reply{Left: true, MaybeRan: true, Err: l.failed}
+		}
+	}
+}
+
+func (l *line) noteFailure(err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.failed = err
+}
+
+const (
+	// quiet is how long a name has to rest, after the end of its last command, until its record
+	// is removed.
+	quiet = time.Second / 4
+	// sweepAtOnce is how many records are removed in one pipeline.
+	sweepAtOnce = 500
+)
+
+// sweep removes the records of names that nobody uses: a million names that were used once
+// would fill Redis' memory otherwise. It ends when all names are forgotten, or the client is
+// closed: what is left then expires.
+func (c *Client) sweep() {
+	for done := false; !done && task.Sleep(quiet, c.Tasks.Done()); {
+		var calls []script.Call
+		calls, done = c.forgetIdle()
+		for some := range slices.Chunk(calls, sweepAtOnce) {
+			c.Runner.Batch(context.Background(), some) // what fails stays until it expires
+		}
+	}
+}
+
+// forgetIdle forgets the names that have rested for a while, and makes the calls that
+// remove their records. It reports whether no name is left.
+func (c *Client) forgetIdle() (calls []script.Call, done bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	now := time.Now()
+	for key, l := range c.lines {
+		if l.served || now.Before(l.keepUntil) {
 			continue
 		}
-		// The client is closed, and Redis doesn't answer.
-		for wishes = l.next(); wishes != nil; wishes = l.next() {
-			l.finishAll(wishes, Reply{Err: errs.ErrClosed})
+		delete(c.lines, key)
+		if l.number > 0 {
+			calls = append(calls, script.NewCall(forgetScript, []string{c.record(key)}, l.number))
 		}
-		break
 	}
-	l.rest(l)
-}
-
-func (l *line) finishAll(wishes []*wish, reply Reply) {
-	for _, w := range wishes {
-		l.finish(w, reply)
-	}
+	return calls, len(c.lines) == 0
 }

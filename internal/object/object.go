@@ -5,9 +5,13 @@ package object
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"strconv"
 	"strings"
 	"time"
+
+	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
@@ -63,6 +67,16 @@ func (o *Object) Check(ctx context.Context, what string) error {
 	return err
 }
 
+// Invalid makes the ErrInvalid of a call with a bad argument.
+func (o *Object) Invalid(what, format string, args ...any) error {
+	return errs.Invalid("%s %s: %s", what, errs.Quote(o.name), fmt.Sprintf(format, args...))
+}
+
+// NotOurs is the error of a key that holds a value of the right type which can't be ours.
+func (o *Object) NotOurs(ctx context.Context) error {
+	return o.InvalidKey(ctx, o.name, o.key, o.notOurs)
+}
+
 // foreignMark opens the error of a script that found a value of the right type
 // which is nothing of ours: WRONGTYPE holdfast: what it is
 const foreignMark = "WRONGTYPE holdfast: "
@@ -80,22 +94,56 @@ func (o *Object) Foreign(ctx context.Context, err error) error {
 	return o.InvalidKey(ctx, o.name, o.key, what)
 }
 
+// failure makes the error of a call whose command failed with err. It returns nil for nil.
+func (o *Object) failure(ctx context.Context, what string, err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case script.IsWrongType(err):
+		return o.Foreign(ctx, err)
+	}
+	return fmt.Errorf("holdfast: %s %s: %w", what, errs.Quote(o.name), err)
+}
+
 // Ask runs a reading command and leaves it at the end of ctx. Errors:
 // ErrUnavailable, ErrDenied, ErrInvalid if the key holds something else,
 // ErrClosed, the context's.
-func Ask[T any](ctx context.Context, o *Object, what string, run func(context.Context) (T, error)) (T, error) {
-	var zero T
+func Ask[T any](ctx context.Context, o *Object, what string, run func(context.Context) (T, error)) (val T, err error) {
 	if err := o.Check(ctx, what); err != nil {
-		return zero, err
+		return val, err
 	}
-	val, err := hold.Query(ctx, o.Services, run)
-	switch {
-	case script.IsWrongType(err):
-		return zero, o.Foreign(ctx, err)
-	case err != nil:
-		return zero, fmt.Errorf("holdfast: %s %s: %w", what, errs.Quote(o.name), err)
+	val, err = hold.Query(ctx, o.Services, run)
+	return val, o.failure(ctx, what, err)
+}
+
+// KeyExists reports whether the object's key is there. Errors: as Ask.
+func (o *Object) KeyExists(ctx context.Context, what string) (bool, error) {
+	n, err := Ask(ctx, o, what, func(ctx context.Context) (int64, error) { return o.Runner.Redis().Exists(ctx, o.key).Result() })
+	return n > 0, err
+}
+
+// Number reads the number under the object's key: 0 if there is no key. Errors: as Ask.
+func (o *Object) Number(ctx context.Context, what string) (int64, error) {
+	text, err := Ask(ctx, o, what, func(ctx context.Context) (string, error) {
+		text, err := o.Runner.Redis().Get(ctx, o.key).Result()
+		if errors.Is(err, redis.Nil) {
+			return "0", nil
+		}
+		return text, err
+	})
+	if err != nil {
+		return 0, err
 	}
-	return val, nil
+	return o.ParseNumber(ctx, text)
+}
+
+// ParseNumber reads a value of the object's key. It returns ErrInvalid if that is no number.
+func (o *Object) ParseNumber(ctx context.Context, text string) (int64, error) {
+	n, err := strconv.ParseInt(text, 10, 64)
+	if err != nil {
+		return 0, o.InvalidKey(ctx, o.name, o.key, fmt.Sprintf("%s: %.20q", o.notOurs, text))
+	}
+	return n, nil
 }
 
 // Look runs a script that changes nothing, until an answer comes, ctx ends or the time given has
@@ -105,11 +153,5 @@ func (o *Object) Look(ctx context.Context, what string, until time.Time, call sc
 		return script.Reply{}, err
 	}
 	reply := o.Runner.Do(ctx, until, call)
-	switch {
-	case script.IsWrongType(reply.Err):
-		return reply, o.Foreign(ctx, reply.Err)
-	case reply.Err != nil:
-		return reply, fmt.Errorf("holdfast: %s %s: %w", what, errs.Quote(o.name), reply.Err)
-	}
-	return reply, nil
+	return reply, o.failure(ctx, what, reply.Err)
 }
