@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/task"
 )
@@ -24,41 +25,53 @@ func suspended(now time.Time, d time.Duration) time.Time {
 	return now
 }
 
-// What only the wall clock shows is found at the next look, wherever in the heap
-// it stands: there the order is that of the monotonic clock.
+// withoutGoroutine makes a watchdog whose looks are the test's.
+func withoutGoroutine(cfg Config) *Watchdog {
+	tasks, stopped := cfg.Tasks, task.NewGroup()
+	stopped.Stop()
+	cfg.Tasks = stopped
+	w := New(cfg)
+	w.cfg.Tasks = tasks
+	return w
+}
+
+// What only the wall clock shows is found at the next look, however far it is by the monotonic clock.
 func TestSuspendedMachine(t *testing.T) {
 	// No bubble: its clock has no monotonic part. No goroutine either: the looks
 	// are ours.
 	b := &bench{tasks: task.NewGroup()}
-	b.Watchdog = makeWatchdog(Config{Lease: leaseTime, Batch: 100, Renew: renewed, Tasks: b.tasks, Log: slog.New(slog.DiscardHandler)})
+	b.Watchdog = withoutGoroutine(Config{Lease: leaseTime, Batch: 100, Renew: renewed, Tasks: b.tasks, Log: slog.New(slog.DiscardHandler)})
 	defer b.close()
-	short := b.take(true)
-	keep := func(d time.Duration, r *lease.Renewal) *Lease {
-		l := &Lease{Name: "n", Holder: b, Renew: r}
-		l.Extend(time.Now(), d)
+	before := suspended(time.Now(), -2*time.Hour)
+	require.Less(t, time.Since(before), time.Minute, "the monotonic clock stood still")
+	keep := func(d time.Duration, renew any) *Lease {
+		l := &Lease{Name: "n", Holder: b, Renew: renew}
+		l.Extend(before, d)
 		b.Keep(l)
 		return l
 	}
-	long, alive := keep(time.Hour, nil), keep(24*time.Hour, &b.renewal)
-	b.look(time.Now())
+	short, alive := keep(leaseTime, &b.renewal), keep(24*time.Hour, &b.renewal)
+	long := &Lease{Name: "n", Holder: b}
+	long.Extend(time.Now(), time.Hour)
+	b.Keep(long)
+	long.deadline = suspended(long.deadline, -2*time.Hour) // Keep reads the clock: it must not see the jump
+	b.look(before)
+	require.Equal(t, 3, b.Len())
 
-	now := suspended(time.Now(), 2*time.Hour)
-	require.Less(t, time.Until(now), time.Minute, "the monotonic clock stood still")
-	found := b.look(now)
-	require.Len(t, found.over, 2)
-	require.ElementsMatch(t, []*Lease{short, long}, []*Lease{found.over[0].Lease, found.over[1].Lease})
-	require.Len(t, found.batches, 1, "what is still ours is renewed at once")
-	require.Equal(t, []*Lease{alive}, found.batches[0].leases)
-	for _, l := range found.over {
-		require.True(t, l.Expire(now, l.why))
-	}
+	batches, _ := b.look(time.Now())
+	require.Len(t, batches, 1, "what is still ours is renewed at once")
+	require.Equal(t, []*Lease{alive}, batches[0].leases)
+	require.Eventually(t, func() bool { return b.reason(short) != nil && b.reason(long) != nil }, 5*time.Second, time.Millisecond)
+	require.ErrorIs(t, b.reason(short), errs.ErrLost)
+	require.ErrorIs(t, b.reason(long), errs.ErrLost)
+	require.Equal(t, 1, b.Len())
 }
 
 // A lease that outlives the suspension ends by the wall clock, too, also one that isn't renewed and was far
 // from its end.
 func TestFixedLeaseOutlivesASuspension(t *testing.T) {
 	b := &bench{tasks: task.NewGroup()}
-	b.Watchdog = makeWatchdog(Config{Lease: leaseTime, Batch: 100, Renew: renewed, Tasks: b.tasks, Log: slog.New(slog.DiscardHandler)})
+	b.Watchdog = withoutGoroutine(Config{Lease: leaseTime, Batch: 100, Renew: renewed, Tasks: b.tasks, Log: slog.New(slog.DiscardHandler)})
 	defer b.close()
 	began := time.Now()
 	ring := func(lasts time.Duration) *Lease {
@@ -75,8 +88,11 @@ func TestFixedLeaseOutlivesASuspension(t *testing.T) {
 	const slept = 7 * time.Second
 	now := suspended(began.Add(time.Second/4), slept)
 	alarm := near.alarm
-	require.Empty(t, b.look(now).over)
+	b.look(now)
+	require.False(t, near.Ended(now))
+	b.Watchdog.mu.Lock()
 	require.NotSame(t, alarm, near.alarm, "it would ring late")
+	b.Watchdog.mu.Unlock()
 	require.Less(t, near.Left(now), leaseTime/4-slept)
 	require.Nil(t, far.alarm)
 	b.look(suspended(began.Add(2*leaseTime-b.period), slept)) // as the plan is

@@ -19,7 +19,8 @@
 //
 // The end of a lease doesn't depend on any of that. When it is near, the watchdog sets a
 // timer for this lease alone. At least once a second it also checks whether the wall
-// clock has run ahead, as after a suspension of the machine.
+// clock has run ahead, as after a suspension of the machine. Then it sets the
+// timers anew. Only such a timer ends a lease that runs out.
 //
 // # Who owns which fact
 //

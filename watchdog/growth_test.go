@@ -38,7 +38,7 @@ func renewAll(t *testing.T, n int) time.Duration {
 	tasks := task.NewGroup()
 	defer tasks.Wait()
 	defer tasks.Stop()
-	w := makeWatchdog(Config{Lease: leaseTime, Batch: 100, Tasks: tasks, Log: slog.New(slog.DiscardHandler), Renew: renewed})
+	w := withoutGoroutine(Config{Lease: leaseTime, Batch: 100, Tasks: tasks, Log: slog.New(slog.DiscardHandler), Renew: renewed})
 	asked := time.Now().Add(-w.period - w.tick)
 	w.began = asked
 	var k keeper
@@ -50,7 +50,8 @@ func renewAll(t *testing.T, n int) time.Duration {
 		w.Keep(all[i])
 	}
 	began := time.Now()
-	for _, b := range w.look(began).batches {
+	batches, _ := w.look(began)
+	for _, b := range batches {
 		w.renew(b) // and all that follow it
 	}
 	took := time.Since(began)

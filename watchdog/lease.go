@@ -99,11 +99,7 @@ func (l *Lease) Present() (asked time.Time, d time.Duration) {
 }
 
 // Passed reports whether now is past the deadline on either clock.
-func (l *Lease) Passed(now time.Time) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return passed(l.deadline, now)
-}
+func (l *Lease) Passed(now time.Time) bool { return passed(l.Deadline(), now) }
 
 // Ended reports whether the lease is over, or now is past its deadline.
 func (l *Lease) Ended(now time.Time) bool {

@@ -29,11 +29,8 @@ type id struct {
 
 // server has what is to be renewed on one server in one way.
 type server struct {
-	waiting []*batch
-	// flying are the batches that wait for an answer, and stuck is how many of them have
-	// waited for too long.
-	flying []*batch
-	stuck  int
+	waiting []*Lease // for a place in flight
+	flying  map[*batch]bool
 }
 
 // batch is one call of Renew.
@@ -42,7 +39,6 @@ type batch struct {
 	leases []*Lease
 	sent   time.Time
 	until  time.Time // an answer should have come by then
-	stuck  bool      // none did
 }
 
 func (w *Watchdog) idOf(l *Lease) id {
@@ -53,66 +49,44 @@ func (w *Watchdog) idOf(l *Lease) id {
 	return name
 }
 
-func (w *Watchdog) serverOf(l *Lease) *server {
-	name := w.idOf(l)
-	s := w.servers[name]
-	if s == nil {
-		s = &server{}
-		w.servers[name] = s
-	}
-	return s
-}
-
-// room is how many leases the last batch of a server can still take.
+// room is how many more leases it takes to fill the last batch of those that wait.
 func (w *Watchdog) room(s *server) int {
-	if len(s.waiting) == 0 {
-		return 0
-	}
-	return w.cfg.Batch - len(s.waiting[len(s.waiting)-1].leases)
+	return (w.cfg.Batch - len(s.waiting)%w.cfg.Batch) % w.cfg.Batch
 }
 
-// enqueue has a lease renewed as soon as there is a place in flight.
-func (w *Watchdog) enqueue(s *server, l *Lease) {
-	if w.room(s) == 0 {
-		s.waiting = append(s.waiting, &batch{server: s})
+// hasPlace reports whether another batch may be sent.
+func (s *server) hasPlace(now time.Time) bool {
+	stuck := 0
+	for b := range s.flying {
+		if !now.Before(b.until) {
+			stuck++
+		}
 	}
-	last := s.waiting[len(s.waiting)-1]
-	last.leases = append(last.leases, l)
-	w.kept[l.place-1].due = never
+	return len(s.flying)-min(stuck, maxStuck) < maxInFlight
 }
 
 // start returns the next batch that is to be sent; nil if there is none, or no place in flight.
 func (w *Watchdog) start(s *server, now time.Time) *batch {
-	for len(s.waiting) > 0 && len(s.flying)-s.stuck < maxInFlight {
-		b := s.waiting[0]
-		s.waiting = s.waiting[1:]
-		b.leases = slices.DeleteFunc(b.leases, func(l *Lease) bool { return l.place == 0 }) // stopped since
-		if len(b.leases) == 0 {
+	for len(s.waiting) > 0 && s.hasPlace(now) {
+		n := min(len(s.waiting), w.cfg.Batch)
+		leases := slices.DeleteFunc(s.waiting[:n:n], func(l *Lease) bool { return l.place == 0 }) // stopped since
+		s.waiting = s.waiting[n:]
+		if len(leases) == 0 {
 			continue
 		}
 		left := w.period // of the shortest lease, a quarter of which it is given
-		for _, l := range b.leases {
+		for _, l := range leases {
 			left = min(left, l.Left(now))
 		}
-		b.sent, b.until = now, now.Add(max(left/4, w.tick))
-		for _, l := range b.leases {
+		b := &batch{server: s, leases: leases, sent: now, until: now.Add(max(left/4, w.tick))}
+		for _, l := range leases {
 			l.sent++
 			w.plan(l, b.until) // another try if this one isn't answered by then
 		}
-		s.flying = append(s.flying, b)
+		s.flying[b] = true
 		return b
 	}
 	return nil
-}
-
-// giveUpPlaces lets others go before the batches that got no answer.
-func (s *server) giveUpPlaces(now time.Time) {
-	for _, b := range s.flying {
-		if !b.stuck && !now.Before(b.until) && s.stuck < maxStuck {
-			b.stuck = true
-			s.stuck++
-		}
-	}
 }
 
 // renew sends a batch, and then others to the same server for as long as some wait.
@@ -124,9 +98,8 @@ func (w *Watchdog) renew(b *batch) {
 
 // land takes in the results of a batch, and returns the next one.
 func (w *Watchdog) land(b *batch, results []Result) *batch {
-	var lost []*Lease
 	var failed error
-	var told []int // of those that are still watched
+	watched := make([]int, 0, len(b.leases)) // indexes of the leases that still are
 	w.mu.Lock()
 	now := time.Now()
 	for i, l := range b.leases {
@@ -134,9 +107,7 @@ func (w *Watchdog) land(b *batch, results []Result) *batch {
 		if l.place == 0 {
 			continue // stopped or over since
 		}
-		if w.cfg.Observe != nil {
-			told = append(told, i)
-		}
+		watched = append(watched, i)
 		switch r := results[i]; r.Verdict {
 		case Renewed:
 			l.lastErr, r.Asked = nil, cmp.Or(r.Asked, b.sent)
@@ -148,7 +119,6 @@ func (w *Watchdog) land(b *batch, results []Result) *batch {
 			w.plan(l, at)
 		case Gone:
 			w.dropLocked(l)
-			lost = append(lost, l)
 		default:
 			l.lastErr, failed = r.Err, r.Err
 			if l.sent == 0 {
@@ -156,35 +126,21 @@ func (w *Watchdog) land(b *batch, results []Result) *batch {
 			}
 		}
 	}
-	s := b.server
-	i := slices.Index(s.flying, b)
-	s.flying = slices.Delete(s.flying, i, i+1)
-	var next *batch
-	if b.stuck {
-		s.stuck--
-	} else {
-		next = w.start(s, now)
-	}
+	delete(b.server.flying, b)
+	next := w.start(b.server, now)
 	w.mu.Unlock()
 
 	if failed != nil && !errors.Is(failed, errs.ErrClosed) {
 		w.cfg.Log.Warn("holdfast: renewal failed, trying again", "names", len(b.leases), "cause", failed)
 	}
-	for _, i := range told {
-		w.cfg.Observe(b.leases[i], results[i])
-	}
-	for _, l := range lost {
-		const why = "the key is gone or belongs to another owner"
-		l.Lose(fmt.Errorf("%w: %s: %s", errs.ErrLost, errs.Quote(l.Name), why))
+	for _, i := range watched {
+		l, r := b.leases[i], results[i]
+		if w.cfg.Observe != nil {
+			w.cfg.Observe(l, r)
+		}
+		if r.Verdict == Gone {
+			l.Lose(fmt.Errorf("%w: %s: the key is gone or belongs to another owner", errs.ErrLost, errs.Quote(l.Name)))
+		}
 	}
 	return next
-}
-
-// whyEnded is what the holder of a lease is told that ran out.
-func whyEnded(l *Lease) error {
-	why := l.RanOut()
-	if l.lastErr != nil {
-		why = fmt.Errorf("%w; the last renewal failed: %w", why, l.lastErr)
-	}
-	return why
 }

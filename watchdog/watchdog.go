@@ -70,7 +70,6 @@ type Watchdog struct {
 	// asleepUntil is when the goroutine looks next; an earlier appointment
 	// has to wake it. Zero: it is awake, and will look before it sleeps.
 	asleepUntil time.Time
-	next        time.Duration // the earliest due that was planned during a look
 	lastLook    time.Time
 }
 
@@ -81,21 +80,15 @@ type kept struct {
 	due time.Duration // since the watchdog began
 }
 
-// never is due when something else sees to a lease: its alarm, or the batch in which it waits.
+// never is due when something else sees to a lease: its alarm, or the queue in which it waits.
 const never = math.MaxInt64
 
 // New starts a watchdog.
 func New(cfg Config) *Watchdog {
-	w := makeWatchdog(cfg)
-	cfg.Tasks.Go(w.run)
-	return w
-}
-
-func makeWatchdog(cfg Config) *Watchdog {
 	cfg.Lease, cfg.Batch = cmp.Or(cfg.Lease, 30*time.Second), cmp.Or(cfg.Batch, 100)
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	period := cfg.Lease / 3
-	return &Watchdog{
+	w := &Watchdog{
 		cfg:     cfg,
 		period:  period,
 		tick:    max(period/ticksPerPeriod, time.Millisecond),
@@ -103,6 +96,8 @@ func makeWatchdog(cfg Config) *Watchdog {
 		wake:    make(chan struct{}, 1),
 		servers: make(map[id]*server),
 	}
+	cfg.Tasks.Go(w.run)
+	return w
 }
 
 // Keep watches l from now on: its deadline, and its renewals if its Renew
@@ -122,13 +117,10 @@ func (w *Watchdog) keepLocked(l *Lease) {
 	w.used = true
 	w.kept = append(w.kept, kept{l, never})
 	l.place = len(w.kept)
-	switch now := time.Now(); {
-	case l.Renew != nil:
+	if l.Renew == nil {
+		w.attend(l, time.Now())
+	} else {
 		w.plan(l, w.nextRenewal(l))
-	case w.watchEnd(l, now):
-		w.wakeBefore(now.Add(longestSleep)) // the wall clock may run ahead of the alarm
-	default:
-		w.plan(l, now.Add(l.Left(now)-w.period))
 	}
 }
 
@@ -140,8 +132,7 @@ func (w *Watchdog) nextRenewal(l *Lease) time.Time {
 
 // plan notes when a lease is to be looked at.
 func (w *Watchdog) plan(l *Lease, at time.Time) {
-	due := at.Sub(w.began)
-	w.kept[l.place-1].due, w.next = due, min(w.next, due)
+	w.kept[l.place-1].due = at.Sub(w.began)
 	w.wakeBefore(at)
 }
 
@@ -171,10 +162,7 @@ func (w *Watchdog) dropLocked(l *Lease) {
 		w.kept = w.kept[:last]
 		l.place = 0
 	}
-	if l.alarm != nil {
-		l.alarm.Stop()
-		l.alarm = nil
-	}
+	l.stopAlarm()
 }
 
 // Reschedule looks at l's deadline again after it was moved.
@@ -192,29 +180,4 @@ func (w *Watchdog) Len() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return len(w.kept)
-}
-
-func (w *Watchdog) run() {
-	timer := time.NewTimer(longestSleep)
-	defer timer.Stop()
-	for {
-		todo := w.look(time.Now())
-		for _, b := range todo.batches {
-			if !w.cfg.Tasks.Go(func() { w.renew(b) }) {
-				return
-			}
-		}
-		for _, l := range todo.over {
-			if !l.Expire(time.Now(), l.why) {
-				w.Keep(l.Lease) // extended in this moment
-			}
-		}
-		timer.Reset(todo.sleep)
-		select {
-		case <-w.cfg.Tasks.Context().Done():
-			return
-		case <-w.wake:
-		case <-timer.C:
-		}
-	}
 }
