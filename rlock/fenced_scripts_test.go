@@ -127,9 +127,7 @@ func TestSpinScriptsPublishNothing(t *testing.T) {
 	t.Cleanup(func() { _ = heard.Close() })
 	_, err := heard.Receive(t.Context()) // confirmed
 	require.NoError(t, err)
-	pauses, err := backoff(nil)
-	require.NoError(t, err)
-	require.Nil(t, spinKind(pauses).Channel)
+	require.Nil(t, spinKind(ExponentialBackoff{}).Channel)
 	quiet := func(make func(lock.State) script.Call) func(lock.State) script.Call {
 		return func(s lock.State) script.Call {
 			s.Channel = ""

@@ -1,9 +1,18 @@
 package rlock
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/lease"
+	"github.com/holdfast-go/holdfast/internal/owner"
+	"github.com/holdfast-go/holdfast/internal/script"
 )
 
 // MultiLock is several locks as one, all or nothing: Redisson's RedissonMultiLock.
@@ -33,25 +42,43 @@ import (
 // lock may have.
 type MultiLock struct {
 	together // its members stand in the order in which they are taken
-	resume   resumeFunc
 }
 
 var _ Locker = (*MultiLock)(nil)
 
 // NewMultiLock makes a multi lock. Users call Client.MultiLock: resume is its Resume.
 func NewMultiLock(resume func(ctx context.Context, handle string, opts ...Option) (*Hold, error), locks ...Locker) *MultiLock {
-	l := &MultiLock{together{name: joinNames(locks)}, resume}
+	l := &MultiLock{together{resume: resume}}
+	l.setMembers(locks)
 	if len(locks) == 0 {
 		l.err = errs.Invalid("a multi lock was made of no locks: give it one or more")
-	}
-	if l.err == nil {
-		l.members, l.err = locate(locks)
 	}
 	if l.err == nil {
 		l.members, l.err = arrange(l.members)
 	}
 	l.need = len(l.members)
 	return l
+}
+
+// arrange returns the members in the order in which every process takes them, each lock
+// once.
+func arrange(ms []member) ([]member, error) {
+	var once []member
+	for _, m := range ms {
+		if slices.ContainsFunc(once, func(o member) bool {
+			return m.Client != o.Client && m.Key == o.Key && m.Server == o.Server && m.DB == o.DB
+		}) {
+			return nil, errs.Invalid("lock %s was given twice, by two clients of one server: they are two owners, of whom the second would wait for the first for ever; use one client", errs.Quote(m.Name()))
+		}
+		if !slices.ContainsFunc(once, m.isSame) {
+			once = append(once, m)
+		}
+	}
+	slices.SortStableFunc(once, func(a, b member) int {
+		return cmp.Or(strings.Compare(a.Name(), b.Name()), strings.Compare(a.Server, b.Server),
+			strings.Compare(b.Kind, a.Kind)) // write before read: the writer may read
+	})
+	return once, nil
 }
 
 // Lock waits until it has all members or ctx ends, also while Redis doesn't answer;
@@ -81,4 +108,150 @@ func (l *MultiLock) TryLock(ctx context.Context, opts ...Option) (*Hold, error) 
 // fn's, joined with that of the release if there is one.
 func (l *MultiLock) Do(ctx context.Context, fn func(ctx context.Context) error, opts ...Option) error {
 	return do(ctx, l, fn, opts)
+}
+
+// Nobody waits while holding something, so that two multi locks can't wait for each other.
+// A caller that is refused a member releases what it has, waits for that member alone,
+// keeps it, and asks for the others once more without waiting. Two that go on taking each
+// other's members this way part at random: a caller that is refused again soon after a wait
+// pauses for a random while, longer each time. And all ask in the same order, so that of
+// those who begin together the first member decides, and one of them gets on.
+
+// taking is a call of a multi lock, and what its present round has taken.
+type taking struct {
+	call
+	members []member
+	holds   []*Hold   // by member; nil: not taken
+	last    *Hold     // the latest of them: its context is inside all
+	since   time.Time // when the first of them was taken
+}
+
+func (l *MultiLock) acquire(ctx context.Context, opts []Option, forever bool) (*Hold, error) {
+	c, err := l.newCall(ctx, opts, forever)
+	if err != nil {
+		return nil, err
+	}
+	l.sweep(ctx)
+	ranOut, refused := 0, -1
+	for round := 0; ; round++ {
+		t := &taking{call: c, members: l.members, holds: make([]*Hold, len(l.members))}
+		if refused, err = t.round(refused); err == nil {
+			s := &several{of: &l.together, members: t.holds, from: ctx, inside: t.last.Context, fixed: c.LeaseSet}
+			return l.handOut(s, c.Options), nil
+		}
+		if c.LeaseSet && errors.Is(err, errs.ErrLost) {
+			ranOut++
+			if refused < 0 {
+				err = fmt.Errorf("%w; the lease of %v was used up, or its key gone, before all members were taken: all were released, choose a longer one", err, c.Lease)
+			}
+		}
+		taken := slices.DeleteFunc(t.holds, func(h *Hold) bool { return h == nil })
+		if undo := c.undo(taken...); undo != nil { // it may go on so: the caller has to know
+			return nil, errors.Join(l.explain(ctx, refused, err), undo)
+		}
+		mayPass := errors.Is(err, errs.ErrLost) || errors.Is(err, errs.ErrNotAcquired) || script.Temporary(err)
+		if !mayPass || ctx.Err() != nil || !c.waits || c.isLate() || ranOut == tries {
+			return nil, l.explain(ctx, refused, err)
+		}
+		if round > 0 {
+			c.pause(t.longest(round))
+		}
+	}
+}
+
+// round waits for the first member, unless that is -1, and then tries the others. After an error it
+// returns which member refused, or -1 if what was taken ended too early.
+func (t *taking) round(first int) (refused int, err error) {
+	if first >= 0 {
+		if err := t.add(first, true); err != nil {
+			return first, err
+		}
+	}
+	for i := range t.members {
+		if i == first {
+			continue
+		}
+		if err := t.add(i, false); err != nil {
+			if t.last != nil && t.ctx.Err() == nil && t.last.Context().Err() != nil {
+				return -1, context.Cause(t.last.Context())
+			}
+			return i, err
+		}
+	}
+	if err := t.align(); err != nil {
+		return -1, err
+	}
+	for _, h := range t.holds {
+		if !isAlive(h) {
+			return -1, cmp.Or(context.Cause(h.Context()), errs.ErrLost)
+		}
+	}
+	return -1, nil
+}
+
+// add takes a member, from inside those that are taken already.
+func (t *taking) add(i int, wait bool) error {
+	h, err := t.take(inner(t.ctx, t.last), t.members[i], wait)
+	if err != nil {
+		return err
+	}
+	if t.last == nil {
+		t.since = time.Now()
+	}
+	t.holds[i], t.last = h, h
+	return nil
+}
+
+// inner returns a context inside h, if there is one, for a caller that took it with ctx. An explicit
+// owner stays what it is: each member then lets it in again.
+func inner(ctx context.Context, h *Hold) context.Context {
+	if h == nil {
+		return ctx
+	}
+	if t := owner.From(ctx); t != nil {
+		return owner.WithInner(h.Context(), t)
+	}
+	return h.Context()
+}
+
+// align has a fixed lease end for all members when it does for the last one that was taken:
+// it counts from there.
+func (t *taking) align() error {
+	if !t.LeaseSet {
+		return nil
+	}
+	end, margin := t.last.ExpiresAt(), lease.Margin(t.Lease)
+	older := slices.DeleteFunc(slices.Clone(t.holds), func(h *Hold) bool { return end.Sub(h.ExpiresAt()) <= margin })
+	return lossFirst(forEach(len(older), func(i int) error { return older[i].Extend(t.ctx, time.Until(end)+margin) }))
+}
+
+// explain is the error of a call that ends with that of a member.
+func (l *MultiLock) explain(ctx context.Context, refused int, err error) error {
+	taken, isTaken := errors.AsType[*errs.NotAcquiredError](err)
+	switch {
+	case ctx.Err() != nil:
+		return l.errLeft(ctx, "lock", err)
+	case isTaken && len(l.members) > 1:
+		return fmt.Errorf("%w, by its member %s", &errs.NotAcquiredError{Name: l.name, Remaining: taken.Remaining, Holder: taken.Holder}, errs.Quote(l.members[refused].Name()))
+	case isTaken:
+		return &errs.NotAcquiredError{Name: l.name, Remaining: taken.Remaining, Holder: taken.Holder}
+	case errors.Is(err, errs.ErrNotAcquired): // a Locker of the user's own
+		return fmt.Errorf("%w: %w", &errs.NotAcquiredError{Name: l.name, Remaining: -1}, err)
+	}
+	return fmt.Errorf("holdfast: lock %s: %w", errs.Quote(l.name), err)
+}
+
+const (
+	shortPause = 2 * time.Millisecond
+	longPause  = time.Second
+)
+
+// longest is how long a caller pauses at most that was refused again right after a wait: for
+// some times as long as others have seen its members taken in vain.
+func (t *taking) longest(round int) time.Duration {
+	d := shortPause
+	if t.last != nil {
+		d = max(d, time.Since(t.since))
+	}
+	return min(d<<min(round, 3), longPause)
 }

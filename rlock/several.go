@@ -1,6 +1,7 @@
 package rlock
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,33 +13,28 @@ import (
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/task"
 	"github.com/holdfast-go/holdfast/watchdog"
 )
 
 // several is the inside of a Hold that is made of others: the members of a multi lock,
 // or of a quorum.
 type several struct {
-	name    string
-	need    int                    // so many of the members have to be held
-	members []*Hold                // not empty
-	from    context.Context        //nolint:containedctx // with which it was taken
-	inside  func() context.Context // of the hold
-	fixed   bool                   // its lease isn't renewed
-	// perMember is how long one member may take to answer; 0: as long as it likes.
-	perMember time.Duration
-	resume    resumeFunc
-	of        *taken               // where it is noted
-	free      []context.CancelFunc // called when it is over
+	of        *together
+	members   []*Hold                   // not empty
+	from      context.Context           //nolint:containedctx // with which it was taken
+	inside    func() context.Context    // of the hold
+	fixed     bool                      // its lease isn't renewed
+	perMember time.Duration             // one member may take so long to answer; 0: as long as it likes
+	free      []context.CancelCauseFunc // called when it is over
 
 	mu    sync.Mutex
 	begun bool  // somebody releases it, or detaches it
 	ended error // what came of that
 }
 
-var _ hold.Impl = (*several)(nil)
-
 // Name implements hold.Impl.
-func (s *several) Name() string { return s.name }
+func (s *several) Name() string { return s.of.name }
 
 // Context implements hold.Impl.
 func (s *several) Context() context.Context { return s.inside() }
@@ -56,13 +52,21 @@ func (s *several) ExpiresAt() time.Time {
 		ends[i] = h.ExpiresAt()
 	}
 	slices.SortFunc(ends, func(a, b time.Time) int { return b.Compare(a) })
-	if end := ends[s.need-1]; end.After(time.Now()) {
+	if end := ends[s.of.need-1]; end.After(time.Now()) {
 		return end
 	}
 	return time.Time{}
 }
 
 func isAlive(h *Hold) bool { return h.ExpiresAt().After(time.Now()) }
+
+// isGone reports whether none of its members is held.
+func (s *several) isGone() bool { return !slices.ContainsFunc(s.members, isAlive) }
+
+// ranOut reports whether it has a fixed lease that is over.
+func (s *several) ranOut() bool {
+	return s.fixed && errors.As(context.Cause(s.Context()), new(*watchdog.RanOutError))
+}
 
 // over returns why too few members are held, or nil.
 func (s *several) over() error {
@@ -89,11 +93,11 @@ func (s *several) begin() error {
 	reason := errs.GivenBack
 	switch {
 	case errors.Is(s.ended, errs.ErrClosed):
-		return fmt.Errorf("%w: the hold of %s ended with it", errs.ErrClosed, errs.Quote(s.name))
+		return fmt.Errorf("%w: the hold of %s ended with it", errs.ErrClosed, errs.Quote(s.Name()))
 	case errors.Is(s.ended, errs.ErrLost):
 		reason = errs.Lost
 	}
-	return &errs.NotHeldError{Name: s.name, Reason: reason}
+	return &errs.NotHeldError{Name: s.Name(), Reason: reason}
 }
 
 // end notes what came of it.
@@ -101,9 +105,11 @@ func (s *several) end(err error) {
 	s.mu.Lock()
 	s.ended = err
 	s.mu.Unlock()
-	s.of.drop(s)
+	s.of.mu.Lock()
+	s.of.holds = slices.DeleteFunc(s.of.holds, func(o *several) bool { return o == s })
+	s.of.mu.Unlock()
 	for _, free := range s.free {
-		free()
+		free(nil)
 	}
 }
 
@@ -118,16 +124,206 @@ func (s *several) Unlock(ctx context.Context) error {
 
 // release is Unlock for the caller that has begun it.
 func (s *several) release(ctx context.Context) error {
-	ctx, done := outlast(ctx, s.perMember)
-	defer done()
-	err := verdict(s.need, releaseAll(ctx, s.members))
+	each := outlast(ctx, s.perMember, len(s.members), func(ctx context.Context, i int) error { return s.members[i].Unlock(ctx) })
+	err := verdict(s.of.need, each)
 	s.end(err)
 	return err
 }
 
+// Extend implements hold.Impl.
+func (s *several) Extend(ctx context.Context, d time.Duration) error {
+	if err := s.over(); err != nil {
+		return err
+	}
+	ctx, cancel := within(ctx, s.perMember)
+	defer cancel()
+	return verdict(s.of.need, forEach(len(s.members), func(i int) error { return s.members[i].Extend(ctx, d) }))
+}
+
+// StayFor implements hold.Impl.
+func (s *several) StayFor(d time.Duration) error {
+	return verdict(s.of.need, forEach(len(s.members), func(i int) error { return s.members[i].impl.StayFor(d) }))
+}
+
+// Detachable implements hold.Impl.
+func (s *several) Detachable() error {
+	s.of.sweep(context.Background())
+	if err := s.over(); err != nil {
+		return err
+	}
+	client, _, _ := strings.Cut(s.Owner(), ":")
+	for _, h := range s.members {
+		if !strings.HasPrefix(h.Owner(), client+":") {
+			return errs.Invalid("hold of %s can't be detached: its members belong to several clients, and a handle is resumed by one", errs.Quote(s.Name()))
+		}
+		if err := h.impl.Detachable(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Detach implements hold.Impl: it detaches the members, under one handle.
+func (s *several) Detach() (string, error) {
+	if err := s.Detachable(); err != nil {
+		if s.over() != nil && s.begin() == nil { // a member is lost: nobody has a use for the others
+			_ = s.release(context.Background())
+		}
+		return "", err
+	}
+	if err := s.begin(); err != nil {
+		return "", err
+	}
+	handles := make([]string, len(s.members))
+	err := errors.Join(forEach(len(handles), func(i int) (err error) {
+		handles[i], err = s.members[i].Detach()
+		return err
+	})...)
+	if err == nil {
+		s.end(nil)
+		return hold.Handle{Kind: hold.MultiKind, Name: []byte(s.Name()), Members: handles}.String(), nil
+	}
+	undone := forEach(len(handles), func(i int) (err error) {
+		h := s.members[i]
+		if handles[i] != "" { // it was detached a moment ago
+			if h, err = s.of.resume(context.Background(), handles[i]); err != nil {
+				return err
+			}
+		}
+		return h.Unlock(context.Background())
+	})
+	err = fmt.Errorf("holdfast: detach %s: the hold is over: %w", errs.Quote(s.Name()), errors.Join(err, joinExcept(undone, errs.ErrNotHeld)))
+	s.end(err)
+	return "", err
+}
+
+// PutBack implements hold.Impl. A member for which that fails is released: nobody else
+// would do it.
+func (s *several) PutBack(handle string) error {
+	all, err := hold.ParseHandle(handle)
+	if err := cmp.Or(s.begin(), err); err != nil {
+		return err
+	}
+	err = errors.Join(forEach(len(s.members), func(i int) error {
+		err := s.members[i].impl.PutBack(all.Members[i])
+		if err != nil {
+			if undo := s.members[i].Unlock(context.Background()); !errors.Is(undo, errs.ErrNotHeld) {
+				err = errors.Join(err, undo)
+			}
+		}
+		return err
+	})...)
+	s.end(err)
+	return err
+}
+
+// resumeFunc takes up a detached hold: it is Client.Resume.
+type resumeFunc = func(ctx context.Context, handle string, opts ...Option) (*Hold, error)
+
+// ResumeMulti takes up the detached hold of a multi lock, member by member. Users call
+// Client.Resume, which is also what takes up a member.
+func ResumeMulti(ctx context.Context, c *hold.Services, handle string, resume resumeFunc, opts ...Option) (*Hold, error) {
+	all, err := hold.ParseHandle(handle)
+	if err != nil {
+		return nil, err
+	}
+	name := string(all.Name)
+	o, err := hold.Collect(opts)
+	if err != nil {
+		return nil, err
+	}
+	if o.AtLeast > 0 { // it counts once all are taken up
+		opts = append(slices.Clip(opts), MayStay(o.AtLeast))
+	}
+	free, err := c.TakeHandle(ctx, "resume", name, handle)
+	if err != nil {
+		return nil, err
+	}
+	s := &several{of: &together{name: name, need: len(all.Members), resume: resume}, from: ctx, fixed: o.LeaseSet}
+	var last *Hold
+	var lost error
+	for _, one := range all.Members {
+		switch h, err := resume(inner(ctx, last), one, opts...); {
+		case err == nil:
+			s.members, last = append(s.members, h), h
+		case errors.Is(err, errs.ErrNotHeld):
+			lost = err // nobody has a use for the others now
+		default:
+			undo := func() {
+				defer free()
+				var err error
+				if lost == nil {
+					err = s.PutBack(handle)
+				} else {
+					err = errors.Join(releaseAll(context.Background(), s.members)...)
+				}
+				if err != nil {
+					c.Log.Warn("holdfast: a hold that was to be resumed can't be any more", "name", name, "cause", err)
+				}
+			}
+			if !c.Tasks.Go(undo) {
+				undo()
+			}
+			return nil, errors.Join(err, lost)
+		}
+	}
+	defer free()
+	if lost != nil {
+		return nil, errors.Join(fmt.Errorf("holdfast: resume %s: %w", errs.Quote(name), lost), errors.Join(releaseAll(ctx, s.members)...))
+	}
+	s.inside = last.Context
+	return s.of.handOut(s, o), nil
+}
+
+// forEach runs f for 0 to n-1, all at once, and returns the errors when the last one has
+// returned.
+func forEach(n int, f func(i int) error) []error { return task.Each(n, n, f) }
+
 // releaseAll releases holds, all at once, whatever becomes of the others.
 func releaseAll(ctx context.Context, holds []*Hold) []error {
 	return forEach(len(holds), func(i int) error { return holds[i].Unlock(ctx) })
+}
+
+// within bounds ctx by the time that one member is given, unless that is 0.
+func within(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
+	if d == 0 {
+		return ctx, func() {}
+	}
+	return context.WithTimeoutCause(ctx, d, script.ErrPatience)
+}
+
+// outlast is forEach for what may end a hold that ctx comes from: that doesn't cut f short. All else
+// that ends ctx does. f has perMember at most, unless that is 0, and has it also if ctx has ended
+// already: releasing takes its own time.
+func outlast(ctx context.Context, perMember time.Duration, n int, f func(ctx context.Context, i int) error) []error {
+	if ctx == nil { // releasing should not fail over that
+		ctx = context.Background()
+	}
+	kept := ctx
+	switch {
+	case ctx.Err() != nil && perMember > 0:
+		kept = context.WithoutCancel(ctx)
+	case ctx.Done() != nil && ctx.Err() == nil:
+		free, end := context.WithCancelCause(context.WithoutCancel(ctx))
+		defer end(nil)
+		stop := context.AfterFunc(ctx, func() {
+			why := context.Cause(ctx)
+			byHold := errors.Is(why, errs.ErrReleased) || errors.Is(why, errs.ErrLost)
+			if !byHold && !errors.Is(ctx.Err(), context.DeadlineExceeded) { // kept has that deadline, too
+				end(why)
+			}
+		})
+		defer stop()
+		kept = free
+		if deadline, ok := ctx.Deadline(); ok {
+			timed, cancel := context.WithDeadline(kept, deadline)
+			defer cancel()
+			kept = timed
+		}
+	}
+	kept, cancel := within(kept, perMember)
+	defer cancel()
+	return forEach(n, func(i int) error { return f(kept, i) })
 }
 
 // verdict is the outcome of something that was done to each member: a success if it was
@@ -167,77 +363,10 @@ func lossFirst(each []error) error {
 	return errors.Join(slices.SortedStableFunc(slices.Values(each), func(a, b error) int { return rank(a) - rank(b) })...)
 }
 
-// Extend implements hold.Impl.
-func (s *several) Extend(ctx context.Context, d time.Duration) error {
-	if err := s.over(); err != nil {
-		return err
+// joinExcept joins the errors that match none of the harmless ones.
+func joinExcept(each []error, harmless ...error) error {
+	for _, target := range harmless {
+		each = slices.DeleteFunc(each, func(err error) bool { return errors.Is(err, target) })
 	}
-	if s.perMember > 0 {
-		bound, cancel := context.WithTimeoutCause(ctx, s.perMember, script.ErrPatience)
-		defer cancel()
-		ctx = bound
-	}
-	return verdict(s.need, forEach(len(s.members), func(i int) error { return s.members[i].Extend(ctx, d) }))
-}
-
-// StayFor implements hold.Impl.
-func (s *several) StayFor(d time.Duration) error {
-	return verdict(s.need, forEach(len(s.members), func(i int) error { return s.members[i].impl.StayFor(d) }))
-}
-
-// ranOut reports whether its lease is over, or nothing of it is left. If it is renewed,
-// what is left has to be released.
-func (s *several) ranOut() bool {
-	if s.fixed {
-		if _, ranOut := errors.AsType[*watchdog.RanOutError](context.Cause(s.Context())); ranOut {
-			return true
-		}
-	}
-	return !slices.ContainsFunc(s.members, isAlive)
-}
-
-// outlast returns ctx without the end of a hold that it comes from: whoever releases that
-// hold with its own context isn't to be cut short by that. All else that ends ctx ends the
-// result, too. The result lasts within at most, unless that is 0, also if ctx has ended already:
-// releasing takes its own time.
-func outlast(ctx context.Context, within time.Duration) (context.Context, context.CancelFunc) {
-	if ctx == nil { // releasing should not fail over that
-		ctx = context.Background()
-	}
-	kept := ctx
-	var ends []func()
-	switch {
-	case ctx.Err() != nil && within > 0:
-		kept = context.WithoutCancel(ctx)
-	case ctx.Done() != nil && ctx.Err() == nil:
-		timed := context.WithoutCancel(ctx)
-		if deadline, ok := ctx.Deadline(); ok {
-			bound, free := context.WithDeadline(timed, deadline)
-			timed, ends = bound, append(ends, free)
-		}
-		inner, end := context.WithCancelCause(timed)
-		stop := context.AfterFunc(ctx, func() {
-			why := context.Cause(ctx)
-			byHold := errors.Is(why, errs.ErrReleased) || errors.Is(why, errs.ErrLost)
-			if !byHold && !errors.Is(ctx.Err(), context.DeadlineExceeded) { // kept has that deadline, too
-				end(why)
-			}
-		})
-		kept, ends = inner, append(ends, func() { stop() }, func() { end(nil) })
-	}
-	if within > 0 {
-		bound, free := context.WithTimeoutCause(kept, within, script.ErrPatience)
-		kept, ends = bound, append(ends, free)
-	}
-	return kept, func() {
-		for _, end := range ends {
-			end()
-		}
-	}
-}
-
-// clientOf is the client of a hold, as its owner tells.
-func clientOf(h *Hold) string {
-	id, _, _ := strings.Cut(h.Owner(), ":")
-	return id
+	return errors.Join(each...)
 }

@@ -6,11 +6,15 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"reflect"
 	"slices"
+	"strings"
+	"sync"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
+	"github.com/holdfast-go/holdfast/internal/owner"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
 )
@@ -22,8 +26,50 @@ type together struct {
 	members   []member
 	need      int
 	perMember time.Duration // one member may take so long to answer; 0: as long as it likes
+	resume    resumeFunc    // nil for a quorum
 	err       error         // told at the first call
-	taken     taken
+
+	mu sync.Mutex
+	// holds are those that it has handed out, the latest last. An Unlock by the lock must not choose
+	// member by member: another acquisition may be in flight, or have other members, and the latest
+	// hold of each member would be parts of two.
+	holds  []*several
+	enough int // so many there may be before those that ran out are looked for
+}
+
+// member is one lock of a multi lock or a quorum.
+type member struct {
+	Locker
+	hold.Site // empty for a Locker of the user's own
+}
+
+func (l *single) site() hold.Site { return l.m.Site() }
+
+// isSame reports whether two members are one lock.
+func (m member) isSame(o member) bool {
+	v := reflect.ValueOf(m.Locker)
+	if v.Type() != reflect.TypeOf(o.Locker) || m.Site != o.Site {
+		return false
+	}
+	return m.Client != "" || v.Comparable() && m.Locker == o.Locker
+}
+
+// setMembers makes members of the Lockers that a user gave, and a name of their names.
+func (l *together) setMembers(locks []Locker) {
+	var names []string
+	for i, given := range locks {
+		if errs.IsNil(given) {
+			l.err = cmp.Or(l.err, errs.Invalid("lock number %d of several is nil: give it locks only", i+1))
+			continue
+		}
+		m := member{Locker: given}
+		if ours, ok := given.(interface{ site() hold.Site }); ok {
+			m.Site = ours.site()
+		}
+		l.members, names = append(l.members, m), append(names, m.Name())
+		l.err = cmp.Or(l.err, m.Err)
+	}
+	l.name = strings.Join(names, ",")
 }
 
 // check refuses calls that make no sense.
@@ -34,54 +80,122 @@ func (l *together) check(ctx context.Context, what string) error {
 	return l.err
 }
 
-// terms are what the options of one Lock or TryLock mean for several locks.
-type terms struct {
-	pass     []Option      // those that members are given
-	fixed    time.Duration // the lease; 0: it is renewed
-	atLeast  time.Duration // see AtLeast
-	waits    bool
-	deadline time.Time // of the wait; zero: that of the context
+// call is one call of Lock or TryLock.
+type call struct {
+	hold.Options
+	ctx       context.Context //nolint:containedctx // lives as long as the call
+	pass      []Option        // those that members are given
+	waits     bool
+	deadline  time.Time     // of the wait; zero: that of the context
+	perMember time.Duration // as that of together, but for the lease of this call
 }
 
-// termsOf checks a call and reads its options. forever: it waits unless they say otherwise.
-func (l *together) termsOf(ctx context.Context, opts []Option, forever bool) (terms, error) {
+// tries is how often a lease may be used up before enough members are taken.
+const tries = 3
+
+// newCall checks a call and reads its options. forever: it waits unless they say otherwise.
+func (l *together) newCall(ctx context.Context, opts []Option, forever bool) (call, error) {
 	o, err := hold.Collect(opts)
-	t := terms{waits: forever && !o.WaitSet || o.Wait > 0}
+	c := call{Options: o, ctx: ctx, waits: forever && !o.WaitSet || o.Wait > 0}
 	if o.LeaseSet {
-		t.fixed, t.pass = o.Lease, []Option{Lease(o.Lease)}
+		c.pass = append(c.pass, Lease(o.Lease))
 	}
-	if o.AtLeast > 0 {
-		t.pass = append(t.pass, MayStay(o.AtLeast))
-	}
-	if !o.Later { // else it is a member itself
-		t.atLeast = o.AtLeast
+	if o.AtLeast > 0 { // it counts once all are taken
+		c.pass = append(c.pass, MayStay(o.AtLeast))
 	}
 	if o.Wait > 0 {
-		t.deadline = time.Now().Add(o.Wait)
+		c.deadline = time.Now().Add(o.Wait)
 	}
 	caller := cmp.Or(o.Caller, hold.CallerAt(3)) // behind acquire and Lock
-	t.pass = slices.Clip(caller.AddTo(t.pass))   // members may append to it, side by side
-	return t, cmp.Or(l.check(ctx, "lock"), err)
+	c.pass = slices.Clip(caller.AddTo(c.pass))   // members may append to it, side by side
+	return c, cmp.Or(l.check(ctx, "lock"), err)
 }
 
-func (t terms) isLate() bool { return !t.deadline.IsZero() && !time.Now().Before(t.deadline) }
+func (c *call) isLate() bool { return !c.deadline.IsZero() && !time.Now().Before(c.deadline) }
 
-// pause waits for a random time of up to d, or until ctx or the deadline ends it.
-func (t terms) pause(ctx context.Context, d time.Duration) {
+// pause waits for a random time of up to d, or until the context or the deadline ends it.
+func (c *call) pause(d time.Duration) {
 	d = rand.N(d)
-	if !t.deadline.IsZero() {
-		d = min(d, time.Until(t.deadline))
+	if !c.deadline.IsZero() {
+		d = min(d, time.Until(c.deadline))
 	}
-	task.Sleep(d, ctx.Done())
+	task.Sleep(d, c.ctx.Done())
+}
+
+// take asks for one member: once, or for as long as the call may wait.
+func (c *call) take(ctx context.Context, m member, wait bool) (h *Hold, err error) {
+	switch {
+	case !wait:
+		h, err = m.TryLock(ctx, c.pass...)
+	case c.deadline.IsZero():
+		h, err = m.Lock(ctx, c.pass...)
+	default:
+		h, err = m.TryLock(ctx, append(c.pass, Wait(time.Until(c.deadline)))...)
+	}
+	if err == nil && h == nil {
+		err = errs.Invalid("lock %s returned neither a hold nor an error: its Lock and TryLock return one of them", errs.Quote(m.Name()))
+	}
+	return h, err
+}
+
+// leaving is how long a caller stays whose context has ended, to send what is left to send.
+const leaving = 10 * time.Millisecond
+
+// undo releases members that were taken in vain. A release that gets no answer in time goes on by
+// itself. The error is one that asking again won't mend.
+func (c *call) undo(holds ...*Hold) error {
+	ctx, cancel := within(c.ctx, c.perMember)
+	defer cancel()
+	if ctx.Err() != nil {
+		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), leaving)
+		defer cancel()
+	}
+	return joinExcept(releaseAll(ctx, holds), errs.ErrNotHeld, errs.ErrClosed, errs.ErrUncertain)
+}
+
+// errLeft is the error of a caller whose context has ended, with the last error that it met, or
+// nil. It matches that one if it was an outage, but not if it was "taken".
+func (l *together) errLeft(ctx context.Context, what string, last error) error {
+	err := fmt.Errorf("holdfast: %s %s: %w", what, errs.Quote(l.name), script.ContextError(ctx))
+	switch {
+	case last == nil:
+		return err
+	case errors.Is(last, errs.ErrUnavailable):
+		return fmt.Errorf("%w (%w)", err, last)
+	}
+	return fmt.Errorf("%w (%v)", err, last) //nolint:errorlint // on purpose, see above
 }
 
 // handOut makes what the caller gets, once enough members are taken. A minimum time counts from here.
-func (l *together) handOut(s *several, atLeast time.Duration) *Hold {
-	if atLeast > 0 {
-		_ = s.StayFor(atLeast) // if it is lost by now, its context says so
+func (l *together) handOut(s *several, o hold.Options) *Hold {
+	if o.AtLeast > 0 && !o.Later { // later: it is a member itself
+		_ = s.StayFor(o.AtLeast) // if it is lost by now, its context says so
 	}
-	l.taken.note(s)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if len(l.holds) >= l.enough { // holds with a fixed lease may have been left to it
+		l.holds = slices.DeleteFunc(l.holds, (*several).isGone)
+		l.enough = 2*len(l.holds) + 8
+	}
+	l.holds = append(l.holds, s)
 	return &Hold{s}
+}
+
+// handedOut returns a copy of holds.
+func (l *together) handedOut() []*several {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.Clone(l.holds)
+}
+
+// sweep releases what is left of holds that ran out member by member: else a hold around
+// them would still count it, and nobody could enter again from there.
+func (l *together) sweep(ctx context.Context) {
+	for _, s := range l.handedOut() {
+		if (s.ranOut() || s.isGone()) && s.begin() == nil {
+			_ = s.release(ctx) // that it is lost, which its own Unlock says again
+		}
+	}
 }
 
 // Name is the members' names, joined by commas; that of a quorum is the one that they share, if
@@ -95,19 +209,34 @@ func (l *together) Name() string { return l.name }
 // ErrNotHeld names the members that it doesn't have, and the others are released all the same;
 // ErrNoOwner.
 func (l *together) Unlock(ctx context.Context) error {
-	if err := l.check(ctx, "unlock"); err != nil {
+	err := l.check(ctx, "unlock")
+	if err != nil {
 		return err
 	}
-	if found, err := l.taken.unlock(ctx); found {
+	l.sweep(ctx)
+	var with, around []*several // taken with ctx or further in; those that ctx comes from
+	for _, s := range slices.Backward(l.handedOut()) {
+		if owner.Within(s.from, ctx) {
+			with = append(with, s)
+		} else if owner.Within(ctx, s.Context()) {
+			around = append(around, s)
+		}
+	}
+	for _, s := range append(with, around...) {
+		if err = s.begin(); err == nil {
+			return s.release(ctx)
+		}
+	}
+	if err != nil { // others are about to release them: no part of those is ours
 		return err
 	}
-	return verdict(l.need, each(ctx, l.perMember, l.members, func(ctx context.Context, m member) error { return m.Unlock(ctx) }))
+	return verdict(l.need, outlast(ctx, l.perMember, len(l.members), func(ctx context.Context, i int) error { return l.members[i].Unlock(ctx) }))
 }
 
 // ForceUnlock opens every member whoever holds it, and reports whether one of them was held.
 // Errors: as IsLocked.
 func (l *together) ForceUnlock(ctx context.Context) (bool, error) {
-	opened, err := ask(ctx, l, "force unlock", func(ctx context.Context, m member) (bool, error) { return m.ForceUnlock(ctx) })
+	opened, err := ask(ctx, l, "force unlock", Locker.ForceUnlock)
 	return slices.Contains(opened, true), err
 }
 
@@ -115,7 +244,7 @@ func (l *together) ForceUnlock(ctx context.Context) (bool, error) {
 // whomever: one of a multi lock, or so many that no majority is free. ErrUnavailable if too few
 // members answered; else their errors.
 func (l *together) IsLocked(ctx context.Context) (bool, error) {
-	locked, err := ask(ctx, l, "look at", func(ctx context.Context, m member) (bool, error) { return m.IsLocked(ctx) })
+	locked, err := ask(ctx, l, "look at", Locker.IsLocked)
 	held := len(slices.DeleteFunc(locked, func(l bool) bool { return !l }))
 	if held > 0 && held > len(l.members)-l.need {
 		return true, nil // whatever the others are
@@ -133,68 +262,51 @@ func (l *together) IsHeld(ctx context.Context) (bool, error) {
 // HoldCount is the number of holds that ctx's owner has of as many members as needed. Errors as
 // IsHeld.
 func (l *together) HoldCount(ctx context.Context) (int, error) {
-	counts, err := ask(ctx, l, "look at", func(ctx context.Context, m member) (int, error) { return m.HoldCount(ctx) })
-	return reached(l, counts), err
+	counts, err := ask(ctx, l, "look at", Locker.HoldCount)
+	return reached(l.need, counts), err
 }
 
 // TTL is for how long as many members as needed are held unless they are renewed: 0 if it is
 // free, negative if they have no expiry. Errors as IsLocked.
 func (l *together) TTL(ctx context.Context) (time.Duration, error) {
-	// Negative, without an expiry, is the longest of all.
-	ttls, err := ask(ctx, l, "look at", func(ctx context.Context, m member) (uint64, error) {
-		d, err := m.TTL(ctx)
-		return uint64(d), err
-	})
-	return time.Duration(reached(l, ttls)), err
+	ttls, err := ask(ctx, l, "look at", Locker.TTL)
+	return reached(l.need, ttls), err
 }
 
-// reached is the largest number that as many members as needed reach, of those that answered.
-func reached[T cmp.Ordered](l *together, answers []T) (n T) {
-	if len(answers) < max(l.need, 1) {
-		return n
+// reached is the largest number that need of the answers reach. A negative one, a time without an
+// end, is the largest of all.
+func reached[T int | time.Duration](need int, answers []T) T {
+	if len(answers) < max(need, 1) {
+		return 0
 	}
-	slices.Sort(answers)
-	return answers[len(answers)-l.need]
-}
-
-// each runs f for every member at once, within the time that one is given, and returns the
-// errors. If it ends a hold that ctx comes from, that doesn't cut it short, nor does a ctx that
-// has ended before.
-func each(ctx context.Context, perMember time.Duration, members []member, f func(context.Context, member) error) []error {
-	ctx, done := outlast(ctx, perMember)
-	defer done()
-	return forEach(len(members), func(i int) error { return f(ctx, members[i]) })
+	slices.SortFunc(answers, func(a, b T) int { return cmp.Compare(uint64(b), uint64(a)) })
+	return answers[need-1]
 }
 
 // ask asks every member, and returns the answers. The error is ErrUnavailable if they are too
 // few, or else that of the members.
-func ask[T any](ctx context.Context, l *together, what string, f func(ctx context.Context, m member) (T, error)) (answered []T, err error) {
+func ask[T any](ctx context.Context, l *together, what string, question func(Locker, context.Context) (T, error)) (answers []T, err error) {
 	if err := l.check(ctx, what); err != nil {
 		return nil, err
 	}
 	if ctx.Err() != nil {
-		return nil, fmt.Errorf("holdfast: %s %s: %w", what, errs.Quote(l.name), script.ContextError(ctx))
+		return nil, l.errLeft(ctx, what, nil)
 	}
-	vals := make(chan T, len(l.members))
-	failed := each(ctx, l.perMember, l.members, func(ctx context.Context, m member) error {
-		val, err := f(ctx, m)
+	var mu sync.Mutex
+	err = verdict(l.need, outlast(ctx, l.perMember, len(l.members), func(ctx context.Context, i int) error {
+		answer, err := question(l.members[i].Locker, ctx)
 		if err == nil {
-			vals <- val
+			mu.Lock()
+			defer mu.Unlock()
+			answers = append(answers, answer)
 		}
 		return err
-	})
-	close(vals)
-	for val := range vals {
-		answered = append(answered, val)
-	}
-	err = verdict(l.need, failed)
+	}))
 	switch {
-	case err == nil:
-		return answered, nil
-	case ctx.Err() != nil:
-		err = fmt.Errorf("holdfast: %s %s: %w", what, errs.Quote(l.name), script.ContextError(ctx))
+	case err != nil && ctx.Err() != nil:
+		err = l.errLeft(ctx, what, nil)
 	case errors.Is(err, context.DeadlineExceeded), script.Temporary(err):
-		err = fmt.Errorf("%w: %s %s: %d of its %d members answered: %w", errs.ErrUnavailable, what, errs.Quote(l.name), len(answered), len(l.members), err)
+		err = fmt.Errorf("%w: %s %s: %d of its %d members answered: %w", errs.ErrUnavailable, what, errs.Quote(l.name), len(answers), len(l.members), err)
 	}
-	return answered, err
+	return answers, err
 }

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
@@ -47,44 +46,26 @@ func ParseHandle(s string) (Handle, error) {
 	return h, nil
 }
 
-// handles are those that a call of this client is about to take up.
-type handles struct {
-	mu    sync.Mutex
-	taken map[string]chan struct{} // closed when the call is over
-}
-
 // TakeHandle waits until no other call of this client is at a handle, also behind
 // a caller who left: meanwhile it looks as if somebody had taken it up for good.
 // free ends that, and must be called.
 func (s *Services) TakeHandle(ctx context.Context, what, name, text string) (free func(), err error) {
-	timer := time.NewTimer(s.Patience)
-	defer timer.Stop()
-	h := &s.handles
+	mine, timeout := make(chan struct{}), time.After(s.Patience)
 	for {
-		h.mu.Lock()
-		other := h.taken[text]
-		if other == nil {
-			if h.taken == nil {
-				h.taken = make(map[string]chan struct{})
-			}
-			mine := make(chan struct{})
-			h.taken[text] = mine
-			h.mu.Unlock()
+		other, taken := s.handles.LoadOrStore(text, mine)
+		if !taken {
 			return func() {
-				h.mu.Lock()
-				defer h.mu.Unlock()
-				delete(h.taken, text)
+				s.handles.Delete(text)
 				close(mine)
 			}, nil
 		}
-		h.mu.Unlock()
 		select {
-		case <-other:
+		case <-other.(chan struct{}):
 		case <-ctx.Done():
 			return nil, s.Gone(ctx, what, name, nil)
 		case <-s.Tasks.Done():
 			return nil, s.Gone(ctx, what, name, nil)
-		case <-timer.C:
+		case <-timeout:
 			return nil, fmt.Errorf("%w: %s %s: an earlier call with this handle has no answer yet", errs.ErrUnavailable, what, errs.Quote(name))
 		}
 	}

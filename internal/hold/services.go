@@ -50,7 +50,7 @@ type Services struct {
 	pending int           // requests in flight that a shutdown must not cut off
 	idle    chan struct{} // closed when there are none any more; nil if nobody waits for that
 
-	handles handles
+	handles sync.Map  // those that a call is about to take up, each with a channel that is closed when it is over
 	muted   sync.Once // logs once that PUBLISH is refused
 }
 
