@@ -3,9 +3,14 @@ package relection
 import (
 	"cmp"
 	"context"
+	"embed"
 	"errors"
 	"fmt"
+	"iter"
+	"strconv"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
@@ -16,6 +21,14 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
 	"github.com/holdfast-go/holdfast/rlock"
+)
+
+//go:embed *.lua
+var lua embed.FS
+
+var (
+	proclaimScript = script.Load(lua, "proclaim.lua")
+	leaderScript   = script.Load(lua, "leader.lua")
 )
 
 // Election is one name for which processes run. It has no state of its own: any number of objects
@@ -133,9 +146,7 @@ type term struct {
 	election *Election
 	hold     hold.Impl
 	saying   sync.WaitGroup // the proclamation of the beginning
-
-	mu   sync.Mutex
-	step int // of the last proclamation
+	values   atomic.Int64   // how many were proclaimed
 }
 
 // Token is the fencing token of the term: larger than those of all terms before.
@@ -154,14 +165,10 @@ func (t Term) Proclaim(ctx context.Context, value string) error {
 	if len(value) > maxValue {
 		return errs.Invalid("proclaim a value of %d bytes for %s: choose at most %d", len(value), errs.Quote(t.election.Name()), maxValue)
 	}
-	t.mu.Lock()
-	t.step = max(t.step, 1) + 1 // the first one is the beginning
-	step := t.step
-	t.mu.Unlock()
-	return t.proclaim(ctx, step, value)
+	return t.proclaim(ctx, 1+t.values.Add(1), value) // the first step is the beginning
 }
 
-func (t *term) proclaim(ctx context.Context, step int, value string) error {
+func (t *term) proclaim(ctx context.Context, step int64, value string) error {
 	e := t.election
 	said, err := e.lock.Change(ctx, "proclaim a value for", func(key string, until int64) script.Call {
 		return script.NewCall(proclaimScript, []string{key, e.news()}, until, t.hold.Owner(), t.hold.Token(), step, value, e.news())
@@ -175,3 +182,150 @@ func (t *term) proclaim(ctx context.Context, step int, value string) error {
 
 // news is where the latest changes stand, and the channel that tells of them.
 func (e *Election) news() string { return keys.Private(e.lock.RedisKey(), "leader") }
+
+// Leader is who leads. The zero value stands for nobody.
+type Leader struct {
+	// Label is by what name people know its client: see holdfast.WithLabel. Client is the whole
+	// id: see Client.ID.
+	Label, Client string
+	// Value is what it proclaimed last, empty until then: see Term.Proclaim.
+	Value string
+	// Token is the fencing token of its term.
+	Token int64
+}
+
+// Exists reports whether somebody leads.
+func (l Leader) Exists() bool { return l.Token > 0 }
+
+// Leader returns who leads now. Errors: ErrNoLeader if nobody does; ErrInvalid for a bad name, or
+// if it holds something else; ErrUnavailable if no answer came within the command timeout;
+// ErrDenied; ErrClosed; the context's.
+func (e *Election) Leader(ctx context.Context) (Leader, error) {
+	v := view{election: e}
+	if _, _, err := v.look(ctx); err != nil {
+		return Leader{}, err
+	}
+	if !v.last.Exists() {
+		return Leader{}, fmt.Errorf("%w: %s", errs.ErrNoLeader, errs.Quote(e.Name()))
+	}
+	return v.last, nil
+}
+
+// Watch returns who leads now, and then each change in its order: a new term, a new value, and
+// nobody, a Leader for which Exists is false. Between two terms nobody leads, however short that
+// is. A leader that dies is gone when its lease is over. Of more than 50 changes at once the
+// latest are told. A value that is proclaimed at once may come together with the term's beginning.
+//
+// It ends with an error: ErrInvalid, ErrDenied, ErrClosed, the context's. While Redis doesn't
+// answer it says so once, with ErrUnavailable, and goes on. When Redis answers again it returns the
+// present state, also if that is the same as before.
+func (e *Election) Watch(ctx context.Context) iter.Seq2[Leader, error] {
+	return func(yield func(Leader, error) bool) {
+		if ctx == nil {
+			yield(Leader{}, hold.ErrNilContext("watch", e.Name()))
+			return
+		}
+		news := e.lock.Loop.Listen(e.news(), keys.Prefixed("redisson_lock__channel", e.lock.RedisKey()))
+		defer news.Close()
+		v, silent := view{election: e}, false
+		for {
+			states, left, err := v.look(ctx)
+			switch {
+			case err != nil && (ctx.Err() != nil || !script.Temporary(err)):
+				yield(Leader{}, err)
+				return
+			case err != nil && !silent && !yield(Leader{}, err):
+				return
+			case err == nil && silent && len(states) == 0: // the outage is over
+				states = append(states, v.last)
+			}
+			silent = err != nil
+			for _, l := range states {
+				if !yield(l, nil) {
+					return
+				}
+			}
+			select {
+			case <-news.Wake:
+			case <-time.After(min(left+time.Millisecond, e.lock.Loop.Poll)):
+			case <-ctx.Done(): // look says so
+			case <-e.lock.Loop.Closed:
+				yield(Leader{}, fmt.Errorf("%w: watching %s", errs.ErrClosed, errs.Quote(e.Name())))
+				return
+			}
+		}
+	}
+}
+
+// view is what somebody has seen of an election.
+type view struct {
+	election *Election
+	began    bool
+	last     Leader // the state that was told last
+	holder   string // who led then, as it stands in Redis: no holder comes back, but tokens may
+	known    change // the latest that was seen
+}
+
+// change is one of those that leader.lua tells.
+type change struct{ holder, token, step string }
+
+// look returns what has changed since the last look, at first the present state, and how long the
+// leader stays if it isn't heard of: until then there is no need to look again.
+func (v *view) look(ctx context.Context) (states []Leader, left time.Duration, err error) {
+	e := v.election
+	names := []string{e.lock.RedisKey(), e.news(), keys.Prefixed("redisson_lock_token", e.lock.RedisKey())}
+	call := script.NewCall(leaderScript, names, v.known.holder, cmp.Or(v.known.token, "0"), cmp.Or(v.known.step, "0"))
+	reply, err := e.lock.Look(ctx, "look at the leader of", time.Now().Add(e.lock.Patience), call)
+	if err != nil {
+		return nil, e.lock.Loop.Poll, err
+	}
+	said, _ := reply.Val.([]any)
+	text := make([]string, len(said))
+	for i, part := range said {
+		text[i], _ = part.(string)
+	}
+	if len(said) < 3 {
+		return nil, 0, fmt.Errorf("%w: leader.lua answered %v", errs.ErrUnavailable, said)
+	}
+	ms, _ := said[0].(int64)
+	holder, now := text[1], newLeader(text[1], text[2], "")
+	tell := func(by string, l Leader) {
+		if by != v.holder && v.last.Exists() && l.Exists() { // in between nobody led
+			states = append(states, Leader{})
+		}
+		if l != v.last || !v.began {
+			states = append(states, l)
+		}
+		v.last, v.holder, v.began = l, by, true
+	}
+	for rest := text[3:]; len(rest) >= 4; rest = rest[4:] {
+		by, l := rest[0], newLeader(rest[0], rest[1], rest[3])
+		v.known = change{by, rest[1], rest[2]}
+		if by == holder {
+			now = l
+		}
+		if v.began {
+			tell(by, l)
+		}
+	}
+	if now.Exists() && holder == v.holder {
+		now = v.last // its latest value was told before
+	}
+	tell(holder, now)
+	if ms < 0 { // nobody leads, or without an end
+		return states, e.lock.Loop.Poll, nil
+	}
+	return states, time.Duration(ms) * time.Millisecond, nil
+}
+
+// newLeader makes a Leader of a holder as it stands in Redis; one that has stepped down, or none,
+// is nobody.
+func newLeader(holder, token, value string) Leader {
+	client, _, ok := strings.Cut(holder, ":")
+	n, _ := strconv.ParseInt(token, 10, 64)
+	if !ok || n <= 0 || strings.HasPrefix(holder, "done.") {
+		return Leader{}
+	}
+	label, _, _ := strings.Cut(client, "/")
+	return Leader{Label: label, Client: client, Value: value, Token: n}
+}
