@@ -161,6 +161,13 @@ func (c *Client) SpinLock(name string, b rlock.Backoff, opts ...rlock.LockOption
 	return rlock.NewSpinLock(c.services, name, b, opts...)
 }
 
+// MultiLock returns several locks as one: all of them or none, of any kind, and of
+// several clients. It sends nothing; none at all, or one that is nil, is ErrInvalid
+// from the first call.
+func (c *Client) MultiLock(locks ...rlock.Locker) *rlock.MultiLock {
+	return rlock.NewMultiLock(c.Resume, locks...)
+}
+
 // Latch returns the count-down latch of a name: Redisson's RCountDownLatch. It sends
 // nothing; a bad name is ErrInvalid from the first call.
 func (c *Client) Latch(name string) *rlatch.Latch { return rlatch.NewLatch(c.services, name) }

@@ -1,9 +1,6 @@
 package holdfast
 
-import (
-	"github.com/holdfast-go/holdfast/internal/errs"
-	"github.com/holdfast-go/holdfast/internal/event"
-)
+import "github.com/holdfast-go/holdfast/internal/event"
 
 // What an observer is told; see WithObserver.
 type (
@@ -71,11 +68,8 @@ type (
 // renewal of other holds, waits for it. It must not lock or unlock anything
 // through the client. Panics of f are logged and go no further.
 func WithObserver(f func(Event)) Option {
-	return func(s *settings) error {
-		if f == nil {
-			return errs.Invalid("WithObserver(nil): leave the option out instead")
-		}
-		s.observe = f
-		return nil
+	if f == nil {
+		return refuse("WithObserver(nil): leave the option out instead")
 	}
+	return accept(func(s *settings) { s.observe = f })
 }

@@ -3,8 +3,13 @@ package holdfast
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
+	"fmt"
+	"net"
 	neturl "net/url"
+	"os"
 	"strings"
 	"time"
 
@@ -72,7 +77,7 @@ func (c connection) greet(ctx context.Context, conn *redis.Conn) error {
 		return nil
 	}
 	err := conn.ClientSetName(ctx, c.name).Err()
-	if refused := redis.Error(nil); errors.As(err, &refused) {
+	if _, refused := errors.AsType[redis.Error](err); refused {
 		return nil
 	}
 	return err // its answer may still come, and be taken for that to the next command
@@ -91,109 +96,146 @@ func (s *settings) connection() connection {
 }
 
 // dial is Dial with other defaults.
-func dial(url string, t connection) (redis.UniversalClient, error) {
-	// go-redis' own errors quote the URL, password and all: none is passed on.
-	scheme, rest, ok := strings.Cut(url, "://")
-	if !ok {
-		return nil, errs.Invalid("Redis URL has no scheme: write redis://host:6379/0, rediss://…, unix://…, redis+sentinel://… or redis+cluster://…")
+func dial(url string, c connection) (redis.UniversalClient, error) {
+	a, err := parseURL(url)
+	if err != nil {
+		return nil, err
 	}
-	if strings.Trim(scheme, "abcdefghijklmnopqrstuvwxyz+") != "" { // may be part of a password
-		return nil, errs.Invalid("Redis URL begins with no scheme: write redis://host:6379/0, rediss://…, unix://…, redis+sentinel://… or redis+cluster://…")
+	if a.query.Get("client_name") != "" { // go-redis tells that one
+		c.name = ""
 	}
-	base, topology, _ := strings.Cut(scheme, "+")
-	switch {
-	case topology == "" && base != "unix" && severalHosts(rest):
-		return nil, errs.Invalid("Redis URL with scheme %q names several hosts: write %s+cluster://h1,h2, or %s+sentinel://h1,h2/0?master=name", scheme, scheme, scheme)
-	case topology == "" && (base == "redis" || base == "rediss" || base == "unix"):
-		u, err := neturl.Parse(url)
+	// go-redis tries to connect once for a command: it is sent again here, and five times would be
+	// longer than anybody waits.
+	const tries = 1
+	switch a.topology {
+	case "sentinel":
+		o, err := a.sentinelOptions()
 		if err != nil {
-			return nil, badURL(scheme)
-		}
-		q := u.Query()
-		files := takeTLS(q)
-		if files != (tlsFiles{}) {
-			u.RawQuery = q.Encode()
-			url = u.String()
-		}
-		o, err := redis.ParseURL(url)
-		if err != nil {
-			return nil, unreadable(scheme, rest, err)
-		}
-		if err := files.dialer(o.TLSConfig, false, &o.Dialer); err != nil {
 			return nil, err
 		}
-		o.DialerRetries, o.DialTimeout, o.ReadTimeout = tries(o.DialerRetries), cmp.Or(o.DialTimeout, t.dial), cmp.Or(o.ReadTimeout, t.read)
-		o.ContextTimeoutEnabled = true
-		if o.ClientName == "" {
-			o.OnConnect = t.greet
-		}
-		return redis.NewClient(o), nil
-	case base != "redis" && base != "rediss":
-	case topology == "sentinel":
-		u, hosts, err := split(base, rest, "26379")
-		if err != nil {
-			return nil, badURL(scheme)
-		}
-		q := u.Query()
-		if q.Get("master") == "" {
-			return nil, errs.Invalid("Redis URL for sentinel names no master: append ?master=<name>")
-		}
-		rename(q, "master", "master_name")
-		sentinelUser, sentinelPassword := take(q, "sentinel_username"), take(q, "sentinel_password")
-		files := takeTLS(q)
-		more(q, hosts)
-		user := u.User
-		u.User, u.RawQuery = nil, q.Encode() // go-redis would give the user to the sentinels
-		o, err := redis.ParseFailoverURL(u.String())
-		if err != nil {
-			return nil, unreadable(scheme, rest, err)
-		}
-		if o.RouteByLatency || o.RouteRandomly || o.ReplicaOnly {
-			return nil, errs.Invalid("Redis URL for sentinel sends commands to replicas, which hold no locks: leave out route_by_latency, route_randomly and replica_only")
-		}
-		if err := files.dialer(o.TLSConfig, true, &o.Dialer); err != nil {
+		if o.Dialer, err = a.dialer(o.TLSConfig); err != nil {
 			return nil, err
 		}
-		o.SentinelUsername, o.SentinelPassword = sentinelUser, sentinelPassword
-		if user != nil {
-			o.Username = user.Username()
-			o.Password, _ = user.Password()
-		}
-		o.DialerRetries, o.DialTimeout, o.ReadTimeout = tries(o.DialerRetries), cmp.Or(o.DialTimeout, t.dial), cmp.Or(o.ReadTimeout, t.read)
-		o.ContextTimeoutEnabled = true
-		if o.ClientName == "" {
-			o.OnConnect = t.greet
-		}
+		o.DialerRetries, o.DialTimeout, o.ReadTimeout = cmp.Or(o.DialerRetries, tries), cmp.Or(o.DialTimeout, c.dial), cmp.Or(o.ReadTimeout, c.read)
+		o.ContextTimeoutEnabled, o.OnConnect = true, c.greet
 		return redis.NewFailoverClient(o), nil
-	case topology == "cluster":
-		u, hosts, err := split(base, rest, "6379")
+	case "cluster":
+		o, err := redis.ParseClusterURL(a.forGoRedis())
 		if err != nil {
-			return nil, badURL(scheme)
+			return nil, a.unreadable(err)
 		}
-		q := u.Query()
-		files := takeTLS(q)
-		more(q, hosts)
-		u.RawQuery = q.Encode()
-		o, err := redis.ParseClusterURL(u.String())
-		if err != nil {
-			return nil, unreadable(scheme, rest, err)
-		}
-		if err := files.dialer(o.TLSConfig, true, &o.Dialer); err != nil {
+		if o.Dialer, err = a.dialer(o.TLSConfig); err != nil {
 			return nil, err
 		}
-		o.DialerRetries, o.DialTimeout, o.ReadTimeout = tries(o.DialerRetries), cmp.Or(o.DialTimeout, t.dial), cmp.Or(o.ReadTimeout, t.read)
-		o.ContextTimeoutEnabled = true
-		if o.ClientName == "" {
-			o.OnConnect = t.greet
-		}
+		o.DialerRetries, o.DialTimeout, o.ReadTimeout = cmp.Or(o.DialerRetries, tries), cmp.Or(o.DialTimeout, c.dial), cmp.Or(o.ReadTimeout, c.read)
+		o.ContextTimeoutEnabled, o.OnConnect = true, c.greet
 		return redis.NewClusterClient(o), nil
 	}
-	return nil, errs.Invalid("Redis URL has scheme %q: known are redis, rediss, unix, redis+sentinel, rediss+sentinel, redis+cluster and rediss+cluster", scheme)
+	if a.tls != (tlsFiles{}) { // else go-redis gets it as it is, and refuses tls_ parameters that are empty
+		url = a.forGoRedis()
+	}
+	o, err := redis.ParseURL(url)
+	if err != nil {
+		return nil, a.unreadable(err)
+	}
+	if o.Dialer, err = a.dialer(o.TLSConfig); err != nil {
+		return nil, err
+	}
+	o.DialerRetries, o.DialTimeout, o.ReadTimeout = cmp.Or(o.DialerRetries, tries), cmp.Or(o.DialTimeout, c.dial), cmp.Or(o.ReadTimeout, c.read)
+	o.ContextTimeoutEnabled, o.OnConnect = true, c.greet
+	return redis.NewClient(o), nil
 }
 
-// tries is how often go-redis tries to connect for one command: once, since it is
-// sent again here, and five times would be longer than anybody waits.
-func tries(said int) int { return cmp.Or(said, 1) }
+// address is a URL of Redis, taken apart.
+type address struct {
+	scheme, rest string        // before and behind "://", as they were written
+	topology     string        // "sentinel" or "cluster"; empty for one server
+	url          *neturl.URL   // with the first host only
+	query        neturl.Values // for go-redis: with the further hosts, without what is in tls
+	tls          tlsFiles
+}
+
+// tlsFiles are what a URL says of TLS besides its scheme.
+type tlsFiles struct{ ca, cert, key, serverName string }
+
+// defaultPorts are those of the topologies whose URLs may name several hosts.
+var defaultPorts = map[string]string{"sentinel": "26379", "cluster": "6379"}
+
+// parseURL takes a URL apart. The errors of net/url and go-redis quote it, password and all: none
+// is passed on.
+func parseURL(url string) (*address, error) {
+	const forms = "write redis://host:6379/0, rediss://…, unix://…, redis+sentinel://… or redis+cluster://…"
+	scheme, rest, ok := strings.Cut(url, "://")
+	if !ok {
+		return nil, errs.Invalid("Redis URL has no scheme: %s", forms)
+	}
+	if strings.Trim(scheme, "abcdefghijklmnopqrstuvwxyz+") != "" { // may be part of a password
+		return nil, errs.Invalid("Redis URL begins with no scheme: %s", forms)
+	}
+	base, topology, _ := strings.Cut(scheme, "+")
+	end := strings.IndexAny(rest+"/", "/?#")
+	start := strings.LastIndexByte(rest[:end], '@') + 1
+	user, hosts, path := rest[:start], strings.Split(rest[start:end], ","), rest[end:]
+	isTCP, port := base == "redis" || base == "rediss", defaultPorts[topology]
+	var further []string
+	switch {
+	case topology == "" && base != "unix" && len(hosts) > 1 && !strings.Contains(path, "@"): // with an @ they are a piece of the password
+		return nil, errs.Invalid("Redis URL with scheme %q names several hosts: write %[1]s+cluster://h1,h2, or %[1]s+sentinel://h1,h2/0?master=name", scheme)
+	case isTCP && port != "":
+		for i, h := range hosts {
+			if strings.LastIndexByte(h, ':') <= strings.LastIndexByte(h, ']') { // [::1] has colons of its own
+				hosts[i] = h + ":" + port
+			}
+		}
+		url, further = base+"://"+user+hosts[0]+path, hosts[1:]
+	case topology != "" || !isTCP && base != "unix":
+		return nil, errs.Invalid("Redis URL has scheme %q: known are redis, rediss, unix, redis+sentinel, rediss+sentinel, redis+cluster and rediss+cluster", scheme)
+	}
+	u, err := neturl.Parse(url)
+	if err != nil {
+		return nil, badURL(scheme)
+	}
+	a := &address{scheme: scheme, rest: rest, topology: topology, url: u, query: u.Query()}
+	a.tls = tlsFiles{a.take("tls_ca_file"), a.take("tls_cert_file"), a.take("tls_key_file"), a.take("tls_server_name")}
+	for _, h := range further {
+		a.query.Add("addr", h)
+	}
+	return a, nil
+}
+
+// take takes a parameter off the query.
+func (a *address) take(name string) string {
+	defer a.query.Del(name)
+	return a.query.Get(name)
+}
+
+// forGoRedis returns the URL in the form that go-redis reads.
+func (a *address) forGoRedis() string {
+	a.url.RawQuery = a.query.Encode()
+	return a.url.String()
+}
+
+// sentinelOptions reads a URL for sentinel. Its user is that of Redis: go-redis would give it to the sentinels.
+func (a *address) sentinelOptions() (*redis.FailoverOptions, error) {
+	if a.query.Get("master") == "" {
+		return nil, errs.Invalid("Redis URL for sentinel names no master: append ?master=<name>")
+	}
+	a.query["master_name"] = a.query["master"]
+	a.query.Del("master")
+	sentinelUser, sentinelPassword := a.take("sentinel_username"), a.take("sentinel_password")
+	o, err := redis.ParseFailoverURL(a.forGoRedis())
+	if err != nil {
+		return nil, a.unreadable(err)
+	}
+	if o.RouteByLatency || o.RouteRandomly || o.ReplicaOnly {
+		return nil, errs.Invalid("Redis URL for sentinel sends commands to replicas, which hold no locks: leave out route_by_latency, route_randomly and replica_only")
+	}
+	if a.url.User != nil {
+		o.Username, o.Password = o.SentinelUsername, o.SentinelPassword
+	}
+	o.SentinelUsername, o.SentinelPassword = sentinelUser, sentinelPassword
+	return o, nil
+}
 
 func badURL(scheme string) error {
 	return errs.Invalid("Redis URL with scheme %q can't be read: write scheme://[user:password@]host:port/…, and escape special characters of the password", scheme)
@@ -202,65 +244,107 @@ func badURL(scheme string) error {
 // unreadable is badURL, unless go-redis found a parameter that it doesn't know: then
 // the error names that one. What may be a piece of a password, which was not
 // escaped, is no name: behind such a one there is an @.
-func unreadable(scheme, rest string, err error) error {
-	_, query, _ := strings.Cut(rest, "?")
+func (a *address) unreadable(err error) error {
+	_, query, _ := strings.Cut(a.rest, "?")
 	_, list, unknown := strings.Cut(err.Error(), "redis: unexpected option: ")
 	if !unknown || strings.ContainsAny(query, "@#") {
-		return badURL(scheme)
+		return badURL(a.scheme)
 	}
 	for name := range strings.SplitSeq(list, ", ") {
 		if strings.Trim(name, "abcdefghijklmnopqrstuvwxyz_") != "" || !strings.Contains("&"+query, "&"+name+"=") {
-			return badURL(scheme)
+			return badURL(a.scheme)
 		}
 	}
-	return errs.Invalid("Redis URL with scheme %q has a parameter that is not known: %s (names are those of go-redis' URLs, such as read_timeout)", scheme, list)
+	return errs.Invalid("Redis URL with scheme %q has a parameter that is not known: %s (names are those of go-redis' URLs, such as read_timeout)", a.scheme, list)
 }
 
-// severalHosts reports whether a URL of a single server names more than one.
-func severalHosts(rest string) bool {
-	authority, path := rest, ""
-	if i := strings.IndexAny(rest, "/?#"); i >= 0 {
-		authority, path = rest[:i], rest[i:]
+// dialer returns what makes connections, as cfg and the URL say. go-redis has made cfg of the
+// scheme; nil: without TLS. Its own dialer doesn't heed the context while it shakes hands, and its
+// connections go on sending after they were closed.
+func (a *address) dialer(cfg *tls.Config) (func(ctx context.Context, network, addr string) (net.Conn, error), error) {
+	switch {
+	case cfg == nil && a.tls == (tlsFiles{}):
+		return connectPlain, nil
+	case cfg == nil:
+		return nil, errs.Invalid("Redis URL has tls_ parameters, but a scheme without TLS: write rediss://, rediss+sentinel:// or rediss+cluster://")
+	case a.topology != "", a.tls.serverName != "": // of several servers go-redis would ask all for the name of the first
+		cfg.ServerName = a.tls.serverName
 	}
-	hosts := authority[strings.LastIndexByte(authority, '@')+1:]
-	return strings.Contains(hosts, ",") && !strings.Contains(path, "@")
+	return func(ctx context.Context, network, addr string) (net.Conn, error) {
+		return connectTLS(ctx, cfg, network, addr)
+	}, a.tls.load(cfg)
 }
 
-// split takes the further hosts out of h1,h2,h3, of which a URL may have one, and
-// gives each a port.
-func split(scheme, rest, port string) (*neturl.URL, []string, error) {
-	authority, path := rest, ""
-	if i := strings.IndexAny(rest, "/?"); i >= 0 {
-		authority, path = rest[:i], rest[i:]
+// keepAlive is what go-redis has its connections do.
+var keepAlive = net.KeepAliveConfig{Enable: true, Idle: 30 * time.Second, Interval: 5 * time.Second, Count: 3}
+
+// connectPlain makes one connection without TLS. What a closed connection still had to
+// send is dropped: the kernel would go on for a quarter of an hour, and a command could
+// run long after its caller was told that it hadn't.
+func connectPlain(ctx context.Context, network, addr string) (net.Conn, error) {
+	conn, err := (&net.Dialer{KeepAliveConfig: keepAlive}).DialContext(ctx, network, addr)
+	if err != nil {
+		return nil, err
 	}
-	user, list := "", authority
-	if i := strings.LastIndexByte(authority, '@'); i >= 0 {
-		user, list = authority[:i+1], authority[i+1:]
-	}
-	hosts := strings.Split(list, ",")
-	for i, h := range hosts {
-		if strings.LastIndexByte(h, ':') <= strings.LastIndexByte(h, ']') { // [::1] has colons of its own
-			hosts[i] = h + ":" + port
+	if tcp, ok := conn.(*net.TCPConn); ok { // or a Unix socket, which loses nothing
+		if err := tcp.SetLinger(0); err != nil {
+			return nil, errors.Join(err, conn.Close())
 		}
 	}
-	u, err := neturl.Parse(scheme + "://" + user + hosts[0] + path)
-	return u, hosts[1:], err
+	return conn, nil
 }
 
-// more adds hosts the way go-redis reads them.
-func more(q neturl.Values, hosts []string) {
-	for _, h := range hosts {
-		q.Add("addr", h)
+// connectTLS makes one connection with TLS, to a server with the name that cfg says, else the host's.
+// go-redis bounds ctx by its DialTimeout. Its errors say that nothing has been sent.
+func connectTLS(ctx context.Context, cfg *tls.Config, network, addr string) (net.Conn, error) {
+	plain, err := connectPlain(ctx, network, addr)
+	if err != nil {
+		return nil, err
 	}
+	if cfg.ServerName == "" {
+		cfg = cfg.Clone()
+		cfg.ServerName, _, _ = net.SplitHostPort(addr) // the dialer has just read it
+	}
+	conn := tls.Client(plain, cfg)
+	if err := conn.HandshakeContext(ctx); err != nil {
+		_ = plain.Close() // err is the reason
+		if errors.Is(err, context.DeadlineExceeded) {
+			err = os.ErrDeadlineExceeded // no context of the caller's
+		}
+		return nil, &net.OpError{Op: "dial", Net: network, Addr: plain.RemoteAddr(), Err: fmt.Errorf("TLS handshake: %w", err)}
+	}
+	return conn, nil
 }
 
-func take(q neturl.Values, name string) string {
-	v := q.Get(name)
-	delete(q, name)
-	return v
-}
-
-func rename(q neturl.Values, from, to string) {
-	q[to] = q[from]
-	delete(q, from)
+// load reads the certificates into cfg.
+func (f tlsFiles) load(cfg *tls.Config) error {
+	if f.ca != "" {
+		pem, err := os.ReadFile(f.ca)
+		if err != nil {
+			return errs.Invalid("tls_ca_file can't be read: %v", err)
+		}
+		cfg.RootCAs = x509.NewCertPool()
+		if !cfg.RootCAs.AppendCertsFromPEM(pem) {
+			return errs.Invalid("tls_ca_file %q has no certificate in PEM form", f.ca)
+		}
+	} else if !cfg.InsecureSkipVerify {
+		// Else the first handshake reads them, hundreds of files, in the time of a command.
+		_, _ = x509.SystemCertPool() // Go keeps the result: a handshake tells the error
+	}
+	switch {
+	case f.cert == "" && f.key == "":
+		return nil
+	case f.cert == "" || f.key == "":
+		return errs.Invalid("tls_cert_file and tls_key_file belong together: give both or none")
+	}
+	// Read anew for every connection: certificates are short-lived in many places.
+	cfg.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+		pair, err := tls.LoadX509KeyPair(f.cert, f.key)
+		if err != nil {
+			return nil, errs.Invalid("tls_cert_file %q and tls_key_file %q make no pair: %v", f.cert, f.key, err)
+		}
+		return &pair, nil
+	}
+	_, err := cfg.GetClientCertificate(nil)
+	return err
 }

@@ -10,6 +10,8 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/script"
@@ -17,6 +19,19 @@ import (
 
 // Option configures a Client. Options are checked in New and Open.
 type Option func(*settings) error
+
+// accept makes the Option for an argument that is fine.
+func accept(set func(*settings)) Option {
+	return func(s *settings) error {
+		set(s)
+		return nil
+	}
+}
+
+// refuse makes the Option for an argument that isn't: New and Open return ErrInvalid with this text.
+func refuse(format string, args ...any) Option {
+	return func(*settings) error { return errs.Invalid(format, args...) }
+}
 
 type settings struct {
 	lease    time.Duration
@@ -32,8 +47,9 @@ type settings struct {
 	observe  func(Event)
 }
 
-func defaults() settings {
-	return settings{
+// collect applies opts to the defaults.
+func collect(opts []Option) (settings, error) {
+	s := settings{
 		lease:    30 * time.Second,
 		fair:     5 * time.Minute,
 		batch:    100,
@@ -43,10 +59,6 @@ func defaults() settings {
 		label:    defaultLabel,
 		log:      slog.New(slog.DiscardHandler),
 	}
-}
-
-func collect(opts []Option) (settings, error) {
-	s := defaults()
 	for _, set := range opts {
 		if set == nil {
 			continue
@@ -62,25 +74,19 @@ func collect(opts []Option) (settings, error) {
 // taken after its holder's process died. Renewed every third of it. Default
 // 30 s, Redisson's lockWatchdogTimeout; at least 30 ms, at most a century.
 func WithLease(d time.Duration) Option {
-	return func(s *settings) error {
-		if d < 30*time.Millisecond {
-			return errs.Invalid("WithLease(%v): a lease below 30ms can't be renewed in time: choose a longer one", d)
-		}
-		s.lease = lease.Round(d)
-		return nil
+	if d < 30*time.Millisecond {
+		return refuse("WithLease(%v): a lease below 30ms can't be renewed in time: choose a longer one", d)
 	}
+	return accept(func(s *settings) { s.lease = lease.Round(d) })
 }
 
 // WithRenewBatch sets how many names one renewal command carries at most.
 // Default 100.
 func WithRenewBatch(n int) Option {
-	return func(s *settings) error {
-		if n < 1 {
-			return errs.Invalid("WithRenewBatch(%d): a batch holds at least one name", n)
-		}
-		s.batch = n
-		return nil
+	if n < 1 {
+		return refuse("WithRenewBatch(%d): a batch holds at least one name", n)
 	}
+	return accept(func(s *settings) { s.batch = n })
 }
 
 // WithFairTimeout sets how long the queue of a fair lock keeps the place of a waiter
@@ -89,13 +95,10 @@ func WithRenewBatch(n int) Option {
 // report every 5 s, and are passed over after 15 s of silence, or after this time if
 // that is shorter. Default 5 minutes, as Redisson's; at least 100 ms, at most a day.
 func WithFairTimeout(d time.Duration) Option {
-	return func(s *settings) error {
-		if d < 100*time.Millisecond || d > 24*time.Hour {
-			return errs.Invalid("WithFairTimeout(%v): choose from 100ms to 24h", d)
-		}
-		s.fair = lease.Round(d)
-		return nil
+	if d < 100*time.Millisecond || d > 24*time.Hour {
+		return refuse("WithFairTimeout(%v): choose from 100ms to 24h", d)
 	}
+	return accept(func(s *settings) { s.fair = lease.Round(d) })
 }
 
 // WithCommandTimeout sets how long a call that doesn't wait goes on without an
@@ -105,26 +108,68 @@ func WithFairTimeout(d time.Duration) Option {
 // Default 3 s; from 1 ms to 1 minute, which is how long a copy of a command may
 // be late without harm.
 func WithCommandTimeout(d time.Duration) Option {
-	return func(s *settings) error {
-		if d < time.Millisecond || d > time.Minute {
-			return errs.Invalid("WithCommandTimeout(%v): choose from 1ms to 1m", d)
-		}
-		s.patience = d
-		return nil
+	if d < time.Millisecond || d > time.Minute {
+		return refuse("WithCommandTimeout(%v): choose from 1ms to 1m", d)
 	}
+	return accept(func(s *settings) { s.patience = d })
 }
 
 // WithPollFallback sets after how long a waiter that hears nothing asks Redis
 // again: it bounds a wait where notifications are lost, refused or missing.
 // Default 5 s.
 func WithPollFallback(d time.Duration) Option {
-	return func(s *settings) error {
-		if d < 10*time.Millisecond {
-			return errs.Invalid("WithPollFallback(%v): polling faster than every 10ms would be a load test", d)
-		}
-		s.poll = min(d, lease.Max)
+	if d < 10*time.Millisecond {
+		return refuse("WithPollFallback(%v): polling faster than every 10ms would be a load test", d)
+	}
+	return accept(func(s *settings) { s.poll = min(d, lease.Max) })
+}
+
+// WithReplicas has what is acquired or renewed count only once n replicas of its
+// server have it: WAIT n timeout goes out behind each such script. Default: none;
+// Redisson's default is all that are known, with a timeout of 1 s, of which one
+// has to answer. A failover can then promote only a replica that knows the lock,
+// as far as n covers all that may be promoted, and an old master that is cut off
+// renews nothing.
+//
+// An acquisition that fewer than n confirm within timeout is undone, and the call
+// fails at once with ErrNotReplicated (a *NotReplicatedError), also where it could
+// wait: whether to try again is the caller's to say. Such a renewal is tried again
+// until the hold's deadline; then the hold is lost. n is at least 1; timeout, in
+// whole milliseconds, rounded up, at most a third of the lease (WithLease), and
+// no more than the command timeout, and below the read timeout of the go-redis client. It counts towards Wait.
+func WithReplicas(n int, timeout time.Duration) Option {
+	if n < 1 {
+		return refuse("WithReplicas(%d, %v): at least one replica has to confirm; leave the option out to ask for none", n, timeout)
+	}
+	if timeout <= 0 {
+		return refuse("WithReplicas(%d, %v): the timeout has to be positive: Redis would wait forever", n, timeout)
+	}
+	return accept(func(s *settings) { s.replicas = script.Replicas{N: n, Timeout: lease.Round(timeout)} })
+}
+
+// checkReplicas looks at what WithReplicas has to fit in with.
+func (s *settings) checkReplicas(rdb redis.UniversalClient) error {
+	r := s.replicas
+	if r.N == 0 {
 		return nil
 	}
+	if r.Timeout > s.lease/3 {
+		return errs.Invalid("WithReplicas(%d, %v): more than a third of the lease of %v leaves no time to renew it: choose a shorter timeout, or a longer lease with WithLease", r.N, r.Timeout, s.lease)
+	}
+	if r.Timeout > s.patience {
+		return errs.Invalid("WithReplicas(%d, %v): a call without an answer ends after %v: choose a shorter timeout, or a longer one with WithCommandTimeout", r.N, r.Timeout, s.patience)
+	}
+	var read time.Duration
+	switch c := rdb.(type) {
+	case *redis.Client:
+		read = c.Options().ReadTimeout
+	case *redis.ClusterClient:
+		read = c.Options().ReadTimeout
+	}
+	if read > 0 && r.Timeout >= read {
+		return errs.Invalid("WithReplicas(%d, %v): the go-redis client stops reading after %v: choose a shorter timeout, or raise its ReadTimeout", r.N, r.Timeout, read)
+	}
+	return nil
 }
 
 // ShardedPubSub is a mode of WithShardedPubSub.
@@ -146,13 +191,10 @@ const (
 // upgraded needs On or Off. Redisson has the same three modes, AUTO by default;
 // services that share locks must agree, else their waiters only poll each other.
 func WithShardedPubSub(mode ShardedPubSub) Option {
-	return func(s *settings) error {
-		if mode < Auto || mode > Off {
-			return errs.Invalid("WithShardedPubSub(%d): choose Auto, On or Off", mode)
-		}
-		s.sharding = mode
-		return nil
+	if mode < Auto || mode > Off {
+		return refuse("WithShardedPubSub(%d): choose Auto, On or Off", mode)
 	}
+	return accept(func(s *settings) { s.sharding = mode })
 }
 
 // WithPrefix puts a prefix before every name: one per application that shares a
@@ -164,13 +206,10 @@ func WithPrefix(prefix string) Option {
 // WithNameMapper makes the key of every name. It must be a pure function;
 // services that share locks must agree on it. It replaces WithPrefix.
 func WithNameMapper(key func(name string) string) Option {
-	return func(s *settings) error {
-		if key == nil {
-			return errs.Invalid("WithNameMapper(nil): leave the option out instead")
-		}
-		s.mapName = key
-		return nil
+	if key == nil {
+		return refuse("WithNameMapper(nil): leave the option out instead")
 	}
+	return accept(func(s *settings) { s.mapName = key })
 }
 
 // WithLabel sets by what name people know this client: "orders-7f9c". It stands before the UUID
@@ -179,13 +218,10 @@ func WithNameMapper(key func(name string) string) Option {
 // letters, digits and any of -_.@+=, not "done." at the beginning. Default: <program>.<process
 // id>@<host>.
 func WithLabel(label string) Option {
-	return func(s *settings) error {
-		if label == "" || len(label) > maxLabel || cleanLabel(label) != label {
-			return errs.Invalid("WithLabel(%s): choose up to %d letters, digits and any of -_.@+=, which don't begin with \"done.\"", errs.Quote(label), maxLabel)
-		}
-		s.label = label
-		return nil
+	if label == "" || len(label) > maxLabel || cleanLabel(label) != label {
+		return refuse("WithLabel(%s): choose up to %d letters, digits and any of -_.@+=, which don't begin with \"done.\"", errs.Quote(label), maxLabel)
 	}
+	return accept(func(s *settings) { s.label = label })
 }
 
 const maxLabel = 100
@@ -216,13 +252,10 @@ func cleanLabel(s string) string {
 // and requests that get no answer. Default: nowhere, so set it. (go-redis has a log of
 // its own, to stderr: see RedisLogger.)
 func WithLogger(log *slog.Logger) Option {
-	return func(s *settings) error {
-		if log == nil {
-			return errs.Invalid("WithLogger(nil): leave the option out instead")
-		}
-		s.log = log
-		return nil
+	if log == nil {
+		return refuse("WithLogger(nil): leave the option out instead")
 	}
+	return accept(func(s *settings) { s.log = log })
 }
 
 // RedisLogger has go-redis log to log, as warnings, instead of to stderr:
@@ -246,7 +279,7 @@ func (l redisLogger) Printf(ctx context.Context, format string, v ...any) {
 // checkContext turns a nil context into an error: it would panic far from here.
 func checkContext(ctx context.Context, call string) error {
 	if ctx == nil {
-		return fmt.Errorf("%w: %s was given a nil context: pass context.Background()", errs.ErrInvalid, call)
+		return errs.Invalid("%s was given a nil context: pass context.Background()", call)
 	}
 	return nil
 }

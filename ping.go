@@ -5,7 +5,6 @@ import (
 	_ "embed"
 	"errors"
 	"fmt"
-	"strconv"
 	"strings"
 
 	"github.com/google/uuid"
@@ -51,7 +50,7 @@ func (c *Client) Ping(ctx context.Context) error {
 			return "", fmt.Errorf("subscribe to %s: %w", channel, err)
 		}
 		info, err := c.services.Runner.Redis().Info(ctx).Result()
-		if refused := redis.Error(nil); errors.As(err, &refused) {
+		if _, refused := errors.AsType[redis.Error](err); refused {
 			return "", nil
 		}
 		return info, err
@@ -76,13 +75,9 @@ func checkServer(info string) error {
 		name, value, _ := strings.Cut(strings.TrimSpace(line), ":")
 		said[name] = value
 	}
-	version := strings.Split(said["redis_version"], ".")
-	major, err := strconv.Atoi(version[0])
-	if err == nil && len(version) > 1 {
-		minor, _ := strconv.Atoi(version[1]) // digits
-		if major < 6 || major == 6 && minor < 2 {
-			return errs.Invalid("ping: the server is Redis %s: locks need 6.2 or later", said["redis_version"])
-		}
+	var major, minor int
+	if _, err := fmt.Sscanf(said["redis_version"], "%d.%d", &major, &minor); err == nil && (major < 6 || major == 6 && minor < 2) {
+		return errs.Invalid("ping: the server is Redis %s: locks need 6.2 or later", said["redis_version"])
 	}
 	if policy := said["maxmemory_policy"]; policy != "" && policy != "noeviction" && said["maxmemory"] != "0" {
 		return fmt.Errorf("%w: ping: maxmemory-policy is %s: set noeviction, or use a Redis for locks alone", errs.ErrEvicts, policy)
