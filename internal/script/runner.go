@@ -42,13 +42,15 @@ type Runner struct {
 	quick    atomic.Bool               // the last command had its answer at once
 	took     atomic.Int64              // how long the last answer took, as a time.Duration
 
-	mu    sync.Mutex
-	lanes map[any]*lane // by Server
+	mu       sync.Mutex
+	lanes    map[any]*lane      // by Server
+	short    context.Context    //nolint:containedctx // see shortly
+	endShort context.CancelFunc // is never called: its deadline ends it
 }
 
 // NewRunner makes a runner. log and tasks may be nil for one that only sends by Once.
 func NewRunner(rdb redis.UniversalClient, log *slog.Logger, tasks *task.Group) *Runner {
-	r := &Runner{rdb: rdb, log: log, tasks: tasks, lanes: make(map[any]*lane)}
+	r := &Runner{rdb: rdb, log: log, tasks: tasks, lanes: make(map[any]*lane), short: ended}
 	if c, ok := rdb.(*redis.Client); ok {
 		o := c.Options()
 		r.bounded = o.ContextTimeoutEnabled && o.ReadTimeout >= 0 && o.WriteTimeout >= 0 // else it sets no deadlines

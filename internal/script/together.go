@@ -47,7 +47,13 @@ func (r *Runner) send(ctx context.Context, c *Call, t text, load bool) (val any,
 	if r.confirms(c) {
 		return r.sendConfirmed(ctx, c, t, load)
 	}
+	if c.within > 0 {
+		bound, cancel := context.WithTimeout(ctx, c.within)
+		defer cancel()
+		ctx = bound
+	}
 	if c.brief {
+		ctx = r.shortly()
 		defer func() { // on a caller's goroutine, who may recover, and leave the answer unheard
 			if p := recover(); p != nil {
 				err = fmt.Errorf("a hook of the go-redis client panicked: %v", p)
@@ -55,16 +61,16 @@ func (r *Runner) send(ctx context.Context, c *Call, t text, load bool) (val any,
 		}()
 	}
 	cmd := c.command(ctx, t, load)
-	val, err = result(cmd, r.travel(ctx, c, cmd))
+	val, err = result(cmd, r.travel(ctx, c.keys[0], cmd))
 	return val, 0, err
 }
 
 // travel sends a command, alone or together with others to the same server, and returns when
 // it has its answer.
-func (r *Runner) travel(ctx context.Context, c *Call, cmd command) error {
-	server := r.Server(c.keys[0])
+func (r *Runner) travel(ctx context.Context, key string, cmd command) error {
+	server := r.Server(key)
 	if server == nil && r.cluster != nil {
-		return r.single(ctx, cmd, 0)
+		return r.single(ctx, cmd)
 	}
 	r.mu.Lock()
 	l := r.laneTo(server)
@@ -73,12 +79,12 @@ func (r *Runner) travel(ctx context.Context, c *Call, cmd command) error {
 	case inFlight <- struct{}{}:
 		defer func() { <-inFlight }()
 	default:
-		if c.within == 0 {
+		if _, hurries := ctx.Deadline(); !hurries {
 			return r.join(ctx, server, l, cmd)
 		}
 	}
 	r.mu.Unlock()
-	return r.single(ctx, cmd, c.within)
+	return r.single(ctx, cmd)
 }
 
 // join has a command travel with the next group. It needs mu, and lets go of it.
@@ -115,7 +121,7 @@ func (r *Runner) join(ctx context.Context, server any, l *lane, cmd command) err
 	}
 	r.mu.Unlock()
 	if len(g.cmds) == 1 {
-		return r.single(ctx, cmd, 0)
+		return r.single(ctx, cmd)
 	}
 	r.exec(ctx, r.rdb.Pipeline(), g.cmds...)
 	if r.cluster != nil {
@@ -148,13 +154,8 @@ const mistrust = time.Minute
 
 // single sends one command by itself. After one without an answer all idle connections may be dead, as when a
 // firewall has forgotten them, and each would cost the time of a read: go-redis has others for pipelines.
-func (r *Runner) single(ctx context.Context, cmd command, within time.Duration) error {
-	var cancel context.CancelFunc
-	if within > 0 {
-		ctx, cancel = context.WithTimeout(ctx, within)
-	} else {
-		ctx, cancel = r.sending(ctx)
-	}
+func (r *Runner) single(ctx context.Context, cmd command) error {
+	ctx, cancel := r.sending(ctx)
 	defer cancel()
 	if at := r.silence.Load(); at == nil || time.Since(*at) > mistrust || r.cluster != nil {
 		return r.rdb.Process(ctx, cmd)
@@ -185,8 +186,19 @@ func (r *Runner) IsQuick() bool {
 // Briefly is the request as it is sent by a caller that can't leave, after IsQuick: it waits for an
 // answer for 50 ms at most, and then gives up the connection.
 func (c Call) Briefly() Call {
-	c.brief, c.within = true, soon
+	c.brief = true
 	return c
+}
+
+// shortly returns a context that ends in 40 to 50 ms. Commands that follow each other closely share one: a timer
+// for each would cost a twentieth of a free lock's time on loopback.
+func (r *Runner) shortly() context.Context {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if end, _ := r.short.Deadline(); time.Until(end) < soon*4/5 {
+		r.short, r.endShort = context.WithTimeout(context.Background(), soon)
+	}
+	return r.short
 }
 
 // Urgently is the request as it is sent by a caller that would rather ask again than wait long. It
@@ -205,9 +217,12 @@ func (r *Runner) Urgently(c Call, waited time.Duration) Call {
 // It goes on trying without us, and that connection serves the next command.
 const longestConnect = 1500 * time.Millisecond
 
-// sending is the context of one sending. Its deadline is that of the read, if the client heeds it; that it
+// sending is the context of one sending, unless ctx has a deadline. Its deadline is that of the read, if the client heeds it; that it
 // is cancelled earlier ends connecting alone.
 func (r *Runner) sending(ctx context.Context) (context.Context, context.CancelFunc) {
+	if _, bounded := ctx.Deadline(); bounded {
+		return ctx, func() {}
+	}
 	ctx, cancel := context.WithTimeout(ctx, max(r.Reads, longestConnect)+r.Replicas.Timeout)
 	timer := time.AfterFunc(longestConnect, cancel)
 	return ctx, func() {
