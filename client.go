@@ -10,7 +10,6 @@ import (
 	"github.com/google/uuid"
 	"github.com/redis/go-redis/v9"
 
-	"github.com/holdfast-go/holdfast/internal/clock"
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/numbered"
@@ -50,14 +49,11 @@ func AtLeast(d time.Duration) rlock.Option { return rlock.AtLeast(d) }
 // process, with New or Open. All methods may be called from any goroutine.
 type Client struct {
 	services *hold.Services
-	hub      *pubsub.Hub
-	tasks    *task.Group
 	owned    redis.UniversalClient // closed with the client; nil if the caller's
 
-	stop      sync.Once
-	stopped   chan struct{} // closed first: waiters are told, nothing new begins
-	closeOnce sync.Once
-	closeErr  error
+	stopAcquiring func() // the first step of the end: waiters are told, nothing new begins
+	closeOnce     sync.Once
+	closeErr      error
 }
 
 // New makes a client on a go-redis client, which stays the caller's to close, after this
@@ -91,50 +87,26 @@ func New(rdb redis.UniversalClient, opts ...Option) (*Client, error) {
 }
 
 func newClient(rdb, owned redis.UniversalClient, set settings) *Client {
-	c := &Client{tasks: task.NewGroup(), owned: owned, stopped: make(chan struct{})}
-	runner := script.NewRunner(rdb, set.log, c.tasks)
-	runner.Shard(set.sharding)
-	runner.Replicas = set.replicas
-	runner.Reads = set.connection().read
-	sharded := runner.Sharded
-	if !runner.MayShard() {
+	s := set.Services
+	s.ClientID, s.Tasks = set.label+"/"+uuid.NewString(), task.NewGroup()
+	s.Runner = script.NewRunner(rdb, s.Log, s.Tasks)
+	s.Runner.Shard(set.sharding)
+	sharded := s.Runner.Sharded
+	if !s.Runner.MayShard() {
 		sharded = nil
 	}
-	clocks := clock.New(runner.Cluster())
-	c.hub = pubsub.New(rdb, sharded, c.tasks, set.log)
-	runner.Recovered = c.hub.Doubt
-	c.services = &hold.Services{
-		ClientID: set.label + "/" + uuid.NewString(),
-		Runner:   runner,
-		Tasks:    c.tasks,
-		Loop: &wait.Loop{
-			Subscribe: func(channel string) wait.Subscription { return c.hub.Subscribe(channel) },
-			Poll:      set.poll,
-			Patience:  set.patience,
-			Closed:    c.stopped,
-		},
-		Clocks: clocks,
-		Numbered: numbered.New(numbered.Config{
-			Runner: runner, Tasks: c.tasks, Clocks: clocks, Timeout: set.patience,
-		}),
-		Lease:       set.lease,
-		FairTimeout: set.fair,
-		Patience:    set.patience,
-		MapName:     set.mapName,
-		Log:         set.log,
-		Observe:     set.observe,
+	hub := pubsub.New(rdb, sharded, s.Tasks, s.Log)
+	s.Runner.Replicas, s.Runner.Reads, s.Runner.Recovered = set.replicas, set.connection().read, hub.Doubt
+	s.Numbered = numbered.New(numbered.Config{Runner: s.Runner, Tasks: s.Tasks, Timeout: s.Patience})
+	closing := make(chan struct{})
+	subscribe := func(channel string) wait.Subscription { return hub.Subscribe(channel) }
+	s.Loop = &wait.Loop{Subscribe: subscribe, Poll: set.poll, Patience: s.Patience, Closed: closing}
+	cfg := watchdog.Config{Lease: s.Lease, Batch: set.batch, Renew: s.Renew, Server: s.Runner.Server, Tasks: s.Tasks, Log: s.Log}
+	if s.Observe != nil {
+		cfg.Observe = s.TellRenewal
 	}
-	cfg := watchdog.Config{
-		Lease: set.lease, Batch: set.batch, Renew: c.services.Renew, Tasks: c.tasks, Log: set.log,
-	}
-	if runner.Cluster() {
-		cfg.Server = runner.Server
-	}
-	if set.observe != nil {
-		cfg.Observe = c.services.TellRenewal
-	}
-	c.services.Watchdog = watchdog.New(cfg)
-	return c
+	s.Watchdog = watchdog.New(cfg)
+	return &Client{services: s, owned: owned, stopAcquiring: sync.OnceFunc(func() { close(closing) })}
 }
 
 // ID is what every owner of this client starts with in Redis: its label, see WithLabel, a slash
@@ -250,7 +222,7 @@ func (c *Client) Shutdown(ctx context.Context) error {
 	if err := checkContext(ctx, "Shutdown"); err != nil {
 		return errors.Join(err, c.Close())
 	}
-	if c.tasks.Context().Err() != nil { // closed before
+	if c.services.Tasks.Context().Err() != nil { // closed before
 		return c.Close()
 	}
 	c.stopAcquiring()
@@ -271,14 +243,14 @@ func (c *Client) Close() error {
 		began := time.Now()
 		c.stopAcquiring()
 		c.services.Abandon()
-		c.tasks.Stop()
+		c.services.Tasks.Stop()
 		if c.owned != nil {
 			// What is in flight may still undo itself. Then closing go-redis
 			// ends the reads that are stuck.
-			c.tasks.WaitFor(lastWords - time.Since(began))
+			c.services.Tasks.WaitFor(lastWords - time.Since(began))
 			c.closeErr = c.owned.Close()
 		}
-		if !c.tasks.WaitFor(longestClose - time.Since(began)) {
+		if !c.services.Tasks.WaitFor(longestClose - time.Since(began)) {
 			c.services.Log.Warn("holdfast: closed while commands waited for an answer; they end with the ReadTimeout of the go-redis client")
 		}
 	})
@@ -291,7 +263,3 @@ const (
 	// answer.
 	lastWords = 1500 * time.Millisecond
 )
-
-func (c *Client) stopAcquiring() {
-	c.stop.Do(func() { close(c.stopped) })
-}

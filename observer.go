@@ -1,43 +1,43 @@
 package holdfast
 
-import "github.com/holdfast-go/holdfast/internal/event"
+import "github.com/holdfast-go/holdfast/internal/hold"
 
 // What an observer is told; see WithObserver.
 type (
 	// Event is one of Wanted, Acquired, Refused, Released, HoldLost, Renewed and
 	// RenewalFailed. About says what it happened to.
-	Event = event.Event
+	Event = hold.Event
 	// Subject is what an event is about. Each event embeds one. Fields: the strings Name;
 	// Kind, such as "lock", "fenced" or "limiter"; Owner, the holder as it stands in Redis, or
 	// the id of a permit, empty where there is none. Permits int64, 1 for a lock. Context, that
 	// of the call, for traces; it may have ended.
-	Subject = event.Subject
+	Subject = hold.Subject
 
 	// Wanted says: a call asks for a hold or permits, and may wait. Acquired or Refused
 	// follows.
-	Wanted = event.Wanted
+	Wanted = hold.Wanted
 
 	// Acquired says: a hold or permit was granted. Waited time.Duration is
 	// the time from the call to the grant.
-	Acquired = event.Acquired
+	Acquired = hold.Acquired
 	// Refused says: an acquisition ended without a grant. Waited time.Duration is the
 	// time from the call to its end; Err error is what the caller is told.
-	Refused = event.Refused
+	Refused = hold.Refused
 	// Released says: a hold or permit was released. Held time.Duration is the time
 	// from the grant; Err error says why it isn't certain that Redis knows, nil if it
 	// does. Detach counts as well.
-	Released = event.Released
+	Released = hold.Released
 	// HoldLost says: a hold or permit ended without its holder's doing. Held
 	// time.Duration is the time from the grant; Cause error is that of Hold.Context:
 	// ErrLost, or ErrClosed where Close left it to expire.
-	HoldLost = event.HoldLost
+	HoldLost = hold.HoldLost
 	// Renewed says: a lease was renewed. Until time.Time is when it ends unless it is
 	// renewed again.
-	Renewed = event.Renewed
+	Renewed = hold.Renewed
 	// RenewalFailed says: a renewal got no answer, was refused, or wasn't confirmed by
 	// replicas; Err error says which. It is tried again until Until time.Time; then the
 	// hold is lost.
-	RenewalFailed = event.RenewalFailed
+	RenewalFailed = hold.RenewalFailed
 )
 
 // WithObserver has f told what becomes of holds and permits: for metrics and
@@ -71,5 +71,5 @@ func WithObserver(f func(Event)) Option {
 	if f == nil {
 		return refuse("WithObserver(nil): leave the option out instead")
 	}
-	return accept(func(s *settings) { s.observe = f })
+	return accept(func(s *settings) { s.Observe = f })
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/script"
 )
@@ -33,32 +34,25 @@ func refuse(format string, args ...any) Option {
 	return func(*settings) error { return errs.Invalid(format, args...) }
 }
 
+// settings are the services of a client that is about to be made, and what else it is told.
 type settings struct {
-	lease    time.Duration
-	fair     time.Duration
+	*hold.Services
 	batch    int
-	patience time.Duration
 	poll     time.Duration
-	mapName  func(string) string
 	sharding ShardedPubSub
 	replicas script.Replicas
 	label    string
-	log      *slog.Logger
-	observe  func(Event)
 }
 
 // collect applies opts to the defaults.
 func collect(opts []Option) (settings, error) {
-	s := settings{
-		lease:    30 * time.Second,
-		fair:     5 * time.Minute,
-		batch:    100,
-		patience: 3 * time.Second,
-		poll:     5 * time.Second,
-		mapName:  func(name string) string { return name },
-		label:    defaultLabel,
-		log:      slog.New(slog.DiscardHandler),
-	}
+	s := settings{batch: 100, poll: 5 * time.Second, label: defaultLabel, Services: &hold.Services{
+		Lease:       30 * time.Second,
+		FairTimeout: 5 * time.Minute,
+		Patience:    3 * time.Second,
+		MapName:     func(name string) string { return name },
+		Log:         slog.New(slog.DiscardHandler),
+	}}
 	for _, set := range opts {
 		if set == nil {
 			continue
@@ -77,7 +71,7 @@ func WithLease(d time.Duration) Option {
 	if d < 30*time.Millisecond {
 		return refuse("WithLease(%v): a lease below 30ms can't be renewed in time: choose a longer one", d)
 	}
-	return accept(func(s *settings) { s.lease = lease.Round(d) })
+	return accept(func(s *settings) { s.Lease = lease.Round(d) })
 }
 
 // WithRenewBatch sets how many names one renewal command carries at most.
@@ -98,7 +92,7 @@ func WithFairTimeout(d time.Duration) Option {
 	if d < 100*time.Millisecond || d > 24*time.Hour {
 		return refuse("WithFairTimeout(%v): choose from 100ms to 24h", d)
 	}
-	return accept(func(s *settings) { s.fair = lease.Round(d) })
+	return accept(func(s *settings) { s.FairTimeout = lease.Round(d) })
 }
 
 // WithCommandTimeout sets how long a call that doesn't wait goes on without an
@@ -111,7 +105,7 @@ func WithCommandTimeout(d time.Duration) Option {
 	if d < time.Millisecond || d > time.Minute {
 		return refuse("WithCommandTimeout(%v): choose from 1ms to 1m", d)
 	}
-	return accept(func(s *settings) { s.patience = d })
+	return accept(func(s *settings) { s.Patience = d })
 }
 
 // WithPollFallback sets after how long a waiter that hears nothing asks Redis
@@ -153,11 +147,11 @@ func (s *settings) checkReplicas(rdb redis.UniversalClient) error {
 	if r.N == 0 {
 		return nil
 	}
-	if r.Timeout > s.lease/3 {
-		return errs.Invalid("WithReplicas(%d, %v): more than a third of the lease of %v leaves no time to renew it: choose a shorter timeout, or a longer lease with WithLease", r.N, r.Timeout, s.lease)
+	if r.Timeout > s.Lease/3 {
+		return errs.Invalid("WithReplicas(%d, %v): more than a third of the lease of %v leaves no time to renew it: choose a shorter timeout, or a longer lease with WithLease", r.N, r.Timeout, s.Lease)
 	}
-	if r.Timeout > s.patience {
-		return errs.Invalid("WithReplicas(%d, %v): a call without an answer ends after %v: choose a shorter timeout, or a longer one with WithCommandTimeout", r.N, r.Timeout, s.patience)
+	if r.Timeout > s.Patience {
+		return errs.Invalid("WithReplicas(%d, %v): a call without an answer ends after %v: choose a shorter timeout, or a longer one with WithCommandTimeout", r.N, r.Timeout, s.Patience)
 	}
 	var read time.Duration
 	switch c := rdb.(type) {
@@ -209,7 +203,7 @@ func WithNameMapper(key func(name string) string) Option {
 	if key == nil {
 		return refuse("WithNameMapper(nil): leave the option out instead")
 	}
-	return accept(func(s *settings) { s.mapName = key })
+	return accept(func(s *settings) { s.MapName = key })
 }
 
 // WithLabel sets by what name people know this client: "orders-7f9c". It stands before the UUID
@@ -255,7 +249,7 @@ func WithLogger(log *slog.Logger) Option {
 	if log == nil {
 		return refuse("WithLogger(nil): leave the option out instead")
 	}
-	return accept(func(s *settings) { s.log = log })
+	return accept(func(s *settings) { s.Log = log })
 }
 
 // RedisLogger has go-redis log to log, as warnings, instead of to stderr:

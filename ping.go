@@ -46,7 +46,9 @@ func (c *Client) Ping(ctx context.Context) error {
 		return fmt.Errorf("%w: ping: this user may not PUBLISH on %s: waiters would learn of a release by polling only; grant the channels", errs.ErrDenied, channel)
 	}
 	info, err := hold.Query(ctx, c.services, func(ctx context.Context) (string, error) {
-		if err := c.subscribe(ctx, channel); err != nil {
+		ps := c.services.Runner.Redis().Subscribe(ctx, channel) // may waiters listen?
+		_, err := ps.Receive(ctx)
+		if err := errors.Join(err, ps.Close()); err != nil {
 			return "", fmt.Errorf("subscribe to %s: %w", channel, err)
 		}
 		info, err := c.services.Runner.Redis().Info(ctx).Result()
@@ -59,13 +61,6 @@ func (c *Client) Ping(ctx context.Context) error {
 		return fmt.Errorf("holdfast: ping: %w", err)
 	}
 	return checkServer(info)
-}
-
-// subscribe tries whether waiters may listen.
-func (c *Client) subscribe(ctx context.Context, channel string) error {
-	ps := c.services.Runner.Redis().Subscribe(ctx, channel)
-	_, err := ps.Receive(ctx)
-	return errors.Join(err, ps.Close())
 }
 
 // checkServer looks at what INFO says; what it doesn't say is taken to be right.

@@ -37,11 +37,7 @@ var send = map[string]func(*redis.PubSub, context.Context, ...string) error{
 // it, so that go-redis doesn't connect and subscribe again by itself: a new connection is
 // ours to make, since it has to wake everybody, and while go-redis makes one neither read
 // nor Close gets any further.
-var over = func() context.Context {
-	ctx, cancel := context.WithCancel(context.Background())
-	cancel()
-	return ctx
-}()
+var over = task.Ended
 
 // link keeps its channels subscribed, on one connection after the other. One goroutine,
 // run, writes to the connection; a second one, read, receives, and blocks on nothing else.

@@ -10,14 +10,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-go/holdfast"
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/redistest"
-	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/scripttest"
 	"github.com/holdfast-go/holdfast/relection"
 )
 
@@ -393,7 +393,7 @@ func TestSteppingDownDoesntWaitForAProclamation(t *testing.T) {
 	defer c.Close()
 	defer p.Cut()
 	var hashes []string
-	for _, text := range script.Texts("proclaim.lua") {
+	for _, text := range scripttest.Texts("proclaim.lua") {
 		hash, err := s.Client(t).ScriptLoad(t.Context(), text).Result()
 		require.NoError(t, err)
 		hashes = append(hashes, hash)

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
-	"github.com/holdfast-go/holdfast/internal/event"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/numbered"
@@ -194,8 +193,8 @@ func newMember(n int64) string {
 }
 
 // subject is what events about n permits are about.
-func (l *Limiter) subject(ctx context.Context, n int64) event.Subject {
-	return event.Subject{Name: l.Name(), Kind: "limiter", Permits: n, Context: ctx}
+func (l *Limiter) subject(ctx context.Context, n int64) hold.Subject {
+	return hold.Subject{Name: l.Name(), Kind: "limiter", Permits: n, Context: ctx}
 }
 
 // changed lets those of this client who wait ask again.

@@ -30,9 +30,20 @@ func FromContext(ctx context.Context) (*Hold, bool) {
 	return &Hold{h}, true
 }
 
+// kinds are those whose holds can be detached, by what their handles call them.
+var kinds = map[string]*lock.Kind{
+	plainKind.ID:  plainKind,
+	fencedKind.ID: fencedKind,
+	"spin":        spinKind(ExponentialBackoff{}),
+	"fair":        fairKind(5 * time.Minute), // its holds don't queue
+}
+
+// Kind returns the kind of lock that a handle calls id, or nil if it isn't one of this package.
+func Kind(id string) *lock.Kind { return kinds[id] }
+
 // Resume takes up a detached hold of a lock. Users call Client.Resume.
 func Resume(ctx context.Context, s *hold.Services, kind *lock.Kind, h hold.Handle, opts ...Option) (*Hold, error) {
-	return asHold(lock.New(s, kind, string(h.Name), false).Resume(ctx, h, opts...))
+	return asHold(lock.New(s, kind, string(h.Name), false).Acquire(ctx, opts, false, h))
 }
 
 // Name is the name of the lock. That of a multi lock is its members' names, joined by

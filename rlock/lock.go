@@ -5,6 +5,8 @@ import (
 	"embed"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/lease"
@@ -48,14 +50,17 @@ var plainKind = &lock.Kind{
 		return script.NewCall(forceScript, []string{s.Key}, s.Holders[0], s.Channel, s.Until)
 	},
 	Pass: func(s lock.State) script.Call {
-		from, to := s.Holder, s.Other
-		if s.Back {
-			from, to = to, from
-		}
-		return script.NewCall(passScript, []string{s.Key}, from, to, s.Until, s.Lease.Milliseconds(), s.First)
+		return script.NewCall(passScript, []string{s.Key}, s.Holder, s.Other, s.Until, s.Lease.Milliseconds(), s.First)
 	},
 	Look:    func(key string) script.Call { return script.NewCall(lookScript, []string{key}) },
-	Renewal: renewal,
+	Renewal: lease.RenewBy(renewScript),
+	IsHeld: func(ctx context.Context, rdb redis.Cmdable, key, holder string) (bool, error) {
+		if holder != "" {
+			return rdb.HExists(ctx, key, holder).Result()
+		}
+		n, err := rdb.HLen(ctx, key).Result()
+		return n > 0, err
+	},
 }
 
 //go:embed *.lua
@@ -73,9 +78,6 @@ var (
 
 // channel is the one that Redisson publishes on.
 func channel(key string) string { return keys.Prefixed("redisson_lock__channel", key) }
-
-// renewal is shared by all locks whose key is a hash of holders.
-var renewal = lease.RenewBy(renewScript)
 
 // OfKind makes a lock of a kind that another package defines: a side of a read-write lock.
 func OfKind(s *hold.Services, kind *lock.Kind, name string) *Lock {
@@ -104,7 +106,7 @@ func (l *single) Name() string { return l.m.Name() }
 // Lock waits until it has the lock or ctx ends. After an error nothing is held. Errors: see
 // [Locker.Lock].
 func (l *single) Lock(ctx context.Context, opts ...Option) (*Hold, error) {
-	return asHold(l.m.Lock(ctx, opts...))
+	return asHold(l.m.Acquire(ctx, opts, true, hold.Handle{}))
 }
 
 // asHold makes a Hold of what internal/lock returns.
@@ -118,7 +120,7 @@ func asHold(i hold.Impl, err error) (*Hold, error) {
 // TryLock asks once, or for as long as Wait(d) says. It returns ErrNotAcquired if somebody else
 // holds the lock, and ErrUnavailable if Redis doesn't answer. Other errors: see [Locker.TryLock].
 func (l *single) TryLock(ctx context.Context, opts ...Option) (*Hold, error) {
-	return asHold(l.m.TryLock(ctx, opts...))
+	return asHold(l.m.Acquire(ctx, opts, false, hold.Handle{}))
 }
 
 // Unlock releases the latest hold that was taken with ctx, also if ctx has ended. It returns

@@ -130,7 +130,9 @@ func Lease(d time.Duration) Option { return hold.Lease(d) }
 //
 // For a MultiLock, and a quorum, the time counts for each member, from when all were taken. A
 // read-write lock stays taken in the way in which its client had it last.
-func AtLeast(d time.Duration) Option { return hold.AtLeast(d) }
+func AtLeast(d time.Duration) Option {
+	return func(o *hold.Options) { o.AtLeast, o.Later = d, false }
+}
 
 // MayStay prepares for a later Hold.AtLeast(d): if the process dies or is cut off after the grant, the
 // name stays taken for d, as with AtLeast. But Unlock frees it at once unless Hold.AtLeast was called. Use

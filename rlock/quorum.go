@@ -247,25 +247,21 @@ func (s *several) majorityContext() context.Context {
 	for i, h := range s.members {
 		members[i] = h.Context()
 	}
-	var end context.CancelCauseFunc
-	look := func() {
+	look := func() (why error) {
 		if !s.ExpiresAt().IsZero() {
-			return
+			return nil
 		}
-		var why error
 		for _, m := range members {
-			cause := context.Cause(m)
-			if errors.Is(cause, errs.ErrLost) {
-				why = fmt.Errorf("%w (no majority of %s is left)", cause, errs.Quote(s.Name()))
-				break
+			if errors.Is(context.Cause(m), errs.ErrLost) {
+				return fmt.Errorf("%w (no majority of %s is left)", context.Cause(m), errs.Quote(s.Name()))
 			}
-			why = cmp.Or(why, cause)
+			why = cmp.Or(why, context.Cause(m))
 		}
-		end(why)
+		return why
 	}
-	ctx, end := lease.NewContext(s.from, fmt.Sprintf("Hold(%q)", s.Name()), owner.At(owner.Join(s.from, members...)), s, look)
+	ctx := lease.NewContext(s.from, fmt.Sprintf("Hold(%q)", s.Name()), owner.At(owner.Join(s.from, members...)), s, look)
 	for _, m := range members {
-		context.AfterFunc(m, look)
+		context.AfterFunc(m, func() { _ = ctx.Err() }) // which looks
 	}
 	return ctx
 }

@@ -51,7 +51,7 @@ func pass(from, to string, lease time.Duration) lock.State {
 
 // takingUp is pass in the other direction: to takes up what from, a handle, has.
 func takingUp(from, to string, lease time.Duration) lock.State {
-	return lock.State{Holder: to, Other: from, Lease: lease, Back: true}
+	return pass(from, to, lease)
 }
 
 func force(holders ...string) lock.State { return lock.State{Holders: holders} }
@@ -168,7 +168,7 @@ func TestRenewTouchesOnlyTheHolders(t *testing.T) {
 	require.NoError(t, b.Redis.RPush(ctx, list, "x").Err())
 	for range 2 {
 		holders := []string{"a:x:1", "a:x:1", "a:x:1", "a:x:1", "a:x:1"}
-		reply := script.NewRunner(b.Redis, nil, nil).Once(ctx, renewal.Call([]string{short, long, foreign, list, none}, holders, s90))
+		reply := script.NewRunner(b.Redis, nil, nil).Once(ctx, plainKind.Renewal.Call([]string{short, long, foreign, list, none}, holders, s90))
 		require.NoError(t, reply.Err)
 		require.Equal(t, []any{int64(1), int64(1), int64(0), int64(0), int64(0)}, reply.Val)
 		require.Greater(t, b.Redis.PTTL(ctx, short).Val(), s60)

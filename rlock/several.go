@@ -90,14 +90,7 @@ func (s *several) begin() error {
 		s.begun = true
 		return nil
 	}
-	reason := errs.GivenBack
-	switch {
-	case errors.Is(s.ended, errs.ErrClosed):
-		return fmt.Errorf("%w: the hold of %s ended with it", errs.ErrClosed, errs.Quote(s.Name()))
-	case errors.Is(s.ended, errs.ErrLost):
-		reason = errs.Lost
-	}
-	return &errs.NotHeldError{Name: s.Name(), Reason: reason}
+	return errs.Over(s.Name(), s.ended)
 }
 
 // end notes what came of it.
@@ -296,9 +289,7 @@ func within(ctx context.Context, d time.Duration) (context.Context, context.Canc
 // that ends ctx does. f has perMember at most, unless that is 0, and has it also if ctx has ended
 // already: releasing takes its own time.
 func outlast(ctx context.Context, perMember time.Duration, n int, f func(ctx context.Context, i int) error) []error {
-	if ctx == nil { // releasing should not fail over that
-		ctx = context.Background()
-	}
+	ctx = cmp.Or(ctx, context.Background()) // releasing should not fail over nil
 	kept := ctx
 	switch {
 	case ctx.Err() != nil && perMember > 0:

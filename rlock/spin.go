@@ -39,7 +39,7 @@ func NewSpinLock(s *hold.Services, name string, b Backoff, opts ...LockOption) *
 func spinKind(b Backoff) *lock.Kind {
 	k := *plainKind
 	k.ID = "spin"
-	k.Channel = nil
+	k.Channel = func(string) string { return "" }
 	k.Delay = b.Delay
 	return &k
 }
@@ -110,14 +110,3 @@ func (b ConstantBackoff) check() error {
 	}
 	return nil
 }
-
-// kinds are those whose holds can be detached, by what their handles call them.
-var kinds = map[string]*lock.Kind{
-	plainKind.ID:  plainKind,
-	fencedKind.ID: fencedKind,
-	"spin":        spinKind(ExponentialBackoff{}),
-	"fair":        fairKind(5 * time.Minute), // its holds don't queue
-}
-
-// Kind returns the kind of lock that a handle calls id, or nil if it isn't one of this package.
-func Kind(id string) *lock.Kind { return kinds[id] }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
+	"github.com/holdfast-go/holdfast/internal/lock"
 	"github.com/holdfast-go/holdfast/internal/owner"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
@@ -40,10 +41,10 @@ type together struct {
 // member is one lock of a multi lock or a quorum.
 type member struct {
 	Locker
-	hold.Site // empty for a Locker of the user's own
+	lock.Site // empty for a Locker of the user's own
 }
 
-func (l *single) site() hold.Site { return l.m.Site() }
+func (l *single) site() lock.Site { return l.m.Site() }
 
 // isSame reports whether two members are one lock.
 func (m member) isSame(o member) bool {
@@ -63,7 +64,7 @@ func (l *together) setMembers(locks []Locker) {
 			continue
 		}
 		m := member{Locker: given}
-		if ours, ok := given.(interface{ site() hold.Site }); ok {
+		if ours, ok := given.(interface{ site() lock.Site }); ok {
 			m.Site = ours.site()
 		}
 		l.members, names = append(l.members, m), append(names, m.Name())

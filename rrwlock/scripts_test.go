@@ -102,7 +102,7 @@ func TestScriptsLeaveHoldersAloneWhenTheyComeLate(t *testing.T) {
 	b.Takes("c writes", w.Take, at("c:x:2", has("c:x:4", 0, 0, 1, s60)), done, old, "write c:x:4:write#1+0=1m0s | | d:x:1")
 	b.Takes("c asks again: the answer was lost", w.Take, at("c:x:2", has("c:x:5", 0, 0, 1, s30)), done, old, "write c:x:5:write#1+0=30s | | d:x:1")
 	b.Does("c detaches", w.Pass, lock.State{Holder: "c:x:5", Other: "h:detached:0", Writes: 1, WriteLease: s90}, done, done, "write h:detached:0:write#1+0=1m30s | | d:x:1")
-	b.Does("a takes it up", w.Pass, lock.State{Holder: "a:x:3", Other: "h:detached:0", Back: true, Writes: 1, WriteLease: s60}, done, done, "write a:x:3:write#1+0=1m30s | | d:x:1")
+	b.Does("a takes it up", w.Pass, lock.State{Holder: "h:detached:0", Other: "a:x:3", Writes: 1, WriteLease: s60}, done, done, "write a:x:3:write#1+0=1m30s | | d:x:1")
 	b.Does("d leaves", r.Queue.Leave, lock.State{Holder: "d:x:3", Place: "d:x:1"}, done, gone, "write a:x:3:write#1+0=1m30s | |")
 	b.Does("a frees it", w.Free, has("a:x:3", 0, 0, 0, 0), done, gone, "free | |")
 	b.Takes("a has the last word", r.Take, has("a:x:4", 1, s30, 0, 0), done, old, "read a:x:4#1=30s | |")

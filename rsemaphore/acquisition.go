@@ -147,9 +147,8 @@ const HandleKind = "permit"
 // ErrDenied, ErrClosed.
 func (p *Permit) Detach() (handle string, err error) {
 	r := p.record
-	r.look()
-	if err := r.err(); err != nil {
-		return "", err
+	if r.look() != nil {
+		return "", r.err()
 	}
 	if err := r.extend(context.Background(), r.id, max(r.o.Lease, r.lease.Duration())); err != nil {
 		return "", err

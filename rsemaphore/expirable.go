@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
-	"github.com/holdfast-go/holdfast/internal/event"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/lease"
@@ -246,6 +245,6 @@ func (e *Expirable) look(ctx context.Context, argv ...any) (n numbers, err error
 }
 
 // about is what events about n permits are about; owner is the id of a single one.
-func (e *Expirable) about(ctx context.Context, n int, owner string) event.Subject {
-	return event.Subject{Name: e.Name(), Kind: HandleKind, Owner: owner, Permits: int64(n), Context: ctx}
+func (e *Expirable) about(ctx context.Context, n int, owner string) hold.Subject {
+	return hold.Subject{Name: e.Name(), Kind: HandleKind, Owner: owner, Permits: int64(n), Context: ctx}
 }

@@ -51,9 +51,8 @@ type record struct {
 	story *hold.Story
 	going atomic.Bool // see letGo
 
-	// Guarded by ledger.mu.
-	over   error                   // why it is over; nil: it is held
-	cancel context.CancelCauseFunc // ends the permit's context, if somebody has asked for it
+	over       atomic.Pointer[error]                   // why it is over; nil: it is held
+	endContext atomic.Pointer[context.CancelCauseFunc] // nil until somebody asks for the context
 }
 
 // renewal is shared by all permits.
@@ -142,20 +141,15 @@ func (r *record) LeaseEnded(_ *watchdog.Lease, why error) {
 // end ends a permit here, and reports whether it did: only the first call does. why is
 // ErrReleased, ErrClosed or a loss.
 func (r *record) end(why error) bool {
-	l := r.ledger
-	l.mu.Lock()
-	if r.over != nil {
-		l.mu.Unlock()
+	if !r.over.CompareAndSwap(nil, &why) {
 		return false
 	}
-	r.over = why
-	cancel := r.cancel
-	delete(l.records, permitKey{r.lease.Key, r.id})
-	l.mu.Unlock()
-
-	if cancel != nil { // first of all: it must not look alive
-		cancel(why)
+	if end := r.endContext.Load(); end != nil { // first of all: it must not look alive
+		(*end)(why)
 	}
+	r.ledger.mu.Lock()
+	delete(r.ledger.records, permitKey{r.lease.Key, r.id})
+	r.ledger.mu.Unlock()
 	r.lease.Close()
 	r.o.Watchdog.Stop(&r.lease)
 	if errors.Is(why, errs.ErrReleased) {
@@ -170,38 +164,21 @@ func (r *record) end(why error) bool {
 
 // err is the error of a permit that is over, or nil.
 func (r *record) err() error {
-	r.ledger.mu.Lock()
-	defer r.ledger.mu.Unlock()
-	switch {
-	case r.over == nil:
-		return nil
-	case errors.Is(r.over, errs.ErrClosed):
-		return fmt.Errorf("%w: permit %v of %s ended with it", errs.ErrClosed, r.id, errs.Quote(r.lease.Name))
-	case errors.Is(r.over, errs.ErrReleased):
-		return r.notHeld(r.id, errs.GivenBack)
+	if why := r.over.Load(); why != nil {
+		return fmt.Errorf("permit %v: %w", r.id, errs.Over(r.Name(), *why))
 	}
-	return r.notHeld(r.id, errs.Lost)
+	return nil
 }
 
-// look ends the permit if its time is over, or its context, if another goroutine has ended the
-// permit and hasn't come to that yet.
-func (r *record) look() {
-	now := time.Now()
-	if !r.lease.Ended(now) {
-		return
+// look ends the permit if its time is over, and returns why it is over, or nil.
+func (r *record) look() error {
+	if r.lease.Passed(time.Now()) {
+		r.end(r.lost("is over: its lease ran out"))
 	}
-	why := fmt.Errorf("%w: %s: the lease of permit %v ran out", errs.ErrLost, errs.Quote(r.lease.Name), r.id)
-	r.lease.Expire(now, why)
-	r.ledger.mu.Lock()
-	over, cancel := r.over, r.cancel
-	r.ledger.mu.Unlock()
-	switch {
-	case cancel == nil:
-	case over != nil:
-		cancel(over)
-	case r.lease.Passed(now):
-		cancel(why)
+	if why := r.over.Load(); why != nil {
+		return *why
 	}
+	return nil
 }
 
 // take refuses all that are to come and returns the records that there are.

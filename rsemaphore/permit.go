@@ -22,7 +22,7 @@ type Permit struct {
 	record *record
 	parent context.Context //nolint:containedctx // the permit's context derives from it
 	once   sync.Once       // makes ctx: many permits do without
-	ctx    context.Context //nolint:containedctx // see parent
+	ctx    *lease.Context
 }
 
 // forgotten logs a permit whose last reference is gone: it stays taken.
@@ -46,22 +46,12 @@ func (p *Permit) Name() string { return p.record.lease.Name }
 // else) is told at the next renewal; for a fixed lease at its end.
 func (p *Permit) Context() context.Context {
 	p.once.Do(func() {
-		r := p.record
-		ctx, end := lease.NewContext(p.parent, fmt.Sprintf("Permit(%q)", p.Name()), nil, p, p.look)
-		p.ctx = ctx
-		r.ledger.mu.Lock()
-		over := r.over
-		r.cancel = end
-		r.ledger.mu.Unlock()
-		if over != nil {
-			end(over)
-		}
+		p.ctx = lease.NewContext(p.parent, fmt.Sprintf("Permit(%q)", p.Name()), nil, p, p.record.look)
+		p.record.endContext.Store(&p.ctx.End)
+		_ = p.ctx.Err() // ends it if the permit is over already
 	})
 	return p.ctx
 }
-
-// look is the context's, which so keeps the permit from being taken for dropped.
-func (p *Permit) look() { p.record.look() }
 
 // ExpiresAt is until when the permit is certainly ours, as far as known here: a margin
 // before the moment at which it may be free in Redis. It moves with each renewal. It is
@@ -80,8 +70,7 @@ func (p *Permit) ExpiresAt() time.Time {
 // likewise; ErrDenied; ErrClosed.
 func (p *Permit) Release(ctx context.Context) error {
 	r := p.record
-	r.look()
-	if !r.end(errs.ErrReleased) {
+	if r.look() != nil || !r.end(errs.ErrReleased) {
 		return r.err()
 	}
 	n, err := r.release(ctx, true, []id{r.id})
@@ -89,9 +78,7 @@ func (p *Permit) Release(ctx context.Context) error {
 		r.story.Released(ctx, err)
 		return err
 	}
-	r.ledger.mu.Lock()
-	r.over = errs.ErrLost
-	r.ledger.mu.Unlock()
+	r.over.Store(&errs.ErrLost)
 	r.o.Log.Error("holdfast: permit lost", "name", p.Name(), "permit", p.ID(), "why", "it was gone at its release")
 	err = r.err()
 	r.story.Lost(ctx, err)

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
-	"github.com/holdfast-go/holdfast/internal/event"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/numbered"
 	"github.com/holdfast-go/holdfast/internal/object"
@@ -102,8 +101,8 @@ func (s *Semaphore) acquire(ctx context.Context, n int64, opts []Option, blocks 
 }
 
 // subject is what events about n permits are about. Nobody knows whose they are.
-func (s *Semaphore) subject(ctx context.Context, n int64) event.Subject {
-	return event.Subject{Name: s.Name(), Kind: "semaphore", Permits: n, Context: ctx}
+func (s *Semaphore) subject(ctx context.Context, n int64) hold.Subject {
+	return hold.Subject{Name: s.Name(), Kind: "semaphore", Permits: n, Context: ctx}
 }
 
 // readRefusal reads a refusal of acquire.lua.

@@ -86,9 +86,8 @@ func (l *Lease) Left(now time.Time) time.Duration {
 
 // Duration is the lease that was asked for.
 func (l *Lease) Duration() time.Duration {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.duration
+	_, d := l.Present()
+	return d
 }
 
 // Present returns when the present lease was asked for, and how long it is.
@@ -102,11 +101,7 @@ func (l *Lease) Present() (asked time.Time, d time.Duration) {
 func (l *Lease) Passed(now time.Time) bool { return passed(l.Deadline(), now) }
 
 // Ended reports whether the lease is over, or now is past its deadline.
-func (l *Lease) Ended(now time.Time) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.ended || passed(l.deadline, now)
-}
+func (l *Lease) Ended(now time.Time) bool { return l.Over() || l.Passed(now) }
 
 func passed(deadline, now time.Time) bool {
 	return !now.Before(deadline) || now.UnixNano() >= deadline.UnixNano()

@@ -118,6 +118,17 @@ func (e *NotHeldError) Is(target error) bool {
 	return target == ErrNotHeld || target == ErrLost && e.Reason == Lost
 }
 
+// Over is the error of a call about a hold that has ended for this reason.
+func Over(name string, why error) error {
+	switch {
+	case errors.Is(why, ErrClosed):
+		return fmt.Errorf("%w: the hold of %s ended with it", ErrClosed, Quote(name))
+	case errors.Is(why, ErrLost):
+		return &NotHeldError{Name: name, Reason: Lost}
+	}
+	return &NotHeldError{Name: name, Reason: GivenBack}
+}
+
 // NotReplicatedError says how many replicas acknowledged in time, and how many
 // should have. It matches ErrNotReplicated.
 type NotReplicatedError struct {
@@ -132,6 +143,15 @@ func (e *NotReplicatedError) Error() string {
 
 // Is reports whether target is ErrNotReplicated.
 func (e *NotReplicatedError) Is(target error) bool { return target == ErrNotReplicated }
+
+// Failed is the error of a call that got no answer, or a refusal; ErrUncertain, too, if its command may have run.
+func Failed(what, name string, cause error, maybeRan bool) error {
+	err := fmt.Errorf("holdfast: %s %s: %w", what, Quote(name), cause)
+	if maybeRan {
+		return fmt.Errorf("%w: %w", ErrUncertain, err)
+	}
+	return err
+}
 
 // Invalid makes an ErrInvalid whose text says what is wrong and how to mend it.
 func Invalid(format string, args ...any) error {
@@ -156,13 +176,4 @@ func Quote(name string) string {
 }
 
 // QuoteAll renders keys for an error text: the first dozen, since a batch carries many.
-func QuoteAll(keys []string) string {
-	var quoted []string
-	for i, key := range keys {
-		if i == 12 {
-			return strings.Join(quoted, ", ") + ", …"
-		}
-		quoted = append(quoted, Quote(key))
-	}
-	return strings.Join(quoted, ", ")
-}
+func QuoteAll(keys []string) string { return fmt.Sprintf("%.200q", keys[:min(len(keys), 12)]) }

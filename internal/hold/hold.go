@@ -59,11 +59,6 @@ func Lease(d time.Duration) Option {
 	return func(o *Options) { o.Lease, o.LeaseSet = d, true }
 }
 
-// AtLeast is what users call rlock.AtLeast.
-func AtLeast(d time.Duration) Option {
-	return func(o *Options) { o.AtLeast, o.Later = d, false }
-}
-
 // Collect applies opts and checks what they say.
 func Collect(opts []Option) (Options, error) {
 	if len(opts) == 0 {

@@ -5,14 +5,94 @@ import (
 	"runtime/debug"
 	"sync/atomic"
 	"time"
-
-	"github.com/holdfast-go/holdfast/internal/event"
 )
+
+// Event is one of Wanted, Acquired, Refused, Released, HoldLost, Renewed and RenewalFailed.
+type Event interface {
+	// About says what it happened to.
+	About() Subject
+}
+
+// Subject is what an event is about.
+type Subject struct {
+	// Name is the name as the caller knows it.
+	Name string
+	// Kind is the kind of primitive: "lock", "fenced", ….
+	Kind string
+	// Owner is the holder as it stands in Redis: <client id>:<owner id>, or the id
+	// of a permit. Empty where nobody got that far.
+	Owner string
+	// Permits is how many permits it is about; 1 for a lock.
+	Permits int64
+	// Context is that of the call in which it happened, for traces; it may have ended.
+	// context.Background where there was none.
+	Context context.Context //nolint:containedctx // see above
+}
+
+// About implements Event.
+func (s Subject) About() Subject { return s }
+
+// Wanted says: a call asks for a hold or permits, and may wait. It is followed by Acquired, once
+// for each permit that has a holder, or by one Refused.
+type Wanted struct{ Subject }
+
+// Acquired says: a hold or permit was granted. Each is followed by one Released or one
+// HoldLost, if the permits have a holder.
+type Acquired struct {
+	Subject
+	// Waited is the time from the call to the grant.
+	Waited time.Duration
+}
+
+// Refused says: an acquisition ended without a grant.
+type Refused struct {
+	Subject
+	// Waited is the time from the call to its end.
+	Waited time.Duration
+	// Err is what the caller is told: ErrNotAcquired, the context's, ….
+	Err error
+}
+
+// Released says: its holder has ended a hold or permit.
+type Released struct {
+	Subject
+	// Held is the time from the grant to now.
+	Held time.Duration
+	// Err says why it isn't certain that Redis knows; nil if it does. The lease
+	// bounds it then.
+	Err error
+}
+
+// HoldLost says: a hold or permit ended without its holder's doing.
+type HoldLost struct {
+	Subject
+	// Held is the time from the grant to now.
+	Held time.Duration
+	// Cause is that of Hold.Context: ErrLost, or ErrClosed where Close left it to
+	// expire.
+	Cause error
+}
+
+// Renewed says: a lease was renewed.
+type Renewed struct {
+	Subject
+	// Until is when it ends unless it is renewed again, as far as it can be
+	// trusted.
+	Until time.Time
+}
+
+// RenewalFailed says: a renewal got no answer, was refused, or wasn't confirmed by
+// replicas. It is tried again until Until; then the hold is lost.
+type RenewalFailed struct {
+	Subject
+	Err   error
+	Until time.Time
+}
 
 // Tell hands an event to the observer. A
 // panic of the observer's is logged and ends here: it would otherwise take down,
 // from whichever goroutine, a process that holds locks.
-func (s *Services) Tell(e event.Event) {
+func (s *Services) Tell(e Event) {
 	if s.Observe == nil {
 		return
 	}
@@ -29,15 +109,15 @@ func (s *Services) Tell(e event.Event) {
 // nobody observes.
 type Story struct {
 	services *Services
-	about    event.Subject
+	about    Subject
 	since    time.Time // of the grant
 
-	end    atomic.Pointer[event.Event] // the first one counts
-	halves atomic.Int32                // that have happened: the beginning was told, the end is known
+	end    atomic.Pointer[Event] // the first one counts
+	halves atomic.Int32          // that have happened: the beginning was told, the end is known
 }
 
 // NewStory begins the story of what was granted at that moment.
-func (s *Services) NewStory(about event.Subject, since time.Time) *Story {
+func (s *Services) NewStory(about Subject, since time.Time) *Story {
 	if s.Observe == nil {
 		return nil
 	}
@@ -46,7 +126,7 @@ func (s *Services) NewStory(about event.Subject, since time.Time) *Story {
 }
 
 // subject is what an event in a call with ctx is about.
-func (s *Story) subject(ctx context.Context) event.Subject {
+func (s *Story) subject(ctx context.Context) Subject {
 	about := s.about
 	about.Context = ctx
 	return about
@@ -55,19 +135,19 @@ func (s *Story) subject(ctx context.Context) event.Subject {
 // Released tells that it was released; err says that Redis may not know.
 func (s *Story) Released(ctx context.Context, err error) {
 	if s != nil {
-		s.tellEnd(event.Released{Subject: s.subject(ctx), Held: time.Since(s.since), Err: err})
+		s.tellEnd(Released{Subject: s.subject(ctx), Held: time.Since(s.since), Err: err})
 	}
 }
 
 // Lost tells that it ended without its holder's doing.
 func (s *Story) Lost(ctx context.Context, cause error) {
 	if s != nil {
-		s.tellEnd(event.HoldLost{Subject: s.subject(ctx), Held: time.Since(s.since), Cause: cause})
+		s.tellEnd(HoldLost{Subject: s.subject(ctx), Held: time.Since(s.since), Cause: cause})
 	}
 }
 
 // tellEnd tells the end, unless one was told before.
-func (s *Story) tellEnd(e event.Event) {
+func (s *Story) tellEnd(e Event) {
 	if s.end.CompareAndSwap(nil, &e) {
 		s.halfDone()
 	}
@@ -82,29 +162,29 @@ func (s *Story) halfDone() {
 
 // Acquiring tells that a call wants what about says, and returns how to tell what came of it: got are
 // the stories of what it got, none where permits have no holder.
-func (s *Services) Acquiring(about event.Subject) (ended func(err error, got ...*Story)) {
+func (s *Services) Acquiring(about Subject) (ended func(err error, got ...*Story)) {
 	if s.Observe == nil {
 		return func(error, ...*Story) {}
 	}
 	began := time.Now()
-	s.Tell(event.Wanted{Subject: about})
+	s.Tell(Wanted{Subject: about})
 	return func(err error, got ...*Story) {
 		waited := time.Since(began)
 		if err != nil {
-			s.Tell(event.Refused{Subject: about, Waited: waited, Err: err})
+			s.Tell(Refused{Subject: about, Waited: waited, Err: err})
 			return
 		}
 		if len(got) == 0 {
-			s.Tell(event.Acquired{Subject: about, Waited: waited})
+			s.Tell(Acquired{Subject: about, Waited: waited})
 		}
 		for _, g := range got {
-			s.Tell(event.Acquired{Subject: g.subject(about.Context), Waited: waited})
+			s.Tell(Acquired{Subject: g.subject(about.Context), Waited: waited})
 			g.halfDone()
 		}
 	}
 }
 
 // Released tells that permits without a holder were released.
-func (s *Services) Released(about event.Subject, err error) {
-	s.Tell(event.Released{Subject: about, Err: err})
+func (s *Services) Released(about Subject, err error) {
+	s.Tell(Released{Subject: about, Err: err})
 }

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
-	"github.com/holdfast-go/holdfast/internal/event"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/script"
@@ -70,12 +69,12 @@ func (s *Services) renew(ctx context.Context, ls []*watchdog.Lease, groups [][]i
 // TellRenewal tells what became of a renewal that was answered or not. A lease
 // that is gone is told as a loss.
 func (s *Services) TellRenewal(l *watchdog.Lease, r watchdog.Result) {
-	subject := event.Subject{Name: l.Name, Kind: l.Kind, Owner: l.Field, Permits: 1, Context: context.Background()}
+	subject := Subject{Name: l.Name, Kind: l.Kind, Owner: l.Field, Permits: 1, Context: context.Background()}
 	switch r.Verdict {
 	case watchdog.Renewed:
-		s.Tell(event.Renewed{Subject: subject, Until: l.Deadline()})
+		s.Tell(Renewed{Subject: subject, Until: l.Deadline()})
 	case watchdog.Unknown:
-		s.Tell(event.RenewalFailed{Subject: subject, Err: r.Err, Until: l.Deadline()})
+		s.Tell(RenewalFailed{Subject: subject, Err: r.Err, Until: l.Deadline()})
 	case watchdog.Gone:
 	}
 }

@@ -9,9 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/holdfast-go/holdfast/internal/clock"
 	"github.com/holdfast-go/holdfast/internal/errs"
-	"github.com/holdfast-go/holdfast/internal/event"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/numbered"
 	"github.com/holdfast-go/holdfast/internal/script"
@@ -27,8 +25,6 @@ type Services struct {
 	Tasks    *task.Group
 	Loop     *wait.Loop
 	Watchdog *watchdog.Watchdog
-	// Clocks are what is known of the servers' clocks.
-	Clocks *clock.Clocks
 	// Numbered sends what must count once and can't be read off a name.
 	Numbered *numbered.Client
 	// Lease is what a hold that is renewed asks for.
@@ -42,7 +38,7 @@ type Services struct {
 	MapName func(string) string
 	Log     *slog.Logger
 	// Observe is told events; nil if nobody wants to know. See Tell.
-	Observe func(event.Event)
+	Observe func(Event)
 
 	keepers sync.Map // kind -> Keeper
 

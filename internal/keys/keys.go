@@ -13,19 +13,17 @@ import (
 const MaxName = 32 << 10
 
 // Prefixed answers label:{n}, or label:n if n has braces of its own.
-func Prefixed(label, n string) string {
-	if strings.Contains(n, "{") {
-		return label + ":" + n
-	}
-	return label + ":{" + n + "}"
-}
+func Prefixed(label, n string) string { return label + ":" + tagged(n) }
 
 // Suffixed answers {n}:label, or n:label if n has braces of its own.
-func Suffixed(n, label string) string {
+func Suffixed(n, label string) string { return tagged(n) + ":" + label }
+
+// tagged puts braces around a name that has none of its own.
+func tagged(n string) string {
 	if strings.Contains(n, "{") {
-		return n + ":" + label
+		return n
 	}
-	return "{" + n + "}:" + label
+	return "{" + n + "}"
 }
 
 // Private answers n:holdfast:{n}:label, or n:holdfast:label if n has braces of its own:
@@ -42,44 +40,37 @@ func Private(n, label string) string {
 // that is empty or absurdly long. It is the same on a single server, so that
 // a name which works today works after a move to a cluster.
 func Check(n string) error {
-	if n == "" {
+	switch opens := strings.Contains(n, "{"); {
+	case n == "":
 		return errs.Invalid("name is empty: a lock needs a name")
-	}
-	if len(n) > MaxName {
+	case len(n) > MaxName:
 		return errs.Invalid("name %s is longer than %d bytes: use a shorter one, a hash of it for example", errs.Quote(n), MaxName)
-	}
-	_, after, ok := strings.Cut(n, "{")
-	if !ok {
-		if strings.Contains(n, "}") {
-			return errs.Invalid("name %s has a '}' without '{': its helper keys would fall into another cluster slot; remove it or write a whole hash tag {…}", errs.Quote(n))
-		}
-		return nil
-	}
-	// Redis hashes what stands between the first '{' and the first '}' after
-	// it, unless that is empty: then the whole key, which differs per key.
-	if end := strings.IndexByte(after, '}'); end <= 0 {
+	case !opens && strings.Contains(n, "}"):
+		return errs.Invalid("name %s has a '}' without '{': its helper keys would fall into another cluster slot; remove it or write a whole hash tag {…}", errs.Quote(n))
+	case opens && hashed(n) == n:
 		return errs.Invalid("name %s has a '{' that opens no hash tag: its helper keys would fall into another cluster slot; remove it or write a whole hash tag {…}", errs.Quote(n))
 	}
 	return nil
 }
 
+// hashed is what decides on the slot of a key: what stands between the first '{' and the first '}' after it,
+// unless that is empty; else the whole key.
+func hashed(key string) string {
+	_, rest, _ := strings.Cut(key, "{")
+	if tag, _, closes := strings.Cut(rest, "}"); closes && tag != "" {
+		return tag
+	}
+	return key
+}
+
 // Slot is the cluster slot of a key: CRC-16 (XMODEM) of its hash tag, or of the
 // whole key without one (https://redis.io/docs/latest/operate/oss_and_stack/reference/cluster-spec/).
 func Slot(key string) int {
-	if open := strings.IndexByte(key, '{'); open >= 0 {
-		if end := strings.IndexByte(key[open+1:], '}'); end > 0 {
-			key = key[open+1 : open+1+end]
-		}
-	}
 	var crc uint16
-	for i := range len(key) {
-		crc ^= uint16(key[i]) << 8
+	for _, b := range []byte(hashed(key)) {
+		crc ^= uint16(b) << 8
 		for range 8 {
-			if crc&0x8000 != 0 {
-				crc = crc<<1 ^ 0x1021
-			} else {
-				crc <<= 1
-			}
+			crc = crc<<1 ^ (crc>>15)*0x1021 // the polynomial, if a bit falls out
 		}
 	}
 	return int(crc % 16384)

@@ -15,19 +15,14 @@ import (
 func TestContextInsideALostHoldIsOverAtOnce(t *testing.T) {
 	for name, ask := range map[string]func(context.Context) error{"Err": context.Context.Err, "Cause": context.Cause} {
 		t.Run(name, func(t *testing.T) {
-			var lost bool
-			var end context.CancelCauseFunc
-			outer, end := NewContext(t.Context(), "outer", nil, nil, func() {
-				if lost {
-					end(errs.ErrLost)
-				}
-			})
-			middle, _ := NewContext(outer, "middle", nil, nil, func() {})
+			var lost error
+			outer := NewContext(t.Context(), "outer", nil, nil, func() error { return lost })
+			middle := NewContext(outer, "middle", nil, nil, func() error { return nil })
 			ofUser, cancel := context.WithTimeout(context.WithValue(middle, t, "a user's"), time.Hour)
 			defer cancel()
-			inner, _ := NewContext(ofUser, "inner", nil, nil, func() {})
+			inner := NewContext(ofUser, "inner", nil, nil, func() error { return nil })
 			require.NoError(t, ask(inner))
-			lost = true
+			lost = errs.ErrLost
 			require.Error(t, ask(inner))
 			require.ErrorIs(t, context.Cause(inner), errs.ErrLost)
 		})

@@ -4,7 +4,6 @@ package lease
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
@@ -67,18 +66,19 @@ type Context struct {
 	what            string          // for String
 	place           *owner.Place
 	holder          any
-	look            func()
+	look            func() error
+	// End ends it.
+	End context.CancelCauseFunc
 }
 
 // HolderKey is the key under which such a context has who was given to NewContext.
 type HolderKey struct{}
 
-// NewContext derives a Context from the caller's, and returns the function that ends it. look
-// ends it if the lease is over. What locks with it comes from place; nil: from where the caller
-// does. holder is the hold or permit.
-func NewContext(parent context.Context, what string, place *owner.Place, holder any, look func()) (*Context, context.CancelCauseFunc) {
+// NewContext derives a Context from the caller's. look returns why the hold is over, or nil. What locks with it
+// comes from place; nil: from where the caller does. holder is the hold or permit.
+func NewContext(parent context.Context, what string, place *owner.Place, holder any, look func() error) *Context {
 	inner, end := context.WithCancelCause(parent)
-	return &Context{inner, parent, what, place, holder, look}, end
+	return &Context{inner, parent, what, place, holder, look, end}
 }
 
 // Err looks at the clocks: after a stop of the process a timer is late, but the first
@@ -87,7 +87,9 @@ func (c *Context) Err() error {
 	if around, ok := c.parent.Value(aroundKey{}).(*Context); ok {
 		_ = around.Err() // ends this one, too, if it finds itself over
 	}
-	c.look()
+	if why := c.look(); why != nil {
+		c.End(why)
+	}
 	return c.Context.Err()
 }
 
@@ -107,4 +109,4 @@ func (c *Context) Value(key any) any {
 	return c.Context.Value(key)
 }
 
-func (c *Context) String() string { return fmt.Sprintf("holdfast.%s", c.what) }
+func (c *Context) String() string { return "holdfast." + c.what }

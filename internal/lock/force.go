@@ -7,6 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/object"
@@ -23,7 +25,7 @@ func (l *Lock) ForceUnlock(ctx context.Context) (bool, error) {
 		return false, err
 	}
 	force := func(key string, until int64) script.Call {
-		return l.kind.Force(State{Key: key, Channel: l.kind.channel(key), Holders: holders, Until: until})
+		return l.kind.Force(State{Key: key, Channel: l.kind.Channel(key), Holders: holders, Until: until})
 	}
 	did := func(reply script.Reply) bool {
 		code := parse(reply).code
@@ -38,22 +40,13 @@ func (l *Lock) ForceUnlock(ctx context.Context) (bool, error) {
 	reply, stayed := task.Leave(l.Tasks, ctx.Done(), func() script.Reply { return l.request(context.WithoutCancel(ctx), force) }, func(reply script.Reply) { did(reply) })
 	switch {
 	case !stayed:
-		return false, l.noAnswer("force unlock", script.Reply{Err: l.Runner.GaveUp(ctx, nil), MaybeRan: true})
+		return false, errs.Failed("force unlock", l.Name(), l.Runner.GaveUp(ctx, nil), true)
 	case reply.Err != nil:
-		return false, l.noAnswer("force unlock", reply)
+		return false, errs.Failed("force unlock", l.Name(), reply.Err, reply.MaybeRan)
 	case parse(reply).code == foreign:
 		return false, l.Foreign(ctx, nil)
 	}
 	return did(reply), nil
-}
-
-// noAnswer is the error of a request that isn't part of a name's conversation.
-func (l *Lock) noAnswer(what string, reply script.Reply) error {
-	err := fmt.Errorf("holdfast: %s %s: %w", what, errs.Quote(l.Name()), reply.Err)
-	if reply.MaybeRan {
-		return fmt.Errorf("%w: %w", errs.ErrUncertain, err)
-	}
-	return err
 }
 
 // request sends a request that isn't part of a name's conversation. All its copies end at
@@ -62,13 +55,13 @@ func (l *Lock) request(ctx context.Context, call func(key string, until int64) s
 	key, ends := l.RedisKey(), time.Now().Add(l.Patience)
 	for {
 		asked := time.Now()
-		until, _ := l.Clocks.At(key, ends)
+		until, _ := l.Runner.Clocks.At(key, ends)
 		reply := l.Runner.Do(ctx, ends, call(key, until))
 		a := parse(reply)
 		if reply.Err != nil || a.code != late {
 			return reply
 		}
-		l.Clocks.Learn(key, a.now, asked, time.Now())
+		l.Runner.Clocks.Learn(key, a.now, asked, time.Now())
 		if !time.Now().Before(ends) {
 			return script.Reply{Err: fmt.Errorf("%w within %v", errs.ErrUnavailable, l.Patience), MaybeRan: reply.Resent}
 		}
@@ -84,7 +77,7 @@ func (l *Lock) Change(ctx context.Context, what string, call func(key string, un
 	reply := l.request(ctx, call)
 	switch a := parse(reply); {
 	case reply.Err != nil:
-		return false, l.noAnswer(what, reply)
+		return false, errs.Failed(what, l.Name(), reply.Err, reply.MaybeRan)
 	case a.code == badToken:
 		return false, l.ErrToken()
 	case a.code == others:
@@ -134,13 +127,12 @@ func (l *Lock) look(ctx context.Context) (holders []string, err error) {
 }
 
 // IsLocked reports whether anybody holds the lock.
-func (l *Lock) IsLocked(ctx context.Context) (bool, error) {
+func (l *Lock) IsLocked(ctx context.Context) (bool, error) { return l.isHeldBy(ctx, "") }
+
+// isHeldBy asks Redis whether a holder has the lock; "": anybody.
+func (l *Lock) isHeldBy(ctx context.Context, holder string) (bool, error) {
 	return object.Ask(ctx, l.Object, "look at", func(ctx context.Context) (bool, error) {
-		if l.kind.IsLocked != nil {
-			return l.kind.IsLocked(ctx, l.Runner.Redis(), l.RedisKey())
-		}
-		n, err := l.Runner.Redis().HLen(ctx, l.RedisKey()).Result()
-		return n > 0, err
+		return l.kind.IsHeld(ctx, l.Runner.Redis(), l.RedisKey(), holder)
 	})
 }
 
@@ -165,13 +157,7 @@ func (l *Lock) HoldCount(ctx context.Context) (int, error) {
 	if count == 0 {
 		return 0, l.Check(ctx, "look at")
 	}
-	there, err := object.Ask(ctx, l.Object, "look at", func(ctx context.Context) (bool, error) {
-		if l.kind.IsHeld != nil {
-			return l.kind.IsHeld(ctx, l.Runner.Redis(), l.RedisKey(), field)
-		}
-		return l.Runner.Redis().HExists(ctx, l.RedisKey(), field).Result()
-	})
-	if err != nil || !there {
+	if there, err := l.isHeldBy(ctx, field); err != nil || !there {
 		return 0, err
 	}
 	return count, nil
@@ -208,9 +194,31 @@ func (l *Lock) TTL(ctx context.Context) (time.Duration, error) {
 	return d, err
 }
 
+// Site tells where a lock is. Locks that are taken together need it: to take one that was
+// given twice only once, and to refuse those that can't work.
+type Site struct {
+	Client string // the id of its client
+	Server string // its address: the same in every process that uses the same one
+	DB     int
+	Key    string
+	Kind   string
+	Lease  time.Duration // of its client, for holds that are renewed
+	Err    error         // why it can't be used
+}
+
 // Site returns where l is.
-func (l *Lock) Site() hold.Site {
-	return l.Services.Site(l.kind.ID, l.RedisKey(), l.Valid(context.Background(), "lock"))
+func (l *Lock) Site() Site {
+	site := Site{Client: l.ClientID, Server: "client " + l.ClientID, Key: l.RedisKey(), Kind: l.kind.ID, Lease: l.Lease, Err: l.Valid(context.Background(), "lock")}
+	switch c := l.Runner.Redis().(type) {
+	case *redis.Client:
+		// A failover client shows no address: its sentinels decide.
+		if o := c.Options(); o.Addr != "" && o.Addr != "FailoverClient" {
+			site.Server, site.DB = o.Addr, o.DB
+		}
+	case *redis.ClusterClient:
+		site.Server = strings.Join(slices.Sorted(slices.Values(c.Options().Addrs)), ",")
+	}
+	return site
 }
 
 // HeldLock is a hold of this process, for lists.
@@ -242,9 +250,8 @@ func Holds(s *hold.Services) (all []HeldLock) {
 func (l *Lock) IsOurs() bool {
 	n := l.use()
 	defer n.endUse()
-	n.mu.Lock()
+	n.lock()
 	defer n.unlock()
-	n.expire(time.Now())
 	return slices.ContainsFunc(n.in, func(r *record) bool { return r.kind == l.kind && !r.closing })
 }
 

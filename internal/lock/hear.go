@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
-	"github.com/holdfast-go/holdfast/internal/event"
+	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/watchdog"
@@ -77,7 +77,7 @@ func isDone(val any) bool { return (&command{}).read(script.Reply{Val: val}).cod
 func (n *name) hear(c *command, reply script.Reply) {
 	a := c.read(reply)
 	if a.now > 0 {
-		n.Clocks.Learn(n.key, a.now, reply.Asked, time.Now())
+		n.Runner.Clocks.Learn(n.key, a.now, reply.Asked, time.Now())
 	}
 	if c.waiter != nil && a.code == others && c.waiter.kind.Delay != nil {
 		c.askDelay(n.refusals + 1) // a user's function: not under mu
@@ -195,7 +195,7 @@ func (n *name) granted(c *command, asked time.Time, a answer) {
 	}
 	n.told = c.state.counts()
 	n.refusals, n.askAt = 0, time.Time{}
-	if !waits || stale || n.draining.Load() { // it has left, or the grant came too late to be trusted: see next
+	if !waits || stale || n.isClosing() { // it has left, or the grant came too late to be trusted: see next
 		w.stale++
 		if w.handle != "" { // the handle stays good
 			n.putBack(w, nil)
@@ -227,7 +227,9 @@ func (n *name) granted(c *command, asked time.Time, a answer) {
 func (n *name) becomeOurs(c *command, asked time.Time, left time.Duration) {
 	n.ours, n.doubt, n.mayStand = true, false, time.Time{}
 	n.longest, n.stays = max(c.state.Lease, left), 0
-	n.turnEnds = asked.Add(n.turnLength(asked))
+	if n.turnEnds = asked.Add(turn); asked.Sub(n.besideJava) < time.Second {
+		n.turnEnds = asked.Add(shortTurn)
+	}
 	n.kind, n.field, n.kept, n.lasts = c.waiter.kind, c.state.Holder, nil, time.Time{}
 }
 
@@ -274,10 +276,9 @@ func (n *name) refused(c *command, left time.Duration, who string) {
 	if w.kind.Delay != nil {
 		longest = c.delay
 		if c.panic != nil {
-			w.panic = c.panic
-			n.refuse(w, errPanic)
+			n.refuse(w, panicked{c.panic})
 		}
-	} else if n.sub == nil && w.kind.Channel != nil && slices.ContainsFunc(n.line, func(o *waiter) bool { return o.waits && o.queued == nil }) {
+	} else if n.sub == nil && slices.ContainsFunc(n.line, func(o *waiter) bool { return o.waits && o.queued == nil }) {
 		// Not only for the one that asked: it may go now, while others wait.
 		n.sub = n.Loop.Subscribe(w.kind.Channel(n.key))
 	}
@@ -307,9 +308,9 @@ func (n *name) refuse(w *waiter, err error) {
 
 // enter makes a hold.
 func (n *name) enter(w *waiter, outer *record, token int64, now time.Time) *record {
-	t := &trace{where: w.where, title: n.title, field: n.field, renewed: w.renewed, log: n.Log}
+	t := &trace{where: w.where, title: n.title, field: n.field, log: n.Log}
 	r := &record{name: n, kind: w.kind, place: w.place, since: now, outer: outer, token: token, trace: t}
-	r.story = n.NewStory(event.Subject{Name: n.title, Kind: w.kind.ID, Owner: n.field, Permits: 1}, now)
+	r.story = n.NewStory(hold.Subject{Name: n.title, Kind: w.kind.ID, Owner: n.field, Permits: 1}, now)
 	n.in = append(n.in, r)
 	return r
 }

@@ -1,6 +1,7 @@
 package lock
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -31,10 +32,10 @@ var _ hold.Impl = (*held)(nil)
 
 // newHeld makes what the caller gets. A hold whose last reference is gone is logged: it stays held, renewed until
 // the client is closed. An explicit owner needs no reference: it unlocks with its context.
-func newHeld(ctx context.Context, r *record) *held {
-	h := &held{record: r, parent: ctx}
-	if o := r.place.Owner; r.renewed && (o == nil || o.Hidden()) {
-		h.watch = runtime.AddCleanup(h, (*trace).logForgotten, r.trace)
+func newHeld(ctx context.Context, w *waiter) *held {
+	h := &held{record: w.record, parent: ctx}
+	if o := w.place.Owner; w.renewed && (o == nil || o.Hidden()) {
+		h.watch = runtime.AddCleanup(h, (*trace).logForgotten, h.trace)
 	}
 	return h
 }
@@ -72,22 +73,10 @@ func (h *held) Unlock(ctx context.Context) error {
 
 // notHeld is the error of a hold that is over.
 func (r *record) notHeld() error {
-	if errors.Is(r.over, errs.ErrClosed) {
-		return fmt.Errorf("%w: the hold of %s ended with it", errs.ErrClosed, errs.Quote(r.name.title))
-	}
-	e := r.name.errNotHeld(reasonOf(r.over))
 	if isRanOut(r.over) && r.lease.Renew == nil {
-		e.Lease, e.Ago = r.lease.Duration(), max(time.Since(r.lease.Deadline()), 0)
+		return &errs.NotHeldError{Name: r.title, Reason: errs.Lost, Lease: r.lease.Duration(), Ago: max(time.Since(r.lease.Deadline()), 0)}
 	}
-	return e
-}
-
-// reasonOf says how a hold ended.
-func reasonOf(over error) errs.Reason {
-	if errors.Is(over, errs.ErrReleased) {
-		return errs.GivenBack
-	}
-	return errs.Lost
+	return errs.Over(r.title, r.over)
 }
 
 // takeOut ends a hold because its holder releases it: from now on it is over here,
@@ -142,8 +131,7 @@ func (n *name) stopUnused(l *watchdog.Lease) {
 // client's until then.
 func (n *name) release(ctx context.Context, r *record) error {
 	over := isOver(ctx)
-	n.mu.Lock()
-	n.expire(time.Now())
+	n.lock()
 	return n.releaseChosen(ctx, r, over)
 }
 
@@ -154,10 +142,8 @@ func isOver(ctx context.Context) bool { return ctx != nil && ctx.Err() != nil }
 // releaseChosen is release for a caller that chose the hold under n.mu and still has it, so
 // that two calls at once don't choose the same one. over: ctx had ended before. It unlocks n.mu.
 func (n *name) releaseChosen(ctx context.Context, r *record, over bool) error {
-	if ctx == nil { // releasing should not fail over that
-		ctx = context.Background()
-	}
-	if r.leaving { // another call is about to release it
+	ctx = cmp.Or(ctx, context.Background()) // releasing should not fail over nil
+	if r.leaving {                          // another call is about to release it
 		n.unlock()
 		return n.errNotHeld(errs.GivenBack)
 	}
@@ -195,8 +181,7 @@ func (n *name) releaseChosen(ctx context.Context, r *record, over bool) error {
 // Extend implements hold.Impl.
 func (h *held) Extend(ctx context.Context, d time.Duration) error {
 	n, over := h.name, isOver(ctx)
-	n.mu.Lock()
-	n.expire(time.Now())
+	n.lock()
 	if !h.alive() {
 		defer n.unlock()
 		return h.notHeld()
@@ -213,9 +198,8 @@ func (h *held) Extend(ctx context.Context, d time.Duration) error {
 // StayFor implements hold.Impl. Should this process die, the key has to last for as long.
 func (h *held) StayFor(d time.Duration) error {
 	n, now := h.name, time.Now()
-	n.mu.Lock()
+	n.lock()
 	defer n.unlock()
-	n.expire(now)
 	if !h.alive() {
 		return h.notHeld()
 	}
@@ -227,39 +211,25 @@ func (h *held) StayFor(d time.Duration) error {
 	return nil
 }
 
-// look ends the context if the hold is over, or its time is. Not under mu.
-func (h *held) look() {
-	now := time.Now()
-	if !h.out.Load() && (!h.lease.Ended(now) || !h.lease.Expire(now, h.lease.RanOut())) {
-		return
+// look returns why the hold is over, or nil. Another goroutine may have ended it, and not have come to the context
+// yet: somebody else may be in already. Not under mu.
+func (h *held) look() error {
+	if !h.out.Load() && !h.lease.Ended(time.Now()) {
+		return nil
 	}
-	// Another goroutine may have ended the hold, and not have come to the context yet: somebody
-	// else may be in already.
-	h.name.mu.Lock()
-	end, over := h.end, h.over
-	h.name.mu.Unlock()
-	switch {
-	case over != nil:
-		end(over)
-	case h.lease.Passed(now):
-		end(h.lease.RanOut())
-	}
+	h.name.lock()
+	defer h.name.unlock()
+	return h.over
 }
 
 // Context implements hold.Impl.
 func (h *held) Context() context.Context {
 	h.once.Do(func() {
-		ctx, end := lease.NewContext(h.parent, fmt.Sprintf("Hold(%q)", h.name.title), &owner.Place{Inside: []owner.Hold{h.record}}, h, h.look)
-		h.ctx = ctx
+		h.ctx = lease.NewContext(h.parent, fmt.Sprintf("Hold(%q)", h.title), &owner.Place{Inside: []owner.Hold{h.record}}, h, h.look)
 		h.name.mu.Lock()
-		over := h.over
-		if over == nil && h.closing {
-			over = errs.ErrClosed
-		}
-		h.end = end
-		h.name.mu.Unlock()
-		if over != nil {
-			end(over)
+		defer h.name.unlock()
+		if h.end = h.ctx.End; !h.alive() || h.closing {
+			h.name.endContext(h.record, cmp.Or(h.over, errs.ErrClosed))
 		}
 	})
 	return h.ctx
@@ -268,33 +238,29 @@ func (h *held) Context() context.Context {
 // Unlock releases the hold that ctx is about.
 func (l *Lock) Unlock(ctx context.Context) error {
 	place, err := l.placeOf(ctx)
-	if err == nil {
-		err = l.Check(ctx, "unlock")
-	}
-	if err != nil {
+	if err := cmp.Or(err, l.Check(ctx, "unlock")); err != nil {
 		return err
 	}
 	n, over := l.use(), isOver(ctx)
 	defer n.endUse()
-	n.mu.Lock()
-	n.expire(time.Now())
+	n.lock()
 	r := n.toUnlock(place, l.kind.Mode)
 	if r == nil {
 		defer n.unlock()
-		return n.errNotHeld(n.whyNotHeld(place))
+		return n.errNoHold(place)
 	}
 	return n.releaseChosen(ctx, r, over)
 }
 
-// whyNotHeld says why a caller holds nothing. It needs mu.
-func (n *name) whyNotHeld(p *owner.Place) errs.Reason {
+// errNoHold says why a caller holds nothing. It needs mu.
+func (n *name) errNoHold(p *owner.Place) error {
 	if p.Owner != nil {
-		return n.endings.get(endingKey{n.nameKey, p.Owner.ID()})
+		return n.errNotHeld(n.endings.get(endingKey{n.nameKey, p.Owner.ID()}))
 	}
 	if r := n.nearest(p); r != nil && !r.alive() {
-		return reasonOf(r.over)
+		return errs.Over(n.title, r.over)
 	}
-	return errs.NeverHeld
+	return n.errNotHeld(errs.NeverHeld)
 }
 
 // placeOf is where a context comes from; it has to come from somewhere.

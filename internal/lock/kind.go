@@ -27,7 +27,7 @@ type Kind struct {
 	// Family tells hashes that are laid out differently apart: locks of one key and
 	// family are one lock.
 	Family string
-	// Channel is where a release is published; nil: nowhere.
+	// Channel is where a release is published; "": nowhere.
 	Channel func(key string) string
 
 	// Take asks for the name, or for one hold more beside those that there are.
@@ -38,17 +38,15 @@ type Kind struct {
 	Free func(State) script.Call
 	// Force opens the name if Holders, and nobody else, still hold it.
 	Force func(State) script.Call
-	// Pass gives the name from Holder to Other, or, with Back, takes it from there.
+	// Pass gives the name from Holder to Other.
 	Pass func(State) script.Call
 	// Renewal gives holds of many names a fresh lease. Kinds that share a script share it.
 	Renewal *lease.Renewal
 
 	// Look says who is in: {done, now, field, …}.
 	Look func(key string) script.Call
-	// What differs from a hash with one holder in it; nil: nothing does. IsLocked returns
-	// whether the name is held in this mode, IsHeld whether a holder holds it so.
-	IsLocked func(ctx context.Context, rdb redis.UniversalClient, key string) (bool, error)
-	IsHeld   func(ctx context.Context, rdb redis.UniversalClient, key, holder string) (bool, error)
+	// IsHeld asks whether a holder holds the name in this mode; "": whether anybody does.
+	IsHeld func(ctx context.Context, rdb redis.Cmdable, key, holder string) (bool, error)
 
 	// More are the further keys of its scripts, for errors.
 	More func(key string) []string
@@ -62,13 +60,6 @@ type Kind struct {
 	ReleasesItself bool
 	// Queue is what a kind has whose waiters stand in line in Redis.
 	Queue *Queue
-}
-
-func (k *Kind) channel(key string) string {
-	if k.Channel == nil {
-		return ""
-	}
-	return k.Channel(key)
 }
 
 // Queue is a line in Redis, in which each waiter has a place of its own. It asks for the lock
@@ -111,11 +102,8 @@ type State struct {
 	// Place is by what it stands there: a holder that it never becomes, since each of its
 	// requests has a number of its own.
 	Place string
-	Token int64 // of the holds that there are
-	// Other is the other holder of a Pass; Back: it gives, and doesn't get. For a Queue it
-	// is who of this client is in, if somebody is.
+	// Other is who gets the name by a Pass. For a Queue it is who of this client is in, if somebody is.
 	Other string
-	Back  bool
 	// First is the number of the first try of a Pass back, also when that is undone: a holder of
 	// this client with a smaller one is another hold. 0: Holder alone counts.
 	First uint64

@@ -23,7 +23,6 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
-	"github.com/holdfast-go/holdfast/internal/event"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/object"
 	"github.com/holdfast-go/holdfast/internal/owner"
@@ -44,18 +43,9 @@ func New(s *hold.Services, kind *Kind, title string, nonReentrant bool) *Lock {
 	return &Lock{object.New(s, title), namesOf(s), kind, nonReentrant}
 }
 
-// Lock waits until it has the lock or ctx ends: see rlock.Locker.
-func (l *Lock) Lock(ctx context.Context, opts ...hold.Option) (hold.Impl, error) {
-	return l.acquire(ctx, opts, true, hold.Handle{})
-}
-
-// TryLock asks once, or for as long as Wait says.
-func (l *Lock) TryLock(ctx context.Context, opts ...hold.Option) (hold.Impl, error) {
-	return l.acquire(ctx, opts, false, hold.Handle{})
-}
-
-// acquire has all the steps of a Lock call, in their order.
-func (l *Lock) acquire(ctx context.Context, opts []hold.Option, forever bool, from hold.Handle) (h hold.Impl, err error) {
+// Acquire has all the steps of a Lock call, in their order: see rlock.Locker. forever: it waits unless opts say
+// otherwise. from is a detached hold that it takes up, or zero.
+func (l *Lock) Acquire(ctx context.Context, opts []hold.Option, forever bool, from hold.Handle) (h hold.Impl, err error) {
 	if err := l.Valid(ctx, "lock"); err != nil {
 		return nil, err
 	}
@@ -65,7 +55,7 @@ func (l *Lock) acquire(ctx context.Context, opts []hold.Option, forever bool, fr
 		return nil, err
 	}
 	if o.Caller == 0 {
-		o.Caller = hold.CallerAt(3) // behind Lock, and the method of rlock or relection
+		o.Caller = hold.CallerAt(2) // behind the method of rlock or relection
 	}
 	waits := from.Field == "" && (forever && !o.WaitSet || o.Wait > 0)
 	w := &waiter{
@@ -75,7 +65,7 @@ func (l *Lock) acquire(ctx context.Context, opts []hold.Option, forever bool, fr
 	n := l.use()
 	defer n.endUse()
 	if l.Observe != nil {
-		ended := l.Acquiring(event.Subject{Name: l.Name(), Kind: l.kind.ID, Permits: 1, Context: ctx})
+		ended := l.Acquiring(hold.Subject{Name: l.Name(), Kind: l.kind.ID, Permits: 1, Context: ctx})
 		defer func() {
 			if err != nil {
 				ended(err)
@@ -84,20 +74,20 @@ func (l *Lock) acquire(ctx context.Context, opts []hold.Option, forever bool, fr
 			}
 		}()
 	}
-	if err := n.ended(ctx); err != nil {
+	if err := n.Loop.Ended(ctx, n.title); err != nil {
 		return nil, err
 	}
 	inLine, err := n.arrive(w)
 	if inLine {
 		err = n.await(ctx, w) // returns at once if arrive has had Redis' answer already
 	}
-	if errors.Is(err, errPanic) { // else w.panic may still be written
-		panic(w.panic)
+	if p, ok := errors.AsType[panicked](err); ok {
+		panic(p.value)
 	}
 	if err != nil {
 		return nil, l.explain(ctx, err)
 	}
-	return newHeld(ctx, w.record), nil
+	return newHeld(ctx, w), nil
 }
 
 // waiter is a call of Lock or TryLock.
@@ -137,7 +127,6 @@ type waiter struct {
 	fail   error             // what it is told once its place in a Queue is given up
 	record *record
 	err    error
-	panic  any           // of the user's backoff
 	done   chan struct{} // nil until it stands in line
 }
 
@@ -166,7 +155,7 @@ func (n *name) await(ctx context.Context, w *waiter) error {
 	}
 	if task.IsClosed(w.done) {
 		if ctx.Err() != nil { // meanwhile
-			return n.giveUp(w, n.ended(ctx))
+			return n.giveUp(w, n.Loop.Ended(ctx, n.title))
 		}
 		return w.err
 	}
@@ -194,9 +183,9 @@ func (n *name) await(ctx context.Context, w *waiter) error {
 		case <-wake:
 			n.askNow(w)
 		case <-ctx.Done():
-			return n.giveUp(w, n.ended(ctx))
+			return n.giveUp(w, n.Loop.Ended(ctx, n.title))
 		case <-n.Loop.Closed:
-			return n.giveUp(w, n.ended(ctx))
+			return n.giveUp(w, n.Loop.Ended(ctx, n.title))
 		case <-long:
 			n.warnItself(w)
 		case <-over:

@@ -52,7 +52,10 @@ func (n *name) LeaseEnded(l *watchdog.Lease, why error) {
 		n.ranOut(l, why)
 	case n.passing != nil: // it may be with its new holder already: the answer to that tells
 		n.passing.gone = why
-		time.AfterFunc(time.Until(l.Deadline()), n.expireNow)
+		time.AfterFunc(time.Until(l.Deadline()), func() { // it ends then at the latest
+			n.lock()
+			n.unlock()
+		})
 	default:
 		n.lost(why)
 	}
@@ -72,12 +75,6 @@ func (n *name) expire(now time.Time) {
 		n.ranOut(l, l.RanOut())
 		n.changed()
 	}
-}
-
-func (n *name) expireNow() {
-	n.mu.Lock()
-	defer n.unlock()
-	n.expire(time.Now())
 }
 
 // ranOut ends the holds on a lease whose time is over.
@@ -176,7 +173,6 @@ func (n *name) keyIsGone() {
 // Drain implements hold.Keeper: it releases all holds. Each name is a request in flight until Redis has
 // confirmed that nothing of this client is left there.
 func (ns *names) Drain(ctx context.Context) error {
-	ns.draining.Store(true)
 	all := ns.all()
 	return errors.Join(task.Each(len(all), hold.DrainedAtOnce, func(i int) error { return all[i].drain(ctx) })...)
 }
@@ -217,7 +213,6 @@ const lastPlaces = time.Second
 
 // Abandon implements hold.Keeper: it ends all holds here; in Redis they are left to expire.
 func (ns *names) Abandon() {
-	ns.draining.Store(true)
 	places := false // those who wait are told; their places should go with them
 	for _, n := range ns.all() {
 		n.mu.Lock()

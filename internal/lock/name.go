@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/owner"
 	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/task"
 	"github.com/holdfast-go/holdfast/internal/wait"
 	"github.com/holdfast-go/holdfast/watchdog"
 )
@@ -21,13 +22,15 @@ type names struct {
 	*hold.Services
 	number atomic.Uint64 // the last one given to an acquisition
 
-	mu       sync.Mutex // locked before a name's
-	byKey    map[nameKey]*name
-	draining atomic.Bool // Shutdown or Close has begun: nothing new is granted
+	mu    sync.Mutex // locked before a name's
+	byKey map[nameKey]*name
 
 	warnings recent[string, time.Time]      // by name: when a wait for itself was logged
 	endings  recent[endingKey, errs.Reason] // how the last holds of explicit owners ended
 }
+
+// isClosing reports whether Shutdown or Close has begun: nothing new is granted.
+func (ns *names) isClosing() bool { return task.IsClosed(ns.Loop.Closed) }
 
 type nameKey struct{ key, family string }
 
@@ -111,6 +114,12 @@ func (n *name) needConversation() {
 	if n.conversation == nil {
 		n.conversation = &conversation{}
 	}
+}
+
+// lock takes mu, and ends the holds whose time is over.
+func (n *name) lock() {
+	n.mu.Lock()
+	n.expire(time.Now())
 }
 
 // unlock lets go of mu, and then does what must not be done under it. The contexts of holds that are
@@ -247,12 +256,11 @@ func (r *record) alive() bool { return r.over == nil }
 // trace is what is still known of a hold when nobody refers to it any more. Nothing here leads to
 // another hold, or to a context: that one could lead back to this hold, which would then never go.
 type trace struct {
-	out     atomic.Bool // the hold is over; its context may not have ended yet
-	renewed bool
-	where   hold.Caller // where it was taken
-	title   string
-	field   string // the holder in Redis
-	log     *slog.Logger
+	out   atomic.Bool // the hold is over; its context may not have ended yet
+	where hold.Caller // where it was taken
+	title string
+	field string // the holder in Redis
+	log   *slog.Logger
 }
 
 // counts are numbers of holds, by Mode.

@@ -50,16 +50,14 @@ func (h *held) PutBack(handle string) error {
 
 // Detachable implements hold.Impl.
 func (h *held) Detachable() error {
-	h.name.mu.Lock()
+	h.name.lock()
 	defer h.name.unlock()
 	return h.detachable()
 }
 
 // detachable says why a hold can't be detached. It needs mu.
 func (h *held) detachable() error {
-	n := h.name
-	n.expire(time.Now())
-	switch {
+	switch n := h.name; {
 	case !h.alive():
 		return h.notHeld()
 	case len(n.in) > 1:
@@ -78,7 +76,7 @@ func (n *name) errInsideDetached(holds int) error {
 func (h *held) detach(to string) (stays int64, err error) {
 	const what = "detach"
 	n := h.name
-	n.mu.Lock()
+	n.lock()
 	if err := h.detachable(); err != nil {
 		n.unlock()
 		return 0, err
@@ -199,9 +197,4 @@ func (n *name) freeAstray() {
 		})
 	}
 	n.astray = nil
-}
-
-// Resume takes up the hold that a handle stands for.
-func (l *Lock) Resume(ctx context.Context, h hold.Handle, opts ...hold.Option) (hold.Impl, error) {
-	return l.acquire(ctx, opts, false, h)
 }

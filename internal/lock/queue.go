@@ -44,7 +44,7 @@ func (n *name) comesLate(w *waiter, until time.Time) {
 func (n *name) leaveAgain(now time.Time) (next time.Time) {
 	n.late = slices.DeleteFunc(n.late, func(w *waiter) bool {
 		switch {
-		case n.draining.Load(): // nobody will be here then
+		case n.isClosing(): // nobody will be here then
 			return true
 		case now.Before(w.late):
 			next = sooner(next, w.late)

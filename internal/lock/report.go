@@ -13,7 +13,6 @@ import (
 	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/owner"
 	"github.com/holdfast-go/holdfast/internal/script"
-	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 // insideOf explains a wait for a hold that the caller comes from: with an older context it
@@ -67,7 +66,7 @@ func (n *name) errInside(w *waiter) error {
 	return n.errRefused(w, left, n.field)
 }
 
-func (n *name) errNotHeld(why errs.Reason) *errs.NotHeldError {
+func (n *name) errNotHeld(why errs.Reason) error {
 	return &errs.NotHeldError{Name: n.title, Reason: why}
 }
 
@@ -105,19 +104,10 @@ func (n *name) errGaveUp(w *waiter, left error) error {
 	return cmp.Or(left, taken, fmt.Errorf("%w: lock %s: the time to wait is over", errs.ErrUnavailable, errs.Quote(n.title)))
 }
 
-// ended says why nothing new may begin: the context, or Close; nil if it may. Not under mu: see isOver.
-func (n *name) ended(ctx context.Context) error {
-	switch {
-	case task.IsClosed(n.Loop.Closed) || n.draining.Load():
-		return fmt.Errorf("%w: waiting for %s", errs.ErrClosed, errs.Quote(n.title))
-	case ctx.Err() != nil:
-		return fmt.Errorf("holdfast: waiting for %s: %w", errs.Quote(n.title), script.ContextError(ctx))
-	}
-	return nil
-}
+// panicked stands for a panic of the user's backoff, which goes on in the caller.
+type panicked struct{ value any }
 
-// errPanic stands for a panic of the user's backoff, which goes on in the caller.
-var errPanic = errors.New("the backoff panicked")
+func (panicked) Error() string { return "the backoff panicked" }
 
 // errForeign and errToken stand for errors whose text needs another look at Redis.
 var (

@@ -14,7 +14,6 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfast-go/holdfast/internal/clock"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/script"
@@ -55,7 +54,6 @@ func play(t *testing.T, test func(t *testing.T, s *stage)) {
 			Tasks:    tasks,
 			Loop:     &wait.Loop{Subscribe: func(string) wait.Subscription { return newSilent() }, Poll: time.Minute, Patience: 3 * time.Second, Closed: stopped},
 			Watchdog: watchdog.New(watchdog.Config{Lease: 30 * time.Second, Batch: 100, Renew: renewNone, Tasks: tasks}),
-			Clocks:   clock.New(false),
 			Lease:    30 * time.Second,
 			Patience: 3 * time.Second,
 			MapName:  func(name string) string { return name },
@@ -242,3 +240,16 @@ func newSilent() *silence {
 func (s *silence) Ready() <-chan struct{} { return s.ready }
 func (*silence) Wake() <-chan struct{}    { return nil }
 func (s *silence) Close()                 { close(s.closed) }
+
+// Lock, TryLock and Resume are the three ways in which package rlock calls Acquire.
+func (l *Lock) Lock(ctx context.Context, opts ...hold.Option) (hold.Impl, error) {
+	return l.Acquire(ctx, opts, true, hold.Handle{})
+}
+
+func (l *Lock) TryLock(ctx context.Context, opts ...hold.Option) (hold.Impl, error) {
+	return l.Acquire(ctx, opts, false, hold.Handle{})
+}
+
+func (l *Lock) Resume(ctx context.Context, from hold.Handle, opts ...hold.Option) (hold.Impl, error) {
+	return l.Acquire(ctx, opts, false, from)
+}

@@ -55,7 +55,7 @@ func (n *name) startTalking(first *command) {
 // caller sends the command itself: to hand it to another goroutine, and the answer back, takes as long
 // as Redis does. It needs mu, and lets go of it.
 func (n *name) speak() {
-	if n.running || n.draining.Load() || !n.Runner.IsQuick() || !n.Tasks.Do(n.speakBriefly) {
+	if n.running || n.isClosing() || !n.Runner.IsQuick() || !n.Tasks.Do(n.speakBriefly) {
 		n.changed()
 		n.unlock()
 	}
@@ -154,7 +154,7 @@ func (n *name) send(c *command) {
 // serverTime is what the server's clock will say at a moment. Until it has answered for the first
 // time it is taken to agree with ours: if it is ahead, it says so, and the request is sent again.
 func (n *name) serverTime(at time.Time) int64 {
-	ms, _ := n.Clocks.At(n.key, at)
+	ms, _ := n.Runner.Clocks.At(n.key, at)
 	return ms
 }
 
@@ -305,10 +305,9 @@ func (n *name) admit() (newcomer *waiter, eager bool) {
 
 // state is how the name is held now, as scripts are told it.
 func (n *name) state(kind *Kind, now time.Time) State {
-	s := State{Key: n.key, Holder: n.field, Channel: kind.channel(n.key)}
+	s := State{Key: n.key, Holder: n.field, Channel: kind.Channel(n.key)}
 	for _, r := range n.in {
 		s.add(r.kind.Mode, r.count(), r.remaining(now, n.Lease))
-		s.Token = max(s.Token, r.token)
 	}
 	s.lasts(n.timeTo(n.staysUntil(), now))
 	return s
@@ -384,8 +383,11 @@ func (n *name) take(w *waiter, now time.Time) *command {
 		o.asked = o.asked || w.asksFor(o)
 	}
 	if w.handle != "" {
-		s.Other, s.Back, s.First = w.handle, true, w.first
-		return &command{script: w.kind.Pass, state: s, waiter: w, grants: true, onAnswer: (*name).heardTake}
+		takeUp := func(s State) script.Call {
+			s.Holder, s.Other, s.First = w.handle, s.Holder, w.first
+			return w.kind.Pass(s)
+		}
+		return &command{script: takeUp, state: s, waiter: w, grants: true, onAnswer: (*name).heardTake}
 	}
 	if n.ours && w.kind.Queue != nil {
 		s.Holder = n.newField(w.place.Owner)

@@ -15,14 +15,6 @@ const (
 	shortStay = 10 * time.Millisecond
 )
 
-// turnLength is how long this client's turn may be.
-func (n *name) turnLength(now time.Time) time.Duration {
-	if now.Sub(n.besideJava) < time.Second {
-		return shortTurn
-	}
-	return turn
-}
-
 // handOn lets the next in line in, in memory, when the last hold is released: Redis knows
 // the name as this client's, and the next command confirms that it was so all the time. It
 // returns false where Redis has to be asked: the turn is over, the lease isn't renewed or has
@@ -37,7 +29,7 @@ func (n *name) handOn(r *record) bool {
 		r.place.Owner != nil || w.place.Owner != nil,
 		w.atLeast > 0 || n.staysUntil() > 0,
 		now.After(n.turnEnds) || !n.trusted(now),
-		n.draining.Load():
+		n.isClosing():
 		return false
 	}
 	n.line = n.line[1:]

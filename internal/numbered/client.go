@@ -3,14 +3,12 @@ package numbered
 import (
 	"context"
 	"crypto/rand"
-	"encoding/base64"
 	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/holdfast-go/holdfast/internal/clock"
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/script"
@@ -29,7 +27,6 @@ var ErrNoAnswer = fmt.Errorf("%w: %w", errs.ErrUnavailable, script.ErrPatience)
 type Config struct {
 	Runner *script.Runner
 	Tasks  *task.Group
-	Clocks *clock.Clocks
 	// Timeout is how long an operation may run after it was sent, and how long the
 	// caller of one that has no other limit waits: the command timeout.
 	Timeout time.Duration
@@ -49,9 +46,7 @@ type Client struct {
 
 // New makes a client. It sends nothing.
 func New(c Config) *Client {
-	var id [9]byte
-	_, _ = rand.Read(id[:]) // crypto/rand never fails: it aborts the program instead
-	return &Client{Config: c, id: base64.RawURLEncoding.EncodeToString(id[:]), life: life, lines: make(map[string]*line)}
+	return &Client{Config: c, id: rand.Text()[:15], life: life, lines: make(map[string]*line)}
 }
 
 // Name is a name in Redis, and the script of its operations.

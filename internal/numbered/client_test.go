@@ -11,7 +11,6 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfast-go/holdfast/internal/clock"
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/redistest"
@@ -42,7 +41,7 @@ func newCounter(t *testing.T, timeout time.Duration) *counter {
 		require.NoError(t, rdb.Close())
 	})
 	log := slog.New(slog.DiscardHandler)
-	c := New(Config{Runner: script.NewRunner(rdb, log, tasks), Tasks: tasks, Clocks: clock.New(false), Timeout: timeout})
+	c := New(Config{Runner: script.NewRunner(rdb, log, tasks), Tasks: tasks, Timeout: timeout})
 	key := fmt.Sprint(t.Name(), time.Now().UnixNano())
 	n := &counter{Client: c, t: t, proxy: proxy, look: server.Client(t), name: c.Name(key, counting), key: key, timeout: timeout}
 	require.EqualValues(t, 0, n.add(t.Context(), Dropped, 0).N) // the script is loaded, the time known
@@ -227,10 +226,10 @@ func TestWrongIdeaOfTheTime(t *testing.T) {
 	n := newCounter(t, prompt)
 	for i, wrong := range []time.Duration{-time.Hour, time.Hour, 0} {
 		now := time.Now()
-		n.Clocks.Learn(n.key, now.Add(wrong).UnixMilli(), now, now)
+		n.Runner.Clocks.Learn(n.key, now.Add(wrong).UnixMilli(), now, now)
 		require.EqualValues(t, i+1, n.add(t.Context(), Dropped, 1).N)
 		require.EqualValues(t, i+1, n.value())
-		server, _ := n.Clocks.At(n.key, time.Now())
+		server, _ := n.Runner.Clocks.At(n.key, time.Now())
 		require.WithinDuration(t, time.Now(), time.UnixMilli(server), time.Minute)
 	}
 }

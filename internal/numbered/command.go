@@ -38,7 +38,7 @@ func (l *line) send(wishes []*wish) bool {
 			c.asked = reply.Asked
 		}
 		if said, ok := readRecord(reply.Val); ok && (reply.Err == nil || errors.Is(reply.Err, errs.ErrNotReplicated)) {
-			l.Clocks.Learn(l.key, said.now, reply.Asked, received)
+			l.Runner.Clocks.Learn(l.key, said.now, reply.Asked, received)
 			l.pause = 0
 			if said.number == 0 { // the server's time wasn't known
 				c.write()
@@ -70,7 +70,9 @@ func (l *line) send(wishes []*wish) bool {
 			return true
 		case !script.Temporary(reply.Err) && passed(c.asked, l.Timeout):
 			// An error that nobody knows, as that of a proxy: it may never end.
-			l.dismiss(wishes)
+			for _, w := range wishes { // their callers are told, and go as if they had left
+				l.leave(w)
+			}
 		}
 		l.Runner.Rest(&l.pause, reply.Asked, reply.Err, l.key, nil)
 	}
@@ -79,7 +81,7 @@ func (l *line) send(wishes []*wish) bool {
 // write makes the call, whose copies all have the same ends.
 func (c *command) write() {
 	now := time.Now()
-	server, known := c.Clocks.At(c.key, now)
+	server, known := c.Runner.Clocks.At(c.key, now)
 	argv := make([]any, 2, 2+4*len(c.wishes))
 	argv[0], argv[1] = c.number, (c.life + c.Timeout).Milliseconds()
 	for _, w := range c.wishes {

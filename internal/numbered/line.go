@@ -109,7 +109,7 @@ func (l *line) finish(reply Reply, wishes ...*wish) {
 func (l *line) leave(w *wish) (takenBack bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if len(w.reply) > 0 {
+	if w.left || len(w.reply) > 0 {
 		return false
 	}
 	if i := slices.Index(l.waiting, w); i >= 0 && w.Leaving != Delivered {
@@ -118,19 +118,6 @@ func (l *line) leave(w *wish) (takenBack bool) {
 	w.left = true
 	w.reply <- Reply{Left: true, MaybeRan: !takenBack, Err: l.failed}
 	return takenBack
-}
-
-// dismiss tells the callers of a command in flight why it has no answer, and lets them go as if
-// they had left.
-func (l *line) dismiss(wishes []*wish) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, w := range wishes {
-		if !w.left {
-			w.left = true
-			w.reply <- Reply{Left: true, MaybeRan: true, Err: l.failed}
-		}
-	}
 }
 
 func (l *line) noteFailure(err error) {

@@ -47,13 +47,10 @@ func (o *Object) Do(ctx context.Context, what string, op numbered.Operation) (nu
 // ForRelease returns the context in which to release something. A release doesn't fail because
 // ctx is nil, or has ended before.
 func ForRelease(ctx context.Context) context.Context {
-	switch {
-	case ctx == nil:
-		return context.Background()
-	case ctx.Err() != nil:
+	if ctx != nil && ctx.Err() != nil {
 		return context.WithoutCancel(ctx)
 	}
-	return ctx
+	return cmp.Or(ctx, context.Background())
 }
 
 // send is numbered.Client.Do for something that Shutdown waits for. If the caller leaves, settled
@@ -80,23 +77,19 @@ func (o *Object) logUndelivered(what string, err error) {
 
 // explain makes the error of a reply, or nil.
 func (o *Object) explain(ctx context.Context, what string, reply numbered.Reply) error {
-	var err error
 	switch {
 	case reply.Left && (ctx.Err() != nil || o.Tasks.Context().Err() != nil):
-		err = o.Gone(ctx, what, o.name, reply.Err)
+		return errs.Failed(what, o.name, o.Runner.GaveUp(ctx, reply.Err), reply.MaybeRan)
 	case script.IsWrongType(reply.Err):
 		return o.Foreign(ctx, reply.Err)
 	case reply.Left || reply.Err != nil:
-		err = o.failure(ctx, what, cmp.Or(reply.Err, numbered.ErrNoAnswer))
+		return errs.Failed(what, o.name, cmp.Or(reply.Err, numbered.ErrNoAnswer), reply.MaybeRan)
 	case reply.Other == numbered.OtherType:
 		return o.InvalidKey(ctx, o.name, o.key, "")
 	case reply.Other == numbered.OtherValue:
 		return o.NotOurs(ctx)
 	}
-	if reply.MaybeRan {
-		return fmt.Errorf("%w: %w", errs.ErrUncertain, err)
-	}
-	return err
+	return nil
 }
 
 // Await runs the wait loop for the object. It sets the Name of spec. Errors: those of Check and

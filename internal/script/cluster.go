@@ -8,17 +8,12 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 // Cluster reports whether keys are spread over slots.
 func (r *Runner) Cluster() bool { return r.cluster != nil }
-
-// ended is a context for calls that mustn't wait.
-var ended = func() context.Context {
-	ctx, cancel := context.WithCancel(context.Background())
-	cancel()
-	return ctx
-}()
 
 // Server tells the servers of a cluster apart: it returns the address of the one
 // that has a key, or nil if that isn't known. It doesn't wait.
@@ -26,7 +21,7 @@ func (r *Runner) Server(key string) any {
 	if r.cluster == nil {
 		return nil
 	}
-	node, err := r.cluster.MasterForKey(ended, key)
+	node, err := r.cluster.MasterForKey(task.Ended, key)
 	if err != nil {
 		return nil
 	}
@@ -133,10 +128,10 @@ func (r *Runner) confirms(c *Call) bool { return c.granted != nil && r.Replicas.
 func (r *Runner) sendConfirmed(ctx context.Context, c *Call, t text, load bool) (val any, acks int64, err error) {
 	sendTo := func(pipe redis.Pipeliner) {
 		cmd := c.command(ctx, t, load)
-		wait := redis.NewIntCmd(ctx, "wait", r.Replicas.N, max(r.Replicas.Timeout, time.Millisecond).Milliseconds()) // 0 would be forever
-		r.exec(ctx, pipe, cmd, wait)
+		waited := redis.NewIntCmd(ctx, "wait", r.Replicas.N, max(r.Replicas.Timeout, time.Millisecond).Milliseconds()) // 0 would be forever
+		r.exec(ctx, pipe, cmd, waited)
 		if val, err = result(cmd, cmd.Err()); err == nil {
-			acks, err = wait.Val(), connected(wait.Err())
+			acks, err = waited.Val(), connected(waited.Err())
 		}
 	}
 	node := r.rdb

@@ -14,6 +14,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/holdfast-go/holdfast/internal/clock"
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/task"
 )
@@ -28,6 +29,8 @@ type Runner struct {
 	// Reads, likewise, is how long a command waits for its answer if the go-redis client ends reads
 	// with their context; see sending.
 	Reads time.Duration
+	// Clocks are what is known of the servers' clocks. Whoever reads a time in an answer tells them.
+	Clocks *clock.Clocks
 
 	rdb     redis.UniversalClient
 	cluster *redis.ClusterClient // the same; nil on a single server
@@ -50,12 +53,13 @@ type Runner struct {
 
 // NewRunner makes a runner. log and tasks may be nil for one that only sends by Once.
 func NewRunner(rdb redis.UniversalClient, log *slog.Logger, tasks *task.Group) *Runner {
-	r := &Runner{rdb: rdb, log: log, tasks: tasks, lanes: make(map[any]*lane), short: ended}
+	r := &Runner{rdb: rdb, log: log, tasks: tasks, lanes: make(map[any]*lane), short: task.Ended}
 	if c, ok := rdb.(*redis.Client); ok {
 		o := c.Options()
 		r.bounded = o.ContextTimeoutEnabled && o.ReadTimeout >= 0 && o.WriteTimeout >= 0 // else it sets no deadlines
 	}
 	r.cluster, _ = rdb.(*redis.ClusterClient)
+	r.Clocks = clock.New(r.Cluster())
 	r.Shard(Auto)
 	return r
 }

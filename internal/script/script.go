@@ -36,7 +36,7 @@ func New(name, src string) *Script {
 	// Two texts instead of an argument: managed services want to see which
 	// commands a script calls.
 	s := &Script{name: name, plain: newText(src), sharded: newText(strings.ReplaceAll(src, "'PUBLISH'", "'SPUBLISH'"))}
-	all = append(all, s)
+	All = append(All, s)
 	return s
 }
 
@@ -58,20 +58,8 @@ func Read(files embed.FS, names ...string) (src string) {
 	return src
 }
 
-// all are the scripts of the program. They are made when it starts.
-var all []*Script
-
-// Texts are those that Redis is given of the scripts called name, or of all where name is
-// empty: for tests that meet them on their way.
-func Texts(name string) []string {
-	var texts []string
-	for _, s := range all {
-		if s.name == name || name == "" {
-			texts = append(texts, s.Source())
-		}
-	}
-	return texts
-}
+// All are the scripts of the program, for tests that meet them on their way. They are made when it starts.
+var All []*Script
 
 // Name is the file's name, for errors and logs.
 func (s *Script) Name() string { return s.name }

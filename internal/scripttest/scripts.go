@@ -198,3 +198,13 @@ func (s *Scripts) restore(saved []savedKey) {
 		require.NoError(s.T, s.Redis.Restore(context.Background(), k.key, k.ttl, k.dump).Err())
 	}
 }
+
+// Texts are those that Redis is given of the scripts called name, or of all where name is empty.
+func Texts(name string) (texts []string) {
+	for _, s := range script.All {
+		if s.Name() == name || name == "" {
+			texts = append(texts, s.Source())
+		}
+	}
+	return texts
+}

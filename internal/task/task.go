@@ -155,3 +155,10 @@ func Wake(c chan<- struct{}) {
 	default:
 	}
 }
+
+// Ended is a context that has ended: for calls of go-redis that must neither wait nor connect.
+var Ended = func() context.Context {
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
+	return ctx
+}()

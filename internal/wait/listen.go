@@ -1,7 +1,7 @@
 package wait
 
 import (
-	"sync"
+	"context"
 
 	"github.com/holdfast-go/holdfast/internal/task"
 )
@@ -9,15 +9,14 @@ import (
 // Listener hears several channels as one.
 type Listener struct {
 	// Wake yields a token when something was published on one of them, or may have been missed.
-	Wake      chan struct{} // one slot
-	subscribe func(channel string) Subscription
-	stop      chan struct{}
-	wg        sync.WaitGroup
+	Wake  chan struct{} // one slot
+	loop  *Loop
+	tasks *task.Group
 }
 
 // Listen begins to listen to some channels. The caller closes the Listener.
 func (l *Loop) Listen(channels ...string) *Listener {
-	n := &Listener{Wake: make(chan struct{}, 1), subscribe: l.Subscribe, stop: make(chan struct{})}
+	n := &Listener{Wake: make(chan struct{}, 1), loop: l, tasks: task.NewGroup()}
 	for _, channel := range channels {
 		n.Add(channel)
 	}
@@ -26,28 +25,25 @@ func (l *Loop) Listen(channels ...string) *Listener {
 
 // Add listens to one more, until leave is called.
 func (n *Listener) Add(channel string) (leave func()) {
-	sub, left := n.subscribe(channel), make(chan struct{})
-	n.wg.Go(func() {
+	sub := n.loop.Subscribe(channel)
+	ctx, leave := context.WithCancel(n.tasks.Context())
+	n.tasks.Go(func() {
 		defer sub.Close()
-		ready := sub.Ready()
-		for {
+		for ready := sub.Ready(); ; task.Wake(n.Wake) {
 			select {
 			case <-ready:
 				ready = nil // what came before went unheard
 			case <-sub.Wake():
-			case <-left:
-				return
-			case <-n.stop:
+			case <-ctx.Done():
 				return
 			}
-			task.Wake(n.Wake)
 		}
 	})
-	return sync.OnceFunc(func() { close(left) })
+	return leave
 }
 
 // Close returns when nothing listens any more.
 func (n *Listener) Close() {
-	close(n.stop)
-	n.wg.Wait()
+	n.tasks.Stop()
+	n.tasks.Wait()
 }

@@ -248,20 +248,24 @@ func (w *waiter) result() error {
 // interrupted returns an error if the context has ended or the client is closed. It tells why the
 // last try had no answer, or that it was refused.
 func (w *waiter) interrupted() error {
-	var err error
+	err := w.Ended(w.ctx, w.Name)
 	switch {
-	case task.IsClosed(w.Closed):
-		err = fmt.Errorf("%w: waiting for %s", errs.ErrClosed, errs.Quote(w.Name))
-	case w.ctx.Err() != nil:
-		err = fmt.Errorf("holdfast: waiting for %s: %w", errs.Quote(w.Name), script.ContextError(w.ctx))
-	default:
-		return nil
-	}
-	switch {
+	case err == nil:
 	case w.err != nil:
 		return fmt.Errorf("%w (%w)", err, w.err)
 	case w.out != Outcome{}:
 		return fmt.Errorf("%w (%v)", err, w.result()) //nolint:errorlint // it isn't "not acquired": the caller left
 	}
 	return err
+}
+
+// Ended says why a caller may not wait for a name: its context has ended, or the client is being closed; nil if it may.
+func (l *Loop) Ended(ctx context.Context, name string) error {
+	switch {
+	case task.IsClosed(l.Closed):
+		return fmt.Errorf("%w: waiting for %s", errs.ErrClosed, errs.Quote(name))
+	case ctx.Err() != nil:
+		return errs.Failed("waiting for", name, script.ContextError(ctx), false)
+	}
+	return nil
 }

@@ -15,14 +15,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-go/holdfast"
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/locktest"
 	"github.com/holdfast-go/holdfast/internal/redistest"
-	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/scripttest"
 )
 
 // server is shared by all tests of the package that don't disturb it: each
@@ -102,7 +102,7 @@ func readTimeout(d time.Duration) func(*redis.Options) {
 func sending(t testing.TB, file string) faultproxy.Match {
 	t.Helper()
 	var names []string
-	for _, text := range script.Texts(file) {
+	for _, text := range scripttest.Texts(file) {
 		names = append(names, text, redis.NewScript(text).Hash())
 	}
 	require.NotEmpty(t, names, file)
@@ -116,7 +116,7 @@ func sending(t testing.TB, file string) faultproxy.Match {
 
 func loadScripts(t testing.TB, rdb *redis.Client) {
 	t.Helper()
-	for _, text := range script.Texts("") {
+	for _, text := range scripttest.Texts("") {
 		require.NoError(t, rdb.ScriptLoad(context.Background(), text).Err())
 	}
 }
