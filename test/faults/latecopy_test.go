@@ -12,10 +12,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-go/holdfast"
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/rlock"
@@ -321,15 +321,10 @@ func TestLateForceOfACallThatGaveUp(t *testing.T) {
 		Match: func(cmd []string) bool { return force(cmd) || forceFair(cmd) },
 		Do:    faultproxy.HoldRequest(arrives),
 	})
-	var calls sync.WaitGroup
-	for _, l := range locks(client) {
-		calls.Go(func() {
-			if _, err := l.ForceUnlock(t.Context()); !errors.Is(err, holdfast.ErrUncertain) {
-				t.Errorf("%s: %v", l.Name(), err)
-			}
-		})
+	for _, l := range locks(client) { // one by one: else a look may travel with a force, and be held with it
+		_, err := l.ForceUnlock(t.Context())
+		require.ErrorIs(t, err, holdfast.ErrUncertain, l.Name())
 	}
-	calls.Wait()
 
 	over := time.Now().Add(timeout)
 	eventually(t, "the time stands still", func() bool { return time.Now().After(over) })
