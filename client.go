@@ -70,10 +70,10 @@ func New(rdb redis.UniversalClient, opts ...Option) (*Client, error) {
 	if errs.IsNil(rdb) {
 		return nil, errs.Invalid("New was given a nil go-redis client: pass the result of redis.NewClient")
 	}
-	if _, ring := rdb.(*redis.Ring); ring {
+	switch rdb.(type) {
+	case *redis.Ring:
 		return nil, errs.Invalid("New was given a *redis.Ring, which moves names to another shard when one drops, so that two can hold one lock: use a cluster, a failover client or a single server")
-	}
-	if _, auto := rdb.(*redis.AutoPipeliner); auto {
+	case *redis.AutoPipeliner:
 		return nil, errs.Invalid("New was given a *redis.AutoPipeliner: pass the client that it was made of")
 	}
 	set, err := collect(opts)
@@ -219,11 +219,8 @@ func (c *Client) Resume(ctx context.Context, handle string, opts ...rlock.Option
 // error. Errors: those of the releases, joined; ErrUncertain if a request in flight has no answer,
 // or a leader still works.
 func (c *Client) Shutdown(ctx context.Context) error {
-	if err := checkContext(ctx, "Shutdown"); err != nil {
+	if err := checkContext(ctx, "Shutdown"); err != nil || task.IsClosed(c.services.Tasks.Done()) {
 		return errors.Join(err, c.Close())
-	}
-	if c.services.Tasks.Context().Err() != nil { // closed before
-		return c.Close()
 	}
 	c.stopAcquiring()
 	err := c.services.Drain(ctx)

@@ -143,16 +143,6 @@ func WithReplicas(n int, timeout time.Duration) Option {
 
 // checkReplicas looks at what WithReplicas has to fit in with.
 func (s *settings) checkReplicas(rdb redis.UniversalClient) error {
-	r := s.replicas
-	if r.N == 0 {
-		return nil
-	}
-	if r.Timeout > s.Lease/3 {
-		return errs.Invalid("WithReplicas(%d, %v): more than a third of the lease of %v leaves no time to renew it: choose a shorter timeout, or a longer lease with WithLease", r.N, r.Timeout, s.Lease)
-	}
-	if r.Timeout > s.Patience {
-		return errs.Invalid("WithReplicas(%d, %v): a call without an answer ends after %v: choose a shorter timeout, or a longer one with WithCommandTimeout", r.N, r.Timeout, s.Patience)
-	}
 	var read time.Duration
 	switch c := rdb.(type) {
 	case *redis.Client:
@@ -160,7 +150,12 @@ func (s *settings) checkReplicas(rdb redis.UniversalClient) error {
 	case *redis.ClusterClient:
 		read = c.Options().ReadTimeout
 	}
-	if read > 0 && r.Timeout >= read {
+	switch r := s.replicas; { // without replicas the timeout is zero
+	case r.Timeout > s.Lease/3:
+		return errs.Invalid("WithReplicas(%d, %v): more than a third of the lease of %v leaves no time to renew it: choose a shorter timeout, or a longer lease with WithLease", r.N, r.Timeout, s.Lease)
+	case r.Timeout > s.Patience:
+		return errs.Invalid("WithReplicas(%d, %v): a call without an answer ends after %v: choose a shorter timeout, or a longer one with WithCommandTimeout", r.N, r.Timeout, s.Patience)
+	case read > 0 && r.Timeout >= read:
 		return errs.Invalid("WithReplicas(%d, %v): the go-redis client stops reading after %v: choose a shorter timeout, or raise its ReadTimeout", r.N, r.Timeout, read)
 	}
 	return nil

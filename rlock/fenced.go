@@ -2,16 +2,11 @@ package rlock
 
 import (
 	"context"
-	"errors"
-	"strconv"
-
-	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/lock"
-	"github.com/holdfast-go/holdfast/internal/object"
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
@@ -57,25 +52,11 @@ func tokenKey(key string) string { return keys.Prefixed("redisson_lock_token", k
 // lost. Errors: ErrInvalid if the key of the token holds something else;
 // ErrUnavailable, ErrDenied, ErrClosed, the context's.
 func (l *FencedLock) CurrentToken(ctx context.Context) (int64, error) {
-	text, err := object.Ask(ctx, l.m.Object, "read the token of", func(ctx context.Context) (string, error) {
-		// A key of another type: not the lock's, which the error of Ask would name.
-		text, err := l.m.Runner.Redis().Get(ctx, tokenKey(l.m.RedisKey())).Result()
-		switch {
-		case errors.Is(err, redis.Nil):
-			return "0", nil
-		case err != nil && script.IsWrongType(script.Explain(err)):
-			return "", nil
-		}
-		return text, err
-	})
-	if err != nil {
-		return 0, err
-	}
-	n, err := strconv.ParseInt(text, 10, 64)
-	if err != nil || n < 0 {
+	n, err := l.m.Beside(tokenKey(l.m.RedisKey()), "a string that is no fencing token").Number(ctx, "read the token of")
+	if n < 0 {
 		return 0, l.m.ErrToken()
 	}
-	return n, nil
+	return n, err
 }
 
 // RaiseToken sees to it that every token given from now on is larger than n; it

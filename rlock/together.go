@@ -154,17 +154,9 @@ func (c *call) undo(holds ...*Hold) error {
 	return joinExcept(releaseAll(ctx, holds), errs.ErrNotHeld, errs.ErrClosed, errs.ErrUncertain)
 }
 
-// errLeft is the error of a caller whose context has ended, with the last error that it met, or
-// nil. It matches that one if it was an outage, but not if it was "taken".
+// errLeft is the error of a caller whose context has ended, with the last one that it met.
 func (l *together) errLeft(ctx context.Context, what string, last error) error {
-	err := fmt.Errorf("holdfast: %s %s: %w", what, errs.Quote(l.name), script.ContextError(ctx))
-	switch {
-	case last == nil:
-		return err
-	case errors.Is(last, errs.ErrUnavailable):
-		return fmt.Errorf("%w (%w)", err, last)
-	}
-	return fmt.Errorf("%w (%v)", err, last) //nolint:errorlint // on purpose, see above
+	return errs.After(errs.Failed(what, l.name, script.ContextError(ctx), false), last)
 }
 
 // handOut makes what the caller gets, once enough members are taken. A minimum time counts from here.

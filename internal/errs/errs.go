@@ -153,6 +153,18 @@ func Failed(what, name string, cause error, maybeRan bool) error {
 	return err
 }
 
+// After adds to the error of a caller that has left what it met last, if anything. A refusal or a loss is
+// told in words only: the call hasn't ended with that.
+func After(left, last error) error {
+	switch {
+	case left == nil, last == nil:
+		return left
+	case errors.Is(last, ErrNotAcquired), errors.Is(last, ErrLost):
+		return fmt.Errorf("%w (%v)", left, last) //nolint:errorlint // see above
+	}
+	return fmt.Errorf("%w (%w)", left, last)
+}
+
 // Invalid makes an ErrInvalid whose text says what is wrong and how to mend it.
 func Invalid(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", ErrInvalid, fmt.Sprintf(format, args...))

@@ -85,23 +85,18 @@ func (n *name) keptOut(w *waiter) bool {
 }
 
 // errGaveUp is the error of a caller that waits no longer. left is why it has left, its context or Close; nil: its
-// time is over. A caller that has left is told who has the name in words only: it isn't "not acquired". It needs mu.
+// time is over. It needs mu.
 func (n *name) errGaveUp(w *waiter, left error) error {
 	var taken error
-	switch {
-	case left != nil && n.failure != nil:
-		return fmt.Errorf("%w (%w)", left, n.failure)
-	case n.keptOut(w):
+	if n.keptOut(w) {
 		taken = n.errInside(w)
-	case n.failure != nil:
-		return n.explainAnswer("lock", n.failure)
-	case left == nil && w.heard, left != nil && n.refusals > 0:
+	} else if n.failure == nil && (left == nil && w.heard || left != nil && n.refusals > 0) {
 		taken = &errs.NotAcquiredError{Name: n.title, Remaining: n.remaining, Holder: n.takenBy}
 	}
-	if left != nil && taken != nil {
-		return fmt.Errorf("%w (%v)", left, taken) //nolint:errorlint // see above
+	if left != nil {
+		return errs.After(left, cmp.Or(n.failure, taken))
 	}
-	return cmp.Or(left, taken, fmt.Errorf("%w: lock %s: the time to wait is over", errs.ErrUnavailable, errs.Quote(n.title)))
+	return cmp.Or(taken, n.explainAnswer("lock", n.failure), fmt.Errorf("%w: lock %s: the time to wait is over", errs.ErrUnavailable, errs.Quote(n.title)))
 }
 
 // panicked stands for a panic of the user's backoff, which goes on in the caller.

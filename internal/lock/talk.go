@@ -247,17 +247,11 @@ func sooner(a, b time.Time) time.Time {
 // counted are the holds that Redis is to know of.
 func (n *name) counted() (holds counts) {
 	for _, r := range n.in {
-		holds[r.kind.Mode] += r.count()
+		if !r.uncounted {
+			holds[r.kind.Mode]++
+		}
 	}
 	return holds
-}
-
-// count is what a hold adds to the number in Redis.
-func (r *record) count() int {
-	if r.uncounted {
-		return 0
-	}
-	return 1
 }
 
 // admit lets those enter again who come from inside, and returns the first of the others
@@ -305,9 +299,10 @@ func (n *name) admit() (newcomer *waiter, eager bool) {
 
 // state is how the name is held now, as scripts are told it.
 func (n *name) state(kind *Kind, now time.Time) State {
-	s := State{Key: n.key, Holder: n.field, Channel: kind.Channel(n.key)}
+	holds := n.counted()
+	s := State{Key: n.key, Holder: n.field, Channel: kind.Channel(n.key), Reads: holds[Read], Writes: holds[Write]}
 	for _, r := range n.in {
-		s.add(r.kind.Mode, r.count(), r.remaining(now, n.Lease))
+		s.add(r.kind.Mode, 0, r.remaining(now, n.Lease))
 	}
 	s.lasts(n.timeTo(n.staysUntil(), now))
 	return s

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -20,9 +19,6 @@ import (
 // its operations: so long after an outage began the client still learns what became of
 // a command.
 const life = 10 * time.Minute
-
-// ErrNoAnswer is the error of an operation whose time was over before any copy had failed.
-var ErrNoAnswer = fmt.Errorf("%w: %w", errs.ErrUnavailable, script.ErrPatience)
 
 // Config is what a Client works with.
 type Config struct {
@@ -137,7 +133,7 @@ func (c *Client) Do(ctx context.Context, op Operation) Reply {
 	case <-c.Tasks.Done():
 	}
 	if l.leave(w) {
-		l.finish(Reply{Err: ErrNoAnswer}, w)
+		l.finish(Reply{Err: script.ErrNoAnswer}, w)
 	}
 	return <-w.reply
 }
@@ -242,7 +238,7 @@ func (l *line) putBack(wishes []*wish) {
 	}
 	l.waiting = slices.Insert(l.waiting, 0, wanted...)
 	l.mu.Unlock()
-	l.finish(Reply{Err: cmp.Or(l.failed, ErrNoAnswer)}, unwanted...)
+	l.finish(Reply{Err: cmp.Or(l.failed, script.ErrNoAnswer)}, unwanted...)
 }
 
 // finish tells what became of wishes: their callers, or Settled of those who have left.

@@ -128,9 +128,9 @@ func (c *command) settle(said record, err error, took time.Duration) {
 		case answer.Other != late:
 			c.finish(Reply{Answer: answer, Asked: c.asked}, w)
 		case c.unsure && passed(c.asked, c.life): // the record of an earlier copy may have gone
-			c.finish(Reply{Err: ErrNoAnswer, MaybeRan: true}, w)
+			c.finish(Reply{Err: script.ErrNoAnswer, MaybeRan: true}, w)
 		case w.Leaving != Delivered && !w.Until.IsZero() && time.Until(w.Until) <= took:
-			c.finish(Reply{Err: ErrNoAnswer}, w)
+			c.finish(Reply{Err: script.ErrNoAnswer}, w)
 		default: // the client's idea of the time was wrong, or its caller waits on
 			again = append(again, w)
 		}

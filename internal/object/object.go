@@ -38,6 +38,11 @@ func New(s *hold.Services, name string) *Object {
 	return &Object{Services: s, name: name, key: key, err: err}
 }
 
+// Beside returns the object for another key of the same name. notOurs is as for Operates.
+func (o *Object) Beside(key, notOurs string) *Object {
+	return &Object{Services: o.Services, name: o.name, key: key, err: o.err, notOurs: notOurs}
+}
+
 // Name is the name that the object was made with.
 func (o *Object) Name() string { return o.name }
 
@@ -228,7 +233,7 @@ func (o *Object) explain(ctx context.Context, what string, reply numbered.Reply)
 	case script.IsWrongType(reply.Err):
 		return o.Foreign(ctx, reply.Err)
 	case reply.Left || reply.Err != nil:
-		return errs.Failed(what, o.name, cmp.Or(reply.Err, numbered.ErrNoAnswer), reply.MaybeRan)
+		return errs.Failed(what, o.name, cmp.Or(reply.Err, script.ErrNoAnswer), reply.MaybeRan)
 	case reply.Other == numbered.OtherType:
 		return o.InvalidKey(ctx, o.name, o.key, "")
 	case reply.Other == numbered.OtherValue:

@@ -1,6 +1,7 @@
 package script
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -150,56 +151,46 @@ func (r *Runner) Batch(ctx context.Context, calls []Call) []Reply {
 func (r *Runner) Do(ctx context.Context, until time.Time, c Call) Reply {
 	bound, cancel := context.WithDeadlineCause(ctx, until, ErrPatience)
 	defer cancel()
-	var (
-		asked  = time.Now()
-		resent bool  // an earlier copy may have run
-		last   error // why it had no answer
-		pause  Pause
-	)
-	for {
-		if bound.Err() != nil || r.tasks.Context().Err() != nil {
-			return Reply{Asked: asked, Err: r.GaveUp(bound, last), MaybeRan: resent}
+	var pause Pause
+	before := Reply{Asked: time.Now()} // what became of the copies so far
+	for bound.Err() == nil && r.tasks.Context().Err() == nil {
+		if !before.MaybeRan {
+			before.Asked = time.Now()
 		}
-		sent := time.Now()
-		if !resent {
-			asked = sent // nothing has run so far
-		}
-		reply, answered := task.Leave(r.tasks, bound.Done(), func() Reply { return r.Once(context.WithoutCancel(ctx), c) }, nil)
-		if !answered {
-			return Reply{Asked: asked, Err: r.GaveUp(bound, last), MaybeRan: true}
+		reply, stayed := task.Leave(r.tasks, bound.Done(), func() Reply { return r.Once(context.WithoutCancel(ctx), c) }, nil)
+		if !stayed {
+			before.MaybeRan = true
+			break
 		}
 		if !reply.Unanswered() {
-			reply.Asked, reply.Resent, reply.MaybeRan = asked, resent, resent && reply.Err != nil
+			reply.Asked, reply.Resent, reply.MaybeRan = before.Asked, before.MaybeRan, before.MaybeRan && reply.Err != nil
 			return reply
 		}
-		resent, last = resent || reply.MaybeRan, reply.Err
-		r.Rest(&pause, sent, last, c.keys[0], bound.Done())
+		before.MaybeRan, before.Err = before.MaybeRan || reply.MaybeRan, reply.Err
+		r.Rest(&pause, reply.Asked, reply.Err, c.keys[0], bound.Done())
 	}
+	before.Err = r.GaveUp(bound, before.Err)
+	return before
 }
 
 // GaveUp is the error of a caller that waits no longer, with the last failure, if there was one:
 // ctx has ended, or the client was closed.
 func (r *Runner) GaveUp(ctx context.Context, last error) error {
-	var err error
 	switch {
 	case r.tasks.Context().Err() != nil:
-		err = errs.ErrClosed
+		return errs.After(errs.ErrClosed, last)
 	case !errors.Is(context.Cause(ctx), ErrPatience):
-		err = ContextError(ctx)
-	case last == nil:
-		return fmt.Errorf("%w: %w", errs.ErrUnavailable, ErrPatience)
-	default:
-		return last
+		return errs.After(ContextError(ctx), last)
 	}
-	if last != nil {
-		return fmt.Errorf("%w (%w)", err, last)
-	}
-	return err
+	return cmp.Or(last, ErrNoAnswer)
 }
 
 // ErrPatience is the cause of a deadline that is ours, not the caller's: errors
 // don't mention it.
 var ErrPatience = errors.New("the time for an answer is over")
+
+// ErrNoAnswer is the error of a request that had no answer in time, and no other failure.
+var ErrNoAnswer = fmt.Errorf("%w: %w", errs.ErrUnavailable, ErrPatience)
 
 // ContextError is the context's error together with its cause, where the cause
 // says more.

@@ -250,14 +250,10 @@ func (w *waiter) result() error {
 // last try had no answer, or that it was refused.
 func (w *waiter) interrupted() error {
 	err := w.Ended(w.ctx, w.Name)
-	switch {
-	case err == nil:
-	case w.err != nil:
-		return fmt.Errorf("%w (%w)", err, w.err)
-	case w.out != Outcome{}:
-		return fmt.Errorf("%w (%v)", err, w.result()) //nolint:errorlint // it isn't "not acquired": the caller left
+	if err == nil || w.err == nil && w.out == (Outcome{}) { // it hasn't asked yet
+		return err
 	}
-	return err
+	return errs.After(err, w.result())
 }
 
 // Ended says why a caller may not wait for a name: its context has ended, or the client is being closed; nil if it may.
@@ -374,4 +370,46 @@ func (l *Loop) Freed(name string) {
 			task.Wake(line.poke)
 		}
 	}
+}
+
+// Listener hears several channels as one.
+type Listener struct {
+	// Wake yields a token when something was published on one of them, or may have been missed.
+	Wake  chan struct{} // one slot
+	loop  *Loop
+	tasks *task.Group
+}
+
+// Listen begins to listen to some channels. The caller closes the Listener.
+func (l *Loop) Listen(channels ...string) *Listener {
+	n := &Listener{Wake: make(chan struct{}, 1), loop: l, tasks: task.NewGroup()}
+	for _, channel := range channels {
+		n.Add(channel)
+	}
+	return n
+}
+
+// Add listens to one more, until leave is called.
+func (n *Listener) Add(channel string) (leave func()) {
+	sub := n.loop.Subscribe(channel)
+	ctx, leave := context.WithCancel(n.tasks.Context())
+	n.tasks.Go(func() {
+		defer sub.Close()
+		for ready := sub.Ready(); ; task.Wake(n.Wake) {
+			select {
+			case <-ready:
+				ready = nil // what came before went unheard
+			case <-sub.Wake():
+			case <-ctx.Done():
+				return
+			}
+		}
+	})
+	return leave
+}
+
+// Close returns when nothing listens any more.
+func (n *Listener) Close() {
+	n.tasks.Stop()
+	n.tasks.Wait()
 }
