@@ -1,5 +1,5 @@
--- holder.lua: opens the scripts of the exclusive locks (but renew.lua): who holds a lock, and what time
--- it is.
+-- holder.lua: opens the scripts of the exclusive locks (except take.lua, free.lua and renew.lua): who holds
+-- a lock, and what time it is.
 --
 -- KEYS[1]  lock  hash: holder -> number of holds; absent = free. A holder of this module is
 --                <client id>:<owner id>:<number>. The number grows with every acquisition
@@ -22,36 +22,6 @@ end
 
 local function client_of(holder)
   return string.match(holder, '^[^:]*:')
-end
-
--- ask looks whether a holder may have the lock from now on: for how many ms, or else, after a
--- nil, what its client is told. What the client had before is taken away. See take.lua.
-local function ask(lock, holder, ends, lease, now)
-  local left = math.min(ends - now, lease)
-  if left <= 0 then
-    return nil, { 3, now }
-  end
-  local there = redis.call('HLEN', lock)
-  if there > 1 then
-    return nil, { 5, now }
-  end
-  if there == 1 then
-    local present = redis.call('HKEYS', lock)[1]
-    local ttl = redis.call('PTTL', lock)
-    local number = number_of(present, client_of(holder))
-    if not number then
-      return nil, { 2, now, ttl, present }
-    end
-    local mine = tonumber(string.match(holder, ':(%d+)$'))
-    if number > mine then
-      return nil, { 4, now }
-    end
-    if number == mine then
-      left = math.max(left, ttl)
-    end
-    redis.call('HDEL', lock, present)
-  end
-  return left
 end
 
 -- stay keeps a lock taken that nobody holds any more, for so many ms. Its holder then is

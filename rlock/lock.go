@@ -67,9 +67,9 @@ var plainKind = &lock.Kind{
 var lua embed.FS
 
 var (
-	takeScript  = script.Load(lua, "holder.lua", "take.lua")
+	takeScript  = script.Load(lua, "take.lua")
 	keepScript  = script.Load(lua, "holder.lua", "keep.lua")
-	freeScript  = script.Load(lua, "holder.lua", "free.lua")
+	freeScript  = script.Load(lua, "free.lua")
 	forceScript = script.Load(lua, "holder.lua", "force.lua")
 	passScript  = script.Load(lua, "holder.lua", "pass.lua")
 	renewScript = script.Load(lua, "renew.lua")

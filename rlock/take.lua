@@ -1,7 +1,9 @@
--- take.lua: take a lock that is free, or that this client has already.
+-- take.lua: take a lock that is free, or that this client has already. It stands alone, as free.lua
+-- does: nearly every command is one of the two, and Redis would define shared functions anew for each.
 --
--- KEYS[1]  lock    see holder.lua
--- ARGV[1]  holder  who is to have it
+-- KEYS[1]  lock    hash: holder -> number of holds; absent = free
+-- ARGV[1]  holder  who is to have it: <client id>:<owner id>:<number>. The number grows with every
+--                  take of a client
 -- ARGV[2]  ends    when this request ends, by the server's clock in ms
 -- ARGV[3]  lease   integer > 0, milliseconds
 -- ARGV[4]  count   the number of holds that there are then
@@ -15,13 +17,32 @@
 -- Repeat   safe: the same number writes the same, an earlier one nothing. A copy that
 --          comes late takes the lock until the request's end at most, and the client's next
 --          command about this name speaks for it, too
-local lock, holder, lease, count = KEYS[1], ARGV[1], ARGV[3], ARGV[4]
+local lock, holder, ends, lease, count = KEYS[1], ARGV[1], ARGV[2], ARGV[3], ARGV[4]
 
-local now = clock()
-local left, refusal = ask(lock, holder, tonumber(ARGV[2]), tonumber(lease), now)
-if not left then
-  return refusal
+local time = redis.call('TIME')
+local now = time[1] * 1000 + math.floor(time[2] / 1000)
+if ends - now < tonumber(lease) then
+  lease = ends - now
+  if lease <= 0 then
+    return { 3, now }
+  end
+end
+local holders = redis.call('HLEN', lock)
+if holders > 1 then
+  return { 5, now }
+elseif holders == 1 then
+  local present, left = redis.call('HKEYS', lock)[1], redis.call('PTTL', lock)
+  local client, mine = string.match(holder, '^([^:]*):.*:(%d+)$')
+  local its_client, number = string.match(present, '^([^:]*):.*:(%d+)$')
+  if its_client ~= client then
+    return { 2, now, left, present }
+  elseif tonumber(number) > tonumber(mine) then
+    return { 4, now }
+  elseif number == mine then
+    lease = math.max(tonumber(lease), left)
+  end
+  redis.call('HDEL', lock, present)
 end
 redis.call('HSET', lock, holder, count)
-redis.call('PEXPIRE', lock, left == tonumber(lease) and lease or left) -- Redis is slow to make text of a number
+redis.call('PEXPIRE', lock, lease)
 return now
