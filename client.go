@@ -58,7 +58,7 @@ type Client struct {
 
 // New makes a client on a go-redis client, which stays the caller's to close, after this
 // one. Set its ReadTimeout to 1.5 s: see WithCommandTimeout. With ContextTimeoutEnabled a lock that
-// nobody else wants is a quarter faster: the caller asks Redis itself, for 50 ms at most, then closes that
+// nobody else wants takes a third less time: the caller asks Redis itself, for 50 ms at most, then closes that
 // connection, and the client goes on asking. *redis.Client, failover
 // clients and *redis.ClusterClient work. *redis.Ring is refused: it moves names to
 // another shard when one drops, where nobody holds them. Hooks of the client have to wait for what the next one
