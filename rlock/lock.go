@@ -84,7 +84,7 @@ func OfKind(s *hold.Services, kind *lock.Kind, name string) *Lock {
 	return &Lock{newSingle(s, kind, name, nil)}
 }
 
-// single is a lock on one name. All kinds of locks embed it: go doc shows its methods as theirs,
+// single is a lock on one name. All such locks embed it: go doc shows its methods as theirs,
 // which it wouldn't do if it were exported.
 type single struct{ m *lock.Lock }
 

@@ -61,7 +61,7 @@ func (n *name) errRefused(w *waiter, left time.Duration, holder string) error {
 func (n *name) errInside(w *waiter) error {
 	left := time.Duration(-1)
 	for _, r := range n.in {
-		left = max(left, time.Until(r.lease.Deadline())+lease.Margin(r.lease.Duration()))
+		left = max(left, (time.Until(r.lease.Deadline()) + lease.Margin(r.lease.Duration())).Round(time.Millisecond))
 	}
 	return n.errRefused(w, left, n.field)
 }

@@ -28,7 +28,7 @@ type command struct {
 	waiter   *waiter   // take, pass: who gets in
 	changes  []*change // those that the answer confirms
 	onAnswer func(*name, *command, script.Reply, answer)
-	grants   bool          // it counts only if enough replicas have it
+	grants   bool          // it asks for the name, or a lease: that counts only if enough replicas have it
 	brief    bool          // a caller sends it itself
 	delay    time.Duration // after a refusal, by Kind.Delay
 	panic    any           // of that
