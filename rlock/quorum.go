@@ -247,17 +247,23 @@ func (s *several) majorityContext() context.Context {
 	for i, h := range s.members {
 		members[i] = h.Context()
 	}
-	look := func() (why error) {
+	look := func() error {
 		if !s.ExpiresAt().IsZero() {
 			return nil
 		}
+		var lost []error
+		var other error
 		for _, m := range members {
-			if errors.Is(context.Cause(m), errs.ErrLost) {
-				return fmt.Errorf("%w (no majority of %s is left)", context.Cause(m), errs.Quote(s.Name()))
+			if why := context.Cause(m); errors.Is(why, errs.ErrLost) {
+				lost = append(lost, why)
+			} else {
+				other = cmp.Or(other, why)
 			}
-			why = cmp.Or(why, context.Cause(m))
 		}
-		return why
+		if len(lost) == 0 || s.begun.Load() && len(members)-len(lost) >= s.of.need { // else a loss has ended it
+			return other
+		}
+		return fmt.Errorf("%w (no majority of %s is left)", lost[0], errs.Quote(s.Name()))
 	}
 	ctx := lease.NewContext(s.from, fmt.Sprintf("Hold(%q)", s.Name()), owner.At(owner.Join(s.from, members...)), s, look)
 	for _, m := range members {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
@@ -28,8 +29,8 @@ type several struct {
 	perMember time.Duration             // one member may take so long to answer; 0: as long as it likes
 	free      []context.CancelCauseFunc // called when it is over
 
+	begun atomic.Bool // somebody releases it, or detaches it
 	mu    sync.Mutex
-	begun bool  // somebody releases it, or detaches it
 	ended error // what came of that
 }
 
@@ -84,12 +85,11 @@ func (s *several) over() error {
 
 // begin has the first caller end the hold. All others get an error.
 func (s *several) begin() error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if !s.begun {
-		s.begun = true
+	if !s.begun.Swap(true) {
 		return nil
 	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	return errs.Over(s.Name(), s.ended)
 }
 

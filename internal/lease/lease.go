@@ -84,6 +84,9 @@ func NewContext(parent context.Context, what string, place *owner.Place, holder 
 // Err looks at the clocks: after a stop of the process a timer is late, but the first
 // look here is right. It looks at the holds around this one, too.
 func (c *Context) Err() error {
+	if err := c.Context.Err(); err != nil {
+		return err
+	}
 	if around, ok := c.parent.Value(aroundKey{}).(*Context); ok {
 		_ = around.Err() // ends this one, too, if it finds itself over
 	}

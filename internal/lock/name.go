@@ -323,6 +323,8 @@ func (n *name) nearest(p *owner.Place) *record {
 		if r, ok := h.(*record); ok && r.name.names == n.names && r.name.nameKey == n.nameKey { // a name is forgotten, and made anew
 			return r
 		}
+	}
+	for _, h := range p.Inside { // only now further out: a quorum's context is inside several holds at once
 		if r := n.nearest(h.TakenAt()); r != nil {
 			return r
 		}

@@ -5,11 +5,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-go/holdfast"
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/locktest"
 	"github.com/holdfast-go/holdfast/internal/redistest"
@@ -221,4 +221,28 @@ func TestQuorumLosesABareMajority(t *testing.T) {
 	require.ErrorIs(t, rlock.Quorum(f.locks...).Unlock(ctx), holdfast.ErrLost)
 	require.ErrorIs(t, f.quorum.Unlock(ctx), holdfast.ErrLost)
 	require.NoError(t, other.Unlock(t.Context()))
+}
+
+// Each member has to find its latest hold among those that the context is directly inside, not an outer one by
+// way of another member.
+func TestQuorumIsEnteredAgainAndAgain(t *testing.T) {
+	f := newThree(t)
+	ctx := f.lockAll(t).Context()
+	for depth := 2; depth <= 5; depth++ {
+		h, err := f.quorum.TryLock(ctx, holdfast.Wait(prompt))
+		require.NoError(t, err, "depth %d", depth)
+		ctx = h.Context()
+	}
+}
+
+// The loss of a minority is none of the hold, also not in hindsight.
+func TestQuorumThatLostAMinorityIsReleased(t *testing.T) {
+	f := newThree(t)
+	h := f.lockAll(t)
+	ctx := h.Context()
+	_, err := f.locks[0].ForceUnlock(t.Context())
+	require.NoError(t, err)
+	require.NoError(t, ctx.Err())
+	require.NoError(t, h.Unlock(t.Context()))
+	require.ErrorIs(t, context.Cause(ctx), holdfast.ErrReleased)
 }
