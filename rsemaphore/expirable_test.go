@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-go/holdfast"
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/rsemaphore"
 )
@@ -378,6 +378,9 @@ func TestExpirableRefusesBadInput(t *testing.T) {
 		require.ErrorIs(t, err, holdfast.ErrInvalid)
 		require.ErrorIs(t, foreign.Release(ctx, unknown), holdfast.ErrInvalid)
 	}
+	require.NoError(t, rdb.Set(ctx, t.Name()+":text", "x", 0).Err())
+	_, err = c.ExpirableSemaphore(t.Name() + ":text").Available(ctx)
+	require.ErrorIs(t, err, holdfast.ErrInvalid)
 }
 
 // Do releases whatever becomes of its function; ids that can be none are no permits that aren't held.

@@ -55,8 +55,10 @@ func (p *Permit) Name() string { return p.record.lease.Name }
 func (p *Permit) Context() context.Context {
 	p.once.Do(func() {
 		p.ctx = lease.NewContext(p.parent, fmt.Sprintf("Permit(%q)", p.Name()), nil, p, p.record.look)
-		p.record.endContext.Store(&p.ctx.End)
-		_ = p.ctx.Err() // ends it if the permit is over already
+		p.record.endContext.Store(new(p.ctx.End)) // a copy: the context leads to p
+		if why := p.record.over.Load(); why != nil {
+			p.ctx.End(*why)
+		}
 	})
 	return p.ctx
 }
@@ -141,8 +143,7 @@ func (e *Expirable) parseID(text string) (id, error) {
 
 // ledger is the permits that one client has, however many objects took them.
 type ledger struct {
-	// mu guards the records too. It is never held over a call to Redis, to the
-	// watchdog or to a context. Lock order: watchdog, ledger, lease.
+	// mu is never held over a call to Redis, to the watchdog or to a context.
 	mu       sync.Mutex
 	records  map[permitKey]*record
 	draining bool // Shutdown or Close has begun: nothing new is recorded

@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/holdfast-go/holdfast"
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/locktest"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/relection"
@@ -235,4 +235,17 @@ func TestHoldsSayTheLineOfTheUser(t *testing.T) {
 			require.Less(t, line, here, "it is a caller further out")
 		})
 	}
+}
+
+// A permit's context leads to the permit. If what the client keeps led to that context, no permit would ever be collected.
+func TestForgottenPermitWithAContextIsLogged(t *testing.T) {
+	log, c := logging(t)
+	e := c.ExpirableSemaphore(t.Name())
+	require.NoError(t, e.SetPermits(t.Context(), 1))
+	func() {
+		p, err := e.Acquire(t.Context())
+		require.NoError(t, err)
+		require.NoError(t, p.Context().Err())
+	}()
+	collected(t, "it is logged", func() bool { return log.about("dropped without Release", t.Name()) > 0 })
 }
