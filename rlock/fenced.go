@@ -52,7 +52,7 @@ func tokenKey(key string) string { return keys.Prefixed("redisson_lock_token", k
 // lost. Errors: ErrInvalid if the key of the token holds something else;
 // ErrUnavailable, ErrDenied, ErrClosed, the context's.
 func (l *FencedLock) CurrentToken(ctx context.Context) (int64, error) {
-	n, err := l.m.Beside(tokenKey(l.m.RedisKey()), "a string that is no fencing token").Number(ctx, "read the token of")
+	n, err := l.m.Beside(tokenKey(l.m.RedisKey()), "no fencing token that could still grow").Number(ctx, "read the token of")
 	if n < 0 {
 		return 0, l.m.ErrToken()
 	}

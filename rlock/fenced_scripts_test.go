@@ -127,7 +127,7 @@ func TestSpinScriptsPublishNothing(t *testing.T) {
 	t.Cleanup(func() { _ = heard.Close() })
 	_, err := heard.Receive(t.Context()) // confirmed
 	require.NoError(t, err)
-	require.Nil(t, spinKind(ExponentialBackoff{}).Channel)
+	require.Empty(t, spinKind(ExponentialBackoff{}).Channel("key"))
 	quiet := func(make func(lock.State) script.Call) func(lock.State) script.Call {
 		return func(s lock.State) script.Call {
 			s.Channel = ""

@@ -159,7 +159,7 @@ func After(left, last error) error {
 	switch {
 	case left == nil, last == nil:
 		return left
-	case errors.Is(last, ErrNotAcquired), errors.Is(last, ErrLost):
+	case !errors.Is(last, ErrUnavailable) && (errors.Is(last, ErrNotAcquired) || errors.Is(last, ErrLost)):
 		return fmt.Errorf("%w (%v)", left, last) //nolint:errorlint // see above
 	}
 	return fmt.Errorf("%w (%w)", left, last)

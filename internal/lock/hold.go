@@ -254,13 +254,15 @@ func (l *Lock) Unlock(ctx context.Context) error {
 
 // errNoHold says why a caller holds nothing. It needs mu.
 func (n *name) errNoHold(p *owner.Place) error {
-	if p.Owner != nil {
+	switch r := n.nearest(p); {
+	case p.Owner != nil:
 		return n.errNotHeld(n.endings.get(endingKey{n.nameKey, p.Owner.ID()}))
+	case r == nil || r.alive():
+		return n.errNotHeld(errs.NeverHeld)
+	case errors.Is(r.over, errs.ErrReleased):
+		return n.errNotHeld(errs.GivenBack)
 	}
-	if r := n.nearest(p); r != nil && !r.alive() {
-		return errs.Over(n.title, r.over)
-	}
-	return n.errNotHeld(errs.NeverHeld)
+	return n.errNotHeld(errs.Lost)
 }
 
 // placeOf is where a context comes from; it has to come from somewhere.

@@ -115,7 +115,7 @@ func (r *Runner) reply(ctx context.Context, c *Call, asked time.Time, val any, e
 }
 
 // Batch sends requests once each, in one pipeline (one per node on a cluster),
-// and returns their replies in order. Requests that replicas have to confirm go side by side: WAIT speaks
+// and returns their replies in order. Those whose script isn't loaded are sent again, together. Requests that replicas have to confirm go side by side: WAIT speaks
 // of one connection.
 func (r *Runner) Batch(ctx context.Context, calls []Call) []Reply {
 	replies := make([]Reply, len(calls))
@@ -135,7 +135,7 @@ func (r *Runner) Batch(ctx context.Context, calls []Call) []Reply {
 	var loading sync.WaitGroup
 	for i, cmd := range cmds {
 		if val, err := result(cmd.(command), cmd.Err()); needsText(err) {
-			loading.Go(func() { replies[i] = r.once(ctx, &calls[i], true) })
+			loading.Go(func() { replies[i] = r.once(context.WithoutCancel(ctx), &calls[i], true) })
 		} else {
 			replies[i] = r.reply(ctx, &calls[i], asked, val, err)
 		}

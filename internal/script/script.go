@@ -26,7 +26,7 @@ type Script struct {
 type text struct{ src, sha string }
 
 func newText(src string) text {
-	sum := sha1.Sum([]byte(src)) //nolint:gosec // see the import
+	sum := sha1.Sum([]byte(src)) // Redis names scripts by their SHA-1
 	return text{src, hex.EncodeToString(sum[:])}
 }
 

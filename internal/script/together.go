@@ -22,7 +22,7 @@ const (
 
 // lane is the way to one server. The runner's mutex guards it.
 type lane struct {
-	inFlight chan struct{} // has a token for each command, or group, without an answer
+	inFlight chan struct{} // has a token for each of the direct ones, or groups, that have no answer yet
 	next     *group        // waits to go
 }
 
@@ -61,16 +61,16 @@ func (r *Runner) send(ctx context.Context, c *Call, t text, load bool) (val any,
 		}()
 	}
 	cmd := c.command(ctx, t, load)
-	val, err = result(cmd, r.travel(ctx, c.keys[0], cmd))
+	val, err = result(cmd, r.travel(ctx, c, cmd))
 	return val, 0, err
 }
 
 // travel sends a command, alone or together with others to the same server, and returns when
 // it has its answer.
-func (r *Runner) travel(ctx context.Context, key string, cmd command) error {
-	server := r.Server(key)
+func (r *Runner) travel(ctx context.Context, c *Call, cmd command) error {
+	server := r.Server(c.keys[0])
 	if server == nil && r.cluster != nil {
-		return r.single(ctx, cmd)
+		return r.single(ctx, c, cmd)
 	}
 	r.mu.Lock()
 	l := r.laneTo(server)
@@ -79,16 +79,16 @@ func (r *Runner) travel(ctx context.Context, key string, cmd command) error {
 	case inFlight <- struct{}{}:
 		defer func() { <-inFlight }()
 	default:
-		if _, hurries := ctx.Deadline(); !hurries {
-			return r.join(ctx, server, l, cmd)
+		if !c.hurries() {
+			return r.join(ctx, server, l, c, cmd)
 		}
 	}
 	r.mu.Unlock()
-	return r.single(ctx, cmd)
+	return r.single(ctx, c, cmd)
 }
 
 // join has a command travel with the next group. It needs mu, and lets go of it.
-func (r *Runner) join(ctx context.Context, server any, l *lane, cmd command) error {
+func (r *Runner) join(ctx context.Context, server any, l *lane, c *Call, cmd command) error {
 	first := l.next == nil
 	if first {
 		l.next = &group{full: make(chan struct{}), back: make(chan struct{})}
@@ -111,6 +111,7 @@ func (r *Runner) join(ctx context.Context, server any, l *lane, cmd command) err
 	case <-g.full:
 	case <-time.After(longestJoin):
 		stuck = true
+		r.quick.Store(false)
 	}
 	r.mu.Lock()
 	if l.next == g {
@@ -121,7 +122,7 @@ func (r *Runner) join(ctx context.Context, server any, l *lane, cmd command) err
 	}
 	r.mu.Unlock()
 	if len(g.cmds) == 1 {
-		return r.single(ctx, cmd)
+		return r.single(ctx, c, cmd)
 	}
 	r.exec(ctx, r.rdb.Pipeline(), g.cmds...)
 	if r.cluster != nil {
@@ -154,9 +155,12 @@ const mistrust = time.Minute
 
 // single sends one command by itself. After one without an answer all idle connections may be dead, as when a
 // firewall has forgotten them, and each would cost the time of a read: go-redis has others for pipelines.
-func (r *Runner) single(ctx context.Context, cmd command) error {
-	ctx, cancel := r.sending(ctx)
-	defer cancel()
+func (r *Runner) single(ctx context.Context, c *Call, cmd command) error {
+	if !c.hurries() {
+		bound, cancel := r.sending(ctx)
+		defer cancel()
+		ctx = bound
+	}
 	if at := r.silence.Load(); at == nil || time.Since(*at) > mistrust || r.cluster != nil {
 		return r.rdb.Process(ctx, cmd)
 	}
@@ -182,6 +186,9 @@ func (r *Runner) IsQuick() bool {
 	defer r.mu.Unlock()
 	return r.quick.Load() && r.canBound() && len(r.laneTo(nil).inFlight) == 0
 }
+
+// hurries reports whether a request has a short time of its own for an answer. It waits for no company.
+func (c *Call) hurries() bool { return c.brief || c.within > 0 }
 
 // Briefly is the request as it is sent by a caller that can't leave, after IsQuick: it waits for an
 // answer for 50 ms at most, and then gives up the connection.
@@ -217,12 +224,9 @@ func (r *Runner) Urgently(c Call, waited time.Duration) Call {
 // It goes on trying without us, and that connection serves the next command.
 const longestConnect = 1500 * time.Millisecond
 
-// sending is the context of one sending, unless ctx has a deadline. Its deadline is that of the read, if the client heeds it; that it
+// sending is the context of one sending. Its deadline is that of the read, if the client heeds it; that it
 // is cancelled earlier ends connecting alone.
 func (r *Runner) sending(ctx context.Context) (context.Context, context.CancelFunc) {
-	if _, bounded := ctx.Deadline(); bounded {
-		return ctx, func() {}
-	}
 	ctx, cancel := context.WithTimeout(ctx, max(r.Reads, longestConnect)+r.Replicas.Timeout)
 	timer := time.AfterFunc(longestConnect, cancel)
 	return ctx, func() {

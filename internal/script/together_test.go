@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -136,4 +137,63 @@ func TestPipelineThatAHookKeepsBack(t *testing.T) {
 	for _, reply := range NewRunner(rdb, slog.New(slog.DiscardHandler), nil).Batch(t.Context(), []Call{NewCall(echo, []string{"key"}, "1"), NewCall(echo, []string{"key"}, "2")}) {
 		require.ErrorIs(t, reply.Err, open)
 	}
+}
+
+// forgetful is a server that knows no script by its hash.
+type forgetful struct{ *slowServer }
+
+func (f forgetful) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return func(ctx context.Context, cmds []redis.Cmder) error {
+		if cmds[0].Name() == "eval" {
+			return f.slowServer.ProcessPipelineHook(next)(ctx, cmds)
+		}
+		for _, cmd := range cmds {
+			cmd.SetErr(reply("NOSCRIPT No matching script"))
+		}
+		return cmds[0].Err()
+	}
+}
+
+// A batch whose script isn't loaded doesn't take a connection for each of its calls.
+func TestBatchIsLoadedTogether(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &slowServer{answer: make(chan struct{})}
+		rdb := redis.NewClient(&redis.Options{Addr: "127.0.0.1:0"})
+		defer rdb.Close()
+		rdb.AddHook(forgetful{s})
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		var batch sync.WaitGroup
+		batch.Go(func() {
+			for _, reply := range NewRunner(rdb, nil, nil).Batch(ctx, slices.Repeat([]Call{NewCall(echo, []string{"key"}, "1")}, 50)) {
+				assert.NoError(t, reply.Err)
+			}
+		})
+		assert.Len(t, s.arrived(), direct)
+		close(s.answer)
+		batch.Wait()
+	})
+}
+
+// While commands hang, no caller sends one itself: it couldn't leave meanwhile.
+func TestNothingIsQuickWhileCommandsHang(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &slowServer{answer: make(chan struct{}, 1)}
+		rdb := redis.NewClient(&redis.Options{Addr: "127.0.0.1:0", ContextTimeoutEnabled: true})
+		defer rdb.Close()
+		rdb.AddHook(s)
+		r := NewRunner(rdb, nil, nil)
+		call := func() { r.Once(t.Context(), NewCall(echo, []string{"key"}, "1")) }
+		s.answer <- struct{}{}
+		call()
+		require.True(t, r.IsQuick())
+		var calls sync.WaitGroup
+		for range direct + 1 {
+			calls.Go(call)
+		}
+		time.Sleep(2 * longestJoin)
+		assert.False(t, r.IsQuick())
+		close(s.answer)
+		calls.Wait()
+	})
 }
