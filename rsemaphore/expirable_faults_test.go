@@ -3,8 +3,8 @@ package rsemaphore_test
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
+	"reflect"
 	"runtime"
 	"slices"
 	"strings"
@@ -335,7 +335,7 @@ func TestPermitsAreObserved(t *testing.T) {
 	c := connect(t, holdfast.WithLease(watched), holdfast.WithObserver(func(e holdfast.Event) {
 		mu.Lock()
 		defer mu.Unlock()
-		counts[fmt.Sprintf("%T", e)]++
+		counts[reflect.TypeOf(e).Name()]++
 		switch e.(type) {
 		case holdfast.Acquired:
 			balance[e.About().Owner]++
@@ -363,8 +363,8 @@ func TestPermitsAreObserved(t *testing.T) {
 		require.Zero(t, n, id)
 	}
 	require.Len(t, balance, 6)
-	require.Equal(t, [4]int{6, 1, 4, 2}, [4]int{counts["event.Acquired"], counts["event.Refused"], counts["event.Released"], counts["event.HoldLost"]})
-	require.Positive(t, counts["event.Renewed"])
+	require.Equal(t, [4]int{6, 1, 4, 2}, [4]int{counts["Acquired"], counts["Refused"], counts["Released"], counts["HoldLost"]})
+	require.Positive(t, counts["Renewed"])
 }
 
 // Where PUBLISH is refused, those of this client who wait learn of its releases all

@@ -123,13 +123,12 @@ func ErrNilContext(what, name string) error {
 }
 
 // Keeper keeps holds of one kind: those of locks, or permits.
-// There is one per client and kind.
+// There is one per client and kind. Loop.Closed is closed before either method
+// is called, and no new holds are taken from then on.
 type Keeper interface {
-	// Drain takes no new ones, releases all that there are, and answers what
-	// could not be released.
+	// Drain releases all holds, and answers what could not be released.
 	Drain(ctx context.Context) error
-	// Abandon takes no new ones, and ends all here with ErrClosed; in Redis
-	// they are left to expire.
+	// Abandon ends all holds here with ErrClosed; in Redis they are left to expire.
 	Abandon()
 }
 

@@ -157,21 +157,20 @@ func TestLossOfAnEarlierHoldComesLate(t *testing.T) {
 // would get a hold that nobody renews, or ends.
 func TestNothingIsGrantedAfterClose(t *testing.T) {
 	play(t, func(t *testing.T, s *stage) {
-		ns := namesOf(s.Services)
 		n := s.lock(s.plain).use()
 		n.needConversation()
 		defer n.endUse()
 		w := &waiter{kind: s.plain, lease: s.Lease, renewed: true, waits: true, done: make(chan struct{})}
 		n.line = []*waiter{w}
 		c := n.take(w, time.Now())
-		ns.Abandon()
+		s.close()
 		n.mu.Lock()
+		defer n.unlock()
 		n.heardTake(c, script.Reply{Asked: time.Now()}, answer{code: done, left: s.Lease.Milliseconds()})
 		require.Empty(t, n.in)
 		require.False(t, task.IsClosed(w.done))
 		n.line = nil
 		n.changed()
-		n.unlock()
 	})
 }
 

@@ -3,12 +3,14 @@ package lock
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
+	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/watchdog"
 )
 
@@ -16,14 +18,17 @@ import (
 // is over. The holder's first look is right even if the watchdog was first, and hasn't come to
 // the context yet.
 func TestFirstLookWhileTheWatchdogEndsTheHold(t *testing.T) {
-	l := &watchdog.Lease{Name: "a"}
-	l.Extend(time.Now().Add(-time.Minute), time.Second)
-	l.Close()
-	n := &name{names: &names{}, conversation: &conversation{}}
-	h := &held{record: &record{name: n, lease: l, trace: &trace{}}, parent: t.Context()}
-	ctx := h.Context()
-	require.ErrorIs(t, ctx.Err(), context.Canceled)
-	require.ErrorIs(t, context.Cause(ctx), errs.ErrLost)
+	play(t, func(t *testing.T, s *stage) {
+		h, err := s.lock(s.plain).Lock(t.Context())
+		require.NoError(t, err)
+		ctx := h.Context()
+		h.(*held).lease.Close() // the watchdog's first step: it tells nobody
+		time.Sleep(s.Lease)
+		synctest.Wait()
+		require.NoError(t, ctx.(*lease.Context).Context.Err(), "nobody has looked yet")
+		require.ErrorIs(t, ctx.Err(), context.Canceled)
+		require.ErrorIs(t, context.Cause(ctx), errs.ErrLost)
+	})
 }
 
 // A release takes the hold out first, and then ends its context. On a busy machine the next one

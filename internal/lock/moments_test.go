@@ -415,7 +415,7 @@ func TestClosedDuringARelease(t *testing.T) {
 		synctest.Wait()
 		released := start(func() (hold.Impl, error) { return nil, h.Unlock(t.Context()) })
 		synctest.Wait()
-		s.Abandon()
+		s.close()
 		require.NoError(t, (<-released).err)
 		<-extended
 		require.Empty(t, s.holder)
@@ -436,7 +436,7 @@ func TestClosedWhileAnotherReaderAsks(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		other := start(func() (hold.Impl, error) { return s.lock(s.reader).Lock(ctx) })
 		synctest.Wait()
-		s.Abandon()
+		s.close()
 		time.Sleep(time.Second)
 		require.False(t, freed.Load())
 		cancel()

@@ -28,6 +28,7 @@ const client = "c"
 // rlock do.
 type stage struct {
 	*hold.Services
+	close                 func() // the first steps of a client's Close
 	plain, fenced, reader *Kind
 
 	mu     sync.Mutex
@@ -59,6 +60,10 @@ func play(t *testing.T, test func(t *testing.T, s *stage)) {
 			MapName:  func(name string) string { return name },
 			Log:      slog.New(slog.DiscardHandler),
 		}
+		s.close = sync.OnceFunc(func() {
+			close(stopped)
+			s.Abandon()
+		})
 		s.plain = &Kind{
 			ID: "plain", Channel: func(key string) string { return key },
 			Take: s.call("take"), Keep: s.call("keep"), Free: s.call("free"), Pass: s.call("pass"), Force: s.call("force"),
@@ -72,8 +77,7 @@ func play(t *testing.T, test func(t *testing.T, s *stage)) {
 		s.reader = &reader
 		defer func() {
 			s.setFault(nil)
-			close(stopped)
-			s.Abandon()
+			s.close()
 			tasks.Stop()
 			tasks.Wait()
 			require.NoError(t, rdb.Close())

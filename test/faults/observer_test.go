@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"reflect"
 	"runtime"
 	"slices"
 	"strings"
@@ -43,7 +44,7 @@ func (d *witness) all() []holdfast.Event {
 func (d *witness) kinds() string {
 	var words []string
 	for _, e := range d.all() {
-		if word := strings.TrimPrefix(fmt.Sprintf("%T", e), "event."); word != "Renewed" && word != "Wanted" {
+		if word := reflect.TypeOf(e).Name(); word != "Renewed" && word != "Wanted" {
 			words = append(words, word)
 		}
 	}
