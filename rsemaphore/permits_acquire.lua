@@ -22,7 +22,6 @@ function operations.acquire(wanted, lease, channel, ...)
   if free >= wanted then
     local ids = { ... }
     local ttl = redis.call('PTTL', KEYS[1])
-    collect(expired, set)
     redis.call('DECRBY', KEYS[1], #ids)
     free = free - #ids
     local ends, members = whole(now + lease), {}
@@ -30,6 +29,7 @@ function operations.acquire(wanted, lease, channel, ...)
       members[2 * i - 1], members[2 * i] = ends, id
     end
     redis.call('ZADD', permits, unpack(members))
+    collect(expired, set) -- after ZADD: an empty set would go, and in a slot that moves no script can make it again
     if ttl >= 0 then
       redis.call('PEXPIRE', permits, ttl)
     end

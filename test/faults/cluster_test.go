@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/rlock"
+	"github.com/holdfast-go/holdfast/rsemaphore"
 )
 
 // ranOn is how often the nodes of a cluster carried out a command.
@@ -282,4 +283,32 @@ func TestHungNodeCostsItsOwnNames(t *testing.T) {
 	for _, h := range kept {
 		require.NoError(t, h.Context().Err(), "a hold on a node that works")
 	}
+}
+
+// While a slot moves, a script can't make a key in it. An acquisition that clears the last expired
+// permit away must not let their set go: it could count the new permit, but not write it down.
+func TestNoPermitIsLostWhileItsSlotMoves(t *testing.T) {
+	t.Parallel() // a cluster of its own
+	cluster := redistest.StartCluster(t, 2)
+	rdb := cluster.Client(t)
+	ctx, slot := t.Context(), keys.Slot(t.Name())
+	s := newClient(t, rdb).ExpirableSemaphore(t.Name())
+	require.NoError(t, s.SetPermits(ctx, 2))
+	_, err := s.Acquire(ctx, holdfast.Lease(time.Minute))
+	require.NoError(t, err)
+	permits := keys.Suffixed(t.Name(), "timeout")
+	id := rdb.ZRange(ctx, permits, 0, 0).Val()[0]
+	require.NoError(t, rdb.ZAdd(ctx, permits, redis.Z{Score: 1, Member: id}).Err()) // it has expired
+
+	to := cluster.Nodes()[0]
+	if to == cluster.Owner(t, slot) {
+		to = cluster.Nodes()[1]
+	}
+	var p *rsemaphore.Permit
+	cluster.MoveSlot(t, slot, to, func() { p, err = s.Acquire(ctx) })
+	total, lookErr := s.Permits(ctx)
+	require.NoError(t, lookErr)
+	require.EqualValues(t, 2, total)
+	require.NoError(t, err)
+	require.NoError(t, p.Release(ctx))
 }
