@@ -12,22 +12,23 @@
 -- Repeat   safe: later holders of this client have a larger number
 local lock, holder, channel, stays = KEYS[1], ARGV[1], ARGV[2], ARGV[3]
 
-if redis.call('HDEL', lock, holder) == 0 then
+local left = 0
+if stays ~= '0' then
+  local time = redis.call('TIME')
+  left = stays - (time[1] * 1000 + math.floor(time[2] / 1000))
+end
+if left > 0 or redis.call('HDEL', lock, holder) == 0 then
   local present = redis.call('HLEN', lock) == 1 and redis.call('HKEYS', lock)[1] or ''
   local client, mine = string.match(holder, '^([^:]*):.*:(%d+)$')
   local its_client, number = string.match(present, '^([^:]*):.*:(%d+)$')
   if its_client ~= client or tonumber(number) > tonumber(mine) then
     return { 0, 0 }
   end
-  redis.call('HDEL', lock, present)
-end
-if stays ~= '0' then
-  local time = redis.call('TIME')
-  local left = stays - (time[1] * 1000 + math.floor(time[2] / 1000))
-  if left > 0 then
-    redis.call('HSET', lock, 'done.' .. holder, 1)
+  if left > 0 then -- in this order: see pass_on in holder.lua
     redis.call('PEXPIRE', lock, left)
+    redis.call('HSET', lock, 'done.' .. holder, 1)
   end
+  redis.call('HDEL', lock, present)
 end
 if channel == '' then
   return 0

@@ -15,7 +15,10 @@ local lock, holder, channel = KEYS[1], ARGV[1], ARGV[2]
 if redis.call('HLEN', lock) ~= 1 or redis.call('HEXISTS', lock, holder) == 0 then
   return { 0, now }
 end
-local next = next_up()
-redis.call('DEL', lock)
-stay(lock, holder, tonumber(ARGV[3]) - now)
+local next, left = next_up(), tonumber(ARGV[3]) - now
+if left > 0 then -- no client takes this holder for its own
+  pass_on(lock, holder, 'done.' .. holder, 1, left)
+else
+  redis.call('DEL', lock)
+end
 return { 1, now, tell_next(channel, next) }

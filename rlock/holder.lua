@@ -24,12 +24,14 @@ local function client_of(holder)
   return string.match(holder, '^[^:]*:')
 end
 
--- stay keeps a lock taken that nobody holds any more, for so many ms. Its holder then is
--- done.<the last one>: no client takes that for its own.
-local function stay(lock, holder, left)
-  if left > 0 then
-    redis.call('HSET', lock, 'done.' .. holder, 1)
-    redis.call('PEXPIRE', lock, left)
+-- pass_on has one holder take the place of another, with so many holds, for so many ms. The order
+-- matters. Behind a command that needs no memory, HSET may have some though it is full. And the hash is never
+-- empty in between: it would go, and in a cluster slot that moves no script can make it again.
+local function pass_on(lock, from, to, count, left)
+  redis.call('PEXPIRE', lock, left)
+  redis.call('HSET', lock, to, count)
+  if from ~= to then
+    redis.call('HDEL', lock, from)
   end
 end
 

@@ -40,7 +40,5 @@ left = math.max(left, redis.call('PTTL', lock))
 if present == to then
   return { 1, now, redis.call('PTTL', lock) }
 end
-redis.call('DEL', lock)
-redis.call('HSET', lock, to, 1)
-redis.call('PEXPIRE', lock, left)
+pass_on(lock, present, to, 1, left)
 return { 1, now, left }

@@ -41,7 +41,10 @@ elseif holders == 1 then
   elseif number == mine then
     lease = math.max(tonumber(lease), left)
   end
-  redis.call('HDEL', lock, present)
+  if present ~= holder then -- the new one first: see pass_on in holder.lua
+    redis.call('HSET', lock, holder, count)
+    redis.call('HDEL', lock, present)
+  end
 end
 redis.call('HSET', lock, holder, count)
 redis.call('PEXPIRE', lock, lease)

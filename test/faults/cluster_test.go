@@ -9,10 +9,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-go/holdfast"
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/redistest"
@@ -291,7 +291,7 @@ func TestNoPermitIsLostWhileItsSlotMoves(t *testing.T) {
 	t.Parallel() // a cluster of its own
 	cluster := redistest.StartCluster(t, 2)
 	rdb := cluster.Client(t)
-	ctx, slot := t.Context(), keys.Slot(t.Name())
+	ctx := t.Context()
 	s := newClient(t, rdb).ExpirableSemaphore(t.Name())
 	require.NoError(t, s.SetPermits(ctx, 2))
 	_, err := s.Acquire(ctx, holdfast.Lease(time.Minute))
@@ -300,12 +300,11 @@ func TestNoPermitIsLostWhileItsSlotMoves(t *testing.T) {
 	id := rdb.ZRange(ctx, permits, 0, 0).Val()[0]
 	require.NoError(t, rdb.ZAdd(ctx, permits, redis.Z{Score: 1, Member: id}).Err()) // it has expired
 
-	to := cluster.Nodes()[0]
-	if to == cluster.Owner(t, slot) {
-		to = cluster.Nodes()[1]
-	}
 	var p *rsemaphore.Permit
-	cluster.MoveSlot(t, slot, to, func() { p, err = s.Acquire(ctx) })
+	err = whileItMoves(t, cluster, t.Name(), func() (err error) {
+		p, err = s.Acquire(ctx)
+		return err
+	})
 	total, lookErr := s.Permits(ctx)
 	require.NoError(t, lookErr)
 	require.EqualValues(t, 2, total)

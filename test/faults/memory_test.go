@@ -4,9 +4,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-go/holdfast"
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/rlimiter"
 	"github.com/holdfast-go/holdfast/rlock"
@@ -35,6 +35,12 @@ func TestReleasesWhileMemoryIsFull(t *testing.T) {
 		outer, inner := enterTwice(l, l)
 		holds = append(holds, inner, outer)
 	}
+	var staying []*rlock.Hold
+	for _, l := range []rlock.Locker{c.Lock("stays plain"), c.FairLock("stays fair"), c.RWLock("stays write").Write()} {
+		h, err := l.Lock(ctx, holdfast.AtLeast(time.Minute))
+		require.NoError(t, err)
+		staying = append(staying, h)
+	}
 	both := c.RWLock("held both")
 	write, read := enterTwice(both.Write(), both.Read())
 	holds = append(holds, write, read)
@@ -51,6 +57,10 @@ func TestReleasesWhileMemoryIsFull(t *testing.T) {
 		require.NoError(t, h.Unlock(ctx), h.Name())
 	}
 	require.Equal(t, []string{"redisson_lock_token:{held fenced}"}, leftKeys(t, rdb, "held"))
+	for _, h := range staying {
+		require.NoError(t, h.Unlock(ctx), h.Name())
+		require.Positive(t, rdb.PTTL(ctx, h.Name()).Val(), h.Name())
+	}
 	for left := int64(1); left >= 0; left-- {
 		require.NoError(t, latch.CountDown(ctx))
 		n, err := latch.Count(ctx)
