@@ -1,6 +1,7 @@
 package lock
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,51 +14,75 @@ import (
 
 // change is a release, an extension or a re-entry whose caller waits until Redis has confirmed it.
 type change struct {
-	record *record
-	waiter *waiter       // it has entered again
-	lease  time.Duration // it wants a longer lease
-	ends   time.Time     // the lease that it had: after that the key may be gone by itself
-	fail   error         // what the waiter is told once Redis has forgotten its grant
-	done   chan error    // one slot
+	record  *record
+	waiter  *waiter       // it has entered again
+	lease   time.Duration // it wants a longer lease
+	ends    time.Time     // the lease that it had: after that the key may be gone by itself
+	fail    error         // what the waiter is told once Redis has forgotten its grant
+	overdue time.Time     // when its caller waits no longer; zero: none waits
+	done    chan error    // two slots: for errOverdue, and for the answer
 }
+
+// errOverdue tells the caller of a change that it has waited long enough. The change stays.
+var errOverdue = errors.New("no answer in time")
 
 // addChange notes a change for the next command. It needs mu.
 func (n *name) addChange(w *change) *change {
-	w.done = make(chan error, 1)
+	w.done = make(chan error, 2)
 	n.changes = append(n.changes, w)
 	return w
 }
 
-// confirm waits for Redis' answer to a change. over: the caller's context had ended before,
+// confirm waits for Redis' answer to a change, for the command timeout at most. over: the caller's context had ended before,
 // which doesn't keep it from releasing. Nor does the end of a hold that the context comes
 // from.
 func (n *name) confirm(ctx context.Context, w *change, what string, over bool) error {
 	if len(w.done) > 0 { // the caller has sent the command itself
 		return n.explainAnswer(what, <-w.done)
 	}
-	until, timeout, leave := time.Now().Add(n.Patience), time.After(n.Patience), ctx.Done()
+	n.mu.Lock()
+	if w.overdue = time.Now().Add(n.Patience); len(w.done) == 0 {
+		n.ringAt(w.overdue)
+	}
+	n.mu.Unlock()
+	var timeout <-chan time.Time
+	leave := ctx.Done()
 	if over {
 		leave = nil
 	}
 	for {
 		select {
 		case err := <-w.done:
-			return n.explainAnswer(what, err)
+			if !errors.Is(err, errOverdue) {
+				return n.explainAnswer(what, err)
+			}
+		case <-timeout:
 		case <-leave:
 			if cause := context.Cause(ctx); errors.Is(cause, errs.ErrReleased) || errors.Is(cause, errs.ErrLost) {
 				leave = nil
-				if deadline, ok := ctx.Deadline(); ok && deadline.Before(until) { // of its caller's
+				if deadline, ok := ctx.Deadline(); ok { // of its caller's
 					timeout = time.After(time.Until(deadline))
 				}
 				continue
 			}
-			return fmt.Errorf("%w: %s %s: %w (%w)", errs.ErrUncertain, what, errs.Quote(n.title), script.ContextError(ctx), n.lastFailure())
-		case <-timeout:
-			return fmt.Errorf("%w: %s %s: %w", errs.ErrUncertain, what, errs.Quote(n.title), n.lastFailure())
+			return n.errUnconfirmed(what, script.ContextError(ctx))
 		case <-n.Tasks.Done():
 			return fmt.Errorf("%w: %s %s", errs.ErrClosed, what, errs.Quote(n.title))
 		}
+		return n.errUnconfirmed(what, nil)
 	}
+}
+
+// errUnconfirmed is the error of a caller that waits no longer, with why Redis hasn't answered. left is why it
+// has left; nil: its time is over.
+func (n *name) errUnconfirmed(what string, left error) error {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	why := fmt.Errorf("%w within %v", errs.ErrUnavailable, n.Patience)
+	if n.conversation != nil && n.failure != nil { // else it was answered just now
+		why = n.failure
+	}
+	return fmt.Errorf("%w: %s %s: %w", errs.ErrUncertain, what, errs.Quote(n.title), cmp.Or(errs.After(left, why), why))
 }
 
 // explainAnswer is what became of a command, for the caller.
@@ -66,16 +91,6 @@ func (n *name) explainAnswer(what string, err error) error {
 		return err
 	}
 	return fmt.Errorf("holdfast: %s %s: %w", what, errs.Quote(n.title), err)
-}
-
-// lastFailure is why Redis hasn't answered.
-func (n *name) lastFailure() error {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.conversation != nil && n.failure != nil { // else it was answered just now
-		return n.failure
-	}
-	return fmt.Errorf("%w within %v", errs.ErrUnavailable, n.Patience)
 }
 
 // heardKeep takes in what Redis says to the present state.

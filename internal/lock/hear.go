@@ -311,8 +311,7 @@ func (n *name) refuse(w *waiter, err error) {
 
 // enter makes a hold.
 func (n *name) enter(w *waiter, outer *record, token int64, now time.Time) *record {
-	t := &trace{where: w.where, title: n.title, field: n.field, log: n.Log}
-	r := &record{name: n, kind: w.kind, place: w.place, since: now, outer: outer, token: token, trace: t}
+	r := &record{name: n, kind: w.kind, place: w.place, since: now, where: w.where, field: n.field, outer: outer, token: token}
 	r.story = n.NewStory(hold.Subject{Name: n.title, Kind: w.kind.ID, Owner: n.field, Permits: 1}, now)
 	n.in = append(n.in, r)
 	return r

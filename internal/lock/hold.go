@@ -18,32 +18,38 @@ import (
 	"github.com/holdfast-go/holdfast/watchdog"
 )
 
-// held is the inside of a Hold. The name doesn't lead to it, nor to its context, so that
+// held is the inside of a Hold. Once it is watched the name doesn't lead to it, nor to its context, so that
 // the collector can tell when nobody could release it any more.
 type held struct {
 	*record
 	parent context.Context //nolint:containedctx // the hold's context derives from it
 	once   sync.Once       // makes ctx: many holds do without
 	ctx    *lease.Context
-	watch  runtime.Cleanup // see newHeld
 }
 
 var _ hold.Impl = (*held)(nil)
 
-// newHeld makes what the caller gets. A hold whose last reference is gone is logged: it stays held, renewed until
-// the client is closed. An explicit owner needs no reference: it unlocks with its context.
-func newHeld(ctx context.Context, w *waiter) *held {
+// newHeld makes what the caller gets. If that lasts long, as few do, it is watched: it may be forgotten. An explicit
+// owner forgets nothing, since it unlocks with its context.
+func (n *name) newHeld(ctx context.Context, w *waiter) *held {
 	h := &held{record: w.record, parent: ctx}
-	if o := w.place.Owner; w.renewed && (o == nil || o.Hidden()) {
-		h.watch = runtime.AddCleanup(h, (*trace).logForgotten, h.trace)
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if o := w.place.Owner; h.alive() && w.renewed && (o == nil || o.Hidden()) {
+		h.young = h
+		n.ringAt(h.since.Add(long))
 	}
 	return h
 }
 
-func (t *trace) logForgotten() {
-	if !t.out.Load() {
-		t.log.Error("holdfast: a hold was dropped without Unlock: it stays held until the client is closed", "name", t.title, "owner", t.field, "taken", t.where)
-	}
+// watchYoung has a hold logged when the last reference to it is gone: it stays held, renewed until the client is closed. The
+// cleanup keeps no record: that may lead to a context, and back to the hold, which would then never go. It needs mu.
+func (r *record) watchYoung() {
+	log, about := r.name.Log, []any{"name", r.name.title, "owner", r.field, "taken", r.where}
+	r.watch = runtime.AddCleanup(r.young, func(about []any) {
+		log.Error("holdfast: a hold was dropped without Unlock: it stays held until the client is closed", about...)
+	}, about)
+	r.young = nil
 }
 
 // Name implements hold.Impl.
@@ -67,16 +73,16 @@ func (h *held) ExpiresAt() time.Time {
 
 // Unlock implements hold.Impl.
 func (h *held) Unlock(ctx context.Context) error {
-	h.watch.Stop() // this call may have the last reference
+	defer runtime.KeepAlive(h) // this call may have the last reference
 	return h.name.release(ctx, h.record)
 }
 
 // notHeld is the error of a hold that is over.
 func (r *record) notHeld() error {
 	if isRanOut(r.over) && r.lease.Renew == nil {
-		return &errs.NotHeldError{Name: r.title, Reason: errs.Lost, Lease: r.lease.Duration(), Ago: max(time.Since(r.lease.Deadline()), 0)}
+		return &errs.NotHeldError{Name: r.name.title, Reason: errs.Lost, Lease: r.lease.Duration(), Ago: max(time.Since(r.lease.Deadline()), 0)}
 	}
-	return errs.Over(r.title, r.over)
+	return errs.Over(r.name.title, r.over)
 }
 
 // takeOut ends a hold because its holder releases it: from now on it is over here,
@@ -102,8 +108,9 @@ func (n *name) drop(r *record, why error) bool {
 	if !r.alive() {
 		return false
 	}
-	r.over = why
+	r.over, r.young = why, nil
 	r.out.Store(true)
+	r.watch.Stop()
 	n.stays = max(n.stays, r.stays)
 	if i := slices.Index(n.in, r); i >= 0 {
 		n.in = slices.Delete(n.in, i, i+1)
@@ -225,7 +232,7 @@ func (h *held) look() error {
 // Context implements hold.Impl.
 func (h *held) Context() context.Context {
 	h.once.Do(func() {
-		h.ctx = lease.NewContext(h.parent, fmt.Sprintf("Hold(%q)", h.title), &owner.Place{Inside: []owner.Hold{h.record}}, h, h.look)
+		h.ctx = lease.NewContext(h.parent, fmt.Sprintf("Hold(%q)", h.name.title), &owner.Place{Inside: []owner.Hold{h.record}}, h, h.look)
 		h.name.mu.Lock()
 		defer h.name.unlock()
 		if h.end = h.ctx.End; !h.alive() || h.closing {

@@ -37,7 +37,7 @@ func TestContextOfAHoldThatIsReleasedAtThisMoment(t *testing.T) {
 	l := &watchdog.Lease{Name: "a"}
 	l.Extend(time.Now(), time.Minute)
 	n := &name{names: &names{Services: &hold.Services{Watchdog: &watchdog.Watchdog{}}}, conversation: &conversation{}}
-	h := &held{record: &record{name: n, lease: l, trace: &trace{}}, parent: t.Context()}
+	h := &held{record: &record{name: n, lease: l}, parent: t.Context()}
 	n.in = []*record{h.record}
 	ctx := h.Context()
 	require.NoError(t, ctx.Err())

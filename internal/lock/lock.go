@@ -9,6 +9,7 @@
 //	hold.go    what a holder does: Unlock, Extend, the hold's context
 //	change.go  it waits until Redis has confirmed that: the answers to keep and free
 //	turn.go    handing on within a client, and entering again
+//	alarm.go   what lasts too long
 //	lost.go    holds that end without their holder, and the end of a client
 //	queue.go   the places in Redis of those who wait in a queue there
 //	pass.go    Detach and Resume
@@ -87,7 +88,7 @@ func (l *Lock) Acquire(ctx context.Context, opts []hold.Option, forever bool, fr
 	if err != nil {
 		return nil, l.explain(ctx, err)
 	}
-	return newHeld(ctx, w), nil
+	return n.newHeld(ctx, w), nil
 }
 
 // waiter is a call of Lock or TryLock.
@@ -125,6 +126,7 @@ type waiter struct {
 	stale  int               // grants that came too late
 	late   time.Time         // in a Queue: until then a request without an answer may still give it a place
 	fail   error             // what it is told once its place in a Queue is given up
+	warnAt time.Time         // when it is logged that it may wait for itself; zero: it isn't
 	record *record
 	err    error
 	done   chan struct{} // nil until it stands in line
@@ -144,8 +146,6 @@ const (
 	// the same for the last question at the end of a wait.
 	firstAnswer = 500 * time.Millisecond
 	lastAnswer  = 250 * time.Millisecond
-	// itself is after how long a caller is told that it may wait for itself.
-	itself = time.Second
 )
 
 // await waits until a caller is in, or may not wait any longer.
@@ -167,10 +167,7 @@ func (n *name) await(ctx context.Context, w *waiter) error {
 		over = time.After(w.limit - time.Since(w.began))
 	}
 	var ready, wake <-chan struct{} // in a Queue
-	queued, long := w.queued, time.After(itself)
-	if w.limit > 0 && w.limit <= itself {
-		long = nil // its error says it
-	}
+	queued := w.queued
 	for {
 		select {
 		case <-w.done:
@@ -186,8 +183,6 @@ func (n *name) await(ctx context.Context, w *waiter) error {
 			return n.giveUp(w, n.Loop.Ended(ctx, n.title))
 		case <-n.Loop.Closed:
 			return n.giveUp(w, n.Loop.Ended(ctx, n.title))
-		case <-long:
-			n.warnItself(w)
 		case <-over:
 			more := n.askOnceMore(w)
 			if more == 0 {

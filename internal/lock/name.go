@@ -2,7 +2,7 @@ package lock
 
 import (
 	"context"
-	"log/slog"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -50,12 +50,14 @@ type name struct {
 	title string // as the user wrote it
 
 	mu      sync.Mutex
-	in      []*record // the holds that are alive, the latest last
-	line    []*waiter // callers that want to get in, in the order of their coming
-	changes []*change // what Redis has yet to confirm; never changed in place
-	users   int       // calls in flight
-	ends    []func()  // see unlock
-	after   []func()  // likewise
+	in      []*record   // the holds that are alive, the latest last
+	line    []*waiter   // callers that want to get in, in the order of their coming
+	changes []*change   // what Redis has yet to confirm; never changed in place
+	alarm   *time.Timer // nil unless it is set: see ringAt
+	alarmAt time.Time
+	users   int      // calls in flight
+	ends    []func() // see unlock
+	after   []func() // likewise
 
 	// What Redis has of this client.
 
@@ -68,7 +70,6 @@ type name struct {
 	// isn't a loss.
 	doubt   bool
 	running bool            // the conversation is going on
-	lag     *time.Timer     // rings when an uncounted hold may have stayed long enough; else nil
 	told    counts          // the holds that Redis was told of
 	kept    *watchdog.Lease // of the holds that are renewed
 	// turnEnds is until when this client may hand the name on among its callers.
@@ -164,6 +165,7 @@ func (n *name) endUse() {
 		n.conversation = nil
 	}
 	if len(n.in) == 0 && ns.byKey[n.nameKey] == n {
+		n.stopAlarm()
 		delete(ns.byKey, n.nameKey)
 		ns.End()
 	}
@@ -191,6 +193,10 @@ func (n *name) arrive(w *waiter) (inLine bool, err error) {
 		w.queued = make(chan struct{})
 	}
 	n.line = append(n.line, w)
+	if len(n.in)+len(n.line) > 1 && (w.limit <= 0 || w.limit > long) { // after a shorter wait its error says it
+		w.warnAt = w.began.Add(long)
+		n.ringAt(w.warnAt)
+	}
 	if ok || w.queued != nil {
 		n.speak() // lets go of mu
 	} else {
@@ -230,7 +236,10 @@ type record struct {
 	kind  *Kind
 	place owner.Place // where the call that took it came from
 	lease *watchdog.Lease
-	since time.Time // of the grant
+	since time.Time   // of the grant
+	where hold.Caller // the line that took it
+	field string      // the holder in Redis
+	out   atomic.Bool // the hold is over; its context may not have ended yet
 
 	// outer is the hold that let this one in: its owner has entered again.
 	outer *record
@@ -248,20 +257,11 @@ type record struct {
 	// longer than it lasts. See rlock.AtLeast.
 	stays int64
 	story *hold.Story // nil if nobody observes
-	*trace
+	young *held       // what its caller got, until that is watched: see newHeld
+	watch runtime.Cleanup
 }
 
 func (r *record) alive() bool { return r.over == nil }
-
-// trace is what is still known of a hold when nobody refers to it any more. Nothing here leads to
-// another hold, or to a context: that one could lead back to this hold, which would then never go.
-type trace struct {
-	out   atomic.Bool // the hold is over; its context may not have ended yet
-	where hold.Caller // where it was taken
-	title string
-	field string // the holder in Redis
-	log   *slog.Logger
-}
 
 // counts are numbers of holds, by Mode.
 type counts [2]int

@@ -87,7 +87,14 @@ func (h *held) detach(to string) (stays int64, err error) {
 	n.passing = p
 	n.changed()
 	n.unlock()
-	err = n.confirm(context.Background(), w, what, false)
+	select {
+	case err = <-w.done:
+		err = n.explainAnswer(what, err)
+	case <-time.After(n.Patience):
+		err = n.errUnconfirmed(what, nil)
+	case <-n.Tasks.Done():
+		err = n.Gone(context.Background(), what, n.title, nil)
+	}
 	if errors.Is(err, errs.ErrUncertain) {
 		n.mu.Lock()
 		if len(w.done) > 0 { // it was answered at the last moment

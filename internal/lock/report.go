@@ -27,22 +27,21 @@ func (n *name) insideOf(p *owner.Place) string {
 }
 
 // warnItself logs that a caller which has waited for a while may wait for itself: once an hour for
-// each name, since siblings that take turns, or wait for another hold of this process, do so rightly.
+// each name, since siblings that take turns, or wait for another hold of this process, do so rightly. It needs mu.
 func (n *name) warnItself(w *waiter) {
-	n.mu.Lock()
 	if len(n.in) == 0 || time.Since(n.warnings.get(n.title)) < time.Hour {
-		n.mu.Unlock()
 		return
 	}
 	n.warnings.set(n.title, time.Now())
 	hint, behind := n.insideOf(&w.place), n.in[len(n.in)-1].where
-	n.mu.Unlock()
-	if hint != "" {
-		n.Log.Warn("holdfast: waiting for itself? "+hint, "name", n.title, "waits", w.where)
-		return
-	}
-	n.Log.Warn("holdfast: waiting for another hold of this process: if that one waits for this call in turn, pass it the hold's Context()",
-		"name", n.title, "held", behind.String(), "waits", w.where)
+	n.after = append(n.after, func() {
+		if hint != "" {
+			n.Log.Warn("holdfast: waiting for itself? "+hint, "name", n.title, "waits", w.where)
+			return
+		}
+		n.Log.Warn("holdfast: waiting for another hold of this process: if that one waits for this call in turn, pass it the hold's Context()",
+			"name", n.title, "held", behind.String(), "waits", w.where)
+	})
 }
 
 // errRefused is what a caller is told who can't have the name, since holder has it for so long. It needs mu.

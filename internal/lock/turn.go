@@ -64,27 +64,8 @@ func (n *name) enterAtOnce(w *waiter, outer *record, now time.Time) bool {
 	r := n.enter(w, outer, token, now)
 	r.lease, r.uncounted = n.kept, true
 	w.record = r
-	if n.lag == nil {
-		n.lag = time.AfterFunc(shortStay, n.catchUp)
-	}
+	n.ringAt(now.Add(shortStay))
 	return true
-}
-
-// catchUp has those count who entered again a moment ago, and are still inside.
-func (n *name) catchUp() {
-	n.mu.Lock()
-	defer n.unlock()
-	n.lag = nil
-	for _, r := range n.in { // the oldest first
-		if left := shortStay - time.Since(r.since); r.uncounted && left > 0 {
-			n.lag = time.AfterFunc(left, n.catchUp)
-			break
-		}
-		r.uncounted = false
-	}
-	if n.ours && n.counted() != n.told {
-		n.changed()
-	}
 }
 
 // enterAgain lets a caller in that comes from inside. Redis has to confirm it.

@@ -7,21 +7,25 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Bar: to lock and unlock again inside a held lock takes no command, and at most 3 µs.
+// Bar: to lock and unlock again inside a held lock takes no command, and at most 3 µs, median of the rounds.
 func BenchmarkInside(b *testing.B) {
-	const pairs = 20000
+	const rounds, pairs = 21, 5000
 	s := newSide(b, server.Options())
 	l := s.Lock("inside")
 	hold, err := l.Lock(b.Context())
 	require.NoError(b, err)
 	for b.Loop() {
 		s.commands.Reset()
-		start := time.Now()
-		for range pairs {
-			pair(hold.Context(), b, l)
+		var times []float64
+		for range rounds {
+			start := time.Now()
+			for range pairs {
+				pair(hold.Context(), b, l)
+			}
+			times = append(times, float64(time.Since(start).Nanoseconds())/pairs)
 		}
-		b.ReportMetric(float64(time.Since(start).Nanoseconds())/pairs, "ns/pair")
-		b.ReportMetric(float64(s.commands.Total())/pairs, "commands/pair")
+		b.ReportMetric(median(times), "ns/pair")
+		b.ReportMetric(float64(s.commands.Total())/(rounds*pairs), "commands/pair")
 	}
 	b.ReportMetric(0, "ns/op")
 	require.NoError(b, hold.Unlock(b.Context()))

@@ -149,6 +149,7 @@ func TestHoldIsNotDroppedInItsUnlock(t *testing.T) {
 	log, c := logging(t)
 	h, err := c.Lock(t.Name()).Lock(t.Context())
 	require.NoError(t, err)
+	collectDropped(t, log, c) // by then it is watched
 	require.NoError(t, h.Unlock(askedContext{t.Context(), func() { collectDropped(t, log, c) }}))
 	require.Zero(t, log.about("dropped", t.Name()))
 }

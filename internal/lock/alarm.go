@@ -1,0 +1,60 @@
+package lock
+
+import "time"
+
+// long is after how much time a hold may have been forgotten, and a caller may wait for itself.
+const long = time.Second
+
+// ringAt has the name's alarm ring at a moment, unless it rings earlier anyway. That is one timer for all that may
+// last long: a caller that is inside again (shortStay), a hold and a wait for one (long), a change without an
+// answer (Patience). Nearly all of these are over before their time. It needs mu.
+func (n *name) ringAt(at time.Time) {
+	if n.alarm == nil || at.Before(n.alarmAt) {
+		n.stopAlarm()
+		n.alarm, n.alarmAt = time.AfterFunc(time.Until(at), func() { n.Tasks.Do(n.ring) }), at
+	}
+}
+
+// stopAlarm needs mu.
+func (n *name) stopAlarm() {
+	if n.alarm != nil {
+		n.alarm.Stop()
+		n.alarm = nil
+	}
+}
+
+// ring sees to what is due, and sets the alarm for the rest.
+func (n *name) ring() {
+	n.mu.Lock()
+	defer n.unlock()
+	n.stopAlarm()
+	now := time.Now()
+	isDue := func(at time.Time) bool {
+		if now.Before(at) {
+			n.ringAt(at)
+			return false
+		}
+		return !at.IsZero()
+	}
+	for _, w := range n.changes {
+		if isDue(w.overdue) {
+			w.overdue = time.Time{}
+			w.done <- errOverdue
+		}
+	}
+	for _, w := range n.line {
+		if isDue(w.warnAt) {
+			w.warnAt = time.Time{}
+			n.warnItself(w)
+		}
+	}
+	for _, r := range n.in {
+		if r.uncounted && isDue(r.since.Add(shortStay)) {
+			r.uncounted = false
+			n.changed()
+		}
+		if r.young != nil && isDue(r.since.Add(long)) {
+			r.watchYoung()
+		}
+	}
+}
