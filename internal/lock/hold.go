@@ -45,10 +45,10 @@ func (n *name) newHeld(ctx context.Context, w *waiter) *held {
 // watchYoung has a hold logged when the last reference to it is gone: it stays held, renewed until the client is closed. The
 // cleanup keeps no record: that may lead to a context, and back to the hold, which would then never go. It needs mu.
 func (r *record) watchYoung() {
-	log, about := r.name.Log, []any{"name", r.name.title, "owner", r.field, "taken", r.where}
-	r.watch = runtime.AddCleanup(r.young, func(about []any) {
-		log.Error("holdfast: a hold was dropped without Unlock: it stays held until the client is closed", about...)
-	}, about)
+	log, title, field := r.name.Log, r.name.title, r.field
+	r.watch = runtime.AddCleanup(r.young, func(where hold.Caller) {
+		log.Error("holdfast: a hold was dropped without Unlock: it stays held until the client is closed", "name", title, "owner", field, "taken", where)
+	}, r.where)
 	r.young = nil
 }
 

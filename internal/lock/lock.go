@@ -140,14 +140,6 @@ func (w *waiter) finish(r *record, err error) {
 	close(w.done)
 }
 
-const (
-	// firstAnswer is how long a short wait lasts at least where Redis hasn't answered yet:
-	// a caller that waits for a millisecond wants to know whether the name is taken. lastAnswer is
-	// the same for the last question at the end of a wait.
-	firstAnswer = 500 * time.Millisecond
-	lastAnswer  = 250 * time.Millisecond
-)
-
 // await waits until a caller is in, or may not wait any longer.
 func (n *name) await(ctx context.Context, w *waiter) error {
 	if w.queued != nil {
@@ -203,14 +195,14 @@ func (n *name) askOnceMore(w *waiter) time.Duration {
 	}
 	w.once = true
 	defer n.changed()
-	if !w.heard && time.Since(w.began) < firstAnswer {
-		return max(time.Until(w.began.Add(firstAnswer)), lastAnswer)
+	if !w.heard && time.Since(w.began) < wait.FirstTry {
+		return max(time.Until(w.began.Add(wait.FirstTry)), wait.LaterTry)
 	}
 	if n.failure != nil {
 		return 0
 	}
 	w.asked, w.heard, w.askAt = false, false, time.Time{}
-	return lastAnswer
+	return wait.LaterTry
 }
 
 // giveUp takes a caller out of the line. If it got in meanwhile, and nobody told it, its

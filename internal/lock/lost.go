@@ -36,10 +36,7 @@ func (n *name) loseAll(why error) {
 }
 
 // isRanOut reports whether a hold ended because its time was over.
-func isRanOut(why error) bool {
-	_, ok := errors.AsType[*watchdog.RanOutError](why)
-	return ok
-}
+func isRanOut(why error) bool { return errors.As(why, new(*watchdog.RanOutError)) }
 
 // LeaseEnded implements watchdog.Holder.
 func (n *name) LeaseEnded(l *watchdog.Lease, why error) {
@@ -224,7 +221,7 @@ func (ns *names) Abandon() {
 		if n.running {
 			n.changed()
 		}
-		n.users++ // until endUse
+		n.users.Add(1) // until endUse
 		n.unlock()
 		n.endUse()
 	}

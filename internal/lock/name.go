@@ -47,7 +47,8 @@ func namesOf(s *hold.Services) *names {
 type name struct {
 	*names
 	nameKey
-	title string // as the user wrote it
+	title string       // as the user wrote it
+	users atomic.Int32 // calls in flight
 
 	mu      sync.Mutex
 	in      []*record   // the holds that are alive, the latest last
@@ -55,7 +56,6 @@ type name struct {
 	changes []*change   // what Redis has yet to confirm; never changed in place
 	alarm   *time.Timer // nil unless it is set: see ringAt
 	alarmAt time.Time
-	users   int      // calls in flight
 	ends    []func() // see unlock
 	after   []func() // likewise
 
@@ -145,9 +145,7 @@ func (l *Lock) use() *name {
 		ns.byKey[k] = n
 		ns.Begin()
 	}
-	n.mu.Lock()
-	n.users++
-	n.mu.Unlock()
+	n.users.Add(1)
 	return n
 }
 
@@ -158,7 +156,7 @@ func (n *name) endUse() {
 	defer ns.mu.Unlock()
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.users--; n.users > 0 || n.running {
+	if n.users.Add(-1) > 0 || n.running {
 		return
 	}
 	if len(n.changes)+len(n.line) == 0 { // else the client was closed meanwhile

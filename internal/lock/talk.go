@@ -126,7 +126,7 @@ func (n *name) endConversation() {
 		n.sub, n.listening = nil, false
 		n.after = append(n.after, sub.Close)
 	}
-	n.users++ // until endUse
+	n.users.Add(1) // until endUse
 	n.unlock()
 	n.endUse()
 }
@@ -141,10 +141,8 @@ func (n *name) send(c *command) {
 	if c.grants {
 		call = call.Replicated(isDone)
 	}
-	switch w := c.waiter; {
-	case c.brief:
-		call = call.Briefly()
-	case w != nil && !w.waits && w.atLeast > 0 && w.atLeast < n.Patience:
+	call.Brief = c.brief
+	if w := c.waiter; !c.brief && w != nil && !w.waits && w.atLeast > 0 && w.atLeast < n.Patience {
 		// A try that is repeated after the minimum time of another process would run the job again.
 		call = n.Runner.Urgently(call, asked.Sub(w.began))
 	}

@@ -69,11 +69,14 @@ func (s *Script) Source() string { return s.plain.src }
 
 // Call is one request: a script with its keys and arguments.
 type Call struct {
+	// Brief: it is sent by a caller that can't leave, after IsQuick. It waits for an answer for 50 ms at most,
+	// and then gives up the connection.
+	Brief bool
+
 	script  *Script
 	keys    []string
 	argv    []any
 	granted func(val any) bool // see Replicated
-	brief   bool               // see Briefly
 	within  time.Duration      // how long it waits for an answer; 0: as long as the go-redis client reads
 }
 

@@ -52,7 +52,7 @@ func (r *Runner) send(ctx context.Context, c *Call, t text, load bool) (val any,
 		defer cancel()
 		ctx = bound
 	}
-	if c.brief {
+	if c.Brief {
 		ctx = r.shortly()
 		defer func() { // on a caller's goroutine, who may recover, and leave the answer unheard
 			if p := recover(); p != nil {
@@ -169,7 +169,7 @@ func (r *Runner) single(ctx context.Context, c *Call, cmd command) error {
 }
 
 const (
-	// quick is how long the last command may have taken for the next one to go Briefly, and soon
+	// quick is how long the last command may have taken for the next one to be Brief, and soon
 	// how long that may take.
 	quick = 5 * time.Millisecond
 	soon  = 50 * time.Millisecond
@@ -180,7 +180,7 @@ const (
 func (r *Runner) canBound() bool { return r.bounded && r.Replicas.N == 0 }
 
 // IsQuick reports whether the next command will have its answer at once, as far as one can tell: the
-// last one had, and none is in flight. A caller that sends it Briefly needn't be able to leave meanwhile.
+// last one had, and none is in flight. A caller that sends it as Brief needn't be able to leave meanwhile.
 func (r *Runner) IsQuick() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -188,14 +188,7 @@ func (r *Runner) IsQuick() bool {
 }
 
 // hurries reports whether a request has a short time of its own for an answer. It waits for no company.
-func (c *Call) hurries() bool { return c.brief || c.within > 0 }
-
-// Briefly is the request as it is sent by a caller that can't leave, after IsQuick: it waits for an
-// answer for 50 ms at most, and then gives up the connection.
-func (c Call) Briefly() Call {
-	c.brief = true
-	return c
-}
+func (c *Call) hurries() bool { return c.Brief || c.within > 0 }
 
 // shortly returns a context that ends in 40 to 50 ms. Commands that follow each other closely share one: a timer
 // for each would cost a twentieth of a free lock's time on loopback.

@@ -20,12 +20,12 @@ import (
 const (
 	// settle is added to a time that Redis names, which it rounds.
 	settle = time.Millisecond
-	// firstTry is what the first try gets at least: a caller that waits for a millisecond
-	// wants an answer from Redis, not word that there was none yet. laterTry is
+	// FirstTry is what the first try gets at least: a caller that waits for a millisecond
+	// wants an answer from Redis, not word that there was none yet. LaterTry is
 	// the same for one that begins shortly before the end of the wait: by so
 	// much a wait can be late where Redis doesn't answer.
-	firstTry = 500 * time.Millisecond
-	laterTry = 250 * time.Millisecond
+	FirstTry = 500 * time.Millisecond
+	LaterTry = 250 * time.Millisecond
 	// firstPause is the first one between two tries without an answer, longestPause the last.
 	firstPause   = 50 * time.Millisecond
 	longestPause = time.Second
@@ -114,7 +114,7 @@ type waiter struct {
 // the name, ErrUnavailable when Redis didn't say, the context's error when that
 // ended, and ErrClosed.
 func (l *Loop) Acquire(ctx context.Context, s Spec) error {
-	w := &waiter{Loop: l, Spec: s, ctx: ctx, least: firstTry}
+	w := &waiter{Loop: l, Spec: s, ctx: ctx, least: FirstTry}
 	if err := w.interrupted(); err != nil {
 		return err
 	}
@@ -217,7 +217,7 @@ func (w *waiter) try() {
 		ctx, cancel = context.WithDeadlineCause(ctx, until, script.ErrPatience)
 		defer cancel()
 	}
-	w.least = laterTry
+	w.least = LaterTry
 	w.out, w.err = w.Try(ctx, until)
 	if !until.IsZero() && w.ctx.Err() == nil && errors.Is(w.err, context.DeadlineExceeded) { // our deadline, not the caller's
 		w.err = fmt.Errorf("%w: %s: the time to wait is over and no answer came", errs.ErrUnavailable, errs.Quote(w.Name))

@@ -294,14 +294,14 @@ func slow(d time.Duration, out Outcome) func(context.Context, string, time.Time)
 func TestShortWaitGetsAnAnswer(t *testing.T) {
 	for range 20 { // select takes any of what is due
 		synctest.Test(t, func(t *testing.T) {
-			const trip = firstTry - 100*time.Millisecond
+			const trip = FirstTry - 100*time.Millisecond
 			b := newBench(slow(trip, Outcome{TTL: time.Hour}))
 			first := b.start(t.Context(), b.within("first", time.Millisecond))
 			second := b.start(t.Context(), b.within("second", time.Millisecond))
 			alone := b.within("alone", time.Millisecond)
 			alone.Line = ""
 			third := b.start(t.Context(), alone)
-			time.Sleep(2 * firstTry)
+			time.Sleep(2 * FirstTry)
 			synctest.Wait()
 			for _, c := range []*call{first, second, third} {
 				require.True(t, c.done())
@@ -316,13 +316,13 @@ func TestShortWaitGetsAnAnswer(t *testing.T) {
 			first = b.start(t.Context(), b.within("first", time.Millisecond))
 			second = b.start(t.Context(), b.within("second", time.Millisecond))
 			third = b.start(t.Context(), alone)
-			time.Sleep(2 * firstTry)
+			time.Sleep(2 * FirstTry)
 			synctest.Wait()
 			for _, c := range []*call{first, second, third} {
 				require.True(t, c.done())
 				require.ErrorIs(t, c.err, errs.ErrUnavailable)
 				require.NotErrorIs(t, c.err, errs.ErrNotAcquired)
-				require.Equal(t, firstTry, c.at)
+				require.Equal(t, FirstTry, c.at)
 			}
 			b.idle(t)
 		})
@@ -352,7 +352,7 @@ func TestTryCutOffByTheEndOfTheWait(t *testing.T) {
 				var e *errs.NotAcquiredError
 				require.ErrorAs(t, c.err, &e)
 				require.Equal(t, time.Hour, e.Remaining)
-				require.LessOrEqual(t, c.at, time.Second+time.Millisecond+laterTry)
+				require.LessOrEqual(t, c.at, time.Second+time.Millisecond+LaterTry)
 			}
 			b.idle(t)
 		})
@@ -471,7 +471,7 @@ func TestLastLookIsShort(t *testing.T) {
 		time.Sleep(time.Minute)
 		synctest.Wait()
 		require.True(t, c.done())
-		require.Equal(t, time.Second+laterTry, c.at)
+		require.Equal(t, time.Second+LaterTry, c.at)
 		require.ErrorIs(t, c.err, errs.ErrUnavailable)
 		require.NotErrorIs(t, c.err, errs.ErrNotAcquired)
 		b.idle(t)

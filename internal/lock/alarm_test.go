@@ -1,0 +1,61 @@
+package lock
+
+import (
+	"errors"
+	"log/slog"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/hold"
+	"github.com/holdfast-go/holdfast/internal/redistest"
+)
+
+// Callers share the name's alarm, and each is told at its own time: also if the alarm rings for
+// something else in between.
+func TestEachChangeWithoutAnAnswerEndsAtItsOwnTime(t *testing.T) {
+	play(t, func(t *testing.T, s *stage) {
+		l := s.lock(s.plain)
+		h, err := l.Lock(t.Context())
+		require.NoError(t, err)
+		s.setFault(silent)
+		took := make(chan time.Duration, 2)
+		timed := func(what func() error) {
+			began := time.Now()
+			if err := what(); !errors.Is(err, errs.ErrUncertain) {
+				t.Error(err)
+			}
+			took <- time.Since(began)
+		}
+		go timed(func() error { return h.Extend(t.Context(), time.Minute) })
+		time.Sleep(700 * time.Millisecond)
+		inner, err := l.Lock(h.Context())
+		require.NoError(t, err)
+		time.Sleep(700 * time.Millisecond)
+		go timed(func() error { return inner.Unlock(t.Context()) })
+		require.Equal(t, s.Patience, <-took)
+		require.Equal(t, s.Patience, <-took)
+	})
+}
+
+// Who waits for a hold of its own client is logged after a second of its own wait.
+func TestWaitForOwnClientIsLoggedAfterASecond(t *testing.T) {
+	play(t, func(t *testing.T, s *stage) {
+		log := &redistest.Diary{}
+		s.Log = slog.New(slog.NewTextHandler(log, nil))
+		l := s.lock(s.plain)
+		_, err := l.Lock(t.Context())
+		require.NoError(t, err)
+		time.Sleep(long / 2) // the alarm is set for the hold
+		start(func() (hold.Impl, error) { return l.Lock(t.Context()) })
+		time.Sleep(long - time.Millisecond)
+		synctest.Wait()
+		require.Empty(t, log.String())
+		time.Sleep(time.Millisecond)
+		synctest.Wait()
+		require.Contains(t, log.String(), "waiting for another hold of this process")
+	})
+}
