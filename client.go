@@ -152,9 +152,7 @@ func (c *Client) Semaphore(name string) *rsemaphore.Semaphore {
 
 // RWLock returns the read-write lock of a name: Redisson's RReadWriteLock. It sends
 // nothing; a bad name is ErrInvalid from the first call.
-func (c *Client) RWLock(name string) *rrwlock.RWLock {
-	return rrwlock.New(c.services, name)
-}
+func (c *Client) RWLock(name string) *rrwlock.RWLock { return rrwlock.New(c.services, name) }
 
 // RateLimiter returns the rate limiter of a name: Redisson's RRateLimiter. It sends
 // nothing; a bad name is ErrInvalid from the first call.

@@ -154,7 +154,7 @@ func (b *bench) nothingLeft() {
 		require.NoError(b.t, err)
 		return len(names) == 0
 	}, "channels are left on the server")
-	redistest.Eventually(b.t, gone, func() bool { return b.Channels() == 0 }, "channels are left in the hub")
+	redistest.Eventually(b.t, gone, func() bool { return b.channels() == 0 }, "channels are left in the hub")
 }
 
 // logbook keeps what the hub logs.

@@ -88,17 +88,6 @@ func (h *Hub) topicLocked(channel string) *topic {
 	return t
 }
 
-// Channels is the number of channels subscribed or about to be.
-func (h *Hub) Channels() int {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	n := 0
-	for _, l := range h.links {
-		n += len(l.topics)
-	}
-	return n
-}
-
 // topic is one channel with its waiters. One link has it at a time.
 type topic struct {
 	channel string

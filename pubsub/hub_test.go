@@ -315,7 +315,7 @@ func TestRefusedChannelsSpoilNoOthers(t *testing.T) {
 	for _, s := range append(append(good, first), bad...) {
 		s.Close()
 	}
-	redistest.Eventually(t, gone, func() bool { return b.Channels() == 0 }, "channels are left")
+	redistest.Eventually(t, gone, func() bool { return b.channels() == 0 }, "channels are left")
 }
 
 // Many come and go on few channels while the connection is killed again and

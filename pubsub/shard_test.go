@@ -81,7 +81,7 @@ func TestShardsHaveOneConnectionEach(t *testing.T) {
 		s.Close()
 	}
 	redistest.Eventually(t, prompt, func() bool { _, channels := b.on(); return sum(channels) == 0 }, "channels are left")
-	redistest.Eventually(t, gone, func() bool { return b.Channels() == 0 }, "channels are left in the hub")
+	redistest.Eventually(t, gone, func() bool { return b.channels() == 0 }, "channels are left in the hub")
 	require.Zero(t, b.log.count(lostText), b.log)
 }
 
@@ -175,7 +175,7 @@ func TestWayOfPublishingIsAskedForUntilKnown(t *testing.T) {
 			for _, s := range subs {
 				s.Close()
 			}
-			redistest.Eventually(t, gone, func() bool { return b.Channels() == 0 }, "channels are left in the hub")
+			redistest.Eventually(t, gone, func() bool { return b.channels() == 0 }, "channels are left in the hub")
 		})
 	}
 }

@@ -69,12 +69,7 @@ func NewLimiter(s *hold.Services, name string, opts ...LimiterOption) *Limiter {
 		keys.Suffixed(key, "value"+own), keys.Suffixed(key, "permits"+own), keys.Private(key, "rate"+own),
 	}}
 	o.Operates(limiterScript, "a hash that is no rate limiter", l.window...)
-	for _, set := range opts {
-		if set != nil {
-			set(l)
-		}
-	}
-	return l
+	return hold.Apply(l, opts)
 }
 
 // Name is the name that the limiter was made with.
@@ -235,7 +230,7 @@ func (l *Limiter) Release(ctx context.Context, n int64) error {
 		reply, err := l.o.Do(ctx, what, numbered.Operation{Do: "release", Args: []any{n}, Leaving: numbered.Delivered})
 		switch {
 		case errors.Is(err, errs.ErrUncertain), errors.Is(err, errs.ErrUnavailable):
-			l.o.Released(about, err)
+			l.o.Tell(hold.Released{Subject: about, Err: err})
 			return err
 		case err != nil:
 			return err
@@ -244,7 +239,7 @@ func (l *Limiter) Release(ctx context.Context, n int64) error {
 		}
 		l.changed()
 		if reply.N <= remaining {
-			l.o.Released(about, nil)
+			l.o.Tell(hold.Released{Subject: about})
 			return nil
 		}
 		n = reply.N - remaining
@@ -312,9 +307,7 @@ type RateOption func(*Config)
 // time in whole milliseconds, rounded up, at most a century, and not shorter than the
 // interval. (It stays for 2 s longer than the interval at least.) Zero, the default: it
 // stays until it is deleted.
-func KeepAlive(d time.Duration) RateOption {
-	return func(c *Config) { c.KeepAlive = d }
-}
+func KeepAlive(d time.Duration) RateOption { return func(c *Config) { c.KeepAlive = d } }
 
 // maxRate is the largest rate: up to here Lua and Java agree on numbers.
 const maxRate = 1 << 53
@@ -322,12 +315,7 @@ const maxRate = 1 << 53
 // rateArgs checks what a rate is to be, and returns it as the scripts take it. Times are
 // rounded up to whole milliseconds.
 func (l *Limiter) rateArgs(k Kind, n int64, per time.Duration, opts []RateOption) ([]any, error) {
-	c := Config{Kind: k, Rate: n, Interval: lease.Round(per)}
-	for _, set := range opts {
-		if set != nil {
-			set(&c)
-		}
-	}
+	c := hold.Apply(&Config{Kind: k, Rate: n, Interval: lease.Round(per)}, opts)
 	switch {
 	case k != Overall && k != PerClient:
 		return nil, l.o.Invalid(settingRate, "%v is no kind: take Overall or PerClient", k)

@@ -91,13 +91,7 @@ type single struct{ m *lock.Lock }
 var _ Locker = (*single)(nil)
 
 func newSingle(s *hold.Services, kind *lock.Kind, name string, opts []LockOption) single {
-	var c config
-	for _, set := range opts {
-		if set != nil {
-			set(&c)
-		}
-	}
-	return single{lock.New(s, kind, name, c.nonReentrant)}
+	return single{lock.New(s, kind, name, hold.Apply(&config{}, opts).nonReentrant)}
 }
 
 // Name is the name that the lock was made with.

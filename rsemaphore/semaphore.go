@@ -133,7 +133,7 @@ func (s *Semaphore) release(ctx context.Context, n int64, ifThere bool) (bool, e
 	}
 	there, err := s.change(ctx, releasing, s.add(n, ifThere, numbered.Delivered))
 	if there || errors.Is(err, errs.ErrUncertain) || errors.Is(err, errs.ErrUnavailable) {
-		s.o.Released(s.subject(ctx, n), err)
+		s.o.Tell(hold.Released{Subject: s.subject(ctx, n), Err: err})
 	}
 	return there, err
 }
@@ -287,10 +287,8 @@ func (s counter) waitFor(n int64, set hold.Options, blocks bool) wait.Spec {
 // count refuses a number of permits that makes no sense for what.
 func (s counter) count(what string, n, least int64) error {
 	switch {
-	case n < least && least > 0:
+	case n < least && least >= 0:
 		return s.o.Invalid(what, "%d permits: give a number of at least %d", n, least)
-	case n < least && least == 0:
-		return s.o.Invalid(what, "%d permits: give 0 or more", n)
 	case n > maxPermits || n < -maxPermits:
 		return s.o.Invalid(what, "%d permits: the number doesn't fit into 53 bits", n)
 	}

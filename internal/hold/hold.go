@@ -62,17 +62,22 @@ func Lease(d time.Duration) Option {
 	return func(o *Options) { o.Lease, o.LeaseSet = d, true }
 }
 
+// Apply applies the options that aren't nil, and returns what it was given.
+func Apply[T any, O ~func(*T)](to *T, opts []O) *T {
+	for _, set := range opts {
+		if set != nil {
+			set(to)
+		}
+	}
+	return to
+}
+
 // Collect applies opts and checks what they say.
 func Collect(opts []Option) (Options, error) {
 	if len(opts) == 0 {
 		return Options{}, nil
 	}
-	var o Options
-	for _, set := range opts {
-		if set != nil {
-			set(&o)
-		}
-	}
+	o := *Apply(&Options{}, opts)
 	var badLease, badMinimum error
 	if o.LeaseSet {
 		badLease = lease.Check(o.Lease, "lease")

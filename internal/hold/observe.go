@@ -183,8 +183,3 @@ func (s *Services) Acquiring(about Subject) (ended func(err error, got ...*Story
 		}
 	}
 }
-
-// Released tells that permits without a holder were released.
-func (s *Services) Released(about Subject, err error) {
-	s.Tell(Released{Subject: about, Err: err})
-}

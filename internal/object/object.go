@@ -51,11 +51,7 @@ func (o *Object) RedisKey() string { return o.key }
 
 // Refuse has every call return err, unless that is nil or the name is bad already: for a
 // primitive with rules of its own for names.
-func (o *Object) Refuse(err error) {
-	if o.err == nil {
-		o.err = err
-	}
-}
+func (o *Object) Refuse(err error) { o.err = cmp.Or(o.err, err) }
 
 // Valid refuses a call with a bad name, or without context.
 func (o *Object) Valid(ctx context.Context, what string) error {

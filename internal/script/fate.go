@@ -27,15 +27,13 @@ const (
 	notYet
 	// refused: the server said no, and will say so again.
 	refused
-	// noScript: it didn't run because the script isn't loaded.
-	noScript
 )
 
 // refusals are the error replies that come before a command, or a script's first
 // write, has run, and that will come again. What is in neither list may come from a
 // proxy in between, which doesn't know whether the command has run.
 var refusals = []string{
-	"NOAUTH", "WRONGPASS", "NOPERM", "DENIED", "WRONGTYPE", "OOM", "CROSSSLOT", "NOPROTO",
+	"NOSCRIPT", "NOAUTH", "WRONGPASS", "NOPERM", "DENIED", "WRONGTYPE", "OOM", "CROSSSLOT", "NOPROTO",
 	"ERR unknown command", "ERR unknown subcommand", "ERR wrong number of arguments", "ERR Protocol error",
 	"ERR Error compiling script", "ERR This instance has cluster support disabled", "ERR DB index is out of range", "ERR SELECT is not allowed in cluster mode",
 }
@@ -49,8 +47,6 @@ var temporary = []string{
 
 func fateOf(err error) fate {
 	switch {
-	case needsText(err):
-		return noScript
 	case says(err, temporary...):
 		return notYet
 	case says(err, refusals...), raisedInScript(err), errors.Is(err, redis.ErrClosed), distrusted(err):

@@ -30,7 +30,7 @@ func TestFates(t *testing.T) {
 		fate  fate
 		match error
 	}{
-		{reply("NOSCRIPT No matching script. Please use EVAL."), noScript, errs.ErrDenied},
+		{reply("NOSCRIPT No matching script. Please use EVAL."), refused, errs.ErrDenied},
 		{reply("LOADING Redis is loading the dataset in memory"), notYet, errs.ErrUnavailable},
 		{reply("BUSY Redis is busy running a script."), notYet, errs.ErrUnavailable},
 		{reply("READONLY You can't write against a read only replica. script: 3cd6, on @user_script:1."), notYet, errs.ErrUnavailable},
