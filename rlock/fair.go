@@ -69,7 +69,7 @@ func fairKind(timeout time.Duration) *lock.Kind {
 			return script.NewCall(leaveScript, queueKeys(s.Key), s.Holder, s.Channel, s.Wait.Milliseconds(), s.Place, s.Other)
 		},
 	}
-	k.More = func(key string) []string { return queueKeys(key)[1:] }
+	k.More = func(key string) []string { return queueKeys(key)[1:4] }
 	k.Take = func(s lock.State) script.Call {
 		return script.NewCall(takeFairScript, queueKeys(s.Key),
 			s.Holder, s.Until, s.Lease.Milliseconds(), s.Other, s.Channel, s.Wait.Milliseconds(), s.Beat.Milliseconds(), s.Place)
@@ -85,10 +85,10 @@ func fairKind(timeout time.Duration) *lock.Kind {
 
 // queueKeys are lock, queue, timeout and alive in the scripts.
 func queueKeys(key string) []string {
-	return []string{
+	return keys.AtRest(
 		key,
 		keys.Prefixed("redisson_lock_queue", key),
 		keys.Prefixed("redisson_lock_timeout", key),
 		keys.Suffixed(key, "holdfast:alive"),
-	}
+	)
 }

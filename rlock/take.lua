@@ -41,7 +41,8 @@ elseif holders == 1 then
   elseif number == mine then
     lease = math.max(tonumber(lease), left)
   end
-  if present ~= holder then -- the new one first: see pass_on in holder.lua
+  if present ~= holder then -- in this order: see pass_on in holder.lua
+    redis.call('PEXPIRE', lock, lease)
     redis.call('HSET', lock, holder, count)
     redis.call('HDEL', lock, present)
   end

@@ -22,10 +22,6 @@ local mode = mode_of(lock)
 if mode == 'free' or mode == 'foreign' then
   return { 0, now }
 end
-local left = tonumber(ARGV[4]) - now
-if left > 0 then -- before anything is written: in a cluster slot that moves, Redis stops the script at this key
-  ttl_of(key_of(lock, 'done.' .. holder, 1))
-end
 local read = redis.call('DEL', key_of(lock, holder, 1)) == 1
 local there = redis.call('HDEL', lock, holder) == 1
 local wrote = redis.call('HDEL', lock, holder .. ':write') == 1
@@ -47,6 +43,7 @@ elseif mode == 'read' or wrote then
     listeners = tell(channel, '0')
   end
 end
+local left = tonumber(ARGV[4]) - now
 if left > 0 then -- no client takes this holder for its own
   local as_writer = wrote and 1 or 0
   hold(lock, 'done.' .. holder, 0, 1 - as_writer, left, as_writer, left, longest)

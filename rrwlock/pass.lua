@@ -53,8 +53,6 @@ if not found or found ~= from and reads > 1 then
 end
 -- What is passed on lasts for as long as it would have.
 local left = reads > 0 and ttl_of(key_of(lock, found, 1)) or ttl_of(lock)
--- Before anything is written: in a cluster slot that moves, Redis stops the script at this key.
-local number = math.max(latest(lock, to), number_of(to, client_of(to)))
 if found ~= to then
   redis.call('HDEL', lock, found, found .. ':write')
   redis.call('DEL', key_of(lock, found, 1))
@@ -62,5 +60,5 @@ end
 local longest = others(lock, to)
 local read_lease = math.max(left, math.min(tonumber(ARGV[5]), ends - now))
 local write_lease = math.max(left, math.min(tonumber(ARGV[7]), ends - now))
-hold(lock, to, number, reads, read_lease, writes, write_lease, longest)
+hold(lock, to, math.max(latest(lock, to), number_of(to, client_of(to))), reads, read_lease, writes, write_lease, longest)
 return { 1, now, math.max(read_lease, write_lease) }

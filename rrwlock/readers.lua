@@ -9,6 +9,7 @@
 -- KEYS[2]  writers  sorted set: who waits to write -> ms until which that counts
 -- KEYS[3]  readers  sorted set: who waits to read -> the same; '' -> the end of the
 --                   readers' turn
+-- KEYS[4]  none     never exists: so Redis runs no script while the lock's cluster slot moves
 -- ARGV     of the script that follows
 --
 -- Returns  nothing: these are functions. The keys of read holds are named after

@@ -24,7 +24,8 @@ for i, lock in ipairs(KEYS) do
   local holder = ARGV[i + 1]
   -- pcall: a key of another type is a lost hold, not a failure of the others.
   local writes = redis.pcall('HEXISTS', lock, holder .. ':write') == 1
-  local reads = redis.pcall('HEXISTS', lock, holder) == 1 and ttl_of(key_of(lock, holder, 1)) ~= -2
+  -- Both keys in one command: while only one has moved to another node, Redis refuses that.
+  local reads = redis.pcall('HEXISTS', lock, holder) == 1 and redis.call('EXISTS', lock, key_of(lock, holder, 1)) == 2
   held[i] = (writes or reads) and 1 or 0
   if reads then
     stretch(key_of(lock, holder, 1))

@@ -126,7 +126,7 @@ func newKind(id string, mode lock.Mode, place time.Duration, oneAsks bool) *lock
 				s.Reads, s.ReadLease.Milliseconds(), s.Writes, s.WriteLease.Milliseconds(), s.First)
 		},
 		Renewal: renewal,
-		More:    func(key string) []string { return allKeys(key)[1:] },
+		More:    func(key string) []string { return allKeys(key)[1:3] },
 		Look:    func(key string) script.Call { return script.NewCall(lookScript, []string{key}, id) },
 		IsHeld: func(ctx context.Context, rdb redis.Cmdable, key, holder string) (bool, error) {
 			switch {
@@ -160,7 +160,7 @@ func channel(key string) string { return keys.Prefixed("redisson_rwlock", key) }
 
 // allKeys are lock, writers and readers in the scripts.
 func allKeys(key string) []string {
-	return []string{key, keys.Suffixed(key, "holdfast:writers"), keys.Suffixed(key, "holdfast:readers")}
+	return keys.AtRest(key, keys.Suffixed(key, "holdfast:writers"), keys.Suffixed(key, "holdfast:readers"))
 }
 
 // renewal is shared by readers and writers.

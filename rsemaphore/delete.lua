@@ -1,7 +1,7 @@
 -- delete.lua: remove a semaphore.
 --
 -- KEYS     see number.lua
--- KEYS[3]  permits  sorted set of an expirable one; nil: a plain semaphore
+-- KEYS[3]  permits  sorted set of an expirable one; a plain semaphore has one key less
 -- ARGV     none
 --
 -- Returns  1  removed
@@ -13,7 +13,7 @@ function operations.delete()
   if not has then
     return set
   end
-  if KEYS[3] then
+  if #KEYS > 3 then
     set = redis.call('DEL', KEYS[3]) == 1 or set
   end
   redis.call('DEL', KEYS[1])

@@ -1,7 +1,7 @@
 -- expire.lua: have a semaphore go after some time.
 --
 -- KEYS     see number.lua
--- KEYS[3]  permits  sorted set of an expirable one; nil: a plain semaphore
+-- KEYS[3]  permits  sorted set of an expirable one; a plain semaphore has one key less
 -- ARGV     ttl: an integer > 0, milliseconds
 --
 -- Returns  1  done
@@ -17,7 +17,7 @@ function operations.expire(ttl)
     return 0
   end
   redis.call('PEXPIRE', KEYS[1], ttl)
-  if KEYS[3] then
+  if #KEYS > 3 then
     redis.call('PEXPIRE', KEYS[3], ttl)
   end
   return 1

@@ -29,7 +29,7 @@ function operations.acquire(wanted, lease, channel, ...)
       members[2 * i - 1], members[2 * i] = ends, id
     end
     redis.call('ZADD', permits, unpack(members))
-    collect(expired, set) -- after ZADD: an empty set would go, and in a slot that moves no script can make it again
+    collect(expired, set)
     if ttl >= 0 then
       redis.call('PEXPIRE', permits, ttl)
     end

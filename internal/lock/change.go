@@ -19,7 +19,7 @@ type change struct {
 	lease   time.Duration // it wants a longer lease
 	ends    time.Time     // the lease that it had: after that the key may be gone by itself
 	fail    error         // what the waiter is told once Redis has forgotten its grant
-	overdue time.Time     // when its caller waits no longer; zero: none waits
+	overdue time.Time     // when its caller waits no longer; zero: not set yet, or told
 	done    chan error    // two slots: for errOverdue, and for the answer
 }
 

@@ -75,9 +75,6 @@ func isDone(val any) bool { return (&command{}).read(script.Reply{Val: val}).cod
 
 // hear takes in what became of a command: first what holds for all, then, under mu, by the command's own function.
 func (n *name) hear(c *command, reply script.Reply) {
-	if script.SlotMoves(reply.Err) { // that is over soon, and a lock's scripts stop where they can begin again
-		reply.MaybeRan, reply.HalfRan = true, false
-	}
 	a := c.read(reply)
 	if a.now > 0 {
 		n.Runner.Clocks.Learn(n.key, a.now, reply.Asked, time.Now())

@@ -191,9 +191,11 @@ func (n *name) arrive(w *waiter) (inLine bool, err error) {
 		w.queued = make(chan struct{})
 	}
 	n.line = append(n.line, w)
-	if len(n.in)+len(n.line) > 1 && (w.limit <= 0 || w.limit > long) { // after a shorter wait its error says it
+	if w.limit <= 0 || w.limit > long { // after a shorter wait its error says it
 		w.warnAt = w.began.Add(long)
-		n.ringAt(w.warnAt)
+	}
+	if len(n.in)+len(n.line) > 1 {
+		n.ringAt(w.began.Add(long))
 	}
 	if ok || w.queued != nil {
 		n.speak() // lets go of mu

@@ -55,7 +55,7 @@ type Name struct {
 
 // Name makes a Name. KEYS of the script are key, the record, and more.
 func (c *Client) Name(key string, s *script.Script, more ...string) *Name {
-	return &Name{key, s, append([]string{key, c.record(key)}, more...)}
+	return &Name{key, s, keys.AtRest(append([]string{key, c.record(key)}, more...)...)}
 }
 
 // record is where the client's last command on key is recorded.

@@ -5,6 +5,8 @@
 -- KEYS[1]  key      what the script is about
 -- KEYS[2]  record   string: the number of this client's last command on KEYS[1], and
 --                   its answers
+-- KEYS     those of the operations, and last one that never exists: so Redis runs none of
+--          them while their cluster slot moves, where it might stop one half-way
 -- ARGV[1]  number   of this command: larger than those before it
 -- ARGV[2]  life     how long the record lives from now, in ms
 -- ARGV     the operations; see perform.lua

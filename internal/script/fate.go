@@ -124,9 +124,6 @@ func halfRan(err error) bool {
 	return raisedInScript(err) && !says(err, "WRONGTYPE", "OOM") && !says(err, temporary...)
 }
 
-// SlotMoves reports whether a script was stopped at a key that isn't there while its cluster slot moves.
-func SlotMoves(err error) bool { return strings.Contains(said(err), "non local key") }
-
 // Explain turns go-redis' error into one that a caller can branch on, with the
 // cause in it.
 func Explain(err error) error {

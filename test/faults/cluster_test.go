@@ -286,7 +286,7 @@ func TestHungNodeCostsItsOwnNames(t *testing.T) {
 }
 
 // While a slot moves, a script can't make a key in it. An acquisition that clears the last expired
-// permit away must not let their set go: it could count the new permit, but not write it down.
+// permit away must not be stopped at their empty set: it would count the new permit, but not write it down.
 func TestNoPermitIsLostWhileItsSlotMoves(t *testing.T) {
 	t.Parallel() // a cluster of its own
 	cluster := redistest.StartCluster(t, 2)

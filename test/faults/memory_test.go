@@ -1,6 +1,7 @@
 package faults
 
 import (
+	"context"
 	"testing"
 	"time"
 
@@ -51,6 +52,8 @@ func TestReleasesWhileMemoryIsFull(t *testing.T) {
 	require.NoError(t, limiter.SetRate(ctx, rlimiter.Overall, 5, time.Hour))
 	require.NoError(t, limiter.Acquire(ctx, 3))
 
+	require.NoError(t, rdb.HSet(ctx, "taken before", c.ID()+":go:0", 1).Err()) // by a take whose answer was lost
+
 	require.NoError(t, rdb.ConfigSet(ctx, "maxmemory", "1").Err())
 	require.ErrorContains(t, rdb.Incr(ctx, "other").Err(), "OOM")
 	for _, h := range holds {
@@ -61,6 +64,7 @@ func TestReleasesWhileMemoryIsFull(t *testing.T) {
 		require.NoError(t, h.Unlock(ctx), h.Name())
 		require.Positive(t, rdb.PTTL(ctx, h.Name()).Val(), h.Name())
 	}
+	require.NoError(t, c.Lock("taken before").Do(ctx, func(context.Context) error { return nil }))
 	for left := int64(1); left >= 0; left-- {
 		require.NoError(t, latch.CountDown(ctx))
 		n, err := latch.Count(ctx)

@@ -13,61 +13,77 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/rlimiter"
 )
 
-// whileItMoves calls f while the slot of a name is on its way to the other one of two nodes. Redis then
-// stops a script at any key that isn't there: also at one that the script itself has just emptied. The
-// move goes on when f is done, or has been turned away.
-func whileItMoves(t *testing.T, cluster *redistest.Cluster, name string, f func() error) error {
+// whileItMoves calls f while the slot of a name is on its way to the other one of two nodes, and some of its keys may have
+// moved. Redis stops a script on the old node at any key that isn't there: also at one
+// that the script itself has just emptied. The move goes on when f is done, or was told to try again.
+func whileItMoves(t *testing.T, cluster *redistest.Cluster, name string, f func() error, moved ...string) error {
 	t.Helper()
-	slot, to := keys.Slot(name), cluster.Nodes()[0]
+	ctx, slot, to := t.Context(), keys.Slot(name), cluster.Nodes()[0]
 	from := cluster.Owner(t, slot)
 	if to == from {
 		to = cluster.Nodes()[1]
 	}
-	rdb, result := from.Client(t), make(chan error, 1)
-	require.NoError(t, rdb.ConfigResetStat(t.Context()).Err())
+	nodes, result := []*redis.Client{from.Client(t), to.Client(t)}, make(chan error, 1)
+	for _, node := range nodes {
+		require.NoError(t, node.ConfigResetStat(ctx).Err())
+	}
 	cluster.MoveSlot(t, slot, to, func() {
+		host, port, _ := strings.Cut(to.Addr(), ":")
+		for _, key := range moved {
+			require.NoError(t, nodes[0].Migrate(ctx, host, port, key, 0, prompt).Err())
+		}
 		go func() { result <- f() }()
-		redistest.Eventually(t, 10*time.Second, func() bool {
-			stats := rdb.Info(t.Context(), "errorstats").Val()
-			return len(result) > 0 || strings.Contains(stats, "errorstat_ERR") || strings.Contains(stats, "errorstat_TRYAGAIN")
-		}, "the call reaches the node")
+		redistest.Eventually(t, prompt, func() bool {
+			return len(result) > 0 || slices.ContainsFunc(nodes, func(node *redis.Client) bool {
+				return strings.Contains(node.Info(ctx, "errorstats").Val(), "errorstat_TRYAGAIN")
+			})
+		}, "the call reaches a node")
 	})
 	return <-result
 }
+
+// makeUp makes up a waiter in each of some helper keys of a lock: Redis runs a script in a slot that
+// moves only if all its keys are on one node.
+func makeUp(t *testing.T, rdb redis.Cmdable, name string, helpers ...string) (made []string) {
+	t.Helper()
+	waiter := redis.Z{Score: float64(time.Now().Add(time.Minute).UnixMilli()), Member: "other:go:1"}
+	for _, helper := range helpers {
+		key := keys.Prefixed(helper, name)
+		if strings.HasPrefix(helper, "holdfast:") {
+			key = keys.Suffixed(name, helper)
+		}
+		if helper == "redisson_lock_queue" {
+			require.NoError(t, rdb.RPush(t.Context(), key, waiter.Member).Err())
+		} else {
+			require.NoError(t, rdb.ZAdd(t.Context(), key, waiter).Err())
+		}
+		made = append(made, key)
+	}
+	return made
+}
+
+var (
+	fairHelpers = []string{"redisson_lock_queue", "redisson_lock_timeout", "holdfast:alive"}
+	rwHelpers   = []string{"holdfast:writers", "holdfast:readers"}
+)
 
 // A lock that changes its holder while its slot moves isn't free in between, nor afterwards.
 func TestNoLockOpensWhileItsSlotMoves(t *testing.T) {
 	t.Parallel() // a cluster of its own
 	cluster := redistest.StartCluster(t, 2)
 	rdb := cluster.Client(t)
-	// Scripts run on the old node only if all their keys are there. Those of waiters are made up here.
-	waiters := func(names ...string) func(*testing.T, string) {
-		return func(t *testing.T, name string) {
-			for _, helper := range names {
-				soon := redis.Z{Score: float64(time.Now().Add(time.Minute).UnixMilli()), Member: "other:go:1"}
-				switch helper {
-				case "redisson_lock_queue":
-					require.NoError(t, rdb.RPush(t.Context(), keys.Prefixed(helper, name), soon.Member).Err())
-				case "redisson_lock_timeout":
-					require.NoError(t, rdb.ZAdd(t.Context(), keys.Prefixed(helper, name), soon).Err())
-				default:
-					require.NoError(t, rdb.ZAdd(t.Context(), keys.Suffixed(name, helper), soon).Err())
-				}
-			}
-		}
-	}
-	both := waiters("holdfast:writers", "holdfast:readers")
 	for kind, k := range map[string]struct {
 		lock    func(*holdfast.Client, string) holdfast.Locker
-		waiters func(*testing.T, string)
+		helpers []string
 	}{
-		"plain":  {func(c *holdfast.Client, name string) holdfast.Locker { return c.Lock(name) }, waiters()},
-		"fenced": {func(c *holdfast.Client, name string) holdfast.Locker { return c.FencedLock(name) }, waiters()},
-		"fair":   {func(c *holdfast.Client, name string) holdfast.Locker { return c.FairLock(name) }, waiters("redisson_lock_queue", "redisson_lock_timeout", "holdfast:alive")},
-		"read":   {func(c *holdfast.Client, name string) holdfast.Locker { return c.RWLock(name).Read() }, both},
-		"write":  {func(c *holdfast.Client, name string) holdfast.Locker { return c.RWLock(name).Write() }, both},
+		"plain":  {func(c *holdfast.Client, name string) holdfast.Locker { return c.Lock(name) }, nil},
+		"fenced": {func(c *holdfast.Client, name string) holdfast.Locker { return c.FencedLock(name) }, nil},
+		"fair":   {func(c *holdfast.Client, name string) holdfast.Locker { return c.FairLock(name) }, fairHelpers},
+		"read":   {func(c *holdfast.Client, name string) holdfast.Locker { return c.RWLock(name).Read() }, rwHelpers},
+		"write":  {func(c *holdfast.Client, name string) holdfast.Locker { return c.RWLock(name).Write() }, rwHelpers},
 	} {
 		// Each returns what is done while the slot moves.
 		for what, prepare := range map[string]func(*testing.T, *holdfast.Client, *holdfast.Hold) func() error{
@@ -89,7 +105,7 @@ func TestNoLockOpensWhileItsSlotMoves(t *testing.T) {
 				h, err := k.lock(c, t.Name()).Lock(t.Context())
 				require.NoError(t, err)
 				do := prepare(t, c, h)
-				k.waiters(t, t.Name())
+				makeUp(t, rdb, t.Name(), k.helpers...)
 				err = whileItMoves(t, cluster, t.Name(), do)
 				holders := slices.DeleteFunc(rdb.HKeys(t.Context(), t.Name()).Val(), func(field string) bool { return field == "mode" })
 				require.Len(t, holders, 1, "the call said: %v", err)
@@ -117,4 +133,72 @@ func TestNoLockOpensWhileItsSlotMoves(t *testing.T) {
 		require.NoError(t, rdb.HSet(t.Context(), t.Name(), c.ID()+":go:0", 1).Err())
 		require.NoError(t, whileItMoves(t, cluster, t.Name(), func() error { return c.Lock(t.Name()).Do(t.Context(), nothing) }))
 	})
+}
+
+// The keys of a read-write lock move one by one. Whichever node has only some of them decides nothing.
+func TestReadWriteLockWhileItsSlotMoves(t *testing.T) {
+	t.Parallel() // a cluster of its own
+	cluster := redistest.StartCluster(t, 2)
+	rdb := cluster.Client(t)
+
+	t.Run("a writer doesn't take a reader for dead", func(t *testing.T) {
+		_, err := newClient(t, rdb).RWLock(t.Name()).Read().Lock(t.Context())
+		require.NoError(t, err)
+		writer := newClient(t, rdb).RWLock(t.Name()).Write()
+		allButTheReaders := append(makeUp(t, rdb, t.Name(), rwHelpers...), t.Name())
+		err = whileItMoves(t, cluster, t.Name(), func() error { _, err := writer.TryLock(t.Context()); return err }, allButTheReaders...)
+		require.ErrorIs(t, err, holdfast.ErrNotAcquired)
+	})
+
+	t.Run("nor does its renewal", func(t *testing.T) {
+		answered := make(chan holdfast.Event, 1)
+		c := newClient(t, rdb, holdfast.WithLease(gentle), holdfast.WithObserver(func(e holdfast.Event) {
+			switch e.(type) {
+			case holdfast.RenewalFailed, holdfast.HoldLost:
+				select {
+				case answered <- e:
+				default:
+				}
+			}
+		}))
+		h, err := c.RWLock(t.Name()).Read().Lock(t.Context())
+		require.NoError(t, err)
+		require.NoError(t, whileItMoves(t, cluster, t.Name(), func() error { <-answered; return nil }, t.Name()))
+		require.NoError(t, h.Unlock(t.Context()))
+	})
+
+	t.Run("a writer that is forced out learns of it", func(t *testing.T) {
+		writer := newClient(t, rdb).RWLock(t.Name()).Write()
+		h, err := writer.Lock(t.Context())
+		require.NoError(t, err)
+		makeUp(t, rdb, t.Name(), rwHelpers...)
+		require.NoError(t, whileItMoves(t, cluster, t.Name(), func() error { _, err := writer.ForceUnlock(t.Context()); return err }))
+		require.ErrorIs(t, context.Cause(h.Context()), holdfast.ErrLost)
+	})
+
+	t.Run("and so does one that was lost before", func(t *testing.T) {
+		h, err := newClient(t, rdb).RWLock(t.Name()).Write().Lock(t.Context())
+		require.NoError(t, err)
+		require.NoError(t, rdb.Del(t.Context(), t.Name()).Err())
+		_, err = newClient(t, rdb).RWLock(t.Name()).Write().Lock(t.Context())
+		require.NoError(t, err)
+		makeUp(t, rdb, t.Name(), rwHelpers...)
+		require.ErrorIs(t, whileItMoves(t, cluster, t.Name(), func() error { return h.Unlock(t.Context()) }), holdfast.ErrLost)
+	})
+}
+
+// A release takes a grant out of the window and puts its rest back. It isn't stopped in between.
+func TestLimiterGrantsNoMoreWhileItsSlotMoves(t *testing.T) {
+	t.Parallel() // a cluster of its own
+	cluster, ctx := redistest.StartCluster(t, 2), t.Context()
+	l := newClient(t, cluster.Client(t)).RateLimiter(t.Name())
+	for _, kind := range []rlimiter.Kind{rlimiter.PerClient, rlimiter.Overall} { // so that all its keys are there
+		require.NoError(t, l.SetRate(ctx, kind, 10, time.Minute))
+		require.NoError(t, l.Acquire(ctx, 10))
+	}
+	err := whileItMoves(t, cluster, t.Name(), func() error { return l.Release(ctx, 1) })
+	free, lookErr := l.Available(ctx)
+	require.NoError(t, lookErr)
+	require.EqualValues(t, 1, free)
+	require.NoError(t, err)
 }
