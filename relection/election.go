@@ -81,7 +81,7 @@ func (e *Election) Run(ctx context.Context, lead func(ctx context.Context, t Ter
 		return err
 	}
 	for {
-		h, err := e.lock.Acquire(owner.WithInner(ctx, owner.MintHidden()), nil, true, hold.Handle{}) // each Run is a candidate of its own
+		h, err := e.lock.Acquire(owner.WithInner(ctx, owner.MintHidden()), nil, true, hold.Handle{}, hold.CallerAt(1)) // each Run is a candidate of its own
 		switch {
 		case errors.Is(err, errs.ErrNotReplicated): // that ends by itself
 			e.lock.Log.Warn("holdfast: a term could not begin, running again", "name", e.Name(), "cause", err)

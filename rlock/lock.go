@@ -100,7 +100,7 @@ func (l *single) Name() string { return l.m.Name() }
 // Lock waits until it has the lock or ctx ends. After an error nothing is held. Errors: see
 // [Locker.Lock].
 func (l *single) Lock(ctx context.Context, opts ...Option) (*Hold, error) {
-	return asHold(l.m.Acquire(ctx, opts, true, hold.Handle{}))
+	return asHold(l.m.Acquire(ctx, opts, true, hold.Handle{}, hold.CallerAt(1)))
 }
 
 // asHold makes a Hold of what internal/lock returns.
@@ -114,7 +114,7 @@ func asHold(i hold.Impl, err error) (*Hold, error) {
 // TryLock asks once, or for as long as Wait(d) says. It returns ErrNotAcquired if somebody else
 // holds the lock, and ErrUnavailable if Redis doesn't answer. Other errors: see [Locker.TryLock].
 func (l *single) TryLock(ctx context.Context, opts ...Option) (*Hold, error) {
-	return asHold(l.m.Acquire(ctx, opts, false, hold.Handle{}))
+	return asHold(l.m.Acquire(ctx, opts, false, hold.Handle{}, hold.CallerAt(1)))
 }
 
 // Unlock releases the latest hold that was taken with ctx, also if ctx has ended. It returns

@@ -101,7 +101,11 @@ func (l *Lease) Present() (asked time.Time, d time.Duration) {
 func (l *Lease) Passed(now time.Time) bool { return passed(l.Deadline(), now) }
 
 // Ended reports whether the lease is over, or now is past its deadline.
-func (l *Lease) Ended(now time.Time) bool { return l.Over() || l.Passed(now) }
+func (l *Lease) Ended(now time.Time) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.ended || passed(l.deadline, now)
+}
 
 func passed(deadline, now time.Time) bool {
 	return !now.Before(deadline) || now.UnixNano() >= deadline.UnixNano()

@@ -45,8 +45,8 @@ func New(s *hold.Services, kind *Kind, title string, nonReentrant bool) *Lock {
 }
 
 // Acquire has all the steps of a Lock call, in their order: see rlock.Locker. forever: it waits unless opts say
-// otherwise. from is a detached hold that it takes up, or zero.
-func (l *Lock) Acquire(ctx context.Context, opts []hold.Option, forever bool, from hold.Handle) (h hold.Impl, err error) {
+// otherwise. from is a detached hold that it takes up, or zero. where is the user's line, unless opts name one.
+func (l *Lock) Acquire(ctx context.Context, opts []hold.Option, forever bool, from hold.Handle, where hold.Caller) (h hold.Impl, err error) {
 	if err := l.Valid(ctx, "lock"); err != nil {
 		return nil, err
 	}
@@ -55,12 +55,9 @@ func (l *Lock) Acquire(ctx context.Context, opts []hold.Option, forever bool, fr
 	if err := cmp.Or(err, place.Owner.Check()); err != nil {
 		return nil, err
 	}
-	if o.Caller == 0 {
-		o.Caller = hold.CallerAt(2) // behind the method of rlock or relection
-	}
 	waits := from.Field == "" && (forever && !o.WaitSet || o.Wait > 0)
 	w := &waiter{
-		kind: l.kind, place: *place, lease: cmp.Or(o.Lease, l.Lease), renewed: !o.LeaseSet, atLeast: o.AtLeast, later: o.Later, began: time.Now(), where: o.Caller,
+		kind: l.kind, place: *place, lease: cmp.Or(o.Lease, l.Lease), renewed: !o.LeaseSet, atLeast: o.AtLeast, later: o.Later, began: time.Now(), where: cmp.Or(o.Caller, where),
 		nonReentrant: l.nonReentrant, waits: waits, once: !waits, limit: o.Wait, handle: from.Field, token: from.Token, stays: from.Stays,
 	}
 	n := l.use()

@@ -247,13 +247,13 @@ func (s *silence) Close()                 { close(s.closed) }
 
 // Lock, TryLock and Resume are the three ways in which package rlock calls Acquire.
 func (l *Lock) Lock(ctx context.Context, opts ...hold.Option) (hold.Impl, error) {
-	return l.Acquire(ctx, opts, true, hold.Handle{})
+	return l.Acquire(ctx, opts, true, hold.Handle{}, hold.CallerAt(1))
 }
 
 func (l *Lock) TryLock(ctx context.Context, opts ...hold.Option) (hold.Impl, error) {
-	return l.Acquire(ctx, opts, false, hold.Handle{})
+	return l.Acquire(ctx, opts, false, hold.Handle{}, hold.CallerAt(1))
 }
 
 func (l *Lock) Resume(ctx context.Context, from hold.Handle, opts ...hold.Option) (hold.Impl, error) {
-	return l.Acquire(ctx, opts, false, from)
+	return l.Acquire(ctx, opts, false, from, hold.CallerAt(1))
 }
