@@ -56,7 +56,7 @@ func (l *Lock) Acquire(ctx context.Context, opts []hold.Option, forever bool, fr
 		return nil, err
 	}
 	waits := from.Field == "" && (forever && !o.WaitSet || o.Wait > 0)
-	w := &waiter{
+	w := waiter{
 		kind: l.kind, place: *place, lease: cmp.Or(o.Lease, l.Lease), renewed: !o.LeaseSet, atLeast: o.AtLeast, later: o.Later, began: time.Now(), where: cmp.Or(o.Caller, where),
 		nonReentrant: l.nonReentrant, waits: waits, once: !waits, limit: o.Wait, handle: from.Field, token: from.Token, stays: from.Stays,
 	}
@@ -64,20 +64,16 @@ func (l *Lock) Acquire(ctx context.Context, opts []hold.Option, forever bool, fr
 	defer n.endUse()
 	if l.Observe != nil {
 		ended := l.Acquiring(hold.Subject{Name: l.Name(), Kind: l.kind.ID, Permits: 1, Context: ctx})
-		defer func() {
-			if err != nil {
-				ended(err)
-			} else {
-				ended(nil, w.record.story)
-			}
-		}()
+		defer func() { ended(err, cmp.Or(w.record, &record{}).story) }()
 	}
 	if err := n.Loop.Ended(ctx, n.title); err != nil {
 		return nil, err
 	}
-	inLine, err := n.arrive(w)
-	if inLine {
-		err = n.await(ctx, w) // returns at once if arrive has had Redis' answer already
+	inLine, err := n.arrive(&w)
+	if inLine != nil {
+		if err = n.await(ctx, inLine); err == nil { // returns at once if arrive has had Redis' answer already
+			w.record = inLine.record
+		}
 	}
 	if p, ok := errors.AsType[panicked](err); ok {
 		panic(p.value)
@@ -85,7 +81,7 @@ func (l *Lock) Acquire(ctx context.Context, opts []hold.Option, forever bool, fr
 	if err != nil {
 		return nil, l.explain(ctx, err)
 	}
-	return n.newHeld(ctx, w), nil
+	return n.newHeld(ctx, &w), nil
 }
 
 // waiter is a call of Lock or TryLock.

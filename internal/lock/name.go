@@ -169,23 +169,24 @@ func (n *name) endUse() {
 	}
 }
 
-// arrive lets a caller in that comes from inside, or refuses it, or puts it in line. Then Redis is asked, unless
-// somebody of this client keeps the caller out.
-func (n *name) arrive(w *waiter) (inLine bool, err error) {
+// arrive lets a caller in that comes from inside, or refuses it, or puts a copy of it in line, which it returns: one
+// that never waits needs no memory. Then Redis is asked, unless somebody of this client keeps the caller out.
+func (n *name) arrive(caller *waiter) (*waiter, error) {
 	n.mu.Lock()
-	n.expire(w.began)
-	outer, ok, err := n.mayEnter(&w.place, w.kind.Mode)
+	n.expire(caller.began)
+	outer, ok, err := n.mayEnter(&caller.place, caller.kind.Mode)
 	if err == nil {
-		err = n.refusal(w, ok)
+		err = n.refusal(caller, ok)
 	}
-	if err != nil || ok && outer != nil && n.enterAtOnce(w, outer, w.began) {
+	if err != nil || ok && outer != nil && n.enterAtOnce(caller, outer, caller.began) {
 		n.unlock()
-		return false, err
+		return nil, err
 	}
 	n.needConversation()
 	if len(n.line) == 0 && !n.listening {
 		n.askAt = time.Time{} // what an earlier caller was told may be old
 	}
+	w := new(*caller)
 	w.done = make(chan struct{})
 	if w.kind.Queue != nil && w.waits {
 		w.queued = make(chan struct{})
@@ -202,7 +203,7 @@ func (n *name) arrive(w *waiter) (inLine bool, err error) {
 	} else {
 		n.unlock()
 	}
-	return true, nil
+	return w, nil
 }
 
 // leaveLine takes a waiter out of the line, and reports whether it stood there. It needs mu.
