@@ -6,7 +6,7 @@
 --                   each is later than the one before by its wait time
 -- KEYS[4]  alive    private sorted set: holder to be -> epoch ms until which it lives.
 --                   Redisson's aren't in it
--- KEYS[5]  none     never exists: so Redis runs no script while the lock's cluster slot moves
+-- KEYS[5]  none     never exists: so Redis runs none of these while the lock's cluster slot moves
 -- ARGV[n]  nothing of its own
 --
 -- Returns  nothing

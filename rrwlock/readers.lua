@@ -9,7 +9,8 @@
 -- KEYS[2]  writers  sorted set: who waits to write -> ms until which that counts
 -- KEYS[3]  readers  sorted set: who waits to read -> the same; '' -> the end of the
 --                   readers' turn
--- KEYS[4]  none     never exists: so Redis runs no script while the lock's cluster slot moves
+-- KEYS[4]  none     never exists: so Redis doesn't run the script while the lock's cluster slot
+--                   moves. (renew.lua and look.lua have KEYS of their own)
 -- ARGV     of the script that follows
 --
 -- Returns  nothing: these are functions. The keys of read holds are named after
