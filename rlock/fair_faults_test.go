@@ -237,7 +237,7 @@ func TestFairLateCopyEndsWithItsRequest(t *testing.T) {
 					if !matches(cmd) {
 						return false
 					}
-					ms, err := strconv.ParseInt(cmd[8], 10, 64) // EVALSHA, its name, 4 keys, holder, end
+					ms, err := strconv.ParseInt(cmd[9], 10, 64) // EVALSHA, its name, 5 keys, holder, end
 					if err != nil {
 						t.Error(err)
 					}

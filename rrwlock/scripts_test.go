@@ -40,7 +40,7 @@ func newBench(t testing.TB) *scripttest.Scripts {
 			}
 		}
 		more := allKeys(b.Key)
-		for _, key := range more[1:] {
+		for _, key := range more[1:3] {
 			state = append(state, "|")
 			state = append(state, b.Redis.ZRange(t.Context(), key, 0, -1).Val()...)
 		}

@@ -21,10 +21,10 @@ const (
 	// settle is added to a time that Redis names, which it rounds.
 	settle = time.Millisecond
 	// FirstTry is what the first try gets at least: a caller that waits for a millisecond
-	// wants an answer from Redis, not word that there was none yet. LaterTry is
-	// the same for one that begins shortly before the end of the wait: by so
-	// much a wait can be late where Redis doesn't answer.
+	// wants an answer from Redis, not word that there was none yet.
 	FirstTry = 500 * time.Millisecond
+	// LaterTry is the same for one that begins shortly before the end of the wait: by so
+	// much a wait can be late where Redis doesn't answer.
 	LaterTry = 250 * time.Millisecond
 	// firstPause is the first one between two tries without an answer, longestPause the last.
 	firstPause   = 50 * time.Millisecond

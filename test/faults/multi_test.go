@@ -229,14 +229,16 @@ func TestMultiNeverWithoutOneMember(t *testing.T) {
 // up before the last one was taken, it is a failure, and nothing stays taken.
 func TestMultiLeaseUsedUpOnTheWay(t *testing.T) {
 	t.Parallel()
-	const delay = 100 * time.Millisecond
+	// The lease ends shortly before the third answer. If the machine holds up the second one for so long, the
+	// call has nothing to wait for, and what it asked for last is released behind it.
+	const delay, short = 250 * time.Millisecond, 730 * time.Millisecond
 	rdb := server.Client(t)
 	p, c := connectVia(t, server, nil)
 	l := c.MultiLock(members(t, c, multiWays["wrapped"], 5)...)
 	p.Add(faultproxy.Rule{Match: anyScript, Do: faultproxy.Delay(delay)})
 	for what, opts := range map[string][]rlock.Option{"TryLock": nil, "Wait": {holdfast.Wait(time.Minute)}} {
 		t.Run(what, func(t *testing.T) {
-			_, err := l.TryLock(t.Context(), append(opts, holdfast.Lease(250*time.Millisecond))...)
+			_, err := l.TryLock(t.Context(), append(opts, holdfast.Lease(short))...)
 			require.ErrorIs(t, err, holdfast.ErrLost)
 			require.Empty(t, leftKeys(t, rdb, "TestMultiLeaseUsedUpOnTheWay"), "all were released")
 		})

@@ -10,6 +10,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
@@ -23,10 +24,10 @@ type Bench struct {
 	sent   []script.Call
 }
 
-// New makes a Bench. KEYS of the script are key, a record, and more; state is all that a
+// New makes a Bench. KEYS of the script are key, a record, more, and one that never exists; state is all that a
 // copy might change.
 func New(tb testing.TB, rdb *redis.Client, state func() string, s *script.Script, key string, more ...string) *Bench {
-	return &Bench{tb: tb, rdb: rdb, script: s, keys: append([]string{key, key + ":record"}, more...), state: state}
+	return &Bench{tb: tb, rdb: rdb, script: s, keys: keys.AtRest(append([]string{key, key + ":record"}, more...)...), state: state}
 }
 
 const forAWhile = 60_000 // ms
