@@ -5,13 +5,19 @@ import "time"
 // long is after how much time a hold may have been forgotten, and a caller may wait for itself.
 const long = time.Second
 
+// alarm is a timer, and when it rings.
+type alarm struct {
+	*time.Timer
+	at time.Time
+}
+
 // ringAt has the name's alarm ring at a moment, unless it rings earlier anyway. That is one timer for all that may
 // last long: a caller that is inside again (shortStay), a hold and a wait for one (long), a change without an
 // answer (Patience). Nearly all of these are over before their time. It needs mu.
 func (n *name) ringAt(at time.Time) {
-	if n.alarm == nil || at.Before(n.alarmAt) {
+	if n.alarm == nil || at.Before(n.alarm.at) {
 		n.stopAlarm()
-		n.alarm, n.alarmAt = time.AfterFunc(time.Until(at), func() { n.Tasks.Do(n.ring) }), at
+		n.alarm = &alarm{time.AfterFunc(time.Until(at), func() { n.Tasks.Do(n.ring) }), at}
 	}
 }
 

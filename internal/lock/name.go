@@ -51,13 +51,12 @@ type name struct {
 	users atomic.Int32 // calls in flight
 
 	mu      sync.Mutex
-	in      []*record   // the holds that are alive, the latest last
-	line    []*waiter   // callers that want to get in, in the order of their coming
-	changes []*change   // what Redis has yet to confirm; never changed in place
-	alarm   *time.Timer // nil unless it is set: see ringAt
-	alarmAt time.Time
-	ends    []func() // see unlock
-	after   []func() // likewise
+	in      []*record // the holds that are alive, the latest last
+	line    []*waiter // callers that want to get in, in the order of their coming
+	changes []*change // what Redis has yet to confirm; never changed in place
+	alarm   *alarm    // nil unless it is set: see ringAt
+	ends    []func()  // see unlock
+	after   []func()  // likewise
 
 	// What Redis has of this client.
 
@@ -240,13 +239,13 @@ type record struct {
 	since time.Time   // of the grant
 	where hold.Caller // the line that took it
 	field string      // the holder in Redis
-	out   atomic.Bool // the hold is over; its context may not have ended yet
 
 	// outer is the hold that let this one in: its owner has entered again.
 	outer *record
 	token int64
 	over  error // why it is over; nil: alive
 	end   context.CancelCauseFunc
+	out   atomic.Bool // it is over, for those without the mutex; its context may not have ended yet
 	// uncounted: it has entered again in memory, less than shortStay ago, and no command counts it. The
 	// oldest hold of a name never is.
 	uncounted bool

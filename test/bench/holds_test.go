@@ -2,22 +2,25 @@ package bench
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"runtime"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 // Bar: 5000 renewed holds, lease 6 s, for 30 s: at most 26 commands a second,
 // the same in the last 10 s as in the first, also after 100,000 pairs before;
 // goroutines independent of the number of holds, none lost, at most 1.2 KB of
-// heap a hold.
+// heap a hold, flat over time.
 func BenchmarkHolds5000(b *testing.B) {
 	const holds = 5000
 	for b.Loop() {
@@ -26,6 +29,11 @@ func BenchmarkHolds5000(b *testing.B) {
 		for i := range 100_000 {
 			pair(ctx, b, s.Lock(fmt.Sprint("before-", i%100)))
 		}
+		// Renewals open a few connections, of 64 KB each, however many holds there are. They are opened here.
+		require.NoError(b, errors.Join(task.Each(8, 8, func(int) error {
+			_, err := s.rdb.Pipelined(ctx, func(p redis.Pipeliner) error { return p.Do(ctx, "wait", 1, 100).Err() })
+			return err
+		})...))
 		goroutines, heap := runtime.NumGoroutine(), liveHeap()
 		hs := make([]*holdfast.Hold, holds)
 		for i := range hs {
@@ -45,6 +53,7 @@ func BenchmarkHolds5000(b *testing.B) {
 				most.Store(max(most.Load(), int64(runtime.NumGoroutine())))
 			}
 			perTenSeconds = append(perTenSeconds, s.commands.Total())
+			b.ReportMetric(float64(liveHeap()-heap)/holds, fmt.Sprintf("B/hold_after_%d0s", len(perTenSeconds)))
 		}
 		tick.Stop()
 		lost := 0
