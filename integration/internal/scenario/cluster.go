@@ -36,7 +36,8 @@ func (p Place) ThousandsOfHolds(t *testing.T, n int) {
 
 func (p Place) thousands(t *testing.T, n int, lease time.Duration) (kept bool) {
 	rdb := p.Redis(t)
-	c := p.Via(t, locktest.Link{Lease: lease})
+	// This is about renewals. To release thousands at once may take longer than 3 s where others have the processors.
+	c := p.Via(t, locktest.Link{Lease: lease}, holdfast.WithCommandTimeout(30*time.Second))
 	name := t.Name() + lease.String() + "-"
 	hs := make([]*holdfast.Hold, n)
 	var g errgroup.Group
