@@ -84,7 +84,7 @@ func fairKind(timeout time.Duration) *lock.Kind {
 }
 
 // queueKeys are lock, queue, timeout and alive in the scripts.
-// The last one never exists: see keys.AtRest.
+// One more follows them, which never exists: see keys.AtRest.
 func queueKeys(key string) []string {
 	return keys.AtRest(
 		key,

@@ -159,7 +159,7 @@ func newKind(id string, mode lock.Mode, place time.Duration, oneAsks bool) *lock
 func channel(key string) string { return keys.Prefixed("redisson_rwlock", key) }
 
 // allKeys are lock, writers and readers in the scripts.
-// The last one never exists: see keys.AtRest.
+// One more follows them, which never exists: see keys.AtRest.
 func allKeys(key string) []string {
 	return keys.AtRest(key, keys.Suffixed(key, "holdfast:writers"), keys.Suffixed(key, "holdfast:readers"))
 }
