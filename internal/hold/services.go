@@ -207,9 +207,13 @@ func (s *Services) Abandon() {
 // renewing: in one script call on a single server, in one per slot, pipelined,
 // on a cluster. A call that is refused as a whole is asked name by name, so
 // that one bad name (an ACL, a slot that moves) doesn't cost the others theirs.
+// A holder that wants to know that it has lasted so long is told.
 func (s *Services) Renew(ctx context.Context, ls []*watchdog.Lease) []watchdog.Result {
 	bySlot := make(map[int][]int) // places in ls
 	for i, l := range ls {
+		if holder, ok := l.Holder.(interface{ Renewing() }); ok {
+			holder.Renewing()
+		}
 		slot := 0
 		if s.Runner.Cluster() {
 			slot = keys.Slot(l.Key)

@@ -2,7 +2,7 @@ package lock
 
 import "time"
 
-// long is after how much time a hold may have been forgotten, and a caller may wait for itself.
+// long is after how much time a caller may wait for itself.
 const long = time.Second
 
 // alarm is a timer, and when it rings.
@@ -12,7 +12,7 @@ type alarm struct {
 }
 
 // ringAt has the name's alarm ring at a moment, unless it rings earlier anyway. That is one timer for all that may
-// last long: a caller that is inside again (shortStay), a hold and a wait for one (long), a change without an
+// last long: a caller that is inside again (shortStay), a wait for a hold of this client (long), a change without an
 // answer (Patience). Nearly all of these are over before their time. It needs mu.
 func (n *name) ringAt(at time.Time) {
 	if n.alarm == nil || at.Before(n.alarm.at) {
@@ -58,9 +58,6 @@ func (n *name) ring() {
 		if r.uncounted && isDue(r.since.Add(shortStay)) {
 			r.uncounted = false
 			n.changed()
-		}
-		if r.young != nil && isDue(r.since.Add(long)) {
-			r.watchYoung()
 		}
 	}
 }

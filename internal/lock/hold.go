@@ -29,27 +29,31 @@ type held struct {
 
 var _ hold.Impl = (*held)(nil)
 
-// newHeld makes what the caller gets. If that lasts long, as few do, it is watched: it may be forgotten. An explicit
-// owner forgets nothing, since it unlocks with its context.
+// newHeld makes what the caller gets. If that lasts until it is renewed, as few do, it is watched: it may be forgotten.
+// An explicit owner forgets nothing, since it unlocks with its context.
 func (n *name) newHeld(ctx context.Context, w *waiter) *held {
 	h := &held{record: w.record, parent: ctx}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if o := w.place.Owner; h.alive() && w.renewed && (o == nil || o.Hidden()) {
 		h.young = h
-		n.ringAt(h.since.Add(long))
 	}
 	return h
 }
 
-// watchYoung has a hold logged when the last reference to it is gone: it stays held, renewed until the client is closed. The
-// cleanup keeps no record: that may lead to a context, and back to the hold, which would then never go. It needs mu.
-func (r *record) watchYoung() {
-	log, title, field := r.name.Log, r.name.title, r.field
-	r.watch = runtime.AddCleanup(r.young, func(where hold.Caller) {
-		log.Error("holdfast: a hold was dropped without Unlock: it stays held until the client is closed", "name", title, "owner", field, "taken", where)
-	}, r.where)
-	r.young = nil
+// Renewing is called by Services.Renew. From now on a hold is logged when the last reference to it is gone: it stays held, renewed
+// until the client is closed. The cleanup keeps no record: that may lead to a context, and back to the hold, which would then never go.
+func (n *name) Renewing() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, r := range n.in {
+		if log, title, field := n.Log, n.title, r.field; r.young != nil {
+			r.watch = runtime.AddCleanup(r.young, func(where hold.Caller) {
+				log.Error("holdfast: a hold was dropped without Unlock: it stays held until the client is closed", "name", title, "owner", field, "taken", where)
+			}, r.where)
+			r.young = nil
+		}
+	}
 }
 
 // Name implements hold.Impl.

@@ -159,7 +159,7 @@ func TestForgottenQuorumIsLogged(t *testing.T) {
 	log := &logged{}
 	var members []rlock.Locker
 	for range 3 {
-		c, err := holdfast.Open(redistest.Start(t).URL(), holdfast.WithLogger(log.logger()))
+		c, err := holdfast.Open(redistest.Start(t).URL(), holdfast.WithLease(gentle), holdfast.WithLogger(log.logger()))
 		require.NoError(t, err)
 		t.Cleanup(func() { require.NoError(t, c.Close()) })
 		members = append(members, c.Lock(t.Name()))
@@ -172,7 +172,7 @@ func TestForgottenQuorumIsLogged(t *testing.T) {
 // A handler for JSON doesn't ask a value for its String.
 func TestJSONLogSaysWhereAHoldWasTaken(t *testing.T) {
 	log := &logged{}
-	c := connect(t, holdfast.WithLogger(slog.New(slog.NewJSONHandler(log, nil))))
+	c := connect(t, holdfast.WithLease(gentle), holdfast.WithLogger(slog.New(slog.NewJSONHandler(log, nil))))
 	acquireAndDrop(t, t.Context(), c.Lock(t.Name()), 1)
 	collected(t, "it is logged", func() bool { return log.about("dropped without Unlock") > 0 })
 	require.Equal(t, 1, log.about(`"taken":"faults/dropped_test.go:`))
