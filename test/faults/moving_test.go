@@ -135,6 +135,22 @@ func TestNoLockOpensWhileItsSlotMoves(t *testing.T) {
 	})
 }
 
+// To take a dead waiter out, a script empties the queue and puts the others back. It isn't stopped in between.
+func TestNoWaiterLosesItsPlaceWhileItsSlotMoves(t *testing.T) {
+	t.Parallel() // a cluster of its own
+	cluster, ctx := redistest.StartCluster(t, 2), t.Context()
+	rdb := cluster.Client(t)
+	_, err := newClient(t, rdb).FairLock(t.Name()).Lock(ctx)
+	require.NoError(t, err)
+	queue := makeUp(t, rdb, t.Name(), fairHelpers...)[0]
+	living := rdb.LRange(ctx, queue, 0, -1).Val()
+	require.NoError(t, rdb.LPush(ctx, queue, "dead:go:1").Err())
+	other := newClient(t, rdb).FairLock(t.Name())
+	err = whileItMoves(t, cluster, t.Name(), func() error { _, err := other.TryLock(ctx); return err })
+	require.Equal(t, living, rdb.LRange(ctx, queue, 0, -1).Val(), "the call said: %v", err)
+	require.ErrorIs(t, err, holdfast.ErrNotAcquired)
+}
+
 // The keys of a read-write lock move one by one. Whichever node has only some of them decides nothing.
 func TestReadWriteLockWhileItsSlotMoves(t *testing.T) {
 	t.Parallel() // a cluster of its own
