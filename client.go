@@ -92,7 +92,7 @@ func newClient(rdb, owned redis.UniversalClient, set settings) *Client {
 	s.Runner = script.NewRunner(rdb, s.Log, s.Tasks)
 	s.Runner.Shard(set.sharding)
 	sharded := s.Runner.Sharded
-	if !s.Runner.MayShard() {
+	if !s.Runner.MayShard {
 		sharded = nil
 	}
 	hub := pubsub.New(rdb, sharded, s.Tasks, s.Log)

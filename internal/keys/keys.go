@@ -13,17 +13,17 @@ import (
 const MaxName = 32 << 10
 
 // Prefixed answers label:{n}, or label:n if n has braces of its own.
-func Prefixed(label, n string) string { return label + ":" + tagged(n) }
+func Prefixed(label, n string) string { return tagged(label+":", n, "") }
 
 // Suffixed answers {n}:label, or n:label if n has braces of its own.
-func Suffixed(n, label string) string { return tagged(n) + ":" + label }
+func Suffixed(n, label string) string { return tagged("", n, ":"+label) }
 
-// tagged puts braces around a name that has none of its own.
-func tagged(n string) string {
+// tagged puts braces around a name that has none of its own, and a text on each side.
+func tagged(before, n, after string) string {
 	if strings.Contains(n, "{") {
-		return n
+		return before + n + after
 	}
-	return "{" + n + "}"
+	return before + "{" + n + "}" + after
 }
 
 // Private answers n:holdfast:{n}:label, or n:holdfast:label if n has braces of its own:

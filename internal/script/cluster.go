@@ -57,13 +57,9 @@ func (r *Runner) Shard(mode Sharding) {
 	if mode == Auto && (r.cluster == nil || r.cluster.Options().ClusterSlots != nil) {
 		mode = Off
 	}
-	r.mayShard = mode != Off
+	r.MayShard = mode != Off
 	r.sharding.Store(int32(mode))
 }
-
-// MayShard reports whether SPUBLISH may come to be used, by what is known before
-// anything is sent.
-func (r *Runner) MayShard() bool { return r.mayShard }
 
 // Sharded reports whether SPUBLISH is used, and asks the cluster unless that is
 // known. An error, go-redis' own, leaves it undecided. Redisson decides likewise,

@@ -58,7 +58,7 @@ func fateOf(err error) fate {
 }
 
 // needsText reports whether the server doesn't know the script yet.
-func needsText(err error) bool { return says(err, "NOSCRIPT") }
+func needsText(err error) bool { return err != nil && says(err, "NOSCRIPT") }
 
 // isDial reports whether no connection could be made.
 func isDial(err error) bool {

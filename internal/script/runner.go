@@ -32,6 +32,8 @@ type Runner struct {
 	Reads time.Duration
 	// Clocks are what is known of the servers' clocks. Whoever reads a time in an answer tells them.
 	Clocks *clock.Clocks
+	// MayShard is set by Shard: SPUBLISH may come to be used, by what is known before anything is sent.
+	MayShard bool
 
 	rdb     redis.UniversalClient
 	cluster *redis.ClusterClient // the same; nil on a single server
@@ -39,7 +41,6 @@ type Runner struct {
 	log     *slog.Logger
 	tasks   *task.Group // owns the commands that Do doesn't wait for any more
 
-	mayShard bool
 	sharding atomic.Int32              // a Sharding; Auto until the cluster was asked
 	trouble  atomic.Int32              // of all commands since the last answer
 	silence  atomic.Pointer[time.Time] // when a command was silent last; nil: never
@@ -47,14 +48,14 @@ type Runner struct {
 	took     atomic.Int64              // how long the last answer took, as a time.Duration
 
 	mu       sync.Mutex
-	lanes    map[any]*lane      // by Server
+	lanes    map[string]*lane   // by Server; "" is the only one
 	short    context.Context    //nolint:containedctx // see shortly
 	endShort context.CancelFunc // is never called: its deadline ends it
 }
 
 // NewRunner makes a runner. log and tasks may be nil for one that only sends by Once.
 func NewRunner(rdb redis.UniversalClient, log *slog.Logger, tasks *task.Group) *Runner {
-	r := &Runner{rdb: rdb, log: log, tasks: tasks, lanes: make(map[any]*lane), short: task.Ended}
+	r := &Runner{rdb: rdb, log: log, tasks: tasks, lanes: make(map[string]*lane), short: task.Ended}
 	if c, ok := rdb.(*redis.Client); ok {
 		o := c.Options()
 		r.bounded = o.ContextTimeoutEnabled && o.ReadTimeout >= 0 && o.WriteTimeout >= 0 // else it sets no deadlines

@@ -34,7 +34,7 @@ type group struct {
 }
 
 // laneTo returns the lane to a server. It needs mu.
-func (r *Runner) laneTo(server any) *lane {
+func (r *Runner) laneTo(server string) *lane {
 	if r.lanes[server] == nil {
 		r.lanes[server] = &lane{inFlight: make(chan struct{}, direct)}
 	}
@@ -68,8 +68,8 @@ func (r *Runner) send(ctx context.Context, c *Call, t text, load bool) (val any,
 // travel sends a command, alone or together with others to the same server, and returns when
 // it has its answer.
 func (r *Runner) travel(ctx context.Context, c *Call, cmd command) error {
-	server := r.Server(c.keys[0])
-	if server == nil && r.cluster != nil {
+	server, _ := r.Server(c.keys[0]).(string)
+	if server == "" && r.cluster != nil {
 		return r.single(ctx, c, cmd)
 	}
 	r.mu.Lock()
@@ -88,7 +88,7 @@ func (r *Runner) travel(ctx context.Context, c *Call, cmd command) error {
 }
 
 // join has a command travel with the next group. It needs mu, and lets go of it.
-func (r *Runner) join(ctx context.Context, server any, l *lane, c *Call, cmd command) error {
+func (r *Runner) join(ctx context.Context, server string, l *lane, c *Call, cmd command) error {
 	first := l.next == nil
 	if first {
 		l.next = &group{full: make(chan struct{}), back: make(chan struct{})}
@@ -184,7 +184,7 @@ func (r *Runner) canBound() bool { return r.bounded && r.Replicas.N == 0 }
 func (r *Runner) IsQuick() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.quick.Load() && r.canBound() && len(r.laneTo(nil).inFlight) == 0
+	return r.quick.Load() && r.canBound() && len(r.laneTo("").inFlight) == 0
 }
 
 // hurries reports whether a request has a short time of its own for an answer. It waits for no company.

@@ -87,7 +87,7 @@ func TestCommandsTravelTogether(t *testing.T) {
 		s.answer <- struct{}{}
 		s.answer <- struct{}{}
 		calls.Wait()
-		require.Empty(t, r.laneTo(nil).inFlight)
+		require.Empty(t, r.laneTo("").inFlight)
 
 		call(2) // on connections that hang
 		s.arrived()
@@ -104,7 +104,7 @@ func TestCommandsTravelTogether(t *testing.T) {
 			s.answer <- struct{}{}
 		}
 		calls.Wait()
-		require.Empty(t, r.laneTo(nil).inFlight)
+		require.Empty(t, r.laneTo("").inFlight)
 
 		call(2)
 		s.arrived()
@@ -112,7 +112,7 @@ func TestCommandsTravelTogether(t *testing.T) {
 		require.Equal(t, []int{largestGroup, largestGroup}, s.arrived()[9:])
 		close(s.answer)
 		calls.Wait()
-		require.Empty(t, r.laneTo(nil).inFlight)
+		require.Empty(t, r.laneTo("").inFlight)
 	})
 }
 
