@@ -15,8 +15,8 @@ import (
 // each is released by itself.
 //
 // If you drop a Hold without Unlock, the lock stays taken, and is renewed, until the
-// client is closed or the process ends. The log says where it was taken, once it is a second
-// old and the collector has run.
+// client is closed or the process ends. The log says where it was taken, once it has been
+// renewed (after a third of the lease, 10 s by default) and the collector has run.
 //
 // The errors that its methods name are variables of package holdfast: use errors.Is.
 type Hold struct{ impl hold.Impl }

@@ -47,10 +47,12 @@ func TestWaitForOwnClientIsLoggedAfterASecond(t *testing.T) {
 		log := &redistest.Diary{}
 		s.Log = slog.New(slog.NewTextHandler(log, nil))
 		l := s.lock(s.plain)
-		_, err := l.Lock(t.Context())
+		h, err := l.Lock(t.Context())
 		require.NoError(t, err)
-		time.Sleep(long / 2) // the alarm is set for the hold
+		time.Sleep(long / 2)
 		start(func() (hold.Impl, error) { return l.Lock(t.Context()) })
+		_, err = l.Lock(h.Context()) // so the alarm rings earlier, too
+		require.NoError(t, err)
 		time.Sleep(long - time.Millisecond)
 		synctest.Wait()
 		require.Empty(t, log.String())

@@ -48,7 +48,7 @@ type Runner struct {
 	took     atomic.Int64              // how long the last answer took, as a time.Duration
 
 	mu       sync.Mutex
-	lanes    map[string]*lane   // by Server; "" is the only one
+	lanes    map[string]*lane   // by Server; "" on a single server
 	short    context.Context    //nolint:containedctx // see shortly
 	endShort context.CancelFunc // is never called: its deadline ends it
 }

@@ -135,7 +135,8 @@ func TestNoLockOpensWhileItsSlotMoves(t *testing.T) {
 	})
 }
 
-// To take a dead waiter out, a script empties the queue and puts the others back. It isn't stopped in between.
+// To take a dead waiter out, a script empties the queue and puts the others back. It isn't stopped in between:
+// see keys.AtRest.
 func TestNoWaiterLosesItsPlaceWhileItsSlotMoves(t *testing.T) {
 	t.Parallel() // a cluster of its own
 	cluster, ctx := redistest.StartCluster(t, 2), t.Context()
