@@ -29,7 +29,6 @@ type command struct {
 	changes  []*change // those that the answer confirms
 	onAnswer func(*name, *command, script.Reply, answer)
 	grants   bool          // it asks for the name, or a lease: that counts only if enough replicas have it
-	brief    bool          // a caller sends it itself
 	delay    time.Duration // after a refusal, by Kind.Delay
 	panic    any           // of that
 }
@@ -69,8 +68,7 @@ func (n *name) speakBriefly() {
 	defer n.stopSpeaking() // also after a panic in the user's log, who may recover from it
 	n.unlock()
 	if c != nil {
-		c.brief = true
-		n.send(c)
+		n.send(c, true)
 	}
 }
 
@@ -91,8 +89,7 @@ func (n *name) stopSpeaking() {
 		}
 		n.running = true
 		n.unlock()
-		c.brief = true
-		n.send(c)
+		n.send(c, true)
 	}
 }
 
@@ -101,7 +98,7 @@ func (n *name) stopSpeaking() {
 func (n *name) talk(c *command) {
 	for {
 		if c != nil {
-			n.send(c)
+			n.send(c, false)
 		}
 		n.mu.Lock()
 		var until time.Time
@@ -131,8 +128,8 @@ func (n *name) endConversation() {
 	n.endUse()
 }
 
-// send sends a command once and takes in the answer.
-func (n *name) send(c *command) {
+// send sends a command once and takes in the answer. brief: a caller sends it itself.
+func (n *name) send(c *command, brief bool) {
 	asked := time.Now()
 	if c.state.Lease > 0 {
 		c.state.Until = n.serverTime(asked.Add(max(c.state.Lease, shortest) + spare))
@@ -141,8 +138,8 @@ func (n *name) send(c *command) {
 	if c.grants {
 		call = call.Replicated(isDone)
 	}
-	call.Brief = c.brief
-	if w := c.waiter; !c.brief && w != nil && !w.waits && w.atLeast > 0 && w.atLeast < n.Patience {
+	call.Brief = brief
+	if w := c.waiter; !brief && w != nil && !w.waits && w.atLeast > 0 && w.atLeast < n.Patience {
 		// A try that is repeated after the minimum time of another process would run the job again.
 		call = n.Runner.Urgently(call, asked.Sub(w.began))
 	}

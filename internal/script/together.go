@@ -74,10 +74,9 @@ func (r *Runner) travel(ctx context.Context, c *Call, cmd command) error {
 	}
 	r.mu.Lock()
 	l := r.laneTo(server)
-	inFlight := l.inFlight
 	select {
-	case inFlight <- struct{}{}:
-		defer func() { <-inFlight }()
+	case l.inFlight <- struct{}{}:
+		defer func() { <-l.inFlight }()
 	default:
 		if !c.hurries() {
 			return r.join(ctx, server, l, c, cmd)
