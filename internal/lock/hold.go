@@ -41,10 +41,12 @@ func (n *name) newHeld(ctx context.Context, w *waiter) *held {
 	return h
 }
 
-// Renewing is called by Services.Renew. From now on a hold is logged when the last reference to it is gone: it stays held, renewed
+// Renewing is called by Services.Renew, and by Extend. From now on a hold is logged when the last reference to it is gone: it stays held, renewed
 // until the client is closed. The cleanup keeps no record: that may lead to a context, and back to the hold, which would then never go.
 func (n *name) Renewing() {
-	n.mu.Lock()
+	if !n.mu.TryLock() { // no renewal waits for this: the next one will do
+		return
+	}
 	defer n.mu.Unlock()
 	for _, r := range n.in {
 		if log, title, field := n.Log, n.title, r.field; r.young != nil {
@@ -192,6 +194,7 @@ func (n *name) releaseChosen(ctx context.Context, r *record, over bool) error {
 // Extend implements hold.Impl.
 func (h *held) Extend(ctx context.Context, d time.Duration) error {
 	n, over := h.name, isOver(ctx)
+	n.Renewing() // the watchdog's turn may never come
 	n.lock()
 	if !h.alive() {
 		defer n.unlock()

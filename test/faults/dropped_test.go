@@ -101,6 +101,21 @@ func TestForgottenHoldStaysHeld(t *testing.T) {
 	require.NoError(t, c.Shutdown(t.Context()))
 }
 
+// A lease that is extended again and again is never due for renewal.
+func TestForgottenReaderIsLoggedBesideOneThatExtends(t *testing.T) {
+	log, c := logging(t)
+	l := c.RWLock(t.Name()).Read()
+	_, err := l.Lock(t.Context())
+	require.NoError(t, err)
+	h, err := l.Lock(t.Context())
+	require.NoError(t, err)
+	collected(t, "it is logged", func() bool {
+		require.NoError(t, h.Extend(t.Context(), gentle))
+		return log.about("dropped without Unlock", t.Name()) > 0
+	})
+	require.NoError(t, h.Unlock(t.Context()))
+}
+
 // A holder learns of a loss by the log, too.
 func TestLossIsLogged(t *testing.T) {
 	log, c := logging(t)
