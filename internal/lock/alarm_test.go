@@ -1,8 +1,10 @@
 package lock
 
 import (
+	"context"
 	"errors"
 	"log/slog"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -59,5 +61,25 @@ func TestWaitForOwnClientIsLoggedAfterASecond(t *testing.T) {
 		time.Sleep(time.Millisecond)
 		synctest.Wait()
 		require.Contains(t, log.String(), "waiting for another hold of this process")
+	})
+}
+
+// The warning of a wait that is harmless, as a rule, doesn't keep back that of a call which waits for itself.
+func TestWaitForItselfIsLoggedAfterAnotherWait(t *testing.T) {
+	play(t, func(t *testing.T, s *stage) {
+		log := &redistest.Diary{}
+		s.Log = slog.New(slog.NewTextHandler(log, nil))
+		l := s.lock(s.plain)
+		outer, err := l.Lock(t.Context())
+		require.NoError(t, err)
+		_, err = l.Lock(outer.Context())
+		require.NoError(t, err)
+		for _, ctx := range []context.Context{t.Context(), outer.Context(), t.Context(), outer.Context()} {
+			start(func() (hold.Impl, error) { return l.Lock(ctx) })
+			time.Sleep(long)
+			synctest.Wait()
+		}
+		require.Equal(t, 1, strings.Count(log.String(), "waiting for another hold of this process"))
+		require.Equal(t, 1, strings.Count(log.String(), "waiting for itself?"))
 	})
 }

@@ -25,7 +25,7 @@ type names struct {
 	mu    sync.Mutex // locked before a name's
 	byKey map[nameKey]*name
 
-	warnings recent[string, time.Time]      // by name: when a wait for itself was logged
+	warnings recent[string, time.Time]      // see warnItself
 	endings  recent[endingKey, errs.Reason] // how the last holds of explicit owners ended
 }
 

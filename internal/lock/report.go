@@ -27,12 +27,13 @@ func (n *name) insideOf(p *owner.Place) string {
 }
 
 // warnItself logs that a caller which has waited for a while may wait for itself: once an hour for
-// each name, since siblings that take turns, or wait for another hold of this process, do so rightly. It needs mu.
+// each name and each of the two warnings, since siblings that take turns, or wait for another hold of this process, do so rightly. It needs mu.
 func (n *name) warnItself(w *waiter) {
-	if len(n.in) == 0 || time.Since(n.warnings.get(n.title)) < time.Hour {
+	about := fmt.Sprint(n.innermost(&w.place) != nil, n.title)
+	if len(n.in) == 0 || time.Since(n.warnings.get(about)) < time.Hour {
 		return
 	}
-	n.warnings.set(n.title, time.Now())
+	n.warnings.set(about, time.Now())
 	hint, behind := n.insideOf(&w.place), n.in[len(n.in)-1].where
 	n.after = append(n.after, func() {
 		if hint != "" {
