@@ -232,7 +232,7 @@ func (l *MultiLock) explain(ctx context.Context, refused int, err error) error {
 	case ctx.Err() != nil:
 		return l.errLeft(ctx, "lock", err)
 	case isTaken && len(l.members) > 1:
-		return fmt.Errorf("%w, by its member %s", &errs.NotAcquiredError{Name: l.name, Remaining: taken.Remaining, Holder: taken.Holder}, errs.Quote(l.members[refused].Name()))
+		return fmt.Errorf("%w (the member that is taken: %s)", &errs.NotAcquiredError{Name: l.name, Remaining: taken.Remaining, Holder: taken.Holder}, errs.Quote(l.members[refused].Name()))
 	case isTaken:
 		return &errs.NotAcquiredError{Name: l.name, Remaining: taken.Remaining, Holder: taken.Holder}
 	case errors.Is(err, errs.ErrNotAcquired): // a Locker of the user's own

@@ -152,7 +152,7 @@ func (l *Lease) endLocked(why error) bool {
 	return true
 }
 
-// Close ends the lease without a loss: the hold was released.
+// Close ends the lease without a loss: the hold was released. A watchdog renews it until Watchdog.Stop.
 func (l *Lease) Close() {
 	l.mu.Lock()
 	l.ended = true

@@ -131,7 +131,7 @@ func (w *Watchdog) land(b *batch, results []Result) *batch {
 	w.mu.Unlock()
 
 	if failed != nil && !errors.Is(failed, errs.ErrClosed) {
-		w.cfg.Log.Warn("holdfast: renewal failed, trying again", "names", len(b.leases), "cause", failed)
+		w.cfg.Log.Warn("holdfast: renewal failed, trying again", "names", len(b.leases), "first", b.leases[0].Name, "cause", failed)
 	}
 	for _, i := range watched {
 		l, r := b.leases[i], results[i]
