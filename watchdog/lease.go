@@ -152,7 +152,7 @@ func (l *Lease) endLocked(why error) bool {
 	return true
 }
 
-// Close ends the lease without a loss: the hold was released. A watchdog renews it until Watchdog.Stop.
+// Close ends the lease without a loss: the hold was released. Call Watchdog.Stop, too, or it may still be renewed.
 func (l *Lease) Close() {
 	l.mu.Lock()
 	l.ended = true
