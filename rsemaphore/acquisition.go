@@ -99,7 +99,8 @@ func (a *acquisition) takeSome(ctx context.Context, spec wait.Spec) error {
 		What: acquiring,
 		Ask: func() (ask, undo numbered.Operation) {
 			ids = newIDs(min(wanted, perCommand))
-			return numbered.Operation{Do: "acquire", Args: withIDs(ids, wanted, a.lease.Milliseconds(), a.channel)}, a.releaseOp(false, ids)
+			ask = numbered.Operation{Do: "acquire", Args: withIDs(ids, wanted, a.lease.Milliseconds(), a.channel)}
+			return a.applyDefault(ask), a.releaseOp(false, ids)
 		},
 		ByName:  true,
 		Refused: readPermitsRefusal,

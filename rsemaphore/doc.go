@@ -22,6 +22,12 @@
 // An observer (holdfast.WithObserver) sees the permits of an Expirable one by one, with the
 // kind "permit" and their ids. Plain ones have the kind "semaphore" and no id.
 //
+// # When Redis loses its data
+//
+// The number of permits is lost too. Acquire then blocks, and the first Release of a plain
+// semaphore recreates the key with only the permits that it returns. [Semaphore.WithDefault] and
+// [Expirable.WithDefault] return semaphores that restore their own number.
+//
 // # What counts once
 //
 // A request counts once, however often it is sent and however late a copy arrives. The

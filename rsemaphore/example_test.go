@@ -99,3 +99,36 @@ func ExamplePermit_Detach() {
 	// Output:
 	// <nil> <nil>
 }
+
+// A semaphore with a default needs no TrySetPermits, and recovers when Redis loses its key.
+func ExampleSemaphore_WithDefault() {
+	client, _ := holdfast.Open(rsemaphore.Server().URL())
+	defer client.Close()
+	ctx := context.Background()
+
+	s := client.Semaphore("rsemaphore-example:db").WithDefault(50)
+	fmt.Println(s.Acquire(ctx, 1))
+	_, _ = s.Delete(ctx) // as after a restart without persistence
+	fmt.Println(s.Release(ctx, 1))
+	fmt.Println(s.Available(ctx))
+	// Output:
+	// <nil>
+	// <nil>
+	// 50 <nil>
+}
+
+func ExampleExpirable_WithDefault() {
+	client, _ := holdfast.Open(rsemaphore.Server().URL())
+	defer client.Close()
+	ctx := context.Background()
+
+	e := client.ExpirableSemaphore("rsemaphore-example:exports").WithDefault(3)
+	err := e.Do(ctx, func(ctx context.Context) error {
+		fmt.Println(e.Available(ctx))
+		return nil
+	})
+	fmt.Println(err)
+	// Output:
+	// 2 <nil>
+	// <nil>
+}

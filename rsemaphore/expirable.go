@@ -32,7 +32,7 @@ const (
 var (
 	permitsScript = counting(
 		"permits", "expired.lua", "permits_acquire.lua", "permits_release.lua", "permits_missing.lua",
-		"permits_extend.lua", "permits_resume.lua", "permits_set.lua",
+		"permits_extend.lua", "permits_resume.lua", "permits_set.lua", "permits_default.lua",
 	)
 	renewPermits = script.Load(lua, "permits_renew.lua")
 	lookScript   = script.Load(lua, "permits_look.lua")
@@ -45,7 +45,7 @@ var (
 // of processes, are one semaphore. (Java clients judge leases by their own clocks:
 // beside them clocks must agree.)
 //
-// A semaphore that was never set has no permits; Acquire on it waits. Numbers up to
+// A semaphore that was never set has no permits; Acquire on it waits (but see WithDefault). Numbers up to
 // 2^53 fit (Java clients read 32 bits). All methods may be called from any goroutine.
 // The package comment says who is served when several wait.
 type Expirable struct {
@@ -146,8 +146,8 @@ func (e *Expirable) SetPermits(ctx context.Context, n int64) error {
 	return err
 }
 
-// Permits is the total number of permits at that moment, those in use included: 0
-// if it was never set. It and the two below change nothing. Errors:
+// Permits is the total number of permits at that moment, those in use included: 0,
+// or the default, if it was never set. It and the two below change nothing. Errors:
 // ErrUnavailable, ErrDenied, ErrInvalid, ErrClosed, the context's. Redisson:
 // getPermits.
 func (e *Expirable) Permits(ctx context.Context) (int64, error) {
@@ -188,7 +188,7 @@ func (e *Expirable) Extend(ctx context.Context, id string, d time.Duration) erro
 
 func (e *Expirable) extend(ctx context.Context, i id, d time.Duration) error {
 	op := numbered.Operation{Do: "extend", Args: []any{string(i), d.Milliseconds(), e.channel}, Grants: true}
-	reply, err := e.o.Do(ctx, "extend a permit of", op)
+	reply, err := e.o.Do(ctx, "extend a permit of", e.applyDefault(op))
 	switch r := e.own(i); {
 	case err != nil:
 		return err
@@ -245,6 +245,9 @@ func (e *Expirable) look(ctx context.Context, argv ...any) (n numbers, err error
 	if text != "" {
 		n.free, err = e.o.ParseNumber(ctx, text)
 		n.free += expired
+		n.free -= e.discardable(n, expired)
+	} else if e.defaultPermits != 0 {
+		n.free = e.defaultPermits - n.used
 	}
 	return n, err
 }
@@ -384,7 +387,7 @@ func (e *Expirable) release(ctx context.Context, all bool, ids []id) (int, error
 
 // releaseOp is the operation of permits_release.lua.
 func (e *Expirable) releaseOp(all bool, ids []id) numbered.Operation {
-	return numbered.Operation{Do: "release", Args: withIDs(ids, e.channel, all), Leaving: numbered.Delivered}
+	return e.applyDefault(numbered.Operation{Do: "release", Args: withIDs(ids, e.channel, all), Leaving: numbered.Delivered})
 }
 
 // released reads its answer, as release returns it. It wakes the waiters that Redis could not tell.

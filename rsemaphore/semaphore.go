@@ -30,7 +30,7 @@ func Wait(d time.Duration) Option { return hold.Wait(d) }
 // as a century; zero and less is ErrInvalid.
 func Lease(d time.Duration) Option { return hold.Lease(d) }
 
-var semaphoreScript = counting("semaphore", "acquire.lua", "drain.lua")
+var semaphoreScript = counting("semaphore", "acquire.lua", "drain.lua", "default.lua")
 
 // Refusals of acquire.lua.
 const (
@@ -44,7 +44,7 @@ const (
 // somebody took, and what a process that was killed had taken is gone (Expirable takes
 // it back).
 //
-// A semaphore that was never set has no permits; Acquire on it waits. Numbers up
+// A semaphore that was never set has no permits; Acquire on it waits (but see WithDefault). Numbers up
 // to 2^53 fit (Java clients read 32 bits). All methods may be called from any
 // goroutine. The package comment says who is served when several wait.
 type Semaphore struct{ counter }
@@ -95,7 +95,7 @@ func (s *Semaphore) acquire(ctx context.Context, n int64, opts []Option, blocks 
 	err = s.o.Take(ctx, s.waitFor(n, set, blocks), object.Taking{
 		What: acquiring,
 		Ask: func() (ask, undo numbered.Operation) {
-			return numbered.Operation{Do: "acquire", Args: []any{n}}, s.add(n, true, numbered.Delivered)
+			return s.applyDefault(numbered.Operation{Do: "acquire", Args: []any{n}}), s.releaseOp(n, true)
 		},
 		Refused: readRefusal,
 		Undone:  func(answer int64) { s.wakeIf(answer == unheard) },
@@ -131,11 +131,20 @@ func (s *Semaphore) release(ctx context.Context, n int64, ifThere bool) (bool, e
 	if err := s.count(releasing, n, 1); err != nil {
 		return false, err
 	}
-	there, err := s.change(ctx, releasing, s.add(n, ifThere, numbered.Delivered))
+	there, err := s.addBy(ctx, releasing, n, s.releaseOp(n, ifThere))
 	if there || errors.Is(err, errs.ErrUncertain) || errors.Is(err, errs.ErrUnavailable) {
 		s.o.Tell(hold.Released{Subject: s.subject(ctx, n), Err: err})
 	}
 	return there, err
+}
+
+// releaseOp is the operation that releases n permits. ifThere: only if the key exists.
+func (s *Semaphore) releaseOp(n int64, ifThere bool) numbered.Operation {
+	op := s.add(n, ifThere, numbered.Delivered)
+	if s.defaultPermits != 0 {
+		op.Do = "release" // see default.lua
+	}
+	return s.applyDefault(op)
 }
 
 // ReleaseIfExists is Release for a semaphore that may have been deleted: it
@@ -145,17 +154,22 @@ func (s *Semaphore) ReleaseIfExists(ctx context.Context, n int64) (bool, error) 
 	return s.release(ctx, n, true)
 }
 
-// Available is the number of free permits at that moment: 0 if the semaphore was
-// never set, negative after permits in use were taken away. Errors:
+// Available is the number of free permits at that moment: 0, or the default, if the semaphore was
+// never set; negative after permits in use were taken away. Errors:
 // ErrUnavailable, ErrDenied, ErrInvalid, ErrClosed, the context's. Redisson:
 // availablePermits.
-func (s *Semaphore) Available(ctx context.Context) (int64, error) { return s.o.Number(ctx, looking) }
+func (s *Semaphore) Available(ctx context.Context) (int64, error) {
+	if s.defaultPermits != 0 {
+		return s.availableOrDefault(ctx)
+	}
+	return s.o.Number(ctx, looking)
+}
 
 // Drain takes all free permits and returns how many there were; a negative number is
 // what was missing, and is forgiven: afterwards there are 0. Errors: as TrySetPermits;
 // after ErrUncertain they may have been taken. Redisson: drainPermits.
 func (s *Semaphore) Drain(ctx context.Context) (int64, error) {
-	reply, err := s.o.Do(ctx, "drain", numbered.Operation{Do: "drain"})
+	reply, err := s.o.Do(ctx, "drain", s.applyDefault(numbered.Operation{Do: "drain"}))
 	return reply.N, err
 }
 
@@ -192,6 +206,8 @@ type counter struct {
 	o       *object.Object
 	channel string
 	line    string // where those of this client wait
+
+	defaultPermits int64 // see WithDefault; 0 if there is none
 }
 
 // newCounter makes the counter of an object, with the operations of ops. more are further
@@ -229,7 +245,7 @@ func (s counter) AddPermits(ctx context.Context, n int64) error {
 	if err := s.count("add permits to", n, -maxPermits-1); err != nil {
 		return err
 	}
-	_, err := s.change(ctx, "add permits to", s.add(n, false, numbered.Dropped))
+	_, err := s.addBy(ctx, "add permits to", n, s.applyDefault(s.add(n, false, numbered.Dropped)))
 	return err
 }
 
@@ -264,8 +280,15 @@ func (s counter) add(n int64, ifThere bool, leaving numbered.Leaving) numbered.O
 // change has an operation done that changes the number or its key, and reports whether it did.
 func (s counter) change(ctx context.Context, what string, op numbered.Operation) (bool, error) {
 	reply, err := s.o.Do(ctx, what, op)
-	if reply.N == tooMany { // only add says so
-		return false, s.o.Invalid(what, "%d more permits and the number would not fit into 53 bits; nothing was changed", op.Args[0])
+	s.wakeIf(reply.N == unheard)
+	return reply.N != missing, err
+}
+
+// addBy is change for an operation that adds n permits, which can overflow.
+func (s counter) addBy(ctx context.Context, what string, n int64, op numbered.Operation) (bool, error) {
+	reply, err := s.o.Do(ctx, what, op)
+	if reply.N == tooMany {
+		return false, s.o.Invalid(what, "%d more permits and the number would not fit into 53 bits; nothing was changed", n)
 	}
 	s.wakeIf(reply.N == unheard)
 	return reply.N != missing, err
@@ -276,12 +299,17 @@ func (s counter) wakeIf(mute bool) {
 	if mute {
 		s.o.Muted(s.o.RedisKey())
 		s.o.Loop.Freed(s.line)
+		s.o.Loop.Freed(s.defaultQueue())
 	}
 }
 
 // waitFor says how a call waits for n permits. blocks: it waits also without the option Wait.
 func (s counter) waitFor(n int64, set hold.Options, blocks bool) wait.Spec {
-	return wait.Spec{Line: s.line, Wanted: n, Channel: s.channel, Forever: blocks && !set.WaitSet, Wait: set.Wait}
+	queue := s.line
+	if s.defaultPermits != 0 {
+		queue = s.defaultQueue()
+	}
+	return wait.Spec{Line: queue, Wanted: n, Channel: s.channel, Forever: blocks && !set.WaitSet, Wait: set.Wait}
 }
 
 // count refuses a number of permits that makes no sense for what.

@@ -1,0 +1,96 @@
+package rsemaphore
+
+import (
+	"context"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast-go/holdfast/internal/numbered"
+	"github.com/holdfast-go/holdfast/internal/object"
+)
+
+// WithDefault returns a semaphore of the same name that initializes itself with n permits, so
+// that it needs no TrySetPermits and recovers when Redis loses its data. It sends no command and
+// leaves s unchanged. If n is below 1 or above 2^53 - 1, every call on the result returns ErrInvalid.
+//
+// An acquire, Release, Drain or AddPermits that finds the key missing sets it to n first, also
+// after Delete or Expire. Until then Available returns n and Exists returns false. An existing
+// key keeps its value, and ReleaseIfExists never creates the key.
+//
+// n is also the ceiling for releases through the result: a permit that would raise the number of
+// free permits above n is discarded without an error. Redis does not know of permits acquired
+// before a data loss, so more than n can be in use until the ceiling has discarded the excess.
+// That happens when the semaphore is idle enough for n permits to be free.
+//
+// Use the same n in every process. Do not combine it with AddPermits: releases discard what was
+// added above n, and a data loss forgets the change. Redisson has no equivalent.
+func (s *Semaphore) WithDefault(n int64) *Semaphore {
+	bounded := NewSemaphore(s.o.Services, s.Name())
+	bounded.setDefault(n)
+	return bounded
+}
+
+// WithDefault returns a semaphore of the same name that initializes itself with n permits, so
+// that it needs no TrySetPermits and recovers when Redis loses its data. It sends no command and
+// leaves e unchanged. If n is below 1 or above 2^53 - 1, every call on the result returns ErrInvalid.
+//
+// An acquire, release, Extend or AddPermits that finds the key missing first sets it to n less the
+// unexpired permits, also after Delete or Expire. Until then Available and Permits report as if that
+// had happened, and Exists returns false. An existing key keeps its value.
+//
+// n is also the ceiling for the result and the permits acquired through it: while free and acquired
+// permits add up to more than n, a permit that is released or expires is discarded. A permit that
+// Redis has lost ends at its next renewal, or with its fixed lease. Until then more than n can be in use.
+//
+// Use the same n in every process. Do not combine it with AddPermits or SetPermits: permits above n
+// are discarded, and a data loss forgets the change. Redisson has no equivalent.
+func (e *Expirable) WithDefault(n int64) *Expirable {
+	bounded := NewExpirable(e.o.Services, e.Name())
+	bounded.setDefault(n)
+	return bounded
+}
+
+// setDefault sets the default of a new counter. An invalid n makes every later call fail.
+func (s *counter) setDefault(n int64) {
+	s.o.Refuse(s.count("WithDefault on", n, 1))
+	s.defaultPermits = n
+}
+
+// applyDefault wraps op in default.lua or permits_default.lua, if the semaphore has a default.
+func (s counter) applyDefault(op numbered.Operation) numbered.Operation {
+	if s.defaultPermits != 0 {
+		op.Do, op.Args = "with_default", append([]any{s.defaultPermits, s.channel, op.Do}, op.Args...)
+	}
+	return op
+}
+
+// defaultQueue names the local queue of waiters that have a default. They cannot share a queue with
+// the others: only the first waiter sends requests, and without a default it never creates the key.
+func (s counter) defaultQueue() string { return s.line + "\x00default" }
+
+// availableOrDefault reads the number of free permits, which is the default if the key is missing.
+func (s *Semaphore) availableOrDefault(ctx context.Context) (int64, error) {
+	value, err := object.Ask(ctx, s.o, looking, func(ctx context.Context) (*string, error) {
+		text, err := s.o.Runner.Redis().Get(ctx, s.o.RedisKey()).Result()
+		if err == redis.Nil { //nolint:errorlint // a connection error can wrap redis.Nil
+			return nil, nil //nolint:nilnil // the key is missing
+		}
+		return &text, err
+	})
+	switch {
+	case err != nil:
+		return 0, err
+	case value == nil:
+		return s.defaultPermits, nil
+	}
+	return s.o.ParseNumber(ctx, *value)
+}
+
+// discardable returns how many of the expired permits, which n.free includes, permits_default.lua
+// would discard.
+func (e *Expirable) discardable(n numbers, expired int64) int64 {
+	if e.defaultPermits == 0 {
+		return 0
+	}
+	return min(expired, max(0, n.free+n.used-e.defaultPermits))
+}

@@ -1,0 +1,33 @@
+-- default.lua: run an operation of a plain semaphore that has a default number of permits.
+--
+-- KEYS     see number.lua
+-- ARGV     default: an integer > 0; channel: notified when the default is set; name:
+--          'acquire', 'drain', 'add', or 'release', which is 'add' with the default as its
+--          ceiling; then the arguments of that operation
+--
+-- Returns  the reply of the operation
+-- Writes   KEYS[1], to the default if it is missing (unless the operation requires that it
+--          exists); then what the operation writes
+-- Publishes  the default if it was set; then what the operation publishes
+-- Repeat   see record.lua. If the record was lost with the data, a repeated release still
+--          cannot exceed the ceiling
+function operations.with_default(default, channel, name, ...)
+  local free, set = number()
+  if not free then
+    return set
+  end
+  local n, _, if_exists = ...
+  if not set and if_exists ~= '1' then
+    free = tonumber(default)
+    if name == 'add' and free + tonumber(n) > limit then
+      return 3
+    end
+    redis.call('SET', KEYS[1], default)
+    publish(channel, free)
+  end
+  if name == 'release' then -- never lowers a number that is already above the ceiling
+    local kept = math.max(0, math.min(tonumber(n), tonumber(default) - free))
+    return operations.add(string.format('%.0f', kept), channel, if_exists)
+  end
+  return operations[name](...)
+end

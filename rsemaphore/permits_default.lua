@@ -1,0 +1,47 @@
+-- permits_default.lua: run an operation of an expirable semaphore that has a default number
+-- of permits. While free and acquired permits add up to more than the default, a permit that
+-- expires or is released is discarded instead of becoming free.
+--
+-- KEYS     see expired.lua
+-- ARGV     default: an integer > 0; channel: notified when the default is set; name:
+--          'acquire', 'release', 'extend' or 'add'; then the arguments of that operation
+--
+-- Returns  the reply of the operation
+-- Writes   KEYS[1]: the default less the permits in KEYS[3] if it is missing, or less the
+--          discarded permits; and what the operation writes
+-- Publishes  the number of free permits if the default was set; then what the operation
+--          publishes, which for a release includes the permits that are then discarded
+-- Repeat   see record.lua
+function operations.with_default(default, channel, name, ...)
+  local free, set, expired = look()
+  if not free then
+    return set
+  end
+  default = tonumber(default)
+  local used = redis.call('ZCARD', permits) - expired
+  local excess = set and math.max(0, free + used - default) or 0
+
+  local function discard(n)
+    n = math.min(n, excess)
+    if n > 0 then
+      redis.call('INCRBY', KEYS[1], whole(-n))
+      excess = excess - n
+    end
+  end
+
+  if not set then
+    if name == 'add' and default - used - expired + tonumber((...)) > limit then
+      return 3
+    end
+    redis.call('SET', KEYS[1], whole(default - used - expired)) -- collect() adds the expired ones
+    if default > used then
+      publish(channel, default - used)
+    end
+  end
+  discard(expired)
+  local reply = operations[name](...)
+  if name == 'release' then
+    discard(math.floor(reply / 2))
+  end
+  return reply
+end
