@@ -18,7 +18,8 @@
 --          {4, now}        this request, or a later one, has said it before; nothing was written
 -- Writes   KEYS[1], KEYS[3], the key of the client's read holds      Publishes  '1' when the
 --          writer goes on reading
--- Repeat   safe: all values are absolute, and a later request wins
+-- Repeat   safe: all values are absolute, and a later request wins. A late one doesn't undo
+--          a renewal: see read_lease_for
 local lock, readers = KEYS[1], KEYS[3]
 local holder, ends = ARGV[1], tonumber(ARGV[2])
 local reads, writes = tonumber(ARGV[3]), tonumber(ARGV[5])
@@ -37,7 +38,7 @@ if latest(lock, holder) >= number then
   return { 4, now }
 end
 local longest = others(lock, holder)
-local read_lease = math.min(tonumber(ARGV[4]), ends - now)
+local read_lease = read_lease_for(lock, holder, tonumber(ARGV[4]), ends - now)
 local write_lease = math.min(tonumber(ARGV[6]), ends - now)
 redis.call('HDEL', lock, '') -- behind a command that needs no memory, others may have some though it is full
 hold(lock, holder, number, reads, read_lease, writes, write_lease, longest)

@@ -54,6 +54,9 @@ end
 -- What is passed on lasts for as long as it would have.
 local left = reads > 0 and ttl_of(key_of(lock, found, 1)) or ttl_of(lock)
 if found ~= to then
+  if reads > 0 then -- to may read already, with a lease that is newer than this request
+    left = math.max(left, ttl_of(key_of(lock, to, 1)))
+  end
   redis.call('HDEL', lock, found, found .. ':write')
   redis.call('DEL', key_of(lock, found, 1))
 end

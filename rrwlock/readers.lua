@@ -152,10 +152,26 @@ local function latest(lock, holder)
   return tonumber(redis.call('GET', key_of(lock, holder, 1)) or 0)
 end
 
+-- read_lease_for returns the lease, in ms, that a request gives a holder's read holds. wanted is
+-- the lease that it asks for, and left is the time until the request ends.
+--
+-- A late request grants no more than left. But a renewal may have overtaken it, so it never
+-- reduces the current lease below wanted. That is enough, because wanted covers every hold that
+-- remains, and is a full lease if one of them is renewed. Only the excess of a released hold is cut.
+local function read_lease_for(lock, holder, wanted, left)
+  if wanted <= left then
+    return wanted
+  end
+  -- The read holds of a writer are protected by the expiry of the whole lock.
+  local writes = redis.call('HEXISTS', lock, holder .. ':write') == 1
+  return math.max(left, math.min(wanted, ttl_of(writes and lock or key_of(lock, holder, 1))))
+end
+
 -- hold writes how a holder has the lock from now on, as the request of this number says: so
 -- many read and write holds, and how long they last. As long as it writes, the lock's life is
--- never shortened. longest is how long others read. What is taken away goes first: then Redis
--- lets the rest be written even where its memory is full.
+-- never shortened. read_lease replaces the current one: see read_lease_for. longest is how long
+-- others read. What is taken away goes first: then Redis lets the rest be written even where its
+-- memory is full.
 local function hold(lock, holder, number, reads, read_lease, writes, write_lease, longest)
   if writes == 0 then
     redis.call('HDEL', lock, holder .. ':write')

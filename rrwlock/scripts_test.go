@@ -9,8 +9,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/lock"
+	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/scripttest"
 )
 
@@ -106,4 +109,38 @@ func TestScriptsLeaveHoldersAloneWhenTheyComeLate(t *testing.T) {
 	b.Does("d leaves", r.Queue.Leave, lock.State{Holder: "d:x:3", Place: "d:x:1"}, done, gone, "write a:x:3:write#1+0=1m30s | |")
 	b.Does("a frees it", w.Free, has("a:x:3", 0, 0, 0, 0), done, gone, "free | |")
 	b.Takes("a has the last word", r.Take, has("a:x:4", 1, s30, 0, 0), done, old, "read a:x:4#1=30s | |")
+}
+
+// The first copy of a request arrives shortly before its end. Meanwhile a renewal has extended the
+// lease, and the client relies on that.
+func TestLateRequestDoesNotShortenAReadLease(t *testing.T) {
+	r, w := readKind, writeKind
+	reader := has("a:x:1", 1, s60, 0, 0)
+	resume := lock.State{Holder: "h:detached:0", Other: "a:x:1", Reads: 2, ReadLease: s30, First: 2}
+	for name, tc := range map[string]struct {
+		take, late   func(lock.State) script.Call
+		held, asked  lock.State
+		beside, want string // beside: another reader
+	}{
+		"keep": {take: r.Take, held: reader, late: r.Keep, asked: numbered(2, has("a:x:1", 2, s60, 0, 0)), want: "read a:x:1#2=1m0s | |"},
+		"take": {take: r.Take, held: reader, late: r.Take, asked: beside("a:x:1", has("a:y:2", 2, s60, 0, 0)), want: "read a:x:1#2=1m0s | |"},
+		// A pass has no number, so it may be older than the request that set the longer lease.
+		"pass": {take: r.Take, held: reader, beside: "h:detached:0", late: r.Pass, asked: resume, want: "read a:x:1#2=1m0s | |"},
+		// The reader relies on the expiry of the whole lock: its own key is gone.
+		"downgrade": {take: w.Take, held: has("a:x:1", 0, 0, 1, s60), late: w.Keep, asked: numbered(2, reader), want: "read a:x:1#1=1m0s | |"},
+		"release of a longer hold": {
+			take: r.Take, held: has("a:x:1", 2, s120, 0, 0), late: r.Keep, asked: numbered(2, reader), want: "read a:x:1#1=1m0s | |",
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := newBench(t)
+			require.EqualValues(t, scripttest.Done, b.Run(tc.take, tc.held, time.Hour)[0])
+			if tc.beside != "" {
+				require.EqualValues(t, scripttest.Done, b.Run(r.Take, has(tc.beside, 1, s30, 0, 0), time.Hour)[0])
+			}
+			require.EqualValues(t, scripttest.Done, b.Run(tc.late, tc.asked, 20*time.Second)[0])
+			require.Equal(t, tc.want, b.Look())
+			require.Greater(t, b.Redis.PTTL(t.Context(), b.Key).Val(), 50*time.Second, "expiry of the lock")
+		})
+	}
 }

@@ -22,7 +22,7 @@
 -- Writes   KEYS[1] to KEYS[3], and the key of the client's read holds      Publishes  nothing
 -- Repeat   safe: a further copy does nothing. One that comes late takes the lock, if it is
 --          free, until the request's end at most, or a place; the client's next command speaks
---          for it, too
+--          for it, too. It doesn't undo a renewal of present: see read_lease_for
 local lock, writers, readers = KEYS[1], KEYS[2], KEYS[3]
 local holder, ends, present, mode = ARGV[1], tonumber(ARGV[2]), ARGV[3], ARGV[4]
 local reads, writes, waits = tonumber(ARGV[5]), tonumber(ARGV[7]), tonumber(ARGV[9])
@@ -94,7 +94,8 @@ else
   end
 end
 
-local read_lease = math.min(tonumber(ARGV[6]), ends - now)
+local grantee = present ~= '' and present or holder
+local read_lease = read_lease_for(lock, grantee, tonumber(ARGV[6]), ends - now)
 local write_lease = math.min(tonumber(ARGV[8]), ends - now)
-hold(lock, present ~= '' and present or holder, number, reads, read_lease, writes, write_lease, longest)
+hold(lock, grantee, number, reads, read_lease, writes, write_lease, longest)
 return { 1, now, math.max(read_lease, write_lease) }
