@@ -141,6 +141,22 @@ func WithReplicas(n int, timeout time.Duration) Option {
 	return accept(func(s *settings) { s.replicas = script.Replicas{N: n, Timeout: lease.Round(timeout)} })
 }
 
+// WithClockTokens makes the fencing tokens of fenced locks and elections keep growing when Redis
+// loses data, without FencedLock.RaiseToken. Each token is the larger of the previous one plus one
+// and the server's time in microseconds. By default tokens count from 1, and repeat after a restart
+// or failover that loses the counter.
+//
+// Two conditions apply. Every client of the name must use the option: any other client, Redisson
+// included, still increments the counter, but continues from the old value, or from 1, if it
+// acquires first after a loss. And the clock skew between the servers must be less than the time
+// that the failover or restart takes.
+//
+// Tokens have 16 digits, so store them in 64 bits. They stay that large if the option is removed,
+// and reach the limit of 2^52 - 1 in the year 2112. An ACL user needs the SET command.
+func WithClockTokens() Option {
+	return accept(func(s *settings) { s.ClockTokens = true })
+}
+
 // checkReplicas looks at what WithReplicas has to fit in with.
 func (s *settings) checkReplicas(rdb redis.UniversalClient) error {
 	var read time.Duration

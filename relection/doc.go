@@ -12,7 +12,8 @@
 // as long as Redis keeps its data, and the context of a term ends before somebody else can lead.
 // A term never ends while its function still runs, unless the lease does: a function that
 // doesn't look at its context may write something late. Where that does harm, have the resource
-// check Term.Token: see module fence.
+// check Term.Token: see module fence. Use holdfast.WithClockTokens so that tokens keep growing
+// when Redis loses data.
 //
 // A leader that dies is followed after its lease (holdfast.WithLease, 30 s by default), one that
 // steps down at once.

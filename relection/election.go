@@ -35,16 +35,22 @@ var (
 // for one name are one election. All methods may be called from any goroutine.
 type Election struct{ lock *lock.Lock }
 
-// termKind is the fenced lock, except that Shutdown doesn't take it from a leader that still works.
-var termKind = func() lock.Kind {
-	k := *rlock.Kind("fenced")
+// termKind returns the client's fenced lock, except that Shutdown doesn't take it from a leader that
+// still works. All elections of a client share one value, because IsLeader compares kinds by address.
+func termKind(s *hold.Services) *lock.Kind {
+	fenced := rlock.FencedKind(s)
+	k := *fenced
 	k.ReleasesItself = true
-	return k
-}()
+	shared, _ := termKinds.LoadOrStore(fenced, &k)
+	return shared.(*lock.Kind)
+}
+
+// termKinds maps each kind of fenced lock to its termKind.
+var termKinds sync.Map
 
 // New makes an election on a client's services. Users call Client.Election.
 func New(s *hold.Services, name string) *Election {
-	return &Election{lock.New(s, &termKind, name, true)}
+	return &Election{lock.New(s, termKind(s), name, true)}
 }
 
 // Name is the name that the election was made with.
@@ -149,7 +155,9 @@ type term struct {
 	values   atomic.Int64   // how many were proclaimed
 }
 
-// Token is the fencing token of the term: larger than those of all terms before.
+// Token is the fencing token of the term. It is larger than those of all earlier terms as long as
+// Redis keeps its data. After a restart or failover that loses data, tokens can repeat unless every
+// candidate uses holdfast.WithClockTokens.
 func (t Term) Token() int64 { return t.hold.Token() }
 
 // maxValue bounds a value: all who watch read the latest 50.

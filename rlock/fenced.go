@@ -24,14 +24,14 @@ import (
 // Another kind of lock of the same name excludes this one, but its holds have no token.
 //
 // The last token stands in a key of its own that never expires. It is gone if Redis loses its
-// data: see RaiseToken. Tokens end at 2^52 - 1. Lock and TryLock return ErrInvalid after the
+// data: use holdfast.WithClockTokens, or see RaiseToken. Tokens end at 2^52 - 1. Lock and TryLock return ErrInvalid after the
 // last one, and if the key of the token holds something else.
 type FencedLock struct{ single }
 
 // NewFencedLock makes a lock on a client's services. Users call
 // Client.FencedLock.
 func NewFencedLock(s *hold.Services, name string, opts ...LockOption) *FencedLock {
-	return &FencedLock{newSingle(s, fencedKind, name, opts)}
+	return &FencedLock{newSingle(s, FencedKind(s), name, opts)}
 }
 
 // fencedKind is the lock whose holds have a fencing token.
@@ -44,6 +44,24 @@ var fencedKind = func() *lock.Kind {
 	}
 	return &k
 }()
+
+// clockFencedKind is fencedKind for a client with holdfast.WithClockTokens.
+var clockFencedKind = func() *lock.Kind {
+	k := *fencedKind
+	k.Take = func(s lock.State) script.Call {
+		return script.NewCall(takeFencedScript, []string{s.Key, tokenKey(s.Key)}, s.Holder, s.Until, s.Lease.Milliseconds(), s.Writes, "clock")
+	}
+	return &k
+}()
+
+// FencedKind returns the kind of fenced lock that a client's options select. It is for package
+// relection; users call Client.FencedLock.
+func FencedKind(s *hold.Services) *lock.Kind {
+	if s.ClockTokens {
+		return clockFencedKind
+	}
+	return fencedKind
+}
 
 // tokenKey is where Redisson keeps the last fencing token.
 func tokenKey(key string) string { return keys.Prefixed("redisson_lock_token", key) }
@@ -62,7 +80,8 @@ func (l *FencedLock) CurrentToken(ctx context.Context) (int64, error) {
 // RaiseToken sees to it that every token given from now on is larger than n; it
 // never lowers one. That is what to do after Redis has lost data, before the lock
 // is used again: n is the largest token that any fenced resource has seen, or
-// more. Errors: ErrInvalid for an n that is negative or larger than 2^52 - 2, or
+// more. Clients with holdfast.WithClockTokens don't need it.
+// Errors: ErrInvalid for an n that is negative or larger than 2^52 - 2, or
 // if the key of the token holds something else; ErrUncertain if no answer came;
 // ErrUnavailable, ErrDenied, ErrClosed, the context's.
 func (l *FencedLock) RaiseToken(ctx context.Context, n int64) error {
@@ -77,7 +96,8 @@ func (l *FencedLock) RaiseToken(ctx context.Context, n int64) error {
 
 // DeleteToken removes the token of a name that is used no more, and reports
 // whether there was one: otherwise the key stays for ever. Nobody may use the
-// name any more, nor what was fenced by it: its next token would be 1. Errors:
+// name any more, nor what was fenced by it: its next token would be 1
+// (or the time, with holdfast.WithClockTokens). Errors:
 // ErrNotAcquired (a *NotAcquiredError) while somebody holds the lock; ErrInvalid
 // if the key of the token holds something else, which is left alone;
 // ErrUncertain if no answer came; ErrUnavailable, ErrDenied, ErrClosed, the

@@ -26,6 +26,8 @@ type promotion struct {
 	lag bool
 	// confirm is the n of WithReplicas; 0: without.
 	confirm int
+	// clockTokens: both clients use WithClockTokens.
+	clockTokens bool
 }
 
 func (p promotion) link() string {
@@ -77,6 +79,9 @@ func (p promotion) run(tb testing.TB) (r promoted) {
 		opts = append(opts, holdfast.WithReplicas(p.confirm, ackTime))
 	}
 	client := func(opts ...holdfast.Option) *party {
+		if p.clockTokens {
+			opts = append(opts, holdfast.WithClockTokens())
+		}
 		return newParty(tb, redis.NewClient(&redis.Options{Addr: master.Addr(), Dialer: to.dial, ReadTimeout: time.Second}), opts...)
 	}
 	before, after := client(opts...), client()
@@ -210,26 +215,40 @@ func TestFailoverRightAfterAcquisition(t *testing.T) {
 	require.Zero(t, none.lateByHolder, "a late write went through")
 }
 
+// Clock tokens don't prevent two holders, but the later one always has the larger token.
+func TestClockTokensGrowAcrossFailover(t *testing.T) {
+	r := promotion{lag: true, clockTokens: true}.run(t)
+	for try := 1; r.doubled == 0 && try < 10; try++ { // the link may have stopped after the last grant
+		r = promotion{lag: true, clockTokens: true}.run(t)
+	}
+	require.NotZero(t, r.doubled, "the replica didn't lag")
+	require.Zero(t, r.lateByToken, "a late write went through")
+	require.Zero(t, r.raised, "a new holder was refused")
+}
+
 // Bar: with WithReplicas of all replicas a failover right after acquisitions never
-// makes two holders. How often it does with fewer, and without, is measured. Prints
+// makes two holders, and with WithClockTokens no late write passes and no token needs
+// raising. How often there are two holders with fewer replicas is measured. Prints
 // the table of docs/reliability.md, or some of its rows:
 // -bench 'FailoverAfterAcquisition/stopped/2_of_2'.
 func BenchmarkFailoverAfterAcquisition(b *testing.B) {
 	const failovers = 20
 	rows := [][]string{{
 		"the link to the replica that takes over", "`WithReplicas`", "failovers", "with two holders", "holds", "doubled",
-		"late writes let through: by token", "by token and holder",
+		"late writes let through: by token", "by token and holder", "`RaiseToken` calls",
 	}}
 	for _, lag := range []bool{false, true} {
 		b.Run(promotion{lag: lag}.link(), func(b *testing.B) {
-			for _, n := range []int{0, 1, 2} {
-				confirm := fmt.Sprintf("%d of 2", n)
-				if n == 0 {
+			for _, p := range []promotion{{}, {clockTokens: true}, {confirm: 1}, {confirm: 2}} {
+				p.lag = lag
+				confirm := fmt.Sprintf("%d of 2", p.confirm)
+				if p.clockTokens {
+					confirm = "without, but WithClockTokens"
+				} else if p.confirm == 0 {
 					confirm = "without"
 				}
 				b.Run(confirm, func(b *testing.B) {
 					for b.Loop() {
-						p := promotion{lag: lag, confirm: n}
 						var all promoted
 						with := 0
 						for range failovers {
@@ -241,9 +260,9 @@ func BenchmarkFailoverAfterAcquisition(b *testing.B) {
 						}
 						rows = append(rows, []string{
 							p.link(), confirm, fmt.Sprint(failovers), fmt.Sprint(with), fmt.Sprint(all.granted), fmt.Sprint(all.doubled),
-							fmt.Sprint(all.lateByToken), fmt.Sprint(all.lateByHolder),
+							fmt.Sprint(all.lateByToken), fmt.Sprint(all.lateByHolder), fmt.Sprint(all.raised),
 						})
-						if n == 2 && all.doubled > 0 || all.lateByHolder > 0 {
+						if p.confirm == 2 && all.doubled > 0 || all.lateByHolder > 0 || p.clockTokens && all.lateByToken+all.raised > 0 {
 							b.Errorf("%+v", all)
 						}
 					}

@@ -37,6 +37,8 @@ type Services struct {
 	FairTimeout time.Duration
 	// Patience is how long a call goes on without an answer.
 	Patience time.Duration
+	// ClockTokens makes fencing tokens at least the server's time in microseconds.
+	ClockTokens bool
 	// MapName makes the key of a name.
 	MapName func(string) string
 	Log     *slog.Logger
