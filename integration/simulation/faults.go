@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/holdfast-go/holdfast/integration/internal/history"
@@ -43,6 +44,20 @@ var (
 	lateAnswer  = fated("the answer is late", func(d time.Duration) link.Fate { return link.Fate{AnswerLate: d} })
 	lostCommand = fated("the connection ends before the command arrives", func(time.Duration) link.Fate { return link.Fate{Cut: link.Before} })
 	lostAnswer  = fated("the connection ends before the answer arrives", func(time.Duration) link.Fate { return link.Fate{Cut: link.After} })
+
+	// overtaken delays a command for longer than the renewal interval, so that a renewal on another
+	// connection runs first. It is postponed until the client sends a command that is no renewal
+	// while it has a lease to renew.
+	overtaken = action{what: "renewals overtake this or a later command", do: func(w *world, c *client, command []byte, f fault) link.Fate {
+		if !w.holdsLease(c) || strings.Contains(describe(command), "renew.lua") {
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			c.postponed = append(c.postponed, f)
+			return link.Fate{}
+		}
+		w.during(f.lasts, history.Event{What: "renewals overtake the command", Process: &c.process}, nil)
+		return link.Fate{Late: f.lasts}
+	}}
 
 	// again runs the command once more, after a time or behind some other commands of its
 	// client, on a connection of its own.
@@ -132,7 +147,7 @@ var (
 	}}
 )
 
-// all are the faults that a plan draws from. Copies that run again it draws besides.
+// all are the faults that a plan draws from. It draws again and overtaken separately.
 var all = []action{
 	lateCommand, lateAnswer, lostCommand, lostAnswer, silence, cutAll, still,
 	flushed, deleted, emptied, clockForward, clockBack,

@@ -62,6 +62,7 @@ func (a *actor) passOn(v visit, id int64, h *rlock.Hold) {
 		return
 	}
 	b.watch(id, h.Context())
+	b.trackHold(taker, id, h)
 	time.Sleep(a.some())
 	b.give(taker, id, nil, h)
 }

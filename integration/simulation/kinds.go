@@ -31,6 +31,9 @@ var kinds = []kind{
 	{name: "limiter", is: history.Limiter, names: 1, use: (*actor).useLimiter, numbered: true},
 }
 
+// hasLeases reports whether clients renew what they acquire.
+func (k kind) hasLeases() bool { return !k.numbered || k.is == history.Expirable }
+
 func kindNames() (names []string) {
 	for _, k := range kinds {
 		names = append(names, k.name)

@@ -186,6 +186,7 @@ func (a *actor) take(v visit, ctx context.Context, l rlock.Locker) (h *rlock.Hol
 		return nil, id
 	}
 	a.watch(id, h.Context())
+	a.trackHold(v, id, h)
 	if q.fixed && a.chance(0.3) { // to the last moment, when others get in
 		<-h.Context().Done()
 	}
@@ -260,6 +261,7 @@ func (a *actor) give(v visit, id int64, l rlock.Locker, h *rlock.Hold) {
 	} else {
 		byOwner = false // it would release the one before
 	}
+	a.untrack(id)
 	a.call(op, func(r *history.Result) error {
 		r.Left = ctx.Err() != nil
 		if byOwner {

@@ -104,6 +104,7 @@ func (a *actor) useExpirable() {
 		return
 	}
 	a.watch(id, p.Context())
+	a.trackPermit(id, p)
 	time.Sleep(a.some())
 	op.Lease, op.Fixed, op.Hold, op.Of, op.Bound = 0, false, id, []string{p.ID()}, a.timeout
 	if a.chance(0.1) {
@@ -116,6 +117,7 @@ func (a *actor) useExpirable() {
 	if p.Context().Err() == nil {
 		a.record.seen(id, a.record.now())
 	}
+	a.untrack(id)
 	op.Call = history.Release
 	byID := a.chance(0.3)
 	a.call(op, func(*history.Result) error {

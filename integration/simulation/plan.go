@@ -29,7 +29,23 @@ type plan struct {
 }
 
 // newPlan draws the plan of a seed.
-func newPlan(seed uint64, k kind) plan { return planOf(seed, k, all) }
+func newPlan(seed uint64, k kind) plan {
+	p := planOf(seed, k, all)
+	if !k.hasLeases() {
+		return p
+	}
+	r := rand.New(rand.NewPCG(seed, math.MaxUint64)) // a stream that no client or actor uses
+	for range pick(r, 0, 0, 1, 3) {
+		// A lease is renewed after a third of its length, and a request is valid for the whole of it.
+		p.addFault(r, overtaken, p.lease/3, p.lease)
+	}
+	return p
+}
+
+// addFault adds a fault at a random command, with a duration between low and high.
+func (p *plan) addFault(r *rand.Rand, a action, low, high time.Duration) {
+	p.faults = append(p.faults, fault{client: 1 + r.IntN(p.clients), nth: 1 + r.IntN(5*p.steps*p.actors), action: a, lasts: between(r, low, high)})
+}
 
 // planOf draws a plan with some kinds of faults, and with commands that run once more.
 func planOf(seed uint64, k kind, from []action) plan {
@@ -50,9 +66,7 @@ func planOf(seed uint64, k kind, from []action) plan {
 	if r.IntN(2) == 0 { // as long as the history takes, more or less
 		longest = 10 * p.pace * time.Duration(p.steps)
 	}
-	draw := func(a action) {
-		p.faults = append(p.faults, fault{client: 1 + r.IntN(p.clients), nth: 1 + r.IntN(5*p.steps*p.actors), action: a, lasts: between(r, time.Millisecond, longest)})
-	}
+	draw := func(a action) { p.addFault(r, a, time.Millisecond, longest) }
 	for range min(len(from), r.IntN(4)) {
 		draw(from[r.IntN(len(from))])
 	}

@@ -138,6 +138,20 @@ func (r *record) fault(e history.Event) (over func()) {
 	}
 }
 
+// lastLoss returns when the latest fault that loses data ended, or the current time if one is in
+// progress. ok is false if there was none.
+func (r *record) lastLoss() (end time.Time, ok bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	var last int64
+	for _, e := range r.Events {
+		if e.Loses {
+			last, ok = max(last, cmp.Or(e.End, r.nowLocked())), true
+		}
+	}
+	return r.began.Add(time.Duration(last)), ok
+}
+
 // report notes that a client has ended.
 func (r *record) report(process int, err error) {
 	r.mu.Lock()

@@ -25,6 +25,7 @@ var (
 	kindFlag  = flag.String("kind", "", "only histories of this kind: "+strings.Join(kindNames(), ", "))
 	firstFlag = flag.Uint64("first", 1, "the first seed")
 	forFlag   = flag.Duration("for", 5*time.Second, "how long to go on; 0: until told to stop")
+	countFlag = flag.Int64("histories", 0, "stop after exactly this many histories; use it with -for 0")
 	enough    = flag.Int64("enough", 5, "end after so many histories with violations")
 )
 
@@ -60,6 +61,7 @@ func simulate(t *testing.T, p plan) (f found) {
 			}
 			f.record = w.record
 			w.run()
+			f.violations = w.leases.violations
 		})
 	})
 	f.violations = append(f.violations, history.Check(&f.record.History, history.Options{Beat: beat}).Violations...)
@@ -112,11 +114,17 @@ func TestHistories(t *testing.T) {
 		defer cancel()
 	}
 	count := tally{began: time.Now()}
+	var started atomic.Int64
 	var all sync.WaitGroup
 	for range runtime.GOMAXPROCS(0) {
 		all.Go(func() {
 			for ctx.Err() == nil && count.bad.Load() < *enough {
-				seed := *firstFlag + uint64(count.ran.Add(1)) - 1
+				n := started.Add(1)
+				if *countFlag > 0 && n > *countFlag {
+					return
+				}
+				count.ran.Add(1)
+				seed := *firstFlag + uint64(n) - 1
 				if f := simulate(t, newPlan(seed, kindOf(*kindFlag, seed))); len(f.violations) > 0 {
 					count.bad.Add(1)
 					t.Error(f)

@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,6 +25,7 @@ type world struct {
 	plan
 	record  *record
 	server  *server.Server
+	leases  leases
 	clients []*client
 	copying sync.Mutex // late copies run one by one, so that it is clear which one made a key
 
@@ -40,11 +42,12 @@ type client struct {
 	rdb     *redis.Client
 	*holdfast.Client
 
-	mu     sync.Mutex
-	sent   int              // commands
-	copies map[int][][]byte // of commands, to run again behind the one of this number
-	since  int64            // when it was stopped; 0: it runs
-	runs   chan struct{}    // closed when it goes on
+	mu        sync.Mutex
+	sent      int              // commands
+	copies    map[int][][]byte // of commands, to run again behind the one of this number
+	postponed []fault          // that wait for a suitable command
+	since     int64            // when it was stopped; 0: it runs
+	runs      chan struct{}    // closed when it goes on
 }
 
 func newWorld(p plan) (*world, error) {
@@ -53,6 +56,7 @@ func newWorld(p plan) (*world, error) {
 		return nil, err
 	}
 	w := &world{plan: p, record: newRecord(), server: s}
+	s.AfterCommand(w.checkLeasesAfter)
 	var ids []string
 	for i := range p.clients {
 		c, err := w.newClient(i + 1)
@@ -98,11 +102,20 @@ func (w *world) onCommand(c *client, command []byte) (fate link.Fate) {
 	c.sent++
 	n := c.sent
 	copies := c.copies[n]
+	var due []fault
+	if len(c.postponed) > 0 { // one for each command
+		due, c.postponed = append(due, c.postponed[0]), c.postponed[1:]
+	}
 	c.mu.Unlock()
 	w.record.say(func() string { return fmt.Sprintf("  client %d sends command %d: %s", c.process, n, describe(command)) })
 	for _, f := range w.plan.faults {
-		if f.client == c.process && f.nth == n && w.begins() {
-			fate = f.action.do(w, c, command, f)
+		if f.client == c.process && f.nth == n {
+			due = append(due, f)
+		}
+	}
+	for _, f := range due {
+		if w.begins() {
+			fate = cmp.Or(f.action.do(w, c, command, f), fate)
 			w.faults.Done()
 		}
 	}

@@ -29,6 +29,7 @@ type Server struct {
 	busy    sync.Mutex                // one command at a time
 	current atomic.Pointer[mini.Peer] // whose command runs
 	inner   *inner                    // for the commands of scripts
+	after   func(command []string)    // see AfterCommand
 
 	mu      sync.Mutex
 	off     time.Duration     // of its clock
@@ -81,7 +82,30 @@ func (s *Server) hook(c *mini.Peer, cmd string, args ...string) bool {
 		s.mini.Server().Dispatch(c, append([]string{cmd}, args...))
 		s.current.Store(nil)
 	}
+	if s.after != nil {
+		s.after(append([]string{cmd}, args...))
+	}
 	return true
+}
+
+// AfterCommand registers f to be called after every command, before the next one starts. A script
+// counts as one command. f may read DB and Now, but must not run commands.
+func (s *Server) AfterCommand(f func(command []string)) {
+	s.Exclusively(func() { s.after = f })
+}
+
+// Exclusively calls f while no command runs. f must not run commands.
+func (s *Server) Exclusively(f func()) {
+	s.busy.Lock()
+	defer s.busy.Unlock()
+	f()
+}
+
+// Now returns the time on the server's clock.
+func (s *Server) Now() time.Time {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return time.Now().Add(s.off)
 }
 
 // setClock sets the clock of a server that is off: between two settings time stands
