@@ -73,7 +73,7 @@ func (s *Semaphore) availableOrDefault(ctx context.Context) (int64, error) {
 	value, err := object.Ask(ctx, s.o, looking, func(ctx context.Context) (*string, error) {
 		text, err := s.o.Runner.Redis().Get(ctx, s.o.RedisKey()).Result()
 		if err == redis.Nil { //nolint:errorlint // a connection error can wrap redis.Nil
-			return nil, nil //nolint:nilnil // the key is missing
+			return nil, nil // the key is missing
 		}
 		return &text, err
 	})
