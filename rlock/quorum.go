@@ -5,14 +5,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/owner"
 	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 // QuorumLock is a lock on several independent servers, taken by whoever has a
@@ -27,9 +28,19 @@ import (
 // there is time to wait, everything tried again after a random pause of up to 200 ms:
 // waiters aren't told of a release. There is no order among waiters.
 //
+// In a split vote several callers each get a minority. They release it without waiting for a
+// server that is down, and retry after a random pause, which is longer if the servers are far
+// away. A call without Wait retries too: for at most the command timeout and half of AtLeast,
+// and only until it sees an owner with a majority, or a holder that is done.
+//
+// Members that reply after the majority are acquired in the background, within their command
+// timeout. A late grant joins the hold only if the majority has been held without a break. It
+// gets the hold's lease end and minimum time, and the hold's context re-enters it. Otherwise
+// it is released.
+//
 // Members are renewed each by itself. The hold is lost, and its context ends, as soon
-// as fewer than a majority of all members are held. A member that was lost, or never
-// taken, isn't taken again meanwhile.
+// as fewer than a majority of all members are held. A member that was lost, or whose
+// request was refused or failed, isn't requested again meanwhile.
 //
 // How safe this is has been disputed. Martin Kleppmann (“How to do distributed
 // locking”, https://martin.kleppmann.com/2016/02/08/how-to-do-distributed-locking.html)
@@ -50,7 +61,8 @@ import (
 // fencing token is 0.
 type QuorumLock struct {
 	together
-	lease time.Duration // of a hold that is renewed: the shortest of the members' clients
+	lease   time.Duration // of a hold that is renewed: the shortest of the members' clients
+	timeout time.Duration // the shortest command timeout of those; 0: none is known
 }
 
 var _ Locker = (*QuorumLock)(nil)
@@ -60,7 +72,7 @@ var _ Locker = (*QuorumLock)(nil)
 // to be one server, are ErrInvalid from the first call, as are none, a nil one, and
 // one with a bad name. It sends nothing.
 func Quorum(locks ...Locker) *QuorumLock {
-	l := &QuorumLock{together{need: len(locks)/2 + 1}, lease.Max}
+	l := &QuorumLock{together: together{need: len(locks)/2 + 1}, lease: lease.Max}
 	l.setMembers(locks)
 	if len(locks) == 0 {
 		l.err = errs.Invalid("a quorum lock was made of no locks: give it one on each of several servers")
@@ -75,6 +87,10 @@ func Quorum(locks ...Locker) *QuorumLock {
 	for _, m := range l.members {
 		if m.Lease > 0 {
 			l.lease = min(l.lease, m.Lease)
+		}
+		if ours, ok := m.Locker.(interface{ commandTimeout() time.Duration }); ok {
+			d := ours.commandTimeout()
+			l.timeout = min(cmp.Or(l.timeout, d), d)
 		}
 	}
 	l.perMember = perServer(l.lease)
@@ -105,9 +121,10 @@ func (l *QuorumLock) Lock(ctx context.Context, opts ...Option) (*Hold, error) {
 	return l.acquire(ctx, opts, true)
 }
 
-// TryLock asks every member once, or for as long as Wait(d) says. Errors: as Lock,
-// and ErrNotAcquired (a *NotAcquiredError) if a majority answered and it is taken;
-// ErrUnavailable if no majority answered.
+// TryLock asks every member once, or for as long as Wait(d) says, and retries a split
+// vote. Errors: as Lock, and ErrNotAcquired (a *NotAcquiredError) if so many members are
+// taken that no majority is left, or if a holder is in its minimum time; ErrUnavailable if
+// the members that didn't answer could have completed a majority.
 func (l *QuorumLock) TryLock(ctx context.Context, opts ...Option) (*Hold, error) {
 	return l.acquire(ctx, opts, false)
 }
@@ -132,6 +149,19 @@ const (
 	longRetry  = 200 * time.Millisecond
 )
 
+// defaultTimeout stands in for the command timeout if no member's is known.
+const defaultTimeout = 3 * time.Second
+
+// retryWindow is for how long a call retries split votes even if it doesn't wait. It ends well before
+// the minimum time of a caller that won meanwhile, so that no retry runs a job twice.
+func (l *QuorumLock) retryWindow(atLeast time.Duration) time.Duration {
+	window := cmp.Or(l.timeout, defaultTimeout)
+	if atLeast > 0 {
+		return min(window, atLeast/2)
+	}
+	return window
+}
+
 func (l *QuorumLock) acquire(ctx context.Context, opts []Option, forever bool) (*Hold, error) {
 	c, err := l.newCall(ctx, opts, forever)
 	if err != nil {
@@ -142,132 +172,54 @@ func (l *QuorumLock) acquire(ctx context.Context, opts []Option, forever bool) (
 	if owner.From(ctx) == nil { // one owner for all members
 		c.ctx = owner.WithInner(ctx, owner.MintHidden())
 	}
-	ranOut, final := 0, false
-	var last error // of the round before
-	for round := 0; ctx.Err() == nil; round++ {
+	seen, retryEnd := newBlockers(ctx, len(l.members)), time.Now().Add(l.retryWindow(c.AtLeast))
+	ranOut, timeout := 0, c.perMember
+	var last error // of the latest round that wasn't cut short, or of the first
+	for n := 0; ctx.Err() == nil; n++ {
 		start := time.Now()
-		s := &several{of: &l.together, from: ctx, fixed: c.LeaseSet, perMember: c.perMember}
-		s.inside = sync.OnceValue(s.majorityContext)
-		switch votes := l.askAll(&c, s); {
-		case len(s.members) < l.need:
-			final, err = l.whyNot(ctx, len(s.members), votes)
-		case s.over() != nil:
+		r, replies := l.startRound(ctx, &c, term)
+		latency, early := r.collect(replies, seen, timeout)
+		won := r.win()
+		if won && ctx.Err() == nil && r.hold.over() == nil {
+			return l.handOut(r.hold, c.Options), nil
+		}
+		votes, undo := r.abandon()
+		result := outcomeFailed
+		switch {
+		case !won:
+			result, err = l.explain(votes, seen.ownID, early)
+		case ctx.Err() == nil:
 			err = fmt.Errorf("%w: %s: its lease of %v was used up before a majority of its members was taken: choose a longer one", errs.ErrLost, errs.Quote(l.name), term)
-		default:
-			return l.handOut(s, c.Options), nil
-		}
-		if undo := c.undo(s.members...); undo != nil {
-			err = errors.Join(err, undo)
-		}
-		s.end(err)
-		if ctx.Err() != nil {
-			return nil, l.errLeft(ctx, "lock", cmp.Or(last, err)) // err is that this round was cut short
-		}
-		if errors.Is(err, errs.ErrLost) {
 			ranOut++
 		}
-		if final || !c.waits || ranOut == tries {
+		if undo != nil {
+			err = errors.Join(err, undo)
+		}
+		r.hold.end(err)
+		if ctx.Err() != nil {
+			return nil, l.errLeft(ctx, "lock", cmp.Or(last, err))
+		}
+		if result == outcomeFinal || ranOut == tries {
 			return nil, err
 		}
-		last = err
-		c.pause(min(max(shortRetry, 2*time.Since(start))<<min(round, 5), longRetry))
-		if ctx.Err() == nil && c.isLate() {
-			return nil, err
+		cutShort := result == outcomeUndecided || timeout < c.perMember && script.Temporary(err)
+		if last == nil || !cutShort || undo != nil {
+			last = err
+		}
+
+		backoff := min(max(shortRetry, 2*time.Since(start))<<min(n, 5), max(longRetry, 4*latency))
+		if c.waits && !c.isLate() {
+			if c.pause(backoff); !c.isLate() {
+				continue
+			}
+		}
+		split := result == outcomeUndecided || result == outcomeSplit && seen.age(votes.refusals) <= c.perMember
+		if left := time.Until(retryEnd); split && left > 0 {
+			task.Sleep(rand.N(min(backoff, left)), ctx.Done())
+		}
+		if timeout = min(c.perMember, time.Until(retryEnd)); ctx.Err() == nil && (!split || timeout <= latency) {
+			return nil, last
 		}
 	}
 	return nil, l.errLeft(ctx, "lock", last)
-}
-
-// askAll asks all members at once, each within the time that one is given. It adds their holds to
-// s, and returns their errors. Once there is a majority the others get as much time again as that took.
-func (l *QuorumLock) askAll(c *call, s *several) []error {
-	start := time.Now()
-	patience, cancel := within(c.ctx, c.perMember)
-	defer cancel()
-	grace := time.AfterFunc(c.perMember, cancel)
-	defer grace.Stop()
-	return forEach(len(l.members), func(i int) error {
-		// The context of the member's hold derives from this one, so patience may end it only until the grant.
-		ctx, end := context.WithCancelCause(c.ctx)
-		stop := context.AfterFunc(patience, func() { end(script.ErrPatience) })
-		h, err := c.take(ctx, l.members[i], false)
-		if inTime := stop(); err == nil && !inTime { // granted in the moment in which its context ended
-			err = errors.Join(errs.ErrUnavailable, c.undo(h))
-		}
-		if err != nil {
-			end(nil)
-			return err
-		}
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.members, s.free = append(s.members, h), append(s.free, end)
-		if len(s.members) == l.need {
-			grace.Reset(max(time.Since(start), shortRetry))
-		}
-		return nil
-	})
-}
-
-// whyNot is why there is no majority: because others have it, because too few
-// servers answer, or, finally, because of something that another try won't change.
-func (l *QuorumLock) whyNot(ctx context.Context, granted int, votes []error) (final bool, err error) {
-	var silent, broken []error
-	var refusals []errs.NotAcquiredError
-	for _, err := range votes {
-		switch taken, isTaken := errors.AsType[*errs.NotAcquiredError](err); {
-		case isTaken:
-			refusals = append(refusals, *taken)
-		case errors.Is(err, errs.ErrNotAcquired):
-			refusals = append(refusals, errs.NotAcquiredError{Remaining: -1})
-		case script.Temporary(err):
-			silent = append(silent, err)
-		case ctx.Err() == nil && (errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled)): // its time ran out
-			silent = append(silent, fmt.Errorf("%w: %w", errs.ErrUnavailable, err))
-		case err != nil:
-			broken = append(broken, err)
-		}
-	}
-	switch {
-	case len(broken) > len(l.members)-l.need:
-		return true, fmt.Errorf("holdfast: lock %s: %w", errs.Quote(l.name), errors.Join(broken...))
-	case granted+len(refusals) >= l.need:
-		// Once as many are free as are missing; a negative time, without an end, is the longest.
-		slices.SortFunc(refusals, func(a, b errs.NotAcquiredError) int { return cmp.Compare(uint64(a.Remaining), uint64(b.Remaining)) })
-		last := refusals[l.need-granted-1]
-		return false, &errs.NotAcquiredError{Name: l.name, Remaining: last.Remaining, Holder: last.Holder}
-	}
-	return false, fmt.Errorf("%w: lock %s: %d of its %d members answered: %w", errs.ErrUnavailable, errs.Quote(l.name), granted+len(refusals), len(l.members),
-		errors.Join(append(silent, broken...)...))
-}
-
-// majorityContext makes the context of a quorum's hold: it ends when no majority is left. It is
-// inside the holds of all members.
-func (s *several) majorityContext() context.Context {
-	members := make([]context.Context, len(s.members))
-	for i, h := range s.members {
-		members[i] = h.Context()
-	}
-	look := func() error {
-		if !s.ExpiresAt().IsZero() {
-			return nil
-		}
-		var lost []error
-		var other error
-		for _, m := range members {
-			if why := context.Cause(m); errors.Is(why, errs.ErrLost) {
-				lost = append(lost, why)
-			} else {
-				other = cmp.Or(other, why)
-			}
-		}
-		if len(lost) == 0 || s.begun.Load() && len(members)-len(lost) >= s.of.need { // else a loss has ended it
-			return other
-		}
-		return fmt.Errorf("%w (no majority of %s is left)", lost[0], errs.Quote(s.Name()))
-	}
-	ctx := lease.NewContext(s.from, fmt.Sprintf("Hold(%q)", s.Name()), owner.At(owner.Join(s.from, members...)), s, look)
-	for _, m := range members {
-		context.AfterFunc(m, func() { _ = ctx.Err() }) // which looks
-	}
-	return ctx
 }

@@ -13,6 +13,8 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
+	"github.com/holdfast-go/holdfast/internal/lease"
+	"github.com/holdfast-go/holdfast/internal/owner"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
 	"github.com/holdfast-go/holdfast/watchdog"
@@ -22,16 +24,38 @@ import (
 // or of a quorum.
 type several struct {
 	of        *together
-	members   []*Hold                   // not empty
 	from      context.Context           //nolint:containedctx // with which it was taken
 	inside    func() context.Context    // of the hold
 	fixed     bool                      // its lease isn't renewed
 	perMember time.Duration             // one member may take so long to answer; 0: as long as it likes
 	free      []context.CancelCauseFunc // called when it is over
+	round     *round                    // that won it; nil for a multi lock
 
-	begun atomic.Bool // somebody releases it, or detaches it
-	mu    sync.Mutex
-	ended error // what came of that
+	begun    atomic.Bool // somebody releases it, or detaches it
+	sweepDue atomic.Bool // sweep has scheduled its release
+
+	mu      sync.Mutex // locked before the mutex of a member
+	members []*Hold    // not empty; those of a quorum may grow until begun is set
+	terms   terms
+	ended   error // the result of the release or the detach
+}
+
+// snapshot returns the present members. The caller must not change the slice.
+func (s *several) snapshot() []*Hold {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.members
+}
+
+// raise moves end, a field of terms, to at least d from now. It returns the members that the caller
+// has to tell: those that join later get the new terms by themselves.
+func (s *several) raise(end *time.Time, d time.Duration) []*Hold {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if t := time.Now().Add(min(d, lease.Max)); t.After(*end) {
+		*end = t
+	}
+	return s.members
 }
 
 // Name implements hold.Impl.
@@ -41,13 +65,19 @@ func (s *several) Name() string { return s.of.name }
 func (s *several) Context() context.Context { return s.inside() }
 
 // Owner implements hold.Impl.
-func (s *several) Owner() string { return s.members[0].Owner() }
+func (s *several) Owner() string { return s.snapshot()[0].Owner() }
 
 // Token implements hold.Impl.
 func (*several) Token() int64 { return 0 }
 
 // ExpiresAt implements hold.Impl: when fewer than the needed members are left.
 func (s *several) ExpiresAt() time.Time {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.expiresAtLocked()
+}
+
+func (s *several) expiresAtLocked() time.Time {
 	ends := make([]time.Time, len(s.members))
 	for i, h := range s.members {
 		ends[i] = h.ExpiresAt()
@@ -62,11 +92,40 @@ func (s *several) ExpiresAt() time.Time {
 func isAlive(h *Hold) bool { return h.ExpiresAt().After(time.Now()) }
 
 // isGone reports whether none of its members is held.
-func (s *several) isGone() bool { return !slices.ContainsFunc(s.members, isAlive) }
+func (s *several) isGone() bool { return !slices.ContainsFunc(s.snapshot(), isAlive) }
 
 // ranOut reports whether it has a fixed lease that is over.
 func (s *several) ranOut() bool {
 	return s.fixed && errors.As(context.Cause(s.Context()), new(*watchdog.RanOutError))
+}
+
+// marginLeft is how long the safety margins of the members whose fixed lease has expired still last.
+func (s *several) marginLeft() (left time.Duration) {
+	for _, h := range s.snapshot() {
+		if isAlive(h) {
+			continue
+		}
+		// Unlock says how it ended; nothing is sent.
+		if ended, ok := errors.AsType[*errs.NotHeldError](h.Unlock(context.Background())); ok && ended.Lease > 0 {
+			left = max(left, lease.Margin(ended.Lease)-ended.Ago)
+		}
+	}
+	return left
+}
+
+// isInside reports whether s re-entered outer, which is still held.
+func (s *several) isInside(outer *several) bool {
+	if outer == s || outer.begun.Load() || outer.ExpiresAt().IsZero() {
+		return false
+	}
+	return owner.From(s.from).Same(owner.From(outer.from)) || owner.Within(s.from, outer.Context())
+}
+
+// discard releases what is left of a hold that has ended, unless somebody else does.
+func (s *several) discard(ctx context.Context) {
+	if s.begin() == nil {
+		_ = s.release(ctx) // that it is lost, which its own Unlock says again
+	}
 }
 
 // over returns why too few members are held, or nil.
@@ -75,7 +134,7 @@ func (s *several) over() error {
 		return nil
 	}
 	var each []error
-	for _, h := range s.members {
+	for _, h := range s.snapshot() {
 		if !isAlive(h) {
 			each = append(each, h.Unlock(context.Background())) // says how it ended; nothing is sent
 		}
@@ -117,7 +176,17 @@ func (s *several) Unlock(ctx context.Context) error {
 
 // release is Unlock for the caller that has begun it.
 func (s *several) release(ctx context.Context) error {
-	each := outlast(ctx, s.perMember, len(s.members), func(ctx context.Context, i int) error { return s.members[i].Unlock(ctx) })
+	if s.round != nil {
+		s.round.close()
+	}
+	members := s.snapshot()
+	each := outlast(ctx, s.perMember, len(members), func(ctx context.Context, i int) error {
+		err := members[i].Unlock(ctx)
+		if s.round != nil {
+			s.round.wait(ctx) // for the requests that were just canceled
+		}
+		return err
+	})
 	err := verdict(s.of.need, each)
 	s.end(err)
 	return err
@@ -130,12 +199,17 @@ func (s *several) Extend(ctx context.Context, d time.Duration) error {
 	}
 	ctx, cancel := within(ctx, s.perMember)
 	defer cancel()
-	return verdict(s.of.need, forEach(len(s.members), func(i int) error { return s.members[i].Extend(ctx, d) }))
+	members := s.snapshot()
+	if ctx.Err() == nil { // else nothing is sent
+		members = s.raise(&s.terms.leaseEnd, d)
+	}
+	return verdict(s.of.need, forEach(len(members), func(i int) error { return members[i].Extend(ctx, d) }))
 }
 
 // StayFor implements hold.Impl.
 func (s *several) StayFor(d time.Duration) error {
-	return verdict(s.of.need, forEach(len(s.members), func(i int) error { return s.members[i].impl.StayFor(d) }))
+	members := s.raise(&s.terms.minimumEnd, d)
+	return verdict(s.of.need, forEach(len(members), func(i int) error { return members[i].impl.StayFor(d) }))
 }
 
 // Detachable implements hold.Impl.
@@ -145,7 +219,7 @@ func (s *several) Detachable() error {
 		return err
 	}
 	client, _, _ := strings.Cut(s.Owner(), ":")
-	for _, h := range s.members {
+	for _, h := range s.snapshot() {
 		if !strings.HasPrefix(h.Owner(), client+":") {
 			return errs.Invalid("hold of %s can't be detached: its members belong to several clients, and a handle is resumed by one", errs.Quote(s.Name()))
 		}
@@ -167,9 +241,10 @@ func (s *several) Detach() (string, error) {
 	if err := s.begin(); err != nil {
 		return "", err
 	}
-	handles := make([]string, len(s.members))
+	members := s.snapshot()
+	handles := make([]string, len(members))
 	err := errors.Join(forEach(len(handles), func(i int) (err error) {
-		handles[i], err = s.members[i].Detach()
+		handles[i], err = members[i].Detach()
 		return err
 	})...)
 	if err == nil {
@@ -177,7 +252,7 @@ func (s *several) Detach() (string, error) {
 		return hold.Handle{Kind: hold.MultiKind, Name: []byte(s.Name()), Members: handles}.String(), nil
 	}
 	undone := forEach(len(handles), func(i int) (err error) {
-		h := s.members[i]
+		h := members[i]
 		if handles[i] != "" { // it was detached a moment ago
 			if h, err = s.of.resume(context.Background(), handles[i]); err != nil {
 				return err
@@ -286,15 +361,12 @@ func within(ctx context.Context, d time.Duration) (context.Context, context.Canc
 }
 
 // outlast is forEach for what may end a hold that ctx comes from: that doesn't cut f short. All else
-// that ends ctx does. f has perMember at most, unless that is 0, and has it also if ctx has ended
-// already: releasing takes its own time.
+// that ends ctx does. f has perMember at most, unless that is 0. A ctx that has ended already is passed
+// on as it is: a member then waits briefly, and its release continues in the background.
 func outlast(ctx context.Context, perMember time.Duration, n int, f func(ctx context.Context, i int) error) []error {
 	ctx = cmp.Or(ctx, context.Background()) // releasing should not fail over nil
 	kept := ctx
-	switch {
-	case ctx.Err() != nil && perMember > 0:
-		kept = context.WithoutCancel(ctx)
-	case ctx.Done() != nil && ctx.Err() == nil:
+	if ctx.Done() != nil && ctx.Err() == nil {
 		free, end := context.WithCancelCause(context.WithoutCancel(ctx))
 		defer end(nil)
 		stop := context.AfterFunc(ctx, func() {

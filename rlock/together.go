@@ -46,6 +46,8 @@ type member struct {
 
 func (l *single) site() lock.Site { return l.m.Site() }
 
+func (l *single) commandTimeout() time.Duration { return l.m.Patience }
+
 // isSame reports whether two members are one lock.
 func (m member) isSame(o member) bool {
 	v := reflect.ValueOf(m.Locker)
@@ -183,10 +185,20 @@ func (l *together) handedOut() []*several {
 
 // sweep releases what is left of holds that ran out member by member: else a hold around
 // them would still count it, and nobody could enter again from there.
+//
+// The holder may still be at work during the safety margin. So the release is delayed until the
+// margin has passed, unless an enclosing hold keeps waiters out.
 func (l *together) sweep(ctx context.Context) {
-	for _, s := range l.handedOut() {
-		if (s.ranOut() || s.isGone()) && s.begin() == nil {
-			_ = s.release(ctx) // that it is lost, which its own Unlock says again
+	holds := l.handedOut()
+	for _, s := range holds {
+		gone := s.isGone()
+		if !gone && !s.ranOut() {
+			continue
+		}
+		if gone || s.marginLeft() <= 0 || slices.ContainsFunc(holds, s.isInside) {
+			s.discard(ctx)
+		} else if !s.sweepDue.Swap(true) {
+			time.AfterFunc(s.marginLeft(), func() { s.discard(context.WithoutCancel(s.from)) })
 		}
 	}
 }

@@ -120,18 +120,16 @@ func TestMultiUnlockBesideAnother(t *testing.T) {
 func TestQuorumUnlockOfOtherMembers(t *testing.T) {
 	t.Parallel() // servers of its own, and mostly waiting
 	f := newThree(t, holdfast.WithLease(time.Minute))
-	f.servers[2].Pause()
+	other, err := f.locks[2].Lock(t.Context()) // keeps the outer hold from the third member
+	require.NoError(t, err)
 	outer, err := f.quorum.Lock(t.Context())
 	require.NoError(t, err)
-	f.servers[2].Resume()
-	f.servers[0].Pause()
+	require.NoError(t, other.Unlock(t.Context()))
+	sibling, err := f.locks[0].Lock(outer.Context()) // keeps the inner hold from the first
+	require.NoError(t, err)
 	inner, err := f.quorum.Lock(outer.Context(), rlock.Lease(time.Minute)) // else the servers aren't asked
 	require.NoError(t, err)
-	f.servers[0].Resume()
-	// Nothing is in flight there any more once it answers to this.
-	again, err := f.locks[0].Lock(outer.Context())
-	require.NoError(t, err)
-	require.NoError(t, again.Unlock(t.Context()))
+	require.NoError(t, sibling.Unlock(t.Context()))
 
 	require.NoError(t, f.quorum.Unlock(inner.Context()))
 	require.ErrorIs(t, context.Cause(inner.Context()), holdfast.ErrReleased)

@@ -1,0 +1,351 @@
+package rlock
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/owner"
+	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/task"
+)
+
+// round is one attempt at a majority: one request to each member. If it is won, it lives on with its
+// hold, and admits the grants that arrive late (quorum_late.go).
+type round struct {
+	call     *call
+	hold     *several
+	lease    time.Duration // of the hold
+	requests []*request    // by member
+	pending  []*request    // those without a grant or a reply when the round was won
+	scope    lateScope
+
+	// Guarded by hold.mu.
+
+	state       roundState
+	late        []*Hold // the members that joined late
+	onMemberEnd func()  // nil until the hold has a context
+}
+
+// roundState decides what becomes of a grant.
+type roundState int
+
+const (
+	roundOpen   roundState = iota // it counts towards the majority
+	roundWon                      // it may join the hold
+	roundClosed                   // it is released
+)
+
+// request is the TryLock of one member in one round.
+type request struct {
+	member
+	index   int
+	cancel  context.CancelCauseFunc // also ends the context of its hold
+	granted bool                    // its hold is a member of the round's; guarded by hold.mu
+	err     error                   // set before done is closed; nil if granted
+	done    chan struct{}           // closed when its grant has joined or been released, or it has failed
+}
+
+// outcome is why a round ended without a majority.
+type outcome int
+
+const (
+	// outcomeTaken: one owner has a majority, or a holder is done and its minimum time runs.
+	outcomeTaken outcome = iota
+	// outcomeSplit: members are taken, but nobody is known to have a majority.
+	outcomeSplit
+	// outcomeUndecided: a split vote that didn't wait for all replies. It proves neither a holder nor a failure.
+	outcomeUndecided
+	// outcomeFailed: too few members replied, or the lease was used up.
+	outcomeFailed
+	// outcomeFinal: so many members have a permanent error that no majority is left.
+	outcomeFinal
+)
+
+// startRound sends a request to every member. The channel receives each request when it is done.
+func (l *QuorumLock) startRound(from context.Context, c *call, lease time.Duration) (*round, <-chan *request) {
+	s := &several{of: &l.together, from: from, fixed: c.LeaseSet, perMember: c.perMember}
+	r := &round{call: c, hold: s, lease: lease}
+	s.round, s.inside = r, sync.OnceValue(r.newContext)
+	replies := make(chan *request, len(l.members))
+	for i, m := range l.members {
+		// A request may outlive the call, so only the round cancels it.
+		ctx, cancel := context.WithCancelCause(context.WithoutCancel(from))
+		req := &request{member: m, index: i, cancel: cancel, done: make(chan struct{})}
+		r.requests, s.free = append(r.requests, req), append(s.free, cancel)
+		go func() { // joined by abandon or by the hold's release
+			req.err = r.ask(ctx, req)
+			close(req.done)
+			replies <- req
+		}()
+	}
+	return r, replies
+}
+
+// ask acquires one member. A grant that the round can't use is released.
+func (r *round) ask(ctx context.Context, req *request) error {
+	awaitEnclosing(ctx, req.member)
+	if owner.From(ctx) == nil { // only now: the enclosing hold may have gained this member
+		ctx = owner.WithInner(ctx, owner.From(r.call.ctx))
+	}
+	h, err := r.call.take(ctx, req.member, false)
+	if err != nil || r.count(req, h) || r.join(ctx, req, h) {
+		return err
+	}
+	return errors.Join(script.ErrNoAnswer, releaseUnused(ctx, h))
+}
+
+// count adds a grant to an open round, and reports whether it did.
+func (r *round) count(req *request, h *Hold) bool {
+	s := r.hold
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if r.state == roundOpen {
+		s.members, req.granted = append(s.members, h), true
+	}
+	return req.granted
+}
+
+// collect waits for replies until the round is decided, for timeout at most. It returns how long a
+// majority took to reply, and whether it stopped before the timeout with replies missing.
+//
+// Once a majority has replied, the others get as much time again. To wait longer in a split vote
+// would block the granted members for everybody, on behalf of a server that may be down. But the
+// refusal may come from a leftover key, and then only the slow member can complete the majority. So
+// the wait grows with the time for which the same holders have refused. It is half of that time, so
+// that callers who block each other wait less and less.
+func (r *round) collect(replies <-chan *request, seen *blockers, timeout time.Duration) (latency time.Duration, early bool) {
+	start, need := time.Now(), r.hold.of.need
+	timer := time.NewTimer(timeout)
+	defer timer.Stop()
+	var t tally
+	for range r.requests {
+		select {
+		case req := <-replies:
+			t.add(req)
+			seen.note(req)
+		case <-timer.C:
+			return latency, early
+		case <-r.call.ctx.Done():
+			return latency, false
+		}
+		if t.hasOwner(need, seen.ownID) {
+			return latency, false
+		}
+		if t.granted+len(t.refusals) < need {
+			continue
+		}
+		elapsed := time.Since(start)
+		latency = cmp.Or(latency, elapsed)
+		limit := latency + max(latency, time.Millisecond)
+		switch {
+		case t.granted < need:
+			limit = max(limit, seen.age(t.refusals)/2)
+		case !seen.contended: // nobody is known to wait, so a little more time costs nothing
+			limit = max(limit, latency+shortRetry)
+		}
+		early = limit < timeout
+		timer.Reset(min(limit, timeout) - elapsed)
+	}
+	return latency, false
+}
+
+// win ends the vote, and reports whether a majority was granted.
+func (r *round) win() bool {
+	s := r.hold
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.members) < s.of.need {
+		r.state = roundClosed
+		return false
+	}
+	r.state = roundWon
+	for _, req := range r.requests {
+		if !req.granted && !task.IsClosed(req.done) {
+			r.pending = append(r.pending, req)
+		}
+	}
+	return true
+}
+
+// close admits no more grants, and cancels the requests without one.
+func (r *round) close() {
+	r.hold.mu.Lock()
+	defer r.hold.mu.Unlock()
+	r.state = roundClosed
+	for _, req := range r.requests {
+		if !req.granted {
+			req.cancel(script.ErrPatience)
+		}
+	}
+}
+
+// wait blocks until all requests are done or ctx ends.
+func (r *round) wait(ctx context.Context) {
+	for _, req := range r.requests {
+		select {
+		case <-req.done:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// abandon releases all grants, and returns the replies and the error of the release.
+func (r *round) abandon() (tally, error) {
+	r.close()
+	err := r.call.undo(r.hold.snapshot()...)
+	var t tally
+	for _, req := range r.requests {
+		<-req.done
+		t.add(req)
+	}
+	return t, err
+}
+
+// tally sorts the replies of a round.
+type tally struct {
+	granted  int
+	refusals []refusal
+	silent   []error // no reply
+	broken   []error // a retry won't help
+}
+
+// refusal is the reply of a member that is taken.
+type refusal struct {
+	index int
+	errs.NotAcquiredError
+}
+
+func (t *tally) add(req *request) {
+	err := req.err
+	switch taken, isTaken := errors.AsType[*errs.NotAcquiredError](err); {
+	case err == nil:
+		t.granted++
+	case script.Temporary(err):
+		t.silent = append(t.silent, err)
+	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
+		// The round canceled it. If it also says "taken", that was the reply to an earlier request.
+		t.silent = append(t.silent, fmt.Errorf("member %d: %w", req.index+1, script.ErrNoAnswer))
+	case isTaken:
+		t.refusals = append(t.refusals, refusal{req.index, *taken})
+	case errors.Is(err, errs.ErrNotAcquired):
+		t.refusals = append(t.refusals, refusal{req.index, errs.NotAcquiredError{Remaining: -1}})
+	default:
+		t.broken = append(t.broken, err)
+	}
+}
+
+// hasOwner reports whether one owner holds need members. Holders that aren't known count as one.
+// ownID, the caller's explicit owner, identifies nobody: every process may have chosen it.
+func (t *tally) hasOwner(need int, ownID string) bool {
+	held := make(map[string]int)
+	for _, r := range t.refusals {
+		id := ownerOf(r.Holder)
+		if held[id]++; held[id] >= need && (id != ownID || id == "") {
+			return true
+		}
+	}
+	return false
+}
+
+// ownerOf returns the owner in <client id>:<owner id>:<number>, the part that is the same on all servers.
+func ownerOf(holder string) string {
+	_, id, _ := strings.Cut(holder, ":")
+	if i := strings.LastIndexByte(id, ':'); i >= 0 {
+		return id[:i]
+	}
+	return id
+}
+
+// isDone reports whether the holder has released the member, which stays taken for its minimum time.
+func (r refusal) isDone() bool { return strings.HasPrefix(r.Holder, "done.") }
+
+// explain says why there is no majority. The name is taken only if the members that failed could
+// not have changed that, or if a holder is done: that one had a majority.
+func (l *QuorumLock) explain(t tally, ownID string, early bool) (outcome, error) {
+	spare, refused := len(l.members)-l.need, len(t.refusals)
+	done := slices.IndexFunc(t.refusals, refusal.isDone)
+	switch {
+	case len(t.broken) > spare:
+		return outcomeFinal, fmt.Errorf("holdfast: lock %s: %w", errs.Quote(l.name), errors.Join(t.broken...))
+	case refused > spare:
+		// Once as many are free as are missing; a negative time, without an end, is the longest.
+		slices.SortFunc(t.refusals, func(a, b refusal) int { return cmp.Compare(uint64(a.Remaining), uint64(b.Remaining)) })
+		last := t.refusals[min(l.need-t.granted, refused)-1]
+		err := &errs.NotAcquiredError{Name: l.name, Remaining: last.Remaining, Holder: last.Holder}
+		if done >= 0 || t.hasOwner(l.need, ownID) {
+			return outcomeTaken, err
+		}
+		return outcomeSplit, err
+	case t.granted+refused < l.need:
+		return outcomeFailed, fmt.Errorf("%w: lock %s: %d of its %d members answered: %w", errs.ErrUnavailable, errs.Quote(l.name), t.granted+refused, len(l.members),
+			errors.Join(append(t.silent, t.broken...)...))
+	case done >= 0:
+		return outcomeTaken, &errs.NotAcquiredError{Name: l.name, Remaining: t.refusals[done].Remaining, Holder: t.refusals[done].Holder}
+	}
+	err := fmt.Errorf("%w: lock %s: no majority: of its %d members %d granted it, %d refused it (holder %s), and the rest failed: %w", errs.ErrUnavailable, errs.Quote(l.name),
+		len(l.members), t.granted, refused, errs.Quote(t.refusals[0].Holder), errors.Join(append(t.silent, t.broken...)...))
+	if early {
+		return outcomeUndecided, err
+	}
+	return outcomeSplit, err
+}
+
+// blockers remembers, over the rounds of one call, who has refused each member and since when. A
+// caller that lost a vote releases its members, and comes back under another number. A holder that
+// stays the same is therefore no party to a split vote.
+type blockers struct {
+	ownID     string // the caller's explicit owner; empty if it has none
+	holders   []blocker
+	contended bool // a member has refused at least once
+}
+
+type blocker struct {
+	holder string
+	since  time.Time // zero: the member isn't known to be taken
+}
+
+func newBlockers(ctx context.Context, members int) *blockers {
+	b := &blockers{holders: make([]blocker, members)}
+	if t := owner.From(ctx); t != nil {
+		b.ownID = t.ID()
+	}
+	return b
+}
+
+// note records the reply to a request.
+func (b *blockers) note(req *request) {
+	known := &b.holders[req.index]
+	if !errors.Is(req.err, errs.ErrNotAcquired) {
+		*known = blocker{}
+		return
+	}
+	b.contended = true
+	var holder string
+	if taken, ok := errors.AsType[*errs.NotAcquiredError](req.err); ok {
+		holder = taken.Holder
+	}
+	if known.since.IsZero() || known.holder != holder {
+		*known = blocker{holder, time.Now()}
+	}
+}
+
+// age is for how long all these refusals have had the same holders.
+func (b *blockers) age(refusals []refusal) time.Duration {
+	var newest time.Time
+	for _, r := range refusals {
+		if since := b.holders[r.index].since; since.After(newest) {
+			newest = since
+		}
+	}
+	if newest.IsZero() {
+		return 0
+	}
+	return time.Since(newest)
+}
