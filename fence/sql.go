@@ -9,6 +9,8 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+
+	"github.com/holdfast-go/holdfast"
 )
 
 // DB is what a write goes through: *sql.DB, *sql.Tx or *sql.Conn. With a
@@ -32,11 +34,18 @@ const (
 // the largest token that has written it. The column is an integer of 64 bits;
 // NULL and 0 mean that no holder has written the row yet.
 //
+// A write relies on the number of changed rows that the database reports. Triggers and rules
+// may add to a write, but must not skip or redirect it. If no row changes for that reason,
+// the write is not retried and returns holdfast.ErrUncertain. A SQLite view is holdfast.ErrInvalid.
+// On MySQL, triggers run twice for a write that changes no value, unless the user has the
+// TRIGGER privilege, which makes them visible.
+//
 // A Table has no state; it may be used from any goroutine.
 type Table struct {
 	dialect                   Dialect
 	table, key, fence, holder string // quoted; no holder: empty
 	by                        string
+	schema, name              string // the parts of table, unquoted; schema may be empty
 }
 
 // Names says what a table and its columns are called, as the database spells
@@ -67,6 +76,7 @@ func NewTable(d Dialect, n Names) (*Table, error) {
 			return nil, err
 		}
 		parts = append(parts, q)
+		t.schema, t.name = t.name, part
 	}
 	t.table = strings.Join(parts, ".")
 	var err error
@@ -76,7 +86,7 @@ func NewTable(d Dialect, n Names) (*Table, error) {
 	if t.fence, err = d.quote("fence column", n.Fence); err != nil {
 		return nil, err
 	}
-	if t.key == t.fence {
+	if d.same(t.key, t.fence) {
 		return nil, invalid("key and fence are one column, %s", t.key)
 	}
 	if n.Holder == "" {
@@ -85,7 +95,7 @@ func NewTable(d Dialect, n Names) (*Table, error) {
 	if t.holder, err = d.quote("holder column", n.Holder); err != nil {
 		return nil, err
 	}
-	if t.holder == t.key || t.holder == t.fence {
+	if d.same(t.holder, t.key) || d.same(t.holder, t.fence) {
 		return nil, invalid("the holder has the column %s of the key or the fence", t.holder)
 	}
 	return t, nil
@@ -113,10 +123,15 @@ func (d Dialect) quote(what, name string) (string, error) {
 	if name == "" {
 		return "", invalid("the %s has no name", what)
 	}
-	if d == MySQL {
-		return "`" + name + "`", nil
+	if d == Postgres {
+		return `"` + name + `"`, nil
 	}
-	return `"` + name + `"`, nil
+	return "`" + name + "`", nil // SQLite would read an unknown name in double quotes as a string
+}
+
+// same reports whether two quoted names refer to the same column.
+func (d Dialect) same(a, b string) bool {
+	return a == b || d != Postgres && strings.EqualFold(a, b)
 }
 
 // Assignment is a column and the value that it gets.
@@ -159,8 +174,10 @@ var ErrNoRow = errors.New("fence: no such row")
 //
 // It is one statement, so nothing can come between check and write. Errors:
 // ErrStale (a *StaleError); ErrNoRow; holdfast.ErrInvalid for a token that is
-// none, a bad column, or no assignment; the database's own. In the first three
-// cases nothing was written. If ctx is that of a hold, and the lock was lost before
+// none, a bad column, or no assignment; holdfast.ErrUncertain (see [Table]); the database's own,
+// also for a misspelt name. In the first three cases nothing was written.
+//
+// If ctx is that of a hold, and the lock was lost before
 // the database had answered, the error is holdfast.ErrLost, too.
 func (t *Table) Update(ctx context.Context, db DB, token int64, key any, set ...Assignment) error {
 	if len(set) == 0 {
@@ -197,6 +214,9 @@ func (t *Table) update(ctx context.Context, db DB, token int64, key any, set []A
 		s.text(" AND (coalesce(" + t.fence + ", 0) < ").param(token)
 		s.text(" OR " + t.fence + " = ").param(token)
 		s.text(" AND (" + t.holder + " IS NULL OR " + t.holder + " = ").param(t.by).text("))")
+	}
+	if t.dialect == SQLite { // a view is refused before its triggers run: see run
+		s.text(" AND NOT ").inSQLiteSchema(t.schema, "view", t.name)
 	}
 	return t.run(ctx, db, "update", s, token, key)
 }
@@ -322,16 +342,33 @@ func (t *Table) run(ctx context.Context, db DB, what string, s *statement, token
 		}
 		seen, holder, err := t.look(ctx, db, key, how)
 		switch {
+		case errors.Is(err, ErrNoRow) && what == "put": // deleted since, or a trigger skipped the insert
 		case err != nil:
 			return err
-		case seen > token, seen == token && holder != t.by:
+		case seen > token, seen == token && holder != "" && holder != t.by:
 			return &StaleError{Token: token, Seen: seen}
-		case seen == token && t.dialect == MySQL && try > 0: // it doesn't count a row that had these values before
+		}
+		// MySQL doesn't count a row that already had these values.
+		unchanged := t.dialect == MySQL && seen == token && holder == t.by
+		if unchanged && try > 0 {
 			return nil
 		}
-		// Between the two statements the row came, or its fence was lowered.
+		// Either the row changed between the two statements, or a trigger has handled the write.
+		// A retry is safe only in the first case.
+		switch kind, err := t.kind(ctx, db); {
+		case err != nil:
+			return err
+		case kind == sqliteView:
+			return invalid("%s is a view, and SQLite doesn't report the rows that its triggers change: nothing was written; use the underlying table", t.table)
+		case kind == triggered && unchanged:
+			return nil
+		case kind == triggered:
+			return fmt.Errorf("%w: fence: %s %s: no row changed although the token is not stale; a trigger or rule may have skipped or "+
+				"redirected the write, so it was not retried: read the row, and fence a table whose triggers keep the write", holdfast.ErrUncertain, what, t.table)
+		}
 	}
-	return fmt.Errorf("fence: %s %s: the row keeps changing: is its fence lowered?", what, t.table)
+	return fmt.Errorf("fence: %s %s: no row changed in %d attempts although the token is not stale: "+
+		"check for a row security policy, or a writer that lowers the fence or deletes the row", what, t.table, tries)
 }
 
 // failed is the error of a statement. With the context of a hold it says that the hold was lost.
@@ -368,7 +405,7 @@ func (t *Table) check(token int64, set []Assignment) ([]string, error) {
 		if n := strings.Count(a.expression, "?"); n != len(a.args) {
 			return nil, invalid("the expression for column %s has %d places (?) for %d arguments", c, n, len(a.args))
 		}
-		if c == t.key || c == t.fence || c == t.holder {
+		if d := t.dialect; d.same(c, t.key) || d.same(c, t.fence) || d.same(c, t.holder) {
 			return nil, invalid("column %s is key, fence or holder: it is not set by hand", c)
 		}
 		columns[i] = c

@@ -3,11 +3,14 @@ package fence
 import (
 	"context"
 	_ "embed"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast-go/holdfast"
 )
 
 //go:embed set.lua
@@ -75,7 +78,8 @@ func (v *Values) By(holder string) *Values {
 // Set writes a value, if no newer holder has. ttl is the life of the value, in
 // whole milliseconds, rounded up; 0: no end. Errors: ErrStale (a *StaleError);
 // holdfast.ErrInvalid for a token that is none, a bad key, a negative ttl, or if
-// one of the two keys holds something else, which is left alone; go-redis' own, in
+// one of the two keys holds something else, which is left alone;
+// holdfast.ErrUnavailable if no sentinel knows the master; go-redis' own, in
 // which case the value may have been written: to send it again does no harm.
 func (v *Values) Set(ctx context.Context, key string, token int64, value []byte, ttl time.Duration) error {
 	if ttl < 0 {
@@ -117,6 +121,11 @@ func (v *Values) run(ctx context.Context, key string, token int64, write ...any)
 	args := append([]any{token, wholeMillis(v.keep), v.holder}, write...)
 	answer, err := setScript.Run(ctx, v.rdb, []string{key, fence}, args...).Int64()
 	switch {
+	case errors.Is(err, redis.Nil):
+		// The script never returns nil: this is a sentinel's reply inside a connection error.
+		// It is not wrapped, because callers read redis.Nil as "no such key".
+		return fmt.Errorf("%w: fence: write %q: no sentinel knows the master: check the master name: %s",
+			holdfast.ErrUnavailable, key, err.Error())
 	case err != nil:
 		return fmt.Errorf("fence: write %q: %w", key, err)
 	case answer == written:

@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/fence"
 	"github.com/holdfast-go/holdfast/holdfasttest"
+	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
 // both runs a test on a real server and on the embedded one.
@@ -96,4 +97,19 @@ func TestValuesBadInput(t *testing.T) {
 	})
 	_, err := fence.NewValues(nil)
 	require.ErrorIs(t, err, holdfast.ErrInvalid)
+}
+
+// go-redis wraps redis.Nil in the connection error when no sentinel knows the master.
+func TestUnknownMasterIsNotANilReply(t *testing.T) {
+	rdb := redis.NewFailoverClient(&redis.FailoverOptions{
+		MasterName: "mian", SentinelAddrs: []string{redistest.StartSentinel(t).SentinelAddr()}, MaxRetries: -1, DialerRetries: 1,
+	})
+	defer rdb.Close()
+	v, err := fence.NewValues(rdb)
+	require.NoError(t, err)
+	for _, err := range []error{v.Set(t.Context(), "k", 1, nil, 0), v.Claim(t.Context(), "k", 1)} {
+		require.NotErrorIs(t, err, redis.Nil)
+		require.ErrorIs(t, err, holdfast.ErrUnavailable)
+		require.ErrorContains(t, err, "master name")
+	}
 }

@@ -63,6 +63,9 @@ func TestFence(t *testing.T) {
 			t.Run("Holders", func(t *testing.T) { holders(t, d.table(t, db, "b", "holder")) })
 			t.Run("Transaction", func(t *testing.T) { transaction(t, d.table(t, db, "c", "")) })
 			t.Run("AtOnce", func(t *testing.T) { atOnce(t, d.table(t, db, "d", "")) })
+			t.Run("InsertedDuringUpdate", func(t *testing.T) { insertedDuringUpdate(t, d.table(t, db, "e", "")) })
+			t.Run("DivertingTrigger", func(t *testing.T) { d.divertingTrigger(t, db) })
+			t.Run("MisspeltNames", func(t *testing.T) { d.misspeltNames(t, db) })
 		})
 	}
 }

@@ -1,0 +1,55 @@
+package fence
+
+import (
+	"cmp"
+	"context"
+)
+
+// tableKind tells how far a table's count of changed rows can be trusted.
+// The query in Table.kind returns these numbers.
+type tableKind int
+
+const (
+	// plain is a table without triggers or rules: a write that changed no row had no effect.
+	plain tableKind = 0
+	// triggered is anything else: a write that changed no row may have had an effect.
+	triggered tableKind = 1
+	// sqliteView never reports changed rows.
+	sqliteView tableKind = 2
+)
+
+// kind looks the table up in the database's catalog. It runs only after a write that changed
+// no row for no evident reason.
+func (t *Table) kind(ctx context.Context, db DB) (tableKind, error) {
+	s := &statement{dialect: t.dialect}
+	switch t.dialect {
+	case SQLite:
+		s.text("SELECT CASE WHEN ").inSQLiteSchema(t.schema, "view", t.name)
+		s.text(" THEN 2 WHEN ").inSQLiteSchema(t.schema, "table", t.name)
+		s.text(" AND NOT ").inSQLiteSchema(t.schema, "trigger", t.name)
+		s.text(" AND NOT ").inSQLiteSchema("temp", "trigger", t.name).text(" THEN 0 ELSE 1 END")
+	case Postgres: // partitions and child tables can have triggers of their own
+		s.text("SELECT CASE WHEN relkind = 'r' AND NOT relhasrules AND NOT relhassubclass AND NOT EXISTS")
+		s.text(" (SELECT 1 FROM pg_catalog.pg_trigger WHERE tgrelid = c.oid AND NOT tgisinternal) THEN 0 ELSE 1 END")
+		s.text(" FROM pg_catalog.pg_class c WHERE c.oid = ").param(t.table).text("::text::regclass")
+	case MySQL:
+		s.text("SELECT EXISTS (SELECT 1 FROM information_schema.triggers WHERE event_manipulation = 'UPDATE'")
+		s.text(" AND event_object_table = ").param(t.name).text(" AND event_object_schema = ")
+		if t.schema == "" {
+			s.text("database())")
+		} else {
+			s.param(t.schema).text(")")
+		}
+	}
+	var kind tableKind
+	if err := db.QueryRowContext(ctx, s.query.String(), s.args...).Scan(&kind); err != nil {
+		return triggered, t.failed(ctx, "look up the triggers of", err)
+	}
+	return kind, nil
+}
+
+// inSQLiteSchema writes the condition that a schema has an object of this type for the table.
+func (s *statement) inSQLiteSchema(schema, objectType, table string) *statement {
+	s.text("EXISTS (SELECT 1 FROM `" + cmp.Or(schema, "main") + "`.sqlite_master WHERE type = '" + objectType + "'")
+	return s.text(" AND tbl_name = ").param(table).text(" COLLATE NOCASE)")
+}
