@@ -15,3 +15,17 @@ func TestHandleOfNoMembers(t *testing.T) {
 		require.ErrorIs(t, err, errs.ErrInvalid)
 	}
 }
+
+func TestWriterHandleWithTheWholeHashField(t *testing.T) {
+	for _, c := range []struct{ kind, field, want string }{
+		{"write", "client:id:write", "client:id"},
+		{"write", "id:detached:0", "id:detached:0"},
+		{"lock", "client:write", "client:write"},
+	} {
+		h, err := ParseHandle(Handle{Kind: c.kind, Field: c.field}.String())
+		require.NoError(t, err)
+		require.Equal(t, c.want, h.Field)
+	}
+	_, err := ParseHandle(Handle{Kind: "write", Field: ":write"}.String())
+	require.ErrorIs(t, err, errs.ErrInvalid)
+}

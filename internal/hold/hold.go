@@ -160,7 +160,12 @@ func ParseHandle(s string) (Handle, error) {
 	var h Handle
 	text, ok := strings.CutPrefix(s, handlePrefix)
 	b, err := base64.RawURLEncoding.DecodeString(text)
-	if !ok || err != nil || json.Unmarshal(b, &h) != nil || len(h.Members) == 0 && (h.Field == "" || h.Kind == MultiKind) {
+	decoded := ok && err == nil && json.Unmarshal(b, &h) == nil
+	if h.Kind == "write" {
+		// Release 9a3b61f put the whole hash field into a writer's handle. The scripts add the suffix.
+		h.Field = strings.TrimSuffix(h.Field, ":write")
+	}
+	if !decoded || len(h.Members) == 0 && (h.Field == "" || h.Kind == MultiKind) {
 		return Handle{}, errs.Invalid("this is no handle of a hold: pass the text that Hold.Detach returned")
 	}
 	return h, nil

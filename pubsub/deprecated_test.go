@@ -1,0 +1,19 @@
+package pubsub
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestChannelsCountsEachChannelOnce(t *testing.T) {
+	b := newBench(t, server, nil)
+	require.Zero(t, b.Channels())
+	subs := []*Subscription{b.ready(b.channel(1)), b.ready(b.channel(1)), b.Subscribe(b.channel(2))}
+	require.Equal(t, 2, b.Channels())
+	for _, s := range subs {
+		s.Close()
+	}
+	b.nothingLeft()
+	require.Zero(t, b.Channels())
+}

@@ -1,0 +1,16 @@
+package rrwlock
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestResumes(t *testing.T) {
+	for _, kind := range []string{"read", "write"} {
+		require.True(t, Resumes(kind), kind)
+	}
+	for _, kind := range []string{"lock", "fair", "multi", "permit", ""} {
+		require.False(t, Resumes(kind), kind)
+	}
+}
