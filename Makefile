@@ -1,6 +1,6 @@
 SHELL := bash
 .DEFAULT_GOAL := help
-.PHONY: help test integration simulate simulate-faults topologies bench bench-peers demo-svg llms chaos chaos-long outages redisson redisson-bench redisson-soak trials soak lint fmt tidy
+.PHONY: help test integration compat simulate simulate-faults topologies bench bench-peers demo-svg llms chaos chaos-long outages redisson redisson-bench redisson-soak trials soak lint fmt tidy
 
 BENCH ?= .
 BENCHTIME ?= 1x
@@ -14,6 +14,10 @@ test: ## the tests, race detector on (brings redis-server where it can)
 
 integration: ## those on sentinels, clusters, other servers, beside Redisson (brings servers, a JDK and Maven where it can)
 	@PKGS=./integration/... scripts/test.sh
+
+compat: ## compatibility with earlier releases: API, flags, JSON, stored data, both versions at once
+	@scripts/test.sh --setup
+	@scripts/compat.sh
 
 simulate: ## short random histories in fake time, until told to stop; KIND=lock chooses, SEED=42 repeats one
 	@cd integration/simulation && go test -count=1 -v -timeout 0 -run '^TestHistories$$' . \

@@ -20,6 +20,8 @@ jobs:
     timeout-minutes: 30
     steps:
       - uses: actions/checkout@v6
+        with:
+          fetch-depth: 0 # scripts/compat.sh builds earlier releases
       - uses: actions/setup-go@v6
         with:
           go-version: stable
