@@ -60,13 +60,23 @@ func main() {
 	// No lease expires during the check, and polling can't hide a missed notification.
 	client = must(holdfast.Open("redis://"+os.Args[2],
 		holdfast.WithLease(time.Hour), holdfast.WithPollFallback(time.Hour), holdfast.WithCommandTimeout(time.Minute)))
-	if mode == "mixed" {
+	switch mode {
+	case "mixed":
 		mixed(os.Args[3], os.Args[4])
-	} else {
+	case "write":
 		for _, name := range slices.Sorted(maps.Keys(states)) {
-			do := map[string]func(string){"write": states[name].write, "read": states[name].read}[mode]
-			try(mode+" "+name, func() { do(name) })
+			ok(rdb.RPush(ctx, "written", name).Err())
+			try("write "+name, func() { states[name].write(name) })
 		}
+	case "read":
+		written := must(rdb.LRange(ctx, "written", 0, -1).Result()) // an older release has fewer states
+		equal("any state written", len(written) > 0, true)
+		for _, name := range written {
+			try("read "+name, func() { states[name].read(name) })
+		}
+		fmt.Println(len(written), "states read")
+	default:
+		panic("unknown mode " + mode)
 	}
 	if failed.Load() {
 		os.Exit(1)
