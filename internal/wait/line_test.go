@@ -74,6 +74,13 @@ func TestLeaverHandsOnItsTurn(t *testing.T) {
 			return b.start(ctx, b.forever("first")), cancel
 		},
 		"late": func(b *bench, ctx context.Context) (*call, func()) {
+			old := b.answer
+			b.answer = func(ctx context.Context, who string, u time.Time) (Outcome, error) {
+				if who == "first" { // its final attempt fails, too
+					return Outcome{TTL: time.Hour}, nil
+				}
+				return old(ctx, who, u)
+			}
 			return b.start(ctx, b.within("first", time.Second)), func() { time.Sleep(time.Second) }
 		},
 		"past its deadline": func(b *bench, ctx context.Context) (*call, func()) {
@@ -209,7 +216,7 @@ func TestRefusalOfOneIsNotTheNextOnes(t *testing.T) {
 			case who == "second":
 				<-ctx.Done()
 				return Outcome{}, ctx.Err()
-			case denied:
+			case denied && who == "first":
 				return Outcome{}, errs.ErrDenied
 			}
 			return Outcome{TTL: time.Hour}, nil

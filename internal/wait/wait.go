@@ -4,7 +4,6 @@
 package wait
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -136,7 +135,7 @@ func (l *Loop) Acquire(ctx context.Context, s Spec) error {
 	w.join(key)
 	defer w.leaveLine()
 	if !w.hasTurn {
-		if err := w.awaitTurn(); err != nil {
+		if err := w.awaitTurn(); !w.hasTurn {
 			return err
 		}
 		asked = false // what it was told may be old by now
@@ -172,10 +171,7 @@ func (w *waiter) loop(asks bool) error {
 		case <-w.line.poke:
 		case <-time.After(w.sleep()):
 		case <-w.over:
-			if !listens && w.err == nil { // a release may have gone unseen
-				w.try()
-			}
-			return w.result()
+			return w.finalTry()
 		case <-w.ctx.Done(): // ask says so
 		case <-w.Closed:
 		}
@@ -225,6 +221,15 @@ func (w *waiter) try() {
 	if w.line != nil {
 		w.tellLine()
 	}
+}
+
+// finalTry ends a wait that has timed out. An earlier refusal isn't returned as it is: a release may have
+// gone unseen, or Redis may have failed since.
+func (w *waiter) finalTry() error {
+	if w.err == nil {
+		w.try()
+	}
+	return w.result()
 }
 
 // sleep is how long to wait for a message.
@@ -330,8 +335,7 @@ func (w *waiter) leaveLine() {
 	}
 }
 
-// awaitTurn waits for the turn. If the wait is over before, it returns why, with what Redis
-// has told the line.
+// awaitTurn waits for the turn. If the wait is over before, it returns the result of the wait.
 func (w *waiter) awaitTurn() error {
 	select {
 	case w.line.turn <- struct{}{}:
@@ -344,7 +348,11 @@ func (w *waiter) awaitTurn() error {
 	w.mu.Lock()
 	w.answer = w.line.known
 	w.mu.Unlock()
-	return cmp.Or(w.interrupted(), w.result())
+	if err := w.interrupted(); err != nil {
+		return err
+	}
+	w.try() // what the line knows may be older than this call
+	return w.result()
 }
 
 // tellLine notes the waiter's answer for those behind it. An error that asking again won't mend

@@ -427,7 +427,7 @@ func TestContextThatIsOverAsksNothing(t *testing.T) {
 	})
 }
 
-func TestEndOfADeafWaitLooksOnceMore(t *testing.T) {
+func TestWaitEndsWithAFinalAttempt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := heldLock()
 		b := newBench(l.answer)
@@ -442,7 +442,7 @@ func TestEndOfADeafWaitLooksOnceMore(t *testing.T) {
 		require.Equal(t, []time.Duration{0, 2 * time.Second}, times(b.asked()))
 		b.idle(t)
 
-		// Who heard everything knows enough.
+		// A subscriber tries once more, too: no message tells it that Redis has failed.
 		l, b.began = heldLock(), time.Now()
 		b.deaf, b.answer = false, l.answer
 		c = b.start(t.Context(), b.within("a", 2*time.Second))
@@ -451,7 +451,7 @@ func TestEndOfADeafWaitLooksOnceMore(t *testing.T) {
 		synctest.Wait()
 		require.True(t, c.done())
 		require.ErrorIs(t, c.err, errs.ErrNotAcquired)
-		require.Empty(t, b.asked())
+		require.Len(t, b.asked(), 1)
 		b.idle(t)
 	})
 }
