@@ -7,7 +7,7 @@
 // A lease is renewed a third of its length after the last renewal was sent. All leases stand in
 // one list, beside the times at which they are due. One goroutine goes over it whenever some are,
 // which takes less than a millisecond for a hundred thousand. It makes batches for each server,
-// and sends them on goroutines that go on until none waits. A batch that isn't full
+// and sends each on a goroutine of its own. A batch that isn't full
 // also takes leases that are due soon, so leases that began at different moments are
 // renewed together after a while.
 //

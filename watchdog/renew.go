@@ -89,15 +89,12 @@ func (w *Watchdog) start(s *server, now time.Time) *batch {
 	return nil
 }
 
-// renew sends a batch, and then others to the same server for as long as some wait.
-func (w *Watchdog) renew(b *batch) {
-	for b != nil {
-		b = w.land(b, w.cfg.Renew(w.cfg.Tasks.Context(), b.leases))
-	}
-}
+// renew sends a batch.
+func (w *Watchdog) renew(b *batch) { w.land(b, w.cfg.Renew(w.cfg.Tasks.Context(), b.leases)) }
 
-// land takes in the results of a batch, and returns the next one.
-func (w *Watchdog) land(b *batch, results []Result) *batch {
+// land takes in the results of a batch. The logger and the observer may block, so they come last: after
+// the next batch is on its way, and the leases that are gone have ended.
+func (w *Watchdog) land(b *batch, results []Result) {
 	var failed error
 	watched := make([]int, 0, len(b.leases)) // indexes of the leases that still are
 	w.mu.Lock()
@@ -130,17 +127,20 @@ func (w *Watchdog) land(b *batch, results []Result) *batch {
 	next := w.start(b.server, now)
 	w.mu.Unlock()
 
-	if failed != nil && !errors.Is(failed, errs.ErrClosed) {
-		w.cfg.Log.Warn("holdfast: renewal failed, trying again", "names", len(b.leases), "first", b.leases[0].Name, "cause", failed)
+	if next != nil {
+		w.cfg.Tasks.Go(func() { w.renew(next) })
 	}
 	for _, i := range watched {
-		l, r := b.leases[i], results[i]
-		if w.cfg.Observe != nil {
-			w.cfg.Observe(l, r)
-		}
-		if r.Verdict == Gone {
+		if l := b.leases[i]; results[i].Verdict == Gone {
 			l.Lose(fmt.Errorf("%w: %s: the key is gone or belongs to another owner", errs.ErrLost, errs.Quote(l.Name)))
 		}
 	}
-	return next
+	if failed != nil && !errors.Is(failed, errs.ErrClosed) {
+		w.cfg.Log.Warn("holdfast: renewal failed, trying again", "names", len(b.leases), "first", b.leases[0].Name, "cause", failed)
+	}
+	if w.cfg.Observe != nil {
+		for _, i := range watched {
+			w.cfg.Observe(b.leases[i], results[i])
+		}
+	}
 }
