@@ -88,6 +88,7 @@ func New(rdb redis.UniversalClient, opts ...Option) (*Client, error) {
 
 func newClient(rdb, owned redis.UniversalClient, set settings) *Client {
 	s := set.Services
+	s.QueueLogs()
 	s.ClientID, s.Tasks = set.label+"/"+uuid.NewString(), task.NewGroup()
 	s.Runner = script.NewRunner(rdb, s.Log, s.Tasks)
 	s.Runner.Shard(set.sharding)
@@ -248,6 +249,7 @@ func (c *Client) Close() error {
 		if !c.services.Tasks.WaitFor(longestClose - time.Since(began)) {
 			c.services.Log.Warn("holdfast: closed while commands waited for an answer; they end with the ReadTimeout of the go-redis client")
 		}
+		c.services.Flush(time.Now().Add(max(longestClose-time.Since(began), minFlush)))
 	})
 	return c.closeErr
 }
@@ -257,4 +259,6 @@ const (
 	// lastWords is when Close closes connections of its own, whoever still waits for an
 	// answer.
 	lastWords = 1500 * time.Millisecond
+	// minFlush is how long Close waits for the logger and the observer after its own time is used up.
+	minFlush = 100 * time.Millisecond
 )

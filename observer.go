@@ -63,10 +63,11 @@ type (
 // e.Waited ago. What happens in no call, as a renewal, or has none, as Hold.Detach, has
 // context.Background.
 //
-// f is called on the goroutine on which it happened, under no lock of holdfast,
-// from several goroutines at once. It must return quickly: a call, or the
-// renewal of other holds, waits for it. It must not lock or unlock anything
-// through the client. Panics of f are logged and go no further.
+// f is called from several goroutines at once, under no lock of holdfast. The events of a call run on
+// the caller's goroutine, so that call waits for f. Renewals and losses in the background are queued
+// and delivered in order, so f never delays a renewal or the end of a hold. If f falls 65,536 events
+// behind, Renewed and RenewalFailed are dropped. Close waits up to 2 s for the queue. f must not lock or
+// unlock anything through the client. A panic in f is logged and recovered.
 func WithObserver(f func(Event)) Option {
 	if f == nil {
 		return refuse("WithObserver(nil): leave the option out instead")

@@ -16,6 +16,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/script"
 )
 
 // Open makes a client with a connection of its own, which Close closes. Forms
@@ -118,7 +119,9 @@ func dial(url string, c connection) (redis.UniversalClient, error) {
 		}
 		o.DialerRetries, o.DialTimeout, o.ReadTimeout = cmp.Or(o.DialerRetries, tries), cmp.Or(o.DialTimeout, c.dial), cmp.Or(o.ReadTimeout, c.read)
 		o.ContextTimeoutEnabled, o.OnConnect = true, c.greet
-		return redis.NewFailoverClient(o), nil
+		rdb := redis.NewFailoverClient(o)
+		rdb.AddHook(script.MasterNameHook(o.MasterName))
+		return rdb, nil
 	case "cluster":
 		o, err := redis.ParseClusterURL(a.forGoRedis())
 		if err != nil {

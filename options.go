@@ -256,6 +256,10 @@ func cleanLabel(s string) string {
 // WithLogger sets where the client logs lost holds, failed renewals, lost connections
 // and requests that get no answer. Default: nowhere, so set it. (go-redis has a log of
 // its own, to stderr: see RedisLogger.)
+//
+// The handler runs on a goroutine of the client, so it never delays a call, a renewal or the end of a
+// hold. If it falls 65,536 records behind, further ones are dropped and counted in a warning. Close waits
+// up to 2 s for the queue: call it before the process exits.
 func WithLogger(log *slog.Logger) Option {
 	if log == nil {
 		return refuse("WithLogger(nil): leave the option out instead")

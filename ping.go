@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/google/uuid"
-	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
@@ -52,7 +51,7 @@ func (c *Client) Ping(ctx context.Context) error {
 			return "", fmt.Errorf("subscribe to %s: %w", channel, err)
 		}
 		info, err := c.services.Runner.Redis().Info(ctx).Result()
-		if _, refused := errors.AsType[redis.Error](err); refused {
+		if script.IsReply(err) {
 			return "", nil
 		}
 		return info, err

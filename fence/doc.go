@@ -41,7 +41,8 @@
 // [Values.By]): the same token from another one is refused, and that one raises the
 // tokens and locks anew. That helps where one grant was lost. Of several, as with a
 // busy name, a late one may have a larger token than the new holder's: only
-// holdfast.WithReplicas of all replicas helps there. A hold that was resumed
+// holdfast.WithClockTokens, or holdfast.WithReplicas of all replicas, helps there. With
+// WithClockTokens on every client of the lock, tokens need no raising. A hold that was resumed
 // (Client.Resume) keeps its token under another owner, and so can't be told from a
 // token given out twice: don't combine By with Detach.
 //

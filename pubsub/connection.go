@@ -141,7 +141,7 @@ func (l *link) sendLocked(topics []*topic) [][]string {
 func (l *link) read(ps *redis.PubSub) error {
 	for {
 		msg, err := ps.Receive(over)
-		if _, isReply := errors.AsType[redis.Error](err); err != nil && !isReply {
+		if err != nil && !script.IsReply(err) {
 			return err
 		}
 		if refused := l.receive(msg, err); refused != "" {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
 )
 
@@ -116,7 +117,7 @@ func (l *link) look(ctx context.Context) bool {
 	at, err := l.serving(ctx)
 	l.hub.mu.Lock()
 	defer l.hub.mu.Unlock()
-	_, isReply := errors.AsType[redis.Error](err)
+	isReply := script.IsReply(err)
 	switch {
 	case err == nil:
 		if l.server != "" && l.server != at {

@@ -94,7 +94,7 @@ func (e *Election) Run(ctx context.Context, lead func(ctx context.Context, t Ter
 		case err != nil:
 			return err
 		default:
-			ended, err := e.term(h, lead)
+			ended, err := e.term(ctx, h, lead)
 			if errors.Is(ended, errs.ErrClosed) {
 				return errors.Join(fmt.Errorf("%w: running for %s", errs.ErrClosed, errs.Quote(e.Name())), err)
 			}
@@ -112,7 +112,7 @@ func (e *Election) Run(ctx context.Context, lead func(ctx context.Context, t Ter
 
 // term leads once. ended is why the term was over before it stepped down, if it was: lost, or the
 // client closed.
-func (e *Election) term(h hold.Impl, lead func(context.Context, Term) error) (ended, err error) {
+func (e *Election) term(ctx context.Context, h hold.Impl, lead func(context.Context, Term) error) (ended, err error) {
 	t := &term{election: e, hold: h}
 	begins, giveUp := context.WithCancel(context.WithoutCancel(h.Context()))
 	defer giveUp()
@@ -121,9 +121,12 @@ func (e *Election) term(h hold.Impl, lead func(context.Context, Term) error) (en
 			ended = why
 		}
 		timer := time.AfterFunc(lastWord, giveUp)
+		waitCtx, stop := e.lock.Runner.WithGrace(ctx)
+		defer stop()
+		defer context.AfterFunc(waitCtx, giveUp)()
 		t.saying.Wait()
 		timer.Stop()
-		if uerr := h.Unlock(context.Background()); errors.Is(uerr, errs.ErrLost) {
+		if uerr := h.Unlock(ctx); errors.Is(uerr, errs.ErrLost) {
 			ended = cmp.Or(ended, uerr)
 		} else if uerr != nil && !errors.Is(uerr, errs.ErrNotHeld) {
 			e.lock.Log.Warn("holdfast: stepping down has no answer: the next leader may have to wait for the lease", "name", e.Name(), "cause", uerr)

@@ -74,7 +74,8 @@ func (h *Hold) Token() int64 { return h.impl.Token() }
 // its members; a quorum has the time at which no majority of them is left.
 func (h *Hold) ExpiresAt() time.Time { return h.impl.ExpiresAt() }
 
-// Unlock releases this hold, and no other, also if ctx has ended.
+// Unlock releases this hold, and no other, also if ctx has ended. It then waits for the reply for 100 ms
+// or four round trips at most.
 //
 // Errors: ErrNotHeld at a second call, and, with ErrLost, if the hold was lost;
 // ErrUncertain if Redis didn't answer within the command timeout (3 s, see
@@ -221,7 +222,8 @@ type Option = hold.Option
 // Wait bounds how long an acquisition may wait: d, or not at all if d is zero or negative.
 // Without it TryLock doesn't wait, and Lock waits until its context ends. If Redis doesn't
 // answer, a wait lasts half a second at least, and may end a quarter of a second late; that of
-// a multi lock as late as the command timeout.
+// a multi lock as late as the command timeout. A quorum retries a split vote for up to the command
+// timeout, however short d is.
 func Wait(d time.Duration) Option { return hold.Wait(d) }
 
 // Lease gives the hold a fixed lease instead of one that is renewed: it ends after d, whatever

@@ -3,7 +3,6 @@ package rrwlock
 import (
 	"context"
 	"embed"
-	"errors"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -132,7 +131,7 @@ func newKind(id string, mode lock.Mode, place time.Duration, oneAsks bool) *lock
 			switch {
 			case holder == "":
 				held, err := rdb.HGet(ctx, key, "mode").Result()
-				if errors.Is(err, redis.Nil) {
+				if script.IsNil(err) {
 					return false, nil
 				}
 				return held == id, err

@@ -195,7 +195,7 @@ func (e *Expirable) Resume(ctx context.Context, handle string, opts ...Option) (
 		return err
 	}
 	undo := func() error { // back to the handle: whoever has it may try elsewhere
-		_, err := e.o.Do(context.WithoutCancel(ctx), resuming, pass(to, from))
+		_, err := e.o.Do(ctx, resuming, pass(to, from))
 		return err
 	}
 	return first(a.run(ctx, take, undo))

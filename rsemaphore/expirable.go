@@ -276,7 +276,7 @@ func (e *Expirable) TryRelease(ctx context.Context, ids ...string) (int, error) 
 }
 
 func (e *Expirable) releaseIDs(ctx context.Context, all bool, texts []string) (int, error) {
-	ctx = object.ForRelease(ctx)
+	ctx = cmp.Or(ctx, context.Background()) // a release doesn't fail over nil
 	ids, err := e.parseIDs(texts, all)
 	if err != nil || len(ids) == 0 {
 		return 0, joined(err, e.o.Check(ctx, releasing))
@@ -328,12 +328,14 @@ func (e *Expirable) releaseAny(ctx context.Context, ids []id) error {
 	return err
 }
 
-// releaseOrLeave is release for any number of permits. A caller whose context has ended, or ends, leaves
-// at once, with ErrUncertain, and the release goes on in the background.
+// releaseOrLeave is release for any number of permits. A caller whose context ends, or has ended and
+// gets no reply within the grace period, leaves with ErrUncertain, and the release goes on in the background.
 func (e *Expirable) releaseOrLeave(ctx context.Context, all bool, ids []id) (int, error) {
 	var n int
 	e.o.Begin() // Shutdown waits for it
-	err, stayed := task.Leave(e.o.Tasks, ctx.Done(), func() (err error) {
+	waitCtx, stop := e.o.Runner.WithGrace(ctx)
+	defer stop()
+	err, stayed := task.Leave(e.o.Tasks, waitCtx.Done(), func() (err error) {
 		defer e.o.End()
 		n, err = e.releaseMany(context.WithoutCancel(ctx), all, ids)
 		return err

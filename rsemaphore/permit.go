@@ -91,7 +91,7 @@ func (p *Permit) Release(ctx context.Context) error {
 	r.over.Store(&errs.ErrLost)
 	r.o.Log.Error("holdfast: permit lost", "name", p.Name(), "permit", p.ID(), "why", "it was gone at its release")
 	err = r.err()
-	r.story.Lost(ctx, err)
+	r.story.LostAtRelease(ctx, err)
 	return err
 }
 
@@ -275,7 +275,7 @@ func (r *record) end(why error) bool {
 	if errors.Is(why, errs.ErrReleased) {
 		return true
 	}
-	r.story.Lost(context.Background(), why)
+	r.story.Lost(why)
 	if !errors.Is(why, errs.ErrClosed) {
 		r.o.Log.Error("holdfast: permit lost", "name", r.lease.Name, "permit", r.lease.Field, "why", why)
 	}
@@ -310,8 +310,10 @@ func (l *ledger) take() []*record {
 }
 
 // releaseAll releases permits of one name that have ended here.
-func releaseAll(ctx context.Context, records []*record) (failed error) {
-	for some := range slices.Chunk(records, maxAtOnce) {
+func releaseAll(ctx context.Context, records []*record) error {
+	chunks := slices.Collect(slices.Chunk(records, maxAtOnce))
+	return errors.Join(task.Each(len(chunks), len(chunks), func(c int) error {
+		some := chunks[c]
 		ids := make([]id, len(some))
 		for i, r := range some {
 			ids[i] = r.id
@@ -320,9 +322,8 @@ func releaseAll(ctx context.Context, records []*record) (failed error) {
 		for _, r := range some {
 			r.story.Released(ctx, err)
 		}
-		failed = joined(failed, err)
-	}
-	return failed
+		return err
+	})...)
 }
 
 // Drain implements hold.Keeper.

@@ -101,7 +101,7 @@ func isFailure(err error) bool {
 
 // unlock ends a run, also if ctx has ended.
 func (r *runner) unlock(ctx context.Context, hold *rlock.Hold) error {
-	err := hold.Unlock(context.WithoutCancel(ctx)) // the command timeout bounds it
+	err := hold.Unlock(ctx)
 	switch {
 	case errors.Is(err, holdfast.ErrLost):
 		r.logger().Error("schedule: a job lost its lock while it ran: another process may have run it, too", "name", hold.Name(), "cause", err)

@@ -89,7 +89,7 @@ func (t *till) book(ctx context.Context, c callback) (receipt string, err error)
 		stage.Say(t.who, "has seen it: %s", receipt)
 		return receipt, nil
 	}
-	if !errors.Is(err, redis.Nil) {
+	if err != redis.Nil { //nolint:errorlint // a connection error may wrap redis.Nil
 		return "", err
 	}
 	if err := stage.Work(ctx, 50*time.Millisecond); err != nil { // checks the signature, writes to the books

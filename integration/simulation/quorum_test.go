@@ -342,3 +342,37 @@ func TestExpiredMultiLockKeepsItsMargin(t *testing.T) {
 		require.GreaterOrEqual(t, time.Since(expired), margin)
 	})
 }
+
+func TestSeveralLocksReturnWhenTheContextEnds(t *testing.T) {
+	for name, lock := range map[string]func(p *pod) rlock.Locker{
+		"quorum": func(p *pod) rlock.Locker { return p.quorum("q") },
+		"multi": func(p *pod) rlock.Locker {
+			return p.clients[0].MultiLock(p.clients[0].Lock("q"), p.clients[1].Lock("q"))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inRegion(t, func(t *testing.T, r *region) {
+				p := r.pod(0, 0, 0)
+				ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+				defer cancel()
+				deadline, _ := ctx.Deadline()
+				err := lock(p).Do(ctx, func(ctx context.Context) error {
+					for _, l := range p.links {
+						l.Silence()
+					}
+					<-ctx.Done()
+					return nil
+				})
+				assert.ErrorIs(t, err, holdfast.ErrUncertain)
+				assert.Less(t, time.Since(deadline), 250*time.Millisecond)
+				for _, l := range p.links {
+					l.Speak(time.Millisecond)
+				}
+				time.Sleep(5 * time.Second)
+				for i := range r.servers {
+					require.Zero(t, r.ttl(i, "q"), "the release continues in the background")
+				}
+			})
+		})
+	}
+}

@@ -139,10 +139,22 @@ func (s *Story) Released(ctx context.Context, err error) {
 	}
 }
 
-// Lost tells that it ended without its holder's doing.
-func (s *Story) Lost(ctx context.Context, cause error) {
+// LostAtRelease tells that its holder's release found it gone.
+func (s *Story) LostAtRelease(ctx context.Context, cause error) {
 	if s != nil {
 		s.tellEnd(HoldLost{Subject: s.subject(ctx), Held: time.Since(s.since), Cause: cause})
+	}
+}
+
+// Lost tells that it ended without its holder's doing. The event is queued: the goroutine that noticed
+// the loss may have other holds to end or renew.
+func (s *Story) Lost(cause error) {
+	if s == nil {
+		return
+	}
+	var e Event = HoldLost{Subject: s.subject(context.Background()), Held: time.Since(s.since), Cause: cause}
+	if s.end.CompareAndSwap(nil, &e) {
+		s.services.events.Add(s.halfDone)
 	}
 }
 

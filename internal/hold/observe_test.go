@@ -16,11 +16,12 @@ func TestBeginningIsToldBeforeTheEnd(t *testing.T) {
 	s := &Services{Observe: func(e Event) { told = append(told, fmt.Sprintf("%T", e)) }}
 	story := func() *Story { return s.NewStory(Subject{}, time.Now()) }
 	ctx, early, late, refused := t.Context(), story(), story(), story()
-	early.Lost(ctx, errs.ErrLost)
+	early.Lost(errs.ErrLost)
+	s.Flush(time.Now().Add(time.Minute))
 	early.Released(ctx, nil)
 	s.Acquiring(Subject{})(nil, early, late)
 	late.Released(ctx, nil)
-	late.Lost(ctx, errs.ErrLost)
+	late.LostAtRelease(ctx, errs.ErrLost)
 	refused.Released(ctx, nil) // its caller had left, and was told that it got nothing
 	s.Acquiring(Subject{})(errs.ErrNotAcquired)
 	require.Equal(t, []string{

@@ -45,7 +45,9 @@ type Services struct {
 	// Observe is told events; nil if nobody wants to know. See Tell.
 	Observe func(Event)
 
-	keepers sync.Map // kind -> Keeper
+	keepers sync.Map   // kind -> Keeper
+	events  task.Queue // events that no call of the user's caused
+	logs    logQueue
 
 	mu      sync.Mutex
 	pending int           // requests in flight that a shutdown must not cut off
@@ -167,10 +169,11 @@ func (s *Services) End() {
 // Drain takes no new holds, and returns when all present ones are released and what was
 // being acquired is undone, or when ctx ends.
 func (s *Services) Drain(ctx context.Context) error {
-	var failed []error
+	var keepers []Keeper
 	for _, keeper := range s.keepers.Range {
-		failed = append(failed, keeper.(Keeper).Drain(ctx))
+		keepers = append(keepers, keeper.(Keeper))
 	}
+	failed := task.Each(len(keepers), len(keepers), func(i int) error { return keepers[i].Drain(ctx) })
 	if !s.Settle(ctx, s.Patience) {
 		failed = append(failed, fmt.Errorf("%w: a request has no answer yet, or a leader still works: what it holds is left to its lease", errs.ErrUncertain))
 	}
@@ -263,14 +266,16 @@ func (s *Services) renew(ctx context.Context, ls []*watchdog.Lease, groups [][]i
 }
 
 // TellRenewal tells what became of a renewal that was answered or not. A lease
-// that is gone is told as a loss.
+// that is gone is told as a loss. The event is queued, and dropped if the observer is far behind.
 func (s *Services) TellRenewal(l *watchdog.Lease, r watchdog.Result) {
 	subject := Subject{Name: l.Name, Kind: l.Kind, Owner: l.Field, Permits: 1, Context: context.Background()}
 	switch r.Verdict {
 	case watchdog.Renewed:
-		s.Tell(Renewed{Subject: subject, Until: l.Deadline()})
+		e := Renewed{Subject: subject, Until: l.Deadline()}
+		s.events.TryAdd(func() { s.Tell(e) })
 	case watchdog.Unknown:
-		s.Tell(RenewalFailed{Subject: subject, Err: r.Err, Until: l.Deadline()})
+		e := RenewalFailed{Subject: subject, Err: r.Err, Until: l.Deadline()}
+		s.events.TryAdd(func() { s.Tell(e) })
 	case watchdog.Gone:
 	}
 }

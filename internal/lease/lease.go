@@ -96,6 +96,15 @@ func (c *Context) Err() error {
 	return c.Context.Err()
 }
 
+// Outside returns the context with which the innermost hold or permit around ctx was acquired. It returns
+// context.Background if there is none.
+func Outside(ctx context.Context) context.Context {
+	if around, ok := ctx.Value(aroundKey{}).(*Context); ok {
+		return around.parent
+	}
+	return context.Background()
+}
+
 // aroundKey is the key under which a Context has itself.
 type aroundKey struct{}
 

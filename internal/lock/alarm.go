@@ -54,10 +54,29 @@ func (n *name) ring() {
 			n.warnItself(w)
 		}
 	}
+	if len(n.line) > 0 && isDue(later(n.checkedAt, n.line[0].began).Add(n.Loop.Poll)) {
+		n.checkedAt = now
+		n.ringAt(now.Add(n.Loop.Poll))
+		if n.keptOut(n.line[0]) {
+			n.after = append(n.after, n.checkClosed)
+		}
+	}
+	n.endMargins(now)
 	for _, r := range n.in {
 		if r.uncounted && isDue(r.since.Add(shortStay)) {
 			r.uncounted = false
 			n.changed()
 		}
+	}
+}
+
+// checkClosed fails the waiters if the go-redis client was closed. Those behind a local hold send no
+// command that would show it.
+func (n *name) checkClosed() {
+	if err := n.Runner.CheckClosed(n.key); err != nil {
+		n.mu.Lock()
+		defer n.unlock()
+		n.refuseAll(err)
+		n.changed()
 	}
 }

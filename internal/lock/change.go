@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
@@ -34,8 +35,8 @@ func (n *name) addChange(w *change) *change {
 }
 
 // confirm waits for Redis' answer to a change, for the command timeout at most. over: the caller's context had ended before,
-// which doesn't keep it from releasing. Nor does the end of a hold that the context comes
-// from.
+// which doesn't keep it from releasing; it waits for script.Runner.Grace. The end of a hold that the context comes
+// from doesn't end the wait.
 func (n *name) confirm(ctx context.Context, w *change, what string, over bool) error {
 	if len(w.done) > 0 { // the caller has sent the command itself
 		return n.explainAnswer(what, <-w.done)
@@ -46,9 +47,12 @@ func (n *name) confirm(ctx context.Context, w *change, what string, over bool) e
 	}
 	n.mu.Unlock()
 	var timeout <-chan time.Time
+	var graceOver <-chan struct{}
 	leave := ctx.Done()
 	if over {
-		leave = nil
+		grace, stop := n.Runner.Grace()
+		defer stop()
+		leave, graceOver = nil, grace.Done()
 	}
 	for {
 		select {
@@ -57,12 +61,15 @@ func (n *name) confirm(ctx context.Context, w *change, what string, over bool) e
 				return n.explainAnswer(what, err)
 			}
 		case <-timeout:
+		case <-graceOver:
+			return n.errUnconfirmed(what, script.ContextError(ctx))
 		case <-leave:
 			if cause := context.Cause(ctx); errors.Is(cause, errs.ErrReleased) || errors.Is(cause, errs.ErrLost) {
-				leave = nil
-				if deadline, ok := ctx.Deadline(); ok { // of its caller's
+				if deadline, ok := ctx.Deadline(); ok && timeout == nil { // of its caller's
 					timeout = time.After(time.Until(deadline))
 				}
+				ctx = lease.Outside(ctx)
+				leave = ctx.Done()
 				continue
 			}
 			return n.errUnconfirmed(what, script.ContextError(ctx))
@@ -162,6 +169,7 @@ func (n *name) heardFree(c *command, reply script.Reply, a answer) {
 			n.pause = script.Pause(script.MaxPause)
 			n.retryAt = time.Now().Add(script.MaxPause)
 			n.finishAll(c.changes, reply.Err)
+			n.refuseAll(reply.Err) // their attempts would wait for this release
 		}
 		return
 	}

@@ -306,6 +306,13 @@ func (n *name) refuse(w *waiter, err error) {
 	}
 }
 
+// refuseAll ends the wait of all in line.
+func (n *name) refuseAll(err error) {
+	for _, w := range slices.Clone(n.line) {
+		n.refuse(w, n.explainAnswer("lock", err))
+	}
+}
+
 // enter makes a hold.
 func (n *name) enter(w *waiter, outer *record, token int64, now time.Time) *record {
 	r := &record{name: n, kind: w.kind, place: w.place, since: now, where: w.where, field: n.field, outer: outer, token: token}

@@ -184,7 +184,7 @@ func (n *name) releaseChosen(ctx context.Context, r *record, over bool) error {
 	err := n.confirm(ctx, w, "unlock", over)
 	if errors.Is(err, errs.ErrLost) {
 		n.Log.Error("holdfast: hold lost", "name", n.title, "owner", r.field, "why", "it was gone at its release")
-		r.story.Lost(ctx, errs.ErrLost)
+		r.story.LostAtRelease(ctx, errs.ErrLost)
 	} else {
 		r.story.Released(ctx, err)
 	}

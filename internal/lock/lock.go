@@ -10,6 +10,7 @@
 //	change.go  it waits until Redis has confirmed that: the answers to keep and free
 //	turn.go    handing on within a client, and entering again
 //	alarm.go   what lasts too long
+//	margin.go  expired holds, until their safety margin has passed
 //	lost.go    holds that end without their holder, and the end of a client
 //	queue.go   the places in Redis of those who wait in a queue there
 //	pass.go    Detach and Resume
@@ -169,20 +170,32 @@ func (n *name) await(ctx context.Context, w *waiter) error {
 		case <-n.Loop.Closed:
 			return n.giveUp(w, n.Loop.Ended(ctx, n.title))
 		case <-over:
-			more := n.askOnceMore(w)
+			more, err := n.timeOut(w)
 			if more == 0 {
-				return n.giveUp(w, nil)
+				return err
 			}
 			over = time.After(more)
 		}
 	}
 }
 
-// askOnceMore returns how much longer a caller stays whose time is over: a release may have gone
-// unseen, and a server that has fallen silent since its last answer isn't one that refuses.
-func (n *name) askOnceMore(w *waiter) time.Duration {
+// timeOut returns how much longer a caller stays whose time is over, or else the result of its call. Both
+// are decided under one hold of the mutex: a local holder that leaves in between would leave no reason to give.
+func (n *name) timeOut(w *waiter) (more time.Duration, err error) {
 	n.mu.Lock()
 	defer n.unlock()
+	if task.IsClosed(w.done) {
+		return 0, w.err
+	}
+	if more := n.askOnceMore(w); more > 0 {
+		return more, nil
+	}
+	return 0, n.giveUpLocked(w, nil)
+}
+
+// askOnceMore returns how much longer a caller stays whose time is over: a release may have gone
+// unseen, and a server that has fallen silent since its last answer isn't one that refuses. It needs mu.
+func (n *name) askOnceMore(w *waiter) time.Duration {
 	if w.once || n.keptOut(w) {
 		return 0
 	}
@@ -203,6 +216,10 @@ func (n *name) askOnceMore(w *waiter) time.Duration {
 func (n *name) giveUp(w *waiter, left error) error {
 	n.mu.Lock()
 	defer n.unlock()
+	return n.giveUpLocked(w, left)
+}
+
+func (n *name) giveUpLocked(w *waiter, left error) error {
 	n.needConversation()
 	if task.IsClosed(w.done) {
 		if r := w.record; r != nil && r.alive() {

@@ -1,6 +1,7 @@
 package lock
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,7 +12,6 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
-	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
 	"github.com/holdfast-go/holdfast/watchdog"
@@ -20,6 +20,7 @@ import (
 // lost ends all holds: Redis says that the name isn't this client's.
 func (n *name) lost(why error) {
 	n.ours, n.kept = false, nil
+	n.lapsed = nil // other clients can acquire already
 	if n.passing != nil {
 		n.endPass(n.errNotHeld(errs.Lost))
 	}
@@ -62,6 +63,7 @@ func (n *name) LeaseEnded(l *watchdog.Lease, why error) {
 // expire ends the holds whose time is over. Others may get in then: nobody else tells them,
 // since the watchdog finds a lease that is closed.
 func (n *name) expire(now time.Time) {
+	n.endMargins(now)
 	for {
 		i := slices.IndexFunc(n.in, func(r *record) bool { return r.lease.Passed(now) })
 		if i < 0 {
@@ -79,15 +81,10 @@ func (n *name) ranOut(l *watchdog.Lease, why error) {
 	for _, r := range slices.Clone(n.in) {
 		if r.lease == l {
 			n.lose(r, why)
+			n.lapsed = append(n.lapsed, r)
 		}
 	}
-	if len(n.in) == 0 && n.ours {
-		n.ours = false
-		outlasts := n.lasts.After(l.Deadline().Add(lease.Margin(l.Duration()) + spare))
-		if l.Renew != nil || n.longest > l.Duration() || outlasts { // else the key ends by itself now
-			n.mayStand = time.Now().Add(max(n.longest, n.Lease))
-		}
-	}
+	n.endMargins(time.Now())
 }
 
 // lose ends a hold that its holder didn't release.
@@ -106,7 +103,7 @@ func (n *name) lose(r *record, why error) {
 		if !errors.Is(why, errs.ErrClosed) {
 			n.Log.Error("holdfast: hold lost", "name", n.title, "owner", r.field, "why", why)
 		}
-		r.story.Lost(context.Background(), why)
+		r.story.Lost(why)
 	})
 }
 
@@ -174,35 +171,40 @@ func (ns *names) Drain(ctx context.Context) error {
 	return errors.Join(task.Each(len(all), hold.DrainedAtOnce, func(i int) error { return all[i].drain(ctx) })...)
 }
 
-// drain releases the holds of one name, the latest first.
+// drain releases the holds of one name concurrently.
 func (n *name) drain(ctx context.Context) (failed error) {
-	for r := n.nextToDrain(); r != nil; r = n.nextToDrain() {
+	for holds := n.toDrain(); len(holds) > 0; holds = n.toDrain() {
 		if ctx.Err() != nil {
 			return errors.Join(failed, fmt.Errorf("%w: %s is left to its lease: %w", errs.ErrUncertain, errs.Quote(n.title), script.ContextError(ctx)))
 		}
-		if err := n.release(ctx, r); !errors.Is(err, errs.ErrNotHeld) {
-			failed = errors.Join(failed, err)
-		}
+		each := task.Each(len(holds), len(holds), func(i int) error { return n.release(ctx, holds[i]) })
+		each = slices.DeleteFunc(each, func(err error) bool { return errors.Is(err, errs.ErrNotHeld) })
+		failed = cmp.Or(failed, cmp.Or(each...)) // they share their commands, and so their errors
 	}
 	return failed
 }
 
-// nextToDrain returns the latest hold; nil if there is none, or if it releases itself: then its context ends.
-func (n *name) nextToDrain() *record {
+// toDrain returns the holds to release now: those acquired after the latest one that releases itself. If
+// there are none, the context of that one ends.
+func (n *name) toDrain() (holds []*record) {
 	n.mu.Lock()
 	defer n.unlock()
-	if n.running { // its goroutine waits for nothing any more
+	if n.running || len(n.lapsed) > 0 { // its goroutine waits for nothing any more
+		n.lapsed = nil // live holds get no margin from Shutdown either
 		n.changed()
 	}
-	if len(n.in) == 0 {
-		return nil
+	for _, r := range slices.Backward(n.in) {
+		if !r.kind.ReleasesItself {
+			holds = append(holds, r)
+			continue
+		}
+		if len(holds) == 0 {
+			r.closing = true
+			n.endContext(r, errs.ErrClosed)
+		}
+		break
 	}
-	r := n.in[len(n.in)-1]
-	if r.closing = r.kind.ReleasesItself; r.closing {
-		n.endContext(r, errs.ErrClosed)
-		return nil
-	}
-	return r
+	return holds
 }
 
 // lastPlaces is how long Abandon waits for those who leave a Queue.
@@ -214,7 +216,8 @@ func (ns *names) Abandon() {
 	for _, n := range ns.all() {
 		n.mu.Lock()
 		places = places || n.conversation != nil && len(n.departed) > 0 || slices.ContainsFunc(n.line, func(w *waiter) bool { return w.spot != "" })
-		if n.abandoned = len(n.in) > 0; n.abandoned {
+		if n.abandoned = n.isHeld(); n.abandoned {
+			n.lapsed = nil
 			n.finishAll(n.changes, errs.ErrClosed) // of holds beside these
 			n.loseAll(errs.ErrClosed)
 		}

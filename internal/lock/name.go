@@ -52,6 +52,7 @@ type name struct {
 
 	mu      sync.Mutex
 	in      []*record // the holds that are alive, the latest last
+	lapsed  []*record // expired holds within their safety margin: see margin.go
 	line    []*waiter // callers that want to get in, in the order of their coming
 	changes []*change // what Redis has yet to confirm; never changed in place
 	alarm   *alarm    // nil unless it is set: see ringAt
@@ -97,6 +98,7 @@ type conversation struct {
 	yields     time.Time // until then the name is left to other clients
 	behind     int       // how many other clients have their turn before this one has it again
 	retryAt    time.Time // after a command without an answer: when to send the next
+	checkedAt  time.Time // when checkClosed last ran
 	pause      script.Pause
 	refusals   int
 	besideJava time.Time     // when a client of Redisson was seen to have the name
@@ -161,7 +163,7 @@ func (n *name) endUse() {
 	if len(n.changes)+len(n.line) == 0 { // else the client was closed meanwhile
 		n.conversation = nil
 	}
-	if len(n.in) == 0 && ns.byKey[n.nameKey] == n {
+	if !n.isHeld() && ns.byKey[n.nameKey] == n {
 		n.stopAlarm()
 		delete(ns.byKey, n.nameKey)
 		ns.End()
@@ -185,6 +187,9 @@ func (n *name) arrive(caller *waiter) (*waiter, error) {
 	if len(n.line) == 0 && !n.listening {
 		n.askAt = time.Time{} // what an earlier caller was told may be old
 	}
+	if n.failure == nil {
+		n.retryAt = time.Time{} // a release was rejected: a new caller doesn't wait for its retry
+	}
 	w := new(*caller)
 	w.done = make(chan struct{})
 	if w.kind.Queue != nil && w.waits {
@@ -195,7 +200,7 @@ func (n *name) arrive(caller *waiter) (*waiter, error) {
 		w.warnAt = w.began.Add(long)
 	}
 	if len(n.in)+len(n.line) > 1 {
-		n.ringAt(w.began.Add(long))
+		n.ringAt(w.began.Add(min(long, n.Loop.Poll)))
 	}
 	if ok || w.queued != nil {
 		n.speak() // lets go of mu
@@ -284,10 +289,13 @@ func (r *record) around() (holds counts) {
 // innermost of these. The error is ErrUpgrade where a reader wants to write: it would
 // wait for itself.
 func (n *name) mayEnter(p *owner.Place, mode Mode) (outer *record, ok bool, err error) {
-	if len(n.in) == 0 {
+	if !n.isHeld() {
 		return nil, true, nil
 	}
 	var all counts
+	for _, r := range n.lapsed {
+		all[r.kind.Mode]++
+	}
 	for _, r := range n.in {
 		all[r.kind.Mode]++
 	}

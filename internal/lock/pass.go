@@ -60,8 +60,8 @@ func (h *held) detachable() error {
 	switch n := h.name; {
 	case !h.alive():
 		return h.notHeld()
-	case len(n.in) > 1:
-		return n.errInsideDetached(len(n.in))
+	case len(n.in)+len(n.lapsed) > 1:
+		return n.errInsideDetached(len(n.in) + len(n.lapsed))
 	case n.passing != nil:
 		return fmt.Errorf("%w: detach %s: an earlier call has no answer yet", errs.ErrUnavailable, errs.Quote(n.title))
 	}
@@ -169,7 +169,7 @@ func (n *name) endPass(err error) {
 // putBack gives a hold back to its handle, which stays good. Beside other readers of this client
 // it can't be told apart any more, and ends.
 func (n *name) putBack(w *waiter, why error) {
-	if len(n.in) > 0 {
+	if n.isHeld() {
 		n.told = unknown
 		n.stays = max(n.stays, w.stays)
 		if why != nil {

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
-	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/owner"
 	"github.com/holdfast-go/holdfast/internal/script"
 )
@@ -60,8 +59,8 @@ func (n *name) errRefused(w *waiter, left time.Duration, holder string) error {
 // errInside is errRefused for a caller that one of this client keeps out.
 func (n *name) errInside(w *waiter) error {
 	left := time.Duration(-1)
-	for _, r := range n.in {
-		left = max(left, (time.Until(r.lease.Deadline()) + lease.Margin(r.lease.Duration())).Round(time.Millisecond))
+	for _, r := range slices.Concat(n.in, n.lapsed) {
+		left = max(left, r.untilLeaseEnd(time.Now()).Round(time.Millisecond))
 	}
 	return n.errRefused(w, left, n.field)
 }

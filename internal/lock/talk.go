@@ -204,7 +204,7 @@ func (n *name) next(now time.Time) (*command, time.Time) {
 	case n.passing != nil:
 		return n.pass(now), time.Time{}
 	// The name is ours, as far as Redis was told.
-	case n.ours && len(n.in) == 0:
+	case n.ours && !n.isHeld():
 		return n.free(now), time.Time{}
 	case n.ours && (len(n.changes) > 0 || n.counted() != n.told):
 		return n.keep(now), time.Time{}
@@ -245,6 +245,9 @@ func (n *name) counted() (holds counts) {
 		if !r.uncounted {
 			holds[r.kind.Mode]++
 		}
+	}
+	for _, r := range n.lapsed {
+		holds[r.kind.Mode]++
 	}
 	return holds
 }
@@ -298,6 +301,9 @@ func (n *name) state(kind *Kind, now time.Time) State {
 	s := State{Key: n.key, Holder: n.field, Channel: kind.Channel(n.key), Reads: holds[Read], Writes: holds[Write]}
 	for _, r := range n.in {
 		s.add(r.kind.Mode, 0, r.remaining(now, n.Lease))
+	}
+	for _, r := range n.lapsed {
+		s.add(r.kind.Mode, 0, lease.Round(max(r.untilLeaseEnd(now), time.Millisecond)))
 	}
 	s.lasts(n.timeTo(n.staysUntil(), now))
 	return s

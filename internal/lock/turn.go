@@ -20,7 +20,7 @@ const (
 // returns false where Redis has to be asked: the turn is over, the lease isn't renewed or has
 // little left, or one of the two needs a holder or a fencing token of its own.
 func (n *name) handOn(r *record) bool {
-	if !n.ours || len(n.in) > 0 || len(n.line) == 0 || n.passing != nil || r.lease != n.kept || n.kept == nil {
+	if !n.ours || n.isHeld() || len(n.line) == 0 || n.passing != nil || r.lease != n.kept || n.kept == nil {
 		return false
 	}
 	now, w := time.Now(), n.line[0]

@@ -12,8 +12,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/numbered"
@@ -129,7 +127,7 @@ func (o *Object) KeyExists(ctx context.Context, what string) (bool, error) {
 func (o *Object) Number(ctx context.Context, what string) (int64, error) {
 	text, err := Ask(ctx, o, what, func(ctx context.Context) (string, error) {
 		text, err := o.Runner.Redis().Get(ctx, o.key).Result()
-		if errors.Is(err, redis.Nil) {
+		if script.IsNil(err) {
 			return "0", nil
 		}
 		return text, err
@@ -173,7 +171,7 @@ func (o *Object) Operates(s *script.Script, notOurs string, more ...string) {
 // context's.
 func (o *Object) Do(ctx context.Context, what string, op numbered.Operation) (numbered.Reply, error) {
 	if op.Leaving == numbered.Delivered {
-		ctx = ForRelease(ctx)
+		ctx = cmp.Or(ctx, context.Background()) // a release doesn't fail over nil
 	}
 	if err := o.Check(ctx, what); err != nil {
 		return numbered.Reply{}, err
@@ -182,21 +180,14 @@ func (o *Object) Do(ctx context.Context, what string, op numbered.Operation) (nu
 		return numbered.Reply{}, o.Gone(ctx, what, o.name, nil)
 	}
 	op.Until = time.Now().Add(o.Patience)
-	reply := o.send(ctx, op, func(reply numbered.Reply) {
+	waitCtx, stop := o.Runner.WithGrace(ctx)
+	defer stop()
+	reply := o.send(waitCtx, op, func(reply numbered.Reply) {
 		if op.Leaving == numbered.Delivered {
 			o.logUndelivered(what, reply.Err)
 		}
 	})
 	return reply, o.explain(ctx, what, reply)
-}
-
-// ForRelease returns the context in which to release something. A release doesn't fail because
-// ctx is nil, or has ended before.
-func ForRelease(ctx context.Context) context.Context {
-	if ctx != nil && ctx.Err() != nil {
-		return context.WithoutCancel(ctx)
-	}
-	return cmp.Or(ctx, context.Background())
 }
 
 // send is numbered.Client.Do for something that Shutdown waits for. If the caller leaves, settled

@@ -46,6 +46,12 @@ var temporary = []string{
 }
 
 func fateOf(err error) fate {
+	if unknown := asUnknownMaster(err); unknown != nil {
+		if unknown.others != nil { // one of those may know it
+			return notYet
+		}
+		return refused
+	}
 	switch {
 	case says(err, temporary...):
 		return notYet
@@ -86,10 +92,10 @@ func hasAnyOf(s string, parts ...string) bool {
 // said is the text of an error reply, of the server or a proxy, without what Redis 6 puts before an error
 // that was raised inside a script. It is empty for any other error.
 func said(err error) string {
-	reply, ok := errors.AsType[redis.Error](err)
-	if !ok {
+	if !IsReply(err) {
 		return ""
 	}
+	reply, _ := errors.AsType[redis.Error](err)
 	text := reply.Error()
 	if i := strings.Index(text, "WRONGTYPE"); i > 0 && strings.HasPrefix(text, "ERR Error compiling script") {
 		return text[i:] // the embedded server of tests puts a stack trace around it
@@ -127,6 +133,12 @@ func halfRan(err error) bool {
 // Explain turns go-redis' error into one that a caller can branch on, with the
 // cause in it.
 func Explain(err error) error {
+	if unknown := asUnknownMaster(err); unknown != nil {
+		if unknown.others != nil {
+			return fmt.Errorf("%w: %w", errs.ErrUnavailable, unknown)
+		}
+		return fmt.Errorf("%w: %w", errs.ErrDenied, unknown)
+	}
 	switch {
 	case errors.Is(err, redis.ErrClosed):
 		return fmt.Errorf("%w: the go-redis client under it was closed: %w", errs.ErrClosed, err)
@@ -217,6 +229,7 @@ func (r *Runner) failed(err error) {
 
 // recovered notes that one was answered.
 func (r *Runner) recovered() {
+	r.stalled.Store(false)
 	if kinds := r.trouble.Swap(none); kinds != none && r.Recovered != nil {
 		r.Recovered(kinds&moved != 0)
 	}

@@ -45,6 +45,7 @@ type Runner struct {
 	trouble  atomic.Int32              // of all commands since the last answer
 	silence  atomic.Pointer[time.Time] // when a command was silent last; nil: never
 	quick    atomic.Bool               // the last command had its answer at once
+	stalled  atomic.Bool               // a grace period has expired since the last reply
 	took     atomic.Int64              // how long the last answer took, as a time.Duration
 
 	mu       sync.Mutex
@@ -68,6 +69,23 @@ func NewRunner(rdb redis.UniversalClient, log *slog.Logger, tasks *task.Group) *
 
 // Redis is the client that commands without a script go through.
 func (r *Runner) Redis() redis.UniversalClient { return r.rdb }
+
+// CheckClosed returns ErrClosed if the go-redis client was closed. It sends nothing: go-redis checks for
+// that before it looks at the context of a command.
+func (r *Runner) CheckClosed(key string) error {
+	var err error
+	node := r.rdb
+	if r.cluster != nil { // the cluster client would go on to retry, and return the context's error
+		node, err = r.cluster.MasterForKey(task.Ended, key)
+	}
+	if err == nil {
+		err = node.Exists(task.Ended, key).Err()
+	}
+	if errors.Is(err, redis.ErrClosed) {
+		return Explain(err)
+	}
+	return nil
+}
 
 // Once sends one copy of a request, and tells what became of it: the caller decides
 // whether another follows. It waits for as long as the go-redis client reads, also if ctx

@@ -239,18 +239,16 @@ func connected(err error) error {
 	return err
 }
 
-// errNothing: a hook of the go-redis client has kept an error back. No script of ours answers nothing.
-var errNothing = errors.New("go-redis returned neither an answer nor an error: one of its hooks keeps errors back")
+// errNothing: a hook of the go-redis client, or a proxy, has kept an error back. No script of ours answers nothing.
+var errNothing = errors.New("go-redis returned neither an answer nor an error: one of its hooks, or a proxy, keeps errors back")
 
 // result is the answer to a command that go-redis ended with err, or why there is none.
 func result(cmd command, err error) (any, error) {
 	switch {
-	case errors.Is(err, redis.Nil):
-		return nil, nil
+	case IsNil(err), err == nil && cmd.Val() == nil:
+		return nil, errNothing
 	case err != nil:
 		return nil, connected(err)
-	case cmd.Val() == nil:
-		return nil, errNothing
 	}
 	return cmd.Val(), nil
 }

@@ -1,0 +1,81 @@
+package script
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast-go/holdfast/internal/errs"
+)
+
+// IsNil reports whether err is Redis' nil reply. errors.Is(err, redis.Nil) can't tell: it is also true
+// of the connection error for a master that no sentinel knows.
+func IsNil(err error) bool {
+	return err == redis.Nil //nolint:errorlint // see above
+}
+
+// IsReply reports whether err is an error reply to a command, as opposed to a failure to get a reply.
+func IsReply(err error) bool {
+	_, isReply := errors.AsType[redis.Error](err)
+	return isReply && asUnknownMaster(err) == nil
+}
+
+// unknownMasterError replaces the connection error of go-redis that wraps redis.Nil. Nothing was sent.
+type unknownMasterError struct {
+	master string // empty if the go-redis client is the user's, which doesn't reveal it
+	others error  // why the other sentinels didn't reply; nil if all of them did
+}
+
+func (e *unknownMasterError) Error() string {
+	master := "of FailoverOptions.MasterName"
+	if e.master != "" {
+		master = errs.Quote(e.master)
+	}
+	if e.others != nil {
+		return fmt.Sprintf("no reachable sentinel knows the master %s; the others failed: %v", master, e.others)
+	}
+	return fmt.Sprintf("no sentinel knows the master %s: use a name that SENTINEL MASTERS lists", master)
+}
+
+// asUnknownMaster returns err as an unknownMasterError, or nil if it is another kind of error.
+func asUnknownMaster(err error) *unknownMasterError {
+	if unknown, ok := errors.AsType[*unknownMasterError](err); ok {
+		return unknown
+	}
+	if IsNil(err) || !errors.Is(err, redis.Nil) {
+		return nil
+	}
+	var perSentinel interface{ Unwrap() []error }
+	if !errors.As(err, &perSentinel) {
+		return &unknownMasterError{}
+	}
+	others := slices.DeleteFunc(slices.Clone(perSentinel.Unwrap()), IsNil)
+	return &unknownMasterError{others: errors.Join(others...)}
+}
+
+// MasterNameHook is a hook for a failover client. It adds the master's name to the error for a master
+// that no sentinel knows.
+type MasterNameHook string
+
+// DialHook implements redis.Hook.
+func (master MasterNameHook) DialHook(next redis.DialHook) redis.DialHook {
+	return func(ctx context.Context, network, addr string) (net.Conn, error) {
+		conn, err := next(ctx, network, addr)
+		if unknown := asUnknownMaster(err); unknown != nil {
+			return nil, &unknownMasterError{master: string(master), others: unknown.others}
+		}
+		return conn, err
+	}
+}
+
+// ProcessHook implements redis.Hook.
+func (MasterNameHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook { return next }
+
+// ProcessPipelineHook implements redis.Hook.
+func (MasterNameHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return next
+}

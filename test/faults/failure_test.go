@@ -1,0 +1,215 @@
+package faults
+
+import (
+	"context"
+	"errors"
+	"iter"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/relection"
+	"github.com/holdfast-go/holdfast/rlimiter"
+)
+
+// errOf returns the error of a call whose result doesn't matter.
+func errOf[T any](_ T, err error) error { return err }
+
+// firstErr returns the error of the first element of a sequence.
+func firstErr[T any](seq iter.Seq2[T, error]) error {
+	for _, err := range seq {
+		return err
+	}
+	return nil
+}
+
+// lockers returns one lock of each kind. No two share a key.
+func lockers(c *holdfast.Client, prefix string) map[string]holdfast.Locker {
+	return map[string]holdfast.Locker{
+		"plain":  c.Lock(prefix + "plain"),
+		"fair":   c.FairLock(prefix + "fair"),
+		"fenced": c.FencedLock(prefix + "fenced"),
+		"spin":   c.SpinLock(prefix+"spin", nil),
+		"read":   c.RWLock(prefix + "read").Read(),
+		"write":  c.RWLock(prefix + "write").Write(),
+		"multi":  c.MultiLock(c.Lock(prefix+"multi-1"), c.Lock(prefix+"multi-2")),
+	}
+}
+
+// callEverything makes the calls of every primitive that need Redis, and returns their errors.
+func callEverything(ctx context.Context, c *holdfast.Client) map[string]error {
+	semaphore, expirable, latch, limiter := c.Semaphore("s"), c.ExpirableSemaphore("e"), c.Latch("l"), c.RateLimiter("r")
+	election := c.Election("v")
+	got := map[string]error{
+		"Ping":                 c.Ping(ctx),
+		"Inspect":              errOf(c.Inspect(ctx, "x")),
+		"Locks":                firstErr(c.Locks(ctx, "*")),
+		"Watch":                firstErr(c.Watch(ctx, "x")),
+		"CurrentToken":         errOf(c.FencedLock("f").CurrentToken(ctx)),
+		"RaiseToken":           c.FencedLock("f").RaiseToken(ctx, 1),
+		"DeleteToken":          errOf(c.FencedLock("f").DeleteToken(ctx)),
+		"semaphore Acquire":    semaphore.Acquire(ctx, 1),
+		"semaphore TryAcquire": semaphore.TryAcquire(ctx, 1),
+		"semaphore Release":    semaphore.Release(ctx, 1),
+		"semaphore Available":  errOf(semaphore.Available(ctx)),
+		"semaphore Exists":     errOf(semaphore.Exists(ctx)),
+		"semaphore set":        errOf(semaphore.TrySetPermits(ctx, 1)),
+		"expirable TryAcquire": errOf(expirable.TryAcquire(ctx)),
+		"expirable Available":  errOf(expirable.Available(ctx)),
+		"latch Await":          latch.Await(ctx),
+		"latch Count":          errOf(latch.Count(ctx)),
+		"latch CountDown":      latch.CountDown(ctx),
+		"limiter TryAcquire":   limiter.TryAcquire(ctx, 1),
+		"limiter Available":    errOf(limiter.Available(ctx)),
+		"limiter Config":       errOf(limiter.Config(ctx)),
+		"election Leader":      errOf(election.Leader(ctx)),
+		"election Watch":       firstErr(election.Watch(ctx)),
+		"election Run":         election.Run(ctx, func(context.Context, relection.Term) error { return errors.New("elected") }),
+	}
+	for kind, l := range lockers(c, "") {
+		got[kind+" Lock"] = errOf(l.Lock(ctx))
+		got[kind+" TryLock"] = errOf(l.TryLock(ctx))
+		got[kind+" IsLocked"] = errOf(l.IsLocked(ctx))
+		got[kind+" TTL"] = errOf(l.TTL(ctx))
+		got[kind+" ForceUnlock"] = errOf(l.ForceUnlock(ctx))
+	}
+	return got
+}
+
+// If no sentinel knows the master, the connection error of go-redis wraps redis.Nil.
+func TestUnknownMasterIsAnErrorOfEveryCall(t *testing.T) {
+	t.Parallel()
+	sentinel := redistest.StartSentinel(t)
+	opened, err := holdfast.Open("redis+sentinel://" + sentinel.SentinelAddr() + "?master=mian")
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, opened.Close()) })
+	own := sentinel.Client(t, func(o *redis.FailoverOptions) { o.MasterName, o.DialerRetries = "mian", 1 })
+
+	for want, c := range map[string]*holdfast.Client{`"mian"`: opened, "MasterName": newClient(t, own)} {
+		ctx, cancel := context.WithTimeout(t.Context(), 6*prompt)
+		for call, err := range callEverything(ctx, c) {
+			require.ErrorIs(t, err, holdfast.ErrDenied, call)
+			require.ErrorContains(t, err, want, call)
+			require.NotErrorIs(t, err, redis.Nil, call)
+			require.NotErrorIs(t, err, holdfast.ErrUncertain, call)
+		}
+		cancel()
+	}
+}
+
+// The sentinel that is down may be the one that knows the master.
+func TestUnknownMasterIsRetriedWhileASentinelIsDown(t *testing.T) {
+	t.Parallel()
+	sentinel := redistest.StartSentinel(t)
+	port, err := redistest.FreePort()
+	require.NoError(t, err)
+	url := "redis+sentinel://" + sentinel.SentinelAddr() + ",127.0.0.1:" + strconv.Itoa(port) + "?master=mian&max_retries=-1"
+	c, err := holdfast.Open(url)
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, c.Close()) })
+
+	_, err = c.Lock("x").TryLock(t.Context())
+	require.ErrorIs(t, err, holdfast.ErrUnavailable)
+	require.ErrorContains(t, err, `"mian"`)
+}
+
+// One caller blocks, and the reply that it got before the server died says nothing to later callers.
+func TestOutageBehindAWaiterIsNotReportedAsBusy(t *testing.T) {
+	t.Parallel()
+	srv := redistest.Start(t)
+	ctx := t.Context()
+	c := newClient(t, srv.Client(t, func(o *redis.Options) { o.DialerRetries = 1 }))
+	semaphore, expirable, latch, limiter := c.Semaphore("s"), c.ExpirableSemaphore("e"), c.Latch("l"), c.RateLimiter("r")
+	require.NoError(t, errors.Join(
+		errOf(latch.TrySetCount(ctx, 1)),
+		limiter.SetRate(ctx, rlimiter.Overall, 1, time.Hour),
+		limiter.Acquire(ctx, 1),
+	))
+	tries := map[string]func(time.Duration) error{
+		"semaphore": func(d time.Duration) error { return semaphore.TryAcquire(ctx, 1, holdfast.Wait(d)) },
+		"expirable": func(d time.Duration) error { return errOf(expirable.TryAcquire(ctx, holdfast.Wait(d))) },
+		"latch":     func(d time.Duration) error { return latch.TryAwait(ctx, holdfast.Wait(d)) },
+		"limiter":   func(d time.Duration) error { return limiter.TryAcquire(ctx, 1, holdfast.Wait(d)) },
+	}
+	for kind, l := range lockers(newClient(t, srv.Client(t)), "") {
+		if kind != "read" {
+			require.NoError(t, errOf(l.Lock(ctx, holdfast.Lease(never))))
+			tries[kind] = func(d time.Duration) error { return errOf(lockers(c, "")[kind].TryLock(ctx, holdfast.Wait(d))) }
+		}
+	}
+	var waiters errgroup.Group
+	for kind, try := range tries {
+		waiters.Go(func() error { return try(never) })
+		eventually(t, kind+" is busy", func() bool { return errors.Is(try(50*time.Millisecond), holdfast.ErrNotAcquired) })
+	}
+
+	srv.Kill()
+	for kind, try := range tries {
+		err := try(50 * time.Millisecond)
+		require.ErrorIs(t, err, holdfast.ErrUnavailable, kind)
+		require.NotErrorIs(t, err, holdfast.ErrNotAcquired, kind)
+	}
+	require.NoError(t, c.Close())
+	require.ErrorIs(t, waiters.Wait(), holdfast.ErrClosed)
+}
+
+// A wait may time out just as the local holder releases.
+func TestShortWaitOnAHealthyServerIsNeverUnavailable(t *testing.T) {
+	c := connect(t)
+	ctx := t.Context()
+	semaphore := c.Semaphore(t.Name() + "semaphore")
+	require.NoError(t, errOf(semaphore.TrySetPermits(ctx, 1)))
+	work := func() { <-time.After(time.Millisecond) }
+	turns := map[string]func() error{"semaphore": func() error {
+		if err := semaphore.TryAcquire(ctx, 1, holdfast.Wait(time.Millisecond)); err != nil {
+			return err
+		}
+		work()
+		return semaphore.Release(ctx, 1)
+	}}
+	for kind, l := range lockers(c, t.Name()) {
+		turns[kind] = func() error {
+			return l.Do(ctx, func(context.Context) error { work(); return nil }, holdfast.Wait(time.Millisecond))
+		}
+	}
+	for kind, turn := range turns {
+		var callers errgroup.Group
+		for range 2 {
+			callers.Go(func() error {
+				for range 200 {
+					start := time.Now()
+					err := turn()
+					stalled := time.Since(start) > 200*time.Millisecond // the machine, so Redis was indeed unresponsive
+					if err != nil && !errors.Is(err, holdfast.ErrNotAcquired) && !stalled {
+						return err
+					}
+				}
+				return nil
+			})
+		}
+		require.NoError(t, callers.Wait(), kind)
+	}
+}
+
+// The release that cleans up after the first call is rejected, too.
+func TestMissingPermissionFailsEveryCall(t *testing.T) {
+	t.Parallel()
+	srv := redistest.Start(t)
+	require.NoError(t, srv.Client(t).Do(t.Context(), "acl", "setuser", "app", "on", ">secret", "~*", "&*", "+@all", "-time").Err())
+	c := newClient(t, srv.Client(t, func(o *redis.Options) { o.Username, o.Password = "app", "secret" }))
+	for kind, l := range lockers(c, "") {
+		for range 3 {
+			require.ErrorIs(t, errOf(l.TryLock(t.Context())), holdfast.ErrDenied, kind)
+			ctx, cancel := context.WithTimeout(t.Context(), prompt)
+			require.ErrorIs(t, errOf(l.Lock(ctx)), holdfast.ErrDenied, kind)
+			require.NoError(t, ctx.Err(), kind)
+			cancel()
+		}
+	}
+}
