@@ -97,14 +97,14 @@ func newClient(rdb, owned redis.UniversalClient, set settings) *Client {
 		sharded = nil
 	}
 	hub := pubsub.New(rdb, sharded, s.Tasks, s.Log)
-	s.Runner.Replicas, s.Runner.Reads, s.Runner.Recovered = set.replicas, set.connection().read, hub.Doubt
-	s.Numbered = numbered.New(numbered.Config{Runner: s.Runner, Tasks: s.Tasks, Timeout: s.Patience})
+	s.Runner.Replicas, s.Runner.ReadTimeout, s.Runner.Recovered = set.replicas, set.connection().read, hub.Doubt
+	s.Numbered = numbered.New(numbered.Config{Runner: s.Runner, Tasks: s.Tasks, Timeout: s.CommandTimeout})
 	closing := make(chan struct{})
 	subscribe := func(channel string) wait.Subscription { return hub.Subscribe(channel) }
-	s.Loop = &wait.Loop{Subscribe: subscribe, Poll: set.poll, Patience: s.Patience, Closed: closing}
+	s.Waits = &wait.Loop{Subscribe: subscribe, Poll: set.poll, CommandTimeout: s.CommandTimeout, Closed: closing}
 	cfg := watchdog.Config{Lease: s.Lease, Batch: set.batch, Renew: s.Renew, Server: s.Runner.Server, Tasks: s.Tasks, Log: s.Log}
 	if s.Observe != nil {
-		cfg.Observe = s.TellRenewal
+		cfg.Observe = s.EmitRenewal
 	}
 	s.Watchdog = watchdog.New(cfg)
 	return &Client{services: s, owned: owned, stopAcquiring: sync.OnceFunc(func() { close(closing) })}
@@ -190,7 +190,7 @@ func (c *Client) Election(name string) *relection.Election { return relection.Ne
 // comes before that is settled waits for it. The handle of a multi lock is taken up
 // member by member; if one of them is lost, the others are released.
 func (c *Client) Resume(ctx context.Context, handle string, opts ...rlock.Option) (*rlock.Hold, error) {
-	opts = hold.CallerAt(1).AddTo(opts)
+	opts = hold.CallSiteAt(1).AddTo(opts)
 	if err := checkContext(ctx, "Resume"); err != nil {
 		return nil, err
 	}
@@ -243,22 +243,22 @@ func (c *Client) Close() error {
 		if c.owned != nil {
 			// What is in flight may still undo itself. Then closing go-redis
 			// ends the reads that are stuck.
-			c.services.Tasks.WaitFor(lastWords - time.Since(began))
+			c.services.Tasks.WaitFor(closeGrace - time.Since(began))
 			c.closeErr = c.owned.Close()
 		}
-		if !c.services.Tasks.WaitFor(longestClose - time.Since(began)) {
+		if !c.services.Tasks.WaitFor(closeTimeout - time.Since(began)) {
 			c.services.Log.Warn("holdfast: closed while commands waited for an answer; they end with the ReadTimeout of the go-redis client")
 		}
-		c.services.Flush(time.Now().Add(max(longestClose-time.Since(began), minFlush)))
+		c.services.Flush(time.Now().Add(max(closeTimeout-time.Since(began), minFlush)))
 	})
 	return c.closeErr
 }
 
 const (
-	longestClose = 2 * time.Second
-	// lastWords is when Close closes connections of its own, whoever still waits for an
+	closeTimeout = 2 * time.Second
+	// closeGrace is when Close closes connections of its own, whoever still waits for an
 	// answer.
-	lastWords = 1500 * time.Millisecond
+	closeGrace = 1500 * time.Millisecond
 	// minFlush is how long Close waits for the logger and the observer after its own time is used up.
 	minFlush = 100 * time.Millisecond
 )

@@ -44,7 +44,7 @@ func GuardWith[Req, Resp any](lock func(Req) rlock.Locker, fn func(context.Conte
 		err = l.Do(ctx, func(ctx context.Context) (err error) {
 			resp, err = fn(ctx, req)
 			return err
-		}, hold.CallerAt(1).AddTo(opts)...)
+		}, hold.CallSiteAt(1).AddTo(opts)...)
 		return resp, err
 	}
 }

@@ -89,11 +89,11 @@ const shortestRead = 500 * time.Millisecond
 
 // connection is what suits a client with these settings.
 func (s *settings) connection() connection {
-	read := max(s.Patience/2, shortestRead)
+	read := max(s.CommandTimeout/2, shortestRead)
 	if s.replicas.N > 0 { // their answer may take as long
 		read = max(read, s.replicas.Timeout+shortestRead)
 	}
-	return connection{s.Patience, read, s.label}
+	return connection{s.CommandTimeout, read, s.label}
 }
 
 // dial is Dial with other defaults.

@@ -47,11 +47,11 @@ type settings struct {
 // collect applies opts to the defaults.
 func collect(opts []Option) (settings, error) {
 	s := settings{batch: 100, poll: 5 * time.Second, label: defaultLabel, Services: &hold.Services{
-		Lease:       30 * time.Second,
-		FairTimeout: 5 * time.Minute,
-		Patience:    3 * time.Second,
-		MapName:     func(name string) string { return name },
-		Log:         slog.New(slog.DiscardHandler),
+		Lease:          30 * time.Second,
+		FairTimeout:    5 * time.Minute,
+		CommandTimeout: 3 * time.Second,
+		MapName:        func(name string) string { return name },
+		Log:            slog.New(slog.DiscardHandler),
 	}}
 	for _, set := range opts {
 		if set == nil {
@@ -105,7 +105,7 @@ func WithCommandTimeout(d time.Duration) Option {
 	if d < time.Millisecond || d > time.Minute {
 		return refuse("WithCommandTimeout(%v): choose from 1ms to 1m", d)
 	}
-	return accept(func(s *settings) { s.Patience = d })
+	return accept(func(s *settings) { s.CommandTimeout = d })
 }
 
 // WithPollFallback sets after how long a waiter that hears nothing asks Redis
@@ -169,8 +169,8 @@ func (s *settings) checkReplicas(rdb redis.UniversalClient) error {
 	switch r := s.replicas; { // without replicas the timeout is zero
 	case r.Timeout > s.Lease/3:
 		return errs.Invalid("WithReplicas(%d, %v): more than a third of the lease of %v leaves no time to renew it: choose a shorter timeout, or a longer lease with WithLease", r.N, r.Timeout, s.Lease)
-	case r.Timeout > s.Patience:
-		return errs.Invalid("WithReplicas(%d, %v): a call without an answer ends after %v: choose a shorter timeout, or a longer one with WithCommandTimeout", r.N, r.Timeout, s.Patience)
+	case r.Timeout > s.CommandTimeout:
+		return errs.Invalid("WithReplicas(%d, %v): a call without an answer ends after %v: choose a shorter timeout, or a longer one with WithCommandTimeout", r.N, r.Timeout, s.CommandTimeout)
 	case read > 0 && r.Timeout >= read:
 		return errs.Invalid("WithReplicas(%d, %v): the go-redis client stops reading after %v: choose a shorter timeout, or raise its ReadTimeout", r.N, r.Timeout, read)
 	}

@@ -160,7 +160,7 @@ func (w *walk) show(key string, reply script.Reply) error {
 		reply = w.Send(w.ctx, call(key))
 	}
 	if reply.Err != nil {
-		if !script.Company(reply.Err) {
+		if !script.MayBeKeySpecific(reply.Err) {
 			return reply.Err
 		}
 		err := fmt.Errorf("holdfast: inspect %s: %w", errs.Quote(name), reply.Err)

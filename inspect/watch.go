@@ -30,7 +30,7 @@ func Watch(ctx context.Context, s *hold.Services, name string) iter.Seq2[Info, e
 			yield(Info{}, err)
 			return
 		}
-		news, next := s.Loop.Listen(channels(key)...), &head{}
+		news, next := s.Waits.Listen(channels(key)...), &head{}
 		defer news.Close()
 		tick := time.NewTicker(watchEvery)
 		defer tick.Stop()
@@ -58,7 +58,7 @@ func Watch(ctx context.Context, s *hold.Services, name string) iter.Seq2[Info, e
 			select {
 			case <-news.Wake:
 			case <-tick.C:
-			case <-s.Loop.Closed:
+			case <-s.Waits.Closed:
 				yield(Info{}, fmt.Errorf("%w: watching %s", errs.ErrClosed, errs.Quote(name)))
 				return
 			case <-ctx.Done():

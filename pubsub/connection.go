@@ -39,13 +39,13 @@ var (
 
 // connection is what a link knows of its present connection, and forgets with it.
 type connection struct {
-	begun    time.Time
-	lastRead time.Time
-	deadAt   time.Time // unless something is read before
-	pinged   bool      // since lastRead
-	doubted  bool      // since lastRead
-	moved    bool      // it is to be made anew
-	sound    bool      // something was confirmed on it
+	begun      time.Time
+	lastRead   time.Time
+	deadAt     time.Time // unless something is read before
+	pinged     bool      // since lastRead
+	needsProbe bool      // since lastRead
+	moved      bool      // it is to be made anew
+	sound      bool      // something was confirmed on it
 
 	// The commands in flight all have the same verb.
 	verb        string
@@ -57,7 +57,7 @@ type connection struct {
 // heard notes a sign of life.
 func (c *connection) heard(now time.Time) {
 	c.lastRead, c.deadAt = now, now.Add(2*pingAfter)
-	c.pinged, c.doubted = false, false
+	c.pinged, c.needsProbe = false, false
 }
 
 // next decides what to send now: commands with one verb, which are then in flight
@@ -76,7 +76,7 @@ func (l *link) next(now time.Time) (verb string, commands [][]string, sleep time
 
 	c := l.conn
 	// The time counts from here, not from the doubt: a busy machine may be late.
-	if proofBy := now.Add(proofWithin); c.doubted && proofBy.Before(c.deadAt) {
+	if proofBy := now.Add(proofWithin); c.needsProbe && proofBy.Before(c.deadAt) {
 		c.deadAt = proofBy
 	}
 	switch {
@@ -84,7 +84,7 @@ func (l *link) next(now time.Time) (verb string, commands [][]string, sleep time
 		return "", nil, 0, errMoved
 	case due(c.deadAt), len(c.pending) > 0 && due(c.pendingFrom.Add(2*pingAfter)):
 		return "", nil, 0, errDead
-	case !c.pinged && (c.doubted || due(c.lastRead.Add(pingAfter))):
+	case !c.pinged && (c.needsProbe || due(c.lastRead.Add(pingAfter))):
 		c.pinged = true
 		return "ping", [][]string{nil}, 0, nil // the rest doesn't wait for the pong
 	case len(c.pending) > 0:
@@ -96,10 +96,10 @@ func (l *link) next(now time.Time) (verb string, commands [][]string, sleep time
 		return "", nil, 0, errIdle
 	}
 	var wanted, unused []*topic
-	for _, t := range l.open {
+	for _, t := range l.unsettled {
 		switch {
 		case t.confirmed && len(t.subs) > 0:
-			delete(l.open, t.channel)
+			delete(l.unsettled, t.channel)
 		case t.confirmed && due(t.idleSince.Add(linger)):
 			unused = append(unused, t)
 		case !t.confirmed && due(t.refusedUntil):
@@ -157,7 +157,7 @@ func (l *link) receive(msg any, refusal error) (refused string) {
 	defer l.hub.mu.Unlock()
 	l.conn.heard(time.Now())
 	if refusal != nil {
-		return l.refusedLocked(script.Temporary(script.Explain(refusal)))
+		return l.refusedLocked(script.Temporary(script.WrapError(refusal)))
 	}
 	switch m := msg.(type) {
 	case *redis.Subscription:

@@ -30,7 +30,7 @@ func (h *Hub) Doubt(moved bool) {
 			renew = l.sharded() && l.hasOtherMaster(addr)
 		}
 		h.mu.Lock()
-		l.doubtLocked(renew)
+		l.requestProbeLocked(renew)
 		h.mu.Unlock()
 	}
 }
@@ -51,10 +51,10 @@ func (l *link) hasOtherMaster(addr string) bool {
 	return err == nil && node.Options().Addr != addr
 }
 
-// doubtLocked has the connection prove that it is alive; moved has it made anew, too.
-func (l *link) doubtLocked(moved bool) {
+// requestProbeLocked has the connection prove that it is alive; moved has it made anew, too.
+func (l *link) requestProbeLocked(moved bool) {
 	if c := l.conn; c != nil {
-		c.doubted, c.moved = true, c.moved || moved
+		c.needsProbe, c.moved = true, c.moved || moved
 		task.Wake(l.kick)
 	}
 }
@@ -75,8 +75,8 @@ func (h *Hub) failover() bool {
 
 var errNowhere = errors.New("CLIENT INFO tells no laddr")
 
-// serving is the server that commands go to, as it calls itself.
-func (h *Hub) serving(ctx context.Context) (addr string, err error) {
+// masterAddr is the server that commands go to, as it calls itself.
+func (h *Hub) masterAddr(ctx context.Context) (addr string, err error) {
 	info, err := h.rdb.Do(ctx, "client", "info").Text()
 	if err != nil {
 		return "", err
@@ -89,11 +89,11 @@ func (h *Hub) serving(ctx context.Context) (addr string, err error) {
 	return "", errNowhere // before Redis 6.2
 }
 
-// follow looks until the link has no connection any more, or the server doesn't tell.
+// watchMaster looks until the link has no connection any more, or the server doesn't tell.
 // There is one at a time: a look may take as long as a read, and longer than sessions.
-func (l *link) follow() {
+func (l *link) watchMaster() {
 	ctx := l.hub.tasks.Context()
-	for tick := time.Tick(lookEvery); l.look(ctx); {
+	for tick := time.Tick(lookEvery); l.checkMaster(ctx); {
 		select {
 		case <-tick:
 		case <-ctx.Done():
@@ -102,10 +102,10 @@ func (l *link) follow() {
 	}
 }
 
-// look asks where commands go if that isn't known yet, or if somebody waits for a message and
+// checkMaster asks where commands go if that isn't known yet, or if somebody waits for a message and
 // none has come for a while. It reports whether to go on. If not, it has cleared following
 // in the same moment, so the next connection starts another follow.
-func (l *link) look(ctx context.Context) bool {
+func (l *link) checkMaster(ctx context.Context) bool {
 	l.hub.mu.Lock()
 	connected := l.conn != nil
 	due := connected && (l.server == "" || len(l.topics) > 0 && time.Since(l.conn.lastRead) >= lookEvery)
@@ -114,14 +114,14 @@ func (l *link) look(ctx context.Context) bool {
 	if !due {
 		return connected
 	}
-	at, err := l.serving(ctx)
+	at, err := l.masterAddr(ctx)
 	l.hub.mu.Lock()
 	defer l.hub.mu.Unlock()
 	isReply := script.IsReply(err)
 	switch {
 	case err == nil:
 		if l.server != "" && l.server != at {
-			l.doubtLocked(true)
+			l.requestProbeLocked(true)
 		}
 		l.server = at
 	case errors.Is(err, errNowhere), isReply && !redis.IsLoadingError(err) && !redis.HasErrorPrefix(err, "BUSY"):

@@ -62,7 +62,7 @@ func New(rdb redis.UniversalClient, sharded func(context.Context) (bool, error),
 func (h *Hub) usePlainLocked() {
 	h.plain = h.linkLocked("plain", plainVerbs)
 	if h.failover() {
-		h.plain.serving = h.serving
+		h.plain.masterAddr = h.masterAddr
 	}
 }
 

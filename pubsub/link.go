@@ -37,7 +37,7 @@ var send = map[string]func(*redis.PubSub, context.Context, ...string) error{
 // it, so that go-redis doesn't connect and subscribe again by itself: a new connection is
 // ours to make, since it has to wake everybody, and while go-redis makes one neither read
 // nor Close gets any further.
-var over = task.Ended
+var over = task.CanceledContext
 
 // link keeps its channels subscribed, on one connection after the other. One goroutine,
 // run, writes to the connection; a second one, read, receives, and blocks on nothing else.
@@ -52,24 +52,24 @@ type link struct {
 	conn    *connection           // nil between two sessions
 	running bool
 	topics  map[string]*topic
-	// open has every topic that is unconfirmed or without a waiter; next takes the others
+	// unsettled has every topic that is unconfirmed or without a waiter; next takes the others
 	// out. So what is confirmed and in use, which may be many thousands, is not looked at.
-	open     map[string]*topic
-	lastDrop time.Time // when a topic was last taken from the link
+	unsettled map[string]*topic
+	lastDrop  time.Time // when a topic was last taken from the link
 
-	// serving returns the server that commands go to; nil if that can't change
+	// masterAddr returns the server that commands go to; nil if that can't change
 	// without a connection that breaks. See follow.
-	serving   func(context.Context) (string, error)
-	server    string // what serving returned last
-	following bool   // follow is running
+	masterAddr func(context.Context) (string, error)
+	server     string // what serving returned last
+	following  bool   // follow is running
 }
 
 // linkLocked returns the link of that name, and makes it if there is none.
 func (h *Hub) linkLocked(name string, v verbs) *link {
 	l := h.links[name]
 	if l == nil {
-		l = &link{hub: h, verbs: v, node: h.rdb, kick: make(chan struct{}, 1), topics: map[string]*topic{}, open: map[string]*topic{}}
-		l.run = l.keep
+		l = &link{hub: h, verbs: v, node: h.rdb, kick: make(chan struct{}, 1), topics: map[string]*topic{}, unsettled: map[string]*topic{}}
+		l.run = l.reconnectLoop
 		h.links[name] = l
 	}
 	return l
@@ -92,7 +92,7 @@ func (l *link) takeLocked(t *topic) {
 
 // noteLocked has run look at a topic.
 func (l *link) noteLocked(t *topic) {
-	l.open[t.channel] = t
+	l.unsettled[t.channel] = t
 	task.Wake(l.kick)
 }
 
@@ -109,22 +109,22 @@ func (l *link) retryLocked(t *topic) {
 // dropLocked takes a topic from this link.
 func (l *link) dropLocked(t *topic) {
 	delete(l.topics, t.channel)
-	delete(l.open, t.channel)
+	delete(l.unsettled, t.channel)
 	l.lastDrop = time.Now()
 }
 
 // dropUnusedLocked forgets the channels that nobody waits on and that no
 // connection carries. No SUBSCRIBE may be in flight.
 func (l *link) dropUnusedLocked() {
-	for _, t := range l.open {
+	for _, t := range l.unsettled {
 		if len(t.subs) == 0 && !t.confirmed {
 			l.dropLocked(t)
 		}
 	}
 }
 
-// keep keeps a connection as long as there are channels.
-func (l *link) keep() {
+// reconnectLoop keeps a connection as long as there are channels.
+func (l *link) reconnectLoop() {
 	pause := minReconnect
 	for l.awaitTopics() {
 		err := l.session()
@@ -221,8 +221,8 @@ func (l *link) begin() redis.UniversalClient {
 	defer l.hub.mu.Unlock()
 	l.conn = &connection{begun: time.Now(), pending: make(map[string]bool)}
 	l.conn.heard(l.conn.begun)
-	if l.serving != nil && !l.following {
-		l.following = l.hub.tasks.Go(l.follow)
+	if l.masterAddr != nil && !l.following {
+		l.following = l.hub.tasks.Go(l.watchMaster)
 	}
 	return l.node
 }

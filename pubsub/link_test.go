@@ -426,7 +426,7 @@ func TestLinkFollowsTheMaster(t *testing.T) {
 func TestQuietLinkLooksWhereCommandsGo(t *testing.T) {
 	b := newBench(t, server, nil)
 	looks := make(chan string)
-	b.plain.serving = func(ctx context.Context) (string, error) {
+	b.plain.masterAddr = func(ctx context.Context) (string, error) {
 		select {
 		case at := <-looks:
 			return at, nil
@@ -452,19 +452,19 @@ func TestQuietLinkLooksWhereCommandsGo(t *testing.T) {
 // down in its log.
 func TestLinkThatMayNotLook(t *testing.T) {
 	b := newBench(t, server, nil)
-	b.plain.serving = b.serving
+	b.plain.masterAddr = b.masterAddr
 	require.False(t, b.failover())
-	at, err := b.serving(t.Context())
+	at, err := b.masterAddr(t.Context())
 	require.NoError(t, err)
 	require.Equal(t, server.Addr(), at)
 
 	denied := newBench(t, server, nil, user(t, server.Client(t), "allchannels", "-client|info"))
-	_, err = denied.serving(t.Context())
+	_, err = denied.masterAddr(t.Context())
 	require.True(t, redis.HasErrorPrefix(err, "NOPERM"), "%v", err)
 	asked := make(chan struct{}, 10)
-	denied.plain.serving = func(ctx context.Context) (string, error) {
+	denied.plain.masterAddr = func(ctx context.Context) (string, error) {
 		asked <- struct{}{}
-		return denied.serving(ctx)
+		return denied.masterAddr(ctx)
 	}
 	denied.ready(denied.channel(1))
 	<-time.After(3 * lookEvery)

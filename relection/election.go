@@ -40,7 +40,7 @@ type Election struct{ lock *lock.Lock }
 func termKind(s *hold.Services) *lock.Kind {
 	fenced := rlock.FencedKind(s)
 	k := *fenced
-	k.ReleasesItself = true
+	k.HolderReleases = true
 	shared, _ := termKinds.LoadOrStore(fenced, &k)
 	return shared.(*lock.Kind)
 }
@@ -56,11 +56,11 @@ func New(s *hold.Services, name string) *Election {
 // Name is the name that the election was made with.
 func (e *Election) Name() string { return e.lock.Name() }
 
-// stepAside is how long a leader that has stepped down lets others go first.
-const stepAside = 250 * time.Millisecond
+// yieldTime is how long a leader that has stepped down lets others go first.
+const yieldTime = 250 * time.Millisecond
 
-// lastWord is how long a leader stays at most to proclaim a term that is over already.
-const lastWord = 500 * time.Millisecond
+// proclaimGrace is how long a leader stays at most to proclaim a term that is over already.
+const proclaimGrace = 500 * time.Millisecond
 
 // Run runs for the election again and again, until ctx ends: it waits until it is elected, calls
 // lead, and steps down when lead has returned. The context that lead gets ends with ctx, and
@@ -83,14 +83,14 @@ func (e *Election) Run(ctx context.Context, lead func(ctx context.Context, t Ter
 	if lead == nil {
 		return errs.Invalid("run for %s: the function is nil", errs.Quote(e.Name()))
 	}
-	if err := e.lock.Check(ctx, "run for"); err != nil {
+	if err := e.lock.ValidateOpen(ctx, "run for"); err != nil {
 		return err
 	}
 	for {
-		h, err := e.lock.Acquire(owner.WithInner(ctx, owner.MintHidden()), nil, true, hold.Handle{}, hold.CallerAt(1)) // each Run is a candidate of its own
+		h, err := e.lock.Acquire(owner.WithInner(ctx, owner.NewInternal()), nil, true, hold.Handle{}, hold.CallSiteAt(1)) // each Run is a candidate of its own
 		switch {
 		case errors.Is(err, errs.ErrNotReplicated): // that ends by itself
-			e.lock.Log.Warn("holdfast: a term could not begin, running again", "name", e.Name(), "cause", err)
+			e.lock.Svc.Log.Warn("holdfast: a term could not begin, running again", "name", e.Name(), "cause", err)
 		case err != nil:
 			return err
 		default:
@@ -99,12 +99,12 @@ func (e *Election) Run(ctx context.Context, lead func(ctx context.Context, t Ter
 				return errors.Join(fmt.Errorf("%w: running for %s", errs.ErrClosed, errs.Quote(e.Name())), err)
 			}
 			if ended != nil {
-				e.lock.Log.Warn("holdfast: a term ended early, running again", "name", e.Name(), "cause", ended, "returned", err)
+				e.lock.Svc.Log.Warn("holdfast: a term ended early, running again", "name", e.Name(), "cause", ended, "returned", err)
 			} else if err != nil && (ctx.Err() == nil || !errors.Is(err, ctx.Err())) {
 				return err
 			}
 		}
-		if !task.Sleep(stepAside, ctx.Done()) {
+		if !task.Sleep(yieldTime, ctx.Done()) {
 			return fmt.Errorf("holdfast: running for %s: %w", errs.Quote(e.Name()), script.ContextError(ctx))
 		}
 	}
@@ -120,8 +120,8 @@ func (e *Election) term(ctx context.Context, h hold.Impl, lead func(context.Cont
 		if why := context.Cause(h.Context()); errors.Is(why, errs.ErrLost) || errors.Is(why, errs.ErrClosed) {
 			ended = why
 		}
-		timer := time.AfterFunc(lastWord, giveUp)
-		waitCtx, stop := e.lock.Runner.WithGrace(ctx)
+		timer := time.AfterFunc(proclaimGrace, giveUp)
+		waitCtx, stop := e.lock.Svc.Runner.WithGrace(ctx)
 		defer stop()
 		defer context.AfterFunc(waitCtx, giveUp)()
 		t.saying.Wait()
@@ -129,12 +129,12 @@ func (e *Election) term(ctx context.Context, h hold.Impl, lead func(context.Cont
 		if uerr := h.Unlock(ctx); errors.Is(uerr, errs.ErrLost) {
 			ended = cmp.Or(ended, uerr)
 		} else if uerr != nil && !errors.Is(uerr, errs.ErrNotHeld) {
-			e.lock.Log.Warn("holdfast: stepping down has no answer: the next leader may have to wait for the lease", "name", e.Name(), "cause", uerr)
+			e.lock.Svc.Log.Warn("holdfast: stepping down has no answer: the next leader may have to wait for the lease", "name", e.Name(), "cause", uerr)
 		}
 	}()
 	t.saying.Go(func() { // for those who watch; if it fails they learn it at their next look
 		if err := t.proclaim(begins, 1, ""); err != nil {
-			e.lock.Log.Debug("holdfast: a new term could not be proclaimed", "name", e.Name(), "cause", err)
+			e.lock.Svc.Log.Debug("holdfast: a new term could not be proclaimed", "name", e.Name(), "cause", err)
 		}
 	})
 	return nil, lead(h.Context(), Term{t})
@@ -142,7 +142,7 @@ func (e *Election) term(ctx context.Context, h hold.Impl, lead func(context.Cont
 
 // IsLeader returns nil if this client leads now, else ErrNotLeader. It asks nobody.
 func (e *Election) IsLeader(context.Context) error {
-	if !e.lock.IsOurs() {
+	if !e.lock.HeldLocally() {
 		return fmt.Errorf("%w: %s", errs.ErrNotLeader, errs.Quote(e.Name()))
 	}
 	return nil
@@ -181,11 +181,11 @@ func (t Term) Proclaim(ctx context.Context, value string) error {
 
 func (t *term) proclaim(ctx context.Context, step int64, value string) error {
 	e := t.election
-	said, err := e.lock.Change(ctx, "proclaim a value for", func(key string, until int64) script.Call {
+	said, err := e.lock.Mutate(ctx, "proclaim a value for", func(key string, until int64) script.Call {
 		return script.NewCall(proclaimScript, []string{key, e.news()}, until, t.hold.Owner(), t.hold.Token(), step, value, e.news())
 	})
 	if err == nil && !said {
-		e.lock.Lose([]string{t.hold.Owner()}, "was gone at a proclamation")
+		e.lock.MarkLost([]string{t.hold.Owner()}, "was gone at a proclamation")
 		return &errs.NotHeldError{Name: e.Name(), Reason: errs.Lost}
 	}
 	return err
@@ -236,7 +236,7 @@ func (e *Election) Watch(ctx context.Context) iter.Seq2[Leader, error] {
 			yield(Leader{}, hold.ErrNilContext("watch", e.Name()))
 			return
 		}
-		news := e.lock.Loop.Listen(e.news(), keys.Prefixed("redisson_lock__channel", e.lock.RedisKey()))
+		news := e.lock.Svc.Waits.Listen(e.news(), keys.Prefixed("redisson_lock__channel", e.lock.RedisKey()))
 		defer news.Close()
 		v, silent := view{election: e}, false
 		for {
@@ -258,9 +258,9 @@ func (e *Election) Watch(ctx context.Context) iter.Seq2[Leader, error] {
 			}
 			select {
 			case <-news.Wake:
-			case <-time.After(min(left+time.Millisecond, e.lock.Loop.Poll)):
+			case <-time.After(min(left+time.Millisecond, e.lock.Svc.Waits.Poll)):
 			case <-ctx.Done(): // look says so
-			case <-e.lock.Loop.Closed:
+			case <-e.lock.Svc.Waits.Closed:
 				yield(Leader{}, fmt.Errorf("%w: watching %s", errs.ErrClosed, errs.Quote(e.Name())))
 				return
 			}
@@ -286,9 +286,9 @@ func (v *view) look(ctx context.Context) (states []Leader, left time.Duration, e
 	e := v.election
 	names := []string{e.lock.RedisKey(), e.news(), keys.Prefixed("redisson_lock_token", e.lock.RedisKey())}
 	call := script.NewCall(leaderScript, names, v.known.holder, cmp.Or(v.known.token, "0"), cmp.Or(v.known.step, "0"))
-	reply, err := e.lock.Look(ctx, "look at the leader of", time.Now().Add(e.lock.Patience), call)
+	reply, err := e.lock.ReadScript(ctx, "look at the leader of", time.Now().Add(e.lock.Svc.CommandTimeout), call)
 	if err != nil {
-		return nil, e.lock.Loop.Poll, err
+		return nil, e.lock.Svc.Waits.Poll, err
 	}
 	said, _ := reply.Val.([]any)
 	text := make([]string, len(said))
@@ -324,7 +324,7 @@ func (v *view) look(ctx context.Context) (states []Leader, left time.Duration, e
 	}
 	tell(holder, now)
 	if ms < 0 { // nobody leads, or without an end
-		return states, e.lock.Loop.Poll, nil
+		return states, e.lock.Svc.Waits.Poll, nil
 	}
 	return states, time.Duration(ms) * time.Millisecond, nil
 }

@@ -38,9 +38,9 @@ func NewLatch(s *hold.Services, name string) *Latch {
 	o := object.New(s, name)
 	key := o.RedisKey()
 	l := &Latch{o: o, channel: "redisson_countdownlatch__channel__{" + key + "}", opened: keys.Private(key, "opened")}
-	o.Operates(latchScript, "a string that is no count", l.opened)
+	o.SetOperations(latchScript, "a string that is no count", l.opened)
 	if s.Runner.MayShard && strings.Contains(key, "{") {
-		o.Refuse(errs.Invalid("name %s: on a cluster a latch's name can't have braces: its channel, %s, falls into another slot than its key; use a name without them", errs.Quote(name), errs.Quote(l.channel)))
+		o.SetInvalid(errs.Invalid("name %s: on a cluster a latch's name can't have braces: its channel, %s, falls into another slot than its key; use a name without them", errs.Quote(name), errs.Quote(l.channel)))
 	}
 	return l
 }
@@ -75,7 +75,7 @@ func (l *Latch) TrySetCount(ctx context.Context, n int64) (bool, error) {
 	if n < 0 || n > maxCount {
 		return false, l.o.Invalid(what, "%d is not between 0 and 2^53", n)
 	}
-	return l.change(ctx, what, numbered.Operation{Do: "set", Args: []any{n, l.channel}}, doneMute)
+	return l.change(ctx, what, numbered.Operation{Verb: "set", Args: []any{n, l.channel}}, doneMute)
 }
 
 // CountDown takes one off the count, and at zero lets all waiters go. An open
@@ -84,7 +84,7 @@ func (l *Latch) TrySetCount(ctx context.Context, n int64) (bool, error) {
 // Errors: ErrUncertain if no answer came, or ctx ended before it: it goes on in the
 // background until it has counted or the client is closed; ErrInvalid if the name is bad or holds something else; ErrDenied; ErrClosed.
 func (l *Latch) CountDown(ctx context.Context) error {
-	_, err := l.change(ctx, "count down latch", numbered.Operation{Do: "countdown", Args: []any{l.channel}, Leaving: numbered.Delivered}, countedMute)
+	_, err := l.change(ctx, "count down latch", numbered.Operation{Verb: "countdown", Args: []any{l.channel}, OnCancel: numbered.Deliver}, countedMute)
 	return err
 }
 
@@ -93,15 +93,15 @@ func (l *Latch) CountDown(ctx context.Context) error {
 // Java are not: Redisson takes the notification for that of a new count, and looks
 // only at the next one.) Errors: as TrySetCount.
 func (l *Latch) Delete(ctx context.Context) (bool, error) {
-	return l.change(ctx, "delete latch", numbered.Operation{Do: "delete", Args: []any{l.channel}}, doneMute)
+	return l.change(ctx, "delete latch", numbered.Operation{Verb: "delete", Args: []any{l.channel}}, doneMute)
 }
 
 // change has an operation done, and reports whether it changed anything. mute is its answer
 // if nobody could be told.
 func (l *Latch) change(ctx context.Context, what string, op numbered.Operation, mute int64) (bool, error) {
-	reply, err := l.o.Do(ctx, what, op)
+	reply, err := l.o.Mutate(ctx, what, op)
 	if reply.N == mute {
-		l.o.Muted(l.o.RedisKey())
+		l.o.Svc.WarnPublishDenied(l.o.RedisKey())
 	}
 	return reply.N != 0, err
 }
@@ -122,7 +122,7 @@ func (l *Latch) Count(ctx context.Context) (int64, error) {
 // count; and when the latch is deleted. Errors: the context's, with what Redis said last; ErrInvalid
 // if the name is bad or holds something else; ErrDenied; ErrClosed.
 func (l *Latch) Await(ctx context.Context) error {
-	return l.await(ctx, wait.Spec{Forever: true})
+	return l.await(ctx, wait.Spec{Blocking: true})
 }
 
 // TryAwait looks once whether the latch is open, or waits for as long as
@@ -130,7 +130,7 @@ func (l *Latch) Await(ctx context.Context) error {
 // ErrUnavailable if Redis gave no answer within the time to wait, or within the
 // command timeout without one; ErrInvalid for other options than Wait.
 func (l *Latch) TryAwait(ctx context.Context, opts ...Option) error {
-	set, err := hold.CollectFor("await latch", l.o.Name(), opts, false)
+	set, err := hold.ParseNonLockOptions("await latch", l.o.Name(), opts, false)
 	if err != nil {
 		return err
 	}
@@ -146,12 +146,12 @@ func (l *Latch) await(ctx context.Context, spec wait.Spec) error {
 	var seen []any // what the first look found
 	spec.Channel = l.channel
 	spec.Try = func(ctx context.Context, until time.Time) (wait.Outcome, error) {
-		reply, err := l.o.Look(ctx, what, cmp.Or(until, time.Now().Add(l.o.Patience)), l.look(seen...))
+		reply, err := l.o.ReadScript(ctx, what, cmp.Or(until, time.Now().Add(l.o.Svc.CommandTimeout)), l.look(seen...))
 		switch {
 		case err != nil:
 			return wait.Outcome{}, err
 		case reply.Int() == noCountSeen:
-			return wait.Outcome{}, l.o.NotOurs(ctx)
+			return wait.Outcome{}, l.o.BadValueError(ctx)
 		case seen == nil:
 			seen = []any{reply.Int() - closed}
 		}
@@ -162,6 +162,6 @@ func (l *Latch) await(ctx context.Context, spec wait.Spec) error {
 
 // look makes the call of await.lua. seen is empty at the first look.
 func (l *Latch) look(seen ...any) script.Call {
-	life := max(2*time.Minute, 3*l.o.Loop.Poll) // of the key opened: longer than waiters sleep
+	life := max(2*time.Minute, 3*l.o.Svc.Waits.Poll) // of the key opened: longer than waiters sleep
 	return script.NewCall(awaitScript, []string{l.o.RedisKey(), l.opened}, append([]any{life.Milliseconds()}, seen...)...)
 }

@@ -30,7 +30,7 @@ func newBench(t *testing.T, name string) *bench {
 	b.Latch = NewLatch(&hold.Services{
 		Runner:   runner,
 		Numbered: numbered.New(numbered.Config{Runner: runner}),
-		Loop:     &wait.Loop{},
+		Waits:    &wait.Loop{},
 		MapName:  func(n string) string { return n },
 	}, name)
 	require.NoError(t, b.rdb.Del(t.Context(), name, name+":record", b.opened).Err())
@@ -39,25 +39,25 @@ func newBench(t *testing.T, name string) *bench {
 }
 
 func (b *bench) set(n int64) numbered.Operation {
-	return numbered.Operation{Do: "set", Args: []any{n, b.channel}}
+	return numbered.Operation{Verb: "set", Args: []any{n, b.channel}}
 }
 
 func (b *bench) countDown() numbered.Operation {
-	return numbered.Operation{Do: "countdown", Args: []any{b.channel}}
+	return numbered.Operation{Verb: "countdown", Args: []any{b.channel}}
 }
 
 func (b *bench) remove() numbered.Operation {
-	return numbered.Operation{Do: "delete", Args: []any{b.channel}}
+	return numbered.Operation{Verb: "delete", Args: []any{b.channel}}
 }
 
 func (b *bench) run(s numbered.Operation) string {
 	b.t.Helper()
-	return b.Run(s.Do, s.Args...)
+	return b.Run(s.Verb, s.Args...)
 }
 
 func (b *bench) ask(seen ...any) int64 {
 	b.t.Helper()
-	reply := b.o.Runner.Once(b.t.Context(), b.look(seen...))
+	reply := b.o.Svc.Runner.Once(b.t.Context(), b.look(seen...))
 	require.NoError(b.t, reply.Err)
 	return reply.Int()
 }

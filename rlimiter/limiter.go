@@ -68,7 +68,7 @@ func NewLimiter(s *hold.Services, name string, opts ...LimiterOption) *Limiter {
 		keys.Suffixed(key, "value"), keys.Suffixed(key, "permits"),
 		keys.Suffixed(key, "value"+own), keys.Suffixed(key, "permits"+own), keys.Private(key, "rate"+own),
 	}}
-	o.Operates(limiterScript, "a hash that is no rate limiter", l.window...)
+	o.SetOperations(limiterScript, "a hash that is no rate limiter", l.window...)
 	return hold.Apply(l, opts)
 }
 
@@ -98,7 +98,7 @@ const acquiring = "acquire permits of limiter"
 // something else; ErrDenied; ErrClosed. After an error nothing is taken: what may have
 // been granted meanwhile is released in the background.
 func (l *Limiter) Acquire(ctx context.Context, n int64) error {
-	return l.acquire(ctx, n, wait.Spec{Forever: true})
+	return l.acquire(ctx, n, wait.Spec{Blocking: true})
 }
 
 // TryAcquire asks once for n permits, or for as long as Wait(d) says. If they can't
@@ -109,7 +109,7 @@ func (l *Limiter) Acquire(ctx context.Context, n int64) error {
 // no answer within the time to wait, or within the command timeout without one;
 // ErrInvalid for other options than Wait.
 func (l *Limiter) TryAcquire(ctx context.Context, n int64, opts ...Option) error {
-	set, err := hold.CollectFor(acquiring, l.Name(), opts, false)
+	set, err := hold.ParseNonLockOptions(acquiring, l.Name(), opts, false)
 	if err != nil {
 		return err
 	}
@@ -130,23 +130,23 @@ const (
 var errUncounted = errors.New("the window isn't counted yet")
 
 func (l *Limiter) acquire(ctx context.Context, n int64, spec wait.Spec) error {
-	if err := cmp.Or(l.err, l.checkPermits(acquiring, n), l.o.Check(ctx, acquiring)); err != nil {
+	if err := cmp.Or(l.err, l.checkPermits(acquiring, n), l.o.ValidateOpen(ctx, acquiring)); err != nil {
 		return err
 	}
-	ended := l.o.Acquiring(l.subject(ctx, n))
+	ended := l.o.Svc.BeginAcquire(l.subject(ctx, n))
 	// One line, whatever the number: a caller that wants many is not overtaken by those who
 	// want one. There is nothing to hear: the answer to a try says when the next
 	// one is due.
-	spec.Line, spec.Wanted = l.o.RedisKey(), 1
+	spec.QueueKey, spec.Wanted = l.o.RedisKey(), 1
 	deadline := time.Now().Add(max(spec.Wait, 0))
-	taking := object.Taking{
+	taking := object.AcquireSpec{
 		What: acquiring,
-		Ask: func() (ask, undo numbered.Operation) {
+		NewAttempt: func() (ask, undo numbered.Operation) {
 			member := newMember(n)
-			return l.take(n, member), numbered.Operation{Do: "undo", Args: []any{member}}
+			return l.take(n, member), numbered.Operation{Verb: "undo", Args: []any{member}}
 		},
-		ByName: true,
-		Refused: func(answer int64) (wait.Outcome, error) {
+		UndoIsIdempotent: true,
+		OnBusy: func(answer int64) (wait.Outcome, error) {
 			switch answer {
 			case unset:
 				return wait.Outcome{}, l.noRate(acquiring)
@@ -156,17 +156,17 @@ func (l *Limiter) acquire(ctx context.Context, n int64, spec wait.Spec) error {
 				return wait.Outcome{}, errUncounted
 			}
 			due := time.Duration(answer-grantedIn) * time.Millisecond
-			if !spec.Forever && time.Until(deadline) < due { // waiting is of no use
+			if !spec.Blocking && time.Until(deadline) < due { // waiting is of no use
 				return wait.Outcome{}, &errs.NotAcquiredError{Remaining: due}
 			}
 			return wait.Outcome{TTL: due}, nil
 		},
-		Undone: func(int64) { l.changed() },
+		OnUndone: func(int64) { l.changed() },
 	}
-	err := l.o.Take(ctx, spec, taking)
+	err := l.o.Acquire(ctx, spec, taking)
 	for errors.Is(err, errUncounted) {
 		spec.Wait = time.Until(deadline)
-		err = l.o.Take(ctx, spec, taking)
+		err = l.o.Acquire(ctx, spec, taking)
 	}
 	if refused, ok := errors.AsType[*errs.NotAcquiredError](err); ok {
 		err = refusal{&errs.NotAcquiredError{Name: l.Name(), Remaining: refused.Remaining, Wanted: n}}
@@ -177,7 +177,7 @@ func (l *Limiter) acquire(ctx context.Context, n int64, spec wait.Spec) error {
 
 // take is the operation that asks for a grant of n permits.
 func (l *Limiter) take(n int64, member string) numbered.Operation {
-	return numbered.Operation{Do: "acquire", Args: append([]any{n, member}, l.initial...)}
+	return numbered.Operation{Verb: "acquire", Args: append([]any{n, member}, l.initial...)}
 }
 
 // newMember makes up what a grant of n permits is called in the sorted set: Lua's struct
@@ -195,7 +195,7 @@ func (l *Limiter) subject(ctx context.Context, n int64) hold.Subject {
 }
 
 // changed lets those of this client who wait ask again.
-func (l *Limiter) changed() { l.o.Loop.Freed(l.o.RedisKey()) }
+func (l *Limiter) changed() { l.o.Svc.Waits.WakeAll(l.o.RedisKey()) }
 
 // refusal is a NotAcquiredError with a text of its own.
 type refusal struct{ cause *errs.NotAcquiredError }
@@ -227,10 +227,10 @@ func (l *Limiter) Release(ctx context.Context, n int64) error {
 	}
 	about := l.subject(ctx, n)
 	for {
-		reply, err := l.o.Do(ctx, what, numbered.Operation{Do: "release", Args: []any{n}, Leaving: numbered.Delivered})
+		reply, err := l.o.Mutate(ctx, what, numbered.Operation{Verb: "release", Args: []any{n}, OnCancel: numbered.Deliver})
 		switch {
 		case errors.Is(err, errs.ErrUncertain), errors.Is(err, errs.ErrUnavailable):
-			l.o.Tell(hold.Released{Subject: about, Err: err})
+			l.o.Svc.Emit(hold.Released{Subject: about, Err: err})
 			return err
 		case err != nil:
 			return err
@@ -239,7 +239,7 @@ func (l *Limiter) Release(ctx context.Context, n int64) error {
 		}
 		l.changed()
 		if reply.N <= remaining {
-			l.o.Tell(hold.Released{Subject: about})
+			l.o.Svc.Emit(hold.Released{Subject: about})
 			return nil
 		}
 		n = reply.N - remaining
@@ -253,7 +253,7 @@ func (l *Limiter) Release(ctx context.Context, n int64) error {
 func (l *Limiter) Available(ctx context.Context) (int64, error) {
 	const what = "look at limiter"
 	for {
-		reply, err := l.o.Look(ctx, what, time.Now().Add(l.o.Patience), l.look())
+		reply, err := l.o.ReadScript(ctx, what, time.Now().Add(l.o.Svc.CommandTimeout), l.look())
 		switch {
 		case err != nil:
 			return 0, err
@@ -377,7 +377,7 @@ func (l *Limiter) configure(ctx context.Context, how string, k Kind, n int64, pe
 	if err != nil {
 		return false, err
 	}
-	reply, err := l.o.Do(ctx, settingRate, numbered.Operation{Do: "rate", Args: append([]any{how}, args...)})
+	reply, err := l.o.Mutate(ctx, settingRate, numbered.Operation{Verb: "rate", Args: append([]any{how}, args...)})
 	l.changed() // also if that isn't known
 	return reply.N == 1, err
 }
@@ -385,8 +385,8 @@ func (l *Limiter) configure(ctx context.Context, how string, k Kind, n int64, pe
 // Config is what the rate was set to. Errors: as Available.
 func (l *Limiter) Config(ctx context.Context) (Config, error) {
 	const what = "look at limiter"
-	vals, err := object.Ask(ctx, l.o, what, func(ctx context.Context) ([]any, error) {
-		return l.o.Runner.Redis().HMGet(ctx, l.o.RedisKey(), "rate", "interval", "type", "keepAliveTime").Result()
+	vals, err := object.Read(ctx, l.o, what, func(ctx context.Context) ([]any, error) {
+		return l.o.Svc.Runner.Redis().HMGet(ctx, l.o.RedisKey(), "rate", "interval", "type", "keepAliveTime").Result()
 	})
 	if err != nil {
 		return Config{}, err
@@ -401,7 +401,7 @@ func (l *Limiter) Config(ctx context.Context) (Config, error) {
 	for i, val := range vals {
 		text, _ := val.(string)
 		if nums[i], err = strconv.ParseInt(text, 10, 64); err != nil {
-			return Config{}, l.o.NotOurs(ctx)
+			return Config{}, l.o.BadValueError(ctx)
 		}
 	}
 	return Config{Rate: nums[0], Interval: millis(nums[1]), Kind: Kind(nums[2]), KeepAlive: millis(nums[3])}, nil
@@ -426,7 +426,7 @@ func (l *Limiter) Expire(ctx context.Context, d time.Duration) (bool, error) {
 	if d <= 0 {
 		return false, l.o.Invalid(what, "%v is not positive", d)
 	}
-	reply, err := l.o.Do(ctx, what, numbered.Operation{Do: "expire", Args: []any{lease.Round(d).Milliseconds()}})
+	reply, err := l.o.Mutate(ctx, what, numbered.Operation{Verb: "expire", Args: []any{lease.Round(d).Milliseconds()}})
 	return reply.N == 1, err
 }
 
@@ -434,7 +434,7 @@ func (l *Limiter) Expire(ctx context.Context, d time.Duration) (bool, error) {
 // limiter excepted, and reports whether a rate was set. Callers that wait get
 // ErrInvalid at their next try, unless a rate is set again. Errors: as TrySetRate.
 func (l *Limiter) Delete(ctx context.Context) (bool, error) {
-	reply, err := l.o.Do(ctx, "delete limiter", numbered.Operation{Do: "delete"})
+	reply, err := l.o.Mutate(ctx, "delete limiter", numbered.Operation{Verb: "delete"})
 	l.changed() // also if that isn't known
 	return reply.N == 1, err
 }

@@ -43,7 +43,7 @@ func newBench(t *testing.T) *bench {
 const granted = numbered.Granted
 
 func operation(do string, args ...any) numbered.Operation {
-	return numbered.Operation{Do: do, Args: args}
+	return numbered.Operation{Verb: do, Args: args}
 }
 
 func (b *bench) setRate(how string, c Config) numbered.Operation {
@@ -55,7 +55,7 @@ func (b *bench) setRate(how string, c Config) numbered.Operation {
 
 func (b *bench) run(s numbered.Operation) int64 {
 	b.t.Helper()
-	n, err := strconv.ParseInt(b.Run(s.Do, s.Args...), 10, 64)
+	n, err := strconv.ParseInt(b.Run(s.Verb, s.Args...), 10, 64)
 	require.NoError(b.t, err)
 	return n
 }
@@ -69,7 +69,7 @@ func (b *bench) acquire(n int64) int64 {
 // free is how many permits the limiter says there are.
 func (b *bench) free() int64 {
 	b.t.Helper()
-	r := b.o.Runner.Once(b.t.Context(), b.look())
+	r := b.o.Svc.Runner.Once(b.t.Context(), b.look())
 	require.NoError(b.t, r.Err)
 	return r.Int()
 }

@@ -17,7 +17,7 @@ func Redis(t testing.TB, mod ...func(*redis.Options)) *redis.Client { return ser
 // FairScripts are the texts of the fair lock's scripts, by file.
 func FairScripts() map[string]string {
 	texts := make(map[string]string)
-	for _, s := range []*script.Script{takeFairScript, freeFairScript, forceFairScript, leaveScript} {
+	for _, s := range []*script.Script{acquireFairScript, releaseFairScript, forceFairScript, dequeueScript} {
 		texts[s.Name()] = s.Source()
 	}
 	return texts

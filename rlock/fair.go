@@ -34,20 +34,20 @@ func NewFairLock(s *hold.Services, name string, opts ...LockOption) *FairLock {
 }
 
 var (
-	takeFairScript  = script.Load(lua, "holder.lua", "queue.lua", "take_fair.lua")
-	freeFairScript  = script.Load(lua, "holder.lua", "queue.lua", "free_fair.lua")
-	forceFairScript = script.Load(lua, "holder.lua", "queue.lua", "force_fair.lua")
-	leaveScript     = script.Load(lua, "holder.lua", "queue.lua", "leave.lua")
+	acquireFairScript = script.Load(lua, "holder.lua", "queue.lua", "take_fair.lua")
+	releaseFairScript = script.Load(lua, "holder.lua", "queue.lua", "free_fair.lua")
+	forceFairScript   = script.Load(lua, "holder.lua", "queue.lua", "force_fair.lua")
+	dequeueScript     = script.Load(lua, "holder.lua", "queue.lua", "leave.lua")
 )
 
 const (
-	// beat is after how long without word a waiter counts as dead: as long as a
+	// heartbeatTimeout is after how long without word a waiter counts as dead: as long as a
 	// server or a link may stall without costing anybody its place, with some
 	// room for the waiter to be heard of again.
-	beat = 15 * time.Second
-	// maxPlace bounds the time that a place adds to the queue. Waits may be as
+	heartbeatTimeout = 15 * time.Second
+	// maxTicketTimeout bounds the time that a place adds to the queue. Waits may be as
 	// long as a century, and their sum must stay a number that Lua holds exactly.
-	maxPlace = 24 * time.Hour
+	maxTicketTimeout = 24 * time.Hour
 )
 
 // fairKind is the lock with a queue in Redis. timeout is by how much a place is kept
@@ -57,28 +57,28 @@ func fairKind(timeout time.Duration) *lock.Kind {
 	k := *plainKind
 	k.ID = "fair"
 	k.Queue = &lock.Queue{
-		Beat:    min(beat, timeout),
-		Channel: func(key, place string) string { return channel(key) + ":" + place },
-		Wait: func(limit time.Duration) time.Duration {
+		HeartbeatTimeout: min(heartbeatTimeout, timeout),
+		Channel:          func(key, place string) string { return channel(key) + ":" + place },
+		TicketTimeout: func(limit time.Duration) time.Duration {
 			if limit <= 0 {
 				return timeout
 			}
-			return min(lease.Round(limit), maxPlace)
+			return min(lease.Round(limit), maxTicketTimeout)
 		},
-		Leave: func(s lock.State) script.Call {
-			return script.NewCall(leaveScript, queueKeys(s.Key), s.Holder, s.Channel, s.Wait.Milliseconds(), s.Place, s.Other)
+		Dequeue: func(s lock.Args) script.Call {
+			return script.NewCall(dequeueScript, queueKeys(s.Key), s.HolderID, s.Channel, s.TicketTimeout.Milliseconds(), s.TicketID, s.CurrentHolderID)
 		},
 	}
-	k.More = func(key string) []string { return queueKeys(key)[1:4] }
-	k.Take = func(s lock.State) script.Call {
-		return script.NewCall(takeFairScript, queueKeys(s.Key),
-			s.Holder, s.Until, s.Lease.Milliseconds(), s.Other, s.Channel, s.Wait.Milliseconds(), s.Beat.Milliseconds(), s.Place)
+	k.ExtraKeys = func(key string) []string { return queueKeys(key)[1:4] }
+	k.Acquire = func(s lock.Args) script.Call {
+		return script.NewCall(acquireFairScript, queueKeys(s.Key),
+			s.HolderID, s.Deadline, s.Lease.Milliseconds(), s.CurrentHolderID, s.Channel, s.TicketTimeout.Milliseconds(), s.HeartbeatTimeout.Milliseconds(), s.TicketID)
 	}
-	k.Free = func(s lock.State) script.Call {
-		return script.NewCall(freeFairScript, queueKeys(s.Key), s.Holder, s.Channel, s.Stays)
+	k.Release = func(s lock.Args) script.Call {
+		return script.NewCall(releaseFairScript, queueKeys(s.Key), s.HolderID, s.Channel, s.ReservedUntil)
 	}
-	k.Force = func(s lock.State) script.Call {
-		return script.NewCall(forceFairScript, queueKeys(s.Key), s.Holders[0], s.Channel, s.Until)
+	k.ForceRelease = func(s lock.Args) script.Call {
+		return script.NewCall(forceFairScript, queueKeys(s.Key), s.Holders[0], s.Channel, s.Deadline)
 	}
 	return &k
 }
@@ -86,7 +86,7 @@ func fairKind(timeout time.Duration) *lock.Kind {
 // queueKeys are lock, queue, timeout and alive in the scripts.
 // One more follows them, which never exists: see keys.AtRest.
 func queueKeys(key string) []string {
-	return keys.AtRest(
+	return keys.WithMigrationGuard(
 		key,
 		keys.Prefixed("redisson_lock_queue", key),
 		keys.Prefixed("redisson_lock_timeout", key),

@@ -61,13 +61,13 @@ func (b *fairBench) look() string {
 }
 
 // waits is how a waiter asks that stands at a place: by a number that is larger than all before.
-func waits(place string, number int, lease, wait time.Duration) lock.State {
-	return lock.State{Holder: renumbered(place, number), Place: place, Lease: lease, Wait: wait, Beat: 60 * sec}
+func waits(place string, number int, lease, wait time.Duration) lock.Args {
+	return lock.Args{HolderID: renumbered(place, number), TicketID: place, Lease: lease, TicketTimeout: wait, HeartbeatTimeout: 60 * sec}
 }
 
 // leaves is how one asks that gives up its place.
-func leaves(place string, number int, wait time.Duration) lock.State {
-	return lock.State{Holder: renumbered(place, number), Place: place, Wait: wait}
+func leaves(place string, number int, wait time.Duration) lock.Args {
+	return lock.Args{HolderID: renumbered(place, number), TicketID: place, TicketTimeout: wait}
 }
 
 func renumbered(holder string, number int) string {
@@ -80,24 +80,24 @@ func TestFairScriptsLeaveHoldersAloneWhenTheyComeLate(t *testing.T) {
 	b := newFairBench(t)
 	k := b.kind
 	const m5, m15, m50 = 5 * time.Minute, 15 * time.Minute, 50 * time.Minute
-	b.Takes("a takes it", k.Take, waits("a:x:1", 2, m5, m50), done, old, "a:x:2#1=5m0s |")
-	b.Takes("b waits", k.Take, waits("b:x:1", 2, m5, m50), taken, taken, "a:x:2#1=5m0s | b:x:1+330")
-	b.Takes("c waits", k.Take, waits("c:x:1", 2, m5, 20*sec), taken, taken, "a:x:2#1=5m0s | b:x:1+330 c:x:1+350")
+	b.Takes("a takes it", k.Acquire, waits("a:x:1", 2, m5, m50), done, old, "a:x:2#1=5m0s |")
+	b.Takes("b waits", k.Acquire, waits("b:x:1", 2, m5, m50), taken, taken, "a:x:2#1=5m0s | b:x:1+330")
+	b.Takes("c waits", k.Acquire, waits("c:x:1", 2, m5, 20*sec), taken, taken, "a:x:2#1=5m0s | b:x:1+330 c:x:1+350")
 	beside := waits("a:y:3", 4, m5, 10*sec)
-	beside.Other = "a:x:2"
-	b.Takes("another of a waits", k.Take, beside, taken, taken, "a:x:2#1=5m0s | b:x:1+330 c:x:1+350 a:y:3+360")
-	b.Takes("d comes by", k.Take, as("d:x:1", 1, m15), taken, taken, "a:x:2#1=5m0s | b:x:1+330 c:x:1+350 a:y:3+360")
-	b.Does("d gives up what it hasn't", k.Queue.Leave, leaves("d:x:2", 3, m5), gone, gone, "a:x:2#1=5m0s | b:x:1+330 c:x:1+350 a:y:3+360")
-	b.Does("c gives up", k.Queue.Leave, leaves("c:x:1", 3, 20*sec), done, gone, "a:x:2#1=5m0s | b:x:1+330 a:y:3+340")
-	b.Does("a enters again", k.Keep, as("a:x:2", 2, m15), done, done, "a:x:2#2=15m0s | b:x:1+330 a:y:3+340")
-	b.Does("a frees it", k.Free, as("a:x:2", 0, 0), done, gone, "free | b:x:1+330 a:y:3+340")
-	b.Takes("a is too early", k.Take, waits("a:y:3", 5, m5, 10*sec), taken, taken, "free | b:x:1+330 a:y:3+340")
-	b.Takes("b gets it", k.Take, waits("b:x:1", 3, m5, m50), done, old, "b:x:3#1=5m0s | a:y:3+40")
-	b.Does("b is forced out", k.Force, force("b:x:3"), done, gone, "free | a:y:3+40")
-	b.Takes("a gets it", k.Take, waits("a:y:3", 6, m5, 10*sec), done, old, "a:y:6#1=5m0s |")
-	b.Takes("a asks again: the answer was lost", k.Take, waits("a:y:3", 7, m15, 10*sec), done, old, "a:y:7#1=15m0s |")
-	b.Does("a detaches", k.Pass, pass("a:y:7", "h:detached:0", m5), done, done, "h:detached:0#1=15m0s |")
-	b.Does("c takes it up", k.Pass, takingUp("h:detached:0", "c:x:4", m5), done, done, "c:x:4#1=15m0s |")
-	b.Does("c frees it", k.Free, as("c:x:4", 0, 0), done, gone, "free |")
-	b.Takes("a has the last word", k.Take, as("a:x:8", 1, m5), done, old, "a:x:8#1=5m0s |")
+	beside.CurrentHolderID = "a:x:2"
+	b.Takes("another of a waits", k.Acquire, beside, taken, taken, "a:x:2#1=5m0s | b:x:1+330 c:x:1+350 a:y:3+360")
+	b.Takes("d comes by", k.Acquire, as("d:x:1", 1, m15), taken, taken, "a:x:2#1=5m0s | b:x:1+330 c:x:1+350 a:y:3+360")
+	b.Does("d gives up what it hasn't", k.Queue.Dequeue, leaves("d:x:2", 3, m5), gone, gone, "a:x:2#1=5m0s | b:x:1+330 c:x:1+350 a:y:3+360")
+	b.Does("c gives up", k.Queue.Dequeue, leaves("c:x:1", 3, 20*sec), done, gone, "a:x:2#1=5m0s | b:x:1+330 a:y:3+340")
+	b.Does("a enters again", k.Update, as("a:x:2", 2, m15), done, done, "a:x:2#2=15m0s | b:x:1+330 a:y:3+340")
+	b.Does("a frees it", k.Release, as("a:x:2", 0, 0), done, gone, "free | b:x:1+330 a:y:3+340")
+	b.Takes("a is too early", k.Acquire, waits("a:y:3", 5, m5, 10*sec), taken, taken, "free | b:x:1+330 a:y:3+340")
+	b.Takes("b gets it", k.Acquire, waits("b:x:1", 3, m5, m50), done, old, "b:x:3#1=5m0s | a:y:3+40")
+	b.Does("b is forced out", k.ForceRelease, force("b:x:3"), done, gone, "free | a:y:3+40")
+	b.Takes("a gets it", k.Acquire, waits("a:y:3", 6, m5, 10*sec), done, old, "a:y:6#1=5m0s |")
+	b.Takes("a asks again: the answer was lost", k.Acquire, waits("a:y:3", 7, m15, 10*sec), done, old, "a:y:7#1=15m0s |")
+	b.Does("a detaches", k.Transfer, pass("a:y:7", "h:detached:0", m5), done, done, "h:detached:0#1=15m0s |")
+	b.Does("c takes it up", k.Transfer, takingUp("h:detached:0", "c:x:4", m5), done, done, "c:x:4#1=15m0s |")
+	b.Does("c frees it", k.Release, as("c:x:4", 0, 0), done, gone, "free |")
+	b.Takes("a has the last word", k.Acquire, as("a:x:8", 1, m5), done, old, "a:x:8#1=5m0s |")
 }

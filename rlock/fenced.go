@@ -39,8 +39,8 @@ var fencedKind = func() *lock.Kind {
 	k := *plainKind
 	k.ID = "fenced"
 	k.TokenKey = tokenKey
-	k.Take = func(s lock.State) script.Call {
-		return script.NewCall(takeFencedScript, []string{s.Key, tokenKey(s.Key)}, s.Holder, s.Until, s.Lease.Milliseconds(), s.Writes)
+	k.Acquire = func(s lock.Args) script.Call {
+		return script.NewCall(acquireFencedScript, []string{s.Key, tokenKey(s.Key)}, s.HolderID, s.Deadline, s.Lease.Milliseconds(), s.Writes)
 	}
 	return &k
 }()
@@ -48,8 +48,8 @@ var fencedKind = func() *lock.Kind {
 // clockFencedKind is fencedKind for a client with holdfast.WithClockTokens.
 var clockFencedKind = func() *lock.Kind {
 	k := *fencedKind
-	k.Take = func(s lock.State) script.Call {
-		return script.NewCall(takeFencedScript, []string{s.Key, tokenKey(s.Key)}, s.Holder, s.Until, s.Lease.Milliseconds(), s.Writes, "clock")
+	k.Acquire = func(s lock.Args) script.Call {
+		return script.NewCall(acquireFencedScript, []string{s.Key, tokenKey(s.Key)}, s.HolderID, s.Deadline, s.Lease.Milliseconds(), s.Writes, "clock")
 	}
 	return &k
 }()
@@ -70,9 +70,9 @@ func tokenKey(key string) string { return keys.Prefixed("redisson_lock_token", k
 // lost. Errors: ErrInvalid if the key of the token holds something else;
 // ErrUnavailable, ErrDenied, ErrClosed, the context's.
 func (l *FencedLock) CurrentToken(ctx context.Context) (int64, error) {
-	n, err := l.m.Beside(tokenKey(l.m.RedisKey()), "no fencing token that could still grow").Number(ctx, "read the token of")
+	n, err := l.lock.WithKey(tokenKey(l.lock.RedisKey()), "no fencing token that could still grow").Number(ctx, "read the token of")
 	if n < 0 {
-		return 0, l.m.ErrToken()
+		return 0, l.lock.BadTokenError()
 	}
 	return n, err
 }
@@ -88,7 +88,7 @@ func (l *FencedLock) RaiseToken(ctx context.Context, n int64) error {
 	if n < 0 || n >= lock.MaxToken {
 		return errs.Invalid("raise the token of %s to %d: choose from 0 to 2^52 - 2", errs.Quote(l.Name()), n)
 	}
-	_, err := l.m.Change(ctx, "raise the token of", func(key string, until int64) script.Call {
+	_, err := l.lock.Mutate(ctx, "raise the token of", func(key string, until int64) script.Call {
 		return script.NewCall(raiseTokenScript, []string{key, tokenKey(key)}, until, n)
 	})
 	return err
@@ -103,13 +103,13 @@ func (l *FencedLock) RaiseToken(ctx context.Context, n int64) error {
 // ErrUncertain if no answer came; ErrUnavailable, ErrDenied, ErrClosed, the
 // context's.
 func (l *FencedLock) DeleteToken(ctx context.Context) (bool, error) {
-	return l.m.Change(ctx, "delete the token of", func(key string, until int64) script.Call {
+	return l.lock.Mutate(ctx, "delete the token of", func(key string, until int64) script.Call {
 		return script.NewCall(deleteTokenScript, []string{key, tokenKey(key)}, until)
 	})
 }
 
 var (
-	takeFencedScript  = script.Load(lua, "holder.lua", "token.lua", "take_fenced.lua")
-	raiseTokenScript  = script.Load(lua, "holder.lua", "token.lua", "raise_token.lua")
-	deleteTokenScript = script.Load(lua, "holder.lua", "token.lua", "delete_token.lua")
+	acquireFencedScript = script.Load(lua, "holder.lua", "token.lua", "take_fenced.lua")
+	raiseTokenScript    = script.Load(lua, "holder.lua", "token.lua", "raise_token.lua")
+	deleteTokenScript   = script.Load(lua, "holder.lua", "token.lua", "delete_token.lua")
 )

@@ -36,25 +36,25 @@ func TestLongFairQueue(t *testing.T) {
 	holder, next := as("holder:x:1", 1, time.Minute), waits("client000001:x:1", 2, time.Minute, wait)
 	held := func() {
 		b.Clear()
-		require.EqualValues(t, scripttest.Done, b.Run(b.kind.Take, holder, time.Minute)[0])
+		require.EqualValues(t, scripttest.Done, b.Run(b.kind.Acquire, holder, time.Minute)[0])
 		for i := 1; i <= waiters; i += 1000 {
 			require.NoError(t, lineUpScript.Run(context.Background(), b.Redis, []string{b.queue, b.timeout, b.alive}, i, i+999, wait.Milliseconds()).Err())
 		}
 	}
-	free := func() { require.EqualValues(t, scripttest.Done, b.Run(b.kind.Free, holder, time.Minute)[0]) }
+	free := func() { require.EqualValues(t, scripttest.Done, b.Run(b.kind.Release, holder, time.Minute)[0]) }
 	for what, c := range map[string]struct {
 		prepare, call func()
 		limit         time.Duration
 	}{
 		"the holder frees it": {held, free, limit},
 		"another one waits": {held, func() {
-			require.EqualValues(t, scripttest.Taken, b.Run(b.kind.Take, waits("new:x:1", 2, time.Minute, wait), time.Minute)[0])
+			require.EqualValues(t, scripttest.Taken, b.Run(b.kind.Acquire, waits("new:x:1", 2, time.Minute, wait), time.Minute)[0])
 		}, limit},
 		"the next one gets it": {func() { held(); free() }, func() {
-			require.EqualValues(t, scripttest.Done, b.Run(b.kind.Take, next, time.Minute)[0])
+			require.EqualValues(t, scripttest.Done, b.Run(b.kind.Acquire, next, time.Minute)[0])
 		}, waiters * each},
 		"one in the middle gives up": {held, func() {
-			require.EqualValues(t, scripttest.Done, b.Run(b.kind.Queue.Leave, leaves("client001000:x:1", 3, wait), time.Minute)[0])
+			require.EqualValues(t, scripttest.Done, b.Run(b.kind.Queue.Dequeue, leaves("client001000:x:1", 3, wait), time.Minute)[0])
 		}, waiters * each},
 	} {
 		t.Run(what, func(t *testing.T) {

@@ -111,7 +111,7 @@ func (h *Hold) AtLeast(d time.Duration) error {
 	if err := lease.Check(d, "minimum time"); err != nil {
 		return err
 	}
-	return h.impl.StayFor(lease.Round(d))
+	return h.impl.ReserveFor(lease.Round(d))
 }
 
 // Detach ends this hold here, and returns a handle. Client.Resume makes a hold of it again,
@@ -202,7 +202,7 @@ func do(ctx context.Context, l Locker, fn func(ctx context.Context) error, opts 
 	if fn == nil {
 		return errs.Invalid("run under lock %s: the function is nil: pass the work to do", errs.Quote(l.Name()))
 	}
-	h, err := l.Lock(ctx, hold.CallerAt(2).AddTo(opts)...)
+	h, err := l.Lock(ctx, hold.CallSiteAt(2).AddTo(opts)...)
 	if err != nil {
 		return err
 	}
@@ -248,7 +248,7 @@ func Lease(d time.Duration) Option { return hold.Lease(d) }
 // For a MultiLock, and a quorum, the time counts for each member, from when all were taken. A
 // read-write lock stays taken in the way in which its client had it last.
 func AtLeast(d time.Duration) Option {
-	return func(o *hold.Options) { o.AtLeast, o.Later = d, false }
+	return func(o *hold.Options) { o.MinHold, o.MinHoldDeferred = d, false }
 }
 
 // MayStay prepares for a later Hold.AtLeast(d): if the process dies or is cut off after the grant, the
@@ -256,5 +256,5 @@ func AtLeast(d time.Duration) Option {
 // it instead of AtLeast where a job that fails to start is to be left to others; of the two the
 // last one counts. Errors: as AtLeast.
 func MayStay(d time.Duration) Option {
-	return func(o *hold.Options) { o.AtLeast, o.Later = d, true }
+	return func(o *hold.Options) { o.MinHold, o.MinHoldDeferred = d, true }
 }

@@ -37,22 +37,22 @@ var plainKind = &lock.Kind{
 	ID:      "lock",
 	Mode:    lock.Write,
 	Channel: channel,
-	Take: func(s lock.State) script.Call {
-		return script.NewCall(takeScript, []string{s.Key}, s.Holder, s.Until, s.Lease.Milliseconds(), s.Writes)
+	Acquire: func(s lock.Args) script.Call {
+		return script.NewCall(acquireScript, []string{s.Key}, s.HolderID, s.Deadline, s.Lease.Milliseconds(), s.Writes)
 	},
-	Keep: func(s lock.State) script.Call {
-		return script.NewCall(keepScript, []string{s.Key}, s.Holder, s.Until, s.Lease.Milliseconds(), s.Writes)
+	Update: func(s lock.Args) script.Call {
+		return script.NewCall(updateScript, []string{s.Key}, s.HolderID, s.Deadline, s.Lease.Milliseconds(), s.Writes)
 	},
-	Free: func(s lock.State) script.Call {
-		return script.NewCall(freeScript, []string{s.Key}, s.Holder, s.Channel, s.Stays)
+	Release: func(s lock.Args) script.Call {
+		return script.NewCall(releaseScript, []string{s.Key}, s.HolderID, s.Channel, s.ReservedUntil)
 	},
-	Force: func(s lock.State) script.Call {
-		return script.NewCall(forceScript, []string{s.Key}, s.Holders[0], s.Channel, s.Until)
+	ForceRelease: func(s lock.Args) script.Call {
+		return script.NewCall(forceScript, []string{s.Key}, s.Holders[0], s.Channel, s.Deadline)
 	},
-	Pass: func(s lock.State) script.Call {
-		return script.NewCall(passScript, []string{s.Key}, s.Holder, s.Other, s.Until, s.Lease.Milliseconds(), s.First)
+	Transfer: func(s lock.Args) script.Call {
+		return script.NewCall(transferScript, []string{s.Key}, s.HolderID, s.CurrentHolderID, s.Deadline, s.Lease.Milliseconds(), s.FirstSeq)
 	},
-	Look:    func(key string) script.Call { return script.NewCall(lookScript, []string{key}) },
+	Holders: func(key string) script.Call { return script.NewCall(holdersScript, []string{key}) },
 	Renewal: lease.RenewBy(renewScript),
 	IsHeld: func(ctx context.Context, rdb redis.Cmdable, key, holder string) (bool, error) {
 		if holder != "" {
@@ -67,13 +67,13 @@ var plainKind = &lock.Kind{
 var lua embed.FS
 
 var (
-	takeScript  = script.Load(lua, "take.lua")
-	keepScript  = script.Load(lua, "holder.lua", "keep.lua")
-	freeScript  = script.Load(lua, "free.lua")
-	forceScript = script.Load(lua, "holder.lua", "force.lua")
-	passScript  = script.Load(lua, "holder.lua", "pass.lua")
-	renewScript = script.Load(lua, "renew.lua")
-	lookScript  = script.Load(lua, "holder.lua", "look.lua")
+	acquireScript  = script.Load(lua, "take.lua")
+	updateScript   = script.Load(lua, "holder.lua", "keep.lua")
+	releaseScript  = script.Load(lua, "free.lua")
+	forceScript    = script.Load(lua, "holder.lua", "force.lua")
+	transferScript = script.Load(lua, "holder.lua", "pass.lua")
+	renewScript    = script.Load(lua, "renew.lua")
+	holdersScript  = script.Load(lua, "holder.lua", "look.lua")
 )
 
 // channel is the one that Redisson publishes on.
@@ -86,7 +86,7 @@ func OfKind(s *hold.Services, kind *lock.Kind, name string) *Lock {
 
 // single is a lock on one name. All such locks embed it: go doc shows its methods as theirs,
 // which it wouldn't do if it were exported.
-type single struct{ m *lock.Lock }
+type single struct{ lock *lock.Lock }
 
 var _ Locker = (*single)(nil)
 
@@ -95,12 +95,12 @@ func newSingle(s *hold.Services, kind *lock.Kind, name string, opts []LockOption
 }
 
 // Name is the name that the lock was made with.
-func (l *single) Name() string { return l.m.Name() }
+func (l *single) Name() string { return l.lock.Name() }
 
 // Lock waits until it has the lock or ctx ends. After an error nothing is held. Errors: see
 // [Locker.Lock].
 func (l *single) Lock(ctx context.Context, opts ...Option) (*Hold, error) {
-	return asHold(l.m.Acquire(ctx, opts, true, hold.Handle{}, hold.CallerAt(1)))
+	return asHold(l.lock.Acquire(ctx, opts, true, hold.Handle{}, hold.CallSiteAt(1)))
 }
 
 // asHold makes a Hold of what internal/lock returns.
@@ -114,30 +114,30 @@ func asHold(i hold.Impl, err error) (*Hold, error) {
 // TryLock asks once, or for as long as Wait(d) says. It returns ErrNotAcquired if somebody else
 // holds the lock, and ErrUnavailable if Redis doesn't answer. Other errors: see [Locker.TryLock].
 func (l *single) TryLock(ctx context.Context, opts ...Option) (*Hold, error) {
-	return asHold(l.m.Acquire(ctx, opts, false, hold.Handle{}, hold.CallerAt(1)))
+	return asHold(l.lock.Acquire(ctx, opts, false, hold.Handle{}, hold.CallSiteAt(1)))
 }
 
 // Unlock releases the latest hold that was taken with ctx, also if ctx has ended. It returns
 // ErrNotHeld if there is none, and ErrLost if it was lost. Other errors: see [Locker.Unlock].
-func (l *single) Unlock(ctx context.Context) error { return l.m.Unlock(ctx) }
+func (l *single) Unlock(ctx context.Context) error { return l.lock.Unlock(ctx) }
 
 // ForceUnlock opens the lock whoever holds it, and reports whether it was held. Errors: see
 // [Locker.ForceUnlock].
-func (l *single) ForceUnlock(ctx context.Context) (bool, error) { return l.m.ForceUnlock(ctx) }
+func (l *single) ForceUnlock(ctx context.Context) (bool, error) { return l.lock.ForceUnlock(ctx) }
 
 // IsLocked reports whether anybody holds the lock. Errors: see [Locker.IsLocked].
-func (l *single) IsLocked(ctx context.Context) (bool, error) { return l.m.IsLocked(ctx) }
+func (l *single) IsLocked(ctx context.Context) (bool, error) { return l.lock.IsLocked(ctx) }
 
 // IsHeld reports whether ctx comes from inside a hold of the lock. Errors: see [Locker.IsHeld].
-func (l *single) IsHeld(ctx context.Context) (bool, error) { return l.m.IsHeld(ctx) }
+func (l *single) IsHeld(ctx context.Context) (bool, error) { return l.lock.IsHeld(ctx) }
 
 // HoldCount is how many holds are inside, if ctx comes from one of them, else 0. Errors: see
 // [Locker.HoldCount].
-func (l *single) HoldCount(ctx context.Context) (int, error) { return l.m.HoldCount(ctx) }
+func (l *single) HoldCount(ctx context.Context) (int, error) { return l.lock.HoldCount(ctx) }
 
 // TTL is how long the lock stays taken if nobody renews its lease: 0 if it is free, negative if
 // it has no expiry. Errors: see [Locker.TTL].
-func (l *single) TTL(ctx context.Context) (time.Duration, error) { return l.m.TTL(ctx) }
+func (l *single) TTL(ctx context.Context) (time.Duration, error) { return l.lock.TTL(ctx) }
 
 // Do runs fn with Hold.Context while it holds the lock, and releases it afterwards. It returns
 // ErrLost if the hold ended before fn did. Other errors: see [Locker.Do].

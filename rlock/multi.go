@@ -41,28 +41,28 @@ import (
 // left alone. A hold is released without the members' own Unlock, which a type around a
 // lock may have.
 type MultiLock struct {
-	together // its members stand in the order in which they are taken
+	group // its members stand in the order in which they are taken
 }
 
 var _ Locker = (*MultiLock)(nil)
 
 // NewMultiLock makes a multi lock. Users call Client.MultiLock: resume is its Resume.
 func NewMultiLock(resume func(ctx context.Context, handle string, opts ...Option) (*Hold, error), locks ...Locker) *MultiLock {
-	l := &MultiLock{together{resume: resume}}
+	l := &MultiLock{group{resume: resume}}
 	l.setMembers(locks)
 	if len(locks) == 0 {
 		l.err = errs.Invalid("a multi lock was made of no locks: give it one or more")
 	}
 	if l.err == nil {
-		l.members, l.err = arrange(l.members)
+		l.members, l.err = sortAndDedupe(l.members)
 	}
 	l.need = len(l.members)
 	return l
 }
 
-// arrange returns the members in the order in which every process takes them, each lock
+// sortAndDedupe returns the members in the order in which every process takes them, each lock
 // once.
-func arrange(ms []member) ([]member, error) {
+func sortAndDedupe(ms []member) ([]member, error) {
 	var once []member
 	for _, m := range ms {
 		if slices.ContainsFunc(once, func(o member) bool {
@@ -117,9 +117,9 @@ func (l *MultiLock) Do(ctx context.Context, fn func(ctx context.Context) error, 
 // pauses for a random while, longer each time. And all ask in the same order, so that of
 // those who begin together the first member decides, and one of them gets on.
 
-// taking is a call of a multi lock, and what its present round has taken.
-type taking struct {
-	call
+// multiAttempt is a call of a multi lock, and what its present round has taken.
+type multiAttempt struct {
+	groupCall
 	members []member
 	holds   []*Hold   // by member; nil: not taken
 	last    *Hold     // the latest of them: its context is inside all
@@ -131,13 +131,13 @@ func (l *MultiLock) acquire(ctx context.Context, opts []Option, forever bool) (*
 	if err != nil {
 		return nil, err
 	}
-	l.sweep(ctx)
+	l.releaseExpired(ctx)
 	ranOut, refused := 0, -1
 	for round := 0; ; round++ {
-		t := &taking{call: c, members: l.members, holds: make([]*Hold, len(l.members))}
+		t := &multiAttempt{groupCall: c, members: l.members, holds: make([]*Hold, len(l.members))}
 		if refused, err = t.round(refused); err == nil {
-			s := &several{of: &l.together, members: t.holds, from: ctx, inside: t.last.Context, fixed: c.LeaseSet}
-			return l.handOut(s, c.Options), nil
+			s := &groupHold{of: &l.group, members: t.holds, parentCtx: ctx, holdCtx: t.last.Context, fixed: c.LeaseSet}
+			return l.register(s, c.Options), nil
 		}
 		if c.LeaseSet && errors.Is(err, errs.ErrLost) {
 			ranOut++
@@ -150,18 +150,18 @@ func (l *MultiLock) acquire(ctx context.Context, opts []Option, forever bool) (*
 			return nil, errors.Join(l.explain(ctx, refused, err), undo)
 		}
 		mayPass := errors.Is(err, errs.ErrLost) || errors.Is(err, errs.ErrNotAcquired) || script.Temporary(err)
-		if !mayPass || ctx.Err() != nil || !c.waits || c.isLate() || ranOut == tries {
+		if !mayPass || ctx.Err() != nil || !c.waits || c.isLate() || ranOut == maxExpiredRounds {
 			return nil, l.explain(ctx, refused, err)
 		}
 		if round > 0 {
-			c.pause(t.longest(round))
+			c.pause(t.maxBackoff(round))
 		}
 	}
 }
 
 // round waits for the first member, unless that is -1, and then tries the others. After an error it
 // returns which member refused, or -1 if what was taken ended too early.
-func (t *taking) round(first int) (refused int, err error) {
+func (t *multiAttempt) round(first int) (refused int, err error) {
 	if first >= 0 {
 		if err := t.add(first, true); err != nil {
 			return first, err
@@ -178,7 +178,7 @@ func (t *taking) round(first int) (refused int, err error) {
 			return i, err
 		}
 	}
-	if err := t.align(); err != nil {
+	if err := t.alignLeases(); err != nil {
 		return -1, err
 	}
 	for _, h := range t.holds {
@@ -190,7 +190,7 @@ func (t *taking) round(first int) (refused int, err error) {
 }
 
 // add takes a member, from inside those that are taken already.
-func (t *taking) add(i int, wait bool) error {
+func (t *multiAttempt) add(i int, wait bool) error {
 	h, err := t.take(inner(t.ctx, t.last), t.members[i], wait)
 	if err != nil {
 		return err
@@ -214,9 +214,9 @@ func inner(ctx context.Context, h *Hold) context.Context {
 	return h.Context()
 }
 
-// align has a fixed lease end for all members when it does for the last one that was taken:
+// alignLeases has a fixed lease end for all members when it does for the last one that was taken:
 // it counts from there.
-func (t *taking) align() error {
+func (t *multiAttempt) alignLeases() error {
 	if !t.LeaseSet {
 		return nil
 	}
@@ -230,7 +230,7 @@ func (l *MultiLock) explain(ctx context.Context, refused int, err error) error {
 	taken, isTaken := errors.AsType[*errs.NotAcquiredError](err)
 	switch {
 	case ctx.Err() != nil:
-		return l.errLeft(ctx, "lock", err)
+		return l.errCanceled(ctx, "lock", err)
 	case isTaken && len(l.members) > 1:
 		return fmt.Errorf("%w (the member that is taken: %s)", &errs.NotAcquiredError{Name: l.name, Remaining: taken.Remaining, Holder: taken.Holder}, errs.Quote(l.members[refused].Name()))
 	case isTaken:
@@ -246,9 +246,9 @@ const (
 	longPause  = time.Second
 )
 
-// longest is how long a caller pauses at most that was refused again right after a wait: for
+// maxBackoff is how long a caller pauses at most that was refused again right after a wait: for
 // some times as long as others have seen its members taken in vain.
-func (t *taking) longest(round int) time.Duration {
+func (t *multiAttempt) maxBackoff(round int) time.Duration {
 	d := shortPause
 	if t.last != nil {
 		d = max(d, time.Since(t.since))

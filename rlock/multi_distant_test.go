@@ -114,11 +114,11 @@ func TestMultiLocksOnADistantServerPart(t *testing.T) {
 // A member that can't be had for a while, and of which nothing was taken in vain, is asked for again
 // after a short pause.
 func TestPausesOfMultiLocks(t *testing.T) {
-	nothing := &taking{}
-	some := &taking{last: &Hold{}, since: time.Now().Add(-journey)}
-	hour := &taking{last: &Hold{}, since: time.Now().Add(-time.Hour)}
-	require.Equal(t, 2*shortPause, nothing.longest(1))
-	require.Equal(t, 8*shortPause, nothing.longest(1000))
-	require.GreaterOrEqual(t, some.longest(1), 2*journey)
-	require.Equal(t, longPause, hour.longest(1000))
+	nothing := &multiAttempt{}
+	some := &multiAttempt{last: &Hold{}, since: time.Now().Add(-journey)}
+	hour := &multiAttempt{last: &Hold{}, since: time.Now().Add(-time.Hour)}
+	require.Equal(t, 2*shortPause, nothing.maxBackoff(1))
+	require.Equal(t, 8*shortPause, nothing.maxBackoff(1000))
+	require.GreaterOrEqual(t, some.maxBackoff(1), 2*journey)
+	require.Equal(t, longPause, hour.maxBackoff(1000))
 }

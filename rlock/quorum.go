@@ -60,7 +60,7 @@ import (
 // Hold.Detach is ErrInvalid, since its members belong to several clients, and the
 // fencing token is 0.
 type QuorumLock struct {
-	together
+	group
 	lease   time.Duration // of a hold that is renewed: the shortest of the members' clients
 	timeout time.Duration // the shortest command timeout of those; 0: none is known
 }
@@ -72,7 +72,7 @@ var _ Locker = (*QuorumLock)(nil)
 // to be one server, are ErrInvalid from the first call, as are none, a nil one, and
 // one with a bad name. It sends nothing.
 func Quorum(locks ...Locker) *QuorumLock {
-	l := &QuorumLock{together: together{need: len(locks)/2 + 1}, lease: lease.Max}
+	l := &QuorumLock{group: group{need: len(locks)/2 + 1}, lease: lease.Max}
 	l.setMembers(locks)
 	if len(locks) == 0 {
 		l.err = errs.Invalid("a quorum lock was made of no locks: give it one on each of several servers")
@@ -93,7 +93,7 @@ func Quorum(locks ...Locker) *QuorumLock {
 			l.timeout = min(cmp.Or(l.timeout, d), d)
 		}
 	}
-	l.perMember = perServer(l.lease)
+	l.memberTimeout = perServer(l.lease)
 	return l
 }
 
@@ -168,20 +168,20 @@ func (l *QuorumLock) acquire(ctx context.Context, opts []Option, forever bool) (
 		return nil, err
 	}
 	term := cmp.Or(c.Lease, l.lease)
-	c.perMember = perServer(term)
+	c.memberTimeout = perServer(term)
 	if owner.From(ctx) == nil { // one owner for all members
-		c.ctx = owner.WithInner(ctx, owner.MintHidden())
+		c.ctx = owner.WithInner(ctx, owner.NewInternal())
 	}
-	seen, retryEnd := newBlockers(ctx, len(l.members)), time.Now().Add(l.retryWindow(c.AtLeast))
-	ranOut, timeout := 0, c.perMember
+	seen, retryEnd := newBlockers(ctx, len(l.members)), time.Now().Add(l.retryWindow(c.MinHold))
+	ranOut, timeout := 0, c.memberTimeout
 	var last error // of the latest round that wasn't cut short, or of the first
 	for n := 0; ctx.Err() == nil; n++ {
 		start := time.Now()
 		r, replies := l.startRound(ctx, &c, term)
 		latency, early := r.collect(replies, seen, timeout)
 		won := r.win()
-		if won && ctx.Err() == nil && r.hold.over() == nil {
-			return l.handOut(r.hold, c.Options), nil
+		if won && ctx.Err() == nil && r.hold.endedError() == nil {
+			return l.register(r.hold, c.Options), nil
 		}
 		votes, undo := r.abandon()
 		result := outcomeFailed
@@ -195,14 +195,14 @@ func (l *QuorumLock) acquire(ctx context.Context, opts []Option, forever bool) (
 		if undo != nil {
 			err = errors.Join(err, undo)
 		}
-		r.hold.end(err)
+		r.hold.finish(err)
 		if ctx.Err() != nil {
-			return nil, l.errLeft(ctx, "lock", cmp.Or(last, err))
+			return nil, l.errCanceled(ctx, "lock", cmp.Or(last, err))
 		}
-		if result == outcomeFinal || ranOut == tries {
+		if result == outcomeFinal || ranOut == maxExpiredRounds {
 			return nil, err
 		}
-		cutShort := result == outcomeUndecided || timeout < c.perMember && script.Temporary(err)
+		cutShort := result == outcomeUndecided || timeout < c.memberTimeout && script.Temporary(err)
 		if last == nil || !cutShort || undo != nil {
 			last = err
 		}
@@ -213,13 +213,13 @@ func (l *QuorumLock) acquire(ctx context.Context, opts []Option, forever bool) (
 				continue
 			}
 		}
-		split := result == outcomeUndecided || result == outcomeSplit && seen.age(votes.refusals) <= c.perMember
+		split := result == outcomeUndecided || result == outcomeSplit && seen.age(votes.refusals) <= c.memberTimeout
 		if left := time.Until(retryEnd); split && left > 0 {
 			task.Sleep(rand.N(min(backoff, left)), ctx.Done())
 		}
-		if timeout = min(c.perMember, time.Until(retryEnd)); ctx.Err() == nil && (!split || timeout <= latency) {
+		if timeout = min(c.memberTimeout, time.Until(retryEnd)); ctx.Err() == nil && (!split || timeout <= latency) {
 			return nil, last
 		}
 	}
-	return nil, l.errLeft(ctx, "lock", last)
+	return nil, l.errCanceled(ctx, "lock", last)
 }

@@ -34,7 +34,7 @@ func (t terms) apply(ctx context.Context, h *Hold) error {
 		}
 	}
 	if d := time.Until(t.minimumEnd); d > 0 {
-		return h.impl.StayFor(lease.Round(d))
+		return h.impl.ReserveFor(lease.Round(d))
 	}
 	return nil
 }
@@ -49,7 +49,7 @@ func (r *round) join(ctx context.Context, req *request, h *Hold) bool {
 		}
 		s.mu.Lock()
 		wanted, onEnd := s.terms, r.onMemberEnd
-		held := r.state == roundWon && !s.begun.Load() && !s.expiresAtLocked().IsZero()
+		held := r.state == roundWon && !s.ending.Load() && !s.expiresAtLocked().IsZero()
 		joins := held && wanted == applied
 		if joins {
 			s.members, r.late, req.granted = append(s.members, h), append(r.late, h), true
@@ -72,7 +72,7 @@ func (r *round) watch(member context.Context, onEnd func()) {
 	switch s := r.hold; {
 	case onEnd != nil:
 		context.AfterFunc(member, onEnd)
-	case s.fixed || owner.From(s.from) != nil:
+	case s.fixed || owner.From(s.parentCtx) != nil:
 		// Such a hold may end without its Unlock, and its context then releases the late members.
 		// Other holds get no context here, since that would keep a dropped one from being logged.
 		s.Context()
@@ -81,7 +81,7 @@ func (r *round) watch(member context.Context, onEnd func()) {
 
 // releaseUnused releases a grant that no hold has. It waits only briefly: the release continues in the background.
 func releaseUnused(ctx context.Context, h *Hold) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), leaving)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoGrace)
 	defer cancel()
 	return joinExcept([]error{h.Unlock(ctx)}, errs.ErrNotHeld, errs.ErrClosed, errs.ErrUncertain)
 }
@@ -92,27 +92,27 @@ func (r *round) releaseLate() {
 	s := r.hold
 	s.mu.Lock()
 	var late []*Hold
-	if !s.begun.Load() && s.expiresAtLocked().IsZero() {
+	if !s.ending.Load() && s.expiresAtLocked().IsZero() {
 		late, r.late = r.late, nil
 	}
 	s.mu.Unlock()
 	for _, h := range late {
 		time.AfterFunc(max(s.marginLeft(), lease.Margin(r.lease)), func() {
-			_ = releaseUnused(s.from, h) // no caller is left to tell; the member's observer is told
+			_ = releaseUnused(s.parentCtx, h) // no caller is left to tell; the member's observer is told
 		})
 	}
 }
 
 // lateScope stands for the late members in the place of a hold's context. So re-entry finds them also
 // from a copy of that place, as WithInnerOwner makes, that is older than they are.
-type lateScope struct{ place atomic.Pointer[owner.Place] }
+type lateScope struct{ place atomic.Pointer[owner.Scope] }
 
-// TakenAt implements owner.Hold. It is called under the mutex of a member, so it takes none.
-func (s *lateScope) TakenAt() *owner.Place { return cmp.Or(s.place.Load(), &owner.Place{}) }
+// Scope implements owner.Hold. It is called under the mutex of a member, so it takes none.
+func (s *lateScope) Scope() *owner.Scope { return cmp.Or(s.place.Load(), &owner.Scope{}) }
 
 // add needs the hold's mutex.
 func (s *lateScope) add(member context.Context) {
-	s.place.Store(&owner.Place{Inside: slices.Concat(s.TakenAt().Inside, owner.At(member).Inside)})
+	s.place.Store(&owner.Scope{Holds: slices.Concat(s.Scope().Holds, owner.ScopeOf(member).Holds)})
 }
 
 // pendingKey is the context key of the requests that were pending when the enclosing holds were won.
@@ -141,7 +141,7 @@ func awaitEnclosing(ctx context.Context, m member) {
 type quorumValues struct {
 	context.Context //nolint:containedctx // it is a context
 	round           *round
-	place           *owner.Place // inside the members that the hold had when the context was made
+	place           *owner.Scope // inside the members that the hold had when the context was made
 }
 
 // Value implements context.Context.
@@ -152,7 +152,7 @@ func (c *quorumValues) Value(key any) any {
 	case key == (owner.ContextKey{}) && len(r.pending) == 0:
 		return c.place
 	case key == (owner.ContextKey{}):
-		return &owner.Place{Inside: slices.Concat(c.place.Inside, r.scope.TakenAt().Inside, []owner.Hold{&r.scope})}
+		return &owner.Scope{Holds: slices.Concat(c.place.Holds, r.scope.Scope().Holds, []owner.Hold{&r.scope})}
 	case key == (pendingKey{}):
 		return slices.Concat(pendingIn(c.Context), r.pending)
 	}
@@ -167,7 +167,7 @@ func (r *round) newContext() context.Context {
 	for _, h := range s.snapshot() {
 		members = append(members, h.Context())
 	}
-	parent := &quorumValues{Context: s.from, round: r, place: owner.At(owner.Join(s.from, members...))}
+	parent := &quorumValues{Context: s.parentCtx, round: r, place: owner.ScopeOf(owner.Join(s.parentCtx, members...))}
 	ctx := lease.NewContext(parent, fmt.Sprintf("Hold(%q)", s.Name()), nil, s, r.cause)
 	onEnd := func() {
 		_ = ctx.Err() // which calls cause
@@ -198,7 +198,7 @@ func (r *round) cause() error {
 			other = cmp.Or(other, why)
 		}
 	}
-	if len(lost) == 0 || s.begun.Load() && len(members)-len(lost) >= s.of.need { // else a loss has ended it
+	if len(lost) == 0 || s.ending.Load() && len(members)-len(lost) >= s.of.need { // else a loss has ended it
 		return other
 	}
 	return fmt.Errorf("%w (no majority of %s is left)", lost[0], errs.Quote(s.Name()))

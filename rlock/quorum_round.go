@@ -19,8 +19,8 @@ import (
 // round is one attempt at a majority: one request to each member. If it is won, it lives on with its
 // hold, and admits the grants that arrive late (quorum_late.go).
 type round struct {
-	call     *call
-	hold     *several
+	call     *groupCall
+	hold     *groupHold
 	lease    time.Duration // of the hold
 	requests []*request    // by member
 	pending  []*request    // those without a grant or a reply when the round was won
@@ -69,16 +69,16 @@ const (
 )
 
 // startRound sends a request to every member. The channel receives each request when it is done.
-func (l *QuorumLock) startRound(from context.Context, c *call, lease time.Duration) (*round, <-chan *request) {
-	s := &several{of: &l.together, from: from, fixed: c.LeaseSet, perMember: c.perMember}
+func (l *QuorumLock) startRound(from context.Context, c *groupCall, lease time.Duration) (*round, <-chan *request) {
+	s := &groupHold{of: &l.group, parentCtx: from, fixed: c.LeaseSet, memberTimeout: c.memberTimeout}
 	r := &round{call: c, hold: s, lease: lease}
-	s.round, s.inside = r, sync.OnceValue(r.newContext)
+	s.round, s.holdCtx = r, sync.OnceValue(r.newContext)
 	replies := make(chan *request, len(l.members))
 	for i, m := range l.members {
 		// A request may outlive the call, so only the round cancels it.
 		ctx, cancel := context.WithCancelCause(context.WithoutCancel(from))
 		req := &request{member: m, index: i, cancel: cancel, done: make(chan struct{})}
-		r.requests, s.free = append(r.requests, req), append(s.free, cancel)
+		r.requests, s.cancels = append(r.requests, req), append(s.cancels, cancel)
 		go func() { // joined by abandon or by the hold's release
 			req.err = r.ask(ctx, req)
 			close(req.done)
@@ -98,7 +98,7 @@ func (r *round) ask(ctx context.Context, req *request) error {
 	if err != nil || r.count(req, h) || r.join(ctx, req, h) {
 		return err
 	}
-	return errors.Join(script.ErrNoAnswer, releaseUnused(ctx, h))
+	return errors.Join(script.ErrNoReply, releaseUnused(ctx, h))
 }
 
 // count adds a grant to an open round, and reports whether it did.
@@ -181,7 +181,7 @@ func (r *round) close() {
 	r.state = roundClosed
 	for _, req := range r.requests {
 		if !req.granted {
-			req.cancel(script.ErrPatience)
+			req.cancel(script.ErrCommandTimeout)
 		}
 	}
 }
@@ -231,7 +231,7 @@ func (t *tally) add(req *request) {
 		t.silent = append(t.silent, err)
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
 		// The round canceled it. If it also says "taken", that was the reply to an earlier request.
-		t.silent = append(t.silent, fmt.Errorf("member %d: %w", req.index+1, script.ErrNoAnswer))
+		t.silent = append(t.silent, fmt.Errorf("member %d: %w", req.index+1, script.ErrNoReply))
 	case isTaken:
 		t.refusals = append(t.refusals, refusal{req.index, *taken})
 	case errors.Is(err, errs.ErrNotAcquired):

@@ -40,21 +40,21 @@ func newBench(t *testing.T) *scripttest.Scripts {
 }
 
 // as is how a client tells Redis that it has a lock, or wants to.
-func as(holder string, count int, lease time.Duration) lock.State {
-	return lock.State{Holder: holder, Writes: count, Lease: lease}
+func as(holder string, count int, lease time.Duration) lock.Args {
+	return lock.Args{HolderID: holder, Writes: count, Lease: lease}
 }
 
 // pass is a hold on its way from one holder to another.
-func pass(from, to string, lease time.Duration) lock.State {
-	return lock.State{Holder: from, Other: to, Lease: lease}
+func pass(from, to string, lease time.Duration) lock.Args {
+	return lock.Args{HolderID: from, CurrentHolderID: to, Lease: lease}
 }
 
 // takingUp is pass in the other direction: to takes up what from, a handle, has.
-func takingUp(from, to string, lease time.Duration) lock.State {
+func takingUp(from, to string, lease time.Duration) lock.Args {
 	return pass(from, to, lease)
 }
 
-func force(holders ...string) lock.State { return lock.State{Holders: holders} }
+func force(holders ...string) lock.Args { return lock.Args{Holders: holders} }
 
 // Clients a and b deal with one lock. Whatever copies of their requests come late: who has
 // the lock keeps it, for as long as it had it.
@@ -62,40 +62,40 @@ func TestScriptsLeaveHoldersAloneWhenTheyComeLate(t *testing.T) {
 	const gone, done, taken, old = scripttest.Gone, scripttest.Done, scripttest.Taken, scripttest.Old
 	k := plainKind
 	b := newBench(t)
-	b.Takes("a takes it", k.Take, as("a:x:1", 1, s30), done, done, "a:x:1#1=30s")
-	b.Takes("b is refused", k.Take, as("b:y:1", 1, s120), taken, taken, "a:x:1#1=30s")
-	b.Does("b frees what it hasn't", k.Free, as("b:y:1", 0, 0), gone, gone, "a:x:1#1=30s")
-	b.Does("b keeps what it hasn't", k.Keep, as("b:y:1", 1, s120), gone, gone, "a:x:1#1=30s")
-	b.Does("a enters again", k.Keep, as("a:x:1", 2, s60), done, done, "a:x:1#2=1m0s")
-	b.Does("a releases one", k.Keep, as("a:x:1", 1, s30), done, done, "a:x:1#1=1m0s")
-	b.Takes("a takes it anew", k.Take, as("a:z:2", 1, s90), done, done, "a:z:2#1=1m30s")
-	b.Does("a frees it", k.Free, as("a:z:2", 0, 0), done, gone, free)
-	b.Takes("b takes it", k.Take, as("b:y:2", 1, s60), done, done, "b:y:2#1=1m0s")
-	b.Does("b detaches", k.Pass, pass("b:y:2", "h:detached:0", s90), done, done, "h:detached:0#1=1m30s")
-	b.Does("a takes it up", k.Pass, takingUp("h:detached:0", "a:x:3", s30), done, done, "a:x:3#1=1m30s")
-	b.Does("b can't take it up", k.Pass, takingUp("h:detached:0", "b:y:3", s120), gone, gone, "a:x:3#1=1m30s")
+	b.Takes("a takes it", k.Acquire, as("a:x:1", 1, s30), done, done, "a:x:1#1=30s")
+	b.Takes("b is refused", k.Acquire, as("b:y:1", 1, s120), taken, taken, "a:x:1#1=30s")
+	b.Does("b frees what it hasn't", k.Release, as("b:y:1", 0, 0), gone, gone, "a:x:1#1=30s")
+	b.Does("b keeps what it hasn't", k.Update, as("b:y:1", 1, s120), gone, gone, "a:x:1#1=30s")
+	b.Does("a enters again", k.Update, as("a:x:1", 2, s60), done, done, "a:x:1#2=1m0s")
+	b.Does("a releases one", k.Update, as("a:x:1", 1, s30), done, done, "a:x:1#1=1m0s")
+	b.Takes("a takes it anew", k.Acquire, as("a:z:2", 1, s90), done, done, "a:z:2#1=1m30s")
+	b.Does("a frees it", k.Release, as("a:z:2", 0, 0), done, gone, free)
+	b.Takes("b takes it", k.Acquire, as("b:y:2", 1, s60), done, done, "b:y:2#1=1m0s")
+	b.Does("b detaches", k.Transfer, pass("b:y:2", "h:detached:0", s90), done, done, "h:detached:0#1=1m30s")
+	b.Does("a takes it up", k.Transfer, takingUp("h:detached:0", "a:x:3", s30), done, done, "a:x:3#1=1m30s")
+	b.Does("b can't take it up", k.Transfer, takingUp("h:detached:0", "b:y:3", s120), gone, gone, "a:x:3#1=1m30s")
 	again := takingUp("h:detached:0", "a:x:4", s30)
-	again.First = 4
-	b.Does("a can't take it up twice, though it holds the lock", k.Pass, again, gone, gone, "a:x:3#1=1m30s")
-	b.Does("b forces a out", k.Force, force("a:x:3"), done, gone, free)
-	b.Takes("a takes it once more", k.Take, as("a:x:5", 1, s120), done, done, "a:x:5#1=2m0s")
-	b.Does("a speaks for what it asked for before", k.Free, as("a:x:6", 0, 0), done, gone, free)
-	b.Takes("a has the last word", k.Take, as("a:x:7", 1, s30), done, done, "a:x:7#1=30s")
+	again.FirstSeq = 4
+	b.Does("a can't take it up twice, though it holds the lock", k.Transfer, again, gone, gone, "a:x:3#1=1m30s")
+	b.Does("b forces a out", k.ForceRelease, force("a:x:3"), done, gone, free)
+	b.Takes("a takes it once more", k.Acquire, as("a:x:5", 1, s120), done, done, "a:x:5#1=2m0s")
+	b.Does("a speaks for what it asked for before", k.Release, as("a:x:6", 0, 0), done, gone, free)
+	b.Takes("a has the last word", k.Acquire, as("a:x:7", 1, s30), done, done, "a:x:7#1=30s")
 }
 
 // A copy of a take that comes late may find the lock free. It has it until the request's end,
 // however long the lease; what its client does next speaks for it, too.
 func TestLateTakeEndsWithItsRequest(t *testing.T) {
 	for what, next := range map[string]func(b *scripttest.Scripts) []int64{
-		"a take": func(b *scripttest.Scripts) []int64 { return b.Run(plainKind.Take, as("a:z:2", 1, s30), s60) },
-		"a free": func(b *scripttest.Scripts) []int64 { return b.Run(plainKind.Free, as("a:z:2", 0, 0), s60) },
+		"a take": func(b *scripttest.Scripts) []int64 { return b.Run(plainKind.Acquire, as("a:z:2", 1, s30), s60) },
+		"a free": func(b *scripttest.Scripts) []int64 { return b.Run(plainKind.Release, as("a:z:2", 0, 0), s60) },
 	} {
 		b := newBench(t)
-		answer := b.Run(plainKind.Take, as("a:x:1", 1, s120), s30)
+		answer := b.Run(plainKind.Acquire, as("a:x:1", 1, s120), s30)
 		require.EqualValues(t, scripttest.Done, answer[0])
 		require.WithinDuration(t, b.Now(), time.UnixMilli(answer[1]), 10*time.Second, "the caller is told the time, and so how much is left")
 		require.Equal(t, "a:x:1#1=30s", b.Look())
-		require.EqualValues(t, scripttest.Taken, b.Run(plainKind.Take, as("b:y:1", 1, s30), s60)[0])
+		require.EqualValues(t, scripttest.Taken, b.Run(plainKind.Acquire, as("b:y:1", 1, s30), s60)[0])
 		require.EqualValues(t, scripttest.Done, next(b)[0], what)
 		require.NotContains(t, b.Look(), "a:x:1", what)
 	}
@@ -104,14 +104,14 @@ func TestLateTakeEndsWithItsRequest(t *testing.T) {
 // A client that doesn't know the server's clock yet, or has a wrong idea of it, is told the
 // time, and nothing happens.
 func TestRequestsWithoutTimeLearnIt(t *testing.T) {
-	for name, make := range map[string]func(lock.State) script.Call{
-		"take": plainKind.Take, "keep": plainKind.Keep, "force": plainKind.Force, "pass": plainKind.Pass,
-		"take_fenced": fencedKind.Take, "raise_token": raiseToken(5), "delete_token": deleteToken,
+	for name, make := range map[string]func(lock.Args) script.Call{
+		"take": plainKind.Acquire, "keep": plainKind.Update, "force": plainKind.ForceRelease, "pass": plainKind.Transfer,
+		"take_fenced": fencedKind.Acquire, "raise_token": raiseToken(5), "delete_token": deleteToken,
 	} {
 		b := newBench(t)
-		b.Run(plainKind.Take, as("a:x:1", 1, s30), s60)
+		b.Run(plainKind.Acquire, as("a:x:1", 1, s30), s60)
 		before, state := b.Now(), as("a:x:1", 7, s90)
-		state.Other, state.Holders = "a:x:2", []string{"a:x:1"}
+		state.CurrentHolderID, state.Holders = "a:x:2", []string{"a:x:1"}
 		answer := b.Run(make, state, -time.Since(time.Time{})/2) // long ago
 		require.EqualValues(t, scripttest.Late, answer[0], name)
 		require.WithinRange(t, time.UnixMilli(answer[1]), before.Truncate(time.Millisecond), b.Now())
@@ -124,15 +124,15 @@ func TestForeignHashesAreLeftAlone(t *testing.T) {
 	b := newBench(t)
 	require.NoError(t, b.Redis.HSet(t.Context(), b.Key, "a:x:1", 1, "mode", "read").Err())
 	for name, c := range map[string]struct {
-		make func(lock.State) script.Call
+		make func(lock.Args) script.Call
 		code int64
 	}{
-		"take": {plainKind.Take, scripttest.Foreign}, "take_fenced": {fencedKind.Take, scripttest.Foreign},
-		"free": {plainKind.Free, scripttest.Gone}, "keep": {plainKind.Keep, scripttest.Gone},
-		"pass": {plainKind.Pass, scripttest.Gone}, "force": {plainKind.Force, scripttest.Gone},
+		"take": {plainKind.Acquire, scripttest.Foreign}, "take_fenced": {fencedKind.Acquire, scripttest.Foreign},
+		"free": {plainKind.Release, scripttest.Gone}, "keep": {plainKind.Update, scripttest.Gone},
+		"pass": {plainKind.Transfer, scripttest.Gone}, "force": {plainKind.ForceRelease, scripttest.Gone},
 	} {
 		state := as("a:x:2", 2, s30)
-		state.Other, state.Holders = "a:x:3", []string{"a:x:1"}
+		state.CurrentHolderID, state.Holders = "a:x:3", []string{"a:x:1"}
 		require.Equal(t, c.code, b.Run(c.make, state, s60)[0], name)
 		require.Equal(t, map[string]string{"a:x:1": "1", "mode": "read"}, b.Redis.HGetAll(t.Context(), b.Key).Val(), name)
 		require.Equal(t, time.Duration(-1), b.Redis.PTTL(t.Context(), b.Key).Val(), name)
@@ -145,10 +145,10 @@ func TestJavaHoldersAreOthers(t *testing.T) {
 	for _, java := range []string{"java:57", "a1:57"} {
 		b.Clear()
 		require.NoError(t, b.Redis.HSet(t.Context(), b.Key, java, 1).Err())
-		answer := b.Run(plainKind.Take, as("a:x:99", 1, s30), s60)
+		answer := b.Run(plainKind.Acquire, as("a:x:99", 1, s30), s60)
 		require.Equal(t, []int64{scripttest.Taken, -1}, []int64{answer[0], answer[2]}, "it has no expiry")
-		require.EqualValues(t, scripttest.Gone, b.Run(plainKind.Free, as("a:x:99", 0, 0), s60)[0])
-		require.EqualValues(t, scripttest.Done, b.Run(plainKind.Force, force(java), s60)[0])
+		require.EqualValues(t, scripttest.Gone, b.Run(plainKind.Release, as("a:x:99", 0, 0), s60)[0])
+		require.EqualValues(t, scripttest.Done, b.Run(plainKind.ForceRelease, force(java), s60)[0])
 		require.Equal(t, free, b.Look())
 	}
 }
@@ -194,8 +194,8 @@ func TestNamesOfChannelsAndTokens(t *testing.T) {
 // script (redisson #5596) finds them; and all that a script touches comes in KEYS and ARGV.
 func TestScriptsNameTheirCommands(t *testing.T) {
 	for _, s := range []*script.Script{
-		takeScript, takeFencedScript, keepScript, freeScript, forceScript, passScript, renewScript, raiseTokenScript,
-		deleteTokenScript, takeFairScript, freeFairScript, forceFairScript, leaveScript,
+		acquireScript, acquireFencedScript, updateScript, releaseScript, forceScript, transferScript, renewScript, raiseTokenScript,
+		deleteTokenScript, acquireFairScript, releaseFairScript, forceFairScript, dequeueScript,
 	} {
 		require.NotEmpty(t, s.Name())
 		require.NotRegexp(t, `redis\.p?call\(\s*[^'\s]`, s.Source(), s.Name())

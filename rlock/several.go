@@ -20,18 +20,18 @@ import (
 	"github.com/holdfast-go/holdfast/watchdog"
 )
 
-// several is the inside of a Hold that is made of others: the members of a multi lock,
+// groupHold is the inside of a Hold that is made of others: the members of a multi lock,
 // or of a quorum.
-type several struct {
-	of        *together
-	from      context.Context           //nolint:containedctx // with which it was taken
-	inside    func() context.Context    // of the hold
-	fixed     bool                      // its lease isn't renewed
-	perMember time.Duration             // one member may take so long to answer; 0: as long as it likes
-	free      []context.CancelCauseFunc // called when it is over
-	round     *round                    // that won it; nil for a multi lock
+type groupHold struct {
+	of            *group
+	parentCtx     context.Context           //nolint:containedctx // with which it was taken
+	holdCtx       func() context.Context    // of the hold
+	fixed         bool                      // its lease isn't renewed
+	memberTimeout time.Duration             // one member may take so long to answer; 0: as long as it likes
+	cancels       []context.CancelCauseFunc // called when it is over
+	round         *round                    // that won it; nil for a multi lock
 
-	begun    atomic.Bool // somebody releases it, or detaches it
+	ending   atomic.Bool // somebody releases it, or detaches it
 	sweepDue atomic.Bool // sweep has scheduled its release
 
 	mu      sync.Mutex // locked before the mutex of a member
@@ -41,7 +41,7 @@ type several struct {
 }
 
 // snapshot returns the present members. The caller must not change the slice.
-func (s *several) snapshot() []*Hold {
+func (s *groupHold) snapshot() []*Hold {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.members
@@ -49,7 +49,7 @@ func (s *several) snapshot() []*Hold {
 
 // raise moves end, a field of terms, to at least d from now. It returns the members that the caller
 // has to tell: those that join later get the new terms by themselves.
-func (s *several) raise(end *time.Time, d time.Duration) []*Hold {
+func (s *groupHold) raise(end *time.Time, d time.Duration) []*Hold {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if t := time.Now().Add(min(d, lease.Max)); t.After(*end) {
@@ -59,25 +59,25 @@ func (s *several) raise(end *time.Time, d time.Duration) []*Hold {
 }
 
 // Name implements hold.Impl.
-func (s *several) Name() string { return s.of.name }
+func (s *groupHold) Name() string { return s.of.name }
 
 // Context implements hold.Impl.
-func (s *several) Context() context.Context { return s.inside() }
+func (s *groupHold) Context() context.Context { return s.holdCtx() }
 
 // Owner implements hold.Impl.
-func (s *several) Owner() string { return s.snapshot()[0].Owner() }
+func (s *groupHold) Owner() string { return s.snapshot()[0].Owner() }
 
 // Token implements hold.Impl.
-func (*several) Token() int64 { return 0 }
+func (*groupHold) Token() int64 { return 0 }
 
 // ExpiresAt implements hold.Impl: when fewer than the needed members are left.
-func (s *several) ExpiresAt() time.Time {
+func (s *groupHold) ExpiresAt() time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.expiresAtLocked()
 }
 
-func (s *several) expiresAtLocked() time.Time {
+func (s *groupHold) expiresAtLocked() time.Time {
 	ends := make([]time.Time, len(s.members))
 	for i, h := range s.members {
 		ends[i] = h.ExpiresAt()
@@ -92,15 +92,15 @@ func (s *several) expiresAtLocked() time.Time {
 func isAlive(h *Hold) bool { return h.ExpiresAt().After(time.Now()) }
 
 // isGone reports whether none of its members is held.
-func (s *several) isGone() bool { return !slices.ContainsFunc(s.snapshot(), isAlive) }
+func (s *groupHold) isGone() bool { return !slices.ContainsFunc(s.snapshot(), isAlive) }
 
 // ranOut reports whether it has a fixed lease that is over.
-func (s *several) ranOut() bool {
+func (s *groupHold) ranOut() bool {
 	return s.fixed && errors.As(context.Cause(s.Context()), new(*watchdog.RanOutError))
 }
 
 // marginLeft is how long the safety margins of the members whose fixed lease has expired still last.
-func (s *several) marginLeft() (left time.Duration) {
+func (s *groupHold) marginLeft() (left time.Duration) {
 	for _, h := range s.snapshot() {
 		if isAlive(h) {
 			continue
@@ -114,22 +114,22 @@ func (s *several) marginLeft() (left time.Duration) {
 }
 
 // isInside reports whether s re-entered outer, which is still held.
-func (s *several) isInside(outer *several) bool {
-	if outer == s || outer.begun.Load() || outer.ExpiresAt().IsZero() {
+func (s *groupHold) isInside(outer *groupHold) bool {
+	if outer == s || outer.ending.Load() || outer.ExpiresAt().IsZero() {
 		return false
 	}
-	return owner.From(s.from).Same(owner.From(outer.from)) || owner.Within(s.from, outer.Context())
+	return owner.From(s.parentCtx).Same(owner.From(outer.parentCtx)) || owner.Within(s.parentCtx, outer.Context())
 }
 
 // discard releases what is left of a hold that has ended, unless somebody else does.
-func (s *several) discard(ctx context.Context) {
-	if s.begin() == nil {
+func (s *groupHold) discard(ctx context.Context) {
+	if s.claimEnd() == nil {
 		_ = s.release(ctx) // that it is lost, which its own Unlock says again
 	}
 }
 
-// over returns why too few members are held, or nil.
-func (s *several) over() error {
+// endedError returns why too few members are held, or nil.
+func (s *groupHold) endedError() error {
 	if !s.ExpiresAt().IsZero() {
 		return nil
 	}
@@ -142,80 +142,80 @@ func (s *several) over() error {
 	return lossFirst(each)
 }
 
-// begin has the first caller end the hold. All others get an error.
-func (s *several) begin() error {
-	if !s.begun.Swap(true) {
+// claimEnd has the first caller end the hold. All others get an error.
+func (s *groupHold) claimEnd() error {
+	if !s.ending.Swap(true) {
 		return nil
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return errs.Over(s.Name(), s.ended)
+	return errs.HoldEnded(s.Name(), s.ended)
 }
 
-// end notes what came of it.
-func (s *several) end(err error) {
+// finish notes what came of it.
+func (s *groupHold) finish(err error) {
 	s.mu.Lock()
 	s.ended = err
 	s.mu.Unlock()
 	s.of.mu.Lock()
-	s.of.holds = slices.DeleteFunc(s.of.holds, func(o *several) bool { return o == s })
+	s.of.holds = slices.DeleteFunc(s.of.holds, func(o *groupHold) bool { return o == s })
 	s.of.mu.Unlock()
-	for _, free := range s.free {
+	for _, free := range s.cancels {
 		free(nil)
 	}
 }
 
 // Unlock implements hold.Impl.
-func (s *several) Unlock(ctx context.Context) error {
-	if err := s.begin(); err != nil {
+func (s *groupHold) Unlock(ctx context.Context) error {
+	if err := s.claimEnd(); err != nil {
 		return err
 	}
-	s.of.sweep(ctx)
+	s.of.releaseExpired(ctx)
 	return s.release(ctx)
 }
 
 // release is Unlock for the caller that has begun it.
-func (s *several) release(ctx context.Context) error {
+func (s *groupHold) release(ctx context.Context) error {
 	if s.round != nil {
 		s.round.close()
 	}
 	members := s.snapshot()
-	each := outlast(ctx, s.perMember, len(members), func(ctx context.Context, i int) error {
+	each := forEachDetached(ctx, s.memberTimeout, len(members), func(ctx context.Context, i int) error {
 		err := members[i].Unlock(ctx)
 		if s.round != nil {
 			s.round.wait(ctx) // for the requests that were just canceled
 		}
 		return err
 	})
-	err := verdict(s.of.need, each)
-	s.end(err)
+	err := quorumError(s.of.need, each)
+	s.finish(err)
 	return err
 }
 
 // Extend implements hold.Impl.
-func (s *several) Extend(ctx context.Context, d time.Duration) error {
-	if err := s.over(); err != nil {
+func (s *groupHold) Extend(ctx context.Context, d time.Duration) error {
+	if err := s.endedError(); err != nil {
 		return err
 	}
-	ctx, cancel := within(ctx, s.perMember)
+	ctx, cancel := withMemberTimeout(ctx, s.memberTimeout)
 	defer cancel()
 	members := s.snapshot()
 	if ctx.Err() == nil { // else nothing is sent
 		members = s.raise(&s.terms.leaseEnd, d)
 	}
-	return verdict(s.of.need, forEach(len(members), func(i int) error { return members[i].Extend(ctx, d) }))
+	return quorumError(s.of.need, forEach(len(members), func(i int) error { return members[i].Extend(ctx, d) }))
 }
 
-// StayFor implements hold.Impl.
-func (s *several) StayFor(d time.Duration) error {
+// ReserveFor implements hold.Impl.
+func (s *groupHold) ReserveFor(d time.Duration) error {
 	members := s.raise(&s.terms.minimumEnd, d)
-	return verdict(s.of.need, forEach(len(members), func(i int) error { return members[i].impl.StayFor(d) }))
+	return quorumError(s.of.need, forEach(len(members), func(i int) error { return members[i].impl.ReserveFor(d) }))
 }
 
-// Detachable implements hold.Impl.
-func (s *several) Detachable() error {
-	s.of.sweep(context.Background())
-	if err := s.over(); err != nil {
+// CheckDetach implements hold.Impl.
+func (s *groupHold) CheckDetach() error {
+	s.of.releaseExpired(context.Background())
+	if err := s.endedError(); err != nil {
 		return err
 	}
 	client, _, _ := strings.Cut(s.Owner(), ":")
@@ -223,7 +223,7 @@ func (s *several) Detachable() error {
 		if !strings.HasPrefix(h.Owner(), client+":") {
 			return errs.Invalid("hold of %s can't be detached: its members belong to several clients, and a handle is resumed by one", errs.Quote(s.Name()))
 		}
-		if err := h.impl.Detachable(); err != nil {
+		if err := h.impl.CheckDetach(); err != nil {
 			return err
 		}
 	}
@@ -231,14 +231,14 @@ func (s *several) Detachable() error {
 }
 
 // Detach implements hold.Impl: it detaches the members, under one handle.
-func (s *several) Detach() (string, error) {
-	if err := s.Detachable(); err != nil {
-		if s.over() != nil && s.begin() == nil { // a member is lost: nobody has a use for the others
+func (s *groupHold) Detach() (string, error) {
+	if err := s.CheckDetach(); err != nil {
+		if s.endedError() != nil && s.claimEnd() == nil { // a member is lost: nobody has a use for the others
 			_ = s.release(context.Background())
 		}
 		return "", err
 	}
-	if err := s.begin(); err != nil {
+	if err := s.claimEnd(); err != nil {
 		return "", err
 	}
 	members := s.snapshot()
@@ -248,7 +248,7 @@ func (s *several) Detach() (string, error) {
 		return err
 	})...)
 	if err == nil {
-		s.end(nil)
+		s.finish(nil)
 		return hold.Handle{Kind: hold.MultiKind, Name: []byte(s.Name()), Members: handles}.String(), nil
 	}
 	undone := forEach(len(handles), func(i int) (err error) {
@@ -261,19 +261,19 @@ func (s *several) Detach() (string, error) {
 		return h.Unlock(context.Background())
 	})
 	err = fmt.Errorf("holdfast: detach %s: the hold is over: %w", errs.Quote(s.Name()), errors.Join(err, joinExcept(undone, errs.ErrNotHeld)))
-	s.end(err)
+	s.finish(err)
 	return "", err
 }
 
-// PutBack implements hold.Impl. A member for which that fails is released: nobody else
+// RestoreHandle implements hold.Impl. A member for which that fails is released: nobody else
 // would do it.
-func (s *several) PutBack(handle string) error {
+func (s *groupHold) RestoreHandle(handle string) error {
 	all, err := hold.ParseHandle(handle)
-	if err := cmp.Or(s.begin(), err); err != nil {
+	if err := cmp.Or(s.claimEnd(), err); err != nil {
 		return err
 	}
 	err = errors.Join(forEach(len(s.members), func(i int) error {
-		err := s.members[i].impl.PutBack(all.Members[i])
+		err := s.members[i].impl.RestoreHandle(all.Members[i])
 		if err != nil {
 			if undo := s.members[i].Unlock(context.Background()); !errors.Is(undo, errs.ErrNotHeld) {
 				err = errors.Join(err, undo)
@@ -281,7 +281,7 @@ func (s *several) PutBack(handle string) error {
 		}
 		return err
 	})...)
-	s.end(err)
+	s.finish(err)
 	return err
 }
 
@@ -296,18 +296,18 @@ func ResumeMulti(ctx context.Context, c *hold.Services, handle string, resume re
 		return nil, err
 	}
 	name := string(all.Name)
-	o, err := hold.Collect(opts)
+	o, err := hold.ParseOptions(opts)
 	if err != nil {
 		return nil, err
 	}
-	if o.AtLeast > 0 { // it counts once all are taken up
-		opts = append(slices.Clip(opts), MayStay(o.AtLeast))
+	if o.MinHold > 0 { // it counts once all are taken up
+		opts = append(slices.Clip(opts), MayStay(o.MinHold))
 	}
-	free, err := c.TakeHandle(ctx, "resume", name, handle)
+	free, err := c.LockHandle(ctx, "resume", name, handle)
 	if err != nil {
 		return nil, err
 	}
-	s := &several{of: &together{name: name, need: len(all.Members), resume: resume}, from: ctx, fixed: o.LeaseSet}
+	s := &groupHold{of: &group{name: name, need: len(all.Members), resume: resume}, parentCtx: ctx, fixed: o.LeaseSet}
 	var last *Hold
 	var lost error
 	for _, one := range all.Members {
@@ -321,7 +321,7 @@ func ResumeMulti(ctx context.Context, c *hold.Services, handle string, resume re
 				defer free()
 				var err error
 				if lost == nil {
-					err = s.PutBack(handle)
+					err = s.RestoreHandle(handle)
 				} else {
 					err = errors.Join(releaseAll(context.Background(), s.members)...)
 				}
@@ -339,8 +339,8 @@ func ResumeMulti(ctx context.Context, c *hold.Services, handle string, resume re
 	if lost != nil {
 		return nil, errors.Join(fmt.Errorf("holdfast: resume %s: %w", errs.Quote(name), lost), errors.Join(releaseAll(ctx, s.members)...))
 	}
-	s.inside = last.Context
-	return s.of.handOut(s, o), nil
+	s.holdCtx = last.Context
+	return s.of.register(s, o), nil
 }
 
 // forEach runs f for 0 to n-1, all at once, and returns the errors when the last one has
@@ -352,18 +352,18 @@ func releaseAll(ctx context.Context, holds []*Hold) []error {
 	return forEach(len(holds), func(i int) error { return holds[i].Unlock(ctx) })
 }
 
-// within bounds ctx by the time that one member is given, unless that is 0.
-func within(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
+// withMemberTimeout bounds ctx by the time that one member is given, unless that is 0.
+func withMemberTimeout(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
 	if d == 0 {
 		return ctx, func() {}
 	}
-	return context.WithTimeoutCause(ctx, d, script.ErrPatience)
+	return context.WithTimeoutCause(ctx, d, script.ErrCommandTimeout)
 }
 
-// outlast is forEach for what may end a hold that ctx comes from: that doesn't cut f short. All else
+// forEachDetached is forEach for what may end a hold that ctx comes from: that doesn't cut f short. All else
 // that ends ctx does. f has perMember at most, unless that is 0. A ctx that has ended already is passed
 // on as it is: a member then waits briefly, and its release continues in the background.
-func outlast(ctx context.Context, perMember time.Duration, n int, f func(ctx context.Context, i int) error) []error {
+func forEachDetached(ctx context.Context, perMember time.Duration, n int, f func(ctx context.Context, i int) error) []error {
 	ctx = cmp.Or(ctx, context.Background()) // releasing should not fail over nil
 	kept := ctx
 	if ctx.Done() != nil && ctx.Err() == nil {
@@ -384,14 +384,14 @@ func outlast(ctx context.Context, perMember time.Duration, n int, f func(ctx con
 			kept = timed
 		}
 	}
-	kept, cancel := within(kept, perMember)
+	kept, cancel := withMemberTimeout(kept, perMember)
 	defer cancel()
 	return forEach(n, func(i int) error { return f(kept, i) })
 }
 
-// verdict is the outcome of something that was done to each member: a success if it was
+// quorumError is the outcome of something that was done to each member: a success if it was
 // one for as many as needed.
-func verdict(need int, each []error) error {
+func quorumError(need int, each []error) error {
 	done, gone := 0, 0
 	for _, err := range each {
 		switch {

@@ -24,7 +24,7 @@ func (silentHold) Unlock(ctx context.Context) error {
 func TestQuorumUnlockPassesAnEndedContextOn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		silent := &Hold{silentHold{}}
-		s := &several{of: &together{need: 2}, members: []*Hold{silent, silent, silent}, perMember: perServer(time.Minute)}
+		s := &groupHold{of: &group{need: 2}, members: []*Hold{silent, silent, silent}, memberTimeout: perServer(time.Minute)}
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
 		start := time.Now()

@@ -30,7 +30,7 @@ func NewSpinLock(s *hold.Services, name string, b Backoff, opts ...LockOption) *
 	}
 	l := &SpinLock{newSingle(s, spinKind(b), name, opts)}
 	if ours, ok := b.(interface{ check() error }); ok {
-		l.m.Refuse(ours.check())
+		l.lock.SetInvalid(ours.check())
 	}
 	return l
 }
@@ -40,7 +40,7 @@ func spinKind(b Backoff) *lock.Kind {
 	k := *plainKind
 	k.ID = "spin"
 	k.Channel = func(string) string { return "" }
-	k.Delay = b.Delay
+	k.Backoff = b.Delay
 	return &k
 }
 

@@ -20,22 +20,22 @@ import (
 	"github.com/holdfast-go/holdfast/internal/task"
 )
 
-// together is what a MultiLock and a QuorumLock have in common: several locks, so many of which
+// group is what a MultiLock and a QuorumLock have in common: several locks, so many of which
 // have to be held.
-type together struct {
-	name      string
-	members   []member
-	need      int
-	perMember time.Duration // one member may take so long to answer; 0: as long as it likes
-	resume    resumeFunc    // nil for a quorum
-	err       error         // told at the first call
+type group struct {
+	name          string
+	members       []member
+	need          int
+	memberTimeout time.Duration // one member may take so long to answer; 0: as long as it likes
+	resume        resumeFunc    // nil for a quorum
+	err           error         // told at the first call
 
 	mu sync.Mutex
 	// holds are those that it has handed out, the latest last. An Unlock by the lock must not choose
 	// member by member: another acquisition may be in flight, or have other members, and the latest
 	// hold of each member would be parts of two.
-	holds  []*several
-	enough int // so many there may be before those that ran out are looked for
+	holds   []*groupHold
+	pruneAt int // so many there may be before those that ran out are looked for
 }
 
 // member is one lock of a multi lock or a quorum.
@@ -44,9 +44,9 @@ type member struct {
 	lock.Site // empty for a Locker of the user's own
 }
 
-func (l *single) site() lock.Site { return l.m.Site() }
+func (l *single) site() lock.Site { return l.lock.Site() }
 
-func (l *single) commandTimeout() time.Duration { return l.m.Patience }
+func (l *single) commandTimeout() time.Duration { return l.lock.Svc.CommandTimeout }
 
 // isSame reports whether two members are one lock.
 func (m member) isSame(o member) bool {
@@ -58,7 +58,7 @@ func (m member) isSame(o member) bool {
 }
 
 // setMembers makes members of the Lockers that a user gave, and a name of their names.
-func (l *together) setMembers(locks []Locker) {
+func (l *group) setMembers(locks []Locker) {
 	var names []string
 	for i, given := range locks {
 		if errs.IsNil(given) {
@@ -76,48 +76,48 @@ func (l *together) setMembers(locks []Locker) {
 }
 
 // check refuses calls that make no sense.
-func (l *together) check(ctx context.Context, what string) error {
+func (l *group) check(ctx context.Context, what string) error {
 	if l.err == nil && ctx == nil {
 		return hold.ErrNilContext(what, l.name)
 	}
 	return l.err
 }
 
-// call is one call of Lock or TryLock.
-type call struct {
+// groupCall is one call of Lock or TryLock.
+type groupCall struct {
 	hold.Options
-	ctx       context.Context //nolint:containedctx // lives as long as the call
-	pass      []Option        // those that members are given
-	waits     bool
-	deadline  time.Time     // of the wait; zero: that of the context
-	perMember time.Duration // as that of together, but for the lease of this call
+	ctx           context.Context //nolint:containedctx // lives as long as the call
+	memberOpts    []Option        // those that members are given
+	waits         bool
+	deadline      time.Time     // of the wait; zero: that of the context
+	memberTimeout time.Duration // as that of together, but for the lease of this call
 }
 
-// tries is how often a lease may be used up before enough members are taken.
-const tries = 3
+// maxExpiredRounds is how often a lease may be used up before enough members are taken.
+const maxExpiredRounds = 3
 
 // newCall checks a call and reads its options. forever: it waits unless they say otherwise.
-func (l *together) newCall(ctx context.Context, opts []Option, forever bool) (call, error) {
-	o, err := hold.Collect(opts)
-	c := call{Options: o, ctx: ctx, waits: forever && !o.WaitSet || o.Wait > 0}
+func (l *group) newCall(ctx context.Context, opts []Option, forever bool) (groupCall, error) {
+	o, err := hold.ParseOptions(opts)
+	c := groupCall{Options: o, ctx: ctx, waits: forever && !o.WaitSet || o.Wait > 0}
 	if o.LeaseSet {
-		c.pass = append(c.pass, Lease(o.Lease))
+		c.memberOpts = append(c.memberOpts, Lease(o.Lease))
 	}
-	if o.AtLeast > 0 { // it counts once all are taken
-		c.pass = append(c.pass, MayStay(o.AtLeast))
+	if o.MinHold > 0 { // it counts once all are taken
+		c.memberOpts = append(c.memberOpts, MayStay(o.MinHold))
 	}
 	if o.Wait > 0 {
 		c.deadline = time.Now().Add(o.Wait)
 	}
-	caller := cmp.Or(o.Caller, hold.CallerAt(3)) // behind acquire and Lock
-	c.pass = slices.Clip(caller.AddTo(c.pass))   // members may append to it, side by side
+	caller := cmp.Or(o.CallSite, hold.CallSiteAt(3))       // behind acquire and Lock
+	c.memberOpts = slices.Clip(caller.AddTo(c.memberOpts)) // members may append to it, side by side
 	return c, cmp.Or(l.check(ctx, "lock"), err)
 }
 
-func (c *call) isLate() bool { return !c.deadline.IsZero() && !time.Now().Before(c.deadline) }
+func (c *groupCall) isLate() bool { return !c.deadline.IsZero() && !time.Now().Before(c.deadline) }
 
 // pause waits for a random time of up to d, or until the context or the deadline ends it.
-func (c *call) pause(d time.Duration) {
+func (c *groupCall) pause(d time.Duration) {
 	d = rand.N(d)
 	if !c.deadline.IsZero() {
 		d = min(d, time.Until(c.deadline))
@@ -126,14 +126,14 @@ func (c *call) pause(d time.Duration) {
 }
 
 // take asks for one member: once, or for as long as the call may wait.
-func (c *call) take(ctx context.Context, m member, wait bool) (h *Hold, err error) {
+func (c *groupCall) take(ctx context.Context, m member, wait bool) (h *Hold, err error) {
 	switch {
 	case !wait:
-		h, err = m.TryLock(ctx, c.pass...)
+		h, err = m.TryLock(ctx, c.memberOpts...)
 	case c.deadline.IsZero():
-		h, err = m.Lock(ctx, c.pass...)
+		h, err = m.Lock(ctx, c.memberOpts...)
 	default:
-		h, err = m.TryLock(ctx, append(c.pass, Wait(time.Until(c.deadline)))...)
+		h, err = m.TryLock(ctx, append(c.memberOpts, Wait(time.Until(c.deadline)))...)
 	}
 	if err == nil && h == nil {
 		err = errs.Invalid("lock %s returned neither a hold nor an error: its Lock and TryLock return one of them", errs.Quote(m.Name()))
@@ -141,55 +141,55 @@ func (c *call) take(ctx context.Context, m member, wait bool) (h *Hold, err erro
 	return h, err
 }
 
-// leaving is how long a caller stays whose context has ended, to send what is left to send.
-const leaving = 10 * time.Millisecond
+// undoGrace is how long a caller stays whose context has ended, to send what is left to send.
+const undoGrace = 10 * time.Millisecond
 
 // undo releases members that were taken in vain. A release that gets no answer in time goes on by
 // itself. The error is one that asking again won't mend.
-func (c *call) undo(holds ...*Hold) error {
-	ctx, cancel := within(c.ctx, c.perMember)
+func (c *groupCall) undo(holds ...*Hold) error {
+	ctx, cancel := withMemberTimeout(c.ctx, c.memberTimeout)
 	defer cancel()
 	if ctx.Err() != nil {
-		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), leaving)
+		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), undoGrace)
 		defer cancel()
 	}
 	return joinExcept(releaseAll(ctx, holds), errs.ErrNotHeld, errs.ErrClosed, errs.ErrUncertain)
 }
 
-// errLeft is the error of a caller whose context has ended, with the last one that it met.
-func (l *together) errLeft(ctx context.Context, what string, last error) error {
-	return errs.After(errs.Failed(what, l.name, script.ContextError(ctx), false), last)
+// errCanceled is the error of a caller whose context has ended, with the last one that it met.
+func (l *group) errCanceled(ctx context.Context, what string, last error) error {
+	return errs.WithLastError(errs.Failed(what, l.name, script.ContextError(ctx), false), last)
 }
 
-// handOut makes what the caller gets, once enough members are taken. A minimum time counts from here.
-func (l *together) handOut(s *several, o hold.Options) *Hold {
-	if o.AtLeast > 0 && !o.Later { // later: it is a member itself
-		_ = s.StayFor(o.AtLeast) // if it is lost by now, its context says so
+// register makes what the caller gets, once enough members are taken. A minimum time counts from here.
+func (l *group) register(s *groupHold, o hold.Options) *Hold {
+	if o.MinHold > 0 && !o.MinHoldDeferred { // later: it is a member itself
+		_ = s.ReserveFor(o.MinHold) // if it is lost by now, its context says so
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if len(l.holds) >= l.enough { // holds with a fixed lease may have been left to it
-		l.holds = slices.DeleteFunc(l.holds, (*several).isGone)
-		l.enough = 2*len(l.holds) + 8
+	if len(l.holds) >= l.pruneAt { // holds with a fixed lease may have been left to it
+		l.holds = slices.DeleteFunc(l.holds, (*groupHold).isGone)
+		l.pruneAt = 2*len(l.holds) + 8
 	}
 	l.holds = append(l.holds, s)
 	return &Hold{s}
 }
 
-// handedOut returns a copy of holds.
-func (l *together) handedOut() []*several {
+// activeHolds returns a copy of holds.
+func (l *group) activeHolds() []*groupHold {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.Clone(l.holds)
 }
 
-// sweep releases what is left of holds that ran out member by member: else a hold around
+// releaseExpired releases what is left of holds that ran out member by member: else a hold around
 // them would still count it, and nobody could enter again from there.
 //
 // The holder may still be at work during the safety margin. So the release is delayed until the
 // margin has passed, unless an enclosing hold keeps waiters out.
-func (l *together) sweep(ctx context.Context) {
-	holds := l.handedOut()
+func (l *group) releaseExpired(ctx context.Context) {
+	holds := l.activeHolds()
 	for _, s := range holds {
 		gone := s.isGone()
 		if !gone && !s.ranOut() {
@@ -198,14 +198,14 @@ func (l *together) sweep(ctx context.Context) {
 		if gone || s.marginLeft() <= 0 || slices.ContainsFunc(holds, s.isInside) {
 			s.discard(ctx)
 		} else if !s.sweepDue.Swap(true) {
-			time.AfterFunc(s.marginLeft(), func() { s.discard(context.WithoutCancel(s.from)) })
+			time.AfterFunc(s.marginLeft(), func() { s.discard(context.WithoutCancel(s.parentCtx)) })
 		}
 	}
 }
 
 // Name is the members' names, joined by commas; that of a quorum is the one that they share, if
 // they do.
-func (l *together) Name() string { return l.name }
+func (l *group) Name() string { return l.name }
 
 // Unlock releases the latest hold that this lock gave to ctx's owner, as Hold.Unlock does:
 // exactly that one, also if ctx has ended, and of two calls at once each another one. An
@@ -213,43 +213,43 @@ func (l *together) Name() string { return l.name }
 // latest hold of each. Errors: those of the members, joined, if fewer than needed were released;
 // ErrNotHeld names the members that it doesn't have, and the others are released all the same;
 // ErrNoOwner.
-func (l *together) Unlock(ctx context.Context) error {
+func (l *group) Unlock(ctx context.Context) error {
 	err := l.check(ctx, "unlock")
 	if err != nil {
 		return err
 	}
-	l.sweep(ctx)
-	var with, around []*several // taken with ctx or further in; those that ctx comes from
-	for _, s := range slices.Backward(l.handedOut()) {
-		if owner.Within(s.from, ctx) {
+	l.releaseExpired(ctx)
+	var with, around []*groupHold // taken with ctx or further in; those that ctx comes from
+	for _, s := range slices.Backward(l.activeHolds()) {
+		if owner.Within(s.parentCtx, ctx) {
 			with = append(with, s)
 		} else if owner.Within(ctx, s.Context()) {
 			around = append(around, s)
 		}
 	}
 	for _, s := range append(with, around...) {
-		if err = s.begin(); err == nil {
+		if err = s.claimEnd(); err == nil {
 			return s.release(ctx)
 		}
 	}
 	if err != nil { // others are about to release them: no part of those is ours
 		return err
 	}
-	return verdict(l.need, outlast(ctx, l.perMember, len(l.members), func(ctx context.Context, i int) error { return l.members[i].Unlock(ctx) }))
+	return quorumError(l.need, forEachDetached(ctx, l.memberTimeout, len(l.members), func(ctx context.Context, i int) error { return l.members[i].Unlock(ctx) }))
 }
 
 // ForceUnlock opens every member whoever holds it, and reports whether one of them was held.
 // Errors: as IsLocked.
-func (l *together) ForceUnlock(ctx context.Context) (bool, error) {
-	opened, err := ask(ctx, l, "force unlock", Locker.ForceUnlock)
+func (l *group) ForceUnlock(ctx context.Context) (bool, error) {
+	opened, err := queryMembers(ctx, l, "force unlock", Locker.ForceUnlock)
 	return slices.Contains(opened, true), err
 }
 
 // IsLocked reports whether the lock can't be had now, since too many members are held, by
 // whomever: one of a multi lock, or so many that no majority is free. ErrUnavailable if too few
 // members answered; else their errors.
-func (l *together) IsLocked(ctx context.Context) (bool, error) {
-	locked, err := ask(ctx, l, "look at", Locker.IsLocked)
+func (l *group) IsLocked(ctx context.Context) (bool, error) {
+	locked, err := queryMembers(ctx, l, "look at", Locker.IsLocked)
 	held := len(slices.DeleteFunc(locked, func(l bool) bool { return !l }))
 	if held > 0 && held > len(l.members)-l.need {
 		return true, nil // whatever the others are
@@ -259,28 +259,28 @@ func (l *together) IsLocked(ctx context.Context) (bool, error) {
 
 // IsHeld asks whether ctx's owner holds as many members as needed. ErrNoOwner if ctx carries
 // none; else as IsLocked.
-func (l *together) IsHeld(ctx context.Context) (bool, error) {
+func (l *group) IsHeld(ctx context.Context) (bool, error) {
 	n, err := l.HoldCount(ctx)
 	return n > 0, err
 }
 
 // HoldCount is the number of holds that ctx's owner has of as many members as needed. Errors as
 // IsHeld.
-func (l *together) HoldCount(ctx context.Context) (int, error) {
-	counts, err := ask(ctx, l, "look at", Locker.HoldCount)
-	return reached(l.need, counts), err
+func (l *group) HoldCount(ctx context.Context) (int, error) {
+	counts, err := queryMembers(ctx, l, "look at", Locker.HoldCount)
+	return nthLargest(l.need, counts), err
 }
 
 // TTL is for how long as many members as needed are held unless they are renewed: 0 if it is
 // free, negative if they have no expiry. Errors as IsLocked.
-func (l *together) TTL(ctx context.Context) (time.Duration, error) {
-	ttls, err := ask(ctx, l, "look at", Locker.TTL)
-	return reached(l.need, ttls), err
+func (l *group) TTL(ctx context.Context) (time.Duration, error) {
+	ttls, err := queryMembers(ctx, l, "look at", Locker.TTL)
+	return nthLargest(l.need, ttls), err
 }
 
-// reached is the largest number that need of the answers reach. A negative one, a time without an
+// nthLargest is the largest number that need of the answers reach. A negative one, a time without an
 // end, is the largest of all.
-func reached[T int | time.Duration](need int, answers []T) T {
+func nthLargest[T int | time.Duration](need int, answers []T) T {
 	if len(answers) < max(need, 1) {
 		return 0
 	}
@@ -288,17 +288,17 @@ func reached[T int | time.Duration](need int, answers []T) T {
 	return answers[need-1]
 }
 
-// ask asks every member, and returns the answers. The error is ErrUnavailable if they are too
+// queryMembers asks every member, and returns the answers. The error is ErrUnavailable if they are too
 // few, or else that of the members.
-func ask[T any](ctx context.Context, l *together, what string, question func(Locker, context.Context) (T, error)) (answers []T, err error) {
+func queryMembers[T any](ctx context.Context, l *group, what string, question func(Locker, context.Context) (T, error)) (answers []T, err error) {
 	if err := l.check(ctx, what); err != nil {
 		return nil, err
 	}
 	if ctx.Err() != nil {
-		return nil, l.errLeft(ctx, what, nil)
+		return nil, l.errCanceled(ctx, what, nil)
 	}
 	var mu sync.Mutex
-	err = verdict(l.need, outlast(ctx, l.perMember, len(l.members), func(ctx context.Context, i int) error {
+	err = quorumError(l.need, forEachDetached(ctx, l.memberTimeout, len(l.members), func(ctx context.Context, i int) error {
 		answer, err := question(l.members[i].Locker, ctx)
 		if err == nil {
 			mu.Lock()
@@ -309,7 +309,7 @@ func ask[T any](ctx context.Context, l *together, what string, question func(Loc
 	}))
 	switch {
 	case err != nil && ctx.Err() != nil:
-		err = l.errLeft(ctx, what, nil)
+		err = l.errCanceled(ctx, what, nil)
 	case errors.Is(err, context.DeadlineExceeded), script.Temporary(err):
 		err = fmt.Errorf("%w: %s %s: %d of its %d members answered: %w", errs.ErrUnavailable, what, errs.Quote(l.name), len(answers), len(l.members), err)
 	}

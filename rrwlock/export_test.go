@@ -8,7 +8,7 @@ func URL() string { return server.URL() }
 // Sources are the texts of the scripts, by name.
 func Sources() map[string]string {
 	texts := make(map[string]string)
-	for _, s := range []*script.Script{takeScript, keepScript, freeScript, renewScript, leaveScript, passScript} {
+	for _, s := range []*script.Script{acquireScript, updateScript, releaseScript, renewScript, dequeueScript, transferScript} {
 		texts[s.Name()] = s.Source()
 	}
 	return texts

@@ -40,17 +40,17 @@ func TestCrowdOfReadersCostsNothing(t *testing.T) {
 	const readers, limit = 4000, 2 * time.Millisecond
 	b := newBench(t)
 	one := has("client500:x:1", 1, s60, 0, 0)
-	detached := lock.State{Holder: one.Holder, Other: "h:detached:0", Reads: 1, ReadLease: s60}
+	detached := lock.Args{HolderID: one.HolderID, CurrentHolderID: "h:detached:0", Reads: 1, ReadLease: s60}
 	for what, c := range map[string]struct {
-		make   func(lock.State) script.Call
-		state  lock.State
+		make   func(lock.Args) script.Call
+		state  lock.Args
 		answer int64
 	}{
-		"one leaves":       {readKind.Free, one, scripttest.Done},
-		"one enters":       {readKind.Take, has("new:x:1", 1, s60, 0, 0), scripttest.Done},
-		"one enters again": {readKind.Keep, numbered(2, one), scripttest.Done},
-		"one detaches":     {readKind.Pass, detached, scripttest.Done},
-		"one can't write":  {writeKind.Take, has("new:x:1", 0, 0, 1, s60), scripttest.Taken},
+		"one leaves":       {readKind.Release, one, scripttest.Done},
+		"one enters":       {readKind.Acquire, has("new:x:1", 1, s60, 0, 0), scripttest.Done},
+		"one enters again": {readKind.Update, numbered(2, one), scripttest.Done},
+		"one detaches":     {readKind.Transfer, detached, scripttest.Done},
+		"one can't write":  {writeKind.Acquire, has("new:x:1", 0, 0, 1, s60), scripttest.Taken},
 	} {
 		t.Run(what, func(t *testing.T) {
 			took := server.Busiest(t, limit, func() {
@@ -72,8 +72,8 @@ func TestLastReaderOfACrowdThatDied(t *testing.T) {
 	last := keys.Suffixed(b.Key, "client500:x:1:rwlock_timeout:1")
 	redistest.Eventually(t, 10*time.Second, func() bool { return b.Redis.Exists(t.Context(), last).Val() == 0 }, "they die")
 	writer := has("new:x:1", 0, 0, 1, s60)
-	require.EqualValues(t, scripttest.Taken, b.Run(writeKind.Take, writer, time.Minute)[0])
-	require.EqualValues(t, scripttest.Done, b.Run(readKind.Free, has("client1:x:1", 0, 0, 0, 0), time.Minute)[0])
+	require.EqualValues(t, scripttest.Taken, b.Run(writeKind.Acquire, writer, time.Minute)[0])
+	require.EqualValues(t, scripttest.Done, b.Run(readKind.Release, has("client1:x:1", 0, 0, 0, 0), time.Minute)[0])
 	require.Equal(t, "free | |", b.Look())
-	require.EqualValues(t, scripttest.Done, b.Run(writeKind.Take, writer, time.Minute)[0])
+	require.EqualValues(t, scripttest.Done, b.Run(writeKind.Acquire, writer, time.Minute)[0])
 }

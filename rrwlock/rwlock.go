@@ -78,14 +78,14 @@ const (
 var lua embed.FS
 
 var (
-	takeScript  = script.Load(lua, "readers.lua", "take.lua")
-	keepScript  = script.Load(lua, "readers.lua", "keep.lua")
-	freeScript  = script.Load(lua, "readers.lua", "free.lua")
-	forceScript = script.Load(lua, "readers.lua", "force.lua")
-	passScript  = script.Load(lua, "readers.lua", "pass.lua")
-	leaveScript = script.Load(lua, "readers.lua", "leave.lua")
-	renewScript = script.Load(lua, "readers.lua", "renew.lua")
-	lookScript  = script.Load(lua, "readers.lua", "look.lua")
+	acquireScript  = script.Load(lua, "readers.lua", "take.lua")
+	updateScript   = script.Load(lua, "readers.lua", "keep.lua")
+	releaseScript  = script.Load(lua, "readers.lua", "free.lua")
+	forceScript    = script.Load(lua, "readers.lua", "force.lua")
+	transferScript = script.Load(lua, "readers.lua", "pass.lua")
+	dequeueScript  = script.Load(lua, "readers.lua", "leave.lua")
+	renewScript    = script.Load(lua, "readers.lua", "renew.lua")
+	holdersScript  = script.Load(lua, "readers.lua", "look.lua")
 )
 
 var (
@@ -100,33 +100,33 @@ func newKind(id string, mode lock.Mode, place time.Duration, oneAsks bool) *lock
 	return &lock.Kind{
 		ID:      id,
 		Mode:    mode,
-		Family:  "rw",
+		Layout:  "rw",
 		Channel: channel,
-		Take: func(s lock.State) script.Call {
-			return script.NewCall(takeScript, allKeys(s.Key), s.Holder, s.Until, s.Other, id,
-				s.Reads, s.ReadLease.Milliseconds(), s.Writes, s.WriteLease.Milliseconds(), s.Beat.Milliseconds(), s.Place)
+		Acquire: func(s lock.Args) script.Call {
+			return script.NewCall(acquireScript, allKeys(s.Key), s.HolderID, s.Deadline, s.CurrentHolderID, id,
+				s.Reads, s.ReadLease.Milliseconds(), s.Writes, s.WriteLease.Milliseconds(), s.HeartbeatTimeout.Milliseconds(), s.TicketID)
 		},
-		Keep: func(s lock.State) script.Call {
-			return script.NewCall(keepScript, allKeys(s.Key), s.Holder, s.Until,
-				s.Reads, s.ReadLease.Milliseconds(), s.Writes, s.WriteLease.Milliseconds(), s.Channel, readersTurn.Milliseconds(), s.Number)
+		Update: func(s lock.Args) script.Call {
+			return script.NewCall(updateScript, allKeys(s.Key), s.HolderID, s.Deadline,
+				s.Reads, s.ReadLease.Milliseconds(), s.Writes, s.WriteLease.Milliseconds(), s.Channel, readersTurn.Milliseconds(), s.Seq)
 		},
-		Free: func(s lock.State) script.Call {
-			return script.NewCall(freeScript, allKeys(s.Key), s.Holder, s.Channel, readersTurn.Milliseconds(), s.Stays)
+		Release: func(s lock.Args) script.Call {
+			return script.NewCall(releaseScript, allKeys(s.Key), s.HolderID, s.Channel, readersTurn.Milliseconds(), s.ReservedUntil)
 		},
-		Force: func(s lock.State) script.Call {
-			argv := []any{s.Until, s.Channel, readersTurn.Milliseconds()}
+		ForceRelease: func(s lock.Args) script.Call {
+			argv := []any{s.Deadline, s.Channel, readersTurn.Milliseconds()}
 			for _, h := range s.Holders {
 				argv = append(argv, h)
 			}
 			return script.NewCall(forceScript, allKeys(s.Key), argv...)
 		},
-		Pass: func(s lock.State) script.Call {
-			return script.NewCall(passScript, allKeys(s.Key), s.Holder, s.Other, s.Until,
-				s.Reads, s.ReadLease.Milliseconds(), s.Writes, s.WriteLease.Milliseconds(), s.First)
+		Transfer: func(s lock.Args) script.Call {
+			return script.NewCall(transferScript, allKeys(s.Key), s.HolderID, s.CurrentHolderID, s.Deadline,
+				s.Reads, s.ReadLease.Milliseconds(), s.Writes, s.WriteLease.Milliseconds(), s.FirstSeq)
 		},
-		Renewal: renewal,
-		More:    func(key string) []string { return allKeys(key)[1:3] },
-		Look:    func(key string) script.Call { return script.NewCall(lookScript, []string{key}, id) },
+		Renewal:   renewal,
+		ExtraKeys: func(key string) []string { return allKeys(key)[1:3] },
+		Holders:   func(key string) script.Call { return script.NewCall(holdersScript, []string{key}, id) },
 		IsHeld: func(ctx context.Context, rdb redis.Cmdable, key, holder string) (bool, error) {
 			switch {
 			case holder == "":
@@ -142,13 +142,13 @@ func newKind(id string, mode lock.Mode, place time.Duration, oneAsks bool) *lock
 			return n == 1, err
 		},
 		Queue: &lock.Queue{
-			Beat:    place,
-			Wait:    func(time.Duration) time.Duration { return 0 },
-			Channel: func(key, _ string) string { return channel(key) },
-			OneAsks: oneAsks,
-			Shared:  true,
-			Leave: func(s lock.State) script.Call {
-				return script.NewCall(leaveScript, allKeys(s.Key), s.Holder, s.Channel, readersTurn.Milliseconds(), s.Place, s.Other)
+			HeartbeatTimeout: place,
+			TicketTimeout:    func(time.Duration) time.Duration { return 0 },
+			Channel:          func(key, _ string) string { return channel(key) },
+			HeadOnly:         oneAsks,
+			SharedHolderID:   true,
+			Dequeue: func(s lock.Args) script.Call {
+				return script.NewCall(dequeueScript, allKeys(s.Key), s.HolderID, s.Channel, readersTurn.Milliseconds(), s.TicketID, s.CurrentHolderID)
 			},
 		},
 	}
@@ -160,7 +160,7 @@ func channel(key string) string { return keys.Prefixed("redisson_rwlock", key) }
 // allKeys are lock, writers and readers in the scripts.
 // One more follows them, which never exists: see keys.AtRest.
 func allKeys(key string) []string {
-	return keys.AtRest(key, keys.Suffixed(key, "holdfast:writers"), keys.Suffixed(key, "holdfast:readers"))
+	return keys.WithMigrationGuard(key, keys.Suffixed(key, "holdfast:writers"), keys.Suffixed(key, "holdfast:readers"))
 }
 
 // renewal is shared by readers and writers.

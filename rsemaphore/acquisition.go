@@ -29,46 +29,46 @@ type acquisition struct {
 }
 
 func (e *Expirable) newAcquisition(what string, wanted int, set hold.Options) *acquisition {
-	return &acquisition{Expirable: e, what: what, wanted: wanted, lease: cmp.Or(set.Lease, e.o.Lease), renewed: !set.LeaseSet}
+	return &acquisition{Expirable: e, what: what, wanted: wanted, lease: cmp.Or(set.Lease, e.o.Svc.Lease), renewed: !set.LeaseSet}
 }
 
 // run has take get the permits from Redis, records them, and tells the observer. If the client is
 // being shut down by then, it calls undo.
 func (a *acquisition) run(ctx context.Context, take, undo func() error) (permits []*Permit, err error) {
-	if err := a.o.Check(ctx, a.what); err != nil {
+	if err := a.o.ValidateOpen(ctx, a.what); err != nil {
 		return nil, err
 	}
-	var stories []*hold.Story
-	ended := a.o.Acquiring(a.about(ctx, a.wanted, ""))
+	var stories []*hold.Tracker
+	ended := a.o.Svc.BeginAcquire(a.about(ctx, a.wanted, ""))
 	defer func() { ended(err, stories...) }()
-	a.o.Begin() // Shutdown waits until what was taken is recorded, or undone
-	defer a.o.End()
+	a.o.Svc.BeginRequest() // Shutdown waits until what was taken is recorded, or undone
+	defer a.o.Svc.EndRequest()
 	if err := take(); err != nil {
 		return nil, err
 	}
-	if permits = a.ledger.add(ctx, a); permits == nil {
+	if permits = a.registry.add(ctx, a); permits == nil {
 		return nil, joined(fmt.Errorf("%w: %s %s", errs.ErrClosed, a.what, errs.Quote(a.Name())), undo())
 	}
 	for _, p := range permits {
-		stories = append(stories, p.record.story)
+		stories = append(stories, p.grant.tracker)
 	}
 	return permits, nil
 }
 
-// takeAll takes the permits that are wanted. More than fit into one command are taken in
+// acquireAll takes the permits that are wanted. More than fit into one command are taken in
 // several: each asks that those still to come are free, too. If others were faster in
 // between, or Redis doesn't answer, what was taken is released, and the wait goes on.
-func (a *acquisition) takeAll(ctx context.Context, spec wait.Spec) error {
+func (a *acquisition) acquireAll(ctx context.Context, spec wait.Spec) error {
 	deadline := time.Now().Add(max(spec.Wait, 0))
 	for {
-		err := a.takeSome(ctx, spec)
+		err := a.acquireBatch(ctx, spec)
 		if err != nil {
 			return err // nothing was taken
 		}
 		for err == nil && len(a.got) < a.wanted {
-			err = a.takeSome(ctx, wait.Spec{Wanted: spec.Wanted})
+			err = a.acquireBatch(ctx, wait.Spec{Wanted: spec.Wanted})
 		}
-		if err == nil && a.isOver(a.asked) {
+		if err == nil && a.leaseExpired(a.asked) {
 			err = fmt.Errorf("%w: acquire of %s: the lease of %v was over before the last of %d permits was taken: choose a longer one", errs.ErrLost, errs.Quote(a.Name()), a.lease, a.wanted)
 		}
 		if err == nil {
@@ -84,28 +84,28 @@ func (a *acquisition) takeAll(ctx context.Context, spec wait.Spec) error {
 			return joined(err, undone)
 		}
 		a.got, spec.Wait = nil, time.Until(deadline)
-		if !spec.Forever && spec.Wait <= 0 {
+		if !spec.Blocking && spec.Wait <= 0 {
 			return err
 		}
 	}
 }
 
-// takeSome takes the next permits, as many as fit into one command. Each try asks
+// acquireBatch takes the next permits, as many as fit into one command. Each try asks
 // for ids of its own, so that undoing one touches nothing of another.
-func (a *acquisition) takeSome(ctx context.Context, spec wait.Spec) error {
+func (a *acquisition) acquireBatch(ctx context.Context, spec wait.Spec) error {
 	wanted := a.wanted - len(a.got)
 	var ids []id
-	return a.o.Take(ctx, spec, object.Taking{
+	return a.o.Acquire(ctx, spec, object.AcquireSpec{
 		What: acquiring,
-		Ask: func() (ask, undo numbered.Operation) {
+		NewAttempt: func() (ask, undo numbered.Operation) {
 			ids = newIDs(min(wanted, perCommand))
-			ask = numbered.Operation{Do: "acquire", Args: withIDs(ids, wanted, a.lease.Milliseconds(), a.channel)}
+			ask = numbered.Operation{Verb: "acquire", Args: withIDs(ids, wanted, a.lease.Milliseconds(), a.channel)}
 			return a.applyDefault(ask), a.releaseOp(false, ids)
 		},
-		ByName:  true,
-		Refused: readPermitsRefusal,
-		Granted: func(asked time.Time) error {
-			if a.isOver(asked) {
+		UndoIsIdempotent: true,
+		OnBusy:           readPermitsRefusal,
+		OnGranted: func(asked time.Time) error {
+			if a.leaseExpired(asked) {
 				return fmt.Errorf("%w: acquire of %s: the answer came after the end of its lease", errs.ErrUnavailable, errs.Quote(a.Name()))
 			}
 			if len(a.got) == 0 {
@@ -114,17 +114,17 @@ func (a *acquisition) takeSome(ctx context.Context, spec wait.Spec) error {
 			a.got = append(a.got, ids...)
 			return nil
 		},
-		Undone: func(answer int64) { a.released(answer) },
+		OnUndone: func(answer int64) { a.released(answer) },
 	})
 }
 
-// shortestTrue is the shortest lease that is worth asking for again when a grant
+// minRetryableLease is the shortest lease that is worth asking for again when a grant
 // comes after its end: a shorter one than a slow round trip never comes in time.
-const shortestTrue = 100 * time.Millisecond
+const minRetryableLease = 100 * time.Millisecond
 
-// isOver reports whether permits that were asked for then have expired by now.
-func (a *acquisition) isOver(asked time.Time) bool {
-	return a.lease >= shortestTrue && time.Since(asked) >= a.lease-lease.Margin(a.lease)
+// leaseExpired reports whether permits that were asked for then have expired by now.
+func (a *acquisition) leaseExpired(asked time.Time) bool {
+	return a.lease >= minRetryableLease && time.Since(asked) >= a.lease-lease.Margin(a.lease)
 }
 
 // readPermitsRefusal reads a refusal of permits_acquire.lua.
@@ -147,18 +147,18 @@ const HandleKind = "permit"
 // if it was lost; after any other it is held as before: ErrUncertain, ErrUnavailable,
 // ErrDenied, ErrClosed.
 func (p *Permit) Detach() (handle string, err error) {
-	r := p.record
-	if r.look() != nil {
+	r := p.grant
+	if r.checkEnded() != nil {
 		return "", r.err()
 	}
-	if err := r.extend(context.Background(), r.id, max(r.o.Lease, r.lease.Duration())); err != nil {
+	if err := r.sem.extend(context.Background(), r.id, max(r.sem.o.Svc.Lease, r.lease.Duration())); err != nil {
 		return "", err
 	}
 	if !r.end(errs.ErrReleased) {
 		return "", r.err()
 	}
-	r.story.Released(context.Background(), nil)
-	return hold.Handle{Kind: HandleKind, Name: []byte(p.Name()), Field: p.ID()}.String(), nil
+	r.tracker.Released(context.Background(), nil)
+	return hold.Handle{Kind: HandleKind, Name: []byte(p.Name()), HolderID: p.ID()}.String(), nil
 }
 
 // Resume takes up a permit that Permit.Detach let go of, or any whose id is known,
@@ -168,25 +168,25 @@ func (p *Permit) Detach() (handle string, err error) {
 // ErrNotHeld, with ErrLost, if the permit ran out, was released, or somebody has taken
 // it up before; else as TryAcquire. When ctx ends meanwhile the handle stays good.
 func (e *Expirable) Resume(ctx context.Context, handle string, opts ...Option) (p *Permit, err error) {
-	set, err := hold.CollectFor(resuming, e.Name(), opts, true)
+	set, err := hold.ParseNonLockOptions(resuming, e.Name(), opts, true)
 	from, badHandle := e.parseHandle(handle)
 	if err := cmp.Or(err, badHandle); err != nil {
 		return nil, err
 	}
 	a, to := e.newAcquisition(resuming, 1, set), newIDs(1)[0]
 	pass := func(from, to id) numbered.Operation {
-		return numbered.Operation{Do: "resume", Args: []any{string(from), string(to), a.lease.Milliseconds()}, Leaving: numbered.Delivered}
+		return numbered.Operation{Verb: "resume", Args: []any{string(from), string(to), a.lease.Milliseconds()}, OnCancel: numbered.Deliver}
 	}
 	take := func() error {
-		settle := e.letGo(ctx, from) // it may be this client's, by its id
-		err := e.o.Take(ctx, wait.Spec{Wait: set.Wait}, object.Taking{
-			What:   resuming,
-			Ask:    func() (ask, undo numbered.Operation) { return pass(from, to), pass(to, from) },
-			ByName: true,
-			Refused: func(int64) (wait.Outcome, error) {
+		settle := e.markReleasing(ctx, from) // it may be this client's, by its id
+		err := e.o.Acquire(ctx, wait.Spec{Wait: set.Wait}, object.AcquireSpec{
+			What:             resuming,
+			NewAttempt:       func() (ask, undo numbered.Operation) { return pass(from, to), pass(to, from) },
+			UndoIsIdempotent: true,
+			OnBusy: func(int64) (wait.Outcome, error) {
 				return wait.Outcome{}, &errs.NotHeldError{Name: e.Name(), Reason: errs.Lost}
 			},
-			Granted: func(asked time.Time) error {
+			OnGranted: func(asked time.Time) error {
 				a.got, a.asked = []id{to}, asked
 				return nil
 			},
@@ -195,7 +195,7 @@ func (e *Expirable) Resume(ctx context.Context, handle string, opts ...Option) (
 		return err
 	}
 	undo := func() error { // back to the handle: whoever has it may try elsewhere
-		_, err := e.o.Do(ctx, resuming, pass(to, from))
+		_, err := e.o.Mutate(ctx, resuming, pass(to, from))
 		return err
 	}
 	return first(a.run(ctx, take, undo))
@@ -213,5 +213,5 @@ func (e *Expirable) parseHandle(text string) (id, error) {
 	if h.Kind != HandleKind || string(h.Name) != e.Name() {
 		return "", errs.Invalid("the handle is of a %s of %s, not of a permit of %s", h.Kind, errs.Quote(string(h.Name)), errs.Quote(e.Name()))
 	}
-	return e.parseID(h.Field)
+	return e.parseID(h.HolderID)
 }

@@ -25,7 +25,7 @@ import (
 // Use the same n in every process. Do not combine it with AddPermits: releases discard what was
 // added above n, and a data loss forgets the change. Redisson has no equivalent.
 func (s *Semaphore) WithDefault(n int64) *Semaphore {
-	bounded := NewSemaphore(s.o.Services, s.Name())
+	bounded := NewSemaphore(s.o.Svc, s.Name())
 	bounded.setDefault(n)
 	return bounded
 }
@@ -45,21 +45,21 @@ func (s *Semaphore) WithDefault(n int64) *Semaphore {
 // Use the same n in every process. Do not combine it with AddPermits or SetPermits: permits above n
 // are discarded, and a data loss forgets the change. Redisson has no equivalent.
 func (e *Expirable) WithDefault(n int64) *Expirable {
-	bounded := NewExpirable(e.o.Services, e.Name())
+	bounded := NewExpirable(e.o.Svc, e.Name())
 	bounded.setDefault(n)
 	return bounded
 }
 
 // setDefault sets the default of a new counter. An invalid n makes every later call fail.
 func (s *counter) setDefault(n int64) {
-	s.o.Refuse(s.count("WithDefault on", n, 1))
+	s.o.SetInvalid(s.count("WithDefault on", n, 1))
 	s.defaultPermits = n
 }
 
 // applyDefault wraps op in default.lua or permits_default.lua, if the semaphore has a default.
 func (s counter) applyDefault(op numbered.Operation) numbered.Operation {
 	if s.defaultPermits != 0 {
-		op.Do, op.Args = "with_default", append([]any{s.defaultPermits, s.channel, op.Do}, op.Args...)
+		op.Verb, op.Args = "with_default", append([]any{s.defaultPermits, s.channel, op.Verb}, op.Args...)
 	}
 	return op
 }
@@ -70,8 +70,8 @@ func (s counter) defaultQueue() string { return s.line + "\x00default" }
 
 // availableOrDefault reads the number of free permits, which is the default if the key is missing.
 func (s *Semaphore) availableOrDefault(ctx context.Context) (int64, error) {
-	value, err := object.Ask(ctx, s.o, looking, func(ctx context.Context) (*string, error) {
-		text, err := s.o.Runner.Redis().Get(ctx, s.o.RedisKey()).Result()
+	value, err := object.Read(ctx, s.o, looking, func(ctx context.Context) (*string, error) {
+		text, err := s.o.Svc.Runner.Redis().Get(ctx, s.o.RedisKey()).Result()
 		if err == redis.Nil { //nolint:errorlint // a connection error can wrap redis.Nil
 			return nil, nil // the key is missing
 		}
@@ -88,7 +88,7 @@ func (s *Semaphore) availableOrDefault(ctx context.Context) (int64, error) {
 
 // discardable returns how many of the expired permits, which n.free includes, permits_default.lua
 // would discard.
-func (e *Expirable) discardable(n numbers, expired int64) int64 {
+func (e *Expirable) discardable(n counts, expired int64) int64 {
 	if e.defaultPermits == 0 {
 		return 0
 	}

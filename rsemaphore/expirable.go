@@ -30,7 +30,7 @@ const (
 )
 
 var (
-	permitsScript = counting(
+	permitsScript = newCounterScript(
 		"permits", "expired.lua", "permits_acquire.lua", "permits_release.lua", "permits_missing.lua",
 		"permits_extend.lua", "permits_resume.lua", "permits_set.lua", "permits_default.lua",
 	)
@@ -50,7 +50,7 @@ var (
 // The package comment says who is served when several wait.
 type Expirable struct {
 	counter
-	ledger *ledger
+	registry *registry
 }
 
 // NewExpirable makes a semaphore on a client's services. Users call
@@ -59,7 +59,7 @@ func NewExpirable(s *hold.Services, name string) *Expirable {
 	o := object.New(s, name)
 	// Its line is not that of plain permits under the name: the first in it knows of leases.
 	permits := permitsKey(o.RedisKey())
-	return &Expirable{newCounter(o, permits, permitsScript, permits), ledgerOf(s)}
+	return &Expirable{newCounter(o, permits, permitsScript, permits), registryFor(s)}
 }
 
 // permitsKey is the key of the permits in use.
@@ -125,12 +125,12 @@ func (e *Expirable) acquire(ctx context.Context, n int, opts []Option, blocks bo
 	if n < 1 || n > maxAtOnce {
 		return nil, e.o.Invalid(acquiring, "%d permits: give a number from 1 to %d", n, maxAtOnce)
 	}
-	set, err := hold.CollectFor(acquiring, e.Name(), opts, true)
+	set, err := hold.ParseNonLockOptions(acquiring, e.Name(), opts, true)
 	if err != nil {
 		return nil, err
 	}
 	a := e.newAcquisition(acquiring, n, set)
-	take := func() error { return a.takeAll(ctx, e.waitFor(int64(n), set, blocks)) }
+	take := func() error { return a.acquireAll(ctx, e.waitFor(int64(n), set, blocks)) }
 	undo := func() error { return e.releaseAny(ctx, a.got) }
 	return a.run(ctx, take, undo)
 }
@@ -142,7 +142,7 @@ func (e *Expirable) SetPermits(ctx context.Context, n int64) error {
 	if err := e.count(setting, n, 0); err != nil {
 		return err
 	}
-	_, err := e.change(ctx, setting, numbered.Operation{Do: "total", Args: []any{n, e.channel}})
+	_, err := e.change(ctx, setting, numbered.Operation{Verb: "total", Args: []any{n, e.channel}})
 	return err
 }
 
@@ -151,7 +151,7 @@ func (e *Expirable) SetPermits(ctx context.Context, n int64) error {
 // ErrUnavailable, ErrDenied, ErrInvalid, ErrClosed, the context's. Redisson:
 // getPermits.
 func (e *Expirable) Permits(ctx context.Context) (int64, error) {
-	n, err := e.look(ctx)
+	n, err := e.readCounts(ctx)
 	return n.free + n.used, err
 }
 
@@ -159,14 +159,14 @@ func (e *Expirable) Permits(ctx context.Context) (int64, error) {
 // lease has ended. It is negative while more are in use than there should be.
 // Errors: as Permits. Redisson: availablePermits.
 func (e *Expirable) Available(ctx context.Context) (int64, error) {
-	n, err := e.look(ctx)
+	n, err := e.readCounts(ctx)
 	return n.free, err
 }
 
 // Acquired is the number of permits in use at that moment. Errors: as Permits.
 // Redisson: acquiredPermits.
 func (e *Expirable) Acquired(ctx context.Context) (int64, error) {
-	n, err := e.look(ctx)
+	n, err := e.readCounts(ctx)
 	return n.used, err
 }
 
@@ -187,9 +187,9 @@ func (e *Expirable) Extend(ctx context.Context, id string, d time.Duration) erro
 }
 
 func (e *Expirable) extend(ctx context.Context, i id, d time.Duration) error {
-	op := numbered.Operation{Do: "extend", Args: []any{string(i), d.Milliseconds(), e.channel}, Grants: true}
-	reply, err := e.o.Do(ctx, "extend a permit of", e.applyDefault(op))
-	switch r := e.own(i); {
+	op := numbered.Operation{Verb: "extend", Args: []any{string(i), d.Milliseconds(), e.channel}, Grants: true}
+	reply, err := e.o.Mutate(ctx, "extend a permit of", e.applyDefault(op))
+	switch r := e.lookup(i); {
 	case err != nil:
 		return err
 	case reply.N == missing && r == nil:
@@ -197,8 +197,8 @@ func (e *Expirable) extend(ctx context.Context, i id, d time.Duration) error {
 	case reply.N == missing:
 		r.end(r.lost("was gone when it was extended"))
 		return r.err()
-	case r != nil && r.lease.Extend(reply.Asked, d):
-		e.o.Watchdog.Reschedule(&r.lease)
+	case r != nil && r.lease.Extend(reply.SentAt, d):
+		e.o.Svc.Watchdog.Reschedule(&r.lease)
 	}
 	return nil
 }
@@ -216,23 +216,23 @@ func (e *Expirable) LeaseOf(ctx context.Context, id string) (time.Duration, erro
 	if err != nil {
 		return 0, err
 	}
-	n, err := e.look(ctx, string(i))
+	n, err := e.readCounts(ctx, string(i))
 	if err == nil && n.lasts == 0 {
 		err = e.notHeld(i, errs.NeverHeld)
 	}
 	return n.lasts, err
 }
 
-// numbers are what permits_look.lua reads.
-type numbers struct {
+// counts are what permits_look.lua reads.
+type counts struct {
 	free, used int64
 	lasts      time.Duration
 }
 
-// look runs permits_look.lua, whose argument is the id of a permit, if any.
-func (e *Expirable) look(ctx context.Context, argv ...any) (n numbers, err error) {
+// readCounts runs permits_look.lua, whose argument is the id of a permit, if any.
+func (e *Expirable) readCounts(ctx context.Context, argv ...any) (n counts, err error) {
 	key := e.o.RedisKey()
-	reply, err := e.o.Look(ctx, looking, time.Now().Add(e.o.Patience), script.NewCall(lookScript, []string{key, permitsKey(key)}, argv...))
+	reply, err := e.o.ReadScript(ctx, looking, time.Now().Add(e.o.Svc.CommandTimeout), script.NewCall(lookScript, []string{key, permitsKey(key)}, argv...))
 	got, _ := reply.Val.([]any)
 	if err != nil || len(got) < 4 {
 		return n, cmp.Or(err, fmt.Errorf("permits_look.lua answered %v", reply.Val))
@@ -279,13 +279,13 @@ func (e *Expirable) releaseIDs(ctx context.Context, all bool, texts []string) (i
 	ctx = cmp.Or(ctx, context.Background()) // a release doesn't fail over nil
 	ids, err := e.parseIDs(texts, all)
 	if err != nil || len(ids) == 0 {
-		return 0, joined(err, e.o.Check(ctx, releasing))
+		return 0, joined(err, e.o.ValidateOpen(ctx, releasing))
 	}
-	settle := e.letGo(ctx, ids...)
+	settle := e.markReleasing(ctx, ids...)
 	n, err := e.releaseOrLeave(ctx, all, ids)
 	if n < 0 {
 		unknown := ids[-n-1]
-		if r := e.own(unknown); r != nil {
+		if r := e.lookup(unknown); r != nil {
 			r.end(r.lost("was gone at a release"))
 		}
 		n, err = 0, e.notHeld(unknown, errs.NeverHeld)
@@ -332,16 +332,16 @@ func (e *Expirable) releaseAny(ctx context.Context, ids []id) error {
 // gets no reply within the grace period, leaves with ErrUncertain, and the release goes on in the background.
 func (e *Expirable) releaseOrLeave(ctx context.Context, all bool, ids []id) (int, error) {
 	var n int
-	e.o.Begin() // Shutdown waits for it
-	waitCtx, stop := e.o.Runner.WithGrace(ctx)
+	e.o.Svc.BeginRequest() // Shutdown waits for it
+	waitCtx, stop := e.o.Svc.Runner.WithGrace(ctx)
 	defer stop()
-	err, stayed := task.Leave(e.o.Tasks, waitCtx.Done(), func() (err error) {
-		defer e.o.End()
+	err, stayed := task.RunDetachable(e.o.Svc.Tasks, waitCtx.Done(), func() (err error) {
+		defer e.o.Svc.EndRequest()
 		n, err = e.releaseMany(context.WithoutCancel(ctx), all, ids)
 		return err
 	}, nil)
 	if !stayed {
-		return 0, fmt.Errorf("%w: %w", errs.ErrUncertain, e.o.Gone(ctx, releasing, e.Name(), nil))
+		return 0, fmt.Errorf("%w: %w", errs.ErrUncertain, e.o.Svc.CanceledError(ctx, releasing, e.Name(), nil))
 	}
 	return n, err
 }
@@ -353,7 +353,7 @@ func (e *Expirable) releaseMany(ctx context.Context, all bool, ids []id) (int, e
 	}
 	chunks := slices.Collect(slices.Chunk(ids, perCommand))
 	for c := 0; all && c < len(chunks); c++ {
-		reply, err := e.o.Do(ctx, releasing, numbered.Operation{Do: "missing", Args: withIDs(chunks[c])})
+		reply, err := e.o.Mutate(ctx, releasing, numbered.Operation{Verb: "missing", Args: withIDs(chunks[c])})
 		if errors.Is(err, errs.ErrUncertain) || errors.Is(err, errs.ErrUnavailable) {
 			break // nobody can tell: the release finds out
 		}
@@ -383,13 +383,13 @@ func (e *Expirable) releaseMany(ctx context.Context, all bool, ids []id) (int, e
 // release releases permits that fit into one command: all or none, or those that are there. It returns
 // how many there were; -i if the i-th of all isn't there, and so none was released.
 func (e *Expirable) release(ctx context.Context, all bool, ids []id) (int, error) {
-	reply, err := e.o.Do(ctx, releasing, e.releaseOp(all, ids))
+	reply, err := e.o.Mutate(ctx, releasing, e.releaseOp(all, ids))
 	return e.released(reply.N), err
 }
 
 // releaseOp is the operation of permits_release.lua.
 func (e *Expirable) releaseOp(all bool, ids []id) numbered.Operation {
-	return e.applyDefault(numbered.Operation{Do: "release", Args: withIDs(ids, e.channel, all), Leaving: numbered.Delivered})
+	return e.applyDefault(numbered.Operation{Verb: "release", Args: withIDs(ids, e.channel, all), OnCancel: numbered.Deliver})
 }
 
 // released reads its answer, as release returns it. It wakes the waiters that Redis could not tell.
@@ -397,6 +397,6 @@ func (e *Expirable) released(answer int64) int {
 	if answer < 0 {
 		return int(answer)
 	}
-	e.wakeIf(answer%2 == 1)
+	e.wakeLocalWaiters(answer%2 == 1)
 	return int(answer / 2)
 }

@@ -27,25 +27,25 @@ import (
 type Permit struct {
 	// Nothing that record leads to leads back to the Permit, so that the collector can tell when nobody
 	// could release it any more.
-	record *record
+	grant  *grant
 	parent context.Context //nolint:containedctx // the permit's context derives from it
 	once   sync.Once       // makes ctx: many permits do without
 	ctx    *lease.Context
 }
 
-// forgotten logs a permit whose last reference is gone: it stays taken.
-func (r *record) forgotten() {
+// logLeak logs a permit whose last reference is gone: it stays taken.
+func (r *grant) logLeak() {
 	if r.err() == nil {
-		r.o.Log.Error("holdfast: a permit was dropped without Release: it stays taken until it is released by its id, or the client is closed", "name", r.lease.Name, "permit", r.lease.Field)
+		r.sem.o.Svc.Log.Error("holdfast: a permit was dropped without Release: it stays taken until it is released by its id, or the client is closed", "name", r.lease.Name, "permit", r.lease.Field)
 	}
 }
 
 // ID is the permit's id in Redis, 32 hex digits: whoever knows it can give the
 // permit back or extend it.
-func (p *Permit) ID() string { return p.record.lease.Field }
+func (p *Permit) ID() string { return p.grant.lease.Field }
 
 // Name is the name of the semaphore.
-func (p *Permit) Name() string { return p.record.lease.Name }
+func (p *Permit) Name() string { return p.grant.lease.Name }
 
 // Context is the caller's context. It also ends, with cause ErrLost, before the permit
 // can be free in Redis, and, with cause ErrReleased, when the permit is released.
@@ -54,9 +54,9 @@ func (p *Permit) Name() string { return p.record.lease.Name }
 // else) is told at the next renewal; for a fixed lease at its end.
 func (p *Permit) Context() context.Context {
 	p.once.Do(func() {
-		p.ctx = lease.NewContext(p.parent, fmt.Sprintf("Permit(%q)", p.Name()), nil, p, p.record.look)
-		p.record.endContext.Store(new(p.ctx.End)) // a copy: the context leads to p
-		if why := p.record.over.Load(); why != nil {
+		p.ctx = lease.NewContext(p.parent, fmt.Sprintf("Permit(%q)", p.Name()), nil, p, p.grant.checkEnded)
+		p.grant.cancel.Store(new(p.ctx.End)) // a copy: the context leads to p
+		if why := p.grant.cause.Load(); why != nil {
 			p.ctx.End(*why)
 		}
 	})
@@ -67,10 +67,10 @@ func (p *Permit) Context() context.Context {
 // before the moment at which it may be free in Redis. It moves with each renewal. It is
 // zero once the permit was released or lost.
 func (p *Permit) ExpiresAt() time.Time {
-	if p.record.err() != nil {
+	if p.grant.err() != nil {
 		return time.Time{}
 	}
-	return p.record.lease.Deadline()
+	return p.grant.lease.Deadline()
 }
 
 // Release releases the permit, once, even if ctx has ended. Errors: ErrNotHeld at a
@@ -79,19 +79,19 @@ func (p *Permit) ExpiresAt() time.Time {
 // background, and the lease bounds it, since renewal has ended; ErrUnavailable,
 // likewise; ErrDenied; ErrClosed.
 func (p *Permit) Release(ctx context.Context) error {
-	r := p.record
-	if r.look() != nil || !r.end(errs.ErrReleased) {
+	r := p.grant
+	if r.checkEnded() != nil || !r.end(errs.ErrReleased) {
 		return r.err()
 	}
-	n, err := r.release(ctx, true, []id{r.id})
+	n, err := r.sem.release(ctx, true, []id{r.id})
 	if err != nil || n >= 0 {
-		r.story.Released(ctx, err)
+		r.tracker.Released(ctx, err)
 		return err
 	}
-	r.over.Store(&errs.ErrLost)
-	r.o.Log.Error("holdfast: permit lost", "name", p.Name(), "permit", p.ID(), "why", "it was gone at its release")
+	r.cause.Store(&errs.ErrLost)
+	r.sem.o.Svc.Log.Error("holdfast: permit lost", "name", p.Name(), "permit", p.ID(), "why", "it was gone at its release")
 	err = r.err()
-	r.story.LostAtRelease(ctx, err)
+	r.tracker.LostAtRelease(ctx, err)
 	return err
 }
 
@@ -141,11 +141,11 @@ func (e *Expirable) parseID(text string) (id, error) {
 	return i, nil
 }
 
-// ledger is the permits that one client has, however many objects took them.
-type ledger struct {
+// registry is the permits that one client has, however many objects took them.
+type registry struct {
 	// mu is never held over a call to Redis, to the watchdog or to a context.
 	mu       sync.Mutex
-	records  map[permitKey]*record
+	grants   map[permitKey]*grant
 	draining bool // Shutdown or Close has begun: nothing new is recorded
 }
 
@@ -154,25 +154,25 @@ type permitKey struct {
 	id  id
 }
 
-var _ hold.Keeper = (*ledger)(nil)
+var _ hold.Registry = (*registry)(nil)
 
-// ledgerOf returns the client's ledger.
-func ledgerOf(s *hold.Services) *ledger {
-	return s.Keeper("permits", func() hold.Keeper {
-		return &ledger{records: make(map[permitKey]*record)}
-	}).(*ledger)
+// registryFor returns the client's ledger.
+func registryFor(s *hold.Services) *registry {
+	return s.Registry("permits", func() hold.Registry {
+		return &registry{grants: make(map[permitKey]*grant)}
+	}).(*registry)
 }
 
-// record is what the client knows of a permit.
-type record struct {
-	*Expirable
-	id    id
-	lease watchdog.Lease
-	story *hold.Story
-	going atomic.Bool // see letGo
+// grant is what the client knows of a permit.
+type grant struct {
+	sem       *Expirable
+	id        id
+	lease     watchdog.Lease
+	tracker   *hold.Tracker
+	releasing atomic.Bool // see letGo
 
-	over       atomic.Pointer[error]                   // why it is over; nil: it is held
-	endContext atomic.Pointer[context.CancelCauseFunc] // nil until somebody asks for the context
+	cause  atomic.Pointer[error]                   // why it is over; nil: it is held
+	cancel atomic.Pointer[context.CancelCauseFunc] // nil until somebody asks for the context
 }
 
 // renewal is shared by all permits.
@@ -189,55 +189,55 @@ var renewal = &lease.Renewal{Call: func(ks, ids []string, d time.Duration) scrip
 
 // add records the permits that an acquisition got. It returns none if the client is being shut
 // down: they have to be released.
-func (l *ledger) add(ctx context.Context, a *acquisition) (permits []*Permit) {
+func (l *registry) add(ctx context.Context, a *acquisition) (permits []*Permit) {
 	l.mu.Lock()
 	if l.draining {
 		l.mu.Unlock()
 		return nil
 	}
 	for _, i := range a.got {
-		r := &record{Expirable: a.Expirable, id: i, story: a.o.NewStory(a.about(ctx, 1, i.String()), a.asked)}
+		r := &grant{sem: a.Expirable, id: i, tracker: a.o.Svc.NewTracker(a.about(ctx, 1, i.String()), a.asked)}
 		r.lease = watchdog.Lease{Name: a.Name(), Key: a.o.RedisKey(), Kind: HandleKind, Field: i.String(), Holder: r}
-		p := &Permit{record: r, parent: ctx}
+		p := &Permit{grant: r, parent: ctx}
 		if a.renewed {
 			r.lease.Renew = renewal
-			runtime.AddCleanup(p, (*record).forgotten, r)
+			runtime.AddCleanup(p, (*grant).logLeak, r)
 		}
 		r.lease.Extend(a.asked, a.lease)
-		l.records[permitKey{r.lease.Key, i}] = r
+		l.grants[permitKey{r.lease.Key, i}] = r
 		permits = append(permits, p)
 	}
 	l.mu.Unlock()
 	for _, p := range permits {
-		a.o.Watchdog.Keep(&p.record.lease)
+		a.o.Svc.Watchdog.Keep(&p.grant.lease)
 	}
 	return permits
 }
 
-// own returns the record of a permit that this client has, or nil.
-func (e *Expirable) own(i id) *record {
-	e.ledger.mu.Lock()
-	defer e.ledger.mu.Unlock()
-	return e.ledger.records[permitKey{e.o.RedisKey(), i}]
+// lookup returns the record of a permit that this client has, or nil.
+func (e *Expirable) lookup(i id) *grant {
+	e.registry.mu.Lock()
+	defer e.registry.mu.Unlock()
+	return e.registry.grants[permitKey{e.o.RedisKey(), i}]
 }
 
-// letGo notes that permits are being released by their ids, or taken up under other ones. Those
+// markReleasing notes that permits are being released by their ids, or taken up under other ones. Those
 // that this client has are then not lost if a renewal finds them gone. The caller tells settle
 // whether they were released, and with which error.
-func (e *Expirable) letGo(ctx context.Context, ids ...id) (settle func(released bool, err error)) {
-	var ours []*record
+func (e *Expirable) markReleasing(ctx context.Context, ids ...id) (settle func(released bool, err error)) {
+	var ours []*grant
 	for _, i := range ids {
-		if r := e.own(i); r != nil {
-			r.going.Store(true)
+		if r := e.lookup(i); r != nil {
+			r.releasing.Store(true)
 			ours = append(ours, r)
 		}
 	}
 	return func(released bool, err error) {
 		for _, r := range ours {
-			r.going.Store(released)
+			r.releasing.Store(released)
 			switch {
 			case released && r.end(errs.ErrReleased):
-				r.story.Released(ctx, err)
+				r.tracker.Released(ctx, err)
 			case !released && r.lease.Over(): // it was found gone meanwhile
 				r.end(r.lost("is gone"))
 			}
@@ -246,71 +246,71 @@ func (e *Expirable) letGo(ctx context.Context, ids ...id) (settle func(released 
 }
 
 // lost makes the cause of a loss.
-func (r *record) lost(how string) error {
-	return fmt.Errorf("%w: %s: permit %v %s", errs.ErrLost, errs.Quote(r.Name()), r.id, how)
+func (r *grant) lost(how string) error {
+	return fmt.Errorf("%w: %s: permit %v %s", errs.ErrLost, errs.Quote(r.sem.Name()), r.id, how)
 }
 
 // LeaseEnded implements watchdog.Holder. What is released isn't lost, though a renewal finds it gone:
 // whoever releases it ends it.
-func (r *record) LeaseEnded(_ *watchdog.Lease, why error) {
-	if !r.going.Load() || r.lease.Passed(time.Now()) {
+func (r *grant) LeaseEnded(_ *watchdog.Lease, why error) {
+	if !r.releasing.Load() || r.lease.Passed(time.Now()) {
 		r.end(why)
 	}
 }
 
 // end ends a permit here, and reports whether it did: only the first call does. why is
 // ErrReleased, ErrClosed or a loss.
-func (r *record) end(why error) bool {
-	if !r.over.CompareAndSwap(nil, &why) {
+func (r *grant) end(why error) bool {
+	if !r.cause.CompareAndSwap(nil, &why) {
 		return false
 	}
-	if end := r.endContext.Load(); end != nil { // first of all: it must not look alive
+	if end := r.cancel.Load(); end != nil { // first of all: it must not look alive
 		(*end)(why)
 	}
-	r.ledger.mu.Lock()
-	delete(r.ledger.records, permitKey{r.lease.Key, r.id})
-	r.ledger.mu.Unlock()
+	r.sem.registry.mu.Lock()
+	delete(r.sem.registry.grants, permitKey{r.lease.Key, r.id})
+	r.sem.registry.mu.Unlock()
 	r.lease.Close()
-	r.o.Watchdog.Stop(&r.lease)
+	r.sem.o.Svc.Watchdog.Stop(&r.lease)
 	if errors.Is(why, errs.ErrReleased) {
 		return true
 	}
-	r.story.Lost(why)
+	r.tracker.Lost(why)
 	if !errors.Is(why, errs.ErrClosed) {
-		r.o.Log.Error("holdfast: permit lost", "name", r.lease.Name, "permit", r.lease.Field, "why", why)
+		r.sem.o.Svc.Log.Error("holdfast: permit lost", "name", r.lease.Name, "permit", r.lease.Field, "why", why)
 	}
 	return true
 }
 
 // err is the error of a permit that is over, or nil.
-func (r *record) err() error {
-	if why := r.over.Load(); why != nil {
-		return fmt.Errorf("permit %v: %w", r.id, errs.Over(r.Name(), *why))
+func (r *grant) err() error {
+	if why := r.cause.Load(); why != nil {
+		return fmt.Errorf("permit %v: %w", r.id, errs.HoldEnded(r.sem.Name(), *why))
 	}
 	return nil
 }
 
-// look ends the permit if its time is over, and returns why it is over, or nil.
-func (r *record) look() error {
+// checkEnded ends the permit if its time is over, and returns why it is over, or nil.
+func (r *grant) checkEnded() error {
 	if r.lease.Passed(time.Now()) {
 		r.end(r.lost("is over: its lease ran out"))
 	}
-	if why := r.over.Load(); why != nil {
+	if why := r.cause.Load(); why != nil {
 		return *why
 	}
 	return nil
 }
 
-// take refuses all that are to come and returns the records that there are.
-func (l *ledger) take() []*record {
+// closeAndList refuses all that are to come and returns the records that there are.
+func (l *registry) closeAndList() []*grant {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.draining = true
-	return slices.Collect(maps.Values(l.records))
+	return slices.Collect(maps.Values(l.grants))
 }
 
 // releaseAll releases permits of one name that have ended here.
-func releaseAll(ctx context.Context, records []*record) error {
+func releaseAll(ctx context.Context, records []*grant) error {
 	chunks := slices.Collect(slices.Chunk(records, maxAtOnce))
 	return errors.Join(task.Each(len(chunks), len(chunks), func(c int) error {
 		some := chunks[c]
@@ -318,19 +318,19 @@ func releaseAll(ctx context.Context, records []*record) error {
 		for i, r := range some {
 			ids[i] = r.id
 		}
-		err := some[0].releaseAny(ctx, ids)
+		err := some[0].sem.releaseAny(ctx, ids)
 		for _, r := range some {
-			r.story.Released(ctx, err)
+			r.tracker.Released(ctx, err)
 		}
 		return err
 	})...)
 }
 
 // Drain implements hold.Keeper.
-func (l *ledger) Drain(ctx context.Context) error {
-	names := make(map[string][]*record)
+func (l *registry) Drain(ctx context.Context) error {
+	names := make(map[string][]*grant)
 	var failed []error
-	for _, r := range l.take() {
+	for _, r := range l.closeAndList() {
 		if ctx.Err() != nil {
 			failed = append(failed, fmt.Errorf("%w: permit %v of %s is left to its lease: %w", errs.ErrUncertain, r.id, errs.Quote(r.lease.Name), script.ContextError(ctx)))
 		} else if r.end(errs.ErrReleased) {
@@ -339,13 +339,13 @@ func (l *ledger) Drain(ctx context.Context) error {
 	}
 	// Side by side: a server that hangs must not keep those on others.
 	all := slices.Collect(maps.Values(names))
-	failed = append(failed, task.Each(len(all), hold.DrainedAtOnce, func(i int) error { return releaseAll(ctx, all[i]) })...)
+	failed = append(failed, task.Each(len(all), hold.DrainConcurrency, func(i int) error { return releaseAll(ctx, all[i]) })...)
 	return errors.Join(failed...)
 }
 
 // Abandon implements hold.Keeper.
-func (l *ledger) Abandon() {
-	for _, r := range l.take() {
+func (l *registry) Abandon() {
+	for _, r := range l.closeAndList() {
 		r.end(errs.ErrClosed)
 	}
 }

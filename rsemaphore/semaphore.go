@@ -30,7 +30,7 @@ func Wait(d time.Duration) Option { return hold.Wait(d) }
 // as a century; zero and less is ErrInvalid.
 func Lease(d time.Duration) Option { return hold.Lease(d) }
 
-var semaphoreScript = counting("semaphore", "acquire.lua", "drain.lua", "default.lua")
+var semaphoreScript = newCounterScript("semaphore", "acquire.lua", "drain.lua", "default.lua")
 
 // Refusals of acquire.lua.
 const (
@@ -87,18 +87,18 @@ func (s *Semaphore) TryAcquire(ctx context.Context, n int64, opts ...Option) err
 }
 
 func (s *Semaphore) acquire(ctx context.Context, n int64, opts []Option, blocks bool) error {
-	set, err := hold.CollectFor(acquiring, s.Name(), opts, false)
-	if err := cmp.Or(s.count(acquiring, n, 1), err, s.o.Check(ctx, acquiring)); err != nil {
+	set, err := hold.ParseNonLockOptions(acquiring, s.Name(), opts, false)
+	if err := cmp.Or(s.count(acquiring, n, 1), err, s.o.ValidateOpen(ctx, acquiring)); err != nil {
 		return err
 	}
-	ended := s.o.Acquiring(s.subject(ctx, n))
-	err = s.o.Take(ctx, s.waitFor(n, set, blocks), object.Taking{
+	ended := s.o.Svc.BeginAcquire(s.subject(ctx, n))
+	err = s.o.Acquire(ctx, s.waitFor(n, set, blocks), object.AcquireSpec{
 		What: acquiring,
-		Ask: func() (ask, undo numbered.Operation) {
-			return s.applyDefault(numbered.Operation{Do: "acquire", Args: []any{n}}), s.releaseOp(n, true)
+		NewAttempt: func() (ask, undo numbered.Operation) {
+			return s.applyDefault(numbered.Operation{Verb: "acquire", Args: []any{n}}), s.releaseOp(n, true)
 		},
-		Refused: readRefusal,
-		Undone:  func(answer int64) { s.wakeIf(answer == unheard) },
+		OnBusy:   readRefusal,
+		OnUndone: func(answer int64) { s.wakeLocalWaiters(answer == codePublishDenied) },
 	})
 	ended(err)
 	return err
@@ -133,16 +133,16 @@ func (s *Semaphore) release(ctx context.Context, n int64, ifThere bool) (bool, e
 	}
 	there, err := s.addBy(ctx, releasing, n, s.releaseOp(n, ifThere))
 	if there || errors.Is(err, errs.ErrUncertain) || errors.Is(err, errs.ErrUnavailable) {
-		s.o.Tell(hold.Released{Subject: s.subject(ctx, n), Err: err})
+		s.o.Svc.Emit(hold.Released{Subject: s.subject(ctx, n), Err: err})
 	}
 	return there, err
 }
 
 // releaseOp is the operation that releases n permits. ifThere: only if the key exists.
 func (s *Semaphore) releaseOp(n int64, ifThere bool) numbered.Operation {
-	op := s.add(n, ifThere, numbered.Delivered)
+	op := s.add(n, ifThere, numbered.Deliver)
 	if s.defaultPermits != 0 {
-		op.Do = "release" // see default.lua
+		op.Verb = "release" // see default.lua
 	}
 	return s.applyDefault(op)
 }
@@ -169,23 +169,23 @@ func (s *Semaphore) Available(ctx context.Context) (int64, error) {
 // what was missing, and is forgiven: afterwards there are 0. Errors: as TrySetPermits;
 // after ErrUncertain they may have been taken. Redisson: drainPermits.
 func (s *Semaphore) Drain(ctx context.Context) (int64, error) {
-	reply, err := s.o.Do(ctx, "drain", s.applyDefault(numbered.Operation{Do: "drain"}))
+	reply, err := s.o.Mutate(ctx, "drain", s.applyDefault(numbered.Operation{Verb: "drain"}))
 	return reply.N, err
 }
 
 //go:embed *.lua
 var lua embed.FS
 
-// counting makes a script of the operations that both kinds have, and of those in files.
-func counting(name string, files ...string) *script.Script {
+// newCounterScript makes a script of the operations that both kinds have, and of those in files.
+func newCounterScript(name string, files ...string) *script.Script {
 	return numbered.NewScript(name, script.Read(lua, "number.lua", "add.lua", "set.lua", "expire.lua", "delete.lua")+script.Read(lua, files...))
 }
 
 // Answers of the scripts that change a number.
 const (
-	missing = 0
-	unheard = 2 // done, but PUBLISH was refused
-	tooMany = 3
+	missing           = 0
+	codePublishDenied = 2 // done, but PUBLISH was refused
+	tooMany           = 3
 )
 
 // maxPermits is the largest number of permits: what a Lua number holds exactly.
@@ -213,7 +213,7 @@ type counter struct {
 // newCounter makes the counter of an object, with the operations of ops. more are further
 // keys of theirs.
 func newCounter(o *object.Object, line string, ops *script.Script, more ...string) counter {
-	o.Operates(ops, "a string that is no number of permits", more...)
+	o.SetOperations(ops, "a string that is no number of permits", more...)
 	return counter{o: o, channel: keys.Prefixed("redisson_sc", o.RedisKey()), line: line}
 }
 
@@ -235,7 +235,7 @@ func (s counter) trySet(ctx context.Context, n, ttl int64) (bool, error) {
 	if err := s.count(setting, n, 0); err != nil {
 		return false, err
 	}
-	return s.change(ctx, setting, numbered.Operation{Do: "set", Args: []any{n, s.channel, ttl}})
+	return s.change(ctx, setting, numbered.Operation{Verb: "set", Args: []any{n, s.channel, ttl}})
 }
 
 // AddPermits raises the number of permits by n, or lowers it if n is negative;
@@ -245,7 +245,7 @@ func (s counter) AddPermits(ctx context.Context, n int64) error {
 	if err := s.count("add permits to", n, -maxPermits-1); err != nil {
 		return err
 	}
-	_, err := s.addBy(ctx, "add permits to", n, s.applyDefault(s.add(n, false, numbered.Dropped)))
+	_, err := s.addBy(ctx, "add permits to", n, s.applyDefault(s.add(n, false, numbered.Drop)))
 	return err
 }
 
@@ -261,7 +261,7 @@ func (s counter) Expire(ctx context.Context, d time.Duration) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	return s.change(ctx, "expire", numbered.Operation{Do: "expire", Args: []any{ttl}})
+	return s.change(ctx, "expire", numbered.Operation{Verb: "expire", Args: []any{ttl}})
 }
 
 // Delete removes the semaphore and reports whether it was there. Permits that have holders go
@@ -269,37 +269,37 @@ func (s counter) Expire(ctx context.Context, d time.Duration) (bool, error) {
 // anew. Plain permits that are released after that, also those of a call that was cancelled, come on
 // top of the new ones: delete a semaphore when nobody uses it. Errors: as TrySetPermits.
 func (s counter) Delete(ctx context.Context) (bool, error) {
-	return s.change(ctx, "delete", numbered.Operation{Do: "delete"})
+	return s.change(ctx, "delete", numbered.Operation{Verb: "delete"})
 }
 
 // add is the operation that adds n free permits. ifThere: not to a semaphore that doesn't exist.
-func (s counter) add(n int64, ifThere bool, leaving numbered.Leaving) numbered.Operation {
-	return numbered.Operation{Do: "add", Args: []any{n, s.channel, ifThere}, Leaving: leaving}
+func (s counter) add(n int64, ifThere bool, leaving numbered.OnCancel) numbered.Operation {
+	return numbered.Operation{Verb: "add", Args: []any{n, s.channel, ifThere}, OnCancel: leaving}
 }
 
 // change has an operation done that changes the number or its key, and reports whether it did.
 func (s counter) change(ctx context.Context, what string, op numbered.Operation) (bool, error) {
-	reply, err := s.o.Do(ctx, what, op)
-	s.wakeIf(reply.N == unheard)
+	reply, err := s.o.Mutate(ctx, what, op)
+	s.wakeLocalWaiters(reply.N == codePublishDenied)
 	return reply.N != missing, err
 }
 
 // addBy is change for an operation that adds n permits, which can overflow.
 func (s counter) addBy(ctx context.Context, what string, n int64, op numbered.Operation) (bool, error) {
-	reply, err := s.o.Do(ctx, what, op)
+	reply, err := s.o.Mutate(ctx, what, op)
 	if reply.N == tooMany {
 		return false, s.o.Invalid(what, "%d more permits and the number would not fit into 53 bits; nothing was changed", n)
 	}
-	s.wakeIf(reply.N == unheard)
+	s.wakeLocalWaiters(reply.N == codePublishDenied)
 	return reply.N != missing, err
 }
 
-// wakeIf wakes the lines of this client if PUBLISH was refused, so that no notification will.
-func (s counter) wakeIf(mute bool) {
+// wakeLocalWaiters wakes the lines of this client if PUBLISH was refused, so that no notification will.
+func (s counter) wakeLocalWaiters(mute bool) {
 	if mute {
-		s.o.Muted(s.o.RedisKey())
-		s.o.Loop.Freed(s.line)
-		s.o.Loop.Freed(s.defaultQueue())
+		s.o.Svc.WarnPublishDenied(s.o.RedisKey())
+		s.o.Svc.Waits.WakeAll(s.line)
+		s.o.Svc.Waits.WakeAll(s.defaultQueue())
 	}
 }
 
@@ -309,7 +309,7 @@ func (s counter) waitFor(n int64, set hold.Options, blocks bool) wait.Spec {
 	if s.defaultPermits != 0 {
 		queue = s.defaultQueue()
 	}
-	return wait.Spec{Line: queue, Wanted: n, Channel: s.channel, Forever: blocks && !set.WaitSet, Wait: set.Wait}
+	return wait.Spec{QueueKey: queue, Wanted: n, Channel: s.channel, Blocking: blocks && !set.WaitSet, Wait: set.Wait}
 }
 
 // count refuses a number of permits that makes no sense for what.

@@ -55,10 +55,10 @@ func TestSuspendedMachine(t *testing.T) {
 	long.Extend(time.Now(), time.Hour)
 	b.Keep(long)
 	long.deadline = suspended(long.deadline, -2*time.Hour) // Keep reads the clock: it must not see the jump
-	b.look(before)
+	b.scan(before)
 	require.Equal(t, 3, b.Len())
 
-	batches, _ := b.look(time.Now())
+	batches, _ := b.scan(time.Now())
 	require.Len(t, batches, 1, "what is still ours is renewed at once")
 	require.Equal(t, []*Lease{alive}, batches[0].leases)
 	require.Eventually(t, func() bool { return b.reason(short) != nil && b.reason(long) != nil }, 5*time.Second, time.Millisecond)
@@ -81,24 +81,24 @@ func TestFixedLeaseOutlivesASuspension(t *testing.T) {
 		return l
 	}
 	far, near := ring(2*leaseTime), ring(leaseTime/4)
-	b.look(began)
-	require.NotNil(t, near.alarm)
-	require.Nil(t, far.alarm)
+	b.scan(began)
+	require.NotNil(t, near.expiryTimer)
+	require.Nil(t, far.expiryTimer)
 
 	const slept = 7 * time.Second
 	now := suspended(began.Add(time.Second/4), slept)
-	alarm := near.alarm
-	b.look(now)
+	alarm := near.expiryTimer
+	b.scan(now)
 	require.False(t, near.Ended(now))
 	b.Watchdog.mu.Lock()
-	require.NotSame(t, alarm, near.alarm, "it would ring late")
+	require.NotSame(t, alarm, near.expiryTimer, "it would ring late")
 	b.Watchdog.mu.Unlock()
 	require.Less(t, near.Left(now), leaseTime/4-slept)
-	require.Nil(t, far.alarm)
-	b.look(suspended(began.Add(2*leaseTime-b.period), slept)) // as the plan is
+	require.Nil(t, far.expiryTimer)
+	b.scan(suspended(began.Add(2*leaseTime-b.period), slept)) // as the plan is
 	b.Watchdog.mu.Lock()
 	defer b.Watchdog.mu.Unlock()
-	require.NotNil(t, far.alarm, "nobody sees to its end")
+	require.NotNil(t, far.expiryTimer, "nobody sees to its end")
 }
 
 // Answers to renewals of before may come after the lease was kept anew.
@@ -113,14 +113,14 @@ func TestLateAnswersAfterKeptAnew(t *testing.T) {
 		l := b.take(true)
 		sleep(leaseTime / 2)
 		b.Watchdog.mu.Lock()
-		require.Greater(t, l.sent, int32(1), "some in flight")
+		require.Greater(t, l.inFlight, int32(1), "some in flight")
 		b.Watchdog.mu.Unlock()
 		b.Stop(l)
 		b.Keep(l)
 		close(answer)
 		sleep(0)
 		b.Watchdog.mu.Lock()
-		require.Zero(t, l.sent)
+		require.Zero(t, l.inFlight)
 		b.Watchdog.mu.Unlock()
 		sleep(2 * leaseTime)
 		require.NoError(t, b.reason(l))

@@ -23,10 +23,10 @@ type Lease struct {
 	Holder Holder // may be nil
 
 	// Guarded by the watchdog's mutex.
-	place   int // among those that are kept, from 1; 0: it isn't
-	lastErr error
-	alarm   *time.Timer // rings at the deadline, when that is near
-	sent    int32       // renewals in flight: more than one if an earlier one got no answer in time
+	index       int // among those that are kept, from 1; 0: it isn't
+	lastErr     error
+	expiryTimer *time.Timer // rings at the deadline, when that is near
+	inFlight    int32       // renewals in flight: more than one if an earlier one got no answer in time
 
 	mu       sync.Mutex
 	ended    bool

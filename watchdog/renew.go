@@ -21,55 +21,55 @@ const (
 	maxUnanswered = 6
 )
 
-// id names a server, and a way of renewing.
-type id struct {
+// queueKey names a server, and a way of renewing.
+type queueKey struct {
 	renewal any
 	server  any // nil if there is one, and where it isn't known yet
 }
 
-// server has what is to be renewed on one server in one way.
-type server struct {
-	waiting []*Lease // for a place in flight
-	flying  map[*batch]bool
+// renewQueue has what is to be renewed on one server in one way.
+type renewQueue struct {
+	waiting  []*Lease // for a place in flight
+	inFlight map[*batch]bool
 }
 
 // batch is one call of Renew.
 type batch struct {
-	server *server
+	server *renewQueue
 	leases []*Lease
 	sent   time.Time
 	until  time.Time // an answer should have come by then
 }
 
-func (w *Watchdog) idOf(l *Lease) id {
-	name := id{renewal: l.Renew}
+func (w *Watchdog) idOf(l *Lease) queueKey {
+	name := queueKey{renewal: l.Renew}
 	if w.cfg.Server != nil {
 		name.server = w.cfg.Server(l.Key)
 	}
 	return name
 }
 
-// room is how many more leases it takes to fill the last batch of those that wait.
-func (w *Watchdog) room(s *server) int {
+// spareCapacity is how many more leases it takes to fill the last batch of those that wait.
+func (w *Watchdog) spareCapacity(s *renewQueue) int {
 	return (w.cfg.Batch - len(s.waiting)%w.cfg.Batch) % w.cfg.Batch
 }
 
-// hasPlace reports whether another batch may be sent.
-func (s *server) hasPlace(now time.Time) bool {
+// hasSlot reports whether another batch may be sent.
+func (s *renewQueue) hasSlot(now time.Time) bool {
 	stuck := 0
-	for b := range s.flying {
+	for b := range s.inFlight {
 		if !now.Before(b.until) {
 			stuck++
 		}
 	}
-	return len(s.flying)-min(stuck, maxStuck) < maxInFlight
+	return len(s.inFlight)-min(stuck, maxStuck) < maxInFlight
 }
 
 // start returns the next batch that is to be sent; nil if there is none, or no place in flight.
-func (w *Watchdog) start(s *server, now time.Time) *batch {
-	for len(s.waiting) > 0 && s.hasPlace(now) {
+func (w *Watchdog) start(s *renewQueue, now time.Time) *batch {
+	for len(s.waiting) > 0 && s.hasSlot(now) {
 		n := min(len(s.waiting), w.cfg.Batch)
-		leases := slices.DeleteFunc(s.waiting[:n:n], func(l *Lease) bool { return l.place == 0 }) // stopped since
+		leases := slices.DeleteFunc(s.waiting[:n:n], func(l *Lease) bool { return l.index == 0 }) // stopped since
 		s.waiting = s.waiting[n:]
 		if len(leases) == 0 {
 			continue
@@ -80,28 +80,28 @@ func (w *Watchdog) start(s *server, now time.Time) *batch {
 		}
 		b := &batch{server: s, leases: leases, sent: now, until: now.Add(max(left/4, w.tick))}
 		for _, l := range leases {
-			l.sent++
-			w.plan(l, b.until) // another try if this one isn't answered by then
+			l.inFlight++
+			w.schedule(l, b.until) // another try if this one isn't answered by then
 		}
-		s.flying[b] = true
+		s.inFlight[b] = true
 		return b
 	}
 	return nil
 }
 
 // renew sends a batch.
-func (w *Watchdog) renew(b *batch) { w.land(b, w.cfg.Renew(w.cfg.Tasks.Context(), b.leases)) }
+func (w *Watchdog) renew(b *batch) { w.applyResults(b, w.cfg.Renew(w.cfg.Tasks.Context(), b.leases)) }
 
-// land takes in the results of a batch. The logger and the observer may block, so they come last: after
+// applyResults takes in the results of a batch. The logger and the observer may block, so they come last: after
 // the next batch is on its way, and the leases that are gone have ended.
-func (w *Watchdog) land(b *batch, results []Result) {
+func (w *Watchdog) applyResults(b *batch, results []Result) {
 	var failed error
 	watched := make([]int, 0, len(b.leases)) // indexes of the leases that still are
 	w.mu.Lock()
 	now := time.Now()
 	for i, l := range b.leases {
-		l.sent--
-		if l.place == 0 {
+		l.inFlight--
+		if l.index == 0 {
 			continue // stopped or over since
 		}
 		watched = append(watched, i)
@@ -113,17 +113,17 @@ func (w *Watchdog) land(b *batch, results []Result) {
 			if next := r.Asked.Add(w.period); next.After(at) { // it has a longer lease than it was given now
 				at = next
 			}
-			w.plan(l, at)
+			w.schedule(l, at)
 		case Gone:
 			w.dropLocked(l)
 		default:
 			l.lastErr, failed = r.Err, r.Err
-			if l.sent == 0 {
-				w.plan(l, now.Add(w.tick))
+			if l.inFlight == 0 {
+				w.schedule(l, now.Add(w.tick))
 			}
 		}
 	}
-	delete(b.server.flying, b)
+	delete(b.server.inFlight, b)
 	next := w.start(b.server, now)
 	w.mu.Unlock()
 

@@ -63,20 +63,20 @@ type Watchdog struct {
 
 	// mu comes before a lease's own. LeaseEnded is never called under it.
 	mu      sync.Mutex
-	kept    []kept
-	servers map[id]*server // those to which something is to be sent, or in flight
+	leases  []scheduled
+	servers map[queueKey]*renewQueue // those to which something is to be sent, or in flight
 	// used: something was kept since the last look. Then the goroutine looks
 	// again soon, so that short holds one after the other don't wake it each.
 	used bool
 	// asleepUntil is when the goroutine looks next; an earlier appointment
 	// has to wake it. Zero: it is awake, and will look before it sleeps.
 	asleepUntil time.Time
-	lastLook    time.Time
+	lastScan    time.Time
 }
 
-// kept is a lease, and when there is something to do about it. That stands here, and not in the
+// scheduled is a lease, and when there is something to do about it. That stands here, and not in the
 // lease, so that a look at a hundred thousand goes over memory that lies together.
-type kept struct {
+type scheduled struct {
 	*Lease
 	due time.Duration // since the watchdog began
 }
@@ -95,7 +95,7 @@ func New(cfg Config) *Watchdog {
 		tick:    max(period/ticksPerPeriod, time.Millisecond),
 		began:   time.Now(),
 		wake:    make(chan struct{}, 1),
-		servers: make(map[id]*server),
+		servers: make(map[queueKey]*renewQueue),
 	}
 	cfg.Tasks.Go(w.run)
 	return w
@@ -106,7 +106,7 @@ func New(cfg Config) *Watchdog {
 func (w *Watchdog) Keep(l *Lease) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if l.place == 0 {
+	if l.index == 0 {
 		w.keepLocked(l)
 	}
 }
@@ -116,12 +116,12 @@ func (w *Watchdog) keepLocked(l *Lease) {
 		return
 	}
 	w.used = true
-	w.kept = append(w.kept, kept{l, never})
-	l.place = len(w.kept)
+	w.leases = append(w.leases, scheduled{l, never})
+	l.index = len(w.leases)
 	if l.Renew == nil {
-		w.attend(l, time.Now())
+		w.handleDue(l, time.Now())
 	} else {
-		w.plan(l, w.nextRenewal(l))
+		w.schedule(l, w.nextRenewal(l))
 	}
 }
 
@@ -131,9 +131,9 @@ func (w *Watchdog) nextRenewal(l *Lease) time.Time {
 	return asked.Add(min(w.period, (d-lease.Margin(d))/2))
 }
 
-// plan notes when a lease is to be looked at.
-func (w *Watchdog) plan(l *Lease, at time.Time) {
-	w.kept[l.place-1].due = at.Sub(w.began)
+// schedule notes when a lease is to be looked at.
+func (w *Watchdog) schedule(l *Lease, at time.Time) {
+	w.leases[l.index-1].due = at.Sub(w.began)
 	w.wakeBefore(at)
 }
 
@@ -155,22 +155,22 @@ func (w *Watchdog) Stop(l *Lease) {
 
 // dropLocked forgets a lease, and puts the last one in its place.
 func (w *Watchdog) dropLocked(l *Lease) {
-	if place := l.place; place > 0 {
-		last := len(w.kept) - 1
-		w.kept[place-1] = w.kept[last]
-		w.kept[place-1].place = place
-		w.kept[last] = kept{} // so that it can be collected
-		w.kept = w.kept[:last]
-		l.place = 0
+	if place := l.index; place > 0 {
+		last := len(w.leases) - 1
+		w.leases[place-1] = w.leases[last]
+		w.leases[place-1].index = place
+		w.leases[last] = scheduled{} // so that it can be collected
+		w.leases = w.leases[:last]
+		l.index = 0
 	}
-	l.stopAlarm()
+	l.stopExpiryTimer()
 }
 
 // Reschedule looks at l's deadline again after it was moved.
 func (w *Watchdog) Reschedule(l *Lease) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if l.place > 0 {
+	if l.index > 0 {
 		w.dropLocked(l)
 		w.keepLocked(l)
 	}
@@ -180,12 +180,12 @@ func (w *Watchdog) Reschedule(l *Lease) {
 func (w *Watchdog) Len() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return len(w.kept)
+	return len(w.leases)
 }
 
 func (w *Watchdog) run() {
 	for {
-		batches, sleep := w.look(time.Now())
+		batches, sleep := w.scan(time.Now())
 		for _, b := range batches {
 			w.cfg.Tasks.Go(func() { w.renew(b) })
 		}
@@ -198,24 +198,24 @@ func (w *Watchdog) run() {
 	}
 }
 
-// look goes over all leases. It returns the batches to send now, and the time until the next look.
-func (w *Watchdog) look(now time.Time) (batches []*batch, sleep time.Duration) {
+// scan goes over all leases. It returns the batches to send now, and the time until the next look.
+func (w *Watchdog) scan(now time.Time) (batches []*batch, sleep time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	// The wall clock runs ahead of the monotonic one when a machine is suspended.
-	jumped := !w.lastLook.IsZero() && now.Round(0).Sub(w.lastLook)-now.Sub(w.lastLook) >= wallJump
-	w.lastLook, w.asleepUntil = now, time.Time{}
+	jumped := !w.lastScan.IsZero() && now.Round(0).Sub(w.lastScan)-now.Sub(w.lastScan) >= wallJump
+	w.lastScan, w.asleepUntil = now, time.Time{}
 	at := now.Sub(w.began)
-	for _, k := range w.kept {
+	for _, k := range w.leases {
 		if jumped {
-			k.stopAlarm() // it would ring too late
-			w.watchEnd(k.Lease, now)
+			k.stopExpiryTimer() // it would ring too late
+			w.armExpiry(k.Lease, now)
 		}
 		if k.due <= at || jumped && k.due != never {
-			w.attend(k.Lease, now)
+			w.handleDue(k.Lease, now)
 		}
 	}
-	w.fillUp(at)
+	w.fillBatches(at)
 
 	sleep = longestSleep
 	for name, s := range w.servers {
@@ -223,88 +223,88 @@ func (w *Watchdog) look(now time.Time) (batches []*batch, sleep time.Duration) {
 			batches = append(batches, b)
 		}
 		for _, l := range s.waiting { // no place in flight is free
-			w.watchEnd(l, now)
+			w.armExpiry(l, now)
 			sleep = min(sleep, w.tick)
 		}
-		if len(s.waiting)+len(s.flying) == 0 {
+		if len(s.waiting)+len(s.inFlight) == 0 {
 			delete(w.servers, name)
 		}
 	}
-	for _, k := range w.kept {
+	for _, k := range w.leases {
 		sleep = min(sleep, k.due-at)
 	}
 	sleep = max(sleep, w.tick/4)
-	if len(w.kept)+len(w.servers) == 0 && !w.used {
+	if len(w.leases)+len(w.servers) == 0 && !w.used {
 		sleep = lease.Max // nothing to watch for a while: Keep wakes
 	}
 	w.used, w.asleepUntil = false, now.Add(sleep)
 	return batches, sleep
 }
 
-// attend sees to a lease that is due.
-func (w *Watchdog) attend(l *Lease, now time.Time) {
-	w.kept[l.place-1].due = never
-	switch left := w.watchEnd(l, now); {
-	case l.Renew == nil && l.alarm == nil:
-		w.plan(l, now.Add(left-w.period))
+// handleDue sees to a lease that is due.
+func (w *Watchdog) handleDue(l *Lease, now time.Time) {
+	w.leases[l.index-1].due = never
+	switch left := w.armExpiry(l, now); {
+	case l.Renew == nil && l.expiryTimer == nil:
+		w.schedule(l, now.Add(left-w.period))
 	case l.Renew == nil, left <= 0: // its alarm does the rest
-	case l.sent >= maxUnanswered:
-		w.plan(l, now.Add(w.tick))
+	case l.inFlight >= maxUnanswered:
+		w.schedule(l, now.Add(w.tick))
 	default:
 		name := w.idOf(l)
 		if w.servers[name] == nil {
-			w.servers[name] = &server{flying: make(map[*batch]bool)}
+			w.servers[name] = &renewQueue{inFlight: make(map[*batch]bool)}
 		}
 		w.servers[name].waiting = append(w.servers[name].waiting, l)
 	}
 }
 
-// fillUp adds leases that are due within half a period to batches that have room, the nearest
+// fillBatches adds leases that are due within half a period to batches that have room, the nearest
 // first. So leases that were taken at different moments fall into step, and batches are full.
-func (w *Watchdog) fillUp(now time.Duration) {
+func (w *Watchdog) fillBatches(now time.Duration) {
 	room := 0
 	for _, s := range w.servers {
-		room += w.room(s)
+		room += w.spareCapacity(s)
 	}
 	// Each pass looks one tick further ahead, until there were enough leases for all the room.
 	for from := now; room > 0 && from < now+ticksPerPeriod/2*w.tick; from += w.tick {
-		for i, k := range w.kept {
+		for i, k := range w.leases {
 			if k.due < from || k.due >= from+w.tick {
 				continue
 			}
 			room--
-			if k.Renew == nil || k.sent > 0 { // the answer to one in flight may still come
+			if k.Renew == nil || k.inFlight > 0 { // the answer to one in flight may still come
 				continue
 			}
-			if s := w.servers[w.idOf(k.Lease)]; s != nil && w.room(s) > 0 {
-				s.waiting, w.kept[i].due = append(s.waiting, k.Lease), never
+			if s := w.servers[w.idOf(k.Lease)]; s != nil && w.spareCapacity(s) > 0 {
+				s.waiting, w.leases[i].due = append(s.waiting, k.Lease), never
 			}
 		}
 	}
 }
 
-// watchEnd sets an alarm for the deadline of a lease, if that is near. Then nothing that
+// armExpiry sets an alarm for the deadline of a lease, if that is near. Then nothing that
 // hangs can hold up its end. It returns the time until the deadline.
-func (w *Watchdog) watchEnd(l *Lease, now time.Time) time.Duration {
+func (w *Watchdog) armExpiry(l *Lease, now time.Time) time.Duration {
 	left := l.Left(now)
-	if l.alarm == nil && l.place > 0 && left <= w.period {
-		l.alarm = time.AfterFunc(left, func() { w.cfg.Tasks.Go(func() { w.expire(l) }) })
+	if l.expiryTimer == nil && l.index > 0 && left <= w.period {
+		l.expiryTimer = time.AfterFunc(left, func() { w.cfg.Tasks.Go(func() { w.expire(l) }) })
 		w.wakeBefore(now.Add(longestSleep)) // the wall clock may run ahead of the alarm
 	}
 	return left
 }
 
-func (l *Lease) stopAlarm() {
-	if l.alarm != nil {
-		l.alarm.Stop()
-		l.alarm = nil
+func (l *Lease) stopExpiryTimer() {
+	if l.expiryTimer != nil {
+		l.expiryTimer.Stop()
+		l.expiryTimer = nil
 	}
 }
 
 // expire ends a lease whose alarm has rung, unless it was stopped or extended since.
 func (w *Watchdog) expire(l *Lease) {
 	w.mu.Lock()
-	watched, ended := l.place > 0, l.Passed(time.Now())
+	watched, ended := l.index > 0, l.Passed(time.Now())
 	w.dropLocked(l)
 	if watched && !ended {
 		w.keepLocked(l)

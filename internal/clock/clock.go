@@ -54,10 +54,10 @@ func (c *Clocks) At(key string, now time.Time) (ms int64, known bool) {
 	return now.UnixMilli(), false
 }
 
-// Learn takes the server's time from an answer about key to a question that was sent at asked
+// Observe takes the server's time from an answer about key to a question that was sent at asked
 // and answered at received. What was known before is kept if the answer agrees with it:
 // then it is the better estimate.
-func (c *Clocks) Learn(key string, ms int64, asked, received time.Time) {
+func (c *Clocks) Observe(key string, ms int64, asked, received time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, slot := range c.slots(key) {

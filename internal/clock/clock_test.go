@@ -16,24 +16,24 @@ func TestNeverAhead(t *testing.T) {
 	_, known := c.At("key", start)
 	require.False(t, known)
 
-	c.Learn("key", 1000, after(0), after(40)) // in truth 1000 was between 0 and 40
+	c.Observe("key", 1000, after(0), after(40)) // in truth 1000 was between 0 and 40
 	ms, known := c.At("key", after(40))
 	require.True(t, known)
 	require.EqualValues(t, 1000, ms)
 
-	c.Learn("key", 1070, after(80), after(81)) // a quick answer shows that it is 1070 now, not 1041
+	c.Observe("key", 1070, after(80), after(81)) // a quick answer shows that it is 1070 now, not 1041
 	ms, _ = c.At("key", after(81))
 	require.EqualValues(t, 1070, ms)
 
-	c.Learn("key", 1100, after(100), after(400)) // a slow one knows less: what was known is kept
+	c.Observe("key", 1100, after(100), after(400)) // a slow one knows less: what was known is kept
 	ms, _ = c.At("key", after(400))
 	require.EqualValues(t, 1389, ms)
 
-	c.Learn("key", 500, after(500), after(501)) // the clock was set back
+	c.Observe("key", 500, after(500), after(501)) // the clock was set back
 	ms, _ = c.At("key", after(501))
 	require.EqualValues(t, 500, ms)
 
-	c.Learn("key", 90_000, after(600), after(601)) // and ahead
+	c.Observe("key", 90_000, after(600), after(601)) // and ahead
 	ms, _ = c.At("key", after(602))
 	require.EqualValues(t, 90_001, ms)
 }
@@ -43,8 +43,8 @@ func TestNeverAhead(t *testing.T) {
 func TestClocksOfACluster(t *testing.T) {
 	now := time.Now()
 	c := New(true)
-	c.Learn("{a}x", 1000, now, now)
-	c.Learn("b", 5000, now, now)
+	c.Observe("{a}x", 1000, now, now)
+	c.Observe("b", 5000, now, now)
 	for key, want := range map[string]int64{"{a}y": 1000, "b": 5000, "c": 5000} {
 		ms, known := c.At(key, now)
 		require.True(t, known)

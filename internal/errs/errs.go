@@ -118,8 +118,8 @@ func (e *NotHeldError) Is(target error) bool {
 	return target == ErrNotHeld || target == ErrLost && e.Reason == Lost
 }
 
-// Over is the error of a call about a hold that has ended for this reason.
-func Over(name string, why error) error {
+// HoldEnded is the error of a call about a hold that has ended for this reason.
+func HoldEnded(name string, why error) error {
 	switch {
 	case errors.Is(why, ErrClosed):
 		return fmt.Errorf("%w: the hold of %s ended with it", ErrClosed, Quote(name))
@@ -153,9 +153,9 @@ func Failed(what, name string, cause error, maybeRan bool) error {
 	return err
 }
 
-// After adds to the error of a caller that has left what it met last, if anything. A refusal or a loss is
+// WithLastError adds to the error of a caller that has left what it met last, if anything. A refusal or a loss is
 // told in words only: the call hasn't ended with that.
-func After(left, last error) error {
+func WithLastError(left, last error) error {
 	switch {
 	case left == nil, last == nil:
 		return left

@@ -10,7 +10,7 @@ import (
 
 // What travels between processes may arrive damaged.
 func TestHandleOfNoMembers(t *testing.T) {
-	for _, h := range []Handle{{}, {Kind: MultiKind}, {Kind: MultiKind, Field: "f"}} {
+	for _, h := range []Handle{{}, {Kind: MultiKind}, {Kind: MultiKind, HolderID: "f"}} {
 		_, err := ParseHandle(h.String())
 		require.ErrorIs(t, err, errs.ErrInvalid)
 	}
@@ -22,10 +22,10 @@ func TestWriterHandleWithTheWholeHashField(t *testing.T) {
 		{"write", "id:detached:0", "id:detached:0"},
 		{"lock", "client:write", "client:write"},
 	} {
-		h, err := ParseHandle(Handle{Kind: c.kind, Field: c.field}.String())
+		h, err := ParseHandle(Handle{Kind: c.kind, HolderID: c.field}.String())
 		require.NoError(t, err)
-		require.Equal(t, c.want, h.Field)
+		require.Equal(t, c.want, h.HolderID)
 	}
-	_, err := ParseHandle(Handle{Kind: "write", Field: ":write"}.String())
+	_, err := ParseHandle(Handle{Kind: "write", HolderID: ":write"}.String())
 	require.ErrorIs(t, err, errs.ErrInvalid)
 }

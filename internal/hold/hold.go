@@ -29,24 +29,24 @@ type Impl interface {
 	ExpiresAt() time.Time
 	Unlock(ctx context.Context) error
 	Extend(ctx context.Context, d time.Duration) error
-	// StayFor keeps the name taken for at least d from now on: see rlock.Hold.AtLeast.
-	StayFor(d time.Duration) error
+	// ReserveFor keeps the name taken for at least d from now on: see rlock.Hold.AtLeast.
+	ReserveFor(d time.Duration) error
 	Detach() (handle string, err error)
-	// Detachable returns why Detach would refuse, as far as memory knows.
-	Detachable() error
-	// PutBack ends the hold, and makes the handle good again by which it was taken up.
-	PutBack(handle string) error
+	// CheckDetach returns why Detach would refuse, as far as memory knows.
+	CheckDetach() error
+	// RestoreHandle ends the hold, and makes the handle good again by which it was taken up.
+	RestoreHandle(handle string) error
 }
 
 // Options are the settings of one acquisition.
 type Options struct {
-	Wait     time.Duration
-	WaitSet  bool
-	Lease    time.Duration
-	LeaseSet bool
-	AtLeast  time.Duration
-	Later    bool   // AtLeast counts from Impl.StayFor on: see rlock.MayStay
-	Caller   Caller // 0: the lock was called directly
+	Wait            time.Duration
+	WaitSet         bool
+	Lease           time.Duration
+	LeaseSet        bool
+	MinHold         time.Duration
+	MinHoldDeferred bool     // AtLeast counts from Impl.StayFor on: see rlock.MayStay
+	CallSite        CallSite // 0: the lock was called directly
 }
 
 // Option sets one of them.
@@ -72,8 +72,8 @@ func Apply[T any, O ~func(*T)](to *T, opts []O) *T {
 	return to
 }
 
-// Collect applies opts and checks what they say.
-func Collect(opts []Option) (Options, error) {
+// ParseOptions applies opts and checks what they say.
+func ParseOptions(opts []Option) (Options, error) {
 	if len(opts) == 0 {
 		return Options{}, nil
 	}
@@ -82,19 +82,19 @@ func Collect(opts []Option) (Options, error) {
 	if o.LeaseSet {
 		badLease = lease.Check(o.Lease, "lease")
 	}
-	if o.AtLeast != 0 {
-		badMinimum = lease.Check(o.AtLeast, "minimum time")
+	if o.MinHold != 0 {
+		badMinimum = lease.Check(o.MinHold, "minimum time")
 	}
-	o.Lease, o.AtLeast = lease.Round(o.Lease), lease.Round(o.AtLeast)
+	o.Lease, o.MinHold = lease.Round(o.Lease), lease.Round(o.MinHold)
 	return o, cmp.Or(badLease, badMinimum)
 }
 
-// CollectFor is Collect for what is no lock: it has no minimum time, and a lease only if leased.
-func CollectFor(what, name string, opts []Option, leased bool) (Options, error) {
-	o, err := Collect(opts)
+// ParseNonLockOptions is Collect for what is no lock: it has no minimum time, and a lease only if leased.
+func ParseNonLockOptions(what, name string, opts []Option, leased bool) (Options, error) {
+	o, err := ParseOptions(opts)
 	switch {
 	case err != nil:
-	case o.AtLeast > 0:
+	case o.MinHold > 0:
 		err = errs.Invalid("%s %s: only locks have a minimum time: leave the option AtLeast out", what, errs.Quote(name))
 	case o.LeaseSet && !leased:
 		err = errs.Invalid("%s %s: it has no lease: leave the option Lease out (permits that have one are those of ExpirableSemaphore)", what, errs.Quote(name))
@@ -102,25 +102,25 @@ func CollectFor(what, name string, opts []Option, leased bool) (Options, error) 
 	return o, err
 }
 
-// Caller is the user's line that asked for a lock. It is given a name only when somebody asks.
-type Caller uintptr
+// CallSite is the user's line that asked for a lock. It is given a name only when somebody asks.
+type CallSite uintptr
 
-// CallerAt returns the line that is so many calls further out: 1 is the one that called the
+// CallSiteAt returns the line that is so many calls further out: 1 is the one that called the
 // function that asks.
-func CallerAt(depth int) Caller {
+func CallSiteAt(depth int) CallSite {
 	var pc [1]uintptr
 	runtime.Callers(2+depth, pc[:])
-	return Caller(pc[0])
+	return CallSite(pc[0])
 }
 
 // AddTo returns opts for a lock that is taken on behalf of c, unless they name a caller already.
 // All that takes locks for a user does so: Do, Guard, Resume, several locks as one.
-func (c Caller) AddTo(opts []Option) []Option {
-	return append(slices.Clip(opts), func(o *Options) { o.Caller = cmp.Or(o.Caller, c) })
+func (c CallSite) AddTo(opts []Option) []Option {
+	return append(slices.Clip(opts), func(o *Options) { o.CallSite = cmp.Or(o.CallSite, c) })
 }
 
 // String is the file and line.
-func (c Caller) String() string {
+func (c CallSite) String() string {
 	f, _ := runtime.CallersFrames([]uintptr{uintptr(c)}).Next()
 	if f.Function == "" || f.Function == "runtime.goexit" { // as in: go lock.Do(…)
 		return "an unknown place"
@@ -129,7 +129,7 @@ func (c Caller) String() string {
 }
 
 // LogValue implements slog.LogValuer. Without it a log in JSON would show a number.
-func (c Caller) LogValue() slog.Value { return slog.StringValue(c.String()) }
+func (c CallSite) LogValue() slog.Value { return slog.StringValue(c.String()) }
 
 // handlePrefix marks and versions a handle.
 const handlePrefix = "holdfast1."
@@ -141,10 +141,10 @@ const MultiKind = "multi"
 type Handle struct {
 	Kind string `json:"k"`
 	Name []byte `json:"n"` // any bytes: JSON strings are UTF-8
-	// Field is what stands for it in Redis. It belongs to nobody but whoever has the handle.
-	Field string `json:"f,omitempty"`
-	Token int64  `json:"t,omitempty"`
-	Stays int64  `json:"s,omitempty"` // see AtLeast: until then, by the server's clock in ms
+	// HolderID is what stands for it in Redis. It belongs to nobody but whoever has the handle.
+	HolderID      string `json:"f,omitempty"`
+	Token         int64  `json:"t,omitempty"`
+	ReservedUntil int64  `json:"s,omitempty"` // see AtLeast: until then, by the server's clock in ms
 	// Members are the handles that a multi lock's is made of.
 	Members []string `json:"m,omitempty"`
 }
@@ -163,19 +163,19 @@ func ParseHandle(s string) (Handle, error) {
 	decoded := ok && err == nil && json.Unmarshal(b, &h) == nil
 	if h.Kind == "write" {
 		// Release 9a3b61f put the whole hash field into a writer's handle. The scripts add the suffix.
-		h.Field = strings.TrimSuffix(h.Field, ":write")
+		h.HolderID = strings.TrimSuffix(h.HolderID, ":write")
 	}
-	if !decoded || len(h.Members) == 0 && (h.Field == "" || h.Kind == MultiKind) {
+	if !decoded || len(h.Members) == 0 && (h.HolderID == "" || h.Kind == MultiKind) {
 		return Handle{}, errs.Invalid("this is no handle of a hold: pass the text that Hold.Detach returned")
 	}
 	return h, nil
 }
 
-// TakeHandle waits until no other call of this client is at a handle, also behind
+// LockHandle waits until no other call of this client is at a handle, also behind
 // a caller who left: meanwhile it looks as if somebody had taken it up for good.
 // free ends that, and must be called.
-func (s *Services) TakeHandle(ctx context.Context, what, name, text string) (free func(), err error) {
-	mine, timeout := make(chan struct{}), time.After(s.Patience)
+func (s *Services) LockHandle(ctx context.Context, what, name, text string) (free func(), err error) {
+	mine, timeout := make(chan struct{}), time.After(s.CommandTimeout)
 	for {
 		other, taken := s.handles.LoadOrStore(text, mine)
 		if !taken {
@@ -187,9 +187,9 @@ func (s *Services) TakeHandle(ctx context.Context, what, name, text string) (fre
 		select {
 		case <-other.(chan struct{}):
 		case <-ctx.Done():
-			return nil, s.Gone(ctx, what, name, nil)
+			return nil, s.CanceledError(ctx, what, name, nil)
 		case <-s.Tasks.Done():
-			return nil, s.Gone(ctx, what, name, nil)
+			return nil, s.CanceledError(ctx, what, name, nil)
 		case <-timeout:
 			return nil, fmt.Errorf("%w: %s %s: an earlier call with this handle has no answer yet", errs.ErrUnavailable, what, errs.Quote(name))
 		}

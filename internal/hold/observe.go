@@ -89,10 +89,10 @@ type RenewalFailed struct {
 	Until time.Time
 }
 
-// Tell hands an event to the observer. A
+// Emit hands an event to the observer. A
 // panic of the observer's is logged and ends here: it would otherwise take down,
 // from whichever goroutine, a process that holds locks.
-func (s *Services) Tell(e Event) {
+func (s *Services) Emit(e Event) {
 	if s.Observe == nil {
 		return
 	}
@@ -104,94 +104,94 @@ func (s *Services) Tell(e Event) {
 	s.Observe(e)
 }
 
-// Story is what the observer is told of one hold or permit: that it was acquired, and then, once,
+// Tracker is what the observer is told of one hold or permit: that it was acquired, and then, once,
 // how it ended. That may happen before the caller's goroutine has come to tell the first. It is nil if
 // nobody observes.
-type Story struct {
+type Tracker struct {
 	services *Services
 	about    Subject
 	since    time.Time // of the grant
 
-	end    atomic.Pointer[Event] // the first one counts
-	halves atomic.Int32          // that have happened: the beginning was told, the end is known
+	end     atomic.Pointer[Event] // the first one counts
+	arrived atomic.Int32          // that have happened: the beginning was told, the end is known
 }
 
-// NewStory begins the story of what was granted at that moment.
-func (s *Services) NewStory(about Subject, since time.Time) *Story {
+// NewTracker begins the story of what was granted at that moment.
+func (s *Services) NewTracker(about Subject, since time.Time) *Tracker {
 	if s.Observe == nil {
 		return nil
 	}
 	about.Context = nil // that of the caller may lead to another hold, which would never count as dropped
-	return &Story{services: s, about: about, since: since}
+	return &Tracker{services: s, about: about, since: since}
 }
 
 // subject is what an event in a call with ctx is about.
-func (s *Story) subject(ctx context.Context) Subject {
+func (s *Tracker) subject(ctx context.Context) Subject {
 	about := s.about
 	about.Context = ctx
 	return about
 }
 
 // Released tells that it was released; err says that Redis may not know.
-func (s *Story) Released(ctx context.Context, err error) {
+func (s *Tracker) Released(ctx context.Context, err error) {
 	if s != nil {
-		s.tellEnd(Released{Subject: s.subject(ctx), Held: time.Since(s.since), Err: err})
+		s.setEnd(Released{Subject: s.subject(ctx), Held: time.Since(s.since), Err: err})
 	}
 }
 
 // LostAtRelease tells that its holder's release found it gone.
-func (s *Story) LostAtRelease(ctx context.Context, cause error) {
+func (s *Tracker) LostAtRelease(ctx context.Context, cause error) {
 	if s != nil {
-		s.tellEnd(HoldLost{Subject: s.subject(ctx), Held: time.Since(s.since), Cause: cause})
+		s.setEnd(HoldLost{Subject: s.subject(ctx), Held: time.Since(s.since), Cause: cause})
 	}
 }
 
 // Lost tells that it ended without its holder's doing. The event is queued: the goroutine that noticed
 // the loss may have other holds to end or renew.
-func (s *Story) Lost(cause error) {
+func (s *Tracker) Lost(cause error) {
 	if s == nil {
 		return
 	}
 	var e Event = HoldLost{Subject: s.subject(context.Background()), Held: time.Since(s.since), Cause: cause}
 	if s.end.CompareAndSwap(nil, &e) {
-		s.services.events.Add(s.halfDone)
+		s.services.events.Add(s.arrive)
 	}
 }
 
-// tellEnd tells the end, unless one was told before.
-func (s *Story) tellEnd(e Event) {
+// setEnd tells the end, unless one was told before.
+func (s *Tracker) setEnd(e Event) {
 	if s.end.CompareAndSwap(nil, &e) {
-		s.halfDone()
+		s.arrive()
 	}
 }
 
-// halfDone tells the end once that is known, and the beginning was told.
-func (s *Story) halfDone() {
-	if s.halves.Add(1) == 2 {
-		s.services.Tell(*s.end.Load())
+// arrive tells the end once that is known, and the beginning was told.
+func (s *Tracker) arrive() {
+	if s.arrived.Add(1) == 2 {
+		s.services.Emit(*s.end.Load())
 	}
 }
 
-// Acquiring tells that a call wants what about says, and returns how to tell what came of it: got are
+// BeginAcquire tells that a call wants what about says, and returns how to tell what came of it: got are
 // the stories of what it got, none where permits have no holder.
-func (s *Services) Acquiring(about Subject) (ended func(err error, got ...*Story)) {
+func (s *Services) BeginAcquire(about Subject) (ended func(err error, got ...*Tracker)) {
 	if s.Observe == nil {
-		return func(error, ...*Story) {}
+		return func(error, ...*Tracker) {}
 	}
 	began := time.Now()
-	s.Tell(Wanted{Subject: about})
-	return func(err error, got ...*Story) {
+	s.Emit(Wanted{Subject: about})
+	return func(err error, got ...*Tracker) {
 		waited := time.Since(began)
 		if err != nil {
-			s.Tell(Refused{Subject: about, Waited: waited, Err: err})
+			s.Emit(Refused{Subject: about, Waited: waited, Err: err})
 			return
 		}
 		if len(got) == 0 {
-			s.Tell(Acquired{Subject: about, Waited: waited})
+			s.Emit(Acquired{Subject: about, Waited: waited})
 		}
 		for _, g := range got {
-			s.Tell(Acquired{Subject: g.subject(about.Context), Waited: waited})
-			g.halfDone()
+			s.Emit(Acquired{Subject: g.subject(about.Context), Waited: waited})
+			g.arrive()
 		}
 	}
 }

@@ -14,16 +14,16 @@ import (
 func TestBeginningIsToldBeforeTheEnd(t *testing.T) {
 	var told []string
 	s := &Services{Observe: func(e Event) { told = append(told, fmt.Sprintf("%T", e)) }}
-	story := func() *Story { return s.NewStory(Subject{}, time.Now()) }
+	story := func() *Tracker { return s.NewTracker(Subject{}, time.Now()) }
 	ctx, early, late, refused := t.Context(), story(), story(), story()
 	early.Lost(errs.ErrLost)
 	s.Flush(time.Now().Add(time.Minute))
 	early.Released(ctx, nil)
-	s.Acquiring(Subject{})(nil, early, late)
+	s.BeginAcquire(Subject{})(nil, early, late)
 	late.Released(ctx, nil)
 	late.LostAtRelease(ctx, errs.ErrLost)
 	refused.Released(ctx, nil) // its caller had left, and was told that it got nothing
-	s.Acquiring(Subject{})(errs.ErrNotAcquired)
+	s.BeginAcquire(Subject{})(errs.ErrNotAcquired)
 	require.Equal(t, []string{
 		"hold.Wanted", "hold.Acquired", "hold.HoldLost", "hold.Acquired", "hold.Released",
 		"hold.Wanted", "hold.Refused",

@@ -26,7 +26,7 @@ type Services struct {
 	ClientID string
 	Runner   *script.Runner
 	Tasks    *task.Group
-	Loop     *wait.Loop
+	Waits    *wait.Loop
 	Watchdog *watchdog.Watchdog
 	// Numbered sends what must count once and can't be read off a name.
 	Numbered *numbered.Client
@@ -35,8 +35,8 @@ type Services struct {
 	// FairTimeout is how long the place of a waiter is kept for which no time to
 	// wait was given.
 	FairTimeout time.Duration
-	// Patience is how long a call goes on without an answer.
-	Patience time.Duration
+	// CommandTimeout is how long a call goes on without an answer.
+	CommandTimeout time.Duration
 	// ClockTokens makes fencing tokens at least the server's time in microseconds.
 	ClockTokens bool
 	// MapName makes the key of a name.
@@ -45,9 +45,9 @@ type Services struct {
 	// Observe is told events; nil if nobody wants to know. See Tell.
 	Observe func(Event)
 
-	keepers sync.Map   // kind -> Keeper
-	events  task.Queue // events that no call of the user's caused
-	logs    logQueue
+	registries sync.Map   // kind -> Keeper
+	events     task.Queue // events that no call of the user's caused
+	logs       logQueue
 
 	mu      sync.Mutex
 	pending int           // requests in flight that a shutdown must not cut off
@@ -66,8 +66,8 @@ func (s *Services) Key(name string) (string, error) {
 	return key, keys.Check(key)
 }
 
-// Muted notes that a script's PUBLISH was refused.
-func (s *Services) Muted(key string) {
+// WarnPublishDenied notes that a script's PUBLISH was refused.
+func (s *Services) WarnPublishDenied(key string) {
 	s.muted.Do(func() {
 		s.Log.Warn("holdfast: PUBLISH is refused: waiters learn of a release by polling only; grant this user the lock's channels", "key", key)
 	})
@@ -75,7 +75,7 @@ func (s *Services) Muted(key string) {
 
 // Send sends a request, for as long as the command timeout.
 func (s *Services) Send(ctx context.Context, c script.Call) script.Reply {
-	return s.Runner.Do(ctx, time.Now().Add(s.Patience), c)
+	return s.Runner.Do(ctx, time.Now().Add(s.CommandTimeout), c)
 }
 
 // InvalidKey is the error of a name whose key holds something else than it
@@ -99,10 +99,10 @@ func Query[T any](ctx context.Context, s *Services, run func(context.Context) (T
 	if s.Tasks.Context().Err() != nil {
 		return none, errs.ErrClosed
 	}
-	bound, cancel := context.WithTimeoutCause(ctx, s.Patience, script.ErrPatience)
+	bound, cancel := context.WithTimeoutCause(ctx, s.CommandTimeout, script.ErrCommandTimeout)
 	defer cancel()
 	var val T // not to be read after leaving
-	err, stayed := task.Leave(s.Tasks, bound.Done(), func() (err error) {
+	err, stayed := task.RunDetachable(s.Tasks, bound.Done(), func() (err error) {
 		val, err = run(bound)
 		return err
 	}, nil)
@@ -110,15 +110,15 @@ func Query[T any](ctx context.Context, s *Services, run func(context.Context) (T
 	case stayed && err == nil:
 		return val, nil
 	case !stayed || bound.Err() != nil:
-		return none, s.Runner.GaveUp(bound, nil)
+		return none, s.Runner.CanceledError(bound, nil)
 	}
-	return none, script.Explain(err)
+	return none, script.WrapError(err)
 }
 
-// Gone is the error of a call whose caller had to leave before an answer, with the last failure,
+// CanceledError is the error of a call whose caller had to leave before an answer, with the last failure,
 // or nil.
-func (s *Services) Gone(ctx context.Context, what, name string, last error) error {
-	return fmt.Errorf("holdfast: %s %s: %w", what, errs.Quote(name), s.Runner.GaveUp(ctx, last))
+func (s *Services) CanceledError(ctx context.Context, what, name string, last error) error {
+	return fmt.Errorf("holdfast: %s %s: %w", what, errs.Quote(name), s.Runner.CanceledError(ctx, last))
 }
 
 // ErrNilContext is the error of a call that was given no context.
@@ -126,38 +126,38 @@ func ErrNilContext(what, name string) error {
 	return errs.Invalid("%s %s: the context is nil: pass context.Background()", what, errs.Quote(name))
 }
 
-// Keeper keeps holds of one kind: those of locks, or permits.
+// Registry keeps holds of one kind: those of locks, or permits.
 // There is one per client and kind. Loop.Closed is closed before either method
 // is called, and no new holds are taken from then on.
-type Keeper interface {
+type Registry interface {
 	// Drain releases all holds, and answers what could not be released.
 	Drain(ctx context.Context) error
 	// Abandon ends all holds here with ErrClosed; in Redis they are left to expire.
 	Abandon()
 }
 
-// DrainedAtOnce is how many names are released side by side at the end of a client. Where a server is silent
+// DrainConcurrency is how many names are released side by side at the end of a client. Where a server is silent
 // each of them takes the command timeout.
-const DrainedAtOnce = 1000
+const DrainConcurrency = 1000
 
-// Keeper returns the client's keeper of a kind, made by first at the first call.
-func (s *Services) Keeper(kind string, first func() Keeper) Keeper {
-	keeper, ok := s.keepers.Load(kind)
+// Registry returns the client's keeper of a kind, made by first at the first call.
+func (s *Services) Registry(kind string, first func() Registry) Registry {
+	keeper, ok := s.registries.Load(kind)
 	if !ok {
-		keeper, _ = s.keepers.LoadOrStore(kind, first())
+		keeper, _ = s.registries.LoadOrStore(kind, first())
 	}
-	return keeper.(Keeper)
+	return keeper.(Registry)
 }
 
-// Begin notes a request that Shutdown should wait for, until End.
-func (s *Services) Begin() {
+// BeginRequest notes a request that Shutdown should wait for, until End.
+func (s *Services) BeginRequest() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.pending++
 }
 
-// End is the counterpart of Begin.
-func (s *Services) End() {
+// EndRequest is the counterpart of Begin.
+func (s *Services) EndRequest() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.pending--; s.pending == 0 && s.idle != nil {
@@ -169,19 +169,19 @@ func (s *Services) End() {
 // Drain takes no new holds, and returns when all present ones are released and what was
 // being acquired is undone, or when ctx ends.
 func (s *Services) Drain(ctx context.Context) error {
-	var keepers []Keeper
-	for _, keeper := range s.keepers.Range {
-		keepers = append(keepers, keeper.(Keeper))
+	var keepers []Registry
+	for _, keeper := range s.registries.Range {
+		keepers = append(keepers, keeper.(Registry))
 	}
 	failed := task.Each(len(keepers), len(keepers), func(i int) error { return keepers[i].Drain(ctx) })
-	if !s.Settle(ctx, s.Patience) {
+	if !s.WaitIdle(ctx, s.CommandTimeout) {
 		failed = append(failed, fmt.Errorf("%w: a request has no answer yet, or a leader still works: what it holds is left to its lease", errs.ErrUncertain))
 	}
 	return errors.Join(failed...)
 }
 
-// Settle waits until no request is in flight, and reports whether that is so.
-func (s *Services) Settle(ctx context.Context, within time.Duration) bool {
+// WaitIdle waits until no request is in flight, and reports whether that is so.
+func (s *Services) WaitIdle(ctx context.Context, within time.Duration) bool {
 	s.mu.Lock()
 	if s.pending == 0 {
 		s.mu.Unlock()
@@ -203,8 +203,8 @@ func (s *Services) Settle(ctx context.Context, within time.Duration) bool {
 
 // Abandon ends all holds here; in Redis they are left to expire.
 func (s *Services) Abandon() {
-	for _, keeper := range s.keepers.Range {
-		keeper.(Keeper).Abandon()
+	for _, keeper := range s.registries.Range {
+		keeper.(Registry).Abandon()
 	}
 }
 
@@ -216,8 +216,8 @@ func (s *Services) Abandon() {
 func (s *Services) Renew(ctx context.Context, ls []*watchdog.Lease) []watchdog.Result {
 	bySlot := make(map[int][]int) // places in ls
 	for i, l := range ls {
-		if holder, ok := l.Holder.(interface{ Renewing() }); ok {
-			holder.Renewing()
+		if holder, ok := l.Holder.(interface{ ArmLeakCheck() }); ok {
+			holder.ArmLeakCheck()
 		}
 		slot := 0
 		if s.Runner.Cluster() {
@@ -251,13 +251,13 @@ func (s *Services) renew(ctx context.Context, ls []*watchdog.Lease, groups [][]i
 			reply.Err = fmt.Errorf("%w: renewal answered %v for %d names", errs.ErrUnavailable, reply.Val, len(g))
 		}
 		for j, n := range g {
-			results[n] = watchdog.Result{Asked: reply.Asked, Err: reply.Err}
+			results[n] = watchdog.Result{Asked: reply.SentAt, Err: reply.Err}
 			switch {
 			case len(there) == len(g) && there[j] != int64(1): // whether replicas have that is no matter
 				results[n].Verdict, results[n].Err = watchdog.Gone, nil
 			case reply.Err == nil:
 				results[n].Verdict = watchdog.Renewed
-			case len(g) > 1 && script.Company(reply.Err):
+			case len(g) > 1 && script.MayBeKeySpecific(reply.Err):
 				refused = append(refused, []int{n})
 			}
 		}
@@ -265,17 +265,17 @@ func (s *Services) renew(ctx context.Context, ls []*watchdog.Lease, groups [][]i
 	return refused
 }
 
-// TellRenewal tells what became of a renewal that was answered or not. A lease
+// EmitRenewal tells what became of a renewal that was answered or not. A lease
 // that is gone is told as a loss. The event is queued, and dropped if the observer is far behind.
-func (s *Services) TellRenewal(l *watchdog.Lease, r watchdog.Result) {
+func (s *Services) EmitRenewal(l *watchdog.Lease, r watchdog.Result) {
 	subject := Subject{Name: l.Name, Kind: l.Kind, Owner: l.Field, Permits: 1, Context: context.Background()}
 	switch r.Verdict {
 	case watchdog.Renewed:
 		e := Renewed{Subject: subject, Until: l.Deadline()}
-		s.events.TryAdd(func() { s.Tell(e) })
+		s.events.TryAdd(func() { s.Emit(e) })
 	case watchdog.Unknown:
 		e := RenewalFailed{Subject: subject, Err: r.Err, Until: l.Deadline()}
-		s.events.TryAdd(func() { s.Tell(e) })
+		s.events.TryAdd(func() { s.Emit(e) })
 	case watchdog.Gone:
 	}
 }

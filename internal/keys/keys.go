@@ -36,10 +36,10 @@ func Private(n, label string) string {
 	return n + ":holdfast:{" + n + "}:" + label
 }
 
-// AtRest are the keys of a script that must not run while their cluster slot moves, and behind them one that never
+// WithMigrationGuard are the keys of a script that must not run while their cluster slot moves, and behind them one that never
 // exists: then Redis says TRYAGAIN until the move is over. Else it would stop the script half-way, at the first key that
 // it has emptied or didn't name, or let it take a key that hasn't moved yet for gone.
-func AtRest(keys ...string) []string { return append(keys, Private(keys[0], "none")) }
+func WithMigrationGuard(keys ...string) []string { return append(keys, Private(keys[0], "none")) }
 
 // Check refuses a name whose keys would not share one cluster slot, and one
 // that is empty or absurdly long. It is the same on a single server, so that

@@ -64,9 +64,9 @@ type Context struct {
 	context.Context                 //nolint:containedctx // it is a context
 	parent          context.Context //nolint:containedctx // from which it derives
 	what            string          // for String
-	place           *owner.Place
+	scope           *owner.Scope
 	holder          any
-	look            func() error
+	check           func() error
 	// End ends it.
 	End context.CancelCauseFunc
 }
@@ -76,9 +76,9 @@ type HolderKey struct{}
 
 // NewContext derives a Context from the caller's. look returns why the hold is over, or nil. What locks with it
 // comes from place; nil: from where the caller does. holder is the hold or permit.
-func NewContext(parent context.Context, what string, place *owner.Place, holder any, look func() error) *Context {
+func NewContext(parent context.Context, what string, scope *owner.Scope, holder any, check func() error) *Context {
 	inner, end := context.WithCancelCause(parent)
-	return &Context{inner, parent, what, place, holder, look, end}
+	return &Context{inner, parent, what, scope, holder, check, end}
 }
 
 // Err looks at the clocks: after a stop of the process a timer is late, but the first
@@ -87,10 +87,10 @@ func (c *Context) Err() error {
 	if err := c.Context.Err(); err != nil {
 		return err
 	}
-	if around, ok := c.parent.Value(aroundKey{}).(*Context); ok {
+	if around, ok := c.parent.Value(parentKey{}).(*Context); ok {
 		_ = around.Err() // ends this one, too, if it finds itself over
 	}
-	if why := c.look(); why != nil {
+	if why := c.check(); why != nil {
 		c.End(why)
 	}
 	return c.Context.Err()
@@ -99,23 +99,23 @@ func (c *Context) Err() error {
 // Outside returns the context with which the innermost hold or permit around ctx was acquired. It returns
 // context.Background if there is none.
 func Outside(ctx context.Context) context.Context {
-	if around, ok := ctx.Value(aroundKey{}).(*Context); ok {
+	if around, ok := ctx.Value(parentKey{}).(*Context); ok {
 		return around.parent
 	}
 	return context.Background()
 }
 
-// aroundKey is the key under which a Context has itself.
-type aroundKey struct{}
+// parentKey is the key under which a Context has itself.
+type parentKey struct{}
 
 // Value implements context.Context.
 func (c *Context) Value(key any) any {
 	switch {
-	case c.place != nil && key == (owner.ContextKey{}):
-		return c.place
-	case c.place != nil && key == (HolderKey{}):
+	case c.scope != nil && key == (owner.ContextKey{}):
+		return c.scope
+	case c.scope != nil && key == (HolderKey{}):
 		return c.holder
-	case key == (aroundKey{}):
+	case key == (parentKey{}):
 		return c
 	}
 	return c.Context.Value(key)

@@ -2,8 +2,8 @@ package lock
 
 import "time"
 
-// long is after how much time a caller may wait for itself.
-const long = time.Second
+// deadlockWarnAfter is after how much time a caller may wait for itself.
+const deadlockWarnAfter = time.Second
 
 // alarm is a timer, and when it rings.
 type alarm struct {
@@ -54,16 +54,16 @@ func (n *name) ring() {
 			n.warnItself(w)
 		}
 	}
-	if len(n.line) > 0 && isDue(later(n.checkedAt, n.line[0].began).Add(n.Loop.Poll)) {
+	if len(n.line) > 0 && isDue(later(n.checkedAt, n.line[0].began).Add(n.Waits.Poll)) {
 		n.checkedAt = now
-		n.ringAt(now.Add(n.Loop.Poll))
+		n.ringAt(now.Add(n.Waits.Poll))
 		if n.keptOut(n.line[0]) {
 			n.after = append(n.after, n.checkClosed)
 		}
 	}
 	n.endMargins(now)
 	for _, r := range n.in {
-		if r.uncounted && isDue(r.since.Add(shortStay)) {
+		if r.uncounted && isDue(r.since.Add(reentrySyncDelay)) {
 			r.uncounted = false
 			n.changed()
 		}

@@ -19,7 +19,7 @@ import (
 // Callers share the name's alarm, and each is told at its own time: also if the alarm rings for
 // something else in between.
 func TestEachChangeWithoutAnAnswerEndsAtItsOwnTime(t *testing.T) {
-	play(t, func(t *testing.T, s *stage) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		l := s.lock(s.plain)
 		h, err := l.Lock(t.Context())
 		require.NoError(t, err)
@@ -38,24 +38,24 @@ func TestEachChangeWithoutAnAnswerEndsAtItsOwnTime(t *testing.T) {
 		require.NoError(t, err)
 		time.Sleep(700 * time.Millisecond)
 		go timed(func() error { return inner.Unlock(t.Context()) })
-		require.Equal(t, s.Patience, <-took)
-		require.Equal(t, s.Patience, <-took)
+		require.Equal(t, s.CommandTimeout, <-took)
+		require.Equal(t, s.CommandTimeout, <-took)
 	})
 }
 
 // Who waits for a hold of its own client is logged after a second of its own wait.
 func TestWaitForOwnClientIsLoggedAfterASecond(t *testing.T) {
-	play(t, func(t *testing.T, s *stage) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		log := &redistest.Diary{}
 		s.Log = slog.New(slog.NewTextHandler(log, nil))
 		l := s.lock(s.plain)
 		h, err := l.Lock(t.Context())
 		require.NoError(t, err)
-		time.Sleep(long / 2)
+		time.Sleep(deadlockWarnAfter / 2)
 		start(func() (hold.Impl, error) { return l.Lock(t.Context()) })
 		_, err = l.Lock(h.Context()) // so the alarm rings earlier, too
 		require.NoError(t, err)
-		time.Sleep(long - time.Millisecond)
+		time.Sleep(deadlockWarnAfter - time.Millisecond)
 		synctest.Wait()
 		require.Empty(t, log.String())
 		time.Sleep(time.Millisecond)
@@ -66,7 +66,7 @@ func TestWaitForOwnClientIsLoggedAfterASecond(t *testing.T) {
 
 // The warning of a wait that is harmless, as a rule, doesn't keep back that of a call which waits for itself.
 func TestWaitForItselfIsLoggedAfterAnotherWait(t *testing.T) {
-	play(t, func(t *testing.T, s *stage) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		log := &redistest.Diary{}
 		s.Log = slog.New(slog.NewTextHandler(log, nil))
 		l := s.lock(s.plain)
@@ -76,7 +76,7 @@ func TestWaitForItselfIsLoggedAfterAnotherWait(t *testing.T) {
 		require.NoError(t, err)
 		for _, ctx := range []context.Context{t.Context(), outer.Context(), t.Context(), outer.Context()} {
 			start(func() (hold.Impl, error) { return l.Lock(ctx) })
-			time.Sleep(long)
+			time.Sleep(deadlockWarnAfter)
 			synctest.Wait()
 		}
 		require.Equal(t, 1, strings.Count(log.String(), "waiting for another hold of this process"))

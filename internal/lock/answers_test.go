@@ -18,8 +18,8 @@ import (
 // An owner enters again while Redis is silent, and its lease runs out meanwhile. The second call
 // waits for the name like all others then.
 func TestOwnerWhoseLeaseRunsOutWhileItEntersAgain(t *testing.T) {
-	play(t, func(t *testing.T, s *stage) {
-		ctx, cancel := context.WithTimeout(owner.With(t.Context(), owner.Chosen("7")), time.Hour)
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
+		ctx, cancel := context.WithTimeout(owner.With(t.Context(), owner.Named("7")), time.Hour)
 		defer cancel()
 		_, err := s.lock(s.plain).Lock(ctx)
 		require.NoError(t, err)
@@ -36,8 +36,8 @@ func TestOwnerWhoseLeaseRunsOutWhileItEntersAgain(t *testing.T) {
 // Two goroutines are one owner. One of them unlocks while the other is still entering: that means
 // the hold that there is, not the one that is to be.
 func TestUnlockWhileTheOwnerEntersAgain(t *testing.T) {
-	play(t, func(t *testing.T, s *stage) {
-		ctx, cancel := context.WithTimeout(owner.With(t.Context(), owner.Chosen("7")), time.Hour)
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
+		ctx, cancel := context.WithTimeout(owner.With(t.Context(), owner.Named("7")), time.Hour)
 		defer cancel()
 		first, err := s.lock(s.plain).Lock(ctx)
 		require.NoError(t, err)
@@ -57,7 +57,7 @@ func TestUnlockWhileTheOwnerEntersAgain(t *testing.T) {
 }
 
 func TestExtendOfAHoldThatRunsOutMeanwhile(t *testing.T) {
-	play(t, func(t *testing.T, s *stage) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		h, err := s.lock(s.plain).Lock(t.Context(), hold.Lease(time.Second))
 		require.NoError(t, err)
 		s.setFault(silent)
@@ -68,7 +68,7 @@ func TestExtendOfAHoldThatRunsOutMeanwhile(t *testing.T) {
 
 // Nobody keeps the caller out but the silence of Redis.
 func TestEnteringAgainWhileRedisIsSilent(t *testing.T) {
-	play(t, func(t *testing.T, s *stage) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		h, err := s.lock(s.plain).Lock(t.Context())
 		require.NoError(t, err)
 		s.setFault(silent)
@@ -80,7 +80,7 @@ func TestEnteringAgainWhileRedisIsSilent(t *testing.T) {
 
 // The name was released, and then Redis fell silent: nobody has said that it is taken.
 func TestSilenceAfterARelease(t *testing.T) {
-	play(t, func(t *testing.T, s *stage) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		h, err := s.lock(s.plain).Lock(t.Context())
 		require.NoError(t, err)
 		waits := start(func() (hold.Impl, error) { return s.lock(s.plain).TryLock(t.Context(), hold.Wait(2*time.Second)) })
@@ -95,7 +95,7 @@ func TestSilenceAfterARelease(t *testing.T) {
 
 // Somebody else of this client waits already, and Redis isn't asked again for a while.
 func TestSecondWaiterIsToldThatTheNameIsTaken(t *testing.T) {
-	play(t, func(t *testing.T, s *stage) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		s.take(time.Hour)
 		ctx, cancel := context.WithCancel(t.Context())
 		first := start(func() (hold.Impl, error) { return s.lock(s.plain).Lock(ctx) })
@@ -110,7 +110,7 @@ func TestSecondWaiterIsToldThatTheNameIsTaken(t *testing.T) {
 // Two siblings lock the same name again, one of them with a fencing token, for which Redis has to
 // be asked. The other enters meanwhile, in memory.
 func TestSiblingsWithAndWithoutToken(t *testing.T) {
-	play(t, func(t *testing.T, s *stage) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		outer, err := s.lock(s.plain).Lock(t.Context())
 		require.NoError(t, err)
 		answer := make(chan struct{})
@@ -139,7 +139,7 @@ func TestSiblingsWithAndWithoutToken(t *testing.T) {
 // The watchdog learns that a lease is lost, and is held up on its way to the name. Meanwhile the
 // name was released, and taken again.
 func TestLossOfAnEarlierHoldComesLate(t *testing.T) {
-	play(t, func(t *testing.T, s *stage) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		first, err := s.lock(s.plain).Lock(t.Context())
 		require.NoError(t, err)
 		n := namesOf(s.Services).all()[0]
@@ -156,7 +156,7 @@ func TestLossOfAnEarlierHoldComesLate(t *testing.T) {
 // The client is closed while a take is in flight, and the waiter hasn't come to notice either: it
 // would get a hold that nobody renews, or ends.
 func TestNothingIsGrantedAfterClose(t *testing.T) {
-	play(t, func(t *testing.T, s *stage) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		n := s.lock(s.plain).use()
 		n.needConversation()
 		defer n.endUse()
@@ -166,7 +166,7 @@ func TestNothingIsGrantedAfterClose(t *testing.T) {
 		s.close()
 		n.mu.Lock()
 		defer n.unlock()
-		n.heardTake(c, script.Reply{Asked: time.Now()}, answer{code: done, left: s.Lease.Milliseconds()})
+		n.heardTake(c, script.Reply{SentAt: time.Now()}, answer{code: codeOK, left: s.Lease.Milliseconds()})
 		require.Empty(t, n.in)
 		require.False(t, task.IsClosed(w.done))
 		n.line = nil
@@ -187,7 +187,7 @@ func TestWaiterThatIsInBeforeItWaits(t *testing.T) {
 // A reader is detached while another one of its client is on its way in. They have one holder in
 // Redis, which can't be passed on then.
 func TestDetachWhileAnotherReaderGetsIn(t *testing.T) {
-	play(t, func(t *testing.T, s *stage) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		first, err := s.lock(s.reader).Lock(t.Context())
 		require.NoError(t, err)
 		answer := make(chan struct{})
@@ -211,7 +211,7 @@ func TestDetachWhileAnotherReaderGetsIn(t *testing.T) {
 // A hold is released and handed on, and its next holder passes it on to a handle, before Redis has
 // heard of the release. That the name is the handle's then is no loss.
 func TestReleaseBeforeADetach(t *testing.T) {
-	play(t, func(t *testing.T, s *stage) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		first, err := s.lock(s.plain).Lock(t.Context())
 		require.NoError(t, err)
 		second := start(func() (hold.Impl, error) { return s.lock(s.plain).Lock(t.Context()) })
@@ -237,13 +237,13 @@ func TestReleaseBeforeADetach(t *testing.T) {
 // The answer to a detach comes at the very moment at which its caller gives up. Either the caller
 // gets the handle, or nothing is left of the hold.
 func TestDetachAnsweredAtTheLastMoment(t *testing.T) {
-	play(t, func(t *testing.T, s *stage) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		for range 100 {
 			h, err := s.lock(s.plain).Lock(t.Context())
 			require.NoError(t, err)
 			s.setFault(func(what string) error {
 				if what == "pass" {
-					time.Sleep(s.Patience)
+					time.Sleep(s.CommandTimeout)
 				}
 				return nil
 			})
@@ -266,7 +266,7 @@ func TestDetachAnsweredAtTheLastMoment(t *testing.T) {
 // Somebody else of this client waits already. The answer to a TryLock is lost once: it is asked for
 // again, at once.
 func TestLostAnswerBesideAWaiter(t *testing.T) {
-	play(t, func(t *testing.T, s *stage) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		s.take(time.Hour)
 		ctx, cancel := context.WithCancel(t.Context())
 		first := start(func() (hold.Impl, error) { return s.lock(s.plain).Lock(ctx) })
@@ -286,9 +286,9 @@ func TestLostAnswerBesideAWaiter(t *testing.T) {
 
 // A take that ran late is answered with the server's time alone. The key ends with the request, and so must the hold.
 func TestGrantOfALateTakeIsShorter(t *testing.T) {
-	take := &command{grants: true, state: State{Lease: 30 * time.Second, Until: 100_000}}
+	take := &command{grants: true, state: Args{Lease: 30 * time.Second, Deadline: 100_000}}
 	for now, left := range map[int64]time.Duration{60_000: 30 * time.Second, 70_000: 30 * time.Second, 99_000: time.Second} {
 		a := take.read(script.Reply{Val: now})
-		require.Equal(t, answer{code: done, now: now, left: left.Milliseconds()}, a)
+		require.Equal(t, answer{code: codeOK, now: now, left: left.Milliseconds()}, a)
 	}
 }

@@ -42,7 +42,7 @@ func (n *name) confirm(ctx context.Context, w *change, what string, over bool) e
 		return n.explainAnswer(what, <-w.done)
 	}
 	n.mu.Lock()
-	if w.overdue = time.Now().Add(n.Patience); len(w.done) == 0 {
+	if w.overdue = time.Now().Add(n.CommandTimeout); len(w.done) == 0 {
 		n.ringAt(w.overdue)
 	}
 	n.mu.Unlock()
@@ -85,11 +85,11 @@ func (n *name) confirm(ctx context.Context, w *change, what string, over bool) e
 func (n *name) errUnconfirmed(what string, left error) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	why := fmt.Errorf("%w within %v", errs.ErrUnavailable, n.Patience)
+	why := fmt.Errorf("%w within %v", errs.ErrUnavailable, n.CommandTimeout)
 	if n.conversation != nil && n.failure != nil { // else it was answered just now
 		why = n.failure
 	}
-	return fmt.Errorf("%w: %s %s: %w", errs.ErrUncertain, what, errs.Quote(n.title), cmp.Or(errs.After(left, why), why))
+	return fmt.Errorf("%w: %s %s: %w", errs.ErrUncertain, what, errs.Quote(n.title), cmp.Or(errs.WithLastError(left, why), why))
 }
 
 // explainAnswer is what became of a command, for the caller.
@@ -106,9 +106,9 @@ func (n *name) heardKeep(c *command, reply script.Reply, a answer) {
 	switch {
 	case script.IsWrongType(reply.Err):
 		n.lost(fmt.Errorf("%w: %s: the key holds something else", errs.ErrLost, errs.Quote(n.title)))
-	case reply.Unanswered() && !errors.Is(reply.Err, errs.ErrNotReplicated):
+	case reply.ShouldRetry() && !errors.Is(reply.Err, errs.ErrNotReplicated):
 		n.askAgainForAll()
-		n.mayStand = later(n.mayStand, reply.Asked.Add(c.state.Lease)) // it may last longer there than here
+		n.mayStand = later(n.mayStand, reply.SentAt.Add(c.state.Lease)) // it may last longer there than here
 		n.told = unknown
 	case reply.Err != nil:
 		n.told = c.state.counts()
@@ -131,23 +131,23 @@ func (n *name) heardKeep(c *command, reply script.Reply, a answer) {
 		if unconfirmed {
 			n.told = unknown
 		}
-	case a.code == done:
+	case a.code == codeOK:
 		n.told = c.state.counts()
 		n.lasts = later(n.lasts, time.Now().Add(left))
 		if n.kept != nil {
-			n.kept.Extend(reply.Asked, left)
+			n.kept.Extend(reply.SentAt, left)
 		}
 		for _, w := range c.changes {
 			switch {
 			case w.fail != nil:
-			case w.waiter != nil && w.record.alive() && w.waiter.isStale(reply.Asked, left):
+			case w.waiter != nil && w.record.alive() && w.waiter.isStale(reply.SentAt, left):
 				w.waiter.stale++
 				continue // Redis is asked once more
 			case w.waiter != nil && w.record.alive():
-				n.giveLease(w.record, w.waiter, reply.Asked, a)
+				n.giveLease(w.record, w.waiter, reply.SentAt, a)
 				w.waiter.finish(w.record, nil)
 			case w.lease > 0 && w.record.alive():
-				w.record.lease.Extend(reply.Asked, min(left, w.lease))
+				w.record.lease.Extend(reply.SentAt, min(left, w.lease))
 				n.Watchdog.Reschedule(w.record.lease)
 			}
 			n.finishChange(w, nil)
@@ -160,14 +160,14 @@ func (n *name) heardKeep(c *command, reply script.Reply, a answer) {
 // heardFree takes in what became of a release.
 func (n *name) heardFree(c *command, reply script.Reply, a answer) {
 	if script.IsWrongType(reply.Err) { // nothing of this client's stands there
-		reply.Err, a = nil, answer{code: gone}
+		reply.Err, a = nil, answer{code: codeNotHeld}
 	}
 	if reply.Err != nil {
 		n.doubt = n.doubt || reply.MaybeRan
 		n.askAgainForAll()
-		if !reply.Unanswered() { // refused, and it may be so for a while
-			n.pause = script.Pause(script.MaxPause)
-			n.retryAt = time.Now().Add(script.MaxPause)
+		if !reply.ShouldRetry() { // refused, and it may be so for a while
+			n.pause = script.Backoff(script.MaxBackoff)
+			n.retryAt = time.Now().Add(script.MaxBackoff)
 			n.finishAll(c.changes, reply.Err)
 			n.refuseAll(reply.Err) // their attempts would wait for this release
 		}
@@ -175,13 +175,13 @@ func (n *name) heardFree(c *command, reply script.Reply, a answer) {
 	}
 	n.mayStand, n.stays = time.Time{}, 0
 	n.freeAstray()
-	n.settle(c.changes, a.code == done)
+	n.settle(c.changes, a.code == codeOK)
 	n.askAt, n.behind = time.Time{}, 0
 	switch {
 	case a.left < 0:
-		n.after = append(n.after, func() { n.Muted(n.key) })
+		n.after = append(n.after, func() { n.WarnPublishDenied(n.key) })
 	case a.left != 1 && n.sub != nil && n.listening, a.left > 0 && n.sub == nil: // others wait, too
-		n.yields = time.Now().Add(othersFirst)
+		n.yields = time.Now().Add(yieldTime)
 		n.askAt, n.behind = n.yields, int(a.left)-1
 		if n.sub != nil { // this client counts, too
 			n.behind--

@@ -25,26 +25,26 @@ func (l *Lock) ForceUnlock(ctx context.Context) (bool, error) {
 		return false, err
 	}
 	force := func(key string, until int64) script.Call {
-		return l.kind.Force(State{Key: key, Channel: l.kind.Channel(key), Holders: holders, Until: until})
+		return l.kind.ForceRelease(Args{Key: key, Channel: l.kind.Channel(key), Holders: holders, Deadline: until})
 	}
 	did := func(reply script.Reply) bool {
 		code := parse(reply).code
-		if reply.Err != nil || code != done && (code != gone || !reply.Resent) { // an earlier copy may have opened it
+		if reply.Err != nil || code != codeOK && (code != codeNotHeld || !reply.Resent) { // an earlier copy may have opened it
 			return false
 		}
-		l.Lose(holders, "was forced open")
+		l.MarkLost(holders, "was forced open")
 		return true
 	}
 	// It goes on behind a caller who leaves: this client's holders have to learn of it. A caller who
 	// stays tells them itself, since that may end its own context.
-	reply, stayed := task.Leave(l.Tasks, ctx.Done(), func() script.Reply { return l.request(context.WithoutCancel(ctx), force) }, func(reply script.Reply) { did(reply) })
+	reply, stayed := task.RunDetachable(l.Svc.Tasks, ctx.Done(), func() script.Reply { return l.request(context.WithoutCancel(ctx), force) }, func(reply script.Reply) { did(reply) })
 	switch {
 	case !stayed:
-		return false, errs.Failed("force unlock", l.Name(), l.Runner.GaveUp(ctx, nil), true)
+		return false, errs.Failed("force unlock", l.Name(), l.Svc.Runner.CanceledError(ctx, nil), true)
 	case reply.Err != nil:
 		return false, errs.Failed("force unlock", l.Name(), reply.Err, reply.MaybeRan)
 	case parse(reply).code == foreign:
-		return false, l.Foreign(ctx, nil)
+		return false, l.WrongTypeError(ctx, nil)
 	}
 	return did(reply), nil
 }
@@ -52,26 +52,26 @@ func (l *Lock) ForceUnlock(ctx context.Context) (bool, error) {
 // request sends a request that isn't part of a name's conversation. All its copies end at
 // the same time, a command timeout from now by the server's clock: none runs later.
 func (l *Lock) request(ctx context.Context, call func(key string, until int64) script.Call) script.Reply {
-	key, ends := l.RedisKey(), time.Now().Add(l.Patience)
+	key, ends := l.RedisKey(), time.Now().Add(l.Svc.CommandTimeout)
 	for {
 		asked := time.Now()
-		until, _ := l.Runner.Clocks.At(key, ends)
-		reply := l.Runner.Do(ctx, ends, call(key, until))
+		until, _ := l.Svc.Runner.Clocks.At(key, ends)
+		reply := l.Svc.Runner.Do(ctx, ends, call(key, until))
 		a := parse(reply)
 		if reply.Err != nil || a.code != late {
 			return reply
 		}
-		l.Runner.Clocks.Learn(key, a.now, asked, time.Now())
+		l.Svc.Runner.Clocks.Observe(key, a.now, asked, time.Now())
 		if !time.Now().Before(ends) {
-			return script.Reply{Err: fmt.Errorf("%w within %v", errs.ErrUnavailable, l.Patience), MaybeRan: reply.Resent}
+			return script.Reply{Err: fmt.Errorf("%w within %v", errs.ErrUnavailable, l.Svc.CommandTimeout), MaybeRan: reply.Resent}
 		}
 	}
 }
 
-// Change sends a request of another kind about the lock's keys, and reports whether it
+// Mutate sends a request of another kind about the lock's keys, and reports whether it
 // changed something.
-func (l *Lock) Change(ctx context.Context, what string, call func(key string, until int64) script.Call) (bool, error) {
-	if err := l.Check(ctx, what); err != nil {
+func (l *Lock) Mutate(ctx context.Context, what string, call func(key string, until int64) script.Call) (bool, error) {
+	if err := l.ValidateOpen(ctx, what); err != nil {
 		return false, err
 	}
 	reply := l.request(ctx, call)
@@ -79,26 +79,26 @@ func (l *Lock) Change(ctx context.Context, what string, call func(key string, un
 	case reply.Err != nil:
 		return false, errs.Failed(what, l.Name(), reply.Err, reply.MaybeRan)
 	case a.code == badToken:
-		return false, l.ErrToken()
-	case a.code == others:
+		return false, l.BadTokenError()
+	case a.code == codeBusy:
 		return false, fmt.Errorf("holdfast: %s %s: it is held: %w", what, errs.Quote(l.Name()), &errs.NotAcquiredError{Name: l.Name(), Remaining: a.remaining()})
 	default:
-		return a.code == done, nil
+		return a.code == codeOK, nil
 	}
 }
 
 // MaxToken is the largest fencing token: a number of a Lua script is exact below 2^53.
 const MaxToken = 1<<52 - 1
 
-// ErrToken is the error of a name whose token can't be used.
-func (l *Lock) ErrToken() error {
+// BadTokenError is the error of a name whose token can't be used.
+func (l *Lock) BadTokenError() error {
 	return errs.Invalid("name %s: the key %s holds no fencing token that could still grow (an integer from 0 to 2^52 - 2); nothing was touched: choose another name, or mend the key",
 		errs.Quote(l.Name()), errs.Quote(l.kind.TokenKey(l.RedisKey())))
 }
 
-// Lose ends this client's holds if they are among holders, which Redis has no more. why follows the
+// MarkLost ends this client's holds if they are among holders, which Redis has no more. why follows the
 // name in the error.
-func (l *Lock) Lose(holders []string, why string) {
+func (l *Lock) MarkLost(holders []string, why string) {
 	n := l.use()
 	defer n.endUse()
 	n.mu.Lock()
@@ -113,7 +113,7 @@ func (l *Lock) Lose(holders []string, why string) {
 
 // look returns who is in, as Redis names them.
 func (l *Lock) look(ctx context.Context) (holders []string, err error) {
-	reply, err := l.Look(ctx, "force unlock", time.Now().Add(l.Patience), l.kind.Look(l.RedisKey()))
+	reply, err := l.ReadScript(ctx, "force unlock", time.Now().Add(l.Svc.CommandTimeout), l.kind.Holders(l.RedisKey()))
 	list, _ := reply.Val.([]any)
 	for _, field := range list {
 		if text, ok := field.(string); ok {
@@ -121,7 +121,7 @@ func (l *Lock) look(ctx context.Context) (holders []string, err error) {
 		}
 	}
 	if err == nil && (parse(reply).code == foreign || slices.ContainsFunc(holders, func(h string) bool { return !isHolder(h) })) {
-		return nil, l.Foreign(ctx, nil)
+		return nil, l.WrongTypeError(ctx, nil)
 	}
 	return holders, err
 }
@@ -131,8 +131,8 @@ func (l *Lock) IsLocked(ctx context.Context) (bool, error) { return l.isHeldBy(c
 
 // isHeldBy asks Redis whether a holder has the lock; "": anybody.
 func (l *Lock) isHeldBy(ctx context.Context, holder string) (bool, error) {
-	return object.Ask(ctx, l.Object, "look at", func(ctx context.Context) (bool, error) {
-		return l.kind.IsHeld(ctx, l.Runner.Redis(), l.RedisKey(), holder)
+	return object.Read(ctx, l.Object, "look at", func(ctx context.Context) (bool, error) {
+		return l.kind.IsHeld(ctx, l.Svc.Runner.Redis(), l.RedisKey(), holder)
 	})
 }
 
@@ -155,7 +155,7 @@ func (l *Lock) HoldCount(ctx context.Context) (int, error) {
 	count, field := n.countWith(place, l.kind.Mode), n.field
 	n.mu.Unlock()
 	if count == 0 {
-		return 0, l.Check(ctx, "look at")
+		return 0, l.ValidateOpen(ctx, "look at")
 	}
 	if there, err := l.isHeldBy(ctx, field); err != nil || !there {
 		return 0, err
@@ -165,7 +165,7 @@ func (l *Lock) HoldCount(ctx context.Context) (int, error) {
 
 // countWith is how many holds of a mode a call from p shares: those that have entered through
 // each other.
-func (n *name) countWith(p *owner.Place, mode Mode) (count int) {
+func (n *name) countWith(p *owner.Scope, mode Mode) (count int) {
 	first := n.innermost(p).first()
 	for _, o := range n.in {
 		if o.kind.Mode == mode && o.first() == first {
@@ -185,8 +185,8 @@ func (r *record) first() *record {
 
 // TTL is how long the key lasts: 0 if there is none, negative if it has no expiry.
 func (l *Lock) TTL(ctx context.Context) (time.Duration, error) {
-	d, err := object.Ask(ctx, l.Object, "look at", func(ctx context.Context) (time.Duration, error) {
-		return l.Runner.Redis().PTTL(ctx, l.RedisKey()).Result()
+	d, err := object.Read(ctx, l.Object, "look at", func(ctx context.Context) (time.Duration, error) {
+		return l.Svc.Runner.Redis().PTTL(ctx, l.RedisKey()).Result()
 	})
 	if d == -2 { // go-redis: no such key
 		d = 0
@@ -208,8 +208,8 @@ type Site struct {
 
 // Site returns where l is.
 func (l *Lock) Site() Site {
-	site := Site{Client: l.ClientID, Server: "client " + l.ClientID, Key: l.RedisKey(), Kind: l.kind.ID, Lease: l.Lease, Err: l.Valid(context.Background(), "lock")}
-	switch c := l.Runner.Redis().(type) {
+	site := Site{Client: l.Svc.ClientID, Server: "client " + l.Svc.ClientID, Key: l.RedisKey(), Kind: l.kind.ID, Lease: l.Svc.Lease, Err: l.Validate(context.Background(), "lock")}
+	switch c := l.Svc.Runner.Redis().(type) {
 	case *redis.Client:
 		// A failover client shows no address: its sentinels decide.
 		if o := c.Options(); o.Addr != "" && o.Addr != "FailoverClient" {
@@ -245,9 +245,9 @@ func Holds(s *hold.Services) (all []HeldLock) {
 	return all
 }
 
-// IsOurs reports, without asking Redis, whether somebody of this client holds the name as this kind
+// HeldLocally reports, without asking Redis, whether somebody of this client holds the name as this kind
 // of lock, and wasn't asked to release it.
-func (l *Lock) IsOurs() bool {
+func (l *Lock) HeldLocally() bool {
 	n := l.use()
 	defer n.endUse()
 	n.lock()
@@ -258,7 +258,7 @@ func (l *Lock) IsOurs() bool {
 // HolderID is the part behind the client's id of who holds the innermost lock that ctx comes
 // from, and whether it comes from one.
 func HolderID(ctx context.Context) (string, bool) {
-	inside := owner.At(ctx).Inside
+	inside := owner.ScopeOf(ctx).Holds
 	if len(inside) == 0 {
 		return "", false
 	}

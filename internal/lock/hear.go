@@ -16,13 +16,13 @@ import (
 // Answers of a lock's scripts: {code, server's time, …}, with 0 in the place of a time that nobody asked for. See also
 // command.read.
 const (
-	gone     = 0 // this client doesn't hold it; nothing was written
-	done     = 1 // take, keep, pass: {…, time left, token}; free, force: {…, listeners}
-	others   = 2 // somebody else has it: {…, time left, who}, negative without expiry
-	late     = 3 // the request came after its end, or didn't know the time
-	old      = 4 // a later request of this client was there before
-	foreign  = 5 // the key is a hash, but none of this kind of lock
-	badToken = 6 // the token's key holds none that could still grow
+	codeNotHeld = 0 // this client doesn't hold it; nothing was written
+	codeOK      = 1 // take, keep, pass: {…, time left, token}; free, force: {…, listeners}
+	codeBusy    = 2 // somebody else has it: {…, time left, who}, negative without expiry
+	late        = 3 // the request came after its end, or didn't know the time
+	old         = 4 // a later request of this client was there before
+	foreign     = 5 // the key is a hash, but none of this kind of lock
+	badToken    = 6 // the token's key holds none that could still grow
 )
 
 // answer is what a script returned.
@@ -61,9 +61,9 @@ func (c *command) read(r script.Reply) answer {
 	case !isNumber:
 		return parse(r)
 	case c.grants:
-		return answer{code: done, now: number, left: min(c.state.Until-number, c.state.Lease.Milliseconds())}
+		return answer{code: codeOK, now: number, left: min(c.state.Deadline-number, c.state.Lease.Milliseconds())}
 	default:
-		return answer{code: done, left: number}
+		return answer{code: codeOK, left: number}
 	}
 }
 
@@ -71,15 +71,15 @@ func (c *command) read(r script.Reply) answer {
 func isHolder(field string) bool { return strings.Contains(field, ":") }
 
 // isDone reports whether a script did what it was asked for.
-func isDone(val any) bool { return (&command{}).read(script.Reply{Val: val}).code == done }
+func isDone(val any) bool { return (&command{}).read(script.Reply{Val: val}).code == codeOK }
 
 // hear takes in what became of a command: first what holds for all, then, under mu, by the command's own function.
 func (n *name) hear(c *command, reply script.Reply) {
 	a := c.read(reply)
 	if a.now > 0 {
-		n.Runner.Clocks.Learn(n.key, a.now, reply.Asked, time.Now())
+		n.Runner.Clocks.Observe(n.key, a.now, reply.SentAt, time.Now())
 	}
-	if c.waiter != nil && a.code == others && c.waiter.kind.Delay != nil {
+	if c.waiter != nil && a.code == codeBusy && c.waiter.kind.Backoff != nil {
 		c.askDelay(n.refusals + 1) // a user's function: not under mu
 	}
 	n.mu.Lock()
@@ -91,10 +91,10 @@ func (n *name) hear(c *command, reply script.Reply) {
 			n.askAgainForAll()
 			return
 		}
-	case reply.Unanswered():
+	case reply.ShouldRetry():
 		n.failure = reply.Err
 		n.logFailure(reply.Err)
-		n.retryAt = time.Now().Add(n.pause.Next(reply.Asked, reply.Err))
+		n.retryAt = time.Now().Add(n.pause.Next(reply.SentAt, reply.Err))
 	}
 	c.onAnswer(n, c, reply, a)
 }
@@ -102,7 +102,7 @@ func (n *name) hear(c *command, reply script.Reply) {
 // askDelay asks how long a waiter sleeps. A panic is the caller's, who is told.
 func (c *command) askDelay(refusals int) {
 	defer func() { c.panic = recover() }()
-	c.delay = c.waiter.kind.Delay(refusals)
+	c.delay = c.waiter.kind.Backoff(refusals)
 }
 
 // askAgainForAll has everybody asked for again: a command had no answer.
@@ -122,13 +122,13 @@ func (n *name) heardTake(c *command, reply script.Reply, a answer) {
 	switch {
 	case reply.Err != nil:
 		n.takeFailed(c, reply)
-	case a.code == done:
-		n.granted(c, reply.Asked, a)
-	case a.code == others:
+	case a.code == codeOK:
+		n.granted(c, reply.SentAt, a)
+	case a.code == codeBusy:
 		n.refused(c, a.remaining(), a.who)
-	case a.code == gone && w.handle != "": // it is taken up already, or has run out
+	case a.code == codeNotHeld && w.handle != "": // it is taken up already, or has run out
 		n.refuse(w, n.errNotHeld(errs.Lost))
-	case a.code == gone: // what this client has beside
+	case a.code == codeNotHeld: // what this client has beside
 		n.keyIsGone()
 	case a.code == foreign:
 		n.refuse(w, errForeign)
@@ -141,24 +141,24 @@ func (n *name) heardTake(c *command, reply script.Reply, a answer) {
 func (n *name) takeFailed(c *command, reply script.Reply) {
 	w := c.waiter
 	n.askAgainForAll()
-	ran := reply.MaybeRan || reply.HalfRan
+	ran := reply.MaybeRan || reply.PartiallyRan
 	if ran && w.queued != nil {
 		w.doubts = true
-		n.comesLate(w, reply.Asked.Add(max(c.state.Lease, shortest)+spare))
+		n.comesLate(w, reply.SentAt.Add(max(c.state.Lease, shortest)+deadlineSlack))
 	}
 	switch {
 	case ran && n.ours:
 		n.told = unknown
 	case ran && w.queued == nil: // else its place, or what it got, goes when it leaves
-		n.mayStand = later(n.mayStand, reply.Asked.Add(c.state.Lease))
+		n.mayStand = later(n.mayStand, reply.SentAt.Add(c.state.Lease))
 		n.doubt = true        // it may have ended what this client had before
 		n.askAt = time.Time{} // a caller that waits gets what it may have taken
 	}
 	err := n.explainAnswer("lock", reply.Err)
 	unconfirmed := errors.Is(err, errs.ErrNotReplicated)
 	switch {
-	case !unconfirmed && !reply.HalfRan:
-		if !reply.Unanswered() || errors.Is(err, errs.ErrDenied) && time.Since(n.failing) > n.Patience { // an error that nobody knows stays
+	case !unconfirmed && !reply.PartiallyRan:
+		if !reply.ShouldRetry() || errors.Is(err, errs.ErrDenied) && time.Since(n.failing) > n.CommandTimeout { // an error that nobody knows stays
 			n.refuse(w, err)
 		}
 	// What was written is undone first: nothing is left when the caller learns of it.
@@ -177,8 +177,8 @@ func (n *name) takeFailed(c *command, reply script.Reply) {
 // its lease, and it is told. The early returns are for grants that nobody can use.
 func (n *name) granted(c *command, asked time.Time, a answer) {
 	w, left := c.waiter, a.remaining()
-	shared := w.kind.Queue != nil && w.kind.Queue.Shared && w.handle == ""
-	if n.ours && !shared && c.state.Holder != n.field { // else Redis would have refused it
+	shared := w.kind.Queue != nil && w.kind.Queue.SharedHolderID && w.handle == ""
+	if n.ours && !shared && c.state.HolderID != n.field { // else Redis would have refused it
 		n.keyIsGone()
 	}
 	waits, stale := slices.Contains(n.line, w), w.isStale(asked, left)
@@ -189,8 +189,8 @@ func (n *name) granted(c *command, asked time.Time, a answer) {
 	}
 	if !n.ours {
 		n.becomeOurs(c, asked, left)
-		if shared && c.state.Other != "" {
-			n.field = c.state.Other
+		if shared && c.state.CurrentHolderID != "" {
+			n.field = c.state.CurrentHolderID
 		}
 	}
 	n.told = c.state.counts()
@@ -227,10 +227,10 @@ func (n *name) granted(c *command, asked time.Time, a answer) {
 func (n *name) becomeOurs(c *command, asked time.Time, left time.Duration) {
 	n.ours, n.doubt, n.mayStand = true, false, time.Time{}
 	n.longest, n.stays = max(c.state.Lease, left), 0
-	if n.turnEnds = asked.Add(turn); asked.Sub(n.besideJava) < time.Second {
+	if n.turnEnds = asked.Add(handoffSlice); asked.Sub(n.besideJava) < time.Second {
 		n.turnEnds = asked.Add(shortTurn)
 	}
-	n.kind, n.field, n.kept, n.lasts = c.waiter.kind, c.state.Holder, nil, time.Time{}
+	n.kind, n.field, n.kept, n.lasts = c.waiter.kind, c.state.HolderID, nil, time.Time{}
 }
 
 // staleTries is how often a grant that came too late is asked for again.
@@ -272,15 +272,15 @@ func (n *name) refused(c *command, left time.Duration, who string) {
 	if !n.ours {
 		n.mayStand, n.doubt = time.Time{}, false
 	}
-	longest := n.Loop.Poll
-	if w.kind.Delay != nil {
+	longest := n.Waits.Poll
+	if w.kind.Backoff != nil {
 		longest = c.delay
 		if c.panic != nil {
 			n.refuse(w, panicked{c.panic})
 		}
 	} else if n.sub == nil && slices.ContainsFunc(n.line, func(o *waiter) bool { return o.waits && o.queued == nil }) {
 		// Not only for the one that asked: it may go now, while others wait.
-		n.sub = n.Loop.Subscribe(w.kind.Channel(n.key))
+		n.sub = n.Waits.Subscribe(w.kind.Channel(n.key))
 	}
 	n.askAt = askAgainAt(longest, left)
 	for _, o := range slices.Clone(n.line) {
@@ -316,7 +316,7 @@ func (n *name) refuseAll(err error) {
 // enter makes a hold.
 func (n *name) enter(w *waiter, outer *record, token int64, now time.Time) *record {
 	r := &record{name: n, kind: w.kind, place: w.place, since: now, where: w.where, field: n.field, outer: outer, token: token}
-	r.story = n.NewStory(hold.Subject{Name: n.title, Kind: w.kind.ID, Owner: n.field, Permits: 1}, now)
+	r.story = n.NewTracker(hold.Subject{Name: n.title, Kind: w.kind.ID, Owner: n.field, Permits: 1}, now)
 	n.in = append(n.in, r)
 	return r
 }
@@ -336,7 +336,7 @@ func (n *name) giveLease(r *record, w *waiter, asked time.Time, a answer) {
 		}
 		r.lease.Extend(asked, w.usable(left))
 	}
-	if w.life()-left > spare/2 { // the server's clock was ahead, or the request took long: the time is known now
+	if w.life()-left > deadlineSlack/2 { // the server's clock was ahead, or the request took long: the time is known now
 		n.addChange(&change{record: r, lease: w.lease})
 	}
 	n.Watchdog.Keep(r.lease)

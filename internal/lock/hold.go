@@ -18,39 +18,39 @@ import (
 	"github.com/holdfast-go/holdfast/watchdog"
 )
 
-// held is the inside of a Hold. Once it is watched the name doesn't lead to it, nor to its context, so that
+// Hold is the inside of a Hold. Once it is watched the name doesn't lead to it, nor to its context, so that
 // the collector can tell when nobody could release it any more.
-type held struct {
+type Hold struct {
 	*record
 	parent context.Context //nolint:containedctx // the hold's context derives from it
 	once   sync.Once       // makes ctx: many holds do without
 	ctx    *lease.Context
 }
 
-var _ hold.Impl = (*held)(nil)
+var _ hold.Impl = (*Hold)(nil)
 
 // newHeld makes what the caller gets. If that lasts until it is renewed, as few do, it is watched: it may be forgotten.
 // An explicit owner forgets nothing, since it unlocks with its context.
-func (n *name) newHeld(ctx context.Context, w *waiter) *held {
-	h := &held{record: w.record, parent: ctx}
+func (n *name) newHeld(ctx context.Context, w *waiter) *Hold {
+	h := &Hold{record: w.record, parent: ctx}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if o := w.place.Owner; h.alive() && w.renewed && (o == nil || o.Hidden()) {
+	if o := w.place.Owner; h.alive() && w.renewed && (o == nil || o.IsInternal()) {
 		h.young = h
 	}
 	return h
 }
 
-// Renewing is called by Services.Renew, and by Extend. From now on a hold is logged when the last reference to it is gone: it stays held, renewed
+// ArmLeakCheck is called by Services.Renew, and by Extend. From now on a hold is logged when the last reference to it is gone: it stays held, renewed
 // until the client is closed. The cleanup keeps no record: that may lead to a context, and back to the hold, which would then never go.
-func (n *name) Renewing() {
+func (n *name) ArmLeakCheck() {
 	if !n.mu.TryLock() { // no renewal waits for this: the next one will do
 		return
 	}
 	defer n.mu.Unlock()
 	for _, r := range n.in {
 		if log, title, field := n.Log, n.title, r.field; r.young != nil {
-			r.watch = runtime.AddCleanup(r.young, func(where hold.Caller) {
+			r.watch = runtime.AddCleanup(r.young, func(where hold.CallSite) {
 				log.Error("holdfast: a hold was dropped without Unlock: it stays held until the client is closed", "name", title, "owner", field, "taken", where)
 			}, r.where)
 			r.young = nil
@@ -59,16 +59,16 @@ func (n *name) Renewing() {
 }
 
 // Name implements hold.Impl.
-func (h *held) Name() string { return h.name.title }
+func (h *Hold) Name() string { return h.name.title }
 
 // Owner implements hold.Impl.
-func (h *held) Owner() string { return h.field }
+func (h *Hold) Owner() string { return h.field }
 
 // Token implements hold.Impl.
-func (h *held) Token() int64 { return h.token }
+func (h *Hold) Token() int64 { return h.token }
 
 // ExpiresAt implements hold.Impl.
-func (h *held) ExpiresAt() time.Time {
+func (h *Hold) ExpiresAt() time.Time {
 	h.name.mu.Lock()
 	defer h.name.mu.Unlock()
 	if !h.alive() {
@@ -78,7 +78,7 @@ func (h *held) ExpiresAt() time.Time {
 }
 
 // Unlock implements hold.Impl.
-func (h *held) Unlock(ctx context.Context) error {
+func (h *Hold) Unlock(ctx context.Context) error {
 	defer runtime.KeepAlive(h) // this call may have the last reference
 	return h.name.release(ctx, h.record)
 }
@@ -88,7 +88,7 @@ func (r *record) notHeld() error {
 	if isRanOut(r.over) && r.lease.Renew == nil {
 		return &errs.NotHeldError{Name: r.name.title, Reason: errs.Lost, Lease: r.lease.Duration(), Ago: max(time.Since(r.lease.Deadline()), 0)}
 	}
-	return errs.Over(r.name.title, r.over)
+	return errs.HoldEnded(r.name.title, r.over)
 }
 
 // takeOut ends a hold because its holder releases it: from now on it is over here,
@@ -192,9 +192,9 @@ func (n *name) releaseChosen(ctx context.Context, r *record, over bool) error {
 }
 
 // Extend implements hold.Impl.
-func (h *held) Extend(ctx context.Context, d time.Duration) error {
+func (h *Hold) Extend(ctx context.Context, d time.Duration) error {
 	n, over := h.name, isOver(ctx)
-	n.Renewing() // the watchdog's turn may never come
+	n.ArmLeakCheck() // the watchdog's turn may never come
 	n.lock()
 	if !h.alive() {
 		defer n.unlock()
@@ -209,8 +209,8 @@ func (h *held) Extend(ctx context.Context, d time.Duration) error {
 	return n.confirm(ctx, w, "extend", false)
 }
 
-// StayFor implements hold.Impl. Should this process die, the key has to last for as long.
-func (h *held) StayFor(d time.Duration) error {
+// ReserveFor implements hold.Impl. Should this process die, the key has to last for as long.
+func (h *Hold) ReserveFor(d time.Duration) error {
 	n, now := h.name, time.Now()
 	n.lock()
 	defer n.unlock()
@@ -218,7 +218,7 @@ func (h *held) StayFor(d time.Duration) error {
 		return h.notHeld()
 	}
 	h.stays = max(h.stays, n.serverTime(now)+d.Milliseconds())
-	if asked, lasts := h.lease.Present(); asked.Add(lasts + spare/2).Before(now.Add(d)) {
+	if asked, lasts := h.lease.Present(); asked.Add(lasts + deadlineSlack/2).Before(now.Add(d)) {
 		n.addChange(&change{record: h.record, ends: h.lease.Deadline()})
 		n.changed()
 	}
@@ -227,7 +227,7 @@ func (h *held) StayFor(d time.Duration) error {
 
 // look returns why the hold is over, or nil. Another goroutine may have ended it, and not have come to the context
 // yet: somebody else may be in already. Not under mu.
-func (h *held) look() error {
+func (h *Hold) look() error {
 	if !h.out.Load() && !h.lease.Ended(time.Now()) {
 		return nil
 	}
@@ -237,9 +237,9 @@ func (h *held) look() error {
 }
 
 // Context implements hold.Impl.
-func (h *held) Context() context.Context {
+func (h *Hold) Context() context.Context {
 	h.once.Do(func() {
-		h.ctx = lease.NewContext(h.parent, fmt.Sprintf("Hold(%q)", h.name.title), &owner.Place{Inside: []owner.Hold{h.record}}, h, h.look)
+		h.ctx = lease.NewContext(h.parent, fmt.Sprintf("Hold(%q)", h.name.title), &owner.Scope{Holds: []owner.Hold{h.record}}, h, h.look)
 		h.name.mu.Lock()
 		defer h.name.unlock()
 		if h.end = h.ctx.End; !h.alive() || h.closing {
@@ -252,7 +252,7 @@ func (h *held) Context() context.Context {
 // Unlock releases the hold that ctx is about.
 func (l *Lock) Unlock(ctx context.Context) error {
 	place, err := l.placeOf(ctx)
-	if err := cmp.Or(err, l.Check(ctx, "unlock")); err != nil {
+	if err := cmp.Or(err, l.ValidateOpen(ctx, "unlock")); err != nil {
 		return err
 	}
 	n, over := l.use(), isOver(ctx)
@@ -267,7 +267,7 @@ func (l *Lock) Unlock(ctx context.Context) error {
 }
 
 // errNoHold says why a caller holds nothing. It needs mu.
-func (n *name) errNoHold(p *owner.Place) error {
+func (n *name) errNoHold(p *owner.Scope) error {
 	switch r := n.nearest(p); {
 	case p.Owner != nil:
 		return n.errNotHeld(n.endings.get(endingKey{n.nameKey, p.Owner.ID()}))
@@ -280,12 +280,12 @@ func (n *name) errNoHold(p *owner.Place) error {
 }
 
 // placeOf is where a context comes from; it has to come from somewhere.
-func (l *Lock) placeOf(ctx context.Context) (*owner.Place, error) {
-	if err := l.Valid(ctx, "look at"); err != nil {
+func (l *Lock) placeOf(ctx context.Context) (*owner.Scope, error) {
+	if err := l.Validate(ctx, "look at"); err != nil {
 		return nil, err
 	}
-	p := owner.At(ctx)
-	if p.Owner == nil && len(p.Inside) == 0 {
+	p := owner.ScopeOf(ctx)
+	if p.Owner == nil && len(p.Holds) == 0 {
 		return nil, owner.ErrNone
 	}
 	return p, p.Owner.Check()
@@ -293,9 +293,9 @@ func (l *Lock) placeOf(ctx context.Context) (*owner.Place, error) {
 
 // toUnlock is the hold that an Unlock with a context from p means: the latest that was
 // taken with this context or further in, else the nearest that the context comes from.
-func (n *name) toUnlock(p *owner.Place, mode Mode) *record {
+func (n *name) toUnlock(p *owner.Scope, mode Mode) *record {
 	for _, r := range slices.Backward(n.in) {
-		if r.releasable(mode) && r.place.ComesFrom(p) {
+		if r.releasable(mode) && r.place.Within(p) {
 			return r
 		}
 	}

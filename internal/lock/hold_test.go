@@ -18,11 +18,11 @@ import (
 // is over. The holder's first look is right even if the watchdog was first, and hasn't come to
 // the context yet.
 func TestFirstLookWhileTheWatchdogEndsTheHold(t *testing.T) {
-	play(t, func(t *testing.T, s *stage) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		h, err := s.lock(s.plain).Lock(t.Context())
 		require.NoError(t, err)
 		ctx := h.Context()
-		h.(*held).lease.Close() // the watchdog's first step: it tells nobody
+		h.(*Hold).lease.Close() // the watchdog's first step: it tells nobody
 		time.Sleep(s.Lease)
 		synctest.Wait()
 		require.NoError(t, ctx.(*lease.Context).Context.Err(), "nobody has looked yet")
@@ -37,7 +37,7 @@ func TestContextOfAHoldThatIsReleasedAtThisMoment(t *testing.T) {
 	l := &watchdog.Lease{Name: "a"}
 	l.Extend(time.Now(), time.Minute)
 	n := &name{names: &names{Services: &hold.Services{Watchdog: &watchdog.Watchdog{}}}, conversation: &conversation{}}
-	h := &held{record: &record{name: n, lease: l}, parent: t.Context()}
+	h := &Hold{record: &record{name: n, lease: l}, parent: t.Context()}
 	n.in = []*record{h.record}
 	ctx := h.Context()
 	require.NoError(t, ctx.Err())

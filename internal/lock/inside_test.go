@@ -49,8 +49,8 @@ func tell(t *testing.T, text string) *story {
 }
 
 // call is how somebody asks: "write as 7 in a".
-func (s *story) call(text string) (Mode, *owner.Place) {
-	mode, place := Write, &owner.Place{}
+func (s *story) call(text string) (Mode, *owner.Scope) {
+	mode, place := Write, &owner.Scope{}
 	if strings.HasPrefix(text, "read") {
 		mode = Read
 	}
@@ -58,10 +58,10 @@ func (s *story) call(text string) (Mode, *owner.Place) {
 	for i, word := range words {
 		switch word {
 		case "as":
-			place.Owner = owner.Chosen(words[i+1])
+			place.Owner = owner.Named(words[i+1])
 		case "in":
 			require.Contains(s.t, s.holds, words[i+1])
-			place.Inside = []owner.Hold{s.holds[words[i+1]]}
+			place.Holds = []owner.Hold{s.holds[words[i+1]]}
 		}
 	}
 	return mode, place
@@ -126,7 +126,7 @@ func TestWhoMayEnter(t *testing.T) {
 // What another client holds in the same process is nothing that one of this client comes from.
 func TestHoldsOfAnotherClientOpenNothing(t *testing.T) {
 	ours, theirs := tell(t, "a write"), tell(t, "b write")
-	_, ok, err := ours.name.mayEnter(&owner.Place{Inside: []owner.Hold{theirs.holds["b"]}}, Write)
+	_, ok, err := ours.name.mayEnter(&owner.Scope{Holds: []owner.Hold{theirs.holds["b"]}}, Write)
 	require.NoError(t, err)
 	require.False(t, ok)
 }
@@ -135,9 +135,9 @@ func TestHoldsOfAnotherClientOpenNothing(t *testing.T) {
 // themselves.
 func TestNobodyIsInsideAHoldThatIsOver(t *testing.T) {
 	s := tell(t, "a write; free a; b write")
-	require.Nil(t, s.name.innermost(&owner.Place{Inside: []owner.Hold{s.holds["a"]}}))
+	require.Nil(t, s.name.innermost(&owner.Scope{Holds: []owner.Hold{s.holds["a"]}}))
 	s = tell(t, "a write; b write in a; free b")
-	require.Same(t, s.holds["a"], s.name.innermost(&owner.Place{Inside: []owner.Hold{s.holds["b"]}}))
+	require.Same(t, s.holds["a"], s.name.innermost(&owner.Scope{Holds: []owner.Hold{s.holds["b"]}}))
 }
 
 func TestWhichHoldUnlockMeans(t *testing.T) {

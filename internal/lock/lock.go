@@ -47,27 +47,27 @@ func New(s *hold.Services, kind *Kind, title string, nonReentrant bool) *Lock {
 
 // Acquire has all the steps of a Lock call, in their order: see rlock.Locker. forever: it waits unless opts say
 // otherwise. from is a detached hold that it takes up, or zero. where is the user's line, unless opts name one.
-func (l *Lock) Acquire(ctx context.Context, opts []hold.Option, forever bool, from hold.Handle, where hold.Caller) (h hold.Impl, err error) {
-	if err := l.Valid(ctx, "lock"); err != nil {
+func (l *Lock) Acquire(ctx context.Context, opts []hold.Option, forever bool, from hold.Handle, where hold.CallSite) (h hold.Impl, err error) {
+	if err := l.Validate(ctx, "lock"); err != nil {
 		return nil, err
 	}
-	o, err := hold.Collect(opts)
-	place := owner.At(ctx)
+	o, err := hold.ParseOptions(opts)
+	place := owner.ScopeOf(ctx)
 	if err := cmp.Or(err, place.Owner.Check()); err != nil {
 		return nil, err
 	}
-	waits := from.Field == "" && (forever && !o.WaitSet || o.Wait > 0)
+	waits := from.HolderID == "" && (forever && !o.WaitSet || o.Wait > 0)
 	w := waiter{
-		kind: l.kind, place: *place, lease: cmp.Or(o.Lease, l.Lease), renewed: !o.LeaseSet, atLeast: o.AtLeast, later: o.Later, began: time.Now(), where: cmp.Or(o.Caller, where),
-		nonReentrant: l.nonReentrant, waits: waits, once: !waits, limit: o.Wait, handle: from.Field, token: from.Token, stays: from.Stays,
+		kind: l.kind, place: *place, lease: cmp.Or(o.Lease, l.Svc.Lease), renewed: !o.LeaseSet, atLeast: o.MinHold, later: o.MinHoldDeferred, began: time.Now(), where: cmp.Or(o.CallSite, where),
+		nonReentrant: l.nonReentrant, waits: waits, once: !waits, limit: o.Wait, handle: from.HolderID, token: from.Token, stays: from.ReservedUntil,
 	}
 	n := l.use()
 	defer n.endUse()
-	if l.Observe != nil {
-		ended := l.Acquiring(hold.Subject{Name: l.Name(), Kind: l.kind.ID, Permits: 1, Context: ctx})
+	if l.Svc.Observe != nil {
+		ended := l.Svc.BeginAcquire(hold.Subject{Name: l.Name(), Kind: l.kind.ID, Permits: 1, Context: ctx})
 		defer func() { ended(err, cmp.Or(w.record, &record{}).story) }()
 	}
-	if err := n.Loop.Ended(ctx, n.title); err != nil {
+	if err := n.Waits.CheckCanceled(ctx, n.title); err != nil {
 		return nil, err
 	}
 	inLine, err := n.arrive(&w)
@@ -88,7 +88,7 @@ func (l *Lock) Acquire(ctx context.Context, opts []hold.Option, forever bool, fr
 // waiter is a call of Lock or TryLock.
 type waiter struct {
 	kind    *Kind
-	place   owner.Place
+	place   owner.Scope
 	lease   time.Duration
 	renewed bool
 	atLeast time.Duration // the name stays taken for so long, see rlock.AtLeast
@@ -99,7 +99,7 @@ type waiter struct {
 	nonReentrant bool
 	limit        time.Duration // how long it waits; 0: until its context ends
 	began        time.Time
-	where        hold.Caller
+	where        hold.CallSite
 
 	// Of a detached hold that it wants to take up: see hold.Handle.
 
@@ -141,14 +141,14 @@ func (n *name) await(ctx context.Context, w *waiter) error {
 	}
 	if task.IsClosed(w.done) {
 		if ctx.Err() != nil { // meanwhile
-			return n.giveUp(w, n.Loop.Ended(ctx, n.title))
+			return n.giveUp(w, n.Waits.CheckCanceled(ctx, n.title))
 		}
 		return w.err
 	}
 	var over <-chan time.Time // nil: only the context ends the wait
 	switch {
 	case w.once:
-		over = time.After(n.Patience - time.Since(w.began))
+		over = time.After(n.CommandTimeout - time.Since(w.began))
 	case w.limit > 0:
 		over = time.After(w.limit - time.Since(w.began))
 	}
@@ -166,9 +166,9 @@ func (n *name) await(ctx context.Context, w *waiter) error {
 		case <-wake:
 			n.askNow(w)
 		case <-ctx.Done():
-			return n.giveUp(w, n.Loop.Ended(ctx, n.title))
-		case <-n.Loop.Closed:
-			return n.giveUp(w, n.Loop.Ended(ctx, n.title))
+			return n.giveUp(w, n.Waits.CheckCanceled(ctx, n.title))
+		case <-n.Waits.Closed:
+			return n.giveUp(w, n.Waits.CheckCanceled(ctx, n.title))
 		case <-over:
 			more, err := n.timeOut(w)
 			if more == 0 {
@@ -201,14 +201,14 @@ func (n *name) askOnceMore(w *waiter) time.Duration {
 	}
 	w.once = true
 	defer n.changed()
-	if !w.heard && time.Since(w.began) < wait.FirstTry {
-		return max(time.Until(w.began.Add(wait.FirstTry)), wait.LaterTry)
+	if !w.heard && time.Since(w.began) < wait.MinFirstAttempt {
+		return max(time.Until(w.began.Add(wait.MinFirstAttempt)), wait.MinLaterAttempt)
 	}
 	if n.failure != nil {
 		return 0
 	}
 	w.asked, w.heard, w.askAt = false, false, time.Time{}
-	return wait.LaterTry
+	return wait.MinLaterAttempt
 }
 
 // giveUp takes a caller out of the line. If it got in meanwhile, and nobody told it, its

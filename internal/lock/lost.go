@@ -168,7 +168,7 @@ func (n *name) keyIsGone() {
 // confirmed that nothing of this client is left there.
 func (ns *names) Drain(ctx context.Context) error {
 	all := ns.all()
-	return errors.Join(task.Each(len(all), hold.DrainedAtOnce, func(i int) error { return all[i].drain(ctx) })...)
+	return errors.Join(task.Each(len(all), hold.DrainConcurrency, func(i int) error { return all[i].drain(ctx) })...)
 }
 
 // drain releases the holds of one name concurrently.
@@ -194,7 +194,7 @@ func (n *name) toDrain() (holds []*record) {
 		n.changed()
 	}
 	for _, r := range slices.Backward(n.in) {
-		if !r.kind.ReleasesItself {
+		if !r.kind.HolderReleases {
 			holds = append(holds, r)
 			continue
 		}
@@ -229,7 +229,7 @@ func (ns *names) Abandon() {
 		n.endUse()
 	}
 	if places {
-		ns.Settle(context.Background(), lastPlaces)
+		ns.WaitIdle(context.Background(), lastPlaces)
 	}
 }
 

@@ -33,7 +33,7 @@ func (n *name) endMargins(now time.Time) {
 	}
 	if !n.isHeld() && n.ours {
 		n.ours = false
-		outlasts := n.lasts.After(last.lease.Deadline().Add(lease.Margin(last.lease.Duration()) + spare))
+		outlasts := n.lasts.After(last.lease.Deadline().Add(lease.Margin(last.lease.Duration()) + deadlineSlack))
 		if last.lease.Renew != nil || n.longest > last.lease.Duration() || outlasts { // else the key ends by itself now
 			n.mayStand = now.Add(max(n.longest, n.Lease))
 		}

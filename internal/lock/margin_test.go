@@ -24,7 +24,7 @@ func requireMargin(t *testing.T, expiring hold.Impl, d time.Duration, waiter fun
 }
 
 func TestLocalWaiterWaitsForTheMarginOfAFixedLease(t *testing.T) {
-	play(t, func(t *testing.T, s *stage) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		h, err := s.lock(s.plain).Lock(t.Context(), hold.Lease(2*time.Second))
 		require.NoError(t, err)
 		requireMargin(t, h, 2*time.Second, func() (hold.Impl, error) { return s.lock(s.plain).Lock(t.Context()) })
@@ -32,14 +32,14 @@ func TestLocalWaiterWaitsForTheMarginOfAFixedLease(t *testing.T) {
 }
 
 func TestLocalWaiterWaitsForTheMarginOfALeaseThatWasNotRenewed(t *testing.T) {
-	play(t, func(t *testing.T, s *stage) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		h := s.enter(t, t.Context())
 		requireMargin(t, h, s.Lease, func() (hold.Impl, error) { return s.lock(s.plain).Lock(t.Context()) })
 	})
 }
 
 func TestSiblingWaitsForTheMarginOfANestedHold(t *testing.T) {
-	play(t, func(t *testing.T, s *stage) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		outer := s.enter(t, t.Context())
 		inner, err := s.lock(s.plain).Lock(outer.Context(), hold.Lease(2*time.Second))
 		require.NoError(t, err)
@@ -48,7 +48,7 @@ func TestSiblingWaitsForTheMarginOfANestedHold(t *testing.T) {
 }
 
 func TestTryLockWithinTheMarginIsBusy(t *testing.T) {
-	play(t, func(t *testing.T, s *stage) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		h, err := s.lock(s.plain).Lock(t.Context(), hold.Lease(2*time.Second))
 		require.NoError(t, err)
 		<-h.Context().Done()
@@ -61,7 +61,7 @@ func TestTryLockWithinTheMarginIsBusy(t *testing.T) {
 
 // The last live hold is released within the margin of an expired one. Other clients still have to wait.
 func TestReleaseDoesNotCutTheMarginOfAnotherHoldShort(t *testing.T) {
-	play(t, func(t *testing.T, s *stage) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		outer := s.enter(t, t.Context())
 		inner, err := s.lock(s.plain).Lock(outer.Context(), hold.Lease(2*time.Second))
 		require.NoError(t, err)

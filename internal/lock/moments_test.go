@@ -21,8 +21,8 @@ import (
 // An owner enters again for a minute, and releases its first hold before Redis has answered. Nobody
 // stands on the lease of that one any more: renewed, it would keep the name after the minute.
 func TestLeaseOfWhoLeftWhileItsOwnerEnteredAgain(t *testing.T) {
-	play(t, func(t *testing.T, s *stage) {
-		ctx, cancel := context.WithTimeout(owner.With(t.Context(), owner.Chosen("7")), time.Hour)
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
+		ctx, cancel := context.WithTimeout(owner.With(t.Context(), owner.Named("7")), time.Hour)
 		defer cancel()
 		_, err := s.lock(s.plain).Lock(ctx)
 		require.NoError(t, err)
@@ -45,7 +45,7 @@ func TestLeaseOfWhoLeftWhileItsOwnerEnteredAgain(t *testing.T) {
 // A writer and a reader of one client ask at the same time. That nobody may write, since others
 // read, says nothing about who wants to read.
 func TestRefusedWriterBesideAReader(t *testing.T) {
-	play(t, func(t *testing.T, s *stage) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		n := s.lock(s.plain).use()
 		n.needConversation()
 		defer n.endUse()
@@ -53,7 +53,7 @@ func TestRefusedWriterBesideAReader(t *testing.T) {
 		reader := &waiter{kind: s.reader, lease: s.Lease, renewed: true, once: true, done: make(chan struct{})}
 		n.line = []*waiter{writer, reader}
 		c := n.take(writer, time.Now())
-		n.heardTake(c, script.Reply{Asked: time.Now()}, answer{code: others, left: 1000})
+		n.heardTake(c, script.Reply{SentAt: time.Now()}, answer{code: codeBusy, left: 1000})
 		require.ErrorIs(t, writer.err, errs.ErrNotAcquired)
 		require.False(t, task.IsClosed(reader.done))
 		_, eager := n.admit()
@@ -65,7 +65,7 @@ func TestRefusedWriterBesideAReader(t *testing.T) {
 // A hold and one inside it have the same short lease. The inner one is released in time, but Redis
 // hears of it when both have run out: that is no loss, as it isn't for a hold that is alone.
 func TestReleaseThatArrivesAfterTheLease(t *testing.T) {
-	play(t, func(t *testing.T, s *stage) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		outer, err := s.lock(s.plain).Lock(t.Context(), hold.Lease(100*time.Millisecond))
 		require.NoError(t, err)
 		inner, err := s.lock(s.plain).Lock(outer.Context(), hold.Lease(100*time.Millisecond))
@@ -79,7 +79,7 @@ func TestReleaseThatArrivesAfterTheLease(t *testing.T) {
 // A handle that is no longer good is taken up beside a TryLock. What Redis says of the handle is no
 // answer to the TryLock.
 func TestTryLockBesideAHandle(t *testing.T) {
-	play(t, func(t *testing.T, s *stage) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		s.take(time.Hour)
 		ctx, cancel := context.WithCancel(t.Context())
 		first := start(func() (hold.Impl, error) { return s.lock(s.plain).Lock(ctx) })
@@ -91,7 +91,7 @@ func TestTryLockBesideAHandle(t *testing.T) {
 		synctest.Wait()
 		tried := start(try)
 		resumed := start(func() (hold.Impl, error) {
-			return s.lock(s.plain).Resume(t.Context(), hold.Handle{Kind: "plain", Field: "x:detached:0"})
+			return s.lock(s.plain).Resume(t.Context(), hold.Handle{Kind: "plain", HolderID: "x:detached:0"})
 		})
 		synctest.Wait()
 		close(answer)
@@ -107,7 +107,7 @@ func TestTryLockBesideAHandle(t *testing.T) {
 
 // This client was never refused, and so doesn't listen. Others do: they have their turn, too.
 func TestOthersHaveTheirTurnBeforeWhoNeverWaited(t *testing.T) {
-	play(t, func(t *testing.T, s *stage) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		h, err := s.lock(s.plain).Lock(t.Context())
 		require.NoError(t, err)
 		next := start(func() (hold.Impl, error) { return s.lock(s.plain).Lock(t.Context()) })
@@ -116,17 +116,17 @@ func TestOthersHaveTheirTurnBeforeWhoNeverWaited(t *testing.T) {
 		require.NoError(t, h.Unlock(t.Context()))
 		got := <-next
 		require.NoError(t, got.err)
-		require.GreaterOrEqual(t, time.Since(freed), othersFirst)
+		require.GreaterOrEqual(t, time.Since(freed), yieldTime)
 		require.NoError(t, got.hold.Unlock(t.Context()))
 	})
 }
 
 // Who is in already can't have what a handle stands for: that would keep it out.
 func TestOldHandleInsideAHold(t *testing.T) {
-	play(t, func(t *testing.T, s *stage) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		h, err := s.lock(s.plain).Lock(t.Context())
 		require.NoError(t, err)
-		_, err = s.lock(s.plain).Resume(h.Context(), hold.Handle{Kind: "plain", Field: "x:detached:0"})
+		_, err = s.lock(s.plain).Resume(h.Context(), hold.Handle{Kind: "plain", HolderID: "x:detached:0"})
 		require.ErrorIs(t, err, errs.ErrNotHeld)
 		require.NoError(t, h.Unlock(t.Context()))
 	})
@@ -135,7 +135,7 @@ func TestOldHandleInsideAHold(t *testing.T) {
 // Redis has made a lease longer, but the answer is lost, and the hold runs out here: nobody is to
 // wait for the rest.
 func TestLostAnswerToAnExtendBeforeTheEnd(t *testing.T) {
-	play(t, func(t *testing.T, s *stage) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		h, err := s.lock(s.plain).Lock(t.Context(), hold.Lease(10*time.Second))
 		require.NoError(t, err)
 		time.Sleep(9 * time.Second)
@@ -153,14 +153,14 @@ func TestLostAnswerToAnExtendBeforeTheEnd(t *testing.T) {
 // The name becomes free, and nobody is told. A TryLock gets it, but has left before the answer, which
 // is lost. Who waits is in then, and not the ghost of that call.
 func TestGhostBesideAWaiter(t *testing.T) {
-	play(t, func(t *testing.T, s *stage) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		s.take(time.Hour)
 		waits := start(func() (hold.Impl, error) { return s.lock(s.plain).Lock(t.Context()) })
 		time.Sleep(5 * time.Second)
 		s.setFault(func(what string) error {
 			s.setFault(nil)
 			s.mu.Lock()
-			s.holder, s.ends = s.calls[len(s.calls)-1].Holder, time.Now().Add(s.Lease)
+			s.holder, s.ends = s.calls[len(s.calls)-1].HolderID, time.Now().Add(s.Lease)
 			s.mu.Unlock()
 			return silent(what)
 		})
@@ -178,7 +178,7 @@ func TestGhostBesideAWaiter(t *testing.T) {
 
 // Two goroutines have one hold. One detaches it while the other unlocks: one of them comes too late.
 func TestUnlockWhileAHoldIsDetached(t *testing.T) {
-	play(t, func(t *testing.T, s *stage) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		h, err := s.lock(s.plain).Lock(t.Context())
 		require.NoError(t, err)
 		answer := make(chan struct{})
@@ -199,7 +199,7 @@ func TestUnlockWhileAHoldIsDetached(t *testing.T) {
 
 // A log handler is the user's code, which may look at the lock.
 func TestNothingIsLoggedUnderTheMutex(t *testing.T) {
-	play(t, func(t *testing.T, s *stage) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		n := s.lock(s.plain).use()
 		n.needConversation()
 		defer n.endUse()
@@ -209,7 +209,7 @@ func TestNothingIsLoggedUnderTheMutex(t *testing.T) {
 		n.mu.Lock()
 		n.departed = []*waiter{w}
 		n.heardLeave(&command{waiter: w}, script.Reply{Err: os.ErrInvalid}, answer{})
-		n.heardFree(&command{}, script.Reply{}, answer{code: done, left: -1})
+		n.heardFree(&command{}, script.Reply{}, answer{code: codeOK, left: -1})
 		n.unlock()
 		require.Equal(t, []bool{true, true}, looks.free)
 	})
@@ -234,7 +234,7 @@ func (l *looking) Handle(context.Context, slog.Record) error {
 }
 
 // present is who has the name.
-func (s *stage) present() string {
+func (s *fakeRedis) present() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !time.Now().Before(s.ends) {
@@ -246,8 +246,8 @@ func (s *stage) present() string {
 // A hold is put back into its handle, and the answer doesn't come in time. Whoever has the handle may
 // have the name by now: the next in line isn't let in before Redis was asked.
 func TestNextInLineAfterAHandleWithoutAnswer(t *testing.T) {
-	play(t, func(t *testing.T, s *stage) {
-		s.Patience = turn / 2
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
+		s.CommandTimeout = handoffSlice / 2
 		h, err := s.lock(s.plain).Lock(t.Context())
 		require.NoError(t, err)
 		next := start(func() (hold.Impl, error) { return s.lock(s.plain).Lock(t.Context()) })
@@ -260,18 +260,18 @@ func TestNextInLineAfterAHandleWithoutAnswer(t *testing.T) {
 			s.mu.Unlock()
 			return silent(what)
 		})
-		require.ErrorIs(t, h.PutBack(hold.Handle{Kind: "plain", Field: holder}.String()), errs.ErrUncertain)
+		require.ErrorIs(t, h.RestoreHandle(hold.Handle{Kind: "plain", HolderID: holder}.String()), errs.ErrUncertain)
 		got := <-next
 		require.NoError(t, got.err)
 		require.NotEqual(t, holder, s.present())
-		s.Patience = time.Second
+		s.CommandTimeout = time.Second
 		require.NoError(t, got.hold.Unlock(t.Context()))
 	})
 }
 
 // A handle is taken up at the very moment at which the caller's context ends: it stays good.
 func TestHandleOfACallerThatLeavesAtTheLastMoment(t *testing.T) {
-	play(t, func(t *testing.T, s *stage) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		const holder = "x:detached:0"
 		n := s.lock(s.plain).use()
 		n.needConversation()
@@ -282,9 +282,9 @@ func TestHandleOfACallerThatLeavesAtTheLastMoment(t *testing.T) {
 		n.line = []*waiter{w}
 		c := n.take(w, time.Now())
 		s.mu.Lock()
-		s.holder, s.ends = c.state.Holder, time.Now().Add(s.Lease)
+		s.holder, s.ends = c.state.HolderID, time.Now().Add(s.Lease)
 		s.mu.Unlock()
-		n.heardTake(c, script.Reply{Asked: time.Now()}, answer{code: done, left: s.Lease.Milliseconds()})
+		n.heardTake(c, script.Reply{SentAt: time.Now()}, answer{code: codeOK, left: s.Lease.Milliseconds()})
 		n.line = append(n.line, next)
 		n.unlock()
 		require.NotNil(t, w.record)
@@ -299,7 +299,7 @@ func TestHandleOfACallerThatLeavesAtTheLastMoment(t *testing.T) {
 // An owner enters again for a short time, and Redis answers when that is over. It asks once more,
 // instead of getting a hold that has ended.
 func TestEnteringAgainWhenTheAnswerComesTooLate(t *testing.T) {
-	play(t, func(t *testing.T, s *stage) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		outer, err := s.lock(s.plain).Lock(t.Context())
 		require.NoError(t, err)
 		s.setFault(func(string) error {
@@ -318,7 +318,7 @@ func TestEnteringAgainWhenTheAnswerComesTooLate(t *testing.T) {
 // The server's clock has jumped ahead, so a request that gives the name a longer lease has ended
 // when it arrives, and the name keeps the one it had. Who has entered with it gets its whole lease.
 func TestWholeLeaseOfWhoEntersAgainAfterTheClockJumped(t *testing.T) {
-	play(t, func(t *testing.T, s *stage) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		outer, err := s.lock(s.plain).Lock(t.Context())
 		require.NoError(t, err)
 		time.Sleep(10 * time.Second)
@@ -341,7 +341,7 @@ func TestWholeLeaseOfWhoEntersAgainAfterTheClockJumped(t *testing.T) {
 // The server's clock has jumped ahead by nearly a lease: what is left of a grant is over before the
 // next answer can come.
 func TestGrantOfWhichNothingIsLeftAfterTheClockJumped(t *testing.T) {
-	play(t, func(t *testing.T, s *stage) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		jumped := false
 		s.setFault(func(string) error {
 			if jumped {
@@ -373,7 +373,7 @@ func (b bell) Wake() <-chan struct{} { return b.wake }
 // Three other clients want a name: the one that had its turn asks again when the third of them has
 // released it, and sooner only if nobody takes it.
 func TestOtherClientsHaveTheirTurnFirst(t *testing.T) {
-	play(t, func(t *testing.T, s *stage) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		n := s.lock(s.plain).use()
 		n.needConversation()
 		defer n.endUse()
@@ -385,15 +385,15 @@ func TestOtherClientsHaveTheirTurnFirst(t *testing.T) {
 			return max(time.Until(n.askAt), 0)
 		}
 		const listeners = 4 // this client counts, too
-		n.heardFree(&command{}, script.Reply{}, answer{code: done, left: listeners})
-		time.Sleep(turn)
-		require.Equal(t, turn+othersFirst, asksIn())
-		require.Equal(t, turn+othersFirst, asksIn())
+		n.heardFree(&command{}, script.Reply{}, answer{code: codeOK, left: listeners})
+		time.Sleep(handoffSlice)
+		require.Equal(t, handoffSlice+yieldTime, asksIn())
+		require.Equal(t, handoffSlice+yieldTime, asksIn())
 		require.Zero(t, asksIn())
 
-		n.heardFree(&command{}, script.Reply{}, answer{code: done, left: listeners})
-		n.heardFree(&command{}, script.Reply{}, answer{code: done, left: 1}) // they have gone
-		time.Sleep(turn)
+		n.heardFree(&command{}, script.Reply{}, answer{code: codeOK, left: listeners})
+		n.heardFree(&command{}, script.Reply{}, answer{code: codeOK, left: 1}) // they have gone
+		time.Sleep(handoffSlice)
 		require.Zero(t, asksIn())
 	})
 }
@@ -407,7 +407,7 @@ func slowly(string) error {
 // The client is closed while somebody releases a hold, and another command of the name is in flight.
 // The release goes on: it isn't a loss.
 func TestClosedDuringARelease(t *testing.T) {
-	play(t, func(t *testing.T, s *stage) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		h, err := s.lock(s.plain).Lock(t.Context())
 		require.NoError(t, err)
 		s.setFault(slowly)
@@ -425,7 +425,7 @@ func TestClosedDuringARelease(t *testing.T) {
 // Close leaves holds to their lease: their work may go on for a moment. So does an answer that comes
 // after it to another reader of the client, who has the same holder in Redis.
 func TestClosedWhileAnotherReaderAsks(t *testing.T) {
-	play(t, func(t *testing.T, s *stage) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		_, err := s.lock(s.reader).Lock(t.Context())
 		require.NoError(t, err)
 		var freed atomic.Bool

@@ -30,13 +30,13 @@ type names struct {
 }
 
 // isClosing reports whether Shutdown or Close has begun: nothing new is granted.
-func (ns *names) isClosing() bool { return task.IsClosed(ns.Loop.Closed) }
+func (ns *names) isClosing() bool { return task.IsClosed(ns.Waits.Closed) }
 
 type nameKey struct{ key, family string }
 
 // namesOf are the names of a client.
 func namesOf(s *hold.Services) *names {
-	return s.Keeper("lock", func() hold.Keeper {
+	return s.Registry("lock", func() hold.Registry {
 		return &names{Services: s, byKey: make(map[nameKey]*name)}
 	}).(*names)
 }
@@ -99,7 +99,7 @@ type conversation struct {
 	behind     int       // how many other clients have their turn before this one has it again
 	retryAt    time.Time // after a command without an answer: when to send the next
 	checkedAt  time.Time // when checkClosed last ran
-	pause      script.Pause
+	pause      script.Backoff
 	refusals   int
 	besideJava time.Time     // when a client of Redisson was seen to have the name
 	remaining  time.Duration // of the holder's lease, at the last refusal
@@ -137,14 +137,14 @@ func (n *name) unlock() {
 
 // use returns the name that the lock is on, and keeps it until endUse.
 func (l *Lock) use() *name {
-	ns, k := l.names, nameKey{l.RedisKey(), l.kind.Family}
+	ns, k := l.names, nameKey{l.RedisKey(), l.kind.Layout}
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
 	n := ns.byKey[k]
 	if n == nil {
 		n = &name{names: ns, nameKey: k, title: l.Name()}
 		ns.byKey[k] = n
-		ns.Begin()
+		ns.BeginRequest()
 	}
 	n.users.Add(1)
 	return n
@@ -166,7 +166,7 @@ func (n *name) endUse() {
 	if !n.isHeld() && ns.byKey[n.nameKey] == n {
 		n.stopAlarm()
 		delete(ns.byKey, n.nameKey)
-		ns.End()
+		ns.EndRequest()
 	}
 }
 
@@ -196,11 +196,11 @@ func (n *name) arrive(caller *waiter) (*waiter, error) {
 		w.queued = make(chan struct{})
 	}
 	n.line = append(n.line, w)
-	if w.limit <= 0 || w.limit > long { // after a shorter wait its error says it
-		w.warnAt = w.began.Add(long)
+	if w.limit <= 0 || w.limit > deadlockWarnAfter { // after a shorter wait its error says it
+		w.warnAt = w.began.Add(deadlockWarnAfter)
 	}
 	if len(n.in)+len(n.line) > 1 {
-		n.ringAt(w.began.Add(min(long, n.Loop.Poll)))
+		n.ringAt(w.began.Add(min(deadlockWarnAfter, n.Waits.Poll)))
 	}
 	if ok || w.queued != nil {
 		n.speak() // lets go of mu
@@ -239,11 +239,11 @@ func (n *name) refusal(w *waiter, mayEnter bool) error {
 type record struct {
 	name  *name
 	kind  *Kind
-	place owner.Place // where the call that took it came from
+	place owner.Scope // where the call that took it came from
 	lease *watchdog.Lease
-	since time.Time   // of the grant
-	where hold.Caller // the line that took it
-	field string      // the holder in Redis
+	since time.Time     // of the grant
+	where hold.CallSite // the line that took it
+	field string        // the holder in Redis
 
 	// outer is the hold that let this one in: its owner has entered again.
 	outer *record
@@ -261,8 +261,8 @@ type record struct {
 	// stays is until when the name stays taken for its sake, by the server's clock in ms; 0: not
 	// longer than it lasts. See rlock.AtLeast.
 	stays int64
-	story *hold.Story // nil if nobody observes
-	young *held       // what its caller got, until that is watched: see newHeld
+	story *hold.Tracker // nil if nobody observes
+	young *Hold         // what its caller got, until that is watched: see newHeld
 	watch runtime.Cleanup
 }
 
@@ -288,7 +288,7 @@ func (r *record) around() (holds counts) {
 // each of them that would keep it out has to be one that it comes from. outer is the
 // innermost of these. The error is ErrUpgrade where a reader wants to write: it would
 // wait for itself.
-func (n *name) mayEnter(p *owner.Place, mode Mode) (outer *record, ok bool, err error) {
+func (n *name) mayEnter(p *owner.Scope, mode Mode) (outer *record, ok bool, err error) {
 	if !n.isHeld() {
 		return nil, true, nil
 	}
@@ -312,7 +312,7 @@ func (n *name) mayEnter(p *owner.Place, mode Mode) (outer *record, ok bool, err 
 
 // innermost is the hold of n, still alive, that a place is inside of: the latest that was
 // taken directly as its explicit owner, or the nearest that its context comes from.
-func (n *name) innermost(p *owner.Place) *record {
+func (n *name) innermost(p *owner.Scope) *record {
 	for _, r := range slices.Backward(n.in) {
 		if p.Owner.Same(r.place.Owner) {
 			return r
@@ -326,19 +326,19 @@ func (n *name) innermost(p *owner.Place) *record {
 }
 
 // nearest is the nearest hold of n that a context comes from, alive or not.
-func (n *name) nearest(p *owner.Place) *record {
-	for _, h := range p.Inside {
+func (n *name) nearest(p *owner.Scope) *record {
+	for _, h := range p.Holds {
 		if r, ok := h.(*record); ok && r.name.names == n.names && r.name.nameKey == n.nameKey { // a name is forgotten, and made anew
 			return r
 		}
 	}
-	for _, h := range p.Inside { // only now further out: a quorum's context is inside several holds at once
-		if r := n.nearest(h.TakenAt()); r != nil {
+	for _, h := range p.Holds { // only now further out: a quorum's context is inside several holds at once
+		if r := n.nearest(h.Scope()); r != nil {
 			return r
 		}
 	}
 	return nil
 }
 
-// TakenAt implements owner.Hold.
-func (r *record) TakenAt() *owner.Place { return &r.place }
+// Scope implements owner.Hold.
+func (r *record) Scope() *owner.Scope { return &r.place }

@@ -29,34 +29,34 @@ type passing struct {
 
 // Detach implements hold.Impl. The client part of the holder that it passes the lock to is
 // nobody's, so that no command of this client's touches it.
-func (h *held) Detach() (handle string, err error) {
+func (h *Hold) Detach() (handle string, err error) {
 	to := uuid.NewString() + ":detached:0"
 	stays, err := h.detach(to)
 	if err != nil {
 		return "", err
 	}
-	return hold.Handle{Kind: h.kind.ID, Name: []byte(h.name.title), Field: to, Token: h.token, Stays: stays}.String(), nil
+	return hold.Handle{Kind: h.kind.ID, Name: []byte(h.name.title), HolderID: to, Token: h.token, ReservedUntil: stays}.String(), nil
 }
 
-// PutBack implements hold.Impl.
-func (h *held) PutBack(handle string) error {
+// RestoreHandle implements hold.Impl.
+func (h *Hold) RestoreHandle(handle string) error {
 	to, err := hold.ParseHandle(handle)
 	if err != nil {
 		return err
 	}
-	_, err = h.detach(to.Field)
+	_, err = h.detach(to.HolderID)
 	return err
 }
 
-// Detachable implements hold.Impl.
-func (h *held) Detachable() error {
+// CheckDetach implements hold.Impl.
+func (h *Hold) CheckDetach() error {
 	h.name.lock()
 	defer h.name.unlock()
 	return h.detachable()
 }
 
 // detachable says why a hold can't be detached. It needs mu.
-func (h *held) detachable() error {
+func (h *Hold) detachable() error {
 	switch n := h.name; {
 	case !h.alive():
 		return h.notHeld()
@@ -73,7 +73,7 @@ func (n *name) errInsideDetached(holds int) error {
 }
 
 // detach passes the hold to another holder in Redis, and returns until when the name stays taken.
-func (h *held) detach(to string) (stays int64, err error) {
+func (h *Hold) detach(to string) (stays int64, err error) {
 	const what = "detach"
 	n := h.name
 	n.lock()
@@ -90,10 +90,10 @@ func (h *held) detach(to string) (stays int64, err error) {
 	select {
 	case err = <-w.done:
 		err = n.explainAnswer(what, err)
-	case <-time.After(n.Patience):
+	case <-time.After(n.CommandTimeout):
 		err = n.errUnconfirmed(what, nil)
 	case <-n.Tasks.Done():
-		err = n.Gone(context.Background(), what, n.title, nil)
+		err = n.CanceledError(context.Background(), what, n.title, nil)
 	}
 	if errors.Is(err, errs.ErrUncertain) {
 		n.mu.Lock()
@@ -113,7 +113,7 @@ func (h *held) detach(to string) (stays int64, err error) {
 // pass sends a hold on its way. It needs mu, as all these do.
 func (n *name) pass(now time.Time) *command {
 	s := n.state(n.kind, now)
-	s.Other, s.First, s.Lease = n.passing.to, n.passing.first, max(n.Lease, s.Lease)
+	s.CurrentHolderID, s.FirstSeq, s.Lease = n.passing.to, n.passing.first, max(n.Lease, s.Lease)
 	// A hold that goes back to its handle isn't in; one that is in may be of another mode than
 	// the one by which this client came in.
 	if s.Reads == 1 || s.Writes == 0 && n.kind.Mode == Read {
@@ -122,7 +122,7 @@ func (n *name) pass(now time.Time) *command {
 		s.Writes, s.WriteLease = 1, s.Lease
 	}
 	n.longest = max(n.longest, s.Lease)
-	return &command{script: n.kind.Pass, state: s, onAnswer: (*name).heardPass}
+	return &command{script: n.kind.Transfer, state: s, onAnswer: (*name).heardPass}
 }
 
 func (n *name) heardPass(_ *command, reply script.Reply, a answer) {
@@ -131,18 +131,18 @@ func (n *name) heardPass(_ *command, reply script.Reply, a answer) {
 		return
 	}
 	switch {
-	case reply.Err == nil && (a.code == done || p.change == nil):
+	case reply.Err == nil && (a.code == codeOK || p.change == nil):
 		n.ours, n.mayStand = false, time.Time{}
 		if p.change != nil {
 			n.takeOut(p.change.record)
 			n.stays = 0 // the handle has it now
 			n.finishChangesOf(p.change.record)
 		}
-		n.settle(n.changes, a.code == done) // of holds before it, which were handed on
+		n.settle(n.changes, a.code == codeOK) // of holds before it, which were handed on
 		n.endPass(nil)
 	case reply.Err == nil:
 		n.lost(n.errGone())
-	case reply.Unanswered(): // once more, until nobody waits any longer
+	case reply.ShouldRetry(): // once more, until nobody waits any longer
 		if p.change == nil && !time.Now().Before(p.until) {
 			n.ours = false
 			n.endPass(nil)
@@ -185,8 +185,8 @@ func (n *name) putBack(w *waiter, why error) {
 func (n *name) abandonPass() {
 	p := n.passing
 	lost := n.state(n.kind, time.Now())
-	lost.Holder, lost.Stays = p.to, n.staysUntil()
-	n.astray = append(n.astray, n.kind.Free(lost))
+	lost.HolderID, lost.ReservedUntil = p.to, n.staysUntil()
+	n.astray = append(n.astray, n.kind.Release(lost))
 	if p.change != nil {
 		n.takeOut(p.change.record)
 	}

@@ -19,9 +19,9 @@ func (n *name) takeInTurn(w *waiter, now time.Time) *command {
 		w.spot = n.newField(w.place.Owner)
 	}
 	s := n.stateWith(w, now)
-	s.Holder, s.Place, s.Wait, s.Beat = n.newField(w.place.Owner), w.spot, w.kind.Queue.Wait(w.limit), w.kind.Queue.Beat
+	s.HolderID, s.TicketID, s.TicketTimeout, s.HeartbeatTimeout = n.newField(w.place.Owner), w.spot, w.kind.Queue.TicketTimeout(w.limit), w.kind.Queue.HeartbeatTimeout
 	w.asked, w.woken = true, false
-	return &command{script: w.kind.Take, state: s, waiter: w, grants: true, onAnswer: (*name).heardTake}
+	return &command{script: w.kind.Acquire, state: s, waiter: w, grants: true, onAnswer: (*name).heardTake}
 }
 
 // leavePlace has the place in a Queue given up of one that needs it no more.
@@ -60,11 +60,11 @@ func (n *name) leaveAgain(now time.Time) (next time.Time) {
 // giveUpPlace gives up the place in Redis of a waiter that is gone.
 func (n *name) giveUpPlace() *command {
 	w := n.departed[0]
-	s := State{Key: n.key, Holder: n.newField(w.place.Owner), Place: w.spot, Wait: w.kind.Queue.Wait(w.limit), Channel: w.kind.Channel(n.key)}
+	s := Args{Key: n.key, HolderID: n.newField(w.place.Owner), TicketID: w.spot, TicketTimeout: w.kind.Queue.TicketTimeout(w.limit), Channel: w.kind.Channel(n.key)}
 	if n.ours {
-		s.Other = n.field
+		s.CurrentHolderID = n.field
 	}
-	return &command{script: w.kind.Queue.Leave, state: s, waiter: w, onAnswer: (*name).heardLeave}
+	return &command{script: w.kind.Queue.Dequeue, state: s, waiter: w, onAnswer: (*name).heardLeave}
 }
 
 // queue returns the waiter whose turn it is to show Redis that it waits, or when that is. Of those of whom one asks
@@ -76,10 +76,10 @@ func (n *name) queue(now time.Time) (first *waiter, next time.Time) {
 		if w.doubts {
 			return w, time.Time{}
 		}
-		if w.queued == nil || w.kind.Queue.OneAsks && oneAsks && !w.once {
+		if w.queued == nil || w.kind.Queue.HeadOnly && oneAsks && !w.once {
 			continue
 		}
-		oneAsks = oneAsks || w.kind.Queue.OneAsks
+		oneAsks = oneAsks || w.kind.Queue.HeadOnly
 		if first == nil || w.askAt.Before(first.askAt) {
 			first = w
 		}
@@ -96,10 +96,10 @@ func (n *name) waitInQueue(w *waiter, left time.Duration) {
 		return // it has left meanwhile: nobody would end its subscription
 	}
 	if !w.woken { // else the answer is older than the news
-		w.askAt = askAgainAt(min(n.Loop.Poll, w.kind.Queue.Beat/3), left)
+		w.askAt = askAgainAt(min(n.Waits.Poll, w.kind.Queue.HeartbeatTimeout/3), left)
 	}
 	if w.sub == nil {
-		w.sub = n.Loop.Subscribe(w.kind.Queue.Channel(n.key, w.spot))
+		w.sub = n.Waits.Subscribe(w.kind.Queue.Channel(n.key, w.spot))
 		close(w.queued)
 	}
 }
@@ -107,7 +107,7 @@ func (n *name) waitInQueue(w *waiter, left time.Duration) {
 // heardLeave: a place that could not be given up ends by itself.
 func (n *name) heardLeave(c *command, reply script.Reply, _ answer) {
 	i := slices.Index(n.departed, c.waiter)
-	if i < 0 || reply.Unanswered() && len(n.departed) < maxLeft {
+	if i < 0 || reply.ShouldRetry() && len(n.departed) < maxLeft {
 		return // it needs its place after all; or again, after a pause
 	}
 	w := n.departed[i]

@@ -16,7 +16,7 @@ import (
 
 // insideOf explains a wait for a hold that the caller comes from: with an older context it
 // waits for itself. It is empty for everybody else. It needs mu.
-func (n *name) insideOf(p *owner.Place) string {
+func (n *name) insideOf(p *owner.Scope) string {
 	r := n.innermost(p)
 	if r == nil || len(n.in) == 0 {
 		return ""
@@ -93,7 +93,7 @@ func (n *name) errGaveUp(w *waiter, left error) error {
 		taken = &errs.NotAcquiredError{Name: n.title, Remaining: n.remaining, Holder: n.takenBy}
 	}
 	if left != nil {
-		return errs.After(left, cmp.Or(n.failure, taken))
+		return errs.WithLastError(left, cmp.Or(n.failure, taken))
 	}
 	return cmp.Or(taken, n.explainAnswer("lock", n.failure), fmt.Errorf("%w: lock %s: the time to wait is over", errs.ErrUnavailable, errs.Quote(n.title)))
 }
@@ -113,9 +113,9 @@ var (
 func (l *Lock) explain(ctx context.Context, err error) error {
 	switch {
 	case errors.Is(err, errForeign):
-		return l.Foreign(ctx, nil)
+		return l.WrongTypeError(ctx, nil)
 	case errors.Is(err, errToken):
-		return l.ErrToken()
+		return l.BadTokenError()
 	case script.IsWrongType(err):
 		return l.wrongType(ctx, err)
 	case errors.Is(err, errs.ErrReentry):
@@ -128,13 +128,13 @@ func (l *Lock) explain(ctx context.Context, err error) error {
 
 // wrongType explains a key of another type: the lock's, or one of its further ones.
 func (l *Lock) wrongType(ctx context.Context, err error) error {
-	if l.kind.More != nil {
-		if t := l.TypeOf(ctx, l.RedisKey()); t == "hash" || t == "none" {
+	if l.kind.ExtraKeys != nil {
+		if t := l.Svc.TypeOf(ctx, l.RedisKey()); t == "hash" || t == "none" {
 			return errs.Invalid("name %s: one of its further keys, %s, holds a value of another type; it was left untouched: choose another name",
-				errs.Quote(l.Name()), errs.QuoteAll(l.kind.More(l.RedisKey())))
+				errs.Quote(l.Name()), errs.QuoteAll(l.kind.ExtraKeys(l.RedisKey())))
 		}
 	}
-	return l.Foreign(ctx, err)
+	return l.WrongTypeError(ctx, err)
 }
 
 // logFailure says that Redis doesn't answer: as a warning after a second, once.

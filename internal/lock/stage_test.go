@@ -24,15 +24,15 @@ import (
 
 const client = "c"
 
-// stage is a client in a bubble, and a Redis that has one name and answers as the scripts of
+// fakeRedis is a client in a bubble, and a Redis that has one name and answers as the scripts of
 // rlock do.
-type stage struct {
+type fakeRedis struct {
 	*hold.Services
 	close                 func() // the first steps of a client's Close
 	plain, fenced, reader *Kind
 
 	mu     sync.Mutex
-	calls  []State
+	calls  []Args
 	holder string // "": the name is free
 	ends   time.Time
 	token  int64
@@ -42,23 +42,23 @@ type stage struct {
 
 var anyText = script.New("stage.lua", "return 0")
 
-// play runs a test in a bubble.
-func play(t *testing.T, test func(t *testing.T, s *stage)) {
+// runInBubble runs a test in a bubble.
+func runInBubble(t *testing.T, test func(t *testing.T, s *fakeRedis)) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &stage{}
+		s := &fakeRedis{}
 		rdb := redis.NewClient(&redis.Options{Addr: "127.0.0.1:1"}) // go-redis looks up names
 		rdb.AddHook(s)
 		tasks, stopped := task.NewGroup(), make(chan struct{})
 		s.Services = &hold.Services{
-			ClientID: client,
-			Runner:   script.NewRunner(rdb, slog.New(slog.DiscardHandler), tasks),
-			Tasks:    tasks,
-			Loop:     &wait.Loop{Subscribe: func(string) wait.Subscription { return newSilent() }, Poll: time.Minute, Patience: 3 * time.Second, Closed: stopped},
-			Watchdog: watchdog.New(watchdog.Config{Lease: 30 * time.Second, Batch: 100, Renew: renewNone, Tasks: tasks}),
-			Lease:    30 * time.Second,
-			Patience: 3 * time.Second,
-			MapName:  func(name string) string { return name },
-			Log:      slog.New(slog.DiscardHandler),
+			ClientID:       client,
+			Runner:         script.NewRunner(rdb, slog.New(slog.DiscardHandler), tasks),
+			Tasks:          tasks,
+			Waits:          &wait.Loop{Subscribe: func(string) wait.Subscription { return newSilent() }, Poll: time.Minute, CommandTimeout: 3 * time.Second, Closed: stopped},
+			Watchdog:       watchdog.New(watchdog.Config{Lease: 30 * time.Second, Batch: 100, Renew: renewNone, Tasks: tasks}),
+			Lease:          30 * time.Second,
+			CommandTimeout: 3 * time.Second,
+			MapName:        func(name string) string { return name },
+			Log:            slog.New(slog.DiscardHandler),
 		}
 		s.close = sync.OnceFunc(func() {
 			close(stopped)
@@ -66,11 +66,11 @@ func play(t *testing.T, test func(t *testing.T, s *stage)) {
 		})
 		s.plain = &Kind{
 			ID: "plain", Channel: func(key string) string { return key },
-			Take: s.call("take"), Keep: s.call("keep"), Free: s.call("free"), Pass: s.call("pass"), Force: s.call("force"),
+			Acquire: s.call("take"), Update: s.call("keep"), Release: s.call("free"), Transfer: s.call("pass"), ForceRelease: s.call("force"),
 			Renewal: &lease.Renewal{},
 		}
 		fenced := *s.plain
-		fenced.ID, fenced.TokenKey, fenced.Take = "fenced", func(key string) string { return key + ":token" }, s.call("take fenced")
+		fenced.ID, fenced.TokenKey, fenced.Acquire = "fenced", func(key string) string { return key + ":token" }, s.call("take fenced")
 		s.fenced = &fenced
 		reader := *s.plain
 		reader.ID, reader.Mode = "read", Read
@@ -87,7 +87,7 @@ func play(t *testing.T, test func(t *testing.T, s *stage)) {
 }
 
 // lock is the lock of the stage's only name.
-func (s *stage) lock(k *Kind) *Lock { return New(s.Services, k, "name", false) }
+func (s *fakeRedis) lock(k *Kind) *Lock { return New(s.Services, k, "name", false) }
 
 type result struct {
 	hold hold.Impl
@@ -104,7 +104,7 @@ func start(call func() (hold.Impl, error)) <-chan result {
 	return got
 }
 
-func (s *stage) setFault(fault func(what string) error) {
+func (s *fakeRedis) setFault(fault func(what string) error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.fault = fault
@@ -128,14 +128,14 @@ func hang(script string) func(string) error {
 }
 
 // sent is how many commands were made so far.
-func (s *stage) sent() int {
+func (s *fakeRedis) sent() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.calls)
 }
 
-func (s *stage) call(what string) func(State) script.Call {
-	return func(state State) script.Call {
+func (s *fakeRedis) call(what string) func(Args) script.Call {
+	return func(state Args) script.Call {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.calls = append(s.calls, state)
@@ -144,15 +144,15 @@ func (s *stage) call(what string) func(State) script.Call {
 }
 
 // DialHook implements redis.Hook.
-func (*stage) DialHook(next redis.DialHook) redis.DialHook { return next }
+func (*fakeRedis) DialHook(next redis.DialHook) redis.DialHook { return next }
 
 // ProcessHook implements redis.Hook.
-func (s *stage) ProcessHook(redis.ProcessHook) redis.ProcessHook {
+func (s *fakeRedis) ProcessHook(redis.ProcessHook) redis.ProcessHook {
 	return func(_ context.Context, cmd redis.Cmder) error { return s.serve(cmd) }
 }
 
 // ProcessPipelineHook implements redis.Hook.
-func (s *stage) ProcessPipelineHook(redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+func (s *fakeRedis) ProcessPipelineHook(redis.ProcessPipelineHook) redis.ProcessPipelineHook {
 	return func(_ context.Context, cmds []redis.Cmder) error {
 		for _, cmd := range cmds {
 			cmd.SetErr(s.serve(cmd))
@@ -161,7 +161,7 @@ func (s *stage) ProcessPipelineHook(redis.ProcessPipelineHook) redis.ProcessPipe
 	}
 }
 
-func (s *stage) serve(cmd redis.Cmder) error {
+func (s *fakeRedis) serve(cmd redis.Cmder) error {
 	what, call := cmd.Args()[4].(string), cmd.Args()[5].(int)
 	s.mu.Lock()
 	fault := s.fault
@@ -175,7 +175,7 @@ func (s *stage) serve(cmd redis.Cmder) error {
 	return nil
 }
 
-func (s *stage) answer(what string, call int) []any {
+func (s *fakeRedis) answer(what string, call int) []any {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now, state := time.Now(), s.calls[call]
@@ -192,33 +192,33 @@ func (s *stage) answer(what string, call int) []any {
 	}
 	takes := strings.HasPrefix(what, "take")
 	switch {
-	case what == "free" && (ours || s.holder == state.Holder), what == "force" && slices.Contains(state.Holders, s.holder):
+	case what == "free" && (ours || s.holder == state.HolderID), what == "force" && slices.Contains(state.Holders, s.holder):
 		s.holder = ""
-		return say(done, 1)
-	case what == "free", what == "force", !takes && s.holder != state.Holder:
-		return say(gone)
-	case takes && state.Writes > 1 && s.holder != state.Holder:
-		return say(gone)
+		return say(codeOK, 1)
+	case what == "free", what == "force", !takes && s.holder != state.HolderID:
+		return say(codeNotHeld)
+	case takes && state.Writes > 1 && s.holder != state.HolderID:
+		return say(codeNotHeld)
 	case takes && s.holder != "" && !ours:
-		return say(others, s.ends.Sub(now).Milliseconds())
+		return say(codeBusy, s.ends.Sub(now).Milliseconds())
 	}
 	token := int64(0)
 	if what == "take fenced" {
 		s.token++
 		token = s.token
 	}
-	s.holder = state.Holder
+	s.holder = state.HolderID
 	if what == "pass" {
-		s.holder = state.Other
+		s.holder = state.CurrentHolderID
 	}
 	if ends := now.Add(state.Lease); ends.After(s.ends) || takes {
 		s.ends = ends
 	}
-	return say(done, s.ends.Sub(now).Milliseconds(), token)
+	return say(codeOK, s.ends.Sub(now).Milliseconds(), token)
 }
 
 // take has another client take the name for a while.
-func (s *stage) take(d time.Duration) {
+func (s *fakeRedis) take(d time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.holder, s.ends = "other:go:1", time.Now().Add(d)
@@ -247,13 +247,13 @@ func (s *silence) Close()                 { close(s.closed) }
 
 // Lock, TryLock and Resume are the three ways in which package rlock calls Acquire.
 func (l *Lock) Lock(ctx context.Context, opts ...hold.Option) (hold.Impl, error) {
-	return l.Acquire(ctx, opts, true, hold.Handle{}, hold.CallerAt(1))
+	return l.Acquire(ctx, opts, true, hold.Handle{}, hold.CallSiteAt(1))
 }
 
 func (l *Lock) TryLock(ctx context.Context, opts ...hold.Option) (hold.Impl, error) {
-	return l.Acquire(ctx, opts, false, hold.Handle{}, hold.CallerAt(1))
+	return l.Acquire(ctx, opts, false, hold.Handle{}, hold.CallSiteAt(1))
 }
 
 func (l *Lock) Resume(ctx context.Context, from hold.Handle, opts ...hold.Option) (hold.Impl, error) {
-	return l.Acquire(ctx, opts, false, from, hold.CallerAt(1))
+	return l.Acquire(ctx, opts, false, from, hold.CallSiteAt(1))
 }

@@ -16,15 +16,15 @@ const (
 	// shortest is how long a request is good at least: one for a lease of a millisecond
 	// would nearly always come late.
 	shortest = time.Second
-	// spare is how much longer a request is good than its lease, so that a slow link, or a
+	// deadlineSlack is how much longer a request is good than its lease, so that a slow link, or a
 	// clock that isn't known exactly, doesn't cost the lease anything.
-	spare = 250 * time.Millisecond
+	deadlineSlack = 250 * time.Millisecond
 )
 
 // command is one that is in flight.
 type command struct {
-	script   func(State) script.Call
-	state    State
+	script   func(Args) script.Call
+	state    Args
 	waiter   *waiter   // take, pass: who gets in
 	changes  []*change // those that the answer confirms
 	onAnswer func(*name, *command, script.Reply, answer)
@@ -54,7 +54,7 @@ func (n *name) startTalking(first *command) {
 // caller sends the command itself: to hand it to another goroutine, and the answer back, takes as long
 // as Redis does. It needs mu, and lets go of it.
 func (n *name) speak() {
-	if n.running || n.isClosing() || !n.Runner.IsQuick() || !n.Tasks.Do(n.speakBriefly) {
+	if n.running || n.isClosing() || !n.Runner.CanSendInline() || !n.Tasks.Do(n.speakBriefly) {
 		n.changed()
 		n.unlock()
 	}
@@ -132,16 +132,16 @@ func (n *name) endConversation() {
 func (n *name) send(c *command, brief bool) {
 	asked := time.Now()
 	if c.state.Lease > 0 {
-		c.state.Until = n.serverTime(asked.Add(max(c.state.Lease, shortest) + spare))
+		c.state.Deadline = n.serverTime(asked.Add(max(c.state.Lease, shortest) + deadlineSlack))
 	}
 	call := c.script(c.state)
 	if c.grants {
 		call = call.Replicated(isDone)
 	}
-	call.Brief = brief
-	if w := c.waiter; !brief && w != nil && !w.waits && w.atLeast > 0 && w.atLeast < n.Patience {
+	call.Inline = brief
+	if w := c.waiter; !brief && w != nil && !w.waits && w.atLeast > 0 && w.atLeast < n.CommandTimeout {
 		// A try that is repeated after the minimum time of another process would run the job again.
-		call = n.Runner.Urgently(call, asked.Sub(w.began))
+		call = n.Runner.WithShortTimeout(call, asked.Sub(w.began))
 	}
 	n.hear(c, n.Runner.Once(context.Background(), call))
 }
@@ -182,7 +182,7 @@ func (n *name) sleep(until time.Time) bool {
 	// Others have their turn first: Redis tells all who wait in the same order, so the first would get in again.
 	if now := time.Now(); n.behind > 0 && !now.Before(n.yields) {
 		n.behind--
-		n.askAt = now.Add(turn + othersFirst)
+		n.askAt = now.Add(handoffSlice + yieldTime)
 	}
 	return true
 }
@@ -296,9 +296,9 @@ func (n *name) admit() (newcomer *waiter, eager bool) {
 }
 
 // state is how the name is held now, as scripts are told it.
-func (n *name) state(kind *Kind, now time.Time) State {
+func (n *name) state(kind *Kind, now time.Time) Args {
 	holds := n.counted()
-	s := State{Key: n.key, Holder: n.field, Channel: kind.Channel(n.key), Reads: holds[Read], Writes: holds[Write]}
+	s := Args{Key: n.key, HolderID: n.field, Channel: kind.Channel(n.key), Reads: holds[Read], Writes: holds[Write]}
 	for _, r := range n.in {
 		s.add(r.kind.Mode, 0, r.remaining(now, n.Lease))
 	}
@@ -321,12 +321,12 @@ func (r *record) remaining(now time.Time, whole time.Duration) time.Duration {
 }
 
 // stateWith is how the name is held if w gets in.
-func (n *name) stateWith(w *waiter, now time.Time) State {
+func (n *name) stateWith(w *waiter, now time.Time) Args {
 	s := n.state(w.kind, now)
 	s.add(w.kind.Mode, 1, w.life())
 	s.lasts(n.timeTo(w.stays, now))
 	if n.ours {
-		s.Other = n.field
+		s.CurrentHolderID = n.field
 	}
 	return s
 }
@@ -354,7 +354,7 @@ func (n *name) timeTo(until int64, now time.Time) time.Duration {
 
 // newField makes the holder that the next take writes. The number never comes back,
 // also for an owner whose id was chosen, and after a try without an answer.
-func (ns *names) newField(o *owner.Token) string {
+func (ns *names) newField(o *owner.Owner) string {
 	id := "go"
 	if o != nil {
 		id = o.ID()
@@ -379,16 +379,16 @@ func (n *name) take(w *waiter, now time.Time) *command {
 		o.asked = o.asked || w.asksFor(o)
 	}
 	if w.handle != "" {
-		takeUp := func(s State) script.Call {
-			s.Holder, s.Other, s.First = w.handle, s.Holder, w.first
-			return w.kind.Pass(s)
+		takeUp := func(s Args) script.Call {
+			s.HolderID, s.CurrentHolderID, s.FirstSeq = w.handle, s.HolderID, w.first
+			return w.kind.Transfer(s)
 		}
 		return &command{script: takeUp, state: s, waiter: w, grants: true, onAnswer: (*name).heardTake}
 	}
 	if n.ours && w.kind.Queue != nil {
-		s.Holder = n.newField(w.place.Owner)
+		s.HolderID = n.newField(w.place.Owner)
 	}
-	return &command{script: w.kind.Take, state: s, waiter: w, grants: true, onAnswer: (*name).heardTake}
+	return &command{script: w.kind.Acquire, state: s, waiter: w, grants: true, onAnswer: (*name).heardTake}
 }
 
 // asksFor reports whether the answer to w is one to o, too. What becomes of a handle concerns
@@ -400,7 +400,7 @@ func (w *waiter) asksFor(o *waiter) bool {
 // keep tells Redis how the name is held now.
 func (n *name) keep(now time.Time) *command {
 	s, grants := n.state(n.kind, now), false
-	s.Number = n.number.Add(1)
+	s.Seq = n.number.Add(1)
 	for _, w := range n.changes {
 		grants = grants || w.lease > 0
 		if w.record != nil {
@@ -408,7 +408,7 @@ func (n *name) keep(now time.Time) *command {
 		}
 	}
 	n.longest = max(n.longest, s.Lease)
-	return &command{script: n.kind.Keep, state: s, changes: n.changes, grants: grants, onAnswer: (*name).heardKeep}
+	return &command{script: n.kind.Update, state: s, changes: n.changes, grants: grants, onAnswer: (*name).heardKeep}
 }
 
 // free gives the name back. Until a take is answered nobody is let in.
@@ -418,6 +418,6 @@ func (n *name) free(now time.Time) *command {
 		n.mayStand = now.Add(n.longest)
 	}
 	s := n.state(n.kind, now)
-	s.Stays = n.stays
-	return &command{script: n.kind.Free, state: s, changes: n.changes, onAnswer: (*name).heardFree}
+	s.ReservedUntil = n.stays
+	return &command{script: n.kind.Release, state: s, changes: n.changes, onAnswer: (*name).heardFree}
 }

@@ -3,16 +3,16 @@ package lock
 import "time"
 
 const (
-	// turn is how long a client hands a name on among its own callers before it frees it in
+	// handoffSlice is how long a client hands a name on among its own callers before it frees it in
 	// Redis, so that other clients get their share.
-	turn = 10 * time.Millisecond
+	handoffSlice = 10 * time.Millisecond
 	// shortTurn is the same beside Redisson, which hands nothing on: each of its callers frees the
 	// name for all.
 	shortTurn = time.Millisecond
-	// othersFirst is how long it then leaves the name to them.
-	othersFirst = 2 * time.Millisecond
-	// shortStay is how long a caller that has entered again is inside before Redis is told.
-	shortStay = 10 * time.Millisecond
+	// yieldTime is how long it then leaves the name to them.
+	yieldTime = 2 * time.Millisecond
+	// reentrySyncDelay is how long a caller that has entered again is inside before Redis is told.
+	reentrySyncDelay = 10 * time.Millisecond
 )
 
 // handOn lets the next in line in, in memory, when the last hold is released: Redis knows
@@ -53,7 +53,7 @@ func (n *name) trusted(now time.Time) bool {
 // enterAtOnce lets a caller in that comes from inside outer, without a word of Redis. Redis is
 // told a moment later how many holds there are, and not at all if this one is over by then.
 func (n *name) enterAtOnce(w *waiter, outer *record, now time.Time) bool {
-	shared := w.kind.Queue != nil && w.kind.Queue.Shared // Redis knows its readers from its writers
+	shared := w.kind.Queue != nil && w.kind.Queue.SharedHolderID // Redis knows its readers from its writers
 	if outer.pending || outer.lease != n.kept || shared || !w.renewed || w.atLeast > 0 || w.handle != "" || n.passing != nil || !n.trusted(now) {
 		return false
 	}
@@ -64,7 +64,7 @@ func (n *name) enterAtOnce(w *waiter, outer *record, now time.Time) bool {
 	r := n.enter(w, outer, token, now)
 	r.lease, r.uncounted = n.kept, true
 	w.record = r
-	n.ringAt(now.Add(shortStay))
+	n.ringAt(now.Add(reentrySyncDelay))
 	return true
 }
 

@@ -16,7 +16,7 @@ import (
 // Each inner hold has its own 10 ms: one that began just before those of another are over isn't
 // told to Redis for that, and one that stays is told in time.
 func TestOnlyAnInnerHoldThatStaysIsTold(t *testing.T) {
-	play(t, func(t *testing.T, s *stage) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		l := s.lock(s.plain)
 		outer, err := l.Lock(t.Context())
 		require.NoError(t, err)
@@ -31,7 +31,7 @@ func TestOnlyAnInnerHoldThatStaysIsTold(t *testing.T) {
 
 		stays, err := l.Lock(outer.Context())
 		require.NoError(t, err)
-		time.Sleep(shortStay - time.Microsecond)
+		time.Sleep(reentrySyncDelay - time.Microsecond)
 		_, err = l.Lock(stays.Context()) // a younger one doesn't put it off
 		require.NoError(t, err)
 		require.Equal(t, before, s.sent())
@@ -39,14 +39,14 @@ func TestOnlyAnInnerHoldThatStaysIsTold(t *testing.T) {
 		synctest.Wait()
 		require.Equal(t, before+1, s.sent())
 		require.Equal(t, 2, s.lastCount())
-		time.Sleep(shortStay)
+		time.Sleep(reentrySyncDelay)
 		synctest.Wait()
 		require.Equal(t, 3, s.lastCount())
 	})
 }
 
 // enter takes the plain lock.
-func (s *stage) enter(t testing.TB, ctx context.Context) hold.Impl {
+func (s *fakeRedis) enter(t testing.TB, ctx context.Context) hold.Impl {
 	t.Helper()
 	h, err := s.lock(s.plain).Lock(ctx)
 	require.NoError(t, err)
@@ -55,7 +55,7 @@ func (s *stage) enter(t testing.TB, ctx context.Context) hold.Impl {
 
 // Handler, service and repository each lock the order.
 func TestShortHoldsInsideEachOtherCostNothing(t *testing.T) {
-	play(t, func(t *testing.T, s *stage) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		outer := s.enter(t, t.Context())
 		before := s.sent()
 		middle := s.enter(t, outer.Context())
@@ -68,8 +68,8 @@ func TestShortHoldsInsideEachOtherCostNothing(t *testing.T) {
 
 // Siblings pay neither for their time in line, nor for one before them that has stayed.
 func TestShortHoldsOfSiblingsCostNothing(t *testing.T) {
-	for first, commands := range map[time.Duration]int{time.Millisecond: 0, 2 * shortStay: 2} {
-		play(t, func(t *testing.T, s *stage) {
+	for first, commands := range map[time.Duration]int{time.Millisecond: 0, 2 * reentrySyncDelay: 2} {
+		runInBubble(t, func(t *testing.T, s *fakeRedis) {
 			outer := s.enter(t, t.Context())
 			before := s.sent()
 			ahead := s.enter(t, outer.Context())
@@ -94,10 +94,10 @@ func TestShortHoldsOfSiblingsCostNothing(t *testing.T) {
 
 // The command that tells of an inner hold has no answer, and may have run.
 func TestCountFallsAfterAKeepWithoutAnAnswer(t *testing.T) {
-	play(t, func(t *testing.T, s *stage) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		inner := s.enter(t, s.enter(t, t.Context()).Context())
 		s.setFault(silent)
-		time.Sleep(2 * shortStay)
+		time.Sleep(2 * reentrySyncDelay)
 		s.setFault(nil)
 		require.NoError(t, inner.Unlock(t.Context()))
 		time.Sleep(time.Second)
@@ -108,7 +108,7 @@ func TestCountFallsAfterAKeepWithoutAnAnswer(t *testing.T) {
 // An inner hold that outlives the outer one has the name alone: it counts, however young it is, and its
 // Unlock needs Redis' word.
 func TestTheOnlyHoldCounts(t *testing.T) {
-	play(t, func(t *testing.T, s *stage) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		outer := s.enter(t, t.Context())
 		inner := s.enter(t, outer.Context())
 		require.NoError(t, outer.Unlock(t.Context()))
@@ -121,14 +121,14 @@ func TestTheOnlyHoldCounts(t *testing.T) {
 // A command that said 3 has no answer, and then a hold runs out. There are 2, as Redis was told before: but
 // it may have 3.
 func TestCountIsSentAgainThoughItIsAsBefore(t *testing.T) {
-	play(t, func(t *testing.T, s *stage) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		outer, err := s.lock(s.plain).Lock(t.Context(), hold.Lease(time.Second))
 		require.NoError(t, err)
 		middle := s.enter(t, outer.Context())
-		time.Sleep(time.Until(outer.ExpiresAt()) - 5*shortStay)
+		time.Sleep(time.Until(outer.ExpiresAt()) - 5*reentrySyncDelay)
 		s.setFault(silent)
 		s.enter(t, middle.Context())
-		time.Sleep(2 * shortStay)
+		time.Sleep(2 * reentrySyncDelay)
 		require.Equal(t, 3, s.lastCount())
 		s.setFault(nil)
 		time.Sleep(time.Second)
@@ -137,7 +137,7 @@ func TestCountIsSentAgainThoughItIsAsBefore(t *testing.T) {
 }
 
 // lastCount is the number of holds in the latest command.
-func (s *stage) lastCount() int {
+func (s *fakeRedis) lastCount() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.calls[len(s.calls)-1].Writes

@@ -17,9 +17,9 @@ import (
 // An outer hold is released before the one inside it, and the release of that one hands the name on to
 // the last waiter. Nobody needs the subscription any more: it has to end.
 func TestSubscriptionEndsAfterHandingOnFromInside(t *testing.T) {
-	play(t, func(t *testing.T, s *stage) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		var subs []*silence
-		s.Loop.Subscribe = func(string) wait.Subscription {
+		s.Waits.Subscribe = func(string) wait.Subscription {
 			subs = append(subs, newSilent())
 			return subs[len(subs)-1]
 		}
@@ -43,7 +43,7 @@ func TestSubscriptionEndsAfterHandingOnFromInside(t *testing.T) {
 
 // The same, and the name was lost: the release of the inner hold, the last one of its owner, is told so.
 func TestLossIsToldAtAReleaseFromInsideThatHandsOn(t *testing.T) {
-	play(t, func(t *testing.T, s *stage) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		outer, err := s.lock(s.plain).Lock(t.Context())
 		require.NoError(t, err)
 		inner, err := s.lock(s.plain).Lock(outer.Context())
@@ -60,7 +60,7 @@ func TestLossIsToldAtAReleaseFromInsideThatHandsOn(t *testing.T) {
 
 // Who enters again needs Redis' word for a lease of its own. It waits for a moment only, but Redis answers.
 func TestShortWaitOfWhoEntersAgain(t *testing.T) {
-	play(t, func(t *testing.T, s *stage) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		outer, err := s.lock(s.plain).Lock(t.Context())
 		require.NoError(t, err)
 		s.setFault(func(string) error { time.Sleep(5 * time.Millisecond); return nil })
@@ -73,7 +73,7 @@ func TestShortWaitOfWhoEntersAgain(t *testing.T) {
 
 // A waiter whose time is over shortly before half a second asks once more. The answer gets some time.
 func TestLastQuestionOfAWaitOfNearlyHalfASecond(t *testing.T) {
-	play(t, func(t *testing.T, s *stage) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		s.take(time.Hour)
 		ctx, cancel := context.WithCancel(t.Context())
 		other := start(func() (hold.Impl, error) { return s.lock(s.plain).Lock(ctx) })
@@ -89,7 +89,7 @@ func TestLastQuestionOfAWaitOfNearlyHalfASecond(t *testing.T) {
 // A hold with a lease of its own runs out, behind a shorter visit of its owner that made the key last
 // longer. Nobody has the name then: it is free for other clients.
 func TestFixedLeaseRunsOutAfterAVisitThatMadeTheKeyLastLonger(t *testing.T) {
-	play(t, func(t *testing.T, s *stage) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		outer, err := s.lock(s.plain).Lock(t.Context(), hold.Lease(40*time.Second))
 		require.NoError(t, err)
 		time.Sleep(35 * time.Second)
@@ -105,7 +105,7 @@ func TestFixedLeaseRunsOutAfterAVisitThatMadeTheKeyLastLonger(t *testing.T) {
 // The name was lost, and another client had it meanwhile. A fenced lock inside the old hold asks Redis, which
 // must not take the name anew for the hold that was lost.
 func TestFencedLockInsideALostHold(t *testing.T) {
-	play(t, func(t *testing.T, s *stage) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		outer, err := s.lock(s.plain).Lock(t.Context())
 		require.NoError(t, err)
 		s.take(time.Second) // forced open, say: another client is in
@@ -120,7 +120,7 @@ func TestFencedLockInsideALostHold(t *testing.T) {
 
 // The same while the other client has it: Redis says so.
 func TestFencedLockInsideAHoldThatAnotherClientHas(t *testing.T) {
-	play(t, func(t *testing.T, s *stage) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		outer, err := s.lock(s.plain).Lock(t.Context())
 		require.NoError(t, err)
 		s.take(time.Second)
@@ -133,7 +133,7 @@ func TestFencedLockInsideAHoldThatAnotherClientHas(t *testing.T) {
 // This client waits for a name with one kind of lock, and asks once with another: the answer to the one is none to the
 // other, so Redis is asked for both, and not again and again.
 func TestTryOfAnotherKindBesideAWaiter(t *testing.T) {
-	play(t, func(t *testing.T, s *stage) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		s.take(time.Hour)
 		ctx, cancel := context.WithCancel(t.Context())
 		waits := start(func() (hold.Impl, error) { return s.lock(s.plain).Lock(ctx) })
@@ -149,8 +149,8 @@ func TestTryOfAnotherKindBesideAWaiter(t *testing.T) {
 
 // Shutdown may come between the grant and the holder's first look at its context.
 func TestHoldIsAskedToReleaseBeforeItHasAContext(t *testing.T) {
-	play(t, func(t *testing.T, s *stage) {
-		s.plain.ReleasesItself = true
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
+		s.plain.HolderReleases = true
 		h, err := s.lock(s.plain).Lock(t.Context())
 		require.NoError(t, err)
 		require.NoError(t, namesOf(s.Services).Drain(t.Context()))

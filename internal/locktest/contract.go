@@ -85,7 +85,7 @@ func name(t *testing.T) string {
 }
 
 func as(t *testing.T, id string) context.Context {
-	return owner.With(t.Context(), owner.Chosen(id))
+	return owner.With(t.Context(), owner.Named(id))
 }
 
 // Run runs the whole suite.
@@ -257,7 +257,7 @@ func givenBackOnce(t *testing.T, k Kind) {
 
 func unlockByOwner(t *testing.T, k Kind) {
 	l := k.New(t, lease)(name(t))
-	ctx := owner.With(t.Context(), owner.Mint())
+	ctx := owner.With(t.Context(), owner.New())
 	_, err := l.TryLock(ctx)
 	require.NoError(t, err)
 	require.NoError(t, l.Unlock(ctx))
@@ -278,7 +278,7 @@ func reason(t *testing.T, err error) errs.Reason {
 
 func notHeldSaysWhy(t *testing.T, k Kind) {
 	l := k.New(t, lease)(name(t))
-	ctx := owner.With(t.Context(), owner.Mint())
+	ctx := owner.With(t.Context(), owner.New())
 	require.Equal(t, errs.NeverHeld, reason(t, l.Unlock(ctx)))
 
 	h, err := l.Lock(ctx)

@@ -367,7 +367,7 @@ func unlockSentTwice(t *testing.T, p Place) {
 			c, other := p.Connect(t, Link{Read: 300 * time.Millisecond, Lease: never}), p.Connect(t, Link{Poll: never, Lease: never})
 			n := name(t)
 			l := c.warm(t, n)
-			ctx := owner.With(t.Context(), owner.Mint())
+			ctx := owner.With(t.Context(), owner.New())
 			for range 2 {
 				_, err := l.Lock(ctx, rlock.Lease(never)) // of a re-entry without a lease of its own Redis may never hear
 				require.NoError(t, err)

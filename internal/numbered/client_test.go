@@ -26,7 +26,7 @@ type counter struct {
 	t       *testing.T
 	proxy   *faultproxy.Proxy
 	look    *redis.Client // beside the proxy
-	name    *Name
+	name    *Target
 	key     string
 	timeout time.Duration
 }
@@ -43,23 +43,23 @@ func newCounter(t *testing.T, timeout time.Duration) *counter {
 	log := slog.New(slog.DiscardHandler)
 	c := New(Config{Runner: script.NewRunner(rdb, log, tasks), Tasks: tasks, Timeout: timeout})
 	key := fmt.Sprint(t.Name(), time.Now().UnixNano())
-	n := &counter{Client: c, t: t, proxy: proxy, look: server.Client(t), name: c.Name(key, counting), key: key, timeout: timeout}
-	require.EqualValues(t, 0, n.add(t.Context(), Dropped, 0).N) // the script is loaded, the time known
+	n := &counter{Client: c, t: t, proxy: proxy, look: server.Client(t), name: c.Target(key, counting), key: key, timeout: timeout}
+	require.EqualValues(t, 0, n.add(t.Context(), Drop, 0).N) // the script is loaded, the time known
 	return n
 }
 
-func (n *counter) operation(leaving Leaving, by int64) Operation {
-	return Operation{On: n.name, Do: "add", Args: []any{by}, Until: time.Now().Add(n.timeout), Leaving: leaving}
+func (n *counter) operation(leaving OnCancel, by int64) Operation {
+	return Operation{Target: n.name, Verb: "add", Args: []any{by}, Deadline: time.Now().Add(n.timeout), OnCancel: leaving}
 }
 
-func (n *counter) add(ctx context.Context, leaving Leaving, by int64) Reply {
+func (n *counter) add(ctx context.Context, leaving OnCancel, by int64) Reply {
 	return n.Do(ctx, n.operation(leaving, by))
 }
 
 // start has an operation delivered that nobody waits for, and reports whether it will be settled.
 func (n *counter) start(op Operation) bool {
-	op.Until = time.Now()
-	return n.Do(context.Background(), op).Left
+	op.Deadline = time.Now()
+	return n.Do(context.Background(), op).Canceled
 }
 
 func (n *counter) value() int64 {
@@ -78,7 +78,7 @@ func TestLostCopiesCountOnce(t *testing.T) {
 		faultproxy.Refusal("LOADING Redis is loading the dataset in memory"),
 	} {
 		f := n.proxy.Add(faultproxy.Rule{Match: scripts, Times: 1, Do: do})
-		reply := n.add(t.Context(), Dropped, 1)
+		reply := n.add(t.Context(), Drop, 1)
 		require.NoError(t, reply.Err)
 		require.EqualValues(t, i+1, reply.N)
 		require.Equal(t, 1, f.Hits())
@@ -92,13 +92,13 @@ func TestLateCopiesDoNothing(t *testing.T) {
 	n := newCounter(t, 500*time.Millisecond)
 	arrives := make(chan struct{})
 	held := n.proxy.Add(faultproxy.Rule{Match: scripts, Times: 1, Do: faultproxy.HoldRequest(arrives)})
-	require.EqualValues(t, 1, n.add(t.Context(), Dropped, 1).N, "a further copy is answered")
-	require.EqualValues(t, 3, n.add(t.Context(), Dropped, 2).N)
+	require.EqualValues(t, 1, n.add(t.Context(), Drop, 1).N, "a further copy is answered")
+	require.EqualValues(t, 3, n.add(t.Context(), Drop, 2).N)
 	held.Remove()
 
 	held = n.proxy.Add(faultproxy.Rule{Match: scripts, Do: faultproxy.HoldRequest(arrives)})
-	reply := n.add(t.Context(), Dropped, 100)
-	require.True(t, reply.Left && reply.MaybeRan)
+	reply := n.add(t.Context(), Drop, 100)
+	require.True(t, reply.Canceled && reply.MaybeRan)
 	held.Remove()
 	before := calls(t, n.look)
 	close(arrives) // all of them, after the end of the last
@@ -121,11 +121,11 @@ func TestTravelTogether(t *testing.T) {
 	arrives := make(chan struct{})
 	held := n.proxy.Add(faultproxy.Rule{Match: scripts, Times: 1, Do: faultproxy.HoldReply(arrives)})
 	var wg sync.WaitGroup
-	wg.Go(func() { n.add(t.Context(), Dropped, 1) })
+	wg.Go(func() { n.add(t.Context(), Drop, 1) })
 	<-held.Done()
 	answers := make([]int64, 50)
 	for i := range answers {
-		wg.Go(func() { answers[i] = n.add(t.Context(), Dropped, 1).N })
+		wg.Go(func() { answers[i] = n.add(t.Context(), Drop, 1).N })
 	}
 	redistest.Eventually(t, prompt, func() bool { return n.waits() == 50 }, "they don't wait")
 	sent := n.proxy.Add(faultproxy.Rule{Match: scripts, Do: faultproxy.Pass})
@@ -144,29 +144,29 @@ func TestTravelTogether(t *testing.T) {
 // to become of its operation.
 func TestCallerLeaves(t *testing.T) {
 	for _, c := range []struct {
-		leaving Leaving
+		leaving OnCancel
 		sent    bool
 		goesOn  bool
 	}{
-		{Dropped, true, true},
-		{Followed, true, true},
-		{Delivered, true, true},
-		{Dropped, false, false},
-		{Followed, false, false},
-		{Delivered, false, true},
+		{Drop, true, true},
+		{Resolve, true, true},
+		{Deliver, true, true},
+		{Drop, false, false},
+		{Resolve, false, false},
+		{Deliver, false, true},
 	} {
 		t.Run(fmt.Sprintf("%+v", c), func(t *testing.T) {
 			n := newCounter(t, time.Minute)
 			arrives := make(chan struct{})
 			held := n.proxy.Add(faultproxy.Rule{Match: scripts, Do: faultproxy.HoldReply(arrives)})
 			if !c.sent { // something else is in flight
-				require.True(t, n.start(n.operation(Delivered, 0)))
+				require.True(t, n.start(n.operation(Deliver, 0)))
 				<-held.Done()
 			}
 			ctx, cancel := context.WithCancel(t.Context())
 			settled := make(chan Reply, 1)
 			op := n.operation(c.leaving, 1)
-			op.Settled = func(r Reply) { settled <- r }
+			op.OnLateResult = func(r Reply) { settled <- r }
 			back := make(chan Reply, 1)
 			go func() { back <- n.Do(ctx, op) }()
 			if c.sent {
@@ -176,7 +176,7 @@ func TestCallerLeaves(t *testing.T) {
 			}
 			cancel()
 			reply := <-back
-			require.Equal(t, [2]bool{true, c.sent || c.leaving == Delivered}, [2]bool{reply.Left, reply.MaybeRan})
+			require.Equal(t, [2]bool{true, c.sent || c.leaving == Deliver}, [2]bool{reply.Canceled, reply.MaybeRan})
 			if !c.goesOn {
 				require.Len(t, settled, 1, "it is settled at once")
 				require.False(t, (<-settled).MaybeRan)
@@ -184,11 +184,11 @@ func TestCallerLeaves(t *testing.T) {
 			held.Remove()
 			close(arrives)
 			if !c.goesOn {
-				require.EqualValues(t, 5, n.add(t.Context(), Dropped, 5).N, "it is dropped")
+				require.EqualValues(t, 5, n.add(t.Context(), Drop, 5).N, "it is dropped")
 				return
 			}
 			reply = <-settled
-			if c.leaving != Dropped { // else nobody asked
+			if c.leaving != Drop { // else nobody asked
 				require.NoError(t, reply.Err)
 				require.EqualValues(t, 1, reply.N)
 			}
@@ -200,7 +200,7 @@ func TestCallerLeaves(t *testing.T) {
 func (n *counter) waits() int {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return len(n.lines[n.key].waiting)
+	return len(n.queues[n.key].waiting)
 }
 
 // What is released arrives after an outage that was longer than its end, once.
@@ -208,13 +208,13 @@ func TestDeliveredAfterAnOutage(t *testing.T) {
 	n := newCounter(t, 200*time.Millisecond)
 	settled := make(chan Reply, 1)
 	n.proxy.Blackhole(true)
-	op := n.operation(Delivered, 1)
-	op.Settled = func(r Reply) { settled <- r }
+	op := n.operation(Deliver, 1)
+	op.OnLateResult = func(r Reply) { settled <- r }
 	reply := n.Do(t.Context(), op)
-	require.True(t, reply.Left && reply.MaybeRan)
-	failing := n.operation(Dropped, 10)
+	require.True(t, reply.Canceled && reply.MaybeRan)
+	failing := n.operation(Drop, 10)
 	reply = n.Do(t.Context(), failing)
-	require.True(t, reply.Left && !reply.MaybeRan, "it waited behind the other, and was never sent")
+	require.True(t, reply.Canceled && !reply.MaybeRan, "it waited behind the other, and was never sent")
 	n.proxy.Blackhole(false)
 	require.NoError(t, (<-settled).Err)
 	require.EqualValues(t, 1, n.value())
@@ -226,10 +226,10 @@ func TestWrongIdeaOfTheTime(t *testing.T) {
 	n := newCounter(t, prompt)
 	for i, wrong := range []time.Duration{-time.Hour, time.Hour, 0} {
 		now := time.Now()
-		n.Runner.Clocks.Learn(n.key, now.Add(wrong).UnixMilli(), now, now)
-		require.EqualValues(t, i+1, n.add(t.Context(), Dropped, 1).N)
+		n.cfg.Runner.Clocks.Observe(n.key, now.Add(wrong).UnixMilli(), now, now)
+		require.EqualValues(t, i+1, n.add(t.Context(), Drop, 1).N)
 		require.EqualValues(t, i+1, n.value())
-		server, _ := n.Runner.Clocks.At(n.key, time.Now())
+		server, _ := n.cfg.Runner.Clocks.At(n.key, time.Now())
 		require.WithinDuration(t, time.Now(), time.UnixMilli(server), time.Minute)
 	}
 }
@@ -238,12 +238,12 @@ func TestWrongIdeaOfTheTime(t *testing.T) {
 // again.
 func TestFateIsUnknownInTheEnd(t *testing.T) {
 	n := newCounter(t, 50*time.Millisecond)
-	n.life = 300 * time.Millisecond
+	n.recordTTL = 300 * time.Millisecond
 	n.proxy.Add(faultproxy.Rule{Match: scripts, Do: faultproxy.DropReply})
 	settled := make(chan Reply, 1)
-	op := n.operation(Delivered, 1)
-	op.Settled = func(r Reply) { settled <- r }
-	require.True(t, n.Do(t.Context(), op).Left)
+	op := n.operation(Deliver, 1)
+	op.OnLateResult = func(r Reply) { settled <- r }
+	require.True(t, n.Do(t.Context(), op).Canceled)
 	reply := <-settled
 	require.ErrorIs(t, reply.Err, errs.ErrUnavailable)
 	require.True(t, reply.MaybeRan)
@@ -275,14 +275,14 @@ func TestRecordsAreRemoved(t *testing.T) {
 	record := n.record(n.key)
 	require.EqualValues(t, 1, n.look.Exists(t.Context(), record).Val())
 	redistest.Eventually(t, prompt, func() bool { return n.look.Exists(t.Context(), record).Val() == 0 }, "the record stays")
-	redistest.Eventually(t, prompt, func() bool { n.mu.Lock(); defer n.mu.Unlock(); return len(n.lines) == 0 }, "the line stays")
+	redistest.Eventually(t, prompt, func() bool { n.mu.Lock(); defer n.mu.Unlock(); return len(n.queues) == 0 }, "the line stays")
 
 	n.proxy.Add(faultproxy.Rule{Match: scripts, Times: 1, Do: faultproxy.DropReply})
-	require.NoError(t, n.add(t.Context(), Dropped, 1).Err)
-	redistest.Eventually(t, prompt, func() bool { n.mu.Lock(); defer n.mu.Unlock(); return !n.lines[n.key].served }, "the line doesn't rest")
+	require.NoError(t, n.add(t.Context(), Drop, 1).Err)
+	redistest.Eventually(t, prompt, func() bool { n.mu.Lock(); defer n.mu.Unlock(); return !n.queues[n.key].running }, "the line doesn't rest")
 	n.mu.Lock()
-	l := n.lines[n.key]
-	l.keepUntil = l.keepUntil.Add(-life / 2) // as if minutes had passed
+	l := n.queues[n.key]
+	l.keepUntil = l.keepUntil.Add(-recordTTL / 2) // as if minutes had passed
 	n.mu.Unlock()
 	calls, done := n.forgetIdle()
 	require.Empty(t, calls)
@@ -295,20 +295,20 @@ func TestClosed(t *testing.T) {
 	n.proxy.Blackhole(true)
 	settled := make(chan Reply, 2)
 	for range 2 {
-		op := n.operation(Delivered, 1)
-		op.Settled = func(r Reply) { settled <- r }
+		op := n.operation(Deliver, 1)
+		op.OnLateResult = func(r Reply) { settled <- r }
 		require.True(t, n.start(op))
 	}
 	back := make(chan Reply, 1)
-	go func() { back <- n.add(t.Context(), Dropped, 1) }()
+	go func() { back <- n.add(t.Context(), Drop, 1) }()
 	redistest.Eventually(t, prompt, func() bool { return n.waits() > 0 }, "nobody waits")
-	n.Tasks.Stop()
-	require.True(t, (<-back).Left)
+	n.cfg.Tasks.Stop()
+	require.True(t, (<-back).Canceled)
 	for range 2 {
 		reply := <-settled
 		require.ErrorIs(t, reply.Err, errs.ErrClosed)
 	}
-	n.Tasks.Wait()
-	require.ErrorIs(t, n.add(t.Context(), Dropped, 1).Err, errs.ErrClosed)
-	require.False(t, n.start(n.operation(Delivered, 1)))
+	n.cfg.Tasks.Wait()
+	require.ErrorIs(t, n.add(t.Context(), Drop, 1).Err, errs.ErrClosed)
+	require.False(t, n.start(n.operation(Deliver, 1)))
 }

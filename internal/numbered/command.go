@@ -16,87 +16,87 @@ import (
 
 // command is a numbered request: operations that travel together.
 type command struct {
-	*line
-	wishes []*wish
-	number uint64
+	queue  *queue
+	ops    []*pendingOp
+	seq    uint64
 	call   script.Call
-	asked  time.Time // before the first copy that may have run
-	// unsure: a copy that wasn't answered may have run, or may run yet.
-	unsure bool
+	sentAt time.Time // before the first copy that may have run
+	// maybeRan: a copy that wasn't answered may have run, or may run yet.
+	maybeRan bool
 }
 
 // send sends a command until it is known what became of it, or until nobody wants to
 // know. It reports whether to go on: not if the client is closed and Redis doesn't
 // answer. What surely hasn't run is wanted again.
-func (l *line) send(wishes []*wish) bool {
-	c := &command{line: l, wishes: wishes, number: l.last.Add(1)}
-	c.write()
+func (l *queue) send(ops []*pendingOp) bool {
+	c := &command{queue: l, ops: ops, seq: l.client.last.Add(1)}
+	c.buildCall()
 	for {
-		reply := l.Runner.Once(context.Background(), c.call)
+		reply := l.client.cfg.Runner.Once(context.Background(), c.call)
 		received := time.Now()
-		if !c.unsure {
-			c.asked = reply.Asked
+		if !c.maybeRan {
+			c.sentAt = reply.SentAt
 		}
 		if said, ok := readRecord(reply.Val); ok && (reply.Err == nil || errors.Is(reply.Err, errs.ErrNotReplicated)) {
-			l.Runner.Clocks.Learn(l.key, said.now, reply.Asked, received)
+			l.client.cfg.Runner.Clocks.Observe(l.key, said.now, reply.SentAt, received)
 			l.pause = 0
-			if said.number == 0 { // the server's time wasn't known
-				c.write()
+			if said.seq == 0 { // the server's time wasn't known
+				c.buildCall()
 				continue
 			}
 			l.noteFailure(nil)
-			c.settle(said, reply.Err, received.Sub(reply.Asked))
+			c.deliverResults(said, reply.Err, received.Sub(reply.SentAt))
 			return true
 		}
-		c.unsure = c.unsure || reply.MaybeRan || reply.HalfRan
+		c.maybeRan = c.maybeRan || reply.MaybeRan || reply.PartiallyRan
 		l.noteFailure(reply.Err)
-		closed := l.Tasks.Context().Err() != nil
+		closed := l.client.cfg.Tasks.Context().Err() != nil
 		switch {
 		case reply.Err == nil:
 			c.end(fmt.Errorf("%w: %v is no answer of a numbered script", errs.ErrDenied, reply.Val))
 			return true
-		case !reply.Unanswered():
+		case !reply.ShouldRetry():
 			c.end(reply.Err)
 			return !closed
 		case closed:
 			c.end(fmt.Errorf("%w: %w", errs.ErrClosed, reply.Err))
 			return false
-		case !c.unsure:
-			l.putBack(wishes)
-			l.Runner.Rest(&l.pause, reply.Asked, reply.Err, l.key, nil)
+		case !c.maybeRan:
+			l.requeue(ops)
+			l.client.cfg.Runner.SleepBackoff(&l.pause, reply.SentAt, reply.Err, l.key, nil)
 			return true
-		case !c.wanted(), passed(c.asked, c.life):
+		case !c.wanted(), passed(c.sentAt, c.queue.client.recordTTL):
 			c.end(reply.Err)
 			return true
-		case !script.Temporary(reply.Err) && passed(c.asked, l.Timeout):
+		case !script.Temporary(reply.Err) && passed(c.sentAt, l.client.cfg.Timeout):
 			// An error that nobody knows, as that of a proxy: it may never end.
-			for _, w := range wishes { // their callers are told, and go as if they had left
-				l.leave(w)
+			for _, w := range ops { // their callers are told, and go as if they had left
+				l.cancel(w)
 			}
 		}
-		l.Runner.Rest(&l.pause, reply.Asked, reply.Err, l.key, nil)
+		l.client.cfg.Runner.SleepBackoff(&l.pause, reply.SentAt, reply.Err, l.key, nil)
 	}
 }
 
-// write makes the call, whose copies all have the same ends.
-func (c *command) write() {
+// buildCall makes the call, whose copies all have the same ends.
+func (c *command) buildCall() {
 	now := time.Now()
-	server, known := c.Runner.Clocks.At(c.key, now)
-	argv := make([]any, 2, 2+4*len(c.wishes))
-	argv[0], argv[1] = c.number, (c.life + c.Timeout).Milliseconds()
-	for _, w := range c.wishes {
+	server, known := c.queue.client.cfg.Runner.Clocks.At(c.queue.key, now)
+	argv := make([]any, 2, 2+4*len(c.ops))
+	argv[0], argv[1] = c.seq, (c.queue.client.recordTTL + c.queue.client.cfg.Timeout).Milliseconds()
+	for _, w := range c.ops {
 		end := int64(0)
 		if known {
-			left := c.Timeout
-			if !w.Until.IsZero() && w.Leaving != Delivered {
-				left = min(left, w.Until.Sub(now))
+			left := c.queue.client.cfg.Timeout
+			if !w.Deadline.IsZero() && w.OnCancel != Deliver {
+				left = min(left, w.Deadline.Sub(now))
 			}
 			end = server + left.Milliseconds()
 		}
-		argv = append(append(argv, end, len(w.Args), w.Do), w.Args...)
+		argv = append(append(argv, end, len(w.Args), w.Verb), w.Args...)
 	}
-	c.call = script.NewCall(c.wishes[0].On.script, c.wishes[0].On.keys, argv...)
-	if slices.ContainsFunc(c.wishes, func(w *wish) bool { return w.Grants }) {
+	c.call = script.NewCall(c.ops[0].Target.script, c.ops[0].Target.keys, argv...)
+	if slices.ContainsFunc(c.ops, func(w *pendingOp) bool { return w.Grants }) {
 		c.call = c.call.Replicated(c.grants)
 	}
 }
@@ -104,7 +104,7 @@ func (c *command) write() {
 // grants reports whether one of the answers has to be on replicas.
 func (c *command) grants(val any) bool {
 	said, _ := readRecord(val)
-	for i, w := range c.wishes {
+	for i, w := range c.ops {
 		if w.Grants && i < len(said.answers) && said.answers[i].N == Granted {
 			return true
 		}
@@ -112,56 +112,56 @@ func (c *command) grants(val any) bool {
 	return false
 }
 
-// settle tells the answers. err is nil, or says that replicas don't have them. took is
+// deliverResults tells the answers. err is nil, or says that replicas don't have them. took is
 // how long the last copy took.
-func (c *command) settle(said record, err error, took time.Duration) {
+func (c *command) deliverResults(said record, err error, took time.Duration) {
 	c.keepRecord()
-	if said.number != c.number || len(said.answers) != len(c.wishes) {
-		c.finish(Reply{Err: fmt.Errorf("%w: the record of this client's commands is that of another", errs.ErrUnavailable), MaybeRan: true}, c.wishes...)
+	if said.seq != c.seq || len(said.answers) != len(c.ops) {
+		c.queue.finish(Reply{Err: fmt.Errorf("%w: the record of this client's commands is that of another", errs.ErrUnavailable), MaybeRan: true}, c.ops...)
 		return
 	}
-	var again []*wish
-	for i, w := range c.wishes {
+	var again []*pendingOp
+	for i, w := range c.ops {
 		switch answer := said.answers[i]; {
 		case w.Grants && answer.N == Granted:
-			c.finish(Reply{Answer: answer, Asked: c.asked, Err: err, MaybeRan: err != nil}, w)
-		case answer.Other != late:
-			c.finish(Reply{Answer: answer, Asked: c.asked}, w)
-		case c.unsure && passed(c.asked, c.life): // the record of an earlier copy may have gone
-			c.finish(Reply{Err: script.ErrNoAnswer, MaybeRan: true}, w)
-		case w.Leaving != Delivered && !w.Until.IsZero() && time.Until(w.Until) <= took:
-			c.finish(Reply{Err: script.ErrNoAnswer}, w)
+			c.queue.finish(Reply{Result: answer, SentAt: c.sentAt, Err: err, MaybeRan: err != nil}, w)
+		case answer.Word != late:
+			c.queue.finish(Reply{Result: answer, SentAt: c.sentAt}, w)
+		case c.maybeRan && passed(c.sentAt, c.queue.client.recordTTL): // the record of an earlier copy may have gone
+			c.queue.finish(Reply{Err: script.ErrNoReply, MaybeRan: true}, w)
+		case w.OnCancel != Deliver && !w.Deadline.IsZero() && time.Until(w.Deadline) <= took:
+			c.queue.finish(Reply{Err: script.ErrNoReply}, w)
 		default: // the client's idea of the time was wrong, or its caller waits on
 			again = append(again, w)
 		}
 	}
-	c.putBack(again)
+	c.queue.requeue(again)
 }
 
 // end tells that there is no answer.
 func (c *command) end(err error) {
 	c.keepRecord()
-	c.finish(Reply{Err: err, MaybeRan: c.unsure}, c.wishes...)
+	c.queue.finish(Reply{Err: err, MaybeRan: c.maybeRan}, c.ops...)
 }
 
 // keepRecord notes how long the record has to stay: until the end of the command's operations,
 // and for its whole life if a copy wasn't answered.
 func (c *command) keepRecord() {
-	stay := quiet + c.Timeout
-	if c.unsure {
-		stay = max(stay, c.life)
+	stay := idleGrace + c.queue.client.cfg.Timeout
+	if c.maybeRan {
+		stay = max(stay, c.queue.client.recordTTL)
 	}
-	c.line.number = c.number
-	if until := time.Now().Add(stay); until.After(c.keepUntil) {
-		c.keepUntil = until
+	c.queue.seq = c.seq
+	if until := time.Now().Add(stay); until.After(c.queue.keepUntil) {
+		c.queue.keepUntil = until
 	}
 }
 
 // wanted reports whether somebody wants to know what becomes of the command.
 func (c *command) wanted() bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return slices.ContainsFunc(c.wishes, func(w *wish) bool { return !w.left || w.Leaving != Dropped })
+	c.queue.client.mu.Lock()
+	defer c.queue.client.mu.Unlock()
+	return slices.ContainsFunc(c.ops, func(w *pendingOp) bool { return !w.canceled || w.OnCancel != Drop })
 }
 
 // passed reports whether d has passed since t, on the monotonic clock or the wall
@@ -183,11 +183,11 @@ func NewScript(name, files string) *script.Script {
 	return script.New(name, script.Read(lua, "record.lua")+files+script.Read(lua, "perform.lua"))
 }
 
-// Answer is what an operation returned.
-type Answer struct {
+// Result is what an operation returned.
+type Result struct {
 	N int64
-	// Other is the word that it returned in place of a number, if any.
-	Other string
+	// Word is the word that it returned in place of a number, if any.
+	Word string
 }
 
 const (
@@ -204,8 +204,8 @@ const (
 // record is what a script returned.
 type record struct {
 	now     int64 // of the server, in ms
-	number  uint64
-	answers []Answer
+	seq     uint64
+	answers []Result
 }
 
 // readRecord reads the reply of a script; ok is false if it is none.
@@ -220,13 +220,13 @@ func readRecord(val any) (r record, ok bool) {
 	for text := range strings.FieldsSeq(answers) {
 		r.answers = append(r.answers, readAnswer(text))
 	}
-	r.now, r.number = now, uint64(max(number, 0))
+	r.now, r.seq = now, uint64(max(number, 0))
 	return r, okNow && okNumber && okAnswers
 }
 
-func readAnswer(text string) Answer {
+func readAnswer(text string) Result {
 	if n, err := strconv.ParseInt(text, 10, 64); err == nil {
-		return Answer{N: n}
+		return Result{N: n}
 	}
-	return Answer{Other: text}
+	return Result{Word: text}
 }

@@ -126,14 +126,14 @@ func TestOtherValuesAreAnswers(t *testing.T) {
 	require.NoError(t, b.rdb.Set(t.Context(), b.key, "x", 0).Err())
 	c := b.command(1, 10_000, []any{"add", 1})
 	_, answers := b.run(c)
-	require.Equal(t, Answer{Other: OtherValue}, readAnswer(answers))
+	require.Equal(t, Result{Word: OtherValue}, readAnswer(answers))
 	require.NoError(t, b.rdb.Del(t.Context(), b.key).Err())
 	b.run(c)
 	require.Empty(t, b.value())
 
 	require.NoError(t, b.rdb.RPush(t.Context(), b.key, "x").Err())
 	_, answers = b.run(b.command(2, 10_000, []any{"add", 1}))
-	require.Equal(t, Answer{Other: OtherType}, readAnswer(answers))
+	require.Equal(t, Result{Word: OtherType}, readAnswer(answers))
 }
 
 // A record is removed only as long as it is that of the last command.

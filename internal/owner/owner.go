@@ -17,10 +17,10 @@ import (
 // maxID bounds a chosen id, which ends up in a hash field of every lock.
 const maxID = 1024
 
-// Token is an explicit owner: whoever has a context with it is that owner, as a thread is.
-type Token struct {
-	id     string
-	hidden bool // see MintHidden
+// Owner is an explicit owner: whoever has a context with it is that owner, as a thread is.
+type Owner struct {
+	id       string
+	internal bool // see MintHidden
 }
 
 // process is random per process, so that ids of two processes differ even
@@ -30,28 +30,28 @@ var (
 	minted  atomic.Uint64
 )
 
-// Mint makes an owner that nobody else has.
-func Mint() *Token { return &Token{id: process + "-" + strconv.FormatUint(minted.Add(1), 32)} }
+// New makes an owner that nobody else has.
+func New() *Owner { return &Owner{id: process + "-" + strconv.FormatUint(minted.Add(1), 32)} }
 
-// MintHidden makes an owner for this module's own use: no context of the user's has it.
-func MintHidden() *Token { return &Token{id: Mint().id, hidden: true} }
+// NewInternal makes an owner for this module's own use: no context of the user's has it.
+func NewInternal() *Owner { return &Owner{id: New().id, internal: true} }
 
-// Hidden reports whether MintHidden made it.
-func (t *Token) Hidden() bool { return t.hidden }
+// IsInternal reports whether MintHidden made it.
+func (t *Owner) IsInternal() bool { return t.internal }
 
-// Chosen makes an owner with the caller's id. It is checked at the first call
+// Named makes an owner with the caller's id. It is checked at the first call
 // that uses it.
-func Chosen(id string) *Token { return &Token{id: id} }
+func Named(id string) *Owner { return &Owner{id: id} }
 
 // ID is the owner's id as the caller knows it.
-func (t *Token) ID() string { return t.id }
+func (t *Owner) ID() string { return t.id }
 
 // Same reports whether two tokens are one owner: an id that was learned from one context may
 // be chosen for another. Nil is nobody.
-func (t *Token) Same(o *Token) bool { return t != nil && o != nil && t.id == o.id }
+func (t *Owner) Same(o *Owner) bool { return t != nil && o != nil && t.id == o.id }
 
 // Check refuses ids that can't be told apart from other things in Redis. To have no owner is fine.
-func (t *Token) Check() error {
+func (t *Owner) Check() error {
 	switch {
 	case t == nil:
 	case t.id == "":
@@ -65,48 +65,48 @@ func (t *Token) Check() error {
 }
 
 // From returns the context's explicit owner, or nil.
-func From(ctx context.Context) *Token { return At(ctx).Owner }
+func From(ctx context.Context) *Owner { return ScopeOf(ctx).Owner }
 
 // ErrNone is the error of a call whose context comes from nowhere.
 var ErrNone = fmt.Errorf("%w: pass Hold.Context(), or a context made by holdfast.WithOwner that was also given to Lock", errs.ErrNoOwner)
 
-// Place is where a call comes from, as its context tells.
-type Place struct {
+// Scope is where a call comes from, as its context tells.
+type Scope struct {
 	// Owner is the explicit owner; nil: none.
-	Owner *Token
-	// Inside is the innermost hold that the context comes from; several, of locks that were taken
+	Owner *Owner
+	// Holds is the innermost hold that the context comes from; several, of locks that were taken
 	// together. An explicit owner starts outside all holds, unless it was made to stay inside.
-	Inside []Hold
+	Holds []Hold
 }
 
 // Hold is what a place may be inside of.
 type Hold interface {
-	// TakenAt is the place of the call that took it.
-	TakenAt() *Place
+	// Scope is the place of the call that took it.
+	Scope() *Scope
 }
 
 // ContextKey is the key under which a context carries its *Place. A hold's context
 // returns its own.
 type ContextKey struct{}
 
-var nowhere Place
+var emptyScope Scope
 
-// At returns the context's place, never nil.
-func At(ctx context.Context) *Place {
-	if p, _ := ctx.Value(ContextKey{}).(*Place); p != nil {
+// ScopeOf returns the context's place, never nil.
+func ScopeOf(ctx context.Context) *Scope {
+	if p, _ := ctx.Value(ContextKey{}).(*Scope); p != nil {
 		return p
 	}
-	return &nowhere
+	return &emptyScope
 }
 
 // With returns a context that acquires as t, outside all holds.
-func With(ctx context.Context, t *Token) context.Context {
-	return context.WithValue(ctx, ContextKey{}, &Place{Owner: t})
+func With(ctx context.Context, t *Owner) context.Context {
+	return context.WithValue(ctx, ContextKey{}, &Scope{Owner: t})
 }
 
 // WithInner returns a context that acquires as t, inside the holds that ctx is inside.
-func WithInner(ctx context.Context, t *Token) context.Context {
-	return context.WithValue(ctx, ContextKey{}, &Place{Owner: t, Inside: At(ctx).Inside})
+func WithInner(ctx context.Context, t *Owner) context.Context {
+	return context.WithValue(ctx, ContextKey{}, &Scope{Owner: t, Holds: ScopeOf(ctx).Holds})
 }
 
 // Join returns ctx for a caller that is inside the holds of all of inner, which are the
@@ -114,16 +114,16 @@ func WithInner(ctx context.Context, t *Token) context.Context {
 func Join(ctx context.Context, inner ...context.Context) context.Context {
 	var all []Hold
 	for _, c := range inner {
-		all = append(all, At(c).Inside...)
+		all = append(all, ScopeOf(c).Holds...)
 	}
-	return context.WithValue(ctx, ContextKey{}, &Place{Inside: all})
+	return context.WithValue(ctx, ContextKey{}, &Scope{Holds: all})
 }
 
 // Within reports whether ctx comes from outer, or from a hold that was taken with it.
-func Within(ctx, outer context.Context) bool { return At(ctx).ComesFrom(At(outer)) }
+func Within(ctx, outer context.Context) bool { return ScopeOf(ctx).Within(ScopeOf(outer)) }
 
-// ComesFrom reports whether p is q, or further in.
-func (p *Place) ComesFrom(q *Place) bool {
-	inOneHold := p.Owner == nil && q.Owner == nil && len(p.Inside) > 0 && len(q.Inside) > 0 && p.Inside[0] == q.Inside[0]
-	return inOneHold || p.Owner.Same(q.Owner) || slices.ContainsFunc(p.Inside, func(h Hold) bool { return h.TakenAt().ComesFrom(q) })
+// Within reports whether p is q, or further in.
+func (p *Scope) Within(q *Scope) bool {
+	inOneHold := p.Owner == nil && q.Owner == nil && len(p.Holds) > 0 && len(q.Holds) > 0 && p.Holds[0] == q.Holds[0]
+	return inOneHold || p.Owner.Same(q.Owner) || slices.ContainsFunc(p.Holds, func(h Hold) bool { return h.Scope().Within(q) })
 }

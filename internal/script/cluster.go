@@ -21,18 +21,18 @@ func (r *Runner) Server(key string) any {
 	if r.cluster == nil {
 		return nil
 	}
-	node, err := r.cluster.MasterForKey(task.Ended, key)
+	node, err := r.cluster.MasterForKey(task.CanceledContext, key)
 	if err != nil {
 		return nil
 	}
 	return node.Options().Addr
 }
 
-// doubt has commands count as sent that a node of a cluster didn't take: go-redis sends them again in a
+// markMaybeRan has commands count as sent that a node of a cluster didn't take: go-redis sends them again in a
 // second pipeline, and leaves the first error if that one breaks.
-func doubt(cmds []redis.Cmder) {
+func markMaybeRan(cmds []redis.Cmder) {
 	for _, cmd := range cmds {
-		if err := cmd.Err(); says(err, "MOVED", "ASK") || isDial(err) {
+		if err := cmd.Err(); hasReplyPrefix(err, "MOVED", "ASK") || isDial(err) {
 			cmd.SetErr(fmt.Errorf("no answer after a redirection: %v", err)) //nolint:errorlint // it must not look like one that wasn't sent
 		}
 	}
@@ -68,10 +68,10 @@ func (r *Runner) Sharded(ctx context.Context) (bool, error) {
 	if mode := Sharding(r.sharding.Load()); mode != Auto {
 		return mode == On, nil
 	}
-	ctx, cancel := r.sending(ctx)
+	ctx, cancel := r.sendContext(ctx)
 	defer cancel()
 	mode := On
-	if err := connected(r.cluster.PubSubShardNumSub(ctx).Err()); said(err) != "" && fateOf(err) != notYet {
+	if err := connected(r.cluster.PubSubShardNumSub(ctx).Err()); replyText(err) != "" && classify(err) != retryable {
 		mode = Off // a node that doesn't know it, or doesn't let us
 	} else if err != nil {
 		return false, err
@@ -146,7 +146,7 @@ func (r *Runner) sendConfirmed(ctx context.Context, c *Call, t text, load bool) 
 // redirected is the way to the node that an error points to; nil if it points to none that is
 // known. go-redis follows redirections for us everywhere but here.
 func (r *Runner) redirected(ctx context.Context, err error) redis.Pipeliner {
-	words := strings.Fields(said(err))
+	words := strings.Fields(replyText(err))
 	if r.cluster == nil || len(words) != 3 || words[0] != "MOVED" && words[0] != "ASK" {
 		return nil
 	}

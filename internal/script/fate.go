@@ -17,16 +17,16 @@ import (
 	"github.com/holdfast-go/holdfast/internal/errs"
 )
 
-// fate is what an error says about the command that failed.
-type fate int
+// errorClass is what an error says about the command that failed.
+type errorClass int
 
 const (
 	// maybeRan: no answer came. The command may have run, or may run yet.
-	maybeRan fate = iota
-	// notYet: it surely didn't run, and may if it is sent again.
-	notYet
-	// refused: the server said no, and will say so again.
-	refused
+	maybeRan errorClass = iota
+	// retryable: it surely didn't run, and may if it is sent again.
+	retryable
+	// rejected: the server said no, and will say so again.
+	rejected
 )
 
 // refusals are the error replies that come before a command, or a script's first
@@ -45,26 +45,26 @@ var temporary = []string{
 	"MOVED", "ASK", "NOREPLICAS", "MISCONF", "ERR max number of clients",
 }
 
-func fateOf(err error) fate {
+func classify(err error) errorClass {
 	if unknown := asUnknownMaster(err); unknown != nil {
 		if unknown.others != nil { // one of those may know it
-			return notYet
+			return retryable
 		}
-		return refused
+		return rejected
 	}
 	switch {
-	case says(err, temporary...):
-		return notYet
-	case says(err, refusals...), raisedInScript(err), errors.Is(err, redis.ErrClosed), distrusted(err):
-		return refused
+	case hasReplyPrefix(err, temporary...):
+		return retryable
+	case hasReplyPrefix(err, refusals...), raisedInScript(err), errors.Is(err, redis.ErrClosed), isTLSFailure(err):
+		return rejected
 	case isDial(err), isAny(err, redis.ErrPoolTimeout, redis.ErrPoolExhausted, errNoConnection):
-		return notYet
+		return retryable
 	}
 	return maybeRan
 }
 
-// needsText reports whether the server doesn't know the script yet.
-func needsText(err error) bool { return err != nil && says(err, "NOSCRIPT") }
+// isNoScript reports whether the server doesn't know the script yet.
+func isNoScript(err error) bool { return err != nil && hasReplyPrefix(err, "NOSCRIPT") }
 
 // isDial reports whether no connection could be made.
 func isDial(err error) bool {
@@ -72,9 +72,9 @@ func isDial(err error) bool {
 	return ok && op.Op == "dial"
 }
 
-// distrusted reports whether the two sides of a connection came to no agreement on
+// isTLSFailure reports whether the two sides of a connection came to no agreement on
 // TLS: asking again would not change that.
-func distrusted(err error) bool {
+func isTLSFailure(err error) bool {
 	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
 	head, noTLS := errors.AsType[tls.RecordHeaderError](err)       // without a Conn the record came later, when a command may have run
 	_, alert, _ := strings.Cut(err.Error(), "remote error: tls: ") // of the server's: their type is not exported
@@ -89,9 +89,9 @@ func hasAnyOf(s string, parts ...string) bool {
 	return slices.ContainsFunc(parts, func(p string) bool { return strings.Contains(s, p) })
 }
 
-// said is the text of an error reply, of the server or a proxy, without what Redis 6 puts before an error
+// replyText is the text of an error reply, of the server or a proxy, without what Redis 6 puts before an error
 // that was raised inside a script. It is empty for any other error.
-func said(err error) string {
+func replyText(err error) string {
 	if !IsReply(err) {
 		return ""
 	}
@@ -106,9 +106,9 @@ func said(err error) string {
 	return text
 }
 
-// says reports whether err is an error reply that begins in one of these ways.
-func says(err error, prefixes ...string) bool {
-	text := strings.ToUpper(said(err)) // servers differ in capitals
+// hasReplyPrefix reports whether err is an error reply that begins in one of these ways.
+func hasReplyPrefix(err error, prefixes ...string) bool {
+	text := strings.ToUpper(replyText(err)) // servers differ in capitals
 	return text != "" && slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(text, strings.ToUpper(p)) })
 }
 
@@ -121,18 +121,18 @@ var (
 )
 
 // raisedInScript reports whether a line of a script failed. It would fail again.
-func raisedInScript(err error) bool { return said(err) != "" && raisedAt.MatchString(err.Error()) }
+func raisedInScript(err error) bool { return replyText(err) != "" && raisedAt.MatchString(err.Error()) }
 
-// halfRan reports whether a script was stopped where it may have written: by a right
+// partiallyRan reports whether a script was stopped where it may have written: by a right
 // that its user lacks, or a value that it didn't expect. What it did before stands. The other errors
 // come at its first write at the latest.
-func halfRan(err error) bool {
-	return raisedInScript(err) && !says(err, "WRONGTYPE", "OOM") && !says(err, temporary...)
+func partiallyRan(err error) bool {
+	return raisedInScript(err) && !hasReplyPrefix(err, "WRONGTYPE", "OOM") && !hasReplyPrefix(err, temporary...)
 }
 
-// Explain turns go-redis' error into one that a caller can branch on, with the
+// WrapError turns go-redis' error into one that a caller can branch on, with the
 // cause in it.
-func Explain(err error) error {
+func WrapError(err error) error {
 	if unknown := asUnknownMaster(err); unknown != nil {
 		if unknown.others != nil {
 			return fmt.Errorf("%w: %w", errs.ErrUnavailable, unknown)
@@ -142,13 +142,13 @@ func Explain(err error) error {
 	switch {
 	case errors.Is(err, redis.ErrClosed):
 		return fmt.Errorf("%w: the go-redis client under it was closed: %w", errs.ErrClosed, err)
-	case said(err) == "" && !distrusted(err), says(err, temporary...):
+	case replyText(err) == "" && !isTLSFailure(err), hasReplyPrefix(err, temporary...):
 		return fmt.Errorf("%w: %w", errs.ErrUnavailable, err)
-	case says(err, "WRONGTYPE"):
+	case hasReplyPrefix(err, "WRONGTYPE"):
 		return fmt.Errorf("%w: %w", errWrongType, err)
-	case says(err, "NOAUTH", "ERR Protocol error: unauthenticated "): // the second to a request of many words
+	case hasReplyPrefix(err, "NOAUTH", "ERR Protocol error: unauthenticated "): // the second to a request of many words
 		return fmt.Errorf("%w: this server wants a password: redis://user:password@host: %w", errs.ErrDenied, err)
-	case says(err, "WRONGPASS"):
+	case hasReplyPrefix(err, "WRONGPASS"):
 		return fmt.Errorf("%w: the server knows no such user, or another password: redis://user:password@host (special characters escaped): %w", errs.ErrDenied, err)
 	}
 	return fmt.Errorf("%w: %w", errs.ErrDenied, err)
@@ -157,7 +157,7 @@ func Explain(err error) error {
 // explain is Explain, and says which right a user lacks: servers tell of a command
 // that a script may not run without its name, and of a key without its.
 func (c *Call) explain(err error) error {
-	explained, text := Explain(err), err.Error()
+	explained, text := WrapError(err), err.Error()
 	// From outside a script, and from inside one, as Redis 6.2 and 7.0 and later servers word it.
 	if !errors.Is(explained, errs.ErrDenied) || !hasAnyOf(text, "NOPERM", "The user executing the script can't", "ACL failure in script") {
 		return explained
@@ -186,10 +186,10 @@ var errWrongType = errors.New("the key holds another type")
 // of another Redis type.
 func IsWrongType(err error) bool { return errors.Is(err, errWrongType) }
 
-// Company reports whether a call on several keys may have failed because of one of
+// MayBeKeySpecific reports whether a call on several keys may have failed because of one of
 // them: a key that the user has no right to, or one in a slot that moves.
-func Company(err error) bool {
-	return said(err) != "" && !says(err, temporary...) || says(err, "TRYAGAIN")
+func MayBeKeySpecific(err error) bool {
+	return replyText(err) != "" && !hasReplyPrefix(err, temporary...) || hasReplyPrefix(err, "TRYAGAIN")
 }
 
 // Temporary reports whether asking again later may succeed.
@@ -197,40 +197,40 @@ func Temporary(err error) bool { return errors.Is(err, errs.ErrUnavailable) }
 
 // What commands without an answer say about the way to the server, as bits.
 const (
-	none int32 = iota
-	// silent: no answer came in time.
-	silent
-	// moved: a connection broke or couldn't be made, or the server isn't a master.
-	moved
+	failNone int32 = iota
+	// failTimeout: no answer came in time.
+	failTimeout
+	// failDisconnect: a connection broke or couldn't be made, or the server isn't a master.
+	failDisconnect
 )
 
-// troubleOf tells the kinds of failures apart.
-func troubleOf(err error) int32 {
+// failureOf tells the kinds of failures apart.
+func failureOf(err error) int32 {
 	timeout, ok := errors.AsType[net.Error](err)
 	switch {
-	case says(err, "READONLY", "MASTERDOWN"), isDial(err) && !errors.Is(err, context.Canceled):
-		return moved // before the next: a dial that took too long matches DeadlineExceeded
-	case said(err) != "", isAny(err, context.Canceled, context.DeadlineExceeded, redis.ErrClosed, redis.ErrPoolTimeout, redis.ErrPoolExhausted):
-		return none // nothing to do with the way there
+	case hasReplyPrefix(err, "READONLY", "MASTERDOWN"), isDial(err) && !errors.Is(err, context.Canceled):
+		return failDisconnect // before the next: a dial that took too long matches DeadlineExceeded
+	case replyText(err) != "", isAny(err, context.Canceled, context.DeadlineExceeded, redis.ErrClosed, redis.ErrPoolTimeout, redis.ErrPoolExhausted):
+		return failNone // nothing to do with the way there
 	case ok && timeout.Timeout():
-		return silent
+		return failTimeout
 	}
-	return moved
+	return failDisconnect
 }
 
 // failed notes that a command had no answer, or one that means "later".
 func (r *Runner) failed(err error) {
-	kind := troubleOf(err)
-	if kind == silent {
-		r.silence.Store(new(time.Now()))
+	kind := failureOf(err)
+	if kind == failTimeout {
+		r.lastTimeout.Store(new(time.Now()))
 	}
-	r.trouble.Or(kind)
+	r.failures.Or(kind)
 }
 
 // recovered notes that one was answered.
 func (r *Runner) recovered() {
 	r.stalled.Store(false)
-	if kinds := r.trouble.Swap(none); kinds != none && r.Recovered != nil {
-		r.Recovered(kinds&moved != 0)
+	if kinds := r.failures.Swap(failNone); kinds != failNone && r.Recovered != nil {
+		r.Recovered(kinds&failDisconnect != 0)
 	}
 }

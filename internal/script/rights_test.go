@@ -47,11 +47,11 @@ func TestMissingRightIsNamed(t *testing.T) {
 			for _, name := range c.named {
 				require.ErrorContains(t, err, name)
 			}
-			require.Equal(t, c.half, halfRan(reply))
+			require.Equal(t, c.half, partiallyRan(reply))
 		})
 	}
 	for _, other := range []error{errors.New("EOF"), replyError("OOM command not allowed, on @user_script:3."), replyError("WRONGTYPE x")} {
-		require.Equal(t, Explain(other).Error(), call.explain(other).Error())
-		require.False(t, halfRan(other))
+		require.Equal(t, WrapError(other).Error(), call.explain(other).Error())
+		require.False(t, partiallyRan(other))
 	}
 }

@@ -27,9 +27,9 @@ type Runner struct {
 	// Recovered, likewise, is told that commands work again after some had no answer;
 	// moved: in a way that may mean that they go to another server now.
 	Recovered func(moved bool)
-	// Reads, likewise, is how long a command waits for its answer if the go-redis client ends reads
+	// ReadTimeout, likewise, is how long a command waits for its answer if the go-redis client ends reads
 	// with their context; see sending.
-	Reads time.Duration
+	ReadTimeout time.Duration
 	// Clocks are what is known of the servers' clocks. Whoever reads a time in an answer tells them.
 	Clocks *clock.Clocks
 	// MayShard is set by Shard: SPUBLISH may come to be used, by what is known before anything is sent.
@@ -41,22 +41,22 @@ type Runner struct {
 	log     *slog.Logger
 	tasks   *task.Group // owns the commands that Do doesn't wait for any more
 
-	sharding atomic.Int32              // a Sharding; Auto until the cluster was asked
-	trouble  atomic.Int32              // of all commands since the last answer
-	silence  atomic.Pointer[time.Time] // when a command was silent last; nil: never
-	quick    atomic.Bool               // the last command had its answer at once
-	stalled  atomic.Bool               // a grace period has expired since the last reply
-	took     atomic.Int64              // how long the last answer took, as a time.Duration
+	sharding    atomic.Int32              // a Sharding; Auto until the cluster was asked
+	failures    atomic.Int32              // of all commands since the last answer
+	lastTimeout atomic.Pointer[time.Time] // when a command was silent last; nil: never
+	quick       atomic.Bool               // the last command had its answer at once
+	stalled     atomic.Bool               // a grace period has expired since the last reply
+	took        atomic.Int64              // how long the last answer took, as a time.Duration
 
-	mu       sync.Mutex
-	lanes    map[string]*lane   // by Server; "" on a single server
-	short    context.Context    //nolint:containedctx // see shortly
-	endShort context.CancelFunc // is never called: its deadline ends it
+	mu        sync.Mutex
+	lanes     map[string]*lane   // by Server; "" on a single server
+	inlineCtx context.Context    //nolint:containedctx // see shortly
+	endShort  context.CancelFunc // is never called: its deadline ends it
 }
 
 // NewRunner makes a runner. log and tasks may be nil for one that only sends by Once.
 func NewRunner(rdb redis.UniversalClient, log *slog.Logger, tasks *task.Group) *Runner {
-	r := &Runner{rdb: rdb, log: log, tasks: tasks, lanes: make(map[string]*lane), short: task.Ended}
+	r := &Runner{rdb: rdb, log: log, tasks: tasks, lanes: make(map[string]*lane), inlineCtx: task.CanceledContext}
 	if c, ok := rdb.(*redis.Client); ok {
 		o := c.Options()
 		r.bounded = o.ContextTimeoutEnabled && o.ReadTimeout >= 0 && o.WriteTimeout >= 0 // else it sets no deadlines
@@ -76,13 +76,13 @@ func (r *Runner) CheckClosed(key string) error {
 	var err error
 	node := r.rdb
 	if r.cluster != nil { // the cluster client would go on to retry, and return the context's error
-		node, err = r.cluster.MasterForKey(task.Ended, key)
+		node, err = r.cluster.MasterForKey(task.CanceledContext, key)
 	}
 	if err == nil {
-		err = node.Exists(task.Ended, key).Err()
+		err = node.Exists(task.CanceledContext, key).Err()
 	}
 	if errors.Is(err, redis.ErrClosed) {
-		return Explain(err)
+		return WrapError(err)
 	}
 	return nil
 }
@@ -94,21 +94,21 @@ func (r *Runner) Once(ctx context.Context, c Call) Reply { return r.once(ctx, &c
 
 // once is Once. load: the server doesn't know the script yet.
 func (r *Runner) once(ctx context.Context, c *Call, load bool) Reply {
-	asked := time.Now()
+	sentAt := time.Now()
 	text, err := r.textOf(ctx, c.script)
 	if err != nil {
-		return Reply{Asked: asked, Err: Explain(err)}
+		return Reply{SentAt: sentAt, Err: WrapError(err)}
 	}
 	val, acks, err := r.send(ctx, c, text, load)
-	if needsText(err) {
+	if isNoScript(err) {
 		val, acks, err = r.send(ctx, c, text, true)
 	}
-	took := time.Since(asked)
-	r.quick.Store(err == nil && took < quick)
+	took := time.Since(sentAt)
+	r.quick.Store(err == nil && took < fastReply)
 	if err == nil {
-		r.took.Store(int64(min(took, longestConnect/2)))
+		r.took.Store(int64(min(took, connectTimeout/2)))
 	}
-	reply := r.reply(ctx, c, asked, val, err)
+	reply := r.reply(ctx, c, sentAt, val, err)
 	if err == nil && r.confirms(c) && acks < int64(r.Replicas.N) && c.granted(val) {
 		reply.Err, reply.MaybeRan = &errs.NotReplicatedError{Acks: int(acks), Want: r.Replicas.N, Timeout: r.Replicas.Timeout}, true
 	}
@@ -117,20 +117,20 @@ func (r *Runner) once(ctx context.Context, c *Call, load bool) Reply {
 
 // reply tells what became of a copy, and notes what that says about the server. A value beside an error
 // means that the script ran, and WAIT failed.
-func (r *Runner) reply(ctx context.Context, c *Call, asked time.Time, val any, err error) Reply {
+func (r *Runner) reply(ctx context.Context, c *Call, sentAt time.Time, val any, err error) Reply {
 	if err == nil {
 		r.recovered()
-		return Reply{Asked: asked, Val: val}
+		return Reply{SentAt: sentAt, Val: val}
 	}
-	fate, ran := fateOf(err), val != nil
-	if fate != refused {
+	fate, ran := classify(err), val != nil
+	if fate != rejected {
 		r.failed(err)
 	}
-	if r.cluster != nil && (fate != refused || distrusted(err)) {
+	if r.cluster != nil && (fate != rejected || isTLSFailure(err)) {
 		// Else it would go on asking a dead node for up to a minute. go-redis does this in the background.
 		r.cluster.ReloadState(ctx)
 	}
-	return Reply{Asked: asked, Err: c.explain(err), MaybeRan: fate == maybeRan || ran && fate != refused, HalfRan: halfRan(err) || ran && fate == refused}
+	return Reply{SentAt: sentAt, Err: c.explain(err), MaybeRan: fate == maybeRan || ran && fate != rejected, PartiallyRan: partiallyRan(err) || ran && fate == rejected}
 }
 
 // Batch sends requests once each, in one pipeline (one per node on a cluster),
@@ -145,7 +145,7 @@ func (r *Runner) Batch(ctx context.Context, calls []Call) []Reply {
 		})
 		return replies
 	}
-	asked, cmds := time.Now(), make([]redis.Cmder, len(calls))
+	sentAt, cmds := time.Now(), make([]redis.Cmder, len(calls))
 	for i, c := range calls {
 		text, _ := r.textOf(ctx, c.script) // undecided, it goes out as it is: what waits will then poll
 		cmds[i] = c.command(ctx, text, false)
@@ -153,10 +153,10 @@ func (r *Runner) Batch(ctx context.Context, calls []Call) []Reply {
 	r.exec(ctx, r.rdb.Pipeline(), cmds...)
 	var loading sync.WaitGroup
 	for i, cmd := range cmds {
-		if val, err := result(cmd.(command), cmd.Err()); needsText(err) {
+		if val, err := result(cmd.(command), cmd.Err()); isNoScript(err) {
 			loading.Go(func() { replies[i] = r.once(context.WithoutCancel(ctx), &calls[i], true) })
 		} else {
-			replies[i] = r.reply(ctx, &calls[i], asked, val, err)
+			replies[i] = r.reply(ctx, &calls[i], sentAt, val, err)
 		}
 	}
 	loading.Wait()
@@ -168,48 +168,48 @@ func (r *Runner) Batch(ctx context.Context, calls []Call) []Reply {
 // copy that is in flight may run yet. Errors: ErrUnavailable and a cause if nothing answered;
 // the context's, with why there was no answer; ErrDenied if the server refused; ErrClosed.
 func (r *Runner) Do(ctx context.Context, until time.Time, c Call) Reply {
-	bound, cancel := context.WithDeadlineCause(ctx, until, ErrPatience)
+	bound, cancel := context.WithDeadlineCause(ctx, until, ErrCommandTimeout)
 	defer cancel()
-	var pause Pause
-	before := Reply{Asked: time.Now()} // what became of the copies so far
+	var pause Backoff
+	before := Reply{SentAt: time.Now()} // what became of the copies so far
 	for bound.Err() == nil && r.tasks.Context().Err() == nil {
 		if !before.MaybeRan {
-			before.Asked = time.Now()
+			before.SentAt = time.Now()
 		}
-		reply, stayed := task.Leave(r.tasks, bound.Done(), func() Reply { return r.Once(context.WithoutCancel(ctx), c) }, nil)
+		reply, stayed := task.RunDetachable(r.tasks, bound.Done(), func() Reply { return r.Once(context.WithoutCancel(ctx), c) }, nil)
 		if !stayed {
 			before.MaybeRan = true
 			break
 		}
-		if !reply.Unanswered() {
-			reply.Asked, reply.Resent, reply.MaybeRan = before.Asked, before.MaybeRan, before.MaybeRan && reply.Err != nil
+		if !reply.ShouldRetry() {
+			reply.SentAt, reply.Resent, reply.MaybeRan = before.SentAt, before.MaybeRan, before.MaybeRan && reply.Err != nil
 			return reply
 		}
 		before.MaybeRan, before.Err = before.MaybeRan || reply.MaybeRan, reply.Err
-		r.Rest(&pause, reply.Asked, reply.Err, c.keys[0], bound.Done())
+		r.SleepBackoff(&pause, reply.SentAt, reply.Err, c.keys[0], bound.Done())
 	}
-	before.Err = r.GaveUp(bound, before.Err)
+	before.Err = r.CanceledError(bound, before.Err)
 	return before
 }
 
-// GaveUp is the error of a caller that waits no longer, with the last failure, if there was one:
+// CanceledError is the error of a caller that waits no longer, with the last failure, if there was one:
 // ctx has ended, or the client was closed.
-func (r *Runner) GaveUp(ctx context.Context, last error) error {
+func (r *Runner) CanceledError(ctx context.Context, last error) error {
 	switch {
 	case r.tasks.Context().Err() != nil:
-		return errs.After(errs.ErrClosed, last)
-	case !errors.Is(context.Cause(ctx), ErrPatience):
-		return errs.After(ContextError(ctx), last)
+		return errs.WithLastError(errs.ErrClosed, last)
+	case !errors.Is(context.Cause(ctx), ErrCommandTimeout):
+		return errs.WithLastError(ContextError(ctx), last)
 	}
-	return cmp.Or(last, ErrNoAnswer)
+	return cmp.Or(last, ErrNoReply)
 }
 
-// ErrPatience is the cause of a deadline that is ours, not the caller's: errors
+// ErrCommandTimeout is the cause of a deadline that is ours, not the caller's: errors
 // don't mention it.
-var ErrPatience = errors.New("the time for an answer is over")
+var ErrCommandTimeout = errors.New("the time for an answer is over")
 
-// ErrNoAnswer is the error of a request that had no answer in time, and no other failure.
-var ErrNoAnswer = fmt.Errorf("%w: %w", errs.ErrUnavailable, ErrPatience)
+// ErrNoReply is the error of a request that had no answer in time, and no other failure.
+var ErrNoReply = fmt.Errorf("%w: %w", errs.ErrUnavailable, ErrCommandTimeout)
 
 // ContextError is the context's error together with its cause, where the cause
 // says more.
@@ -222,35 +222,35 @@ func ContextError(ctx context.Context) error {
 }
 
 const (
-	firstPause = 20 * time.Millisecond
-	// MaxPause is the longest Pause.
-	MaxPause = 500 * time.Millisecond
+	firstBackoff = 20 * time.Millisecond
+	// MaxBackoff is the longest Pause.
+	MaxBackoff = 500 * time.Millisecond
 )
 
-// Pause is how long to wait until a command is sent again that had no answer: longer each time.
+// Backoff is how long to wait until a command is sent again that had no answer: longer each time.
 // The zero value is for the first time, which is at once.
-type Pause time.Duration
+type Backoff time.Duration
 
 // Next returns how long to wait now. asked is when the last copy was sent, and err why it had no
 // answer: the time that this took counts.
-func (p *Pause) Next(asked time.Time, err error) time.Duration {
+func (p *Backoff) Next(sentAt time.Time, err error) time.Duration {
 	d := time.Duration(*p)
 	longer := 2 * d
 	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) {
 		// go-redis may have a hundred connections that ended like this one, and meets another each time.
 		longer = d + time.Millisecond
 	}
-	*p = Pause(min(max(longer, firstPause), MaxPause))
+	*p = Backoff(min(max(longer, firstBackoff), MaxBackoff))
 	d = d/2 + rand.N(d/2+1)
-	return max(d-time.Since(asked), min(d, firstPause))
+	return max(d-time.Since(sentAt), min(d, firstBackoff))
 }
 
-// Rest logs that a request had no answer, and waits until it is to be sent again, or until over or the
+// SleepBackoff logs that a request had no answer, and waits until it is to be sent again, or until over or the
 // client is closed.
-func (r *Runner) Rest(p *Pause, asked time.Time, why error, key string, over <-chan struct{}) {
+func (r *Runner) SleepBackoff(p *Backoff, sentAt time.Time, why error, key string, over <-chan struct{}) {
 	level, before := slog.LevelDebug, *p
-	d := p.Next(asked, why)
-	if *p == Pause(MaxPause) && before != *p { // once, after a second or so
+	d := p.Next(sentAt, why)
+	if *p == Backoff(MaxBackoff) && before != *p { // once, after a second or so
 		level = slog.LevelWarn
 	}
 	r.log.Log(context.Background(), level, "holdfast: no answer, sending again", "key", key, "cause", why)

@@ -69,15 +69,15 @@ func (s *Script) Source() string { return s.plain.src }
 
 // Call is one request: a script with its keys and arguments.
 type Call struct {
-	// Brief: it is sent by a caller that can't leave, after IsQuick. It waits for an answer for 50 ms at most,
+	// Inline: it is sent by a caller that can't leave, after IsQuick. It waits for an answer for 50 ms at most,
 	// and then gives up the connection.
-	Brief bool
+	Inline bool
 
 	script  *Script
 	keys    []string
 	argv    []any
 	granted func(val any) bool // see Replicated
-	within  time.Duration      // how long it waits for an answer; 0: as long as the go-redis client reads
+	timeout time.Duration      // how long it waits for an answer; 0: as long as the go-redis client reads
 }
 
 // NewCall makes a request. There is one key at least.
@@ -108,26 +108,26 @@ func (command) NoRetry() bool { return true }
 type Reply struct {
 	// Val is the answer of the script, if Err is nil.
 	Val any
-	// Asked is the moment before the first copy that may have run was sent:
+	// SentAt is the moment before the first copy that may have run was sent:
 	// a lease counts from here.
-	Asked time.Time
+	SentAt time.Time
 	// Resent says that an earlier copy may have run before the one that was
 	// answered.
 	Resent bool
 	// MaybeRan says, beside an error, that a copy may have run or may run yet.
 	MaybeRan bool
-	// HalfRan says, beside an error, that the script was stopped on its way, as by a
+	// PartiallyRan says, beside an error, that the script was stopped on its way, as by a
 	// right that its user lacks. What it did before stands: a caller that acquired has
 	// to undo it.
-	HalfRan bool
+	PartiallyRan bool
 	// Err is a *NotReplicatedError, with Val beside it, if the script granted
 	// what too few replicas have; see Call.Replicated.
 	Err error
 }
 
-// Unanswered reports whether there was no answer, or one that means "later": another copy may have one.
+// ShouldRetry reports whether there was no answer, or one that means "later": another copy may have one.
 // A grant that replicas haven't confirmed counts, too.
-func (r Reply) Unanswered() bool { return r.Err != nil && (r.MaybeRan || Temporary(r.Err)) }
+func (r Reply) ShouldRetry() bool { return r.Err != nil && (r.MaybeRan || Temporary(r.Err)) }
 
 // Int is the answer as a number. Scripts of this module answer numbers.
 func (r Reply) Int() int64 {

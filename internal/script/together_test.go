@@ -94,10 +94,10 @@ func TestCommandsTravelTogether(t *testing.T) {
 		began := time.Now()
 		call(3)
 		for len(s.arrived()) == 5 {
-			time.Sleep(longestJoin / 10)
+			time.Sleep(maxBatchWait / 10)
 		}
 		require.Equal(t, []int{1, 1, 5, 1, 1, 3}, s.arrived())
-		require.LessOrEqual(t, time.Since(began), longestJoin)
+		require.LessOrEqual(t, time.Since(began), maxBatchWait)
 		call(1) // the next one finds the way free
 		require.Equal(t, []int{1, 1, 5, 1, 1, 3, 1}, s.arrived())
 		for range 4 {
@@ -108,8 +108,8 @@ func TestCommandsTravelTogether(t *testing.T) {
 
 		call(2)
 		s.arrived()
-		call(2*largestGroup + 3) // more would keep other clients of the server waiting
-		require.Equal(t, []int{largestGroup, largestGroup}, s.arrived()[9:])
+		call(2*maxBatchSize + 3) // more would keep other clients of the server waiting
+		require.Equal(t, []int{maxBatchSize, maxBatchSize}, s.arrived()[9:])
 		close(s.answer)
 		calls.Wait()
 		require.Empty(t, r.laneTo("").inFlight)
@@ -169,7 +169,7 @@ func TestBatchIsLoadedTogether(t *testing.T) {
 				assert.NoError(t, reply.Err)
 			}
 		})
-		assert.Len(t, s.arrived(), direct)
+		assert.Len(t, s.arrived(), maxUnbatched)
 		close(s.answer)
 		batch.Wait()
 	})
@@ -186,13 +186,13 @@ func TestNothingIsQuickWhileCommandsHang(t *testing.T) {
 		call := func() { r.Once(t.Context(), NewCall(echo, []string{"key"}, "1")) }
 		s.answer <- struct{}{}
 		call()
-		require.True(t, r.IsQuick())
+		require.True(t, r.CanSendInline())
 		var calls sync.WaitGroup
-		for range direct + 1 {
+		for range maxUnbatched + 1 {
 			calls.Go(call)
 		}
-		time.Sleep(2 * longestJoin)
-		assert.False(t, r.IsQuick())
+		time.Sleep(2 * maxBatchWait)
+		assert.False(t, r.CanSendInline())
 		close(s.answer)
 		calls.Wait()
 	})

@@ -20,20 +20,20 @@ func TestTroubleOf(t *testing.T) {
 		err  error
 		want int32
 	}{
-		"the caller left":            {context.Canceled, none},
-		"the caller's time was over": {context.DeadlineExceeded, none},
+		"the caller left":            {context.Canceled, failNone},
+		"the caller's time was over": {context.DeadlineExceeded, failNone},
 		"a dial that the caller left": {
-			fmt.Errorf("redis: %w", &net.OpError{Op: "dial", Err: context.Canceled}), none,
+			fmt.Errorf("redis: %w", &net.OpError{Op: "dial", Err: context.Canceled}), failNone,
 		},
-		"a dial that took too long": {fmt.Errorf("redis: %w", timedOut), moved},
-		"refused":                   {&net.OpError{Op: "dial", Err: errors.New("connection refused")}, moved},
-		"broken":                    {io.EOF, moved},
-		"no answer":                 {&net.OpError{Op: "read", Err: os.ErrDeadlineExceeded}, silent},
-		"the pool":                  {redis.ErrPoolTimeout, none},
-		"not a master":              {reply("READONLY You can't write against a read only replica."), moved},
-		"another reply":             {reply("ERR wrong number of arguments"), none},
+		"a dial that took too long": {fmt.Errorf("redis: %w", timedOut), failDisconnect},
+		"refused":                   {&net.OpError{Op: "dial", Err: errors.New("connection refused")}, failDisconnect},
+		"broken":                    {io.EOF, failDisconnect},
+		"no answer":                 {&net.OpError{Op: "read", Err: os.ErrDeadlineExceeded}, failTimeout},
+		"the pool":                  {redis.ErrPoolTimeout, failNone},
+		"not a master":              {reply("READONLY You can't write against a read only replica."), failDisconnect},
+		"another reply":             {reply("ERR wrong number of arguments"), failNone},
 	} {
-		require.Equal(t, c.want, troubleOf(c.err), what)
+		require.Equal(t, c.want, failureOf(c.err), what)
 	}
 }
 

@@ -74,9 +74,9 @@ func (s *Scripts) Now() time.Time {
 
 // Run sends a request that ends after d, and returns the answer: its code, the server's time,
 // and what follows of numbers.
-func (s *Scripts) Run(make func(lock.State) script.Call, state lock.State, d time.Duration) []int64 {
+func (s *Scripts) Run(make func(lock.Args) script.Call, state lock.Args, d time.Duration) []int64 {
 	s.T.Helper()
-	state.Key, state.Channel, state.Until = s.Key, "channel", s.Now().Add(d).UnixMilli()
+	state.Key, state.Channel, state.Deadline = s.Key, "channel", s.Now().Add(d).UnixMilli()
 	reply := script.NewRunner(s.Redis, nil, nil).Once(context.Background(), make(state))
 	require.NoError(s.T, reply.Err)
 	if n, isNumber := reply.Val.(int64); isNumber { // what a take or a free has to say when it is done
@@ -94,8 +94,8 @@ func (s *Scripts) Run(make func(lock.State) script.Call, state lock.State, d tim
 // request is one of a history.
 type request struct {
 	what  string
-	make  func(lock.State) script.Call
-	state lock.State
+	make  func(lock.Args) script.Call
+	state lock.Args
 	takes bool // it may make the key
 }
 
@@ -103,7 +103,7 @@ type request struct {
 const enough = time.Hour
 
 // Takes is the next request of a history, which may take the lock: see Does.
-func (s *Scripts) Takes(what string, make func(lock.State) script.Call, state lock.State, code, again int64, leaves string) {
+func (s *Scripts) Takes(what string, make func(lock.Args) script.Call, state lock.Args, code, again int64, leaves string) {
 	s.T.Helper()
 	s.play(request{what, make, state, true}, code, again, leaves)
 }
@@ -114,7 +114,7 @@ func (s *Scripts) Takes(what string, make func(lock.State) script.Call, state lo
 // After it all requests that were sent until then run once more, as copies do that were held
 // up on their way: with time left, with hardly any left, and after their end. Nobody who has
 // the lock may notice.
-func (s *Scripts) Does(what string, make func(lock.State) script.Call, state lock.State, code, again int64, leaves string) {
+func (s *Scripts) Does(what string, make func(lock.Args) script.Call, state lock.Args, code, again int64, leaves string) {
 	s.T.Helper()
 	s.play(request{what, make, state, false}, code, again, leaves)
 }

@@ -79,11 +79,11 @@ func (g *Group) WaitFor(d time.Duration) bool {
 	return !Sleep(d, gone)
 }
 
-// Leave runs f on a goroutine of the group's and returns its result, or false as soon as leave
+// RunDetachable runs f on a goroutine of the group's and returns its result, or false as soon as leave
 // or the group is closed. In that case f goes on in the background, and abandoned gets
 // the result; nil if that doesn't matter. A closed group has f run on the caller's goroutine:
 // it meets the end by itself, and at once.
-func Leave[T any](g *Group, leave <-chan struct{}, f func() T, abandoned func(T)) (T, bool) {
+func RunDetachable[T any](g *Group, leave <-chan struct{}, f func() T, abandoned func(T)) (T, bool) {
 	result, left := make(chan T), make(chan struct{})
 	began := g.Go(func() {
 		got := f()
@@ -156,8 +156,8 @@ func Wake(c chan<- struct{}) {
 	}
 }
 
-// Ended is a context that has ended: for calls of go-redis that must neither wait nor connect.
-var Ended = func() context.Context {
+// CanceledContext is a context that has ended: for calls of go-redis that must neither wait nor connect.
+var CanceledContext = func() context.Context {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	return ctx

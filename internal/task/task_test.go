@@ -12,7 +12,7 @@ import (
 type op struct{ done, abandoned bool }
 
 func (o *op) leave(g *Group, leave <-chan struct{}, stuck <-chan struct{}) bool {
-	_, ok := Leave(g, leave, func() bool {
+	_, ok := RunDetachable(g, leave, func() bool {
 		<-stuck
 		o.done = true
 		return true

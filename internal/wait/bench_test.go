@@ -55,7 +55,7 @@ type bench struct {
 
 func newBench(answer func(ctx context.Context, who string, until time.Time) (Outcome, error)) *bench {
 	b := &bench{began: time.Now(), closed: make(chan struct{}), answer: answer}
-	b.Loop = &Loop{Subscribe: b.subscribe, Poll: poll, Patience: patience, Closed: b.closed}
+	b.Loop = &Loop{Subscribe: b.subscribe, Poll: poll, CommandTimeout: patience, Closed: b.closed}
 	return b
 }
 
@@ -149,11 +149,11 @@ func (c *call) done() bool {
 
 // forever and within are acquisitions that stand in line.
 func (b *bench) forever(who string) Spec {
-	return Spec{Name: name, Line: name, Channel: "c", Forever: true, Try: b.tries(who)}
+	return Spec{Name: name, QueueKey: name, Channel: "c", Blocking: true, Try: b.tries(who)}
 }
 
 func (b *bench) within(who string, d time.Duration) Spec {
-	return Spec{Name: name, Line: name, Channel: "c", Wait: d, Try: b.tries(who)}
+	return Spec{Name: name, QueueKey: name, Channel: "c", Wait: d, Try: b.tries(who)}
 }
 
 // start begins an acquisition and returns when it sleeps or is over.
@@ -173,7 +173,7 @@ func (b *bench) idle(t *testing.T) {
 	t.Helper()
 	open, _ := b.subscriptions()
 	require.Zero(t, open, "subscriptions are left")
-	require.Empty(t, b.lines, "lines are left")
+	require.Empty(t, b.queues, "lines are left")
 }
 
 // lock is a server with one lock.

@@ -47,7 +47,7 @@ func TestWithoutLineEveryoneAsks(t *testing.T) {
 		var calls []*call
 		for _, who := range []string{"a", "b", "c"} {
 			s := b.forever(who)
-			s.Line = ""
+			s.QueueKey = ""
 			calls = append(calls, b.start(t.Context(), s))
 		}
 		open, _ := b.subscriptions()
@@ -242,14 +242,14 @@ func TestRefusalOfOneIsNotTheNextOnes(t *testing.T) {
 // Who joins behind another one has to ask when its turn comes, also if that is at once, since the other one has just left:
 // what it was told before is old.
 func TestTurnThatComesAtOnceIsNotTheFirst(t *testing.T) {
-	loop, key := &Loop{}, lineKey{name, 0}
-	first, second := &waiter{Loop: loop}, &waiter{Loop: loop, ctx: t.Context()}
+	loop, key := &Loop{}, queueKey{name, 0}
+	first, second := &waiter{waits: loop}, &waiter{waits: loop, ctx: t.Context()}
 	first.join(key)
 	second.join(key)
-	first.leaveLine()
-	require.True(t, first.hasTurn)
-	require.False(t, second.hasTurn, "it goes the way of those who waited, and asks")
-	require.NoError(t, second.awaitTurn())
-	second.leaveLine()
-	require.Empty(t, loop.lines)
+	first.leaveQueue()
+	require.True(t, first.isHead)
+	require.False(t, second.isHead, "it goes the way of those who waited, and asks")
+	require.NoError(t, second.waitForHead())
+	second.leaveQueue()
+	require.Empty(t, loop.queues)
 }

@@ -132,10 +132,10 @@ func TestFreedPokesAllLines(t *testing.T) {
 		s.mu.Lock()
 		s.free = 3
 		s.mu.Unlock()
-		b.Freed("another")
+		b.WakeAll("another")
 		synctest.Wait()
 		require.False(t, one.done())
-		b.Freed(name)
+		b.WakeAll(name)
 		synctest.Wait()
 		require.True(t, one.done())
 		require.True(t, two.done())
@@ -150,7 +150,7 @@ func TestRefusalOfPermitsSaysHowMany(t *testing.T) {
 		b := newBench(s.answer)
 		for _, wait := range []time.Duration{0, time.Second} {
 			spec := b.wants("a", 3)
-			spec.Forever, spec.Wait = false, wait
+			spec.Blocking, spec.Wait = false, wait
 			c := b.start(t.Context(), spec)
 			time.Sleep(wait)
 			synctest.Wait()
@@ -170,7 +170,7 @@ func TestFreedBeforeStandingInLine(t *testing.T) {
 		b = newBench(func(context.Context, string, time.Time) (Outcome, error) {
 			n++
 			if n == 1 {
-				b.Freed(name) // the answer is in flight already
+				b.WakeAll(name) // the answer is in flight already
 			}
 			return Outcome{TTL: time.Hour, Granted: n == 2}, nil
 		})

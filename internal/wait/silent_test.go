@@ -24,7 +24,7 @@ func TestWithoutChannelTheTimeTells(t *testing.T) {
 		synctest.Wait()
 		require.True(t, c.done())
 		require.NoError(t, c.err)
-		at := poll + 30*time.Millisecond + settle
+		at := poll + 30*time.Millisecond + ttlRounding
 		require.Equal(t, []time.Duration{0, poll, at, at + poll}, times(b.asked()))
 		_, made := b.subscriptions()
 		require.Zero(t, made)

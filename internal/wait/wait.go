@@ -17,14 +17,14 @@ import (
 )
 
 const (
-	// settle is added to a time that Redis names, which it rounds.
-	settle = time.Millisecond
-	// FirstTry is what the first try gets at least: a caller that waits for a millisecond
+	// ttlRounding is added to a time that Redis names, which it rounds.
+	ttlRounding = time.Millisecond
+	// MinFirstAttempt is what the first try gets at least: a caller that waits for a millisecond
 	// wants an answer from Redis, not word that there was none yet.
-	FirstTry = 500 * time.Millisecond
-	// LaterTry is the same for one that begins shortly before the end of the wait: by so
+	MinFirstAttempt = 500 * time.Millisecond
+	// MinLaterAttempt is the same for one that begins shortly before the end of the wait: by so
 	// much a wait can be late where Redis doesn't answer.
-	LaterTry = 250 * time.Millisecond
+	MinLaterAttempt = 250 * time.Millisecond
 	// firstPause is the first one between two tries without an answer, longestPause the last.
 	firstPause   = 50 * time.Millisecond
 	longestPause = time.Second
@@ -54,18 +54,18 @@ type Outcome struct {
 // Spec is one acquisition.
 type Spec struct {
 	Name string
-	// Line is the key on which goroutines of this client that want as many permits stand in
+	// QueueKey is the key on which goroutines of this client that want as many permits stand in
 	// line, so that only the first of them asks Redis. The line begins with the first that is
 	// refused: until then all ask side by side. Empty: there is none.
-	Line string
+	QueueKey string
 	// Wanted is how many permits are asked for, if it is about permits.
 	Wanted int64
 	// Channel tells when to ask again; empty: nothing does.
 	Channel string
-	// Forever waits until the context ends; otherwise at most Wait, and with
+	// Blocking waits until the context ends; otherwise at most Wait, and with
 	// Wait zero there is one try.
-	Forever bool
-	Wait    time.Duration
+	Blocking bool
+	Wait     time.Duration
 	// Try asks Redis once. until is the moment after which it need not send again; zero: as
 	// long as ctx lives. Its error ends the wait, unless it is ErrUnavailable and there is
 	// time left.
@@ -76,18 +76,18 @@ type Spec struct {
 type Loop struct {
 	Subscribe func(channel string) Subscription
 	Poll      time.Duration
-	// Patience bounds a single try where the caller gave no time to wait.
-	Patience time.Duration
-	Closed   <-chan struct{}
+	// CommandTimeout bounds a single try where the caller gave no time to wait.
+	CommandTimeout time.Duration
+	Closed         <-chan struct{}
 
 	freed atomic.Uint64 // calls of Freed
 
-	mu    sync.Mutex
-	lines map[lineKey]*line
+	mu     sync.Mutex
+	queues map[queueKey]*queue
 }
 
-// answer is what Redis said to a try, or why it said nothing.
-type answer struct {
+// result is what Redis said to a try, or why it said nothing.
+type result struct {
 	out Outcome
 	err error
 }
@@ -96,16 +96,16 @@ var errNoAnswerYet = fmt.Errorf("%w: no answer yet", errs.ErrUnavailable)
 
 // waiter is one acquisition that may wait.
 type waiter struct {
-	*Loop
-	Spec
-	answer                    // the last one
-	ctx      context.Context  //nolint:containedctx // lives as long as the call
-	deadline time.Time        // zero: forever
-	over     <-chan time.Time // fires at the deadline
-	least    time.Duration    // what the next try gets, even beyond the deadline
-	pause    time.Duration    // after a try without an answer
-	line     *line            // nil until it stands in one
-	hasTurn  bool
+	waits          *Loop
+	spec           Spec
+	result                          // the last one
+	ctx            context.Context  //nolint:containedctx // lives as long as the call
+	deadline       time.Time        // zero: forever
+	timeout        <-chan time.Time // fires at the deadline
+	minAttemptTime time.Duration    // what the next try gets, even beyond the deadline
+	backoff        time.Duration    // after a try without an answer
+	queue          *queue           // nil until it stands in one
+	isHead         bool
 }
 
 // Acquire tries until it is granted. It returns nil then, ErrNotAcquired with
@@ -113,73 +113,73 @@ type waiter struct {
 // the name, ErrUnavailable when Redis didn't say, the context's error when that
 // ended, and ErrClosed.
 func (l *Loop) Acquire(ctx context.Context, s Spec) error {
-	w := &waiter{Loop: l, Spec: s, ctx: ctx, least: FirstTry}
+	w := &waiter{waits: l, spec: s, ctx: ctx, minAttemptTime: MinFirstAttempt}
 	if err := w.interrupted(); err != nil {
 		return err
 	}
-	if !s.Forever && s.Wait <= 0 {
-		w.out, w.err = s.Try(ctx, time.Now().Add(l.Patience))
-		return w.result()
+	if !s.Blocking && s.Wait <= 0 {
+		w.out, w.err = s.Try(ctx, time.Now().Add(l.CommandTimeout))
+		return w.finalError()
 	}
-	if !s.Forever {
-		w.deadline, w.over = time.Now().Add(s.Wait), time.After(s.Wait)
+	if !s.Blocking {
+		w.deadline, w.timeout = time.Now().Add(s.Wait), time.After(s.Wait)
 	}
-	key, freed := lineKey{s.Line, s.Wanted}, l.freed.Load()
-	w.answer = answer{Outcome{TTL: -1}, errNoAnswerYet}
-	asked := !l.hasLine(key)
+	key, freed := queueKey{s.QueueKey, s.Wanted}, l.freed.Load()
+	w.result = result{Outcome{TTL: -1}, errNoAnswerYet}
+	asked := !l.hasQueue(key)
 	if asked {
-		if done, err := w.ask(); done {
+		if done, err := w.attempt(); done {
 			return err
 		}
 	}
 	w.join(key)
-	defer w.leaveLine()
-	if !w.hasTurn {
-		if err := w.awaitTurn(); !w.hasTurn {
+	defer w.leaveQueue()
+	if !w.isHead {
+		if err := w.waitForHead(); !w.isHead {
 			return err
 		}
 		asked = false // what it was told may be old by now
 	}
-	missed := s.Line != "" && freed != l.freed.Load() // others were told to ask, before it stood here
+	missed := s.QueueKey != "" && freed != l.freed.Load() // others were told to ask, before it stood here
 	return w.loop(!asked || missed)
 }
 
 // loop asks and sleeps in turn. asks: it begins with asking.
 func (w *waiter) loop(asks bool) error {
 	// If the subscription stands before it asks, once is enough. Else it asks again when it does.
-	listens := w.line.sub != nil && task.IsClosed(w.line.sub.Ready())
+	listens := w.queue.sub != nil && task.IsClosed(w.queue.sub.Ready())
 	for ; ; asks = true {
 		if asks {
-			if done, err := w.ask(); done {
+			if done, err := w.attempt(); done {
 				return err
 			}
 		}
 		var ready, wake <-chan struct{}
-		if w.Channel != "" {
-			if w.line.sub == nil {
-				w.line.sub = w.Subscribe(w.Channel)
+		if w.spec.Channel != "" {
+			if w.queue.sub == nil {
+				w.queue.sub = w.waits.Subscribe(w.spec.Channel)
 			}
-			wake = w.line.sub.Wake()
+			wake = w.queue.sub.Wake()
 			if !listens {
-				ready = w.line.sub.Ready()
+				ready = w.queue.sub.Ready()
 			}
 		}
 		select {
 		case <-ready:
 			listens = true
 		case <-wake:
-		case <-w.line.poke:
+		case <-w.queue.wake:
 		case <-time.After(w.sleep()):
-		case <-w.over:
+		case <-w.timeout:
 			return w.finalTry()
 		case <-w.ctx.Done(): // ask says so
-		case <-w.Closed:
+		case <-w.waits.Closed:
 		}
 	}
 }
 
-// ask asks once, and reports whether the wait is over with that.
-func (w *waiter) ask() (done bool, err error) {
+// attempt asks once, and reports whether the wait is over with that.
+func (w *waiter) attempt() (done bool, err error) {
 	if err := w.interrupted(); err != nil {
 		return true, err
 	}
@@ -189,17 +189,17 @@ func (w *waiter) ask() (done bool, err error) {
 	case w.err == nil && w.out.Granted:
 		return true, nil
 	case w.err == nil:
-		w.pause = 0
+		w.backoff = 0
 	case script.Temporary(w.err):
-		w.pause = min(max(2*w.pause, firstPause), longestPause)
-	case w.pause > 0 && w.ctx.Err() != nil: // it ended during this try: the one before knows what is wrong
+		w.backoff = min(max(2*w.backoff, firstPause), longestPause)
+	case w.backoff > 0 && w.ctx.Err() != nil: // it ended during this try: the one before knows what is wrong
 		return true, fmt.Errorf("%w (%w)", w.err, before)
 	default:
 		return true, w.err
 	}
 	err = w.interrupted()
 	if err == nil && !w.deadline.IsZero() && !time.Now().Before(w.deadline) { // the answer came late, but it came
-		err = w.result()
+		err = w.finalError()
 	}
 	return err != nil, err
 }
@@ -208,18 +208,18 @@ func (w *waiter) ask() (done bool, err error) {
 func (w *waiter) try() {
 	ctx, until := w.ctx, w.deadline
 	if !until.IsZero() {
-		until = time.Now().Add(max(time.Until(until), w.least))
+		until = time.Now().Add(max(time.Until(until), w.minAttemptTime))
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithDeadlineCause(ctx, until, script.ErrPatience)
+		ctx, cancel = context.WithDeadlineCause(ctx, until, script.ErrCommandTimeout)
 		defer cancel()
 	}
-	w.least = LaterTry
-	w.out, w.err = w.Try(ctx, until)
+	w.minAttemptTime = MinLaterAttempt
+	w.out, w.err = w.spec.Try(ctx, until)
 	if !until.IsZero() && w.ctx.Err() == nil && errors.Is(w.err, context.DeadlineExceeded) { // our deadline, not the caller's
-		w.err = fmt.Errorf("%w: %s: the time to wait is over and no answer came", errs.ErrUnavailable, errs.Quote(w.Name))
+		w.err = fmt.Errorf("%w: %s: the time to wait is over and no answer came", errs.ErrUnavailable, errs.Quote(w.spec.Name))
 	}
-	if w.line != nil {
-		w.tellLine()
+	if w.queue != nil {
+		w.shareResult()
 	}
 }
 
@@ -229,40 +229,40 @@ func (w *waiter) finalTry() error {
 	if w.err == nil {
 		w.try()
 	}
-	return w.result()
+	return w.finalError()
 }
 
 // sleep is how long to wait for a message.
 func (w *waiter) sleep() time.Duration {
 	switch {
 	case w.err != nil:
-		return w.pause
+		return w.backoff
 	case w.out.TTL < 0:
-		return w.Poll
+		return w.waits.Poll
 	}
-	return min(max(w.out.TTL, time.Millisecond)+settle, w.Poll)
+	return min(max(w.out.TTL, time.Millisecond)+ttlRounding, w.waits.Poll)
 }
 
-// result is what a caller gets that waits no longer: nil if its last try was granted.
-func (w *waiter) result() error {
+// finalError is what a caller gets that waits no longer: nil if its last try was granted.
+func (w *waiter) finalError() error {
 	if w.err != nil || w.out.Granted {
 		return w.err
 	}
-	return &errs.NotAcquiredError{Name: w.Name, Remaining: w.out.TTL, Wanted: w.Wanted, Free: w.out.Free, Unset: w.out.Unset}
+	return &errs.NotAcquiredError{Name: w.spec.Name, Remaining: w.out.TTL, Wanted: w.spec.Wanted, Free: w.out.Free, Unset: w.out.Unset}
 }
 
 // interrupted returns an error if the context has ended or the client is closed. It tells why the
 // last try had no answer, or that it was refused.
 func (w *waiter) interrupted() error {
-	err := w.Ended(w.ctx, w.Name)
+	err := w.waits.CheckCanceled(w.ctx, w.spec.Name)
 	if err == nil || w.err == nil && w.out == (Outcome{}) { // it hasn't asked yet
 		return err
 	}
-	return errs.After(err, w.result())
+	return errs.WithLastError(err, w.finalError())
 }
 
-// Ended says why a caller may not wait for a name: its context has ended, or the client is being closed; nil if it may.
-func (l *Loop) Ended(ctx context.Context, name string) error {
+// CheckCanceled says why a caller may not wait for a name: its context has ended, or the client is being closed; nil if it may.
+func (l *Loop) CheckCanceled(ctx context.Context, name string) error {
 	switch {
 	case task.IsClosed(l.Closed):
 		return fmt.Errorf("%w: waiting for %s", errs.ErrClosed, errs.Quote(name))
@@ -272,110 +272,110 @@ func (l *Loop) Ended(ctx context.Context, name string) error {
 	return nil
 }
 
-// lineKey is a name, and the number of permits that is wanted of it.
-type lineKey struct {
+// queueKey is a name, and the number of permits that is wanted of it.
+type queueKey struct {
 	name   string
 	wanted int64
 }
 
-// line is where goroutines of one client stand that want the same. Only the one that has the
+// queue is where goroutines of one client stand that want the same. Only the one that has the
 // turn asks Redis. A line is there as long as somebody stands in it.
-type line struct {
-	key lineKey
-	// turn has one slot, which is full while somebody has the turn. The others wait to fill it,
+type queue struct {
+	key queueKey
+	// head has one slot, which is full while somebody has the turn. The others wait to fill it,
 	// and a channel serves them in the order of their arrival.
-	turn chan struct{}
-	poke chan struct{} // one slot: wakes the one that has the turn where no message will
+	head chan struct{}
+	wake chan struct{} // one slot: wakes the one that has the turn where no message will
 	sub  Subscription  // belongs to the one that has the turn; nil: nobody listens yet
 
 	// Guarded by Loop.mu.
-	length int
-	known  answer // the last one that anybody got
+	length     int
+	lastResult result // the last one that anybody got
 }
 
-// hasLine reports whether somebody stands in a line.
-func (l *Loop) hasLine(key lineKey) bool {
+// hasQueue reports whether somebody stands in a line.
+func (l *Loop) hasQueue(key queueKey) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.lines[key] != nil
+	return l.queues[key] != nil
 }
 
 // join puts a waiter at the end of a line. If nobody stands there it has the turn at once, and
 // its answer is what is known. A key without a name gives it a line of its own.
-func (w *waiter) join(key lineKey) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.lines == nil {
-		w.lines = make(map[lineKey]*line)
+func (w *waiter) join(key queueKey) {
+	w.waits.mu.Lock()
+	defer w.waits.mu.Unlock()
+	if w.waits.queues == nil {
+		w.waits.queues = make(map[queueKey]*queue)
 	}
-	if w.line = w.lines[key]; w.line == nil {
-		w.line = &line{key: key, turn: make(chan struct{}, 1), poke: make(chan struct{}, 1), known: w.answer}
-		w.line.turn <- struct{}{}
-		w.hasTurn = true
+	if w.queue = w.waits.queues[key]; w.queue == nil {
+		w.queue = &queue{key: key, head: make(chan struct{}, 1), wake: make(chan struct{}, 1), lastResult: w.result}
+		w.queue.head <- struct{}{}
+		w.isHead = true
 	}
 	if key.name != "" {
-		w.lines[key] = w.line
+		w.waits.queues[key] = w.queue
 	}
-	w.line.length++
+	w.queue.length++
 }
 
-// leaveLine passes the turn on, if the waiter has it. The next one then asks: this is how a
+// leaveQueue passes the turn on, if the waiter has it. The next one then asks: this is how a
 // wake-up is handed on.
-func (w *waiter) leaveLine() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.hasTurn {
-		<-w.line.turn
+func (w *waiter) leaveQueue() {
+	w.waits.mu.Lock()
+	defer w.waits.mu.Unlock()
+	if w.isHead {
+		<-w.queue.head
 	}
-	if w.line.length--; w.line.length == 0 {
-		delete(w.lines, w.line.key)
-		if w.line.sub != nil {
-			w.line.sub.Close()
+	if w.queue.length--; w.queue.length == 0 {
+		delete(w.waits.queues, w.queue.key)
+		if w.queue.sub != nil {
+			w.queue.sub.Close()
 		}
 	}
 }
 
-// awaitTurn waits for the turn. If the wait is over before, it returns the result of the wait.
-func (w *waiter) awaitTurn() error {
+// waitForHead waits for the turn. If the wait is over before, it returns the result of the wait.
+func (w *waiter) waitForHead() error {
 	select {
-	case w.line.turn <- struct{}{}:
-		w.hasTurn = true
+	case w.queue.head <- struct{}{}:
+		w.isHead = true
 		return nil
 	case <-w.ctx.Done():
-	case <-w.Closed:
-	case <-w.over:
+	case <-w.waits.Closed:
+	case <-w.timeout:
 	}
-	w.mu.Lock()
-	w.answer = w.line.known
-	w.mu.Unlock()
+	w.waits.mu.Lock()
+	w.result = w.queue.lastResult
+	w.waits.mu.Unlock()
 	if err := w.interrupted(); err != nil {
 		return err
 	}
 	w.try() // what the line knows may be older than this call
-	return w.result()
+	return w.finalError()
 }
 
-// tellLine notes the waiter's answer for those behind it. An error that asking again won't mend
+// shareResult notes the waiter's answer for those behind it. An error that asking again won't mend
 // concerns that one caller, not the name.
-func (w *waiter) tellLine() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+func (w *waiter) shareResult() {
+	w.waits.mu.Lock()
+	defer w.waits.mu.Unlock()
 	switch {
 	case w.out.Granted:
-		w.line.known.err = nil
+		w.queue.lastResult.err = nil
 	case w.err == nil || script.Temporary(w.err):
-		w.line.known = w.answer
+		w.queue.lastResult = w.result
 	}
 }
 
-// Freed tells all lines of a name that permits came free of which no notification tells.
-func (l *Loop) Freed(name string) {
+// WakeAll tells all lines of a name that permits came free of which no notification tells.
+func (l *Loop) WakeAll(name string) {
 	l.freed.Add(1) // first: a caller that isn't in line yet looks at it when it is
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for key, line := range l.lines {
+	for key, line := range l.queues {
 		if key.name == name {
-			task.Wake(line.poke)
+			task.Wake(line.wake)
 		}
 	}
 }

@@ -92,14 +92,14 @@ func TestRemainingTimeDrivesTheNextTry(t *testing.T) {
 				})
 				b.deaf = true
 				c := b.start(t.Context(), b.forever("a"))
-				time.Sleep(3*(ttl+settle) - time.Nanosecond)
+				time.Sleep(3*(ttl+ttlRounding) - time.Nanosecond)
 				synctest.Wait()
 				require.False(t, c.done())
 				time.Sleep(time.Nanosecond)
 				synctest.Wait()
 				require.True(t, c.done())
 				require.NoError(t, c.err)
-				require.Equal(t, []time.Duration{0, ttl + settle, 2 * (ttl + settle), 3 * (ttl + settle)}, times(b.asked()))
+				require.Equal(t, []time.Duration{0, ttl + ttlRounding, 2 * (ttl + ttlRounding), 3 * (ttl + ttlRounding)}, times(b.asked()))
 				b.idle(t)
 			})
 		})
@@ -140,7 +140,7 @@ func TestTemporaryErrorsAreTriedAgainWithPauses(t *testing.T) {
 		// An answer ends the row: the next failure is the first of a new one.
 		b.mu.Lock()
 		failing := b.answer
-		b.answer = replies(Outcome{TTL: time.Second - settle}, nil)
+		b.answer = replies(Outcome{TTL: time.Second - ttlRounding}, nil)
 		b.mu.Unlock()
 		time.Sleep(time.Second)
 		synctest.Wait()
@@ -294,14 +294,14 @@ func slow(d time.Duration, out Outcome) func(context.Context, string, time.Time)
 func TestShortWaitGetsAnAnswer(t *testing.T) {
 	for range 20 { // select takes any of what is due
 		synctest.Test(t, func(t *testing.T) {
-			const trip = FirstTry - 100*time.Millisecond
+			const trip = MinFirstAttempt - 100*time.Millisecond
 			b := newBench(slow(trip, Outcome{TTL: time.Hour}))
 			first := b.start(t.Context(), b.within("first", time.Millisecond))
 			second := b.start(t.Context(), b.within("second", time.Millisecond))
 			alone := b.within("alone", time.Millisecond)
-			alone.Line = ""
+			alone.QueueKey = ""
 			third := b.start(t.Context(), alone)
-			time.Sleep(2 * FirstTry)
+			time.Sleep(2 * MinFirstAttempt)
 			synctest.Wait()
 			for _, c := range []*call{first, second, third} {
 				require.True(t, c.done())
@@ -316,13 +316,13 @@ func TestShortWaitGetsAnAnswer(t *testing.T) {
 			first = b.start(t.Context(), b.within("first", time.Millisecond))
 			second = b.start(t.Context(), b.within("second", time.Millisecond))
 			third = b.start(t.Context(), alone)
-			time.Sleep(2 * FirstTry)
+			time.Sleep(2 * MinFirstAttempt)
 			synctest.Wait()
 			for _, c := range []*call{first, second, third} {
 				require.True(t, c.done())
 				require.ErrorIs(t, c.err, errs.ErrUnavailable)
 				require.NotErrorIs(t, c.err, errs.ErrNotAcquired)
-				require.Equal(t, FirstTry, c.at)
+				require.Equal(t, MinFirstAttempt, c.at)
 			}
 			b.idle(t)
 		})
@@ -336,7 +336,7 @@ func TestTryCutOffByTheEndOfTheWait(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			b := newBench(slow(10*time.Millisecond, Outcome{TTL: time.Hour}))
 			spec := b.within("a", time.Second)
-			spec.Line = line
+			spec.QueueKey = line
 			var calls []*call
 			for range 3 {
 				calls = append(calls, b.start(t.Context(), spec))
@@ -352,7 +352,7 @@ func TestTryCutOffByTheEndOfTheWait(t *testing.T) {
 				var e *errs.NotAcquiredError
 				require.ErrorAs(t, c.err, &e)
 				require.Equal(t, time.Hour, e.Remaining)
-				require.LessOrEqual(t, c.at, time.Second+time.Millisecond+LaterTry)
+				require.LessOrEqual(t, c.at, time.Second+time.Millisecond+MinLaterAttempt)
 			}
 			b.idle(t)
 		})
@@ -471,7 +471,7 @@ func TestLastLookIsShort(t *testing.T) {
 		time.Sleep(time.Minute)
 		synctest.Wait()
 		require.True(t, c.done())
-		require.Equal(t, time.Second+LaterTry, c.at)
+		require.Equal(t, time.Second+MinLaterAttempt, c.at)
 		require.ErrorIs(t, c.err, errs.ErrUnavailable)
 		require.NotErrorIs(t, c.err, errs.ErrNotAcquired)
 		b.idle(t)

@@ -27,7 +27,7 @@ type Bench struct {
 // New makes a Bench. KEYS of the script are key, a record, more, and one that never exists; state is all that a
 // copy might change.
 func New(tb testing.TB, rdb *redis.Client, state func() string, s *script.Script, key string, more ...string) *Bench {
-	return &Bench{tb: tb, rdb: rdb, script: s, keys: keys.AtRest(append([]string{key, key + ":record"}, more...)...), state: state}
+	return &Bench{tb: tb, rdb: rdb, script: s, keys: keys.WithMigrationGuard(append([]string{key, key + ":record"}, more...)...), state: state}
 }
 
 const forAWhile = 60_000 // ms
