@@ -1,6 +1,6 @@
 -- proclaim.lua: tell everybody about a term: that it has begun, or a value of its leader.
 --
--- KEYS[1]  lock     hash: holder -> 1; who leads, see holder.lua of the exclusive locks
+-- KEYS[1]  lock     hash: holder -> 1; who leads, see lib_holder.lua of the exclusive locks
 -- KEYS[2]  news     list: for each of the latest changes its holder, token, step and value, the
 --                   newest last. It never expires: a leader may have nothing new to say for long
 -- ARGV[1]  ends     when this request ends, by the server's clock in ms

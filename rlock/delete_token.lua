@@ -1,6 +1,6 @@
 -- delete_token.lua: remove the token of a name that is used no more.
 --
--- KEYS[1]  lock   see holder.lua
+-- KEYS[1]  lock   see lib_holder.lua
 -- KEYS[2]  token  integer without expiry: the last token that was given; absent: none was
 -- ARGV[1]  ends   when this request ends, by the server's clock in ms
 --

@@ -34,10 +34,10 @@ func NewFairLock(s *hold.Services, name string, opts ...LockOption) *FairLock {
 }
 
 var (
-	acquireFairScript = script.Load(lua, "holder.lua", "queue.lua", "take_fair.lua")
-	releaseFairScript = script.Load(lua, "holder.lua", "queue.lua", "free_fair.lua")
-	forceFairScript   = script.Load(lua, "holder.lua", "queue.lua", "force_fair.lua")
-	dequeueScript     = script.Load(lua, "holder.lua", "queue.lua", "leave.lua")
+	acquireFairScript = script.Load(lua, "lib_holder.lua", "lib_queue.lua", "acquire_fair.lua")
+	releaseFairScript = script.Load(lua, "lib_holder.lua", "lib_queue.lua", "release_fair.lua")
+	forceFairScript   = script.Load(lua, "lib_holder.lua", "lib_queue.lua", "force_fair.lua")
+	dequeueScript     = script.Load(lua, "lib_holder.lua", "lib_queue.lua", "dequeue.lua")
 )
 
 const (

@@ -64,7 +64,7 @@ func TestFairCancelledLeavesNothing(t *testing.T) {
 				}
 				answer := make(chan struct{})
 				// Of each copy: there are several until the deadline.
-				kept := p.Add(faultproxy.Rule{Match: sending(t, "take_fair.lua"), Do: faultproxy.HoldReply(answer)})
+				kept := p.Add(faultproxy.Rule{Match: sending(t, "acquire_fair.lua"), Do: faultproxy.HoldReply(answer)})
 				ctx, cancel := context.WithCancel(t.Context())
 				if by == "deadline" {
 					ctx, cancel = context.WithTimeout(t.Context(), 1500*time.Millisecond) // after the script
@@ -103,7 +103,7 @@ func TestFairLeftBeforeTheAnswer(t *testing.T) {
 	h := held(t, connect(t).FairLock(l.name))
 	p, c := connectVia(t)
 	answer := make(chan struct{})
-	kept := p.Add(faultproxy.Rule{Match: sending(t, "take_fair.lua"), Times: 1, Do: faultproxy.HoldReply(answer)})
+	kept := p.Add(faultproxy.Rule{Match: sending(t, "acquire_fair.lua"), Times: 1, Do: faultproxy.HoldReply(answer)})
 	ctx, leave := context.WithCancel(t.Context())
 	got := make(chan error, 1)
 	go func() {
@@ -132,7 +132,7 @@ func TestFairLateRequestLeavesNoPlace(t *testing.T) {
 	l := newLine(t)
 	p, c := connectVia(t, holdfast.WithLease(time.Second))
 	hold := make(chan struct{})
-	late := p.Add(faultproxy.Rule{Match: sending(t, "take_fair.lua"), Times: 1, Do: faultproxy.HoldRequest(hold)})
+	late := p.Add(faultproxy.Rule{Match: sending(t, "acquire_fair.lua"), Times: 1, Do: faultproxy.HoldRequest(hold)})
 	h := held(t, c.FairLock(l.name))
 	<-late.Done()
 	require.NoError(t, h.Unlock(t.Context()))
@@ -158,7 +158,7 @@ func TestFairRepliesLost(t *testing.T) {
 			lose := func(file string) *faultproxy.Fault {
 				return p.Add(faultproxy.Rule{Match: sending(t, file), Times: 1, Do: fault})
 			}
-			lost := lose("take_fair.lua")
+			lost := lose("acquire_fair.lua")
 			h, err := fair.Lock(owner)
 			require.NoError(t, err)
 			<-lost.Done()
@@ -167,7 +167,7 @@ func TestFairRepliesLost(t *testing.T) {
 			require.Equal(t, 1, n)
 
 			o := order{test: t}
-			lost = lose("take_fair.lua") // of the one that takes a place
+			lost = lose("acquire_fair.lua") // of the one that takes a place
 			o.wait("b", fair, nil)
 			<-lost.Done()
 			l.await(1)
@@ -184,13 +184,13 @@ func TestFairRepliesLost(t *testing.T) {
 				gone <- err
 			}()
 			l.await(3)
-			lost = lose("leave.lua")
+			lost = lose("dequeue.lua")
 			cancel()
 			require.ErrorIs(t, <-gone, context.Canceled)
 			<-lost.Done()
 			l.await(2)
 
-			lost = lose("free_fair.lua")
+			lost = lose("release_fair.lua")
 			require.NoError(t, h.Unlock(t.Context()))
 			<-lost.Done()
 			o.wg.Wait()
@@ -232,7 +232,7 @@ func TestFairLateCopyEndsWithItsRequest(t *testing.T) {
 					require.NoError(t, h.Unlock(t.Context()))
 				}
 				arrives, ends := make(chan struct{}), make(chan time.Time, 1)
-				matches := sending(t, "take_fair.lua")
+				matches := sending(t, "acquire_fair.lua")
 				stuck := p.Add(faultproxy.Rule{Times: 1, Do: faultproxy.HoldRequest(arrives), Match: func(cmd []string) bool {
 					if !matches(cmd) {
 						return false

@@ -109,7 +109,7 @@ func (l *FencedLock) DeleteToken(ctx context.Context) (bool, error) {
 }
 
 var (
-	acquireFencedScript = script.Load(lua, "holder.lua", "token.lua", "take_fenced.lua")
-	raiseTokenScript    = script.Load(lua, "holder.lua", "token.lua", "raise_token.lua")
-	deleteTokenScript   = script.Load(lua, "holder.lua", "token.lua", "delete_token.lua")
+	acquireFencedScript = script.Load(lua, "lib_holder.lua", "lib_token.lua", "acquire_fenced.lua")
+	raiseTokenScript    = script.Load(lua, "lib_holder.lua", "lib_token.lua", "raise_token.lua")
+	deleteTokenScript   = script.Load(lua, "lib_holder.lua", "lib_token.lua", "delete_token.lua")
 )

@@ -1,6 +1,6 @@
 -- force.lua: open a lock for a holder that was seen there.
 --
--- KEYS[1]  lock     see holder.lua
+-- KEYS[1]  lock     see lib_holder.lua
 -- ARGV[1]  holder   who has it, of whichever client
 -- ARGV[2]  channel  told that the lock is free; '': nobody is
 -- ARGV[3]  ends     when this request ends, by the server's clock in ms

@@ -1,7 +1,7 @@
 -- force_fair.lua: open a fair lock for a holder that was seen there.
 --
--- KEYS[1]  lock     see holder.lua
--- KEYS[2]  queue, timeout, alive: see queue.lua
+-- KEYS[1]  lock     see lib_holder.lua
+-- KEYS[2]  queue, timeout, alive: see lib_queue.lua
 -- ARGV[1]  holder   who has it, of whichever client
 -- ARGV[2]  channel  of the lock; each waiter's is <channel>:<holder>
 -- ARGV[3]  ends     when this request ends, by the server's clock in ms

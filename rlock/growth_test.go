@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/scripttest"
 )
 
-// lineUpScript makes the queue of a fair lock, as take_fair.lua leaves it.
+// lineUpScript makes the queue of a fair lock, as acquire_fair.lua leaves it.
 var lineUpScript = redis.NewScript(`
 local clock = redis.call('TIME')
 local now = clock[1] * 1000 + math.floor(clock[2] / 1000)

@@ -67,13 +67,13 @@ var plainKind = &lock.Kind{
 var lua embed.FS
 
 var (
-	acquireScript  = script.Load(lua, "take.lua")
-	updateScript   = script.Load(lua, "holder.lua", "keep.lua")
-	releaseScript  = script.Load(lua, "free.lua")
-	forceScript    = script.Load(lua, "holder.lua", "force.lua")
-	transferScript = script.Load(lua, "holder.lua", "pass.lua")
+	acquireScript  = script.Load(lua, "acquire.lua")
+	updateScript   = script.Load(lua, "lib_holder.lua", "update.lua")
+	releaseScript  = script.Load(lua, "release.lua")
+	forceScript    = script.Load(lua, "lib_holder.lua", "force.lua")
+	transferScript = script.Load(lua, "lib_holder.lua", "transfer.lua")
 	renewScript    = script.Load(lua, "renew.lua")
-	holdersScript  = script.Load(lua, "holder.lua", "look.lua")
+	holdersScript  = script.Load(lua, "lib_holder.lua", "holders.lua")
 )
 
 // channel is the one that Redisson publishes on.

@@ -1,6 +1,6 @@
 -- raise_token.lua: let a lock's tokens grow from a given number on.
 --
--- KEYS[1]  lock   see holder.lua; not looked at
+-- KEYS[1]  lock   see lib_holder.lua; not looked at
 -- KEYS[2]  token  integer without expiry: the last token that was given; absent: none was
 -- ARGV[1]  ends   when this request ends, by the server's clock in ms
 -- ARGV[2]  least  integer >= 0: what the last token shall be at least

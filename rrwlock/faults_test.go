@@ -57,7 +57,7 @@ func TestCallerLeavesDuringTheGrant(t *testing.T) {
 		t.Run(mode, func(t *testing.T) {
 			p, c := connectVia(t, time.Minute)
 			answer := make(chan struct{})
-			granted := p.Add(faultproxy.Rule{Match: sending(t, "take.lua"), Times: 1, Do: faultproxy.HoldReply(answer)})
+			granted := p.Add(faultproxy.Rule{Match: sending(t, "acquire.lua"), Times: 1, Do: faultproxy.HoldReply(answer)})
 			ctx, cancel := context.WithCancel(t.Context())
 			call := locking(ctx, side(c.RWLock(t.Name())))
 			<-granted.Done()
@@ -93,8 +93,8 @@ func TestReleaseWhileAWaiterAsks(t *testing.T) {
 	redistest.Eventually(t, prompt, func() bool { return listeners(t, "*"+t.Name()+"-mark*") == 1 }, "the mark has a waiter")
 
 	answer := make(chan struct{})
-	first := p.Add(faultproxy.Rule{Match: sending(t, "take.lua"), Times: 1})
-	second := p.Add(faultproxy.Rule{Match: sending(t, "take.lua"), Times: 1, Do: faultproxy.HoldReply(answer)})
+	first := p.Add(faultproxy.Rule{Match: sending(t, "acquire.lua"), Times: 1})
+	second := p.Add(faultproxy.Rule{Match: sending(t, "acquire.lua"), Times: 1, Do: faultproxy.HoldReply(answer)})
 	call := locking(t.Context(), c.RWLock(t.Name()).Read())
 	<-first.Done()
 	<-second.Done() // sent once the subscription stands
@@ -135,12 +135,12 @@ func TestLostRepliesCountOnce(t *testing.T) {
 					p.Add(faultproxy.Rule{Match: sending(t, script), Times: 1, Do: do.fault})
 				}
 				for i := range 2 {
-					lose([]string{"take.lua", "keep.lua"}[i])
+					lose([]string{"acquire.lua", "update.lua"}[i])
 					take(t, l, ctx)
 					require.Equal(t, i+1, count(t, l, ctx))
 				}
 				for i := range 2 {
-					lose([]string{"keep.lua", "free.lua"}[i])
+					lose([]string{"update.lua", "release.lua"}[i])
 					require.NoError(t, l.Unlock(ctx))
 					require.Equal(t, 1-i, count(t, l, ctx))
 				}

@@ -1,6 +1,6 @@
 -- force.lua: open a lock for holders that were seen there.
 --
--- KEYS[1]  lock, KEYS[2] writers, KEYS[3] readers: see readers.lua
+-- KEYS[1]  lock, KEYS[2] writers, KEYS[3] readers: see lib_rwlock.lua
 -- ARGV[1]  ends     when this request ends, by the server's clock in ms
 -- ARGV[2]  channel  told that others may get in
 -- ARGV[3]  turn     how long it then is the turn of the readers that wait, after a writer,
@@ -11,7 +11,7 @@
 --          {0, now}             none of them is in any more; the lock was left alone
 --          {3, now}             the request had ended; nothing was written
 --          {5, now}             the key is a hash, but no read-write lock; nothing was written
--- Writes   KEYS[1], KEYS[3], the keys of their read holds      Publishes  as free.lua
+-- Writes   KEYS[1], KEYS[3], the keys of their read holds      Publishes  as release.lua
 -- Repeat   safe: the next holders have other names. One of Redisson's may come back, but not
 --          before the request's end
 local lock, readers, channel = KEYS[1], KEYS[3], ARGV[2]

@@ -22,27 +22,27 @@ func TestOvertakenCommandKeepsTheRenewedLease(t *testing.T) {
 		script  string
 		prepare prepare
 	}{
-		"Unlock": {"keep.lua", func(t *testing.T, _ *holdfast.Client, l *rrwlock.RWLock) (*rrwlock.Hold, func() error) {
+		"Unlock": {"update.lua", func(t *testing.T, _ *holdfast.Client, l *rrwlock.RWLock) (*rrwlock.Hold, func() error) {
 			stays, leaves := take(t, l.Read(), as(t, "a")), take(t, l.Read(), as(t, "b"))
 			return stays, func() error { return leaves.Unlock(t.Context()) }
 		}},
-		"Extend": {"keep.lua", func(t *testing.T, _ *holdfast.Client, l *rrwlock.RWLock) (*rrwlock.Hold, func() error) {
+		"Extend": {"update.lua", func(t *testing.T, _ *holdfast.Client, l *rrwlock.RWLock) (*rrwlock.Hold, func() error) {
 			stays := take(t, l.Read(), as(t, "a"))
 			return stays, func() error { return stays.Extend(t.Context(), time.Second) }
 		}},
-		"re-entry": {"keep.lua", func(t *testing.T, _ *holdfast.Client, l *rrwlock.RWLock) (*rrwlock.Hold, func() error) {
+		"re-entry": {"update.lua", func(t *testing.T, _ *holdfast.Client, l *rrwlock.RWLock) (*rrwlock.Hold, func() error) {
 			return take(t, l.Read(), as(t, "a")), func() error {
 				_, err := l.Read().Lock(as(t, "a"), rrwlock.Lease(lease))
 				return err
 			}
 		}},
-		"arriving reader": {"take.lua", func(t *testing.T, _ *holdfast.Client, l *rrwlock.RWLock) (*rrwlock.Hold, func() error) {
+		"arriving reader": {"acquire.lua", func(t *testing.T, _ *holdfast.Client, l *rrwlock.RWLock) (*rrwlock.Hold, func() error) {
 			return take(t, l.Read(), as(t, "a")), func() error {
 				_, err := l.Read().Lock(as(t, "b"))
 				return err
 			}
 		}},
-		"Resume": {"pass.lua", func(t *testing.T, c *holdfast.Client, l *rrwlock.RWLock) (*rrwlock.Hold, func() error) {
+		"Resume": {"transfer.lua", func(t *testing.T, c *holdfast.Client, l *rrwlock.RWLock) (*rrwlock.Hold, func() error) {
 			other := connect(t, holdfast.WithLease(lease))
 			handle, err := take(t, other.RWLock(l.Name()).Read(), t.Context()).Detach()
 			require.NoError(t, err)
@@ -51,7 +51,7 @@ func TestOvertakenCommandKeepsTheRenewedLease(t *testing.T) {
 				return err
 			}
 		}},
-		"downgrade": {"keep.lua", func(t *testing.T, _ *holdfast.Client, l *rrwlock.RWLock) (*rrwlock.Hold, func() error) {
+		"downgrade": {"update.lua", func(t *testing.T, _ *holdfast.Client, l *rrwlock.RWLock) (*rrwlock.Hold, func() error) {
 			write := take(t, l.Write(), as(t, "a"))
 			return take(t, l.Read(), as(t, "a")), func() error { return write.Unlock(t.Context()) }
 		}},
@@ -72,7 +72,7 @@ func TestOvertakenCommandKeepsTheRenewedLease(t *testing.T) {
 			require.Eventually(t, func() bool { return stays.ExpiresAt().After(sent.Add(lease + time.Second)) },
 				time.Minute, 10*time.Millisecond, "a renewal overtakes the command")
 			// A follow-up command would repair the lease before it is checked.
-			p.Add(faultproxy.Rule{Match: sending(t, "keep.lua"), Do: faultproxy.HoldRequest(checked)})
+			p.Add(faultproxy.Rule{Match: sending(t, "update.lua"), Do: faultproxy.HoldRequest(checked)})
 			close(arrive)
 			require.NoError(t, <-done)
 

@@ -1,6 +1,6 @@
 -- renew.lua: give holds a fresh lease.
 --
--- KEYS[i]    lock    see readers.lua
+-- KEYS[i]    lock    see lib_rwlock.lua
 -- ARGV[1]    lease   integer > 0, milliseconds
 -- ARGV[i+1]  holder  by which a client should be in at KEYS[i]
 --

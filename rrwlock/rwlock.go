@@ -78,14 +78,14 @@ const (
 var lua embed.FS
 
 var (
-	acquireScript  = script.Load(lua, "readers.lua", "take.lua")
-	updateScript   = script.Load(lua, "readers.lua", "keep.lua")
-	releaseScript  = script.Load(lua, "readers.lua", "free.lua")
-	forceScript    = script.Load(lua, "readers.lua", "force.lua")
-	transferScript = script.Load(lua, "readers.lua", "pass.lua")
-	dequeueScript  = script.Load(lua, "readers.lua", "leave.lua")
-	renewScript    = script.Load(lua, "readers.lua", "renew.lua")
-	holdersScript  = script.Load(lua, "readers.lua", "look.lua")
+	acquireScript  = script.Load(lua, "lib_rwlock.lua", "acquire.lua")
+	updateScript   = script.Load(lua, "lib_rwlock.lua", "update.lua")
+	releaseScript  = script.Load(lua, "lib_rwlock.lua", "release.lua")
+	forceScript    = script.Load(lua, "lib_rwlock.lua", "force.lua")
+	transferScript = script.Load(lua, "lib_rwlock.lua", "transfer.lua")
+	dequeueScript  = script.Load(lua, "lib_rwlock.lua", "dequeue.lua")
+	renewScript    = script.Load(lua, "lib_rwlock.lua", "renew.lua")
+	holdersScript  = script.Load(lua, "lib_rwlock.lua", "holders.lua")
 )
 
 var (

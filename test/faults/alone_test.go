@@ -103,7 +103,7 @@ func TestCloseWhileALoneCallerAsks(t *testing.T) {
 		for range 3 { // it is quick
 			require.NoError(t, l.Do(t.Context(), func(context.Context) error { return nil }))
 		}
-		asked := p.Add(faultproxy.Rule{Match: sending(t, "take.lua"), Times: 1, Do: faultproxy.Delay(time.Duration(i) * time.Millisecond)})
+		asked := p.Add(faultproxy.Rule{Match: sending(t, "acquire.lua"), Times: 1, Do: faultproxy.Delay(time.Duration(i) * time.Millisecond)})
 		call := async(func() (*holdfast.Hold, error) { return l.TryLock(t.Context()) })
 		<-asked.Done()
 		require.NoError(t, c.Close())

@@ -68,7 +68,7 @@ func TestMinimumTimeOfARefusedMultiLock(t *testing.T) {
 	// The outer hold has one, and is released while the multi lock asks.
 	outer, err = a.Lock(t.Context(), rlock.AtLeast(time.Hour))
 	require.NoError(t, err)
-	answer, take := make(chan struct{}), sending(t, "take.lua")
+	answer, take := make(chan struct{}), sending(t, "acquire.lua")
 	asks := p.Add(faultproxy.Rule{Match: func(cmd []string) bool { return take(cmd) && cmd[3] == b.Name() }, Times: 1, Do: faultproxy.HoldReply(answer)})
 	refused := async(func() (*holdfast.Hold, error) {
 		return c.MultiLock(a, b).TryLock(outer.Context(), rlock.AtLeast(time.Second))
@@ -85,7 +85,7 @@ func TestMinimumTimeOfARefusedMultiLock(t *testing.T) {
 func TestMinimumTimeOfAMultiLockThatTookTooLong(t *testing.T) {
 	p, c := connectVia(t, server, nil)
 	a, b := c.Lock(t.Name()+"-a"), c.Lock(t.Name()+"-b")
-	answer, take := make(chan struct{}), sending(t, "take.lua")
+	answer, take := make(chan struct{}), sending(t, "acquire.lua")
 	asks := p.Add(faultproxy.Rule{Match: func(cmd []string) bool { return take(cmd) && cmd[3] == b.Name() }, Do: faultproxy.HoldReply(answer)})
 	got := async(func() (*holdfast.Hold, error) {
 		return c.MultiLock(a, b).TryLock(t.Context(), rlock.AtLeast(time.Hour), rlock.Lease(300*time.Millisecond))
@@ -116,7 +116,7 @@ func TestMinimumTimeEndsWithForce(t *testing.T) {
 	})
 	never := make(chan struct{})
 	defer close(never)
-	take, rdb := sending(t, "take.lua"), server.Client(t)
+	take, rdb := sending(t, "acquire.lua"), server.Client(t)
 	isGranted := func(cmd []string) bool { return take(cmd) && rdb.Exists(t.Context(), t.Name()).Val() == 0 }
 	p.Add(faultproxy.Rule{Match: isGranted, Times: 1, Do: faultproxy.HoldReply(never)})
 	opened, err := connect(t).Lock(t.Name()).ForceUnlock(t.Context())
@@ -138,7 +138,7 @@ func TestMinimumTimeOfAnAbandonedResume(t *testing.T) {
 	handle, err := h.Detach()
 	require.NoError(t, err)
 	answer := make(chan struct{})
-	asks := p.Add(faultproxy.Rule{Match: sending(t, "pass.lua"), Times: 1, Do: faultproxy.HoldReply(answer)})
+	asks := p.Add(faultproxy.Rule{Match: sending(t, "transfer.lua"), Times: 1, Do: faultproxy.HoldReply(answer)})
 	ctx, cancel := context.WithCancel(t.Context())
 	resumed := async(func() (*holdfast.Hold, error) { return c.Resume(ctx, handle) })
 	<-asks.Done()
@@ -158,7 +158,7 @@ func TestMinimumTimeOfALateTake(t *testing.T) {
 	const least, late = 20 * time.Second, 1400 * time.Millisecond
 	p, c := connectVia(t, server, nil, holdfast.WithLease(3*time.Second))
 	a, b := c.Lock(t.Name()+"-a"), c.Lock(t.Name()+"-b")
-	arrives, take := make(chan struct{}), sending(t, "take.lua")
+	arrives, take := make(chan struct{}), sending(t, "acquire.lua")
 	p.Add(faultproxy.Rule{Match: func(cmd []string) bool { return take(cmd) && cmd[3] == b.Name() }, Times: 1, Do: faultproxy.HoldRequest(arrives)})
 	time.AfterFunc(late, func() { close(arrives) })
 	_, err := c.MultiLock(a, b).Lock(t.Context(), rlock.AtLeast(least))
@@ -189,7 +189,7 @@ func TestMinimumTimeOfADetachWithoutAnswer(t *testing.T) {
 	p, c := connectVia(t, server, readTimeout(100*time.Millisecond), holdfast.WithCommandTimeout(400*time.Millisecond))
 	h, err := c.Lock(t.Name()).Lock(t.Context(), rlock.AtLeast(time.Hour))
 	require.NoError(t, err)
-	lost := p.Add(faultproxy.Rule{Match: sending(t, "pass.lua"), Do: faultproxy.CloseAfterForward})
+	lost := p.Add(faultproxy.Rule{Match: sending(t, "transfer.lua"), Do: faultproxy.CloseAfterForward})
 	_, err = h.Detach()
 	require.ErrorIs(t, err, holdfast.ErrUncertain)
 	lost.Remove()
@@ -208,7 +208,7 @@ func TestLostRefusalIsAskedForAgainWithinTheMinimumTime(t *testing.T) {
 	p, c := connectVia(t, server, readTimeout(2*least), holdfast.WithCommandTimeout(5*least))
 	_, err := c.Lock(t.Name()).IsLocked(t.Context()) // it connects
 	require.NoError(t, err)
-	lost := p.Add(faultproxy.Rule{Match: sending(t, "take.lua"), Times: 1, Do: faultproxy.DropReply})
+	lost := p.Add(faultproxy.Rule{Match: sending(t, "acquire.lua"), Times: 1, Do: faultproxy.DropReply})
 	job := func(c *holdfast.Client) error {
 		return c.Lock(t.Name()).Do(t.Context(), func(context.Context) error { return nil }, rlock.Wait(0), rlock.AtLeast(least))
 	}

@@ -102,7 +102,7 @@ func TestBlockedCallbacksDelayNoRenewalOrRelease(t *testing.T) {
 		eventually(t, "the hold is renewed", func() bool { return h.ExpiresAt().After(renewed) })
 	}
 
-	p.Add(faultproxy.Rule{Match: sending(t, "free.lua"), Times: 1, Do: loading})
+	p.Add(faultproxy.Rule{Match: sending(t, "release.lua"), Times: 1, Do: loading})
 	require.NoError(t, returns(t, "Unlock", func() error { return holds[0].Unlock(t.Context()) }))
 }
 

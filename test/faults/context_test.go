@@ -145,7 +145,7 @@ func TestUnlockWhileAnInnerLeaseRunsOut(t *testing.T) {
 	l := c.MultiLock(members(t, c, multiWays["wrapped"], 3)...)
 	outer, err := l.Lock(t.Context())
 	require.NoError(t, err)
-	late := p.Add(faultproxy.Rule{Match: sending(t, "take.lua"), Do: faultproxy.Delay(delay)})
+	late := p.Add(faultproxy.Rule{Match: sending(t, "acquire.lua"), Do: faultproxy.Delay(delay)})
 	inner, err := l.Lock(outer.Context(), rlock.Lease(lease))
 	require.NoError(t, err)
 	late.Remove()

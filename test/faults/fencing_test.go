@@ -288,7 +288,7 @@ func TestCallerLeavesAFencedGrant(t *testing.T) {
 	p, c := connectVia(t, server, nil, holdfast.WithLease(never))
 	before := goroutines(t, func(name string) holdfast.Locker { return c.Lock(name) })
 	answer := make(chan struct{})
-	granted := p.Add(faultproxy.Rule{Match: sending(t, "take_fenced.lua"), Do: faultproxy.HoldReply(answer)})
+	granted := p.Add(faultproxy.Rule{Match: sending(t, "acquire_fenced.lua"), Do: faultproxy.HoldReply(answer)})
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	call := async(func() (*holdfast.Hold, error) { return c.FencedLock(t.Name()).Lock(ctx) })
@@ -338,7 +338,7 @@ func TestLateCopyOfAFencedAcquire(t *testing.T) {
 					require.NoError(t, err)
 				}
 				arrives := make(chan struct{})
-				copied := p.Add(faultproxy.Rule{Match: sending(t, "take_fenced.lua"), Times: 1, Do: faultproxy.HoldRequest(arrives)})
+				copied := p.Add(faultproxy.Rule{Match: sending(t, "acquire_fenced.lua"), Times: 1, Do: faultproxy.HoldRequest(arrives)})
 				h, err := c.FencedLock(t.Name()).TryLock(ctx)
 				require.NoError(t, err)
 				<-copied.Done()

@@ -32,7 +32,7 @@ func TestResumeOfAMultiLockInPieces(t *testing.T) {
 			handle, err := h.Detach()
 			require.NoError(t, err)
 			require.NoError(t, rdb.Del(t.Context(), first).Err())
-			transfer := sending(t, "pass.lua")
+			transfer := sending(t, "transfer.lua")
 			p.Add(faultproxy.Rule{
 				Match: func(cmd []string) bool { return transfer(cmd) && slices.Contains(cmd, last) },
 				Do:    faultproxy.DropRequest,
@@ -57,7 +57,7 @@ func TestResumedMemberThatCannotBePutBack(t *testing.T) {
 	require.NoError(t, err)
 	handle, err := h.Detach()
 	require.NoError(t, err)
-	transfer := sending(t, "pass.lua")
+	transfer := sending(t, "transfer.lua")
 	asked := p.Add(faultproxy.Rule{
 		Match: func(cmd []string) bool { return transfer(cmd) && slices.Contains(cmd, last) },
 		Do:    faultproxy.DropRequest,
@@ -143,7 +143,7 @@ func TestResumeLeftAndTriedAgain(t *testing.T) {
 			}
 			at := map[string]int32{"one": 1, "multi": 2, "nested": 4}[name] // the last member
 			arrives := make(chan struct{})
-			held := p.Add(faultproxy.Rule{Match: since(at, sending(t, "pass.lua")), Do: faultproxy.HoldReply(arrives)})
+			held := p.Add(faultproxy.Rule{Match: since(at, sending(t, "transfer.lua")), Do: faultproxy.HoldReply(arrives)})
 			ctx, cancel := context.WithCancel(t.Context())
 			call := async(resume(ctx))
 			<-held.Done()
@@ -178,7 +178,7 @@ func TestResumedTwiceAtOnce(t *testing.T) {
 	handle, err := h.Detach()
 	require.NoError(t, err)
 	arrives := make(chan struct{})
-	held := p.Add(faultproxy.Rule{Match: sending(t, "pass.lua"), Times: 1, Do: faultproxy.HoldReply(arrives)})
+	held := p.Add(faultproxy.Rule{Match: sending(t, "transfer.lua"), Times: 1, Do: faultproxy.HoldReply(arrives)})
 	resume := func() (*holdfast.Hold, error) { return c.Resume(t.Context(), handle) }
 	first := async(resume)
 	<-held.Done()
@@ -197,7 +197,7 @@ func TestDetachWhileTheHoldIsRenewed(t *testing.T) {
 	h, err := c.Lock(t.Name()).Lock(t.Context())
 	require.NoError(t, err)
 	arrives := make(chan struct{})
-	passed := p.Add(faultproxy.Rule{Match: sending(t, "pass.lua"), Times: 1, Do: faultproxy.HoldReply(arrives)})
+	passed := p.Add(faultproxy.Rule{Match: sending(t, "transfer.lua"), Times: 1, Do: faultproxy.HoldReply(arrives)})
 	var handle string
 	call := async(func() (*holdfast.Hold, error) {
 		var err error

@@ -127,31 +127,31 @@ func TestLateCopies(t *testing.T) {
 		late   func(*stage)
 		after  map[string]steps
 	}{
-		"acquire": {"take.lua", nil, lock, map[string]steps{
+		"acquire": {"acquire.lua", nil, lock, map[string]steps{
 			"nothing": nil, "enter": {lock}, "unlock": {unlock}, "unlock, lock": {unlock, lock},
 			"enter, leave": {lock, unlock}, "unlock, somebody else": {unlock, taken}, "force": {force},
 			"force, somebody else": {force, taken}, "detach": {(*stage).detach}, "extend": {(*stage).extend},
 			"detach, resume": {(*stage).detach, (*stage).resume},
 		}},
-		"extend": {"keep.lua", steps{lock}, (*stage).extend, map[string]steps{
+		"extend": {"update.lua", steps{lock}, (*stage).extend, map[string]steps{
 			"nothing": nil, "unlock": {unlock}, "unlock, lock": {unlock, lock}, "enter": {lock},
 			"unlock, somebody else": {unlock, taken}, "force, lock": {force, lock}, "detach": {(*stage).detach},
 		}},
-		"enter": {"keep.lua", steps{lock}, lock, map[string]steps{
+		"enter": {"update.lua", steps{lock}, lock, map[string]steps{
 			"nothing": nil, "leave": {unlock}, "unlock": {unlock, unlock}, "unlock, lock": {unlock, unlock, lock},
 			"enter": {lock}, "force, somebody else": {force, taken}, "force, lock": {force, lock},
 			"unlock, somebody else": {unlock, unlock, taken}, "leave, detach": {unlock, (*stage).detach},
 		}},
-		"release": {"free.lua", steps{lock}, unlock, later},
-		"leave": {"keep.lua", steps{lock, lock}, unlock, map[string]steps{
+		"release": {"release.lua", steps{lock}, unlock, later},
+		"leave": {"update.lua", steps{lock, lock}, unlock, map[string]steps{
 			"nothing": nil, "enter": {lock}, "unlock": {unlock}, "unlock, lock": {unlock, lock},
 			"unlock, lock twice": {unlock, lock, lock}, "enter twice": {lock, lock}, "force, lock": {force, lock},
 			"force, lock twice": {force, lock, lock}, "unlock, somebody else": {unlock, taken},
 		}},
 		"force":           {"force.lua", steps{lock}, force, later},
 		"force of theirs": {"force.lua", steps{taken}, force, later},
-		"detach":          {"pass.lua", steps{lock}, (*stage).detach, map[string]steps{"nothing": nil, "resume": {(*stage).resume}, "resume, unlock": {(*stage).resume, unlock}, "resume, unlock, lock": {(*stage).resume, unlock, lock}, "resume, detach": {(*stage).resume, (*stage).detach}}},
-		"resume":          {"pass.lua", steps{lock, (*stage).detach}, (*stage).resume, map[string]steps{"nothing": nil, "unlock": {unlock}, "unlock, lock": {unlock, lock}, "enter": {lock}, "detach": {(*stage).detach}, "force, lock": {force, lock}, "unlock, somebody else": {unlock, taken}}},
+		"detach":          {"transfer.lua", steps{lock}, (*stage).detach, map[string]steps{"nothing": nil, "resume": {(*stage).resume}, "resume, unlock": {(*stage).resume, unlock}, "resume, unlock, lock": {(*stage).resume, unlock, lock}, "resume, detach": {(*stage).resume, (*stage).detach}}},
+		"resume":          {"transfer.lua", steps{lock, (*stage).detach}, (*stage).resume, map[string]steps{"nothing": nil, "unlock": {unlock}, "unlock, lock": {unlock, lock}, "enter": {lock}, "detach": {(*stage).detach}, "force, lock": {force, lock}, "unlock, somebody else": {unlock, taken}}},
 	} {
 		t.Run(what, func(t *testing.T) {
 			t.Parallel()
@@ -176,11 +176,11 @@ func TestLateCopies(t *testing.T) {
 					ran := scripts(t, rdb)
 					close(arrives)
 					eventually(t, "the late copy runs", func() bool { return scripts(t, rdb) > ran })
-					if len(state) == 0 && c.file == "take.lua" {
+					if len(state) == 0 && c.file == "acquire.lua" {
 						s.lock()
 						s.unlock()
 					}
-					if c.file == "keep.lua" { // it may write an older count, of the same holder
+					if c.file == "update.lua" { // it may write an older count, of the same holder
 						require.ElementsMatch(t, slices.Collect(maps.Keys(state)), rdb.HKeys(t.Context(), t.Name()).Val())
 						require.GreaterOrEqual(t, rdb.PExpireTime(t.Context(), t.Name()).Val(), ends)
 					} else {
@@ -208,7 +208,7 @@ func TestResendLeavesTheNextHolderAlone(t *testing.T) {
 		file string
 		call func(l *rlock.Lock, h *holdfast.Hold) error
 	}{
-		"release": {"free.lua", func(_ *rlock.Lock, h *holdfast.Hold) error { return h.Unlock(t.Context()) }},
+		"release": {"release.lua", func(_ *rlock.Lock, h *holdfast.Hold) error { return h.Unlock(t.Context()) }},
 		"force": {"force.lua", func(l *rlock.Lock, _ *holdfast.Hold) error {
 			opened, err := l.ForceUnlock(t.Context())
 			require.True(t, opened)
@@ -241,20 +241,20 @@ func TestLateCopyOfACallThatGaveUp(t *testing.T) {
 		file string
 		call func(s *stage) error
 	}{
-		"acquire": {"take.lua", func(s *stage) error {
+		"acquire": {"acquire.lua", func(s *stage) error {
 			_, err := s.l.TryLock(s.ctx)
 			return err
 		}},
-		"release": {"free.lua", func(s *stage) error {
+		"release": {"release.lua", func(s *stage) error {
 			s.lock()
 			return s.holds[0].Unlock(s.ctx)
 		}},
-		"detach": {"pass.lua", func(s *stage) error {
+		"detach": {"transfer.lua", func(s *stage) error {
 			s.lock()
 			_, err := s.holds[0].Detach()
 			return err
 		}},
-		"resume": {"pass.lua", func(s *stage) error {
+		"resume": {"transfer.lua", func(s *stage) error {
 			h, err := s.other.TryLock(s.ctx)
 			require.NoError(s.t, err)
 			s.handle, err = h.Detach()

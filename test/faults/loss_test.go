@@ -71,9 +71,9 @@ func TestDeadlineIsBeforeTheServersExpiry(t *testing.T) {
 	require.NoError(t, h.Unlock(t.Context()))
 
 	// Of several copies, the first that may have run counts.
-	p.Add(faultproxy.Rule{Match: sending(t, "take.lua"), Times: 1, Do: faultproxy.Delay(300 * time.Millisecond)})
+	p.Add(faultproxy.Rule{Match: sending(t, "acquire.lua"), Times: 1, Do: faultproxy.Delay(300 * time.Millisecond)})
 	q, slow := connectVia(t, server, readTimeout(100*time.Millisecond), holdfast.WithLease(lease))
-	q.Add(faultproxy.Rule{Match: sending(t, "take.lua"), Times: 2, Do: faultproxy.DropReply})
+	q.Add(faultproxy.Rule{Match: sending(t, "acquire.lua"), Times: 2, Do: faultproxy.DropReply})
 	for _, c := range []*holdfast.Client{c, slow} {
 		h, err = c.Lock(t.Name()).TryLock(t.Context())
 		require.NoError(t, err)
@@ -91,7 +91,7 @@ func TestGrantOlderThanItsLease(t *testing.T) {
 	p, c := connectVia(t, server, nil, holdfast.WithLease(lease))
 	for what, opts := range map[string][]rlock.Option{"renewed": nil, "fixed": {holdfast.Lease(lease)}} {
 		t.Run(what, func(t *testing.T) {
-			late := p.Add(faultproxy.Rule{Match: sending(t, "take.lua"), Times: 1, Do: faultproxy.Delay(lease + 50*time.Millisecond)})
+			late := p.Add(faultproxy.Rule{Match: sending(t, "acquire.lua"), Times: 1, Do: faultproxy.Delay(lease + 50*time.Millisecond)})
 			h, err := c.Lock(t.Name()).Lock(t.Context(), opts...)
 			require.NoError(t, err)
 			require.Equal(t, 1, late.Hits())

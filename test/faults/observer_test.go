@@ -231,7 +231,7 @@ func TestObserverSeesOneEndOfADetachedHold(t *testing.T) {
 	h, err = c.Lock(t.Name() + "-2").Lock(t.Context())
 	require.NoError(t, err)
 	answer := make(chan struct{})
-	detaching := p.Add(faultproxy.Rule{Match: sending(t, "pass.lua"), Times: 1, Do: faultproxy.HoldReply(answer)})
+	detaching := p.Add(faultproxy.Rule{Match: sending(t, "transfer.lua"), Times: 1, Do: faultproxy.HoldReply(answer)})
 	detached := async(func() (*holdfast.Hold, error) {
 		_, err := h.Detach()
 		return nil, err

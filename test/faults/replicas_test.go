@@ -217,7 +217,7 @@ func TestResendsAskReplicas(t *testing.T) {
 				}
 				p, c := connectVia(t, srv, readTimeout(acks+200*time.Millisecond), holdfast.WithReplicas(1, acks), holdfast.WithCommandTimeout(time.Minute))
 				if lost > 0 {
-					p.Add(faultproxy.Rule{Match: sending(t, "take.lua"), Times: lost, Do: faultproxy.DropReply})
+					p.Add(faultproxy.Rule{Match: sending(t, "acquire.lua"), Times: lost, Do: faultproxy.DropReply})
 				}
 				if !up {
 					replica.Pause()

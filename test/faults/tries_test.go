@@ -21,11 +21,11 @@ var locks = map[string]struct {
 	take string // the script
 	make func(c *holdfast.Client, name string) rlock.Locker
 }{
-	"lock":   {"take.lua", func(c *holdfast.Client, name string) rlock.Locker { return c.Lock(name) }},
-	"fenced": {"take_fenced.lua", func(c *holdfast.Client, name string) rlock.Locker { return c.FencedLock(name) }},
-	"fair":   {"take_fair.lua", func(c *holdfast.Client, name string) rlock.Locker { return c.FairLock(name) }},
-	"read":   {"take.lua", func(c *holdfast.Client, name string) rlock.Locker { return c.RWLock(name).Read() }},
-	"write":  {"take.lua", func(c *holdfast.Client, name string) rlock.Locker { return c.RWLock(name).Write() }},
+	"lock":   {"acquire.lua", func(c *holdfast.Client, name string) rlock.Locker { return c.Lock(name) }},
+	"fenced": {"acquire_fenced.lua", func(c *holdfast.Client, name string) rlock.Locker { return c.FencedLock(name) }},
+	"fair":   {"acquire_fair.lua", func(c *holdfast.Client, name string) rlock.Locker { return c.FairLock(name) }},
+	"read":   {"acquire.lua", func(c *holdfast.Client, name string) rlock.Locker { return c.RWLock(name).Read() }},
+	"write":  {"acquire.lua", func(c *holdfast.Client, name string) rlock.Locker { return c.RWLock(name).Write() }},
 }
 
 // firstAlone lets the first copy of a script run, but not its answer through, and none of those
@@ -68,7 +68,7 @@ func TestOnlyTheFirstTryToResumeArrived(t *testing.T) {
 			require.NoError(t, err)
 			ctx, cancel := context.WithTimeout(t.Context(), 400*time.Millisecond)
 			defer cancel()
-			end := firstAlone(t, p, "pass.lua")
+			end := firstAlone(t, p, "transfer.lua")
 			_, err = c.Resume(ctx, handle)
 			require.ErrorIs(t, err, context.DeadlineExceeded)
 			end()
@@ -90,8 +90,8 @@ func TestHandleIsGoodAgainThoughARequestIsLost(t *testing.T) {
 			handle, err := h.Detach()
 			require.NoError(t, err)
 			arrives := make(chan struct{})
-			resumed := p.Add(faultproxy.Rule{Match: sending(t, "pass.lua"), Times: 1, Do: faultproxy.HoldReply(arrives)})
-			back := p.Add(faultproxy.Rule{Match: sending(t, "pass.lua"), Times: 1, Do: faultproxy.DropRequest})
+			resumed := p.Add(faultproxy.Rule{Match: sending(t, "transfer.lua"), Times: 1, Do: faultproxy.HoldReply(arrives)})
+			back := p.Add(faultproxy.Rule{Match: sending(t, "transfer.lua"), Times: 1, Do: faultproxy.DropRequest})
 			ctx, cancel := context.WithCancel(t.Context())
 			call := async(func() (*holdfast.Hold, error) { return c.Resume(ctx, handle) })
 			<-resumed.Done()
@@ -137,7 +137,7 @@ func TestGrantWithoutAnswerWhileAnotherWaiterLeaves(t *testing.T) {
 			}
 			first, second, behind := stands(t.Context(), c, 1), stands(ctx, c, 2), stands(t.Context(), connect(t), 3)
 
-			lost := p.Add(faultproxy.Rule{Match: sending(t, "take_fair.lua"), Times: 1, Do: faultproxy.DropReply})
+			lost := p.Add(faultproxy.Rule{Match: sending(t, "acquire_fair.lua"), Times: 1, Do: faultproxy.DropReply})
 			require.NoError(t, held.Unlock(t.Context()))
 			<-lost.Done()
 			if cutOff {

@@ -1,7 +1,7 @@
--- pass.lua: pass the only hold of one holder to another: to one that only a handle names, or
+-- transfer.lua: pass the only hold of one holder to another: to one that only a handle names, or
 -- back from there.
 --
--- KEYS[1]  lock, KEYS[2] writers, KEYS[3] readers: see readers.lua
+-- KEYS[1]  lock, KEYS[2] writers, KEYS[3] readers: see lib_rwlock.lua
 -- ARGV[1]  from         who has it
 -- ARGV[2]  to           who is to have it
 -- ARGV[3]  ends         when this request ends, by the server's clock in ms

@@ -1,16 +1,16 @@
--- take_fenced.lua: take.lua, with a fencing token.
+-- acquire_fenced.lua: acquire.lua, with a fencing token.
 --
--- KEYS[1]  lock    see holder.lua
+-- KEYS[1]  lock    see lib_holder.lua
 -- KEYS[2]  token   integer without expiry: the last token that was given; absent: none was
--- ARGV[1]  holder, ARGV[2] ends, ARGV[3] lease, ARGV[4] count: see take.lua
+-- ARGV[1]  holder, ARGV[2] ends, ARGV[3] lease, ARGV[4] count: see acquire.lua
 -- ARGV[5]  source  'clock': the token is at least the server's time in microseconds; nil: it only counts
 --
 -- Returns  {1, now, left, token}  taken; token is larger than every one before
---          {2 to 5, …}            see take.lua
+--          {2 to 5, …}            see acquire.lua
 --          {6, now}               KEYS[2] holds no token that could grow, or the clock is past the
 --                                 largest token; nothing was written
 -- Writes   KEYS[1], KEYS[2], which never falls      Publishes  nothing
--- Repeat   safe: see take.lua. A further copy leaves a gap between two tokens
+-- Repeat   safe: see acquire.lua. A further copy leaves a gap between two tokens
 local lock, holder, count = KEYS[1], ARGV[1], ARGV[4]
 
 local now = clock()

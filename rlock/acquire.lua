@@ -1,4 +1,4 @@
--- take.lua: take a lock that is free, or that this client has already. It stands alone, as free.lua
+-- acquire.lua: take a lock that is free, or that this client has already. It stands alone, as release.lua
 -- does: nearly every command is one of the two, and Redis would define shared functions anew for each.
 --
 -- KEYS[1]  lock    hash: holder -> number of holds; absent = free
@@ -41,7 +41,7 @@ elseif holders == 1 then
   elseif number == mine then
     lease = math.max(tonumber(lease), left)
   end
-  if present ~= holder then -- in this order: see pass_on in holder.lua
+  if present ~= holder then -- in this order: see pass_on in lib_holder.lua
     redis.call('PEXPIRE', lock, lease)
     redis.call('HSET', lock, holder, count)
     redis.call('HDEL', lock, present)

@@ -1,7 +1,7 @@
--- keep.lua: say how a client holds the lock now. It never takes one. A writer that reads,
+-- update.lua: say how a client holds the lock now. It never takes one. A writer that reads,
 -- too, and writes no more, goes on reading, and others may.
 --
--- KEYS[1]  lock, KEYS[2] writers, KEYS[3] readers: see readers.lua
+-- KEYS[1]  lock, KEYS[2] writers, KEYS[3] readers: see lib_rwlock.lua
 -- ARGV[1]  holder       by which the client is in
 -- ARGV[2]  ends         when this request ends, by the server's clock in ms
 -- ARGV[3]  reads        the number of read holds

@@ -1,4 +1,4 @@
--- queue.lua: the queue of a fair lock. It follows holder.lua in each of its
+-- lib_queue.lua: the queue of a fair lock. It follows lib_holder.lua in each of its
 -- scripts, and only defines what they share.
 --
 -- KEYS[2]  queue    list of holders to be, the next one first

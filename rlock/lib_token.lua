@@ -1,4 +1,4 @@
--- token.lua: reads a fencing token. It follows holder.lua in the scripts of fenced locks.
+-- lib_token.lua: reads a fencing token. It follows lib_holder.lua in the scripts of fenced locks.
 --
 -- KEYS     of the script that follows
 -- ARGV     likewise

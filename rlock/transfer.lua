@@ -1,7 +1,7 @@
--- pass.lua: pass a lock from one holder to another: to one that only a handle names, or
+-- transfer.lua: pass a lock from one holder to another: to one that only a handle names, or
 -- back from there.
 --
--- KEYS[1]  lock    see holder.lua
+-- KEYS[1]  lock    see lib_holder.lua
 -- ARGV[1]  from    who has it
 -- ARGV[2]  to      who is to have it
 -- ARGV[3]  ends    when this request ends, by the server's clock in ms

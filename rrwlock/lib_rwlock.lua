@@ -1,4 +1,4 @@
--- readers.lua: opens every script of the read-write lock: who reads, and who waits.
+-- lib_rwlock.lua: opens every script of the read-write lock: who reads, and who waits.
 --
 -- KEYS[1]  lock     hash: mode -> read | write, holder -> number of read holds,
 --                   <holder>:write -> number of write holds; absent = free. A holder of this
@@ -10,7 +10,7 @@
 -- KEYS[3]  readers  sorted set: who waits to read -> the same; '' -> the end of the
 --                   readers' turn
 -- KEYS[4]  none     never exists: so Redis doesn't run the script while the lock's cluster slot
---                   moves. (renew.lua and look.lua have KEYS of their own)
+--                   moves. (renew.lua and holders.lua have KEYS of their own)
 -- ARGV     of the script that follows
 --
 -- Returns  nothing: these are functions. The keys of read holds are named after

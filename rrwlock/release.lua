@@ -1,6 +1,6 @@
--- free.lua: give back all that a client has of the lock.
+-- release.lua: give back all that a client has of the lock.
 --
--- KEYS[1]  lock, KEYS[2] writers, KEYS[3] readers: see readers.lua
+-- KEYS[1]  lock, KEYS[2] writers, KEYS[3] readers: see lib_rwlock.lua
 -- ARGV[1]  holder   by which it is in
 -- ARGV[2]  channel  told when others may get in
 -- ARGV[3]  turn     how long it is the turn of the readers that wait, after a writer,

@@ -1,6 +1,6 @@
--- keep.lua: say how a lock is held now. It never takes one.
+-- update.lua: say how a lock is held now. It never takes one.
 --
--- KEYS[1]  lock    see holder.lua
+-- KEYS[1]  lock    see lib_holder.lua
 -- ARGV[1]  holder  who has it
 -- ARGV[2]  ends    when this request ends, by the server's clock in ms
 -- ARGV[3]  lease   integer > 0, milliseconds: it lasts for so long at least

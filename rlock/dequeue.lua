@@ -1,9 +1,9 @@
--- leave.lua: give up a place in the queue of a fair lock, and the lock, if it was granted
+-- dequeue.lua: give up a place in the queue of a fair lock, and the lock, if it was granted
 -- meanwhile.
 --
--- KEYS[1]  lock     see holder.lua
--- KEYS[2]  queue, timeout, alive: see queue.lua
--- ARGV[1]  holder   later than all that the waiter asked for: see take_fair.lua
+-- KEYS[1]  lock     see lib_holder.lua
+-- KEYS[2]  queue, timeout, alive: see lib_queue.lua
+-- ARGV[1]  holder   later than all that the waiter asked for: see acquire_fair.lua
 -- ARGV[2]  channel  of the lock; each waiter's is <channel>:<place>
 -- ARGV[3]  wait     milliseconds that its place added to the queue
 -- ARGV[4]  place    by which it stands in the queue

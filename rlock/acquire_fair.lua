@@ -1,7 +1,7 @@
--- take_fair.lua: take a fair lock, or stand in its queue.
+-- acquire_fair.lua: take a fair lock, or stand in its queue.
 --
--- KEYS[1]  lock     see holder.lua
--- KEYS[2]  queue, timeout, alive: see queue.lua
+-- KEYS[1]  lock     see lib_holder.lua
+-- KEYS[2]  queue, timeout, alive: see lib_queue.lua
 -- ARGV[1]  holder   who is to have it: another for each request
 -- ARGV[2]  ends     when this request ends, by the server's clock in ms
 -- ARGV[3]  lease    integer > 0, milliseconds

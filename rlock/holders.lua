@@ -1,6 +1,6 @@
--- look.lua: say who holds a lock.
+-- holders.lua: say who holds a lock.
 --
--- KEYS[1]  lock  see holder.lua
+-- KEYS[1]  lock  see lib_holder.lua
 -- ARGV     none
 --
 -- Returns  {1, now, holder}  this one; nil: nobody

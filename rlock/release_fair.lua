@@ -1,10 +1,10 @@
--- free_fair.lua: give a fair lock back, and tell the next in its queue.
+-- release_fair.lua: give a fair lock back, and tell the next in its queue.
 --
--- KEYS[1]  lock     see holder.lua
--- KEYS[2]  queue, timeout, alive: see queue.lua
+-- KEYS[1]  lock     see lib_holder.lua
+-- KEYS[2]  queue, timeout, alive: see lib_queue.lua
 -- ARGV[1]  holder   who has it
 -- ARGV[2]  channel  of the lock; each waiter's is <channel>:<holder>
--- ARGV[3]  stays    see free.lua
+-- ARGV[3]  stays    see release.lua
 --
 -- Returns  {1, now, listeners}  released; -1: the notification was refused
 --          {0, now}             the holder doesn't have it; the lock was left alone

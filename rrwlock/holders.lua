@@ -1,6 +1,6 @@
--- look.lua: say who holds the lock in one mode.
+-- holders.lua: say who holds the lock in one mode.
 --
--- KEYS[1]  lock  see readers.lua
+-- KEYS[1]  lock  see lib_rwlock.lua
 -- ARGV[1]  mode  read, write
 --
 -- Returns  {1, now, field…}  the fields of those who are in; none: it isn't held in this mode

@@ -1,9 +1,9 @@
--- leave.lua: somebody waits no more. Those who let it in first needn't any longer.
+-- dequeue.lua: somebody waits no more. Those who let it in first needn't any longer.
 --
--- KEYS[1]  lock, KEYS[2] writers, KEYS[3] readers: see readers.lua
--- ARGV[1]  holder   later than all that the waiter asked for: see take.lua
+-- KEYS[1]  lock, KEYS[2] writers, KEYS[3] readers: see lib_rwlock.lua
+-- ARGV[1]  holder   later than all that the waiter asked for: see acquire.lua
 -- ARGV[2]  channel  told when others may try now
--- ARGV[3]  turn     see free.lua
+-- ARGV[3]  turn     see release.lua
 -- ARGV[4]  place    by which it waited
 -- ARGV[5]  present  the client's own holder that is in, and stays; '': none
 --

@@ -1,6 +1,6 @@
--- take.lua: read or write, in the name of a client that may be in already.
+-- acquire.lua: read or write, in the name of a client that may be in already.
 --
--- KEYS[1]  lock, KEYS[2] writers, KEYS[3] readers: see readers.lua
+-- KEYS[1]  lock, KEYS[2] writers, KEYS[3] readers: see lib_rwlock.lua
 -- ARGV[1]  holder       who is to have it: another for each request
 -- ARGV[2]  ends         when this request ends, by the server's clock in ms
 -- ARGV[3]  present      the holder by which this client is in; '': it isn't

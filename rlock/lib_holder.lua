@@ -1,4 +1,4 @@
--- holder.lua: opens the scripts of the exclusive locks (except take.lua, free.lua and renew.lua): who holds
+-- lib_holder.lua: opens the scripts of the exclusive locks (except acquire.lua, release.lua and renew.lua): who holds
 -- a lock, and what time it is.
 --
 -- KEYS[1]  lock  hash: holder -> number of holds; absent = free. A holder of this module is

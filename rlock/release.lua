@@ -1,6 +1,6 @@
--- free.lua: give back whatever this client has of a lock.
+-- release.lua: give back whatever this client has of a lock.
 --
--- KEYS[1]  lock     see take.lua
+-- KEYS[1]  lock     see acquire.lua
 -- ARGV[1]  holder   the latest that may have it: earlier ones of this client are meant, too
 -- ARGV[2]  channel  told that the lock is free; '': nobody is
 -- ARGV[3]  stays    until then it stays taken, though nobody has it, by the server's clock in
@@ -24,7 +24,7 @@ if left > 0 or redis.call('HDEL', lock, holder) == 0 then
   if its_client ~= client or tonumber(number) > tonumber(mine) then
     return { 0, 0 }
   end
-  if left > 0 then -- in this order: see pass_on in holder.lua
+  if left > 0 then -- in this order: see pass_on in lib_holder.lua
     redis.call('PEXPIRE', lock, left)
     redis.call('HSET', lock, 'done.' .. holder, 1)
   end
