@@ -33,7 +33,7 @@ linters:
             - ${config-path}/**
             - "!$test"
             - "!${config-path}/{cmd,examples,fence,holdfasttest,integration,schedule,test/bench/peers}/**"
-            - "!${config-path}/internal/{faultproxy,locktest,redistest,scripttest}/**"
+            - "!${config-path}/internal/testkit/**"
           allow:
             - $gostd
             - github.com/google/uuid
@@ -44,7 +44,7 @@ linters:
           list-mode: strict
           files:
             - ${config-path}/**_test.go
-            - ${config-path}/internal/{faultproxy,locktest,redistest,scripttest}/**
+            - ${config-path}/internal/testkit/**
             - "!${config-path}/{cmd,examples,fence,holdfasttest,integration,schedule,test/bench/peers}/**"
           allow:
             - $gostd
@@ -61,7 +61,7 @@ linters:
           files:
             - ${config-path}/**
             - "!$test"
-            - "!${config-path}/internal/{faultproxy,locktest,redistest,scripttest}/**" # the tools themselves
+            - "!${config-path}/internal/testkit/**" # the tools themselves
             - "!${config-path}/integration/**"  # tests and their harness only
             - "!${config-path}/test/bench/peers/**" # measures, and starts servers for that
             - "!${config-path}/holdfasttest/**" # made for users' tests
@@ -69,10 +69,7 @@ linters:
             - {pkg: testing, desc: only tests and the packages that serve them}
             - {pkg: github.com/stretchr/testify, desc: only in tests}
             - {pkg: go.uber.org/goleak, desc: only in tests}
-            - {pkg: github.com/holdfast-go/holdfast/internal/faultproxy, desc: only in tests}
-            - {pkg: github.com/holdfast-go/holdfast/internal/locktest, desc: only in tests}
-            - {pkg: github.com/holdfast-go/holdfast/internal/redistest, desc: only in tests}
-            - {pkg: github.com/holdfast-go/holdfast/internal/scripttest, desc: only in tests}
+            - {pkg: github.com/holdfast-go/holdfast/internal/testkit/, desc: only in tests}
 
         # The layers, from the bottom. Tests of these three keep to them, too;
         # tests of the primitives may go through the client (the root).
@@ -80,7 +77,7 @@ linters:
           list-mode: strict
           files:
             - ${config-path}/internal/**
-            - "!${config-path}/internal/locktest/**" # tries the locks that users name
+            - "!${config-path}/internal/testkit/locktest/**" # tries the locks that users name
           allow:
             - $gostd
             - github.com/google/uuid
@@ -221,7 +218,7 @@ linters:
       # `defer hold.Unlock(ctx)` is how holds are released, and the README shows
       # it; in tests and programs, what is closed on the way out has no error worth
       # reading.
-      - path: (_test\.go|internal/(faultproxy|locktest|redistest|scripttest)/.*|^(cmd|examples|integration|holdfasttest|test/bench/peers)/.*)$
+      - path: (_test\.go|internal/testkit/.*|^(cmd|examples|integration|holdfasttest|test/bench/peers)/.*)$
         linters: [errcheck]
         source: defer .*\.(Unlock|Close|Release|Shutdown)\(|\.Close\(\)
 

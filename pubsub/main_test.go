@@ -4,7 +4,7 @@ import (
 	"flag"
 	"testing"
 
-	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
 // server is shared by the tests that neither count its commands nor disturb it:

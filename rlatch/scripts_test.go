@@ -11,8 +11,8 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/numbered"
-	"github.com/holdfast-go/holdfast/internal/redistest/copies"
 	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/testkit/redistest/copies"
 	"github.com/holdfast-go/holdfast/internal/wait"
 )
 

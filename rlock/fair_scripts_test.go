@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast/internal/lock"
-	"github.com/holdfast-go/holdfast/internal/scripttest"
+	"github.com/holdfast-go/holdfast/internal/testkit/scripttest"
 )
 
 // sec is a second of these tests, in which what is rounded to 10 of them may take

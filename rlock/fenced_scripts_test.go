@@ -8,7 +8,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/lock"
 	"github.com/holdfast-go/holdfast/internal/script"
-	"github.com/holdfast-go/holdfast/internal/scripttest"
+	"github.com/holdfast-go/holdfast/internal/testkit/scripttest"
 )
 
 func raiseToken(n int64) func(lock.Args) script.Call {

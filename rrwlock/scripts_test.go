@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/lock"
 	"github.com/holdfast-go/holdfast/internal/script"
-	"github.com/holdfast-go/holdfast/internal/scripttest"
+	"github.com/holdfast-go/holdfast/internal/testkit/scripttest"
 )
 
 // Leases differ by more than tests take, so that it shows who has set one.

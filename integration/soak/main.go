@@ -15,7 +15,7 @@ import (
 	"os/signal"
 	"time"
 
-	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
 type config struct {

@@ -19,10 +19,10 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfast-go/holdfast/internal/faultproxy"
-	"github.com/holdfast-go/holdfast/internal/locktest"
-	"github.com/holdfast-go/holdfast/internal/redistest"
-	"github.com/holdfast-go/holdfast/internal/scripttest"
+	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
+	"github.com/holdfast-go/holdfast/internal/testkit/locktest"
+	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
+	"github.com/holdfast-go/holdfast/internal/testkit/scripttest"
 )
 
 // server is shared by all tests of the package that don't disturb it: each
@@ -196,7 +196,7 @@ func goroutines(t testing.TB, makers ...func(name string) holdfast.Locker) int {
 func running() (n int, stacks string) {
 	buf := make([]byte, 4<<20)
 	for s := range strings.SplitSeq(string(buf[:runtime.Stack(buf, true)]), "\n\n") {
-		if !strings.Contains(s, "internal/faultproxy") {
+		if !strings.Contains(s, "internal/testkit/faultproxy") {
 			n++
 			stacks += s + "\n\n"
 		}

@@ -1,6 +1,6 @@
 package golden
 
-import "github.com/holdfast-go/holdfast/internal/redistest/record"
+import "github.com/holdfast-go/holdfast/internal/testkit/redistest/record"
 
 // differences that are meant. An entry that no longer differs fails the test.
 //

@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfast-go/holdfast/internal/redistest/record"
+	"github.com/holdfast-go/holdfast/internal/testkit/redistest/record"
 )
 
 // records are of two versions of Redisson. The steps are the same, except for locks

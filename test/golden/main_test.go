@@ -8,7 +8,7 @@ package golden
 import (
 	"testing"
 
-	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
 // server belongs to this package alone: a section begins by emptying it.

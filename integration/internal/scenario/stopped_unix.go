@@ -18,7 +18,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/integration/internal/topology"
-	"github.com/holdfast-go/holdfast/internal/locktest"
+	"github.com/holdfast-go/holdfast/internal/testkit/locktest"
 )
 
 // childEnv makes a test binary a holder that is going to be stopped: the name of

@@ -7,7 +7,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
 const failoverGivesUp = 7 * time.Second
