@@ -10,6 +10,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/redis/go-redis/v9"
 
+	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/numbered"
@@ -48,7 +49,7 @@ func AtLeast(d time.Duration) rlock.Option { return rlock.AtLeast(d) }
 // connection, one watchdog, and the list of what is held. Make one per
 // process, with New or Open. All methods may be called from any goroutine.
 type Client struct {
-	services *hold.Services
+	services *core.Services
 	owned    redis.UniversalClient // closed with the client; nil if the caller's
 
 	stopAcquiring func() // the first step of the end: waiters are told, nothing new begins

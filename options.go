@@ -12,8 +12,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
-	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/script"
 )
@@ -36,7 +36,7 @@ func refuse(format string, args ...any) Option {
 
 // settings are the services of a client that is about to be made, and what else it is told.
 type settings struct {
-	*hold.Services
+	*core.Services
 	batch    int
 	poll     time.Duration
 	sharding ShardedPubSub
@@ -46,7 +46,7 @@ type settings struct {
 
 // collect applies opts to the defaults.
 func collect(opts []Option) (settings, error) {
-	s := settings{batch: 100, poll: 5 * time.Second, label: defaultLabel, Services: &hold.Services{
+	s := settings{batch: 100, poll: 5 * time.Second, label: defaultLabel, Services: &core.Services{
 		Lease:          30 * time.Second,
 		FairTimeout:    5 * time.Minute,
 		CommandTimeout: 3 * time.Second,

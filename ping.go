@@ -9,8 +9,8 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
-	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/script"
 )
@@ -44,7 +44,7 @@ func (c *Client) Ping(ctx context.Context) error {
 	if said, _ := reply.Val.([]any); len(said) > 0 && said[0] == int64(0) {
 		return fmt.Errorf("%w: ping: this user may not PUBLISH on %s: waiters would learn of a release by polling only; grant the channels", errs.ErrDenied, channel)
 	}
-	info, err := hold.Query(ctx, c.services, func(ctx context.Context) (string, error) {
+	info, err := core.Query(ctx, c.services, func(ctx context.Context) (string, error) {
 		ps := c.services.Runner.Redis().Subscribe(ctx, channel) // may waiters listen?
 		_, err := ps.Receive(ctx)
 		if err := errors.Join(err, ps.Close()); err != nil {

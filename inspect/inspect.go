@@ -5,8 +5,8 @@ import (
 	_ "embed"
 	"fmt"
 
+	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
-	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/script"
 )
@@ -17,9 +17,9 @@ var inspectSrc string
 var inspectScript = script.New("inspect.lua", inspectSrc)
 
 // One returns what stands at a name, in one round trip.
-func One(ctx context.Context, s *hold.Services, name string) (Info, error) {
+func One(ctx context.Context, s *core.Services, name string) (Info, error) {
 	if ctx == nil {
-		return Info{}, hold.ErrNilContext("inspect", name)
+		return Info{}, core.ErrNilContext("inspect", name)
 	}
 	key, err := s.Key(name)
 	if err != nil {

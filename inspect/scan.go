@@ -12,8 +12,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
-	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/script"
 )
@@ -27,7 +27,7 @@ const (
 )
 
 // All returns what stands at the names that match pattern.
-func All(ctx context.Context, s *hold.Services, pattern string) iter.Seq2[Info, error] {
+func All(ctx context.Context, s *core.Services, pattern string) iter.Seq2[Info, error] {
 	return func(yield func(Info, error) bool) {
 		w := &walk{Services: s, ctx: ctx, mapper: newMapper(s.MapName), seen: make(map[string]bool), yield: yield}
 		if err := w.run(pattern); err != nil {
@@ -38,7 +38,7 @@ func All(ctx context.Context, s *hold.Services, pattern string) iter.Seq2[Info, 
 
 // walk is one run through the keys.
 type walk struct {
-	*hold.Services
+	*core.Services
 	ctx    context.Context //nolint:containedctx // lives as long as the call
 	mapper mapper
 	seen   map[string]bool // SCAN may answer a key more than once
@@ -55,7 +55,7 @@ func (w *walk) run(pattern string) error {
 	case pattern == "":
 		return errs.Invalid("the pattern is empty: use * for all names")
 	}
-	nodes, err := hold.Query(w.ctx, w.Services, w.nodes)
+	nodes, err := core.Query(w.ctx, w.Services, w.nodes)
 	if err != nil {
 		return err
 	}
@@ -104,7 +104,7 @@ func (w *walk) scan(node redis.Cmdable, p string, thing func(string) string) err
 	}
 	var cursor uint64
 	for {
-		got, err := hold.Query(w.ctx, w.Services, func(ctx context.Context) (page, error) {
+		got, err := core.Query(w.ctx, w.Services, func(ctx context.Context) (page, error) {
 			found, next, err := node.Scan(ctx, cursor, p, scanCount).Result()
 			return page{found, next}, err
 		})
@@ -137,7 +137,7 @@ func (w *walk) read(found []string) error {
 		for i, key := range page {
 			calls[i] = call(key)
 		}
-		replies, err := hold.Query(w.ctx, w.Services, func(ctx context.Context) ([]script.Reply, error) {
+		replies, err := core.Query(w.ctx, w.Services, func(ctx context.Context) ([]script.Reply, error) {
 			return w.Runner.Batch(ctx, calls), nil
 		})
 		if err != nil {

@@ -7,8 +7,8 @@ import (
 	"reflect"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
-	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/wait"
@@ -19,10 +19,10 @@ import (
 const watchEvery = time.Second
 
 // Watch returns what stands at a name, and again after each change.
-func Watch(ctx context.Context, s *hold.Services, name string) iter.Seq2[Info, error] {
+func Watch(ctx context.Context, s *core.Services, name string) iter.Seq2[Info, error] {
 	return func(yield func(Info, error) bool) {
 		if ctx == nil {
-			yield(Info{}, hold.ErrNilContext("watch", name))
+			yield(Info{}, core.ErrNilContext("watch", name))
 			return
 		}
 		key, err := s.Key(name)

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/keys"
@@ -37,7 +38,7 @@ type Election struct{ lock *lock.Lock }
 
 // termKind returns the client's fenced lock, except that Shutdown doesn't take it from a leader that
 // still works. All elections of a client share one value, because IsLeader compares kinds by address.
-func termKind(s *hold.Services) *lock.Kind {
+func termKind(s *core.Services) *lock.Kind {
 	fenced := rlock.FencedKind(s)
 	k := *fenced
 	k.HolderReleases = true
@@ -49,7 +50,7 @@ func termKind(s *hold.Services) *lock.Kind {
 var termKinds sync.Map
 
 // New makes an election on a client's services. Users call Client.Election.
-func New(s *hold.Services, name string) *Election {
+func New(s *core.Services, name string) *Election {
 	return &Election{lock.New(s, termKind(s), name, true)}
 }
 
@@ -233,7 +234,7 @@ func (e *Election) Leader(ctx context.Context) (Leader, error) {
 func (e *Election) Watch(ctx context.Context) iter.Seq2[Leader, error] {
 	return func(yield func(Leader, error) bool) {
 		if ctx == nil {
-			yield(Leader{}, hold.ErrNilContext("watch", e.Name()))
+			yield(Leader{}, core.ErrNilContext("watch", e.Name()))
 			return
 		}
 		news := e.lock.Svc.Waits.Listen(e.news(), keys.Prefixed("redisson_lock__channel", e.lock.RedisKey()))

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/keys"
@@ -34,7 +35,7 @@ type Latch struct {
 }
 
 // NewLatch makes a latch on a client's services. Users call Client.Latch.
-func NewLatch(s *hold.Services, name string) *Latch {
+func NewLatch(s *core.Services, name string) *Latch {
 	o := object.New(s, name)
 	key := o.RedisKey()
 	l := &Latch{o: o, channel: "redisson_countdownlatch__channel__{" + key + "}", opened: keys.Private(key, "opened")}

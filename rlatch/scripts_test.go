@@ -9,7 +9,7 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfast-go/holdfast/internal/hold"
+	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/numbered"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest/copies"
@@ -27,7 +27,7 @@ type bench struct {
 func newBench(t *testing.T, name string) *bench {
 	b := &bench{t: t, rdb: server.Client(t)}
 	runner := script.NewRunner(b.rdb, nil, nil)
-	b.Latch = NewLatch(&hold.Services{
+	b.Latch = NewLatch(&core.Services{
 		Runner:   runner,
 		Numbered: numbered.New(numbered.Config{Runner: runner}),
 		Waits:    &wait.Loop{},

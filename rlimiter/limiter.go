@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/keys"
@@ -61,7 +62,7 @@ func Default(k Kind, n int64, per time.Duration, opts ...RateOption) LimiterOpti
 
 // NewLimiter makes a limiter on a client's services. Users call
 // Client.RateLimiter.
-func NewLimiter(s *hold.Services, name string, opts ...LimiterOption) *Limiter {
+func NewLimiter(s *core.Services, name string, opts ...LimiterOption) *Limiter {
 	o := object.New(s, name)
 	key, own := o.RedisKey(), ":"+s.ClientID
 	l := &Limiter{o: o, window: []string{

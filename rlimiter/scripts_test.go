@@ -11,7 +11,7 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfast-go/holdfast/internal/hold"
+	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/numbered"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
@@ -30,7 +30,7 @@ func newBench(t *testing.T) *bench {
 	b := &bench{t: t, rdb: server.Client(t)}
 	runner := script.NewRunner(b.rdb, nil, nil)
 	name := fmt.Sprint("scripts:", t.Name(), time.Now().UnixNano())
-	b.Limiter = NewLimiter(&hold.Services{
+	b.Limiter = NewLimiter(&core.Services{
 		ClientID: "client-1",
 		Runner:   runner,
 		Numbered: numbered.New(numbered.Config{Runner: runner}),

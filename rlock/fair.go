@@ -3,7 +3,7 @@ package rlock
 import (
 	"time"
 
-	"github.com/holdfast-go/holdfast/internal/hold"
+	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/lock"
@@ -29,7 +29,7 @@ import (
 type FairLock struct{ single }
 
 // NewFairLock makes a lock on a client's services. Users call Client.FairLock.
-func NewFairLock(s *hold.Services, name string, opts ...LockOption) *FairLock {
+func NewFairLock(s *core.Services, name string, opts ...LockOption) *FairLock {
 	return &FairLock{newSingle(s, fairKind(s.FairTimeout), name, opts)}
 }
 

@@ -3,8 +3,8 @@ package rlock
 import (
 	"context"
 
+	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
-	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/lock"
 	"github.com/holdfast-go/holdfast/internal/script"
@@ -30,7 +30,7 @@ type FencedLock struct{ single }
 
 // NewFencedLock makes a lock on a client's services. Users call
 // Client.FencedLock.
-func NewFencedLock(s *hold.Services, name string, opts ...LockOption) *FencedLock {
+func NewFencedLock(s *core.Services, name string, opts ...LockOption) *FencedLock {
 	return &FencedLock{newSingle(s, FencedKind(s), name, opts)}
 }
 
@@ -56,7 +56,7 @@ var clockFencedKind = func() *lock.Kind {
 
 // FencedKind returns the kind of fenced lock that a client's options select. It is for package
 // relection; users call Client.FencedLock.
-func FencedKind(s *hold.Services) *lock.Kind {
+func FencedKind(s *core.Services) *lock.Kind {
 	if s.ClockTokens {
 		return clockFencedKind
 	}

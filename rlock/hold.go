@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/lease"
@@ -44,7 +45,7 @@ var kinds = map[string]*lock.Kind{
 func Kind(id string) *lock.Kind { return kinds[id] }
 
 // Resume takes up a detached hold of a lock. Users call Client.Resume.
-func Resume(ctx context.Context, s *hold.Services, kind *lock.Kind, h hold.Handle, opts ...Option) (*Hold, error) {
+func Resume(ctx context.Context, s *core.Services, kind *lock.Kind, h hold.Handle, opts ...Option) (*Hold, error) {
 	return asHold(lock.New(s, kind, string(h.Name), false).Acquire(ctx, opts, false, h, 0))
 }
 
@@ -94,7 +95,7 @@ func (h *Hold) Unlock(ctx context.Context) error { return h.impl.Unlock(ctx) }
 // ctx if it had ended before, and nothing was sent.
 func (h *Hold) Extend(ctx context.Context, d time.Duration) error {
 	if ctx == nil {
-		return hold.ErrNilContext("extend", h.Name())
+		return core.ErrNilContext("extend", h.Name())
 	}
 	if d <= 0 {
 		return errs.Invalid("extend %s by %v: give a positive time", errs.Quote(h.Name()), d)

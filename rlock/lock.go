@@ -7,6 +7,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/lease"
@@ -28,7 +29,7 @@ func NonReentrant() LockOption { return func(c *config) { c.nonReentrant = true 
 type Lock struct{ single }
 
 // NewLock makes a lock on a client's services. Users call Client.Lock.
-func NewLock(s *hold.Services, name string, opts ...LockOption) *Lock {
+func NewLock(s *core.Services, name string, opts ...LockOption) *Lock {
 	return &Lock{newSingle(s, plainKind, name, opts)}
 }
 
@@ -80,7 +81,7 @@ var (
 func channel(key string) string { return keys.Prefixed("redisson_lock__channel", key) }
 
 // OfKind makes a lock of a kind that another package defines: a side of a read-write lock.
-func OfKind(s *hold.Services, kind *lock.Kind, name string) *Lock {
+func OfKind(s *core.Services, kind *lock.Kind, name string) *Lock {
 	return &Lock{newSingle(s, kind, name, nil)}
 }
 
@@ -90,7 +91,7 @@ type single struct{ lock *lock.Lock }
 
 var _ Locker = (*single)(nil)
 
-func newSingle(s *hold.Services, kind *lock.Kind, name string, opts []LockOption) single {
+func newSingle(s *core.Services, kind *lock.Kind, name string, opts []LockOption) single {
 	return single{lock.New(s, kind, name, hold.Apply(&config{}, opts).nonReentrant)}
 }
 

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/lease"
@@ -290,7 +291,7 @@ type resumeFunc = func(ctx context.Context, handle string, opts ...Option) (*Hol
 
 // ResumeMulti takes up the detached hold of a multi lock, member by member. Users call
 // Client.Resume, which is also what takes up a member.
-func ResumeMulti(ctx context.Context, c *hold.Services, handle string, resume resumeFunc, opts ...Option) (*Hold, error) {
+func ResumeMulti(ctx context.Context, c *core.Services, handle string, resume resumeFunc, opts ...Option) (*Hold, error) {
 	all, err := hold.ParseHandle(handle)
 	if err != nil {
 		return nil, err

@@ -5,8 +5,8 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
-	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/lock"
 )
 
@@ -24,7 +24,7 @@ import (
 type SpinLock struct{ single }
 
 // NewSpinLock makes a lock on a client's services. Users call Client.SpinLock.
-func NewSpinLock(s *hold.Services, name string, b Backoff, opts ...LockOption) *SpinLock {
+func NewSpinLock(s *core.Services, name string, b Backoff, opts ...LockOption) *SpinLock {
 	if errs.IsNil(b) {
 		b = ExponentialBackoff{}
 	}

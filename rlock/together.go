@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/lock"
@@ -78,7 +79,7 @@ func (l *group) setMembers(locks []Locker) {
 // check refuses calls that make no sense.
 func (l *group) check(ctx context.Context, what string) error {
 	if l.err == nil && ctx == nil {
-		return hold.ErrNilContext(what, l.name)
+		return core.ErrNilContext(what, l.name)
 	}
 	return l.err
 }

@@ -7,7 +7,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/holdfast-go/holdfast/internal/hold"
+	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/lock"
@@ -37,7 +37,7 @@ func Lease(d time.Duration) Option { return rlock.Lease(d) }
 type RWLock struct{ read, write Locker }
 
 // New makes a read-write lock on a client's services. Users call Client.RWLock.
-func New(s *hold.Services, name string) *RWLock {
+func New(s *core.Services, name string) *RWLock {
 	return &RWLock{rlock.OfKind(s, readKind, name), rlock.OfKind(s, writeKind, name)}
 }
 

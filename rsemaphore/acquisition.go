@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/lease"
@@ -38,7 +39,7 @@ func (a *acquisition) run(ctx context.Context, take, undo func() error) (permits
 	if err := a.o.ValidateOpen(ctx, a.what); err != nil {
 		return nil, err
 	}
-	var stories []*hold.Tracker
+	var stories []*core.Tracker
 	ended := a.o.Svc.BeginAcquire(a.about(ctx, a.wanted, ""))
 	defer func() { ended(err, stories...) }()
 	a.o.Svc.BeginRequest() // Shutdown waits until what was taken is recorded, or undone

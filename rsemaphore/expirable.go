@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/keys"
@@ -55,7 +56,7 @@ type Expirable struct {
 
 // NewExpirable makes a semaphore on a client's services. Users call
 // Client.ExpirableSemaphore.
-func NewExpirable(s *hold.Services, name string) *Expirable {
+func NewExpirable(s *core.Services, name string) *Expirable {
 	o := object.New(s, name)
 	// Its line is not that of plain permits under the name: the first in it knows of leases.
 	permits := permitsKey(o.RedisKey())

@@ -13,8 +13,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
-	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
@@ -154,11 +154,11 @@ type permitKey struct {
 	id  id
 }
 
-var _ hold.Registry = (*registry)(nil)
+var _ core.Registry = (*registry)(nil)
 
 // registryFor returns the client's ledger.
-func registryFor(s *hold.Services) *registry {
-	return s.Registry("permits", func() hold.Registry {
+func registryFor(s *core.Services) *registry {
+	return s.Registry("permits", func() core.Registry {
 		return &registry{grants: make(map[permitKey]*grant)}
 	}).(*registry)
 }
@@ -168,7 +168,7 @@ type grant struct {
 	sem       *Expirable
 	id        id
 	lease     watchdog.Lease
-	tracker   *hold.Tracker
+	tracker   *core.Tracker
 	releasing atomic.Bool // see letGo
 
 	cause  atomic.Pointer[error]                   // why it is over; nil: it is held
@@ -339,7 +339,7 @@ func (l *registry) Drain(ctx context.Context) error {
 	}
 	// Side by side: a server that hangs must not keep those on others.
 	all := slices.Collect(maps.Values(names))
-	failed = append(failed, task.Each(len(all), hold.DrainConcurrency, func(i int) error { return releaseAll(ctx, all[i]) })...)
+	failed = append(failed, task.Each(len(all), core.DrainConcurrency, func(i int) error { return releaseAll(ctx, all[i]) })...)
 	return errors.Join(failed...)
 }
 

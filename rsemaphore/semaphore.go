@@ -7,6 +7,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/keys"
@@ -51,7 +52,7 @@ type Semaphore struct{ counter }
 
 // NewSemaphore makes a semaphore on a client's services. Users call
 // Client.Semaphore.
-func NewSemaphore(s *hold.Services, name string) *Semaphore {
+func NewSemaphore(s *core.Services, name string) *Semaphore {
 	o := object.New(s, name)
 	return &Semaphore{newCounter(o, o.RedisKey(), semaphoreScript)}
 }

@@ -9,8 +9,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
-	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/object"
 	"github.com/holdfast-go/holdfast/internal/owner"
 	"github.com/holdfast-go/holdfast/internal/script"
@@ -231,7 +231,7 @@ type HeldLock struct {
 }
 
 // Holds are all present holds of a client, the oldest first.
-func Holds(s *hold.Services) (all []HeldLock) {
+func Holds(s *core.Services) (all []HeldLock) {
 	for _, n := range namesOf(s).all() {
 		n.mu.Lock()
 		for _, r := range n.in {

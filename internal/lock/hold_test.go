@@ -8,8 +8,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
-	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/watchdog"
 )
@@ -36,7 +36,7 @@ func TestFirstLookWhileTheWatchdogEndsTheHold(t *testing.T) {
 func TestContextOfAHoldThatIsReleasedAtThisMoment(t *testing.T) {
 	l := &watchdog.Lease{Name: "a"}
 	l.Extend(time.Now(), time.Minute)
-	n := &name{names: &names{Services: &hold.Services{Watchdog: &watchdog.Watchdog{}}}, conversation: &conversation{}}
+	n := &name{names: &names{Services: &core.Services{Watchdog: &watchdog.Watchdog{}}}, conversation: &conversation{}}
 	h := &Hold{record: &record{name: n, lease: l}, parent: t.Context()}
 	n.in = []*record{h.record}
 	ctx := h.Context()

@@ -7,8 +7,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
-	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/owner"
 	"github.com/holdfast-go/holdfast/watchdog"
 )
@@ -28,7 +28,7 @@ type story struct {
 }
 
 func tell(t *testing.T, text string) *story {
-	s := &story{t, &name{names: &names{Services: &hold.Services{Watchdog: &watchdog.Watchdog{}}}, conversation: &conversation{}}, make(map[string]*record)}
+	s := &story{t, &name{names: &names{Services: &core.Services{Watchdog: &watchdog.Watchdog{}}}, conversation: &conversation{}}, make(map[string]*record)}
 	for event := range strings.SplitSeq(text, "; ") {
 		hold, call, _ := strings.Cut(event, " ")
 		switch {

@@ -24,6 +24,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/object"
@@ -41,7 +42,7 @@ type Lock struct {
 }
 
 // New makes a lock. It sends nothing.
-func New(s *hold.Services, kind *Kind, title string, nonReentrant bool) *Lock {
+func New(s *core.Services, kind *Kind, title string, nonReentrant bool) *Lock {
 	return &Lock{object.New(s, title), namesOf(s), kind, nonReentrant}
 }
 

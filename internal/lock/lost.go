@@ -10,8 +10,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
-	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
 	"github.com/holdfast-go/holdfast/watchdog"
@@ -168,7 +168,7 @@ func (n *name) keyIsGone() {
 // confirmed that nothing of this client is left there.
 func (ns *names) Drain(ctx context.Context) error {
 	all := ns.all()
-	return errors.Join(task.Each(len(all), hold.DrainConcurrency, func(i int) error { return all[i].drain(ctx) })...)
+	return errors.Join(task.Each(len(all), core.DrainConcurrency, func(i int) error { return all[i].drain(ctx) })...)
 }
 
 // drain releases the holds of one name concurrently.

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/owner"
@@ -19,7 +20,7 @@ import (
 
 // names are all names that one client holds or waits for.
 type names struct {
-	*hold.Services
+	*core.Services
 	number atomic.Uint64 // the last one given to an acquisition
 
 	mu    sync.Mutex // locked before a name's
@@ -35,8 +36,8 @@ func (ns *names) isClosing() bool { return task.IsClosed(ns.Waits.Closed) }
 type nameKey struct{ key, family string }
 
 // namesOf are the names of a client.
-func namesOf(s *hold.Services) *names {
-	return s.Registry("lock", func() hold.Registry {
+func namesOf(s *core.Services) *names {
+	return s.Registry("lock", func() core.Registry {
 		return &names{Services: s, byKey: make(map[nameKey]*name)}
 	}).(*names)
 }
@@ -261,7 +262,7 @@ type record struct {
 	// stays is until when the name stays taken for its sake, by the server's clock in ms; 0: not
 	// longer than it lasts. See rlock.AtLeast.
 	stays int64
-	story *hold.Tracker // nil if nobody observes
+	story *core.Tracker // nil if nobody observes
 	young *Hold         // what its caller got, until that is watched: see newHeld
 	watch runtime.Cleanup
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
+	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/script"
@@ -27,7 +28,7 @@ const client = "c"
 // fakeRedis is a client in a bubble, and a Redis that has one name and answers as the scripts of
 // rlock do.
 type fakeRedis struct {
-	*hold.Services
+	*core.Services
 	close                 func() // the first steps of a client's Close
 	plain, fenced, reader *Kind
 
@@ -49,7 +50,7 @@ func runInBubble(t *testing.T, test func(t *testing.T, s *fakeRedis)) {
 		rdb := redis.NewClient(&redis.Options{Addr: "127.0.0.1:1"}) // go-redis looks up names
 		rdb.AddHook(s)
 		tasks, stopped := task.NewGroup(), make(chan struct{})
-		s.Services = &hold.Services{
+		s.Services = &core.Services{
 			ClientID:       client,
 			Runner:         script.NewRunner(rdb, slog.New(slog.DiscardHandler), tasks),
 			Tasks:          tasks,

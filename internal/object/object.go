@@ -12,8 +12,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
-	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/numbered"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/wait"
@@ -22,7 +22,7 @@ import (
 // Object is one named thing in Redis. It has no state of its own: any number of
 // them for one name are one thing.
 type Object struct {
-	Svc       *hold.Services
+	Svc       *core.Services
 	name, key string
 	err       error // of the name, told at the first call
 
@@ -31,7 +31,7 @@ type Object struct {
 }
 
 // New makes an object. It sends nothing.
-func New(s *hold.Services, name string) *Object {
+func New(s *core.Services, name string) *Object {
 	key, err := s.Key(name)
 	return &Object{Svc: s, name: name, key: key, err: err}
 }
@@ -54,7 +54,7 @@ func (o *Object) SetInvalid(err error) { o.err = cmp.Or(o.err, err) }
 // Validate refuses a call with a bad name, or without context.
 func (o *Object) Validate(ctx context.Context, what string) error {
 	if o.err == nil && ctx == nil {
-		return hold.ErrNilContext(what, o.name)
+		return core.ErrNilContext(what, o.name)
 	}
 	return o.err
 }
@@ -113,7 +113,7 @@ func Read[T any](ctx context.Context, o *Object, what string, run func(context.C
 	if err := o.ValidateOpen(ctx, what); err != nil {
 		return val, err
 	}
-	val, err = hold.Query(ctx, o.Svc, run)
+	val, err = core.Query(ctx, o.Svc, run)
 	return val, o.failure(ctx, what, err)
 }
 

@@ -1,4 +1,4 @@
-package hold
+package core
 
 import (
 	"fmt"
@@ -8,22 +8,23 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/hold"
 )
 
 // A hold may be lost before its caller's goroutine has come to tell of the grant.
 func TestBeginningIsToldBeforeTheEnd(t *testing.T) {
 	var told []string
-	s := &Services{Observe: func(e Event) { told = append(told, fmt.Sprintf("%T", e)) }}
-	story := func() *Tracker { return s.NewTracker(Subject{}, time.Now()) }
+	s := &Services{Observe: func(e hold.Event) { told = append(told, fmt.Sprintf("%T", e)) }}
+	story := func() *Tracker { return s.NewTracker(hold.Subject{}, time.Now()) }
 	ctx, early, late, refused := t.Context(), story(), story(), story()
 	early.Lost(errs.ErrLost)
 	s.Flush(time.Now().Add(time.Minute))
 	early.Released(ctx, nil)
-	s.BeginAcquire(Subject{})(nil, early, late)
+	s.BeginAcquire(hold.Subject{})(nil, early, late)
 	late.Released(ctx, nil)
 	late.LostAtRelease(ctx, errs.ErrLost)
 	refused.Released(ctx, nil) // its caller had left, and was told that it got nothing
-	s.BeginAcquire(Subject{})(errs.ErrNotAcquired)
+	s.BeginAcquire(hold.Subject{})(errs.ErrNotAcquired)
 	require.Equal(t, []string{
 		"hold.Wanted", "hold.Acquired", "hold.HoldLost", "hold.Acquired", "hold.Released",
 		"hold.Wanted", "hold.Refused",

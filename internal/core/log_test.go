@@ -1,4 +1,4 @@
-package hold
+package core
 
 import (
 	"log/slog"
