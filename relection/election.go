@@ -34,7 +34,10 @@ var (
 
 // Election is one name for which processes run. It has no state of its own: any number of objects
 // for one name are one election. All methods may be called from any goroutine.
-type Election struct{ lock *lock.Lock }
+type Election struct {
+	lock *lock.Lock
+	svc  *core.Services
+}
 
 // termKind returns the client's fenced lock, except that Shutdown doesn't take it from a leader that
 // still works. All elections of a client share one value, because IsLeader compares kinds by address.
@@ -51,7 +54,7 @@ var termKinds sync.Map
 
 // New makes an election on a client's services. Users call Client.Election.
 func New(s *core.Services, name string) *Election {
-	return &Election{lock.New(s, termKind(s), name, true)}
+	return &Election{lock: lock.New(s, termKind(s), name, true), svc: s}
 }
 
 // Name is the name that the election was made with.
@@ -84,14 +87,14 @@ func (e *Election) Run(ctx context.Context, lead func(ctx context.Context, t Ter
 	if lead == nil {
 		return errs.Invalid("run for %s: the function is nil", errs.Quote(e.Name()))
 	}
-	if err := e.lock.ValidateOpen(ctx, "run for"); err != nil {
+	if err := e.lock.Object().ValidateOpen(ctx, "run for"); err != nil {
 		return err
 	}
 	for {
-		h, err := e.lock.Acquire(owner.WithInner(ctx, owner.NewInternal()), nil, true, hold.Handle{}, hold.CallSiteAt(1)) // each Run is a candidate of its own
+		h, err := e.lock.Lock(owner.WithInner(ctx, owner.NewInternal()), hold.CallSiteAt(1)) // each Run is a candidate of its own
 		switch {
 		case errors.Is(err, errs.ErrNotReplicated): // that ends by itself
-			e.lock.Svc.Log.Warn("holdfast: a term could not begin, running again", "name", e.Name(), "cause", err)
+			e.svc.Log.Warn("holdfast: a term could not begin, running again", "name", e.Name(), "cause", err)
 		case err != nil:
 			return err
 		default:
@@ -100,7 +103,7 @@ func (e *Election) Run(ctx context.Context, lead func(ctx context.Context, t Ter
 				return errors.Join(fmt.Errorf("%w: running for %s", errs.ErrClosed, errs.Quote(e.Name())), err)
 			}
 			if ended != nil {
-				e.lock.Svc.Log.Warn("holdfast: a term ended early, running again", "name", e.Name(), "cause", ended, "returned", err)
+				e.svc.Log.Warn("holdfast: a term ended early, running again", "name", e.Name(), "cause", ended, "returned", err)
 			} else if err != nil && (ctx.Err() == nil || !errors.Is(err, ctx.Err())) {
 				return err
 			}
@@ -122,7 +125,7 @@ func (e *Election) term(ctx context.Context, h hold.Impl, lead func(context.Cont
 			ended = why
 		}
 		timer := time.AfterFunc(proclaimGrace, giveUp)
-		waitCtx, stop := e.lock.Svc.Runner.WithGrace(ctx)
+		waitCtx, stop := e.svc.Runner.WithGrace(ctx)
 		defer stop()
 		defer context.AfterFunc(waitCtx, giveUp)()
 		t.saying.Wait()
@@ -130,12 +133,12 @@ func (e *Election) term(ctx context.Context, h hold.Impl, lead func(context.Cont
 		if uerr := h.Unlock(ctx); errors.Is(uerr, errs.ErrLost) {
 			ended = cmp.Or(ended, uerr)
 		} else if uerr != nil && !errors.Is(uerr, errs.ErrNotHeld) {
-			e.lock.Svc.Log.Warn("holdfast: stepping down has no answer: the next leader may have to wait for the lease", "name", e.Name(), "cause", uerr)
+			e.svc.Log.Warn("holdfast: stepping down has no answer: the next leader may have to wait for the lease", "name", e.Name(), "cause", uerr)
 		}
 	}()
 	t.saying.Go(func() { // for those who watch; if it fails they learn it at their next look
 		if err := t.proclaim(begins, 1, ""); err != nil {
-			e.lock.Svc.Log.Debug("holdfast: a new term could not be proclaimed", "name", e.Name(), "cause", err)
+			e.svc.Log.Debug("holdfast: a new term could not be proclaimed", "name", e.Name(), "cause", err)
 		}
 	})
 	return nil, lead(h.Context(), Term{t})
@@ -193,7 +196,7 @@ func (t *term) proclaim(ctx context.Context, step int64, value string) error {
 }
 
 // news is where the latest changes stand, and the channel that tells of them.
-func (e *Election) news() string { return keys.Private(e.lock.RedisKey(), "leader") }
+func (e *Election) news() string { return keys.Private(e.lock.Object().RedisKey(), "leader") }
 
 // Leader is who leads. The zero value stands for nobody.
 type Leader struct {
@@ -237,7 +240,7 @@ func (e *Election) Watch(ctx context.Context) iter.Seq2[Leader, error] {
 			yield(Leader{}, core.ErrNilContext("watch", e.Name()))
 			return
 		}
-		news := e.lock.Svc.Waits.Listen(e.news(), keys.Prefixed("redisson_lock__channel", e.lock.RedisKey()))
+		news := e.svc.Waits.Listen(e.news(), keys.Prefixed("redisson_lock__channel", e.lock.Object().RedisKey()))
 		defer news.Close()
 		v, silent := view{election: e}, false
 		for {
@@ -259,9 +262,9 @@ func (e *Election) Watch(ctx context.Context) iter.Seq2[Leader, error] {
 			}
 			select {
 			case <-news.Wake:
-			case <-time.After(min(left+time.Millisecond, e.lock.Svc.Waits.Poll)):
+			case <-time.After(min(left+time.Millisecond, e.svc.Waits.Poll)):
 			case <-ctx.Done(): // look says so
-			case <-e.lock.Svc.Waits.Closed:
+			case <-e.svc.Waits.Closed:
 				yield(Leader{}, fmt.Errorf("%w: watching %s", errs.ErrClosed, errs.Quote(e.Name())))
 				return
 			}
@@ -285,11 +288,11 @@ type change struct{ holder, token, step string }
 // leader stays if it isn't heard of: until then there is no need to look again.
 func (v *view) look(ctx context.Context) (states []Leader, left time.Duration, err error) {
 	e := v.election
-	names := []string{e.lock.RedisKey(), e.news(), keys.Prefixed("redisson_lock_token", e.lock.RedisKey())}
+	names := []string{e.lock.Object().RedisKey(), e.news(), keys.Prefixed("redisson_lock_token", e.lock.Object().RedisKey())}
 	call := script.NewCall(leaderScript, names, v.known.holder, cmp.Or(v.known.token, "0"), cmp.Or(v.known.step, "0"))
-	reply, err := e.lock.ReadScript(ctx, "look at the leader of", time.Now().Add(e.lock.Svc.CommandTimeout), call)
+	reply, err := e.lock.Object().ReadScript(ctx, "look at the leader of", time.Now().Add(e.svc.CommandTimeout), call)
 	if err != nil {
-		return nil, e.lock.Svc.Waits.Poll, err
+		return nil, e.svc.Waits.Poll, err
 	}
 	said, _ := reply.Val.([]any)
 	text := make([]string, len(said))
@@ -325,7 +328,7 @@ func (v *view) look(ctx context.Context) (states []Leader, left time.Duration, e
 	}
 	tell(holder, now)
 	if ms < 0 { // nobody leads, or without an end
-		return states, e.lock.Svc.Waits.Poll, nil
+		return states, e.svc.Waits.Poll, nil
 	}
 	return states, time.Duration(ms) * time.Millisecond, nil
 }

@@ -70,7 +70,7 @@ func tokenKey(key string) string { return keys.Prefixed("redisson_lock_token", k
 // lost. Errors: ErrInvalid if the key of the token holds something else;
 // ErrUnavailable, ErrDenied, ErrClosed, the context's.
 func (l *FencedLock) CurrentToken(ctx context.Context) (int64, error) {
-	n, err := l.lock.WithKey(tokenKey(l.lock.RedisKey()), "no fencing token that could still grow").Number(ctx, "read the token of")
+	n, err := l.lock.Object().WithKey(tokenKey(l.lock.Object().RedisKey()), "no fencing token that could still grow").Number(ctx, "read the token of")
 	if n < 0 {
 		return 0, l.lock.BadTokenError()
 	}

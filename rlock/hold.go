@@ -46,7 +46,7 @@ func Kind(id string) *lock.Kind { return kinds[id] }
 
 // Resume takes up a detached hold of a lock. Users call Client.Resume.
 func Resume(ctx context.Context, s *core.Services, kind *lock.Kind, h hold.Handle, opts ...Option) (*Hold, error) {
-	return asHold(lock.New(s, kind, string(h.Name), false).Acquire(ctx, opts, false, h, 0))
+	return asHold(lock.New(s, kind, string(h.Name), false).Resume(ctx, h, opts...))
 }
 
 // Name is the name of the lock. That of a multi lock is its members' names, joined by

@@ -51,7 +51,7 @@ var plainKind = &lock.Kind{
 		return script.NewCall(forceScript, []string{s.Key}, s.Holders[0], s.Channel, s.Deadline)
 	},
 	Transfer: func(s lock.Args) script.Call {
-		return script.NewCall(transferScript, []string{s.Key}, s.HolderID, s.CurrentHolderID, s.Deadline, s.Lease.Milliseconds(), s.FirstSeq)
+		return script.NewCall(transferScript, []string{s.Key}, s.HolderID, s.ToHolderID, s.Deadline, s.Lease.Milliseconds(), s.FirstSeq)
 	},
 	Holders: func(key string) script.Call { return script.NewCall(holdersScript, []string{key}) },
 	Renewal: lease.RenewBy(renewScript),
@@ -101,7 +101,7 @@ func (l *single) Name() string { return l.lock.Name() }
 // Lock waits until it has the lock or ctx ends. After an error nothing is held. Errors: see
 // [Locker.Lock].
 func (l *single) Lock(ctx context.Context, opts ...Option) (*Hold, error) {
-	return asHold(l.lock.Acquire(ctx, opts, true, hold.Handle{}, hold.CallSiteAt(1)))
+	return asHold(l.lock.Lock(ctx, hold.CallSiteAt(1), opts...))
 }
 
 // asHold makes a Hold of what internal/lock returns.
@@ -115,7 +115,7 @@ func asHold(i hold.Impl, err error) (*Hold, error) {
 // TryLock asks once, or for as long as Wait(d) says. It returns ErrNotAcquired if somebody else
 // holds the lock, and ErrUnavailable if Redis doesn't answer. Other errors: see [Locker.TryLock].
 func (l *single) TryLock(ctx context.Context, opts ...Option) (*Hold, error) {
-	return asHold(l.lock.Acquire(ctx, opts, false, hold.Handle{}, hold.CallSiteAt(1)))
+	return asHold(l.lock.TryLock(ctx, hold.CallSiteAt(1), opts...))
 }
 
 // Unlock releases the latest hold that was taken with ctx, also if ctx has ended. It returns

@@ -46,7 +46,7 @@ func as(holder string, count int, lease time.Duration) lock.Args {
 
 // pass is a hold on its way from one holder to another.
 func pass(from, to string, lease time.Duration) lock.Args {
-	return lock.Args{HolderID: from, CurrentHolderID: to, Lease: lease}
+	return lock.Args{HolderID: from, ToHolderID: to, Lease: lease}
 }
 
 // takingUp is pass in the other direction: to takes up what from, a handle, has.
@@ -111,7 +111,7 @@ func TestRequestsWithoutTimeLearnIt(t *testing.T) {
 		b := newBench(t)
 		b.Run(plainKind.Acquire, as("a:x:1", 1, s30), s60)
 		before, state := b.Now(), as("a:x:1", 7, s90)
-		state.CurrentHolderID, state.Holders = "a:x:2", []string{"a:x:1"}
+		state.ToHolderID, state.Holders = "a:x:2", []string{"a:x:1"}
 		answer := b.Run(make, state, -time.Since(time.Time{})/2) // long ago
 		require.EqualValues(t, scripttest.Late, answer[0], name)
 		require.WithinRange(t, time.UnixMilli(answer[1]), before.Truncate(time.Millisecond), b.Now())
@@ -132,7 +132,7 @@ func TestForeignHashesAreLeftAlone(t *testing.T) {
 		"pass": {plainKind.Transfer, scripttest.Gone}, "force": {plainKind.ForceRelease, scripttest.Gone},
 	} {
 		state := as("a:x:2", 2, s30)
-		state.CurrentHolderID, state.Holders = "a:x:3", []string{"a:x:1"}
+		state.ToHolderID, state.Holders = "a:x:3", []string{"a:x:1"}
 		require.Equal(t, c.code, b.Run(c.make, state, s60)[0], name)
 		require.Equal(t, map[string]string{"a:x:1": "1", "mode": "read"}, b.Redis.HGetAll(t.Context(), b.Key).Val(), name)
 		require.Equal(t, time.Duration(-1), b.Redis.PTTL(t.Context(), b.Key).Val(), name)

@@ -30,7 +30,7 @@ func NewSpinLock(s *core.Services, name string, b Backoff, opts ...LockOption) *
 	}
 	l := &SpinLock{newSingle(s, spinKind(b), name, opts)}
 	if ours, ok := b.(interface{ check() error }); ok {
-		l.lock.SetInvalid(ours.check())
+		l.lock.Object().SetInvalid(ours.check())
 	}
 	return l
 }

@@ -47,7 +47,7 @@ type member struct {
 
 func (l *single) site() lock.Site { return l.lock.Site() }
 
-func (l *single) commandTimeout() time.Duration { return l.lock.Svc.CommandTimeout }
+func (l *single) commandTimeout() time.Duration { return l.lock.Object().Svc.CommandTimeout }
 
 // isSame reports whether two members are one lock.
 func (m member) isSame(o member) bool {
@@ -100,7 +100,7 @@ const maxExpiredRounds = 3
 // newCall checks a call and reads its options. forever: it waits unless they say otherwise.
 func (l *group) newCall(ctx context.Context, opts []Option, forever bool) (groupCall, error) {
 	o, err := hold.ParseOptions(opts)
-	c := groupCall{Options: o, ctx: ctx, waits: forever && !o.WaitSet || o.Wait > 0}
+	c := groupCall{Options: o, ctx: ctx, waits: o.Waits(forever)}
 	if o.LeaseSet {
 		c.memberOpts = append(c.memberOpts, Lease(o.Lease))
 	}

@@ -40,7 +40,7 @@ func TestCrowdOfReadersCostsNothing(t *testing.T) {
 	const readers, limit = 4000, 2 * time.Millisecond
 	b := newBench(t)
 	one := has("client500:x:1", 1, s60, 0, 0)
-	detached := lock.Args{HolderID: one.HolderID, CurrentHolderID: "h:detached:0", Reads: 1, ReadLease: s60}
+	detached := lock.Args{HolderID: one.HolderID, ToHolderID: "h:detached:0", Reads: 1, ReadLease: s60}
 	for what, c := range map[string]struct {
 		make   func(lock.Args) script.Call
 		state  lock.Args

@@ -121,7 +121,7 @@ func newKind(id string, mode lock.Mode, place time.Duration, oneAsks bool) *lock
 			return script.NewCall(forceScript, allKeys(s.Key), argv...)
 		},
 		Transfer: func(s lock.Args) script.Call {
-			return script.NewCall(transferScript, allKeys(s.Key), s.HolderID, s.CurrentHolderID, s.Deadline,
+			return script.NewCall(transferScript, allKeys(s.Key), s.HolderID, s.ToHolderID, s.Deadline,
 				s.Reads, s.ReadLease.Milliseconds(), s.Writes, s.WriteLease.Milliseconds(), s.FirstSeq)
 		},
 		Renewal:   renewal,

@@ -104,8 +104,8 @@ func TestScriptsLeaveHoldersAloneWhenTheyComeLate(t *testing.T) {
 	b.Does("a is forced out", r.ForceRelease, lock.Args{Holders: []string{"a:x:2"}}, done, gone, "free | c:x:2 | d:x:1")
 	b.Takes("c writes", w.Acquire, at("c:x:2", has("c:x:4", 0, 0, 1, s60)), done, old, "write c:x:4:write#1+0=1m0s | | d:x:1")
 	b.Takes("c asks again: the answer was lost", w.Acquire, at("c:x:2", has("c:x:5", 0, 0, 1, s30)), done, old, "write c:x:5:write#1+0=30s | | d:x:1")
-	b.Does("c detaches", w.Transfer, lock.Args{HolderID: "c:x:5", CurrentHolderID: "h:detached:0", Writes: 1, WriteLease: s90}, done, done, "write h:detached:0:write#1+0=1m30s | | d:x:1")
-	b.Does("a takes it up", w.Transfer, lock.Args{HolderID: "h:detached:0", CurrentHolderID: "a:x:3", Writes: 1, WriteLease: s60}, done, done, "write a:x:3:write#1+0=1m30s | | d:x:1")
+	b.Does("c detaches", w.Transfer, lock.Args{HolderID: "c:x:5", ToHolderID: "h:detached:0", Writes: 1, WriteLease: s90}, done, done, "write h:detached:0:write#1+0=1m30s | | d:x:1")
+	b.Does("a takes it up", w.Transfer, lock.Args{HolderID: "h:detached:0", ToHolderID: "a:x:3", Writes: 1, WriteLease: s60}, done, done, "write a:x:3:write#1+0=1m30s | | d:x:1")
 	b.Does("d leaves", r.Queue.Dequeue, lock.Args{HolderID: "d:x:3", TicketID: "d:x:1"}, done, gone, "write a:x:3:write#1+0=1m30s | |")
 	b.Does("a frees it", w.Release, has("a:x:3", 0, 0, 0, 0), done, gone, "free | |")
 	b.Takes("a has the last word", r.Acquire, has("a:x:4", 1, s30, 0, 0), done, old, "read a:x:4#1=30s | |")
@@ -116,7 +116,7 @@ func TestScriptsLeaveHoldersAloneWhenTheyComeLate(t *testing.T) {
 func TestLateRequestDoesNotShortenAReadLease(t *testing.T) {
 	r, w := readKind, writeKind
 	reader := has("a:x:1", 1, s60, 0, 0)
-	resume := lock.Args{HolderID: "h:detached:0", CurrentHolderID: "a:x:1", Reads: 2, ReadLease: s30, FirstSeq: 2}
+	resume := lock.Args{HolderID: "h:detached:0", ToHolderID: "a:x:1", Reads: 2, ReadLease: s30, FirstSeq: 2}
 	for name, tc := range map[string]struct {
 		take, late   func(lock.Args) script.Call
 		held, asked  lock.Args

@@ -7,11 +7,14 @@ import (
 	"testing"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast-go/holdfast/internal/lock"
 )
 
 func TestMain(m *testing.M) {
 	debug.SetGCPercent(400) // thousands of small worlds: half the time went into collecting them
 	redis.SetLogger(silent{})
+	lock.EnableInvariantChecks()
 	// A panic, on whatever goroutine, then names the history that it is from.
 	if err := os.Setenv("GODEBUG", os.Getenv("GODEBUG")+",tracebacklabels=1"); err != nil {
 		panic(err)

@@ -19,6 +19,14 @@ type Options struct {
 	CallSite        CallSite // 0: the lock was called directly
 }
 
+// Waits reports whether the acquisition waits for a busy lock. blocking is whether it does without the option Wait.
+func (o *Options) Waits(blocking bool) bool {
+	if o.WaitSet {
+		return o.Wait > 0
+	}
+	return blocking
+}
+
 // Option sets one of them.
 type Option func(*Options)
 

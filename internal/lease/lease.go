@@ -4,6 +4,7 @@ package lease
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
@@ -94,6 +95,12 @@ func (c *Context) Err() error {
 		c.End(why)
 	}
 	return c.Context.Err()
+}
+
+// EndedByHold reports whether ctx ended because a hold or permit from which it derives was released or lost.
+func EndedByHold(ctx context.Context) bool {
+	cause := context.Cause(ctx)
+	return errors.Is(cause, errs.ErrReleased) || errors.Is(cause, errs.ErrLost)
 }
 
 // Outside returns the context with which the innermost hold or permit around ctx was acquired. It returns

@@ -142,12 +142,12 @@ func TestLossOfAnEarlierHoldComesLate(t *testing.T) {
 	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		first, err := s.lock(s.plain).Lock(t.Context())
 		require.NoError(t, err)
-		n := namesOf(s.Services).all()[0]
-		earlier := n.kept
+		n := tableFor(s.Services).snapshot()[0]
+		earlier := n.claim.renewedLease
 		require.NoError(t, first.Unlock(t.Context()))
 		next, err := s.lock(s.plain).Lock(t.Context())
 		require.NoError(t, err)
-		namesOf(s.Services).all()[0].LeaseEnded(earlier, errs.ErrLost)
+		tableFor(s.Services).snapshot()[0].LeaseEnded(earlier, errs.ErrLost)
 		require.NoError(t, next.Context().Err())
 		require.NoError(t, next.Unlock(t.Context()))
 	})
@@ -157,30 +157,29 @@ func TestLossOfAnEarlierHoldComesLate(t *testing.T) {
 // would get a hold that nobody renews, or ends.
 func TestNothingIsGrantedAfterClose(t *testing.T) {
 	runInBubble(t, func(t *testing.T, s *fakeRedis) {
-		n := s.lock(s.plain).use()
-		n.needConversation()
-		defer n.endUse()
-		w := &waiter{kind: s.plain, lease: s.Lease, renewed: true, waits: true, done: make(chan struct{})}
-		n.line = []*waiter{w}
-		c := n.take(w, time.Now())
+		e, now := s.entry(t), time.Now()
+		e.lock()
+		w := e.enqueueLocked(now, s.request(s.plain))
+		c := e.acquireCommandLocked(now, w)
+		e.unlock()
 		s.close()
-		n.mu.Lock()
-		defer n.unlock()
-		n.heardTake(c, script.Reply{SentAt: time.Now()}, answer{code: codeOK, left: s.Lease.Milliseconds()})
-		require.Empty(t, n.in)
-		require.False(t, task.IsClosed(w.done))
-		n.line = nil
-		n.changed()
+		e.lock()
+		defer e.unlock()
+		e.handleReplyLocked(now, c, script.Reply{SentAt: now}, result{code: codeOK, ttl: s.Lease})
+		require.Equal(t, "claim=owned(w1 r0) waiters=[write:try-once:waiting]", e.String())
+		require.ErrorIs(t, e.cancelWaiterLocked(now, w, errs.ErrClosed), errs.ErrClosed)
 	})
 }
 
 // A caller that comes to wait when it is in already, as on a busy machine, leaves no subscription.
 func TestWaiterThatIsInBeforeItWaits(t *testing.T) {
 	sub := newSilent()
-	w := &waiter{queued: make(chan struct{}), sub: sub, done: make(chan struct{})}
-	close(w.queued)
+	w := &waiter{ticket: newTicket(), state: waiterDone, done: make(chan struct{})}
+	w.ticket.sub = sub
+	close(w.ticket.subCreated)
 	close(w.done)
-	require.NoError(t, (&name{}).await(t.Context(), w))
+	_, err := (&entry{}).waitForGrant(t.Context(), w)
+	require.NoError(t, err)
 	require.True(t, task.IsClosed(sub.closed))
 }
 
@@ -286,9 +285,8 @@ func TestLostAnswerBesideAWaiter(t *testing.T) {
 
 // A take that ran late is answered with the server's time alone. The key ends with the request, and so must the hold.
 func TestGrantOfALateTakeIsShorter(t *testing.T) {
-	take := &command{grants: true, state: Args{Lease: 30 * time.Second, Deadline: 100_000}}
-	for now, left := range map[int64]time.Duration{60_000: 30 * time.Second, 70_000: 30 * time.Second, 99_000: time.Second} {
-		a := take.read(script.Reply{Val: now})
-		require.Equal(t, answer{code: codeOK, now: now, left: left.Milliseconds()}, a)
+	acquire := &command{kind: cmdAcquire, args: Args{Lease: 30 * time.Second, Deadline: 100_000}}
+	for now, ttl := range map[int64]time.Duration{60_000: 30 * time.Second, 70_000: 30 * time.Second, 99_000: time.Second} {
+		require.Equal(t, result{code: codeOK, serverTime: serverMillis(now), ttl: ttl}, acquire.parseReply(script.Reply{Val: now}))
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
-	"slices"
 	"sync"
 	"time"
 
@@ -15,297 +14,232 @@ import (
 	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/owner"
 	"github.com/holdfast-go/holdfast/internal/script"
-	"github.com/holdfast-go/holdfast/watchdog"
 )
 
-// Hold is the inside of a Hold. Once it is watched the name doesn't lead to it, nor to its context, so that
-// the collector can tell when nobody could release it any more.
+// Hold is the caller's handle on a grant. It is a separate object so that the garbage collector can detect when
+// the caller has leaked it: once its leakCheck has started, the entry leads neither to it nor to its context.
 type Hold struct {
-	*record
+	grant  *grant
 	parent context.Context //nolint:containedctx // the hold's context derives from it
-	once   sync.Once       // makes ctx: many holds do without
+	once   sync.Once       // creates ctx, which many holds never need
 	ctx    *lease.Context
 }
 
 var _ hold.Impl = (*Hold)(nil)
 
-// newHeld makes what the caller gets. If that lasts until it is renewed, as few do, it is watched: it may be forgotten.
-// An explicit owner forgets nothing, since it unlocks with its context.
-func (n *name) newHeld(ctx context.Context, w *waiter) *Hold {
-	h := &Hold{record: w.record, parent: ctx}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if o := w.place.Owner; h.alive() && w.renewed && (o == nil || o.IsInternal()) {
-		h.young = h
+// newHold returns the handle of a new grant.
+func (e *entry) newHold(ctx context.Context, g *grant, req *request) *Hold {
+	h := &Hold{grant: g, parent: ctx}
+	// A fixed lease ends by itself, and an explicit owner can unlock with its context.
+	o := req.scope.Owner
+	canLeak := req.autoRenew && (o == nil || o.IsInternal())
+	e.lock()
+	defer e.unlock()
+	if canLeak && g.isLive() {
+		g.leak.unwatched = h
 	}
 	return h
 }
 
-// ArmLeakCheck is called by Services.Renew, and by Extend. From now on a hold is logged when the last reference to it is gone: it stays held, renewed
-// until the client is closed. The cleanup keeps no record: that may lead to a context, and back to the hold, which would then never go.
-func (n *name) ArmLeakCheck() {
-	if !n.mu.TryLock() { // no renewal waits for this: the next one will do
-		return
-	}
-	defer n.mu.Unlock()
-	for _, r := range n.in {
-		if log, title, field := n.Log, n.title, r.field; r.young != nil {
-			r.watch = runtime.AddCleanup(r.young, func(where hold.CallSite) {
-				log.Error("holdfast: a hold was dropped without Unlock: it stays held until the client is closed", "name", title, "owner", field, "taken", where)
-			}, r.where)
-			r.young = nil
-		}
-	}
-}
-
 // Name implements hold.Impl.
-func (h *Hold) Name() string { return h.name.title }
+func (h *Hold) Name() string { return h.grant.entry.name }
 
 // Owner implements hold.Impl.
-func (h *Hold) Owner() string { return h.field }
+func (h *Hold) Owner() string { return h.grant.holderID }
 
 // Token implements hold.Impl.
-func (h *Hold) Token() int64 { return h.token }
+func (h *Hold) Token() int64 { return h.grant.token }
 
 // ExpiresAt implements hold.Impl.
 func (h *Hold) ExpiresAt() time.Time {
-	h.name.mu.Lock()
-	defer h.name.mu.Unlock()
-	if !h.alive() {
+	g, e := h.grant, h.grant.entry
+	e.lock()
+	defer e.unlock()
+	if !g.isLive() {
 		return time.Time{}
 	}
-	return h.lease.Deadline()
-}
-
-// Unlock implements hold.Impl.
-func (h *Hold) Unlock(ctx context.Context) error {
-	defer runtime.KeepAlive(h) // this call may have the last reference
-	return h.name.release(ctx, h.record)
-}
-
-// notHeld is the error of a hold that is over.
-func (r *record) notHeld() error {
-	if isRanOut(r.over) && r.lease.Renew == nil {
-		return &errs.NotHeldError{Name: r.name.title, Reason: errs.Lost, Lease: r.lease.Duration(), Ago: max(time.Since(r.lease.Deadline()), 0)}
-	}
-	return errs.HoldEnded(r.name.title, r.over)
-}
-
-// takeOut ends a hold because its holder releases it: from now on it is over here,
-// whatever Redis will say. The next in line may be in then.
-func (n *name) takeOut(r *record) {
-	n.drop(r, errs.ErrReleased)
-	if !n.handOn(r) {
-		n.stopUnused(r.lease)
-	}
-	n.remember(r, errs.GivenBack)
-	n.endContext(r, errs.ErrReleased)
-}
-
-// endContext ends the context of a hold, if it has one, as soon as mu is let go.
-func (n *name) endContext(r *record, why error) {
-	if end := r.end; end != nil {
-		n.ends = append(n.ends, func() { end(why) })
-	}
-}
-
-// drop takes a hold out. It returns false if it was out already.
-func (n *name) drop(r *record, why error) bool {
-	if !r.alive() {
-		return false
-	}
-	r.over, r.young = why, nil
-	r.out.Store(true)
-	r.watch.Stop()
-	n.stays = max(n.stays, r.stays)
-	if i := slices.Index(n.in, r); i >= 0 {
-		n.in = slices.Delete(n.in, i, i+1)
-	}
-	if len(n.in) > 0 {
-		n.in[0].uncounted = false // the name can't be held by nobody
-	}
-	return true
-}
-
-// stopUnused ends a lease that no hold is on any more.
-func (n *name) stopUnused(l *watchdog.Lease) {
-	if l == nil || slices.ContainsFunc(n.in, func(o *record) bool { return o.lease == l }) {
-		return
-	}
-	if n.kept == l {
-		n.kept = nil
-	}
-	n.lasts = later(n.lasts, l.Deadline().Add(lease.Margin(l.Duration())))
-	l.Close()
-	n.Watchdog.Stop(l)
-}
-
-// release ends a hold and waits until Redis has confirmed that the name was this
-// client's until then.
-func (n *name) release(ctx context.Context, r *record) error {
-	over := isOver(ctx)
-	n.lock()
-	return n.releaseChosen(ctx, r, over)
-}
-
-// isOver reports whether a context has ended. It is never asked under mu: the context of a
-// hold may end that hold then, and one of the user's may ask us something.
-func isOver(ctx context.Context) bool { return ctx != nil && ctx.Err() != nil }
-
-// releaseChosen is release for a caller that chose the hold under n.mu and still has it, so
-// that two calls at once don't choose the same one. over: ctx had ended before. It unlocks n.mu.
-func (n *name) releaseChosen(ctx context.Context, r *record, over bool) error {
-	ctx = cmp.Or(ctx, context.Background()) // releasing should not fail over nil
-	if r.leaving {                          // another call is about to release it
-		n.unlock()
-		return n.errNotHeld(errs.GivenBack)
-	}
-	if r.alive() && r.end != nil && len(n.line) > 0 { // its context ends before the next one is let in
-		r.leaving = true
-		n.endContext(r, errs.ErrReleased)
-		n.unlock()
-		n.mu.Lock()
-	}
-	if !r.alive() {
-		defer n.unlock()
-		return r.notHeld()
-	}
-	n.takeOut(r)
-	if r.uncounted && n.ours { // Redis never heard of it
-		if len(n.line) > 0 { // the next one may come from inside, too
-			n.changed()
-		}
-		n.unlock()
-		r.story.Released(ctx, nil)
-		return nil
-	}
-	w := n.addChange(&change{record: r, ends: r.lease.Deadline()})
-	n.speak()
-	err := n.confirm(ctx, w, "unlock", over)
-	if errors.Is(err, errs.ErrLost) {
-		n.Log.Error("holdfast: hold lost", "name", n.title, "owner", r.field, "why", "it was gone at its release")
-		r.story.LostAtRelease(ctx, errs.ErrLost)
-	} else {
-		r.story.Released(ctx, err)
-	}
-	return err
-}
-
-// Extend implements hold.Impl.
-func (h *Hold) Extend(ctx context.Context, d time.Duration) error {
-	n, over := h.name, isOver(ctx)
-	n.ArmLeakCheck() // the watchdog's turn may never come
-	n.lock()
-	if !h.alive() {
-		defer n.unlock()
-		return h.notHeld()
-	}
-	if over {
-		n.unlock()
-		return fmt.Errorf("holdfast: extend %s: %w", errs.Quote(n.title), script.ContextError(ctx))
-	}
-	w := n.addChange(&change{record: h.record, lease: lease.Round(d), ends: h.lease.Deadline()})
-	n.speak()
-	return n.confirm(ctx, w, "extend", false)
-}
-
-// ReserveFor implements hold.Impl. Should this process die, the key has to last for as long.
-func (h *Hold) ReserveFor(d time.Duration) error {
-	n, now := h.name, time.Now()
-	n.lock()
-	defer n.unlock()
-	if !h.alive() {
-		return h.notHeld()
-	}
-	h.stays = max(h.stays, n.serverTime(now)+d.Milliseconds())
-	if asked, lasts := h.lease.Present(); asked.Add(lasts + deadlineSlack/2).Before(now.Add(d)) {
-		n.addChange(&change{record: h.record, ends: h.lease.Deadline()})
-		n.changed()
-	}
-	return nil
-}
-
-// look returns why the hold is over, or nil. Another goroutine may have ended it, and not have come to the context
-// yet: somebody else may be in already. Not under mu.
-func (h *Hold) look() error {
-	if !h.out.Load() && !h.lease.Ended(time.Now()) {
-		return nil
-	}
-	h.name.lock()
-	defer h.name.unlock()
-	return h.over
+	return g.lease.Deadline()
 }
 
 // Context implements hold.Impl.
 func (h *Hold) Context() context.Context {
 	h.once.Do(func() {
-		h.ctx = lease.NewContext(h.parent, fmt.Sprintf("Hold(%q)", h.name.title), &owner.Scope{Holds: []owner.Hold{h.record}}, h, h.look)
-		h.name.mu.Lock()
-		defer h.name.unlock()
-		if h.end = h.ctx.End; !h.alive() || h.closing {
-			h.name.endContext(h.record, cmp.Or(h.over, errs.ErrClosed))
+		g, e := h.grant, h.grant.entry
+		scope := &owner.Scope{Holds: []owner.Hold{g}}
+		h.ctx = lease.NewContext(h.parent, fmt.Sprintf("Hold(%q)", e.name), scope, h, h.checkEnded)
+		e.lock()
+		defer e.unlock()
+		g.cancel = h.ctx.End
+		if !g.isLive() || g.stopRequested {
+			e.cancelContextLocked(g, cmp.Or(g.cause, errs.ErrClosed))
 		}
 	})
 	return h.ctx
 }
 
-// Unlock releases the hold that ctx is about.
-func (l *Lock) Unlock(ctx context.Context) error {
-	place, err := l.placeOf(ctx)
-	if err := cmp.Or(err, l.ValidateOpen(ctx, "unlock")); err != nil {
-		return err
+// checkEnded returns why the hold has ended, or nil. The hold's context calls it from Err: a timer may be late,
+// or another goroutine may have ended the grant without having canceled the context yet.
+func (h *Hold) checkEnded() error {
+	g, e := h.grant, h.grant.entry
+	if !g.ended.Load() && !g.lease.Ended(time.Now()) {
+		return nil
 	}
-	n, over := l.use(), isOver(ctx)
-	defer n.endUse()
-	n.lock()
-	r := n.toUnlock(place, l.kind.Mode)
-	if r == nil {
-		defer n.unlock()
-		return n.errNoHold(place)
-	}
-	return n.releaseChosen(ctx, r, over)
+	e.lock()
+	defer e.unlock()
+	e.expireLocked(time.Now())
+	return g.cause
 }
 
-// errNoHold says why a caller holds nothing. It needs mu.
-func (n *name) errNoHold(p *owner.Scope) error {
-	switch r := n.nearest(p); {
-	case p.Owner != nil:
-		return n.errNotHeld(n.endings.get(endingKey{n.nameKey, p.Owner.ID()}))
-	case r == nil || r.alive():
-		return n.errNotHeld(errs.NeverHeld)
-	case errors.Is(r.over, errs.ErrReleased):
-		return n.errNotHeld(errs.GivenBack)
+// Extend implements hold.Impl.
+func (h *Hold) Extend(ctx context.Context, d time.Duration) error {
+	g, e := h.grant, h.grant.entry
+	canceled := isCanceled(ctx)
+	e.ArmLeakCheck() // a hold that is extended often is never renewed
+	e.lock()
+	now := time.Now()
+	e.expireLocked(now)
+	if !g.isLive() {
+		defer e.unlock()
+		return g.endedError(now)
 	}
-	return n.errNotHeld(errs.Lost)
+	if canceled {
+		e.unlock()
+		return e.wrapError("extend", script.ContextError(ctx))
+	}
+	op := e.addOpLocked(newExtendOp(g, lease.Round(d)))
+	e.sendAndUnlock()
+	return e.waitForOp(ctx, op, "extend", false)
 }
 
-// placeOf is where a context comes from; it has to come from somewhere.
-func (l *Lock) placeOf(ctx context.Context) (*owner.Scope, error) {
-	if err := l.Validate(ctx, "look at"); err != nil {
-		return nil, err
+// ReserveFor implements hold.Impl.
+func (h *Hold) ReserveFor(d time.Duration) error {
+	g, e := h.grant, h.grant.entry
+	e.lock()
+	defer e.unlock()
+	now := time.Now()
+	e.expireLocked(now)
+	if !g.isLive() {
+		return g.endedError(now)
 	}
-	p := owner.ScopeOf(ctx)
-	if p.Owner == nil && len(p.Holds) == 0 {
-		return nil, owner.ErrNone
-	}
-	return p, p.Owner.Check()
-}
-
-// toUnlock is the hold that an Unlock with a context from p means: the latest that was
-// taken with this context or further in, else the nearest that the context comes from.
-func (n *name) toUnlock(p *owner.Scope, mode Mode) *record {
-	for _, r := range slices.Backward(n.in) {
-		if r.releasable(mode) && r.place.Within(p) {
-			return r
-		}
-	}
-	for r := n.innermost(p); r != nil; r = r.outer {
-		if r.alive() && r.releasable(mode) {
-			return r
-		}
-	}
+	e.reserveLocked(now, g, d)
 	return nil
 }
 
-// releasable reports whether an Unlock may mean this hold: somebody has it, and keeps it so far.
-func (r *record) releasable(mode Mode) bool { return r.kind.Mode == mode && !r.pending && !r.leaving }
+// Unlock implements hold.Impl.
+func (h *Hold) Unlock(ctx context.Context) error {
+	defer runtime.KeepAlive(h) // this call may have the last reference
+	return h.grant.entry.release(cmp.Or(ctx, context.Background()), h.grant)
+}
+
+// isCanceled reports whether ctx has ended. Never call it under the mutex: Err of a hold's context takes it.
+func isCanceled(ctx context.Context) bool { return ctx.Err() != nil }
+
+// release ends a grant, and blocks until Redis confirms that this client held the lock until then.
+func (e *entry) release(ctx context.Context, g *grant) error {
+	canceled := isCanceled(ctx)
+	e.lock()
+	now := time.Now()
+	e.expireLocked(now)
+	return e.releaseAndUnlock(ctx, now, g, canceled)
+}
+
+// releaseAndUnlock is release for a caller that chose g under the mutex, so that two calls can't choose the
+// same grant. canceled is whether ctx had ended before the call.
+func (e *entry) releaseAndUnlock(ctx context.Context, now time.Time, g *grant, canceled bool) error {
+	if g.releasing {
+		e.unlock()
+		return e.errNotHeld(errs.GivenBack)
+	}
+	if g.isLive() && g.cancel != nil && len(e.waiters) > 0 {
+		// Cancel the context first: a handoff wakes the next holder before the mutex is released.
+		g.releasing = true
+		e.cancelContextLocked(g, errs.ErrReleased)
+		e.unlock()
+		e.lock()
+		now = time.Now()
+	}
+	if !g.isLive() {
+		defer e.unlock()
+		return g.endedError(now)
+	}
+	if e.releaseGrantLocked(now, g) == grantLocal { // Redis never counted it
+		if len(e.waiters) > 0 { // a sibling may re-enter now
+			e.wakeSenderLocked()
+		}
+		e.unlock()
+		g.tracker.Released(ctx, nil)
+		return nil
+	}
+	op := e.addOpLocked(newReleaseOp(g))
+	e.sendAndUnlock()
+
+	err := e.waitForOp(ctx, op, "unlock", canceled)
+	if errors.Is(err, errs.ErrLost) {
+		e.svc.Log.Error("holdfast: hold lost", "name", e.name, "owner", g.holderID, "why", "it was gone at its release")
+		g.tracker.LostAtRelease(ctx, errs.ErrLost)
+	} else {
+		g.tracker.Released(ctx, err)
+	}
+	return err
+}
+
+// waitForOp blocks until Redis confirms op, for at most the command timeout. If the caller returns earlier, the
+// operation continues in the background.
+//
+// If ctx had ended before the call (canceled), it waits for a grace period of a few round trips. If ctx ends
+// because a hold does, as in Unlock(hold.Context()), the context outside that hold takes its place.
+func (e *entry) waitForOp(ctx context.Context, op *pendingOp, opName string, canceled bool) error {
+	if len(op.done) > 0 { // the caller sent the command inline
+		return e.wrapError(opName, <-op.done)
+	}
+	e.startOpTimeout(op)
+	var deadline <-chan time.Time
+	var graceOver <-chan struct{}
+	ctxDone := ctx.Done()
+	if canceled {
+		grace, stop := e.svc.Runner.Grace()
+		defer stop()
+		ctxDone, graceOver = nil, grace.Done()
+	}
+	for {
+		select {
+		case err := <-op.done:
+			if errors.Is(err, errOpTimeout) {
+				return e.errUnconfirmed(opName, nil)
+			}
+			return e.wrapError(opName, err)
+		case <-deadline:
+			return e.errUnconfirmed(opName, nil)
+		case <-graceOver:
+			return e.errUnconfirmed(opName, script.ContextError(ctx))
+		case <-ctxDone:
+			if !lease.EndedByHold(ctx) {
+				return e.errUnconfirmed(opName, script.ContextError(ctx))
+			}
+			if at, ok := ctx.Deadline(); ok && deadline == nil {
+				deadline = time.After(time.Until(at))
+			}
+			ctx = lease.Outside(ctx)
+			ctxDone = ctx.Done()
+		case <-e.svc.Tasks.Done():
+			return fmt.Errorf("%w: %s %s", errs.ErrClosed, opName, errs.Quote(e.name))
+		}
+	}
+}
+
+// startOpTimeout makes the entry's timer send errOpTimeout to op after the command timeout.
+func (e *entry) startOpTimeout(op *pendingOp) {
+	e.lock()
+	defer e.unlock()
+	if len(op.done) == 0 {
+		now := time.Now()
+		op.timeoutAt = now.Add(e.svc.CommandTimeout)
+		e.setTimerLocked(now, op.timeoutAt)
+	}
+}
+
+func (e *entry) errUnconfirmed(opName string, cancelErr error) error {
+	e.lock()
+	defer e.unlock()
+	return e.errUnconfirmedLocked(opName, cancelErr)
+}

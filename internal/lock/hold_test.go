@@ -8,10 +8,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/lease"
-	"github.com/holdfast-go/holdfast/watchdog"
 )
 
 // After a stop of the process the watchdog and the holder see at the same time that the lease
@@ -22,7 +20,7 @@ func TestFirstLookWhileTheWatchdogEndsTheHold(t *testing.T) {
 		h, err := s.lock(s.plain).Lock(t.Context())
 		require.NoError(t, err)
 		ctx := h.Context()
-		h.(*Hold).lease.Close() // the watchdog's first step: it tells nobody
+		h.(*Hold).grant.lease.Close() // the watchdog's first step: it tells nobody
 		time.Sleep(s.Lease)
 		synctest.Wait()
 		require.NoError(t, ctx.(*lease.Context).Context.Err(), "nobody has looked yet")
@@ -34,14 +32,15 @@ func TestFirstLookWhileTheWatchdogEndsTheHold(t *testing.T) {
 // A release takes the hold out first, and then ends its context. On a busy machine the next one
 // may be in before that: who looks at the context learns it all the same.
 func TestContextOfAHoldThatIsReleasedAtThisMoment(t *testing.T) {
-	l := &watchdog.Lease{Name: "a"}
-	l.Extend(time.Now(), time.Minute)
-	n := &name{names: &names{Services: &core.Services{Watchdog: &watchdog.Watchdog{}}}, conversation: &conversation{}}
-	h := &Hold{record: &record{name: n, lease: l}, parent: t.Context()}
-	n.in = []*record{h.record}
-	ctx := h.Context()
-	require.NoError(t, ctx.Err())
-	n.takeOut(h.record) // what comes after it hasn't happened yet
-	require.ErrorIs(t, ctx.Err(), context.Canceled)
-	require.ErrorIs(t, context.Cause(ctx), errs.ErrReleased)
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
+		h := s.enter(t, t.Context()).(*Hold)
+		ctx, e := h.Context(), h.grant.entry
+		require.NoError(t, ctx.Err())
+		e.lock()
+		e.releaseGrantLocked(time.Now(), h.grant)
+		e.effects = effects{} // the releasing goroutine hasn't canceled the context yet
+		e.unlock()
+		require.ErrorIs(t, ctx.Err(), context.Canceled)
+		require.ErrorIs(t, context.Cause(ctx), errs.ErrReleased)
+	})
 }

@@ -23,26 +23,26 @@ import (
 //	free a            it is over
 type story struct {
 	t     *testing.T
-	name  *name
-	holds map[string]*record
+	entry *entry
+	holds map[string]*grant
 }
 
 func tell(t *testing.T, text string) *story {
-	s := &story{t, &name{names: &names{Services: &core.Services{Watchdog: &watchdog.Watchdog{}}}, conversation: &conversation{}}, make(map[string]*record)}
+	s := &story{t, &entry{table: &table{}, svc: &core.Services{Watchdog: &watchdog.Watchdog{}}, active: &activity{}}, make(map[string]*grant)}
 	for event := range strings.SplitSeq(text, "; ") {
 		hold, call, _ := strings.Cut(event, " ")
 		switch {
 		case hold == "free":
-			require.True(t, s.name.drop(s.holds[call], errs.ErrReleased))
+			require.Equal(t, grantActive, s.entry.endGrantLocked(s.holds[call], errs.ErrReleased))
 		case strings.HasPrefix(call, "other"):
 			_, place := s.call(call)
-			s.holds[hold] = (&name{names: s.name.names, nameKey: nameKey{key: "other"}}).enter(&waiter{kind: &Kind{}, place: *place}, nil, 0, time.Now())
+			s.holds[hold] = (&entry{table: s.entry.table, svc: s.entry.svc, id: entryKey{key: "other"}}).addGrantLocked(time.Now(), &request{kind: &Kind{}, scope: *place}, nil, 0, grantActive)
 		default:
 			mode, place := s.call(call)
-			outer, ok, err := s.name.mayEnter(place, mode)
+			outer, ok, err := s.entry.canGrantLocked(place, mode)
 			require.NoError(t, err, event)
 			require.True(t, ok, event)
-			s.holds[hold] = s.name.enter(&waiter{kind: &Kind{Mode: mode}, place: *place}, outer, 0, time.Now())
+			s.holds[hold] = s.entry.addGrantLocked(time.Now(), &request{kind: &Kind{Mode: mode}, scope: *place}, outer, 0, grantActive)
 		}
 	}
 	return s
@@ -68,7 +68,7 @@ func (s *story) call(text string) (Mode, *owner.Scope) {
 }
 
 // named is the name of a hold, "" for none.
-func (s *story) named(r *record) string {
+func (s *story) named(r *grant) string {
 	for name, o := range s.holds {
 		if o == r {
 			return name
@@ -114,7 +114,7 @@ func TestWhoMayEnter(t *testing.T) {
 						continue
 					}
 					mode, place := s.call(call)
-					_, ok, err := s.name.mayEnter(place, mode)
+					_, ok, err := s.entry.canGrantLocked(place, mode)
 					require.ErrorIs(t, err, want.err, call)
 					require.Equal(t, want.ok, ok, call)
 				}
@@ -126,7 +126,7 @@ func TestWhoMayEnter(t *testing.T) {
 // What another client holds in the same process is nothing that one of this client comes from.
 func TestHoldsOfAnotherClientOpenNothing(t *testing.T) {
 	ours, theirs := tell(t, "a write"), tell(t, "b write")
-	_, ok, err := ours.name.mayEnter(&owner.Scope{Holds: []owner.Hold{theirs.holds["b"]}}, Write)
+	_, ok, err := ours.entry.canGrantLocked(&owner.Scope{Holds: []owner.Hold{theirs.holds["b"]}}, Write)
 	require.NoError(t, err)
 	require.False(t, ok)
 }
@@ -135,9 +135,9 @@ func TestHoldsOfAnotherClientOpenNothing(t *testing.T) {
 // themselves.
 func TestNobodyIsInsideAHoldThatIsOver(t *testing.T) {
 	s := tell(t, "a write; free a; b write")
-	require.Nil(t, s.name.innermost(&owner.Scope{Holds: []owner.Hold{s.holds["a"]}}))
+	require.Nil(t, s.entry.liveEnclosingLocked(&owner.Scope{Holds: []owner.Hold{s.holds["a"]}}))
 	s = tell(t, "a write; b write in a; free b")
-	require.Same(t, s.holds["a"], s.name.innermost(&owner.Scope{Holds: []owner.Hold{s.holds["b"]}}))
+	require.Same(t, s.holds["a"], s.entry.liveEnclosingLocked(&owner.Scope{Holds: []owner.Hold{s.holds["b"]}}))
 }
 
 func TestWhichHoldUnlockMeans(t *testing.T) {
@@ -157,7 +157,7 @@ func TestWhichHoldUnlockMeans(t *testing.T) {
 		t.Run(c.danger, func(t *testing.T) {
 			s := tell(t, c.story)
 			mode, place := s.call(c.call)
-			require.Equal(t, c.want, s.named(s.name.toUnlock(place, mode)))
+			require.Equal(t, c.want, s.named(s.entry.unlockTargetLocked(place, mode)))
 		})
 	}
 }
@@ -177,7 +177,7 @@ func TestHowManyHoldsACallShares(t *testing.T) {
 		t.Run(c.danger, func(t *testing.T) {
 			s := tell(t, c.story)
 			mode, place := s.call(c.call)
-			require.Equal(t, c.want, s.name.countWith(place, mode))
+			require.Equal(t, c.want, s.entry.holdCountLocked(place, mode))
 		})
 	}
 }

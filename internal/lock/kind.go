@@ -10,125 +10,140 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
-// Mode is how a name is held.
+// Mode is how a lock is held.
 type Mode int
 
-// The two modes. An exclusive lock writes.
+// The two modes. An exclusive lock is held in mode Write.
 const (
 	Write Mode = iota
 	Read
 )
 
-// Kind is one kind of lock: its scripts, and what it needs besides.
+func (m Mode) String() string { return [...]string{Write: "write", Read: "read"}[m] }
+
+// Kind describes one kind of lock: its scripts and its optional features.
 type Kind struct {
 	// ID names the kind in handles and events.
 	ID   string
 	Mode Mode
-	// Layout tells hashes that are laid out differently apart: locks of one key and
-	// family are one lock.
+	// Layout identifies the layout of the hash. Locks with the same key and layout are one lock.
 	Layout string
-	// Channel is where a release is published; "": nowhere.
+	// Channel returns the channel on which releases are published, or "" if there is none.
 	Channel func(key string) string
 
-	// Acquire asks for the name, or for one hold more beside those that there are.
+	// Acquire takes the lock, or adds a hold to those that this client has.
 	Acquire func(Args) script.Call
-	// Update says how the name is held now. It never makes the key.
+	// Update stores the current hold counts and leases. It never creates the key.
 	Update func(Args) script.Call
-	// Release gives the name back, whatever this client has of it. Until Stays it goes to nobody.
+	// Release removes whatever this client has of the lock. The lock stays reserved until ReservedUntil.
 	Release func(Args) script.Call
-	// ForceRelease opens the name if Holders, and nobody else, still hold it.
+	// ForceRelease releases the lock if Holders, and nobody else, still hold it.
 	ForceRelease func(Args) script.Call
-	// Transfer gives the name from Holder to Other.
+	// Transfer moves the lock from HolderID to ToHolderID.
 	Transfer func(Args) script.Call
-	// Renewal gives holds of many names a fresh lease. Kinds that share a script share it.
+	// Renewal renews the leases of many locks. Kinds with the same script share it.
 	Renewal *lease.Renewal
 
-	// Holders says who is in: {done, now, field, …}.
+	// Holders lists the holder IDs in Redis: {codeOK, server time, holder ID, …}.
 	Holders func(key string) script.Call
-	// IsHeld asks whether a holder holds the name in this mode; "": whether anybody does.
-	IsHeld func(ctx context.Context, rdb redis.Cmdable, key, holder string) (bool, error)
+	// IsHeld reports whether holderID holds the lock in this mode. An empty holderID matches any holder.
+	IsHeld func(ctx context.Context, rdb redis.Cmdable, key, holderID string) (bool, error)
 
-	// ExtraKeys are the further keys of its scripts, for errors.
+	// ExtraKeys returns the other keys that the scripts use, for error texts. It may be nil.
 	ExtraKeys func(key string) []string
 
-	// Backoff stands in for the channel: how long a waiter sleeps after so many refusals.
-	Backoff func(refusals int) time.Duration
-	// TokenKey is where a fenced lock's last token stands.
+	// Backoff returns how long a waiter sleeps after busyCount busy replies. If it is set, waiters don't subscribe.
+	Backoff func(busyCount int) time.Duration
+	// TokenKey returns the key of the last fencing token. It is nil unless the lock is fenced.
 	TokenKey func(key string) string
-	// HolderReleases: a holder surely releases once its context has ended, so Shutdown does no more
-	// than end that.
+	// HolderReleases means that a holder always releases after its context ends, so Shutdown only cancels it.
 	HolderReleases bool
-	// Queue is what a kind has whose waiters stand in line in Redis.
+	// Queue is set if waiters queue in Redis.
 	Queue *Queue
 }
 
-// Queue is a line in Redis, in which each waiter has a place of its own. It asks for the lock
-// three times a Beat, to show that it lives.
+// allowsHandoff reports whether a hold of this kind can pass to a local waiter without a command.
+func (k *Kind) allowsHandoff() bool { return k.Queue == nil && k.TokenKey == nil }
+
+// sharesHolderID reports whether all holds of a client use one holder ID in Redis.
+func (k *Kind) sharesHolderID() bool { return k.Queue != nil && k.Queue.SharedHolderID }
+
+// Queue describes a queue in Redis in which each waiter has a ticket.
 type Queue struct {
-	// TicketTimeout is by how much its place is kept longer than the one before; limit is how long
-	// it waits, 0 if it doesn't say.
-	TicketTimeout    func(limit time.Duration) time.Duration
+	// TicketTimeout returns how much longer a ticket is valid than the one before it. maxWait is how long
+	// the waiter waits, or 0 if it has no limit.
+	TicketTimeout func(maxWait time.Duration) time.Duration
+	// HeartbeatTimeout is how long a ticket survives without an attempt. A waiter makes three in that time.
 	HeartbeatTimeout time.Duration
-	// Channel tells a waiter that it is next.
-	Channel func(key, place string) string
-	// HeadOnly: of the waiters of a client only the first asks.
+	// Channel returns the channel that notifies a waiter that it is next.
+	Channel func(key, ticketID string) string
+	// HeadOnly means that only the first waiter of a client sends attempts.
 	HeadOnly bool
-	// SharedHolderID: all holds of a client have one holder in Redis, that of the first.
+	// SharedHolderID means that all holds of a client use the holder ID of the first one.
 	SharedHolderID bool
-	// Dequeue gives up a Place, and what was granted to who stood there.
+	// Dequeue removes the ticket TicketID, and anything that was granted to its waiter.
 	Dequeue func(Args) script.Call
 }
 
-// Args is what a script is told: how this client holds a name, or wants to.
+// Args are the arguments of a script: how this client holds a lock, or wants to.
 type Args struct {
 	Key     string
-	Channel string // ""; nobody is told
-	// HolderID is the holder in Redis: <client id>:<owner id>:<number>. The number grows
-	// with every acquisition of a client and never comes back, so that a copy of a
-	// command that comes late finds nothing of its own.
+	Channel string // empty: publish nothing
+	// HolderID is <client ID>:<owner ID>:<sequence number>. The number grows with every acquire of a client
+	// and is never reused, so a delayed duplicate finds nothing that it could change.
 	HolderID string
-	// Seq is that of a Keep. It is given out like those of holders.
+	// Seq orders updates. It comes from the same sequence as the numbers in holder IDs.
 	Seq uint64
-	// Deadline is when the request ends, by the server's clock in ms.
-	Deadline      int64
-	Lease         time.Duration
-	ReservedUntil int64 // until then the name stays taken, by the server's clock in ms; see rlock.AtLeast
-	// Reads and Writes are how many holds there are then. An exclusive lock writes.
+	// Deadline is the server time, in milliseconds, after which the command does nothing.
+	Deadline int64
+	// Lease is the longer of ReadLease and WriteLease.
+	Lease time.Duration
+	// ReservedUntil is the server time, in milliseconds, until which the lock stays reserved. See rlock.AtLeast.
+	ReservedUntil int64
+	// Reads and Writes are the hold counts after the command.
 	Reads, Writes int
-	// ReadLease and WriteLease are how long the longest of each lasts.
+	// ReadLease and WriteLease are the longest leases of each mode.
 	ReadLease, WriteLease time.Duration
-	// TicketTimeout and Beat are those of a Queue. Zero: the caller doesn't stand in it.
-	TicketTimeout, HeartbeatTimeout time.Duration
-	// TicketID is by what it stands there: a holder that it never becomes, since each of its
-	// requests has a number of its own.
+
+	// TicketID identifies a queued waiter. It has the form of a holder ID, but never becomes one.
 	TicketID string
-	// CurrentHolderID is who gets the name by a Pass. For a Queue it is who of this client is in, if somebody is.
+	// TicketTimeout and HeartbeatTimeout come from the Queue. They are zero if the caller doesn't queue.
+	TicketTimeout, HeartbeatTimeout time.Duration
+	// CurrentHolderID is the holder ID under which this client owns the lock, or empty if it doesn't.
 	CurrentHolderID string
-	// FirstSeq is the number of the first try of a Pass back, also when that is undone: a holder of
-	// this client with a smaller one is another hold. 0: Holder alone counts.
+
+	// ToHolderID is the target of a transfer.
+	ToHolderID string
+	// FirstSeq is the sequence number of the first attempt to resume a handle. A holder ID of this client
+	// with a smaller number belongs to another hold. If it is 0, only HolderID matches.
 	FirstSeq uint64
-	// Holders are those for whom Force opens the lock.
+
+	// Holders are the holder IDs that ForceRelease removes.
 	Holders []string
 }
 
-// add counts holds of a mode, and has them last for d at least.
-func (s *Args) add(mode Mode, holds int, d time.Duration) {
+// add counts holds of a mode, and raises the lease of that mode to at least d.
+func (a *Args) add(mode Mode, holds int, d time.Duration) {
 	if mode == Read {
-		s.Reads, s.ReadLease = s.Reads+holds, max(s.ReadLease, d)
+		a.Reads += holds
+		a.ReadLease = max(a.ReadLease, d)
 	} else {
-		s.Writes, s.WriteLease = s.Writes+holds, max(s.WriteLease, d)
+		a.Writes += holds
+		a.WriteLease = max(a.WriteLease, d)
 	}
-	s.Lease = max(s.ReadLease, s.WriteLease)
+	a.Lease = max(a.ReadLease, a.WriteLease)
 }
 
-// counts are its Reads and Writes.
-func (s *Args) counts() counts { return counts{Read: s.Reads, Write: s.Writes} }
-
-// lasts has the name stay taken for so long at least, as it is held.
-func (s *Args) lasts(d time.Duration) {
-	if s.Writes > 0 {
-		s.add(Write, 0, d)
-	} else if s.Reads > 0 {
-		s.add(Read, 0, d)
+// raiseLease raises the lease to at least d, in the mode in which the lock is held.
+func (a *Args) raiseLease(d time.Duration) {
+	if a.Writes > 0 {
+		a.add(Write, 0, d)
+	} else if a.Reads > 0 {
+		a.add(Read, 0, d)
 	}
 }
+
+func (a *Args) counts() counts { return counts{Read: a.Reads, Write: a.Writes} }
+
+// counts are numbers of holds, indexed by Mode.
+type counts [2]int

@@ -13,32 +13,27 @@ import (
 // A waiter in a Queue whose time was over, and who stays for one more answer, is refused when
 // another one of its client gets in. Its place in Redis goes, too.
 func TestRefusedWaitersGiveUpTheirPlace(t *testing.T) {
-	s := tell(t, "a write")
+	s, now := tell(t, "a write"), time.Now()
 	s.holds["a"].lease = &watchdog.Lease{}
-	s.holds["a"].lease.Extend(time.Now(), time.Minute)
-	w := &waiter{kind: &Kind{Queue: &Queue{}}, once: true, spot: "c:o:1", queued: make(chan struct{}), done: make(chan struct{})}
-	s.name.line = []*waiter{w}
-	s.name.admit()
+	s.holds["a"].lease.Extend(now, time.Minute)
+	w := &waiter{req: request{kind: &Kind{Queue: &Queue{}}}, mode: waitFinalTry, ticket: &ticket{id: "c:o:1"}, done: make(chan struct{})}
+	s.entry.waiters = []*waiter{w}
+	s.entry.admitLocked(now)
 	<-w.done
 	require.ErrorIs(t, w.err, errs.ErrNotAcquired)
-	require.Empty(t, s.name.line)
-	require.Equal(t, []*waiter{w}, s.name.departed)
+	require.Empty(t, s.entry.waiters)
+	require.Equal(t, []*waiter{w}, s.entry.active.tickets.toDequeue)
 }
 
 // The lease of a hold is over, and whoever calls next sees it before the watchdog does: those
 // who wait for the hold have to be told.
 func TestWaitersHearOfAnEndThatACallerSawFirst(t *testing.T) {
 	s := tell(t, "a write")
-	n := s.name
-	l := &watchdog.Lease{}
+	e, l := s.entry, &watchdog.Lease{}
 	l.Extend(time.Now().Add(-time.Minute), time.Second)
 	s.holds["a"].lease = l
-	n.ours, n.running, n.kick = true, true, make(chan struct{}, 1)
-	n.expire(time.Now())
-	require.Empty(t, n.in)
-	select {
-	case <-n.kick:
-	default:
-		t.Fatal("nobody looks who is next")
-	}
+	e.sending, e.active.wake = true, make(chan struct{}, 1)
+	e.expireLocked(time.Now())
+	require.Empty(t, e.grants)
+	require.Len(t, e.active.wake, 1, "the sender wasn't woken")
 }

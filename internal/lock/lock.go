@@ -1,21 +1,3 @@
-// Package lock is what all kinds of locks do alike. Memory decides who of this client is
-// in and who is next; Redis decides which client has the name.
-//
-//	kind.go    what kinds of locks differ in
-//	lock.go    Lock and TryLock: from the call, over the wait, to the hold
-//	name.go    a name as this client knows it: who is in, and who may enter beside them
-//	talk.go    the name's conversation with Redis: what to send next
-//	hear.go    what the answer to a take means
-//	hold.go    what a holder does: Unlock, Extend, the hold's context
-//	change.go  it waits until Redis has confirmed that: the answers to keep and free
-//	turn.go    handing on within a client, and entering again
-//	alarm.go   what lasts too long
-//	margin.go  expired holds, until their safety margin has passed
-//	lost.go    holds that end without their holder, and the end of a client
-//	queue.go   the places in Redis of those who wait in a queue there
-//	pass.go    Detach and Resume
-//	force.go   what is done to others, and questions
-//	report.go  errors and warnings
 package lock
 
 import (
@@ -25,235 +7,259 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/core"
-	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/object"
 	"github.com/holdfast-go/holdfast/internal/owner"
 	"github.com/holdfast-go/holdfast/internal/task"
-	"github.com/holdfast-go/holdfast/internal/wait"
 )
 
-// Lock is a lock of one kind on one name.
+// Lock is a lock of one kind on one name. It has no state of its own: that is in the client's table.
+// rlock.Locker documents its methods.
 type Lock struct {
-	*object.Object
-	names        *names
+	obj          *object.Object
+	svc          *core.Services
+	table        *table
 	kind         *Kind
 	nonReentrant bool
 }
 
-// New makes a lock. It sends nothing.
-func New(s *core.Services, kind *Kind, title string, nonReentrant bool) *Lock {
-	return &Lock{object.New(s, title), namesOf(s), kind, nonReentrant}
+// New returns a lock. It sends nothing.
+func New(svc *core.Services, kind *Kind, name string, nonReentrant bool) *Lock {
+	return &Lock{obj: object.New(svc, name), svc: svc, table: tableFor(svc), kind: kind, nonReentrant: nonReentrant}
 }
 
-// Acquire has all the steps of a Lock call, in their order: see rlock.Locker. forever: it waits unless opts say
-// otherwise. from is a detached hold that it takes up, or zero. where is the user's line, unless opts name one.
-func (l *Lock) Acquire(ctx context.Context, opts []hold.Option, forever bool, from hold.Handle, where hold.CallSite) (h hold.Impl, err error) {
-	if err := l.Validate(ctx, "lock"); err != nil {
+// Name returns the name that the lock was created with.
+func (l *Lock) Name() string { return l.obj.Name() }
+
+// Object returns the lock's key, for packages that send commands of their own.
+func (l *Lock) Object() *object.Object { return l.obj }
+
+// ref returns the lock's entry. The caller must call unref.
+func (l *Lock) ref() *entry { return l.table.ref(entryKey{l.obj.RedisKey(), l.kind.Layout}, l.Name()) }
+
+// Lock blocks until it has acquired the lock, unless opts limit the wait. site is the user's line, unless
+// opts name one.
+func (l *Lock) Lock(ctx context.Context, site hold.CallSite, opts ...hold.Option) (hold.Impl, error) {
+	req, err := l.newRequest(ctx, site, opts, true)
+	if err != nil {
 		return nil, err
+	}
+	return l.acquire(ctx, &req)
+}
+
+// TryLock makes one attempt, unless opts allow a wait.
+func (l *Lock) TryLock(ctx context.Context, site hold.CallSite, opts ...hold.Option) (hold.Impl, error) {
+	req, err := l.newRequest(ctx, site, opts, false)
+	if err != nil {
+		return nil, err
+	}
+	return l.acquire(ctx, &req)
+}
+
+// Resume makes one attempt to take over a detached hold. opts name the user's line.
+func (l *Lock) Resume(ctx context.Context, handle hold.Handle, opts ...hold.Option) (hold.Impl, error) {
+	req, err := l.newRequest(ctx, 0, opts, false)
+	if err != nil {
+		return nil, err
+	}
+	req.blocks = false
+	req.resume = resumeState{handle.HolderID, handle.Token, serverMillis(handle.ReservedUntil)}
+	return l.acquire(ctx, &req)
+}
+
+// newRequest validates a call. blocking is whether it waits if opts don't say.
+func (l *Lock) newRequest(ctx context.Context, site hold.CallSite, opts []hold.Option, blocking bool) (request, error) {
+	if err := l.obj.Validate(ctx, "lock"); err != nil {
+		return request{}, err
 	}
 	o, err := hold.ParseOptions(opts)
-	place := owner.ScopeOf(ctx)
-	if err := cmp.Or(err, place.Owner.Check()); err != nil {
+	if err != nil {
+		return request{}, err
+	}
+	scope := owner.ScopeOf(ctx)
+	return request{
+		kind:            l.kind,
+		scope:           *scope,
+		lease:           cmp.Or(o.Lease, l.svc.Lease),
+		minHold:         o.MinHold,
+		maxWait:         o.Wait,
+		autoRenew:       !o.LeaseSet,
+		minHoldDeferred: o.MinHoldDeferred,
+		nonReentrant:    l.nonReentrant,
+		blocks:          o.Waits(blocking),
+		start:           time.Now(),
+		callSite:        cmp.Or(o.CallSite, site),
+	}, scope.Owner.Check()
+}
+
+// acquire runs a request and reports it to the observer.
+func (l *Lock) acquire(ctx context.Context, req *request) (_ hold.Impl, err error) {
+	e := l.ref()
+	defer e.unref()
+	var tracker *core.Tracker
+	if l.svc.Observe != nil {
+		endAcquire := l.svc.BeginAcquire(hold.Subject{Name: l.Name(), Kind: l.kind.ID, Permits: 1, Context: ctx})
+		defer func() { endAcquire(err, tracker) }()
+	}
+	if err := l.svc.Waits.CheckCanceled(ctx, e.name); err != nil {
 		return nil, err
 	}
-	waits := from.HolderID == "" && (forever && !o.WaitSet || o.Wait > 0)
-	w := waiter{
-		kind: l.kind, place: *place, lease: cmp.Or(o.Lease, l.Svc.Lease), renewed: !o.LeaseSet, atLeast: o.MinHold, later: o.MinHoldDeferred, began: time.Now(), where: cmp.Or(o.CallSite, where),
-		nonReentrant: l.nonReentrant, waits: waits, once: !waits, limit: o.Wait, handle: from.HolderID, token: from.Token, stays: from.ReservedUntil,
+	g, w, err := e.submit(req)
+	if w != nil {
+		g, err = e.waitForGrant(ctx, w)
 	}
-	n := l.use()
-	defer n.endUse()
-	if l.Svc.Observe != nil {
-		ended := l.Svc.BeginAcquire(hold.Subject{Name: l.Name(), Kind: l.kind.ID, Permits: 1, Context: ctx})
-		defer func() { ended(err, cmp.Or(w.record, &record{}).story) }()
-	}
-	if err := n.Waits.CheckCanceled(ctx, n.title); err != nil {
-		return nil, err
-	}
-	inLine, err := n.arrive(&w)
-	if inLine != nil {
-		if err = n.await(ctx, inLine); err == nil { // returns at once if arrive has had Redis' answer already
-			w.record = inLine.record
-		}
-	}
-	if p, ok := errors.AsType[panicked](err); ok {
+	if p, ok := errors.AsType[backoffPanic](err); ok {
 		panic(p.value)
 	}
 	if err != nil {
 		return nil, l.explain(ctx, err)
 	}
-	return n.newHeld(ctx, &w), nil
+	tracker = g.tracker
+	return e.newHold(ctx, g, req), nil
 }
 
-// waiter is a call of Lock or TryLock.
-type waiter struct {
-	kind    *Kind
-	place   owner.Scope
-	lease   time.Duration
-	renewed bool
-	atLeast time.Duration // the name stays taken for so long, see rlock.AtLeast
-	later   bool          // that counts from StayFor on
-	waits   bool
-	once    bool // the next answer decides: it doesn't wait, or no longer
-	// nonReentrant: a caller that is in already is told ErrReentry.
-	nonReentrant bool
-	limit        time.Duration // how long it waits; 0: until its context ends
-	began        time.Time
-	where        hold.CallSite
-
-	// Of a detached hold that it wants to take up: see hold.Handle.
-
-	handle       string // its holder in Redis
-	token, stays int64
-	first        uint64 // the number of the first try
-
-	// Guarded by the name's mutex until done is closed.
-
-	spot   string            // in a Queue: by what it stands there
-	askAt  time.Time         // in a Queue: when to ask again
-	woken  bool              // in a Queue: it was told something after Redis was last asked
-	doubts bool              // in a Queue: it may have been granted the name, unheard or too late: see queue
-	queued chan struct{}     // in a Queue: closed when sub is there
-	sub    wait.Subscription // in a Queue: tells it that it is next
-	asked  bool              // Redis was asked after it came
-	heard  bool              // and has answered
-	stale  int               // grants that came too late
-	late   time.Time         // in a Queue: until then a request without an answer may still give it a place
-	fail   error             // what it is told once its place in a Queue is given up
-	warnAt time.Time         // when it is logged that it may wait for itself; zero: it isn't
-	record *record
-	err    error
-	done   chan struct{} // nil until it stands in line
-}
-
-// life is how long the key has to last: if this process dies nobody frees it.
-func (w *waiter) life() time.Duration { return max(w.lease, w.atLeast) }
-
-func (w *waiter) finish(r *record, err error) {
-	w.record, w.err = r, err
-	close(w.done)
-}
-
-// await waits until a caller is in, or may not wait any longer.
-func (n *name) await(ctx context.Context, w *waiter) error {
-	if w.queued != nil {
-		defer n.unsubscribe(w)
+// submit returns one of three things: the grant of a local re-entry, a waiter to block on, or an error.
+func (e *entry) submit(req *request) (*grant, *waiter, error) {
+	e.lock()
+	now := req.start // read a moment ago; saves the fast paths a clock read
+	e.expireLocked(now)
+	parent, grantable, err := e.canGrantLocked(&req.scope, req.kind.Mode)
+	if err == nil {
+		err = e.checkAdmissionLocked(now, req, grantable)
 	}
-	if task.IsClosed(w.done) {
-		if ctx.Err() != nil { // meanwhile
-			return n.giveUp(w, n.Waits.CheckCanceled(ctx, n.title))
+	if err != nil {
+		e.unlock()
+		return nil, nil, err
+	}
+	if grantable && parent != nil {
+		if g := e.reenterLocallyLocked(now, req, parent); g != nil {
+			e.unlock()
+			return g, nil, nil
 		}
-		return w.err
 	}
-	var over <-chan time.Time // nil: only the context ends the wait
-	switch {
-	case w.once:
-		over = time.After(n.CommandTimeout - time.Since(w.began))
-	case w.limit > 0:
-		over = time.After(w.limit - time.Since(w.began))
+	w := e.enqueueLocked(now, req)
+	if grantable || w.ticket != nil {
+		e.sendAndUnlock()
+	} else {
+		e.unlock() // the release of the local hold wakes the sender
 	}
-	var ready, wake <-chan struct{} // in a Queue
-	queued := w.queued
+	return nil, w, nil
+}
+
+// waitForGrant blocks until w has its result, its wait times out, ctx ends or the client closes.
+func (e *entry) waitForGrant(ctx context.Context, w *waiter) (*grant, error) {
+	var subCreated, subscribed, notified <-chan struct{}
+	if w.ticket != nil {
+		subCreated = w.ticket.subCreated
+		defer e.unsubscribe(w.ticket)
+	}
+	if task.IsClosed(w.done) { // the caller sent the command inline
+		if ctx.Err() != nil {
+			return nil, e.cancelWaiter(ctx, w)
+		}
+		return w.grant, w.err
+	}
+	var timeout <-chan time.Time
+	switch waited := time.Since(w.req.start); {
+	case !w.req.blocks:
+		timeout = time.After(e.svc.CommandTimeout - waited)
+	case w.req.maxWait > 0:
+		timeout = time.After(w.req.maxWait - waited)
+	}
 	for {
 		select {
 		case <-w.done:
-			return w.err
-		case <-queued:
-			queued, ready, wake = nil, w.sub.Ready(), w.sub.Wake()
-		case <-ready:
-			ready = nil
-			n.askNow(w)
-		case <-wake:
-			n.askNow(w)
+			return w.grant, w.err
+		case <-subCreated:
+			subCreated, subscribed, notified = nil, w.ticket.sub.Ready(), w.ticket.sub.Wake()
+		case <-subscribed: // a release may have been missed until now
+			subscribed = nil
+			e.notifyTicket(w.ticket)
+		case <-notified:
+			e.notifyTicket(w.ticket)
 		case <-ctx.Done():
-			return n.giveUp(w, n.Waits.CheckCanceled(ctx, n.title))
-		case <-n.Waits.Closed:
-			return n.giveUp(w, n.Waits.CheckCanceled(ctx, n.title))
-		case <-over:
-			more, err := n.timeOut(w)
-			if more == 0 {
-				return err
+			return nil, e.cancelWaiter(ctx, w)
+		case <-e.svc.Waits.Closed:
+			return nil, e.cancelWaiter(ctx, w)
+		case <-timeout:
+			extra, err := e.timeOutWaiter(w)
+			if err != nil {
+				return nil, err
 			}
-			over = time.After(more)
+			timeout = time.After(extra)
 		}
 	}
 }
 
-// timeOut returns how much longer a caller stays whose time is over, or else the result of its call. Both
-// are decided under one hold of the mutex: a local holder that leaves in between would leave no reason to give.
-func (n *name) timeOut(w *waiter) (more time.Duration, err error) {
-	n.mu.Lock()
-	defer n.unlock()
-	if task.IsClosed(w.done) {
-		return 0, w.err
-	}
-	if more := n.askOnceMore(w); more > 0 {
-		return more, nil
-	}
-	return 0, n.giveUpLocked(w, nil)
+// cancelWaiter withdraws w because ctx has ended or the client is closing, and returns the call's error.
+func (e *entry) cancelWaiter(ctx context.Context, w *waiter) error {
+	cancelErr := e.svc.Waits.CheckCanceled(ctx, e.name)
+	e.lock()
+	defer e.unlock()
+	return e.cancelWaiterLocked(time.Now(), w, cancelErr)
 }
 
-// askOnceMore returns how much longer a caller stays whose time is over: a release may have gone
-// unseen, and a server that has fallen silent since its last answer isn't one that refuses. It needs mu.
-func (n *name) askOnceMore(w *waiter) time.Duration {
-	if w.once || n.keptOut(w) {
-		return 0
+// timeOutWaiter returns how much longer a caller waits whose time is up, or else its error. One critical section
+// decides both: if a local holder released in between, the call would fail without a reason.
+func (e *entry) timeOutWaiter(w *waiter) (extra time.Duration, err error) {
+	e.lock()
+	defer e.unlock()
+	if w.state == waiterDone {
+		return time.Hour, nil // w.done is closed, so the caller gets its result at once
 	}
-	w.once = true
-	defer n.changed()
-	if !w.heard && time.Since(w.began) < wait.MinFirstAttempt {
-		return max(time.Until(w.began.Add(wait.MinFirstAttempt)), wait.MinLaterAttempt)
+	now := time.Now()
+	if extra := e.beginFinalTryLocked(now, w); extra > 0 {
+		return extra, nil
 	}
-	if n.failure != nil {
-		return 0
-	}
-	w.asked, w.heard, w.askAt = false, false, time.Time{}
-	return wait.MinLaterAttempt
+	return 0, e.cancelWaiterLocked(now, w, nil)
 }
 
-// giveUp takes a caller out of the line. If it got in meanwhile, and nobody told it, its
-// hold is released behind it. left is why it leaves; nil: its time is over.
-func (n *name) giveUp(w *waiter, left error) error {
-	n.mu.Lock()
-	defer n.unlock()
-	return n.giveUpLocked(w, left)
+func (e *entry) notifyTicket(t *ticket) {
+	e.lock()
+	defer e.unlock()
+	e.notifyTicketLocked(t)
 }
 
-func (n *name) giveUpLocked(w *waiter, left error) error {
-	n.needConversation()
-	if task.IsClosed(w.done) {
-		if r := w.record; r != nil && r.alive() {
-			r.stays = 0      // nothing was done under it
-			if w.first > 0 { // the handle that it asked for stays good
-				n.drop(r, errs.ErrReleased)
-				n.putBack(w, nil)
-			}
-			n.takeOut(r)
-			n.changed()
-		}
-		if w.err != nil && !errors.Is(w.err, errs.ErrNotAcquired) {
-			return w.err
-		}
-		return n.errGaveUp(w, left)
+// unsubscribe closes the subscription of a ticket whose call has ended.
+func (e *entry) unsubscribe(t *ticket) {
+	e.lock()
+	defer e.unlock()
+	if t.sub != nil {
+		t.sub.Close()
 	}
-	matters := w.spot != "" || w.first > 0 || len(n.line) <= 1 // to Redis, or to the name's goroutine; else a crowd that leaves takes long
-	for _, change := range n.changes {
-		if change.waiter == w { // it was entering again
-			matters = true
-			if change.record != nil {
-				n.takeOut(change.record)
-			}
-			change.waiter = nil
-		}
+}
+
+// Unlock releases the hold that ctx identifies.
+func (l *Lock) Unlock(ctx context.Context) error {
+	scope, err := l.scopeOf(ctx)
+	if err != nil {
+		return err
 	}
-	n.leaveLine(w)
-	n.leavePlace(w)
-	if w.first > 0 { // likewise
-		n.putBack(w, nil)
+	if err := l.obj.ValidateOpen(ctx, "unlock"); err != nil {
+		return err
 	}
-	if matters {
-		n.changed()
+	canceled := isCanceled(ctx)
+	e := l.ref()
+	defer e.unref()
+	e.lock()
+	now := time.Now()
+	e.expireLocked(now)
+	g := e.unlockTargetLocked(scope, l.kind.Mode)
+	if g == nil {
+		defer e.unlock()
+		return e.errNoHoldLocked(scope)
 	}
-	return n.errGaveUp(w, left)
+	return e.releaseAndUnlock(ctx, now, g, canceled)
+}
+
+// scopeOf returns the scope of ctx. It fails if ctx has no explicit owner and derives from no hold.
+func (l *Lock) scopeOf(ctx context.Context) (*owner.Scope, error) {
+	if err := l.obj.Validate(ctx, "query"); err != nil {
+		return nil, err
+	}
+	scope := owner.ScopeOf(ctx)
+	if scope.Owner == nil && len(scope.Holds) == 0 {
+		return nil, owner.ErrNone
+	}
+	return scope, scope.Owner.Check()
 }

@@ -9,37 +9,33 @@ import (
 
 // The context of a hold ends one safety margin before its lease does, so that the holder has time to stop.
 // Other clients wait for the key to expire. This client could release or take over its own key at once, so
-// an expired hold stays in name.lapsed until the margin has passed: it blocks local waiters, and it is
-// still counted in Redis.
+// an expired grant stays in entry.lapsed until the margin has passed. It blocks local waiters, and Redis
+// still counts it.
 
-// untilLeaseEnd returns the time until a hold's lease ends, safety margin included.
-func (r *record) untilLeaseEnd(now time.Time) time.Duration {
-	return r.lease.Left(now) + lease.Margin(r.lease.Duration())
+// untilLeaseEnd returns the time until the lease of g ends, including the safety margin.
+func (g *grant) untilLeaseEnd(now time.Time) time.Duration {
+	return g.lease.Left(now) + lease.Margin(g.lease.Duration())
 }
 
-// endMargins forgets the expired holds whose margin has passed, and sets the alarm for the others. It needs mu.
-func (n *name) endMargins(now time.Time) {
-	var last *record
-	n.lapsed = slices.DeleteFunc(n.lapsed, func(r *record) bool {
-		if left := r.untilLeaseEnd(now); left > 0 {
-			n.ringAt(now.Add(left))
+// endMarginsLocked forgets the lapsed grants whose margin has passed, and sets the timer for the others.
+// If no grant is left, the claim expires.
+func (e *entry) endMarginsLocked(now time.Time) {
+	var last *grant
+	e.lapsed = slices.DeleteFunc(e.lapsed, func(g *grant) bool {
+		if !e.isDueLocked(now, now.Add(g.untilLeaseEnd(now))) {
 			return false
 		}
-		last = r
+		last = g
 		return true
 	})
 	if last == nil {
 		return
 	}
-	if !n.isHeld() && n.ours {
-		n.ours = false
-		outlasts := n.lasts.After(last.lease.Deadline().Add(lease.Margin(last.lease.Duration()) + deadlineSlack))
-		if last.lease.Renew != nil || n.longest > last.lease.Duration() || outlasts { // else the key ends by itself now
-			n.mayStand = now.Add(max(n.longest, n.Lease))
-		}
+	if !e.isHeldLocked() {
+		e.claim.expired(now, last.lease, e.svc.Lease)
 	}
-	n.changed()
+	e.wakeSenderLocked()
 }
 
-// isHeld reports whether a hold is alive, or has expired less than its margin ago. It needs mu.
-func (n *name) isHeld() bool { return len(n.in)+len(n.lapsed) > 0 }
+// dropMarginsLocked forgets the lapsed grants before their margin has passed.
+func (e *entry) dropMarginsLocked() { e.lapsed = nil }

@@ -15,7 +15,6 @@ import (
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/owner"
 	"github.com/holdfast-go/holdfast/internal/script"
-	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 // An owner enters again for a minute, and releases its first hold before Redis has answered. Nobody
@@ -26,7 +25,7 @@ func TestLeaseOfWhoLeftWhileItsOwnerEnteredAgain(t *testing.T) {
 		defer cancel()
 		_, err := s.lock(s.plain).Lock(ctx)
 		require.NoError(t, err)
-		renewed := namesOf(s.Services).all()[0].kept
+		renewed := tableFor(s.Services).snapshot()[0].claim.renewedLease
 		answer := make(chan struct{})
 		s.setFault(func(string) error { <-answer; return nil })
 		again := start(func() (hold.Impl, error) { return s.lock(s.plain).Lock(ctx, hold.Lease(time.Minute)) })
@@ -46,19 +45,14 @@ func TestLeaseOfWhoLeftWhileItsOwnerEnteredAgain(t *testing.T) {
 // read, says nothing about who wants to read.
 func TestRefusedWriterBesideAReader(t *testing.T) {
 	runInBubble(t, func(t *testing.T, s *fakeRedis) {
-		n := s.lock(s.plain).use()
-		n.needConversation()
-		defer n.endUse()
-		writer := &waiter{kind: s.plain, lease: s.Lease, renewed: true, once: true, done: make(chan struct{})}
-		reader := &waiter{kind: s.reader, lease: s.Lease, renewed: true, once: true, done: make(chan struct{})}
-		n.line = []*waiter{writer, reader}
-		c := n.take(writer, time.Now())
-		n.heardTake(c, script.Reply{SentAt: time.Now()}, answer{code: codeBusy, left: 1000})
+		e, now := s.entry(t), time.Now()
+		e.lock()
+		defer e.unlock()
+		writer, reader := e.enqueueLocked(now, s.request(s.plain)), e.enqueueLocked(now, s.request(s.reader))
+		c := e.acquireCommandLocked(now, writer)
+		e.handleReplyLocked(now, c, script.Reply{SentAt: now}, result{code: codeBusy, ttl: time.Second})
 		require.ErrorIs(t, writer.err, errs.ErrNotAcquired)
-		require.False(t, task.IsClosed(reader.done))
-		_, eager := n.admit()
-		require.True(t, eager)
-		n.line = nil
+		require.Equal(t, candidate{waiter: reader, urgent: true}, e.admitLocked(now))
 	})
 }
 
@@ -200,17 +194,15 @@ func TestUnlockWhileAHoldIsDetached(t *testing.T) {
 // A log handler is the user's code, which may look at the lock.
 func TestNothingIsLoggedUnderTheMutex(t *testing.T) {
 	runInBubble(t, func(t *testing.T, s *fakeRedis) {
-		n := s.lock(s.plain).use()
-		n.needConversation()
-		defer n.endUse()
-		looks := &looking{Handler: slog.DiscardHandler, n: n}
+		e := s.entry(t)
+		looks := &looking{Handler: slog.DiscardHandler, n: e}
 		s.Log = slog.New(looks)
-		w := &waiter{kind: s.plain}
-		n.mu.Lock()
-		n.departed = []*waiter{w}
-		n.heardLeave(&command{waiter: w}, script.Reply{Err: os.ErrInvalid}, answer{})
-		n.heardFree(&command{}, script.Reply{}, answer{code: codeOK, left: -1})
-		n.unlock()
+		w := &waiter{ticket: &ticket{id: "c:go:1"}}
+		e.lock()
+		e.active.tickets.scheduleDequeue(w)
+		e.onDequeueReplyLocked(&command{waiter: w}, script.Reply{Err: os.ErrInvalid})
+		e.onReleaseReplyLocked(time.Now(), &command{}, script.Reply{}, result{code: codeOK, subscribers: -1})
+		e.unlock()
 		require.Equal(t, []bool{true, true}, looks.free)
 	})
 }
@@ -218,7 +210,7 @@ func TestNothingIsLoggedUnderTheMutex(t *testing.T) {
 // looking looks at a name whenever something is logged.
 type looking struct {
 	slog.Handler
-	n    *name
+	n    *entry
 	free []bool
 }
 
@@ -273,22 +265,20 @@ func TestNextInLineAfterAHandleWithoutAnswer(t *testing.T) {
 func TestHandleOfACallerThatLeavesAtTheLastMoment(t *testing.T) {
 	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		const holder = "x:detached:0"
-		n := s.lock(s.plain).use()
-		n.needConversation()
-		defer n.endUse()
-		w := &waiter{kind: s.plain, lease: s.Lease, renewed: true, once: true, handle: holder, done: make(chan struct{})}
-		next := &waiter{kind: s.plain, lease: s.Lease, renewed: true, once: true, done: make(chan struct{})}
-		n.mu.Lock()
-		n.line = []*waiter{w}
-		c := n.take(w, time.Now())
+		e, now, resume := s.entry(t), time.Now(), s.request(s.plain)
+		resume.resume.holderID = holder
+		e.lock()
+		w := e.enqueueLocked(now, resume)
+		c := e.acquireCommandLocked(now, w)
 		s.mu.Lock()
-		s.holder, s.ends = c.state.HolderID, time.Now().Add(s.Lease)
+		s.holder, s.ends = c.args.HolderID, now.Add(s.Lease)
 		s.mu.Unlock()
-		n.heardTake(c, script.Reply{SentAt: time.Now()}, answer{code: codeOK, left: s.Lease.Milliseconds()})
-		n.line = append(n.line, next)
-		n.unlock()
-		require.NotNil(t, w.record)
-		require.ErrorIs(t, n.giveUp(w, context.Canceled), context.Canceled)
+		e.handleReplyLocked(now, c, script.Reply{SentAt: now}, result{code: codeOK, ttl: s.Lease})
+		next := e.enqueueLocked(now, s.request(s.plain))
+		err := e.cancelWaiterLocked(now, w, context.Canceled)
+		e.unlock()
+		require.NotNil(t, w.grant)
+		require.ErrorIs(t, err, context.Canceled)
 		time.Sleep(time.Second)
 		require.Equal(t, holder, s.present())
 		<-next.done
@@ -362,40 +352,25 @@ func TestGrantOfWhichNothingIsLeftAfterTheClockJumped(t *testing.T) {
 	})
 }
 
-// bell is a subscription on which a test is heard.
-type bell struct {
-	*silence
-	wake chan struct{} // one slot
-}
-
-func (b bell) Wake() <-chan struct{} { return b.wake }
-
 // Three other clients want a name: the one that had its turn asks again when the third of them has
 // released it, and sooner only if nobody takes it.
 func TestOtherClientsHaveTheirTurnFirst(t *testing.T) {
-	runInBubble(t, func(t *testing.T, s *fakeRedis) {
-		n := s.lock(s.plain).use()
-		n.needConversation()
-		defer n.endUse()
-		b := bell{newSilent(), make(chan struct{}, 1)}
-		n.sub, n.listening = b, true
-		asksIn := func() time.Duration {
-			b.wake <- struct{}{}
-			require.True(t, n.sleep(time.Now().Add(time.Hour)))
-			return max(time.Until(n.askAt), 0)
-		}
-		const listeners = 4 // this client counts, too
-		n.heardFree(&command{}, script.Reply{}, answer{code: codeOK, left: listeners})
-		time.Sleep(handoffSlice)
-		require.Equal(t, handoffSlice+yieldTime, asksIn())
-		require.Equal(t, handoffSlice+yieldTime, asksIn())
-		require.Zero(t, asksIn())
+	c, now := contention{sub: newSilent(), subscribed: true}, time.Now()
+	delayAfterWakeup := func() time.Duration {
+		c.onWakeup(now)
+		return max(c.nextAttempt.Sub(now), 0)
+	}
+	const subscribers = 4 // including this client
+	c.onReleased(now, subscribers)
+	now = now.Add(handoffSlice)
+	require.Equal(t, handoffSlice+yieldTime, delayAfterWakeup())
+	require.Equal(t, handoffSlice+yieldTime, delayAfterWakeup())
+	require.Zero(t, delayAfterWakeup())
 
-		n.heardFree(&command{}, script.Reply{}, answer{code: codeOK, left: listeners})
-		n.heardFree(&command{}, script.Reply{}, answer{code: codeOK, left: 1}) // they have gone
-		time.Sleep(handoffSlice)
-		require.Zero(t, asksIn())
-	})
+	c.onReleased(now, subscribers)
+	c.onReleased(now, 1) // the others have gone
+	now = now.Add(handoffSlice)
+	require.Zero(t, delayAfterWakeup())
 }
 
 // slowly has every command take a while.

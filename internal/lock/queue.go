@@ -7,135 +7,197 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/wait"
 )
 
-// maxLeft bounds the places that are given up later because Redis doesn't answer.
-const maxLeft = 1000
+// heartbeatsPerTimeout is how many attempts a queued waiter makes per Queue.HeartbeatTimeout.
+const heartbeatsPerTimeout = 3
 
-// takeInTurn asks for the name on behalf of a waiter in a Queue, also while somebody of this
-// client is in: it has a place like all others.
-func (n *name) takeInTurn(w *waiter, now time.Time) *command {
-	if w.spot == "" {
-		w.spot = n.newField(w.place.Owner)
+// ticket is a waiter's position in a queue in Redis. The waiter keeps it even while a local hold blocks it.
+type ticket struct {
+	id               string            // empty until the first attempt
+	sub              wait.Subscription // notifies the waiter that it is next
+	subCreated       chan struct{}     // closed when sub is set
+	nextAttempt      time.Time
+	notified         bool      // since the last attempt was sent
+	maybeGranted     bool      // a reply was lost or stale
+	mayReappearUntil time.Time // an attempt without a reply may still create the ticket until then
+	errAfterDequeue  error     // of a waiterUndoing
+}
+
+func newTicket() *ticket { return &ticket{subCreated: make(chan struct{})} }
+
+// hasTicketInRedis reports whether an attempt may have created a ticket for w.
+func (w *waiter) hasTicketInRedis() bool { return w.ticket != nil && w.ticket.id != "" }
+
+// hasTicketsLocked reports whether the entry may have tickets in Redis.
+func (e *entry) hasTicketsLocked() bool {
+	if e.active == nil {
+		return false
 	}
-	s := n.stateWith(w, now)
-	s.HolderID, s.TicketID, s.TicketTimeout, s.HeartbeatTimeout = n.newField(w.place.Owner), w.spot, w.kind.Queue.TicketTimeout(w.limit), w.kind.Queue.HeartbeatTimeout
-	w.asked, w.woken = true, false
-	return &command{script: w.kind.Acquire, state: s, waiter: w, grants: true, onAnswer: (*name).heardTake}
+	return len(e.active.tickets.toDequeue) > 0 || slices.ContainsFunc(e.waiters, (*waiter).hasTicketInRedis)
 }
 
-// leavePlace has the place in a Queue given up of one that needs it no more.
-func (n *name) leavePlace(w *waiter) {
-	if w.spot != "" {
-		n.departed = append(n.departed, w)
-	}
-}
-
-// comesLate notes that a request of a waiter, which had no answer, may still give it a place.
-func (n *name) comesLate(w *waiter, until time.Time) {
-	w.late = until
-	if !slices.Contains(n.late, w) && len(n.late) < maxLeft {
-		n.late = append(n.late, w)
-	}
-}
-
-// leaveAgain has places given up that a copy may have made anew which came after its waiter had
-// left. None comes any more then. It returns when to look again.
-func (n *name) leaveAgain(now time.Time) (next time.Time) {
-	n.late = slices.DeleteFunc(n.late, func(w *waiter) bool {
-		switch {
-		case n.isClosing(): // nobody will be here then
-			return true
-		case now.Before(w.late):
-			next = sooner(next, w.late)
-			return false
-		case !slices.Contains(n.line, w):
-			n.departed = append(n.departed, w)
-		}
-		return true
-	})
-	return next
-}
-
-// giveUpPlace gives up the place in Redis of a waiter that is gone.
-func (n *name) giveUpPlace() *command {
-	w := n.departed[0]
-	s := Args{Key: n.key, HolderID: n.newField(w.place.Owner), TicketID: w.spot, TicketTimeout: w.kind.Queue.TicketTimeout(w.limit), Channel: w.kind.Channel(n.key)}
-	if n.ours {
-		s.CurrentHolderID = n.field
-	}
-	return &command{script: w.kind.Queue.Dequeue, state: s, waiter: w, onAnswer: (*name).heardLeave}
-}
-
-// queue returns the waiter whose turn it is to show Redis that it waits, or when that is. Of those of whom one asks
-// for all, another one does if its answer decides. A waiter that may have the name without knowing it asks before all others of
-// this client: to the scripts their requests say that what was granted before is wanted by nobody.
-func (n *name) queue(now time.Time) (first *waiter, next time.Time) {
-	oneAsks := false
-	for _, w := range n.line {
-		if w.doubts {
-			return w, time.Time{}
-		}
-		if w.queued == nil || w.kind.Queue.HeadOnly && oneAsks && !w.once {
+// nextTicketLocked returns the waiter with a ticket whose attempt is due, or else when the next one is due.
+//
+// A waiter that may have been granted the lock goes first. To the scripts, any other attempt of this client
+// would mean that nobody wants that grant.
+func (e *entry) nextTicketLocked(now time.Time) (due *waiter, dueAt time.Time) {
+	var first *waiter
+	headSeen := false
+	for _, w := range e.waiters {
+		if w.ticket == nil {
 			continue
 		}
-		oneAsks = oneAsks || w.kind.Queue.HeadOnly
-		if first == nil || w.askAt.Before(first.askAt) {
+		if w.ticket.maybeGranted {
+			return w, time.Time{}
+		}
+		if w.req.kind.Queue.HeadOnly {
+			if headSeen && !w.failsIfBusy() { // a final try needs a reply of its own
+				continue
+			}
+			headSeen = true
+		}
+		if first == nil || w.ticket.nextAttempt.Before(first.ticket.nextAttempt) {
 			first = w
 		}
 	}
-	if first == nil || !now.Before(first.askAt) {
-		return first, time.Time{}
+	if first != nil && now.Before(first.ticket.nextAttempt) {
+		return nil, first.ticket.nextAttempt
 	}
-	return nil, first.askAt
+	return first, time.Time{}
 }
 
-// waitInQueue: a waiter has its place in a Queue, and is told when it is next.
-func (n *name) waitInQueue(w *waiter, left time.Duration) {
-	if !slices.Contains(n.line, w) {
-		return // it has left meanwhile: nobody would end its subscription
+// queuedAcquireCommandLocked makes an attempt for a waiter with a ticket. It also creates or refreshes the ticket.
+func (e *entry) queuedAcquireCommandLocked(now time.Time, w *waiter) *command {
+	t, req := w.ticket, &w.req
+	if t.id == "" {
+		t.id = e.table.newHolderID(req.scope.Owner)
 	}
-	if !w.woken { // else the answer is older than the news
-		w.askAt = askAgainAt(min(n.Waits.Poll, w.kind.Queue.HeartbeatTimeout/3), left)
+	w.attempted, t.notified = true, false
+	c := e.newAcquireLocked(now, w)
+	c.args.HolderID = e.table.newHolderID(req.scope.Owner)
+	c.args.TicketID = t.id
+	c.args.TicketTimeout = req.kind.Queue.TicketTimeout(req.maxWait)
+	c.args.HeartbeatTimeout = req.kind.Queue.HeartbeatTimeout
+	return c
+}
+
+// onQueuedLocked handles a busy reply for a waiter that keeps its ticket.
+func (e *entry) onQueuedLocked(now time.Time, w *waiter, ttl time.Duration) {
+	if w.state != waiterWaiting { // nobody would close its subscription
+		return
 	}
-	if w.sub == nil {
-		w.sub = n.Waits.Subscribe(w.kind.Queue.Channel(n.key, w.spot))
-		close(w.queued)
+	t, queue := w.ticket, w.req.kind.Queue
+	if !t.notified { // otherwise the reply is older than the notification
+		t.nextAttempt = nextAttemptAt(now, min(e.svc.Waits.Poll, queue.HeartbeatTimeout/heartbeatsPerTimeout), ttl)
+	}
+	if t.sub == nil {
+		t.sub = e.svc.Waits.Subscribe(queue.Channel(e.id.key, t.id))
+		close(t.subCreated)
 	}
 }
 
-// heardLeave: a place that could not be given up ends by itself.
-func (n *name) heardLeave(c *command, reply script.Reply, _ answer) {
-	i := slices.Index(n.departed, c.waiter)
-	if i < 0 || reply.ShouldRetry() && len(n.departed) < maxLeft {
-		return // it needs its place after all; or again, after a pause
+// notifyTicketLocked schedules an immediate attempt for a waiter that may be next.
+func (e *entry) notifyTicketLocked(t *ticket) {
+	t.nextAttempt, t.notified = time.Time{}, true
+	e.wakeSenderLocked()
+}
+
+// dequeueCommandLocked makes a command that removes the first ticket that is no longer needed.
+func (e *entry) dequeueCommandLocked() *command {
+	w := e.active.tickets.toDequeue[0]
+	kind := w.req.kind
+	args := Args{
+		Key:           e.id.key,
+		Channel:       kind.Channel(e.id.key),
+		HolderID:      e.table.newHolderID(w.req.scope.Owner),
+		TicketID:      w.ticket.id,
+		TicketTimeout: kind.Queue.TicketTimeout(w.req.maxWait),
 	}
-	w := n.departed[i]
-	n.departed = slices.Delete(n.departed, i, i+1)
-	if w.fail != nil {
-		w.finish(nil, w.fail)
-		w.fail = nil
+	if e.claim.owned {
+		args.CurrentHolderID = e.claim.holderID
 	}
-	if reply.Err != nil && !errors.Is(reply.Err, errs.ErrClosed) && !script.IsWrongType(reply.Err) {
-		n.after = append(n.after, func() {
-			n.Log.Warn("holdfast: the place of a waiter that left could not be given up; it ends by itself", "name", n.title, "cause", reply.Err)
+	return &command{kind: cmdDequeue, build: kind.Queue.Dequeue, args: args, waiter: w}
+}
+
+// onDequeueReplyLocked handles the outcome of a dequeue. A ticket that can't be removed expires by itself.
+func (e *entry) onDequeueReplyLocked(c *command, reply script.Reply) {
+	w, tickets := c.waiter, &e.active.tickets
+	if reply.ShouldRetry() && len(tickets.toDequeue) < maxTicketCleanups {
+		return
+	}
+	if !tickets.dequeued(w) { // the waiter was requeued meanwhile
+		return
+	}
+	if err := w.ticket.errAfterDequeue; err != nil {
+		w.ticket.errAfterDequeue = nil
+		e.finishWaiterLocked(w, nil, err)
+	}
+	if err := reply.Err; err != nil && !errors.Is(err, errs.ErrClosed) && !script.IsWrongType(err) {
+		e.afterUnlockLocked(func() {
+			e.svc.Log.Warn("holdfast: could not remove the ticket of a canceled waiter; it expires by itself", "name", e.name, "cause", err)
 		})
 	}
 }
 
-// unsubscribe ends the subscription of one in a Queue that is in, or gone.
-func (n *name) unsubscribe(w *waiter) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if w.sub != nil {
-		w.sub.Close()
+// maxTicketCleanups bounds each list of a ticketCleanup while Redis is unavailable.
+const maxTicketCleanups = 1000
+
+// ticketCleanup tracks the tickets that must be removed from Redis.
+type ticketCleanup struct {
+	toDequeue   []*waiter // no longer need their ticket
+	mayReappear []*waiter // have an attempt without a reply, which may run after their dequeue
+}
+
+// scheduleDequeue schedules the removal of the ticket of w, if it has one.
+func (c *ticketCleanup) scheduleDequeue(w *waiter) {
+	if w.hasTicketInRedis() {
+		c.toDequeue = append(c.toDequeue, w)
 	}
 }
 
-// askNow has Redis asked for one in a Queue, who may be next.
-func (n *name) askNow(w *waiter) {
-	n.mu.Lock()
-	defer n.unlock()
-	w.askAt, w.woken = time.Time{}, true
-	n.changed()
+// cancelDequeue keeps the ticket of a waiter that needs it after all.
+func (c *ticketCleanup) cancelDequeue(w *waiter) {
+	c.toDequeue = slices.DeleteFunc(c.toDequeue, func(other *waiter) bool { return other == w })
+}
+
+// dequeued records one removal of the ticket of w, and reports whether one was scheduled.
+func (c *ticketCleanup) dequeued(w *waiter) bool {
+	i := slices.Index(c.toDequeue, w)
+	if i >= 0 {
+		c.toDequeue = slices.Delete(c.toDequeue, i, i+1)
+	}
+	return i >= 0
+}
+
+// trackDelayedAcquire records that an attempt for w may still create its ticket until the given time.
+func (c *ticketCleanup) trackDelayedAcquire(w *waiter, until time.Time) {
+	w.ticket.mayReappearUntil = until
+	if !slices.Contains(c.mayReappear, w) && len(c.mayReappear) < maxTicketCleanups {
+		c.mayReappear = append(c.mayReappear, w)
+	}
+}
+
+// dequeueReappeared schedules a second dequeue for former waiters once their delayed attempt can no longer run.
+// A client that is closing doesn't wait for that.
+func (c *ticketCleanup) dequeueReappeared(now time.Time, closing bool) {
+	c.mayReappear = slices.DeleteFunc(c.mayReappear, func(w *waiter) bool {
+		switch {
+		case closing:
+		case now.Before(w.ticket.mayReappearUntil):
+			return false
+		case w.state != waiterWaiting:
+			c.scheduleDequeue(w)
+		}
+		return true
+	})
+}
+
+// nextDue returns when dequeueReappeared has work next, or zero.
+func (c *ticketCleanup) nextDue() (at time.Time) {
+	for _, w := range c.mayReappear {
+		at = earliest(at, w.ticket.mayReappearUntil)
+	}
+	return at
 }

@@ -25,6 +25,11 @@ import (
 
 const client = "c"
 
+func TestMain(m *testing.M) {
+	EnableInvariantChecks()
+	m.Run()
+}
+
 // fakeRedis is a client in a bubble, and a Redis that has one name and answers as the scripts of
 // rlock do.
 type fakeRedis struct {
@@ -87,20 +92,52 @@ func runInBubble(t *testing.T, test func(t *testing.T, s *fakeRedis)) {
 	})
 }
 
-// lock is the lock of the stage's only name.
-func (s *fakeRedis) lock(k *Kind) *Lock { return New(s.Services, k, "name", false) }
+// lock returns the fake's only lock.
+func (s *fakeRedis) lock(k *Kind) testLock { return testLock{New(s.Services, k, "name", false)} }
 
-type result struct {
+// entry returns the entry of the fake's lock, which stays until the test ends.
+func (s *fakeRedis) entry(t *testing.T) *entry {
+	e := s.lock(s.plain).l.ref()
+	t.Cleanup(e.unref)
+	e.lock()
+	defer e.unlock()
+	e.ensureActiveLocked()
+	return e
+}
+
+// request returns the request of a TryLock without options.
+func (s *fakeRedis) request(k *Kind) *request {
+	return &request{kind: k, lease: s.Lease, autoRenew: true, start: time.Now()}
+}
+
+// testLock supplies the call site, as package rlock does.
+type testLock struct{ l *Lock }
+
+func (l testLock) Lock(ctx context.Context, opts ...hold.Option) (hold.Impl, error) {
+	return l.l.Lock(ctx, hold.CallSiteAt(1), opts...)
+}
+
+func (l testLock) TryLock(ctx context.Context, opts ...hold.Option) (hold.Impl, error) {
+	return l.l.TryLock(ctx, hold.CallSiteAt(1), opts...)
+}
+
+func (l testLock) Resume(ctx context.Context, handle hold.Handle) (hold.Impl, error) {
+	return l.l.Resume(ctx, handle)
+}
+
+func (l testLock) Unlock(ctx context.Context) error { return l.l.Unlock(ctx) }
+
+type outcome struct {
 	hold hold.Impl
 	err  error
 }
 
 // start makes a call on a goroutine of its own.
-func start(call func() (hold.Impl, error)) <-chan result {
-	got := make(chan result, 1)
+func start(call func() (hold.Impl, error)) <-chan outcome {
+	got := make(chan outcome, 1)
 	go func() {
 		h, err := call()
-		got <- result{h, err}
+		got <- outcome{h, err}
 	}()
 	return got
 }
@@ -184,7 +221,7 @@ func (s *fakeRedis) answer(what string, call int) []any {
 		s.holder = ""
 	}
 	ours := len(s.holder) > len(client) && s.holder[:len(client)+1] == client+":"
-	say := func(code int, more ...int64) []any {
+	say := func(code replyCode, more ...int64) []any {
 		all := []any{int64(code), now.UnixMilli()}
 		for _, n := range more {
 			all = append(all, n)
@@ -245,16 +282,3 @@ func newSilent() *silence {
 func (s *silence) Ready() <-chan struct{} { return s.ready }
 func (*silence) Wake() <-chan struct{}    { return nil }
 func (s *silence) Close()                 { close(s.closed) }
-
-// Lock, TryLock and Resume are the three ways in which package rlock calls Acquire.
-func (l *Lock) Lock(ctx context.Context, opts ...hold.Option) (hold.Impl, error) {
-	return l.Acquire(ctx, opts, true, hold.Handle{}, hold.CallSiteAt(1))
-}
-
-func (l *Lock) TryLock(ctx context.Context, opts ...hold.Option) (hold.Impl, error) {
-	return l.Acquire(ctx, opts, false, hold.Handle{}, hold.CallSiteAt(1))
-}
-
-func (l *Lock) Resume(ctx context.Context, from hold.Handle, opts ...hold.Option) (hold.Impl, error) {
-	return l.Acquire(ctx, opts, false, from, hold.CallSiteAt(1))
-}

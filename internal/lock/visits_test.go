@@ -153,7 +153,7 @@ func TestHoldIsAskedToReleaseBeforeItHasAContext(t *testing.T) {
 		s.plain.HolderReleases = true
 		h, err := s.lock(s.plain).Lock(t.Context())
 		require.NoError(t, err)
-		require.NoError(t, namesOf(s.Services).Drain(t.Context()))
+		require.NoError(t, tableFor(s.Services).Drain(t.Context()))
 		require.ErrorIs(t, context.Cause(h.Context()), errs.ErrClosed)
 		require.NoError(t, h.Unlock(t.Context()))
 	})

@@ -51,7 +51,7 @@ func TestPlaces(t *testing.T) {
 
 type fakeHold struct{ at *Scope }
 
-func (h *fakeHold) TakenAt() *Scope {
+func (h *fakeHold) Scope() *Scope {
 	if h.at == nil {
 		return &Scope{}
 	}

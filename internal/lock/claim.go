@@ -1,0 +1,191 @@
+package lock
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/lease"
+	"github.com/holdfast-go/holdfast/watchdog"
+)
+
+// claimState is what this client knows about its share of a lock in Redis.
+type claimState uint8
+
+const (
+	// claimNone means that Redis holds nothing for this client.
+	claimNone claimState = iota
+	// claimOwned means that Redis granted the lock and no release has been sent since. Only an owned claim
+	// can have live grants.
+	claimOwned
+	// claimUncertain means that Redis may hold something that nobody here wants. A release cleans it up.
+	claimUncertain
+)
+
+func (s claimState) String() string {
+	return [...]string{claimNone: "none", claimOwned: "owned", claimUncertain: "uncertain"}[s]
+}
+
+// claim is what Redis holds for this client. Only this file assigns its fields.
+//
+// A client starts to own a lock in acquired, and stops in exactly one of these:
+//
+//   - releaseSent: the last hold is over and the release is about to be sent. It doesn't wait for the reply.
+//   - expired: the last hold's lease, including its safety margin, has passed.
+//   - lost: Redis reported that the key is missing or belongs to somebody else.
+//   - transferTimedOut: a transfer back to a handle got no reply for a whole lease.
+//   - clear: a transfer to a handle was confirmed, or the client was closed.
+//
+// The end of one hold doesn't end the claim: other holds may share it, and a local handoff passes it on.
+type claim struct {
+	owned         bool
+	maybeReleased bool      // a command without a reply may have released it, so a missing key is no loss
+	cleanupUntil  time.Time // leftovers in Redis have expired by then
+
+	kind          *Kind           // whose scripts acquired it
+	holderID      string          // of the latest acquire
+	synced        counts          // hold counts that Redis confirmed last
+	renewedLease  *watchdog.Lease // shared by all auto-renewed grants; nil if there are none
+	maxLease      time.Duration   // longest lease requested under this claim
+	keyExpiry     time.Time       // latest known expiry of the key
+	reservedUntil serverMillis    // minimum hold time of the grants that have ended
+	handoffUntil  time.Time       // end of this client's time slice
+}
+
+// unknownCounts is claim.synced after a command without a reply. It differs from all real counts.
+var unknownCounts = counts{-1, -1}
+
+// state is derived, because time alone turns claimUncertain into claimNone.
+func (c *claim) state(now time.Time) claimState {
+	switch {
+	case c.owned:
+		return claimOwned
+	case now.Before(c.cleanupUntil):
+		return claimUncertain
+	}
+	return claimNone
+}
+
+func (c *claim) String() string {
+	state := c.state(time.Now())
+	switch {
+	case state == claimOwned && c.synced == unknownCounts:
+		return "owned(unsynced)"
+	case state == claimOwned:
+		return fmt.Sprintf("owned(w%d r%d)", c.synced[Write], c.synced[Read])
+	case state == claimUncertain && c.maybeReleased:
+		return "uncertain(maybe released)"
+	}
+	return state.String()
+}
+
+// acquired moves from none or uncertain to owned: Redis granted an acquire. It forgets the previous claim.
+func (c *claim) acquired(kind *Kind, holderID string, lease time.Duration, handoffUntil time.Time) {
+	*c = claim{
+		owned:        true,
+		kind:         kind,
+		holderID:     holderID,
+		maxLease:     lease,
+		handoffUntil: handoffUntil,
+	}
+}
+
+// acquireBusy moves from uncertain to none: another client holds the lock, so this one has no leftovers.
+// An owned claim stays owned, as when a reader of this client tries to write.
+func (c *claim) acquireBusy() {
+	if !c.owned {
+		c.cleanupUntil, c.maybeReleased = time.Time{}, false
+	}
+}
+
+// acquireUnconfirmed moves from none to uncertain: an acquire may have run, and its key would expire at
+// expiry. An owned claim stays owned, with unknown counts.
+func (c *claim) acquireUnconfirmed(expiry time.Time) {
+	if c.owned {
+		c.synced = unknownCounts
+		return
+	}
+	c.cleanupUntil = latest(c.cleanupUntil, expiry)
+	c.maybeReleased = true // the acquire may have replaced an earlier holder ID of this client
+}
+
+// updateUnconfirmed leaves the claim owned: an update got no reply. It may have extended the key until expiry,
+// which matters if the claim ends before then.
+func (c *claim) updateUnconfirmed(expiry time.Time) {
+	c.synced = unknownCounts
+	c.cleanupUntil = latest(c.cleanupUntil, expiry)
+}
+
+// releaseSent moves from owned to uncertain. Nobody gets a grant from now until an acquire is granted.
+func (c *claim) releaseSent(now time.Time) {
+	if c.owned {
+		c.owned = false
+		c.cleanupUntil = now.Add(c.maxLease)
+	}
+}
+
+// releaseFailed leaves the claim uncertain: a release got no reply, or was rejected.
+func (c *claim) releaseFailed(maybeRan bool) { c.maybeReleased = c.maybeReleased || maybeRan }
+
+// releaseConfirmed moves from uncertain to none. Redis enforces the minimum hold time from now on.
+func (c *claim) releaseConfirmed() {
+	c.cleanupUntil = time.Time{}
+	c.dropReservation()
+}
+
+// expired moves from owned to none: last, the lease of the last grant, and its safety margin have passed. If
+// the key can outlive that lease, the claim becomes uncertain instead.
+func (c *claim) expired(now time.Time, last *watchdog.Lease, clientLease time.Duration) {
+	c.owned = false
+	maybeRenewed := last.Renew != nil // by a renewal without a reply
+	maybeExtended := c.maxLease > last.Duration() || c.keyExpiry.After(leaseEnd(last).Add(deadlineSlack))
+	if maybeRenewed || maybeExtended {
+		c.cleanupUntil = now.Add(max(c.maxLease, clientLease))
+	}
+}
+
+// lost moves from owned to none: Redis reported that this client doesn't hold the lock. The claim becomes
+// uncertain instead if an earlier update is unconfirmed.
+func (c *claim) lost() { c.owned, c.renewedLease = false, nil }
+
+// transferTimedOut moves from owned to none or uncertain: the key has expired under either holder ID.
+func (c *claim) transferTimedOut() { c.owned = false }
+
+// clear moves from any state to none: the lock belongs to a handle now, or Close left it to expire.
+func (c *claim) clear() { c.owned, c.cleanupUntil = false, time.Time{} }
+
+// The remaining methods don't change the state.
+
+// prepareAcquire records the kind and holder ID of an acquire, which a later release needs.
+func (c *claim) prepareAcquire(kind *Kind, holderID string) { c.kind, c.holderID = kind, holderID }
+
+// handedOff records the kind of the waiter that got the claim by a local handoff.
+func (c *claim) handedOff(kind *Kind) { c.kind = kind }
+
+// leaseRequested records the lease of a command that is about to be sent.
+func (c *claim) leaseRequested(d time.Duration) { c.maxLease = max(c.maxLease, d) }
+
+// setSynced records the hold counts in Redis.
+func (c *claim) setSynced(holds counts) { c.synced = holds }
+
+// keyLastsUntil records a time until which the key is known to exist.
+func (c *claim) keyLastsUntil(t time.Time) { c.keyExpiry = latest(c.keyExpiry, t) }
+
+// setRenewedLease records the lease that auto-renewed grants share.
+func (c *claim) setRenewedLease(l *watchdog.Lease) { c.renewedLease = l }
+
+// leaseStopped records that no grant uses l any more.
+func (c *claim) leaseStopped(l *watchdog.Lease) {
+	if c.renewedLease == l {
+		c.renewedLease = nil
+	}
+	c.keyLastsUntil(leaseEnd(l))
+}
+
+// reserve keeps the lock reserved until the given time, for a hold that has ended.
+func (c *claim) reserve(until serverMillis) { c.reservedUntil = max(c.reservedUntil, until) }
+
+// dropReservation forgets the minimum hold time.
+func (c *claim) dropReservation() { c.reservedUntil = 0 }
+
+// leaseEnd returns when a lease ends, including its safety margin.
+func leaseEnd(l *watchdog.Lease) time.Time { return l.Deadline().Add(lease.Margin(l.Duration())) }

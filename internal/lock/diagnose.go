@@ -1,0 +1,95 @@
+package lock
+
+import (
+	"fmt"
+	"runtime"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/hold"
+	"github.com/holdfast-go/holdfast/internal/owner"
+)
+
+const (
+	// deadlockWarnAfter is how long a waiter is blocked by a local hold before that is logged.
+	deadlockWarnAfter = time.Second
+	// deadlockWarnInterval limits the warnings, because most such waits are legitimate.
+	deadlockWarnInterval = time.Hour
+)
+
+// warningKey identifies one of the two warnings for one lock.
+type warningKey struct {
+	name   string
+	nested bool // the waiter's context derives from a hold of this lock
+}
+
+// warnSlowWaitersLocked warns about the waiters that have been blocked for deadlockWarnAfter.
+func (e *entry) warnSlowWaitersLocked(now time.Time) {
+	for _, w := range e.waiters {
+		if e.isDueLocked(now, w.warnAt) {
+			w.warnAt = time.Time{}
+			e.warnSelfDeadlockLocked(now, &w.req)
+		}
+	}
+}
+
+// warnSelfDeadlockLocked logs that a waiter may be waiting for a hold that can't end until it returns.
+func (e *entry) warnSelfDeadlockLocked(now time.Time, req *request) {
+	hint := e.deadlockHintLocked(&req.scope)
+	key := warningKey{name: e.name, nested: hint != ""}
+	if len(e.grants) == 0 || now.Sub(e.table.warned.get(key)) < deadlockWarnInterval {
+		return
+	}
+	e.table.warned.set(key, now)
+	blocker := e.grants[len(e.grants)-1].callSite
+	e.afterUnlockLocked(func() {
+		if key.nested {
+			e.svc.Log.Warn("holdfast: waiting for itself? "+hint, "name", e.name, "waits", req.callSite)
+			return
+		}
+		e.svc.Log.Warn("holdfast: waiting for another hold of this process: if that holder waits for this call, pass the call its Hold.Context()",
+			"name", e.name, "held", blocker.String(), "waits", req.callSite)
+	})
+}
+
+// deadlockHintLocked explains why a call is blocked although its context derives from a hold of this lock. It
+// returns "" for any other call.
+func (e *entry) deadlockHintLocked(scope *owner.Scope) string {
+	g := e.liveEnclosingLocked(scope)
+	if g == nil || len(e.grants) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("this call's context derives from the hold of %s taken at %s, not from the latest one, taken at %s: use that hold's Context(), or WithInnerOwner",
+		errs.Quote(e.name), g.callSite, e.grants[len(e.grants)-1].callSite)
+}
+
+// leakCheck logs a hold that is garbage collected without Unlock. Such a hold is renewed until the client is
+// closed. The check costs too much for short holds, so it starts at the first renewal.
+type leakCheck struct {
+	unwatched *Hold // keeps the caller's Hold reachable until the check starts
+	cleanup   runtime.Cleanup
+}
+
+func (l *leakCheck) stop() {
+	l.unwatched = nil
+	l.cleanup.Stop()
+}
+
+// ArmLeakCheck starts the leak check of all grants. Services.Renew and Hold.Extend call it.
+func (e *entry) ArmLeakCheck() {
+	if !e.mu.TryLock() { // a renewal never waits for this; the next one tries again
+		return
+	}
+	defer e.mu.Unlock()
+	for _, g := range e.grants {
+		if g.leak.unwatched == nil {
+			continue
+		}
+		// The cleanup must not capture g: that can lead through a context to the Hold, and keep it reachable.
+		log, name, holderID := e.svc.Log, e.name, g.holderID
+		g.leak.cleanup = runtime.AddCleanup(g.leak.unwatched, func(site hold.CallSite) {
+			log.Error("holdfast: a hold was dropped without Unlock: it stays held until the client is closed", "name", name, "owner", holderID, "taken", site)
+		}, g.callSite)
+		g.leak.unwatched = nil
+	}
+}

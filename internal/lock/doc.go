@@ -1,0 +1,106 @@
+// Package lock implements what all kinds of locks share. Within one client, memory decides which callers
+// hold a lock and who is next. Between clients, Redis decides.
+//
+// # Terms
+//
+//   - An entry is this client's state for one lock. The table maps keys to entries.
+//   - A waiter is one call of Lock, TryLock or Resume.
+//   - A grant is one hold, as the entry knows it. The caller gets a Hold that points to it.
+//   - The claim is what Redis holds for this client. All grants of an entry share it.
+//   - A pending operation is a change to the grants that Redis has yet to confirm.
+//   - A ticket is a waiter's position in a queue in Redis. Fair and read-write locks use tickets.
+//   - The sender is the goroutine that sends an entry's commands.
+//
+// # Model
+//
+// Callers change the desired state: grants, waiters and pending operations. The sender compares it with the
+// claim and sends the one command that is due (nextCommandLocked). At most one command of an entry is in flight.
+// Renewals are separate: the watchdog batches them across entries.
+//
+// A command carries absolute state, such as "this holder ID has two holds", so a duplicate is harmless.
+// After a timeout the sender decides again instead of repeating the old command. Semaphores, latches and
+// limiters send increments, which must be deduplicated. They use package numbered instead.
+//
+// # Layers
+//
+// Calls validate arguments, take the mutex, block, and build errors:
+//
+//	kind.go        what differs between kinds of locks
+//	lock.go        Lock, TryLock, Resume, Unlock; blocking for a grant
+//	hold.go        the caller's handle; blocking for a confirmation
+//	detach.go      Detach; blocking for a transfer
+//	query.go       IsLocked, HoldCount, TTL and other queries
+//	force.go       ForceUnlock and other commands that bypass the sender
+//	errors.go      error values and their texts
+//
+// The runtime owns goroutines, timers and the calls to Redis:
+//
+//	table.go       the entries of a client, and their reference counts
+//	entry.go       the entry, its mutex and its deferred effects
+//	invariants.go  the checks that tests run at every unlock
+//	sender.go      the send loop, in the background or inline
+//	retry.go       backoff after a command without a reply
+//	timer.go       the entry's one timer
+//	time.go        the server's clock
+//	shutdown.go    Drain and Abandon
+//	diagnose.go    the self-deadlock warning; leaked holds
+//
+// Decisions run under the mutex:
+//
+//	claim.go       what Redis holds for this client, and every transition of it
+//	plan.go        the next command and its arguments
+//	reply.go       parsing and dispatching replies
+//	request.go     what a caller asked for
+//	waiter.go      enqueueing, admitting, timing out and canceling waiters
+//	acquire.go     replies to acquire: granted, busy, failed
+//	grant.go       adding and ending a grant; its lease and minimum hold time
+//	pending.go     pending operations; replies to update and release
+//	loss.go        expiry and loss
+//	margin.go      expired grants, until their safety margin has passed
+//	reentry.go     who may re-enter; which hold an Unlock(ctx) means
+//	contention.go  local handoff, yielding to other clients, when to try again
+//	queue.go       waiters with a ticket
+//	transfer.go    moving a claim to a handle and back
+//
+// # States
+//
+// The claim (claim.go):
+//
+//	none, uncertain → owned      an acquire is granted
+//	owned → uncertain            a release is sent
+//	owned → none or uncertain    the last lease expires; Redis reports a loss; a transfer times out
+//	none → uncertain             an acquire may have run, but has no reply
+//	uncertain → none             a release is confirmed; an acquire is busy; time passes
+//	any → none                   a transfer is confirmed; the client is closed
+//
+// A waiter (waiter.go):
+//
+//	waiting → done, reentering, undoing, canceled
+//	reentering → done, undoing, canceled; back to waiting if its grant is lost
+//	undoing → done, canceled
+//
+// A grant (grant.go):
+//
+//	pending → active             Redis confirms the re-entry
+//	local → active               after reentrySyncDelay, or when it becomes the oldest grant
+//	any → ended                  release, expiry, loss, Close
+//
+// # Invariants
+//
+//   - Live grants imply an owned claim.
+//   - After a release is sent, nobody gets a grant until a new acquire is granted.
+//   - A holder ID is never reused, so a delayed duplicate finds nothing that it could change.
+//   - A lease counts from the moment its command was sent.
+//   - A hold's context ends before its loss is logged, and before the next waiter gets the lock.
+//   - An expired grant blocks local waiters until its safety margin has passed.
+//
+// # Mutex rules
+//
+// The order is table.mu, entry.mu, the watchdog's mutex, a lease's mutex.
+//
+//   - A function whose name ends in Locked needs entry.mu. It doesn't block, call Redis or run user code. It may
+//     call the watchdog, subscribe, set the timer and wake the sender. Everything else goes through afterUnlockLocked.
+//   - Such a function takes the time as a parameter. Its caller reads the clock after taking the mutex.
+//   - A function whose name ends in AndUnlock releases a mutex that its caller took. There are four.
+//   - entry.lock doesn't check leases. Code that needs them current calls expireLocked.
+package lock

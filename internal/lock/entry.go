@@ -1,0 +1,117 @@
+package lock
+
+import (
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/core"
+	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/task"
+)
+
+// entry is this client's state for one lock. At most one of its commands is in flight.
+type entry struct {
+	table *table
+	svc   *core.Services
+	id    entryKey
+	name  string       // as the user wrote it
+	refs  atomic.Int32 // calls in progress
+
+	mu sync.Mutex
+
+	abandoned bool // Close left the holds to expire; send no more releases
+	sending   bool // a goroutine, or a caller, is the sender
+
+	// Desired state.
+	grants   []*grant     // live holds, oldest first
+	lapsed   []*grant     // expired holds within their safety margin
+	waiters  []*waiter    // in order of arrival
+	pending  []*pendingOp // shared with the command in flight, so never modified in place
+	transfer *transfer    // non-nil while the claim moves to a handle; takes priority
+
+	// Known state of Redis.
+	claim   claim
+	orphans []script.Call // releases for handles that no caller received
+
+	active  *activity   // nil while the lock is merely held
+	timer   *entryTimer // nil unless it is set
+	effects effects
+}
+
+// activity exists only while there are waiters or commands. An idle hold doesn't pay for it.
+type activity struct {
+	wake          chan struct{} // one slot; wakes the sender
+	retry         retryState
+	contention    contention
+	tickets       ticketCleanup
+	closedCheckAt time.Time // of the last checkClosed
+}
+
+// effects are what must not run under the mutex. unlock runs them.
+type effects struct {
+	cancels   []func() // end the contexts of holds
+	callbacks []func() // everything else
+}
+
+func (e *entry) lock() { e.mu.Lock() }
+
+// unlock releases the mutex and then runs the deferred effects. Contexts end first.
+func (e *entry) unlock() {
+	if invariantChecks.Load() {
+		e.mustBeConsistentLocked()
+	}
+	due := e.effects
+	e.effects = effects{}
+	e.mu.Unlock()
+	for _, cancel := range due.cancels {
+		cancel()
+	}
+	for _, callback := range due.callbacks {
+		callback()
+	}
+}
+
+// afterUnlockLocked defers f until the mutex is released.
+func (e *entry) afterUnlockLocked(f func()) { e.effects.callbacks = append(e.effects.callbacks, f) }
+
+// ensureActiveLocked creates the entry's activity if it has none.
+func (e *entry) ensureActiveLocked() {
+	if e.active == nil {
+		e.active = &activity{}
+	}
+}
+
+// isHeldLocked reports whether a grant is live, or expired but within its safety margin.
+func (e *entry) isHeldLocked() bool { return len(e.grants) > 0 || len(e.lapsed) > 0 }
+
+// isClosing reports whether Shutdown or Close has begun. Nothing is granted from then on.
+func (e *entry) isClosing() bool { return task.IsClosed(e.svc.Waits.Closed) }
+
+// String describes the entry in one line, for tests and failed invariants. The caller holds the mutex.
+func (e *entry) String() string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "claim=%v", &e.claim)
+	writeList(&b, "grants", e.grants)
+	writeList(&b, "lapsed", e.lapsed)
+	writeList(&b, "waiters", e.waiters)
+	writeList(&b, "pending", e.pending)
+	if e.active != nil {
+		writeList(&b, "dequeue", e.active.tickets.toDequeue)
+	}
+	if e.transfer != nil {
+		fmt.Fprintf(&b, " transfer=%v", e.transfer)
+	}
+	if e.abandoned {
+		b.WriteString(" abandoned")
+	}
+	return b.String()
+}
+
+func writeList[T fmt.Stringer](b *strings.Builder, label string, list []T) {
+	if len(list) > 0 {
+		fmt.Fprintf(b, " %s=%v", label, list)
+	}
+}

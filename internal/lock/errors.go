@@ -1,0 +1,165 @@
+package lock
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/owner"
+	"github.com/holdfast-go/holdfast/internal/script"
+)
+
+// Internal errors. Callers never see them.
+var (
+	// errOpTimeout wakes the caller of a pending operation after the command timeout.
+	errOpTimeout = errors.New("no reply in time")
+	// errWrongLayout and errBadToken are completed by Lock.explain.
+	errWrongLayout = errors.New("another kind of hash")
+	errBadToken    = errors.New("no fencing token")
+)
+
+// backoffPanic carries a panic of the user's Backoff to the caller's goroutine.
+type backoffPanic struct{ value any }
+
+func (backoffPanic) Error() string { return "the backoff panicked" }
+
+// wrapError adds the operation and the lock's name to the error of a command.
+func (e *entry) wrapError(op string, err error) error {
+	if err == nil || errors.Is(err, errs.ErrNotHeld) {
+		return err
+	}
+	return fmt.Errorf("holdfast: %s %s: %w", op, errs.Quote(e.name), err)
+}
+
+func (e *entry) errNotHeld(reason errs.Reason) error {
+	return &errs.NotHeldError{Name: e.name, Reason: reason}
+}
+
+// errKeyMissing returns the cause of a loss that a reply has revealed.
+func (e *entry) errKeyMissing() error {
+	return fmt.Errorf("%w: %s: the key is gone or belongs to another owner", errs.ErrLost, errs.Quote(e.name))
+}
+
+func (e *entry) errDetachNested(holds int) error {
+	return errs.Invalid("hold of %s can't be detached: this client has %d holds of the lock; release the others first", errs.Quote(e.name), holds)
+}
+
+// errBusyLocked returns the error for a request that failed because holderID holds the lock for ttl.
+func (e *entry) errBusyLocked(req *request, ttl time.Duration, holderID string) error {
+	if req.isResume() { // somebody has used the handle before
+		return e.errNotHeld(errs.Lost)
+	}
+	err := &errs.NotAcquiredError{Name: e.name, Remaining: ttl, Holder: holderID}
+	if hint := e.deadlockHintLocked(&req.scope); hint != "" {
+		return fmt.Errorf("%w: %s", err, hint)
+	}
+	return err
+}
+
+// errBusyLocallyLocked is errBusyLocked for a request that a local hold blocks.
+func (e *entry) errBusyLocallyLocked(now time.Time, req *request) error {
+	ttl := time.Duration(-1)
+	for _, g := range slices.Concat(e.grants, e.lapsed) {
+		ttl = max(ttl, g.untilLeaseEnd(now).Round(time.Millisecond))
+	}
+	return e.errBusyLocked(req, ttl, e.claim.holderID)
+}
+
+// errWaitEndedLocked returns the error of a canceled waiter. cancelErr is the error of its context or of Close, or
+// nil if its wait timed out. A failure of Redis is never reported as a busy lock.
+func (e *entry) errWaitEndedLocked(now time.Time, w *waiter, cancelErr error) error {
+	failure, contention := e.active.retry.lastErr, &e.active.contention
+	sawBusy := w.replied
+	if cancelErr != nil { // only context for cancelErr, so an earlier reply will do
+		sawBusy = contention.busyCount > 0
+	}
+	var busy error
+	if e.blockedLocallyLocked(w) {
+		busy = e.errBusyLocallyLocked(now, &w.req)
+	} else if failure == nil && sawBusy {
+		busy = &errs.NotAcquiredError{Name: e.name, Remaining: contention.lastBusy.ttl, Holder: contention.lastBusy.holderID}
+	}
+	switch {
+	case cancelErr != nil && failure != nil:
+		return errs.WithLastError(cancelErr, failure)
+	case cancelErr != nil:
+		return errs.WithLastError(cancelErr, busy)
+	case busy != nil:
+		return busy
+	case failure != nil:
+		return e.wrapError("lock", failure)
+	}
+	return fmt.Errorf("%w: lock %s: the wait timed out without a reply", errs.ErrUnavailable, errs.Quote(e.name))
+}
+
+// errUnconfirmedLocked returns the ErrUncertain of a caller that stops waiting for a confirmation. cancelErr is the
+// error of its context, or nil after the command timeout.
+func (e *entry) errUnconfirmedLocked(op string, cancelErr error) error {
+	cause := fmt.Errorf("%w within %v", errs.ErrUnavailable, e.svc.CommandTimeout)
+	if e.active != nil && e.active.retry.lastErr != nil {
+		cause = e.active.retry.lastErr
+	}
+	if cancelErr != nil {
+		cause = errs.WithLastError(cancelErr, cause)
+	}
+	return fmt.Errorf("%w: %s %s: %w", errs.ErrUncertain, op, errs.Quote(e.name), cause)
+}
+
+// errNoHoldLocked returns the error of an Unlock(ctx) that finds no hold to release.
+func (e *entry) errNoHoldLocked(scope *owner.Scope) error {
+	switch g := e.enclosing(scope); {
+	case scope.Owner != nil:
+		return e.errNotHeld(e.table.lastEnd.get(ownerKey{e.id, scope.Owner.ID()}))
+	case g == nil || g.isLive():
+		return e.errNotHeld(errs.NeverHeld)
+	case errors.Is(g.cause, errs.ErrReleased):
+		return e.errNotHeld(errs.GivenBack)
+	}
+	return e.errNotHeld(errs.Lost)
+}
+
+// endedError returns the error for a call on a grant that has ended.
+func (g *grant) endedError(now time.Time) error {
+	if isExpiry(g.cause) && g.lease.Renew == nil {
+		return &errs.NotHeldError{Name: g.entry.name, Reason: errs.Lost, Lease: g.lease.Duration(), Ago: max(now.Sub(g.lease.Deadline()), 0)}
+	}
+	return errs.HoldEnded(g.entry.name, g.cause)
+}
+
+// BadTokenError returns the error for a token key that holds no usable fencing token.
+func (l *Lock) BadTokenError() error {
+	return errs.Invalid("name %s: the key %s holds no fencing token that could still grow (an integer from 0 to 2^52 - 2); nothing was changed: choose another name, or fix the key",
+		errs.Quote(l.Name()), errs.Quote(l.kind.TokenKey(l.obj.RedisKey())))
+}
+
+// explain completes the error of an acquisition. It may query Redis.
+func (l *Lock) explain(ctx context.Context, err error) error {
+	switch {
+	case errors.Is(err, errWrongLayout):
+		return l.obj.WrongTypeError(ctx, nil)
+	case errors.Is(err, errBadToken):
+		return l.BadTokenError()
+	case script.IsWrongType(err):
+		return l.wrongTypeError(ctx, err)
+	case errors.Is(err, errs.ErrReentry):
+		return fmt.Errorf("%w: %s, and this lock is not re-entrant", errs.ErrReentry, errs.Quote(l.Name()))
+	case errors.Is(err, errs.ErrUpgrade):
+		return fmt.Errorf("%w: %s: the caller has a read hold and would deadlock: release it first, or take the write lock before the read lock", errs.ErrUpgrade, errs.Quote(l.Name()))
+	}
+	return err
+}
+
+// wrongTypeError explains a WRONGTYPE reply, which may be about the lock's key or about one of its extra keys.
+func (l *Lock) wrongTypeError(ctx context.Context, err error) error {
+	key := l.obj.RedisKey()
+	if l.kind.ExtraKeys != nil {
+		if t := l.svc.TypeOf(ctx, key); t == "hash" || t == "none" {
+			return errs.Invalid("name %s: one of its helper keys, %s, holds a value of another type; it was left untouched: choose another name",
+				errs.Quote(l.Name()), errs.QuoteAll(l.kind.ExtraKeys(key)))
+		}
+	}
+	return l.obj.WrongTypeError(ctx, err)
+}

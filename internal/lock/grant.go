@@ -1,0 +1,204 @@
+package lock
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/core"
+	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/hold"
+	"github.com/holdfast-go/holdfast/internal/lease"
+	"github.com/holdfast-go/holdfast/internal/owner"
+	"github.com/holdfast-go/holdfast/watchdog"
+)
+
+// grantState is where a hold is in its life.
+type grantState uint8
+
+const (
+	grantPending grantState = iota // a re-entry that Redis must confirm; no caller has it yet
+	grantLocal                     // a re-entry that Redis doesn't count yet
+	grantActive                    // counted in Redis, or about to be
+	grantEnded                     // grant.cause says why
+)
+
+func (s grantState) String() string {
+	return [...]string{grantPending: "pending", grantLocal: "local", grantActive: "active", grantEnded: "ended"}[s]
+}
+
+// grant is one hold, as the entry knows it. Every grant begins in addGrantLocked and ends in endGrantLocked.
+type grant struct {
+	entry    *entry
+	kind     *Kind
+	scope    owner.Scope // of the call that acquired it
+	parent   *grant      // the hold that it re-entered; nil for the outermost
+	holderID string
+	token    int64
+	since    time.Time
+	callSite hold.CallSite
+	tracker  *core.Tracker // nil if there is no observer
+
+	ended atomic.Bool // mirrors grantEnded for readers without the mutex
+
+	// Guarded by the entry's mutex.
+	state         grantState
+	releasing     bool            // an Unlock has chosen it; stays set after the end
+	stopRequested bool            // Shutdown has asked its holder to release it
+	cause         error           // why it ended
+	lease         *watchdog.Lease // auto-renewed grants share claim.renewedLease
+	reservedUntil serverMillis    // end of its minimum hold time
+	cancel        context.CancelCauseFunc
+	leak          leakCheck
+}
+
+func (g *grant) String() string { return fmt.Sprintf("%v:%v", g.kind.Mode, g.state) }
+
+// Scope implements owner.Hold.
+func (g *grant) Scope() *owner.Scope { return &g.scope }
+
+func (g *grant) isLive() bool { return g.state != grantEnded }
+
+// addGrantLocked creates a grant. The caller gives it a lease.
+func (e *entry) addGrantLocked(now time.Time, req *request, parent *grant, token int64, state grantState) *grant {
+	g := &grant{
+		entry:    e,
+		kind:     req.kind,
+		scope:    req.scope,
+		parent:   parent,
+		holderID: e.claim.holderID,
+		token:    token,
+		since:    now,
+		callSite: req.callSite,
+		tracker:  e.svc.NewTracker(hold.Subject{Name: e.name, Kind: req.kind.ID, Owner: e.claim.holderID, Permits: 1}, now),
+		state:    state,
+	}
+	e.grants = append(e.grants, g)
+	return g
+}
+
+// attachLeaseLocked activates a grant that Redis has confirmed, and gives it its lease and minimum hold time.
+// The lease is the TTL in the reply, counted from sentAt.
+func (e *entry) attachLeaseLocked(g *grant, req *request, sentAt time.Time, res result) {
+	g.state = grantActive
+	g.reservedUntil = req.resume.reservedUntil
+	if req.minHold > 0 && !req.minHoldDeferred {
+		g.reservedUntil = max(g.reservedUntil, res.serverTime.add(req.minHold))
+	}
+	borrowed := g.lease // a pending grant uses its parent's
+	g.lease = e.leaseForLocked(req, sentAt, res.ttl)
+	if req.keyTTL()-res.ttl > deadlineSlack/2 { // the command was slow, or the clock estimate was behind
+		e.addOpLocked(newTopUpOp(g, req.lease))
+	}
+	e.svc.Watchdog.Keep(g.lease)
+	e.stopLeaseIfUnusedLocked(borrowed)
+}
+
+// leaseForLocked returns the lease for a new grant: the shared one if it is auto-renewed, or else its own.
+func (e *entry) leaseForLocked(req *request, sentAt time.Time, ttl time.Duration) *watchdog.Lease {
+	shared := e.claim.renewedLease
+	if req.autoRenew && shared != nil && shared.Extend(sentAt, ttl) {
+		return shared
+	}
+	l := &watchdog.Lease{Name: e.name, Key: e.id.key, Kind: req.kind.ID, Field: e.claim.holderID, Holder: e}
+	if req.autoRenew {
+		l.Renew = req.kind.Renewal
+		e.claim.setRenewedLease(l)
+	}
+	l.Extend(sentAt, req.usableTTL(ttl))
+	return l
+}
+
+// leaseToRequest returns the TTL that a command must ask for on behalf of g: the rest of its lease, and for an
+// auto-renewed grant at least the client's lease.
+func (g *grant) leaseToRequest(now time.Time, clientLease time.Duration) time.Duration {
+	start, length := g.lease.Present()
+	ttl := lease.Round(max(length-now.Sub(start), time.Millisecond))
+	if g.lease.Renew != nil {
+		return max(ttl, clientLease)
+	}
+	return ttl
+}
+
+// stopLeaseIfUnusedLocked stops a lease that no live grant uses. l may be nil.
+func (e *entry) stopLeaseIfUnusedLocked(l *watchdog.Lease) {
+	if l == nil || e.usesLeaseLocked(l) {
+		return
+	}
+	e.claim.leaseStopped(l)
+	l.Close()
+	e.svc.Watchdog.Stop(l)
+}
+
+func (e *entry) usesLeaseLocked(l *watchdog.Lease) bool {
+	return slices.ContainsFunc(e.grants, func(g *grant) bool { return g.lease == l })
+}
+
+// endGrantLocked ends a grant, unless it has ended already, and returns its previous state.
+func (e *entry) endGrantLocked(g *grant, cause error) (previous grantState) {
+	previous = g.state
+	if previous == grantEnded {
+		return previous
+	}
+	g.state, g.cause = grantEnded, cause
+	g.ended.Store(true)
+	g.leak.stop()
+	e.claim.reserve(g.reservedUntil)
+	i := slices.Index(e.grants, g)
+	e.grants = slices.Delete(e.grants, i, i+1)
+	if len(e.grants) > 0 && e.grants[0].state == grantLocal {
+		e.grants[0].state = grantActive // the count in Redis must not fall to zero
+	}
+	return previous
+}
+
+// releaseGrantLocked ends a grant because its holder releases it, and returns its previous state. The hold is
+// over whatever Redis replies, and the next waiter may get the lock by a local handoff.
+func (e *entry) releaseGrantLocked(now time.Time, g *grant) (previous grantState) {
+	previous = e.endGrantLocked(g, errs.ErrReleased)
+	if !e.tryHandoffLocked(now, g) {
+		e.stopLeaseIfUnusedLocked(g.lease)
+	}
+	e.recordEndLocked(g, errs.GivenBack)
+	e.cancelContextLocked(g, errs.ErrReleased)
+	return previous
+}
+
+// cancelContextLocked cancels the context of a hold, if it has one, as soon as the mutex is released.
+func (e *entry) cancelContextLocked(g *grant, cause error) {
+	if cancel := g.cancel; cancel != nil {
+		e.effects.cancels = append(e.effects.cancels, func() { cancel(cause) })
+	}
+}
+
+// recordEndLocked remembers how the hold of an explicit owner ended, for the error of a later Unlock(ctx).
+func (e *entry) recordEndLocked(g *grant, reason errs.Reason) {
+	if o := g.scope.Owner; o != nil {
+		e.table.lastEnd.set(ownerKey{e.id, o.ID()}, reason)
+	}
+}
+
+// reserveLocked gives g a minimum hold time of at least d from now.
+func (e *entry) reserveLocked(now time.Time, g *grant, d time.Duration) {
+	g.reservedUntil = max(g.reservedUntil, e.serverTime(now).add(d))
+	start, length := g.lease.Present()
+	if start.Add(length + deadlineSlack/2).Before(now.Add(d)) { // if this process dies, only the TTL enforces it
+		e.addOpLocked(newMinHoldOp(g))
+		e.wakeSenderLocked()
+	}
+}
+
+// reservedUntilLocked returns the end of the longest minimum hold time of live and ended grants, or 0 if that
+// has passed.
+func (e *entry) reservedUntilLocked(now time.Time) serverMillis {
+	until := e.claim.reservedUntil
+	for _, g := range e.grants {
+		until = max(until, g.reservedUntil)
+	}
+	if until == 0 || until <= e.serverTime(now) {
+		return 0
+	}
+	return until
+}

@@ -1,0 +1,114 @@
+package lock
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/watchdog"
+)
+
+// A hold ends without its holder's doing in two ways. In an expiry, its lease passes its local deadline: only the
+// grants on that lease end, and the claim lasts for their safety margin (margin.go). In a loss, Redis reports
+// that the key is missing or belongs to somebody else: the claim and all grants end at once.
+
+// LeaseEnded implements watchdog.Holder.
+func (e *entry) LeaseEnded(l *watchdog.Lease, cause error) {
+	e.lock()
+	defer e.unlock()
+	now := time.Now()
+	switch {
+	case !e.usesLeaseLocked(l): // its grants have ended already
+		return
+	case isExpiry(cause):
+		e.onLeaseExpiredLocked(now, l, cause)
+	case e.transfer != nil: // the renewal may have run after the transfer, whose reply decides
+		e.transfer.deferredLoss = cause
+		time.AfterFunc(l.Deadline().Sub(now), e.expire)
+	default:
+		e.loseClaimLocked(now, cause)
+	}
+	e.wakeSenderLocked()
+}
+
+// isExpiry reports whether cause is the expiry of a lease.
+func isExpiry(cause error) bool { return errors.As(cause, new(*watchdog.RanOutError)) }
+
+func (e *entry) expire() {
+	e.lock()
+	defer e.unlock()
+	e.expireLocked(time.Now())
+}
+
+// expireLocked ends the grants whose deadline has passed, without waiting for the watchdog's timer.
+func (e *entry) expireLocked(now time.Time) {
+	e.endMarginsLocked(now)
+	for {
+		i := slices.IndexFunc(e.grants, func(g *grant) bool { return g.lease.Passed(now) })
+		if i < 0 {
+			return
+		}
+		l := e.grants[i].lease
+		l.Close()
+		e.onLeaseExpiredLocked(now, l, l.RanOut())
+		e.wakeSenderLocked() // the watchdog won't report a closed lease
+	}
+}
+
+// onLeaseExpiredLocked ends the grants on an expired lease, and starts their safety margin.
+func (e *entry) onLeaseExpiredLocked(now time.Time, l *watchdog.Lease, cause error) {
+	for _, g := range slices.Clone(e.grants) {
+		if g.lease == l {
+			e.loseGrantLocked(now, g, cause)
+			e.lapsed = append(e.lapsed, g)
+		}
+	}
+	e.endMarginsLocked(now)
+}
+
+// onKeyMissingLocked handles a reply that this client doesn't hold the lock. Expiry is checked first, because
+// a release that arrives after its lease has expired is no loss (completeReleasesLocked).
+func (e *entry) onKeyMissingLocked(now time.Time) {
+	e.expireLocked(now)
+	if e.claim.owned {
+		e.loseClaimLocked(now, e.errKeyMissing())
+	}
+}
+
+// loseClaimLocked ends the claim, and with it all grants and pending operations.
+func (e *entry) loseClaimLocked(now time.Time, cause error) {
+	e.claim.lost()
+	e.dropMarginsLocked() // other clients can acquire already
+	if e.transfer != nil {
+		e.finishTransferLocked(e.errNotHeld(errs.Lost))
+	}
+	e.loseGrantsLocked(now, cause)
+	e.claim.dropReservation() // after the grants, whose end raises it
+	e.completeOpsLocked(e.pending, e.errNotHeld(errs.Lost))
+}
+
+// loseGrantsLocked ends all grants, the newest first.
+func (e *entry) loseGrantsLocked(now time.Time, cause error) {
+	for len(e.grants) > 0 {
+		e.loseGrantLocked(now, e.grants[len(e.grants)-1], cause)
+	}
+}
+
+// loseGrantLocked ends a live grant that its holder didn't release, and reports that.
+func (e *entry) loseGrantLocked(now time.Time, g *grant, cause error) {
+	previous := e.endGrantLocked(g, cause)
+	e.stopLeaseIfUnusedLocked(g.lease)
+	e.failOpsOfLocked(now, g)
+	if previous == grantPending { // no caller has it
+		return
+	}
+	e.recordEndLocked(g, errs.Lost)
+	e.cancelContextLocked(g, cause)
+	e.afterUnlockLocked(func() {
+		if !errors.Is(cause, errs.ErrClosed) {
+			e.svc.Log.Error("holdfast: hold lost", "name", e.name, "owner", g.holderID, "why", cause)
+		}
+		g.tracker.Lost(cause)
+	})
+}

@@ -1,0 +1,266 @@
+package lock
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/script"
+)
+
+// opKind is what a pending operation does.
+type opKind uint8
+
+const (
+	opRelease  opKind = iota // Unlock
+	opExtend                 // Extend
+	opReenter                // a re-entry that needs Redis
+	opRollback               // undo a grant, then fail its waiter
+	opTopUp                  // the granted lease was short; no caller waits
+	opMinHold                // Hold.AtLeast needs a longer TTL; no caller waits
+)
+
+func (k opKind) String() string {
+	return [...]string{
+		opRelease:  "release",
+		opExtend:   "extend",
+		opReenter:  "reenter",
+		opRollback: "rollback",
+		opTopUp:    "top-up",
+		opMinHold:  "min-hold",
+	}[k]
+}
+
+// pendingOp is a change to the grants that Redis has yet to confirm. Only the reply to a command that was
+// sent after it confirms it.
+type pendingOp struct {
+	kind             opKind
+	grant            *grant        // nil for the rollback of an acquire
+	waiter           *waiter       // of a re-entry or a rollback; nil once it no longer waits for this
+	lease            time.Duration // the lease that it requests, or 0
+	leaseDeadline    time.Time     // of the grant; after that a missing key is no loss
+	errAfterRollback error
+	timeoutAt        time.Time  // when its caller stops waiting; zero if not set, or already reported
+	done             chan error // two slots: for errOpTimeout and for the result
+}
+
+func (op *pendingOp) String() string { return op.kind.String() }
+
+func newReleaseOp(g *grant) *pendingOp {
+	return &pendingOp{kind: opRelease, grant: g, leaseDeadline: g.lease.Deadline()}
+}
+
+func newExtendOp(g *grant, lease time.Duration) *pendingOp {
+	return &pendingOp{kind: opExtend, grant: g, lease: lease, leaseDeadline: g.lease.Deadline()}
+}
+
+func newReenterOp(g *grant, w *waiter) *pendingOp {
+	return &pendingOp{kind: opReenter, grant: g, waiter: w, lease: w.req.keyTTL()}
+}
+
+func newRollbackOp(w *waiter, err error) *pendingOp {
+	return &pendingOp{kind: opRollback, waiter: w, errAfterRollback: err}
+}
+
+func newTopUpOp(g *grant, lease time.Duration) *pendingOp {
+	return &pendingOp{kind: opTopUp, grant: g, lease: lease}
+}
+
+func newMinHoldOp(g *grant) *pendingOp {
+	return &pendingOp{kind: opMinHold, grant: g, leaseDeadline: g.lease.Deadline()}
+}
+
+// hasReenteringWaiter reports whether op is a re-entry whose caller still waits for it.
+func (op *pendingOp) hasReenteringWaiter() bool { return op.kind == opReenter && op.waiter != nil }
+
+// addOpLocked queues an operation for the next command.
+func (e *entry) addOpLocked(op *pendingOp) *pendingOp {
+	op.done = make(chan error, 2)
+	e.pending = append(e.pending, op)
+	return op
+}
+
+// completeOpLocked removes an operation and reports its result, unless it has completed before.
+func (e *entry) completeOpLocked(op *pendingOp, err error) {
+	switch i := slices.Index(e.pending, op); i {
+	case -1:
+		return
+	case 0: // the usual case, without a copy
+		e.pending = e.pending[1:]
+	default:
+		e.pending = slices.Concat(e.pending[:i], e.pending[i+1:])
+	}
+	if g := op.grant; errors.Is(err, errs.ErrLost) && g != nil && errors.Is(g.cause, errs.ErrReleased) {
+		g.cause = errs.ErrLost // it was lost before its release
+		e.recordEndLocked(g, errs.Lost)
+	}
+	if op.kind == opRollback && op.waiter != nil {
+		e.finishWaiterLocked(op.waiter, nil, op.errAfterRollback)
+	}
+	op.waiter = nil
+	op.done <- err
+}
+
+// completeOpsLocked completes several operations with the same result.
+func (e *entry) completeOpsLocked(ops []*pendingOp, err error) {
+	for _, op := range ops {
+		e.completeOpLocked(op, err)
+	}
+}
+
+// completeReleasesLocked completes operations after the claim has ended. wasHeld means that Redis still had the
+// claim. If it didn't, that is a loss, unless one of this client's commands or an expired lease explains it.
+func (e *entry) completeReleasesLocked(now time.Time, ops []*pendingOp, wasHeld bool) {
+	for _, op := range ops {
+		if wasHeld || e.claim.maybeReleased || now.After(op.leaseDeadline) {
+			e.completeOpLocked(op, nil)
+		} else {
+			e.completeOpLocked(op, e.errNotHeld(errs.Lost))
+		}
+	}
+}
+
+// failOpsOfLocked fails the operations of a grant that has ended. A re-entering waiter returns to the local queue.
+func (e *entry) failOpsOfLocked(now time.Time, g *grant) {
+	for _, op := range e.pending {
+		if op.grant != g {
+			continue
+		}
+		if op.hasReenteringWaiter() {
+			e.requeueLocked(op.waiter)
+		}
+		e.completeOpLocked(op, g.endedError(now))
+	}
+}
+
+// withdrawFromOpsLocked detaches a canceled waiter from its operation, and reports whether it had one. The
+// operation stays, because Redis may have applied it.
+func (e *entry) withdrawFromOpsLocked(now time.Time, w *waiter) bool {
+	i := slices.IndexFunc(e.pending, func(op *pendingOp) bool { return op.waiter == w })
+	if i < 0 {
+		return false
+	}
+	op := e.pending[i]
+	op.waiter = nil
+	if op.grant != nil {
+		e.releaseGrantLocked(now, op.grant)
+	}
+	return true
+}
+
+// timeOutOpsLocked wakes the callers that have waited for the command timeout. Their operations stay.
+func (e *entry) timeOutOpsLocked(now time.Time) {
+	for _, op := range e.pending {
+		if e.isDueLocked(now, op.timeoutAt) {
+			op.timeoutAt = time.Time{}
+			op.done <- errOpTimeout
+		}
+	}
+}
+
+// onUpdateReplyLocked handles the outcome of an update.
+func (e *entry) onUpdateReplyLocked(now time.Time, c *command, reply script.Reply, res result) {
+	switch {
+	case script.IsWrongType(reply.Err):
+		e.loseClaimLocked(now, fmt.Errorf("%w: %s: the key holds a value of another type", errs.ErrLost, errs.Quote(e.name)))
+	case errors.Is(reply.Err, errs.ErrNotReplicated):
+		e.onUpdateNotReplicatedLocked(c, reply.Err)
+	case reply.ShouldRetry():
+		e.resetAttemptsLocked()
+		e.claim.updateUnconfirmed(reply.SentAt.Add(c.args.Lease))
+	case reply.Err != nil:
+		e.onUpdateRejectedLocked(c, reply.Err)
+	case res.code == codeOK:
+		e.onUpdatedLocked(now, c, reply.SentAt, res)
+	default:
+		e.onKeyMissingLocked(now)
+	}
+}
+
+// onUpdatedLocked completes the operations that an update has confirmed.
+func (e *entry) onUpdatedLocked(now time.Time, c *command, sentAt time.Time, res result) {
+	e.claim.setSynced(c.args.counts())
+	e.claim.keyLastsUntil(now.Add(res.ttl))
+	if l := e.claim.renewedLease; l != nil {
+		l.Extend(sentAt, res.ttl)
+	}
+	for _, op := range c.ops {
+		switch w := op.waiter; {
+		case op.kind == opRollback || !op.grant.isLive():
+		case op.hasReenteringWaiter() && w.isStaleGrant(now, sentAt, res.ttl):
+			w.staleGrants++
+			continue // it stays pending for another update
+		case op.hasReenteringWaiter():
+			e.attachLeaseLocked(op.grant, &w.req, sentAt, res)
+			e.finishWaiterLocked(w, op.grant, nil)
+		case op.lease > 0:
+			op.grant.lease.Extend(sentAt, min(res.ttl, op.lease))
+			e.svc.Watchdog.Reschedule(op.grant.lease)
+		}
+		e.completeOpLocked(op, nil)
+	}
+}
+
+// onUpdateRejectedLocked fails the operations of an update that Redis rejected.
+func (e *entry) onUpdateRejectedLocked(c *command, err error) {
+	e.claim.setSynced(c.args.counts()) // so that it isn't retried at once
+	for _, op := range c.ops {
+		if op.hasReenteringWaiter() {
+			e.rollBackReentryLocked(op, err)
+			e.completeOpLocked(op, nil) // nothing was written
+		} else {
+			e.completeOpLocked(op, err)
+		}
+	}
+}
+
+// onUpdateNotReplicatedLocked handles an update that ran, but that too few replicas acknowledged. Operations that
+// requested a lease fail. Releases and rollbacks wait for the next update.
+func (e *entry) onUpdateNotReplicatedLocked(c *command, err error) {
+	e.claim.setSynced(unknownCounts)
+	for _, op := range c.ops {
+		switch {
+		case op.hasReenteringWaiter():
+			e.rollBackReentryLocked(op, err)
+		case op.lease > 0:
+			e.completeOpLocked(op, fmt.Errorf("%w: %w", errs.ErrUncertain, err))
+		}
+	}
+}
+
+// rollBackReentryLocked ends the grant of a failed re-entry and turns its operation into a rollback. The
+// operation keeps its lease, so the next update waits for replicas too.
+func (e *entry) rollBackReentryLocked(op *pendingOp, cause error) {
+	e.endGrantLocked(op.grant, cause)
+	e.stopLeaseIfUnusedLocked(op.grant.lease)
+	e.moveWaiterLocked(op.waiter, waiterUndoing)
+	op.kind, op.errAfterRollback = opRollback, e.wrapError("lock", cause)
+}
+
+// onReleaseReplyLocked handles the outcome of a release.
+func (e *entry) onReleaseReplyLocked(now time.Time, c *command, reply script.Reply, res result) {
+	if reply.Err != nil && !script.IsWrongType(reply.Err) { // a key of another type holds nothing of this client
+		e.onReleaseErrorLocked(now, c, reply)
+		return
+	}
+	e.claim.releaseConfirmed()
+	e.releaseOrphansLocked()
+	e.completeReleasesLocked(now, c.ops, res.code == codeOK)
+	e.active.contention.onReleased(now, res.subscribers)
+	if res.subscribers < 0 {
+		e.afterUnlockLocked(func() { e.svc.WarnPublishDenied(e.id.key) })
+	}
+}
+
+// onReleaseErrorLocked handles a release that got no reply, or an error reply. It is retried in both cases.
+func (e *entry) onReleaseErrorLocked(now time.Time, c *command, reply script.Reply) {
+	e.claim.releaseFailed(reply.MaybeRan)
+	e.resetAttemptsLocked()
+	if !reply.ShouldRetry() {
+		e.active.retry.onReleaseRejected(now)
+		e.completeOpsLocked(c.ops, reply.Err)
+		e.failWaitersLocked(reply.Err) // their attempts would wait for this release
+	}
+}

@@ -1,0 +1,141 @@
+package lock
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast-go/holdfast/internal/core"
+	"github.com/holdfast-go/holdfast/internal/object"
+	"github.com/holdfast-go/holdfast/internal/owner"
+)
+
+// IsLocked reports whether anybody holds the lock.
+func (l *Lock) IsLocked(ctx context.Context) (bool, error) { return l.isHeldBy(ctx, "") }
+
+// isHeldBy reports whether holderID holds the lock in Redis. An empty holderID matches any holder.
+func (l *Lock) isHeldBy(ctx context.Context, holderID string) (bool, error) {
+	return object.Read(ctx, l.obj, "query", func(ctx context.Context) (bool, error) {
+		return l.kind.IsHeld(ctx, l.svc.Runner.Redis(), l.obj.RedisKey(), holderID)
+	})
+}
+
+// IsHeld reports whether ctx derives from a hold of the lock, or its explicit owner has one.
+func (l *Lock) IsHeld(ctx context.Context) (bool, error) {
+	n, err := l.HoldCount(ctx)
+	return n > 0, err
+}
+
+// HoldCount returns the number of nested holds that ctx belongs to. It counts them in memory, and checks in
+// Redis that the lock is still held.
+func (l *Lock) HoldCount(ctx context.Context) (int, error) {
+	scope, err := l.scopeOf(ctx)
+	if err != nil {
+		return 0, err
+	}
+	e := l.ref()
+	defer e.unref()
+	e.lock()
+	count, holderID := e.holdCountLocked(scope, l.kind.Mode), e.claim.holderID
+	e.unlock()
+	if count == 0 {
+		return 0, l.obj.ValidateOpen(ctx, "query")
+	}
+	if held, err := l.isHeldBy(ctx, holderID); err != nil || !held {
+		return 0, err
+	}
+	return count, nil
+}
+
+// TTL returns the key's time to live: 0 if it doesn't exist, negative if it has no expiry.
+func (l *Lock) TTL(ctx context.Context) (time.Duration, error) {
+	const noSuchKey = -2
+	ttl, err := object.Read(ctx, l.obj, "query", func(ctx context.Context) (time.Duration, error) {
+		return l.svc.Runner.Redis().PTTL(ctx, l.obj.RedisKey()).Result()
+	})
+	if ttl == noSuchKey {
+		return 0, err
+	}
+	return ttl, err
+}
+
+// HeldLocally reports whether this client has a hold of this kind that Shutdown hasn't asked to stop. It sends
+// nothing.
+func (l *Lock) HeldLocally() bool {
+	e := l.ref()
+	defer e.unref()
+	e.lock()
+	defer e.unlock()
+	e.expireLocked(time.Now())
+	return slices.ContainsFunc(e.grants, func(g *grant) bool { return g.kind == l.kind && !g.stopRequested })
+}
+
+// Site identifies a lock across clients. Multi locks and quorums use it to find duplicate and invalid members.
+type Site struct {
+	Client string // ID of its client
+	Server string // its address, which is the same in every process
+	DB     int
+	Key    string
+	Kind   string
+	Lease  time.Duration // of its client's auto-renewed holds
+	Err    error         // why it can't be used
+}
+
+// Site returns the site of l.
+func (l *Lock) Site() Site {
+	site := Site{
+		Client: l.svc.ClientID,
+		Server: "client " + l.svc.ClientID,
+		Key:    l.obj.RedisKey(),
+		Kind:   l.kind.ID,
+		Lease:  l.svc.Lease,
+		Err:    l.obj.Validate(context.Background(), "lock"),
+	}
+	switch c := l.svc.Runner.Redis().(type) {
+	case *redis.Client:
+		if o := c.Options(); o.Addr != "" && o.Addr != "FailoverClient" { // a failover client has no fixed address
+			site.Server, site.DB = o.Addr, o.DB
+		}
+	case *redis.ClusterClient:
+		site.Server = strings.Join(slices.Sorted(slices.Values(c.Options().Addrs)), ",")
+	}
+	return site
+}
+
+// HeldLock describes one hold of this process.
+type HeldLock struct {
+	Name  string
+	Kind  string
+	Owner string    // the holder ID
+	Since time.Time // of the grant
+	Where string    // file and line of the call that acquired it
+}
+
+// Holds returns the live holds of a client, oldest first.
+func Holds(svc *core.Services) (holds []HeldLock) {
+	for _, e := range tableFor(svc).snapshot() {
+		e.lock()
+		for _, g := range e.grants {
+			if g.state != grantPending {
+				holds = append(holds, HeldLock{Name: e.name, Kind: g.kind.ID, Owner: g.holderID, Since: g.since, Where: g.callSite.String()})
+			}
+		}
+		e.unlock()
+	}
+	slices.SortFunc(holds, func(a, b HeldLock) int { return a.Since.Compare(b.Since) })
+	return holds
+}
+
+// HolderID returns the holder ID, without its client ID, of the innermost hold from which ctx derives. It
+// reports whether there is such a hold.
+func HolderID(ctx context.Context) (string, bool) {
+	holds := owner.ScopeOf(ctx).Holds
+	if len(holds) == 0 {
+		return "", false
+	}
+	_, id, _ := strings.Cut(holds[0].(*grant).holderID, ":")
+	return id, true
+}

@@ -1,0 +1,44 @@
+package lock
+
+import (
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/hold"
+	"github.com/holdfast-go/holdfast/internal/owner"
+)
+
+// request is what a caller of Lock, TryLock or Resume asked for. It never changes.
+type request struct {
+	kind            *Kind
+	scope           owner.Scope
+	lease           time.Duration
+	minHold         time.Duration // see rlock.AtLeast
+	maxWait         time.Duration // 0 or less: no limit other than the context
+	autoRenew       bool
+	minHoldDeferred bool // minHold counts from Hold.ReserveFor; see rlock.MayStay
+	nonReentrant    bool
+	blocks          bool // it waits if the lock is busy
+	start           time.Time
+	callSite        hold.CallSite
+	resume          resumeState // zero unless the call is Resume
+}
+
+// resumeState is the content of the handle that Resume was given.
+type resumeState struct {
+	holderID      string
+	token         int64
+	reservedUntil serverMillis
+}
+
+func (r *request) isResume() bool { return r.resume.holderID != "" }
+
+// keyTTL returns how long the key must last. If this process dies, only the TTL enforces the minimum hold time.
+func (r *request) keyTTL() time.Duration { return max(r.lease, r.minHold) }
+
+// usableTTL returns how much of the key's TTL becomes the hold's lease. A fixed lease is never longer than requested.
+func (r *request) usableTTL(ttl time.Duration) time.Duration {
+	if r.autoRenew {
+		return ttl
+	}
+	return min(ttl, r.lease)
+}

@@ -1,0 +1,170 @@
+package lock
+
+import (
+	"context"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/task"
+)
+
+// wakeSenderLocked makes the sender decide again, and starts one if there is none.
+func (e *entry) wakeSenderLocked() {
+	if e.sending {
+		task.Wake(e.active.wake)
+	} else {
+		e.startSenderLocked(nil)
+	}
+}
+
+// startSenderLocked starts the sender's goroutine, unless the client is closed. first may be nil.
+func (e *entry) startSenderLocked(first *command) {
+	e.ensureActiveLocked()
+	e.active.wake = make(chan struct{}, 1)
+	e.sending = e.svc.Tasks.Go(func() { e.runSender(first) })
+}
+
+// runSender sends commands until Redis has the desired state and every waiter is blocked by a local hold.
+// It starts with c, unless that is nil.
+func (e *entry) runSender(c *command) {
+	for {
+		if c != nil {
+			e.roundTrip(c, false)
+		}
+		e.lock()
+		var wakeAt time.Time
+		c, wakeAt = e.nextCommandLocked(time.Now())
+		if c == nil && wakeAt.IsZero() {
+			e.stopSenderAndUnlock()
+			return
+		}
+		e.unlock()
+		if c == nil && !e.waitForWork(wakeAt) {
+			e.lock()
+			e.sending = false
+			e.unlock()
+			return
+		}
+	}
+}
+
+// waitForWork blocks until the desired state changes, a notification arrives, or wakeAt. It returns false if
+// the client is closed.
+func (e *entry) waitForWork(wakeAt time.Time) bool {
+	e.lock()
+	wake := e.active.wake
+	subscribed, notified := e.active.contention.signals()
+	e.unlock()
+	select {
+	case <-wake:
+		return true
+	case <-time.After(time.Until(wakeAt)):
+		return true
+	case <-e.svc.Tasks.Done():
+		return false
+	case <-subscribed:
+	case <-notified:
+	}
+	e.lock()
+	defer e.unlock()
+	e.active.contention.onWakeup(time.Now())
+	return true
+}
+
+// stopSenderAndUnlock ends the sender, which has nothing left to do.
+func (e *entry) stopSenderAndUnlock() {
+	e.sending = false
+	if len(e.waiters) == 0 {
+		if sub := e.active.contention.takeSubscription(); sub != nil {
+			e.afterUnlockLocked(sub.Close)
+		}
+	}
+	e.refs.Add(1) // so that unref can remove the entry
+	e.unlock()
+	e.unref()
+}
+
+// sendAndUnlock wakes the sender for a caller that will block for the reply. If the reply is likely to be
+// immediate, the caller sends the command itself: two goroutine switches take as long as a local Redis does.
+func (e *entry) sendAndUnlock() {
+	inline := !e.sending && !e.isClosing() && e.svc.Runner.CanSendInline()
+	if inline && e.svc.Tasks.Do(e.sendInlineAndUnlock) {
+		return
+	}
+	e.wakeSenderLocked()
+	e.unlock()
+}
+
+// sendInlineAndUnlock sends one command on the caller's goroutine.
+func (e *entry) sendInlineAndUnlock() {
+	e.ensureActiveLocked()
+	e.sending = true
+	c, _ := e.nextCommandLocked(time.Now())
+	defer e.finishInline() // before unlock: the entry must not stay without a sender if an effect panics
+	e.unlock()
+	if c != nil {
+		e.roundTrip(c, true)
+	}
+}
+
+// finishInline ends the caller's turn as the sender. A goroutine takes over any remaining work. If the client
+// is closed there is none, so the caller sends the remaining releases itself, but no acquire.
+func (e *entry) finishInline() {
+	for {
+		e.lock()
+		c, wakeAt := e.nextCommandLocked(time.Now())
+		if c == nil && wakeAt.IsZero() {
+			e.stopSenderAndUnlock()
+			return
+		}
+		e.startSenderLocked(c)
+		if e.sending || c == nil || c.kind == cmdAcquire {
+			e.unlock()
+			return
+		}
+		e.sending = true
+		e.unlock()
+		e.roundTrip(c, true)
+	}
+}
+
+// roundTrip sends a command once and handles the reply. inline means that it runs on a caller's goroutine.
+func (e *entry) roundTrip(c *command, inline bool) {
+	runner, start := e.svc.Runner, time.Now()
+	if c.args.Lease > 0 {
+		c.args.Deadline = int64(e.serverTime(start.Add(commandLifetime(c.args.Lease))))
+	}
+	call := c.build(c.args)
+	if c.grantsLease {
+		call = call.Replicated(isOK)
+	}
+	call.Inline = inline
+	if c.retryEarly && !inline {
+		call = runner.WithShortTimeout(call, start.Sub(c.waiter.req.start))
+	}
+	reply := runner.Once(context.Background(), call)
+
+	res := c.parseReply(reply)
+	if res.serverTime > 0 {
+		runner.Clocks.Observe(e.id.key, int64(res.serverTime), reply.SentAt, time.Now())
+	}
+	if c.kind == cmdAcquire && res.code == codeBusy {
+		c.callBackoff() // user code, so not under the mutex
+	}
+	e.lock()
+	defer e.unlock()
+	e.handleReplyLocked(time.Now(), c, reply, res)
+}
+
+// callBackoff calls Kind.Backoff, if there is one. A panic is saved for the waiter's goroutine.
+func (c *command) callBackoff() {
+	backoff := c.waiter.req.kind.Backoff
+	if backoff == nil {
+		return
+	}
+	defer func() {
+		if p := recover(); p != nil {
+			c.backoffErr = backoffPanic{p}
+		}
+	}()
+	c.backoff = backoff(c.busyCount + 1)
+}

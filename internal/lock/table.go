@@ -1,0 +1,116 @@
+package lock
+
+import (
+	"maps"
+	"slices"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/core"
+	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/owner"
+)
+
+// table has an entry for every lock that this client holds or waits for.
+type table struct {
+	svc *core.Services
+	seq atomic.Uint64 // last sequence number used in a holder ID or an update
+
+	mu      sync.Mutex // taken before entry.mu
+	entries map[entryKey]*entry
+
+	warned  boundedMap[warningKey, time.Time] // rate limit of deadlock warnings
+	lastEnd boundedMap[ownerKey, errs.Reason] // how an explicit owner's last hold ended
+}
+
+// entryKey identifies a lock: its key in Redis and its Kind.Layout.
+type entryKey struct{ key, layout string }
+
+// ownerKey identifies an explicit owner of a lock.
+type ownerKey struct {
+	entry entryKey
+	owner string
+}
+
+// tableFor returns the table of a client.
+func tableFor(svc *core.Services) *table {
+	return svc.Registry("lock", func() core.Registry {
+		return &table{svc: svc, entries: make(map[entryKey]*entry)}
+	}).(*table)
+}
+
+// ref returns the entry of a lock, creating it if necessary. The caller must call unref.
+func (t *table) ref(id entryKey, name string) *entry {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	e := t.entries[id]
+	if e == nil {
+		e = &entry{table: t, svc: t.svc, id: id, name: name}
+		t.entries[id] = e
+		t.svc.BeginRequest() // Shutdown waits until the entry is gone
+	}
+	e.refs.Add(1)
+	return e
+}
+
+// unref drops a reference. It removes the entry if nobody holds, wants or uses the lock.
+func (e *entry) unref() {
+	t := e.table
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.refs.Add(-1) > 0 || e.sending {
+		return
+	}
+	if len(e.pending) == 0 && len(e.waiters) == 0 { // otherwise the client was closed meanwhile
+		e.active = nil
+	}
+	if !e.isHeldLocked() && t.entries[e.id] == e {
+		e.stopTimerLocked()
+		delete(t.entries, e.id)
+		t.svc.EndRequest()
+	}
+}
+
+// snapshot returns the current entries.
+func (t *table) snapshot() []*entry {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.Collect(maps.Values(t.entries))
+}
+
+// newHolderID returns a holder ID that was never used before, not even by the same explicit owner or by an
+// attempt that got no reply.
+func (t *table) newHolderID(o *owner.Owner) string {
+	id := "go"
+	if o != nil {
+		id = o.ID()
+	}
+	return t.svc.ClientID + ":" + id + ":" + strconv.FormatUint(t.seq.Add(1), 10)
+}
+
+// boundedMap is a map that is emptied when it is full. It is safe for concurrent use.
+type boundedMap[K comparable, V any] struct {
+	mu     sync.Mutex
+	values map[K]V
+}
+
+const boundedMapSize = 4096
+
+func (m *boundedMap[K, V]) get(key K) V {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.values[key]
+}
+
+func (m *boundedMap[K, V]) set(key K, value V) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.values == nil || len(m.values) >= boundedMapSize {
+		m.values = make(map[K]V)
+	}
+	m.values[key] = value
+}

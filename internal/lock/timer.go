@@ -1,0 +1,76 @@
+package lock
+
+import "time"
+
+// entryTimer is the one timer of an entry. Nearly everything that it guards ends before its time, so a timer
+// per call would be wasted.
+type entryTimer struct {
+	timer *time.Timer
+	at    time.Time
+}
+
+// setTimerLocked makes onTimer run at the given time, unless it runs earlier anyway.
+func (e *entry) setTimerLocked(now, at time.Time) {
+	if e.timer != nil && !at.Before(e.timer.at) {
+		return
+	}
+	e.stopTimerLocked()
+	e.timer = &entryTimer{time.AfterFunc(at.Sub(now), func() { e.svc.Tasks.Do(e.onTimer) }), at}
+}
+
+func (e *entry) stopTimerLocked() {
+	if e.timer != nil {
+		e.timer.timer.Stop()
+		e.timer = nil
+	}
+}
+
+// onTimer handles everything that is due, and sets the timer for the rest.
+func (e *entry) onTimer() {
+	e.lock()
+	defer e.unlock()
+	now := time.Now()
+	e.stopTimerLocked()
+	e.timeOutOpsLocked(now)
+	e.warnSlowWaitersLocked(now)
+	e.scheduleClosedCheckLocked(now)
+	e.endMarginsLocked(now)
+	e.syncReentriesLocked(now)
+}
+
+// isDueLocked reports whether at has come. If it lies in the future, the timer is set for it. A zero time is
+// never due.
+func (e *entry) isDueLocked(now, at time.Time) bool {
+	if now.Before(at) {
+		e.setTimerLocked(now, at)
+		return false
+	}
+	return !at.IsZero()
+}
+
+// scheduleClosedCheckLocked runs checkClosed once per poll interval while a local hold blocks the waiters.
+func (e *entry) scheduleClosedCheckLocked(now time.Time) {
+	if len(e.waiters) == 0 {
+		return
+	}
+	head, poll := e.waiters[0], e.svc.Waits.Poll
+	if !e.isDueLocked(now, latest(e.active.closedCheckAt, head.req.start).Add(poll)) {
+		return
+	}
+	e.active.closedCheckAt = now
+	e.setTimerLocked(now, now.Add(poll))
+	if e.blockedLocallyLocked(head) {
+		e.afterUnlockLocked(e.checkClosed)
+	}
+}
+
+// checkClosed fails the waiters if the go-redis client was closed. Waiters behind a local hold send no
+// command that would reveal it.
+func (e *entry) checkClosed() {
+	if err := e.svc.Runner.CheckClosed(e.id.key); err != nil {
+		e.lock()
+		defer e.unlock()
+		e.failWaitersLocked(err)
+		e.wakeSenderLocked()
+	}
+}
