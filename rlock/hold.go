@@ -76,7 +76,7 @@ func (h *Hold) Token() int64 { return h.impl.Token() }
 func (h *Hold) ExpiresAt() time.Time { return h.impl.ExpiresAt() }
 
 // Unlock releases this hold, and no other, also if ctx has ended. It then waits for the reply for 100 ms
-// or four round trips at most.
+// or four round trips, whichever is longer.
 //
 // Errors: ErrNotHeld at a second call, and, with ErrLost, if the hold was lost;
 // ErrUncertain if Redis didn't answer within the command timeout (3 s, see

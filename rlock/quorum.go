@@ -180,7 +180,7 @@ func (l *QuorumLock) acquire(ctx context.Context, opts []Option, forever bool) (
 		r, replies := l.startRound(ctx, &c, term)
 		latency, early := r.collect(replies, seen, timeout)
 		won := r.win()
-		if won && ctx.Err() == nil && r.hold.endedError() == nil {
+		if won && ctx.Err() == nil && r.hold.EndedError() == nil {
 			return l.register(r.hold, c.Options), nil
 		}
 		votes, undo := r.abandon()

@@ -227,11 +227,11 @@ func (t *tally) add(req *request) {
 	switch taken, isTaken := errors.AsType[*errs.NotAcquiredError](err); {
 	case err == nil:
 		t.granted++
+	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
+		// The round canceled it, not the caller. If it also says "taken", that was the reply to an earlier request.
+		t.silent = append(t.silent, fmt.Errorf("member %d: %w", req.index+1, lastFailure(err)))
 	case script.Temporary(err):
 		t.silent = append(t.silent, err)
-	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
-		// The round canceled it. If it also says "taken", that was the reply to an earlier request.
-		t.silent = append(t.silent, fmt.Errorf("member %d: %w", req.index+1, script.ErrNoReply))
 	case isTaken:
 		t.refusals = append(t.refusals, refusal{req.index, *taken})
 	case errors.Is(err, errs.ErrNotAcquired):
@@ -239,6 +239,19 @@ func (t *tally) add(req *request) {
 	default:
 		t.broken = append(t.broken, err)
 	}
+}
+
+// lastFailure returns the failure of Redis that errs.WithLastError attached to a cancellation, or else ErrNoReply.
+func lastFailure(canceled error) error {
+	var both interface{ Unwrap() []error }
+	if errors.As(canceled, &both) {
+		for _, err := range both.Unwrap() {
+			if script.Temporary(err) && !errors.Is(err, context.Canceled) {
+				return err
+			}
+		}
+	}
+	return script.ErrNoReply
 }
 
 // hasOwner reports whether one owner holds need members. Holders that aren't known count as one.

@@ -106,8 +106,7 @@ func (s *groupHold) marginLeft() (left time.Duration) {
 		if isAlive(h) {
 			continue
 		}
-		// Unlock says how it ended; nothing is sent.
-		if ended, ok := errors.AsType[*errs.NotHeldError](h.Unlock(context.Background())); ok && ended.Lease > 0 {
+		if ended, ok := errors.AsType[*errs.NotHeldError](h.impl.EndedError()); ok && ended.Lease > 0 {
 			left = max(left, lease.Margin(ended.Lease)-ended.Ago)
 		}
 	}
@@ -129,15 +128,15 @@ func (s *groupHold) discard(ctx context.Context) {
 	}
 }
 
-// endedError returns why too few members are held, or nil.
-func (s *groupHold) endedError() error {
+// EndedError implements hold.Impl. It returns why too few members are held, or nil.
+func (s *groupHold) EndedError() error {
 	if !s.ExpiresAt().IsZero() {
 		return nil
 	}
 	var each []error
 	for _, h := range s.snapshot() {
 		if !isAlive(h) {
-			each = append(each, h.Unlock(context.Background())) // says how it ended; nothing is sent
+			each = append(each, h.impl.EndedError())
 		}
 	}
 	return lossFirst(each)
@@ -195,7 +194,7 @@ func (s *groupHold) release(ctx context.Context) error {
 
 // Extend implements hold.Impl.
 func (s *groupHold) Extend(ctx context.Context, d time.Duration) error {
-	if err := s.endedError(); err != nil {
+	if err := s.EndedError(); err != nil {
 		return err
 	}
 	ctx, cancel := withMemberTimeout(ctx, s.memberTimeout)
@@ -216,7 +215,7 @@ func (s *groupHold) ReserveFor(d time.Duration) error {
 // CheckDetach implements hold.Impl.
 func (s *groupHold) CheckDetach() error {
 	s.of.releaseExpired(context.Background())
-	if err := s.endedError(); err != nil {
+	if err := s.EndedError(); err != nil {
 		return err
 	}
 	client, _, _ := strings.Cut(s.Owner(), ":")
@@ -234,7 +233,7 @@ func (s *groupHold) CheckDetach() error {
 // Detach implements hold.Impl: it detaches the members, under one handle.
 func (s *groupHold) Detach() (string, error) {
 	if err := s.CheckDetach(); err != nil {
-		if s.endedError() != nil && s.claimEnd() == nil { // a member is lost: nobody has a use for the others
+		if s.EndedError() != nil && s.claimEnd() == nil { // a member is lost: nobody has a use for the others
 			_ = s.release(context.Background())
 		}
 		return "", err
@@ -368,22 +367,9 @@ func forEachDetached(ctx context.Context, perMember time.Duration, n int, f func
 	ctx = cmp.Or(ctx, context.Background()) // releasing should not fail over nil
 	kept := ctx
 	if ctx.Done() != nil && ctx.Err() == nil {
-		free, end := context.WithCancelCause(context.WithoutCancel(ctx))
-		defer end(nil)
-		stop := context.AfterFunc(ctx, func() {
-			why := context.Cause(ctx)
-			byHold := errors.Is(why, errs.ErrReleased) || errors.Is(why, errs.ErrLost)
-			if !byHold && !errors.Is(ctx.Err(), context.DeadlineExceeded) { // kept has that deadline, too
-				end(why)
-			}
-		})
+		var stop context.CancelFunc
+		kept, stop = lease.IgnoreHoldEnd(ctx)
 		defer stop()
-		kept = free
-		if deadline, ok := ctx.Deadline(); ok {
-			timed, cancel := context.WithDeadline(kept, deadline)
-			defer cancel()
-			kept = timed
-		}
 	}
 	kept, cancel := withMemberTimeout(kept, perMember)
 	defer cancel()

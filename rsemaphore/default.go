@@ -3,10 +3,9 @@ package rsemaphore
 import (
 	"context"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/holdfast-go/holdfast/internal/numbered"
 	"github.com/holdfast-go/holdfast/internal/object"
+	"github.com/holdfast-go/holdfast/internal/script"
 )
 
 // WithDefault returns a semaphore of the same name that initializes itself with n permits, so
@@ -72,7 +71,7 @@ func (s counter) defaultQueue() string { return s.line + "\x00default" }
 func (s *Semaphore) availableOrDefault(ctx context.Context) (int64, error) {
 	value, err := object.Read(ctx, s.o, looking, func(ctx context.Context) (*string, error) {
 		text, err := s.o.Svc.Runner.Redis().Get(ctx, s.o.RedisKey()).Result()
-		if err == redis.Nil { //nolint:errorlint // a connection error can wrap redis.Nil
+		if script.IsNil(err) {
 			return nil, nil // the key is missing
 		}
 		return &text, err

@@ -1,6 +1,7 @@
 package rsemaphore
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/hex"
@@ -80,8 +81,15 @@ func (p *Permit) ExpiresAt() time.Time {
 // likewise; ErrDenied; ErrClosed.
 func (p *Permit) Release(ctx context.Context) error {
 	r := p.grant
+	ctx = cmp.Or(ctx, context.Background()) // a release doesn't fail over nil
+	wasLive := ctx.Err() == nil
 	if r.checkEnded() != nil || !r.end(errs.ErrReleased) {
 		return r.err()
+	}
+	if wasLive && ctx.Done() != nil && r.cancel.Load() != nil { // ctx may derive from the permit's, which has just ended
+		var stop context.CancelFunc
+		ctx, stop = lease.IgnoreHoldEnd(ctx)
+		defer stop()
 	}
 	n, err := r.sem.release(ctx, true, []id{r.id})
 	if err != nil || n >= 0 {

@@ -15,6 +15,8 @@ type Impl interface {
 	Owner() string
 	Token() int64
 	ExpiresAt() time.Time
+	// EndedError returns the error that Unlock would return because the hold has ended, or nil.
+	EndedError() error
 	Unlock(ctx context.Context) error
 	Extend(ctx context.Context, d time.Duration) error
 	// ReserveFor keeps the name taken for at least d from now on: see rlock.Hold.AtLeast.

@@ -103,6 +103,33 @@ func EndedByHold(ctx context.Context) bool {
 	return errors.Is(cause, errs.ErrReleased) || errors.Is(cause, errs.ErrLost)
 }
 
+// IgnoreHoldEnd returns a context for releasing a hold with that hold's own context. It ends when ctx does, unless
+// EndedByHold: then the context outside that hold takes the place of ctx. The caller must call stop.
+func IgnoreHoldEnd(ctx context.Context) (_ context.Context, stop context.CancelFunc) {
+	result, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	var watch func(context.Context)
+	watch = func(ctx context.Context) {
+		unwatch := context.AfterFunc(ctx, func() {
+			if EndedByHold(ctx) {
+				watch(Outside(ctx))
+			} else if !errors.Is(ctx.Err(), context.DeadlineExceeded) { // the result has that deadline too
+				cancel(context.Cause(ctx))
+			}
+		})
+		context.AfterFunc(result, func() { unwatch() })
+	}
+	watch(ctx)
+	deadline, ok := ctx.Deadline()
+	if !ok {
+		return result, func() { cancel(nil) }
+	}
+	timed, cancelTimed := context.WithDeadline(result, deadline)
+	return timed, func() {
+		cancelTimed()
+		cancel(nil)
+	}
+}
+
 // Outside returns the context with which the innermost hold or permit around ctx was acquired. It returns
 // context.Background if there is none.
 func Outside(ctx context.Context) context.Context {

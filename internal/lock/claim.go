@@ -30,7 +30,7 @@ func (s claimState) String() string {
 // A client starts to own a lock in acquired, and stops in exactly one of these:
 //
 //   - releaseSent: the last hold is over and the release is about to be sent. It doesn't wait for the reply.
-//   - expired: the last hold's lease, including its safety margin, has passed.
+//   - expired: the last hold's lease has expired, and its safety margin has passed or its holder has called Unlock.
 //   - lost: Redis reported that the key is missing or belongs to somebody else.
 //   - transferTimedOut: a transfer back to a handle got no reply for a whole lease.
 //   - clear: a transfer to a handle was confirmed, or the client was closed.
@@ -132,7 +132,7 @@ func (c *claim) releaseConfirmed() {
 	c.dropReservation()
 }
 
-// expired moves from owned to none: last, the lease of the last grant, and its safety margin have passed. If
+// expired moves from owned to none: last, the lease of the last grant, has expired and its margin has ended. If
 // the key can outlive that lease, the claim becomes uncertain instead.
 func (c *claim) expired(now time.Time, last *watchdog.Lease, clientLease time.Duration) {
 	c.owned = false

@@ -61,6 +61,19 @@ func (h *Hold) ExpiresAt() time.Time {
 	return g.lease.Deadline()
 }
 
+// EndedError implements hold.Impl.
+func (h *Hold) EndedError() error {
+	g, e := h.grant, h.grant.entry
+	e.lock()
+	defer e.unlock()
+	now := time.Now()
+	e.expireLocked(now)
+	if g.isLive() {
+		return nil
+	}
+	return g.endedError(now)
+}
+
 // Context implements hold.Impl.
 func (h *Hold) Context() context.Context {
 	h.once.Do(func() {
@@ -160,6 +173,7 @@ func (e *entry) releaseAndUnlock(ctx context.Context, now time.Time, g *grant, c
 	}
 	if !g.isLive() {
 		defer e.unlock()
+		e.endMarginLocked(now, g) // its holder has stopped
 		return g.endedError(now)
 	}
 	if e.releaseGrantLocked(now, g) == grantLocal { // Redis never counted it

@@ -82,3 +82,16 @@ func TestReleaseDoesNotCutTheMarginOfAnotherHoldShort(t *testing.T) {
 		require.False(t, isHeld())
 	})
 }
+
+// Otherwise the last Unlock would return before the lock is free, and Close would leave it held for a whole lease.
+func TestUnlockOfAnExpiredHoldEndsItsMargin(t *testing.T) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
+		outer := s.enter(t, t.Context())
+		inner, err := s.lock(s.plain).Lock(outer.Context(), hold.Lease(2*time.Second))
+		require.NoError(t, err)
+		<-inner.Context().Done()
+		require.ErrorIs(t, inner.Unlock(t.Context()), errs.ErrLost)
+		require.NoError(t, outer.Unlock(t.Context()))
+		require.Empty(t, s.present())
+	})
+}

@@ -3,6 +3,8 @@ package script
 import (
 	"context"
 	"time"
+
+	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 const (
@@ -23,12 +25,12 @@ func (r *Runner) WithGrace(ctx context.Context) (_ context.Context, stop func())
 }
 
 // Grace returns the context of WithGrace for a context that has ended. After one such wait has timed out, the
-// next ones allow for no jitter until Redis replies again, so that it doesn't add up over nested holds.
+// next ones end at once until Redis replies again, so that they don't add up over nested holds.
 func (r *Runner) Grace() (_ context.Context, stop func()) {
-	d := graceRoundTrips * time.Duration(r.took.Load())
-	if !r.stalled.Load() {
-		d = max(d, graceJitter)
+	if r.stalled.Load() {
+		return task.CanceledContext, func() {}
 	}
+	d := max(graceRoundTrips*time.Duration(r.roundTrip.Load()), graceJitter)
 	ctx, cancel := context.WithCancel(context.Background())
 	timer := time.AfterFunc(d, func() {
 		r.stalled.Store(true)
@@ -38,4 +40,14 @@ func (r *Runner) Grace() (_ context.Context, stop func()) {
 		timer.Stop()
 		cancel()
 	}
+}
+
+// observeRoundTrip updates the estimate of the round trip. It falls at once, but at most doubles with each
+// sample: one slow reply often precedes an outage.
+func (r *Runner) observeRoundTrip(sample time.Duration) {
+	limit := 2 * time.Duration(r.roundTrip.Load())
+	if limit == 0 {
+		limit = graceJitter // the first sample includes connecting
+	}
+	r.roundTrip.Store(int64(min(sample, limit)))
 }

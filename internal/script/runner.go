@@ -46,6 +46,7 @@ type Runner struct {
 	lastTimeout atomic.Pointer[time.Time] // when a command was silent last; nil: never
 	quick       atomic.Bool               // the last command had its answer at once
 	stalled     atomic.Bool               // a grace period has expired since the last reply
+	roundTrip   atomic.Int64              // a time.Duration; see observeRoundTrip
 	took        atomic.Int64              // how long the last answer took, as a time.Duration
 
 	mu        sync.Mutex
@@ -107,6 +108,7 @@ func (r *Runner) once(ctx context.Context, c *Call, load bool) Reply {
 	r.quick.Store(err == nil && took < fastReply)
 	if err == nil {
 		r.took.Store(int64(min(took, connectTimeout/2)))
+		r.observeRoundTrip(took)
 	}
 	reply := r.reply(ctx, c, sentAt, val, err)
 	if err == nil && r.confirms(c) && acks < int64(r.Replicas.N) && c.granted(val) {

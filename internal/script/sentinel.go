@@ -6,17 +6,19 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"strings"
 
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 )
 
-// IsNil reports whether err is Redis' nil reply. errors.Is(err, redis.Nil) can't tell: it is also true
-// of the connection error for a master that no sentinel knows.
-func IsNil(err error) bool {
-	return err == redis.Nil //nolint:errorlint // see above
-}
+// IsNil reports whether err is Redis' nil reply, which a hook may have wrapped. errors.Is(err, redis.Nil) alone
+// is also true of the connection error for a master that no sentinel knows.
+func IsNil(err error) bool { return errors.Is(err, redis.Nil) && asUnknownMaster(err) == nil }
+
+// allSentinelsFailed is how go-redis words that connection error. It has no type or variable for it.
+const allSentinelsFailed = "all sentinels specified in configuration are unreachable"
 
 // IsReply reports whether err is an error reply to a command, as opposed to a failure to get a reply.
 func IsReply(err error) bool {
@@ -46,7 +48,7 @@ func asUnknownMaster(err error) *unknownMasterError {
 	if unknown, ok := errors.AsType[*unknownMasterError](err); ok {
 		return unknown
 	}
-	if IsNil(err) || !errors.Is(err, redis.Nil) {
+	if !errors.Is(err, redis.Nil) || !strings.Contains(err.Error(), allSentinelsFailed) {
 		return nil
 	}
 	var perSentinel interface{ Unwrap() []error }

@@ -351,6 +351,7 @@ func (w *waiter) waitForHead() error {
 	if err := w.interrupted(); err != nil {
 		return err
 	}
+	w.minAttemptTime = max(MinLaterAttempt, MinFirstAttempt-w.spec.Wait)
 	w.try() // what the line knows may be older than this call
 	return w.finalError()
 }

@@ -3,6 +3,7 @@ package faults
 import (
 	"context"
 	"errors"
+	"fmt"
 	"iter"
 	"strconv"
 	"testing"
@@ -16,6 +17,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/relection"
 	"github.com/holdfast-go/holdfast/rlimiter"
+	"github.com/holdfast-go/holdfast/rsemaphore"
 )
 
 // errOf returns the error of a call whose result doesn't matter.
@@ -212,4 +214,30 @@ func TestMissingPermissionFailsEveryCall(t *testing.T) {
 			cancel()
 		}
 	}
+}
+
+// wrapping is a go-redis hook that wraps every error, redis.Nil included.
+type wrapping struct{ redistest.CommandCounter }
+
+func (*wrapping) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+	return func(ctx context.Context, cmd redis.Cmder) error {
+		if err := next(ctx, cmd); err != nil {
+			return fmt.Errorf("traced: %w", err)
+		}
+		return nil
+	}
+}
+
+func TestNilReplyThatAHookWrapsIsStillAReply(t *testing.T) {
+	rdb := server.Client(t)
+	rdb.AddHook(&wrapping{})
+	c := newClient(t, rdb)
+	for want, semaphore := range map[int64]*rsemaphore.Semaphore{0: c.Semaphore(t.Name()), 3: c.Semaphore(t.Name()).WithDefault(3)} {
+		n, err := semaphore.Available(t.Context())
+		require.NoError(t, err)
+		require.Equal(t, want, n)
+	}
+	locked, err := c.RWLock(t.Name()).Read().IsLocked(t.Context())
+	require.NoError(t, err)
+	require.False(t, locked)
 }

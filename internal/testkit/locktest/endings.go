@@ -78,9 +78,11 @@ func neverShortened(t *testing.T, k Kind) {
 	require.ErrorIs(t, context.Cause(inner.Context()), errs.ErrLost)
 	require.NoError(t, outer.Context().Err())
 	require.NoError(t, outer.Unlock(t.Context()))
-	locked, err := l.IsLocked(t.Context())
-	require.NoError(t, err)
-	require.False(t, locked, "the outer unlock counts what is left, not what was")
+	redistest.Eventually(t, 10*time.Second, func() bool {
+		locked, err := l.IsLocked(t.Context())
+		require.NoError(t, err)
+		return !locked
+	}, "the lock is free once the safety margin of the inner hold has passed")
 }
 
 func lossIsTold(t *testing.T, k Kind) {
