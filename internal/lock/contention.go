@@ -68,6 +68,7 @@ type contention struct {
 type busyReply struct {
 	holderID string
 	ttl      time.Duration
+	at       time.Time
 }
 
 func (c *contention) attemptNow() { c.nextAttempt = time.Time{} }
@@ -97,7 +98,7 @@ func (c *contention) onGranted() {
 
 func (c *contention) onBusy(now time.Time, res result) {
 	c.busyCount++
-	c.lastBusy = busyReply{res.holderID, res.ttl}
+	c.lastBusy = busyReply{holderID: res.holderID, ttl: res.ttl, at: now}
 	if isRedisson(res.holderID) {
 		c.redissonSeen = now
 	}

@@ -72,7 +72,9 @@ func (e *entry) errBusyLocallyLocked(now time.Time, req *request) error {
 // nil if its wait timed out. A failure of Redis is never reported as a busy lock.
 func (e *entry) errWaitEndedLocked(now time.Time, w *waiter, cancelErr error) error {
 	failure, contention := e.active.retry.lastErr, &e.active.contention
-	sawBusy := w.replied
+	// Final tries in a queue are sent one by one, so a reply to another one after the wait ended counts too.
+	busyAfterWait := w.mode == waitFinalTry && contention.lastBusy.at.After(w.req.start.Add(w.req.maxWait))
+	sawBusy := w.replied || busyAfterWait
 	if cancelErr != nil { // only context for cancelErr, so an earlier reply will do
 		sawBusy = contention.busyCount > 0
 	}

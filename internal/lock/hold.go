@@ -185,7 +185,12 @@ func (e *entry) releaseAndUnlock(ctx context.Context, now time.Time, g *grant, c
 		return nil
 	}
 	op := e.addOpLocked(newReleaseOp(g))
-	e.sendAndUnlock()
+	if canceled { // an inline send would add its timeout to the grace period
+		e.wakeSenderLocked()
+		e.unlock()
+	} else {
+		e.sendAndUnlock()
+	}
 
 	err := e.waitForOp(ctx, op, "unlock", canceled)
 	if errors.Is(err, errs.ErrLost) {
