@@ -42,6 +42,6 @@ func (s *Services) InvalidKey(ctx context.Context, name, key, what string) error
 	if what == "" {
 		what = "a " + cmp.Or(s.TypeOf(ctx, key), "value of another type")
 	}
-	return errs.Invalid("name %s: the key %s holds %s; it was left untouched. Use one kind per name: holdfast inspect %[2]s shows what it is and who is in",
+	return errs.Invalid("name %s: the key %s holds %s; it was left untouched. Use one kind per name: holdfast inspect %[2]s shows its kind and holders",
 		errs.Quote(name), errs.Quote(key), what)
 }

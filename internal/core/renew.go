@@ -54,7 +54,7 @@ func (s *Services) renew(ctx context.Context, ls []*watchdog.Lease, groups [][]i
 		g := groups[i]
 		there, _ := reply.Val.([]any)
 		if reply.Err == nil && len(there) != len(g) {
-			reply.Err = fmt.Errorf("%w: renewal answered %v for %d names", errs.ErrUnavailable, reply.Val, len(g))
+			reply.Err = fmt.Errorf("%w: unexpected reply %v to a renewal of %d names", errs.ErrUnavailable, reply.Val, len(g))
 		}
 		for j, n := range g {
 			results[n] = watchdog.Result{Asked: reply.SentAt, Err: reply.Err}

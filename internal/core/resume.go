@@ -28,7 +28,7 @@ func (s *Services) LockHandle(ctx context.Context, what, name, text string) (fre
 		case <-s.Tasks.Done():
 			return nil, s.CanceledError(ctx, what, name, nil)
 		case <-timeout:
-			return nil, fmt.Errorf("%w: %s %s: an earlier call with this handle has no answer yet", errs.ErrUnavailable, what, errs.Quote(name))
+			return nil, fmt.Errorf("%w: %s %s: an earlier call with this handle has no reply yet", errs.ErrUnavailable, what, errs.Quote(name))
 		}
 	}
 }

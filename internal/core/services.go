@@ -67,7 +67,7 @@ func (s *Services) Key(name string) (string, error) {
 // WarnPublishDenied notes that a script's PUBLISH was refused.
 func (s *Services) WarnPublishDenied(key string) {
 	s.muted.Do(func() {
-		s.Log.Warn("holdfast: PUBLISH is refused: waiters learn of a release by polling only; grant this user the lock's channels", "key", key)
+		s.Log.Warn("holdfast: PUBLISH is denied, so waiters fall back to polling; grant this user the lock's channels", "key", key)
 	})
 }
 

@@ -59,7 +59,7 @@ func (s *Services) Drain(ctx context.Context) error {
 	}
 	failed := task.Each(len(keepers), len(keepers), func(i int) error { return keepers[i].Drain(ctx) })
 	if !s.WaitIdle(ctx, s.CommandTimeout) {
-		failed = append(failed, fmt.Errorf("%w: a request has no answer yet, or a leader still works: what it holds is left to its lease", errs.ErrUncertain))
+		failed = append(failed, fmt.Errorf("%w: a request has no reply yet, or a leader is still running; what it holds is left to expire", errs.ErrUncertain))
 	}
 	return errors.Join(failed...)
 }

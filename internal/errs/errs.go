@@ -51,7 +51,7 @@ type NotAcquiredError struct {
 func (e *NotAcquiredError) Error() string {
 	switch {
 	case e.Unset:
-		return fmt.Sprintf("%v: %s: wanted %d, and its number was never set, or is gone: set it (TrySetPermits)", ErrNotAcquired, Quote(e.Name), e.Wanted)
+		return fmt.Sprintf("%v: %s: wanted %d, but the number of permits was never set or was deleted; call TrySetPermits", ErrNotAcquired, Quote(e.Name), e.Wanted)
 	case e.Wanted > 0 && e.Remaining < 0:
 		return fmt.Sprintf("%v: %s: wanted %d, free %d", ErrNotAcquired, Quote(e.Name), e.Wanted, e.Free)
 	case e.Wanted > 0:
@@ -61,15 +61,15 @@ func (e *NotAcquiredError) Error() string {
 	client, _, ours := strings.Cut(holder, ":")
 	switch {
 	case done:
-		return fmt.Sprintf("%v: %s was released by %s, and stays taken for another %v", ErrNotAcquired, Quote(e.Name), client, e.Remaining)
+		return fmt.Sprintf("%v: %s was released by %s and stays reserved for another %v", ErrNotAcquired, Quote(e.Name), client, e.Remaining)
 	case e.Remaining < 0 && ours:
-		return fmt.Sprintf("%v: %s is taken by %s, and has no expiry: somebody wrote or persisted the key by hand", ErrNotAcquired, Quote(e.Name), client)
+		return fmt.Sprintf("%v: %s is held by %s and has no expiry: the key was written or persisted manually", ErrNotAcquired, Quote(e.Name), client)
 	case e.Remaining < 0:
-		return fmt.Sprintf("%v: %s is taken", ErrNotAcquired, Quote(e.Name))
+		return fmt.Sprintf("%v: %s is held", ErrNotAcquired, Quote(e.Name))
 	case ours:
-		return fmt.Sprintf("%v: %s is taken for another %v at most by %s, unless its lease is renewed", ErrNotAcquired, Quote(e.Name), e.Remaining, client)
+		return fmt.Sprintf("%v: %s is held by %s for up to %v, unless its lease is renewed", ErrNotAcquired, Quote(e.Name), client, e.Remaining)
 	}
-	return fmt.Sprintf("%v: %s is taken for another %v at most, unless its lease is renewed", ErrNotAcquired, Quote(e.Name), e.Remaining)
+	return fmt.Sprintf("%v: %s is held for up to %v, unless its lease is renewed", ErrNotAcquired, Quote(e.Name), e.Remaining)
 }
 
 // Is reports whether target is ErrNotAcquired.
@@ -108,7 +108,7 @@ type NotHeldError struct {
 
 func (e *NotHeldError) Error() string {
 	if e.Lease > 0 {
-		return fmt.Sprintf("%v: %s: its lease of %v was over %v ago: choose a longer one, or none, which is renewed", ErrNotHeld, Quote(e.Name), e.Lease, e.Ago.Round(time.Millisecond))
+		return fmt.Sprintf("%v: %s: fixed lease of %v expired %v ago; use a longer Lease, or omit it for automatic renewal", ErrNotHeld, Quote(e.Name), e.Lease, e.Ago.Round(time.Millisecond))
 	}
 	return fmt.Sprintf("%v: %s: %v", ErrNotHeld, Quote(e.Name), e.Reason)
 }
@@ -122,7 +122,7 @@ func (e *NotHeldError) Is(target error) bool {
 func HoldEnded(name string, why error) error {
 	switch {
 	case errors.Is(why, ErrClosed):
-		return fmt.Errorf("%w: the hold of %s ended with it", ErrClosed, Quote(name))
+		return fmt.Errorf("%w: the hold on %s ended when the client closed", ErrClosed, Quote(name))
 	case errors.Is(why, ErrLost):
 		return &NotHeldError{Name: name, Reason: Lost}
 	}

@@ -30,7 +30,7 @@ func (c CallSite) AddTo(opts []Option) []Option {
 func (c CallSite) String() string {
 	f, _ := runtime.CallersFrames([]uintptr{uintptr(c)}).Next()
 	if f.Function == "" || f.Function == "runtime.goexit" { // as in: go lock.Do(…)
-		return "an unknown place"
+		return "an unknown location"
 	}
 	return fmt.Sprintf("%s/%s:%d", path.Base(path.Dir(f.File)), path.Base(f.File), f.Line)
 }

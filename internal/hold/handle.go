@@ -43,7 +43,7 @@ func ParseHandle(s string) (Handle, error) {
 		h.HolderID = strings.TrimSuffix(h.HolderID, ":write")
 	}
 	if !decoded || len(h.Members) == 0 && (h.HolderID == "" || h.Kind == MultiKind) {
-		return Handle{}, errs.Invalid("this is no handle of a hold: pass the text that Hold.Detach returned")
+		return Handle{}, errs.Invalid("malformed handle: pass the string that Hold.Detach returned")
 	}
 	return h, nil
 }

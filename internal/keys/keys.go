@@ -49,7 +49,7 @@ func Check(n string) error {
 	case n == "":
 		return errs.Invalid("name is empty: a lock needs a name")
 	case len(n) > MaxName:
-		return errs.Invalid("name %s is longer than %d bytes: use a shorter one, a hash of it for example", errs.Quote(n), MaxName)
+		return errs.Invalid("name %s is longer than %d bytes: use a shorter one, such as its hash", errs.Quote(n), MaxName)
 	case !opens && strings.Contains(n, "}"):
 		return errs.Invalid("name %s has a '}' without '{': its helper keys would fall into another cluster slot; remove it or write a whole hash tag {…}", errs.Quote(n))
 	case opens && hashed(n) == n:

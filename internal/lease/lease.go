@@ -27,7 +27,7 @@ func Round(d time.Duration) time.Duration {
 func Check(d time.Duration, what string) error {
 	switch {
 	case d <= 0:
-		return errs.Invalid("%s %v is not positive: leave the option out if there is none", what, d)
+		return errs.Invalid("%s %v is not positive: pass a positive duration or omit the option", what, d)
 	case d < time.Millisecond:
 		return errs.Invalid("%s %v is less than a millisecond: is a unit missing, as in 30*time.Second?", what, d)
 	}

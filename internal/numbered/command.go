@@ -53,7 +53,7 @@ func (l *queue) send(ops []*pendingOp) bool {
 		closed := l.client.cfg.Tasks.Context().Err() != nil
 		switch {
 		case reply.Err == nil:
-			c.end(fmt.Errorf("%w: %v is no answer of a numbered script", errs.ErrDenied, reply.Val))
+			c.end(fmt.Errorf("%w: unexpected reply %v from a numbered script", errs.ErrDenied, reply.Val))
 			return true
 		case !reply.ShouldRetry():
 			c.end(reply.Err)
@@ -117,7 +117,7 @@ func (c *command) grants(val any) bool {
 func (c *command) deliverResults(said record, err error, took time.Duration) {
 	c.keepRecord()
 	if said.seq != c.seq || len(said.answers) != len(c.ops) {
-		c.queue.finish(Reply{Err: fmt.Errorf("%w: the record of this client's commands is that of another", errs.ErrUnavailable), MaybeRan: true}, c.ops...)
+		c.queue.finish(Reply{Err: fmt.Errorf("%w: this client's command record belongs to a different command", errs.ErrUnavailable), MaybeRan: true}, c.ops...)
 		return
 	}
 	var again []*pendingOp

@@ -88,7 +88,7 @@ const foreignMark = "WRONGTYPE holdfast: "
 func (o *Object) WrongTypeError(ctx context.Context, err error) error {
 	what := ""
 	if err == nil {
-		what = "a hash of another kind: another kind of lock, which may be held, or data"
+		what = "a hash of another kind: either a different kind of lock, which may be held, or application data"
 	} else if _, said, ok := strings.Cut(err.Error(), foreignMark); ok {
 		what, _, _ = strings.Cut(said, " script:") // Redis 7 adds where it was said
 	}

@@ -33,7 +33,7 @@ func (r *Runner) Server(key string) any {
 func markMaybeRan(cmds []redis.Cmder) {
 	for _, cmd := range cmds {
 		if err := cmd.Err(); hasReplyPrefix(err, "MOVED", "ASK") || isDial(err) {
-			cmd.SetErr(fmt.Errorf("no answer after a redirection: %v", err)) //nolint:errorlint // it must not look like one that wasn't sent
+			cmd.SetErr(fmt.Errorf("no reply after a redirection: %v", err)) //nolint:errorlint // it must not look like one that wasn't sent
 		}
 	}
 }

@@ -141,15 +141,15 @@ func WrapError(err error) error {
 	}
 	switch {
 	case errors.Is(err, redis.ErrClosed):
-		return fmt.Errorf("%w: the go-redis client under it was closed: %w", errs.ErrClosed, err)
+		return fmt.Errorf("%w: the underlying go-redis client was closed: %w", errs.ErrClosed, err)
 	case replyText(err) == "" && !isTLSFailure(err), hasReplyPrefix(err, temporary...):
 		return fmt.Errorf("%w: %w", errs.ErrUnavailable, err)
 	case hasReplyPrefix(err, "WRONGTYPE"):
 		return fmt.Errorf("%w: %w", errWrongType, err)
 	case hasReplyPrefix(err, "NOAUTH", "ERR Protocol error: unauthenticated "): // the second to a request of many words
-		return fmt.Errorf("%w: this server wants a password: redis://user:password@host: %w", errs.ErrDenied, err)
+		return fmt.Errorf("%w: the server requires a password: redis://user:password@host: %w", errs.ErrDenied, err)
 	case hasReplyPrefix(err, "WRONGPASS"):
-		return fmt.Errorf("%w: the server knows no such user, or another password: redis://user:password@host (special characters escaped): %w", errs.ErrDenied, err)
+		return fmt.Errorf("%w: wrong user name or password: redis://user:password@host (special characters escaped): %w", errs.ErrDenied, err)
 	}
 	return fmt.Errorf("%w: %w", errs.ErrDenied, err)
 }

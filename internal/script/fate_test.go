@@ -69,8 +69,8 @@ func TestFates(t *testing.T) {
 func TestPasswordWanted(t *testing.T) {
 	for _, text := range []string{"NOAUTH Authentication required.", "ERR Protocol error: unauthenticated multibulk length"} {
 		require.ErrorIs(t, WrapError(reply(text)), errs.ErrDenied)
-		require.ErrorContains(t, WrapError(reply(text)), "wants a password: redis://user:password@host")
+		require.ErrorContains(t, WrapError(reply(text)), "requires a password: redis://user:password@host")
 	}
-	require.ErrorContains(t, WrapError(reply("WRONGPASS invalid username-password pair or user is disabled.")), "another password: redis://user:password@host")
+	require.ErrorContains(t, WrapError(reply("WRONGPASS invalid username-password pair or user is disabled.")), "wrong user name or password: redis://user:password@host")
 	require.NotContains(t, WrapError(reply("ERR Protocol error: too big mbulk count string")).Error(), "password")
 }

@@ -208,7 +208,7 @@ func (r *Runner) CanceledError(ctx context.Context, last error) error {
 
 // ErrCommandTimeout is the cause of a deadline that is ours, not the caller's: errors
 // don't mention it.
-var ErrCommandTimeout = errors.New("the time for an answer is over")
+var ErrCommandTimeout = errors.New("timed out waiting for a reply")
 
 // ErrNoReply is the error of a request that had no answer in time, and no other failure.
 var ErrNoReply = fmt.Errorf("%w: %w", errs.ErrUnavailable, ErrCommandTimeout)
@@ -255,7 +255,7 @@ func (r *Runner) SleepBackoff(p *Backoff, sentAt time.Time, why error, key strin
 	if *p == Backoff(MaxBackoff) && before != *p { // once, after a second or so
 		level = slog.LevelWarn
 	}
-	r.log.Log(context.Background(), level, "holdfast: no answer, sending again", "key", key, "cause", why)
+	r.log.Log(context.Background(), level, "holdfast: no reply, retrying", "key", key, "cause", why)
 	select {
 	case <-time.After(d):
 	case <-over:

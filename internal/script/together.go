@@ -240,7 +240,7 @@ func connected(err error) error {
 }
 
 // errNothing: a hook of the go-redis client, or a proxy, has kept an error back. No script of ours answers nothing.
-var errNothing = errors.New("go-redis returned neither an answer nor an error: one of its hooks, or a proxy, keeps errors back")
+var errNothing = errors.New("go-redis returned neither a reply nor an error: a hook or a proxy suppresses errors")
 
 // result is the answer to a command that go-redis ended with err, or why there is none.
 func result(cmd command, err error) (any, error) {

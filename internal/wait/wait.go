@@ -92,7 +92,7 @@ type result struct {
 	err error
 }
 
-var errNoAnswerYet = fmt.Errorf("%w: no answer yet", errs.ErrUnavailable)
+var errNoAnswerYet = fmt.Errorf("%w: no reply yet", errs.ErrUnavailable)
 
 // waiter is one acquisition that may wait.
 type waiter struct {
@@ -216,7 +216,7 @@ func (w *waiter) try() {
 	w.minAttemptTime = MinLaterAttempt
 	w.out, w.err = w.spec.Try(ctx, until)
 	if !until.IsZero() && w.ctx.Err() == nil && errors.Is(w.err, context.DeadlineExceeded) { // our deadline, not the caller's
-		w.err = fmt.Errorf("%w: %s: the time to wait is over and no answer came", errs.ErrUnavailable, errs.Quote(w.spec.Name))
+		w.err = fmt.Errorf("%w: %s: the wait timed out without a reply", errs.ErrUnavailable, errs.Quote(w.spec.Name))
 	}
 	if w.queue != nil {
 		w.shareResult()
