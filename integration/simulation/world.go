@@ -151,10 +151,10 @@ func (w *world) runAgain(commands []byte) {
 			w.server.Run(args)
 			switch {
 			case !wasFree || !db.Exists(key):
-			case w.kind.numbered || strings.HasPrefix(server.Describe(args), "take"):
+			case w.kind.numbered || strings.HasPrefix(server.Describe(args), "acquire"):
 				w.record.shut(db.TTL(key)) // until the request's end, unless its client has something to say
 			default:
-				w.record.report(history.Judge, fmt.Errorf("a late copy that is no take made the key: %s", server.Describe(args)))
+				w.record.report(history.Judge, fmt.Errorf("a delayed duplicate that is no acquire made the key: %s", server.Describe(args)))
 			}
 		}
 	}

@@ -130,7 +130,7 @@ func TestOutageBehindAWaiterIsNotReportedAsBusy(t *testing.T) {
 	semaphore, expirable, latch, limiter := c.Semaphore("s"), c.ExpirableSemaphore("e"), c.Latch("l"), c.RateLimiter("r")
 	require.NoError(t, errors.Join(
 		errOf(latch.TrySetCount(ctx, 1)),
-		limiter.SetRate(ctx, rlimiter.Overall, 1, time.Hour),
+		limiter.SetRate(ctx, rlimiter.Overall, 1, never/2), // a shorter wait would fail at once
 		limiter.Acquire(ctx, 1),
 	))
 	tries := map[string]func(time.Duration) error{

@@ -284,7 +284,7 @@ func TestMultiLeaseRunsOutAsOne(t *testing.T) {
 			requireNoKeys(t, rdb, t.Name())
 		},
 		"entered again, and detached": func(t *testing.T, b both) {
-			again, err := b.l.TryLock(b.outer.Context())
+			again, err := b.l.TryLock(b.outer.Context(), holdfast.Wait(prompt)) // for the safety margin
 			require.NoError(t, err)
 			require.NoError(t, again.Unlock(t.Context()))
 			require.NoError(t, b.outer.Context().Err())

@@ -257,6 +257,7 @@ func TestLossAtTheReleaseIsLogged(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, server.Client(t).Del(t.Context(), t.Name()).Err())
 	require.ErrorIs(t, h.Unlock(t.Context()), holdfast.ErrLost)
+	require.NoError(t, c.Close()) // flushes the log
 	require.Contains(t, log.String(), "hold lost")
 }
 
