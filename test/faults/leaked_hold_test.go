@@ -91,13 +91,13 @@ func acquireAndDrop(t testing.TB, ctx context.Context, l *rlock.Lock, times int)
 func TestForgottenHoldStaysHeld(t *testing.T) {
 	log, c := logging(t)
 	acquireAndDrop(t, t.Context(), c.Lock(t.Name()), 1)
-	collected(t, "it is logged", func() bool { return log.about("dropped without Unlock", t.Name(), "dropped_test.go:") > 0 })
+	collected(t, "it is logged", func() bool { return log.about("dropped without Unlock", t.Name(), "leaked_hold_test.go:") > 0 })
 	_, err := connect(t).Lock(t.Name()).TryLock(t.Context())
 	require.ErrorIs(t, err, holdfast.ErrNotAcquired)
 	held := c.Holds()
 	require.Len(t, held, 1)
 	require.Equal(t, t.Name(), held[0].Name)
-	require.Contains(t, held[0].Where, "dropped_test.go:")
+	require.Contains(t, held[0].Where, "leaked_hold_test.go:")
 	require.NoError(t, c.Shutdown(t.Context()))
 }
 
@@ -190,7 +190,7 @@ func TestJSONLogSaysWhereAHoldWasTaken(t *testing.T) {
 	c := connect(t, holdfast.WithLease(gentle), holdfast.WithLogger(slog.New(slog.NewJSONHandler(log, nil))))
 	acquireAndDrop(t, t.Context(), c.Lock(t.Name()), 1)
 	collected(t, "it is logged", func() bool { return log.about("dropped without Unlock") > 0 })
-	require.Equal(t, 1, log.about(`"taken":"faults/dropped_test.go:`))
+	require.Equal(t, 1, log.about(`"taken":"faults/leaked_hold_test.go:`))
 	require.NoError(t, c.Shutdown(t.Context()))
 }
 
@@ -246,7 +246,7 @@ func TestHoldsSayTheLineOfTheUser(t *testing.T) {
 				return enough
 			}), enough)
 			require.Len(t, held, 1)
-			line, err := strconv.Atoi(strings.TrimPrefix(held[0].Where, "faults/dropped_test.go:"))
+			line, err := strconv.Atoi(strings.TrimPrefix(held[0].Where, "faults/leaked_hold_test.go:"))
 			require.NoError(t, err)
 			require.Less(t, line, here, "it is a caller further out")
 		})
