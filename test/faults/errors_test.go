@@ -168,7 +168,7 @@ func TestErrorsAreToldApart(t *testing.T) {
 		require.Positive(t, taken.Remaining)
 		_, err = l.Lock(soon(t))
 		requireError(t, err, context.DeadlineExceeded)
-		require.ErrorContains(t, err, "is taken for another")
+		require.ErrorContains(t, err, "for up to")
 		requireError(t, l.Unlock(holdfast.WithOwner(t.Context())), holdfast.ErrNotHeld)
 		require.NoError(t, h.Unlock(t.Context()))
 		requireError(t, h.Extend(t.Context(), time.Second), holdfast.ErrNotHeld)
@@ -227,7 +227,9 @@ func TestErrorsAreToldApart(t *testing.T) {
 		requireError(t, err, context.Canceled)
 		_, err = c.Lock(t.Name()).TryLock(gone)
 		requireError(t, err, context.Canceled)
-		require.NoError(t, h.Unlock(gone))
+		locktest.RequireReleaseSent(t, h.Unlock(gone))
+		rdb := srv.Client(t)
+		eventually(t, "the lock is released", func() bool { return !exists(t, rdb, t.Name()) })
 	})
 	t.Run("context ended while unreachable", func(t *testing.T) {
 		p, c, h := setup(t, short)
@@ -355,6 +357,7 @@ func TestUnlockWithAnEndedContext(t *testing.T) {
 	t.Parallel() // it waits for deadlines
 	c, rdb := connect(t, holdfast.WithLease(never)), server.Client(t)
 	l := c.Lock(t.Name())
+	released := func() bool { return !exists(t, rdb, l.Name()) }
 	for what, over := range map[string]func() (context.Context, context.CancelFunc){
 		"cancelled": func() (context.Context, context.CancelFunc) {
 			return context.WithCancel(holdfast.WithOwner(t.Context()))
@@ -388,15 +391,15 @@ func TestUnlockWithAnEndedContext(t *testing.T) {
 						err = l.Unlock(ctx)
 					}
 				}
-				require.NoError(t, err, by)
-				require.False(t, exists(t, rdb, l.Name()), by)
+				locktest.RequireReleaseSent(t, err)
+				eventually(t, by+": the lock is released", released)
 				cancel()
 			}
 			ctx, cancel := over()
 			require.Panics(t, func() {
 				_ = l.Do(ctx, func(context.Context) error { cancel(); panic("boom") }) // doesn't return
 			})
-			require.False(t, exists(t, rdb, l.Name()))
+			eventually(t, "the lock is released after a panic", released)
 		})
 	}
 }
@@ -408,12 +411,12 @@ func TestSilenceOfTheServerIsLogged(t *testing.T) {
 	srv.Kill()
 	ctx, cancel := context.WithCancel(t.Context())
 	waiter := begin(func() (*rlock.Hold, error) { return p.Lock("n").Lock(ctx) })
-	said := func() int { return p.log.count("no answer, sending again") }
-	redistest.Eventually(t, 4*prompt, func() bool { return said() > 0 }, "nothing is said")
+	warnings := func() int { return p.log.count("no reply, retrying") }
+	redistest.Eventually(t, 4*prompt, func() bool { return warnings() > 0 }, "the retry is logged")
 	cancel()
 	v := <-waiter
 	require.ErrorIs(t, v.err, context.Canceled)
-	require.Equal(t, 1, said())
+	require.Equal(t, 1, warnings())
 	srv.Restart()
 }
 

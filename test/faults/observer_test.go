@@ -279,7 +279,7 @@ func TestObserverThatPanics(t *testing.T) {
 	require.True(t, h.ExpiresAt().After(first))
 	require.NoError(t, server.Client(t).Del(t.Context(), t.Name()).Err())
 	locktest.RequireLost(t, h)
-	require.Contains(t, log.String(), "no metrics today")
+	eventually(t, "the panic is logged", func() bool { return strings.Contains(log.String(), "no metrics today") })
 	require.NoError(t, c.Lock(t.Name()).Do(t.Context(), func(context.Context) error { return nil }))
 }
 

@@ -274,7 +274,11 @@ func TestPubSubNotAllowed(t *testing.T) {
 			require.LessOrEqual(t, p2.scripts()-before, int(time.Since(start)/poll)+2, "it spins")
 			require.NoError(t, a.Unlock(t.Context()))
 			v := granted(t, b, poll+prompt)
-			require.Equal(t, c.mute, p1.log.count("PUBLISH is refused") > 0, p1.log)
+			publishDenied := func() bool { return p1.log.count("PUBLISH is denied") > 0 }
+			if c.mute {
+				eventually(t, "the denied PUBLISH is logged", publishDenied)
+			}
+			require.Equal(t, c.mute, publishDenied(), p1.log)
 
 			// One of the same process is told in the process, poll or not.
 			d := begin(func() (*rlock.Hold, error) { return p1.Lock("n").Lock(t.Context()) })

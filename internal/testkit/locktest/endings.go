@@ -202,11 +202,22 @@ func unlockAfterContext(t *testing.T, k Kind) {
 	require.ErrorIs(t, h.Context().Err(), context.Canceled)
 	locked, err := l.IsLocked(t.Context())
 	require.NoError(t, err)
-	require.True(t, locked, "cancelling gives nothing back")
-	require.NoError(t, h.Unlock(ctx))
-	locked, err = l.IsLocked(t.Context())
-	require.NoError(t, err)
-	require.False(t, locked)
+	require.True(t, locked, "cancellation does not release the lock")
+	RequireReleaseSent(t, h.Unlock(ctx))
+	redistest.Eventually(t, lease/2, func() bool { // sooner than the lease would expire
+		locked, err := l.IsLocked(t.Context())
+		require.NoError(t, err)
+		return !locked
+	}, "the lock is released")
+}
+
+// RequireReleaseSent checks the error of a release whose context was already done. Such a call waits only briefly
+// for the reply, so on a loaded machine it returns ErrUncertain and completes in the background.
+func RequireReleaseSent(t testing.TB, err error) {
+	t.Helper()
+	if !errors.Is(err, errs.ErrUncertain) {
+		require.NoError(t, err)
+	}
 }
 
 func waitEndsWithContext(t *testing.T, k Kind) {
