@@ -73,9 +73,9 @@ func New(rdb redis.UniversalClient, opts ...Option) (*Client, error) {
 	}
 	switch rdb.(type) {
 	case *redis.Ring:
-		return nil, errs.Invalid("New was given a *redis.Ring, which moves names to another shard when one drops, so that two can hold one lock: use a cluster, a failover client or a single server")
+		return nil, errs.Invalid("New does not support *redis.Ring, which can grant a lock twice when a shard fails; use a cluster, a failover client or a single server")
 	case *redis.AutoPipeliner:
-		return nil, errs.Invalid("New was given a *redis.AutoPipeliner: pass the client that it was made of")
+		return nil, errs.Invalid("New does not support *redis.AutoPipeliner; pass its underlying client")
 	}
 	set, err := collect(opts)
 	if err == nil {
@@ -205,7 +205,7 @@ func (c *Client) Resume(ctx context.Context, handle string, opts ...rlock.Option
 	case h.Kind == hold.MultiKind:
 		return rlock.ResumeMulti(ctx, c.services, handle, c.Resume, opts...)
 	case h.Kind == rsemaphore.HandleKind:
-		return nil, errs.Invalid("this is the handle of a permit: take it up with ExpirableSemaphore(%q).Resume", h.Name)
+		return nil, errs.Invalid("this is the handle of a permit; use ExpirableSemaphore(%q).Resume", h.Name)
 	default:
 		return nil, errs.Invalid("handle is of kind %q, which this version doesn't know: update holdfast", h.Kind)
 	}
@@ -248,7 +248,7 @@ func (c *Client) Close() error {
 			c.closeErr = c.owned.Close()
 		}
 		if !c.services.Tasks.WaitFor(closeTimeout - time.Since(began)) {
-			c.services.Log.Warn("holdfast: closed while commands waited for an answer; they end with the ReadTimeout of the go-redis client")
+			c.services.Log.Warn("holdfast: closed with commands in flight; they end after the ReadTimeout of the go-redis client")
 		}
 		c.services.Flush(time.Now().Add(max(closeTimeout-time.Since(began), minFlush)))
 	})

@@ -32,14 +32,14 @@ func Guard[Req, Resp any](c *Client, key func(Req) string, fn func(context.Conte
 func GuardWith[Req, Resp any](lock func(Req) rlock.Locker, fn func(context.Context, Req) (Resp, error), opts ...rlock.Option) func(context.Context, Req) (Resp, error) {
 	return func(ctx context.Context, req Req) (resp Resp, err error) {
 		if lock == nil || fn == nil {
-			return resp, errs.Invalid("Guard needs a client, a key function (or a lock for each request), and a function to guard: one of them is nil")
+			return resp, errs.Invalid("Guard or GuardWith was given a nil client or function")
 		}
 		if err := checkContext(ctx, "Guard"); err != nil {
 			return resp, err
 		}
 		l := lock(req)
 		if errs.IsNil(l) {
-			return resp, errs.Invalid("GuardWith got no lock for a request: return one for each")
+			return resp, errs.Invalid("the lock function of GuardWith returned nil; return a lock for every request")
 		}
 		err = l.Do(ctx, func(ctx context.Context) (err error) {
 			resp, err = fn(ctx, req)

@@ -70,7 +70,7 @@ type (
 // unlock anything through the client. A panic in f is logged and recovered.
 func WithObserver(f func(Event)) Option {
 	if f == nil {
-		return refuse("WithObserver(nil): leave the option out instead")
+		return refuse("WithObserver(nil): omit the option instead")
 	}
 	return accept(func(s *settings) { s.Observe = f })
 }

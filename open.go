@@ -173,7 +173,7 @@ func parseURL(url string) (*address, error) {
 		return nil, errs.Invalid("Redis URL has no scheme: %s", forms)
 	}
 	if strings.Trim(scheme, "abcdefghijklmnopqrstuvwxyz+") != "" { // may be part of a password
-		return nil, errs.Invalid("Redis URL begins with no scheme: %s", forms)
+		return nil, errs.Invalid("Redis URL has no valid scheme: %s", forms)
 	}
 	base, topology, _ := strings.Cut(scheme, "+")
 	end := strings.IndexAny(rest+"/", "/?#")
@@ -192,7 +192,7 @@ func parseURL(url string) (*address, error) {
 		}
 		url, further = base+"://"+user+hosts[0]+path, hosts[1:]
 	case topology != "" || !isTCP && base != "unix":
-		return nil, errs.Invalid("Redis URL has scheme %q: known are redis, rediss, unix, redis+sentinel, rediss+sentinel, redis+cluster and rediss+cluster", scheme)
+		return nil, errs.Invalid("Redis URL has scheme %q: supported schemes are redis, rediss, unix, redis+sentinel, rediss+sentinel, redis+cluster and rediss+cluster", scheme)
 	}
 	u, err := neturl.Parse(url)
 	if err != nil {
@@ -231,7 +231,7 @@ func (a *address) sentinelOptions() (*redis.FailoverOptions, error) {
 		return nil, a.unreadable(err)
 	}
 	if o.RouteByLatency || o.RouteRandomly || o.ReplicaOnly {
-		return nil, errs.Invalid("Redis URL for sentinel sends commands to replicas, which hold no locks: leave out route_by_latency, route_randomly and replica_only")
+		return nil, errs.Invalid("Redis URL for sentinel sends commands to replicas, which hold no locks: remove route_by_latency, route_randomly and replica_only")
 	}
 	if a.url.User != nil {
 		o.Username, o.Password = o.SentinelUsername, o.SentinelPassword
@@ -258,7 +258,7 @@ func (a *address) unreadable(err error) error {
 			return badURL(a.scheme)
 		}
 	}
-	return errs.Invalid("Redis URL with scheme %q has a parameter that is not known: %s (names are those of go-redis' URLs, such as read_timeout)", a.scheme, list)
+	return errs.Invalid("Redis URL with scheme %q has an unknown parameter: %s (use the URL parameters of go-redis, such as read_timeout)", a.scheme, list)
 }
 
 // dialer returns what makes connections, as cfg and the URL say. go-redis has made cfg of the
@@ -338,13 +338,13 @@ func (f tlsFiles) load(cfg *tls.Config) error {
 	case f.cert == "" && f.key == "":
 		return nil
 	case f.cert == "" || f.key == "":
-		return errs.Invalid("tls_cert_file and tls_key_file belong together: give both or none")
+		return errs.Invalid("tls_cert_file and tls_key_file must be set together")
 	}
 	// Read anew for every connection: certificates are short-lived in many places.
 	cfg.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 		pair, err := tls.LoadX509KeyPair(f.cert, f.key)
 		if err != nil {
-			return nil, errs.Invalid("tls_cert_file %q and tls_key_file %q make no pair: %v", f.cert, f.key, err)
+			return nil, errs.Invalid("tls_cert_file %q and tls_key_file %q are not a valid key pair: %v", f.cert, f.key, err)
 		}
 		return &pair, nil
 	}

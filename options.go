@@ -69,7 +69,7 @@ func collect(opts []Option) (settings, error) {
 // 30 s, Redisson's lockWatchdogTimeout; at least 30 ms, at most a century.
 func WithLease(d time.Duration) Option {
 	if d < 30*time.Millisecond {
-		return refuse("WithLease(%v): a lease below 30ms can't be renewed in time: choose a longer one", d)
+		return refuse("WithLease(%v): the lease must be at least 30ms to be renewed in time", d)
 	}
 	return accept(func(s *settings) { s.Lease = lease.Round(d) })
 }
@@ -78,7 +78,7 @@ func WithLease(d time.Duration) Option {
 // Default 100.
 func WithRenewBatch(n int) Option {
 	if n < 1 {
-		return refuse("WithRenewBatch(%d): a batch holds at least one name", n)
+		return refuse("WithRenewBatch(%d): the batch size must be at least 1", n)
 	}
 	return accept(func(s *settings) { s.batch = n })
 }
@@ -90,7 +90,7 @@ func WithRenewBatch(n int) Option {
 // that is shorter. Default 5 minutes, as Redisson's; at least 100 ms, at most a day.
 func WithFairTimeout(d time.Duration) Option {
 	if d < 100*time.Millisecond || d > 24*time.Hour {
-		return refuse("WithFairTimeout(%v): choose from 100ms to 24h", d)
+		return refuse("WithFairTimeout(%v): the timeout must be between 100ms and 24h", d)
 	}
 	return accept(func(s *settings) { s.FairTimeout = lease.Round(d) })
 }
@@ -103,7 +103,7 @@ func WithFairTimeout(d time.Duration) Option {
 // be late without harm.
 func WithCommandTimeout(d time.Duration) Option {
 	if d < time.Millisecond || d > time.Minute {
-		return refuse("WithCommandTimeout(%v): choose from 1ms to 1m", d)
+		return refuse("WithCommandTimeout(%v): the timeout must be between 1ms and 1m", d)
 	}
 	return accept(func(s *settings) { s.CommandTimeout = d })
 }
@@ -113,7 +113,7 @@ func WithCommandTimeout(d time.Duration) Option {
 // Default 5 s.
 func WithPollFallback(d time.Duration) Option {
 	if d < 10*time.Millisecond {
-		return refuse("WithPollFallback(%v): polling faster than every 10ms would be a load test", d)
+		return refuse("WithPollFallback(%v): the interval must be at least 10ms", d)
 	}
 	return accept(func(s *settings) { s.poll = min(d, lease.Max) })
 }
@@ -133,10 +133,10 @@ func WithPollFallback(d time.Duration) Option {
 // no more than the command timeout, and below the read timeout of the go-redis client. It counts towards Wait.
 func WithReplicas(n int, timeout time.Duration) Option {
 	if n < 1 {
-		return refuse("WithReplicas(%d, %v): at least one replica has to confirm; leave the option out to ask for none", n, timeout)
+		return refuse("WithReplicas(%d, %v): at least one replica is required; omit the option to wait for none", n, timeout)
 	}
 	if timeout <= 0 {
-		return refuse("WithReplicas(%d, %v): the timeout has to be positive: Redis would wait forever", n, timeout)
+		return refuse("WithReplicas(%d, %v): the timeout must be positive, or Redis would wait forever", n, timeout)
 	}
 	return accept(func(s *settings) { s.replicas = script.Replicas{N: n, Timeout: lease.Round(timeout)} })
 }
@@ -168,11 +168,11 @@ func (s *settings) checkReplicas(rdb redis.UniversalClient) error {
 	}
 	switch r := s.replicas; { // without replicas the timeout is zero
 	case r.Timeout > s.Lease/3:
-		return errs.Invalid("WithReplicas(%d, %v): more than a third of the lease of %v leaves no time to renew it: choose a shorter timeout, or a longer lease with WithLease", r.N, r.Timeout, s.Lease)
+		return errs.Invalid("WithReplicas(%d, %v): the timeout exceeds a third of the lease of %v, which leaves no time to renew; shorten it or raise WithLease", r.N, r.Timeout, s.Lease)
 	case r.Timeout > s.CommandTimeout:
-		return errs.Invalid("WithReplicas(%d, %v): a call without an answer ends after %v: choose a shorter timeout, or a longer one with WithCommandTimeout", r.N, r.Timeout, s.CommandTimeout)
+		return errs.Invalid("WithReplicas(%d, %v): the timeout exceeds the command timeout of %v; shorten it or raise WithCommandTimeout", r.N, r.Timeout, s.CommandTimeout)
 	case read > 0 && r.Timeout >= read:
-		return errs.Invalid("WithReplicas(%d, %v): the go-redis client stops reading after %v: choose a shorter timeout, or raise its ReadTimeout", r.N, r.Timeout, read)
+		return errs.Invalid("WithReplicas(%d, %v): the timeout must be below the go-redis read timeout of %v; shorten it or raise ReadTimeout", r.N, r.Timeout, read)
 	}
 	return nil
 }
@@ -212,7 +212,7 @@ func WithPrefix(prefix string) Option {
 // services that share locks must agree on it. It replaces WithPrefix.
 func WithNameMapper(key func(name string) string) Option {
 	if key == nil {
-		return refuse("WithNameMapper(nil): leave the option out instead")
+		return refuse("WithNameMapper(nil): omit the option instead")
 	}
 	return accept(func(s *settings) { s.MapName = key })
 }
@@ -224,7 +224,7 @@ func WithNameMapper(key func(name string) string) Option {
 // id>@<host>.
 func WithLabel(label string) Option {
 	if label == "" || len(label) > maxLabel || cleanLabel(label) != label {
-		return refuse("WithLabel(%s): choose up to %d letters, digits and any of -_.@+=, which don't begin with \"done.\"", errs.Quote(label), maxLabel)
+		return refuse("WithLabel(%s): a label must have 1 to %d letters, digits or any of -_.@+= and must not begin with \"done.\"", errs.Quote(label), maxLabel)
 	}
 	return accept(func(s *settings) { s.label = label })
 }
@@ -262,7 +262,7 @@ func cleanLabel(s string) string {
 // up to 2 s for the queue: call it before the process exits.
 func WithLogger(log *slog.Logger) Option {
 	if log == nil {
-		return refuse("WithLogger(nil): leave the option out instead")
+		return refuse("WithLogger(nil): omit the option instead")
 	}
 	return accept(func(s *settings) { s.Log = log })
 }

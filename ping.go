@@ -42,7 +42,7 @@ func (c *Client) Ping(ctx context.Context) error {
 		return fmt.Errorf("holdfast: ping: %w", reply.Err)
 	}
 	if said, _ := reply.Val.([]any); len(said) > 0 && said[0] == int64(0) {
-		return fmt.Errorf("%w: ping: this user may not PUBLISH on %s: waiters would learn of a release by polling only; grant the channels", errs.ErrDenied, channel)
+		return fmt.Errorf("%w: ping: this user may not PUBLISH on %s, so waiters would have to poll; grant the ACL permission for the channels", errs.ErrDenied, channel)
 	}
 	info, err := core.Query(ctx, c.services, func(ctx context.Context) (string, error) {
 		ps := c.services.Runner.Redis().Subscribe(ctx, channel) // may waiters listen?
@@ -74,7 +74,7 @@ func checkServer(info string) error {
 		return errs.Invalid("ping: the server is Redis %s: locks need 6.2 or later", said["redis_version"])
 	}
 	if policy := said["maxmemory_policy"]; policy != "" && policy != "noeviction" && said["maxmemory"] != "0" {
-		return fmt.Errorf("%w: ping: maxmemory-policy is %s: set noeviction, or use a Redis for locks alone", errs.ErrEvicts, policy)
+		return fmt.Errorf("%w: ping: maxmemory-policy is %s: set noeviction, or use a dedicated Redis for locks", errs.ErrEvicts, policy)
 	}
 	return nil
 }

@@ -32,9 +32,9 @@ const (
 
 // The reasons for which a link ends its connection.
 var (
-	errDead  = errors.New("no sign of life from the pub/sub connection")
+	errDead  = errors.New("pub/sub connection is unresponsive")
 	errIdle  = errors.New("no channels")
-	errMoved = errors.New("the server may have another role by now")
+	errMoved = errors.New("the server may no longer be the master")
 )
 
 // connection is what a link knows of its present connection, and forgets with it.

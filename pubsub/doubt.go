@@ -73,7 +73,7 @@ func (h *Hub) failover() bool {
 	return ok && c.Options().Addr == "FailoverClient" // as go-redis calls it
 }
 
-var errNowhere = errors.New("CLIENT INFO tells no laddr")
+var errNowhere = errors.New("CLIENT INFO has no laddr field")
 
 // masterAddr is the server that commands go to, as it calls itself.
 func (h *Hub) masterAddr(ctx context.Context) (addr string, err error) {

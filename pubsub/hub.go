@@ -171,7 +171,7 @@ func (h *Hub) route() {
 			if err == nil {
 				continue
 			}
-			h.log.Warn("holdfast: no shard for a channel, looking again", "cause", err)
+			h.log.Warn("holdfast: no shard for a channel, retrying", "cause", err)
 		}
 		if h.cluster != nil {
 			h.cluster.ReloadState(ctx) // in the background: the pause gives it the time

@@ -135,9 +135,9 @@ func (l *link) reconnectLoop() {
 		case errors.Is(err, errIdle), l.hub.tasks.Context().Err() != nil:
 			continue
 		case errors.Is(err, errMoved):
-			l.hub.log.Info("holdfast: pub/sub connection is made anew", "cause", err)
+			l.hub.log.Info("holdfast: pub/sub is reconnecting after a possible failover", "cause", err)
 		default:
-			l.hub.log.Warn("holdfast: pub/sub connection lost, connecting again", "cause", err)
+			l.hub.log.Warn("holdfast: pub/sub connection lost, reconnecting", "cause", err)
 		}
 		pause = l.hub.backOff(pause)
 	}

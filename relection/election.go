@@ -94,7 +94,7 @@ func (e *Election) Run(ctx context.Context, lead func(ctx context.Context, t Ter
 		h, err := e.lock.Lock(owner.WithInner(ctx, owner.NewInternal()), hold.CallSiteAt(1)) // each Run is a candidate of its own
 		switch {
 		case errors.Is(err, errs.ErrNotReplicated): // that ends by itself
-			e.svc.Log.Warn("holdfast: a term could not begin, running again", "name", e.Name(), "cause", err)
+			e.svc.Log.Warn("holdfast: a term could not begin, campaigning again", "name", e.Name(), "cause", err)
 		case err != nil:
 			return err
 		default:
@@ -103,7 +103,7 @@ func (e *Election) Run(ctx context.Context, lead func(ctx context.Context, t Ter
 				return errors.Join(fmt.Errorf("%w: running for %s", errs.ErrClosed, errs.Quote(e.Name())), err)
 			}
 			if ended != nil {
-				e.svc.Log.Warn("holdfast: a term ended early, running again", "name", e.Name(), "cause", ended, "returned", err)
+				e.svc.Log.Warn("holdfast: a term ended early, campaigning again", "name", e.Name(), "cause", ended, "returned", err)
 			} else if err != nil && (ctx.Err() == nil || !errors.Is(err, ctx.Err())) {
 				return err
 			}
@@ -133,7 +133,7 @@ func (e *Election) term(ctx context.Context, h hold.Impl, lead func(context.Cont
 		if uerr := h.Unlock(ctx); errors.Is(uerr, errs.ErrLost) {
 			ended = cmp.Or(ended, uerr)
 		} else if uerr != nil && !errors.Is(uerr, errs.ErrNotHeld) {
-			e.svc.Log.Warn("holdfast: stepping down has no answer: the next leader may have to wait for the lease", "name", e.Name(), "cause", uerr)
+			e.svc.Log.Warn("holdfast: stepping down is unconfirmed; the next leader may have to wait until the lease expires", "name", e.Name(), "cause", uerr)
 		}
 	}()
 	t.saying.Go(func() { // for those who watch; if it fails they learn it at their next look
@@ -189,7 +189,7 @@ func (t *term) proclaim(ctx context.Context, step int64, value string) error {
 		return script.NewCall(proclaimScript, []string{key, e.news()}, until, t.hold.Owner(), t.hold.Token(), step, value, e.news())
 	})
 	if err == nil && !said {
-		e.lock.MarkLost([]string{t.hold.Owner()}, "was gone at a proclamation")
+		e.lock.MarkLost([]string{t.hold.Owner()}, "was no longer held at Proclaim")
 		return &errs.NotHeldError{Name: e.Name(), Reason: errs.Lost}
 	}
 	return err
@@ -290,7 +290,7 @@ func (v *view) look(ctx context.Context) (states []Leader, left time.Duration, e
 	e := v.election
 	names := []string{e.lock.Object().RedisKey(), e.news(), keys.Prefixed("redisson_lock_token", e.lock.Object().RedisKey())}
 	call := script.NewCall(leaderScript, names, v.known.holder, cmp.Or(v.known.token, "0"), cmp.Or(v.known.step, "0"))
-	reply, err := e.lock.Object().ReadScript(ctx, "look at the leader of", time.Now().Add(e.svc.CommandTimeout), call)
+	reply, err := e.lock.Object().ReadScript(ctx, "read the leader of", time.Now().Add(e.svc.CommandTimeout), call)
 	if err != nil {
 		return nil, e.svc.Waits.Poll, err
 	}
@@ -300,7 +300,7 @@ func (v *view) look(ctx context.Context) (states []Leader, left time.Duration, e
 		text[i], _ = part.(string)
 	}
 	if len(said) < 3 {
-		return nil, 0, fmt.Errorf("%w: leader.lua answered %v", errs.ErrUnavailable, said)
+		return nil, 0, fmt.Errorf("%w: unexpected reply from leader.lua: %v", errs.ErrUnavailable, said)
 	}
 	ms, _ := said[0].(int64)
 	holder, now := text[1], newLeader(text[1], text[2], "")

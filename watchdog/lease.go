@@ -126,7 +126,7 @@ func (l *Lease) Expire(now time.Time, why error) bool {
 type RanOutError struct{ Name string }
 
 func (e *RanOutError) Error() string {
-	return fmt.Sprintf("%v: %s: its lease ran out", errs.ErrLost, errs.Quote(e.Name))
+	return fmt.Sprintf("%v: %s: its lease expired", errs.ErrLost, errs.Quote(e.Name))
 }
 
 // Unwrap returns ErrLost.

@@ -136,7 +136,7 @@ func (w *Watchdog) applyResults(b *batch, results []Result) {
 		}
 	}
 	if failed != nil && !errors.Is(failed, errs.ErrClosed) {
-		w.cfg.Log.Warn("holdfast: renewal failed, trying again", "names", len(b.leases), "first", b.leases[0].Name, "cause", failed)
+		w.cfg.Log.Warn("holdfast: renewal failed, retrying", "names", len(b.leases), "first", b.leases[0].Name, "cause", failed)
 	}
 	if w.cfg.Observe != nil {
 		for _, i := range watched {
