@@ -27,46 +27,57 @@ import (
 	"github.com/holdfast-go/holdfast/watchdog"
 )
 
-// Names of package rlock, for callers that import only this one.
+// Aliases of types in package rlock, so that most callers need only one import.
 type (
-	// Locker is what every kind of lock can do: see [rlock.Locker].
+	// Locker is the interface that every kind of lock implements. See [rlock.Locker].
 	Locker = rlock.Locker
-	// Hold is one acquisition of a lock: see [rlock.Hold].
+	// Hold is one acquisition of a lock. See [rlock.Hold].
 	Hold = rlock.Hold
 )
 
-// Wait bounds how long an acquisition may wait: see [rlock.Wait].
+// Wait limits how long an acquisition waits. See [rlock.Wait].
 func Wait(d time.Duration) rlock.Option { return rlock.Wait(d) }
 
-// Lease gives a hold a fixed lease instead of one that is renewed: see [rlock.Lease].
+// Lease gives a hold a fixed lease instead of automatic renewal. See [rlock.Lease].
 func Lease(d time.Duration) rlock.Option { return rlock.Lease(d) }
 
-// AtLeast keeps the name of a lock taken for at least d, however early it is released: see
-// [rlock.AtLeast].
+// AtLeast sets a minimum hold time: the lock stays reserved for d even if it is released earlier.
+// See [rlock.AtLeast].
 func AtLeast(d time.Duration) rlock.Option { return rlock.AtLeast(d) }
 
-// Client hands out locks, and owns what they share: one subscription
-// connection, one watchdog, and the list of what is held. Make one per
-// process, with New or Open. All methods may be called from any goroutine.
+// Client creates locks and other primitives, and owns what they share: the pub/sub connection, the watchdog that
+// renews leases, and the list of current holds. Create one per process with [New] or [Open]. A Client is safe for
+// concurrent use.
+//
+// The methods that return a primitive, such as Lock and Semaphore, don't contact Redis and never fail. If an
+// argument is invalid, the first call on the primitive returns [ErrInvalid].
 type Client struct {
 	services *core.Services
-	owned    redis.UniversalClient // closed with the client; nil if the caller's
+	owned    redis.UniversalClient // closed by Close; nil if the caller owns the go-redis client
 
-	stopAcquiring func() // the first step of the end: waiters are told, nothing new begins
+	stopAcquiring func() // first step of closing: wakes the waiters and rejects new acquisitions
 	closeOnce     sync.Once
 	closeErr      error
 }
 
-// New makes a client on a go-redis client, which stays the caller's to close, after this
-// one. Set its ReadTimeout to 1.5 s: see WithCommandTimeout. With ContextTimeoutEnabled a lock that
-// nobody else wants takes a third less time: the caller asks Redis itself, for 50 ms at most, then closes that
-// connection, and the client goes on asking. *redis.Client, failover
-// clients and *redis.ClusterClient work. *redis.Ring is refused: it moves names to
-// another shard when one drops, where nobody holds them. Hooks of the client have to wait for what the next one
-// returns, and return that: a command that they give up may still run. Errors: ErrInvalid. Nothing is
-// sent. A failover client that only waits, and hears nothing, asks twice a second where
-// commands go (CLIENT INFO): go-redis leaves its subscriptions at a master that was
-// replaced.
+// New returns a Client that uses rdb. It doesn't contact Redis. The caller still owns rdb, and must close it
+// after closing the Client.
+//
+// rdb can be a *redis.Client, a failover client or a *redis.ClusterClient. A *redis.Ring is not supported: when a
+// shard fails, it moves keys to another shard, where a held lock appears to be free.
+//
+// Configure rdb as follows:
+//
+//   - Set ReadTimeout to 1.5 s, which is half of the default command timeout. See [WithCommandTimeout].
+//   - Set ContextTimeoutEnabled to make an uncontended lock about a third faster. The calling goroutine then sends
+//     the command itself. If there is no reply within 50 ms, that connection is closed and the Client retries
+//     in the background.
+//   - Make each hook wait for the next hook and return its result. A command that a hook abandons may still run.
+//
+// go-redis doesn't move subscriptions to the new master after a Sentinel failover. So while a failover client
+// has waiters and receives no messages, it sends CLIENT INFO twice a second to detect a new master.
+//
+// New returns [ErrInvalid] if rdb is nil or unsupported, or if an option is invalid.
 func New(rdb redis.UniversalClient, opts ...Option) (*Client, error) {
 	if errs.IsNil(rdb) {
 		return nil, errs.Invalid("New was given a nil go-redis client: pass the result of redis.NewClient")
@@ -111,85 +122,86 @@ func newClient(rdb, owned redis.UniversalClient, set settings) *Client {
 	return &Client{services: s, owned: owned, stopAcquiring: sync.OnceFunc(func() { close(closing) })}
 }
 
-// ID is what every owner of this client starts with in Redis: its label, see WithLabel, a slash
-// and a UUID.
+// ID returns the client ID, which is the client's label (see [WithLabel]), a slash and a UUID. Every holder ID
+// that this client stores in Redis begins with it.
 func (c *Client) ID() string { return c.services.ClientID }
 
-// Lock returns the re-entrant lock of a name: Redisson's RLock. It sends nothing; a bad
-// name is ErrInvalid from the first call.
+// Lock returns the re-entrant lock with the given name. It is compatible with Redisson's RLock.
 func (c *Client) Lock(name string, opts ...rlock.LockOption) *rlock.Lock {
 	return rlock.NewLock(c.services, name, opts...)
 }
 
-// FencedLock returns the lock of a name whose holds have a fencing token: Redisson's
-// RFencedLock. It sends nothing; a bad name is ErrInvalid from the first call.
+// FencedLock returns the fenced lock with the given name. Each of its holds has a fencing token. It is compatible
+// with Redisson's RFencedLock.
 func (c *Client) FencedLock(name string, opts ...rlock.LockOption) *rlock.FencedLock {
 	return rlock.NewFencedLock(c.services, name, opts...)
 }
 
-// SpinLock returns the lock of a name that works without pub/sub: Redisson's
-// getSpinLock. A waiter asks again after each pause of b; nil: the zero
-// rlock.ExponentialBackoff, from 1 ms, doubling, to 128 ms. It sends nothing; a bad
-// name or backoff is ErrInvalid from the first call.
+// SpinLock returns the spin lock with the given name. It is compatible with Redisson's getSpinLock.
+//
+// Its waiters poll with the backoff b instead of using pub/sub. A nil b means the zero
+// [rlock.ExponentialBackoff], which starts at 1 ms and doubles up to 128 ms.
 func (c *Client) SpinLock(name string, b rlock.Backoff, opts ...rlock.LockOption) *rlock.SpinLock {
 	return rlock.NewSpinLock(c.services, name, b, opts...)
 }
 
-// MultiLock returns several locks as one: all of them or none, of any kind, and of
-// several clients. It sends nothing; none at all, or one that is nil, is ErrInvalid
-// from the first call.
+// MultiLock returns a lock that acquires either all of the given locks or none. They can be of different kinds
+// and belong to different clients. There must be at least one, and none may be nil.
 func (c *Client) MultiLock(locks ...rlock.Locker) *rlock.MultiLock {
 	return rlock.NewMultiLock(c.Resume, locks...)
 }
 
-// Latch returns the count-down latch of a name: Redisson's RCountDownLatch. It sends
-// nothing; a bad name is ErrInvalid from the first call.
+// Latch returns the countdown latch with the given name. It is compatible with Redisson's RCountDownLatch.
 func (c *Client) Latch(name string) *rlatch.Latch { return rlatch.NewLatch(c.services, name) }
 
-// Semaphore returns the semaphore of a name: Redisson's RSemaphore. It sends nothing; a
-// bad name is ErrInvalid from the first call.
+// Semaphore returns the semaphore with the given name. It is compatible with Redisson's RSemaphore.
 func (c *Client) Semaphore(name string) *rsemaphore.Semaphore {
 	return rsemaphore.NewSemaphore(c.services, name)
 }
 
-// RWLock returns the read-write lock of a name: Redisson's RReadWriteLock. It sends
-// nothing; a bad name is ErrInvalid from the first call.
+// RWLock returns the read-write lock with the given name. It is compatible with Redisson's RReadWriteLock.
 func (c *Client) RWLock(name string) *rrwlock.RWLock { return rrwlock.New(c.services, name) }
 
-// RateLimiter returns the rate limiter of a name: Redisson's RRateLimiter. It sends
-// nothing; a bad name is ErrInvalid from the first call.
+// RateLimiter returns the rate limiter with the given name. It is compatible with Redisson's RRateLimiter.
 func (c *Client) RateLimiter(name string, opts ...rlimiter.LimiterOption) *rlimiter.Limiter {
 	return rlimiter.NewLimiter(c.services, name, opts...)
 }
 
-// FairLock returns the lock of a name that is first come, first served over all
-// clients: Redisson's RFairLock. It sends nothing; a bad name is ErrInvalid from the
-// first call.
+// FairLock returns the fair lock with the given name. Waiters acquire it in order of arrival, across all clients.
+// It is compatible with Redisson's RFairLock.
 func (c *Client) FairLock(name string, opts ...rlock.LockOption) *rlock.FairLock {
 	return rlock.NewFairLock(c.services, name, opts...)
 }
 
-// ExpirableSemaphore returns the semaphore with expiring permits of a name: Redisson's
-// RPermitExpirableSemaphore. It sends nothing; a bad name is ErrInvalid from the first
-// call.
+// ExpirableSemaphore returns the semaphore with the given name whose permits have leases. It is compatible with
+// Redisson's RPermitExpirableSemaphore.
 func (c *Client) ExpirableSemaphore(name string) *rsemaphore.Expirable {
 	return rsemaphore.NewExpirable(c.services, name)
 }
 
-// Election returns the election of a name: of all processes that run for it one leads at a time.
-// It sends nothing; a bad name is ErrInvalid from the first call.
+// Election returns the leader election with the given name. At most one of its candidates leads at a time.
 func (c *Client) Election(name string) *relection.Election { return relection.New(c.services, name) }
 
-// Resume takes up a hold that Hold.Detach let go of, in this process or another: it is
-// renewed here from now on, with this client's lease, or has the fixed lease of
-// Lease(d). A handle works once. The hold belongs to ctx's owner, or to a fresh one; a
-// fencing token stays. The client must be one of the same server, prefix and name
-// mapper: any other looks at another key, and says ErrNotHeld. It asks once, for as
-// long as WithCommandTimeout without an answer. Errors: ErrInvalid if this is no
-// handle; ErrNotHeld, with ErrLost, if the hold ran out or somebody has taken it up
-// before; else as TryLock. When ctx ends meanwhile the handle stays good; a call that
-// comes before that is settled waits for it. The handle of a multi lock is taken up
-// member by member; if one of them is lost, the others are released.
+// Resume takes over a hold from a handle that Hold.Detach returned, in this process or another. A handle can be
+// resumed only once. Resume doesn't wait for the lock, but it retries for up to the command timeout if Redis
+// doesn't reply.
+//
+// This client then renews the hold with its own lease, unless the [Lease] option sets a fixed one. The hold
+// belongs to the explicit owner of ctx, or to a new owner if ctx has none. It keeps its fencing token.
+//
+// The client must use the same server, prefix and name mapper as the client that detached the hold. Otherwise it
+// reads a different key and returns ErrNotHeld.
+//
+// If ctx is canceled during the call, the handle stays valid. It is restored in the background, and another
+// Resume of the same handle waits until that is done.
+//
+// The handle of a multi lock is resumed member by member. If one member is lost, the others are released.
+//
+// Errors:
+//
+//   - [ErrInvalid] if handle is not the handle of a lock.
+//   - [ErrNotHeld] and [ErrLost] if the hold has expired or was already resumed.
+//   - The other errors of TryLock.
 func (c *Client) Resume(ctx context.Context, handle string, opts ...rlock.Option) (*rlock.Hold, error) {
 	opts = hold.CallSiteAt(1).AddTo(opts)
 	if err := checkContext(ctx, "Resume"); err != nil {
@@ -211,13 +223,26 @@ func (c *Client) Resume(ctx context.Context, handle string, opts ...rlock.Option
 	}
 }
 
-// Shutdown releases all holds, tells waiters ErrClosed, and closes the client: what a
-// rolling deploy calls, after the work under its locks has ended. Work that goes on
-// loses its protection: its context ends with ErrReleased, and its own Unlock is
-// ErrNotHeld. The leader of an election gets the command timeout to end its work: see
-// [relection.Election.Run]. When ctx ends, what is still held is left to expire, and named in the
-// error. Errors: those of the releases, joined; ErrUncertain if a request in flight has no answer,
-// or a leader still works.
+// Shutdown releases all holds and closes the client. Waiters get [ErrClosed]. Call it when the process stops, as
+// in a rolling deploy, after the work under its locks has finished.
+//
+// Work that is still running is no longer protected. Its hold's context is canceled with the cause [ErrReleased],
+// and its Unlock returns [ErrNotHeld]. The leader of an election is an exception: it gets the command timeout to
+// finish. See [relection.Election.Run].
+//
+// Shutdown blocks in two stages: first for the releases, then for requests that are still in flight. Each stage
+// waits at most the command timeout, even if ctx allows more. (A client that holds more than 1,000 names releases
+// 1,000 at a time, and the timeout applies to each release.) Canceling ctx ends the wait early. In either case
+// Shutdown then calls [Client.Close].
+//
+// Locks and expirable permits that were not released by then are left to expire, and the error names them.
+// The permits of a plain semaphore have no lease. If their release is still unconfirmed, it is lost, and the
+// semaphore may be short of those permits from then on.
+//
+// The error joins the following:
+//
+//   - The errors of the releases.
+//   - [ErrUncertain] if a request in flight got no reply, or if a leader is still working.
 func (c *Client) Shutdown(ctx context.Context) error {
 	if err := checkContext(ctx, "Shutdown"); err != nil || task.IsClosed(c.services.Tasks.Done()) {
 		return errors.Join(err, c.Close())
@@ -227,14 +252,17 @@ func (c *Client) Shutdown(ctx context.Context) error {
 	return errors.Join(err, c.Close())
 }
 
-// Close ends everything of the client's: waiters get ErrClosed, the contexts of
-// holds end with that cause, renewal stops, so that held locks expire. It takes 2 s at
-// most, and returns when the last goroutine is gone. The exception is a client made by
-// New whose server is silent: commands that wait for an answer can't be cut off, and end
-// by themselves after the ReadTimeout of the go-redis client (5 s by default). They are
-// logged, and change nothing here. While no sentinel can be reached it may take as long as the dial
-// timeout. Further calls do nothing. A client made by Open
-// closes its go-redis client too.
+// Close stops the client without releasing its holds. Renewal stops, so held locks expire with their leases.
+// Waiters get [ErrClosed], and the contexts of holds are canceled with that cause. If the client was created by
+// [Open], Close also closes its go-redis client. Further calls do nothing.
+//
+// Close blocks until the client's goroutines have exited, for at most 2.1 s. If no sentinel is reachable, it can
+// take as long as the dial timeout instead. Goroutines outlive Close in two cases:
+//
+//   - The client was created by [New] and Redis is unresponsive. Commands in flight can't be interrupted. They
+//     end after the ReadTimeout of the go-redis client (5 s by default), and their results are ignored. Close
+//     logs a warning.
+//   - A logger or an observer blocks. It keeps one goroutine alive until it returns.
 func (c *Client) Close() error {
 	c.closeOnce.Do(func() {
 		began := time.Now()
@@ -242,8 +270,7 @@ func (c *Client) Close() error {
 		c.services.Abandon()
 		c.services.Tasks.Stop()
 		if c.owned != nil {
-			// What is in flight may still undo itself. Then closing go-redis
-			// ends the reads that are stuck.
+			// Give requests in flight time to undo themselves. Closing go-redis then interrupts blocked reads.
 			c.services.Tasks.WaitFor(closeGrace - time.Since(began))
 			c.closeErr = c.owned.Close()
 		}
@@ -256,10 +283,10 @@ func (c *Client) Close() error {
 }
 
 const (
+	// closeTimeout is how long Close waits for the client's goroutines.
 	closeTimeout = 2 * time.Second
-	// closeGrace is when Close closes connections of its own, whoever still waits for an
-	// answer.
+	// closeGrace is how long Close waits before it closes its own connections, even with commands in flight.
 	closeGrace = 1500 * time.Millisecond
-	// minFlush is how long Close waits for the logger and the observer after its own time is used up.
+	// minFlush is how long Close still waits for the logger and the observer when closeTimeout is used up.
 	minFlush = 100 * time.Millisecond
 )

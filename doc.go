@@ -1,5 +1,5 @@
-// Package holdfast is distributed synchronization for Go on Redis and Valkey,
-// on the wire layout of Redisson: Go and Java services can share their locks.
+// Package holdfast provides distributed locks, semaphores, latches, rate limiters and leader election on Redis
+// and Valkey. It uses the same keys and channels as Redisson, so Go and Java services can share their locks.
 //
 //	client, err := holdfast.Open("redis://localhost:6379")
 //	hold, err := client.Lock("order:42").Lock(ctx)
@@ -9,8 +9,10 @@
 //	defer hold.Unlock(ctx)
 //	return ship(hold.Context(), order)
 //
-// A lock is renewed as long as it is held. Functions that lock "order:42" with
-// Hold.Context get in again; everybody else takes turns. If the lock can't be renewed,
-// Hold.Context ends before anybody else can get in. If Redis itself loses the lock, it
-// ends at the next renewal. The README says what is guaranteed, and what is not.
+// A hold is one acquisition of a lock. Its lease is renewed automatically until it is released. Code that locks
+// "order:42" with the context from Hold.Context re-enters the lock. Every other caller waits.
+//
+// If the lease can't be renewed, that context is canceled before anyone else can acquire the lock. If Redis
+// itself loses the lock, for example in a failover, the context is canceled at the next renewal. The README
+// lists what is and isn't guaranteed.
 package holdfast

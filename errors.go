@@ -2,75 +2,86 @@ package holdfast
 
 import "github.com/holdfast-go/holdfast/internal/errs"
 
-// What a caller branches on, with errors.Is. The same values come from every
-// package of the module.
+// Sentinel errors. Test for them with errors.Is. All packages of this module return these same values.
 var (
-	// ErrNotAcquired: somebody else holds it. A *NotAcquiredError says for how
-	// long. Never used for a failure of Redis.
+	// ErrNotAcquired means that someone else holds the lock, or that too few permits are free. It never means
+	// that Redis failed. See [NotAcquiredError] for the details.
 	ErrNotAcquired = errs.ErrNotAcquired
-	// ErrNotHeld: there is nothing to give back or extend. A *NotHeldError says
-	// why: never held, expired or lost, already released.
+	// ErrNotHeld means that there is no hold to release or extend. See [NotHeldError] for the reason.
 	ErrNotHeld = errs.ErrNotHeld
-	// ErrLost: the hold ended without its holder's doing. It is the cause with
-	// which Hold.Context ends.
+	// ErrLost means that a hold ended although its holder didn't release it. Hold.Context is canceled with
+	// this cause.
 	ErrLost = errs.ErrLost
-	// ErrReleased is the cause with which Hold.Context ends at an unlock.
+	// ErrReleased is the cause with which Hold.Context is canceled when the hold is released.
 	ErrReleased = errs.ErrReleased
-	// ErrNoOwner: the call is about the context's owner, and it carries none.
+	// ErrNoOwner means that the call needs a context with an owner, and the context has none.
 	ErrNoOwner = errs.ErrNoOwner
-	// ErrReentry: the owner holds it already, and the lock isn't re-entrant.
+	// ErrReentry means that the owner already holds a lock that isn't re-entrant.
 	ErrReentry = errs.ErrReentry
-	// ErrUpgrade: the owner reads, and asks to write: it would wait for itself.
+	// ErrUpgrade means that the holder of a read lock requested the write lock, which would deadlock.
 	ErrUpgrade = errs.ErrUpgrade
-	// ErrNotReplicated: too few replicas acknowledged; it was undone. A
-	// *NotReplicatedError says how many did. See WithReplicas.
+	// ErrNotReplicated means that too few replicas acknowledged an acquisition, so it was undone.
+	// See [NotReplicatedError] and [WithReplicas].
 	ErrNotReplicated = errs.ErrNotReplicated
-	// ErrClosed: the client was closed.
+	// ErrClosed means that the client was closed.
 	ErrClosed = errs.ErrClosed
-	// ErrNoLeader: an election has no leader at the moment.
+	// ErrNoLeader means that an election currently has no leader.
 	ErrNoLeader = errs.ErrNoLeader
-	// ErrNotLeader: this client doesn't lead; see relection.Election.IsLeader.
+	// ErrNotLeader means that this client is not the leader. See relection.Election.IsLeader.
 	ErrNotLeader = errs.ErrNotLeader
-	// ErrEvicts: Redis may evict locks when its memory is full. Only Client.Ping says so.
+	// ErrEvicts means that Redis may evict locks when its memory is full. Only [Client.Ping] returns it.
 	ErrEvicts = errs.ErrEvicts
-	// ErrUncertain: it may have been done or not, since no answer came.
+	// ErrUncertain means that no reply arrived, so the operation may or may not have taken effect.
 	ErrUncertain = errs.ErrUncertain
-	// ErrInvalid: the call makes no sense; the text says what to do instead.
+	// ErrInvalid means that an argument or a call is invalid. The error text says how to fix it.
 	ErrInvalid = errs.ErrInvalid
-	// ErrUnavailable: Redis gave no answer, or one that means "later". The
-	// cause is wrapped.
+	// ErrUnavailable means that Redis didn't reply, or replied with a temporary error. The error wraps the cause.
 	ErrUnavailable = errs.ErrUnavailable
-	// ErrDenied: Redis answered, and refused: password, ACL, memory; or one side of
-	// a TLS connection doesn't trust the other. Also an error reply that isn't known, as
-	// of a proxy, when it went on for some seconds. The cause is wrapped.
+	// ErrDenied means that Redis rejected the command, for example because of a wrong password, a missing ACL
+	// permission or a lack of memory. It also covers an untrusted TLS certificate on either side, and an unknown
+	// error reply, such as a proxy's, that persists for several seconds. The error wraps the cause.
 	ErrDenied = errs.ErrDenied
 )
 
-// NotAcquiredError matches ErrNotAcquired. Its fields: Name; Holder, the Client.ID of who
-// has it, if that is known; Remaining, how
-// long the holder's lease still ran when Redis was last asked (negative if it has
-// no expiry or isn't known); of permits, Wanted and Free, and Remaining is when enough
-// may have expired, or Unset if the semaphore was never set, or is gone.
+// NotAcquiredError describes a failed acquisition. It matches [ErrNotAcquired]. Its fields reflect the last
+// reply from Redis:
+//
+//	Name      string         name of the lock, semaphore or limiter
+//	Holder    string         holder ID of the current holder (see Subject); empty if unknown
+//	Remaining time.Duration  the holder's remaining lease; negative if it has no expiry or is unknown
+//	Wanted    int64          number of permits requested; 0 for a lock
+//	Free      int64          number of permits that were free; 0 for a lock
+//	Unset     bool           the semaphore was never set, or has expired or been deleted
+//
+// For permits, Remaining is the time until enough of them may have expired.
 type NotAcquiredError = errs.NotAcquiredError
 
-// NotReplicatedError matches ErrNotReplicated. Its fields: Acks, how many replicas
-// acknowledged; Want, how many should have; Timeout, within which time.
+// NotReplicatedError describes an acquisition that too few replicas acknowledged. It matches [ErrNotReplicated].
+// Its fields are:
+//
+//	Acks    int            number of replicas that acknowledged
+//	Want    int            number of replicas required
+//	Timeout time.Duration  how long they had to acknowledge
 type NotReplicatedError = errs.NotReplicatedError
 
-// NotHeldError matches ErrNotHeld, and ErrLost if Reason is Lost. Its fields:
-// Name and Reason; and Lease and Ago, if a fixed lease was over before the work was.
+// NotHeldError explains why the caller doesn't hold a lock or permit. It matches [ErrNotHeld], and also [ErrLost]
+// if Reason is [Lost]. Its fields are:
+//
+//	Name   string         name of the lock or semaphore
+//	Reason Reason         NeverHeld, Lost or GivenBack
+//	Lease  time.Duration  the fixed lease, if its expiry is the reason; otherwise 0
+//	Ago    time.Duration  how long ago that lease expired
 type NotHeldError = errs.NotHeldError
 
-// Reason says why a name isn't held: NeverHeld, Lost or GivenBack. String is a
-// phrase.
+// Reason is the reason of a [NotHeldError]. Its String method returns a short description.
 type Reason = errs.Reason
 
-// Reasons of a NotHeldError.
+// Values of [Reason].
 const (
-	// NeverHeld: this owner never held it, as far as is remembered.
+	// NeverHeld means that the client has no record that this owner held it.
 	NeverHeld = errs.NeverHeld
-	// Lost: it expired, or was taken away.
+	// Lost means that the hold expired or was removed by someone else.
 	Lost = errs.Lost
-	// GivenBack: it was unlocked before.
+	// GivenBack means that the hold was already released.
 	GivenBack = errs.GivenBack
 )

@@ -8,16 +8,18 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// Guard wraps fn so that it runs while holding the lock key(request): one at a time per
-// key, over all processes. It waits as Lock does, or as long as Wait says; Lease gives
-// a fixed lease. fn gets Hold.Context, which ends when the lock is lost. The lock is
-// released after fn has returned, so after the commit of a transaction inside it, also
-// if fn panics.
+// Guard returns a function that calls fn while holding the lock named key(request). Calls with the same key
+// therefore run one at a time, across all processes.
 //
-// An acquisition that fails is its error, with fn not called. Otherwise the
-// answer is fn's, and so is the error, joined with that of the release if there
-// is one: ErrLost if the lock didn't last as long as fn ran, ErrUncertain if only
-// the release got no answer.
+// The returned function blocks until it has the lock, its context is canceled, or the [Wait] option times out.
+// The [Lease] option sets a fixed lease. fn receives Hold.Context, which is canceled if the lock is lost. The lock
+// is released after fn returns or panics, so a transaction that fn commits is covered by it.
+//
+// If the lock can't be acquired, the function returns that error without calling fn. Otherwise it returns the
+// results of fn. If the release fails, its error is joined with that of fn:
+//
+//   - [ErrLost] if the lock was lost before fn returned.
+//   - [ErrUncertain] if the release got no reply.
 func Guard[Req, Resp any](c *Client, key func(Req) string, fn func(context.Context, Req) (Resp, error), opts ...rlock.Option) func(context.Context, Req) (Resp, error) {
 	if c == nil || key == nil {
 		return GuardWith[Req, Resp](nil, fn, opts...)
@@ -25,8 +27,8 @@ func Guard[Req, Resp any](c *Client, key func(Req) string, fn func(context.Conte
 	return GuardWith(func(req Req) rlock.Locker { return c.Lock(key(req)) }, fn, opts...)
 }
 
-// GuardWith is Guard for any kind of lock: the one that lock returns for a request. With a
-// FencedLock fn finds its token by rlock.FromContext(ctx). A nil lock is ErrInvalid.
+// GuardWith is like [Guard] but works with any kind of lock. It calls lock to get the lock for each request, and
+// returns [ErrInvalid] if that is nil. With a FencedLock, fn gets its hold and token from [rlock.FromContext].
 //
 //	holdfast.GuardWith(func(r Transfer) rlock.Locker { return client.FencedLock("account:" + r.From) }, transfer)
 func GuardWith[Req, Resp any](lock func(Req) rlock.Locker, fn func(context.Context, Req) (Resp, error), opts ...rlock.Option) func(context.Context, Req) (Resp, error) {

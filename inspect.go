@@ -8,24 +8,24 @@ import (
 	"github.com/holdfast-go/holdfast/internal/lock"
 )
 
-// What inspection returns.
+// Results of [Client.Inspect], [Client.Locks] and [Client.Watch].
 type (
-	// Info is what stood at a name at one moment: see [inspect.Info].
+	// Info is a snapshot of a lock or another primitive. See [inspect.Info].
 	Info = inspect.Info
-	// Kind says which primitive stands at a name: see [inspect.Kind].
+	// Kind is the kind of primitive that an Info describes. See [inspect.Kind].
 	Kind = inspect.Kind
-	// Holder is an owner that is in: see [inspect.Holder].
+	// Holder describes a holder of a lock. See [inspect.Holder].
 	Holder = inspect.Holder
-	// Waiter is an owner that waits: see [inspect.Waiter].
+	// Waiter describes a waiter for a lock. See [inspect.Waiter].
 	Waiter = inspect.Waiter
-	// HeldPermit is a permit that is out and expires: see [inspect.Permit].
+	// HeldPermit describes an acquired permit of an expirable semaphore. See [inspect.Permit].
 	HeldPermit = inspect.Permit
-	// Rate is the setting of a rate limiter: see [inspect.Rate].
+	// Rate is the configuration of a rate limiter. See [inspect.Rate].
 	Rate = inspect.Rate
 )
 
-// Kinds of what stands at a name. What looks the same in Redis has one name here:
-// a lock is plain, non-reentrant, spin, or fair without anybody waiting for it.
+// Values of [Kind]. Primitives that look the same in Redis share a value. KindLock covers plain, non-reentrant and
+// spin locks, and fair locks without waiters.
 const (
 	KindFree        = inspect.Free
 	KindLock        = inspect.Lock
@@ -35,69 +35,80 @@ const (
 	KindSemaphore   = inspect.Semaphore
 	KindExpirable   = inspect.ExpirableSemaphore
 	KindLatch       = inspect.Latch
-	KindCounter     = inspect.Counter // a semaphore, a latch, or a number of somebody's own
+	KindCounter     = inspect.Counter // a semaphore, a latch, or an unrelated integer
 	KindRateLimiter = inspect.RateLimiter
 	KindUnknown     = inspect.Unknown
 )
 
-// Inspect returns what stands at a name: which primitive, who holds it, who waits,
-// until when. One round trip; all of it is of one moment. It changes nothing. A name
-// without anything is an Info of KindFree, something that is no primitive one of
-// KindUnknown; neither is an error. Errors: ErrInvalid for a bad name; ErrUnavailable
-// if no answer came within the command timeout; ErrDenied; ErrClosed; the context's.
+// Inspect returns a snapshot of the primitive with the given name: its kind, holders, waiters and remaining lease.
+// It reads them atomically in one round trip and changes nothing.
+//
+// If the name doesn't exist, the Kind is KindFree. If its key holds unrelated data, the Kind is KindUnknown.
+// Neither is an error.
+//
+// Errors:
+//
+//   - [ErrInvalid] if the name is invalid.
+//   - [ErrUnavailable] if Redis doesn't reply within the command timeout.
+//   - [ErrDenied], [ErrClosed], or the context's error.
 func (c *Client) Inspect(ctx context.Context, name string) (Info, error) {
 	return inspect.One(ctx, c.services, name)
 }
 
-// Locks goes through all names that match a pattern of Redis (h*llo, h?llo,
-// h[ae]llo) and have a primitive: locks of all kinds, semaphores, latches, rate
-// limiters, each once. Numbers of other programs look like semaphores, and are
-// shown as KindCounter; what is no primitive is left out. Locks that are free
-// don't exist in Redis, except for the tokens of fenced ones.
+// Locks iterates over the locks, semaphores, latches and rate limiters whose names match a Redis glob pattern,
+// such as h*llo, h?llo or h[ae]llo. It yields each name once.
 //
 //	for info, err := range client.Locks(ctx, "order:*") { … }
 //
-// Names are those given to this client: a prefix (WithPrefix) or a NameMapper that
-// puts something around them is put around the pattern, and taken off again. With
-// any other mapper the pattern is one for keys, and Name is the key.
+// Free locks don't exist in Redis and are not listed, except for fenced locks, which keep their token. Unrelated
+// keys are skipped. An unrelated integer looks like a semaphore, however, and is listed as KindCounter.
 //
-// The server is asked with SCAN, a thousand keys at a time, on a cluster one
-// master after the other, and names are read with pipelines. Each Info is of one
-// moment, all together are not; what is there from the beginning to the end is
-// found. It remembers the names that it has seen.
+// The pattern and the results use names without the client's prefix (see [WithPrefix]). The same applies to a name
+// mapper that only adds a prefix or a suffix. With any other mapper, the pattern matches Redis keys and Info.Name
+// is the key.
 //
-// An error without a name ends the sequence: ErrInvalid for an empty pattern,
-// ErrUnavailable, ErrDenied, ErrClosed, the context's. One with a name (a key that
-// this user may not read) doesn't.
+// Locks uses SCAN with a count of 1,000, visits the masters of a cluster in turn, and pipelines its reads. Each
+// Info is consistent, but the sequence as a whole is not a snapshot. A name that exists throughout the iteration
+// is always found. Memory use grows with the number of names.
+//
+// If an error concerns a single name, such as a key that the ACL user may not read, Info.Name is set and the
+// iteration continues. The following errors end it:
+//
+//   - [ErrInvalid] if the pattern is empty.
+//   - [ErrUnavailable], [ErrDenied], [ErrClosed], or the context's error.
 func (c *Client) Locks(ctx context.Context, pattern string) iter.Seq2[Info, error] {
 	return inspect.All(ctx, c.services, pattern)
 }
 
-// Watch returns what stands at a name now, and again whenever that changes: an owner
-// comes or goes, somebody waits, a number moves. That leases run down or are renewed is
-// no change. It looks when news of the name is published, and at least once a second;
-// what comes and goes in between isn't seen.
+// Watch yields the current state of the primitive with the given name, and then blocks and yields the state after
+// each change. A change is a new or departed holder or waiter, or a different count. A lease that runs down or is
+// renewed is not a change.
 //
-// It ends with an error: ErrInvalid for a bad name, ErrDenied, ErrClosed, the
-// context's. While Redis doesn't answer it says so once, with ErrUnavailable and
-// the name, and goes on.
+// Watch reads the state after each pub/sub notification and at least once a second. It misses states that begin
+// and end between two reads.
+//
+// When Redis becomes unavailable, Watch yields [ErrUnavailable] once, with Info.Name set, and keeps retrying.
+// The following errors end the iteration:
+//
+//   - [ErrInvalid] if the name is invalid.
+//   - [ErrDenied], [ErrClosed], or the context's error.
 func (c *Client) Watch(ctx context.Context, name string) iter.Seq2[Info, error] {
 	return inspect.Watch(ctx, c.services, name)
 }
 
-// HeldLock is a hold of this process, as Client.Holds lists it. Fields:
+// HeldLock describes a hold of this client. See [Client.Holds]. Its fields are:
 //
-//	Name string       of the lock
-//	Kind string       "lock", "fair", "read", …
-//	Owner string      the holder in Redis
-//	Since time.Time   when it was granted
-//	Where string      file and line of the call that took it
+//	Name  string     name of the lock
+//	Kind  string     "lock", "fair", "read", …
+//	Owner string     holder ID (see Subject)
+//	Since time.Time  when the hold was granted
+//	Where string     file and line of the call that acquired it
 //
-// Where is unknown for a call that is itself a go statement. For a job of module schedule it is a
-// line of that module.
+// Where is unknown if the call was itself a go statement. For a job of the schedule module, it is a line in that
+// module.
 type HeldLock = lock.HeldLock
 
-// Holds lists the locks that this client holds now, the oldest first: what to look at when a
-// call hangs that should not. It asks nobody. Locks of a MultiLock are listed one by one,
-// permits aren't.
+// Holds returns the locks that this client currently holds, oldest first. Use it to debug a call that blocks
+// unexpectedly. It doesn't contact Redis. The members of a MultiLock are listed separately, and permits are not
+// listed.
 func (c *Client) Holds() []HeldLock { return lock.Holds(c.services) }

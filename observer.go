@@ -2,72 +2,93 @@ package holdfast
 
 import "github.com/holdfast-go/holdfast/internal/hold"
 
-// What an observer is told; see WithObserver.
+// Events that an observer receives. See [WithObserver].
 type (
-	// Event is one of Wanted, Acquired, Refused, Released, HoldLost, Renewed and
-	// RenewalFailed. About says what it happened to.
+	// Event is one of Wanted, Acquired, Refused, Released, HoldLost, Renewed and RenewalFailed. Its About method
+	// returns its Subject.
 	Event = hold.Event
-	// Subject is what an event is about. Each event embeds one. Fields: the strings Name;
-	// Kind, such as "lock", "fenced" or "limiter"; Owner, the holder as it stands in Redis, or
-	// the id of a permit, empty where there is none. Permits int64, 1 for a lock. Context, that
-	// of the call, for traces; it may have ended.
+
+	// Subject identifies the hold or the permits that an event is about. Every event embeds one. Its fields are:
+	//
+	//	Name    string           name of the primitive
+	//	Kind    string           "lock", "fenced", "limiter", …
+	//	Owner   string           holder ID, or the ID of a permit; empty if there is none
+	//	Permits int64            number of permits; 1 for a lock
+	//	Context context.Context  context of the call, for tracing; it may be canceled
+	//
+	// A holder ID identifies the holder in Redis. It has the form <client ID>:<owner ID>:<sequence number>.
+	// Redisson's holder IDs have the form <client ID>:<thread ID>.
 	Subject = hold.Subject
 
-	// Wanted says: a call asks for a hold or permits, and may wait. Acquired or Refused
-	// follows.
+	// Wanted reports that a call has started to acquire a hold or permits, and may wait. It is followed by
+	// Acquired or Refused.
 	Wanted = hold.Wanted
 
-	// Acquired says: a hold or permit was granted. Waited time.Duration is
-	// the time from the call to the grant.
+	// Acquired reports that a hold or permit was granted. Besides Subject it has:
+	//
+	//	Waited time.Duration  time from the call to the grant
 	Acquired = hold.Acquired
-	// Refused says: an acquisition ended without a grant. Waited time.Duration is the
-	// time from the call to its end; Err error is what the caller is told.
+
+	// Refused reports that an acquisition failed. Besides Subject it has:
+	//
+	//	Waited time.Duration  duration of the call
+	//	Err    error          the error that the call returns
 	Refused = hold.Refused
-	// Released says: a hold or permit was released. Held time.Duration is the time
-	// from the grant; Err error says why it isn't certain that Redis knows, nil if it
-	// does. Detach counts as well.
+
+	// Released reports that a hold or permit was released or detached. Besides Subject it has:
+	//
+	//	Held time.Duration  time since the grant
+	//	Err  error          why the release is unconfirmed; nil if Redis confirmed it
 	Released = hold.Released
-	// HoldLost says: a hold or permit ended without its holder's doing. Held
-	// time.Duration is the time from the grant; Cause error is that of Hold.Context:
-	// ErrLost, or ErrClosed where Close left it to expire.
+
+	// HoldLost reports that a hold or permit ended although its holder didn't release it. Besides Subject it has:
+	//
+	//	Held  time.Duration  time since the grant
+	//	Cause error          ErrLost, or ErrClosed if Close left it to expire; also the cause of Hold.Context
 	HoldLost = hold.HoldLost
-	// Renewed says: a lease was renewed. Until time.Time is when it ends unless it is
-	// renewed again.
+
+	// Renewed reports that a lease was renewed. Besides Subject it has:
+	//
+	//	Until time.Time  when the lease expires unless it is renewed again
 	Renewed = hold.Renewed
-	// RenewalFailed says: a renewal got no answer, was refused, or wasn't confirmed by
-	// replicas; Err error says which. It is tried again until Until time.Time; then the
-	// hold is lost.
+
+	// RenewalFailed reports that a renewal timed out, was rejected, or wasn't acknowledged by enough replicas.
+	// The client keeps retrying. Besides Subject it has:
+	//
+	//	Err   error      why the renewal failed
+	//	Until time.Time  when the hold is lost unless a retry succeeds
 	RenewalFailed = hold.RenewalFailed
 )
 
-// WithObserver has f told what becomes of holds and permits: for metrics and
-// traces. Default: nobody is told, at no cost.
+// WithObserver makes the client call f with an [Event] whenever a hold or permit changes state. Use it for metrics
+// and tracing. By default there is no observer, and events cost nothing.
 //
 //	switch e := e.(type) {
-//	case holdfast.Wanted:        a call begins, and may wait
-//	case holdfast.Acquired:      e.Waited, from the call to the grant
-//	case holdfast.Refused:       e.Waited, e.Err; nothing is held
-//	case holdfast.Released:      e.Held; e.Err if it isn't certain that Redis knows
-//	case holdfast.HoldLost:      e.Held, e.Cause
-//	case holdfast.Renewed:       e.Until, when the lease ends
-//	case holdfast.RenewalFailed: e.Err, e.Until; it is tried again until then
+//	case holdfast.Wanted:        // a call has started, and may wait
+//	case holdfast.Acquired:      // e.Waited
+//	case holdfast.Refused:       // e.Waited, e.Err
+//	case holdfast.Released:      // e.Held, e.Err
+//	case holdfast.HoldLost:      // e.Held, e.Cause
+//	case holdfast.Renewed:       // e.Until
+//	case holdfast.RenewalFailed: // e.Err, e.Until
 //	}
 //	e.About() // Name, Kind, Owner, Permits, Context
 //
-// The Permits of Wanted less those of Acquired and Refused are wanted now. Each Acquired is
-// followed by one Released or one HoldLost, at the latest at Close. Locks of a MultiLock are
-// told of one by one, and so are permits that expire. Those of a plain semaphore and of a
-// limiter have no holder: their Released has no Held, and who takes them may never release them.
+// To count what is being waited for, add Permits on Wanted and subtract it on Acquired and Refused.
 //
-// For a span that lasted as long as the wait, take e.Context as its parent, and begin it
-// e.Waited ago. What happens in no call, as a renewal, or has none, as Hold.Detach, has
-// context.Background.
+// Each Acquired is followed by exactly one Released or HoldLost, at the latest during Close. Each member of a
+// MultiLock and each expirable permit has its own events. The permits of a plain semaphore or a rate limiter are an
+// exception, because they have no holder. They may never be released, and Held is zero if they are.
 //
-// f is called from several goroutines at once, under no lock of holdfast. The events of a call run on
-// the caller's goroutine, so that call waits for f. Renewals and losses in the background are queued
-// and delivered in order, so f never delays a renewal or the end of a hold. If f falls 65,536 events
-// behind, Renewed and RenewalFailed are dropped. Close waits up to 2 s for the queue. f must not lock or
-// unlock anything through the client. A panic in f is logged and recovered.
+// To trace a wait, start a span e.Waited in the past, with e.Context as its parent. The Context is
+// context.Background for background events such as renewals, and for calls without a context such as Hold.Detach.
+//
+// f is called concurrently, with no internal mutex held. It must not lock or unlock anything through the client.
+// A panic in f is recovered and logged.
+//
+// The events of a call are delivered on the caller's goroutine, so that call waits for f. Background renewals and
+// losses are queued and delivered in order, so f never delays a renewal or the end of a hold. If f falls 65,536
+// events behind, Renewed and RenewalFailed are dropped. [Client.Close] waits up to 2.1 s for the queue to drain.
 func WithObserver(f func(Event)) Option {
 	if f == nil {
 		return refuse("WithObserver(nil): omit the option instead")

@@ -19,30 +19,32 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
-// Open makes a client with a connection of its own, which Close closes. Forms
-// of url:
+// Open returns a Client with its own go-redis client, which [Client.Close] closes. It doesn't contact Redis.
+// The URL has one of these forms:
 //
-//	redis://[user:password@]host:port/db            rediss:// with TLS
+//	redis://[user:password@]host:port/db
+//	redis+sentinel://[user:password@]h1[:p1],h2[:p2]/db?master=name
+//	redis+cluster://[user:password@]h1[:p1],h2[:p2]
 //	unix://[user:password@]/path/to/socket?db=n
-//	redis+sentinel://[user:password@]h1[:p1],h2[:p2]/db?master=name   rediss+sentinel://
-//	redis+cluster://[user:password@]h1[:p1],h2[:p2]     rediss+cluster://
 //
-// User and password are those of Redis; where the sentinels have their own, they
-// go into sentinel_username and sentinel_password. Ports default to 6379, those
-// of sentinels to 26379. Query parameters of go-redis' URLs (read_timeout, pool_size, …) work in all
-// of them; dial_timeout defaults to the command timeout (WithCommandTimeout), read_timeout to
-// half of it, so that there is time for a second try. (context_timeout_enabled is always on.)
+// The user and password are for Redis itself. Use the parameters sentinel_username and sentinel_password if the
+// sentinels require credentials. The default port is 6379 for Redis and 26379 for sentinels.
 //
-// A connection that is closed drops what it still had to send: a command whose packets
-// were lost doesn't run later.
+// Every form accepts the URL parameters of go-redis, such as read_timeout and pool_size. dial_timeout defaults to
+// the command timeout (see [WithCommandTimeout]). read_timeout defaults to half of that, which leaves time for a
+// retry, but to at least 500 ms. context_timeout_enabled is always on.
 //
-// With TLS, servers are trusted by the system's roots, or by those of the PEM file
-// tls_ca_file alone; Open reads them. tls_cert_file and tls_key_file are the client's own certificate
-// and key, which are read again for every connection. A server has to have a
-// certificate for the host it is reached by, or for tls_server_name. (For anything
-// else set go-redis' TLSConfig, and give its client to New.)
+// Closing a connection discards its unsent data, so a command whose packets were lost can't run later.
 //
-// Errors: ErrInvalid, which never shows the password. Nothing is sent.
+// For TLS, use the scheme rediss, rediss+sentinel or rediss+cluster. These parameters then apply:
+//
+//   - tls_ca_file is a PEM file of root certificates that replace the system's. Open reads the roots once.
+//   - tls_cert_file and tls_key_file are the client's certificate and key. They are reloaded for each connection.
+//   - tls_server_name is the name that server certificates must match. The default is the host being dialed.
+//
+// For other TLS settings, create a go-redis client with a TLSConfig and pass it to [New].
+//
+// Open returns [ErrInvalid] if the URL or an option is invalid. The error never contains the password.
 func Open(url string, opts ...Option) (*Client, error) {
 	set, err := collect(opts)
 	if err != nil {
@@ -58,21 +60,24 @@ func Open(url string, opts ...Option) (*Client, error) {
 	return newClient(rdb, rdb, set), nil
 }
 
-// Dial makes the go-redis client that Open would use, for callers who need both:
-// give it to New, and close it after the holdfast client. Where the URL doesn't say
-// dial_timeout and read_timeout they are go-redis' own, 5 s each. It has ContextTimeoutEnabled, which
-// counts for your own commands, too: at the deadline of its context a command gives up, also a
-// blocking one, and its connection is closed; it may still run. Errors: ErrInvalid.
-// Nothing is sent.
+// Dial returns a go-redis client for a URL of the form that [Open] accepts. It doesn't contact Redis. Use it if you
+// also need Redis for your own commands: pass the result to [New], and close it after the holdfast client.
+//
+// Unlike in Open, dial_timeout and read_timeout have the defaults of go-redis, 5 s each.
+//
+// ContextTimeoutEnabled is set, and applies to your commands too. When the deadline of its context passes, even a
+// blocking command returns and its connection is closed. The command may still run on the server.
+//
+// Dial returns [ErrInvalid] if the URL is invalid.
 func Dial(url string) (redis.UniversalClient, error) { return dial(url, connection{}) }
 
-// connection is what connections have where the URL doesn't say. Zero timeouts: go-redis' own.
+// connection holds the defaults for settings that the URL omits. A zero timeout means the default of go-redis.
 type connection struct {
 	dial, read time.Duration
 	name       string // shown by CLIENT LIST
 }
 
-// greet tells a new connection's name. A user who may not do that can work all the same.
+// greet sets the name of a new connection. It ignores a rejection, because the name is optional.
 func (c connection) greet(ctx context.Context, conn *redis.Conn) error {
 	if c.name == "" {
 		return nil
@@ -81,33 +86,33 @@ func (c connection) greet(ctx context.Context, conn *redis.Conn) error {
 	if _, refused := errors.AsType[redis.Error](err); refused {
 		return nil
 	}
-	return err // its answer may still come, and be taken for that to the next command
+	return err // a delayed reply could be mistaken for that of the next command
 }
 
-// shortestRead keeps a short command timeout from ending connections to a busy server.
+// shortestRead keeps a short command timeout from closing connections to a busy server.
 const shortestRead = 500 * time.Millisecond
 
-// connection is what suits a client with these settings.
+// connection returns the connection defaults for these settings.
 func (s *settings) connection() connection {
 	read := max(s.CommandTimeout/2, shortestRead)
-	if s.replicas.N > 0 { // their answer may take as long
+	if s.replicas.N > 0 { // WAIT may block for its whole timeout
 		read = max(read, s.replicas.Timeout+shortestRead)
 	}
 	return connection{s.CommandTimeout, read, s.label}
 }
 
-// dial is Dial with other defaults.
+// dial is Dial with the given defaults.
 func dial(url string, c connection) (redis.UniversalClient, error) {
 	a, err := parseURL(url)
 	if err != nil {
 		return nil, err
 	}
-	if a.query.Get("client_name") != "" { // go-redis tells that one
+	if a.query.Get("client_name") != "" { // go-redis sets that name itself
 		c.name = ""
 	}
-	// go-redis tries to connect once for a command: it is sent again here, and five times would be
-	// longer than anybody waits.
-	const tries = 1
+	// Dial once per command. The runner retries commands itself, and the five attempts of go-redis would outlast
+	// any caller.
+	const attempts = 1
 	switch a.topology {
 	case "sentinel":
 		o, err := a.sentinelOptions()
@@ -117,8 +122,11 @@ func dial(url string, c connection) (redis.UniversalClient, error) {
 		if o.Dialer, err = a.dialer(o.TLSConfig); err != nil {
 			return nil, err
 		}
-		o.DialerRetries, o.DialTimeout, o.ReadTimeout = cmp.Or(o.DialerRetries, tries), cmp.Or(o.DialTimeout, c.dial), cmp.Or(o.ReadTimeout, c.read)
-		o.ContextTimeoutEnabled, o.OnConnect = true, c.greet
+		o.DialerRetries = cmp.Or(o.DialerRetries, attempts)
+		o.DialTimeout = cmp.Or(o.DialTimeout, c.dial)
+		o.ReadTimeout = cmp.Or(o.ReadTimeout, c.read)
+		o.ContextTimeoutEnabled = true
+		o.OnConnect = c.greet
 		rdb := redis.NewFailoverClient(o)
 		rdb.AddHook(script.MasterNameHook(o.MasterName))
 		return rdb, nil
@@ -130,11 +138,14 @@ func dial(url string, c connection) (redis.UniversalClient, error) {
 		if o.Dialer, err = a.dialer(o.TLSConfig); err != nil {
 			return nil, err
 		}
-		o.DialerRetries, o.DialTimeout, o.ReadTimeout = cmp.Or(o.DialerRetries, tries), cmp.Or(o.DialTimeout, c.dial), cmp.Or(o.ReadTimeout, c.read)
-		o.ContextTimeoutEnabled, o.OnConnect = true, c.greet
+		o.DialerRetries = cmp.Or(o.DialerRetries, attempts)
+		o.DialTimeout = cmp.Or(o.DialTimeout, c.dial)
+		o.ReadTimeout = cmp.Or(o.ReadTimeout, c.read)
+		o.ContextTimeoutEnabled = true
+		o.OnConnect = c.greet
 		return redis.NewClusterClient(o), nil
 	}
-	if a.tls != (tlsFiles{}) { // else go-redis gets it as it is, and refuses tls_ parameters that are empty
+	if a.tls != (tlsFiles{}) { // otherwise go-redis gets the URL unchanged, and rejects empty tls_ parameters
 		url = a.forGoRedis()
 	}
 	o, err := redis.ParseURL(url)
@@ -144,28 +155,30 @@ func dial(url string, c connection) (redis.UniversalClient, error) {
 	if o.Dialer, err = a.dialer(o.TLSConfig); err != nil {
 		return nil, err
 	}
-	o.DialerRetries, o.DialTimeout, o.ReadTimeout = cmp.Or(o.DialerRetries, tries), cmp.Or(o.DialTimeout, c.dial), cmp.Or(o.ReadTimeout, c.read)
-	o.ContextTimeoutEnabled, o.OnConnect = true, c.greet
+	o.DialerRetries = cmp.Or(o.DialerRetries, attempts)
+	o.DialTimeout = cmp.Or(o.DialTimeout, c.dial)
+	o.ReadTimeout = cmp.Or(o.ReadTimeout, c.read)
+	o.ContextTimeoutEnabled = true
+	o.OnConnect = c.greet
 	return redis.NewClient(o), nil
 }
 
-// address is a URL of Redis, taken apart.
+// address is a parsed Redis URL.
 type address struct {
-	scheme, rest string        // before and behind "://", as they were written
+	scheme, rest string        // the original text before and after "://"
 	topology     string        // "sentinel" or "cluster"; empty for one server
 	url          *neturl.URL   // with the first host only
-	query        neturl.Values // for go-redis: with the further hosts, without what is in tls
+	query        neturl.Values // for go-redis: includes the other hosts, excludes the tls_ parameters
 	tls          tlsFiles
 }
 
-// tlsFiles are what a URL says of TLS besides its scheme.
+// tlsFiles holds the tls_ parameters of a URL.
 type tlsFiles struct{ ca, cert, key, serverName string }
 
-// defaultPorts are those of the topologies whose URLs may name several hosts.
+// defaultPorts has the default port of each topology whose URL may list several hosts.
 var defaultPorts = map[string]string{"sentinel": "26379", "cluster": "6379"}
 
-// parseURL takes a URL apart. The errors of net/url and go-redis quote it, password and all: none
-// is passed on.
+// parseURL parses a Redis URL. It never wraps the errors of net/url or go-redis, because they quote the password.
 func parseURL(url string) (*address, error) {
 	const forms = "write redis://host:6379/0, rediss://…, unix://…, redis+sentinel://… or redis+cluster://…"
 	scheme, rest, ok := strings.Cut(url, "://")
@@ -178,11 +191,15 @@ func parseURL(url string) (*address, error) {
 	base, topology, _ := strings.Cut(scheme, "+")
 	end := strings.IndexAny(rest+"/", "/?#")
 	start := strings.LastIndexByte(rest[:end], '@') + 1
-	user, hosts, path := rest[:start], strings.Split(rest[start:end], ","), rest[end:]
-	isTCP, port := base == "redis" || base == "rediss", defaultPorts[topology]
+	user, path := rest[:start], rest[end:]
+	hosts := strings.Split(rest[start:end], ",")
+	isTCP := base == "redis" || base == "rediss"
+	port := defaultPorts[topology]
+	// If an @ follows, the commas are part of an unescaped password.
+	severalHosts := len(hosts) > 1 && !strings.Contains(path, "@")
 	var further []string
 	switch {
-	case topology == "" && base != "unix" && len(hosts) > 1 && !strings.Contains(path, "@"): // with an @ they are a piece of the password
+	case topology == "" && base != "unix" && severalHosts:
 		return nil, errs.Invalid("Redis URL with scheme %q names several hosts: write %[1]s+cluster://h1,h2, or %[1]s+sentinel://h1,h2/0?master=name", scheme)
 	case isTCP && port != "":
 		for i, h := range hosts {
@@ -191,7 +208,7 @@ func parseURL(url string) (*address, error) {
 			}
 		}
 		url, further = base+"://"+user+hosts[0]+path, hosts[1:]
-	case topology != "" || !isTCP && base != "unix":
+	case topology != "", !isTCP && base != "unix":
 		return nil, errs.Invalid("Redis URL has scheme %q: supported schemes are redis, rediss, unix, redis+sentinel, rediss+sentinel, redis+cluster and rediss+cluster", scheme)
 	}
 	u, err := neturl.Parse(url)
@@ -206,7 +223,7 @@ func parseURL(url string) (*address, error) {
 	return a, nil
 }
 
-// take takes a parameter off the query.
+// take removes a parameter from the query and returns its value.
 func (a *address) take(name string) string {
 	defer a.query.Del(name)
 	return a.query.Get(name)
@@ -218,7 +235,8 @@ func (a *address) forGoRedis() string {
 	return a.url.String()
 }
 
-// sentinelOptions reads a URL for sentinel. Its user is that of Redis: go-redis would give it to the sentinels.
+// sentinelOptions returns the options for a Sentinel URL. The URL's credentials are for Redis, although go-redis
+// would send them to the sentinels.
 func (a *address) sentinelOptions() (*redis.FailoverOptions, error) {
 	if a.query.Get("master") == "" {
 		return nil, errs.Invalid("Redis URL for sentinel names no master: append ?master=<name>")
@@ -244,9 +262,8 @@ func badURL(scheme string) error {
 	return errs.Invalid("Redis URL with scheme %q can't be read: write scheme://[user:password@]host:port/…, and escape special characters of the password", scheme)
 }
 
-// unreadable is badURL, unless go-redis found a parameter that it doesn't know: then
-// the error names that one. What may be a piece of a password, which was not
-// escaped, is no name: behind such a one there is an @.
+// unreadable converts a parse error of go-redis. It names unknown parameters, and otherwise returns badURL.
+// If the query contains an @ or a #, it may be part of an unescaped password, so nothing is named.
 func (a *address) unreadable(err error) error {
 	_, query, _ := strings.Cut(a.rest, "?")
 	_, list, unknown := strings.Cut(err.Error(), "redis: unexpected option: ")
@@ -261,16 +278,16 @@ func (a *address) unreadable(err error) error {
 	return errs.Invalid("Redis URL with scheme %q has an unknown parameter: %s (use the URL parameters of go-redis, such as read_timeout)", a.scheme, list)
 }
 
-// dialer returns what makes connections, as cfg and the URL say. go-redis has made cfg of the
-// scheme; nil: without TLS. Its own dialer doesn't heed the context while it shakes hands, and its
-// connections go on sending after they were closed.
+// dialer returns the dial function for the URL. cfg is the TLS configuration that go-redis derived from the scheme,
+// or nil without TLS. The default dialer of go-redis ignores the context during the handshake, and its connections
+// keep sending after they are closed.
 func (a *address) dialer(cfg *tls.Config) (func(ctx context.Context, network, addr string) (net.Conn, error), error) {
 	switch {
 	case cfg == nil && a.tls == (tlsFiles{}):
 		return connectPlain, nil
 	case cfg == nil:
 		return nil, errs.Invalid("Redis URL has tls_ parameters, but a scheme without TLS: write rediss://, rediss+sentinel:// or rediss+cluster://")
-	case a.topology != "", a.tls.serverName != "": // of several servers go-redis would ask all for the name of the first
+	case a.topology != "", a.tls.serverName != "": // go-redis would verify every server against the first host's name
 		cfg.ServerName = a.tls.serverName
 	}
 	return func(ctx context.Context, network, addr string) (net.Conn, error) {
@@ -278,18 +295,17 @@ func (a *address) dialer(cfg *tls.Config) (func(ctx context.Context, network, ad
 	}, a.tls.load(cfg)
 }
 
-// keepAlive is what go-redis has its connections do.
+// keepAlive matches the settings of the default dialer of go-redis.
 var keepAlive = net.KeepAliveConfig{Enable: true, Idle: 30 * time.Second, Interval: 5 * time.Second, Count: 3}
 
-// connectPlain makes one connection without TLS. What a closed connection still had to
-// send is dropped: the kernel would go on for a quarter of an hour, and a command could
-// run long after its caller was told that it hadn't.
+// connectPlain opens a connection without TLS that discards unsent data when it is closed. Otherwise the kernel
+// would retransmit for 15 minutes, and a command could run long after its call had failed.
 func connectPlain(ctx context.Context, network, addr string) (net.Conn, error) {
 	conn, err := (&net.Dialer{KeepAliveConfig: keepAlive}).DialContext(ctx, network, addr)
 	if err != nil {
 		return nil, err
 	}
-	if tcp, ok := conn.(*net.TCPConn); ok { // or a Unix socket, which loses nothing
+	if tcp, ok := conn.(*net.TCPConn); ok { // a Unix socket loses no packets
 		if err := tcp.SetLinger(0); err != nil {
 			return nil, errors.Join(err, conn.Close())
 		}
@@ -297,8 +313,8 @@ func connectPlain(ctx context.Context, network, addr string) (net.Conn, error) {
 	return conn, nil
 }
 
-// connectTLS makes one connection with TLS, to a server with the name that cfg says, else the host's.
-// go-redis bounds ctx by its DialTimeout. Its errors say that nothing has been sent.
+// connectTLS opens a TLS connection. It verifies cfg.ServerName, or the host if that is empty. go-redis limits ctx
+// to its DialTimeout. Failures are dial errors, which show that no command was sent.
 func connectTLS(ctx context.Context, cfg *tls.Config, network, addr string) (net.Conn, error) {
 	plain, err := connectPlain(ctx, network, addr)
 	if err != nil {
@@ -306,13 +322,13 @@ func connectTLS(ctx context.Context, cfg *tls.Config, network, addr string) (net
 	}
 	if cfg.ServerName == "" {
 		cfg = cfg.Clone()
-		cfg.ServerName, _, _ = net.SplitHostPort(addr) // the dialer has just read it
+		cfg.ServerName, _, _ = net.SplitHostPort(addr) // the dialer has already parsed addr
 	}
 	conn := tls.Client(plain, cfg)
 	if err := conn.HandshakeContext(ctx); err != nil {
-		_ = plain.Close() // err is the reason
+		_ = plain.Close() // the handshake error matters more
 		if errors.Is(err, context.DeadlineExceeded) {
-			err = os.ErrDeadlineExceeded // no context of the caller's
+			err = os.ErrDeadlineExceeded // must not look like the caller's context error
 		}
 		return nil, &net.OpError{Op: "dial", Net: network, Addr: plain.RemoteAddr(), Err: fmt.Errorf("TLS handshake: %w", err)}
 	}
@@ -331,8 +347,8 @@ func (f tlsFiles) load(cfg *tls.Config) error {
 			return errs.Invalid("tls_ca_file %q has no certificate in PEM form", f.ca)
 		}
 	} else if !cfg.InsecureSkipVerify {
-		// Else the first handshake reads them, hundreds of files, in the time of a command.
-		_, _ = x509.SystemCertPool() // Go keeps the result: a handshake tells the error
+		// Load the roots now. Otherwise the first handshake reads hundreds of files within a command's timeout.
+		_, _ = x509.SystemCertPool() // Go caches the result, and a handshake reports the error
 	}
 	switch {
 	case f.cert == "" && f.key == "":
@@ -340,7 +356,7 @@ func (f tlsFiles) load(cfg *tls.Config) error {
 	case f.cert == "" || f.key == "":
 		return errs.Invalid("tls_cert_file and tls_key_file must be set together")
 	}
-	// Read anew for every connection: certificates are short-lived in many places.
+	// Reload the pair for every connection, because certificates are often short-lived.
 	cfg.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 		pair, err := tls.LoadX509KeyPair(f.cert, f.key)
 		if err != nil {

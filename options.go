@@ -18,10 +18,10 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
-// Option configures a Client. Options are checked in New and Open.
+// Option configures a Client. [New] and [Open] return [ErrInvalid] if an option is invalid.
 type Option func(*settings) error
 
-// accept makes the Option for an argument that is fine.
+// accept returns the Option for a valid argument.
 func accept(set func(*settings)) Option {
 	return func(s *settings) error {
 		set(s)
@@ -29,12 +29,12 @@ func accept(set func(*settings)) Option {
 	}
 }
 
-// refuse makes the Option for an argument that isn't: New and Open return ErrInvalid with this text.
+// refuse returns the Option for an invalid argument. New and Open return ErrInvalid with this text.
 func refuse(format string, args ...any) Option {
 	return func(*settings) error { return errs.Invalid(format, args...) }
 }
 
-// settings are the services of a client that is about to be made, and what else it is told.
+// settings is the configuration of a client under construction.
 type settings struct {
 	*core.Services
 	batch    int
@@ -64,9 +64,11 @@ func collect(opts []Option) (settings, error) {
 	return s, nil
 }
 
-// WithLease sets the lease of holds that are renewed: how long a lock stays
-// taken after its holder's process died. Renewed every third of it. Default
-// 30 s, Redisson's lockWatchdogTimeout; at least 30 ms, at most a century.
+// WithLease sets the lease of automatically renewed holds. This is how long a lock stays held after its holder's
+// process dies. The client renews the lease every d/3.
+//
+// The default is 30 s, like Redisson's lockWatchdogTimeout. The minimum is 30 ms, and values above a century are
+// capped.
 func WithLease(d time.Duration) Option {
 	if d < 30*time.Millisecond {
 		return refuse("WithLease(%v): the lease must be at least 30ms to be renewed in time", d)
@@ -74,8 +76,7 @@ func WithLease(d time.Duration) Option {
 	return accept(func(s *settings) { s.Lease = lease.Round(d) })
 }
 
-// WithRenewBatch sets how many names one renewal command carries at most.
-// Default 100.
+// WithRenewBatch sets the maximum number of leases that one command renews. The default is 100.
 func WithRenewBatch(n int) Option {
 	if n < 1 {
 		return refuse("WithRenewBatch(%d): the batch size must be at least 1", n)
@@ -83,11 +84,14 @@ func WithRenewBatch(n int) Option {
 	return accept(func(s *settings) { s.batch = n })
 }
 
-// WithFairTimeout sets how long the queue of a fair lock keeps the place of a waiter
-// that gave no time to wait, counted from the end of the place before. It matters for
-// waiters of Redisson that died: the next ones wait for so long. Waiters of this module
-// report every 5 s, and are passed over after 15 s of silence, or after this time if
-// that is shorter. Default 5 minutes, as Redisson's; at least 100 ms, at most a day.
+// WithFairTimeout sets how long the queue of a fair lock keeps a waiter that has no wait limit of its own. The time
+// counts from the timeout of the preceding waiter.
+//
+// It matters mainly when a Redisson waiter dies, because the waiters behind it are blocked for that long.
+// A holdfast waiter sends a heartbeat every 5 s. It is skipped after 15 s without one, or after d if that is
+// shorter.
+//
+// The default is 5 minutes, as in Redisson. d must be between 100 ms and 24 hours.
 func WithFairTimeout(d time.Duration) Option {
 	if d < 100*time.Millisecond || d > 24*time.Hour {
 		return refuse("WithFairTimeout(%v): the timeout must be between 100ms and 24h", d)
@@ -95,12 +99,13 @@ func WithFairTimeout(d time.Duration) Option {
 	return accept(func(s *settings) { s.FairTimeout = lease.Round(d) })
 }
 
-// WithCommandTimeout sets how long a call that doesn't wait goes on without an
-// answer: it sends its command again, as the same request, until then. It does so when a
-// connection broke, or after the ReadTimeout of the go-redis client: 5 s by default, so
-// set that to half of this time or less. (Open does.)
-// Default 3 s; from 1 ms to 1 minute, which is how long a copy of a command may
-// be late without harm.
+// WithCommandTimeout sets how long a call that doesn't wait for a lock or permit keeps retrying when Redis doesn't
+// reply. The default is 3 s. d must be between 1 ms and 1 minute.
+//
+// A command is retried when its connection breaks or the ReadTimeout of the go-redis client expires. It never
+// takes effect twice, however long a duplicate is delayed.
+//
+// Set ReadTimeout to at most d/2 to leave time for a retry. [Open] does that for you. The default of go-redis is 5 s.
 func WithCommandTimeout(d time.Duration) Option {
 	if d < time.Millisecond || d > time.Minute {
 		return refuse("WithCommandTimeout(%v): the timeout must be between 1ms and 1m", d)
@@ -108,9 +113,8 @@ func WithCommandTimeout(d time.Duration) Option {
 	return accept(func(s *settings) { s.CommandTimeout = d })
 }
 
-// WithPollFallback sets after how long a waiter that hears nothing asks Redis
-// again: it bounds a wait where notifications are lost, refused or missing.
-// Default 5 s.
+// WithPollFallback sets how long a waiter waits for a notification before it polls Redis. This limits the delay
+// when notifications are lost or pub/sub is unavailable. The default is 5 s, and the minimum is 10 ms.
 func WithPollFallback(d time.Duration) Option {
 	if d < 10*time.Millisecond {
 		return refuse("WithPollFallback(%v): the interval must be at least 10ms", d)
@@ -118,19 +122,23 @@ func WithPollFallback(d time.Duration) Option {
 	return accept(func(s *settings) { s.poll = min(d, lease.Max) })
 }
 
-// WithReplicas has what is acquired or renewed count only once n replicas of its
-// server have it: WAIT n timeout goes out behind each such script. Default: none;
-// Redisson's default is all that are known, with a timeout of 1 s, of which one
-// has to answer. A failover can then promote only a replica that knows the lock,
-// as far as n covers all that may be promoted, and an old master that is cut off
-// renews nothing.
+// WithReplicas makes an acquisition or renewal succeed only after n replicas acknowledge it. The client sends
+// WAIT n timeout after each of those scripts. By default it waits for no replicas. (By default Redisson waits
+// up to 1 s for all known replicas, and requires one of them to acknowledge.)
 //
-// An acquisition that fewer than n confirm within timeout is undone, and the call
-// fails at once with ErrNotReplicated (a *NotReplicatedError), also where it could
-// wait: whether to try again is the caller's to say. Such a renewal is tried again
-// until the hold's deadline; then the hold is lost. n is at least 1; timeout, in
-// whole milliseconds, rounded up, at most a third of the lease (WithLease), and
-// no more than the command timeout, and below the read timeout of the go-redis client. It counts towards Wait.
+// If n covers every replica that can be promoted, a lock survives a failover. A former master that is cut off from
+// its replicas can't renew leases either.
+//
+// If too few replicas acknowledge an acquisition in time, it is undone and the call returns a [NotReplicatedError].
+// Even a blocking call returns at once, so that the caller can decide whether to retry. A renewal with too few
+// acknowledgments is retried until the lease expires, and then the hold is lost.
+//
+// n must be at least 1. timeout is rounded up to whole milliseconds and counts toward the [Wait] option. It must be:
+//
+//   - positive,
+//   - at most a third of the lease (see [WithLease]),
+//   - at most the command timeout (see [WithCommandTimeout]), and
+//   - less than the ReadTimeout of the go-redis client.
 func WithReplicas(n int, timeout time.Duration) Option {
 	if n < 1 {
 		return refuse("WithReplicas(%d, %v): at least one replica is required; omit the option to wait for none", n, timeout)
@@ -146,10 +154,11 @@ func WithReplicas(n int, timeout time.Duration) Option {
 // and the server's time in microseconds. By default tokens count from 1, and repeat after a restart
 // or failover that loses the counter.
 //
-// Two conditions apply. Every client of the name must use the option: any other client, Redisson
-// included, still increments the counter, but continues from the old value, or from 1, if it
-// acquires first after a loss. And the clock skew between the servers must be less than the time
-// that the failover or restart takes.
+// Two conditions apply:
+//
+//   - Every client that uses the name must set this option. Other clients, including Redisson, only increment the
+//     counter. If one of them acquires first after a data loss, it continues from an old value or from 1.
+//   - The clock skew between the servers must be less than the duration of the failover or restart.
 //
 // Tokens have 16 digits, so store them in 64 bits. They stay that large if the option is removed,
 // and reach the limit of 2^52 - 1 in the year 2112. An ACL user needs the SET command.
@@ -157,7 +166,7 @@ func WithClockTokens() Option {
 	return accept(func(s *settings) { s.ClockTokens = true })
 }
 
-// checkReplicas looks at what WithReplicas has to fit in with.
+// checkReplicas validates the timeout of WithReplicas against the lease and the other timeouts.
 func (s *settings) checkReplicas(rdb redis.UniversalClient) error {
 	var read time.Duration
 	switch c := rdb.(type) {
@@ -177,24 +186,24 @@ func (s *settings) checkReplicas(rdb redis.UniversalClient) error {
 	return nil
 }
 
-// ShardedPubSub is a mode of WithShardedPubSub.
+// ShardedPubSub is a mode of [WithShardedPubSub].
 type ShardedPubSub = script.Sharding
 
-// Modes of WithShardedPubSub.
+// Modes of [WithShardedPubSub].
 const (
-	// Auto is On where the nodes of a cluster know sharded pub/sub (Redis 7,
-	// Valkey), else Off.
+	// Auto selects On for a cluster that supports sharded pub/sub (Redis 7 or later, Valkey), and Off otherwise.
 	Auto = script.Auto
-	// On is SPUBLISH and SSUBSCRIBE: a release is told in its shard only.
+	// On uses SPUBLISH and SSUBSCRIBE, so a release notification stays within its shard.
 	On = script.On
-	// Off is PUBLISH and SUBSCRIBE: every node of a cluster is told every release.
+	// Off uses PUBLISH and SUBSCRIBE, so every node of a cluster receives every release notification.
 	Off = script.Off
 )
 
-// WithShardedPubSub sets how releases are told to waiters. Default Auto, which
-// one node of the cluster is asked for, once: a cluster whose nodes are being
-// upgraded needs On or Off. Redisson has the same three modes, AUTO by default;
-// services that share locks must agree, else their waiters only poll each other.
+// WithShardedPubSub sets how waiters are notified of releases. The default is [Auto], which checks one node of the
+// cluster once. Set [On] or [Off] explicitly while the nodes of a cluster are being upgraded.
+//
+// Redisson has the same three modes and the same default. Services that share locks must use the same mode.
+// Otherwise they miss each other's notifications and fall back to polling.
 func WithShardedPubSub(mode ShardedPubSub) Option {
 	if mode < Auto || mode > Off {
 		return refuse("WithShardedPubSub(%d): choose Auto, On or Off", mode)
@@ -202,14 +211,14 @@ func WithShardedPubSub(mode ShardedPubSub) Option {
 	return accept(func(s *settings) { s.sharding = mode })
 }
 
-// WithPrefix puts a prefix before every name: one per application that shares a
-// Redis. Redisson services do the same with a NameMapper.
+// WithPrefix adds a prefix to every name to form its Redis key. Use a different prefix for each application that
+// shares a server. The equivalent in Redisson is a NameMapper.
 func WithPrefix(prefix string) Option {
 	return WithNameMapper(func(name string) string { return prefix + name })
 }
 
-// WithNameMapper makes the key of every name. It must be a pure function;
-// services that share locks must agree on it. It replaces WithPrefix.
+// WithNameMapper sets the function that maps a name to its Redis key. It must be a pure function, and services that
+// share locks must use the same mapping. If both WithNameMapper and [WithPrefix] are given, the last one applies.
 func WithNameMapper(key func(name string) string) Option {
 	if key == nil {
 		return refuse("WithNameMapper(nil): omit the option instead")
@@ -217,11 +226,13 @@ func WithNameMapper(key func(name string) string) Option {
 	return accept(func(s *settings) { s.MapName = key })
 }
 
-// WithLabel sets by what name people know this client: "orders-7f9c". It stands before the UUID
-// in Client.ID, and so in Redis, in logs, in errors and in what Inspect and holdfast ls show.
-// Connections of a client made by Open have it as their name, too (CLIENT LIST). Up to 100
-// letters, digits and any of -_.@+=, not "done." at the beginning. Default: <program>.<process
-// id>@<host>.
+// WithLabel sets a human-readable name for the client, such as "orders-7f9c". The default is
+// <program>.<process ID>@<host>.
+//
+// The label is the first part of [Client.ID]. It therefore appears in Redis, logs, errors, [Client.Inspect] and the
+// output of holdfast ls. A client created by [Open] also uses it as its connection name in CLIENT LIST.
+//
+// A label has 1 to 100 characters, which are ASCII letters, digits or any of -_.@+=. It must not begin with "done.".
 func WithLabel(label string) Option {
 	if label == "" || len(label) > maxLabel || cleanLabel(label) != label {
 		return refuse("WithLabel(%s): a label must have 1 to %d letters, digits or any of -_.@+= and must not begin with \"done.\"", errs.Quote(label), maxLabel)
@@ -231,7 +242,7 @@ func WithLabel(label string) Option {
 
 const maxLabel = 100
 
-// defaultLabel is made once: the host's name may take a file or two.
+// defaultLabel is computed once, because os.Hostname may read files.
 var defaultLabel = func() string {
 	host, err := os.Hostname()
 	if err != nil {
@@ -240,9 +251,9 @@ var defaultLabel = func() string {
 	return cleanLabel(fmt.Sprintf("%.24s.%d@%.60s", filepath.Base(os.Args[0]), os.Getpid(), host))
 }()
 
-// cleanLabel puts a dash in place of whatever could be taken for something else in Redis.
+// cleanLabel replaces each character that could be misread in a holder ID with a dash.
 func cleanLabel(s string) string {
-	if rest, isMark := strings.CutPrefix(s, "done."); isMark { // of a lock that was released: see AtLeast
+	if rest, isMark := strings.CutPrefix(s, "done."); isMark { // marks a released lock that stays reserved; see AtLeast
 		s = "done-" + rest
 	}
 	return strings.Map(func(r rune) rune {
@@ -253,13 +264,12 @@ func cleanLabel(s string) string {
 	}, s)
 }
 
-// WithLogger sets where the client logs lost holds, failed renewals, lost connections
-// and requests that get no answer. Default: nowhere, so set it. (go-redis has a log of
-// its own, to stderr: see RedisLogger.)
+// WithLogger sets the logger for lost holds, failed renewals, lost connections and requests that time out.
+// By default nothing is logged, so set it in production. go-redis logs separately to stderr; see [RedisLogger].
 //
-// The handler runs on a goroutine of the client, so it never delays a call, a renewal or the end of a
-// hold. If it falls 65,536 records behind, further ones are dropped and counted in a warning. Close waits
-// up to 2 s for the queue: call it before the process exits.
+// The handler runs on a background goroutine, so it never delays a call, a renewal or the end of a hold. If it
+// falls 65,536 records behind, further records are dropped and a warning reports their number. [Client.Close] waits
+// up to 2.1 s for the queue to drain, so call it before the process exits.
 func WithLogger(log *slog.Logger) Option {
 	if log == nil {
 		return refuse("WithLogger(nil): omit the option instead")
@@ -267,11 +277,11 @@ func WithLogger(log *slog.Logger) Option {
 	return accept(func(s *settings) { s.Log = log })
 }
 
-// RedisLogger has go-redis log to log, as warnings, instead of to stderr:
+// RedisLogger returns an adapter that makes go-redis write its messages to log as warnings, instead of to stderr:
 //
 //	redis.SetLogger(holdfast.RedisLogger(log))
 //
-// That counts for the whole process, so Open doesn't do it by itself.
+// That setting applies to the whole process, so [Open] doesn't change it.
 func RedisLogger(log *slog.Logger) interface {
 	Printf(ctx context.Context, format string, v ...any)
 } {
@@ -280,12 +290,12 @@ func RedisLogger(log *slog.Logger) interface {
 
 type redisLogger struct{ log *slog.Logger }
 
-// Printf is what go-redis calls.
+// Printf implements the logger interface of go-redis.
 func (l redisLogger) Printf(ctx context.Context, format string, v ...any) {
 	l.log.WarnContext(ctx, "go-redis: "+fmt.Sprintf(format, v...))
 }
 
-// checkContext turns a nil context into an error: it would panic far from here.
+// checkContext returns an error for a nil context, which would otherwise panic far from the call.
 func checkContext(ctx context.Context, call string) error {
 	if ctx == nil {
 		return errs.Invalid("%s was given a nil context: pass context.Background()", call)

@@ -7,31 +7,38 @@ import (
 	"github.com/holdfast-go/holdfast/internal/owner"
 )
 
-// WithOwner returns a context with a fresh explicit owner, always a new one, outside all
-// holds. What is locked directly with it belongs to that owner, as to a thread: it enters
-// again what it holds, and Unlock(ctx) releases it. It is for code that can't pass on
-// Hold.Context, which is the better way: two goroutines with one explicit owner get in
-// together. Don't mix the two: a call with the Context of another lock's hold doesn't come
-// from the owner, and may wait for itself. A goroutine that should be kept out by the locks
-// of its caller takes WithOwner(ctx) before it locks.
+// WithOwner returns a context with a new explicit owner. An explicit owner plays the role of a Java thread: a lock
+// acquired with the returned context can be re-entered with that context, and released with Unlock(ctx).
+//
+// Prefer passing Hold.Context to nested code, and use WithOwner only where that isn't possible. Goroutines that
+// share an explicit owner don't exclude each other.
+//
+// Don't mix the two styles. A call made with the context of another lock's hold is not a call by the explicit owner,
+// so it can deadlock on a lock that the owner holds.
+//
+// The new owner inherits neither the owner nor the holds of ctx. So use WithOwner(ctx) in a goroutine that must wait
+// for its caller's locks instead of re-entering them.
 func WithOwner(ctx context.Context) context.Context { return owner.With(ctx, owner.New()) }
 
-// WithOwnerID returns a context with an explicit owner of the caller's choice, as
-// Redisson does with a thread id: two contexts with one id are one owner within
-// a client. An id that is empty, longer than 1 KiB, or ends in ":write" is
-// ErrInvalid from the first call that uses it. Otherwise it is as WithOwner.
+// WithOwnerID is like [WithOwner], but the caller chooses the owner ID, which corresponds to Redisson's thread ID.
+// Within one client, contexts with the same ID have the same owner.
+//
+// The ID must not be empty, exceed 1 KiB or end in ":write". Otherwise the first call that uses the context returns
+// [ErrInvalid].
 func WithOwnerID(ctx context.Context, id string) context.Context {
 	return owner.With(ctx, owner.Named(id))
 }
 
-// WithInnerOwner returns a context with a fresh explicit owner that stays inside the holds
-// that ctx is inside. It is for code that can't pass on the context of its latest hold: take
-// that hold, and all further ones, with this context. One that is made after the latest hold
-// was taken waits for it.
+// WithInnerOwner is like [WithOwner], but the new owner can still re-enter the holds that ctx derives from.
+//
+// Use it in code that can't pass on the context of its latest hold. Call it first, and acquire that hold and all
+// later ones with the returned context. An owner created after the hold was acquired would wait for that hold.
 func WithInnerOwner(ctx context.Context) context.Context { return owner.WithInner(ctx, owner.New()) }
 
-// OwnerID returns the id of ctx's explicit owner, or that of the hold that ctx comes from,
-// and whether there is one. Together with Client.ID it is what stands in Redis.
+// OwnerID returns the ID of the explicit owner of ctx. If there is none but ctx derives from a hold, it returns the
+// part of that hold's holder ID that follows the client ID. The boolean reports whether it found either.
+//
+// In Redis, the holder ID begins with [Client.ID], a colon and the returned ID.
 func OwnerID(ctx context.Context) (string, bool) {
 	if t := owner.From(ctx); t != nil {
 		return t.ID(), true

@@ -20,14 +20,19 @@ var pingSrc string
 
 var pingScript = script.New("ping.lua", pingSrc)
 
-// Ping asks Redis for what locks need, and returns nil if they will work: for the start of a
-// program, and for readiness probes. It takes no lock, and leaves nothing behind.
+// Ping checks that Redis is reachable and supports what locks need. Use it at startup and in readiness probes.
+// It acquires no lock and leaves no keys behind.
 //
-// Errors say what is wrong, and what to do: ErrUnavailable if no answer came within the command
-// timeout, or if this server is a replica, or is loading; ErrDenied for a wrong password, no
-// trust in TLS, or a right that is missing, to scripts, keys or channels; ErrInvalid for a server
-// before Redis 6.2; ErrEvicts if it may throw locks away when its memory is full; ErrClosed; the
-// context's. Without rights to INFO the last two aren't looked at.
+// The error text says what is wrong and how to fix it:
+//
+//   - [ErrUnavailable] if Redis doesn't reply within the command timeout, is a replica, or is loading its data.
+//   - [ErrDenied] for a wrong password, an untrusted TLS certificate, or a missing ACL permission for scripts, keys
+//     or channels.
+//   - [ErrInvalid] if the server is older than Redis 6.2.
+//   - [ErrEvicts] if the server may evict locks when its memory is full.
+//   - [ErrClosed], or the context's error.
+//
+// The version and the eviction policy are checked only if the user may run INFO.
 func (c *Client) Ping(ctx context.Context) error {
 	if err := checkContext(ctx, "Ping"); err != nil {
 		return err
@@ -45,7 +50,7 @@ func (c *Client) Ping(ctx context.Context) error {
 		return fmt.Errorf("%w: ping: this user may not PUBLISH on %s, so waiters would have to poll; grant the ACL permission for the channels", errs.ErrDenied, channel)
 	}
 	info, err := core.Query(ctx, c.services, func(ctx context.Context) (string, error) {
-		ps := c.services.Runner.Redis().Subscribe(ctx, channel) // may waiters listen?
+		ps := c.services.Runner.Redis().Subscribe(ctx, channel) // checks that waiters may subscribe
 		_, err := ps.Receive(ctx)
 		if err := errors.Join(err, ps.Close()); err != nil {
 			return "", fmt.Errorf("subscribe to %s: %w", channel, err)
@@ -62,7 +67,7 @@ func (c *Client) Ping(ctx context.Context) error {
 	return checkServer(info)
 }
 
-// checkServer looks at what INFO says; what it doesn't say is taken to be right.
+// checkServer checks the version and the eviction policy in the output of INFO. Missing fields pass.
 func checkServer(info string) error {
 	said := make(map[string]string)
 	for line := range strings.Lines(info) {
@@ -70,7 +75,9 @@ func checkServer(info string) error {
 		said[name] = value
 	}
 	var major, minor int
-	if _, err := fmt.Sscanf(said["redis_version"], "%d.%d", &major, &minor); err == nil && (major < 6 || major == 6 && minor < 2) {
+	_, err := fmt.Sscanf(said["redis_version"], "%d.%d", &major, &minor)
+	tooOld := major < 6 || (major == 6 && minor < 2)
+	if err == nil && tooOld {
 		return errs.Invalid("ping: the server is Redis %s: locks need 6.2 or later", said["redis_version"])
 	}
 	if policy := said["maxmemory_policy"]; policy != "" && policy != "noeviction" && said["maxmemory"] != "0" {

@@ -1,6 +1,6 @@
-// Package inspect reads what stands at a name in Redis: which primitive, who
-// holds it, who waits, until when. It reads the keys alone, so that it tells of
-// Java processes as well. Users call Client.Inspect, Client.Locks and Client.Watch.
+// Package inspect reads the state of a primitive from Redis: its kind, holders, waiters and remaining lease. It relies
+// only on what is stored in Redis, so it reports Redisson clients too. Use it through the methods Inspect, Locks and
+// Watch of holdfast.Client.
 package inspect
 
 import (
@@ -12,115 +12,106 @@ import (
 	"github.com/holdfast-go/holdfast/internal/errs"
 )
 
-// Kind says which primitive stands at a name, as far as its keys show.
+// Kind is the kind of a primitive, as far as its keys reveal it.
 type Kind string
 
-// Kinds. What looks the same in Redis has one name here.
+// Values of [Kind]. Primitives that look the same in Redis share a value.
 const (
-	// Free: nothing stands there, and nobody waits.
+	// Free means that the name doesn't exist and has no waiters.
 	Free Kind = "free"
-	// Lock: a re-entrant, non-reentrant or spin lock; or a fair one for which
-	// nobody waits.
+	// Lock is a re-entrant, non-reentrant or spin lock, or a fair lock without waiters.
 	Lock Kind = "lock"
-	// FairLock: a lock for which somebody waits in line.
+	// FairLock is a lock with a queue of waiters.
 	FairLock Kind = "fair lock"
-	// FencedLock: a lock with a fencing token. It may be free: tokens stay.
+	// FencedLock is a lock with a fencing token. It may be free, because the token outlives the hold.
 	FencedLock Kind = "fenced lock"
-	// RWLock: a read-write lock.
+	// RWLock is a read-write lock.
 	RWLock Kind = "read-write lock"
-	// Semaphore: a number below 1, or one on whose channel somebody waits.
+	// Semaphore is an integer that is below 1 or has a subscriber on its semaphore channel.
 	Semaphore Kind = "semaphore"
-	// ExpirableSemaphore: a number with permits that expire.
+	// ExpirableSemaphore is a semaphore whose permits have leases.
 	ExpirableSemaphore Kind = "expirable semaphore"
-	// Latch: a number on whose channel somebody waits, or a latch that was open
-	// a moment ago.
+	// Latch is an integer that has a subscriber on its latch channel, or a latch that was open recently.
 	Latch Kind = "latch"
-	// Counter: a number: a semaphore, a latch, or one of somebody's own.
+	// Counter is any other integer: a semaphore, a latch, or unrelated data.
 	Counter Kind = "counter"
-	// RateLimiter: a rate limiter.
+	// RateLimiter is a rate limiter.
 	RateLimiter Kind = "rate limiter"
-	// Unknown: something that is none of these.
+	// Unknown is any other data.
 	Unknown Kind = "unknown"
 )
 
-// Info is what stood at a name at one moment. As JSON it has times in RFC 3339 and durations in
-// milliseconds.
+// Info is a snapshot of a primitive. Its JSON form has times in RFC 3339 and durations in milliseconds.
 type Info struct {
-	// Name is the name that was asked for; Key is it as it stands in Redis.
+	// Name is the name of the primitive, and Key is its Redis key.
 	Name, Key string
 	Kind      Kind
-	// Type is Redis' word for the key's type: none, string, hash, ….
+	// Type is the Redis type of the key: none, string, hash, ….
 	Type string
-	// At is the moment, by the server's clock, as are all times here.
+	// At is the time of the snapshot. All times in an Info are by the server's clock.
 	At time.Time
-	// TTL is how long the key lives unless it is renewed: 0 if it isn't there,
-	// negative if it has no expiry.
+	// TTL is the time until the key expires. It is 0 if the key doesn't exist, and negative if it has no expiry.
 	TTL time.Duration
-	// Mode of a read-write lock: read or write.
+	// Mode is "read" or "write" for a held read-write lock.
 	Mode string
-	// Holders are who is in, up to Limit of them; HolderCount is how many.
+	// Holders lists up to Limit holders. HolderCount is their total number.
 	Holders     []Holder
 	HolderCount int
-	// Token is the last fencing token; 0 without one.
+	// Token is the last fencing token, or 0 if there is none.
 	Token int64
-	// Queue is who waits in line for a fair lock, the next first, up to Limit;
-	// QueueLen is how many do.
+	// Queue lists up to Limit waiters for a fair lock, in queue order. QueueLen is their total number.
 	Queue    []Waiter
 	QueueLen int
-	// Writers and Readers are who waits for a read-write lock, as far as Go
-	// processes say so.
+	// Writers and Readers list the waiters for a read-write lock. Redisson's waiters are not included.
 	Writers, Readers []Waiter
-	// Value is the number of a semaphore, a latch or a counter. Of the permits
-	// that expire those that have are free, and counted.
+	// Value is the count of a semaphore, latch or counter. Expired permits count as free.
 	Value int64
-	// Permits are those that are out and expire, up to Limit; PermitCount is how
-	// many are.
+	// Permits lists up to Limit acquired permits of an expirable semaphore. PermitCount is their total number.
 	Permits     []Permit
 	PermitCount int
-	// Rate of a rate limiter; nil of all else.
+	// Rate is the configuration of a rate limiter. It is nil for other kinds.
 	Rate *Rate
-	// Listeners is how many connections listen for news, on the server that was
-	// asked: one for each process that waits or watches. Processes that wait for a
-	// fair lock aren't counted here, but in Queue.
+	// Listeners is the number of connections subscribed to the primitive's channel on the server that replied. Each
+	// client that waits or watches has one. Waiters for a fair lock are counted in Queue instead.
 	Listeners int64
 }
 
-// Limit is the length of the longest list in an Info.
+// Limit is the maximum length of each list in an Info.
 const Limit = 1000
 
-// Holder is an owner that is in.
+// Holder describes a holder of a lock.
 type Holder struct {
-	// Owner is <client id>:<owner id>:<number>; those of Redisson have no number.
+	// Owner is the holder ID: <client ID>:<owner ID>:<sequence number>. Redisson's have no sequence number.
 	Owner string
 	// Count is its number of holds.
 	Count int64
-	// Mode, of a read-write lock: read or write.
+	// Mode is "read" or "write" for a read-write lock.
 	Mode string
-	// Done says that it has released the lock, which stays taken for its minimum time.
+	// Done reports that the holder has released the lock, which stays reserved for its minimum hold time.
 	Done bool
-	// TTL is how long it lasts unless it is renewed; negative if it has no expiry.
-	// A reader whose time is over is still named until the next one looks: 0.
+	// TTL is the remaining lease, or negative if there is no expiry. It is 0 for a reader that has expired but
+	// hasn't been removed yet.
 	TTL time.Duration
 }
 
-// Label is by what name people know the holder's client: see holdfast.WithLabel. It is empty if
-// the client has none, as those of Redisson.
+// Label returns the human-readable name of the holder's client (see holdfast.WithLabel). It is empty for a client
+// without a label, such as Redisson.
 func (h Holder) Label() string { return label(h.Owner) }
 
-// Waiter is an owner that waits.
+// Waiter describes a waiter for a lock.
 type Waiter struct {
 	Owner string
-	// Until is the time up to which its place is kept, zero if none is noted.
+	// Until is when the waiter's ticket expires, or zero if no expiry is stored.
 	Until time.Time
-	// Alive says that it counts: a Go process by its own word, a Java process,
-	// which gives none, as long as its place is kept.
+	// Alive reports whether the waiter still counts. A holdfast waiter counts while its heartbeat is current.
+	// A Redisson waiter sends no heartbeat, and counts until its ticket expires.
 	Alive bool
 }
 
-// Label is as that of a Holder.
+// Label returns the human-readable name of the waiter's client, like [Holder.Label].
 func (w Waiter) Label() string { return label(w.Owner) }
 
-// label is the first part of <label>/<uuid>:<owner id>:<number>.
+// label returns the first part of <label>/<uuid>:<owner ID>:<sequence number>.
 func label(owner string) string {
 	client, _, _ := strings.Cut(owner, ":")
 	l, _, ok := strings.Cut(client, "/")
@@ -130,31 +121,31 @@ func label(owner string) string {
 	return l
 }
 
-// Permit is one that is out and expires.
+// Permit describes an acquired permit of an expirable semaphore.
 type Permit struct {
-	// ID as callers know it: 32 hex digits.
+	// ID is the permit's ID in hexadecimal (32 digits).
 	ID string
-	// Expires is when; zero: never.
+	// Expires is when the permit expires, or zero if it never does.
 	Expires time.Time
 }
 
-// Rate is the setting of a rate limiter.
+// Rate is the configuration of a rate limiter.
 type Rate struct {
 	Permits  int64
 	Interval time.Duration
-	// PerClient: each client has a window of its own, and Available isn't known.
+	// PerClient reports that each client has its own window. Available is then unknown.
 	PerClient bool
-	// KeepAlive is how long it stays without use; 0: forever.
+	// KeepAlive is how long the limiter is kept while unused. Zero means forever.
 	KeepAlive time.Duration
-	// Available is how many permits the window has; negative if that isn't known.
+	// Available is the number of permits left in the window, or negative if that is unknown.
 	Available int64
 }
 
-// Held reports whether something is taken: a lock, also one that only stays taken for its minimum
-// time (see Holder.Done), or a permit.
+// Held reports whether a lock or an expirable permit is held. A lock that is only reserved for its minimum hold time
+// counts as held (see Holder.Done).
 func (i Info) Held() bool { return i.HolderCount > 0 || i.PermitCount > 0 }
 
-// IsLock reports whether a lock stands there, of whichever kind.
+// IsLock reports whether i describes a lock of any kind.
 func (i Info) IsLock() bool {
 	switch i.Kind {
 	case Lock, FairLock, FencedLock, RWLock:
@@ -163,12 +154,12 @@ func (i Info) IsLock() bool {
 	return false
 }
 
-// String is one line for people.
+// String returns a one-line summary.
 func (i Info) String() string {
 	return fmt.Sprintf("%s: %s", errs.Quote(i.Name), strings.Join(append([]string{string(i.Kind)}, i.Details()...), ", "))
 }
 
-// Details are what String says behind the kind, part by part.
+// Details returns the parts of the summary that follow the kind in [Info.String].
 func (i Info) Details() []string {
 	var d []string
 	add := func(format string, args ...any) { d = append(d, fmt.Sprintf(format, args...)) }
@@ -214,7 +205,7 @@ func (i Info) Details() []string {
 	return d
 }
 
-// String is one phrase for people. It names the holder by its label if there is one.
+// String returns a short description. It identifies the holder by its label if it has one.
 func (h Holder) String() string {
 	who := text(cmp.Or(h.Label(), h.Owner))
 	if h.Done {
@@ -233,7 +224,7 @@ func (h Holder) String() string {
 	return s
 }
 
-// String is one phrase for people.
+// String returns a short description.
 func (r *Rate) String() string {
 	s := fmt.Sprintf("%d per %v", r.Permits, r.Interval)
 	if r.PerClient {

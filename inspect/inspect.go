@@ -16,7 +16,7 @@ var inspectSrc string
 
 var inspectScript = script.New("inspect.lua", inspectSrc)
 
-// One returns what stands at a name, in one round trip.
+// Internal: One implements holdfast.Client.Inspect. Only the root package can call it.
 func One(ctx context.Context, s *core.Services, name string) (Info, error) {
 	if ctx == nil {
 		return Info{}, core.ErrNilContext("inspect", name)
@@ -32,7 +32,7 @@ func One(ctx context.Context, s *core.Services, name string) (Info, error) {
 	return readInfo(name, key, reply.Val), nil
 }
 
-// call asks what stands at a key.
+// call returns the script call that inspects key.
 func call(key string) script.Call {
 	told := channels(key)
 	return script.NewCall(
@@ -54,14 +54,14 @@ func call(key string) script.Call {
 	)
 }
 
-// start is what the suffixed keys of key start with.
+// start returns the common prefix of the suffixed keys of key.
 func start(key string) string {
 	s := keys.Suffixed(key, "")
 	return s[:len(s)-1]
 }
 
-// channels are those on which news of a key may be published: of a semaphore, of
-// a latch, of a lock, of a read-write lock. Waiters of a fair lock have their own.
+// channels returns the channels on which changes to key may be published: those of a semaphore, a latch, a lock and a
+// read-write lock, in that order. Each waiter for a fair lock has its own channel.
 func channels(key string) []string {
 	return []string{
 		keys.Prefixed("redisson_sc", key),

@@ -1,31 +1,31 @@
--- inspect.lua: what stands at a name, all of it at one moment.
+-- inspect.lua: read the state of a primitive atomically.
 --
 -- KEYS[1]   name      of any type
 -- KEYS[2]   token     string: the last fencing token
--- KEYS[3]   queue     list: owners that wait for a fair lock
--- KEYS[4]   timeout   sorted set: owner that waits there -> ms until which its place is kept
--- KEYS[5]   alive     sorted set: the same -> ms until which it lives
--- KEYS[6]   writers   sorted set: owner that waits to write -> ms until which that counts
--- KEYS[7]   readers   sorted set: owner that waits to read -> the same; '' is no owner
--- KEYS[8]   leases    sorted set: permit -> ms at which it expires
+-- KEYS[3]   queue     list: waiters for a fair lock
+-- KEYS[4]   timeout   sorted set: waiter in that queue -> expiry of its ticket, in ms
+-- KEYS[5]   alive     sorted set: waiter in that queue -> expiry of its heartbeat, in ms
+-- KEYS[6]   writers   sorted set: waiting writer -> expiry in ms
+-- KEYS[7]   readers   sorted set: waiting reader -> expiry in ms; '' is not a waiter
+-- KEYS[8]   leases    sorted set: permit -> expiry in ms
 -- KEYS[9]   value     string: permits left in the window of a rate limiter
--- KEYS[10]  grants    sorted set: grant in that window -> ms at which it was made
--- KEYS[11]  opened    string: when a latch of this name was opened last
--- ARGV[1]   start     what the keys of read holds start with
--- ARGV[2]   limit     integer: no list is longer; their sizes are told in full
+-- KEYS[10]  grants    sorted set: grant in that window -> its time in ms
+-- KEYS[11]  opened    string: when a latch with this name was last opened
+-- ARGV[1]   prefix    of the keys of read holds
+-- ARGV[2]   limit     integer: maximum length of a list; the total sizes are returned too
 -- ARGV[3]   channel   of a semaphore
 -- ARGV[4]   channel   of a latch
 -- ARGV[5..] channel   of other primitives
 --
--- Returns  a list of labels and values, of what there is:
+-- Returns  a flat list of labels and values; labels that don't apply are omitted:
 --          now, type, ttl (ms, -1: none), text, fields (a flat list), len (their number),
---          lives (ms, for each reader in the order of fields; -2: gone), token, queue (owner,
---          timeout and alive, '' where there is none), waiting (their number), writers and
---          readers (owner, ms), leases (permit, ms), leased and expired (their numbers), left,
---          opened, listening (connections, for each channel)
+--          lives (ttl in ms of each reader, in the order of fields; -2: expired), token, queue (waiter,
+--          timeout and alive, '' if missing), waiting (their number), writers and readers (waiter, ms),
+--          leases (permit, ms), leased and expired (their numbers), left (available permits of a limiter),
+--          opened, listening (subscribers of each channel)
 -- Writes   nothing      Publishes  nothing
--- Repeat   safe: it only reads. The keys of read holds are named after fields of
---          the hash, so that they can't all stand in KEYS; their slot is the name's
+-- Repeat   safe: it only reads. The keys of read holds derive from the fields of the hash, so they
+--          can't be passed in KEYS. They are in the same slot as KEYS[1]
 local name, limit = KEYS[1], tonumber(ARGV[2])
 local time = redis.call('TIME')
 local now = time[1] * 1000 + math.floor(time[2] / 1000)
@@ -42,13 +42,13 @@ local function typeOf(key)
   local t = redis.call('TYPE', key)
   return type(t) == 'table' and t.ok or t
 end
--- A number of 64 bits has 20 characters at most: longer texts aren't read.
+-- text returns a string value of up to 20 characters, the length of a 64-bit integer, or false.
 local function text(key)
   return typeOf(key) == 'string' and redis.call('STRLEN', key) <= 20 and redis.call('GET', key)
 end
 
--- reads returns how long the longest of an owner's n read holds lasts.
-local function reads(owner, n)
+-- reader_ttl returns the longest ttl among the n read holds of owner. It checks the last 100.
+local function reader_ttl(owner, n)
   local longest = -2
   for i = math.max(1, n - 99), n do
     local ttl = redis.call('PTTL', ARGV[1] .. ':' .. owner .. ':rwlock_timeout:' .. whole(i))
@@ -57,8 +57,8 @@ local function reads(owner, n)
   return longest
 end
 
--- left returns how many permits the window of a limiter has, -1 if nothing says so.
-local function left(rate, interval)
+-- available returns the number of permits left in a limiter's window, or -1 if that is unknown.
+local function available(rate, interval)
   if typeOf(KEYS[10]) ~= 'zset' then
     return rate
   end
@@ -109,7 +109,7 @@ if kind == 'hash' then
     for i = 1, #fields, 2 do
       local n = tonumber(fields[i + 1])
       if fields[i] ~= 'mode' and string.sub(fields[i], -6) ~= ':write' then
-        lives[#lives + 1] = n and reads(fields[i], n) or -2
+        lives[#lives + 1] = n and reader_ttl(fields[i], n) or -2
       end
     end
   end
@@ -117,7 +117,7 @@ if kind == 'hash' then
   put('fields', fields)
   put('lives', lives)
   if tonumber(config[2] or '') and tonumber(config[3] or '') and config[4] ~= '1' then
-    put('left', whole(left(tonumber(config[2]), tonumber(config[3]))))
+    put('left', whole(available(tonumber(config[2]), tonumber(config[3]))))
   end
 end
 
@@ -152,7 +152,7 @@ if (kind == 'string' or kind == 'none') and typeOf(KEYS[8]) == 'zset' then
   waiters('leases', KEYS[8])
 end
 
--- pcall: a user may lack the right, and an old server the command.
+-- Use pcall: the ACL user may lack the permission, and an old server may lack the command.
 local listen = {}
 for _, numbers in ipairs({
   redis.pcall('PUBSUB', 'NUMSUB', unpack(ARGV, 3)),

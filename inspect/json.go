@@ -7,19 +7,19 @@ import (
 	"unicode/utf8"
 )
 
-// text is s as it can be printed on one line: escaped as in Go, without quotes.
+// text escapes s like a Go string literal without the quotes, so that it prints on one line.
 func text(s string) string {
 	q := strconv.Quote(s)
 	return q[1 : len(q)-1]
 }
 
-// The form of an Info in JSON. Times are RFC 3339, durations whole milliseconds.
+// The JSON form of an Info. Times are in RFC 3339 and durations in whole milliseconds.
 type (
 	jsonInfo struct {
 		Name string `json:"name"`
-		// NameBytes are the name where JSON can't hold it as text.
+		// NameBytes is set if the name isn't valid UTF-8.
 		NameBytes []byte       `json:"nameBase64,omitempty"`
-		Key       string       `json:"key,omitempty"` // if it is another one
+		Key       string       `json:"key,omitempty"` // if it differs from the name
 		Kind      Kind         `json:"kind"`
 		Type      string       `json:"type"`
 		Held      bool         `json:"held"`
@@ -66,14 +66,23 @@ type (
 	}
 )
 
-// MarshalJSON is an object with times in RFC 3339 and durations in milliseconds.
-// Names and owners that JSON can't hold as text are escaped as in Go; nameBase64
-// then has the name byte by byte.
+// MarshalJSON encodes i as an object, with times in RFC 3339 and durations in milliseconds. Names and owners that
+// aren't valid UTF-8 are escaped as in Go. The field nameBase64 then has the exact bytes of the name.
 func (i Info) MarshalJSON() ([]byte, error) {
 	j := jsonInfo{
-		Name: i.Name, Kind: i.Kind, Type: i.Type, Held: i.Held(), At: i.At.UTC(), Mode: i.Mode,
-		HolderNum: i.HolderCount, Token: i.Token, QueueLen: i.QueueLen, PermitNum: i.PermitCount,
-		Queue: jsonWaiters(i.Queue), Writers: jsonWaiters(i.Writers), Readers: jsonWaiters(i.Readers),
+		Name:      i.Name,
+		Kind:      i.Kind,
+		Type:      i.Type,
+		Held:      i.Held(),
+		At:        i.At.UTC(),
+		Mode:      i.Mode,
+		HolderNum: i.HolderCount,
+		Token:     i.Token,
+		Queue:     jsonWaiters(i.Queue),
+		QueueLen:  i.QueueLen,
+		Writers:   jsonWaiters(i.Writers),
+		Readers:   jsonWaiters(i.Readers),
+		PermitNum: i.PermitCount,
 		Listeners: i.Listeners,
 	}
 	if !utf8.ValidString(i.Name) {
@@ -87,7 +96,14 @@ func (i Info) MarshalJSON() ([]byte, error) {
 		j.TTL = &ttl
 	}
 	for _, h := range i.Holders {
-		j.Holders = append(j.Holders, jsonHolder{valid(h.Owner), valid(h.Label()), h.Count, h.Mode, h.Done, millis(h.TTL)})
+		j.Holders = append(j.Holders, jsonHolder{
+			Owner: valid(h.Owner),
+			Label: valid(h.Label()),
+			Count: h.Count,
+			Mode:  h.Mode,
+			Done:  h.Done,
+			TTL:   millis(h.TTL),
+		})
 	}
 	switch i.Kind {
 	case Semaphore, ExpirableSemaphore, Latch, Counter:
@@ -97,7 +113,12 @@ func (i Info) MarshalJSON() ([]byte, error) {
 		j.Permits = append(j.Permits, jsonPermit{p.ID, some(p.Expires)})
 	}
 	if r := i.Rate; r != nil {
-		j.Rate = &jsonRate{Permits: r.Permits, Interval: r.Interval.Milliseconds(), PerClient: r.PerClient, KeepAlive: r.KeepAlive.Milliseconds()}
+		j.Rate = &jsonRate{
+			Permits:   r.Permits,
+			Interval:  r.Interval.Milliseconds(),
+			PerClient: r.PerClient,
+			KeepAlive: r.KeepAlive.Milliseconds(),
+		}
 		if r.Available >= 0 {
 			j.Rate.Available = &r.Available
 		}
@@ -112,7 +133,7 @@ func jsonWaiters(ws []Waiter) (js []jsonWaiter) {
 	return js
 }
 
-// valid is s, escaped if JSON can't hold it.
+// valid returns s, escaped if it isn't valid UTF-8.
 func valid(s string) string {
 	if utf8.ValidString(s) {
 		return s
@@ -128,7 +149,7 @@ func some(t time.Time) *time.Time {
 	return &t
 }
 
-// millis are whole milliseconds; -1 stands for no expiry.
+// millis returns d in whole milliseconds, or -1 for no expiry.
 func millis(d time.Duration) int64 {
 	if d < 0 {
 		return -1

@@ -5,14 +5,14 @@ import (
 	"strings"
 )
 
-// mapper knows how a client's names become keys, and back.
+// mapper converts between a client's names and Redis keys.
 type mapper struct {
 	key           func(name string) string
-	before, after string // what key puts around a name, if it does just that
-	around        bool
+	before, after string // the prefix and suffix that key adds
+	around        bool   // the key contains the name unchanged
 }
 
-// newMapper finds out what a client's name mapper does by having it map a name.
+// newMapper analyzes a client's name mapper by applying it to a random name.
 func newMapper(key func(string) string) mapper {
 	probe := rand.Text()
 	m := mapper{key: key}
@@ -20,7 +20,7 @@ func newMapper(key func(string) string) mapper {
 	return m
 }
 
-// pattern is one for keys, where p is one for names.
+// pattern converts a pattern for names to a pattern for keys.
 func (m mapper) pattern(p string) string {
 	if !m.around {
 		return p
@@ -28,7 +28,7 @@ func (m mapper) pattern(p string) string {
 	return literal(m.before) + p + literal(m.after)
 }
 
-// name is the one that became key, or key itself if that can't be told.
+// name returns the name that maps to key, or key itself if the mapping can't be reversed.
 func (m mapper) name(key string) string {
 	if !m.around {
 		return key
@@ -41,7 +41,7 @@ func (m mapper) name(key string) string {
 	return name
 }
 
-// literal is a pattern that matches s alone.
+// literal returns a pattern that matches only s.
 func literal(s string) string {
 	return strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`, `]`, `\]`).Replace(s)
 }

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// answer is what inspect.lua says, by label.
+// result is the reply of inspect.lua, indexed by label.
 type answer map[string]any
 
 func newAnswer(val any) answer {
@@ -29,7 +29,7 @@ func (a answer) text(label string) string {
 	return s
 }
 
-// number is a label's value as a whole number; 0 if it is none.
+// number returns the value of label as an integer, or 0 if it isn't one.
 func (a answer) number(label string) int64 {
 	switch v := a[label].(type) {
 	case int64:
@@ -45,7 +45,7 @@ func (a answer) list(label string) []any {
 	return l
 }
 
-// strings is a list of strings; what is none is empty.
+// strings returns the value of label as a list of strings. Elements of other types are empty.
 func (a answer) strings(label string) []string {
 	l := a.list(label)
 	ss := make([]string, len(l))
@@ -55,7 +55,7 @@ func (a answer) strings(label string) []string {
 	return ss
 }
 
-// listening is how many connections listen on one of channels.
+// listening returns the number of subscribers of the channel with the given index in channels.
 func (a answer) listening(channel int) (n int64) {
 	if l := a.list("listening"); channel < len(l) {
 		n, _ = l[channel].(int64)
@@ -63,8 +63,8 @@ func (a answer) listening(channel int) (n int64) {
 	return n
 }
 
-// watchers is how many connections listen on all of channels, as Watch does. They
-// don't show which primitive it is.
+// watchers estimates how many connections subscribe to all channels, as Watch does. They don't reveal the kind of
+// primitive.
 func (a answer) watchers() int64 {
 	least := a.listening(0)
 	for n := range a.list("listening") {
@@ -73,8 +73,7 @@ func (a answer) watchers() int64 {
 	return least
 }
 
-// whole reads a number as Redis writes scores and counts. Scores may come with an
-// exponent.
+// parseInt parses a count or a score, which may have an exponent. It returns 0 for anything else.
 func whole(s string) int64 {
 	if n, err := strconv.ParseInt(s, 10, 64); err == nil {
 		return n
@@ -95,16 +94,21 @@ const (
 	write = "write"
 )
 
-// readInfo makes an Info of an answer.
+// readInfo converts a reply of inspect.lua to an Info.
 func readInfo(name, key string, val any) Info {
 	a := newAnswer(val)
 	now := a.number("now")
 	i := Info{
-		Name: name, Key: key, Type: a.text("type"), At: time.UnixMilli(now), TTL: ttl(a.number("ttl")),
-		Token: a.number("token"), QueueLen: int(a.number("waiting")),
+		Name:     name,
+		Key:      key,
+		Type:     a.text("type"),
+		At:       time.UnixMilli(now),
+		TTL:      ttl(a.number("ttl")),
+		Token:    a.number("token"),
+		QueueLen: int(a.number("waiting")),
 	}
 	for n := range a.list("listening") {
-		i.Listeners = max(i.Listeners, a.listening(n)) // not their sum: a watcher listens on all channels
+		i.Listeners = max(i.Listeners, a.listening(n)) // not the sum: a watcher subscribes to all channels
 	}
 	i.readQueue(a, now)
 	i.Writers, i.Readers = waiters(a.strings("writers"), now), waiters(a.strings("readers"), now)
@@ -121,7 +125,7 @@ func readInfo(name, key string, val any) Info {
 	return i
 }
 
-// ttl makes a time of what PTTL answers.
+// ttl converts a reply of PTTL to a duration.
 func ttl(ms int64) time.Duration {
 	if ms == -1 {
 		return -1
@@ -144,8 +148,7 @@ func (i *Info) readQueue(a answer, now int64) {
 	}
 }
 
-// waiters are owners with the time until which it counts that they wait. The
-// empty one is no owner.
+// waiters converts a flat list of IDs and expiry times. It skips the empty ID, which is not a waiter.
 func waiters(flat []string, now int64) (ws []Waiter) {
 	for n := 0; n+1 < len(flat); n += 2 {
 		if until := whole(flat[n+1]); flat[n] != "" {
@@ -155,7 +158,7 @@ func waiters(flat []string, now int64) (ws []Waiter) {
 	return ws
 }
 
-// readAbsent tells what is left, or waits, where the key isn't.
+// readAbsent derives the kind from the helper keys when the main key doesn't exist.
 func (i *Info) readAbsent(a answer, now int64) {
 	switch {
 	case i.QueueLen > 0:
@@ -194,11 +197,12 @@ func (i *Info) readHash(a answer) {
 		i.Rate = &Rate{Permits: whole(rate), Interval: time.Duration(whole(interval)) * time.Millisecond, Available: -1}
 		kind, _ := at("type")
 		keep, _ := at("keepAliveTime")
-		i.Rate.PerClient, i.Rate.KeepAlive = kind == "1", time.Duration(whole(keep))*time.Millisecond
+		i.Rate.PerClient = kind == "1"
+		i.Rate.KeepAlive = time.Duration(whole(keep)) * time.Millisecond
 		if a.has("left") {
 			i.Rate.Available = a.number("left")
 		}
-	case len(fields) == 2 && strings.Contains(fields[0], ":") && isNumber(fields[1]) && whole(fields[1]) > 0: // a holder has a client and an owner
+	case isLockHash(fields):
 		i.Kind, i.HolderCount = Lock, 1
 		i.Holders = []Holder{newHolder(fields[0], whole(fields[1]), "", i.TTL)}
 		switch {
@@ -212,13 +216,18 @@ func (i *Info) readHash(a answer) {
 	}
 }
 
-// newHolder reads a field of a lock.
+// isLockHash reports whether the flat list of fields is one holder ID with a positive hold count.
+func isLockHash(fields []string) bool {
+	return len(fields) == 2 && strings.Contains(fields[0], ":") && isNumber(fields[1]) && whole(fields[1]) > 0
+}
+
+// newHolder parses a field of a lock's hash.
 func newHolder(field string, count int64, mode string, ttl time.Duration) Holder {
 	owner, done := strings.CutPrefix(field, "done.")
 	return Holder{Owner: owner, Done: done, Count: count, Mode: mode, TTL: ttl}
 }
 
-// readReadersAndWriter names who is in, the writer first.
+// readReadersAndWriter lists the holders of a read-write lock, the writer first.
 func (i *Info) readReadersAndWriter(fields []string, lives []any) {
 	next := 0
 	for n := 0; n+1 < len(fields); n += 2 {
@@ -247,7 +256,7 @@ func (i *Info) readNumber(a answer, now int64) {
 	case a.has("leases"):
 		i.Kind = ExpirableSemaphore
 		i.readPermits(a, now)
-	case i.Value < 1, a.listening(0) > a.watchers(): // no latch stands at 0
+	case i.Value < 1, a.listening(0) > a.watchers(): // a latch is deleted when it reaches 0
 		i.Kind = Semaphore
 	case a.has("opened"), a.listening(1) > a.watchers():
 		i.Kind = Latch
@@ -256,8 +265,7 @@ func (i *Info) readNumber(a answer, now int64) {
 	}
 }
 
-// readPermits names the permits that are out. Those that expired are free, though
-// nobody has moved them back yet.
+// readPermits lists the acquired permits. Expired permits count as free, even if no script has reclaimed them yet.
 func (i *Info) readPermits(a answer, now int64) {
 	i.Value += a.number("expired")
 	i.PermitCount = int(a.number("leased") - a.number("expired"))

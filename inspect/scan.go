@@ -19,34 +19,33 @@ import (
 )
 
 const (
-	// scanCount is how many keys a server looks at for one SCAN. It does nothing
-	// else meanwhile: some tenths of a millisecond.
+	// scanCount is the COUNT of each SCAN, which blocks the server for a few tenths of a millisecond.
 	scanCount = 1000
 	// pageSize is how many names are read with one pipeline.
 	pageSize = 200
 )
 
-// All returns what stands at the names that match pattern.
+// Internal: All implements holdfast.Client.Locks. Only the root package can call it.
 func All(ctx context.Context, s *core.Services, pattern string) iter.Seq2[Info, error] {
 	return func(yield func(Info, error) bool) {
-		w := &walk{Services: s, ctx: ctx, mapper: newMapper(s.MapName), seen: make(map[string]bool), yield: yield}
+		w := &walk{svc: s, ctx: ctx, mapper: newMapper(s.MapName), seen: make(map[string]bool), yield: yield}
 		if err := w.run(pattern); err != nil {
 			yield(Info{}, fmt.Errorf("holdfast: list %s: %w", errs.Quote(pattern), err))
 		}
 	}
 }
 
-// walk is one run through the keys.
+// walk is one iteration over the keys.
 type walk struct {
-	*core.Services
+	svc    *core.Services
 	ctx    context.Context //nolint:containedctx // lives as long as the call
 	mapper mapper
-	seen   map[string]bool // SCAN may answer a key more than once
+	seen   map[string]bool // SCAN may return a key more than once
 	yield  func(Info, error) bool
 }
 
-// errEnough says that the caller has seen enough.
-var errEnough = errors.New("enough")
+// errStopped means that the caller has stopped iterating.
+var errEnough = errors.New("iteration stopped")
 
 func (w *walk) run(pattern string) error {
 	switch {
@@ -55,19 +54,23 @@ func (w *walk) run(pattern string) error {
 	case pattern == "":
 		return errs.Invalid("the pattern is empty: use * for all names")
 	}
-	nodes, err := core.Query(w.ctx, w.Services, w.nodes)
+	nodes, err := core.Query(w.ctx, w.svc, w.nodes)
 	if err != nil {
 		return err
 	}
 	p := w.mapper.pattern(pattern)
+	// A primitive without a main key, such as a free fenced lock, is found through its helper keys.
+	passes := []struct {
+		pattern string
+		mainKey func(key string) string
+	}{
+		{p, thing},
+		{helpers + "{" + p + "}", wrapped},
+		{helpers + p, unwrapped},
+	}
 	for _, node := range nodes {
-		// Where a name has nothing of its own, as that of a fenced lock that is
-		// free, its helpers tell of it.
-		for _, look := range []struct {
-			pattern string
-			thing   func(key string) string
-		}{{p, thing}, {helpers + "{" + p + "}", wrapped}, {helpers + p, unwrapped}} {
-			if err := w.scan(node, look.pattern, look.thing); err != nil {
+		for _, pass := range passes {
+			if err := w.scan(node, pass.pattern, pass.mainKey); err != nil {
 				if errors.Is(err, errEnough) {
 					return nil
 				}
@@ -78,9 +81,9 @@ func (w *walk) run(pattern string) error {
 	return nil
 }
 
-// nodes are the servers that hold keys.
+// nodes returns the servers to scan.
 func (w *walk) nodes(ctx context.Context) ([]redis.Cmdable, error) {
-	rdb := w.Runner.Redis()
+	rdb := w.svc.Runner.Redis()
 	cluster, ok := rdb.(*redis.ClusterClient)
 	if !ok {
 		return []redis.Cmdable{rdb}, nil
@@ -96,15 +99,16 @@ func (w *walk) nodes(ctx context.Context) ([]redis.Cmdable, error) {
 	return nodes, err
 }
 
-// scan walks through the keys of one server that match p, and what they are of.
-func (w *walk) scan(node redis.Cmdable, p string, thing func(string) string) error {
+// scan yields the primitives on one server that have a key matching p. mainKey maps such a key to the primitive's
+// main key, or to "" to skip it.
+func (w *walk) scan(node redis.Cmdable, p string, mainKey func(string) string) error {
 	type page struct {
 		keys []string
 		next uint64
 	}
 	var cursor uint64
 	for {
-		got, err := core.Query(w.ctx, w.Services, func(ctx context.Context) (page, error) {
+		got, err := core.Query(w.ctx, w.svc, func(ctx context.Context) (page, error) {
 			found, next, err := node.Scan(ctx, cursor, p, scanCount).Result()
 			return page{found, next}, err
 		})
@@ -112,7 +116,7 @@ func (w *walk) scan(node redis.Cmdable, p string, thing func(string) string) err
 			return err
 		}
 		for i, key := range got.keys {
-			got.keys[i] = thing(key)
+			got.keys[i] = mainKey(key)
 		}
 		if err := w.read(got.keys); err != nil {
 			return err
@@ -123,7 +127,7 @@ func (w *walk) scan(node redis.Cmdable, p string, thing func(string) string) err
 	}
 }
 
-// read reads what stands at names, as they are in Redis, and yields it.
+// read inspects and yields the keys that weren't seen before.
 func (w *walk) read(found []string) error {
 	var names []string
 	for _, key := range found {
@@ -137,8 +141,8 @@ func (w *walk) read(found []string) error {
 		for i, key := range page {
 			calls[i] = call(key)
 		}
-		replies, err := core.Query(w.ctx, w.Services, func(ctx context.Context) ([]script.Reply, error) {
-			return w.Runner.Batch(ctx, calls), nil
+		replies, err := core.Query(w.ctx, w.svc, func(ctx context.Context) ([]script.Reply, error) {
+			return w.svc.Runner.Batch(ctx, calls), nil
 		})
 		if err != nil {
 			return err
@@ -152,12 +156,12 @@ func (w *walk) read(found []string) error {
 	return nil
 }
 
-// show yields one thing, unless there is none. What one name is refused for says
-// nothing of the others; without an answer there is no point in going on.
+// show yields the primitive at key, if there is one. It yields an error that may concern only this key, and returns
+// any other error, which ends the iteration.
 func (w *walk) show(key string, reply script.Reply) error {
 	name := w.mapper.name(key)
-	if script.Temporary(reply.Err) { // a slot that moves, perhaps, or a connection that broke
-		reply = w.Send(w.ctx, call(key))
+	if script.Temporary(reply.Err) { // perhaps a migrating slot or a broken connection
+		reply = w.svc.Send(w.ctx, call(key))
 	}
 	if reply.Err != nil {
 		if !script.MayBeKeySpecific(reply.Err) {
@@ -186,8 +190,7 @@ func enough(goOn bool) error {
 	return errEnough
 }
 
-// isWindow reports whether a number belongs to a rate limiter: it looks like a
-// semaphore by itself.
+// isLimiterValue reports whether key is the counter of a rate limiter, which by itself looks like a semaphore.
 func (w *walk) isWindow(key string) (bool, error) {
 	limiter := ""
 	if base, ok := strings.CutSuffix(key, ":value"); ok {
@@ -199,14 +202,15 @@ func (w *walk) isWindow(key string) (bool, error) {
 	if limiter == "" || keys.Check(limiter) != nil {
 		return false, nil
 	}
-	reply := w.Send(w.ctx, call(limiter))
+	reply := w.svc.Send(w.ctx, call(limiter))
 	if reply.Err != nil {
 		return false, reply.Err
 	}
 	return readInfo(limiter, limiter, reply.Val).Kind == RateLimiter, nil
 }
 
-// unwrap takes the braces off that a helper key has around a name without any.
+// unwrap returns the name in a helper key's hash tag: s without the added braces, or s itself if the name has its own.
+// It returns "" if s has no braces.
 func unwrap(s string) string {
 	if inner, ok := strings.CutPrefix(s, "{"); ok {
 		if inner, ok := strings.CutSuffix(inner, "}"); ok && !strings.ContainsAny(inner, "{}") {
@@ -219,11 +223,11 @@ func unwrap(s string) string {
 	return s
 }
 
-// helpers is a pattern for the keys of tokens and queues, up to the name: five
-// letters, so that nothing of the name is taken for a label.
+// helperPattern matches the prefixes of token and queue keys. It spells out five letters, because a wildcard could
+// match part of the name.
 const helpers = "redisson_lock_[tq][ou][ke][eu][ne]:"
 
-// helped is what follows the label of a token or a queue.
+// trimHelperPrefix returns what follows the prefix of a token or queue key, or "" for any other key.
 func helped(key string) string {
 	for _, label := range []string{"redisson_lock_token:", "redisson_lock_queue:"} {
 		if rest, ok := strings.CutPrefix(key, label); ok {
@@ -233,7 +237,7 @@ func helped(key string) string {
 	return ""
 }
 
-// wrapped is the name without braces that a helper belongs to, or "".
+// mainKeyOfWrapped returns the main key of a helper key that added braces around it, or "".
 func wrapped(key string) string {
 	rest := helped(key)
 	if name := unwrap(rest); name != rest {
@@ -242,7 +246,7 @@ func wrapped(key string) string {
 	return ""
 }
 
-// unwrapped is the name with braces of its own that a helper belongs to, or "".
+// mainKeyOfUnwrapped returns the main key of a helper key if the main key has its own braces, or "".
 func unwrapped(key string) string {
 	rest := helped(key)
 	if name := unwrap(rest); name == rest {
@@ -251,7 +255,7 @@ func unwrapped(key string) string {
 	return ""
 }
 
-// thing is the name that a key is, or "" if it is a helper.
+// skipHelper returns key, or "" if it is a helper key.
 func thing(key string) string {
 	for _, label := range []string{"redisson_lock_token:", "redisson_lock_queue:", "redisson_lock_timeout:", "redisson_unlock_latch:"} {
 		if strings.HasPrefix(key, label) {
@@ -264,5 +268,5 @@ func thing(key string) string {
 	return key
 }
 
-// private are the keys beside a name that no other program has.
+// private matches the suffixed helper keys that no other program would create.
 var private = regexp.MustCompile(`(?s):holdfast:(\{.*\}:)?(alive|writers|readers|leader|opened|last:[\w-]+|rate:\S+)$|:rwlock_timeout:\d+$`)

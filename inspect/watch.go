@@ -14,11 +14,10 @@ import (
 	"github.com/holdfast-go/holdfast/internal/wait"
 )
 
-// watchEvery is how often a name is read where nothing is published: renewals,
-// expiry, and what waits are not.
+// watchEvery is the poll interval. Renewals, expiry and new waiters publish no notification.
 const watchEvery = time.Second
 
-// Watch returns what stands at a name, and again after each change.
+// Internal: Watch implements holdfast.Client.Watch. Only the root package can call it.
 func Watch(ctx context.Context, s *core.Services, name string) iter.Seq2[Info, error] {
 	return func(yield func(Info, error) bool) {
 		if ctx == nil {
@@ -30,7 +29,8 @@ func Watch(ctx context.Context, s *core.Services, name string) iter.Seq2[Info, e
 			yield(Info{}, err)
 			return
 		}
-		news, next := s.Waits.Listen(channels(key)...), &head{}
+		news := s.Waits.Listen(channels(key)...)
+		next := &head{}
 		defer news.Close()
 		tick := time.NewTicker(watchEvery)
 		defer tick.Stop()
@@ -43,7 +43,7 @@ func Watch(ctx context.Context, s *core.Services, name string) iter.Seq2[Info, e
 				yield(Info{}, err)
 				return
 			case err != nil:
-				// Redis may come back. One word of it is enough.
+				// Redis may come back. Report the outage only once.
 				if !failed && !yield(Info{Name: name, Key: key, Kind: Unknown}, err) {
 					return
 				}
@@ -69,11 +69,13 @@ func Watch(ctx context.Context, s *core.Services, name string) iter.Seq2[Info, e
 	}
 }
 
-// same reports whether nothing happened between a and b but that time went by:
-// leases ran down, places in line came nearer, and went up again by a renewal.
+// same reports whether a and b are equal apart from times and the number of listeners. Leases and tickets run down
+// and are renewed without counting as a change.
 func same(a, b Info) bool {
 	still := func(i Info) Info {
-		i.At, i.TTL, i.Listeners = time.Time{}, min(max(i.TTL, -1), 1), 0
+		i.At = time.Time{}
+		i.TTL = min(max(i.TTL, -1), 1)
+		i.Listeners = 0
 		i.Holders = cloned(i.Holders, func(h *Holder) { h.TTL = min(max(h.TTL, -1), 1) })
 		i.Queue = cloned(i.Queue, func(w *Waiter) { w.Until = time.Time{} })
 		i.Writers = cloned(i.Writers, func(w *Waiter) { w.Until = time.Time{} })
@@ -93,13 +95,13 @@ func cloned[T any](list []T, change func(*T)) []T {
 	return out
 }
 
-// head is who is next in the queue of a fair lock: there its release is told.
+// head tracks the first waiter in the queue of a fair lock. Releases are published on that waiter's channel.
 type head struct {
 	owner string
-	leave func() // its channel
+	leave func() // nil if the queue is empty
 }
 
-// follow listens on the channel of who is next in line.
+// follow subscribes to the channel of the first waiter in i.Queue, instead of the previous one's.
 func (h *head) follow(news *wait.Listener, i Info, key string) {
 	owner := ""
 	if len(i.Queue) > 0 {

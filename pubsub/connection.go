@@ -16,17 +16,16 @@ import (
 const (
 	// linger is how long a channel stays subscribed after its last waiter.
 	linger = 100 * time.Millisecond
-	// pingAfter is the silence after which a connection is pinged, and after twice
-	// of which it counts as dead.
+	// pingAfter is the idle time after which a connection is pinged. After twice that time it counts as dead.
 	pingAfter = 3 * time.Second
-	// proofWithin is how long a connection in doubt has for a sign of life once it is asked.
+	// probeTimeout is how long a connection has to reply to a probe.
 	proofWithin = 500 * time.Millisecond
-	// settled is how old a connection has to be before it is made anew because of a
-	// doubt: a connection that breaks again and again isn't worth more.
+	// minConnectionAge is how old a connection must be before a suspected failover replaces it. This limits the
+	// rate of reconnects when commands keep failing.
 	settled = time.Second
 	// idleAfter is how long a connection without channels is kept.
 	idleAfter = 30 * time.Second
-	// askAgain is the pause before a refused channel is asked for again.
+	// rejectedBackoff is the delay before a rejected SUBSCRIBE is retried.
 	askAgain = 5 * time.Second
 )
 
@@ -37,36 +36,36 @@ var (
 	errMoved = errors.New("the server may no longer be the master")
 )
 
-// connection is what a link knows of its present connection, and forgets with it.
+// connection is the state of a link's current connection.
 type connection struct {
 	begun      time.Time
 	lastRead   time.Time
 	deadAt     time.Time // unless something is read before
 	pinged     bool      // since lastRead
 	needsProbe bool      // since lastRead
-	moved      bool      // it is to be made anew
-	sound      bool      // something was confirmed on it
+	moved      bool      // a failover is suspected, so the link must reconnect
+	sound      bool      // it has confirmed a subscription
 
 	// The commands in flight all have the same verb.
 	verb        string
 	sent        [][]string      // their channels, in the order of sending
-	pending     map[string]bool // the channels that have no answer yet
-	pendingFrom time.Time       // when the commands were sent, or answered last
+	pending     map[string]bool // the channels that have no reply yet
+	pendingFrom time.Time       // when the commands were sent, or got their latest reply
 }
 
-// heard notes a sign of life.
+// markAlive records that the connection was responsive at now.
 func (c *connection) heard(now time.Time) {
 	c.lastRead, c.deadAt = now, now.Add(2*pingAfter)
 	c.pinged, c.needsProbe = false, false
 }
 
-// next decides what to send now: commands with one verb, which are then in flight
-// together; and how long to sleep when nothing comes. An error ends the connection.
+// next returns the commands to send now, which share one verb, and how long to sleep if nothing happens. An error
+// ends the connection.
 func (l *link) next(now time.Time) (verb string, commands [][]string, sleep time.Duration, err error) {
 	l.hub.mu.Lock()
 	defer l.hub.mu.Unlock()
 	sleep = pingAfter
-	// due reports whether a moment has come. If not, the sleep ends then.
+	// due reports whether at has been reached. If not, it shortens the sleep to end then.
 	due := func(at time.Time) bool {
 		if at.After(now) {
 			sleep = min(sleep, at.Sub(now))
@@ -75,7 +74,7 @@ func (l *link) next(now time.Time) (verb string, commands [][]string, sleep time
 	}
 
 	c := l.conn
-	// The time counts from here, not from the doubt: a busy machine may be late.
+	// The probe's timeout counts from now, not from the call of Doubt, because this goroutine may run late.
 	if proofBy := now.Add(proofWithin); c.needsProbe && proofBy.Before(c.deadAt) {
 		c.deadAt = proofBy
 	}
@@ -88,7 +87,7 @@ func (l *link) next(now time.Time) (verb string, commands [][]string, sleep time
 		c.pinged = true
 		return "ping", [][]string{nil}, 0, nil // the rest doesn't wait for the pong
 	case len(c.pending) > 0:
-		return "", nil, sleep, nil // what comes together meanwhile goes together
+		return "", nil, sleep, nil // channels added in the meantime share the next command
 	}
 
 	l.dropUnusedLocked()
@@ -111,16 +110,18 @@ func (l *link) next(now time.Time) (verb string, commands [][]string, sleep time
 		verb, commands = l.verbs.subscribe, l.sendLocked(wanted)
 	case len(unused) > 0:
 		verb, commands = l.verbs.unsubscribe, l.sendLocked(unused)
-		// A waiter that comes from now on gets a new topic, whose SUBSCRIBE waits for this answer.
+		// A waiter that arrives from now on gets a new topic, whose SUBSCRIBE waits for this reply.
 		for _, t := range unused {
 			l.dropLocked(t)
 		}
 	}
-	c.verb, c.sent, c.pendingFrom = verb, commands, now
+	c.verb = verb
+	c.sent = commands
+	c.pendingFrom = now
 	return verb, commands, sleep, nil
 }
 
-// sendLocked notes topics as pending, and returns their channels in as few commands as possible.
+// sendLocked marks topics as pending, and groups their channels into as few commands as possible.
 func (l *link) sendLocked(topics []*topic) [][]string {
 	commands := make(map[any][]string)
 	for _, t := range topics {
@@ -150,8 +151,7 @@ func (l *link) read(ps *redis.PubSub) error {
 	}
 }
 
-// receive takes in a message, an answer, a pong or an error reply. It returns the
-// channel that was refused, if that is known.
+// receive handles a message, a confirmation, a pong or an error reply. It returns the rejected channel, if known.
 func (l *link) receive(msg any, refusal error) (refused string) {
 	l.hub.mu.Lock()
 	defer l.hub.mu.Unlock()
@@ -170,19 +170,21 @@ func (l *link) receive(msg any, refusal error) (refused string) {
 	return ""
 }
 
-// answeredLocked takes the server's word that one channel is subscribed, or isn't any more.
+// handleReplyLocked handles the server's confirmation that a channel is subscribed or unsubscribed.
 func (l *link) answeredLocked(verb, channel string) {
 	c, t := l.conn, l.topics[channel]
 	switch {
 	case verb == shardedVerbs.unsubscribe && t != nil && t.confirmed:
-		l.retryLocked(t) // not asked for: the slot has moved
+		l.retryLocked(t) // unsolicited: the slot has moved
 		return
 	case verb != c.verb || !c.pending[channel]:
 		return
 	case verb == l.verbs.subscribe:
-		t.confirmed, t.alone, c.sound = true, false, true
+		t.confirmed = true
+		t.alone = false
+		c.sound = true
 		if task.IsClosed(t.ready) {
-			t.wakeAll() // what was published in between is lost: look again
+			t.wakeAll() // messages may have been lost since the last confirmation
 		} else {
 			close(t.ready)
 		}
@@ -190,12 +192,11 @@ func (l *link) answeredLocked(verb, channel string) {
 	l.endPendingLocked(channel)
 }
 
-// refusedLocked takes an error reply. That is the answer to the first SUBSCRIBE that has
-// none yet. It returns the channel that was refused, if the command carried only one.
-// moved: this node doesn't serve the channels now.
+// handleRejectionLocked handles an error reply, which belongs to the oldest pending SUBSCRIBE. It returns the rejected
+// channel if that command had only one. moved means that this node doesn't currently serve the channels.
 func (l *link) refusedLocked(moved bool) (refused string) {
 	c := l.conn
-	// The server answers the channels of a command all at once, and the commands in their order.
+	// The server replies to commands in order, and to all channels of a command at once.
 	first := slices.IndexFunc(c.sent, func(channels []string) bool { return c.pending[channels[0]] })
 	if c.verb != l.verbs.subscribe || first < 0 {
 		return ""
@@ -203,20 +204,21 @@ func (l *link) refusedLocked(moved bool) (refused string) {
 	c.sent = c.sent[first:]
 	for _, channel := range c.sent[0] {
 		switch t := l.topics[channel]; {
-		case !c.pending[channel]: // it has its answer
+		case !c.pending[channel]: // already confirmed
 		case moved && l.sharded():
 			l.retryLocked(t)
 		case len(c.sent[0]) > 1:
-			t.alone = true // to find out which of them it was
+			t.alone = true // to find out which channel was rejected
 		default:
-			t.refusedUntil, refused = time.Now().Add(askAgain), channel
+			t.refusedUntil = time.Now().Add(askAgain)
+			refused = channel
 		}
 		l.endPendingLocked(channel)
 	}
 	return refused
 }
 
-// endPendingLocked notes that a channel has its answer. After the last one, the next commands can be sent.
+// endPendingLocked records that a channel got its reply. After the last one, the next commands can be sent.
 func (l *link) endPendingLocked(channel string) {
 	delete(l.conn.pending, channel)
 	l.conn.pendingFrom = l.conn.lastRead

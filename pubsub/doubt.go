@@ -13,13 +13,13 @@ import (
 	"github.com/holdfast-go/holdfast/internal/task"
 )
 
-// Doubt tells the hub that commands had failed and work again. What was published
-// meanwhile may have been lost: a server that was stopped closes no connection, and
-// one that isn't the master any more passes on only what its new master sends it,
-// if it has one. So every link has to prove that it is alive. moved says that
-// connections broke or a server refused to write, as in a failover: then the link
-// of a client without a cluster is made anew, where the commands go now. In a
-// cluster it is if its channels have another master.
+// Doubt tells the hub that commands succeed again after a failure, and makes it probe every connection. Messages may
+// have been lost in the meantime: a stopped server doesn't close its connections, and a former master only forwards
+// what its new master sends, if it has one.
+//
+// Set moved if connections broke or a server rejected writes, as in a failover. Outside a cluster, the hub then
+// reconnects to the server that commands now go to. In a cluster it ignores moved, and reconnects each sharded link
+// whose channels have a new master.
 func (h *Hub) Doubt(moved bool) {
 	h.mu.Lock()
 	links := maps.Clone(h.links)
@@ -35,8 +35,8 @@ func (h *Hub) Doubt(moved bool) {
 	}
 }
 
-// hasOtherMaster reports whether the node at addr isn't the master of the link's channels
-// any more. One channel is looked at: a slot that moves alone tells by itself.
+// hasOtherMaster reports whether the node at addr is no longer the master of the link's channels. It checks only one
+// channel, because the server itself reports a single slot that moves.
 func (l *link) hasOtherMaster(addr string) bool {
 	var sample *topic
 	l.hub.mu.Lock()
@@ -51,31 +51,32 @@ func (l *link) hasOtherMaster(addr string) bool {
 	return err == nil && node.Options().Addr != addr
 }
 
-// requestProbeLocked has the connection prove that it is alive; moved has it made anew, too.
+// requestProbeLocked makes the link ping its connection. If moved is set, the link also reconnects.
 func (l *link) requestProbeLocked(moved bool) {
 	if c := l.conn; c != nil {
-		c.needsProbe, c.moved = true, c.moved || moved
+		c.needsProbe = true
+		c.moved = c.moved || moved
 		task.Wake(l.kick)
 	}
 }
 
-// go-redis' failover client closes the connections of commands when a sentinel names
-// a new master, and leaves those of pub/sub where they are. A client that has commands in flight
-// is told by Doubt. A client that only waits would hear nothing until the old master is made a
-// replica, some two seconds later: so a quiet link looks where the commands go.
+// When a sentinel announces a new master, the failover client of go-redis closes its command connections but not its
+// pub/sub connections. A client with commands in flight finds out through Doubt. A client that only waits would
+// receive nothing until the old master becomes a replica, about two seconds later. So an idle link checks which
+// server commands go to.
 
-// lookEvery is how often.
+// masterCheckInterval is how often an idle link checks for a new master.
 const lookEvery = 500 * time.Millisecond
 
-// failover reports whether the hub's client asks sentinels where the master is.
+// failover reports whether the hub's client uses Sentinel.
 func (h *Hub) failover() bool {
 	c, ok := h.rdb.(*redis.Client)
-	return ok && c.Options().Addr == "FailoverClient" // as go-redis calls it
+	return ok && c.Options().Addr == "FailoverClient" // the placeholder that go-redis uses
 }
 
 var errNowhere = errors.New("CLIENT INFO has no laddr field")
 
-// masterAddr is the server that commands go to, as it calls itself.
+// masterAddr returns the address of the server that commands go to, as that server reports it.
 func (h *Hub) masterAddr(ctx context.Context) (addr string, err error) {
 	info, err := h.rdb.Do(ctx, "client", "info").Text()
 	if err != nil {
@@ -89,8 +90,8 @@ func (h *Hub) masterAddr(ctx context.Context) (addr string, err error) {
 	return "", errNowhere // before Redis 6.2
 }
 
-// watchMaster looks until the link has no connection any more, or the server doesn't tell.
-// There is one at a time: a look may take as long as a read, and longer than sessions.
+// watchMaster calls checkMaster until the link has no connection or the server rejects CLIENT INFO. Only one runs per
+// link, because a check can block for the read timeout and outlast several sessions.
 func (l *link) watchMaster() {
 	ctx := l.hub.tasks.Context()
 	for tick := time.Tick(lookEvery); l.checkMaster(ctx); {
@@ -102,13 +103,14 @@ func (l *link) watchMaster() {
 	}
 }
 
-// checkMaster asks where commands go if that isn't known yet, or if somebody waits for a message and
-// none has come for a while. It reports whether to go on. If not, it has cleared following
-// in the same moment, so the next connection starts another follow.
+// checkMaster queries the master's address if it is unknown, or if the link has channels and has been idle. It reports
+// whether to continue. If not, it has cleared watchingMaster under the same lock, so that the next connection starts
+// a new watchMaster.
 func (l *link) checkMaster(ctx context.Context) bool {
 	l.hub.mu.Lock()
 	connected := l.conn != nil
-	due := connected && (l.server == "" || len(l.topics) > 0 && time.Since(l.conn.lastRead) >= lookEvery)
+	idle := connected && len(l.topics) > 0 && time.Since(l.conn.lastRead) >= lookEvery
+	due := connected && (l.server == "" || idle)
 	l.following = connected
 	l.hub.mu.Unlock()
 	if !due {
@@ -117,15 +119,15 @@ func (l *link) checkMaster(ctx context.Context) bool {
 	at, err := l.masterAddr(ctx)
 	l.hub.mu.Lock()
 	defer l.hub.mu.Unlock()
-	isReply := script.IsReply(err)
+	rejected := script.IsReply(err) && !redis.IsLoadingError(err) && !redis.HasErrorPrefix(err, "BUSY")
 	switch {
 	case err == nil:
 		if l.server != "" && l.server != at {
 			l.requestProbeLocked(true)
 		}
 		l.server = at
-	case errors.Is(err, errNowhere), isReply && !redis.IsLoadingError(err) && !redis.HasErrorPrefix(err, "BUSY"):
-		l.following = false // it may not ask: asking again would fill the server's log
+	case errors.Is(err, errNowhere), rejected:
+		l.following = false // retries would only fill the server's log
 	}
 	return l.following
 }

@@ -14,43 +14,51 @@ import (
 	"github.com/holdfast-go/holdfast/internal/task"
 )
 
-// Tasks owns the goroutines of a hub, so that its user can wait for their end.
+// Tasks runs the goroutines of a hub, so that its user can wait for them to exit.
 type Tasks interface {
-	// Go runs f on a new goroutine and reports whether it did. It may refuse once Context has ended.
+	// Go runs f on a new goroutine and reports whether it did. It may decline once Context is canceled.
 	Go(f func()) bool
-	// Context ends when the goroutines are to end.
+	// Context is canceled when the goroutines must exit.
 	Context() context.Context
 }
 
-// Hub hands out subscriptions. Make it with New.
+// Hub multiplexes subscriptions over shared connections. Create one with [New].
 type Hub struct {
 	rdb     redis.UniversalClient
-	cluster *redis.ClusterClient // rdb, if it is one
+	cluster *redis.ClusterClient // rdb if it is a cluster client, otherwise nil
 	sharded func(context.Context) (bool, error)
 	tasks   Tasks
 	log     *slog.Logger
 
-	// mu guards all links, connections and topics, so that a channel can move from link
-	// to link. It is a leaf: no call to Redis, to the log or to a waiter under it.
+	// mu guards all links, connections and topics, so that a channel can move between links. No other mutex is
+	// taken under it, and Redis, the logger and waiters are never called under it.
 	mu sync.Mutex
-	// links are all links: the two below by their names, those of shards by the address of their node.
+	// links has the two links below by name, and the links of shards by node address.
 	links map[string]*link
-	// plain is the one link without shards; nil until that is decided.
+	// plain is the only connected link if pub/sub isn't sharded. It is nil until that is known.
 	plain *link
-	// nowhere has the channels whose link isn't known yet. It never connects.
+	// unrouted has the channels whose link isn't known yet. It never connects.
 	nowhere *link
-	// stale: a node didn't serve a channel that it should.
+	// stale is set when a node didn't serve a channel that the slot map assigns to it.
 	stale bool
 }
 
-// New makes a hub on rdb. It connects at the first subscription. sharded tells
-// whether channels are subscribed to by SSUBSCRIBE, on the node of their slot; it
-// is asked until it answers, and not at all if it is nil: SUBSCRIBE then. The
-// hub's goroutines belong to tasks, and end with it. A nil log is silent.
+// New returns a hub that uses rdb. It connects at the first subscription.
+//
+// sharded reports whether to use SSUBSCRIBE on the node of each channel's slot. The hub retries it after an error.
+// If sharded is nil, the hub uses SUBSCRIBE.
+//
+// The hub runs its goroutines with tasks, and stops when the context of tasks is canceled. A nil log disables logging.
 func New(rdb redis.UniversalClient, sharded func(context.Context) (bool, error), tasks Tasks, log *slog.Logger) *Hub {
-	h := &Hub{rdb: rdb, sharded: sharded, tasks: tasks, log: cmp.Or(log, slog.New(slog.DiscardHandler)), links: make(map[string]*link)}
+	h := &Hub{
+		rdb:     rdb,
+		sharded: sharded,
+		tasks:   tasks,
+		log:     cmp.Or(log, slog.New(slog.DiscardHandler)),
+		links:   make(map[string]*link),
+	}
 	h.cluster, _ = rdb.(*redis.ClusterClient)
-	h.nowhere = h.linkLocked("nowhere", verbs{})
+	h.nowhere = h.linkLocked("unrouted", verbs{})
 	h.nowhere.run = h.route
 	if sharded == nil {
 		h.usePlainLocked()
@@ -58,7 +66,7 @@ func New(rdb redis.UniversalClient, sharded func(context.Context) (bool, error),
 	return h
 }
 
-// usePlainLocked puts all new channels on one link without shards.
+// usePlainLocked makes all new channels use one unsharded link.
 func (h *Hub) usePlainLocked() {
 	h.plain = h.linkLocked("plain", plainVerbs)
 	if h.failover() {
@@ -66,8 +74,8 @@ func (h *Hub) usePlainLocked() {
 	}
 }
 
-// Subscribe registers a waiter on channel. It returns at once; Ready tells when
-// the server has confirmed. The caller closes the subscription.
+// Subscribe registers a waiter on channel. It doesn't block: use [Subscription.Ready] to wait for the server's
+// confirmation. The caller must close the subscription.
 func (h *Hub) Subscribe(channel string) *Subscription {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -90,7 +98,7 @@ func (h *Hub) Channels() int {
 	return n
 }
 
-// topicLocked returns the channel's topic, and makes it if there is none.
+// topicLocked returns the topic of channel, creating it if necessary.
 func (h *Hub) topicLocked(channel string) *topic {
 	for _, l := range h.links {
 		if t := l.topics[channel]; t != nil {
@@ -102,20 +110,19 @@ func (h *Hub) topicLocked(channel string) *topic {
 	return t
 }
 
-// topic is one channel with its waiters. One link has it at a time.
+// topic is a channel with its waiters. It belongs to one link at a time.
 type topic struct {
 	channel string
 	link    *link
 	ready   chan struct{} // closed at the first confirmation
 	subs    map[*Subscription]bool
-	// confirmed: the present connection of its link carries it.
+	// confirmed is set while the link's current connection is subscribed to the channel.
 	confirmed bool
-	// alone: its SUBSCRIBE must not carry others, since one that carried
-	// several was refused.
+	// alone is set after a SUBSCRIBE with several channels was rejected. This channel then gets its own command.
 	alone bool
-	// refusedUntil: not asked for before then.
+	// retryAt is the earliest time for another SUBSCRIBE after a rejection.
 	refusedUntil time.Time
-	// idleSince is when the last waiter left.
+	// idleSince is when the last subscription was closed.
 	idleSince time.Time
 }
 
@@ -125,21 +132,21 @@ func (t *topic) wakeAll() {
 	}
 }
 
-// Subscription is one waiter's place on a channel.
+// Subscription is one waiter's registration on a channel.
 type Subscription struct {
 	hub   *Hub
 	topic *topic
-	wake  chan struct{} // one slot
+	wake  chan struct{} // buffers one wake-up
 }
 
-// Ready is closed once the server has confirmed the channel.
+// Ready returns a channel that is closed once the server has confirmed the subscription.
 func (s *Subscription) Ready() <-chan struct{} { return s.topic.ready }
 
-// Wake yields a token when something was published since the last one, or when
-// it may have been missed.
+// Wake returns a channel that receives a value when a message was published or may have been missed. Wake-ups
+// that the waiter hasn't received yet are coalesced into one.
 func (s *Subscription) Wake() <-chan struct{} { return s.wake }
 
-// Close takes the waiter off the channel. It doesn't wait for the server.
+// Close removes the waiter from the channel. It doesn't wait for the server.
 func (s *Subscription) Close() {
 	s.hub.mu.Lock()
 	defer s.hub.mu.Unlock()
@@ -152,14 +159,13 @@ func (s *Subscription) Close() {
 	}
 }
 
-// route is the life of the link to nowhere: it finds the link of each channel
-// that has none, and moves the channel there.
+// route is the goroutine of the unrouted link. It moves each of that link's channels to the link that serves it.
 func (h *Hub) route() {
 	ctx := h.tasks.Context()
 	pause := minReconnect
-	var trouble time.Time // the last
+	var trouble time.Time // zero until the first failure
 	for h.nowhere.awaitTopics() {
-		if time.Since(trouble) > 2*maxReconnect { // else a channel came back at once: nobody serves it
+		if time.Since(trouble) > 2*maxReconnect { // keep backing off if a channel bounces back because no node serves it
 			pause = minReconnect
 		}
 		h.mu.Lock()
@@ -174,15 +180,15 @@ func (h *Hub) route() {
 			h.log.Warn("holdfast: no shard for a channel, retrying", "cause", err)
 		}
 		if h.cluster != nil {
-			h.cluster.ReloadState(ctx) // in the background: the pause gives it the time
+			h.cluster.ReloadState(ctx) // asynchronous; the backoff gives it time
 		}
 		pause = h.backOff(pause)
 		trouble = time.Now()
 	}
 }
 
-// settle moves the channels that are nowhere to their links. Only route takes
-// channels from nowhere, so they stay there while it asks for their nodes.
+// assignLinks moves the unrouted channels to their links. Only route removes channels from the unrouted link, so they
+// stay there while it looks up their nodes without the mutex.
 func (h *Hub) settle(ctx context.Context) error {
 	sharded, err := h.sharded(ctx)
 	if err != nil {
@@ -207,7 +213,7 @@ func (h *Hub) settle(ctx context.Context) error {
 		l := h.plain
 		if sharded {
 			l = h.linkLocked(addr, shardedVerbs)
-			l.node = node // go-redis makes a node's client anew when the node has been away
+			l.node = node // go-redis replaces a node's client when the node rejoins
 		}
 		l.takeLocked(t)
 		h.mu.Unlock()

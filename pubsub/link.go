@@ -16,7 +16,7 @@ const (
 	maxReconnect = 500 * time.Millisecond
 )
 
-// verbs are the commands of one way of publishing, as the server calls them in its answers.
+// verbs are the command names of plain or sharded pub/sub, as they appear in the server's replies.
 type verbs struct{ subscribe, unsubscribe string }
 
 var (
@@ -24,7 +24,7 @@ var (
 	shardedVerbs = verbs{"ssubscribe", "sunsubscribe"}
 )
 
-// send has the method of go-redis for each verb.
+// send maps each verb to its go-redis method.
 var send = map[string]func(*redis.PubSub, context.Context, ...string) error{
 	"subscribe":    (*redis.PubSub).Subscribe,
 	"unsubscribe":  (*redis.PubSub).Unsubscribe,
@@ -33,42 +33,48 @@ var send = map[string]func(*redis.PubSub, context.Context, ...string) error{
 	"ping":         (*redis.PubSub).Ping,
 }
 
-// over is a context that has ended. On a connection that stands, all calls are given
-// it, so that go-redis doesn't connect and subscribe again by itself: a new connection is
-// ours to make, since it has to wake everybody, and while go-redis makes one neither read
-// nor Close gets any further.
+// noReconnect is a canceled context. Every call on an established connection uses it, so that go-redis can't
+// reconnect and resubscribe by itself. The link must do that, because a reconnect has to wake all waiters, and
+// because a reconnect inside go-redis blocks both read and Close.
 var over = task.CanceledContext
 
-// link keeps its channels subscribed, on one connection after the other. One goroutine,
-// run, writes to the connection; a second one, read, receives, and blocks on nothing else.
+// link keeps a set of channels subscribed, reconnecting as needed. One goroutine (run) writes to the connection.
+// A second one (read) receives, and blocks on nothing else.
 type link struct {
 	hub   *Hub
 	verbs verbs
 	run   func()        // the link's goroutine, started with its first channel
-	kick  chan struct{} // one slot: there may be something to do for run
+	kick  chan struct{} // wakes run; buffers one signal
 
 	// The hub's mutex guards the rest.
-	node    redis.UniversalClient // makes the connections
+	node    redis.UniversalClient // creates the connections
 	conn    *connection           // nil between two sessions
 	running bool
 	topics  map[string]*topic
-	// unsettled has every topic that is unconfirmed or without a waiter; next takes the others
-	// out. So what is confirmed and in use, which may be many thousands, is not looked at.
+	// unsettled includes every topic that is unconfirmed or has no waiters; next removes the others. This avoids
+	// scanning the confirmed topics in use, of which there may be many thousands.
 	unsettled map[string]*topic
-	lastDrop  time.Time // when a topic was last taken from the link
+	lastDrop  time.Time // when a topic was last removed from the link
 
-	// masterAddr returns the server that commands go to; nil if that can't change
-	// without a connection that breaks. See follow.
+	// masterAddr returns the server that commands go to. It is nil if that can't change without breaking the
+	// connection. See watchMaster.
 	masterAddr func(context.Context) (string, error)
-	server     string // what serving returned last
-	following  bool   // follow is running
+	server     string // the last result of masterAddr
+	following  bool   // watchMaster is running
 }
 
-// linkLocked returns the link of that name, and makes it if there is none.
+// linkLocked returns the link with the given name, creating it if necessary.
 func (h *Hub) linkLocked(name string, v verbs) *link {
 	l := h.links[name]
 	if l == nil {
-		l = &link{hub: h, verbs: v, node: h.rdb, kick: make(chan struct{}, 1), topics: map[string]*topic{}, unsettled: map[string]*topic{}}
+		l = &link{
+			hub:       h,
+			verbs:     v,
+			node:      h.rdb,
+			kick:      make(chan struct{}, 1),
+			topics:    map[string]*topic{},
+			unsettled: map[string]*topic{},
+		}
 		l.run = l.reconnectLoop
 		h.links[name] = l
 	}
@@ -77,7 +83,7 @@ func (h *Hub) linkLocked(name string, v verbs) *link {
 
 func (l *link) sharded() bool { return l.verbs == shardedVerbs }
 
-// takeLocked has this link subscribe to a topic: a new one, one of another link, or its own again.
+// addLocked makes this link subscribe to t, which may be new, belong to another link, or already belong to this one.
 func (l *link) takeLocked(t *topic) {
 	if t.link != nil && t.link != l {
 		t.link.dropLocked(t)
@@ -90,31 +96,31 @@ func (l *link) takeLocked(t *topic) {
 	}
 }
 
-// noteLocked has run look at a topic.
+// markUnsettledLocked makes run check t.
 func (l *link) noteLocked(t *topic) {
 	l.unsettled[t.channel] = t
 	task.Wake(l.kick)
 }
 
-// retryLocked has a topic asked for again that the server has lost. Its shard may be
-// elsewhere by now, so a sharded one is routed anew.
+// retryLocked resubscribes to a topic that the server has dropped. A sharded topic is routed again, because its slot
+// may have moved.
 func (l *link) retryLocked(t *topic) {
 	to := l
 	if l.sharded() {
-		to, l.hub.stale = l.hub.nowhere, true
+		to = l.hub.nowhere
+		l.hub.stale = true
 	}
 	to.takeLocked(t)
 }
 
-// dropLocked takes a topic from this link.
+// dropLocked removes t from this link.
 func (l *link) dropLocked(t *topic) {
 	delete(l.topics, t.channel)
 	delete(l.unsettled, t.channel)
 	l.lastDrop = time.Now()
 }
 
-// dropUnusedLocked forgets the channels that nobody waits on and that no
-// connection carries. No SUBSCRIBE may be in flight.
+// dropUnusedLocked removes the topics that have no waiters and aren't subscribed. No SUBSCRIBE may be in flight.
 func (l *link) dropUnusedLocked() {
 	for _, t := range l.unsettled {
 		if len(t.subs) == 0 && !t.confirmed {
@@ -143,13 +149,13 @@ func (l *link) reconnectLoop() {
 	}
 }
 
-// backOff sleeps for up to pause, or until the hub ends. It returns the next pause.
+// backOff sleeps for up to backoff, or until the hub stops. It returns the next backoff.
 func (h *Hub) backOff(pause time.Duration) time.Duration {
 	task.Sleep(pause/2+rand.N(pause/2), h.tasks.Context().Done())
 	return min(2*pause, maxReconnect)
 }
 
-// awaitTopics returns when there is a channel to subscribe to; false when the hub has ended.
+// awaitTopics blocks until the link has a channel. It returns false if the hub has stopped.
 func (l *link) awaitTopics() bool {
 	for ctx := l.hub.tasks.Context(); ctx.Err() == nil; {
 		l.hub.mu.Lock()
@@ -167,16 +173,16 @@ func (l *link) awaitTopics() bool {
 	return false
 }
 
-// session is the life of one connection. It returns why that has ended.
+// session runs one connection, and returns the reason why it ended.
 func (l *link) session() error {
 	ctx := l.hub.tasks.Context()
 	ps := l.begin().Subscribe(ctx) // without a channel go-redis neither connects nor subscribes
 	dead := make(chan error, 1)
-	sending, reading := ctx, false // until the connection stands
+	sending, reading := ctx, false // until the connection is established
 	defer func() {
-		_ = ps.Close() // ends read; nothing to do about an error
+		_ = ps.Close() // stops read; an error changes nothing
 		for reading {
-			_, reading = <-dead // until read has ended
+			_, reading = <-dead // wait for read to exit
 		}
 	}()
 	for {
@@ -185,7 +191,7 @@ func (l *link) session() error {
 			return err
 		}
 		for _, channels := range commands {
-			if len(dead) > 0 { // go-redis would connect and subscribe again by itself
+			if len(dead) > 0 { // go-redis would reconnect and resubscribe by itself
 				return <-dead
 			}
 			if err := send[verb](ps, sending, channels...); err != nil {
@@ -194,7 +200,7 @@ func (l *link) session() error {
 			if reading {
 				continue
 			}
-			l.connected() // by the first command
+			l.connected() // the first command opens the connection
 			sending = over
 			reading = l.hub.tasks.Go(func() {
 				defer close(dead)
@@ -215,7 +221,7 @@ func (l *link) session() error {
 	}
 }
 
-// begin notes that a connection is made from now on, and returns the client that makes it.
+// begin records the start of a new connection, and returns the client that creates it.
 func (l *link) begin() redis.UniversalClient {
 	l.hub.mu.Lock()
 	defer l.hub.mu.Unlock()
@@ -227,8 +233,7 @@ func (l *link) begin() redis.UniversalClient {
 	return l.node
 }
 
-// connected starts the clocks of a new connection: making it may have taken
-// longer than an answer may.
+// connected restarts the timeouts of a new connection, because dialing may have taken longer than a reply may.
 func (l *link) connected() {
 	l.hub.mu.Lock()
 	defer l.hub.mu.Unlock()
@@ -236,7 +241,7 @@ func (l *link) connected() {
 	l.conn.pendingFrom = l.conn.lastRead
 }
 
-// reset forgets the connection that has ended, and reports whether it was sound.
+// reset discards the state of the ended connection, and reports whether it ever confirmed a subscription.
 func (l *link) reset() bool {
 	l.hub.mu.Lock()
 	defer l.hub.mu.Unlock()

@@ -1,26 +1,26 @@
-// Package relection elects a leader: of all processes that run for a name one leads at a time,
-// until it steps down, dies or is cut off. Get an election from a client:
+// Package relection implements leader election. At most one of the candidates for a name leads at a time, until it
+// steps down, dies or loses its connection to Redis. Get an election from a client:
 //
 //	e := client.Election("scheduler")
 //	err := e.Run(ctx, func(ctx context.Context, t relection.Term) error {
-//		return schedule(ctx) // until ctx ends
+//		return schedule(ctx) // until ctx is canceled
 //	})
 //
-// # What is promised
+// # Guarantees
 //
-// It is a fenced lock (rlock.FencedLock) that is renewed, and has its promises: at most one leads,
-// as long as Redis keeps its data, and the context of a term ends before somebody else can lead.
-// A term never ends while its function still runs, unless the lease does: a function that
-// doesn't look at its context may write something late. Where that does harm, have the resource
-// check Term.Token: see module fence. Use holdfast.WithClockTokens so that tokens keep growing
-// when Redis loses data.
+// An election is an automatically renewed fenced lock (rlock.FencedLock) and has the same guarantees. As long as Redis
+// keeps its data, there is at most one leader, and the context of a term is canceled before anyone else can lead.
 //
-// A leader that dies is followed after its lease (holdfast.WithLease, 30 s by default), one that
-// steps down at once.
+// A term lasts until its function returns, unless the lease is lost first. A function that ignores its context can
+// therefore write after its term. If that is harmful, make the resource check [Term.Token]; see the fence module.
+// Use holdfast.WithClockTokens so that tokens keep growing when Redis loses data.
+//
+// A leader that steps down is replaced immediately. One that dies is replaced when its lease expires
+// (holdfast.WithLease, 30 s by default).
 //
 // # Cost
 //
-// A candidate that waits asks Redis as seldom as one that waits for a lock. A term costs three
-// commands, and its renewals; each Proclaim one. Two small keys stay for a name that was ever used:
-// the last token, and the latest changes.
+// A waiting candidate sends as few commands as a waiter for a lock. A term costs three commands plus its renewals, and
+// each Proclaim costs one. Two small keys remain for every name that was ever used: the last token and the list of
+// recent changes.
 package relection

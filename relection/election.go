@@ -32,8 +32,8 @@ var (
 	leaderScript   = script.Load(lua, "leader.lua")
 )
 
-// Election is one name for which processes run. It has no state of its own: any number of objects
-// for one name are one election. All methods may be called from any goroutine.
+// Election is a leader election. It has no state of its own, so all Elections with the same name are equivalent.
+// It is safe for concurrent use.
 type Election struct {
 	lock *lock.Lock
 	svc  *core.Services
@@ -52,37 +52,44 @@ func termKind(s *core.Services) *lock.Kind {
 // termKinds maps each kind of fenced lock to its termKind.
 var termKinds sync.Map
 
-// New makes an election on a client's services. Users call Client.Election.
+// Internal: New implements holdfast.Client.Election. Only the root package can call it.
 func New(s *core.Services, name string) *Election {
 	return &Election{lock: lock.New(s, termKind(s), name, true), svc: s}
 }
 
-// Name is the name that the election was made with.
+// Name returns the name of the election.
 func (e *Election) Name() string { return e.lock.Name() }
 
 // yieldTime is how long a leader that has stepped down lets others go first.
 const yieldTime = 250 * time.Millisecond
 
-// proclaimGrace is how long a leader stays at most to proclaim a term that is over already.
+// proclaimGrace limits how long stepping down waits for the announcement of the term's start.
 const proclaimGrace = 500 * time.Millisecond
 
-// Run runs for the election again and again, until ctx ends: it waits until it is elected, calls
-// lead, and steps down when lead has returned. The context that lead gets ends with ctx, and
-// before anybody else can lead; then lead is to return.
+// Run campaigns for leadership until ctx is canceled. It blocks until it is elected, calls lead, and steps down when
+// lead returns. The context passed to lead is canceled with ctx, and also before anyone else can lead. lead should
+// then return.
 //
-//   - lead returns nil: the term is over. Others go first, then Run is a candidate again.
-//   - lead returns an error: the term is over, and Run returns the error.
-//   - The term is lost, since Redis couldn't be reached for a whole lease, for example: whatever
-//     lead returns then, Run is a candidate again. The loss is logged.
+// What happens next depends on how the term ended:
 //
-// It waits for lead in each case, and keeps the lease as long as that takes, until the client is closed.
-// Client.Shutdown ends lead's context, and waits for lead for the command timeout (3 s); after that the
-// term is left to its lease. Other locks that lead holds are released at once. So for an orderly
-// end cancel ctx, wait for Run, and then call Shutdown.
+//   - If lead returns nil, Run lets other candidates go first and then campaigns again.
+//   - If lead returns an error, Run returns that error.
+//   - If the term was lost, for example because Redis was unreachable for a whole lease, Run logs the loss and
+//     campaigns again, whatever lead returned.
 //
-// Errors: that of lead; the context's, when ctx has ended; ErrInvalid for a bad name, or if it
-// holds something else; ErrReentry if ctx comes from a term of this election; ErrDenied;
-// ErrClosed. While Redis doesn't answer it goes on trying.
+// Run always waits for lead to return, and keeps renewing the lease until then or until the client is closed.
+// It keeps retrying while Redis is unavailable.
+//
+// Client.Shutdown cancels the context of lead and waits for lead for the command timeout (3 s by default). After that
+// it leaves the term to expire. It releases other locks that lead holds immediately. For an orderly stop, cancel ctx,
+// wait for Run to return, and then call Shutdown.
+//
+// Errors:
+//
+//   - The error of lead.
+//   - ErrInvalid if the name is invalid or its key holds other data.
+//   - ErrReentry if ctx derives from a term of this election.
+//   - ErrDenied, ErrClosed, or the context's error.
 func (e *Election) Run(ctx context.Context, lead func(ctx context.Context, t Term) error) error {
 	if lead == nil {
 		return errs.Invalid("run for %s: the function is nil", errs.Quote(e.Name()))
@@ -91,9 +98,10 @@ func (e *Election) Run(ctx context.Context, lead func(ctx context.Context, t Ter
 		return err
 	}
 	for {
-		h, err := e.lock.Lock(owner.WithInner(ctx, owner.NewInternal()), hold.CallSiteAt(1)) // each Run is a candidate of its own
+		// A new owner makes each Run a separate candidate.
+		h, err := e.lock.Lock(owner.WithInner(ctx, owner.NewInternal()), hold.CallSiteAt(1))
 		switch {
-		case errors.Is(err, errs.ErrNotReplicated): // that ends by itself
+		case errors.Is(err, errs.ErrNotReplicated): // temporary
 			e.svc.Log.Warn("holdfast: a term could not begin, campaigning again", "name", e.Name(), "cause", err)
 		case err != nil:
 			return err
@@ -114,8 +122,8 @@ func (e *Election) Run(ctx context.Context, lead func(ctx context.Context, t Ter
 	}
 }
 
-// term leads once. ended is why the term was over before it stepped down, if it was: lost, or the
-// client closed.
+// term runs one term, and returns the error of lead as err. ended is the cause if the term was lost or the client
+// was closed before it stepped down.
 func (e *Election) term(ctx context.Context, h hold.Impl, lead func(context.Context, Term) error) (ended, err error) {
 	t := &term{election: e, hold: h}
 	begins, giveUp := context.WithCancel(context.WithoutCancel(h.Context()))
@@ -136,7 +144,7 @@ func (e *Election) term(ctx context.Context, h hold.Impl, lead func(context.Cont
 			e.svc.Log.Warn("holdfast: stepping down is unconfirmed; the next leader may have to wait until the lease expires", "name", e.Name(), "cause", uerr)
 		}
 	}()
-	t.saying.Go(func() { // for those who watch; if it fails they learn it at their next look
+	t.saying.Go(func() { // notifies watchers; if it fails, they find out at their next poll
 		if err := t.proclaim(begins, 1, ""); err != nil {
 			e.svc.Log.Debug("holdfast: a new term could not be proclaimed", "name", e.Name(), "cause", err)
 		}
@@ -144,7 +152,7 @@ func (e *Election) term(ctx context.Context, h hold.Impl, lead func(context.Cont
 	return nil, lead(h.Context(), Term{t})
 }
 
-// IsLeader returns nil if this client leads now, else ErrNotLeader. It asks nobody.
+// IsLeader returns nil if this client is currently the leader, and ErrNotLeader otherwise. It doesn't contact Redis.
 func (e *Election) IsLeader(context.Context) error {
 	if !e.lock.HeldLocally() {
 		return fmt.Errorf("%w: %s", errs.ErrNotLeader, errs.Quote(e.Name()))
@@ -152,35 +160,39 @@ func (e *Election) IsLeader(context.Context) error {
 	return nil
 }
 
-// Term is the time for which one leads.
+// Term is one period of leadership.
 type Term struct{ *term }
 
 type term struct {
 	election *Election
 	hold     hold.Impl
-	saying   sync.WaitGroup // the proclamation of the beginning
-	values   atomic.Int64   // how many were proclaimed
+	saying   sync.WaitGroup // the announcement of the term's start
+	values   atomic.Int64   // number of calls of Proclaim
 }
 
-// Token is the fencing token of the term. It is larger than those of all earlier terms as long as
+// Token returns the fencing token of the term. It is larger than those of all earlier terms as long as
 // Redis keeps its data. After a restart or failover that loses data, tokens can repeat unless every
 // candidate uses holdfast.WithClockTokens.
 func (t Term) Token() int64 { return t.hold.Token() }
 
-// maxValue bounds a value: all who watch read the latest 50.
+// maxValue limits the size of a value in bytes, because watchers read up to 50 of them at once.
 const maxValue = 4096
 
-// Proclaim tells all who ask for the leader, or watch, a value, such as an address: see
-// Leader.Value. It stands until the next one, or the end of the term.
+// Proclaim publishes a value, such as the leader's address, which others read as Leader.Value. The value lasts until
+// the next Proclaim or the end of the term.
 //
-// Errors: ErrNotHeld, with ErrLost, if the term is over; ErrInvalid for more than 4096 bytes;
-// ErrUncertain if no answer came: it may be said, or be said within the command timeout;
-// ErrUnavailable; ErrDenied; ErrClosed; the context's.
+// Errors:
+//
+//   - ErrNotHeld and ErrLost if the term has ended.
+//   - ErrInvalid if the value exceeds 4096 bytes.
+//   - ErrUncertain if Redis didn't reply. The value may have been published, or may still be within the command
+//     timeout.
+//   - ErrUnavailable, ErrDenied, ErrClosed, or the context's error.
 func (t Term) Proclaim(ctx context.Context, value string) error {
 	if len(value) > maxValue {
 		return errs.Invalid("proclaim a value of %d bytes for %s: choose at most %d", len(value), errs.Quote(t.election.Name()), maxValue)
 	}
-	return t.proclaim(ctx, 1+t.values.Add(1), value) // the first step is the beginning
+	return t.proclaim(ctx, 1+t.values.Add(1), value) // step 1 announces the term's start
 }
 
 func (t *term) proclaim(ctx context.Context, step int64, value string) error {
@@ -195,26 +207,31 @@ func (t *term) proclaim(ctx context.Context, step int64, value string) error {
 	return err
 }
 
-// news is where the latest changes stand, and the channel that tells of them.
+// changesKey returns the key of the list of recent changes. The channel that announces them has the same name.
 func (e *Election) news() string { return keys.Private(e.lock.Object().RedisKey(), "leader") }
 
-// Leader is who leads. The zero value stands for nobody.
+// Leader describes the leader of an election. The zero value means that there is none.
 type Leader struct {
-	// Label is by what name people know its client: see holdfast.WithLabel. Client is the whole
-	// id: see Client.ID.
+	// Label is the human-readable name of the leader's client (see holdfast.WithLabel), and Client is its full ID
+	// (see holdfast.Client.ID).
 	Label, Client string
-	// Value is what it proclaimed last, empty until then: see Term.Proclaim.
+	// Value is the last value passed to [Term.Proclaim] in this term, or empty if there is none.
 	Value string
 	// Token is the fencing token of its term.
 	Token int64
 }
 
-// Exists reports whether somebody leads.
+// Exists reports whether there is a leader.
 func (l Leader) Exists() bool { return l.Token > 0 }
 
-// Leader returns who leads now. Errors: ErrNoLeader if nobody does; ErrInvalid for a bad name, or
-// if it holds something else; ErrUnavailable if no answer came within the command timeout;
-// ErrDenied; ErrClosed; the context's.
+// Leader returns the current leader.
+//
+// Errors:
+//
+//   - ErrNoLeader if there is none.
+//   - ErrInvalid if the name is invalid or its key holds other data.
+//   - ErrUnavailable if Redis doesn't reply within the command timeout.
+//   - ErrDenied, ErrClosed, or the context's error.
 func (e *Election) Leader(ctx context.Context) (Leader, error) {
 	v := view{election: e}
 	if _, _, err := v.look(ctx); err != nil {
@@ -226,14 +243,16 @@ func (e *Election) Leader(ctx context.Context) (Leader, error) {
 	return v.last, nil
 }
 
-// Watch returns who leads now, and then each change in its order: a new term, a new value, and
-// nobody, a Leader for which Exists is false. Between two terms nobody leads, however short that
-// is. A leader that dies is gone when its lease is over. Of more than 50 changes at once the
-// latest are told. A value that is proclaimed at once may come together with the term's beginning.
+// Watch yields the current leader, and then blocks and yields each change in order. A change is a new term, a new
+// value, or the end of a term, which is yielded as the zero Leader.
 //
-// It ends with an error: ErrInvalid, ErrDenied, ErrClosed, the context's. While Redis doesn't
-// answer it says so once, with ErrUnavailable, and goes on. When Redis answers again it returns the
-// present state, also if that is the same as before.
+// The zero Leader always appears between two terms, however short the gap. The term of a leader that dies ends when
+// its lease expires. A value proclaimed right after the election may arrive together with the start of the term.
+// If more than 50 changes happen between two reads, only the last 50 are yielded.
+//
+// When Redis becomes unavailable, Watch yields ErrUnavailable once and keeps retrying. After the outage it yields the
+// current state, even if that is unchanged. ErrInvalid, ErrDenied, ErrClosed and the context's error end the
+// iteration.
 func (e *Election) Watch(ctx context.Context) iter.Seq2[Leader, error] {
 	return func(yield func(Leader, error) bool) {
 		if ctx == nil {
@@ -263,7 +282,7 @@ func (e *Election) Watch(ctx context.Context) iter.Seq2[Leader, error] {
 			select {
 			case <-news.Wake:
 			case <-time.After(min(left+time.Millisecond, e.svc.Waits.Poll)):
-			case <-ctx.Done(): // look says so
+			case <-ctx.Done(): // the next poll returns the error
 			case <-e.svc.Waits.Closed:
 				yield(Leader{}, fmt.Errorf("%w: watching %s", errs.ErrClosed, errs.Quote(e.Name())))
 				return
@@ -272,20 +291,20 @@ func (e *Election) Watch(ctx context.Context) iter.Seq2[Leader, error] {
 	}
 }
 
-// view is what somebody has seen of an election.
+// view is what one observer has seen of an election.
 type view struct {
 	election *Election
 	began    bool
-	last     Leader // the state that was told last
-	holder   string // who led then, as it stands in Redis: no holder comes back, but tokens may
-	known    change // the latest that was seen
+	last     Leader // the state that was reported last
+	holder   string // its holder ID; holder IDs never repeat, but tokens can
+	known    change // the latest change seen
 }
 
-// change is one of those that leader.lua tells.
+// change identifies an element of the list of changes that leader.lua returns.
 type change struct{ holder, token, step string }
 
-// look returns what has changed since the last look, at first the present state, and how long the
-// leader stays if it isn't heard of: until then there is no need to look again.
+// poll returns the states since the last poll, or the current state on the first call. ttl is how long the caller can
+// wait for a notification before polling again: the leader's remaining lease, or the poll interval.
 func (v *view) look(ctx context.Context) (states []Leader, left time.Duration, err error) {
 	e := v.election
 	names := []string{e.lock.Object().RedisKey(), e.news(), keys.Prefixed("redisson_lock_token", e.lock.Object().RedisKey())}
@@ -305,7 +324,7 @@ func (v *view) look(ctx context.Context) (states []Leader, left time.Duration, e
 	ms, _ := said[0].(int64)
 	holder, now := text[1], newLeader(text[1], text[2], "")
 	tell := func(by string, l Leader) {
-		if by != v.holder && v.last.Exists() && l.Exists() { // in between nobody led
+		if by != v.holder && v.last.Exists() && l.Exists() { // the gap between two terms
 			states = append(states, Leader{})
 		}
 		if l != v.last || !v.began {
@@ -324,17 +343,17 @@ func (v *view) look(ctx context.Context) (states []Leader, left time.Duration, e
 		}
 	}
 	if now.Exists() && holder == v.holder {
-		now = v.last // its latest value was told before
+		now = v.last // its latest value was already reported
 	}
 	tell(holder, now)
-	if ms < 0 { // nobody leads, or without an end
+	if ms < 0 { // no leader, or no expiry
 		return states, e.svc.Waits.Poll, nil
 	}
 	return states, time.Duration(ms) * time.Millisecond, nil
 }
 
-// newLeader makes a Leader of a holder as it stands in Redis; one that has stepped down, or none,
-// is nobody.
+// newLeader returns the Leader for a holder ID. It returns the zero Leader if the ID is empty or its holder has
+// stepped down.
 func newLeader(holder, token, value string) Leader {
 	client, _, ok := strings.Cut(holder, ":")
 	n, _ := strconv.ParseInt(token, 10, 64)

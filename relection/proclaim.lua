@@ -1,20 +1,20 @@
--- proclaim.lua: tell everybody about a term: that it has begun, or a value of its leader.
+-- proclaim.lua: announce the start of a term, or a value of its leader.
 --
--- KEYS[1]  lock     hash: holder -> 1; who leads, see lib_holder.lua of the exclusive locks
--- KEYS[2]  news     list: for each of the latest changes its holder, token, step and value, the
---                   newest last. It never expires: a leader may have nothing new to say for long
--- ARGV[1]  ends     when this request ends, by the server's clock in ms
--- ARGV[2]  holder   who leads
--- ARGV[3]  token    of the term
--- ARGV[4]  step     integer > 0: larger than those of this term before it
+-- KEYS[1]  lock      hash: the leader's holder ID -> 1; see lib_holder.lua in rlock
+-- KEYS[2]  changes   list: holder, token, step and value of each recent change, newest last.
+--                    It never expires, because a leader may proclaim nothing for a long time
+-- ARGV[1]  deadline  of this request, in ms by the server's clock
+-- ARGV[2]  holder    holder ID of the leader
+-- ARGV[3]  token     token of the term
+-- ARGV[4]  step      integer > 0 that increases within a term
 -- ARGV[5]  value
--- ARGV[6]  channel  told of the change
+-- ARGV[6]  channel   notified of the change
 --
--- Returns  {1, now}  said, or a later step had been there
---          {0, now}  the holder doesn't lead; nothing was written
---          {3, now}  the request had ended; nothing was written
+-- Returns  {1, now}  the change is recorded, or a later step already was
+--          {0, now}  the holder is not the leader; nothing was written
+--          {3, now}  the deadline has passed; nothing was written
 -- Writes   KEYS[2]      Publishes  '' on the channel
--- Repeat   safe: a step counts once, and not behind a later one
+-- Repeat   safe: a step is recorded once, and never after a later one
 local lock, news, holder, token, step = KEYS[1], KEYS[2], ARGV[2], ARGV[3], ARGV[4]
 
 local clock = redis.call('TIME')
@@ -31,5 +31,5 @@ if last[1] == holder and tonumber(last[3]) >= tonumber(step) then
 end
 redis.call('RPUSH', news, holder, token, step, ARGV[5])
 redis.call('LTRIM', news, -4 * 50, -1)
-redis.pcall('PUBLISH', ARGV[6], '') -- who may not is polled
+redis.pcall('PUBLISH', ARGV[6], '') -- watchers poll if the ACL user may not publish
 return { 1, now }

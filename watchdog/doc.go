@@ -1,48 +1,44 @@
-// Package watchdog renews the leases of one client, and reports in time when
-// it can't. It knows keys and time; its user tells it how to renew a lease. Every
-// holdfast.Client has a watchdog: you need this package only to build a primitive of your own.
+// Package watchdog renews the leases of one client, and reports a loss in time when it can't. It tracks keys and
+// deadlines, and its user supplies the function that renews them. Every holdfast.Client has a watchdog, so you need
+// this package only to build your own primitive.
 //
 // # Renewals
 //
-// A lease is renewed a third of its length after the last renewal was sent. All leases stand in
-// one list, beside the times at which they are due. One goroutine goes over it whenever some are,
-// which takes less than a millisecond for a hundred thousand. It makes batches for each server,
-// and sends each on a goroutine of its own. A batch that isn't full
-// also takes leases that are due soon, so leases that began at different moments are
-// renewed together after a while.
+// A lease is renewed a third of its duration after the last renewal was sent. All leases are in one slice, together
+// with their due times. One goroutine scans it whenever a lease is due, which takes less than a millisecond for
+// 100,000 leases. It builds batches for each server and sends each batch on its own goroutine. A batch that isn't
+// full also takes leases that are due soon, so leases that began at different times are eventually renewed together.
 //
-// # A server that hangs
+// # Unresponsive servers
 //
-// A server has a few places for batches in flight. A batch that gets no answer in time, as on
-// a dead connection, loses its place, and its leases are tried again. Each server of
-// a cluster has places of its own, so one that hangs doesn't delay the others.
+// Each server has a few slots for batches in flight. A batch that gets no reply in time, as on a dead connection,
+// gives up its slot, and its leases are retried. Each server of a cluster has its own slots, so an unresponsive one
+// doesn't delay the others.
 //
-// The end of a lease doesn't depend on any of that. When it is near, the watchdog sets a
-// timer for this lease alone. At least once a second it also checks whether the wall
-// clock has run ahead, as after a suspension of the machine. Then it sets the
-// timers anew. Only such a timer ends a lease that runs out.
+// Expiry doesn't depend on any of this. When a deadline is near, the watchdog sets a timer for that lease, and it
+// expires leases only from such timers. At least once a second it also checks whether the wall clock has jumped ahead,
+// as it does after the machine was suspended. If so, it resets the timers.
 //
-// # Who owns which fact
+// # Ownership of state
 //
-// The watchdog watches a lease from Keep to Stop, or until the lease ends. Keep and Stop
-// take effect before they return, under one mutex. So a Stop can't be undone by an earlier
-// Keep, because a lease that has ended isn't kept; and the answer to a renewal that was in
-// flight at Stop is dropped. The deadline belongs to the lease. Only a renewal that was
-// answered moves it, and the new lease counts from the moment when the renewal was sent.
+// The watchdog tracks a lease from Keep until Stop, or until the lease ends. Keep and Stop take effect under one
+// mutex before they return. Keep ignores a lease that has ended, so a delayed Keep can't restart the renewal of a
+// closed lease. The reply to a renewal that was in flight at Stop is discarded.
+//
+// The deadline belongs to the lease. A renewal moves it only after Redis confirms, and the new lease counts from the
+// moment the renewal was sent.
 //
 // # Results of a renewal
 //
-//   - Renewed: the owner's field was there. The deadline moves.
-//   - Gone: the field is gone. The lease ends now.
-//   - Unknown: no answer, or a refusal. The watchdog tries again until the deadline, if
-//     need be on another connection. Then the lease ends.
+//   - Renewed: the holder's field exists. The deadline moves.
+//   - Gone: the field is missing. The lease ends immediately.
+//   - Unknown: Redis didn't reply, or rejected the command. The watchdog retries until the deadline, on another
+//     connection if necessary. Then the lease ends.
 //
-// # What is not promised
+// # What is not guaranteed
 //
-//   - That a holder stops at the deadline. Its context ends, but code that doesn't
-//     look at the context goes on.
-//   - That the loss of a lease in Redis (deleted, evicted, lost in a failover) is noticed
-//     before the next renewal.
-//   - That holders are told anything after the context of [Tasks] has ended: end their leases first.
-//   - That the deadline holds if the server's clock jumps forward.
+//   - A holder may keep working after the deadline. Its context is canceled, but code can ignore that.
+//   - A key that is deleted, evicted or lost in a failover is not noticed until the next renewal.
+//   - Holders are not notified after the context of [Tasks] is canceled. End their leases first.
+//   - The deadline is too late if the server's clock jumps forward.
 package watchdog

@@ -9,56 +9,58 @@ import (
 	"github.com/holdfast-go/holdfast/internal/lease"
 )
 
-// Lease is trust in one key until a deadline. The deadline has passed when the
-// monotonic or the wall clock says so: a machine that is suspended stops the
-// first, and only the second shows it. Fill in the fields, call Extend, and give it to Keep.
+// Lease records until when a key can be assumed to be held. To use one, set its fields, call [Lease.Extend] and
+// pass it to [Watchdog.Keep].
+//
+// The deadline counts as passed as soon as either the monotonic clock or the wall clock reaches it, because the
+// monotonic clock stops while a machine is suspended.
 type Lease struct {
-	Name  string // the user's
-	Key   string
-	Kind  string // for events
-	Field string // the holder's, in the key
-	// Renew is a comparable value that tells Config.Renew how to renew it. Leases with the same
-	// one share batches. It is nil for a lease that isn't renewed.
+	Name  string // the name that the user chose
+	Key   string // the Redis key
+	Kind  string // the kind of primitive, for events
+	Field string // the holder's field in the key
+	// Renew is a comparable value that tells Config.Renew how to renew the lease. Leases with equal values share
+	// batches. It is nil for a fixed lease.
 	Renew  any
 	Holder Holder // may be nil
 
 	// Guarded by the watchdog's mutex.
-	index       int // among those that are kept, from 1; 0: it isn't
+	index       int // position in Watchdog.leases plus 1; 0 if not tracked
 	lastErr     error
-	expiryTimer *time.Timer // rings at the deadline, when that is near
-	inFlight    int32       // renewals in flight: more than one if an earlier one got no answer in time
+	expiryTimer *time.Timer // set when the deadline is near
+	inFlight    int32       // renewals in flight; more than one after a retry
 
 	mu       sync.Mutex
 	ended    bool
 	duration time.Duration
-	deadline time.Time // a margin before what was asked for is over
+	deadline time.Time // the expiry in Redis minus a safety margin
 }
 
-// Holder is told when a lease is lost.
+// Holder is notified when a lease is lost.
 type Holder interface {
-	// LeaseEnded is called once, when l is lost, with the reason.
-	LeaseEnded(l *Lease, why error)
+	// LeaseEnded is called once when l is lost.
+	LeaseEnded(l *Lease, cause error)
 }
 
-// Verdict is what became of one renewal.
+// Verdict is the outcome of one renewal.
 type Verdict int
 
-// The three verdicts.
+// Values of [Verdict].
 const (
-	Unknown Verdict = iota // no answer, or a refusal
+	Unknown Verdict = iota // Redis didn't reply, or rejected the command
 	Renewed
 	Gone // the key is gone, or belongs to another owner
 )
 
-// Result is the verdict on one lease.
+// Result is the result of renewing one lease.
 type Result struct {
 	Verdict Verdict
-	Asked   time.Time // the new lease counts from here; zero: from the call of Renew
-	Err     error     // why it is Unknown
+	Asked   time.Time // when the command was sent, which starts the new lease; zero means when Renew was called
+	Err     error     // the reason for Unknown
 }
 
-// Extend moves the deadline to a lease of d that was asked for at asked. It
-// never moves it back. It reports false if the lease is over.
+// Extend records a lease of duration d that was requested at sentAt. It moves the deadline to sentAt plus d minus a
+// safety margin, but never backward. It returns false if the lease has ended.
 func (l *Lease) Extend(asked time.Time, d time.Duration) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -71,26 +73,26 @@ func (l *Lease) Extend(asked time.Time, d time.Duration) bool {
 	return true
 }
 
-// Deadline is the moment up to which the hold is certainly ours.
+// Deadline returns the time until which the key can be assumed to be held.
 func (l *Lease) Deadline() time.Time {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.deadline
 }
 
-// Left is how long the hold is certainly ours, by the clock that is first.
+// Left returns the time until the deadline by the monotonic clock or the wall clock, whichever is less.
 func (l *Lease) Left(now time.Time) time.Duration {
 	end := l.Deadline()
 	return min(end.Sub(now), time.Duration(end.UnixNano()-now.UnixNano()))
 }
 
-// Duration is the lease that was asked for.
+// Duration returns the requested duration of the current lease.
 func (l *Lease) Duration() time.Duration {
 	_, d := l.Present()
 	return d
 }
 
-// Present returns when the present lease was asked for, and how long it is.
+// Present returns when the current lease was requested, and its duration.
 func (l *Lease) Present() (asked time.Time, d time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -100,7 +102,7 @@ func (l *Lease) Present() (asked time.Time, d time.Duration) {
 // Passed reports whether now is past the deadline on either clock.
 func (l *Lease) Passed(now time.Time) bool { return passed(l.Deadline(), now) }
 
-// Ended reports whether the lease is over, or now is past its deadline.
+// Ended reports whether the lease has ended or its deadline has passed.
 func (l *Lease) Ended(now time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -111,8 +113,8 @@ func passed(deadline, now time.Time) bool {
 	return !now.Before(deadline) || now.UnixNano() >= deadline.UnixNano()
 }
 
-// Expire ends the lease if its deadline has passed, and reports whether it is
-// over. It may be called from anywhere, at any time.
+// Expire ends the lease with the given cause if its deadline has passed, and reports whether the lease has ended.
+// It is safe to call from any goroutine at any time.
 func (l *Lease) Expire(now time.Time, why error) bool {
 	l.mu.Lock()
 	if !l.ended && !passed(l.deadline, now) {
@@ -122,7 +124,7 @@ func (l *Lease) Expire(now time.Time, why error) bool {
 	return l.endLocked(why)
 }
 
-// RanOutError is ErrLost for a lease that ended by itself.
+// RanOutError reports that a lease expired. It matches holdfast.ErrLost.
 type RanOutError struct{ Name string }
 
 func (e *RanOutError) Error() string {
@@ -132,16 +134,16 @@ func (e *RanOutError) Error() string {
 // Unwrap returns ErrLost.
 func (e *RanOutError) Unwrap() error { return errs.ErrLost }
 
-// RanOut is the error for a deadline that has passed.
+// RanOut returns a [RanOutError] for l.
 func (l *Lease) RanOut() error { return &RanOutError{l.Name} }
 
-// Lose ends the lease whatever its deadline.
+// Lose ends the lease with the given cause, regardless of its deadline.
 func (l *Lease) Lose(why error) {
 	l.mu.Lock()
 	l.endLocked(why)
 }
 
-// endLocked needs mu, and lets it go before it calls out.
+// endAndUnlock ends the lease, and releases l.mu before it notifies the holder. It always returns true.
 func (l *Lease) endLocked(why error) bool {
 	first := !l.ended
 	l.ended = true
@@ -152,14 +154,15 @@ func (l *Lease) endLocked(why error) bool {
 	return true
 }
 
-// Close ends the lease without a loss: the hold was released. Call Watchdog.Stop, too, or it may still be renewed.
+// Close ends the lease without reporting a loss. Use it when the hold is released. Call [Watchdog.Stop] as well,
+// or the lease may still be renewed.
 func (l *Lease) Close() {
 	l.mu.Lock()
 	l.ended = true
 	l.mu.Unlock()
 }
 
-// Over reports whether the lease has ended.
+// Over reports whether the lease has ended. Unlike [Lease.Ended], it doesn't check the deadline.
 func (l *Lease) Over() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -11,25 +11,25 @@ import (
 )
 
 const (
-	// maxInFlight bounds the batches to a server that are in flight. One that gets no
-	// answer in time gives up its place, and goes on beside, so that others don't wait
-	// for a dead connection: at most maxStuck of them.
+	// maxInFlight is the number of slots for batches in flight to one server. A batch that gets no reply in time
+	// keeps running but gives up its slot, so that others don't wait for a dead connection. At most maxStuck
+	// batches do so.
 	maxInFlight = 8
 	maxStuck    = 8
-	// maxUnanswered renewals of one lease are sent beside each other: more would
-	// take the places, and the connections, of all others.
+	// maxUnanswered limits the concurrent renewals of one lease. More would use up the slots and connections that
+	// other leases need.
 	maxUnanswered = 6
 )
 
-// queueKey names a server, and a way of renewing.
+// queueKey identifies a server and a renewal method (Lease.Renew).
 type queueKey struct {
 	renewal any
-	server  any // nil if there is one, and where it isn't known yet
+	server  any // nil if there is only one server, or if it is unknown
 }
 
-// renewQueue has what is to be renewed on one server in one way.
+// renewQueue holds the renewals of one queueKey.
 type renewQueue struct {
-	waiting  []*Lease // for a place in flight
+	waiting  []*Lease // for a free slot
 	inFlight map[*batch]bool
 }
 
@@ -38,7 +38,7 @@ type batch struct {
 	server *renewQueue
 	leases []*Lease
 	sent   time.Time
-	until  time.Time // an answer should have come by then
+	until  time.Time // without a reply by then, the batch counts as stuck
 }
 
 func (w *Watchdog) idOf(l *Lease) queueKey {
@@ -49,7 +49,7 @@ func (w *Watchdog) idOf(l *Lease) queueKey {
 	return name
 }
 
-// spareCapacity is how many more leases it takes to fill the last batch of those that wait.
+// spareCapacity returns how many more leases fit into the last batch of waiting leases.
 func (w *Watchdog) spareCapacity(s *renewQueue) int {
 	return (w.cfg.Batch - len(s.waiting)%w.cfg.Batch) % w.cfg.Batch
 }
@@ -65,23 +65,23 @@ func (s *renewQueue) hasSlot(now time.Time) bool {
 	return len(s.inFlight)-min(stuck, maxStuck) < maxInFlight
 }
 
-// start returns the next batch that is to be sent; nil if there is none, or no place in flight.
+// nextBatchLocked returns the next batch to send, or nil if no lease is waiting or no slot is free.
 func (w *Watchdog) start(s *renewQueue, now time.Time) *batch {
 	for len(s.waiting) > 0 && s.hasSlot(now) {
 		n := min(len(s.waiting), w.cfg.Batch)
-		leases := slices.DeleteFunc(s.waiting[:n:n], func(l *Lease) bool { return l.index == 0 }) // stopped since
+		leases := slices.DeleteFunc(s.waiting[:n:n], func(l *Lease) bool { return l.index == 0 }) // stopped in the meantime
 		s.waiting = s.waiting[n:]
 		if len(leases) == 0 {
 			continue
 		}
-		left := w.period // of the shortest lease, a quarter of which it is given
+		left := w.period // the batch gets a quarter of the shortest remaining lease
 		for _, l := range leases {
 			left = min(left, l.Left(now))
 		}
 		b := &batch{server: s, leases: leases, sent: now, until: now.Add(max(left/4, w.tick))}
 		for _, l := range leases {
 			l.inFlight++
-			w.schedule(l, b.until) // another try if this one isn't answered by then
+			w.schedule(l, b.until) // retry if there is no reply by then
 		}
 		s.inFlight[b] = true
 		return b
@@ -92,25 +92,26 @@ func (w *Watchdog) start(s *renewQueue, now time.Time) *batch {
 // renew sends a batch.
 func (w *Watchdog) renew(b *batch) { w.applyResults(b, w.cfg.Renew(w.cfg.Tasks.Context(), b.leases)) }
 
-// applyResults takes in the results of a batch. The logger and the observer may block, so they come last: after
-// the next batch is on its way, and the leases that are gone have ended.
+// applyResults applies the results of a batch. The logger and the observer may block, so they run last, after the
+// next batch has started and the lost leases have ended.
 func (w *Watchdog) applyResults(b *batch, results []Result) {
 	var failed error
-	watched := make([]int, 0, len(b.leases)) // indexes of the leases that still are
+	watched := make([]int, 0, len(b.leases)) // indexes of the leases that are still tracked
 	w.mu.Lock()
 	now := time.Now()
 	for i, l := range b.leases {
 		l.inFlight--
 		if l.index == 0 {
-			continue // stopped or over since
+			continue // stopped or expired in the meantime
 		}
 		watched = append(watched, i)
 		switch r := results[i]; r.Verdict {
 		case Renewed:
-			l.lastErr, r.Asked = nil, cmp.Or(r.Asked, b.sent)
+			l.lastErr = nil
+			r.Asked = cmp.Or(r.Asked, b.sent)
 			l.Extend(r.Asked, w.cfg.Lease)
 			at := w.nextRenewal(l)
-			if next := r.Asked.Add(w.period); next.After(at) { // it has a longer lease than it was given now
+			if next := r.Asked.Add(w.period); next.After(at) { // at is in the past if an earlier, longer lease still applies
 				at = next
 			}
 			w.schedule(l, at)

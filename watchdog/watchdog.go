@@ -14,46 +14,43 @@ import (
 )
 
 const (
-	// ticksPerPeriod is how often the watchdog looks in the time between two renewals, if
-	// there is that much to do.
+	// ticksPerPeriod is the number of ticks between two renewals of a lease. A tick is the unit of scheduling.
 	ticksPerPeriod = 16
-	// longestSleep is how late a wall clock that ran ahead of the monotonic
-	// one (a machine that was suspended) is noticed.
+	// longestSleep bounds how late a jump of the wall clock, as after a suspend, is noticed.
 	longestSleep = time.Second
-	// wallJump is by how much it has to be ahead for that.
+	// wallJump is how far the wall clock must get ahead of the monotonic clock to count as a jump.
 	wallJump = 50 * time.Millisecond
 )
 
-// Tasks owns the goroutines of a watchdog, so that its user can wait for their end.
+// Tasks runs the goroutines of a watchdog, so that its user can wait for them to exit.
 type Tasks interface {
-	// Go runs f on a new goroutine and reports whether it did. It may refuse once Context has ended.
+	// Go runs f on a new goroutine and reports whether it did. It may decline once Context is canceled.
 	Go(f func()) bool
-	// Context ends when the goroutines are to end.
+	// Context is canceled when the goroutines must exit.
 	Context() context.Context
 }
 
-// Config is what a watchdog needs. Renew and Tasks must be set.
+// Config configures a watchdog. Renew and Tasks are required.
 type Config struct {
-	// Lease is what a renewal asks for. Default: 30 s.
+	// Lease is the duration that a renewal requests. The default is 30 s.
 	Lease time.Duration
-	// Batch is the largest number of leases in one call of Renew. Default: 100.
+	// Batch is the maximum number of leases in one call of Renew. The default is 100.
 	Batch int
-	// Renew asks for a fresh lease for each of ls, which are on one server and share
-	// l.Renew, and returns a result for each. It ends by itself when no answer comes.
+	// Renew renews the leases ls and returns one result for each. They are on the same server and have the same
+	// Lease.Renew. It must time out by itself if the server doesn't reply.
 	Renew func(ctx context.Context, ls []*Lease) []Result
-	// Server tells the servers apart that may hang one by one: it returns something
-	// comparable for the one that has a key, nil if it isn't known, and doesn't wait. It
-	// is nil if there is one server.
+	// Server returns a comparable value that identifies the server of a key, or nil if that is unknown. It lets the
+	// watchdog isolate an unresponsive server, and must not block. Leave it nil if there is only one server.
 	Server func(key string) any
-	// Tasks owns the goroutines; the watchdog ends with its context.
+	// Tasks runs the goroutines. The watchdog stops when its context is canceled.
 	Tasks Tasks
-	Log   *slog.Logger // nil: silent
-	// Observe is told the result of each renewal that wasn't overtaken by the end
-	// of its lease, after the lease has it, and under no mutex; may be nil.
+	Log   *slog.Logger // nil disables logging
+	// Observe, if not nil, receives the result of each renewal after it was applied to the lease. It is called with
+	// no mutex held, and not for leases that were stopped or expired in the meantime.
 	Observe func(*Lease, Result)
 }
 
-// Watchdog renews leases until they are stopped. Make it with New.
+// Watchdog renews leases until they are stopped. Create one with [New].
 type Watchdog struct {
 	cfg    Config
 	period time.Duration // between two renewals of a lease
@@ -61,32 +58,33 @@ type Watchdog struct {
 	began  time.Time
 	wake   chan struct{}
 
-	// mu comes before a lease's own. LeaseEnded is never called under it.
+	// mu is taken before Lease.mu. Holder.LeaseEnded is never called under it.
 	mu      sync.Mutex
 	leases  []scheduled
-	servers map[queueKey]*renewQueue // those to which something is to be sent, or in flight
-	// used: something was kept since the last look. Then the goroutine looks
-	// again soon, so that short holds one after the other don't wake it each.
+	servers map[queueKey]*renewQueue // queues with leases waiting or batches in flight
+	// used is set if a lease was added since the last scan. The goroutine then scans again soon instead of sleeping
+	// indefinitely, so that a series of short holds doesn't wake it each time.
 	used bool
-	// asleepUntil is when the goroutine looks next; an earlier appointment
-	// has to wake it. Zero: it is awake, and will look before it sleeps.
+	// asleepUntil is the time of the next scan. Scheduling anything earlier must wake the goroutine. It is zero
+	// during a scan.
 	asleepUntil time.Time
 	lastScan    time.Time
 }
 
-// scheduled is a lease, and when there is something to do about it. That stands here, and not in the
-// lease, so that a look at a hundred thousand goes over memory that lies together.
+// scheduled is a lease with its due time. The time is stored here and not in the lease, so that a scan reads
+// contiguous memory.
 type scheduled struct {
 	*Lease
-	due time.Duration // since the watchdog began
+	due time.Duration // relative to Watchdog.began
 }
 
-// never is due when something else sees to a lease: its alarm, or the queue in which it waits.
+// never is the due time of a lease that its expiry timer or a renewal queue takes care of.
 const never = math.MaxInt64
 
 // New starts a watchdog.
 func New(cfg Config) *Watchdog {
-	cfg.Lease, cfg.Batch = cmp.Or(cfg.Lease, 30*time.Second), cmp.Or(cfg.Batch, 100)
+	cfg.Lease = cmp.Or(cfg.Lease, 30*time.Second)
+	cfg.Batch = cmp.Or(cfg.Batch, 100)
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	period := cfg.Lease / 3
 	w := &Watchdog{
@@ -101,8 +99,8 @@ func New(cfg Config) *Watchdog {
 	return w
 }
 
-// Keep watches l from now on: its deadline, and its renewals if its Renew
-// is set. Keeping a lease that is kept, or over, changes nothing.
+// Keep starts tracking the deadline of l, and renews l if l.Renew is set. It does nothing if l is already tracked or
+// has ended.
 func (w *Watchdog) Keep(l *Lease) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -125,35 +123,34 @@ func (w *Watchdog) keepLocked(l *Lease) {
 	}
 }
 
-// nextRenewal is when a lease is to be renewed.
+// nextRenewal returns when l should be renewed.
 func (w *Watchdog) nextRenewal(l *Lease) time.Time {
 	asked, d := l.Present()
 	return asked.Add(min(w.period, (d-lease.Margin(d))/2))
 }
 
-// schedule notes when a lease is to be looked at.
+// scheduleLocked sets the due time of l.
 func (w *Watchdog) schedule(l *Lease, at time.Time) {
 	w.leases[l.index-1].due = at.Sub(w.began)
 	w.wakeBefore(at)
 }
 
-// wakeBefore wakes the goroutine if it would look later than that.
+// wakeBeforeLocked wakes the goroutine if its next scan would be later than at.
 func (w *Watchdog) wakeBefore(at time.Time) {
 	if w.asleepUntil.After(at) {
 		task.Wake(w.wake)
 	}
 }
 
-// Stop ends the watching of l. After it no renewal of l is begun, and the answer
-// to one in flight changes nothing; its script touches the key only while the
-// owner's field is there.
+// Stop stops tracking l. No renewal of l starts afterwards, and the reply to one in flight is ignored. Such a renewal
+// is harmless as long as its script changes the key only while the holder's field exists.
 func (w *Watchdog) Stop(l *Lease) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.dropLocked(l)
 }
 
-// dropLocked forgets a lease, and puts the last one in its place.
+// dropLocked removes l from the slice by moving the last lease to its index.
 func (w *Watchdog) dropLocked(l *Lease) {
 	if place := l.index; place > 0 {
 		last := len(w.leases) - 1
@@ -166,7 +163,7 @@ func (w *Watchdog) dropLocked(l *Lease) {
 	l.stopExpiryTimer()
 }
 
-// Reschedule looks at l's deadline again after it was moved.
+// Reschedule updates the schedule of l. Call it after moving the deadline with [Lease.Extend].
 func (w *Watchdog) Reschedule(l *Lease) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -176,7 +173,7 @@ func (w *Watchdog) Reschedule(l *Lease) {
 	}
 }
 
-// Len is the number of leases watched.
+// Len returns the number of tracked leases.
 func (w *Watchdog) Len() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -198,7 +195,7 @@ func (w *Watchdog) run() {
 	}
 }
 
-// scan goes over all leases. It returns the batches to send now, and the time until the next look.
+// scan handles the leases that are due. It returns the batches to send now and the time until the next scan.
 func (w *Watchdog) scan(now time.Time) (batches []*batch, sleep time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -208,10 +205,12 @@ func (w *Watchdog) scan(now time.Time) (batches []*batch, sleep time.Duration) {
 	at := now.Sub(w.began)
 	for _, k := range w.leases {
 		if jumped {
-			k.stopExpiryTimer() // it would ring too late
+			k.stopExpiryTimer() // it would fire too late
 			w.armExpiry(k.Lease, now)
 		}
-		if k.due <= at || jumped && k.due != never {
+		isDue := k.due <= at
+		mayBeDue := jumped && k.due != never
+		if isDue || mayBeDue {
 			w.handleDue(k.Lease, now)
 		}
 	}
@@ -222,7 +221,7 @@ func (w *Watchdog) scan(now time.Time) (batches []*batch, sleep time.Duration) {
 		for b := w.start(s, now); b != nil; b = w.start(s, now) {
 			batches = append(batches, b)
 		}
-		for _, l := range s.waiting { // no place in flight is free
+		for _, l := range s.waiting { // no slot is free
 			w.armExpiry(l, now)
 			sleep = min(sleep, w.tick)
 		}
@@ -235,19 +234,19 @@ func (w *Watchdog) scan(now time.Time) (batches []*batch, sleep time.Duration) {
 	}
 	sleep = max(sleep, w.tick/4)
 	if len(w.leases)+len(w.servers) == 0 && !w.used {
-		sleep = lease.Max // nothing to watch for a while: Keep wakes
+		sleep = lease.Max // idle: Keep wakes the goroutine
 	}
 	w.used, w.asleepUntil = false, now.Add(sleep)
 	return batches, sleep
 }
 
-// handleDue sees to a lease that is due.
+// handleDueLocked queues a due lease for renewal, or reschedules it.
 func (w *Watchdog) handleDue(l *Lease, now time.Time) {
 	w.leases[l.index-1].due = never
 	switch left := w.armExpiry(l, now); {
 	case l.Renew == nil && l.expiryTimer == nil:
 		w.schedule(l, now.Add(left-w.period))
-	case l.Renew == nil, left <= 0: // its alarm does the rest
+	case l.Renew == nil, left <= 0: // its expiry timer does the rest
 	case l.inFlight >= maxUnanswered:
 		w.schedule(l, now.Add(w.tick))
 	default:
@@ -259,21 +258,21 @@ func (w *Watchdog) handleDue(l *Lease, now time.Time) {
 	}
 }
 
-// fillBatches adds leases that are due within half a period to batches that have room, the nearest
-// first. So leases that were taken at different moments fall into step, and batches are full.
+// fillBatchesLocked fills partial batches with leases that are due within half a period, earliest first. Leases that
+// began at different times thus converge on the same schedule.
 func (w *Watchdog) fillBatches(now time.Duration) {
 	room := 0
 	for _, s := range w.servers {
 		room += w.spareCapacity(s)
 	}
-	// Each pass looks one tick further ahead, until there were enough leases for all the room.
+	// Each pass covers one more tick, until it has seen enough leases for the spare capacity.
 	for from := now; room > 0 && from < now+ticksPerPeriod/2*w.tick; from += w.tick {
 		for i, k := range w.leases {
 			if k.due < from || k.due >= from+w.tick {
 				continue
 			}
 			room--
-			if k.Renew == nil || k.inFlight > 0 { // the answer to one in flight may still come
+			if k.Renew == nil || k.inFlight > 0 { // a reply may still arrive
 				continue
 			}
 			if s := w.servers[w.idOf(k.Lease)]; s != nil && w.spareCapacity(s) > 0 {
@@ -283,13 +282,13 @@ func (w *Watchdog) fillBatches(now time.Duration) {
 	}
 }
 
-// armExpiry sets an alarm for the deadline of a lease, if that is near. Then nothing that
-// hangs can hold up its end. It returns the time until the deadline.
+// armExpiryLocked sets the expiry timer of l if its deadline is near, so that no blocked renewal can delay the expiry.
+// It returns the time until the deadline.
 func (w *Watchdog) armExpiry(l *Lease, now time.Time) time.Duration {
 	left := l.Left(now)
 	if l.expiryTimer == nil && l.index > 0 && left <= w.period {
 		l.expiryTimer = time.AfterFunc(left, func() { w.cfg.Tasks.Go(func() { w.expire(l) }) })
-		w.wakeBefore(now.Add(longestSleep)) // the wall clock may run ahead of the alarm
+		w.wakeBefore(now.Add(longestSleep)) // the wall clock may jump past the deadline
 	}
 	return left
 }
@@ -301,7 +300,7 @@ func (l *Lease) stopExpiryTimer() {
 	}
 }
 
-// expire ends a lease whose alarm has rung, unless it was stopped or extended since.
+// expire ends a lease whose timer has fired, unless it was stopped or extended in the meantime.
 func (w *Watchdog) expire(l *Lease) {
 	w.mu.Lock()
 	watched, ended := l.index > 0, l.Passed(time.Now())
@@ -315,6 +314,6 @@ func (w *Watchdog) expire(l *Lease) {
 	}
 	w.mu.Unlock()
 	if watched && ended && !l.Expire(time.Now(), why) {
-		w.Keep(l) // extended in this moment
+		w.Keep(l) // it was extended concurrently
 	}
 }
