@@ -88,7 +88,7 @@ func New(rdb redis.UniversalClient, opts ...Option) (*Client, error) {
 	case *redis.AutoPipeliner:
 		return nil, errs.Invalid("New does not support *redis.AutoPipeliner; pass its underlying client")
 	}
-	set, err := collect(opts)
+	set, err := parseOptions(opts)
 	if err == nil {
 		err = set.checkReplicas(rdb)
 	}
@@ -109,7 +109,7 @@ func newClient(rdb, owned redis.UniversalClient, set settings) *Client {
 		sharded = nil
 	}
 	hub := pubsub.New(rdb, sharded, s.Tasks, s.Log)
-	s.Runner.Replicas, s.Runner.ReadTimeout, s.Runner.Recovered = set.replicas, set.connection().read, hub.Doubt
+	s.Runner.Replicas, s.Runner.ReadTimeout, s.Runner.Recovered = set.replicas, set.connDefaults().read, hub.Doubt
 	s.Numbered = numbered.New(numbered.Config{Runner: s.Runner, Tasks: s.Tasks, Timeout: s.CommandTimeout})
 	closing := make(chan struct{})
 	subscribe := func(channel string) wait.Subscription { return hub.Subscribe(channel) }

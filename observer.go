@@ -91,7 +91,7 @@ type (
 // events behind, Renewed and RenewalFailed are dropped. [Client.Close] waits up to 2.1 s for the queue to drain.
 func WithObserver(f func(Event)) Option {
 	if f == nil {
-		return refuse("WithObserver(nil): omit the option instead")
+		return invalidOption("WithObserver(nil): omit the option instead")
 	}
-	return accept(func(s *settings) { s.Observe = f })
+	return validOption(func(s *settings) { s.Observe = f })
 }

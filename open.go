@@ -46,11 +46,11 @@ import (
 //
 // Open returns [ErrInvalid] if the URL or an option is invalid. The error never contains the password.
 func Open(url string, opts ...Option) (*Client, error) {
-	set, err := collect(opts)
+	set, err := parseOptions(opts)
 	if err != nil {
 		return nil, err
 	}
-	rdb, err := dial(url, set.connection())
+	rdb, err := dial(url, set.connDefaults())
 	if err != nil {
 		return nil, err
 	}
@@ -69,40 +69,40 @@ func Open(url string, opts ...Option) (*Client, error) {
 // blocking command returns and its connection is closed. The command may still run on the server.
 //
 // Dial returns [ErrInvalid] if the URL is invalid.
-func Dial(url string) (redis.UniversalClient, error) { return dial(url, connection{}) }
+func Dial(url string) (redis.UniversalClient, error) { return dial(url, connDefaults{}) }
 
-// connection holds the defaults for settings that the URL omits. A zero timeout means the default of go-redis.
-type connection struct {
+// connDefaults holds the defaults for settings that the URL omits. A zero timeout means the default of go-redis.
+type connDefaults struct {
 	dial, read time.Duration
 	name       string // shown by CLIENT LIST
 }
 
-// greet sets the name of a new connection. It ignores a rejection, because the name is optional.
-func (c connection) greet(ctx context.Context, conn *redis.Conn) error {
+// setName sets the name of a new connection. It ignores a rejection, because the name is optional.
+func (c connDefaults) setName(ctx context.Context, conn *redis.Conn) error {
 	if c.name == "" {
 		return nil
 	}
 	err := conn.ClientSetName(ctx, c.name).Err()
-	if _, refused := errors.AsType[redis.Error](err); refused {
+	if _, rejected := errors.AsType[redis.Error](err); rejected {
 		return nil
 	}
 	return err // a delayed reply could be mistaken for that of the next command
 }
 
-// shortestRead keeps a short command timeout from closing connections to a busy server.
-const shortestRead = 500 * time.Millisecond
+// minReadTimeout keeps a short command timeout from closing connections to a busy server.
+const minReadTimeout = 500 * time.Millisecond
 
-// connection returns the connection defaults for these settings.
-func (s *settings) connection() connection {
-	read := max(s.CommandTimeout/2, shortestRead)
+// connDefaults returns the connection defaults for these settings.
+func (s *settings) connDefaults() connDefaults {
+	read := max(s.CommandTimeout/2, minReadTimeout)
 	if s.replicas.N > 0 { // WAIT may block for its whole timeout
-		read = max(read, s.replicas.Timeout+shortestRead)
+		read = max(read, s.replicas.Timeout+minReadTimeout)
 	}
-	return connection{s.CommandTimeout, read, s.label}
+	return connDefaults{s.CommandTimeout, read, s.label}
 }
 
 // dial is Dial with the given defaults.
-func dial(url string, c connection) (redis.UniversalClient, error) {
+func dial(url string, c connDefaults) (redis.UniversalClient, error) {
 	a, err := parseURL(url)
 	if err != nil {
 		return nil, err
@@ -126,14 +126,14 @@ func dial(url string, c connection) (redis.UniversalClient, error) {
 		o.DialTimeout = cmp.Or(o.DialTimeout, c.dial)
 		o.ReadTimeout = cmp.Or(o.ReadTimeout, c.read)
 		o.ContextTimeoutEnabled = true
-		o.OnConnect = c.greet
+		o.OnConnect = c.setName
 		rdb := redis.NewFailoverClient(o)
 		rdb.AddHook(script.MasterNameHook(o.MasterName))
 		return rdb, nil
 	case "cluster":
 		o, err := redis.ParseClusterURL(a.forGoRedis())
 		if err != nil {
-			return nil, a.unreadable(err)
+			return nil, a.parseError(err)
 		}
 		if o.Dialer, err = a.dialer(o.TLSConfig); err != nil {
 			return nil, err
@@ -142,7 +142,7 @@ func dial(url string, c connection) (redis.UniversalClient, error) {
 		o.DialTimeout = cmp.Or(o.DialTimeout, c.dial)
 		o.ReadTimeout = cmp.Or(o.ReadTimeout, c.read)
 		o.ContextTimeoutEnabled = true
-		o.OnConnect = c.greet
+		o.OnConnect = c.setName
 		return redis.NewClusterClient(o), nil
 	}
 	if a.tls != (tlsFiles{}) { // otherwise go-redis gets the URL unchanged, and rejects empty tls_ parameters
@@ -150,7 +150,7 @@ func dial(url string, c connection) (redis.UniversalClient, error) {
 	}
 	o, err := redis.ParseURL(url)
 	if err != nil {
-		return nil, a.unreadable(err)
+		return nil, a.parseError(err)
 	}
 	if o.Dialer, err = a.dialer(o.TLSConfig); err != nil {
 		return nil, err
@@ -159,7 +159,7 @@ func dial(url string, c connection) (redis.UniversalClient, error) {
 	o.DialTimeout = cmp.Or(o.DialTimeout, c.dial)
 	o.ReadTimeout = cmp.Or(o.ReadTimeout, c.read)
 	o.ContextTimeoutEnabled = true
-	o.OnConnect = c.greet
+	o.OnConnect = c.setName
 	return redis.NewClient(o), nil
 }
 
@@ -197,7 +197,7 @@ func parseURL(url string) (*address, error) {
 	port := defaultPorts[topology]
 	// If an @ follows, the commas are part of an unescaped password.
 	severalHosts := len(hosts) > 1 && !strings.Contains(path, "@")
-	var further []string
+	var otherHosts []string
 	switch {
 	case topology == "" && base != "unix" && severalHosts:
 		return nil, errs.Invalid("Redis URL with scheme %q names several hosts: write %[1]s+cluster://h1,h2, or %[1]s+sentinel://h1,h2/0?master=name", scheme)
@@ -207,7 +207,7 @@ func parseURL(url string) (*address, error) {
 				hosts[i] = h + ":" + port
 			}
 		}
-		url, further = base+"://"+user+hosts[0]+path, hosts[1:]
+		url, otherHosts = base+"://"+user+hosts[0]+path, hosts[1:]
 	case topology != "", !isTCP && base != "unix":
 		return nil, errs.Invalid("Redis URL has scheme %q: supported schemes are redis, rediss, unix, redis+sentinel, rediss+sentinel, redis+cluster and rediss+cluster", scheme)
 	}
@@ -217,7 +217,7 @@ func parseURL(url string) (*address, error) {
 	}
 	a := &address{scheme: scheme, rest: rest, topology: topology, url: u, query: u.Query()}
 	a.tls = tlsFiles{a.take("tls_ca_file"), a.take("tls_cert_file"), a.take("tls_key_file"), a.take("tls_server_name")}
-	for _, h := range further {
+	for _, h := range otherHosts {
 		a.query.Add("addr", h)
 	}
 	return a, nil
@@ -246,7 +246,7 @@ func (a *address) sentinelOptions() (*redis.FailoverOptions, error) {
 	sentinelUser, sentinelPassword := a.take("sentinel_username"), a.take("sentinel_password")
 	o, err := redis.ParseFailoverURL(a.forGoRedis())
 	if err != nil {
-		return nil, a.unreadable(err)
+		return nil, a.parseError(err)
 	}
 	if o.RouteByLatency || o.RouteRandomly || o.ReplicaOnly {
 		return nil, errs.Invalid("Redis URL for sentinel sends commands to replicas, which hold no locks: remove route_by_latency, route_randomly and replica_only")
@@ -262,9 +262,9 @@ func badURL(scheme string) error {
 	return errs.Invalid("Redis URL with scheme %q can't be read: write scheme://[user:password@]host:port/…, and escape special characters of the password", scheme)
 }
 
-// unreadable converts a parse error of go-redis. It names unknown parameters, and otherwise returns badURL.
+// parseError converts a parse error of go-redis. It names unknown parameters, and otherwise returns badURL.
 // If the query contains an @ or a #, it may be part of an unescaped password, so nothing is named.
-func (a *address) unreadable(err error) error {
+func (a *address) parseError(err error) error {
 	_, query, _ := strings.Cut(a.rest, "?")
 	_, list, unknown := strings.Cut(err.Error(), "redis: unexpected option: ")
 	if !unknown || strings.ContainsAny(query, "@#") {

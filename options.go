@@ -21,16 +21,16 @@ import (
 // Option configures a Client. [New] and [Open] return [ErrInvalid] if an option is invalid.
 type Option func(*settings) error
 
-// accept returns the Option for a valid argument.
-func accept(set func(*settings)) Option {
+// validOption returns the Option for a valid argument.
+func validOption(set func(*settings)) Option {
 	return func(s *settings) error {
 		set(s)
 		return nil
 	}
 }
 
-// refuse returns the Option for an invalid argument. New and Open return ErrInvalid with this text.
-func refuse(format string, args ...any) Option {
+// invalidOption returns the Option for an invalid argument. New and Open return ErrInvalid with this text.
+func invalidOption(format string, args ...any) Option {
 	return func(*settings) error { return errs.Invalid(format, args...) }
 }
 
@@ -44,8 +44,8 @@ type settings struct {
 	label    string
 }
 
-// collect applies opts to the defaults.
-func collect(opts []Option) (settings, error) {
+// parseOptions applies opts to the defaults.
+func parseOptions(opts []Option) (settings, error) {
 	s := settings{batch: 100, poll: 5 * time.Second, label: defaultLabel, Services: &core.Services{
 		Lease:          30 * time.Second,
 		FairTimeout:    5 * time.Minute,
@@ -71,17 +71,17 @@ func collect(opts []Option) (settings, error) {
 // capped.
 func WithLease(d time.Duration) Option {
 	if d < 30*time.Millisecond {
-		return refuse("WithLease(%v): the lease must be at least 30ms to be renewed in time", d)
+		return invalidOption("WithLease(%v): the lease must be at least 30ms to be renewed in time", d)
 	}
-	return accept(func(s *settings) { s.Lease = lease.Round(d) })
+	return validOption(func(s *settings) { s.Lease = lease.Round(d) })
 }
 
 // WithRenewBatch sets the maximum number of leases that one command renews. The default is 100.
 func WithRenewBatch(n int) Option {
 	if n < 1 {
-		return refuse("WithRenewBatch(%d): the batch size must be at least 1", n)
+		return invalidOption("WithRenewBatch(%d): the batch size must be at least 1", n)
 	}
-	return accept(func(s *settings) { s.batch = n })
+	return validOption(func(s *settings) { s.batch = n })
 }
 
 // WithFairTimeout sets how long the queue of a fair lock keeps a waiter that has no wait limit of its own. The time
@@ -94,9 +94,9 @@ func WithRenewBatch(n int) Option {
 // The default is 5 minutes, as in Redisson. d must be between 100 ms and 24 hours.
 func WithFairTimeout(d time.Duration) Option {
 	if d < 100*time.Millisecond || d > 24*time.Hour {
-		return refuse("WithFairTimeout(%v): the timeout must be between 100ms and 24h", d)
+		return invalidOption("WithFairTimeout(%v): the timeout must be between 100ms and 24h", d)
 	}
-	return accept(func(s *settings) { s.FairTimeout = lease.Round(d) })
+	return validOption(func(s *settings) { s.FairTimeout = lease.Round(d) })
 }
 
 // WithCommandTimeout sets how long a call that doesn't wait for a lock or permit keeps retrying when Redis doesn't
@@ -108,18 +108,18 @@ func WithFairTimeout(d time.Duration) Option {
 // Set ReadTimeout to at most d/2 to leave time for a retry. [Open] does that for you. The default of go-redis is 5 s.
 func WithCommandTimeout(d time.Duration) Option {
 	if d < time.Millisecond || d > time.Minute {
-		return refuse("WithCommandTimeout(%v): the timeout must be between 1ms and 1m", d)
+		return invalidOption("WithCommandTimeout(%v): the timeout must be between 1ms and 1m", d)
 	}
-	return accept(func(s *settings) { s.CommandTimeout = d })
+	return validOption(func(s *settings) { s.CommandTimeout = d })
 }
 
 // WithPollFallback sets how long a waiter waits for a notification before it polls Redis. This limits the delay
 // when notifications are lost or pub/sub is unavailable. The default is 5 s, and the minimum is 10 ms.
 func WithPollFallback(d time.Duration) Option {
 	if d < 10*time.Millisecond {
-		return refuse("WithPollFallback(%v): the interval must be at least 10ms", d)
+		return invalidOption("WithPollFallback(%v): the interval must be at least 10ms", d)
 	}
-	return accept(func(s *settings) { s.poll = min(d, lease.Max) })
+	return validOption(func(s *settings) { s.poll = min(d, lease.Max) })
 }
 
 // WithReplicas makes an acquisition or renewal succeed only after n replicas acknowledge it. The client sends
@@ -141,12 +141,12 @@ func WithPollFallback(d time.Duration) Option {
 //   - less than the ReadTimeout of the go-redis client.
 func WithReplicas(n int, timeout time.Duration) Option {
 	if n < 1 {
-		return refuse("WithReplicas(%d, %v): at least one replica is required; omit the option to wait for none", n, timeout)
+		return invalidOption("WithReplicas(%d, %v): at least one replica is required; omit the option to wait for none", n, timeout)
 	}
 	if timeout <= 0 {
-		return refuse("WithReplicas(%d, %v): the timeout must be positive, or Redis would wait forever", n, timeout)
+		return invalidOption("WithReplicas(%d, %v): the timeout must be positive, or Redis would wait forever", n, timeout)
 	}
-	return accept(func(s *settings) { s.replicas = script.Replicas{N: n, Timeout: lease.Round(timeout)} })
+	return validOption(func(s *settings) { s.replicas = script.Replicas{N: n, Timeout: lease.Round(timeout)} })
 }
 
 // WithClockTokens makes the fencing tokens of fenced locks and elections keep growing when Redis
@@ -163,7 +163,7 @@ func WithReplicas(n int, timeout time.Duration) Option {
 // Tokens have 16 digits, so store them in 64 bits. They stay that large if the option is removed,
 // and reach the limit of 2^52 - 1 in the year 2112. An ACL user needs the SET command.
 func WithClockTokens() Option {
-	return accept(func(s *settings) { s.ClockTokens = true })
+	return validOption(func(s *settings) { s.ClockTokens = true })
 }
 
 // checkReplicas validates the timeout of WithReplicas against the lease and the other timeouts.
@@ -206,9 +206,9 @@ const (
 // Otherwise they miss each other's notifications and fall back to polling.
 func WithShardedPubSub(mode ShardedPubSub) Option {
 	if mode < Auto || mode > Off {
-		return refuse("WithShardedPubSub(%d): choose Auto, On or Off", mode)
+		return invalidOption("WithShardedPubSub(%d): choose Auto, On or Off", mode)
 	}
-	return accept(func(s *settings) { s.sharding = mode })
+	return validOption(func(s *settings) { s.sharding = mode })
 }
 
 // WithPrefix adds a prefix to every name to form its Redis key. Use a different prefix for each application that
@@ -221,9 +221,9 @@ func WithPrefix(prefix string) Option {
 // share locks must use the same mapping. If both WithNameMapper and [WithPrefix] are given, the last one applies.
 func WithNameMapper(key func(name string) string) Option {
 	if key == nil {
-		return refuse("WithNameMapper(nil): omit the option instead")
+		return invalidOption("WithNameMapper(nil): omit the option instead")
 	}
-	return accept(func(s *settings) { s.MapName = key })
+	return validOption(func(s *settings) { s.MapName = key })
 }
 
 // WithLabel sets a human-readable name for the client, such as "orders-7f9c". The default is
@@ -235,9 +235,9 @@ func WithNameMapper(key func(name string) string) Option {
 // A label has 1 to 100 characters, which are ASCII letters, digits or any of -_.@+=. It must not begin with "done.".
 func WithLabel(label string) Option {
 	if label == "" || len(label) > maxLabel || cleanLabel(label) != label {
-		return refuse("WithLabel(%s): a label must have 1 to %d letters, digits or any of -_.@+= and must not begin with \"done.\"", errs.Quote(label), maxLabel)
+		return invalidOption("WithLabel(%s): a label must have 1 to %d letters, digits or any of -_.@+= and must not begin with \"done.\"", errs.Quote(label), maxLabel)
 	}
-	return accept(func(s *settings) { s.label = label })
+	return validOption(func(s *settings) { s.label = label })
 }
 
 const maxLabel = 100
@@ -272,9 +272,9 @@ func cleanLabel(s string) string {
 // up to 2.1 s for the queue to drain, so call it before the process exits.
 func WithLogger(log *slog.Logger) Option {
 	if log == nil {
-		return refuse("WithLogger(nil): omit the option instead")
+		return invalidOption("WithLogger(nil): omit the option instead")
 	}
-	return accept(func(s *settings) { s.Log = log })
+	return validOption(func(s *settings) { s.Log = log })
 }
 
 // RedisLogger returns an adapter that makes go-redis write its messages to log as warnings, instead of to stderr:

@@ -46,7 +46,7 @@ func (c *Client) Ping(ctx context.Context) error {
 	if reply.Err != nil {
 		return fmt.Errorf("holdfast: ping: %w", reply.Err)
 	}
-	if said, _ := reply.Val.([]any); len(said) > 0 && said[0] == int64(0) {
+	if fields, _ := reply.Val.([]any); len(fields) > 0 && fields[0] == int64(0) {
 		return fmt.Errorf("%w: ping: this user may not PUBLISH on %s, so waiters would have to poll; grant the ACL permission for the channels", errs.ErrDenied, channel)
 	}
 	info, err := core.Query(ctx, c.services, func(ctx context.Context) (string, error) {
@@ -69,18 +69,18 @@ func (c *Client) Ping(ctx context.Context) error {
 
 // checkServer checks the version and the eviction policy in the output of INFO. Missing fields pass.
 func checkServer(info string) error {
-	said := make(map[string]string)
+	fields := make(map[string]string)
 	for line := range strings.Lines(info) {
 		name, value, _ := strings.Cut(strings.TrimSpace(line), ":")
-		said[name] = value
+		fields[name] = value
 	}
 	var major, minor int
-	_, err := fmt.Sscanf(said["redis_version"], "%d.%d", &major, &minor)
+	_, err := fmt.Sscanf(fields["redis_version"], "%d.%d", &major, &minor)
 	tooOld := major < 6 || (major == 6 && minor < 2)
 	if err == nil && tooOld {
-		return errs.Invalid("ping: the server is Redis %s: locks need 6.2 or later", said["redis_version"])
+		return errs.Invalid("ping: the server is Redis %s: locks need 6.2 or later", fields["redis_version"])
 	}
-	if policy := said["maxmemory_policy"]; policy != "" && policy != "noeviction" && said["maxmemory"] != "0" {
+	if policy := fields["maxmemory_policy"]; policy != "" && policy != "noeviction" && fields["maxmemory"] != "0" {
 		return fmt.Errorf("%w: ping: maxmemory-policy is %s: set noeviction, or use a dedicated Redis for locks", errs.ErrEvicts, policy)
 	}
 	return nil

@@ -34,7 +34,7 @@ func One(ctx context.Context, s *core.Services, name string) (Info, error) {
 
 // call returns the script call that inspects key.
 func call(key string) script.Call {
-	told := channels(key)
+	chans := channels(key)
 	return script.NewCall(
 		inspectScript,
 		[]string{
@@ -50,12 +50,12 @@ func call(key string) script.Call {
 			keys.Suffixed(key, "permits"),
 			keys.Private(key, "opened"),
 		},
-		start(key), Limit, told[0], told[1], told[2], told[3],
+		suffixedPrefix(key), Limit, chans[0], chans[1], chans[2], chans[3],
 	)
 }
 
-// start returns the common prefix of the suffixed keys of key.
-func start(key string) string {
+// suffixedPrefix returns the common prefix of the suffixed keys of key.
+func suffixedPrefix(key string) string {
 	s := keys.Suffixed(key, "")
 	return s[:len(s)-1]
 }

@@ -110,7 +110,7 @@ func (i Info) MarshalJSON() ([]byte, error) {
 		j.Value = &i.Value
 	}
 	for _, p := range i.Permits {
-		j.Permits = append(j.Permits, jsonPermit{p.ID, some(p.Expires)})
+		j.Permits = append(j.Permits, jsonPermit{p.ID, optionalTime(p.Expires)})
 	}
 	if r := i.Rate; r != nil {
 		j.Rate = &jsonRate{
@@ -128,7 +128,7 @@ func (i Info) MarshalJSON() ([]byte, error) {
 
 func jsonWaiters(ws []Waiter) (js []jsonWaiter) {
 	for _, w := range ws {
-		js = append(js, jsonWaiter{valid(w.Owner), valid(w.Label()), some(w.Until), w.Alive})
+		js = append(js, jsonWaiter{valid(w.Owner), valid(w.Label()), optionalTime(w.Until), w.Alive})
 	}
 	return js
 }
@@ -141,7 +141,7 @@ func valid(s string) string {
 	return text(s)
 }
 
-func some(t time.Time) *time.Time {
+func optionalTime(t time.Time) *time.Time {
 	if t.IsZero() {
 		return nil
 	}

@@ -7,34 +7,34 @@ import (
 
 // mapper converts between a client's names and Redis keys.
 type mapper struct {
-	key           func(name string) string
-	before, after string // the prefix and suffix that key adds
-	around        bool   // the key contains the name unchanged
+	key            func(name string) string
+	prefix, suffix string // the prefix and suffix that key adds
+	wraps          bool   // the key contains the name unchanged
 }
 
 // newMapper analyzes a client's name mapper by applying it to a random name.
 func newMapper(key func(string) string) mapper {
 	probe := rand.Text()
 	m := mapper{key: key}
-	m.before, m.after, m.around = strings.Cut(key(probe), probe)
+	m.prefix, m.suffix, m.wraps = strings.Cut(key(probe), probe)
 	return m
 }
 
 // pattern converts a pattern for names to a pattern for keys.
 func (m mapper) pattern(p string) string {
-	if !m.around {
+	if !m.wraps {
 		return p
 	}
-	return literal(m.before) + p + literal(m.after)
+	return literal(m.prefix) + p + literal(m.suffix)
 }
 
 // name returns the name that maps to key, or key itself if the mapping can't be reversed.
 func (m mapper) name(key string) string {
-	if !m.around {
+	if !m.wraps {
 		return key
 	}
-	name, front := strings.CutPrefix(key, m.before)
-	name, back := strings.CutSuffix(name, m.after)
+	name, front := strings.CutPrefix(key, m.prefix)
+	name, back := strings.CutSuffix(name, m.suffix)
 	if !front || !back || m.key(name) != key {
 		return key
 	}

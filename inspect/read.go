@@ -9,11 +9,11 @@ import (
 )
 
 // result is the reply of inspect.lua, indexed by label.
-type answer map[string]any
+type result map[string]any
 
-func newAnswer(val any) answer {
+func parseResult(val any) result {
 	list, _ := val.([]any)
-	a := make(answer, len(list)/2)
+	a := make(result, len(list)/2)
 	for i := 0; i+1 < len(list); i += 2 {
 		if label, ok := list[i].(string); ok {
 			a[label] = list[i+1]
@@ -22,31 +22,31 @@ func newAnswer(val any) answer {
 	return a
 }
 
-func (a answer) has(label string) bool { return a[label] != nil }
+func (a result) has(label string) bool { return a[label] != nil }
 
-func (a answer) text(label string) string {
+func (a result) text(label string) string {
 	s, _ := a[label].(string)
 	return s
 }
 
 // number returns the value of label as an integer, or 0 if it isn't one.
-func (a answer) number(label string) int64 {
+func (a result) number(label string) int64 {
 	switch v := a[label].(type) {
 	case int64:
 		return v
 	case string:
-		return whole(v)
+		return parseInt(v)
 	}
 	return 0
 }
 
-func (a answer) list(label string) []any {
+func (a result) list(label string) []any {
 	l, _ := a[label].([]any)
 	return l
 }
 
 // strings returns the value of label as a list of strings. Elements of other types are empty.
-func (a answer) strings(label string) []string {
+func (a result) strings(label string) []string {
 	l := a.list(label)
 	ss := make([]string, len(l))
 	for i, v := range l {
@@ -56,7 +56,7 @@ func (a answer) strings(label string) []string {
 }
 
 // listening returns the number of subscribers of the channel with the given index in channels.
-func (a answer) listening(channel int) (n int64) {
+func (a result) listening(channel int) (n int64) {
 	if l := a.list("listening"); channel < len(l) {
 		n, _ = l[channel].(int64)
 	}
@@ -65,16 +65,16 @@ func (a answer) listening(channel int) (n int64) {
 
 // watchers estimates how many connections subscribe to all channels, as Watch does. They don't reveal the kind of
 // primitive.
-func (a answer) watchers() int64 {
-	least := a.listening(0)
+func (a result) watchers() int64 {
+	fewest := a.listening(0)
 	for n := range a.list("listening") {
-		least = min(least, a.listening(n))
+		fewest = min(fewest, a.listening(n))
 	}
-	return least
+	return fewest
 }
 
 // parseInt parses a count or a score, which may have an exponent. It returns 0 for anything else.
-func whole(s string) int64 {
+func parseInt(s string) int64 {
 	if n, err := strconv.ParseInt(s, 10, 64); err == nil {
 		return n
 	}
@@ -96,7 +96,7 @@ const (
 
 // readInfo converts a reply of inspect.lua to an Info.
 func readInfo(name, key string, val any) Info {
-	a := newAnswer(val)
+	a := parseResult(val)
 	now := a.number("now")
 	i := Info{
 		Name:     name,
@@ -133,16 +133,16 @@ func ttl(ms int64) time.Duration {
 	return time.Duration(max(ms, 0)) * time.Millisecond
 }
 
-func (i *Info) readQueue(a answer, now int64) {
+func (i *Info) readQueue(a result, now int64) {
 	q := a.strings("queue")
 	for n := 0; n+2 < len(q); n += 3 {
-		kept, life := whole(q[n+1]), q[n+2]
-		w := Waiter{Owner: q[n], Alive: kept > now}
+		timeout, heartbeat := parseInt(q[n+1]), q[n+2]
+		w := Waiter{Owner: q[n], Alive: timeout > now}
 		if q[n+1] != "" {
-			w.Until = time.UnixMilli(kept)
+			w.Until = time.UnixMilli(timeout)
 		}
-		if life != "" {
-			w.Alive = whole(life) >= now
+		if heartbeat != "" {
+			w.Alive = parseInt(heartbeat) >= now
 		}
 		i.Queue = append(i.Queue, w)
 	}
@@ -151,7 +151,7 @@ func (i *Info) readQueue(a answer, now int64) {
 // waiters converts a flat list of IDs and expiry times. It skips the empty ID, which is not a waiter.
 func waiters(flat []string, now int64) (ws []Waiter) {
 	for n := 0; n+1 < len(flat); n += 2 {
-		if until := whole(flat[n+1]); flat[n] != "" {
+		if until := parseInt(flat[n+1]); flat[n] != "" {
 			ws = append(ws, Waiter{Owner: flat[n], Until: time.UnixMilli(until), Alive: until > now})
 		}
 	}
@@ -159,7 +159,7 @@ func waiters(flat []string, now int64) (ws []Waiter) {
 }
 
 // readAbsent derives the kind from the helper keys when the main key doesn't exist.
-func (i *Info) readAbsent(a answer, now int64) {
+func (i *Info) readAbsent(a result, now int64) {
 	switch {
 	case i.QueueLen > 0:
 		i.Kind = FairLock
@@ -175,7 +175,7 @@ func (i *Info) readAbsent(a answer, now int64) {
 	}
 }
 
-func (i *Info) readHash(a answer) {
+func (i *Info) readHash(a result) {
 	fields := a.strings("fields")
 	at := func(name string) (string, bool) {
 		for n := 0; n+1 < len(fields); n += 2 {
@@ -194,17 +194,17 @@ func (i *Info) readHash(a answer) {
 		i.readReadersAndWriter(fields, a.list("lives"))
 	case limited && isNumber(rate) && isNumber(interval):
 		i.Kind = RateLimiter
-		i.Rate = &Rate{Permits: whole(rate), Interval: time.Duration(whole(interval)) * time.Millisecond, Available: -1}
+		i.Rate = &Rate{Permits: parseInt(rate), Interval: time.Duration(parseInt(interval)) * time.Millisecond, Available: -1}
 		kind, _ := at("type")
 		keep, _ := at("keepAliveTime")
 		i.Rate.PerClient = kind == "1"
-		i.Rate.KeepAlive = time.Duration(whole(keep)) * time.Millisecond
+		i.Rate.KeepAlive = time.Duration(parseInt(keep)) * time.Millisecond
 		if a.has("left") {
 			i.Rate.Available = a.number("left")
 		}
 	case isLockHash(fields):
 		i.Kind, i.HolderCount = Lock, 1
-		i.Holders = []Holder{newHolder(fields[0], whole(fields[1]), "", i.TTL)}
+		i.Holders = []Holder{newHolder(fields[0], parseInt(fields[1]), "", i.TTL)}
 		switch {
 		case i.QueueLen > 0:
 			i.Kind = FairLock
@@ -218,7 +218,7 @@ func (i *Info) readHash(a answer) {
 
 // isLockHash reports whether the flat list of fields is one holder ID with a positive hold count.
 func isLockHash(fields []string) bool {
-	return len(fields) == 2 && strings.Contains(fields[0], ":") && isNumber(fields[1]) && whole(fields[1]) > 0
+	return len(fields) == 2 && strings.Contains(fields[0], ":") && isNumber(fields[1]) && parseInt(fields[1]) > 0
 }
 
 // newHolder parses a field of a lock's hash.
@@ -228,18 +228,18 @@ func newHolder(field string, count int64, mode string, ttl time.Duration) Holder
 }
 
 // readReadersAndWriter lists the holders of a read-write lock, the writer first.
-func (i *Info) readReadersAndWriter(fields []string, lives []any) {
+func (i *Info) readReadersAndWriter(fields []string, readerTTLs []any) {
 	next := 0
 	for n := 0; n+1 < len(fields); n += 2 {
 		if fields[n] == "mode" {
 			continue
 		}
-		h := newHolder(fields[n], whole(fields[n+1]), read, i.TTL)
+		h := newHolder(fields[n], parseInt(fields[n+1]), read, i.TTL)
 		if owner, ok := strings.CutSuffix(h.Owner, ":write"); ok {
 			h.Owner, h.Mode = owner, write
-		} else if next < len(lives) {
-			life, _ := lives[next].(int64)
-			h.TTL = ttl(life)
+		} else if next < len(readerTTLs) {
+			ms, _ := readerTTLs[next].(int64)
+			h.TTL = ttl(ms)
 			next++
 		}
 		i.Holders = append(i.Holders, h)
@@ -247,9 +247,9 @@ func (i *Info) readReadersAndWriter(fields []string, lives []any) {
 	slices.SortStableFunc(i.Holders, func(a, b Holder) int { return -strings.Compare(a.Mode, b.Mode) })
 }
 
-func (i *Info) readNumber(a answer, now int64) {
+func (i *Info) readNumber(a result, now int64) {
 	text := a.text("text")
-	i.Value = whole(text)
+	i.Value = parseInt(text)
 	switch {
 	case !isNumber(text):
 		i.Kind = Unknown
@@ -266,12 +266,12 @@ func (i *Info) readNumber(a answer, now int64) {
 }
 
 // readPermits lists the acquired permits. Expired permits count as free, even if no script has reclaimed them yet.
-func (i *Info) readPermits(a answer, now int64) {
+func (i *Info) readPermits(a result, now int64) {
 	i.Value += a.number("expired")
 	i.PermitCount = int(a.number("leased") - a.number("expired"))
 	flat := a.strings("leases")
 	for n := 0; n+1 < len(flat); n += 2 {
-		expires := whole(flat[n+1])
+		expires := parseInt(flat[n+1])
 		if expires <= now {
 			continue
 		}

@@ -45,7 +45,7 @@ type walk struct {
 }
 
 // errStopped means that the caller has stopped iterating.
-var errEnough = errors.New("iteration stopped")
+var errStopped = errors.New("iteration stopped")
 
 func (w *walk) run(pattern string) error {
 	switch {
@@ -64,14 +64,14 @@ func (w *walk) run(pattern string) error {
 		pattern string
 		mainKey func(key string) string
 	}{
-		{p, thing},
-		{helpers + "{" + p + "}", wrapped},
-		{helpers + p, unwrapped},
+		{p, skipHelper},
+		{helperPattern + "{" + p + "}", mainKeyOfWrapped},
+		{helperPattern + p, mainKeyOfUnwrapped},
 	}
 	for _, node := range nodes {
 		for _, pass := range passes {
 			if err := w.scan(node, pass.pattern, pass.mainKey); err != nil {
-				if errors.Is(err, errEnough) {
+				if errors.Is(err, errStopped) {
 					return nil
 				}
 				return err
@@ -168,30 +168,30 @@ func (w *walk) show(key string, reply script.Reply) error {
 			return reply.Err
 		}
 		err := fmt.Errorf("holdfast: inspect %s: %w", errs.Quote(name), reply.Err)
-		return enough(w.yield(Info{Name: name, Key: key, Kind: Unknown}, err))
+		return stopUnless(w.yield(Info{Name: name, Key: key, Kind: Unknown}, err))
 	}
 	info := readInfo(name, key, reply.Val)
 	if info.Kind == Free || info.Kind == Unknown {
 		return nil
 	}
 	if info.Kind == Counter || info.Kind == Semaphore {
-		own, err := w.isWindow(key)
+		own, err := w.isLimiterValue(key)
 		if own || err != nil {
 			return err
 		}
 	}
-	return enough(w.yield(info, nil))
+	return stopUnless(w.yield(info, nil))
 }
 
-func enough(goOn bool) error {
-	if goOn {
+func stopUnless(more bool) error {
+	if more {
 		return nil
 	}
-	return errEnough
+	return errStopped
 }
 
 // isLimiterValue reports whether key is the counter of a rate limiter, which by itself looks like a semaphore.
-func (w *walk) isWindow(key string) (bool, error) {
+func (w *walk) isLimiterValue(key string) (bool, error) {
 	limiter := ""
 	if base, ok := strings.CutSuffix(key, ":value"); ok {
 		limiter = base
@@ -225,10 +225,10 @@ func unwrap(s string) string {
 
 // helperPattern matches the prefixes of token and queue keys. It spells out five letters, because a wildcard could
 // match part of the name.
-const helpers = "redisson_lock_[tq][ou][ke][eu][ne]:"
+const helperPattern = "redisson_lock_[tq][ou][ke][eu][ne]:"
 
 // trimHelperPrefix returns what follows the prefix of a token or queue key, or "" for any other key.
-func helped(key string) string {
+func trimHelperPrefix(key string) string {
 	for _, label := range []string{"redisson_lock_token:", "redisson_lock_queue:"} {
 		if rest, ok := strings.CutPrefix(key, label); ok {
 			return rest
@@ -238,8 +238,8 @@ func helped(key string) string {
 }
 
 // mainKeyOfWrapped returns the main key of a helper key that added braces around it, or "".
-func wrapped(key string) string {
-	rest := helped(key)
+func mainKeyOfWrapped(key string) string {
+	rest := trimHelperPrefix(key)
 	if name := unwrap(rest); name != rest {
 		return name
 	}
@@ -247,8 +247,8 @@ func wrapped(key string) string {
 }
 
 // mainKeyOfUnwrapped returns the main key of a helper key if the main key has its own braces, or "".
-func unwrapped(key string) string {
-	rest := helped(key)
+func mainKeyOfUnwrapped(key string) string {
+	rest := trimHelperPrefix(key)
 	if name := unwrap(rest); name == rest {
 		return name
 	}
@@ -256,7 +256,7 @@ func unwrapped(key string) string {
 }
 
 // skipHelper returns key, or "" if it is a helper key.
-func thing(key string) string {
+func skipHelper(key string) string {
 	for _, label := range []string{"redisson_lock_token:", "redisson_lock_queue:", "redisson_lock_timeout:", "redisson_unlock_latch:"} {
 		if strings.HasPrefix(key, label) {
 			return ""

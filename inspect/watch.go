@@ -29,9 +29,9 @@ func Watch(ctx context.Context, s *core.Services, name string) iter.Seq2[Info, e
 			yield(Info{}, err)
 			return
 		}
-		news := s.Waits.Listen(channels(key)...)
+		listener := s.Waits.Listen(channels(key)...)
 		next := &head{}
-		defer news.Close()
+		defer listener.Close()
 		tick := time.NewTicker(watchEvery)
 		defer tick.Stop()
 		var shown Info
@@ -54,9 +54,9 @@ func Watch(ctx context.Context, s *core.Services, name string) iter.Seq2[Info, e
 				}
 				shown, failed = info, false
 			}
-			next.follow(news, info, key)
+			next.follow(listener, info, key)
 			select {
-			case <-news.Wake:
+			case <-listener.Wake:
 			case <-tick.C:
 			case <-s.Waits.Closed:
 				yield(Info{}, fmt.Errorf("%w: watching %s", errs.ErrClosed, errs.Quote(name)))
@@ -72,7 +72,7 @@ func Watch(ctx context.Context, s *core.Services, name string) iter.Seq2[Info, e
 // same reports whether a and b are equal apart from times and the number of listeners. Leases and tickets run down
 // and are renewed without counting as a change.
 func same(a, b Info) bool {
-	still := func(i Info) Info {
+	normalize := func(i Info) Info {
 		i.At = time.Time{}
 		i.TTL = min(max(i.TTL, -1), 1)
 		i.Listeners = 0
@@ -83,7 +83,7 @@ func same(a, b Info) bool {
 		i.Permits = cloned(i.Permits, func(p *Permit) { p.Expires = time.Time{} })
 		return i
 	}
-	return reflect.DeepEqual(still(a), still(b))
+	return reflect.DeepEqual(normalize(a), normalize(b))
 }
 
 func cloned[T any](list []T, change func(*T)) []T {
@@ -97,12 +97,12 @@ func cloned[T any](list []T, change func(*T)) []T {
 
 // head tracks the first waiter in the queue of a fair lock. Releases are published on that waiter's channel.
 type head struct {
-	owner string
-	leave func() // nil if the queue is empty
+	owner       string
+	unsubscribe func() // nil if the queue is empty
 }
 
 // follow subscribes to the channel of the first waiter in i.Queue, instead of the previous one's.
-func (h *head) follow(news *wait.Listener, i Info, key string) {
+func (h *head) follow(listener *wait.Listener, i Info, key string) {
 	owner := ""
 	if len(i.Queue) > 0 {
 		owner = i.Queue[0].Owner
@@ -110,11 +110,11 @@ func (h *head) follow(news *wait.Listener, i Info, key string) {
 	if owner == h.owner {
 		return
 	}
-	if h.leave != nil {
-		h.leave()
+	if h.unsubscribe != nil {
+		h.unsubscribe()
 	}
-	h.owner, h.leave = owner, nil
+	h.owner, h.unsubscribe = owner, nil
 	if owner != "" {
-		h.leave = news.Add(keys.Prefixed("redisson_lock__channel", key) + ":" + owner)
+		h.unsubscribe = listener.Add(keys.Prefixed("redisson_lock__channel", key) + ":" + owner)
 	}
 }

@@ -111,7 +111,7 @@ func (b *bench) caughtUp() {
 // handled returns when the hub has looked at everything it was told.
 func (b *bench) handled() {
 	b.t.Helper()
-	redistest.Eventually(b.t, prompt, func() bool { return len(b.plain.kick) == 0 }, "the hub doesn't look")
+	redistest.Eventually(b.t, prompt, func() bool { return len(b.plain.wake) == 0 }, "the hub doesn't look")
 }
 
 func has(c <-chan struct{}) bool {

@@ -19,14 +19,14 @@ const (
 	// pingAfter is the idle time after which a connection is pinged. After twice that time it counts as dead.
 	pingAfter = 3 * time.Second
 	// probeTimeout is how long a connection has to reply to a probe.
-	proofWithin = 500 * time.Millisecond
+	probeTimeout = 500 * time.Millisecond
 	// minConnectionAge is how old a connection must be before a suspected failover replaces it. This limits the
 	// rate of reconnects when commands keep failing.
-	settled = time.Second
+	minConnectionAge = time.Second
 	// idleAfter is how long a connection without channels is kept.
 	idleAfter = 30 * time.Second
 	// rejectedBackoff is the delay before a rejected SUBSCRIBE is retried.
-	askAgain = 5 * time.Second
+	rejectedBackoff = 5 * time.Second
 )
 
 // The reasons for which a link ends its connection.
@@ -44,7 +44,7 @@ type connection struct {
 	pinged     bool      // since lastRead
 	needsProbe bool      // since lastRead
 	moved      bool      // a failover is suspected, so the link must reconnect
-	sound      bool      // it has confirmed a subscription
+	healthy    bool      // it has confirmed a subscription
 
 	// The commands in flight all have the same verb.
 	verb        string
@@ -54,7 +54,7 @@ type connection struct {
 }
 
 // markAlive records that the connection was responsive at now.
-func (c *connection) heard(now time.Time) {
+func (c *connection) markAlive(now time.Time) {
 	c.lastRead, c.deadAt = now, now.Add(2*pingAfter)
 	c.pinged, c.needsProbe = false, false
 }
@@ -75,11 +75,11 @@ func (l *link) next(now time.Time) (verb string, commands [][]string, sleep time
 
 	c := l.conn
 	// The probe's timeout counts from now, not from the call of Doubt, because this goroutine may run late.
-	if proofBy := now.Add(proofWithin); c.needsProbe && proofBy.Before(c.deadAt) {
-		c.deadAt = proofBy
+	if probeDeadline := now.Add(probeTimeout); c.needsProbe && probeDeadline.Before(c.deadAt) {
+		c.deadAt = probeDeadline
 	}
 	switch {
-	case c.moved && due(c.begun.Add(settled)):
+	case c.moved && due(c.begun.Add(minConnectionAge)):
 		return "", nil, 0, errMoved
 	case due(c.deadAt), len(c.pending) > 0 && due(c.pendingFrom.Add(2*pingAfter)):
 		return "", nil, 0, errDead
@@ -101,7 +101,7 @@ func (l *link) next(now time.Time) (verb string, commands [][]string, sleep time
 			delete(l.unsettled, t.channel)
 		case t.confirmed && due(t.idleSince.Add(linger)):
 			unused = append(unused, t)
-		case !t.confirmed && due(t.refusedUntil):
+		case !t.confirmed && due(t.retryAt):
 			wanted = append(wanted, t)
 		}
 	}
@@ -141,27 +141,27 @@ func (l *link) sendLocked(topics []*topic) [][]string {
 // read receives until the connection ends.
 func (l *link) read(ps *redis.PubSub) error {
 	for {
-		msg, err := ps.Receive(over)
+		msg, err := ps.Receive(noReconnect)
 		if err != nil && !script.IsReply(err) {
 			return err
 		}
-		if refused := l.receive(msg, err); refused != "" {
-			l.hub.log.Warn("holdfast: waiting without notifications: SUBSCRIBE was refused", "channel", refused, "cause", err)
+		if rejected := l.receive(msg, err); rejected != "" {
+			l.hub.log.Warn("holdfast: waiting without notifications: SUBSCRIBE was refused", "channel", rejected, "cause", err)
 		}
 	}
 }
 
 // receive handles a message, a confirmation, a pong or an error reply. It returns the rejected channel, if known.
-func (l *link) receive(msg any, refusal error) (refused string) {
+func (l *link) receive(msg any, replyErr error) (rejected string) {
 	l.hub.mu.Lock()
 	defer l.hub.mu.Unlock()
-	l.conn.heard(time.Now())
-	if refusal != nil {
-		return l.refusedLocked(script.Temporary(script.WrapError(refusal)))
+	l.conn.markAlive(time.Now())
+	if replyErr != nil {
+		return l.handleRejectionLocked(script.Temporary(script.WrapError(replyErr)))
 	}
 	switch m := msg.(type) {
 	case *redis.Subscription:
-		l.answeredLocked(m.Kind, m.Channel)
+		l.handleReplyLocked(m.Kind, m.Channel)
 	case *redis.Message:
 		if t := l.topics[m.Channel]; t != nil {
 			t.wakeAll()
@@ -171,7 +171,7 @@ func (l *link) receive(msg any, refusal error) (refused string) {
 }
 
 // handleReplyLocked handles the server's confirmation that a channel is subscribed or unsubscribed.
-func (l *link) answeredLocked(verb, channel string) {
+func (l *link) handleReplyLocked(verb, channel string) {
 	c, t := l.conn, l.topics[channel]
 	switch {
 	case verb == shardedVerbs.unsubscribe && t != nil && t.confirmed:
@@ -182,7 +182,7 @@ func (l *link) answeredLocked(verb, channel string) {
 	case verb == l.verbs.subscribe:
 		t.confirmed = true
 		t.alone = false
-		c.sound = true
+		c.healthy = true
 		if task.IsClosed(t.ready) {
 			t.wakeAll() // messages may have been lost since the last confirmation
 		} else {
@@ -194,7 +194,7 @@ func (l *link) answeredLocked(verb, channel string) {
 
 // handleRejectionLocked handles an error reply, which belongs to the oldest pending SUBSCRIBE. It returns the rejected
 // channel if that command had only one. moved means that this node doesn't currently serve the channels.
-func (l *link) refusedLocked(moved bool) (refused string) {
+func (l *link) handleRejectionLocked(moved bool) (rejected string) {
 	c := l.conn
 	// The server replies to commands in order, and to all channels of a command at once.
 	first := slices.IndexFunc(c.sent, func(channels []string) bool { return c.pending[channels[0]] })
@@ -210,12 +210,12 @@ func (l *link) refusedLocked(moved bool) (refused string) {
 		case len(c.sent[0]) > 1:
 			t.alone = true // to find out which channel was rejected
 		default:
-			t.refusedUntil = time.Now().Add(askAgain)
-			refused = channel
+			t.retryAt = time.Now().Add(rejectedBackoff)
+			rejected = channel
 		}
 		l.endPendingLocked(channel)
 	}
-	return refused
+	return rejected
 }
 
 // endPendingLocked records that a channel got its reply. After the last one, the next commands can be sent.
@@ -223,6 +223,6 @@ func (l *link) endPendingLocked(channel string) {
 	delete(l.conn.pending, channel)
 	l.conn.pendingFrom = l.conn.lastRead
 	if len(l.conn.pending) == 0 {
-		task.Wake(l.kick)
+		task.Wake(l.wake)
 	}
 }

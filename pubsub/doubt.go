@@ -25,12 +25,12 @@ func (h *Hub) Doubt(moved bool) {
 	links := maps.Clone(h.links)
 	h.mu.Unlock()
 	for addr, l := range links {
-		renew := moved
+		reconnect := moved
 		if h.cluster != nil {
-			renew = l.sharded() && l.hasOtherMaster(addr)
+			reconnect = l.sharded() && l.hasOtherMaster(addr)
 		}
 		h.mu.Lock()
-		l.requestProbeLocked(renew)
+		l.requestProbeLocked(reconnect)
 		h.mu.Unlock()
 	}
 }
@@ -56,7 +56,7 @@ func (l *link) requestProbeLocked(moved bool) {
 	if c := l.conn; c != nil {
 		c.needsProbe = true
 		c.moved = c.moved || moved
-		task.Wake(l.kick)
+		task.Wake(l.wake)
 	}
 }
 
@@ -66,7 +66,7 @@ func (l *link) requestProbeLocked(moved bool) {
 // server commands go to.
 
 // masterCheckInterval is how often an idle link checks for a new master.
-const lookEvery = 500 * time.Millisecond
+const masterCheckInterval = 500 * time.Millisecond
 
 // failover reports whether the hub's client uses Sentinel.
 func (h *Hub) failover() bool {
@@ -74,7 +74,7 @@ func (h *Hub) failover() bool {
 	return ok && c.Options().Addr == "FailoverClient" // the placeholder that go-redis uses
 }
 
-var errNowhere = errors.New("CLIENT INFO has no laddr field")
+var errNoLocalAddr = errors.New("CLIENT INFO has no laddr field")
 
 // masterAddr returns the address of the server that commands go to, as that server reports it.
 func (h *Hub) masterAddr(ctx context.Context) (addr string, err error) {
@@ -87,14 +87,14 @@ func (h *Hub) masterAddr(ctx context.Context) (addr string, err error) {
 			return at, nil
 		}
 	}
-	return "", errNowhere // before Redis 6.2
+	return "", errNoLocalAddr // before Redis 6.2
 }
 
 // watchMaster calls checkMaster until the link has no connection or the server rejects CLIENT INFO. Only one runs per
 // link, because a check can block for the read timeout and outlast several sessions.
 func (l *link) watchMaster() {
 	ctx := l.hub.tasks.Context()
-	for tick := time.Tick(lookEvery); l.checkMaster(ctx); {
+	for tick := time.Tick(masterCheckInterval); l.checkMaster(ctx); {
 		select {
 		case <-tick:
 		case <-ctx.Done():
@@ -109,9 +109,9 @@ func (l *link) watchMaster() {
 func (l *link) checkMaster(ctx context.Context) bool {
 	l.hub.mu.Lock()
 	connected := l.conn != nil
-	idle := connected && len(l.topics) > 0 && time.Since(l.conn.lastRead) >= lookEvery
+	idle := connected && len(l.topics) > 0 && time.Since(l.conn.lastRead) >= masterCheckInterval
 	due := connected && (l.server == "" || idle)
-	l.following = connected
+	l.watchingMaster = connected
 	l.hub.mu.Unlock()
 	if !due {
 		return connected
@@ -126,8 +126,8 @@ func (l *link) checkMaster(ctx context.Context) bool {
 			l.requestProbeLocked(true)
 		}
 		l.server = at
-	case errors.Is(err, errNowhere), rejected:
-		l.following = false // retries would only fill the server's log
+	case errors.Is(err, errNoLocalAddr), rejected:
+		l.watchingMaster = false // retries would only fill the server's log
 	}
-	return l.following
+	return l.watchingMaster
 }

@@ -48,7 +48,7 @@ func newShardLink(channels ...string) *link {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, c := range channels {
-		l.takeLocked(&topic{channel: c, ready: make(chan struct{}), subs: map[*Subscription]bool{{}: true}})
+		l.addLocked(&topic{channel: c, ready: make(chan struct{}), subs: map[*Subscription]bool{{}: true}})
 	}
 	return l
 }

@@ -38,7 +38,7 @@ type Hub struct {
 	// plain is the only connected link if pub/sub isn't sharded. It is nil until that is known.
 	plain *link
 	// unrouted has the channels whose link isn't known yet. It never connects.
-	nowhere *link
+	unrouted *link
 	// stale is set when a node didn't serve a channel that the slot map assigns to it.
 	stale bool
 }
@@ -58,8 +58,8 @@ func New(rdb redis.UniversalClient, sharded func(context.Context) (bool, error),
 		links:   make(map[string]*link),
 	}
 	h.cluster, _ = rdb.(*redis.ClusterClient)
-	h.nowhere = h.linkLocked("unrouted", verbs{})
-	h.nowhere.run = h.route
+	h.unrouted = h.linkLocked("unrouted", verbs{})
+	h.unrouted.run = h.route
 	if sharded == nil {
 		h.usePlainLocked()
 	}
@@ -106,7 +106,7 @@ func (h *Hub) topicLocked(channel string) *topic {
 		}
 	}
 	t := &topic{channel: channel, ready: make(chan struct{}), subs: make(map[*Subscription]bool)}
-	cmp.Or(h.plain, h.nowhere).takeLocked(t)
+	cmp.Or(h.plain, h.unrouted).addLocked(t)
 	return t
 }
 
@@ -121,7 +121,7 @@ type topic struct {
 	// alone is set after a SUBSCRIBE with several channels was rejected. This channel then gets its own command.
 	alone bool
 	// retryAt is the earliest time for another SUBSCRIBE after a rejection.
-	refusedUntil time.Time
+	retryAt time.Time
 	// idleSince is when the last subscription was closed.
 	idleSince time.Time
 }
@@ -155,25 +155,25 @@ func (s *Subscription) Close() {
 	delete(t.subs, s)
 	if isLast {
 		t.idleSince = time.Now()
-		t.link.noteLocked(t)
+		t.link.markUnsettledLocked(t)
 	}
 }
 
 // route is the goroutine of the unrouted link. It moves each of that link's channels to the link that serves it.
 func (h *Hub) route() {
 	ctx := h.tasks.Context()
-	pause := minReconnect
-	var trouble time.Time // zero until the first failure
-	for h.nowhere.awaitTopics() {
-		if time.Since(trouble) > 2*maxReconnect { // keep backing off if a channel bounces back because no node serves it
-			pause = minReconnect
+	backoff := minReconnect
+	var lastFailure time.Time // zero until the first failure
+	for h.unrouted.awaitTopics() {
+		if time.Since(lastFailure) > 2*maxReconnect { // keep backing off if a channel bounces back because no node serves it
+			backoff = minReconnect
 		}
 		h.mu.Lock()
 		stale := h.stale
 		h.stale = false
 		h.mu.Unlock()
 		if !stale {
-			err := h.settle(ctx)
+			err := h.assignLinks(ctx)
 			if err == nil {
 				continue
 			}
@@ -182,25 +182,25 @@ func (h *Hub) route() {
 		if h.cluster != nil {
 			h.cluster.ReloadState(ctx) // asynchronous; the backoff gives it time
 		}
-		pause = h.backOff(pause)
-		trouble = time.Now()
+		backoff = h.backOff(backoff)
+		lastFailure = time.Now()
 	}
 }
 
 // assignLinks moves the unrouted channels to their links. Only route removes channels from the unrouted link, so they
 // stay there while it looks up their nodes without the mutex.
-func (h *Hub) settle(ctx context.Context) error {
+func (h *Hub) assignLinks(ctx context.Context) error {
 	sharded, err := h.sharded(ctx)
 	if err != nil {
 		return err
 	}
 	h.mu.Lock()
-	homeless := slices.Collect(maps.Values(h.nowhere.topics))
+	topics := slices.Collect(maps.Values(h.unrouted.topics))
 	if !sharded && h.plain == nil {
 		h.usePlainLocked()
 	}
 	h.mu.Unlock()
-	for _, t := range homeless {
+	for _, t := range topics {
 		addr, node := "", h.rdb // the only shard, if it isn't a cluster
 		if sharded && h.cluster != nil {
 			master, err := h.cluster.MasterForKey(ctx, t.channel)
@@ -215,7 +215,7 @@ func (h *Hub) settle(ctx context.Context) error {
 			l = h.linkLocked(addr, shardedVerbs)
 			l.node = node // go-redis replaces a node's client when the node rejoins
 		}
-		l.takeLocked(t)
+		l.addLocked(t)
 		h.mu.Unlock()
 	}
 	return nil

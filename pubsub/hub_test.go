@@ -274,7 +274,7 @@ func TestRefusedChannelsAreAskedForAgain(t *testing.T) {
 	require.False(t, has(s.Ready()))
 
 	require.NoError(t, admin.Do(t.Context(), "acl", "setuser", t.Name(), "allchannels").Err())
-	b.awaitFor(askAgain+prompt, s.Ready(), "confirmation, with the rights there")
+	b.awaitFor(rejectedBackoff+prompt, s.Ready(), "confirmation, with the rights there")
 	_, rejected := b.calls("subscribe")
 	require.Equal(t, 1, rejected, "a refused channel is asked for all the time")
 	b.publish(b.channel(1))

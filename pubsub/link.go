@@ -36,7 +36,7 @@ var send = map[string]func(*redis.PubSub, context.Context, ...string) error{
 // noReconnect is a canceled context. Every call on an established connection uses it, so that go-redis can't
 // reconnect and resubscribe by itself. The link must do that, because a reconnect has to wake all waiters, and
 // because a reconnect inside go-redis blocks both read and Close.
-var over = task.CanceledContext
+var noReconnect = task.CanceledContext
 
 // link keeps a set of channels subscribed, reconnecting as needed. One goroutine (run) writes to the connection.
 // A second one (read) receives, and blocks on nothing else.
@@ -44,7 +44,7 @@ type link struct {
 	hub   *Hub
 	verbs verbs
 	run   func()        // the link's goroutine, started with its first channel
-	kick  chan struct{} // wakes run; buffers one signal
+	wake  chan struct{} // wakes run; buffers one signal
 
 	// The hub's mutex guards the rest.
 	node    redis.UniversalClient // creates the connections
@@ -58,9 +58,9 @@ type link struct {
 
 	// masterAddr returns the server that commands go to. It is nil if that can't change without breaking the
 	// connection. See watchMaster.
-	masterAddr func(context.Context) (string, error)
-	server     string // the last result of masterAddr
-	following  bool   // watchMaster is running
+	masterAddr     func(context.Context) (string, error)
+	server         string // the last result of masterAddr
+	watchingMaster bool   // watchMaster is running
 }
 
 // linkLocked returns the link with the given name, creating it if necessary.
@@ -71,7 +71,7 @@ func (h *Hub) linkLocked(name string, v verbs) *link {
 			hub:       h,
 			verbs:     v,
 			node:      h.rdb,
-			kick:      make(chan struct{}, 1),
+			wake:      make(chan struct{}, 1),
 			topics:    map[string]*topic{},
 			unsettled: map[string]*topic{},
 		}
@@ -84,22 +84,22 @@ func (h *Hub) linkLocked(name string, v verbs) *link {
 func (l *link) sharded() bool { return l.verbs == shardedVerbs }
 
 // addLocked makes this link subscribe to t, which may be new, belong to another link, or already belong to this one.
-func (l *link) takeLocked(t *topic) {
+func (l *link) addLocked(t *topic) {
 	if t.link != nil && t.link != l {
 		t.link.dropLocked(t)
 	}
 	t.link, t.confirmed = l, false
 	l.topics[t.channel] = t
-	l.noteLocked(t)
+	l.markUnsettledLocked(t)
 	if !l.running {
 		l.running = l.hub.tasks.Go(l.run)
 	}
 }
 
 // markUnsettledLocked makes run check t.
-func (l *link) noteLocked(t *topic) {
+func (l *link) markUnsettledLocked(t *topic) {
 	l.unsettled[t.channel] = t
-	task.Wake(l.kick)
+	task.Wake(l.wake)
 }
 
 // retryLocked resubscribes to a topic that the server has dropped. A sharded topic is routed again, because its slot
@@ -107,10 +107,10 @@ func (l *link) noteLocked(t *topic) {
 func (l *link) retryLocked(t *topic) {
 	to := l
 	if l.sharded() {
-		to = l.hub.nowhere
+		to = l.hub.unrouted
 		l.hub.stale = true
 	}
-	to.takeLocked(t)
+	to.addLocked(t)
 }
 
 // dropLocked removes t from this link.
@@ -131,11 +131,11 @@ func (l *link) dropUnusedLocked() {
 
 // reconnectLoop keeps a connection as long as there are channels.
 func (l *link) reconnectLoop() {
-	pause := minReconnect
+	backoff := minReconnect
 	for l.awaitTopics() {
 		err := l.session()
 		if l.reset() {
-			pause = minReconnect
+			backoff = minReconnect
 		}
 		switch {
 		case errors.Is(err, errIdle), l.hub.tasks.Context().Err() != nil:
@@ -145,14 +145,14 @@ func (l *link) reconnectLoop() {
 		default:
 			l.hub.log.Warn("holdfast: pub/sub connection lost, reconnecting", "cause", err)
 		}
-		pause = l.hub.backOff(pause)
+		backoff = l.hub.backOff(backoff)
 	}
 }
 
 // backOff sleeps for up to backoff, or until the hub stops. It returns the next backoff.
-func (h *Hub) backOff(pause time.Duration) time.Duration {
-	task.Sleep(pause/2+rand.N(pause/2), h.tasks.Context().Done())
-	return min(2*pause, maxReconnect)
+func (h *Hub) backOff(backoff time.Duration) time.Duration {
+	task.Sleep(backoff/2+rand.N(backoff/2), h.tasks.Context().Done())
+	return min(2*backoff, maxReconnect)
 }
 
 // awaitTopics blocks until the link has a channel. It returns false if the hub has stopped.
@@ -166,7 +166,7 @@ func (l *link) awaitTopics() bool {
 			return true
 		}
 		select {
-		case <-l.kick:
+		case <-l.wake:
 		case <-ctx.Done():
 		}
 	}
@@ -201,7 +201,7 @@ func (l *link) session() error {
 				continue
 			}
 			l.connected() // the first command opens the connection
-			sending = over
+			sending = noReconnect
 			reading = l.hub.tasks.Go(func() {
 				defer close(dead)
 				dead <- l.read(ps)
@@ -211,7 +211,7 @@ func (l *link) session() error {
 			}
 		}
 		select {
-		case <-l.kick:
+		case <-l.wake:
 		case <-time.After(sleep):
 		case err := <-dead:
 			return err
@@ -226,9 +226,9 @@ func (l *link) begin() redis.UniversalClient {
 	l.hub.mu.Lock()
 	defer l.hub.mu.Unlock()
 	l.conn = &connection{begun: time.Now(), pending: make(map[string]bool)}
-	l.conn.heard(l.conn.begun)
-	if l.masterAddr != nil && !l.following {
-		l.following = l.hub.tasks.Go(l.watchMaster)
+	l.conn.markAlive(l.conn.begun)
+	if l.masterAddr != nil && !l.watchingMaster {
+		l.watchingMaster = l.hub.tasks.Go(l.watchMaster)
 	}
 	return l.node
 }
@@ -237,7 +237,7 @@ func (l *link) begin() redis.UniversalClient {
 func (l *link) connected() {
 	l.hub.mu.Lock()
 	defer l.hub.mu.Unlock()
-	l.conn.heard(time.Now())
+	l.conn.markAlive(time.Now())
 	l.conn.pendingFrom = l.conn.lastRead
 }
 
@@ -248,7 +248,7 @@ func (l *link) reset() bool {
 	for _, t := range l.topics {
 		l.retryLocked(t)
 	}
-	sound := l.conn.sound
+	healthy := l.conn.healthy
 	l.conn = nil
-	return sound
+	return healthy
 }

@@ -141,9 +141,9 @@ func TestSubscribeBetweenPingAndPong(t *testing.T) {
 	gate := make(chan struct{})
 	ping := p.Add(faultproxy.Rule{Match: faultproxy.Cmd("ping"), Do: faultproxy.HoldReply(gate)})
 	b.mu.Lock()
-	b.plain.conn.heard(time.Now().Add(-pingAfter)) // as if it had been quiet
+	b.plain.conn.markAlive(time.Now().Add(-pingAfter)) // as if it had been quiet
 	b.mu.Unlock()
-	task.Wake(b.plain.kick)
+	task.Wake(b.plain.wake)
 	b.await(ping.Done(), "ping")
 	s := b.Subscribe(b.channel(2))
 	b.handled()
@@ -160,7 +160,7 @@ func TestConnectionWithoutChannelsIsClosed(t *testing.T) {
 	b.mu.Lock()
 	b.plain.lastDrop = time.Now().Add(-idleAfter) // as if it had been long
 	b.mu.Unlock()
-	task.Wake(b.plain.kick)
+	task.Wake(b.plain.wake)
 	redistest.Eventually(t, prompt, func() bool { return p.Conns() == 0 }, "the connection is kept")
 	require.Empty(t, b.log.String())
 
@@ -178,10 +178,10 @@ func TestSlowConnectionIsKept(t *testing.T) {
 		o.Dialer = func(ctx context.Context, network, addr string) (net.Conn, error) {
 			b.mu.Lock()
 			long := time.Now().Add(-2*pingAfter - time.Second) // as if it had begun then
-			b.plain.conn.heard(long)
+			b.plain.conn.markAlive(long)
 			b.plain.conn.pendingFrom = long
 			b.mu.Unlock()
-			task.Wake(b.plain.kick) // somebody has come meanwhile
+			task.Wake(b.plain.wake) // somebody has come meanwhile
 			return dial(ctx, network, addr)
 		}
 	})
@@ -316,7 +316,7 @@ func TestLinkSchedule(t *testing.T) {
 	fresh := func() *link {
 		l := New(nil, nil, task.NewGroup(), slog.New(slog.DiscardHandler)).plain
 		l.begin()
-		l.conn.heard(now)
+		l.conn.markAlive(now)
 		l.lastDrop = now
 		return l
 	}
@@ -324,7 +324,7 @@ func TestLinkSchedule(t *testing.T) {
 	topicIn := func(l *link, channel string, isConfirmed bool) *topic {
 		tp := &topic{channel: channel, ready: make(chan struct{}), subs: map[*Subscription]bool{{}: true}, confirmed: isConfirmed}
 		l.topics[channel] = tp
-		l.noteLocked(tp)
+		l.markUnsettledLocked(tp)
 		return tp
 	}
 	kind := func(l *link, after time.Duration) string {
@@ -347,22 +347,22 @@ func TestLinkSchedule(t *testing.T) {
 	l = fresh() // pongs come, the answer to SUBSCRIBE doesn't
 	topicIn(l, "a", wanted)
 	require.Equal(t, "subscribe", kind(l, 0))
-	l.conn.heard(now.Add(2*pingAfter - time.Second))
+	l.conn.markAlive(now.Add(2*pingAfter - time.Second))
 	require.Empty(t, kind(l, 2*pingAfter-1))
 	require.Equal(t, "dead", kind(l, 2*pingAfter))
 
 	l = fresh()
 	require.Empty(t, kind(l, 0))
 	for d := time.Duration(0); d < idleAfter; d += time.Second {
-		l.conn.heard(now.Add(d))
+		l.conn.markAlive(now.Add(d))
 		require.Empty(t, kind(l, d))
 	}
-	l.conn.heard(now.Add(idleAfter))
+	l.conn.markAlive(now.Add(idleAfter))
 	require.Equal(t, "idle", kind(l, idleAfter))
 
 	l = fresh()
 	refused := topicIn(l, "a", wanted)
-	refused.refusedUntil = now.Add(time.Second)
+	refused.retryAt = now.Add(time.Second)
 	k, _, sleep, _ := l.next(now)
 	require.Empty(t, k)
 	require.Equal(t, time.Second, sleep)
@@ -372,7 +372,7 @@ func TestLinkSchedule(t *testing.T) {
 	leaving := topicIn(l, "a", confirmed)
 	clear(leaving.subs)
 	leaving.idleSince = now
-	l.noteLocked(leaving)
+	l.markUnsettledLocked(leaving)
 	k, _, sleep, _ = l.next(now)
 	require.Empty(t, k)
 	require.Equal(t, linger, sleep)
@@ -388,7 +388,7 @@ func TestDoubtfulLinkHasToProveItself(t *testing.T) {
 	before, _ := b.calls("subscribe")
 	b.Doubt(false)
 	b.handled()
-	<-time.After(2 * proofWithin)
+	<-time.After(2 * probeTimeout)
 	after, _ := b.calls("subscribe")
 	require.Equal(t, before, after, "a link that lives was given up")
 
@@ -396,7 +396,7 @@ func TestDoubtfulLinkHasToProveItself(t *testing.T) {
 	began := time.Now()
 	b.Doubt(false)
 	redistest.Eventually(t, pingAfter, func() bool { return b.log.count(lostText) > 0 }, "it is kept")
-	require.GreaterOrEqual(t, time.Since(began), proofWithin, "too hasty")
+	require.GreaterOrEqual(t, time.Since(began), probeTimeout, "too hasty")
 	p.Blackhole(false)
 	b.awaitFor(3*prompt, s.Wake(), "wake-up by the reconnect")
 }
@@ -467,6 +467,6 @@ func TestLinkThatMayNotLook(t *testing.T) {
 		return denied.masterAddr(ctx)
 	}
 	denied.ready(denied.channel(1))
-	<-time.After(3 * lookEvery)
+	<-time.After(3 * masterCheckInterval)
 	require.Len(t, asked, 1)
 }

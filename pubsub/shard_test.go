@@ -197,7 +197,7 @@ func TestChannelMadeAnewOutlivesTheOldOne(t *testing.T) {
 	shard := h.linkLocked("shard", shardedVerbs)
 	shard.running = true // by this test
 	old := &topic{channel: "c", ready: make(chan struct{}), subs: make(map[*Subscription]bool)}
-	shard.takeLocked(old)
+	shard.addLocked(old)
 	old.confirmed = true
 	h.mu.Unlock()
 	shard.begin()
@@ -211,7 +211,7 @@ func TestChannelMadeAnewOutlivesTheOldOne(t *testing.T) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	require.NotSame(t, old, s.topic)
-	require.Same(t, s.topic, h.nowhere.topics["c"])
+	require.Same(t, s.topic, h.unrouted.topics["c"])
 	require.Empty(t, shard.topics)
 }
 

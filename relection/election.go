@@ -126,17 +126,17 @@ func (e *Election) Run(ctx context.Context, lead func(ctx context.Context, t Ter
 // was closed before it stepped down.
 func (e *Election) term(ctx context.Context, h hold.Impl, lead func(context.Context, Term) error) (ended, err error) {
 	t := &term{election: e, hold: h}
-	begins, giveUp := context.WithCancel(context.WithoutCancel(h.Context()))
-	defer giveUp()
+	announceCtx, cancelAnnounce := context.WithCancel(context.WithoutCancel(h.Context()))
+	defer cancelAnnounce()
 	defer func() {
-		if why := context.Cause(h.Context()); errors.Is(why, errs.ErrLost) || errors.Is(why, errs.ErrClosed) {
-			ended = why
+		if cause := context.Cause(h.Context()); errors.Is(cause, errs.ErrLost) || errors.Is(cause, errs.ErrClosed) {
+			ended = cause
 		}
-		timer := time.AfterFunc(proclaimGrace, giveUp)
+		timer := time.AfterFunc(proclaimGrace, cancelAnnounce)
 		waitCtx, stop := e.svc.Runner.WithGrace(ctx)
 		defer stop()
-		defer context.AfterFunc(waitCtx, giveUp)()
-		t.saying.Wait()
+		defer context.AfterFunc(waitCtx, cancelAnnounce)()
+		t.announcing.Wait()
 		timer.Stop()
 		if uerr := h.Unlock(ctx); errors.Is(uerr, errs.ErrLost) {
 			ended = cmp.Or(ended, uerr)
@@ -144,8 +144,8 @@ func (e *Election) term(ctx context.Context, h hold.Impl, lead func(context.Cont
 			e.svc.Log.Warn("holdfast: stepping down is unconfirmed; the next leader may have to wait until the lease expires", "name", e.Name(), "cause", uerr)
 		}
 	}()
-	t.saying.Go(func() { // notifies watchers; if it fails, they find out at their next poll
-		if err := t.proclaim(begins, 1, ""); err != nil {
+	t.announcing.Go(func() { // notifies watchers; if it fails, they find out at their next poll
+		if err := t.proclaim(announceCtx, 1, ""); err != nil {
 			e.svc.Log.Debug("holdfast: a new term could not be proclaimed", "name", e.Name(), "cause", err)
 		}
 	})
@@ -164,10 +164,10 @@ func (e *Election) IsLeader(context.Context) error {
 type Term struct{ *term }
 
 type term struct {
-	election *Election
-	hold     hold.Impl
-	saying   sync.WaitGroup // the announcement of the term's start
-	values   atomic.Int64   // number of calls of Proclaim
+	election   *Election
+	hold       hold.Impl
+	announcing sync.WaitGroup // the announcement of the term's start
+	values     atomic.Int64   // number of calls of Proclaim
 }
 
 // Token returns the fencing token of the term. It is larger than those of all earlier terms as long as
@@ -197,10 +197,10 @@ func (t Term) Proclaim(ctx context.Context, value string) error {
 
 func (t *term) proclaim(ctx context.Context, step int64, value string) error {
 	e := t.election
-	said, err := e.lock.Mutate(ctx, "proclaim a value for", func(key string, until int64) script.Call {
-		return script.NewCall(proclaimScript, []string{key, e.news()}, until, t.hold.Owner(), t.hold.Token(), step, value, e.news())
+	recorded, err := e.lock.Mutate(ctx, "proclaim a value for", func(key string, deadline int64) script.Call {
+		return script.NewCall(proclaimScript, []string{key, e.changesKey()}, deadline, t.hold.Owner(), t.hold.Token(), step, value, e.changesKey())
 	})
-	if err == nil && !said {
+	if err == nil && !recorded {
 		e.lock.MarkLost([]string{t.hold.Owner()}, "was no longer held at Proclaim")
 		return &errs.NotHeldError{Name: e.Name(), Reason: errs.Lost}
 	}
@@ -208,7 +208,7 @@ func (t *term) proclaim(ctx context.Context, step int64, value string) error {
 }
 
 // changesKey returns the key of the list of recent changes. The channel that announces them has the same name.
-func (e *Election) news() string { return keys.Private(e.lock.Object().RedisKey(), "leader") }
+func (e *Election) changesKey() string { return keys.Private(e.lock.Object().RedisKey(), "leader") }
 
 // Leader describes the leader of an election. The zero value means that there is none.
 type Leader struct {
@@ -234,7 +234,7 @@ func (l Leader) Exists() bool { return l.Token > 0 }
 //   - ErrDenied, ErrClosed, or the context's error.
 func (e *Election) Leader(ctx context.Context) (Leader, error) {
 	v := view{election: e}
-	if _, _, err := v.look(ctx); err != nil {
+	if _, _, err := v.poll(ctx); err != nil {
 		return Leader{}, err
 	}
 	if !v.last.Exists() {
@@ -259,29 +259,29 @@ func (e *Election) Watch(ctx context.Context) iter.Seq2[Leader, error] {
 			yield(Leader{}, core.ErrNilContext("watch", e.Name()))
 			return
 		}
-		news := e.svc.Waits.Listen(e.news(), keys.Prefixed("redisson_lock__channel", e.lock.Object().RedisKey()))
-		defer news.Close()
-		v, silent := view{election: e}, false
+		listener := e.svc.Waits.Listen(e.changesKey(), keys.Prefixed("redisson_lock__channel", e.lock.Object().RedisKey()))
+		defer listener.Close()
+		v, unavailable := view{election: e}, false
 		for {
-			states, left, err := v.look(ctx)
+			states, ttl, err := v.poll(ctx)
 			switch {
 			case err != nil && (ctx.Err() != nil || !script.Temporary(err)):
 				yield(Leader{}, err)
 				return
-			case err != nil && !silent && !yield(Leader{}, err):
+			case err != nil && !unavailable && !yield(Leader{}, err):
 				return
-			case err == nil && silent && len(states) == 0: // the outage is over
+			case err == nil && unavailable && len(states) == 0: // the outage is over
 				states = append(states, v.last)
 			}
-			silent = err != nil
+			unavailable = err != nil
 			for _, l := range states {
 				if !yield(l, nil) {
 					return
 				}
 			}
 			select {
-			case <-news.Wake:
-			case <-time.After(min(left+time.Millisecond, e.svc.Waits.Poll)):
+			case <-listener.Wake:
+			case <-time.After(min(ttl+time.Millisecond, e.svc.Waits.Poll)):
 			case <-ctx.Done(): // the next poll returns the error
 			case <-e.svc.Waits.Closed:
 				yield(Leader{}, fmt.Errorf("%w: watching %s", errs.ErrClosed, errs.Quote(e.Name())))
@@ -293,11 +293,11 @@ func (e *Election) Watch(ctx context.Context) iter.Seq2[Leader, error] {
 
 // view is what one observer has seen of an election.
 type view struct {
-	election *Election
-	began    bool
-	last     Leader // the state that was reported last
-	holder   string // its holder ID; holder IDs never repeat, but tokens can
-	known    change // the latest change seen
+	election   *Election
+	began      bool
+	last       Leader // the state that was reported last
+	holder     string // its holder ID; holder IDs never repeat, but tokens can
+	lastChange change // the latest change seen
 }
 
 // change identifies an element of the list of changes that leader.lua returns.
@@ -305,25 +305,25 @@ type change struct{ holder, token, step string }
 
 // poll returns the states since the last poll, or the current state on the first call. ttl is how long the caller can
 // wait for a notification before polling again: the leader's remaining lease, or the poll interval.
-func (v *view) look(ctx context.Context) (states []Leader, left time.Duration, err error) {
+func (v *view) poll(ctx context.Context) (states []Leader, ttl time.Duration, err error) {
 	e := v.election
-	names := []string{e.lock.Object().RedisKey(), e.news(), keys.Prefixed("redisson_lock_token", e.lock.Object().RedisKey())}
-	call := script.NewCall(leaderScript, names, v.known.holder, cmp.Or(v.known.token, "0"), cmp.Or(v.known.step, "0"))
+	scriptKeys := []string{e.lock.Object().RedisKey(), e.changesKey(), keys.Prefixed("redisson_lock_token", e.lock.Object().RedisKey())}
+	call := script.NewCall(leaderScript, scriptKeys, v.lastChange.holder, cmp.Or(v.lastChange.token, "0"), cmp.Or(v.lastChange.step, "0"))
 	reply, err := e.lock.Object().ReadScript(ctx, "read the leader of", time.Now().Add(e.svc.CommandTimeout), call)
 	if err != nil {
 		return nil, e.svc.Waits.Poll, err
 	}
-	said, _ := reply.Val.([]any)
-	text := make([]string, len(said))
-	for i, part := range said {
+	fields, _ := reply.Val.([]any)
+	text := make([]string, len(fields))
+	for i, part := range fields {
 		text[i], _ = part.(string)
 	}
-	if len(said) < 3 {
-		return nil, 0, fmt.Errorf("%w: unexpected reply from leader.lua: %v", errs.ErrUnavailable, said)
+	if len(fields) < 3 {
+		return nil, 0, fmt.Errorf("%w: unexpected reply from leader.lua: %v", errs.ErrUnavailable, fields)
 	}
-	ms, _ := said[0].(int64)
-	holder, now := text[1], newLeader(text[1], text[2], "")
-	tell := func(by string, l Leader) {
+	ms, _ := fields[0].(int64)
+	holder, current := text[1], newLeader(text[1], text[2], "")
+	report := func(by string, l Leader) {
 		if by != v.holder && v.last.Exists() && l.Exists() { // the gap between two terms
 			states = append(states, Leader{})
 		}
@@ -334,18 +334,18 @@ func (v *view) look(ctx context.Context) (states []Leader, left time.Duration, e
 	}
 	for rest := text[3:]; len(rest) >= 4; rest = rest[4:] {
 		by, l := rest[0], newLeader(rest[0], rest[1], rest[3])
-		v.known = change{by, rest[1], rest[2]}
+		v.lastChange = change{by, rest[1], rest[2]}
 		if by == holder {
-			now = l
+			current = l
 		}
 		if v.began {
-			tell(by, l)
+			report(by, l)
 		}
 	}
-	if now.Exists() && holder == v.holder {
-		now = v.last // its latest value was already reported
+	if current.Exists() && holder == v.holder {
+		current = v.last // its latest value was already reported
 	}
-	tell(holder, now)
+	report(holder, current)
 	if ms < 0 { // no leader, or no expiry
 		return states, e.svc.Waits.Poll, nil
 	}

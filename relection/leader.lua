@@ -11,11 +11,11 @@
 --          ttl is the leader's remaining lease in ms; holder is '' if there is no leader
 -- Writes   nothing      Publishes  nothing
 -- Repeat   safe: it only reads
-local lock, news, known, step = KEYS[1], KEYS[2], tonumber(ARGV[2]), tonumber(ARGV[3])
+local lock, changes, known, step = KEYS[1], KEYS[2], tonumber(ARGV[2]), tonumber(ARGV[3])
 
 local holder = redis.call('HLEN', lock) == 1 and redis.call('HKEYS', lock)[1] or ''
-local said = { redis.call('PTTL', lock), holder, redis.call('GET', KEYS[3]) or '0' }
-local all = redis.call('LRANGE', news, 0, -1)
+local reply = { redis.call('PTTL', lock), holder, redis.call('GET', KEYS[3]) or '0' }
+local all = redis.call('LRANGE', changes, 0, -1)
 local seen = 0 -- index of the change that the caller has seen
 for i = 1, #all, 4 do
   if all[i] == ARGV[1] and all[i + 2] == ARGV[3] then
@@ -29,8 +29,8 @@ for i = seen > 0 and seen + 4 or 1, #all, 4 do
   local new = all[i] == holder and (holder ~= ARGV[1] or i + 3 == #all)
   if seen > 0 or new or token > known or token == known and tonumber(all[i + 2]) > step then
     for j = i, i + 3 do
-      said[#said + 1] = all[j]
+      reply[#reply + 1] = all[j]
     end
   end
 end
-return said
+return reply

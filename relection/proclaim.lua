@@ -15,7 +15,7 @@
 --          {3, now}  the deadline has passed; nothing was written
 -- Writes   KEYS[2]      Publishes  '' on the channel
 -- Repeat   safe: a step is recorded once, and never after a later one
-local lock, news, holder, token, step = KEYS[1], KEYS[2], ARGV[2], ARGV[3], ARGV[4]
+local lock, changes, holder, token, step = KEYS[1], KEYS[2], ARGV[2], ARGV[3], ARGV[4]
 
 local clock = redis.call('TIME')
 local now = clock[1] * 1000 + math.floor(clock[2] / 1000)
@@ -25,11 +25,11 @@ end
 if redis.call('HEXISTS', lock, holder) == 0 then
   return { 0, now }
 end
-local last = redis.call('LRANGE', news, -4, -1)
+local last = redis.call('LRANGE', changes, -4, -1)
 if last[1] == holder and tonumber(last[3]) >= tonumber(step) then
   return { 1, now }
 end
-redis.call('RPUSH', news, holder, token, step, ARGV[5])
-redis.call('LTRIM', news, -4 * 50, -1)
+redis.call('RPUSH', changes, holder, token, step, ARGV[5])
+redis.call('LTRIM', changes, -4 * 50, -1)
 redis.pcall('PUBLISH', ARGV[6], '') -- watchers poll if the ACL user may not publish
 return { 1, now }

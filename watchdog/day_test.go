@@ -32,11 +32,11 @@ func TestDayOfThousandHolds(t *testing.T) {
 			Lease: lasts, Batch: batch, Tasks: tasks, Log: slog.New(slog.DiscardHandler),
 			Renew: func(_ context.Context, ls []*Lease) []Result {
 				calls.Add(1)
-				asked := time.Now()
+				sentAt := time.Now()
 				rs := make([]Result, len(ls))
 				for i, l := range ls {
 					times[l].Add(1)
-					rs[i] = Result{Verdict: Renewed, Asked: asked}
+					rs[i] = Result{Verdict: Renewed, Asked: sentAt}
 				}
 				return rs
 			},

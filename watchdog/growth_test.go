@@ -39,14 +39,14 @@ func renewAll(t *testing.T, n int) time.Duration {
 	defer tasks.Wait()
 	defer tasks.Stop()
 	w := withoutGoroutine(Config{Lease: leaseTime, Batch: 100, Tasks: tasks, Log: slog.New(slog.DiscardHandler), Renew: renewed})
-	asked := time.Now().Add(-w.period - w.tick)
-	w.began = asked
+	sentAt := time.Now().Add(-w.period - w.tick)
+	w.began = sentAt
 	var k keeper
 	var renewal lease.Renewal
 	all := make([]*Lease, n)
 	for i := range all {
 		all[i] = &Lease{Name: "n", Key: "n", Field: "c:o", Holder: &k, Renew: &renewal}
-		all[i].Extend(asked, leaseTime)
+		all[i].Extend(sentAt, leaseTime)
 		w.Keep(all[i])
 	}
 	began := time.Now()

@@ -61,13 +61,13 @@ type Result struct {
 
 // Extend records a lease of duration d that was requested at sentAt. It moves the deadline to sentAt plus d minus a
 // safety margin, but never backward. It returns false if the lease has ended.
-func (l *Lease) Extend(asked time.Time, d time.Duration) bool {
+func (l *Lease) Extend(sentAt time.Time, d time.Duration) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.ended {
 		return false
 	}
-	if t := asked.Add(d - lease.Margin(d)); t.After(l.deadline) {
+	if t := sentAt.Add(d - lease.Margin(d)); t.After(l.deadline) {
 		l.deadline, l.duration = t, d
 	}
 	return true
@@ -93,7 +93,7 @@ func (l *Lease) Duration() time.Duration {
 }
 
 // Present returns when the current lease was requested, and its duration.
-func (l *Lease) Present() (asked time.Time, d time.Duration) {
+func (l *Lease) Present() (sentAt time.Time, d time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.deadline.Add(lease.Margin(l.duration) - l.duration), l.duration
@@ -115,13 +115,13 @@ func passed(deadline, now time.Time) bool {
 
 // Expire ends the lease with the given cause if its deadline has passed, and reports whether the lease has ended.
 // It is safe to call from any goroutine at any time.
-func (l *Lease) Expire(now time.Time, why error) bool {
+func (l *Lease) Expire(now time.Time, cause error) bool {
 	l.mu.Lock()
 	if !l.ended && !passed(l.deadline, now) {
 		l.mu.Unlock()
 		return false
 	}
-	return l.endLocked(why)
+	return l.endAndUnlock(cause)
 }
 
 // RanOutError reports that a lease expired. It matches holdfast.ErrLost.
@@ -138,18 +138,18 @@ func (e *RanOutError) Unwrap() error { return errs.ErrLost }
 func (l *Lease) RanOut() error { return &RanOutError{l.Name} }
 
 // Lose ends the lease with the given cause, regardless of its deadline.
-func (l *Lease) Lose(why error) {
+func (l *Lease) Lose(cause error) {
 	l.mu.Lock()
-	l.endLocked(why)
+	l.endAndUnlock(cause)
 }
 
 // endAndUnlock ends the lease, and releases l.mu before it notifies the holder. It always returns true.
-func (l *Lease) endLocked(why error) bool {
+func (l *Lease) endAndUnlock(cause error) bool {
 	first := !l.ended
 	l.ended = true
 	l.mu.Unlock()
 	if first && l.Holder != nil {
-		l.Holder.LeaseEnded(l, why)
+		l.Holder.LeaseEnded(l, cause)
 	}
 	return true
 }

@@ -15,17 +15,17 @@ import (
 
 type holder struct{ ended []error }
 
-func (h *holder) LeaseEnded(_ *Lease, why error) { h.ended = append(h.ended, why) }
+func (h *holder) LeaseEnded(_ *Lease, cause error) { h.ended = append(h.ended, cause) }
 
 func TestLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := &holder{}
 		l := &Lease{Holder: h}
-		asked := time.Now()
-		require.True(t, l.Extend(asked, time.Second))
-		end := asked.Add(time.Second - lease.Margin(time.Second))
+		sentAt := time.Now()
+		require.True(t, l.Extend(sentAt, time.Second))
+		end := sentAt.Add(time.Second - lease.Margin(time.Second))
 		require.Equal(t, end, l.Deadline())
-		require.True(t, l.Extend(asked, time.Millisecond))
+		require.True(t, l.Extend(sentAt, time.Millisecond))
 		require.Equal(t, end, l.Deadline(), "a deadline never moves back")
 
 		require.False(t, l.Passed(end.Add(-1)))

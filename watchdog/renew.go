@@ -16,9 +16,9 @@ const (
 	// batches do so.
 	maxInFlight = 8
 	maxStuck    = 8
-	// maxUnanswered limits the concurrent renewals of one lease. More would use up the slots and connections that
+	// maxInFlightPerLease limits the concurrent renewals of one lease. More would use up the slots and connections that
 	// other leases need.
-	maxUnanswered = 6
+	maxInFlightPerLease = 6
 )
 
 // queueKey identifies a server and a renewal method (Lease.Renew).
@@ -35,18 +35,18 @@ type renewQueue struct {
 
 // batch is one call of Renew.
 type batch struct {
-	server *renewQueue
-	leases []*Lease
-	sent   time.Time
-	until  time.Time // without a reply by then, the batch counts as stuck
+	queue   *renewQueue
+	leases  []*Lease
+	sentAt  time.Time
+	stuckAt time.Time // without a reply by then, the batch counts as stuck
 }
 
-func (w *Watchdog) idOf(l *Lease) queueKey {
-	name := queueKey{renewal: l.Renew}
+func (w *Watchdog) queueKeyOf(l *Lease) queueKey {
+	key := queueKey{renewal: l.Renew}
 	if w.cfg.Server != nil {
-		name.server = w.cfg.Server(l.Key)
+		key.server = w.cfg.Server(l.Key)
 	}
-	return name
+	return key
 }
 
 // spareCapacity returns how many more leases fit into the last batch of waiting leases.
@@ -58,7 +58,7 @@ func (w *Watchdog) spareCapacity(s *renewQueue) int {
 func (s *renewQueue) hasSlot(now time.Time) bool {
 	stuck := 0
 	for b := range s.inFlight {
-		if !now.Before(b.until) {
+		if !now.Before(b.stuckAt) {
 			stuck++
 		}
 	}
@@ -66,7 +66,7 @@ func (s *renewQueue) hasSlot(now time.Time) bool {
 }
 
 // nextBatchLocked returns the next batch to send, or nil if no lease is waiting or no slot is free.
-func (w *Watchdog) start(s *renewQueue, now time.Time) *batch {
+func (w *Watchdog) nextBatchLocked(s *renewQueue, now time.Time) *batch {
 	for len(s.waiting) > 0 && s.hasSlot(now) {
 		n := min(len(s.waiting), w.cfg.Batch)
 		leases := slices.DeleteFunc(s.waiting[:n:n], func(l *Lease) bool { return l.index == 0 }) // stopped in the meantime
@@ -74,14 +74,14 @@ func (w *Watchdog) start(s *renewQueue, now time.Time) *batch {
 		if len(leases) == 0 {
 			continue
 		}
-		left := w.period // the batch gets a quarter of the shortest remaining lease
+		ttl := w.period // the batch gets a quarter of the shortest remaining lease
 		for _, l := range leases {
-			left = min(left, l.Left(now))
+			ttl = min(ttl, l.Left(now))
 		}
-		b := &batch{server: s, leases: leases, sent: now, until: now.Add(max(left/4, w.tick))}
+		b := &batch{queue: s, leases: leases, sentAt: now, stuckAt: now.Add(max(ttl/4, w.tick))}
 		for _, l := range leases {
 			l.inFlight++
-			w.schedule(l, b.until) // retry if there is no reply by then
+			w.scheduleLocked(l, b.stuckAt) // retry if there is no reply by then
 		}
 		s.inFlight[b] = true
 		return b
@@ -108,24 +108,24 @@ func (w *Watchdog) applyResults(b *batch, results []Result) {
 		switch r := results[i]; r.Verdict {
 		case Renewed:
 			l.lastErr = nil
-			r.Asked = cmp.Or(r.Asked, b.sent)
+			r.Asked = cmp.Or(r.Asked, b.sentAt)
 			l.Extend(r.Asked, w.cfg.Lease)
 			at := w.nextRenewal(l)
 			if next := r.Asked.Add(w.period); next.After(at) { // at is in the past if an earlier, longer lease still applies
 				at = next
 			}
-			w.schedule(l, at)
+			w.scheduleLocked(l, at)
 		case Gone:
 			w.dropLocked(l)
 		default:
 			l.lastErr, failed = r.Err, r.Err
 			if l.inFlight == 0 {
-				w.schedule(l, now.Add(w.tick))
+				w.scheduleLocked(l, now.Add(w.tick))
 			}
 		}
 	}
-	delete(b.server.inFlight, b)
-	next := w.start(b.server, now)
+	delete(b.queue.inFlight, b)
+	next := w.nextBatchLocked(b.queue, now)
 	w.mu.Unlock()
 
 	if next != nil {

@@ -16,8 +16,8 @@ import (
 const (
 	// ticksPerPeriod is the number of ticks between two renewals of a lease. A tick is the unit of scheduling.
 	ticksPerPeriod = 16
-	// longestSleep bounds how late a jump of the wall clock, as after a suspend, is noticed.
-	longestSleep = time.Second
+	// maxSleep bounds how late a jump of the wall clock, as after a suspend, is noticed.
+	maxSleep = time.Second
 	// wallJump is how far the wall clock must get ahead of the monotonic clock to count as a jump.
 	wallJump = 50 * time.Millisecond
 )
@@ -59,9 +59,9 @@ type Watchdog struct {
 	wake   chan struct{}
 
 	// mu is taken before Lease.mu. Holder.LeaseEnded is never called under it.
-	mu      sync.Mutex
-	leases  []scheduled
-	servers map[queueKey]*renewQueue // queues with leases waiting or batches in flight
+	mu     sync.Mutex
+	leases []scheduled
+	queues map[queueKey]*renewQueue // queues with leases waiting or batches in flight
 	// used is set if a lease was added since the last scan. The goroutine then scans again soon instead of sleeping
 	// indefinitely, so that a series of short holds doesn't wake it each time.
 	used bool
@@ -88,12 +88,12 @@ func New(cfg Config) *Watchdog {
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	period := cfg.Lease / 3
 	w := &Watchdog{
-		cfg:     cfg,
-		period:  period,
-		tick:    max(period/ticksPerPeriod, time.Millisecond),
-		began:   time.Now(),
-		wake:    make(chan struct{}, 1),
-		servers: make(map[queueKey]*renewQueue),
+		cfg:    cfg,
+		period: period,
+		tick:   max(period/ticksPerPeriod, time.Millisecond),
+		began:  time.Now(),
+		wake:   make(chan struct{}, 1),
+		queues: make(map[queueKey]*renewQueue),
 	}
 	cfg.Tasks.Go(w.run)
 	return w
@@ -117,26 +117,26 @@ func (w *Watchdog) keepLocked(l *Lease) {
 	w.leases = append(w.leases, scheduled{l, never})
 	l.index = len(w.leases)
 	if l.Renew == nil {
-		w.handleDue(l, time.Now())
+		w.handleDueLocked(l, time.Now())
 	} else {
-		w.schedule(l, w.nextRenewal(l))
+		w.scheduleLocked(l, w.nextRenewal(l))
 	}
 }
 
 // nextRenewal returns when l should be renewed.
 func (w *Watchdog) nextRenewal(l *Lease) time.Time {
-	asked, d := l.Present()
-	return asked.Add(min(w.period, (d-lease.Margin(d))/2))
+	sentAt, d := l.Present()
+	return sentAt.Add(min(w.period, (d-lease.Margin(d))/2))
 }
 
 // scheduleLocked sets the due time of l.
-func (w *Watchdog) schedule(l *Lease, at time.Time) {
+func (w *Watchdog) scheduleLocked(l *Lease, at time.Time) {
 	w.leases[l.index-1].due = at.Sub(w.began)
-	w.wakeBefore(at)
+	w.wakeBeforeLocked(at)
 }
 
 // wakeBeforeLocked wakes the goroutine if its next scan would be later than at.
-func (w *Watchdog) wakeBefore(at time.Time) {
+func (w *Watchdog) wakeBeforeLocked(at time.Time) {
 	if w.asleepUntil.After(at) {
 		task.Wake(w.wake)
 	}
@@ -152,10 +152,10 @@ func (w *Watchdog) Stop(l *Lease) {
 
 // dropLocked removes l from the slice by moving the last lease to its index.
 func (w *Watchdog) dropLocked(l *Lease) {
-	if place := l.index; place > 0 {
+	if index := l.index; index > 0 {
 		last := len(w.leases) - 1
-		w.leases[place-1] = w.leases[last]
-		w.leases[place-1].index = place
+		w.leases[index-1] = w.leases[last]
+		w.leases[index-1].index = index
 		w.leases[last] = scheduled{} // so that it can be collected
 		w.leases = w.leases[:last]
 		l.index = 0
@@ -206,34 +206,34 @@ func (w *Watchdog) scan(now time.Time) (batches []*batch, sleep time.Duration) {
 	for _, k := range w.leases {
 		if jumped {
 			k.stopExpiryTimer() // it would fire too late
-			w.armExpiry(k.Lease, now)
+			w.armExpiryLocked(k.Lease, now)
 		}
 		isDue := k.due <= at
 		mayBeDue := jumped && k.due != never
 		if isDue || mayBeDue {
-			w.handleDue(k.Lease, now)
+			w.handleDueLocked(k.Lease, now)
 		}
 	}
-	w.fillBatches(at)
+	w.fillBatchesLocked(at)
 
-	sleep = longestSleep
-	for name, s := range w.servers {
-		for b := w.start(s, now); b != nil; b = w.start(s, now) {
+	sleep = maxSleep
+	for key, s := range w.queues {
+		for b := w.nextBatchLocked(s, now); b != nil; b = w.nextBatchLocked(s, now) {
 			batches = append(batches, b)
 		}
 		for _, l := range s.waiting { // no slot is free
-			w.armExpiry(l, now)
+			w.armExpiryLocked(l, now)
 			sleep = min(sleep, w.tick)
 		}
 		if len(s.waiting)+len(s.inFlight) == 0 {
-			delete(w.servers, name)
+			delete(w.queues, key)
 		}
 	}
 	for _, k := range w.leases {
 		sleep = min(sleep, k.due-at)
 	}
 	sleep = max(sleep, w.tick/4)
-	if len(w.leases)+len(w.servers) == 0 && !w.used {
+	if len(w.leases)+len(w.queues) == 0 && !w.used {
 		sleep = lease.Max // idle: Keep wakes the goroutine
 	}
 	w.used, w.asleepUntil = false, now.Add(sleep)
@@ -241,41 +241,41 @@ func (w *Watchdog) scan(now time.Time) (batches []*batch, sleep time.Duration) {
 }
 
 // handleDueLocked queues a due lease for renewal, or reschedules it.
-func (w *Watchdog) handleDue(l *Lease, now time.Time) {
+func (w *Watchdog) handleDueLocked(l *Lease, now time.Time) {
 	w.leases[l.index-1].due = never
-	switch left := w.armExpiry(l, now); {
+	switch ttl := w.armExpiryLocked(l, now); {
 	case l.Renew == nil && l.expiryTimer == nil:
-		w.schedule(l, now.Add(left-w.period))
-	case l.Renew == nil, left <= 0: // its expiry timer does the rest
-	case l.inFlight >= maxUnanswered:
-		w.schedule(l, now.Add(w.tick))
+		w.scheduleLocked(l, now.Add(ttl-w.period))
+	case l.Renew == nil, ttl <= 0: // its expiry timer does the rest
+	case l.inFlight >= maxInFlightPerLease:
+		w.scheduleLocked(l, now.Add(w.tick))
 	default:
-		name := w.idOf(l)
-		if w.servers[name] == nil {
-			w.servers[name] = &renewQueue{inFlight: make(map[*batch]bool)}
+		key := w.queueKeyOf(l)
+		if w.queues[key] == nil {
+			w.queues[key] = &renewQueue{inFlight: make(map[*batch]bool)}
 		}
-		w.servers[name].waiting = append(w.servers[name].waiting, l)
+		w.queues[key].waiting = append(w.queues[key].waiting, l)
 	}
 }
 
 // fillBatchesLocked fills partial batches with leases that are due within half a period, earliest first. Leases that
 // began at different times thus converge on the same schedule.
-func (w *Watchdog) fillBatches(now time.Duration) {
-	room := 0
-	for _, s := range w.servers {
-		room += w.spareCapacity(s)
+func (w *Watchdog) fillBatchesLocked(now time.Duration) {
+	spare := 0
+	for _, s := range w.queues {
+		spare += w.spareCapacity(s)
 	}
 	// Each pass covers one more tick, until it has seen enough leases for the spare capacity.
-	for from := now; room > 0 && from < now+ticksPerPeriod/2*w.tick; from += w.tick {
+	for from := now; spare > 0 && from < now+ticksPerPeriod/2*w.tick; from += w.tick {
 		for i, k := range w.leases {
 			if k.due < from || k.due >= from+w.tick {
 				continue
 			}
-			room--
+			spare--
 			if k.Renew == nil || k.inFlight > 0 { // a reply may still arrive
 				continue
 			}
-			if s := w.servers[w.idOf(k.Lease)]; s != nil && w.spareCapacity(s) > 0 {
+			if s := w.queues[w.queueKeyOf(k.Lease)]; s != nil && w.spareCapacity(s) > 0 {
 				s.waiting, w.leases[i].due = append(s.waiting, k.Lease), never
 			}
 		}
@@ -284,13 +284,13 @@ func (w *Watchdog) fillBatches(now time.Duration) {
 
 // armExpiryLocked sets the expiry timer of l if its deadline is near, so that no blocked renewal can delay the expiry.
 // It returns the time until the deadline.
-func (w *Watchdog) armExpiry(l *Lease, now time.Time) time.Duration {
-	left := l.Left(now)
-	if l.expiryTimer == nil && l.index > 0 && left <= w.period {
-		l.expiryTimer = time.AfterFunc(left, func() { w.cfg.Tasks.Go(func() { w.expire(l) }) })
-		w.wakeBefore(now.Add(longestSleep)) // the wall clock may jump past the deadline
+func (w *Watchdog) armExpiryLocked(l *Lease, now time.Time) time.Duration {
+	ttl := l.Left(now)
+	if l.expiryTimer == nil && l.index > 0 && ttl <= w.period {
+		l.expiryTimer = time.AfterFunc(ttl, func() { w.cfg.Tasks.Go(func() { w.expire(l) }) })
+		w.wakeBeforeLocked(now.Add(maxSleep)) // the wall clock may jump past the deadline
 	}
-	return left
+	return ttl
 }
 
 func (l *Lease) stopExpiryTimer() {
@@ -308,12 +308,12 @@ func (w *Watchdog) expire(l *Lease) {
 	if watched && !ended {
 		w.keepLocked(l)
 	}
-	why := l.RanOut()
+	cause := l.RanOut()
 	if l.lastErr != nil {
-		why = fmt.Errorf("%w; the last renewal failed: %w", why, l.lastErr)
+		cause = fmt.Errorf("%w; the last renewal failed: %w", cause, l.lastErr)
 	}
 	w.mu.Unlock()
-	if watched && ended && !l.Expire(time.Now(), why) {
+	if watched && ended && !l.Expire(time.Now(), cause) {
 		w.Keep(l) // it was extended concurrently
 	}
 }

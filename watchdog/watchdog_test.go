@@ -25,13 +25,13 @@ type keeper struct {
 	at    map[*Lease]time.Time
 }
 
-func (k *keeper) LeaseEnded(l *Lease, why error) {
+func (k *keeper) LeaseEnded(l *Lease, cause error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.ended == nil {
 		k.ended, k.at = map[*Lease]error{}, map[*Lease]time.Time{}
 	}
-	k.ended[l], k.at[l] = why, time.Now()
+	k.ended[l], k.at[l] = cause, time.Now()
 }
 
 func (k *keeper) reason(l *Lease) error {
@@ -468,7 +468,7 @@ func TestNothingIsLeftOfHoldsThatWent(t *testing.T) {
 		sleep(leaseTime)
 		calls, _ := b.sent()
 		require.Zero(t, calls)
-		require.Empty(t, b.servers)
+		require.Empty(t, b.queues)
 	})
 }
 
