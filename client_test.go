@@ -9,22 +9,22 @@ import (
 	"github.com/holdfast-go/holdfast"
 )
 
-// What can't work is refused in words.
-func TestNewRefuses(t *testing.T) {
+// New returns ErrInvalid for a Ring and for every kind of nil client.
+func TestNewRejectsUnsupportedClients(t *testing.T) {
 	ring := redis.NewRing(&redis.RingOptions{Addrs: map[string]string{"a": server.Addr()}})
 	defer ring.Close()
 	_, err := holdfast.New(ring)
 	require.ErrorIs(t, err, holdfast.ErrInvalid)
 	require.ErrorContains(t, err, "Ring")
 	var (
-		none     redis.UniversalClient
-		client   *redis.Client
-		cluster  *redis.ClusterClient
-		noRing   *redis.Ring
-		universe = map[string]redis.UniversalClient{"nil": none, "client": client, "cluster": cluster, "ring": noRing}
+		none       redis.UniversalClient
+		client     *redis.Client
+		cluster    *redis.ClusterClient
+		noRing     *redis.Ring
+		nilClients = map[string]redis.UniversalClient{"nil": none, "client": client, "cluster": cluster, "ring": noRing}
 	)
-	for what, rdb := range universe {
-		t.Run(what, func(t *testing.T) {
+	for desc, rdb := range nilClients {
+		t.Run(desc, func(t *testing.T) {
 			_, err := holdfast.New(rdb)
 			require.ErrorIs(t, err, holdfast.ErrInvalid)
 		})

@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// In these examples url is that of a running server: redis://127.0.0.1:6379.
+// In these examples, the URL is that of a running server, such as redis://127.0.0.1:6379.
 
 func ExampleClient() {
 	url := server.URL()
@@ -39,7 +39,7 @@ func ExampleClient() {
 }
 
 func ExampleNew() {
-	rdb := redis.NewClient(server.Options()) // yours: close it after the holdfast client
+	rdb := redis.NewClient(server.Options()) // you own it: close it after the holdfast client
 	client, err := holdfast.New(rdb, holdfast.WithPrefix("shop:"), holdfast.WithLease(10*time.Second))
 	if err != nil {
 		fmt.Println(err)
@@ -55,7 +55,7 @@ func ExampleNew() {
 	// <nil> <nil> <nil>
 }
 
-// Errors answer the next question: who has it, and for how long?
+// The error reports who holds the lock, and for how long.
 func ExampleNotAcquiredError() {
 	client, _ := holdfast.Open(server.URL())
 	defer client.Close()
@@ -78,25 +78,25 @@ func ExampleNotHeldError() {
 	ctx := holdfast.WithOwner(context.Background())
 	lock := client.Lock("example:not-held")
 
-	why := func() holdfast.Reason {
+	reason := func() holdfast.Reason {
 		var e *holdfast.NotHeldError
 		errors.As(lock.Unlock(ctx), &e)
 		return e.Reason
 	}
-	fmt.Println(why())
-	_, _ = lock.TryLock(ctx) // an error of either would show in what is printed
+	fmt.Println(reason())
+	_, _ = lock.TryLock(ctx) // an error would show in the output
 	_ = lock.Unlock(ctx)     // likewise
-	fmt.Println(why())
+	fmt.Println(reason())
 	hold, _ := lock.TryLock(ctx, holdfast.Lease(10*time.Millisecond))
 	<-hold.Context().Done()
-	fmt.Println(why())
+	fmt.Println(reason())
 	// Output:
 	// never held by this owner
 	// already released
 	// expired or lost
 }
 
-// An owner made up front: what is locked with a context is unlocked with it.
+// With an explicit owner, the context that acquired a lock can also release it.
 func ExampleWithOwner() {
 	client, _ := holdfast.Open(server.URL())
 	defer client.Close()
@@ -109,8 +109,8 @@ func ExampleWithOwner() {
 	}
 	defer lock.Unlock(ctx)
 
-	_, again := lock.TryLock(ctx)                     // the same owner walks in
-	_, other := lock.TryLock(holdfast.WithOwner(ctx)) // somebody else doesn't
+	_, again := lock.TryLock(ctx)                     // the same owner re-enters
+	_, other := lock.TryLock(holdfast.WithOwner(ctx)) // another owner can't
 	fmt.Println(again, errors.Is(other, holdfast.ErrNotAcquired))
 	fmt.Println(lock.Unlock(ctx)) // the inner hold; the last one is deferred
 	// Output:
@@ -121,15 +121,15 @@ func ExampleWithOwner() {
 func ExampleWithOwnerID() {
 	client, _ := holdfast.Open(server.URL())
 	defer client.Close()
-	ctx := holdfast.WithOwnerID(context.Background(), "17") // as Redisson does with a thread id
+	ctx := holdfast.WithOwnerID(context.Background(), "17") // like Redisson's thread ID
 	hold, _ := client.Lock("example:owner-id").Lock(ctx)
-	// The number behind it grows with every lock that this client takes.
+	// The holder ID ends in a sequence number that grows with every acquisition by this client.
 	fmt.Println(strings.HasPrefix(hold.Owner(), client.ID()+":17:"), hold.Unlock(ctx))
 	// Output:
 	// true <nil>
 }
 
-// Code under a lock takes the hold's context, and stops when it ends.
+// Code that runs under a lock uses the hold's context, and stops when that is canceled.
 func ExampleHold() {
 	client, _ := holdfast.Open(server.URL(), holdfast.WithLease(300*time.Millisecond))
 	defer client.Close()
@@ -149,7 +149,7 @@ func ExampleHold() {
 	// unlock says so too: true
 }
 
-// A hold moves to another process: the handle is a short text, and works once.
+// A handle transfers a hold to another process. It is a short string and can be resumed once.
 func ExampleClient_Resume() {
 	ctx := context.Background()
 	web, _ := holdfast.Open(server.URL())
@@ -178,7 +178,7 @@ type payment struct {
 	Amount int
 }
 
-// A handler that must run once at a time per order, over all pods.
+// The handler runs at most once at a time per order, across all processes.
 func ExampleGuard() {
 	client, _ := holdfast.Open(server.URL())
 	defer client.Close()
@@ -195,7 +195,7 @@ func ExampleGuard() {
 	// charged 7 for 42 <nil>
 }
 
-// Metrics: how many wait, and how long, how many are in, and how long they hold.
+// An observer can track the number of waiters and holds, and their durations.
 func ExampleWithObserver() {
 	waiting, held := int64(0), 0 // in a program: gauges, and histograms for Waited and Held
 	client, _ := holdfast.Open(server.URL(), holdfast.WithObserver(func(e holdfast.Event) {
@@ -204,7 +204,7 @@ func ExampleWithObserver() {
 			waiting += e.Permits
 		case holdfast.Acquired:
 			waiting -= e.Permits
-			held++ // of locks and expirable permits: others have no holder, and e.Owner is empty
+			held++ // valid for locks and expirable permits; other permits have no holder, and e.Owner is empty
 			fmt.Println("acquired", e.Kind, e.Name, e.Waited < time.Minute)
 		case holdfast.Refused:
 			waiting -= e.Permits

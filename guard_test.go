@@ -12,55 +12,55 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// guarded makes a guard of name that runs fn.
+// guarded wraps fn in a Guard whose request is the name of the lock.
 func guarded(c *holdfast.Client, fn func(ctx context.Context, name string) (int, error), opts ...rlock.Option) func(context.Context, string) (int, error) {
 	return holdfast.Guard(c, func(name string) string { return name }, fn, opts...)
 }
 
-// A guard that doesn't get the lock in time is an error, not a silent zero.
-func TestGuardRefusesLoudly(t *testing.T) {
+// A guard that times out returns an error, not just a zero result.
+func TestGuardReturnsErrorOnTimeout(t *testing.T) {
 	c := connect(t, holdfast.WithLease(never))
-	inside, give := make(chan struct{}), make(chan struct{})
+	inside, finish := make(chan struct{}), make(chan struct{})
 	g := guarded(c, func(context.Context, string) (int, error) {
 		close(inside) // a second time panics
-		<-give
+		<-finish
 		return 42, nil
 	}, holdfast.Wait(2*time.Second))
 
-	type answer struct {
+	type result struct {
 		n   int
 		err error
 	}
-	answers := make(chan answer, 3)
+	results := make(chan result, 3)
 	call := func() {
 		n, err := g(t.Context(), t.Name())
-		answers <- answer{n, err}
+		results <- result{n, err}
 	}
 	go call()
 	<-inside
 	go call()
 	go call()
 	for range 2 {
-		a := <-answers
+		a := <-results
 		require.ErrorIs(t, a.err, holdfast.ErrNotAcquired)
 		require.Zero(t, a.n)
 	}
-	close(give)
-	a := <-answers
+	close(finish)
+	a := <-results
 	require.NoError(t, a.err)
 	require.Equal(t, 42, a.n)
 }
 
-// The hold lasts exactly as long as the function, whichever way that ends.
-func TestGuardGivesBack(t *testing.T) {
+// The lock is released whether the function returns, fails or panics.
+func TestGuardAlwaysReleases(t *testing.T) {
 	c, rdb := connect(t), server.Client(t)
 	failed := errors.New("no stock")
-	for what, end := range map[string]func() (int, error){
+	for desc, end := range map[string]func() (int, error){
 		"returns": func() (int, error) { return 1, nil },
 		"fails":   func() (int, error) { return 2, failed },
 		"panics":  func() (int, error) { panic("boom") },
 	} {
-		t.Run(what, func(t *testing.T) {
+		t.Run(desc, func(t *testing.T) {
 			var held context.Context
 			g := guarded(c, func(ctx context.Context, name string) (int, error) {
 				require.True(t, exists(t, rdb, name), "not held")
@@ -70,13 +70,13 @@ func TestGuardGivesBack(t *testing.T) {
 				held = ctx
 				return end()
 			})
-			switch what {
+			switch desc {
 			case "panics":
 				require.PanicsWithValue(t, "boom", func() { _, _ = g(t.Context(), t.Name()) })
 			case "fails":
 				n, err := g(t.Context(), t.Name())
 				require.ErrorIs(t, err, failed)
-				require.Equal(t, 2, n, "the function's answer comes through")
+				require.Equal(t, 2, n, "the function's result is returned")
 			default:
 				n, err := g(t.Context(), t.Name())
 				require.NoError(t, err)
@@ -88,11 +88,11 @@ func TestGuardGivesBack(t *testing.T) {
 	}
 }
 
-// A lock that didn't last as long as the work is reported beside its result.
+// The loss of the lock is reported along with the function's results.
 func TestGuardReportsLoss(t *testing.T) {
 	c, rdb := connect(t, holdfast.WithLease(600*time.Millisecond)), server.Client(t)
 	failed := errors.New("gave up")
-	for what, g := range map[string]func(context.Context, string) (int, error){
+	for desc, g := range map[string]func(context.Context, string) (int, error){
 		"fixed lease": guarded(c, func(ctx context.Context, _ string) (int, error) {
 			<-ctx.Done()
 			return 7, failed
@@ -104,7 +104,7 @@ func TestGuardReportsLoss(t *testing.T) {
 			return 7, failed
 		}),
 	} {
-		t.Run(what, func(t *testing.T) {
+		t.Run(desc, func(t *testing.T) {
 			n, err := g(t.Context(), t.Name())
 			require.Equal(t, 7, n)
 			require.ErrorIs(t, err, failed)
@@ -114,8 +114,8 @@ func TestGuardReportsLoss(t *testing.T) {
 	}
 }
 
-// A context that ended under the function doesn't keep the lock.
-func TestGuardGivesBackAfterCancel(t *testing.T) {
+// The lock is released even if the context is canceled while the function runs.
+func TestGuardReleasesAfterCancel(t *testing.T) {
 	c, rdb := connect(t), server.Client(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	_, err := guarded(c, func(ctx context.Context, _ string) (int, error) {
@@ -134,7 +134,7 @@ func TestGuardGivesBackAfterCancel(t *testing.T) {
 	require.ErrorIs(t, err, context.Canceled)
 }
 
-// Guards nest under one owner.
+// A nested guard re-enters the lock.
 func TestGuardNests(t *testing.T) {
 	c := connect(t)
 	depth := 0
@@ -152,17 +152,17 @@ func TestGuardNests(t *testing.T) {
 }
 
 // Nil arguments and bad names are errors at the call.
-func TestGuardInvalid(t *testing.T) {
+func TestGuardRejectsInvalidArguments(t *testing.T) {
 	c := connect(t)
 	key := func(name string) string { return name }
 	fn := func(context.Context, string) (int, error) { return 1, nil }
-	for what, g := range map[string]func(context.Context, string) (int, error){
+	for desc, g := range map[string]func(context.Context, string) (int, error){
 		"client":   holdfast.Guard(nil, key, fn),
 		"key":      holdfast.Guard(c, nil, fn),
 		"function": holdfast.Guard[string, int](c, key, nil),
 		"lease":    guarded(c, fn, holdfast.Lease(0)),
 	} {
-		t.Run(what, func(t *testing.T) {
+		t.Run(desc, func(t *testing.T) {
 			n, err := g(t.Context(), t.Name())
 			require.ErrorIs(t, err, holdfast.ErrInvalid)
 			require.Zero(t, n)
@@ -176,7 +176,7 @@ func TestGuardInvalid(t *testing.T) {
 	require.NoError(t, err, "a nil option is no option")
 }
 
-// Whatever the kind of lock, what runs under it finds its hold by the context.
+// The guarded function gets its hold from the context, for any kind of lock.
 func TestGuardWithAnyLock(t *testing.T) {
 	c := connect(t)
 	_, ok := rlock.FromContext(t.Context())
@@ -195,12 +195,12 @@ func TestGuardWithAnyLock(t *testing.T) {
 	}
 }
 
-// A hold that has outlasted its fixed lease says by how much.
-func TestLeaseThatWasTooShort(t *testing.T) {
+// Unlock after a fixed lease has expired names that lease.
+func TestUnlockNamesExpiredLease(t *testing.T) {
 	h, err := connect(t).Lock(t.Name()).Lock(t.Context(), holdfast.Lease(20*time.Millisecond))
 	require.NoError(t, err)
 	<-h.Context().Done()
 	err = h.Unlock(t.Context())
 	require.ErrorIs(t, err, holdfast.ErrLost)
-	require.ErrorContains(t, err, "its lease of 20ms was over")
+	require.ErrorContains(t, err, "fixed lease of 20ms expired")
 }

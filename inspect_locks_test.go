@@ -17,7 +17,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
-// listed goes through Locks and returns what it saw; each name once.
+// listed collects the results of Locks, and checks that no name repeats.
 func listed(t *testing.T, c *holdfast.Client, pattern string) map[string]holdfast.Kind {
 	t.Helper()
 	found := make(map[string]holdfast.Kind)
@@ -29,8 +29,8 @@ func listed(t *testing.T, c *holdfast.Client, pattern string) map[string]holdfas
 	return found
 }
 
-// zoo are keys of all kinds, and what is to be told of them.
-func zoo(t *testing.T, rdb redis.Cmdable) map[string]holdfast.Kind {
+// seedAllKinds writes keys of all kinds, and returns the kind expected for each name.
+func seedAllKinds(t *testing.T, rdb redis.Cmdable) map[string]holdfast.Kind {
 	do(
 		t, rdb,
 		"hset z:lock c:1 1",
@@ -46,7 +46,7 @@ func zoo(t *testing.T, rdb redis.Cmdable) map[string]holdfast.Kind {
 		"hset z:limiter rate 5 interval 1000 type 0 keepAliveTime 0", "set {z:limiter}:value 4", "zadd {z:limiter}:permits 1 x",
 		"hset z:{tag}:limiter rate 5 interval 1000 type 1 keepAliveTime 0", "set z:{tag}:limiter:value:"+javaClient+" 4",
 		"set z:is:value 3", "set {z:no-limiter}:value 3",
-		// Helpers and markers; foreign data.
+		// Helper keys, markers and unrelated data.
 		"set {z:lock}:holdfast:last:abc 1", "set redisson_unlock_latch:{z:lock}:abc 1", "zadd {z:fair}:holdfast:alive 1 c:2",
 		"set z:text hello", "rpush z:list 1", "sadd z:set 1", "zadd z:zset 1 1", "xadd z:stream * a 1", "hset z:hash a 1 b 2", "pfadd z:hll a",
 		"hset y:lock c:1 1",
@@ -61,15 +61,14 @@ func zoo(t *testing.T, rdb redis.Cmdable) map[string]holdfast.Kind {
 	}
 }
 
-// All names of a large server are found, each once, with SCAN and pipelines,
-// among keys of all other kinds.
+// Locks finds each name on a large server exactly once, using SCAN and pipelines.
 func TestLocksFindsAll(t *testing.T) {
 	srv := redistest.Start(t)
 	rdb := srv.Client(t)
 	var sent redistest.CommandCounter
 	rdb.AddHook(&sent)
 	c := newClient(t, rdb)
-	want := zoo(t, srv.Client(t))
+	want := seedAllKinds(t, srv.Client(t))
 	require.Equal(t, want, listed(t, c, "z:*"))
 
 	const names = 1500
@@ -94,8 +93,8 @@ func TestLocksFindsAll(t *testing.T) {
 	require.Empty(t, listed(t, c, "no-such-*"))
 }
 
-// While names come and go, what stays is found once.
-func TestLocksWhileNamesComeAndGo(t *testing.T) {
+// A name that exists throughout is found once, while other names are added and deleted.
+func TestLocksFindsStableNamesOnce(t *testing.T) {
 	srv := redistest.Start(t)
 	rdb := srv.Client(t)
 	const stay = 300
@@ -107,7 +106,7 @@ func TestLocksWhileNamesComeAndGo(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})
-	go func() { // the table is resized again and again
+	go func() { // makes Redis rehash repeatedly
 		defer close(done)
 		for i := 0; ctx.Err() == nil; i++ {
 			pipe := rdb.Pipeline()
@@ -117,7 +116,7 @@ func TestLocksWhileNamesComeAndGo(t *testing.T) {
 			for j := range 2000 {
 				pipe.Del(ctx, fmt.Sprintf("goes-%d-%d", i, j))
 			}
-			_, _ = pipe.Exec(ctx) // its end is that of the test
+			_, _ = pipe.Exec(ctx) // fails when the test ends
 		}
 	}()
 	c := newClient(t, srv.Client(t))
@@ -130,7 +129,7 @@ func TestLocksWhileNamesComeAndGo(t *testing.T) {
 	<-done
 }
 
-func TestLocksOnACluster(t *testing.T) {
+func TestLocksScansEveryMaster(t *testing.T) {
 	cluster := redistest.StartCluster(t, 3)
 	rdb := cluster.Client(t)
 	c := newClient(t, rdb)
@@ -148,12 +147,12 @@ func TestLocksOnACluster(t *testing.T) {
 	require.Equal(t, "c:1", i.Holders[0].Owner)
 }
 
-// A prefix is part of no name that this client knows.
-func TestLocksWithPrefixAndMapper(t *testing.T) {
+// The names that Locks yields don't include the client's prefix.
+func TestLocksReversesNameMapping(t *testing.T) {
 	srv := redistest.Start(t)
 	rdb := srv.Client(t)
 	do(t, rdb, "hset a*:x1 c:1 1", "hset a*:y1 c:1 1", "hset ab:x1 c:1 1", "hset x1 c:1 1", "set redisson_lock_token:{a*:x2} 1", "hset {x1}:tail c:1 1")
-	for what, tc := range map[string]struct {
+	for desc, tc := range map[string]struct {
 		opt     holdfast.Option
 		pattern string
 		want    []string
@@ -163,7 +162,7 @@ func TestLocksWithPrefixAndMapper(t *testing.T) {
 		"around":          {holdfast.WithNameMapper(func(n string) string { return "{" + n + "}:tail" }), "x*", []string{"x1"}},
 		"no way back":     {holdfast.WithNameMapper(strings.ToUpper), "x*", []string{"x1"}},
 	} {
-		t.Run(what, func(t *testing.T) {
+		t.Run(desc, func(t *testing.T) {
 			c := newClient(t, srv.Client(t), tc.opt)
 			found := slices.Sorted(maps.Keys(listed(t, c, tc.pattern)))
 			require.Equal(t, tc.want, found)
@@ -176,8 +175,8 @@ func TestLocksWithPrefixAndMapper(t *testing.T) {
 	require.Equal(t, holdfast.KindLock, i.Kind)
 }
 
-// The caller may stop, or its context may end: then it ends, with one error.
-func TestLocksEnds(t *testing.T) {
+// The iteration ends when the caller stops, or with one error when its context is canceled.
+func TestLocksStopsWithCaller(t *testing.T) {
 	srv := redistest.Start(t)
 	rdb := srv.Client(t)
 	for i := range 50 {
@@ -206,7 +205,7 @@ func TestLocksEnds(t *testing.T) {
 	cancel()
 	require.ErrorIs(t, last(ended, "*"), context.Canceled)
 
-	// Redis stops answering in the middle: the caller leaves when its time is over.
+	// Redis becomes unresponsive during the iteration, and the caller times out.
 	srv.Pause()
 	bounded, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
@@ -214,8 +213,8 @@ func TestLocksEnds(t *testing.T) {
 	srv.Resume()
 }
 
-// A name that the user may not read is told as an error of its own.
-func TestLocksThatMayNotBeRead(t *testing.T) {
+// A name that the ACL user may not read yields its own error.
+func TestLocksReportsDeniedNames(t *testing.T) {
 	srv := redistest.Start(t)
 	admin := srv.Client(t)
 	do(t, admin, "hset mine c:1 1", "hset theirs c:1 1", "acl setuser app on >pw resetkeys ~mine ~*{mine}* ~redisson_* +@all")
@@ -229,8 +228,8 @@ func TestLocksThatMayNotBeRead(t *testing.T) {
 	require.ErrorIs(t, found["theirs"], holdfast.ErrDenied)
 }
 
-// A watcher sees who comes and goes, promptly, and nothing else.
-func TestWatch(t *testing.T) {
+// Watch promptly reports acquisitions and releases, and nothing else.
+func TestWatchReportsChanges(t *testing.T) {
 	c, other := connect(t), connect(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	type sight struct {
@@ -276,7 +275,7 @@ func TestWatch(t *testing.T) {
 	}
 }
 
-// A watcher listens on the channels of all primitives. It counts once, and what it watches keeps its kind.
+// A watcher subscribes to the channels of all primitives. It counts as one listener and doesn't change the kind.
 func TestWatchersCountOnce(t *testing.T) {
 	rdb := server.Client(t)
 	require.NoError(t, rdb.Set(t.Context(), t.Name(), 3, 0).Err())
@@ -286,7 +285,7 @@ func TestWatchersCountOnce(t *testing.T) {
 		defer close(ended)
 		for _, err := range c.Watch(ctx, t.Name()) {
 			if err != nil {
-				return // as it ends
+				return // the test is ending
 			}
 		}
 	}()

@@ -17,7 +17,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
-// Owners as Redisson writes them.
+// Holder IDs in Redisson's format.
 const (
 	javaClient = "2f1e7a60-5a8f-4c1d-9a53-0d3d2c2b1a00"
 	java1      = javaClient + ":1"
@@ -25,7 +25,7 @@ const (
 	java63     = javaClient + ":63"
 )
 
-// do runs commands as they are written, split at spaces.
+// do runs commands, splitting each at spaces.
 func do(t testing.TB, rdb redis.Cmdable, commands ...string) {
 	t.Helper()
 	for _, c := range commands {
@@ -40,9 +40,8 @@ func do(t testing.TB, rdb redis.Cmdable, commands ...string) {
 	}
 }
 
-// What a running Redisson 4.7.0 left in Redis, chapter by chapter of its record,
-// and what is told of it.
-func TestInspectByTheRecord(t *testing.T) {
+// The cases are the keys that Redisson 4.7.0 wrote in the golden records.
+func TestInspectReadsRedisson(t *testing.T) {
 	rdb := server.Client(t)
 	c := connect(t)
 	now, err := rdb.Time(t.Context()).Result()
@@ -52,20 +51,20 @@ func TestInspectByTheRecord(t *testing.T) {
 	hex := func(b byte) string { return fmt.Sprintf("%x", id(b)) }
 	grant := func(b byte, n byte) string { return "\x10" + id(b) + string([]byte{n, 0, 0, 0}) }
 	for name, tc := range map[string]struct {
-		keys  []string // @ is the name
-		zset  map[string]float64
-		zkey  string
-		kind  holdfast.Kind
-		says  string // String, behind the name
-		check func(i holdfast.Info)
+		keys    []string // @ is the name
+		zset    map[string]float64
+		zkey    string
+		kind    holdfast.Kind
+		summary string // the result of String, after the name
+		check   func(i holdfast.Info)
 	}{
-		"free": {kind: holdfast.KindFree, says: "free", check: func(i holdfast.Info) {
+		"free": {kind: holdfast.KindFree, summary: "free", check: func(i holdfast.Info) {
 			require.Equal(t, "none", i.Type)
 			require.Zero(t, i.TTL)
 		}},
 		"lock": {
 			keys: []string{"hset @ " + java1 + " 2", "pexpire @ 30000"},
-			kind: holdfast.KindLock, says: "lock, held by " + java1 + " (2 times), for 30s",
+			kind: holdfast.KindLock, summary: "lock, held by " + java1 + " (2 times), for 30s",
 			check: func(i holdfast.Info) {
 				require.Equal(t, []holdfast.Holder{{Owner: java1, Count: 2, TTL: i.TTL}}, i.Holders)
 				require.InDelta(t, 30*time.Second, i.TTL, float64(10*time.Second))
@@ -73,17 +72,17 @@ func TestInspectByTheRecord(t *testing.T) {
 		},
 		"lock without expiry": {
 			keys: []string{"hset @ ghost:1 1"},
-			kind: holdfast.KindLock, says: "lock, held by ghost:1, without expiry",
+			kind: holdfast.KindLock, summary: "lock, held by ghost:1, without expiry",
 			check: func(i holdfast.Info) { require.Equal(t, time.Duration(-1), i.TTL) },
 		},
 		"fenced lock": {
 			keys: []string{"hset @ " + java1 + " 1", "pexpire @ 30000", "set redisson_lock_token:{@} 7"},
-			kind: holdfast.KindFencedLock, says: "fenced lock, held by " + java1 + ", token 7, for 30s",
+			kind: holdfast.KindFencedLock, summary: "fenced lock, held by " + java1 + ", token 7, for 30s",
 			check: func(i holdfast.Info) { require.Equal(t, int64(7), i.Token) },
 		},
 		"fenced lock, free": {
 			keys: []string{"set redisson_lock_token:{@} 7"},
-			kind: holdfast.KindFencedLock, says: "fenced lock, free, token 7",
+			kind: holdfast.KindFencedLock, summary: "fenced lock, free, token 7",
 			check: func(i holdfast.Info) { require.False(t, i.Held()) },
 		},
 		"fair lock": {
@@ -93,7 +92,7 @@ func TestInspectByTheRecord(t *testing.T) {
 				"zadd redisson_lock_timeout:{@} " + in(5*time.Minute) + " " + java62 + " " + in(-time.Minute) + " " + java63 + " " + in(time.Hour) + " go:1",
 				"zadd {@}:holdfast:alive " + in(time.Minute) + " go:1 " + in(-time.Second) + " go:2",
 			},
-			kind: holdfast.KindFairLock, says: "fair lock, held by " + java1 + ", 4 waiting, for 30s",
+			kind: holdfast.KindFairLock, summary: "fair lock, held by " + java1 + ", 4 waiting, for 30s",
 			check: func(i holdfast.Info) {
 				require.Equal(t, 4, i.QueueLen)
 				require.Equal(t, []holdfast.Waiter{
@@ -106,7 +105,7 @@ func TestInspectByTheRecord(t *testing.T) {
 		},
 		"fair lock, nobody in": {
 			keys: []string{"rpush redisson_lock_queue:{@} " + java62, "zadd redisson_lock_timeout:{@} " + in(time.Hour) + " " + java62},
-			kind: holdfast.KindFairLock, says: "fair lock, free, 1 waiting",
+			kind: holdfast.KindFairLock, summary: "fair lock, free, 1 waiting",
 		},
 		"readers": {
 			keys: []string{
@@ -115,7 +114,7 @@ func TestInspectByTheRecord(t *testing.T) {
 				"set {@}:" + java62 + ":rwlock_timeout:1 1 px 12000",
 				"zadd {@}:holdfast:writers " + in(time.Minute) + " go:1", "zadd {@}:holdfast:readers " + in(time.Minute) + " go:2",
 			},
-			kind: holdfast.KindRWLock, says: "read-write lock, 3 readers, 2 waiting, for 30s",
+			kind: holdfast.KindRWLock, summary: "read-write lock, 3 readers, 2 waiting, for 30s",
 			check: func(i holdfast.Info) {
 				require.Equal(t, "read", i.Mode)
 				require.Equal(t, 3, i.HolderCount)
@@ -130,20 +129,20 @@ func TestInspectByTheRecord(t *testing.T) {
 		},
 		"writer that reads": {
 			keys: []string{"hset @ mode write " + java1 + " 1 " + java1 + ":write 2", "pexpire @ 60000", "set {@}:" + java1 + ":rwlock_timeout:1 1 px 30000"},
-			kind: holdfast.KindRWLock, says: "read-write lock, written by " + java1 + " (2 times), who reads too, for 1m0s",
+			kind: holdfast.KindRWLock, summary: "read-write lock, written by " + java1 + " (2 times), who reads too, for 1m0s",
 			check: func(i holdfast.Info) {
 				require.Equal(t, []string{"write", "read"}, []string{i.Holders[0].Mode, i.Holders[1].Mode})
 				require.Equal(t, java1, i.Holders[0].Owner)
 				require.Equal(t, int64(2), i.Holders[0].Count)
 			},
 		},
-		"semaphore, owing":    {keys: []string{"set @ -14"}, kind: holdfast.KindSemaphore, says: "semaphore, -14 free"},
-		"semaphore or latch":  {keys: []string{"set @ 3"}, kind: holdfast.KindCounter, says: "counter, 3"},
-		"latch that was open": {keys: []string{"set @ 2", "set @:holdfast:{@}:opened 1"}, kind: holdfast.KindLatch, says: "latch, 2"},
+		"semaphore, owing":    {keys: []string{"set @ -14"}, kind: holdfast.KindSemaphore, summary: "semaphore, -14 free"},
+		"semaphore or latch":  {keys: []string{"set @ 3"}, kind: holdfast.KindCounter, summary: "counter, 3"},
+		"latch that was open": {keys: []string{"set @ 2", "set @:holdfast:{@}:opened 1"}, kind: holdfast.KindLatch, summary: "latch, 2"},
 		"expirable semaphore": {
 			keys: []string{"set @ 2"}, zkey: "{@}:timeout",
 			zset: map[string]float64{id('a'): 922337203685477, id('b'): float64(now.Add(time.Minute).UnixMilli()), id('c'): float64(now.Add(-time.Minute).UnixMilli())},
-			kind: holdfast.KindExpirable, says: "expirable semaphore, 3 free, 2 permits out",
+			kind: holdfast.KindExpirable, summary: "expirable semaphore, 3 free, 2 permits out",
 			check: func(i holdfast.Info) {
 				require.Equal(t, []holdfast.HeldPermit{{ID: hex('b'), Expires: time.UnixMilli(now.Add(time.Minute).UnixMilli())}, {ID: hex('a')}}, i.Permits)
 				require.True(t, i.Held())
@@ -152,28 +151,28 @@ func TestInspectByTheRecord(t *testing.T) {
 		"rate limiter": {
 			keys: []string{"hset @ rate 5 interval 10000 keepAliveTime 0 type 0", "set {@}:value 1"}, zkey: "{@}:permits",
 			zset: map[string]float64{grant('a', 2): float64(now.UnixMilli()), grant('b', 1): float64(now.Add(-time.Hour).UnixMilli())},
-			kind: holdfast.KindRateLimiter, says: "rate limiter, 5 per 10s, 2 left",
+			kind: holdfast.KindRateLimiter, summary: "rate limiter, 5 per 10s, 2 left",
 			check: func(i holdfast.Info) {
 				require.Equal(t, &holdfast.Rate{Permits: 5, Interval: 10 * time.Second, Available: 2}, i.Rate)
 			},
 		},
-		"rate limiter, unused":     {keys: []string{"hset @ rate 5 interval 10000 keepAliveTime 0 type 0"}, kind: holdfast.KindRateLimiter, says: "rate limiter, 5 per 10s, 5 left"},
-		"rate limiter, per client": {keys: []string{"hset @ rate 3 interval 10000 keepAliveTime 0 type 1"}, kind: holdfast.KindRateLimiter, says: "rate limiter, 3 per 10s and client"},
+		"rate limiter, unused":     {keys: []string{"hset @ rate 5 interval 10000 keepAliveTime 0 type 0"}, kind: holdfast.KindRateLimiter, summary: "rate limiter, 5 per 10s, 5 left"},
+		"rate limiter, per client": {keys: []string{"hset @ rate 3 interval 10000 keepAliveTime 0 type 1"}, kind: holdfast.KindRateLimiter, summary: "rate limiter, 3 per 10s and client"},
 
-		"a text":        {keys: []string{"set @ hello"}, kind: holdfast.KindUnknown, says: "unknown, a Redis string"},
-		"a long number": {keys: []string{"set @ 123456789012345678901234567890"}, kind: holdfast.KindUnknown, says: "unknown, a Redis string"},
-		"a list":        {keys: []string{"rpush @ 1"}, kind: holdfast.KindUnknown, says: "unknown, a Redis list"},
-		"a set":         {keys: []string{"sadd @ 1"}, kind: holdfast.KindUnknown, says: "unknown, a Redis set"},
-		"a sorted set":  {keys: []string{"zadd @ 1 1"}, kind: holdfast.KindUnknown, says: "unknown, a Redis zset"},
-		"a stream":      {keys: []string{"xadd @ * a 1"}, kind: holdfast.KindUnknown, says: "unknown, a Redis stream"},
-		"a hash":        {keys: []string{"hset @ a 1 b 2"}, kind: holdfast.KindUnknown, says: "unknown, a Redis hash"},
-		"a short hash":  {keys: []string{"hset @ name Ada"}, kind: holdfast.KindUnknown, says: "unknown, a Redis hash"},
+		"a text":        {keys: []string{"set @ hello"}, kind: holdfast.KindUnknown, summary: "unknown, a Redis string"},
+		"a long number": {keys: []string{"set @ 123456789012345678901234567890"}, kind: holdfast.KindUnknown, summary: "unknown, a Redis string"},
+		"a list":        {keys: []string{"rpush @ 1"}, kind: holdfast.KindUnknown, summary: "unknown, a Redis list"},
+		"a set":         {keys: []string{"sadd @ 1"}, kind: holdfast.KindUnknown, summary: "unknown, a Redis set"},
+		"a sorted set":  {keys: []string{"zadd @ 1 1"}, kind: holdfast.KindUnknown, summary: "unknown, a Redis zset"},
+		"a stream":      {keys: []string{"xadd @ * a 1"}, kind: holdfast.KindUnknown, summary: "unknown, a Redis stream"},
+		"a hash":        {keys: []string{"hset @ a 1 b 2"}, kind: holdfast.KindUnknown, summary: "unknown, a Redis hash"},
+		"a short hash":  {keys: []string{"hset @ name Ada"}, kind: holdfast.KindUnknown, summary: "unknown, a Redis hash"},
 		"helpers of another type": {
 			keys: []string{
 				"hset @ " + java1 + " 1", "rpush redisson_lock_token:{@} 1", "set redisson_lock_queue:{@} 1", "set redisson_lock_timeout:{@} 1",
 				"set {@}:holdfast:alive 1", "set {@}:holdfast:writers 1", "set {@}:timeout 1", "rpush {@}:value 1", "set {@}:permits 1",
 			},
-			kind: holdfast.KindLock, says: "lock, held by " + java1 + ", without expiry",
+			kind: holdfast.KindLock, summary: "lock, held by " + java1 + ", without expiry",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -188,7 +187,7 @@ func TestInspectByTheRecord(t *testing.T) {
 			require.NoError(t, err)
 			require.Equal(t, tc.kind, i.Kind)
 			require.Equal(t, key, i.Name)
-			require.Equal(t, fmt.Sprintf("%q: %s", key, tc.says), roundTTL(i).String())
+			require.Equal(t, fmt.Sprintf("%q: %s", key, tc.summary), roundTTL(i).String())
 			require.WithinDuration(t, now, i.At, time.Minute)
 			if tc.check != nil {
 				tc.check(i)
@@ -202,7 +201,7 @@ func TestInspectByTheRecord(t *testing.T) {
 	}
 }
 
-// roundTTL takes off what a test takes.
+// roundTTL rounds away the time that the test has taken.
 func roundTTL(i holdfast.Info) holdfast.Info {
 	if i.TTL > 0 {
 		i.TTL = i.TTL.Round(30 * time.Second)
@@ -210,15 +209,15 @@ func roundTTL(i holdfast.Info) holdfast.Info {
 	return i
 }
 
-// What this module's own locks leave is told, in one round trip.
-func TestInspectOurOwn(t *testing.T) {
+// Inspect reports holdfast's own locks in one round trip.
+func TestInspectReadsOwnLocks(t *testing.T) {
 	rdb := server.Client(t)
 	var sent redistest.CommandCounter
 	rdb.AddHook(&sent)
 	c := newClient(t, rdb)
 	h, err := c.Lock(t.Name()).Lock(t.Context())
 	require.NoError(t, err)
-	_, err = c.Inspect(t.Context(), t.Name()) // the server knows the script from now on
+	_, err = c.Inspect(t.Context(), t.Name()) // loads the script
 	require.NoError(t, err)
 	waiter := make(chan error, 1)
 	theirs := connect(t).Lock(t.Name())
@@ -243,7 +242,7 @@ func TestInspectOurOwn(t *testing.T) {
 		t.Fatal("the waiter doesn't get it")
 	}
 
-	// A latch is told from a semaphore where somebody waits for it.
+	// A waiter distinguishes a latch from a semaphore.
 	latch := c.Latch(t.Name() + "-latch")
 	_, err = latch.TrySetCount(t.Context(), 2)
 	require.NoError(t, err)
@@ -252,7 +251,7 @@ func TestInspectOurOwn(t *testing.T) {
 	require.Equal(t, holdfast.KindCounter, i.Kind)
 	opened := make(chan error, 1)
 	go func() { opened <- latch.Await(t.Context()) }()
-	eventually(t, "it is told to be a latch", func() bool {
+	eventually(t, "it is reported as a latch", func() bool {
 		i, err := c.Inspect(t.Context(), latch.Name())
 		return err == nil && i.Kind == holdfast.KindLatch && i.Value == 2
 	})
@@ -261,7 +260,7 @@ func TestInspectOurOwn(t *testing.T) {
 	require.NoError(t, <-opened)
 }
 
-func TestInspectBadCalls(t *testing.T) {
+func TestInspectRejectsBadCalls(t *testing.T) {
 	c := connect(t)
 	for _, name := range []string{"", "a}", "{", strings.Repeat("x", 1<<20)} {
 		_, err := c.Inspect(t.Context(), name)
@@ -282,9 +281,9 @@ func TestInspectBadCalls(t *testing.T) {
 	}
 }
 
-// A foreign hash of any size costs no more than a look at it.
-func TestInspectHugeValues(t *testing.T) {
-	// Else a busy machine may need longer than go-redis waits, which would send all again.
+// Inspect doesn't read the contents of a large unrelated hash.
+func TestInspectSkipsHugeValues(t *testing.T) {
+	// Otherwise go-redis may time out on a busy machine and send everything again.
 	rdb := server.Client(t, func(o *redis.Options) { o.ReadTimeout, o.WriteTimeout = time.Minute, time.Minute })
 	pipe := rdb.Pipeline()
 	for i := range 30_000 {
@@ -310,8 +309,8 @@ func TestInspectHugeValues(t *testing.T) {
 	require.Len(t, i.Queue, 1000)
 }
 
-// Bytes that are no text break neither a line nor JSON, and aren't lost.
-func TestInspectBinaryNames(t *testing.T) {
+// Names that aren't valid UTF-8 are escaped in String and JSON, and can be recovered.
+func TestInspectEscapesBinaryNames(t *testing.T) {
 	rdb := server.Client(t)
 	c := connect(t)
 	name := t.Name() + "\x00\xff\n\x1b[31m\""

@@ -11,15 +11,14 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// server is shared by all tests of the package that don't disturb it: each
-// uses names of its own.
+// server is shared by the tests that don't disrupt it. Each test uses its own names.
 var server *redistest.Server
 
 func TestMain(m *testing.M) {
 	redistest.Main(m, func(s *redistest.Server) { server = s })
 }
 
-// newClient makes a client on rdb, closed with the test.
+// newClient returns a client on rdb that is closed when the test ends.
 func newClient(t testing.TB, rdb redis.UniversalClient, opts ...holdfast.Option) *holdfast.Client {
 	t.Helper()
 	c, err := holdfast.New(rdb, opts...)
@@ -28,13 +27,13 @@ func newClient(t testing.TB, rdb redis.UniversalClient, opts ...holdfast.Option)
 	return c
 }
 
-// connect makes a client on the shared server.
+// connect returns a client of the shared server.
 func connect(t testing.TB, opts ...holdfast.Option) *holdfast.Client {
 	t.Helper()
 	return newClient(t, server.Client(t), opts...)
 }
 
-// exists reports whether a key is there.
+// exists reports whether a key exists.
 func exists(t testing.TB, rdb *redis.Client, key string) bool {
 	t.Helper()
 	n, err := rdb.Exists(context.Background(), key).Result()
@@ -43,14 +42,14 @@ func exists(t testing.TB, rdb *redis.Client, key string) bool {
 }
 
 const (
-	// prompt is how long what happens "at once" may take on a busy machine.
+	// prompt is how long an immediate event may take on a busy machine.
 	prompt = 5 * time.Second
-	// never is a lease that doesn't end while a test runs.
+	// never is a lease that outlasts any test.
 	never = 10 * time.Minute
 )
 
-// eventually waits for an event that the test can only see by looking.
-func eventually(t testing.TB, what string, cond func() bool) {
+// eventually polls until cond is true.
+func eventually(t testing.TB, desc string, cond func() bool) {
 	t.Helper()
-	redistest.Eventually(t, prompt, cond, "%s", what)
+	redistest.Eventually(t, prompt, cond, "%s", desc)
 }

@@ -20,11 +20,11 @@ import (
 
 const password = "s3:cr/e@t"
 
-// escaped is the password as it stands in a URL.
+// escaped is the URL-escaped password.
 const escaped = "s3%3Acr%2Fe%40t"
 
-// All forms of a URL lead to a client that locks, waits and is woken.
-func TestOpen(t *testing.T) {
+// Every form of URL gives a client that can lock, wait and be notified.
+func TestOpenAcceptsAllURLForms(t *testing.T) {
 	socket := filepath.Join(t.TempDir(), "redis.sock")
 	plain := redistest.Start(t, "--unixsocket", socket, "--requirepass", password)
 	sentinel := redistest.StartSentinel(t)
@@ -33,7 +33,7 @@ func TestOpen(t *testing.T) {
 	require.NoError(t, rdb.Do(t.Context(), "acl", "setuser", "app", "on", ">"+password, "~*", "&*", "+@all").Err())
 
 	hosts := strings.Join(cluster.Addrs(), ",")
-	for what, url := range map[string]string{
+	for desc, url := range map[string]string{
 		"password":          "redis://:" + escaped + "@" + plain.Addr(),
 		"user":              "redis://app:" + escaped + "@" + plain.Addr() + "/3",
 		"parameters":        "redis://app:" + escaped + "@" + plain.Addr() + "/0?read_timeout=2s&pool_size=3",
@@ -44,7 +44,7 @@ func TestOpen(t *testing.T) {
 		"cluster, one seed": "redis+cluster://" + cluster.Addrs()[0] + "?read_timeout=2s",
 		"dead seed":         "redis+cluster://127.0.0.1:1," + hosts,
 	} {
-		t.Run(what, func(t *testing.T) {
+		t.Run(desc, func(t *testing.T) {
 			open := func() *holdfast.Client {
 				c, err := holdfast.Open(url, holdfast.WithPrefix("app:"), holdfast.WithPollFallback(never))
 				require.NoError(t, err)
@@ -52,12 +52,12 @@ func TestOpen(t *testing.T) {
 				return c
 			}
 			a, b := open(), open()
-			h, err := a.Lock(what).Lock(t.Context(), holdfast.Wait(2*prompt))
+			h, err := a.Lock(desc).Lock(t.Context(), holdfast.Wait(2*prompt))
 			require.NoError(t, err)
-			_, err = b.Lock(what).TryLock(t.Context())
+			_, err = b.Lock(desc).TryLock(t.Context())
 			require.ErrorIs(t, err, holdfast.ErrNotAcquired)
 			waiter := make(chan error, 1)
-			go func() { waiter <- b.Lock(what).Do(t.Context(), func(context.Context) error { return nil }) }()
+			go func() { waiter <- b.Lock(desc).Do(t.Context(), func(context.Context) error { return nil }) }()
 			require.NoError(t, h.Unlock(t.Context()))
 			select {
 			case err := <-waiter:
@@ -69,8 +69,8 @@ func TestOpen(t *testing.T) {
 	}
 }
 
-// The database of the URL is the one that is used, the prefix is put before.
-func TestOpenDatabase(t *testing.T) {
+// The client uses the URL's database and adds its prefix.
+func TestOpenUsesDatabaseOfURL(t *testing.T) {
 	srv := redistest.Start(t)
 	c, err := holdfast.Open(srv.URL()[:len(srv.URL())-1]+"5", holdfast.WithPrefix("app:"))
 	require.NoError(t, err)
@@ -83,13 +83,13 @@ func TestOpenDatabase(t *testing.T) {
 	require.ErrorIs(t, err, holdfast.ErrClosed)
 }
 
-// TLS is spoken where the scheme says so, and nowhere else.
-func TestOpenTLS(t *testing.T) {
+// TLS is used exactly when the scheme asks for it.
+func TestOpenUsesTLSByScheme(t *testing.T) {
 	for _, form := range []string{"%s://%s", "%s+cluster://%s", "%s+sentinel://%s?master=m&dialer_retries=1"} {
 		for _, scheme := range []string{"redis", "rediss"} {
 			url := fmt.Sprintf(form, scheme, "%s")
 			t.Run(url, func(t *testing.T) {
-				t.Parallel() // a listener of its own, and mostly waiting
+				t.Parallel() // it has its own listener and mostly waits
 				l, err := net.Listen("tcp4", "127.0.0.1:0")
 				require.NoError(t, err)
 				defer l.Close()
@@ -97,7 +97,7 @@ func TestOpenTLS(t *testing.T) {
 				go func() {
 					var b [1]byte
 					if conn, err := l.Accept(); err == nil {
-						_, _ = conn.Read(b[:]) // nothing read is told by b
+						_, _ = conn.Read(b[:]) // b stays zero on failure
 						conn.Close()
 					}
 					l.Close()
@@ -115,8 +115,7 @@ func TestOpenTLS(t *testing.T) {
 	}
 }
 
-// A connection that is closed sends nothing more: its other end is told that it was reset,
-// not that this was all. A command that was lost on the way can't come later then.
+// Closing a connection resets it instead of flushing it, so a command whose packets were lost can't arrive later.
 func TestClosedConnectionsSendNoMore(t *testing.T) {
 	for _, url := range []string{
 		"redis://%s?", "rediss://%s?", "redis+cluster://%s?", "redis+sentinel://%s?master=m&",
@@ -145,7 +144,7 @@ func TestClosedConnectionsSendNoMore(t *testing.T) {
 	}
 }
 
-// badURLs can't be opened. Each has the password in it somewhere.
+// badURLs are invalid URLs that contain the password.
 var badURLs = []string{
 	"",
 	"localhost:6379",
@@ -178,12 +177,12 @@ var badURLs = []string{
 	"redis+sentinel://user:" + escaped + "@localhost?master=m&route_randomly=true",
 }
 
-// What is wrong with a URL is named where that can't be a piece of the password.
+// The error names the invalid part of a URL, unless that could be part of the password.
 func TestOpenNamesWhatIsWrong(t *testing.T) {
 	for url, want := range map[string]string{
-		"redis://user:" + escaped + "@h?red_timeout=1s":                 "not known: red_timeout (",
-		"redis+cluster://user:" + escaped + "@a,b?x=1&unheard_of=1":     "not known: unheard_of, x (",
-		"redis+sentinel://user:" + escaped + "@h/0?master=m&nonsense=1": "not known: nonsense (",
+		"redis://user:" + escaped + "@h?red_timeout=1s":                 "unknown parameter: red_timeout (",
+		"redis+cluster://user:" + escaped + "@a,b?x=1&unheard_of=1":     "unknown parameter: unheard_of, x (",
+		"redis+sentinel://user:" + escaped + "@h/0?master=m&nonsense=1": "unknown parameter: nonsense (",
 		"redis://user:" + escaped + "@a,b:6379/0":                       "redis+cluster://h1,h2, or redis+sentinel://",
 		"rediss://a:1,b:2":                   "rediss+cluster://h1,h2, or rediss+sentinel://",
 		"redis://user:a,b?secret=1&c@h":      "escape special characters",
@@ -197,8 +196,8 @@ func TestOpenNamesWhatIsWrong(t *testing.T) {
 	}
 }
 
-// A URL that can't be used is ErrInvalid, and the error keeps the password.
-func TestOpenBadURLs(t *testing.T) {
+// An invalid URL returns ErrInvalid without revealing the password.
+func TestOpenRejectsBadURLs(t *testing.T) {
 	for _, url := range badURLs {
 		t.Run(url, func(t *testing.T) { requireOpensOrKeepsSecret(t, url, true) })
 	}
@@ -219,13 +218,13 @@ func requireOpensOrKeepsSecret(t *testing.T, url string, bad bool) {
 }
 
 // Options are checked before anything is opened.
-func TestOpenBadOptions(t *testing.T) {
-	for what, o := range map[string]holdfast.Option{
+func TestOpenRejectsBadOptions(t *testing.T) {
+	for desc, o := range map[string]holdfast.Option{
 		"lease": holdfast.WithLease(0), "batch": holdfast.WithRenewBatch(0),
 		"timeout": holdfast.WithCommandTimeout(0), "poll": holdfast.WithPollFallback(0),
 		"mapper": holdfast.WithNameMapper(nil), "logger": holdfast.WithLogger(nil),
 	} {
-		t.Run(what, func(t *testing.T) {
+		t.Run(desc, func(t *testing.T) {
 			_, err := holdfast.Open("redis://localhost", o)
 			require.ErrorIs(t, err, holdfast.ErrInvalid)
 			_, err = holdfast.New(server.Client(t), o)
@@ -237,7 +236,7 @@ func TestOpenBadOptions(t *testing.T) {
 	require.NoError(t, c.Close())
 }
 
-// No URL makes Open panic or tell a password.
+// No URL makes Open panic or reveal a password.
 func FuzzOpen(f *testing.F) {
 	for _, url := range badURLs {
 		f.Add(url)

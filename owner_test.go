@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-go/holdfast"
 )
 
-// WithOwner always makes somebody new, also of a context that has an owner.
+// WithOwner creates a new owner even if the context already has one.
 func TestWithOwnerIsAlwaysFresh(t *testing.T) {
 	_, ok := holdfast.OwnerID(t.Context())
 	require.False(t, ok)
@@ -26,8 +26,8 @@ func TestWithOwnerIsAlwaysFresh(t *testing.T) {
 	}
 }
 
-// An owner travels with derived contexts, into Redis as <client>:<owner>.
-func TestOwnerInRedis(t *testing.T) {
+// Derived contexts keep the owner, whose ID appears in Redis after the client ID.
+func TestOwnerIDIsStoredInRedis(t *testing.T) {
 	c, rdb := connect(t), server.Client(t)
 	ctx := holdfast.WithOwnerID(t.Context(), "7")
 	derived, cancel := context.WithCancel(context.WithoutCancel(ctx))
@@ -53,8 +53,8 @@ func TestOwnerInRedis(t *testing.T) {
 	require.False(t, exists(t, rdb, t.Name()))
 }
 
-// Whoever locks without an owner gets one, in Hold.Context alone.
-func TestOwnerIsMinted(t *testing.T) {
+// A caller without an owner gets one, which only Hold.Context carries.
+func TestOwnerIsGenerated(t *testing.T) {
 	c := connect(t)
 	l := c.Lock(t.Name())
 	h, err := l.Lock(t.Context())
@@ -64,13 +64,13 @@ func TestOwnerIsMinted(t *testing.T) {
 	require.Equal(t, c.ID()+":"+id, h.Owner())
 	err = l.Unlock(t.Context())
 	require.ErrorIs(t, err, holdfast.ErrNoOwner)
-	require.ErrorContains(t, err, "Hold.Context()", "the text says how to mend it")
+	require.ErrorContains(t, err, "Hold.Context()", "the text says how to fix it")
 	require.ErrorContains(t, err, "WithOwner")
 	require.NoError(t, l.Unlock(h.Context()))
 }
 
-// The owner of a hold stays the one that took it, whatever comes after.
-func TestHoldBelongsToWhoTookIt(t *testing.T) {
+// A hold keeps the owner that acquired it.
+func TestHoldKeepsItsOwner(t *testing.T) {
 	c := connect(t)
 	l := c.Lock(t.Name())
 	h, err := l.Lock(holdfast.WithOwnerID(t.Context(), "a"))
@@ -82,7 +82,7 @@ func TestHoldBelongsToWhoTookIt(t *testing.T) {
 	require.NoError(t, h.Unlock(other), "a Hold needs no owner to be released")
 }
 
-// Ids that can't be told apart from other things in Redis are refused.
+// Owner IDs that would be ambiguous in Redis are rejected.
 func TestOwnerIDIsChecked(t *testing.T) {
 	c, rdb := connect(t), server.Client(t)
 	l := c.Lock(t.Name())
@@ -106,9 +106,8 @@ func TestOwnerIDIsChecked(t *testing.T) {
 	}
 }
 
-// An id that was learned from one context may be used in another, as when it
-// travels with a message: that is the same owner.
-func TestMintedIDUsedElsewhere(t *testing.T) {
+// A generated ID identifies the same owner when it is passed to WithOwnerID, for example through a message.
+func TestGeneratedIDNamesSameOwner(t *testing.T) {
 	c := connect(t)
 	l := c.Lock(t.Name())
 	first := holdfast.WithOwner(t.Context())

@@ -12,8 +12,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
-// What would keep locks from working is told before the first lock, and by its name.
-func TestPingSaysWhatIsWrong(t *testing.T) {
+// Ping names each problem that would keep locks from working.
+func TestPingReportsProblems(t *testing.T) {
 	s := redistest.Start(t, "--requirepass", "secret", "--maxmemory", "100mb")
 	admin := s.Client(t, func(o *redis.Options) { o.Password = "secret" })
 	as := func(user, password string) *holdfast.Client {

@@ -7,7 +7,7 @@ import (
 )
 
 func TestChannelsCountsEachChannelOnce(t *testing.T) {
-	b := newBench(t, server, nil)
+	b := newFixture(t, server, nil)
 	require.Zero(t, b.Channels())
 	subs := []*Subscription{b.ready(b.channel(1)), b.ready(b.channel(1)), b.Subscribe(b.channel(2))}
 	require.Equal(t, 2, b.Channels())

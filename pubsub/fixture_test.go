@@ -21,53 +21,52 @@ import (
 )
 
 const (
-	// prompt is how long what happens "at once" may take on a busy machine.
+	// prompt is how long an immediate event may take on a busy machine.
 	prompt = 5 * time.Second
-	// gone is within what a channel nobody waits on is off the server: a second
-	// is promised, the rest is the machine's.
-	gone = 2 * time.Second
+	// cleanupTimeout is how long an unused channel may stay subscribed: the guaranteed second, plus slack.
+	cleanupTimeout = 2 * time.Second
 )
 
-// bench is a hub with a server that the test looks at from the side.
-type bench struct {
+// fixture is a hub, with a separate connection through which the test inspects the server.
+type fixture struct {
 	*Hub
 	t     testing.TB
 	tasks *task.Group
 	admin *redis.Client
-	log   *logbook
+	log   *logBuffer
 }
 
-// newBench makes a hub on srv, through proxy unless that is nil.
-func newBench(t testing.TB, srv *redistest.Server, proxy *faultproxy.Proxy, mod ...func(*redis.Options)) *bench {
+// newFixture returns a hub on srv, connected through proxy unless that is nil.
+func newFixture(t testing.TB, srv *redistest.Server, proxy *faultproxy.Proxy, mod ...func(*redis.Options)) *fixture {
 	t.Helper()
 	mod = append(mod, func(o *redis.Options) {
 		if proxy != nil {
 			o.Addr = proxy.Addr()
 		}
 	})
-	b := &bench{t: t, tasks: task.NewGroup(), admin: srv.Client(t), log: &logbook{}}
+	b := &fixture{t: t, tasks: task.NewGroup(), admin: srv.Client(t), log: &logBuffer{}}
 	b.Hub = New(srv.Client(t, mod...), nil, b.tasks, slog.New(slog.NewTextHandler(b.log, nil)))
 	t.Cleanup(b.close)
 	return b
 }
 
-// close ends the hub; a second call does nothing.
-func (b *bench) close() {
+// close stops the hub. Further calls do nothing.
+func (b *fixture) close() {
 	b.tasks.Stop()
 	b.tasks.Wait()
 }
 
 // channel returns a channel name that no other test uses.
-func (b *bench) channel(i int) string { return fmt.Sprintf("%s:%d", b.t.Name(), i) }
+func (b *fixture) channel(i int) string { return fmt.Sprintf("%s:%d", b.t.Name(), i) }
 
-func (b *bench) subscribed(channel string) bool {
+func (b *fixture) subscribed(channel string) bool {
 	b.t.Helper()
 	n, err := b.admin.PubSubNumSub(context.Background(), channel).Result()
 	require.NoError(b.t, err)
 	return n[channel] == 1
 }
 
-func (b *bench) publish(channel string) {
+func (b *fixture) publish(channel string) {
 	b.t.Helper()
 	n, err := b.admin.Publish(context.Background(), channel, "0").Result()
 	require.NoError(b.t, err)
@@ -75,32 +74,31 @@ func (b *bench) publish(channel string) {
 }
 
 // ready subscribes and waits for the confirmation.
-func (b *bench) ready(channel string) *Subscription {
+func (b *fixture) ready(channel string) *Subscription {
 	b.t.Helper()
 	s := b.Subscribe(channel)
 	b.await(s.Ready(), "confirmation")
 	return s
 }
 
-func (b *bench) await(c <-chan struct{}, what string) {
+func (b *fixture) await(c <-chan struct{}, desc string) {
 	b.t.Helper()
-	b.awaitFor(prompt, c, what)
+	b.awaitFor(prompt, c, desc)
 }
 
-func (b *bench) awaitFor(d time.Duration, c <-chan struct{}, what string) {
+func (b *fixture) awaitFor(d time.Duration, c <-chan struct{}, desc string) {
 	b.t.Helper()
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {
 	case <-c:
 	case <-timer.C:
-		b.t.Fatalf("no %s within %v; log:\n%s", what, d, b.log)
+		b.t.Fatalf("no %s within %v; log:\n%s", desc, d, b.log)
 	}
 }
 
-// caughtUp returns when everything published so far has been dispatched: the
-// connection keeps order.
-func (b *bench) caughtUp() {
+// caughtUp blocks until everything published so far has been dispatched. It relies on the order of the connection.
+func (b *fixture) caughtUp() {
 	b.t.Helper()
 	s := b.ready(b.t.Name() + ":barrier")
 	defer s.Close()
@@ -108,10 +106,10 @@ func (b *bench) caughtUp() {
 	b.await(s.Wake(), "message")
 }
 
-// handled returns when the hub has looked at everything it was told.
-func (b *bench) handled() {
+// handled blocks until the link's goroutine has received its pending wake-up.
+func (b *fixture) handled() {
 	b.t.Helper()
-	redistest.Eventually(b.t, prompt, func() bool { return len(b.plain.wake) == 0 }, "the hub doesn't look")
+	redistest.Eventually(b.t, prompt, func() bool { return len(b.plain.wake) == 0 }, "the hub didn't wake")
 }
 
 func has(c <-chan struct{}) bool {
@@ -124,16 +122,15 @@ func has(c <-chan struct{}) bool {
 }
 
 // pubsubConns is the number of subscribed connections at the server.
-func (b *bench) pubsubConns() int {
+func (b *fixture) pubsubConns() int {
 	b.t.Helper()
 	list, err := b.admin.Do(context.Background(), "client", "list", "type", "pubsub").Text()
 	require.NoError(b.t, err)
 	return strings.Count(list, "\n")
 }
 
-// calls is how often the server carried out a command, rejected how often it
-// refused to.
-func (b *bench) calls(command string) (calls, rejected int) {
+// calls returns how often the server ran a command, and how often it rejected it.
+func (b *fixture) calls(command string) (calls, rejected int) {
 	b.t.Helper()
 	info, err := b.admin.Info(context.Background(), "commandstats").Result()
 	require.NoError(b.t, err)
@@ -146,36 +143,36 @@ func (b *bench) calls(command string) (calls, rejected int) {
 	return calls, rejected
 }
 
-// nothingLeft waits until the server knows of no channel.
-func (b *bench) nothingLeft() {
+// nothingLeft waits until neither the server nor the hub has a channel.
+func (b *fixture) nothingLeft() {
 	b.t.Helper()
-	redistest.Eventually(b.t, gone, func() bool {
+	redistest.Eventually(b.t, cleanupTimeout, func() bool {
 		names, err := b.admin.PubSubChannels(context.Background(), b.t.Name()+"*").Result()
 		require.NoError(b.t, err)
 		return len(names) == 0
 	}, "channels are left on the server")
-	redistest.Eventually(b.t, gone, func() bool { return b.channels() == 0 }, "channels are left in the hub")
+	redistest.Eventually(b.t, cleanupTimeout, func() bool { return b.channels() == 0 }, "channels are left in the hub")
 }
 
-// logbook keeps what the hub logs.
-type logbook struct {
+// logBuffer collects the hub's log.
+type logBuffer struct {
 	mu  sync.Mutex
 	buf bytes.Buffer
 }
 
-func (l *logbook) Write(p []byte) (int, error) {
+func (l *logBuffer) Write(p []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.buf.Write(p)
 }
 
-func (l *logbook) String() string {
+func (l *logBuffer) String() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.buf.String()
 }
 
-func (l *logbook) count(text string) int { return strings.Count(l.String(), text) }
+func (l *logBuffer) count(text string) int { return strings.Count(l.String(), text) }
 
 const (
 	lostText    = "pub/sub connection lost"

@@ -15,12 +15,12 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
-// Sharded channels need a command for each slot. What one costs doesn't grow with the
-// number of those that wait beside it: the commands go out together.
+// Sharded channels need one command per slot. The commands are sent together, so the cost per channel doesn't grow
+// with their number.
 func BenchmarkShardedChannels(b *testing.B) {
 	for _, n := range []int{1000, 20000} {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {
-			hub := newShardBench(b, 1)
+			hub := newShardFixture(b, 1)
 			for b.Loop() {
 				subs := make([]*Subscription, n)
 				for i := range subs {
@@ -39,11 +39,11 @@ func BenchmarkShardedChannels(b *testing.B) {
 	}
 }
 
-// newShardLink is the link of one shard that a test drives by itself.
+// newShardLink returns a sharded link that the test drives itself.
 func newShardLink(channels ...string) *link {
 	h := New(nil, func(context.Context) (bool, error) { return true, nil }, task.NewGroup(), slog.New(slog.DiscardHandler))
 	l := h.linkLocked("shard", shardedVerbs)
-	l.running = true // by the test
+	l.running = true // the test acts as its goroutine
 	l.begin()
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -61,14 +61,13 @@ func (replyError) RedisError()     {}
 
 const noPermission = replyError("NOPERM No permissions to access a channel")
 
-// answer gives l the server's answer for one channel.
-func answer(l *link, verb, channel string) {
+// confirm passes the server's confirmation of one channel to l.
+func confirm(l *link, verb, channel string) {
 	l.receive(&redis.Subscription{Kind: verb, Channel: channel}, nil)
 }
 
-// If each slot waited for the answer of the one before, and was looked for among all
-// channels, 20,000 would take half a minute.
-func TestAllSlotsAreAskedForTogether(t *testing.T) {
+// If each slot waited for the previous reply and scanned all channels, 20,000 channels would take half a minute.
+func TestAllSlotsAreSubscribedTogether(t *testing.T) {
 	const n = 20000
 	var names []string
 	slots := map[int]bool{}
@@ -81,7 +80,7 @@ func TestAllSlotsAreAskedForTogether(t *testing.T) {
 	require.Len(t, commands, len(slots))
 	for _, channels := range commands {
 		for _, c := range channels {
-			answer(l, kind, c)
+			confirm(l, kind, c)
 		}
 	}
 	for _, c := range names {
@@ -89,15 +88,15 @@ func TestAllSlotsAreAskedForTogether(t *testing.T) {
 	}
 }
 
-// Of several commands in flight a refusal is the answer to the first that has none.
-func TestRefusalAmongSeveralCommands(t *testing.T) {
+// With several commands in flight, an error reply belongs to the oldest pending one.
+func TestRejectionAppliesToOldestPendingCommand(t *testing.T) {
 	l := newShardLink("a{1}", "b{1}", "a{2}", "b{2}", "a{3}", "b{3}")
-	const wanted, asked, confirmed = "wanted", "asked", "confirmed"
+	const wanted, pending, confirmed = "wanted", "pending", "confirmed"
 	states := func(channels []string) (s []string) {
 		for _, c := range channels {
 			switch {
 			case l.conn.pending[c]:
-				s = append(s, asked)
+				s = append(s, pending)
 			case l.topics[c].confirmed:
 				s = append(s, confirmed)
 			default:
@@ -114,22 +113,22 @@ func TestRefusalAmongSeveralCommands(t *testing.T) {
 		require.Len(t, channels, 2)
 		require.Equal(t, keys.Slot(channels[0]), keys.Slot(channels[1]))
 	}
-	answer(l, kind, commands[0][0])
-	answer(l, kind, commands[0][1])
+	confirm(l, kind, commands[0][0])
+	confirm(l, kind, commands[0][1])
 	require.Empty(t, l.receive(nil, noPermission), "of several it isn't known which was refused")
 	require.Equal(t, []string{confirmed, confirmed}, states(commands[0]))
 	require.Equal(t, []string{wanted, wanted}, states(commands[1]))
-	require.Equal(t, []string{asked, asked}, states(commands[2]))
+	require.Equal(t, []string{pending, pending}, states(commands[2]))
 	_, none, _, _ := l.next(time.Now())
-	require.Empty(t, none, "the third has no answer yet")
-	answer(l, kind, commands[2][0])
-	answer(l, kind, commands[2][1])
+	require.Empty(t, none, "the third has no reply yet")
+	confirm(l, kind, commands[2][0])
+	confirm(l, kind, commands[2][1])
 
 	kind, again, _, _ := l.next(time.Now())
 	require.Equal(t, "ssubscribe", kind)
 	require.Len(t, again, 2, "one by one")
-	answer(l, kind, again[0][0])
+	confirm(l, kind, again[0][0])
 	require.Equal(t, again[1][0], l.receive(nil, noPermission))
 	_, none, _, _ = l.next(time.Now())
-	require.Empty(t, none, "it is asked for again later")
+	require.Empty(t, none, "it is retried later")
 }

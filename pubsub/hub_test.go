@@ -18,7 +18,7 @@ import (
 func TestConfirmedSubscriptionDelivers(t *testing.T) {
 	for _, protocol := range []int{2, 3} {
 		t.Run(fmt.Sprintf("RESP%d", protocol), func(t *testing.T) {
-			b := newBench(t, server, nil, func(o *redis.Options) { o.Protocol = protocol })
+			b := newFixture(t, server, nil, func(o *redis.Options) { o.Protocol = protocol })
 			first, second := b.ready(b.channel(1)), b.ready(b.channel(1))
 			other := b.ready(b.channel(2))
 			b.caughtUp()
@@ -43,15 +43,15 @@ func TestConfirmedSubscriptionDelivers(t *testing.T) {
 	}
 }
 
-// What is published after Ready arrives, so the server must have confirmed.
+// Messages published after Ready must arrive, so Ready waits for the server's confirmation.
 func TestReadyComesAfterTheServer(t *testing.T) {
-	for what, hold := range map[string]func(<-chan struct{}) faultproxy.Action{
+	for desc, hold := range map[string]func(<-chan struct{}) faultproxy.Action{
 		"confirmation on its way": faultproxy.HoldReply,
 		"request on its way":      faultproxy.HoldRequest,
 	} {
-		t.Run(what, func(t *testing.T) {
+		t.Run(desc, func(t *testing.T) {
 			p := faultproxy.New(t, server.Addr())
-			b := newBench(t, server, p)
+			b := newFixture(t, server, p)
 			gate := make(chan struct{})
 			fault := p.Add(faultproxy.Rule{Match: faultproxy.Cmd("subscribe"), Do: hold(gate)})
 			s := b.Subscribe(b.channel(1))
@@ -60,7 +60,7 @@ func TestReadyComesAfterTheServer(t *testing.T) {
 			later := b.Subscribe(b.channel(2))
 			b.handled()
 			for _, s := range []*Subscription{s, again, later} {
-				require.False(t, has(s.Ready()), "ready before the server said so")
+				require.False(t, has(s.Ready()), "ready before the confirmation")
 			}
 			close(gate)
 			for _, s := range []*Subscription{s, again, later} {
@@ -75,8 +75,8 @@ func TestReadyComesAfterTheServer(t *testing.T) {
 	}
 }
 
-func TestMessagesMergeInAFullSlot(t *testing.T) {
-	b := newBench(t, server, nil)
+func TestWakeupsAreCoalesced(t *testing.T) {
+	b := newFixture(t, server, nil)
 	busy, other := b.ready(b.channel(1)), b.ready(b.channel(2))
 	pipe := b.admin.Pipeline()
 	for range 5000 {
@@ -92,9 +92,9 @@ func TestMessagesMergeInAFullSlot(t *testing.T) {
 	b.await(busy.Wake(), "message after the burst")
 }
 
-func TestThousandChannelsAtOnce(t *testing.T) {
+func TestThousandChannelsShareCommands(t *testing.T) {
 	const n = 1000
-	b := newBench(t, redistest.Start(t), nil)
+	b := newFixture(t, redistest.Start(t), nil)
 	subs := make([]*Subscription, n)
 	var wg sync.WaitGroup
 	for i := range n {
@@ -106,7 +106,7 @@ func TestThousandChannelsAtOnce(t *testing.T) {
 	}
 	require.Equal(t, 1, b.pubsubConns())
 	calls, _ := b.calls("subscribe")
-	// Each takes along what has come meanwhile: how much depends on the machine.
+	// Each command carries the channels added since the last one. Their number depends on the machine.
 	require.LessOrEqual(t, calls, n/2)
 	for i := range n {
 		b.publish(b.channel(i))
@@ -121,11 +121,10 @@ func TestThousandChannelsAtOnce(t *testing.T) {
 	require.Zero(t, b.log.count(lostText), b.log)
 }
 
-// Whoever comes while a command is in flight waits for the next one, which
-// takes them all.
+// Channels added while a command is in flight all go into the next one.
 func TestOneSubscribeAtATime(t *testing.T) {
 	p := faultproxy.New(t, server.Addr())
-	b := newBench(t, server, p)
+	b := newFixture(t, server, p)
 	gate := make(chan struct{})
 	held := p.Add(faultproxy.Rule{Match: faultproxy.Cmd("subscribe"), Times: 1, Do: faultproxy.HoldReply(gate)})
 	more := p.Add(faultproxy.Rule{Match: faultproxy.Cmd("subscribe", "unsubscribe")})
@@ -142,22 +141,22 @@ func TestOneSubscribeAtATime(t *testing.T) {
 	require.Equal(t, 1, more.Hits())
 }
 
-func TestUnsubscribedWhenTheLastHasLeft(t *testing.T) {
-	b := newBench(t, server, nil)
+func TestUnsubscribesAfterLastWaiter(t *testing.T) {
+	b := newFixture(t, server, nil)
 	stays, leaves, other := b.ready(b.channel(1)), b.ready(b.channel(1)), b.ready(b.channel(2))
 	leaves.Close()
 	other.Close()
-	redistest.Eventually(t, gone, func() bool { return !b.subscribed(b.channel(2)) }, "still subscribed")
+	redistest.Eventually(t, cleanupTimeout, func() bool { return !b.subscribed(b.channel(2)) }, "still subscribed")
 	b.publish(b.channel(1))
 	b.await(stays.Wake(), "message to the one who stayed")
 	stays.Close()
 	b.nothingLeft()
 }
 
-// Who leaves before the confirmation has come leaves nothing behind either.
-func TestLeftBeforeTheConfirmation(t *testing.T) {
+// A subscription that is closed before its confirmation leaves nothing behind.
+func TestCloseBeforeConfirmationLeavesNothing(t *testing.T) {
 	p := faultproxy.New(t, server.Addr())
-	b := newBench(t, server, p)
+	b := newFixture(t, server, p)
 	gate := make(chan struct{})
 	fault := p.Add(faultproxy.Rule{Match: faultproxy.Cmd("subscribe"), Do: faultproxy.HoldReply(gate)})
 	s, unsent := b.Subscribe(b.channel(1)), (*Subscription)(nil)
@@ -168,14 +167,14 @@ func TestLeftBeforeTheConfirmation(t *testing.T) {
 	b.handled()
 	close(gate)
 	b.nothingLeft()
-	require.Equal(t, 1, fault.Hits(), "asked for a channel that nobody wants")
+	require.Equal(t, 1, fault.Hits(), "subscribed to an unused channel")
 }
 
-// Hand-offs from waiter to waiter don't churn.
+// Handoffs between waiters don't resubscribe.
 func TestChannelOutlivesItsWaiterForAMoment(t *testing.T) {
 	p := faultproxy.New(t, server.Addr())
-	b := newBench(t, server, p)
-	asked := p.Add(faultproxy.Rule{Match: faultproxy.Cmd("subscribe")})
+	b := newFixture(t, server, p)
+	subscribes := p.Add(faultproxy.Rule{Match: faultproxy.Cmd("subscribe")})
 	s := b.ready(b.channel(1))
 	for range 50 {
 		s.Close()
@@ -184,25 +183,25 @@ func TestChannelOutlivesItsWaiterForAMoment(t *testing.T) {
 		b.publish(b.channel(1))
 		b.await(s.Wake(), "message")
 	}
-	require.Equal(t, 1, asked.Hits())
+	require.Equal(t, 1, subscribes.Hits())
 
-	// The moment of its former waiters is over when that of a later one is.
+	// Once a later channel is unsubscribed, the first one's linger time has passed too.
 	b.ready(b.channel(2)).Close()
-	redistest.Eventually(t, gone, func() bool { return !b.subscribed(b.channel(2)) }, "still subscribed")
+	redistest.Eventually(t, cleanupTimeout, func() bool { return !b.subscribed(b.channel(2)) }, "still subscribed")
 	b.publish(b.channel(1))
 	b.await(s.Wake(), "message")
 	s.Close()
 	b.nothingLeft()
 }
 
-func TestSubscribedAgainWhileTheUnsubscribeIsUnderWay(t *testing.T) {
-	for what, hold := range map[string]func(<-chan struct{}) faultproxy.Action{
+func TestResubscribeWaitsForPendingUnsubscribe(t *testing.T) {
+	for desc, hold := range map[string]func(<-chan struct{}) faultproxy.Action{
 		"answer on its way":  faultproxy.HoldReply,
 		"request on its way": faultproxy.HoldRequest,
 	} {
-		t.Run(what, func(t *testing.T) {
+		t.Run(desc, func(t *testing.T) {
 			p := faultproxy.New(t, server.Addr())
-			b := newBench(t, server, p)
+			b := newFixture(t, server, p)
 			for range 2 {
 				gate := make(chan struct{})
 				fault := p.Add(faultproxy.Rule{Match: faultproxy.Cmd("unsubscribe"), Times: 1, Do: hold(gate)})
@@ -212,7 +211,7 @@ func TestSubscribedAgainWhileTheUnsubscribeIsUnderWay(t *testing.T) {
 				s, hasty := b.Subscribe(b.channel(1)), b.Subscribe(b.channel(2))
 				hasty.Close()
 				b.handled()
-				require.False(t, has(s.Ready()), "ready on a channel that is being left")
+				require.False(t, has(s.Ready()), "ready on a channel that is being unsubscribed")
 				close(gate)
 				b.await(s.Ready(), "confirmation")
 				b.publish(b.channel(1))
@@ -224,17 +223,16 @@ func TestSubscribedAgainWhileTheUnsubscribeIsUnderWay(t *testing.T) {
 	}
 }
 
-// A subscription whose answer never comes is asked for again, and spoils
-// neither its name nor those of others.
-func TestSubscriptionThatTimesOutPoisonsNothing(t *testing.T) {
-	for what, do := range map[string]faultproxy.Action{
+// A SUBSCRIBE without a reply is retried, and breaks neither its own channel nor others.
+func TestSubscribeIsRetriedAfterTimeout(t *testing.T) {
+	for desc, do := range map[string]faultproxy.Action{
 		"reply lost":   faultproxy.DropReply,
 		"request lost": faultproxy.DropRequest,
 	} {
-		t.Run(what, func(t *testing.T) {
+		t.Run(desc, func(t *testing.T) {
 			t.Parallel()
 			p := faultproxy.New(t, server.Addr())
-			b := newBench(t, server, p)
+			b := newFixture(t, server, p)
 			old := b.ready(b.channel(0))
 			fault := p.Add(faultproxy.Rule{Match: faultproxy.Cmd("subscribe"), Times: 1, Do: do})
 			s := b.Subscribe(b.channel(1))
@@ -254,7 +252,7 @@ func TestSubscriptionThatTimesOutPoisonsNothing(t *testing.T) {
 	}
 }
 
-// user makes a Redis user who may do anything, on the channels given.
+// user creates an ACL user who may run any command, but only on the given channels.
 func user(t *testing.T, admin *redis.Client, rules ...any) func(*redis.Options) {
 	t.Helper()
 	args := append([]any{"acl", "setuser", t.Name(), "reset", "on", ">secret", "allkeys", "+@all", "resetchannels"}, rules...)
@@ -262,13 +260,13 @@ func user(t *testing.T, admin *redis.Client, rules ...any) func(*redis.Options) 
 	return func(o *redis.Options) { o.Username, o.Password = t.Name(), "secret" }
 }
 
-func TestRefusedChannelsAreAskedForAgain(t *testing.T) {
+func TestRejectedChannelsAreRetried(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
 	admin := srv.Client(t)
-	b := newBench(t, srv, nil, user(t, admin))
+	b := newFixture(t, srv, nil, user(t, admin))
 	s := b.Subscribe(b.channel(1))
-	redistest.Eventually(t, prompt, func() bool { return b.log.count(refusedText) > 0 }, "no word of the refusal")
+	redistest.Eventually(t, prompt, func() bool { return b.log.count(refusedText) > 0 }, "the rejection wasn't logged")
 	require.Contains(t, b.log.String(), "NOPERM")
 	require.Contains(t, b.log.String(), b.channel(1))
 	require.False(t, has(s.Ready()))
@@ -276,17 +274,17 @@ func TestRefusedChannelsAreAskedForAgain(t *testing.T) {
 	require.NoError(t, admin.Do(t.Context(), "acl", "setuser", t.Name(), "allchannels").Err())
 	b.awaitFor(rejectedBackoff+prompt, s.Ready(), "confirmation, with the rights there")
 	_, rejected := b.calls("subscribe")
-	require.Equal(t, 1, rejected, "a refused channel is asked for all the time")
+	require.Equal(t, 1, rejected, "a rejected channel is retried without backoff")
 	b.publish(b.channel(1))
 	b.await(s.Wake(), "message")
 	require.Zero(t, b.log.count(lostText), b.log)
 }
 
-// Redis refuses a SUBSCRIBE as a whole: those who may must not suffer.
-func TestRefusedChannelsSpoilNoOthers(t *testing.T) {
+// Redis rejects a SUBSCRIBE as a whole. The permitted channels in it must still be subscribed.
+func TestRejectedChannelsDontAffectOthers(t *testing.T) {
 	srv := redistest.Start(t)
 	p := faultproxy.New(t, srv.Addr())
-	b := newBench(t, srv, p, user(t, srv.Client(t), "&good:*"))
+	b := newFixture(t, srv, p, user(t, srv.Client(t), "&good:*"))
 	gate := make(chan struct{})
 	held := p.Add(faultproxy.Rule{Match: faultproxy.Cmd("subscribe"), Times: 1, Do: faultproxy.HoldReply(gate)})
 	first := b.Subscribe("good:first")
@@ -301,7 +299,7 @@ func TestRefusedChannelsSpoilNoOthers(t *testing.T) {
 	for _, s := range append(good, first) {
 		b.await(s.Ready(), "confirmation of a channel that is allowed")
 	}
-	redistest.Eventually(t, prompt, func() bool { return b.log.count(refusedText) >= len(bad) }, "no word of a refusal")
+	redistest.Eventually(t, prompt, func() bool { return b.log.count(refusedText) >= len(bad) }, "a rejection wasn't logged")
 	for _, s := range bad {
 		require.False(t, has(s.Ready()))
 	}
@@ -315,15 +313,15 @@ func TestRefusedChannelsSpoilNoOthers(t *testing.T) {
 	for _, s := range append(append(good, first), bad...) {
 		s.Close()
 	}
-	redistest.Eventually(t, gone, func() bool { return b.channels() == 0 }, "channels are left")
+	redistest.Eventually(t, cleanupTimeout, func() bool { return b.channels() == 0 }, "channels are left")
 }
 
-// Many come and go on few channels while the connection is killed again and
-// again: whoever is ready hears, and nothing is left at the end.
-func TestHammer(t *testing.T) {
+// Many waiters use a few channels while the connection is killed repeatedly. Every ready waiter is woken, and nothing
+// remains at the end.
+func TestWaitersSurviveRepeatedDisconnects(t *testing.T) {
 	const workers, rounds, names = 32, 150, 5
 	srv := redistest.Start(t)
-	b := newBench(t, srv, nil)
+	b := newFixture(t, srv, nil)
 	killer := srv.Client(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg, killing sync.WaitGroup
@@ -346,14 +344,14 @@ func TestHammer(t *testing.T) {
 				c := b.channel(rand.IntN(names))
 				s := b.Subscribe(c)
 				switch rand.IntN(4) {
-				case 0: // leaves at once
-				case 1: // leaves when it is ready
+				case 0: // closes immediately
+				case 1: // closes when it is ready
 					select {
 					case <-s.Ready():
 					case <-time.After(2 * prompt):
 						t.Errorf("never ready; log:\n%s", b.log)
 					}
-				default: // stays for a message, or for the reconnect that ate it
+				default: // waits for a message, or for the reconnect that lost it
 					select {
 					case <-s.Ready():
 					case <-time.After(2 * prompt):

@@ -20,13 +20,13 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
-// Messages published while there is no connection are lost, so a new one wakes
-// everybody: not before it stands, or they would look too early.
+// Messages published without a connection are lost, so a reconnect wakes every waiter. It must do so only after the
+// confirmation, or they would retry too early.
 func TestReconnectWakesEverybody(t *testing.T) {
 	const n = 50
 	srv := redistest.Start(t)
 	p := faultproxy.New(t, srv.Addr())
-	b := newBench(t, srv, p)
+	b := newFixture(t, srv, p)
 	var subs []*Subscription
 	for i := range n {
 		subs = append(subs, b.ready(b.channel(i)), b.ready(b.channel(i)))
@@ -63,9 +63,9 @@ func TestReconnectWakesEverybody(t *testing.T) {
 	require.LessOrEqual(t, b.pubsubConns(), 1)
 }
 
-func TestServerRestart(t *testing.T) {
+func TestResubscribesAfterServerRestart(t *testing.T) {
 	srv := redistest.Start(t)
-	b := newBench(t, srv, nil)
+	b := newFixture(t, srv, nil)
 	s := b.ready(b.channel(1))
 	srv.Kill()
 	fresh := b.Subscribe(b.channel(2))
@@ -78,13 +78,13 @@ func TestServerRestart(t *testing.T) {
 	b.await(s.Wake(), "message")
 }
 
-// Attempts to connect are spaced, or a server that is down costs a core.
+// Reconnects back off. Otherwise a server that is down would cost a CPU core.
 func TestReconnectIsNoBusyLoop(t *testing.T) {
 	t.Parallel()
 	var dials atomic.Int64
 	var up atomic.Bool
-	b := newBench(t, server, nil, func(o *redis.Options) {
-		o.DialerRetries, o.DialerRetryTimeout = 1, time.Nanosecond // go-redis makes no pauses
+	b := newFixture(t, server, nil, func(o *redis.Options) {
+		o.DialerRetries, o.DialerRetryTimeout = 1, time.Nanosecond // no backoff inside go-redis
 		dial := redis.NewDialer(o)
 		o.Dialer = func(ctx context.Context, network, addr string) (net.Conn, error) {
 			dials.Add(1)
@@ -105,7 +105,7 @@ func TestReconnectIsNoBusyLoop(t *testing.T) {
 func TestBlackHoleIsNoticed(t *testing.T) {
 	t.Parallel()
 	p := faultproxy.New(t, server.Addr())
-	b := newBench(t, server, p)
+	b := newFixture(t, server, p)
 	s := b.ready(b.channel(1))
 	p.Blackhole(true)
 	began := time.Now()
@@ -119,11 +119,11 @@ func TestBlackHoleIsNoticed(t *testing.T) {
 	b.await(s.Wake(), "message on the new connection")
 }
 
-// A quiet link is a living one.
-func TestQuietLinkIsKept(t *testing.T) {
+// An idle connection that replies to pings is kept.
+func TestIdleConnectionIsKept(t *testing.T) {
 	t.Parallel()
 	p := faultproxy.New(t, server.Addr())
-	b := newBench(t, server, p)
+	b := newFixture(t, server, p)
 	pings := p.Add(faultproxy.Rule{Match: faultproxy.Cmd("ping")})
 	s := b.ready(b.channel(1))
 	redistest.Eventually(t, 2*pingAfter+2*prompt, func() bool { return pings.Hits() >= 2 }, "no pings")
@@ -132,16 +132,15 @@ func TestQuietLinkIsKept(t *testing.T) {
 	b.await(s.Wake(), "message")
 }
 
-// A channel asked for between a ping and its pong doesn't wait for the next
-// ping.
-func TestSubscribeBetweenPingAndPong(t *testing.T) {
+// A channel added between a ping and its pong doesn't wait for the next ping.
+func TestSubscribeDoesntWaitForPong(t *testing.T) {
 	p := faultproxy.New(t, server.Addr())
-	b := newBench(t, server, p)
+	b := newFixture(t, server, p)
 	b.ready(b.channel(1))
 	gate := make(chan struct{})
 	ping := p.Add(faultproxy.Rule{Match: faultproxy.Cmd("ping"), Do: faultproxy.HoldReply(gate)})
 	b.mu.Lock()
-	b.plain.conn.markAlive(time.Now().Add(-pingAfter)) // as if it had been quiet
+	b.plain.conn.markAlive(time.Now().Add(-pingAfter)) // as if it had been idle
 	b.mu.Unlock()
 	task.Wake(b.plain.wake)
 	b.await(ping.Done(), "ping")
@@ -153,12 +152,12 @@ func TestSubscribeBetweenPingAndPong(t *testing.T) {
 
 func TestConnectionWithoutChannelsIsClosed(t *testing.T) {
 	p := faultproxy.New(t, server.Addr())
-	b := newBench(t, server, p)
+	b := newFixture(t, server, p)
 	b.ready(b.channel(1)).Close()
 	b.nothingLeft()
 	require.Equal(t, 1, p.Conns())
 	b.mu.Lock()
-	b.plain.lastDrop = time.Now().Add(-idleAfter) // as if it had been long
+	b.plain.lastDrop = time.Now().Add(-idleAfter) // as if it had long had no channels
 	b.mu.Unlock()
 	task.Wake(b.plain.wake)
 	redistest.Eventually(t, prompt, func() bool { return p.Conns() == 0 }, "the connection is kept")
@@ -170,10 +169,10 @@ func TestConnectionWithoutChannelsIsClosed(t *testing.T) {
 	b.await(s.Wake(), "message")
 }
 
-// A connection that took long to make isn't dead for that.
+// A slow dial doesn't make the connection count as dead.
 func TestSlowConnectionIsKept(t *testing.T) {
-	var b *bench
-	b = newBench(t, server, nil, func(o *redis.Options) {
+	var b *fixture
+	b = newFixture(t, server, nil, func(o *redis.Options) {
 		dial := redis.NewDialer(o)
 		o.Dialer = func(ctx context.Context, network, addr string) (net.Conn, error) {
 			b.mu.Lock()
@@ -181,7 +180,7 @@ func TestSlowConnectionIsKept(t *testing.T) {
 			b.plain.conn.markAlive(long)
 			b.plain.conn.pendingFrom = long
 			b.mu.Unlock()
-			task.Wake(b.plain.wake) // somebody has come meanwhile
+			task.Wake(b.plain.wake) // as if a waiter had arrived
 			return dial(ctx, network, addr)
 		}
 	})
@@ -194,30 +193,30 @@ func TestSlowConnectionIsKept(t *testing.T) {
 }
 
 func TestCloseLeavesNothing(t *testing.T) {
-	for what, use := range map[string]func(b *bench, p *faultproxy.Proxy){
-		"unused":  func(*bench, *faultproxy.Proxy) {},
-		"ready":   func(b *bench, _ *faultproxy.Proxy) { b.ready(b.channel(1)); b.ready(b.channel(2)) },
-		"emptied": func(b *bench, _ *faultproxy.Proxy) { b.ready(b.channel(1)).Close(); b.nothingLeft() },
-		"asking": func(b *bench, p *faultproxy.Proxy) {
+	for desc, use := range map[string]func(b *fixture, p *faultproxy.Proxy){
+		"unused":  func(*fixture, *faultproxy.Proxy) {},
+		"ready":   func(b *fixture, _ *faultproxy.Proxy) { b.ready(b.channel(1)); b.ready(b.channel(2)) },
+		"emptied": func(b *fixture, _ *faultproxy.Proxy) { b.ready(b.channel(1)).Close(); b.nothingLeft() },
+		"asking": func(b *fixture, p *faultproxy.Proxy) {
 			f := p.Add(faultproxy.Rule{Match: faultproxy.Cmd("subscribe"), Do: faultproxy.DropReply})
 			b.Subscribe(b.channel(1))
 			b.await(f.Done(), "SUBSCRIBE")
 		},
-		"connecting": func(b *bench, p *faultproxy.Proxy) {
+		"connecting": func(b *fixture, p *faultproxy.Proxy) {
 			p.Blackhole(true)
 			b.Subscribe(b.channel(1))
 			redistest.Eventually(b.t, prompt, func() bool { return p.Conns() > 0 }, "no connection")
 		},
-		"between attempts": func(b *bench, p *faultproxy.Proxy) {
+		"between attempts": func(b *fixture, p *faultproxy.Proxy) {
 			p.Refuse(true)
 			b.Subscribe(b.channel(1))
 			redistest.Eventually(b.t, 2*prompt, func() bool { return b.log.count(lostText) > 0 }, "no attempt")
 		},
 	} {
-		t.Run(what, func(t *testing.T) {
+		t.Run(desc, func(t *testing.T) {
 			srv := redistest.Start(t)
 			p := faultproxy.New(t, srv.Addr())
-			b := newBench(t, srv, p, func(o *redis.Options) { o.ReadTimeout = time.Second }) // bounds Close
+			b := newFixture(t, srv, p, func(o *redis.Options) { o.ReadTimeout = time.Second }) // bounds Close
 			require.NoError(t, b.admin.Ping(t.Context()).Err())
 			before := goleak.IgnoreCurrent()
 			use(b, p)
@@ -230,7 +229,7 @@ func TestCloseLeavesNothing(t *testing.T) {
 			p.Blackhole(false)
 			p.Cut() // the proxy's own goroutines
 			require.NoError(t, goleak.Find(before))
-			redistest.Eventually(t, gone, func() bool { return b.pubsubConns() == 0 }, "a connection is left")
+			redistest.Eventually(t, cleanupTimeout, func() bool { return b.pubsubConns() == 0 }, "a connection is left")
 
 			s := b.Subscribe(b.channel(3))
 			require.False(t, has(s.Ready()))
@@ -240,10 +239,9 @@ func TestCloseLeavesNothing(t *testing.T) {
 	}
 }
 
-// A connection may have nothing to ask for: all that is wanted was refused a
-// moment ago, or left.
-func TestCloseWithNothingAskedFor(t *testing.T) {
-	ends := func(b *bench) {
+// A session can have nothing to send, because its channels were just rejected or closed.
+func TestCloseEndsSessionWithoutCommands(t *testing.T) {
+	ends := func(b *fixture) {
 		closed := make(chan struct{})
 		go func() {
 			defer close(closed)
@@ -255,12 +253,12 @@ func TestCloseWithNothingAskedFor(t *testing.T) {
 		srv := redistest.Start(t)
 		p := faultproxy.New(t, srv.Addr())
 		require.NoError(t, srv.Client(t).Do(t.Context(), "acl", "setuser", "default", "resetchannels").Err())
-		b := newBench(t, srv, p)
+		b := newFixture(t, srv, p)
 		b.Subscribe(b.channel(1))
-		redistest.Eventually(t, prompt, func() bool { return b.log.count(refusedText) > 0 }, "no word of the refusal")
+		redistest.Eventually(t, prompt, func() bool { return b.log.count(refusedText) > 0 }, "the rejection wasn't logged")
 		p.Cut()
-		redistest.Eventually(t, prompt, func() bool { return b.log.count(lostText) > 0 }, "no word of the cut")
-		redistest.Eventually(t, prompt, func() bool { // it sleeps in a session
+		redistest.Eventually(t, prompt, func() bool { return b.log.count(lostText) > 0 }, "the disconnect wasn't logged")
+		redistest.Eventually(t, prompt, func() bool { // it is asleep in a session
 			b.mu.Lock()
 			defer b.mu.Unlock()
 			return b.plain.conn != nil && time.Since(b.plain.conn.lastRead) > 10*minReconnect
@@ -270,7 +268,7 @@ func TestCloseWithNothingAskedFor(t *testing.T) {
 	t.Run("left", func(t *testing.T) {
 		rdb := server.Client(t)
 		for range 300 {
-			b := &bench{t: t, tasks: task.NewGroup(), log: &logbook{}}
+			b := &fixture{t: t, tasks: task.NewGroup(), log: &logBuffer{}}
 			b.Hub = New(rdb, nil, b.tasks, slog.New(slog.NewTextHandler(b.log, nil)))
 			s := b.Subscribe(b.channel(1))
 			go s.Close()
@@ -279,28 +277,28 @@ func TestCloseWithNothingAskedFor(t *testing.T) {
 	})
 }
 
-// ender is a connection that runs a function before it sends a SUBSCRIBE.
-type ender struct {
+// hookedConn is a connection that calls a function before it sends a SUBSCRIBE.
+type hookedConn struct {
 	net.Conn
-	end func()
+	hook func()
 }
 
-func (e *ender) Write(p []byte) (int, error) {
+func (e *hookedConn) Write(p []byte) (int, error) {
 	if bytes.Contains(p, []byte("subscribe")) {
-		e.end()
+		e.hook()
 	}
 	return e.Conn.Write(p)
 }
 
-func TestClosedWhileSubscribing(t *testing.T) {
+func TestCloseDuringSubscribeLeavesNoConnection(t *testing.T) {
 	p := faultproxy.New(t, server.Addr())
-	var b *bench
+	var b *fixture
 	ended := make(chan struct{})
-	b = newBench(t, server, p, func(o *redis.Options) {
+	b = newFixture(t, server, p, func(o *redis.Options) {
 		dial := redis.NewDialer(o)
 		o.Dialer = func(ctx context.Context, network, _ string) (net.Conn, error) {
 			conn, err := dial(ctx, network, p.Addr())
-			return &ender{conn, sync.OnceFunc(func() { b.tasks.Stop(); close(ended) })}, err
+			return &hookedConn{conn, sync.OnceFunc(func() { b.tasks.Stop(); close(ended) })}, err
 		}
 	})
 	s := b.Subscribe(b.channel(1))
@@ -310,7 +308,7 @@ func TestClosedWhileSubscribing(t *testing.T) {
 	redistest.Eventually(t, prompt, func() bool { return p.Conns() == 0 }, "the connection is left")
 }
 
-// The schedule of a link, by its clock.
+// The test drives link.next with chosen times.
 func TestLinkSchedule(t *testing.T) {
 	now := time.Now()
 	fresh := func() *link {
@@ -344,7 +342,7 @@ func TestLinkSchedule(t *testing.T) {
 	require.Empty(t, kind(l, 2*pingAfter-1))
 	require.Equal(t, "dead", kind(l, 2*pingAfter))
 
-	l = fresh() // pongs come, the answer to SUBSCRIBE doesn't
+	l = fresh() // pongs arrive, but the reply to SUBSCRIBE doesn't
 	topicIn(l, "a", wanted)
 	require.Equal(t, "subscribe", kind(l, 0))
 	l.conn.markAlive(now.Add(2*pingAfter - time.Second))
@@ -379,11 +377,10 @@ func TestLinkSchedule(t *testing.T) {
 	require.Equal(t, "unsubscribe", kind(l, linger))
 }
 
-// Commands that had failed work again: a link whose server says nothing is given up
-// at once, not after seconds of silence; one that lives is kept.
-func TestDoubtfulLinkHasToProveItself(t *testing.T) {
+// After Doubt, an unresponsive connection is replaced without the usual delay of seconds. A responsive one is kept.
+func TestDoubtReplacesUnresponsiveConnection(t *testing.T) {
 	p := faultproxy.New(t, server.Addr())
-	b := newBench(t, server, p)
+	b := newFixture(t, server, p)
 	s := b.ready(b.channel(1))
 	before, _ := b.calls("subscribe")
 	b.Doubt(false)
@@ -401,10 +398,9 @@ func TestDoubtfulLinkHasToProveItself(t *testing.T) {
 	b.awaitFor(3*prompt, s.Wake(), "wake-up by the reconnect")
 }
 
-// A server that isn't the master any more may answer, and still not hear what is
-// published: the link is made anew, and wakes everybody, at most once a second.
+// A former master may still reply but miss messages. The link reconnects and wakes every waiter, at most once a second.
 func TestLinkFollowsTheMaster(t *testing.T) {
-	b := newBench(t, server, nil)
+	b := newFixture(t, server, nil)
 	s := b.ready(b.channel(1))
 	before, _ := b.calls("subscribe")
 	for range 2 {
@@ -415,20 +411,19 @@ func TestLinkFollowsTheMaster(t *testing.T) {
 	}
 	b.caughtUp()
 	after, _ := b.calls("subscribe")
-	require.LessOrEqual(t, after, before+3) // the tenth doubt may come after the first new connection
+	require.LessOrEqual(t, after, before+3) // the tenth Doubt may follow the first reconnect
 	require.Zero(t, b.log.count(lostText))
 	b.publish(b.channel(1))
 	b.await(s.Wake(), "message on the new connection")
 }
 
-// A client under sentinels that only waits has no command that could fail: its link
-// looks where commands go, and follows them.
-func TestQuietLinkLooksWhereCommandsGo(t *testing.T) {
-	b := newBench(t, server, nil)
-	looks := make(chan string)
+// A Sentinel client that only waits has no command that could fail, so its link polls for the master's address.
+func TestIdleLinkDetectsNewMaster(t *testing.T) {
+	b := newFixture(t, server, nil)
+	addrs := make(chan string)
 	b.plain.masterAddr = func(ctx context.Context) (string, error) {
 		select {
-		case at := <-looks:
+		case at := <-addrs:
 			return at, nil
 		case <-ctx.Done():
 			return "", ctx.Err()
@@ -436,37 +431,36 @@ func TestQuietLinkLooksWhereCommandsGo(t *testing.T) {
 	}
 	s := b.ready(b.channel(1))
 	before, _ := b.calls("subscribe")
-	looks <- "a"
-	looks <- "a"
+	addrs <- "a"
+	addrs <- "a"
 	after, _ := b.calls("subscribe")
 	require.Equal(t, before, after)
-	looks <- "b"
+	addrs <- "b"
 	b.await(s.Wake(), "wake-up by the new connection")
-	looks <- "b" // of the new one
+	addrs <- "b" // the check on the new connection
 	after, _ = b.calls("subscribe")
 	require.Equal(t, before+1, after)
 	require.Zero(t, b.log.count(lostText))
 }
 
-// Where the server doesn't tell, it is asked once a connection: every refusal goes
-// down in its log.
-func TestLinkThatMayNotLook(t *testing.T) {
-	b := newBench(t, server, nil)
+// If the server rejects CLIENT INFO, the link tries only once per connection, because the server logs each rejection.
+func TestRejectedMasterCheckIsNotRetried(t *testing.T) {
+	b := newFixture(t, server, nil)
 	b.plain.masterAddr = b.masterAddr
 	require.False(t, b.failover())
 	at, err := b.masterAddr(t.Context())
 	require.NoError(t, err)
 	require.Equal(t, server.Addr(), at)
 
-	denied := newBench(t, server, nil, user(t, server.Client(t), "allchannels", "-client|info"))
+	denied := newFixture(t, server, nil, user(t, server.Client(t), "allchannels", "-client|info"))
 	_, err = denied.masterAddr(t.Context())
 	require.True(t, redis.HasErrorPrefix(err, "NOPERM"), "%v", err)
-	asked := make(chan struct{}, 10)
+	checks := make(chan struct{}, 10)
 	denied.plain.masterAddr = func(ctx context.Context) (string, error) {
-		asked <- struct{}{}
+		checks <- struct{}{}
 		return denied.masterAddr(ctx)
 	}
 	denied.ready(denied.channel(1))
 	<-time.After(3 * masterCheckInterval)
-	require.Len(t, asked, 1)
+	require.Len(t, checks, 1)
 }

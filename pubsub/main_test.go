@@ -7,12 +7,11 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
-// server is shared by the tests that neither count its commands nor disturb it:
-// each uses channels of its own.
+// server is shared by the tests that neither count its commands nor disrupt it. Each test uses its own channels.
 var server *redistest.Server
 
 func TestMain(m *testing.M) {
-	// Tests that are parallel wait for timeouts of seconds; that takes no cores.
+	// The parallel tests mostly wait for timeouts, which needs no CPU.
 	flag.Parse()
 	if err := flag.Set("test.parallel", "16"); err != nil {
 		panic(err)

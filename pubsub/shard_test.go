@@ -16,24 +16,24 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
-// shardBench is a hub on a cluster with sharded pub/sub.
-type shardBench struct {
-	*bench
+// shardFixture is a hub on a cluster with sharded pub/sub.
+type shardFixture struct {
+	*fixture
 	cluster *redistest.Cluster
 	rdb     *redis.ClusterClient
 }
 
-func newShardBench(t testing.TB, nodes int) *shardBench {
+func newShardFixture(t testing.TB, nodes int) *shardFixture {
 	t.Helper()
-	b := &shardBench{cluster: redistest.StartCluster(t, nodes)}
-	b.bench = &bench{t: t, tasks: task.NewGroup(), log: &logbook{}}
+	b := &shardFixture{cluster: redistest.StartCluster(t, nodes)}
+	b.fixture = &fixture{t: t, tasks: task.NewGroup(), log: &logBuffer{}}
 	b.rdb = b.cluster.Client(t)
 	b.Hub = New(b.rdb, func(context.Context) (bool, error) { return true, nil }, b.tasks, slog.New(slog.NewTextHandler(b.log, nil)))
 	t.Cleanup(b.close)
 	return b
 }
 
-func (b *shardBench) spublish(channel string) {
+func (b *shardFixture) spublish(channel string) {
 	b.t.Helper()
 	n, err := b.rdb.SPublish(context.Background(), channel, "0").Result()
 	require.NoError(b.t, err)
@@ -41,7 +41,7 @@ func (b *shardBench) spublish(channel string) {
 }
 
 // on counts, on each node, the subscribed connections and channels.
-func (b *shardBench) on() (conns, channels []int) {
+func (b *shardFixture) on() (conns, channels []int) {
 	b.t.Helper()
 	for _, s := range b.cluster.Nodes() {
 		rdb := redis.NewClient(s.Options())
@@ -64,7 +64,7 @@ func sum(ns []int) (n int) {
 
 func TestShardsHaveOneConnectionEach(t *testing.T) {
 	const n = 60
-	b := newShardBench(t, 3)
+	b := newShardFixture(t, 3)
 	var subs []*Subscription
 	for i := range n {
 		subs = append(subs, b.Subscribe(b.channel(i)))
@@ -81,13 +81,13 @@ func TestShardsHaveOneConnectionEach(t *testing.T) {
 		s.Close()
 	}
 	redistest.Eventually(t, prompt, func() bool { _, channels := b.on(); return sum(channels) == 0 }, "channels are left")
-	redistest.Eventually(t, gone, func() bool { return b.channels() == 0 }, "channels are left in the hub")
+	redistest.Eventually(t, cleanupTimeout, func() bool { return b.channels() == 0 }, "channels are left in the hub")
 	require.Zero(t, b.log.count(lostText), b.log)
 }
 
 // A server drops the sharded subscriptions of a slot that it loses.
 func TestSubscriptionFollowsItsSlot(t *testing.T) {
-	b := newShardBench(t, 3)
+	b := newShardFixture(t, 3)
 	channel := b.channel(1)
 	s, other := b.ready(channel), b.ready(b.channel(2))
 	slot := keys.Slot(channel)
@@ -116,10 +116,9 @@ func TestSubscriptionFollowsItsSlot(t *testing.T) {
 	redistest.Eventually(t, prompt, func() bool { _, channels := b.on(); return sum(channels) == 0 }, "channels are left")
 }
 
-// A node that dies takes its channels along; they wait for who serves the slot
-// next, and the others are not disturbed.
-func TestShardThatDies(t *testing.T) {
-	b := newShardBench(t, 3)
+// The channels of a failed node wait for the slot's next master. Other channels are unaffected.
+func TestFailedShardAffectsOnlyItsChannels(t *testing.T) {
+	b := newShardFixture(t, 3)
 	dead := b.cluster.Nodes()[1]
 	var here, there []*Subscription
 	for i := range 30 {
@@ -147,22 +146,22 @@ func TestShardThatDies(t *testing.T) {
 	}
 }
 
-// Until it is known which way, channels wait; then all of them go that way.
-func TestWayOfPublishingIsAskedForUntilKnown(t *testing.T) {
+// Channels wait until the hub knows whether pub/sub is sharded, and then all use that mode.
+func TestShardingModeIsQueriedUntilKnown(t *testing.T) {
 	for _, sharded := range []bool{false, true} {
 		t.Run(fmt.Sprint("sharded ", sharded), func(t *testing.T) {
-			b := newBench(t, redistest.Start(t), nil)
+			b := newFixture(t, redistest.Start(t), nil)
 			b.close()
-			var asked atomic.Int32
+			var queries atomic.Int32
 			b.tasks = task.NewGroup()
 			b.Hub = New(b.admin, func(context.Context) (bool, error) {
-				if asked.Add(1) < 4 {
+				if queries.Add(1) < 4 {
 					return false, fmt.Errorf("no answer")
 				}
 				return sharded, nil
 			}, b.tasks, slog.New(slog.NewTextHandler(b.log, nil)))
 			subs := []*Subscription{b.ready(b.channel(1)), b.ready(b.channel(2)), b.ready(b.channel(1))}
-			require.GreaterOrEqual(t, asked.Load(), int32(4))
+			require.GreaterOrEqual(t, queries.Load(), int32(4))
 			if sharded {
 				require.NoError(t, b.admin.SPublish(t.Context(), b.channel(1), "0").Err())
 			} else {
@@ -175,27 +174,26 @@ func TestWayOfPublishingIsAskedForUntilKnown(t *testing.T) {
 			for _, s := range subs {
 				s.Close()
 			}
-			redistest.Eventually(t, gone, func() bool { return b.channels() == 0 }, "channels are left in the hub")
+			redistest.Eventually(t, cleanupTimeout, func() bool { return b.channels() == 0 }, "channels are left in the hub")
 		})
 	}
 }
 
-// A channel on its way out, whose connection ends before the server has answered,
-// must not take the place of the one that was made anew meanwhile: those who wait
-// on that would never be told.
-func TestChannelMadeAnewOutlivesTheOldOne(t *testing.T) {
+// If the connection ends before an UNSUBSCRIBE is confirmed, the old topic must not replace a new one for the same
+// channel. The new topic's waiters would never be woken.
+func TestNewTopicIsNotReplacedByOldOne(t *testing.T) {
 	tasks := task.NewGroup()
 	defer func() {
 		tasks.Stop()
 		tasks.Wait()
 	}()
 	h := New(nil, func(ctx context.Context) (bool, error) {
-		<-tasks.Done() // no channel finds its way while we look
+		<-tasks.Done() // keeps channels unrouted during the test
 		return false, ctx.Err()
 	}, tasks, slog.New(slog.DiscardHandler))
 	h.mu.Lock()
 	shard := h.linkLocked("shard", shardedVerbs)
-	shard.running = true // by this test
+	shard.running = true // the test acts as its goroutine
 	old := &topic{channel: "c", ready: make(chan struct{}), subs: make(map[*Subscription]bool)}
 	shard.addLocked(old)
 	old.confirmed = true

@@ -31,8 +31,7 @@ func connect(t testing.TB, opts ...holdfast.Option) *holdfast.Client {
 	return c
 }
 
-// Those who run lead one after the other, each with a larger token, and who steps down lets the
-// others go first.
+// Candidates lead in turn with increasing tokens, and a leader that steps down lets the others go first.
 func TestTermsTakeTurns(t *testing.T) {
 	const candidates, terms = 3, 12
 	ctx, stop := context.WithCancel(t.Context())
@@ -63,7 +62,7 @@ func TestTermsTakeTurns(t *testing.T) {
 				if len(by) == terms {
 					stop()
 				}
-				for inside.Err() == nil { // until somebody else waits for the next term
+				for inside.Err() == nil { // until another candidate is waiting
 					if n, err := rdb.PubSubNumSub(inside, channel).Result(); err == nil && n[channel] > 0 {
 						break
 					}
@@ -78,8 +77,7 @@ func TestTermsTakeTurns(t *testing.T) {
 	}
 }
 
-// The lease is kept until the work has ended, however long that takes after the context did. An
-// error of the work ends Run.
+// The lease is renewed until lead returns, however long after its context was canceled. An error from lead ends Run.
 func TestLeaseLastsAsLongAsTheWork(t *testing.T) {
 	e, other := connect(t, holdfast.WithLease(300*time.Millisecond)).Election(t.Name()), connect(t)
 	ctx, stop := context.WithCancel(t.Context())
@@ -106,8 +104,8 @@ func TestLeaseLastsAsLongAsTheWork(t *testing.T) {
 	require.NoError(t, h.Unlock(t.Context()))
 }
 
-// Who loses a term runs again, whatever the work returned.
-func TestLostTermIsNotTheEnd(t *testing.T) {
+// After a lost term, Run campaigns again whatever lead returned.
+func TestRunContinuesAfterLostTerm(t *testing.T) {
 	c := connect(t)
 	e := c.Election(t.Name())
 	terms := 0
@@ -124,7 +122,7 @@ func TestLostTermIsNotTheEnd(t *testing.T) {
 	require.ErrorContains(t, err, "enough")
 }
 
-// states reads what Watch tells until it has so many, and says it in words.
+// states collects the given number of states from Watch, as strings.
 func states(t *testing.T, e *relection.Election, seen chan<- string) {
 	t.Helper()
 	for l, err := range e.Watch(t.Context()) {
@@ -139,7 +137,7 @@ func states(t *testing.T, e *relection.Election, seen chan<- string) {
 	}
 }
 
-// While too few replicas confirm nobody leads, and a candidate stays one.
+// While too few replicas acknowledge, there is no leader and Run keeps campaigning.
 func TestMissingReplicasDontEndACandidacy(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
@@ -150,8 +148,8 @@ func TestMissingReplicasDontEndACandidacy(t *testing.T) {
 	require.NotErrorIs(t, err, holdfast.ErrNotReplicated)
 }
 
-// Whoever watches is told of each change, in order, also of what was over before it could look.
-func TestWatchTellsEachChange(t *testing.T) {
+// Watch reports every change in order, including terms that ended before it could read them.
+func TestWatchReportsEachChange(t *testing.T) {
 	watched := connect(t).Election(t.Name())
 	seen := make(chan string, 100)
 	go states(t, watched, seen)
@@ -178,7 +176,7 @@ func TestWatchTellsEachChange(t *testing.T) {
 	for i := range 3 {
 		for _, label := range []string{"first", "second"} {
 			next := <-seen
-			if next == label+" " { // the beginning may be told before the value, or together with it
+			if next == label+" " { // the start may be reported before the value, or together with it
 				next = <-seen
 			}
 			require.Equal(t, fmt.Sprint(label, " 10.0.0.", i), next)
@@ -187,7 +185,7 @@ func TestWatchTellsEachChange(t *testing.T) {
 	}
 }
 
-// A leader that dies is gone for those who watch when its lease is over.
+// Watch reports the end of a dead leader's term when its lease expires.
 func TestWatchNoticesTheEndOfALease(t *testing.T) {
 	dies := connect(t, holdfast.WithLease(500*time.Millisecond), holdfast.WithLabel("dies"))
 	seen := make(chan string, 100)
@@ -202,13 +200,13 @@ func TestWatchNoticesTheEndOfALease(t *testing.T) {
 	<-leads
 	go states(t, connect(t).Election(t.Name()), seen)
 	require.Equal(t, "dies ", <-seen)
-	require.NoError(t, dies.Close()) // leaves it to the lease
+	require.NoError(t, dies.Close()) // leaves the term to expire
 	began := time.Now()
 	require.Equal(t, "nobody", <-seen)
 	require.Less(t, time.Since(began), prompt)
 }
 
-// An idle candidate asks as seldom as a waiting lock.
+// An idle candidate sends as few commands as a waiter for a lock.
 func TestIdleCandidateIsQuiet(t *testing.T) {
 	leader := connect(t)
 	h, err := leader.FencedLock(t.Name()).Lock(t.Context())
@@ -235,7 +233,7 @@ func TestIdleCandidateIsQuiet(t *testing.T) {
 	require.NoError(t, h.Unlock(t.Context()))
 }
 
-// Nor is one who watches while nobody leads busier than that.
+// The same holds for a watcher while there is no leader.
 func TestIdleWatcherIsQuiet(t *testing.T) {
 	var commands redistest.CommandCounter
 	rdb := relection.Server().Client(t)
@@ -251,7 +249,7 @@ func TestIdleWatcherIsQuiet(t *testing.T) {
 	require.Less(t, commands.Total(), 3+int64(2*time.Since(began)/(100*time.Millisecond)))
 }
 
-func TestNonsense(t *testing.T) {
+func TestInvalidCallsAreRejected(t *testing.T) {
 	c := connect(t)
 	require.ErrorIs(t, c.Election(t.Name()).Run(t.Context(), nil), holdfast.ErrInvalid)
 	lead := func(ctx context.Context, term relection.Term) error {
@@ -271,9 +269,8 @@ func TestNonsense(t *testing.T) {
 	require.ErrorIs(t, err, holdfast.ErrInvalid)
 }
 
-// Redis has lost its data, with the last token. Those who watch learn of the next leader all the same, also if
-// its token is one that they have seen before.
-func TestWatchAfterALossOfData(t *testing.T) {
+// After Redis loses its data, Watch still reports the next leader, even if its token repeats an earlier one.
+func TestWatchReportsLeaderAfterDataLoss(t *testing.T) {
 	rdb, watched := relection.Server().Client(t), connect(t).Election(t.Name())
 	done, seen := errors.New("done"), make(chan string, 100)
 	lead := func(label, value string) {
@@ -288,7 +285,7 @@ func TestWatchAfterALossOfData(t *testing.T) {
 				default:
 					return false
 				}
-			}, "it is told")
+			}, "it is reported")
 			return done
 		}), done)
 		keys, err := rdb.Keys(t.Context(), "*"+t.Name()+"*").Result()
@@ -301,8 +298,8 @@ func TestWatchAfterALossOfData(t *testing.T) {
 	lead("second", "10.0.0.2")
 }
 
-// After a loss of data somebody leads already when the tokens are raised: that is the same term as before.
-func TestTokenRaisedDuringATerm(t *testing.T) {
+// Raising the token during a term, as after a data loss, doesn't look like a new term.
+func TestRaisedTokenIsNotANewTerm(t *testing.T) {
 	c, other, done := connect(t, holdfast.WithLabel("leader")), connect(t), errors.New("done")
 	require.ErrorIs(t, c.Election(t.Name()).Run(t.Context(), func(ctx context.Context, term relection.Term) error {
 		require.NoError(t, term.Proclaim(ctx, "a"))
@@ -319,8 +316,8 @@ func TestTokenRaisedDuringATerm(t *testing.T) {
 	}), done)
 }
 
-// The token was deleted, so that terms begin anew behind older ones with larger tokens: each change is told once.
-func TestWatchAfterTheTokenWasDeleted(t *testing.T) {
+// After the token is deleted, new terms follow older ones with larger tokens. Each change is still reported once.
+func TestWatchSurvivesDeletedToken(t *testing.T) {
 	c, done, seen := connect(t, holdfast.WithLabel("leader")), errors.New("done"), make(chan string, 100)
 	lead := func(values ...string) {
 		t.Helper()
@@ -340,14 +337,14 @@ func TestWatchAfterTheTokenWasDeleted(t *testing.T) {
 	lead("c", "d", "e")
 	for _, want := range []string{"leader c", "leader d", "leader e", "nobody"} {
 		next := <-seen
-		if next == "leader " { // the beginning
+		if next == "leader " { // the start of the term
 			next = <-seen
 		}
 		require.Equal(t, want, next)
 	}
 }
 
-// While a client shuts down nobody watches any more: it would ask without a pause.
+// Watch ends when Shutdown begins. Otherwise it would poll in a busy loop.
 func TestWatchEndsAtShutdown(t *testing.T) {
 	s := redistest.Start(t)
 	c, err := holdfast.New(s.Client(t))
@@ -365,7 +362,7 @@ func TestWatchEndsAtShutdown(t *testing.T) {
 		}
 	}()
 	<-seen
-	require.NoError(t, s.Client(t).ReplicaOf(t.Context(), "127.0.0.1", "1").Err()) // the release has no answer
+	require.NoError(t, s.Client(t).ReplicaOf(t.Context(), "127.0.0.1", "1").Err()) // the release can't be confirmed
 	ctx, cancel := context.WithCancel(t.Context())
 	over := make(chan struct{})
 	go func() {
@@ -377,14 +374,14 @@ func TestWatchEndsAtShutdown(t *testing.T) {
 	<-over
 }
 
-// What no lock wrote isn't a leader: nobody could ever be elected.
-func TestElectionOnData(t *testing.T) {
+// Unrelated data under the name is an error, because no candidate could ever be elected.
+func TestElectionRejectsUnrelatedData(t *testing.T) {
 	require.NoError(t, relection.Server().Client(t).HSet(t.Context(), t.Name(), "total", 17).Err())
 	err := connect(t).Election(t.Name()).Run(t.Context(), func(context.Context, relection.Term) error { return nil })
 	require.ErrorIs(t, err, holdfast.ErrInvalid)
 }
 
-// A term that is over at once doesn't keep others waiting for the answer to its proclamation.
+// A term that ends immediately doesn't make others wait for the reply to its announcement.
 func TestSteppingDownDoesntWaitForAProclamation(t *testing.T) {
 	s := relection.Server()
 	p := faultproxy.New(t, s.Addr())

@@ -9,11 +9,11 @@ import (
 	"github.com/holdfast-go/holdfast/relection"
 )
 
-// Of all processes that run this, one schedules.
+// Only one of the processes that run this code schedules at a time.
 func ExampleElection() {
 	client, _ := holdfast.Open(relection.Server().URL(), holdfast.WithLabel("pod-1"))
 	defer client.Close()
-	ctx, cancel := context.WithCancel(context.Background()) // ends with the process
+	ctx, cancel := context.WithCancel(context.Background()) // cancel it when the process stops
 	defer cancel()
 
 	scheduler := client.Election("relection-example")
@@ -23,8 +23,8 @@ func ExampleElection() {
 		}
 		l, err := scheduler.Leader(ctx)
 		fmt.Println(l.Label, "leads, at", l.Value, err)
-		cancel()     // the example is over; usually there is work to do,
-		<-ctx.Done() // until another one has to lead
+		cancel()     // ends the example; a real leader would do its work
+		<-ctx.Done() // until its term ends
 		return nil
 	})
 	fmt.Println(errors.Is(err, context.Canceled))
@@ -51,7 +51,7 @@ func ExampleLeader() {
 	client, _ := holdfast.Open(relection.Server().URL())
 	defer client.Close()
 	ctx := context.Background()
-	for leader, err := range client.Election("relection-example-leader").Watch(ctx) { // ends with ctx
+	for leader, err := range client.Election("relection-example-leader").Watch(ctx) { // until ctx is canceled
 		fmt.Println("somebody leads:", leader.Exists(), err)
 		break
 	}

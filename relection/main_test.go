@@ -12,5 +12,5 @@ func TestMain(m *testing.M) {
 	redistest.Main(m, func(s *redistest.Server) { server = s })
 }
 
-// Server is the one that the package's tests share.
+// Server returns the server that the package's tests share.
 func Server() *redistest.Server { return server }

@@ -18,8 +18,8 @@ import (
 
 var errEnough = errors.New("enough")
 
-// A loss may show before the next renewal. The term is over then, and Run is a candidate again.
-func TestLossBetweenTwoRenewals(t *testing.T) {
+// A loss can be detected before the next renewal. The term then ends, and Run campaigns again.
+func TestLossBetweenRenewalsEndsTerm(t *testing.T) {
 	for _, foundBy := range []string{"Proclaim", "stepping down"} {
 		t.Run(foundBy, func(t *testing.T) {
 			e, terms := connect(t).Election(t.Name()), 0
@@ -41,7 +41,7 @@ func TestLossBetweenTwoRenewals(t *testing.T) {
 	}
 }
 
-// Shutdown ends the term's context, but nobody else leads before the work has ended.
+// Shutdown cancels the term's context, but no one else leads until lead has returned.
 func TestShutdownWaitsForTheLeader(t *testing.T) {
 	c, other := connect(t, holdfast.WithCommandTimeout(prompt)), connect(t).FencedLock(t.Name())
 	down := make(chan error, 1)
@@ -76,7 +76,7 @@ func TestLockOfTheSameNameIsNoLeader(t *testing.T) {
 	require.ErrorIs(t, c.Lock(t.Name()).Do(t.Context(), c.Election(t.Name()).IsLeader), holdfast.ErrNotLeader)
 }
 
-// watch returns a function that waits for the next thing that Watch says.
+// watch returns a function that blocks for the next result of Watch.
 func watch(t *testing.T, c *holdfast.Client) func() (relection.Leader, error) {
 	ctx, cancel := context.WithTimeout(t.Context(), prompt)
 	next, stop := iter.Pull2(c.Election(t.Name()).Watch(ctx))
@@ -90,7 +90,7 @@ func watch(t *testing.T, c *holdfast.Client) func() (relection.Leader, error) {
 	}
 }
 
-func TestWatchTellsOfATermThatIsCancelledAtOnce(t *testing.T) {
+func TestWatchReportsImmediatelyCanceledTerm(t *testing.T) {
 	next := watch(t, connect(t))
 	_, err := next()
 	require.NoError(t, err)
@@ -109,8 +109,8 @@ func TestWatchTellsOfATermThatIsCancelledAtOnce(t *testing.T) {
 	}
 }
 
-// After an outage the last thing that Watch has said is what Redis has.
-func TestWatchAfterAnOutage(t *testing.T) {
+// After an outage, the last state that Watch reported matches Redis.
+func TestWatchCatchesUpAfterOutage(t *testing.T) {
 	for meanwhile, want := range map[string]string{"nothing": "second", "a new value": "third", "a value is lost": "first"} {
 		t.Run(meanwhile, func(t *testing.T) {
 			server := relection.Server()

@@ -16,8 +16,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/task"
 )
 
-// suspended answers now as a machine sees it that was suspended for d: its wall
-// clock has run on, its monotonic clock hasn't. No public way makes such a Time.
+// suspended returns now as seen after a suspend of d: the wall clock has advanced, but the monotonic clock hasn't.
+// Package time has no public way to build such a value.
 func suspended(now time.Time, d time.Duration) time.Time {
 	const nsecBits = 30 // of Time.wall, below the seconds, if it has a monotonic part
 	wall := (*uint64)(unsafe.Pointer(&now))
@@ -25,7 +25,7 @@ func suspended(now time.Time, d time.Duration) time.Time {
 	return now
 }
 
-// withoutGoroutine makes a watchdog whose looks are the test's.
+// withoutGoroutine returns a watchdog that scans only when the test calls scan.
 func withoutGoroutine(cfg Config) *Watchdog {
 	tasks, stopped := cfg.Tasks, task.NewGroup()
 	stopped.Stop()
@@ -35,11 +35,10 @@ func withoutGoroutine(cfg Config) *Watchdog {
 	return w
 }
 
-// What only the wall clock shows is found at the next look, however far it is by the monotonic clock.
-func TestSuspendedMachine(t *testing.T) {
-	// No bubble: its clock has no monotonic part. No goroutine either: the looks
-	// are ours.
-	b := &bench{tasks: task.NewGroup()}
+// The next scan finds an expiry that only the wall clock shows.
+func TestScanDetectsSuspend(t *testing.T) {
+	// No synctest bubble, because its clock has no monotonic part. The test runs the scans itself.
+	b := &fixture{tasks: task.NewGroup()}
 	b.Watchdog = withoutGoroutine(Config{Lease: leaseTime, Batch: 100, Renew: renewed, Tasks: b.tasks, Log: slog.New(slog.DiscardHandler)})
 	defer b.close()
 	before := suspended(time.Now(), -2*time.Hour)
@@ -59,7 +58,7 @@ func TestSuspendedMachine(t *testing.T) {
 	require.Equal(t, 3, b.Len())
 
 	batches, _ := b.scan(time.Now())
-	require.Len(t, batches, 1, "what is still ours is renewed at once")
+	require.Len(t, batches, 1, "a live lease is renewed immediately")
 	require.Equal(t, []*Lease{alive}, batches[0].leases)
 	require.Eventually(t, func() bool { return b.reason(short) != nil && b.reason(long) != nil }, 5*time.Second, time.Millisecond)
 	require.ErrorIs(t, b.reason(short), errs.ErrLost)
@@ -67,16 +66,15 @@ func TestSuspendedMachine(t *testing.T) {
 	require.Equal(t, 1, b.Len())
 }
 
-// A lease that outlives the suspension ends by the wall clock, too, also one that isn't renewed and was far
-// from its end.
+// A fixed lease that outlasts the suspend still expires by the wall clock, even if its deadline was far away.
 func TestFixedLeaseOutlivesASuspension(t *testing.T) {
-	b := &bench{tasks: task.NewGroup()}
+	b := &fixture{tasks: task.NewGroup()}
 	b.Watchdog = withoutGoroutine(Config{Lease: leaseTime, Batch: 100, Renew: renewed, Tasks: b.tasks, Log: slog.New(slog.DiscardHandler)})
 	defer b.close()
 	began := time.Now()
-	ring := func(lasts time.Duration) *Lease {
+	ring := func(duration time.Duration) *Lease {
 		l := &Lease{Name: "n", Holder: b}
-		l.Extend(began, lasts)
+		l.Extend(began, duration)
 		b.Keep(l)
 		return l
 	}
@@ -95,18 +93,18 @@ func TestFixedLeaseOutlivesASuspension(t *testing.T) {
 	b.Watchdog.mu.Unlock()
 	require.Less(t, near.Left(now), leaseTime/4-slept)
 	require.Nil(t, far.expiryTimer)
-	b.scan(suspended(began.Add(2*leaseTime-b.period), slept)) // as the plan is
+	b.scan(suspended(began.Add(2*leaseTime-b.period), slept)) // the scheduled scan
 	b.Watchdog.mu.Lock()
 	defer b.Watchdog.mu.Unlock()
 	require.NotNil(t, far.expiryTimer, "nobody sees to its end")
 }
 
-// Answers to renewals of before may come after the lease was kept anew.
-func TestLateAnswersAfterKeptAnew(t *testing.T) {
+// Replies to earlier renewals can arrive after Stop and another Keep.
+func TestDelayedRepliesAfterStopAndKeepAreHarmless(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		answer := make(chan struct{})
-		b := newBench(func(ctx context.Context, ls []*Lease) []Result {
-			<-answer
+		reply := make(chan struct{})
+		b := newFixture(func(ctx context.Context, ls []*Lease) []Result {
+			<-reply
 			return renewed(ctx, ls)
 		})
 		defer b.close()
@@ -117,7 +115,7 @@ func TestLateAnswersAfterKeptAnew(t *testing.T) {
 		b.Watchdog.mu.Unlock()
 		b.Stop(l)
 		b.Keep(l)
-		close(answer)
+		close(reply)
 		sleep(0)
 		b.Watchdog.mu.Lock()
 		require.Zero(t, l.inFlight)
@@ -128,14 +126,13 @@ func TestLateAnswersAfterKeptAnew(t *testing.T) {
 	})
 }
 
-// A fixed lease that is longer than the time between two renewals ends on time, also if the
-// watchdog had nothing to do until it came.
+// A fixed lease longer than the renewal period expires on time, even if the watchdog was idle before.
 func TestLongFixedLeaseEndsOnTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tasks := task.NewGroup()
 		defer func() { tasks.Stop(); tasks.Wait() }()
 		w := New(Config{Lease: 10 * time.Second, Batch: 100, Tasks: tasks, Log: slog.New(slog.DiscardHandler)})
-		synctest.Wait() // it sleeps
+		synctest.Wait() // the watchdog is asleep
 		ended := make(chan time.Time, 1)
 		l := &Lease{Name: "n", Holder: endedAt(ended)}
 		start := time.Now()
@@ -149,7 +146,7 @@ type endedAt chan time.Time
 
 func (c endedAt) LeaseEnded(*Lease, error) { c <- time.Now() }
 
-// A hold that was extended for longer than a renewal gives isn't renewed without a pause.
+// A lease that was extended beyond the renewed duration isn't renewed in a busy loop.
 func TestExtendedLeaseIsRenewedOnceAPeriod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tasks := task.NewGroup()
@@ -157,7 +154,7 @@ func TestExtendedLeaseIsRenewedOnceAPeriod(t *testing.T) {
 		var renewals atomic.Int32
 		w := New(Config{Lease: 3 * time.Second, Batch: 100, Tasks: tasks, Log: slog.New(slog.DiscardHandler), Renew: func(_ context.Context, ls []*Lease) []Result {
 			renewals.Add(1)
-			time.Sleep(time.Millisecond) // the server's time
+			time.Sleep(time.Millisecond) // the round trip
 			return []Result{{Verdict: Renewed, Asked: time.Now()}}
 		}})
 		l := &Lease{Name: "n", Renew: &lease.Renewal{}, Holder: endedAt(make(chan time.Time, 1))}

@@ -16,9 +16,9 @@ import (
 	"github.com/holdfast-go/holdfast/internal/task"
 )
 
-// A day of a thousand holds: each is renewed every third of its lease, in full batches, not
-// once more or less; none is lost; and nothing has piled up by the evening.
-func TestDayOfThousandHolds(t *testing.T) {
+// For a day, each of a thousand leases is renewed exactly every third of its duration, in full batches. None is lost
+// and nothing leaks.
+func TestThousandLeasesSurviveADay(t *testing.T) {
 	const (
 		holds, batch = 1000, 100
 		rounds       = 24 * 36
@@ -41,7 +41,7 @@ func TestDayOfThousandHolds(t *testing.T) {
 				return rs
 			},
 		})
-		var k keeper
+		var k lossRecorder
 		var renewal lease.Renewal
 		all := make([]*Lease, holds)
 		for i := range all {

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-go/holdfast/watchdog"
 )
 
-// group owns goroutines until its context ends.
+// group implements watchdog.Tasks.
 type group struct {
 	sync.WaitGroup
 	ctx context.Context //nolint:containedctx // the life of the goroutines
@@ -23,16 +23,16 @@ func (g *group) Go(f func()) bool {
 	return true
 }
 
-// printer is a holder that says what it is told.
-type printer struct{ told chan struct{} }
+// printer is a Holder that prints the cause of a loss.
+type printer struct{ done chan struct{} }
 
-func (p printer) LeaseEnded(_ *watchdog.Lease, why error) {
-	fmt.Println(why)
-	close(p.told)
+func (p printer) LeaseEnded(_ *watchdog.Lease, cause error) {
+	fmt.Println(cause)
+	close(p.done)
 }
 
-// A client gives its watchdog a way to renew, and leases to keep. Here the
-// first renewal finds that the key is gone.
+// A client gives its watchdog a renewal function and the leases to track. Here the first renewal finds that the key
+// is gone.
 func ExampleWatchdog() {
 	ctx, stop := context.WithCancel(context.Background())
 	tasks := &group{ctx: ctx}
@@ -49,7 +49,7 @@ func ExampleWatchdog() {
 	l := &watchdog.Lease{Name: "order:42", Renew: "by PEXPIRE", Holder: p}
 	l.Extend(time.Now(), time.Minute)
 	w.Keep(l)
-	<-p.told
+	<-p.done
 	stop()
 	tasks.Wait()
 	fmt.Println("kept:", w.Len())

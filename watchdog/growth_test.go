@@ -11,10 +11,10 @@ import (
 	"github.com/holdfast-go/holdfast/internal/task"
 )
 
-// What it costs to have a lease renewed doesn't grow with the number of leases. If each batch
-// looked at all of them, a hundred thousand would take longer than they last.
+// The cost of one renewal doesn't grow with the number of leases. If each batch scanned all of them, renewing 100,000
+// would take longer than they last.
 func TestRenewalCostsTheSameAmongMany(t *testing.T) {
-	const few, many, most = 1_000, 100_000, 5 // times as much, for memory that is further away
+	const few, many, most = 1_000, 100_000, 5 // the factor allows for cache misses
 	each := func(n int) (best time.Duration) {
 		best = time.Hour
 		for range many / n {
@@ -23,7 +23,7 @@ func TestRenewalCostsTheSameAmongMany(t *testing.T) {
 		return best
 	}
 	var alone, crowded time.Duration
-	for range 10 { // others may use the machine meanwhile
+	for range 10 { // retry, because the machine may be busy
 		alone, crowded = each(few), each(many)
 		if crowded <= most*alone {
 			break
@@ -41,7 +41,7 @@ func renewAll(t *testing.T, n int) time.Duration {
 	w := withoutGoroutine(Config{Lease: leaseTime, Batch: 100, Tasks: tasks, Log: slog.New(slog.DiscardHandler), Renew: renewed})
 	sentAt := time.Now().Add(-w.period - w.tick)
 	w.began = sentAt
-	var k keeper
+	var k lossRecorder
 	var renewal lease.Renewal
 	all := make([]*Lease, n)
 	for i := range all {
@@ -52,7 +52,7 @@ func renewAll(t *testing.T, n int) time.Duration {
 	began := time.Now()
 	batches, _ := w.scan(began)
 	for _, b := range batches {
-		w.renew(b) // and all that follow it
+		w.renew(b) // also sends the following batches
 	}
 	took := time.Since(began)
 	for _, l := range all {

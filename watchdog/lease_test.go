@@ -17,7 +17,7 @@ type holder struct{ ended []error }
 
 func (h *holder) LeaseEnded(_ *Lease, cause error) { h.ended = append(h.ended, cause) }
 
-func TestLease(t *testing.T) {
+func TestLeaseEndsOnceAtItsDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := &holder{}
 		l := &Lease{Holder: h}
@@ -34,12 +34,12 @@ func TestLease(t *testing.T) {
 		require.True(t, l.Expire(end, errs.ErrLost))
 		require.True(t, l.Expire(end, errs.ErrLost))
 		l.Lose(errs.ErrLost)
-		require.Len(t, h.ended, 1, "told once")
-		require.False(t, l.Extend(end, time.Hour), "what is over stays over")
+		require.Len(t, h.ended, 1, "notified once")
+		require.False(t, l.Extend(end, time.Hour), "an ended lease can't be extended")
 	})
 }
 
-// A lease that was released is over without a loss.
+// A closed lease has ended, but reports no loss.
 func TestClosedLeaseIsNoLoss(t *testing.T) {
 	h := &holder{}
 	l := &Lease{Holder: h}
@@ -50,8 +50,8 @@ func TestClosedLeaseIsNoLoss(t *testing.T) {
 	require.Empty(t, h.ended)
 }
 
-// What a user leaves out has a default: nothing spins, and nothing panics at the first failure.
-func TestDefaults(t *testing.T) {
+// With only the required fields set, the watchdog neither spins nor panics at the first failure.
+func TestMinimalConfigWorks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tasks, verdicts := task.NewGroup(), make(chan Verdict, 2)
 		defer tasks.Wait()

@@ -18,14 +18,14 @@ import (
 	"github.com/holdfast-go/holdfast/internal/task"
 )
 
-// keeper is a holder that remembers what it was told.
-type keeper struct {
+// lossRecorder is a Holder that records each loss.
+type lossRecorder struct {
 	mu    sync.Mutex
 	ended map[*Lease]error
 	at    map[*Lease]time.Time
 }
 
-func (k *keeper) LeaseEnded(l *Lease, cause error) {
+func (k *lossRecorder) LeaseEnded(l *Lease, cause error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.ended == nil {
@@ -34,17 +34,17 @@ func (k *keeper) LeaseEnded(l *Lease, cause error) {
 	k.ended[l], k.at[l] = cause, time.Now()
 }
 
-func (k *keeper) reason(l *Lease) error {
+func (k *lossRecorder) reason(l *Lease) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.ended[l]
 }
 
-// bench is a watchdog in a bubble, with a server made of a function.
-type bench struct {
+// fixture is a watchdog in a synctest bubble, with a function in place of the server.
+type fixture struct {
 	*Watchdog
 	tasks *task.Group
-	keeper
+	lossRecorder
 	renewal lease.Renewal
 
 	mu    sync.Mutex
@@ -53,27 +53,27 @@ type bench struct {
 
 const leaseTime = 30 * time.Second
 
-func newBench(answer func(ctx context.Context, ls []*Lease) []Result) *bench {
-	b := &bench{tasks: task.NewGroup()}
+func newFixture(renew func(ctx context.Context, ls []*Lease) []Result) *fixture {
+	b := &fixture{tasks: task.NewGroup()}
 	b.Watchdog = New(Config{
 		Lease: leaseTime, Batch: 100, Tasks: b.tasks, Log: slog.New(slog.DiscardHandler),
 		Renew: func(ctx context.Context, ls []*Lease) []Result {
 			b.mu.Lock()
 			b.calls = append(b.calls, len(ls))
 			b.mu.Unlock()
-			return answer(ctx, ls)
+			return renew(ctx, ls)
 		},
 	})
 	return b
 }
 
-func (b *bench) close() {
+func (b *fixture) close() {
 	b.tasks.Stop()
 	b.tasks.Wait()
 }
 
-// take makes a lease that was just granted, and has it kept.
-func (b *bench) take(renewed bool) *Lease {
+// take creates a newly granted lease and passes it to Keep.
+func (b *fixture) take(renewed bool) *Lease {
 	l := &Lease{Name: "n", Key: "n", Field: "c:o", Holder: b}
 	if renewed {
 		l.Renew = &b.renewal
@@ -83,7 +83,7 @@ func (b *bench) take(renewed bool) *Lease {
 	return l
 }
 
-func (b *bench) sent() (calls, names int) {
+func (b *fixture) sent() (calls, names int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, n := range b.calls {
@@ -113,9 +113,8 @@ func sleep(d time.Duration) {
 	synctest.Wait()
 }
 
-// Those that are stopped before the watchdog has looked at them, in whichever order, are
-// the ones that it doesn't renew.
-func TestStoppedBeforeTheFirstLook(t *testing.T) {
+// Leases that are stopped before the first scan, in any order, are exactly those that aren't renewed.
+func TestLeasesStoppedBeforeFirstScanAreNotRenewed(t *testing.T) {
 	const leases = 4
 	order := make([]int, leases)
 	for i := range order {
@@ -125,9 +124,9 @@ func TestStoppedBeforeTheFirstLook(t *testing.T) {
 		rand.Shuffle(leases, func(i, j int) { order[i], order[j] = order[j], order[i] })
 		for stopped := range leases + 1 {
 			synctest.Test(t, func(t *testing.T) {
-				b := newBench(renewed)
+				b := newFixture(renewed)
 				defer b.close()
-				sleep(0) // it sleeps
+				sleep(0) // the watchdog is asleep
 				var ls []*Lease
 				for range leases {
 					ls = append(ls, b.take(true))
@@ -150,7 +149,7 @@ func TestStoppedBeforeTheFirstLook(t *testing.T) {
 
 func TestRenewsEveryThirdAndKeepsForever(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench(renewed)
+		b := newFixture(renewed)
 		defer b.close()
 		l := b.take(true)
 		sleep(24*time.Hour + time.Second)
@@ -161,12 +160,11 @@ func TestRenewsEveryThirdAndKeepsForever(t *testing.T) {
 	})
 }
 
-// The deadline is asked + lease - margin: not a nanosecond earlier, and before
-// the server can let the key go.
+// The deadline is exactly sentAt + lease - margin, which is before the key can expire on the server.
 func TestLostWhenRedisStopsAnswering(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		start := time.Now()
-		b := newBench(func(ctx context.Context, ls []*Lease) []Result {
+		b := newFixture(func(ctx context.Context, ls []*Lease) []Result {
 			if time.Since(start) <= 10*time.Second {
 				return renewed(ctx, ls)
 			}
@@ -184,13 +182,12 @@ func TestLostWhenRedisStopsAnswering(t *testing.T) {
 	})
 }
 
-// A renewal on a connection that is stuck is not the last: others go out beside
-// it, and one of them is enough.
+// A renewal on a stuck connection is retried concurrently, and one success is enough.
 func TestStuckRenewalIsTriedOnAnotherConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		first := true
 		var mu sync.Mutex
-		b := newBench(func(ctx context.Context, ls []*Lease) []Result {
+		b := newFixture(func(ctx context.Context, ls []*Lease) []Result {
 			mu.Lock()
 			stuck := first
 			first = false
@@ -207,38 +204,37 @@ func TestStuckRenewalIsTriedOnAnotherConnection(t *testing.T) {
 	})
 }
 
-// So it is for a lease that is shorter than the watchdog's longest sleep.
-func TestStuckRenewalOfAShortLease(t *testing.T) {
+// The same holds for a lease that is shorter than maxSleep.
+func TestStuckRenewalOfShortLeaseIsRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var calls atomic.Int32
 		tasks := task.NewGroup()
 		defer func() { tasks.Stop(); tasks.Wait() }()
 		w := New(Config{Lease: time.Second, Batch: 100, Tasks: tasks, Log: slog.New(slog.DiscardHandler), Renew: func(ctx context.Context, ls []*Lease) []Result {
-			if calls.Add(1)%2 == 1 { // each second connection is dead
+			if calls.Add(1)%2 == 1 { // every second connection is dead
 				time.Sleep(time.Second)
 				return unknown(ctx, ls)
 			}
 			return renewed(ctx, ls)
 		}})
-		var k keeper
+		var k lossRecorder
 		l := &Lease{Name: "n", Renew: &lease.Renewal{}, Holder: &k}
 		l.Extend(time.Now(), time.Second)
 		w.Keep(l)
 		for range 400 {
 			sleep(10 * time.Millisecond)
-			require.False(t, l.Passed(time.Now()), "it isn't ours any more, and nobody says so")
+			require.False(t, l.Passed(time.Now()), "the deadline passed without a reported loss")
 		}
 		require.NoError(t, k.reason(l))
 	})
 }
 
-// A failed renewal is tried again, with pauses, and the next holds of the name
-// are renewed as ever.
+// A failed renewal is retried with a delay, and later holds of the name are renewed normally.
 func TestFailedRenewalsAreRetriedNotHammered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		failing := true
 		var mu sync.Mutex
-		b := newBench(func(ctx context.Context, ls []*Lease) []Result {
+		b := newFixture(func(ctx context.Context, ls []*Lease) []Result {
 			mu.Lock()
 			defer mu.Unlock()
 			if failing {
@@ -256,14 +252,14 @@ func TestFailedRenewalsAreRetriedNotHammered(t *testing.T) {
 		failing = false
 		mu.Unlock()
 		sleep(5 * leaseTime)
-		require.NoError(t, b.reason(l), "an answer in time saves the hold")
+		require.NoError(t, b.reason(l), "a timely reply saves the hold")
 
 		mu.Lock()
 		failing = true
 		mu.Unlock()
 		sleep(leaseTime)
 		require.ErrorIs(t, b.reason(l), errs.ErrLost)
-		require.ErrorIs(t, b.reason(l), errs.ErrUnavailable, "the reason is told along")
+		require.ErrorIs(t, b.reason(l), errs.ErrUnavailable, "the cause includes the last error")
 		mu.Lock()
 		failing = false
 		mu.Unlock()
@@ -273,9 +269,9 @@ func TestFailedRenewalsAreRetriedNotHammered(t *testing.T) {
 	})
 }
 
-func TestGoneIsToldAtTheRenewal(t *testing.T) {
+func TestMissingKeyIsReportedAtRenewal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench(func(_ context.Context, ls []*Lease) []Result {
+		b := newFixture(func(_ context.Context, ls []*Lease) []Result {
 			rs := make([]Result, len(ls))
 			for i := range rs {
 				rs[i] = Result{Verdict: Gone, Asked: time.Now()}
@@ -290,15 +286,14 @@ func TestGoneIsToldAtTheRenewal(t *testing.T) {
 		require.ErrorIs(t, b.reason(l), errs.ErrLost)
 		sleep(5 * leaseTime)
 		calls, _ := b.sent()
-		require.Equal(t, 1, calls, "what is lost is renewed no more")
+		require.Equal(t, 1, calls, "a lost lease isn't renewed")
 	})
 }
 
-// A renewal never outlives the release, however the two overlap; and
-// what is answered to one in flight at the release changes nothing.
-func TestStopAndKeepCantOvertake(t *testing.T) {
+// No renewal starts after the release, however the two overlap. The reply to one in flight changes nothing.
+func TestNoRenewalStartsAfterStop(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench(func(ctx context.Context, ls []*Lease) []Result {
+		b := newFixture(func(ctx context.Context, ls []*Lease) []Result {
 			select {
 			case <-time.After(rand.N(5 * time.Second)):
 			case <-ctx.Done():
@@ -320,7 +315,7 @@ func TestStopAndKeepCantOvertake(t *testing.T) {
 						b.Stop(l)
 					})
 					both.Wait()
-					b.Keep(l) // a start that was late: the lease is over
+					b.Keep(l) // a delayed Keep: the lease has ended
 				}
 			})
 		}
@@ -333,9 +328,9 @@ func TestStopAndKeepCantOvertake(t *testing.T) {
 	})
 }
 
-func TestBatchesAreFullAndFallIntoStep(t *testing.T) {
+func TestBatchesConvergeAndAreFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench(renewed)
+		b := newFixture(renewed)
 		defer b.close()
 		const holds, periods = 2000, 10
 		for range holds {
@@ -355,13 +350,12 @@ func TestBatchesAreFullAndFallIntoStep(t *testing.T) {
 	})
 }
 
-// A batch that gets no answer holds up no deadline and no other batch, and the
-// number of goroutines is bounded.
+// A batch without a reply delays no deadline and no other batch, and the number of goroutines is bounded.
 func TestStuckBatchesAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var mu sync.Mutex
 		inFlight, most := 0, 0
-		b := newBench(func(ctx context.Context, ls []*Lease) []Result {
+		b := newFixture(func(ctx context.Context, ls []*Lease) []Result {
 			mu.Lock()
 			inFlight++
 			most = max(most, inFlight)
@@ -378,19 +372,19 @@ func TestStuckBatchesAreBounded(t *testing.T) {
 		sleep(leaseTime)
 		for _, l := range append(ls, fixed) {
 			require.ErrorIs(t, b.reason(l), errs.ErrLost)
-			b.keeper.mu.Lock()
-			require.False(t, b.at[l].After(l.Deadline()), "told late")
-			b.keeper.mu.Unlock()
+			b.lossRecorder.mu.Lock()
+			require.False(t, b.at[l].After(l.Deadline()), "reported after the deadline")
+			b.lossRecorder.mu.Unlock()
 		}
 		require.LessOrEqual(t, most, maxInFlight+maxStuck)
 	})
 }
 
-// Batches that got no answer in time don't keep a later name from being renewed.
-func TestStuckBatchesLeavePlaces(t *testing.T) {
+// Stuck batches don't prevent the renewal of a later lease.
+func TestStuckBatchesFreeTheirSlots(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var silent atomic.Bool
-		b := newBench(func(ctx context.Context, ls []*Lease) []Result {
+		b := newFixture(func(ctx context.Context, ls []*Lease) []Result {
 			if silent.Load() {
 				<-ctx.Done() // longer than any lease
 				return unknown(ctx, ls)
@@ -411,7 +405,7 @@ func TestStuckBatchesLeavePlaces(t *testing.T) {
 
 func TestFixedLeaseIsNotRenewed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench(renewed)
+		b := newFixture(renewed)
 		defer b.close()
 		l := b.take(false)
 		sleep(leaseTime)
@@ -421,11 +415,10 @@ func TestFixedLeaseIsNotRenewed(t *testing.T) {
 	})
 }
 
-// A lease that is kept while the watchdog sleeps ends in time, however much longer it lasts
-// than a renewal takes to come.
-func TestFixedLeaseKeptInTheSleepEndsInTime(t *testing.T) {
+// A fixed lease that is added while the watchdog sleeps expires on time, however much longer than the renewal period.
+func TestFixedLeaseAddedDuringSleepExpiresOnTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench(renewed)
+		b := newFixture(renewed)
 		defer b.close()
 		for d := time.Second; d < 2*leaseTime; d += time.Second {
 			sleep(time.Minute)
@@ -440,7 +433,7 @@ func TestFixedLeaseKeptInTheSleepEndsInTime(t *testing.T) {
 
 func TestExtendedLeaseLastsLonger(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench(renewed)
+		b := newFixture(renewed)
 		defer b.close()
 		l := b.take(false)
 		sleep(leaseTime / 2)
@@ -453,11 +446,10 @@ func TestExtendedLeaseLastsLonger(t *testing.T) {
 	})
 }
 
-// After a hundred thousand holds that came and went nothing is left to slow
-// down the next renewal.
-func TestNothingIsLeftOfHoldsThatWent(t *testing.T) {
+// After 100,000 leases were kept and stopped, nothing remains that could slow down the next renewal.
+func TestStoppedLeasesLeaveNothingBehind(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench(renewed)
+		b := newFixture(renewed)
 		defer b.close()
 		for range 100_000 {
 			l := b.take(true)
@@ -474,7 +466,7 @@ func TestNothingIsLeftOfHoldsThatWent(t *testing.T) {
 
 func TestCloseEndsEverything(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench(func(ctx context.Context, ls []*Lease) []Result {
+		b := newFixture(func(ctx context.Context, ls []*Lease) []Result {
 			<-ctx.Done()
 			require.True(t, errors.Is(context.Cause(ctx), errs.ErrClosed))
 			return unknown(ctx, ls)
@@ -486,12 +478,11 @@ func TestCloseEndsEverything(t *testing.T) {
 	})
 }
 
-// A server that hangs takes the places of its own leases, however many those are. The
-// others are renewed as ever, and those that it has end in time.
-func TestHungServerCostsItsOwn(t *testing.T) {
+// An unresponsive server uses up only its own slots. Its leases expire on time, and the others are renewed normally.
+func TestUnresponsiveServerAffectsOnlyItsLeases(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		hangs := func(ls []*Lease) bool { return ls[0].Key == "hangs" }
-		b := &bench{tasks: task.NewGroup()}
+		b := &fixture{tasks: task.NewGroup()}
 		b.Watchdog = New(Config{
 			Lease: leaseTime, Batch: 10, Tasks: b.tasks, Log: slog.New(slog.DiscardHandler),
 			Server: func(key string) any { return key },
@@ -519,7 +510,7 @@ func TestHungServerCostsItsOwn(t *testing.T) {
 		sleep(10 * leaseTime)
 		for i := range lost {
 			require.ErrorIs(t, b.reason(lost[i]), errs.ErrLost)
-			require.False(t, b.at[lost[i]].After(lost[i].Deadline()), "told late")
+			require.False(t, b.at[lost[i]].After(lost[i].Deadline()), "reported after the deadline")
 			require.NoError(t, b.reason(kept[i]))
 		}
 		require.Equal(t, len(kept), b.Len())
