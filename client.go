@@ -99,9 +99,10 @@ func New(rdb redis.UniversalClient, opts ...Option) (*Client, error) {
 }
 
 func newClient(rdb, owned redis.UniversalClient, set settings) *Client {
-	s := set.Services
+	s := set.svc
 	s.QueueLogs()
-	s.ClientID, s.Tasks = set.label+"/"+uuid.NewString(), task.NewGroup()
+	s.ClientID = set.label + "/" + uuid.NewString()
+	s.Tasks = task.NewGroup()
 	s.Runner = script.NewRunner(rdb, s.Log, s.Tasks)
 	s.Runner.Shard(set.sharding)
 	sharded := s.Runner.Sharded
@@ -109,12 +110,21 @@ func newClient(rdb, owned redis.UniversalClient, set settings) *Client {
 		sharded = nil
 	}
 	hub := pubsub.New(rdb, sharded, s.Tasks, s.Log)
-	s.Runner.Replicas, s.Runner.ReadTimeout, s.Runner.Recovered = set.replicas, set.connDefaults().read, hub.Doubt
+	s.Runner.Replicas = set.replicas
+	s.Runner.ReadTimeout = set.connDefaults().read
+	s.Runner.Recovered = hub.Doubt
 	s.Numbered = numbered.New(numbered.Config{Runner: s.Runner, Tasks: s.Tasks, Timeout: s.CommandTimeout})
 	closing := make(chan struct{})
 	subscribe := func(channel string) wait.Subscription { return hub.Subscribe(channel) }
 	s.Waits = &wait.Loop{Subscribe: subscribe, Poll: set.poll, CommandTimeout: s.CommandTimeout, Closed: closing}
-	cfg := watchdog.Config{Lease: s.Lease, Batch: set.batch, Renew: s.Renew, Server: s.Runner.Server, Tasks: s.Tasks, Log: s.Log}
+	cfg := watchdog.Config{
+		Lease:  s.Lease,
+		Batch:  set.batch,
+		Renew:  s.Renew,
+		Server: s.Runner.Server,
+		Tasks:  s.Tasks,
+		Log:    s.Log,
+	}
 	if s.Observe != nil {
 		cfg.Observe = s.EmitRenewal
 	}

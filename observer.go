@@ -93,5 +93,5 @@ func WithObserver(f func(Event)) Option {
 	if f == nil {
 		return invalidOption("WithObserver(nil): omit the option instead")
 	}
-	return validOption(func(s *settings) { s.Observe = f })
+	return validOption(func(s *settings) { s.svc.Observe = f })
 }

@@ -86,11 +86,11 @@ const minReadTimeout = 500 * time.Millisecond
 
 // connDefaults returns the connection defaults for these settings.
 func (s *settings) connDefaults() connDefaults {
-	read := max(s.CommandTimeout/2, minReadTimeout)
+	read := max(s.svc.CommandTimeout/2, minReadTimeout)
 	if s.replicas.N > 0 { // WAIT may block for its whole timeout
 		read = max(read, s.replicas.Timeout+minReadTimeout)
 	}
-	return connDefaults{s.CommandTimeout, read, s.label}
+	return connDefaults{s.svc.CommandTimeout, read, s.label}
 }
 
 // dial is Dial with the given defaults.

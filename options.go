@@ -36,7 +36,7 @@ func invalidOption(format string, args ...any) Option {
 
 // settings is the configuration of a client under construction.
 type settings struct {
-	*core.Services
+	svc      *core.Services
 	batch    int
 	poll     time.Duration
 	sharding ShardedPubSub
@@ -46,13 +46,18 @@ type settings struct {
 
 // parseOptions applies opts to the defaults.
 func parseOptions(opts []Option) (settings, error) {
-	s := settings{batch: 100, poll: 5 * time.Second, label: defaultLabel, Services: &core.Services{
-		Lease:          30 * time.Second,
-		FairTimeout:    5 * time.Minute,
-		CommandTimeout: 3 * time.Second,
-		MapName:        func(name string) string { return name },
-		Log:            slog.New(slog.DiscardHandler),
-	}}
+	s := settings{
+		svc: &core.Services{
+			Lease:          30 * time.Second,
+			FairTimeout:    5 * time.Minute,
+			CommandTimeout: 3 * time.Second,
+			MapName:        func(name string) string { return name },
+			Log:            slog.New(slog.DiscardHandler),
+		},
+		batch: 100,
+		poll:  5 * time.Second,
+		label: defaultLabel,
+	}
 	for _, set := range opts {
 		if set == nil {
 			continue
@@ -73,7 +78,7 @@ func WithLease(d time.Duration) Option {
 	if d < 30*time.Millisecond {
 		return invalidOption("WithLease(%v): the lease must be at least 30ms to be renewed in time", d)
 	}
-	return validOption(func(s *settings) { s.Lease = lease.Round(d) })
+	return validOption(func(s *settings) { s.svc.Lease = lease.Round(d) })
 }
 
 // WithRenewBatch sets the maximum number of leases that one command renews. The default is 100.
@@ -96,7 +101,7 @@ func WithFairTimeout(d time.Duration) Option {
 	if d < 100*time.Millisecond || d > 24*time.Hour {
 		return invalidOption("WithFairTimeout(%v): the timeout must be between 100ms and 24h", d)
 	}
-	return validOption(func(s *settings) { s.FairTimeout = lease.Round(d) })
+	return validOption(func(s *settings) { s.svc.FairTimeout = lease.Round(d) })
 }
 
 // WithCommandTimeout sets how long a call that doesn't wait for a lock or permit keeps retrying when Redis doesn't
@@ -110,7 +115,7 @@ func WithCommandTimeout(d time.Duration) Option {
 	if d < time.Millisecond || d > time.Minute {
 		return invalidOption("WithCommandTimeout(%v): the timeout must be between 1ms and 1m", d)
 	}
-	return validOption(func(s *settings) { s.CommandTimeout = d })
+	return validOption(func(s *settings) { s.svc.CommandTimeout = d })
 }
 
 // WithPollFallback sets how long a waiter waits for a notification before it polls Redis. This limits the delay
@@ -163,7 +168,7 @@ func WithReplicas(n int, timeout time.Duration) Option {
 // Tokens have 16 digits, so store them in 64 bits. They stay that large if the option is removed,
 // and reach the limit of 2^52 - 1 in the year 2112. An ACL user needs the SET command.
 func WithClockTokens() Option {
-	return validOption(func(s *settings) { s.ClockTokens = true })
+	return validOption(func(s *settings) { s.svc.ClockTokens = true })
 }
 
 // checkReplicas validates the timeout of WithReplicas against the lease and the other timeouts.
@@ -176,10 +181,10 @@ func (s *settings) checkReplicas(rdb redis.UniversalClient) error {
 		read = c.Options().ReadTimeout
 	}
 	switch r := s.replicas; { // without replicas the timeout is zero
-	case r.Timeout > s.Lease/3:
-		return errs.Invalid("WithReplicas(%d, %v): the timeout exceeds a third of the lease of %v, which leaves no time to renew; shorten it or raise WithLease", r.N, r.Timeout, s.Lease)
-	case r.Timeout > s.CommandTimeout:
-		return errs.Invalid("WithReplicas(%d, %v): the timeout exceeds the command timeout of %v; shorten it or raise WithCommandTimeout", r.N, r.Timeout, s.CommandTimeout)
+	case r.Timeout > s.svc.Lease/3:
+		return errs.Invalid("WithReplicas(%d, %v): the timeout exceeds a third of the lease of %v, which leaves no time to renew; shorten it or raise WithLease", r.N, r.Timeout, s.svc.Lease)
+	case r.Timeout > s.svc.CommandTimeout:
+		return errs.Invalid("WithReplicas(%d, %v): the timeout exceeds the command timeout of %v; shorten it or raise WithCommandTimeout", r.N, r.Timeout, s.svc.CommandTimeout)
 	case read > 0 && r.Timeout >= read:
 		return errs.Invalid("WithReplicas(%d, %v): the timeout must be below the go-redis read timeout of %v; shorten it or raise ReadTimeout", r.N, r.Timeout, read)
 	}
@@ -223,7 +228,7 @@ func WithNameMapper(key func(name string) string) Option {
 	if key == nil {
 		return invalidOption("WithNameMapper(nil): omit the option instead")
 	}
-	return validOption(func(s *settings) { s.MapName = key })
+	return validOption(func(s *settings) { s.svc.MapName = key })
 }
 
 // WithLabel sets a human-readable name for the client, such as "orders-7f9c". The default is
@@ -274,7 +279,7 @@ func WithLogger(log *slog.Logger) Option {
 	if log == nil {
 		return invalidOption("WithLogger(nil): omit the option instead")
 	}
-	return validOption(func(s *settings) { s.Log = log })
+	return validOption(func(s *settings) { s.svc.Log = log })
 }
 
 // RedisLogger returns an adapter that makes go-redis write its messages to log as warnings, instead of to stderr:

@@ -69,7 +69,8 @@ func (e *Election) Watch(ctx context.Context) iter.Seq2[Leader, error] {
 		}
 		listener := e.svc.Waits.Listen(e.changesKey(), keys.Prefixed("redisson_lock__channel", e.lock.Object().RedisKey()))
 		defer listener.Close()
-		v, unavailable := view{election: e}, false
+		v := view{election: e}
+		unavailable := false
 		for {
 			states, ttl, err := v.poll(ctx)
 			switch {

@@ -21,8 +21,8 @@ const (
 // scheduled is a lease with its due time. The time is stored here and not in the lease, so that a scan reads
 // contiguous memory.
 type scheduled struct {
-	*Lease
-	due time.Duration // relative to Watchdog.began
+	lease *Lease
+	due   time.Duration // relative to Watchdog.began
 }
 
 // never is the due time of a lease that its expiry timer or a renewal queue takes care of.
@@ -53,13 +53,13 @@ func (w *Watchdog) scan(now time.Time) (batches []*batch, sleep time.Duration) {
 	at := now.Sub(w.began)
 	for _, k := range w.leases {
 		if jumped {
-			k.stopExpiryTimer() // it would fire too late
-			w.armExpiryLocked(k.Lease, now)
+			k.lease.stopExpiryTimer() // it would fire too late
+			w.armExpiryLocked(k.lease, now)
 		}
 		isDue := k.due <= at
 		mayBeDue := jumped && k.due != never
 		if isDue || mayBeDue {
-			w.handleDueLocked(k.Lease, now)
+			w.handleDueLocked(k.lease, now)
 		}
 	}
 	w.fillBatchesLocked(at)
@@ -120,11 +120,11 @@ func (w *Watchdog) fillBatchesLocked(now time.Duration) {
 				continue
 			}
 			spare--
-			if k.Renew == nil || k.inFlight > 0 { // a reply may still arrive
+			if k.lease.Renew == nil || k.lease.inFlight > 0 { // a reply may still arrive
 				continue
 			}
-			if s := w.queues[w.queueKeyOf(k.Lease)]; s != nil && w.spareCapacity(s) > 0 {
-				s.waiting, w.leases[i].due = append(s.waiting, k.Lease), never
+			if s := w.queues[w.queueKeyOf(k.lease)]; s != nil && w.spareCapacity(s) > 0 {
+				s.waiting, w.leases[i].due = append(s.waiting, k.lease), never
 			}
 		}
 	}

@@ -112,7 +112,7 @@ func (w *Watchdog) dropLocked(l *Lease) {
 	if index := l.index; index > 0 {
 		last := len(w.leases) - 1
 		w.leases[index-1] = w.leases[last]
-		w.leases[index-1].index = index
+		w.leases[index-1].lease.index = index
 		w.leases[last] = scheduled{} // so that it can be collected
 		w.leases = w.leases[:last]
 		l.index = 0
