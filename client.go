@@ -69,8 +69,8 @@ type Client struct {
 // Configure rdb as follows:
 //
 //   - Set ReadTimeout to 1.5 s, which is half of the default command timeout. See [WithCommandTimeout].
-//   - Set ContextTimeoutEnabled to make an uncontended lock about a third faster. The calling goroutine then sends
-//     the command itself. If there is no reply within 50 ms, that connection is closed and the Client retries
+//   - Set ContextTimeoutEnabled to cut the time of an uncontended lock by about a third. The calling goroutine then
+//     sends the command itself. If there is no reply within 50 ms, that connection is closed and the Client retries
 //     in the background.
 //   - Make each hook wait for the next hook and return its result. A command that a hook abandons may still run.
 //

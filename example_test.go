@@ -178,7 +178,7 @@ type payment struct {
 	Amount int
 }
 
-// The handler runs at most once at a time per order, across all processes.
+// Calls for the same order run one at a time, across all processes.
 func ExampleGuard() {
 	client, _ := holdfast.Open(server.URL())
 	defer client.Close()

@@ -23,8 +23,8 @@ import (
 // sentinels require credentials. The default port is 6379 for Redis and 26379 for sentinels.
 //
 // Every form accepts the URL parameters of go-redis, such as read_timeout and pool_size. dial_timeout defaults to
-// the command timeout (see [WithCommandTimeout]). read_timeout defaults to half of that, which leaves time for a
-// retry, but to at least 500 ms. context_timeout_enabled is always on.
+// the command timeout (see [WithCommandTimeout]). read_timeout defaults to half of that (at least 500 ms), which
+// leaves time for a retry. context_timeout_enabled is always on.
 //
 // Closing a connection discards its unsent data, so a command whose packets were lost can't run later.
 //
