@@ -19,7 +19,7 @@ const (
 )
 
 // kind looks the table up in the database's catalog. It runs only after a write that changed
-// no row for no evident reason.
+// no row although the token was not stale.
 func (t *Table) kind(ctx context.Context, db DB) (tableKind, error) {
 	s := &statement{dialect: t.dialect}
 	switch t.dialect {

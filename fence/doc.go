@@ -1,12 +1,11 @@
-// Package fence is the check where it counts: a write that takes effect only if
-// no newer holder of the lock has written before.
+// Package fence checks fencing tokens at the protected resource. A write takes effect only if
+// no newer holder of the lock has written before it.
 //
-// A lock with a lease can't promise that its holder still has it at the moment
-// when a write arrives: the process may have been stopped, the packet may have
-// been late. A fencing token can: it is larger for each holder
-// (holdfast.Client.FencedLock), and the resource remembers the largest that it
-// has seen and refuses smaller ones. This package is the half that runs at the
-// resource: [Table] for a row in an SQL database, [Values] for a value in Redis.
+// A lock with a lease can't guarantee that its holder still holds it when a write arrives: the process
+// may have been paused, or the packet delayed. Fencing tokens close that gap. holdfast.Client.FencedLock
+// gives each holder a larger token than the one before. The resource stores the largest token that it
+// has seen, and rejects smaller ones. [Table] does this for rows in an SQL database, and [Values] for
+// strings in Redis.
 //
 //	hold, err := client.FencedLock("account:42").Lock(ctx)
 //	if err != nil {
@@ -14,38 +13,42 @@
 //	}
 //	defer hold.Unlock(ctx)
 //	err = accounts.Update(hold.Context(), db, hold.Token(), 42, fence.Set("balance", balance))
-//	if errors.Is(err, fence.ErrStale) { … } // somebody else has the lock, and has written
+//	if errors.Is(err, fence.ErrStale) { … } // a newer holder has written the row
 //
 // # The rule
 //
-// A write with token t takes effect if the largest token seen is t or less, and t
-// is then the largest. Equal passes: one holder writes as often as it likes, and
-// may send a write again whose answer it has missed (but see [Expr]). What is not kept apart is
-// the order of writes under one token: two copies of a holder's own requests, one
-// of them late, are its own affair.
+// A write succeeds if its token is at least the largest token seen. Its token then becomes the largest.
+// Because an equal token passes, a holder can write any number of times, and can retry a write whose
+// reply was lost (but see [Expr]). Writes with the same token are not ordered: a holder's delayed write
+// can overwrite its own later one.
 //
-// A token protects from the moment it was seen. A new holder that reads first and
-// writes later can be overtaken in between by a late write of the old one: Claim
-// the row or the value before reading what the decision rests on.
+// A token protects a resource only after the resource has seen it. If a new holder reads and then
+// writes, a delayed write of the old holder can land in between. To prevent that, call Claim before
+// reading.
 //
-// # What must hold
+// # Requirements
 //
-// The tokens of one row or value come from one lock. They don't fall: after Redis
-// has lost its data, raise them before the lock is used again
-// (FencedLock.RaiseToken) to the largest token the resource has seen. With SQL
-// that is a SELECT max(…) over the fence column.
+// All tokens for one row or value must come from the same FencedLock. Holds of other kinds of locks
+// have token 0, which every write rejects with holdfast.ErrInvalid.
 //
-// A failover loses what its replica hadn't got: with the newest hold also its token,
-// which the next holder is then given, too. Where that matters, use
-// holdfast.WithReplicas, or remember the holder beside the token ([Table.By],
-// [Values.By]): the same token from another one is refused, and that one raises the
-// tokens and locks anew. That helps where one grant was lost. Of several, as with a
-// busy name, a late one may have a larger token than the new holder's: only
-// holdfast.WithClockTokens, or holdfast.WithReplicas of all replicas, helps there. With
-// WithClockTokens on every client of the lock, tokens need no raising. A hold that was resumed
-// (Client.Resume) keeps its token under another owner, and so can't be told from a
-// token given out twice: don't combine By with Detach.
+// Tokens must never decrease. After Redis has lost data, call FencedLock.RaiseToken with the largest
+// token that the resource has seen, before the lock is used again. In SQL, that is SELECT max(…) of the
+// fence column. This is unnecessary if every client of the lock uses holdfast.WithClockTokens.
 //
-// A hold of another kind of lock has token 0, which every call here refuses
-// (holdfast.ErrInvalid): an unfenced write is a mistake, not a default.
+// # Failover
+//
+// A failover loses writes that the replica had not received. If it loses the latest acquisition,
+// the next holder gets the same token. There are three defenses:
+//
+//   - holdfast.WithReplicas makes an acquisition wait for replicas.
+//   - holdfast.WithClockTokens derives tokens from the server's clock.
+//   - [Table.By] and [Values.By] store the holder with the token, and reject the same token from
+//     another holder. The rejected holder should raise the token and acquire the lock again.
+//
+// By helps only if a single acquisition was lost. If several were, as is likely for a busy lock, an old
+// holder may have a larger token than the new one. Only WithClockTokens, or WithReplicas with all replicas,
+// protects against that.
+//
+// Don't combine By with Detach. A hold from Client.Resume keeps its token under a new owner,
+// which looks the same as a token that was issued twice.
 package fence

@@ -1,26 +1,26 @@
--- set.lua: write a value if no newer holder has.
+-- set.lua: write a value, unless a newer holder has written it.
 --
--- KEYS[1]  value   string
--- KEYS[2]  fence   the largest token that has written or claimed KEYS[1]: an integer, and
---                  after a space its holder if that was given
--- ARGV[1]  token   integer from 1 to 2^52 - 1
--- ARGV[2]  keep    life of the fence from now, milliseconds; 0: no end
--- ARGV[3]  holder  who has the token; empty: it isn't compared
--- ARGV[4]  new     the value; nil: KEYS[1] is left alone
--- ARGV[5]  ttl     its life, milliseconds; 0: no end
+-- KEYS[1]  value      string
+-- KEYS[2]  fence      the largest token that has written or claimed KEYS[1]: an integer,
+--                     optionally followed by a space and its holder
+-- ARGV[1]  token      integer from 1 to 2^52 - 1
+-- ARGV[2]  fence_ttl  TTL of the fence, milliseconds; 0: no expiry
+-- ARGV[3]  holder     holder of the token; empty: holders are not compared
+-- ARGV[4]  new        the value; absent: KEYS[1] is not changed
+-- ARGV[5]  ttl        TTL of the value, milliseconds; 0: no expiry
 --
--- Returns  0   done: ARGV[1] is the largest token seen
---          -1  KEYS[1] is no string; nothing was written
---          -2  KEYS[2] is no token; nothing was written
---          n   refused: n, which is larger than ARGV[1], was seen, or is equal and was
---              seen from another holder
--- Writes   KEYS[2], which never falls, and KEYS[1]
--- Repeat   safe as long as the holder hasn't written something else since: a late
---          copy finds an equal token, and one after a newer holder a larger one
+-- Returns  0   written: ARGV[1] is now the largest token seen
+--          -1  KEYS[1] is not a string; nothing was written
+--          -2  KEYS[2] is not a token; nothing was written
+--          n   stale: the stored token n is larger than ARGV[1], or is equal and belongs
+--              to another holder
+-- Writes   KEYS[1], and KEYS[2], which never decreases
+-- Repeat   safe unless the same holder has written another value since: a delayed duplicate
+--          finds an equal token, or a larger one after a newer holder has written
 local value, fence, token, keep, holder = KEYS[1], KEYS[2], ARGV[1], ARGV[2], ARGV[3]
 local new, ttl = ARGV[4], ARGV[5]
 
-local seen, whose = redis.pcall('GET', fence), '' -- pcall: a key of another type
+local seen, whose = redis.pcall('GET', fence), '' -- pcall: the key may have another type
 if seen == false then
   seen = '0'
 elseif type(seen) ~= 'string' then

@@ -13,26 +13,25 @@ import (
 	"github.com/holdfast-go/holdfast"
 )
 
-// DB is what a write goes through: *sql.DB, *sql.Tx or *sql.Conn. With a
-// transaction the check holds for all of it: roll back on ErrStale.
+// DB executes statements. *sql.DB, *sql.Tx and *sql.Conn implement it.
+// In a transaction, the check protects the whole transaction if you roll back on [ErrStale].
 type DB interface {
 	ExecContext(ctx context.Context, query string, args ...any) (sql.Result, error)
 	QueryRowContext(ctx context.Context, query string, args ...any) *sql.Row
 }
 
-// Dialect is how a database spells names and parameters.
+// Dialect selects a database's SQL syntax.
 type Dialect int
 
-// The dialects.
+// The supported dialects.
 const (
 	Postgres Dialect = iota
 	SQLite           // 3.24 or newer
 	MySQL            // and MariaDB
 )
 
-// Table is a table whose rows are fenced: each remembers, in a column of its own,
-// the largest token that has written it. The column is an integer of 64 bits;
-// NULL and 0 mean that no holder has written the row yet.
+// Table fences the rows of an SQL table. Each row stores the largest token that has written it
+// in a 64-bit integer column. NULL and 0 mean that no holder has written the row yet.
 //
 // A write relies on the number of changed rows that the database reports. Triggers and rules
 // may add to a write, but must not skip or redirect it. If no row changes for that reason,
@@ -40,33 +39,34 @@ const (
 // On MySQL, triggers run twice for a write that changes no value, unless the user has the
 // TRIGGER privilege, which makes them visible.
 //
-// A Table has no state; it may be used from any goroutine.
+// A Table is immutable and safe for concurrent use.
 type Table struct {
 	dialect                   Dialect
-	table, key, fence, holder string // quoted; no holder: empty
+	table, key, fence, holder string // quoted; holder is empty if there is no such column
 	by                        string
 	schema, name              string // the parts of table, unquoted; schema may be empty
 }
 
-// Names says what a table and its columns are called, as the database spells
-// them: they are quoted, so that Postgres tells upper from lower case.
+// Names holds the names of a table and its columns. They are quoted in statements,
+// so they are case-sensitive in Postgres.
 type Names struct {
-	// Table may have a schema before it: "shop.orders".
+	// Table may include a schema, as in "shop.orders".
 	Table string
-	// Key is the column that tells rows apart: a primary key, or unique.
+	// Key is the column that identifies a row. It must be the primary key or unique.
 	Key string
 	// Fence is the column that holds the largest token.
 	Fence string
-	// Holder is the column, of text, that holds who has that token: see Table.By.
-	// Empty: there is none.
+	// Holder is an optional text column that stores the holder of that token. See [Table.By].
 	Holder string
 }
 
-// NewTable checks the names: letters, digits and underscores, not a digit first.
-// Errors: holdfast.ErrInvalid. Nothing is sent.
+// NewTable returns a Table with the given names. It doesn't contact the database.
+//
+// Names may contain ASCII letters, digits and underscores, and must not start with a digit.
+// An invalid name, a column that is named twice or an unknown dialect returns holdfast.ErrInvalid.
 func NewTable(d Dialect, n Names) (*Table, error) {
 	if d < Postgres || d > MySQL {
-		return nil, invalid("dialect %d is not known: choose Postgres, SQLite or MySQL", d)
+		return nil, invalid("unknown dialect %d; use Postgres, SQLite or MySQL", d)
 	}
 	t := &Table{dialect: d}
 	var parts []string
@@ -87,7 +87,7 @@ func NewTable(d Dialect, n Names) (*Table, error) {
 		return nil, err
 	}
 	if d.same(t.key, t.fence) {
-		return nil, invalid("key and fence are one column, %s", t.key)
+		return nil, invalid("key and fence are the same column, %s", t.key)
 	}
 	if n.Holder == "" {
 		return t, nil
@@ -96,32 +96,36 @@ func NewTable(d Dialect, n Names) (*Table, error) {
 		return nil, err
 	}
 	if d.same(t.holder, t.key) || d.same(t.holder, t.fence) {
-		return nil, invalid("the holder has the column %s of the key or the fence", t.holder)
+		return nil, invalid("holder column %s is also the key or fence column", t.holder)
 	}
 	return t, nil
 }
 
-// By is t for the writes of one holder: pass Hold.Owner. The same token from another
-// holder is then ErrStale. Two holders have one token if Redis has lost the grant of
-// the earlier, as a failover can; see the package comment. It needs Names.Holder, and a
-// table with that column takes no writes without By: ErrInvalid, from each of them.
+// By returns a copy of t that writes as the given holder. Pass Hold.Owner. A write then fails with
+// [ErrStale] if another holder has used the same token, which can happen after a failover.
+// See the package documentation.
+//
+// By requires Names.Holder, and a table with Names.Holder requires By. With only one of the two,
+// every write returns holdfast.ErrInvalid.
 func (t *Table) By(holder string) *Table {
 	by := *t
 	by.by = holder
 	return &by
 }
 
-// quote checks a name, so that none can carry SQL, and quotes it, so that a word
-// of the language may be one.
+// quote validates a name to prevent SQL injection, and quotes it so that it may be a reserved word.
+// role describes the name in errors.
 func (d Dialect) quote(what, name string) (string, error) {
 	for i, r := range name {
-		if r == '_' || r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || i > 0 && r >= '0' && r <= '9' {
+		letter := r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z'
+		digit := r >= '0' && r <= '9'
+		if r == '_' || letter || (digit && i > 0) {
 			continue
 		}
-		return "", invalid("%s %q: names are made of letters, digits and underscores, and don't begin with a digit", what, name)
+		return "", invalid("%s %q: a name may contain only letters, digits and underscores, and must not start with a digit", what, name)
 	}
 	if name == "" {
-		return "", invalid("the %s has no name", what)
+		return "", invalid("the %s name is empty", what)
 	}
 	if d == Postgres {
 		return `"` + name + `"`, nil
@@ -131,64 +135,67 @@ func (d Dialect) quote(what, name string) (string, error) {
 
 // same reports whether two quoted names refer to the same column.
 func (d Dialect) same(a, b string) bool {
-	return a == b || d != Postgres && strings.EqualFold(a, b)
+	if d == Postgres {
+		return a == b
+	}
+	return strings.EqualFold(a, b)
 }
 
-// Assignment is a column and the value that it gets.
+// Assignment is a column and its new value. [Set] and [Expr] create one.
 type Assignment struct {
 	column     string
 	value      any
-	computed   bool // by expression, instead of value
+	computed   bool // use expression instead of value
 	expression string
 	args       []any
 }
 
-// Set gives a column a value, which goes to the database as a parameter. The
-// column's name is checked where the assignment is used.
+// Set assigns a value to a column. The value is sent as a parameter.
+// The column name is validated when the assignment is used.
 func Set(column string, value any) Assignment { return Assignment{column: column, value: value} }
 
-// Expr gives a column what the database makes of an expression. A ? in it stands for the next of
-// args, whatever the dialect, also within a text:
+// Expr assigns the result of an SQL expression to a column. In every dialect, each ? is a placeholder
+// for the next of args, even inside a string literal:
 //
 //	err := stock.Update(ctx, db, hold.Token(), "book", fence.Expr("stock", "stock - ?", 1))
 //
-// Postgres has to see of which type an argument is: it takes CAST(? AS integer) where it doesn't.
-// MySQL reads columns that stand before this one in the same call with their new values, the
-// others with their old ones.
+// The expression becomes part of the statement, so never build it from user input.
+// Only [Table.Update] accepts expressions, because [Table.Put] may have to insert the row.
 //
-// Such a change counts each time that it is sent. If the answer to it is missing, read the row
-// before you send it again.
+// A relative update like this one is not idempotent. If its reply is lost, read the row before you retry.
 //
-// The expression is part of the statement: never make it of what a user has written. It is for
-// Update; Put, which may make the row, takes values only.
+// If Postgres can't infer an argument's type, write CAST(? AS integer). In MySQL, an expression sees the
+// new values of columns that are assigned earlier in the same call. Other databases see the old values.
 func Expr(column, expression string, args ...any) Assignment {
 	return Assignment{column: column, computed: true, expression: expression, args: args}
 }
 
-// ErrNoRow says that there is no row with this key: nothing was changed.
+// ErrNoRow means that no row has the given key, so nothing was changed.
 var ErrNoRow = errors.New("fence: no such row")
 
-// Update writes a row that exists, if no newer holder has:
+// Update writes an existing row, unless a newer holder has written it.
+// The check and the write are one atomic statement:
 //
 //	UPDATE table SET …, fence = token WHERE key = … AND coalesce(fence, 0) <= token
 //
-// It is one statement, so nothing can come between check and write. Errors:
-// ErrStale (a *StaleError); ErrNoRow; holdfast.ErrInvalid for a token that is
-// none, a bad column, or no assignment; holdfast.ErrUncertain (see [Table]); the database's own,
-// also for a misspelt name. In the first three cases nothing was written.
-//
-// If ctx is that of a hold, and the lock was lost before
-// the database had answered, the error is holdfast.ErrLost, too.
+// Errors:
+//   - [ErrStale], as a [*StaleError]. Nothing was written.
+//   - [ErrNoRow]. Nothing was written.
+//   - holdfast.ErrInvalid for an invalid token or column, or if set is empty. Nothing was written.
+//   - holdfast.ErrInvalid if the key is not unique. All matching rows that passed the check were written.
+//   - holdfast.ErrUncertain if a trigger or rule may have handled the write. See [Table].
+//   - The database's error, for example for a misspelled name. If ctx is a hold's context and the
+//     lock was lost before the database replied, the error also matches holdfast.ErrLost.
 func (t *Table) Update(ctx context.Context, db DB, token int64, key any, set ...Assignment) error {
 	if len(set) == 0 {
-		return invalid("nothing to set: Claim raises the fence alone")
+		return invalid("no assignments; use Claim to raise only the fence")
 	}
 	return t.update(ctx, db, token, key, set)
 }
 
-// Claim raises the fence of a row that exists and changes nothing else: from then
-// on no earlier holder can write it. What to do first with a row that is read
-// before it is written. Errors: as Update.
+// Claim raises the fence of an existing row without changing its data, so that no earlier holder
+// can write it afterward. Call it before reading a row that you will write.
+// It returns the same errors as [Table.Update].
 func (t *Table) Claim(ctx context.Context, db DB, token int64, key any) error {
 	return t.update(ctx, db, token, key, nil)
 }
@@ -215,23 +222,24 @@ func (t *Table) update(ctx context.Context, db DB, token int64, key any, set []A
 		s.text(" OR " + t.fence + " = ").param(token)
 		s.text(" AND (" + t.holder + " IS NULL OR " + t.holder + " = ").param(t.by).text("))")
 	}
-	if t.dialect == SQLite { // a view is refused before its triggers run: see run
+	if t.dialect == SQLite { // match no row of a view, so that its triggers don't run; see run
 		s.text(" AND NOT ").inSQLiteSchema(t.schema, "view", t.name)
 	}
 	return t.run(ctx, db, "update", s, token, key)
 }
 
-// Put writes a row whether it exists or not, if no newer holder has:
+// Put inserts or updates a row, unless a newer holder has written it:
 //
 //	INSERT INTO table (key, fence, …) VALUES (…)
 //	ON CONFLICT (key) DO UPDATE SET … WHERE coalesce(table.fence, 0) <= token
 //
-// Whoever deletes a row forgets what it had seen: a late Put of an earlier holder
-// then passes. Keep the row and mark it instead. Errors: as Update, without
-// ErrNoRow.
+// Deleting a row also deletes its fence, so a delayed Put of an earlier holder would succeed.
+// Mark rows as deleted instead.
 //
-// MySQL makes a row in one statement, and checks it in further ones. A newer holder that writes in
-// between makes that ErrStale; what it didn't write itself then stays as this one wrote it.
+// On MySQL, Put inserts the row and checks the token in separate statements. If a newer holder writes in
+// between, Put returns ErrStale, but the columns that the newer holder didn't write keep the inserted values.
+//
+// Put returns the same errors as [Table.Update], except for ErrNoRow. An [Expr] is holdfast.ErrInvalid.
 func (t *Table) Put(ctx context.Context, db DB, token int64, key any, set ...Assignment) error {
 	columns, err := t.check(token, set)
 	if err != nil {
@@ -239,7 +247,7 @@ func (t *Table) Put(ctx context.Context, db DB, token int64, key any, set ...Ass
 	}
 	for i, a := range set {
 		if a.computed {
-			return invalid("put gives column %s an expression, which a new row can't have: use Update, or Set", columns[i])
+			return invalid("Put can't assign an expression to column %s, because the row may be new; use Update or Set", columns[i])
 		}
 	}
 	if t.dialect == MySQL {
@@ -263,7 +271,7 @@ func (t *Table) Put(ctx context.Context, db DB, token int64, key any, set ...Ass
 	return t.run(ctx, db, "put", s, token, key)
 }
 
-// insert writes a new row.
+// insert builds the INSERT statement for a new row.
 func (t *Table) insert(token int64, key any, set []Assignment, columns []string) *statement {
 	s := &statement{dialect: t.dialect}
 	own := []string{t.key, t.fence}
@@ -281,9 +289,9 @@ func (t *Table) insert(token int64, key any, set []Assignment, columns []string)
 	return s.text(")")
 }
 
-// putInSteps is Put where a row can't be written on a condition whether it is there or not: first
-// the row is made, if there is none. It comes first since an update of a row that isn't there would
-// lock out the neighbours.
+// putInSteps implements Put for MySQL, which has no conditional upsert. It inserts the row if it is
+// missing, and then updates it. The insert comes first because updating a missing row takes a gap lock,
+// which blocks inserts of neighboring keys.
 func (t *Table) putInSteps(ctx context.Context, db DB, token int64, key any, set []Assignment, columns []string) error {
 	s := t.insert(token, key, set, columns)
 	s.text(" ON DUPLICATE KEY UPDATE " + t.key + " = " + t.key)
@@ -292,19 +300,19 @@ func (t *Table) putInSteps(ctx context.Context, db DB, token int64, key any, set
 	}
 	err := t.update(ctx, db, token, key, set)
 	if errors.Is(err, ErrNoRow) {
-		return fmt.Errorf("fence: put %s: there is no row with this key, and none can be made: another row has one of these values in a unique column", t.table)
+		return fmt.Errorf("fence: put %s: cannot insert the row: another row has the same value in a unique column", t.table)
 	}
 	return err
 }
 
-// Seen is the largest token that has written the row: 0 if none has. Errors:
-// ErrNoRow; the database's own.
+// Seen returns the largest token that has written the row, or 0 if none has.
+// The error is [ErrNoRow] or the database's.
 func (t *Table) Seen(ctx context.Context, db DB, key any) (int64, error) {
 	seen, _, err := t.look(ctx, db, key, "")
 	return seen, err
 }
 
-// look reads the largest token, and who had it.
+// readFence returns a row's token and holder. lockClause is appended to the query.
 func (t *Table) look(ctx context.Context, db DB, key any, how string) (seen int64, holder string, err error) {
 	s := statement{dialect: t.dialect}
 	s.text("SELECT " + t.fence + ", " + cmp.Or(t.holder, "NULL") + " FROM " + t.table + " WHERE " + t.key + " = ").param(key).text(how)
@@ -320,7 +328,7 @@ func (t *Table) look(ctx context.Context, db DB, key any, how string) (seen int6
 	return token.Int64, by.String, nil
 }
 
-// run executes a conditional write, and finds out why it changed nothing.
+// run executes a conditional write. If no row changes, it finds out why, and retries if that is safe.
 func (t *Table) run(ctx context.Context, db DB, what string, s *statement, token int64, key any) error {
 	for try := range tries {
 		res, err := db.ExecContext(ctx, s.query.String(), s.args...)
@@ -330,14 +338,14 @@ func (t *Table) run(ctx context.Context, db DB, what string, s *statement, token
 		n, err := res.RowsAffected()
 		switch {
 		case err != nil:
-			return fmt.Errorf("fence: %s %s: the driver doesn't say how many rows it changed: %w", what, t.table, err)
+			return fmt.Errorf("fence: %s %s: the driver doesn't report the number of changed rows: %w", what, t.table, err)
 		case n > 1:
-			return invalid("%s changed %d rows of %s: the key column %s doesn't tell them apart", what, n, t.table, t.key)
+			return invalid("%s changed %d rows of %s: key column %s is not unique", what, n, t.table, t.key)
 		case n == 1:
 			return nil
 		}
 		how := ""
-		if t.dialect == MySQL { // in a transaction it would answer what was there at its beginning
+		if t.dialect == MySQL { // in a transaction, a plain SELECT would read an old snapshot
 			how = " FOR UPDATE"
 		}
 		seen, holder, err := t.look(ctx, db, key, how)
@@ -359,19 +367,21 @@ func (t *Table) run(ctx context.Context, db DB, what string, s *statement, token
 		case err != nil:
 			return err
 		case kind == sqliteView:
-			return invalid("%s is a view, and SQLite doesn't report the rows that its triggers change: nothing was written; use the underlying table", t.table)
+			return invalid("%s is a view, and SQLite doesn't report the rows that its triggers change: "+
+				"nothing was written; use the underlying table", t.table)
 		case kind == triggered && unchanged:
 			return nil
 		case kind == triggered:
-			return fmt.Errorf("%w: fence: %s %s: no row changed although the token is not stale; a trigger or rule may have skipped or "+
-				"redirected the write, so it was not retried: read the row, and fence a table whose triggers keep the write", holdfast.ErrUncertain, what, t.table)
+			return fmt.Errorf("%w: fence: %s %s: no row changed although the token is not stale; "+
+				"a trigger or rule may have skipped or redirected the write, so it was not retried: "+
+				"read the row, and fence a table whose triggers keep the write", holdfast.ErrUncertain, what, t.table)
 		}
 	}
 	return fmt.Errorf("fence: %s %s: no row changed in %d attempts although the token is not stale: "+
 		"check for a row security policy, or a writer that lowers the fence or deletes the row", what, t.table, tries)
 }
 
-// failed is the error of a statement. With the context of a hold it says that the hold was lost.
+// wrapError wraps a statement's error. It adds the cause of a canceled ctx, such as holdfast.ErrLost.
 func (t *Table) failed(ctx context.Context, what string, err error) error {
 	if cause := context.Cause(ctx); cause != nil && !errors.Is(err, cause) {
 		return fmt.Errorf("fence: %s %s: %w: %w", what, t.table, err, cause)
@@ -379,16 +389,16 @@ func (t *Table) failed(ctx context.Context, what string, err error) error {
 	return fmt.Errorf("fence: %s %s: %w", what, t.table, err)
 }
 
-// tries is how often a write is tried whose refusal can't be explained.
+// maxAttempts limits the attempts of a write that changes no row although its token is not stale.
 const tries = 3
 
-// check checks token and columns, and returns the columns quoted.
+// check validates the token and the assignments, and returns the quoted column names.
 func (t *Table) check(token int64, set []Assignment) ([]string, error) {
 	if err := checkToken(token); err != nil {
 		return nil, err
 	}
 	if (t.holder == "") != (t.by == "") {
-		return nil, invalid("By and Names.Holder go together: a table that remembers holders takes writes of named ones only, any other of none")
+		return nil, invalid("By and Names.Holder must be used together")
 	}
 	columns := make([]string, len(set))
 	for i, a := range set {
@@ -400,23 +410,23 @@ func (t *Table) check(token int64, set []Assignment) ([]string, error) {
 			return nil, invalid("the expression for column %s is empty", c)
 		}
 		if numbered.MatchString(a.expression) {
-			return nil, invalid("the expression for column %s numbers its places: write ? alone, which stands for the next argument", c)
+			return nil, invalid("the expression for column %s has a numbered placeholder; use a plain ? for each argument", c)
 		}
 		if n := strings.Count(a.expression, "?"); n != len(a.args) {
-			return nil, invalid("the expression for column %s has %d places (?) for %d arguments", c, n, len(a.args))
+			return nil, invalid("the expression for column %s has %d placeholders for %d arguments", c, n, len(a.args))
 		}
 		if d := t.dialect; d.same(c, t.key) || d.same(c, t.fence) || d.same(c, t.holder) {
-			return nil, invalid("column %s is key, fence or holder: it is not set by hand", c)
+			return nil, invalid("cannot assign to column %s: it is the key, fence or holder column", c)
 		}
 		columns[i] = c
 	}
 	return columns, nil
 }
 
-// numbered finds a parameter with a number, as SQLite has them.
+// numberedPlaceholder matches SQLite's numbered parameters, such as ?1.
 var numbered = regexp.MustCompile(`\?\d`)
 
-// statement is SQL with its parameters.
+// statement builds an SQL statement and its parameters.
 type statement struct {
 	dialect Dialect
 	query   strings.Builder
@@ -436,7 +446,7 @@ func (s *statement) param(v any) *statement {
 	return s.text("?")
 }
 
-// assign writes what a column gets.
+// assign writes the right-hand side of an assignment.
 func (s *statement) assign(a Assignment) *statement {
 	if !a.computed {
 		return s.param(a.value)

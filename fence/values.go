@@ -18,12 +18,11 @@ var setSrc string
 
 var setScript = redis.NewScript(setSrc)
 
-// Values are strings in Redis that are fenced: beside each key stands another,
-// {key}:fence (key:fence if the key has braces of its own), with the largest token
-// that has written it. Both are in one cluster slot; the script does check and
-// write in one step. Read values with GET.
+// Values fences string values in Redis. For each key, a second key stores the largest token that has
+// written it. That key is {key}:fence, or key:fence if the key has a hash tag, so both are in the
+// same cluster slot. A script checks the token and writes the value atomically. Read values with GET.
 //
-// A Values has no state; it may be used from any goroutine.
+// A Values is immutable and safe for concurrent use.
 type Values struct {
 	rdb    redis.Scripter
 	keep   time.Duration
@@ -33,25 +32,26 @@ type Values struct {
 // ValuesOption configures Values.
 type ValuesOption func(*Values) error
 
-// KeepFence has a fence expire so long after the last write or claim; by default
-// it stays for ever, as do the tokens of locks. Choose far more than the longest
-// time by which a holder can be late: once a fence is gone, an old token passes.
-// Zero: for ever; otherwise at least a second.
+// KeepFence makes a fence expire d after the last write or claim. By default, or if d is zero,
+// fences never expire, like the tokens of locks. Any other d must be at least one second.
+//
+// Set d far above the longest time that a holder's write can be delayed.
+// Once a fence has expired, an old token is accepted.
 func KeepFence(d time.Duration) ValuesOption {
 	return func(v *Values) error {
 		if d != 0 && d < time.Second {
-			return invalid("KeepFence(%v): a fence that goes so soon fences nothing off: choose 1s or far more", d)
+			return invalid("KeepFence(%v): must be 0 or at least 1s, and should far exceed any delay of a write", d)
 		}
 		v.keep = d
 		return nil
 	}
 }
 
-// NewValues makes Values on a go-redis client. Errors: holdfast.ErrInvalid.
-// Nothing is sent.
+// NewValues returns a Values that uses rdb. It doesn't contact Redis.
+// A nil client or an invalid option returns holdfast.ErrInvalid.
 func NewValues(rdb redis.Scripter, opts ...ValuesOption) (*Values, error) {
 	if rdb == nil {
-		return nil, invalid("NewValues was given no go-redis client")
+		return nil, invalid("NewValues: the go-redis client is nil")
 	}
 	v := &Values{rdb: rdb}
 	for _, set := range opts {
@@ -65,32 +65,36 @@ func NewValues(rdb redis.Scripter, opts ...ValuesOption) (*Values, error) {
 	return v, nil
 }
 
-// By is v for the writes of one holder: pass Hold.Owner. The holder of the largest
-// token is then remembered beside it, and the same token from another one is
-// ErrStale. Two holders have one token if Redis has lost the grant of the earlier,
-// as a failover can; see the package comment. All writers of a key use By, or none.
+// By returns a copy of v that writes as the given holder. Pass Hold.Owner. The holder is stored with
+// the token. A write then fails with [ErrStale] if another holder has used the same token, which can
+// happen after a failover. See the package documentation.
+//
+// Either all writers of a key should use By, or none.
 func (v *Values) By(holder string) *Values {
 	by := *v
 	by.holder = holder
 	return &by
 }
 
-// Set writes a value, if no newer holder has. ttl is the life of the value, in
-// whole milliseconds, rounded up; 0: no end. Errors: ErrStale (a *StaleError);
-// holdfast.ErrInvalid for a token that is none, a bad key, a negative ttl, or if
-// one of the two keys holds something else, which is left alone;
-// holdfast.ErrUnavailable if no sentinel knows the master; go-redis' own, in
-// which case the value may have been written: to send it again does no harm.
+// Set writes a value, unless a newer holder has written it. The value expires after ttl,
+// rounded up to whole milliseconds. Zero means no expiry.
+//
+// Errors:
+//   - [ErrStale], as a [*StaleError].
+//   - holdfast.ErrInvalid for an invalid token or key, or a negative ttl. Also if the key or its fence
+//     holds other data, which is left unchanged.
+//   - holdfast.ErrUnavailable if no sentinel knows the master.
+//   - An error from go-redis. The value may have been written, and it is safe to retry.
 func (v *Values) Set(ctx context.Context, key string, token int64, value []byte, ttl time.Duration) error {
 	if ttl < 0 {
-		return invalid("value of %q with the negative time to live %v: give 0 for no end", key, ttl)
+		return invalid("negative TTL %v for %q; use 0 for no expiry", ttl, key)
 	}
 	return v.run(ctx, key, token, value, wholeMillis(ttl))
 }
 
-// Claim raises the fence of a value and leaves the value alone: from then on no
-// earlier holder can write it. What to do first with a value that is read before
-// it is written. Errors: as Set.
+// Claim raises the fence of a value without changing the value, so that no earlier holder can
+// write it afterward. Call it before reading a value that you will write.
+// It returns the same errors as [Values.Set].
 func (v *Values) Claim(ctx context.Context, key string, token int64) error {
 	return v.run(ctx, key, token)
 }
@@ -100,10 +104,10 @@ func wholeMillis(d time.Duration) int64 {
 	if d%time.Millisecond > 0 {
 		n++
 	}
-	return min(n, maxToken) // Redis adds it to the clock
+	return min(n, maxToken) // Redis adds it to the current time, which must not overflow
 }
 
-// Answers of set.lua.
+// Reply codes of set.lua.
 const (
 	written  = 0
 	badValue = -1
@@ -131,23 +135,24 @@ func (v *Values) run(ctx context.Context, key string, token int64, write ...any)
 	case answer == written:
 		return nil
 	case answer == badValue:
-		return invalid("the key %q holds no string: it was left alone: choose another key", key)
+		return invalid("key %q does not hold a string; nothing was written; use another key", key)
 	case answer == badFence:
-		return invalid("the key %q holds no token: nothing was written: choose another key, or mend it", fence)
+		return invalid("key %q does not hold a token; nothing was written; fix it or use another key", fence)
 	}
 	return &StaleError{Token: token, Seen: answer}
 }
 
-// fenceKey is where the largest token of key stands, in the slot of key.
+// fenceKey returns the key that stores the largest token for key. It is in the same cluster slot.
 func fenceKey(key string) (string, error) {
 	_, after, braces := strings.Cut(key, "{")
 	switch {
 	case key == "":
 		return "", invalid("the key is empty")
 	case !braces && strings.Contains(key, "}"), braces && strings.IndexByte(after, '}') <= 0:
-		return "", invalid("the key %q has braces that are no hash tag: its fence would stand in another cluster slot; remove them or write a whole {…}", key)
+		return "", invalid("key %q has braces that don't form a hash tag, so its fence would be in another cluster slot; "+
+			"remove them or use a complete {…}", key)
 	case key[0] == '{' && strings.IndexByte(key, '}') == len(key)-1:
-		return "", invalid("the key %q is a hash tag alone, and would have the fence of %q: choose another one", key, key[1:len(key)-1])
+		return "", invalid("key %q is only a hash tag, and would share the fence of %q; use another key", key, key[1:len(key)-1])
 	case braces:
 		return key + ":fence", nil
 	}

@@ -1,5 +1,4 @@
-// Package holdfasttest gives unit tests a Redis in memory to lock on, so that
-// code which takes a *holdfast.Client can be tested without a server:
+// Package holdfasttest provides an in-memory Redis for unit tests of code that uses a *holdfast.Client:
 //
 //	func TestShip(t *testing.T) {
 //		client := holdfasttest.New(t)
@@ -7,12 +6,11 @@
 //		...
 //	}
 //
-// The server runs in the test's own process, on a free port of 127.0.0.1, and
-// its clock runs with real time: leases expire by themselves, and a hold that
-// is renewed stays. Two clients of one server stand for two processes; see
-// [NewServer]. Nothing is shared between servers, so tests may run in parallel.
+// The server runs in the test process and listens on a free port of 127.0.0.1. Its clock follows real
+// time, so leases expire unless they are renewed. Two clients of one server behave like two processes;
+// see [NewServer]. Servers share nothing, so tests may run in parallel.
 //
-// It is for testing what your code does with locks. It is a single server
-// without replicas, users or persistence, and its Lua isn't Redis' own: faults
-// such as failovers, and figures such as latencies, need a real one.
+// Use it to test how your code uses locks. It is a single server without replicas, ACL users or
+// persistence, and its Lua interpreter differs from that of Redis. Use a real Redis to test failovers
+// or to measure latency.
 package holdfasttest

@@ -19,29 +19,28 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// New returns a client on a server of its own. Both end with the test; what is still
-// held then needs no Unlock. A wrong option ends the test at once.
+// New starts a server and returns a client for it. Both are closed when the test ends, so the test
+// needn't release its locks. An invalid option fails the test immediately.
 func New(t testing.TB, opts ...holdfast.Option) *holdfast.Client {
 	t.Helper()
 	return NewServer(t).Client(opts...)
 }
 
-// Server is a Redis in memory. Its methods may be called from any goroutine,
-// with one exception: see [Server.Client].
+// Server is an in-memory Redis. Its methods may be called from any goroutine, except for [Server.Client].
 type Server struct {
-	tb   testing.TB // nil for a server of Start
+	tb   testing.TB // nil if the server was created by Start
 	mini *miniredis.Miniredis
-	addr string // stays known after Close
+	addr string // remains available after Close
 	rdb  *redis.Client
 
-	skipped atomic.Int64 // nanoseconds, by FastForward
+	skipped atomic.Int64 // total nanoseconds skipped by FastForward
 
 	mu      sync.Mutex
 	closed  bool
 	clients []*holdfast.Client
 }
 
-// NewServer starts a server that ends with the test.
+// NewServer starts a server that is closed when the test ends.
 func NewServer(t testing.TB) *Server {
 	t.Helper()
 	s, err := Start()
@@ -53,24 +52,24 @@ func NewServer(t testing.TB) *Server {
 	return s
 }
 
-// Start is NewServer for where there is no test: TestMain and examples. The
-// caller closes the server. The error is that of listening on 127.0.0.1.
+// Start is like [NewServer] for code without a testing.TB, such as TestMain and examples.
+// The caller must close the server. Start fails only if it can't listen on 127.0.0.1.
 func Start() (*Server, error) {
 	s := &Server{mini: miniredis.NewMiniRedis()}
 	if err := s.mini.Start(); err != nil {
 		return nil, fmt.Errorf("holdfasttest: start the server: %w", err)
 	}
-	// Time passes as each command comes in, so that no lease ends early because
-	// some goroutine that moves the clock was late.
 	s.addr = s.mini.Addr()
+	// ClockTTL advances the clock at each command. A goroutine that advanced it could run
+	// late, and then expire a fresh lease early.
 	s.mini.ClockTTL(true)
 	s.mini.Server().SetPreHook(s.tellTime)
 	s.rdb = redis.NewClient(&redis.Options{Addr: s.mini.Addr()})
 	return s, nil
 }
 
-// Close closes every client of [Server.Client], then the server. A test needn't
-// call it, unless it wants the server gone earlier. Further calls do nothing.
+// Close closes the clients created by [Server.Client], and then the server. A test needs to call it
+// only to stop the server early. Further calls do nothing.
 func (s *Server) Close() {
 	s.mu.Lock()
 	clients, closed := s.clients, s.closed
@@ -84,15 +83,15 @@ func (s *Server) Close() {
 			s.tb.Errorf("holdfasttest: close the client: %v", err)
 		}
 	}
-	_ = s.rdb.Close() // its connections end with the server anyway
+	_ = s.rdb.Close() // its connections close with the server anyway
 	s.mini.Close()
 }
 
-// Client makes one more client, with connections and owners of its own: to the
-// server it is another process. It is closed with the server, if not before.
+// Client returns a new client with its own connections and owners, so it behaves like another process.
+// It is closed with the server.
 //
-// A wrong option, or a server that is closed, ends the test; so call it from
-// the test's goroutine. A server of [Start] panics instead.
+// An invalid option or a closed server fails the test, so call Client from the test's goroutine.
+// If the server was created by [Start], Client panics instead.
 func (s *Server) Client(opts ...holdfast.Option) *holdfast.Client {
 	if s.tb != nil {
 		s.tb.Helper()
@@ -112,7 +111,7 @@ func (s *Server) open(opts []holdfast.Option) (*holdfast.Client, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
-		return nil, errors.New("holdfasttest: the server is closed: make clients before")
+		return nil, errors.New("holdfasttest: cannot create a client: the server is closed")
 	}
 	c, err := holdfast.Open(s.URL(), opts...)
 	if err != nil {
@@ -122,55 +121,56 @@ func (s *Server) open(opts []holdfast.Option) (*holdfast.Client, error) {
 	return c, nil
 }
 
-// Addr is the server's host:port.
+// Addr returns the server's host:port.
 func (s *Server) Addr() string { return s.addr }
 
-// URL is the server's address as [holdfast.Open] takes it.
+// URL returns the server's address in the form that [holdfast.Open] accepts.
 func (s *Server) URL() string { return "redis://" + s.Addr() + "/0" }
 
-// Redis is a plain client of the server, to look at keys or to spoil them:
-// deleting a lock's key is how its holder loses it. It is closed with the
-// server.
+// Redis returns a go-redis client for reading or modifying keys directly. For example, deleting
+// a lock's key makes its holder lose the lock. The client is closed with the server.
 func (s *Server) Redis() *redis.Client { return s.rdb }
 
-// FastForward lets d pass on the server at once: a lease that had less left is
-// over. Waiters look again immediately. Holders aren't told, as with a real
-// server whose clock jumps: a renewed hold finds out at its next renewal, every
-// third of [holdfast.WithLease]; a fixed lease at its own end. To watch a lease
-// end without that, use a short one and let real time pass. A d that isn't
-// positive does nothing.
+// FastForward advances the server's clock by d. Leases with less time remaining expire, and waiters
+// retry immediately. It does nothing if d is not positive.
+//
+// Holders are not notified, just as when a real server's clock jumps. A renewed hold notices at its next
+// renewal, within a third of [holdfast.WithLease]. A hold with a fixed lease notices when that lease expires
+// in real time. To see a lease expire on both sides, use a short one and let real time pass.
 func (s *Server) FastForward(d time.Duration) {
 	if d <= 0 {
 		return
 	}
 	s.skipped.Add(int64(d))
 	s.mini.FastForward(d)
-	for _, channel := range s.mini.PubSubChannels("redisson_*") { // a message only wakes
+	for _, channel := range s.mini.PubSubChannels("redisson_*") { // a message only makes waiters retry
 		s.mini.Publish(channel, "0")
 	}
 }
 
-// Down has the server answer nobody, as if it were gone, until Up: connections end, and new ones are
-// refused. What it holds stays. Calls then say what they say in an outage: holdfast.ErrUnavailable.
+// Down simulates an outage until [Server.Up] is called. It closes all connections and refuses new ones,
+// but keeps the data. Calls fail with holdfast.ErrUnavailable, as in a real outage.
 func (s *Server) Down() { s.mini.Close() }
 
-// Up ends Down.
+// Up restarts the server after [Server.Down].
 func (s *Server) Up() error {
 	if err := s.mini.Restart(); err != nil {
-		return fmt.Errorf("holdfasttest: start the server again: %w", err)
+		return fmt.Errorf("holdfasttest: restart the server: %w", err)
 	}
 	s.mini.Server().SetPreHook(s.tellTime)
 	return nil
 }
 
-// Lose has all holds of a lock lost, as if Redis had lost its key, and reports whether there were
-// any. Their contexts have ended, with cause holdfast.ErrLost, when it returns. Holds of clients
-// that weren't made by Client learn of it at their next renewal; for these name is the key in Redis.
+// Lose makes all holders of a lock lose it, as if Redis had lost its key, and reports whether there were
+// any. When it returns, their contexts are canceled with the cause holdfast.ErrLost.
+//
+// Holders whose client was not created by [Server.Client] notice only at their next renewal.
+// For them, name must be the full key in Redis.
 func (s *Server) Lose(ctx context.Context, name string) (bool, error) {
 	s.mu.Lock()
 	clients := slices.Clone(s.clients)
 	s.mu.Unlock()
-	var held []rlock.Locker // all of them, before a waiter gets in
+	var held []rlock.Locker // collect them first, before a waiter acquires the lock
 	for _, c := range clients {
 		for _, h := range c.Holds() {
 			switch {
@@ -197,8 +197,8 @@ func (s *Server) Lose(ctx context.Context, name string) (bool, error) {
 	return lost || s.mini.Del(name), nil
 }
 
-// tellTime answers TIME once some of it was skipped: miniredis moves times to
-// live only. It runs within scripts too, where the server's mutex is taken.
+// handleTime replies to TIME after a FastForward, because miniredis advances only TTLs.
+// It also runs inside scripts, where miniredis holds its mutex.
 func (s *Server) tellTime(c *server.Peer, cmd string, args ...string) bool {
 	skipped := time.Duration(s.skipped.Load())
 	if cmd != "TIME" || len(args) > 0 || skipped == 0 {

@@ -10,38 +10,40 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// An election is what gocron.WithDistributedElector takes.
+// An election can be passed to gocron.WithDistributedElector.
 var _ gocron.Elector = (*relection.Election)(nil)
 
-// prefix keeps a job apart from a lock of the same name that the job itself takes.
+// prefix separates a job's lock from a lock of the same name that the job itself acquires.
 const prefix = "gocron:"
 
-// NewLocker makes a gocron.Locker: each job runs in one of the schedulers that share it by
-// gocron.WithDistributedLocker. The lock is named "gocron:" and the name of the job, so give each
-// job a name with gocron.WithName.
+// NewLocker returns a locker for gocron.WithDistributedLocker. Each run of a job then happens in only
+// one scheduler. The lock's name is "gocron:" followed by the job's name, so name each job with
+// gocron.WithName.
 //
-// A job doesn't notice if its lock is lost while it runs: gocron has no way to tell it. That is
-// logged when the job ends. If it must stop then, use Once.
+// gocron can't notify a running job that its lock was lost. The loss is logged when the job ends.
+// If the job must stop instead, use [Once].
 //
-// Lock doesn't wait for other processes. gocron passes its errors to gocron.AfterLockError:
-// holdfast.ErrNotAcquired if the job runs elsewhere, or ran a moment ago; holdfast.ErrUnavailable
-// if Redis didn't answer within the command timeout (3 s, see holdfast.WithCommandTimeout);
-// otherwise as rlock.Locker.TryLock. The end of its context ends the call, and nothing is locked.
+// The locker's Lock method doesn't wait for other processes. If its context is canceled, it returns
+// without the lock. gocron passes its errors to gocron.AfterLockError:
+//   - holdfast.ErrNotAcquired if the job is running elsewhere or ran recently (see [AtLeast]).
+//   - holdfast.ErrUnavailable if Redis didn't reply within the command timeout (3 s by default,
+//     see holdfast.WithCommandTimeout).
+//   - Any other error of rlock.Locker.TryLock.
 func NewLocker(client *holdfast.Client, opts ...Option) gocron.Locker {
 	return locker{newRunner(client, opts)}
 }
 
-type locker struct{ *runner }
+type locker struct{ runner *runner }
 
 func (l locker) Lock(ctx context.Context, key string) (gocron.Lock, error) {
-	hold, err := l.lock(ctx, prefix+key)
+	hold, err := l.runner.lock(ctx, prefix+key)
 	if err != nil {
 		return nil, err
 	}
 	return run{l.runner, hold}, nil
 }
 
-// run is one run of a job by gocron. hold is nil if it has no lock.
+// run is the gocron.Lock for one run of a job. hold is nil if the job runs without a lock.
 type run struct {
 	runner *runner
 	hold   *rlock.Hold

@@ -9,20 +9,23 @@ import (
 	"github.com/holdfast-go/holdfast"
 )
 
-// Once returns a function that runs job while it holds the lock of that name. If another process
-// runs the job, or ran it a moment ago (see AtLeast), the function does nothing and returns nil. It
-// doesn't wait. Pass it to gocron.NewTask, or call it from anywhere.
+// Once returns a function that runs job while holding the named lock. If another process is running
+// the job or ran it recently (see [AtLeast]), the function returns nil without waiting or running job.
+// Pass it to gocron.NewTask, or call it directly. A job that uses Once doesn't need [NewLocker] too.
 //
-// The context of job ends with that of the caller, and also if the lock is lost: then another
-// process may run the job, and this one must stop. context.Cause is then holdfast.ErrLost.
+// The job's context is canceled with the caller's, and also when the lock is lost. In that case
+// context.Cause is holdfast.ErrLost, and the job must stop because another process may run it.
 //
-// Errors: that of job, joined with holdfast.ErrLost if the lock was lost while it ran, or
-// holdfast.ErrUncertain if Redis didn't answer to its release. If job didn't run:
-// holdfast.ErrUnavailable if Redis didn't answer within the command timeout (3 s, see
-// holdfast.WithCommandTimeout); otherwise as rlock.Locker.TryLock. All but those of job are logged,
-// too.
+// If job ran, the function returns its error, joined with:
+//   - holdfast.ErrLost if the lock was lost while job ran.
+//   - holdfast.ErrUncertain if Redis didn't reply to the release.
 //
-// With gocron don't use NewLocker for the same job: one lock is enough.
+// If job could not run, the function returns:
+//   - holdfast.ErrUnavailable if Redis didn't reply within the command timeout (3 s by default,
+//     see holdfast.WithCommandTimeout).
+//   - Any other error of rlock.Locker.TryLock.
+//
+// Errors are also logged, except for the job's own and the caller's cancellation.
 func Once(client *holdfast.Client, name string, job func(ctx context.Context) error, opts ...Option) func(ctx context.Context) error {
 	r := newRunner(client, opts)
 	return func(ctx context.Context) (err error) {
@@ -44,18 +47,20 @@ func Once(client *holdfast.Client, name string, job func(ctx context.Context) er
 	}
 }
 
-// JobWrapper makes a cron.JobWrapper: of all processes that wrap a job with this name one runs it
-// each time. What goes wrong is logged. A job of robfig/cron has no context, so it doesn't notice
-// if its lock is lost. If it must stop then, call a function made by Once from a cron.FuncJob.
+// JobWrapper returns a cron.JobWrapper. Of all processes that wrap a job with this name, one runs it
+// each time. Errors are logged.
 //
-// Make one for each job, with a name of its own. With cron.WithChain all jobs would share one lock,
-// and keep each other from running.
+// A robfig/cron job has no context, so it can't notice that its lock was lost. If it must stop in that
+// case, call the result of [Once] from a cron.FuncJob.
+//
+// Create one wrapper per job, each with its own name. With cron.WithChain, all jobs would share one
+// lock and block each other.
 func JobWrapper(client *holdfast.Client, name string, opts ...Option) cron.JobWrapper {
 	return func(job cron.Job) cron.Job {
 		once := Once(client, name, func(context.Context) error {
 			job.Run()
 			return nil
 		}, opts...)
-		return cron.FuncJob(func() { _ = once(context.Background()) }) // its errors were logged
+		return cron.FuncJob(func() { _ = once(context.Background()) }) // Once logs the errors
 	}
 }

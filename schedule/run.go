@@ -11,34 +11,34 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// Option sets how jobs are locked: see AtLeast, RunAnyway and LogTo.
+// Option configures how jobs are locked. See [AtLeast], [RunAnyway] and [LogTo].
 type Option func(*runner)
 
-// defaultAtLeast is more than the clocks of machines differ that ask for the time. A job that runs
-// every 10 s may begin a little early.
+// defaultAtLeast exceeds the skew of synchronized clocks. It is below 10 s because a job that
+// runs every 10 s may start slightly early.
 const defaultAtLeast = 9 * time.Second
 
-// AtLeast sets for how long a job stays locked from its start on, however short it is. Default
-// 9 s. With 0 it is locked only while it runs. Other times below 1 ms are holdfast.ErrInvalid, and
-// the job doesn't run.
+// AtLeast keeps a job's lock reserved for at least d from the start of the job, even if it finishes sooner.
+// The default is 9 s. With 0, the lock is held only while the job runs. Any other d below 1 ms
+// makes each run fail with holdfast.ErrInvalid.
 //
-// Choose more than the clocks of your processes differ, and less than the time between two runs. If you
-// can, add the 3 s for which a call may go on without an answer.
+// Set d above the clock skew between your processes, and below the interval between runs. If possible,
+// add the command timeout (3 s by default), because an attempt to acquire the lock can take that long.
 //
-//   - Too short: a process whose clock is late runs the job a second time.
-//   - Too long: the next run finds the job still locked, and is skipped. The process that ran the
-//     job last then logs a warning.
+//   - If d is too short, a process whose clock is behind runs the job a second time.
+//   - If d is too long, the next run finds the lock reserved and is skipped. The process that last ran
+//     the job logs a warning.
 func AtLeast(d time.Duration) Option { return func(r *runner) { r.atLeast = d } }
 
-// RunAnyway runs the job without a lock if Redis doesn't answer, or refuses: then every process
-// runs it. Default: it is skipped. Both are logged.
+// RunAnyway runs the job without a lock if Redis is unavailable, rejects the command, or fails to
+// replicate it. Every process may then run the job. By default the job is skipped. Both cases are logged.
 func RunAnyway() Option { return func(r *runner) { r.runAnyway = true } }
 
-// LogTo sets where it is logged that a job was skipped or ran without a lock since Redis failed,
-// or that its lock was lost while it ran. Default, also for nil: slog.Default().
+// LogTo sets the logger. It reports jobs that were skipped or ran without a lock because Redis failed,
+// and locks that were lost while a job ran. By default, or if log is nil, slog.Default() is used.
 func LogTo(log *slog.Logger) Option { return func(r *runner) { r.log = log } }
 
-// runner locks jobs as its options say.
+// runner acquires and releases the locks of jobs.
 type runner struct {
 	client    *holdfast.Client
 	atLeast   time.Duration
@@ -56,14 +56,14 @@ func newRunner(client *holdfast.Client, opts []Option) *runner {
 	return r
 }
 
-// lock takes the lock for one run. Without an error the job is to run; hold is nil if it runs
-// without a lock.
+// lock acquires the lock for one run. A nil error means that the job should run.
+// hold is nil if it runs without a lock.
 func (r *runner) lock(ctx context.Context, name string) (hold *rlock.Hold, err error) {
 	var opts []rlock.Option
 	if r.atLeast != 0 {
 		opts = append(opts, holdfast.AtLeast(r.atLeast))
 	}
-	// A context with an explicit owner would let two runs in at once.
+	// Without NonReentrant, two runs whose contexts have the same explicit owner could overlap.
 	hold, err = r.client.Lock(name, rlock.NonReentrant()).TryLock(ctx, opts...)
 	switch {
 	case err == nil:
@@ -79,34 +79,34 @@ func (r *runner) lock(ctx context.Context, name string) (hold *rlock.Hold, err e
 	return nil, err
 }
 
-// warnTooOften says that this process has run the job, and is to run it again before its minimum
-// time is over.
+// warnTooOften logs a warning if the lock is still reserved by this process's previous run.
 func (r *runner) warnTooOften(name string, err error) {
 	var taken *holdfast.NotAcquiredError
 	if errors.As(err, &taken) && strings.HasPrefix(taken.Holder, "done."+r.client.ID()+":") {
-		r.logger().Warn("schedule: a job was skipped: it runs more often than its minimum time lets it: set a shorter schedule.AtLeast",
+		r.logger().Warn("schedule: skipped a job that is due again within its minimum hold time; set a shorter schedule.AtLeast",
 			"name", name, "at least", r.atLeast, "locked for another", taken.Remaining)
 	}
 }
 
-// isTaken reports whether the job runs already, or has run a moment ago.
+// isBusy reports whether err means that the job is running or ran recently.
 func isTaken(err error) bool {
 	return errors.Is(err, holdfast.ErrNotAcquired) || errors.Is(err, holdfast.ErrReentry)
 }
 
-// isFailure reports whether Redis is the cause, not a wrong option or a client that was closed.
+// isRedisFailure reports whether Redis caused err, as opposed to an invalid option or a closed client.
 func isFailure(err error) bool {
 	return errors.Is(err, holdfast.ErrUnavailable) || errors.Is(err, holdfast.ErrDenied) || errors.Is(err, holdfast.ErrNotReplicated)
 }
 
-// unlock ends a run, also if ctx has ended.
+// unlock releases the lock after a run, even if ctx is canceled.
 func (r *runner) unlock(ctx context.Context, hold *rlock.Hold) error {
 	err := hold.Unlock(ctx)
 	switch {
 	case errors.Is(err, holdfast.ErrLost):
 		r.logger().Error("schedule: a job lost its lock while it ran: another process may have run it, too", "name", hold.Name(), "cause", err)
 	case err != nil:
-		r.logger().Warn("schedule: a job has ended, but may stay locked until its lease is over", "name", hold.Name(), "cause", err)
+		r.logger().Warn("schedule: could not release a job's lock; it may stay held until its lease expires",
+			"name", hold.Name(), "cause", err)
 	}
 	return err
 }

@@ -14,45 +14,46 @@ import (
 	"github.com/holdfast-go/holdfast"
 )
 
-// Exit codes: those of sysexits.h and of shells, which have no code for a lock
-// that was lost.
+// Exit codes follow sysexits.h and the shell. Neither has a code for a lost lock.
 const (
-	exitFailed      = 1   // demo: a check didn't hold; unlock: the lock was free
+	exitFailed      = 1   // demo: a check failed; unlock: the lock was free
 	exitUsage       = 64  // EX_USAGE
-	exitUnavailable = 69  // EX_UNAVAILABLE: Redis gave no answer
+	exitUnavailable = 69  // EX_UNAVAILABLE: Redis did not reply
 	exitInternal    = 70  // EX_SOFTWARE
-	exitTaken       = 75  // EX_TEMPFAIL: somebody else has the lock
+	exitTaken       = 75  // EX_TEMPFAIL: the lock is busy
 	exitLost        = 76  // the lock was lost while the command ran
-	exitDenied      = 77  // EX_NOPERM: Redis refused
+	exitDenied      = 77  // EX_NOPERM: holdfast.ErrDenied
 	exitCannotRun   = 126 // as in sh: the command can't be executed
 	exitNotFound    = 127 // as in sh: there is no such command
-	exitSignal      = 128 // plus the number of the signal
+	exitSignal      = 128 // plus the signal number
 )
 
 const urlVariable = "HOLDFAST_REDIS_URL"
 
 type grammar struct {
-	Redis   string      `placeholder:"URL" help:"Redis to lock on: redis://[user:password@]host:port/db, rediss:// (TLS), unix:///socket, redis+sentinel://h1,h2/db?master=name, redis+cluster://h1,h2. Default: $$HOLDFAST_REDIS_URL, which other users of the machine can't see."`
-	Verbose bool        `short:"v" help:"Say on stderr what the client does: renewals that failed, connections that broke."`
-	Help    helpFlag    `short:"h" help:"Show help, of a command if there is one."`
+	Redis   string      `placeholder:"URL" help:"Redis URL: redis://[user:password@]host:port/db, rediss:// (TLS), unix:///socket, redis+sentinel://h1,h2/db?master=name, redis+cluster://h1,h2. Default: $$HOLDFAST_REDIS_URL. Unlike this flag, the variable is not visible to other users of the machine."`
+	Verbose bool        `short:"v" help:"Log client activity to stderr, such as failed renewals and broken connections."`
+	Help    helpFlag    `short:"h" help:"Show help for holdfast or for a command."`
 	Version versionFlag `help:"Show the version."`
 
 	Run      runCmd     `cmd:"" help:"Run a command while holding a lock."`
-	Ls       lsCmd      `cmd:"" help:"Show the locks and other primitives that there are."`
-	Inspect  inspectCmd `cmd:"" help:"Show what stands at a name: holders, waiters, times."`
-	Watch    watchCmd   `cmd:"" help:"Show a name, and each change, until Ctrl-C."`
-	Unlock   unlockCmd  `cmd:"" help:"Open a lock by force."`
-	Demo     demoCmd    `cmd:"" help:"Show what locks are for: three processes, one Redis, one of them dies."`
+	Ls       lsCmd      `cmd:"" help:"List locks and other primitives."`
+	Inspect  inspectCmd `cmd:"" help:"Show a lock's holders, waiters and remaining lease."`
+	Watch    watchCmd   `cmd:"" help:"Show a lock's state as it changes, until Ctrl-C."`
+	Unlock   unlockCmd  `cmd:"" help:"Release a lock by force."`
+	Demo     demoCmd    `cmd:"" help:"Demonstrate locking with three processes, one of which is killed."`
 	DemoPod  podCmd     `cmd:"" hidden:""`
 	Versions versionCmd `cmd:"" name:"version" help:"Show the version."`
 }
 
 const about = `Distributed locks on Redis, for the command line.
 
-A lock is one key in Redis, in the layout of Redisson: Go, Java and shell scripts can share it. Names are whole keys: what a service locks as order:1, with WithPrefix("app:"), is app:order:1 here.`
+A lock is one Redis key in Redisson's layout, so Go, Java and shell scripts can share it. A name is the full key: if a service uses WithPrefix("app:") and locks order:1, the name here is app:order:1.`
 
-// whereTo is the program, or its command, that arguments which can't be read
-// were meant for.
+// deniedHelp explains exit code 77 in the help of a command.
+const deniedHelp = `access was denied (password, ACL permissions, TLS), Redis is out of memory, or no sentinel knows the master name`
+
+// commandPath returns the command that a parse error belongs to, such as "holdfast run".
 func whereTo(err error) string {
 	var unread *kong.ParseError
 	if errors.As(err, &unread) && unread.Context != nil {
@@ -63,7 +64,7 @@ func whereTo(err error) string {
 	return "holdfast"
 }
 
-// printHelp is kong's help, with a usage line for run that says where flags go.
+// printHelp prints kong's help. For run it replaces the usage line with one that shows where flags go.
 func printHelp(o kong.HelpOptions, ctx *kong.Context) error {
 	node := ctx.Selected()
 	if node == nil || node.Name != "run" {
@@ -79,25 +80,25 @@ func printHelp(o kong.HelpOptions, ctx *kong.Context) error {
 	return errors.Join(err, werr)
 }
 
-// versionFlag shows the version before anything is checked.
+// versionFlag prints the version before the other arguments are validated.
 type versionFlag bool
 
-// BeforeReset implements a hook of kong.
+// BeforeReset implements a kong hook.
 func (versionFlag) BeforeReset(ctx *kong.Context) error {
 	return errors.Join(errHelp, writeVersion(ctx.Stdout))
 }
 
-// helpFlag shows the help before anything is checked.
+// helpFlag prints the help before the other arguments are validated.
 type helpFlag bool
 
-var errHelp = errors.New("help, or the version, was shown")
+var errHelp = errors.New("help or version was printed")
 
-// BeforeReset implements a hook of kong.
+// BeforeReset implements a kong hook.
 func (helpFlag) BeforeReset(ctx *kong.Context) error {
 	return errors.Join(errHelp, ctx.PrintUsage(false))
 }
 
-// program is what a command gets from its surroundings.
+// program holds the streams, environment and global flags that every command uses.
 type program struct {
 	stdin          io.Reader
 	stdout, stderr io.Writer
@@ -106,9 +107,9 @@ type program struct {
 	verbose        bool
 }
 
-// Main is the whole program but for its end: it answers the exit code.
+// Main runs the program and returns its exit code.
 func Main(args []string, stdin io.Reader, stdout, stderr io.Writer, env []string) int {
-	redis.SetLogger(holdfast.RedisLogger(slog.New(slog.DiscardHandler))) // what matters comes back as an error
+	redis.SetLogger(holdfast.RedisLogger(slog.New(slog.DiscardHandler))) // the library returns connection errors anyway
 	p := &program{stdin: stdin, stdout: stdout, stderr: stderr, env: env}
 	var g grammar
 	parser, err := kong.New(&g,
@@ -131,8 +132,7 @@ func Main(args []string, stdin io.Reader, stdout, stderr io.Writer, env []string
 	return p.end(ctx.Run(p))
 }
 
-// exitError is an error with an exit code. Its err is nil if there is nothing
-// to say: the command under the lock has said it.
+// exitError is an error with an exit code. If err is nil, nothing is printed.
 type exitError struct {
 	code int
 	err  error
@@ -146,7 +146,7 @@ func usage(format string, args ...any) error {
 	return exitError{exitUsage, fmt.Errorf(format, args...)}
 }
 
-// end says what went wrong, and returns the exit code for it.
+// exitCode prints err to stderr and returns the exit code for it.
 func (p *program) end(err error) int {
 	if err == nil {
 		return 0
@@ -161,7 +161,7 @@ func (p *program) end(err error) int {
 	return e.code
 }
 
-// codeOf is the exit code for an error of the library.
+// codeOf returns the exit code for a signal or a library error.
 func codeOf(err error) int {
 	var sig interrupted
 	switch {
@@ -180,13 +180,13 @@ func codeOf(err error) int {
 	}
 }
 
-// say writes a line to stderr. Errors of the library bring the prefix along.
+// warnf writes a line to stderr with the prefix "holdfast: ". Library errors already have that prefix.
 func (p *program) say(format string, args ...any) {
 	text := strings.TrimPrefix(fmt.Sprintf(format, args...), "holdfast: ")
 	fmt.Fprintf(p.stderr, "holdfast: %s\n", text)
 }
 
-// redisURL returns where Redis is, or "" if nobody said so.
+// redisURL returns the URL from the flag or the environment, or "" if neither is set.
 func (p *program) redisURL() string {
 	if p.redisFlag != "" {
 		return p.redisFlag
@@ -194,7 +194,7 @@ func (p *program) redisURL() string {
 	return p.env.get(urlVariable)
 }
 
-// logger is for the library's own log.
+// logger returns the logger to pass to the library.
 func (p *program) logger() *slog.Logger {
 	if !p.verbose {
 		return slog.New(slog.DiscardHandler)
@@ -202,7 +202,7 @@ func (p *program) logger() *slog.Logger {
 	return slog.New(slog.NewTextHandler(p.stderr, &slog.HandlerOptions{Level: slog.LevelDebug}))
 }
 
-// environ is an environment, as os.Environ answers it.
+// environ is an environment in the format of os.Environ.
 type environ []string
 
 func (e environ) get(name string) string {
@@ -214,8 +214,7 @@ func (e environ) get(name string) string {
 	return ""
 }
 
-// with returns a copy in which the variables have these values; without those
-// whose value is empty.
+// with returns a copy of e with the given variables set. An empty value removes the variable.
 func (e environ) with(values map[string]string) environ {
 	var out environ
 	for _, pair := range e {

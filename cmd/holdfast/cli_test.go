@@ -115,11 +115,12 @@ func TestHelpHasExamples(t *testing.T) {
 	}
 }
 
-// The documentation has the exit codes of run as its help has them.
+// The table at the end of docs/jobs.md matches the exit codes in the help of run.
 func TestExitCodesInDocs(t *testing.T) {
 	page, err := os.ReadFile("../../docs/jobs.md")
 	require.NoError(t, err)
-	_, table, _ := strings.Cut(string(page), "| code | it means |\n|---|---|\n")
+	tables := strings.Split(string(page), "|---|---|\n")
+	table := tables[len(tables)-1]
 	var want strings.Builder
 	for line := range strings.Lines(runExits) {
 		code, meaning, _ := strings.Cut(strings.TrimSpace(line), " ")

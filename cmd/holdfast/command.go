@@ -9,21 +9,21 @@ import (
 // command is a running child process.
 type command struct {
 	cmd   *exec.Cmd
-	group bool // it leads a process group of its own
+	group bool // the process leads its own process group
 	ended chan struct{}
 }
 
-// start starts a command. It has its own process group, so that what it starts
-// in turn can be ended with it, unless it reads from a terminal: there it would
-// be stopped at its first read, and miss Ctrl-C and Ctrl-Z.
+// start starts cmd in its own process group, so that signals also reach its descendants.
+// A command that reads from a terminal stays in our group. In its own it would be stopped
+// at its first read, and would miss Ctrl-C and Ctrl-Z.
 func start(cmd *exec.Cmd) (*command, error) {
 	c := &command{cmd: cmd, group: !isTerminal(cmd.Stdin), ended: make(chan struct{})}
 	cmd.SysProcAttr = attributes(c.group)
 	undo := keepRunning(c.group)
 	started := make(chan error)
 	go func() {
-		// The kernel ends a child together with the thread that started it, where
-		// attributes asks for that; so this thread stays as long as the child.
+		// With Pdeathsig, the kernel kills the child when the thread that started it exits.
+		// Keep this thread alive for as long as the child runs.
 		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
 		defer undo()
@@ -34,7 +34,7 @@ func start(cmd *exec.Cmd) (*command, error) {
 		}
 		dismiss := c.guard()
 		started <- nil
-		_ = cmd.Wait() // the answer is in ProcessState
+		_ = cmd.Wait() // the result is in ProcessState
 		dismiss()
 		close(c.ended)
 	}()
@@ -44,7 +44,7 @@ func start(cmd *exec.Cmd) (*command, error) {
 	return c, nil
 }
 
-// exitCode is that of a shell. It needs the command to have ended.
+// exitCode returns the exit code as a shell would report it. The process must have exited.
 func (c *command) exitCode() int {
 	if s, ok := c.cmd.ProcessState.Sys().(syscall.WaitStatus); ok && s.Signaled() {
 		return exitSignal + int(s.Signal())

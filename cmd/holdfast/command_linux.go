@@ -2,6 +2,6 @@ package main
 
 import "syscall"
 
-// dieWithParent has the kernel kill the command if we are killed: nobody would
-// renew its lock any more, or tell it of the loss.
+// dieWithParent makes the kernel kill the command if this process dies.
+// Nothing would renew its lock after that, or stop it when the lock is lost.
 func dieWithParent(a *syscall.SysProcAttr) { a.Pdeathsig = syscall.SIGKILL }

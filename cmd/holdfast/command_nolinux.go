@@ -4,5 +4,5 @@ package main
 
 import "syscall"
 
-// dieWithParent: only Linux does that.
+// dieWithParent does nothing. It is implemented only for Linux.
 func dieWithParent(*syscall.SysProcAttr) {}

@@ -7,8 +7,7 @@ import (
 	"syscall"
 )
 
-// steering are the signals that end a wait. There is no way to pass them on:
-// the console has sent them to the command too.
+// caughtSignals cancel a wait. They can't be forwarded here, but the console also sends them to the command.
 var steering = []os.Signal{os.Interrupt, syscall.SIGTERM}
 
 func attributes(bool) *syscall.SysProcAttr { return nil }
@@ -23,9 +22,9 @@ func (c *command) guard() (dismiss func()) { return func() {} }
 
 func (c *command) passOn(os.Signal) {}
 
-// terminate kills: there is no gentler way.
+// terminate kills the command, because this system has no SIGTERM to send.
 func (c *command) terminate() { c.kill() }
 
-func (c *command) kill() { _ = c.cmd.Process.Kill() } // fails if it has ended
+func (c *command) kill() { _ = c.cmd.Process.Kill() } // fails if it has exited
 
 func (c *command) killRest() {}

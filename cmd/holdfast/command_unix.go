@@ -10,24 +10,24 @@ import (
 	"syscall"
 )
 
-// steering are the signals that are passed on to the command.
+// caughtSignals cancel a wait, and are forwarded to a running command.
 var steering = []os.Signal{
 	syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM, syscall.SIGUSR1, syscall.SIGUSR2,
 }
 
-// attributes asks for a process group, and for an end together with us where
-// the system offers that.
+// attributes puts the command in its own process group if group is set.
+// On Linux it also makes the command die with this process.
 func attributes(group bool) *syscall.SysProcAttr {
 	a := &syscall.SysProcAttr{Setpgid: group}
 	dieWithParent(a)
 	return a
 }
 
-// ownGroup keeps a process out of what a terminal sends to ours.
+// ownGroup shields a process from the signals that a terminal sends to our group.
 func ownGroup() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }
 
-// keepRunning lets Ctrl-Z pass us by where it doesn't reach the command: we
-// would stop renewing the lock that the command goes on to rely on.
+// ignoreSuspend ignores Ctrl-Z if the command is in another process group. Otherwise
+// this process would stop renewing the lock while the command keeps running.
 func keepRunning(group bool) (undo func()) {
 	if !group {
 		return func() {}
@@ -35,7 +35,7 @@ func keepRunning(group bool) (undo func()) {
 	return ignore(syscall.SIGTSTP)
 }
 
-// surviveClosedPipes makes a write to a stderr without a reader fail, instead of ending this process.
+// ignoreBrokenPipe makes a write to a closed stderr fail instead of killing this process.
 func surviveClosedPipes() (undo func()) { return ignore(syscall.SIGPIPE) }
 
 func ignore(s os.Signal) (undo func()) {
@@ -44,8 +44,8 @@ func ignore(s os.Signal) (undo func()) {
 	return func() { signal.Stop(ignored) }
 }
 
-// guard has the command's process group killed if this process dies: a shell waits for the end of a
-// pipe that only we keep open. Where there is no shell, dieWithParent is all there is.
+// guard kills the command's process group if this process dies. It starts a shell that waits for EOF
+// on a pipe that only this process keeps open. Without /bin/sh, only dieWithParent applies.
 func (c *command) guard() (dismiss func()) {
 	if !c.group {
 		return func() {}
@@ -56,20 +56,22 @@ func (c *command) guard() (dismiss func()) {
 		return func() {}
 	}
 	return func() {
-		_ = sh.Process.Kill() // fails if somebody else has ended it
-		_ = sh.Wait()         // says that it was killed, and closes the pipe
+		_ = sh.Process.Kill() // fails if it has already exited
+		_ = sh.Wait()         // closes the pipe; the error reports the kill
 	}
 }
 
-// passOn sends a signal that we got to the command. What a terminal sends its
-// whole process group has reached a command in there already.
+// forward sends a signal that this process received to the command.
 func (c *command) passOn(s os.Signal) {
-	if n, ok := s.(syscall.Signal); ok && (c.group || n != syscall.SIGINT && n != syscall.SIGQUIT) {
+	n, ok := s.(syscall.Signal)
+	// The terminal sends these two to its whole process group.
+	alreadyDelivered := !c.group && (n == syscall.SIGINT || n == syscall.SIGQUIT)
+	if ok && !alreadyDelivered {
 		c.send(n)
 	}
 }
 
-// terminate asks the command to end; SIGCONT lets it hear that if it is stopped.
+// terminate sends SIGTERM, and then SIGCONT so that a stopped process handles it.
 func (c *command) terminate() {
 	c.send(syscall.SIGTERM)
 	c.send(syscall.SIGCONT)
@@ -77,14 +79,14 @@ func (c *command) terminate() {
 
 func (c *command) kill() { c.send(syscall.SIGKILL) }
 
-// killRest ends what a command that has ended left behind in its group.
+// killRemaining kills the processes that remain in the command's group after it has exited.
 func (c *command) killRest() {
 	if c.group {
 		c.kill()
 	}
 }
 
-// send ignores its error, which is that nobody is left.
+// send signals the command or its group. It ignores the error, which means that no process remains.
 func (c *command) send(s syscall.Signal) {
 	pid := c.cmd.Process.Pid
 	if c.group {

@@ -13,18 +13,23 @@ import (
 )
 
 type demoCmd struct {
-	JSON bool `name:"json" help:"One JSON object per event, the last of which is the verdict."`
+	JSON bool `name:"json" help:"Print one JSON object per event. The last one is the verdict."`
 }
 
-// Help is what kong shows below the summary.
+// Help returns the text that kong prints below the summary.
 func (demoCmd) Help() string {
-	return `Three pods, which are processes of their own, (1) want the same nightly job: one runs it, the others step aside; (2) sell the last items in stock, under a lock; (3) do the same without, and sell more than there is; (4) want to lead: the leader is killed, and the next one takes over when its lease runs out.
+	return `Starts three processes ("pods") and runs four scenarios:
 
-Without --redis and $HOLDFAST_REDIS_URL the demo starts a Redis in memory. In a Redis that is given, keys begin with holdfast-demo: and are removed.
+  1. All try to run the same nightly job. One runs it; the others skip it.
+  2. They sell the last items in stock under a lock.
+  3. They do the same without the lock, and oversell.
+  4. The leader is killed. Another pod takes over when its lease expires.
 
-With --json every line has at (seconds since the start), act, pod (0: the demo itself), event and text; the last one, with event verdict, has ok, checks and the figures that they are about. Where the demo could not begin, the error stands on stderr and there is no verdict.
+Without --redis or $HOLDFAST_REDIS_URL, the demo starts an in-memory Redis. On your own Redis it uses keys that start with holdfast-demo: and removes them afterward.
 
-Exit code: 0 if all checks hold, 1 if one doesn't, 69 if Redis gave no answer, 77 if it refused, 64 for wrong usage.
+With --json, each event has the fields at (seconds since the start), act, pod (0 for the demo itself), event and text. The last line is the event verdict, with ok, checks and the measured values. If the demo cannot start, it prints the error to stderr and no verdict.
+
+Exit codes: 0 if all checks pass; 1 if a check fails; 64 for a usage error; 69 if Redis did not reply; 77 if Redis rejected the connection or no sentinel knows the master name.
 
 Example:
 
@@ -35,12 +40,11 @@ const (
 	demoPods  = 3
 	demoStock = 2
 	demoLease = 2 * time.Second
-	// demoSlack is how much later than the lease a takeover may be, on a machine
-	// that is busy.
+	// demoSlack is how long after the lease a takeover may happen on a busy machine.
 	demoSlack = 2 * time.Second
-	// demoCounter is the key that says how many are left.
+	// demoCounter is the key that holds the remaining stock.
 	demoCounter = "left"
-	// demoTimeout bounds the whole demo, which takes some 6 s.
+	// demoTimeout bounds the whole demo, which takes about 6 s.
 	demoTimeout = time.Minute
 )
 
@@ -60,7 +64,7 @@ func (d *demoCmd) Run(p *program) error {
 	return err
 }
 
-// play runs the story from the first process to the verdict.
+// run starts the pods, runs the scenarios and prints the verdict.
 func (d *demoCmd) play(ctx context.Context, p *program) error {
 	show := newReporter(p, d.JSON)
 	show.act("start", "holdfast demo: three pods, one Redis")
@@ -109,8 +113,7 @@ func (d *demoCmd) redis(ctx context.Context, p *program, show *reporter) (url st
 	return "redis://" + addr + "/0", stop, nil
 }
 
-// connect makes a go-redis client and asks it for a sign of life. Errors don't
-// show the URL, which may have a password in it.
+// connect opens a go-redis client and pings the server. Errors omit the URL, which may contain a password.
 func connect(ctx context.Context, url string) (redis.UniversalClient, error) {
 	rdb, err := holdfast.Dial(url)
 	if err != nil {
@@ -122,7 +125,7 @@ func connect(ctx context.Context, url string) (redis.UniversalClient, error) {
 		if errors.As(err, &answer) {
 			code = exitDenied
 		}
-		return nil, errors.Join(exitError{code, fmt.Errorf("ask Redis: %w", err)}, rdb.Close())
+		return nil, errors.Join(exitError{code, fmt.Errorf("ping Redis: %w", err)}, rdb.Close())
 	}
 	return rdb, nil
 }

@@ -12,7 +12,7 @@ import (
 	"sync"
 )
 
-// order is what the demo tells a pod, as a line of JSON on its stdin.
+// order is an instruction to a pod, sent as a line of JSON on its stdin.
 type order struct {
 	Do string `json:"do"`
 }
@@ -23,12 +23,12 @@ const (
 	podFailed = "failed"
 )
 
-// fleet is the pods of a demo: processes of this same program.
+// fleet is the set of pods. Each is a child process that runs this program.
 type fleet struct {
 	pods   []*pod
 	events chan event
 	quit   context.CancelFunc
-	wg     sync.WaitGroup // readers of events, each of which waits for its pod
+	wg     sync.WaitGroup // one goroutine per pod, which reads its events and waits for it to exit
 }
 
 type pod struct {
@@ -37,12 +37,11 @@ type pod struct {
 	orders io.WriteCloser
 }
 
-// launch starts the pods. They learn the URL from their environment, where
-// other users of the machine can't read it.
+// launch starts the pods. It passes the URL in the environment, where other users can't read it.
 func launch(ctx context.Context, p *program, url, prefix string) (*fleet, error) {
 	self, err := os.Executable()
 	if err != nil {
-		return nil, fmt.Errorf("find this program, to start it as pods: %w", err)
+		return nil, fmt.Errorf("find this executable to start the pods: %w", err)
 	}
 	ctx, quit := context.WithCancel(ctx)
 	f := &fleet{events: make(chan event), quit: quit}
@@ -50,8 +49,7 @@ func launch(ctx context.Context, p *program, url, prefix string) (*fleet, error)
 		cmd := exec.CommandContext(ctx, self, "demo-pod", prefix, strconv.Itoa(n))
 		cmd.Env = p.env.with(map[string]string{urlVariable: url})
 		cmd.Stderr = p.stderr
-		// Ctrl-C ends the demo, and the demo its pods. If it can't, they end at
-		// the end of their stdin.
+		// Ctrl-C stops the demo, which then stops the pods. If the demo is killed, they exit at EOF on stdin.
 		cmd.SysProcAttr = ownGroup()
 		if err := f.add(ctx, n, cmd); err != nil {
 			f.stop()
@@ -78,7 +76,7 @@ func (f *fleet) add(ctx context.Context, n int, cmd *exec.Cmd) error {
 	return nil
 }
 
-// listen passes on what a pod reports, and its end.
+// listen forwards a pod's events, and then reports its exit.
 func (f *fleet) listen(ctx context.Context, n int, cmd *exec.Cmd, reports io.Reader) {
 	lines := bufio.NewScanner(reports)
 	for lines.Scan() {
@@ -89,19 +87,18 @@ func (f *fleet) listen(ctx context.Context, n int, cmd *exec.Cmd, reports io.Rea
 		e.Pod = n
 		f.pass(ctx, e)
 	}
-	_ = cmd.Wait() // how it ended is in ProcessState
+	_ = cmd.Wait() // the result is in ProcessState
 	f.pass(ctx, event{Pod: n, Event: podExited, Text: "its process has ended: " + cmd.ProcessState.String()})
 }
 
 func (f *fleet) pass(ctx context.Context, e event) {
 	select {
 	case f.events <- e:
-	case <-ctx.Done(): // nobody listens any more
+	case <-ctx.Done(): // no receiver remains
 	}
 }
 
-// order tells pods what to do. A pod that isn't there any more says so by its
-// end, so the error doesn't matter here.
+// order sends an order to the given pods. It ignores write errors, because listen reports a pod's exit.
 func (f *fleet) order(do string, numbers ...int) {
 	for _, p := range f.pods {
 		for _, n := range numbers {
@@ -112,17 +109,17 @@ func (f *fleet) order(do string, numbers ...int) {
 	}
 }
 
-// kill ends a pod with SIGKILL.
+// kill sends SIGKILL to a pod.
 func (f *fleet) kill(number int) error { return f.pods[number-1].cmd.Process.Kill() }
 
-// dismiss lets pods end by themselves.
+// closeStdin makes the pods exit normally.
 func (f *fleet) dismiss() {
 	for _, p := range f.pods {
-		_ = p.orders.Close() // fails for one that has ended
+		_ = p.orders.Close() // fails if the pod has exited
 	}
 }
 
-// stop ends all pods that still run, and returns when they are gone.
+// stop kills the remaining pods and waits for them to exit.
 func (f *fleet) stop() {
 	f.quit()
 	f.wg.Wait()

@@ -14,14 +14,14 @@ import (
 	"github.com/holdfast-go/holdfast"
 )
 
-// podCmd is one pod of the demo. It takes orders on stdin, one JSON object a
-// line, reports events on stdout likewise, and ends when stdin does.
+// podCmd is one pod of the demo. It reads orders from stdin and writes events to stdout,
+// one JSON object per line. It exits at EOF.
 type podCmd struct {
 	Prefix string `arg:""`
 	Number int    `arg:""`
 }
 
-// Orders. In the middle of one a pod may wait for doGo.
+// Orders. A pod may wait for doGo in the middle of another order.
 const (
 	doNightly      = "nightly"
 	doSell         = "sell"
@@ -30,7 +30,7 @@ const (
 	doGo           = "go"
 )
 
-// Events of pods.
+// Events that pods report.
 const (
 	podUp       = "up"
 	podAcquired = "acquired"
@@ -49,11 +49,11 @@ const (
 const (
 	demoReport  = 300 * time.Millisecond
 	demoPayment = 200 * time.Millisecond
-	// demoReign is how long a leader shows that its lease is renewed.
+	// demoLeadTime is how long a leader holds the lock to show that its lease is renewed.
 	demoReign = demoLease + demoLease/4
 )
 
-// demoPodRun is the inside of a pod.
+// demoPodRun is the state of a running pod.
 type demoPodRun struct {
 	*podCmd
 	rdb    redis.UniversalClient
@@ -66,7 +66,7 @@ type demoPodRun struct {
 func (c *podCmd) Run(p *program) error {
 	rdb, err := holdfast.Dial(p.redisURL())
 	if err != nil {
-		return usage("a pod is started by holdfast demo")
+		return usage("only holdfast demo can start a pod")
 	}
 	defer rdb.Close()
 	client, err := holdfast.New(rdb, holdfast.WithLease(demoLease), holdfast.WithPrefix(c.Prefix), holdfast.WithLogger(p.logger()))
@@ -78,7 +78,7 @@ func (c *podCmd) Run(p *program) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	pod := &demoPodRun{podCmd: c, rdb: rdb, client: client, orders: make(chan string), report: json.NewEncoder(p.stdout)}
-	go func() { // ends with stdin, or with the process
+	go func() { // runs until EOF on stdin, or until the process exits
 		defer cancel()
 		for lines := bufio.NewScanner(p.stdin); lines.Scan(); {
 			var o order
@@ -95,7 +95,7 @@ func (c *podCmd) Run(p *program) error {
 	return nil
 }
 
-// serve follows orders until there are no more, which ends ctx, or one fails.
+// serve executes orders until one fails or ctx is canceled at EOF.
 func (d *demoPodRun) serve(ctx context.Context) error {
 	for {
 		do, err := d.next(ctx)
@@ -131,7 +131,7 @@ func (d *demoPodRun) next(ctx context.Context) (string, error) {
 	}
 }
 
-// nightly runs the nightly report, unless somebody else does.
+// nightly runs the nightly report, unless another pod is running it.
 func (d *demoPodRun) nightly(ctx context.Context) error {
 	hold, err := d.client.Lock("nightly-report").TryLock(ctx)
 	var taken *holdfast.NotAcquiredError
@@ -146,8 +146,7 @@ func (d *demoPodRun) nightly(ctx context.Context) error {
 	if err := sleep(hold.Context(), demoReport); err != nil {
 		return err
 	}
-	// Three processes don't start in the same instant: the report lasts until
-	// the others have looked.
+	// The processes don't start at the same instant, so hold the lock until the others have tried it.
 	if _, err := d.next(ctx); err != nil {
 		return err
 	}
@@ -158,7 +157,7 @@ func (d *demoPodRun) nightly(ctx context.Context) error {
 	return nil
 }
 
-// sell sells until nothing is left.
+// sell sells until the stock is empty.
 func (d *demoPodRun) sell(ctx context.Context, one func(context.Context) (bool, error)) error {
 	for {
 		if sold, err := one(ctx); err != nil || !sold {
@@ -176,8 +175,8 @@ func (d *demoPodRun) underLock(ctx context.Context) (sold bool, err error) {
 	return sold, err
 }
 
-// unlocked leaves it to chance, or rather makes it certain: the money is there
-// when all pods have read.
+// unlocked sells without a lock. To make the race certain, the payment completes only after
+// all pods have read the stock.
 func (d *demoPodRun) unlocked(ctx context.Context) (sold bool, err error) {
 	return d.sellOne(ctx, func(ctx context.Context) error {
 		_, err := d.next(ctx)
@@ -185,8 +184,8 @@ func (d *demoPodRun) unlocked(ctx context.Context) (sold bool, err error) {
 	})
 }
 
-// sellOne is what many a shop does: read, check, take the money, write. Between
-// reading and writing somebody else can do the same.
+// sellOne reads the stock, checks it, takes the payment and writes the new stock.
+// Without a lock, another pod can do the same between the read and the write.
 func (d *demoPodRun) sellOne(ctx context.Context, takeMoney func(context.Context) error) (sold bool, err error) {
 	key := d.Prefix + demoCounter
 	left, err := d.rdb.Get(ctx, key).Int()
@@ -208,8 +207,7 @@ func (d *demoPodRun) sellOne(ctx context.Context, takeMoney func(context.Context
 	return true, nil
 }
 
-// lead waits for the lock, holds it for longer than a lease, and goes on to
-// hold it until it is told to go.
+// lead waits for the lock and holds it until the next order. It reports when it has outlasted its lease.
 func (d *demoPodRun) lead(ctx context.Context) error {
 	d.say(podWaiting, "wants to lead")
 	hold, err := d.client.Lock("leader").Lock(ctx)
@@ -232,12 +230,12 @@ func (d *demoPodRun) lead(ctx context.Context) error {
 	}
 }
 
-// say reports an event. A parent that doesn't read any more ends us soon.
+// emit reports an event. It ignores write errors: if the parent has stopped reading, this pod exits soon.
 func (d *demoPodRun) say(name, format string, args ...any) {
 	_ = d.report.Encode(event{Event: name, Text: fmt.Sprintf(format, args...)})
 }
 
-// sleep stands for work that heeds its context.
+// sleep simulates work that stops when ctx is canceled.
 func sleep(ctx context.Context, d time.Duration) error {
 	t := time.NewTimer(d)
 	defer t.Stop()

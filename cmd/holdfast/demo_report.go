@@ -10,8 +10,8 @@ import (
 	"github.com/fatih/color"
 )
 
-// event is something that happened in the demo. A pod reports it to its parent
-// as a line of JSON; the parent adds when, where and who.
+// event is one step of the demo. A pod sends it to its parent as a line of JSON,
+// and the parent fills in At, Act and Pod.
 type event struct {
 	At    float64 `json:"at"`            // seconds since the start
 	Act   string  `json:"act,omitempty"` // start, nightly, stock, no-locks, takeover
@@ -20,14 +20,13 @@ type event struct {
 	Text  string  `json:"text"`
 }
 
-// result is what the demo found out.
+// result holds the demo's checks and measurements.
 type result struct {
 	Checks []check `json:"checks"`
 
 	NightlyRuns int `json:"nightly_runs"`
 	Stock       int `json:"stock"`
-	// Sold, and the lowest that the shelf ever was: what was sold of what was
-	// there. Below zero it has been oversold.
+	// The number of items sold, and the lowest real stock. Below zero means oversold.
 	SoldLocked     int     `json:"sold_with_lock"`
 	LowestLocked   int     `json:"lowest_with_lock"`
 	SoldUnlocked   int     `json:"sold_without_lock"`
@@ -36,27 +35,27 @@ type result struct {
 	Takeover       float64 `json:"takeover_seconds"`
 }
 
-// check is one thing that had to be so.
+// check is one expectation and whether it was met.
 type check struct {
 	Name string `json:"name"`
 	OK   bool   `json:"ok"`
 	Text string `json:"text"`
 }
 
-// reporter shows the demo while it runs, to people or to programs.
+// reporter prints the demo's progress as text or JSON.
 type reporter struct {
 	out     io.Writer
 	json    bool
 	palette palette
 	start   time.Time
-	current string // act
+	current string // the current act
 }
 
 func newReporter(p *program, asJSON bool) *reporter {
 	return &reporter{out: p.stdout, json: asJSON, palette: newPalette(p.stdout, p.env), start: time.Now()}
 }
 
-// act begins a part of the story.
+// act starts a section of the output.
 func (r *reporter) act(name, title string) {
 	r.current = name
 	if r.json {
@@ -91,7 +90,7 @@ func (r *reporter) event(e event) {
 	fmt.Fprintf(r.out, "%s  %s  %s\n", r.palette.paint(fmt.Sprintf("%7.3fs", e.At), color.Faint), who, text)
 }
 
-// verdict shows the checks, and returns whether all of them hold.
+// verdict prints the checks and reports whether all passed.
 func (r *reporter) verdict(found result) bool {
 	ok := true
 	for _, c := range found.Checks {
@@ -122,7 +121,7 @@ func (r *reporter) verdict(found result) bool {
 	return ok
 }
 
-// seconds since the start, to the millisecond.
+// seconds returns the time since the start, to the millisecond.
 func (r *reporter) seconds() float64 {
 	return float64(time.Since(r.start).Milliseconds()) / 1000
 }
@@ -132,7 +131,7 @@ func (r *reporter) line(v any) {
 	enc := json.NewEncoder(&b)
 	enc.SetEscapeHTML(false)
 	if err := enc.Encode(v); err != nil {
-		panic(err) // of plain data, there is none
+		panic(err) // plain data always encodes
 	}
-	_, _ = io.WriteString(r.out, b.String()) // as with Println: a reader that left is no failure of the demo
+	_, _ = io.WriteString(r.out, b.String()) // a closed stdout doesn't fail the demo
 }

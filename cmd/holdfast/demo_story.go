@@ -8,22 +8,21 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// story lets the pods play the acts, one after the other, and checks them.
+// scenarios runs the demo's scenarios in order and checks their results.
 type story struct {
 	ctx    context.Context
 	show   *reporter
 	fleet  *fleet
 	rdb    redis.UniversalClient
 	prefix string
-	gone   map[int]bool // pods that were told to end
-	done   int          // pods that have done what the act is about
-	leader int          // pod that leads; 0 if none
-	rivals bool         // two led at the same time
+	gone   map[int]bool // pods that were killed or told to exit
+	done   int          // pods that have finished the current scenario
+	leader int          // the leading pod, or 0
+	rivals bool         // two pods led at the same time
 	result
 }
 
-// tell plays everything. Its error is what kept it from going on; what was
-// wrong with locks is in the checks.
+// run runs all scenarios. An error means that it could not continue. Locking failures are recorded as checks.
 func (s *story) tell() error {
 	s.gone = map[int]bool{}
 	s.Stock, s.Lease = demoStock, demoLease.Seconds()
@@ -48,7 +47,7 @@ func (s *story) check(name string, ok bool, format string, args ...any) {
 	s.Checks = append(s.Checks, check{name, ok, fmt.Sprintf(format, args...)})
 }
 
-// nightly: all pods want one job at the same time.
+// nightly has all pods try to run one job at the same time.
 func (s *story) nightly() error {
 	s.show.act("nightly", "1. The nightly report: three pods want it, one runs it (TryLock)")
 	s.fleet.order(doNightly, s.alive()...)
@@ -103,8 +102,8 @@ func (s *story) stockWithout() error {
 	return nil
 }
 
-// sell lets all pods sell, and counts what leaves the shelf. Pods that sell
-// without a lock are let go each time all of them have read.
+// sell has all pods sell, and counts the items sold. Without a lock, the pods continue
+// each time all of them have read the stock.
 func (s *story) sell(do string) (sold, lowest int, err error) {
 	if err := s.rdb.Set(s.ctx, s.prefix+demoCounter, demoStock, demoTimeout).Err(); err != nil {
 		return 0, 0, fmt.Errorf("fill the shelf: %w", err)
@@ -137,7 +136,7 @@ func (s *story) sell(do string) (sold, lowest int, err error) {
 	return sold, lowest, nil
 }
 
-// takeover: one pod holds the lock for longer than a lease, and is killed.
+// takeover kills a leader that has held the lock for longer than one lease.
 func (s *story) takeover() error {
 	s.show.act("takeover", fmt.Sprintf("4. A leader dies: the next one takes over when the lease of %v runs out", demoLease))
 	s.fleet.order(doLead, s.alive()...)
@@ -170,15 +169,15 @@ func (s *story) takeover() error {
 	return nil
 }
 
-// abdicate lets the leader go. It counts as one no longer: what pods report can
-// arrive here in another order than it happened.
+// resign orders the leader to release the lock. It clears s.leader first, because events
+// from different pods can arrive out of order.
 func (s *story) abdicate() {
 	leader := s.leader
 	s.leader = 0
 	s.fleet.order(doGo, leader)
 }
 
-// dismiss lets the pods that are left end by themselves.
+// stopPods makes the remaining pods exit normally, and waits for them.
 func (s *story) dismiss() error {
 	waiting := len(s.alive())
 	for _, n := range s.alive() {
@@ -207,11 +206,12 @@ func (s *story) alive() []int {
 	return ns
 }
 
-// take returns the next event, and an error when the story can't go on.
+// receive returns the next event. It fails if a pod has failed or exited unexpectedly, or if ctx is canceled.
 func (s *story) take() (event, error) {
 	select {
 	case e := <-s.fleet.events:
-		if e.Event == podFailed || e.Event == podExited && !s.gone[e.Pod] {
+		crashed := e.Event == podExited && !s.gone[e.Pod]
+		if e.Event == podFailed || crashed {
 			return e, fmt.Errorf("pod %d: %s", e.Pod, e.Text)
 		}
 		s.note(e)
@@ -221,7 +221,7 @@ func (s *story) take() (event, error) {
 	}
 }
 
-// note keeps account of who does what.
+// track updates the state for an event.
 func (s *story) note(e event) {
 	switch e.Event {
 	case podDone:
@@ -232,7 +232,7 @@ func (s *story) note(e event) {
 	}
 }
 
-// next is take, and shows it.
+// next receives an event and prints it.
 func (s *story) next() (event, error) {
 	e, err := s.take()
 	if err == nil {
@@ -241,14 +241,14 @@ func (s *story) next() (event, error) {
 	return e, err
 }
 
-// tellOf shows an event, except the end of an order.
+// print prints any event but podDone.
 func (s *story) tellOf(e event) {
 	if e.Event != podDone {
 		s.show.event(e)
 	}
 }
 
-// await waits for n events of a name.
+// await waits for n events with the given name.
 func (s *story) await(n int, name string) error {
 	for n > 0 {
 		e, err := s.next()
@@ -262,9 +262,9 @@ func (s *story) await(n int, name string) error {
 	return nil
 }
 
-// cleanUp removes the counter. Locks end by themselves.
+// cleanUp deletes the counter. The locks expire on their own.
 func (s *story) cleanUp() {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.ctx), demoSlack)
 	defer cancel()
-	_ = s.rdb.Del(ctx, s.prefix+demoCounter).Err() // it expires, too
+	_ = s.rdb.Del(ctx, s.prefix+demoCounter).Err() // it also has a TTL
 }

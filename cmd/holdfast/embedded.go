@@ -6,12 +6,11 @@ import (
 	"github.com/alicebob/miniredis/v2"
 )
 
-// startEmbedded starts a Redis in memory on 127.0.0.1. Its leases run in real
-// time.
+// startEmbedded starts an in-memory Redis on 127.0.0.1. Its keys expire in real time.
 func startEmbedded() (addr string, stop func(), err error) {
 	m := miniredis.NewMiniRedis()
 	if err := m.Start(); err != nil {
-		return "", nil, exitError{exitUnavailable, fmt.Errorf("start a Redis in memory: %w", err)}
+		return "", nil, exitError{exitUnavailable, fmt.Errorf("start an in-memory Redis: %w", err)}
 	}
 	m.ClockTTL(true)
 	return m.Addr(), m.Close, nil

@@ -14,15 +14,17 @@ import (
 )
 
 type inspectCmd struct {
-	JSON bool   `name:"json" help:"One JSON object; times are RFC 3339, durations milliseconds."`
-	Name string `arg:"" help:"Name to look at."`
+	JSON bool   `name:"json" help:"Print one JSON object. Times are RFC 3339; durations are in milliseconds."`
+	Name string `arg:"" help:"Name of a lock or other primitive."`
 }
 
-// Help is what kong shows below the summary.
+// Help returns the text that kong prints below the summary.
 func (inspectCmd) Help() string {
-	return `Shows what stands at NAME at this moment: which primitive, who holds it and how often, for how long, who waits, permits, tokens, rates. It changes nothing. A holder is shown by its label, for most <program>.<process id>@<host>; under ID stands how Redis knows it. NAME is the whole key: with WithPrefix("app:") it is holdfast inspect app:order:1.
+	return `Shows the current state of NAME: its kind, holders, hold counts, remaining lease, waiters, permits, fencing token and rate. It changes nothing. NAME is the full key, including any prefix from WithPrefix.
 
-Exit code: 0, also if nothing stands there; 69 if Redis gave no answer; 77 if it refused; 64 for wrong usage.
+Holders are shown by label, which is usually <program>.<process id>@<host>. The ID column has the holder ID as stored in Redis.
+
+Exit codes: 0 on success, even if NAME does not exist; 64 for a usage error; 69 if Redis did not reply; 77 if ` + deniedHelp + `.
 
 Examples:
 
@@ -44,11 +46,11 @@ func (c *inspectCmd) Run(p *program) error {
 	})
 }
 
-// show writes all that is known of a name.
+// writeInfo writes the full state of a primitive as tables.
 func show(w io.Writer, i holdfast.Info) error {
 	facts := newTable(w)
 	facts.row("name", text(i.Name))
-	facts.row("kind", strings.Join(append([]string{string(i.Kind)}, i.Details()...), ", "))
+	facts.row("kind", summary(i))
 	if i.Mode != "" {
 		facts.row("mode", i.Mode)
 	}
@@ -88,8 +90,13 @@ func show(w io.Writer, i holdfast.Info) error {
 	return errors.Join(err, holders.flushApart(), queue.flushApart(), waiting.flushApart(), permits.flushApart())
 }
 
-// nameAndID are the first and the last column of a row about an owner: its label, and the whole
-// text as it stands in Redis. An owner without a label has that in the first column.
+// summary returns the kind and details of i on one line.
+func summary(i holdfast.Info) string {
+	return strings.Join(append([]string{string(i.Kind)}, i.Details()...), ", ")
+}
+
+// nameAndID returns the first and last columns of a holder's or waiter's row: its label and its ID in Redis.
+// Without a label, the ID goes in the first column.
 func nameAndID(label, owner string) (name, id string) {
 	if label == "" {
 		return text(owner), ""
@@ -104,7 +111,7 @@ func yes(b bool) string {
 	return "no"
 }
 
-// lasting is how long something lasts, for people.
+// formatTTL formats a time to live. A negative one means no expiry.
 func lasting(d time.Duration, there bool) string {
 	switch {
 	case !there:
@@ -117,7 +124,7 @@ func lasting(d time.Duration, there bool) string {
 	return d.Round(100 * time.Millisecond).String()
 }
 
-// until is how far off a moment is.
+// formatUntil formats the time from now until t. It returns zero for the zero time.
 func until(t, now time.Time, zero string) string {
 	if t.IsZero() {
 		return zero
@@ -125,7 +132,7 @@ func until(t, now time.Time, zero string) string {
 	return "for " + t.Sub(now).Round(100*time.Millisecond).String()
 }
 
-// text is s as it can be shown on one line.
+// escape escapes s so that it prints on one line, without control characters.
 func text(s string) string {
 	q := strconv.Quote(s)
 	return q[1 : len(q)-1]
@@ -137,7 +144,7 @@ func writeJSON(w io.Writer, v any) error {
 	return e.Encode(v)
 }
 
-// table writes columns that are as wide as they have to be.
+// table writes aligned columns. The heading is omitted if there are no rows.
 type table struct {
 	out  io.Writer
 	w    *tabwriter.Writer
@@ -159,7 +166,7 @@ func (t *table) row(cells ...string) {
 
 func (t *table) flush() error { return t.w.Flush() }
 
-// flushApart is flush with an empty line before it, if there is anything.
+// flushSection is like flush, but first writes an empty line if the table has rows.
 func (t *table) flushApart() error {
 	if t.rows > 0 {
 		fmt.Fprintln(t.out)

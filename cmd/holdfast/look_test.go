@@ -112,7 +112,7 @@ func TestLsSaysWhyNothingIsShown(t *testing.T) {
 		name:                        "holdfast: no name matches '" + name + "'; did you mean '" + name + "*'?\n",
 		name + ":x":                 "holdfast: no name matches '" + name + ":x'\n",
 		name + ":x*":                "holdfast: no name matches '" + name + ":x*'\n",
-		name + "-fenced":            "holdfast: 1 name found, only free fenced locks: --all shows them\n",
+		name + "-fenced":            "holdfast: 1 name found, only free fenced locks; use --all to list them\n",
 		name + "* --held":           "holdfast: 2 names found, none held\n",
 		name + ":semaphore --stuck": "holdfast: 1 name found, none held without expiry\n",
 		name + " --json":            "",
@@ -138,7 +138,7 @@ func TestLsAmongForeignKeys(t *testing.T) {
 	require.Equal(t, exitDenied, code, stderr)
 	require.Contains(t, stdout, "app:a")
 	require.NotContains(t, stdout, "other:")
-	require.Regexp(t, `^holdfast: 3 names can't be read, the first: .+\n$`, stderr)
+	require.Regexp(t, `^holdfast: cannot read 3 names; first error: .+\n$`, stderr)
 	code, _, stderr = holdfastRun(t, "ls", "app:*", "--redis", url)
 	require.Zero(t, code, stderr)
 }
@@ -204,7 +204,7 @@ func TestUnlockByForce(t *testing.T) {
 	require.NoError(t, rdb(t).Set(t.Context(), lockName(t)+":semaphore", 5, 0).Err())
 	code, _, stderr := holdfastRun(t, "unlock", "--force", lockName(t)+":semaphore")
 	require.Equal(t, exitUsage, code)
-	require.Contains(t, stderr, "no lock")
+	require.Contains(t, stderr, "not a lock")
 	require.Equal(t, "5", rdb(t).Get(t.Context(), lockName(t)+":semaphore").Val())
 }
 
@@ -249,7 +249,7 @@ func TestUnlockByForceWithoutALook(t *testing.T) {
 			args = append(args, "redis://"+tt.user+":pa55word@"+srv.Addr())
 			code, stdout, stderr = holdfastRun(t, args...)
 			require.Zero(t, code, stderr)
-			require.Contains(t, stdout, "thrown out: not known, no right to look")
+			require.Contains(t, stdout, "removed holder: unknown, no permission to inspect the lock")
 			locked, err := tt.lock.IsLocked(t.Context())
 			require.NoError(t, err)
 			require.False(t, locked)

@@ -12,29 +12,33 @@ import (
 )
 
 type lsCmd struct {
-	All     bool    `help:"Show fenced locks that are free, too: their tokens stay in Redis."`
-	Held    bool    `help:"Show only what somebody holds, or what stays taken for its minimum time."`
-	Stuck   bool    `help:"Show only what is held without expiry: it stays taken even if its holder is dead."`
-	Sort    lsOrder `placeholder:"name|time|waiting" help:"Order: by name (default), the longest time left first, or the most waiting first."`
-	JSON    bool    `name:"json" help:"One JSON object per line."`
-	Pattern string  `arg:"" optional:"" default:"*" help:"Names to show, a pattern of Redis: h*llo, h?llo, h[ae]llo. Default: all."`
+	All     bool    `help:"Also list free fenced locks, whose tokens remain in Redis."`
+	Held    bool    `help:"List only what is held, or reserved for its minimum hold time."`
+	Stuck   bool    `help:"List only what is held without expiry, and so stays held if its holder dies."`
+	Sort    lsOrder `placeholder:"name|time|waiting" help:"Sort by name (default), by remaining lease (longest first), or by waiters (most first)."`
+	JSON    bool    `name:"json" help:"Print one JSON object per line."`
+	Pattern string  `arg:"" optional:"" default:"*" help:"Redis glob pattern, such as h*llo, h?llo or h[ae]llo. Default: all names."`
 }
 
-// Help is what kong shows below the summary.
+// Help returns the text that kong prints below the summary.
 func (lsCmd) Help() string {
-	return `Shows locks, semaphores, latches and rate limiters, whoever put them there: Go, Java, or holdfast run. Redis is asked with SCAN and pipelines, so that it serves others meanwhile. Each line is of one moment, all together are not. Names are whole keys: with WithPrefix("app:") those of a service are app:*.
+	return `Lists locks, semaphores, latches and rate limiters, whether Go, Java or holdfast run created them. It uses SCAN and pipelines, so it does not block Redis. Each line is a snapshot of one name; the list as a whole is not a snapshot.
 
-What looks the same in Redis has one name here: a lock may be fair if nobody waits for it, a counter may be a semaphore, a latch, or a number of another program's. Bytes of names that can't be printed are shown as \xff.
+Names are full keys: a service that uses WithPrefix("app:") matches app:*. Unprintable bytes are escaped, as in \xff. With --json, names are unsorted unless you pass --sort.
 
-"2 listening" means that two processes wait for this name, or watch it. A plain semaphore doesn't record who has its permits: --held and --stuck leave it out. Locks of holdfast and Redisson always expire. One that --stuck shows was written by another program, or somebody removed its expiry. Permits without expiry are usual in Redisson: look whether their holders live. With --json, names come in the order in which Redis has them, unless there is --sort.
+Some kinds look the same in Redis. A fair lock without waiters is listed as a lock. A counter may be a semaphore, a latch or another program's integer.
 
-Exit code: 0, also if there is nothing; 77 if Redis refused, or names may not be read: the others are shown, and one line says how many those are; 69 if it gave no answer; 64 for wrong usage.
+"2 listening" means that two processes are waiting for the name or watching it. --held and --stuck omit plain semaphores, which do not record who holds their permits.
+
+The locks of holdfast and Redisson always expire. If --stuck lists a lock, another program wrote it or its expiry was removed. Permits without expiry are common in Redisson; check that their holders are alive.
+
+Exit codes: 0 on success, even if nothing matches; 64 for a usage error; 69 if Redis did not reply; 77 if ` + deniedHelp + `. If only some names are denied, the rest are listed, stderr says how many were skipped, and the code is 77.
 
 Examples:
 
   holdfast ls 'app:*'
-  holdfast ls --held --sort waiting     # what do most processes wait for?
-  holdfast ls --stuck                   # what doesn't come free by itself?
+  holdfast ls --held --sort waiting     # the most contended locks first
+  holdfast ls --stuck                   # holds that never expire
   holdfast ls --json | jq -r 'select(.held) | .name'`
 }
 
@@ -42,7 +46,7 @@ Examples:
 func (c *lsCmd) Run(p *program) error {
 	return p.withClient(func(s *session) error {
 		var shown []holdfast.Info
-		var failed error // of the first name that could not be read
+		var failed error // the error of the first unreadable name
 		matched, unread := 0, 0
 		for info, err := range s.client.Locks(s.ctx, c.Pattern) {
 			switch {
@@ -56,7 +60,7 @@ func (c *lsCmd) Run(p *program) error {
 			matched++
 			switch {
 			case !c.wants(info):
-			case c.JSON && c.Sort == "": // at once: there may be millions
+			case c.JSON && c.Sort == "": // stream the output: there may be millions of names
 				if err := writeJSON(p.stdout, info); err != nil {
 					return err
 				}
@@ -72,13 +76,13 @@ func (c *lsCmd) Run(p *program) error {
 			p.say("%s", c.whyNothing(s, matched))
 		}
 		if unread > 1 {
-			failed = fmt.Errorf("%d names can't be read, the first: %w", unread, failed)
+			failed = fmt.Errorf("cannot read %d names; first error: %w", unread, failed)
 		}
 		return failed
 	})
 }
 
-// wants reports whether the flags ask for i.
+// selects reports whether i passes the filter flags.
 func (c *lsCmd) wants(i holdfast.Info) bool {
 	switch {
 	case c.Stuck:
@@ -89,7 +93,7 @@ func (c *lsCmd) wants(i holdfast.Info) bool {
 	return c.All || i.Kind != holdfast.KindFencedLock || i.Held() || i.QueueLen > 0
 }
 
-// write shows a table, on a terminal with the total below it, or JSON.
+// write prints JSON or a table. On a terminal, a total follows the table.
 func (c *lsCmd) write(p *program, shown []holdfast.Info) error {
 	table := newTable(p.stdout, "NAME", "KIND", "STATE")
 	held := 0
@@ -112,7 +116,7 @@ func (c *lsCmd) write(p *program, shown []holdfast.Info) error {
 	return err
 }
 
-// whyNothing says why the list is empty, though matched names fit the pattern.
+// explainEmpty explains why nothing was listed. matched is the number of names that matched the pattern.
 func (c *lsCmd) whyNothing(s *session, matched int) string {
 	switch {
 	case matched > 0 && c.Stuck:
@@ -120,9 +124,9 @@ func (c *lsCmd) whyNothing(s *session, matched int) string {
 	case matched > 0 && c.Held:
 		return countNames(matched) + " found, none held"
 	case matched > 0:
-		return countNames(matched) + " found, only free fenced locks: --all shows them"
+		return countNames(matched) + " found, only free fenced locks; use --all to list them"
 	case c.Pattern == "*":
-		return "there are no locks or other primitives in this Redis database"
+		return "no locks or other primitives in this Redis database"
 	}
 	nothing := fmt.Sprintf("no name matches '%s'", text(c.Pattern))
 	if strings.ContainsAny(c.Pattern, `*?[\`) {
@@ -130,7 +134,7 @@ func (c *lsCmd) whyNothing(s *session, matched int) string {
 	}
 	longer := c.Pattern + "*"
 	for _, err := range s.client.Locks(s.ctx, longer) {
-		if err == nil { // else there is no hint
+		if err == nil { // suggest only a pattern with a readable match
 			return fmt.Sprintf("%s; did you mean '%s'?", nothing, text(longer))
 		}
 	}
@@ -144,7 +148,7 @@ func countNames(n int) string {
 	return fmt.Sprintf("%d names", n)
 }
 
-// state is the last column: what the keys say, and who listens beyond those that they name.
+// state returns the STATE column. It mentions subscribers only if they outnumber the waiters stored in Redis.
 func state(i holdfast.Info) string {
 	parts := i.Details()
 	if !i.IsLock() && isStuck(i) {
@@ -156,30 +160,33 @@ func state(i holdfast.Info) string {
 	return strings.Join(parts, ", ")
 }
 
-// isStuck reports whether i is held without expiry, or one of its permits is.
+// isStuck reports whether i, or one of its permits, is held without expiry.
 func isStuck(i holdfast.Info) bool {
-	forever := func(p holdfast.HeldPermit) bool { return p.Expires.IsZero() }
-	return i.IsLock() && i.Held() && i.TTL < 0 || slices.ContainsFunc(i.Permits, forever)
+	if i.IsLock() && i.Held() && i.TTL < 0 {
+		return true
+	}
+	return slices.ContainsFunc(i.Permits, func(p holdfast.HeldPermit) bool { return p.Expires.IsZero() })
 }
 
-// namedWaiters is how many waiters stand in Redis. Those of a plain lock only listen.
+// storedWaiters returns the number of waiters stored in Redis. Waiters for a plain lock only subscribe.
 func namedWaiters(i holdfast.Info) int64 {
 	return int64(i.QueueLen + len(i.Writers) + len(i.Readers))
 }
 
-// lsOrder is name, time or waiting; empty if the user didn't choose.
+// lsOrder is the value of --sort: name, time or waiting. It is empty if the flag is absent.
 type lsOrder string
 
 // UnmarshalText implements encoding.TextUnmarshaler.
 func (o *lsOrder) UnmarshalText(b []byte) error {
-	switch *o = lsOrder(b); *o {
+	*o = lsOrder(b)
+	switch *o {
 	case "name", "time", "waiting":
 		return nil
 	}
-	return fmt.Errorf("%q is no order: use name, time or waiting", b)
+	return fmt.Errorf("unknown order %q: use name, time or waiting", b)
 }
 
-// compare puts first what needs attention first. Names decide where that is equal.
+// compare sorts by the chosen order, and breaks ties by name.
 func (o lsOrder) compare(a, b holdfast.Info) int {
 	first := 0
 	switch o {
@@ -191,8 +198,8 @@ func (o lsOrder) compare(a, b holdfast.Info) int {
 	return cmp.Or(first, strings.Compare(a.Name, b.Name))
 }
 
-// timeLeft is how long i stays as it is if nobody renews it. Numbers and limiters usually have no
-// expiry: they come last.
+// timeLeft returns the sort key for --sort time. Holds without expiry sort first.
+// Counters and limiters, which usually have no expiry, sort last.
 func timeLeft(i holdfast.Info) time.Duration {
 	if isStuck(i) {
 		return math.MaxInt64

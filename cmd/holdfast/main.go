@@ -1,5 +1,5 @@
-// Command holdfast runs commands under a lock that is shared by machines, and
-// shows what the library does.
+// Command holdfast runs commands under a distributed lock, inspects and force-releases locks,
+// and demonstrates the library.
 //
 //	holdfast run nightly-report -- ./report.sh   # like flock(1), across machines
 //	holdfast ls 'order:*'                        # who holds what

@@ -17,46 +17,50 @@ import (
 )
 
 type runCmd struct {
-	Wait     waitFlag       `placeholder:"D" help:"Wait for the lock, at most so long (30s, 1h30m), or as long as it takes: --wait forever. Default: one try."`
-	AtLeast  time.Duration  `placeholder:"D" help:"The lock stays taken for at least so long from the start of COMMAND on, however early it ends. For jobs that several machines have in their crontab."`
-	Quiet    bool           `short:"q" help:"If somebody else has the lock, or it still stays taken: say nothing, exit code 0. Errors are told."`
-	Lease    *time.Duration `placeholder:"D" xor:"lease" help:"Hold the lock for so long at most, without renewal. A command that still runs then is terminated."`
-	Watchdog *time.Duration `placeholder:"D" xor:"lease" help:"How long the lock stays taken after this machine died. It is renewed every third of that as long as the command runs. Default: 30s."`
-	Grace    time.Duration  `default:"10s" placeholder:"D" help:"When the lock is lost: time between SIGTERM and SIGKILL, in which somebody else may hold it. 0s kills at once. Default: ${default}."`
+	Wait     waitFlag       `placeholder:"D" help:"Wait up to D for the lock (30s, 1h30m), or without a limit (--wait forever). Default: try once."`
+	AtLeast  time.Duration  `placeholder:"D" help:"Keep the lock reserved for at least D from the start of COMMAND, even if it exits sooner. Use this for a job in the crontab of several machines."`
+	Quiet    bool           `short:"q" help:"If the lock is held or reserved, print nothing and exit with 0. Errors are still reported."`
+	Lease    *time.Duration `placeholder:"D" xor:"lease" help:"Use a fixed lease of D, without renewal. COMMAND is terminated if it is still running when the lease expires."`
+	Watchdog *time.Duration `placeholder:"D" xor:"lease" help:"Use a lease of D, renewed every D/3 while COMMAND runs. If this machine dies, the lock expires within D. Default: 30s."`
+	Grace    time.Duration  `default:"10s" placeholder:"D" help:"Time between SIGTERM and SIGKILL if the lock is lost. Another process may hold the lock during this time. 0s kills immediately. Default: ${default}."`
 	Name     string         `arg:"" help:"Name of the lock."`
-	Command  []string       `arg:"" passthrough:"partial" help:"Command and its arguments, best after --."`
+	Command  []string       `arg:"" passthrough:"partial" help:"Command and its arguments, preferably after --."`
 }
 
-// Help is what kong shows below the summary.
+// Help returns the text that kong prints below the summary.
 func (runCmd) Help() string {
-	return `Like flock(1), across machines: takes the lock NAME, runs COMMAND, and releases the lock when it has ended. NAME is the whole key: where a service has a prefix (WithPrefix), write it in front. Flags stand before -- or COMMAND; what follows COMMAND is COMMAND's.
+	return `Like flock(1), but across machines: acquires the lock NAME, runs COMMAND, and releases the lock when COMMAND exits. NAME is the full key, including any prefix from WithPrefix. Put flags before -- and COMMAND; everything after COMMAND is passed to it. A script needs a #! line.
 
 Examples:
 
   holdfast run deploy --wait forever -- ./deploy.sh
 
-  # The same line in the crontab of each machine: one of them runs it.
+  # Put this line in every machine's crontab. Only one runs the job.
   0 3 * * *  holdfast run report --at-least 10m --quiet -- ./report.sh
 
-The lock is renewed while COMMAND runs. If it is lost all the same (Redis lost it or couldn't be reached, or its --lease is over), COMMAND gets SIGTERM, and after --grace SIGKILL. COMMAND has a process group of its own, which these and all other signals are sent to; if it reads from a terminal, it stays in the terminal's. If holdfast is killed, that group is, too (this needs /bin/sh); without a group, on Linux, COMMAND alone. A script needs its #! line.
+The lease is renewed while COMMAND runs. The lock can still be lost: Redis may lose the key or be unreachable, or a fixed --lease may expire. COMMAND then gets SIGTERM, followed by SIGKILL after --grace.
 
-COMMAND finds HOLDFAST_NAME and HOLDFAST_OWNER (the lock's field in Redis) in its environment, and in HOLDFAST_OUTER the owners of runs further out: a run inside another one of the same NAME can't get the lock, and says so. Signals to holdfast are passed on to it: HUP, INT, QUIT, TERM, USR1, USR2. While still waiting for the lock, they end holdfast.
+COMMAND runs in its own process group, and signals go to the whole group. If it reads from a terminal, it stays in the terminal's group instead. If holdfast is killed, COMMAND's own group is killed too (this needs /bin/sh). Without such a group, only COMMAND is killed, and only on Linux.
 
-Exit code: that of COMMAND, or one of these. Whatever is not COMMAND's own doing has a line on stderr that begins with "holdfast:".
+holdfast forwards HUP, INT, QUIT, TERM, USR1 and USR2 to COMMAND. While holdfast is waiting for the lock, these signals make it exit.
+
+COMMAND's environment has HOLDFAST_NAME, HOLDFAST_OWNER (the holder ID in Redis) and HOLDFAST_OUTER (the holder IDs of enclosing runs). A run nested in another run of the same NAME cannot acquire the lock, and prints a warning.
+
+The exit code is that of COMMAND, or one of those below. When holdfast itself causes the exit, it prints a line to stderr that starts with "holdfast:".
 
 ` + runExits
 }
 
-// runExits are the exit codes of run. docs/jobs.md has the same table.
-const runExits = `  64     wrong usage
-  69     Redis gave no answer (after some 3 s, or at the end of --wait)
-  70     an error that should not happen
-  75     somebody else has the lock, or it stays taken (--at-least); with --quiet 0
+// runExits lists the exit codes of run. docs/jobs.md has the same table.
+const runExits = `  64     usage error
+  69     Redis did not reply (within about 3 s, or by the end of --wait)
+  70     internal error
+  75     the lock is held, or reserved by --at-least; 0 with --quiet
   76     the lock was lost while COMMAND ran
-  77     Redis refused: password, rights, memory
-  126    COMMAND can't be executed
+  77     denied: password, ACL, TLS, out of memory, unknown Sentinel master name
+  126    COMMAND is not executable
   127    COMMAND was not found
-  128+n  signal n ended COMMAND, or holdfast while it waited`
+  128+n  signal n killed COMMAND, or interrupted the wait for the lock`
 
 // waitFlag is a duration or "forever".
 type waitFlag struct {
@@ -64,7 +68,7 @@ type waitFlag struct {
 	bound   time.Duration
 }
 
-// UnmarshalText reads the flag.
+// UnmarshalText implements encoding.TextUnmarshaler.
 func (w *waitFlag) UnmarshalText(text []byte) error {
 	if string(text) == "forever" {
 		w.forever = true
@@ -72,7 +76,7 @@ func (w *waitFlag) UnmarshalText(text []byte) error {
 	}
 	d, err := time.ParseDuration(string(text))
 	if err != nil || d < 0 {
-		return fmt.Errorf("%q is neither a duration like 30s nor forever", text)
+		return fmt.Errorf("invalid value %q: use a duration such as 30s, or forever", text)
 	}
 	w.bound = d
 	return nil
@@ -110,22 +114,22 @@ func (c *runCmd) Run(p *program) error {
 	return giveBack(p, hold, err)
 }
 
-// prepare checks everything that can be checked without Redis: a mistyped
-// command should not wait for its lock first.
+// prepare validates everything that doesn't need Redis, so that a mistyped command fails
+// before it waits for the lock.
 func (c *runCmd) prepare(p *program) (*exec.Cmd, error) {
 	words := c.Command
-	if words[0] == "--" { // kong leaves it in front of an argument like ours
+	if words[0] == "--" { // kong keeps the -- in a passthrough argument
 		words = words[1:]
 	}
 	switch {
 	case len(words) == 0:
-		return nil, usage("no command: write holdfast run NAME -- COMMAND ... (see holdfast run --help)")
+		return nil, usage("missing command: use holdfast run NAME -- COMMAND ... (see holdfast run --help)")
 	case c.AtLeast != 0 && c.AtLeast < time.Millisecond:
-		return nil, usage("--at-least %v: choose a millisecond or more (see holdfast run --help)", c.AtLeast)
+		return nil, usage("--at-least %v: must be at least 1ms (see holdfast run --help)", c.AtLeast)
 	case c.Grace < 0:
-		return nil, usage("--grace %v: it can't be negative (see holdfast run --help)", c.Grace)
+		return nil, usage("--grace %v: must not be negative (see holdfast run --help)", c.Grace)
 	case p.redisURL() == "":
-		return nil, usage("which Redis? Give --redis URL, or set $%s, e.g. redis://localhost:6379/0", urlVariable)
+		return nil, errNoURL
 	}
 	cmd := exec.Command(words[0], words[1:]...)
 	if _, err := exec.LookPath(words[0]); err != nil {
@@ -143,8 +147,7 @@ func (c *runCmd) open(p *program) (*holdfast.Client, error) {
 	return holdfast.Open(p.redisURL(), opts...)
 }
 
-// acquire takes the lock, unless a signal comes first. What it got when both
-// come together is released.
+// acquire acquires the lock unless a signal arrives first. If both happen, it releases the lock again.
 func (c *runCmd) acquire(p *program, client *holdfast.Client, signals <-chan os.Signal) (*holdfast.Hold, error) {
 	opts := []rlock.Option{rlock.MayStay(c.AtLeast)}
 	if c.Lease != nil {
@@ -170,34 +173,35 @@ func (c *runCmd) acquire(p *program, client *holdfast.Client, signals <-chan os.
 			err = hold.Unlock(context.Background())
 		}
 		if errors.Is(err, context.Canceled) {
-			err = nil // the signal's own doing
+			err = nil // caused by the signal
 		}
 		return nil, errors.Join(sig, err)
 	}
 	return hold, err
 }
 
-// supervise runs the command and returns its end as an exitError.
+// supervise runs the command, forwards signals to it, and stops it if the lock is lost.
+// It always returns an exitError.
 func (c *runCmd) supervise(p *program, cmd *exec.Cmd, hold *holdfast.Hold, signals <-chan os.Signal) error {
 	run, err := start(cmd)
 	if err != nil {
 		return startError(cmd.Path, err)
 	}
-	var saying sync.WaitGroup // a full stderr must not keep the command from being stopped
+	var saying sync.WaitGroup // a blocked stderr must not delay stopping the command
 	defer saying.Wait()
-	said := make(chan string, 3) // no more is ever said
+	said := make(chan string, 3) // at most three messages are sent
 	defer close(said)
 	saying.Go(func() {
 		for line := range said {
 			p.say("%s", line)
 		}
 	})
-	if c.AtLeast > 0 { // not before: where nothing was started, another machine may run it
+	if c.AtLeast > 0 { // only now: if the command can't start, another machine may run the job
 		if err := hold.AtLeast(c.AtLeast); err != nil {
 			said <- err.Error()
 		}
 	}
-	lost := hold.Context().Done() // nobody else ends this context
+	lost := hold.Context().Done() // only a loss cancels this context
 	var kill <-chan time.Time
 	for {
 		select {
@@ -213,34 +217,35 @@ func (c *runCmd) supervise(p *program, cmd *exec.Cmd, hold *holdfast.Hold, signa
 			lost = nil
 			cause := context.Cause(hold.Context())
 			if c.Grace == 0 {
-				said <- fmt.Sprintf("%v: the command gets SIGKILL", cause)
+				said <- fmt.Sprintf("%v; sending SIGKILL to the command", cause)
 				run.kill()
 				continue
 			}
-			said <- fmt.Sprintf("%v: the command gets SIGTERM, and in %v SIGKILL", cause, c.Grace)
+			said <- fmt.Sprintf("%v; sending SIGTERM to the command, then SIGKILL after %v", cause, c.Grace)
 			run.terminate()
 			timer := time.NewTimer(c.Grace)
 			defer timer.Stop()
 			kill = timer.C
 		case <-kill:
-			said <- fmt.Sprintf("the command didn't end within %v: it gets SIGKILL", c.Grace)
+			said <- fmt.Sprintf("the command did not exit within %v; sending SIGKILL", c.Grace)
 			run.kill()
 		}
 	}
 }
 
-// giveBack ends the hold. If it was lost the command ran on without a lock for
-// a while, which matters more than how it ended.
+// release releases the hold and returns the final result. A lost lock overrides the command's
+// exit code, because the command ran unprotected for a while.
 func giveBack(p *program, hold *holdfast.Hold, ended error) error {
 	err := hold.Unlock(context.Background())
 	var exit exitError
+	lossReported := errors.As(ended, &exit) && exit.code == exitLost
 	switch {
-	case err == nil || errors.As(ended, &exit) && exit.code == exitLost:
+	case err == nil || lossReported:
 		return ended
 	case errors.Is(err, holdfast.ErrLost):
-		return exitError{exitLost, fmt.Errorf("%w: the lock was lost before the command had ended", err)}
+		return exitError{exitLost, fmt.Errorf("%w; the lock was lost before the command exited", err)}
 	default:
-		p.say("%v: the lock stays taken for its lease at most, or for --at-least if that is longer", err)
+		p.say("%v; the lock expires within its lease, or after --at-least if that is longer", err)
 		return ended
 	}
 }
@@ -252,7 +257,7 @@ func token(hold *holdfast.Hold) string {
 	return ""
 }
 
-// startError sorts why a command could not be started, as a shell does.
+// startError maps a failure to start the command to exit code 126 or 127, as a shell does.
 func startError(name string, err error) error {
 	code := exitCannotRun
 	if slices.ContainsFunc(notFound, func(target error) bool { return errors.Is(err, target) }) {

@@ -94,7 +94,7 @@ func TestShortJobRunsOnce(t *testing.T) {
 	require.Regexp(t, `(?m)^\S+@\S+ +released +59m`, stdout)
 	code, stdout, stderr = holdfastRun(t, "unlock", "--force", lockName(t))
 	require.Zero(t, code, stderr)
-	require.Contains(t, stdout, "nobody was in any more")
+	require.Contains(t, stdout, "removed reservation")
 	requireFree(t, lockName(t))
 }
 
@@ -227,5 +227,5 @@ func TestFixedLeaseEndsTheCommand(t *testing.T) {
 	code, _, stderr := holdfastRun(t, "run", lockName(t), "--lease", "300ms", "--", "sleep", "60")
 	require.Equal(t, exitLost, code)
 	require.Less(t, time.Since(from), patience)
-	require.Contains(t, stderr, "its lease ran out: the command gets SIGTERM")
+	require.Contains(t, stderr, "its lease ran out; sending SIGTERM to the command")
 }

@@ -37,8 +37,8 @@ func TestLostHoldTerminatesTheCommand(t *testing.T) {
 	code, _, stderr := c.end()
 	require.Equal(t, exitLost, code, "whatever the command's own code is")
 	require.Contains(t, stderr, "hold lost")
-	require.Contains(t, stderr, "the command gets SIGTERM, and in 10s SIGKILL")
-	require.NotContains(t, stderr, "it gets SIGKILL")
+	require.Contains(t, stderr, "sending SIGTERM to the command, then SIGKILL after 10s")
+	require.NotContains(t, stderr, "sending SIGKILL")
 }
 
 func TestLostHoldKillsAfterGrace(t *testing.T) {
@@ -50,7 +50,7 @@ func TestLostHoldKillsAfterGrace(t *testing.T) {
 	require.Equal(t, "no", c.line())
 	code, _, stderr := c.end() // of both: they share stdout
 	require.Equal(t, exitLost, code)
-	require.Contains(t, stderr, "didn't end within 3s: it gets SIGKILL")
+	require.Contains(t, stderr, "did not exit within 3s; sending SIGKILL")
 }
 
 func TestLostHoldKillsAtOnceWithoutGrace(t *testing.T) {
@@ -71,7 +71,7 @@ func TestLostHoldIsToldAfterTheCommand(t *testing.T) {
 	require.NoError(t, c.stdin.Close())
 	code, _, stderr := c.end()
 	require.Equal(t, exitLost, code)
-	require.Contains(t, stderr, "the lock was lost before the command had ended")
+	require.Contains(t, stderr, "the lock was lost before the command exited")
 }
 
 func TestSignalsArePassedOn(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"syscall"
 )
 
-// interrupted is the cause with which work ends because of a signal.
+// interrupted is the cancellation cause for a signal.
 type interrupted struct{ os.Signal }
 
 func (i interrupted) Error() string { return fmt.Sprintf("stopped by a signal: %v", i.Signal) }
@@ -18,8 +18,8 @@ func (i interrupted) number() int {
 	return int(n)
 }
 
-// catchSignals collects the signals that end or steer a command, except those
-// that were to be ignored from the start, as nohup wants it.
+// catchSignals delivers caughtSignals to a channel. Signals that were ignored at startup,
+// as under nohup, stay ignored.
 func catchSignals() (signals <-chan os.Signal, stop func()) {
 	ch := make(chan os.Signal, 8)
 	for _, s := range steering {
@@ -30,9 +30,8 @@ func catchSignals() (signals <-chan os.Signal, stop func()) {
 	return ch, func() { signal.Stop(ch) }
 }
 
-// interruptible makes a context that ends at the first signal. settle stops
-// listening for it, which leaves later signals in the channel, and returns the
-// one that came, if any. Without a signal the context goes on.
+// interruptible returns a context that the first signal cancels. finish stops watching, so that later
+// signals stay in the channel, and returns the signal that arrived, if any. It doesn't cancel the context otherwise.
 func interruptible(signals <-chan os.Signal) (ctx context.Context, settle func() error) {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	quit, gone := make(chan struct{}), make(chan struct{})
@@ -48,7 +47,7 @@ func interruptible(signals <-chan os.Signal) (ctx context.Context, settle func()
 		close(quit)
 		<-gone
 		select {
-		case s := <-signals: // it came together with quit, or just now
+		case s := <-signals: // it raced with quit
 			cancel(interrupted{s})
 		default:
 		}

@@ -13,10 +13,10 @@ func isTerminal(stream any) bool {
 	return ok && (isatty.IsTerminal(f.Fd()) || isatty.IsCygwinTerminal(f.Fd()))
 }
 
-// palette paints text, or leaves it alone.
+// palette colors text if it is on.
 type palette struct{ on bool }
 
-// newPalette paints for a terminal, unless its user doesn't want that.
+// newPalette enables color for a terminal, unless NO_COLOR is set or TERM is dumb.
 func newPalette(stream any, env environ) palette {
 	return palette{on: isTerminal(stream) && env.get("NO_COLOR") == "" && env.get("TERM") != "dumb"}
 }

@@ -5,23 +5,23 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// session is a client for one command, and a context that ends with a signal.
+// session is the client of one command, and a context that a signal cancels.
 type session struct {
 	ctx    context.Context //nolint:containedctx // lives as long as the command
 	client *holdfast.Client
 }
 
-// withClient runs f with a client on the Redis that the user named. A signal ends
-// its context.
+var errNoURL = usage("no Redis URL: pass --redis URL or set $%s, such as redis://localhost:6379/0", urlVariable)
+
+// withClient opens a client for the configured Redis and calls f with it.
 func (p *program) withClient(f func(*session) error) error {
 	if p.redisURL() == "" {
-		return usage("which Redis? Give --redis URL, or set $%s, e.g. redis://localhost:6379/0", urlVariable)
+		return errNoURL
 	}
 	client, err := holdfast.Open(p.redisURL(), holdfast.WithLogger(p.logger()))
 	if err != nil {
@@ -32,27 +32,32 @@ func (p *program) withClient(f func(*session) error) error {
 	defer stop()
 	ctx, settle := interruptible(signals)
 	err = f(&session{ctx: ctx, client: client})
-	if sig := settle(); sig != nil && (err == nil || errors.Is(err, context.Canceled)) {
+	sig := settle()
+	if sig != nil && (err == nil || errors.Is(err, context.Canceled)) {
 		return sig
 	}
 	return err
 }
 
 type unlockCmd struct {
-	Force bool   `required:"" help:"Take the lock from its holder. There is no other unlock here: who holds a lock gives it back."`
-	JSON  bool   `name:"json" help:"One JSON object: opened, and before, what stood there."`
+	Force bool   `required:"" help:"Confirm that the lock is to be taken from its holder. Only a holder can release a lock normally."`
+	JSON  bool   `name:"json" help:"Print one JSON object with the fields opened and before (the previous state)."`
 	Name  string `arg:"" help:"Name of the lock."`
 }
 
-// Help is what kong shows below the summary.
+// Help returns the text that kong prints below the summary.
 func (unlockCmd) Help() string {
-	return `Opens the lock at NAME, the whole key, of any kind, whoever holds it, and wakes who waits for it. Nothing is asked. Who was thrown out is printed; a holder learns of it when its lease is to be renewed, and until then works on, beside the next one: make sure that it is dead. A user who may open the lock, but not look at it, isn't told who that was; a client that waits in a fair lock's line then finds out by polling.
+	return `Releases the lock NAME, whatever its kind and whoever holds it, wakes its waiters, and prints the removed holders. It does not ask for confirmation. NAME is the full key, including any prefix from WithPrefix.
 
-Exit code: 0 if the lock was opened, 1 if it was free, 64 if NAME is no lock (nothing is touched) or for wrong usage, 69 if Redis gave no answer, 77 if it refused.
+Make sure that the holder is dead first. A live holder notices only at its next lease renewal, and until then runs concurrently with the next holder.
+
+If your ACL permissions allow releasing the lock but not inspecting it, the removed holders are not printed, and a fair lock's waiters notice the release only by polling.
+
+Exit codes: 0 if the lock was released; 1 if it was free; 64 for a usage error, or if NAME is not a lock (nothing is changed); 69 if Redis did not reply; 77 if ` + deniedHelp + `.
 
 Example:
 
-  holdfast inspect app:order:42         # who has it, and is that process dead?
+  holdfast inspect app:order:42         # check that the holder is dead
   holdfast unlock --force app:order:42`
 }
 
@@ -67,7 +72,7 @@ func (c *unlockCmd) Run(p *program) error {
 			return err
 		}
 		if !before.IsLock() && before.Kind != holdfast.KindFree {
-			return usage("%q is no lock: %s; nothing was touched", c.Name, strings.Join(append([]string{string(before.Kind)}, before.Details()...), ", "))
+			return usage("%q is not a lock (%s); nothing was changed", c.Name, summary(before))
 		}
 		opened := false
 		if before.HolderCount > 0 {
@@ -79,27 +84,27 @@ func (c *unlockCmd) Run(p *program) error {
 		if c.JSON {
 			err = writeJSON(p.stdout, unlocked{opened, &before})
 		} else if opened {
-			_, err = fmt.Fprintf(p.stdout, "opened %q\n", c.Name)
+			_, err = fmt.Fprintf(p.stdout, "released %q\n", c.Name)
 			for _, h := range before.Holders {
 				if h.Done {
-					fmt.Fprintf(p.stdout, "nobody was in any more: %s had released it\n", text(h.Owner))
+					fmt.Fprintf(p.stdout, "removed reservation: %s had already released the lock\n", text(h.Owner))
 					continue
 				}
-				fmt.Fprintf(p.stdout, "thrown out: %s, %s, id %s\n", h, lasting(h.TTL, true), text(h.Owner))
+				fmt.Fprintf(p.stdout, "removed holder: %s, %s, id %s\n", h, lasting(h.TTL, true), text(h.Owner))
 			}
 		}
 		return c.end(opened, err)
 	})
 }
 
-// unlocked is the outcome as JSON. Before is null if it may not be looked at.
+// unlocked is the JSON output of unlock. Before is null if the user may not inspect the lock.
 type unlocked struct {
 	Opened bool           `json:"opened"`
 	Before *holdfast.Info `json:"before"`
 }
 
-// blind opens the lock for a user who may not look which kind it is: one that has the
-// rights to open one should not need others first.
+// unlockAnyKind releases the lock for a user who may not inspect it, by trying each kind in turn.
+// The ACL permissions for one kind of lock are then enough to release it.
 func (c *unlockCmd) blind(s *session, p *program) error {
 	rw := s.client.RWLock(c.Name)
 	opened, answered := false, false
@@ -110,9 +115,9 @@ func (c *unlockCmd) blind(s *session, p *program) error {
 		answered = answered || err == nil
 		switch {
 		case err == nil:
-		case errors.Is(err, holdfast.ErrDenied): // it may be of another kind that this user has the rights for
+		case errors.Is(err, holdfast.ErrDenied): // the user may have the permissions for another kind
 			denied = cmp.Or(denied, err)
-		case errors.Is(err, holdfast.ErrInvalid): // it is of another kind
+		case errors.Is(err, holdfast.ErrInvalid): // the lock is of another kind
 			invalid = cmp.Or(invalid, err)
 		default:
 			return err
@@ -127,13 +132,13 @@ func (c *unlockCmd) blind(s *session, p *program) error {
 	case c.JSON:
 		return c.end(opened, writeJSON(p.stdout, unlocked{Opened: opened}))
 	case opened:
-		_, err := fmt.Fprintf(p.stdout, "opened %q\nthrown out: not known, no right to look\n", c.Name)
+		_, err := fmt.Fprintf(p.stdout, "released %q\nremoved holder: unknown, no permission to inspect the lock\n", c.Name)
 		return err
 	}
 	return c.end(false, nil)
 }
 
-// end is the end of a command that had an answer, and wrote it with err.
+// result returns the command's result after Redis has replied. err is the error from writing the output.
 func (c *unlockCmd) end(opened bool, err error) error {
 	switch {
 	case err != nil:
@@ -143,10 +148,10 @@ func (c *unlockCmd) end(opened bool, err error) error {
 	case c.JSON:
 		return exitError{code: exitFailed}
 	}
-	return exitError{exitFailed, fmt.Errorf("%q is free: nobody to throw out", c.Name)}
+	return exitError{exitFailed, fmt.Errorf("%q is free; nothing to release", c.Name)}
 }
 
-// locker is the lock that stands at a name.
+// locker returns the Locker for the kind of lock that i describes.
 func locker(c *holdfast.Client, i holdfast.Info) rlock.Locker {
 	switch {
 	case i.Kind == holdfast.KindFairLock:

@@ -9,9 +9,9 @@ import (
 
 type versionCmd struct{}
 
-// Help is what kong shows below the summary.
+// Help returns the text that kong prints below the summary.
 func (versionCmd) Help() string {
-	return `Shows the versions of the command and of the library in it, and the Go version and system that it was built for.
+	return `Shows the versions of the command and the library, and the Go version and platform of the build.
 
 Example:
 
@@ -28,8 +28,7 @@ func writeVersion(w io.Writer) error {
 	return err
 }
 
-// moduleVersion is the version of a module in this binary, (devel) if it was
-// built from a work tree.
+// moduleVersion returns the version of a module in this binary, or "(devel)" if it was built from a work tree.
 func moduleVersion(path string) string {
 	const unknown = "(devel)"
 	info, ok := debug.ReadBuildInfo()

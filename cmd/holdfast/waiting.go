@@ -10,20 +10,20 @@ import (
 	"github.com/holdfast-go/holdfast"
 )
 
-// showAfter is how long a wait lasts before a terminal is told of it.
+// showAfter is how long run waits for the lock before it shows a status line.
 const showAfter = 500 * time.Millisecond
 
-// The line about a wait is replaced in place. It must not wrap: only its last row could be erased.
+// The status line is redrawn in place. It must not wrap, because only its last row could be erased.
 const (
 	eraseLine = "\r\x1b[K"
 	noWrap    = "\x1b[?7l"
 	wrap      = "\x1b[?7h"
 )
 
-// showWait keeps a line on the terminal that says for whom this process waits, and since when. stop
-// erases it. Where stderr is no terminal nothing is written.
+// showWait shows a status line with the lock's holder and the start of the wait. stop erases it.
+// It writes nothing unless stderr is a terminal.
 func (p *program) showWait(client *holdfast.Client, name string) (stop func()) {
-	if !isTerminal(p.stderr) || p.env.get("TERM") == "dumb" || p.verbose { // the log would write into the line
+	if !isTerminal(p.stderr) || p.env.get("TERM") == "dumb" || p.verbose { // log output would corrupt the line
 		return func() {}
 	}
 	ctx, cancel := context.WithCancel(context.Background())
@@ -40,7 +40,8 @@ func (p *program) showWait(client *holdfast.Client, name string) (stop func()) {
 			if ctx.Err() != nil {
 				return
 			}
-			fmt.Fprintf(p.stderr, "%s%sholdfast: waiting since %s%s%s", eraseLine, noWrap, began.Format(time.TimeOnly), waitsFor(client, name, info, err), wrap)
+			fmt.Fprintf(p.stderr, "%s%sholdfast: waiting since %s%s%s",
+				eraseLine, noWrap, began.Format(time.TimeOnly), waitsFor(client, name, info, err), wrap)
 		}
 	}()
 	return func() {
@@ -49,39 +50,40 @@ func (p *program) showWait(client *holdfast.Client, name string) (stop func()) {
 	}
 }
 
-// waitsFor says what a wait is for, as far as Redis tells.
+// waitStatus returns the part of the status line that describes the lock.
 func waitsFor(client *holdfast.Client, name string, i holdfast.Info, err error) string {
 	switch {
-	case err != nil && i.Name != "": // the next one comes when Redis is back
-		return fmt.Sprintf(" for %q: Redis gives no answer", name)
-	case err != nil, len(i.Holders) == 0, strings.HasPrefix(i.Holders[0].Owner, client.ID()): // it may just have become ours
+	case err != nil && i.Name != "": // Watch yields again when Redis is back
+		return fmt.Sprintf(" for %q: Redis is not responding", name)
+	case err != nil, len(i.Holders) == 0, strings.HasPrefix(i.Holders[0].Owner, client.ID()): // we may just have acquired it
 		return fmt.Sprintf(" for %q", name)
 	case i.Holders[0].Done:
-		return fmt.Sprintf(" for %q, which stays taken until %s", name, time.Now().Add(i.TTL).Format(time.TimeOnly))
+		return fmt.Sprintf(" for %q, reserved until %s", name, time.Now().Add(i.TTL).Format(time.TimeOnly))
 	}
 	who, _ := nameAndID(i.Holders[0].Label(), i.Holders[0].Owner)
-	return fmt.Sprintf(" for %s, who has %q", who, name)
+	return fmt.Sprintf(" for %q, held by %s", name, who)
 }
 
-// outerOwners are the holders of all the runs that this process was started under.
+// outerOwners returns the holder IDs of all enclosing runs.
 func (p *program) outerOwners() []string {
 	return strings.Fields(p.env.get("HOLDFAST_OUTER") + " " + p.env.get("HOLDFAST_OWNER"))
 }
 
-// warnOfItself says so if this process waits for the holdfast run that started it: a command that
-// takes the lock under which it runs would only seem to hang.
+// warnSelfDeadlock prints a warning if an enclosing run holds the lock. Without it, a nested run
+// of the same name would appear to hang.
 func (p *program) warnOfItself(ctx context.Context, client *holdfast.Client, name string) {
 	outer := p.outerOwners()
 	if len(outer) == 0 {
 		return
 	}
 	info, err := client.Inspect(ctx, name)
-	if err != nil { // the lock will say it
+	if err != nil { // acquiring the lock reports the error
 		return
 	}
 	for _, h := range info.Holders {
 		if !h.Done && slices.Contains(outer, h.Owner) {
-			p.say("%q is held by the holdfast run that started this one: it won't be free before this command ends. Take another name inside", name)
+			p.say("%q is held by the holdfast run that started this one, and stays held until this command exits; "+
+				"use another name for the nested run", name)
 		}
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"syscall"
 	"time"
 
@@ -12,22 +11,24 @@ import (
 )
 
 type watchCmd struct {
-	JSON bool   `name:"json" help:"One JSON object per change."`
+	JSON bool   `name:"json" help:"Print one JSON object per change."`
 	Name string `arg:"" help:"Name to watch."`
 }
 
-// Help is what kong shows below the summary.
+// Help returns the text that kong prints below the summary.
 func (watchCmd) Help() string {
-	return `Shows what stands at NAME, the whole key, until Ctrl-C: on a terminal all of it, every second and whenever news of it is published; elsewhere a line per change, with the server's time. What comes and goes between two looks isn't seen. While Redis gives no answer it says so and goes on.
+	return `Shows the state of NAME until Ctrl-C. NAME is the full key, including any prefix from WithPrefix.
 
-Exit code: 0 after Ctrl-C; 77 if Redis refused; 64 for wrong usage; 128+n if signal n ended it.
+On a terminal, the full state is redrawn every second and whenever a change is published. Otherwise one line is printed per change, with the server's time. A change that is undone between two reads is missed. If Redis does not reply, watch reports that and keeps trying.
+
+Exit codes: 0 after Ctrl-C; 64 for a usage error; 77 if ` + deniedHelp + `; 128+n after another signal n.
 
 Example:
 
   holdfast watch app:order:42`
 }
 
-// sight is what a look found.
+// snapshot is the result of one read.
 type sight struct {
 	info holdfast.Info
 	err  error
@@ -74,7 +75,7 @@ func (c *watchCmd) follow(ctx context.Context, p *program, client *holdfast.Clie
 			if !ok {
 				return ctx.Err()
 			}
-		case <-tick: // times run down though nothing changes
+		case <-tick: // the remaining times change even if the state doesn't
 			seen.info, seen.err = client.Inspect(ctx, c.Name)
 			seen.info.Name = c.Name
 		}
@@ -98,10 +99,9 @@ func (c *watchCmd) draw(p *program, i holdfast.Info, live bool) error {
 	case c.JSON:
 		return writeJSON(p.stdout, i)
 	case live:
-		fmt.Fprint(p.stdout, "\x1b[H\x1b[2J") // to the corner, and all clear
+		fmt.Fprint(p.stdout, "\x1b[H\x1b[2J") // move the cursor home and clear the screen
 		return show(p.stdout, i)
 	}
-	_, err := fmt.Fprintf(p.stdout, "%s  %s\n", i.At.Format("2006-01-02T15:04:05.000Z07:00"),
-		strings.Join(append([]string{string(i.Kind)}, i.Details()...), ", "))
+	_, err := fmt.Fprintf(p.stdout, "%s  %s\n", i.At.Format("2006-01-02T15:04:05.000Z07:00"), summary(i))
 	return err
 }
