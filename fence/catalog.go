@@ -43,7 +43,7 @@ func (t *Table) kind(ctx context.Context, db DB) (tableKind, error) {
 	}
 	var kind tableKind
 	if err := db.QueryRowContext(ctx, s.query.String(), s.args...).Scan(&kind); err != nil {
-		return triggered, t.failed(ctx, "look up the triggers of", err)
+		return triggered, t.wrapError(ctx, "look up the triggers of", err)
 	}
 	return kind, nil
 }

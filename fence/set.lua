@@ -17,10 +17,10 @@
 -- Writes   KEYS[1], and KEYS[2], which never decreases
 -- Repeat   safe unless the same holder has written another value since: a delayed duplicate
 --          finds an equal token, or a larger one after a newer holder has written
-local value, fence, token, keep, holder = KEYS[1], KEYS[2], ARGV[1], ARGV[2], ARGV[3]
+local value, fence, token, fence_ttl, holder = KEYS[1], KEYS[2], ARGV[1], ARGV[2], ARGV[3]
 local new, ttl = ARGV[4], ARGV[5]
 
-local seen, whose = redis.pcall('GET', fence), '' -- pcall: the key may have another type
+local seen, seen_holder = redis.pcall('GET', fence), '' -- pcall: the key may have another type
 if seen == false then
   seen = '0'
 elseif type(seen) ~= 'string' then
@@ -30,10 +30,10 @@ else
   if not digits or #digits > 16 or (rest ~= '' and string.sub(rest, 1, 1) ~= ' ') then
     return -2
   end
-  seen, whose = digits, string.sub(rest, 2)
+  seen, seen_holder = digits, string.sub(rest, 2)
 end
 local equal = tonumber(seen) == tonumber(token)
-if tonumber(seen) > tonumber(token) or (equal and holder ~= '' and whose ~= '' and whose ~= holder) then
+if tonumber(seen) > tonumber(token) or (equal and holder ~= '' and seen_holder ~= '' and seen_holder ~= holder) then
   return tonumber(seen)
 end
 local kind = redis.call('TYPE', value)
@@ -44,16 +44,16 @@ if kind ~= 'string' and kind ~= 'none' then
   return -1
 end
 
-local mark = token
+local stored = token
 if holder ~= '' then
-  mark = token .. ' ' .. holder
-elseif equal and whose ~= '' then
-  mark = token .. ' ' .. whose
+  stored = token .. ' ' .. holder
+elseif equal and seen_holder ~= '' then
+  stored = token .. ' ' .. seen_holder
 end
-if keep == '0' then
-  redis.call('SET', fence, mark)
+if fence_ttl == '0' then
+  redis.call('SET', fence, stored)
 else
-  redis.call('SET', fence, mark, 'PX', keep)
+  redis.call('SET', fence, stored, 'PX', fence_ttl)
 end
 if new and ttl == '0' then
   redis.call('SET', value, new)

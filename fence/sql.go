@@ -115,17 +115,17 @@ func (t *Table) By(holder string) *Table {
 
 // quote validates a name to prevent SQL injection, and quotes it so that it may be a reserved word.
 // role describes the name in errors.
-func (d Dialect) quote(what, name string) (string, error) {
+func (d Dialect) quote(role, name string) (string, error) {
 	for i, r := range name {
 		letter := r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z'
 		digit := r >= '0' && r <= '9'
 		if r == '_' || letter || (digit && i > 0) {
 			continue
 		}
-		return "", invalid("%s %q: a name may contain only letters, digits and underscores, and must not start with a digit", what, name)
+		return "", invalid("%s %q: a name may contain only letters, digits and underscores, and must not start with a digit", role, name)
 	}
 	if name == "" {
-		return "", invalid("the %s name is empty", what)
+		return "", invalid("the %s name is empty", role)
 	}
 	if d == Postgres {
 		return `"` + name + `"`, nil
@@ -261,12 +261,12 @@ func (t *Table) Put(ctx context.Context, db DB, token int64, key any, set ...Ass
 	for _, c := range columns {
 		s.text(", " + c + " = excluded." + c)
 	}
-	seen, whose := t.table+"."+t.fence, t.table+"."+t.holder
+	seen, seenHolder := t.table+"."+t.fence, t.table+"."+t.holder
 	if t.holder == "" {
 		s.text(" WHERE coalesce(" + seen + ", 0) <= excluded." + t.fence)
 	} else {
 		s.text(" WHERE coalesce(" + seen + ", 0) < excluded." + t.fence)
-		s.text(" OR " + seen + " = excluded." + t.fence + " AND (" + whose + " IS NULL OR " + whose + " = excluded." + t.holder + ")")
+		s.text(" OR " + seen + " = excluded." + t.fence + " AND (" + seenHolder + " IS NULL OR " + seenHolder + " = excluded." + t.holder + ")")
 	}
 	return t.run(ctx, db, "put", s, token, key)
 }
@@ -296,7 +296,7 @@ func (t *Table) putInSteps(ctx context.Context, db DB, token int64, key any, set
 	s := t.insert(token, key, set, columns)
 	s.text(" ON DUPLICATE KEY UPDATE " + t.key + " = " + t.key)
 	if _, err := db.ExecContext(ctx, s.query.String(), s.args...); err != nil {
-		return t.failed(ctx, "put", err)
+		return t.wrapError(ctx, "put", err)
 	}
 	err := t.update(ctx, db, token, key, set)
 	if errors.Is(err, ErrNoRow) {
@@ -308,14 +308,14 @@ func (t *Table) putInSteps(ctx context.Context, db DB, token int64, key any, set
 // Seen returns the largest token that has written the row, or 0 if none has.
 // The error is [ErrNoRow] or the database's.
 func (t *Table) Seen(ctx context.Context, db DB, key any) (int64, error) {
-	seen, _, err := t.look(ctx, db, key, "")
+	seen, _, err := t.readFence(ctx, db, key, "")
 	return seen, err
 }
 
 // readFence returns a row's token and holder. lockClause is appended to the query.
-func (t *Table) look(ctx context.Context, db DB, key any, how string) (seen int64, holder string, err error) {
+func (t *Table) readFence(ctx context.Context, db DB, key any, lockClause string) (seen int64, holder string, err error) {
 	s := statement{dialect: t.dialect}
-	s.text("SELECT " + t.fence + ", " + cmp.Or(t.holder, "NULL") + " FROM " + t.table + " WHERE " + t.key + " = ").param(key).text(how)
+	s.text("SELECT " + t.fence + ", " + cmp.Or(t.holder, "NULL") + " FROM " + t.table + " WHERE " + t.key + " = ").param(key).text(lockClause)
 	var token sql.NullInt64
 	var by sql.NullString
 	err = db.QueryRowContext(ctx, s.query.String(), s.args...).Scan(&token, &by)
@@ -323,34 +323,34 @@ func (t *Table) look(ctx context.Context, db DB, key any, how string) (seen int6
 	case errors.Is(err, sql.ErrNoRows):
 		return 0, "", fmt.Errorf("%w: %s = %v in %s", ErrNoRow, t.key, key, t.table)
 	case err != nil:
-		return 0, "", t.failed(ctx, "read", err)
+		return 0, "", t.wrapError(ctx, "read", err)
 	}
 	return token.Int64, by.String, nil
 }
 
 // run executes a conditional write. If no row changes, it finds out why, and retries if that is safe.
-func (t *Table) run(ctx context.Context, db DB, what string, s *statement, token int64, key any) error {
-	for try := range tries {
+func (t *Table) run(ctx context.Context, db DB, op string, s *statement, token int64, key any) error {
+	for attempt := range maxAttempts {
 		res, err := db.ExecContext(ctx, s.query.String(), s.args...)
 		if err != nil {
-			return t.failed(ctx, what, err)
+			return t.wrapError(ctx, op, err)
 		}
 		n, err := res.RowsAffected()
 		switch {
 		case err != nil:
-			return fmt.Errorf("fence: %s %s: the driver doesn't report the number of changed rows: %w", what, t.table, err)
+			return fmt.Errorf("fence: %s %s: the driver doesn't report the number of changed rows: %w", op, t.table, err)
 		case n > 1:
-			return invalid("%s changed %d rows of %s: key column %s is not unique", what, n, t.table, t.key)
+			return invalid("%s changed %d rows of %s: key column %s is not unique", op, n, t.table, t.key)
 		case n == 1:
 			return nil
 		}
-		how := ""
+		lockClause := ""
 		if t.dialect == MySQL { // in a transaction, a plain SELECT would read an old snapshot
-			how = " FOR UPDATE"
+			lockClause = " FOR UPDATE"
 		}
-		seen, holder, err := t.look(ctx, db, key, how)
+		seen, holder, err := t.readFence(ctx, db, key, lockClause)
 		switch {
-		case errors.Is(err, ErrNoRow) && what == "put": // deleted since, or a trigger skipped the insert
+		case errors.Is(err, ErrNoRow) && op == "put": // deleted since, or a trigger skipped the insert
 		case err != nil:
 			return err
 		case seen > token, seen == token && holder != "" && holder != t.by:
@@ -358,7 +358,7 @@ func (t *Table) run(ctx context.Context, db DB, what string, s *statement, token
 		}
 		// MySQL doesn't count a row that already had these values.
 		unchanged := t.dialect == MySQL && seen == token && holder == t.by
-		if unchanged && try > 0 {
+		if unchanged && attempt > 0 {
 			return nil
 		}
 		// Either the row changed between the two statements, or a trigger has handled the write.
@@ -374,23 +374,23 @@ func (t *Table) run(ctx context.Context, db DB, what string, s *statement, token
 		case kind == triggered:
 			return fmt.Errorf("%w: fence: %s %s: no row changed although the token is not stale; "+
 				"a trigger or rule may have skipped or redirected the write, so it was not retried: "+
-				"read the row, and fence a table whose triggers keep the write", holdfast.ErrUncertain, what, t.table)
+				"read the row, and fence a table whose triggers keep the write", holdfast.ErrUncertain, op, t.table)
 		}
 	}
 	return fmt.Errorf("fence: %s %s: no row changed in %d attempts although the token is not stale: "+
-		"check for a row security policy, or a writer that lowers the fence or deletes the row", what, t.table, tries)
+		"check for a row security policy, or a writer that lowers the fence or deletes the row", op, t.table, maxAttempts)
 }
 
 // wrapError wraps a statement's error. It adds the cause of a canceled ctx, such as holdfast.ErrLost.
-func (t *Table) failed(ctx context.Context, what string, err error) error {
+func (t *Table) wrapError(ctx context.Context, op string, err error) error {
 	if cause := context.Cause(ctx); cause != nil && !errors.Is(err, cause) {
-		return fmt.Errorf("fence: %s %s: %w: %w", what, t.table, err, cause)
+		return fmt.Errorf("fence: %s %s: %w: %w", op, t.table, err, cause)
 	}
-	return fmt.Errorf("fence: %s %s: %w", what, t.table, err)
+	return fmt.Errorf("fence: %s %s: %w", op, t.table, err)
 }
 
 // maxAttempts limits the attempts of a write that changes no row although its token is not stale.
-const tries = 3
+const maxAttempts = 3
 
 // check validates the token and the assignments, and returns the quoted column names.
 func (t *Table) check(token int64, set []Assignment) ([]string, error) {
@@ -409,7 +409,7 @@ func (t *Table) check(token int64, set []Assignment) ([]string, error) {
 		if a.computed && strings.TrimSpace(a.expression) == "" {
 			return nil, invalid("the expression for column %s is empty", c)
 		}
-		if numbered.MatchString(a.expression) {
+		if numberedPlaceholder.MatchString(a.expression) {
 			return nil, invalid("the expression for column %s has a numbered placeholder; use a plain ? for each argument", c)
 		}
 		if n := strings.Count(a.expression, "?"); n != len(a.args) {
@@ -424,7 +424,7 @@ func (t *Table) check(token int64, set []Assignment) ([]string, error) {
 }
 
 // numberedPlaceholder matches SQLite's numbered parameters, such as ?1.
-var numbered = regexp.MustCompile(`\?\d`)
+var numberedPlaceholder = regexp.MustCompile(`\?\d`)
 
 // statement builds an SQL statement and its parameters.
 type statement struct {

@@ -24,9 +24,9 @@ var setScript = redis.NewScript(setSrc)
 //
 // A Values is immutable and safe for concurrent use.
 type Values struct {
-	rdb    redis.Scripter
-	keep   time.Duration
-	holder string
+	rdb      redis.Scripter
+	fenceTTL time.Duration
+	holder   string
 }
 
 // ValuesOption configures Values.
@@ -42,7 +42,7 @@ func KeepFence(d time.Duration) ValuesOption {
 		if d != 0 && d < time.Second {
 			return invalid("KeepFence(%v): must be 0 or at least 1s, and should far exceed any delay of a write", d)
 		}
-		v.keep = d
+		v.fenceTTL = d
 		return nil
 	}
 }
@@ -122,8 +122,8 @@ func (v *Values) run(ctx context.Context, key string, token int64, write ...any)
 	if err != nil {
 		return err
 	}
-	args := append([]any{token, wholeMillis(v.keep), v.holder}, write...)
-	answer, err := setScript.Run(ctx, v.rdb, []string{key, fence}, args...).Int64()
+	args := append([]any{token, wholeMillis(v.fenceTTL), v.holder}, write...)
+	reply, err := setScript.Run(ctx, v.rdb, []string{key, fence}, args...).Int64()
 	switch {
 	case errors.Is(err, redis.Nil):
 		// The script never returns nil: this is a sentinel's reply inside a connection error.
@@ -132,14 +132,14 @@ func (v *Values) run(ctx context.Context, key string, token int64, write ...any)
 			holdfast.ErrUnavailable, key, err.Error())
 	case err != nil:
 		return fmt.Errorf("fence: write %q: %w", key, err)
-	case answer == written:
+	case reply == written:
 		return nil
-	case answer == badValue:
+	case reply == badValue:
 		return invalid("key %q does not hold a string; nothing was written; use another key", key)
-	case answer == badFence:
+	case reply == badFence:
 		return invalid("key %q does not hold a token; nothing was written; fix it or use another key", fence)
 	}
-	return &StaleError{Token: token, Seen: answer}
+	return &StaleError{Token: token, Seen: reply}
 }
 
 // fenceKey returns the key that stores the largest token for key. It is in the same cluster slot.

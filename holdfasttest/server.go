@@ -63,7 +63,7 @@ func Start() (*Server, error) {
 	// ClockTTL advances the clock at each command. A goroutine that advanced it could run
 	// late, and then expire a fresh lease early.
 	s.mini.ClockTTL(true)
-	s.mini.Server().SetPreHook(s.tellTime)
+	s.mini.Server().SetPreHook(s.handleTime)
 	s.rdb = redis.NewClient(&redis.Options{Addr: s.mini.Addr()})
 	return s, nil
 }
@@ -157,7 +157,7 @@ func (s *Server) Up() error {
 	if err := s.mini.Restart(); err != nil {
 		return fmt.Errorf("holdfasttest: restart the server: %w", err)
 	}
-	s.mini.Server().SetPreHook(s.tellTime)
+	s.mini.Server().SetPreHook(s.handleTime)
 	return nil
 }
 
@@ -188,18 +188,18 @@ func (s *Server) Lose(ctx context.Context, name string) (bool, error) {
 	}
 	lost := false
 	for _, l := range held {
-		opened, err := l.ForceUnlock(ctx)
+		released, err := l.ForceUnlock(ctx)
 		if err != nil {
 			return lost, err
 		}
-		lost = lost || opened
+		lost = lost || released
 	}
 	return lost || s.mini.Del(name), nil
 }
 
 // handleTime replies to TIME after a FastForward, because miniredis advances only TTLs.
 // It also runs inside scripts, where miniredis holds its mutex.
-func (s *Server) tellTime(c *server.Peer, cmd string, args ...string) bool {
+func (s *Server) handleTime(c *server.Peer, cmd string, args ...string) bool {
 	skipped := time.Duration(s.skipped.Load())
 	if cmd != "TIME" || len(args) > 0 || skipped == 0 {
 		return false

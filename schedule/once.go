@@ -31,7 +31,7 @@ func Once(client *holdfast.Client, name string, job func(ctx context.Context) er
 	return func(ctx context.Context) (err error) {
 		hold, err := r.lock(ctx, name)
 		switch {
-		case isTaken(err):
+		case isBusy(err):
 			return nil
 		case err != nil:
 			return err

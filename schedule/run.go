@@ -68,10 +68,10 @@ func (r *runner) lock(ctx context.Context, name string) (hold *rlock.Hold, err e
 	switch {
 	case err == nil:
 		return hold, nil
-	case isTaken(err), errors.Is(ctx.Err(), context.Canceled):
+	case isBusy(err), errors.Is(ctx.Err(), context.Canceled):
 		r.warnTooOften(name, err)
 		return nil, err
-	case r.runAnyway && isFailure(err) && ctx.Err() == nil:
+	case r.runAnyway && isRedisFailure(err) && ctx.Err() == nil:
 		r.logger().Error("schedule: a job runs without its lock: other processes may run it, too", "name", name, "cause", err)
 		return nil, nil
 	}
@@ -81,20 +81,20 @@ func (r *runner) lock(ctx context.Context, name string) (hold *rlock.Hold, err e
 
 // warnTooOften logs a warning if the lock is still reserved by this process's previous run.
 func (r *runner) warnTooOften(name string, err error) {
-	var taken *holdfast.NotAcquiredError
-	if errors.As(err, &taken) && strings.HasPrefix(taken.Holder, "done."+r.client.ID()+":") {
+	var busy *holdfast.NotAcquiredError
+	if errors.As(err, &busy) && strings.HasPrefix(busy.Holder, "done."+r.client.ID()+":") {
 		r.logger().Warn("schedule: skipped a job that is due again within its minimum hold time; set a shorter schedule.AtLeast",
-			"name", name, "at least", r.atLeast, "locked for another", taken.Remaining)
+			"name", name, "at least", r.atLeast, "locked for another", busy.Remaining)
 	}
 }
 
 // isBusy reports whether err means that the job is running or ran recently.
-func isTaken(err error) bool {
+func isBusy(err error) bool {
 	return errors.Is(err, holdfast.ErrNotAcquired) || errors.Is(err, holdfast.ErrReentry)
 }
 
 // isRedisFailure reports whether Redis caused err, as opposed to an invalid option or a closed client.
-func isFailure(err error) bool {
+func isRedisFailure(err error) bool {
 	return errors.Is(err, holdfast.ErrUnavailable) || errors.Is(err, holdfast.ErrDenied) || errors.Is(err, holdfast.ErrNotReplicated)
 }
 

@@ -20,7 +20,7 @@ const (
 	exitUsage       = 64  // EX_USAGE
 	exitUnavailable = 69  // EX_UNAVAILABLE: Redis did not reply
 	exitInternal    = 70  // EX_SOFTWARE
-	exitTaken       = 75  // EX_TEMPFAIL: the lock is busy
+	exitBusy        = 75  // EX_TEMPFAIL: the lock is busy
 	exitLost        = 76  // the lock was lost while the command ran
 	exitDenied      = 77  // EX_NOPERM: holdfast.ErrDenied
 	exitCannotRun   = 126 // as in sh: the command can't be executed
@@ -54,10 +54,10 @@ A lock is one Redis key in Redisson's layout, so Go, Java and shell scripts can 
 const deniedHelp = `access was denied (password, ACL permissions, TLS), Redis is out of memory, or no sentinel knows the master name`
 
 // commandPath returns the command that a parse error belongs to, such as "holdfast run".
-func whereTo(err error) string {
-	var unread *kong.ParseError
-	if errors.As(err, &unread) && unread.Context != nil {
-		if node := unread.Context.Selected(); node != nil {
+func commandPath(err error) string {
+	var parseErr *kong.ParseError
+	if errors.As(err, &parseErr) && parseErr.Context != nil {
+		if node := parseErr.Context.Selected(); node != nil {
 			return node.FullPath()
 		}
 	}
@@ -116,7 +116,7 @@ func Main(args []string, stdin io.Reader, stdout, stderr io.Writer, env []string
 		kong.Name("holdfast"), kong.Description(about), kong.Writers(stdout, stderr),
 		kong.NoDefaultHelp(), kong.Help(printHelp), kong.ConfigureHelp(kong.HelpOptions{Compact: true, WrapUpperBound: 80}))
 	if err != nil {
-		return p.end(err)
+		return p.exitCode(err)
 	}
 	if len(args) > 0 && args[0] == "help" { // as with go and git
 		args = append([]string{"--help"}, args[1:]...)
@@ -126,10 +126,10 @@ func Main(args []string, stdin io.Reader, stdout, stderr io.Writer, env []string
 	case errors.Is(err, errHelp):
 		return 0
 	case err != nil:
-		return p.end(exitError{exitUsage, fmt.Errorf("%w (see %s --help)", err, whereTo(err))})
+		return p.exitCode(exitError{exitUsage, fmt.Errorf("%w (see %s --help)", err, commandPath(err))})
 	}
 	p.redisFlag, p.verbose = g.Redis, g.Verbose
-	return p.end(ctx.Run(p))
+	return p.exitCode(ctx.Run(p))
 }
 
 // exitError is an error with an exit code. If err is nil, nothing is printed.
@@ -147,7 +147,7 @@ func usage(format string, args ...any) error {
 }
 
 // exitCode prints err to stderr and returns the exit code for it.
-func (p *program) end(err error) int {
+func (p *program) exitCode(err error) int {
 	if err == nil {
 		return 0
 	}
@@ -156,7 +156,7 @@ func (p *program) end(err error) int {
 		e.code = codeOf(err)
 	}
 	if e.err != nil {
-		p.say("%s", e.err)
+		p.warnf("%s", e.err)
 	}
 	return e.code
 }
@@ -168,7 +168,7 @@ func codeOf(err error) int {
 	case errors.As(err, &sig):
 		return exitSignal + sig.number()
 	case errors.Is(err, holdfast.ErrNotAcquired):
-		return exitTaken
+		return exitBusy
 	case errors.Is(err, holdfast.ErrInvalid):
 		return exitUsage
 	case errors.Is(err, holdfast.ErrDenied):
@@ -181,7 +181,7 @@ func codeOf(err error) int {
 }
 
 // warnf writes a line to stderr with the prefix "holdfast: ". Library errors already have that prefix.
-func (p *program) say(format string, args ...any) {
+func (p *program) warnf(format string, args ...any) {
 	text := strings.TrimPrefix(fmt.Sprintf(format, args...), "holdfast: ")
 	fmt.Fprintf(p.stderr, "holdfast: %s\n", text)
 }

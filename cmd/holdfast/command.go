@@ -8,18 +8,18 @@ import (
 
 // command is a running child process.
 type command struct {
-	cmd   *exec.Cmd
-	group bool // the process leads its own process group
-	ended chan struct{}
+	cmd    *exec.Cmd
+	group  bool // the process leads its own process group
+	exited chan struct{}
 }
 
 // start starts cmd in its own process group, so that signals also reach its descendants.
 // A command that reads from a terminal stays in our group. In its own it would be stopped
 // at its first read, and would miss Ctrl-C and Ctrl-Z.
 func start(cmd *exec.Cmd) (*command, error) {
-	c := &command{cmd: cmd, group: !isTerminal(cmd.Stdin), ended: make(chan struct{})}
+	c := &command{cmd: cmd, group: !isTerminal(cmd.Stdin), exited: make(chan struct{})}
 	cmd.SysProcAttr = attributes(c.group)
-	undo := keepRunning(c.group)
+	undo := ignoreSuspend(c.group)
 	started := make(chan error)
 	go func() {
 		// With Pdeathsig, the kernel kills the child when the thread that started it exits.
@@ -32,11 +32,11 @@ func start(cmd *exec.Cmd) (*command, error) {
 			started <- err
 			return
 		}
-		dismiss := c.guard()
+		stopGuard := c.guard()
 		started <- nil
 		_ = cmd.Wait() // the result is in ProcessState
-		dismiss()
-		close(c.ended)
+		stopGuard()
+		close(c.exited)
 	}()
 	if err := <-started; err != nil {
 		return nil, err

@@ -8,23 +8,23 @@ import (
 )
 
 // caughtSignals cancel a wait. They can't be forwarded here, but the console also sends them to the command.
-var steering = []os.Signal{os.Interrupt, syscall.SIGTERM}
+var caughtSignals = []os.Signal{os.Interrupt, syscall.SIGTERM}
 
 func attributes(bool) *syscall.SysProcAttr { return nil }
 
 func ownGroup() *syscall.SysProcAttr { return nil }
 
-func keepRunning(bool) (undo func()) { return func() {} }
+func ignoreSuspend(bool) (undo func()) { return func() {} }
 
-func surviveClosedPipes() (undo func()) { return func() {} }
+func ignoreBrokenPipe() (undo func()) { return func() {} }
 
-func (c *command) guard() (dismiss func()) { return func() {} }
+func (c *command) guard() (stopGuard func()) { return func() {} }
 
-func (c *command) passOn(os.Signal) {}
+func (c *command) forward(os.Signal) {}
 
 // terminate kills the command, because this system has no SIGTERM to send.
 func (c *command) terminate() { c.kill() }
 
 func (c *command) kill() { _ = c.cmd.Process.Kill() } // fails if it has exited
 
-func (c *command) killRest() {}
+func (c *command) killRemaining() {}

@@ -11,7 +11,7 @@ import (
 )
 
 // caughtSignals cancel a wait, and are forwarded to a running command.
-var steering = []os.Signal{
+var caughtSignals = []os.Signal{
 	syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM, syscall.SIGUSR1, syscall.SIGUSR2,
 }
 
@@ -28,7 +28,7 @@ func ownGroup() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true
 
 // ignoreSuspend ignores Ctrl-Z if the command is in another process group. Otherwise
 // this process would stop renewing the lock while the command keeps running.
-func keepRunning(group bool) (undo func()) {
+func ignoreSuspend(group bool) (undo func()) {
 	if !group {
 		return func() {}
 	}
@@ -36,7 +36,7 @@ func keepRunning(group bool) (undo func()) {
 }
 
 // ignoreBrokenPipe makes a write to a closed stderr fail instead of killing this process.
-func surviveClosedPipes() (undo func()) { return ignore(syscall.SIGPIPE) }
+func ignoreBrokenPipe() (undo func()) { return ignore(syscall.SIGPIPE) }
 
 func ignore(s os.Signal) (undo func()) {
 	ignored := make(chan os.Signal, 1) // not signal.Ignore, which the command would inherit
@@ -46,7 +46,7 @@ func ignore(s os.Signal) (undo func()) {
 
 // guard kills the command's process group if this process dies. It starts a shell that waits for EOF
 // on a pipe that only this process keeps open. Without /bin/sh, only dieWithParent applies.
-func (c *command) guard() (dismiss func()) {
+func (c *command) guard() (stopGuard func()) {
 	if !c.group {
 		return func() {}
 	}
@@ -62,7 +62,7 @@ func (c *command) guard() (dismiss func()) {
 }
 
 // forward sends a signal that this process received to the command.
-func (c *command) passOn(s os.Signal) {
+func (c *command) forward(s os.Signal) {
 	n, ok := s.(syscall.Signal)
 	// The terminal sends these two to its whole process group.
 	alreadyDelivered := !c.group && (n == syscall.SIGINT || n == syscall.SIGQUIT)
@@ -80,7 +80,7 @@ func (c *command) terminate() {
 func (c *command) kill() { c.send(syscall.SIGKILL) }
 
 // killRemaining kills the processes that remain in the command's group after it has exited.
-func (c *command) killRest() {
+func (c *command) killRemaining() {
 	if c.group {
 		c.kill()
 	}

@@ -54,18 +54,18 @@ var errDemoTimeout = fmt.Errorf("the demo didn't end within %v", demoTimeout)
 func (d *demoCmd) Run(p *program) error {
 	signals, stop := catchSignals()
 	defer stop()
-	ctx, settle := interruptible(signals)
+	ctx, finish := interruptible(signals)
 	timed, cancel := context.WithTimeoutCause(ctx, demoTimeout, errDemoTimeout)
 	defer cancel()
-	err := d.play(timed, p)
-	if sig := settle(); sig != nil {
+	err := d.run(timed, p)
+	if sig := finish(); sig != nil {
 		return sig
 	}
 	return err
 }
 
 // run starts the pods, runs the scenarios and prints the verdict.
-func (d *demoCmd) play(ctx context.Context, p *program) error {
+func (d *demoCmd) run(ctx context.Context, p *program) error {
 	show := newReporter(p, d.JSON)
 	show.act("start", "holdfast demo: three pods, one Redis")
 	url, stop, err := d.redis(ctx, p, show)
@@ -85,9 +85,9 @@ func (d *demoCmd) play(ctx context.Context, p *program) error {
 		return err
 	}
 	defer fleet.stop()
-	s := &story{ctx: ctx, show: show, fleet: fleet, rdb: rdb, prefix: prefix}
+	s := &scenarios{ctx: ctx, show: show, fleet: fleet, rdb: rdb, prefix: prefix}
 	defer s.cleanUp()
-	if err := s.tell(); err != nil {
+	if err := s.run(); err != nil {
 		s.check("finished", false, "%v", err)
 	}
 	if sig := new(interrupted); errors.As(context.Cause(ctx), sig) {
@@ -121,8 +121,8 @@ func connect(ctx context.Context, url string) (redis.UniversalClient, error) {
 	}
 	if err := rdb.Ping(ctx).Err(); err != nil {
 		code := exitUnavailable
-		var answer redis.Error
-		if errors.As(err, &answer) {
+		var reply redis.Error
+		if errors.As(err, &reply) {
 			code = exitDenied
 		}
 		return nil, errors.Join(exitError{code, fmt.Errorf("ping Redis: %w", err)}, rdb.Close())

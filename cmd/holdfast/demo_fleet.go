@@ -85,13 +85,13 @@ func (f *fleet) listen(ctx context.Context, n int, cmd *exec.Cmd, reports io.Rea
 			e = event{Event: podFailed, Text: fmt.Sprintf("said something strange: %q", lines.Text())}
 		}
 		e.Pod = n
-		f.pass(ctx, e)
+		f.forward(ctx, e)
 	}
 	_ = cmd.Wait() // the result is in ProcessState
-	f.pass(ctx, event{Pod: n, Event: podExited, Text: "its process has ended: " + cmd.ProcessState.String()})
+	f.forward(ctx, event{Pod: n, Event: podExited, Text: "its process has ended: " + cmd.ProcessState.String()})
 }
 
-func (f *fleet) pass(ctx context.Context, e event) {
+func (f *fleet) forward(ctx context.Context, e event) {
 	select {
 	case f.events <- e:
 	case <-ctx.Done(): // no receiver remains
@@ -113,7 +113,7 @@ func (f *fleet) order(do string, numbers ...int) {
 func (f *fleet) kill(number int) error { return f.pods[number-1].cmd.Process.Kill() }
 
 // closeStdin makes the pods exit normally.
-func (f *fleet) dismiss() {
+func (f *fleet) closeStdin() {
 	for _, p := range f.pods {
 		_ = p.orders.Close() // fails if the pod has exited
 	}

@@ -50,7 +50,7 @@ const (
 	demoReport  = 300 * time.Millisecond
 	demoPayment = 200 * time.Millisecond
 	// demoLeadTime is how long a leader holds the lock to show that its lease is renewed.
-	demoReign = demoLease + demoLease/4
+	demoLeadTime = demoLease + demoLease/4
 )
 
 // demoPodRun is the state of a running pod.
@@ -87,9 +87,9 @@ func (c *podCmd) Run(p *program) error {
 			}
 		}
 	}()
-	pod.say(podUp, "up, process %d", os.Getpid())
+	pod.emit(podUp, "up, process %d", os.Getpid())
 	if err := pod.serve(ctx); ctx.Err() == nil {
-		pod.say(podFailed, "%v", err)
+		pod.emit(podFailed, "%v", err)
 		return exitError{code: exitFailed}
 	}
 	return nil
@@ -117,7 +117,7 @@ func (d *demoPodRun) serve(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		d.say(podDone, "")
+		d.emit(podDone, "")
 	}
 }
 
@@ -136,13 +136,13 @@ func (d *demoPodRun) nightly(ctx context.Context) error {
 	hold, err := d.client.Lock("nightly-report").TryLock(ctx)
 	var taken *holdfast.NotAcquiredError
 	if errors.As(err, &taken) {
-		d.say(podAside, "steps aside: it is taken")
+		d.emit(podAside, "steps aside: it is taken")
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	d.say(podAcquired, "has the lock, runs the report")
+	d.emit(podAcquired, "has the lock, runs the report")
 	if err := sleep(hold.Context(), demoReport); err != nil {
 		return err
 	}
@@ -153,7 +153,7 @@ func (d *demoPodRun) nightly(ctx context.Context) error {
 	if err := hold.Unlock(ctx); err != nil {
 		return err
 	}
-	d.say(podReleased, "report done, lock released")
+	d.emit(podReleased, "report done, lock released")
 	return nil
 }
 
@@ -188,50 +188,50 @@ func (d *demoPodRun) unlocked(ctx context.Context) (sold bool, err error) {
 // Without a lock, another pod can do the same between the read and the write.
 func (d *demoPodRun) sellOne(ctx context.Context, takeMoney func(context.Context) error) (sold bool, err error) {
 	key := d.Prefix + demoCounter
-	left, err := d.rdb.Get(ctx, key).Int()
+	stock, err := d.rdb.Get(ctx, key).Int()
 	if err != nil {
 		return false, err
 	}
-	if left == 0 {
-		d.say(podSoldOut, "reads 0: sold out")
+	if stock == 0 {
+		d.emit(podSoldOut, "reads 0: sold out")
 		return false, nil
 	}
-	d.say(podRead, "reads %d", left)
+	d.emit(podRead, "reads %d", stock)
 	if err := takeMoney(ctx); err != nil {
 		return false, err
 	}
-	if err := d.rdb.Set(ctx, key, left-1, redis.KeepTTL).Err(); err != nil {
+	if err := d.rdb.Set(ctx, key, stock-1, redis.KeepTTL).Err(); err != nil {
 		return false, err
 	}
-	d.say(podSold, "sells one, writes %d", left-1)
+	d.emit(podSold, "sells one, writes %d", stock-1)
 	return true, nil
 }
 
 // lead waits for the lock and holds it until the next order. It reports when it has outlasted its lease.
 func (d *demoPodRun) lead(ctx context.Context) error {
-	d.say(podWaiting, "wants to lead")
+	d.emit(podWaiting, "wants to lead")
 	hold, err := d.client.Lock("leader").Lock(ctx)
 	if err != nil {
 		return err
 	}
-	d.say(podLeads, "leads")
-	outlived := time.NewTimer(demoReign)
+	d.emit(podLeads, "leads")
+	outlived := time.NewTimer(demoLeadTime)
 	defer outlived.Stop()
 	for {
 		select {
 		case <-outlived.C:
-			d.say(podStill, "still leads after %v: its lease of %v is renewed", demoReign, demoLease)
+			d.emit(podStill, "still leads after %v: its lease of %v is renewed", demoLeadTime, demoLease)
 		case <-hold.Context().Done():
 			return context.Cause(hold.Context())
 		case <-d.orders:
-			d.say(podReleased, "gives the lead back")
+			d.emit(podReleased, "gives the lead back")
 			return hold.Unlock(ctx)
 		}
 	}
 }
 
 // emit reports an event. It ignores write errors: if the parent has stopped reading, this pod exits soon.
-func (d *demoPodRun) say(name, format string, args ...any) {
+func (d *demoPodRun) emit(name, format string, args ...any) {
 	_ = d.report.Encode(event{Event: name, Text: fmt.Sprintf(format, args...)})
 }
 

@@ -9,22 +9,22 @@ import (
 )
 
 // scenarios runs the demo's scenarios in order and checks their results.
-type story struct {
-	ctx    context.Context
-	show   *reporter
-	fleet  *fleet
-	rdb    redis.UniversalClient
-	prefix string
-	gone   map[int]bool // pods that were killed or told to exit
-	done   int          // pods that have finished the current scenario
-	leader int          // the leading pod, or 0
-	rivals bool         // two pods led at the same time
+type scenarios struct {
+	ctx        context.Context
+	show       *reporter
+	fleet      *fleet
+	rdb        redis.UniversalClient
+	prefix     string
+	stopped    map[int]bool // pods that were killed or told to exit
+	done       int          // pods that have finished the current scenario
+	leader     int          // the leading pod, or 0
+	twoLeaders bool         // two pods led at the same time
 	result
 }
 
 // run runs all scenarios. An error means that it could not continue. Locking failures are recorded as checks.
-func (s *story) tell() error {
-	s.gone = map[int]bool{}
+func (s *scenarios) run() error {
+	s.stopped = map[int]bool{}
 	s.Stock, s.Lease = demoStock, demoLease.Seconds()
 	if err := s.await(demoPods, podUp); err != nil {
 		return err
@@ -40,19 +40,19 @@ func (s *story) tell() error {
 			}
 		}
 	}
-	return s.dismiss()
+	return s.stopPods()
 }
 
-func (s *story) check(name string, ok bool, format string, args ...any) {
+func (s *scenarios) check(name string, ok bool, format string, args ...any) {
 	s.Checks = append(s.Checks, check{name, ok, fmt.Sprintf(format, args...)})
 }
 
 // nightly has all pods try to run one job at the same time.
-func (s *story) nightly() error {
+func (s *scenarios) nightly() error {
 	s.show.act("nightly", "1. The nightly report: three pods want it, one runs it (TryLock)")
 	s.fleet.order(doNightly, s.alive()...)
 	var winners []int
-	for answers := 0; answers < demoPods; {
+	for replies := 0; replies < demoPods; {
 		e, err := s.next()
 		if err != nil {
 			return err
@@ -60,9 +60,9 @@ func (s *story) nightly() error {
 		switch e.Event {
 		case podAcquired:
 			winners = append(winners, e.Pod)
-			answers++
+			replies++
 		case podAside:
-			answers++
+			replies++
 		}
 	}
 	s.fleet.order(doGo, winners...)
@@ -78,7 +78,7 @@ func times(n int) string {
 	return fmt.Sprintf("%d times", n)
 }
 
-func (s *story) stockWithLock() error {
+func (s *scenarios) stockWithLock() error {
 	s.show.act("stock", fmt.Sprintf("2. The last %d in stock: read, check, take the money, write, under a lock (Lock)", demoStock))
 	sold, lowest, err := s.sell(doSell)
 	if err != nil {
@@ -90,7 +90,7 @@ func (s *story) stockWithLock() error {
 	return nil
 }
 
-func (s *story) stockWithout() error {
+func (s *scenarios) stockWithout() error {
 	s.show.act("no-locks", "3. The same without the lock")
 	sold, lowest, err := s.sell(doSellUnlocked)
 	if err != nil {
@@ -104,7 +104,7 @@ func (s *story) stockWithout() error {
 
 // sell has all pods sell, and counts the items sold. Without a lock, the pods continue
 // each time all of them have read the stock.
-func (s *story) sell(do string) (sold, lowest int, err error) {
+func (s *scenarios) sell(do string) (sold, lowest int, err error) {
 	if err := s.rdb.Set(s.ctx, s.prefix+demoCounter, demoStock, demoTimeout).Err(); err != nil {
 		return 0, 0, fmt.Errorf("fill the shelf: %w", err)
 	}
@@ -112,7 +112,7 @@ func (s *story) sell(do string) (sold, lowest int, err error) {
 	shelf, read := demoStock, 0
 	lowest = shelf
 	for out := 0; out < demoPods; {
-		e, err := s.take()
+		e, err := s.receive()
 		if err != nil {
 			return 0, 0, err
 		}
@@ -127,7 +127,7 @@ func (s *story) sell(do string) (sold, lowest int, err error) {
 		case podSoldOut:
 			out++
 		}
-		s.tellOf(e)
+		s.print(e)
 		if do == doSellUnlocked && read == demoPods {
 			read = 0
 			s.fleet.order(doGo, s.alive()...)
@@ -137,16 +137,16 @@ func (s *story) sell(do string) (sold, lowest int, err error) {
 }
 
 // takeover kills a leader that has held the lock for longer than one lease.
-func (s *story) takeover() error {
+func (s *scenarios) takeover() error {
 	s.show.act("takeover", fmt.Sprintf("4. A leader dies: the next one takes over when the lease of %v runs out", demoLease))
 	s.fleet.order(doLead, s.alive()...)
 	if err := s.await(1, podStill); err != nil {
 		return err
 	}
 	first := s.leader
-	s.check("lease_renewed", !s.rivals, "a leader held a lease of %v for %v, and was alone", demoLease, demoReign)
+	s.check("lease_renewed", !s.twoLeaders, "a leader held a lease of %v for %v, and was alone", demoLease, demoLeadTime)
 
-	s.gone[first], s.leader = true, 0
+	s.stopped[first], s.leader = true, 0
 	killed := time.Now()
 	if err := s.fleet.kill(first); err != nil {
 		return fmt.Errorf("kill pod %d: %w", first, err)
@@ -159,33 +159,33 @@ func (s *story) takeover() error {
 	s.Takeover = float64(took.Milliseconds()) / 1000
 	s.show.event(event{Event: "takeover", Text: fmt.Sprintf("pod %d took over %.2f s after the kill", s.leader, s.Takeover)})
 
-	s.abdicate()
+	s.resign()
 	if err := s.await(1, podLeads); err != nil {
 		return err
 	}
-	s.abdicate()
-	s.check("took_over_after_kill", took <= demoLease+demoSlack && !s.rivals,
+	s.resign()
+	s.check("took_over_after_kill", took <= demoLease+demoSlack && !s.twoLeaders,
 		"pod %d was killed, the next led after %.2f s (lease %v); there was never more than one leader", first, s.Takeover, demoLease)
 	return nil
 }
 
 // resign orders the leader to release the lock. It clears s.leader first, because events
 // from different pods can arrive out of order.
-func (s *story) abdicate() {
+func (s *scenarios) resign() {
 	leader := s.leader
 	s.leader = 0
 	s.fleet.order(doGo, leader)
 }
 
 // stopPods makes the remaining pods exit normally, and waits for them.
-func (s *story) dismiss() error {
+func (s *scenarios) stopPods() error {
 	waiting := len(s.alive())
 	for _, n := range s.alive() {
-		s.gone[n] = true
+		s.stopped[n] = true
 	}
-	s.fleet.dismiss()
+	s.fleet.closeStdin()
 	for waiting > 0 {
-		e, err := s.take()
+		e, err := s.receive()
 		if err != nil {
 			return err
 		}
@@ -196,10 +196,10 @@ func (s *story) dismiss() error {
 	return nil
 }
 
-func (s *story) alive() []int {
+func (s *scenarios) alive() []int {
 	var ns []int
 	for _, p := range s.fleet.pods {
-		if !s.gone[p.number] {
+		if !s.stopped[p.number] {
 			ns = append(ns, p.number)
 		}
 	}
@@ -207,14 +207,14 @@ func (s *story) alive() []int {
 }
 
 // receive returns the next event. It fails if a pod has failed or exited unexpectedly, or if ctx is canceled.
-func (s *story) take() (event, error) {
+func (s *scenarios) receive() (event, error) {
 	select {
 	case e := <-s.fleet.events:
-		crashed := e.Event == podExited && !s.gone[e.Pod]
+		crashed := e.Event == podExited && !s.stopped[e.Pod]
 		if e.Event == podFailed || crashed {
 			return e, fmt.Errorf("pod %d: %s", e.Pod, e.Text)
 		}
-		s.note(e)
+		s.track(e)
 		return e, nil
 	case <-s.ctx.Done():
 		return event{}, context.Cause(s.ctx)
@@ -222,34 +222,34 @@ func (s *story) take() (event, error) {
 }
 
 // track updates the state for an event.
-func (s *story) note(e event) {
+func (s *scenarios) track(e event) {
 	switch e.Event {
 	case podDone:
 		s.done++
 	case podLeads:
-		s.rivals = s.rivals || s.leader != 0
+		s.twoLeaders = s.twoLeaders || s.leader != 0
 		s.leader = e.Pod
 	}
 }
 
 // next receives an event and prints it.
-func (s *story) next() (event, error) {
-	e, err := s.take()
+func (s *scenarios) next() (event, error) {
+	e, err := s.receive()
 	if err == nil {
-		s.tellOf(e)
+		s.print(e)
 	}
 	return e, err
 }
 
 // print prints any event but podDone.
-func (s *story) tellOf(e event) {
+func (s *scenarios) print(e event) {
 	if e.Event != podDone {
 		s.show.event(e)
 	}
 }
 
 // await waits for n events with the given name.
-func (s *story) await(n int, name string) error {
+func (s *scenarios) await(n int, name string) error {
 	for n > 0 {
 		e, err := s.next()
 		if err != nil {
@@ -263,7 +263,7 @@ func (s *story) await(n int, name string) error {
 }
 
 // cleanUp deletes the counter. The locks expire on their own.
-func (s *story) cleanUp() {
+func (s *scenarios) cleanUp() {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.ctx), demoSlack)
 	defer cancel()
 	_ = s.rdb.Del(ctx, s.prefix+demoCounter).Err() // it also has a TTL

@@ -29,8 +29,8 @@ func decode[T any](t *testing.T, line string) (v T) {
 
 func TestDemoForPrograms(t *testing.T) {
 	t.Parallel()
-	c := begin(t, []string{urlVariable + "="}, "demo", "--json")
-	code, stdout, stderr := c.end()
+	c := startProgram(t, []string{urlVariable + "="}, "demo", "--json")
+	code, stdout, stderr := c.wait()
 	require.Zero(t, code, stdout+stderr)
 	require.Empty(t, stderr)
 
@@ -67,8 +67,8 @@ func TestDemoForPrograms(t *testing.T) {
 func TestDemoForPeople(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t, "--requirepass", "pa55word")
-	c := begin(t, []string{"TERM=xterm-256color"}, "demo", "--redis", srv.URL())
-	code, stdout, stderr := c.end()
+	c := startProgram(t, []string{"TERM=xterm-256color"}, "demo", "--redis", srv.URL())
+	code, stdout, stderr := c.wait()
 	require.Zero(t, code, stdout+stderr)
 	require.Contains(t, stdout, "every check holds")
 	require.NotContains(t, stdout, "\x1b", "this is no terminal")
@@ -95,9 +95,9 @@ func podProcess(t *testing.T, c *child) *os.Process {
 
 func TestDemoFailsWithItsPods(t *testing.T) {
 	t.Parallel()
-	c := begin(t, nil, "demo", "--json")
+	c := startProgram(t, nil, "demo", "--json")
 	require.NoError(t, podProcess(t, c).Kill())
-	code, stdout, _ := c.end()
+	code, stdout, _ := c.wait()
 	require.Equal(t, exitFailed, code)
 	lines := strings.Split(strings.TrimSpace(stdout), "\n")
 	v := decode[verdict](t, lines[len(lines)-1])
@@ -113,12 +113,12 @@ func TestDemoEndsWithItsPods(t *testing.T) {
 	for name, s := range map[string]os.Signal{"interrupted": os.Interrupt, "killed": syscall.SIGKILL} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := begin(t, nil, "demo", "--json")
+			c := startProgram(t, nil, "demo", "--json")
 			podProcess(t, c)
 			c.signal(s)
 			from := time.Now()
-			code, _, stderr := c.end() // pods have its stderr
-			require.Less(t, time.Since(from), patience)
+			code, _, stderr := c.wait() // pods have its stderr
+			require.Less(t, time.Since(from), testTimeout)
 			if s == os.Interrupt {
 				require.Equal(t, exitSignal+2, code)
 				require.Contains(t, stderr, "stopped by a signal: interrupt")

@@ -42,19 +42,19 @@ func (c *inspectCmd) Run(p *program) error {
 		case c.JSON:
 			return writeJSON(p.stdout, info)
 		}
-		return show(p.stdout, info)
+		return writeInfo(p.stdout, info)
 	})
 }
 
 // writeInfo writes the full state of a primitive as tables.
-func show(w io.Writer, i holdfast.Info) error {
+func writeInfo(w io.Writer, i holdfast.Info) error {
 	facts := newTable(w)
-	facts.row("name", text(i.Name))
+	facts.row("name", escape(i.Name))
 	facts.row("kind", summary(i))
 	if i.Mode != "" {
 		facts.row("mode", i.Mode)
 	}
-	facts.row("lives", lasting(i.TTL, i.Type != "none"))
+	facts.row("lives", formatTTL(i.TTL, i.Type != "none"))
 	if i.Token > 0 {
 		facts.row("token", strconv.FormatInt(i.Token, 10))
 	}
@@ -69,25 +69,25 @@ func show(w io.Writer, i holdfast.Info) error {
 			holds = "released"
 		}
 		name, id := nameAndID(h.Label(), h.Owner)
-		holders.row(name, holds, h.Mode, lasting(h.TTL, true), id)
+		holders.row(name, holds, h.Mode, formatTTL(h.TTL, true), id)
 	}
 	queue := newTable(w, "IN LINE", "ALIVE", "PLACE KEPT", "ID")
 	for n, q := range i.Queue {
 		name, id := nameAndID(q.Label(), q.Owner)
-		queue.row(fmt.Sprintf("%d. %s", n+1, name), yes(q.Alive), until(q.Until, i.At, "-"), id)
+		queue.row(fmt.Sprintf("%d. %s", n+1, name), yesNo(q.Alive), formatUntil(q.Until, i.At, "-"), id)
 	}
 	waiting := newTable(w, "WAITS", "FOR", "ALIVE", "ID")
 	for mode, list := range map[string][]holdfast.Waiter{"write": i.Writers, "read": i.Readers} {
 		for _, q := range list {
 			name, id := nameAndID(q.Label(), q.Owner)
-			waiting.row(name, mode, yes(q.Alive), id)
+			waiting.row(name, mode, yesNo(q.Alive), id)
 		}
 	}
 	permits := newTable(w, "PERMIT", "EXPIRES")
 	for _, h := range i.Permits {
-		permits.row(h.ID, until(h.Expires, i.At, "never"))
+		permits.row(h.ID, formatUntil(h.Expires, i.At, "never"))
 	}
-	return errors.Join(err, holders.flushApart(), queue.flushApart(), waiting.flushApart(), permits.flushApart())
+	return errors.Join(err, holders.flushSection(), queue.flushSection(), waiting.flushSection(), permits.flushSection())
 }
 
 // summary returns the kind and details of i on one line.
@@ -99,12 +99,12 @@ func summary(i holdfast.Info) string {
 // Without a label, the ID goes in the first column.
 func nameAndID(label, owner string) (name, id string) {
 	if label == "" {
-		return text(owner), ""
+		return escape(owner), ""
 	}
-	return text(label), text(owner)
+	return escape(label), escape(owner)
 }
 
-func yes(b bool) string {
+func yesNo(b bool) string {
 	if b {
 		return "yes"
 	}
@@ -112,9 +112,9 @@ func yes(b bool) string {
 }
 
 // formatTTL formats a time to live. A negative one means no expiry.
-func lasting(d time.Duration, there bool) string {
+func formatTTL(d time.Duration, exists bool) string {
 	switch {
-	case !there:
+	case !exists:
 		return "-"
 	case d < 0:
 		return "without expiry"
@@ -125,7 +125,7 @@ func lasting(d time.Duration, there bool) string {
 }
 
 // formatUntil formats the time from now until t. It returns zero for the zero time.
-func until(t, now time.Time, zero string) string {
+func formatUntil(t, now time.Time, zero string) string {
 	if t.IsZero() {
 		return zero
 	}
@@ -133,7 +133,7 @@ func until(t, now time.Time, zero string) string {
 }
 
 // escape escapes s so that it prints on one line, without control characters.
-func text(s string) string {
+func escape(s string) string {
 	q := strconv.Quote(s)
 	return q[1 : len(q)-1]
 }
@@ -167,7 +167,7 @@ func (t *table) row(cells ...string) {
 func (t *table) flush() error { return t.w.Flush() }
 
 // flushSection is like flush, but first writes an empty line if the table has rows.
-func (t *table) flushApart() error {
+func (t *table) flushSection() error {
 	if t.rows > 0 {
 		fmt.Fprintln(t.out)
 	}

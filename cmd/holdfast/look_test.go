@@ -271,7 +271,7 @@ func label(h *holdfast.Hold) string {
 
 // Off a terminal it writes a line per change; Ctrl-C is its usual end.
 func TestWatchCommand(t *testing.T) {
-	w := begin(t, nil, "watch", lockName(t))
+	w := startProgram(t, nil, "watch", lockName(t))
 	require.Regexp(t, `free$`, w.line())
 	hold, err := client(t).Lock(lockName(t)).Lock(t.Context())
 	require.NoError(t, err)
@@ -279,7 +279,7 @@ func TestWatchCommand(t *testing.T) {
 	require.NoError(t, hold.Unlock(t.Context()))
 	require.Regexp(t, `free$`, w.line())
 	w.signal(syscall.SIGINT)
-	code, _, stderr := w.end()
+	code, _, stderr := w.wait()
 	require.Zero(t, code, stderr)
 	require.Empty(t, stderr)
 }

@@ -46,20 +46,20 @@ Examples:
 func (c *lsCmd) Run(p *program) error {
 	return p.withClient(func(s *session) error {
 		var shown []holdfast.Info
-		var failed error // the error of the first unreadable name
-		matched, unread := 0, 0
+		var firstErr error // the error of the first unreadable name
+		matched, unreadable := 0, 0
 		for info, err := range s.client.Locks(s.ctx, c.Pattern) {
 			switch {
 			case err != nil && info.Name != "":
-				unread++
-				failed = cmp.Or(failed, err)
+				unreadable++
+				firstErr = cmp.Or(firstErr, err)
 				continue
 			case err != nil:
 				return err
 			}
 			matched++
 			switch {
-			case !c.wants(info):
+			case !c.selects(info):
 			case c.JSON && c.Sort == "": // stream the output: there may be millions of names
 				if err := writeJSON(p.stdout, info); err != nil {
 					return err
@@ -72,18 +72,18 @@ func (c *lsCmd) Run(p *program) error {
 		if err := c.write(p, shown); err != nil {
 			return err
 		}
-		if len(shown) == 0 && failed == nil && !c.JSON {
-			p.say("%s", c.whyNothing(s, matched))
+		if len(shown) == 0 && firstErr == nil && !c.JSON {
+			p.warnf("%s", c.explainEmpty(s, matched))
 		}
-		if unread > 1 {
-			failed = fmt.Errorf("cannot read %d names; first error: %w", unread, failed)
+		if unreadable > 1 {
+			firstErr = fmt.Errorf("cannot read %d names; first error: %w", unreadable, firstErr)
 		}
-		return failed
+		return firstErr
 	})
 }
 
 // selects reports whether i passes the filter flags.
-func (c *lsCmd) wants(i holdfast.Info) bool {
+func (c *lsCmd) selects(i holdfast.Info) bool {
 	switch {
 	case c.Stuck:
 		return isStuck(i)
@@ -104,7 +104,7 @@ func (c *lsCmd) write(p *program, shown []holdfast.Info) error {
 			}
 			continue
 		}
-		table.row(text(i.Name), string(i.Kind), state(i))
+		table.row(escape(i.Name), string(i.Kind), state(i))
 		if i.Held() {
 			held++
 		}
@@ -117,7 +117,7 @@ func (c *lsCmd) write(p *program, shown []holdfast.Info) error {
 }
 
 // explainEmpty explains why nothing was listed. matched is the number of names that matched the pattern.
-func (c *lsCmd) whyNothing(s *session, matched int) string {
+func (c *lsCmd) explainEmpty(s *session, matched int) string {
 	switch {
 	case matched > 0 && c.Stuck:
 		return countNames(matched) + " found, none held without expiry"
@@ -128,14 +128,14 @@ func (c *lsCmd) whyNothing(s *session, matched int) string {
 	case c.Pattern == "*":
 		return "no locks or other primitives in this Redis database"
 	}
-	nothing := fmt.Sprintf("no name matches '%s'", text(c.Pattern))
+	nothing := fmt.Sprintf("no name matches '%s'", escape(c.Pattern))
 	if strings.ContainsAny(c.Pattern, `*?[\`) {
 		return nothing
 	}
 	longer := c.Pattern + "*"
 	for _, err := range s.client.Locks(s.ctx, longer) {
 		if err == nil { // suggest only a pattern with a readable match
-			return fmt.Sprintf("%s; did you mean '%s'?", nothing, text(longer))
+			return fmt.Sprintf("%s; did you mean '%s'?", nothing, escape(longer))
 		}
 	}
 	return nothing
@@ -154,7 +154,7 @@ func state(i holdfast.Info) string {
 	if !i.IsLock() && isStuck(i) {
 		parts = append(parts, "some without expiry")
 	}
-	if i.Listeners > namedWaiters(i) {
+	if i.Listeners > storedWaiters(i) {
 		parts = append(parts, fmt.Sprintf("%d listening", i.Listeners))
 	}
 	return strings.Join(parts, ", ")
@@ -169,7 +169,7 @@ func isStuck(i holdfast.Info) bool {
 }
 
 // storedWaiters returns the number of waiters stored in Redis. Waiters for a plain lock only subscribe.
-func namedWaiters(i holdfast.Info) int64 {
+func storedWaiters(i holdfast.Info) int64 {
 	return int64(i.QueueLen + len(i.Writers) + len(i.Readers))
 }
 
@@ -188,14 +188,14 @@ func (o *lsOrder) UnmarshalText(b []byte) error {
 
 // compare sorts by the chosen order, and breaks ties by name.
 func (o lsOrder) compare(a, b holdfast.Info) int {
-	first := 0
+	byOrder := 0
 	switch o {
 	case "time":
-		first = cmp.Compare(timeLeft(b), timeLeft(a))
+		byOrder = cmp.Compare(timeLeft(b), timeLeft(a))
 	case "waiting":
-		first = cmp.Compare(max(b.Listeners, namedWaiters(b)), max(a.Listeners, namedWaiters(a)))
+		byOrder = cmp.Compare(max(b.Listeners, storedWaiters(b)), max(a.Listeners, storedWaiters(a)))
 	}
-	return cmp.Or(first, strings.Compare(a.Name, b.Name))
+	return cmp.Or(byOrder, strings.Compare(a.Name, b.Name))
 }
 
 // timeLeft returns the sort key for --sort time. Holds without expiry sort first.

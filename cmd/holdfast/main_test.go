@@ -25,8 +25,8 @@ import (
 // tested has the race detector, and so have the pods of its demo.
 const asProgram = "HOLDFAST_TEST_AS_PROGRAM"
 
-// patience is for what takes a moment.
-const patience = 20 * time.Second
+// testTimeout is for what takes a moment.
+const testTimeout = 20 * time.Second
 
 // shared is the Redis server of all tests that don't change it.
 var shared *redistest.Server
@@ -68,19 +68,19 @@ type child struct {
 	stderr bytes.Buffer
 }
 
-// begin starts the program with the shared server in its environment, which
+// startProgram starts the program with the shared server in its environment, which
 // env adds to.
-func begin(t *testing.T, env []string, args ...string) *child {
+func startProgram(t *testing.T, env []string, args ...string) *child {
 	t.Helper()
-	return beginOn(t, nil, env, args...)
+	return startProgramOn(t, nil, env, args...)
 }
 
-// beginOn is begin with a terminal as stderr, if it isn't nil.
-func beginOn(t *testing.T, terminal *os.File, env []string, args ...string) *child {
+// startProgramOn is begin with a terminal as stderr, if it isn't nil.
+func startProgramOn(t *testing.T, terminal *os.File, env []string, args ...string) *child {
 	t.Helper()
 	self, err := os.Executable()
 	require.NoError(t, err)
-	ctx, cancel := context.WithTimeout(context.Background(), 2*patience)
+	ctx, cancel := context.WithTimeout(context.Background(), 2*testTimeout)
 	c := &child{t: t, cmd: exec.CommandContext(ctx, self, args...), lines: make(chan string, 1000)}
 	c.cmd.Env = environ(os.Environ()).with(map[string]string{
 		asProgram: "1", urlVariable: shared.URL(), "GORACE": "atexit_sleep_ms=0",
@@ -138,7 +138,7 @@ func (c *child) line() string {
 			c.t.Fatalf("the output ended; stderr: %s", c.stderr.String())
 		}
 		return l
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		c.t.Fatal("no output")
 	}
 	return ""
@@ -149,9 +149,9 @@ func (c *child) signal(s os.Signal) {
 	require.NoError(c.t, c.cmd.Process.Signal(s))
 }
 
-// end returns the exit code, and everything on stdout, when the program and all
+// wait returns the exit code, and everything on stdout, when the program and all
 // that it left behind have ended.
-func (c *child) end() (code int, stdout, stderr string) {
+func (c *child) wait() (code int, stdout, stderr string) {
 	c.t.Helper()
 	for {
 		select {
@@ -159,7 +159,7 @@ func (c *child) end() (code int, stdout, stderr string) {
 			if ok {
 				continue
 			}
-		case <-time.After(patience):
+		case <-time.After(testTimeout):
 			c.t.Fatal("it doesn't end")
 		}
 		break
@@ -171,9 +171,9 @@ func (c *child) end() (code int, stdout, stderr string) {
 // holdfastRun is begin and end, without anything on stdin.
 func holdfastRun(t *testing.T, args ...string) (code int, stdout, stderr string) {
 	t.Helper()
-	c := begin(t, nil, args...)
+	c := startProgram(t, nil, args...)
 	require.NoError(t, c.stdin.Close())
-	return c.end()
+	return c.wait()
 }
 
 // client is a client of the library on the shared server.

@@ -65,7 +65,7 @@ const runExits = `  64     usage error
 // waitFlag is a duration or "forever".
 type waitFlag struct {
 	forever bool
-	bound   time.Duration
+	limit   time.Duration
 }
 
 // UnmarshalText implements encoding.TextUnmarshaler.
@@ -78,7 +78,7 @@ func (w *waitFlag) UnmarshalText(text []byte) error {
 	if err != nil || d < 0 {
 		return fmt.Errorf("invalid value %q: use a duration such as 30s, or forever", text)
 	}
-	w.bound = d
+	w.limit = d
 	return nil
 }
 
@@ -94,12 +94,12 @@ func (c *runCmd) Run(p *program) error {
 	}
 	defer client.Close()
 
-	defer surviveClosedPipes()()
+	defer ignoreBrokenPipe()()
 	signals, stop := catchSignals()
 	defer stop()
 	hold, err := c.acquire(p, client, signals)
 	switch {
-	case err != nil && c.Quiet && codeOf(err) == exitTaken:
+	case err != nil && c.Quiet && codeOf(err) == exitBusy:
 		return nil
 	case err != nil:
 		return err
@@ -111,7 +111,7 @@ func (c *runCmd) Run(p *program) error {
 		"HOLDFAST_TOKEN": token(hold),
 	})
 	err = c.supervise(p, cmd, hold, signals)
-	return giveBack(p, hold, err)
+	return release(p, hold, err)
 }
 
 // prepare validates everything that doesn't need Redis, so that a mistyped command fails
@@ -154,10 +154,10 @@ func (c *runCmd) acquire(p *program, client *holdfast.Client, signals <-chan os.
 		opts = append(opts, holdfast.Lease(*c.Lease))
 	}
 	lock := client.Lock(c.Name)
-	ctx, settle := interruptible(signals)
-	p.warnOfItself(ctx, client, c.Name)
+	ctx, finish := interruptible(signals)
+	p.warnSelfDeadlock(ctx, client, c.Name)
 	stop := func() {}
-	if !c.Quiet && (c.Wait.forever || c.Wait.bound > 0) {
+	if !c.Quiet && (c.Wait.forever || c.Wait.limit > 0) {
 		stop = p.showWait(client, c.Name)
 	}
 	var hold *holdfast.Hold
@@ -165,10 +165,10 @@ func (c *runCmd) acquire(p *program, client *holdfast.Client, signals <-chan os.
 	if c.Wait.forever {
 		hold, err = lock.Lock(ctx, opts...)
 	} else {
-		hold, err = lock.TryLock(ctx, append(opts, holdfast.Wait(c.Wait.bound))...)
+		hold, err = lock.TryLock(ctx, append(opts, holdfast.Wait(c.Wait.limit))...)
 	}
 	stop()
-	if sig := settle(); sig != nil {
+	if sig := finish(); sig != nil {
 		if err == nil {
 			err = hold.Unlock(context.Background())
 		}
@@ -187,47 +187,47 @@ func (c *runCmd) supervise(p *program, cmd *exec.Cmd, hold *holdfast.Hold, signa
 	if err != nil {
 		return startError(cmd.Path, err)
 	}
-	var saying sync.WaitGroup // a blocked stderr must not delay stopping the command
-	defer saying.Wait()
-	said := make(chan string, 3) // at most three messages are sent
-	defer close(said)
-	saying.Go(func() {
-		for line := range said {
-			p.say("%s", line)
+	var printer sync.WaitGroup // a blocked stderr must not delay stopping the command
+	defer printer.Wait()
+	messages := make(chan string, 3) // at most three messages are sent
+	defer close(messages)
+	printer.Go(func() {
+		for line := range messages {
+			p.warnf("%s", line)
 		}
 	})
 	if c.AtLeast > 0 { // only now: if the command can't start, another machine may run the job
 		if err := hold.AtLeast(c.AtLeast); err != nil {
-			said <- err.Error()
+			messages <- err.Error()
 		}
 	}
 	lost := hold.Context().Done() // only a loss cancels this context
 	var kill <-chan time.Time
 	for {
 		select {
-		case <-run.ended:
+		case <-run.exited:
 			if lost == nil {
-				run.killRest()
+				run.killRemaining()
 				return exitError{code: exitLost}
 			}
 			return exitError{code: run.exitCode()}
 		case s := <-signals:
-			run.passOn(s)
+			run.forward(s)
 		case <-lost:
 			lost = nil
 			cause := context.Cause(hold.Context())
 			if c.Grace == 0 {
-				said <- fmt.Sprintf("%v; sending SIGKILL to the command", cause)
+				messages <- fmt.Sprintf("%v; sending SIGKILL to the command", cause)
 				run.kill()
 				continue
 			}
-			said <- fmt.Sprintf("%v; sending SIGTERM to the command, then SIGKILL after %v", cause, c.Grace)
+			messages <- fmt.Sprintf("%v; sending SIGTERM to the command, then SIGKILL after %v", cause, c.Grace)
 			run.terminate()
 			timer := time.NewTimer(c.Grace)
 			defer timer.Stop()
 			kill = timer.C
 		case <-kill:
-			said <- fmt.Sprintf("the command did not exit within %v; sending SIGKILL", c.Grace)
+			messages <- fmt.Sprintf("the command did not exit within %v; sending SIGKILL", c.Grace)
 			run.kill()
 		}
 	}
@@ -235,18 +235,18 @@ func (c *runCmd) supervise(p *program, cmd *exec.Cmd, hold *holdfast.Hold, signa
 
 // release releases the hold and returns the final result. A lost lock overrides the command's
 // exit code, because the command ran unprotected for a while.
-func giveBack(p *program, hold *holdfast.Hold, ended error) error {
+func release(p *program, hold *holdfast.Hold, runErr error) error {
 	err := hold.Unlock(context.Background())
 	var exit exitError
-	lossReported := errors.As(ended, &exit) && exit.code == exitLost
+	lossReported := errors.As(runErr, &exit) && exit.code == exitLost
 	switch {
 	case err == nil || lossReported:
-		return ended
+		return runErr
 	case errors.Is(err, holdfast.ErrLost):
 		return exitError{exitLost, fmt.Errorf("%w; the lock was lost before the command exited", err)}
 	default:
-		p.say("%v; the lock expires within its lease, or after --at-least if that is longer", err)
-		return ended
+		p.warnf("%v; the lock expires within its lease, or after --at-least if that is longer", err)
+		return runErr
 	}
 }
 

@@ -15,10 +15,10 @@ import (
 )
 
 func TestCommandDiesWithHoldfast(t *testing.T) {
-	c := begin(t, nil, "run", lockName(t), "--", "sh", "-c", "echo ready; exec sleep 600")
+	c := startProgram(t, nil, "run", lockName(t), "--", "sh", "-c", "echo ready; exec sleep 600")
 	require.Equal(t, "ready", c.line())
 	c.signal(syscall.SIGKILL)
-	c.end() // when nobody has its stdout open any more
+	c.wait() // when nobody has its stdout open any more
 }
 
 // terminal is what a user sees.
@@ -67,7 +67,7 @@ func TestTerminalShowsWhoHasTheLock(t *testing.T) {
 	require.NoError(t, err)
 
 	screen := newTerminal(t)
-	c := beginOn(t, screen.side, []string{"TERM=xterm"}, "run", lockName(t), "--wait", "forever", "--", "sh", "-c", "echo ran >&2")
+	c := startProgramOn(t, screen.side, []string{"TERM=xterm"}, "run", lockName(t), "--wait", "forever", "--", "sh", "-c", "echo ran >&2")
 	require.NoError(t, screen.side.Close())
 	screen.await(fmt.Sprintf("for %q, held by report@web-1", lockName(t)))
 	require.Regexp(t, `holdfast: waiting since \d\d:\d\d:\d\d for`, screen.seen)
@@ -75,7 +75,7 @@ func TestTerminalShowsWhoHasTheLock(t *testing.T) {
 	screen.await("reserved until ")
 	_, err = lock.ForceUnlock(t.Context())
 	require.NoError(t, err)
-	code, _, _ := c.end()
+	code, _, _ := c.wait()
 	require.Zero(t, code)
 	screen.await("")
 	require.True(t, strings.HasSuffix(screen.seen, eraseLine+"ran\r\n"), "%q", screen.seen)

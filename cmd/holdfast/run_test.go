@@ -30,7 +30,7 @@ func TestExitCodeIsTheCommands(t *testing.T) {
 
 func TestCommandGetsStreamsAndEnvironment(t *testing.T) {
 	// As in a run within a run: what the outer one said must not show.
-	c := begin(t, []string{"HOLDFAST_NAME=outer", "HOLDFAST_OWNER=outer", "HOLDFAST_TOKEN=7", urlVariable + "="},
+	c := startProgram(t, []string{"HOLDFAST_NAME=outer", "HOLDFAST_OWNER=outer", "HOLDFAST_TOKEN=7", urlVariable + "="},
 		"run", lockName(t), "--redis", shared.URL(), "--", "sh", "-c",
 		`echo "$HOLDFAST_NAME"; echo "$HOLDFAST_OWNER"; echo "${HOLDFAST_TOKEN-unset}"; echo "$HOLDFAST_REDIS_URL"; echo oops >&2; cat`)
 	require.Equal(t, lockName(t), c.line())
@@ -46,7 +46,7 @@ func TestCommandGetsStreamsAndEnvironment(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, "hello", c.line())
 	require.NoError(t, c.stdin.Close())
-	code, _, stderr := c.end()
+	code, _, stderr := c.wait()
 	require.Zero(t, code)
 	require.Equal(t, "oops\n", stderr)
 	requireFree(t, lockName(t))
@@ -63,7 +63,7 @@ func TestTaken(t *testing.T) {
 				break
 			}
 		}
-		require.Equal(t, exitTaken, code, stderr)
+		require.Equal(t, exitBusy, code, stderr)
 		require.Empty(t, stdout)
 		require.Contains(t, stderr, lockName(t))
 		require.Regexp(t, `another \d+\.\d+s`, stderr)
@@ -84,7 +84,7 @@ func TestShortJobRunsOnce(t *testing.T) {
 	require.Zero(t, code)
 	require.Empty(t, stdout+stderr)
 	code, stdout, stderr = run()
-	require.Equal(t, exitTaken, code)
+	require.Equal(t, exitBusy, code)
 	require.Empty(t, stdout)
 	require.Regexp(t, `^holdfast: .*stays taken for another 59m`, stderr)
 
@@ -128,7 +128,7 @@ func TestRunInsideItself(t *testing.T) {
 	require.NoError(t, err)
 	const hint = "is held by the holdfast run that started this one"
 	code, _, stderr := holdfastRun(t, "run", lockName(t), "--", self, "run", lockName(t), "--", "true")
-	require.Equal(t, exitTaken, code)
+	require.Equal(t, exitBusy, code)
 	require.Contains(t, stderr, hint)
 	_, _, stderr = holdfastRun(t, "run", lockName(t), "--", self, "run", lockName(t)+":between", "--", self, "run", lockName(t), "--", "true")
 	require.Contains(t, stderr, hint)
@@ -138,9 +138,9 @@ func TestRunInsideItself(t *testing.T) {
 
 	hold, err := client(t).Lock(lockName(t)).Lock(t.Context())
 	require.NoError(t, err)
-	c := begin(t, []string{"HOLDFAST_NAME=" + lockName(t), "HOLDFAST_OWNER=gone"}, "run", lockName(t), "--", "true")
-	code, _, stderr = c.end()
-	require.Equal(t, exitTaken, code)
+	c := startProgram(t, []string{"HOLDFAST_NAME=" + lockName(t), "HOLDFAST_OWNER=gone"}, "run", lockName(t), "--", "true")
+	code, _, stderr = c.wait()
+	require.Equal(t, exitBusy, code)
 	require.NotContains(t, stderr, hint)
 	require.NoError(t, hold.Unlock(t.Context()))
 }
@@ -150,10 +150,10 @@ func TestWaitsUntilItIsFree(t *testing.T) {
 		t.Run(wait, func(t *testing.T) {
 			hold, err := client(t).Lock(lockName(t)).Lock(t.Context())
 			require.NoError(t, err)
-			c := begin(t, nil, "run", lockName(t), "--wait", wait, "echo", "ran")
+			c := startProgram(t, nil, "run", lockName(t), "--wait", wait, "echo", "ran")
 			awaitWaiter(t, lockName(t))
 			require.NoError(t, hold.Unlock(t.Context()))
-			code, stdout, _ := c.end()
+			code, stdout, _ := c.wait()
 			require.Zero(t, code)
 			require.Equal(t, "ran\n", stdout)
 		})
@@ -165,7 +165,7 @@ func awaitWaiter(t *testing.T, name string) {
 	t.Helper()
 	channel := "redisson_lock__channel:{" + name + "}"
 	r := rdb(t)
-	redistest.Eventually(t, patience, func() bool {
+	redistest.Eventually(t, testTimeout, func() bool {
 		n, err := r.PubSubNumSub(t.Context(), channel).Result()
 		return err == nil && n[channel] > 0
 	}, "nobody waits on %s", channel)
@@ -226,6 +226,6 @@ func TestFixedLeaseEndsTheCommand(t *testing.T) {
 	from := time.Now()
 	code, _, stderr := holdfastRun(t, "run", lockName(t), "--lease", "300ms", "--", "sleep", "60")
 	require.Equal(t, exitLost, code)
-	require.Less(t, time.Since(from), patience)
+	require.Less(t, time.Since(from), testTimeout)
 	require.Contains(t, stderr, "its lease ran out; sending SIGTERM to the command")
 }

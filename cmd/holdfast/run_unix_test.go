@@ -30,11 +30,11 @@ func lose(t *testing.T) {
 }
 
 func TestLostHoldTerminatesTheCommand(t *testing.T) {
-	c := begin(t, nil, append([]string{"run", lockName(t), "--watchdog", "3s"}, script(`trap 'echo bye; exit 0' TERM`)...)...)
+	c := startProgram(t, nil, append([]string{"run", lockName(t), "--watchdog", "3s"}, script(`trap 'echo bye; exit 0' TERM`)...)...)
 	require.Equal(t, "ready", c.line())
 	lose(t)
 	require.Equal(t, "bye", c.line())
-	code, _, stderr := c.end()
+	code, _, stderr := c.wait()
 	require.Equal(t, exitLost, code, "whatever the command's own code is")
 	require.Contains(t, stderr, "hold lost")
 	require.Contains(t, stderr, "sending SIGTERM to the command, then SIGKILL after 10s")
@@ -43,21 +43,21 @@ func TestLostHoldTerminatesTheCommand(t *testing.T) {
 
 func TestLostHoldKillsAfterGrace(t *testing.T) {
 	// A command that doesn't want to go, and a child of it that would stay.
-	c := begin(t, nil, append([]string{"run", lockName(t), "--watchdog", "3s", "--grace", "3s"},
+	c := startProgram(t, nil, append([]string{"run", lockName(t), "--watchdog", "3s", "--grace", "3s"},
 		script(`trap 'echo no' TERM; (trap "" TERM; exec sleep 600) &`)...)...)
 	require.Equal(t, "ready", c.line())
 	lose(t)
 	require.Equal(t, "no", c.line())
-	code, _, stderr := c.end() // of both: they share stdout
+	code, _, stderr := c.wait() // of both: they share stdout
 	require.Equal(t, exitLost, code)
 	require.Contains(t, stderr, "did not exit within 3s; sending SIGKILL")
 }
 
 func TestLostHoldKillsAtOnceWithoutGrace(t *testing.T) {
-	c := begin(t, nil, append([]string{"run", lockName(t), "--watchdog", "3s", "--grace", "0s"}, script(`trap 'echo no' TERM`)...)...)
+	c := startProgram(t, nil, append([]string{"run", lockName(t), "--watchdog", "3s", "--grace", "0s"}, script(`trap 'echo no' TERM`)...)...)
 	require.Equal(t, "ready", c.line())
 	lose(t)
-	code, stdout, _ := c.end()
+	code, stdout, _ := c.wait()
 	require.Equal(t, exitLost, code)
 	require.Equal(t, "ready\n", stdout, "it had no time to say no")
 }
@@ -65,11 +65,11 @@ func TestLostHoldKillsAtOnceWithoutGrace(t *testing.T) {
 // TestLostHoldIsToldAfterTheCommand: nothing was renewed in between, but the
 // command wasn't alone any more.
 func TestLostHoldIsToldAfterTheCommand(t *testing.T) {
-	c := begin(t, nil, "run", lockName(t), "--", "sh", "-c", "echo ready; read line")
+	c := startProgram(t, nil, "run", lockName(t), "--", "sh", "-c", "echo ready; read line")
 	require.Equal(t, "ready", c.line())
 	lose(t)
 	require.NoError(t, c.stdin.Close())
-	code, _, stderr := c.end()
+	code, _, stderr := c.wait()
 	require.Equal(t, exitLost, code)
 	require.Contains(t, stderr, "the lock was lost before the command exited")
 }
@@ -79,11 +79,11 @@ func TestSignalsArePassedOn(t *testing.T) {
 		syscall.SIGHUP: "HUP", syscall.SIGINT: "INT", syscall.SIGTERM: "TERM", syscall.SIGQUIT: "QUIT", syscall.SIGUSR1: "USR1",
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := begin(t, nil, append([]string{"run", lockName(t)}, script("trap 'echo got "+name+"; exit 7' "+name)...)...)
+			c := startProgram(t, nil, append([]string{"run", lockName(t)}, script("trap 'echo got "+name+"; exit 7' "+name)...)...)
 			require.Equal(t, "ready", c.line())
 			c.signal(s)
 			require.Equal(t, "got "+name, c.line())
-			code, _, _ := c.end()
+			code, _, _ := c.wait()
 			require.Equal(t, 7, code)
 			requireFree(t, lockName(t))
 		})
@@ -91,10 +91,10 @@ func TestSignalsArePassedOn(t *testing.T) {
 }
 
 func TestCommandThatDiesOfASignal(t *testing.T) {
-	c := begin(t, nil, "run", lockName(t), "--", "sh", "-c", "echo ready; exec sleep 60")
+	c := startProgram(t, nil, "run", lockName(t), "--", "sh", "-c", "echo ready; exec sleep 60")
 	require.Equal(t, "ready", c.line())
 	c.signal(syscall.SIGINT)
-	code, _, _ := c.end()
+	code, _, _ := c.wait()
 	require.Equal(t, exitSignal+2, code)
 	requireFree(t, lockName(t))
 }
@@ -102,11 +102,11 @@ func TestCommandThatDiesOfASignal(t *testing.T) {
 // TestCtrlZDoesNotStopRenewal: the command, in a group of its own, would go on.
 func TestCtrlZDoesNotStopRenewal(t *testing.T) {
 	t.Parallel()
-	c := begin(t, nil, "run", lockName(t), "--watchdog", "3s", "--", "sh", "-c", "echo ready; sleep 4; echo done")
+	c := startProgram(t, nil, "run", lockName(t), "--watchdog", "3s", "--", "sh", "-c", "echo ready; sleep 4; echo done")
 	require.Equal(t, "ready", c.line())
 	c.signal(syscall.SIGTSTP)
 	require.Equal(t, "done", c.line())
-	code, _, stderr := c.end()
+	code, _, stderr := c.wait()
 	require.Zero(t, code, stderr)
 }
 
@@ -115,10 +115,10 @@ func TestSignalEndsTheWait(t *testing.T) {
 		t.Run(s.String(), func(t *testing.T) {
 			hold, err := client(t).Lock(lockName(t)).Lock(t.Context())
 			require.NoError(t, err)
-			c := begin(t, nil, "run", lockName(t), "--wait", "forever", "--", "echo", "ran")
+			c := startProgram(t, nil, "run", lockName(t), "--wait", "forever", "--", "echo", "ran")
 			awaitWaiter(t, lockName(t))
 			c.signal(s)
-			code, stdout, stderr := c.end()
+			code, stdout, stderr := c.wait()
 			require.Equal(t, exitSignal+int(s), code)
 			require.Empty(t, stdout)
 			require.Equal(t, "holdfast: stopped by a signal: "+s.String(), strings.TrimSpace(stderr))
@@ -138,7 +138,7 @@ func TestLossWhileNobodyReadsStderr(t *testing.T) {
 			defer r.Close()
 			defer w.Close()
 			job := script(first + "\nexec 2>/dev/null; trap 'echo stopped; exit' TERM")
-			c := beginOn(t, w, nil, append([]string{"run", lockName(t), "--watchdog", "3s"}, job...)...)
+			c := startProgramOn(t, w, nil, append([]string{"run", lockName(t), "--watchdog", "3s"}, job...)...)
 			require.Equal(t, "ready", c.line())
 			if how == "closed" {
 				require.NoError(t, r.Close())
@@ -151,12 +151,12 @@ func TestLossWhileNobodyReadsStderr(t *testing.T) {
 
 // What the command has started doesn't go on beside the next holder.
 func TestKilledRunTakesTheWholeCommandAlong(t *testing.T) {
-	c := begin(t, nil, "run", lockName(t), "--", "sh", "-c", "trap 'echo watched' USR1; (trap '' USR1; echo ready; sleep 10; echo survived) & wait; wait")
+	c := startProgram(t, nil, "run", lockName(t), "--", "sh", "-c", "trap 'echo watched' USR1; (trap '' USR1; echo ready; sleep 10; echo survived) & wait; wait")
 	require.Equal(t, "ready", c.line())
 	c.signal(syscall.SIGUSR1) // it is passed on once holdfast has finished starting the command
 	require.Equal(t, "watched", c.line())
 	c.signal(syscall.SIGKILL)
-	_, stdout, _ := c.end()
+	_, stdout, _ := c.wait()
 	require.NotContains(t, stdout, "survived")
 }
 
@@ -169,7 +169,7 @@ func TestMinimumTimeNeedsNoSecondCommand(t *testing.T) {
 		Match: func([]string) bool { return look.Exists(t.Context(), lockName(t)).Val() == 1 },
 		Do:    faultproxy.HoldRequest(never),
 	})
-	c := begin(t, nil, append([]string{"run", lockName(t), "--redis", "redis://" + p.Addr(), "--at-least", "1h"}, script("")...)...)
+	c := startProgram(t, nil, append([]string{"run", lockName(t), "--redis", "redis://" + p.Addr(), "--at-least", "1h"}, script("")...)...)
 	require.Equal(t, "ready", c.line())
 	require.Greater(t, look.PTTL(t.Context(), lockName(t)).Val(), 59*time.Minute)
 }

@@ -22,7 +22,7 @@ func (i interrupted) number() int {
 // as under nohup, stay ignored.
 func catchSignals() (signals <-chan os.Signal, stop func()) {
 	ch := make(chan os.Signal, 8)
-	for _, s := range steering {
+	for _, s := range caughtSignals {
 		if !signal.Ignored(s) {
 			signal.Notify(ch, s)
 		}
@@ -32,11 +32,11 @@ func catchSignals() (signals <-chan os.Signal, stop func()) {
 
 // interruptible returns a context that the first signal cancels. finish stops watching, so that later
 // signals stay in the channel, and returns the signal that arrived, if any. It doesn't cancel the context otherwise.
-func interruptible(signals <-chan os.Signal) (ctx context.Context, settle func() error) {
+func interruptible(signals <-chan os.Signal) (ctx context.Context, finish func() error) {
 	ctx, cancel := context.WithCancelCause(context.Background())
-	quit, gone := make(chan struct{}), make(chan struct{})
+	quit, done := make(chan struct{}), make(chan struct{})
 	go func() {
-		defer close(gone)
+		defer close(done)
 		select {
 		case s := <-signals:
 			cancel(interrupted{s})
@@ -45,7 +45,7 @@ func interruptible(signals <-chan os.Signal) (ctx context.Context, settle func()
 	}()
 	return ctx, func() error {
 		close(quit)
-		<-gone
+		<-done
 		select {
 		case s := <-signals: // it raced with quit
 			cancel(interrupted{s})

@@ -30,9 +30,9 @@ func (p *program) withClient(f func(*session) error) error {
 	defer client.Close()
 	signals, stop := catchSignals()
 	defer stop()
-	ctx, settle := interruptible(signals)
+	ctx, finish := interruptible(signals)
 	err = f(&session{ctx: ctx, client: client})
-	sig := settle()
+	sig := finish()
 	if sig != nil && (err == nil || errors.Is(err, context.Canceled)) {
 		return sig
 	}
@@ -66,7 +66,7 @@ func (c *unlockCmd) Run(p *program) error {
 	return p.withClient(func(s *session) error {
 		before, err := s.client.Inspect(s.ctx, c.Name)
 		if errors.Is(err, holdfast.ErrDenied) {
-			return c.blind(s, p)
+			return c.unlockAnyKind(s, p)
 		}
 		if err != nil {
 			return err
@@ -87,13 +87,13 @@ func (c *unlockCmd) Run(p *program) error {
 			_, err = fmt.Fprintf(p.stdout, "released %q\n", c.Name)
 			for _, h := range before.Holders {
 				if h.Done {
-					fmt.Fprintf(p.stdout, "removed reservation: %s had already released the lock\n", text(h.Owner))
+					fmt.Fprintf(p.stdout, "removed reservation: %s had already released the lock\n", escape(h.Owner))
 					continue
 				}
-				fmt.Fprintf(p.stdout, "removed holder: %s, %s, id %s\n", h, lasting(h.TTL, true), text(h.Owner))
+				fmt.Fprintf(p.stdout, "removed holder: %s, %s, id %s\n", h, formatTTL(h.TTL, true), escape(h.Owner))
 			}
 		}
-		return c.end(opened, err)
+		return c.result(opened, err)
 	})
 }
 
@@ -105,14 +105,14 @@ type unlocked struct {
 
 // unlockAnyKind releases the lock for a user who may not inspect it, by trying each kind in turn.
 // The ACL permissions for one kind of lock are then enough to release it.
-func (c *unlockCmd) blind(s *session, p *program) error {
+func (c *unlockCmd) unlockAnyKind(s *session, p *program) error {
 	rw := s.client.RWLock(c.Name)
-	opened, answered := false, false
+	opened, replied := false, false
 	var denied, invalid error
 	for _, l := range []rlock.Locker{s.client.Lock(c.Name), rw.Write(), rw.Read()} {
 		var err error
 		opened, err = l.ForceUnlock(s.ctx)
-		answered = answered || err == nil
+		replied = replied || err == nil
 		switch {
 		case err == nil:
 		case errors.Is(err, holdfast.ErrDenied): // the user may have the permissions for another kind
@@ -127,19 +127,19 @@ func (c *unlockCmd) blind(s *session, p *program) error {
 		}
 	}
 	switch {
-	case !answered:
+	case !replied:
 		return cmp.Or(denied, invalid)
 	case c.JSON:
-		return c.end(opened, writeJSON(p.stdout, unlocked{Opened: opened}))
+		return c.result(opened, writeJSON(p.stdout, unlocked{Opened: opened}))
 	case opened:
 		_, err := fmt.Fprintf(p.stdout, "released %q\nremoved holder: unknown, no permission to inspect the lock\n", c.Name)
 		return err
 	}
-	return c.end(false, nil)
+	return c.result(false, nil)
 }
 
 // result returns the command's result after Redis has replied. err is the error from writing the output.
-func (c *unlockCmd) end(opened bool, err error) error {
+func (c *unlockCmd) result(opened bool, err error) error {
 	switch {
 	case err != nil:
 		return err

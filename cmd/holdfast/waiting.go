@@ -27,9 +27,9 @@ func (p *program) showWait(client *holdfast.Client, name string) (stop func()) {
 		return func() {}
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	began, gone := time.Now(), make(chan struct{})
+	start, done := time.Now(), make(chan struct{})
 	go func() {
-		defer close(gone)
+		defer close(done)
 		select {
 		case <-time.After(showAfter):
 		case <-ctx.Done():
@@ -41,17 +41,17 @@ func (p *program) showWait(client *holdfast.Client, name string) (stop func()) {
 				return
 			}
 			fmt.Fprintf(p.stderr, "%s%sholdfast: waiting since %s%s%s",
-				eraseLine, noWrap, began.Format(time.TimeOnly), waitsFor(client, name, info, err), wrap)
+				eraseLine, noWrap, start.Format(time.TimeOnly), waitStatus(client, name, info, err), wrap)
 		}
 	}()
 	return func() {
 		cancel()
-		<-gone
+		<-done
 	}
 }
 
 // waitStatus returns the part of the status line that describes the lock.
-func waitsFor(client *holdfast.Client, name string, i holdfast.Info, err error) string {
+func waitStatus(client *holdfast.Client, name string, i holdfast.Info, err error) string {
 	switch {
 	case err != nil && i.Name != "": // Watch yields again when Redis is back
 		return fmt.Sprintf(" for %q: Redis is not responding", name)
@@ -71,7 +71,7 @@ func (p *program) outerOwners() []string {
 
 // warnSelfDeadlock prints a warning if an enclosing run holds the lock. Without it, a nested run
 // of the same name would appear to hang.
-func (p *program) warnOfItself(ctx context.Context, client *holdfast.Client, name string) {
+func (p *program) warnSelfDeadlock(ctx context.Context, client *holdfast.Client, name string) {
 	outer := p.outerOwners()
 	if len(outer) == 0 {
 		return
@@ -82,7 +82,7 @@ func (p *program) warnOfItself(ctx context.Context, client *holdfast.Client, nam
 	}
 	for _, h := range info.Holders {
 		if !h.Done && slices.Contains(outer, h.Owner) {
-			p.say("%q is held by the holdfast run that started this one, and stays held until this command exits; "+
+			p.warnf("%q is held by the holdfast run that started this one, and stays held until this command exits; "+
 				"use another name for the nested run", name)
 		}
 	}

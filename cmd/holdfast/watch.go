@@ -29,7 +29,7 @@ Example:
 }
 
 // snapshot is the result of one read.
-type sight struct {
+type snapshot struct {
 	info holdfast.Info
 	err  error
 }
@@ -38,19 +38,19 @@ type sight struct {
 func (c *watchCmd) Run(p *program) error {
 	err := p.withClient(func(s *session) error {
 		ctx, cancel := context.WithCancel(s.ctx)
-		sights, gone := make(chan sight), make(chan struct{})
-		defer func() { cancel(); <-gone }()
+		snapshots, done := make(chan snapshot), make(chan struct{})
+		defer func() { cancel(); <-done }()
 		go func() {
-			defer close(gone)
-			defer close(sights)
+			defer close(done)
+			defer close(snapshots)
 			for info, err := range s.client.Watch(ctx, c.Name) {
 				select {
-				case sights <- sight{info, err}:
+				case snapshots <- snapshot{info, err}:
 				case <-ctx.Done():
 				}
 			}
 		}()
-		return c.follow(ctx, p, s.client, sights)
+		return c.follow(ctx, p, s.client, snapshots)
 	})
 	var sig interrupted
 	if errors.As(err, &sig) && sig.Signal == syscall.SIGINT {
@@ -59,7 +59,7 @@ func (c *watchCmd) Run(p *program) error {
 	return err
 }
 
-func (c *watchCmd) follow(ctx context.Context, p *program, client *holdfast.Client, sights <-chan sight) error {
+func (c *watchCmd) follow(ctx context.Context, p *program, client *holdfast.Client, snapshots <-chan snapshot) error {
 	live := isTerminal(p.stdout) && !c.JSON
 	var tick <-chan time.Time
 	if live {
@@ -68,27 +68,27 @@ func (c *watchCmd) follow(ctx context.Context, p *program, client *holdfast.Clie
 		tick = t.C
 	}
 	for {
-		var seen sight
+		var snap snapshot
 		var ok bool
 		select {
-		case seen, ok = <-sights:
+		case snap, ok = <-snapshots:
 			if !ok {
 				return ctx.Err()
 			}
 		case <-tick: // the remaining times change even if the state doesn't
-			seen.info, seen.err = client.Inspect(ctx, c.Name)
-			seen.info.Name = c.Name
+			snap.info, snap.err = client.Inspect(ctx, c.Name)
+			snap.info.Name = c.Name
 		}
 		switch {
-		case seen.err != nil && seen.info.Name == "":
-			return seen.err
-		case seen.err != nil:
+		case snap.err != nil && snap.info.Name == "":
+			return snap.err
+		case snap.err != nil:
 			if ctx.Err() == nil {
-				p.say("%v", seen.err)
+				p.warnf("%v", snap.err)
 			}
 			continue
 		}
-		if err := c.draw(p, seen.info, live); err != nil {
+		if err := c.draw(p, snap.info, live); err != nil {
 			return err
 		}
 	}
@@ -100,7 +100,7 @@ func (c *watchCmd) draw(p *program, i holdfast.Info, live bool) error {
 		return writeJSON(p.stdout, i)
 	case live:
 		fmt.Fprint(p.stdout, "\x1b[H\x1b[2J") // move the cursor home and clear the screen
-		return show(p.stdout, i)
+		return writeInfo(p.stdout, i)
 	}
 	_, err := fmt.Fprintf(p.stdout, "%s  %s\n", i.At.Format("2006-01-02T15:04:05.000Z07:00"), summary(i))
 	return err

@@ -34,7 +34,7 @@ type Stage struct {
 func Main(run func(context.Context, *Stage) error) {
 	redis.SetLogger(holdfast.RedisLogger(slog.Default())) // else go-redis writes in its own way
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
-	err := play(ctx, run)
+	err := setUpAndRun(ctx, run)
 	stop()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "FAILED:", err)
@@ -42,7 +42,7 @@ func Main(run func(context.Context, *Stage) error) {
 	}
 }
 
-func play(ctx context.Context, run func(context.Context, *Stage) error) (err error) {
+func setUpAndRun(ctx context.Context, run func(context.Context, *Stage) error) (err error) {
 	s := &Stage{URL: os.Getenv("HOLDFAST_REDIS_URL"), Prefix: "holdfast-example:" + rand.Text()[:8] + ":"}
 	if s.URL == "" {
 		server, err := holdfasttest.Start()
