@@ -1,17 +1,17 @@
-# A short list: each linter finds faults that have cost someone a night, and
-# each exception has its reason beside it. gosec, containedctx and bodyclose are
-# left out: no HTTP, no user's paths here, and a hold carries its context by design.
+# Only linters that find real bugs are enabled, and each exception states its reason.
+# gosec, containedctx and bodyclose are omitted: there is no HTTP and no user-supplied path here,
+# and a hold carries its context by design.
 version: "2"
 
 run:
-  timeout: 30m # beside tests it gets little of the processors
+  timeout: 30m # it shares the CPU with the tests
 
 linters:
   default: none
   enable:
     - depguard         # the layers: imports point down
-    - errcheck         # an error that nobody reads
-    - errorlint        # == and %v on errors that are wrapped
+    - errcheck         # unchecked errors
+    - errorlint        # == and %v on wrapped errors
     - forbidigo        # skips in tests
     - govet
     - ineffassign
@@ -26,7 +26,7 @@ linters:
   settings:
     depguard:
       rules:
-        # Third parties of the root module. What needs more lives in a nested module.
+        # Allowed dependencies of the root module. Code that needs others goes in a nested module.
         root-module:
           list-mode: strict
           files:
@@ -55,15 +55,15 @@ linters:
             - go.uber.org/goleak
             - golang.org/x/sync
 
-        # Tools of tests don't get into programs.
+        # Production code must not import test helpers.
         tests-only:
           list-mode: lax
           files:
             - ${config-path}/**
             - "!$test"
-            - "!${config-path}/internal/testkit/**" # the tools themselves
+            - "!${config-path}/internal/testkit/**" # the helpers themselves
             - "!${config-path}/integration/**"  # tests and their harness only
-            - "!${config-path}/test/bench/peers/**" # measures, and starts servers for that
+            - "!${config-path}/test/bench/peers/**" # benchmarks, which start servers
             - "!${config-path}/holdfasttest/**" # made for users' tests
           deny:
             - {pkg: testing, desc: only tests and the packages that serve them}
@@ -77,12 +77,12 @@ linters:
           list-mode: strict
           files:
             - ${config-path}/internal/**
-            - "!${config-path}/internal/testkit/locktest/**" # tries the locks that users name
+            - "!${config-path}/internal/testkit/locktest/**" # tests the public lock types
           allow:
             - $gostd
             - github.com/google/uuid
             - github.com/holdfast-go/holdfast/internal/
-            - github.com/holdfast-go/holdfast/watchdog # lies below what holds leases
+            - github.com/holdfast-go/holdfast/watchdog # below the packages that hold leases
             - github.com/redis/go-redis/v9
             - github.com/stretchr/testify
             - go.uber.org/goleak
@@ -187,7 +187,7 @@ linters:
 
     govet:
       disable:
-        - shadow # an inner err is idiom; -race and errcheck find the faults behind it
+        - shadow # shadowing err is idiomatic; -race and errcheck find the bugs it can hide
 
     nolintlint:
       require-explanation: true
@@ -203,8 +203,8 @@ linters:
     staticcheck:
       checks:
         - all
-        - -QF*    # rewrites of taste, not faults
-        - -ST1000 # comments are revive's part, here and in ST1020-1022
+        - -QF*    # style rewrites, not bugs
+        - -ST1000 # revive checks comments; the same goes for ST1020-1022
         - -ST1003 # names follow Redisson and the design
         - -ST1016 # a receiver's name may differ where that reads better
         - -ST1020
@@ -215,9 +215,8 @@ linters:
   exclusions:
     generated: strict
     rules:
-      # `defer hold.Unlock(ctx)` is how holds are released, and the README shows
-      # it; in tests and programs, what is closed on the way out has no error worth
-      # reading.
+      # `defer hold.Unlock(ctx)` is the usual way to release a hold, as the README shows.
+      # In tests and programs, errors from closing on exit are not worth checking.
       - path: (_test\.go|internal/testkit/.*|^(cmd|examples|integration|holdfasttest|test/bench/peers)/.*)$
         linters: [errcheck]
         source: defer .*\.(Unlock|Close|Release|Shutdown)\(|\.Close\(\)
@@ -227,6 +226,6 @@ formatters:
     - gofumpt
 
 issues:
-  max-issues-per-linter: 0 # all of them, at once
+  max-issues-per-linter: 0 # report all issues
   max-same-issues: 0
   uniq-by-line: false

@@ -6,79 +6,79 @@ BENCH ?= .
 BENCHTIME ?= 1x
 SOAK ?= 10m
 
-help: ## this list
+help: ## show this list
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 17
 
-test: ## the tests, race detector on (brings redis-server where it can)
+test: ## run the tests with the race detector (installs redis-server if possible)
 	@scripts/test.sh
 
-integration: ## those on sentinels, clusters, other servers, beside Redisson (brings servers, a JDK and Maven where it can)
+integration: ## test against Sentinel, Cluster, other servers and Redisson (installs servers, a JDK and Maven if possible)
 	@PKGS=./integration/... scripts/test.sh
 
-compat: ## compatibility with earlier releases: API, flags, JSON, stored data, both versions at once
+compat: ## check compatibility with earlier releases: API, flags, JSON, stored data, mixed versions
 	@scripts/test.sh --setup
 	@scripts/compat.sh
 
-simulate: ## short random histories in fake time, until told to stop; KIND=lock chooses, SEED=42 repeats one
+simulate: ## run short random histories in fake time until interrupted; KIND=lock selects a kind, SEED=42 replays one
 	@cd integration/simulation && go test -count=1 -v -timeout 0 -run '^TestHistories$$' . \
 		$(if $(SEED),-seed $(SEED),-for 0 -first $$(date +%s)000) $(if $(KIND),-kind $(KIND))
 
-simulate-faults: ## shows that the simulation finds faults: puts known ones back, one by one; FOR=1m is how long it may look
+simulate-faults: ## check that the simulation detects known bugs, one patch at a time; FOR=1m is the time limit for each
 	@scripts/faults.sh
 
-topologies: ## the contract and the faults of every kind of lock on every topology; CI does that on a cluster alone
+topologies: ## run the contract and fault tests of every lock kind on every topology; CI covers only a cluster
 	@HOLDFAST_EVERYWHERE=1 PKGS=./integration/suites scripts/test.sh -run '^TestTopologies$$'
 
-bench: ## what we promise, measured; BENCH=regexp chooses, e.g. make bench BENCH=Uncontended
+bench: ## run the benchmarks; BENCH=regexp selects, e.g. make bench BENCH=Uncontended
 	@scripts/test.sh --setup
 	@go test -run '^$$' -bench '$(BENCH)' -benchtime $(BENCHTIME) -timeout 30m ./test/bench
 
-demo-svg: ## the moving picture of the README, made of what the demo prints
+demo-svg: ## regenerate the README's animation from the demo's output
 	@go run ./cmd/holdfast demo | go run ./test/recording > docs/demo.svg
 
-llms: ## llms.txt, for coding assistants, made of the code
+llms: ## regenerate llms.txt, for coding assistants, from the code
 	@go run ./test/llms > .llms.new && mv .llms.new llms.txt
 
-bench-peers: ## beside other libraries, 5 minutes; writes docs/benchmarks.md and its picture; ROUNDS=1 is the short form
+bench-peers: ## compare with other libraries (5 minutes); writes docs/benchmarks.md and its chart; ROUNDS=1 is a short run
 	@scripts/test.sh --setup
 	@go run ./test/bench/peers -rounds $(or $(ROUNDS),3) -out docs
 
-chaos: ## processes against a nemesis, 30 s on each topology; SEEDS="1 2", TOPOLOGIES, DURATION and others: scripts/chaos.sh
+chaos: ## run processes under injected faults, 30 s per topology; see scripts/chaos.sh for SEEDS, TOPOLOGIES, DURATION and more
 	@scripts/chaos.sh
 
-chaos-long: ## the same, 10 minutes on each topology with each of five seeds: 2.5 hours
+chaos-long: ## run chaos for 10 minutes per topology with each of five seeds (2.5 hours)
 	@DURATION=10m SEEDS="$${SEEDS:-1 2 3 4 5}" scripts/chaos.sh
 
-outages: ## 200 outages in which packets vanish and come late (OUTAGES; 1 is the short form); Linux
+outages: ## run 200 outages that drop and delay packets (Linux); OUTAGES=1 is a short run
 	@OUTAGES=$(or $(OUTAGES),200) scripts/outages.sh
 
-redisson: ## side by side with a real Redisson (brings a JDK and Maven where it can)
+redisson: ## test against a real Redisson (installs a JDK and Maven if possible)
 	@PKGS=./integration/redisson scripts/test.sh --setup
 	@go test -race -count=1 -timeout 6m -v -run '$(or $(RUN),.)' ./integration/redisson
 
-redisson-bench: ## two JVMs and two Go clients want one lock: does each get its share?
+redisson-bench: ## measure how fairly two JVMs and two Go clients share one lock
 	@PKGS=./integration/redisson scripts/test.sh --setup
 	@go test -timeout 10m -run '^$$' -bench . -benchtime 1x ./integration/redisson
 
-redisson-soak: ## all primitives by two JVMs and two Go processes on the same names for 10 minutes (SOAK)
+redisson-soak: ## run all primitives from two JVMs and two Go processes on the same names for 10 minutes (SOAK)
 	@PKGS=./integration/redisson scripts/test.sh --setup
 	@HOLDFAST_REDISSON_SOAK=$(SOAK) go test -race -count=1 -timeout 0 -v -run '^TestSoak$$' ./integration/redisson
 
-trials: ## what docs/reliability.md tells, measured: losses, failovers, restarts; BENCH=regexp chooses, e.g. make trials BENCH=Loss
+trials: ## measure the losses, failovers and restarts in docs/reliability.md; BENCH=regexp selects, e.g. make trials BENCH=Loss
 	@PKGS=./integration/trials scripts/test.sh --setup
 	@go test -run '^$$' -bench '$(BENCH)' -benchtime 1x -timeout 60m ./integration/trials
 
-soak: ## all primitives for 10 minutes (SOAK), draws docs/soak.svg; fails if heap, goroutines, keys or connections grow
+soak: ## run all primitives for 10 minutes (SOAK) and draw docs/soak.svg; fails if heap, goroutines, keys or connections grow
 	@scripts/test.sh --setup
 	@cd integration && go run ./soak -duration $(SOAK) -svg ../docs/soak.svg
 
-lint: ## format, vet, fix, layers, scripts, known vulnerabilities
+lint: ## check formatting, go vet, go fix, import layers, Lua scripts and known vulnerabilities
 	@scripts/lint.sh
 
 fmt: ## format all Go files
 	@GOWORK=off go tool -modfile=tools.mod gofumpt -w .
 
-tidy: ## go mod tidy in every module; nested ones as if this tree were released
+tidy: ## run go mod tidy in every module; for nested ones, as if this tree were released
 	@set -euo pipefail; \
 	root=$$PWD; mods=$$(go list -m -f '{{.Path}} {{.Dir}}'); \
 	GOWORK=off go mod tidy; \

@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// imports are the packages that code in the documentation may use without saying so.
+// imports lists the packages that a snippet in the documentation may use without importing them.
 var imports = []string{
 	"context", "database/sql", "errors", "fmt", "log", "time",
 	"github.com/go-co-op/gocron/v2", "github.com/robfig/cron/v3", "golang.org/x/sync/errgroup",
@@ -20,7 +20,7 @@ var imports = []string{
 	"github.com/redis/go-redis/v9",
 }
 
-// around is what stands around a piece of code in the documentation: imports, and the code itself.
+// template turns a snippet into a Go file. Its verbs take the added imports, the snippet's own, and the code.
 const around = `package docs
 
 import (
@@ -57,7 +57,7 @@ func _(ctx context.Context, client *holdfast.Client) (err error) {
 }
 `
 
-// What the documentation shows in Go compiles.
+// Every Go snippet in the documentation compiles.
 func TestCodeInDocs(t *testing.T) {
 	for _, page := range []string{"../README.md", "jobs.md", "quorum.md", "redisson.md", "using.md"} {
 		text, err := os.ReadFile(filepath.Join("..", "docs", page))
@@ -78,7 +78,7 @@ func compiles(t *testing.T, code string) {
 	require.NoError(t, err, "%s", out)
 }
 
-// So does what the tables for users of other libraries have on their right side.
+// The calls in the right-hand column of the migration tables compile.
 func TestCallsInTables(t *testing.T) {
 	text, err := os.ReadFile("../docs/from-others.md")
 	require.NoError(t, err)
@@ -116,7 +116,7 @@ _, _, _, _, _, _, _, _, _ = rdb, url, n, d, ttl, total, a, b, c
 	compiles(t, code.String())
 }
 
-// program makes a file of a piece of code, which may begin with its imports.
+// program turns a snippet, which may start with imports, into a Go file.
 func program(code string) string {
 	own := ""
 	if strings.HasPrefix(code, "import ") {

@@ -1,4 +1,4 @@
-// Package examples runs every example as what it is: a program.
+// Package examples builds and runs every example program.
 package examples
 
 import (
@@ -16,8 +16,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
-// programs are the examples: the line that each ends with, and, where it can be
-// run without its protection, what it then complains of.
+// programs lists each example's last line of output. If it has a -without-… flag,
+// the entry also has the flag's suffix and the error that the flag causes.
 var programs = map[string]struct{ says, without, complains string }{
 	"api":      {"20 calls, 5 in any 500ms", "limiter", "20 calls took"},
 	"batch":    {"4 pods started, each of them when all were ready", "latch", "were ready"},
@@ -46,7 +46,7 @@ func TestExamples(t *testing.T) {
 			require.Empty(t, errs)
 			left, err := rdb.Keys(t.Context(), "*").Result()
 			require.NoError(t, err)
-			require.Empty(t, left, "it left something behind")
+			require.Empty(t, left, "keys were left behind")
 		})
 		t.Run(name+" on a server of its own", func(t *testing.T) {
 			code, out, errs := run(t, "", program)
@@ -65,11 +65,11 @@ func TestExamples(t *testing.T) {
 	t.Run("without Redis", func(t *testing.T) { // the same for all
 		code, _, errs := run(t, "redis://127.0.0.1:1", filepath.Join(bin, "orders"))
 		require.Equal(t, 1, code)
-		require.Contains(t, errs, "ask Redis")
+		require.Contains(t, errs, "ping Redis")
 	})
 }
 
-// Each example is run here, and has its line in the README.
+// Every example is in programs and in the README.
 func TestEachExampleIsKnown(t *testing.T) {
 	found, err := filepath.Glob("*/main.go")
 	require.NoError(t, err)
@@ -83,7 +83,7 @@ func TestEachExampleIsKnown(t *testing.T) {
 	require.Len(t, found, len(programs))
 }
 
-// build makes all programs, with the race detector if this test has it.
+// build builds all programs, with the race detector if this test has it.
 func build(t *testing.T) (dir string) {
 	t.Helper()
 	dir = t.TempDir()
@@ -96,7 +96,7 @@ func build(t *testing.T) (dir string) {
 	return dir
 }
 
-// run runs a program with the Redis at url, or none.
+// run runs a program against the Redis at url. If url is empty, the program starts its own.
 func run(t *testing.T, url string, program string, args ...string) (code int, stdout, stderr string) {
 	t.Helper()
 	const limit = time.Minute // for a busy machine
@@ -107,7 +107,7 @@ func run(t *testing.T, url string, program string, args ...string) (code int, st
 	cmd.Env = append(os.Environ(), "HOLDFAST_REDIS_URL="+url, "GORACE=atexit_sleep_ms=0")
 	cmd.Stdout, cmd.Stderr = &out, &errs
 	err := cmd.Run()
-	require.NoError(t, ctx.Err(), "it doesn't end:\n%s%s", &out, &errs)
+	require.NoError(t, ctx.Err(), "the program did not exit:\n%s%s", &out, &errs)
 	require.NotNil(t, cmd.ProcessState, "%v", err)
 	return cmd.ProcessState.ExitCode(), out.String(), errs.String()
 }

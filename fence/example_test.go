@@ -10,8 +10,7 @@ import (
 	"github.com/holdfast-go/holdfast/holdfasttest"
 )
 
-// A holder that is stopped for longer than its lease wakes up and writes: the row
-// knows better.
+// A holder that was paused for longer than its lease resumes and writes. The row rejects the write.
 func ExampleTable() {
 	server, _ := holdfasttest.Start()
 	defer server.Close()
@@ -20,14 +19,14 @@ func ExampleTable() {
 
 	db, _ := sql.Open("sqlite", ":memory:")
 	defer db.Close()
-	db.SetMaxOpenConns(1) // a database in memory lives in its connection
+	db.SetMaxOpenConns(1) // an in-memory database belongs to one connection
 	_, _ = db.Exec(`CREATE TABLE accounts (id INTEGER PRIMARY KEY, balance INTEGER, last_fence BIGINT)`)
 	_, _ = db.Exec(`INSERT INTO accounts (id, balance) VALUES (42, 100)`)
 	accounts, _ := fence.NewTable(fence.SQLite, fence.Names{Table: "accounts", Key: "id", Fence: "last_fence"})
 
 	lock := client.FencedLock("account:42")
 	late, _ := lock.Lock(ctx)
-	_, _ = lock.ForceUnlock(ctx) // as if its lease had run out while it was stopped
+	_, _ = lock.ForceUnlock(ctx) // as if its lease had expired during the pause
 	next, _ := lock.Lock(ctx)
 	defer next.Unlock(ctx)
 
@@ -39,8 +38,7 @@ func ExampleTable() {
 	// true fence: a newer holder was here: token 1, but 2 was seen: nothing was written
 }
 
-// A row that is read before it is written is claimed first: what is read then
-// can't be overtaken by an earlier holder any more.
+// Claim a row before reading it, so that no earlier holder can change it between the read and the write.
 func ExampleTable_Claim() {
 	db, _ := sql.Open("sqlite", ":memory:")
 	defer db.Close()
@@ -49,7 +47,7 @@ func ExampleTable_Claim() {
 	_, _ = db.Exec(`INSERT INTO accounts (id, balance) VALUES (42, 100)`)
 	accounts, _ := fence.NewTable(fence.SQLite, fence.Names{Table: "accounts", Key: "id", Fence: "last_fence"})
 	ctx := context.Background()
-	const token, earlier = 8, 7 // of two holds
+	const token, earlier = 8, 7 // the tokens of two holds
 
 	fmt.Println(accounts.Claim(ctx, db, token, 42))
 	fmt.Println(errors.Is(accounts.Update(ctx, db, earlier, 42, fence.Set("balance", 0)), fence.ErrStale))

@@ -12,8 +12,8 @@ import (
 	"github.com/holdfast-go/holdfast/fence"
 )
 
-// Redis has lost the grant of a holder, and gives its token to another one: who
-// comes first has it, until the tokens are raised.
+// Redis loses an acquisition and issues its token again. The first holder to write keeps the token
+// until the tokens are raised.
 func TestOneTokenOfTwoHolders(t *testing.T) {
 	both(t, func(t *testing.T, rdb *redis.Client) {
 		ctx, key := t.Context(), "value"

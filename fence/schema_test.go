@@ -106,7 +106,7 @@ func TestMisspeltNameIsReported(t *testing.T) {
 		table, err := fence.NewTable(fence.SQLite, n)
 		require.NoError(t, err)
 		table = table.By("me")
-		for _, key := range []string{"a", "typo"} { // the second equals the misspelt name, and so matched every row
+		for _, key := range []string{"a", "typo"} { // the second equals the misspelled name, so as a string it would match every row
 			_, err = table.Seen(ctx, db, key)
 			for _, err := range []error{err, table.Update(ctx, db, 1, key, fence.Set("balance", 2)), table.Claim(ctx, db, 1, key), table.Put(ctx, db, 1, key)} {
 				require.ErrorContains(t, err, "typo", "%+v", n)

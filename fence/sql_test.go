@@ -17,7 +17,7 @@ import (
 	"github.com/holdfast-go/holdfast/fence"
 )
 
-// accounts is a database with a table in it.
+// accounts returns a database with one fenced table.
 func accounts(t testing.TB) (*sql.DB, *fence.Table) {
 	t.Helper()
 	db, err := sql.Open("sqlite", "file:"+filepath.Join(t.TempDir(), "accounts.db")+"?_pragma=busy_timeout(60000)")
@@ -30,7 +30,7 @@ func accounts(t testing.TB) (*sql.DB, *fence.Table) {
 	return db, table
 }
 
-// row is what stands in a row: balance, group, fence.
+// row returns a row's balance, group and fence.
 func row(t testing.TB, db fence.DB, id string) (balance int64, group string, seen sql.NullInt64) {
 	t.Helper()
 	var g sql.NullString
@@ -92,7 +92,7 @@ func TestPutWritesWhetherThereOrNot(t *testing.T) {
 	require.NoError(t, table.Put(ctx, db, 1, "n", fence.Set("balance", 2)))
 }
 
-// The classic: one less of what is there, unless a newer holder has written.
+// Expr decrements a column, unless a newer holder has written the row.
 func TestExpression(t *testing.T) {
 	db, table := accounts(t)
 	ctx := t.Context()
@@ -108,7 +108,7 @@ func TestExpression(t *testing.T) {
 	require.ErrorIs(t, table.Put(ctx, db, 2, "a", fence.Expr("balance", "balance - 1")), holdfast.ErrInvalid)
 }
 
-// In a transaction the refusal undoes what was written before it.
+// Rolling back after ErrStale undoes the transaction's earlier writes.
 func TestInATransaction(t *testing.T) {
 	db, table := accounts(t)
 	ctx := t.Context()
@@ -123,7 +123,7 @@ func TestInATransaction(t *testing.T) {
 	require.Equal(t, []int64{10, 1}, []int64{balance, seen.Int64})
 }
 
-// Names can't carry SQL, and a value that isn't fenced is refused.
+// Names can't inject SQL, and a write without a valid token is rejected.
 func TestSQLBadInput(t *testing.T) {
 	db, table := accounts(t)
 	ctx := t.Context()
@@ -157,12 +157,12 @@ func TestSQLBadInput(t *testing.T) {
 	gone, cancel := context.WithCancel(ctx)
 	cancel()
 	require.ErrorIs(t, table.Put(gone, db, 1, "a", fence.Set("balance", 1)), context.Canceled)
-	lost, lose := context.WithCancelCause(ctx) // as that of a hold
+	lost, lose := context.WithCancelCause(ctx) // like a hold's context
 	lose(holdfast.ErrLost)
 	require.ErrorIs(t, table.Put(lost, db, 1, "a", fence.Set("balance", 1)), holdfast.ErrLost)
 }
 
-// A key column that is no key can't be used by mistake.
+// A key column that is not unique is reported.
 func TestUpdateOfSeveralRows(t *testing.T) {
 	db, _ := accounts(t)
 	table, err := fence.NewTable(fence.SQLite, fence.Names{Table: "main.order", Key: "group", Fence: "last_fence"})
@@ -172,7 +172,7 @@ func TestUpdateOfSeveralRows(t *testing.T) {
 	require.ErrorIs(t, table.Update(t.Context(), db, 1, "g", fence.Set("balance", 1)), holdfast.ErrInvalid)
 }
 
-// Postgres numbers its parameters; the statement is the same.
+// Postgres gets the same statements with numbered parameters.
 func TestPostgresStatements(t *testing.T) {
 	table, err := fence.NewTable(fence.Postgres, fence.Names{Table: "shop.orders", Key: "id", Fence: "f"})
 	require.NoError(t, err)
@@ -186,22 +186,22 @@ func TestPostgresStatements(t *testing.T) {
 	require.Equal(t, []any{"k", int64(3), 1}, db.args)
 }
 
-// spy keeps what it is asked to execute.
+// spy records statements instead of executing them.
 type spy struct {
 	fence.DB
 	query string
 	args  []any
 }
 
-var errSpy = errors.New("looked, did nothing")
+var errSpy = errors.New("recorded, not executed")
 
 func (s *spy) ExecContext(_ context.Context, query string, args ...any) (sql.Result, error) {
 	s.query, s.args = query, args
 	return nil, errSpy
 }
 
-// Holders that lose the lock and write on all the same can't undo what a later
-// one has written: the fences that were written only rise.
+// Holders that keep writing after losing the lock can't overwrite a newer holder's data:
+// the tokens of successful writes never decrease.
 func TestLateHoldersOverwriteNothing(t *testing.T) {
 	db, table := accounts(t)
 	db.SetMaxOpenConns(1) // SQLite has one writer
@@ -215,7 +215,7 @@ func TestLateHoldersOverwriteNothing(t *testing.T) {
 	l := c.FencedLock(t.Name())
 
 	var mu sync.Mutex
-	var sqlFences, redisFences []int64 // in the order in which they were seen
+	var sqlFences, redisFences []int64 // in the order of the writes
 	stale := 0
 	var wg sync.WaitGroup
 	for range 8 {
@@ -227,7 +227,7 @@ func TestLateHoldersOverwriteNothing(t *testing.T) {
 					return
 				}
 				<-time.After(rand.N(12 * time.Millisecond)) // often longer than the lease
-				mu.Lock()                                   // so that the order is known; writers come in any
+				mu.Lock()                                   // records the order; writers still arrive in any order
 				err1 := table.Update(t.Context(), db, h.Token(), "a", fence.Set("balance", h.Token()))
 				if err1 == nil {
 					sqlFences = append(sqlFences, h.Token())

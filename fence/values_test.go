@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
-// both runs a test on a real server and on the embedded one.
+// both runs a test against a real server and the in-memory one.
 func both(t *testing.T, test func(t *testing.T, rdb *redis.Client)) {
 	t.Run("redis", func(t *testing.T) { test(t, server.Client(t)) })
 	t.Run("embedded", func(t *testing.T) { test(t, holdfasttest.NewServer(t).Redis()) })
@@ -57,7 +57,7 @@ func TestKeepFence(t *testing.T) {
 	}
 }
 
-// What isn't a value or a fence is refused, and left alone.
+// A key that holds other data is rejected and left unchanged.
 func TestValuesBadInput(t *testing.T) {
 	both(t, func(t *testing.T, rdb *redis.Client) {
 		v, err := fence.NewValues(rdb)

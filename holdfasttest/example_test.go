@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-go/holdfast/holdfasttest"
 )
 
-// Invoice is code under test: it bills an order once, whoever else tries.
+// Invoice is the code under test. It bills an order unless another process is billing it.
 func Invoice(ctx context.Context, client *holdfast.Client, order string) error {
 	return client.Lock("invoice:"+order).Do(ctx, func(context.Context) error {
 		fmt.Println("billed", order)
@@ -31,7 +31,7 @@ func ExampleNew() {
 	// Output: billed 42
 }
 
-// Two clients of one server are two processes.
+// Two clients of one server behave like two processes.
 func ExampleServer_Client() {
 	inTest(func(t testing.TB) { // func TestInvoiceOnlyOnce(t *testing.T) {
 		server := holdfasttest.NewServer(t)
@@ -46,7 +46,7 @@ func ExampleServer_Client() {
 	// Output: taken: true
 }
 
-// A process that dies leaves its lock until the lease ends: here, now.
+// A crashed process keeps its lock until the lease expires. FastForward skips the wait.
 func ExampleServer_FastForward() {
 	inTest(func(t testing.TB) { // func TestInvoiceAfterCrash(t *testing.T) {
 		server := holdfasttest.NewServer(t)
@@ -67,7 +67,7 @@ func ExampleServer_FastForward() {
 	// Output: billed 42
 }
 
-// A hold is lost when its key is deleted, or the server forgets it.
+// A hold is lost when its key is deleted.
 func ExampleServer_Redis() {
 	inTest(func(t testing.TB) { // func TestLostHold(t *testing.T) {
 		server := holdfasttest.NewServer(t)
@@ -84,7 +84,7 @@ func ExampleServer_Redis() {
 	// Output: true
 }
 
-// In TestMain, so that the tests of a package share a server.
+// Call Start in TestMain to share one server among a package's tests.
 func ExampleStart() {
 	server, err := holdfasttest.Start()
 	if err != nil {
@@ -98,7 +98,7 @@ func ExampleStart() {
 	// <nil>
 }
 
-// inTest stands for the test function: examples have no testing.T.
+// inTest simulates a test function, because examples have no testing.T.
 func inTest(f func(testing.TB)) {
 	t := &exampleT{}
 	f(t)

@@ -10,8 +10,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/locktest"
 )
 
-// The fair lock's scripts run on the embedded server too: waiters of two clients
-// get in as they came, and who gave up is not waited for.
+// Waiters of two clients acquire the lock in arrival order, and a canceled waiter is skipped.
 func TestFairLockServesInOrder(t *testing.T) {
 	s := NewServer(t)
 	a, b := s.Client(), s.Client()

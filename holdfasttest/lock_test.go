@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast-go/holdfast"
 )
 
-// within bounds what should happen much sooner; far below the poll fallback,
-// so that a wake-up that got lost shows.
+// within bounds operations that should finish much sooner. It is below the poll fallback,
+// so a lost wake-up fails the test.
 const within = 4 * time.Second
 
 func TestExcludesOtherClients(t *testing.T) {
@@ -120,11 +120,11 @@ func TestDeletedKeyIsALostHold(t *testing.T) {
 	case <-hold.Context().Done():
 		require.ErrorIs(t, context.Cause(hold.Context()), holdfast.ErrLost)
 	case <-time.After(within):
-		t.Fatal("the holder wasn't told")
+		t.Fatal("the holder wasn't notified")
 	}
 }
 
-// TestEveryScriptRuns calls what the tests above leave out.
+// TestEveryScriptRuns covers the scripts that the other tests don't run.
 func TestEveryScriptRuns(t *testing.T) {
 	s := NewServer(t)
 	a, b := s.Client(), s.Client()
@@ -154,7 +154,7 @@ func TestEveryScriptRuns(t *testing.T) {
 	}))
 }
 
-// awaitSubscriber returns once somebody waits for a notification.
+// awaitSubscriber blocks until a client has subscribed to a channel.
 func awaitSubscriber(t *testing.T, s *Server) {
 	t.Helper()
 	tick := time.NewTicker(time.Millisecond)

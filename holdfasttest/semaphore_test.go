@@ -34,7 +34,7 @@ func TestSemaphores(t *testing.T) {
 	require.NoError(t, err)
 	ps, err := e.AcquireN(ctx, 2, holdfast.Lease(200*time.Millisecond))
 	require.NoError(t, err)
-	p, err := e.Acquire(ctx) // when a lease ends
+	p, err := e.Acquire(ctx) // blocks until a lease expires
 	require.NoError(t, err)
 	require.ErrorIs(t, context.Cause(ps[0].Context()), holdfast.ErrLost)
 	require.NoError(t, e.Extend(ctx, p.ID(), time.Hour))

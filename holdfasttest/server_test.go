@@ -115,7 +115,7 @@ func TestMisusePanicsWithoutATest(t *testing.T) {
 		func() { s.Client(holdfast.WithLease(time.Millisecond)) })
 }
 
-// recorder is a test that is allowed to fail.
+// recorder is a testing.TB that records failures instead of failing the test.
 type recorder struct {
 	testing.TB
 	fatal    string
@@ -130,7 +130,7 @@ func (r *recorder) Fatal(args ...any) {
 	runtime.Goexit()
 }
 
-// record runs f as a test of its own.
+// record runs f with a recorder.
 func record(t *testing.T, f func(testing.TB)) *recorder {
 	r := &recorder{TB: t}
 	var wg sync.WaitGroup
@@ -142,7 +142,7 @@ func record(t *testing.T, f func(testing.TB)) *recorder {
 	return r
 }
 
-// Errors are those of a real server.
+// The error is the same as with a real server.
 func TestNameThatHoldsSomethingElse(t *testing.T) {
 	s := NewServer(t)
 	c := s.Client()
@@ -153,7 +153,7 @@ func TestNameThatHoldsSomethingElse(t *testing.T) {
 	require.ErrorContains(t, err, "holds a string")
 }
 
-// Code under test may ask for the address of a server that has gone.
+// Code under test may need the address after the server was closed.
 func TestAddressOutlivesTheServer(t *testing.T) {
 	s := NewServer(t)
 	before := s.URL()
@@ -161,7 +161,7 @@ func TestAddressOutlivesTheServer(t *testing.T) {
 	require.Equal(t, before, s.URL())
 }
 
-// An outage is one call, and so is its end: what was held is held.
+// Holds survive an outage between Down and Up.
 func TestDownAndUp(t *testing.T) {
 	s := NewServer(t)
 	c := s.Client(holdfast.WithCommandTimeout(100 * time.Millisecond))
@@ -177,7 +177,7 @@ func TestDownAndUp(t *testing.T) {
 	require.NoError(t, h.Unlock(t.Context()))
 }
 
-// A loss is told at once, by whatever client and kind of lock the name is held.
+// Lose notifies holders immediately, for every client and kind of lock.
 func TestLose(t *testing.T) {
 	s := NewServer(t)
 	first, second := s.Client(), s.Client()

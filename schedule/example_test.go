@@ -25,7 +25,7 @@ func ExampleNewLocker() {
 
 	tonight := time.Now().Add(100 * time.Millisecond)
 	turns := make(chan string)
-	for range 2 { // each stands for a process
+	for range 2 { // each iteration simulates a process
 		client := server.Client()
 		scheduler, _ := gocron.NewScheduler(gocron.WithDistributedLocker(
 			schedule.NewLocker(client, schedule.AtLeast(10*time.Second)),
@@ -48,7 +48,7 @@ func ExampleNewLocker() {
 	// steps aside: true
 }
 
-// The job's context ends when its lock is lost.
+// The job's context is canceled when its lock is lost.
 func ExampleOnce() {
 	server, _ := holdfasttest.Start()
 	defer server.Close()
@@ -80,7 +80,7 @@ func ExampleJobWrapper() {
 	defer server.Close()
 
 	ran := make(chan string)
-	for range 2 { // each stands for a process
+	for range 2 { // each iteration simulates a process
 		once := schedule.JobWrapper(server.Client(), "report", schedule.AtLeast(10*time.Second))
 		c := cron.New()
 		_, _ = c.AddJob("@every 1s", once(cron.FuncJob(func() { ran <- "makes the report" })))
@@ -92,11 +92,11 @@ func ExampleJobWrapper() {
 	// makes the report
 }
 
-// The process that leads runs all jobs. Nobody else does before they have ended.
+// The leader runs all jobs. The next leader starts only after they have finished.
 func Example_election() {
 	server, _ := holdfasttest.Start()
 	defer server.Close()
-	ctx, stop := context.WithCancel(context.Background()) // ends with the process
+	ctx, stop := context.WithCancel(context.Background()) // canceled at shutdown
 
 	scheduler, _ := gocron.NewScheduler(gocron.WithStopTimeout(time.Hour)) // longer than any job
 	defer scheduler.Shutdown()
@@ -107,7 +107,7 @@ func Example_election() {
 	err := server.Client().Election("scheduler").Run(ctx, func(ctx context.Context, _ relection.Term) error {
 		scheduler.Start()
 		<-ctx.Done()
-		return scheduler.StopJobs() // waits for jobs that run
+		return scheduler.StopJobs() // waits for running jobs
 	})
 	fmt.Println(errors.Is(err, context.Canceled))
 	// Output:
@@ -115,7 +115,7 @@ func Example_election() {
 	// true
 }
 
-// A job that ended at once stays locked for a while: for processes whose clocks are late.
+// After a short job, the lock stays reserved so that a process with a slow clock doesn't run it again.
 func ExampleAtLeast() {
 	server, _ := holdfasttest.Start()
 	defer server.Close()

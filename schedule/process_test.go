@@ -21,7 +21,7 @@ import (
 	"github.com/holdfast-go/holdfast/schedule"
 )
 
-// The test binary is also the process with a schedule, if urlEnv names a server.
+// If urlEnv is set, the test binary runs as a child process with a schedule.
 const (
 	urlEnv  = "SCHEDULE_TEST_REDIS"
 	modeEnv = "SCHEDULE_TEST_MODE" // "locker" or "once"
@@ -30,24 +30,24 @@ const (
 const (
 	lease   = 2 * time.Second
 	atLeast = 500 * time.Millisecond
-	killRun = 4 // the process that has this run is killed
-	stopRun = 7 // and this one is stopped
+	killRun = 4 // the process that gets this run is killed
+	stopRun = 7 // the process that gets this run is paused
 )
 
-// report is what a process tells the test, as a line of JSON.
+// report is an event that a child process sends to the test as a line of JSON.
 type report struct {
 	What     string // one of the constants below
 	From, To time.Time
-	Run      int64  // of began and ended: runs are counted by Redis
-	Err      string // of refused, if the job isn't taken, and of released
+	Run      int64  // for began and ended: the run's number, counted in Redis
+	Err      string // for released, and for refused unless the lock was busy
 
-	process int // the test adds it
+	process int // set by the test
 }
 
 const (
 	granted  = "granted"  // From: the call; To: its return
 	refused  = "refused"  // as granted
-	began    = "began"    // From: the begin of the job
+	began    = "began"    // From: the start of the job
 	ended    = "ended"    // From: the end of the job
 	released = "released" // To: the lock is free
 
@@ -56,10 +56,10 @@ const (
 
 func tell(r report) {
 	line, _ := json.Marshal(r)
-	fmt.Printf("%s\n", line) // one write: a process that is killed leaves no half line
+	fmt.Printf("%s\n", line) // a single write, so that a killed process leaves no partial line
 }
 
-// tellAnswer reports a call for the lock, unless the process ends.
+// emitAttempt reports an attempt to acquire the lock, unless the process is shutting down.
 func tellAnswer(ctx context.Context, from time.Time, err error) {
 	r := report{What: granted, From: from, To: time.Now()}
 	switch {
@@ -84,7 +84,7 @@ func tellRelease(err error) {
 	tell(r)
 }
 
-// init is here, and not a line in TestMain, for systems without these signals.
+// This is init rather than part of TestMain because the file is built only on Unix.
 func init() {
 	url := os.Getenv(urlEnv)
 	if url == "" {
@@ -97,7 +97,7 @@ func init() {
 	os.Exit(0)
 }
 
-// keepSchedule runs a schedule until stdin ends.
+// runSchedule runs a scheduler until EOF on stdin.
 func keepSchedule(url, mode string) error {
 	client, err := holdfast.Open(url, holdfast.WithLease(lease), holdfast.WithPrefix(mode+":"))
 	if err != nil {
@@ -133,7 +133,7 @@ func keepSchedule(url, mode string) error {
 		return nil
 	}
 
-	quiet := schedule.LogTo(slog.New(slog.DiscardHandler)) // the test is told what goes wrong
+	quiet := schedule.LogTo(slog.New(slog.DiscardHandler)) // errors reach the test as reports
 	var options []gocron.SchedulerOption
 	var task gocron.Task
 	switch mode {

@@ -19,11 +19,11 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Three processes have a job in their schedule, each second. One is killed while it runs the job,
-// and one is stopped until others have run it again. The job never runs twice at once, nor twice
-// in a tick, and a tick is missed only while a lease of those two is left.
+// Three processes schedule the same job every second. One is killed while it runs the job, and one is
+// paused until the others have run it again. The job never runs concurrently or twice in one tick.
+// A tick is missed only until the lease of the killed or paused process expires.
 //
-// SCHEDULE_RUNS is how many runs there are: 15 by default.
+// SCHEDULE_RUNS sets the number of runs. The default is 15.
 func TestThreeProcesses(t *testing.T) {
 	runs := int64(15)
 	if s := os.Getenv("SCHEDULE_RUNS"); s != "" {
@@ -48,7 +48,7 @@ type fleet struct {
 	readers   sync.WaitGroup
 
 	seen []report
-	// The fault of a process: when it was killed or stopped.
+	// faults records when each process was killed or paused.
 	faults map[int]time.Time
 }
 
@@ -88,7 +88,7 @@ func startFleet(t *testing.T, mode string) *fleet {
 	return f
 }
 
-// play makes the faults, and ends the processes after so many runs.
+// run injects the faults, and stops the processes after the given number of runs.
 func (f *fleet) play(runs int64) {
 	for r := range f.reports {
 		f.seen = append(f.seen, r)
@@ -100,11 +100,11 @@ func (f *fleet) play(runs int64) {
 			f.signal(r.process, syscall.SIGKILL)
 		case stopRun:
 			f.signal(r.process, syscall.SIGSTOP)
-		case stopRun + 3: // the lease is over, and others run the job
+		case stopRun + 3: // the lease has expired, and the others have run the job
 			f.signal(f.processOf(stopRun), syscall.SIGCONT)
 		case runs:
 			for _, p := range f.processes {
-				_ = p.stdin.Close() // of the killed one it is closed
+				_ = p.stdin.Close() // fails for the killed process
 			}
 		}
 	}
@@ -131,13 +131,13 @@ func (f *fleet) processOf(run int64) int {
 	return f.seen[i].process
 }
 
-// turn is the time for which a process had the lock.
+// holdPeriod is the time during which a process held the lock.
 type turn struct {
 	granted     report
 	run         int64
 	began       time.Time
-	ended       time.Time // of the job, or when its process was killed or stopped
-	free        time.Time // when others can have the lock at the latest
+	ended       time.Time // when the job ended, or its process was killed or paused
+	free        time.Time // the latest time at which the lock becomes free
 	interrupted bool
 	err         string
 }
@@ -155,7 +155,7 @@ func (f *fleet) turns() (turns []*turn) {
 			now.run, now.began = r.Run, r.From
 			if r.Run == killRun || r.Run == stopRun {
 				now.interrupted, now.ended = true, f.faults[r.process]
-				now.free = now.ended.Add(lease + time.Second) // a renewal may have been on its way
+				now.free = now.ended.Add(lease + time.Second) // a renewal may have been in flight
 			}
 		case ended:
 			if !now.interrupted {
@@ -177,8 +177,8 @@ func (f *fleet) turns() (turns []*turn) {
 	return turns
 }
 
-// check compares times of several processes. All are on one machine, so they have one clock. Each
-// time was taken on the side that makes the check hold however late a process is.
+// check compares timestamps from several processes, which share this machine's clock. Each timestamp
+// is taken before or after its event so that a slow process can't fail the check.
 func (f *fleet) check() {
 	t, turns := f.t, f.turns()
 	for i, now := range turns {
@@ -196,7 +196,7 @@ func (f *fleet) check() {
 		require.GreaterOrEqual(t, now.granted.To.Sub(before.granted.From), atLeast, "runs %d and %d belong to one tick", before.run, now.run)
 	}
 
-	// A refusal is right only while the job is locked. A tick that nobody ran is nothing else.
+	// An attempt may be refused only while the lock is held or reserved. That also covers missed ticks.
 	const rounding = 10 * time.Millisecond
 	ran, missed := make(map[int64]bool), make(map[int64]bool)
 	for _, now := range turns {

@@ -27,13 +27,13 @@ func connect(t *testing.T, s *redistest.Server, opts ...holdfast.Option) *holdfa
 	return c
 }
 
-// logTo collects what is logged.
+// logTo returns an option that logs to b.
 func logTo(b *strings.Builder) schedule.Option {
 	return schedule.LogTo(slog.New(slog.NewTextHandler(b, nil)))
 }
 
-// A short job keeps its lock for clocks that are late. That it runs elsewhere is no reason to log
-// anything; that it is due again too early is one.
+// A short job keeps its lock reserved. Skipping a job that ran elsewhere is silent.
+// Skipping one that is due again too early logs a warning.
 func TestMinimumTime(t *testing.T) {
 	var log strings.Builder
 	locker := schedule.NewLocker(connect(t, server), logTo(&log))
@@ -54,8 +54,7 @@ func TestMinimumTime(t *testing.T) {
 	require.Contains(t, log.String(), "set a shorter schedule.AtLeast")
 }
 
-// While Redis doesn't answer a job is skipped, or runs without a lock. It is never said that
-// somebody else runs it.
+// During an outage a job is skipped or runs without a lock. The outage is never reported as a busy lock.
 func TestRedisIsDown(t *testing.T) {
 	s := redistest.Start(t)
 	client := connect(t, s, holdfast.WithCommandTimeout(200*time.Millisecond))
@@ -86,7 +85,7 @@ func TestRedisIsDown(t *testing.T) {
 		require.Equal(t, 2, runs)
 		require.Equal(t, 3, strings.Count(log.String(), "level=ERROR"), log.String())
 	})
-	t.Run("the process ends", func(t *testing.T) { // no failure, and no run
+	t.Run("the process ends", func(t *testing.T) { // the job doesn't run, and no failure is logged
 		var log strings.Builder
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
@@ -96,8 +95,7 @@ func TestRedisIsDown(t *testing.T) {
 	})
 }
 
-// A wrong option, or a client that was closed, is no failure of Redis: RunAnyway doesn't run the
-// job then.
+// An invalid option or a closed client is not a Redis failure, so RunAnyway doesn't run the job.
 func TestMistakesDontRun(t *testing.T) {
 	var log strings.Builder
 	client := connect(t, server)
@@ -109,8 +107,7 @@ func TestMistakesDontRun(t *testing.T) {
 	require.Equal(t, 2, strings.Count(log.String(), "level=ERROR"), log.String())
 }
 
-// Two runs with one owner in their context take turns, and a job that calls itself doesn't run
-// again.
+// Two runs with the same owner in their contexts exclude each other, and a job that calls itself is skipped.
 func TestOwnerIsNoWayIn(t *testing.T) {
 	client := connect(t, server)
 	ctx, runs := holdfast.WithOwner(t.Context()), 0
@@ -123,7 +120,7 @@ func TestOwnerIsNoWayIn(t *testing.T) {
 	require.Equal(t, 1, runs)
 }
 
-// Without a minimum time a job can run again at once.
+// Without a minimum hold time, a job can run again immediately.
 func TestNoMinimumTime(t *testing.T) {
 	runs := 0
 	once := schedule.Once(connect(t, server), t.Name(), func(context.Context) error {
@@ -135,7 +132,7 @@ func TestNoMinimumTime(t *testing.T) {
 	require.Equal(t, 2, runs)
 }
 
-// A job that fails says so, and is free for the next run, also after a panic.
+// A job's error is returned, and its lock is released, even after a panic.
 func TestJobThatFails(t *testing.T) {
 	client, broken := connect(t, server), errors.New("broken")
 	require.ErrorIs(t, schedule.Once(client, t.Name(), func(context.Context) error { return broken })(t.Context()), broken)
@@ -145,7 +142,7 @@ func TestJobThatFails(t *testing.T) {
 	require.Empty(t, client.Holds())
 }
 
-// A deadline that is over while Redis doesn't answer is an outage all the same, and is told.
+// A deadline that expires while Redis is unresponsive counts as an outage, and is logged.
 func TestOutageWithinADeadline(t *testing.T) {
 	s := redistest.Start(t)
 	client := connect(t, s)
@@ -159,7 +156,7 @@ func TestOutageWithinADeadline(t *testing.T) {
 	require.Contains(t, log.String(), "a job was skipped")
 }
 
-// A name that holds data isn't a job that somebody else runs: it would never run anywhere.
+// A key that holds other data must not look like a busy lock, or the job would silently never run.
 func TestNameThatHoldsData(t *testing.T) {
 	require.NoError(t, server.Client(t).HSet(t.Context(), t.Name(), "total", 17).Err())
 	var log strings.Builder
@@ -168,7 +165,7 @@ func TestNameThatHoldsData(t *testing.T) {
 	require.Contains(t, log.String(), "a job was skipped")
 }
 
-// Both schedulers run all the time. Jobs run in the one that leads, and move with the term.
+// Both schedulers run all the time. Only the leader runs jobs, and they move when the leader changes.
 func TestElectionAsElector(t *testing.T) {
 	var elections [2]*relection.Election
 	var runs [2]atomic.Int64

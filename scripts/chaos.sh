@@ -1,17 +1,16 @@
 #!/usr/bin/env bash
-# Client processes against a nemesis (integration/chaos), one run for each
-# topology and seed. Goes on after a run that fails, so that one call tells all of
-# them; fails if one failed. What failed runs recorded stays in a folder that is
-# named at the end.
+# Runs client processes under injected faults (integration/chaos), once per topology and seed.
+# Continues after a failed run, so that one call reports all of them, and fails if any failed.
+# The records of failed runs are kept in a directory whose name is printed at the end.
 #
 #   scripts/chaos.sh [flags of integration/chaos]   e.g. scripts/chaos.sh -v
 #
 #   TOPOLOGIES   single sentinel cluster
 #   SEEDS        1
-#   DURATION     of the work of each run (30s)
+#   DURATION     length of each run's workload (30s)
 #   CLIENTS      processes (8)
-#   GOROUTINES   of each process (16)
-#   OUT          folder for what failed runs recorded (a new temporary one)
+#   GOROUTINES   per process (16)
+#   OUT          directory for the records of failed runs (a new temporary one)
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 export GOWORK="$PWD/go.work"
@@ -28,13 +27,13 @@ verdict() {
   rm -rf "$(dirname "$program")"
   printf '%s\n' ${verdicts[@]+"${verdicts[@]}"}
   if [ "$rc" = 0 ]; then
-    rmdir "$OUT" 2>/dev/null || true # unless somebody keeps something there
+    rmdir "$OUT" 2>/dev/null || true # only if it is empty
     echo "PASS: chaos, ${#verdicts[@]} runs, in $SECONDS s"
   else
-    echo "FAIL: chaos: ${failed[*]:-stopped before its end}, after $SECONDS s; what was recorded is in $OUT"
+    echo "FAIL: chaos: ${failed[*]:-interrupted}, after $SECONDS s; the records are in $OUT"
   fi
 }
-# A run that is told to stop takes its servers and clients along.
+# An interrupted run stops its own servers and clients.
 stopped() {
   if [ -n "$current" ]; then
     kill -TERM "$current" 2>/dev/null || true

@@ -34,7 +34,7 @@ tmp=$(mktemp -d)
 
 stop_jobs() {
   for pid in $(jobs -p); do
-    kill "$pid" 2>/dev/null || true # it may have ended
+    kill "$pid" 2>/dev/null || true # it may have exited
   done
   wait
 }
@@ -42,7 +42,7 @@ stop_jobs() {
 verdict() {
   stop_jobs
   rm -rf "$tmp"
-  [ -n "$finished" ] || failed+=("[stopped before its end]")
+  [ -n "$finished" ] || failed+=("[interrupted]")
   if [ ${#failed[@]} != 0 ]; then
     echo "FAIL: compat: ${failed[*]} (after $SECONDS s)"
     exit 1

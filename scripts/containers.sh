@@ -3,11 +3,9 @@
 #
 #   scripts/containers.sh [go test flags]
 #
-# It takes the Docker engine that answers. Where there is none, in CI (CI=true) and
-# with the rights for it, it installs docker.io and starts an engine of its own, which
-# ends with it. The image is that of HOLDFAST_TEST_IMAGE, or is made of the local
-# redis-server: nothing is pulled. What can't be run is said in capitals, and is no
-# failure.
+# Uses the running Docker engine. If there is none, and the script runs as root in CI (CI=true),
+# it installs docker.io and starts a temporary engine. The image is HOLDFAST_TEST_IMAGE, or is built
+# from the local redis-server; nothing is pulled. If the tests can't run, it prints NOT RUN and succeeds.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -35,7 +33,7 @@ trap 'exit 143' TERM
 
 engine() { command -v docker >/dev/null && docker info >/dev/null 2>&1; }
 
-# start brings an engine with a socket and folders of its own.
+# start starts an engine with its own socket and directories.
 start() {
   local packages=()
   command -v dockerd >/dev/null || packages+=(docker.io iptables iproute2)
@@ -61,13 +59,13 @@ start() {
 }
 
 if ! engine; then
-  [ "${CI:-}" = true ] || not_run "no engine answers"
-  [ "$(id -u)" = 0 ] || not_run "no engine answers, and root alone may start one"
+  [ "${CI:-}" = true ] || not_run "no engine is running"
+  [ "$(id -u)" = 0 ] || not_run "no engine is running, and only root can start one"
   start
 fi
 if [ -z "${HOLDFAST_TEST_IMAGE:-}" ]; then
   command -v busybox >/dev/null || not_run "an image needs busybox (static)"
-  HOLDFAST_TEST_IMAGE=$(scripts/image.sh) || not_run "no image can be made"
+  HOLDFAST_TEST_IMAGE=$(scripts/image.sh) || not_run "the image cannot be built"
 fi
 export HOLDFAST_TEST_IMAGE GOWORK="$PWD/go.work"
 go test -race -count=1 -timeout 5m "$@" ./integration/containers

@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Shows that the simulation finds faults: puts each of integration/simulation/testdata/faults
-# back into a copy of the tree, and runs histories until one fails.
+# Checks that the simulation detects known bugs. Applies each patch in integration/simulation/testdata/faults
+# to a copy of the tree, and runs histories until one fails.
 #
-#   scripts/faults.sh [name…]   e.g. scripts/faults.sh keep-makes-the-key; all of them
+#   scripts/faults.sh [name…]   e.g. scripts/faults.sh keep-makes-the-key; default: all
 #
-#   FOR   how long to look for each (1m)
+#   FOR   time limit for each patch (1m)
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 

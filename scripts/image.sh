@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Makes a container image of the redis-server on this machine, for
-# integration/containers where no registry can be reached. Nothing is pulled.
+# Builds a container image from this machine's redis-server, so that integration/containers
+# can run without a registry. Nothing is pulled.
 #
 #   scripts/image.sh [tag]   (holdfast-test/redis:local)
 #
@@ -19,7 +19,7 @@ for tool in sh cat kill sleep; do
   ln -s busybox "$root/bin/$tool"
 done
 cp -L "$server" "$root/usr/local/bin/redis-server"
-# What the server is linked with, at the same places.
+# Copy the server's shared libraries to the same paths.
 ldd "$server" | grep -o '/[^ ]*\.so[^ ]*' | sort -u | while read -r lib; do
   install -D "$lib" "$root$lib"
 done

@@ -1,9 +1,8 @@
 #!/usr/bin/env bash
-# Every check that runs no test. Goes on after a failure, so that one run tells
-# all of them; fails if one failed. The tools are built from tools.mod into
-# .cache/tools, which takes some minutes the first time.
+# Runs all static checks. Continues after a failure, so that one run reports all of them, and fails
+# if any failed. The tools are built from tools.mod into .cache/tools, which takes minutes the first time.
 #
-#   GOVULNDB   another database of vulnerabilities (https://vuln.go.dev)
+#   GOVULNDB   vulnerability database (https://vuln.go.dev)
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -17,14 +16,14 @@ verdict() {
   if [ "$rc" = 0 ]; then
     echo "PASS: lint, in $SECONDS s"
   else
-    echo "FAIL: lint: ${failed[*]:-could not run to its end} (after $SECONDS s)"
+    echo "FAIL: lint: ${failed[*]:-did not finish} (after $SECONDS s)"
   fi
 }
 trap verdict EXIT
 trap 'exit 130' INT
-trap 'exit 143' TERM # else a script that was stopped would seem to have passed
+trap 'exit 143' TERM # otherwise an interrupted run would appear to pass
 
-# check runs one check under its name.
+# check runs a named check and records its failure.
 check() {
   local name=$1
   shift
@@ -43,12 +42,12 @@ formatted() {
   fi
 }
 
-# golangci looks at all modules in one run, which reads what they share once.
+# golangci lints all modules in one run, so that shared dependencies are loaded once.
 golangci() {
   "$tools/golangci-lint" run --config .golangci.yml --allow-parallel-runners "${packages[@]}"
 }
 
-# script_ok holds a Lua file to the rules of CONTRIBUTING.md.
+# script_ok checks a Lua file against the rules in CONTRIBUTING.md.
 script_ok() {
   awk -v file="$1" '
     function bad(line, what) { print file ":" line ": " what; wrong = 1 }
@@ -85,8 +84,8 @@ scripts_ok() {
   [ "$ok" = 1 ]
 }
 
-# known_faults looks for known vulnerabilities in what the modules call. Their
-# database is on the net: without it, the check says so instead of failing.
+# known_faults runs govulncheck on all modules. If its online database is unreachable,
+# it prints NOT RUN instead of failing.
 known_faults() {
   local out rc=0
   out=$("$tools/govulncheck" -db "${GOVULNDB:-https://vuln.go.dev}" "${packages[@]}" 2>&1) || rc=$?

@@ -1,19 +1,19 @@
 #!/usr/bin/env bash
-# Runs integration/outages: links on which packets vanish, and come late. Linux only.
+# Runs integration/outages: network links that drop and delay packets. Linux only.
 #
-#   scripts/outages.sh [flags]   of go test, and of the package:
+#   scripts/outages.sh [flags]   flags of go test or of the package:
 #     scripts/outages.sh -run TestLimits
 #     scripts/outages.sh -run TestOutages -trials '^lock: unlock' -times 10 -lasts 40s -lease 30s
 #
-#   OUTAGES   how many (1, which meets everything once and takes little more than a
-#             minute; more of them meet everything many times, in a quarter of an hour for 200)
+#   OUTAGES   number of outages (1). One covers every case once, in a little over a minute.
+#             More cover each case many times; 200 take about 15 minutes.
 #
-# It needs network namespaces: root, user namespaces, or sudo without a password. What
-# can't be run in CI is said in capitals, and is no failure; elsewhere it is one.
+# Needs network namespaces: root, user namespaces, or passwordless sudo. If the tests can't run,
+# it prints NOT RUN. That is a failure, except in CI.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-# links tells whether this user may make them, in a namespace of their own.
+# links reports whether this user can create network links in a new namespace.
 links() { "$@" ip link add probe type veth 2>/dev/null; }
 
 if [ "$(uname)" != Linux ]; then
@@ -30,7 +30,7 @@ fi
 export HOLDFAST_OUTAGES=${OUTAGES:-1} GOWORK="$PWD/go.work"
 flags=(-v -count=1 -timeout 60m)
 if [ "$HOLDFAST_OUTAGES" = 1 ]; then
-  flags+=(-race) # many at once need the time themselves
+  flags+=(-race) # many concurrent outages are too slow with the race detector
 fi
 if ! links unshare --net && ! links unshare --net --map-root-user && links sudo -n unshare --net; then
   flags+=(-exec "sudo -n -E")

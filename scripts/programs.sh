@@ -1,26 +1,25 @@
 #!/usr/bin/env bash
-# Brings the servers and databases that the tests of module integration need besides
-# the redis-server from PATH, and prints where they are: a line each with name, tab,
-# folder. They are builds of conda-forge, in a version each; MariaDB is Debian's.
+# Installs the servers and databases that the integration module needs besides the redis-server in PATH.
+# Prints one line for each: its name, a tab, and its directory. MariaDB comes from Debian;
+# the others are pinned conda-forge builds.
 #
 #   scripts/programs.sh servers    Redis and Valkey, for integration/suites
 #   scripts/programs.sh databases  for integration/databases
 #
-# Exit 1 if one of them is neither there nor to be had, which is said in capitals.
-# Needs micromamba, mamba or conda (https://mamba.readthedocs.io), and apt-get for
-# MariaDB.
+# If one can't be installed, prints NOT RUN and exits with 1.
+# Needs micromamba, mamba or conda (https://mamba.readthedocs.io), and apt-get for MariaDB.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 what=${1:-}
 case $what in servers | databases) ;; *)
-  echo "scripts/programs.sh servers, or scripts/programs.sh databases" >&2
+  echo "usage: scripts/programs.sh servers|databases" >&2
   exit 2
   ;;
 esac
 cache=$PWD/.cache/$what
 export MAMBA_ROOT_PREFIX=$PWD/.cache/conda # not in the user's home
 
-# name, and the package that conda-forge or Debian has
+# programs prints each name with its conda-forge package, or with "debian".
 programs() {
   case $what in
     servers)
@@ -40,7 +39,7 @@ as_root() {
   if [ "$(id -u)" = 0 ]; then "$@"; else sudo -n "$@"; fi
 }
 
-# debian brings MariaDB, unless another database would have to go for it.
+# debian installs MariaDB, unless that would remove another package.
 debian() {
   if [ ! -x /usr/sbin/mariadbd ] || [ ! -x /usr/bin/my_print_defaults ]; then
     as_root apt-get update -qq &&
@@ -49,12 +48,12 @@ debian() {
   ln -sfn /usr "$cache/mariadb"
 }
 
-# here reports whether one of them is there.
+# here reports whether a program is installed.
 here() {
   [ -e "$cache/$1/whole" ] || [ -x "$cache/$1/sbin/mariadbd" ]
 }
 
-# take brings one of them, and marks it as whole.
+# take installs a program and marks the installation as complete.
 take() {
   local name=$1 package=$2 conda
   mkdir -p "$cache"
@@ -66,7 +65,7 @@ take() {
     echo "$name: needs micromamba: https://mamba.readthedocs.io/en/latest/installation/micromamba-installation.html" >&2
     return 1
   }
-  rm -rf "${cache:?}/$name" # half of it
+  rm -rf "${cache:?}/$name" # a partial installation
   "$conda" create -y -q -p "$cache/$name" --override-channels -c conda-forge "$package" >&2 && touch "$cache/$name/whole"
 }
 
@@ -76,7 +75,7 @@ while read -r name package; do
   if here "$name"; then
     printf '%s\t%s\n' "$name" "$cache/$name"
   else
-    echo "NOT RUN: $(tr '[:lower:]' '[:upper:]' <<<"$name"): IT IS NOT HERE AND CANNOT BE FETCHED" >&2
+    echo "NOT RUN: $(tr '[:lower:]' '[:upper:]' <<<"$name"): NOT INSTALLED, AND CANNOT BE FETCHED" >&2
     rc=1
   fi
 done < <(programs)

@@ -1,8 +1,7 @@
 #!/usr/bin/env bash
-# Compiles the Java peer (integration/redisson/peer) against the given versions
-# of Redisson and prints the folder with the results. Needs a JDK 17 or newer and
-# Maven; installs them where apt-get is at hand. What is compiled already for the
-# same source is used again.
+# Compiles the Java peer (integration/redisson/peer) against the given Redisson versions and prints
+# the output directory. Needs JDK 17 or newer and Maven, and installs them if apt-get is available.
+# An earlier build of the same source is reused.
 #
 #   scripts/redisson.sh [VERSION...]   default: 4.7.0 3.52.0
 set -euo pipefail

@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
-# Releases every module that users can import, from the last commit, and tries the result:
-# an empty module gets it as the README says, and the program is installed.
+# Releases every importable module from the last commit. Then verifies the release: an empty module
+# imports it as the README describes, and the command is installed.
 #
-#   scripts/release.sh 1.2.3          a rehearsal: all of it happens in a folder that is thrown away
-#   scripts/release.sh 1.2.3 --push   the real one: pushes to origin, branch main and tags
+#   scripts/release.sh 1.2.3          dry run in a temporary directory
+#   scripts/release.sh 1.2.3 --push   real release: pushes main and the tags to origin
 #
-# Nested modules have no replace lines, since 'go install …@latest' refuses those. So each is
-# released after the ones that it requires.
+# Nested modules have no replace directives, because 'go install …@latest' rejects them.
+# So each is released after the modules that it requires.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -23,8 +23,8 @@ tag=v$version
 work=$(mktemp -d)
 trap 'chmod -R u+w "$work"; rm -rf "$work"' EXIT
 
-# Modules come from this machine's cache where it has them, and go to one that is thrown away:
-# a version that was only rehearsed must not stay.
+# Read modules from this machine's cache, but download into a temporary one:
+# a version from a dry run must not stay cached.
 GOPROXY="file://$(go env GOMODCACHE)/cache/download,$(go env GOPROXY)"
 export GOPROXY GOWORK=off GOMODCACHE="$work/modules" GOPRIVATE="$module"
 
@@ -39,7 +39,7 @@ fi
 git clone -q . "$work/tree"
 cd "$work/tree"
 
-# commit commits what has changed, if anything has.
+# commit commits the changes, if there are any.
 commit() {
   git diff --quiet || git commit -qam "$1"
 }
@@ -73,7 +73,7 @@ for dir in "${nested[@]}"; do
   publish "$dir/$tag"
 done
 
-echo "trying it as a user"
+echo "verifying the release as a user"
 mkdir "$work/user"
 cd "$work/user"
 go mod init example.com/user

@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Runs the tests with the race detector. Needs bash, Go and git; brings a Redis
-# server and a C compiler itself where apt-get is at hand, and for the module
-# integration a JDK and Maven, and, where micromamba is, further servers and databases.
+# Runs the tests with the race detector. Needs bash, Go and git. If apt-get is available, it installs
+# a Redis server and a C compiler, and for the integration module a JDK and Maven.
+# With micromamba, it also installs that module's other servers and databases.
 #
 #   scripts/test.sh [go test flags]   e.g. scripts/test.sh -run TestFair -v
-#   scripts/test.sh --setup           only bring what is missing
+#   scripts/test.sh --setup           only install what is missing
 #
 #   PKGS                    packages to test (every module of the workspace but
 #                           integration, which is ./integration/...)
@@ -13,13 +13,13 @@
 #   TIMEOUT                 limit for one package (10m)
 #   HOLDFAST_REDIS_SERVER   server to use instead of redis-server or
 #                           valkey-server from PATH
-#   HOLDFAST_WITHOUT_REDISSON=1   don't run beside a real Redisson, which needs a
+#   HOLDFAST_WITHOUT_REDISSON=1   skip the tests against a real Redisson, which need a
 #                           JDK and Maven
-#   HOLDFAST_TEST_SERVERS   further servers, as in PATH, for the tests of versions,
-#                           instead of those that scripts/programs.sh brings
+#   HOLDFAST_TEST_SERVERS   servers for the version tests, separated as in PATH,
+#                           instead of those that scripts/programs.sh installs
 set -euo pipefail
 case ${HOLDFAST_REDIS_SERVER:-} in
-  [!/]*/*) HOLDFAST_REDIS_SERVER=$PWD/$HOLDFAST_REDIS_SERVER ;; # tests run elsewhere
+  [!/]*/*) HOLDFAST_REDIS_SERVER=$PWD/$HOLDFAST_REDIS_SERVER ;; # tests run in other directories
 esac
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -31,9 +31,9 @@ fi
 verdict() {
   local rc=$?
   if [ -n "$setup_only" ] && [ "$rc" = 0 ] && [ -n "${absent:-}" ]; then
-    echo "READY, but for what is said above"
+    echo "READY, except as noted above"
   elif [ -n "$setup_only" ] && [ "$rc" = 0 ]; then
-    echo "READY: everything that the tests need is here"
+    echo "READY: everything that the tests need is installed"
   elif [ "$rc" = 0 ]; then
     echo "PASS: tests, in $SECONDS s"
   else
@@ -42,7 +42,7 @@ verdict() {
 }
 trap verdict EXIT
 trap 'exit 130' INT
-trap 'exit 143' TERM # else a script that was stopped would seem to have passed
+trap 'exit 143' TERM # otherwise an interrupted run would appear to pass
 
 # server prints the path of the server binary to use.
 server() {
@@ -53,7 +53,7 @@ server() {
   fi
 }
 
-# compiler tells whether cgo, and so the race detector, can work.
+# compiler reports whether cgo, and so the race detector, can work.
 compiler() {
   local cc
   read -ra cc <<<"$(go env CC)"
@@ -130,14 +130,14 @@ esac
 
 absent=
 if [ -n "$integration" ] && [ -z "${HOLDFAST_TEST_SERVERS:-}" ]; then
-  scripts/programs.sh servers >/dev/null || absent=1 # it says which
+  scripts/programs.sh servers >/dev/null || absent=1 # it prints which are missing
 fi
 if [ -n "$integration" ]; then
   scripts/programs.sh databases >/dev/null || absent=1
 fi
 if [ -n "$integration" ] && [ "${HOLDFAST_WITHOUT_REDISSON:-}" != 1 ]; then
-  # Fetched here, so that a slow registry isn't a test's failure. What is missing
-  # it says, and the tests of integration/redisson fail.
+  # Fetch now, so that a slow registry can't fail a test. If something is missing,
+  # the script prints it and the tests in integration/redisson fail.
   scripts/redisson.sh >/dev/null || echo "NOT READY: SIDE BY SIDE WITH REDISSON"
 fi
 if [ -n "$setup_only" ]; then
@@ -152,20 +152,20 @@ P=${P:-$(((cpus * 3 + 1) / 2))}
 echo "$(go version), $cpus processors, -p $P"
 "$HOLDFAST_REDIS_SERVER" --version
 
-# Nothing here reads the version control stamp, and stamping fails where git
-# doesn't trust the folder.
+# Nothing here reads the version control stamp, and stamping fails if git
+# doesn't trust the directory.
 GOFLAGS="$(go env GOFLAGS) -buildvcs=false"
 export GOFLAGS
 
-if [ "${CI:-}" != true ]; then # which has a step of its own for that
+if [ "${CI:-}" != true ]; then # CI has a separate step for this
   echo "the root module alone: build and vet"
   GOWORK=off go build ./...
   GOWORK=off go vet ./...
 fi
 
 echo "build and test with the race detector"
-# The longest first: one that began last would keep all waiting for it. go test
-# takes packages in the order in which it is told them.
+# Start the slowest packages first, so that they do not finish long after the rest.
+# go test starts packages in the order of its arguments.
 long='/(test/faults|rlock|rrwlock|rsemaphore|integration/(suites|redisson|trials))$'
 all=$(go list "${pkgs[@]}")
 read -ra pkgs <<<"$({
@@ -177,10 +177,10 @@ if [ "$P" -lt "$cpus" ]; then # -p slows compiling down, too
 fi
 go test -race -count=1 -timeout "${TIMEOUT:-10m}" -p "$P" "${pkgs[@]}" "$@"
 if [ "${CI:-}" = true ]; then
-  : # which has steps of their own for the rest
+  : # CI has separate steps for the rest
 elif [ -z "$integration" ]; then
-  echo "NOT RUN: MODULE INTEGRATION: make integration, make chaos AND scripts/containers.sh DO"
+  echo "NOT RUN: MODULE INTEGRATION: RUN make integration, make chaos AND scripts/containers.sh"
 elif [ -z "${HOLDFAST_TEST_IMAGE:-}" ]; then
-  echo "NOT RUN: CONTAINERS: scripts/containers.sh DOES"
+  echo "NOT RUN: CONTAINERS: RUN scripts/containers.sh"
 fi
 [ -z "$absent" ] || [ "${CI:-}" != true ]

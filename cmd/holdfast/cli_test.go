@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// inProcess is for what ends before anything is started.
+// inProcess calls Main directly. Use it for invocations that start no child process.
 func inProcess(env []string, args ...string) (code int, stdout, stderr string) {
 	var out, errs bytes.Buffer
 	code = Main(args, strings.NewReader(""), &out, &errs, env)
@@ -55,7 +55,7 @@ func TestWrongUsage(t *testing.T) {
 	}
 }
 
-// Whoever is wrong in a command is told of its help, not of the program's.
+// A usage error in a command points to that command's help.
 func TestHintsNameTheCommand(t *testing.T) {
 	for args, want := range map[string]string{
 		"run x --wiat 5s -- true":   "see holdfast run --help",

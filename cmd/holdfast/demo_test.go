@@ -79,7 +79,7 @@ func TestDemoForPeople(t *testing.T) {
 	require.Empty(t, keys, "it cleans up")
 }
 
-// podProcess returns the process of the first pod that comes up.
+// podProcess returns the process of the first pod that starts.
 func podProcess(t *testing.T, c *child) *os.Process {
 	t.Helper()
 	for {
@@ -117,7 +117,7 @@ func TestDemoEndsWithItsPods(t *testing.T) {
 			podProcess(t, c)
 			c.signal(s)
 			from := time.Now()
-			code, _, stderr := c.wait() // pods have its stderr
+			code, _, stderr := c.wait() // the pods share its stderr
 			require.Less(t, time.Since(from), testTimeout)
 			if s == os.Interrupt {
 				require.Equal(t, exitSignal+2, code)

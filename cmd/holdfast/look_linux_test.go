@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// People see the total; programs that read the table don't.
+// The total is printed on a terminal only, so that scripts can parse the table.
 func TestLsShowsTheTotalOnATerminal(t *testing.T) {
 	require.NoError(t, rdb(t).HSet(t.Context(), lockName(t)+":held", "c:1", 1).Err())
 	require.NoError(t, rdb(t).Set(t.Context(), lockName(t)+":counter", 3, 0).Err())

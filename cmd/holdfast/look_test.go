@@ -82,7 +82,7 @@ func TestLsFiltersAndSorts(t *testing.T) {
 		"--held --sort time":  "c-forever b-long a-short",
 		"--json --sort time":  "c-forever b-long a-short d-counter",
 		"--json --stuck":      "c-forever",
-		"--json --held --all": "", // any order: only its number of lines counts
+		"--json --held --all": "", // unsorted: only the number of lines is checked
 	} {
 		code, stdout, stderr := holdfastRun(t, append(strings.Fields("ls "+flags), prefix+"*")...)
 		require.Zero(t, code, stderr)
@@ -102,7 +102,7 @@ func TestLsFiltersAndSorts(t *testing.T) {
 	}
 }
 
-// An empty list says why, and helps if only a * is missing. Programs that read JSON aren't disturbed.
+// An empty list is explained on stderr, with a hint if only a * is missing. With --json, nothing is printed.
 func TestLsSaysWhyNothingIsShown(t *testing.T) {
 	r := rdb(t)
 	name := lockName(t)
@@ -124,7 +124,7 @@ func TestLsSaysWhyNothingIsShown(t *testing.T) {
 	}
 }
 
-// The keys of others are told of in one line.
+// Keys that the user may not read are summarized in one line.
 func TestLsAmongForeignKeys(t *testing.T) {
 	srv := redistest.Start(t)
 	r := srv.Client(t)
@@ -208,7 +208,7 @@ func TestUnlockByForce(t *testing.T) {
 	require.Equal(t, "5", rdb(t).Get(t.Context(), lockName(t)+":semaphore").Val())
 }
 
-// Who has the rights of a kind of lock, and no others, opens it without a look.
+// The ACL permissions for one kind of lock are enough to release it.
 func TestUnlockByForceWithoutALook(t *testing.T) {
 	srv := redistest.Start(t)
 	c, err := holdfast.Open(srv.URL())
@@ -263,13 +263,13 @@ func TestUnlockByForceWithoutALook(t *testing.T) {
 	}
 }
 
-// label is by what name people know the client of a hold.
+// label returns the label of a hold's client.
 func label(h *holdfast.Hold) string {
 	l, _, _ := strings.Cut(h.Owner(), "/")
 	return l
 }
 
-// Off a terminal it writes a line per change; Ctrl-C is its usual end.
+// Without a terminal, watch prints one line per change. Ctrl-C is a normal exit.
 func TestWatchCommand(t *testing.T) {
 	w := startProgram(t, nil, "watch", lockName(t))
 	require.Regexp(t, `free$`, w.line())

@@ -21,22 +21,21 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
-// asProgram makes the test binary the program itself: so the program that is
-// tested has the race detector, and so have the pods of its demo.
+// asProgram is the environment variable that makes the test binary run as the program.
+// The program under test and its demo pods then have the race detector.
 const asProgram = "HOLDFAST_TEST_AS_PROGRAM"
 
-// testTimeout is for what takes a moment.
+// testTimeout bounds operations that should finish much sooner.
 const testTimeout = 20 * time.Second
 
-// shared is the Redis server of all tests that don't change it.
+// shared is the Redis server for all tests that don't reconfigure it.
 var shared *redistest.Server
 
 func TestMain(m *testing.M) {
 	if os.Getenv(asProgram) != "" {
 		main()
 	}
-	// What is ignored here, in the background of a script or under nohup, children
-	// would ignore too.
+	// Children would inherit signals that are ignored here, as in a background job or under nohup.
 	for _, s := range []os.Signal{syscall.SIGINT, syscall.SIGHUP} {
 		if signal.Ignored(s) {
 			signal.Notify(make(chan os.Signal, 1), s)
@@ -58,24 +57,23 @@ func (m withServer) Run() int {
 	return m.M.Run()
 }
 
-// child is a run of the program.
+// child is a running instance of the program.
 type child struct {
 	t      *testing.T
 	cmd    *exec.Cmd
 	stdin  io.WriteCloser
-	lines  chan string // of stdout; closed when nobody can write to it any more
+	lines  chan string // lines of stdout; closed at EOF
 	all    bytes.Buffer
 	stderr bytes.Buffer
 }
 
-// startProgram starts the program with the shared server in its environment, which
-// env adds to.
+// startProgram starts the program with the shared server's URL and env in its environment.
 func startProgram(t *testing.T, env []string, args ...string) *child {
 	t.Helper()
 	return startProgramOn(t, nil, env, args...)
 }
 
-// startProgramOn is begin with a terminal as stderr, if it isn't nil.
+// startProgramOn is like startProgram, but uses terminal as stderr if it isn't nil.
 func startProgramOn(t *testing.T, terminal *os.File, env []string, args ...string) *child {
 	t.Helper()
 	self, err := os.Executable()
@@ -105,12 +103,12 @@ func startProgramOn(t *testing.T, terminal *os.File, env []string, args ...strin
 	t.Cleanup(func() {
 		cancel()
 		<-read
-		_ = c.cmd.Wait() // of tests that didn't
+		_ = c.cmd.Wait() // in case the test didn't wait
 	})
 	return c
 }
 
-// splitter sends whole lines on.
+// splitter sends each complete line to a channel.
 type splitter struct {
 	rest []byte
 	to   chan<- string
@@ -149,8 +147,7 @@ func (c *child) signal(s os.Signal) {
 	require.NoError(c.t, c.cmd.Process.Signal(s))
 }
 
-// wait returns the exit code, and everything on stdout, when the program and all
-// that it left behind have ended.
+// wait waits until the program and all its descendants have closed stdout, and returns its exit code and output.
 func (c *child) wait() (code int, stdout, stderr string) {
 	c.t.Helper()
 	for {
@@ -160,7 +157,7 @@ func (c *child) wait() (code int, stdout, stderr string) {
 				continue
 			}
 		case <-time.After(testTimeout):
-			c.t.Fatal("it doesn't end")
+			c.t.Fatal("the program did not exit")
 		}
 		break
 	}
@@ -168,7 +165,7 @@ func (c *child) wait() (code int, stdout, stderr string) {
 	return c.cmd.ProcessState.ExitCode(), c.all.String(), c.stderr.String()
 }
 
-// holdfastRun is begin and end, without anything on stdin.
+// holdfastRun runs the program to completion with an empty stdin.
 func holdfastRun(t *testing.T, args ...string) (code int, stdout, stderr string) {
 	t.Helper()
 	c := startProgram(t, nil, args...)
@@ -176,7 +173,7 @@ func holdfastRun(t *testing.T, args ...string) (code int, stdout, stderr string)
 	return c.wait()
 }
 
-// client is a client of the library on the shared server.
+// client returns a library client for the shared server.
 func client(t *testing.T) *holdfast.Client {
 	t.Helper()
 	c, err := holdfast.Open(shared.URL())
@@ -185,14 +182,14 @@ func client(t *testing.T) *holdfast.Client {
 	return c
 }
 
-// lockName is a name that no other test has.
+// lockName returns a name that is unique to the test.
 func lockName(t *testing.T) string { return strings.ReplaceAll(t.Name(), "/", ":") }
 
 func requireFree(t *testing.T, name string) {
 	t.Helper()
 	n, err := rdb(t).Exists(t.Context(), name).Result()
 	require.NoError(t, err)
-	require.Zero(t, n, "the lock is still taken")
+	require.Zero(t, n, "the lock is still held")
 }
 
 func rdb(t *testing.T) *redis.Client { return shared.Client(t) }

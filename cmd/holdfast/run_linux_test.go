@@ -18,14 +18,14 @@ func TestCommandDiesWithHoldfast(t *testing.T) {
 	c := startProgram(t, nil, "run", lockName(t), "--", "sh", "-c", "echo ready; exec sleep 600")
 	require.Equal(t, "ready", c.line())
 	c.signal(syscall.SIGKILL)
-	c.wait() // when nobody has its stdout open any more
+	c.wait() // returns once no process has stdout open
 }
 
-// terminal is what a user sees.
+// terminal is a pseudo-terminal that records what a user would see.
 type terminal struct {
 	t      *testing.T
 	screen *os.File
-	side   *os.File // that of programs
+	side   *os.File // the end that programs use
 	seen   string
 }
 
@@ -42,8 +42,8 @@ func newTerminal(t *testing.T) *terminal {
 	return &terminal{t: t, screen: screen, side: side}
 }
 
-// await reads until text is shown, or, if it is empty, until all programs have left the terminal.
-// A program that shows something else is killed in the end, see begin.
+// await reads until text appears. If text is empty, it reads until all programs have closed the terminal.
+// If the text never appears, the timeout in startProgramOn kills the program.
 func (s *terminal) await(text string) {
 	s.t.Helper()
 	chunk := make([]byte, 1024)
@@ -57,7 +57,7 @@ func (s *terminal) await(text string) {
 	}
 }
 
-// Who waits at a terminal sees for whom, and since when. The line is gone when the command begins.
+// The status line shows the holder and the start of the wait. It is erased before the command starts.
 func TestTerminalShowsWhoHasTheLock(t *testing.T) {
 	holder, err := holdfast.Open(shared.URL(), holdfast.WithLabel("report@web-1"))
 	require.NoError(t, err)

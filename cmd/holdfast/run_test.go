@@ -22,21 +22,21 @@ func TestExitCodeIsTheCommands(t *testing.T) {
 		t.Run(fmt.Sprint(want), func(t *testing.T) {
 			code, _, stderr := holdfastRun(t, append([]string{"run", lockName(t)}, args...)...)
 			require.Equal(t, want, code)
-			require.Empty(t, stderr, "that is the command's own doing")
+			require.Empty(t, stderr, "holdfast reports only its own failures")
 			requireFree(t, lockName(t))
 		})
 	}
 }
 
 func TestCommandGetsStreamsAndEnvironment(t *testing.T) {
-	// As in a run within a run: what the outer one said must not show.
+	// As in a nested run, the outer run's variables must be replaced.
 	c := startProgram(t, []string{"HOLDFAST_NAME=outer", "HOLDFAST_OWNER=outer", "HOLDFAST_TOKEN=7", urlVariable + "="},
 		"run", lockName(t), "--redis", shared.URL(), "--", "sh", "-c",
 		`echo "$HOLDFAST_NAME"; echo "$HOLDFAST_OWNER"; echo "${HOLDFAST_TOKEN-unset}"; echo "$HOLDFAST_REDIS_URL"; echo oops >&2; cat`)
 	require.Equal(t, lockName(t), c.line())
 	owner := c.line()
 	require.Equal(t, "unset", c.line())
-	require.Empty(t, c.line(), "the URL isn't handed on")
+	require.Empty(t, c.line(), "the URL isn't passed to the command")
 
 	fields, err := rdb(t).HGetAll(t.Context(), lockName(t)).Result()
 	require.NoError(t, err)
@@ -58,7 +58,7 @@ func TestTaken(t *testing.T) {
 	for _, args := range [][]string{{"run", lockName(t)}, {"run", lockName(t), "--wait", "100ms"}} {
 		var code int
 		var stdout, stderr string
-		for range 4 { // on a busy machine nobody may answer in such a time
+		for range 4 { // on a busy machine, Redis may not reply within the wait
 			if code, stdout, stderr = holdfastRun(t, append(args, "--", "echo", "ran")...); code != exitUnavailable {
 				break
 			}
@@ -71,8 +71,8 @@ func TestTaken(t *testing.T) {
 	require.NoError(t, hold.Unlock(t.Context()))
 }
 
-// A job that several machines have in their schedule runs once, though it ended before the next
-// machine asks; and cron has nothing to mail.
+// A job that several machines schedule runs once, even if it finishes before the next machine tries.
+// With --quiet, cron has no output to mail.
 func TestShortJobRunsOnce(t *testing.T) {
 	run := func(flags ...string) (code int, stdout, stderr string) {
 		return holdfastRun(t, append(append([]string{"run", lockName(t), "--at-least", "1h"}, flags...), "--", "echo", "ran")...)
@@ -98,7 +98,7 @@ func TestShortJobRunsOnce(t *testing.T) {
 	requireFree(t, lockName(t))
 }
 
-// A machine that can't run the job leaves it to the others, who could otherwise say nothing for the minimum time.
+// If a machine can't start the job, the lock must not stay reserved: the others would silently skip the job.
 func TestCommandThatCantBeStartedHasNoMinimumTime(t *testing.T) {
 	odd := filepath.Join(t.TempDir(), "odd")
 	require.NoError(t, os.WriteFile(odd, []byte("\x00 no program"), 0o700))
@@ -109,7 +109,7 @@ func TestCommandThatCantBeStartedHasNoMinimumTime(t *testing.T) {
 	}
 }
 
-// Only who isn't chosen is quiet.
+// --quiet suppresses only the message about a busy lock.
 func TestQuietTellsErrors(t *testing.T) {
 	code, _, stderr := holdfastRun(t, "run", "-q", "x", "--redis", "redis://127.0.0.1:1", "--", "true")
 	require.Equal(t, exitUnavailable, code)
@@ -121,8 +121,7 @@ func TestQuietTellsErrors(t *testing.T) {
 	require.Equal(t, 1, code)
 }
 
-// A command that takes the lock under which it runs is told why it doesn't get it. One that only
-// has the environment of such a command isn't.
+// A nested run of the same name gets a warning. A run that only inherited a stale environment doesn't.
 func TestRunInsideItself(t *testing.T) {
 	self, err := os.Executable()
 	require.NoError(t, err)
@@ -160,7 +159,7 @@ func TestWaitsUntilItIsFree(t *testing.T) {
 	}
 }
 
-// awaitWaiter returns once somebody waits for a lock to be free.
+// awaitWaiter blocks until a client has subscribed to the lock's channel.
 func awaitWaiter(t *testing.T, name string) {
 	t.Helper()
 	channel := "redisson_lock__channel:{" + name + "}"
@@ -175,7 +174,7 @@ func TestCommandThatCannotBeRun(t *testing.T) {
 	dir := t.TempDir()
 	text := filepath.Join(dir, "text")
 	require.NoError(t, os.WriteFile(text, []byte("no script\n"), 0o600))
-	strange := filepath.Join(dir, "strange") // which only the kernel finds out
+	strange := filepath.Join(dir, "strange") // only exec detects the invalid format
 	require.NoError(t, os.WriteFile(strange, []byte("\x00\x01\x02\x03"), 0o700))
 	orphan := filepath.Join(dir, "orphan")
 	require.NoError(t, os.WriteFile(orphan, []byte("#!/no/such/interpreter\n"), 0o700))
@@ -214,7 +213,7 @@ func TestRedisRefuses(t *testing.T) {
 	}
 }
 
-// TestLeaseIsRenewed: the command runs longer than the lease.
+// The command runs longer than the lease.
 func TestLeaseIsRenewed(t *testing.T) {
 	t.Parallel()
 	code, _, stderr := holdfastRun(t, "run", lockName(t), "--watchdog", "3s", "--", "sleep", "4")

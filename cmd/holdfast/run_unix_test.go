@@ -15,13 +15,13 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
 )
 
-// script is a shell command that says ready, does what a trap says when it is
-// signalled, and never ends by itself. Its sleeps are processes of their own.
+// script returns a shell command that installs traps, prints ready and loops forever.
+// Each sleep is a separate process.
 func script(traps string) []string {
 	return []string{"--", "sh", "-c", traps + "\n" + `echo ready; while :; do sleep 0.05; done`}
 }
 
-// lose takes the lock away from its holder.
+// lose deletes the test's lock from Redis.
 func lose(t *testing.T) {
 	t.Helper()
 	n, err := rdb(t).Del(t.Context(), lockName(t)).Result()
@@ -42,13 +42,13 @@ func TestLostHoldTerminatesTheCommand(t *testing.T) {
 }
 
 func TestLostHoldKillsAfterGrace(t *testing.T) {
-	// A command that doesn't want to go, and a child of it that would stay.
+	// Both the command and its child survive SIGTERM.
 	c := startProgram(t, nil, append([]string{"run", lockName(t), "--watchdog", "3s", "--grace", "3s"},
 		script(`trap 'echo no' TERM; (trap "" TERM; exec sleep 600) &`)...)...)
 	require.Equal(t, "ready", c.line())
 	lose(t)
 	require.Equal(t, "no", c.line())
-	code, _, stderr := c.wait() // of both: they share stdout
+	code, _, stderr := c.wait() // waits for both, because they share stdout
 	require.Equal(t, exitLost, code)
 	require.Contains(t, stderr, "did not exit within 3s; sending SIGKILL")
 }
@@ -59,11 +59,10 @@ func TestLostHoldKillsAtOnceWithoutGrace(t *testing.T) {
 	lose(t)
 	code, stdout, _ := c.wait()
 	require.Equal(t, exitLost, code)
-	require.Equal(t, "ready\n", stdout, "it had no time to say no")
+	require.Equal(t, "ready\n", stdout, "the TERM trap must not run")
 }
 
-// TestLostHoldIsToldAfterTheCommand: nothing was renewed in between, but the
-// command wasn't alone any more.
+// No renewal notices the loss before the command exits, so the release has to report it.
 func TestLostHoldIsToldAfterTheCommand(t *testing.T) {
 	c := startProgram(t, nil, "run", lockName(t), "--", "sh", "-c", "echo ready; read line")
 	require.Equal(t, "ready", c.line())
@@ -99,7 +98,7 @@ func TestCommandThatDiesOfASignal(t *testing.T) {
 	requireFree(t, lockName(t))
 }
 
-// TestCtrlZDoesNotStopRenewal: the command, in a group of its own, would go on.
+// The command is in its own process group, so it would keep running without renewals.
 func TestCtrlZDoesNotStopRenewal(t *testing.T) {
 	t.Parallel()
 	c := startProgram(t, nil, "run", lockName(t), "--watchdog", "3s", "--", "sh", "-c", "echo ready; sleep 4; echo done")
@@ -129,7 +128,7 @@ func TestSignalEndsTheWait(t *testing.T) {
 	}
 }
 
-// The command is stopped also if the line that says so can't be written.
+// The command is stopped even if the message about the loss can't be written.
 func TestLossWhileNobodyReadsStderr(t *testing.T) {
 	for how, first := range map[string]string{"full": "cat /dev/zero >&2 &", "closed": ""} {
 		t.Run(how, func(t *testing.T) {
@@ -149,18 +148,18 @@ func TestLossWhileNobodyReadsStderr(t *testing.T) {
 	}
 }
 
-// What the command has started doesn't go on beside the next holder.
+// The command's descendants must not keep running alongside the next holder.
 func TestKilledRunTakesTheWholeCommandAlong(t *testing.T) {
 	c := startProgram(t, nil, "run", lockName(t), "--", "sh", "-c", "trap 'echo watched' USR1; (trap '' USR1; echo ready; sleep 10; echo survived) & wait; wait")
 	require.Equal(t, "ready", c.line())
-	c.signal(syscall.SIGUSR1) // it is passed on once holdfast has finished starting the command
+	c.signal(syscall.SIGUSR1) // forwarded only after holdfast has finished starting the command
 	require.Equal(t, "watched", c.line())
 	c.signal(syscall.SIGKILL)
 	_, stdout, _ := c.wait()
 	require.NotContains(t, stdout, "survived")
 }
 
-// The grant alone has the minimum time: the machine may die before it says anything more.
+// The acquisition itself sets the minimum hold time, because the machine may die before it sends another command.
 func TestMinimumTimeNeedsNoSecondCommand(t *testing.T) {
 	p, look := faultproxy.New(t, shared.Addr()), rdb(t)
 	never := make(chan struct{})
@@ -174,7 +173,7 @@ func TestMinimumTimeNeedsNoSecondCommand(t *testing.T) {
 	require.Greater(t, look.PTTL(t.Context(), lockName(t)).Val(), 59*time.Minute)
 }
 
-// The line of the guide, in the crontabs of three machines.
+// The crontab line in docs/jobs.md runs the job once across three machines.
 func TestCrontabLine(t *testing.T) {
 	guide, err := os.ReadFile("../../docs/jobs.md")
 	require.NoError(t, err)

@@ -1,9 +1,8 @@
-// Api calls a partner's interface that takes 5 calls in half a second, from all
-// pods together: three pods with 20 calls to make share a rate limiter, and wait
-// until it is their turn.
+// Api calls a partner API that allows 5 calls per half second across all pods.
+// Three pods share a rate limiter to make 20 calls.
 //
 //	go run ./examples/api
-//	go run ./examples/api -without-limiter   calls too often, and says so
+//	go run ./examples/api -without-limiter   exceeds the rate and fails
 package main
 
 import (
@@ -25,7 +24,7 @@ const (
 	per   = 500 * time.Millisecond
 )
 
-var withoutLimiter = flag.Bool("without-limiter", false, "show what happens without")
+var withoutLimiter = flag.Bool("without-limiter", false, "run without the limiter to show the failure")
 
 func main() {
 	flag.Parse()
@@ -38,7 +37,7 @@ func run(ctx context.Context, s *stage.Stage) error {
 		return err
 	}
 	defer stop()
-	// Each pod may do this: the first one sets the rate, the others find it set.
+	// Every pod may call this. Only the first call sets the rate.
 	if _, err := pods[0].RateLimiter("partner").TrySetRate(ctx, rlimiter.Overall, rate, per); err != nil {
 		return err
 	}
@@ -53,7 +52,7 @@ func run(ctx context.Context, s *stage.Stage) error {
 		return err
 	}
 
-	// The last of them can't be before three whole intervals have passed.
+	// The last call can't happen before three full intervals have passed.
 	took := time.Since(began)
 	if least := (calls/rate - 1) * per; took < least {
 		return fmt.Errorf("%d calls took %v: at %d per %v they take %v at least", calls, took, rate, per, least)
@@ -62,7 +61,7 @@ func run(ctx context.Context, s *stage.Stage) error {
 	return nil
 }
 
-// call waits for its turn and calls.
+// call waits for a permit and then calls the API.
 func call(ctx context.Context, pod *holdfast.Client, who string, began time.Time) error {
 	if !*withoutLimiter {
 		if err := pod.RateLimiter("partner").Acquire(ctx, 1); err != nil {

@@ -1,9 +1,9 @@
-// Batch starts on four pods at once, and on none before all four are ready: each
-// loads its part of the data, counts the latch down, and waits for it to open.
-// Nobody is in charge: the one that comes first sets the count.
+// Batch starts a job on four pods once all four are ready. Each pod loads its data,
+// counts a latch down, and waits for it to reach zero. There is no coordinator:
+// the first pod to arrive sets the count.
 //
 //	go run ./examples/batch
-//	go run ./examples/batch -without-latch   starts too early, and says so
+//	go run ./examples/batch -without-latch   starts too early and fails
 package main
 
 import (
@@ -21,7 +21,7 @@ import (
 
 const pods = 4
 
-var withoutLatch = flag.Bool("without-latch", false, "show what happens without")
+var withoutLatch = flag.Bool("without-latch", false, "run without the latch to show the failure")
 
 func main() {
 	flag.Parse()
@@ -35,7 +35,7 @@ func run(ctx context.Context, s *stage.Stage) error {
 	}
 	defer stop()
 	b := &batch{}
-	all, ctx := errgroup.WithContext(ctx) // else a pod that fails would keep the others waiting
+	all, ctx := errgroup.WithContext(ctx) // so that a failed pod doesn't leave the others waiting
 	for i, client := range clients {
 		all.Go(func() error { return b.pod(ctx, client, i+1) })
 	}

@@ -1,7 +1,6 @@
-// Layers is a service whose layers each lock the account they work on, because
-// each can be called by itself. Within one request they are one owner: the
-// context carries it, so the inner layers enter the lock once more, and it is
-// free when the outermost has given its hold back. Nobody else gets in between.
+// Layers shows re-entry. Each layer of a service locks the account, because each can be called on
+// its own. Within a request, the context carries the hold, so the inner layers re-enter the lock.
+// It stays held until the outermost layer releases it.
 //
 //	go run ./examples/layers
 package main
@@ -52,7 +51,7 @@ type bank struct {
 
 func (b *bank) balance() string { return b.Prefix + "balance" }
 
-// handle is a request: two steps that belong together.
+// handle serves a request with two steps that must not be interleaved with another request.
 func (b *bank) handle(ctx context.Context) error {
 	return b.layer(ctx, "handler", 1, func(ctx context.Context) error {
 		if err := b.book(ctx, 100); err != nil {
@@ -74,8 +73,8 @@ func (b *bank) save(ctx context.Context, amount int64) error {
 	})
 }
 
-// layer locks, looks around, and does its work. Pass on the ctx that Do gives:
-// with another one the callee would be somebody else, and wait for us.
+// layer runs work under the lock, and checks the hold count. Pass on the context that Do provides.
+// With any other context, an inner layer would wait for this hold and deadlock.
 func (b *bank) layer(ctx context.Context, who string, depth int, work func(context.Context) error) error {
 	lock := b.locks.Lock(account)
 	return lock.Do(ctx, func(ctx context.Context) error {
@@ -94,16 +93,16 @@ func (b *bank) layer(ctx context.Context, who string, depth int, work func(conte
 	})
 }
 
-// expect looks whether another process is kept out.
+// expect checks whether the lock is busy for another process.
 func (b *bank) expect(ctx context.Context, when string, taken bool) error {
 	hold, err := b.other.Lock(account).TryLock(holdfast.WithOwner(ctx))
 	switch {
 	case errors.Is(err, holdfast.ErrNotAcquired) && taken:
 		return nil
 	case err != nil:
-		return fmt.Errorf("%s another process asked for the lock: %w", when, err)
+		return fmt.Errorf("%s another process tried the lock: %w", when, err)
 	case taken:
-		return fmt.Errorf("%s another process got in", when)
+		return fmt.Errorf("%s another process acquired the lock", when)
 	}
 	return hold.Unlock(ctx)
 }

@@ -1,9 +1,8 @@
-// Nightly is a job that every one of three pods has in its schedule, and that
-// has to run once: the pod that gets the lock runs it, the others step aside. A pod
-// whose clock is late finds the lock free, and the work done.
+// Nightly runs a job once, although three pods have it in their schedule. The pod that acquires the
+// lock runs it, and the others skip it. A pod with a slow clock finds the lock free, but the job marked done.
 //
 //	go run ./examples/nightly
-//	go run ./examples/nightly -without-lock   runs it more than once, and says so
+//	go run ./examples/nightly -without-lock   runs it more than once and fails
 package main
 
 import (
@@ -20,7 +19,7 @@ import (
 	"github.com/holdfast-go/holdfast/examples/internal/stage"
 )
 
-var withoutLock = flag.Bool("without-lock", false, "show what happens without")
+var withoutLock = flag.Bool("without-lock", false, "run without the lock to show the failure")
 
 func main() {
 	flag.Parse()
@@ -58,14 +57,14 @@ type job struct {
 	runs atomic.Int64
 }
 
-// due is what the schedule of a pod calls.
+// due is called by each pod's scheduler.
 func (j *job) due(ctx context.Context, pod *holdfast.Client, who string) error {
 	if *withoutLock {
 		return j.make(ctx, who)
 	}
 	hold, err := pod.Lock("nightly-report").TryLock(ctx)
-	if errors.Is(err, holdfast.ErrNotAcquired) { // never said when Redis fails
-		stage.Say(who, "steps aside: %v", err)
+	if errors.Is(err, holdfast.ErrNotAcquired) { // never returned for a Redis failure
+		stage.Say(who, "skips the job: %v", err)
 		return nil
 	}
 	if err != nil {
@@ -75,7 +74,7 @@ func (j *job) due(ctx context.Context, pod *holdfast.Client, who string) error {
 	return j.make(hold.Context(), who)
 }
 
-// make makes the report, unless that was done.
+// make makes the report, unless it is marked done.
 func (j *job) make(ctx context.Context, who string) error {
 	done := j.Prefix + "report-of-30-nov"
 	switch n, err := j.DB.Exists(ctx, done).Result(); {

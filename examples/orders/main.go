@@ -1,9 +1,8 @@
-// Orders is a shop on three pods that share one shelf: nine customers want the
-// last two tickets. Reading the stock, taking the money and writing the stock
-// is one thing, under one lock, whichever pod does it.
+// Orders is a shop on three pods, where nine customers want the last two tickets.
+// Each pod reads the stock, takes the payment and writes the stock under one lock.
 //
 //	go run ./examples/orders
-//	go run ./examples/orders -without-lock   sells more than there is, and says so
+//	go run ./examples/orders -without-lock   oversells and fails
 package main
 
 import (
@@ -24,7 +23,7 @@ const (
 	customers = 9
 )
 
-var withoutLock = flag.Bool("without-lock", false, "show what happens without")
+var withoutLock = flag.Bool("without-lock", false, "run without the lock to show the failure")
 
 func main() {
 	flag.Parse()
@@ -65,18 +64,18 @@ type shop struct {
 
 func (s *shop) stock() string { return s.Prefix + "tickets" }
 
-// order serves one customer, after those who came before.
+// order serves one customer under the lock.
 func (s *shop) order(ctx context.Context, pod *holdfast.Client, who string, customer int) error {
 	sell := func(ctx context.Context) error { return s.sell(ctx, who, customer) }
 	if *withoutLock {
 		return sell(ctx)
 	}
-	// ErrNotAcquired after the wait, ErrUnavailable if Redis doesn't answer: in
-	// both cases nothing was sold.
+	// Do returns ErrNotAcquired if the wait times out, and ErrUnavailable if Redis doesn't reply.
+	// In both cases nothing was sold.
 	return pod.Lock("shelf").Do(ctx, sell, holdfast.Wait(20*time.Second))
 }
 
-// sell is what many a shop does: read, check, take the money, write.
+// sell reads the stock, checks it, takes the payment and writes the new stock.
 func (s *shop) sell(ctx context.Context, who string, customer int) error {
 	left, err := s.DB.Get(ctx, s.stock()).Int()
 	if err != nil {
@@ -87,7 +86,7 @@ func (s *shop) sell(ctx context.Context, who string, customer int) error {
 		return nil
 	}
 	if err := stage.Work(ctx, 50*time.Millisecond); err != nil { // the payment
-		return err // also when the lock is lost: ctx is the hold's
+		return err // ctx is the hold's, so this also happens if the lock is lost
 	}
 	if err := s.DB.Set(ctx, s.stock(), left-1, 0).Err(); err != nil {
 		return err

@@ -1,10 +1,9 @@
-// Payment takes the callbacks of a payment provider, which sends each of them
-// until it hears an answer: here three times at once, to three pods. The
-// idempotency key says whether it was booked; the lock makes looking and booking
-// one thing. All three get the same receipt.
+// Payment handles a payment provider's callback, which the provider retries until it gets a reply.
+// Here three pods receive it at once. An idempotency key records that the payment was booked, and
+// the lock makes checking the key and booking atomic. All three pods return the same receipt.
 //
 //	go run ./examples/payment
-//	go run ./examples/payment -without-lock   books it more than once, and says so
+//	go run ./examples/payment -without-lock   books it more than once and fails
 package main
 
 import (
@@ -22,11 +21,11 @@ import (
 
 // callback is what the provider sends.
 type callback struct {
-	Key    string // the same in every copy
+	Key    string // the same in every retry
 	Amount int64
 }
 
-var withoutLock = flag.Bool("without-lock", false, "show what happens without")
+var withoutLock = flag.Bool("without-lock", false, "run without the lock to show the failure")
 
 func main() {
 	flag.Parse()
@@ -74,7 +73,7 @@ func run(ctx context.Context, s *stage.Stage) error {
 	return nil
 }
 
-// till is a pod's part.
+// till books payments in one pod.
 type till struct {
 	*stage.Stage
 	who string
@@ -85,22 +84,22 @@ func (t *till) book(ctx context.Context, c callback) (receipt string, err error)
 	booked := t.Prefix + "booked:" + c.Key
 	receipt, err = t.DB.Get(ctx, booked).Result()
 	if err == nil {
-		stage.Say(t.who, "has seen it: %s", receipt)
+		stage.Say(t.who, "already booked: %s", receipt)
 		return receipt, nil
 	}
 	if err != redis.Nil { //nolint:errorlint // a connection error may wrap redis.Nil
 		return "", err
 	}
-	if err := stage.Work(ctx, 50*time.Millisecond); err != nil { // checks the signature, writes to the books
+	if err := stage.Work(ctx, 50*time.Millisecond); err != nil { // verifies the signature and so on
 		return "", err
 	}
 	receipt = c.Key + " booked by " + t.who
-	// Both or none, should this pod die here. A copy that comes later finds out.
+	// Write both keys or neither, in case this pod dies here. A later retry then finds a consistent state.
 	_, err = t.DB.TxPipelined(ctx, func(tx redis.Pipeliner) error {
 		tx.IncrBy(ctx, t.Prefix+"balance", c.Amount)
 		tx.Set(ctx, booked, receipt, 24*time.Hour)
 		return nil
 	})
-	stage.Say(t.who, "takes %d: %s", c.Amount, receipt)
+	stage.Say(t.who, "books %d: %s", c.Amount, receipt)
 	return receipt, err
 }

@@ -1,9 +1,8 @@
-// Periodic is asynq's scheduler of periodic tasks on exactly one of three pods.
-// If two ran, each task would be in the queue twice. The pod that leads starts a
-// scheduler, and when it stops the next one does.
+// Periodic runs asynq's periodic task scheduler on exactly one of three pods. Two schedulers would
+// enqueue each task twice. The leader starts a scheduler, and when it stops, the next leader does.
 //
 //	go run ./examples/periodic
-//	go run ./examples/periodic -without-election   runs three schedulers, and says so
+//	go run ./examples/periodic -without-election   runs three schedulers and fails
 package main
 
 import (
@@ -21,7 +20,7 @@ import (
 	"github.com/holdfast-go/holdfast/relection"
 )
 
-var withoutElection = flag.Bool("without-election", false, "show what happens without")
+var withoutElection = flag.Bool("without-election", false, "run without the election to show the failure")
 
 func main() {
 	flag.Parse()
@@ -86,8 +85,7 @@ func (s *service) pod(ctx context.Context, pod *holdfast.Client, who string) err
 	return err
 }
 
-// schedule runs a scheduler until ctx ends. One that was shut down can't start again, so each term
-// has its own.
+// schedule runs a scheduler until ctx is canceled. A scheduler can't be restarted, so each term creates one.
 func (s *service) schedule(ctx context.Context, enqueued func(*asynq.TaskInfo, error)) error {
 	scheduler := asynq.NewScheduler(s.redis, &asynq.SchedulerOpts{PostEnqueueFunc: enqueued, LogLevel: asynq.ErrorLevel})
 	if _, err := scheduler.Register("@every 1s", asynq.NewTask("newsletter", nil), asynq.Queue(s.queue)); err != nil {

@@ -1,9 +1,8 @@
-// Pool shares out the connections of a database that takes three, over the pods
-// of a service: a permit for each. A pod that dies with a permit in its hand gives
-// it back when its lease runs out.
+// Pool limits the pods of a service to three database connections in total, with one permit per
+// connection. If a pod dies while it holds a permit, the permit is released when its lease expires.
 //
 //	go run ./examples/pool
-//	go run ./examples/pool -without-permits   opens too many, and says so
+//	go run ./examples/pool -without-permits   opens too many and fails
 package main
 
 import (
@@ -24,7 +23,7 @@ const (
 	queries     = 10
 )
 
-var withoutPermits = flag.Bool("without-permits", false, "show what happens without")
+var withoutPermits = flag.Bool("without-permits", false, "run without the permits to show the failure")
 
 func main() {
 	flag.Parse()
@@ -49,7 +48,7 @@ func run(ctx context.Context, s *stage.Stage) error {
 	if err := pods[2].Close(); err != nil { // nothing is released, as in a crash
 		return err
 	}
-	stage.Say("pod 3", "takes a permit, and dies")
+	stage.Say("pod 3", "acquires a permit and dies")
 
 	var all errgroup.Group
 	for n := range queries {
@@ -60,7 +59,7 @@ func run(ctx context.Context, s *stage.Stage) error {
 		return err
 	}
 
-	// All together: also the one that was lost.
+	// Acquire all permits, including the one that the dead pod held.
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	permits, err := pool.AcquireN(ctx, connections)
@@ -76,7 +75,7 @@ func run(ctx context.Context, s *stage.Stage) error {
 	return nil
 }
 
-// database stands for one with a limit.
+// database simulates a database with a connection limit.
 type database struct{ open atomic.Int64 }
 
 func (db *database) query(ctx context.Context, pod *holdfast.Client, who string, n int) error {
@@ -86,7 +85,7 @@ func (db *database) query(ctx context.Context, pod *holdfast.Client, who string,
 			return err
 		}
 		defer permit.Release(ctx)
-		ctx = permit.Context() // ends if the permit is lost
+		ctx = permit.Context() // canceled if the permit is lost
 	}
 	open := db.open.Add(1)
 	defer db.open.Add(-1)

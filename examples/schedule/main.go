@@ -1,9 +1,8 @@
-// Schedule is a nightly report in the schedules (gocron) of three processes: one of
-// them makes it. The clock of the third one is late, but the report isn't made
-// again.
+// Schedule runs a nightly report once, although three processes schedule it with gocron.
+// The third process has a slow clock, and still doesn't run the report again.
 //
 //	go run ./examples/schedule
-//	go run ./examples/schedule -without-lock   makes it three times, and says so
+//	go run ./examples/schedule -without-lock   runs it three times and fails
 package main
 
 import (
@@ -25,11 +24,11 @@ import (
 )
 
 var (
-	withoutLock = flag.Bool("without-lock", false, "show what happens without")
-	// The program starts itself three times, with these.
-	label  = flag.String("pod", "", "be the pod of this name")
-	late   = flag.Duration("late", 0, "how late the pod's clock is")
-	prefix = flag.String("prefix", "", "of the keys that the pods share")
+	withoutLock = flag.Bool("without-lock", false, "run without the lock to show the failure")
+	// The program starts three copies of itself with these flags.
+	label  = flag.String("pod", "", "run as the pod with this name")
+	late   = flag.Duration("late", 0, "how far the pod's clock is behind")
+	prefix = flag.String("prefix", "", "key prefix that the pods share")
 )
 
 func main() {
@@ -41,7 +40,7 @@ func main() {
 	}
 }
 
-// pod is one process of the service. It ends when its job has had its turn.
+// pod is one process of the service. It exits after running or skipping the job.
 func pod(ctx context.Context, s *stage.Stage) error {
 	client, err := holdfast.Open(s.URL, holdfast.WithPrefix(*prefix), holdfast.WithLabel(*label))
 	if err != nil {
@@ -51,7 +50,7 @@ func pod(ctx context.Context, s *stage.Stage) error {
 
 	var options []gocron.SchedulerOption
 	if !*withoutLock {
-		// Clocks differ by less than a minute, and the job runs once a day.
+		// The clock skew is below a minute, and the job runs once a day.
 		options = append(options, gocron.WithDistributedLocker(schedule.NewLocker(client, schedule.AtLeast(time.Minute))))
 	}
 	scheduler, err := gocron.NewScheduler(options...)
@@ -69,7 +68,7 @@ func pod(ctx context.Context, s *stage.Stage) error {
 		}),
 		gocron.WithName("report"),
 		gocron.WithEventListeners(gocron.AfterLockError(func(_ uuid.UUID, _ string, err error) {
-			stage.Say(*label, "steps aside: %v", err)
+			stage.Say(*label, "skips the job: %v", err)
 			over <- nil
 		})),
 	)

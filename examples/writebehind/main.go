@@ -1,11 +1,9 @@
-// Writebehind counts in a cache and writes to an SQL database behind it, under a
-// lock whose holds carry a fencing token. The first writer is stopped for longer
-// than its lease (a long pause of the machine, say), the second takes over and
-// writes, and then the first one's write arrives. No lock can prevent that; the
-// row refuses it, because it has seen a larger token.
+// Writebehind writes a counter to an SQL database under a fenced lock. The first writer is paused for
+// longer than its lease. The second acquires the lock and writes, and then the first one's write arrives.
+// No lock can prevent that, but the row rejects the write because it has seen a larger fencing token.
 //
 //	go run ./examples/writebehind
-//	go run ./examples/writebehind -without-fence   loses the newer value, and says so
+//	go run ./examples/writebehind -without-fence   loses the newer value and fails
 package main
 
 import (
@@ -23,7 +21,7 @@ import (
 	"github.com/holdfast-go/holdfast/fence"
 )
 
-var withoutFence = flag.Bool("without-fence", false, "show what happens without")
+var withoutFence = flag.Bool("without-fence", false, "run without the fence to show the failure")
 
 func main() {
 	flag.Parse()
@@ -46,9 +44,9 @@ func run(ctx context.Context, s *stage.Stage) error {
 	if err != nil {
 		return err
 	}
-	stage.Say("pod 1", "has token %d, is about to write 10, and is stopped", first.Token())
+	stage.Say("pod 1", "has token %d, is about to write 10, and is paused", first.Token())
 
-	second, err := pods[1].FencedLock("counter:7").Lock(ctx) // when the lease of the first is over
+	second, err := pods[1].FencedLock("counter:7").Lock(ctx) // blocks until the first lease expires
 	if err != nil {
 		return err
 	}
@@ -61,8 +59,8 @@ func run(ctx context.Context, s *stage.Stage) error {
 		return err
 	}
 
-	// The first goes on where it was. A look at first.Context() would tell it that
-	// the lock is lost; but it could just as well be stopped right after the look.
+	// The first writer resumes. Checking first.Context() would show that the lock is lost,
+	// but the pause could just as well come right after that check.
 	err = c.write(ctx, first.Token(), 10)
 	switch {
 	case errors.Is(err, fence.ErrStale):
@@ -95,7 +93,7 @@ func newCounters() (*counters, error) {
 	if err != nil {
 		return nil, err
 	}
-	db.SetMaxOpenConns(1) // a database in memory lives in its connection
+	db.SetMaxOpenConns(1) // an in-memory database belongs to one connection
 	table, err := fence.NewTable(fence.SQLite, fence.Names{Table: "counters", Key: "id", Fence: "fence"})
 	if err == nil {
 		_, err = db.Exec(`CREATE TABLE counters (id INTEGER PRIMARY KEY, value INTEGER, fence INTEGER)`)

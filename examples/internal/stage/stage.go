@@ -1,5 +1,4 @@
-// Package stage is what the example programs stand on: a Redis, and names that
-// no other run uses. What there is to see is in the programs.
+// Package stage sets up the example programs with a Redis and a unique key prefix.
 package stage
 
 import (
@@ -20,19 +19,17 @@ import (
 
 // Stage is one run of an example.
 type Stage struct {
-	// URL is that of the Redis to use: $HOLDFAST_REDIS_URL, or one in memory.
+	// URL is $HOLDFAST_REDIS_URL, or the URL of an in-memory Redis.
 	URL string
-	// Prefix begins every key of this run. They are removed at its end.
+	// Prefix starts every key of this run. The keys are deleted afterward.
 	Prefix string
-	// DB is where an example keeps what its locks protect. It stands for the
-	// database of a real service; any will do.
+	// DB stores the data that the locks protect. A real service could use any database.
 	DB redis.UniversalClient
 }
 
-// Main runs an example. It ends the program with 1, and the error on stderr,
-// if there is one: something that was promised didn't hold.
+// Main runs an example. If it fails, Main prints the error and exits with code 1.
 func Main(run func(context.Context, *Stage) error) {
-	redis.SetLogger(holdfast.RedisLogger(slog.Default())) // else go-redis writes in its own way
+	redis.SetLogger(holdfast.RedisLogger(slog.Default())) // otherwise go-redis uses its own logger
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	err := setUpAndRun(ctx, run)
 	stop()
@@ -57,7 +54,7 @@ func setUpAndRun(ctx context.Context, run func(context.Context, *Stage) error) (
 	}
 	defer s.DB.Close()
 	if err := s.DB.Ping(ctx).Err(); err != nil {
-		return fmt.Errorf("ask Redis: %w", err)
+		return fmt.Errorf("ping Redis: %w", err)
 	}
 	defer func() {
 		if cerr := s.cleanUp(context.WithoutCancel(ctx)); err == nil {
@@ -67,17 +64,17 @@ func setUpAndRun(ctx context.Context, run func(context.Context, *Stage) error) (
 	return run(ctx, s)
 }
 
-// Pod is a client as one process of a service has it. That it shares this
-// process with others makes no difference to any of them.
+// Pod returns a client that simulates one process of a service. Clients in the same
+// process behave like clients in different processes.
 func (s *Stage) Pod(opts ...holdfast.Option) (*holdfast.Client, error) {
 	return holdfast.Open(s.URL, append([]holdfast.Option{holdfast.WithPrefix(s.Prefix)}, opts...)...)
 }
 
-// Pods are n of them, and what closes them.
+// Pods returns n such clients, and a function that closes them.
 func (s *Stage) Pods(n int, opts ...holdfast.Option) (pods []*holdfast.Client, stop func(), err error) {
 	stop = func() {
 		for _, pod := range pods {
-			_ = pod.Close() // the example is over
+			_ = pod.Close() // the example has finished
 		}
 	}
 	for range n {
@@ -110,7 +107,7 @@ func (s *Stage) cleanUp(ctx context.Context) error {
 	return remove(ctx, s.DB)
 }
 
-// Work stands for something that takes time and heeds its context.
+// Work simulates work that takes d, and stops when ctx is canceled.
 func Work(ctx context.Context, d time.Duration) error {
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -122,7 +119,7 @@ func Work(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// Say prints a line: who, and what happened.
+// Say prints one line of output, labeled with who.
 func Say(who, format string, args ...any) {
 	fmt.Println(strings.TrimRight(fmt.Sprintf("%-8s %s", who, fmt.Sprintf(format, args...)), " "))
 }
