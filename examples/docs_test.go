@@ -21,7 +21,7 @@ var imports = []string{
 }
 
 // template turns a snippet into a Go file. Its verbs take the added imports, the snippet's own, and the code.
-const around = `package docs
+const template = `package docs
 
 import (
 %s)
@@ -122,7 +122,7 @@ func program(code string) string {
 	if strings.HasPrefix(code, "import ") {
 		own, code, _ = strings.Cut(code, "\n\n")
 	}
-	more, uses := "", regexp.MustCompile(`(?m)(^|\s)//.*`).ReplaceAllString(around+code, "")
+	more, uses := "", regexp.MustCompile(`(?m)(^|\s)//.*`).ReplaceAllString(template+code, "")
 	for _, path := range imports {
 		name := regexp.MustCompile(`/v\d$`).ReplaceAllString(path, "")
 		name = strings.TrimPrefix(name[strings.LastIndex(name, "/")+1:], "go-")
@@ -134,5 +134,5 @@ func program(code string) string {
 	for _, made := range regexp.MustCompile(`(?m)^(\w+), err :=`).FindAllStringSubmatch(code, -1) {
 		code += "_ = " + made[1] + "\n"
 	}
-	return fmt.Sprintf(around, more, own, code)
+	return fmt.Sprintf(template, more, own, code)
 }

@@ -18,10 +18,10 @@ import (
 
 // programs lists each example's last line of output. If it has a -without-… flag,
 // the entry also has the flag's suffix and the error that the flag causes.
-var programs = map[string]struct{ says, without, complains string }{
+var programs = map[string]struct{ lastLine, without, failure string }{
 	"api":      {"20 calls, 5 in any 500ms", "limiter", "20 calls took"},
 	"batch":    {"4 pods started, each of them when all were ready", "latch", "were ready"},
-	"layers":   {says: "three layers, one lock; the balance is 70"},
+	"layers":   {lastLine: "three layers, one lock; the balance is 70"},
 	"nightly":  {"one report was made", "lock", "the report was made"},
 	"orders":   {"2 tickets, 2 sold", "lock", "2 tickets were there, and"},
 	"payment":  {"25 paid, 25 booked", "lock", "25 were paid, and"},
@@ -42,16 +42,16 @@ func TestExamples(t *testing.T) {
 			code, out, errs := run(t, server.URL(), program)
 			require.Zero(t, code, "%s%s", out, errs)
 			lines := strings.Split(strings.TrimSpace(out), "\n")
-			require.Equal(t, p.says, strings.TrimSpace(lines[len(lines)-1]), out)
+			require.Equal(t, p.lastLine, strings.TrimSpace(lines[len(lines)-1]), out)
 			require.Empty(t, errs)
-			left, err := rdb.Keys(t.Context(), "*").Result()
+			keys, err := rdb.Keys(t.Context(), "*").Result()
 			require.NoError(t, err)
-			require.Empty(t, left, "keys were left behind")
+			require.Empty(t, keys, "keys were left behind")
 		})
 		t.Run(name+" on a server of its own", func(t *testing.T) {
 			code, out, errs := run(t, "", program)
 			require.Zero(t, code, "%s%s", out, errs)
-			require.Contains(t, out, p.says)
+			require.Contains(t, out, p.lastLine)
 		})
 		if p.without == "" {
 			continue
@@ -59,7 +59,7 @@ func TestExamples(t *testing.T) {
 		t.Run(name+" without its "+p.without, func(t *testing.T) {
 			code, out, errs := run(t, server.URL(), program, "-without-"+p.without)
 			require.Equal(t, 1, code, out)
-			require.Contains(t, errs, p.complains)
+			require.Contains(t, errs, p.failure)
 		})
 	}
 	t.Run("without Redis", func(t *testing.T) { // the same for all

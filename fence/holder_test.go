@@ -14,7 +14,7 @@ import (
 
 // Redis loses an acquisition and issues its token again. The first holder to write keeps the token
 // until the tokens are raised.
-func TestOneTokenOfTwoHolders(t *testing.T) {
+func TestDuplicateTokenIsStaleForSecondHolder(t *testing.T) {
 	both(t, func(t *testing.T, rdb *redis.Client) {
 		ctx, key := t.Context(), "value"
 		values, err := fence.NewValues(rdb)
@@ -36,7 +36,7 @@ func TestOneTokenOfTwoHolders(t *testing.T) {
 	})
 }
 
-func TestOneTokenOfTwoHoldersInATable(t *testing.T) {
+func TestDuplicateTokenIsStaleInATable(t *testing.T) {
 	db, err := sql.Open("sqlite", "file:"+filepath.Join(t.TempDir(), "holders.db"))
 	require.NoError(t, err)
 	defer db.Close()

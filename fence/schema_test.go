@@ -20,7 +20,7 @@ func execute(t *testing.T, db fence.DB, statements ...string) {
 }
 
 // SQLite reports no changed rows for a view, although its trigger has written.
-func TestViewIsRefusedBeforeItsTriggerRuns(t *testing.T) {
+func TestViewIsRejectedBeforeItsTriggerRuns(t *testing.T) {
 	for _, c := range []struct {
 		create, name string
 		want         error
@@ -93,7 +93,7 @@ func TestRowInsertedDuringAnUpdateIsWrittenOnce(t *testing.T) {
 }
 
 // SQLite reads an unknown name in double quotes as a string.
-func TestMisspeltNameIsReported(t *testing.T) {
+func TestMisspelledNameIsReported(t *testing.T) {
 	db, _ := accounts(t)
 	ctx := t.Context()
 	execute(t, db, `INSERT INTO "order" (id, balance) VALUES ('a', 1)`)

@@ -47,7 +47,7 @@ func requireStale(t testing.TB, err error, token, seen int64) {
 	require.Equal(t, &fence.StaleError{Token: token, Seen: seen}, stale)
 }
 
-func TestUpdateRefusesAnEarlierHolder(t *testing.T) {
+func TestUpdateRejectsAnEarlierHolder(t *testing.T) {
 	db, table := accounts(t)
 	ctx := t.Context()
 	_, err := db.ExecContext(ctx, `INSERT INTO "order" (id, balance) VALUES ('a', 1), ('b', 1)`) // no fence yet: NULL
@@ -77,7 +77,7 @@ func TestUpdateRefusesAnEarlierHolder(t *testing.T) {
 	require.ErrorIs(t, err, fence.ErrNoRow)
 }
 
-func TestPutWritesWhetherThereOrNot(t *testing.T) {
+func TestPutInsertsOrUpdates(t *testing.T) {
 	db, table := accounts(t)
 	ctx := t.Context()
 	require.NoError(t, table.Put(ctx, db, 3, "a", fence.Set("balance", 30)))
@@ -109,7 +109,7 @@ func TestExpression(t *testing.T) {
 }
 
 // Rolling back after ErrStale undoes the transaction's earlier writes.
-func TestInATransaction(t *testing.T) {
+func TestRollbackAfterErrStaleUndoesEarlierWrites(t *testing.T) {
 	db, table := accounts(t)
 	ctx := t.Context()
 	require.NoError(t, table.Put(ctx, db, 1, "a", fence.Set("balance", 10)))
@@ -154,16 +154,16 @@ func TestSQLBadInput(t *testing.T) {
 	err = table.Put(ctx, db, 1, "a", fence.Set("no_such_column", 1))
 	require.Error(t, err)
 	require.NotErrorIs(t, err, fence.ErrStale)
-	gone, cancel := context.WithCancel(ctx)
+	canceled, cancel := context.WithCancel(ctx)
 	cancel()
-	require.ErrorIs(t, table.Put(gone, db, 1, "a", fence.Set("balance", 1)), context.Canceled)
+	require.ErrorIs(t, table.Put(canceled, db, 1, "a", fence.Set("balance", 1)), context.Canceled)
 	lost, lose := context.WithCancelCause(ctx) // like a hold's context
 	lose(holdfast.ErrLost)
 	require.ErrorIs(t, table.Put(lost, db, 1, "a", fence.Set("balance", 1)), holdfast.ErrLost)
 }
 
 // A key column that is not unique is reported.
-func TestUpdateOfSeveralRows(t *testing.T) {
+func TestNonUniqueKeyIsInvalid(t *testing.T) {
 	db, _ := accounts(t)
 	table, err := fence.NewTable(fence.SQLite, fence.Names{Table: "main.order", Key: "group", Fence: "last_fence"})
 	require.NoError(t, err)

@@ -20,7 +20,7 @@ func both(t *testing.T, test func(t *testing.T, rdb *redis.Client)) {
 	t.Run("embedded", func(t *testing.T) { test(t, holdfasttest.NewServer(t).Redis()) })
 }
 
-func TestSetRefusesAnEarlierHolder(t *testing.T) {
+func TestSetRejectsAnEarlierHolder(t *testing.T) {
 	both(t, func(t *testing.T, rdb *redis.Client) {
 		for key, fenceKey := range map[string]string{
 			"value-" + t.Name(): "{value-" + t.Name() + "}:fence", "x{y}" + t.Name(): "x{y}" + t.Name() + ":fence",
@@ -63,17 +63,17 @@ func TestValuesBadInput(t *testing.T) {
 		v, err := fence.NewValues(rdb)
 		require.NoError(t, err)
 		ctx := t.Context()
-		for what, put := range map[string]func(key string) error{
+		for keyType, put := range map[string]func(key string) error{
 			"list": func(key string) error { return rdb.RPush(ctx, key, "a").Err() },
 			"hash": func(key string) error { return rdb.HSet(ctx, key, "a", 1).Err() },
 		} {
-			key := what + t.Name()
+			key := keyType + t.Name()
 			require.NoError(t, put(key))
 			require.ErrorIs(t, v.Set(ctx, key, 1, []byte("x"), 0), holdfast.ErrInvalid)
 			require.Zero(t, rdb.Exists(ctx, "{"+key+"}:fence").Val())
-			require.Equal(t, what, rdb.Type(ctx, key).Val())
+			require.Equal(t, keyType, rdb.Type(ctx, key).Val())
 
-			key = "fenced-by-" + what + t.Name()
+			key = "fenced-by-" + keyType + t.Name()
 			require.NoError(t, put("{"+key+"}:fence"))
 			require.ErrorIs(t, v.Set(ctx, key, 1, []byte("x"), 0), holdfast.ErrInvalid)
 			require.Zero(t, rdb.Exists(ctx, key).Val())
@@ -90,9 +90,9 @@ func TestValuesBadInput(t *testing.T) {
 			require.ErrorIs(t, v.Set(ctx, t.Name(), token, nil, 0), holdfast.ErrInvalid)
 		}
 		require.ErrorIs(t, v.Set(ctx, t.Name(), 1, nil, -1), holdfast.ErrInvalid)
-		gone, cancel := context.WithCancel(ctx)
+		canceled, cancel := context.WithCancel(ctx)
 		cancel()
-		require.ErrorIs(t, v.Claim(gone, t.Name(), 1), context.Canceled)
+		require.ErrorIs(t, v.Claim(canceled, t.Name(), 1), context.Canceled)
 		require.Zero(t, rdb.Exists(ctx, t.Name()).Val())
 	})
 	_, err := fence.NewValues(nil)

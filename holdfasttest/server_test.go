@@ -22,7 +22,7 @@ func TestServersShareNothing(t *testing.T) {
 	}
 }
 
-func TestFastForwardEndsLeases(t *testing.T) {
+func TestFastForwardExpiresLeases(t *testing.T) {
 	s := NewServer(t)
 	a, b := s.Client(), s.Client(holdfast.WithPollFallback(time.Hour))
 	_, err := a.Lock("order").Lock(t.Context()) // for 30 s
@@ -77,7 +77,7 @@ func TestAddresses(t *testing.T) {
 	require.NoError(t, err)
 }
 
-func TestCloseComesEarlyAndTwice(t *testing.T) {
+func TestCloseIsIdempotent(t *testing.T) {
 	s := NewServer(t)
 	closed := s.Client()
 	require.NoError(t, closed.Close())
@@ -88,7 +88,7 @@ func TestCloseComesEarlyAndTwice(t *testing.T) {
 	require.ErrorIs(t, err, holdfast.ErrClosed)
 }
 
-func TestMisuseEndsTheTest(t *testing.T) {
+func TestMisuseFailsTheTest(t *testing.T) {
 	bad := holdfast.WithLease(time.Millisecond)
 	for name, f := range map[string]func(testing.TB){
 		"option of New":    func(tb testing.TB) { New(tb, bad) },
@@ -143,7 +143,7 @@ func record(t *testing.T, f func(testing.TB)) *recorder {
 }
 
 // The error is the same as with a real server.
-func TestNameThatHoldsSomethingElse(t *testing.T) {
+func TestWrongTypeKeyIsReported(t *testing.T) {
 	s := NewServer(t)
 	c := s.Client()
 	_, err := c.Semaphore("n").TrySetPermits(t.Context(), 3)

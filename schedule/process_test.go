@@ -36,7 +36,7 @@ const (
 
 // report is an event that a child process sends to the test as a line of JSON.
 type report struct {
-	What     string // one of the constants below
+	Kind     string // one of the constants below
 	From, To time.Time
 	Run      int64  // for began and ended: the run's number, counted in Redis
 	Err      string // for released, and for refused unless the lock was busy
@@ -54,34 +54,34 @@ const (
 	lost = "lost" // Err of released
 )
 
-func tell(r report) {
+func emit(r report) {
 	line, _ := json.Marshal(r)
 	fmt.Printf("%s\n", line) // a single write, so that a killed process leaves no partial line
 }
 
 // emitAttempt reports an attempt to acquire the lock, unless the process is shutting down.
-func tellAnswer(ctx context.Context, from time.Time, err error) {
-	r := report{What: granted, From: from, To: time.Now()}
+func emitAttempt(ctx context.Context, from time.Time, err error) {
+	r := report{Kind: granted, From: from, To: time.Now()}
 	switch {
 	case ctx.Err() != nil && err != nil:
 		return
 	case errors.Is(err, holdfast.ErrNotAcquired):
-		r.What = refused
+		r.Kind = refused
 	case err != nil:
-		r.What, r.Err = refused, err.Error()
+		r.Kind, r.Err = refused, err.Error()
 	}
-	tell(r)
+	emit(r)
 }
 
-func tellRelease(err error) {
-	r := report{What: released, To: time.Now()}
+func emitRelease(err error) {
+	r := report{Kind: released, To: time.Now()}
 	switch {
 	case errors.Is(err, holdfast.ErrLost):
 		r.Err = lost
 	case err != nil:
 		r.Err = err.Error()
 	}
-	tell(r)
+	emit(r)
 }
 
 // This is init rather than part of TestMain because the file is built only on Unix.
@@ -90,7 +90,7 @@ func init() {
 	if url == "" {
 		return
 	}
-	if err := keepSchedule(url, os.Getenv(modeEnv)); err != nil {
+	if err := runSchedule(url, os.Getenv(modeEnv)); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
@@ -98,7 +98,7 @@ func init() {
 }
 
 // runSchedule runs a scheduler until EOF on stdin.
-func keepSchedule(url, mode string) error {
+func runSchedule(url, mode string) error {
 	client, err := holdfast.Open(url, holdfast.WithLease(lease), holdfast.WithPrefix(mode+":"))
 	if err != nil {
 		return err
@@ -119,7 +119,7 @@ func keepSchedule(url, mode string) error {
 		if err != nil {
 			return err
 		}
-		tell(report{What: began, From: begin, Run: n})
+		emit(report{Kind: began, From: begin, Run: n})
 		switch n {
 		case killRun:
 			select {}
@@ -129,7 +129,7 @@ func keepSchedule(url, mode string) error {
 				<-ctx.Done()
 			}
 		}
-		tell(report{What: ended, From: time.Now(), Run: n})
+		emit(report{Kind: ended, From: time.Now(), Run: n})
 		return nil
 	}
 
@@ -160,7 +160,7 @@ type reportingLocker struct{ gocron.Locker }
 func (l reportingLocker) Lock(ctx context.Context, key string) (gocron.Lock, error) {
 	from := time.Now()
 	lock, err := l.Locker.Lock(ctx, key)
-	tellAnswer(ctx, from, err)
+	emitAttempt(ctx, from, err)
 	return reportingLock{lock}, err
 }
 
@@ -168,7 +168,7 @@ type reportingLock struct{ gocron.Lock }
 
 func (l reportingLock) Unlock(ctx context.Context) error {
 	err := l.Lock.Unlock(ctx)
-	tellRelease(err)
+	emitRelease(err)
 	return err
 }
 
@@ -178,16 +178,16 @@ func reportingOnce(client *holdfast.Client, job func(context.Context) error, opt
 		from, ran := time.Now(), false
 		err := schedule.Once(client, "job", func(ctx context.Context) error {
 			ran = true
-			tellAnswer(ctx, from, nil)
+			emitAttempt(ctx, from, nil)
 			return job(ctx)
 		}, schedule.AtLeast(atLeast), opt)(ctx)
 		switch {
 		case ran:
-			tellRelease(err)
+			emitRelease(err)
 		case err == nil:
-			tellAnswer(ctx, from, holdfast.ErrNotAcquired)
+			emitAttempt(ctx, from, holdfast.ErrNotAcquired)
 		default:
-			tellAnswer(ctx, from, err)
+			emitAttempt(ctx, from, err)
 		}
 		return err
 	}

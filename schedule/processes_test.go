@@ -35,7 +35,7 @@ func TestThreeProcesses(t *testing.T) {
 		t.Run(mode, func(t *testing.T) {
 			t.Parallel()
 			f := startFleet(t, mode)
-			f.play(runs)
+			f.run(runs)
 			f.check()
 		})
 	}
@@ -75,7 +75,7 @@ func startFleet(t *testing.T, mode string) *fleet {
 			for lines := bufio.NewScanner(stdout); lines.Scan(); {
 				r := report{process: i}
 				if err := json.Unmarshal(lines.Bytes(), &r); err != nil {
-					r.What, r.Err = "nonsense", lines.Text()
+					r.Kind, r.Err = "nonsense", lines.Text()
 				}
 				f.reports <- r
 			}
@@ -89,10 +89,10 @@ func startFleet(t *testing.T, mode string) *fleet {
 }
 
 // run injects the faults, and stops the processes after the given number of runs.
-func (f *fleet) play(runs int64) {
+func (f *fleet) run(runs int64) {
 	for r := range f.reports {
 		f.seen = append(f.seen, r)
-		if r.What != began {
+		if r.Kind != began {
 			continue
 		}
 		switch r.Run {
@@ -126,13 +126,13 @@ func (f *fleet) signal(process int, s syscall.Signal) {
 }
 
 func (f *fleet) processOf(run int64) int {
-	i := slices.IndexFunc(f.seen, func(r report) bool { return r.What == began && r.Run == run })
+	i := slices.IndexFunc(f.seen, func(r report) bool { return r.Kind == began && r.Run == run })
 	require.GreaterOrEqual(f.t, i, 0, "run %d", run)
 	return f.seen[i].process
 }
 
 // holdPeriod is the time during which a process held the lock.
-type turn struct {
+type holdPeriod struct {
 	granted     report
 	run         int64
 	began       time.Time
@@ -142,29 +142,29 @@ type turn struct {
 	err         string
 }
 
-func (f *fleet) turns() (turns []*turn) {
-	open := make(map[int]*turn)
+func (f *fleet) periods() (periods []*holdPeriod) {
+	open := make(map[int]*holdPeriod)
 	for _, r := range f.seen {
-		now := open[r.process]
-		switch r.What {
+		cur := open[r.process]
+		switch r.Kind {
 		case granted:
-			require.Nil(f.t, now, "process %d has the lock twice", r.process)
-			now = &turn{granted: r, free: r.To.Add(atLeast)}
-			open[r.process], turns = now, append(turns, now)
+			require.Nil(f.t, cur, "process %d has the lock twice", r.process)
+			cur = &holdPeriod{granted: r, free: r.To.Add(atLeast)}
+			open[r.process], periods = cur, append(periods, cur)
 		case began:
-			now.run, now.began = r.Run, r.From
+			cur.run, cur.began = r.Run, r.From
 			if r.Run == killRun || r.Run == stopRun {
-				now.interrupted, now.ended = true, f.faults[r.process]
-				now.free = now.ended.Add(lease + time.Second) // a renewal may have been in flight
+				cur.interrupted, cur.ended = true, f.faults[r.process]
+				cur.free = cur.ended.Add(lease + time.Second) // a renewal may have been in flight
 			}
 		case ended:
-			if !now.interrupted {
-				now.ended = r.From
+			if !cur.interrupted {
+				cur.ended = r.From
 			}
 		case released:
-			now.err = r.Err
-			if !now.interrupted && r.To.After(now.free) {
-				now.free = r.To
+			cur.err = r.Err
+			if !cur.interrupted && r.To.After(cur.free) {
+				cur.free = r.To
 			}
 			delete(open, r.process)
 		case refused:
@@ -173,47 +173,47 @@ func (f *fleet) turns() (turns []*turn) {
 			require.Fail(f.t, "an unknown report", "%+v", r)
 		}
 	}
-	slices.SortFunc(turns, func(a, b *turn) int { return int(a.run - b.run) })
-	return turns
+	slices.SortFunc(periods, func(a, b *holdPeriod) int { return int(a.run - b.run) })
+	return periods
 }
 
 // check compares timestamps from several processes, which share this machine's clock. Each timestamp
 // is taken before or after its event so that a slow process can't fail the check.
 func (f *fleet) check() {
-	t, turns := f.t, f.turns()
-	for i, now := range turns {
-		require.EqualValues(t, i+1, now.run, "a job had the lock and didn't run")
-		if now.run == stopRun {
-			require.Equal(t, lost, now.err)
+	t, periods := f.t, f.periods()
+	for i, cur := range periods {
+		require.EqualValues(t, i+1, cur.run, "a job had the lock and didn't run")
+		if cur.run == stopRun {
+			require.Equal(t, lost, cur.err)
 		} else {
-			require.Empty(t, now.err)
+			require.Empty(t, cur.err)
 		}
 		if i == 0 {
 			continue
 		}
-		before := turns[i-1]
-		require.False(t, now.began.Before(before.ended), "runs %d and %d are at the same time", before.run, now.run)
-		require.GreaterOrEqual(t, now.granted.To.Sub(before.granted.From), atLeast, "runs %d and %d belong to one tick", before.run, now.run)
+		before := periods[i-1]
+		require.False(t, cur.began.Before(before.ended), "runs %d and %d are at the same time", before.run, cur.run)
+		require.GreaterOrEqual(t, cur.granted.To.Sub(before.granted.From), atLeast, "runs %d and %d belong to one tick", before.run, cur.run)
 	}
 
 	// An attempt may be refused only while the lock is held or reserved. That also covers missed ticks.
 	const rounding = 10 * time.Millisecond
 	ran, missed := make(map[int64]bool), make(map[int64]bool)
-	for _, now := range turns {
-		ran[now.granted.From.Unix()] = true
+	for _, cur := range periods {
+		ran[cur.granted.From.Unix()] = true
 	}
 	for _, r := range f.seen {
-		if r.What != refused {
+		if r.Kind != refused {
 			continue
 		}
-		i := slices.IndexFunc(turns, func(now *turn) bool {
-			return !now.granted.From.After(r.To) && !r.From.After(now.free.Add(rounding))
+		i := slices.IndexFunc(periods, func(cur *holdPeriod) bool {
+			return !cur.granted.From.After(r.To) && !r.From.After(cur.free.Add(rounding))
 		})
 		require.GreaterOrEqual(t, i, 0, "nobody had the lock, but it was refused: %+v", r)
-		if !ran[r.From.Unix()] && !turns[i].interrupted {
+		if !ran[r.From.Unix()] && !periods[i].interrupted {
 			missed[r.From.Unix()] = true
 		}
 	}
-	t.Logf("%d runs; %d ticks were missed since the run before was late", len(turns), len(missed))
-	require.Less(t, len(missed), len(turns)/2, "too many to be explained by a busy machine")
+	t.Logf("%d runs; %d ticks were missed since the run before was late", len(periods), len(missed))
+	require.Less(t, len(missed), len(periods)/2, "too many to be explained by a busy machine")
 }

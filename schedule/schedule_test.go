@@ -34,7 +34,7 @@ func logTo(b *strings.Builder) schedule.Option {
 
 // A short job keeps its lock reserved. Skipping a job that ran elsewhere is silent.
 // Skipping one that is due again too early logs a warning.
-func TestMinimumTime(t *testing.T) {
+func TestShortJobStaysReserved(t *testing.T) {
 	var log strings.Builder
 	locker := schedule.NewLocker(connect(t, server), logTo(&log))
 	other := schedule.NewLocker(connect(t, server), logTo(&log), nil)
@@ -55,7 +55,7 @@ func TestMinimumTime(t *testing.T) {
 }
 
 // During an outage a job is skipped or runs without a lock. The outage is never reported as a busy lock.
-func TestRedisIsDown(t *testing.T) {
+func TestOutageSkipsJobOrRunsItUnlocked(t *testing.T) {
 	s := redistest.Start(t)
 	client := connect(t, s, holdfast.WithCommandTimeout(200*time.Millisecond))
 	s.Pause()
@@ -96,7 +96,7 @@ func TestRedisIsDown(t *testing.T) {
 }
 
 // An invalid option or a closed client is not a Redis failure, so RunAnyway doesn't run the job.
-func TestMistakesDontRun(t *testing.T) {
+func TestRunAnywayDoesNotRunAfterMisuse(t *testing.T) {
 	var log strings.Builder
 	client := connect(t, server)
 	_, err := schedule.NewLocker(client, logTo(&log), schedule.RunAnyway(), schedule.AtLeast(-1)).Lock(t.Context(), t.Name())
@@ -108,7 +108,7 @@ func TestMistakesDontRun(t *testing.T) {
 }
 
 // Two runs with the same owner in their contexts exclude each other, and a job that calls itself is skipped.
-func TestOwnerIsNoWayIn(t *testing.T) {
+func TestSameOwnerCannotReenter(t *testing.T) {
 	client := connect(t, server)
 	ctx, runs := holdfast.WithOwner(t.Context()), 0
 	var once func(context.Context) error
@@ -121,7 +121,7 @@ func TestOwnerIsNoWayIn(t *testing.T) {
 }
 
 // Without a minimum hold time, a job can run again immediately.
-func TestNoMinimumTime(t *testing.T) {
+func TestAtLeastZeroAllowsImmediateRerun(t *testing.T) {
 	runs := 0
 	once := schedule.Once(connect(t, server), t.Name(), func(context.Context) error {
 		runs++
@@ -133,7 +133,7 @@ func TestNoMinimumTime(t *testing.T) {
 }
 
 // A job's error is returned, and its lock is released, even after a panic.
-func TestJobThatFails(t *testing.T) {
+func TestFailedJobReleasesItsLock(t *testing.T) {
 	client, broken := connect(t, server), errors.New("broken")
 	require.ErrorIs(t, schedule.Once(client, t.Name(), func(context.Context) error { return broken })(t.Context()), broken)
 	require.Panics(t, func() {
@@ -143,7 +143,7 @@ func TestJobThatFails(t *testing.T) {
 }
 
 // A deadline that expires while Redis is unresponsive counts as an outage, and is logged.
-func TestOutageWithinADeadline(t *testing.T) {
+func TestDeadlineDuringOutageIsLogged(t *testing.T) {
 	s := redistest.Start(t)
 	client := connect(t, s)
 	s.Pause()
@@ -157,7 +157,7 @@ func TestOutageWithinADeadline(t *testing.T) {
 }
 
 // A key that holds other data must not look like a busy lock, or the job would silently never run.
-func TestNameThatHoldsData(t *testing.T) {
+func TestWrongTypeKeyIsNotABusyLock(t *testing.T) {
 	require.NoError(t, server.Client(t).HSet(t.Context(), t.Name(), "total", 17).Err())
 	var log strings.Builder
 	err := schedule.Once(connect(t, server), t.Name(), func(context.Context) error { return nil }, logTo(&log))(t.Context())

@@ -18,7 +18,7 @@ func inProcess(env []string, args ...string) (code int, stdout, stderr string) {
 	return code, out.String(), errs.String()
 }
 
-func TestWrongUsage(t *testing.T) {
+func TestUsageErrorsExitWith64(t *testing.T) {
 	const secret = "pa55word"
 	url := "--redis=redis://:" + secret + "@127.0.0.1:1"
 	for name, args := range map[string][]string{
@@ -70,7 +70,7 @@ func TestHintsNameTheCommand(t *testing.T) {
 	}
 }
 
-func TestRefusesWithoutURLAndSaysHow(t *testing.T) {
+func TestMissingURLErrorSaysHowToSetIt(t *testing.T) {
 	code, _, stderr := inProcess([]string{"HOLDFAST_REDIS_URL="}, "run", "x", "--", "true")
 	require.Equal(t, exitUsage, code)
 	require.Contains(t, stderr, "--redis URL")
@@ -116,7 +116,7 @@ func TestHelpHasExamples(t *testing.T) {
 }
 
 // The table at the end of docs/jobs.md matches the exit codes in the help of run.
-func TestExitCodesInDocs(t *testing.T) {
+func TestExitCodesInDocsMatchHelp(t *testing.T) {
 	page, err := os.ReadFile("../../docs/jobs.md")
 	require.NoError(t, err)
 	tables := strings.Split(string(page), "|---|---|\n")

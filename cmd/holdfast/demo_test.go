@@ -27,7 +27,7 @@ func decode[T any](t *testing.T, line string) (v T) {
 	return v
 }
 
-func TestDemoForPrograms(t *testing.T) {
+func TestDemoPrintsEventsAndVerdictAsJSON(t *testing.T) {
 	t.Parallel()
 	c := startProgram(t, []string{urlVariable + "="}, "demo", "--json")
 	code, stdout, stderr := c.wait()
@@ -64,7 +64,7 @@ func TestDemoForPrograms(t *testing.T) {
 	require.Less(t, v.Takeover, (demoLease + demoSlack).Seconds())
 }
 
-func TestDemoForPeople(t *testing.T) {
+func TestDemoPassesAndRemovesItsKeys(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t, "--requirepass", "pa55word")
 	c := startProgram(t, []string{"TERM=xterm-256color"}, "demo", "--redis", srv.URL())
@@ -93,7 +93,7 @@ func podProcess(t *testing.T, c *child) *os.Process {
 	}
 }
 
-func TestDemoFailsWithItsPods(t *testing.T) {
+func TestDemoFailsIfAPodDies(t *testing.T) {
 	t.Parallel()
 	c := startProgram(t, nil, "demo", "--json")
 	require.NoError(t, podProcess(t, c).Kill())
@@ -108,7 +108,7 @@ func TestDemoFailsWithItsPods(t *testing.T) {
 	require.Contains(t, last.Text, "its process has ended: signal: killed")
 }
 
-func TestDemoEndsWithItsPods(t *testing.T) {
+func TestDemoStopsItsPodsOnExit(t *testing.T) {
 	t.Parallel()
 	for name, s := range map[string]os.Signal{"interrupted": os.Interrupt, "killed": syscall.SIGKILL} {
 		t.Run(name, func(t *testing.T) {
@@ -127,7 +127,7 @@ func TestDemoEndsWithItsPods(t *testing.T) {
 	}
 }
 
-func TestDemoWithoutRedis(t *testing.T) {
+func TestDemoExitsWith69WithoutRedis(t *testing.T) {
 	t.Parallel()
 	code, _, stderr := holdfastRun(t, "demo", "--redis", "redis://:pa55word@127.0.0.1:1")
 	require.Equal(t, exitUnavailable, code)

@@ -103,7 +103,7 @@ func TestLsFiltersAndSorts(t *testing.T) {
 }
 
 // An empty list is explained on stderr, with a hint if only a * is missing. With --json, nothing is printed.
-func TestLsSaysWhyNothingIsShown(t *testing.T) {
+func TestLsExplainsAnEmptyList(t *testing.T) {
 	r := rdb(t)
 	name := lockName(t)
 	require.NoError(t, r.Set(t.Context(), name+":semaphore", 3, 0).Err())
@@ -125,7 +125,7 @@ func TestLsSaysWhyNothingIsShown(t *testing.T) {
 }
 
 // Keys that the user may not read are summarized in one line.
-func TestLsAmongForeignKeys(t *testing.T) {
+func TestLsSummarizesUnreadableKeys(t *testing.T) {
 	srv := redistest.Start(t)
 	r := srv.Client(t)
 	for _, key := range []string{"app:a", "other:a", "other:b", "other:c"} {
@@ -177,7 +177,7 @@ func TestInspect(t *testing.T) {
 	require.Regexp(t, `kind +free\n`, stdout)
 }
 
-func TestUnlockByForce(t *testing.T) {
+func TestUnlockReleasesEveryKindOfLock(t *testing.T) {
 	c := client(t)
 	for kind, take := range map[string]func(name string) (*holdfast.Hold, error){
 		"lock":   func(n string) (*holdfast.Hold, error) { return c.Lock(n).Lock(t.Context()) },
@@ -209,7 +209,7 @@ func TestUnlockByForce(t *testing.T) {
 }
 
 // The ACL permissions for one kind of lock are enough to release it.
-func TestUnlockByForceWithoutALook(t *testing.T) {
+func TestUnlockWorksWithoutPermissionToInspect(t *testing.T) {
 	srv := redistest.Start(t)
 	c, err := holdfast.Open(srv.URL())
 	require.NoError(t, err)
@@ -270,7 +270,7 @@ func label(h *holdfast.Hold) string {
 }
 
 // Without a terminal, watch prints one line per change. Ctrl-C is a normal exit.
-func TestWatchCommand(t *testing.T) {
+func TestWatchPrintsALinePerChange(t *testing.T) {
 	w := startProgram(t, nil, "watch", lockName(t))
 	require.Regexp(t, `free$`, w.line())
 	hold, err := client(t).Lock(lockName(t)).Lock(t.Context())
@@ -284,7 +284,7 @@ func TestWatchCommand(t *testing.T) {
 	require.Empty(t, stderr)
 }
 
-func TestLookingWithoutAnAnswer(t *testing.T) {
+func TestCommandsReportUnavailableAndDenied(t *testing.T) {
 	t.Parallel()
 	for _, command := range []string{"ls", "inspect x", "unlock --force x"} {
 		args := append(strings.Fields(command), "--redis", "redis://:pa55word@127.0.0.1:1")

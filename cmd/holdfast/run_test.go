@@ -52,7 +52,7 @@ func TestCommandGetsStreamsAndEnvironment(t *testing.T) {
 	requireFree(t, lockName(t))
 }
 
-func TestTaken(t *testing.T) {
+func TestBusyLockExitsWith75(t *testing.T) {
 	hold, err := client(t).Lock(lockName(t)).Lock(t.Context())
 	require.NoError(t, err)
 	for _, args := range [][]string{{"run", lockName(t)}, {"run", lockName(t), "--wait", "100ms"}} {
@@ -99,7 +99,7 @@ func TestShortJobRunsOnce(t *testing.T) {
 }
 
 // If a machine can't start the job, the lock must not stay reserved: the others would silently skip the job.
-func TestCommandThatCantBeStartedHasNoMinimumTime(t *testing.T) {
+func TestFailedStartLeavesNoReservation(t *testing.T) {
 	odd := filepath.Join(t.TempDir(), "odd")
 	require.NoError(t, os.WriteFile(odd, []byte("\x00 no program"), 0o700))
 	for path, want := range map[string]int{"/no/such/report.sh": exitNotFound, odd: exitCannotRun} {
@@ -110,7 +110,7 @@ func TestCommandThatCantBeStartedHasNoMinimumTime(t *testing.T) {
 }
 
 // --quiet suppresses only the message about a busy lock.
-func TestQuietTellsErrors(t *testing.T) {
+func TestQuietStillReportsErrors(t *testing.T) {
 	code, _, stderr := holdfastRun(t, "run", "-q", "x", "--redis", "redis://127.0.0.1:1", "--", "true")
 	require.Equal(t, exitUnavailable, code)
 	require.Contains(t, stderr, "127.0.0.1:1")
@@ -122,7 +122,7 @@ func TestQuietTellsErrors(t *testing.T) {
 }
 
 // A nested run of the same name gets a warning. A run that only inherited a stale environment doesn't.
-func TestRunInsideItself(t *testing.T) {
+func TestNestedRunOfSameNameWarns(t *testing.T) {
 	self, err := os.Executable()
 	require.NoError(t, err)
 	const hint = "is held by the holdfast run that started this one"
@@ -170,7 +170,7 @@ func awaitWaiter(t *testing.T, name string) {
 	}, "nobody waits on %s", channel)
 }
 
-func TestCommandThatCannotBeRun(t *testing.T) {
+func TestUnrunnableCommandExitsWith126Or127(t *testing.T) {
 	dir := t.TempDir()
 	text := filepath.Join(dir, "text")
 	require.NoError(t, os.WriteFile(text, []byte("no script\n"), 0o600))
@@ -194,7 +194,7 @@ func TestCommandThatCannotBeRun(t *testing.T) {
 	}
 }
 
-func TestNoAnswerFromRedis(t *testing.T) {
+func TestUnreachableRedisExitsWith69(t *testing.T) {
 	t.Parallel()
 	code, stdout, stderr := holdfastRun(t, "run", "x", "--redis", "redis://:pa55word@127.0.0.1:1", "--", "echo", "ran")
 	require.Equal(t, exitUnavailable, code)
@@ -203,7 +203,7 @@ func TestNoAnswerFromRedis(t *testing.T) {
 	require.NotContains(t, stderr, "pa55word")
 }
 
-func TestRedisRefuses(t *testing.T) {
+func TestWrongPasswordExitsWith77(t *testing.T) {
 	srv := redistest.Start(t, "--requirepass", "right")
 	for _, args := range [][]string{{"run", "x", "--", "echo", "ran"}, {"demo"}} {
 		code, stdout, stderr := holdfastRun(t, append(args[:1:1], append([]string{"--redis", "redis://:pa55word@" + srv.Addr()}, args[1:]...)...)...)

@@ -63,7 +63,7 @@ func TestLostHoldKillsAtOnceWithoutGrace(t *testing.T) {
 }
 
 // No renewal notices the loss before the command exits, so the release has to report it.
-func TestLostHoldIsToldAfterTheCommand(t *testing.T) {
+func TestLossIsReportedAfterTheCommandExits(t *testing.T) {
 	c := startProgram(t, nil, "run", lockName(t), "--", "sh", "-c", "echo ready; read line")
 	require.Equal(t, "ready", c.line())
 	lose(t)
@@ -73,7 +73,7 @@ func TestLostHoldIsToldAfterTheCommand(t *testing.T) {
 	require.Contains(t, stderr, "the lock was lost before the command exited")
 }
 
-func TestSignalsArePassedOn(t *testing.T) {
+func TestSignalsAreForwarded(t *testing.T) {
 	for s, name := range map[syscall.Signal]string{
 		syscall.SIGHUP: "HUP", syscall.SIGINT: "INT", syscall.SIGTERM: "TERM", syscall.SIGQUIT: "QUIT", syscall.SIGUSR1: "USR1",
 	} {
@@ -89,7 +89,7 @@ func TestSignalsArePassedOn(t *testing.T) {
 	}
 }
 
-func TestCommandThatDiesOfASignal(t *testing.T) {
+func TestSignaledCommandExitsWith128PlusSignal(t *testing.T) {
 	c := startProgram(t, nil, "run", lockName(t), "--", "sh", "-c", "echo ready; exec sleep 60")
 	require.Equal(t, "ready", c.line())
 	c.signal(syscall.SIGINT)
@@ -129,7 +129,7 @@ func TestSignalEndsTheWait(t *testing.T) {
 }
 
 // The command is stopped even if the message about the loss can't be written.
-func TestLossWhileNobodyReadsStderr(t *testing.T) {
+func TestLossStopsCommandDespiteBlockedStderr(t *testing.T) {
 	for how, first := range map[string]string{"full": "cat /dev/zero >&2 &", "closed": ""} {
 		t.Run(how, func(t *testing.T) {
 			r, w, err := os.Pipe()
@@ -149,7 +149,7 @@ func TestLossWhileNobodyReadsStderr(t *testing.T) {
 }
 
 // The command's descendants must not keep running alongside the next holder.
-func TestKilledRunTakesTheWholeCommandAlong(t *testing.T) {
+func TestKillingRunKillsTheProcessGroup(t *testing.T) {
 	c := startProgram(t, nil, "run", lockName(t), "--", "sh", "-c", "trap 'echo watched' USR1; (trap '' USR1; echo ready; sleep 10; echo survived) & wait; wait")
 	require.Equal(t, "ready", c.line())
 	c.signal(syscall.SIGUSR1) // forwarded only after holdfast has finished starting the command
@@ -161,20 +161,20 @@ func TestKilledRunTakesTheWholeCommandAlong(t *testing.T) {
 
 // The acquisition itself sets the minimum hold time, because the machine may die before it sends another command.
 func TestMinimumTimeNeedsNoSecondCommand(t *testing.T) {
-	p, look := faultproxy.New(t, shared.Addr()), rdb(t)
+	p, admin := faultproxy.New(t, shared.Addr()), rdb(t)
 	never := make(chan struct{})
 	defer close(never)
 	p.Add(faultproxy.Rule{
-		Match: func([]string) bool { return look.Exists(t.Context(), lockName(t)).Val() == 1 },
+		Match: func([]string) bool { return admin.Exists(t.Context(), lockName(t)).Val() == 1 },
 		Do:    faultproxy.HoldRequest(never),
 	})
 	c := startProgram(t, nil, append([]string{"run", lockName(t), "--redis", "redis://" + p.Addr(), "--at-least", "1h"}, script("")...)...)
 	require.Equal(t, "ready", c.line())
-	require.Greater(t, look.PTTL(t.Context(), lockName(t)).Val(), 59*time.Minute)
+	require.Greater(t, admin.PTTL(t.Context(), lockName(t)).Val(), 59*time.Minute)
 }
 
 // The crontab line in docs/jobs.md runs the job once across three machines.
-func TestCrontabLine(t *testing.T) {
+func TestCrontabLineRunsTheJobOnce(t *testing.T) {
 	guide, err := os.ReadFile("../../docs/jobs.md")
 	require.NoError(t, err)
 	line := regexp.MustCompile(`(?m)^0 3 \* \* \* +\S+/holdfast (.* --) \S+$`).FindSubmatch(guide)
