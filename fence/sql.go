@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
-	"strconv"
 	"strings"
 
 	"github.com/holdfast-go/holdfast"
@@ -19,16 +18,6 @@ type DB interface {
 	ExecContext(ctx context.Context, query string, args ...any) (sql.Result, error)
 	QueryRowContext(ctx context.Context, query string, args ...any) *sql.Row
 }
-
-// Dialect selects a database's SQL syntax.
-type Dialect int
-
-// The supported dialects.
-const (
-	Postgres Dialect = iota
-	SQLite           // 3.24 or newer
-	MySQL            // and MariaDB
-)
 
 // Table fences the rows of an SQL table. Each row stores the largest token that has written it
 // in a 64-bit integer column. NULL and 0 mean that no holder has written the row yet.
@@ -111,63 +100,6 @@ func (t *Table) By(holder string) *Table {
 	by := *t
 	by.by = holder
 	return &by
-}
-
-// quote validates a name to prevent SQL injection, and quotes it so that it may be a reserved word.
-// role describes the name in errors.
-func (d Dialect) quote(role, name string) (string, error) {
-	for i, r := range name {
-		letter := r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z'
-		digit := r >= '0' && r <= '9'
-		if r == '_' || letter || (digit && i > 0) {
-			continue
-		}
-		return "", invalid("%s %q: a name may contain only letters, digits and underscores, and must not start with a digit", role, name)
-	}
-	if name == "" {
-		return "", invalid("the %s name is empty", role)
-	}
-	if d == Postgres {
-		return `"` + name + `"`, nil
-	}
-	return "`" + name + "`", nil // SQLite would read an unknown name in double quotes as a string
-}
-
-// same reports whether two quoted names refer to the same column.
-func (d Dialect) same(a, b string) bool {
-	if d == Postgres {
-		return a == b
-	}
-	return strings.EqualFold(a, b)
-}
-
-// Assignment is a column and its new value. [Set] and [Expr] create one.
-type Assignment struct {
-	column     string
-	value      any
-	computed   bool // use expression instead of value
-	expression string
-	args       []any
-}
-
-// Set assigns a value to a column. The value is sent as a parameter.
-// The column name is validated when the assignment is used.
-func Set(column string, value any) Assignment { return Assignment{column: column, value: value} }
-
-// Expr assigns the result of an SQL expression to a column. In every dialect, each ? is a placeholder
-// for the next of args, even inside a string literal:
-//
-//	err := stock.Update(ctx, db, hold.Token(), "book", fence.Expr("stock", "stock - ?", 1))
-//
-// The expression becomes part of the statement, so never build it from user input.
-// Only [Table.Update] accepts expressions, because [Table.Put] may have to insert the row.
-//
-// A relative update like this one is not idempotent. If its reply is lost, read the row before you retry.
-//
-// If Postgres can't infer an argument's type, write CAST(? AS integer). In MySQL, an expression sees the
-// new values of columns that are assigned earlier in the same call. Other databases see the old values.
-func Expr(column, expression string, args ...any) Assignment {
-	return Assignment{column: column, computed: true, expression: expression, args: args}
 }
 
 // ErrNoRow means that no row has the given key, so nothing was changed.
@@ -425,36 +357,3 @@ func (t *Table) check(token int64, set []Assignment) ([]string, error) {
 
 // numberedPlaceholder matches SQLite's numbered parameters, such as ?1.
 var numberedPlaceholder = regexp.MustCompile(`\?\d`)
-
-// statement builds an SQL statement and its parameters.
-type statement struct {
-	dialect Dialect
-	query   strings.Builder
-	args    []any
-}
-
-func (s *statement) text(sql string) *statement {
-	s.query.WriteString(sql)
-	return s
-}
-
-func (s *statement) param(v any) *statement {
-	s.args = append(s.args, v)
-	if s.dialect == Postgres {
-		return s.text("$" + strconv.Itoa(len(s.args)))
-	}
-	return s.text("?")
-}
-
-// assign writes the right-hand side of an assignment.
-func (s *statement) assign(a Assignment) *statement {
-	if !a.computed {
-		return s.param(a.value)
-	}
-	parts := strings.Split(a.expression, "?")
-	s.text("(" + parts[0])
-	for i, part := range parts[1:] {
-		s.param(a.args[i]).text(part)
-	}
-	return s.text(")")
-}

@@ -14,20 +14,6 @@ import (
 	"github.com/holdfast-go/holdfast"
 )
 
-// Exit codes follow sysexits.h and the shell. Neither has a code for a lost lock.
-const (
-	exitFailed      = 1   // demo: a check failed; unlock: the lock was free
-	exitUsage       = 64  // EX_USAGE
-	exitUnavailable = 69  // EX_UNAVAILABLE: Redis did not reply
-	exitInternal    = 70  // EX_SOFTWARE
-	exitBusy        = 75  // EX_TEMPFAIL: the lock is busy
-	exitLost        = 76  // the lock was lost while the command ran
-	exitDenied      = 77  // EX_NOPERM: holdfast.ErrDenied
-	exitCannotRun   = 126 // as in sh: the command can't be executed
-	exitNotFound    = 127 // as in sh: there is no such command
-	exitSignal      = 128 // plus the signal number
-)
-
 const urlVariable = "HOLDFAST_REDIS_URL"
 
 type grammar struct {
@@ -49,9 +35,6 @@ type grammar struct {
 const about = `Distributed locks on Redis, for the command line.
 
 A lock is one Redis key in Redisson's layout, so Go, Java and shell scripts can share it. A name is the full key: if a service uses WithPrefix("app:") and locks order:1, the name here is app:order:1.`
-
-// deniedHelp explains exit code 77 in the help of a command.
-const deniedHelp = `access was denied (password, ACL permissions, TLS), Redis is out of memory, or no sentinel knows the master name`
 
 // commandPath returns the command that a parse error belongs to, such as "holdfast run".
 func commandPath(err error) string {
@@ -132,54 +115,6 @@ func Main(args []string, stdin io.Reader, stdout, stderr io.Writer, env []string
 	return p.exitCode(ctx.Run(p))
 }
 
-// exitError is an error with an exit code. If err is nil, nothing is printed.
-type exitError struct {
-	code int
-	err  error
-}
-
-func (e exitError) Error() string { return fmt.Sprintf("exit code %d: %v", e.code, e.err) }
-
-func (e exitError) Unwrap() error { return e.err }
-
-func usage(format string, args ...any) error {
-	return exitError{exitUsage, fmt.Errorf(format, args...)}
-}
-
-// exitCode prints err to stderr and returns the exit code for it.
-func (p *program) exitCode(err error) int {
-	if err == nil {
-		return 0
-	}
-	e := exitError{exitInternal, err}
-	if !errors.As(err, &e) {
-		e.code = codeOf(err)
-	}
-	if e.err != nil {
-		p.warnf("%s", e.err)
-	}
-	return e.code
-}
-
-// codeOf returns the exit code for a signal or a library error.
-func codeOf(err error) int {
-	var sig interrupted
-	switch {
-	case errors.As(err, &sig):
-		return exitSignal + sig.number()
-	case errors.Is(err, holdfast.ErrNotAcquired):
-		return exitBusy
-	case errors.Is(err, holdfast.ErrInvalid):
-		return exitUsage
-	case errors.Is(err, holdfast.ErrDenied):
-		return exitDenied
-	case errors.Is(err, holdfast.ErrUnavailable), errors.Is(err, holdfast.ErrUncertain):
-		return exitUnavailable
-	default:
-		return exitInternal
-	}
-}
-
 // warnf writes a line to stderr with the prefix "holdfast: ". Library errors already have that prefix.
 func (p *program) warnf(format string, args ...any) {
 	text := strings.TrimPrefix(fmt.Sprintf(format, args...), "holdfast: ")
@@ -200,33 +135,4 @@ func (p *program) logger() *slog.Logger {
 		return slog.New(slog.DiscardHandler)
 	}
 	return slog.New(slog.NewTextHandler(p.stderr, &slog.HandlerOptions{Level: slog.LevelDebug}))
-}
-
-// environ is an environment in the format of os.Environ.
-type environ []string
-
-func (e environ) get(name string) string {
-	for _, pair := range e {
-		if k, v, _ := strings.Cut(pair, "="); k == name {
-			return v
-		}
-	}
-	return ""
-}
-
-// with returns a copy of e with the given variables set. An empty value removes the variable.
-func (e environ) with(values map[string]string) environ {
-	var out environ
-	for _, pair := range e {
-		k, _, _ := strings.Cut(pair, "=")
-		if _, set := values[k]; !set {
-			out = append(out, pair)
-		}
-	}
-	for k, v := range values {
-		if v != "" {
-			out = append(out, k+"="+v)
-		}
-	}
-	return out
 }

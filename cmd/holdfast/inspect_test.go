@@ -1,0 +1,44 @@
+package main
+
+import (
+	"encoding/json"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/holdfast-go/holdfast"
+)
+
+func TestInspect(t *testing.T) {
+	r := rdb(t)
+	require.NoError(t, r.HSet(t.Context(), lockName(t), "mode", "read", "c:1", 2, "c:2", 1).Err())
+	code, stdout, stderr := holdfastRun(t, "inspect", lockName(t))
+	require.Zero(t, code, stderr)
+	for _, want := range []string{`kind +read-write lock, 2 readers, without expiry`, `mode +read`, `HOLDER +HOLDS +MODE +FOR`, `c:1 +2 +read +over`} {
+		require.Regexp(t, want, stdout)
+	}
+	code, stdout, _ = holdfastRun(t, "inspect", lockName(t), "--json")
+	require.Zero(t, code)
+	var one struct {
+		Mode    string
+		Holders []struct{ Owner string }
+	}
+	require.NoError(t, json.Unmarshal([]byte(stdout), &one))
+	require.Equal(t, "read", one.Mode)
+	require.Len(t, one.Holders, 2)
+
+	labelled, err := holdfast.Open(shared.URL(), holdfast.WithLabel("orders-7f9c"))
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, labelled.Close()) })
+	hold, err := labelled.Lock(lockName(t) + ":labelled").Lock(t.Context())
+	require.NoError(t, err)
+	_, stdout, _ = holdfastRun(t, "inspect", hold.Name())
+	require.Regexp(t, `HOLDER +HOLDS +MODE +FOR +ID\norders-7f9c +1 .+s +`+hold.Owner()+`\n`, stdout)
+	_, stdout, _ = holdfastRun(t, "inspect", "--json", hold.Name())
+	require.Contains(t, stdout, `"owner":"`+hold.Owner()+`","label":"orders-7f9c"`)
+	require.NoError(t, hold.Unlock(t.Context()))
+
+	code, stdout, _ = holdfastRun(t, "inspect", lockName(t)+":free")
+	require.Zero(t, code)
+	require.Regexp(t, `kind +free\n`, stdout)
+}

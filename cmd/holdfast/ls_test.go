@@ -1,0 +1,142 @@
+package main
+
+import (
+	"encoding/json"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
+)
+
+func TestLs(t *testing.T) {
+	r := rdb(t)
+	binary := lockName(t) + ":\xff\n\x1b"
+	hold, err := client(t).Lock(lockName(t) + ":held").Lock(t.Context())
+	require.NoError(t, err)
+	require.NoError(t, r.HSet(t.Context(), binary, "c:1", 1).Err())
+	require.NoError(t, r.Set(t.Context(), "redisson_lock_token:{"+lockName(t)+":fenced}", 7, 0).Err())
+	require.NoError(t, r.Set(t.Context(), lockName(t)+":cache", "hello", 0).Err())
+
+	code, stdout, stderr := holdfastRun(t, "ls", lockName(t)+":*")
+	require.Zero(t, code, stderr)
+	require.Empty(t, stderr)
+	lines := strings.Split(strings.TrimSuffix(stdout, "\n"), "\n")
+	require.Len(t, lines, 3, stdout)
+	require.Regexp(t, `^NAME +KIND +STATE$`, lines[0])
+	require.Regexp(t, `held by \S+@\S+, for `, stdout)
+	require.NotContains(t, stdout, hold.Owner(), "its label is enough")
+	require.Contains(t, stdout, lockName(t)+`:\xff\n\x1b`)
+	require.NotContains(t, stdout, "\x1b")
+
+	code, stdout, _ = holdfastRun(t, "ls", lockName(t)+":*", "--json", "--all")
+	require.Zero(t, code)
+	kinds := make(map[string]string)
+	for line := range strings.Lines(stdout) {
+		var one struct {
+			Name, Kind string
+			NameBase64 []byte
+			Held       bool
+		}
+		require.NoError(t, json.Unmarshal([]byte(line), &one))
+		if one.NameBase64 != nil {
+			one.Name = string(one.NameBase64)
+		}
+		kinds[one.Name] = one.Kind
+	}
+	require.Equal(t, map[string]string{lockName(t) + ":held": "lock", binary: "lock", lockName(t) + ":fenced": "fenced lock"}, kinds)
+	require.NoError(t, hold.Unlock(t.Context()))
+
+	code, stdout, _ = holdfastRun(t, "ls", "no-such-name-*")
+	require.Zero(t, code)
+	require.Empty(t, stdout)
+}
+
+func TestLsFiltersAndSorts(t *testing.T) {
+	r := rdb(t)
+	prefix := lockName(t) + ":"
+	for name, lease := range map[string]time.Duration{"a-short": time.Hour, "b-long": 2 * time.Hour, "c-forever": 0} {
+		require.NoError(t, r.HSet(t.Context(), prefix+name, "c:1", 1).Err())
+		if lease > 0 {
+			require.NoError(t, r.Expire(t.Context(), prefix+name, lease).Err())
+		}
+	}
+	require.NoError(t, r.Set(t.Context(), prefix+"d-counter", 3, 0).Err())
+	waiter := r.Subscribe(t.Context(), "redisson_lock__channel:{"+prefix+"b-long}")
+	t.Cleanup(func() { require.NoError(t, waiter.Close()) })
+	_, err := waiter.Receive(t.Context())
+	require.NoError(t, err)
+
+	for flags, want := range map[string]string{
+		"":                    "a-short b-long c-forever d-counter",
+		"--held":              "a-short b-long c-forever",
+		"--stuck":             "c-forever",
+		"--sort name":         "a-short b-long c-forever d-counter",
+		"--sort time":         "c-forever b-long a-short d-counter",
+		"--sort waiting":      "b-long a-short c-forever d-counter",
+		"--held --sort time":  "c-forever b-long a-short",
+		"--json --sort time":  "c-forever b-long a-short d-counter",
+		"--json --stuck":      "c-forever",
+		"--json --held --all": "", // unsorted: only the number of lines is checked
+	} {
+		code, stdout, stderr := holdfastRun(t, append(strings.Fields("ls "+flags), prefix+"*")...)
+		require.Zero(t, code, stderr)
+		require.Empty(t, stderr, flags)
+		if want == "" {
+			require.Equal(t, 3, strings.Count(stdout, "\n"), stdout)
+			continue
+		}
+		var names []string
+		for _, found := range regexp.MustCompile(`(?m)^(?:\{"name":")?`+prefix+`([\w-]+)`).FindAllStringSubmatch(stdout, -1) {
+			names = append(names, found[1])
+		}
+		require.Equal(t, want, strings.Join(names, " "), flags)
+		if !strings.Contains(flags, "--json") && strings.Contains(want, "b-long") {
+			require.Regexp(t, `b-long .+, 1 listening\n`, stdout)
+		}
+	}
+}
+
+// An empty list is explained on stderr, with a hint if only a * is missing. With --json, nothing is printed.
+func TestLsExplainsAnEmptyList(t *testing.T) {
+	r := rdb(t)
+	name := lockName(t)
+	require.NoError(t, r.Set(t.Context(), name+":semaphore", 3, 0).Err())
+	require.NoError(t, r.Set(t.Context(), "redisson_lock_token:{"+name+"-fenced}", 7, 0).Err())
+	for args, want := range map[string]string{
+		name:                        "holdfast: no name matches '" + name + "'; did you mean '" + name + "*'?\n",
+		name + ":x":                 "holdfast: no name matches '" + name + ":x'\n",
+		name + ":x*":                "holdfast: no name matches '" + name + ":x*'\n",
+		name + "-fenced":            "holdfast: 1 name found, only free fenced locks; use --all to list them\n",
+		name + "* --held":           "holdfast: 2 names found, none held\n",
+		name + ":semaphore --stuck": "holdfast: 1 name found, none held without expiry\n",
+		name + " --json":            "",
+	} {
+		code, stdout, stderr := holdfastRun(t, append([]string{"ls"}, strings.Fields(args)...)...)
+		require.Zero(t, code, args)
+		require.Empty(t, stdout, args)
+		require.Equal(t, want, stderr, args)
+	}
+}
+
+// Keys that the user may not read are summarized in one line.
+func TestLsSummarizesUnreadableKeys(t *testing.T) {
+	srv := redistest.Start(t)
+	r := srv.Client(t)
+	for _, key := range []string{"app:a", "other:a", "other:b", "other:c"} {
+		require.NoError(t, r.HSet(t.Context(), key, "c:1", 1).Err())
+	}
+	require.NoError(t, r.Do(t.Context(), "acl", "setuser", "app", "on", ">pa55word", "resetchannels", "+@all",
+		"~app:*", "~{app:*}:*", "~redisson_lock_token:{app:*}", "~redisson_lock_queue:{app:*}", "~redisson_lock_timeout:{app:*}").Err())
+	url := "redis://app:pa55word@" + srv.Addr()
+	code, stdout, stderr := holdfastRun(t, "ls", "--redis", url)
+	require.Equal(t, exitDenied, code, stderr)
+	require.Contains(t, stdout, "app:a")
+	require.NotContains(t, stdout, "other:")
+	require.Regexp(t, `^holdfast: cannot read 3 names; first error: .+\n$`, stderr)
+	code, _, stderr = holdfastRun(t, "ls", "app:*", "--redis", url)
+	require.Zero(t, code, stderr)
+}

@@ -1,0 +1,37 @@
+package main
+
+import (
+	"context"
+	"errors"
+
+	"github.com/holdfast-go/holdfast"
+)
+
+// session is the client of one command, and a context that a signal cancels.
+type session struct {
+	ctx    context.Context //nolint:containedctx // lives as long as the command
+	client *holdfast.Client
+}
+
+var errNoURL = usage("no Redis URL: pass --redis URL or set $%s, such as redis://localhost:6379/0", urlVariable)
+
+// withClient opens a client for the configured Redis and calls f with it.
+func (p *program) withClient(f func(*session) error) error {
+	if p.redisURL() == "" {
+		return errNoURL
+	}
+	client, err := holdfast.Open(p.redisURL(), holdfast.WithLogger(p.logger()))
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	signals, stop := catchSignals()
+	defer stop()
+	ctx, finish := interruptible(signals)
+	err = f(&session{ctx: ctx, client: client})
+	sig := finish()
+	if sig != nil && (err == nil || errors.Is(err, context.Canceled)) {
+		return sig
+	}
+	return err
+}

@@ -1,0 +1,33 @@
+package schedule
+
+import (
+	"log/slog"
+	"time"
+)
+
+// Option configures how jobs are locked. See [AtLeast], [RunAnyway] and [LogTo].
+type Option func(*runner)
+
+// defaultAtLeast exceeds the skew of synchronized clocks. It is below 10 s because a job that
+// runs every 10 s may start slightly early.
+const defaultAtLeast = 9 * time.Second
+
+// AtLeast keeps a job's lock reserved for at least d from the start of the job, even if it finishes sooner.
+// The default is 9 s. With 0, the lock is held only while the job runs. Any other d below 1 ms
+// makes each run fail with holdfast.ErrInvalid.
+//
+// Set d above the clock skew between your processes, and below the interval between runs. If possible,
+// add the command timeout (3 s by default), because an attempt to acquire the lock can take that long.
+//
+//   - If d is too short, a process whose clock is behind runs the job a second time.
+//   - If d is too long, the next run finds the lock reserved and is skipped. The process that last ran
+//     the job logs a warning.
+func AtLeast(d time.Duration) Option { return func(r *runner) { r.atLeast = d } }
+
+// RunAnyway runs the job without a lock if Redis is unavailable, rejects the command, or fails to
+// replicate it. Every process may then run the job. By default the job is skipped. Both cases are logged.
+func RunAnyway() Option { return func(r *runner) { r.runAnyway = true } }
+
+// LogTo sets the logger. It reports jobs that were skipped or ran without a lock because Redis failed,
+// and locks that were lost while a job ran. By default, or if log is nil, slog.Default() is used.
+func LogTo(log *slog.Logger) Option { return func(r *runner) { r.log = log } }
