@@ -63,7 +63,9 @@ func TestACLDocumentedRights(t *testing.T) {
 			p := newPair(t, rows[what], holdfast.WithPollFallback(never))
 			require.NoError(t, exercise(within(t, 4*prompt), p))
 			require.NoError(t, errors.Join(p.failures()...), "behind the calls")
-			require.NotContains(t, p.log.String(), "refused")
+			log := p.closeAndReadLog()
+			require.NotContains(t, log, "refused")
+			require.NotContains(t, log, "PUBLISH is denied")
 		})
 	}
 }
@@ -114,8 +116,9 @@ func oneLess(t *testing.T, what string, r rights, lacks string) {
 		require.NoError(t, err)
 		return
 	}
-	if err == nil { // what goes on behind a caller has only the log to tell
-		err = fmt.Errorf("%w: %s", holdfast.ErrDenied, p.log.String())
+	log := p.closeAndReadLog()
+	if err == nil { // a failure in the background shows only in the log
+		err = fmt.Errorf("%w: %s", holdfast.ErrDenied, log)
 	}
 	require.ErrorIs(t, err, holdfast.ErrDenied)
 	require.NotErrorIs(t, err, holdfast.ErrNotAcquired)
@@ -123,7 +126,7 @@ func oneLess(t *testing.T, what string, r rights, lacks string) {
 	if lacks == "key" {
 		require.Contains(t, err.Error(), p.prefix, "the keys are told")
 	}
-	require.NotContains(t, err.Error()+p.log.String(), password)
+	require.NotContains(t, err.Error()+log, password)
 }
 
 // What a script did before a right was missing is taken back: a lock without an
@@ -185,6 +188,12 @@ func (p *pair) failures() []error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.failed
+}
+
+// closeAndReadLog closes both clients, which flushes their queued log records, and returns the log.
+func (p *pair) closeAndReadLog() string {
+	require.NoError(p.t, errors.Join(p.a.Close(), p.b.Close()))
+	return p.log.String()
 }
 
 // step names the call that failed.

@@ -97,7 +97,9 @@ func TestPasswordsAreNotTold(t *testing.T) {
 			require.Error(t, err)
 			requireNoPassword(t, err.Error(), fmt.Sprintf("%+v %#v", err, err))
 		}
-		requireNoPassword(t, log.String(), strings.Join(events, "\n"), fmt.Sprintf("%+v", c))
+		requireNoPassword(t, fmt.Sprintf("%+v", c))
+		require.NoError(t, c.Close()) // flushes the queued log records and events
+		requireNoPassword(t, log.String(), strings.Join(events, "\n"))
 		run(t, url)
 	}
 	for what, url := range refused {
@@ -142,6 +144,7 @@ func TestPasswordsAreNotTold(t *testing.T) {
 		require.ErrorIs(t, err, holdfast.ErrNotAcquired)
 		out, err := exec.CommandContext(within(t, prompt), tool, "inspect", "--redis", "redis://:"+escaped+"@"+srv.Addr(), "n").CombinedOutput()
 		require.NoError(t, err)
+		require.NoError(t, c.Close()) // flushes the queued log records
 		requireNoPassword(t, info.String(), string(asJSON), fmt.Sprintf("%+v", info), log.String(), string(out))
 	})
 	t.Cleanup(func() { requireNoPassword(t, spoken.String()) })

@@ -185,6 +185,7 @@ func TestTLSIsRefused(t *testing.T) {
 			require.NotErrorIs(t, err, holdfast.ErrNotAcquired)
 			_, err = client.Lock("n").Lock(within(t, 5*time.Second)) // while a server isn't there it lasts
 			require.ErrorIs(t, err, c.want)
+			require.NoError(t, client.Close()) // flushes the queued log records
 			requireNoPassword(t, err.Error(), log.String())
 		})
 	}

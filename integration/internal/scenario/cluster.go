@@ -149,7 +149,8 @@ func ScriptsAreFlushed(t *testing.T, top *topology.Topology) {
 	}
 	require.NoError(t, <-parked, "the parked waiter gets it")
 	require.NotZero(t, pairs.Load())
-	require.NotContains(t, log.String(), "NOSCRIPT", "a renewal told of it")
+	require.NoError(t, a.Close()) // flushes the queued log records
+	require.NotContains(t, log.String(), "NOSCRIPT", "a renewal logged it")
 }
 
 // NamesOfAllKinds looks at names: those that can't work are refused; all others work,
