@@ -1,6 +1,5 @@
-// Package clock knows what a Redis server's clock says, from the times that its
-// answers bring. Commands that must not run late say until when they are good, by that
-// clock.
+// Package clock estimates the clocks of Redis servers from the timestamps in their replies. Commands that must
+// not run late carry a deadline in server time, so clock skew between client and server doesn't matter.
 package clock
 
 import (
@@ -10,8 +9,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/keys"
 )
 
-// reading is what a server's clock said, and when. It is never ahead of the server by more than the server's
-// clock was set back since: an answer's time counts from the moment at which it arrived.
+// reading is a server's timestamp and when its reply arrived. Counting from the arrival keeps the estimate from
+// running ahead of the server, unless the server's clock is set back.
 type reading struct {
 	server int64     // milliseconds since 1970
 	at     time.Time // by the monotonic clock
@@ -19,10 +18,10 @@ type reading struct {
 
 func (r reading) later(now time.Time) int64 { return r.server + now.Sub(r.at).Milliseconds() }
 
-// anySlot is where the reading of any server stands: of the only one, or of the last that answered.
+// anySlot is the map key of the latest reading from any server. On a single server it is the only key.
 const anySlot = -1
 
-// Clocks are those of all servers of a client: one, or one per master of a cluster.
+// Clocks estimates the clocks of a client's servers: one server, or the masters of a cluster.
 type Clocks struct {
 	cluster bool
 
@@ -30,10 +29,10 @@ type Clocks struct {
 	bySlot map[int]reading
 }
 
-// New makes clocks that know nothing.
+// New returns Clocks without any readings.
 func New(cluster bool) *Clocks { return &Clocks{cluster: cluster, bySlot: make(map[int]reading)} }
 
-// slots are those whose readings count for a key, the best first.
+// slots returns the slots whose readings apply to key, the most specific first.
 func (c *Clocks) slots(key string) []int {
 	if c.cluster {
 		return []int{keys.Slot(key), anySlot}
@@ -41,8 +40,8 @@ func (c *Clocks) slots(key string) []int {
 	return []int{anySlot}
 }
 
-// At is the time of the server that has key at a moment, in milliseconds since 1970. On a cluster a server that
-// hasn't answered yet is taken to agree with the others. If none has, it isn't known, and taken to agree with ours.
+// At estimates the time of key's server at the local time now, in Unix milliseconds. If key's slot has no reading
+// yet, it uses that of another slot. If there is no reading at all, it returns the local time and false.
 func (c *Clocks) At(key string, now time.Time) (ms int64, known bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -54,15 +53,15 @@ func (c *Clocks) At(key string, now time.Time) (ms int64, known bool) {
 	return now.UnixMilli(), false
 }
 
-// Observe takes the server's time from an answer about key to a question that was sent at asked
-// and answered at received. What was known before is kept if the answer agrees with it:
-// then it is the better estimate.
+// Observe records the server time ms from a reply about key. The command was sent at sentAt, and the reply
+// arrived at received. An earlier reading that is consistent with ms is the better estimate, and is kept.
 func (c *Clocks) Observe(key string, ms int64, asked, received time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, slot := range c.slots(key) {
 		r, ok := c.bySlot[slot]
-		if known := r.later(received); !ok || known < ms || known > ms+received.Sub(asked).Milliseconds()+1 {
+		estimate, latest := r.later(received), ms+received.Sub(asked).Milliseconds()+1
+		if !ok || estimate < ms || estimate > latest {
 			c.bySlot[slot] = reading{ms, received}
 		}
 	}

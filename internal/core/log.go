@@ -46,7 +46,8 @@ func (h queuedHandler) Handle(ctx context.Context, r slog.Record) error {
 	queued := h.logQueue.records.TryAdd(func() {
 		h.deliver(ctx, r)
 		if n := h.logQueue.dropped.Swap(0); n > 0 {
-			notice := slog.NewRecord(time.Now(), slog.LevelWarn, "holdfast: log records were dropped because the handler is too slow", 0)
+			const msg = "holdfast: log records were dropped because the handler is too slow"
+			notice := slog.NewRecord(time.Now(), slog.LevelWarn, msg, 0)
 			notice.AddAttrs(slog.Int64("records", n))
 			h.deliver(context.Background(), notice)
 		}

@@ -9,9 +9,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/hold"
 )
 
-// Emit hands an event to the observer. A
-// panic of the observer's is logged and ends here: it would otherwise take down,
-// from whichever goroutine, a process that holds locks.
+// Emit calls the observer. It recovers and logs a panic, which would otherwise end a process that holds locks.
 func (s *Services) Emit(e hold.Event) {
 	if s.Observe == nil {
 		return
@@ -24,50 +22,50 @@ func (s *Services) Emit(e hold.Event) {
 	s.Observe(e)
 }
 
-// Tracker is what the observer is told of one hold or permit: that it was acquired, and then, once,
-// how it ended. That may happen before the caller's goroutine has come to tell the first. It is nil if
-// nobody observes.
+// Tracker orders the events of one hold or permit: Acquired, then exactly one Released or HoldLost. A hold can
+// end before the caller's goroutine has emitted Acquired; the end event then waits for it. A nil Tracker means
+// that there is no observer, and emits nothing.
 type Tracker struct {
 	services *Services
 	about    hold.Subject
 	since    time.Time // of the grant
 
-	end     atomic.Pointer[hold.Event] // the first one counts
-	arrived atomic.Int32               // that have happened: the beginning was told, the end is known
+	end     atomic.Pointer[hold.Event] // the first one wins
+	arrived atomic.Int32               // counts two steps: Acquired was emitted, and end is set
 }
 
-// NewTracker begins the story of what was granted at that moment.
+// NewTracker returns the tracker of a hold or permit that was granted at since, or nil if there is no observer.
 func (s *Services) NewTracker(about hold.Subject, since time.Time) *Tracker {
 	if s.Observe == nil {
 		return nil
 	}
-	about.Context = nil // that of the caller may lead to another hold, which would never count as dropped
+	about.Context = nil // it may reference another hold, whose leak would then go undetected
 	return &Tracker{services: s, about: about, since: since}
 }
 
-// subject is what an event in a call with ctx is about.
+// subject returns the subject of an event that a call with ctx caused.
 func (s *Tracker) subject(ctx context.Context) hold.Subject {
 	about := s.about
 	about.Context = ctx
 	return about
 }
 
-// Released tells that it was released; err says that Redis may not know.
+// Released emits Released. err is non-nil if Redis didn't confirm the release.
 func (s *Tracker) Released(ctx context.Context, err error) {
 	if s != nil {
 		s.setEnd(hold.Released{Subject: s.subject(ctx), Held: time.Since(s.since), Err: err})
 	}
 }
 
-// LostAtRelease tells that its holder's release found it gone.
+// LostAtRelease emits HoldLost for a hold whose release found it gone.
 func (s *Tracker) LostAtRelease(ctx context.Context, cause error) {
 	if s != nil {
 		s.setEnd(hold.HoldLost{Subject: s.subject(ctx), Held: time.Since(s.since), Cause: cause})
 	}
 }
 
-// Lost tells that it ended without its holder's doing. The event is queued: the goroutine that noticed
-// the loss may have other holds to end or renew.
+// Lost emits HoldLost for a hold that ended without a release. The event is queued, because the goroutine that
+// detected the loss may have other holds to end or renew.
 func (s *Tracker) Lost(cause error) {
 	if s == nil {
 		return
@@ -78,22 +76,22 @@ func (s *Tracker) Lost(cause error) {
 	}
 }
 
-// setEnd tells the end, unless one was told before.
+// setEnd sets the end event, unless there already is one.
 func (s *Tracker) setEnd(e hold.Event) {
 	if s.end.CompareAndSwap(nil, &e) {
 		s.arrive()
 	}
 }
 
-// arrive tells the end once that is known, and the beginning was told.
+// arrive counts one of the two steps, and emits the end event after the second.
 func (s *Tracker) arrive() {
 	if s.arrived.Add(1) == 2 {
 		s.services.Emit(*s.end.Load())
 	}
 }
 
-// BeginAcquire tells that a call wants what about says, and returns how to tell what came of it: got are
-// the stories of what it got, none where permits have no holder.
+// BeginAcquire emits Wanted. The caller must call the returned function, which emits Acquired or Refused.
+// Its trackers are those of the granted holds. Permits without a holder have none.
 func (s *Services) BeginAcquire(about hold.Subject) (ended func(err error, got ...*Tracker)) {
 	if s.Observe == nil {
 		return func(error, ...*Tracker) {}

@@ -9,14 +9,15 @@ import (
 	"github.com/holdfast-go/holdfast/internal/task"
 )
 
-// Query runs a reading command, and leaves it at the end of ctx or of the command timeout.
+// Query runs a read-only command. It returns early if ctx is canceled, the command timeout passes or the client
+// is closed.
 func Query[T any](ctx context.Context, s *Services, run func(context.Context) (T, error)) (none T, _ error) {
 	if s.Tasks.Context().Err() != nil {
 		return none, errs.ErrClosed
 	}
 	bound, cancel := context.WithTimeoutCause(ctx, s.CommandTimeout, script.ErrCommandTimeout)
 	defer cancel()
-	var val T // not to be read after leaving
+	var val T // must not be read after an early return: run may still write it
 	err, stayed := task.RunDetachable(s.Tasks, bound.Done(), func() (err error) {
 		val, err = run(bound)
 		return err
@@ -30,18 +31,19 @@ func Query[T any](ctx context.Context, s *Services, run func(context.Context) (T
 	return none, script.WrapError(err)
 }
 
-// TypeOf returns the type of a key, for the text of an error; "" if Redis doesn't tell.
+// TypeOf returns the Redis type of a key for an error text, or "" if the query fails.
 func (s *Services) TypeOf(ctx context.Context, key string) string {
 	t, _ := Query(ctx, s, func(ctx context.Context) (string, error) { return s.Runner.Redis().Type(ctx, key).Result() })
 	return t
 }
 
-// InvalidKey is the error of a name whose key holds something else than it
-// should: what, or if that is empty a value of the type that Redis says.
+// InvalidKey returns the error for a key that holds an unexpected value. found describes the value. If it is
+// empty, InvalidKey queries the key's type.
 func (s *Services) InvalidKey(ctx context.Context, name, key, what string) error {
 	if what == "" {
 		what = "a " + cmp.Or(s.TypeOf(ctx, key), "value of another type")
 	}
-	return errs.Invalid("name %s: the key %s holds %s; it was left untouched. Use one kind per name: holdfast inspect %[2]s shows its kind and holders",
+	return errs.Invalid("name %s: the key %s holds %s; it was left untouched. "+
+		"Use one kind per name: holdfast inspect %[2]s shows its kind and holders",
 		errs.Quote(name), errs.Quote(key), what)
 }

@@ -14,13 +14,13 @@ import (
 	"github.com/holdfast-go/holdfast/watchdog"
 )
 
-// Renew asks for a fresh lease for each of ls, which share their way of
-// renewing: in one script call on a single server, in one per slot, pipelined,
-// on a cluster. A call that is refused as a whole is asked name by name, so
-// that one bad name (an ACL, a slot that moves) doesn't cost the others theirs.
-// A holder that wants to know that it has lasted so long is told.
+// Renew renews leases that share one lease.Renewal. It uses one script call on a single server, and one
+// pipelined call per slot on a cluster. If a call is rejected as a whole, its leases are retried one by one, so
+// that one bad key (an ACL, a migrating slot) doesn't make the others fail.
+//
+// Renew also arms the leak check of each holder that has one.
 func (s *Services) Renew(ctx context.Context, ls []*watchdog.Lease) []watchdog.Result {
-	bySlot := make(map[int][]int) // places in ls
+	bySlot := make(map[int][]int) // indexes into leases
 	for i, l := range ls {
 		if holder, ok := l.Holder.(interface{ ArmLeakCheck() }); ok {
 			holder.ArmLeakCheck()
@@ -38,17 +38,20 @@ func (s *Services) Renew(ctx context.Context, ls []*watchdog.Lease) []watchdog.R
 	return results
 }
 
-// renew sends one call a group, fills in results, and returns the places, one
-// each, that were refused because of the company they were in.
-func (s *Services) renew(ctx context.Context, ls []*watchdog.Lease, groups [][]int, results []watchdog.Result) (refused [][]int) {
+// renew sends one call per group of indexes and fills in results. It returns the leases to retry alone, because
+// another key of their group may have caused the failure.
+func (s *Services) renew(
+	ctx context.Context, ls []*watchdog.Lease, groups [][]int, results []watchdog.Result,
+) (refused [][]int) {
 	calls := make([]script.Call, len(groups))
 	for i, g := range groups {
 		var ks, fields []string
 		for _, n := range g {
 			ks, fields = append(ks, ls[n].Key), append(fields, ls[n].Field)
 		}
-		// A renewal that replicas don't confirm is none: an old master that was cut off would go on "renewing".
-		calls[i] = ls[g[0]].Renew.(*lease.Renewal).Call(ks, fields, s.Lease).Replicated(func(any) bool { return true })
+		call := ls[g[0]].Renew.(*lease.Renewal).Call(ks, fields, s.Lease)
+		// Replicas must acknowledge every renewal. Otherwise a partitioned old master would keep renewing.
+		calls[i] = call.Replicated(func(any) bool { return true })
 	}
 	for i, reply := range s.Runner.Batch(ctx, calls) {
 		g := groups[i]
@@ -59,7 +62,7 @@ func (s *Services) renew(ctx context.Context, ls []*watchdog.Lease, groups [][]i
 		for j, n := range g {
 			results[n] = watchdog.Result{Asked: reply.SentAt, Err: reply.Err}
 			switch {
-			case len(there) == len(g) && there[j] != int64(1): // whether replicas have that is no matter
+			case len(there) == len(g) && there[j] != int64(1): // gone, whether or not replicas acknowledged
 				results[n].Verdict, results[n].Err = watchdog.Gone, nil
 			case reply.Err == nil:
 				results[n].Verdict = watchdog.Renewed
@@ -71,8 +74,8 @@ func (s *Services) renew(ctx context.Context, ls []*watchdog.Lease, groups [][]i
 	return refused
 }
 
-// EmitRenewal tells what became of a renewal that was answered or not. A lease
-// that is gone is told as a loss. The event is queued, and dropped if the observer is far behind.
+// EmitRenewal queues a Renewed or RenewalFailed event, or drops it if the observer is far behind. It emits
+// nothing for a lease that is gone: its holder emits HoldLost.
 func (s *Services) EmitRenewal(l *watchdog.Lease, r watchdog.Result) {
 	subject := hold.Subject{Name: l.Name, Kind: l.Kind, Owner: l.Field, Permits: 1, Context: context.Background()}
 	switch r.Verdict {

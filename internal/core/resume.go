@@ -8,9 +8,9 @@ import (
 	"github.com/holdfast-go/holdfast/internal/errs"
 )
 
-// LockHandle waits until no other call of this client is at a handle, also behind
-// a caller who left: meanwhile it looks as if somebody had taken it up for good.
-// free ends that, and must be called.
+// LockHandle blocks until no other call of this client is resuming handle. That includes the background cleanup
+// of a canceled call, during which the handle looks used up. It fails if ctx is canceled, the client is closed
+// or the command timeout passes. On success the caller must call unlock.
 func (s *Services) LockHandle(ctx context.Context, what, name, text string) (free func(), err error) {
 	mine, timeout := make(chan struct{}), time.After(s.CommandTimeout)
 	for {
@@ -28,7 +28,8 @@ func (s *Services) LockHandle(ctx context.Context, what, name, text string) (fre
 		case <-s.Tasks.Done():
 			return nil, s.CanceledError(ctx, what, name, nil)
 		case <-timeout:
-			return nil, fmt.Errorf("%w: %s %s: an earlier call with this handle has no reply yet", errs.ErrUnavailable, what, errs.Quote(name))
+			return nil, fmt.Errorf("%w: %s %s: an earlier call with this handle has no reply yet",
+				errs.ErrUnavailable, what, errs.Quote(name))
 		}
 	}
 }

@@ -19,43 +19,42 @@ import (
 	"github.com/holdfast-go/holdfast/watchdog"
 )
 
-// Services are what all locks of one client share.
+// Services is the configuration and the dependencies that all primitives of one client share.
 type Services struct {
 	ClientID string
 	Runner   *script.Runner
 	Tasks    *task.Group
 	Waits    *wait.Loop
 	Watchdog *watchdog.Watchdog
-	// Numbered sends what must count once and can't be read off a name.
+	// Numbered sends the operations that must run exactly once.
 	Numbered *numbered.Client
-	// Lease is what a hold that is renewed asks for.
+	// Lease is the lease of auto-renewed holds.
 	Lease time.Duration
-	// FairTimeout is how long the place of a waiter is kept for which no time to
-	// wait was given.
+	// FairTimeout is how long Redis keeps the ticket of a waiter that has no maximum wait.
 	FairTimeout time.Duration
-	// CommandTimeout is how long a call goes on without an answer.
+	// CommandTimeout is how long a call keeps retrying without a reply.
 	CommandTimeout time.Duration
 	// ClockTokens makes fencing tokens at least the server's time in microseconds.
 	ClockTokens bool
-	// MapName makes the key of a name.
+	// MapName maps a name to its key.
 	MapName func(string) string
 	Log     *slog.Logger
-	// Observe is told events; nil if nobody wants to know. See Tell.
+	// Observe receives events. It is nil if there is no observer. Call it through Emit.
 	Observe func(hold.Event)
 
-	registries sync.Map   // kind -> Keeper
+	registries sync.Map   // kind -> Registry
 	events     task.Queue // events that no call of the user's caused
 	logs       logQueue
 
 	mu      sync.Mutex
 	pending int           // requests in flight that a shutdown must not cut off
-	idle    chan struct{} // closed when there are none any more; nil if nobody waits for that
+	idle    chan struct{} // closed when pending drops to 0; nil if nobody waits for that
 
-	handles sync.Map  // those that a call is about to take up, each with a channel that is closed when it is over
-	muted   sync.Once // logs once that PUBLISH is refused
+	handles sync.Map  // handle being resumed -> channel that is closed afterwards
+	muted   sync.Once // limits WarnPublishDenied to one log line
 }
 
-// Key makes the key of a name, and refuses a name that can have none.
+// Key returns the Redis key of a name, or ErrInvalid if the name or the mapped key is invalid.
 func (s *Services) Key(name string) (string, error) {
 	if err := keys.Check(name); err != nil {
 		return "", err
@@ -64,25 +63,26 @@ func (s *Services) Key(name string) (string, error) {
 	return key, keys.Check(key)
 }
 
-// WarnPublishDenied notes that a script's PUBLISH was refused.
+// WarnPublishDenied logs, once per client, that a script was not allowed to publish.
 func (s *Services) WarnPublishDenied(key string) {
 	s.muted.Do(func() {
-		s.Log.Warn("holdfast: PUBLISH is denied, so waiters fall back to polling; grant this user the lock's channels", "key", key)
+		s.Log.Warn("holdfast: PUBLISH is denied, so waiters fall back to polling; grant this user the lock's channels",
+			"key", key)
 	})
 }
 
-// Send sends a request, for as long as the command timeout.
+// Send runs a script, and retries until the command timeout. See script.Runner.Do.
 func (s *Services) Send(ctx context.Context, c script.Call) script.Reply {
 	return s.Runner.Do(ctx, time.Now().Add(s.CommandTimeout), c)
 }
 
-// CanceledError is the error of a call whose caller had to leave before an answer, with the last failure,
-// or nil.
+// CanceledError returns the error of a call that was canceled before it got a reply. last is the error of
+// the last attempt, or nil.
 func (s *Services) CanceledError(ctx context.Context, what, name string, last error) error {
 	return fmt.Errorf("holdfast: %s %s: %w", what, errs.Quote(name), s.Runner.CanceledError(ctx, last))
 }
 
-// ErrNilContext is the error of a call that was given no context.
+// ErrNilContext returns the error of a call with a nil context.
 func ErrNilContext(what, name string) error {
 	return errs.Invalid("%s %s: the context is nil: pass context.Background()", what, errs.Quote(name))
 }

@@ -10,17 +10,16 @@ import (
 	"github.com/holdfast-go/holdfast/internal/task"
 )
 
-// Registry keeps holds of one kind: those of locks, or permits.
-// There is one per client and kind. Loop.Closed is closed before either method
-// is called, and no new holds are taken from then on.
+// Registry tracks a client's holds of one kind: locks or permits. Waits.Closed is closed before either method
+// is called, so no new holds are granted from then on.
 type Registry interface {
-	// Drain releases all holds, and answers what could not be released.
+	// Drain releases all holds. Its error covers those that could not be released.
 	Drain(ctx context.Context) error
-	// Abandon ends all holds here with ErrClosed; in Redis they are left to expire.
+	// Abandon ends all holds locally with ErrClosed, and leaves them to expire in Redis.
 	Abandon()
 }
 
-// Registry returns the client's keeper of a kind, made by first at the first call.
+// Registry returns the client's registry for a kind. The first call creates it with create.
 func (s *Services) Registry(kind string, first func() Registry) Registry {
 	keeper, ok := s.registries.Load(kind)
 	if !ok {
@@ -29,29 +28,30 @@ func (s *Services) Registry(kind string, first func() Registry) Registry {
 	return keeper.(Registry)
 }
 
-// DrainConcurrency is how many names are released side by side at the end of a client. Where a server is silent
-// each of them takes the command timeout.
+// DrainConcurrency is how many names are released concurrently at shutdown. It is high because each release
+// takes the whole command timeout if the server is unresponsive.
 const DrainConcurrency = 1000
 
-// BeginRequest notes a request that Shutdown should wait for, until End.
+// BeginRequest records a request that Shutdown must wait for. The caller must call EndRequest.
 func (s *Services) BeginRequest() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.pending++
 }
 
-// EndRequest is the counterpart of Begin.
+// EndRequest records the end of a request that BeginRequest recorded.
 func (s *Services) EndRequest() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.pending--; s.pending == 0 && s.idle != nil {
+	s.pending--
+	if s.pending == 0 && s.idle != nil {
 		close(s.idle)
 		s.idle = nil
 	}
 }
 
-// Drain takes no new holds, and returns when all present ones are released and what was
-// being acquired is undone, or when ctx ends.
+// Drain releases all holds, and blocks until acquisitions in flight are undone or ctx is canceled.
+// The caller must close Waits.Closed first.
 func (s *Services) Drain(ctx context.Context) error {
 	var keepers []Registry
 	for _, keeper := range s.registries.Range {
@@ -59,12 +59,14 @@ func (s *Services) Drain(ctx context.Context) error {
 	}
 	failed := task.Each(len(keepers), len(keepers), func(i int) error { return keepers[i].Drain(ctx) })
 	if !s.WaitIdle(ctx, s.CommandTimeout) {
-		failed = append(failed, fmt.Errorf("%w: a request has no reply yet, or a leader is still running; what it holds is left to expire", errs.ErrUncertain))
+		failed = append(failed, fmt.Errorf(
+			"%w: a request has no reply yet, or a leader is still running; what it holds is left to expire",
+			errs.ErrUncertain))
 	}
 	return errors.Join(failed...)
 }
 
-// WaitIdle waits until no request is in flight, and reports whether that is so.
+// WaitIdle blocks until no request is in flight. It returns false if ctx is canceled or the timeout passes first.
 func (s *Services) WaitIdle(ctx context.Context, within time.Duration) bool {
 	s.mu.Lock()
 	if s.pending == 0 {
@@ -85,7 +87,7 @@ func (s *Services) WaitIdle(ctx context.Context, within time.Duration) bool {
 	return false
 }
 
-// Abandon ends all holds here; in Redis they are left to expire.
+// Abandon ends all holds locally, and leaves them to expire in Redis.
 func (s *Services) Abandon() {
 	for _, keeper := range s.registries.Range {
 		keeper.(Registry).Abandon()

@@ -1,5 +1,5 @@
-// Package errs holds the errors that every package of the module returns. The
-// root aliases them, so a caller needs to import nothing else.
+// Package errs defines the errors that all packages of the module return. The root package aliases them, so
+// callers import nothing else.
 package errs
 
 import (
@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// Sentinels: what a caller branches on with errors.Is.
+// Sentinel errors, for errors.Is. The root package documents each.
 var (
 	ErrNotAcquired   = errors.New("holdfast: not acquired")
 	ErrNotHeld       = errors.New("holdfast: not held")
@@ -30,59 +30,61 @@ var (
 	ErrDenied        = errors.New("holdfast: refused by Redis")
 )
 
-// NotAcquiredError says that somebody else holds the name. It matches
-// ErrNotAcquired.
+// NotAcquiredError reports that a lock is held by somebody else, or that too few permits are available.
+// It matches ErrNotAcquired. Its fields describe the last attempt.
 type NotAcquiredError struct {
+	// Name is the name of the lock or other primitive.
 	Name string
-	// Remaining is how long the present holder's lease still ran when Redis
-	// was last asked; negative if it has no expiry or isn't known.
+	// Remaining is the holder's remaining lease, or the time until enough permits may be free. It is negative
+	// if there is no expiry or the time is unknown.
 	Remaining time.Duration
-	// Holder is who held the lock when Redis was last asked, as it stands there: <client
-	// id>:<owner id>:<number>, of Redisson <client id>:<thread id>. Empty: not known.
+	// Holder is the holder ID as stored in Redis: <client id>:<owner id>:<number>, or <client id>:<thread id>
+	// for Redisson. It has the prefix "done." while a released lock stays reserved for its minimum hold time.
+	// It is empty if the holder is unknown.
 	Holder string
-	// Wanted is how many permits were asked for, and Free how many there were
-	// when Redis was last asked. Both are 0 for a lock.
+	// Wanted is the number of permits requested, and Free the number that was available. Both are 0 for a lock.
 	Wanted, Free int64
-	// Unset says that the semaphore had no number when Redis was last asked: it was
-	// never set, or is gone.
+	// Unset reports that the semaphore's number of permits was never set or was deleted.
 	Unset bool
 }
 
 func (e *NotAcquiredError) Error() string {
+	prefix := fmt.Sprintf("%v: %s", ErrNotAcquired, Quote(e.Name))
 	switch {
 	case e.Unset:
-		return fmt.Sprintf("%v: %s: wanted %d, but the number of permits was never set or was deleted; call TrySetPermits", ErrNotAcquired, Quote(e.Name), e.Wanted)
+		return fmt.Sprintf("%s: wanted %d, but the number of permits was never set or was deleted; call TrySetPermits",
+			prefix, e.Wanted)
 	case e.Wanted > 0 && e.Remaining < 0:
-		return fmt.Sprintf("%v: %s: wanted %d, free %d", ErrNotAcquired, Quote(e.Name), e.Wanted, e.Free)
+		return fmt.Sprintf("%s: wanted %d, free %d", prefix, e.Wanted, e.Free)
 	case e.Wanted > 0:
-		return fmt.Sprintf("%v: %s: wanted %d, free %d; enough may be free in %v", ErrNotAcquired, Quote(e.Name), e.Wanted, e.Free, e.Remaining)
+		return fmt.Sprintf("%s: wanted %d, free %d; enough may be free in %v", prefix, e.Wanted, e.Free, e.Remaining)
 	}
-	holder, done := strings.CutPrefix(e.Holder, "done.")
-	client, _, ours := strings.Cut(holder, ":")
+	holder, released := strings.CutPrefix(e.Holder, "done.")
+	client, _, hasClient := strings.Cut(holder, ":")
 	switch {
-	case done:
-		return fmt.Sprintf("%v: %s was released by %s and stays reserved for another %v", ErrNotAcquired, Quote(e.Name), client, e.Remaining)
-	case e.Remaining < 0 && ours:
-		return fmt.Sprintf("%v: %s is held by %s and has no expiry: the key was written or persisted manually", ErrNotAcquired, Quote(e.Name), client)
+	case released:
+		return fmt.Sprintf("%s was released by %s and stays reserved for another %v", prefix, client, e.Remaining)
+	case e.Remaining < 0 && hasClient:
+		return fmt.Sprintf("%s is held by %s and has no expiry: the key was written or persisted manually", prefix, client)
 	case e.Remaining < 0:
-		return fmt.Sprintf("%v: %s is held", ErrNotAcquired, Quote(e.Name))
-	case ours:
-		return fmt.Sprintf("%v: %s is held by %s for up to %v, unless its lease is renewed", ErrNotAcquired, Quote(e.Name), client, e.Remaining)
+		return prefix + " is held"
+	case hasClient:
+		return fmt.Sprintf("%s is held by %s for up to %v, unless its lease is renewed", prefix, client, e.Remaining)
 	}
-	return fmt.Sprintf("%v: %s is held for up to %v, unless its lease is renewed", ErrNotAcquired, Quote(e.Name), e.Remaining)
+	return fmt.Sprintf("%s is held for up to %v, unless its lease is renewed", prefix, e.Remaining)
 }
 
 // Is reports whether target is ErrNotAcquired.
 func (e *NotAcquiredError) Is(target error) bool { return target == ErrNotAcquired }
 
-// Reason says why a name isn't held.
+// Reason is why the caller doesn't hold a lock or permit.
 type Reason int
 
-// The three ways of not holding a name.
+// The reasons of a NotHeldError.
 const (
-	NeverHeld Reason = iota
-	Lost
-	GivenBack
+	NeverHeld Reason = iota // the owner never held it
+	Lost                    // its lease expired, or it was removed from Redis
+	GivenBack               // it was already released
 )
 
 func (r Reason) String() string {
@@ -96,29 +98,32 @@ func (r Reason) String() string {
 	}
 }
 
-// NotHeldError says that the caller doesn't hold the name, and why. It matches
-// ErrNotHeld, and ErrLost too if Reason is Lost.
+// NotHeldError reports that the caller doesn't hold a lock or permit. It matches ErrNotHeld, and also ErrLost
+// if Reason is Lost.
 type NotHeldError struct {
-	Name   string
+	// Name is the name of the lock or semaphore.
+	Name string
+	// Reason is why it isn't held.
 	Reason Reason
-	// Lease is the fixed lease that was over before the work was, and Ago how long before: 0 if
-	// that isn't why.
+	// Lease and Ago are set if a fixed lease expired before the work finished. Lease is its duration, and Ago
+	// the time since it expired. Otherwise both are 0.
 	Lease, Ago time.Duration
 }
 
 func (e *NotHeldError) Error() string {
 	if e.Lease > 0 {
-		return fmt.Sprintf("%v: %s: fixed lease of %v expired %v ago; use a longer Lease, or omit it for automatic renewal", ErrNotHeld, Quote(e.Name), e.Lease, e.Ago.Round(time.Millisecond))
+		return fmt.Sprintf("%v: %s: fixed lease of %v expired %v ago; use a longer Lease, or omit it for automatic renewal",
+			ErrNotHeld, Quote(e.Name), e.Lease, e.Ago.Round(time.Millisecond))
 	}
 	return fmt.Sprintf("%v: %s: %v", ErrNotHeld, Quote(e.Name), e.Reason)
 }
 
 // Is reports whether target is ErrNotHeld, or ErrLost for a lost hold.
 func (e *NotHeldError) Is(target error) bool {
-	return target == ErrNotHeld || target == ErrLost && e.Reason == Lost
+	return target == ErrNotHeld || (target == ErrLost && e.Reason == Lost)
 }
 
-// HoldEnded is the error of a call about a hold that has ended for this reason.
+// HoldEnded returns the error of a call on a hold that has ended with the given cause.
 func HoldEnded(name string, why error) error {
 	switch {
 	case errors.Is(why, ErrClosed):
@@ -129,11 +134,11 @@ func HoldEnded(name string, why error) error {
 	return &NotHeldError{Name: name, Reason: GivenBack}
 }
 
-// NotReplicatedError says how many replicas acknowledged in time, and how many
-// should have. It matches ErrNotReplicated.
+// NotReplicatedError reports that too few replicas acknowledged a write in time. It matches ErrNotReplicated.
 type NotReplicatedError struct {
+	// Acks is the number of replicas that acknowledged, and Want the number required.
 	Acks, Want int
-	// Timeout is how long they had at most.
+	// Timeout is how long the server waited for them.
 	Timeout time.Duration
 }
 
@@ -144,7 +149,8 @@ func (e *NotReplicatedError) Error() string {
 // Is reports whether target is ErrNotReplicated.
 func (e *NotReplicatedError) Is(target error) bool { return target == ErrNotReplicated }
 
-// Failed is the error of a call that got no answer, or a refusal; ErrUncertain, too, if its command may have run.
+// Failed returns the error of a call whose command got no reply or was rejected. If the command may have run,
+// the error also matches ErrUncertain.
 func Failed(what, name string, cause error, maybeRan bool) error {
 	err := fmt.Errorf("holdfast: %s %s: %w", what, Quote(name), cause)
 	if maybeRan {
@@ -153,8 +159,8 @@ func Failed(what, name string, cause error, maybeRan bool) error {
 	return err
 }
 
-// WithLastError adds to the error of a caller that has left what it met last, if anything. A refusal or a loss is
-// told in words only: the call hasn't ended with that.
+// WithLastError adds the error of the last attempt, if any, to the error of a canceled call. A busy or lost
+// result only appears in the text: it isn't why the call ended, so errors.Is must not match it.
 func WithLastError(left, last error) error {
 	switch {
 	case left == nil, last == nil:
@@ -165,21 +171,21 @@ func WithLastError(left, last error) error {
 	return fmt.Errorf("%w (%w)", left, last)
 }
 
-// Invalid makes an ErrInvalid whose text says what is wrong and how to mend it.
+// Invalid returns an error that matches ErrInvalid. Its text should say what is wrong and how to fix it.
 func Invalid(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", ErrInvalid, fmt.Sprintf(format, args...))
 }
 
-// IsNil reports whether an argument is nil, or a pointer that is.
+// IsNil reports whether arg is nil or a nil pointer.
 func IsNil(arg any) bool {
 	v := reflect.ValueOf(arg)
-	return arg == nil || v.Kind() == reflect.Pointer && v.IsNil()
+	return arg == nil || (v.Kind() == reflect.Pointer && v.IsNil())
 }
 
 // maxQuoted keeps a 64 KiB name from filling a log line.
 const maxQuoted = 80
 
-// Quote renders a name for an error text: quoted, and cut if it is long.
+// Quote quotes a name for an error text, and truncates it if it is long.
 func Quote(name string) string {
 	if len(name) <= maxQuoted {
 		return fmt.Sprintf("%q", name)
@@ -187,5 +193,5 @@ func Quote(name string) string {
 	return fmt.Sprintf("%q… (%d bytes)", name[:maxQuoted], len(name))
 }
 
-// QuoteAll renders keys for an error text: the first dozen, since a batch carries many.
+// QuoteAll quotes keys for an error text. It shows only the first dozen, because a batch can have many.
 func QuoteAll(keys []string) string { return fmt.Sprintf("%.200q", keys[:min(len(keys), 12)]) }

@@ -9,24 +9,24 @@ import (
 	"slices"
 )
 
-// CallSite is the user's line that asked for a lock. It is given a name only when somebody asks.
+// CallSite is the line of user code that requested a lock. It is resolved to a file and line only when printed.
 type CallSite uintptr
 
-// CallSiteAt returns the line that is so many calls further out: 1 is the one that called the
-// function that asks.
+// CallSiteAt returns the call site depth frames up the stack. Depth 1 is the caller of the function that
+// calls CallSiteAt.
 func CallSiteAt(depth int) CallSite {
 	var pc [1]uintptr
 	runtime.Callers(2+depth, pc[:])
 	return CallSite(pc[0])
 }
 
-// AddTo returns opts for a lock that is taken on behalf of c, unless they name a caller already.
-// All that takes locks for a user does so: Do, Guard, Resume, several locks as one.
+// AddTo returns opts plus an option that sets the call site to c, unless one is already set. Everything that
+// acquires a lock on the user's behalf calls it: Do, Guard, Resume and the composite locks.
 func (c CallSite) AddTo(opts []Option) []Option {
 	return append(slices.Clip(opts), func(o *Options) { o.CallSite = cmp.Or(o.CallSite, c) })
 }
 
-// String is the file and line.
+// String returns the directory, file and line.
 func (c CallSite) String() string {
 	f, _ := runtime.CallersFrames([]uintptr{uintptr(c)}).Next()
 	if f.Function == "" || f.Function == "runtime.goexit" { // as in: go lock.Do(…)
@@ -35,5 +35,5 @@ func (c CallSite) String() string {
 	return fmt.Sprintf("%s/%s:%d", path.Base(path.Dir(f.File)), path.Base(f.File), f.Line)
 }
 
-// LogValue implements slog.LogValuer. Without it a log in JSON would show a number.
+// LogValue implements slog.LogValuer. Without it a JSON log would show a number.
 func (c CallSite) LogValue() slog.Value { return slog.StringValue(c.String()) }

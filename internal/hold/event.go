@@ -7,82 +7,81 @@ import (
 
 // Event is one of Wanted, Acquired, Refused, Released, HoldLost, Renewed and RenewalFailed.
 type Event interface {
-	// About says what it happened to.
+	// About returns the lock or permits that the event is about.
 	About() Subject
 }
 
-// Subject is what an event is about.
+// Subject identifies the lock or permits that an event is about.
 type Subject struct {
-	// Name is the name as the caller knows it.
+	// Name is the name that the caller passed, before any name mapping.
 	Name string
-	// Kind is the kind of primitive: "lock", "fenced", ….
+	// Kind is the kind of primitive, such as "lock", "fenced", "semaphore" or "permit".
 	Kind string
-	// Owner is the holder as it stands in Redis: <client id>:<owner id>, or the id
-	// of a permit. Empty where nobody got that far.
+	// Owner is the holder ID as stored in Redis, <client id>:<owner id>:<number>, or the ID of a permit.
+	// It is empty if nothing was granted, or if the permits have no holder.
 	Owner string
-	// Permits is how many permits it is about; 1 for a lock.
+	// Permits is the number of permits. It is 1 for a lock.
 	Permits int64
-	// Context is that of the call in which it happened, for traces; it may have ended.
-	// context.Background where there was none.
+	// Context is the context of the call that caused the event, for tracing. It may already be canceled.
+	// It is context.Background if no call caused the event.
 	Context context.Context //nolint:containedctx // see above
 }
 
 // About implements Event.
 func (s Subject) About() Subject { return s }
 
-// Wanted says: a call asks for a hold or permits, and may wait. It is followed by Acquired, once
-// for each permit that has a holder, or by one Refused.
+// Wanted is emitted when a call starts to acquire a lock or permits. It is followed by one Refused or by
+// Acquired. Permits that have a holder get one Acquired each.
 type Wanted struct{ Subject }
 
-// Acquired says: a hold or permit was granted. Each is followed by one Released or one
-// HoldLost, if the permits have a holder.
+// Acquired is emitted when a hold or permit is granted. It is followed by one Released or one HoldLost,
+// except for permits that have no holder.
 type Acquired struct {
 	Subject
 	// Waited is the time from the call to the grant.
 	Waited time.Duration
 }
 
-// Refused says: an acquisition ended without a grant.
+// Refused is emitted when an acquisition ends without a grant.
 type Refused struct {
 	Subject
-	// Waited is the time from the call to its end.
+	// Waited is how long the call took.
 	Waited time.Duration
-	// Err is what the caller is told: ErrNotAcquired, the context's, ….
+	// Err is the error that the call returns, such as ErrNotAcquired or the context's error.
 	Err error
 }
 
-// Released says: its holder has ended a hold or permit.
+// Released is emitted when a holder releases a hold or permit.
 type Released struct {
 	Subject
-	// Held is the time from the grant to now.
+	// Held is the time from the grant to the release.
 	Held time.Duration
-	// Err says why it isn't certain that Redis knows; nil if it does. The lease
-	// bounds it then.
+	// Err is nil if Redis confirmed the release. Otherwise it says why not, and the hold lasts in Redis
+	// until its lease expires at the latest.
 	Err error
 }
 
-// HoldLost says: a hold or permit ended without its holder's doing.
+// HoldLost is emitted when a hold or permit ends without its holder releasing it.
 type HoldLost struct {
 	Subject
-	// Held is the time from the grant to now.
+	// Held is the time from the grant until the loss was detected.
 	Held time.Duration
-	// Cause is that of Hold.Context: ErrLost, or ErrClosed where Close left it to
-	// expire.
+	// Cause is the cause of the hold's context. It matches ErrLost, or ErrClosed if Close left the hold to expire.
 	Cause error
 }
 
-// Renewed says: a lease was renewed.
+// Renewed is emitted when a lease is renewed.
 type Renewed struct {
 	Subject
-	// Until is when it ends unless it is renewed again, as far as it can be
-	// trusted.
+	// Until is when the client stops trusting the lease, unless it is renewed again.
 	Until time.Time
 }
 
-// RenewalFailed says: a renewal got no answer, was refused, or wasn't confirmed by
-// replicas. It is tried again until Until; then the hold is lost.
+// RenewalFailed is emitted when a renewal gets no reply, is rejected, or isn't acknowledged by enough replicas.
 type RenewalFailed struct {
 	Subject
-	Err   error
+	// Err is why the renewal failed.
+	Err error
+	// Until is how long the renewal is retried. If it hasn't succeeded by then, the hold is lost.
 	Until time.Time
 }

@@ -11,28 +11,28 @@ import (
 // handlePrefix marks and versions a handle.
 const handlePrefix = "holdfast1."
 
-// MultiKind is the kind of the handles of holds that are made of others.
+// MultiKind is the kind of a handle that consists of other handles.
 const MultiKind = "multi"
 
-// Handle is what a detached hold is known by, or a permit.
+// Handle identifies a detached hold or a permit.
 type Handle struct {
 	Kind string `json:"k"`
 	Name []byte `json:"n"` // any bytes: JSON strings are UTF-8
-	// HolderID is what stands for it in Redis. It belongs to nobody but whoever has the handle.
+	// HolderID identifies it in Redis. Only the bearer of the handle uses this ID.
 	HolderID      string `json:"f,omitempty"`
 	Token         int64  `json:"t,omitempty"`
-	ReservedUntil int64  `json:"s,omitempty"` // see AtLeast: until then, by the server's clock in ms
-	// Members are the handles that a multi lock's is made of.
+	ReservedUntil int64  `json:"s,omitempty"` // end of the minimum hold time, in ms of the server's clock
+	// Members are the handles of a multi lock's members.
 	Members []string `json:"m,omitempty"`
 }
 
-// String is the text that a caller of Detach gets.
+// String returns the encoded handle, which Detach returns to its caller.
 func (h Handle) String() string {
 	b, _ := json.Marshal(h) // strings and numbers always marshal
 	return handlePrefix + base64.RawURLEncoding.EncodeToString(b)
 }
 
-// ParseHandle reads such a text.
+// ParseHandle decodes the result of Handle.String. It returns ErrInvalid for anything else.
 func ParseHandle(s string) (Handle, error) {
 	var h Handle
 	text, ok := strings.CutPrefix(s, handlePrefix)
@@ -42,7 +42,8 @@ func ParseHandle(s string) (Handle, error) {
 		// Release 9a3b61f put the whole hash field into a writer's handle. The scripts add the suffix.
 		h.HolderID = strings.TrimSuffix(h.HolderID, ":write")
 	}
-	if !decoded || len(h.Members) == 0 && (h.HolderID == "" || h.Kind == MultiKind) {
+	complete := len(h.Members) > 0 || (h.HolderID != "" && h.Kind != MultiKind)
+	if !decoded || !complete {
 		return Handle{}, errs.Invalid("malformed handle: pass the string that Hold.Detach returned")
 	}
 	return h, nil

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// Impl is the inside of a rlock.Hold, which documents the methods and checks the arguments: no
-// context is nil, except that of Unlock, and no time to extend by is zero or less.
+// Impl is the implementation behind an rlock.Hold, which documents the methods and validates the arguments.
+// Contexts are not nil, except for Unlock, and the duration of Extend is positive.
 type Impl interface {
 	Name() string
 	Context() context.Context
@@ -19,11 +19,11 @@ type Impl interface {
 	EndedError() error
 	Unlock(ctx context.Context) error
 	Extend(ctx context.Context, d time.Duration) error
-	// ReserveFor keeps the name taken for at least d from now on: see rlock.Hold.AtLeast.
+	// ReserveFor keeps the lock reserved for at least d from now. See rlock.Hold.AtLeast.
 	ReserveFor(d time.Duration) error
 	Detach() (handle string, err error)
-	// CheckDetach returns why Detach would refuse, as far as memory knows.
+	// CheckDetach returns the error that Detach would return, as far as it is known without calling Redis.
 	CheckDetach() error
-	// RestoreHandle ends the hold, and makes the handle good again by which it was taken up.
+	// RestoreHandle ends the hold and makes the handle that it was resumed from valid again.
 	RestoreHandle(handle string) error
 }

@@ -1,5 +1,4 @@
-// Package keys makes the names that stand in Redis. They are a contract: Java
-// services that run Redisson build the same ones.
+// Package keys builds and validates Redis keys. The formats are a contract: Redisson builds the same keys.
 package keys
 
 import (
@@ -8,17 +7,17 @@ import (
 	"github.com/holdfast-go/holdfast/internal/errs"
 )
 
-// MaxName is the longest name accepted, in bytes. Redis would take more; a
-// longer one is a value that slipped into the place of a name.
+// MaxName is the maximum length of a name in bytes. Redis allows more, but a longer name is probably a value
+// that was passed by mistake.
 const MaxName = 32 << 10
 
-// Prefixed answers label:{n}, or label:n if n has braces of its own.
+// Prefixed returns label:{name}, or label:name if name has its own hash tag.
 func Prefixed(label, n string) string { return tagged(label+":", n, "") }
 
-// Suffixed answers {n}:label, or n:label if n has braces of its own.
+// Suffixed returns {name}:label, or name:label if name has its own hash tag.
 func Suffixed(n, label string) string { return tagged("", n, ":"+label) }
 
-// tagged puts braces around a name that has none of its own, and a text on each side.
+// tagged returns name between before and after. It wraps name in braces unless it has its own hash tag.
 func tagged(before, n, after string) string {
 	if strings.Contains(n, "{") {
 		return before + n + after
@@ -26,9 +25,8 @@ func tagged(before, n, after string) string {
 	return before + "{" + n + "}" + after
 }
 
-// Private answers n:holdfast:{n}:label, or n:holdfast:label if n has braces of its own:
-// a key that Redisson doesn't know. It begins with n, so that rights to an
-// application's prefix are rights to it.
+// Private returns a key that Redisson doesn't use: name:holdfast:{name}:label, or name:holdfast:label if name has
+// its own hash tag. The key starts with name, so that an ACL pattern for the application's prefix covers it.
 func Private(n, label string) string {
 	if strings.Contains(n, "{") {
 		return n + ":holdfast:" + label
@@ -36,30 +34,30 @@ func Private(n, label string) string {
 	return n + ":holdfast:{" + n + "}:" + label
 }
 
-// WithMigrationGuard are the keys of a script that must not run while their cluster slot moves, and behind them one that never
-// exists: then Redis says TRYAGAIN until the move is over. Else it would stop the script half-way, at the first key that
-// it has emptied or didn't name, or let it take a key that hasn't moved yet for gone.
+// WithMigrationGuard appends a key that never exists to the keys of a script. Redis then replies TRYAGAIN for as
+// long as their cluster slot is migrating. Otherwise it could abort the script halfway, at the first key that the
+// script has emptied or didn't declare, or the script could mistake a key on the other node for a missing one.
 func WithMigrationGuard(keys ...string) []string { return append(keys, Private(keys[0], "none")) }
 
-// Check refuses a name whose keys would not share one cluster slot, and one
-// that is empty or absurdly long. It is the same on a single server, so that
-// a name which works today works after a move to a cluster.
+// Check returns ErrInvalid for a name that is empty, too long, or whose keys would not share one cluster slot.
+// The rules also apply on a single server, so that names keep working after a move to a cluster.
 func Check(n string) error {
+	const slotHint = "its helper keys would fall into another cluster slot; remove it or write a whole hash tag {…}"
 	switch opens := strings.Contains(n, "{"); {
 	case n == "":
 		return errs.Invalid("name is empty: a lock needs a name")
 	case len(n) > MaxName:
 		return errs.Invalid("name %s is longer than %d bytes: use a shorter one, such as its hash", errs.Quote(n), MaxName)
 	case !opens && strings.Contains(n, "}"):
-		return errs.Invalid("name %s has a '}' without '{': its helper keys would fall into another cluster slot; remove it or write a whole hash tag {…}", errs.Quote(n))
+		return errs.Invalid("name %s has a '}' without '{': %s", errs.Quote(n), slotHint)
 	case opens && hashed(n) == n:
-		return errs.Invalid("name %s has a '{' that opens no hash tag: its helper keys would fall into another cluster slot; remove it or write a whole hash tag {…}", errs.Quote(n))
+		return errs.Invalid("name %s has a '{' that opens no hash tag: %s", errs.Quote(n), slotHint)
 	}
 	return nil
 }
 
-// hashed is what decides on the slot of a key: what stands between the first '{' and the first '}' after it,
-// unless that is empty; else the whole key.
+// hashed returns the part of a key that determines its slot: the text between the first '{' and the next '}',
+// or the whole key if there is no such text.
 func hashed(key string) string {
 	_, rest, _ := strings.Cut(key, "{")
 	if tag, _, closes := strings.Cut(rest, "}"); closes && tag != "" {
@@ -68,14 +66,14 @@ func hashed(key string) string {
 	return key
 }
 
-// Slot is the cluster slot of a key: CRC-16 (XMODEM) of its hash tag, or of the
+// Slot returns the cluster slot of a key: CRC-16 (XMODEM) of its hash tag, or of the
 // whole key without one (https://redis.io/docs/latest/operate/oss_and_stack/reference/cluster-spec/).
 func Slot(key string) int {
 	var crc uint16
 	for _, b := range []byte(hashed(key)) {
 		crc ^= uint16(b) << 8
 		for range 8 {
-			crc = crc<<1 ^ (crc>>15)*0x1021 // the polynomial, if a bit falls out
+			crc = crc<<1 ^ (crc>>15)*0x1021 // apply the polynomial if the top bit was set
 		}
 	}
 	return int(crc % 16384)

@@ -1,5 +1,5 @@
-// Package lease has what the leases of locks and permits share: their bounds, the margin, the
-// script that renews them, and the context that ends with one.
+// Package lease has what the leases of locks and permits share: their limits, the safety margin, the renewal
+// call, and the context that is canceled when a lease ends.
 package lease
 
 import (
@@ -12,18 +12,17 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
-// Max is the longest lease and wait: a century. It stays below 2^53 ms, which
-// a Lua number holds exactly.
+// Max is the longest lease or wait: a century. It is below 2^53 ms, so a Lua number represents it exactly.
 const Max = 100 * 365 * 24 * time.Hour
 
-// Round makes whole milliseconds of d, as Redis counts them: up, so that a
-// positive lease never becomes none, and at most Max.
+// Round rounds d up to whole milliseconds, the unit of Redis, so that a positive lease never becomes zero.
+// The result is at most Max.
 func Round(d time.Duration) time.Duration {
 	return (min(d, Max) + time.Millisecond - 1).Truncate(time.Millisecond)
 }
 
-// Check refuses a time that is zero or negative, and one so short that a unit is missing: 30 is
-// 30 ns.
+// Check returns ErrInvalid if d is not positive, or so short that its unit is probably missing: 30 is 30 ns.
+// label names d in the error.
 func Check(d time.Duration, what string) error {
 	switch {
 	case d <= 0:
@@ -34,21 +33,21 @@ func Check(d time.Duration, what string) error {
 	return nil
 }
 
-// Margin is how long before the server may let the key go we stop trusting it:
-// 1 % of the lease, at least 10 ms or a quarter of it. A timer that is due at
-// the very moment of expiry is late in 1 of 100 trials on an idle machine.
+// Margin returns how long before a lease of d expires the client stops trusting it. That is 1% of d, but at least
+// 10 ms, or a quarter of d if that is less. Without a margin, a timer that is due at the moment of expiry is
+// late in 1 of 100 trials on an idle machine.
 func Margin(d time.Duration) time.Duration {
 	return max(d/100, min(10*time.Millisecond, d/4))
 }
 
-// Renewal is a way of renewing. Leases with the same one share script calls.
+// Renewal is how one kind of lease is renewed. Leases with the same Renewal are batched.
 type Renewal struct {
-	// Call makes the request that gives each of keys a lease of d if its field
-	// is still there. It answers 1 or 0 for each.
+	// Call builds the call that renews each key for d if its field still exists. The script returns 1 or 0
+	// for each key.
 	Call func(keys, fields []string, d time.Duration) script.Call
 }
 
-// RenewBy makes the renewal of leases whose script takes the lease in ms, and then the fields.
+// RenewBy returns the Renewal for a script whose arguments are the lease in ms and then the fields.
 func RenewBy(s *script.Script) *Renewal {
 	return &Renewal{Call: func(keys, fields []string, d time.Duration) script.Call {
 		argv := []any{d.Milliseconds()}
@@ -59,8 +58,8 @@ func RenewBy(s *script.Script) *Renewal {
 	}}
 }
 
-// Context is what work under a hold or a permit is given: the caller's context, which also ends
-// with the lease.
+// Context is the context of a hold or permit. It derives from the caller's context, and is also canceled when
+// the hold ends.
 type Context struct {
 	context.Context                 //nolint:containedctx // it is a context
 	parent          context.Context //nolint:containedctx // from which it derives
@@ -68,28 +67,36 @@ type Context struct {
 	scope           *owner.Scope
 	holder          any
 	check           func() error
-	// End ends it.
+	// End cancels the context.
 	End context.CancelCauseFunc
 }
 
-// HolderKey is the key under which such a context has who was given to NewContext.
+// HolderKey is the context key of the holder that was passed to NewContext. It is set only if there is a scope.
 type HolderKey struct{}
 
-// NewContext derives a Context from the caller's. look returns why the hold is over, or nil. What locks with it
-// comes from place; nil: from where the caller does. holder is the hold or permit.
+// NewContext derives a Context from parent. holder is the hold or permit, and check returns why it has ended,
+// or nil. scope is the scope of calls that use the context. If it is nil, they have the scope of parent.
 func NewContext(parent context.Context, what string, scope *owner.Scope, holder any, check func() error) *Context {
 	inner, end := context.WithCancelCause(parent)
-	return &Context{inner, parent, what, scope, holder, check, end}
+	return &Context{
+		Context: inner,
+		parent:  parent,
+		what:    what,
+		scope:   scope,
+		holder:  holder,
+		check:   check,
+		End:     end,
+	}
 }
 
-// Err looks at the clocks: after a stop of the process a timer is late, but the first
-// look here is right. It looks at the holds around this one, too.
+// Err checks this hold's lease and those of the enclosing holds against the clock. Timers fire late after the
+// process was suspended, but the first call of Err is already correct.
 func (c *Context) Err() error {
 	if err := c.Context.Err(); err != nil {
 		return err
 	}
 	if around, ok := c.parent.Value(parentKey{}).(*Context); ok {
-		_ = around.Err() // ends this one, too, if it finds itself over
+		_ = around.Err() // if the enclosing hold has ended, this cancels c too
 	}
 	if why := c.check(); why != nil {
 		c.End(why)
@@ -103,8 +110,8 @@ func EndedByHold(ctx context.Context) bool {
 	return errors.Is(cause, errs.ErrReleased) || errors.Is(cause, errs.ErrLost)
 }
 
-// IgnoreHoldEnd returns a context for releasing a hold with that hold's own context. It ends when ctx does, unless
-// EndedByHold: then the context outside that hold takes the place of ctx. The caller must call stop.
+// IgnoreHoldEnd returns a context for releasing a hold with that hold's own context. The result is canceled when
+// ctx is, unless EndedByHold(ctx): then it follows Outside(ctx) instead. The caller must call stop.
 func IgnoreHoldEnd(ctx context.Context) (_ context.Context, stop context.CancelFunc) {
 	result, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	var watch func(context.Context)
@@ -139,7 +146,7 @@ func Outside(ctx context.Context) context.Context {
 	return context.Background()
 }
 
-// parentKey is the key under which a Context has itself.
+// parentKey is the context key under which a Context returns itself.
 type parentKey struct{}
 
 // Value implements context.Context.

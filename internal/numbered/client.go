@@ -15,106 +15,102 @@ import (
 	"github.com/holdfast-go/holdfast/internal/task"
 )
 
-// recordTTL is how long a record lives after it was last written or read, beyond the end of
-// its operations: so long after an outage began the client still learns what became of
-// a command.
+// recordTTL is how long a record outlives the deadlines of its operations, counted from its last read or write.
+// The client can learn a command's outcome for that long after an outage begins.
 const recordTTL = 10 * time.Minute
 
-// Config is what a Client works with.
+// Config configures a Client.
 type Config struct {
 	Runner *script.Runner
 	Tasks  *task.Group
-	// Timeout is how long an operation may run after it was sent, and how long the
-	// caller of one that has no other limit waits: the command timeout.
+	// Timeout is the command timeout: an operation doesn't run later than this after it was sent.
 	Timeout time.Duration
 }
 
-// Client sends the operations of one client. There is one, since it counts.
+// Client sends the operations of one holdfast client. There must be only one, because it assigns sequence numbers.
 type Client struct {
 	cfg       Config
-	id        string        // names the client's records
-	recordTTL time.Duration // the constant, but in tests
-	last      atomic.Uint64 // number of the last command
+	id        string        // part of the keys of its records
+	recordTTL time.Duration // the constant, except in tests
+	last      atomic.Uint64 // sequence number of the last command
 
-	// mu guards the lines, and the wishes in them.
+	// mu guards the queues and their pending operations.
 	mu     sync.Mutex
 	queues map[string]*queue // the sweeper runs as long as there are any
 }
 
-// New makes a client. It sends nothing.
+// New returns a client. It sends nothing.
 func New(c Config) *Client {
 	return &Client{cfg: c, id: rand.Text()[:15], recordTTL: recordTTL, queues: make(map[string]*queue)}
 }
 
-// Target is a name in Redis, and the script of its operations.
+// Target is a key and the script that runs its operations.
 type Target struct {
 	key    string
 	script *script.Script
 	keys   []string // KEYS of the script
 }
 
-// Target makes a Name. KEYS of the script are key, the record, and more.
+// Target returns a Target. The script's KEYS are key, the record, extraKeys and a migration guard.
 func (c *Client) Target(key string, s *script.Script, more ...string) *Target {
 	return &Target{key, s, keys.WithMigrationGuard(append([]string{key, c.record(key)}, more...)...)}
 }
 
-// record is where the client's last command on key is recorded.
+// recordKey returns the key of the record of this client's last command on key.
 func (c *Client) record(key string) string { return keys.Private(key, "last:"+c.id) }
 
-// Operation is one thing to do to a name.
+// Operation is one request to change a key.
 type Operation struct {
 	Target *Target
-	// Verb is its name in the script.
+	// Verb is the operation's name in the script.
 	Verb string
 	Args []any
-	// Deadline bounds how long the caller waits, and nothing runs after it unless it is
-	// Delivered. Zero: as long as the caller's context lives.
+	// Deadline limits how long the caller waits. The operation doesn't run after it, unless OnCancel is Deliver.
+	// If it is zero, the caller waits until its context is canceled.
 	Deadline time.Time
-	// Priority has it go before those that wait: for what is undone, which makes room for
-	// them.
+	// Priority puts the operation at the front of the queue. An undo sets it, because it frees permits for the
+	// operations behind it.
 	Priority bool
-	// Grants says that replicas have to have the answer Granted, if the client asks for them.
+	// Grants means that replicas must acknowledge the result Granted, if the client requires replicas.
 	Grants bool
-	// OnCancel is what becomes of it when the caller leaves without an answer.
+	// OnCancel determines what happens if the caller stops waiting before the reply.
 	OnCancel OnCancel
-	// OnLateResult is called once if the caller has left (Reply.Left), when it is known what became
-	// of the operation. It must not wait for Redis. May be nil.
+	// OnLateResult, if set, is called once with the final result if the caller has stopped waiting
+	// (Reply.Canceled). It must not block on Redis.
 	OnLateResult func(Reply)
 }
 
-// OnCancel is what becomes of an operation whose caller leaves without an answer. One
-// that wasn't sent is dropped, unless it is Delivered.
+// OnCancel is what happens to an operation whose caller stops waiting before the reply. An operation that wasn't
+// sent yet is dropped, except with Deliver.
 type OnCancel int
 
 const (
-	// Drop isn't sent again. It may have run, and may run until its end.
+	// Drop stops retrying. The operation may have run, or may still run until its deadline.
 	Drop OnCancel = iota
-	// Resolve is asked for until it is known what became of it: for what has to be
-	// undone if it was done.
+	// Resolve retries until the outcome is known. It is for operations that must be undone if they ran.
 	Resolve
-	// Deliver is sent until it is done: for what is released.
+	// Deliver retries until the operation has run. It is for releases.
 	Deliver
 )
 
-// Reply is what became of an operation.
+// Reply is the outcome of an operation.
 type Reply struct {
-	// Answer counts if Err is nil, or a *errs.NotReplicatedError.
+	// Result is valid if Err is nil or a *errs.NotReplicatedError.
 	Result
-	// SentAt is the moment before the first copy that may have run was sent: a lease
-	// counts from here.
+	// SentAt is the time just before the first attempt that may have run. A lease counts from it.
 	SentAt time.Time
-	// Err is why there is no answer: ErrUnavailable, ErrDenied, ErrClosed. It is the
-	// last failure, or nil, if the caller left.
+	// Err is why there is no result: ErrUnavailable, ErrDenied or ErrClosed. If Canceled is set, it is the
+	// error of the last attempt, or nil.
 	Err error
-	// MaybeRan says, beside an error, that the operation may have run, or may run yet.
+	// MaybeRan reports that the operation may have run or may still run, although it didn't succeed.
 	MaybeRan bool
-	// Canceled says that the caller's time or context ended before there was an answer.
-	// Operation.Settled learns the rest.
+	// Canceled reports that the caller stopped waiting before the reply. Operation.OnLateResult gets the final
+	// result.
 	Canceled bool
 }
 
-// Do has an operation done. It returns when there is an answer, at op.Until, when ctx
-// ends, or when the client is closed.
+// Do runs an operation. It blocks until the reply arrives, op.Deadline passes, ctx is canceled or the client
+// is closed.
 func (c *Client) Do(ctx context.Context, op Operation) Reply {
 	w := &pendingOp{Operation: op, reply: make(chan Reply, 1)}
 	l := c.enqueue(w)
@@ -138,8 +134,8 @@ func (c *Client) Do(ctx context.Context, op Operation) Reply {
 	return <-w.reply
 }
 
-// enqueue puts a wish into the line of its name, and has the line served. It returns nil
-// if the client is closed.
+// enqueue adds an operation to its key's queue, and starts the queue's goroutine if necessary. It returns nil if
+// the client is closed.
 func (c *Client) enqueue(w *pendingOp) *queue {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -163,22 +159,20 @@ func (c *Client) enqueue(w *pendingOp) *queue {
 	return l
 }
 
-// A command carries at most so many operations, and so many arguments unless it is one
-// operation: Redis does nothing else meanwhile.
+// Limits of one command, during which Redis does nothing else. A single operation may exceed maxArgs.
 const (
 	maxOperations = 100
 	maxArgs       = 1000
 )
 
-// pendingOp is an operation on its way.
+// pendingOp is an operation that is queued or in flight.
 type pendingOp struct {
 	Operation
-	reply    chan Reply // one slot: gets the one reply for the caller, under Client.mu
-	canceled bool       // that reply says Left
+	reply    chan Reply // capacity 1; gets the caller's only reply, under Client.mu
+	canceled bool       // that reply has Canceled set
 }
 
-// queue is what a client wants of one name. One goroutine serves it as long as there is
-// something to do.
+// queue is a client's pending operations on one key. One goroutine sends them, and exits when there are none.
 type queue struct {
 	client *Client
 	key    string
@@ -186,15 +180,15 @@ type queue struct {
 	// Guarded by Client.mu.
 	running bool
 	waiting []*pendingOp // not in flight
-	failed  error        // why the last copy wasn't answered; only the serving goroutine writes it
+	failed  error        // of the last attempt; only the sending goroutine writes it
 
-	// These belong to the serving goroutine, and to the sweeper while there is none.
-	pause     script.Backoff // before the next copy
+	// Owned by the sending goroutine, or by the sweeper while there is none.
+	pause     script.Backoff // before the next attempt
 	seq       uint64         // of the last command that may have run
-	keepUntil time.Time      // until then a copy may arrive, and has to find the record
+	keepUntil time.Time      // until then a duplicate may arrive, and must find the record
 }
 
-// run sends commands until nothing waits.
+// run sends commands until the queue is empty.
 func (l *queue) run() {
 	open := true
 	for ops := l.next(); len(ops) > 0; ops = l.next() {
@@ -206,8 +200,8 @@ func (l *queue) run() {
 	}
 }
 
-// next takes the wishes that travel together: the first that waits, and those behind it
-// that its script can do. If there are none the line is no longer served.
+// next removes and returns the operations of the next command: the longest prefix of the queue that shares one
+// script and fits the limits. If the queue is empty, it clears running.
 func (l *queue) next() []*pendingOp {
 	l.client.mu.Lock()
 	defer l.client.mu.Unlock()
@@ -220,12 +214,13 @@ func (l *queue) next() []*pendingOp {
 		n++
 	}
 	ops := slices.Clone(l.waiting[:n])
-	l.waiting, l.running = slices.Delete(l.waiting, 0, n), n > 0
+	l.waiting = slices.Delete(l.waiting, 0, n)
+	l.running = n > 0
 	return ops
 }
 
-// requeue has wishes that surely haven't run wait again, in front of the others, unless
-// nobody wants them any more.
+// requeue returns operations that certainly didn't run to the front of the queue. It fails the canceled ones
+// instead, except those with Deliver.
 func (l *queue) requeue(ops []*pendingOp) {
 	var wanted, unwanted []*pendingOp
 	l.client.mu.Lock()
@@ -241,7 +236,7 @@ func (l *queue) requeue(ops []*pendingOp) {
 	l.finish(Reply{Err: cmp.Or(l.failed, script.ErrNoReply)}, unwanted...)
 }
 
-// finish tells what became of wishes: their callers, or Settled of those who have left.
+// finish passes the final reply to each operation's caller, or to OnLateResult if the caller has stopped waiting.
 func (l *queue) finish(reply Reply, ops ...*pendingOp) {
 	for _, w := range ops {
 		l.client.mu.Lock()
@@ -256,8 +251,8 @@ func (l *queue) finish(reply Reply, ops ...*pendingOp) {
 	}
 }
 
-// cancel makes the reply for a caller that leaves, unless one came a moment ago. It takes the
-// wish back if that is still possible, and reports whether it did.
+// cancel gives the caller a Canceled reply, unless it already has a reply. It removes the operation from the queue
+// if that is still possible, and reports whether it did.
 func (l *queue) cancel(w *pendingOp) (takenBack bool) {
 	l.client.mu.Lock()
 	defer l.client.mu.Unlock()
@@ -265,7 +260,8 @@ func (l *queue) cancel(w *pendingOp) (takenBack bool) {
 		return false
 	}
 	if i := slices.Index(l.waiting, w); i >= 0 && w.OnCancel != Deliver {
-		l.waiting, takenBack = slices.Delete(l.waiting, i, i+1), true
+		l.waiting = slices.Delete(l.waiting, i, i+1)
+		takenBack = true
 	}
 	w.canceled = true
 	w.reply <- Reply{Canceled: true, MaybeRan: !takenBack, Err: l.failed}
@@ -279,28 +275,26 @@ func (l *queue) noteFailure(err error) {
 }
 
 const (
-	// idleGrace is how long a name has to rest, after the end of its last command, until its record
-	// is removed.
+	// idleGrace is how long a key must be idle, after its last command's deadline, before its record is deleted.
 	idleGrace = time.Second / 4
-	// sweepAtOnce is how many records are removed in one pipeline.
+	// sweepBatchSize is how many records are deleted in one pipeline.
 	sweepAtOnce = 500
 )
 
-// sweep removes the records of names that nobody uses: a million names that were used once
-// would fill Redis' memory otherwise. It ends when all names are forgotten, or the client is
-// closed: what is left then expires.
+// sweep deletes the records of idle keys. Otherwise a million names that were used once would fill the server's
+// memory. It returns when no queue remains or the client is closed. Any remaining records expire.
 func (c *Client) sweep() {
 	for done := false; !done && task.Sleep(idleGrace, c.cfg.Tasks.Done()); {
 		var calls []script.Call
 		calls, done = c.forgetIdle()
 		for some := range slices.Chunk(calls, sweepAtOnce) {
-			c.cfg.Runner.Batch(context.Background(), some) // what fails stays until it expires
+			c.cfg.Runner.Batch(context.Background(), some) // a record that isn't deleted expires
 		}
 	}
 }
 
-// forgetIdle forgets the names that have rested for a while, and makes the calls that
-// remove their records. It reports whether no name is left.
+// forgetIdle removes the idle queues, and returns the calls that delete their records. done reports that no queue
+// remains.
 func (c *Client) forgetIdle() (calls []script.Call, done bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

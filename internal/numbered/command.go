@@ -14,20 +14,18 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
-// command is a numbered request: operations that travel together.
+// command is a batch of operations with one sequence number.
 type command struct {
-	queue  *queue
-	ops    []*pendingOp
-	seq    uint64
-	call   script.Call
-	sentAt time.Time // before the first copy that may have run
-	// maybeRan: a copy that wasn't answered may have run, or may run yet.
-	maybeRan bool
+	queue    *queue
+	ops      []*pendingOp
+	seq      uint64
+	call     script.Call
+	sentAt   time.Time // just before the first attempt that may have run
+	maybeRan bool      // an attempt without a reply may have run, or may still run
 }
 
-// send sends a command until it is known what became of it, or until nobody wants to
-// know. It reports whether to go on: not if the client is closed and Redis doesn't
-// answer. What surely hasn't run is wanted again.
+// send sends ops as one command, and retries until the outcome is known or nobody needs it. Operations that
+// certainly didn't run are requeued. It returns false if the command failed and the client is closed.
 func (l *queue) send(ops []*pendingOp) bool {
 	c := &command{queue: l, ops: ops, seq: l.client.last.Add(1)}
 	c.buildCall()
@@ -37,10 +35,11 @@ func (l *queue) send(ops []*pendingOp) bool {
 		if !c.maybeRan {
 			c.sentAt = reply.SentAt
 		}
-		if said, ok := readRecord(reply.Val); ok && (reply.Err == nil || errors.Is(reply.Err, errs.ErrNotReplicated)) {
+		said, ok := readRecord(reply.Val)
+		if ok && (reply.Err == nil || errors.Is(reply.Err, errs.ErrNotReplicated)) {
 			l.client.cfg.Runner.Clocks.Observe(l.key, said.now, reply.SentAt, received)
 			l.pause = 0
-			if said.seq == 0 { // the server's time wasn't known
+			if said.seq == 0 { // the command had no deadlines, because the server's time was unknown
 				c.buildCall()
 				continue
 			}
@@ -69,8 +68,8 @@ func (l *queue) send(ops []*pendingOp) bool {
 			c.end(reply.Err)
 			return true
 		case !script.Temporary(reply.Err) && passed(c.sentAt, l.client.cfg.Timeout):
-			// An error that nobody knows, as that of a proxy: it may never end.
-			for _, w := range ops { // their callers are told, and go as if they had left
+			// An unrecognized error, such as a proxy's, may never go away. Treat the callers as canceled.
+			for _, w := range ops {
 				l.cancel(w)
 			}
 		}
@@ -78,7 +77,7 @@ func (l *queue) send(ops []*pendingOp) bool {
 	}
 }
 
-// buildCall makes the call, whose copies all have the same ends.
+// buildCall builds the call. Retries reuse it, so they carry the same deadlines.
 func (c *command) buildCall() {
 	now := time.Now()
 	server, known := c.queue.client.cfg.Runner.Clocks.At(c.queue.key, now)
@@ -101,7 +100,7 @@ func (c *command) buildCall() {
 	}
 }
 
-// grants reports whether one of the answers has to be on replicas.
+// grants reports whether replicas must acknowledge one of the results.
 func (c *command) grants(val any) bool {
 	said, _ := readRecord(val)
 	for i, w := range c.ops {
@@ -112,12 +111,13 @@ func (c *command) grants(val any) bool {
 	return false
 }
 
-// deliverResults tells the answers. err is nil, or says that replicas don't have them. took is
-// how long the last copy took.
+// deliverResults finishes or requeues each operation. err is nil or a *errs.NotReplicatedError. roundTrip is how
+// long the last attempt took.
 func (c *command) deliverResults(said record, err error, took time.Duration) {
 	c.keepRecord()
 	if said.seq != c.seq || len(said.answers) != len(c.ops) {
-		c.queue.finish(Reply{Err: fmt.Errorf("%w: this client's command record belongs to a different command", errs.ErrUnavailable), MaybeRan: true}, c.ops...)
+		mismatch := fmt.Errorf("%w: this client's command record belongs to a different command", errs.ErrUnavailable)
+		c.queue.finish(Reply{Err: mismatch, MaybeRan: true}, c.ops...)
 		return
 	}
 	var again []*pendingOp
@@ -127,25 +127,25 @@ func (c *command) deliverResults(said record, err error, took time.Duration) {
 			c.queue.finish(Reply{Result: answer, SentAt: c.sentAt, Err: err, MaybeRan: err != nil}, w)
 		case answer.Word != late:
 			c.queue.finish(Reply{Result: answer, SentAt: c.sentAt}, w)
-		case c.maybeRan && passed(c.sentAt, c.queue.client.recordTTL): // the record of an earlier copy may have gone
+		case c.maybeRan && passed(c.sentAt, c.queue.client.recordTTL): // an earlier attempt's record may have expired
 			c.queue.finish(Reply{Err: script.ErrNoReply, MaybeRan: true}, w)
 		case w.OnCancel != Deliver && !w.Deadline.IsZero() && time.Until(w.Deadline) <= took:
 			c.queue.finish(Reply{Err: script.ErrNoReply}, w)
-		default: // the client's idea of the time was wrong, or its caller waits on
+		default: // the estimate of the server's time was wrong, or the caller is still waiting
 			again = append(again, w)
 		}
 	}
 	c.queue.requeue(again)
 }
 
-// end tells that there is no answer.
+// fail finishes all operations with err.
 func (c *command) end(err error) {
 	c.keepRecord()
 	c.queue.finish(Reply{Err: err, MaybeRan: c.maybeRan}, c.ops...)
 }
 
-// keepRecord notes how long the record has to stay: until the end of the command's operations,
-// and for its whole life if a copy wasn't answered.
+// keepRecord postpones the deletion of the record until the operations' deadlines have passed, or for the whole
+// recordTTL if an attempt got no reply.
 func (c *command) keepRecord() {
 	stay := idleGrace + c.queue.client.cfg.Timeout
 	if c.maybeRan {
@@ -157,15 +157,15 @@ func (c *command) keepRecord() {
 	}
 }
 
-// wanted reports whether somebody wants to know what becomes of the command.
+// wanted reports whether any operation still needs the command's outcome.
 func (c *command) wanted() bool {
 	c.queue.client.mu.Lock()
 	defer c.queue.client.mu.Unlock()
 	return slices.ContainsFunc(c.ops, func(w *pendingOp) bool { return !w.canceled || w.OnCancel != Drop })
 }
 
-// passed reports whether d has passed since t, on the monotonic clock or the wall
-// clock: the first stands still while the machine sleeps.
+// passed reports whether d has passed since t on the monotonic or the wall clock. The monotonic clock stops while
+// the machine is suspended.
 func passed(t time.Time, d time.Duration) bool {
 	now := time.Now()
 	return now.Sub(t) >= d || now.Round(0).Sub(t.Round(0)) >= d
@@ -176,9 +176,8 @@ var lua embed.FS
 
 var forgetScript = script.Load(lua, "forget.lua")
 
-// NewScript makes a script of the text of files, between record.lua and perform.lua. They
-// define the operations. What may be wanted of one name at the same time stands in one
-// script, so that it can travel in one command.
+// NewScript returns a script of record.lua, src and perform.lua. src defines the operations. Operations that
+// can be pending on one key at the same time belong in one script, so that they can share a command.
 func NewScript(name, files string) *script.Script {
 	return script.New(name, script.Read(lua, "record.lua")+files+script.Read(lua, "perform.lua"))
 }
@@ -186,18 +185,18 @@ func NewScript(name, files string) *script.Script {
 // Result is what an operation returned.
 type Result struct {
 	N int64
-	// Word is the word that it returned in place of a number, if any.
+	// Word is set if the operation returned a word instead of a number.
 	Word string
 }
 
 const (
-	// Granted is the number with which every operation says that it granted something.
+	// Granted is the result of every operation that grants something.
 	Granted = 1
-	// OtherType says that a key holds a value of another type.
+	// OtherType means that a key has the wrong type.
 	OtherType = "type"
-	// OtherValue says that a key holds a value that can't be ours.
+	// OtherValue means that a key has the right type but an unusable value.
 	OtherValue = "value"
-	// late says that the operation came after its end. Callers never see it.
+	// late means that the operation arrived after its deadline. Callers never see it.
 	late = "late"
 )
 
@@ -208,7 +207,7 @@ type record struct {
 	answers []Result
 }
 
-// readRecord reads the reply of a script; ok is false if it is none.
+// parseRecord parses the reply of a script. ok is false if the reply is malformed.
 func readRecord(val any) (r record, ok bool) {
 	parts, _ := val.([]any)
 	if len(parts) != 3 {

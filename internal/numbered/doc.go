@@ -1,39 +1,44 @@
-// Package numbered runs operations that must count exactly once, such as taking a
-// permit or lowering a count. Nobody can see afterwards, in the name's value, whether such
-// an operation has run. But a reply may be lost and the request sent again, and the
-// network may deliver a copy minutes later.
+// Package numbered runs operations that must not run twice, such as acquiring a permit or decrementing a count.
+// The stored value doesn't show whether such an operation has run. Yet a reply can be lost and the command
+// retried, and the network can deliver a duplicate minutes later.
 //
-// # How
+// Locks don't use this package, and their sender (package lock) is deliberately separate. A lock sends absolute
+// state, such as "this holder ID has two holds", which is safe to repeat and can be superseded by a newer command.
+// Semaphores, latches and limiters send increments. Those must be deduplicated, which needs a record in Redis and
+// retries of the identical command.
 //
-// An [Operation] is what one caller wants. A client sends the operations of one name in
-// commands, one command at a time. What callers want while a command is in flight
-// travels together in the next one. Each command has a larger number than those
-// before it, and each operation has an end by the server's clock. All copies of a
-// command are the same. Redis keeps one small record per client and name: the last
-// number and its answers (record.lua).
+// # Protocol
 //
-//	the record has                      what a copy does
-//	a smaller number, or none at all    runs the operations whose end hasn't come, and records
-//	                                    their answers; it records the others as late
-//	the copy's number                   returns the recorded answers
-//	a larger number                     nothing
+// An [Operation] is one caller's request. A client sends the operations on one key in commands, one command at a
+// time. Operations that arrive while a command is in flight are batched into the next one. Each command has a
+// higher sequence number than the previous one, and each operation has a deadline in server time. Retries of a
+// command are identical. Redis keeps one small record per client and key, with the last sequence number and its
+// results (record.lua).
 //
-// So the client sends copies until it gets the answers, and then knows what was done.
+//	number in the record    what a command does
+//	lower, or no record     runs the operations whose deadline hasn't passed and records
+//	                        their results; records the others as late
+//	the same                returns the recorded results
+//	higher                  nothing
 //
-// # What is promised
+// The client retries until it gets the results, and then knows what was done.
 //
-//   - An operation runs once or never, whenever its copies arrive. It never runs after its
-//     end: [Operation.Until], and at the latest the command timeout after it was sent.
-//   - The caller returns when its context or its time ends, also if Redis doesn't answer.
-//     [Leaving] says what happens to its operation then.
-//   - The client goes on asking for the answer for ten minutes, as long as the record
-//     certainly lives. After that nobody knows it: the reply says MaybeRan.
-//   - The record of a name is removed when the client hasn't used the name for some seconds.
+// # Guarantees
 //
-// # What this needs
+//   - An operation runs at most once, whenever its duplicates arrive. It never runs after its deadline:
+//     [Operation.Deadline], and at the latest the command timeout after it was sent.
+//   - The caller returns at its deadline or when its context is canceled, even if Redis is unresponsive.
+//     [OnCancel] determines what then happens to the operation.
+//   - The client retries for ten minutes, the guaranteed lifetime of the record. After that the outcome is
+//     unknown, and the reply has MaybeRan set.
+//   - A record is deleted when the client hasn't used its key for some seconds.
 //
-// The server must keep its data, and its clock must not be set ahead by minutes. There are
-// two exceptions in which an operation may run twice: the server loses only the record (an
-// eviction) and a copy arrives in time; or the clock is set back and a copy of a command
-// that was already answered arrives, which TCP never sends.
+// # Assumptions
+//
+// The server must keep its data, and its clock must not jump ahead by minutes. An operation can run twice in
+// two cases:
+//
+//   - The server evicts only the record, and a duplicate arrives before the deadline.
+//   - The server's clock is set back, and a duplicate arrives of a command that already got its reply. TCP never
+//     sends such a duplicate.
 package numbered

@@ -1,11 +1,11 @@
--- forget.lua: remove the record of a client that has been idle for a while.
+-- forget.lua: delete the record of a client that has been idle for a while.
 --
 -- KEYS[1]  record   see record.lua
--- ARGV[1]  number   of the last command that the client sent
+-- ARGV[1]  seq      sequence number of the client's last command
 --
--- Returns  1 removed; 0 there is none, or a newer one
+-- Returns  1 deleted; 0 there is no record, or it is that of another command
 -- Writes   KEYS[1]      Publishes  nothing
--- Repeat   safe: no number comes back
+-- Repeat   safe: sequence numbers are never reused
 local said = redis.call('GET', KEYS[1])
 if said and string.match(said, '^%d+') == ARGV[1] then
   return redis.call('DEL', KEYS[1])

@@ -1,13 +1,13 @@
--- perform.lua: closes the scripts that record.lua opens: it runs the operations of a
--- command, one after the other, and records what they returned.
+-- perform.lua: the end of every script that starts with record.lua. It runs the
+-- operations of a command in order and records their results.
 --
 -- KEYS     see record.lua
--- ARGV[3…] for each operation: until when it may run, in ms of the server's clock; the
---          number of its arguments; its name; its arguments
+-- ARGV[3…] for each operation: its deadline, in ms of the server's clock; the number of
+--          its arguments; its name; its arguments
 --
--- Returns  {now, number, answers}: one answer for each operation, with spaces between
---          them: a whole number; 'type' or 'value', see record.lua; or 'late': it wasn't
---          run, and no other copy will run it
+-- Returns  {now, seq, results}: one result per operation, separated by spaces. A result
+--          is an integer; 'type' or 'value', see record.lua; or 'late': the operation
+--          didn't run, and no duplicate will run it
 -- Writes   KEYS[2], and what the operations write      Publishes  what they publish
 -- Repeat   see record.lua
 local answers, at = {}, 3

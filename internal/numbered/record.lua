@@ -1,21 +1,21 @@
--- record.lua: opens every script whose operations count once, however often and
--- however late copies of a command arrive. perform.lua closes it; in between stand the
--- operations, each a function of the table operations.
+-- record.lua: the start of every script whose operations run at most once, however many
+-- duplicates arrive and however late. The operations follow it, as functions in the
+-- table operations. perform.lua comes last.
 --
--- KEYS[1]  key      what the script is about
--- KEYS[2]  record   string: the number of this client's last command on KEYS[1], and
---                   its answers
--- KEYS     those of the operations, and last one that never exists: so Redis runs none of
---          them while their cluster slot moves, where it might stop one half-way
--- ARGV[1]  number   of this command: larger than those before it
--- ARGV[2]  life     how long the record lives from now, in ms
+-- KEYS[1]  key      the key that the operations change
+-- KEYS[2]  record   string: the sequence number of this client's last command on
+--                   KEYS[1], and its results
+-- KEYS     further keys of the operations, then one that never exists. That one keeps
+--          Redis from running the script, and aborting it halfway, while the slot migrates
+-- ARGV[1]  seq      sequence number of this command: higher than all earlier ones
+-- ARGV[2]  ttl      of the record, in ms
 -- ARGV     the operations; see perform.lua
 --
--- Returns  {now, number, answers}, if there is nothing to do: the server's time in ms,
---          and what the record says. Number 0: the client doesn't know the time yet
+-- Returns  {now, seq, results} if there is nothing to run: the server's time in ms, and
+--          the record. seq is 0 if the client doesn't know the server's time yet
 -- Writes   KEYS[2]       Publishes  nothing
--- Repeat   a copy finds its number, and gets the same answers. An older one finds a
---          larger number, and learns nothing of use
+-- Repeat   safe: a duplicate finds its own number and gets the same results. An older
+--          command finds a higher number and runs nothing
 local record, this_command = KEYS[2], tonumber(ARGV[1])
 local clock = redis.call('TIME')
 local now = tonumber(clock[1]) * 1000 + math.floor(tonumber(clock[2]) / 1000)
@@ -24,8 +24,8 @@ if ARGV[3] == '0' then
   return { now, 0, '' }
 end
 local said = redis.call('GET', record)
--- Also for a record that isn't there: after a write that needs no memory Redis refuses
--- no other, however full it is. What is released has to arrive.
+-- Run this even if the record is missing. After a write that needs no memory, Redis allows
+-- the script's other writes even when it is out of memory. Releases must get through.
 redis.call('PEXPIRE', record, ARGV[2])
 if said then
   local last, answers = string.match(said, '^(%d+) (.*)$')
@@ -33,15 +33,15 @@ if said then
     return { now, tonumber(last), answers }
   end
 else
-  redis.call('SET', record, '0 ', 'PX', ARGV[2]) -- a user who may not is stopped before anything is done
+  redis.call('SET', record, '0 ', 'PX', ARGV[2]) -- if the ACL denies SET, fail before any operation runs
 end
 
--- An operation returns a whole number, or one of these if it found a key that holds
--- something else: another type, or a value that can't be ours.
+-- An operation returns an integer, or one of these if a key has the wrong type or an
+-- unusable value.
 local other_type, other_value = 'type', 'value'
 local operations = {}
 
--- text reads a string: false if there is none, other_type if it is none.
+-- text returns the string at key: false if the key is missing, other_type if it isn't a string.
 local function text(key)
   local value = redis.pcall('GET', key)
   if type(value) ~= 'table' then

@@ -1,6 +1,5 @@
-// Package object is what all primitives have in common, a named key; and what those have that
-// are no locks: requests that change it, and acquisitions that go through the wait loop and are
-// undone if their caller has left.
+// Package object is the base of all primitives: a name, its key, validation and reads. For primitives other than
+// locks it also runs mutations, and acquisitions that are undone if their caller cancels.
 package object
 
 import (
@@ -19,39 +18,38 @@ import (
 	"github.com/holdfast-go/holdfast/internal/wait"
 )
 
-// Object is one named thing in Redis. It has no state of its own: any number of
-// them for one name are one thing.
+// Object is a named primitive in Redis. It keeps no state, so Objects with the same name are interchangeable.
 type Object struct {
 	Svc       *core.Services
 	name, key string
-	err       error // of the name, told at the first call
+	err       error // why the name is invalid; every call returns it
 
-	on           *numbered.Target // see Operates
+	on           *numbered.Target // see SetOperations
 	badValueText string
 }
 
-// New makes an object. It sends nothing.
+// New returns an object. It sends nothing.
 func New(s *core.Services, name string) *Object {
 	key, err := s.Key(name)
 	return &Object{Svc: s, name: name, key: key, err: err}
 }
 
-// WithKey returns the object for another key of the same name. notOurs is as for Operates.
+// WithKey returns an object with the same name and another key. badValueText is as for SetOperations.
 func (o *Object) WithKey(key, notOurs string) *Object {
 	return &Object{Svc: o.Svc, name: o.name, key: key, err: o.err, badValueText: notOurs}
 }
 
-// Name is the name that the object was made with.
+// Name returns the name that the object was created with.
 func (o *Object) Name() string { return o.name }
 
-// RedisKey is the name as it stands in Redis.
+// RedisKey returns the object's key in Redis.
 func (o *Object) RedisKey() string { return o.key }
 
-// SetInvalid has every call return err, unless that is nil or the name is bad already: for a
-// primitive with rules of its own for names.
+// SetInvalid makes every call return err, for primitives with their own rules for names. It has no effect if err
+// is nil or the name is already invalid.
 func (o *Object) SetInvalid(err error) { o.err = cmp.Or(o.err, err) }
 
-// Validate refuses a call with a bad name, or without context.
+// Validate returns ErrInvalid if the name is invalid or ctx is nil. op names the call in errors.
 func (o *Object) Validate(ctx context.Context, what string) error {
 	if o.err == nil && ctx == nil {
 		return core.ErrNilContext(what, o.name)
@@ -59,7 +57,7 @@ func (o *Object) Validate(ctx context.Context, what string) error {
 	return o.err
 }
 
-// ValidateOpen refuses a call with a bad name, without context, or after Close.
+// ValidateOpen is like Validate, and also returns ErrClosed after Close.
 func (o *Object) ValidateOpen(ctx context.Context, what string) error {
 	err := o.Validate(ctx, what)
 	if err == nil && o.Svc.Tasks.Context().Err() != nil {
@@ -68,34 +66,33 @@ func (o *Object) ValidateOpen(ctx context.Context, what string) error {
 	return err
 }
 
-// Invalid makes the ErrInvalid of a call with a bad argument.
+// Invalid returns the ErrInvalid of a call with a bad argument.
 func (o *Object) Invalid(what, format string, args ...any) error {
 	return errs.Invalid("%s %s: %s", what, errs.Quote(o.name), fmt.Sprintf(format, args...))
 }
 
-// BadValueError is the error of a key that holds a value of the right type which can't be ours.
+// BadValueError returns the error for a key that has the right type but an unusable value.
 func (o *Object) BadValueError(ctx context.Context) error {
 	return o.Svc.InvalidKey(ctx, o.name, o.key, o.badValueText)
 }
 
-// foreignMark opens the error of a script that found a value of the right type
-// which is nothing of ours: WRONGTYPE holdfast: what it is
+// badValuePrefix starts the error of a script that found the right type but an unusable value. A description of
+// the value follows it.
 const foreignMark = "WRONGTYPE holdfast: "
 
-// WrongTypeError explains a key that holds something else: err says so, or, if it is nil, a hash that isn't
-// laid out as this kind of lock. That may well be a lock of another kind, so nobody should remove it for
-// the sake of this call.
+// WrongTypeError returns the error for a key that holds something else. err is the WRONGTYPE error, or nil for a
+// hash with another layout. Such a hash may be a held lock of another kind, so the text warns against deleting it.
 func (o *Object) WrongTypeError(ctx context.Context, err error) error {
 	what := ""
 	if err == nil {
 		what = "a hash of another kind: either a different kind of lock, which may be held, or application data"
 	} else if _, said, ok := strings.Cut(err.Error(), foreignMark); ok {
-		what, _, _ = strings.Cut(said, " script:") // Redis 7 adds where it was said
+		what, _, _ = strings.Cut(said, " script:") // Redis 7 appends the location
 	}
 	return o.Svc.InvalidKey(ctx, o.name, o.key, what)
 }
 
-// failure makes the error of a call whose command failed with err. It returns nil for nil.
+// failure returns the error of a call whose command failed with err, or nil if err is nil.
 func (o *Object) failure(ctx context.Context, what string, err error) error {
 	switch {
 	case err == nil:
@@ -106,9 +103,11 @@ func (o *Object) failure(ctx context.Context, what string, err error) error {
 	return fmt.Errorf("holdfast: %s %s: %w", what, errs.Quote(o.name), err)
 }
 
-// Read runs a reading command and leaves it at the end of ctx. Errors:
-// ErrUnavailable, ErrDenied, ErrInvalid if the key holds something else,
-// ErrClosed, the context's.
+// Read runs a read-only command. It returns early if ctx is canceled.
+//
+// Errors:
+//   - ErrInvalid if validation fails or the key holds something else.
+//   - ErrUnavailable, ErrDenied, ErrClosed, or the context's error.
 func Read[T any](ctx context.Context, o *Object, what string, run func(context.Context) (T, error)) (val T, err error) {
 	if err := o.ValidateOpen(ctx, what); err != nil {
 		return val, err
@@ -117,13 +116,15 @@ func Read[T any](ctx context.Context, o *Object, what string, run func(context.C
 	return val, o.failure(ctx, what, err)
 }
 
-// KeyExists reports whether the object's key is there. Errors: as Ask.
+// KeyExists reports whether the object's key exists. Errors are as for Read.
 func (o *Object) KeyExists(ctx context.Context, what string) (bool, error) {
-	n, err := Read(ctx, o, what, func(ctx context.Context) (int64, error) { return o.Svc.Runner.Redis().Exists(ctx, o.key).Result() })
+	n, err := Read(ctx, o, what, func(ctx context.Context) (int64, error) {
+		return o.Svc.Runner.Redis().Exists(ctx, o.key).Result()
+	})
 	return n > 0, err
 }
 
-// Number reads the number under the object's key: 0 if there is no key. Errors: as Ask.
+// Number returns the integer stored at the object's key, or 0 if the key is missing. Errors are as for Read.
 func (o *Object) Number(ctx context.Context, what string) (int64, error) {
 	text, err := Read(ctx, o, what, func(ctx context.Context) (string, error) {
 		text, err := o.Svc.Runner.Redis().Get(ctx, o.key).Result()
@@ -138,7 +139,7 @@ func (o *Object) Number(ctx context.Context, what string) (int64, error) {
 	return o.ParseNumber(ctx, text)
 }
 
-// ParseNumber reads a value of the object's key. It returns ErrInvalid if that is no number.
+// ParseNumber parses a value of the object's key. It returns ErrInvalid if the value is not an integer.
 func (o *Object) ParseNumber(ctx context.Context, text string) (int64, error) {
 	n, err := strconv.ParseInt(text, 10, 64)
 	if err != nil {
@@ -147,8 +148,8 @@ func (o *Object) ParseNumber(ctx context.Context, text string) (int64, error) {
 	return n, nil
 }
 
-// ReadScript runs a script that changes nothing, until an answer comes, ctx ends or the time given has
-// passed. Errors: as Ask.
+// ReadScript runs a read-only script, and retries until it gets a reply, ctx is canceled or the deadline passes.
+// Errors are as for Read.
 func (o *Object) ReadScript(ctx context.Context, what string, until time.Time, call script.Call) (script.Reply, error) {
 	if err := o.ValidateOpen(ctx, what); err != nil {
 		return script.Reply{}, err
@@ -157,21 +158,24 @@ func (o *Object) ReadScript(ctx context.Context, what string, until time.Time, c
 	return reply, o.failure(ctx, what, reply.Err)
 }
 
-// SetOperations says what can be done to the object: the operations of s, whose KEYS are the
-// object's key, the client's record, and more. notOurs describes a value of the right
-// type that an operation can't use: "a string that is no count".
+// SetOperations sets the script that runs the object's operations. Its KEYS are the object's key, the client's
+// record and extraKeys. badValueText describes a value that has the right type but is unusable, for errors.
 func (o *Object) SetOperations(s *script.Script, notOurs string, more ...string) {
 	o.on, o.badValueText = o.Svc.Numbered.Target(o.key, s, more...), notOurs
 }
 
-// Mutate has something done to the object, once, and returns the answer. It sets On, Until and Settled
-// of op. An operation that is Delivered is sent also if ctx has ended before. Errors: ErrUncertain if it
-// may have run but no answer came, with the context's error if that ended; ErrUnavailable
-// if it hasn't run; ErrDenied; ErrInvalid if the key holds something else; ErrClosed; the
-// context's.
+// Mutate runs an operation at most once, and blocks until its reply, the command timeout or the cancellation of
+// ctx. It sets Target, Deadline and OnLateResult of operation. With OnCancel set to Deliver, the operation is sent
+// even if ctx is already canceled.
+//
+// Errors:
+//   - ErrUncertain if it may have run but got no reply, with the context's error if ctx was canceled.
+//   - ErrUnavailable if it didn't run.
+//   - ErrInvalid if validation fails or the key holds something else.
+//   - ErrDenied, ErrClosed, or the context's error.
 func (o *Object) Mutate(ctx context.Context, what string, op numbered.Operation) (numbered.Reply, error) {
 	if op.OnCancel == numbered.Deliver {
-		ctx = cmp.Or(ctx, context.Background()) // a release doesn't fail over nil
+		ctx = cmp.Or(ctx, context.Background()) // a nil context must not prevent a release
 	}
 	if err := o.ValidateOpen(ctx, what); err != nil {
 		return numbered.Reply{}, err
@@ -190,8 +194,8 @@ func (o *Object) Mutate(ctx context.Context, what string, op numbered.Operation)
 	return reply, o.explain(ctx, what, reply)
 }
 
-// send is numbered.Client.Do for something that Shutdown waits for. If the caller leaves, settled
-// is told what became of the operation.
+// send calls numbered.Client.Do, and makes Shutdown wait for the operation. If the caller stops waiting,
+// onLateResult gets the final result.
 func (o *Object) send(ctx context.Context, op numbered.Operation, settled func(numbered.Reply)) numbered.Reply {
 	op.Target = o.on
 	op.OnLateResult = func(reply numbered.Reply) {
@@ -208,11 +212,12 @@ func (o *Object) send(ctx context.Context, op numbered.Operation, settled func(n
 
 func (o *Object) logUndelivered(what string, err error) {
 	if err != nil {
-		o.Svc.Log.Error("holdfast: something that was to be released may not have arrived", "request", what, "name", o.name, "cause", err)
+		o.Svc.Log.Error("holdfast: something that was to be released may not have arrived",
+			"request", what, "name", o.name, "cause", err)
 	}
 }
 
-// explain makes the error of a reply, or nil.
+// replyError returns the caller's error for a reply, or nil.
 func (o *Object) explain(ctx context.Context, what string, reply numbered.Reply) error {
 	switch {
 	case reply.Canceled && (ctx.Err() != nil || o.Svc.Tasks.Context().Err() != nil):
@@ -229,8 +234,8 @@ func (o *Object) explain(ctx context.Context, what string, reply numbered.Reply)
 	return nil
 }
 
-// Await runs the wait loop for the object. It sets the Name of spec. Errors: those of Check and
-// of wait.Loop.
+// Await runs the wait loop for the object, and sets spec.Name. Errors are those of ValidateOpen and
+// wait.Loop.Acquire.
 func (o *Object) Await(ctx context.Context, what string, spec wait.Spec) error {
 	if err := o.ValidateOpen(ctx, what); err != nil {
 		return err
@@ -241,30 +246,32 @@ func (o *Object) Await(ctx context.Context, what string, spec wait.Spec) error {
 	return o.Svc.Waits.Acquire(ctx, spec)
 }
 
-// AcquireSpec is an acquisition's way of asking.
+// AcquireSpec describes the attempts of an acquisition.
 type AcquireSpec struct {
-	// What names it in errors.
+	// What names the call in errors.
 	What string
-	// NewAttempt makes the operation of one try, and the one that undoes it if it was granted
-	// and nobody waits for it any more.
-	NewAttempt func() (ask, undo numbered.Operation)
-	// UndoIsIdempotent says that undo names what was granted, and does nothing if it isn't there:
-	// so it is also sent if nobody knows whether the try was granted.
+	// NewAttempt returns the operation of one attempt, and the operation that undoes it if it is granted after
+	// the caller stopped waiting.
+	NewAttempt func() (attempt, undo numbered.Operation)
+	// UndoIsIdempotent means that undo identifies the grant, and does nothing if it doesn't exist. Then undo is
+	// also sent when the outcome of the attempt is unknown.
 	UndoIsIdempotent bool
-	// OnBusy reads any other answer than numbered.Granted.
-	OnBusy func(answer int64) (wait.Outcome, error)
-	// OnGranted is told, on the caller's goroutine, when the try that was granted had been asked for.
-	// That try is the last one for which Ask was called. It is undone if Granted returns an error.
-	// May be nil.
-	OnGranted func(asked time.Time) error
-	// OnUndone is told the answer to each undoing. May be nil.
-	OnUndone func(answer int64)
+	// OnBusy interprets any result other than numbered.Granted.
+	OnBusy func(result int64) (wait.Outcome, error)
+	// OnGranted, if set, is called on the caller's goroutine with the send time of the granted attempt. That
+	// attempt is the last one that NewAttempt returned. It is undone if OnGranted returns an error.
+	OnGranted func(sentAt time.Time) error
+	// OnUndone, if set, is called with the result of each undo.
+	OnUndone func(result int64)
 }
 
-// Acquire runs an acquisition through the wait loop. spec says how to wait; its Name and
-// Try are set here. Errors: those of Await, ErrInvalid if the key holds something
-// else, and those of t's functions. After an error nothing is held: what may have been granted
-// is undone in the background.
+// Acquire runs an acquisition in the wait loop. waitSpec says how to wait; Acquire sets its Name and Try. After an
+// error nothing is held: a possible grant is undone in the background.
+//
+// Errors:
+//   - Those of Await and of the functions in spec.
+//   - ErrInvalid if the key holds something else.
+//   - ErrUncertain if an attempt may have been granted and its undo is not idempotent.
 func (o *Object) Acquire(ctx context.Context, spec wait.Spec, t AcquireSpec) error {
 	spec.Try = (&acquirer{o, t}).try
 	return o.Await(ctx, t.What, spec)
@@ -276,22 +283,26 @@ type acquirer struct {
 	spec AcquireSpec
 }
 
-// try asks once. Each try is an operation of its own.
+// try makes one attempt. Each attempt is a separate operation.
 func (t *acquirer) try(ctx context.Context, until time.Time) (wait.Outcome, error) {
 	ask, undo := t.spec.NewAttempt()
-	ask.Grants, ask.Deadline, ask.OnCancel = true, until, numbered.Resolve
+	ask.Grants = true
+	ask.Deadline = until
+	ask.OnCancel = numbered.Resolve
 	reply := t.obj.send(ctx, ask, func(reply numbered.Reply) { t.undoIfGranted(ctx, undo, reply) })
 	switch {
 	case errors.Is(reply.Err, errs.ErrNotReplicated):
-		t.undo(ctx, undo, t.obj.Svc.CommandTimeout) // Redis answers: nothing is left when the caller learns of it
+		t.undo(ctx, undo, t.obj.Svc.CommandTimeout) // Redis is reachable, so undo before returning
 		reply.MaybeRan = false
 	case reply.Canceled:
-		reply.MaybeRan = false // it is settled in the background
+		reply.MaybeRan = false // resolved in the background
 	case reply.MaybeRan && t.spec.UndoIsIdempotent:
 		t.undo(ctx, undo, 0)
 		reply.MaybeRan = false
-	case reply.MaybeRan && script.Temporary(reply.Err): // not ErrUnavailable: a further try might take twice as much
-		return wait.Outcome{}, fmt.Errorf("%w: %s %s: %v", errs.ErrUncertain, t.spec.What, errs.Quote(t.obj.name), reply.Err) //nolint:errorlint // see above
+	case reply.MaybeRan && script.Temporary(reply.Err):
+		// This must not match ErrUnavailable: the wait loop would retry, and might acquire twice.
+		return wait.Outcome{}, fmt.Errorf("%w: %s %s: %v", //nolint:errorlint // see above
+			errs.ErrUncertain, t.spec.What, errs.Quote(t.obj.name), reply.Err) //nolint:errorlint // see above
 	}
 	if err := t.obj.explain(ctx, t.spec.What, reply); err != nil {
 		return wait.Outcome{}, err
@@ -308,20 +319,23 @@ func (t *acquirer) try(ctx context.Context, until time.Time) (wait.Outcome, erro
 	return wait.Outcome{Granted: true}, nil
 }
 
-// undoIfGranted undoes a try whose caller has left.
+// undoIfGranted handles the late result of an attempt whose caller has stopped waiting.
 func (t *acquirer) undoIfGranted(ctx context.Context, undo numbered.Operation, reply numbered.Reply) {
 	switch {
 	case reply.N == numbered.Granted, reply.MaybeRan && t.spec.UndoIsIdempotent:
 		t.undo(ctx, undo, 0)
 	case reply.MaybeRan:
-		t.obj.Svc.Log.Error("holdfast: nobody knows whether an acquisition that was left was granted: what it took is missing", "request", t.spec.What, "name", t.obj.name, "cause", reply.Err)
+		t.obj.Svc.Log.Error("holdfast: nobody knows whether an acquisition that was left was granted: what it took is missing",
+			"request", t.spec.What, "name", t.obj.name, "cause", reply.Err)
 	}
 }
 
-// undo undoes what was granted. It waits for that no longer than patience, or until ctx ends. The
-// rest happens in the background.
+// undo sends op, which undoes a grant. It blocks until the reply, the timeout or the cancellation of ctx.
+// Delivery then continues in the background.
 func (t *acquirer) undo(ctx context.Context, op numbered.Operation, patience time.Duration) {
-	op.Priority, op.Deadline, op.OnCancel = true, time.Now().Add(patience), numbered.Deliver
+	op.Priority = true
+	op.Deadline = time.Now().Add(patience)
+	op.OnCancel = numbered.Deliver
 	settled := func(reply numbered.Reply) {
 		t.obj.logUndelivered(t.spec.What, reply.Err)
 		if reply.Err == nil && t.spec.OnUndone != nil {

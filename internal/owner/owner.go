@@ -1,5 +1,8 @@
-// Package owner carries the identity under which a context acquires. Nothing
-// here looks at goroutines: a context is an owner, wherever it travels.
+// Package owner tracks, through contexts, which holds a call may re-enter or unlock. Goroutines play no part.
+//
+// Every context has a [Scope]. A call may re-enter a hold in two cases: its context derives from that hold's
+// context, or it carries the same explicit [Owner] as the call that acquired the hold. Sharing an ordinary
+// context is not enough: two calls with the same one exclude each other.
 package owner
 
 import (
@@ -14,50 +17,49 @@ import (
 	"github.com/holdfast-go/holdfast/internal/errs"
 )
 
-// maxID bounds a chosen id, which ends up in a hash field of every lock.
+// maxID is the maximum length of a caller's owner ID, which becomes part of a hash field in Redis.
 const maxID = 1024
 
-// Owner is an explicit owner: whoever has a context with it is that owner, as a thread is.
+// Owner is an explicit owner. All calls whose contexts carry it share its holds, as calls on one Java thread do.
 type Owner struct {
 	id       string
-	internal bool // see MintHidden
+	internal bool // see NewInternal
 }
 
-// process is random per process, so that ids of two processes differ even
-// where both chose the same client id.
+// process is random, so that the owner IDs of two processes differ even if they use the same client ID.
 var (
 	process = strings.ToLower(rand.Text()[:10])
 	minted  atomic.Uint64
 )
 
-// New makes an owner that nobody else has.
+// New returns an owner with a unique ID.
 func New() *Owner { return &Owner{id: process + "-" + strconv.FormatUint(minted.Add(1), 32)} }
 
-// NewInternal makes an owner for this module's own use: no context of the user's has it.
+// NewInternal returns a unique owner for this module's own use. No context of the user's carries it.
 func NewInternal() *Owner { return &Owner{id: New().id, internal: true} }
 
-// IsInternal reports whether MintHidden made it.
+// IsInternal reports whether NewInternal created the owner.
 func (t *Owner) IsInternal() bool { return t.internal }
 
-// Named makes an owner with the caller's id. It is checked at the first call
-// that uses it.
+// Named returns an owner with the caller's ID. The first call that uses the owner validates the ID.
 func Named(id string) *Owner { return &Owner{id: id} }
 
-// ID is the owner's id as the caller knows it.
+// ID returns the owner's ID.
 func (t *Owner) ID() string { return t.id }
 
-// Same reports whether two tokens are one owner: an id that was learned from one context may
-// be chosen for another. Nil is nobody.
+// Same reports whether two owners have the same ID. Pointers aren't compared, because a caller can read an ID
+// from one context and set it on another. A nil owner is the same as no other, including nil.
 func (t *Owner) Same(o *Owner) bool { return t != nil && o != nil && t.id == o.id }
 
-// Check refuses ids that can't be told apart from other things in Redis. To have no owner is fine.
+// Check returns ErrInvalid for an ID that is empty, too long or ambiguous in Redis. A nil owner is valid.
 func (t *Owner) Check() error {
 	switch {
 	case t == nil:
 	case t.id == "":
 		return errs.Invalid("owner id is empty: give WithOwnerID a non-empty id, or use WithOwner")
 	case strings.HasSuffix(t.id, ":write"):
-		return errs.Invalid("owner id %s ends in \":write\", which marks the writer of a read-write lock: choose another id", errs.Quote(t.id))
+		return errs.Invalid("owner id %s ends in \":write\", which marks the writer of a read-write lock: choose another id",
+			errs.Quote(t.id))
 	case len(t.id) > maxID:
 		return errs.Invalid("owner id %s is longer than %d bytes: choose a shorter one", errs.Quote(t.id), maxID)
 	}
@@ -67,31 +69,31 @@ func (t *Owner) Check() error {
 // From returns the context's explicit owner, or nil.
 func From(ctx context.Context) *Owner { return ScopeOf(ctx).Owner }
 
-// ErrNone is the error of a call whose context comes from nowhere.
-var ErrNone = fmt.Errorf("%w: pass Hold.Context(), or a context made by holdfast.WithOwner that was also given to Lock", errs.ErrNoOwner)
+// ErrNone is the error of a call whose context has neither an explicit owner nor an enclosing hold.
+var ErrNone = fmt.Errorf("%w: pass Hold.Context(), or a context made by holdfast.WithOwner that was also given to Lock",
+	errs.ErrNoOwner)
 
-// Scope is where a call comes from, as its context tells.
+// Scope is the explicit owner and the enclosing holds of a call, as its context records them.
 type Scope struct {
-	// Owner is the explicit owner; nil: none.
+	// Owner is the explicit owner, or nil.
 	Owner *Owner
-	// Holds is the innermost hold that the context comes from; several, of locks that were taken
-	// together. An explicit owner starts outside all holds, unless it was made to stay inside.
+	// Holds is the innermost hold from which the context derives. A composite lock contributes one per member.
+	// With clears it, and WithInner keeps it.
 	Holds []Hold
 }
 
-// Hold is what a place may be inside of.
+// Hold is a hold that can enclose a scope.
 type Hold interface {
-	// Scope is the place of the call that took it.
+	// Scope returns the scope of the call that acquired the hold.
 	Scope() *Scope
 }
 
-// ContextKey is the key under which a context carries its *Place. A hold's context
-// returns its own.
+// ContextKey is the context key of the *Scope. A hold's context returns its own scope for it.
 type ContextKey struct{}
 
 var emptyScope Scope
 
-// ScopeOf returns the context's place, never nil.
+// ScopeOf returns the context's scope. It never returns nil.
 func ScopeOf(ctx context.Context) *Scope {
 	if p, _ := ctx.Value(ContextKey{}).(*Scope); p != nil {
 		return p
@@ -99,18 +101,17 @@ func ScopeOf(ctx context.Context) *Scope {
 	return &emptyScope
 }
 
-// With returns a context that acquires as t, outside all holds.
+// With returns a context with the explicit owner o and no enclosing holds.
 func With(ctx context.Context, t *Owner) context.Context {
 	return context.WithValue(ctx, ContextKey{}, &Scope{Owner: t})
 }
 
-// WithInner returns a context that acquires as t, inside the holds that ctx is inside.
+// WithInner returns a context with the explicit owner o and the enclosing holds of ctx.
 func WithInner(ctx context.Context, t *Owner) context.Context {
 	return context.WithValue(ctx, ContextKey{}, &Scope{Owner: t, Holds: ScopeOf(ctx).Holds})
 }
 
-// Join returns ctx for a caller that is inside the holds of all of inner, which are the
-// contexts of holds.
+// Join returns a context that derives from ctx and is enclosed by several holds. inner are their contexts.
 func Join(ctx context.Context, inner ...context.Context) context.Context {
 	var all []Hold
 	for _, c := range inner {
@@ -119,11 +120,15 @@ func Join(ctx context.Context, inner ...context.Context) context.Context {
 	return context.WithValue(ctx, ContextKey{}, &Scope{Holds: all})
 }
 
-// Within reports whether ctx comes from outer, or from a hold that was taken with it.
+// Within reports whether the scope of ctx is within that of outer.
 func Within(ctx, outer context.Context) bool { return ScopeOf(ctx).Within(ScopeOf(outer)) }
 
-// Within reports whether p is q, or further in.
+// Within reports whether s has the same explicit owner or innermost hold as outer, or is nested in such a scope.
 func (p *Scope) Within(q *Scope) bool {
-	inOneHold := p.Owner == nil && q.Owner == nil && len(p.Holds) > 0 && len(q.Holds) > 0 && p.Holds[0] == q.Holds[0]
-	return inOneHold || p.Owner.Same(q.Owner) || slices.ContainsFunc(p.Holds, func(h Hold) bool { return h.Scope().Within(q) })
+	noOwners := p.Owner == nil && q.Owner == nil
+	sameHold := len(p.Holds) > 0 && len(q.Holds) > 0 && p.Holds[0] == q.Holds[0]
+	if (noOwners && sameHold) || p.Owner.Same(q.Owner) {
+		return true
+	}
+	return slices.ContainsFunc(p.Holds, func(h Hold) bool { return h.Scope().Within(q) })
 }

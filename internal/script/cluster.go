@@ -12,11 +12,11 @@ import (
 	"github.com/holdfast-go/holdfast/internal/task"
 )
 
-// Cluster reports whether keys are spread over slots.
+// Cluster reports whether the client is a cluster client.
 func (r *Runner) Cluster() bool { return r.cluster != nil }
 
-// Server tells the servers of a cluster apart: it returns the address of the one
-// that has a key, or nil if that isn't known. It doesn't wait.
+// Server returns the address of the cluster node that serves key. It returns nil on a single server, or if the
+// node is unknown. It doesn't block.
 func (r *Runner) Server(key string) any {
 	if r.cluster == nil {
 		return nil
@@ -28,31 +28,30 @@ func (r *Runner) Server(key string) any {
 	return node.Options().Addr
 }
 
-// markMaybeRan has commands count as sent that a node of a cluster didn't take: go-redis sends them again in a
-// second pipeline, and leaves the first error if that one breaks.
+// markMaybeRan changes the errors of redirected or undialed commands so that they classify as maybeRan. go-redis
+// resends such commands in a second pipeline, and keeps the first error if that pipeline breaks.
 func markMaybeRan(cmds []redis.Cmder) {
 	for _, cmd := range cmds {
 		if err := cmd.Err(); hasReplyPrefix(err, "MOVED", "ASK") || isDial(err) {
-			cmd.SetErr(fmt.Errorf("no reply after a redirection: %v", err)) //nolint:errorlint // it must not look like one that wasn't sent
+			cmd.SetErr(fmt.Errorf("no reply after a redirection: %v", err)) //nolint:errorlint // wrapping would classify it as not sent
 		}
 	}
 }
 
-// Sharding says how a release is published and listened to on a cluster.
+// Sharding selects how notifications are published and subscribed to on a cluster.
 type Sharding int
 
 const (
-	// Auto is On where the nodes of a cluster know sharded pub/sub, as Redis 7
-	// and Valkey do, else Off.
+	// Auto is On if the cluster supports sharded pub/sub, as Redis 7 and Valkey do, and Off otherwise.
 	Auto Sharding = iota
-	// On is SPUBLISH and SSUBSCRIBE: what is published stays in the shard.
+	// On uses SPUBLISH and SSUBSCRIBE. Messages stay within the shard.
 	On
-	// Off is PUBLISH and SUBSCRIBE: every node of a cluster gets all of it.
+	// Off uses PUBLISH and SUBSCRIBE. Every node of a cluster gets every message.
 	Off
 )
 
-// Shard sets how scripts publish. It is called before the first request. A cluster client that was told its slots, as
-// one for sentinels, has no cluster behind it: other clients of that server don't use shards.
+// Shard sets how scripts publish. It must be called before the first call. Auto means Off for a cluster client with
+// its own ClusterSlots, such as one for sentinels: there is no real cluster, so other clients don't shard either.
 func (r *Runner) Shard(mode Sharding) {
 	if mode == Auto && (r.cluster == nil || r.cluster.Options().ClusterSlots != nil) {
 		mode = Off
@@ -61,9 +60,8 @@ func (r *Runner) Shard(mode Sharding) {
 	r.sharding.Store(int32(mode))
 }
 
-// Sharded reports whether SPUBLISH is used, and asks the cluster unless that is
-// known. An error, go-redis' own, leaves it undecided. Redisson decides likewise,
-// so that both sides of a migration come to the same.
+// Sharded reports whether SPUBLISH is used. In mode Auto it queries the cluster, as Redisson does, so that both
+// decide alike. An error is the unwrapped one of go-redis, and leaves the mode undecided.
 func (r *Runner) Sharded(ctx context.Context) (bool, error) {
 	if mode := Sharding(r.sharding.Load()); mode != Auto {
 		return mode == On, nil
@@ -71,8 +69,9 @@ func (r *Runner) Sharded(ctx context.Context) (bool, error) {
 	ctx, cancel := r.sendContext(ctx)
 	defer cancel()
 	mode := On
-	if err := connected(r.cluster.PubSubShardNumSub(ctx).Err()); replyText(err) != "" && classify(err) != retryable {
-		mode = Off // a node that doesn't know it, or doesn't let us
+	err := connected(r.cluster.PubSubShardNumSub(ctx).Err())
+	if replyText(err) != "" && classify(err) != retryable {
+		mode = Off // the node doesn't support the command, or denies it
 	} else if err != nil {
 		return false, err
 	}
@@ -80,7 +79,7 @@ func (r *Runner) Sharded(ctx context.Context) (bool, error) {
 	return mode == On, nil
 }
 
-// textOf returns the text of a script that this client sends.
+// textOf returns the variant of a script that this client sends: plain or sharded.
 func (r *Runner) textOf(ctx context.Context, s *Script) (text, error) {
 	if s.plain.sha == s.sharded.sha { // it publishes nothing
 		return s.plain, nil
@@ -91,48 +90,47 @@ func (r *Runner) textOf(ctx context.Context, s *Script) (text, error) {
 	return s.sharded, nil
 }
 
-// Replicas says how many replicas have to have what was acquired or renewed
-// before it counts. The zero value asks for none.
+// Replicas is how many replicas must acknowledge an acquisition or renewal. The zero value requires none.
 type Replicas struct {
 	N int
 	// Timeout is how long the server waits for them, in whole milliseconds.
 	Timeout time.Duration
 }
 
-// confirmedAtOnce is how many requests of a batch wait for replicas side by side. Each takes a
-// connection for as long.
+// replicatedConcurrency is how many calls of a batch wait for replicas concurrently. Each occupies a connection.
 const confirmedAtOnce = 8
 
-// Replicated is the request as it is sent by a client that wants replicas to
-// confirm: with WAIT behind it, on its connection. If too few of them do, and
-// granted says of the answer that it granted something, the reply has a
-// *NotReplicatedError, its Val beside it, and MaybeRan: a caller that undoes a request
-// without an answer undoes this one too. For a client that doesn't ask for
-// replicas it changes nothing. Whatever grants something has to write, also a
-// further copy: WAIT speaks of what its connection wrote.
+// Replicated returns c followed by WAIT on the same connection. It has no effect if the client requires no replicas.
+//
+// granted reports whether the script's result is a grant. If it is, and too few replicas acknowledge, the reply has
+// Val, a *NotReplicatedError and MaybeRan. A caller that undoes a call without a reply thus undoes this one too.
+//
+// A script must write whenever it grants, even as a duplicate, because WAIT covers only its connection's writes.
 func (c Call) Replicated(granted func(val any) bool) Call {
 	c.granted = granted
 	return c
 }
 
-// confirms reports whether c goes out with WAIT behind it.
+// needsReplicas reports whether c is followed by WAIT.
 func (r *Runner) confirms(c *Call) bool { return c.granted != nil && r.Replicas.N > 0 }
 
-// sendConfirmed is send with WAIT behind the command. It goes to the server that has the key: a cluster
-// client would send WAIT, which has no key, to any of the nodes. An answer beside an error says that
-// WAIT failed.
+// sendReplicated is like send, but pipelines WAIT after the command. It picks the key's node itself, because a
+// cluster client would send the keyless WAIT to any node. If both val and err are set, WAIT failed.
 func (r *Runner) sendConfirmed(ctx context.Context, c *Call, t text, load bool) (val any, acks int64, err error) {
 	sendTo := func(pipe redis.Pipeliner) {
 		cmd := c.command(ctx, t, load)
-		waited := redis.NewIntCmd(ctx, "wait", r.Replicas.N, max(r.Replicas.Timeout, time.Millisecond).Milliseconds()) // 0 would be forever
+		timeout := max(r.Replicas.Timeout, time.Millisecond) // 0 would wait forever
+		waited := redis.NewIntCmd(ctx, "wait", r.Replicas.N, timeout.Milliseconds())
 		r.exec(ctx, pipe, cmd, waited)
-		if val, err = result(cmd, cmd.Err()); err == nil {
+		val, err = result(cmd, cmd.Err())
+		if err == nil {
 			acks, err = waited.Val(), connected(waited.Err())
 		}
 	}
 	node := r.rdb
 	if r.cluster != nil {
-		if node, err = r.cluster.MasterForKey(ctx, c.keys[0]); err != nil {
+		node, err = r.cluster.MasterForKey(ctx, c.keys[0])
+		if err != nil {
 			return nil, 0, err
 		}
 	}
@@ -143,15 +141,17 @@ func (r *Runner) sendConfirmed(ctx context.Context, c *Call, t text, load bool) 
 	return val, acks, err
 }
 
-// redirected is the way to the node that an error points to; nil if it points to none that is
-// known. go-redis follows redirections for us everywhere but here.
+// redirected returns a pipeline to the node that a MOVED or ASK error names. It returns nil for other errors and
+// unknown nodes. Only sendReplicated needs it: everywhere else go-redis follows redirections.
 func (r *Runner) redirected(ctx context.Context, err error) redis.Pipeliner {
 	words := strings.Fields(replyText(err))
-	if r.cluster == nil || len(words) != 3 || words[0] != "MOVED" && words[0] != "ASK" {
+	isRedirection := len(words) == 3 && (words[0] == "MOVED" || words[0] == "ASK")
+	if r.cluster == nil || !isRedirection {
 		return nil
 	}
 	var found atomic.Pointer[redis.Client]
-	_ = r.cluster.ForEachMaster(ctx, func(_ context.Context, node *redis.Client) error { // without a topology there is no node
+	// An error means that the topology is unknown, and then no node is found.
+	_ = r.cluster.ForEachMaster(ctx, func(_ context.Context, node *redis.Client) error {
 		if node.Options().Addr == words[2] {
 			found.Store(node)
 		}
@@ -161,7 +161,7 @@ func (r *Runner) redirected(ctx context.Context, err error) redis.Pipeliner {
 		return nil
 	}
 	pipe := found.Load().Pipeline()
-	if words[0] == "ASK" { // the slot is moving there
+	if words[0] == "ASK" { // the slot is migrating to that node
 		pipe.Do(ctx, "asking")
 	}
 	return pipe

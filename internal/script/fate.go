@@ -21,25 +21,25 @@ import (
 type errorClass int
 
 const (
-	// maybeRan: no answer came. The command may have run, or may run yet.
+	// maybeRan means that there was no reply. The command may have run, or may still run.
 	maybeRan errorClass = iota
-	// retryable: it surely didn't run, and may if it is sent again.
+	// retryable means that the command didn't run, and that a retry may succeed.
 	retryable
-	// rejected: the server said no, and will say so again.
+	// rejected means that the server rejected the command, and will do so again.
 	rejected
 )
 
-// refusals are the error replies that come before a command, or a script's first
-// write, has run, and that will come again. What is in neither list may come from a
-// proxy in between, which doesn't know whether the command has run.
+// rejectedPrefixes are the permanent error replies that occur before a command runs, or before a script's first
+// write. A reply in neither list may come from a proxy, which doesn't know whether the command ran.
 var refusals = []string{
 	"NOSCRIPT", "NOAUTH", "WRONGPASS", "NOPERM", "DENIED", "WRONGTYPE", "OOM", "CROSSSLOT", "NOPROTO",
 	"ERR unknown command", "ERR unknown subcommand", "ERR wrong number of arguments", "ERR Protocol error",
-	"ERR Error compiling script", "ERR This instance has cluster support disabled", "ERR DB index is out of range", "ERR SELECT is not allowed in cluster mode",
+	"ERR Error compiling script", "ERR This instance has cluster support disabled", "ERR DB index is out of range",
+	"ERR SELECT is not allowed in cluster mode",
 }
 
-// temporary are the error replies that end by themselves: failover, restart,
-// resharding, a long script of somebody else. None of them has run anything.
+// temporaryPrefixes are the error replies during a failover, a restart, resharding or another client's slow
+// script. The command didn't run.
 var temporary = []string{
 	"LOADING", "BUSY", "READONLY", "CLUSTERDOWN", "TRYAGAIN", "MASTERDOWN",
 	"MOVED", "ASK", "NOREPLICAS", "MISCONF", "ERR max number of clients",
@@ -47,7 +47,7 @@ var temporary = []string{
 
 func classify(err error) errorClass {
 	if unknown := asUnknownMaster(err); unknown != nil {
-		if unknown.others != nil { // one of those may know it
+		if unknown.others != nil { // an unreachable sentinel may know the master
 			return retryable
 		}
 		return rejected
@@ -63,22 +63,25 @@ func classify(err error) errorClass {
 	return maybeRan
 }
 
-// isNoScript reports whether the server doesn't know the script yet.
+// isNoScript reports whether the server doesn't have the script.
 func isNoScript(err error) bool { return err != nil && hasReplyPrefix(err, "NOSCRIPT") }
 
-// isDial reports whether no connection could be made.
+// isDial reports whether connecting failed.
 func isDial(err error) bool {
 	op, ok := errors.AsType[*net.OpError](err)
 	return ok && op.Op == "dial"
 }
 
-// isTLSFailure reports whether the two sides of a connection came to no agreement on
-// TLS: asking again would not change that.
+// isTLSFailure reports whether the TLS handshake failed in a way that a retry won't fix.
 func isTLSFailure(err error) bool {
 	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
-	head, noTLS := errors.AsType[tls.RecordHeaderError](err)       // without a Conn the record came later, when a command may have run
-	_, alert, _ := strings.Cut(err.Error(), "remote error: tls: ") // of the server's: their type is not exported
-	return untrusted || noTLS && head.Conn != nil || hasAnyOf(alert, "certificate", "access denied", "handshake failure", "protocol version")
+	header, notTLS := errors.AsType[tls.RecordHeaderError](err)
+	// Without a Conn, the bad record came after the handshake, when a command may have run.
+	inHandshake := notTLS && header.Conn != nil
+	// The type of the server's alerts is not exported.
+	_, alert, _ := strings.Cut(err.Error(), "remote error: tls: ")
+	fatalAlert := hasAnyOf(alert, "certificate", "access denied", "handshake failure", "protocol version")
+	return untrusted || inHandshake || fatalAlert
 }
 
 func isAny(err error, targets ...error) bool {
@@ -89,8 +92,8 @@ func hasAnyOf(s string, parts ...string) bool {
 	return slices.ContainsFunc(parts, func(p string) bool { return strings.Contains(s, p) })
 }
 
-// replyText is the text of an error reply, of the server or a proxy, without what Redis 6 puts before an error
-// that was raised inside a script. It is empty for any other error.
+// replyText returns the text of an error reply from the server or a proxy, or "" for any other error. It strips
+// the prefix that Redis 6 adds to errors raised inside a script.
 func replyText(err error) string {
 	if !IsReply(err) {
 		return ""
@@ -98,7 +101,7 @@ func replyText(err error) string {
 	reply, _ := errors.AsType[redis.Error](err)
 	text := reply.Error()
 	if i := strings.Index(text, "WRONGTYPE"); i > 0 && strings.HasPrefix(text, "ERR Error compiling script") {
-		return text[i:] // the embedded server of tests puts a stack trace around it
+		return text[i:] // the embedded test server wraps it in a stack trace
 	}
 	if inner := inRedis6.FindStringSubmatch(text); inner != nil {
 		return inner[1]
@@ -106,32 +109,31 @@ func replyText(err error) string {
 	return text
 }
 
-// hasReplyPrefix reports whether err is an error reply that begins in one of these ways.
+// hasReplyPrefix reports whether err is an error reply that starts with one of the prefixes.
 func hasReplyPrefix(err error, prefixes ...string) bool {
-	text := strings.ToUpper(replyText(err)) // servers differ in capitals
-	return text != "" && slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(text, strings.ToUpper(p)) })
+	text := strings.ToUpper(replyText(err)) // servers differ in case
+	hasPrefix := func(p string) bool { return strings.HasPrefix(text, strings.ToUpper(p)) }
+	return text != "" && slices.ContainsFunc(prefixes, hasPrefix)
 }
 
 var (
 	inRedis6 = regexp.MustCompile(`(?s)^ERR Error running script.*@user_script:.*?: -?(.*)`)
-	// raisedAt is the line of a script on which an error was raised: the last one that is named.
+	// raisedAt matches the script line that raised an error: the last line number in the text.
 	raisedAt = regexp.MustCompile(`(?s).*@user_script: ?(\d+)`)
-	// called is a command in a line of a script.
+	// called matches a Redis command in a line of a script.
 	called = regexp.MustCompile(`redis\.p?call\(['"]([A-Za-z]+)['"]`)
 )
 
 // raisedInScript reports whether a line of a script failed. It would fail again.
 func raisedInScript(err error) bool { return replyText(err) != "" && raisedAt.MatchString(err.Error()) }
 
-// partiallyRan reports whether a script was stopped where it may have written: by a right
-// that its user lacks, or a value that it didn't expect. What it did before stands. The other errors
-// come at its first write at the latest.
+// partiallyRan reports whether a script failed at a point where it may already have written, for example on a
+// missing ACL permission or an unexpected value. The errors excluded here occur no later than the first write.
 func partiallyRan(err error) bool {
 	return raisedInScript(err) && !hasReplyPrefix(err, "WRONGTYPE", "OOM") && !hasReplyPrefix(err, temporary...)
 }
 
-// WrapError turns go-redis' error into one that a caller can branch on, with the
-// cause in it.
+// WrapError wraps a go-redis error in the sentinel error that callers branch on.
 func WrapError(err error) error {
 	if unknown := asUnknownMaster(err); unknown != nil {
 		if unknown.others != nil {
@@ -146,25 +148,26 @@ func WrapError(err error) error {
 		return fmt.Errorf("%w: %w", errs.ErrUnavailable, err)
 	case hasReplyPrefix(err, "WRONGTYPE"):
 		return fmt.Errorf("%w: %w", errWrongType, err)
-	case hasReplyPrefix(err, "NOAUTH", "ERR Protocol error: unauthenticated "): // the second to a request of many words
+	case hasReplyPrefix(err, "NOAUTH", "ERR Protocol error: unauthenticated "): // the latter if there are many arguments
 		return fmt.Errorf("%w: the server requires a password: redis://user:password@host: %w", errs.ErrDenied, err)
 	case hasReplyPrefix(err, "WRONGPASS"):
-		return fmt.Errorf("%w: wrong user name or password: redis://user:password@host (special characters escaped): %w", errs.ErrDenied, err)
+		return fmt.Errorf("%w: wrong user name or password: redis://user:password@host (special characters escaped): %w",
+			errs.ErrDenied, err)
 	}
 	return fmt.Errorf("%w: %w", errs.ErrDenied, err)
 }
 
-// explain is Explain, and says which right a user lacks: servers tell of a command
-// that a script may not run without its name, and of a key without its.
+// explain is like WrapError, but adds the command or keys to an ACL error. Servers often name neither.
 func (c *Call) explain(err error) error {
 	explained, text := WrapError(err), err.Error()
-	// From outside a script, and from inside one, as Redis 6.2 and 7.0 and later servers word it.
-	if !errors.Is(explained, errs.ErrDenied) || !hasAnyOf(text, "NOPERM", "The user executing the script can't", "ACL failure in script") {
+	// The wording outside a script, inside one up to Redis 7.0, and inside one in later versions.
+	isACL := hasAnyOf(text, "NOPERM", "The user executing the script can't", "ACL failure in script")
+	if !errors.Is(explained, errs.ErrDenied) || !isACL {
 		return explained
 	}
 	what := []string{c.script.name}
 	if at := raisedAt.FindStringSubmatch(text); at != nil {
-		n, _ := strconv.Atoi(at[1]) // digits: a line that isn't there says nothing
+		n, _ := strconv.Atoi(at[1]) // a number out of range is ignored below
 		if lines := strings.Split(c.script.Source(), "\n"); n >= 1 && n <= len(lines) {
 			for _, command := range called.FindAllStringSubmatch(lines[n-1], -1) {
 				what = append(what, fmt.Sprintf("line %d: %s", n, strings.ToUpper(command[1])))
@@ -186,39 +189,42 @@ var errWrongType = errors.New("the key holds another type")
 // of another Redis type.
 func IsWrongType(err error) bool { return errors.Is(err, errWrongType) }
 
-// MayBeKeySpecific reports whether a call on several keys may have failed because of one of
-// them: a key that the user has no right to, or one in a slot that moves.
+// MayBeKeySpecific reports whether a call on several keys may have failed because of only one of them, such as a
+// key that the ACL denies or one in a migrating slot.
 func MayBeKeySpecific(err error) bool {
-	return replyText(err) != "" && !hasReplyPrefix(err, temporary...) || hasReplyPrefix(err, "TRYAGAIN")
+	permanent := replyText(err) != "" && !hasReplyPrefix(err, temporary...)
+	return permanent || hasReplyPrefix(err, "TRYAGAIN")
 }
 
-// Temporary reports whether asking again later may succeed.
+// Temporary reports whether a later retry may succeed.
 func Temporary(err error) bool { return errors.Is(err, errs.ErrUnavailable) }
 
-// What commands without an answer say about the way to the server, as bits.
+// The bits of Runner.failures: what failed commands indicate about the connection to the server.
 const (
 	failNone int32 = iota
-	// failTimeout: no answer came in time.
+	// failTimeout means that a reply didn't arrive in time.
 	failTimeout
-	// failDisconnect: a connection broke or couldn't be made, or the server isn't a master.
+	// failDisconnect means that a connection broke or couldn't be made, or that the server isn't a master.
 	failDisconnect
 )
 
-// failureOf tells the kinds of failures apart.
+// failureOf returns the failure bit for an error.
 func failureOf(err error) int32 {
 	timeout, ok := errors.AsType[net.Error](err)
 	switch {
 	case hasReplyPrefix(err, "READONLY", "MASTERDOWN"), isDial(err) && !errors.Is(err, context.Canceled):
-		return failDisconnect // before the next: a dial that took too long matches DeadlineExceeded
-	case replyText(err) != "", isAny(err, context.Canceled, context.DeadlineExceeded, redis.ErrClosed, redis.ErrPoolTimeout, redis.ErrPoolExhausted):
-		return failNone // nothing to do with the way there
+		return failDisconnect // before the next case: a dial timeout matches DeadlineExceeded
+	case replyText(err) != "",
+		isAny(err, context.Canceled, context.DeadlineExceeded),
+		isAny(err, redis.ErrClosed, redis.ErrPoolTimeout, redis.ErrPoolExhausted):
+		return failNone // says nothing about the connection
 	case ok && timeout.Timeout():
 		return failTimeout
 	}
 	return failDisconnect
 }
 
-// failed notes that a command had no answer, or one that means "later".
+// failed records a command that got no reply or a temporary error.
 func (r *Runner) failed(err error) {
 	kind := failureOf(err)
 	if kind == failTimeout {
@@ -227,7 +233,7 @@ func (r *Runner) failed(err error) {
 	r.failures.Or(kind)
 }
 
-// recovered notes that one was answered.
+// recovered records a successful command, and calls Recovered if it is the first after a failure.
 func (r *Runner) recovered() {
 	r.stalled.Store(false)
 	if kinds := r.failures.Swap(failNone); kinds != failNone && r.Recovered != nil {

@@ -22,40 +22,40 @@ import (
 
 // Runner sends scripts for one client.
 type Runner struct {
-	// Replicas is set before the first request, if at all.
+	// Replicas, Recovered and ReadTimeout are optional, and must be set before the first call.
 	Replicas Replicas
-	// Recovered, likewise, is told that commands work again after some had no answer;
-	// moved: in a way that may mean that they go to another server now.
+	// Recovered is called at the first reply after a failure. disconnected reports that the failure may mean
+	// that commands now go to another server.
 	Recovered func(moved bool)
-	// ReadTimeout, likewise, is how long a command waits for its answer if the go-redis client ends reads
-	// with their context; see sending.
+	// ReadTimeout is how long a command waits for its reply, if the go-redis client applies context deadlines
+	// to reads. See sendContext.
 	ReadTimeout time.Duration
-	// Clocks are what is known of the servers' clocks. Whoever reads a time in an answer tells them.
+	// Clocks estimates the servers' clocks. Code that finds a timestamp in a reply passes it to Clocks.Observe.
 	Clocks *clock.Clocks
-	// MayShard is set by Shard: SPUBLISH may come to be used, by what is known before anything is sent.
+	// MayShard reports whether SPUBLISH may be used, as far as is known before any command. Shard sets it.
 	MayShard bool
 
 	rdb     redis.UniversalClient
-	cluster *redis.ClusterClient // the same; nil on a single server
-	bounded bool                 // the deadline of a context ends a command
+	cluster *redis.ClusterClient // rdb, or nil on a single server
+	bounded bool                 // go-redis applies context deadlines to commands
 	log     *slog.Logger
-	tasks   *task.Group // owns the commands that Do doesn't wait for any more
+	tasks   *task.Group // owns the commands that Do no longer waits for
 
-	sharding    atomic.Int32              // a Sharding; Auto until the cluster was asked
-	failures    atomic.Int32              // of all commands since the last answer
-	lastTimeout atomic.Pointer[time.Time] // when a command was silent last; nil: never
-	quick       atomic.Bool               // the last command had its answer at once
+	sharding    atomic.Int32              // a Sharding; Auto until the cluster has been queried
+	failures    atomic.Int32              // failure bits of all commands since the last reply
+	lastTimeout atomic.Pointer[time.Time] // when a command last timed out, or nil
+	quick       atomic.Bool               // the last command got its reply within fastReply
 	stalled     atomic.Bool               // a grace period has expired since the last reply
 	roundTrip   atomic.Int64              // a time.Duration; see observeRoundTrip
-	took        atomic.Int64              // how long the last answer took, as a time.Duration
+	took        atomic.Int64              // a time.Duration: that of the last successful command
 
 	mu        sync.Mutex
 	lanes     map[string]*lane   // by Server; "" on a single server
-	inlineCtx context.Context    //nolint:containedctx // see shortly
-	endShort  context.CancelFunc // is never called: its deadline ends it
+	inlineCtx context.Context    //nolint:containedctx // see inlineContext
+	endShort  context.CancelFunc // never called: the deadline cancels inlineCtx
 }
 
-// NewRunner makes a runner. log and tasks may be nil for one that only sends by Once.
+// NewRunner returns a runner. log and tasks may be nil if only Once is used.
 func NewRunner(rdb redis.UniversalClient, log *slog.Logger, tasks *task.Group) *Runner {
 	r := &Runner{rdb: rdb, log: log, tasks: tasks, lanes: make(map[string]*lane), inlineCtx: task.CanceledContext}
 	if c, ok := rdb.(*redis.Client); ok {
@@ -68,11 +68,11 @@ func NewRunner(rdb redis.UniversalClient, log *slog.Logger, tasks *task.Group) *
 	return r
 }
 
-// Redis is the client that commands without a script go through.
+// Redis returns the go-redis client, for plain commands.
 func (r *Runner) Redis() redis.UniversalClient { return r.rdb }
 
-// CheckClosed returns ErrClosed if the go-redis client was closed. It sends nothing: go-redis checks for
-// that before it looks at the context of a command.
+// CheckClosed returns ErrClosed if the go-redis client was closed. It sends nothing: its command has a canceled
+// context, and go-redis checks for a closed client first.
 func (r *Runner) CheckClosed(key string) error {
 	var err error
 	node := r.rdb
@@ -88,12 +88,11 @@ func (r *Runner) CheckClosed(key string) error {
 	return nil
 }
 
-// Once sends one copy of a request, and tells what became of it: the caller decides
-// whether another follows. It waits for as long as the go-redis client reads, also if ctx
-// ends. An error says by MaybeRan whether the copy may have run, or may run yet.
+// Once makes one attempt, and leaves retries to the caller. It blocks until the reply or the read timeout, even if
+// ctx is canceled meanwhile. After an error, Reply.MaybeRan reports whether the script may have run or may still run.
 func (r *Runner) Once(ctx context.Context, c Call) Reply { return r.once(ctx, &c, false) }
 
-// once is Once. load: the server doesn't know the script yet.
+// once implements Once. With load it sends the source, because the server doesn't have the script.
 func (r *Runner) once(ctx context.Context, c *Call, load bool) Reply {
 	sentAt := time.Now()
 	text, err := r.textOf(ctx, c.script)
@@ -112,13 +111,14 @@ func (r *Runner) once(ctx context.Context, c *Call, load bool) Reply {
 	}
 	reply := r.reply(ctx, c, sentAt, val, err)
 	if err == nil && r.confirms(c) && acks < int64(r.Replicas.N) && c.granted(val) {
-		reply.Err, reply.MaybeRan = &errs.NotReplicatedError{Acks: int(acks), Want: r.Replicas.N, Timeout: r.Replicas.Timeout}, true
+		reply.Err = &errs.NotReplicatedError{Acks: int(acks), Want: r.Replicas.N, Timeout: r.Replicas.Timeout}
+		reply.MaybeRan = true
 	}
 	return reply
 }
 
-// reply tells what became of a copy, and notes what that says about the server. A value beside an error
-// means that the script ran, and WAIT failed.
+// reply builds the Reply of one attempt and updates the server's health. If both val and err are set, the script
+// ran and WAIT failed.
 func (r *Runner) reply(ctx context.Context, c *Call, sentAt time.Time, val any, err error) Reply {
 	if err == nil {
 		r.recovered()
@@ -129,18 +129,24 @@ func (r *Runner) reply(ctx context.Context, c *Call, sentAt time.Time, val any, 
 		r.failed(err)
 	}
 	if r.cluster != nil && (fate != rejected || isTLSFailure(err)) {
-		// Else it would go on asking a dead node for up to a minute. go-redis does this in the background.
+		// Otherwise go-redis would keep using a dead node for up to a minute. The reload runs in the background.
 		r.cluster.ReloadState(ctx)
 	}
-	return Reply{SentAt: sentAt, Err: c.explain(err), MaybeRan: fate == maybeRan || ran && fate != rejected, PartiallyRan: partiallyRan(err) || ran && fate == rejected}
+	return Reply{
+		SentAt:       sentAt,
+		Err:          c.explain(err),
+		MaybeRan:     fate == maybeRan || (ran && fate != rejected),
+		PartiallyRan: partiallyRan(err) || (ran && fate == rejected),
+	}
 }
 
-// Batch sends requests once each, in one pipeline (one per node on a cluster),
-// and returns their replies in order. Those whose script isn't loaded are sent again, together. Requests that replicas have to confirm go side by side: WAIT speaks
-// of one connection.
+// Batch makes one attempt of each call and returns the replies in order. It uses one pipeline, or one per node on
+// a cluster. Calls that fail with NOSCRIPT are resent concurrently with their source.
+//
+// Calls that replicas must acknowledge are sent concurrently instead, because WAIT applies to one connection.
 func (r *Runner) Batch(ctx context.Context, calls []Call) []Reply {
 	replies := make([]Reply, len(calls))
-	if len(calls) > 0 && r.confirms(&calls[0]) { // a batch is of one kind
+	if len(calls) > 0 && r.confirms(&calls[0]) { // all calls of a batch are alike in this
 		task.Each(len(calls), confirmedAtOnce, func(i int) error {
 			replies[i] = r.Once(ctx, calls[i])
 			return nil
@@ -149,7 +155,7 @@ func (r *Runner) Batch(ctx context.Context, calls []Call) []Reply {
 	}
 	sentAt, cmds := time.Now(), make([]redis.Cmder, len(calls))
 	for i, c := range calls {
-		text, _ := r.textOf(ctx, c.script) // undecided, it goes out as it is: what waits will then poll
+		text, _ := r.textOf(ctx, c.script) // on error this is plain PUBLISH, and waiters may have to poll
 		cmds[i] = c.command(ctx, text, false)
 	}
 	r.exec(ctx, r.rdb.Pipeline(), cmds...)
@@ -165,37 +171,45 @@ func (r *Runner) Batch(ctx context.Context, calls []Call) []Reply {
 	return replies
 }
 
-// Do sends a request until it is answered, until ctx ends, until the time given has passed, or
-// until the client is closed. It returns at that moment, also while a connection is stuck: the
-// copy that is in flight may run yet. Errors: ErrUnavailable and a cause if nothing answered;
-// the context's, with why there was no answer; ErrDenied if the server refused; ErrClosed.
+// Do runs a call and retries until it gets a reply, ctx is canceled, the deadline passes or the client is closed.
+// It returns promptly even if a connection is stuck, so an attempt in flight may still run.
+//
+// Errors:
+//   - ErrUnavailable, with its cause, if there was no reply.
+//   - ErrDenied if the server rejected the call.
+//   - ErrClosed if the client was closed.
+//   - The context's error, with that of the last attempt.
 func (r *Runner) Do(ctx context.Context, until time.Time, c Call) Reply {
 	bound, cancel := context.WithDeadlineCause(ctx, until, ErrCommandTimeout)
 	defer cancel()
 	var pause Backoff
-	before := Reply{SentAt: time.Now()} // what became of the copies so far
+	before := Reply{SentAt: time.Now()} // the combined outcome of the attempts so far
 	for bound.Err() == nil && r.tasks.Context().Err() == nil {
 		if !before.MaybeRan {
 			before.SentAt = time.Now()
 		}
-		reply, stayed := task.RunDetachable(r.tasks, bound.Done(), func() Reply { return r.Once(context.WithoutCancel(ctx), c) }, nil)
+		attempt := func() Reply { return r.Once(context.WithoutCancel(ctx), c) }
+		reply, stayed := task.RunDetachable(r.tasks, bound.Done(), attempt, nil)
 		if !stayed {
 			before.MaybeRan = true
 			break
 		}
 		if !reply.ShouldRetry() {
-			reply.SentAt, reply.Resent, reply.MaybeRan = before.SentAt, before.MaybeRan, before.MaybeRan && reply.Err != nil
+			reply.SentAt = before.SentAt
+			reply.Resent = before.MaybeRan
+			reply.MaybeRan = before.MaybeRan && reply.Err != nil
 			return reply
 		}
-		before.MaybeRan, before.Err = before.MaybeRan || reply.MaybeRan, reply.Err
+		before.MaybeRan = before.MaybeRan || reply.MaybeRan
+		before.Err = reply.Err
 		r.SleepBackoff(&pause, reply.SentAt, reply.Err, c.keys[0], bound.Done())
 	}
 	before.Err = r.CanceledError(bound, before.Err)
 	return before
 }
 
-// CanceledError is the error of a caller that waits no longer, with the last failure, if there was one:
-// ctx has ended, or the client was closed.
+// CanceledError returns the error of a call that stopped waiting because ctx ended or the client was closed.
+// last is the error of the last attempt, or nil.
 func (r *Runner) CanceledError(ctx context.Context, last error) error {
 	switch {
 	case r.tasks.Context().Err() != nil:
@@ -206,15 +220,14 @@ func (r *Runner) CanceledError(ctx context.Context, last error) error {
 	return cmp.Or(last, ErrNoReply)
 }
 
-// ErrCommandTimeout is the cause of a deadline that is ours, not the caller's: errors
-// don't mention it.
+// ErrCommandTimeout is the context cause of a deadline that this module set. Unlike the caller's deadline, it is
+// not reported as context.DeadlineExceeded.
 var ErrCommandTimeout = errors.New("timed out waiting for a reply")
 
-// ErrNoReply is the error of a request that had no answer in time, and no other failure.
+// ErrNoReply is the error of a call that timed out without any other failure.
 var ErrNoReply = fmt.Errorf("%w: %w", errs.ErrUnavailable, ErrCommandTimeout)
 
-// ContextError is the context's error together with its cause, where the cause
-// says more.
+// ContextError returns an error that matches both the error and the cause of a canceled context.
 func ContextError(ctx context.Context) error {
 	err, cause := ctx.Err(), context.Cause(ctx)
 	if errors.Is(cause, err) {
@@ -225,21 +238,21 @@ func ContextError(ctx context.Context) error {
 
 const (
 	firstBackoff = 20 * time.Millisecond
-	// MaxBackoff is the longest Pause.
+	// MaxBackoff is the longest Backoff.
 	MaxBackoff = 500 * time.Millisecond
 )
 
-// Backoff is how long to wait until a command is sent again that had no answer: longer each time.
-// The zero value is for the first time, which is at once.
+// Backoff is the growing delay before a command that got no reply is retried. With the zero value, the first
+// retry is immediate.
 type Backoff time.Duration
 
-// Next returns how long to wait now. asked is when the last copy was sent, and err why it had no
-// answer: the time that this took counts.
+// Next returns the delay before the next retry, with jitter, and advances the backoff. The last attempt was sent
+// at sentAt and failed with err. The time that it took counts toward the delay.
 func (p *Backoff) Next(sentAt time.Time, err error) time.Duration {
 	d := time.Duration(*p)
 	longer := 2 * d
 	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) {
-		// go-redis may have a hundred connections that ended like this one, and meets another each time.
+		// The pool may hold a hundred more broken connections, and each retry discards only one.
 		longer = d + time.Millisecond
 	}
 	*p = Backoff(min(max(longer, firstBackoff), MaxBackoff))
@@ -247,8 +260,7 @@ func (p *Backoff) Next(sentAt time.Time, err error) time.Duration {
 	return max(d-time.Since(sentAt), min(d, firstBackoff))
 }
 
-// SleepBackoff logs that a request had no answer, and waits until it is to be sent again, or until over or the
-// client is closed.
+// SleepBackoff logs a failed attempt and blocks until the retry is due, stop is closed or the client is closed.
 func (r *Runner) SleepBackoff(p *Backoff, sentAt time.Time, why error, key string, over <-chan struct{}) {
 	level, before := slog.LevelDebug, *p
 	d := p.Next(sentAt, why)

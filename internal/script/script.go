@@ -1,7 +1,8 @@
-// Package script runs the module's Lua scripts and decides what a missing
-// reply means. go-redis resends a script after a lost reply as if nothing had
-// happened; here a command goes out with NoRetry, and it is this package that
-// sends it again.
+// Package script runs the module's Lua scripts and classifies their failures.
+//
+// After a lost reply go-redis would retry a script without telling its caller that it may already have run.
+// So commands are sent with NoRetry, and this package or its caller retries them. [Reply] says whether an
+// attempt may have run.
 package script
 
 import (
@@ -15,14 +16,14 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// Script is one .lua file.
+// Script is a Lua script, built from one or more .lua files.
 type Script struct {
 	name    string
 	plain   text
-	sharded text // the same, publishing by SPUBLISH
+	sharded text // the same, with SPUBLISH for PUBLISH
 }
 
-// text is what Redis is given, and the name that it gives it.
+// text is the source of a script and its hash for EVALSHA.
 type text struct{ src, sha string }
 
 func newText(src string) text {
@@ -30,8 +31,8 @@ func newText(src string) text {
 	return text{src, hex.EncodeToString(sum[:])}
 }
 
-// New makes a script. It may run any number of times without harm, at any time. Where it says 'PUBLISH', in these quotes, it says
-// 'SPUBLISH' on a cluster with sharded pub/sub.
+// New returns a script. It must be safe to run repeatedly, at any time. On a cluster with sharded pub/sub,
+// 'PUBLISH' in single quotes is replaced by 'SPUBLISH'.
 func New(name, src string) *Script {
 	// Two texts instead of an argument: managed services want to see which
 	// commands a script calls.
@@ -40,13 +41,13 @@ func New(name, src string) *Script {
 	return s
 }
 
-// Load makes a script of files, one behind the other. It has the name of the last one.
+// Load returns a script of the concatenated files, named after the last one.
 func Load(files embed.FS, names ...string) *Script {
 	return New(names[len(names)-1], Read(files, names...))
 }
 
-// Read returns the text of files, one behind the other. It panics if one is missing: scripts are made when
-// the program starts, so any test shows that.
+// Read returns the concatenated files. It panics if one is missing. Scripts are built at program start, so
+// any test detects that.
 func Read(files embed.FS, names ...string) (src string) {
 	for _, name := range names {
 		text, err := files.ReadFile(name)
@@ -58,35 +59,35 @@ func Read(files embed.FS, names ...string) (src string) {
 	return src
 }
 
-// All are the scripts of the program, for tests that meet them on their way. They are made when it starts.
+// All lists the scripts of the program, so that tests can recognize them on the wire. It is filled at program start.
 var All []*Script
 
-// Name is the file's name, for errors and logs.
+// Name returns the script's file name, for errors and logs.
 func (s *Script) Name() string { return s.name }
 
-// Source is the text that Redis is given.
+// Source returns the script's source, with plain PUBLISH.
 func (s *Script) Source() string { return s.plain.src }
 
-// Call is one request: a script with its keys and arguments.
+// Call is a script with its keys and arguments.
 type Call struct {
-	// Inline: it is sent by a caller that can't leave, after IsQuick. It waits for an answer for 50 ms at most,
-	// and then gives up the connection.
+	// Inline marks a call that is sent on the caller's goroutine, where it can't be canceled. It waits at most
+	// 50 ms for a reply, and then gives up the connection. Set it only if CanSendInline returns true.
 	Inline bool
 
 	script  *Script
 	keys    []string
 	argv    []any
 	granted func(val any) bool // see Replicated
-	timeout time.Duration      // how long it waits for an answer; 0: as long as the go-redis client reads
+	timeout time.Duration      // for the reply; 0 means the read timeout
 }
 
-// NewCall makes a request. There is one key at least.
+// NewCall returns a call. There must be at least one key.
 func NewCall(s *Script, keys []string, argv ...any) Call {
 	return Call{script: s, keys: keys, argv: argv}
 }
 
-// command makes the command for one sending. load sends the text instead of
-// its hash, which also loads it: the answer to NOSCRIPT.
+// command builds the command for one attempt. With load it uses EVAL instead of EVALSHA, which also loads the
+// script after a NOSCRIPT error.
 func (c *Call) command(ctx context.Context, t text, load bool) command {
 	args := append(make([]any, 0, 3+len(c.keys)+len(c.argv)), "evalsha", t.sha, len(c.keys))
 	if load {
@@ -98,38 +99,35 @@ func (c *Call) command(ctx context.Context, t text, load bool) command {
 	return command{redis.NewCmd(ctx, append(args, c.argv...)...)}
 }
 
-// command is a redis.Cmd that go-redis doesn't send a second time on its own.
+// command is a redis.Cmd that go-redis doesn't retry.
 type command struct{ *redis.Cmd }
 
 // NoRetry implements redis.Cmder.
 func (command) NoRetry() bool { return true }
 
-// Reply is what became of a request.
+// Reply is the outcome of a call.
 type Reply struct {
-	// Val is the answer of the script, if Err is nil.
+	// Val is the script's result, if Err is nil.
 	Val any
-	// SentAt is the moment before the first copy that may have run was sent:
-	// a lease counts from here.
+	// SentAt is the time just before the first attempt that may have run. A lease counts from it.
 	SentAt time.Time
-	// Resent says that an earlier copy may have run before the one that was
-	// answered.
+	// Resent reports that an earlier attempt may have run before the one that got the reply.
 	Resent bool
-	// MaybeRan says, beside an error, that a copy may have run or may run yet.
+	// MaybeRan reports that, despite Err, an attempt may have run or may still run.
 	MaybeRan bool
-	// PartiallyRan says, beside an error, that the script was stopped on its way, as by a
-	// right that its user lacks. What it did before stands: a caller that acquired has
-	// to undo it.
+	// PartiallyRan reports that the script failed midway, for example on a missing ACL permission. Its earlier
+	// writes remain, so the caller of an acquire must undo them.
 	PartiallyRan bool
-	// Err is a *NotReplicatedError, with Val beside it, if the script granted
-	// what too few replicas have; see Call.Replicated.
+	// Err is why the call failed. It is a *NotReplicatedError, and Val is set, if too few replicas acknowledged
+	// a grant. See Call.Replicated.
 	Err error
 }
 
-// ShouldRetry reports whether there was no answer, or one that means "later": another copy may have one.
-// A grant that replicas haven't confirmed counts, too.
+// ShouldRetry reports whether a retry may succeed: there was no reply, the error is temporary, or replicas
+// didn't acknowledge a grant.
 func (r Reply) ShouldRetry() bool { return r.Err != nil && (r.MaybeRan || Temporary(r.Err)) }
 
-// Int is the answer as a number. Scripts of this module answer numbers.
+// Int returns the result as an integer, or 0 if it is something else.
 func (r Reply) Int() int64 {
 	n, _ := r.Val.(int64)
 	return n

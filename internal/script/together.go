@@ -11,29 +11,29 @@ import (
 )
 
 const (
-	// maxUnbatched is how many commands go to a server by themselves, side by side. Further ones
-	// wait for the first answer, and then travel together.
+	// maxUnbatched is how many commands may be in flight to one server before pipelining starts. Further
+	// commands wait for the first reply, and are then sent as one batch.
 	maxUnbatched = 2
-	// maxBatchWait is how long they wait. A server that takes longer hangs, or a connection does.
+	// maxBatchWait is how long a batch waits for that reply. After that the server or a connection is stuck.
 	maxBatchWait = 10 * time.Millisecond
-	// maxBatchSize keeps other clients of the server from waiting for long.
+	// maxBatchSize keeps a batch from delaying the server's other clients for long.
 	maxBatchSize = 100
 )
 
-// lane is the way to one server. The runner's mutex guards it.
+// lane tracks the commands to one server. Runner.mu guards it.
 type lane struct {
-	inFlight chan struct{} // has a token for each of the direct ones, or groups, that have no answer yet
-	next     *batch        // waits to go
+	inFlight chan struct{} // a semaphore: one element per command or batch in flight
+	next     *batch        // the batch that is being filled, or nil
 }
 
-// batch is commands that travel in one pipeline. The caller that brings the first one sends them.
+// batch is the commands of one pipeline. The caller that adds the first command sends it.
 type batch struct {
 	cmds []redis.Cmder
-	full chan struct{} // closed when it takes no more
-	done chan struct{} // closed when all have their answers
+	full chan struct{} // closed when it reaches maxBatchSize
+	done chan struct{} // closed when all commands have their results
 }
 
-// laneTo returns the lane to a server. It needs mu.
+// laneLocked returns the lane to a server, and creates it if necessary.
 func (r *Runner) laneTo(server string) *lane {
 	if r.lanes[server] == nil {
 		r.lanes[server] = &lane{inFlight: make(chan struct{}, maxUnbatched)}
@@ -41,8 +41,8 @@ func (r *Runner) laneTo(server string) *lane {
 	return r.lanes[server]
 }
 
-// send sends one copy of a request, and returns its answer, and how many replicas have it. load: with the
-// text of the script.
+// send sends one command, and returns its result and the number of replicas that acknowledged it. With load it
+// sends the script's source.
 func (r *Runner) send(ctx context.Context, c *Call, t text, load bool) (val any, acks int64, err error) {
 	if r.confirms(c) {
 		return r.sendConfirmed(ctx, c, t, load)
@@ -54,7 +54,7 @@ func (r *Runner) send(ctx context.Context, c *Call, t text, load bool) (val any,
 	}
 	if c.Inline {
 		ctx = r.inlineContext()
-		defer func() { // on a caller's goroutine, who may recover, and leave the answer unheard
+		defer func() { // the caller might recover a panic, and the reply would never be handled
 			if p := recover(); p != nil {
 				err = fmt.Errorf("a hook of the go-redis client panicked: %v", p)
 			}
@@ -65,8 +65,7 @@ func (r *Runner) send(ctx context.Context, c *Call, t text, load bool) (val any,
 	return val, 0, err
 }
 
-// dispatch sends a command, alone or together with others to the same server, and returns when
-// it has its answer.
+// dispatch sends a command, alone or in a batch, and blocks until it has a result.
 func (r *Runner) dispatch(ctx context.Context, c *Call, cmd command) error {
 	server, _ := r.Server(c.keys[0]).(string)
 	if server == "" && r.cluster != nil {
@@ -86,14 +85,15 @@ func (r *Runner) dispatch(ctx context.Context, c *Call, cmd command) error {
 	return r.sendAlone(ctx, c, cmd)
 }
 
-// joinBatch has a command travel with the next group. It needs mu, and lets go of it.
+// joinBatchAndUnlock adds a command to the lane's next batch, and blocks until it has a result.
 func (r *Runner) joinBatch(ctx context.Context, server string, l *lane, c *Call, cmd command) error {
 	first := l.next == nil
 	if first {
 		l.next = &batch{full: make(chan struct{}), done: make(chan struct{})}
 	}
 	g := l.next
-	if g.cmds = append(g.cmds, cmd); len(g.cmds) == maxBatchSize {
+	g.cmds = append(g.cmds, cmd)
+	if len(g.cmds) == maxBatchSize {
 		l.next = nil
 		close(g.full)
 	}
@@ -116,7 +116,7 @@ func (r *Runner) joinBatch(ctx context.Context, server string, l *lane, c *Call,
 	if l.next == g {
 		l.next = nil
 	}
-	if stuck && r.lanes[server] == l { // the next commands find a new lane, with nothing in flight
+	if stuck && r.lanes[server] == l { // later commands get a new lane with nothing in flight
 		delete(r.lanes, server)
 	}
 	r.mu.Unlock()
@@ -130,13 +130,13 @@ func (r *Runner) joinBatch(ctx context.Context, server string, l *lane, c *Call,
 	return cmd.Err()
 }
 
-// exec sends commands in a pipeline. Each has an error of its own then; those that a hook kept back
-// have the hook's. On a cluster, where some may have to be sent to another node, go-redis gives the end of
-// the context to all, also to those that were answered.
+// exec sends commands in a pipeline and leaves each with its own result. Commands that a hook blocked get the
+// hook's error. When a cluster pipeline is canceled during a redirection, go-redis sets the context's error on
+// all commands, so exec clears it from those that got a reply.
 func (r *Runner) exec(ctx context.Context, pipe redis.Pipeliner, cmds ...redis.Cmder) {
 	ctx, cancel := r.sendContext(ctx)
 	defer cancel()
-	_ = pipe.BatchProcess(ctx, cmds...) // queues only
+	_ = pipe.BatchProcess(ctx, cmds...) // only queues them
 	_, err := pipe.Exec(ctx)
 	for _, cmd := range cmds {
 		switch cmd, ok := cmd.(command); {
@@ -149,11 +149,13 @@ func (r *Runner) exec(ctx context.Context, pipe redis.Pipeliner, cmds ...redis.C
 	}
 }
 
-// idleConnQuarantine is how long idle connections aren't used after one was silent: by then the kernel has found out which are dead.
+// idleConnQuarantine is how long idle connections are avoided after a timeout. By then the kernel has detected
+// the dead ones.
 const idleConnQuarantine = time.Minute
 
-// sendAlone sends one command by itself. After one without an answer all idle connections may be dead, as when a
-// firewall has forgotten them, and each would cost the time of a read: go-redis has others for pipelines.
+// sendAlone sends one command without batching. After a timeout all idle connections may be dead, for example
+// because a firewall dropped them, and each would cost a read timeout. So for a while it uses a pipeline, for which
+// go-redis has separate connections.
 func (r *Runner) sendAlone(ctx context.Context, c *Call, cmd command) error {
 	if !c.hasOwnTimeout() {
 		bound, cancel := r.sendContext(ctx)
@@ -168,29 +170,29 @@ func (r *Runner) sendAlone(ctx context.Context, c *Call, cmd command) error {
 }
 
 const (
-	// fastReply is how long the last command may have taken for the next one to be Brief, and soon
-	// how long that may take.
-	fastReply     = 5 * time.Millisecond
+	// fastReply is the longest that the last command may have taken for the next one to be sent inline.
+	fastReply = 5 * time.Millisecond
+	// inlineTimeout is the timeout of an inline command.
 	inlineTimeout = 50 * time.Millisecond
 )
 
-// canBound reports whether the time that a command takes can be bounded. On a cluster go-redis may ask the
-// nodes for other things first, and replicas take their own time.
+// canBound reports whether a deadline limits the duration of a command. It doesn't on a cluster, where go-redis
+// may query the nodes first, or when the command waits for replicas.
 func (r *Runner) canBound() bool { return r.bounded && r.Replicas.N == 0 }
 
-// CanSendInline reports whether the next command will have its answer at once, as far as one can tell: the
-// last one had, and none is in flight. A caller that sends it as Brief needn't be able to leave meanwhile.
+// CanSendInline reports whether the next command is likely to get a prompt reply: the last one did, and none is
+// in flight. The caller may then set Call.Inline and send on its own goroutine.
 func (r *Runner) CanSendInline() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.quick.Load() && r.canBound() && len(r.laneTo("").inFlight) == 0
 }
 
-// hasOwnTimeout reports whether a request has a short time of its own for an answer. It waits for no company.
+// hasOwnTimeout reports whether the call has a short timeout. Such a call never waits for a batch.
 func (c *Call) hasOwnTimeout() bool { return c.Inline || c.timeout > 0 }
 
-// inlineContext returns a context that ends in 40 to 50 ms. Commands that follow each other closely share one: a timer
-// for each would cost a twentieth of a free lock's time on loopback.
+// inlineContext returns a context that expires in 40 to 50 ms. Commands in quick succession share one, because a
+// timer per command would add 5% to an uncontended lock on loopback.
 func (r *Runner) inlineContext() context.Context {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -200,10 +202,9 @@ func (r *Runner) inlineContext() context.Context {
 	return r.inlineCtx
 }
 
-// WithShortTimeout is the request as it is sent by a caller that would rather ask again than wait long. It
-// waits for an answer as long as the caller has waited so far, at least 50 ms, and twice as long as
-// the last answer took. After a quarter of a second,
-// and where commands can't be bounded, it is sent like any other.
+// WithShortTimeout returns c with a short timeout, for a caller that prefers a retry to a long wait. The timeout is
+// the longest of waited, 50 ms and twice the last round trip. It returns c unchanged once the caller has waited
+// 250 ms, or if deadlines don't limit commands.
 func (r *Runner) WithShortTimeout(c Call, waited time.Duration) Call {
 	if r.canBound() && waited < 5*inlineTimeout {
 		c.timeout = max(inlineTimeout, waited, 2*time.Duration(r.took.Load()))
@@ -211,13 +212,13 @@ func (r *Runner) WithShortTimeout(c Call, waited time.Duration) Call {
 	return c
 }
 
-// connectTimeout is how long one sending of a command waits for a connection. go-redis
-// tries five times for 5 s, unless the context ends: longer than callers wait, or Close.
-// It goes on trying without us, and that connection serves the next command.
+// connectTimeout is how long one attempt waits for a connection. On its own go-redis dials five times for 5 s
+// each, which is longer than callers or Close wait. It keeps dialing in the background, and the next command uses
+// that connection.
 const connectTimeout = 1500 * time.Millisecond
 
-// sendContext is the context of one sending. Its deadline is that of the read, if the client heeds it; that it
-// is cancelled earlier ends connecting alone.
+// sendContext returns the context of one attempt. Its deadline limits the read, if the client applies deadlines.
+// It is also canceled after connectTimeout, which interrupts connecting but not reading.
 func (r *Runner) sendContext(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithTimeout(ctx, max(r.ReadTimeout, connectTimeout)+r.Replicas.Timeout)
 	timer := time.AfterFunc(connectTimeout, cancel)
@@ -227,11 +228,11 @@ func (r *Runner) sendContext(ctx context.Context) (context.Context, context.Canc
 	}
 }
 
-// errNoConnection: nothing was sent.
+// errNoConnection means that connecting timed out, so nothing was sent.
 var errNoConnection = fmt.Errorf("no connection in time: %w", os.ErrDeadlineExceeded)
 
-// connected tells the end of the time for connecting from that of a read: for the first
-// alone go-redis returns the context's error as it is.
+// mapConnectTimeout returns errNoConnection if err is a timeout while connecting, and err otherwise. go-redis returns
+// the bare context error only while connecting, never for a read.
 func connected(err error) error {
 	if err == context.Canceled || err == context.DeadlineExceeded { //nolint:errorlint,err113 // see above
 		return errNoConnection
@@ -239,10 +240,10 @@ func connected(err error) error {
 	return err
 }
 
-// errNothing: a hook of the go-redis client, or a proxy, has kept an error back. No script of ours answers nothing.
+// errEmptyReply means that a go-redis hook or a proxy suppressed an error. No script of this module returns nil.
 var errNothing = errors.New("go-redis returned neither a reply nor an error: a hook or a proxy suppresses errors")
 
-// result is the answer to a command that go-redis ended with err, or why there is none.
+// result returns the value or error of a command for which go-redis returned err.
 func result(cmd command, err error) (any, error) {
 	switch {
 	case IsNil(err), err == nil && cmd.Val() == nil:

@@ -1,5 +1,5 @@
-// Package task owns the goroutines of a client, so that Close can wait for
-// every one of them, and lets a caller leave a command that is stuck.
+// Package task owns the goroutines of a client, so that Close can wait for all of them. It also lets a caller
+// stop waiting for a command that is stuck.
 package task
 
 import (
@@ -12,28 +12,28 @@ import (
 	"github.com/holdfast-go/holdfast/internal/errs"
 )
 
-// Group starts goroutines until it is closed, and then waits for them.
+// Group starts goroutines until it is stopped, and can wait for them.
 type Group struct {
-	mu     sync.Mutex // no goroutine begins between Stop and Wait
+	mu     sync.Mutex // keeps a goroutine from starting between Stop and Wait
 	wg     sync.WaitGroup
-	ctx    context.Context //nolint:containedctx // the life of the goroutines is what a Group is
+	ctx    context.Context //nolint:containedctx // it defines the lifetime of the group
 	cancel context.CancelCauseFunc
 }
 
-// NewGroup makes an open group.
+// NewGroup returns a running group.
 func NewGroup() *Group {
 	g := &Group{}
 	g.ctx, g.cancel = context.WithCancelCause(context.Background())
 	return g
 }
 
-// Done is closed when the group closes.
+// Done returns a channel that Stop closes.
 func (g *Group) Done() <-chan struct{} { return g.ctx.Done() }
 
-// Context ends, with cause ErrClosed, when the group closes.
+// Context returns a context that Stop cancels with cause ErrClosed.
 func (g *Group) Context() context.Context { return g.ctx }
 
-// Go runs f on a goroutine and reports whether it did: not after Close.
+// Go runs f on a new goroutine. After Stop it does nothing and returns false.
 func (g *Group) Go(f func()) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -44,8 +44,7 @@ func (g *Group) Go(f func()) bool {
 	return true
 }
 
-// Do runs f on the caller's goroutine, for which Wait then waits as for the others, and reports whether
-// it did: not after Close.
+// Do runs f on the caller's goroutine, and makes Wait wait for it. After Stop it does nothing and returns false.
 func (g *Group) Do(f func()) bool {
 	g.mu.Lock()
 	if g.ctx.Err() != nil {
@@ -59,17 +58,17 @@ func (g *Group) Do(f func()) bool {
 	return true
 }
 
-// Stop ends the group's context and takes no new goroutines. It doesn't wait.
+// Stop cancels the group's context and rejects new goroutines. It doesn't block.
 func (g *Group) Stop() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.cancel(errs.ErrClosed)
 }
 
-// Wait returns when the last goroutine is gone.
+// Wait blocks until all goroutines have returned.
 func (g *Group) Wait() { g.wg.Wait() }
 
-// WaitFor waits at most d, and reports whether the last goroutine is gone.
+// WaitFor is like Wait, but blocks for at most d. It reports whether all goroutines have returned.
 func (g *Group) WaitFor(d time.Duration) bool {
 	gone := make(chan struct{})
 	go func() { // ends with the last goroutine
@@ -79,10 +78,11 @@ func (g *Group) WaitFor(d time.Duration) bool {
 	return !Sleep(d, gone)
 }
 
-// RunDetachable runs f on a goroutine of the group's and returns its result, or false as soon as leave
-// or the group is closed. In that case f goes on in the background, and abandoned gets
-// the result; nil if that doesn't matter. A closed group has f run on the caller's goroutine:
-// it meets the end by itself, and at once.
+// RunDetachable runs f on a goroutine of the group and returns its result and true. If detach is closed or the
+// group is stopped first, it returns false at once. f then continues in the background, and its result goes to
+// abandoned, which may be nil.
+//
+// If the group is already stopped, f runs on the caller's goroutine. It must notice that and return promptly.
 func RunDetachable[T any](g *Group, leave <-chan struct{}, f func() T, abandoned func(T)) (T, bool) {
 	result, left := make(chan T), make(chan struct{})
 	began := g.Go(func() {
@@ -109,8 +109,8 @@ func RunDetachable[T any](g *Group, leave <-chan struct{}, f func() T, abandoned
 	return zero, false
 }
 
-// Each runs f for 0 to n-1 side by side, at most limit at a time, and returns their errors. One
-// that fails doesn't stop the others.
+// Each calls f(0) to f(n-1) concurrently, at most limit at a time, and returns their errors by index.
+// A failure doesn't stop the other calls.
 func Each(n, limit int, f func(i int) error) []error {
 	if n == 1 {
 		return []error{f(0)}
@@ -124,11 +124,11 @@ func Each(n, limit int, f func(i int) error) []error {
 			return nil
 		})
 	}
-	_ = g.Wait() // the errors are in each
+	_ = g.Wait() // the goroutines return no errors
 	return each
 }
 
-// Sleep waits for d. It returns false as soon as stop is closed.
+// Sleep blocks for d and returns true. It returns false as soon as stop is closed.
 func Sleep(d time.Duration, stop <-chan struct{}) bool {
 	select {
 	case <-time.After(d):
@@ -138,7 +138,7 @@ func Sleep(d time.Duration, stop <-chan struct{}) bool {
 	}
 }
 
-// IsClosed reports whether a channel on which nothing is sent has been closed.
+// IsClosed reports whether c is closed. Nothing may ever be sent on c.
 func IsClosed(c <-chan struct{}) bool {
 	select {
 	case <-c:
@@ -148,7 +148,7 @@ func IsClosed(c <-chan struct{}) bool {
 	}
 }
 
-// Wake fills a channel with one slot, unless it is full: wake-ups merge, and never block.
+// Wake does a non-blocking send on a channel with capacity 1, so that wakeups coalesce.
 func Wake(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:
@@ -156,7 +156,7 @@ func Wake(c chan<- struct{}) {
 	}
 }
 
-// CanceledContext is a context that has ended: for calls of go-redis that must neither wait nor connect.
+// CanceledContext is a canceled context, for go-redis calls that must neither block nor connect.
 var CanceledContext = func() context.Context {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()

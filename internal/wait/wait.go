@@ -1,6 +1,7 @@
-// Package wait is the wait loop of all that is no lock: ask, subscribe, ask again, then sleep
-// until a message, the time that Redis has named, the slow poll or the context says to ask once
-// more. A message wakes; Redis decides.
+// Package wait is the wait loop of all primitives except locks, which have their own in package lock.
+//
+// A waiter makes an attempt, subscribes, and tries again. It then sleeps until a message arrives, the TTL from Redis
+// passes, the poll interval passes or its context is canceled. A message only wakes it: Redis decides at each attempt.
 package wait
 
 import (
@@ -17,58 +18,55 @@ import (
 )
 
 const (
-	// ttlRounding is added to a time that Redis names, which it rounds.
+	// ttlRounding is added to a TTL from Redis, which rounds to milliseconds.
 	ttlRounding = time.Millisecond
-	// MinFirstAttempt is what the first try gets at least: a caller that waits for a millisecond
-	// wants an answer from Redis, not word that there was none yet.
+	// MinFirstAttempt is the minimum timeout of the first attempt. A caller that waits for only a millisecond
+	// still wants a reply from Redis, not a timeout.
 	MinFirstAttempt = 500 * time.Millisecond
-	// MinLaterAttempt is the same for one that begins shortly before the end of the wait: by so
-	// much a wait can be late where Redis doesn't answer.
+	// MinLaterAttempt is the minimum timeout of later attempts. A wait can overrun its deadline by this much if
+	// Redis is unresponsive.
 	MinLaterAttempt = 250 * time.Millisecond
-	// firstPause is the first one between two tries without an answer, longestPause the last.
+	// firstBackoff and maxBackoff bound the delay after an attempt without a reply.
 	firstPause   = 50 * time.Millisecond
 	longestPause = time.Second
 )
 
-// Subscription is a place on a channel.
+// Subscription is a subscription to one channel.
 type Subscription interface {
-	// Ready is closed when what is published from now on will arrive.
+	// Ready is closed once the subscription is confirmed. Messages published after that are delivered.
 	Ready() <-chan struct{}
-	// Wake yields a token per burst of messages.
+	// Wake receives one value per burst of messages.
 	Wake() <-chan struct{}
 	Close()
 }
 
-// Outcome is what a try was answered.
+// Outcome is the reply to an attempt. The other fields apply only if Granted is false.
 type Outcome struct {
 	Granted bool
-	// TTL is, after a refusal, how long to wait at most before trying again;
-	// negative if Redis knows no such time.
+	// TTL is the longest time to wait before the next attempt. It is negative if Redis knows no such time.
 	TTL time.Duration
-	// Free is, after a refusal of permits, how many there were.
+	// Free is the number of available permits.
 	Free int64
-	// Unset is, after a refusal of permits, that there is no number of them.
+	// Unset reports that the number of permits is not set.
 	Unset bool
 }
 
-// Spec is one acquisition.
+// Spec describes one acquisition.
 type Spec struct {
 	Name string
-	// QueueKey is the key on which goroutines of this client that want as many permits stand in
-	// line, so that only the first of them asks Redis. The line begins with the first that is
-	// refused: until then all ask side by side. Empty: there is none.
+	// QueueKey selects a local queue. Waiters with the same QueueKey and Wanted share one, and only its head makes
+	// attempts. The first waiter that has to wait creates the queue; until then attempts run concurrently.
+	// If QueueKey is empty, the waiter doesn't queue.
 	QueueKey string
-	// Wanted is how many permits are asked for, if it is about permits.
+	// Wanted is the number of permits requested, if any.
 	Wanted int64
-	// Channel tells when to ask again; empty: nothing does.
+	// Channel is where releases are published. If it is empty, the waiter only polls.
 	Channel string
-	// Blocking waits until the context ends; otherwise at most Wait, and with
-	// Wait zero there is one try.
+	// Blocking waits until the context is canceled. Otherwise the limit is Wait, and zero means a single attempt.
 	Blocking bool
 	Wait     time.Duration
-	// Try asks Redis once. until is the moment after which it need not send again; zero: as
-	// long as ctx lives. Its error ends the wait, unless it is ErrUnavailable and there is
-	// time left.
+	// Try makes one attempt. It need not retry after deadline, which is zero if only ctx limits it. An error
+	// ends the wait, unless it is ErrUnavailable and time remains.
 	Try func(ctx context.Context, until time.Time) (Outcome, error)
 }
 
@@ -76,17 +74,17 @@ type Spec struct {
 type Loop struct {
 	Subscribe func(channel string) Subscription
 	Poll      time.Duration
-	// CommandTimeout bounds a single try where the caller gave no time to wait.
+	// CommandTimeout limits the single attempt of a caller that doesn't wait.
 	CommandTimeout time.Duration
 	Closed         <-chan struct{}
 
-	freed atomic.Uint64 // calls of Freed
+	freed atomic.Uint64 // number of WakeAll calls
 
 	mu     sync.Mutex
 	queues map[queueKey]*queue
 }
 
-// result is what Redis said to a try, or why it said nothing.
+// result is the outcome or the error of an attempt.
 type result struct {
 	out Outcome
 	err error
@@ -98,20 +96,23 @@ var errNoAnswerYet = fmt.Errorf("%w: no reply yet", errs.ErrUnavailable)
 type waiter struct {
 	waits          *Loop
 	spec           Spec
-	result                          // the last one
+	result                          // of the last attempt
 	ctx            context.Context  //nolint:containedctx // lives as long as the call
-	deadline       time.Time        // zero: forever
+	deadline       time.Time        // zero means no limit
 	timeout        <-chan time.Time // fires at the deadline
-	minAttemptTime time.Duration    // what the next try gets, even beyond the deadline
-	backoff        time.Duration    // after a try without an answer
-	queue          *queue           // nil until it stands in one
+	minAttemptTime time.Duration    // for the next attempt, even beyond the deadline
+	backoff        time.Duration    // after an attempt without a reply
+	queue          *queue           // nil until it joins one
 	isHead         bool
 }
 
-// Acquire tries until it is granted. It returns nil then, ErrNotAcquired with
-// name and remaining time when the time to wait is over and somebody else holds
-// the name, ErrUnavailable when Redis didn't say, the context's error when that
-// ended, and ErrClosed.
+// Acquire blocks until an attempt is granted, the wait times out, ctx is canceled or the client is closed.
+//
+// Errors:
+//   - *NotAcquiredError if the wait timed out and the last attempt was busy.
+//   - ErrUnavailable if the wait timed out and the last attempt got no reply.
+//   - ErrClosed, or the context's error.
+//   - Any other error of Spec.Try.
 func (l *Loop) Acquire(ctx context.Context, s Spec) error {
 	w := &waiter{waits: l, spec: s, ctx: ctx, minAttemptTime: MinFirstAttempt}
 	if err := w.interrupted(); err != nil {
@@ -138,15 +139,15 @@ func (l *Loop) Acquire(ctx context.Context, s Spec) error {
 		if err := w.waitForHead(); !w.isHead {
 			return err
 		}
-		asked = false // what it was told may be old by now
+		asked = false // its earlier result may be stale
 	}
-	missed := s.QueueKey != "" && freed != l.freed.Load() // others were told to ask, before it stood here
+	missed := s.QueueKey != "" && freed != l.freed.Load() // WakeAll ran before it joined the queue
 	return w.loop(!asked || missed)
 }
 
-// loop asks and sleeps in turn. asks: it begins with asking.
+// loop alternates between attempts and sleeping. It starts with an attempt if tryNow is set.
 func (w *waiter) loop(asks bool) error {
-	// If the subscription stands before it asks, once is enough. Else it asks again when it does.
+	// An attempt that precedes the subscription's confirmation can miss a release, so it is repeated then.
 	listens := w.queue.sub != nil && task.IsClosed(w.queue.sub.Ready())
 	for ; ; asks = true {
 		if asks {
@@ -172,13 +173,13 @@ func (w *waiter) loop(asks bool) error {
 		case <-time.After(w.sleep()):
 		case <-w.timeout:
 			return w.finalTry()
-		case <-w.ctx.Done(): // ask says so
+		case <-w.ctx.Done(): // the next attempt returns the error
 		case <-w.waits.Closed:
 		}
 	}
 }
 
-// attempt asks once, and reports whether the wait is over with that.
+// attempt makes one attempt, updates the backoff, and reports whether the wait has ended.
 func (w *waiter) attempt() (done bool, err error) {
 	if err := w.interrupted(); err != nil {
 		return true, err
@@ -192,19 +193,19 @@ func (w *waiter) attempt() (done bool, err error) {
 		w.backoff = 0
 	case script.Temporary(w.err):
 		w.backoff = min(max(2*w.backoff, firstPause), longestPause)
-	case w.backoff > 0 && w.ctx.Err() != nil: // it ended during this try: the one before knows what is wrong
+	case w.backoff > 0 && w.ctx.Err() != nil: // canceled during a retry: also report the earlier failure
 		return true, fmt.Errorf("%w (%w)", w.err, before)
 	default:
 		return true, w.err
 	}
 	err = w.interrupted()
-	if err == nil && !w.deadline.IsZero() && !time.Now().Before(w.deadline) { // the answer came late, but it came
+	if err == nil && !w.deadline.IsZero() && !time.Now().Before(w.deadline) { // the deadline passed meanwhile
 		err = w.finalError()
 	}
 	return err != nil, err
 }
 
-// try asks once, within the time that is left.
+// try calls Spec.Try with the remaining time, and stores the result.
 func (w *waiter) try() {
 	ctx, until := w.ctx, w.deadline
 	if !until.IsZero() {
@@ -215,7 +216,8 @@ func (w *waiter) try() {
 	}
 	w.minAttemptTime = MinLaterAttempt
 	w.out, w.err = w.spec.Try(ctx, until)
-	if !until.IsZero() && w.ctx.Err() == nil && errors.Is(w.err, context.DeadlineExceeded) { // our deadline, not the caller's
+	ownDeadline := !until.IsZero() && w.ctx.Err() == nil // as opposed to the caller's
+	if ownDeadline && errors.Is(w.err, context.DeadlineExceeded) {
 		w.err = fmt.Errorf("%w: %s: the wait timed out without a reply", errs.ErrUnavailable, errs.Quote(w.spec.Name))
 	}
 	if w.queue != nil {
@@ -223,8 +225,8 @@ func (w *waiter) try() {
 	}
 }
 
-// finalTry ends a wait that has timed out. An earlier refusal isn't returned as it is: a release may have
-// gone unseen, or Redis may have failed since.
+// finalTry ends a wait that has timed out. An earlier busy result is checked again: a release may have gone
+// unseen, or Redis may have failed since.
 func (w *waiter) finalTry() error {
 	if w.err == nil {
 		w.try()
@@ -232,7 +234,7 @@ func (w *waiter) finalTry() error {
 	return w.finalError()
 }
 
-// sleep is how long to wait for a message.
+// sleepTime returns how long to wait for a message before the next attempt.
 func (w *waiter) sleep() time.Duration {
 	switch {
 	case w.err != nil:
@@ -243,25 +245,32 @@ func (w *waiter) sleep() time.Duration {
 	return min(max(w.out.TTL, time.Millisecond)+ttlRounding, w.waits.Poll)
 }
 
-// finalError is what a caller gets that waits no longer: nil if its last try was granted.
+// finalError returns the result of a wait that has ended: nil if the last attempt was granted.
 func (w *waiter) finalError() error {
 	if w.err != nil || w.out.Granted {
 		return w.err
 	}
-	return &errs.NotAcquiredError{Name: w.spec.Name, Remaining: w.out.TTL, Wanted: w.spec.Wanted, Free: w.out.Free, Unset: w.out.Unset}
+	return &errs.NotAcquiredError{
+		Name:      w.spec.Name,
+		Remaining: w.out.TTL,
+		Wanted:    w.spec.Wanted,
+		Free:      w.out.Free,
+		Unset:     w.out.Unset,
+	}
 }
 
-// interrupted returns an error if the context has ended or the client is closed. It tells why the
-// last try had no answer, or that it was refused.
+// interrupted returns an error if the context is canceled or the client is closed. The error includes the result
+// of the last attempt.
 func (w *waiter) interrupted() error {
 	err := w.waits.CheckCanceled(w.ctx, w.spec.Name)
-	if err == nil || w.err == nil && w.out == (Outcome{}) { // it hasn't asked yet
+	noAttemptYet := w.err == nil && w.out == (Outcome{})
+	if err == nil || noAttemptYet {
 		return err
 	}
 	return errs.WithLastError(err, w.finalError())
 }
 
-// CheckCanceled says why a caller may not wait for a name: its context has ended, or the client is being closed; nil if it may.
+// CheckCanceled returns an error if the client is closing or ctx is canceled.
 func (l *Loop) CheckCanceled(ctx context.Context, name string) error {
 	switch {
 	case task.IsClosed(l.Closed):
@@ -272,43 +281,44 @@ func (l *Loop) CheckCanceled(ctx context.Context, name string) error {
 	return nil
 }
 
-// queueKey is a name, and the number of permits that is wanted of it.
+// queueKey is a name and the number of permits requested.
 type queueKey struct {
 	name   string
 	wanted int64
 }
 
-// queue is where goroutines of one client stand that want the same. Only the one that has the
-// turn asks Redis. A line is there as long as somebody stands in it.
+// queue is the waiters of one client that have the same queueKey. Only its head makes attempts. It exists as long
+// as it has waiters.
 type queue struct {
 	key queueKey
-	// head has one slot, which is full while somebody has the turn. The others wait to fill it,
-	// and a channel serves them in the order of their arrival.
+	// head has capacity 1, and is full while a waiter is the head. The others block on sending to it, and the
+	// runtime serves them in FIFO order.
 	head chan struct{}
-	wake chan struct{} // one slot: wakes the one that has the turn where no message will
-	sub  Subscription  // belongs to the one that has the turn; nil: nobody listens yet
+	wake chan struct{} // capacity 1; WakeAll wakes the head through it
+	sub  Subscription  // only the head uses it; nil until a head subscribes
 
 	// Guarded by Loop.mu.
 	length     int
-	lastResult result // the last one that anybody got
+	lastResult result // of the last attempt by any of its waiters
 }
 
-// hasQueue reports whether somebody stands in a line.
+// hasQueue reports whether there are waiters for key.
 func (l *Loop) hasQueue(key queueKey) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.queues[key] != nil
 }
 
-// join puts a waiter at the end of a line. If nobody stands there it has the turn at once, and
-// its answer is what is known. A key without a name gives it a line of its own.
+// join appends the waiter to the queue for key. The first waiter creates the queue, becomes its head and provides
+// its lastResult. A key with an empty name gives the waiter a private queue.
 func (w *waiter) join(key queueKey) {
 	w.waits.mu.Lock()
 	defer w.waits.mu.Unlock()
 	if w.waits.queues == nil {
 		w.waits.queues = make(map[queueKey]*queue)
 	}
-	if w.queue = w.waits.queues[key]; w.queue == nil {
+	w.queue = w.waits.queues[key]
+	if w.queue == nil {
 		w.queue = &queue{key: key, head: make(chan struct{}, 1), wake: make(chan struct{}, 1), lastResult: w.result}
 		w.queue.head <- struct{}{}
 		w.isHead = true
@@ -319,15 +329,16 @@ func (w *waiter) join(key queueKey) {
 	w.queue.length++
 }
 
-// leaveQueue passes the turn on, if the waiter has it. The next one then asks: this is how a
-// wake-up is handed on.
+// leaveQueue removes the waiter from its queue. If it was the head, the next waiter takes over and makes an
+// attempt, so no wakeup is lost.
 func (w *waiter) leaveQueue() {
 	w.waits.mu.Lock()
 	defer w.waits.mu.Unlock()
 	if w.isHead {
 		<-w.queue.head
 	}
-	if w.queue.length--; w.queue.length == 0 {
+	w.queue.length--
+	if w.queue.length == 0 {
 		delete(w.waits.queues, w.queue.key)
 		if w.queue.sub != nil {
 			w.queue.sub.Close()
@@ -335,7 +346,8 @@ func (w *waiter) leaveQueue() {
 	}
 }
 
-// waitForHead waits for the turn. If the wait is over before, it returns the result of the wait.
+// waitForHead blocks until the waiter is the head. If the wait ends first, isHead stays false and it returns the
+// result of the wait, which is nil if a final attempt is granted.
 func (w *waiter) waitForHead() error {
 	select {
 	case w.queue.head <- struct{}{}:
@@ -352,12 +364,12 @@ func (w *waiter) waitForHead() error {
 		return err
 	}
 	w.minAttemptTime = max(MinLaterAttempt, MinFirstAttempt-w.spec.Wait)
-	w.try() // what the line knows may be older than this call
+	w.try() // the queue's result may be older than this call
 	return w.finalError()
 }
 
-// shareResult notes the waiter's answer for those behind it. An error that asking again won't mend
-// concerns that one caller, not the name.
+// shareResult stores the waiter's result for the others in its queue. It omits a permanent error, which concerns
+// only this caller.
 func (w *waiter) shareResult() {
 	w.waits.mu.Lock()
 	defer w.waits.mu.Unlock()
@@ -369,9 +381,9 @@ func (w *waiter) shareResult() {
 	}
 }
 
-// WakeAll tells all lines of a name that permits came free of which no notification tells.
+// WakeAll wakes the heads of all queues for name. It is for permits that became free without a notification.
 func (l *Loop) WakeAll(name string) {
-	l.freed.Add(1) // first: a caller that isn't in line yet looks at it when it is
+	l.freed.Add(1) // first: a waiter that hasn't joined yet checks it after joining
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for key, line := range l.queues {
@@ -381,15 +393,15 @@ func (l *Loop) WakeAll(name string) {
 	}
 }
 
-// Listener hears several channels as one.
+// Listener merges the wakeups of several channels.
 type Listener struct {
-	// Wake yields a token when something was published on one of them, or may have been missed.
-	Wake  chan struct{} // one slot
+	// Wake receives a value when a message was published on one of the channels, or may have been missed.
+	Wake  chan struct{} // capacity 1
 	loop  *Loop
 	tasks *task.Group
 }
 
-// Listen begins to listen to some channels. The caller closes the Listener.
+// Listen subscribes to channels. The caller must close the Listener.
 func (l *Loop) Listen(channels ...string) *Listener {
 	n := &Listener{Wake: make(chan struct{}, 1), loop: l, tasks: task.NewGroup()}
 	for _, channel := range channels {
@@ -398,7 +410,7 @@ func (l *Loop) Listen(channels ...string) *Listener {
 	return n
 }
 
-// Add listens to one more, until leave is called.
+// Add subscribes to another channel until remove is called.
 func (n *Listener) Add(channel string) (leave func()) {
 	sub := n.loop.Subscribe(channel)
 	ctx, leave := context.WithCancel(n.tasks.Context())
@@ -407,7 +419,7 @@ func (n *Listener) Add(channel string) (leave func()) {
 		for ready := sub.Ready(); ; task.Wake(n.Wake) {
 			select {
 			case <-ready:
-				ready = nil // what came before went unheard
+				ready = nil // earlier messages were missed, so wake once
 			case <-sub.Wake():
 			case <-ctx.Done():
 				return
@@ -417,7 +429,7 @@ func (n *Listener) Add(channel string) (leave func()) {
 	return leave
 }
 
-// Close returns when nothing listens any more.
+// Close ends all subscriptions and waits for their goroutines.
 func (n *Listener) Close() {
 	n.tasks.Stop()
 	n.tasks.Wait()
