@@ -16,7 +16,7 @@ type reading struct {
 	at     time.Time // by the monotonic clock
 }
 
-func (r reading) later(now time.Time) int64 { return r.server + now.Sub(r.at).Milliseconds() }
+func (r reading) estimate(now time.Time) int64 { return r.server + now.Sub(r.at).Milliseconds() }
 
 // anySlot is the map key of the latest reading from any server. On a single server it is the only key.
 const anySlot = -1
@@ -47,7 +47,7 @@ func (c *Clocks) At(key string, now time.Time) (ms int64, known bool) {
 	defer c.mu.Unlock()
 	for _, slot := range c.slots(key) {
 		if r, ok := c.bySlot[slot]; ok {
-			return r.later(now), true
+			return r.estimate(now), true
 		}
 	}
 	return now.UnixMilli(), false
@@ -55,12 +55,12 @@ func (c *Clocks) At(key string, now time.Time) (ms int64, known bool) {
 
 // Observe records the server time ms from a reply about key. The command was sent at sentAt, and the reply
 // arrived at received. An earlier reading that is consistent with ms is the better estimate, and is kept.
-func (c *Clocks) Observe(key string, ms int64, asked, received time.Time) {
+func (c *Clocks) Observe(key string, ms int64, sentAt, received time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, slot := range c.slots(key) {
 		r, ok := c.bySlot[slot]
-		estimate, latest := r.later(received), ms+received.Sub(asked).Milliseconds()+1
+		estimate, latest := r.estimate(received), ms+received.Sub(sentAt).Milliseconds()+1
 		if !ok || estimate < ms || estimate > latest {
 			c.bySlot[slot] = reading{ms, received}
 		}

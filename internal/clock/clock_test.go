@@ -9,7 +9,7 @@ import (
 
 // A clock that runs ahead of the server would let a late command run: the estimate is
 // the answer's time at its arrival, and better ones are kept.
-func TestNeverAhead(t *testing.T) {
+func TestEstimateIsNeverAheadOfTheServer(t *testing.T) {
 	start := time.Now()
 	after := func(ms int) time.Time { return start.Add(time.Duration(ms) * time.Millisecond) }
 	c := New(false)
@@ -40,7 +40,7 @@ func TestNeverAhead(t *testing.T) {
 
 // The masters of a cluster have clocks of their own; one that was never asked is taken
 // to agree with the others.
-func TestClocksOfACluster(t *testing.T) {
+func TestClusterSlotsHaveTheirOwnClocks(t *testing.T) {
 	now := time.Now()
 	c := New(true)
 	c.Observe("{a}x", 1000, now, now)

@@ -26,9 +26,9 @@ func (s *Services) Emit(e hold.Event) {
 // end before the caller's goroutine has emitted Acquired; the end event then waits for it. A nil Tracker means
 // that there is no observer, and emits nothing.
 type Tracker struct {
-	services *Services
-	about    hold.Subject
-	since    time.Time // of the grant
+	svc   *Services
+	about hold.Subject
+	since time.Time // of the grant
 
 	end     atomic.Pointer[hold.Event] // the first one wins
 	arrived atomic.Int32               // counts two steps: Acquired was emitted, and end is set
@@ -40,76 +40,76 @@ func (s *Services) NewTracker(about hold.Subject, since time.Time) *Tracker {
 		return nil
 	}
 	about.Context = nil // it may reference another hold, whose leak would then go undetected
-	return &Tracker{services: s, about: about, since: since}
+	return &Tracker{svc: s, about: about, since: since}
 }
 
 // subject returns the subject of an event that a call with ctx caused.
-func (s *Tracker) subject(ctx context.Context) hold.Subject {
-	about := s.about
+func (t *Tracker) subject(ctx context.Context) hold.Subject {
+	about := t.about
 	about.Context = ctx
 	return about
 }
 
 // Released emits Released. err is non-nil if Redis didn't confirm the release.
-func (s *Tracker) Released(ctx context.Context, err error) {
-	if s != nil {
-		s.setEnd(hold.Released{Subject: s.subject(ctx), Held: time.Since(s.since), Err: err})
+func (t *Tracker) Released(ctx context.Context, err error) {
+	if t != nil {
+		t.setEnd(hold.Released{Subject: t.subject(ctx), Held: time.Since(t.since), Err: err})
 	}
 }
 
 // LostAtRelease emits HoldLost for a hold whose release found it gone.
-func (s *Tracker) LostAtRelease(ctx context.Context, cause error) {
-	if s != nil {
-		s.setEnd(hold.HoldLost{Subject: s.subject(ctx), Held: time.Since(s.since), Cause: cause})
+func (t *Tracker) LostAtRelease(ctx context.Context, cause error) {
+	if t != nil {
+		t.setEnd(hold.HoldLost{Subject: t.subject(ctx), Held: time.Since(t.since), Cause: cause})
 	}
 }
 
 // Lost emits HoldLost for a hold that ended without a release. The event is queued, because the goroutine that
 // detected the loss may have other holds to end or renew.
-func (s *Tracker) Lost(cause error) {
-	if s == nil {
+func (t *Tracker) Lost(cause error) {
+	if t == nil {
 		return
 	}
-	var e hold.Event = hold.HoldLost{Subject: s.subject(context.Background()), Held: time.Since(s.since), Cause: cause}
-	if s.end.CompareAndSwap(nil, &e) {
-		s.services.events.Add(s.arrive)
+	var e hold.Event = hold.HoldLost{Subject: t.subject(context.Background()), Held: time.Since(t.since), Cause: cause}
+	if t.end.CompareAndSwap(nil, &e) {
+		t.svc.events.Add(t.arrive)
 	}
 }
 
 // setEnd sets the end event, unless there already is one.
-func (s *Tracker) setEnd(e hold.Event) {
-	if s.end.CompareAndSwap(nil, &e) {
-		s.arrive()
+func (t *Tracker) setEnd(e hold.Event) {
+	if t.end.CompareAndSwap(nil, &e) {
+		t.arrive()
 	}
 }
 
 // arrive counts one of the two steps, and emits the end event after the second.
-func (s *Tracker) arrive() {
-	if s.arrived.Add(1) == 2 {
-		s.services.Emit(*s.end.Load())
+func (t *Tracker) arrive() {
+	if t.arrived.Add(1) == 2 {
+		t.svc.Emit(*t.end.Load())
 	}
 }
 
 // BeginAcquire emits Wanted. The caller must call the returned function, which emits Acquired or Refused.
 // Its trackers are those of the granted holds. Permits without a holder have none.
-func (s *Services) BeginAcquire(about hold.Subject) (ended func(err error, got ...*Tracker)) {
+func (s *Services) BeginAcquire(about hold.Subject) (end func(err error, trackers ...*Tracker)) {
 	if s.Observe == nil {
 		return func(error, ...*Tracker) {}
 	}
-	began := time.Now()
+	start := time.Now()
 	s.Emit(hold.Wanted{Subject: about})
-	return func(err error, got ...*Tracker) {
-		waited := time.Since(began)
+	return func(err error, trackers ...*Tracker) {
+		waited := time.Since(start)
 		if err != nil {
 			s.Emit(hold.Refused{Subject: about, Waited: waited, Err: err})
 			return
 		}
-		if len(got) == 0 {
+		if len(trackers) == 0 {
 			s.Emit(hold.Acquired{Subject: about, Waited: waited})
 		}
-		for _, g := range got {
-			s.Emit(hold.Acquired{Subject: g.subject(about.Context), Waited: waited})
-			g.arrive()
+		for _, tracker := range trackers {
+			s.Emit(hold.Acquired{Subject: tracker.subject(about.Context), Waited: waited})
+			tracker.arrive()
 		}
 	}
 }

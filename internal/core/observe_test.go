@@ -12,11 +12,11 @@ import (
 )
 
 // A hold may be lost before its caller's goroutine has come to tell of the grant.
-func TestBeginningIsToldBeforeTheEnd(t *testing.T) {
-	var told []string
-	s := &Services{Observe: func(e hold.Event) { told = append(told, fmt.Sprintf("%T", e)) }}
-	story := func() *Tracker { return s.NewTracker(hold.Subject{}, time.Now()) }
-	ctx, early, late, refused := t.Context(), story(), story(), story()
+func TestAcquiredIsEmittedBeforeTheEndEvent(t *testing.T) {
+	var events []string
+	s := &Services{Observe: func(e hold.Event) { events = append(events, fmt.Sprintf("%T", e)) }}
+	newTracker := func() *Tracker { return s.NewTracker(hold.Subject{}, time.Now()) }
+	ctx, early, late, refused := t.Context(), newTracker(), newTracker(), newTracker()
 	early.Lost(errs.ErrLost)
 	s.Flush(time.Now().Add(time.Minute))
 	early.Released(ctx, nil)
@@ -28,5 +28,5 @@ func TestBeginningIsToldBeforeTheEnd(t *testing.T) {
 	require.Equal(t, []string{
 		"hold.Wanted", "hold.Acquired", "hold.HoldLost", "hold.Acquired", "hold.Released",
 		"hold.Wanted", "hold.Refused",
-	}, told)
+	}, events)
 }

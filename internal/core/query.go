@@ -11,24 +11,24 @@ import (
 
 // Query runs a read-only command. It returns early if ctx is canceled, the command timeout passes or the client
 // is closed.
-func Query[T any](ctx context.Context, s *Services, run func(context.Context) (T, error)) (none T, _ error) {
+func Query[T any](ctx context.Context, s *Services, run func(context.Context) (T, error)) (zero T, _ error) {
 	if s.Tasks.Context().Err() != nil {
-		return none, errs.ErrClosed
+		return zero, errs.ErrClosed
 	}
 	bound, cancel := context.WithTimeoutCause(ctx, s.CommandTimeout, script.ErrCommandTimeout)
 	defer cancel()
 	var val T // must not be read after an early return: run may still write it
-	err, stayed := task.RunDetachable(s.Tasks, bound.Done(), func() (err error) {
+	err, finished := task.RunDetachable(s.Tasks, bound.Done(), func() (err error) {
 		val, err = run(bound)
 		return err
 	}, nil)
 	switch {
-	case stayed && err == nil:
+	case finished && err == nil:
 		return val, nil
-	case !stayed || bound.Err() != nil:
-		return none, s.Runner.CanceledError(bound, nil)
+	case !finished || bound.Err() != nil:
+		return zero, s.Runner.CanceledError(bound, nil)
 	}
-	return none, script.WrapError(err)
+	return zero, script.WrapError(err)
 }
 
 // TypeOf returns the Redis type of a key for an error text, or "" if the query fails.
@@ -39,11 +39,11 @@ func (s *Services) TypeOf(ctx context.Context, key string) string {
 
 // InvalidKey returns the error for a key that holds an unexpected value. found describes the value. If it is
 // empty, InvalidKey queries the key's type.
-func (s *Services) InvalidKey(ctx context.Context, name, key, what string) error {
-	if what == "" {
-		what = "a " + cmp.Or(s.TypeOf(ctx, key), "value of another type")
+func (s *Services) InvalidKey(ctx context.Context, name, key, found string) error {
+	if found == "" {
+		found = "a " + cmp.Or(s.TypeOf(ctx, key), "value of another type")
 	}
 	return errs.Invalid("name %s: the key %s holds %s; it was left untouched. "+
 		"Use one kind per name: holdfast inspect %[2]s shows its kind and holders",
-		errs.Quote(name), errs.Quote(key), what)
+		errs.Quote(name), errs.Quote(key), found)
 }

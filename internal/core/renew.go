@@ -19,9 +19,9 @@ import (
 // that one bad key (an ACL, a migrating slot) doesn't make the others fail.
 //
 // Renew also arms the leak check of each holder that has one.
-func (s *Services) Renew(ctx context.Context, ls []*watchdog.Lease) []watchdog.Result {
+func (s *Services) Renew(ctx context.Context, leases []*watchdog.Lease) []watchdog.Result {
 	bySlot := make(map[int][]int) // indexes into leases
-	for i, l := range ls {
+	for i, l := range leases {
 		if holder, ok := l.Holder.(interface{ ArmLeakCheck() }); ok {
 			holder.ArmLeakCheck()
 		}
@@ -31,9 +31,9 @@ func (s *Services) Renew(ctx context.Context, ls []*watchdog.Lease) []watchdog.R
 		}
 		bySlot[slot] = append(bySlot[slot], i)
 	}
-	results := make([]watchdog.Result, len(ls))
+	results := make([]watchdog.Result, len(leases))
 	for groups := slices.Collect(maps.Values(bySlot)); len(groups) > 0; {
-		groups = s.renew(ctx, ls, groups, results)
+		groups = s.renew(ctx, leases, groups, results)
 	}
 	return results
 }
@@ -41,37 +41,37 @@ func (s *Services) Renew(ctx context.Context, ls []*watchdog.Lease) []watchdog.R
 // renew sends one call per group of indexes and fills in results. It returns the leases to retry alone, because
 // another key of their group may have caused the failure.
 func (s *Services) renew(
-	ctx context.Context, ls []*watchdog.Lease, groups [][]int, results []watchdog.Result,
-) (refused [][]int) {
+	ctx context.Context, leases []*watchdog.Lease, groups [][]int, results []watchdog.Result,
+) (retryAlone [][]int) {
 	calls := make([]script.Call, len(groups))
-	for i, g := range groups {
-		var ks, fields []string
-		for _, n := range g {
-			ks, fields = append(ks, ls[n].Key), append(fields, ls[n].Field)
+	for i, group := range groups {
+		var groupKeys, fields []string
+		for _, n := range group {
+			groupKeys, fields = append(groupKeys, leases[n].Key), append(fields, leases[n].Field)
 		}
-		call := ls[g[0]].Renew.(*lease.Renewal).Call(ks, fields, s.Lease)
+		call := leases[group[0]].Renew.(*lease.Renewal).Call(groupKeys, fields, s.Lease)
 		// Replicas must acknowledge every renewal. Otherwise a partitioned old master would keep renewing.
 		calls[i] = call.Replicated(func(any) bool { return true })
 	}
 	for i, reply := range s.Runner.Batch(ctx, calls) {
-		g := groups[i]
-		there, _ := reply.Val.([]any)
-		if reply.Err == nil && len(there) != len(g) {
-			reply.Err = fmt.Errorf("%w: unexpected reply %v to a renewal of %d names", errs.ErrUnavailable, reply.Val, len(g))
+		group := groups[i]
+		found, _ := reply.Val.([]any)
+		if reply.Err == nil && len(found) != len(group) {
+			reply.Err = fmt.Errorf("%w: unexpected reply %v to a renewal of %d names", errs.ErrUnavailable, reply.Val, len(group))
 		}
-		for j, n := range g {
+		for j, n := range group {
 			results[n] = watchdog.Result{Asked: reply.SentAt, Err: reply.Err}
 			switch {
-			case len(there) == len(g) && there[j] != int64(1): // gone, whether or not replicas acknowledged
+			case len(found) == len(group) && found[j] != int64(1): // gone, whether or not replicas acknowledged
 				results[n].Verdict, results[n].Err = watchdog.Gone, nil
 			case reply.Err == nil:
 				results[n].Verdict = watchdog.Renewed
-			case len(g) > 1 && script.MayBeKeySpecific(reply.Err):
-				refused = append(refused, []int{n})
+			case len(group) > 1 && script.MayBeKeySpecific(reply.Err):
+				retryAlone = append(retryAlone, []int{n})
 			}
 		}
 	}
-	return refused
+	return retryAlone
 }
 
 // EmitRenewal queues a Renewed or RenewalFailed event, or drops it if the observer is far behind. It emits

@@ -50,8 +50,8 @@ type Services struct {
 	pending int           // requests in flight that a shutdown must not cut off
 	idle    chan struct{} // closed when pending drops to 0; nil if nobody waits for that
 
-	handles sync.Map  // handle being resumed -> channel that is closed afterwards
-	muted   sync.Once // limits WarnPublishDenied to one log line
+	handles        sync.Map  // handle being resumed -> channel that is closed afterwards
+	publishWarning sync.Once // limits WarnPublishDenied to one log line
 }
 
 // Key returns the Redis key of a name, or ErrInvalid if the name or the mapped key is invalid.
@@ -65,7 +65,7 @@ func (s *Services) Key(name string) (string, error) {
 
 // WarnPublishDenied logs, once per client, that a script was not allowed to publish.
 func (s *Services) WarnPublishDenied(key string) {
-	s.muted.Do(func() {
+	s.publishWarning.Do(func() {
 		s.Log.Warn("holdfast: PUBLISH is denied, so waiters fall back to polling; grant this user the lock's channels",
 			"key", key)
 	})
@@ -78,11 +78,11 @@ func (s *Services) Send(ctx context.Context, c script.Call) script.Reply {
 
 // CanceledError returns the error of a call that was canceled before it got a reply. last is the error of
 // the last attempt, or nil.
-func (s *Services) CanceledError(ctx context.Context, what, name string, last error) error {
-	return fmt.Errorf("holdfast: %s %s: %w", what, errs.Quote(name), s.Runner.CanceledError(ctx, last))
+func (s *Services) CanceledError(ctx context.Context, op, name string, last error) error {
+	return fmt.Errorf("holdfast: %s %s: %w", op, errs.Quote(name), s.Runner.CanceledError(ctx, last))
 }
 
 // ErrNilContext returns the error of a call with a nil context.
-func ErrNilContext(what, name string) error {
-	return errs.Invalid("%s %s: the context is nil: pass context.Background()", what, errs.Quote(name))
+func ErrNilContext(op, name string) error {
+	return errs.Invalid("%s %s: the context is nil: pass context.Background()", op, errs.Quote(name))
 }

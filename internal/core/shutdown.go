@@ -20,12 +20,12 @@ type Registry interface {
 }
 
 // Registry returns the client's registry for a kind. The first call creates it with create.
-func (s *Services) Registry(kind string, first func() Registry) Registry {
-	keeper, ok := s.registries.Load(kind)
+func (s *Services) Registry(kind string, create func() Registry) Registry {
+	registry, ok := s.registries.Load(kind)
 	if !ok {
-		keeper, _ = s.registries.LoadOrStore(kind, first())
+		registry, _ = s.registries.LoadOrStore(kind, create())
 	}
-	return keeper.(Registry)
+	return registry.(Registry)
 }
 
 // DrainConcurrency is how many names are released concurrently at shutdown. It is high because each release
@@ -53,21 +53,21 @@ func (s *Services) EndRequest() {
 // Drain releases all holds, and blocks until acquisitions in flight are undone or ctx is canceled.
 // The caller must close Waits.Closed first.
 func (s *Services) Drain(ctx context.Context) error {
-	var keepers []Registry
-	for _, keeper := range s.registries.Range {
-		keepers = append(keepers, keeper.(Registry))
+	var registries []Registry
+	for _, registry := range s.registries.Range {
+		registries = append(registries, registry.(Registry))
 	}
-	failed := task.Each(len(keepers), len(keepers), func(i int) error { return keepers[i].Drain(ctx) })
+	failures := task.Each(len(registries), len(registries), func(i int) error { return registries[i].Drain(ctx) })
 	if !s.WaitIdle(ctx, s.CommandTimeout) {
-		failed = append(failed, fmt.Errorf(
+		failures = append(failures, fmt.Errorf(
 			"%w: a request has no reply yet, or a leader is still running; what it holds is left to expire",
 			errs.ErrUncertain))
 	}
-	return errors.Join(failed...)
+	return errors.Join(failures...)
 }
 
 // WaitIdle blocks until no request is in flight. It returns false if ctx is canceled or the timeout passes first.
-func (s *Services) WaitIdle(ctx context.Context, within time.Duration) bool {
+func (s *Services) WaitIdle(ctx context.Context, timeout time.Duration) bool {
 	s.mu.Lock()
 	if s.pending == 0 {
 		s.mu.Unlock()
@@ -82,14 +82,14 @@ func (s *Services) WaitIdle(ctx context.Context, within time.Duration) bool {
 	case <-idle:
 		return true
 	case <-ctx.Done():
-	case <-time.After(within):
+	case <-time.After(timeout):
 	}
 	return false
 }
 
 // Abandon ends all holds locally, and leaves them to expire in Redis.
 func (s *Services) Abandon() {
-	for _, keeper := range s.registries.Range {
-		keeper.(Registry).Abandon()
+	for _, registry := range s.registries.Range {
+		registry.(Registry).Abandon()
 	}
 }

@@ -124,11 +124,11 @@ func (e *NotHeldError) Is(target error) bool {
 }
 
 // HoldEnded returns the error of a call on a hold that has ended with the given cause.
-func HoldEnded(name string, why error) error {
+func HoldEnded(name string, cause error) error {
 	switch {
-	case errors.Is(why, ErrClosed):
+	case errors.Is(cause, ErrClosed):
 		return fmt.Errorf("%w: the hold on %s ended when the client closed", ErrClosed, Quote(name))
-	case errors.Is(why, ErrLost):
+	case errors.Is(cause, ErrLost):
 		return &NotHeldError{Name: name, Reason: Lost}
 	}
 	return &NotHeldError{Name: name, Reason: GivenBack}
@@ -151,8 +151,8 @@ func (e *NotReplicatedError) Is(target error) bool { return target == ErrNotRepl
 
 // Failed returns the error of a call whose command got no reply or was rejected. If the command may have run,
 // the error also matches ErrUncertain.
-func Failed(what, name string, cause error, maybeRan bool) error {
-	err := fmt.Errorf("holdfast: %s %s: %w", what, Quote(name), cause)
+func Failed(op, name string, cause error, maybeRan bool) error {
+	err := fmt.Errorf("holdfast: %s %s: %w", op, Quote(name), cause)
 	if maybeRan {
 		return fmt.Errorf("%w: %w", ErrUncertain, err)
 	}
@@ -161,14 +161,14 @@ func Failed(what, name string, cause error, maybeRan bool) error {
 
 // WithLastError adds the error of the last attempt, if any, to the error of a canceled call. A busy or lost
 // result only appears in the text: it isn't why the call ended, so errors.Is must not match it.
-func WithLastError(left, last error) error {
+func WithLastError(cancelErr, last error) error {
 	switch {
-	case left == nil, last == nil:
-		return left
+	case cancelErr == nil, last == nil:
+		return cancelErr
 	case !errors.Is(last, ErrUnavailable) && (errors.Is(last, ErrNotAcquired) || errors.Is(last, ErrLost)):
-		return fmt.Errorf("%w (%v)", left, last) //nolint:errorlint // see above
+		return fmt.Errorf("%w (%v)", cancelErr, last) //nolint:errorlint // see above
 	}
-	return fmt.Errorf("%w (%w)", left, last)
+	return fmt.Errorf("%w (%w)", cancelErr, last)
 }
 
 // Invalid returns an error that matches ErrInvalid. Its text should say what is wrong and how to fix it.

@@ -9,14 +9,14 @@ import (
 )
 
 // What travels between processes may arrive damaged.
-func TestHandleOfNoMembers(t *testing.T) {
+func TestIncompleteHandleIsInvalid(t *testing.T) {
 	for _, h := range []Handle{{}, {Kind: MultiKind}, {Kind: MultiKind, HolderID: "f"}} {
 		_, err := ParseHandle(h.String())
 		require.ErrorIs(t, err, errs.ErrInvalid)
 	}
 }
 
-func TestWriterHandleWithTheWholeHashField(t *testing.T) {
+func TestWriterHandleLosesItsWriteSuffix(t *testing.T) {
 	for _, c := range []struct{ kind, field, want string }{
 		{"write", "client:id:write", "client:id"},
 		{"write", "id:detached:0", "id:detached:0"},

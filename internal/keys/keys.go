@@ -12,26 +12,26 @@ import (
 const MaxName = 32 << 10
 
 // Prefixed returns label:{name}, or label:name if name has its own hash tag.
-func Prefixed(label, n string) string { return tagged(label+":", n, "") }
+func Prefixed(label, name string) string { return tagged(label+":", name, "") }
 
 // Suffixed returns {name}:label, or name:label if name has its own hash tag.
-func Suffixed(n, label string) string { return tagged("", n, ":"+label) }
+func Suffixed(name, label string) string { return tagged("", name, ":"+label) }
 
 // tagged returns name between before and after. It wraps name in braces unless it has its own hash tag.
-func tagged(before, n, after string) string {
-	if strings.Contains(n, "{") {
-		return before + n + after
+func tagged(before, name, after string) string {
+	if strings.Contains(name, "{") {
+		return before + name + after
 	}
-	return before + "{" + n + "}" + after
+	return before + "{" + name + "}" + after
 }
 
 // Private returns a key that Redisson doesn't use: name:holdfast:{name}:label, or name:holdfast:label if name has
 // its own hash tag. The key starts with name, so that an ACL pattern for the application's prefix covers it.
-func Private(n, label string) string {
-	if strings.Contains(n, "{") {
-		return n + ":holdfast:" + label
+func Private(name, label string) string {
+	if strings.Contains(name, "{") {
+		return name + ":holdfast:" + label
 	}
-	return n + ":holdfast:{" + n + "}:" + label
+	return name + ":holdfast:{" + name + "}:" + label
 }
 
 // WithMigrationGuard appends a key that never exists to the keys of a script. Redis then replies TRYAGAIN for as
@@ -41,17 +41,17 @@ func WithMigrationGuard(keys ...string) []string { return append(keys, Private(k
 
 // Check returns ErrInvalid for a name that is empty, too long, or whose keys would not share one cluster slot.
 // The rules also apply on a single server, so that names keep working after a move to a cluster.
-func Check(n string) error {
+func Check(name string) error {
 	const slotHint = "its helper keys would fall into another cluster slot; remove it or write a whole hash tag {…}"
-	switch opens := strings.Contains(n, "{"); {
-	case n == "":
+	switch opens := strings.Contains(name, "{"); {
+	case name == "":
 		return errs.Invalid("name is empty: a lock needs a name")
-	case len(n) > MaxName:
-		return errs.Invalid("name %s is longer than %d bytes: use a shorter one, such as its hash", errs.Quote(n), MaxName)
-	case !opens && strings.Contains(n, "}"):
-		return errs.Invalid("name %s has a '}' without '{': %s", errs.Quote(n), slotHint)
-	case opens && hashed(n) == n:
-		return errs.Invalid("name %s has a '{' that opens no hash tag: %s", errs.Quote(n), slotHint)
+	case len(name) > MaxName:
+		return errs.Invalid("name %s is longer than %d bytes: use a shorter one, such as its hash", errs.Quote(name), MaxName)
+	case !opens && strings.Contains(name, "}"):
+		return errs.Invalid("name %s has a '}' without '{': %s", errs.Quote(name), slotHint)
+	case opens && hashed(name) == name:
+		return errs.Invalid("name %s has a '{' that opens no hash tag: %s", errs.Quote(name), slotHint)
 	}
 	return nil
 }

@@ -10,7 +10,7 @@ import (
 )
 
 // The forms that Redisson builds, and one slot for all keys of a name.
-func TestForms(t *testing.T) {
+func TestKeysMatchRedissonAndShareASlot(t *testing.T) {
 	for _, c := range []struct{ name, prefixed, suffixed string }{
 		{"n", "label:{n}", "{n}:label"},
 		{"x{y}z", "label:x{y}z", "x{y}z:label"},
@@ -35,7 +35,7 @@ func TestPrivate(t *testing.T) {
 }
 
 // Names whose keys would fall apart, and those that are no names.
-func TestRefusedNames(t *testing.T) {
+func TestInvalidNamesAreRejected(t *testing.T) {
 	for _, name := range []string{"", "a{", "}{", "{}", "{}x", "a}b", "}", strings.Repeat("n", 64<<10)} {
 		err := Check(name)
 		require.ErrorIs(t, err, errs.ErrInvalid, "%.20q", name)

@@ -12,18 +12,18 @@ import (
 
 // Whoever was told of a loss, by an Unlock or an Extend, and then asks a context inside the
 // lost hold, may come before the goroutine that ends it.
-func TestContextInsideALostHoldIsOverAtOnce(t *testing.T) {
-	for name, ask := range map[string]func(context.Context) error{"Err": context.Context.Err, "Cause": context.Cause} {
+func TestContextNestedInALostHoldIsCanceledAtOnce(t *testing.T) {
+	for name, errOf := range map[string]func(context.Context) error{"Err": context.Context.Err, "Cause": context.Cause} {
 		t.Run(name, func(t *testing.T) {
 			var lost error
 			outer := NewContext(t.Context(), "outer", nil, nil, func() error { return lost })
 			middle := NewContext(outer, "middle", nil, nil, func() error { return nil })
-			ofUser, cancel := context.WithTimeout(context.WithValue(middle, t, "a user's"), time.Hour)
+			userCtx, cancel := context.WithTimeout(context.WithValue(middle, t, "a user's"), time.Hour)
 			defer cancel()
-			inner := NewContext(ofUser, "inner", nil, nil, func() error { return nil })
-			require.NoError(t, ask(inner))
+			inner := NewContext(userCtx, "inner", nil, nil, func() error { return nil })
+			require.NoError(t, errOf(inner))
 			lost = errs.ErrLost
-			require.Error(t, ask(inner))
+			require.Error(t, errOf(inner))
 			require.ErrorIs(t, context.Cause(inner), errs.ErrLost)
 		})
 	}

@@ -23,12 +23,12 @@ func Round(d time.Duration) time.Duration {
 
 // Check returns ErrInvalid if d is not positive, or so short that its unit is probably missing: 30 is 30 ns.
 // label names d in the error.
-func Check(d time.Duration, what string) error {
+func Check(d time.Duration, label string) error {
 	switch {
 	case d <= 0:
-		return errs.Invalid("%s %v is not positive: pass a positive duration or omit the option", what, d)
+		return errs.Invalid("%s %v is not positive: pass a positive duration or omit the option", label, d)
 	case d < time.Millisecond:
-		return errs.Invalid("%s %v is less than a millisecond: is a unit missing, as in 30*time.Second?", what, d)
+		return errs.Invalid("%s %v is less than a millisecond: is a unit missing, as in 30*time.Second?", label, d)
 	}
 	return nil
 }
@@ -63,7 +63,7 @@ func RenewBy(s *script.Script) *Renewal {
 type Context struct {
 	context.Context                 //nolint:containedctx // it is a context
 	parent          context.Context //nolint:containedctx // from which it derives
-	what            string          // for String
+	name            string          // for String
 	scope           *owner.Scope
 	holder          any
 	check           func() error
@@ -76,12 +76,12 @@ type HolderKey struct{}
 
 // NewContext derives a Context from parent. holder is the hold or permit, and check returns why it has ended,
 // or nil. scope is the scope of calls that use the context. If it is nil, they have the scope of parent.
-func NewContext(parent context.Context, what string, scope *owner.Scope, holder any, check func() error) *Context {
+func NewContext(parent context.Context, name string, scope *owner.Scope, holder any, check func() error) *Context {
 	inner, end := context.WithCancelCause(parent)
 	return &Context{
 		Context: inner,
 		parent:  parent,
-		what:    what,
+		name:    name,
 		scope:   scope,
 		holder:  holder,
 		check:   check,
@@ -95,11 +95,11 @@ func (c *Context) Err() error {
 	if err := c.Context.Err(); err != nil {
 		return err
 	}
-	if around, ok := c.parent.Value(parentKey{}).(*Context); ok {
-		_ = around.Err() // if the enclosing hold has ended, this cancels c too
+	if enclosing, ok := c.parent.Value(parentKey{}).(*Context); ok {
+		_ = enclosing.Err() // if the enclosing hold has ended, this cancels c too
 	}
-	if why := c.check(); why != nil {
-		c.End(why)
+	if cause := c.check(); cause != nil {
+		c.End(cause)
 	}
 	return c.Context.Err()
 }
@@ -140,8 +140,8 @@ func IgnoreHoldEnd(ctx context.Context) (_ context.Context, stop context.CancelF
 // Outside returns the context with which the innermost hold or permit around ctx was acquired. It returns
 // context.Background if there is none.
 func Outside(ctx context.Context) context.Context {
-	if around, ok := ctx.Value(parentKey{}).(*Context); ok {
-		return around.parent
+	if enclosing, ok := ctx.Value(parentKey{}).(*Context); ok {
+		return enclosing.parent
 	}
 	return context.Background()
 }
@@ -162,4 +162,4 @@ func (c *Context) Value(key any) any {
 	return c.Context.Value(key)
 }
 
-func (c *Context) String() string { return "holdfast." + c.what }
+func (c *Context) String() string { return "holdfast." + c.name }

@@ -32,7 +32,7 @@ type Client struct {
 	cfg       Config
 	id        string        // part of the keys of its records
 	recordTTL time.Duration // the constant, except in tests
-	last      atomic.Uint64 // sequence number of the last command
+	lastSeq   atomic.Uint64 // sequence number of the last command
 
 	// mu guards the queues and their pending operations.
 	mu     sync.Mutex
@@ -52,12 +52,12 @@ type Target struct {
 }
 
 // Target returns a Target. The script's KEYS are key, the record, extraKeys and a migration guard.
-func (c *Client) Target(key string, s *script.Script, more ...string) *Target {
-	return &Target{key, s, keys.WithMigrationGuard(append([]string{key, c.record(key)}, more...)...)}
+func (c *Client) Target(key string, s *script.Script, extraKeys ...string) *Target {
+	return &Target{key, s, keys.WithMigrationGuard(append([]string{key, c.recordKey(key)}, extraKeys...)...)}
 }
 
 // recordKey returns the key of the record of this client's last command on key.
-func (c *Client) record(key string) string { return keys.Private(key, "last:"+c.id) }
+func (c *Client) recordKey(key string) string { return keys.Private(key, "last:"+c.id) }
 
 // Operation is one request to change a key.
 type Operation struct {
@@ -112,51 +112,51 @@ type Reply struct {
 // Do runs an operation. It blocks until the reply arrives, op.Deadline passes, ctx is canceled or the client
 // is closed.
 func (c *Client) Do(ctx context.Context, op Operation) Reply {
-	w := &pendingOp{Operation: op, reply: make(chan Reply, 1)}
-	l := c.enqueue(w)
-	if l == nil {
+	p := &pendingOp{Operation: op, reply: make(chan Reply, 1)}
+	q := c.enqueue(p)
+	if q == nil {
 		return Reply{Err: errs.ErrClosed}
 	}
-	var over <-chan time.Time
+	var timeout <-chan time.Time
 	if !op.Deadline.IsZero() {
-		over = time.After(time.Until(op.Deadline))
+		timeout = time.After(time.Until(op.Deadline))
 	}
 	select {
-	case reply := <-w.reply:
+	case reply := <-p.reply:
 		return reply
-	case <-over:
+	case <-timeout:
 	case <-ctx.Done():
 	case <-c.cfg.Tasks.Done():
 	}
-	if l.cancel(w) {
-		l.finish(Reply{Err: script.ErrNoReply}, w)
+	if q.cancel(p) {
+		q.finish(Reply{Err: script.ErrNoReply}, p)
 	}
-	return <-w.reply
+	return <-p.reply
 }
 
 // enqueue adds an operation to its key's queue, and starts the queue's goroutine if necessary. It returns nil if
 // the client is closed.
-func (c *Client) enqueue(w *pendingOp) *queue {
+func (c *Client) enqueue(p *pendingOp) *queue {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.queues) == 0 {
 		c.cfg.Tasks.Go(c.sweep)
 	}
-	l := c.queues[w.Target.key]
-	if l == nil {
-		l = &queue{client: c, key: w.Target.key}
-		c.queues[l.key] = l
+	q := c.queues[p.Target.key]
+	if q == nil {
+		q = &queue{client: c, key: p.Target.key}
+		c.queues[q.key] = q
 	}
-	if !l.running && !c.cfg.Tasks.Go(l.run) {
+	if !q.running && !c.cfg.Tasks.Go(q.run) {
 		return nil
 	}
-	l.running = true
-	if w.Priority {
-		l.waiting = slices.Insert(l.waiting, 0, w)
+	q.running = true
+	if p.Priority {
+		q.waiting = slices.Insert(q.waiting, 0, p)
 	} else {
-		l.waiting = append(l.waiting, w)
+		q.waiting = append(q.waiting, p)
 	}
-	return l
+	return q
 }
 
 // Limits of one command, during which Redis does nothing else. A single operation may exceed maxArgs.
@@ -180,105 +180,105 @@ type queue struct {
 	// Guarded by Client.mu.
 	running bool
 	waiting []*pendingOp // not in flight
-	failed  error        // of the last attempt; only the sending goroutine writes it
+	lastErr error        // of the last attempt; only the sending goroutine writes it
 
 	// Owned by the sending goroutine, or by the sweeper while there is none.
-	pause     script.Backoff // before the next attempt
+	backoff   script.Backoff // before the next attempt
 	seq       uint64         // of the last command that may have run
 	keepUntil time.Time      // until then a duplicate may arrive, and must find the record
 }
 
 // run sends commands until the queue is empty.
-func (l *queue) run() {
+func (q *queue) run() {
 	open := true
-	for ops := l.next(); len(ops) > 0; ops = l.next() {
+	for ops := q.next(); len(ops) > 0; ops = q.next() {
 		if open {
-			open = l.send(ops)
+			open = q.send(ops)
 		} else {
-			l.finish(Reply{Err: errs.ErrClosed}, ops...)
+			q.finish(Reply{Err: errs.ErrClosed}, ops...)
 		}
 	}
 }
 
 // next removes and returns the operations of the next command: the longest prefix of the queue that shares one
 // script and fits the limits. If the queue is empty, it clears running.
-func (l *queue) next() []*pendingOp {
-	l.client.mu.Lock()
-	defer l.client.mu.Unlock()
+func (q *queue) next() []*pendingOp {
+	q.client.mu.Lock()
+	defer q.client.mu.Unlock()
 	n, args := 0, 0
-	for _, w := range l.waiting {
-		args += len(w.Args)
-		if n > 0 && (n == maxOperations || args > maxArgs || w.Target.script != l.waiting[0].Target.script) {
+	for _, p := range q.waiting {
+		args += len(p.Args)
+		if n > 0 && (n == maxOperations || args > maxArgs || p.Target.script != q.waiting[0].Target.script) {
 			break
 		}
 		n++
 	}
-	ops := slices.Clone(l.waiting[:n])
-	l.waiting = slices.Delete(l.waiting, 0, n)
-	l.running = n > 0
+	ops := slices.Clone(q.waiting[:n])
+	q.waiting = slices.Delete(q.waiting, 0, n)
+	q.running = n > 0
 	return ops
 }
 
 // requeue returns operations that certainly didn't run to the front of the queue. It fails the canceled ones
 // instead, except those with Deliver.
-func (l *queue) requeue(ops []*pendingOp) {
+func (q *queue) requeue(ops []*pendingOp) {
 	var wanted, unwanted []*pendingOp
-	l.client.mu.Lock()
-	for _, w := range ops {
-		if w.canceled && w.OnCancel != Deliver {
-			unwanted = append(unwanted, w)
+	q.client.mu.Lock()
+	for _, p := range ops {
+		if p.canceled && p.OnCancel != Deliver {
+			unwanted = append(unwanted, p)
 		} else {
-			wanted = append(wanted, w)
+			wanted = append(wanted, p)
 		}
 	}
-	l.waiting = slices.Insert(l.waiting, 0, wanted...)
-	l.client.mu.Unlock()
-	l.finish(Reply{Err: cmp.Or(l.failed, script.ErrNoReply)}, unwanted...)
+	q.waiting = slices.Insert(q.waiting, 0, wanted...)
+	q.client.mu.Unlock()
+	q.finish(Reply{Err: cmp.Or(q.lastErr, script.ErrNoReply)}, unwanted...)
 }
 
 // finish passes the final reply to each operation's caller, or to OnLateResult if the caller has stopped waiting.
-func (l *queue) finish(reply Reply, ops ...*pendingOp) {
-	for _, w := range ops {
-		l.client.mu.Lock()
-		left := w.canceled
-		if !left {
-			w.reply <- reply
+func (q *queue) finish(reply Reply, ops ...*pendingOp) {
+	for _, p := range ops {
+		q.client.mu.Lock()
+		canceled := p.canceled
+		if !canceled {
+			p.reply <- reply
 		}
-		l.client.mu.Unlock()
-		if left && w.OnLateResult != nil {
-			w.OnLateResult(reply)
+		q.client.mu.Unlock()
+		if canceled && p.OnLateResult != nil {
+			p.OnLateResult(reply)
 		}
 	}
 }
 
 // cancel gives the caller a Canceled reply, unless it already has a reply. It removes the operation from the queue
 // if that is still possible, and reports whether it did.
-func (l *queue) cancel(w *pendingOp) (takenBack bool) {
-	l.client.mu.Lock()
-	defer l.client.mu.Unlock()
-	if w.canceled || len(w.reply) > 0 {
+func (q *queue) cancel(p *pendingOp) (removed bool) {
+	q.client.mu.Lock()
+	defer q.client.mu.Unlock()
+	if p.canceled || len(p.reply) > 0 {
 		return false
 	}
-	if i := slices.Index(l.waiting, w); i >= 0 && w.OnCancel != Deliver {
-		l.waiting = slices.Delete(l.waiting, i, i+1)
-		takenBack = true
+	if i := slices.Index(q.waiting, p); i >= 0 && p.OnCancel != Deliver {
+		q.waiting = slices.Delete(q.waiting, i, i+1)
+		removed = true
 	}
-	w.canceled = true
-	w.reply <- Reply{Canceled: true, MaybeRan: !takenBack, Err: l.failed}
-	return takenBack
+	p.canceled = true
+	p.reply <- Reply{Canceled: true, MaybeRan: !removed, Err: q.lastErr}
+	return removed
 }
 
-func (l *queue) noteFailure(err error) {
-	l.client.mu.Lock()
-	defer l.client.mu.Unlock()
-	l.failed = err
+func (q *queue) setLastErr(err error) {
+	q.client.mu.Lock()
+	defer q.client.mu.Unlock()
+	q.lastErr = err
 }
 
 const (
 	// idleGrace is how long a key must be idle, after its last command's deadline, before its record is deleted.
 	idleGrace = time.Second / 4
 	// sweepBatchSize is how many records are deleted in one pipeline.
-	sweepAtOnce = 500
+	sweepBatchSize = 500
 )
 
 // sweep deletes the records of idle keys. Otherwise a million names that were used once would fill the server's
@@ -287,8 +287,8 @@ func (c *Client) sweep() {
 	for done := false; !done && task.Sleep(idleGrace, c.cfg.Tasks.Done()); {
 		var calls []script.Call
 		calls, done = c.forgetIdle()
-		for some := range slices.Chunk(calls, sweepAtOnce) {
-			c.cfg.Runner.Batch(context.Background(), some) // a record that isn't deleted expires
+		for chunk := range slices.Chunk(calls, sweepBatchSize) {
+			c.cfg.Runner.Batch(context.Background(), chunk) // a record that isn't deleted expires
 		}
 	}
 }
@@ -299,13 +299,13 @@ func (c *Client) forgetIdle() (calls []script.Call, done bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := time.Now()
-	for key, l := range c.queues {
-		if l.running || now.Before(l.keepUntil) {
+	for key, q := range c.queues {
+		if q.running || now.Before(q.keepUntil) {
 			continue
 		}
 		delete(c.queues, key)
-		if l.seq > 0 {
-			calls = append(calls, script.NewCall(forgetScript, []string{c.record(key)}, l.seq))
+		if q.seq > 0 {
+			calls = append(calls, script.NewCall(forgetScript, []string{c.recordKey(key)}, q.seq))
 		}
 	}
 	return calls, len(c.queues) == 0

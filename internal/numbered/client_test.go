@@ -25,8 +25,8 @@ type counter struct {
 	*Client
 	t       *testing.T
 	proxy   *faultproxy.Proxy
-	look    *redis.Client // beside the proxy
-	name    *Target
+	direct  *redis.Client // beside the proxy
+	target  *Target
 	key     string
 	timeout time.Duration
 }
@@ -43,17 +43,17 @@ func newCounter(t *testing.T, timeout time.Duration) *counter {
 	log := slog.New(slog.DiscardHandler)
 	c := New(Config{Runner: script.NewRunner(rdb, log, tasks), Tasks: tasks, Timeout: timeout})
 	key := fmt.Sprint(t.Name(), time.Now().UnixNano())
-	n := &counter{Client: c, t: t, proxy: proxy, look: server.Client(t), name: c.Target(key, counting), key: key, timeout: timeout}
+	n := &counter{Client: c, t: t, proxy: proxy, direct: server.Client(t), target: c.Target(key, counting), key: key, timeout: timeout}
 	require.EqualValues(t, 0, n.add(t.Context(), Drop, 0).N) // the script is loaded, the time known
 	return n
 }
 
-func (n *counter) operation(leaving OnCancel, by int64) Operation {
-	return Operation{Target: n.name, Verb: "add", Args: []any{by}, Deadline: time.Now().Add(n.timeout), OnCancel: leaving}
+func (n *counter) operation(onCancel OnCancel, by int64) Operation {
+	return Operation{Target: n.target, Verb: "add", Args: []any{by}, Deadline: time.Now().Add(n.timeout), OnCancel: onCancel}
 }
 
-func (n *counter) add(ctx context.Context, leaving OnCancel, by int64) Reply {
-	return n.Do(ctx, n.operation(leaving, by))
+func (n *counter) add(ctx context.Context, onCancel OnCancel, by int64) Reply {
+	return n.Do(ctx, n.operation(onCancel, by))
 }
 
 // start has an operation delivered that nobody waits for, and reports whether it will be settled.
@@ -63,7 +63,7 @@ func (n *counter) start(op Operation) bool {
 }
 
 func (n *counter) value() int64 {
-	v, err := n.look.Get(context.Background(), n.key).Int64()
+	v, err := n.direct.Get(context.Background(), n.key).Int64()
 	require.NoError(n.t, err)
 	return v
 }
@@ -71,7 +71,7 @@ func (n *counter) value() int64 {
 var scripts = faultproxy.Cmd("evalsha", "eval")
 
 // Whatever a fault does to a copy, the next one is answered, and both count once.
-func TestLostCopiesCountOnce(t *testing.T) {
+func TestRetriedOperationRunsOnce(t *testing.T) {
 	n := newCounter(t, prompt)
 	for i, do := range []faultproxy.Action{
 		faultproxy.DropReply, faultproxy.DropRequest, faultproxy.CloseAfterForward, faultproxy.CloseBeforeForward,
@@ -88,7 +88,7 @@ func TestLostCopiesCountOnce(t *testing.T) {
 
 // A copy that arrives after newer commands does nothing, nor does one that arrives after
 // its end.
-func TestLateCopiesDoNothing(t *testing.T) {
+func TestDelayedDuplicatesDoNothing(t *testing.T) {
 	n := newCounter(t, 500*time.Millisecond)
 	arrives := make(chan struct{})
 	held := n.proxy.Add(faultproxy.Rule{Match: scripts, Times: 1, Do: faultproxy.HoldRequest(arrives)})
@@ -100,9 +100,9 @@ func TestLateCopiesDoNothing(t *testing.T) {
 	reply := n.add(t.Context(), Drop, 100)
 	require.True(t, reply.Canceled && reply.MaybeRan)
 	held.Remove()
-	before := calls(t, n.look)
+	before := calls(t, n.direct)
 	close(arrives) // all of them, after the end of the last
-	redistest.Eventually(t, prompt, func() bool { return calls(t, n.look) >= before+1+held.Hits() }, "the late copies didn't run")
+	redistest.Eventually(t, prompt, func() bool { return calls(t, n.direct) >= before+1+held.Hits() }, "the late copies didn't run")
 	require.EqualValues(t, 3, n.value())
 }
 
@@ -116,24 +116,24 @@ func calls(t *testing.T, rdb *redis.Client) (calls int) {
 }
 
 // What is wanted while a command is in flight travels together in the next one.
-func TestTravelTogether(t *testing.T) {
+func TestQueuedOperationsShareOneCommand(t *testing.T) {
 	n := newCounter(t, prompt)
 	arrives := make(chan struct{})
 	held := n.proxy.Add(faultproxy.Rule{Match: scripts, Times: 1, Do: faultproxy.HoldReply(arrives)})
 	var wg sync.WaitGroup
 	wg.Go(func() { n.add(t.Context(), Drop, 1) })
 	<-held.Done()
-	answers := make([]int64, 50)
-	for i := range answers {
-		wg.Go(func() { answers[i] = n.add(t.Context(), Drop, 1).N })
+	results := make([]int64, 50)
+	for i := range results {
+		wg.Go(func() { results[i] = n.add(t.Context(), Drop, 1).N })
 	}
-	redistest.Eventually(t, prompt, func() bool { return n.waits() == 50 }, "they don't wait")
+	redistest.Eventually(t, prompt, func() bool { return n.queued() == 50 }, "they don't wait")
 	sent := n.proxy.Add(faultproxy.Rule{Match: scripts, Do: faultproxy.Pass})
 	close(arrives)
 	wg.Wait()
 	require.LessOrEqual(t, sent.Hits(), 2, "one command, and perhaps a copy of the first")
 	seen := map[int64]bool{}
-	for _, a := range answers {
+	for _, a := range results {
 		seen[a] = true
 	}
 	require.Len(t, seen, 50, "each has an answer of its own")
@@ -142,7 +142,7 @@ func TestTravelTogether(t *testing.T) {
 
 // A caller whose context ends leaves at once, whatever the link does, and says what is
 // to become of its operation.
-func TestCallerLeaves(t *testing.T) {
+func TestCanceledOperationFollowsOnCancel(t *testing.T) {
 	for _, c := range []struct {
 		leaving OnCancel
 		sent    bool
@@ -164,22 +164,22 @@ func TestCallerLeaves(t *testing.T) {
 				<-held.Done()
 			}
 			ctx, cancel := context.WithCancel(t.Context())
-			settled := make(chan Reply, 1)
+			lateResults := make(chan Reply, 1)
 			op := n.operation(c.leaving, 1)
-			op.OnLateResult = func(r Reply) { settled <- r }
-			back := make(chan Reply, 1)
-			go func() { back <- n.Do(ctx, op) }()
+			op.OnLateResult = func(r Reply) { lateResults <- r }
+			returned := make(chan Reply, 1)
+			go func() { returned <- n.Do(ctx, op) }()
 			if c.sent {
 				<-held.Done()
 			} else {
-				redistest.Eventually(t, prompt, func() bool { return n.waits() == 1 }, "it doesn't wait")
+				redistest.Eventually(t, prompt, func() bool { return n.queued() == 1 }, "it doesn't wait")
 			}
 			cancel()
-			reply := <-back
+			reply := <-returned
 			require.Equal(t, [2]bool{true, c.sent || c.leaving == Deliver}, [2]bool{reply.Canceled, reply.MaybeRan})
 			if !c.goesOn {
-				require.Len(t, settled, 1, "it is settled at once")
-				require.False(t, (<-settled).MaybeRan)
+				require.Len(t, lateResults, 1, "it is settled at once")
+				require.False(t, (<-lateResults).MaybeRan)
 			}
 			held.Remove()
 			close(arrives)
@@ -187,7 +187,7 @@ func TestCallerLeaves(t *testing.T) {
 				require.EqualValues(t, 5, n.add(t.Context(), Drop, 5).N, "it is dropped")
 				return
 			}
-			reply = <-settled
+			reply = <-lateResults
 			if c.leaving != Drop { // else nobody asked
 				require.NoError(t, reply.Err)
 				require.EqualValues(t, 1, reply.N)
@@ -196,8 +196,8 @@ func TestCallerLeaves(t *testing.T) {
 	}
 }
 
-// waits is how many operations stand behind the command in flight.
-func (n *counter) waits() int {
+// queued is how many operations stand behind the command in flight.
+func (n *counter) queued() int {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return len(n.queues[n.key].waiting)
@@ -206,23 +206,23 @@ func (n *counter) waits() int {
 // What is released arrives after an outage that was longer than its end, once.
 func TestDeliveredAfterAnOutage(t *testing.T) {
 	n := newCounter(t, 200*time.Millisecond)
-	settled := make(chan Reply, 1)
+	lateResults := make(chan Reply, 1)
 	n.proxy.Blackhole(true)
 	op := n.operation(Deliver, 1)
-	op.OnLateResult = func(r Reply) { settled <- r }
+	op.OnLateResult = func(r Reply) { lateResults <- r }
 	reply := n.Do(t.Context(), op)
 	require.True(t, reply.Canceled && reply.MaybeRan)
 	failing := n.operation(Drop, 10)
 	reply = n.Do(t.Context(), failing)
 	require.True(t, reply.Canceled && !reply.MaybeRan, "it waited behind the other, and was never sent")
 	n.proxy.Blackhole(false)
-	require.NoError(t, (<-settled).Err)
+	require.NoError(t, (<-lateResults).Err)
 	require.EqualValues(t, 1, n.value())
 }
 
 // A client whose idea of the server's time is wrong, by whatever it comes, learns and asks
 // again: nothing is lost, and nothing counts twice.
-func TestWrongIdeaOfTheTime(t *testing.T) {
+func TestWrongClockEstimateIsCorrected(t *testing.T) {
 	n := newCounter(t, prompt)
 	for i, wrong := range []time.Duration{-time.Hour, time.Hour, 0} {
 		now := time.Now()
@@ -236,28 +236,28 @@ func TestWrongIdeaOfTheTime(t *testing.T) {
 
 // When the record may have gone nobody knows what became of a command: it isn't sent
 // again.
-func TestFateIsUnknownInTheEnd(t *testing.T) {
+func TestOutcomeIsUnknownAfterRecordTTL(t *testing.T) {
 	n := newCounter(t, 50*time.Millisecond)
 	n.recordTTL = 300 * time.Millisecond
 	n.proxy.Add(faultproxy.Rule{Match: scripts, Do: faultproxy.DropReply})
-	settled := make(chan Reply, 1)
+	lateResults := make(chan Reply, 1)
 	op := n.operation(Deliver, 1)
-	op.OnLateResult = func(r Reply) { settled <- r }
+	op.OnLateResult = func(r Reply) { lateResults <- r }
 	require.True(t, n.Do(t.Context(), op).Canceled)
-	reply := <-settled
+	reply := <-lateResults
 	require.ErrorIs(t, reply.Err, errs.ErrUnavailable)
 	require.True(t, reply.MaybeRan)
 	require.EqualValues(t, 1, n.value())
 }
 
 // A full memory refuses nothing that is numbered: what is released arrives.
-func TestFullMemory(t *testing.T) {
+func TestOperationsRunWhenMemoryIsFull(t *testing.T) {
 	full := redistest.Start(t)
 	rdb := full.Client(t)
 	runner := script.NewRunner(rdb, nil, nil)
 	command := func(number int) script.Reply {
 		end := time.Now().Add(time.Minute).UnixMilli()
-		return runner.Once(t.Context(), script.NewCall(counting, []string{"{n}", "{n}:record"}, number, forAWhile, end, 1, "add", 1))
+		return runner.Once(t.Context(), script.NewCall(counting, []string{"{n}", "{n}:record"}, number, recordTTLMillis, end, 1, "add", 1))
 	}
 	require.NoError(t, command(1).Err)
 	require.NoError(t, rdb.ConfigSet(t.Context(), "maxmemory", "1").Err())
@@ -272,17 +272,17 @@ func TestFullMemory(t *testing.T) {
 // they stay.
 func TestRecordsAreRemoved(t *testing.T) {
 	n := newCounter(t, time.Second)
-	record := n.record(n.key)
-	require.EqualValues(t, 1, n.look.Exists(t.Context(), record).Val())
-	redistest.Eventually(t, prompt, func() bool { return n.look.Exists(t.Context(), record).Val() == 0 }, "the record stays")
+	record := n.recordKey(n.key)
+	require.EqualValues(t, 1, n.direct.Exists(t.Context(), record).Val())
+	redistest.Eventually(t, prompt, func() bool { return n.direct.Exists(t.Context(), record).Val() == 0 }, "the record stays")
 	redistest.Eventually(t, prompt, func() bool { n.mu.Lock(); defer n.mu.Unlock(); return len(n.queues) == 0 }, "the line stays")
 
 	n.proxy.Add(faultproxy.Rule{Match: scripts, Times: 1, Do: faultproxy.DropReply})
 	require.NoError(t, n.add(t.Context(), Drop, 1).Err)
 	redistest.Eventually(t, prompt, func() bool { n.mu.Lock(); defer n.mu.Unlock(); return !n.queues[n.key].running }, "the line doesn't rest")
 	n.mu.Lock()
-	l := n.queues[n.key]
-	l.keepUntil = l.keepUntil.Add(-recordTTL / 2) // as if minutes had passed
+	q := n.queues[n.key]
+	q.keepUntil = q.keepUntil.Add(-recordTTL / 2) // as if minutes had passed
 	n.mu.Unlock()
 	calls, done := n.forgetIdle()
 	require.Empty(t, calls)
@@ -290,22 +290,22 @@ func TestRecordsAreRemoved(t *testing.T) {
 }
 
 // Nothing outlives Close, and who waits is told.
-func TestClosed(t *testing.T) {
+func TestCloseEndsAllOperations(t *testing.T) {
 	n := newCounter(t, time.Minute)
 	n.proxy.Blackhole(true)
-	settled := make(chan Reply, 2)
+	lateResults := make(chan Reply, 2)
 	for range 2 {
 		op := n.operation(Deliver, 1)
-		op.OnLateResult = func(r Reply) { settled <- r }
+		op.OnLateResult = func(r Reply) { lateResults <- r }
 		require.True(t, n.start(op))
 	}
-	back := make(chan Reply, 1)
-	go func() { back <- n.add(t.Context(), Drop, 1) }()
-	redistest.Eventually(t, prompt, func() bool { return n.waits() > 0 }, "nobody waits")
+	returned := make(chan Reply, 1)
+	go func() { returned <- n.add(t.Context(), Drop, 1) }()
+	redistest.Eventually(t, prompt, func() bool { return n.queued() > 0 }, "nobody waits")
 	n.cfg.Tasks.Stop()
-	require.True(t, (<-back).Canceled)
+	require.True(t, (<-returned).Canceled)
 	for range 2 {
-		reply := <-settled
+		reply := <-lateResults
 		require.ErrorIs(t, reply.Err, errs.ErrClosed)
 	}
 	n.cfg.Tasks.Wait()

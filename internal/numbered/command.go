@@ -26,54 +26,54 @@ type command struct {
 
 // send sends ops as one command, and retries until the outcome is known or nobody needs it. Operations that
 // certainly didn't run are requeued. It returns false if the command failed and the client is closed.
-func (l *queue) send(ops []*pendingOp) bool {
-	c := &command{queue: l, ops: ops, seq: l.client.last.Add(1)}
+func (q *queue) send(ops []*pendingOp) bool {
+	c := &command{queue: q, ops: ops, seq: q.client.lastSeq.Add(1)}
 	c.buildCall()
 	for {
-		reply := l.client.cfg.Runner.Once(context.Background(), c.call)
+		reply := q.client.cfg.Runner.Once(context.Background(), c.call)
 		received := time.Now()
 		if !c.maybeRan {
 			c.sentAt = reply.SentAt
 		}
-		said, ok := readRecord(reply.Val)
+		rec, ok := parseRecord(reply.Val)
 		if ok && (reply.Err == nil || errors.Is(reply.Err, errs.ErrNotReplicated)) {
-			l.client.cfg.Runner.Clocks.Observe(l.key, said.now, reply.SentAt, received)
-			l.pause = 0
-			if said.seq == 0 { // the command had no deadlines, because the server's time was unknown
+			q.client.cfg.Runner.Clocks.Observe(q.key, rec.now, reply.SentAt, received)
+			q.backoff = 0
+			if rec.seq == 0 { // the command had no deadlines, because the server's time was unknown
 				c.buildCall()
 				continue
 			}
-			l.noteFailure(nil)
-			c.deliverResults(said, reply.Err, received.Sub(reply.SentAt))
+			q.setLastErr(nil)
+			c.deliverResults(rec, reply.Err, received.Sub(reply.SentAt))
 			return true
 		}
 		c.maybeRan = c.maybeRan || reply.MaybeRan || reply.PartiallyRan
-		l.noteFailure(reply.Err)
-		closed := l.client.cfg.Tasks.Context().Err() != nil
+		q.setLastErr(reply.Err)
+		closed := q.client.cfg.Tasks.Context().Err() != nil
 		switch {
 		case reply.Err == nil:
-			c.end(fmt.Errorf("%w: unexpected reply %v from a numbered script", errs.ErrDenied, reply.Val))
+			c.fail(fmt.Errorf("%w: unexpected reply %v from a numbered script", errs.ErrDenied, reply.Val))
 			return true
 		case !reply.ShouldRetry():
-			c.end(reply.Err)
+			c.fail(reply.Err)
 			return !closed
 		case closed:
-			c.end(fmt.Errorf("%w: %w", errs.ErrClosed, reply.Err))
+			c.fail(fmt.Errorf("%w: %w", errs.ErrClosed, reply.Err))
 			return false
 		case !c.maybeRan:
-			l.requeue(ops)
-			l.client.cfg.Runner.SleepBackoff(&l.pause, reply.SentAt, reply.Err, l.key, nil)
+			q.requeue(ops)
+			q.client.cfg.Runner.SleepBackoff(&q.backoff, reply.SentAt, reply.Err, q.key, nil)
 			return true
 		case !c.wanted(), passed(c.sentAt, c.queue.client.recordTTL):
-			c.end(reply.Err)
+			c.fail(reply.Err)
 			return true
-		case !script.Temporary(reply.Err) && passed(c.sentAt, l.client.cfg.Timeout):
+		case !script.Temporary(reply.Err) && passed(c.sentAt, q.client.cfg.Timeout):
 			// An unrecognized error, such as a proxy's, may never go away. Treat the callers as canceled.
-			for _, w := range ops {
-				l.cancel(w)
+			for _, p := range ops {
+				q.cancel(p)
 			}
 		}
-		l.client.cfg.Runner.SleepBackoff(&l.pause, reply.SentAt, reply.Err, l.key, nil)
+		q.client.cfg.Runner.SleepBackoff(&q.backoff, reply.SentAt, reply.Err, q.key, nil)
 	}
 }
 
@@ -83,28 +83,28 @@ func (c *command) buildCall() {
 	server, known := c.queue.client.cfg.Runner.Clocks.At(c.queue.key, now)
 	argv := make([]any, 2, 2+4*len(c.ops))
 	argv[0], argv[1] = c.seq, (c.queue.client.recordTTL + c.queue.client.cfg.Timeout).Milliseconds()
-	for _, w := range c.ops {
-		end := int64(0)
+	for _, p := range c.ops {
+		deadline := int64(0)
 		if known {
-			left := c.queue.client.cfg.Timeout
-			if !w.Deadline.IsZero() && w.OnCancel != Deliver {
-				left = min(left, w.Deadline.Sub(now))
+			timeout := c.queue.client.cfg.Timeout
+			if !p.Deadline.IsZero() && p.OnCancel != Deliver {
+				timeout = min(timeout, p.Deadline.Sub(now))
 			}
-			end = server + left.Milliseconds()
+			deadline = server + timeout.Milliseconds()
 		}
-		argv = append(append(argv, end, len(w.Args), w.Verb), w.Args...)
+		argv = append(append(argv, deadline, len(p.Args), p.Verb), p.Args...)
 	}
 	c.call = script.NewCall(c.ops[0].Target.script, c.ops[0].Target.keys, argv...)
-	if slices.ContainsFunc(c.ops, func(w *pendingOp) bool { return w.Grants }) {
+	if slices.ContainsFunc(c.ops, func(p *pendingOp) bool { return p.Grants }) {
 		c.call = c.call.Replicated(c.grants)
 	}
 }
 
 // grants reports whether replicas must acknowledge one of the results.
 func (c *command) grants(val any) bool {
-	said, _ := readRecord(val)
-	for i, w := range c.ops {
-		if w.Grants && i < len(said.answers) && said.answers[i].N == Granted {
+	rec, _ := parseRecord(val)
+	for i, p := range c.ops {
+		if p.Grants && i < len(rec.results) && rec.results[i].N == Granted {
 			return true
 		}
 	}
@@ -113,33 +113,33 @@ func (c *command) grants(val any) bool {
 
 // deliverResults finishes or requeues each operation. err is nil or a *errs.NotReplicatedError. roundTrip is how
 // long the last attempt took.
-func (c *command) deliverResults(said record, err error, took time.Duration) {
+func (c *command) deliverResults(rec record, err error, roundTrip time.Duration) {
 	c.keepRecord()
-	if said.seq != c.seq || len(said.answers) != len(c.ops) {
+	if rec.seq != c.seq || len(rec.results) != len(c.ops) {
 		mismatch := fmt.Errorf("%w: this client's command record belongs to a different command", errs.ErrUnavailable)
 		c.queue.finish(Reply{Err: mismatch, MaybeRan: true}, c.ops...)
 		return
 	}
-	var again []*pendingOp
-	for i, w := range c.ops {
-		switch answer := said.answers[i]; {
-		case w.Grants && answer.N == Granted:
-			c.queue.finish(Reply{Result: answer, SentAt: c.sentAt, Err: err, MaybeRan: err != nil}, w)
-		case answer.Word != late:
-			c.queue.finish(Reply{Result: answer, SentAt: c.sentAt}, w)
+	var retry []*pendingOp
+	for i, p := range c.ops {
+		switch result := rec.results[i]; {
+		case p.Grants && result.N == Granted:
+			c.queue.finish(Reply{Result: result, SentAt: c.sentAt, Err: err, MaybeRan: err != nil}, p)
+		case result.Word != late:
+			c.queue.finish(Reply{Result: result, SentAt: c.sentAt}, p)
 		case c.maybeRan && passed(c.sentAt, c.queue.client.recordTTL): // an earlier attempt's record may have expired
-			c.queue.finish(Reply{Err: script.ErrNoReply, MaybeRan: true}, w)
-		case w.OnCancel != Deliver && !w.Deadline.IsZero() && time.Until(w.Deadline) <= took:
-			c.queue.finish(Reply{Err: script.ErrNoReply}, w)
+			c.queue.finish(Reply{Err: script.ErrNoReply, MaybeRan: true}, p)
+		case p.OnCancel != Deliver && !p.Deadline.IsZero() && time.Until(p.Deadline) <= roundTrip:
+			c.queue.finish(Reply{Err: script.ErrNoReply}, p)
 		default: // the estimate of the server's time was wrong, or the caller is still waiting
-			again = append(again, w)
+			retry = append(retry, p)
 		}
 	}
-	c.queue.requeue(again)
+	c.queue.requeue(retry)
 }
 
 // fail finishes all operations with err.
-func (c *command) end(err error) {
+func (c *command) fail(err error) {
 	c.keepRecord()
 	c.queue.finish(Reply{Err: err, MaybeRan: c.maybeRan}, c.ops...)
 }
@@ -147,12 +147,12 @@ func (c *command) end(err error) {
 // keepRecord postpones the deletion of the record until the operations' deadlines have passed, or for the whole
 // recordTTL if an attempt got no reply.
 func (c *command) keepRecord() {
-	stay := idleGrace + c.queue.client.cfg.Timeout
+	keep := idleGrace + c.queue.client.cfg.Timeout
 	if c.maybeRan {
-		stay = max(stay, c.queue.client.recordTTL)
+		keep = max(keep, c.queue.client.recordTTL)
 	}
 	c.queue.seq = c.seq
-	if until := time.Now().Add(stay); until.After(c.queue.keepUntil) {
+	if until := time.Now().Add(keep); until.After(c.queue.keepUntil) {
 		c.queue.keepUntil = until
 	}
 }
@@ -161,7 +161,7 @@ func (c *command) keepRecord() {
 func (c *command) wanted() bool {
 	c.queue.client.mu.Lock()
 	defer c.queue.client.mu.Unlock()
-	return slices.ContainsFunc(c.ops, func(w *pendingOp) bool { return !w.canceled || w.OnCancel != Drop })
+	return slices.ContainsFunc(c.ops, func(p *pendingOp) bool { return !p.canceled || p.OnCancel != Drop })
 }
 
 // passed reports whether d has passed since t on the monotonic or the wall clock. The monotonic clock stops while
@@ -178,8 +178,8 @@ var forgetScript = script.Load(lua, "forget.lua")
 
 // NewScript returns a script of record.lua, src and perform.lua. src defines the operations. Operations that
 // can be pending on one key at the same time belong in one script, so that they can share a command.
-func NewScript(name, files string) *script.Script {
-	return script.New(name, script.Read(lua, "record.lua")+files+script.Read(lua, "perform.lua"))
+func NewScript(name, src string) *script.Script {
+	return script.New(name, script.Read(lua, "record.lua")+src+script.Read(lua, "perform.lua"))
 }
 
 // Result is what an operation returned.
@@ -204,26 +204,26 @@ const (
 type record struct {
 	now     int64 // of the server, in ms
 	seq     uint64
-	answers []Result
+	results []Result
 }
 
 // parseRecord parses the reply of a script. ok is false if the reply is malformed.
-func readRecord(val any) (r record, ok bool) {
+func parseRecord(val any) (r record, ok bool) {
 	parts, _ := val.([]any)
 	if len(parts) != 3 {
 		return r, false
 	}
 	now, okNow := parts[0].(int64)
-	number, okNumber := parts[1].(int64)
-	answers, okAnswers := parts[2].(string)
-	for text := range strings.FieldsSeq(answers) {
-		r.answers = append(r.answers, readAnswer(text))
+	seq, okSeq := parts[1].(int64)
+	results, okResults := parts[2].(string)
+	for text := range strings.FieldsSeq(results) {
+		r.results = append(r.results, parseResult(text))
 	}
-	r.now, r.seq = now, uint64(max(number, 0))
-	return r, okNow && okNumber && okAnswers
+	r.now, r.seq = now, uint64(max(seq, 0))
+	return r, okNow && okSeq && okResults
 }
 
-func readAnswer(text string) Result {
+func parseResult(text string) Result {
 	if n, err := strconv.ParseInt(text, 10, 64); err == nil {
 		return Result{N: n}
 	}

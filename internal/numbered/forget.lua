@@ -6,8 +6,8 @@
 -- Returns  1 deleted; 0 there is no record, or it is that of another command
 -- Writes   KEYS[1]      Publishes  nothing
 -- Repeat   safe: sequence numbers are never reused
-local said = redis.call('GET', KEYS[1])
-if said and string.match(said, '^%d+') == ARGV[1] then
+local recorded = redis.call('GET', KEYS[1])
+if recorded and string.match(recorded, '^%d+') == ARGV[1] then
   return redis.call('DEL', KEYS[1])
 end
 return 0

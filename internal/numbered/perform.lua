@@ -10,19 +10,19 @@
 --          didn't run, and no duplicate will run it
 -- Writes   KEYS[2], and what the operations write      Publishes  what they publish
 -- Repeat   see record.lua
-local answers, at = {}, 3
+local results, at = {}, 3
 while ARGV[at] do
   local last = at + 2 + ARGV[at + 1]
-  local answer = 'late'
+  local result = 'late'
   if now < tonumber(ARGV[at]) then
-    answer = operations[ARGV[at + 2]](unpack(ARGV, at + 3, last))
-    if type(answer) == 'number' then
-      answer = string.format('%.0f', answer)
+    result = operations[ARGV[at + 2]](unpack(ARGV, at + 3, last))
+    if type(result) == 'number' then
+      result = string.format('%.0f', result)
     end
   end
-  answers[#answers + 1] = answer
+  results[#results + 1] = result
   at = last + 1
 end
-answers = table.concat(answers, ' ')
-redis.call('SET', record, ARGV[1] .. ' ' .. answers, 'PX', ARGV[2])
-return { now, this_command, answers }
+results = table.concat(results, ' ')
+redis.call('SET', record, ARGV[1] .. ' ' .. results, 'PX', ARGV[2])
+return { now, this_command, results }

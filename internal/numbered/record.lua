@@ -23,14 +23,14 @@ local now = tonumber(clock[1]) * 1000 + math.floor(tonumber(clock[2]) / 1000)
 if ARGV[3] == '0' then
   return { now, 0, '' }
 end
-local said = redis.call('GET', record)
+local recorded = redis.call('GET', record)
 -- Run this even if the record is missing. After a write that needs no memory, Redis allows
 -- the script's other writes even when it is out of memory. Releases must get through.
 redis.call('PEXPIRE', record, ARGV[2])
-if said then
-  local last, answers = string.match(said, '^(%d+) (.*)$')
+if recorded then
+  local last, results = string.match(recorded, '^(%d+) (.*)$')
   if tonumber(last) >= this_command then
-    return { now, tonumber(last), answers }
+    return { now, tonumber(last), results }
   end
 else
   redis.call('SET', record, '0 ', 'PX', ARGV[2]) -- if the ACL denies SET, fail before any operation runs

@@ -43,11 +43,11 @@ func newBench(t *testing.T) *bench {
 	return &bench{t: t, rdb: rdb, key: fmt.Sprint(t.Name(), time.Now().UnixNano()), runner: script.NewRunner(rdb, nil, nil)}
 }
 
-const forAWhile = 60_000
+const recordTTLMillis = 60_000
 
 // command makes a call whose operations end in so many ms.
 func (b *bench) command(number int, endsIn int64, operations ...[]any) script.Call {
-	argv := []any{number, forAWhile}
+	argv := []any{number, recordTTLMillis}
 	end := b.rdb.Time(b.t.Context()).Val().UnixMilli() + endsIn
 	for _, o := range operations {
 		argv = append(append(argv, end, len(o)-1), o...)
@@ -55,7 +55,7 @@ func (b *bench) command(number int, endsIn int64, operations ...[]any) script.Ca
 	return script.NewCall(counting, []string{b.key, b.key + ":record"}, argv...)
 }
 
-func (b *bench) run(c script.Call) (number int64, answers string) {
+func (b *bench) run(c script.Call) (number int64, results string) {
 	b.t.Helper()
 	reply := b.runner.Once(context.Background(), c)
 	require.NoError(b.t, reply.Err)
@@ -69,7 +69,7 @@ func (b *bench) value() string { return b.rdb.Get(b.t.Context(), b.key).Val() }
 
 // Each command is run, and after each every copy of it and of those before it: nothing
 // counts twice, and the copies of the last one are told its answers.
-func TestCopiesOfACommand(t *testing.T) {
+func TestDuplicatesDoNotRunAgain(t *testing.T) {
 	b := newBench(t)
 	var sent []script.Call
 	for i, c := range []struct {
@@ -87,14 +87,14 @@ func TestCopiesOfACommand(t *testing.T) {
 		sent = append(sent, b.command(i+1, c.endsIn, c.operations...))
 		for j := len(sent) - 1; j >= 0; j-- { // the last first
 			for range 2 {
-				number, answers := b.run(sent[j])
+				number, results := b.run(sent[j])
 				require.EqualValues(t, i+1, number)
-				require.Equal(t, c.answers, answers, c.name)
+				require.Equal(t, c.answers, results, c.name)
 				require.Equal(t, c.value, b.value(), "after %q a copy of command %d changed it", c.name, j+1)
 			}
 		}
 		ttl := b.rdb.PTTL(t.Context(), b.key+":record").Val()
-		require.Greater(t, ttl, forAWhile*time.Millisecond/2)
+		require.Greater(t, ttl, recordTTLMillis*time.Millisecond/2)
 	}
 }
 
@@ -103,41 +103,41 @@ func TestLateIsRecorded(t *testing.T) {
 	b := newBench(t)
 	late, same := b.command(1, -1, []any{"add", 1}), b.command(1, 60_000, []any{"add", 1})
 	for _, c := range []script.Call{late, same} {
-		number, answers := b.run(c)
+		number, results := b.run(c)
 		require.EqualValues(t, 1, number)
-		require.Equal(t, "late", answers)
+		require.Equal(t, "late", results)
 	}
 	require.Empty(t, b.value())
 }
 
 // A client that doesn't know the server's time is told it, and nothing else happens.
-func TestTimeIsTold(t *testing.T) {
+func TestCommandWithoutDeadlineOnlyReturnsTheTime(t *testing.T) {
 	b := newBench(t)
-	number, answers := b.run(script.NewCall(counting, []string{b.key, b.key + ":record"}, 1, forAWhile, 0, 1, "add", 1))
+	number, results := b.run(script.NewCall(counting, []string{b.key, b.key + ":record"}, 1, recordTTLMillis, 0, 1, "add", 1))
 	require.Zero(t, number)
-	require.Empty(t, answers)
+	require.Empty(t, results)
 	require.Zero(t, b.rdb.Exists(t.Context(), b.key, b.key+":record").Val())
 }
 
 // A key that holds something else is an answer, too: a later copy must not find that it
 // has gone.
-func TestOtherValuesAreAnswers(t *testing.T) {
+func TestWrongTypeAndValueAreRecorded(t *testing.T) {
 	b := newBench(t)
 	require.NoError(t, b.rdb.Set(t.Context(), b.key, "x", 0).Err())
 	c := b.command(1, 10_000, []any{"add", 1})
-	_, answers := b.run(c)
-	require.Equal(t, Result{Word: OtherValue}, readAnswer(answers))
+	_, results := b.run(c)
+	require.Equal(t, Result{Word: OtherValue}, parseResult(results))
 	require.NoError(t, b.rdb.Del(t.Context(), b.key).Err())
 	b.run(c)
 	require.Empty(t, b.value())
 
 	require.NoError(t, b.rdb.RPush(t.Context(), b.key, "x").Err())
-	_, answers = b.run(b.command(2, 10_000, []any{"add", 1}))
-	require.Equal(t, Result{Word: OtherType}, readAnswer(answers))
+	_, results = b.run(b.command(2, 10_000, []any{"add", 1}))
+	require.Equal(t, Result{Word: OtherType}, parseResult(results))
 }
 
 // A record is removed only as long as it is that of the last command.
-func TestForget(t *testing.T) {
+func TestForgetDeletesOnlyTheLastCommandsRecord(t *testing.T) {
 	b := newBench(t)
 	b.run(b.command(7, 10_000, []any{"add", 1}))
 	for _, c := range []struct{ number, removed int }{{6, 0}, {70, 0}, {7, 1}, {7, 0}} {

@@ -24,7 +24,7 @@ type Object struct {
 	name, key string
 	err       error // why the name is invalid; every call returns it
 
-	on           *numbered.Target // see SetOperations
+	target       *numbered.Target // see SetOperations
 	badValueText string
 }
 
@@ -35,8 +35,8 @@ func New(s *core.Services, name string) *Object {
 }
 
 // WithKey returns an object with the same name and another key. badValueText is as for SetOperations.
-func (o *Object) WithKey(key, notOurs string) *Object {
-	return &Object{Svc: o.Svc, name: o.name, key: key, err: o.err, badValueText: notOurs}
+func (o *Object) WithKey(key, badValueText string) *Object {
+	return &Object{Svc: o.Svc, name: o.name, key: key, err: o.err, badValueText: badValueText}
 }
 
 // Name returns the name that the object was created with.
@@ -50,25 +50,25 @@ func (o *Object) RedisKey() string { return o.key }
 func (o *Object) SetInvalid(err error) { o.err = cmp.Or(o.err, err) }
 
 // Validate returns ErrInvalid if the name is invalid or ctx is nil. op names the call in errors.
-func (o *Object) Validate(ctx context.Context, what string) error {
+func (o *Object) Validate(ctx context.Context, op string) error {
 	if o.err == nil && ctx == nil {
-		return core.ErrNilContext(what, o.name)
+		return core.ErrNilContext(op, o.name)
 	}
 	return o.err
 }
 
 // ValidateOpen is like Validate, and also returns ErrClosed after Close.
-func (o *Object) ValidateOpen(ctx context.Context, what string) error {
-	err := o.Validate(ctx, what)
+func (o *Object) ValidateOpen(ctx context.Context, op string) error {
+	err := o.Validate(ctx, op)
 	if err == nil && o.Svc.Tasks.Context().Err() != nil {
-		return fmt.Errorf("%w: %s %s", errs.ErrClosed, what, errs.Quote(o.name))
+		return fmt.Errorf("%w: %s %s", errs.ErrClosed, op, errs.Quote(o.name))
 	}
 	return err
 }
 
 // Invalid returns the ErrInvalid of a call with a bad argument.
-func (o *Object) Invalid(what, format string, args ...any) error {
-	return errs.Invalid("%s %s: %s", what, errs.Quote(o.name), fmt.Sprintf(format, args...))
+func (o *Object) Invalid(op, format string, args ...any) error {
+	return errs.Invalid("%s %s: %s", op, errs.Quote(o.name), fmt.Sprintf(format, args...))
 }
 
 // BadValueError returns the error for a key that has the right type but an unusable value.
@@ -78,29 +78,29 @@ func (o *Object) BadValueError(ctx context.Context) error {
 
 // badValuePrefix starts the error of a script that found the right type but an unusable value. A description of
 // the value follows it.
-const foreignMark = "WRONGTYPE holdfast: "
+const badValuePrefix = "WRONGTYPE holdfast: "
 
 // WrongTypeError returns the error for a key that holds something else. err is the WRONGTYPE error, or nil for a
 // hash with another layout. Such a hash may be a held lock of another kind, so the text warns against deleting it.
 func (o *Object) WrongTypeError(ctx context.Context, err error) error {
-	what := ""
+	found := ""
 	if err == nil {
-		what = "a hash of another kind: either a different kind of lock, which may be held, or application data"
-	} else if _, said, ok := strings.Cut(err.Error(), foreignMark); ok {
-		what, _, _ = strings.Cut(said, " script:") // Redis 7 appends the location
+		found = "a hash of another kind: either a different kind of lock, which may be held, or application data"
+	} else if _, text, ok := strings.Cut(err.Error(), badValuePrefix); ok {
+		found, _, _ = strings.Cut(text, " script:") // Redis 7 appends the location
 	}
-	return o.Svc.InvalidKey(ctx, o.name, o.key, what)
+	return o.Svc.InvalidKey(ctx, o.name, o.key, found)
 }
 
 // failure returns the error of a call whose command failed with err, or nil if err is nil.
-func (o *Object) failure(ctx context.Context, what string, err error) error {
+func (o *Object) failure(ctx context.Context, op string, err error) error {
 	switch {
 	case err == nil:
 		return nil
 	case script.IsWrongType(err):
 		return o.WrongTypeError(ctx, err)
 	}
-	return fmt.Errorf("holdfast: %s %s: %w", what, errs.Quote(o.name), err)
+	return fmt.Errorf("holdfast: %s %s: %w", op, errs.Quote(o.name), err)
 }
 
 // Read runs a read-only command. It returns early if ctx is canceled.
@@ -108,25 +108,25 @@ func (o *Object) failure(ctx context.Context, what string, err error) error {
 // Errors:
 //   - ErrInvalid if validation fails or the key holds something else.
 //   - ErrUnavailable, ErrDenied, ErrClosed, or the context's error.
-func Read[T any](ctx context.Context, o *Object, what string, run func(context.Context) (T, error)) (val T, err error) {
-	if err := o.ValidateOpen(ctx, what); err != nil {
+func Read[T any](ctx context.Context, o *Object, op string, run func(context.Context) (T, error)) (val T, err error) {
+	if err := o.ValidateOpen(ctx, op); err != nil {
 		return val, err
 	}
 	val, err = core.Query(ctx, o.Svc, run)
-	return val, o.failure(ctx, what, err)
+	return val, o.failure(ctx, op, err)
 }
 
 // KeyExists reports whether the object's key exists. Errors are as for Read.
-func (o *Object) KeyExists(ctx context.Context, what string) (bool, error) {
-	n, err := Read(ctx, o, what, func(ctx context.Context) (int64, error) {
+func (o *Object) KeyExists(ctx context.Context, op string) (bool, error) {
+	n, err := Read(ctx, o, op, func(ctx context.Context) (int64, error) {
 		return o.Svc.Runner.Redis().Exists(ctx, o.key).Result()
 	})
 	return n > 0, err
 }
 
 // Number returns the integer stored at the object's key, or 0 if the key is missing. Errors are as for Read.
-func (o *Object) Number(ctx context.Context, what string) (int64, error) {
-	text, err := Read(ctx, o, what, func(ctx context.Context) (string, error) {
+func (o *Object) Number(ctx context.Context, op string) (int64, error) {
+	text, err := Read(ctx, o, op, func(ctx context.Context) (string, error) {
 		text, err := o.Svc.Runner.Redis().Get(ctx, o.key).Result()
 		if script.IsNil(err) {
 			return "0", nil
@@ -150,18 +150,18 @@ func (o *Object) ParseNumber(ctx context.Context, text string) (int64, error) {
 
 // ReadScript runs a read-only script, and retries until it gets a reply, ctx is canceled or the deadline passes.
 // Errors are as for Read.
-func (o *Object) ReadScript(ctx context.Context, what string, until time.Time, call script.Call) (script.Reply, error) {
-	if err := o.ValidateOpen(ctx, what); err != nil {
+func (o *Object) ReadScript(ctx context.Context, op string, deadline time.Time, call script.Call) (script.Reply, error) {
+	if err := o.ValidateOpen(ctx, op); err != nil {
 		return script.Reply{}, err
 	}
-	reply := o.Svc.Runner.Do(ctx, until, call)
-	return reply, o.failure(ctx, what, reply.Err)
+	reply := o.Svc.Runner.Do(ctx, deadline, call)
+	return reply, o.failure(ctx, op, reply.Err)
 }
 
 // SetOperations sets the script that runs the object's operations. Its KEYS are the object's key, the client's
 // record and extraKeys. badValueText describes a value that has the right type but is unusable, for errors.
-func (o *Object) SetOperations(s *script.Script, notOurs string, more ...string) {
-	o.on, o.badValueText = o.Svc.Numbered.Target(o.key, s, more...), notOurs
+func (o *Object) SetOperations(s *script.Script, badValueText string, extraKeys ...string) {
+	o.target, o.badValueText = o.Svc.Numbered.Target(o.key, s, extraKeys...), badValueText
 }
 
 // Mutate runs an operation at most once, and blocks until its reply, the command timeout or the cancellation of
@@ -173,59 +173,59 @@ func (o *Object) SetOperations(s *script.Script, notOurs string, more ...string)
 //   - ErrUnavailable if it didn't run.
 //   - ErrInvalid if validation fails or the key holds something else.
 //   - ErrDenied, ErrClosed, or the context's error.
-func (o *Object) Mutate(ctx context.Context, what string, op numbered.Operation) (numbered.Reply, error) {
-	if op.OnCancel == numbered.Deliver {
+func (o *Object) Mutate(ctx context.Context, op string, operation numbered.Operation) (numbered.Reply, error) {
+	if operation.OnCancel == numbered.Deliver {
 		ctx = cmp.Or(ctx, context.Background()) // a nil context must not prevent a release
 	}
-	if err := o.ValidateOpen(ctx, what); err != nil {
+	if err := o.ValidateOpen(ctx, op); err != nil {
 		return numbered.Reply{}, err
 	}
-	if ctx.Err() != nil && op.OnCancel != numbered.Deliver {
-		return numbered.Reply{}, o.Svc.CanceledError(ctx, what, o.name, nil)
+	if ctx.Err() != nil && operation.OnCancel != numbered.Deliver {
+		return numbered.Reply{}, o.Svc.CanceledError(ctx, op, o.name, nil)
 	}
-	op.Deadline = time.Now().Add(o.Svc.CommandTimeout)
+	operation.Deadline = time.Now().Add(o.Svc.CommandTimeout)
 	waitCtx, stop := o.Svc.Runner.WithGrace(ctx)
 	defer stop()
-	reply := o.send(waitCtx, op, func(reply numbered.Reply) {
-		if op.OnCancel == numbered.Deliver {
-			o.logUndelivered(what, reply.Err)
+	reply := o.send(waitCtx, operation, func(reply numbered.Reply) {
+		if operation.OnCancel == numbered.Deliver {
+			o.logUndelivered(op, reply.Err)
 		}
 	})
-	return reply, o.explain(ctx, what, reply)
+	return reply, o.replyError(ctx, op, reply)
 }
 
 // send calls numbered.Client.Do, and makes Shutdown wait for the operation. If the caller stops waiting,
 // onLateResult gets the final result.
-func (o *Object) send(ctx context.Context, op numbered.Operation, settled func(numbered.Reply)) numbered.Reply {
-	op.Target = o.on
-	op.OnLateResult = func(reply numbered.Reply) {
+func (o *Object) send(ctx context.Context, operation numbered.Operation, onLateResult func(numbered.Reply)) numbered.Reply {
+	operation.Target = o.target
+	operation.OnLateResult = func(reply numbered.Reply) {
 		defer o.Svc.EndRequest()
-		settled(reply)
+		onLateResult(reply)
 	}
 	o.Svc.BeginRequest()
-	reply := o.Svc.Numbered.Do(ctx, op)
+	reply := o.Svc.Numbered.Do(ctx, operation)
 	if !reply.Canceled {
 		o.Svc.EndRequest()
 	}
 	return reply
 }
 
-func (o *Object) logUndelivered(what string, err error) {
+func (o *Object) logUndelivered(op string, err error) {
 	if err != nil {
 		o.Svc.Log.Error("holdfast: something that was to be released may not have arrived",
-			"request", what, "name", o.name, "cause", err)
+			"request", op, "name", o.name, "cause", err)
 	}
 }
 
 // replyError returns the caller's error for a reply, or nil.
-func (o *Object) explain(ctx context.Context, what string, reply numbered.Reply) error {
+func (o *Object) replyError(ctx context.Context, op string, reply numbered.Reply) error {
 	switch {
 	case reply.Canceled && (ctx.Err() != nil || o.Svc.Tasks.Context().Err() != nil):
-		return errs.Failed(what, o.name, o.Svc.Runner.CanceledError(ctx, reply.Err), reply.MaybeRan)
+		return errs.Failed(op, o.name, o.Svc.Runner.CanceledError(ctx, reply.Err), reply.MaybeRan)
 	case script.IsWrongType(reply.Err):
 		return o.WrongTypeError(ctx, reply.Err)
 	case reply.Canceled || reply.Err != nil:
-		return errs.Failed(what, o.name, cmp.Or(reply.Err, script.ErrNoReply), reply.MaybeRan)
+		return errs.Failed(op, o.name, cmp.Or(reply.Err, script.ErrNoReply), reply.MaybeRan)
 	case reply.Word == numbered.OtherType:
 		return o.Svc.InvalidKey(ctx, o.name, o.key, "")
 	case reply.Word == numbered.OtherValue:
@@ -236,8 +236,8 @@ func (o *Object) explain(ctx context.Context, what string, reply numbered.Reply)
 
 // Await runs the wait loop for the object, and sets spec.Name. Errors are those of ValidateOpen and
 // wait.Loop.Acquire.
-func (o *Object) Await(ctx context.Context, what string, spec wait.Spec) error {
-	if err := o.ValidateOpen(ctx, what); err != nil {
+func (o *Object) Await(ctx context.Context, op string, spec wait.Spec) error {
+	if err := o.ValidateOpen(ctx, op); err != nil {
 		return err
 	}
 	o.Svc.BeginRequest()
@@ -272,9 +272,9 @@ type AcquireSpec struct {
 //   - Those of Await and of the functions in spec.
 //   - ErrInvalid if the key holds something else.
 //   - ErrUncertain if an attempt may have been granted and its undo is not idempotent.
-func (o *Object) Acquire(ctx context.Context, spec wait.Spec, t AcquireSpec) error {
-	spec.Try = (&acquirer{o, t}).try
-	return o.Await(ctx, t.What, spec)
+func (o *Object) Acquire(ctx context.Context, waitSpec wait.Spec, spec AcquireSpec) error {
+	waitSpec.Try = (&acquirer{o, spec}).try
+	return o.Await(ctx, spec.What, waitSpec)
 }
 
 // acquirer is one acquisition.
@@ -284,35 +284,35 @@ type acquirer struct {
 }
 
 // try makes one attempt. Each attempt is a separate operation.
-func (t *acquirer) try(ctx context.Context, until time.Time) (wait.Outcome, error) {
-	ask, undo := t.spec.NewAttempt()
-	ask.Grants = true
-	ask.Deadline = until
-	ask.OnCancel = numbered.Resolve
-	reply := t.obj.send(ctx, ask, func(reply numbered.Reply) { t.undoIfGranted(ctx, undo, reply) })
+func (a *acquirer) try(ctx context.Context, deadline time.Time) (wait.Outcome, error) {
+	attempt, undo := a.spec.NewAttempt()
+	attempt.Grants = true
+	attempt.Deadline = deadline
+	attempt.OnCancel = numbered.Resolve
+	reply := a.obj.send(ctx, attempt, func(reply numbered.Reply) { a.undoIfGranted(ctx, undo, reply) })
 	switch {
 	case errors.Is(reply.Err, errs.ErrNotReplicated):
-		t.undo(ctx, undo, t.obj.Svc.CommandTimeout) // Redis is reachable, so undo before returning
+		a.undo(ctx, undo, a.obj.Svc.CommandTimeout) // Redis is reachable, so undo before returning
 		reply.MaybeRan = false
 	case reply.Canceled:
 		reply.MaybeRan = false // resolved in the background
-	case reply.MaybeRan && t.spec.UndoIsIdempotent:
-		t.undo(ctx, undo, 0)
+	case reply.MaybeRan && a.spec.UndoIsIdempotent:
+		a.undo(ctx, undo, 0)
 		reply.MaybeRan = false
 	case reply.MaybeRan && script.Temporary(reply.Err):
 		// This must not match ErrUnavailable: the wait loop would retry, and might acquire twice.
 		return wait.Outcome{}, fmt.Errorf("%w: %s %s: %v", //nolint:errorlint // see above
-			errs.ErrUncertain, t.spec.What, errs.Quote(t.obj.name), reply.Err) //nolint:errorlint // see above
+			errs.ErrUncertain, a.spec.What, errs.Quote(a.obj.name), reply.Err) //nolint:errorlint // see above
 	}
-	if err := t.obj.explain(ctx, t.spec.What, reply); err != nil {
+	if err := a.obj.replyError(ctx, a.spec.What, reply); err != nil {
 		return wait.Outcome{}, err
 	}
 	if reply.N != numbered.Granted {
-		return t.spec.OnBusy(reply.N)
+		return a.spec.OnBusy(reply.N)
 	}
-	if t.spec.OnGranted != nil {
-		if err := t.spec.OnGranted(reply.SentAt); err != nil {
-			t.undo(ctx, undo, 0)
+	if a.spec.OnGranted != nil {
+		if err := a.spec.OnGranted(reply.SentAt); err != nil {
+			a.undo(ctx, undo, 0)
 			return wait.Outcome{}, err
 		}
 	}
@@ -320,29 +320,29 @@ func (t *acquirer) try(ctx context.Context, until time.Time) (wait.Outcome, erro
 }
 
 // undoIfGranted handles the late result of an attempt whose caller has stopped waiting.
-func (t *acquirer) undoIfGranted(ctx context.Context, undo numbered.Operation, reply numbered.Reply) {
+func (a *acquirer) undoIfGranted(ctx context.Context, undo numbered.Operation, reply numbered.Reply) {
 	switch {
-	case reply.N == numbered.Granted, reply.MaybeRan && t.spec.UndoIsIdempotent:
-		t.undo(ctx, undo, 0)
+	case reply.N == numbered.Granted, reply.MaybeRan && a.spec.UndoIsIdempotent:
+		a.undo(ctx, undo, 0)
 	case reply.MaybeRan:
-		t.obj.Svc.Log.Error("holdfast: nobody knows whether an acquisition that was left was granted: what it took is missing",
-			"request", t.spec.What, "name", t.obj.name, "cause", reply.Err)
+		a.obj.Svc.Log.Error("holdfast: nobody knows whether an acquisition that was left was granted: what it took is missing",
+			"request", a.spec.What, "name", a.obj.name, "cause", reply.Err)
 	}
 }
 
 // undo sends op, which undoes a grant. It blocks until the reply, the timeout or the cancellation of ctx.
 // Delivery then continues in the background.
-func (t *acquirer) undo(ctx context.Context, op numbered.Operation, patience time.Duration) {
+func (a *acquirer) undo(ctx context.Context, op numbered.Operation, timeout time.Duration) {
 	op.Priority = true
-	op.Deadline = time.Now().Add(patience)
+	op.Deadline = time.Now().Add(timeout)
 	op.OnCancel = numbered.Deliver
-	settled := func(reply numbered.Reply) {
-		t.obj.logUndelivered(t.spec.What, reply.Err)
-		if reply.Err == nil && t.spec.OnUndone != nil {
-			t.spec.OnUndone(reply.N)
+	onLateResult := func(reply numbered.Reply) {
+		a.obj.logUndelivered(a.spec.What, reply.Err)
+		if reply.Err == nil && a.spec.OnUndone != nil {
+			a.spec.OnUndone(reply.N)
 		}
 	}
-	if reply := t.obj.send(ctx, op, settled); !reply.Canceled {
-		settled(reply)
+	if reply := a.obj.send(ctx, op, onLateResult); !reply.Canceled {
+		onLateResult(reply)
 	}
 }

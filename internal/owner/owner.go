@@ -29,39 +29,39 @@ type Owner struct {
 // process is random, so that the owner IDs of two processes differ even if they use the same client ID.
 var (
 	process = strings.ToLower(rand.Text()[:10])
-	minted  atomic.Uint64
+	lastID  atomic.Uint64
 )
 
 // New returns an owner with a unique ID.
-func New() *Owner { return &Owner{id: process + "-" + strconv.FormatUint(minted.Add(1), 32)} }
+func New() *Owner { return &Owner{id: process + "-" + strconv.FormatUint(lastID.Add(1), 32)} }
 
 // NewInternal returns a unique owner for this module's own use. No context of the user's carries it.
 func NewInternal() *Owner { return &Owner{id: New().id, internal: true} }
 
 // IsInternal reports whether NewInternal created the owner.
-func (t *Owner) IsInternal() bool { return t.internal }
+func (o *Owner) IsInternal() bool { return o.internal }
 
 // Named returns an owner with the caller's ID. The first call that uses the owner validates the ID.
 func Named(id string) *Owner { return &Owner{id: id} }
 
 // ID returns the owner's ID.
-func (t *Owner) ID() string { return t.id }
+func (o *Owner) ID() string { return o.id }
 
 // Same reports whether two owners have the same ID. Pointers aren't compared, because a caller can read an ID
 // from one context and set it on another. A nil owner is the same as no other, including nil.
-func (t *Owner) Same(o *Owner) bool { return t != nil && o != nil && t.id == o.id }
+func (o *Owner) Same(other *Owner) bool { return o != nil && other != nil && o.id == other.id }
 
 // Check returns ErrInvalid for an ID that is empty, too long or ambiguous in Redis. A nil owner is valid.
-func (t *Owner) Check() error {
+func (o *Owner) Check() error {
 	switch {
-	case t == nil:
-	case t.id == "":
+	case o == nil:
+	case o.id == "":
 		return errs.Invalid("owner id is empty: give WithOwnerID a non-empty id, or use WithOwner")
-	case strings.HasSuffix(t.id, ":write"):
+	case strings.HasSuffix(o.id, ":write"):
 		return errs.Invalid("owner id %s ends in \":write\", which marks the writer of a read-write lock: choose another id",
-			errs.Quote(t.id))
-	case len(t.id) > maxID:
-		return errs.Invalid("owner id %s is longer than %d bytes: choose a shorter one", errs.Quote(t.id), maxID)
+			errs.Quote(o.id))
+	case len(o.id) > maxID:
+		return errs.Invalid("owner id %s is longer than %d bytes: choose a shorter one", errs.Quote(o.id), maxID)
 	}
 	return nil
 }
@@ -95,20 +95,20 @@ var emptyScope Scope
 
 // ScopeOf returns the context's scope. It never returns nil.
 func ScopeOf(ctx context.Context) *Scope {
-	if p, _ := ctx.Value(ContextKey{}).(*Scope); p != nil {
-		return p
+	if scope, _ := ctx.Value(ContextKey{}).(*Scope); scope != nil {
+		return scope
 	}
 	return &emptyScope
 }
 
 // With returns a context with the explicit owner o and no enclosing holds.
-func With(ctx context.Context, t *Owner) context.Context {
-	return context.WithValue(ctx, ContextKey{}, &Scope{Owner: t})
+func With(ctx context.Context, o *Owner) context.Context {
+	return context.WithValue(ctx, ContextKey{}, &Scope{Owner: o})
 }
 
 // WithInner returns a context with the explicit owner o and the enclosing holds of ctx.
-func WithInner(ctx context.Context, t *Owner) context.Context {
-	return context.WithValue(ctx, ContextKey{}, &Scope{Owner: t, Holds: ScopeOf(ctx).Holds})
+func WithInner(ctx context.Context, o *Owner) context.Context {
+	return context.WithValue(ctx, ContextKey{}, &Scope{Owner: o, Holds: ScopeOf(ctx).Holds})
 }
 
 // Join returns a context that derives from ctx and is enclosed by several holds. inner are their contexts.
@@ -124,11 +124,11 @@ func Join(ctx context.Context, inner ...context.Context) context.Context {
 func Within(ctx, outer context.Context) bool { return ScopeOf(ctx).Within(ScopeOf(outer)) }
 
 // Within reports whether s has the same explicit owner or innermost hold as outer, or is nested in such a scope.
-func (p *Scope) Within(q *Scope) bool {
-	noOwners := p.Owner == nil && q.Owner == nil
-	sameHold := len(p.Holds) > 0 && len(q.Holds) > 0 && p.Holds[0] == q.Holds[0]
-	if (noOwners && sameHold) || p.Owner.Same(q.Owner) {
+func (s *Scope) Within(outer *Scope) bool {
+	noOwners := s.Owner == nil && outer.Owner == nil
+	sameHold := len(s.Holds) > 0 && len(outer.Holds) > 0 && s.Holds[0] == outer.Holds[0]
+	if (noOwners && sameHold) || s.Owner.Same(outer.Owner) {
 		return true
 	}
-	return slices.ContainsFunc(p.Holds, func(h Hold) bool { return h.Scope().Within(q) })
+	return slices.ContainsFunc(s.Holds, func(h Hold) bool { return h.Scope().Within(outer) })
 }

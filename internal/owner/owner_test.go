@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/errs"
 )
 
-func TestMintedIDsDiffer(t *testing.T) {
+func TestNewOwnersHaveUniqueIDs(t *testing.T) {
 	seen := map[string]bool{}
 	for range 10_000 {
 		id := New().ID()
@@ -17,12 +17,12 @@ func TestMintedIDsDiffer(t *testing.T) {
 		seen[id] = true
 	}
 	require.NoError(t, New().Check())
-	minted := New()
-	require.True(t, minted.Same(Named(minted.ID())))
-	require.False(t, minted.Same(New()))
+	generated := New()
+	require.True(t, generated.Same(Named(generated.ID())))
+	require.False(t, generated.Same(New()))
 }
 
-func TestChosenIDs(t *testing.T) {
+func TestInvalidOwnerIDsAreRejected(t *testing.T) {
 	require.Equal(t, "17", Named("17").ID())
 	require.NoError(t, Named("17").Check())
 	for _, id := range []string{"", "a:write", string(make([]byte, maxID+1))} {
@@ -31,29 +31,29 @@ func TestChosenIDs(t *testing.T) {
 }
 
 // A place is as far in as the holds around it say, and an explicit owner starts outside them.
-func TestPlaces(t *testing.T) {
+func TestWithinFollowsEnclosingHolds(t *testing.T) {
 	ctx := context.Background()
 	require.Equal(t, &Scope{}, ScopeOf(ctx))
-	token := New()
-	require.Same(t, token, From(With(ctx, token)))
+	explicit := New()
+	require.Same(t, explicit, From(With(ctx, explicit)))
 	outer := &fakeHold{}
 	inside := context.WithValue(ctx, ContextKey{}, &Scope{Holds: []Hold{outer}})
-	inner := &fakeHold{at: ScopeOf(inside)}
-	further := context.WithValue(inside, ContextKey{}, &Scope{Holds: []Hold{inner}})
-	require.True(t, Within(further, inside))
-	require.False(t, Within(inside, further))
-	require.False(t, Within(further, ctx), "everybody comes from nowhere")
-	require.False(t, Within(With(further, token), inside), "an explicit owner starts outside")
-	require.True(t, Within(WithInner(further, token), inside), "unless it was made to stay inside")
+	inner := &fakeHold{scope: ScopeOf(inside)}
+	nested := context.WithValue(inside, ContextKey{}, &Scope{Holds: []Hold{inner}})
+	require.True(t, Within(nested, inside))
+	require.False(t, Within(inside, nested))
+	require.False(t, Within(nested, ctx), "everybody comes from nowhere")
+	require.False(t, Within(With(nested, explicit), inside), "an explicit owner starts outside")
+	require.True(t, Within(WithInner(nested, explicit), inside), "unless it was made to stay inside")
 	joined := Join(ctx, inside, context.WithValue(ctx, ContextKey{}, &Scope{Holds: []Hold{&fakeHold{}}}))
 	require.Len(t, ScopeOf(joined).Holds, 2)
 }
 
-type fakeHold struct{ at *Scope }
+type fakeHold struct{ scope *Scope }
 
 func (h *fakeHold) Scope() *Scope {
-	if h.at == nil {
+	if h.scope == nil {
 		return &Scope{}
 	}
-	return h.at
+	return h.scope
 }

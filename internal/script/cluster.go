@@ -69,7 +69,7 @@ func (r *Runner) Sharded(ctx context.Context) (bool, error) {
 	ctx, cancel := r.sendContext(ctx)
 	defer cancel()
 	mode := On
-	err := connected(r.cluster.PubSubShardNumSub(ctx).Err())
+	err := mapConnectTimeout(r.cluster.PubSubShardNumSub(ctx).Err())
 	if replyText(err) != "" && classify(err) != retryable {
 		mode = Off // the node doesn't support the command, or denies it
 	} else if err != nil {
@@ -98,7 +98,7 @@ type Replicas struct {
 }
 
 // replicatedConcurrency is how many calls of a batch wait for replicas concurrently. Each occupies a connection.
-const confirmedAtOnce = 8
+const replicatedConcurrency = 8
 
 // Replicated returns c followed by WAIT on the same connection. It has no effect if the client requires no replicas.
 //
@@ -112,19 +112,19 @@ func (c Call) Replicated(granted func(val any) bool) Call {
 }
 
 // needsReplicas reports whether c is followed by WAIT.
-func (r *Runner) confirms(c *Call) bool { return c.granted != nil && r.Replicas.N > 0 }
+func (r *Runner) needsReplicas(c *Call) bool { return c.granted != nil && r.Replicas.N > 0 }
 
 // sendReplicated is like send, but pipelines WAIT after the command. It picks the key's node itself, because a
 // cluster client would send the keyless WAIT to any node. If both val and err are set, WAIT failed.
-func (r *Runner) sendConfirmed(ctx context.Context, c *Call, t text, load bool) (val any, acks int64, err error) {
+func (r *Runner) sendReplicated(ctx context.Context, c *Call, t text, load bool) (val any, acks int64, err error) {
 	sendTo := func(pipe redis.Pipeliner) {
 		cmd := c.command(ctx, t, load)
 		timeout := max(r.Replicas.Timeout, time.Millisecond) // 0 would wait forever
-		waited := redis.NewIntCmd(ctx, "wait", r.Replicas.N, timeout.Milliseconds())
-		r.exec(ctx, pipe, cmd, waited)
+		waitCmd := redis.NewIntCmd(ctx, "wait", r.Replicas.N, timeout.Milliseconds())
+		r.exec(ctx, pipe, cmd, waitCmd)
 		val, err = result(cmd, cmd.Err())
 		if err == nil {
-			acks, err = waited.Val(), connected(waited.Err())
+			acks, err = waitCmd.Val(), mapConnectTimeout(waitCmd.Err())
 		}
 	}
 	node := r.rdb

@@ -31,7 +31,7 @@ const (
 
 // rejectedPrefixes are the permanent error replies that occur before a command runs, or before a script's first
 // write. A reply in neither list may come from a proxy, which doesn't know whether the command ran.
-var refusals = []string{
+var rejectedPrefixes = []string{
 	"NOSCRIPT", "NOAUTH", "WRONGPASS", "NOPERM", "DENIED", "WRONGTYPE", "OOM", "CROSSSLOT", "NOPROTO",
 	"ERR unknown command", "ERR unknown subcommand", "ERR wrong number of arguments", "ERR Protocol error",
 	"ERR Error compiling script", "ERR This instance has cluster support disabled", "ERR DB index is out of range",
@@ -40,7 +40,7 @@ var refusals = []string{
 
 // temporaryPrefixes are the error replies during a failover, a restart, resharding or another client's slow
 // script. The command didn't run.
-var temporary = []string{
+var temporaryPrefixes = []string{
 	"LOADING", "BUSY", "READONLY", "CLUSTERDOWN", "TRYAGAIN", "MASTERDOWN",
 	"MOVED", "ASK", "NOREPLICAS", "MISCONF", "ERR max number of clients",
 }
@@ -53,9 +53,9 @@ func classify(err error) errorClass {
 		return rejected
 	}
 	switch {
-	case hasReplyPrefix(err, temporary...):
+	case hasReplyPrefix(err, temporaryPrefixes...):
 		return retryable
-	case hasReplyPrefix(err, refusals...), raisedInScript(err), errors.Is(err, redis.ErrClosed), isTLSFailure(err):
+	case hasReplyPrefix(err, rejectedPrefixes...), raisedInScript(err), errors.Is(err, redis.ErrClosed), isTLSFailure(err):
 		return rejected
 	case isDial(err), isAny(err, redis.ErrPoolTimeout, redis.ErrPoolExhausted, errNoConnection):
 		return retryable
@@ -130,7 +130,7 @@ func raisedInScript(err error) bool { return replyText(err) != "" && raisedAt.Ma
 // partiallyRan reports whether a script failed at a point where it may already have written, for example on a
 // missing ACL permission or an unexpected value. The errors excluded here occur no later than the first write.
 func partiallyRan(err error) bool {
-	return raisedInScript(err) && !hasReplyPrefix(err, "WRONGTYPE", "OOM") && !hasReplyPrefix(err, temporary...)
+	return raisedInScript(err) && !hasReplyPrefix(err, "WRONGTYPE", "OOM") && !hasReplyPrefix(err, temporaryPrefixes...)
 }
 
 // WrapError wraps a go-redis error in the sentinel error that callers branch on.
@@ -144,7 +144,7 @@ func WrapError(err error) error {
 	switch {
 	case errors.Is(err, redis.ErrClosed):
 		return fmt.Errorf("%w: the underlying go-redis client was closed: %w", errs.ErrClosed, err)
-	case replyText(err) == "" && !isTLSFailure(err), hasReplyPrefix(err, temporary...):
+	case replyText(err) == "" && !isTLSFailure(err), hasReplyPrefix(err, temporaryPrefixes...):
 		return fmt.Errorf("%w: %w", errs.ErrUnavailable, err)
 	case hasReplyPrefix(err, "WRONGTYPE"):
 		return fmt.Errorf("%w: %w", errWrongType, err)
@@ -159,28 +159,28 @@ func WrapError(err error) error {
 
 // explain is like WrapError, but adds the command or keys to an ACL error. Servers often name neither.
 func (c *Call) explain(err error) error {
-	explained, text := WrapError(err), err.Error()
+	wrapped, text := WrapError(err), err.Error()
 	// The wording outside a script, inside one up to Redis 7.0, and inside one in later versions.
 	isACL := hasAnyOf(text, "NOPERM", "The user executing the script can't", "ACL failure in script")
-	if !errors.Is(explained, errs.ErrDenied) || !isACL {
-		return explained
+	if !errors.Is(wrapped, errs.ErrDenied) || !isACL {
+		return wrapped
 	}
-	what := []string{c.script.name}
+	details := []string{c.script.name}
 	if at := raisedAt.FindStringSubmatch(text); at != nil {
 		n, _ := strconv.Atoi(at[1]) // a number out of range is ignored below
 		if lines := strings.Split(c.script.Source(), "\n"); n >= 1 && n <= len(lines) {
 			for _, command := range called.FindAllStringSubmatch(lines[n-1], -1) {
-				what = append(what, fmt.Sprintf("line %d: %s", n, strings.ToUpper(command[1])))
+				details = append(details, fmt.Sprintf("line %d: %s", n, strings.ToUpper(command[1])))
 			}
 		}
 	}
 	if strings.Contains(text, "key") {
-		what = append(what, "the keys are "+errs.QuoteAll(c.keys))
+		details = append(details, "the keys are "+errs.QuoteAll(c.keys))
 	}
-	if len(what) == 1 {
-		return explained
+	if len(details) == 1 {
+		return wrapped
 	}
-	return fmt.Errorf("%w (%s)", explained, strings.Join(what, ", "))
+	return fmt.Errorf("%w (%s)", wrapped, strings.Join(details, ", "))
 }
 
 var errWrongType = errors.New("the key holds another type")
@@ -192,7 +192,7 @@ func IsWrongType(err error) bool { return errors.Is(err, errWrongType) }
 // MayBeKeySpecific reports whether a call on several keys may have failed because of only one of them, such as a
 // key that the ACL denies or one in a migrating slot.
 func MayBeKeySpecific(err error) bool {
-	permanent := replyText(err) != "" && !hasReplyPrefix(err, temporary...)
+	permanent := replyText(err) != "" && !hasReplyPrefix(err, temporaryPrefixes...)
 	return permanent || hasReplyPrefix(err, "TRYAGAIN")
 }
 

@@ -23,7 +23,7 @@ func (reply) RedisError()     {}
 
 // What a failure says about the command decides whether it is sent again, and as
 // what it is told.
-func TestFates(t *testing.T) {
+func TestErrorsAreClassifiedAndWrapped(t *testing.T) {
 	const six = "ERR Error running script (call to f_3cd6): @user_script:56: "
 	for _, c := range []struct {
 		err   error
@@ -66,7 +66,7 @@ func TestFates(t *testing.T) {
 }
 
 // However a server says that it wants a password, the error says where it goes.
-func TestPasswordWanted(t *testing.T) {
+func TestAuthErrorShowsWhereThePasswordGoes(t *testing.T) {
 	for _, text := range []string{"NOAUTH Authentication required.", "ERR Protocol error: unauthenticated multibulk length"} {
 		require.ErrorIs(t, WrapError(reply(text)), errs.ErrDenied)
 		require.ErrorContains(t, WrapError(reply(text)), "requires a password: redis://user:password@host")

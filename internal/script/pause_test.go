@@ -18,16 +18,16 @@ import (
 	"github.com/holdfast-go/holdfast/internal/task"
 )
 
-// unanswered is a server that fails each command after a while.
-type unanswered struct {
+// failingServer is a server that fails each command after a while.
+type failingServer struct {
 	after time.Duration
 	err   error
 	sent  atomic.Int32
 }
 
-func (u *unanswered) DialHook(next redis.DialHook) redis.DialHook { return next }
+func (u *failingServer) DialHook(next redis.DialHook) redis.DialHook { return next }
 
-func (u *unanswered) ProcessHook(redis.ProcessHook) redis.ProcessHook {
+func (u *failingServer) ProcessHook(redis.ProcessHook) redis.ProcessHook {
 	return func(_ context.Context, cmd redis.Cmder) error {
 		u.sent.Add(1)
 		time.Sleep(u.after)
@@ -36,23 +36,23 @@ func (u *unanswered) ProcessHook(redis.ProcessHook) redis.ProcessHook {
 	}
 }
 
-func (u *unanswered) ProcessPipelineHook(redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+func (u *failingServer) ProcessPipelineHook(redis.ProcessPipelineHook) redis.ProcessPipelineHook {
 	return func(ctx context.Context, cmds []redis.Cmder) error { return u.ProcessHook(nil)(ctx, cmds[0]) }
 }
 
 // A server that is silent costs a read timeout each time, and no pause on top, in which
 // a failover may have ended; one that fails at once isn't hammered.
-func TestPausesCountFromTheSending(t *testing.T) {
-	const patience = 10 * time.Second
+func TestBackoffCountsFromTheSendTime(t *testing.T) {
+	const commandTimeout = 10 * time.Second
 	timeout := &net.OpError{Op: "read", Err: os.ErrDeadlineExceeded}
 	for name, c := range map[string]struct {
-		server      *unanswered
+		server      *failingServer
 		least, most int
 	}{
-		"silent":  {&unanswered{after: 500 * time.Millisecond, err: timeout}, 19, 20},
-		"refuses": {&unanswered{err: errors.New("connection refused")}, 20, 50},
+		"silent":  {&failingServer{after: 500 * time.Millisecond, err: timeout}, 19, 20},
+		"refuses": {&failingServer{err: errors.New("connection refused")}, 20, 50},
 		// Each copy finds another connection that has ended: there may be a hundred.
-		"ended": {&unanswered{err: &net.OpError{Op: "write", Err: syscall.ECONNRESET}}, 100, 250},
+		"ended": {&failingServer{err: &net.OpError{Op: "write", Err: syscall.ECONNRESET}}, 100, 250},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -62,7 +62,7 @@ func TestPausesCountFromTheSending(t *testing.T) {
 				tasks := task.NewGroup()
 				defer tasks.Wait()
 				defer tasks.Stop()
-				r := NewRunner(rdb, slog.New(slog.DiscardHandler), tasks).Do(t.Context(), time.Now().Add(patience), NewCall(New("nothing", "return 1"), []string{"key"}))
+				r := NewRunner(rdb, slog.New(slog.DiscardHandler), tasks).Do(t.Context(), time.Now().Add(commandTimeout), NewCall(New("nothing", "return 1"), []string{"key"}))
 				require.Error(t, r.Err)
 				require.GreaterOrEqual(t, int(c.server.sent.Load()), c.least)
 				require.LessOrEqual(t, int(c.server.sent.Load()), c.most)

@@ -17,11 +17,11 @@ func (e replyError) Error() string { return string(e) }
 func (replyError) RedisError()     {}
 
 // The command is named, whatever the server leaves out.
-func TestMissingRightIsNamed(t *testing.T) {
+func TestACLErrorNamesTheCommandOrKeys(t *testing.T) {
 	s := New("acquire.lua", "local n = redis.call('HLEN', KEYS[1])\nredis.call('HSET', KEYS[1], 'a', n)\nreturn 1\n")
 	line := 1 + strings.Count(s.Source()[:strings.Index(s.Source(), "'HSET'")], "\n")
 	call := NewCall(s, []string{"n", "{n}:m"})
-	for what, c := range map[string]struct {
+	for title, c := range map[string]struct {
 		text  string
 		named []string
 		half  bool
@@ -34,7 +34,7 @@ func TestMissingRightIsNamed(t *testing.T) {
 		"no line":      {"ERR The user executing the script can't run this command or subcommand, on @user_script:4711.", nil, true},
 		"evalsha":      {"NOPERM this user has no permissions to run the 'evalsha' command", []string{"evalsha"}, false},
 	} {
-		t.Run(what, func(t *testing.T) {
+		t.Run(title, func(t *testing.T) {
 			text := c.text
 			if strings.Contains(text, "%") {
 				text = fmt.Sprintf(text, line)

@@ -26,7 +26,7 @@ type Runner struct {
 	Replicas Replicas
 	// Recovered is called at the first reply after a failure. disconnected reports that the failure may mean
 	// that commands now go to another server.
-	Recovered func(moved bool)
+	Recovered func(disconnected bool)
 	// ReadTimeout is how long a command waits for its reply, if the go-redis client applies context deadlines
 	// to reads. See sendContext.
 	ReadTimeout time.Duration
@@ -41,18 +41,18 @@ type Runner struct {
 	log     *slog.Logger
 	tasks   *task.Group // owns the commands that Do no longer waits for
 
-	sharding    atomic.Int32              // a Sharding; Auto until the cluster has been queried
-	failures    atomic.Int32              // failure bits of all commands since the last reply
-	lastTimeout atomic.Pointer[time.Time] // when a command last timed out, or nil
-	quick       atomic.Bool               // the last command got its reply within fastReply
-	stalled     atomic.Bool               // a grace period has expired since the last reply
-	roundTrip   atomic.Int64              // a time.Duration; see observeRoundTrip
-	took        atomic.Int64              // a time.Duration: that of the last successful command
+	sharding      atomic.Int32              // a Sharding; Auto until the cluster has been queried
+	failures      atomic.Int32              // failure bits of all commands since the last reply
+	lastTimeout   atomic.Pointer[time.Time] // when a command last timed out, or nil
+	lastWasFast   atomic.Bool               // the last command got its reply within fastReply
+	stalled       atomic.Bool               // a grace period has expired since the last reply
+	roundTrip     atomic.Int64              // a time.Duration; see observeRoundTrip
+	lastRoundTrip atomic.Int64              // a time.Duration: that of the last successful command
 
-	mu        sync.Mutex
-	lanes     map[string]*lane   // by Server; "" on a single server
-	inlineCtx context.Context    //nolint:containedctx // see inlineContext
-	endShort  context.CancelFunc // never called: the deadline cancels inlineCtx
+	mu           sync.Mutex
+	lanes        map[string]*lane   // by Server; "" on a single server
+	inlineCtx    context.Context    //nolint:containedctx // see inlineContext
+	cancelInline context.CancelFunc // never called: the deadline cancels inlineCtx
 }
 
 // NewRunner returns a runner. log and tasks may be nil if only Once is used.
@@ -104,13 +104,13 @@ func (r *Runner) once(ctx context.Context, c *Call, load bool) Reply {
 		val, acks, err = r.send(ctx, c, text, true)
 	}
 	took := time.Since(sentAt)
-	r.quick.Store(err == nil && took < fastReply)
+	r.lastWasFast.Store(err == nil && took < fastReply)
 	if err == nil {
-		r.took.Store(int64(min(took, connectTimeout/2)))
+		r.lastRoundTrip.Store(int64(min(took, connectTimeout/2)))
 		r.observeRoundTrip(took)
 	}
 	reply := r.reply(ctx, c, sentAt, val, err)
-	if err == nil && r.confirms(c) && acks < int64(r.Replicas.N) && c.granted(val) {
+	if err == nil && r.needsReplicas(c) && acks < int64(r.Replicas.N) && c.granted(val) {
 		reply.Err = &errs.NotReplicatedError{Acks: int(acks), Want: r.Replicas.N, Timeout: r.Replicas.Timeout}
 		reply.MaybeRan = true
 	}
@@ -124,19 +124,19 @@ func (r *Runner) reply(ctx context.Context, c *Call, sentAt time.Time, val any, 
 		r.recovered()
 		return Reply{SentAt: sentAt, Val: val}
 	}
-	fate, ran := classify(err), val != nil
-	if fate != rejected {
+	class, ran := classify(err), val != nil
+	if class != rejected {
 		r.failed(err)
 	}
-	if r.cluster != nil && (fate != rejected || isTLSFailure(err)) {
+	if r.cluster != nil && (class != rejected || isTLSFailure(err)) {
 		// Otherwise go-redis would keep using a dead node for up to a minute. The reload runs in the background.
 		r.cluster.ReloadState(ctx)
 	}
 	return Reply{
 		SentAt:       sentAt,
 		Err:          c.explain(err),
-		MaybeRan:     fate == maybeRan || (ran && fate != rejected),
-		PartiallyRan: partiallyRan(err) || (ran && fate == rejected),
+		MaybeRan:     class == maybeRan || (ran && class != rejected),
+		PartiallyRan: partiallyRan(err) || (ran && class == rejected),
 	}
 }
 
@@ -146,8 +146,8 @@ func (r *Runner) reply(ctx context.Context, c *Call, sentAt time.Time, val any, 
 // Calls that replicas must acknowledge are sent concurrently instead, because WAIT applies to one connection.
 func (r *Runner) Batch(ctx context.Context, calls []Call) []Reply {
 	replies := make([]Reply, len(calls))
-	if len(calls) > 0 && r.confirms(&calls[0]) { // all calls of a batch are alike in this
-		task.Each(len(calls), confirmedAtOnce, func(i int) error {
+	if len(calls) > 0 && r.needsReplicas(&calls[0]) { // all calls of a batch are alike in this
+		task.Each(len(calls), replicatedConcurrency, func(i int) error {
 			replies[i] = r.Once(ctx, calls[i])
 			return nil
 		})
@@ -179,33 +179,33 @@ func (r *Runner) Batch(ctx context.Context, calls []Call) []Reply {
 //   - ErrDenied if the server rejected the call.
 //   - ErrClosed if the client was closed.
 //   - The context's error, with that of the last attempt.
-func (r *Runner) Do(ctx context.Context, until time.Time, c Call) Reply {
-	bound, cancel := context.WithDeadlineCause(ctx, until, ErrCommandTimeout)
+func (r *Runner) Do(ctx context.Context, deadline time.Time, c Call) Reply {
+	bound, cancel := context.WithDeadlineCause(ctx, deadline, ErrCommandTimeout)
 	defer cancel()
-	var pause Backoff
-	before := Reply{SentAt: time.Now()} // the combined outcome of the attempts so far
+	var backoff Backoff
+	outcome := Reply{SentAt: time.Now()} // the combined outcome of the attempts so far
 	for bound.Err() == nil && r.tasks.Context().Err() == nil {
-		if !before.MaybeRan {
-			before.SentAt = time.Now()
+		if !outcome.MaybeRan {
+			outcome.SentAt = time.Now()
 		}
 		attempt := func() Reply { return r.Once(context.WithoutCancel(ctx), c) }
-		reply, stayed := task.RunDetachable(r.tasks, bound.Done(), attempt, nil)
-		if !stayed {
-			before.MaybeRan = true
+		reply, finished := task.RunDetachable(r.tasks, bound.Done(), attempt, nil)
+		if !finished {
+			outcome.MaybeRan = true
 			break
 		}
 		if !reply.ShouldRetry() {
-			reply.SentAt = before.SentAt
-			reply.Resent = before.MaybeRan
-			reply.MaybeRan = before.MaybeRan && reply.Err != nil
+			reply.SentAt = outcome.SentAt
+			reply.Resent = outcome.MaybeRan
+			reply.MaybeRan = outcome.MaybeRan && reply.Err != nil
 			return reply
 		}
-		before.MaybeRan = before.MaybeRan || reply.MaybeRan
-		before.Err = reply.Err
-		r.SleepBackoff(&pause, reply.SentAt, reply.Err, c.keys[0], bound.Done())
+		outcome.MaybeRan = outcome.MaybeRan || reply.MaybeRan
+		outcome.Err = reply.Err
+		r.SleepBackoff(&backoff, reply.SentAt, reply.Err, c.keys[0], bound.Done())
 	}
-	before.Err = r.CanceledError(bound, before.Err)
-	return before
+	outcome.Err = r.CanceledError(bound, outcome.Err)
+	return outcome
 }
 
 // CanceledError returns the error of a call that stopped waiting because ctx ended or the client was closed.
@@ -248,29 +248,29 @@ type Backoff time.Duration
 
 // Next returns the delay before the next retry, with jitter, and advances the backoff. The last attempt was sent
 // at sentAt and failed with err. The time that it took counts toward the delay.
-func (p *Backoff) Next(sentAt time.Time, err error) time.Duration {
-	d := time.Duration(*p)
+func (b *Backoff) Next(sentAt time.Time, err error) time.Duration {
+	d := time.Duration(*b)
 	longer := 2 * d
 	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) {
 		// The pool may hold a hundred more broken connections, and each retry discards only one.
 		longer = d + time.Millisecond
 	}
-	*p = Backoff(min(max(longer, firstBackoff), MaxBackoff))
+	*b = Backoff(min(max(longer, firstBackoff), MaxBackoff))
 	d = d/2 + rand.N(d/2+1)
 	return max(d-time.Since(sentAt), min(d, firstBackoff))
 }
 
 // SleepBackoff logs a failed attempt and blocks until the retry is due, stop is closed or the client is closed.
-func (r *Runner) SleepBackoff(p *Backoff, sentAt time.Time, why error, key string, over <-chan struct{}) {
-	level, before := slog.LevelDebug, *p
-	d := p.Next(sentAt, why)
-	if *p == Backoff(MaxBackoff) && before != *p { // once, after a second or so
+func (r *Runner) SleepBackoff(b *Backoff, sentAt time.Time, cause error, key string, stop <-chan struct{}) {
+	level, before := slog.LevelDebug, *b
+	d := b.Next(sentAt, cause)
+	if *b == Backoff(MaxBackoff) && before != *b { // once, after a second or so
 		level = slog.LevelWarn
 	}
-	r.log.Log(context.Background(), level, "holdfast: no reply, retrying", "key", key, "cause", why)
+	r.log.Log(context.Background(), level, "holdfast: no reply, retrying", "key", key, "cause", cause)
 	select {
 	case <-time.After(d):
-	case <-over:
+	case <-stop:
 	case <-r.tasks.Done():
 	}
 }

@@ -34,7 +34,7 @@ type batch struct {
 }
 
 // laneLocked returns the lane to a server, and creates it if necessary.
-func (r *Runner) laneTo(server string) *lane {
+func (r *Runner) laneLocked(server string) *lane {
 	if r.lanes[server] == nil {
 		r.lanes[server] = &lane{inFlight: make(chan struct{}, maxUnbatched)}
 	}
@@ -44,8 +44,8 @@ func (r *Runner) laneTo(server string) *lane {
 // send sends one command, and returns its result and the number of replicas that acknowledged it. With load it
 // sends the script's source.
 func (r *Runner) send(ctx context.Context, c *Call, t text, load bool) (val any, acks int64, err error) {
-	if r.confirms(c) {
-		return r.sendConfirmed(ctx, c, t, load)
+	if r.needsReplicas(c) {
+		return r.sendReplicated(ctx, c, t, load)
 	}
 	if c.timeout > 0 {
 		bound, cancel := context.WithTimeout(ctx, c.timeout)
@@ -72,13 +72,13 @@ func (r *Runner) dispatch(ctx context.Context, c *Call, cmd command) error {
 		return r.sendAlone(ctx, c, cmd)
 	}
 	r.mu.Lock()
-	l := r.laneTo(server)
+	l := r.laneLocked(server)
 	select {
 	case l.inFlight <- struct{}{}:
 		defer func() { <-l.inFlight }()
 	default:
 		if !c.hasOwnTimeout() {
-			return r.joinBatch(ctx, server, l, c, cmd)
+			return r.joinBatchAndUnlock(ctx, server, l, c, cmd)
 		}
 	}
 	r.mu.Unlock()
@@ -86,46 +86,46 @@ func (r *Runner) dispatch(ctx context.Context, c *Call, cmd command) error {
 }
 
 // joinBatchAndUnlock adds a command to the lane's next batch, and blocks until it has a result.
-func (r *Runner) joinBatch(ctx context.Context, server string, l *lane, c *Call, cmd command) error {
+func (r *Runner) joinBatchAndUnlock(ctx context.Context, server string, l *lane, c *Call, cmd command) error {
 	first := l.next == nil
 	if first {
 		l.next = &batch{full: make(chan struct{}), done: make(chan struct{})}
 	}
-	g := l.next
-	g.cmds = append(g.cmds, cmd)
-	if len(g.cmds) == maxBatchSize {
+	b := l.next
+	b.cmds = append(b.cmds, cmd)
+	if len(b.cmds) == maxBatchSize {
 		l.next = nil
-		close(g.full)
+		close(b.full)
 	}
 	r.mu.Unlock()
 	if !first {
-		<-g.done
+		<-b.done
 		return cmd.Err()
 	}
-	defer close(g.done)
+	defer close(b.done)
 	stuck := false
 	select {
 	case l.inFlight <- struct{}{}:
 		defer func() { <-l.inFlight }()
-	case <-g.full:
+	case <-b.full:
 	case <-time.After(maxBatchWait):
 		stuck = true
-		r.quick.Store(false)
+		r.lastWasFast.Store(false)
 	}
 	r.mu.Lock()
-	if l.next == g {
+	if l.next == b {
 		l.next = nil
 	}
 	if stuck && r.lanes[server] == l { // later commands get a new lane with nothing in flight
 		delete(r.lanes, server)
 	}
 	r.mu.Unlock()
-	if len(g.cmds) == 1 {
+	if len(b.cmds) == 1 {
 		return r.sendAlone(ctx, c, cmd)
 	}
-	r.exec(ctx, r.rdb.Pipeline(), g.cmds...)
+	r.exec(ctx, r.rdb.Pipeline(), b.cmds...)
 	if r.cluster != nil {
-		markMaybeRan(g.cmds)
+		markMaybeRan(b.cmds)
 	}
 	return cmd.Err()
 }
@@ -143,7 +143,7 @@ func (r *Runner) exec(ctx context.Context, pipe redis.Pipeliner, cmds ...redis.C
 		case !ok:
 		case cmd.Err() == nil && cmd.Val() == nil:
 			cmd.SetErr(err)
-		case cmd.Val() != nil && errors.Is(connected(cmd.Err()), errNoConnection):
+		case cmd.Val() != nil && errors.Is(mapConnectTimeout(cmd.Err()), errNoConnection):
 			cmd.SetErr(nil)
 		}
 	}
@@ -185,7 +185,7 @@ func (r *Runner) canBound() bool { return r.bounded && r.Replicas.N == 0 }
 func (r *Runner) CanSendInline() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.quick.Load() && r.canBound() && len(r.laneTo("").inFlight) == 0
+	return r.lastWasFast.Load() && r.canBound() && len(r.laneLocked("").inFlight) == 0
 }
 
 // hasOwnTimeout reports whether the call has a short timeout. Such a call never waits for a batch.
@@ -197,7 +197,7 @@ func (r *Runner) inlineContext() context.Context {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if end, _ := r.inlineCtx.Deadline(); time.Until(end) < inlineTimeout*4/5 {
-		r.inlineCtx, r.endShort = context.WithTimeout(context.Background(), inlineTimeout)
+		r.inlineCtx, r.cancelInline = context.WithTimeout(context.Background(), inlineTimeout)
 	}
 	return r.inlineCtx
 }
@@ -207,7 +207,7 @@ func (r *Runner) inlineContext() context.Context {
 // 250 ms, or if deadlines don't limit commands.
 func (r *Runner) WithShortTimeout(c Call, waited time.Duration) Call {
 	if r.canBound() && waited < 5*inlineTimeout {
-		c.timeout = max(inlineTimeout, waited, 2*time.Duration(r.took.Load()))
+		c.timeout = max(inlineTimeout, waited, 2*time.Duration(r.lastRoundTrip.Load()))
 	}
 	return c
 }
@@ -233,7 +233,7 @@ var errNoConnection = fmt.Errorf("no connection in time: %w", os.ErrDeadlineExce
 
 // mapConnectTimeout returns errNoConnection if err is a timeout while connecting, and err otherwise. go-redis returns
 // the bare context error only while connecting, never for a read.
-func connected(err error) error {
+func mapConnectTimeout(err error) error {
 	if err == context.Canceled || err == context.DeadlineExceeded { //nolint:errorlint,err113 // see above
 		return errNoConnection
 	}
@@ -241,15 +241,15 @@ func connected(err error) error {
 }
 
 // errEmptyReply means that a go-redis hook or a proxy suppressed an error. No script of this module returns nil.
-var errNothing = errors.New("go-redis returned neither a reply nor an error: a hook or a proxy suppresses errors")
+var errEmptyReply = errors.New("go-redis returned neither a reply nor an error: a hook or a proxy suppresses errors")
 
 // result returns the value or error of a command for which go-redis returned err.
 func result(cmd command, err error) (any, error) {
 	switch {
 	case IsNil(err), err == nil && cmd.Val() == nil:
-		return nil, errNothing
+		return nil, errEmptyReply
 	case err != nil:
-		return nil, connected(err)
+		return nil, mapConnectTimeout(err)
 	}
 	return cmd.Val(), nil
 }

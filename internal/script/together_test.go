@@ -18,7 +18,7 @@ import (
 
 // slowServer is a server that answers a command with its argument, when the test lets it.
 type slowServer struct {
-	answer chan struct{} // one for each sending that is answered
+	release chan struct{} // one for each sending that is answered
 
 	mu    sync.Mutex
 	sizes []int // of what arrived
@@ -44,7 +44,7 @@ func (s *slowServer) serve(cmds ...redis.Cmder) {
 	s.mu.Lock()
 	s.sizes = append(s.sizes, len(cmds))
 	s.mu.Unlock()
-	<-s.answer
+	<-s.release
 	for _, cmd := range cmds {
 		cmd.(command).SetVal(cmd.Args()[len(cmd.Args())-1]) //nolint:forcetypeassert // all are ours
 	}
@@ -60,9 +60,9 @@ func (s *slowServer) arrived() []int {
 
 var echo = New("echo", "return ARGV[1]")
 
-func TestCommandsTravelTogether(t *testing.T) {
+func TestConcurrentCommandsArePipelined(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &slowServer{answer: make(chan struct{})}
+		s := &slowServer{release: make(chan struct{})}
 		rdb := redis.NewClient(&redis.Options{Addr: "127.0.0.1:0"})
 		defer rdb.Close()
 		rdb.AddHook(s)
@@ -82,67 +82,67 @@ func TestCommandsTravelTogether(t *testing.T) {
 		require.Equal(t, []int{1, 1}, s.arrived())
 		call(5)
 		require.Equal(t, []int{1, 1}, s.arrived())
-		s.answer <- struct{}{} // who waited goes together, with the first answer
+		s.release <- struct{}{} // who waited goes together, with the first answer
 		require.Equal(t, []int{1, 1, 5}, s.arrived())
-		s.answer <- struct{}{}
-		s.answer <- struct{}{}
+		s.release <- struct{}{}
+		s.release <- struct{}{}
 		calls.Wait()
-		require.Empty(t, r.laneTo("").inFlight)
+		require.Empty(t, r.laneLocked("").inFlight)
 
 		call(2) // on connections that hang
 		s.arrived()
-		began := time.Now()
+		start := time.Now()
 		call(3)
 		for len(s.arrived()) == 5 {
 			time.Sleep(maxBatchWait / 10)
 		}
 		require.Equal(t, []int{1, 1, 5, 1, 1, 3}, s.arrived())
-		require.LessOrEqual(t, time.Since(began), maxBatchWait)
+		require.LessOrEqual(t, time.Since(start), maxBatchWait)
 		call(1) // the next one finds the way free
 		require.Equal(t, []int{1, 1, 5, 1, 1, 3, 1}, s.arrived())
 		for range 4 {
-			s.answer <- struct{}{}
+			s.release <- struct{}{}
 		}
 		calls.Wait()
-		require.Empty(t, r.laneTo("").inFlight)
+		require.Empty(t, r.laneLocked("").inFlight)
 
 		call(2)
 		s.arrived()
 		call(2*maxBatchSize + 3) // more would keep other clients of the server waiting
 		require.Equal(t, []int{maxBatchSize, maxBatchSize}, s.arrived()[9:])
-		close(s.answer)
+		close(s.release)
 		calls.Wait()
-		require.Empty(t, r.laneTo("").inFlight)
+		require.Empty(t, r.laneLocked("").inFlight)
 	})
 }
 
-// refusing is a hook that lets nothing through, such as a circuit breaker that is open.
-type refusing struct{ err error }
+// blockingHook is a hook that lets nothing through, such as a circuit breaker that is open.
+type blockingHook struct{ err error }
 
-func (refusing) DialHook(next redis.DialHook) redis.DialHook { return next }
+func (blockingHook) DialHook(next redis.DialHook) redis.DialHook { return next }
 
-func (r refusing) ProcessHook(redis.ProcessHook) redis.ProcessHook {
+func (r blockingHook) ProcessHook(redis.ProcessHook) redis.ProcessHook {
 	return func(context.Context, redis.Cmder) error { return r.err }
 }
 
-func (r refusing) ProcessPipelineHook(redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+func (r blockingHook) ProcessPipelineHook(redis.ProcessPipelineHook) redis.ProcessPipelineHook {
 	return func(context.Context, []redis.Cmder) error { return r.err }
 }
 
-func TestPipelineThatAHookKeepsBack(t *testing.T) {
+func TestBlockedPipelineReturnsTheHookError(t *testing.T) {
 	rdb := redis.NewClient(&redis.Options{Addr: "127.0.0.1:0"})
 	defer rdb.Close()
 	open := errors.New("the circuit is open")
-	rdb.AddHook(refusing{open})
+	rdb.AddHook(blockingHook{open})
 	for _, reply := range NewRunner(rdb, slog.New(slog.DiscardHandler), nil).Batch(t.Context(), []Call{NewCall(echo, []string{"key"}, "1"), NewCall(echo, []string{"key"}, "2")}) {
 		require.ErrorIs(t, reply.Err, open)
 	}
 }
 
-// forgetful is a server that knows no script by its hash.
-type forgetful struct{ *slowServer }
+// noScriptServer is a server that knows no script by its hash.
+type noScriptServer struct{ *slowServer }
 
-func (f forgetful) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+func (f noScriptServer) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
 	return func(ctx context.Context, cmds []redis.Cmder) error {
 		if cmds[0].Name() == "eval" {
 			return f.slowServer.ProcessPipelineHook(next)(ctx, cmds)
@@ -155,12 +155,12 @@ func (f forgetful) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.Pro
 }
 
 // A batch whose script isn't loaded doesn't take a connection for each of its calls.
-func TestBatchIsLoadedTogether(t *testing.T) {
+func TestBatchIsPipelinedAfterNoScript(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &slowServer{answer: make(chan struct{})}
+		s := &slowServer{release: make(chan struct{})}
 		rdb := redis.NewClient(&redis.Options{Addr: "127.0.0.1:0"})
 		defer rdb.Close()
-		rdb.AddHook(forgetful{s})
+		rdb.AddHook(noScriptServer{s})
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		var batch sync.WaitGroup
@@ -170,21 +170,21 @@ func TestBatchIsLoadedTogether(t *testing.T) {
 			}
 		})
 		assert.Len(t, s.arrived(), maxUnbatched)
-		close(s.answer)
+		close(s.release)
 		batch.Wait()
 	})
 }
 
 // While commands hang, no caller sends one itself: it couldn't leave meanwhile.
-func TestNothingIsQuickWhileCommandsHang(t *testing.T) {
+func TestNoInlineSendWhileCommandsHang(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &slowServer{answer: make(chan struct{}, 1)}
+		s := &slowServer{release: make(chan struct{}, 1)}
 		rdb := redis.NewClient(&redis.Options{Addr: "127.0.0.1:0", ContextTimeoutEnabled: true})
 		defer rdb.Close()
 		rdb.AddHook(s)
 		r := NewRunner(rdb, nil, nil)
 		call := func() { r.Once(t.Context(), NewCall(echo, []string{"key"}, "1")) }
-		s.answer <- struct{}{}
+		s.release <- struct{}{}
 		call()
 		require.True(t, r.CanSendInline())
 		var calls sync.WaitGroup
@@ -193,7 +193,7 @@ func TestNothingIsQuickWhileCommandsHang(t *testing.T) {
 		}
 		time.Sleep(2 * maxBatchWait)
 		assert.False(t, r.CanSendInline())
-		close(s.answer)
+		close(s.release)
 		calls.Wait()
 	})
 }

@@ -14,9 +14,9 @@ import (
 )
 
 // A server that can't be reached is another matter than a caller who left.
-func TestTroubleOf(t *testing.T) {
+func TestFailureOf(t *testing.T) {
 	timedOut := &net.OpError{Op: "dial", Net: "tcp", Err: context.DeadlineExceeded}
-	for what, c := range map[string]struct {
+	for name, c := range map[string]struct {
 		err  error
 		want int32
 	}{
@@ -33,23 +33,23 @@ func TestTroubleOf(t *testing.T) {
 		"not a master":              {reply("READONLY You can't write against a read only replica."), failDisconnect},
 		"another reply":             {reply("ERR wrong number of arguments"), failNone},
 	} {
-		require.Equal(t, c.want, failureOf(c.err), what)
+		require.Equal(t, c.want, failureOf(c.err), name)
 	}
 }
 
 // Commands that work again after failures tell of it, once, and what they were.
-func TestRecovered(t *testing.T) {
-	var told []bool
-	r := &Runner{Recovered: func(moved bool) { told = append(told, moved) }}
+func TestRecoveredIsCalledOncePerOutage(t *testing.T) {
+	var calls []bool
+	r := &Runner{Recovered: func(disconnected bool) { calls = append(calls, disconnected) }}
 	r.recovered()
-	require.Empty(t, told, "nothing had failed")
+	require.Empty(t, calls, "nothing had failed")
 	r.failed(&net.OpError{Op: "read", Err: os.ErrDeadlineExceeded})
 	r.recovered()
 	r.recovered()
-	require.Equal(t, []bool{false}, told)
+	require.Equal(t, []bool{false}, calls)
 	r.failed(io.EOF)
 	r.failed(&net.OpError{Op: "read", Err: os.ErrDeadlineExceeded})
 	r.failed(context.Canceled)
 	r.recovered()
-	require.Equal(t, []bool{false, true}, told, "the worst counts")
+	require.Equal(t, []bool{false, true}, calls, "the worst counts")
 }

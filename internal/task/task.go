@@ -70,12 +70,12 @@ func (g *Group) Wait() { g.wg.Wait() }
 
 // WaitFor is like Wait, but blocks for at most d. It reports whether all goroutines have returned.
 func (g *Group) WaitFor(d time.Duration) bool {
-	gone := make(chan struct{})
+	done := make(chan struct{})
 	go func() { // ends with the last goroutine
 		g.wg.Wait()
-		close(gone)
+		close(done)
 	}()
-	return !Sleep(d, gone)
+	return !Sleep(d, done)
 }
 
 // RunDetachable runs f on a goroutine of the group and returns its result and true. If detach is closed or the
@@ -83,28 +83,28 @@ func (g *Group) WaitFor(d time.Duration) bool {
 // abandoned, which may be nil.
 //
 // If the group is already stopped, f runs on the caller's goroutine. It must notice that and return promptly.
-func RunDetachable[T any](g *Group, leave <-chan struct{}, f func() T, abandoned func(T)) (T, bool) {
-	result, left := make(chan T), make(chan struct{})
-	began := g.Go(func() {
+func RunDetachable[T any](g *Group, detach <-chan struct{}, f func() T, abandoned func(T)) (T, bool) {
+	result, detached := make(chan T), make(chan struct{})
+	started := g.Go(func() {
 		got := f()
 		select {
 		case result <- got:
-		case <-left:
+		case <-detached:
 			if abandoned != nil {
 				abandoned(got)
 			}
 		}
 	})
-	if !began {
+	if !started {
 		return f(), true
 	}
 	select {
 	case got := <-result:
 		return got, true
-	case <-leave:
+	case <-detach:
 	case <-g.ctx.Done():
 	}
-	close(left)
+	close(detached)
 	var zero T
 	return zero, false
 }
@@ -115,17 +115,17 @@ func Each(n, limit int, f func(i int) error) []error {
 	if n == 1 {
 		return []error{f(0)}
 	}
-	each := make([]error, n)
+	results := make([]error, n)
 	var g errgroup.Group
 	g.SetLimit(limit)
 	for i := range n {
 		g.Go(func() error {
-			each[i] = f(i)
+			results[i] = f(i)
 			return nil
 		})
 	}
 	_ = g.Wait() // the goroutines return no errors
-	return each
+	return results
 }
 
 // Sleep blocks for d and returns true. It returns false as soon as stop is closed.

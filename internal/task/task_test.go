@@ -11,8 +11,8 @@ import (
 // op is something to do whose result tells that it was done, or that nobody waited for that.
 type op struct{ done, abandoned bool }
 
-func (o *op) leave(g *Group, leave <-chan struct{}, stuck <-chan struct{}) bool {
-	_, ok := RunDetachable(g, leave, func() bool {
+func (o *op) run(g *Group, detach <-chan struct{}, stuck <-chan struct{}) bool {
+	_, ok := RunDetachable(g, detach, func() bool {
 		<-stuck
 		o.done = true
 		return true
@@ -20,20 +20,20 @@ func (o *op) leave(g *Group, leave <-chan struct{}, stuck <-chan struct{}) bool 
 	return ok
 }
 
-func TestCallerLeavesAndTheRestGoesOn(t *testing.T) {
+func TestDetachedFunctionFinishesInTheBackground(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := NewGroup()
-		leave, stuck := make(chan struct{}), make(chan struct{})
-		time.AfterFunc(time.Second, func() { close(leave) })
+		detach, stuck := make(chan struct{}), make(chan struct{})
+		time.AfterFunc(time.Second, func() { close(detach) })
 		var first, second op
-		require.False(t, first.leave(g, leave, stuck))
+		require.False(t, first.run(g, detach, stuck))
 		synctest.Wait()
 		require.Equal(t, op{}, first, "it isn't done yet")
 		close(stuck)
 		synctest.Wait()
 		require.Equal(t, op{done: true, abandoned: true}, first)
 
-		require.True(t, second.leave(g, nil, stuck))
+		require.True(t, second.run(g, nil, stuck))
 		synctest.Wait()
 		require.Equal(t, op{done: true}, second, "its caller has the result")
 		g.Stop()
@@ -47,17 +47,17 @@ func TestStopAndWait(t *testing.T) {
 		g := NewGroup()
 		stuck := make(chan struct{})
 		var o, late op
-		stayed := make(chan bool)
-		go func() { stayed <- o.leave(g, nil, stuck) }()
+		finished := make(chan bool)
+		go func() { finished <- o.run(g, nil, stuck) }()
 		synctest.Wait()
 		g.Stop()
-		require.False(t, <-stayed)
+		require.False(t, <-finished)
 		require.False(t, g.WaitFor(time.Second), "o is stuck")
 		close(stuck)
 		g.Wait()
 		require.True(t, o.abandoned)
 		require.False(t, g.Go(func() { t.Error("ran after Stop") }))
-		require.True(t, late.leave(g, nil, stuck), "on the caller's own goroutine")
+		require.True(t, late.run(g, nil, stuck), "on the caller's own goroutine")
 		require.Equal(t, op{done: true}, late)
 	})
 }

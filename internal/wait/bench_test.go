@@ -12,9 +12,9 @@ import (
 )
 
 const (
-	poll     = 5 * time.Second
-	patience = 3 * time.Second
-	name     = "n"
+	poll           = 5 * time.Second
+	commandTimeout = 3 * time.Second
+	name           = "n"
 )
 
 // sub is a subscription of the bench's bus.
@@ -33,8 +33,8 @@ func (s *sub) Close() {
 	s.closed = true
 }
 
-// ask is one question that reached the server.
-type ask struct {
+// attemptLog is one question that reached the server.
+type attemptLog struct {
 	who string
 	at  time.Duration
 }
@@ -43,19 +43,19 @@ type ask struct {
 // the test rings.
 type bench struct {
 	*Loop
-	began  time.Time
-	closed chan struct{}
+	created time.Time
+	closed  chan struct{}
 
-	mu     sync.Mutex
-	deaf   bool // subscriptions aren't confirmed until the test does it
-	subs   []*sub
-	asks   []ask
-	answer func(ctx context.Context, who string, until time.Time) (Outcome, error)
+	mu          sync.Mutex
+	unconfirmed bool // subscriptions aren't confirmed until the test does it
+	subs        []*sub
+	log         []attemptLog
+	handler     func(ctx context.Context, who string, until time.Time) (Outcome, error)
 }
 
-func newBench(answer func(ctx context.Context, who string, until time.Time) (Outcome, error)) *bench {
-	b := &bench{began: time.Now(), closed: make(chan struct{}), answer: answer}
-	b.Loop = &Loop{Subscribe: b.subscribe, Poll: poll, CommandTimeout: patience, Closed: b.closed}
+func newBench(handler func(ctx context.Context, who string, until time.Time) (Outcome, error)) *bench {
+	b := &bench{created: time.Now(), closed: make(chan struct{}), handler: handler}
+	b.Loop = &Loop{Subscribe: b.subscribe, Poll: poll, CommandTimeout: commandTimeout, Closed: b.closed}
 	return b
 }
 
@@ -68,15 +68,15 @@ func (b *bench) subscribe(string) Subscription {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	s := &sub{b: b, ready: make(chan struct{}), wake: make(chan struct{}, 1)}
-	if !b.deaf {
+	if !b.unconfirmed {
 		close(s.ready)
 	}
 	b.subs = append(b.subs, s)
 	return s
 }
 
-// ring wakes whoever is subscribed.
-func (b *bench) ring() {
+// publish wakes whoever is subscribed.
+func (b *bench) publish() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, s := range b.subs {
@@ -94,7 +94,7 @@ func (b *bench) ring() {
 func (b *bench) confirm() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.deaf = false
+	b.unconfirmed = false
 	for _, s := range b.subs {
 		close(s.ready)
 	}
@@ -111,49 +111,49 @@ func (b *bench) subscriptions() (open, made int) {
 	return open, len(b.subs)
 }
 
-// asked takes the questions asked since the last call.
-func (b *bench) asked() []ask {
+// attempts takes the questions asked since the last call.
+func (b *bench) attempts() []attemptLog {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	out := b.asks
-	b.asks = nil
+	out := b.log
+	b.log = nil
 	return out
 }
 
-func (b *bench) now() time.Duration { return time.Since(b.began) }
+func (b *bench) now() time.Duration { return time.Since(b.created) }
 
-// tries makes the way in which one waiter asks.
-func (b *bench) tries(who string) func(context.Context, time.Time) (Outcome, error) {
+// tryFunc makes the way in which one waiter asks.
+func (b *bench) tryFunc(who string) func(context.Context, time.Time) (Outcome, error) {
 	return func(ctx context.Context, until time.Time) (Outcome, error) {
 		b.mu.Lock()
-		b.asks = append(b.asks, ask{who, b.now()})
-		answer := b.answer
+		b.log = append(b.log, attemptLog{who, b.now()})
+		handler := b.handler
 		b.mu.Unlock()
-		return answer(ctx, who, until)
+		return handler(ctx, who, until)
 	}
 }
 
 // call is one acquisition in flight.
 type call struct {
-	b    *bench
-	err  error         // once it is over
-	at   time.Duration // likewise: when that was
-	over bool          // guarded by b.mu
+	b        *bench
+	err      error         // once it is over
+	at       time.Duration // likewise: when that was
+	finished bool          // guarded by b.mu
 }
 
 func (c *call) done() bool {
 	c.b.mu.Lock()
 	defer c.b.mu.Unlock()
-	return c.over
+	return c.finished
 }
 
-// forever and within are acquisitions that stand in line.
-func (b *bench) forever(who string) Spec {
-	return Spec{Name: name, QueueKey: name, Channel: "c", Blocking: true, Try: b.tries(who)}
+// blocking and within are acquisitions that stand in line.
+func (b *bench) blocking(who string) Spec {
+	return Spec{Name: name, QueueKey: name, Channel: "c", Blocking: true, Try: b.tryFunc(who)}
 }
 
 func (b *bench) within(who string, d time.Duration) Spec {
-	return Spec{Name: name, QueueKey: name, Channel: "c", Wait: d, Try: b.tries(who)}
+	return Spec{Name: name, QueueKey: name, Channel: "c", Wait: d, Try: b.tryFunc(who)}
 }
 
 // start begins an acquisition and returns when it sleeps or is over.
@@ -163,13 +163,13 @@ func (b *bench) start(ctx context.Context, s Spec) *call {
 		err := b.Acquire(ctx, s)
 		b.mu.Lock()
 		defer b.mu.Unlock()
-		c.err, c.at, c.over = err, b.now(), true
+		c.err, c.at, c.finished = err, b.now(), true
 	}()
 	synctest.Wait()
 	return c
 }
 
-func (b *bench) idle(t *testing.T) {
+func (b *bench) requireIdle(t *testing.T) {
 	t.Helper()
 	open, _ := b.subscriptions()
 	require.Zero(t, open, "subscriptions are left")
@@ -179,47 +179,47 @@ func (b *bench) idle(t *testing.T) {
 // lock is a server with one lock.
 type lock struct {
 	mu    sync.Mutex
-	taken bool
+	held  bool
 	ttl   time.Duration // of a refusal
 	lease time.Duration // of a grant
 }
 
-func (l *lock) answer(context.Context, string, time.Time) (Outcome, error) {
+func (l *lock) try(context.Context, string, time.Time) (Outcome, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.taken {
+	if l.held {
 		return Outcome{TTL: l.ttl}, nil
 	}
-	l.taken = true
+	l.held = true
 	return Outcome{Granted: true, TTL: l.lease}, nil
 }
 
 func (l *lock) free() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.taken = false
+	l.held = false
 }
 
-func heldLock() *lock { return &lock{taken: true, ttl: -1, lease: time.Hour} }
+func heldLock() *lock { return &lock{held: true, ttl: -1, lease: time.Hour} }
 
 // release frees l, tells it, and returns when everybody has reacted.
 func (b *bench) release(l *lock) {
 	l.free()
-	b.ring()
+	b.publish()
 	synctest.Wait()
 }
 
-func times(asks []ask) []time.Duration {
+func times(attempts []attemptLog) []time.Duration {
 	var ts []time.Duration
-	for _, a := range asks {
+	for _, a := range attempts {
 		ts = append(ts, a.at)
 	}
 	return ts
 }
 
-func askers(asks []ask) []string {
+func waiterNames(attempts []attemptLog) []string {
 	var ws []string
-	for _, a := range asks {
+	for _, a := range attempts {
 		ws = append(ws, a.who)
 	}
 	return slices.Compact(ws)

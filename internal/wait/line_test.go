@@ -12,47 +12,47 @@ import (
 	"github.com/holdfast-go/holdfast/internal/errs"
 )
 
-func TestLineIsServedInOrderAndOnlyItsFirstAsks(t *testing.T) {
+func TestQueueIsFIFOAndOnlyItsHeadMakesAttempts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := heldLock()
-		b := newBench(l.answer)
+		b := newBench(l.try)
 		var calls []*call
 		for i := range 50 {
-			calls = append(calls, b.start(t.Context(), b.forever(fmt.Sprint(i))))
+			calls = append(calls, b.start(t.Context(), b.blocking(fmt.Sprint(i))))
 		}
 		time.Sleep(time.Minute - time.Second)
 		synctest.Wait()
-		asks := b.asked()
-		require.Equal(t, []string{"0"}, askers(asks))
-		require.Len(t, asks, 2+11, "one, one when the subscription stood, and the polls")
+		attempts := b.attempts()
+		require.Equal(t, []string{"0"}, waiterNames(attempts))
+		require.Len(t, attempts, 2+11, "one, one when the subscription stood, and the polls")
 
 		for i, c := range calls {
 			require.False(t, c.done())
 			b.release(l)
 			require.True(t, c.done(), "%d was passed over", i)
 			require.NoError(t, c.err)
-			require.Len(t, b.asked(), min(2, len(calls)-i), "one question for who is served, and one of the next")
+			require.Len(t, b.attempts(), min(2, len(calls)-i), "one question for who is served, and one of the next")
 			time.Sleep(time.Second)
 		}
 		_, made := b.subscriptions()
 		require.Equal(t, 1, made, "a line needs one subscription")
-		b.idle(t)
+		b.requireIdle(t)
 	})
 }
 
-func TestWithoutLineEveryoneAsks(t *testing.T) {
+func TestWithoutQueueEveryWaiterMakesAttempts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := heldLock()
-		b := newBench(l.answer)
+		b := newBench(l.try)
 		var calls []*call
 		for _, who := range []string{"a", "b", "c"} {
-			s := b.forever(who)
+			s := b.blocking(who)
 			s.QueueKey = ""
 			calls = append(calls, b.start(t.Context(), s))
 		}
 		open, _ := b.subscriptions()
 		require.Equal(t, 3, open)
-		b.asked()
+		b.attempts()
 		for range calls {
 			b.release(l)
 		}
@@ -60,22 +60,22 @@ func TestWithoutLineEveryoneAsks(t *testing.T) {
 			require.True(t, c.done())
 			require.NoError(t, c.err)
 		}
-		require.Len(t, b.asked(), 3+2+1)
-		b.idle(t)
+		require.Len(t, b.attempts(), 3+2+1)
+		b.requireIdle(t)
 	})
 }
 
 // Whoever leaves the head of the line may have had the wake-up in hand: the
 // next one has to look for itself.
-func TestLeaverHandsOnItsTurn(t *testing.T) {
-	for what, leave := range map[string]func(b *bench, ctx context.Context) (*call, func()){
+func TestNextWaiterTriesWhenTheHeadLeaves(t *testing.T) {
+	for title, leave := range map[string]func(b *bench, ctx context.Context) (*call, func()){
 		"cancelled": func(b *bench, ctx context.Context) (*call, func()) {
 			ctx, cancel := context.WithCancel(ctx)
-			return b.start(ctx, b.forever("first")), cancel
+			return b.start(ctx, b.blocking("first")), cancel
 		},
 		"late": func(b *bench, ctx context.Context) (*call, func()) {
-			old := b.answer
-			b.answer = func(ctx context.Context, who string, u time.Time) (Outcome, error) {
+			old := b.handler
+			b.handler = func(ctx context.Context, who string, u time.Time) (Outcome, error) {
 				if who == "first" { // its final attempt fails, too
 					return Outcome{TTL: time.Hour}, nil
 				}
@@ -85,27 +85,27 @@ func TestLeaverHandsOnItsTurn(t *testing.T) {
 		},
 		"past its deadline": func(b *bench, ctx context.Context) (*call, func()) {
 			ctx, cancel := context.WithTimeout(ctx, time.Second)
-			return b.start(ctx, b.forever("first")), func() { time.Sleep(time.Second); cancel() }
+			return b.start(ctx, b.blocking("first")), func() { time.Sleep(time.Second); cancel() }
 		},
 		"refused for good": func(b *bench, ctx context.Context) (*call, func()) {
-			c := b.start(ctx, b.forever("first"))
-			old := b.answer
-			b.answer = func(ctx context.Context, who string, u time.Time) (Outcome, error) {
+			c := b.start(ctx, b.blocking("first"))
+			old := b.handler
+			b.handler = func(ctx context.Context, who string, u time.Time) (Outcome, error) {
 				if who == "first" {
 					return Outcome{}, errs.ErrDenied
 				}
 				return old(ctx, who, u)
 			}
-			return c, func() { b.ring(); synctest.Wait() }
+			return c, func() { b.publish(); synctest.Wait() }
 		},
 	} {
-		t.Run(what, func(t *testing.T) {
+		t.Run(title, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				l := heldLock()
-				b := newBench(l.answer)
+				b := newBench(l.try)
 				first, leave := leave(b, t.Context())
-				second := b.start(t.Context(), b.forever("second"))
-				b.asked()
+				second := b.start(t.Context(), b.blocking("second"))
+				b.attempts()
 				l.free() // the message goes to the one who leaves
 				leave()
 				synctest.Wait()
@@ -114,7 +114,7 @@ func TestLeaverHandsOnItsTurn(t *testing.T) {
 				require.True(t, second.done(), "the wake-up was lost with the one who left")
 				require.NoError(t, second.err)
 				require.Equal(t, first.at, second.at)
-				b.idle(t)
+				b.requireIdle(t)
 			})
 		})
 	}
@@ -122,17 +122,17 @@ func TestLeaverHandsOnItsTurn(t *testing.T) {
 
 // A waiter whose wake-up and end come together takes either, and no wake-up is
 // lost by it. select chooses at random, hence the repeats.
-func TestWakeUpAndEndTogether(t *testing.T) {
+func TestWakeupIsNotLostToASimultaneousCancel(t *testing.T) {
 	for range 200 {
 		synctest.Test(t, func(t *testing.T) {
 			l := heldLock()
-			b := newBench(l.answer)
+			b := newBench(l.try)
 			ctx, cancel := context.WithCancel(t.Context())
-			first := b.start(ctx, b.forever("first"))
-			second := b.start(t.Context(), b.forever("second"))
+			first := b.start(ctx, b.blocking("first"))
+			second := b.start(t.Context(), b.blocking("second"))
 			l.free()
 			cancel()
-			b.ring()
+			b.publish()
 			synctest.Wait()
 			require.True(t, first.done())
 			if first.err == nil {
@@ -143,31 +143,31 @@ func TestWakeUpAndEndTogether(t *testing.T) {
 			}
 			require.True(t, second.done(), "the first one's answer: %v", first.err)
 			require.NoError(t, second.err)
-			b.idle(t)
+			b.requireIdle(t)
 		})
 	}
 }
 
-func TestLeaversInTheMiddleAndAtTheEnd(t *testing.T) {
+func TestCanceledWaitersKeepTheQueueInOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := heldLock()
-		b := newBench(l.answer)
+		b := newBench(l.try)
 		var calls []*call
 		var cancels []func()
 		for i := range 5 {
 			ctx, cancel := context.WithCancel(t.Context())
 			cancels = append(cancels, cancel)
-			calls = append(calls, b.start(ctx, b.forever(fmt.Sprint(i))))
+			calls = append(calls, b.start(ctx, b.blocking(fmt.Sprint(i))))
 		}
-		b.asked()
+		b.attempts()
 		for _, i := range []int{2, 4, 1} {
 			cancels[i]()
 			synctest.Wait()
 			require.True(t, calls[i].done())
 			require.ErrorIs(t, calls[i].err, context.Canceled)
 		}
-		require.Empty(t, b.asked(), "who isn't first leaves without a question")
-		late := b.start(t.Context(), b.forever("late"))
+		require.Empty(t, b.attempts(), "who isn't first leaves without a question")
+		late := b.start(t.Context(), b.blocking("late"))
 		for _, c := range []*call{calls[0], calls[3], late} {
 			require.False(t, c.done())
 			b.release(l)
@@ -177,25 +177,25 @@ func TestLeaversInTheMiddleAndAtTheEnd(t *testing.T) {
 		for _, cancel := range cancels {
 			cancel()
 		}
-		b.idle(t)
+		b.requireIdle(t)
 	})
 }
 
 // What the one before knew may be out of date if no subscription stood when it
 // was granted.
-func TestNextInLineAsksIfNobodyListened(t *testing.T) {
+func TestNewHeadRetriesWhenTheSubscriptionIsConfirmed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := heldLock()
-		b := newBench(l.answer)
-		b.deaf = true
-		first := b.start(t.Context(), b.forever("first"))
-		second := b.start(t.Context(), b.forever("second"))
+		b := newBench(l.try)
+		b.unconfirmed = true
+		first := b.start(t.Context(), b.blocking("first"))
+		second := b.start(t.Context(), b.blocking("second"))
 		l.free()
 		time.Sleep(poll)
 		synctest.Wait()
 		require.True(t, first.done())
 		require.False(t, second.done())
-		require.Equal(t, []ask{{"first", 0}, {"first", poll}, {"second", poll}}, b.asked())
+		require.Equal(t, []attemptLog{{"first", 0}, {"first", poll}, {"second", poll}}, b.attempts())
 
 		l.free()
 		b.confirm() // what was published in between is lost
@@ -203,12 +203,12 @@ func TestNextInLineAsksIfNobodyListened(t *testing.T) {
 		require.True(t, second.done())
 		require.NoError(t, second.err)
 		require.Equal(t, poll, second.at)
-		b.idle(t)
+		b.requireIdle(t)
 	})
 }
 
 // What one caller may not do says nothing about the name.
-func TestRefusalOfOneIsNotTheNextOnes(t *testing.T) {
+func TestPermanentErrorIsNotSharedWithTheQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var denied bool
 		b := newBench(func(ctx context.Context, who string, _ time.Time) (Outcome, error) {
@@ -221,12 +221,12 @@ func TestRefusalOfOneIsNotTheNextOnes(t *testing.T) {
 			}
 			return Outcome{TTL: time.Hour}, nil
 		})
-		first := b.start(t.Context(), b.forever("first"))
+		first := b.start(t.Context(), b.blocking("first"))
 		ctx, cancel := context.WithCancel(t.Context())
-		second := b.start(ctx, b.forever("second"))
+		second := b.start(ctx, b.blocking("second"))
 		third := b.start(t.Context(), b.within("third", time.Second))
 		denied = true
-		b.ring()
+		b.publish()
 		time.Sleep(time.Second)
 		synctest.Wait()
 		require.ErrorIs(t, first.err, errs.ErrDenied)
@@ -235,13 +235,13 @@ func TestRefusalOfOneIsNotTheNextOnes(t *testing.T) {
 		cancel()
 		synctest.Wait()
 		require.ErrorIs(t, second.err, context.Canceled)
-		b.idle(t)
+		b.requireIdle(t)
 	})
 }
 
 // Who joins behind another one has to ask when its turn comes, also if that is at once, since the other one has just left:
 // what it was told before is old.
-func TestTurnThatComesAtOnceIsNotTheFirst(t *testing.T) {
+func TestSecondWaiterIsNotHeadUntilItWaits(t *testing.T) {
 	loop, key := &Loop{}, queueKey{name, 0}
 	first, second := &waiter{waits: loop}, &waiter{waits: loop, ctx: t.Context()}
 	first.join(key)

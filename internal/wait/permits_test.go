@@ -20,7 +20,7 @@ type stock struct {
 	slow time.Duration // an answer takes so long
 }
 
-func (s *stock) answer(_ context.Context, who string, _ time.Time) (Outcome, error) {
+func (s *stock) try(_ context.Context, who string, _ time.Time) (Outcome, error) {
 	if s.slow > 0 {
 		time.Sleep(s.slow)
 	}
@@ -42,22 +42,22 @@ func (b *bench) add(s *stock, n int64) {
 	s.mu.Lock()
 	s.free += n
 	s.mu.Unlock()
-	b.ring()
+	b.publish()
 	synctest.Wait()
 }
 
 func (b *bench) wants(who string, n int64) Spec {
-	spec := b.forever(fmt.Sprintf("%s/%d", who, n))
+	spec := b.blocking(fmt.Sprintf("%s/%d", who, n))
 	spec.Wanted = n
 	return spec
 }
 
 // Where nobody waits, callers ask side by side: none has to wait for the answer
 // to another one.
-func TestPermitsAreAskedForSideBySide(t *testing.T) {
+func TestUncontendedAttemptsRunConcurrently(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &stock{free: 50, slow: time.Second}
-		b := newBench(s.answer)
+		b := newBench(s.try)
 		var calls []*call
 		for i := range 50 {
 			calls = append(calls, b.start(t.Context(), b.wants(fmt.Sprint(i), 1)))
@@ -70,25 +70,25 @@ func TestPermitsAreAskedForSideBySide(t *testing.T) {
 		}
 		_, made := b.subscriptions()
 		require.Zero(t, made)
-		b.idle(t)
+		b.requireIdle(t)
 	})
 }
 
 // Those who want the same number stand in line, so that a release costs one try
 // more than it serves; those who want another number don't stand in their way.
-func TestPermitsServeWhoeverCanGoOn(t *testing.T) {
+func TestLargeRequestDoesNotBlockSmallOnes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &stock{}
-		b := newBench(s.answer)
+		b := newBench(s.try)
 		big := b.start(t.Context(), b.wants("big", 5))
 		var ones []*call
 		for i := range 10 {
 			ones = append(ones, b.start(t.Context(), b.wants(fmt.Sprint("one", i), 1)))
 		}
-		b.asked()
+		b.attempts()
 
 		b.add(s, 3)
-		require.Len(t, b.asked(), 3+1+1, "three are served, and one of each line is refused")
+		require.Len(t, b.attempts(), 3+1+1, "three are served, and one of each line is refused")
 		for i, c := range ones {
 			require.Equal(t, i < 3, c.done(), i)
 		}
@@ -100,34 +100,34 @@ func TestPermitsServeWhoeverCanGoOn(t *testing.T) {
 			require.NoError(t, c.err)
 		}
 		require.NoError(t, big.err)
-		b.idle(t)
+		b.requireIdle(t)
 	})
 }
 
 // Who was refused before it stood in line asks again when it listens, not before.
-func TestRefusedAskerListensFirst(t *testing.T) {
+func TestBusyWaiterSubscribesBeforeItRetries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &stock{}
-		b := newBench(s.answer)
-		b.deaf = true
+		b := newBench(s.try)
+		b.unconfirmed = true
 		c := b.start(t.Context(), b.wants("a", 1))
-		require.Len(t, b.asked(), 1)
+		require.Len(t, b.attempts(), 1)
 		s.mu.Lock()
 		s.free = 1 // a release that nobody hears
 		s.mu.Unlock()
 		b.confirm()
 		synctest.Wait()
 		require.True(t, c.done(), "the release was missed")
-		require.Len(t, b.asked(), 1)
-		b.idle(t)
+		require.Len(t, b.attempts(), 1)
+		b.requireIdle(t)
 	})
 }
 
 // A release that isn't published pokes every line of the name, and no other's.
-func TestFreedPokesAllLines(t *testing.T) {
+func TestWakeAllWakesEveryQueueOfTheName(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &stock{}
-		b := newBench(s.answer)
+		b := newBench(s.try)
 		one, two := b.start(t.Context(), b.wants("a", 1)), b.start(t.Context(), b.wants("b", 2))
 		s.mu.Lock()
 		s.free = 3
@@ -139,15 +139,15 @@ func TestFreedPokesAllLines(t *testing.T) {
 		synctest.Wait()
 		require.True(t, one.done())
 		require.True(t, two.done())
-		b.idle(t)
+		b.requireIdle(t)
 	})
 }
 
 // A refusal says how many were wanted and how many there were.
-func TestRefusalOfPermitsSaysHowMany(t *testing.T) {
+func TestBusyErrorHasThePermitCounts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &stock{free: 2}
-		b := newBench(s.answer)
+		b := newBench(s.try)
 		for _, wait := range []time.Duration{0, time.Second} {
 			spec := b.wants("a", 3)
 			spec.Blocking, spec.Wait = false, wait
@@ -157,13 +157,13 @@ func TestRefusalOfPermitsSaysHowMany(t *testing.T) {
 			require.Equal(t, &errs.NotAcquiredError{Name: name, Remaining: -1, Wanted: 3, Free: 2}, c.err)
 			require.Contains(t, c.err.Error(), "wanted 3, free 2")
 		}
-		b.idle(t)
+		b.requireIdle(t)
 	})
 }
 
 // One that comes while a caller is being refused, before it stands in line, is not
 // missed by it, even if it hears nothing.
-func TestFreedBeforeStandingInLine(t *testing.T) {
+func TestWakeAllBeforeJoiningIsNotMissed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var b *bench
 		n := 0
@@ -180,6 +180,6 @@ func TestFreedBeforeStandingInLine(t *testing.T) {
 		synctest.Wait()
 		require.True(t, c.done(), "it sleeps until it is due")
 		require.NoError(t, c.err)
-		b.idle(t)
+		b.requireIdle(t)
 	})
 }

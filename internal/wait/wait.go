@@ -27,8 +27,8 @@ const (
 	// Redis is unresponsive.
 	MinLaterAttempt = 250 * time.Millisecond
 	// firstBackoff and maxBackoff bound the delay after an attempt without a reply.
-	firstPause   = 50 * time.Millisecond
-	longestPause = time.Second
+	firstBackoff = 50 * time.Millisecond
+	maxBackoff   = time.Second
 )
 
 // Subscription is a subscription to one channel.
@@ -67,7 +67,7 @@ type Spec struct {
 	Wait     time.Duration
 	// Try makes one attempt. It need not retry after deadline, which is zero if only ctx limits it. An error
 	// ends the wait, unless it is ErrUnavailable and time remains.
-	Try func(ctx context.Context, until time.Time) (Outcome, error)
+	Try func(ctx context.Context, deadline time.Time) (Outcome, error)
 }
 
 // Loop runs acquisitions for one client.
@@ -78,7 +78,7 @@ type Loop struct {
 	CommandTimeout time.Duration
 	Closed         <-chan struct{}
 
-	freed atomic.Uint64 // number of WakeAll calls
+	wakeAlls atomic.Uint64 // number of WakeAll calls
 
 	mu     sync.Mutex
 	queues map[queueKey]*queue
@@ -90,7 +90,7 @@ type result struct {
 	err error
 }
 
-var errNoAnswerYet = fmt.Errorf("%w: no reply yet", errs.ErrUnavailable)
+var errNoReplyYet = fmt.Errorf("%w: no reply yet", errs.ErrUnavailable)
 
 // waiter is one acquisition that may wait.
 type waiter struct {
@@ -125,10 +125,10 @@ func (l *Loop) Acquire(ctx context.Context, s Spec) error {
 	if !s.Blocking {
 		w.deadline, w.timeout = time.Now().Add(s.Wait), time.After(s.Wait)
 	}
-	key, freed := queueKey{s.QueueKey, s.Wanted}, l.freed.Load()
-	w.result = result{Outcome{TTL: -1}, errNoAnswerYet}
-	asked := !l.hasQueue(key)
-	if asked {
+	key, wakeAlls := queueKey{s.QueueKey, s.Wanted}, l.wakeAlls.Load()
+	w.result = result{Outcome{TTL: -1}, errNoReplyYet}
+	attempted := !l.hasQueue(key)
+	if attempted {
 		if done, err := w.attempt(); done {
 			return err
 		}
@@ -139,18 +139,18 @@ func (l *Loop) Acquire(ctx context.Context, s Spec) error {
 		if err := w.waitForHead(); !w.isHead {
 			return err
 		}
-		asked = false // its earlier result may be stale
+		attempted = false // its earlier result may be stale
 	}
-	missed := s.QueueKey != "" && freed != l.freed.Load() // WakeAll ran before it joined the queue
-	return w.loop(!asked || missed)
+	missed := s.QueueKey != "" && wakeAlls != l.wakeAlls.Load() // WakeAll ran before it joined the queue
+	return w.loop(!attempted || missed)
 }
 
 // loop alternates between attempts and sleeping. It starts with an attempt if tryNow is set.
-func (w *waiter) loop(asks bool) error {
+func (w *waiter) loop(attempts bool) error {
 	// An attempt that precedes the subscription's confirmation can miss a release, so it is repeated then.
-	listens := w.queue.sub != nil && task.IsClosed(w.queue.sub.Ready())
-	for ; ; asks = true {
-		if asks {
+	subscribed := w.queue.sub != nil && task.IsClosed(w.queue.sub.Ready())
+	for ; ; attempts = true {
+		if attempts {
 			if done, err := w.attempt(); done {
 				return err
 			}
@@ -161,16 +161,16 @@ func (w *waiter) loop(asks bool) error {
 				w.queue.sub = w.waits.Subscribe(w.spec.Channel)
 			}
 			wake = w.queue.sub.Wake()
-			if !listens {
+			if !subscribed {
 				ready = w.queue.sub.Ready()
 			}
 		}
 		select {
 		case <-ready:
-			listens = true
+			subscribed = true
 		case <-wake:
 		case <-w.queue.wake:
-		case <-time.After(w.sleep()):
+		case <-time.After(w.sleepTime()):
 		case <-w.timeout:
 			return w.finalTry()
 		case <-w.ctx.Done(): // the next attempt returns the error
@@ -184,7 +184,7 @@ func (w *waiter) attempt() (done bool, err error) {
 	if err := w.interrupted(); err != nil {
 		return true, err
 	}
-	before := w.err
+	prevErr := w.err
 	w.try()
 	switch {
 	case w.err == nil && w.out.Granted:
@@ -192,9 +192,9 @@ func (w *waiter) attempt() (done bool, err error) {
 	case w.err == nil:
 		w.backoff = 0
 	case script.Temporary(w.err):
-		w.backoff = min(max(2*w.backoff, firstPause), longestPause)
+		w.backoff = min(max(2*w.backoff, firstBackoff), maxBackoff)
 	case w.backoff > 0 && w.ctx.Err() != nil: // canceled during a retry: also report the earlier failure
-		return true, fmt.Errorf("%w (%w)", w.err, before)
+		return true, fmt.Errorf("%w (%w)", w.err, prevErr)
 	default:
 		return true, w.err
 	}
@@ -207,16 +207,16 @@ func (w *waiter) attempt() (done bool, err error) {
 
 // try calls Spec.Try with the remaining time, and stores the result.
 func (w *waiter) try() {
-	ctx, until := w.ctx, w.deadline
-	if !until.IsZero() {
-		until = time.Now().Add(max(time.Until(until), w.minAttemptTime))
+	ctx, deadline := w.ctx, w.deadline
+	if !deadline.IsZero() {
+		deadline = time.Now().Add(max(time.Until(deadline), w.minAttemptTime))
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithDeadlineCause(ctx, until, script.ErrCommandTimeout)
+		ctx, cancel = context.WithDeadlineCause(ctx, deadline, script.ErrCommandTimeout)
 		defer cancel()
 	}
 	w.minAttemptTime = MinLaterAttempt
-	w.out, w.err = w.spec.Try(ctx, until)
-	ownDeadline := !until.IsZero() && w.ctx.Err() == nil // as opposed to the caller's
+	w.out, w.err = w.spec.Try(ctx, deadline)
+	ownDeadline := !deadline.IsZero() && w.ctx.Err() == nil // as opposed to the caller's
 	if ownDeadline && errors.Is(w.err, context.DeadlineExceeded) {
 		w.err = fmt.Errorf("%w: %s: the wait timed out without a reply", errs.ErrUnavailable, errs.Quote(w.spec.Name))
 	}
@@ -235,7 +235,7 @@ func (w *waiter) finalTry() error {
 }
 
 // sleepTime returns how long to wait for a message before the next attempt.
-func (w *waiter) sleep() time.Duration {
+func (w *waiter) sleepTime() time.Duration {
 	switch {
 	case w.err != nil:
 		return w.backoff
@@ -383,12 +383,12 @@ func (w *waiter) shareResult() {
 
 // WakeAll wakes the heads of all queues for name. It is for permits that became free without a notification.
 func (l *Loop) WakeAll(name string) {
-	l.freed.Add(1) // first: a waiter that hasn't joined yet checks it after joining
+	l.wakeAlls.Add(1) // first: a waiter that hasn't joined yet checks it after joining
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for key, line := range l.queues {
+	for key, queueName := range l.queues {
 		if key.name == name {
-			task.Wake(line.wake)
+			task.Wake(queueName.wake)
 		}
 	}
 }
@@ -411,9 +411,9 @@ func (l *Loop) Listen(channels ...string) *Listener {
 }
 
 // Add subscribes to another channel until remove is called.
-func (n *Listener) Add(channel string) (leave func()) {
+func (n *Listener) Add(channel string) (remove func()) {
 	sub := n.loop.Subscribe(channel)
-	ctx, leave := context.WithCancel(n.tasks.Context())
+	ctx, remove := context.WithCancel(n.tasks.Context())
 	n.tasks.Go(func() {
 		defer sub.Close()
 		for ready := sub.Ready(); ; task.Wake(n.Wake) {
@@ -426,7 +426,7 @@ func (n *Listener) Add(channel string) (leave func()) {
 			}
 		}
 	})
-	return leave
+	return remove
 }
 
 // Close ends all subscriptions and waits for their goroutines.

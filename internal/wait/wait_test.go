@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/errs"
 )
 
-func TestOneTryWithoutTimeToWait(t *testing.T) {
+func TestZeroWaitMakesOneAttempt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var until time.Time
 		b := newBench(func(_ context.Context, _ string, u time.Time) (Outcome, error) {
@@ -25,63 +25,63 @@ func TestOneTryWithoutTimeToWait(t *testing.T) {
 			var e *errs.NotAcquiredError
 			require.ErrorAs(t, err, &e)
 			require.Equal(t, &errs.NotAcquiredError{Name: name, Remaining: 7 * time.Second}, e)
-			require.Equal(t, b.began.Add(patience), until)
-			require.Len(t, b.asked(), 1)
+			require.Equal(t, b.created.Add(commandTimeout), until)
+			require.Len(t, b.attempts(), 1)
 		}
-		b.answer = replies(Outcome{}, errs.ErrUnavailable)
+		b.handler = replies(Outcome{}, errs.ErrUnavailable)
 		err := b.Acquire(t.Context(), b.within("a", 0))
 		require.ErrorIs(t, err, errs.ErrUnavailable)
 		require.NotErrorIs(t, err, errs.ErrNotAcquired)
 		_, made := b.subscriptions()
 		require.Zero(t, made, "who doesn't wait doesn't listen")
 		require.Zero(t, b.now())
-		b.idle(t)
+		b.requireIdle(t)
 	})
 }
 
-func TestReleaseBeforeTheSubscriptionStandsIsSeen(t *testing.T) {
+func TestReleaseBeforeTheSubscriptionIsConfirmedIsSeen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := heldLock()
 		l.ttl = time.Hour
-		b := newBench(l.answer)
-		b.deaf = true
-		c := b.start(t.Context(), b.forever("a"))
+		b := newBench(l.try)
+		b.unconfirmed = true
+		c := b.start(t.Context(), b.blocking("a"))
 		time.Sleep(time.Second)
 		l.free() // nobody hears it
 		synctest.Wait()
 		require.False(t, c.done())
-		require.Len(t, b.asked(), 1)
+		require.Len(t, b.attempts(), 1)
 
 		b.confirm()
 		synctest.Wait()
 		require.True(t, c.done())
 		require.NoError(t, c.err)
 		require.Equal(t, time.Second, c.at)
-		b.idle(t)
+		b.requireIdle(t)
 	})
 }
 
-func TestDeafWaiterPolls(t *testing.T) {
+func TestUnsubscribedWaiterPolls(t *testing.T) {
 	for _, ttl := range []time.Duration{-1, -2, time.Hour, poll} {
 		t.Run(fmt.Sprint(ttl), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				b := newBench(replies(Outcome{TTL: ttl}, nil))
-				b.deaf = true
+				b.unconfirmed = true
 				ctx, cancel := context.WithCancel(t.Context())
-				c := b.start(ctx, b.forever("a"))
+				c := b.start(ctx, b.blocking("a"))
 				time.Sleep(4*poll + time.Second)
 				synctest.Wait()
-				require.Equal(t, []time.Duration{0, poll, 2 * poll, 3 * poll, 4 * poll}, times(b.asked()))
+				require.Equal(t, []time.Duration{0, poll, 2 * poll, 3 * poll, 4 * poll}, times(b.attempts()))
 				cancel()
 				synctest.Wait()
 				require.ErrorIs(t, c.err, context.Canceled)
-				b.idle(t)
+				b.requireIdle(t)
 			})
 		})
 	}
 }
 
-func TestRemainingTimeDrivesTheNextTry(t *testing.T) {
+func TestTTLSchedulesTheNextAttempt(t *testing.T) {
 	for _, ttl := range []time.Duration{time.Millisecond, 700 * time.Millisecond, 3 * time.Second} {
 		t.Run(fmt.Sprint(ttl), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -90,8 +90,8 @@ func TestRemainingTimeDrivesTheNextTry(t *testing.T) {
 					n++
 					return Outcome{TTL: ttl, Granted: n == 4}, nil
 				})
-				b.deaf = true
-				c := b.start(t.Context(), b.forever("a"))
+				b.unconfirmed = true
+				c := b.start(t.Context(), b.blocking("a"))
 				time.Sleep(3*(ttl+ttlRounding) - time.Nanosecond)
 				synctest.Wait()
 				require.False(t, c.done())
@@ -99,14 +99,14 @@ func TestRemainingTimeDrivesTheNextTry(t *testing.T) {
 				synctest.Wait()
 				require.True(t, c.done())
 				require.NoError(t, c.err)
-				require.Equal(t, []time.Duration{0, ttl + ttlRounding, 2 * (ttl + ttlRounding), 3 * (ttl + ttlRounding)}, times(b.asked()))
-				b.idle(t)
+				require.Equal(t, []time.Duration{0, ttl + ttlRounding, 2 * (ttl + ttlRounding), 3 * (ttl + ttlRounding)}, times(b.attempts()))
+				b.requireIdle(t)
 			})
 		})
 	}
 }
 
-func TestNoTimeRemainingIsNoBusyLoop(t *testing.T) {
+func TestZeroTTLCausesNoBusyLoop(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(replies(Outcome{TTL: 0}, nil))
 		c := b.start(t.Context(), b.within("a", time.Second))
@@ -114,12 +114,12 @@ func TestNoTimeRemainingIsNoBusyLoop(t *testing.T) {
 		synctest.Wait()
 		require.True(t, c.done())
 		require.ErrorIs(t, c.err, errs.ErrNotAcquired)
-		require.LessOrEqual(t, len(b.asked()), 502)
-		b.idle(t)
+		require.LessOrEqual(t, len(b.attempts()), 502)
+		b.requireIdle(t)
 	})
 }
 
-func TestTemporaryErrorsAreTriedAgainWithPauses(t *testing.T) {
+func TestTemporaryErrorsAreRetriedWithBackoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var err error
 		n := 0
@@ -128,39 +128,39 @@ func TestTemporaryErrorsAreTriedAgainWithPauses(t *testing.T) {
 			err = fmt.Errorf("%w: number %d", errs.ErrUnavailable, n)
 			return Outcome{}, err
 		})
-		b.deaf = true
-		why := errors.New("the request is over")
+		b.unconfirmed = true
+		cause := errors.New("the request is over")
 		ctx, cancel := context.WithCancelCause(t.Context())
-		c := b.start(ctx, b.forever("a"))
+		c := b.start(ctx, b.blocking("a"))
 		time.Sleep(4 * time.Second)
 		synctest.Wait()
 		ms := time.Millisecond
-		require.Equal(t, []time.Duration{0, 50 * ms, 150 * ms, 350 * ms, 750 * ms, 1550 * ms, 2550 * ms, 3550 * ms}, times(b.asked()))
+		require.Equal(t, []time.Duration{0, 50 * ms, 150 * ms, 350 * ms, 750 * ms, 1550 * ms, 2550 * ms, 3550 * ms}, times(b.attempts()))
 
 		// An answer ends the row: the next failure is the first of a new one.
 		b.mu.Lock()
-		failing := b.answer
-		b.answer = replies(Outcome{TTL: time.Second - ttlRounding}, nil)
+		failing := b.handler
+		b.handler = replies(Outcome{TTL: time.Second - ttlRounding}, nil)
 		b.mu.Unlock()
 		time.Sleep(time.Second)
 		synctest.Wait()
-		require.Equal(t, []time.Duration{4550 * ms}, times(b.asked()))
+		require.Equal(t, []time.Duration{4550 * ms}, times(b.attempts()))
 		b.mu.Lock()
-		b.answer = failing
+		b.handler = failing
 		b.mu.Unlock()
 		time.Sleep(time.Second)
 		synctest.Wait()
-		require.Equal(t, []time.Duration{5550 * ms, 5600 * ms, 5700 * ms, 5900 * ms}, times(b.asked()))
+		require.Equal(t, []time.Duration{5550 * ms, 5600 * ms, 5700 * ms, 5900 * ms}, times(b.attempts()))
 
-		cancel(why)
+		cancel(cause)
 		synctest.Wait()
 		require.True(t, c.done())
 		require.ErrorIs(t, c.err, context.Canceled)
-		require.ErrorIs(t, c.err, why)
+		require.ErrorIs(t, c.err, cause)
 		require.ErrorIs(t, c.err, errs.ErrUnavailable)
 		require.ErrorIs(t, c.err, err, "the last failure is the one to tell")
 		require.NotErrorIs(t, c.err, errs.ErrNotAcquired)
-		b.idle(t)
+		b.requireIdle(t)
 	})
 }
 
@@ -171,13 +171,13 @@ func TestRecoveryEndsInAGrant(t *testing.T) {
 		c := b.start(t.Context(), b.within("a", time.Minute))
 		time.Sleep(10 * time.Second)
 		b.mu.Lock()
-		b.answer = l.answer
+		b.handler = l.try
 		b.mu.Unlock()
 		time.Sleep(time.Second)
 		synctest.Wait()
 		require.True(t, c.done())
 		require.NoError(t, c.err)
-		b.idle(t)
+		b.requireIdle(t)
 	})
 }
 
@@ -185,16 +185,16 @@ func TestOtherErrorsEndTheWait(t *testing.T) {
 	for _, err := range []error{errs.ErrDenied, errs.ErrInvalid, errs.ErrReentry, errors.New("whatever")} {
 		synctest.Test(t, func(t *testing.T) {
 			b := newBench(replies(Outcome{}, err))
-			require.ErrorIs(t, b.Acquire(t.Context(), b.forever("a")), err)
-			require.Len(t, b.asked(), 1)
-			b.idle(t)
+			require.ErrorIs(t, b.Acquire(t.Context(), b.blocking("a")), err)
+			require.Len(t, b.attempts(), 1)
+			b.requireIdle(t)
 		})
 	}
 }
 
 // "Taken" and "no answer" must stay apart, for whoever stands in line too.
-func TestNoAnswerIsNeverCalledTaken(t *testing.T) {
-	for what, answer := range map[string]func(n int) (Outcome, error){
+func TestNoReplyIsNeverReportedAsBusy(t *testing.T) {
+	for title, handler := range map[string]func(n int) (Outcome, error){
 		"never": func(int) (Outcome, error) { return Outcome{}, errs.ErrUnavailable },
 		"not any more": func(n int) (Outcome, error) {
 			if n == 1 {
@@ -203,19 +203,19 @@ func TestNoAnswerIsNeverCalledTaken(t *testing.T) {
 			return Outcome{}, errs.ErrUnavailable
 		},
 	} {
-		t.Run(what, func(t *testing.T) {
+		t.Run(title, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n := 0
 				b := newBench(func(context.Context, string, time.Time) (Outcome, error) {
 					n++
-					return answer(n)
+					return handler(n)
 				})
 				first := b.start(t.Context(), b.within("first", 3*time.Second))
 				second := b.start(t.Context(), b.within("second", 2*time.Second))
 				third := b.start(t.Context(), b.within("third", 4*time.Second))
 				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 				defer cancel()
-				fourth := b.start(ctx, b.forever("fourth"))
+				fourth := b.start(ctx, b.blocking("fourth"))
 				time.Sleep(4 * time.Second)
 				synctest.Wait()
 				for i, c := range []*call{first, second, third, fourth} {
@@ -226,14 +226,14 @@ func TestNoAnswerIsNeverCalledTaken(t *testing.T) {
 				}
 				require.ErrorIs(t, fourth.err, context.DeadlineExceeded)
 				require.NotErrorIs(t, first.err, context.DeadlineExceeded, "it was not the caller's deadline")
-				b.idle(t)
+				b.requireIdle(t)
 			})
 		})
 	}
 }
 
 // The context ends while a try hangs. The one before it had failed, and the caller is told so.
-func TestContextEndsDuringTheSecondTry(t *testing.T) {
+func TestCancelDuringRetryReportsTheEarlierFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := 0
 		b := newBench(func(ctx context.Context, _ string, _ time.Time) (Outcome, error) {
@@ -245,7 +245,7 @@ func TestContextEndsDuringTheSecondTry(t *testing.T) {
 		})
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		err := b.Acquire(ctx, b.forever("first"))
+		err := b.Acquire(ctx, b.blocking("first"))
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 		require.ErrorIs(t, err, errs.ErrUnavailable)
 		require.Equal(t, 2, n)
@@ -253,7 +253,7 @@ func TestContextEndsDuringTheSecondTry(t *testing.T) {
 }
 
 // A try that hangs ends with the time to wait, and that isn't the context's end.
-func TestHangingTryEndsInTime(t *testing.T) {
+func TestHangingAttemptEndsWithTheWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(func(ctx context.Context, _ string, _ time.Time) (Outcome, error) {
 			<-ctx.Done()
@@ -274,7 +274,7 @@ func TestHangingTryEndsInTime(t *testing.T) {
 		defer cancel()
 		err := b.Acquire(ctx, b.within("first", time.Minute))
 		require.ErrorIs(t, err, context.DeadlineExceeded)
-		b.idle(t)
+		b.requireIdle(t)
 	})
 }
 
@@ -291,7 +291,7 @@ func slow(d time.Duration, out Outcome) func(context.Context, string, time.Time)
 }
 
 // Who waits for a millisecond wants to know whether the name is taken.
-func TestShortWaitGetsAnAnswer(t *testing.T) {
+func TestShortWaitGetsAReply(t *testing.T) {
 	for range 20 { // select takes any of what is due
 		synctest.Test(t, func(t *testing.T) {
 			const trip = MinFirstAttempt - 100*time.Millisecond
@@ -308,11 +308,11 @@ func TestShortWaitGetsAnAnswer(t *testing.T) {
 				require.ErrorIs(t, c.err, errs.ErrNotAcquired)
 				require.Equal(t, trip, c.at)
 			}
-			require.Len(t, b.asked(), 3)
-			b.idle(t)
+			require.Len(t, b.attempts(), 3)
+			b.requireIdle(t)
 
 			// With no answer at all it isn't long either, and isn't called taken.
-			b.began, b.answer = time.Now(), slow(time.Hour, Outcome{})
+			b.created, b.handler = time.Now(), slow(time.Hour, Outcome{})
 			first = b.start(t.Context(), b.within("first", time.Millisecond))
 			second = b.start(t.Context(), b.within("second", time.Millisecond))
 			third = b.start(t.Context(), alone)
@@ -324,26 +324,26 @@ func TestShortWaitGetsAnAnswer(t *testing.T) {
 				require.NotErrorIs(t, c.err, errs.ErrNotAcquired)
 				require.Equal(t, MinFirstAttempt, c.at)
 			}
-			b.idle(t)
+			b.requireIdle(t)
 		})
 	}
 }
 
 // A try that the end of the wait cuts off says nothing about Redis, which had
 // answered all along: neither to its own waiter nor to those in line behind.
-func TestTryCutOffByTheEndOfTheWait(t *testing.T) {
-	for _, line := range []string{"", name} {
+func TestAttemptAtTheDeadlineReportsBusy(t *testing.T) {
+	for _, queueName := range []string{"", name} {
 		synctest.Test(t, func(t *testing.T) {
 			b := newBench(slow(10*time.Millisecond, Outcome{TTL: time.Hour}))
 			spec := b.within("a", time.Second)
-			spec.QueueKey = line
+			spec.QueueKey = queueName
 			var calls []*call
 			for range 3 {
 				calls = append(calls, b.start(t.Context(), spec))
 			}
 			later := b.start(t.Context(), b.within("b", time.Second+time.Millisecond))
 			time.Sleep(time.Second - 5*time.Millisecond)
-			b.ring()
+			b.publish()
 			time.Sleep(time.Second)
 			synctest.Wait()
 			for _, c := range append(calls, later) {
@@ -354,22 +354,22 @@ func TestTryCutOffByTheEndOfTheWait(t *testing.T) {
 				require.Equal(t, time.Hour, e.Remaining)
 				require.LessOrEqual(t, c.at, time.Second+time.Millisecond+MinLaterAttempt)
 			}
-			b.idle(t)
+			b.requireIdle(t)
 		})
 	}
 }
 
-func TestClosed(t *testing.T) {
+func TestCloseEndsAllWaits(t *testing.T) {
 	for range 20 { // select takes any of what is due
 		synctest.Test(t, func(t *testing.T) {
 			b := newBench(replies(Outcome{TTL: -1}, nil))
 			calls := []*call{
-				b.start(t.Context(), b.forever("first")),
+				b.start(t.Context(), b.blocking("first")),
 				b.start(t.Context(), b.within("second", time.Hour)),
-				b.start(t.Context(), b.forever("third")),
+				b.start(t.Context(), b.blocking("third")),
 			}
 			time.Sleep(time.Second)
-			b.asked()
+			b.attempts()
 			close(b.closed)
 			synctest.Wait()
 			for _, c := range calls {
@@ -378,17 +378,17 @@ func TestClosed(t *testing.T) {
 				require.NotErrorIs(t, c.err, errs.ErrNotAcquired)
 				require.Equal(t, time.Second, c.at)
 			}
-			for _, s := range []Spec{b.forever("a"), b.within("a", time.Second), b.within("a", 0)} {
+			for _, s := range []Spec{b.blocking("a"), b.within("a", time.Second), b.within("a", 0)} {
 				require.ErrorIs(t, b.Acquire(t.Context(), s), errs.ErrClosed)
 			}
-			require.Empty(t, b.asked(), "nothing is sent after Close")
-			b.idle(t)
+			require.Empty(t, b.attempts(), "nothing is sent after Close")
+			b.requireIdle(t)
 		})
 	}
 }
 
 // Those in line needn't wait for a first whose try hangs.
-func TestClosedWhileTheFirstHangs(t *testing.T) {
+func TestCloseEndsQueuedWaitsWhileTheHeadHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		gate, n := make(chan struct{}), 0
 		b := newBench(func(context.Context, string, time.Time) (Outcome, error) {
@@ -398,8 +398,8 @@ func TestClosedWhileTheFirstHangs(t *testing.T) {
 			<-gate
 			return Outcome{}, errs.ErrUnavailable
 		})
-		first := b.start(t.Context(), b.forever("first"))
-		second := b.start(t.Context(), b.forever("second"))
+		first := b.start(t.Context(), b.blocking("first"))
+		second := b.start(t.Context(), b.blocking("second"))
 		close(b.closed)
 		synctest.Wait()
 		require.False(t, first.done())
@@ -410,28 +410,28 @@ func TestClosedWhileTheFirstHangs(t *testing.T) {
 		require.True(t, first.done())
 		require.ErrorIs(t, first.err, errs.ErrClosed)
 		require.ErrorIs(t, first.err, errs.ErrUnavailable)
-		b.idle(t)
+		b.requireIdle(t)
 	})
 }
 
-func TestContextThatIsOverAsksNothing(t *testing.T) {
+func TestCanceledContextMakesNoAttempt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(replies(Outcome{Granted: true}, nil))
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
-		for _, s := range []Spec{b.forever("a"), b.within("a", time.Second), b.within("a", 0)} {
+		for _, s := range []Spec{b.blocking("a"), b.within("a", time.Second), b.within("a", 0)} {
 			require.ErrorIs(t, b.Acquire(ctx, s), context.Canceled)
 		}
-		require.Empty(t, b.asked())
-		b.idle(t)
+		require.Empty(t, b.attempts())
+		b.requireIdle(t)
 	})
 }
 
 func TestWaitEndsWithAFinalAttempt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := heldLock()
-		b := newBench(l.answer)
-		b.deaf = true
+		b := newBench(l.try)
+		b.unconfirmed = true
 		c := b.start(t.Context(), b.within("a", 2*time.Second))
 		time.Sleep(time.Second)
 		l.free() // unheard
@@ -439,24 +439,24 @@ func TestWaitEndsWithAFinalAttempt(t *testing.T) {
 		synctest.Wait()
 		require.True(t, c.done())
 		require.NoError(t, c.err, "a free lock was called taken")
-		require.Equal(t, []time.Duration{0, 2 * time.Second}, times(b.asked()))
-		b.idle(t)
+		require.Equal(t, []time.Duration{0, 2 * time.Second}, times(b.attempts()))
+		b.requireIdle(t)
 
 		// A subscriber tries once more, too: no message tells it that Redis has failed.
-		l, b.began = heldLock(), time.Now()
-		b.deaf, b.answer = false, l.answer
+		l, b.created = heldLock(), time.Now()
+		b.unconfirmed, b.handler = false, l.try
 		c = b.start(t.Context(), b.within("a", 2*time.Second))
-		require.Len(t, b.asked(), 2)
+		require.Len(t, b.attempts(), 2)
 		time.Sleep(2 * time.Second)
 		synctest.Wait()
 		require.True(t, c.done())
 		require.ErrorIs(t, c.err, errs.ErrNotAcquired)
-		require.Len(t, b.asked(), 1)
-		b.idle(t)
+		require.Len(t, b.attempts(), 1)
+		b.requireIdle(t)
 	})
 }
 
-func TestLastLookIsShort(t *testing.T) {
+func TestFinalAttemptHasAShortTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := 0
 		b := newBench(func(ctx context.Context, _ string, _ time.Time) (Outcome, error) {
@@ -466,7 +466,7 @@ func TestLastLookIsShort(t *testing.T) {
 			<-ctx.Done()
 			return Outcome{}, ctx.Err()
 		})
-		b.deaf = true
+		b.unconfirmed = true
 		c := b.start(t.Context(), b.within("a", time.Second))
 		time.Sleep(time.Minute)
 		synctest.Wait()
@@ -474,17 +474,17 @@ func TestLastLookIsShort(t *testing.T) {
 		require.Equal(t, time.Second+MinLaterAttempt, c.at)
 		require.ErrorIs(t, c.err, errs.ErrUnavailable)
 		require.NotErrorIs(t, c.err, errs.ErrNotAcquired)
-		b.idle(t)
+		b.requireIdle(t)
 	})
 }
 
 // The confirmation may come at the very end of the wait: what was released
 // before it is still unseen then.
-func TestConfirmedAtTheVeryEnd(t *testing.T) {
+func TestReleaseIsSeenIfSubscribedAtTheDeadline(t *testing.T) {
 	for range 20 { // select takes any of what is due
 		synctest.Test(t, func(t *testing.T) {
 			l := heldLock()
-			b := newBench(l.answer)
+			b := newBench(l.try)
 			b.Loop.Subscribe = func(channel string) Subscription {
 				time.Sleep(time.Second) // so that both are due
 				return b.subscribe(channel)
@@ -495,22 +495,22 @@ func TestConfirmedAtTheVeryEnd(t *testing.T) {
 			synctest.Wait()
 			require.True(t, c.done())
 			require.NoError(t, c.err, "a free lock was called taken")
-			b.idle(t)
+			b.requireIdle(t)
 
 			l.ttl = time.Hour
-			b.asked()
+			b.attempts()
 			c = b.start(t.Context(), b.within("a", time.Second))
 			time.Sleep(time.Second)
 			synctest.Wait()
 			require.True(t, c.done())
 			require.ErrorIs(t, c.err, errs.ErrNotAcquired)
-			require.Len(t, b.asked(), 2)
-			b.idle(t)
+			require.Len(t, b.attempts(), 2)
+			b.requireIdle(t)
 		})
 	}
 }
 
-func TestLastLookThatFailsIsNotCalledTaken(t *testing.T) {
+func TestFailedFinalAttemptIsNotReportedAsBusy(t *testing.T) {
 	for _, failure := range []error{errs.ErrUnavailable, errs.ErrDenied} {
 		synctest.Test(t, func(t *testing.T) {
 			n := 0
@@ -520,42 +520,42 @@ func TestLastLookThatFailsIsNotCalledTaken(t *testing.T) {
 				}
 				return Outcome{}, failure
 			})
-			b.deaf = true
+			b.unconfirmed = true
 			c := b.start(t.Context(), b.within("a", time.Second))
 			time.Sleep(time.Second)
 			synctest.Wait()
 			require.True(t, c.done())
 			require.ErrorIs(t, c.err, failure)
 			require.NotErrorIs(t, c.err, errs.ErrNotAcquired)
-			b.idle(t)
+			b.requireIdle(t)
 		})
 	}
 }
 
 // A burst of messages while a try is in flight is one more try, not many.
-func TestMessagesMergeWhileATryIsUnderWay(t *testing.T) {
+func TestMessagesCoalesceDuringAnAttempt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		gate := make(chan struct{})
 		l := heldLock()
-		b := newBench(l.answer)
-		c := b.start(t.Context(), b.forever("a"))
-		b.asked()
+		b := newBench(l.try)
+		c := b.start(t.Context(), b.blocking("a"))
+		b.attempts()
 		b.mu.Lock()
-		b.answer = func(ctx context.Context, who string, until time.Time) (Outcome, error) {
+		b.handler = func(ctx context.Context, who string, until time.Time) (Outcome, error) {
 			<-gate
-			return l.answer(ctx, who, until)
+			return l.try(ctx, who, until)
 		}
 		b.mu.Unlock()
-		b.ring()
+		b.publish()
 		synctest.Wait()
 		for range 1000 {
-			b.ring()
+			b.publish()
 		}
 		close(gate)
 		synctest.Wait()
-		require.Len(t, b.asked(), 2)
+		require.Len(t, b.attempts(), 2)
 		b.release(l)
 		require.True(t, c.done())
-		b.idle(t)
+		b.requireIdle(t)
 	})
 }
