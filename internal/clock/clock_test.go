@@ -7,8 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A clock that runs ahead of the server would let a late command run: the estimate is
-// the answer's time at its arrival, and better ones are kept.
+// An estimate ahead of the server would let a late command run. So a timestamp counts from its reply's arrival,
+// and a better estimate is kept.
 func TestEstimateIsNeverAheadOfTheServer(t *testing.T) {
 	start := time.Now()
 	after := func(ms int) time.Time { return start.Add(time.Duration(ms) * time.Millisecond) }
@@ -16,16 +16,16 @@ func TestEstimateIsNeverAheadOfTheServer(t *testing.T) {
 	_, known := c.At("key", start)
 	require.False(t, known)
 
-	c.Observe("key", 1000, after(0), after(40)) // in truth 1000 was between 0 and 40
+	c.Observe("key", 1000, after(0), after(40)) // the server read 1000 between 0 and 40
 	ms, known := c.At("key", after(40))
 	require.True(t, known)
 	require.EqualValues(t, 1000, ms)
 
-	c.Observe("key", 1070, after(80), after(81)) // a quick answer shows that it is 1070 now, not 1041
+	c.Observe("key", 1070, after(80), after(81)) // a fast reply shows that it is 1070 now, not 1041
 	ms, _ = c.At("key", after(81))
 	require.EqualValues(t, 1070, ms)
 
-	c.Observe("key", 1100, after(100), after(400)) // a slow one knows less: what was known is kept
+	c.Observe("key", 1100, after(100), after(400)) // a slow reply is less precise, so the estimate stays
 	ms, _ = c.At("key", after(400))
 	require.EqualValues(t, 1389, ms)
 
@@ -38,8 +38,7 @@ func TestEstimateIsNeverAheadOfTheServer(t *testing.T) {
 	require.EqualValues(t, 90_001, ms)
 }
 
-// The masters of a cluster have clocks of their own; one that was never asked is taken
-// to agree with the others.
+// Each master of a cluster has its own clock. A slot without a reading uses the latest one.
 func TestClusterSlotsHaveTheirOwnClocks(t *testing.T) {
 	now := time.Now()
 	c := New(true)

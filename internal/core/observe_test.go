@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/hold"
 )
 
-// A hold may be lost before its caller's goroutine has come to tell of the grant.
+// A hold may be lost before its caller's goroutine has emitted Acquired.
 func TestAcquiredIsEmittedBeforeTheEndEvent(t *testing.T) {
 	var events []string
 	s := &Services{Observe: func(e hold.Event) { events = append(events, fmt.Sprintf("%T", e)) }}
@@ -23,7 +23,7 @@ func TestAcquiredIsEmittedBeforeTheEndEvent(t *testing.T) {
 	s.BeginAcquire(hold.Subject{})(nil, early, late)
 	late.Released(ctx, nil)
 	late.LostAtRelease(ctx, errs.ErrLost)
-	refused.Released(ctx, nil) // its caller had left, and was told that it got nothing
+	refused.Released(ctx, nil) // its caller had already returned an error
 	s.BeginAcquire(hold.Subject{})(errs.ErrNotAcquired)
 	require.Equal(t, []string{
 		"hold.Wanted", "hold.Acquired", "hold.HoldLost", "hold.Acquired", "hold.Released",

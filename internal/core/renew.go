@@ -57,7 +57,8 @@ func (s *Services) renew(
 		group := groups[i]
 		found, _ := reply.Val.([]any)
 		if reply.Err == nil && len(found) != len(group) {
-			reply.Err = fmt.Errorf("%w: unexpected reply %v to a renewal of %d names", errs.ErrUnavailable, reply.Val, len(group))
+			reply.Err = fmt.Errorf("%w: unexpected reply %v to a renewal of %d names",
+				errs.ErrUnavailable, reply.Val, len(group))
 		}
 		for j, n := range group {
 			results[n] = watchdog.Result{Asked: reply.SentAt, Err: reply.Err}

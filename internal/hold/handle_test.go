@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/errs"
 )
 
-// What travels between processes may arrive damaged.
+// A handle passes between processes, and may arrive damaged.
 func TestIncompleteHandleIsInvalid(t *testing.T) {
 	for _, h := range []Handle{{}, {Kind: MultiKind}, {Kind: MultiKind, HolderID: "f"}} {
 		_, err := ParseHandle(h.String())

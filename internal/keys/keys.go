@@ -47,7 +47,8 @@ func Check(name string) error {
 	case name == "":
 		return errs.Invalid("name is empty: a lock needs a name")
 	case len(name) > MaxName:
-		return errs.Invalid("name %s is longer than %d bytes: use a shorter one, such as its hash", errs.Quote(name), MaxName)
+		return errs.Invalid("name %s is longer than %d bytes: use a shorter one, such as its hash",
+			errs.Quote(name), MaxName)
 	case !opens && strings.Contains(name, "}"):
 		return errs.Invalid("name %s has a '}' without '{': %s", errs.Quote(name), slotHint)
 	case opens && hashed(name) == name:

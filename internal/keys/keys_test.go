@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/errs"
 )
 
-// The forms that Redisson builds, and one slot for all keys of a name.
+// Keys have Redisson's formats, and all keys of a name share one slot.
 func TestKeysMatchRedissonAndShareASlot(t *testing.T) {
 	for _, c := range []struct{ name, prefixed, suffixed string }{
 		{"n", "label:{n}", "{n}:label"},
@@ -34,7 +34,7 @@ func TestPrivate(t *testing.T) {
 	}
 }
 
-// Names whose keys would fall apart, and those that are no names.
+// Names are invalid if they are empty or too long, or if their keys would be in different slots.
 func TestInvalidNamesAreRejected(t *testing.T) {
 	for _, name := range []string{"", "a{", "}{", "{}", "{}x", "a}b", "}", strings.Repeat("n", 64<<10)} {
 		err := Check(name)
@@ -43,7 +43,7 @@ func TestInvalidNamesAreRejected(t *testing.T) {
 	}
 }
 
-// Slots as `redis-cli cluster keyslot` answers them.
+// The expected slots are from `redis-cli cluster keyslot`.
 func TestSlot(t *testing.T) {
 	for key, slot := range map[string]int{"123456789": 12739, "foo": 12182, "{foo}bar": 12182, "x{foo}y{bar}": 12182, "": 0, "{}foo": 9500} {
 		require.Equal(t, slot, Slot(key), key)

@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/errs"
 )
 
-// Whoever was told of a loss, by an Unlock or an Extend, and then asks a context inside the
-// lost hold, may come before the goroutine that ends it.
+// A caller that learns of a loss from Unlock or Extend may check a nested context before the goroutine that
+// cancels it has run.
 func TestContextNestedInALostHoldIsCanceledAtOnce(t *testing.T) {
 	for name, errOf := range map[string]func(context.Context) error{"Err": context.Context.Err, "Cause": context.Cause} {
 		t.Run(name, func(t *testing.T) {

@@ -18,14 +18,14 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
-const prompt = 10 * time.Second // for what happens at once, on a busy machine
+const prompt = 10 * time.Second // timeout for what should be immediate, on a busy machine
 
 // counter is a client that counts under one name, behind a proxy.
 type counter struct {
 	*Client
 	t       *testing.T
 	proxy   *faultproxy.Proxy
-	direct  *redis.Client // beside the proxy
+	direct  *redis.Client // bypasses the proxy
 	target  *Target
 	key     string
 	timeout time.Duration
@@ -44,7 +44,7 @@ func newCounter(t *testing.T, timeout time.Duration) *counter {
 	c := New(Config{Runner: script.NewRunner(rdb, log, tasks), Tasks: tasks, Timeout: timeout})
 	key := fmt.Sprint(t.Name(), time.Now().UnixNano())
 	n := &counter{Client: c, t: t, proxy: proxy, direct: server.Client(t), target: c.Target(key, counting), key: key, timeout: timeout}
-	require.EqualValues(t, 0, n.add(t.Context(), Drop, 0).N) // the script is loaded, the time known
+	require.EqualValues(t, 0, n.add(t.Context(), Drop, 0).N) // loads the script and learns the server's time
 	return n
 }
 
@@ -56,7 +56,7 @@ func (n *counter) add(ctx context.Context, onCancel OnCancel, by int64) Reply {
 	return n.Do(ctx, n.operation(onCancel, by))
 }
 
-// start has an operation delivered that nobody waits for, and reports whether it will be settled.
+// start submits an operation without waiting, and reports whether OnLateResult will get its result.
 func (n *counter) start(op Operation) bool {
 	op.Deadline = time.Now()
 	return n.Do(context.Background(), op).Canceled
@@ -70,7 +70,7 @@ func (n *counter) value() int64 {
 
 var scripts = faultproxy.Cmd("evalsha", "eval")
 
-// Whatever a fault does to a copy, the next one is answered, and both count once.
+// After any fault the retry gets the reply, and the operation runs once.
 func TestRetriedOperationRunsOnce(t *testing.T) {
 	n := newCounter(t, prompt)
 	for i, do := range []faultproxy.Action{
@@ -86,13 +86,12 @@ func TestRetriedOperationRunsOnce(t *testing.T) {
 	}
 }
 
-// A copy that arrives after newer commands does nothing, nor does one that arrives after
-// its end.
+// A duplicate does nothing if it arrives after newer commands or after its deadline.
 func TestDelayedDuplicatesDoNothing(t *testing.T) {
 	n := newCounter(t, 500*time.Millisecond)
 	arrives := make(chan struct{})
 	held := n.proxy.Add(faultproxy.Rule{Match: scripts, Times: 1, Do: faultproxy.HoldRequest(arrives)})
-	require.EqualValues(t, 1, n.add(t.Context(), Drop, 1).N, "a further copy is answered")
+	require.EqualValues(t, 1, n.add(t.Context(), Drop, 1).N, "the retry gets a reply")
 	require.EqualValues(t, 3, n.add(t.Context(), Drop, 2).N)
 	held.Remove()
 
@@ -101,8 +100,8 @@ func TestDelayedDuplicatesDoNothing(t *testing.T) {
 	require.True(t, reply.Canceled && reply.MaybeRan)
 	held.Remove()
 	before := calls(t, n.direct)
-	close(arrives) // all of them, after the end of the last
-	redistest.Eventually(t, prompt, func() bool { return calls(t, n.direct) >= before+1+held.Hits() }, "the late copies didn't run")
+	close(arrives) // all of them, after the last deadline
+	redistest.Eventually(t, prompt, func() bool { return calls(t, n.direct) >= before+1+held.Hits() }, "the delayed duplicates didn't arrive")
 	require.EqualValues(t, 3, n.value())
 }
 
@@ -115,7 +114,7 @@ func calls(t *testing.T, rdb *redis.Client) (calls int) {
 	return calls
 }
 
-// What is wanted while a command is in flight travels together in the next one.
+// Operations that arrive while a command is in flight are batched into the next one.
 func TestQueuedOperationsShareOneCommand(t *testing.T) {
 	n := newCounter(t, prompt)
 	arrives := make(chan struct{})
@@ -131,22 +130,21 @@ func TestQueuedOperationsShareOneCommand(t *testing.T) {
 	sent := n.proxy.Add(faultproxy.Rule{Match: scripts, Do: faultproxy.Pass})
 	close(arrives)
 	wg.Wait()
-	require.LessOrEqual(t, sent.Hits(), 2, "one command, and perhaps a copy of the first")
+	require.LessOrEqual(t, sent.Hits(), 2, "one command, and perhaps a retry of the first")
 	seen := map[int64]bool{}
 	for _, a := range results {
 		seen[a] = true
 	}
-	require.Len(t, seen, 50, "each has an answer of its own")
+	require.Len(t, seen, 50, "each operation has its own result")
 	require.EqualValues(t, 51, n.value())
 }
 
-// A caller whose context ends leaves at once, whatever the link does, and says what is
-// to become of its operation.
+// A canceled caller returns at once, even on a stuck connection. OnCancel decides what happens to its operation.
 func TestCanceledOperationFollowsOnCancel(t *testing.T) {
 	for _, c := range []struct {
-		leaving OnCancel
-		sent    bool
-		goesOn  bool
+		onCancel  OnCancel
+		sent      bool
+		continues bool
 	}{
 		{Drop, true, true},
 		{Resolve, true, true},
@@ -165,7 +163,7 @@ func TestCanceledOperationFollowsOnCancel(t *testing.T) {
 			}
 			ctx, cancel := context.WithCancel(t.Context())
 			lateResults := make(chan Reply, 1)
-			op := n.operation(c.leaving, 1)
+			op := n.operation(c.onCancel, 1)
 			op.OnLateResult = func(r Reply) { lateResults <- r }
 			returned := make(chan Reply, 1)
 			go func() { returned <- n.Do(ctx, op) }()
@@ -176,19 +174,19 @@ func TestCanceledOperationFollowsOnCancel(t *testing.T) {
 			}
 			cancel()
 			reply := <-returned
-			require.Equal(t, [2]bool{true, c.sent || c.leaving == Deliver}, [2]bool{reply.Canceled, reply.MaybeRan})
-			if !c.goesOn {
-				require.Len(t, lateResults, 1, "it is settled at once")
+			require.Equal(t, [2]bool{true, c.sent || c.onCancel == Deliver}, [2]bool{reply.Canceled, reply.MaybeRan})
+			if !c.continues {
+				require.Len(t, lateResults, 1, "the late result is delivered at once")
 				require.False(t, (<-lateResults).MaybeRan)
 			}
 			held.Remove()
 			close(arrives)
-			if !c.goesOn {
+			if !c.continues {
 				require.EqualValues(t, 5, n.add(t.Context(), Drop, 5).N, "it is dropped")
 				return
 			}
 			reply = <-lateResults
-			if c.leaving != Drop { // else nobody asked
+			if c.onCancel != Drop { // Drop doesn't retry for the result
 				require.NoError(t, reply.Err)
 				require.EqualValues(t, 1, reply.N)
 			}
@@ -196,14 +194,14 @@ func TestCanceledOperationFollowsOnCancel(t *testing.T) {
 	}
 }
 
-// queued is how many operations stand behind the command in flight.
+// queued returns the number of operations waiting behind the command in flight.
 func (n *counter) queued() int {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return len(n.queues[n.key].waiting)
 }
 
-// What is released arrives after an outage that was longer than its end, once.
+// A Deliver operation runs once after an outage that outlasts its deadline.
 func TestDeliveredAfterAnOutage(t *testing.T) {
 	n := newCounter(t, 200*time.Millisecond)
 	lateResults := make(chan Reply, 1)
@@ -220,8 +218,7 @@ func TestDeliveredAfterAnOutage(t *testing.T) {
 	require.EqualValues(t, 1, n.value())
 }
 
-// A client whose idea of the server's time is wrong, by whatever it comes, learns and asks
-// again: nothing is lost, and nothing counts twice.
+// A client with a wrong estimate of the server's time corrects it and retries. Each operation runs once.
 func TestWrongClockEstimateIsCorrected(t *testing.T) {
 	n := newCounter(t, prompt)
 	for i, wrong := range []time.Duration{-time.Hour, time.Hour, 0} {
@@ -234,8 +231,7 @@ func TestWrongClockEstimateIsCorrected(t *testing.T) {
 	}
 }
 
-// When the record may have gone nobody knows what became of a command: it isn't sent
-// again.
+// Once the record may have expired, the outcome is unknown and the command isn't retried.
 func TestOutcomeIsUnknownAfterRecordTTL(t *testing.T) {
 	n := newCounter(t, 50*time.Millisecond)
 	n.recordTTL = 300 * time.Millisecond
@@ -250,7 +246,7 @@ func TestOutcomeIsUnknownAfterRecordTTL(t *testing.T) {
 	require.EqualValues(t, 1, n.value())
 }
 
-// A full memory refuses nothing that is numbered: what is released arrives.
+// Releases must get through even if Redis is out of memory.
 func TestOperationsRunWhenMemoryIsFull(t *testing.T) {
 	full := redistest.Start(t)
 	rdb := full.Client(t)
@@ -268,18 +264,17 @@ func TestOperationsRunWhenMemoryIsFull(t *testing.T) {
 	require.Equal(t, "1", rdb.Get(t.Context(), "{n}").Val())
 }
 
-// Records of names that nobody uses any more are removed; while a stray copy may come
-// they stay.
+// The record of an idle key is deleted, but not while a duplicate may still arrive.
 func TestRecordsAreRemoved(t *testing.T) {
 	n := newCounter(t, time.Second)
 	record := n.recordKey(n.key)
 	require.EqualValues(t, 1, n.direct.Exists(t.Context(), record).Val())
-	redistest.Eventually(t, prompt, func() bool { return n.direct.Exists(t.Context(), record).Val() == 0 }, "the record stays")
-	redistest.Eventually(t, prompt, func() bool { n.mu.Lock(); defer n.mu.Unlock(); return len(n.queues) == 0 }, "the line stays")
+	redistest.Eventually(t, prompt, func() bool { return n.direct.Exists(t.Context(), record).Val() == 0 }, "the record wasn't deleted")
+	redistest.Eventually(t, prompt, func() bool { n.mu.Lock(); defer n.mu.Unlock(); return len(n.queues) == 0 }, "the queue wasn't removed")
 
 	n.proxy.Add(faultproxy.Rule{Match: scripts, Times: 1, Do: faultproxy.DropReply})
 	require.NoError(t, n.add(t.Context(), Drop, 1).Err)
-	redistest.Eventually(t, prompt, func() bool { n.mu.Lock(); defer n.mu.Unlock(); return !n.queues[n.key].running }, "the line doesn't rest")
+	redistest.Eventually(t, prompt, func() bool { n.mu.Lock(); defer n.mu.Unlock(); return !n.queues[n.key].running }, "the queue is still running")
 	n.mu.Lock()
 	q := n.queues[n.key]
 	q.keepUntil = q.keepUntil.Add(-recordTTL / 2) // as if minutes had passed
@@ -289,7 +284,7 @@ func TestRecordsAreRemoved(t *testing.T) {
 	require.False(t, done)
 }
 
-// Nothing outlives Close, and who waits is told.
+// Close ends all goroutines, and every pending operation gets a reply.
 func TestCloseEndsAllOperations(t *testing.T) {
 	n := newCounter(t, time.Minute)
 	n.proxy.Blackhole(true)

@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
-// counting is a script as small as they get.
+// counting is a minimal numbered script.
 var counting = NewScript("counting", `
 function operations.add(n)
   local value = text(KEYS[1])
@@ -30,23 +30,23 @@ function operations.sum(a, b, c)
 end
 `)
 
-// bench runs commands copy by copy.
-type bench struct {
+// fixture runs commands directly, one attempt at a time.
+type fixture struct {
 	t      *testing.T
 	rdb    *redis.Client
 	key    string
 	runner *script.Runner
 }
 
-func newBench(t *testing.T) *bench {
+func newFixture(t *testing.T) *fixture {
 	rdb := server.Client(t)
-	return &bench{t: t, rdb: rdb, key: fmt.Sprint(t.Name(), time.Now().UnixNano()), runner: script.NewRunner(rdb, nil, nil)}
+	return &fixture{t: t, rdb: rdb, key: fmt.Sprint(t.Name(), time.Now().UnixNano()), runner: script.NewRunner(rdb, nil, nil)}
 }
 
 const recordTTLMillis = 60_000
 
-// command makes a call whose operations end in so many ms.
-func (b *bench) command(number int, endsIn int64, operations ...[]any) script.Call {
+// command builds a call whose operations have their deadline in endsIn ms.
+func (b *fixture) command(number int, endsIn int64, operations ...[]any) script.Call {
 	argv := []any{number, recordTTLMillis}
 	end := b.rdb.Time(b.t.Context()).Val().UnixMilli() + endsIn
 	for _, o := range operations {
@@ -55,7 +55,7 @@ func (b *bench) command(number int, endsIn int64, operations ...[]any) script.Ca
 	return script.NewCall(counting, []string{b.key, b.key + ":record"}, argv...)
 }
 
-func (b *bench) run(c script.Call) (number int64, results string) {
+func (b *fixture) run(c script.Call) (number int64, results string) {
 	b.t.Helper()
 	reply := b.runner.Once(context.Background(), c)
 	require.NoError(b.t, reply.Err)
@@ -65,12 +65,12 @@ func (b *bench) run(c script.Call) (number int64, results string) {
 	return parts[1].(int64), parts[2].(string)
 }
 
-func (b *bench) value() string { return b.rdb.Get(b.t.Context(), b.key).Val() }
+func (b *fixture) value() string { return b.rdb.Get(b.t.Context(), b.key).Val() }
 
-// Each command is run, and after each every copy of it and of those before it: nothing
-// counts twice, and the copies of the last one are told its answers.
+// After each command, it and all earlier ones are sent again. Nothing runs twice, and every duplicate gets the
+// results of the latest command.
 func TestDuplicatesDoNotRunAgain(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	var sent []script.Call
 	for i, c := range []struct {
 		name       string
@@ -85,12 +85,12 @@ func TestDuplicatesDoNotRunAgain(t *testing.T) {
 		{"in time again", 10_000, [][]any{{"add", 9007199254740000}}, "9007199254740010", "9007199254740010"},
 	} {
 		sent = append(sent, b.command(i+1, c.endsIn, c.operations...))
-		for j := len(sent) - 1; j >= 0; j-- { // the last first
+		for j := len(sent) - 1; j >= 0; j-- { // newest first
 			for range 2 {
 				number, results := b.run(sent[j])
 				require.EqualValues(t, i+1, number)
 				require.Equal(t, c.answers, results, c.name)
-				require.Equal(t, c.value, b.value(), "after %q a copy of command %d changed it", c.name, j+1)
+				require.Equal(t, c.value, b.value(), "after %q a duplicate of command %d changed it", c.name, j+1)
 			}
 		}
 		ttl := b.rdb.PTTL(t.Context(), b.key+":record").Val()
@@ -98,9 +98,9 @@ func TestDuplicatesDoNotRunAgain(t *testing.T) {
 	}
 }
 
-// What came too late stays undone, even if the server's clock is set back then.
+// A late operation never runs, even if the server's clock is then set back.
 func TestLateIsRecorded(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	late, same := b.command(1, -1, []any{"add", 1}), b.command(1, 60_000, []any{"add", 1})
 	for _, c := range []script.Call{late, same} {
 		number, results := b.run(c)
@@ -110,19 +110,18 @@ func TestLateIsRecorded(t *testing.T) {
 	require.Empty(t, b.value())
 }
 
-// A client that doesn't know the server's time is told it, and nothing else happens.
+// A client that doesn't know the server's time gets it, and nothing is written.
 func TestCommandWithoutDeadlineOnlyReturnsTheTime(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	number, results := b.run(script.NewCall(counting, []string{b.key, b.key + ":record"}, 1, recordTTLMillis, 0, 1, "add", 1))
 	require.Zero(t, number)
 	require.Empty(t, results)
 	require.Zero(t, b.rdb.Exists(t.Context(), b.key, b.key+":record").Val())
 }
 
-// A key that holds something else is an answer, too: a later copy must not find that it
-// has gone.
+// A wrong type or value is recorded as a result, so a duplicate doesn't run after the key is deleted.
 func TestWrongTypeAndValueAreRecorded(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	require.NoError(t, b.rdb.Set(t.Context(), b.key, "x", 0).Err())
 	c := b.command(1, 10_000, []any{"add", 1})
 	_, results := b.run(c)
@@ -136,9 +135,9 @@ func TestWrongTypeAndValueAreRecorded(t *testing.T) {
 	require.Equal(t, Result{Word: OtherType}, parseResult(results))
 }
 
-// A record is removed only as long as it is that of the last command.
+// A record is deleted only if it belongs to the given command.
 func TestForgetDeletesOnlyTheLastCommandsRecord(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	b.run(b.command(7, 10_000, []any{"add", 1}))
 	for _, c := range []struct{ number, removed int }{{6, 0}, {70, 0}, {7, 1}, {7, 0}} {
 		reply := b.runner.Once(t.Context(), script.NewCall(forgetScript, []string{b.key + ":record"}, c.number))

@@ -1,16 +1,11 @@
 package script
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"io"
 	"log/slog"
-	"math/rand/v2"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -169,108 +164,4 @@ func (r *Runner) Batch(ctx context.Context, calls []Call) []Reply {
 	}
 	loading.Wait()
 	return replies
-}
-
-// Do runs a call and retries until it gets a reply, ctx is canceled, the deadline passes or the client is closed.
-// It returns promptly even if a connection is stuck, so an attempt in flight may still run.
-//
-// Errors:
-//   - ErrUnavailable, with its cause, if there was no reply.
-//   - ErrDenied if the server rejected the call.
-//   - ErrClosed if the client was closed.
-//   - The context's error, with that of the last attempt.
-func (r *Runner) Do(ctx context.Context, deadline time.Time, c Call) Reply {
-	bound, cancel := context.WithDeadlineCause(ctx, deadline, ErrCommandTimeout)
-	defer cancel()
-	var backoff Backoff
-	outcome := Reply{SentAt: time.Now()} // the combined outcome of the attempts so far
-	for bound.Err() == nil && r.tasks.Context().Err() == nil {
-		if !outcome.MaybeRan {
-			outcome.SentAt = time.Now()
-		}
-		attempt := func() Reply { return r.Once(context.WithoutCancel(ctx), c) }
-		reply, finished := task.RunDetachable(r.tasks, bound.Done(), attempt, nil)
-		if !finished {
-			outcome.MaybeRan = true
-			break
-		}
-		if !reply.ShouldRetry() {
-			reply.SentAt = outcome.SentAt
-			reply.Resent = outcome.MaybeRan
-			reply.MaybeRan = outcome.MaybeRan && reply.Err != nil
-			return reply
-		}
-		outcome.MaybeRan = outcome.MaybeRan || reply.MaybeRan
-		outcome.Err = reply.Err
-		r.SleepBackoff(&backoff, reply.SentAt, reply.Err, c.keys[0], bound.Done())
-	}
-	outcome.Err = r.CanceledError(bound, outcome.Err)
-	return outcome
-}
-
-// CanceledError returns the error of a call that stopped waiting because ctx ended or the client was closed.
-// last is the error of the last attempt, or nil.
-func (r *Runner) CanceledError(ctx context.Context, last error) error {
-	switch {
-	case r.tasks.Context().Err() != nil:
-		return errs.WithLastError(errs.ErrClosed, last)
-	case !errors.Is(context.Cause(ctx), ErrCommandTimeout):
-		return errs.WithLastError(ContextError(ctx), last)
-	}
-	return cmp.Or(last, ErrNoReply)
-}
-
-// ErrCommandTimeout is the context cause of a deadline that this module set. Unlike the caller's deadline, it is
-// not reported as context.DeadlineExceeded.
-var ErrCommandTimeout = errors.New("timed out waiting for a reply")
-
-// ErrNoReply is the error of a call that timed out without any other failure.
-var ErrNoReply = fmt.Errorf("%w: %w", errs.ErrUnavailable, ErrCommandTimeout)
-
-// ContextError returns an error that matches both the error and the cause of a canceled context.
-func ContextError(ctx context.Context) error {
-	err, cause := ctx.Err(), context.Cause(ctx)
-	if errors.Is(cause, err) {
-		return cause
-	}
-	return fmt.Errorf("%w: %w", err, cause)
-}
-
-const (
-	firstBackoff = 20 * time.Millisecond
-	// MaxBackoff is the longest Backoff.
-	MaxBackoff = 500 * time.Millisecond
-)
-
-// Backoff is the growing delay before a command that got no reply is retried. With the zero value, the first
-// retry is immediate.
-type Backoff time.Duration
-
-// Next returns the delay before the next retry, with jitter, and advances the backoff. The last attempt was sent
-// at sentAt and failed with err. The time that it took counts toward the delay.
-func (b *Backoff) Next(sentAt time.Time, err error) time.Duration {
-	d := time.Duration(*b)
-	longer := 2 * d
-	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) {
-		// The pool may hold a hundred more broken connections, and each retry discards only one.
-		longer = d + time.Millisecond
-	}
-	*b = Backoff(min(max(longer, firstBackoff), MaxBackoff))
-	d = d/2 + rand.N(d/2+1)
-	return max(d-time.Since(sentAt), min(d, firstBackoff))
-}
-
-// SleepBackoff logs a failed attempt and blocks until the retry is due, stop is closed or the client is closed.
-func (r *Runner) SleepBackoff(b *Backoff, sentAt time.Time, cause error, key string, stop <-chan struct{}) {
-	level, before := slog.LevelDebug, *b
-	d := b.Next(sentAt, cause)
-	if *b == Backoff(MaxBackoff) && before != *b { // once, after a second or so
-		level = slog.LevelWarn
-	}
-	r.log.Log(context.Background(), level, "holdfast: no reply, retrying", "key", key, "cause", cause)
-	select {
-	case <-time.After(d):
-	case <-stop:
-	case <-r.tasks.Done():
-	}
 }

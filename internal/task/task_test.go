@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// op is something to do whose result tells that it was done, or that nobody waited for that.
+// op records whether a function finished, and whether its result was abandoned.
 type op struct{ done, abandoned bool }
 
 func (o *op) run(g *Group, detach <-chan struct{}, stuck <-chan struct{}) bool {
@@ -41,7 +41,7 @@ func TestDetachedFunctionFinishesInTheBackground(t *testing.T) {
 	})
 }
 
-// Stop lets callers go; Wait returns when the last goroutine is gone.
+// Stop unblocks callers. Wait blocks until the last goroutine has returned.
 func TestStopAndWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := NewGroup()

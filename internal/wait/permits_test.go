@@ -13,11 +13,11 @@ import (
 	"github.com/holdfast-go/holdfast/internal/errs"
 )
 
-// stock is a server with permits. Askers say their number: "who/n".
+// stock is a fake server with permits. A waiter's name, "who/n", gives the number that it requests.
 type stock struct {
 	mu   sync.Mutex
 	free int64
-	slow time.Duration // an answer takes so long
+	slow time.Duration // delay of each reply
 }
 
 func (s *stock) try(_ context.Context, who string, _ time.Time) (Outcome, error) {
@@ -37,8 +37,8 @@ func (s *stock) try(_ context.Context, who string, _ time.Time) (Outcome, error)
 	return Outcome{Granted: true, TTL: -1}, nil
 }
 
-// add puts permits back, tells it, and returns when everybody has reacted.
-func (b *bench) add(s *stock, n int64) {
+// add adds permits, publishes a message, and waits until all waiters have reacted.
+func (b *fixture) add(s *stock, n int64) {
 	s.mu.Lock()
 	s.free += n
 	s.mu.Unlock()
@@ -46,18 +46,17 @@ func (b *bench) add(s *stock, n int64) {
 	synctest.Wait()
 }
 
-func (b *bench) wants(who string, n int64) Spec {
+func (b *fixture) wants(who string, n int64) Spec {
 	spec := b.blocking(fmt.Sprintf("%s/%d", who, n))
 	spec.Wanted = n
 	return spec
 }
 
-// Where nobody waits, callers ask side by side: none has to wait for the answer
-// to another one.
+// While nobody waits, callers don't wait for each other's replies.
 func TestUncontendedAttemptsRunConcurrently(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &stock{free: 50, slow: time.Second}
-		b := newBench(s.try)
+		b := newFixture(s.try)
 		var calls []*call
 		for i := range 50 {
 			calls = append(calls, b.start(t.Context(), b.wants(fmt.Sprint(i), 1)))
@@ -74,12 +73,12 @@ func TestUncontendedAttemptsRunConcurrently(t *testing.T) {
 	})
 }
 
-// Those who want the same number stand in line, so that a release costs one try
-// more than it serves; those who want another number don't stand in their way.
+// Waiters for the same number of permits share a queue, so a release costs one attempt more than it grants.
+// Waiters for another number don't block them.
 func TestLargeRequestDoesNotBlockSmallOnes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &stock{}
-		b := newBench(s.try)
+		b := newFixture(s.try)
 		big := b.start(t.Context(), b.wants("big", 5))
 		var ones []*call
 		for i := range 10 {
@@ -88,7 +87,7 @@ func TestLargeRequestDoesNotBlockSmallOnes(t *testing.T) {
 		b.attempts()
 
 		b.add(s, 3)
-		require.Len(t, b.attempts(), 3+1+1, "three are served, and one of each line is refused")
+		require.Len(t, b.attempts(), 3+1+1, "three grants, and one busy attempt per queue")
 		for i, c := range ones {
 			require.Equal(t, i < 3, c.done(), i)
 		}
@@ -104,16 +103,16 @@ func TestLargeRequestDoesNotBlockSmallOnes(t *testing.T) {
 	})
 }
 
-// Who was refused before it stood in line asks again when it listens, not before.
+// A waiter whose first attempt was busy retries only when its subscription is confirmed.
 func TestBusyWaiterSubscribesBeforeItRetries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &stock{}
-		b := newBench(s.try)
+		b := newFixture(s.try)
 		b.unconfirmed = true
 		c := b.start(t.Context(), b.wants("a", 1))
 		require.Len(t, b.attempts(), 1)
 		s.mu.Lock()
-		s.free = 1 // a release that nobody hears
+		s.free = 1 // a release without a message
 		s.mu.Unlock()
 		b.confirm()
 		synctest.Wait()
@@ -123,11 +122,11 @@ func TestBusyWaiterSubscribesBeforeItRetries(t *testing.T) {
 	})
 }
 
-// A release that isn't published pokes every line of the name, and no other's.
+// WakeAll wakes every queue of the name, and no queue of another name.
 func TestWakeAllWakesEveryQueueOfTheName(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &stock{}
-		b := newBench(s.try)
+		b := newFixture(s.try)
 		one, two := b.start(t.Context(), b.wants("a", 1)), b.start(t.Context(), b.wants("b", 2))
 		s.mu.Lock()
 		s.free = 3
@@ -143,11 +142,11 @@ func TestWakeAllWakesEveryQueueOfTheName(t *testing.T) {
 	})
 }
 
-// A refusal says how many were wanted and how many there were.
+// NotAcquiredError has the numbers of requested and available permits.
 func TestBusyErrorHasThePermitCounts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &stock{free: 2}
-		b := newBench(s.try)
+		b := newFixture(s.try)
 		for _, wait := range []time.Duration{0, time.Second} {
 			spec := b.wants("a", 3)
 			spec.Blocking, spec.Wait = false, wait
@@ -161,16 +160,15 @@ func TestBusyErrorHasThePermitCounts(t *testing.T) {
 	})
 }
 
-// One that comes while a caller is being refused, before it stands in line, is not
-// missed by it, even if it hears nothing.
+// A WakeAll during the first attempt, before the waiter has joined a queue, still wakes it.
 func TestWakeAllBeforeJoiningIsNotMissed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var b *bench
+		var b *fixture
 		n := 0
-		b = newBench(func(context.Context, string, time.Time) (Outcome, error) {
+		b = newFixture(func(context.Context, string, time.Time) (Outcome, error) {
 			n++
 			if n == 1 {
-				b.WakeAll(name) // the answer is in flight already
+				b.WakeAll(name) // the busy reply is already in flight
 			}
 			return Outcome{TTL: time.Hour, Granted: n == 2}, nil
 		})
@@ -178,7 +176,7 @@ func TestWakeAllBeforeJoiningIsNotMissed(t *testing.T) {
 		spec.Channel = ""
 		c := b.start(t.Context(), spec)
 		synctest.Wait()
-		require.True(t, c.done(), "it sleeps until it is due")
+		require.True(t, c.done(), "the waiter missed WakeAll")
 		require.NoError(t, c.err)
 		b.requireIdle(t)
 	})

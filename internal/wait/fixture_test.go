@@ -17,9 +17,9 @@ const (
 	name           = "n"
 )
 
-// sub is a subscription of the bench's bus.
+// sub is a fake subscription.
 type sub struct {
-	b           *bench
+	b           *fixture
 	ready, wake chan struct{}
 	closed      bool // guarded by b.mu
 }
@@ -33,38 +33,37 @@ func (s *sub) Close() {
 	s.closed = true
 }
 
-// attemptLog is one question that reached the server.
+// attemptLog records one attempt that reached the fake server.
 type attemptLog struct {
 	who string
 	at  time.Duration
 }
 
-// bench is a loop in a bubble, on a server made of a function and a bus that
-// the test rings.
-type bench struct {
+// fixture is a Loop for a synctest bubble. A function plays the server, and the test publishes the messages.
+type fixture struct {
 	*Loop
 	created time.Time
 	closed  chan struct{}
 
 	mu          sync.Mutex
-	unconfirmed bool // subscriptions aren't confirmed until the test does it
+	unconfirmed bool // new subscriptions stay unconfirmed until confirm
 	subs        []*sub
 	log         []attemptLog
 	handler     func(ctx context.Context, who string, until time.Time) (Outcome, error)
 }
 
-func newBench(handler func(ctx context.Context, who string, until time.Time) (Outcome, error)) *bench {
-	b := &bench{created: time.Now(), closed: make(chan struct{}), handler: handler}
+func newFixture(handler func(ctx context.Context, who string, until time.Time) (Outcome, error)) *fixture {
+	b := &fixture{created: time.Now(), closed: make(chan struct{}), handler: handler}
 	b.Loop = &Loop{Subscribe: b.subscribe, Poll: poll, CommandTimeout: commandTimeout, Closed: b.closed}
 	return b
 }
 
-// replies answers every try the same.
+// replies returns a handler with the same reply to every attempt.
 func replies(out Outcome, err error) func(context.Context, string, time.Time) (Outcome, error) {
 	return func(context.Context, string, time.Time) (Outcome, error) { return out, err }
 }
 
-func (b *bench) subscribe(string) Subscription {
+func (b *fixture) subscribe(string) Subscription {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	s := &sub{b: b, ready: make(chan struct{}), wake: make(chan struct{}, 1)}
@@ -75,8 +74,8 @@ func (b *bench) subscribe(string) Subscription {
 	return s
 }
 
-// publish wakes whoever is subscribed.
-func (b *bench) publish() {
+// publish wakes all subscribers.
+func (b *fixture) publish() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, s := range b.subs {
@@ -90,8 +89,8 @@ func (b *bench) publish() {
 	}
 }
 
-// confirm confirms all subscriptions made while the bench was deaf.
-func (b *bench) confirm() {
+// confirm confirms the subscriptions that were made while unconfirmed was set.
+func (b *fixture) confirm() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.unconfirmed = false
@@ -100,7 +99,7 @@ func (b *bench) confirm() {
 	}
 }
 
-func (b *bench) subscriptions() (open, made int) {
+func (b *fixture) subscriptions() (open, made int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, s := range b.subs {
@@ -111,8 +110,8 @@ func (b *bench) subscriptions() (open, made int) {
 	return open, len(b.subs)
 }
 
-// attempts takes the questions asked since the last call.
-func (b *bench) attempts() []attemptLog {
+// attempts returns the attempts since the last call.
+func (b *fixture) attempts() []attemptLog {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	out := b.log
@@ -120,10 +119,10 @@ func (b *bench) attempts() []attemptLog {
 	return out
 }
 
-func (b *bench) now() time.Duration { return time.Since(b.created) }
+func (b *fixture) now() time.Duration { return time.Since(b.created) }
 
-// tryFunc makes the way in which one waiter asks.
-func (b *bench) tryFunc(who string) func(context.Context, time.Time) (Outcome, error) {
+// tryFunc returns the Spec.Try of one waiter.
+func (b *fixture) tryFunc(who string) func(context.Context, time.Time) (Outcome, error) {
 	return func(ctx context.Context, until time.Time) (Outcome, error) {
 		b.mu.Lock()
 		b.log = append(b.log, attemptLog{who, b.now()})
@@ -135,9 +134,9 @@ func (b *bench) tryFunc(who string) func(context.Context, time.Time) (Outcome, e
 
 // call is one acquisition in flight.
 type call struct {
-	b        *bench
-	err      error         // once it is over
-	at       time.Duration // likewise: when that was
+	b        *fixture
+	err      error         // set when it finishes
+	at       time.Duration // when it finished
 	finished bool          // guarded by b.mu
 }
 
@@ -147,17 +146,17 @@ func (c *call) done() bool {
 	return c.finished
 }
 
-// blocking and within are acquisitions that stand in line.
-func (b *bench) blocking(who string) Spec {
+// blocking and within return specs that share one queue.
+func (b *fixture) blocking(who string) Spec {
 	return Spec{Name: name, QueueKey: name, Channel: "c", Blocking: true, Try: b.tryFunc(who)}
 }
 
-func (b *bench) within(who string, d time.Duration) Spec {
+func (b *fixture) within(who string, d time.Duration) Spec {
 	return Spec{Name: name, QueueKey: name, Channel: "c", Wait: d, Try: b.tryFunc(who)}
 }
 
-// start begins an acquisition and returns when it sleeps or is over.
-func (b *bench) start(ctx context.Context, s Spec) *call {
+// start begins an acquisition, and returns when it blocks or finishes.
+func (b *fixture) start(ctx context.Context, s Spec) *call {
 	c := &call{b: b}
 	go func() {
 		err := b.Acquire(ctx, s)
@@ -169,18 +168,18 @@ func (b *bench) start(ctx context.Context, s Spec) *call {
 	return c
 }
 
-func (b *bench) requireIdle(t *testing.T) {
+func (b *fixture) requireIdle(t *testing.T) {
 	t.Helper()
 	open, _ := b.subscriptions()
-	require.Zero(t, open, "subscriptions are left")
-	require.Empty(t, b.queues, "lines are left")
+	require.Zero(t, open, "subscriptions leaked")
+	require.Empty(t, b.queues, "queues leaked")
 }
 
 // lock is a server with one lock.
 type lock struct {
 	mu    sync.Mutex
 	held  bool
-	ttl   time.Duration // of a refusal
+	ttl   time.Duration // of a busy reply
 	lease time.Duration // of a grant
 }
 
@@ -202,8 +201,8 @@ func (l *lock) free() {
 
 func heldLock() *lock { return &lock{held: true, ttl: -1, lease: time.Hour} }
 
-// release frees l, tells it, and returns when everybody has reacted.
-func (b *bench) release(l *lock) {
+// release frees l, publishes a message, and waits until all waiters have reacted.
+func (b *fixture) release(l *lock) {
 	l.free()
 	b.publish()
 	synctest.Wait()

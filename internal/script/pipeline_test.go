@@ -16,12 +16,12 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// slowServer is a server that answers a command with its argument, when the test lets it.
+// slowServer replies to each command with its last argument, when the test allows it.
 type slowServer struct {
-	release chan struct{} // one for each sending that is answered
+	release chan struct{} // one value lets one round trip finish
 
 	mu    sync.Mutex
-	sizes []int // of what arrived
+	sizes []int // commands per round trip
 }
 
 func (*slowServer) DialHook(next redis.DialHook) redis.DialHook { return next }
@@ -50,7 +50,7 @@ func (s *slowServer) serve(cmds ...redis.Cmder) {
 	}
 }
 
-// arrived returns how many commands came with each sending, once nothing moves any more.
+// arrived waits until all goroutines are blocked, and returns the number of commands in each round trip.
 func (s *slowServer) arrived() []int {
 	synctest.Wait()
 	s.mu.Lock()
@@ -78,11 +78,11 @@ func TestConcurrentCommandsArePipelined(t *testing.T) {
 			}
 		}
 
-		call(2) // each by itself: nobody waits for company
+		call(2) // both are sent at once, unbatched
 		require.Equal(t, []int{1, 1}, s.arrived())
 		call(5)
 		require.Equal(t, []int{1, 1}, s.arrived())
-		s.release <- struct{}{} // who waited goes together, with the first answer
+		s.release <- struct{}{} // the first reply sends the waiting commands as one batch
 		require.Equal(t, []int{1, 1, 5}, s.arrived())
 		s.release <- struct{}{}
 		s.release <- struct{}{}
@@ -98,7 +98,7 @@ func TestConcurrentCommandsArePipelined(t *testing.T) {
 		}
 		require.Equal(t, []int{1, 1, 5, 1, 1, 3}, s.arrived())
 		require.LessOrEqual(t, time.Since(start), maxBatchWait)
-		call(1) // the next one finds the way free
+		call(1) // the next command gets a new lane
 		require.Equal(t, []int{1, 1, 5, 1, 1, 3, 1}, s.arrived())
 		for range 4 {
 			s.release <- struct{}{}
@@ -108,7 +108,7 @@ func TestConcurrentCommandsArePipelined(t *testing.T) {
 
 		call(2)
 		s.arrived()
-		call(2*maxBatchSize + 3) // more would keep other clients of the server waiting
+		call(2*maxBatchSize + 3) // larger batches would delay the server's other clients
 		require.Equal(t, []int{maxBatchSize, maxBatchSize}, s.arrived()[9:])
 		close(s.release)
 		calls.Wait()
@@ -116,7 +116,7 @@ func TestConcurrentCommandsArePipelined(t *testing.T) {
 	})
 }
 
-// blockingHook is a hook that lets nothing through, such as a circuit breaker that is open.
+// blockingHook fails every command, like an open circuit breaker.
 type blockingHook struct{ err error }
 
 func (blockingHook) DialHook(next redis.DialHook) redis.DialHook { return next }
@@ -139,7 +139,7 @@ func TestBlockedPipelineReturnsTheHookError(t *testing.T) {
 	}
 }
 
-// noScriptServer is a server that knows no script by its hash.
+// noScriptServer replies NOSCRIPT to every pipelined EVALSHA.
 type noScriptServer struct{ *slowServer }
 
 func (f noScriptServer) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
@@ -172,28 +172,5 @@ func TestBatchIsPipelinedAfterNoScript(t *testing.T) {
 		assert.Len(t, s.arrived(), maxUnbatched)
 		close(s.release)
 		batch.Wait()
-	})
-}
-
-// While commands hang, no caller sends one itself: it couldn't leave meanwhile.
-func TestNoInlineSendWhileCommandsHang(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := &slowServer{release: make(chan struct{}, 1)}
-		rdb := redis.NewClient(&redis.Options{Addr: "127.0.0.1:0", ContextTimeoutEnabled: true})
-		defer rdb.Close()
-		rdb.AddHook(s)
-		r := NewRunner(rdb, nil, nil)
-		call := func() { r.Once(t.Context(), NewCall(echo, []string{"key"}, "1")) }
-		s.release <- struct{}{}
-		call()
-		require.True(t, r.CanSendInline())
-		var calls sync.WaitGroup
-		for range maxUnbatched + 1 {
-			calls.Go(call)
-		}
-		time.Sleep(2 * maxBatchWait)
-		assert.False(t, r.CanSendInline())
-		close(s.release)
-		calls.Wait()
 	})
 }

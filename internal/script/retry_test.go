@@ -40,8 +40,8 @@ func (u *failingServer) ProcessPipelineHook(redis.ProcessPipelineHook) redis.Pro
 	return func(ctx context.Context, cmds []redis.Cmder) error { return u.ProcessHook(nil)(ctx, cmds[0]) }
 }
 
-// A server that is silent costs a read timeout each time, and no pause on top, in which
-// a failover may have ended; one that fails at once isn't hammered.
+// Retries against an unresponsive server add no backoff to the read timeout, so they notice a failover promptly.
+// Retries against a server that fails at once do back off.
 func TestBackoffCountsFromTheSendTime(t *testing.T) {
 	const commandTimeout = 10 * time.Second
 	timeout := &net.OpError{Op: "read", Err: os.ErrDeadlineExceeded}
@@ -49,10 +49,10 @@ func TestBackoffCountsFromTheSendTime(t *testing.T) {
 		server      *failingServer
 		least, most int
 	}{
-		"silent":  {&failingServer{after: 500 * time.Millisecond, err: timeout}, 19, 20},
-		"refuses": {&failingServer{err: errors.New("connection refused")}, 20, 50},
-		// Each copy finds another connection that has ended: there may be a hundred.
-		"ended": {&failingServer{err: &net.OpError{Op: "write", Err: syscall.ECONNRESET}}, 100, 250},
+		"unresponsive": {&failingServer{after: 500 * time.Millisecond, err: timeout}, 19, 20},
+		"refuses":      {&failingServer{err: errors.New("connection refused")}, 20, 50},
+		// Each retry finds another broken connection, and there may be a hundred.
+		"broken connections": {&failingServer{err: &net.OpError{Op: "write", Err: syscall.ECONNRESET}}, 100, 250},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"strings"
 	"testing"
 
 	"github.com/redis/go-redis/v9"
@@ -21,8 +22,7 @@ type reply string
 func (r reply) Error() string { return string(r) }
 func (reply) RedisError()     {}
 
-// What a failure says about the command decides whether it is sent again, and as
-// what it is told.
+// The class of an error decides whether the command is retried, and which sentinel the caller sees.
 func TestErrorsAreClassifiedAndWrapped(t *testing.T) {
 	const six = "ERR Error running script (call to f_3cd6): @user_script:56: "
 	for _, c := range []struct {
@@ -61,11 +61,11 @@ func TestErrorsAreClassifiedAndWrapped(t *testing.T) {
 		require.Equal(t, c.fate, classify(c.err), "%v", c.err)
 		err := WrapError(c.err)
 		require.ErrorIs(t, err, c.match)
-		require.ErrorIs(t, err, c.err, "the cause stays in it")
+		require.ErrorIs(t, err, c.err, "the cause is wrapped")
 	}
 }
 
-// However a server says that it wants a password, the error says where it goes.
+// Every form of authentication error shows where the password goes in the URL.
 func TestAuthErrorShowsWhereThePasswordGoes(t *testing.T) {
 	for _, text := range []string{"NOAUTH Authentication required.", "ERR Protocol error: unauthenticated multibulk length"} {
 		require.ErrorIs(t, WrapError(reply(text)), errs.ErrDenied)
@@ -73,4 +73,44 @@ func TestAuthErrorShowsWhereThePasswordGoes(t *testing.T) {
 	}
 	require.ErrorContains(t, WrapError(reply("WRONGPASS invalid username-password pair or user is disabled.")), "wrong user name or password: redis://user:password@host")
 	require.NotContains(t, WrapError(reply("ERR Protocol error: too big mbulk count string")).Error(), "password")
+}
+
+// The error names the command or keys even if the server doesn't.
+func TestACLErrorNamesTheCommandOrKeys(t *testing.T) {
+	s := New("acquire.lua", "local n = redis.call('HLEN', KEYS[1])\nredis.call('HSET', KEYS[1], 'a', n)\nreturn 1\n")
+	line := 1 + strings.Count(s.Source()[:strings.Index(s.Source(), "'HSET'")], "\n")
+	call := NewCall(s, []string{"n", "{n}:m"})
+	for title, c := range map[string]struct {
+		text  string
+		named []string
+		half  bool
+	}{
+		"6.2, command": {"ERR Error running script (call to f_9b0e): @user_script:%[1]d: @user_script: %[1]d: The user executing the script can't run this command or subcommand", []string{"acquire.lua", "HSET"}, true},
+		"7.0, command": {"ERR The user executing the script can't run this command or subcommand script: 52d5, on @user_script:%d.", []string{"acquire.lua", "HSET"}, true},
+		"8.2, command": {"ERR ACL failure in script: User u has no permissions to run the 'hset' command script: 9b0e, on @user_script:%d.", []string{"acquire.lua", "HSET"}, true},
+		"8.2, a key":   {"ERR ACL failure in script: No permissions to access a key script: on @user_script:%d.", []string{"HSET", `"n"`, `"{n}:m"`}, true},
+		"7.0, keys":    {"NOPERM this user has no permissions to access one of the keys used as arguments", []string{`"n"`, `"{n}:m"`}, false},
+		"no line":      {"ERR The user executing the script can't run this command or subcommand, on @user_script:4711.", nil, true},
+		"evalsha":      {"NOPERM this user has no permissions to run the 'evalsha' command", []string{"evalsha"}, false},
+	} {
+		t.Run(title, func(t *testing.T) {
+			text := c.text
+			if strings.Contains(text, "%") {
+				text = fmt.Sprintf(text, line)
+			}
+			denied := reply(text)
+			err := call.explain(denied)
+			require.ErrorIs(t, err, errs.ErrDenied)
+			require.ErrorIs(t, err, denied)
+			require.NotContains(t, err.Error(), "HLEN")
+			for _, name := range c.named {
+				require.ErrorContains(t, err, name)
+			}
+			require.Equal(t, c.half, partiallyRan(denied))
+		})
+	}
+	for _, other := range []error{errors.New("EOF"), reply("OOM command not allowed, on @user_script:3."), reply("WRONGTYPE x")} {
+		require.Equal(t, WrapError(other).Error(), call.explain(other).Error())
+		require.False(t, partiallyRan(other))
+	}
 }

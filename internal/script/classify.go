@@ -1,7 +1,6 @@
 package script
 
 import (
-	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -10,7 +9,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/redis/go-redis/v9"
 
@@ -198,45 +196,3 @@ func MayBeKeySpecific(err error) bool {
 
 // Temporary reports whether a later retry may succeed.
 func Temporary(err error) bool { return errors.Is(err, errs.ErrUnavailable) }
-
-// The bits of Runner.failures: what failed commands indicate about the connection to the server.
-const (
-	failNone int32 = iota
-	// failTimeout means that a reply didn't arrive in time.
-	failTimeout
-	// failDisconnect means that a connection broke or couldn't be made, or that the server isn't a master.
-	failDisconnect
-)
-
-// failureOf returns the failure bit for an error.
-func failureOf(err error) int32 {
-	timeout, ok := errors.AsType[net.Error](err)
-	switch {
-	case hasReplyPrefix(err, "READONLY", "MASTERDOWN"), isDial(err) && !errors.Is(err, context.Canceled):
-		return failDisconnect // before the next case: a dial timeout matches DeadlineExceeded
-	case replyText(err) != "",
-		isAny(err, context.Canceled, context.DeadlineExceeded),
-		isAny(err, redis.ErrClosed, redis.ErrPoolTimeout, redis.ErrPoolExhausted):
-		return failNone // says nothing about the connection
-	case ok && timeout.Timeout():
-		return failTimeout
-	}
-	return failDisconnect
-}
-
-// failed records a command that got no reply or a temporary error.
-func (r *Runner) failed(err error) {
-	kind := failureOf(err)
-	if kind == failTimeout {
-		r.lastTimeout.Store(new(time.Now()))
-	}
-	r.failures.Or(kind)
-}
-
-// recovered records a successful command, and calls Recovered if it is the first after a failure.
-func (r *Runner) recovered() {
-	r.stalled.Store(false)
-	if kinds := r.failures.Swap(failNone); kinds != failNone && r.Recovered != nil {
-		r.Recovered(kinds&failDisconnect != 0)
-	}
-}

@@ -13,22 +13,22 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A server that can't be reached is another matter than a caller who left.
+// An unreachable server counts as a failure. A caller's cancellation doesn't.
 func TestFailureOf(t *testing.T) {
 	timedOut := &net.OpError{Op: "dial", Net: "tcp", Err: context.DeadlineExceeded}
 	for name, c := range map[string]struct {
 		err  error
 		want int32
 	}{
-		"the caller left":            {context.Canceled, failNone},
-		"the caller's time was over": {context.DeadlineExceeded, failNone},
-		"a dial that the caller left": {
+		"the caller canceled":          {context.Canceled, failNone},
+		"the caller's deadline passed": {context.DeadlineExceeded, failNone},
+		"a canceled dial": {
 			fmt.Errorf("redis: %w", &net.OpError{Op: "dial", Err: context.Canceled}), failNone,
 		},
 		"a dial that took too long": {fmt.Errorf("redis: %w", timedOut), failDisconnect},
 		"refused":                   {&net.OpError{Op: "dial", Err: errors.New("connection refused")}, failDisconnect},
 		"broken":                    {io.EOF, failDisconnect},
-		"no answer":                 {&net.OpError{Op: "read", Err: os.ErrDeadlineExceeded}, failTimeout},
+		"read timeout":              {&net.OpError{Op: "read", Err: os.ErrDeadlineExceeded}, failTimeout},
 		"the pool":                  {redis.ErrPoolTimeout, failNone},
 		"not a master":              {reply("READONLY You can't write against a read only replica."), failDisconnect},
 		"another reply":             {reply("ERR wrong number of arguments"), failNone},
@@ -37,7 +37,7 @@ func TestFailureOf(t *testing.T) {
 	}
 }
 
-// Commands that work again after failures tell of it, once, and what they were.
+// The first reply after failures calls Recovered once, with the worst kind of failure.
 func TestRecoveredIsCalledOncePerOutage(t *testing.T) {
 	var calls []bool
 	r := &Runner{Recovered: func(disconnected bool) { calls = append(calls, disconnected) }}
@@ -51,5 +51,5 @@ func TestRecoveredIsCalledOncePerOutage(t *testing.T) {
 	r.failed(&net.OpError{Op: "read", Err: os.ErrDeadlineExceeded})
 	r.failed(context.Canceled)
 	r.recovered()
-	require.Equal(t, []bool{false, true}, calls, "the worst counts")
+	require.Equal(t, []bool{false, true}, calls, "a disconnect outranks a timeout")
 }

@@ -15,7 +15,7 @@ import (
 func TestQueueIsFIFOAndOnlyItsHeadMakesAttempts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := heldLock()
-		b := newBench(l.try)
+		b := newFixture(l.try)
 		var calls []*call
 		for i := range 50 {
 			calls = append(calls, b.start(t.Context(), b.blocking(fmt.Sprint(i))))
@@ -24,18 +24,18 @@ func TestQueueIsFIFOAndOnlyItsHeadMakesAttempts(t *testing.T) {
 		synctest.Wait()
 		attempts := b.attempts()
 		require.Equal(t, []string{"0"}, waiterNames(attempts))
-		require.Len(t, attempts, 2+11, "one, one when the subscription stood, and the polls")
+		require.Len(t, attempts, 2+11, "the first attempt, one after subscribing, and the polls")
 
 		for i, c := range calls {
 			require.False(t, c.done())
 			b.release(l)
 			require.True(t, c.done(), "%d was passed over", i)
 			require.NoError(t, c.err)
-			require.Len(t, b.attempts(), min(2, len(calls)-i), "one question for who is served, and one of the next")
+			require.Len(t, b.attempts(), min(2, len(calls)-i), "one granted attempt, and one of the next head")
 			time.Sleep(time.Second)
 		}
 		_, made := b.subscriptions()
-		require.Equal(t, 1, made, "a line needs one subscription")
+		require.Equal(t, 1, made, "a queue needs one subscription")
 		b.requireIdle(t)
 	})
 }
@@ -43,7 +43,7 @@ func TestQueueIsFIFOAndOnlyItsHeadMakesAttempts(t *testing.T) {
 func TestWithoutQueueEveryWaiterMakesAttempts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := heldLock()
-		b := newBench(l.try)
+		b := newFixture(l.try)
 		var calls []*call
 		for _, who := range []string{"a", "b", "c"} {
 			s := b.blocking(who)
@@ -65,15 +65,14 @@ func TestWithoutQueueEveryWaiterMakesAttempts(t *testing.T) {
 	})
 }
 
-// Whoever leaves the head of the line may have had the wake-up in hand: the
-// next one has to look for itself.
+// A head that leaves may have consumed the wakeup, so the next waiter must make an attempt.
 func TestNextWaiterTriesWhenTheHeadLeaves(t *testing.T) {
-	for title, leave := range map[string]func(b *bench, ctx context.Context) (*call, func()){
-		"cancelled": func(b *bench, ctx context.Context) (*call, func()) {
+	for title, leave := range map[string]func(b *fixture, ctx context.Context) (*call, func()){
+		"cancelled": func(b *fixture, ctx context.Context) (*call, func()) {
 			ctx, cancel := context.WithCancel(ctx)
 			return b.start(ctx, b.blocking("first")), cancel
 		},
-		"late": func(b *bench, ctx context.Context) (*call, func()) {
+		"late": func(b *fixture, ctx context.Context) (*call, func()) {
 			old := b.handler
 			b.handler = func(ctx context.Context, who string, u time.Time) (Outcome, error) {
 				if who == "first" { // its final attempt fails, too
@@ -83,11 +82,11 @@ func TestNextWaiterTriesWhenTheHeadLeaves(t *testing.T) {
 			}
 			return b.start(ctx, b.within("first", time.Second)), func() { time.Sleep(time.Second) }
 		},
-		"past its deadline": func(b *bench, ctx context.Context) (*call, func()) {
+		"past its deadline": func(b *fixture, ctx context.Context) (*call, func()) {
 			ctx, cancel := context.WithTimeout(ctx, time.Second)
 			return b.start(ctx, b.blocking("first")), func() { time.Sleep(time.Second); cancel() }
 		},
-		"refused for good": func(b *bench, ctx context.Context) (*call, func()) {
+		"permanent error": func(b *fixture, ctx context.Context) (*call, func()) {
 			c := b.start(ctx, b.blocking("first"))
 			old := b.handler
 			b.handler = func(ctx context.Context, who string, u time.Time) (Outcome, error) {
@@ -102,16 +101,16 @@ func TestNextWaiterTriesWhenTheHeadLeaves(t *testing.T) {
 		t.Run(title, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				l := heldLock()
-				b := newBench(l.try)
+				b := newFixture(l.try)
 				first, leave := leave(b, t.Context())
 				second := b.start(t.Context(), b.blocking("second"))
 				b.attempts()
-				l.free() // the message goes to the one who leaves
+				l.free() // only the leaving head could get the message
 				leave()
 				synctest.Wait()
 				require.True(t, first.done())
 				require.Error(t, first.err)
-				require.True(t, second.done(), "the wake-up was lost with the one who left")
+				require.True(t, second.done(), "the wakeup was lost when the head left")
 				require.NoError(t, second.err)
 				require.Equal(t, first.at, second.at)
 				b.requireIdle(t)
@@ -120,13 +119,13 @@ func TestNextWaiterTriesWhenTheHeadLeaves(t *testing.T) {
 	}
 }
 
-// A waiter whose wake-up and end come together takes either, and no wake-up is
-// lost by it. select chooses at random, hence the repeats.
+// A waiter that is woken and canceled at once may handle either, but the wakeup isn't lost. The test repeats
+// because select picks randomly.
 func TestWakeupIsNotLostToASimultaneousCancel(t *testing.T) {
 	for range 200 {
 		synctest.Test(t, func(t *testing.T) {
 			l := heldLock()
-			b := newBench(l.try)
+			b := newFixture(l.try)
 			ctx, cancel := context.WithCancel(t.Context())
 			first := b.start(ctx, b.blocking("first"))
 			second := b.start(t.Context(), b.blocking("second"))
@@ -141,7 +140,7 @@ func TestWakeupIsNotLostToASimultaneousCancel(t *testing.T) {
 			} else {
 				require.ErrorIs(t, first.err, context.Canceled)
 			}
-			require.True(t, second.done(), "the first one's answer: %v", first.err)
+			require.True(t, second.done(), "result of the first waiter: %v", first.err)
 			require.NoError(t, second.err)
 			b.requireIdle(t)
 		})
@@ -151,7 +150,7 @@ func TestWakeupIsNotLostToASimultaneousCancel(t *testing.T) {
 func TestCanceledWaitersKeepTheQueueInOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := heldLock()
-		b := newBench(l.try)
+		b := newFixture(l.try)
 		var calls []*call
 		var cancels []func()
 		for i := range 5 {
@@ -166,7 +165,7 @@ func TestCanceledWaitersKeepTheQueueInOrder(t *testing.T) {
 			require.True(t, calls[i].done())
 			require.ErrorIs(t, calls[i].err, context.Canceled)
 		}
-		require.Empty(t, b.attempts(), "who isn't first leaves without a question")
+		require.Empty(t, b.attempts(), "a canceled waiter behind the head makes no attempt")
 		late := b.start(t.Context(), b.blocking("late"))
 		for _, c := range []*call{calls[0], calls[3], late} {
 			require.False(t, c.done())
@@ -181,12 +180,11 @@ func TestCanceledWaitersKeepTheQueueInOrder(t *testing.T) {
 	})
 }
 
-// What the one before knew may be out of date if no subscription stood when it
-// was granted.
+// The previous head's result may be stale if the subscription wasn't confirmed when it was granted.
 func TestNewHeadRetriesWhenTheSubscriptionIsConfirmed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := heldLock()
-		b := newBench(l.try)
+		b := newFixture(l.try)
 		b.unconfirmed = true
 		first := b.start(t.Context(), b.blocking("first"))
 		second := b.start(t.Context(), b.blocking("second"))
@@ -198,7 +196,7 @@ func TestNewHeadRetriesWhenTheSubscriptionIsConfirmed(t *testing.T) {
 		require.Equal(t, []attemptLog{{"first", 0}, {"first", poll}, {"second", poll}}, b.attempts())
 
 		l.free()
-		b.confirm() // what was published in between is lost
+		b.confirm() // messages published before this are lost
 		synctest.Wait()
 		require.True(t, second.done())
 		require.NoError(t, second.err)
@@ -207,11 +205,11 @@ func TestNewHeadRetriesWhenTheSubscriptionIsConfirmed(t *testing.T) {
 	})
 }
 
-// What one caller may not do says nothing about the name.
+// A permanent error of one caller says nothing about the name.
 func TestPermanentErrorIsNotSharedWithTheQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var denied bool
-		b := newBench(func(ctx context.Context, who string, _ time.Time) (Outcome, error) {
+		b := newFixture(func(ctx context.Context, who string, _ time.Time) (Outcome, error) {
 			switch {
 			case who == "second":
 				<-ctx.Done()
@@ -239,8 +237,8 @@ func TestPermanentErrorIsNotSharedWithTheQueue(t *testing.T) {
 	})
 }
 
-// Who joins behind another one has to ask when its turn comes, also if that is at once, since the other one has just left:
-// what it was told before is old.
+// A waiter that joins behind another must make an attempt when it becomes the head, because its earlier result is
+// stale. That holds even if the other has just left.
 func TestSecondWaiterIsNotHeadUntilItWaits(t *testing.T) {
 	loop, key := &Loop{}, queueKey{name, 0}
 	first, second := &waiter{waits: loop}, &waiter{waits: loop, ctx: t.Context()}
@@ -248,7 +246,7 @@ func TestSecondWaiterIsNotHeadUntilItWaits(t *testing.T) {
 	second.join(key)
 	first.leaveQueue()
 	require.True(t, first.isHead)
-	require.False(t, second.isHead, "it goes the way of those who waited, and asks")
+	require.False(t, second.isHead, "it must go through waitForHead, which forces an attempt")
 	require.NoError(t, second.waitForHead())
 	second.leaveQueue()
 	require.Empty(t, loop.queues)

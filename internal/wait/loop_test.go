@@ -16,7 +16,7 @@ import (
 func TestZeroWaitMakesOneAttempt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var until time.Time
-		b := newBench(func(_ context.Context, _ string, u time.Time) (Outcome, error) {
+		b := newFixture(func(_ context.Context, _ string, u time.Time) (Outcome, error) {
 			until = u
 			return Outcome{TTL: 7 * time.Second}, nil
 		})
@@ -33,7 +33,7 @@ func TestZeroWaitMakesOneAttempt(t *testing.T) {
 		require.ErrorIs(t, err, errs.ErrUnavailable)
 		require.NotErrorIs(t, err, errs.ErrNotAcquired)
 		_, made := b.subscriptions()
-		require.Zero(t, made, "who doesn't wait doesn't listen")
+		require.Zero(t, made, "a single attempt needs no subscription")
 		require.Zero(t, b.now())
 		b.requireIdle(t)
 	})
@@ -43,11 +43,11 @@ func TestReleaseBeforeTheSubscriptionIsConfirmedIsSeen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := heldLock()
 		l.ttl = time.Hour
-		b := newBench(l.try)
+		b := newFixture(l.try)
 		b.unconfirmed = true
 		c := b.start(t.Context(), b.blocking("a"))
 		time.Sleep(time.Second)
-		l.free() // nobody hears it
+		l.free() // without a message
 		synctest.Wait()
 		require.False(t, c.done())
 		require.Len(t, b.attempts(), 1)
@@ -65,7 +65,7 @@ func TestUnsubscribedWaiterPolls(t *testing.T) {
 	for _, ttl := range []time.Duration{-1, -2, time.Hour, poll} {
 		t.Run(fmt.Sprint(ttl), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				b := newBench(replies(Outcome{TTL: ttl}, nil))
+				b := newFixture(replies(Outcome{TTL: ttl}, nil))
 				b.unconfirmed = true
 				ctx, cancel := context.WithCancel(t.Context())
 				c := b.start(ctx, b.blocking("a"))
@@ -86,7 +86,7 @@ func TestTTLSchedulesTheNextAttempt(t *testing.T) {
 		t.Run(fmt.Sprint(ttl), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n := 0
-				b := newBench(func(context.Context, string, time.Time) (Outcome, error) {
+				b := newFixture(func(context.Context, string, time.Time) (Outcome, error) {
 					n++
 					return Outcome{TTL: ttl, Granted: n == 4}, nil
 				})
@@ -108,7 +108,7 @@ func TestTTLSchedulesTheNextAttempt(t *testing.T) {
 
 func TestZeroTTLCausesNoBusyLoop(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench(replies(Outcome{TTL: 0}, nil))
+		b := newFixture(replies(Outcome{TTL: 0}, nil))
 		c := b.start(t.Context(), b.within("a", time.Second))
 		time.Sleep(time.Second)
 		synctest.Wait()
@@ -123,13 +123,13 @@ func TestTemporaryErrorsAreRetriedWithBackoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var err error
 		n := 0
-		b := newBench(func(context.Context, string, time.Time) (Outcome, error) {
+		b := newFixture(func(context.Context, string, time.Time) (Outcome, error) {
 			n++
 			err = fmt.Errorf("%w: number %d", errs.ErrUnavailable, n)
 			return Outcome{}, err
 		})
 		b.unconfirmed = true
-		cause := errors.New("the request is over")
+		cause := errors.New("the request was canceled")
 		ctx, cancel := context.WithCancelCause(t.Context())
 		c := b.start(ctx, b.blocking("a"))
 		time.Sleep(4 * time.Second)
@@ -137,7 +137,7 @@ func TestTemporaryErrorsAreRetriedWithBackoff(t *testing.T) {
 		ms := time.Millisecond
 		require.Equal(t, []time.Duration{0, 50 * ms, 150 * ms, 350 * ms, 750 * ms, 1550 * ms, 2550 * ms, 3550 * ms}, times(b.attempts()))
 
-		// An answer ends the row: the next failure is the first of a new one.
+		// A reply resets the backoff.
 		b.mu.Lock()
 		failing := b.handler
 		b.handler = replies(Outcome{TTL: time.Second - ttlRounding}, nil)
@@ -158,7 +158,7 @@ func TestTemporaryErrorsAreRetriedWithBackoff(t *testing.T) {
 		require.ErrorIs(t, c.err, context.Canceled)
 		require.ErrorIs(t, c.err, cause)
 		require.ErrorIs(t, c.err, errs.ErrUnavailable)
-		require.ErrorIs(t, c.err, err, "the last failure is the one to tell")
+		require.ErrorIs(t, c.err, err, "the error includes the last failure")
 		require.NotErrorIs(t, c.err, errs.ErrNotAcquired)
 		b.requireIdle(t)
 	})
@@ -167,7 +167,7 @@ func TestTemporaryErrorsAreRetriedWithBackoff(t *testing.T) {
 func TestRecoveryEndsInAGrant(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := &lock{}
-		b := newBench(replies(Outcome{}, errs.ErrUnavailable))
+		b := newFixture(replies(Outcome{}, errs.ErrUnavailable))
 		c := b.start(t.Context(), b.within("a", time.Minute))
 		time.Sleep(10 * time.Second)
 		b.mu.Lock()
@@ -184,7 +184,7 @@ func TestRecoveryEndsInAGrant(t *testing.T) {
 func TestOtherErrorsEndTheWait(t *testing.T) {
 	for _, err := range []error{errs.ErrDenied, errs.ErrInvalid, errs.ErrReentry, errors.New("whatever")} {
 		synctest.Test(t, func(t *testing.T) {
-			b := newBench(replies(Outcome{}, err))
+			b := newFixture(replies(Outcome{}, err))
 			require.ErrorIs(t, b.Acquire(t.Context(), b.blocking("a")), err)
 			require.Len(t, b.attempts(), 1)
 			b.requireIdle(t)
@@ -192,7 +192,7 @@ func TestOtherErrorsEndTheWait(t *testing.T) {
 	}
 }
 
-// "Taken" and "no answer" must stay apart, for whoever stands in line too.
+// Busy and unavailable must stay distinct, also for queued waiters.
 func TestNoReplyIsNeverReportedAsBusy(t *testing.T) {
 	for title, handler := range map[string]func(n int) (Outcome, error){
 		"never": func(int) (Outcome, error) { return Outcome{}, errs.ErrUnavailable },
@@ -206,7 +206,7 @@ func TestNoReplyIsNeverReportedAsBusy(t *testing.T) {
 		t.Run(title, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n := 0
-				b := newBench(func(context.Context, string, time.Time) (Outcome, error) {
+				b := newFixture(func(context.Context, string, time.Time) (Outcome, error) {
 					n++
 					return handler(n)
 				})
@@ -232,11 +232,11 @@ func TestNoReplyIsNeverReportedAsBusy(t *testing.T) {
 	}
 }
 
-// The context ends while a try hangs. The one before it had failed, and the caller is told so.
+// The context expires while an attempt hangs. The error includes the failure of the previous attempt.
 func TestCancelDuringRetryReportsTheEarlierFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := 0
-		b := newBench(func(ctx context.Context, _ string, _ time.Time) (Outcome, error) {
+		b := newFixture(func(ctx context.Context, _ string, _ time.Time) (Outcome, error) {
 			if n++; n == 1 {
 				return Outcome{}, errs.ErrUnavailable
 			}
@@ -252,10 +252,10 @@ func TestCancelDuringRetryReportsTheEarlierFailure(t *testing.T) {
 	})
 }
 
-// A try that hangs ends with the time to wait, and that isn't the context's end.
+// A hanging attempt ends at the wait's deadline, which is not reported as the context's.
 func TestHangingAttemptEndsWithTheWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench(func(ctx context.Context, _ string, _ time.Time) (Outcome, error) {
+		b := newFixture(func(ctx context.Context, _ string, _ time.Time) (Outcome, error) {
 			<-ctx.Done()
 			return Outcome{}, ctx.Err()
 		})
@@ -278,7 +278,7 @@ func TestHangingAttemptEndsWithTheWait(t *testing.T) {
 	})
 }
 
-// slow answers after d, unless the context ends before.
+// slow returns a handler that replies after d, unless the context is canceled first.
 func slow(d time.Duration, out Outcome) func(context.Context, string, time.Time) (Outcome, error) {
 	return func(ctx context.Context, _ string, _ time.Time) (Outcome, error) {
 		select {
@@ -290,12 +290,12 @@ func slow(d time.Duration, out Outcome) func(context.Context, string, time.Time)
 	}
 }
 
-// Who waits for a millisecond wants to know whether the name is taken.
+// A caller that waits for only a millisecond still learns whether the name is busy.
 func TestShortWaitGetsAReply(t *testing.T) {
-	for range 20 { // select takes any of what is due
+	for range 20 { // select picks randomly among ready cases
 		synctest.Test(t, func(t *testing.T) {
 			const trip = MinFirstAttempt - 100*time.Millisecond
-			b := newBench(slow(trip, Outcome{TTL: time.Hour}))
+			b := newFixture(slow(trip, Outcome{TTL: time.Hour}))
 			first := b.start(t.Context(), b.within("first", time.Millisecond))
 			second := b.start(t.Context(), b.within("second", time.Millisecond))
 			alone := b.within("alone", time.Millisecond)
@@ -311,7 +311,7 @@ func TestShortWaitGetsAReply(t *testing.T) {
 			require.Len(t, b.attempts(), 3)
 			b.requireIdle(t)
 
-			// With no answer at all it isn't long either, and isn't called taken.
+			// Without any reply the wait is still short, and is not reported as busy.
 			b.created, b.handler = time.Now(), slow(time.Hour, Outcome{})
 			first = b.start(t.Context(), b.within("first", time.Millisecond))
 			second = b.start(t.Context(), b.within("second", time.Millisecond))
@@ -329,12 +329,12 @@ func TestShortWaitGetsAReply(t *testing.T) {
 	}
 }
 
-// A try that the end of the wait cuts off says nothing about Redis, which had
-// answered all along: neither to its own waiter nor to those in line behind.
+// An attempt that overlaps the wait's deadline must not make a responsive Redis look unavailable, either to its
+// own waiter or to those queued behind it.
 func TestAttemptAtTheDeadlineReportsBusy(t *testing.T) {
 	for _, queueName := range []string{"", name} {
 		synctest.Test(t, func(t *testing.T) {
-			b := newBench(slow(10*time.Millisecond, Outcome{TTL: time.Hour}))
+			b := newFixture(slow(10*time.Millisecond, Outcome{TTL: time.Hour}))
 			spec := b.within("a", time.Second)
 			spec.QueueKey = queueName
 			var calls []*call
@@ -360,9 +360,9 @@ func TestAttemptAtTheDeadlineReportsBusy(t *testing.T) {
 }
 
 func TestCloseEndsAllWaits(t *testing.T) {
-	for range 20 { // select takes any of what is due
+	for range 20 { // select picks randomly among ready cases
 		synctest.Test(t, func(t *testing.T) {
-			b := newBench(replies(Outcome{TTL: -1}, nil))
+			b := newFixture(replies(Outcome{TTL: -1}, nil))
 			calls := []*call{
 				b.start(t.Context(), b.blocking("first")),
 				b.start(t.Context(), b.within("second", time.Hour)),
@@ -387,11 +387,11 @@ func TestCloseEndsAllWaits(t *testing.T) {
 	}
 }
 
-// Those in line needn't wait for a first whose try hangs.
+// Queued waiters don't wait for a head whose attempt hangs.
 func TestCloseEndsQueuedWaitsWhileTheHeadHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		gate, n := make(chan struct{}), 0
-		b := newBench(func(context.Context, string, time.Time) (Outcome, error) {
+		b := newFixture(func(context.Context, string, time.Time) (Outcome, error) {
 			if n++; n == 1 {
 				return Outcome{TTL: -1}, nil
 			}
@@ -416,7 +416,7 @@ func TestCloseEndsQueuedWaitsWhileTheHeadHangs(t *testing.T) {
 
 func TestCanceledContextMakesNoAttempt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench(replies(Outcome{Granted: true}, nil))
+		b := newFixture(replies(Outcome{Granted: true}, nil))
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
 		for _, s := range []Spec{b.blocking("a"), b.within("a", time.Second), b.within("a", 0)} {
@@ -430,15 +430,15 @@ func TestCanceledContextMakesNoAttempt(t *testing.T) {
 func TestWaitEndsWithAFinalAttempt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := heldLock()
-		b := newBench(l.try)
+		b := newFixture(l.try)
 		b.unconfirmed = true
 		c := b.start(t.Context(), b.within("a", 2*time.Second))
 		time.Sleep(time.Second)
-		l.free() // unheard
+		l.free() // without a message
 		time.Sleep(time.Second)
 		synctest.Wait()
 		require.True(t, c.done())
-		require.NoError(t, c.err, "a free lock was called taken")
+		require.NoError(t, c.err, "a free lock was reported as busy")
 		require.Equal(t, []time.Duration{0, 2 * time.Second}, times(b.attempts()))
 		b.requireIdle(t)
 
@@ -459,7 +459,7 @@ func TestWaitEndsWithAFinalAttempt(t *testing.T) {
 func TestFinalAttemptHasAShortTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := 0
-		b := newBench(func(ctx context.Context, _ string, _ time.Time) (Outcome, error) {
+		b := newFixture(func(ctx context.Context, _ string, _ time.Time) (Outcome, error) {
 			if n++; n == 1 {
 				return Outcome{TTL: time.Hour}, nil
 			}
@@ -478,23 +478,22 @@ func TestFinalAttemptHasAShortTimeout(t *testing.T) {
 	})
 }
 
-// The confirmation may come at the very end of the wait: what was released
-// before it is still unseen then.
+// The subscription may be confirmed at the very end of the wait. An earlier release is still unseen then.
 func TestReleaseIsSeenIfSubscribedAtTheDeadline(t *testing.T) {
-	for range 20 { // select takes any of what is due
+	for range 20 { // select picks randomly among ready cases
 		synctest.Test(t, func(t *testing.T) {
 			l := heldLock()
-			b := newBench(l.try)
+			b := newFixture(l.try)
 			b.Loop.Subscribe = func(channel string) Subscription {
-				time.Sleep(time.Second) // so that both are due
+				time.Sleep(time.Second) // so that the confirmation and the timeout are both ready
 				return b.subscribe(channel)
 			}
 			c := b.start(t.Context(), b.within("a", time.Second))
-			l.free() // unheard
+			l.free() // without a message
 			time.Sleep(time.Second)
 			synctest.Wait()
 			require.True(t, c.done())
-			require.NoError(t, c.err, "a free lock was called taken")
+			require.NoError(t, c.err, "a free lock was reported as busy")
 			b.requireIdle(t)
 
 			l.ttl = time.Hour
@@ -514,7 +513,7 @@ func TestFailedFinalAttemptIsNotReportedAsBusy(t *testing.T) {
 	for _, failure := range []error{errs.ErrUnavailable, errs.ErrDenied} {
 		synctest.Test(t, func(t *testing.T) {
 			n := 0
-			b := newBench(func(context.Context, string, time.Time) (Outcome, error) {
+			b := newFixture(func(context.Context, string, time.Time) (Outcome, error) {
 				if n++; n == 1 {
 					return Outcome{TTL: time.Hour}, nil
 				}
@@ -532,12 +531,12 @@ func TestFailedFinalAttemptIsNotReportedAsBusy(t *testing.T) {
 	}
 }
 
-// A burst of messages while a try is in flight is one more try, not many.
+// A burst of messages during an attempt causes only one more attempt.
 func TestMessagesCoalesceDuringAnAttempt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		gate := make(chan struct{})
 		l := heldLock()
-		b := newBench(l.try)
+		b := newFixture(l.try)
 		c := b.start(t.Context(), b.blocking("a"))
 		b.attempts()
 		b.mu.Lock()
@@ -556,6 +555,29 @@ func TestMessagesCoalesceDuringAnAttempt(t *testing.T) {
 		require.Len(t, b.attempts(), 2)
 		b.release(l)
 		require.True(t, c.done())
+		b.requireIdle(t)
+	})
+}
+
+// Without a channel there is no subscription. The TTL or the poll interval schedules the next attempt.
+func TestWithoutChannelTTLAndPollScheduleAttempts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := 0
+		b := newFixture(func(context.Context, string, time.Time) (Outcome, error) {
+			n++
+			return Outcome{TTL: []time.Duration{time.Hour, 30 * time.Millisecond, -1, 0}[n-1], Granted: n == 4}, nil
+		})
+		spec := b.blocking("a")
+		spec.Channel = ""
+		c := b.start(t.Context(), spec)
+		time.Sleep(10 * poll)
+		synctest.Wait()
+		require.True(t, c.done())
+		require.NoError(t, c.err)
+		at := poll + 30*time.Millisecond + ttlRounding
+		require.Equal(t, []time.Duration{0, poll, at, at + poll}, times(b.attempts()))
+		_, made := b.subscriptions()
+		require.Zero(t, made)
 		b.requireIdle(t)
 	})
 }

@@ -1,0 +1,18 @@
+package numbered
+
+import (
+	"embed"
+
+	"github.com/holdfast-go/holdfast/internal/script"
+)
+
+//go:embed *.lua
+var lua embed.FS
+
+var forgetScript = script.Load(lua, "forget.lua")
+
+// NewScript returns a script of record.lua, src and perform.lua. src defines the operations. Operations that
+// can be pending on one key at the same time belong in one script, so that they can share a command.
+func NewScript(name, src string) *script.Script {
+	return script.New(name, script.Read(lua, "record.lua")+src+script.Read(lua, "perform.lua"))
+}

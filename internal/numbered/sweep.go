@@ -1,0 +1,47 @@
+package numbered
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/task"
+)
+
+const (
+	// idleGrace is how long a key must be idle, after its last command's deadline, before its record is deleted.
+	idleGrace = time.Second / 4
+	// sweepBatchSize is how many records are deleted in one pipeline.
+	sweepBatchSize = 500
+)
+
+// sweep deletes the records of idle keys. Otherwise a million names that were used once would fill the server's
+// memory. It returns when no queue remains or the client is closed. Any remaining records expire.
+func (c *Client) sweep() {
+	for done := false; !done && task.Sleep(idleGrace, c.cfg.Tasks.Done()); {
+		var calls []script.Call
+		calls, done = c.forgetIdle()
+		for chunk := range slices.Chunk(calls, sweepBatchSize) {
+			c.cfg.Runner.Batch(context.Background(), chunk) // a record that isn't deleted expires
+		}
+	}
+}
+
+// forgetIdle removes the idle queues, and returns the calls that delete their records. done reports that no queue
+// remains.
+func (c *Client) forgetIdle() (calls []script.Call, done bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	now := time.Now()
+	for key, q := range c.queues {
+		if q.running || now.Before(q.keepUntil) {
+			continue
+		}
+		delete(c.queues, key)
+		if q.seq > 0 {
+			calls = append(calls, script.NewCall(forgetScript, []string{c.recordKey(key)}, q.seq))
+		}
+	}
+	return calls, len(c.queues) == 0
+}

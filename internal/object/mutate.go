@@ -1,0 +1,87 @@
+package object
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/numbered"
+	"github.com/holdfast-go/holdfast/internal/script"
+)
+
+// SetOperations sets the script that runs the object's operations. Its KEYS are the object's key, the client's
+// record and extraKeys. badValueText describes a value that has the right type but is unusable, for errors.
+func (o *Object) SetOperations(s *script.Script, badValueText string, extraKeys ...string) {
+	o.target, o.badValueText = o.Svc.Numbered.Target(o.key, s, extraKeys...), badValueText
+}
+
+// Mutate runs an operation at most once, and blocks until its reply, the command timeout or the cancellation of
+// ctx. It sets Target, Deadline and OnLateResult of operation. With OnCancel set to Deliver, the operation is sent
+// even if ctx is already canceled.
+//
+// Errors:
+//   - ErrUncertain if it may have run but got no reply, with the context's error if ctx was canceled.
+//   - ErrUnavailable if it didn't run.
+//   - ErrInvalid if validation fails or the key holds something else.
+//   - ErrDenied, ErrClosed, or the context's error.
+func (o *Object) Mutate(ctx context.Context, op string, operation numbered.Operation) (numbered.Reply, error) {
+	if operation.OnCancel == numbered.Deliver {
+		ctx = cmp.Or(ctx, context.Background()) // a nil context must not prevent a release
+	}
+	if err := o.ValidateOpen(ctx, op); err != nil {
+		return numbered.Reply{}, err
+	}
+	if ctx.Err() != nil && operation.OnCancel != numbered.Deliver {
+		return numbered.Reply{}, o.Svc.CanceledError(ctx, op, o.name, nil)
+	}
+	operation.Deadline = time.Now().Add(o.Svc.CommandTimeout)
+	waitCtx, stop := o.Svc.Runner.WithGrace(ctx)
+	defer stop()
+	reply := o.send(waitCtx, operation, func(reply numbered.Reply) {
+		if operation.OnCancel == numbered.Deliver {
+			o.logUndelivered(op, reply.Err)
+		}
+	})
+	return reply, o.replyError(ctx, op, reply)
+}
+
+// send calls numbered.Client.Do, and makes Shutdown wait for the operation. If the caller stops waiting,
+// onLateResult gets the final result.
+func (o *Object) send(ctx context.Context, operation numbered.Operation, onLateResult func(numbered.Reply)) numbered.Reply {
+	operation.Target = o.target
+	operation.OnLateResult = func(reply numbered.Reply) {
+		defer o.Svc.EndRequest()
+		onLateResult(reply)
+	}
+	o.Svc.BeginRequest()
+	reply := o.Svc.Numbered.Do(ctx, operation)
+	if !reply.Canceled {
+		o.Svc.EndRequest()
+	}
+	return reply
+}
+
+func (o *Object) logUndelivered(op string, err error) {
+	if err != nil {
+		o.Svc.Log.Error("holdfast: something that was to be released may not have arrived",
+			"request", op, "name", o.name, "cause", err)
+	}
+}
+
+// replyError returns the caller's error for a reply, or nil.
+func (o *Object) replyError(ctx context.Context, op string, reply numbered.Reply) error {
+	switch {
+	case reply.Canceled && (ctx.Err() != nil || o.Svc.Tasks.Context().Err() != nil):
+		return errs.Failed(op, o.name, o.Svc.Runner.CanceledError(ctx, reply.Err), reply.MaybeRan)
+	case script.IsWrongType(reply.Err):
+		return o.WrongTypeError(ctx, reply.Err)
+	case reply.Canceled || reply.Err != nil:
+		return errs.Failed(op, o.name, cmp.Or(reply.Err, script.ErrNoReply), reply.MaybeRan)
+	case reply.Word == numbered.OtherType:
+		return o.Svc.InvalidKey(ctx, o.name, o.key, "")
+	case reply.Word == numbered.OtherValue:
+		return o.BadValueError(ctx)
+	}
+	return nil
+}

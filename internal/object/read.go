@@ -1,0 +1,78 @@
+package object
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/core"
+	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/script"
+)
+
+// Read runs a read-only command. It returns early if ctx is canceled.
+//
+// Errors:
+//   - ErrInvalid if validation fails or the key holds something else.
+//   - ErrUnavailable, ErrDenied, ErrClosed, or the context's error.
+func Read[T any](ctx context.Context, o *Object, op string, run func(context.Context) (T, error)) (val T, err error) {
+	if err := o.ValidateOpen(ctx, op); err != nil {
+		return val, err
+	}
+	val, err = core.Query(ctx, o.Svc, run)
+	return val, o.failure(ctx, op, err)
+}
+
+// KeyExists reports whether the object's key exists. Errors are as for Read.
+func (o *Object) KeyExists(ctx context.Context, op string) (bool, error) {
+	n, err := Read(ctx, o, op, func(ctx context.Context) (int64, error) {
+		return o.Svc.Runner.Redis().Exists(ctx, o.key).Result()
+	})
+	return n > 0, err
+}
+
+// Number returns the integer stored at the object's key, or 0 if the key is missing. Errors are as for Read.
+func (o *Object) Number(ctx context.Context, op string) (int64, error) {
+	text, err := Read(ctx, o, op, func(ctx context.Context) (string, error) {
+		text, err := o.Svc.Runner.Redis().Get(ctx, o.key).Result()
+		if script.IsNil(err) {
+			return "0", nil
+		}
+		return text, err
+	})
+	if err != nil {
+		return 0, err
+	}
+	return o.ParseNumber(ctx, text)
+}
+
+// ParseNumber parses a value of the object's key. It returns ErrInvalid if the value is not an integer.
+func (o *Object) ParseNumber(ctx context.Context, text string) (int64, error) {
+	n, err := strconv.ParseInt(text, 10, 64)
+	if err != nil {
+		return 0, o.Svc.InvalidKey(ctx, o.name, o.key, fmt.Sprintf("%s: %.20q", o.badValueText, text))
+	}
+	return n, nil
+}
+
+// ReadScript runs a read-only script, and retries until it gets a reply, ctx is canceled or the deadline passes.
+// Errors are as for Read.
+func (o *Object) ReadScript(ctx context.Context, op string, deadline time.Time, call script.Call) (script.Reply, error) {
+	if err := o.ValidateOpen(ctx, op); err != nil {
+		return script.Reply{}, err
+	}
+	reply := o.Svc.Runner.Do(ctx, deadline, call)
+	return reply, o.failure(ctx, op, reply.Err)
+}
+
+// failure returns the error of a call whose command failed with err, or nil if err is nil.
+func (o *Object) failure(ctx context.Context, op string, err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case script.IsWrongType(err):
+		return o.WrongTypeError(ctx, err)
+	}
+	return fmt.Errorf("holdfast: %s %s: %w", op, errs.Quote(o.name), err)
+}
