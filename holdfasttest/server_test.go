@@ -111,7 +111,7 @@ func TestMisusePanicsWithoutATest(t *testing.T) {
 	require.NoError(t, err)
 	defer s.Close()
 	require.PanicsWithError(t,
-		"holdfasttest: holdfast: invalid argument: WithLease(1ms): a lease below 30ms can't be renewed in time: choose a longer one",
+		"holdfasttest: holdfast: invalid argument: WithLease(1ms): the lease must be at least 30ms to be renewed in time",
 		func() { s.Client(holdfast.WithLease(time.Millisecond)) })
 }
 

@@ -66,7 +66,7 @@ func TestBusyLockExitsWith75(t *testing.T) {
 		require.Equal(t, exitBusy, code, stderr)
 		require.Empty(t, stdout)
 		require.Contains(t, stderr, lockName(t))
-		require.Regexp(t, `another \d+\.\d+s`, stderr)
+		require.Regexp(t, `for up to \d+\.\d+s`, stderr)
 	}
 	require.NoError(t, hold.Unlock(t.Context()))
 }
@@ -86,7 +86,7 @@ func TestShortJobRunsOnce(t *testing.T) {
 	code, stdout, stderr = run()
 	require.Equal(t, exitBusy, code)
 	require.Empty(t, stdout)
-	require.Regexp(t, `^holdfast: .*stays taken for another 59m`, stderr)
+	require.Regexp(t, `^holdfast: .*stays reserved for another 59m`, stderr)
 
 	_, stdout, _ = holdfastRun(t, "ls", lockName(t))
 	require.Regexp(t, `released by \S+@\S+, stays taken, for 59m`, stdout)
@@ -226,5 +226,5 @@ func TestFixedLeaseEndsTheCommand(t *testing.T) {
 	code, _, stderr := holdfastRun(t, "run", lockName(t), "--lease", "300ms", "--", "sleep", "60")
 	require.Equal(t, exitLost, code)
 	require.Less(t, time.Since(from), testTimeout)
-	require.Contains(t, stderr, "its lease ran out; sending SIGTERM to the command")
+	require.Contains(t, stderr, "its lease expired; sending SIGTERM to the command")
 }
