@@ -29,7 +29,7 @@ Without --redis or $HOLDFAST_REDIS_URL, the demo starts an in-memory Redis. On y
 
 With --json, each event has the fields at (seconds since the start), act, pod (0 for the demo itself), event and text. The last line is the event verdict, with ok, checks and the measured values. If the demo cannot start, it prints the error to stderr and no verdict.
 
-Exit codes: 0 if all checks pass; 1 if a check fails; 64 for a usage error; 69 if Redis did not reply; 77 if Redis rejected the connection or no sentinel knows the master name.
+Exit codes: 0 if all checks pass; 1 if a check fails; 64 for a usage error; 69 if Redis could not be reached; 77 if it rejected the connection.
 
 Example:
 

@@ -46,7 +46,7 @@ holdfast forwards HUP, INT, QUIT, TERM, USR1 and USR2 to COMMAND. While holdfast
 
 COMMAND's environment has HOLDFAST_NAME, HOLDFAST_OWNER (the holder ID in Redis) and HOLDFAST_OUTER (the holder IDs of enclosing runs). A run nested in another run of the same NAME cannot acquire the lock, and prints a warning.
 
-The exit code is that of COMMAND, or one of those below. When holdfast itself causes the exit, it prints a line to stderr that starts with "holdfast:".
+The exit code is that of COMMAND, or one of those below. When holdfast itself causes the exit, it prints a line to stderr that starts with "holdfast:". A master name that no sentinel knows gives 77, or 69 while any sentinel is unreachable.
 
 ` + runExits
 }
