@@ -6,7 +6,7 @@
 -- ARGV[2]  seen     what the first look found in KEYS[2]; nil: this is the first look
 --
 -- Returns  0  it is open, or was opened after the first look
---          1  the key holds a string that is no count
+--          1  the key holds a string that is not a count
 --          10 + n  it is closed; n is what stands in KEYS[2]
 -- Writes   KEYS[2], for as long as life, if the latch is closed: an opening is only noted
 --          there if somebody waits      Publishes  nothing

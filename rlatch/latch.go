@@ -39,9 +39,9 @@ func NewLatch(s *core.Services, name string) *Latch {
 	o := object.New(s, name)
 	key := o.RedisKey()
 	l := &Latch{o: o, channel: "redisson_countdownlatch__channel__{" + key + "}", opened: keys.Private(key, "opened")}
-	o.SetOperations(latchScript, "a string that is no count", l.opened)
+	o.SetOperations(latchScript, "a string that is not a count", l.opened)
 	if s.Runner.MayShard && strings.Contains(key, "{") {
-		o.SetInvalid(errs.Invalid("name %s: on a cluster a latch's name can't have braces: its channel, %s, falls into another slot than its key; use a name without them", errs.Quote(name), errs.Quote(l.channel)))
+		o.SetInvalid(errs.Invalid("name %s: on a cluster, a latch name cannot contain braces, because its channel %s and its key would be in different slots", errs.Quote(name), errs.Quote(l.channel)))
 	}
 	return l
 }
@@ -59,7 +59,7 @@ const (
 	countedMute = 3  // countdown: reached zero, but PUBLISH was refused
 	doneMute    = 2  // set, delete: done, but PUBLISH was refused
 	open        = 0  // await
-	noCountSeen = 1  // await: a string that is no count
+	noCountSeen = 1  // await: a string that is not a count
 	closed      = 10 // await: so much is added to what stands in opened
 )
 
@@ -112,7 +112,7 @@ func (l *Latch) change(ctx context.Context, what string, op numbered.Operation, 
 // Errors: ErrInvalid if the name is bad or holds something else; ErrUnavailable;
 // ErrDenied; ErrClosed; the context's.
 func (l *Latch) Count(ctx context.Context) (int64, error) {
-	count, err := l.o.Number(ctx, "look at latch")
+	count, err := l.o.Number(ctx, "read latch")
 	return max(count, 0), err
 }
 

@@ -9,7 +9,7 @@
 -- Writes   what look() puts right      Publishes  nothing
 -- Repeat   safe: it takes nothing
 if wrong then
-  return redis.error_reply(wrong == 'type' and 'WRONGTYPE no hash' or 'WRONGTYPE holdfast: a hash that is no rate limiter')
+  return redis.error_reply(wrong == 'type' and 'WRONGTYPE no hash' or 'WRONGTYPE holdfast: a hash that is not a rate limiter')
 end
 if not rate then
   return -1

@@ -69,7 +69,7 @@ func NewLimiter(s *core.Services, name string, opts ...LimiterOption) *Limiter {
 		keys.Suffixed(key, "value"), keys.Suffixed(key, "permits"),
 		keys.Suffixed(key, "value"+own), keys.Suffixed(key, "permits"+own), keys.Private(key, "rate"+own),
 	}}
-	o.SetOperations(limiterScript, "a hash that is no rate limiter", l.window...)
+	o.SetOperations(limiterScript, "a hash that is not a rate limiter", l.window...)
 	return hold.Apply(l, opts)
 }
 
@@ -152,7 +152,7 @@ func (l *Limiter) acquire(ctx context.Context, n int64, spec wait.Spec) error {
 			case unset:
 				return wait.Outcome{}, l.noRate(acquiring)
 			case beyond:
-				return wait.Outcome{}, l.o.Invalid(acquiring, "%d are more than the rate, so they can never be had at once: ask for fewer at a time", n)
+				return wait.Outcome{}, l.o.Invalid(acquiring, "%d permits exceed the rate and can never be granted at once; acquire fewer at a time", n)
 			case uncounted:
 				return wait.Outcome{}, errUncounted
 			}
@@ -206,7 +206,7 @@ func (r refusal) Error() string {
 	if r.cause.Remaining < 0 {
 		return text
 	}
-	return fmt.Sprintf("%s, to be had in %v", text, r.cause.Remaining)
+	return fmt.Sprintf("%s, available in %v", text, r.cause.Remaining)
 }
 
 func (r refusal) Unwrap() error { return r.cause }
@@ -222,7 +222,7 @@ func (r refusal) Unwrap() error { return r.cause }
 // ErrInvalid for n below 1 or above 2^32-1, if no rate is set, for a bad name, or if the
 // name holds something else; ErrDenied; ErrClosed.
 func (l *Limiter) Release(ctx context.Context, n int64) error {
-	const what = "give back permits of limiter"
+	const what = "release permits of limiter"
 	if err := l.checkPermits(what, n); err != nil {
 		return err
 	}
@@ -252,7 +252,7 @@ func (l *Limiter) Release(ctx context.Context, n int64) error {
 // is set, for a bad name, or if the name holds something else; ErrUnavailable;
 // ErrDenied; ErrClosed; the context's.
 func (l *Limiter) Available(ctx context.Context) (int64, error) {
-	const what = "look at limiter"
+	const what = "read limiter"
 	for {
 		reply, err := l.o.ReadScript(ctx, what, time.Now().Add(l.o.Svc.CommandTimeout), l.look())
 		switch {
@@ -319,7 +319,7 @@ func (l *Limiter) rateArgs(k Kind, n int64, per time.Duration, opts []RateOption
 	c := hold.Apply(&Config{Kind: k, Rate: n, Interval: lease.Round(per)}, opts)
 	switch {
 	case k != Overall && k != PerClient:
-		return nil, l.o.Invalid(settingRate, "%v is no kind: take Overall or PerClient", k)
+		return nil, l.o.Invalid(settingRate, "unknown kind %v; use Overall or PerClient", k)
 	case n < 1 || n > maxRate:
 		return nil, l.o.Invalid(settingRate, "rate %d is not between 1 and 2^53", n)
 	case per <= 0:
@@ -327,7 +327,7 @@ func (l *Limiter) rateArgs(k Kind, n int64, per time.Duration, opts []RateOption
 	case per < time.Millisecond:
 		return nil, l.o.Invalid(settingRate, "interval %v is less than a millisecond: is a unit missing, as in 5*time.Second?", per)
 	case c.KeepAlive < 0:
-		return nil, l.o.Invalid(settingRate, "keep alive %v is negative: leave it out to keep the limiter for ever", c.KeepAlive)
+		return nil, l.o.Invalid(settingRate, "keep alive %v is negative: omit it to keep the limiter forever", c.KeepAlive)
 	case c.KeepAlive > 0 && lease.Round(c.KeepAlive) < c.Interval:
 		return nil, l.o.Invalid(settingRate, "keep alive %v is shorter than the interval %v: the limiter would forget what it has granted", c.KeepAlive, per)
 	}
@@ -385,7 +385,7 @@ func (l *Limiter) configure(ctx context.Context, how string, k Kind, n int64, pe
 
 // Config is what the rate was set to. Errors: as Available.
 func (l *Limiter) Config(ctx context.Context) (Config, error) {
-	const what = "look at limiter"
+	const what = "read limiter"
 	vals, err := object.Read(ctx, l.o, what, func(ctx context.Context) ([]any, error) {
 		return l.o.Svc.Runner.Redis().HMGet(ctx, l.o.RedisKey(), "rate", "interval", "type", "keepAliveTime").Result()
 	})
@@ -415,7 +415,7 @@ func millis(n int64) time.Duration {
 
 // Exists reports whether a rate is set. Errors: as Available.
 func (l *Limiter) Exists(ctx context.Context) (bool, error) {
-	return l.o.KeyExists(ctx, "look at limiter")
+	return l.o.KeyExists(ctx, "read limiter")
 }
 
 // Expire has the limiter go after d, a positive time in whole milliseconds, rounded

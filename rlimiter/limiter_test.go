@@ -309,7 +309,7 @@ func TestNameHoldsSomethingElse(t *testing.T) {
 	require.NoError(t, rdb.Set(ctx, name(t)+"string", "x", 0).Err())
 	require.NoError(t, rdb.HSet(ctx, name(t)+"hash", "rate", "many", "interval", "long").Err())
 	for kind, what := range map[string]string{
-		"lock": "a hash that is no rate limiter", "string": "a string", "hash": "a hash that is no rate limiter",
+		"lock": "a hash that is not a rate limiter", "string": "a string", "hash": "a hash that is not a rate limiter",
 	} {
 		key := name(t) + kind
 		before, err := rdb.Dump(ctx, key).Result()

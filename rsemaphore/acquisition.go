@@ -70,7 +70,7 @@ func (a *acquisition) acquireAll(ctx context.Context, spec wait.Spec) error {
 			err = a.acquireBatch(ctx, wait.Spec{Wanted: spec.Wanted})
 		}
 		if err == nil && a.leaseExpired(a.asked) {
-			err = fmt.Errorf("%w: acquire of %s: the lease of %v was over before the last of %d permits was taken: choose a longer one", errs.ErrLost, errs.Quote(a.Name()), a.lease, a.wanted)
+			err = fmt.Errorf("%w: acquire of %s: the lease of %v expired before the last of %d permits was acquired; use a longer Lease", errs.ErrLost, errs.Quote(a.Name()), a.lease, a.wanted)
 		}
 		if err == nil {
 			return nil
@@ -107,7 +107,7 @@ func (a *acquisition) acquireBatch(ctx context.Context, spec wait.Spec) error {
 		OnBusy:           readPermitsRefusal,
 		OnGranted: func(asked time.Time) error {
 			if a.leaseExpired(asked) {
-				return fmt.Errorf("%w: acquire of %s: the answer came after the end of its lease", errs.ErrUnavailable, errs.Quote(a.Name()))
+				return fmt.Errorf("%w: acquire of %s: the reply arrived after the lease expired", errs.ErrUnavailable, errs.Quote(a.Name()))
 			}
 			if len(a.got) == 0 {
 				a.asked = asked
@@ -209,10 +209,10 @@ func (e *Expirable) parseHandle(text string) (id, error) {
 	}
 	h, err := hold.ParseHandle(text)
 	if err != nil {
-		return "", errs.Invalid("this is neither a handle of a permit nor an id: pass the text that Permit.Detach returned")
+		return "", errs.Invalid("not a permit handle or a permit ID; pass the string that Permit.Detach returned")
 	}
 	if h.Kind != HandleKind || string(h.Name) != e.Name() {
-		return "", errs.Invalid("the handle is of a %s of %s, not of a permit of %s", h.Kind, errs.Quote(string(h.Name)), errs.Quote(e.Name()))
+		return "", errs.Invalid("the handle is for a %s of %s, not for a permit of %s", h.Kind, errs.Quote(string(h.Name)), errs.Quote(e.Name()))
 	}
 	return e.parseID(h.HolderID)
 }

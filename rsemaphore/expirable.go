@@ -124,7 +124,7 @@ func first(ps []*Permit, err error) (*Permit, error) {
 
 func (e *Expirable) acquire(ctx context.Context, n int, opts []Option, blocks bool) ([]*Permit, error) {
 	if n < 1 || n > maxAtOnce {
-		return nil, e.o.Invalid(acquiring, "%d permits: give a number from 1 to %d", n, maxAtOnce)
+		return nil, e.o.Invalid(acquiring, "%d permits: the number must be between 1 and %d", n, maxAtOnce)
 	}
 	set, err := hold.ParseNonLockOptions(acquiring, e.Name(), opts, true)
 	if err != nil {
@@ -182,7 +182,7 @@ func (e *Expirable) Extend(ctx context.Context, id string, d time.Duration) erro
 		return err
 	}
 	if d <= 0 {
-		return errs.Invalid("extend a permit of %s by %v: give a positive time", errs.Quote(e.Name()), d)
+		return errs.Invalid("extend a permit of %s by %v: the duration must be positive", errs.Quote(e.Name()), d)
 	}
 	return e.extend(ctx, i, lease.Round(d))
 }
@@ -196,7 +196,7 @@ func (e *Expirable) extend(ctx context.Context, i id, d time.Duration) error {
 	case reply.N == missing && r == nil:
 		return e.notHeld(i, errs.NeverHeld)
 	case reply.N == missing:
-		r.end(r.lost("was gone when it was extended"))
+		r.end(r.lost("was missing when it was extended"))
 		return r.err()
 	case r != nil && r.lease.Extend(reply.SentAt, d):
 		e.o.Svc.Watchdog.Reschedule(&r.lease)
@@ -236,7 +236,7 @@ func (e *Expirable) readCounts(ctx context.Context, argv ...any) (n counts, err 
 	reply, err := e.o.ReadScript(ctx, looking, time.Now().Add(e.o.Svc.CommandTimeout), script.NewCall(lookScript, []string{key, permitsKey(key)}, argv...))
 	got, _ := reply.Val.([]any)
 	if err != nil || len(got) < 4 {
-		return n, cmp.Or(err, fmt.Errorf("permits_look.lua answered %v", reply.Val))
+		return n, cmp.Or(err, fmt.Errorf("unexpected reply from permits_look.lua: %v", reply.Val))
 	}
 	text, _ := got[0].(string)
 	expired, _ := got[1].(int64)
@@ -287,7 +287,7 @@ func (e *Expirable) releaseIDs(ctx context.Context, all bool, texts []string) (i
 	if n < 0 {
 		unknown := ids[-n-1]
 		if r := e.lookup(unknown); r != nil {
-			r.end(r.lost("was gone at a release"))
+			r.end(r.lost("was missing when it was released"))
 		}
 		n, err = 0, e.notHeld(unknown, errs.NeverHeld)
 	}
@@ -302,7 +302,7 @@ func (e *Expirable) releaseIDs(ctx context.Context, all bool, texts []string) (i
 // parseIDs reads the ids of a release, each of which counts once.
 func (e *Expirable) parseIDs(texts []string, all bool) ([]id, error) {
 	if len(texts) > maxAtOnce {
-		return nil, e.o.Invalid(releasing, "%d permits: give at most %d", len(texts), maxAtOnce)
+		return nil, e.o.Invalid(releasing, "%d permits: the limit is %d per call", len(texts), maxAtOnce)
 	}
 	parse := decodeID // those that aren't held are no error
 	if all {

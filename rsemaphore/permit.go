@@ -97,7 +97,7 @@ func (p *Permit) Release(ctx context.Context) error {
 		return err
 	}
 	r.cause.Store(&errs.ErrLost)
-	r.sem.o.Svc.Log.Error("holdfast: permit lost", "name", p.Name(), "permit", p.ID(), "why", "it was gone at its release")
+	r.sem.o.Svc.Log.Error("holdfast: permit lost", "name", p.Name(), "permit", p.ID(), "why", "it was missing when it was released")
 	err = r.err()
 	r.tracker.LostAtRelease(ctx, err)
 	return err
@@ -134,7 +134,7 @@ func withIDs(ids []id, argv ...any) []any {
 func decodeID(text string) (id, error) {
 	b, err := hex.DecodeString(text)
 	if err != nil || len(b) != idSize {
-		return "", errs.Invalid("%s is no id of a permit, which has 32 hex digits", errs.Quote(text))
+		return "", errs.Invalid("%s is not a permit ID, which has 32 hex digits", errs.Quote(text))
 	}
 	return id(b), nil
 }
@@ -247,7 +247,7 @@ func (e *Expirable) markReleasing(ctx context.Context, ids ...id) (settle func(r
 			case released && r.end(errs.ErrReleased):
 				r.tracker.Released(ctx, err)
 			case !released && r.lease.Over(): // it was found gone meanwhile
-				r.end(r.lost("is gone"))
+				r.end(r.lost("is missing in Redis"))
 			}
 		}
 	}
@@ -301,7 +301,7 @@ func (r *grant) err() error {
 // checkEnded ends the permit if its time is over, and returns why it is over, or nil.
 func (r *grant) checkEnded() error {
 	if r.lease.Passed(time.Now()) {
-		r.end(r.lost("is over: its lease ran out"))
+		r.end(r.lost("has ended: its lease expired"))
 	}
 	if why := r.cause.Load(); why != nil {
 		return *why
@@ -340,7 +340,7 @@ func (l *registry) Drain(ctx context.Context) error {
 	var failed []error
 	for _, r := range l.closeAndList() {
 		if ctx.Err() != nil {
-			failed = append(failed, fmt.Errorf("%w: permit %v of %s is left to its lease: %w", errs.ErrUncertain, r.id, errs.Quote(r.lease.Name), script.ContextError(ctx)))
+			failed = append(failed, fmt.Errorf("%w: permit %v of %s is left to expire: %w", errs.ErrUncertain, r.id, errs.Quote(r.lease.Name), script.ContextError(ctx)))
 		} else if r.end(errs.ErrReleased) {
 			names[r.lease.Key] = append(names[r.lease.Key], r)
 		}

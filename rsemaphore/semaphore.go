@@ -198,7 +198,7 @@ const (
 	releasing = "release of"
 	setting   = "set the permits of"
 	resuming  = "resume a permit of"
-	looking   = "look at"
+	looking   = "read"
 )
 
 // counter is what both kinds of semaphore have in common: a number of free permits under the name,
@@ -214,7 +214,7 @@ type counter struct {
 // newCounter makes the counter of an object, with the operations of ops. more are further
 // keys of theirs.
 func newCounter(o *object.Object, line string, ops *script.Script, more ...string) counter {
-	o.SetOperations(ops, "a string that is no number of permits", more...)
+	o.SetOperations(ops, "a string that is not a number of permits", more...)
 	return counter{o: o, channel: keys.Prefixed("redisson_sc", o.RedisKey()), line: line}
 }
 
@@ -289,7 +289,7 @@ func (s counter) change(ctx context.Context, what string, op numbered.Operation)
 func (s counter) addBy(ctx context.Context, what string, n int64, op numbered.Operation) (bool, error) {
 	reply, err := s.o.Mutate(ctx, what, op)
 	if reply.N == tooMany {
-		return false, s.o.Invalid(what, "%d more permits and the number would not fit into 53 bits; nothing was changed", n)
+		return false, s.o.Invalid(what, "adding %d permits would overflow 53 bits; nothing was changed", n)
 	}
 	s.wakeLocalWaiters(reply.N == codePublishDenied)
 	return reply.N != missing, err
@@ -317,7 +317,7 @@ func (s counter) waitFor(n int64, set hold.Options, blocks bool) wait.Spec {
 func (s counter) count(what string, n, least int64) error {
 	switch {
 	case n < least && least >= 0:
-		return s.o.Invalid(what, "%d permits: give a number of at least %d", n, least)
+		return s.o.Invalid(what, "%d permits: the number must be at least %d", n, least)
 	case n > maxPermits || n < -maxPermits:
 		return s.o.Invalid(what, "%d permits: the number doesn't fit into 53 bits", n)
 	}
@@ -327,7 +327,7 @@ func (s counter) count(what string, n, least int64) error {
 // ttl refuses a time to live that isn't positive, and returns whole milliseconds.
 func (s counter) ttl(what string, d time.Duration) (int64, error) {
 	if d <= 0 {
-		return 0, s.o.Invalid(what, "a time of %v is not positive: to remove it use Delete", d)
+		return 0, s.o.Invalid(what, "TTL %v is not positive; use Delete to remove the semaphore", d)
 	}
 	return lease.Round(d).Milliseconds(), nil
 }

@@ -307,8 +307,8 @@ func TestNameHoldsSomethingElse(t *testing.T) {
 	rdb := rsemaphore.Server().Client(t)
 	s := c.Semaphore(t.Name())
 	for what, put := range map[string]func() error{
-		"a string that is no number": func() error { return rdb.Set(ctx, t.Name(), `{"a": 1}`, 0).Err() },
-		"a list":                     func() error { return rdb.RPush(ctx, t.Name(), "x").Err() },
+		"a string that is not a number": func() error { return rdb.Set(ctx, t.Name(), `{"a": 1}`, 0).Err() },
+		"a list":                        func() error { return rdb.RPush(ctx, t.Name(), "x").Err() },
 		"a hash": func() error {
 			_, err := c.Lock(t.Name()).Lock(ctx)
 			return err
