@@ -29,17 +29,17 @@ const maxCount = 1 << 53
 // has no state of its own: any number of objects for one name, in any number of
 // goroutines and processes, are one latch.
 type Latch struct {
-	o       *object.Object
-	channel string
-	opened  string // the key that says when it was opened last
+	obj       *object.Object
+	channel   string
+	openedKey string // the key that says when it was opened last
 }
 
 // NewLatch makes a latch on a client's services. Users call Client.Latch.
 func NewLatch(s *core.Services, name string) *Latch {
 	o := object.New(s, name)
 	key := o.RedisKey()
-	l := &Latch{o: o, channel: "redisson_countdownlatch__channel__{" + key + "}", opened: keys.Private(key, "opened")}
-	o.SetOperations(latchScript, "a string that is not a count", l.opened)
+	l := &Latch{obj: o, channel: "redisson_countdownlatch__channel__{" + key + "}", openedKey: keys.Private(key, "opened")}
+	o.SetOperations(latchScript, "a string that is not a count", l.openedKey)
 	if s.Runner.MayShard && strings.Contains(key, "{") {
 		o.SetInvalid(errs.Invalid("name %s: on a cluster, a latch name cannot contain braces, because its channel %s and its key would be in different slots", errs.Quote(name), errs.Quote(l.channel)))
 	}
@@ -56,15 +56,15 @@ var (
 
 // Answers of the scripts.
 const (
-	countedMute = 3  // countdown: reached zero, but PUBLISH was refused
-	doneMute    = 2  // set, delete: done, but PUBLISH was refused
-	open        = 0  // await
-	noCountSeen = 1  // await: a string that is not a count
-	closed      = 10 // await: so much is added to what stands in opened
+	codeZeroPublishDenied = 3  // countdown: reached zero, but PUBLISH was refused
+	codePublishDenied     = 2  // set, delete: done, but PUBLISH was refused
+	codeOpen              = 0  // await
+	codeBadValue          = 1  // await: a string that is not a count
+	codeClosedBase        = 10 // await: so much is added to what stands in opened
 )
 
 // Name is the name that the latch was made with.
-func (l *Latch) Name() string { return l.o.Name() }
+func (l *Latch) Name() string { return l.obj.Name() }
 
 // TrySetCount gives an open latch the count n and reports whether it did: not if
 // it has a count already. Zero leaves the latch open. All at once, by Redis. Errors:
@@ -74,9 +74,9 @@ func (l *Latch) Name() string { return l.o.Name() }
 func (l *Latch) TrySetCount(ctx context.Context, n int64) (bool, error) {
 	const what = "set count of latch"
 	if n < 0 || n > maxCount {
-		return false, l.o.Invalid(what, "%d is not between 0 and 2^53", n)
+		return false, l.obj.Invalid(what, "%d is not between 0 and 2^53", n)
 	}
-	return l.change(ctx, what, numbered.Operation{Verb: "set", Args: []any{n, l.channel}}, doneMute)
+	return l.mutate(ctx, what, numbered.Operation{Verb: "set", Args: []any{n, l.channel}}, codePublishDenied)
 }
 
 // CountDown takes one off the count, and at zero lets all waiters go. An open
@@ -85,7 +85,7 @@ func (l *Latch) TrySetCount(ctx context.Context, n int64) (bool, error) {
 // Errors: ErrUncertain if no answer came, or ctx ended before it: it goes on in the
 // background until it has counted or the client is closed; ErrInvalid if the name is bad or holds something else; ErrDenied; ErrClosed.
 func (l *Latch) CountDown(ctx context.Context) error {
-	_, err := l.change(ctx, "count down latch", numbered.Operation{Verb: "countdown", Args: []any{l.channel}, OnCancel: numbered.Deliver}, countedMute)
+	_, err := l.mutate(ctx, "count down latch", numbered.Operation{Verb: "countdown", Args: []any{l.channel}, OnCancel: numbered.Deliver}, codeZeroPublishDenied)
 	return err
 }
 
@@ -94,15 +94,15 @@ func (l *Latch) CountDown(ctx context.Context) error {
 // Java are not: Redisson takes the notification for that of a new count, and looks
 // only at the next one.) Errors: as TrySetCount.
 func (l *Latch) Delete(ctx context.Context) (bool, error) {
-	return l.change(ctx, "delete latch", numbered.Operation{Verb: "delete", Args: []any{l.channel}}, doneMute)
+	return l.mutate(ctx, "delete latch", numbered.Operation{Verb: "delete", Args: []any{l.channel}}, codePublishDenied)
 }
 
-// change has an operation done, and reports whether it changed anything. mute is its answer
+// mutate has an operation done, and reports whether it changed anything. mute is its answer
 // if nobody could be told.
-func (l *Latch) change(ctx context.Context, what string, op numbered.Operation, mute int64) (bool, error) {
-	reply, err := l.o.Mutate(ctx, what, op)
-	if reply.N == mute {
-		l.o.Svc.WarnPublishDenied(l.o.RedisKey())
+func (l *Latch) mutate(ctx context.Context, opName string, op numbered.Operation, deniedCode int64) (bool, error) {
+	reply, err := l.obj.Mutate(ctx, opName, op)
+	if reply.N == deniedCode {
+		l.obj.Svc.WarnPublishDenied(l.obj.RedisKey())
 	}
 	return reply.N != 0, err
 }
@@ -112,7 +112,7 @@ func (l *Latch) change(ctx context.Context, what string, op numbered.Operation, 
 // Errors: ErrInvalid if the name is bad or holds something else; ErrUnavailable;
 // ErrDenied; ErrClosed; the context's.
 func (l *Latch) Count(ctx context.Context) (int64, error) {
-	count, err := l.o.Number(ctx, "read latch")
+	count, err := l.obj.Number(ctx, "read latch")
 	return max(count, 0), err
 }
 
@@ -131,13 +131,13 @@ func (l *Latch) Await(ctx context.Context) error {
 // ErrUnavailable if Redis gave no answer within the time to wait, or within the
 // command timeout without one; ErrInvalid for other options than Wait.
 func (l *Latch) TryAwait(ctx context.Context, opts ...Option) error {
-	set, err := hold.ParseNonLockOptions("await latch", l.o.Name(), opts, false)
+	options, err := hold.ParseNonLockOptions("await latch", l.obj.Name(), opts, false)
 	if err != nil {
 		return err
 	}
-	err = l.await(ctx, wait.Spec{Wait: set.Wait})
+	err = l.await(ctx, wait.Spec{Wait: options.Wait})
 	if errors.Is(err, errs.ErrNotAcquired) {
-		return fmt.Errorf("%w: latch %s is not open yet", errs.ErrNotAcquired, errs.Quote(l.o.Name()))
+		return fmt.Errorf("%w: latch %s is not open yet", errs.ErrNotAcquired, errs.Quote(l.obj.Name()))
 	}
 	return err
 }
@@ -146,23 +146,23 @@ func (l *Latch) await(ctx context.Context, spec wait.Spec) error {
 	const what = "await latch"
 	var seen []any // what the first look found
 	spec.Channel = l.channel
-	spec.Try = func(ctx context.Context, until time.Time) (wait.Outcome, error) {
-		reply, err := l.o.ReadScript(ctx, what, cmp.Or(until, time.Now().Add(l.o.Svc.CommandTimeout)), l.look(seen...))
+	spec.Try = func(ctx context.Context, deadline time.Time) (wait.Outcome, error) {
+		reply, err := l.obj.ReadScript(ctx, what, cmp.Or(deadline, time.Now().Add(l.obj.Svc.CommandTimeout)), l.awaitCall(seen...))
 		switch {
 		case err != nil:
 			return wait.Outcome{}, err
-		case reply.Int() == noCountSeen:
-			return wait.Outcome{}, l.o.BadValueError(ctx)
+		case reply.Int() == codeBadValue:
+			return wait.Outcome{}, l.obj.BadValueError(ctx)
 		case seen == nil:
-			seen = []any{reply.Int() - closed}
+			seen = []any{reply.Int() - codeClosedBase}
 		}
-		return wait.Outcome{Granted: reply.Int() == open, TTL: -1}, nil
+		return wait.Outcome{Granted: reply.Int() == codeOpen, TTL: -1}, nil
 	}
-	return l.o.Await(ctx, what, spec)
+	return l.obj.Await(ctx, what, spec)
 }
 
-// look makes the call of await.lua. seen is empty at the first look.
-func (l *Latch) look(seen ...any) script.Call {
-	life := max(2*time.Minute, 3*l.o.Svc.Waits.Poll) // of the key opened: longer than waiters sleep
-	return script.NewCall(awaitScript, []string{l.o.RedisKey(), l.opened}, append([]any{life.Milliseconds()}, seen...)...)
+// awaitCall makes the call of await.lua. seen is empty at the first look.
+func (l *Latch) awaitCall(seen ...any) script.Call {
+	ttl := max(2*time.Minute, 3*l.obj.Svc.Waits.Poll) // of the key opened: longer than waiters sleep
+	return script.NewCall(awaitScript, []string{l.obj.RedisKey(), l.openedKey}, append([]any{ttl.Milliseconds()}, seen...)...)
 }

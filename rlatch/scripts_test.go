@@ -33,8 +33,8 @@ func newBench(t *testing.T, name string) *bench {
 		Waits:    &wait.Loop{},
 		MapName:  func(n string) string { return n },
 	}, name)
-	require.NoError(t, b.rdb.Del(t.Context(), name, name+":record", b.opened).Err())
-	b.Bench = copies.New(t, b.rdb, b.state, latchScript, name, b.opened)
+	require.NoError(t, b.rdb.Del(t.Context(), name, name+":record", b.openedKey).Err())
+	b.Bench = copies.New(t, b.rdb, b.state, latchScript, name, b.openedKey)
 	return b
 }
 
@@ -57,7 +57,7 @@ func (b *bench) run(s numbered.Operation) string {
 
 func (b *bench) ask(seen ...any) int64 {
 	b.t.Helper()
-	reply := b.o.Svc.Runner.Once(b.t.Context(), b.look(seen...))
+	reply := b.obj.Svc.Runner.Once(b.t.Context(), b.awaitCall(seen...))
 	require.NoError(b.t, reply.Err)
 	return reply.Int()
 }
@@ -66,8 +66,8 @@ func (b *bench) ask(seen ...any) int64 {
 func (b *bench) state() string {
 	b.t.Helper()
 	ctx := context.Background()
-	opened := b.rdb.Get(ctx, b.opened).Val()
-	return fmt.Sprint(b.rdb.Get(ctx, b.o.RedisKey()).Val(), " ", opened != "" && opened != "0")
+	opened := b.rdb.Get(ctx, b.openedKey).Val()
+	return fmt.Sprint(b.rdb.Get(ctx, b.obj.RedisKey()).Val(), " ", opened != "" && opened != "0")
 }
 
 // Whatever copies of a request arrive when, the count is the same.
@@ -100,7 +100,7 @@ func TestCopiesOfRequests(t *testing.T) {
 		require.Equal(t, s.answer, b.run(s.step), s.name)
 		require.Equal(t, s.state, b.state(), s.name)
 	}
-	ttl, err := b.rdb.PTTL(t.Context(), b.opened).Result()
+	ttl, err := b.rdb.PTTL(t.Context(), b.openedKey).Result()
 	require.NoError(t, err)
 	require.Positive(t, ttl, "private keys don't stay")
 }
@@ -110,7 +110,7 @@ func TestNothingIsLeft(t *testing.T) {
 	b := newBench(t, t.Name())
 	b.run(b.set(1))
 	require.Equal(t, "2", b.run(b.countDown()))
-	require.Zero(t, b.rdb.Exists(t.Context(), b.o.RedisKey(), b.opened).Val())
+	require.Zero(t, b.rdb.Exists(t.Context(), b.obj.RedisKey(), b.openedKey).Val())
 }
 
 // Who began to wait before the latch was opened is let go, whatever round runs
@@ -119,23 +119,23 @@ func TestLookKnowsItsRound(t *testing.T) {
 	b := newBench(t, t.Name())
 	b.run(b.set(1))
 	first := b.ask()
-	require.EqualValues(t, closed, first, "never opened before")
-	require.EqualValues(t, first, b.ask(first-closed), "still the same round")
+	require.EqualValues(t, codeClosedBase, first, "never opened before")
+	require.EqualValues(t, first, b.ask(first-codeClosedBase), "still the same round")
 
 	require.Equal(t, "2", b.run(b.countDown()))
-	require.EqualValues(t, 0, b.ask(first-closed))
+	require.EqualValues(t, 0, b.ask(first-codeClosedBase))
 	b.run(b.set(1))
-	require.EqualValues(t, 0, b.ask(first-closed), "its round is over")
+	require.EqualValues(t, 0, b.ask(first-codeClosedBase), "its round is over")
 
 	second := b.ask()
 	require.Greater(t, second, first)
-	require.EqualValues(t, second, b.ask(second-closed), "the round before is none of its business")
-	require.NoError(t, b.rdb.Del(t.Context(), b.opened).Err())
-	require.Greater(t, b.ask(second-closed), int64(noCountSeen), "an expired note says nothing")
-	require.Greater(t, b.ask(second-closed), int64(noCountSeen), "nor does the one that stands in its place")
+	require.EqualValues(t, second, b.ask(second-codeClosedBase), "the round before is none of its business")
+	require.NoError(t, b.rdb.Del(t.Context(), b.openedKey).Err())
+	require.Greater(t, b.ask(second-codeClosedBase), int64(codeBadValue), "an expired note says nothing")
+	require.Greater(t, b.ask(second-codeClosedBase), int64(codeBadValue), "nor does the one that stands in its place")
 	require.Equal(t, "1", b.run(b.remove()))
 	b.run(b.set(1))
-	require.EqualValues(t, 0, b.ask(second-closed))
+	require.EqualValues(t, 0, b.ask(second-codeClosedBase))
 }
 
 // What the scripts publish and leave, call by call: the record of a running

@@ -42,11 +42,11 @@ func Wait(d time.Duration) Option { return hold.Wait(d) }
 // state of its own: any number of objects for one name, in any number of goroutines
 // and processes, are one limiter.
 type Limiter struct {
-	o      *object.Object
-	window []string // keys of the windows, see window.lua
+	obj        *object.Object
+	windowKeys []string // keys of the windows, see window.lua
 
-	initial []any // the rate that the first acquisition sets, as acquire.lua has it; see Default
-	err     error // of that
+	defaultRate []any // the rate that the first acquisition sets, as acquire.lua has it; see Default
+	defaultErr  error // of that
 }
 
 // LimiterOption sets how a limiter object behaves.
@@ -57,40 +57,40 @@ type LimiterOption func(*Limiter)
 // (see EnsureRate). Options are those of TrySetRate: KeepAlive has limiters go that nobody uses.
 // What TrySetRate refuses is ErrInvalid from the first acquisition.
 func Default(k Kind, n int64, per time.Duration, opts ...RateOption) LimiterOption {
-	return func(l *Limiter) { l.initial, l.err = l.rateArgs(k, n, per, opts) }
+	return func(l *Limiter) { l.defaultRate, l.defaultErr = l.rateArgs(k, n, per, opts) }
 }
 
 // NewLimiter makes a limiter on a client's services. Users call
 // Client.RateLimiter.
 func NewLimiter(s *core.Services, name string, opts ...LimiterOption) *Limiter {
 	o := object.New(s, name)
-	key, own := o.RedisKey(), ":"+s.ClientID
-	l := &Limiter{o: o, window: []string{
+	key, clientSuffix := o.RedisKey(), ":"+s.ClientID
+	l := &Limiter{obj: o, windowKeys: []string{
 		keys.Suffixed(key, "value"), keys.Suffixed(key, "permits"),
-		keys.Suffixed(key, "value"+own), keys.Suffixed(key, "permits"+own), keys.Private(key, "rate"+own),
+		keys.Suffixed(key, "value"+clientSuffix), keys.Suffixed(key, "permits"+clientSuffix), keys.Private(key, "rate"+clientSuffix),
 	}}
-	o.SetOperations(limiterScript, "a hash that is not a rate limiter", l.window...)
+	o.SetOperations(limiterScript, "a hash that is not a rate limiter", l.windowKeys...)
 	return hold.Apply(l, opts)
 }
 
 // Name is the name that the limiter was made with.
-func (l *Limiter) Name() string { return l.o.Name() }
+func (l *Limiter) Name() string { return l.obj.Name() }
 
 // maxPermits is how many permits one grant can be of: 32 bits in Redis.
 const maxPermits = math.MaxUint32
 
-func (l *Limiter) checkPermits(what string, n int64) error {
+func (l *Limiter) validatePermits(opName string, n int64) error {
 	if n < 1 || n > maxPermits {
-		return l.o.Invalid(what, "%d is not between 1 and 2^32-1", n)
+		return l.obj.Invalid(opName, "%d is not between 1 and 2^32-1", n)
 	}
 	return nil
 }
 
-func (l *Limiter) noRate(what string) error {
-	return l.o.Invalid(what, "it has no rate: set a rate first, with TrySetRate")
+func (l *Limiter) noRateError(opName string) error {
+	return l.obj.Invalid(opName, "it has no rate: set a rate first, with TrySetRate")
 }
 
-const acquiring = "acquire permits of limiter"
+const opAcquire = "acquire permits of limiter"
 
 // Acquire takes n permits, all at once, and waits until it has them or ctx ends, also
 // while Redis doesn't answer. It is one command, and one more after each wait. Errors:
@@ -110,20 +110,20 @@ func (l *Limiter) Acquire(ctx context.Context, n int64) error {
 // no answer within the time to wait, or within the command timeout without one;
 // ErrInvalid for other options than Wait.
 func (l *Limiter) TryAcquire(ctx context.Context, n int64, opts ...Option) error {
-	set, err := hold.ParseNonLockOptions(acquiring, l.Name(), opts, false)
+	options, err := hold.ParseNonLockOptions(opAcquire, l.Name(), opts, false)
 	if err != nil {
 		return err
 	}
-	return l.acquire(ctx, n, wait.Spec{Wait: set.Wait})
+	return l.acquire(ctx, n, wait.Spec{Wait: options.Wait})
 }
 
 // Answers of acquire.lua and release.lua, beside numbered.Granted.
 const (
-	unset     = 2  // no rate
-	beyond    = 3  // more wanted than the rate
-	uncounted = 4  // ask again
-	grantedIn = 10 // refused: granted in so many ms less this
-	remaining = 10 // so many permits, and this, are still to be released
+	codeNoRate        = 2  // no rate
+	codeAboveRate     = 3  // more wanted than the rate
+	codeUncounted     = 4  // ask again
+	codeBusyBase      = 10 // refused: granted in so many ms less this
+	codeRemainingBase = 10 // so many permits, and this, are still to be released
 )
 
 // errUncounted is the answer of a large window most of which is over. Redis counts
@@ -131,54 +131,54 @@ const (
 var errUncounted = errors.New("the window isn't counted yet")
 
 func (l *Limiter) acquire(ctx context.Context, n int64, spec wait.Spec) error {
-	if err := cmp.Or(l.err, l.checkPermits(acquiring, n), l.o.ValidateOpen(ctx, acquiring)); err != nil {
+	if err := cmp.Or(l.defaultErr, l.validatePermits(opAcquire, n), l.obj.ValidateOpen(ctx, opAcquire)); err != nil {
 		return err
 	}
-	ended := l.o.Svc.BeginAcquire(l.subject(ctx, n))
+	finish := l.obj.Svc.BeginAcquire(l.subject(ctx, n))
 	// One line, whatever the number: a caller that wants many is not overtaken by those who
 	// want one. There is nothing to hear: the answer to a try says when the next
 	// one is due.
-	spec.QueueKey, spec.Wanted = l.o.RedisKey(), 1
+	spec.QueueKey, spec.Wanted = l.obj.RedisKey(), 1
 	deadline := time.Now().Add(max(spec.Wait, 0))
-	taking := object.AcquireSpec{
-		What: acquiring,
-		NewAttempt: func() (ask, undo numbered.Operation) {
+	acquireSpec := object.AcquireSpec{
+		What: opAcquire,
+		NewAttempt: func() (attempt, undo numbered.Operation) {
 			member := newMember(n)
-			return l.take(n, member), numbered.Operation{Verb: "undo", Args: []any{member}}
+			return l.acquireOp(n, member), numbered.Operation{Verb: "undo", Args: []any{member}}
 		},
 		UndoIsIdempotent: true,
-		OnBusy: func(answer int64) (wait.Outcome, error) {
-			switch answer {
-			case unset:
-				return wait.Outcome{}, l.noRate(acquiring)
-			case beyond:
-				return wait.Outcome{}, l.o.Invalid(acquiring, "%d permits exceed the rate and can never be granted at once; acquire fewer at a time", n)
-			case uncounted:
+		OnBusy: func(code int64) (wait.Outcome, error) {
+			switch code {
+			case codeNoRate:
+				return wait.Outcome{}, l.noRateError(opAcquire)
+			case codeAboveRate:
+				return wait.Outcome{}, l.obj.Invalid(opAcquire, "%d permits exceed the rate and can never be granted at once; acquire fewer at a time", n)
+			case codeUncounted:
 				return wait.Outcome{}, errUncounted
 			}
-			due := time.Duration(answer-grantedIn) * time.Millisecond
-			if !spec.Blocking && time.Until(deadline) < due { // waiting is of no use
-				return wait.Outcome{}, &errs.NotAcquiredError{Remaining: due}
+			retryAfter := time.Duration(code-codeBusyBase) * time.Millisecond
+			if !spec.Blocking && time.Until(deadline) < retryAfter { // waiting is of no use
+				return wait.Outcome{}, &errs.NotAcquiredError{Remaining: retryAfter}
 			}
-			return wait.Outcome{TTL: due}, nil
+			return wait.Outcome{TTL: retryAfter}, nil
 		},
-		OnUndone: func(int64) { l.changed() },
+		OnUndone: func(int64) { l.wakeLocalWaiters() },
 	}
-	err := l.o.Acquire(ctx, spec, taking)
+	err := l.obj.Acquire(ctx, spec, acquireSpec)
 	for errors.Is(err, errUncounted) {
 		spec.Wait = time.Until(deadline)
-		err = l.o.Acquire(ctx, spec, taking)
+		err = l.obj.Acquire(ctx, spec, acquireSpec)
 	}
-	if refused, ok := errors.AsType[*errs.NotAcquiredError](err); ok {
-		err = refusal{&errs.NotAcquiredError{Name: l.Name(), Remaining: refused.Remaining, Wanted: n}}
+	if busy, ok := errors.AsType[*errs.NotAcquiredError](err); ok {
+		err = busyError{&errs.NotAcquiredError{Name: l.Name(), Remaining: busy.Remaining, Wanted: n}}
 	}
-	ended(err)
+	finish(err)
 	return err
 }
 
-// take is the operation that asks for a grant of n permits.
-func (l *Limiter) take(n int64, member string) numbered.Operation {
-	return numbered.Operation{Verb: "acquire", Args: append([]any{n, member}, l.initial...)}
+// acquireOp is the operation that asks for a grant of n permits.
+func (l *Limiter) acquireOp(n int64, member string) numbered.Operation {
+	return numbered.Operation{Verb: "acquire", Args: append([]any{n, member}, l.defaultRate...)}
 }
 
 // newMember makes up what a grant of n permits is called in the sorted set: Lua's struct
@@ -195,13 +195,13 @@ func (l *Limiter) subject(ctx context.Context, n int64) hold.Subject {
 	return hold.Subject{Name: l.Name(), Kind: "limiter", Permits: n, Context: ctx}
 }
 
-// changed lets those of this client who wait ask again.
-func (l *Limiter) changed() { l.o.Svc.Waits.WakeAll(l.o.RedisKey()) }
+// wakeLocalWaiters lets those of this client who wait ask again.
+func (l *Limiter) wakeLocalWaiters() { l.obj.Svc.Waits.WakeAll(l.obj.RedisKey()) }
 
-// refusal is a NotAcquiredError with a text of its own.
-type refusal struct{ cause *errs.NotAcquiredError }
+// busyError is a NotAcquiredError with a text of its own.
+type busyError struct{ cause *errs.NotAcquiredError }
 
-func (r refusal) Error() string {
+func (r busyError) Error() string {
 	text := fmt.Sprintf("%v: limiter %s: %d permits", errs.ErrNotAcquired, errs.Quote(r.cause.Name), r.cause.Wanted)
 	if r.cause.Remaining < 0 {
 		return text
@@ -209,7 +209,7 @@ func (r refusal) Error() string {
 	return fmt.Sprintf("%s, available in %v", text, r.cause.Remaining)
 }
 
-func (r refusal) Unwrap() error { return r.cause }
+func (r busyError) Unwrap() error { return r.cause }
 
 // Release releases n permits, as if they had not been taken: the newest grants, whoever
 // got them, leave the window, as many as there are. (With PerClient: those of this
@@ -223,27 +223,27 @@ func (r refusal) Unwrap() error { return r.cause }
 // name holds something else; ErrDenied; ErrClosed.
 func (l *Limiter) Release(ctx context.Context, n int64) error {
 	const what = "release permits of limiter"
-	if err := l.checkPermits(what, n); err != nil {
+	if err := l.validatePermits(what, n); err != nil {
 		return err
 	}
-	about := l.subject(ctx, n)
+	subject := l.subject(ctx, n)
 	for {
-		reply, err := l.o.Mutate(ctx, what, numbered.Operation{Verb: "release", Args: []any{n}, OnCancel: numbered.Deliver})
+		reply, err := l.obj.Mutate(ctx, what, numbered.Operation{Verb: "release", Args: []any{n}, OnCancel: numbered.Deliver})
 		switch {
 		case errors.Is(err, errs.ErrUncertain), errors.Is(err, errs.ErrUnavailable):
-			l.o.Svc.Emit(hold.Released{Subject: about, Err: err})
+			l.obj.Svc.Emit(hold.Released{Subject: subject, Err: err})
 			return err
 		case err != nil:
 			return err
-		case reply.N == unset:
-			return l.noRate(what)
+		case reply.N == codeNoRate:
+			return l.noRateError(what)
 		}
-		l.changed()
-		if reply.N <= remaining {
-			l.o.Svc.Emit(hold.Released{Subject: about})
+		l.wakeLocalWaiters()
+		if reply.N <= codeRemainingBase {
+			l.obj.Svc.Emit(hold.Released{Subject: subject})
 			return nil
 		}
-		n = reply.N - remaining
+		n = reply.N - codeRemainingBase
 	}
 }
 
@@ -254,21 +254,21 @@ func (l *Limiter) Release(ctx context.Context, n int64) error {
 func (l *Limiter) Available(ctx context.Context) (int64, error) {
 	const what = "read limiter"
 	for {
-		reply, err := l.o.ReadScript(ctx, what, time.Now().Add(l.o.Svc.CommandTimeout), l.look())
+		reply, err := l.obj.ReadScript(ctx, what, time.Now().Add(l.obj.Svc.CommandTimeout), l.availableCall())
 		switch {
 		case err != nil:
 			return 0, err
 		case reply.Int() >= 0:
 			return reply.Int(), nil
 		case reply.Int() == -1:
-			return 0, l.noRate(what)
+			return 0, l.noRateError(what)
 		}
 	}
 }
 
-// look makes the call of available.lua, which has no record: the key stands in its place.
-func (l *Limiter) look() script.Call {
-	return script.NewCall(availableScript, append([]string{l.o.RedisKey(), l.o.RedisKey()}, l.window...))
+// availableCall makes the call of available.lua, which has no record: the key stands in its place.
+func (l *Limiter) availableCall() script.Call {
+	return script.NewCall(availableScript, append([]string{l.obj.RedisKey(), l.obj.RedisKey()}, l.windowKeys...))
 }
 
 // Kind says who shares the permits of a limiter.
@@ -319,22 +319,22 @@ func (l *Limiter) rateArgs(k Kind, n int64, per time.Duration, opts []RateOption
 	c := hold.Apply(&Config{Kind: k, Rate: n, Interval: lease.Round(per)}, opts)
 	switch {
 	case k != Overall && k != PerClient:
-		return nil, l.o.Invalid(settingRate, "unknown kind %v; use Overall or PerClient", k)
+		return nil, l.obj.Invalid(opSetRate, "unknown kind %v; use Overall or PerClient", k)
 	case n < 1 || n > maxRate:
-		return nil, l.o.Invalid(settingRate, "rate %d is not between 1 and 2^53", n)
+		return nil, l.obj.Invalid(opSetRate, "rate %d is not between 1 and 2^53", n)
 	case per <= 0:
-		return nil, l.o.Invalid(settingRate, "interval %v is not positive", per)
+		return nil, l.obj.Invalid(opSetRate, "interval %v is not positive", per)
 	case per < time.Millisecond:
-		return nil, l.o.Invalid(settingRate, "interval %v is less than a millisecond: is a unit missing, as in 5*time.Second?", per)
+		return nil, l.obj.Invalid(opSetRate, "interval %v is less than a millisecond: is a unit missing, as in 5*time.Second?", per)
 	case c.KeepAlive < 0:
-		return nil, l.o.Invalid(settingRate, "keep alive %v is negative: omit it to keep the limiter forever", c.KeepAlive)
+		return nil, l.obj.Invalid(opSetRate, "keep alive %v is negative: omit it to keep the limiter forever", c.KeepAlive)
 	case c.KeepAlive > 0 && lease.Round(c.KeepAlive) < c.Interval:
-		return nil, l.o.Invalid(settingRate, "keep alive %v is shorter than the interval %v: the limiter would forget what it has granted", c.KeepAlive, per)
+		return nil, l.obj.Invalid(opSetRate, "keep alive %v is shorter than the interval %v: the limiter would forget what it has granted", c.KeepAlive, per)
 	}
 	return []any{c.Rate, c.Interval.Milliseconds(), int(c.Kind), lease.Round(c.KeepAlive).Milliseconds()}, nil
 }
 
-const settingRate = "set rate of limiter"
+const opSetRate = "set rate of limiter"
 
 // TrySetRate sets a rate of n permits per interval, a positive time in whole
 // milliseconds, rounded up, at most a century; and reports whether it did: not if a
@@ -361,7 +361,7 @@ func (l *Limiter) SetRate(ctx context.Context, k Kind, n int64, per time.Duratio
 func (l *Limiter) UpdateRate(ctx context.Context, k Kind, n int64, per time.Duration, opts ...RateOption) error {
 	done, err := l.configure(ctx, "update", k, n, per, opts)
 	if err == nil && !done {
-		return l.noRate(settingRate)
+		return l.noRateError(opSetRate)
 	}
 	return err
 }
@@ -373,27 +373,27 @@ func (l *Limiter) EnsureRate(ctx context.Context, k Kind, n int64, per time.Dura
 	return err
 }
 
-func (l *Limiter) configure(ctx context.Context, how string, k Kind, n int64, per time.Duration, opts []RateOption) (bool, error) {
+func (l *Limiter) configure(ctx context.Context, mode string, k Kind, n int64, per time.Duration, opts []RateOption) (bool, error) {
 	args, err := l.rateArgs(k, n, per, opts)
 	if err != nil {
 		return false, err
 	}
-	reply, err := l.o.Mutate(ctx, settingRate, numbered.Operation{Verb: "rate", Args: append([]any{how}, args...)})
-	l.changed() // also if that isn't known
+	reply, err := l.obj.Mutate(ctx, opSetRate, numbered.Operation{Verb: "rate", Args: append([]any{mode}, args...)})
+	l.wakeLocalWaiters() // also if that isn't known
 	return reply.N == 1, err
 }
 
 // Config is what the rate was set to. Errors: as Available.
 func (l *Limiter) Config(ctx context.Context) (Config, error) {
 	const what = "read limiter"
-	vals, err := object.Read(ctx, l.o, what, func(ctx context.Context) ([]any, error) {
-		return l.o.Svc.Runner.Redis().HMGet(ctx, l.o.RedisKey(), "rate", "interval", "type", "keepAliveTime").Result()
+	vals, err := object.Read(ctx, l.obj, what, func(ctx context.Context) ([]any, error) {
+		return l.obj.Svc.Runner.Redis().HMGet(ctx, l.obj.RedisKey(), "rate", "interval", "type", "keepAliveTime").Result()
 	})
 	if err != nil {
 		return Config{}, err
 	}
 	if vals[0] == nil {
-		return Config{}, l.noRate(what)
+		return Config{}, l.noRateError(what)
 	}
 	if vals[3] == nil { // an older Redisson's
 		vals[3] = "0"
@@ -402,7 +402,7 @@ func (l *Limiter) Config(ctx context.Context) (Config, error) {
 	for i, val := range vals {
 		text, _ := val.(string)
 		if nums[i], err = strconv.ParseInt(text, 10, 64); err != nil {
-			return Config{}, l.o.BadValueError(ctx)
+			return Config{}, l.obj.BadValueError(ctx)
 		}
 	}
 	return Config{Rate: nums[0], Interval: millis(nums[1]), Kind: Kind(nums[2]), KeepAlive: millis(nums[3])}, nil
@@ -415,7 +415,7 @@ func millis(n int64) time.Duration {
 
 // Exists reports whether a rate is set. Errors: as Available.
 func (l *Limiter) Exists(ctx context.Context) (bool, error) {
-	return l.o.KeyExists(ctx, "read limiter")
+	return l.obj.KeyExists(ctx, "read limiter")
 }
 
 // Expire has the limiter go after d, a positive time in whole milliseconds, rounded
@@ -425,9 +425,9 @@ func (l *Limiter) Exists(ctx context.Context) (bool, error) {
 func (l *Limiter) Expire(ctx context.Context, d time.Duration) (bool, error) {
 	const what = "expire limiter"
 	if d <= 0 {
-		return false, l.o.Invalid(what, "%v is not positive", d)
+		return false, l.obj.Invalid(what, "%v is not positive", d)
 	}
-	reply, err := l.o.Mutate(ctx, what, numbered.Operation{Verb: "expire", Args: []any{lease.Round(d).Milliseconds()}})
+	reply, err := l.obj.Mutate(ctx, what, numbered.Operation{Verb: "expire", Args: []any{lease.Round(d).Milliseconds()}})
 	return reply.N == 1, err
 }
 
@@ -435,7 +435,7 @@ func (l *Limiter) Expire(ctx context.Context, d time.Duration) (bool, error) {
 // limiter excepted, and reports whether a rate was set. Callers that wait get
 // ErrInvalid at their next try, unless a rate is set again. Errors: as TrySetRate.
 func (l *Limiter) Delete(ctx context.Context) (bool, error) {
-	reply, err := l.o.Mutate(ctx, "delete limiter", numbered.Operation{Verb: "delete"})
-	l.changed() // also if that isn't known
+	reply, err := l.obj.Mutate(ctx, "delete limiter", numbered.Operation{Verb: "delete"})
+	l.wakeLocalWaiters() // also if that isn't known
 	return reply.N == 1, err
 }

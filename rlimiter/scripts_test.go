@@ -36,7 +36,7 @@ func newBench(t *testing.T) *bench {
 		Numbered: numbered.New(numbered.Config{Runner: runner}),
 		MapName:  func(n string) string { return n },
 	}, name)
-	b.Bench = copies.New(t, b.rdb, b.state, limiterScript, name, b.window...)
+	b.Bench = copies.New(t, b.rdb, b.state, limiterScript, name, b.windowKeys...)
 	return b
 }
 
@@ -46,11 +46,11 @@ func operation(do string, args ...any) numbered.Operation {
 	return numbered.Operation{Verb: do, Args: args}
 }
 
-func (b *bench) setRate(how string, c Config) numbered.Operation {
+func (b *bench) setRate(mode string, c Config) numbered.Operation {
 	b.t.Helper()
 	args, err := b.rateArgs(c.Kind, c.Rate, c.Interval, []RateOption{KeepAlive(c.KeepAlive)})
 	require.NoError(b.t, err)
-	return operation("rate", append([]any{how}, args...)...)
+	return operation("rate", append([]any{mode}, args...)...)
 }
 
 func (b *bench) run(s numbered.Operation) int64 {
@@ -63,13 +63,13 @@ func (b *bench) run(s numbered.Operation) int64 {
 // acquire takes permits; of a refusal the time may differ from copy to copy.
 func (b *bench) acquire(n int64) int64 {
 	b.t.Helper()
-	return b.run(b.take(n, newMember(n)))
+	return b.run(b.acquireOp(n, newMember(n)))
 }
 
 // free is how many permits the limiter says there are.
 func (b *bench) free() int64 {
 	b.t.Helper()
-	r := b.o.Svc.Runner.Once(b.t.Context(), b.look())
+	r := b.obj.Svc.Runner.Once(b.t.Context(), b.availableCall())
 	require.NoError(b.t, r.Err)
 	return r.Int()
 }
@@ -77,7 +77,7 @@ func (b *bench) free() int64 {
 // total is how many permits the grants in a sorted set stand for.
 func (b *bench) total(i int) (n int64) {
 	b.t.Helper()
-	for _, m := range b.rdb.ZRange(context.Background(), b.window[i], 0, -1).Val() {
+	for _, m := range b.rdb.ZRange(context.Background(), b.windowKeys[i], 0, -1).Val() {
 		n += permitsOf(m)
 	}
 	return n
@@ -88,12 +88,12 @@ func (b *bench) total(i int) (n int64) {
 func (b *bench) state() string {
 	b.t.Helper()
 	ctx := context.Background()
-	conf := b.rdb.HMGet(ctx, b.o.RedisKey(), "rate", "type").Val()
-	ttl := b.rdb.PTTL(ctx, b.o.RedisKey()).Val()
+	conf := b.rdb.HMGet(ctx, b.obj.RedisKey(), "rate", "type").Val()
+	ttl := b.rdb.PTTL(ctx, b.obj.RedisKey()).Val()
 	var s strings.Builder
 	s.WriteString(fmt.Sprint(conf, ttl.Round(10*time.Second)))
 	for i := 0; i < 4; i += 2 {
-		s.WriteString(fmt.Sprintf(" [%s %d %d]", b.rdb.Get(ctx, b.window[i]).Val(), b.rdb.ZCard(ctx, b.window[i+1]).Val(), b.total(i+1)))
+		s.WriteString(fmt.Sprintf(" [%s %d %d]", b.rdb.Get(ctx, b.windowKeys[i]).Val(), b.rdb.ZCard(ctx, b.windowKeys[i+1]).Val(), b.total(i+1)))
 	}
 	return s.String()
 }
@@ -101,10 +101,10 @@ func (b *bench) state() string {
 // Whatever copies of a request arrive when, the window is the same.
 func TestCopiesOfRequests(t *testing.T) {
 	b := newBench(t)
-	rate := func(how string, k Kind, n int64, keep time.Duration) numbered.Operation {
-		return b.setRate(how, Config{Kind: k, Rate: n, Interval: time.Hour, KeepAlive: keep})
+	rate := func(mode string, k Kind, n int64, keep time.Duration) numbered.Operation {
+		return b.setRate(mode, Config{Kind: k, Rate: n, Interval: time.Hour, KeepAlive: keep})
 	}
-	take := func(n int64) numbered.Operation { return b.take(n, newMember(n)) }
+	take := func(n int64) numbered.Operation { return b.acquireOp(n, newMember(n)) }
 	const refused = -1 // with a time
 	for _, s := range []struct {
 		name  string
@@ -112,14 +112,14 @@ func TestCopiesOfRequests(t *testing.T) {
 		reply int64
 		state string
 	}{
-		{"take without a rate", take(1), unset, "[<nil> <nil>] 0s [ 0 0] [ 0 0]"},
-		{"give back without a rate", operation("release", 1), unset, "[<nil> <nil>] 0s [ 0 0] [ 0 0]"},
+		{"take without a rate", take(1), codeNoRate, "[<nil> <nil>] 0s [ 0 0] [ 0 0]"},
+		{"give back without a rate", operation("release", 1), codeNoRate, "[<nil> <nil>] 0s [ 0 0] [ 0 0]"},
 		{"update without a rate", rate("update", Overall, 9, 0), 0, "[<nil> <nil>] 0s [ 0 0] [ 0 0]"},
 		{"try to set", rate("try", Overall, 5, 0), 1, "[5 0] 0s [ 0 0] [ 0 0]"},
 		{"try to set again", rate("try", PerClient, 7, 0), 0, "[5 0] 0s [ 0 0] [ 0 0]"},
 		{"take 2", take(2), granted, "[5 0] 0s [3 1 2] [ 0 0]"},
 		{"take 4, too many", take(4), refused, "[5 0] 0s [3 1 2] [ 0 0]"},
-		{"take 6, never", take(6), beyond, "[5 0] 0s [3 1 2] [ 0 0]"},
+		{"take 6, never", take(6), codeAboveRate, "[5 0] 0s [3 1 2] [ 0 0]"},
 		{"take 3", take(3), granted, "[5 0] 0s [0 2 5] [ 0 0]"},
 		{"take 1, too many", take(1), refused, "[5 0] 0s [0 2 5] [ 0 0]"},
 		{"give 1 back, a part of a grant", operation("release", 1), 1, "[5 0] 0s [1 2 4] [ 0 0]"},
@@ -140,7 +140,7 @@ func TestCopiesOfRequests(t *testing.T) {
 	} {
 		reply := b.run(s.step)
 		if s.reply == refused {
-			require.InDelta(t, time.Hour.Milliseconds(), reply-grantedIn, 60000, s.name)
+			require.InDelta(t, time.Hour.Milliseconds(), reply-codeBusyBase, 60000, s.name)
 		} else {
 			require.Equal(t, s.reply, reply, s.name)
 		}
@@ -170,7 +170,7 @@ func TestUndoneAcquisition(t *testing.T) {
 				member, other := newMember(4), Config{Kind: 1 - kind, Rate: 5, Interval: time.Hour}
 				want := b.state()
 				if ran {
-					require.EqualValues(t, granted, b.run(b.take(4, member)))
+					require.EqualValues(t, granted, b.run(b.acquireOp(4, member)))
 				}
 				b.run(b.setRate("update", other))
 				require.Equal(t, ran, b.run(operation("undo", member)) == 1)
@@ -185,11 +185,11 @@ func TestUndoneAcquisition(t *testing.T) {
 // 4.7.0, chapter RateLimiter; the expiry by keepAlive was seen there too.
 func TestWireLayout(t *testing.T) {
 	b := newBench(t)
-	ctx, key := t.Context(), b.o.RedisKey()
-	require.Equal(t, "{"+key+"}:value", b.window[0])
-	require.Equal(t, "{"+key+"}:permits", b.window[1])
-	require.Equal(t, "{"+key+"}:value:client-1", b.window[2])
-	require.Equal(t, "{"+key+"}:permits:client-1", b.window[3])
+	ctx, key := t.Context(), b.obj.RedisKey()
+	require.Equal(t, "{"+key+"}:value", b.windowKeys[0])
+	require.Equal(t, "{"+key+"}:permits", b.windowKeys[1])
+	require.Equal(t, "{"+key+"}:value:client-1", b.windowKeys[2])
+	require.Equal(t, "{"+key+"}:permits:client-1", b.windowKeys[3])
 
 	b.run(b.setRate("try", Config{Rate: 5, Interval: 10 * time.Second}))
 	require.Equal(t, map[string]string{"rate": "5", "interval": "10000", "keepAliveTime": "0", "type": "0"}, b.rdb.HGetAll(ctx, key).Val())
@@ -197,8 +197,8 @@ func TestWireLayout(t *testing.T) {
 	before := b.rdb.Time(ctx).Val()
 	require.EqualValues(t, granted, b.acquire(2))
 	after := b.rdb.Time(ctx).Val()
-	require.Equal(t, "3", b.rdb.Get(ctx, b.window[0]).Val())
-	grants := b.rdb.ZRangeWithScores(ctx, b.window[1], 0, -1).Val()
+	require.Equal(t, "3", b.rdb.Get(ctx, b.windowKeys[0]).Val())
+	grants := b.rdb.ZRangeWithScores(ctx, b.windowKeys[1], 0, -1).Val()
 	require.Len(t, grants, 1)
 	m := grants[0].Member.(string)
 	require.Len(t, m, 1+16+4)
@@ -206,16 +206,16 @@ func TestWireLayout(t *testing.T) {
 	require.Equal(t, "\x02\x00\x00\x00", m[17:])
 	require.GreaterOrEqual(t, int64(grants[0].Score), before.UnixMilli())
 	require.LessOrEqual(t, int64(grants[0].Score), after.UnixMilli())
-	require.Equal(t, time.Duration(-1), b.rdb.PTTL(ctx, b.window[0]).Val())
-	require.Equal(t, time.Duration(-1), b.rdb.PTTL(ctx, b.window[1]).Val())
+	require.Equal(t, time.Duration(-1), b.rdb.PTTL(ctx, b.windowKeys[0]).Val())
+	require.Equal(t, time.Duration(-1), b.rdb.PTTL(ctx, b.windowKeys[1]).Val())
 
 	b.run(b.setRate("set", Config{Kind: PerClient, Rate: 3, Interval: 10 * time.Second, KeepAlive: time.Minute}))
-	require.EqualValues(t, 1, b.rdb.Exists(ctx, b.window[1]).Val(), "the window of the other kind stays")
+	require.EqualValues(t, 1, b.rdb.Exists(ctx, b.windowKeys[1]).Val(), "the window of the other kind stays")
 	require.InDelta(t, time.Minute, b.rdb.PTTL(ctx, key).Val(), float64(20*time.Second))
 	require.NoError(t, b.rdb.PExpire(ctx, key, time.Second).Err())
 	require.EqualValues(t, granted, b.acquire(1))
-	require.Equal(t, "2", b.rdb.Get(ctx, b.window[2]).Val())
-	for _, k := range []string{key, b.window[2], b.window[3]} {
+	require.Equal(t, "2", b.rdb.Get(ctx, b.windowKeys[2]).Val())
+	for _, k := range []string{key, b.windowKeys[2], b.windowKeys[3]} {
 		require.InDelta(t, time.Minute, b.rdb.PTTL(ctx, k).Val(), float64(20*time.Second), "used: it lives on")
 	}
 }
@@ -230,15 +230,15 @@ func TestValueThatDoesNotFitTheGrants(t *testing.T) {
 		require.EqualValues(t, granted, b.acquire(1))
 	}
 	for _, value := range []string{"3", "5", "100"} {
-		require.NoError(t, b.rdb.Set(ctx, b.window[0], value, 0).Err())
+		require.NoError(t, b.rdb.Set(ctx, b.windowKeys[0], value, 0).Err())
 		require.Zero(t, b.free(), "value %s", value)
-		require.Greater(t, b.acquire(1), int64(grantedIn))
+		require.Greater(t, b.acquire(1), int64(codeBusyBase))
 	}
-	require.NoError(t, b.rdb.Del(ctx, b.window[0]).Err())
+	require.NoError(t, b.rdb.Del(ctx, b.windowKeys[0]).Err())
 	require.Zero(t, b.free(), "a value that is gone isn't a full window")
 
-	require.NoError(t, b.rdb.HSet(ctx, b.o.RedisKey(), "rate", 20).Err())
-	require.NoError(t, b.rdb.Set(ctx, b.window[0], 0, 0).Err())
+	require.NoError(t, b.rdb.HSet(ctx, b.obj.RedisKey(), "rate", 20).Err())
+	require.NoError(t, b.rdb.Set(ctx, b.windowKeys[0], 0, 0).Err())
 	require.EqualValues(t, granted, b.acquire(10), "the grants don't account for so little")
 }
 

@@ -67,11 +67,11 @@ func Kind(id string) *lock.Kind { return kinds[id] }
 
 const (
 	// The place of a waiter counts for so long in Redis; it asks again three times as often.
-	writerPlace = 5 * time.Second
-	readerPlace = 12 * time.Second
-	// readersTurn is how long the next writer waits for the readers that the last
+	writerHeartbeatTimeout = 5 * time.Second
+	readerHeartbeatTimeout = 12 * time.Second
+	// readPhase is how long the next writer waits for the readers that the last
 	// one kept out. They are told at once; it is for those that have died.
-	readersTurn = time.Second
+	readPhase = time.Second
 )
 
 //go:embed *.lua
@@ -89,40 +89,40 @@ var (
 )
 
 var (
-	readKind  = newKind("read", lock.Read, readerPlace, false)
-	writeKind = newKind("write", lock.Write, writerPlace, true)
+	readKind  = newKind("read", lock.Read, readerHeartbeatTimeout, false)
+	writeKind = newKind("write", lock.Write, writerHeartbeatTimeout, true)
 	kinds     = map[string]*lock.Kind{readKind.ID: readKind, writeKind.ID: writeKind}
 )
 
 // newKind makes one side of the lock. place is how long it counts in Redis that a caller
 // waits; oneAsks: of several that wait, only the first does.
-func newKind(id string, mode lock.Mode, place time.Duration, oneAsks bool) *lock.Kind {
+func newKind(id string, mode lock.Mode, heartbeatTimeout time.Duration, headOnly bool) *lock.Kind {
 	return &lock.Kind{
 		ID:      id,
 		Mode:    mode,
 		Layout:  "rw",
 		Channel: channel,
-		Acquire: func(s lock.Args) script.Call {
-			return script.NewCall(acquireScript, allKeys(s.Key), s.HolderID, s.Deadline, s.CurrentHolderID, id,
-				s.Reads, s.ReadLease.Milliseconds(), s.Writes, s.WriteLease.Milliseconds(), s.HeartbeatTimeout.Milliseconds(), s.TicketID)
+		Acquire: func(a lock.Args) script.Call {
+			return script.NewCall(acquireScript, allKeys(a.Key), a.HolderID, a.Deadline, a.CurrentHolderID, id,
+				a.Reads, a.ReadLease.Milliseconds(), a.Writes, a.WriteLease.Milliseconds(), a.HeartbeatTimeout.Milliseconds(), a.TicketID)
 		},
-		Update: func(s lock.Args) script.Call {
-			return script.NewCall(updateScript, allKeys(s.Key), s.HolderID, s.Deadline,
-				s.Reads, s.ReadLease.Milliseconds(), s.Writes, s.WriteLease.Milliseconds(), s.Channel, readersTurn.Milliseconds(), s.Seq)
+		Update: func(a lock.Args) script.Call {
+			return script.NewCall(updateScript, allKeys(a.Key), a.HolderID, a.Deadline,
+				a.Reads, a.ReadLease.Milliseconds(), a.Writes, a.WriteLease.Milliseconds(), a.Channel, readPhase.Milliseconds(), a.Seq)
 		},
-		Release: func(s lock.Args) script.Call {
-			return script.NewCall(releaseScript, allKeys(s.Key), s.HolderID, s.Channel, readersTurn.Milliseconds(), s.ReservedUntil)
+		Release: func(a lock.Args) script.Call {
+			return script.NewCall(releaseScript, allKeys(a.Key), a.HolderID, a.Channel, readPhase.Milliseconds(), a.ReservedUntil)
 		},
-		ForceRelease: func(s lock.Args) script.Call {
-			argv := []any{s.Deadline, s.Channel, readersTurn.Milliseconds()}
-			for _, h := range s.Holders {
+		ForceRelease: func(a lock.Args) script.Call {
+			argv := []any{a.Deadline, a.Channel, readPhase.Milliseconds()}
+			for _, h := range a.Holders {
 				argv = append(argv, h)
 			}
-			return script.NewCall(forceScript, allKeys(s.Key), argv...)
+			return script.NewCall(forceScript, allKeys(a.Key), argv...)
 		},
-		Transfer: func(s lock.Args) script.Call {
-			return script.NewCall(transferScript, allKeys(s.Key), s.HolderID, s.ToHolderID, s.Deadline,
-				s.Reads, s.ReadLease.Milliseconds(), s.Writes, s.WriteLease.Milliseconds(), s.FirstSeq)
+		Transfer: func(a lock.Args) script.Call {
+			return script.NewCall(transferScript, allKeys(a.Key), a.HolderID, a.ToHolderID, a.Deadline,
+				a.Reads, a.ReadLease.Milliseconds(), a.Writes, a.WriteLease.Milliseconds(), a.FirstSeq)
 		},
 		Renewal:   renewal,
 		ExtraKeys: func(key string) []string { return allKeys(key)[1:3] },
@@ -142,13 +142,13 @@ func newKind(id string, mode lock.Mode, place time.Duration, oneAsks bool) *lock
 			return n == 1, err
 		},
 		Queue: &lock.Queue{
-			HeartbeatTimeout: place,
+			HeartbeatTimeout: heartbeatTimeout,
 			TicketTimeout:    func(time.Duration) time.Duration { return 0 },
 			Channel:          func(key, _ string) string { return channel(key) },
-			HeadOnly:         oneAsks,
+			HeadOnly:         headOnly,
 			SharedHolderID:   true,
-			Dequeue: func(s lock.Args) script.Call {
-				return script.NewCall(dequeueScript, allKeys(s.Key), s.HolderID, s.Channel, readersTurn.Milliseconds(), s.TicketID, s.CurrentHolderID)
+			Dequeue: func(a lock.Args) script.Call {
+				return script.NewCall(dequeueScript, allKeys(a.Key), a.HolderID, a.Channel, readPhase.Milliseconds(), a.TicketID, a.CurrentHolderID)
 			},
 		},
 	}

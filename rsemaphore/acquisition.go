@@ -20,38 +20,38 @@ import (
 // acquisition is one call of Acquire or Resume.
 type acquisition struct {
 	*Expirable
-	what    string // names it in errors
-	wanted  int
-	lease   time.Duration
-	renewed bool
+	op        string // names it in errors
+	wanted    int
+	lease     time.Duration
+	autoRenew bool
 
-	got   []id
-	asked time.Time // before the first of them was asked for
+	ids    []id
+	sentAt time.Time // before the first of them was asked for
 }
 
-func (e *Expirable) newAcquisition(what string, wanted int, set hold.Options) *acquisition {
-	return &acquisition{Expirable: e, what: what, wanted: wanted, lease: cmp.Or(set.Lease, e.o.Svc.Lease), renewed: !set.LeaseSet}
+func (e *Expirable) newAcquisition(opName string, wanted int, options hold.Options) *acquisition {
+	return &acquisition{Expirable: e, op: opName, wanted: wanted, lease: cmp.Or(options.Lease, e.obj.Svc.Lease), autoRenew: !options.LeaseSet}
 }
 
 // run has take get the permits from Redis, records them, and tells the observer. If the client is
 // being shut down by then, it calls undo.
-func (a *acquisition) run(ctx context.Context, take, undo func() error) (permits []*Permit, err error) {
-	if err := a.o.ValidateOpen(ctx, a.what); err != nil {
+func (a *acquisition) run(ctx context.Context, acquire, undo func() error) (permits []*Permit, err error) {
+	if err := a.obj.ValidateOpen(ctx, a.op); err != nil {
 		return nil, err
 	}
-	var stories []*core.Tracker
-	ended := a.o.Svc.BeginAcquire(a.about(ctx, a.wanted, ""))
-	defer func() { ended(err, stories...) }()
-	a.o.Svc.BeginRequest() // Shutdown waits until what was taken is recorded, or undone
-	defer a.o.Svc.EndRequest()
-	if err := take(); err != nil {
+	var trackers []*core.Tracker
+	finish := a.obj.Svc.BeginAcquire(a.subject(ctx, a.wanted, ""))
+	defer func() { finish(err, trackers...) }()
+	a.obj.Svc.BeginRequest() // Shutdown waits until what was taken is recorded, or undone
+	defer a.obj.Svc.EndRequest()
+	if err := acquire(); err != nil {
 		return nil, err
 	}
 	if permits = a.registry.add(ctx, a); permits == nil {
-		return nil, joined(fmt.Errorf("%w: %s %s", errs.ErrClosed, a.what, errs.Quote(a.Name())), undo())
+		return nil, joinErrors(fmt.Errorf("%w: %s %s", errs.ErrClosed, a.op, errs.Quote(a.Name())), undo())
 	}
 	for _, p := range permits {
-		stories = append(stories, p.grant.tracker)
+		trackers = append(trackers, p.grant.tracker)
 	}
 	return permits, nil
 }
@@ -66,25 +66,25 @@ func (a *acquisition) acquireAll(ctx context.Context, spec wait.Spec) error {
 		if err != nil {
 			return err // nothing was taken
 		}
-		for err == nil && len(a.got) < a.wanted {
+		for err == nil && len(a.ids) < a.wanted {
 			err = a.acquireBatch(ctx, wait.Spec{Wanted: spec.Wanted})
 		}
-		if err == nil && a.leaseExpired(a.asked) {
+		if err == nil && a.leaseExpired(a.sentAt) {
 			err = fmt.Errorf("%w: acquire of %s: the lease of %v expired before the last of %d permits was acquired; use a longer Lease", errs.ErrLost, errs.Quote(a.Name()), a.lease, a.wanted)
 		}
 		if err == nil {
 			return nil
 		}
-		undone := a.releaseAny(ctx, a.got)
-		if errors.Is(undone, errs.ErrUncertain) { // it goes on in the background
-			undone = nil
+		undoErr := a.releaseExisting(ctx, a.ids)
+		if errors.Is(undoErr, errs.ErrUncertain) { // it goes on in the background
+			undoErr = nil
 		}
-		if refused, ok := errors.AsType[*errs.NotAcquiredError](err); ok {
-			refused.Free += int64(len(a.got))
+		if busy, ok := errors.AsType[*errs.NotAcquiredError](err); ok {
+			busy.Free += int64(len(a.ids))
 		} else if !script.Temporary(err) || ctx.Err() != nil {
-			return joined(err, undone)
+			return joinErrors(err, undoErr)
 		}
-		a.got, spec.Wait = nil, time.Until(deadline)
+		a.ids, spec.Wait = nil, time.Until(deadline)
 		if !spec.Blocking && spec.Wait <= 0 {
 			return err
 		}
@@ -94,28 +94,28 @@ func (a *acquisition) acquireAll(ctx context.Context, spec wait.Spec) error {
 // acquireBatch takes the next permits, as many as fit into one command. Each try asks
 // for ids of its own, so that undoing one touches nothing of another.
 func (a *acquisition) acquireBatch(ctx context.Context, spec wait.Spec) error {
-	wanted := a.wanted - len(a.got)
+	wanted := a.wanted - len(a.ids)
 	var ids []id
-	return a.o.Acquire(ctx, spec, object.AcquireSpec{
-		What: acquiring,
-		NewAttempt: func() (ask, undo numbered.Operation) {
-			ids = newIDs(min(wanted, perCommand))
-			ask = numbered.Operation{Verb: "acquire", Args: withIDs(ids, wanted, a.lease.Milliseconds(), a.channel)}
-			return a.applyDefault(ask), a.releaseOp(false, ids)
+	return a.obj.Acquire(ctx, spec, object.AcquireSpec{
+		What: opAcquire,
+		NewAttempt: func() (attempt, undo numbered.Operation) {
+			ids = newIDs(min(wanted, maxPerCommand))
+			attempt = numbered.Operation{Verb: "acquire", Args: withIDs(ids, wanted, a.lease.Milliseconds(), a.channel)}
+			return a.applyDefault(attempt), a.releaseOp(false, ids)
 		},
 		UndoIsIdempotent: true,
-		OnBusy:           readPermitsRefusal,
-		OnGranted: func(asked time.Time) error {
-			if a.leaseExpired(asked) {
+		OnBusy:           parsePermitsBusy,
+		OnGranted: func(sentAt time.Time) error {
+			if a.leaseExpired(sentAt) {
 				return fmt.Errorf("%w: acquire of %s: the reply arrived after the lease expired", errs.ErrUnavailable, errs.Quote(a.Name()))
 			}
-			if len(a.got) == 0 {
-				a.asked = asked
+			if len(a.ids) == 0 {
+				a.sentAt = sentAt
 			}
-			a.got = append(a.got, ids...)
+			a.ids = append(a.ids, ids...)
 			return nil
 		},
-		OnUndone: func(answer int64) { a.released(answer) },
+		OnUndone: func(code int64) { a.handleReleaseReply(code) },
 	})
 }
 
@@ -124,17 +124,17 @@ func (a *acquisition) acquireBatch(ctx context.Context, spec wait.Spec) error {
 const minRetryableLease = 100 * time.Millisecond
 
 // leaseExpired reports whether permits that were asked for then have expired by now.
-func (a *acquisition) leaseExpired(asked time.Time) bool {
-	return a.lease >= minRetryableLease && time.Since(asked) >= a.lease-lease.Margin(a.lease)
+func (a *acquisition) leaseExpired(sentAt time.Time) bool {
+	return a.lease >= minRetryableLease && time.Since(sentAt) >= a.lease-lease.Margin(a.lease)
 }
 
-// readPermitsRefusal reads a refusal of permits_acquire.lua.
-func readPermitsRefusal(answer int64) (wait.Outcome, error) {
-	const refusedFrom, freeBelow = 16, 1 << 14
-	out := wait.Outcome{TTL: -1, Unset: answer == unset}
-	if answer -= refusedFrom; answer >= 0 {
-		out.Free = answer % freeBelow
-		out.TTL = max(-1, time.Duration(answer/freeBelow-1)*time.Millisecond)
+// parsePermitsBusy reads a refusal of permits_acquire.lua.
+func parsePermitsBusy(code int64) (wait.Outcome, error) {
+	const busyBase, freeLimit = 16, 1 << 14
+	out := wait.Outcome{TTL: -1, Unset: code == codeUnset}
+	if code -= busyBase; code >= 0 {
+		out.Free = code % freeLimit
+		out.TTL = max(-1, time.Duration(code/freeLimit-1)*time.Millisecond)
 	}
 	return out, nil
 }
@@ -148,17 +148,17 @@ const HandleKind = "permit"
 // if it was lost; after any other it is held as before: ErrUncertain, ErrUnavailable,
 // ErrDenied, ErrClosed.
 func (p *Permit) Detach() (handle string, err error) {
-	r := p.grant
-	if r.checkEnded() != nil {
-		return "", r.err()
+	g := p.grant
+	if g.checkEnded() != nil {
+		return "", g.err()
 	}
-	if err := r.sem.extend(context.Background(), r.id, max(r.sem.o.Svc.Lease, r.lease.Duration())); err != nil {
+	if err := g.sem.extend(context.Background(), g.id, max(g.sem.obj.Svc.Lease, g.lease.Duration())); err != nil {
 		return "", err
 	}
-	if !r.end(errs.ErrReleased) {
-		return "", r.err()
+	if !g.end(errs.ErrReleased) {
+		return "", g.err()
 	}
-	r.tracker.Released(context.Background(), nil)
+	g.tracker.Released(context.Background(), nil)
 	return hold.Handle{Kind: HandleKind, Name: []byte(p.Name()), HolderID: p.ID()}.String(), nil
 }
 
@@ -169,37 +169,37 @@ func (p *Permit) Detach() (handle string, err error) {
 // ErrNotHeld, with ErrLost, if the permit ran out, was released, or somebody has taken
 // it up before; else as TryAcquire. When ctx ends meanwhile the handle stays good.
 func (e *Expirable) Resume(ctx context.Context, handle string, opts ...Option) (p *Permit, err error) {
-	set, err := hold.ParseNonLockOptions(resuming, e.Name(), opts, true)
+	options, err := hold.ParseNonLockOptions(opResume, e.Name(), opts, true)
 	from, badHandle := e.parseHandle(handle)
 	if err := cmp.Or(err, badHandle); err != nil {
 		return nil, err
 	}
-	a, to := e.newAcquisition(resuming, 1, set), newIDs(1)[0]
-	pass := func(from, to id) numbered.Operation {
+	a, to := e.newAcquisition(opResume, 1, options), newIDs(1)[0]
+	transferOp := func(from, to id) numbered.Operation {
 		return numbered.Operation{Verb: "resume", Args: []any{string(from), string(to), a.lease.Milliseconds()}, OnCancel: numbered.Deliver}
 	}
-	take := func() error {
-		settle := e.markReleasing(ctx, from) // it may be this client's, by its id
-		err := e.o.Acquire(ctx, wait.Spec{Wait: set.Wait}, object.AcquireSpec{
-			What:             resuming,
-			NewAttempt:       func() (ask, undo numbered.Operation) { return pass(from, to), pass(to, from) },
+	acquire := func() error {
+		finish := e.markReleasing(ctx, from) // it may be this client's, by its id
+		err := e.obj.Acquire(ctx, wait.Spec{Wait: options.Wait}, object.AcquireSpec{
+			What:             opResume,
+			NewAttempt:       func() (attempt, undo numbered.Operation) { return transferOp(from, to), transferOp(to, from) },
 			UndoIsIdempotent: true,
 			OnBusy: func(int64) (wait.Outcome, error) {
 				return wait.Outcome{}, &errs.NotHeldError{Name: e.Name(), Reason: errs.Lost}
 			},
-			OnGranted: func(asked time.Time) error {
-				a.got, a.asked = []id{to}, asked
+			OnGranted: func(sentAt time.Time) error {
+				a.ids, a.sentAt = []id{to}, sentAt
 				return nil
 			},
 		})
-		settle(err == nil, err)
+		finish(err == nil, err)
 		return err
 	}
 	undo := func() error { // back to the handle: whoever has it may try elsewhere
-		_, err := e.o.Mutate(ctx, resuming, pass(to, from))
+		_, err := e.obj.Mutate(ctx, opResume, transferOp(to, from))
 		return err
 	}
-	return first(a.run(ctx, take, undo))
+	return firstPermit(a.run(ctx, acquire, undo))
 }
 
 // parseHandle reads a handle, or an id.

@@ -24,7 +24,7 @@ import (
 // Use the same n in every process. Do not combine it with AddPermits: releases discard what was
 // added above n, and a data loss forgets the change. Redisson has no equivalent.
 func (s *Semaphore) WithDefault(n int64) *Semaphore {
-	bounded := NewSemaphore(s.o.Svc, s.Name())
+	bounded := NewSemaphore(s.obj.Svc, s.Name())
 	bounded.setDefault(n)
 	return bounded
 }
@@ -44,14 +44,14 @@ func (s *Semaphore) WithDefault(n int64) *Semaphore {
 // Use the same n in every process. Do not combine it with AddPermits or SetPermits: permits above n
 // are discarded, and a data loss forgets the change. Redisson has no equivalent.
 func (e *Expirable) WithDefault(n int64) *Expirable {
-	bounded := NewExpirable(e.o.Svc, e.Name())
+	bounded := NewExpirable(e.obj.Svc, e.Name())
 	bounded.setDefault(n)
 	return bounded
 }
 
 // setDefault sets the default of a new counter. An invalid n makes every later call fail.
 func (s *counter) setDefault(n int64) {
-	s.o.SetInvalid(s.count("WithDefault on", n, 1))
+	s.obj.SetInvalid(s.validateCount("WithDefault on", n, 1))
 	s.defaultPermits = n
 }
 
@@ -63,14 +63,14 @@ func (s counter) applyDefault(op numbered.Operation) numbered.Operation {
 	return op
 }
 
-// defaultQueue names the local queue of waiters that have a default. They cannot share a queue with
+// defaultQueueKey names the local queue of waiters that have a default. They cannot share a queue with
 // the others: only the first waiter sends requests, and without a default it never creates the key.
-func (s counter) defaultQueue() string { return s.line + "\x00default" }
+func (s counter) defaultQueueKey() string { return s.queueKey + "\x00default" }
 
 // availableOrDefault reads the number of free permits, which is the default if the key is missing.
 func (s *Semaphore) availableOrDefault(ctx context.Context) (int64, error) {
-	value, err := object.Read(ctx, s.o, looking, func(ctx context.Context) (*string, error) {
-		text, err := s.o.Svc.Runner.Redis().Get(ctx, s.o.RedisKey()).Result()
+	value, err := object.Read(ctx, s.obj, opRead, func(ctx context.Context) (*string, error) {
+		text, err := s.obj.Svc.Runner.Redis().Get(ctx, s.obj.RedisKey()).Result()
 		if script.IsNil(err) {
 			return nil, nil // the key is missing
 		}
@@ -82,7 +82,7 @@ func (s *Semaphore) availableOrDefault(ctx context.Context) (int64, error) {
 	case value == nil:
 		return s.defaultPermits, nil
 	}
-	return s.o.ParseNumber(ctx, *value)
+	return s.obj.ParseNumber(ctx, *value)
 }
 
 // discardable returns how many of the expired permits, which n.free includes, permits_default.lua

@@ -23,11 +23,11 @@ import (
 )
 
 const (
-	// maxAtOnce is how many permits one call may name.
-	maxAtOnce = 10_000
-	// perCommand is how many of them travel in one command: Redis does nothing else for
+	// maxPerCall is how many permits one call may name.
+	maxPerCall = 10_000
+	// maxPerCommand is how many of them travel in one command: Redis does nothing else for
 	// some microseconds each.
-	perCommand = 100
+	maxPerCommand = 100
 )
 
 var (
@@ -35,8 +35,8 @@ var (
 		"permits", "expired.lua", "permits_acquire.lua", "permits_release.lua", "permits_missing.lua",
 		"permits_extend.lua", "permits_resume.lua", "permits_set.lua", "permits_default.lua",
 	)
-	renewPermits = script.Load(lua, "permits_renew.lua")
-	lookScript   = script.Load(lua, "permits_look.lua")
+	renewScript  = script.Load(lua, "permits_renew.lua")
+	countsScript = script.Load(lua, "permits_look.lua")
 )
 
 // Expirable is a semaphore whose permits have an id and a lease: Redisson's
@@ -75,7 +75,7 @@ func permitsKey(key string) string { return keys.Suffixed(key, "timeout") }
 // ctx ends. Redisson: acquire(long, TimeUnit); its permits without a lease never
 // expire.
 func (e *Expirable) Acquire(ctx context.Context, opts ...Option) (*Permit, error) {
-	return first(e.acquire(ctx, 1, opts, true))
+	return firstPermit(e.acquire(ctx, 1, opts, true))
 }
 
 // AcquireN takes n permits together, from 1 to 10,000: all or none. It is ErrLost if the lease of the
@@ -89,7 +89,7 @@ func (e *Expirable) AcquireN(ctx context.Context, n int, opts ...Option) ([]*Per
 // expires, or Unset if the semaphore was never set) if there was none; ErrUnavailable if Redis gave no answer within the
 // time to wait, or within the command timeout without one. Redisson: tryAcquire.
 func (e *Expirable) TryAcquire(ctx context.Context, opts ...Option) (*Permit, error) {
-	return first(e.acquire(ctx, 1, opts, false))
+	return firstPermit(e.acquire(ctx, 1, opts, false))
 }
 
 // Do runs fn with Permit.Context while it has a permit, and releases it afterwards, also if fn
@@ -103,47 +103,47 @@ func (e *Expirable) Do(ctx context.Context, fn func(ctx context.Context) error, 
 	if err != nil {
 		return err
 	}
-	defer func() { err = joined(err, p.Release(ctx)) }()
+	defer func() { err = joinErrors(err, p.Release(ctx)) }()
 	return fn(p.Context())
 }
 
-// joined is errors.Join that leaves a single error as it is.
-func joined(first, second error) error {
+// joinErrors is errors.Join that leaves a single error as it is.
+func joinErrors(first, second error) error {
 	if first == nil || second == nil {
 		return cmp.Or(first, second)
 	}
 	return errors.Join(first, second)
 }
 
-func first(ps []*Permit, err error) (*Permit, error) {
+func firstPermit(ps []*Permit, err error) (*Permit, error) {
 	if err != nil {
 		return nil, err
 	}
 	return ps[0], nil
 }
 
-func (e *Expirable) acquire(ctx context.Context, n int, opts []Option, blocks bool) ([]*Permit, error) {
-	if n < 1 || n > maxAtOnce {
-		return nil, e.o.Invalid(acquiring, "%d permits: the number must be between 1 and %d", n, maxAtOnce)
+func (e *Expirable) acquire(ctx context.Context, n int, opts []Option, blocking bool) ([]*Permit, error) {
+	if n < 1 || n > maxPerCall {
+		return nil, e.obj.Invalid(opAcquire, "%d permits: the number must be between 1 and %d", n, maxPerCall)
 	}
-	set, err := hold.ParseNonLockOptions(acquiring, e.Name(), opts, true)
+	options, err := hold.ParseNonLockOptions(opAcquire, e.Name(), opts, true)
 	if err != nil {
 		return nil, err
 	}
-	a := e.newAcquisition(acquiring, n, set)
-	take := func() error { return a.acquireAll(ctx, e.waitFor(int64(n), set, blocks)) }
-	undo := func() error { return e.releaseAny(ctx, a.got) }
-	return a.run(ctx, take, undo)
+	a := e.newAcquisition(opAcquire, n, options)
+	acquire := func() error { return a.acquireAll(ctx, e.waitSpec(int64(n), options, blocking)) }
+	undo := func() error { return e.releaseExisting(ctx, a.ids) }
+	return a.run(ctx, acquire, undo)
 }
 
 // SetPermits sets the total number of permits, 0 or more, those in use included.
 // If more are in use, they stay so, and the number of free ones is negative until
 // enough have come back. Errors: as TrySetPermits. Redisson: setPermits(int).
 func (e *Expirable) SetPermits(ctx context.Context, n int64) error {
-	if err := e.count(setting, n, 0); err != nil {
+	if err := e.validateCount(opSet, n, 0); err != nil {
 		return err
 	}
-	_, err := e.change(ctx, setting, numbered.Operation{Verb: "total", Args: []any{n, e.channel}})
+	_, err := e.mutate(ctx, opSet, numbered.Operation{Verb: "total", Args: []any{n, e.channel}})
 	return err
 }
 
@@ -189,17 +189,17 @@ func (e *Expirable) Extend(ctx context.Context, id string, d time.Duration) erro
 
 func (e *Expirable) extend(ctx context.Context, i id, d time.Duration) error {
 	op := numbered.Operation{Verb: "extend", Args: []any{string(i), d.Milliseconds(), e.channel}, Grants: true}
-	reply, err := e.o.Mutate(ctx, "extend a permit of", e.applyDefault(op))
-	switch r := e.lookup(i); {
+	reply, err := e.obj.Mutate(ctx, "extend a permit of", e.applyDefault(op))
+	switch g := e.lookup(i); {
 	case err != nil:
 		return err
-	case reply.N == missing && r == nil:
+	case reply.N == codeMissing && g == nil:
 		return e.notHeld(i, errs.NeverHeld)
-	case reply.N == missing:
-		r.end(r.lost("was missing when it was extended"))
-		return r.err()
-	case r != nil && r.lease.Extend(reply.SentAt, d):
-		e.o.Svc.Watchdog.Reschedule(&r.lease)
+	case reply.N == codeMissing:
+		g.end(g.lossError("was missing when it was extended"))
+		return g.err()
+	case g != nil && g.lease.Extend(reply.SentAt, d):
+		e.obj.Svc.Watchdog.Reschedule(&g.lease)
 	}
 	return nil
 }
@@ -218,33 +218,33 @@ func (e *Expirable) LeaseOf(ctx context.Context, id string) (time.Duration, erro
 		return 0, err
 	}
 	n, err := e.readCounts(ctx, string(i))
-	if err == nil && n.lasts == 0 {
+	if err == nil && n.ttl == 0 {
 		err = e.notHeld(i, errs.NeverHeld)
 	}
-	return n.lasts, err
+	return n.ttl, err
 }
 
 // counts are what permits_look.lua reads.
 type counts struct {
 	free, used int64
-	lasts      time.Duration
+	ttl        time.Duration
 }
 
 // readCounts runs permits_look.lua, whose argument is the id of a permit, if any.
 func (e *Expirable) readCounts(ctx context.Context, argv ...any) (n counts, err error) {
-	key := e.o.RedisKey()
-	reply, err := e.o.ReadScript(ctx, looking, time.Now().Add(e.o.Svc.CommandTimeout), script.NewCall(lookScript, []string{key, permitsKey(key)}, argv...))
-	got, _ := reply.Val.([]any)
-	if err != nil || len(got) < 4 {
+	key := e.obj.RedisKey()
+	reply, err := e.obj.ReadScript(ctx, opRead, time.Now().Add(e.obj.Svc.CommandTimeout), script.NewCall(countsScript, []string{key, permitsKey(key)}, argv...))
+	fields, _ := reply.Val.([]any)
+	if err != nil || len(fields) < 4 {
 		return n, cmp.Or(err, fmt.Errorf("unexpected reply from permits_look.lua: %v", reply.Val))
 	}
-	text, _ := got[0].(string)
-	expired, _ := got[1].(int64)
-	n.used, _ = got[2].(int64)
-	lasts, _ := got[3].(int64)
-	n.lasts = time.Duration(lasts) * time.Millisecond
+	text, _ := fields[0].(string)
+	expired, _ := fields[1].(int64)
+	n.used, _ = fields[2].(int64)
+	ttl, _ := fields[3].(int64)
+	n.ttl = time.Duration(ttl) * time.Millisecond
 	if text != "" {
-		n.free, err = e.o.ParseNumber(ctx, text)
+		n.free, err = e.obj.ParseNumber(ctx, text)
 		n.free += expired
 		n.free -= e.discardable(n, expired)
 	} else if e.defaultPermits != 0 {
@@ -253,8 +253,8 @@ func (e *Expirable) readCounts(ctx context.Context, argv ...any) (n counts, err 
 	return n, err
 }
 
-// about is what events about n permits are about; owner is the id of a single one.
-func (e *Expirable) about(ctx context.Context, n int, owner string) hold.Subject {
+// subject is what events about n permits are about; owner is the id of a single one.
+func (e *Expirable) subject(ctx context.Context, n int, owner string) hold.Subject {
 	return hold.Subject{Name: e.Name(), Kind: HandleKind, Owner: owner, Permits: int64(n), Context: ctx}
 }
 
@@ -280,29 +280,29 @@ func (e *Expirable) releaseIDs(ctx context.Context, all bool, texts []string) (i
 	ctx = cmp.Or(ctx, context.Background()) // a release doesn't fail over nil
 	ids, err := e.parseIDs(texts, all)
 	if err != nil || len(ids) == 0 {
-		return 0, joined(err, e.o.ValidateOpen(ctx, releasing))
+		return 0, joinErrors(err, e.obj.ValidateOpen(ctx, opRelease))
 	}
-	settle := e.markReleasing(ctx, ids...)
-	n, err := e.releaseOrLeave(ctx, all, ids)
+	finish := e.markReleasing(ctx, ids...)
+	n, err := e.releaseDetachable(ctx, all, ids)
 	if n < 0 {
 		unknown := ids[-n-1]
-		if r := e.lookup(unknown); r != nil {
-			r.end(r.lost("was missing when it was released"))
+		if g := e.lookup(unknown); g != nil {
+			g.end(g.lossError("was missing when it was released"))
 		}
 		n, err = 0, e.notHeld(unknown, errs.NeverHeld)
 	}
 	if err != nil && !errors.Is(err, errs.ErrUncertain) && !errors.Is(err, errs.ErrUnavailable) {
-		settle(false, err)
+		finish(false, err)
 		return 0, err
 	}
-	settle(true, err)
+	finish(true, err)
 	return n, err
 }
 
 // parseIDs reads the ids of a release, each of which counts once.
 func (e *Expirable) parseIDs(texts []string, all bool) ([]id, error) {
-	if len(texts) > maxAtOnce {
-		return nil, e.o.Invalid(releasing, "%d permits: the limit is %d per call", len(texts), maxAtOnce)
+	if len(texts) > maxPerCall {
+		return nil, e.obj.Invalid(opRelease, "%d permits: the limit is %d per call", len(texts), maxPerCall)
 	}
 	parse := decodeID // those that aren't held are no error
 	if all {
@@ -323,38 +323,38 @@ func (e *Expirable) parseIDs(texts []string, all bool) ([]id, error) {
 	return ids, nil
 }
 
-// releaseAny is releaseOrLeave for those permits that are there.
-func (e *Expirable) releaseAny(ctx context.Context, ids []id) error {
-	_, err := e.releaseOrLeave(ctx, false, ids)
+// releaseExisting is releaseOrLeave for those permits that are there.
+func (e *Expirable) releaseExisting(ctx context.Context, ids []id) error {
+	_, err := e.releaseDetachable(ctx, false, ids)
 	return err
 }
 
-// releaseOrLeave is release for any number of permits. A caller whose context ends, or has ended and
+// releaseDetachable is release for any number of permits. A caller whose context ends, or has ended and
 // gets no reply within the grace period, leaves with ErrUncertain, and the release goes on in the background.
-func (e *Expirable) releaseOrLeave(ctx context.Context, all bool, ids []id) (int, error) {
+func (e *Expirable) releaseDetachable(ctx context.Context, all bool, ids []id) (int, error) {
 	var n int
-	e.o.Svc.BeginRequest() // Shutdown waits for it
-	waitCtx, stop := e.o.Svc.Runner.WithGrace(ctx)
+	e.obj.Svc.BeginRequest() // Shutdown waits for it
+	waitCtx, stop := e.obj.Svc.Runner.WithGrace(ctx)
 	defer stop()
-	err, stayed := task.RunDetachable(e.o.Svc.Tasks, waitCtx.Done(), func() (err error) {
-		defer e.o.Svc.EndRequest()
+	err, finished := task.RunDetachable(e.obj.Svc.Tasks, waitCtx.Done(), func() (err error) {
+		defer e.obj.Svc.EndRequest()
 		n, err = e.releaseMany(context.WithoutCancel(ctx), all, ids)
 		return err
 	}, nil)
-	if !stayed {
-		return 0, fmt.Errorf("%w: %w", errs.ErrUncertain, e.o.Svc.CanceledError(ctx, releasing, e.Name(), nil))
+	if !finished {
+		return 0, fmt.Errorf("%w: %w", errs.ErrUncertain, e.obj.Svc.CanceledError(ctx, opRelease, e.Name(), nil))
 	}
 	return n, err
 }
 
 // releaseMany is release in as many commands as it takes.
 func (e *Expirable) releaseMany(ctx context.Context, all bool, ids []id) (int, error) {
-	if len(ids) <= perCommand {
+	if len(ids) <= maxPerCommand {
 		return e.release(ctx, all, ids)
 	}
-	chunks := slices.Collect(slices.Chunk(ids, perCommand))
+	chunks := slices.Collect(slices.Chunk(ids, maxPerCommand))
 	for c := 0; all && c < len(chunks); c++ {
-		reply, err := e.o.Mutate(ctx, releasing, numbered.Operation{Verb: "missing", Args: withIDs(chunks[c])})
+		reply, err := e.obj.Mutate(ctx, opRelease, numbered.Operation{Verb: "missing", Args: withIDs(chunks[c])})
 		if errors.Is(err, errs.ErrUncertain) || errors.Is(err, errs.ErrUnavailable) {
 			break // nobody can tell: the release finds out
 		}
@@ -362,21 +362,21 @@ func (e *Expirable) releaseMany(ctx context.Context, all bool, ids []id) (int, e
 			return 0, err
 		}
 		if reply.N > 0 {
-			return -(c*perCommand + int(reply.N)), nil
+			return -(c*maxPerCommand + int(reply.N)), nil
 		}
 	}
 	// Side by side, since each of them may last for the command timeout.
 	var g errgroup.Group
-	var there atomic.Int64
-	for _, some := range chunks {
+	var released atomic.Int64
+	for _, chunk := range chunks {
 		g.Go(func() error {
-			n, err := e.release(ctx, false, some)
-			there.Add(int64(n))
+			n, err := e.release(ctx, false, chunk)
+			released.Add(int64(n))
 			return err
 		})
 	}
 	if err := g.Wait(); err != nil || !all {
-		return int(there.Load()), err
+		return int(released.Load()), err
 	}
 	return len(ids), nil // they were there a moment ago
 }
@@ -384,8 +384,8 @@ func (e *Expirable) releaseMany(ctx context.Context, all bool, ids []id) (int, e
 // release releases permits that fit into one command: all or none, or those that are there. It returns
 // how many there were; -i if the i-th of all isn't there, and so none was released.
 func (e *Expirable) release(ctx context.Context, all bool, ids []id) (int, error) {
-	reply, err := e.o.Mutate(ctx, releasing, e.releaseOp(all, ids))
-	return e.released(reply.N), err
+	reply, err := e.obj.Mutate(ctx, opRelease, e.releaseOp(all, ids))
+	return e.handleReleaseReply(reply.N), err
 }
 
 // releaseOp is the operation of permits_release.lua.
@@ -393,11 +393,11 @@ func (e *Expirable) releaseOp(all bool, ids []id) numbered.Operation {
 	return e.applyDefault(numbered.Operation{Verb: "release", Args: withIDs(ids, e.channel, all), OnCancel: numbered.Deliver})
 }
 
-// released reads its answer, as release returns it. It wakes the waiters that Redis could not tell.
-func (e *Expirable) released(answer int64) int {
-	if answer < 0 {
-		return int(answer)
+// handleReleaseReply reads its answer, as release returns it. It wakes the waiters that Redis could not tell.
+func (e *Expirable) handleReleaseReply(code int64) int {
+	if code < 0 {
+		return int(code)
 	}
-	e.wakeLocalWaiters(answer%2 == 1)
-	return int(answer / 2)
+	e.wakeLocalWaiters(code%2 == 1)
+	return int(code / 2)
 }

@@ -35,9 +35,9 @@ type Permit struct {
 }
 
 // logLeak logs a permit whose last reference is gone: it stays taken.
-func (r *grant) logLeak() {
-	if r.err() == nil {
-		r.sem.o.Svc.Log.Error("holdfast: a permit was dropped without Release: it stays taken until it is released by its id, or the client is closed", "name", r.lease.Name, "permit", r.lease.Field)
+func (g *grant) logLeak() {
+	if g.err() == nil {
+		g.sem.obj.Svc.Log.Error("holdfast: a permit was dropped without Release: it stays taken until it is released by its id, or the client is closed", "name", g.lease.Name, "permit", g.lease.Field)
 	}
 }
 
@@ -57,8 +57,8 @@ func (p *Permit) Context() context.Context {
 	p.once.Do(func() {
 		p.ctx = lease.NewContext(p.parent, fmt.Sprintf("Permit(%q)", p.Name()), nil, p, p.grant.checkEnded)
 		p.grant.cancel.Store(new(p.ctx.End)) // a copy: the context leads to p
-		if why := p.grant.cause.Load(); why != nil {
-			p.ctx.End(*why)
+		if cause := p.grant.cause.Load(); cause != nil {
+			p.ctx.End(*cause)
 		}
 	})
 	return p.ctx
@@ -80,26 +80,26 @@ func (p *Permit) ExpiresAt() time.Time {
 // background, and the lease bounds it, since renewal has ended; ErrUnavailable,
 // likewise; ErrDenied; ErrClosed.
 func (p *Permit) Release(ctx context.Context) error {
-	r := p.grant
+	g := p.grant
 	ctx = cmp.Or(ctx, context.Background()) // a release doesn't fail over nil
 	wasLive := ctx.Err() == nil
-	if r.checkEnded() != nil || !r.end(errs.ErrReleased) {
-		return r.err()
+	if g.checkEnded() != nil || !g.end(errs.ErrReleased) {
+		return g.err()
 	}
-	if wasLive && ctx.Done() != nil && r.cancel.Load() != nil { // ctx may derive from the permit's, which has just ended
+	if wasLive && ctx.Done() != nil && g.cancel.Load() != nil { // ctx may derive from the permit's, which has just ended
 		var stop context.CancelFunc
 		ctx, stop = lease.IgnoreHoldEnd(ctx)
 		defer stop()
 	}
-	n, err := r.sem.release(ctx, true, []id{r.id})
+	n, err := g.sem.release(ctx, true, []id{g.id})
 	if err != nil || n >= 0 {
-		r.tracker.Released(ctx, err)
+		g.tracker.Released(ctx, err)
 		return err
 	}
-	r.cause.Store(&errs.ErrLost)
-	r.sem.o.Svc.Log.Error("holdfast: permit lost", "name", p.Name(), "permit", p.ID(), "why", "it was missing when it was released")
-	err = r.err()
-	r.tracker.LostAtRelease(ctx, err)
+	g.cause.Store(&errs.ErrLost)
+	g.sem.obj.Svc.Log.Error("holdfast: permit lost", "name", p.Name(), "permit", p.ID(), "why", "it was missing when it was released")
+	err = g.err()
+	g.tracker.LostAtRelease(ctx, err)
 	return err
 }
 
@@ -192,32 +192,32 @@ var renewal = &lease.Renewal{Call: func(ks, ids []string, d time.Duration) scrip
 		raw, _ := hex.DecodeString(ids[i]) // of id.String
 		argv = append(argv, string(raw))
 	}
-	return script.NewCall(renewPermits, sets, argv...)
+	return script.NewCall(renewScript, sets, argv...)
 }}
 
 // add records the permits that an acquisition got. It returns none if the client is being shut
 // down: they have to be released.
-func (l *registry) add(ctx context.Context, a *acquisition) (permits []*Permit) {
-	l.mu.Lock()
-	if l.draining {
-		l.mu.Unlock()
+func (r *registry) add(ctx context.Context, a *acquisition) (permits []*Permit) {
+	r.mu.Lock()
+	if r.draining {
+		r.mu.Unlock()
 		return nil
 	}
-	for _, i := range a.got {
-		r := &grant{sem: a.Expirable, id: i, tracker: a.o.Svc.NewTracker(a.about(ctx, 1, i.String()), a.asked)}
-		r.lease = watchdog.Lease{Name: a.Name(), Key: a.o.RedisKey(), Kind: HandleKind, Field: i.String(), Holder: r}
-		p := &Permit{grant: r, parent: ctx}
-		if a.renewed {
-			r.lease.Renew = renewal
-			runtime.AddCleanup(p, (*grant).logLeak, r)
+	for _, i := range a.ids {
+		g := &grant{sem: a.Expirable, id: i, tracker: a.obj.Svc.NewTracker(a.subject(ctx, 1, i.String()), a.sentAt)}
+		g.lease = watchdog.Lease{Name: a.Name(), Key: a.obj.RedisKey(), Kind: HandleKind, Field: i.String(), Holder: g}
+		p := &Permit{grant: g, parent: ctx}
+		if a.autoRenew {
+			g.lease.Renew = renewal
+			runtime.AddCleanup(p, (*grant).logLeak, g)
 		}
-		r.lease.Extend(a.asked, a.lease)
-		l.grants[permitKey{r.lease.Key, i}] = r
+		g.lease.Extend(a.sentAt, a.lease)
+		r.grants[permitKey{g.lease.Key, i}] = g
 		permits = append(permits, p)
 	}
-	l.mu.Unlock()
+	r.mu.Unlock()
 	for _, p := range permits {
-		a.o.Svc.Watchdog.Keep(&p.grant.lease)
+		a.obj.Svc.Watchdog.Keep(&p.grant.lease)
 	}
 	return permits
 }
@@ -226,134 +226,134 @@ func (l *registry) add(ctx context.Context, a *acquisition) (permits []*Permit) 
 func (e *Expirable) lookup(i id) *grant {
 	e.registry.mu.Lock()
 	defer e.registry.mu.Unlock()
-	return e.registry.grants[permitKey{e.o.RedisKey(), i}]
+	return e.registry.grants[permitKey{e.obj.RedisKey(), i}]
 }
 
 // markReleasing notes that permits are being released by their ids, or taken up under other ones. Those
 // that this client has are then not lost if a renewal finds them gone. The caller tells settle
 // whether they were released, and with which error.
-func (e *Expirable) markReleasing(ctx context.Context, ids ...id) (settle func(released bool, err error)) {
-	var ours []*grant
+func (e *Expirable) markReleasing(ctx context.Context, ids ...id) (finish func(released bool, err error)) {
+	var local []*grant
 	for _, i := range ids {
-		if r := e.lookup(i); r != nil {
-			r.releasing.Store(true)
-			ours = append(ours, r)
+		if g := e.lookup(i); g != nil {
+			g.releasing.Store(true)
+			local = append(local, g)
 		}
 	}
 	return func(released bool, err error) {
-		for _, r := range ours {
-			r.releasing.Store(released)
+		for _, g := range local {
+			g.releasing.Store(released)
 			switch {
-			case released && r.end(errs.ErrReleased):
-				r.tracker.Released(ctx, err)
-			case !released && r.lease.Over(): // it was found gone meanwhile
-				r.end(r.lost("is missing in Redis"))
+			case released && g.end(errs.ErrReleased):
+				g.tracker.Released(ctx, err)
+			case !released && g.lease.Over(): // it was found gone meanwhile
+				g.end(g.lossError("is missing in Redis"))
 			}
 		}
 	}
 }
 
-// lost makes the cause of a loss.
-func (r *grant) lost(how string) error {
-	return fmt.Errorf("%w: %s: permit %v %s", errs.ErrLost, errs.Quote(r.sem.Name()), r.id, how)
+// lossError makes the cause of a loss.
+func (g *grant) lossError(detail string) error {
+	return fmt.Errorf("%w: %s: permit %v %s", errs.ErrLost, errs.Quote(g.sem.Name()), g.id, detail)
 }
 
 // LeaseEnded implements watchdog.Holder. What is released isn't lost, though a renewal finds it gone:
 // whoever releases it ends it.
-func (r *grant) LeaseEnded(_ *watchdog.Lease, why error) {
-	if !r.releasing.Load() || r.lease.Passed(time.Now()) {
-		r.end(why)
+func (g *grant) LeaseEnded(_ *watchdog.Lease, cause error) {
+	if !g.releasing.Load() || g.lease.Passed(time.Now()) {
+		g.end(cause)
 	}
 }
 
 // end ends a permit here, and reports whether it did: only the first call does. why is
 // ErrReleased, ErrClosed or a loss.
-func (r *grant) end(why error) bool {
-	if !r.cause.CompareAndSwap(nil, &why) {
+func (g *grant) end(cause error) bool {
+	if !g.cause.CompareAndSwap(nil, &cause) {
 		return false
 	}
-	if end := r.cancel.Load(); end != nil { // first of all: it must not look alive
-		(*end)(why)
+	if cancel := g.cancel.Load(); cancel != nil { // first of all: it must not look alive
+		(*cancel)(cause)
 	}
-	r.sem.registry.mu.Lock()
-	delete(r.sem.registry.grants, permitKey{r.lease.Key, r.id})
-	r.sem.registry.mu.Unlock()
-	r.lease.Close()
-	r.sem.o.Svc.Watchdog.Stop(&r.lease)
-	if errors.Is(why, errs.ErrReleased) {
+	g.sem.registry.mu.Lock()
+	delete(g.sem.registry.grants, permitKey{g.lease.Key, g.id})
+	g.sem.registry.mu.Unlock()
+	g.lease.Close()
+	g.sem.obj.Svc.Watchdog.Stop(&g.lease)
+	if errors.Is(cause, errs.ErrReleased) {
 		return true
 	}
-	r.tracker.Lost(why)
-	if !errors.Is(why, errs.ErrClosed) {
-		r.sem.o.Svc.Log.Error("holdfast: permit lost", "name", r.lease.Name, "permit", r.lease.Field, "why", why)
+	g.tracker.Lost(cause)
+	if !errors.Is(cause, errs.ErrClosed) {
+		g.sem.obj.Svc.Log.Error("holdfast: permit lost", "name", g.lease.Name, "permit", g.lease.Field, "why", cause)
 	}
 	return true
 }
 
 // err is the error of a permit that is over, or nil.
-func (r *grant) err() error {
-	if why := r.cause.Load(); why != nil {
-		return fmt.Errorf("permit %v: %w", r.id, errs.HoldEnded(r.sem.Name(), *why))
+func (g *grant) err() error {
+	if cause := g.cause.Load(); cause != nil {
+		return fmt.Errorf("permit %v: %w", g.id, errs.HoldEnded(g.sem.Name(), *cause))
 	}
 	return nil
 }
 
 // checkEnded ends the permit if its time is over, and returns why it is over, or nil.
-func (r *grant) checkEnded() error {
-	if r.lease.Passed(time.Now()) {
-		r.end(r.lost("has ended: its lease expired"))
+func (g *grant) checkEnded() error {
+	if g.lease.Passed(time.Now()) {
+		g.end(g.lossError("has ended: its lease expired"))
 	}
-	if why := r.cause.Load(); why != nil {
-		return *why
+	if cause := g.cause.Load(); cause != nil {
+		return *cause
 	}
 	return nil
 }
 
 // closeAndList refuses all that are to come and returns the records that there are.
-func (l *registry) closeAndList() []*grant {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.draining = true
-	return slices.Collect(maps.Values(l.grants))
+func (r *registry) closeAndList() []*grant {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.draining = true
+	return slices.Collect(maps.Values(r.grants))
 }
 
 // releaseAll releases permits of one name that have ended here.
-func releaseAll(ctx context.Context, records []*grant) error {
-	chunks := slices.Collect(slices.Chunk(records, maxAtOnce))
+func releaseAll(ctx context.Context, grants []*grant) error {
+	chunks := slices.Collect(slices.Chunk(grants, maxPerCall))
 	return errors.Join(task.Each(len(chunks), len(chunks), func(c int) error {
-		some := chunks[c]
-		ids := make([]id, len(some))
-		for i, r := range some {
-			ids[i] = r.id
+		chunk := chunks[c]
+		ids := make([]id, len(chunk))
+		for i, g := range chunk {
+			ids[i] = g.id
 		}
-		err := some[0].sem.releaseAny(ctx, ids)
-		for _, r := range some {
-			r.tracker.Released(ctx, err)
+		err := chunk[0].sem.releaseExisting(ctx, ids)
+		for _, g := range chunk {
+			g.tracker.Released(ctx, err)
 		}
 		return err
 	})...)
 }
 
 // Drain implements hold.Keeper.
-func (l *registry) Drain(ctx context.Context) error {
-	names := make(map[string][]*grant)
+func (r *registry) Drain(ctx context.Context) error {
+	byKey := make(map[string][]*grant)
 	var failed []error
-	for _, r := range l.closeAndList() {
+	for _, g := range r.closeAndList() {
 		if ctx.Err() != nil {
-			failed = append(failed, fmt.Errorf("%w: permit %v of %s is left to expire: %w", errs.ErrUncertain, r.id, errs.Quote(r.lease.Name), script.ContextError(ctx)))
-		} else if r.end(errs.ErrReleased) {
-			names[r.lease.Key] = append(names[r.lease.Key], r)
+			failed = append(failed, fmt.Errorf("%w: permit %v of %s is left to expire: %w", errs.ErrUncertain, g.id, errs.Quote(g.lease.Name), script.ContextError(ctx)))
+		} else if g.end(errs.ErrReleased) {
+			byKey[g.lease.Key] = append(byKey[g.lease.Key], g)
 		}
 	}
 	// Side by side: a server that hangs must not keep those on others.
-	all := slices.Collect(maps.Values(names))
+	all := slices.Collect(maps.Values(byKey))
 	failed = append(failed, task.Each(len(all), core.DrainConcurrency, func(i int) error { return releaseAll(ctx, all[i]) })...)
 	return errors.Join(failed...)
 }
 
 // Abandon implements hold.Keeper.
-func (l *registry) Abandon() {
-	for _, r := range l.closeAndList() {
-		r.end(errs.ErrClosed)
+func (r *registry) Abandon() {
+	for _, g := range r.closeAndList() {
+		g.end(errs.ErrClosed)
 	}
 }

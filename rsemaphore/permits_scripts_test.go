@@ -78,9 +78,9 @@ func TestCopiesOfPermitRequests(t *testing.T) {
 		{"deleted", "delete", nil, "1", "none []"},
 		{"f leaves nothing", "release", []any{channel, 1, letter('f')}, "-1", "none []"},
 	} {
-		answer := bench.Run(s.do, s.argv...)
+		code := bench.Run(s.do, s.argv...)
 		if s.answer != "" {
-			require.Equal(t, s.answer, answer, s.name)
+			require.Equal(t, s.answer, code, s.name)
 		}
 		require.Equal(t, s.state, bench.used(), s.name)
 	}
@@ -123,9 +123,9 @@ func TestWhoLooksFirstMovesExpiredPermitsBack(t *testing.T) {
 				require.NoError(t, b.rdb.Do(ctx, "ZADD", permitsKey(b.key), at, letter(who)).Err())
 			}
 
-			answer := b.Run(c.do, c.argv...)
+			code := b.Run(c.do, c.argv...)
 			if c.answer != "" {
-				require.Equal(t, c.answer, answer)
+				require.Equal(t, c.answer, code)
 			}
 			require.Equal(t, c.state, b.used())
 			if c.told != "" {
@@ -163,9 +163,9 @@ func TestRefusalSaysWhenEnoughWillHaveExpired(t *testing.T) {
 		require.Equal(t, "1", b.Run("acquire", 1, lease, channel, letter('a'+byte(i))))
 	}
 	for n, want := range map[int]time.Duration{2: 20 * time.Second, 3: 50 * time.Second, 4: 80 * time.Second, 5: -1} {
-		answer, err := strconv.ParseInt(b.Run("acquire", n, 1000, channel, letter('p')), 10, 64)
+		code, err := strconv.ParseInt(b.Run("acquire", n, 1000, channel, letter('p')), 10, 64)
 		require.NoError(t, err)
-		out, err := readPermitsRefusal(answer)
+		out, err := parsePermitsBusy(code)
 		require.NoError(t, err)
 		require.False(t, out.Granted)
 		require.EqualValues(t, 1, out.Free)

@@ -104,14 +104,14 @@ func TestCopiesOfRequests(t *testing.T) {
 // Every operation refuses a value that is no number of permits, and leaves it.
 func TestOtherValuesAreLeftAlone(t *testing.T) {
 	dump := func(b *bench) string { return b.rdb.Dump(context.Background(), b.key).Val() }
-	refuses := func(answer string, put func(*bench) error) {
+	refuses := func(code string, put func(*bench) error) {
 		t.Helper()
 		b := newBench(t, semaphoreScript, dump)
 		require.NoError(t, put(b))
 		was := dump(b)
 		for _, s := range life {
 			if s.name == s.do || s.do == "acquire" && s.name == "acquire 1" || s.name == "release 1" { // each operation once
-				require.Equal(t, answer, b.Run(s.do, s.argv...), s.name)
+				require.Equal(t, code, b.Run(s.do, s.argv...), s.name)
 				require.Equal(t, was, dump(b), s.name)
 			}
 		}

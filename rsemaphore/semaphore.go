@@ -35,8 +35,8 @@ var semaphoreScript = newCounterScript("semaphore", "acquire.lua", "drain.lua", 
 
 // Refusals of acquire.lua.
 const (
-	unset     = 2  // refused: there is no number
-	freeAbove = 10 // 10 + m: m are free
+	codeUnset    = 2  // refused: there is no number
+	codeFreeBase = 10 // 10 + m: m are free
 )
 
 // Semaphore is a number of permits, shared by name: Redisson's RSemaphore, on the same
@@ -61,7 +61,7 @@ func NewSemaphore(s *core.Services, name string) *Semaphore {
 // positive time in whole milliseconds, rounded up. Redisson: trySetPermits(int,
 // Duration).
 func (s *Semaphore) TrySetPermitsFor(ctx context.Context, n int64, ttl time.Duration) (bool, error) {
-	ms, err := s.ttl(setting, ttl)
+	ms, err := s.validateTTL(opSet, ttl)
 	if err != nil {
 		return false, err
 	}
@@ -87,21 +87,21 @@ func (s *Semaphore) TryAcquire(ctx context.Context, n int64, opts ...Option) err
 	return s.acquire(ctx, n, opts, false)
 }
 
-func (s *Semaphore) acquire(ctx context.Context, n int64, opts []Option, blocks bool) error {
-	set, err := hold.ParseNonLockOptions(acquiring, s.Name(), opts, false)
-	if err := cmp.Or(s.count(acquiring, n, 1), err, s.o.ValidateOpen(ctx, acquiring)); err != nil {
+func (s *Semaphore) acquire(ctx context.Context, n int64, opts []Option, blocking bool) error {
+	options, err := hold.ParseNonLockOptions(opAcquire, s.Name(), opts, false)
+	if err := cmp.Or(s.validateCount(opAcquire, n, 1), err, s.obj.ValidateOpen(ctx, opAcquire)); err != nil {
 		return err
 	}
-	ended := s.o.Svc.BeginAcquire(s.subject(ctx, n))
-	err = s.o.Acquire(ctx, s.waitFor(n, set, blocks), object.AcquireSpec{
-		What: acquiring,
-		NewAttempt: func() (ask, undo numbered.Operation) {
+	finish := s.obj.Svc.BeginAcquire(s.subject(ctx, n))
+	err = s.obj.Acquire(ctx, s.waitSpec(n, options, blocking), object.AcquireSpec{
+		What: opAcquire,
+		NewAttempt: func() (attempt, undo numbered.Operation) {
 			return s.applyDefault(numbered.Operation{Verb: "acquire", Args: []any{n}}), s.releaseOp(n, true)
 		},
-		OnBusy:   readRefusal,
-		OnUndone: func(answer int64) { s.wakeLocalWaiters(answer == codePublishDenied) },
+		OnBusy:   parseBusy,
+		OnUndone: func(code int64) { s.wakeLocalWaiters(code == codePublishDenied) },
 	})
-	ended(err)
+	finish(err)
 	return err
 }
 
@@ -110,12 +110,12 @@ func (s *Semaphore) subject(ctx context.Context, n int64) hold.Subject {
 	return hold.Subject{Name: s.Name(), Kind: "semaphore", Permits: n, Context: ctx}
 }
 
-// readRefusal reads a refusal of acquire.lua.
-func readRefusal(answer int64) (wait.Outcome, error) {
-	if answer >= freeAbove {
-		return wait.Outcome{TTL: -1, Free: answer - freeAbove}, nil
+// parseBusy reads a refusal of acquire.lua.
+func parseBusy(code int64) (wait.Outcome, error) {
+	if code >= codeFreeBase {
+		return wait.Outcome{TTL: -1, Free: code - codeFreeBase}, nil
 	}
-	return wait.Outcome{TTL: -1, Free: min(answer, 0), Unset: answer == unset}, nil
+	return wait.Outcome{TTL: -1, Free: min(code, 0), Unset: code == codeUnset}, nil
 }
 
 // Release releases n permits, or adds new ones: nobody knows whose they are. It does so
@@ -128,20 +128,20 @@ func (s *Semaphore) Release(ctx context.Context, n int64) error {
 	return err
 }
 
-func (s *Semaphore) release(ctx context.Context, n int64, ifThere bool) (bool, error) {
-	if err := s.count(releasing, n, 1); err != nil {
+func (s *Semaphore) release(ctx context.Context, n int64, ifExists bool) (bool, error) {
+	if err := s.validateCount(opRelease, n, 1); err != nil {
 		return false, err
 	}
-	there, err := s.addBy(ctx, releasing, n, s.releaseOp(n, ifThere))
-	if there || errors.Is(err, errs.ErrUncertain) || errors.Is(err, errs.ErrUnavailable) {
-		s.o.Svc.Emit(hold.Released{Subject: s.subject(ctx, n), Err: err})
+	existed, err := s.mutateAdd(ctx, opRelease, n, s.releaseOp(n, ifExists))
+	if existed || errors.Is(err, errs.ErrUncertain) || errors.Is(err, errs.ErrUnavailable) {
+		s.obj.Svc.Emit(hold.Released{Subject: s.subject(ctx, n), Err: err})
 	}
-	return there, err
+	return existed, err
 }
 
 // releaseOp is the operation that releases n permits. ifThere: only if the key exists.
-func (s *Semaphore) releaseOp(n int64, ifThere bool) numbered.Operation {
-	op := s.add(n, ifThere, numbered.Deliver)
+func (s *Semaphore) releaseOp(n int64, ifExists bool) numbered.Operation {
+	op := s.addOp(n, ifExists, numbered.Deliver)
 	if s.defaultPermits != 0 {
 		op.Verb = "release" // see default.lua
 	}
@@ -163,14 +163,14 @@ func (s *Semaphore) Available(ctx context.Context) (int64, error) {
 	if s.defaultPermits != 0 {
 		return s.availableOrDefault(ctx)
 	}
-	return s.o.Number(ctx, looking)
+	return s.obj.Number(ctx, opRead)
 }
 
 // Drain takes all free permits and returns how many there were; a negative number is
 // what was missing, and is forgiven: afterwards there are 0. Errors: as TrySetPermits;
 // after ErrUncertain they may have been taken. Redisson: drainPermits.
 func (s *Semaphore) Drain(ctx context.Context) (int64, error) {
-	reply, err := s.o.Mutate(ctx, "drain", s.applyDefault(numbered.Operation{Verb: "drain"}))
+	reply, err := s.obj.Mutate(ctx, "drain", s.applyDefault(numbered.Operation{Verb: "drain"}))
 	return reply.N, err
 }
 
@@ -184,9 +184,9 @@ func newCounterScript(name string, files ...string) *script.Script {
 
 // Answers of the scripts that change a number.
 const (
-	missing           = 0
+	codeMissing       = 0
 	codePublishDenied = 2 // done, but PUBLISH was refused
-	tooMany           = 3
+	codeOverflow      = 3
 )
 
 // maxPermits is the largest number of permits: what a Lua number holds exactly.
@@ -194,32 +194,32 @@ const maxPermits = 1<<53 - 1
 
 // What errors call the requests.
 const (
-	acquiring = "acquire of"
-	releasing = "release of"
-	setting   = "set the permits of"
-	resuming  = "resume a permit of"
-	looking   = "read"
+	opAcquire = "acquire of"
+	opRelease = "release of"
+	opSet     = "set the permits of"
+	opResume  = "resume a permit of"
+	opRead    = "read"
 )
 
 // counter is what both kinds of semaphore have in common: a number of free permits under the name,
 // and a channel that tells its changes. They embed it: go doc shows its methods as theirs.
 type counter struct {
-	o       *object.Object
-	channel string
-	line    string // where those of this client wait
+	obj      *object.Object
+	channel  string
+	queueKey string // where those of this client wait
 
 	defaultPermits int64 // see WithDefault; 0 if there is none
 }
 
 // newCounter makes the counter of an object, with the operations of ops. more are further
 // keys of theirs.
-func newCounter(o *object.Object, line string, ops *script.Script, more ...string) counter {
-	o.SetOperations(ops, "a string that is not a number of permits", more...)
-	return counter{o: o, channel: keys.Prefixed("redisson_sc", o.RedisKey()), line: line}
+func newCounter(o *object.Object, queueKey string, ops *script.Script, extraKeys ...string) counter {
+	o.SetOperations(ops, "a string that is not a number of permits", extraKeys...)
+	return counter{obj: o, channel: keys.Prefixed("redisson_sc", o.RedisKey()), queueKey: queueKey}
 }
 
 // Name is the name that the semaphore was made with.
-func (s counter) Name() string { return s.o.Name() }
+func (s counter) Name() string { return s.obj.Name() }
 
 // TrySetPermits sets the number of permits, 0 or more, if it was never set, and
 // reports whether it did; 0 counts as set, so that a semaphore all of whose
@@ -233,36 +233,36 @@ func (s counter) TrySetPermits(ctx context.Context, n int64) (bool, error) {
 }
 
 func (s counter) trySet(ctx context.Context, n, ttl int64) (bool, error) {
-	if err := s.count(setting, n, 0); err != nil {
+	if err := s.validateCount(opSet, n, 0); err != nil {
 		return false, err
 	}
-	return s.change(ctx, setting, numbered.Operation{Verb: "set", Args: []any{n, s.channel, ttl}})
+	return s.mutate(ctx, opSet, numbered.Operation{Verb: "set", Args: []any{n, s.channel, ttl}})
 }
 
 // AddPermits raises the number of permits by n, or lowers it if n is negative;
 // the number of free ones may fall below 0 then, and as many releases serve
 // nobody. Errors: as TrySetPermits. Redisson: addPermits(int).
 func (s counter) AddPermits(ctx context.Context, n int64) error {
-	if err := s.count("add permits to", n, -maxPermits-1); err != nil {
+	if err := s.validateCount("add permits to", n, -maxPermits-1); err != nil {
 		return err
 	}
-	_, err := s.addBy(ctx, "add permits to", n, s.applyDefault(s.add(n, false, numbered.Drop)))
+	_, err := s.mutateAdd(ctx, "add permits to", n, s.applyDefault(s.addOp(n, false, numbered.Drop)))
 	return err
 }
 
 // Exists reports whether the name is there: whether the permits were set. Errors:
 // ErrUnavailable, ErrDenied, ErrInvalid, ErrClosed, the context's.
-func (s counter) Exists(ctx context.Context) (bool, error) { return s.o.KeyExists(ctx, looking) }
+func (s counter) Exists(ctx context.Context) (bool, error) { return s.obj.KeyExists(ctx, opRead) }
 
 // Expire has the semaphore go after d, a positive time in whole milliseconds,
 // rounded up, and reports whether it was there. Permits that have holders go with it: these
 // are told at the next renewal. Errors: as TrySetPermits.
 func (s counter) Expire(ctx context.Context, d time.Duration) (bool, error) {
-	ttl, err := s.ttl("expire", d)
+	ttl, err := s.validateTTL("expire", d)
 	if err != nil {
 		return false, err
 	}
-	return s.change(ctx, "expire", numbered.Operation{Verb: "expire", Args: []any{ttl}})
+	return s.mutate(ctx, "expire", numbered.Operation{Verb: "expire", Args: []any{ttl}})
 }
 
 // Delete removes the semaphore and reports whether it was there. Permits that have holders go
@@ -270,64 +270,64 @@ func (s counter) Expire(ctx context.Context, d time.Duration) (bool, error) {
 // anew. Plain permits that are released after that, also those of a call that was cancelled, come on
 // top of the new ones: delete a semaphore when nobody uses it. Errors: as TrySetPermits.
 func (s counter) Delete(ctx context.Context) (bool, error) {
-	return s.change(ctx, "delete", numbered.Operation{Verb: "delete"})
+	return s.mutate(ctx, "delete", numbered.Operation{Verb: "delete"})
 }
 
-// add is the operation that adds n free permits. ifThere: not to a semaphore that doesn't exist.
-func (s counter) add(n int64, ifThere bool, leaving numbered.OnCancel) numbered.Operation {
-	return numbered.Operation{Verb: "add", Args: []any{n, s.channel, ifThere}, OnCancel: leaving}
+// addOp is the operation that adds n free permits. ifThere: not to a semaphore that doesn't exist.
+func (s counter) addOp(n int64, ifExists bool, onCancel numbered.OnCancel) numbered.Operation {
+	return numbered.Operation{Verb: "add", Args: []any{n, s.channel, ifExists}, OnCancel: onCancel}
 }
 
-// change has an operation done that changes the number or its key, and reports whether it did.
-func (s counter) change(ctx context.Context, what string, op numbered.Operation) (bool, error) {
-	reply, err := s.o.Mutate(ctx, what, op)
+// mutate has an operation done that changes the number or its key, and reports whether it did.
+func (s counter) mutate(ctx context.Context, opName string, op numbered.Operation) (bool, error) {
+	reply, err := s.obj.Mutate(ctx, opName, op)
 	s.wakeLocalWaiters(reply.N == codePublishDenied)
-	return reply.N != missing, err
+	return reply.N != codeMissing, err
 }
 
-// addBy is change for an operation that adds n permits, which can overflow.
-func (s counter) addBy(ctx context.Context, what string, n int64, op numbered.Operation) (bool, error) {
-	reply, err := s.o.Mutate(ctx, what, op)
-	if reply.N == tooMany {
-		return false, s.o.Invalid(what, "adding %d permits would overflow 53 bits; nothing was changed", n)
+// mutateAdd is change for an operation that adds n permits, which can overflow.
+func (s counter) mutateAdd(ctx context.Context, opName string, n int64, op numbered.Operation) (bool, error) {
+	reply, err := s.obj.Mutate(ctx, opName, op)
+	if reply.N == codeOverflow {
+		return false, s.obj.Invalid(opName, "adding %d permits would overflow 53 bits; nothing was changed", n)
 	}
 	s.wakeLocalWaiters(reply.N == codePublishDenied)
-	return reply.N != missing, err
+	return reply.N != codeMissing, err
 }
 
 // wakeLocalWaiters wakes the lines of this client if PUBLISH was refused, so that no notification will.
-func (s counter) wakeLocalWaiters(mute bool) {
-	if mute {
-		s.o.Svc.WarnPublishDenied(s.o.RedisKey())
-		s.o.Svc.Waits.WakeAll(s.line)
-		s.o.Svc.Waits.WakeAll(s.defaultQueue())
+func (s counter) wakeLocalWaiters(publishDenied bool) {
+	if publishDenied {
+		s.obj.Svc.WarnPublishDenied(s.obj.RedisKey())
+		s.obj.Svc.Waits.WakeAll(s.queueKey)
+		s.obj.Svc.Waits.WakeAll(s.defaultQueueKey())
 	}
 }
 
-// waitFor says how a call waits for n permits. blocks: it waits also without the option Wait.
-func (s counter) waitFor(n int64, set hold.Options, blocks bool) wait.Spec {
-	queue := s.line
+// waitSpec says how a call waits for n permits. blocks: it waits also without the option Wait.
+func (s counter) waitSpec(n int64, options hold.Options, blocking bool) wait.Spec {
+	queue := s.queueKey
 	if s.defaultPermits != 0 {
-		queue = s.defaultQueue()
+		queue = s.defaultQueueKey()
 	}
-	return wait.Spec{QueueKey: queue, Wanted: n, Channel: s.channel, Blocking: blocks && !set.WaitSet, Wait: set.Wait}
+	return wait.Spec{QueueKey: queue, Wanted: n, Channel: s.channel, Blocking: blocking && !options.WaitSet, Wait: options.Wait}
 }
 
-// count refuses a number of permits that makes no sense for what.
-func (s counter) count(what string, n, least int64) error {
+// validateCount refuses a number of permits that makes no sense for what.
+func (s counter) validateCount(opName string, n, minimum int64) error {
 	switch {
-	case n < least && least >= 0:
-		return s.o.Invalid(what, "%d permits: the number must be at least %d", n, least)
+	case n < minimum && minimum >= 0:
+		return s.obj.Invalid(opName, "%d permits: the number must be at least %d", n, minimum)
 	case n > maxPermits || n < -maxPermits:
-		return s.o.Invalid(what, "%d permits: the number doesn't fit into 53 bits", n)
+		return s.obj.Invalid(opName, "%d permits: the number doesn't fit into 53 bits", n)
 	}
 	return nil
 }
 
-// ttl refuses a time to live that isn't positive, and returns whole milliseconds.
-func (s counter) ttl(what string, d time.Duration) (int64, error) {
+// validateTTL refuses a time to live that isn't positive, and returns whole milliseconds.
+func (s counter) validateTTL(opName string, d time.Duration) (int64, error) {
 	if d <= 0 {
-		return 0, s.o.Invalid(what, "TTL %v is not positive; use Delete to remove the semaphore", d)
+		return 0, s.obj.Invalid(opName, "TTL %v is not positive; use Delete to remove the semaphore", d)
 	}
 	return lease.Round(d).Milliseconds(), nil
 }
