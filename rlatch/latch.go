@@ -19,29 +19,34 @@ import (
 	"github.com/holdfast-go/holdfast/internal/wait"
 )
 
-// Option sets how one TryAwait waits: Wait.
+// Option configures one call of [Latch.TryAwait]. Only holdfast.Wait is valid.
 type Option = hold.Option
 
-// maxCount is the largest count: up to here Lua and Java agree on numbers.
+// maxCount is the largest count. Lua and Java both represent all integers up to it exactly.
 const maxCount = 1 << 53
 
-// Latch is a count-down latch: Redisson's RCountDownLatch, on the same keys. It
-// has no state of its own: any number of objects for one name, in any number of
-// goroutines and processes, are one latch.
+// Latch is a distributed count-down latch. It uses the same keys as Redisson's RCountDownLatch.
+// All Latch values with the same name, in any process, refer to the same latch.
+// Its methods are safe for concurrent use.
 type Latch struct {
 	obj       *object.Object
 	channel   string
-	openedKey string // the key that says when it was opened last
+	openedKey string // stores when the latch last opened
 }
 
-// NewLatch makes a latch on a client's services. Users call Client.Latch.
+// Internal: NewLatch takes an internal type, so only package holdfast can call it. Use Client.Latch.
 func NewLatch(s *core.Services, name string) *Latch {
 	o := object.New(s, name)
 	key := o.RedisKey()
-	l := &Latch{obj: o, channel: "redisson_countdownlatch__channel__{" + key + "}", openedKey: keys.Private(key, "opened")}
+	l := &Latch{
+		obj:       o,
+		channel:   "redisson_countdownlatch__channel__{" + key + "}",
+		openedKey: keys.Private(key, "opened"),
+	}
 	o.SetOperations(latchScript, "a string that is not a count", l.openedKey)
 	if s.Runner.MayShard && strings.Contains(key, "{") {
-		o.SetInvalid(errs.Invalid("name %s: on a cluster, a latch name cannot contain braces, because its channel %s and its key would be in different slots", errs.Quote(name), errs.Quote(l.channel)))
+		o.SetInvalid(errs.Invalid("name %s: on a cluster, a latch name cannot contain braces, "+
+			"because its channel %s and its key would be in different slots", errs.Quote(name), errs.Quote(l.channel)))
 	}
 	return l
 }
@@ -54,51 +59,58 @@ var (
 	latchScript = numbered.NewScript("count.lua", script.Read(lua, "count.lua", "countdown.lua", "delete.lua", "set.lua"))
 )
 
-// Answers of the scripts.
+// Replies of the scripts.
 const (
-	codeZeroPublishDenied = 3  // countdown: reached zero, but PUBLISH was refused
-	codePublishDenied     = 2  // set, delete: done, but PUBLISH was refused
+	codeZeroPublishDenied = 3  // countdown: reached zero, but Redis rejected PUBLISH
+	codePublishDenied     = 2  // set, delete: succeeded, but Redis rejected PUBLISH
 	codeOpen              = 0  // await
 	codeBadValue          = 1  // await: a string that is not a count
-	codeClosedBase        = 10 // await: so much is added to what stands in opened
+	codeClosedBase        = 10 // await: closed; the reply is this plus the value of openedKey
 )
 
-// Name is the name that the latch was made with.
+// Name returns the name of the latch.
 func (l *Latch) Name() string { return l.obj.Name() }
 
-// TrySetCount gives an open latch the count n and reports whether it did: not if
-// it has a count already. Zero leaves the latch open. All at once, by Redis. Errors:
-// ErrInvalid for n below zero or above 2^53, a bad name, or if the name holds
-// something else; ErrUncertain if no answer came, or ctx ended before it: the
-// count may be set or not; ErrUnavailable; ErrDenied; ErrClosed; the context's.
+// TrySetCount atomically sets the count to n, unless the latch already has a count, and reports whether
+// it did. A count of zero leaves the latch open.
+//
+// Errors:
+//   - ErrInvalid: n is negative or above 2^53, the name is invalid, or the key holds another kind of value
+//   - ErrUncertain: no reply arrived in time, or ctx was canceled first. The count may have been set.
+//   - ErrUnavailable, ErrDenied, ErrClosed, or the context's error
 func (l *Latch) TrySetCount(ctx context.Context, n int64) (bool, error) {
-	const what = "set count of latch"
+	const opName = "set count of latch"
 	if n < 0 || n > maxCount {
-		return false, l.obj.Invalid(what, "%d is not between 0 and 2^53", n)
+		return false, l.obj.Invalid(opName, "%d is not between 0 and 2^53", n)
 	}
-	return l.mutate(ctx, what, numbered.Operation{Verb: "set", Args: []any{n, l.channel}}, codePublishDenied)
+	return l.mutate(ctx, opName, numbered.Operation{Verb: "set", Args: []any{n, l.channel}}, codePublishDenied)
 }
 
-// CountDown takes one off the count, and at zero lets all waiters go. An open
-// latch stays open: the count never goes below zero. It is one command, and takes
-// exactly one off, however often it had to be sent. It does so even if ctx has ended.
-// Errors: ErrUncertain if no answer came, or ctx ended before it: it goes on in the
-// background until it has counted or the client is closed; ErrInvalid if the name is bad or holds something else; ErrDenied; ErrClosed.
+// CountDown decrements the count, and wakes all waiters when it reaches zero. On an open latch it does
+// nothing. It is one command, which takes effect once however often it is retried. CountDown sends it
+// even if ctx is already done.
+//
+// Errors:
+//   - ErrUncertain: no reply arrived in time, or ctx was canceled first. The command is retried in the
+//     background until it has taken effect or the client is closed.
+//   - ErrInvalid: the name is invalid, or the key holds another kind of value
+//   - ErrDenied, ErrClosed
 func (l *Latch) CountDown(ctx context.Context) error {
-	_, err := l.mutate(ctx, "count down latch", numbered.Operation{Verb: "countdown", Args: []any{l.channel}, OnCancel: numbered.Deliver}, codeZeroPublishDenied)
+	op := numbered.Operation{Verb: "countdown", Args: []any{l.channel}, OnCancel: numbered.Deliver}
+	_, err := l.mutate(ctx, "count down latch", op, codeZeroPublishDenied)
 	return err
 }
 
-// Delete opens the latch whatever its count, and reports whether it had one.
-// Waiters are let go with nil, as at zero: no latch is an open latch. (Waiters in
-// Java are not: Redisson takes the notification for that of a new count, and looks
-// only at the next one.) Errors: as TrySetCount.
+// Delete opens the latch regardless of its count, and reports whether it had one. Waiters return nil,
+// as they do when the count reaches zero. Waiters in Java do not return: Redisson takes the notification
+// to mean a new count, and checks again only at the next notification.
+//
+// It returns the errors of [Latch.TrySetCount].
 func (l *Latch) Delete(ctx context.Context) (bool, error) {
 	return l.mutate(ctx, "delete latch", numbered.Operation{Verb: "delete", Args: []any{l.channel}}, codePublishDenied)
 }
 
-// mutate has an operation done, and reports whether it changed anything. mute is its answer
-// if nobody could be told.
+// mutate runs op and reports whether it changed anything. deniedCode is op's reply when Redis rejects PUBLISH.
 func (l *Latch) mutate(ctx context.Context, opName string, op numbered.Operation, deniedCode int64) (bool, error) {
 	reply, err := l.obj.Mutate(ctx, opName, op)
 	if reply.N == deniedCode {
@@ -107,29 +119,38 @@ func (l *Latch) mutate(ctx context.Context, opName string, op numbered.Operation
 	return reply.N != 0, err
 }
 
-// Count is the present count: 0 for an open latch. It is what Redis says at that
-// moment; where the go-redis client sends reads to replicas, what a replica says.
-// Errors: ErrInvalid if the name is bad or holds something else; ErrUnavailable;
-// ErrDenied; ErrClosed; the context's.
+// Count returns the current count, which is 0 for an open latch. If the go-redis client routes reads to
+// replicas, the count comes from a replica.
+//
+// Errors:
+//   - ErrInvalid: the name is invalid, or the key holds another kind of value
+//   - ErrUnavailable, ErrDenied, ErrClosed, or the context's error
 func (l *Latch) Count(ctx context.Context) (int64, error) {
 	count, err := l.obj.Number(ctx, "read latch")
 	return max(count, 0), err
 }
 
-// Await waits until the latch is open or ctx ends, also while Redis doesn't
-// answer. It returns nil when the count has reached zero since it was called, even
-// if the latch has been set again meanwhile (except for an opening that falls between
-// its first look, if the reply to that is lost, and the next); at once if there is no
-// count; and when the latch is deleted. Errors: the context's, with what Redis said last; ErrInvalid
-// if the name is bad or holds something else; ErrDenied; ErrClosed.
+// Await blocks until the latch is open or ctx is done, and keeps retrying while Redis is unavailable.
+// It returns nil immediately if the latch has no count, and otherwise when the count reaches zero or
+// the latch is deleted.
+//
+// It returns nil even if the latch has been set again in the meantime. There is one exception: if the
+// reply to its first check is lost, it misses a round that ends before the second check.
+//
+// Errors:
+//   - the context's error, together with the last error from Redis
+//   - ErrInvalid: the name is invalid, or the key holds another kind of value
+//   - ErrDenied, ErrClosed
 func (l *Latch) Await(ctx context.Context) error {
 	return l.await(ctx, wait.Spec{Blocking: true})
 }
 
-// TryAwait looks once whether the latch is open, or waits for as long as
-// holdfast.Wait(d) says. Errors: as Await, and ErrNotAcquired if it isn't open by then;
-// ErrUnavailable if Redis gave no answer within the time to wait, or within the
-// command timeout without one; ErrInvalid for other options than Wait.
+// TryAwait checks once whether the latch is open. With holdfast.Wait(d), it waits up to d for it to open.
+//
+// It returns the errors of [Latch.Await], and:
+//   - ErrNotAcquired: the latch did not open in time
+//   - ErrUnavailable: Redis did not reply within Wait or, without Wait, within the command timeout
+//   - ErrInvalid: opts contains an option other than Wait
 func (l *Latch) TryAwait(ctx context.Context, opts ...Option) error {
 	options, err := hold.ParseNonLockOptions("await latch", l.obj.Name(), opts, false)
 	if err != nil {
@@ -143,11 +164,12 @@ func (l *Latch) TryAwait(ctx context.Context, opts ...Option) error {
 }
 
 func (l *Latch) await(ctx context.Context, spec wait.Spec) error {
-	const what = "await latch"
-	var seen []any // what the first look found
+	const opName = "await latch"
+	var seen []any // the value of openedKey at the first check
 	spec.Channel = l.channel
 	spec.Try = func(ctx context.Context, deadline time.Time) (wait.Outcome, error) {
-		reply, err := l.obj.ReadScript(ctx, what, cmp.Or(deadline, time.Now().Add(l.obj.Svc.CommandTimeout)), l.awaitCall(seen...))
+		deadline = cmp.Or(deadline, time.Now().Add(l.obj.Svc.CommandTimeout))
+		reply, err := l.obj.ReadScript(ctx, opName, deadline, l.awaitCall(seen...))
 		switch {
 		case err != nil:
 			return wait.Outcome{}, err
@@ -158,11 +180,12 @@ func (l *Latch) await(ctx context.Context, spec wait.Spec) error {
 		}
 		return wait.Outcome{Granted: reply.Int() == codeOpen, TTL: -1}, nil
 	}
-	return l.obj.Await(ctx, what, spec)
+	return l.obj.Await(ctx, opName, spec)
 }
 
-// awaitCall makes the call of await.lua. seen is empty at the first look.
+// awaitCall returns the call of await.lua. seen is empty at the first check.
 func (l *Latch) awaitCall(seen ...any) script.Call {
-	ttl := max(2*time.Minute, 3*l.obj.Svc.Waits.Poll) // of the key opened: longer than waiters sleep
-	return script.NewCall(awaitScript, []string{l.obj.RedisKey(), l.openedKey}, append([]any{ttl.Milliseconds()}, seen...)...)
+	ttl := max(2*time.Minute, 3*l.obj.Svc.Waits.Poll) // of openedKey; must outlast a waiter's sleep
+	argv := append([]any{ttl.Milliseconds()}, seen...)
+	return script.NewCall(awaitScript, []string{l.obj.RedisKey(), l.openedKey}, argv...)
 }

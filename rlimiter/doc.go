@@ -1,48 +1,48 @@
-// Package rlimiter contains the rate limiter. Get one from a client:
+// Package rlimiter provides a distributed rate limiter with a sliding window. Get one from a client:
 //
 //	calls := client.RateLimiter("partner-api")
 //	set, err := calls.TrySetRate(ctx, rlimiter.Overall, 100, time.Second) // once
 //	...
-//	err = calls.Acquire(ctx, 1) // waits until there is a permit
+//	err = calls.Acquire(ctx, 1) // blocks until a permit is available
 //
-// # What is promised
+// # Guarantees
 //
-// Within any span as long as the interval, no more permits are granted than the rate
-// allows. The clock of the Redis server counts; clocks of clients don't matter. Redis
-// measures in whole milliseconds, so a permit may be free again up to a millisecond late.
-// That costs a thousandth of a rate per second, and half of a rate per millisecond.
+// No period as long as the interval contains more granted permits than the rate. Only the clock of the
+// Redis server matters, not those of the clients. Times are in whole milliseconds, so a permit can become
+// available up to a millisecond late. That costs a thousandth of the rate if the interval is a second,
+// and half of it if the interval is a millisecond.
 //
-// Permits don't add up while a limiter is idle: unused ones are gone. If the server's
-// clock is set back, permits return up to one interval late.
+// Unused permits do not accumulate while a limiter is idle. If the server's clock is set back, permits
+// become available up to one interval late.
 //
 // # Waiting
 //
-// When Redis refuses, it tells when there will be enough permits, and the caller sleeps
-// until then. It needs no subscription and no polling, except once per WithPollFallback.
-// The goroutines of one client that wait for the same name stand in one line, whatever
-// number each wants, and only the first one asks Redis. So a caller that wants many
-// permits isn't overtaken for ever by callers that want one. There is no order between
-// clients.
+// When there are too few permits, Redis replies with the time until there will be enough, and the caller
+// sleeps for that long. It does not subscribe, and polls only at the interval of WithPollFallback.
 //
-// Release and a higher rate wake the line of the same client at once. Other clients notice
-// at the end of their sleep, or at the slow poll.
+// A client's goroutines that wait for the same limiter form one queue, however many permits each wants,
+// and only the first sends requests. Callers that want one permit therefore cannot starve a caller that
+// wants many. There is no order between clients.
 //
-// # Beside Java
+// Release and a rate change wake the waiters of the same client immediately. Other clients notice when
+// their sleep ends, or at their next poll.
 //
-// The keys are those of Redisson's RRateLimiter. Redisson uses the clock of its client, so
-// beside Java clients all clocks must agree. It also grants up to a millisecond earlier. When
-// Redisson releases permits, it raises their number but leaves the grants in the window. A
-// Go client that sees more permits than the grants allow counts them again.
+// # Sharing a limiter with Redisson
+//
+// The keys are those of Redisson's RRateLimiter. Redisson uses the client's clock, so all clocks must
+// agree if Java clients share the limiter. It also grants permits up to a millisecond earlier. When
+// Redisson releases permits, it raises the number of free permits but leaves the grants in the window.
+// A Go client that finds more free permits than the grants allow recounts them.
 //
 // # Cost
 //
-// An acquisition is one command. Goroutines of a client that ask at the same time share a
-// command. However many grants are in the window, a command keeps Redis busy for about a
-// millisecond at most, with one exception: if the number of free permits is wrong or gone, as
-// after a release by Java or an eviction, the next command counts all grants, 2,000
-// in a millisecond. If more than 200 grants must leave the window before there are enough
-// permits, a refusal tells when the first 200 have left.
+// An acquisition is one command, and concurrent acquisitions of one client share a command. A command
+// blocks Redis for at most about a millisecond, however many grants the window holds. There is one
+// exception: if the number of free permits is wrong or missing, as after a release by Redisson or an
+// eviction, the next command recounts all grants, at 2,000 per millisecond.
 //
-// In addition to the window, each client has a record of some 100 bytes in Redis, until a
-// second after its last request.
+// If more than 200 grants must leave the window before there are enough permits, the reported wait is
+// the time until the first 200 have left.
+//
+// Besides the window, Redis stores about 100 bytes per client, until a second after its last request.
 package rlimiter

@@ -27,56 +27,62 @@ import (
 var lua embed.FS
 
 var (
-	limiterScript   = numbered.NewScript("limiter.lua", script.Read(lua, "window.lua", "acquire.lua", "undo.lua", "release.lua", "rate.lua", "expire.lua", "delete.lua"))
+	limiterScript = numbered.NewScript("limiter.lua", script.Read(lua,
+		"window.lua", "acquire.lua", "undo.lua", "release.lua", "rate.lua", "expire.lua", "delete.lua"))
 	availableScript = script.Load(lua, "window.lua", "available.lua")
 )
 
-// Option sets how one TryAcquire waits: Wait.
+// Option configures one call of [Limiter.TryAcquire]. Only [Wait] is valid.
 type Option = hold.Option
 
-// Wait bounds how long TryAcquire may wait: d, or not at all if d is zero or
-// negative.
+// Wait limits how long [Limiter.TryAcquire] blocks. If d is zero or negative, it makes a single attempt.
 func Wait(d time.Duration) Option { return hold.Wait(d) }
 
-// Limiter is a rate limiter: Redisson's RRateLimiter, on the same keys. It has no
-// state of its own: any number of objects for one name, in any number of goroutines
-// and processes, are one limiter.
+// Limiter is a distributed rate limiter. It uses the same keys as Redisson's RRateLimiter.
+// All Limiter values with the same name, in any process, refer to the same limiter.
+// Its methods are safe for concurrent use.
 type Limiter struct {
 	obj        *object.Object
-	windowKeys []string // keys of the windows, see window.lua
+	windowKeys []string // KEYS[3] to KEYS[7] of window.lua
 
-	defaultRate []any // the rate that the first acquisition sets, as acquire.lua has it; see Default
-	defaultErr  error // of that
+	defaultRate []any // the rate of Default, as arguments of acquire.lua
+	defaultErr  error // non-nil if that rate is invalid
 }
 
-// LimiterOption sets how a limiter object behaves.
+// LimiterOption configures a [Limiter].
 type LimiterOption func(*Limiter)
 
-// Default has an acquisition set a rate of n permits per interval first, if none is set, in the same
-// command: for a limiter per customer, whose names nobody knows before. A rate that is set stays
-// (see EnsureRate). Options are those of TrySetRate: KeepAlive has limiters go that nobody uses.
-// What TrySetRate refuses is ErrInvalid from the first acquisition.
+// Default makes an acquisition set a rate of n permits per interval, in the same command, if no rate is
+// set. Use it when the names are not known in advance, as with one limiter per customer. It does not
+// change an existing rate; [Limiter.EnsureRate] does.
+//
+// The arguments are those of [Limiter.TrySetRate]. Use [KeepAlive] to make idle limiters expire.
+// If the arguments are invalid, every acquisition returns ErrInvalid.
 func Default(k Kind, n int64, per time.Duration, opts ...RateOption) LimiterOption {
 	return func(l *Limiter) { l.defaultRate, l.defaultErr = l.rateArgs(k, n, per, opts) }
 }
 
-// NewLimiter makes a limiter on a client's services. Users call
-// Client.RateLimiter.
+// Internal: NewLimiter takes an internal type, so only package holdfast can call it.
+// Use Client.RateLimiter.
 func NewLimiter(s *core.Services, name string, opts ...LimiterOption) *Limiter {
 	o := object.New(s, name)
-	key, clientSuffix := o.RedisKey(), ":"+s.ClientID
+	key := o.RedisKey()
+	clientSuffix := ":" + s.ClientID
 	l := &Limiter{obj: o, windowKeys: []string{
-		keys.Suffixed(key, "value"), keys.Suffixed(key, "permits"),
-		keys.Suffixed(key, "value"+clientSuffix), keys.Suffixed(key, "permits"+clientSuffix), keys.Private(key, "rate"+clientSuffix),
+		keys.Suffixed(key, "value"),
+		keys.Suffixed(key, "permits"),
+		keys.Suffixed(key, "value"+clientSuffix),
+		keys.Suffixed(key, "permits"+clientSuffix),
+		keys.Private(key, "rate"+clientSuffix),
 	}}
 	o.SetOperations(limiterScript, "a hash that is not a rate limiter", l.windowKeys...)
 	return hold.Apply(l, opts)
 }
 
-// Name is the name that the limiter was made with.
+// Name returns the name of the limiter.
 func (l *Limiter) Name() string { return l.obj.Name() }
 
-// maxPermits is how many permits one grant can be of: 32 bits in Redis.
+// maxPermits is the most permits in one grant. Redis stores the number in 32 bits.
 const maxPermits = math.MaxUint32
 
 func (l *Limiter) validatePermits(opName string, n int64) error {
@@ -92,23 +98,31 @@ func (l *Limiter) noRateError(opName string) error {
 
 const opAcquire = "acquire permits of limiter"
 
-// Acquire takes n permits, all at once, and waits until it has them or ctx ends, also
-// while Redis doesn't answer. It is one command, and one more after each wait. Errors:
-// the context's, with what Redis said last; ErrInvalid for n below 1, more than the
-// rate or above 2^32-1, if no rate is set, for a bad name, or if the name holds
-// something else; ErrDenied; ErrClosed. After an error nothing is taken: what may have
-// been granted meanwhile is released in the background.
+// Acquire acquires n permits atomically. It blocks until they are available or ctx is done, and keeps
+// retrying while Redis is unavailable. It sends one command, and one more after each wait.
+//
+// After an error no permits are used up. Any that Redis may have granted are released in the background.
+//
+// Errors:
+//   - the context's error, together with the last error from Redis
+//   - ErrInvalid: n is below 1, above the rate or above 2^32-1; no rate is set; the name is invalid;
+//     or the key holds another kind of value
+//   - ErrDenied, ErrClosed
 func (l *Limiter) Acquire(ctx context.Context, n int64) error {
 	return l.acquire(ctx, n, wait.Spec{Blocking: true})
 }
 
-// TryAcquire asks once for n permits, or for as long as Wait(d) says. If they can't
-// be had within that time it doesn't wait: ErrNotAcquired (a *NotAcquiredError)
-// comes at once, with the time after which there will be enough unless others are
-// granted before. (Behind others of this client, who wait too, it comes after d. With
-// no wait it asks past them.) Errors: further as Acquire; ErrUnavailable if Redis gave
-// no answer within the time to wait, or within the command timeout without one;
-// ErrInvalid for other options than Wait.
+// TryAcquire acquires n permits if they are available now, or become available within [Wait].
+//
+// If Redis reports that they will not be available in time, it fails immediately instead of waiting.
+// A call that is queued behind other waiters of this client fails only when its wait has elapsed.
+// A call without a wait bypasses that queue.
+//
+// It returns the errors of [Limiter.Acquire], and:
+//   - ErrNotAcquired: too few permits were available. The *NotAcquiredError has the time until there
+//     will be enough, unless others acquire them first.
+//   - ErrUnavailable: Redis did not reply within Wait or, without Wait, within the command timeout
+//   - ErrInvalid: opts contains an option other than Wait
 func (l *Limiter) TryAcquire(ctx context.Context, n int64, opts ...Option) error {
 	options, err := hold.ParseNonLockOptions(opAcquire, l.Name(), opts, false)
 	if err != nil {
@@ -117,17 +131,17 @@ func (l *Limiter) TryAcquire(ctx context.Context, n int64, opts ...Option) error
 	return l.acquire(ctx, n, wait.Spec{Wait: options.Wait})
 }
 
-// Answers of acquire.lua and release.lua, beside numbered.Granted.
+// Replies of acquire.lua and release.lua other than numbered.Granted.
 const (
-	codeNoRate        = 2  // no rate
-	codeAboveRate     = 3  // more wanted than the rate
-	codeUncounted     = 4  // ask again
-	codeBusyBase      = 10 // refused: granted in so many ms less this
-	codeRemainingBase = 10 // so many permits, and this, are still to be released
+	codeNoRate        = 2  // no rate is set
+	codeAboveRate     = 3  // more permits were requested than the rate allows
+	codeUncounted     = 4  // retry; see errUncounted
+	codeBusyBase      = 10 // acquire: codeBusyBase + n means that there are enough permits in n ms
+	codeRemainingBase = 10 // release: codeRemainingBase + n means that n permits remain to be released
 )
 
-// errUncounted is the answer of a large window most of which is over. Redis counts
-// it in steps: each call does one of them.
+// errUncounted means that more grants have left the window than one command can count.
+// Each attempt removes some of them, so the caller retries.
 var errUncounted = errors.New("the window isn't counted yet")
 
 func (l *Limiter) acquire(ctx context.Context, n int64, spec wait.Spec) error {
@@ -135,9 +149,8 @@ func (l *Limiter) acquire(ctx context.Context, n int64, spec wait.Spec) error {
 		return err
 	}
 	finish := l.obj.Svc.BeginAcquire(l.subject(ctx, n))
-	// One line, whatever the number: a caller that wants many is not overtaken by those who
-	// want one. There is nothing to hear: the answer to a try says when the next
-	// one is due.
+	// All waiters share one queue, so that callers that want one permit cannot starve one that wants many.
+	// There is no channel, because each reply says when to retry.
 	spec.QueueKey, spec.Wanted = l.obj.RedisKey(), 1
 	deadline := time.Now().Add(max(spec.Wait, 0))
 	acquireSpec := object.AcquireSpec{
@@ -152,12 +165,13 @@ func (l *Limiter) acquire(ctx context.Context, n int64, spec wait.Spec) error {
 			case codeNoRate:
 				return wait.Outcome{}, l.noRateError(opAcquire)
 			case codeAboveRate:
-				return wait.Outcome{}, l.obj.Invalid(opAcquire, "%d permits exceed the rate and can never be granted at once; acquire fewer at a time", n)
+				return wait.Outcome{}, l.obj.Invalid(opAcquire,
+					"%d permits exceed the rate and can never be granted at once; acquire fewer at a time", n)
 			case codeUncounted:
 				return wait.Outcome{}, errUncounted
 			}
 			retryAfter := time.Duration(code-codeBusyBase) * time.Millisecond
-			if !spec.Blocking && time.Until(deadline) < retryAfter { // waiting is of no use
+			if !spec.Blocking && time.Until(deadline) < retryAfter { // waiting cannot succeed
 				return wait.Outcome{}, &errs.NotAcquiredError{Remaining: retryAfter}
 			}
 			return wait.Outcome{TTL: retryAfter}, nil
@@ -176,13 +190,12 @@ func (l *Limiter) acquire(ctx context.Context, n int64, spec wait.Spec) error {
 	return err
 }
 
-// acquireOp is the operation that asks for a grant of n permits.
+// acquireOp returns the operation that requests a grant of n permits.
 func (l *Limiter) acquireOp(n int64, member string) numbered.Operation {
 	return numbered.Operation{Verb: "acquire", Args: append([]any{n, member}, l.defaultRate...)}
 }
 
-// newMember makes up what a grant of n permits is called in the sorted set: Lua's struct
-// format Bc0I.
+// newMember returns a unique sorted set member for a grant of n permits, in Lua's struct format Bc0I.
 func newMember(n int64) string {
 	b := make([]byte, 17, 21)
 	b[0] = 16
@@ -190,15 +203,15 @@ func newMember(n int64) string {
 	return string(binary.LittleEndian.AppendUint32(b, uint32(n))) //nolint:gosec // checked: at most 32 bits
 }
 
-// subject is what events about n permits are about.
+// subject returns the subject of events about n permits.
 func (l *Limiter) subject(ctx context.Context, n int64) hold.Subject {
 	return hold.Subject{Name: l.Name(), Kind: "limiter", Permits: n, Context: ctx}
 }
 
-// wakeLocalWaiters lets those of this client who wait ask again.
+// wakeLocalWaiters makes this client's waiters retry now.
 func (l *Limiter) wakeLocalWaiters() { l.obj.Svc.Waits.WakeAll(l.obj.RedisKey()) }
 
-// busyError is a NotAcquiredError with a text of its own.
+// busyError is a NotAcquiredError with a text that suits a limiter.
 type busyError struct{ cause *errs.NotAcquiredError }
 
 func (r busyError) Error() string {
@@ -211,24 +224,31 @@ func (r busyError) Error() string {
 
 func (r busyError) Unwrap() error { return r.cause }
 
-// Release releases n permits, as if they had not been taken: the newest grants, whoever
-// got them, leave the window, as many as there are. (With PerClient: those of this
-// client.) Should one of them be a grant whose caller has left, and which is being
-// undone at that moment, a permit is missing until an interval has passed.
+// Release returns n permits by removing the newest grants from the window, whichever client acquired
+// them. With [PerClient], it uses this client's window. If the window holds fewer than n permits, Release
+// removes them all. It sends the release even if ctx is already done.
 //
-// It does so even if ctx has ended. Errors: ErrUncertain if no answer came, or ctx ended
-// before it, and ErrUnavailable if nothing was sent yet: it goes on in the background
-// until it is done or the client is closed, with the first 200 grants if there are more;
-// ErrInvalid for n below 1 or above 2^32-1, if no rate is set, for a bad name, or if the
-// name holds something else; ErrDenied; ErrClosed.
+// If Release removes the grant of a canceled Acquire that is being undone at that moment, a permit
+// stays unavailable for one interval.
+//
+// Errors:
+//   - ErrUncertain: no reply arrived in time, or ctx was canceled first
+//   - ErrUnavailable: the release has not been sent yet
+//   - ErrInvalid: n is below 1 or above 2^32-1; no rate is set; the name is invalid; or the key holds
+//     another kind of value
+//   - ErrDenied, ErrClosed
+//
+// After ErrUncertain or ErrUnavailable, the release continues in the background until it succeeds or the
+// client is closed. It then removes at most 200 grants.
 func (l *Limiter) Release(ctx context.Context, n int64) error {
-	const what = "release permits of limiter"
-	if err := l.validatePermits(what, n); err != nil {
+	const opName = "release permits of limiter"
+	if err := l.validatePermits(opName, n); err != nil {
 		return err
 	}
 	subject := l.subject(ctx, n)
 	for {
-		reply, err := l.obj.Mutate(ctx, what, numbered.Operation{Verb: "release", Args: []any{n}, OnCancel: numbered.Deliver})
+		op := numbered.Operation{Verb: "release", Args: []any{n}, OnCancel: numbered.Deliver}
+		reply, err := l.obj.Mutate(ctx, opName, op)
 		switch {
 		case errors.Is(err, errs.ErrUncertain), errors.Is(err, errs.ErrUnavailable):
 			l.obj.Svc.Emit(hold.Released{Subject: subject, Err: err})
@@ -236,7 +256,7 @@ func (l *Limiter) Release(ctx context.Context, n int64) error {
 		case err != nil:
 			return err
 		case reply.N == codeNoRate:
-			return l.noRateError(what)
+			return l.noRateError(opName)
 		}
 		l.wakeLocalWaiters()
 		if reply.N <= codeRemainingBase {
@@ -247,37 +267,40 @@ func (l *Limiter) Release(ctx context.Context, n int64) error {
 	}
 }
 
-// Available is the number of permits that could be granted now. (With PerClient: to
-// this client.) It is what Redis says at that moment. Errors: ErrInvalid if no rate
-// is set, for a bad name, or if the name holds something else; ErrUnavailable;
-// ErrDenied; ErrClosed; the context's.
+// Available returns the number of permits that could be granted now. With [PerClient], that is the number
+// for this client.
+//
+// Errors:
+//   - ErrInvalid: no rate is set, the name is invalid, or the key holds another kind of value
+//   - ErrUnavailable, ErrDenied, ErrClosed, or the context's error
 func (l *Limiter) Available(ctx context.Context) (int64, error) {
-	const what = "read limiter"
+	const opName = "read limiter"
 	for {
-		reply, err := l.obj.ReadScript(ctx, what, time.Now().Add(l.obj.Svc.CommandTimeout), l.availableCall())
+		reply, err := l.obj.ReadScript(ctx, opName, time.Now().Add(l.obj.Svc.CommandTimeout), l.availableCall())
 		switch {
 		case err != nil:
 			return 0, err
 		case reply.Int() >= 0:
 			return reply.Int(), nil
 		case reply.Int() == -1:
-			return 0, l.noRateError(what)
+			return 0, l.noRateError(opName)
 		}
 	}
 }
 
-// availableCall makes the call of available.lua, which has no record: the key stands in its place.
+// availableCall returns the call of available.lua. That script has no record key, so the limiter's key
+// fills KEYS[2].
 func (l *Limiter) availableCall() script.Call {
 	return script.NewCall(availableScript, append([]string{l.obj.RedisKey(), l.obj.RedisKey()}, l.windowKeys...))
 }
 
-// Kind says who shares the permits of a limiter.
+// Kind determines which clients share the permits of a limiter.
 type Kind int
 
 const (
-	// Overall is one window for all clients. Redisson: OVERALL.
+	// Overall uses one window for all clients. Redisson: OVERALL.
 	Overall Kind = 0
-	// PerClient is a window for each Client. Redisson: PER_CLIENT.
+	// PerClient uses a separate window for each Client. Redisson: PER_CLIENT.
 	PerClient Kind = 1
 )
 
@@ -291,30 +314,30 @@ func (k Kind) String() string {
 	return "Kind(" + strconv.Itoa(int(k)) + ")"
 }
 
-// Config is what a rate was set to.
+// Config is the stored configuration of a limiter.
 type Config struct {
 	Kind Kind
-	// Rate is how many permits are granted per Interval at most.
+	// Rate is the maximum number of permits granted per Interval.
 	Rate     int64
 	Interval time.Duration
-	// KeepAlive is how long the limiter lives if nobody asks it; 0: for ever.
+	// KeepAlive is how long an idle limiter exists. Zero means forever.
 	KeepAlive time.Duration
 }
 
-// RateOption sets more about a rate.
+// RateOption configures a rate. See [KeepAlive].
 type RateOption func(*Config)
 
-// KeepAlive has the limiter go when nobody has asked it for a permit for d: a positive
-// time in whole milliseconds, rounded up, at most a century, and not shorter than the
-// interval. (It stays for 2 s longer than the interval at least.) Zero, the default: it
-// stays until it is deleted.
+// KeepAlive makes the limiter expire after d without an attempt to acquire permits. With zero, the
+// default, it exists until it is deleted.
+//
+// Otherwise d must be at least the interval. It is rounded up to whole milliseconds and capped at a
+// century. The limiter is always kept for at least the interval plus 2 seconds.
 func KeepAlive(d time.Duration) RateOption { return func(c *Config) { c.KeepAlive = d } }
 
-// maxRate is the largest rate: up to here Lua and Java agree on numbers.
+// maxRate is the largest rate. Lua and Java both represent all integers up to it exactly.
 const maxRate = 1 << 53
 
-// rateArgs checks what a rate is to be, and returns it as the scripts take it. Times are
-// rounded up to whole milliseconds.
+// rateArgs validates a rate and returns it as script arguments. Durations are rounded up to whole milliseconds.
 func (l *Limiter) rateArgs(k Kind, n int64, per time.Duration, opts []RateOption) ([]any, error) {
 	c := hold.Apply(&Config{Kind: k, Rate: n, Interval: lease.Round(per)}, opts)
 	switch {
@@ -325,39 +348,47 @@ func (l *Limiter) rateArgs(k Kind, n int64, per time.Duration, opts []RateOption
 	case per <= 0:
 		return nil, l.obj.Invalid(opSetRate, "interval %v is not positive", per)
 	case per < time.Millisecond:
-		return nil, l.obj.Invalid(opSetRate, "interval %v is less than a millisecond: is a unit missing, as in 5*time.Second?", per)
+		return nil, l.obj.Invalid(opSetRate,
+			"interval %v is less than a millisecond: is a unit missing, as in 5*time.Second?", per)
 	case c.KeepAlive < 0:
 		return nil, l.obj.Invalid(opSetRate, "keep alive %v is negative: omit it to keep the limiter forever", c.KeepAlive)
 	case c.KeepAlive > 0 && lease.Round(c.KeepAlive) < c.Interval:
-		return nil, l.obj.Invalid(opSetRate, "keep alive %v is shorter than the interval %v: the limiter would forget what it has granted", c.KeepAlive, per)
+		return nil, l.obj.Invalid(opSetRate,
+			"keep alive %v is shorter than the interval %v: the limiter would forget what it has granted", c.KeepAlive, per)
 	}
 	return []any{c.Rate, c.Interval.Milliseconds(), int(c.Kind), lease.Round(c.KeepAlive).Milliseconds()}, nil
 }
 
 const opSetRate = "set rate of limiter"
 
-// TrySetRate sets a rate of n permits per interval, a positive time in whole
-// milliseconds, rounded up, at most a century; and reports whether it did: not if a
-// rate is set already. Errors: ErrInvalid for a bad name, kind, n below 1 or above 2^53,
-// interval, or KeepAlive, or if the name holds something else; ErrUncertain if no answer
-// came, or ctx ended before it: the rate may be set or not, and isn't set later than a
-// command timeout after the call; ErrUnavailable; ErrDenied; ErrClosed; the context's.
+// TrySetRate sets a rate of n permits per interval, unless a rate is already set, and reports whether
+// it did. The interval per must be at least a millisecond. It is rounded up to whole milliseconds and
+// capped at a century.
+//
+// Errors:
+//   - ErrInvalid: n is below 1 or above 2^53; the name, kind, interval or KeepAlive is invalid; or the key
+//     holds another kind of value
+//   - ErrUncertain: no reply arrived in time, or ctx was canceled first. The rate may have been set, but
+//     will not be set later than one command timeout after the call.
+//   - ErrUnavailable, ErrDenied, ErrClosed, or the context's error
 func (l *Limiter) TrySetRate(ctx context.Context, k Kind, n int64, per time.Duration, opts ...RateOption) (bool, error) {
 	return l.configure(ctx, "try", k, n, per, opts)
 }
 
-// SetRate sets a rate whether or not one is set, and clears the window: all permits
-// are free again. (With PerClient that of this client; others' go on.) Those of this
-// client who wait ask anew at once, others when the time is over that they were
-// told before. Errors: as TrySetRate.
+// SetRate sets the rate, replacing any existing one, and clears the window, so that all permits are
+// available. With [PerClient], it clears only this client's window. This client's waiters retry
+// immediately, and those of other clients when their current sleep ends.
+//
+// It returns the errors of [Limiter.TrySetRate].
 func (l *Limiter) SetRate(ctx context.Context, k Kind, n int64, per time.Duration, opts ...RateOption) error {
 	_, err := l.configure(ctx, "set", k, n, per, opts)
 	return err
 }
 
-// UpdateRate changes the rate and keeps the window: what was granted counts. After
-// the rate was lowered nothing is granted until enough has left the window. Errors:
-// as TrySetRate, and ErrInvalid if no rate is set.
+// UpdateRate changes an existing rate and keeps the window, so earlier grants still count. After the rate
+// is lowered, nothing is granted until enough grants have left the window.
+//
+// It returns the errors of [Limiter.TrySetRate], and ErrInvalid if no rate is set.
 func (l *Limiter) UpdateRate(ctx context.Context, k Kind, n int64, per time.Duration, opts ...RateOption) error {
 	done, err := l.configure(ctx, "update", k, n, per, opts)
 	if err == nil && !done {
@@ -366,8 +397,10 @@ func (l *Limiter) UpdateRate(ctx context.Context, k Kind, n int64, per time.Dura
 	return err
 }
 
-// EnsureRate makes the rate what the code says, whatever it was before, and keeps the window: what
-// a service calls when it starts, so that a new rate in a deploy counts. Errors: as TrySetRate.
+// EnsureRate sets the rate, replacing any existing one, and keeps the window. Call it when a service
+// starts, so that a deployment with a new rate takes effect.
+//
+// It returns the errors of [Limiter.TrySetRate].
 func (l *Limiter) EnsureRate(ctx context.Context, k Kind, n int64, per time.Duration, opts ...RateOption) error {
 	_, err := l.configure(ctx, "ensure", k, n, per, opts)
 	return err
@@ -379,63 +412,69 @@ func (l *Limiter) configure(ctx context.Context, mode string, k Kind, n int64, p
 		return false, err
 	}
 	reply, err := l.obj.Mutate(ctx, opSetRate, numbered.Operation{Verb: "rate", Args: append([]any{mode}, args...)})
-	l.wakeLocalWaiters() // also if that isn't known
+	l.wakeLocalWaiters() // also after an error, because the command may have run
 	return reply.N == 1, err
 }
 
-// Config is what the rate was set to. Errors: as Available.
+// Config returns the stored configuration. It returns the errors of [Limiter.Available].
 func (l *Limiter) Config(ctx context.Context) (Config, error) {
-	const what = "read limiter"
-	vals, err := object.Read(ctx, l.obj, what, func(ctx context.Context) ([]any, error) {
+	const opName = "read limiter"
+	vals, err := object.Read(ctx, l.obj, opName, func(ctx context.Context) ([]any, error) {
 		return l.obj.Svc.Runner.Redis().HMGet(ctx, l.obj.RedisKey(), "rate", "interval", "type", "keepAliveTime").Result()
 	})
 	if err != nil {
 		return Config{}, err
 	}
 	if vals[0] == nil {
-		return Config{}, l.noRateError(what)
+		return Config{}, l.noRateError(opName)
 	}
-	if vals[3] == nil { // an older Redisson's
+	if vals[3] == nil { // older Redisson versions do not store keepAliveTime
 		vals[3] = "0"
 	}
 	var nums [4]int64
 	for i, val := range vals {
 		text, _ := val.(string)
-		if nums[i], err = strconv.ParseInt(text, 10, 64); err != nil {
+		nums[i], err = strconv.ParseInt(text, 10, 64)
+		if err != nil {
 			return Config{}, l.obj.BadValueError(ctx)
 		}
 	}
 	return Config{Rate: nums[0], Interval: millis(nums[1]), Kind: Kind(nums[2]), KeepAlive: millis(nums[3])}, nil
 }
 
-// millis is n milliseconds, at most the longest time there is for us.
+// millis converts n milliseconds to a Duration, capped at lease.Max.
 func millis(n int64) time.Duration {
 	return time.Duration(min(n, lease.Max.Milliseconds())) * time.Millisecond
 }
 
-// Exists reports whether a rate is set. Errors: as Available.
+// Exists reports whether a rate is set.
+//
+// It can return ErrUnavailable, ErrDenied, ErrInvalid, ErrClosed or the context's error.
 func (l *Limiter) Exists(ctx context.Context) (bool, error) {
 	return l.obj.KeyExists(ctx, "read limiter")
 }
 
-// Expire has the limiter go after d, a positive time in whole milliseconds, rounded
-// up, and reports whether a rate is set. What it has granted within an interval counts
-// if the rate is set again by then. With KeepAlive the next call of Acquire sets another
-// time. Errors: as TrySetRate.
+// Expire makes the limiter expire after d, and reports whether a rate is set. d must be positive and is
+// rounded up to whole milliseconds. If the rate is set again, grants from the last interval still count.
+// With [KeepAlive], the next acquisition replaces the expiry.
+//
+// It returns the errors of [Limiter.TrySetRate].
 func (l *Limiter) Expire(ctx context.Context, d time.Duration) (bool, error) {
-	const what = "expire limiter"
+	const opName = "expire limiter"
 	if d <= 0 {
-		return false, l.obj.Invalid(what, "%v is not positive", d)
+		return false, l.obj.Invalid(opName, "%v is not positive", d)
 	}
-	reply, err := l.obj.Mutate(ctx, what, numbered.Operation{Verb: "expire", Args: []any{lease.Round(d).Milliseconds()}})
+	reply, err := l.obj.Mutate(ctx, opName, numbered.Operation{Verb: "expire", Args: []any{lease.Round(d).Milliseconds()}})
 	return reply.N == 1, err
 }
 
-// Delete removes the limiter with its windows, those of other clients of a PerClient
-// limiter excepted, and reports whether a rate was set. Callers that wait get
-// ErrInvalid at their next try, unless a rate is set again. Errors: as TrySetRate.
+// Delete removes the limiter and its windows, and reports whether a rate was set. With [PerClient], the
+// windows of other clients remain. Waiters get ErrInvalid at their next attempt, unless a rate has been
+// set again.
+//
+// It returns the errors of [Limiter.TrySetRate].
 func (l *Limiter) Delete(ctx context.Context) (bool, error) {
 	reply, err := l.obj.Mutate(ctx, "delete limiter", numbered.Operation{Verb: "delete"})
-	l.wakeLocalWaiters() // also if that isn't known
+	l.wakeLocalWaiters() // also after an error, because the command may have run
 	return reply.N == 1, err
 }

@@ -1,32 +1,33 @@
-// Package rrwlock holds the read-write lock. Users get it from a client:
+// Package rrwlock provides a distributed read-write lock. Get one from a client:
 //
 //	rw := client.RWLock("catalogue")
 //	hold, err := rw.Read().Lock(ctx)
 //
-// # Who gets in
+// # Readers and writers
 //
-// Many may read at once, or one may write. The writer may read, too, and
-// goes on reading when it has given its write hold back. A reader can't become
-// the writer: it is refused with ErrUpgrade at once, since two that tried would
-// wait for each other. Both modes are re-entrant, by context only. The readers of each
-// client have a lease of their own in Redis, so that those of a client that died are gone
-// within it, whoever else reads. It is the longest that one of them has asked for.
+// The lock can be held by any number of readers or by one writer. The writer may also take a read
+// hold, and keeps it after releasing the write hold. A reader cannot upgrade: its attempt to write
+// fails immediately with ErrUpgrade, because two upgrading readers would deadlock. Both modes are
+// re-entrant, through the context only.
+//
+// The readers of one client share a lease in Redis, which is the longest that any of them requested.
+// If the client dies, its read holds expire with that lease, even while other clients keep reading.
 //
 // # Fairness
 //
-// Phases take turns. While a writer waits, owners that hold nothing yet don't begin
-// to read; a caller that reads already may enter again. When a writer is done, those readers
-// that have waited for it get in together, before the next writer. Their turn lasts
-// until the last of them is in, a second at most. A waiter that dies keeps others
-// back for 5 s (a writer) or a second (a reader) at most.
+// Read phases and write phases alternate. While a writer waits, new readers block, but a caller that
+// already holds a read hold may re-enter. When a writer releases the lock, all readers that waited
+// for it acquire it before the next writer. That writer is held back until the last of them has
+// acquired the lock, for at most one second. A waiter that dies delays others by at most 5 seconds if
+// it is a writer, or one second if it is a reader.
 //
-// Redisson's clients don't take part: its readers go in while a writer of ours
-// waits, and it publishes nothing at a downgrade, of which our waiters then learn
-// by polling. Beside a Redisson 3.x reader, whose watchdog renews every reader's
-// keys, a reader that died lives on as long as that one does.
+// Redisson clients do not follow these rules. Their readers acquire the lock while a holdfast writer
+// waits. They publish nothing on a downgrade, so holdfast waiters notice it only by polling. The
+// watchdog of a Redisson 3.x reader renews the keys of all readers, so it also keeps the holds of a
+// dead reader alive.
 //
 // # Limits
 //
-// Who writes and reads counts as the writer until the write hold is released, or its
-// lease ends. From then on others may read, too.
+// An owner with both a write hold and a read hold counts as the writer until the write hold is released
+// or expires. After that, others may read too.
 package rrwlock

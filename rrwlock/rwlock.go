@@ -15,62 +15,64 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// Names of package rlock, for callers that import only this one.
+// Aliases of types in package rlock, for callers that import only this package.
 type (
-	// Locker is what every kind of lock can do: see [rlock.Locker].
+	// Locker is the interface of every kind of lock. See [rlock.Locker].
 	Locker = rlock.Locker
-	// Hold is one acquisition of a lock: see [rlock.Hold].
+	// Hold is one acquisition of a lock. See [rlock.Hold].
 	Hold = rlock.Hold
-	// Option sets how one acquisition waits, and how long it lasts: see Wait and Lease.
+	// Option configures one acquisition. See [Wait] and [Lease].
 	Option = rlock.Option
 )
 
-// Wait bounds how long an acquisition may wait: see [rlock.Wait].
+// Wait limits how long an acquisition blocks. See [rlock.Wait].
 func Wait(d time.Duration) Option { return rlock.Wait(d) }
 
-// Lease gives the hold a fixed lease instead of one that is renewed: see [rlock.Lease].
+// Lease gives the hold a fixed lease, which is not renewed. See [rlock.Lease].
 func Lease(d time.Duration) Option { return rlock.Lease(d) }
 
-// RWLock is the read-write lock: Redisson's RReadWriteLock, on the same keys. It has
-// no state of its own: any number of objects for one name, in any number of
-// goroutines, are one lock.
+// RWLock is a distributed read-write lock. It uses the same keys as Redisson's RReadWriteLock.
+// All RWLock values with the same name refer to the same lock. Its methods are safe for concurrent use.
 type RWLock struct{ read, write Locker }
 
-// New makes a read-write lock on a client's services. Users call Client.RWLock.
+// Internal: New takes an internal type, so only package holdfast can call it. Use Client.RWLock.
 func New(s *core.Services, name string) *RWLock {
 	return &RWLock{rlock.OfKind(s, readKind, name), rlock.OfKind(s, writeKind, name)}
 }
 
-// Name is the name that the lock was made with.
+// Name returns the name of the lock.
 func (l *RWLock) Name() string { return l.read.Name() }
 
-// Read is the lock's reading side. Many may hold it at once, as long as nobody else writes.
-// Whoever holds nothing yet also waits while a writer waits: TryLock then is ErrNotAcquired.
+// Read returns the read side of the lock. Any number of owners can hold it while no other owner holds
+// the write side. An owner that holds neither side also blocks while a writer is waiting, and its
+// TryLock returns ErrNotAcquired.
 //
-// IsLocked reports whether somebody reads and nobody writes. ForceUnlock ends the holds of
-// all readers. TTL is that of the whole lock. Errors: see Locker.
+// On the read side, IsLocked reports whether there are readers and no writer, and ForceUnlock ends the
+// holds of all readers. TTL applies to the whole lock. See [Locker] for errors.
 func (l *RWLock) Read() Locker { return l.read }
 
-// Write is the lock's writing side. One may hold it, as long as nobody else reads. A reader
-// can't become the writer: its Lock and TryLock return ErrUpgrade at once.
+// Write returns the write side of the lock. One owner can hold it while no other owner holds either
+// side. A reader cannot upgrade: its Lock and TryLock return ErrUpgrade immediately.
 //
-// The writer may also read, and go on reading when it has released its write hold; others may
-// read then, too. Take both holds as an explicit owner (holdfast.WithOwner): the context of
-// a read hold that was taken with Hold.Context of the write hold would end with that.
+// To downgrade, the writer takes a read hold and then releases its write hold, after which others may
+// read too. Take both holds with an explicit owner (holdfast.WithOwner). If the read hold were taken
+// with the write hold's context, its own context would be canceled when the write hold is released.
 //
-// IsLocked reports whether somebody writes. ForceUnlock ends the holds of the writer, also
-// those for reading. TTL is that of the whole lock. Errors: see Locker.
+// On the write side, IsLocked reports whether there is a writer, and ForceUnlock ends the writer's holds,
+// including its read holds. TTL applies to the whole lock. See [Locker] for errors.
 func (l *RWLock) Write() Locker { return l.write }
 
-// Kind returns the side of the lock that a handle calls id, or nil if it isn't one.
+// Internal: Kind returns an internal type, which only package holdfast can use. It returns the side of
+// the lock that has the given kind in a handle, or nil if there is none.
 func Kind(id string) *lock.Kind { return kinds[id] }
 
 const (
-	// The place of a waiter counts for so long in Redis; it asks again three times as often.
+	// A waiter's ticket expires in Redis after its heartbeat timeout. The waiter refreshes it three times
+	// in that period.
 	writerHeartbeatTimeout = 5 * time.Second
 	readerHeartbeatTimeout = 12 * time.Second
-	// readPhase is how long the next writer waits for the readers that the last
-	// one kept out. They are told at once; it is for those that have died.
+	// readPhase is the longest that the next writer waits for the readers that the previous writer blocked.
+	// They are notified immediately, so the limit matters only if one of them has died.
 	readPhase = time.Second
 )
 
@@ -94,8 +96,7 @@ var (
 	kinds     = map[string]*lock.Kind{readKind.ID: readKind, writeKind.ID: writeKind}
 )
 
-// newKind makes one side of the lock. place is how long it counts in Redis that a caller
-// waits; oneAsks: of several that wait, only the first does.
+// newKind describes one side of the lock. With headOnly, only the first of a client's waiters sends attempts.
 func newKind(id string, mode lock.Mode, heartbeatTimeout time.Duration, headOnly bool) *lock.Kind {
 	return &lock.Kind{
 		ID:      id,
@@ -104,14 +105,17 @@ func newKind(id string, mode lock.Mode, heartbeatTimeout time.Duration, headOnly
 		Channel: channel,
 		Acquire: func(a lock.Args) script.Call {
 			return script.NewCall(acquireScript, allKeys(a.Key), a.HolderID, a.Deadline, a.CurrentHolderID, id,
-				a.Reads, a.ReadLease.Milliseconds(), a.Writes, a.WriteLease.Milliseconds(), a.HeartbeatTimeout.Milliseconds(), a.TicketID)
+				a.Reads, a.ReadLease.Milliseconds(), a.Writes, a.WriteLease.Milliseconds(),
+				a.HeartbeatTimeout.Milliseconds(), a.TicketID)
 		},
 		Update: func(a lock.Args) script.Call {
 			return script.NewCall(updateScript, allKeys(a.Key), a.HolderID, a.Deadline,
-				a.Reads, a.ReadLease.Milliseconds(), a.Writes, a.WriteLease.Milliseconds(), a.Channel, readPhase.Milliseconds(), a.Seq)
+				a.Reads, a.ReadLease.Milliseconds(), a.Writes, a.WriteLease.Milliseconds(),
+				a.Channel, readPhase.Milliseconds(), a.Seq)
 		},
 		Release: func(a lock.Args) script.Call {
-			return script.NewCall(releaseScript, allKeys(a.Key), a.HolderID, a.Channel, readPhase.Milliseconds(), a.ReservedUntil)
+			return script.NewCall(releaseScript, allKeys(a.Key),
+				a.HolderID, a.Channel, readPhase.Milliseconds(), a.ReservedUntil)
 		},
 		ForceRelease: func(a lock.Args) script.Call {
 			argv := []any{a.Deadline, a.Channel, readPhase.Milliseconds()}
@@ -148,17 +152,17 @@ func newKind(id string, mode lock.Mode, heartbeatTimeout time.Duration, headOnly
 			HeadOnly:         headOnly,
 			SharedHolderID:   true,
 			Dequeue: func(a lock.Args) script.Call {
-				return script.NewCall(dequeueScript, allKeys(a.Key), a.HolderID, a.Channel, readPhase.Milliseconds(), a.TicketID, a.CurrentHolderID)
+				return script.NewCall(dequeueScript, allKeys(a.Key),
+					a.HolderID, a.Channel, readPhase.Milliseconds(), a.TicketID, a.CurrentHolderID)
 			},
 		},
 	}
 }
 
-// channel is the one that Redisson publishes on.
+// channel returns the lock's channel, which is the one that Redisson uses.
 func channel(key string) string { return keys.Prefixed("redisson_rwlock", key) }
 
-// allKeys are lock, writers and readers in the scripts.
-// One more follows them, which never exists: see keys.AtRest.
+// allKeys returns the KEYS of the scripts: lock, writers, readers, and the guard of keys.WithMigrationGuard.
 func allKeys(key string) []string {
 	return keys.WithMigrationGuard(key, keys.Suffixed(key, "holdfast:writers"), keys.Suffixed(key, "holdfast:readers"))
 }

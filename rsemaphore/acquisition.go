@@ -19,36 +19,43 @@ import (
 
 // acquisition is one call of Acquire or Resume.
 type acquisition struct {
-	*Expirable
-	op        string // names it in errors
+	sem       *Expirable
+	op        string // operation name for error texts
 	wanted    int
 	lease     time.Duration
 	autoRenew bool
 
-	ids    []id
-	sentAt time.Time // before the first of them was asked for
+	ids    []id      // the permits granted so far
+	sentAt time.Time // when the request for the first of them was sent
 }
 
 func (e *Expirable) newAcquisition(opName string, wanted int, options hold.Options) *acquisition {
-	return &acquisition{Expirable: e, op: opName, wanted: wanted, lease: cmp.Or(options.Lease, e.obj.Svc.Lease), autoRenew: !options.LeaseSet}
+	return &acquisition{
+		sem:       e,
+		op:        opName,
+		wanted:    wanted,
+		lease:     cmp.Or(options.Lease, e.obj.Svc.Lease),
+		autoRenew: !options.LeaseSet,
+	}
 }
 
-// run has take get the permits from Redis, records them, and tells the observer. If the client is
-// being shut down by then, it calls undo.
+// run calls acquire to get the permits from Redis, registers them, and notifies the observer.
+// If the client has begun to shut down by then, it calls undo.
 func (a *acquisition) run(ctx context.Context, acquire, undo func() error) (permits []*Permit, err error) {
-	if err := a.obj.ValidateOpen(ctx, a.op); err != nil {
+	if err := a.sem.obj.ValidateOpen(ctx, a.op); err != nil {
 		return nil, err
 	}
 	var trackers []*core.Tracker
-	finish := a.obj.Svc.BeginAcquire(a.subject(ctx, a.wanted, ""))
+	finish := a.sem.obj.Svc.BeginAcquire(a.sem.subject(ctx, a.wanted, ""))
 	defer func() { finish(err, trackers...) }()
-	a.obj.Svc.BeginRequest() // Shutdown waits until what was taken is recorded, or undone
-	defer a.obj.Svc.EndRequest()
+	a.sem.obj.Svc.BeginRequest() // Shutdown waits until the permits are registered or undone
+	defer a.sem.obj.Svc.EndRequest()
 	if err := acquire(); err != nil {
 		return nil, err
 	}
-	if permits = a.registry.add(ctx, a); permits == nil {
-		return nil, joinErrors(fmt.Errorf("%w: %s %s", errs.ErrClosed, a.op, errs.Quote(a.Name())), undo())
+	permits = a.sem.registry.add(ctx, a)
+	if permits == nil {
+		return nil, joinErrors(fmt.Errorf("%w: %s %s", errs.ErrClosed, a.op, errs.Quote(a.sem.Name())), undo())
 	}
 	for _, p := range permits {
 		trackers = append(trackers, p.grant.tracker)
@@ -56,27 +63,29 @@ func (a *acquisition) run(ctx context.Context, acquire, undo func() error) (perm
 	return permits, nil
 }
 
-// acquireAll takes the permits that are wanted. More than fit into one command are taken in
-// several: each asks that those still to come are free, too. If others were faster in
-// between, or Redis doesn't answer, what was taken is released, and the wait goes on.
+// acquireAll acquires all wanted permits, in several commands if needed. Each command requires that the
+// permits of the later ones are free too. If another caller takes them in between, or Redis does not
+// reply, acquireAll releases what it has and resumes waiting.
 func (a *acquisition) acquireAll(ctx context.Context, spec wait.Spec) error {
 	deadline := time.Now().Add(max(spec.Wait, 0))
 	for {
 		err := a.acquireBatch(ctx, spec)
 		if err != nil {
-			return err // nothing was taken
+			return err // nothing was acquired
 		}
 		for err == nil && len(a.ids) < a.wanted {
 			err = a.acquireBatch(ctx, wait.Spec{Wanted: spec.Wanted})
 		}
 		if err == nil && a.leaseExpired(a.sentAt) {
-			err = fmt.Errorf("%w: acquire of %s: the lease of %v expired before the last of %d permits was acquired; use a longer Lease", errs.ErrLost, errs.Quote(a.Name()), a.lease, a.wanted)
+			err = fmt.Errorf(
+				"%w: acquire of %s: the lease of %v expired before the last of %d permits was acquired; use a longer Lease",
+				errs.ErrLost, errs.Quote(a.sem.Name()), a.lease, a.wanted)
 		}
 		if err == nil {
 			return nil
 		}
-		undoErr := a.releaseExisting(ctx, a.ids)
-		if errors.Is(undoErr, errs.ErrUncertain) { // it goes on in the background
+		undoErr := a.sem.releaseExisting(ctx, a.ids)
+		if errors.Is(undoErr, errs.ErrUncertain) { // the release continues in the background
 			undoErr = nil
 		}
 		if busy, ok := errors.AsType[*errs.NotAcquiredError](err); ok {
@@ -91,23 +100,24 @@ func (a *acquisition) acquireAll(ctx context.Context, spec wait.Spec) error {
 	}
 }
 
-// acquireBatch takes the next permits, as many as fit into one command. Each try asks
-// for ids of its own, so that undoing one touches nothing of another.
+// acquireBatch acquires as many of the remaining permits as fit into one command.
+// Each attempt uses new IDs, so that undoing one attempt cannot affect another.
 func (a *acquisition) acquireBatch(ctx context.Context, spec wait.Spec) error {
 	wanted := a.wanted - len(a.ids)
 	var ids []id
-	return a.obj.Acquire(ctx, spec, object.AcquireSpec{
+	return a.sem.obj.Acquire(ctx, spec, object.AcquireSpec{
 		What: opAcquire,
 		NewAttempt: func() (attempt, undo numbered.Operation) {
 			ids = newIDs(min(wanted, maxPerCommand))
-			attempt = numbered.Operation{Verb: "acquire", Args: withIDs(ids, wanted, a.lease.Milliseconds(), a.channel)}
-			return a.applyDefault(attempt), a.releaseOp(false, ids)
+			attempt = numbered.Operation{Verb: "acquire", Args: withIDs(ids, wanted, a.lease.Milliseconds(), a.sem.channel)}
+			return a.sem.applyDefault(attempt), a.sem.releaseOp(false, ids)
 		},
 		UndoIsIdempotent: true,
 		OnBusy:           parsePermitsBusy,
 		OnGranted: func(sentAt time.Time) error {
 			if a.leaseExpired(sentAt) {
-				return fmt.Errorf("%w: acquire of %s: the reply arrived after the lease expired", errs.ErrUnavailable, errs.Quote(a.Name()))
+				return fmt.Errorf("%w: acquire of %s: the reply arrived after the lease expired",
+					errs.ErrUnavailable, errs.Quote(a.sem.Name()))
 			}
 			if len(a.ids) == 0 {
 				a.sentAt = sentAt
@@ -115,38 +125,40 @@ func (a *acquisition) acquireBatch(ctx context.Context, spec wait.Spec) error {
 			a.ids = append(a.ids, ids...)
 			return nil
 		},
-		OnUndone: func(code int64) { a.handleReleaseReply(code) },
+		OnUndone: func(code int64) { a.sem.handleReleaseReply(code) },
 	})
 }
 
-// minRetryableLease is the shortest lease that is worth asking for again when a grant
-// comes after its end: a shorter one than a slow round trip never comes in time.
+// minRetryableLease is the shortest lease for which a grant that arrives expired is retried.
+// With a lease shorter than a slow round trip, no retry would arrive in time.
 const minRetryableLease = 100 * time.Millisecond
 
-// leaseExpired reports whether permits that were asked for then have expired by now.
+// leaseExpired reports whether permits that were requested at sentAt have expired and are worth a retry.
 func (a *acquisition) leaseExpired(sentAt time.Time) bool {
 	return a.lease >= minRetryableLease && time.Since(sentAt) >= a.lease-lease.Margin(a.lease)
 }
 
-// parsePermitsBusy reads a refusal of permits_acquire.lua.
+// parsePermitsBusy decodes a reply of permits_acquire.lua that is not a grant.
 func parsePermitsBusy(code int64) (wait.Outcome, error) {
 	const busyBase, freeLimit = 16, 1 << 14
 	out := wait.Outcome{TTL: -1, Unset: code == codeUnset}
-	if code -= busyBase; code >= 0 {
+	code -= busyBase
+	if code >= 0 {
 		out.Free = code % freeLimit
 		out.TTL = max(-1, time.Duration(code/freeLimit-1)*time.Millisecond)
 	}
 	return out, nil
 }
 
-// HandleKind names permits in handles.
+// HandleKind is the kind that identifies a permit in a handle.
 const HandleKind = "permit"
 
-// Detach ends the permit here and returns a handle with which Expirable.Resume takes it
-// up elsewhere, once, in this process or another. The permit stays taken, for a whole
-// lease from now; its id is good until it is taken up. Errors: ErrNotHeld, with ErrLost
-// if it was lost; after any other it is held as before: ErrUncertain, ErrUnavailable,
-// ErrDenied, ErrClosed.
+// Detach gives up the permit locally and returns a handle for it. [Expirable.Resume] accepts the handle
+// once, in this process or another. The permit stays acquired in Redis for a full lease from now, and
+// its ID stays valid until it is resumed.
+//
+// If the permit has already ended, Detach returns ErrNotHeld, which also matches ErrLost if it was lost.
+// After ErrUncertain, ErrUnavailable, ErrDenied or ErrClosed, the permit is held as before.
 func (p *Permit) Detach() (handle string, err error) {
 	g := p.grant
 	if g.checkEnded() != nil {
@@ -162,24 +174,31 @@ func (p *Permit) Detach() (handle string, err error) {
 	return hold.Handle{Kind: HandleKind, Name: []byte(p.Name()), HolderID: p.ID()}.String(), nil
 }
 
-// Resume takes up a permit that Permit.Detach let go of, or any whose id is known,
-// whoever took it: it gets a new id, so that nobody else has it any more, and is
-// renewed here from now on, or has the fixed lease of Lease(d). A handle works once.
-// Errors: ErrInvalid if this is no handle of a permit of this semaphore, and no id;
-// ErrNotHeld, with ErrLost, if the permit ran out, was released, or somebody has taken
-// it up before; else as TryAcquire. When ctx ends meanwhile the handle stays good.
+// Resume takes over a permit, given a handle from [Permit.Detach] or the ID of a permit acquired by any
+// client. The permit gets a new ID, so its previous holder loses it and a handle works only once. This
+// client then renews it, unless [Lease] gives it a fixed lease. If ctx is canceled during the call, the
+// handle stays valid.
+//
+// It returns the errors of [Expirable.TryAcquire], and:
+//   - ErrInvalid: handle is neither a handle for a permit of this semaphore nor a permit ID
+//   - ErrNotHeld and ErrLost: the permit has expired, was released, or was already resumed
 func (e *Expirable) Resume(ctx context.Context, handle string, opts ...Option) (p *Permit, err error) {
 	options, err := hold.ParseNonLockOptions(opResume, e.Name(), opts, true)
-	from, badHandle := e.parseHandle(handle)
-	if err := cmp.Or(err, badHandle); err != nil {
+	if err != nil {
 		return nil, err
 	}
-	a, to := e.newAcquisition(opResume, 1, options), newIDs(1)[0]
+	from, err := e.parseHandle(handle)
+	if err != nil {
+		return nil, err
+	}
+	a := e.newAcquisition(opResume, 1, options)
+	to := newIDs(1)[0]
 	transferOp := func(from, to id) numbered.Operation {
-		return numbered.Operation{Verb: "resume", Args: []any{string(from), string(to), a.lease.Milliseconds()}, OnCancel: numbered.Deliver}
+		args := []any{string(from), string(to), a.lease.Milliseconds()}
+		return numbered.Operation{Verb: "resume", Args: args, OnCancel: numbered.Deliver}
 	}
 	acquire := func() error {
-		finish := e.markReleasing(ctx, from) // it may be this client's, by its id
+		finish := e.markReleasing(ctx, from) // the ID may be that of a permit this client holds
 		err := e.obj.Acquire(ctx, wait.Spec{Wait: options.Wait}, object.AcquireSpec{
 			What:             opResume,
 			NewAttempt:       func() (attempt, undo numbered.Operation) { return transferOp(from, to), transferOp(to, from) },
@@ -195,14 +214,14 @@ func (e *Expirable) Resume(ctx context.Context, handle string, opts ...Option) (
 		finish(err == nil, err)
 		return err
 	}
-	undo := func() error { // back to the handle: whoever has it may try elsewhere
+	undo := func() error { // restore the handle, so that it can be resumed elsewhere
 		_, err := e.obj.Mutate(ctx, opResume, transferOp(to, from))
 		return err
 	}
 	return firstPermit(a.run(ctx, acquire, undo))
 }
 
-// parseHandle reads a handle, or an id.
+// parseHandle returns the permit ID in text, which is a handle or an ID.
 func (e *Expirable) parseHandle(text string) (id, error) {
 	if i, err := decodeID(text); err == nil {
 		return i, nil
@@ -212,7 +231,8 @@ func (e *Expirable) parseHandle(text string) (id, error) {
 		return "", errs.Invalid("not a permit handle or a permit ID; pass the string that Permit.Detach returned")
 	}
 	if h.Kind != HandleKind || string(h.Name) != e.Name() {
-		return "", errs.Invalid("the handle is for a %s of %s, not for a permit of %s", h.Kind, errs.Quote(string(h.Name)), errs.Quote(e.Name()))
+		return "", errs.Invalid("the handle is for a %s of %s, not for a permit of %s",
+			h.Kind, errs.Quote(string(h.Name)), errs.Quote(e.Name()))
 	}
 	return e.parseID(h.HolderID)
 }

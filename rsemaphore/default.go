@@ -63,7 +63,7 @@ func (s counter) applyDefault(op numbered.Operation) numbered.Operation {
 	return op
 }
 
-// defaultQueueKey names the local queue of waiters that have a default. They cannot share a queue with
+// defaultQueueKey identifies the local queue of waiters that have a default. They cannot share a queue with
 // the others: only the first waiter sends requests, and without a default it never creates the key.
 func (s counter) defaultQueueKey() string { return s.queueKey + "\x00default" }
 

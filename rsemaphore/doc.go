@@ -1,26 +1,24 @@
-// Package rsemaphore contains two semaphores. Semaphore (Redisson's RSemaphore) is a
-// number of permits that anybody may take and release. Expirable
-// (RPermitExpirableSemaphore) has permits with an id and a lease: when a process
-// dies, its permits become free again.
+// Package rsemaphore provides two distributed semaphores. A [Semaphore] (Redisson's RSemaphore) is a
+// counter of permits that any caller may acquire and release. An [Expirable] (RPermitExpirableSemaphore)
+// gives each permit an ID and a lease, so the permits of a process that dies become free again.
 //
-// # Who gets permits
+// # Fairness
 //
-// Redis serves a caller if there are enough permits at the moment when it is asked. A
-// release wakes, in every process, the first of all that want the same number.
-// Each waiter that gets its permits wakes the next one behind it. So a large release serves
-// many waiters, and each process sends one request more than it has waiters served.
+// Redis grants a request if enough permits are free when it arrives. Within a client, waiters that
+// want the same number of permits form a queue. A release wakes the first waiter of each queue, and
+// each waiter that succeeds wakes the next. A large release therefore serves many waiters, and costs
+// each queue only one unsuccessful request.
 //
-// There is no order between processes, nor between callers that want different numbers. A
-// caller that waits for five permits doesn't keep out those that want one, and may wait for
-// long beside them.
+// There is no order between processes, or between callers that want different numbers of permits.
+// A caller that waits for five permits does not block callers that want one, and they can starve it.
 //
 // # Permits of a process that died
 //
-// Nobody knows who has a plain permit. When a process is killed, its plain permits are gone
-// until somebody calls AddPermits. If that matters, use [Expirable].
+// Redis does not record who holds the permits of a Semaphore. If a process is killed, its permits
+// are lost until someone calls AddPermits. If that matters, use [Expirable].
 //
-// An observer (holdfast.WithObserver) sees the permits of an Expirable one by one, with the
-// kind "permit" and their ids. Plain ones have the kind "semaphore" and no id.
+// An observer (holdfast.WithObserver) sees each permit of an Expirable separately, with the kind
+// "permit" and its ID. Events of a Semaphore have the kind "semaphore" and no ID.
 //
 // # When Redis loses its data
 //
@@ -28,19 +26,20 @@
 // semaphore recreates the key with only the permits that it returns. [Semaphore.WithDefault] and
 // [Expirable.WithDefault] return semaphores that restore their own number.
 //
-// # What counts once
+// # Retries
 //
-// A request counts once, however often it is sent and however late a copy arrives. The
-// requests of a client have numbers, and Redis keeps the last number with its answer: one
-// small private key for each client and name, which is removed some seconds after the last
-// request, or ten minutes if that had no answer. Package internal/numbered says how. If a client gets no answer from Redis for
-// more than ten minutes, nobody can say whether its last request has counted. Then the
-// log says that permits may be missing.
+// A request takes effect at most once, however often it is retried and however late a duplicate
+// arrives. Each client numbers its requests, and Redis stores the last number with its reply in one
+// small private key per client and name. The key is removed a few seconds after the last request, or
+// after ten minutes if that request got no reply. Package internal/numbered describes the protocol.
+//
+// If a client gets no reply from Redis for more than ten minutes, the outcome of its last request can
+// no longer be determined. The client then logs that permits may have leaked.
 //
 // # Many permits at once
 //
-// A call may ask an Expirable for 10,000 permits. They travel in commands of 100, so that
-// none keeps Redis busy for more than some milliseconds. The call gets all permits or
-// none. But while it is in flight, others may see some of its permits as taken. If
-// others are faster, the call releases what it has and waits again.
+// One call can acquire up to 10,000 permits of an Expirable. They are requested in commands of 100,
+// so that no command blocks Redis for more than a few milliseconds. The call gets all permits or none,
+// but while it runs, other callers may see some of them as acquired. If other callers take the rest
+// first, the call releases what it has and resumes waiting.
 package rsemaphore

@@ -23,10 +23,9 @@ import (
 )
 
 const (
-	// maxPerCall is how many permits one call may name.
+	// maxPerCall is the most permits that one call can acquire or release.
 	maxPerCall = 10_000
-	// maxPerCommand is how many of them travel in one command: Redis does nothing else for
-	// some microseconds each.
+	// maxPerCommand is the most permits in one command. Each blocks Redis for a few microseconds.
 	maxPerCommand = 100
 )
 
@@ -39,62 +38,77 @@ var (
 	countsScript = script.Load(lua, "permits_look.lua")
 )
 
-// Expirable is a semaphore whose permits have an id and a lease: Redisson's
-// RPermitExpirableSemaphore, on the same keys. What nobody releases or renews is free
-// again when its lease ends, by the server's clock: a caller that waits for it is served at that
-// moment. It has no state of its own: any number of objects for one name, in any number
-// of processes, are one semaphore. (Java clients judge leases by their own clocks:
-// beside them clocks must agree.)
+// Expirable is a distributed semaphore whose permits have an ID and a lease. It uses the same keys as
+// Redisson's RPermitExpirableSemaphore. All Expirable values with the same name, in any process, refer
+// to the same semaphore. Its methods are safe for concurrent use.
 //
-// A semaphore that was never set has no permits; Acquire on it waits (but see WithDefault). Numbers up to
-// 2^53 fit (Java clients read 32 bits). All methods may be called from any goroutine.
-// The package comment says who is served when several wait.
+// A permit that is neither released nor renewed becomes free when its lease expires, and a waiter gets
+// it at that moment. Leases follow the server's clock. Java clients use their own clocks, so all clocks
+// must agree if they share the semaphore.
+//
+// A semaphore has no permits until its number is set, so Acquire blocks (but see [Expirable.WithDefault]).
+// The number can be up to 2^53 - 1, although Java clients read only 32 bits. The package documentation
+// describes the order in which waiters are served.
 type Expirable struct {
 	counter
 	registry *registry
 }
 
-// NewExpirable makes a semaphore on a client's services. Users call
-// Client.ExpirableSemaphore.
+// Internal: NewExpirable takes an internal type, so only package holdfast can call it.
+// Use Client.ExpirableSemaphore.
 func NewExpirable(s *core.Services, name string) *Expirable {
 	o := object.New(s, name)
-	// Its line is not that of plain permits under the name: the first in it knows of leases.
+	// The queue key differs from that of a plain Semaphore with the same name, because the first waiter
+	// of this queue must also wake when a lease expires.
 	permits := permitsKey(o.RedisKey())
 	return &Expirable{newCounter(o, permits, permitsScript, permits), registryFor(s)}
 }
 
-// permitsKey is the key of the permits in use.
+// permitsKey returns the key of the sorted set of acquired permits.
 func permitsKey(key string) string { return keys.Suffixed(key, "timeout") }
 
-// Acquire takes a permit, and waits until there is one or ctx ends, also while Redis
-// doesn't answer; with Wait(d) it is TryAcquire. The permit is renewed until it is
-// released, unless Lease(d) fixes its lease. Errors: ErrInvalid for a bad name or
-// option, or a name that holds something else; ErrDenied; ErrClosed; the context's,
-// with what Redis said last. After an error nothing is taken: what may have been
-// granted meanwhile is released in the background, and the call returns at once when
-// ctx ends. Redisson: acquire(long, TimeUnit); its permits without a lease never
-// expire.
+// Acquire acquires a permit. It blocks until one is free or ctx is done, and keeps retrying while Redis
+// is unavailable. When ctx is done, it returns immediately. With [Wait] it behaves like TryAcquire.
+//
+// The permit is renewed until it is released, unless [Lease] gives it a fixed lease.
+//
+// After an error the caller holds no permit. One that Redis may have granted is released in the background.
+//
+// Errors:
+//   - the context's error, together with the last error from Redis
+//   - ErrInvalid: the name or an option is invalid, or the key holds another kind of value
+//   - ErrDenied, ErrClosed
+//
+// Redisson: acquire(long, TimeUnit). In Redisson, a permit without a lease never expires.
 func (e *Expirable) Acquire(ctx context.Context, opts ...Option) (*Permit, error) {
 	return firstPermit(e.acquire(ctx, 1, opts, true))
 }
 
-// AcquireN takes n permits together, from 1 to 10,000: all or none. It is ErrLost if the lease of the
-// first was over before the last one was taken. Otherwise it is Acquire. Redisson: acquire(int), tryAcquire(int, …).
+// AcquireN is like [Expirable.Acquire], but acquires n permits, all or none. n must be between 1 and 10,000.
+// It returns ErrLost if the lease of the first permit expires before the last one is acquired.
+//
+// Redisson: acquire(int), tryAcquire(int, …).
 func (e *Expirable) AcquireN(ctx context.Context, n int, opts ...Option) ([]*Permit, error) {
 	return e.acquire(ctx, n, opts, true)
 }
 
-// TryAcquire takes a permit if there is one now, or within Wait(d). Errors: as
-// Acquire, and ErrNotAcquired (a *NotAcquiredError that says when the next one
-// expires, or Unset if the semaphore was never set) if there was none; ErrUnavailable if Redis gave no answer within the
-// time to wait, or within the command timeout without one. Redisson: tryAcquire.
+// TryAcquire acquires a permit if one is free now, or becomes free within [Wait].
+//
+// It returns the errors of [Expirable.Acquire], and:
+//   - ErrNotAcquired: no permit was free. The *NotAcquiredError has the time until the next permit
+//     expires, or Unset if the number of permits was never set.
+//   - ErrUnavailable: Redis did not reply within Wait or, without Wait, within the command timeout
+//
+// Redisson: tryAcquire.
 func (e *Expirable) TryAcquire(ctx context.Context, opts ...Option) (*Permit, error) {
 	return firstPermit(e.acquire(ctx, 1, opts, false))
 }
 
-// Do runs fn with Permit.Context while it has a permit, and releases it afterwards, also if fn
-// panics. Errors: those of Acquire, and fn didn't run; else that of fn, joined with that of the
-// release: ErrLost if the permit was gone before fn ended. A nil fn is ErrInvalid.
+// Do acquires a permit, calls fn with [Permit.Context], and releases the permit, even if fn panics.
+//
+// If [Expirable.Acquire] fails, Do returns its error without calling fn. Otherwise it returns fn's error
+// joined with the error of the release, which is ErrLost if the permit was lost before fn returned.
+// If fn is nil, Do returns ErrInvalid.
 func (e *Expirable) Do(ctx context.Context, fn func(ctx context.Context) error, opts ...Option) (err error) {
 	if fn == nil {
 		return errs.Invalid("run with a permit of %s: the function is nil: pass the work to do", errs.Quote(e.Name()))
@@ -107,7 +121,7 @@ func (e *Expirable) Do(ctx context.Context, fn func(ctx context.Context) error, 
 	return fn(p.Context())
 }
 
-// joinErrors is errors.Join that leaves a single error as it is.
+// joinErrors is like errors.Join, but does not wrap a single error.
 func joinErrors(first, second error) error {
 	if first == nil || second == nil {
 		return cmp.Or(first, second)
@@ -136,9 +150,12 @@ func (e *Expirable) acquire(ctx context.Context, n int, opts []Option, blocking 
 	return a.run(ctx, acquire, undo)
 }
 
-// SetPermits sets the total number of permits, 0 or more, those in use included.
-// If more are in use, they stay so, and the number of free ones is negative until
-// enough have come back. Errors: as TrySetPermits. Redisson: setPermits(int).
+// SetPermits sets the total number of permits, including those in use, to n, which may be 0. If more than
+// n are in use, they stay valid, and the number of free permits is negative until enough are released.
+//
+// It returns the errors of TrySetPermits.
+//
+// Redisson: setPermits(int).
 func (e *Expirable) SetPermits(ctx context.Context, n int64) error {
 	if err := e.validateCount(opSet, n, 0); err != nil {
 		return err
@@ -147,35 +164,48 @@ func (e *Expirable) SetPermits(ctx context.Context, n int64) error {
 	return err
 }
 
-// Permits is the total number of permits at that moment, those in use included: 0,
-// or the default, if it was never set. It and the two below change nothing. Errors:
-// ErrUnavailable, ErrDenied, ErrInvalid, ErrClosed, the context's. Redisson:
-// getPermits.
+// Permits returns the current total number of permits, including those in use. If the number was never
+// set, it returns 0 or the default. Like Available and Acquired, it changes nothing in Redis.
+//
+// It can return ErrUnavailable, ErrDenied, ErrInvalid, ErrClosed or the context's error.
+//
+// Redisson: getPermits.
 func (e *Expirable) Permits(ctx context.Context) (int64, error) {
 	n, err := e.readCounts(ctx)
 	return n.free + n.used, err
 }
 
-// Available is the number of free permits at that moment, those included whose
-// lease has ended. It is negative while more are in use than there should be.
-// Errors: as Permits. Redisson: availablePermits.
+// Available returns the current number of free permits, including those whose lease has expired.
+// The result is negative while more permits are in use than the total.
+//
+// It returns the errors of [Expirable.Permits].
+//
+// Redisson: availablePermits.
 func (e *Expirable) Available(ctx context.Context) (int64, error) {
 	n, err := e.readCounts(ctx)
 	return n.free, err
 }
 
-// Acquired is the number of permits in use at that moment. Errors: as Permits.
+// Acquired returns the current number of permits in use.
+//
+// It returns the errors of [Expirable.Permits].
+//
 // Redisson: acquiredPermits.
 func (e *Expirable) Acquired(ctx context.Context) (int64, error) {
 	n, err := e.readCounts(ctx)
 	return n.used, err
 }
 
-// Extend gives a permit, whoever took it, a lease of at least d from now; a fixed
-// lease counts anew. It never shortens one. Errors: ErrInvalid for a d that is not
-// positive; ErrNotHeld if the permit is unknown or has expired, with ErrInvalid if
-// it can be none; ErrUncertain if no answer came; ErrUnavailable; ErrDenied;
-// ErrClosed; the context's. Redisson: updateLeaseTime.
+// Extend makes the lease of the permit with the given ID last at least d from now. It never shortens a
+// lease. A fixed lease is extended too, and the permit may have been acquired by any client.
+//
+// Errors:
+//   - ErrNotHeld: the permit is unknown or has expired. If id is malformed, the error also matches ErrInvalid.
+//   - ErrInvalid: d is not positive
+//   - ErrUncertain: no reply arrived, and the command may have run
+//   - ErrUnavailable, ErrDenied, ErrClosed, or the context's error
+//
+// Redisson: updateLeaseTime.
 func (e *Expirable) Extend(ctx context.Context, id string, d time.Duration) error {
 	i, err := e.parseID(id)
 	if err != nil {
@@ -208,9 +238,12 @@ func (e *Expirable) notHeld(i id, reason errs.Reason) error {
 	return fmt.Errorf("permit %v: %w", i, &errs.NotHeldError{Name: e.Name(), Reason: reason})
 }
 
-// LeaseOf is how long a permit lasts unless it is renewed; negative if it never
-// expires, as one of Redisson's without a lease. Errors: ErrNotHeld if it is
-// unknown or has expired, with ErrInvalid if it can be none; else as Permits.
+// LeaseOf returns the remaining lease of the permit with the given ID. The result is negative if the
+// permit never expires, like one that Redisson acquired without a lease.
+//
+// It returns the errors of [Expirable.Permits], and ErrNotHeld if the permit is unknown or has expired.
+// If id is malformed, that error also matches ErrInvalid.
+//
 // Redisson: getLeaseTime.
 func (e *Expirable) LeaseOf(ctx context.Context, id string) (time.Duration, error) {
 	i, err := e.parseID(id)
@@ -224,19 +257,23 @@ func (e *Expirable) LeaseOf(ctx context.Context, id string) (time.Duration, erro
 	return n.ttl, err
 }
 
-// counts are what permits_look.lua reads.
+// counts is the decoded reply of permits_look.lua.
 type counts struct {
 	free, used int64
 	ttl        time.Duration
 }
 
-// readCounts runs permits_look.lua, whose argument is the id of a permit, if any.
+// readCounts runs permits_look.lua. argv is empty, or the ID of the permit whose TTL is wanted.
 func (e *Expirable) readCounts(ctx context.Context, argv ...any) (n counts, err error) {
 	key := e.obj.RedisKey()
-	reply, err := e.obj.ReadScript(ctx, opRead, time.Now().Add(e.obj.Svc.CommandTimeout), script.NewCall(countsScript, []string{key, permitsKey(key)}, argv...))
+	call := script.NewCall(countsScript, []string{key, permitsKey(key)}, argv...)
+	reply, err := e.obj.ReadScript(ctx, opRead, time.Now().Add(e.obj.Svc.CommandTimeout), call)
+	if err != nil {
+		return n, err
+	}
 	fields, _ := reply.Val.([]any)
-	if err != nil || len(fields) < 4 {
-		return n, cmp.Or(err, fmt.Errorf("unexpected reply from permits_look.lua: %v", reply.Val))
+	if len(fields) < 4 {
+		return n, fmt.Errorf("unexpected reply from permits_look.lua: %v", reply.Val)
 	}
 	text, _ := fields[0].(string)
 	expired, _ := fields[1].(int64)
@@ -253,31 +290,38 @@ func (e *Expirable) readCounts(ctx context.Context, argv ...any) (n counts, err 
 	return n, err
 }
 
-// subject is what events about n permits are about; owner is the id of a single one.
+// subject returns the subject of events about n permits. For a single permit, owner is its ID.
 func (e *Expirable) subject(ctx context.Context, n int, owner string) hold.Subject {
 	return hold.Subject{Name: e.Name(), Kind: HandleKind, Owner: owner, Permits: int64(n), Context: ctx}
 }
 
-// Release releases permits by their ids, whoever took them: all or none. It does so
-// even if ctx has ended. Errors: ErrNotHeld if one of them is unknown or has expired,
-// in which case nothing was changed, and ErrInvalid besides if it can be none;
-// ErrInvalid also for more than 10,000; ErrUncertain if no answer came, or ctx ended
-// meanwhile: the release goes on in the background; ErrDenied; ErrClosed. A permit that
-// this client took is over with it: its renewal ends. Redisson: release(String),
-// release(List).
+// Release releases the permits with the given IDs, all or none. They may have been acquired by any
+// client. Those that this client holds end and are no longer renewed. Release sends its commands even
+// if ctx is already done.
+//
+// Errors:
+//   - ErrNotHeld: a permit is unknown or has expired, and none was released. If an ID is malformed, the
+//     error also matches ErrInvalid.
+//   - ErrInvalid: there are more than 10,000 IDs
+//   - ErrUncertain: no reply arrived in time, or ctx was canceled first. The release continues in the background.
+//   - ErrDenied, ErrClosed
+//
+// Redisson: release(String), release(List).
 func (e *Expirable) Release(ctx context.Context, ids ...string) error {
 	_, err := e.releaseIDs(ctx, true, ids)
 	return err
 }
 
-// TryRelease releases those of the permits that are there, and returns how many.
-// Errors: as Release, but never ErrNotHeld. Redisson: tryRelease.
+// TryRelease is like [Expirable.Release], but skips permits that are unknown or have expired instead of
+// returning ErrNotHeld. It returns the number of permits released.
+//
+// Redisson: tryRelease.
 func (e *Expirable) TryRelease(ctx context.Context, ids ...string) (int, error) {
 	return e.releaseIDs(ctx, false, ids)
 }
 
 func (e *Expirable) releaseIDs(ctx context.Context, all bool, texts []string) (int, error) {
-	ctx = cmp.Or(ctx, context.Background()) // a release doesn't fail over nil
+	ctx = cmp.Or(ctx, context.Background()) // a nil context must not prevent a release
 	ids, err := e.parseIDs(texts, all)
 	if err != nil || len(ids) == 0 {
 		return 0, joinErrors(err, e.obj.ValidateOpen(ctx, opRelease))
@@ -299,12 +343,12 @@ func (e *Expirable) releaseIDs(ctx context.Context, all bool, texts []string) (i
 	return n, err
 }
 
-// parseIDs reads the ids of a release, each of which counts once.
+// parseIDs parses the IDs of a release and removes duplicates.
 func (e *Expirable) parseIDs(texts []string, all bool) ([]id, error) {
 	if len(texts) > maxPerCall {
 		return nil, e.obj.Invalid(opRelease, "%d permits: the limit is %d per call", len(texts), maxPerCall)
 	}
-	parse := decodeID // those that aren't held are no error
+	parse := decodeID // TryRelease never returns ErrNotHeld
 	if all {
 		parse = e.parseID
 	}
@@ -323,14 +367,14 @@ func (e *Expirable) parseIDs(texts []string, all bool) ([]id, error) {
 	return ids, nil
 }
 
-// releaseExisting is releaseOrLeave for those permits that are there.
+// releaseExisting releases those of the permits that exist. See releaseDetachable.
 func (e *Expirable) releaseExisting(ctx context.Context, ids []id) error {
 	_, err := e.releaseDetachable(ctx, false, ids)
 	return err
 }
 
-// releaseDetachable is release for any number of permits. A caller whose context ends, or has ended and
-// gets no reply within the grace period, leaves with ErrUncertain, and the release goes on in the background.
+// releaseDetachable runs releaseMany. If ctx is canceled, or was already done and no reply arrives within
+// the grace period, it returns ErrUncertain, and the release continues in the background.
 func (e *Expirable) releaseDetachable(ctx context.Context, all bool, ids []id) (int, error) {
 	var n int
 	e.obj.Svc.BeginRequest() // Shutdown waits for it
@@ -347,7 +391,7 @@ func (e *Expirable) releaseDetachable(ctx context.Context, all bool, ids []id) (
 	return n, err
 }
 
-// releaseMany is release in as many commands as it takes.
+// releaseMany is like release, but splits the permits over as many commands as needed.
 func (e *Expirable) releaseMany(ctx context.Context, all bool, ids []id) (int, error) {
 	if len(ids) <= maxPerCommand {
 		return e.release(ctx, all, ids)
@@ -356,7 +400,7 @@ func (e *Expirable) releaseMany(ctx context.Context, all bool, ids []id) (int, e
 	for c := 0; all && c < len(chunks); c++ {
 		reply, err := e.obj.Mutate(ctx, opRelease, numbered.Operation{Verb: "missing", Args: withIDs(chunks[c])})
 		if errors.Is(err, errs.ErrUncertain) || errors.Is(err, errs.ErrUnavailable) {
-			break // nobody can tell: the release finds out
+			break // the check is inconclusive, so release anyway
 		}
 		if err != nil {
 			return 0, err
@@ -365,7 +409,7 @@ func (e *Expirable) releaseMany(ctx context.Context, all bool, ids []id) (int, e
 			return -(c*maxPerCommand + int(reply.N)), nil
 		}
 	}
-	// Side by side, since each of them may last for the command timeout.
+	// Release concurrently, because each command can take up to the command timeout.
 	var g errgroup.Group
 	var released atomic.Int64
 	for _, chunk := range chunks {
@@ -378,22 +422,24 @@ func (e *Expirable) releaseMany(ctx context.Context, all bool, ids []id) (int, e
 	if err := g.Wait(); err != nil || !all {
 		return int(released.Load()), err
 	}
-	return len(ids), nil // they were there a moment ago
+	return len(ids), nil // they all existed at the check above
 }
 
-// release releases permits that fit into one command: all or none, or those that are there. It returns
-// how many there were; -i if the i-th of all isn't there, and so none was released.
+// release releases permits in one command and returns their number. If all is set and the i-th permit
+// (counting from 1) is missing, it releases none and returns -i. Otherwise it skips missing permits.
 func (e *Expirable) release(ctx context.Context, all bool, ids []id) (int, error) {
 	reply, err := e.obj.Mutate(ctx, opRelease, e.releaseOp(all, ids))
 	return e.handleReleaseReply(reply.N), err
 }
 
-// releaseOp is the operation of permits_release.lua.
+// releaseOp returns the operation of permits_release.lua.
 func (e *Expirable) releaseOp(all bool, ids []id) numbered.Operation {
-	return e.applyDefault(numbered.Operation{Verb: "release", Args: withIDs(ids, e.channel, all), OnCancel: numbered.Deliver})
+	op := numbered.Operation{Verb: "release", Args: withIDs(ids, e.channel, all), OnCancel: numbered.Deliver}
+	return e.applyDefault(op)
 }
 
-// handleReleaseReply reads its answer, as release returns it. It wakes the waiters that Redis could not tell.
+// handleReleaseReply decodes a reply of permits_release.lua into the result of release.
+// It wakes the local waiters if Redis rejected PUBLISH.
 func (e *Expirable) handleReleaseReply(code int64) int {
 	if code < 0 {
 		return int(code)

@@ -22,41 +22,44 @@ import (
 	"github.com/holdfast-go/holdfast/watchdog"
 )
 
-// Permit is one permit of an Expirable, taken by this client. If you drop one without Release
-// it stays taken, and is renewed, until the client is closed or the process ends, which is
-// logged as an error.
+// Permit is a permit of an [Expirable] that this client has acquired.
+//
+// Release every permit. A renewed permit that becomes unreachable without Release stays acquired until
+// the client is closed or the process exits, and the leak is logged as an error.
 type Permit struct {
-	// Nothing that record leads to leads back to the Permit, so that the collector can tell when nobody
-	// could release it any more.
+	// Nothing reachable from grant points back to the Permit, so that the garbage collector can detect a leak.
 	grant  *grant
 	parent context.Context //nolint:containedctx // the permit's context derives from it
-	once   sync.Once       // makes ctx: many permits do without
+	once   sync.Once       // creates ctx, which many permits never need
 	ctx    *lease.Context
 }
 
-// logLeak logs a permit whose last reference is gone: it stays taken.
+// logLeak logs an error if the permit is still held. It runs when the Permit has become unreachable.
 func (g *grant) logLeak() {
 	if g.err() == nil {
-		g.sem.obj.Svc.Log.Error("holdfast: a permit was dropped without Release: it stays taken until it is released by its id, or the client is closed", "name", g.lease.Name, "permit", g.lease.Field)
+		g.sem.obj.Svc.Log.Error(
+			"holdfast: a permit was dropped without Release: it stays taken until it is released by its id, or the client is closed",
+			"name", g.lease.Name, "permit", g.lease.Field)
 	}
 }
 
-// ID is the permit's id in Redis, 32 hex digits: whoever knows it can give the
-// permit back or extend it.
+// ID returns the permit's ID, which has 32 hex digits. Any client that knows it can release or extend the permit.
 func (p *Permit) ID() string { return p.grant.lease.Field }
 
-// Name is the name of the semaphore.
+// Name returns the name of the semaphore.
 func (p *Permit) Name() string { return p.grant.lease.Name }
 
-// Context is the caller's context. It also ends, with cause ErrLost, before the permit
-// can be free in Redis, and, with cause ErrReleased, when the permit is released.
-// Ending the caller's context ends it too, but releases nothing: renewal goes on until
-// Release. What no clock shows (the semaphore deleted, the permit released by somebody
-// else) is told at the next renewal; for a fixed lease at its end.
+// Context returns a context derived from the one that the permit was acquired with. It is canceled with
+// cause ErrLost before the permit can expire in Redis, and with cause ErrReleased when the permit is released.
+//
+// Canceling the parent context cancels it too, but does not release the permit: renewal continues until Release.
+//
+// If the semaphore is deleted or another client releases the permit, the context is canceled at the next
+// renewal or, for a fixed lease, when the lease expires.
 func (p *Permit) Context() context.Context {
 	p.once.Do(func() {
 		p.ctx = lease.NewContext(p.parent, fmt.Sprintf("Permit(%q)", p.Name()), nil, p, p.grant.checkEnded)
-		p.grant.cancel.Store(new(p.ctx.End)) // a copy: the context leads to p
+		p.grant.cancel.Store(new(p.ctx.End)) // a copy, because a pointer into p.ctx would keep p reachable
 		if cause := p.grant.cause.Load(); cause != nil {
 			p.ctx.End(*cause)
 		}
@@ -64,9 +67,9 @@ func (p *Permit) Context() context.Context {
 	return p.ctx
 }
 
-// ExpiresAt is until when the permit is certainly ours, as far as known here: a margin
-// before the moment at which it may be free in Redis. It moves with each renewal. It is
-// zero once the permit was released or lost.
+// ExpiresAt returns the time until which this client can rely on the permit. That is a safety margin
+// before the permit can expire in Redis, and it advances with each renewal. ExpiresAt returns the zero
+// time once the permit is released or lost.
 func (p *Permit) ExpiresAt() time.Time {
 	if p.grant.err() != nil {
 		return time.Time{}
@@ -74,19 +77,23 @@ func (p *Permit) ExpiresAt() time.Time {
 	return p.grant.lease.Deadline()
 }
 
-// Release releases the permit, once, even if ctx has ended. Errors: ErrNotHeld at a
-// second call, which frees nothing, and, with ErrLost, if the permit was lost;
-// ErrUncertain if no answer came, or ctx ended meanwhile: the release goes on in the
-// background, and the lease bounds it, since renewal has ended; ErrUnavailable,
-// likewise; ErrDenied; ErrClosed.
+// Release releases the permit. It sends the release even if ctx is already done.
+//
+// Errors:
+//   - ErrNotHeld: the permit was already released, and this call frees nothing. If the permit was lost,
+//     the error also matches ErrLost.
+//   - ErrUncertain or ErrUnavailable: no reply arrived in time, or ctx was canceled first. The release
+//     continues in the background. Renewal has stopped, so at worst the permit expires with its lease.
+//   - ErrDenied, ErrClosed
 func (p *Permit) Release(ctx context.Context) error {
 	g := p.grant
-	ctx = cmp.Or(ctx, context.Background()) // a release doesn't fail over nil
+	ctx = cmp.Or(ctx, context.Background()) // a nil context must not prevent a release
 	wasLive := ctx.Err() == nil
 	if g.checkEnded() != nil || !g.end(errs.ErrReleased) {
 		return g.err()
 	}
-	if wasLive && ctx.Done() != nil && g.cancel.Load() != nil { // ctx may derive from the permit's, which has just ended
+	// ctx may derive from the permit's context, which end has just canceled.
+	if wasLive && ctx.Done() != nil && g.cancel.Load() != nil {
 		var stop context.CancelFunc
 		ctx, stop = lease.IgnoreHoldEnd(ctx)
 		defer stop()
@@ -97,18 +104,19 @@ func (p *Permit) Release(ctx context.Context) error {
 		return err
 	}
 	g.cause.Store(&errs.ErrLost)
-	g.sem.obj.Svc.Log.Error("holdfast: permit lost", "name", p.Name(), "permit", p.ID(), "why", "it was missing when it was released")
+	g.sem.obj.Svc.Log.Error("holdfast: permit lost",
+		"name", p.Name(), "permit", p.ID(), "why", "it was missing when it was released")
 	err = g.err()
 	g.tracker.LostAtRelease(ctx, err)
 	return err
 }
 
-// id is the 16 random bytes by which a permit is known in Redis.
+// id is the 16 random bytes that identify a permit in Redis.
 type id string
 
 const idSize = 16
 
-// String is the id as users see it: 32 hex digits.
+// String returns the ID as users see it: 32 hex digits.
 func (i id) String() string { return hex.EncodeToString([]byte(i)) }
 
 func newIDs(n int) []id {
@@ -121,7 +129,7 @@ func newIDs(n int) []id {
 	return ids
 }
 
-// withIDs returns the arguments of an operation: argv, and then ids.
+// withIDs returns argv followed by ids.
 func withIDs(ids []id, argv ...any) []any {
 	argv = slices.Grow(argv, len(ids))
 	for _, i := range ids {
@@ -130,7 +138,7 @@ func withIDs(ids []id, argv ...any) []any {
 	return argv
 }
 
-// decodeID reads an id that a user gives.
+// decodeID parses the hex form of an ID.
 func decodeID(text string) (id, error) {
 	b, err := hex.DecodeString(text)
 	if err != nil || len(b) != idSize {
@@ -139,8 +147,7 @@ func decodeID(text string) (id, error) {
 	return id(b), nil
 }
 
-// parseID is decodeID for a permit that has to be held: a text that can be no id is not held, and
-// wrong besides.
+// parseID is like decodeID for a permit that must be held. Its error matches both ErrInvalid and ErrNotHeld.
 func (e *Expirable) parseID(text string) (id, error) {
 	i, err := decodeID(text)
 	if err != nil {
@@ -149,12 +156,12 @@ func (e *Expirable) parseID(text string) (id, error) {
 	return i, nil
 }
 
-// registry is the permits that one client has, however many objects took them.
+// registry tracks the permits that one client holds, across all its Expirable values.
 type registry struct {
-	// mu is never held over a call to Redis, to the watchdog or to a context.
+	// mu is never held during a call to Redis, the watchdog or a context.
 	mu       sync.Mutex
 	grants   map[permitKey]*grant
-	draining bool // Shutdown or Close has begun: nothing new is recorded
+	draining bool // Shutdown or Close has begun; add registers nothing
 }
 
 type permitKey struct {
@@ -164,23 +171,23 @@ type permitKey struct {
 
 var _ core.Registry = (*registry)(nil)
 
-// registryFor returns the client's ledger.
+// registryFor returns the client's registry.
 func registryFor(s *core.Services) *registry {
 	return s.Registry("permits", func() core.Registry {
 		return &registry{grants: make(map[permitKey]*grant)}
 	}).(*registry)
 }
 
-// grant is what the client knows of a permit.
+// grant is the client's state for one permit. The caller gets a Permit that points to it.
 type grant struct {
 	sem       *Expirable
 	id        id
 	lease     watchdog.Lease
 	tracker   *core.Tracker
-	releasing atomic.Bool // see letGo
+	releasing atomic.Bool // see markReleasing
 
-	cause  atomic.Pointer[error]                   // why it is over; nil: it is held
-	cancel atomic.Pointer[context.CancelCauseFunc] // nil until somebody asks for the context
+	cause  atomic.Pointer[error]                   // why it ended; nil while it is held
+	cancel atomic.Pointer[context.CancelCauseFunc] // nil until Permit.Context is called
 }
 
 // renewal is shared by all permits.
@@ -189,14 +196,14 @@ var renewal = &lease.Renewal{Call: func(ks, ids []string, d time.Duration) scrip
 	argv := append(make([]any, 0, 1+len(ids)), d.Milliseconds())
 	for i, k := range ks {
 		sets[i] = permitsKey(k)
-		raw, _ := hex.DecodeString(ids[i]) // of id.String
+		raw, _ := hex.DecodeString(ids[i]) // cannot fail: it comes from id.String
 		argv = append(argv, string(raw))
 	}
 	return script.NewCall(renewScript, sets, argv...)
 }}
 
-// add records the permits that an acquisition got. It returns none if the client is being shut
-// down: they have to be released.
+// add registers the permits that an acquisition was granted. It returns nil if the client is shutting
+// down, and the caller must then release them.
 func (r *registry) add(ctx context.Context, a *acquisition) (permits []*Permit) {
 	r.mu.Lock()
 	if r.draining {
@@ -204,8 +211,9 @@ func (r *registry) add(ctx context.Context, a *acquisition) (permits []*Permit) 
 		return nil
 	}
 	for _, i := range a.ids {
-		g := &grant{sem: a.Expirable, id: i, tracker: a.obj.Svc.NewTracker(a.subject(ctx, 1, i.String()), a.sentAt)}
-		g.lease = watchdog.Lease{Name: a.Name(), Key: a.obj.RedisKey(), Kind: HandleKind, Field: i.String(), Holder: g}
+		tracker := a.sem.obj.Svc.NewTracker(a.sem.subject(ctx, 1, i.String()), a.sentAt)
+		g := &grant{sem: a.sem, id: i, tracker: tracker}
+		g.lease = watchdog.Lease{Name: a.sem.Name(), Key: a.sem.obj.RedisKey(), Kind: HandleKind, Field: i.String(), Holder: g}
 		p := &Permit{grant: g, parent: ctx}
 		if a.autoRenew {
 			g.lease.Renew = renewal
@@ -217,21 +225,21 @@ func (r *registry) add(ctx context.Context, a *acquisition) (permits []*Permit) 
 	}
 	r.mu.Unlock()
 	for _, p := range permits {
-		a.obj.Svc.Watchdog.Keep(&p.grant.lease)
+		a.sem.obj.Svc.Watchdog.Keep(&p.grant.lease)
 	}
 	return permits
 }
 
-// lookup returns the record of a permit that this client has, or nil.
+// lookup returns the grant of a permit that this client holds, or nil.
 func (e *Expirable) lookup(i id) *grant {
 	e.registry.mu.Lock()
 	defer e.registry.mu.Unlock()
 	return e.registry.grants[permitKey{e.obj.RedisKey(), i}]
 }
 
-// markReleasing notes that permits are being released by their ids, or taken up under other ones. Those
-// that this client has are then not lost if a renewal finds them gone. The caller tells settle
-// whether they were released, and with which error.
+// markReleasing marks permits that are about to be released by ID or resumed under a new ID. If this client
+// holds one of them, a renewal that finds it missing does not report a loss. The caller must pass the
+// outcome to finish.
 func (e *Expirable) markReleasing(ctx context.Context, ids ...id) (finish func(released bool, err error)) {
 	var local []*grant
 	for _, i := range ids {
@@ -246,33 +254,33 @@ func (e *Expirable) markReleasing(ctx context.Context, ids ...id) (finish func(r
 			switch {
 			case released && g.end(errs.ErrReleased):
 				g.tracker.Released(ctx, err)
-			case !released && g.lease.Over(): // it was found gone meanwhile
+			case !released && g.lease.Over(): // a renewal found it missing in the meantime
 				g.end(g.lossError("is missing in Redis"))
 			}
 		}
 	}
 }
 
-// lossError makes the cause of a loss.
+// lossError returns the cause for a lost permit.
 func (g *grant) lossError(detail string) error {
 	return fmt.Errorf("%w: %s: permit %v %s", errs.ErrLost, errs.Quote(g.sem.Name()), g.id, detail)
 }
 
-// LeaseEnded implements watchdog.Holder. What is released isn't lost, though a renewal finds it gone:
-// whoever releases it ends it.
+// LeaseEnded implements watchdog.Holder. A permit that is being released is not lost just because a
+// renewal finds it missing. The releasing call ends it.
 func (g *grant) LeaseEnded(_ *watchdog.Lease, cause error) {
 	if !g.releasing.Load() || g.lease.Passed(time.Now()) {
 		g.end(cause)
 	}
 }
 
-// end ends a permit here, and reports whether it did: only the first call does. why is
-// ErrReleased, ErrClosed or a loss.
+// end ends the permit locally, and reports whether this call was the first to do so.
+// cause is ErrReleased, ErrClosed or a loss.
 func (g *grant) end(cause error) bool {
 	if !g.cause.CompareAndSwap(nil, &cause) {
 		return false
 	}
-	if cancel := g.cancel.Load(); cancel != nil { // first of all: it must not look alive
+	if cancel := g.cancel.Load(); cancel != nil { // first, so that the holder stops as early as possible
 		(*cancel)(cause)
 	}
 	g.sem.registry.mu.Lock()
@@ -290,7 +298,7 @@ func (g *grant) end(cause error) bool {
 	return true
 }
 
-// err is the error of a permit that is over, or nil.
+// err returns the error for a permit that has ended, or nil.
 func (g *grant) err() error {
 	if cause := g.cause.Load(); cause != nil {
 		return fmt.Errorf("permit %v: %w", g.id, errs.HoldEnded(g.sem.Name(), *cause))
@@ -298,7 +306,7 @@ func (g *grant) err() error {
 	return nil
 }
 
-// checkEnded ends the permit if its time is over, and returns why it is over, or nil.
+// checkEnded ends the permit if its lease has expired. It returns why the permit ended, or nil if it is held.
 func (g *grant) checkEnded() error {
 	if g.lease.Passed(time.Now()) {
 		g.end(g.lossError("has ended: its lease expired"))
@@ -309,7 +317,7 @@ func (g *grant) checkEnded() error {
 	return nil
 }
 
-// closeAndList refuses all that are to come and returns the records that there are.
+// closeAndList stops the registration of new permits and returns the current grants.
 func (r *registry) closeAndList() []*grant {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -317,7 +325,7 @@ func (r *registry) closeAndList() []*grant {
 	return slices.Collect(maps.Values(r.grants))
 }
 
-// releaseAll releases permits of one name that have ended here.
+// releaseAll releases in Redis the permits of one semaphore that have already ended locally.
 func releaseAll(ctx context.Context, grants []*grant) error {
 	chunks := slices.Collect(slices.Chunk(grants, maxPerCall))
 	return errors.Join(task.Each(len(chunks), len(chunks), func(c int) error {
@@ -334,24 +342,26 @@ func releaseAll(ctx context.Context, grants []*grant) error {
 	})...)
 }
 
-// Drain implements hold.Keeper.
+// Drain implements core.Registry.
 func (r *registry) Drain(ctx context.Context) error {
 	byKey := make(map[string][]*grant)
 	var failed []error
 	for _, g := range r.closeAndList() {
 		if ctx.Err() != nil {
-			failed = append(failed, fmt.Errorf("%w: permit %v of %s is left to expire: %w", errs.ErrUncertain, g.id, errs.Quote(g.lease.Name), script.ContextError(ctx)))
+			failed = append(failed, fmt.Errorf("%w: permit %v of %s is left to expire: %w",
+				errs.ErrUncertain, g.id, errs.Quote(g.lease.Name), script.ContextError(ctx)))
 		} else if g.end(errs.ErrReleased) {
 			byKey[g.lease.Key] = append(byKey[g.lease.Key], g)
 		}
 	}
-	// Side by side: a server that hangs must not keep those on others.
+	// Release concurrently, so that an unresponsive server does not delay the permits on other servers.
 	all := slices.Collect(maps.Values(byKey))
-	failed = append(failed, task.Each(len(all), core.DrainConcurrency, func(i int) error { return releaseAll(ctx, all[i]) })...)
+	results := task.Each(len(all), core.DrainConcurrency, func(i int) error { return releaseAll(ctx, all[i]) })
+	failed = append(failed, results...)
 	return errors.Join(failed...)
 }
 
-// Abandon implements hold.Keeper.
+// Abandon implements core.Registry.
 func (r *registry) Abandon() {
 	for _, g := range r.closeAndList() {
 		g.end(errs.ErrClosed)

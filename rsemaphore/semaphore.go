@@ -1,7 +1,6 @@
 package rsemaphore
 
 import (
-	"cmp"
 	"context"
 	"embed"
 	"errors"
@@ -18,48 +17,52 @@ import (
 	"github.com/holdfast-go/holdfast/internal/wait"
 )
 
-// Option sets how one acquisition waits and how long it lasts.
+// Option configures one acquisition. See [Wait] and [Lease].
 type Option = hold.Option
 
-// Wait bounds how long an acquisition may wait: d, or not at all if d is zero or
-// negative. Without it the Try calls don't wait, and the others wait until their
-// context ends.
+// Wait limits how long an acquisition blocks. If d is zero or negative, it makes a single attempt.
+// Without Wait, TryAcquire makes a single attempt, and Acquire blocks until its context is done.
 func Wait(d time.Duration) Option { return hold.Wait(d) }
 
-// Lease gives a permit of an Expirable a fixed lease of d instead of one that is
-// renewed. Fractions of a millisecond count as a whole one, more than a century
-// as a century; zero and less is ErrInvalid.
+// Lease gives a permit of an [Expirable] a fixed lease of d, which is not renewed. d is rounded up to
+// whole milliseconds and capped at a century. If d is not positive, the call returns ErrInvalid.
 func Lease(d time.Duration) Option { return hold.Lease(d) }
 
 var semaphoreScript = newCounterScript("semaphore", "acquire.lua", "drain.lua", "default.lua")
 
-// Refusals of acquire.lua.
+// Replies of acquire.lua other than a grant.
 const (
-	codeUnset    = 2  // refused: there is no number
-	codeFreeBase = 10 // 10 + m: m are free
+	codeUnset    = 2  // the number of permits was never set; also a reply of permits_acquire.lua
+	codeFreeBase = 10 // codeFreeBase + m: only m permits are free
 )
 
-// Semaphore is a number of permits, shared by name: Redisson's RSemaphore, on the same
-// key. It has no state of its own: any number of objects for one name, in any number of
-// processes, are one semaphore. A permit has no holder: anybody may release what
-// somebody took, and what a process that was killed had taken is gone (Expirable takes
-// it back).
+// Semaphore is a distributed counting semaphore. It uses the same key as Redisson's RSemaphore.
+// All Semaphore values with the same name, in any process, refer to the same semaphore.
+// Its methods are safe for concurrent use.
 //
-// A semaphore that was never set has no permits; Acquire on it waits (but see WithDefault). Numbers up
-// to 2^53 fit (Java clients read 32 bits). All methods may be called from any
-// goroutine. The package comment says who is served when several wait.
+// Permits have no holder: any caller may release a permit that another acquired, and the permits of a
+// process that is killed are lost. Use [Expirable] to get them back automatically.
+//
+// A semaphore has no permits until its number is set, so Acquire blocks (but see [Semaphore.WithDefault]).
+// The number can be up to 2^53 - 1, although Java clients read only 32 bits. The package documentation
+// describes the order in which waiters are served.
+//
+// An error can match both ErrDenied and ErrUncertain. That happens when Redis rejects a command inside
+// the script, as it does when the user lacks an ACL permission. Redis does not roll back the script's
+// earlier commands, so the call may have taken effect.
 type Semaphore struct{ counter }
 
-// NewSemaphore makes a semaphore on a client's services. Users call
-// Client.Semaphore.
+// Internal: NewSemaphore takes an internal type, so only package holdfast can call it.
+// Use Client.Semaphore.
 func NewSemaphore(s *core.Services, name string) *Semaphore {
 	o := object.New(s, name)
 	return &Semaphore{newCounter(o, o.RedisKey(), semaphoreScript)}
 }
 
-// TrySetPermitsFor is TrySetPermits for a semaphore that goes after ttl, a
-// positive time in whole milliseconds, rounded up. Redisson: trySetPermits(int,
-// Duration).
+// TrySetPermitsFor is like TrySetPermits, but the semaphore expires after ttl.
+// ttl must be positive and is rounded up to whole milliseconds.
+//
+// Redisson: trySetPermits(int, Duration).
 func (s *Semaphore) TrySetPermitsFor(ctx context.Context, n int64, ttl time.Duration) (bool, error) {
 	ms, err := s.validateTTL(opSet, ttl)
 	if err != nil {
@@ -68,32 +71,47 @@ func (s *Semaphore) TrySetPermitsFor(ctx context.Context, n int64, ttl time.Dura
 	return s.trySet(ctx, n, ms)
 }
 
-// Acquire takes n permits at once, and waits until there are so many or ctx ends, also
-// while Redis doesn't answer. Errors: ErrInvalid for a number below 1, a bad name, or a
-// name that holds something else; ErrDenied; ErrClosed; the context's, with what Redis
-// said last. After an error nothing is taken: what may have been granted meanwhile is
-// released in the background, and the call returns at once when ctx ends. Redisson:
-// acquire(int), which takes 0 for nothing to do.
+// Acquire acquires n permits atomically. It blocks until they are free or ctx is done, and keeps
+// retrying while Redis is unavailable. When ctx is done, it returns immediately.
+//
+// After an error the caller holds no permits. Any that Redis may have granted are released in the background.
+//
+// Errors:
+//   - the context's error, together with the last error from Redis
+//   - ErrInvalid: n is below 1, the name is invalid, or the key holds another kind of value
+//   - ErrDenied, ErrClosed
+//
+// Redisson: acquire(int), which treats 0 as a no-op.
 func (s *Semaphore) Acquire(ctx context.Context, n int64) error {
 	return s.acquire(ctx, n, nil, true)
 }
 
-// TryAcquire takes n permits if there are so many now, or within Wait(d). Errors:
-// as Acquire, and ErrNotAcquired (a *NotAcquiredError with the numbers wanted and
-// free, or Unset if the semaphore was never set) if there weren't; ErrUnavailable if Redis gave no answer within the time
-// to wait, or within the command timeout without one. Lease is ErrInvalid: see
-// Expirable. Redisson: tryAcquire.
+// TryAcquire acquires n permits if they are free now, or become free within [Wait].
+//
+// It returns the errors of [Semaphore.Acquire], and:
+//   - ErrNotAcquired: too few permits were free. The *NotAcquiredError has the numbers wanted and
+//     free, or Unset if the number of permits was never set.
+//   - ErrUnavailable: Redis did not reply within Wait or, without Wait, within the command timeout
+//   - ErrInvalid: opts contains Lease, which only [Expirable] supports
+//
+// Redisson: tryAcquire.
 func (s *Semaphore) TryAcquire(ctx context.Context, n int64, opts ...Option) error {
 	return s.acquire(ctx, n, opts, false)
 }
 
 func (s *Semaphore) acquire(ctx context.Context, n int64, opts []Option, blocking bool) error {
-	options, err := hold.ParseNonLockOptions(opAcquire, s.Name(), opts, false)
-	if err := cmp.Or(s.validateCount(opAcquire, n, 1), err, s.obj.ValidateOpen(ctx, opAcquire)); err != nil {
+	options, optionsErr := hold.ParseNonLockOptions(opAcquire, s.Name(), opts, false)
+	if err := s.validateCount(opAcquire, n, 1); err != nil {
+		return err
+	}
+	if optionsErr != nil {
+		return optionsErr
+	}
+	if err := s.obj.ValidateOpen(ctx, opAcquire); err != nil {
 		return err
 	}
 	finish := s.obj.Svc.BeginAcquire(s.subject(ctx, n))
-	err = s.obj.Acquire(ctx, s.waitSpec(n, options, blocking), object.AcquireSpec{
+	err := s.obj.Acquire(ctx, s.waitSpec(n, options, blocking), object.AcquireSpec{
 		What: opAcquire,
 		NewAttempt: func() (attempt, undo numbered.Operation) {
 			return s.applyDefault(numbered.Operation{Verb: "acquire", Args: []any{n}}), s.releaseOp(n, true)
@@ -105,12 +123,12 @@ func (s *Semaphore) acquire(ctx context.Context, n int64, opts []Option, blockin
 	return err
 }
 
-// subject is what events about n permits are about. Nobody knows whose they are.
+// subject returns the subject of events about n permits. It has no owner.
 func (s *Semaphore) subject(ctx context.Context, n int64) hold.Subject {
 	return hold.Subject{Name: s.Name(), Kind: "semaphore", Permits: n, Context: ctx}
 }
 
-// parseBusy reads a refusal of acquire.lua.
+// parseBusy decodes a reply of acquire.lua that is not a grant.
 func parseBusy(code int64) (wait.Outcome, error) {
 	if code >= codeFreeBase {
 		return wait.Outcome{TTL: -1, Free: code - codeFreeBase}, nil
@@ -118,11 +136,16 @@ func parseBusy(code int64) (wait.Outcome, error) {
 	return wait.Outcome{TTL: -1, Free: min(code, 0), Unset: code == codeUnset}, nil
 }
 
-// Release releases n permits, or adds new ones: nobody knows whose they are. It does so
-// even if ctx has ended. Errors: ErrInvalid as Acquire, and if the number would leave
-// 53 bits; ErrUncertain if no answer came, or ctx ended meanwhile: the release goes on
-// in the background until it has counted, once, or the client is closed; ErrDenied;
-// ErrClosed. Redisson: release(int).
+// Release adds n free permits. It does not check that the caller acquired them.
+// It sends the release even if ctx is already done.
+//
+// Errors:
+//   - ErrUncertain: no reply arrived in time, or ctx was canceled first. The release is retried in the
+//     background until it has taken effect, exactly once, or the client is closed.
+//   - ErrInvalid: as for [Semaphore.Acquire], or the number of permits would overflow 53 bits
+//   - ErrDenied, ErrClosed
+//
+// Redisson: release(int).
 func (s *Semaphore) Release(ctx context.Context, n int64) error {
 	_, err := s.release(ctx, n, false)
 	return err
@@ -139,7 +162,7 @@ func (s *Semaphore) release(ctx context.Context, n int64, ifExists bool) (bool, 
 	return existed, err
 }
 
-// releaseOp is the operation that releases n permits. ifThere: only if the key exists.
+// releaseOp returns the operation that releases n permits. With ifExists it does not create the key.
 func (s *Semaphore) releaseOp(n int64, ifExists bool) numbered.Operation {
 	op := s.addOp(n, ifExists, numbered.Deliver)
 	if s.defaultPermits != 0 {
@@ -148,17 +171,20 @@ func (s *Semaphore) releaseOp(n int64, ifExists bool) numbered.Operation {
 	return s.applyDefault(op)
 }
 
-// ReleaseIfExists is Release for a semaphore that may have been deleted: it
-// reports whether it was there, and doesn't bring it into being. Redisson:
-// releaseIfExists(int).
+// ReleaseIfExists is like [Semaphore.Release], but does nothing if the semaphore does not exist,
+// for example after Delete. It reports whether the semaphore existed.
+//
+// Redisson: releaseIfExists(int).
 func (s *Semaphore) ReleaseIfExists(ctx context.Context, n int64) (bool, error) {
 	return s.release(ctx, n, true)
 }
 
-// Available is the number of free permits at that moment: 0, or the default, if the semaphore was
-// never set; negative after permits in use were taken away. Errors:
-// ErrUnavailable, ErrDenied, ErrInvalid, ErrClosed, the context's. Redisson:
-// availablePermits.
+// Available returns the current number of free permits. If the number was never set, it returns 0 or
+// the default. The result is negative if AddPermits has removed permits that are in use.
+//
+// It can return ErrUnavailable, ErrDenied, ErrInvalid, ErrClosed or the context's error.
+//
+// Redisson: availablePermits.
 func (s *Semaphore) Available(ctx context.Context) (int64, error) {
 	if s.defaultPermits != 0 {
 		return s.availableOrDefault(ctx)
@@ -166,9 +192,12 @@ func (s *Semaphore) Available(ctx context.Context) (int64, error) {
 	return s.obj.Number(ctx, opRead)
 }
 
-// Drain takes all free permits and returns how many there were; a negative number is
-// what was missing, and is forgiven: afterwards there are 0. Errors: as TrySetPermits;
-// after ErrUncertain they may have been taken. Redisson: drainPermits.
+// Drain acquires all free permits and returns their number. If that number is negative, Drain returns
+// it and resets it to 0.
+//
+// It returns the errors of TrySetPermits. After ErrUncertain the permits may have been acquired.
+//
+// Redisson: drainPermits.
 func (s *Semaphore) Drain(ctx context.Context) (int64, error) {
 	reply, err := s.obj.Mutate(ctx, "drain", s.applyDefault(numbered.Operation{Verb: "drain"}))
 	return reply.N, err
@@ -177,22 +206,23 @@ func (s *Semaphore) Drain(ctx context.Context) (int64, error) {
 //go:embed *.lua
 var lua embed.FS
 
-// newCounterScript makes a script of the operations that both kinds have, and of those in files.
+// newCounterScript returns a script with the operations that both semaphores share, and those in files.
 func newCounterScript(name string, files ...string) *script.Script {
-	return numbered.NewScript(name, script.Read(lua, "number.lua", "add.lua", "set.lua", "expire.lua", "delete.lua")+script.Read(lua, files...))
+	shared := script.Read(lua, "number.lua", "add.lua", "set.lua", "expire.lua", "delete.lua")
+	return numbered.NewScript(name, shared+script.Read(lua, files...))
 }
 
-// Answers of the scripts that change a number.
+// Replies of the operations that change the number of permits.
 const (
 	codeMissing       = 0
-	codePublishDenied = 2 // done, but PUBLISH was refused
+	codePublishDenied = 2 // succeeded, but Redis rejected PUBLISH
 	codeOverflow      = 3
 )
 
-// maxPermits is the largest number of permits: what a Lua number holds exactly.
+// maxPermits is the largest number of permits. Lua represents all integers up to it exactly.
 const maxPermits = 1<<53 - 1
 
-// What errors call the requests.
+// Operation names for error texts.
 const (
 	opAcquire = "acquire of"
 	opRelease = "release of"
@@ -201,33 +231,35 @@ const (
 	opRead    = "read"
 )
 
-// counter is what both kinds of semaphore have in common: a number of free permits under the name,
-// and a channel that tells its changes. They embed it: go doc shows its methods as theirs.
+// counter is what both semaphores share: a key with the number of free permits, and a channel for its
+// changes. Both embed it, so that its exported methods become theirs.
 type counter struct {
 	obj      *object.Object
 	channel  string
-	queueKey string // where those of this client wait
+	queueKey string // identifies the local queues of this client's waiters
 
 	defaultPermits int64 // see WithDefault; 0 if there is none
 }
 
-// newCounter makes the counter of an object, with the operations of ops. more are further
-// keys of theirs.
+// newCounter returns a counter that runs the operations of ops on o. extraKeys are appended to their KEYS.
 func newCounter(o *object.Object, queueKey string, ops *script.Script, extraKeys ...string) counter {
 	o.SetOperations(ops, "a string that is not a number of permits", extraKeys...)
 	return counter{obj: o, channel: keys.Prefixed("redisson_sc", o.RedisKey()), queueKey: queueKey}
 }
 
-// Name is the name that the semaphore was made with.
+// Name returns the name of the semaphore.
 func (s counter) Name() string { return s.obj.Name() }
 
-// TrySetPermits sets the number of permits, 0 or more, if it was never set, and
-// reports whether it did; 0 counts as set, so that a semaphore all of whose
-// permits are taken keeps its number. Errors: ErrInvalid for a bad number or
-// name, or if the name holds something else, which stays untouched; ErrUncertain
-// if it may have been done but no answer came; ErrUnavailable; ErrDenied;
-// ErrClosed; the context's, at once when it ends. Redisson:
-// trySetPermits(int).
+// TrySetPermits sets the number of permits to n, unless it is already set, and reports whether it did.
+// n may be 0. A semaphore with no free permits still counts as set. When ctx is done, TrySetPermits
+// returns immediately.
+//
+// Errors:
+//   - ErrInvalid: n or the name is invalid, or the key holds another kind of value, which is left unchanged
+//   - ErrUncertain: no reply arrived, and the command may have run
+//   - ErrUnavailable, ErrDenied, ErrClosed, or the context's error
+//
+// Redisson: trySetPermits(int).
 func (s counter) TrySetPermits(ctx context.Context, n int64) (bool, error) {
 	return s.trySet(ctx, n, 0)
 }
@@ -239,9 +271,12 @@ func (s counter) trySet(ctx context.Context, n, ttl int64) (bool, error) {
 	return s.mutate(ctx, opSet, numbered.Operation{Verb: "set", Args: []any{n, s.channel, ttl}})
 }
 
-// AddPermits raises the number of permits by n, or lowers it if n is negative;
-// the number of free ones may fall below 0 then, and as many releases serve
-// nobody. Errors: as TrySetPermits. Redisson: addPermits(int).
+// AddPermits changes the number of permits by n, which may be negative. If the number of free permits
+// falls below 0, releases must make up the deficit before any acquisition succeeds.
+//
+// It returns the errors of TrySetPermits.
+//
+// Redisson: addPermits(int).
 func (s counter) AddPermits(ctx context.Context, n int64) error {
 	if err := s.validateCount("add permits to", n, -maxPermits-1); err != nil {
 		return err
@@ -250,13 +285,16 @@ func (s counter) AddPermits(ctx context.Context, n int64) error {
 	return err
 }
 
-// Exists reports whether the name is there: whether the permits were set. Errors:
-// ErrUnavailable, ErrDenied, ErrInvalid, ErrClosed, the context's.
+// Exists reports whether the number of permits is set.
+//
+// It can return ErrUnavailable, ErrDenied, ErrInvalid, ErrClosed or the context's error.
 func (s counter) Exists(ctx context.Context) (bool, error) { return s.obj.KeyExists(ctx, opRead) }
 
-// Expire has the semaphore go after d, a positive time in whole milliseconds,
-// rounded up, and reports whether it was there. Permits that have holders go with it: these
-// are told at the next renewal. Errors: as TrySetPermits.
+// Expire makes the semaphore expire after d, and reports whether it exists. d must be positive and is
+// rounded up to whole milliseconds. The acquired permits of an Expirable expire with it, and their
+// holders find out at the next renewal.
+//
+// It returns the errors of TrySetPermits.
 func (s counter) Expire(ctx context.Context, d time.Duration) (bool, error) {
 	ttl, err := s.validateTTL("expire", d)
 	if err != nil {
@@ -265,27 +303,31 @@ func (s counter) Expire(ctx context.Context, d time.Duration) (bool, error) {
 	return s.mutate(ctx, "expire", numbered.Operation{Verb: "expire", Args: []any{ttl}})
 }
 
-// Delete removes the semaphore and reports whether it was there. Permits that have holders go
-// with it: these are told at the next renewal. A caller that waits goes on waiting, until permits are set
-// anew. Plain permits that are released after that, also those of a call that was cancelled, come on
-// top of the new ones: delete a semaphore when nobody uses it. Errors: as TrySetPermits.
+// Delete removes the semaphore and reports whether it existed. The acquired permits of an Expirable are
+// removed with it, and their holders find out at the next renewal. Waiters keep waiting until the number
+// of permits is set again.
+//
+// Delete a semaphore only when it is not in use. Permits of a plain Semaphore that are released
+// afterwards, including those of a canceled Acquire, are added to the new number.
+//
+// It returns the errors of TrySetPermits.
 func (s counter) Delete(ctx context.Context) (bool, error) {
 	return s.mutate(ctx, "delete", numbered.Operation{Verb: "delete"})
 }
 
-// addOp is the operation that adds n free permits. ifThere: not to a semaphore that doesn't exist.
+// addOp returns the operation that adds n free permits. With ifExists it does not create the key.
 func (s counter) addOp(n int64, ifExists bool, onCancel numbered.OnCancel) numbered.Operation {
 	return numbered.Operation{Verb: "add", Args: []any{n, s.channel, ifExists}, OnCancel: onCancel}
 }
 
-// mutate has an operation done that changes the number or its key, and reports whether it did.
+// mutate runs an operation on the number or its key, and reports whether the operation applied.
 func (s counter) mutate(ctx context.Context, opName string, op numbered.Operation) (bool, error) {
 	reply, err := s.obj.Mutate(ctx, opName, op)
 	s.wakeLocalWaiters(reply.N == codePublishDenied)
 	return reply.N != codeMissing, err
 }
 
-// mutateAdd is change for an operation that adds n permits, which can overflow.
+// mutateAdd is like mutate for an operation that adds n permits, which can overflow.
 func (s counter) mutateAdd(ctx context.Context, opName string, n int64, op numbered.Operation) (bool, error) {
 	reply, err := s.obj.Mutate(ctx, opName, op)
 	if reply.N == codeOverflow {
@@ -295,7 +337,7 @@ func (s counter) mutateAdd(ctx context.Context, opName string, n int64, op numbe
 	return reply.N != codeMissing, err
 }
 
-// wakeLocalWaiters wakes the lines of this client if PUBLISH was refused, so that no notification will.
+// wakeLocalWaiters wakes this client's waiters if Redis rejected PUBLISH, because no notification will.
 func (s counter) wakeLocalWaiters(publishDenied bool) {
 	if publishDenied {
 		s.obj.Svc.WarnPublishDenied(s.obj.RedisKey())
@@ -304,16 +346,22 @@ func (s counter) wakeLocalWaiters(publishDenied bool) {
 	}
 }
 
-// waitSpec says how a call waits for n permits. blocks: it waits also without the option Wait.
+// waitSpec describes how a call waits for n permits. A blocking call waits even without the Wait option.
 func (s counter) waitSpec(n int64, options hold.Options, blocking bool) wait.Spec {
 	queue := s.queueKey
 	if s.defaultPermits != 0 {
 		queue = s.defaultQueueKey()
 	}
-	return wait.Spec{QueueKey: queue, Wanted: n, Channel: s.channel, Blocking: blocking && !options.WaitSet, Wait: options.Wait}
+	return wait.Spec{
+		QueueKey: queue,
+		Wanted:   n,
+		Channel:  s.channel,
+		Blocking: blocking && !options.WaitSet,
+		Wait:     options.Wait,
+	}
 }
 
-// validateCount refuses a number of permits that makes no sense for what.
+// validateCount returns ErrInvalid if n does not fit into 53 bits, or is below a non-negative minimum.
 func (s counter) validateCount(opName string, n, minimum int64) error {
 	switch {
 	case n < minimum && minimum >= 0:
@@ -324,7 +372,7 @@ func (s counter) validateCount(opName string, n, minimum int64) error {
 	return nil
 }
 
-// validateTTL refuses a time to live that isn't positive, and returns whole milliseconds.
+// validateTTL returns d in whole milliseconds, or ErrInvalid if d is not positive.
 func (s counter) validateTTL(opName string, d time.Duration) (int64, error) {
 	if d <= 0 {
 		return 0, s.obj.Invalid(opName, "TTL %v is not positive; use Delete to remove the semaphore", d)
