@@ -17,6 +17,89 @@ import (
 	"github.com/holdfast-go/holdfast/internal/wait"
 )
 
+// Acquire acquires a permit. It blocks until one is free or ctx is done, and keeps retrying while Redis
+// is unavailable. When ctx is done, it returns immediately. With [Wait] it behaves like TryAcquire.
+//
+// The permit is renewed until it is released, unless [Lease] gives it a fixed lease.
+//
+// After an error the caller holds no permit. One that Redis may have granted is released in the background.
+//
+// Errors:
+//   - the context's error, together with the last error from Redis
+//   - ErrInvalid: the name or an option is invalid, or the key holds another kind of value
+//   - ErrDenied, ErrClosed
+//
+// Redisson: acquire(long, TimeUnit). In Redisson, a permit without a lease never expires.
+func (e *Expirable) Acquire(ctx context.Context, opts ...Option) (*Permit, error) {
+	return firstPermit(e.acquire(ctx, 1, opts, true))
+}
+
+// AcquireN is like [Expirable.Acquire], but acquires n permits, all or none. n must be between 1 and 10,000.
+// It returns ErrLost if the lease of the first permit expires before the last one is acquired.
+//
+// Redisson: acquire(int), tryAcquire(int, …).
+func (e *Expirable) AcquireN(ctx context.Context, n int, opts ...Option) ([]*Permit, error) {
+	return e.acquire(ctx, n, opts, true)
+}
+
+// TryAcquire acquires a permit if one is free now, or becomes free within [Wait].
+//
+// It returns the errors of [Expirable.Acquire], and:
+//   - ErrNotAcquired: no permit was free. The *NotAcquiredError has the time until the next permit
+//     expires, or Unset if the number of permits was never set.
+//   - ErrUnavailable: Redis did not reply within Wait or, without Wait, within the command timeout
+//
+// Redisson: tryAcquire.
+func (e *Expirable) TryAcquire(ctx context.Context, opts ...Option) (*Permit, error) {
+	return firstPermit(e.acquire(ctx, 1, opts, false))
+}
+
+// Do acquires a permit, calls fn with [Permit.Context], and releases the permit, even if fn panics.
+//
+// If [Expirable.Acquire] fails, Do returns its error without calling fn. Otherwise it returns fn's error
+// joined with the error of the release, which is ErrLost if the permit was lost before fn returned.
+// If fn is nil, Do returns ErrInvalid.
+func (e *Expirable) Do(ctx context.Context, fn func(ctx context.Context) error, opts ...Option) (err error) {
+	if fn == nil {
+		return errs.Invalid("run with a permit of %s: the function is nil: pass the work to do", errs.Quote(e.Name()))
+	}
+	p, err := e.Acquire(ctx, opts...)
+	if err != nil {
+		return err
+	}
+	defer func() { err = joinErrors(err, p.Release(ctx)) }()
+	return fn(p.Context())
+}
+
+// joinErrors is like errors.Join, but does not wrap a single error.
+func joinErrors(first, second error) error {
+	if first == nil || second == nil {
+		return cmp.Or(first, second)
+	}
+	return errors.Join(first, second)
+}
+
+func firstPermit(ps []*Permit, err error) (*Permit, error) {
+	if err != nil {
+		return nil, err
+	}
+	return ps[0], nil
+}
+
+func (e *Expirable) acquire(ctx context.Context, n int, opts []Option, blocking bool) ([]*Permit, error) {
+	if n < 1 || n > maxPerCall {
+		return nil, e.obj.Invalid(opAcquire, "%d permits: the number must be between 1 and %d", n, maxPerCall)
+	}
+	options, err := hold.ParseNonLockOptions(opAcquire, e.Name(), opts, true)
+	if err != nil {
+		return nil, err
+	}
+	a := e.newAcquisition(opAcquire, n, options)
+	acquire := func() error { return a.acquireAll(ctx, e.waitSpec(int64(n), options, blocking)) }
+	undo := func() error { return e.releaseExisting(ctx, a.ids) }
+	return a.run(ctx, acquire, undo)
+}
+
 // acquisition is one call of Acquire or Resume.
 type acquisition struct {
 	sem       *Expirable
@@ -148,91 +231,4 @@ func parsePermitsBusy(code int64) (wait.Outcome, error) {
 		out.TTL = max(-1, time.Duration(code/freeLimit-1)*time.Millisecond)
 	}
 	return out, nil
-}
-
-// HandleKind is the kind that identifies a permit in a handle.
-const HandleKind = "permit"
-
-// Detach gives up the permit locally and returns a handle for it. [Expirable.Resume] accepts the handle
-// once, in this process or another. The permit stays acquired in Redis for a full lease from now, and
-// its ID stays valid until it is resumed.
-//
-// If the permit has already ended, Detach returns ErrNotHeld, which also matches ErrLost if it was lost.
-// After ErrUncertain, ErrUnavailable, ErrDenied or ErrClosed, the permit is held as before.
-func (p *Permit) Detach() (handle string, err error) {
-	g := p.grant
-	if g.checkEnded() != nil {
-		return "", g.err()
-	}
-	if err := g.sem.extend(context.Background(), g.id, max(g.sem.obj.Svc.Lease, g.lease.Duration())); err != nil {
-		return "", err
-	}
-	if !g.end(errs.ErrReleased) {
-		return "", g.err()
-	}
-	g.tracker.Released(context.Background(), nil)
-	return hold.Handle{Kind: HandleKind, Name: []byte(p.Name()), HolderID: p.ID()}.String(), nil
-}
-
-// Resume takes over a permit, given a handle from [Permit.Detach] or the ID of a permit acquired by any
-// client. The permit gets a new ID, so its previous holder loses it and a handle works only once. This
-// client then renews it, unless [Lease] gives it a fixed lease. If ctx is canceled during the call, the
-// handle stays valid.
-//
-// It returns the errors of [Expirable.TryAcquire], and:
-//   - ErrInvalid: handle is neither a handle for a permit of this semaphore nor a permit ID
-//   - ErrNotHeld and ErrLost: the permit has expired, was released, or was already resumed
-func (e *Expirable) Resume(ctx context.Context, handle string, opts ...Option) (p *Permit, err error) {
-	options, err := hold.ParseNonLockOptions(opResume, e.Name(), opts, true)
-	if err != nil {
-		return nil, err
-	}
-	from, err := e.parseHandle(handle)
-	if err != nil {
-		return nil, err
-	}
-	a := e.newAcquisition(opResume, 1, options)
-	to := newIDs(1)[0]
-	transferOp := func(from, to id) numbered.Operation {
-		args := []any{string(from), string(to), a.lease.Milliseconds()}
-		return numbered.Operation{Verb: "resume", Args: args, OnCancel: numbered.Deliver}
-	}
-	acquire := func() error {
-		finish := e.markReleasing(ctx, from) // the ID may be that of a permit this client holds
-		err := e.obj.Acquire(ctx, wait.Spec{Wait: options.Wait}, object.AcquireSpec{
-			What:             opResume,
-			NewAttempt:       func() (attempt, undo numbered.Operation) { return transferOp(from, to), transferOp(to, from) },
-			UndoIsIdempotent: true,
-			OnBusy: func(int64) (wait.Outcome, error) {
-				return wait.Outcome{}, &errs.NotHeldError{Name: e.Name(), Reason: errs.Lost}
-			},
-			OnGranted: func(sentAt time.Time) error {
-				a.ids, a.sentAt = []id{to}, sentAt
-				return nil
-			},
-		})
-		finish(err == nil, err)
-		return err
-	}
-	undo := func() error { // restore the handle, so that it can be resumed elsewhere
-		_, err := e.obj.Mutate(ctx, opResume, transferOp(to, from))
-		return err
-	}
-	return firstPermit(a.run(ctx, acquire, undo))
-}
-
-// parseHandle returns the permit ID in text, which is a handle or an ID.
-func (e *Expirable) parseHandle(text string) (id, error) {
-	if i, err := decodeID(text); err == nil {
-		return i, nil
-	}
-	h, err := hold.ParseHandle(text)
-	if err != nil {
-		return "", errs.Invalid("not a permit handle or a permit ID; pass the string that Permit.Detach returned")
-	}
-	if h.Kind != HandleKind || string(h.Name) != e.Name() {
-		return "", errs.Invalid("the handle is for a %s of %s, not for a permit of %s",
-			h.Kind, errs.Quote(string(h.Name)), errs.Quote(e.Name()))
-	}
-	return e.parseID(h.HolderID)
 }

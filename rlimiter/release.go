@@ -1,0 +1,53 @@
+package rlimiter
+
+import (
+	"context"
+	"errors"
+
+	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/hold"
+	"github.com/holdfast-go/holdfast/internal/numbered"
+)
+
+// Release returns n permits by removing the newest grants from the window, whichever client acquired
+// them. With [PerClient], it uses this client's window. If the window holds fewer than n permits, Release
+// removes them all. It sends the release even if ctx is already done.
+//
+// If Release removes the grant of a canceled Acquire that is being undone at that moment, a permit
+// stays unavailable for one interval.
+//
+// Errors:
+//   - ErrUncertain: no reply arrived in time, or ctx was canceled first
+//   - ErrUnavailable: the release has not been sent yet
+//   - ErrInvalid: n is below 1 or above 2^32-1; no rate is set; the name is invalid; or the key holds
+//     another kind of value
+//   - ErrDenied, ErrClosed
+//
+// After ErrUncertain or ErrUnavailable, the release continues in the background until it succeeds or the
+// client is closed. It then removes at most 200 grants.
+func (l *Limiter) Release(ctx context.Context, n int64) error {
+	const opName = "release permits of limiter"
+	if err := l.validatePermits(opName, n); err != nil {
+		return err
+	}
+	subject := l.subject(ctx, n)
+	for {
+		op := numbered.Operation{Verb: "release", Args: []any{n}, OnCancel: numbered.Deliver}
+		reply, err := l.obj.Mutate(ctx, opName, op)
+		switch {
+		case errors.Is(err, errs.ErrUncertain), errors.Is(err, errs.ErrUnavailable):
+			l.obj.Svc.Emit(hold.Released{Subject: subject, Err: err})
+			return err
+		case err != nil:
+			return err
+		case reply.N == codeNoRate:
+			return l.noRateError(opName)
+		}
+		l.wakeLocalWaiters()
+		if reply.N <= codeRemainingBase {
+			l.obj.Svc.Emit(hold.Released{Subject: subject})
+			return nil
+		}
+		n = reply.N - codeRemainingBase
+	}
+}

@@ -1,0 +1,192 @@
+package rsemaphore
+
+import (
+	"context"
+	"embed"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/hold"
+	"github.com/holdfast-go/holdfast/internal/keys"
+	"github.com/holdfast-go/holdfast/internal/lease"
+	"github.com/holdfast-go/holdfast/internal/numbered"
+	"github.com/holdfast-go/holdfast/internal/object"
+	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/wait"
+)
+
+//go:embed *.lua
+var lua embed.FS
+
+// newCounterScript returns a script with the operations that both semaphores share, and those in files.
+func newCounterScript(name string, files ...string) *script.Script {
+	shared := script.Read(lua, "number.lua", "add.lua", "set.lua", "expire.lua", "delete.lua")
+	return numbered.NewScript(name, shared+script.Read(lua, files...))
+}
+
+// Replies of the operations that change the number of permits.
+const (
+	codeMissing       = 0
+	codePublishDenied = 2 // succeeded, but Redis rejected PUBLISH
+	codeOverflow      = 3
+)
+
+// maxPermits is the largest number of permits. Lua represents all integers up to it exactly.
+const maxPermits = 1<<53 - 1
+
+// Operation names for error texts.
+const (
+	opAcquire = "acquire of"
+	opRelease = "release of"
+	opSet     = "set the permits of"
+	opResume  = "resume a permit of"
+	opRead    = "read"
+)
+
+// counter is what both semaphores share: a key with the number of free permits, and a channel for its
+// changes. Both embed it, so that its exported methods become theirs.
+type counter struct {
+	obj      *object.Object
+	channel  string
+	queueKey string // identifies the local queues of this client's waiters
+
+	defaultPermits int64 // see WithDefault; 0 if there is none
+}
+
+// newCounter returns a counter that runs the operations of ops on o. extraKeys are appended to their KEYS.
+func newCounter(o *object.Object, queueKey string, ops *script.Script, extraKeys ...string) counter {
+	o.SetOperations(ops, "a string that is not a number of permits", extraKeys...)
+	return counter{obj: o, channel: keys.Prefixed("redisson_sc", o.RedisKey()), queueKey: queueKey}
+}
+
+// Name returns the name of the semaphore.
+func (s counter) Name() string { return s.obj.Name() }
+
+// TrySetPermits sets the number of permits to n, unless it is already set, and reports whether it did.
+// n may be 0. A semaphore with no free permits still counts as set. When ctx is done, TrySetPermits
+// returns immediately.
+//
+// Errors:
+//   - ErrInvalid: n or the name is invalid, or the key holds another kind of value, which is left unchanged
+//   - ErrUncertain: no reply arrived, and the command may have run
+//   - ErrUnavailable, ErrDenied, ErrClosed, or the context's error
+//
+// Redisson: trySetPermits(int).
+func (s counter) TrySetPermits(ctx context.Context, n int64) (bool, error) {
+	return s.trySet(ctx, n, 0)
+}
+
+func (s counter) trySet(ctx context.Context, n, ttl int64) (bool, error) {
+	if err := s.validateCount(opSet, n, 0); err != nil {
+		return false, err
+	}
+	return s.mutate(ctx, opSet, numbered.Operation{Verb: "set", Args: []any{n, s.channel, ttl}})
+}
+
+// AddPermits changes the number of permits by n, which may be negative. If the number of free permits
+// falls below 0, releases must make up the deficit before any acquisition succeeds.
+//
+// It returns the errors of TrySetPermits.
+//
+// Redisson: addPermits(int).
+func (s counter) AddPermits(ctx context.Context, n int64) error {
+	if err := s.validateCount("add permits to", n, -maxPermits-1); err != nil {
+		return err
+	}
+	_, err := s.mutateAdd(ctx, "add permits to", n, s.applyDefault(s.addOp(n, false, numbered.Drop)))
+	return err
+}
+
+// Exists reports whether the number of permits is set.
+//
+// It can return ErrUnavailable, ErrDenied, ErrInvalid, ErrClosed or the context's error.
+func (s counter) Exists(ctx context.Context) (bool, error) { return s.obj.KeyExists(ctx, opRead) }
+
+// Expire makes the semaphore expire after d, and reports whether it exists. d must be positive and is
+// rounded up to whole milliseconds. The acquired permits of an Expirable expire with it, and their
+// holders find out at the next renewal.
+//
+// It returns the errors of TrySetPermits.
+func (s counter) Expire(ctx context.Context, d time.Duration) (bool, error) {
+	ttl, err := s.validateTTL("expire", d)
+	if err != nil {
+		return false, err
+	}
+	return s.mutate(ctx, "expire", numbered.Operation{Verb: "expire", Args: []any{ttl}})
+}
+
+// Delete removes the semaphore and reports whether it existed. The acquired permits of an Expirable are
+// removed with it, and their holders find out at the next renewal. Waiters keep waiting until the number
+// of permits is set again.
+//
+// Delete a semaphore only when it is not in use. Permits of a plain Semaphore that are released
+// afterwards, including those of a canceled Acquire, are added to the new number.
+//
+// It returns the errors of TrySetPermits.
+func (s counter) Delete(ctx context.Context) (bool, error) {
+	return s.mutate(ctx, "delete", numbered.Operation{Verb: "delete"})
+}
+
+// addOp returns the operation that adds n free permits. With ifExists it does not create the key.
+func (s counter) addOp(n int64, ifExists bool, onCancel numbered.OnCancel) numbered.Operation {
+	return numbered.Operation{Verb: "add", Args: []any{n, s.channel, ifExists}, OnCancel: onCancel}
+}
+
+// mutate runs an operation on the number or its key, and reports whether the operation applied.
+func (s counter) mutate(ctx context.Context, opName string, op numbered.Operation) (bool, error) {
+	reply, err := s.obj.Mutate(ctx, opName, op)
+	s.wakeLocalWaiters(reply.N == codePublishDenied)
+	return reply.N != codeMissing, err
+}
+
+// mutateAdd is like mutate for an operation that adds n permits, which can overflow.
+func (s counter) mutateAdd(ctx context.Context, opName string, n int64, op numbered.Operation) (bool, error) {
+	reply, err := s.obj.Mutate(ctx, opName, op)
+	if reply.N == codeOverflow {
+		return false, s.obj.Invalid(opName, "adding %d permits would overflow 53 bits; nothing was changed", n)
+	}
+	s.wakeLocalWaiters(reply.N == codePublishDenied)
+	return reply.N != codeMissing, err
+}
+
+// wakeLocalWaiters wakes this client's waiters if Redis rejected PUBLISH, because no notification will.
+func (s counter) wakeLocalWaiters(publishDenied bool) {
+	if publishDenied {
+		s.obj.Svc.WarnPublishDenied(s.obj.RedisKey())
+		s.obj.Svc.Waits.WakeAll(s.queueKey)
+		s.obj.Svc.Waits.WakeAll(s.defaultQueueKey())
+	}
+}
+
+// waitSpec describes how a call waits for n permits. A blocking call waits even without the Wait option.
+func (s counter) waitSpec(n int64, options hold.Options, blocking bool) wait.Spec {
+	queue := s.queueKey
+	if s.defaultPermits != 0 {
+		queue = s.defaultQueueKey()
+	}
+	return wait.Spec{
+		QueueKey: queue,
+		Wanted:   n,
+		Channel:  s.channel,
+		Blocking: blocking && !options.WaitSet,
+		Wait:     options.Wait,
+	}
+}
+
+// validateCount returns ErrInvalid if n does not fit into 53 bits, or is below a non-negative minimum.
+func (s counter) validateCount(opName string, n, minimum int64) error {
+	switch {
+	case n < minimum && minimum >= 0:
+		return s.obj.Invalid(opName, "%d permits: the number must be at least %d", n, minimum)
+	case n > maxPermits || n < -maxPermits:
+		return s.obj.Invalid(opName, "%d permits: the number doesn't fit into 53 bits", n)
+	}
+	return nil
+}
+
+// validateTTL returns d in whole milliseconds, or ErrInvalid if d is not positive.
+func (s counter) validateTTL(opName string, d time.Duration) (int64, error) {
+	if d <= 0 {
+		return 0, s.obj.Invalid(opName, "TTL %v is not positive; use Delete to remove the semaphore", d)
+	}
+	return lease.Round(d).Milliseconds(), nil
+}

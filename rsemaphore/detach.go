@@ -1,0 +1,99 @@
+package rsemaphore
+
+import (
+	"context"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/hold"
+	"github.com/holdfast-go/holdfast/internal/numbered"
+	"github.com/holdfast-go/holdfast/internal/object"
+	"github.com/holdfast-go/holdfast/internal/wait"
+)
+
+// HandleKind is the kind that identifies a permit in a handle.
+const HandleKind = "permit"
+
+// Detach gives up the permit locally and returns a handle for it. [Expirable.Resume] accepts the handle
+// once, in this process or another. The permit stays acquired in Redis for a full lease from now, and
+// its ID stays valid until it is resumed.
+//
+// If the permit has already ended, Detach returns ErrNotHeld, which also matches ErrLost if it was lost.
+// After ErrUncertain, ErrUnavailable, ErrDenied or ErrClosed, the permit is held as before.
+func (p *Permit) Detach() (handle string, err error) {
+	g := p.grant
+	if g.checkEnded() != nil {
+		return "", g.err()
+	}
+	if err := g.sem.extend(context.Background(), g.id, max(g.sem.obj.Svc.Lease, g.lease.Duration())); err != nil {
+		return "", err
+	}
+	if !g.end(errs.ErrReleased) {
+		return "", g.err()
+	}
+	g.tracker.Released(context.Background(), nil)
+	return hold.Handle{Kind: HandleKind, Name: []byte(p.Name()), HolderID: p.ID()}.String(), nil
+}
+
+// Resume takes over a permit, given a handle from [Permit.Detach] or the ID of a permit acquired by any
+// client. The permit gets a new ID, so its previous holder loses it and a handle works only once. This
+// client then renews it, unless [Lease] gives it a fixed lease. If ctx is canceled during the call, the
+// handle stays valid.
+//
+// It returns the errors of [Expirable.TryAcquire], and:
+//   - ErrInvalid: handle is neither a handle for a permit of this semaphore nor a permit ID
+//   - ErrNotHeld and ErrLost: the permit has expired, was released, or was already resumed
+func (e *Expirable) Resume(ctx context.Context, handle string, opts ...Option) (p *Permit, err error) {
+	options, err := hold.ParseNonLockOptions(opResume, e.Name(), opts, true)
+	if err != nil {
+		return nil, err
+	}
+	from, err := e.parseHandle(handle)
+	if err != nil {
+		return nil, err
+	}
+	a := e.newAcquisition(opResume, 1, options)
+	to := newIDs(1)[0]
+	transferOp := func(from, to id) numbered.Operation {
+		args := []any{string(from), string(to), a.lease.Milliseconds()}
+		return numbered.Operation{Verb: "resume", Args: args, OnCancel: numbered.Deliver}
+	}
+	acquire := func() error {
+		finish := e.markReleasing(ctx, from) // the ID may be that of a permit this client holds
+		err := e.obj.Acquire(ctx, wait.Spec{Wait: options.Wait}, object.AcquireSpec{
+			What:             opResume,
+			NewAttempt:       func() (attempt, undo numbered.Operation) { return transferOp(from, to), transferOp(to, from) },
+			UndoIsIdempotent: true,
+			OnBusy: func(int64) (wait.Outcome, error) {
+				return wait.Outcome{}, &errs.NotHeldError{Name: e.Name(), Reason: errs.Lost}
+			},
+			OnGranted: func(sentAt time.Time) error {
+				a.ids, a.sentAt = []id{to}, sentAt
+				return nil
+			},
+		})
+		finish(err == nil, err)
+		return err
+	}
+	undo := func() error { // restore the handle, so that it can be resumed elsewhere
+		_, err := e.obj.Mutate(ctx, opResume, transferOp(to, from))
+		return err
+	}
+	return firstPermit(a.run(ctx, acquire, undo))
+}
+
+// parseHandle returns the permit ID in text, which is a handle or an ID.
+func (e *Expirable) parseHandle(text string) (id, error) {
+	if i, err := decodeID(text); err == nil {
+		return i, nil
+	}
+	h, err := hold.ParseHandle(text)
+	if err != nil {
+		return "", errs.Invalid("not a permit handle or a permit ID; pass the string that Permit.Detach returned")
+	}
+	if h.Kind != HandleKind || string(h.Name) != e.Name() {
+		return "", errs.Invalid("the handle is for a %s of %s, not for a permit of %s",
+			h.Kind, errs.Quote(string(h.Name)), errs.Quote(e.Name()))
+	}
+	return e.parseID(h.HolderID)
+}

@@ -1,0 +1,164 @@
+package rsemaphore
+
+import (
+	"context"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"maps"
+	"runtime"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/core"
+	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/lease"
+	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/task"
+	"github.com/holdfast-go/holdfast/watchdog"
+)
+
+// registry tracks the permits that one client holds, across all its Expirable values.
+type registry struct {
+	// mu is never held during a call to Redis, the watchdog or a context.
+	mu       sync.Mutex
+	grants   map[permitKey]*grant
+	draining bool // Shutdown or Close has begun; add registers nothing
+}
+
+type permitKey struct {
+	key string
+	id  id
+}
+
+var _ core.Registry = (*registry)(nil)
+
+// registryFor returns the client's registry.
+func registryFor(s *core.Services) *registry {
+	return s.Registry("permits", func() core.Registry {
+		return &registry{grants: make(map[permitKey]*grant)}
+	}).(*registry)
+}
+
+// renewal is shared by all permits.
+var renewal = &lease.Renewal{Call: func(ks, ids []string, d time.Duration) script.Call {
+	sets := make([]string, len(ks))
+	argv := append(make([]any, 0, 1+len(ids)), d.Milliseconds())
+	for i, k := range ks {
+		sets[i] = permitsKey(k)
+		raw, _ := hex.DecodeString(ids[i]) // cannot fail: it comes from id.String
+		argv = append(argv, string(raw))
+	}
+	return script.NewCall(renewScript, sets, argv...)
+}}
+
+// add registers the permits that an acquisition was granted. It returns nil if the client is shutting
+// down, and the caller must then release them.
+func (r *registry) add(ctx context.Context, a *acquisition) (permits []*Permit) {
+	r.mu.Lock()
+	if r.draining {
+		r.mu.Unlock()
+		return nil
+	}
+	for _, i := range a.ids {
+		tracker := a.sem.obj.Svc.NewTracker(a.sem.subject(ctx, 1, i.String()), a.sentAt)
+		g := &grant{sem: a.sem, id: i, tracker: tracker}
+		g.lease = watchdog.Lease{Name: a.sem.Name(), Key: a.sem.obj.RedisKey(), Kind: HandleKind, Field: i.String(), Holder: g}
+		p := &Permit{grant: g, parent: ctx}
+		if a.autoRenew {
+			g.lease.Renew = renewal
+			runtime.AddCleanup(p, (*grant).logLeak, g)
+		}
+		g.lease.Extend(a.sentAt, a.lease)
+		r.grants[permitKey{g.lease.Key, i}] = g
+		permits = append(permits, p)
+	}
+	r.mu.Unlock()
+	for _, p := range permits {
+		a.sem.obj.Svc.Watchdog.Keep(&p.grant.lease)
+	}
+	return permits
+}
+
+// lookup returns the grant of a permit that this client holds, or nil.
+func (e *Expirable) lookup(i id) *grant {
+	e.registry.mu.Lock()
+	defer e.registry.mu.Unlock()
+	return e.registry.grants[permitKey{e.obj.RedisKey(), i}]
+}
+
+// markReleasing marks permits that are about to be released by ID or resumed under a new ID. If this client
+// holds one of them, a renewal that finds it missing does not report a loss. The caller must pass the
+// outcome to finish.
+func (e *Expirable) markReleasing(ctx context.Context, ids ...id) (finish func(released bool, err error)) {
+	var local []*grant
+	for _, i := range ids {
+		if g := e.lookup(i); g != nil {
+			g.releasing.Store(true)
+			local = append(local, g)
+		}
+	}
+	return func(released bool, err error) {
+		for _, g := range local {
+			g.releasing.Store(released)
+			switch {
+			case released && g.end(errs.ErrReleased):
+				g.tracker.Released(ctx, err)
+			case !released && g.lease.Over(): // a renewal found it missing in the meantime
+				g.end(g.lossError("is missing in Redis"))
+			}
+		}
+	}
+}
+
+// closeAndList stops the registration of new permits and returns the current grants.
+func (r *registry) closeAndList() []*grant {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.draining = true
+	return slices.Collect(maps.Values(r.grants))
+}
+
+// releaseAll releases in Redis the permits of one semaphore that have already ended locally.
+func releaseAll(ctx context.Context, grants []*grant) error {
+	chunks := slices.Collect(slices.Chunk(grants, maxPerCall))
+	return errors.Join(task.Each(len(chunks), len(chunks), func(c int) error {
+		chunk := chunks[c]
+		ids := make([]id, len(chunk))
+		for i, g := range chunk {
+			ids[i] = g.id
+		}
+		err := chunk[0].sem.releaseExisting(ctx, ids)
+		for _, g := range chunk {
+			g.tracker.Released(ctx, err)
+		}
+		return err
+	})...)
+}
+
+// Drain implements core.Registry.
+func (r *registry) Drain(ctx context.Context) error {
+	byKey := make(map[string][]*grant)
+	var failed []error
+	for _, g := range r.closeAndList() {
+		if ctx.Err() != nil {
+			failed = append(failed, fmt.Errorf("%w: permit %v of %s is left to expire: %w",
+				errs.ErrUncertain, g.id, errs.Quote(g.lease.Name), script.ContextError(ctx)))
+		} else if g.end(errs.ErrReleased) {
+			byKey[g.lease.Key] = append(byKey[g.lease.Key], g)
+		}
+	}
+	// Release concurrently, so that an unresponsive server does not delay the permits on other servers.
+	all := slices.Collect(maps.Values(byKey))
+	results := task.Each(len(all), core.DrainConcurrency, func(i int) error { return releaseAll(ctx, all[i]) })
+	failed = append(failed, results...)
+	return errors.Join(failed...)
+}
+
+// Abandon implements core.Registry.
+func (r *registry) Abandon() {
+	for _, g := range r.closeAndList() {
+		g.end(errs.ErrClosed)
+	}
+}
