@@ -11,7 +11,7 @@
 -- Writes   KEYS[2], for as long as life, if the latch is closed: an opening is only noted
 --          there if somebody waits      Publishes  nothing
 -- Repeat   safe: it writes what stands there, or that there was no opening
-local count, life, seen = redis.call('GET', KEYS[1]), ARGV[1], ARGV[2]
+local count, ttl, seen = redis.call('GET', KEYS[1]), ARGV[1], ARGV[2]
 
 if not count then
   return 0
@@ -27,7 +27,7 @@ local opened = redis.call('GET', KEYS[2])
 if seen and opened and opened ~= '0' and opened ~= seen then
   return 0
 end
-if redis.call('PEXPIRE', KEYS[2], life) == 0 then
-  redis.call('SET', KEYS[2], 0, 'PX', life)
+if redis.call('PEXPIRE', KEYS[2], ttl) == 0 then
+  redis.call('SET', KEYS[2], 0, 'PX', ttl)
 end
 return 10 + tonumber(opened or 0)

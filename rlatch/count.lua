@@ -26,13 +26,13 @@ end
 
 -- tell reports whether waiters could be told: a user without rights to the channel must
 -- still be able to count down.
-local function tell(channel, message)
-  local told = redis.pcall('PUBLISH', channel, message)
-  return not (type(told) == 'table' and told.err)
+local function publish(channel, message)
+  local reply = redis.pcall('PUBLISH', channel, message)
+  return not (type(reply) == 'table' and reply.err)
 end
 
 local function open(channel, message)
   redis.call('DEL', latch)
   redis.call('SET', opened, clock[1] .. string.format('%06d', clock[2]), 'XX', 'KEEPTTL')
-  return tell(channel, message)
+  return publish(channel, message)
 end

@@ -20,5 +20,5 @@ function operations.set(new, channel)
     return 1
   end
   redis.call('SET', latch, new)
-  return tell(channel, '1') and 1 or 2
+  return publish(channel, '1') and 1 or 2
 end

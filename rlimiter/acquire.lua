@@ -17,56 +17,56 @@
 -- Repeat   see record.lua
 function operations.acquire(wanted, member, ...)
   wanted = tonumber(wanted)
-  if not wrong and not rate and ... then
+  if not bad_key and not rate and ... then
     operations.rate('try', ...)
   end
-  if wrong or not rate then
-    return wrong or 2
+  if bad_key or not rate then
+    return bad_key or 2
   end
   if wanted > rate then
     return 3
   end
-  local w = look()
+  local w = read_window()
 
   -- refuse returns when the grant that was made at this time leaves the window.
-  local function refuse(at)
+  local function busy(at)
     if w.drop > 0 then
-      tidy(w, 0)
+      prune(w, 0)
     end
-    used()
+    keep_alive()
     return 10 + math.min(tonumber(at), w.now) - w.edge + 1
   end
 
   while w.free < wanted do
     if w.atLeast then
-      tidy(w, 0)
-      used()
+      prune(w, 0)
+      keep_alive()
       return 4
     end
     local missing, freed = wanted - w.free, 0
     if w.single then
       local last = w.expired + missing - 1
-      return refuse(redis.call('ZRANGE', permits, last, last, 'WITHSCORES')[2])
+      return busy(redis.call('ZRANGE', permits, last, last, 'WITHSCORES')[2])
     end
     local n = math.max(math.min(missing, readable), 1)
     readable = readable - n
     local grants = redis.call('ZRANGE', permits, w.expired, w.expired + n - 1, 'WITHSCORES')
     for i = 1, #grants, 2 do
-      freed = freed + count(grants[i])
+      freed = freed + permits_of(grants[i])
       if freed >= missing then
-        return refuse(grants[i + 1])
+        return busy(grants[i + 1])
       end
     end
     if n < w.live then
-      return refuse(grants[#grants])
+      return busy(grants[#grants])
     end
     -- The grants don't add up to what is missing: the rate was raised by somebody who
     -- left value as it was.
     w.total, w.free = w.old + freed, rate - freed
   end
 
-  tidy(w, wanted)
-  redis.call('ZADD', permits, whole(w.now), member)
-  used()
+  prune(w, wanted)
+  redis.call('ZADD', permits, format_int(w.now), member)
+  keep_alive()
   return 1
 end

@@ -8,16 +8,16 @@
 --          -2  not known yet: ask again, see acquire.lua
 -- Writes   what look() puts right      Publishes  nothing
 -- Repeat   safe: it takes nothing
-if wrong then
-  return redis.error_reply(wrong == 'type' and 'WRONGTYPE no hash' or 'WRONGTYPE holdfast: a hash that is not a rate limiter')
+if bad_key then
+  return redis.error_reply(bad_key == 'type' and 'WRONGTYPE no hash' or 'WRONGTYPE holdfast: a hash that is not a rate limiter')
 end
 if not rate then
   return -1
 end
-local w = look()
+local w = read_window()
 if w.atLeast then
-  tidy(w, 0)
-  outlive()
+  prune(w, 0)
+  sync_expiry()
   return -2
 end
 return math.max(w.free, 0)

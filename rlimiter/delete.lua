@@ -8,11 +8,11 @@
 -- Writes   KEYS[1], and KEYS[3] to KEYS[7]      Publishes  nothing
 -- Repeat   see record.lua
 function operations.delete()
-  if wrong then
-    return wrong
+  if bad_key then
+    return bad_key
   end
   local removed = redis.call('DEL', limiter)
   redis.call('UNLINK', KEYS[3], KEYS[4], KEYS[5], KEYS[6], KEYS[7])
-  configure()
+  read_config()
   return removed
 end

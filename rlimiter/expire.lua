@@ -8,10 +8,10 @@
 -- Writes   the expiry of KEYS[1], value, permits      Publishes  nothing
 -- Repeat   see record.lua
 function operations.expire(ttl)
-  if wrong or not rate then
-    return wrong or 0
+  if bad_key or not rate then
+    return bad_key or 0
   end
   redis.call('PEXPIRE', limiter, ttl)
-  outlive()
+  sync_expiry()
   return 1
 end

@@ -14,33 +14,33 @@
 -- Writes   KEYS[1]; of the window of the new type, value and permits
 --          Publishes  nothing
 -- Repeat   see record.lua
-function operations.rate(how, new, per, kind, keep)
-  if wrong then
-    return wrong
+function operations.rate(mode, new, per, kind, keep_alive_ms)
+  if bad_key then
+    return bad_key
   end
-  if how == 'try' and rate or how == 'update' and not rate then
+  if mode == 'try' and rate or mode == 'update' and not rate then
     return 0
   end
-  local kept, known = keepAlive > 0, rate and how ~= 'set' and { [value] = left() } or {}
-  choose(kind)
-  local grants, total = how ~= 'set' and redis.call('ZCARD', permits) or 0, 0
+  local had_keep_alive, known = keep_alive_time > 0, rate and mode ~= 'set' and { [value] = read_free() } or {}
+  select_window(kind)
+  local grants, total = mode ~= 'set' and redis.call('ZCARD', permits) or 0, 0
   if grants > 0 then
     -- Of all that stand in the set; those that have left the window are added back
     -- when they are dropped. Where value says it, a large set isn't counted.
     total = grants > readable and known[value] and rate - known[value] or sum(0, -1)
   end
 
-  redis.call('HSET', limiter, 'rate', new, 'interval', per, 'keepAliveTime', keep, 'type', kind)
-  configure()
-  if kept and keep == '0' then
+  redis.call('HSET', limiter, 'rate', new, 'interval', per, 'keepAliveTime', keep_alive_ms, 'type', kind)
+  read_config()
+  if had_keep_alive and keep_alive_ms == '0' then
     redis.call('PERSIST', limiter)
     redis.call('PERSIST', permits)
   end
   if grants > 0 then
-    leave(rate - total)
+    write_free(rate - total)
   else
     redis.call('UNLINK', value, permits)
   end
-  used()
+  keep_alive()
   return 1
 end

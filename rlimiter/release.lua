@@ -11,41 +11,41 @@
 -- Repeat   see record.lua
 function operations.release(n)
   n = tonumber(n)
-  if wrong or not rate then
-    return wrong or 2
+  if bad_key or not rate then
+    return bad_key or 2
   end
-  local w = look()
+  local w = read_window()
   if w.live == 0 then
     return 1
   end
   local most = math.min(w.live, n, readable)
   if most == 0 then
-    tidy(w, 0) -- so that the next command can
-    outlive()
+    prune(w, 0) -- so that the next command can
+    sync_expiry()
     return 10 + n
   end
   readable = readable - most
 
   local grants = redis.call('ZRANGE', permits, -most, -1, 'WITHSCORES')
-  local gone, back, part = 0, 0, nil
+  local removed, released, part = 0, 0, nil
   for i = #grants, 1, -2 do
-    if back == n then
+    if released == n then
       break
     end
     local member, score = grants[i - 1], grants[i]
-    local has = count(member)
-    if has > n - back then -- a part of it stays, under the same id
-      part = { score = score, member = grant(string.sub(member, 1, -5), has - (n - back)) }
-      has = n - back
+    local size = permits_of(member)
+    if size > n - released then -- a part of it stays, under the same id
+      part = { score = score, member = make_member(string.sub(member, 1, -5), size - (n - released)) }
+      size = n - released
     end
-    gone, back = gone + 1, back + has
+    removed, released = removed + 1, released + size
   end
 
-  tidy(w, -back)
-  redis.call('ZREMRANGEBYRANK', permits, -gone, -1)
+  prune(w, -released)
+  redis.call('ZREMRANGEBYRANK', permits, -removed, -1)
   if part then
     redis.call('ZADD', permits, part.score, part.member)
   end
-  outlive()
-  return back < n and gone < w.live and 10 + n - back or 1
+  sync_expiry()
+  return released < n and removed < w.live and 10 + n - released or 1
 end

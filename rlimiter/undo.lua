@@ -8,15 +8,15 @@
 -- Writes   value and permits, of all clients or of this one      Publishes  nothing
 -- Repeat   see record.lua
 function operations.undo(member)
-  if wrong then
-    return wrong
+  if bad_key then
+    return bad_key
   end
   local undone = 0
   for i = 3, 5, 2 do -- both windows: the type of the rate may have changed since
     if redis.call('ZREM', KEYS[i + 1], member) == 1 then
       undone = 1
       if redis.call('EXISTS', KEYS[i]) == 1 then
-        redis.call('INCRBY', KEYS[i], count(member))
+        redis.call('INCRBY', KEYS[i], permits_of(member))
       end
     end
   end

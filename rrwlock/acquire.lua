@@ -24,78 +24,78 @@
 --          free, until the request's end at most, or a place; the client's next command speaks
 --          for it, too. It doesn't undo a renewal of present: see read_lease_for
 local lock, writers, readers = KEYS[1], KEYS[2], KEYS[3]
-local holder, ends, present, mode = ARGV[1], tonumber(ARGV[2]), ARGV[3], ARGV[4]
-local reads, writes, waits = tonumber(ARGV[5]), tonumber(ARGV[7]), tonumber(ARGV[9])
-local place = ARGV[10] ~= '' and ARGV[10] or holder
+local holder, deadline, current, mode = ARGV[1], tonumber(ARGV[2]), ARGV[3], ARGV[4]
+local reads, writes, heartbeat_timeout = tonumber(ARGV[5]), tonumber(ARGV[7]), tonumber(ARGV[9])
+local ticket = ARGV[10] ~= '' and ARGV[10] or holder
 
 local now = clock()
-if ends <= now then
+if deadline <= now then
   return { 3, now }
 end
-local is = mode_of(lock)
-if is == 'foreign' then
+local current_mode = mode_of(lock)
+if current_mode == 'foreign' then
   return { 5, now }
 end
-local longest, written, strange, later = -2, false, false, false
-if is ~= 'free' then
-  longest, written, strange, later = others(lock, present, holder)
+local longest, has_writer, foreign, superseded = -2, false, false, false
+if current_mode ~= 'free' then
+  longest, has_writer, foreign, superseded = scan_holders(lock, current, holder)
 end
-if strange then
+if foreign then
   return { 5, now }
 end
-local number = number_of(holder, client_of(holder))
-if later or present ~= '' and latest(lock, present) >= number then
+local seq = seq_of(holder, client_of(holder))
+if superseded or current ~= '' and latest_seq(lock, current) >= seq then
   return { 4, now }
 end
-if present ~= '' and redis.call('HEXISTS', lock, present) + redis.call('HEXISTS', lock, present .. ':write') == 0 then
+if current ~= '' and redis.call('HEXISTS', lock, current) + redis.call('HEXISTS', lock, current .. ':write') == 0 then
   return { 0, now }
 end
 local ttl = redis.call('PTTL', lock)
 
-local function refuse(key, left, ms)
-  if waits > 0 then
-    stand(key, place, now, ms or waits)
+local function busy(key, retry_after, ms)
+  if heartbeat_timeout > 0 then
+    enqueue(key, ticket, now, ms or heartbeat_timeout)
   end
-  return { 2, now, left }
+  return { 2, now, retry_after }
 end
 
 if mode == 'write' then
-  if written then
-    return refuse(writers, ttl)
+  if has_writer then
+    return busy(writers, ttl)
   end
-  if longest ~= -2 or present ~= '' then
-    return refuse(writers, longest == forever and -1 or math.max(longest, ttl))
+  if longest ~= -2 or current ~= '' then
+    return busy(writers, longest == forever and -1 or math.max(longest, ttl))
   end
-  local turn_ends = turn_of(readers, now)
+  local phase_end = read_phase_end(readers, now)
   -- '' itself counts, too.
-  if turn_ends > 0 and redis.call('ZCOUNT', readers, '(' .. now, '+inf') > 1 then
-    return refuse(writers, turn_ends - now)
+  if phase_end > 0 and redis.call('ZCOUNT', readers, '(' .. now, '+inf') > 1 then
+    return busy(writers, phase_end - now)
   end
   if redis.call('ZSCORE', readers, '') then
     redis.call('DEL', readers) -- they have had their turn: who lives stands again
   end
-  redis.call('ZREM', writers, place)
+  redis.call('ZREM', writers, ticket)
 else
-  if written or present ~= '' and redis.call('HEXISTS', lock, present .. ':write') == 1 then
+  if has_writer or current ~= '' and redis.call('HEXISTS', lock, current .. ':write') == 1 then
     -- No longer than the lock can last: a reader that dies with the writer
     -- shouldn't keep others out after both.
-    return refuse(readers, ttl, ttl < 0 and waits or math.min(waits, ttl + 1000))
+    return busy(readers, ttl, ttl < 0 and heartbeat_timeout or math.min(heartbeat_timeout, ttl + 1000))
   end
   local top = redis.call('ZREVRANGE', writers, 0, 0, 'WITHSCORES')
-  local last, turn_ends = tonumber(top[2] or 0), turn_of(readers, now)
-  if last > now and (turn_ends == 0 or not redis.call('ZSCORE', readers, place)) then
-    if turn_ends > 0 then
-      return { 2, now, math.min(last, turn_ends) - now } -- it isn't its turn, but may be at the next
+  local last, phase_end = tonumber(top[2] or 0), read_phase_end(readers, now)
+  if last > now and (phase_end == 0 or not redis.call('ZSCORE', readers, ticket)) then
+    if phase_end > 0 then
+      return { 2, now, math.min(last, phase_end) - now } -- it isn't its turn, but may be at the next
     end
-    return refuse(readers, last - now)
+    return busy(readers, last - now)
   end
-  if redis.call('ZREM', readers, place) == 1 and redis.call('ZCARD', readers) == 1 then
+  if redis.call('ZREM', readers, ticket) == 1 and redis.call('ZCARD', readers) == 1 then
     redis.call('ZREM', readers, '') -- the last of those whose turn it was
   end
 end
 
-local grantee = present ~= '' and present or holder
-local read_lease = read_lease_for(lock, grantee, tonumber(ARGV[6]), ends - now)
-local write_lease = math.min(tonumber(ARGV[8]), ends - now)
-hold(lock, grantee, number, reads, read_lease, writes, write_lease, longest)
+local grantee = current ~= '' and current or holder
+local read_lease = read_lease_for(lock, grantee, tonumber(ARGV[6]), deadline - now)
+local write_lease = math.min(tonumber(ARGV[8]), deadline - now)
+store_holds(lock, grantee, seq, reads, read_lease, writes, write_lease, longest)
 return { 1, now, math.max(read_lease, write_lease) }

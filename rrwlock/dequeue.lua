@@ -13,34 +13,34 @@
 -- Publishes  '1' when the last writer left, '0' when the last of the readers whose turn it is
 --          did
 -- Repeat   safe: no place comes back, and later holders have larger numbers
-local lock, writers, readers, channel, place = KEYS[1], KEYS[2], KEYS[3], ARGV[2], ARGV[4]
+local lock, writers, readers, channel, ticket = KEYS[1], KEYS[2], KEYS[3], ARGV[2], ARGV[4]
 
 local now = clock()
-local mode, longest, written, dropped, _ = mode_of(lock), -2, false, nil, nil
+local mode, longest, has_writer, dropped, _ = mode_of(lock), -2, false, nil, nil
 if mode == 'read' or mode == 'write' then
-  longest, written, _, _, dropped = others(lock, ARGV[5], ARGV[1])
+  longest, has_writer, _, _, dropped = scan_holders(lock, ARGV[5], ARGV[1])
 end
 if dropped == 'write' then
-  if longest ~= -2 and not written then
+  if longest ~= -2 and not has_writer then
     redis.call('HSET', lock, 'mode', 'read')
   end
-  turn(readers, now, tonumber(ARGV[3]))
+  start_read_phase(readers, now, tonumber(ARGV[3]))
 end
 if dropped then
-  redis.call('ZREM', writers, place)
-  redis.call('ZREM', readers, place)
-  return { 1, now, tell(channel, '1') }
+  redis.call('ZREM', writers, ticket)
+  redis.call('ZREM', readers, ticket)
+  return { 1, now, publish(channel, '1') }
 end
-if redis.call('ZREM', writers, place) == 1 then
+if redis.call('ZREM', writers, ticket) == 1 then
   local last = redis.call('ZCOUNT', writers, '(' .. now, '+inf') == 0
-  return { 1, now, last and tell(channel, '1') or 0 }
+  return { 1, now, last and publish(channel, '1') or 0 }
 end
-local turn_ends = turn_of(readers, now)
-if redis.call('ZREM', readers, place) == 0 then
+local phase_end = read_phase_end(readers, now)
+if redis.call('ZREM', readers, ticket) == 0 then
   return { 0, now }
 end
-if turn_ends > 0 and redis.call('ZCOUNT', readers, '(' .. now, '+inf') == 1 then
+if phase_end > 0 and redis.call('ZCOUNT', readers, '(' .. now, '+inf') == 1 then
   redis.call('ZREM', readers, '')
-  return { 1, now, tell(channel, '0') }
+  return { 1, now, publish(channel, '0') }
 end
 return { 1, now, 0 }

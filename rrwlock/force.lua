@@ -24,29 +24,29 @@ local mode = mode_of(lock)
 if mode == 'foreign' then
   return { 5, now }
 end
-local _, _, strange = others(lock, '')
-if strange then
+local _, _, foreign = scan_holders(lock, '')
+if foreign then
   return { 5, now }
 end
-local opened = false
+local released = false
 for i = 4, #ARGV do
   local n = tonumber(redis.call('HGET', lock, ARGV[i]) or 0) or 0
   if redis.call('HDEL', lock, ARGV[i]) == 1 then
-    opened = true
+    released = true
     for j = math.max(1, n - 9999), n do
       redis.call('DEL', key_of(lock, ARGV[i], j))
     end
     redis.call('DEL', key_of(lock, ARGV[i], 1))
   end
 end
-if not opened then
+if not released then
   return { 0, now }
 end
-local longest, written = others(lock, '')
-if longest == -2 and not written then
+local longest, has_writer = scan_holders(lock, '')
+if longest == -2 and not has_writer then
   redis.call('DEL', lock)
 end
 if mode == 'write' then
-  turn(readers, now, tonumber(ARGV[3]))
+  start_read_phase(readers, now, tonumber(ARGV[3]))
 end
-return { 1, now, tell(channel, mode == 'write' and '1' or '0') }
+return { 1, now, publish(channel, mode == 'write' and '1' or '0') }

@@ -9,12 +9,12 @@
 -- Repeat   safe: it only looks
 local lock, mode = KEYS[1], ARGV[1]
 
-local is = mode_of(lock)
-if is == 'foreign' then
+local current_mode = mode_of(lock)
+if current_mode == 'foreign' then
   return { 5, clock() }
 end
 local found = { 1, clock() }
-if is == mode then
+if current_mode == mode then
   local all = redis.call('HGETALL', lock)
   for i = 1, #all, 2 do
     if all[i] ~= 'mode' then

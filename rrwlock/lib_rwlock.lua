@@ -47,14 +47,14 @@ local function ttl_of(key)
 end
 
 -- ours reports whether a holder is one of this module's: Redisson's have two parts.
-local function ours(holder)
+local function is_go_holder(holder)
   return string.find(holder, '^[^:]*:.*:%d+$')
 end
 
 -- life is how long the longest of a holder's n read holds lasts, -2 if none does.
 -- No owner has ten thousand; a foreign hash may seem to.
-local function life(lock, holder, n)
-  if ours(holder) then
+local function read_ttl(lock, holder, n)
+  if is_go_holder(holder) then
     return ttl_of(key_of(lock, holder, 1))
   end
   local longest = -2
@@ -65,7 +65,7 @@ local function life(lock, holder, n)
 end
 
 -- number_of is the number of a client's own holder, nil for one of somebody else.
-local function number_of(holder, client)
+local function seq_of(holder, client)
   return string.sub(holder, 1, #client) == client and tonumber(string.match(holder, ':(%d+)$'))
 end
 
@@ -75,15 +75,15 @@ end
 
 -- crowd is how many fields of a lock are still read all at once: that takes Redis half a
 -- millisecond.
-local crowd = 100
+local max_full_scan = 100
 
 -- one_of_many looks at a few of many readers, and returns how long the lock lasts if one of
 -- them reads, nil if none does. except and those of client don't count.
-local function one_of_many(lock, except, client)
+local function sample_readers(lock, except, client)
   -- pcall: a user without the right to this command has all of them looked at.
   for _, holder in ipairs(redis.pcall('HRANDFIELD', lock, 8)) do
     local n = tonumber(redis.call('HGET', lock, holder))
-    if n and string.find(holder, ':', 1, true) and holder ~= except and not (client and number_of(holder, client)) and life(lock, holder, n) ~= -2 then
+    if n and string.find(holder, ':', 1, true) and holder ~= except and not (client and seq_of(holder, client)) and read_ttl(lock, holder, n) ~= -2 then
       return ttl_of(lock)
     end
   end
@@ -99,56 +99,56 @@ end
 --
 -- Of a crowd of readers only a few are looked at. The longest then is as long as the lock lasts,
 -- which may be longer; and what a client asked for before keeps writers out until its end.
-local function others(lock, except, request)
+local function scan_holders(lock, except, request)
   local client = request and client_of(request)
-  if redis.call('HLEN', lock) > crowd and redis.call('HGET', lock, 'mode') == 'read' then
-    local lasts = one_of_many(lock, except, client)
-    if lasts then
-      return lasts, false, false, false
+  if redis.call('HLEN', lock) > max_full_scan and redis.call('HGET', lock, 'mode') == 'read' then
+    local lock_ttl = sample_readers(lock, except, client)
+    if lock_ttl then
+      return lock_ttl, false, false, false
     end
   end
   local all = redis.call('HGETALL', lock)
-  local longest, writes, strange, gone = -2, false, false, {}
-  local dropped, later = nil, false
+  local longest, writes, foreign, stale = -2, false, false, {}
+  local dropped, superseded = nil, false
   for i = 1, #all, 2 do
     local field, n = all[i], tonumber(all[i + 1])
     local writer = string.sub(field, -6) == ':write'
     local holder = writer and string.sub(field, 1, -7) or field
-    local number = client and number_of(holder, client)
+    local seq = client and seq_of(holder, client)
     if field == 'mode' or holder == except then
       -- looked at by the caller
     elseif not n or not string.find(field, ':', 1, true) then
-      strange = true
-    elseif number and number >= number_of(request, client) then
-      later = true
-    elseif number then
-      gone[#gone + 1] = field
+      foreign = true
+    elseif seq and seq >= seq_of(request, client) then
+      superseded = true
+    elseif seq then
+      stale[#stale + 1] = field
       dropped = (writer or dropped == 'write') and 'write' or 'read'
     elseif writer then
       writes = true
     else
-      local ttl = life(lock, field, n)
+      local ttl = read_ttl(lock, field, n)
       longest = math.max(longest, ttl)
       if ttl == -2 then
-        gone[#gone + 1] = field
+        stale[#stale + 1] = field
       end
     end
   end
-  if not strange and not later then
-    for _, field in ipairs(gone) do
+  if not foreign and not superseded then
+    for _, field in ipairs(stale) do
       redis.call('HDEL', lock, field)
       redis.call('DEL', key_of(lock, field, 1))
     end
-    if #gone > 0 and redis.call('HLEN', lock) == 1 then
+    if #stale > 0 and redis.call('HLEN', lock) == 1 then
       redis.call('DEL', lock) -- only the mode was left
     end
   end
-  return longest, writes, strange, later, dropped
+  return longest, writes, foreign, superseded, dropped
 end
 
 -- latest is the number of the latest request that said how a holder reads. It stands in the key
 -- of the read holds.
-local function latest(lock, holder)
+local function latest_seq(lock, holder)
   return tonumber(redis.call('GET', key_of(lock, holder, 1)) or 0)
 end
 
@@ -158,13 +158,13 @@ end
 -- A late request grants no more than left. But a renewal may have overtaken it, so it never
 -- reduces the current lease below wanted. That is enough, because wanted covers every hold that
 -- remains, and is a full lease if one of them is renewed. Only the excess of a released hold is cut.
-local function read_lease_for(lock, holder, wanted, left)
-  if wanted <= left then
+local function read_lease_for(lock, holder, wanted, remaining)
+  if wanted <= remaining then
     return wanted
   end
   -- The read holds of a writer are protected by the expiry of the whole lock.
   local writes = redis.call('HEXISTS', lock, holder .. ':write') == 1
-  return math.max(left, math.min(wanted, ttl_of(writes and lock or key_of(lock, holder, 1))))
+  return math.max(remaining, math.min(wanted, ttl_of(writes and lock or key_of(lock, holder, 1))))
 end
 
 -- hold writes how a holder has the lock from now on, as the request of this number says: so
@@ -172,7 +172,7 @@ end
 -- never shortened. read_lease replaces the current one: see read_lease_for. longest is how long
 -- others read. What is taken away goes first: then Redis lets the rest be written even where its
 -- memory is full.
-local function hold(lock, holder, number, reads, read_lease, writes, write_lease, longest)
+local function store_holds(lock, holder, seq, reads, read_lease, writes, write_lease, longest)
   if writes == 0 then
     redis.call('HDEL', lock, holder .. ':write')
   elseif redis.call('HEXISTS', lock, holder .. ':write') == 1 then
@@ -183,7 +183,7 @@ local function hold(lock, holder, number, reads, read_lease, writes, write_lease
     redis.call('DEL', key_of(lock, holder, 1))
   else
     redis.call('HSET', lock, holder, reads)
-    redis.call('SET', key_of(lock, holder, 1), string.format('%.0f', number), 'PX', read_lease)
+    redis.call('SET', key_of(lock, holder, 1), string.format('%.0f', seq), 'PX', read_lease)
     longest = math.max(longest, read_lease)
   end
   if writes > 0 then
@@ -196,10 +196,10 @@ local function hold(lock, holder, number, reads, read_lease, writes, write_lease
 end
 
 -- stand notes that somebody waits, which counts for ms, and forgets whom to count no more.
-local function stand(key, who, now, ms)
+local function enqueue(key, ticket, now, ms)
   local ttl = redis.call('PTTL', key)
   redis.call('ZREMRANGEBYSCORE', key, '-inf', now)
-  redis.call('ZADD', key, now + ms, who)
+  redis.call('ZADD', key, now + ms, ticket)
   if ttl < ms then
     redis.call('PEXPIRE', key, ms)
   end
@@ -207,21 +207,21 @@ end
 
 -- turn_of is until when it is the turn of the readers that waited for a writer to go,
 -- 0 if it isn't.
-local function turn_of(readers, now)
-  local turn = tonumber(redis.call('ZSCORE', readers, '') or 0)
-  return turn > now and turn or 0
+local function read_phase_end(readers, now)
+  local score = tonumber(redis.call('ZSCORE', readers, '') or 0)
+  return score > now and score or 0
 end
 
 -- turn begins the readers' turn, if there are any that wait.
-local function turn(readers, now, ms)
+local function start_read_phase(readers, now, ms)
   if redis.call('ZCOUNT', readers, '(' .. now, '+inf') > 0 then
-    stand(readers, '', now, ms)
+    enqueue(readers, '', now, ms)
   end
 end
 
 -- tell publishes and returns how many listen, -1 if that was refused: a user without rights
 -- to the channel must still be able to unlock.
-local function tell(channel, message)
-  local told = redis.pcall('PUBLISH', channel, message)
-  return type(told) == 'number' and told or -1
+local function publish(channel, message)
+  local reply = redis.pcall('PUBLISH', channel, message)
+  return type(reply) == 'number' and reply or -1
 end

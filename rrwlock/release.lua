@@ -23,14 +23,14 @@ if mode == 'free' or mode == 'foreign' then
   return { 0, now }
 end
 local read = redis.call('DEL', key_of(lock, holder, 1)) == 1
-local there = redis.call('HDEL', lock, holder) == 1
+local had_field = redis.call('HDEL', lock, holder) == 1
 local wrote = redis.call('HDEL', lock, holder .. ':write') == 1
-if not there and not wrote then
+if not had_field and not wrote then
   return { 0, now }
 end
-local longest, _, strange = others(lock, holder)
+local longest, _, foreign = scan_holders(lock, holder)
 local listeners = 0
-if longest ~= -2 or strange then
+if longest ~= -2 or foreign then
   if mode == 'write' and wrote then
     redis.call('HSET', lock, 'mode', 'read')
   end
@@ -40,16 +40,16 @@ if longest ~= -2 or strange then
 elseif mode == 'read' or wrote then
   redis.call('DEL', lock)
   if mode == 'read' then
-    listeners = tell(channel, '0')
+    listeners = publish(channel, '0')
   end
 end
-local left = tonumber(ARGV[4]) - now
-if left > 0 then -- no client takes this holder for its own
+local reserved_for = tonumber(ARGV[4]) - now
+if reserved_for > 0 then -- no client takes this holder for its own
   local as_writer = wrote and 1 or 0
-  hold(lock, 'done.' .. holder, 0, 1 - as_writer, left, as_writer, left, longest)
+  store_holds(lock, 'done.' .. holder, 0, 1 - as_writer, reserved_for, as_writer, reserved_for, longest)
 end
 if wrote then
-  turn(readers, now, tonumber(ARGV[3]) + math.max(left, 0))
-  listeners = tell(channel, '1')
+  start_read_phase(readers, now, tonumber(ARGV[3]) + math.max(reserved_for, 0))
+  listeners = publish(channel, '1')
 end
 return { (wrote or read) and 1 or 0, now, listeners }

@@ -12,7 +12,7 @@
 --          once the holder is gone
 local lease = tonumber(ARGV[1])
 
-local function stretch(key)
+local function extend(key)
   local ttl = redis.call('PTTL', key)
   if ttl >= 0 and ttl <= lease then -- a renewal that replicas confirm has to write
     redis.call('PEXPIRE', key, lease)
@@ -28,10 +28,10 @@ for i, lock in ipairs(KEYS) do
   local reads = redis.pcall('HEXISTS', lock, holder) == 1 and redis.call('EXISTS', lock, key_of(lock, holder, 1)) == 2
   held[i] = (writes or reads) and 1 or 0
   if reads then
-    stretch(key_of(lock, holder, 1))
+    extend(key_of(lock, holder, 1))
   end
   if held[i] == 1 then
-    stretch(lock)
+    extend(lock)
   end
 end
 return held

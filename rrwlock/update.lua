@@ -21,11 +21,11 @@
 -- Repeat   safe: all values are absolute, and a later request wins. A late one doesn't undo
 --          a renewal: see read_lease_for
 local lock, readers = KEYS[1], KEYS[3]
-local holder, ends = ARGV[1], tonumber(ARGV[2])
+local holder, deadline = ARGV[1], tonumber(ARGV[2])
 local reads, writes = tonumber(ARGV[3]), tonumber(ARGV[5])
 
 local now = clock()
-if ends <= now then
+if deadline <= now then
   return { 3, now }
 end
 local wrote = redis.call('HEXISTS', lock, holder .. ':write') == 1
@@ -33,17 +33,17 @@ local read = redis.call('HEXISTS', lock, holder) == 1 and ttl_of(key_of(lock, ho
 if not wrote and (not read or writes > 0) then
   return { 0, now }
 end
-local number = tonumber(ARGV[9])
-if latest(lock, holder) >= number then
+local seq = tonumber(ARGV[9])
+if latest_seq(lock, holder) >= seq then
   return { 4, now }
 end
-local longest = others(lock, holder)
-local read_lease = read_lease_for(lock, holder, tonumber(ARGV[4]), ends - now)
-local write_lease = math.min(tonumber(ARGV[6]), ends - now)
+local longest = scan_holders(lock, holder)
+local read_lease = read_lease_for(lock, holder, tonumber(ARGV[4]), deadline - now)
+local write_lease = math.min(tonumber(ARGV[6]), deadline - now)
 redis.call('HDEL', lock, '') -- behind a command that needs no memory, others may have some though it is full
-hold(lock, holder, number, reads, read_lease, writes, write_lease, longest)
+store_holds(lock, holder, seq, reads, read_lease, writes, write_lease, longest)
 if wrote and writes == 0 then
-  turn(readers, now, tonumber(ARGV[8]))
-  tell(ARGV[7], '1')
+  start_read_phase(readers, now, tonumber(ARGV[8]))
+  publish(ARGV[7], '1')
 end
 return { 1, now, math.max(read_lease, write_lease) }

@@ -9,15 +9,15 @@
 -- Writes   KEYS[1] if granted      Publishes  nothing
 -- Repeat   see record.lua
 function operations.acquire(n)
-  local has, set = number()
-  if not has then
+  local free, set = read_free()
+  if not free then
     return set
   end
   if not set then
     return 2
   end
-  if has < tonumber(n) then
-    return has < 0 and has or 10 + has
+  if free < tonumber(n) then
+    return free < 0 and free or 10 + free
   end
   redis.call('DECRBY', KEYS[1], n)
   return 1

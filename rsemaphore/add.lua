@@ -11,16 +11,16 @@
 --          3  the number would leave what a Lua number holds; nothing was written
 -- Writes   KEYS[1], whose expiry stays      Publishes  the new number
 -- Repeat   see record.lua
-function operations.add(n, channel, there)
-  local has, set = number()
-  if not has then
+function operations.add(n, channel, if_exists)
+  local free, set = read_free()
+  if not free then
     return set
   end
-  if there == '1' and not set then
+  if if_exists == '1' and not set then
     return 0
   end
-  local new = has + tonumber(n)
-  if new > limit or new < -limit then
+  local new = free + tonumber(n)
+  if new > max_permits or new < -max_permits then
     return 3
   end
   redis.call('INCRBY', KEYS[1], n)

@@ -12,22 +12,22 @@
 -- Repeat   see record.lua. If the record was lost with the data, a repeated release still
 --          cannot exceed the ceiling
 function operations.with_default(default, channel, name, ...)
-  local free, set = number()
+  local free, set = read_free()
   if not free then
     return set
   end
   local n, _, if_exists = ...
   if not set and if_exists ~= '1' then
     free = tonumber(default)
-    if name == 'add' and free + tonumber(n) > limit then
+    if name == 'add' and free + tonumber(n) > max_permits then
       return 3
     end
     redis.call('SET', KEYS[1], default)
     publish(channel, free)
   end
   if name == 'release' then -- never lowers a number that is already above the ceiling
-    local kept = math.max(0, math.min(tonumber(n), tonumber(default) - free))
-    return operations.add(string.format('%.0f', kept), channel, if_exists)
+    local accepted = math.max(0, math.min(tonumber(n), tonumber(default) - free))
+    return operations.add(string.format('%.0f', accepted), channel, if_exists)
   end
   return operations[name](...)
 end

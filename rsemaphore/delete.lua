@@ -9,8 +9,8 @@
 -- Writes   KEYS[1], KEYS[3]      Publishes  nothing
 -- Repeat   see record.lua
 function operations.delete()
-  local has, set = number()
-  if not has then
+  local free, set = read_free()
+  if not free then
     return set
   end
   if #KEYS > 3 then

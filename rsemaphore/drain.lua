@@ -8,12 +8,12 @@
 -- Writes   KEYS[1], to 0 if it exists; its expiry stays      Publishes  nothing
 -- Repeat   see record.lua
 function operations.drain()
-  local has, set = number()
-  if not has then
+  local free, set = read_free()
+  if not free then
     return set
   end
-  if has ~= 0 then
-    redis.call('INCRBY', KEYS[1], string.format('%.0f', -has))
+  if free ~= 0 then
+    redis.call('INCRBY', KEYS[1], string.format('%.0f', -free))
   end
-  return has
+  return free
 end

@@ -9,8 +9,8 @@
 -- Writes   the expiry of KEYS[1] and KEYS[3]      Publishes  nothing
 -- Repeat   see record.lua
 function operations.expire(ttl)
-  local has, set = number()
-  if not has then
+  local free, set = read_free()
+  if not free then
     return set
   end
   if not set then

@@ -12,24 +12,24 @@
 -- Repeat   see record.lua
 local permits, never = KEYS[3], 922337203685477
 
-local function whole(n)
+local function format_int(n)
   return string.format('%.0f', n)
 end
 
 -- look returns the number of free permits, whether it was set, and how many of them
 -- have expired and still stand in the set; or what number() returns for another value.
-local function look()
-  local free, set = number()
+local function read_state()
+  local free, set = read_free()
   if not free then
     return nil, set
   end
-  local expired = redis.call('ZCOUNT', permits, '-inf', whole(now))
+  local expired = redis.call('ZCOUNT', permits, '-inf', format_int(now))
   return set and free + expired or 0, set, expired
 end
 
 -- collect moves back what has expired. A thousand at a time: Redis does nothing else
 -- meanwhile, and the others count as free where they are.
-local function collect(expired, set)
+local function collect_expired(expired, set)
   if expired == 0 then
     return
   end
@@ -41,7 +41,7 @@ local function collect(expired, set)
 end
 
 -- lives returns when a permit expires, or nil if it is unknown or has expired.
-local function lives(id)
+local function expiry_of(id)
   local score = tonumber(redis.call('ZSCORE', permits, id) or '')
   if score and score > now then
     return score

@@ -13,7 +13,7 @@
 --          publishes, which for a release includes the permits that are then discarded
 -- Repeat   see record.lua
 function operations.with_default(default, channel, name, ...)
-  local free, set, expired = look()
+  local free, set, expired = read_state()
   if not free then
     return set
   end
@@ -24,16 +24,16 @@ function operations.with_default(default, channel, name, ...)
   local function discard(n)
     n = math.min(n, excess)
     if n > 0 then
-      redis.call('INCRBY', KEYS[1], whole(-n))
+      redis.call('INCRBY', KEYS[1], format_int(-n))
       excess = excess - n
     end
   end
 
   if not set then
-    if name == 'add' and default - used - expired + tonumber((...)) > limit then
+    if name == 'add' and default - used - expired + tonumber((...)) > max_permits then
       return 3
     end
-    redis.call('SET', KEYS[1], whole(default - used - expired)) -- collect() adds the expired ones
+    redis.call('SET', KEYS[1], format_int(default - used - expired)) -- collect() adds the expired ones
     if default > used then
       publish(channel, default - used)
     end

@@ -10,17 +10,17 @@
 -- Publishes  the number of free permits, if some had expired
 -- Repeat   see record.lua
 function operations.extend(id, lease, channel)
-  local free, set, expired = look()
+  local free, set, expired = read_state()
   if not free then
     return set
   end
-  local at = lives(id)
-  collect(expired, set)
-  if at and at < now + lease then
-    redis.call('ZADD', permits, whole(now + lease), id)
+  local expires_at = expiry_of(id)
+  collect_expired(expired, set)
+  if expires_at and expires_at < now + lease then
+    redis.call('ZADD', permits, format_int(now + lease), id)
   end
   if set and expired > 0 then
     publish(channel, free)
   end
-  return at and 1 or 0
+  return expires_at and 1 or 0
 end

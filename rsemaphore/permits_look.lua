@@ -15,13 +15,13 @@ local now = tonumber(clock[1]) * 1000 + math.floor(tonumber(clock[2]) / 1000)
 local value = redis.call('GET', KEYS[1]) or ''
 local expired = redis.call('ZCOUNT', KEYS[2], '-inf', string.format('%.0f', now))
 local used = redis.call('ZCARD', KEYS[2]) - expired
-local lasts = 0
+local ttl = 0
 if ARGV[1] then
   local score = tonumber(redis.call('ZSCORE', KEYS[2], ARGV[1]) or '')
   if score and score >= 922337203685477 then
-    lasts = -1
+    ttl = -1
   elseif score and score > now then
-    lasts = score - now
+    ttl = score - now
   end
 end
-return { value, expired, used, lasts }
+return { value, expired, used, ttl }

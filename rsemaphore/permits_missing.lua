@@ -10,7 +10,7 @@
 -- Repeat   see record.lua
 function operations.missing(...)
   for i, id in ipairs({ ... }) do
-    if not lives(id) then
+    if not expiry_of(id) then
       return i
     end
   end

@@ -11,35 +11,35 @@
 --          if it changed
 -- Repeat   see record.lua
 function operations.release(channel, all, ...)
-  local free, set, expired = look()
+  local free, set, expired = read_state()
   if not free then
     return set
   end
-  local there, unknown = 0, nil
+  local released, unknown = 0, nil
   if all == '0' and expired <= 1000 then -- all that stand there after collect() haven't expired
-    collect(expired, set)
-    there = redis.call('ZREM', permits, ...)
+    collect_expired(expired, set)
+    released = redis.call('ZREM', permits, ...)
   else
     local ids = {}
     for i, id in ipairs({ ... }) do
-      if lives(id) then
+      if expiry_of(id) then
         ids[#ids + 1] = id
       else
         unknown = unknown or i
       end
     end
     unknown = all == '1' and unknown
-    collect(expired, set)
+    collect_expired(expired, set)
     if #ids > 0 and not unknown then
-      there = redis.call('ZREM', permits, unpack(ids))
+      released = redis.call('ZREM', permits, unpack(ids))
     end
   end
-  if set and there > 0 then
-    redis.call('INCRBY', KEYS[1], there)
+  if set and released > 0 then
+    redis.call('INCRBY', KEYS[1], released)
   end
-  local told = true
-  if set and there + expired > 0 then
-    told = publish(channel, free + there)
+  local published = true
+  if set and released + expired > 0 then
+    published = publish(channel, free + released)
   end
-  return unknown and -unknown or 2 * there + (told and 0 or 1)
+  return unknown and -unknown or 2 * released + (published and 0 or 1)
 end

@@ -17,17 +17,17 @@ local lease = tonumber(ARGV[1])
 -- full it is: ZADD would be, and the permits would run out.
 redis.pcall('ZREM', KEYS[1], '')
 
-local ends = {}
+local results = {}
 for i, permits in ipairs(KEYS) do
   -- pcall: a key of another type is a lost permit, not a failure of the others.
   local score = redis.pcall('ZSCORE', permits, ARGV[i + 1])
   score = type(score) ~= 'table' and score and tonumber(score)
-  ends[i] = score and score > now and score
+  results[i] = score and score > now and score
 end
 for i, permits in ipairs(KEYS) do
-  if ends[i] and ends[i] < now + lease then
+  if results[i] and results[i] < now + lease then
     redis.call('ZADD', permits, string.format('%.0f', now + lease), ARGV[i + 1])
   end
-  ends[i] = ends[i] and 1 or 0
+  results[i] = results[i] and 1 or 0
 end
-return ends
+return results

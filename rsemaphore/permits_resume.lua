@@ -11,14 +11,14 @@
 -- Publishes  nothing
 -- Repeat   see record.lua
 function operations.resume(from, to, lease)
-  local at = lives(from)
-  if not at then
+  local expires_at = expiry_of(from)
+  if not expires_at then
     return 0
   end
-  if at >= never or at < now + lease then
-    at = now + lease
+  if expires_at >= never or expires_at < now + lease then
+    expires_at = now + lease
   end
-  redis.call('ZADD', permits, whole(at), to) -- before ZREM: an empty set would go, and its expiry with it
+  redis.call('ZADD', permits, format_int(expires_at), to) -- before ZREM: an empty set would go, and its expiry with it
   redis.call('ZREM', permits, from)
   return 1
 end

@@ -10,16 +10,16 @@
 --          expired      Publishes  n, if anything changed
 -- Repeat   see record.lua
 function operations.total(n, channel)
-  local free, set, expired = look()
+  local free, set, expired = read_state()
   if not free then
     return set
   end
   local used = redis.call('ZCARD', permits) - expired
-  collect(expired, set)
-  local more = n - used - free
-  if set and more == 0 and expired == 0 then
+  collect_expired(expired, set)
+  local delta = n - used - free
+  if set and delta == 0 and expired == 0 then
     return 1
   end
-  redis.call('INCRBY', KEYS[1], whole(more))
+  redis.call('INCRBY', KEYS[1], format_int(delta))
   return publish(channel, tonumber(n)) and 1 or 2
 end

@@ -10,8 +10,8 @@
 -- Writes   KEYS[1]      Publishes  the number
 -- Repeat   see record.lua
 function operations.set(n, channel, ttl)
-  local has, set = number()
-  if not has then
+  local free, set = read_free()
+  if not free then
     return set
   end
   if set then
