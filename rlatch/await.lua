@@ -1,16 +1,16 @@
--- await.lua: look whether a latch is open, or has been since the first look.
+-- await.lua: check whether a latch is open, or has opened since the caller's first check.
 --
 -- KEYS[1]  latch    string: the count; absent = 0 = open
 -- KEYS[2]  opened   private key, see count.lua
--- ARGV[1]  life     ms: longer than the caller waits until it looks again
--- ARGV[2]  seen     what the first look found in KEYS[2]; nil: this is the first look
+-- ARGV[1]  ttl      of KEYS[2] in ms; longer than the caller's time between checks
+-- ARGV[2]  seen     the value of KEYS[2] at the first check; absent in the first check
 --
--- Returns  0  it is open, or was opened after the first look
+-- Returns  0  it is open, or has opened since the first check
 --          1  the key holds a string that is not a count
---          10 + n  it is closed; n is what stands in KEYS[2]
--- Writes   KEYS[2], for as long as life, if the latch is closed: an opening is only noted
---          there if somebody waits      Publishes  nothing
--- Repeat   safe: it writes what stands there, or that there was no opening
+--          10 + n  it is closed; n is the value of KEYS[2]
+-- Writes   KEYS[2] and its expiry, if the latch is closed. An opening is recorded only while
+--          that key exists      Publishes  nothing
+-- Repeat   safe: it never changes an existing value
 local count, ttl, seen = redis.call('GET', KEYS[1]), ARGV[1], ARGV[2]
 
 if not count then
@@ -23,7 +23,7 @@ if tonumber(count) <= 0 then
   return 0
 end
 local opened = redis.call('GET', KEYS[2])
--- Its absence says nothing, nor does '0': it has a time to live.
+-- The key can expire and be recreated, so neither its absence nor '0' indicates an opening.
 if seen and opened and opened ~= '0' and opened ~= seen then
   return 0
 end

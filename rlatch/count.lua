@@ -1,20 +1,18 @@
--- count.lua: opens the operations on a latch: it reads the count, and lets those go who
--- wait.
+-- count.lua: functions shared by the operations on a latch.
 --
 -- KEYS[1]  latch    string: the count; absent = 0 = open
--- KEYS[2]  record   see record.lua, which opens the script
--- KEYS[3]  opened   private key: when the latch was opened last, in microseconds of the
---                   server's clock; '0' if it wasn't; absent if nobody waits. Who began to
---                   wait before an opening needn't wait on, even if the latch has been set
---                   again since
+-- KEYS[2]  record   see record.lua, which begins the script
+-- KEYS[3]  opened   private key: when the latch last opened, in microseconds of the server's
+--                   clock; '0' if it has not; absent if there are no waiters. It lets a waiter
+--                   detect an opening even if the latch has been set again since
 -- ARGV     none
 --
 -- Returns  nothing by itself
--- Writes   through open(): KEYS[1], KEYS[3]      Publishes  what open() is given
+-- Writes   through open: KEYS[1], KEYS[3]      Publishes  the message passed to open
 -- Repeat   see record.lua
 local latch, opened = KEYS[1], KEYS[3]
 
--- count returns the count, false if there is none, or what the key holds instead.
+-- count returns the count, false if there is none, or other_type or other_value.
 local function count()
   local value = text(latch)
   if not value or value == other_type then
@@ -24,8 +22,8 @@ local function count()
   return n and n < 9223372036854775807 and n or other_value
 end
 
--- tell reports whether waiters could be told: a user without rights to the channel must
--- still be able to count down.
+-- publish notifies waiters and reports whether Redis accepted the command. A user without ACL
+-- permission for the channel must still be able to count down.
 local function publish(channel, message)
   local reply = redis.pcall('PUBLISH', channel, message)
   return not (type(reply) == 'table' and reply.err)

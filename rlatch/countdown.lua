@@ -1,13 +1,13 @@
--- countdown.lua: take one off a latch's count.
+-- countdown.lua: decrement a latch's count.
 --
 -- KEYS     see count.lua
--- ARGV     channel: told '0' when the count reaches zero
+-- ARGV     channel: receives '0' when the count reaches zero
 --
--- Returns  1  counted down, and some are left
+-- Returns  1  counted down; the count is still positive
 --          2  counted down to zero
---          3  counted down to zero, but the notification was refused: waiters poll
+--          3  counted down to zero, but Redis rejected PUBLISH, so waiters must poll
 --          0  it was open; nothing was written
--- Writes   KEYS[1]; at zero KEYS[3], if somebody waits      Publishes  '0' at zero
+-- Writes   KEYS[1]; at zero also KEYS[3], if there are waiters      Publishes  '0' at zero
 -- Repeat   see record.lua
 function operations.countdown(channel)
   local n = count()

@@ -1,12 +1,12 @@
--- delete.lua: open a latch whatever its count.
+-- delete.lua: open a latch regardless of its count.
 --
 -- KEYS     see count.lua
--- ARGV     channel: told '1' that the latch is gone, as by Redisson
+-- ARGV     channel: receives '1', as in Redisson
 --
 -- Returns  1  deleted
---          2  deleted, but the notification was refused: waiters poll
---          0  there was none
--- Writes   KEYS[1]; KEYS[3], if somebody waits      Publishes  '1' if it was there
+--          2  deleted, but Redis rejected PUBLISH, so waiters must poll
+--          0  it did not exist
+-- Writes   KEYS[1]; KEYS[3], if there are waiters      Publishes  '1' if it existed
 -- Repeat   see record.lua
 function operations.delete(channel)
   local n = count()

@@ -1,11 +1,11 @@
 -- set.lua: give an open latch a count.
 --
 -- KEYS     see count.lua
--- ARGV     count: an integer >= 0; channel: told of the new count
+-- ARGV     count: an integer >= 0; channel: notified of the new count
 --
 -- Returns  1  set; a count of zero leaves the latch open
---          2  set, but the notification was refused
---          0  the latch is closed already; nothing was written
+--          2  set, but Redis rejected PUBLISH
+--          0  the latch already has a count; nothing was written
 -- Writes   KEYS[1]      Publishes  '1' if there is a count now
 -- Repeat   see record.lua
 function operations.set(new, channel)

@@ -1,19 +1,19 @@
--- acquire.lua: take permits out of the window, or learn when there will be enough.
+-- acquire.lua: acquire permits, or learn when there will be enough.
 --
 -- KEYS     see window.lua
--- ARGV     wanted: number of permits, 1 to 2^32 - 1; member: what the grant is to be
---          called in the sorted set; new, per, kind, keep: the rate to set first if there is
---          none, as operations.rate has them. Absent: none is set
+-- ARGV     wanted: number of permits, 1 to 2^32 - 1
+--          member: the grant's member in the sorted set
+--          optionally new, per, kind, keep_alive_ms: the rate to set if there is none; see rate.lua
 --
 -- Returns  1  granted
 --          2  no rate is set
---          3  more wanted than the rate
---          4  not known yet: more grants have left the window than one command can
---             count. Each drops some of them: ask again
---          10 + n  refused: in n ms there are enough, unless others are granted before.
---             Where too many grants have to leave to count them all: not before that
--- Writes   value, permits; with keepAliveTime their expiry and the limiter's, after a
---          refusal, too      Publishes  nothing
+--          3  wanted exceeds the rate
+--          4  retry: more grants have left the window than one command can count. Each
+--             attempt removes some of them
+--          10 + n  busy: there are enough permits in n ms, unless others acquire them first.
+--             If too many grants must leave to count them all, n is a lower bound
+-- Writes   value, permits; with keepAliveTime also their expiry and the limiter's, even
+--          if busy      Publishes  nothing
 -- Repeat   see record.lua
 function operations.acquire(wanted, member, ...)
   wanted = tonumber(wanted)
@@ -28,7 +28,7 @@ function operations.acquire(wanted, member, ...)
   end
   local w = read_window()
 
-  -- refuse returns when the grant that was made at this time leaves the window.
+  -- busy returns the reply for a caller that must wait until the grant made at this time has left.
   local function busy(at)
     if w.drop > 0 then
       prune(w, 0)
@@ -60,8 +60,8 @@ function operations.acquire(wanted, member, ...)
     if n < w.live then
       return busy(grants[#grants])
     end
-    -- The grants don't add up to what is missing: the rate was raised by somebody who
-    -- left value as it was.
+    -- The grants do not add up to the missing permits: another client raised the rate without
+    -- updating value.
     w.total, w.free = w.old + freed, rate - freed
   end
 

@@ -5,9 +5,9 @@
 --
 -- Returns  their number, 0 or more
 --          -1  no rate is set
---          -2  not known yet: ask again, see acquire.lua
--- Writes   what look() puts right      Publishes  nothing
--- Repeat   safe: it takes nothing
+--          -2  retry: see reply 4 of acquire.lua
+-- Writes   the corrections of read_window; prunes before it returns -2      Publishes  nothing
+-- Repeat   safe: it grants nothing
 if bad_key then
   return redis.error_reply(bad_key == 'type' and 'WRONGTYPE no hash' or 'WRONGTYPE holdfast: a hash that is not a rate limiter')
 end

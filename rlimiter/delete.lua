@@ -1,4 +1,4 @@
--- delete.lua: remove a limiter, with its windows of all clients and of this one.
+-- delete.lua: remove a limiter, its shared window and this client's window.
 --
 -- KEYS     see window.lua
 -- ARGV     none

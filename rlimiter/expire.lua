@@ -1,4 +1,4 @@
--- expire.lua: have a limiter go after some time.
+-- expire.lua: set the TTL of a limiter.
 --
 -- KEYS     see window.lua
 -- ARGV     ttl: integer > 0, milliseconds

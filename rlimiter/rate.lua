@@ -1,17 +1,18 @@
 -- rate.lua: set the rate of a limiter.
 --
 -- KEYS     see window.lua
--- ARGV     how: 'try', only if none is set; 'set', in any case, with an empty window;
---            'update', only if one is set, with the window as it is; 'ensure', in any
---            case, with the window as it is
+-- ARGV     mode: 'try'     only if no rate is set
+--                'set'     always, and clear the window
+--                'update'  only if a rate is set; keep the window
+--                'ensure'  always; keep the window
 --          new: permits per interval, > 0
 --          per: the interval in ms, > 0
---          kind: '0' over all clients, '1' per client
---          keep: ms that the limiter lives without being used; '0': for ever
+--          kind: '0' for all clients, '1' per client
+--          keep_alive_ms: how long an idle limiter exists; '0' for forever
 --
 -- Returns  1  set
 --          0  try: a rate is set already; update: none is. Nothing was written
--- Writes   KEYS[1]; of the window of the new type, value and permits
+-- Writes   KEYS[1]; value and permits of the new kind's window
 --          Publishes  nothing
 -- Repeat   see record.lua
 function operations.rate(mode, new, per, kind, keep_alive_ms)
@@ -25,8 +26,8 @@ function operations.rate(mode, new, per, kind, keep_alive_ms)
   select_window(kind)
   local grants, total = mode ~= 'set' and redis.call('ZCARD', permits) or 0, 0
   if grants > 0 then
-    -- Of all that stand in the set; those that have left the window are added back
-    -- when they are dropped. Where value says it, a large set isn't counted.
+    -- The total includes grants that have left the window, whose permits are added back when they
+    -- are pruned. For a large set, derive it from value if possible instead of counting.
     total = grants > readable and known[value] and rate - known[value] or sum(0, -1)
   end
 

@@ -1,12 +1,12 @@
--- release.lua: give permits back: take the newest grants out of the window.
+-- release.lua: release permits by removing the newest grants from the window.
 --
 -- KEYS     see window.lua
 -- ARGV     n: number of permits
 --
--- Returns  1  released, as many of them as were in the window
+-- Returns  1  released n permits, or all if the window held fewer
 --          2  no rate is set
---          10 + n  n of them are still to be released: more grants have to leave
---             for them than one command can take out
+--          10 + m  m permits remain to be released, because one command can remove only a
+--             limited number of grants
 -- Writes   value, permits      Publishes  nothing
 -- Repeat   see record.lua
 function operations.release(n)
@@ -20,7 +20,7 @@ function operations.release(n)
   end
   local most = math.min(w.live, n, readable)
   if most == 0 then
-    prune(w, 0) -- so that the next command can
+    prune(w, 0) -- so that the next command makes progress
     sync_expiry()
     return 10 + n
   end
@@ -34,7 +34,7 @@ function operations.release(n)
     end
     local member, score = grants[i - 1], grants[i]
     local size = permits_of(member)
-    if size > n - released then -- a part of it stays, under the same id
+    if size > n - released then -- part of this grant remains, under the same ID
       part = { score = score, member = make_member(string.sub(member, 1, -5), size - (n - released)) }
       size = n - released
     end

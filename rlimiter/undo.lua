@@ -1,11 +1,11 @@
--- undo.lua: take back a grant that nobody waits for.
+-- undo.lua: remove the grant of a canceled acquisition.
 --
 -- KEYS     see window.lua
 -- ARGV     member: of the grant
 --
--- Returns  1  taken back
---          0  it isn't there: not granted, out of the window, or released
--- Writes   value and permits, of all clients or of this one      Publishes  nothing
+-- Returns  1  removed
+--          0  not found: it was never granted, has left the window, or was released
+-- Writes   value and permits, of the shared window or this client's      Publishes  nothing
 -- Repeat   see record.lua
 function operations.undo(member)
   if bad_key then

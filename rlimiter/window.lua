@@ -1,14 +1,14 @@
--- window.lua: opens the operations on a limiter, and available.lua.
+-- window.lua: functions shared by the operations on a limiter and by available.lua.
 --
 -- KEYS[1]  limiter  hash: rate, interval (ms), type ('0' over all clients, '1' per
 --                   client), keepAliveTime (ms, '0' = none); absent = no rate set
--- KEYS[2]  record   see record.lua, which opens the script; available.lua has none
--- KEYS[3]  value    string: permits left in the window; absent = not counted yet
--- KEYS[4]  permits  sorted set: the grants. Score = ms when it was granted, member =
---                   0x10, 16 bytes of an id, the permits in 32 bits, low byte first
+-- KEYS[2]  record   see record.lua, which begins the script; unused in available.lua
+-- KEYS[3]  value    string: free permits; absent = not counted yet
+-- KEYS[4]  permits  sorted set of grants. The score is the time of the grant in ms. The member
+--                   is 0x10, a 16-byte ID, and the number of permits as a little-endian uint32
 -- KEYS[5]  and KEYS[6]: value and permits of this client, for type 1
--- KEYS[7]  basis    private key: the rate by which KEYS[5] was written. Who changes the
---                   rate of all clients knows the window of one
+-- KEYS[7]  basis    private key: the rate at the time KEYS[5] was written. It is needed because
+--                   a client that changes the rate can adjust only its own window
 -- ARGV     none
 --
 -- Returns  nothing by itself
@@ -17,10 +17,10 @@
 -- Repeat   see record.lua
 local limiter = KEYS[1]
 local rate, interval, keep_alive_time -- nil if no rate is set
-local value, permits, basis     -- of the window that counts
-local bad_key                     -- what stands there instead, as record.lua calls it
+local value, permits, basis           -- keys of the selected window
+local bad_key                         -- 'type' or 'value' if KEYS[1] is not a limiter; see record.lua
 
--- choose takes the window for a type of rate.
+-- select_window selects the window for a type of rate.
 local function select_window(kind)
   value, permits, basis = KEYS[3], KEYS[4], nil
   if kind == '1' then
@@ -28,7 +28,7 @@ local function select_window(kind)
   end
 end
 
--- configure reads the rate.
+-- read_config reads the rate.
 local function read_config()
   local config = redis.pcall('HMGET', limiter, 'rate', 'interval', 'keepAliveTime', 'type')
   if config.err and string.find(config.err, 'WRONGTYPE') then
@@ -45,27 +45,27 @@ local function read_config()
 end
 read_config()
 
--- So many grants may still be read, and so many dropped, by this command. Redis needs
--- a fifth of a millisecond for that. Only a wrong value has it read more.
+-- How many more grants this command may read, and how many it may drop. The full budget takes Redis
+-- a fifth of a millisecond. Only a wrong value makes it read more.
 local readable, droppable = 200, 200
 
--- whole writes a number without exponent.
+-- format_int formats a number without an exponent.
 local function format_int(n)
   return string.format('%.0f', n)
 end
 
--- count is how many permits a member stands for.
+-- permits_of returns the number of permits in a member.
 local function permits_of(member)
   local a, b, c, d = string.byte(member, -4, -1)
   return d and a + 256 * (b + 256 * (c + 256 * d)) or 0
 end
 
--- grant is the member for n permits; id are its first 17 bytes.
+-- make_member returns the member for n permits. id is its first 17 bytes.
 local function make_member(id, n)
   return id .. string.char(n % 256, math.floor(n / 256) % 256, math.floor(n / 65536) % 256, math.floor(n / 16777216))
 end
 
--- left reads how many permits are left; nil if nobody knows.
+-- read_free returns the stored number of free permits, or nil if it is unknown.
 local function read_free()
   local n = tonumber(redis.call('GET', value) or '')
   if n and basis then
@@ -75,15 +75,15 @@ local function read_free()
   return n
 end
 
--- leave writes how many permits are left.
+-- write_free stores the number of free permits.
 local function write_free(n)
   redis.call('SET', value, format_int(n))
-  if basis then -- it is of use as long as there are grants
+  if basis then -- needed only while there are grants
     redis.call('SET', basis, format_int(rate), 'PX', format_int(interval + 60000))
   end
 end
 
--- sum is how many permits the grants of these ranks stand for.
+-- sum returns the number of permits in the grants of these ranks.
 local function sum(first, last)
   local n = 0
   for _, member in ipairs(redis.call('ZRANGE', permits, first, last)) do
@@ -92,21 +92,21 @@ local function sum(first, last)
   return n
 end
 
--- outlive has the window live as long as the limiter, and until its grants have left
--- it: whoever sets the limiter anew must not grant them a second time.
+-- sync_expiry makes the window last as long as the limiter, and at least until its grants have left
+-- it. Otherwise a limiter that is set again would grant the same permits twice.
 local function sync_expiry()
   local ttl = redis.call('PTTL', limiter)
   if ttl >= 0 then
     ttl = format_int(math.max(ttl, interval + 1))
     redis.call('PEXPIRE', value, ttl)
     redis.call('PEXPIRE', permits, ttl)
-  else -- it may have had an end before
+  else -- the limiter may have had an expiry earlier
     redis.call('PERSIST', permits)
   end
 end
 
--- used has a limiter with keepAliveTime live on; for 2 s longer than its interval at
--- least, so that those who wait for the next permit still find it.
+-- keep_alive refreshes the expiry of a limiter that has a keepAliveTime. The TTL is at least the
+-- interval plus 2 s, so that callers that wait for the next permit still find the limiter.
 local function keep_alive()
   if keep_alive_time > 0 then
     redis.call('PEXPIRE', limiter, format_int(math.max(keep_alive_time, interval + 2000)))
@@ -114,9 +114,9 @@ local function keep_alive()
   sync_expiry()
 end
 
--- restamp has the newest grants, which lie in the future, count from now on: the
--- server's clock was set back, and they would stay for as long as that. If there are
--- too many, one grant takes the place of all.
+-- restamp moves grants that are dated in the future to now. After the server's clock is set back,
+-- they would otherwise stay in the window for that much longer. If there are too many, it merges
+-- all grants into as few as possible.
 local function restamp(ahead, now)
   if ahead <= 200 then
     local args = {}
@@ -140,15 +140,15 @@ local function restamp(ahead, now)
   sync_expiry()
 end
 
--- look returns what the window is at this moment:
--- now, edge  ms; grants before edge have left the window. One at edge itself is an
---            interval old in whole ms, and may be younger by less than one
--- expired    how many grants have left, but still stand in the set
--- live       how many are in the window
--- free       how many permits could be granted; below 0 after the rate was lowered
--- atLeast    free may be more: too many grants have left to count them all at once
--- single     every grant is of one permit
--- total      permits of all grants in the set
+-- read_window returns the current state of the window:
+-- now, edge  in ms; grants before edge have left the window. One at edge has not, because
+--            it can be up to a millisecond younger than the interval
+-- expired    how many grants have left the window but are still in the set
+-- live       how many grants are in the window
+-- free       how many permits could be granted; can be negative after the rate was lowered
+-- atLeast    free is a lower bound, because too many grants have left to count them at once
+-- single     every grant is for one permit
+-- total      the permits of all grants in the set
 -- drop, old  how many grants can be dropped now, and their permits
 local function read_window()
   local time = redis.call('TIME')
@@ -158,10 +158,10 @@ local function read_window()
   w.expired = all > 0 and redis.call('ZCOUNT', permits, '-inf', '(' .. format_int(w.edge)) or 0
   w.live = all - w.expired
   if w.live == 0 then
-    w.free, w.total, w.old, w.drop = rate, 0, 0, all -- whatever value says: nothing adds up over time
+    w.free, w.total, w.old, w.drop = rate, 0, 0, all -- ignore value: permits do not accumulate
     return w
   end
-  -- Clocks of Java clients may be ahead by a little.
+  -- Allow for a little clock skew in the grants of Java clients.
   local ahead = redis.call('ZCOUNT', permits, '(' .. format_int(now + math.min(interval / 10, 1000)), '+inf')
   if ahead > 0 then
     restamp(ahead, now)
@@ -173,10 +173,10 @@ local function read_window()
   w.old = w.drop > 0 and sum(0, w.drop - 1) or 0
   local free = read_free()
   w.total = free and rate - free
-  -- Each grant is of one permit at least. Redisson may leave a value that can't be.
+  -- Each grant has at least one permit. Recount if value contradicts that, as it can after Redisson.
   if not free or w.total - w.old < all - w.drop then
     w.total = w.old + sum(w.drop, -1)
-    if w.live > 200 then -- the next command needn't count them
+    if w.live > 200 then -- spare the next command the recount
       write_free(rate - w.total)
       sync_expiry()
     end
@@ -194,8 +194,8 @@ local function read_window()
   return w
 end
 
--- tidy drops grants that have left the window, and writes how many permits are left
--- when some more are taken; below 0: released.
+-- prune drops grants that have left the window, and stores the number of free permits less taken.
+-- taken is negative for a release.
 local function prune(w, taken)
   if w.live == 0 then
     redis.call('UNLINK', permits)

@@ -1,28 +1,28 @@
--- acquire.lua: read or write, in the name of a client that may be in already.
+-- acquire.lua: acquire the read or write side for a client, which may already hold the lock.
 --
 -- KEYS[1]  lock, KEYS[2] writers, KEYS[3] readers: see lib_rwlock.lua
--- ARGV[1]  holder       who is to have it: another for each request
--- ARGV[2]  ends         when this request ends, by the server's clock in ms
--- ARGV[3]  present      the holder by which this client is in; '': it isn't
--- ARGV[4]  mode         read, write: what is asked for
--- ARGV[5]  reads        the number of read holds that the client then has
--- ARGV[6]  read lease   milliseconds, for all of them
--- ARGV[7]  writes       the number of write holds, and
--- ARGV[8]  write lease  their milliseconds
--- ARGV[9]  waits        milliseconds for which it counts that the caller waits; 0: it doesn't
--- ARGV[10] place        by which it waits; '': it doesn't
+-- ARGV[1]  holder             the new holder ID; each request has its own
+-- ARGV[2]  deadline           of this request, in ms of the server's clock
+-- ARGV[3]  current            the ID under which this client holds the lock; '' if it does not
+-- ARGV[4]  mode               read or write
+-- ARGV[5]  reads              the client's number of read holds afterwards
+-- ARGV[6]  read lease         for all of them, in ms
+-- ARGV[7]  writes             the client's number of write holds afterwards
+-- ARGV[8]  write lease        for all of them, in ms
+-- ARGV[9]  heartbeat timeout  how long the caller's ticket is valid, in ms; 0 if it does not wait
+-- ARGV[10] ticket             the ticket's ID; '' if the caller has none
 --
--- Returns  {0, now}        present isn't in; nothing was written
---          {1, now, left}  granted, for so many ms
---          {2, now, left}  refused for so many ms (-1: without expiry): somebody else has it,
---                          or those go first who wait already
---          {3, now}        the request had ended; nothing was written
---          {4, now}        this request, or a later one of the client, was there before
---          {5, now}        the key is a hash, but no read-write lock; nothing was written
+-- Returns  {0, now}       current does not hold the lock; nothing was written
+--          {1, now, ttl}  granted for ttl ms
+--          {2, now, ttl}  busy for ttl ms (-1: no expiry): another client holds the lock, or
+--                         waiters have priority
+--          {3, now}       the deadline has passed; nothing was written
+--          {4, now}       this request, or a later one of the client, has already run
+--          {5, now}       the key is a hash, but not a read-write lock; nothing was written
 -- Writes   KEYS[1] to KEYS[3], and the key of the client's read holds      Publishes  nothing
--- Repeat   safe: a further copy does nothing. One that comes late takes the lock, if it is
---          free, until the request's end at most, or a place; the client's next command speaks
---          for it, too. It doesn't undo a renewal of present: see read_lease_for
+-- Repeat   safe: a duplicate does nothing. A delayed request can take a ticket, or a free lock
+--          until its deadline at most, and the client's next command supersedes it. It does not
+--          undo a renewal of current: see read_lease_for
 local lock, writers, readers = KEYS[1], KEYS[2], KEYS[3]
 local holder, deadline, current, mode = ARGV[1], tonumber(ARGV[2]), ARGV[3], ARGV[4]
 local reads, writes, heartbeat_timeout = tonumber(ARGV[5]), tonumber(ARGV[7]), tonumber(ARGV[9])
@@ -67,30 +67,30 @@ if mode == 'write' then
     return busy(writers, longest == forever and -1 or math.max(longest, ttl))
   end
   local phase_end = read_phase_end(readers, now)
-  -- '' itself counts, too.
+  -- The count includes the phase marker ''.
   if phase_end > 0 and redis.call('ZCOUNT', readers, '(' .. now, '+inf') > 1 then
     return busy(writers, phase_end - now)
   end
   if redis.call('ZSCORE', readers, '') then
-    redis.call('DEL', readers) -- they have had their turn: who lives stands again
+    redis.call('DEL', readers) -- the read phase is over; live readers enqueue again
   end
   redis.call('ZREM', writers, ticket)
 else
   if has_writer or current ~= '' and redis.call('HEXISTS', lock, current .. ':write') == 1 then
-    -- No longer than the lock can last: a reader that dies with the writer
-    -- shouldn't keep others out after both.
+    -- The ticket barely outlives the lock, so that a reader that dies together with the writer
+    -- does not block others afterwards.
     return busy(readers, ttl, ttl < 0 and heartbeat_timeout or math.min(heartbeat_timeout, ttl + 1000))
   end
   local top = redis.call('ZREVRANGE', writers, 0, 0, 'WITHSCORES')
   local last, phase_end = tonumber(top[2] or 0), read_phase_end(readers, now)
   if last > now and (phase_end == 0 or not redis.call('ZSCORE', readers, ticket)) then
     if phase_end > 0 then
-      return { 2, now, math.min(last, phase_end) - now } -- it isn't its turn, but may be at the next
+      return { 2, now, math.min(last, phase_end) - now } -- not part of this read phase; retry after it
     end
     return busy(readers, last - now)
   end
   if redis.call('ZREM', readers, ticket) == 1 and redis.call('ZCARD', readers) == 1 then
-    redis.call('ZREM', readers, '') -- the last of those whose turn it was
+    redis.call('ZREM', readers, '') -- this was the last reader of the phase
   end
 end
 

@@ -1,18 +1,17 @@
--- dequeue.lua: somebody waits no more. Those who let it in first needn't any longer.
+-- dequeue.lua: remove a waiter's ticket, and wake the callers that it was holding back.
 --
 -- KEYS[1]  lock, KEYS[2] writers, KEYS[3] readers: see lib_rwlock.lua
--- ARGV[1]  holder   later than all that the waiter asked for: see acquire.lua
--- ARGV[2]  channel  told when others may try now
--- ARGV[3]  turn     see release.lua
--- ARGV[4]  place    by which it waited
--- ARGV[5]  present  the client's own holder that is in, and stays; '': none
+-- ARGV[1]  holder      an ID newer than all of the waiter's attempts: see acquire.lua
+-- ARGV[2]  channel     notified when others can retry
+-- ARGV[3]  read phase  see release.lua
+-- ARGV[4]  ticket      the ticket to remove
+-- ARGV[5]  current     the ID under which this client holds the lock, which is kept; '' if none
 --
--- Returns  {1, now, listeners}  it left; -1: the notification was refused
---          {0, now}             it didn't wait
--- Writes   KEYS[2] or KEYS[3]; KEYS[1], if it was granted meanwhile
--- Publishes  '1' when the last writer left, '0' when the last of the readers whose turn it is
---          did
--- Repeat   safe: no place comes back, and later holders have larger numbers
+-- Returns  {1, now, subscribers}  removed; subscribers is -1 if Redis rejected PUBLISH
+--          {0, now}               there was no such ticket
+-- Writes   KEYS[2] or KEYS[3]; KEYS[1], if the waiter was granted the lock in the meantime
+-- Publishes  '1' after the last waiting writer, '0' after the last reader of a read phase
+-- Repeat   safe: ticket IDs are never reused, and later holders have larger sequence numbers
 local lock, writers, readers, channel, ticket = KEYS[1], KEYS[2], KEYS[3], ARGV[2], ARGV[4]
 
 local now = clock()

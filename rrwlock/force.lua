@@ -1,19 +1,18 @@
--- force.lua: open a lock for holders that were seen there.
+-- force.lua: remove the holders that the caller has seen.
 --
 -- KEYS[1]  lock, KEYS[2] writers, KEYS[3] readers: see lib_rwlock.lua
--- ARGV[1]  ends     when this request ends, by the server's clock in ms
--- ARGV[2]  channel  told that others may get in
--- ARGV[3]  turn     how long it then is the turn of the readers that wait, after a writer,
---                   milliseconds
--- ARGV[4]  fields   of the hash: who was seen, and all that follow
+-- ARGV[1]  deadline    of this request, in ms of the server's clock
+-- ARGV[2]  channel     notified that others can retry
+-- ARGV[3]  read phase  see release.lua
+-- ARGV[4]  fields      this and all further arguments: the hash fields to remove
 --
--- Returns  {1, now, listeners}  opened; -1: the notification was refused
---          {0, now}             none of them is in any more; the lock was left alone
---          {3, now}             the request had ended; nothing was written
---          {5, now}             the key is a hash, but no read-write lock; nothing was written
+-- Returns  {1, now, subscribers}  removed; subscribers is -1 if Redis rejected PUBLISH
+--          {0, now}               none of them holds the lock any more; it is unchanged
+--          {3, now}               the deadline has passed; nothing was written
+--          {5, now}               the key is a hash, but not a read-write lock; nothing was written
 -- Writes   KEYS[1], KEYS[3], the keys of their read holds      Publishes  as release.lua
--- Repeat   safe: the next holders have other names. One of Redisson's may come back, but not
---          before the request's end
+-- Repeat   safe: later holders have other IDs. Redisson reuses its IDs, so the deadline limits
+--          how late a duplicate can run
 local lock, readers, channel = KEYS[1], KEYS[3], ARGV[2]
 
 local now = clock()

@@ -1,12 +1,12 @@
--- holders.lua: say who holds the lock in one mode.
+-- holders.lua: list the holders of the lock, if it is held in the given mode.
 --
 -- KEYS[1]  lock  see lib_rwlock.lua
 -- ARGV[1]  mode  read, write
 --
--- Returns  {1, now, field…}  the fields of those who are in; none: it isn't held in this mode
---          {5, now}          the key is a hash, but no read-write lock
+-- Returns  {1, now, field…}  the holders' hash fields; none if the lock is not held in this mode
+--          {5, now}          the key is a hash, but not a read-write lock
 -- Writes   nothing      Publishes  nothing
--- Repeat   safe: it only looks
+-- Repeat   safe: it only reads
 local lock, mode = KEYS[1], ARGV[1]
 
 local current_mode = mode_of(lock)

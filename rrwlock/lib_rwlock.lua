@@ -1,31 +1,32 @@
--- lib_rwlock.lua: opens every script of the read-write lock: who reads, and who waits.
+-- lib_rwlock.lua: functions shared by all scripts of the read-write lock.
 --
 -- KEYS[1]  lock     hash: mode -> read | write, holder -> number of read holds,
---                   <holder>:write -> number of write holds; absent = free. A holder of this
---                   module is <client id>:<owner id>:<number>, one for each client that is in,
---                   and no number comes back. Each read hold of Redisson's has a key of its
---                   own, whose time to live is its lease; a client of this module has one, for
---                   all its readers, with the number of the latest request about them. A holder none of whose keys is left reads no more
--- KEYS[2]  writers  sorted set: who waits to write -> ms until which that counts
--- KEYS[3]  readers  sorted set: who waits to read -> the same; '' -> the end of the
---                   readers' turn
--- KEYS[4]  none     never exists: so Redis doesn't run the script while the lock's cluster slot
---                   moves. (renew.lua and holders.lua have KEYS of their own)
+--                   <holder>:write -> number of write holds; absent = free.
+--                   A Go client has one holder ID, <client id>:<owner id>:<sequence number>, and
+--                   never reuses a sequence number.
+--                   Read holds have separate keys, whose TTL is their lease. Redisson has one key
+--                   per read hold. A Go client has one for all its readers, which stores the
+--                   sequence number of the latest request. A reader whose keys have all expired
+--                   no longer holds the lock
+-- KEYS[2]  writers  sorted set: ticket of a waiting writer -> when it expires, in ms
+-- KEYS[3]  readers  sorted set: the same for readers; '' -> the end of the read phase
+-- KEYS[4]  guard    never exists, so that Redis rejects the script while the lock's cluster slot
+--                   is migrating. (renew.lua and holders.lua have KEYS of their own)
 -- ARGV     of the script that follows
 --
--- Returns  nothing: these are functions. The keys of read holds are named after
---          fields of the hash, so that they can't all stand in KEYS; their slot is the lock's
--- Writes   through stand(), turn() and hold(): KEYS[1] to KEYS[3]      Publishes  nothing
+-- Returns  nothing by itself. The keys of read holds are named after fields of the hash, so
+--          they cannot all be passed in KEYS. They are in the lock's slot
+-- Writes   through its functions: KEYS[1] to KEYS[3]      Publishes  nothing by itself
 -- Repeat   see the script that follows
-local forever = 3153600000000 -- a century: what has no expiry
+local forever = 3153600000000 -- a century; the TTL of a key without expiry
 
--- clock is the server's, in ms: all times are compared by it.
+-- clock returns the server's time in ms. All times are compared with it.
 local function clock()
   local t = redis.call('TIME')
   return t[1] * 1000 + math.floor(t[2] / 1000)
 end
 
--- mode_of returns read, write, free, or foreign for a hash that is no read-write lock.
+-- mode_of returns read, write, free, or foreign for a hash that is not a read-write lock.
 local function mode_of(lock)
   local mode = redis.call('HGET', lock, 'mode')
   if mode == 'read' or mode == 'write' then
@@ -34,25 +35,25 @@ local function mode_of(lock)
   return (mode or redis.call('EXISTS', lock) == 1) and 'foreign' or 'free'
 end
 
--- key_of is the key of a holder's read hold i.
+-- key_of returns the key of a holder's i-th read hold.
 local function key_of(lock, holder, i)
   local start = string.find(lock, '{', 1, true) and lock or '{' .. lock .. '}'
   return start .. ':' .. holder .. ':rwlock_timeout:' .. i
 end
 
--- ttl_of is how long a key lives, -2 if it isn't there.
+-- ttl_of returns a key's TTL in ms, or -2 if it does not exist.
 local function ttl_of(key)
   local ttl = redis.call('PTTL', key)
   return ttl == -1 and forever or ttl
 end
 
--- ours reports whether a holder is one of this module's: Redisson's have two parts.
+-- is_go_holder reports whether a holder ID is from a Go client. Redisson's have only two parts.
 local function is_go_holder(holder)
   return string.find(holder, '^[^:]*:.*:%d+$')
 end
 
--- life is how long the longest of a holder's n read holds lasts, -2 if none does.
--- No owner has ten thousand; a foreign hash may seem to.
+-- read_ttl returns the longest TTL of a holder's n read holds, or -2 if all have expired.
+-- It checks at most 10,000. No real owner has that many, but a foreign hash may appear to.
 local function read_ttl(lock, holder, n)
   if is_go_holder(holder) then
     return ttl_of(key_of(lock, holder, 1))
@@ -64,7 +65,7 @@ local function read_ttl(lock, holder, n)
   return longest
 end
 
--- number_of is the number of a client's own holder, nil for one of somebody else.
+-- seq_of returns the sequence number of a holder ID of client, or false for another client's.
 local function seq_of(holder, client)
   return string.sub(holder, 1, #client) == client and tonumber(string.match(holder, ':(%d+)$'))
 end
@@ -73,14 +74,14 @@ local function client_of(holder)
   return string.match(holder, '^[^:]*:')
 end
 
--- crowd is how many fields of a lock are still read all at once: that takes Redis half a
--- millisecond.
+-- max_full_scan is the most fields of a read lock that scan_holders reads without sampling first.
+-- That many take Redis half a millisecond.
 local max_full_scan = 100
 
--- one_of_many looks at a few of many readers, and returns how long the lock lasts if one of
--- them reads, nil if none does. except and those of client don't count.
+-- sample_readers checks a few random readers. It returns the lock's TTL if one of them is live, and
+-- nil otherwise. It ignores except and the holders of client.
 local function sample_readers(lock, except, client)
-  -- pcall: a user without the right to this command has all of them looked at.
+  -- pcall: a user without ACL permission for this command falls back to the full scan.
   for _, holder in ipairs(redis.pcall('HRANDFIELD', lock, 8)) do
     local n = tonumber(redis.call('HGET', lock, holder))
     if n and string.find(holder, ':', 1, true) and holder ~= except and not (client and seq_of(holder, client)) and read_ttl(lock, holder, n) ~= -2 then
@@ -89,16 +90,18 @@ local function sample_readers(lock, except, client)
   end
 end
 
--- others looks at all holders but one. It returns how long the longest of them reads (-2:
--- nobody does), whether one writes, and whether there are fields that no lock has. Holders
--- that read no more go on the way.
+-- scan_holders checks every holder but except, and removes readers that have expired. If request is
+-- given, it is a new holder ID, and earlier IDs of the same client are removed too, because that
+-- client no longer wants them. It returns:
 --
--- request is a holder that a client asks for: then earlier ones of that client go, too, since
--- nobody wants them any more. Also returned are the mode of what went so, nil if nothing did,
--- and whether the request came before, or a later one did: then it has come late.
+--   longest     the longest TTL of a reader, or -2 if there is none
+--   writes      whether there is a writer
+--   foreign     whether the hash has fields that a lock cannot have
+--   superseded  whether this request, or a later one of its client, has already run
+--   dropped     the mode of the client's earlier IDs that were removed, or nil
 --
--- Of a crowd of readers only a few are looked at. The longest then is as long as the lock lasts,
--- which may be longer; and what a client asked for before keeps writers out until its end.
+-- If there are many readers, it only samples them. longest is then the lock's TTL, which may be too
+-- long, and the client's earlier IDs block writers until they expire.
 local function scan_holders(lock, except, request)
   local client = request and client_of(request)
   if redis.call('HLEN', lock) > max_full_scan and redis.call('HGET', lock, 'mode') == 'read' then
@@ -116,7 +119,7 @@ local function scan_holders(lock, except, request)
     local holder = writer and string.sub(field, 1, -7) or field
     local seq = client and seq_of(holder, client)
     if field == 'mode' or holder == except then
-      -- looked at by the caller
+      -- the caller handles these
     elseif not n or not string.find(field, ':', 1, true) then
       foreign = true
     elseif seq and seq >= seq_of(request, client) then
@@ -146,16 +149,16 @@ local function scan_holders(lock, except, request)
   return longest, writes, foreign, superseded, dropped
 end
 
--- latest is the number of the latest request that said how a holder reads. It stands in the key
--- of the read holds.
+-- latest_seq returns the sequence number of the latest request that set a holder's read holds.
+-- It is stored in their key.
 local function latest_seq(lock, holder)
   return tonumber(redis.call('GET', key_of(lock, holder, 1)) or 0)
 end
 
 -- read_lease_for returns the lease, in ms, that a request gives a holder's read holds. wanted is
--- the lease that it asks for, and left is the time until the request ends.
+-- the requested lease, and remaining is the time until the request's deadline.
 --
--- A late request grants no more than left. But a renewal may have overtaken it, so it never
+-- A late request grants no more than remaining. But a renewal may have overtaken it, so it never
 -- reduces the current lease below wanted. That is enough, because wanted covers every hold that
 -- remains, and is a full lease if one of them is renewed. Only the excess of a released hold is cut.
 local function read_lease_for(lock, holder, wanted, remaining)
@@ -167,11 +170,10 @@ local function read_lease_for(lock, holder, wanted, remaining)
   return math.max(remaining, math.min(wanted, ttl_of(writes and lock or key_of(lock, holder, 1))))
 end
 
--- hold writes how a holder has the lock from now on, as the request of this number says: so
--- many read and write holds, and how long they last. As long as it writes, the lock's life is
--- never shortened. read_lease replaces the current one: see read_lease_for. longest is how long
--- others read. What is taken away goes first: then Redis lets the rest be written even where its
--- memory is full.
+-- store_holds writes a holder's hold counts and leases, and the request's sequence number. While the
+-- holder writes, the lock's TTL is never shortened. read_lease replaces the current one: see
+-- read_lease_for. longest is the longest TTL of the other readers. Deletions come first, because
+-- Redis then accepts the other writes even at maxmemory.
 local function store_holds(lock, holder, seq, reads, read_lease, writes, write_lease, longest)
   if writes == 0 then
     redis.call('HDEL', lock, holder .. ':write')
@@ -195,7 +197,7 @@ local function store_holds(lock, holder, seq, reads, read_lease, writes, write_l
   redis.call('PEXPIRE', lock, longest)
 end
 
--- stand notes that somebody waits, which counts for ms, and forgets whom to count no more.
+-- enqueue adds or refreshes a ticket that is valid for ms, and removes expired tickets.
 local function enqueue(key, ticket, now, ms)
   local ttl = redis.call('PTTL', key)
   redis.call('ZREMRANGEBYSCORE', key, '-inf', now)
@@ -205,22 +207,22 @@ local function enqueue(key, ticket, now, ms)
   end
 end
 
--- turn_of is until when it is the turn of the readers that waited for a writer to go,
--- 0 if it isn't.
+-- read_phase_end returns when the current read phase ends, or 0 if there is none. During a read
+-- phase, the readers that waited for the previous writer have priority over the next one.
 local function read_phase_end(readers, now)
   local score = tonumber(redis.call('ZSCORE', readers, '') or 0)
   return score > now and score or 0
 end
 
--- turn begins the readers' turn, if there are any that wait.
+-- start_read_phase starts a read phase of ms, if any readers are waiting.
 local function start_read_phase(readers, now, ms)
   if redis.call('ZCOUNT', readers, '(' .. now, '+inf') > 0 then
     enqueue(readers, '', now, ms)
   end
 end
 
--- tell publishes and returns how many listen, -1 if that was refused: a user without rights
--- to the channel must still be able to unlock.
+-- publish returns the number of subscribers, or -1 if Redis rejected the command. A user without
+-- ACL permission for the channel must still be able to unlock.
 local function publish(channel, message)
   local reply = redis.pcall('PUBLISH', channel, message)
   return type(reply) == 'number' and reply or -1

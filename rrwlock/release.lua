@@ -1,20 +1,17 @@
--- release.lua: give back all that a client has of the lock.
+-- release.lua: release all of a client's holds.
 --
 -- KEYS[1]  lock, KEYS[2] writers, KEYS[3] readers: see lib_rwlock.lua
--- ARGV[1]  holder   by which it is in
--- ARGV[2]  channel  told when others may get in
--- ARGV[3]  turn     how long it is the turn of the readers that wait, after a writer,
---                   milliseconds
--- ARGV[4]  stays    until then it stays taken, though nobody has it, by the server's clock in
---                   ms; 0: it doesn't
+-- ARGV[1]  holder          the ID under which the client holds the lock
+-- ARGV[2]  channel         notified when others can retry
+-- ARGV[3]  read phase      how long waiting readers have priority after a writer, in ms
+-- ARGV[4]  reserved until  the end of the minimum hold time, in ms of the server's clock; 0 if none
 --
--- Returns  {1, now, listeners}  released; -1: the notification was refused
---          {0, now}             the holder isn't in, or its time was over: nothing of it is
---                               left now
+-- Returns  {1, now, subscribers}  released; subscribers is -1 if Redis rejected PUBLISH
+--          {0, now}               the holder did not hold the lock, or had expired and is now removed
 -- Writes   KEYS[1], KEYS[3], the key of the client's read holds
--- Publishes  '1' after a writer, '0' when the last reader goes; also if it stays taken: who
---          waits learns for how long yet
--- Repeat   safe: no holder comes back
+-- Publishes  '1' after a writer, '0' after the last reader. It does so even if the lock stays
+--          reserved, so that waiters retry and learn the new TTL
+-- Repeat   safe: holder IDs are never reused
 local lock, readers, holder, channel = KEYS[1], KEYS[3], ARGV[1], ARGV[2]
 
 local now = clock()
@@ -44,7 +41,7 @@ elseif mode == 'read' or wrote then
   end
 end
 local reserved_for = tonumber(ARGV[4]) - now
-if reserved_for > 0 then -- no client takes this holder for its own
+if reserved_for > 0 then -- under an ID that belongs to no client
   local as_writer = wrote and 1 or 0
   store_holds(lock, 'done.' .. holder, 0, 1 - as_writer, reserved_for, as_writer, reserved_for, longest)
 end

@@ -2,19 +2,18 @@
 --
 -- KEYS[i]    lock    see lib_rwlock.lua
 -- ARGV[1]    lease   integer > 0, milliseconds
--- ARGV[i+1]  holder  by which a client should be in at KEYS[i]
+-- ARGV[i+1]  holder  the ID under which the client should hold KEYS[i]
 --
--- Returns  for each  1  it is, for at least lease more
---                    0  it isn't; nothing was written
+-- Returns  for each  1  held for at least lease more
+--                    0  not held; nothing was written
 -- Writes   the expiry of KEYS[i] and of the key of the client's read holds; neither is ever
 --          shortened      Publishes  nothing
--- Repeat   safe: running it twice leaves what running it once leaves. Late, it finds nothing
---          once the holder is gone
+-- Repeat   safe: a duplicate can only renew again, and finds nothing after a release
 local lease = tonumber(ARGV[1])
 
 local function extend(key)
   local ttl = redis.call('PTTL', key)
-  if ttl >= 0 and ttl <= lease then -- a renewal that replicas confirm has to write
+  if ttl >= 0 and ttl <= lease then -- <=, because replicas can only acknowledge a write
     redis.call('PEXPIRE', key, lease)
   end
 end
@@ -24,7 +23,7 @@ for i, lock in ipairs(KEYS) do
   local holder = ARGV[i + 1]
   -- pcall: a key of another type is a lost hold, not a failure of the others.
   local writes = redis.pcall('HEXISTS', lock, holder .. ':write') == 1
-  -- Both keys in one command: while only one has moved to another node, Redis refuses that.
+  -- Both keys in one command, which Redis rejects if only one of them has migrated to another node.
   local reads = redis.pcall('HEXISTS', lock, holder) == 1 and redis.call('EXISTS', lock, key_of(lock, holder, 1)) == 2
   held[i] = (writes or reads) and 1 or 0
   if reads then

@@ -1,24 +1,23 @@
--- transfer.lua: pass the only hold of one holder to another: to one that only a handle names, or
--- back from there.
+-- transfer.lua: move a holder's only hold to another holder ID: to a handle's, or back from it.
 --
 -- KEYS[1]  lock, KEYS[2] writers, KEYS[3] readers: see lib_rwlock.lua
--- ARGV[1]  from         who has it
--- ARGV[2]  to           who is to have it
--- ARGV[3]  ends         when this request ends, by the server's clock in ms
--- ARGV[4]  reads        the number of read holds that to then has, and
--- ARGV[5]  read lease   their milliseconds
--- ARGV[6]  writes       the number of write holds, and
--- ARGV[7]  write lease  their milliseconds
--- ARGV[8]  first        the number of the first try to get it from a handle: what that client
---                       has with a smaller one is another hold. 0: from is in, and nobody else
+-- ARGV[1]  from         the current holder ID
+-- ARGV[2]  to           the new holder ID
+-- ARGV[3]  deadline     of this request, in ms of the server's clock
+-- ARGV[4]  reads        the number of read holds of to afterwards
+-- ARGV[5]  read lease   for all of them, in ms
+-- ARGV[6]  writes       the number of write holds of to afterwards
+-- ARGV[7]  write lease  for all of them, in ms
+-- ARGV[8]  first seq    the sequence number of the first attempt to resume the handle. The client's
+--                       IDs with smaller numbers are other holds. 0: there are no earlier attempts
 --
--- Returns  {1, now, left}  passed on, for so many ms
---          {0, now}        from isn't in; nothing was written
---          {3, now}        the request had ended; nothing was written
---          {4, now}        a later request of this client was there before
--- Writes   KEYS[1], the keys of read holds: their life is not shortened      Publishes  nothing
--- Repeat   safe: a further copy finds that to is in, or an earlier try of the same client, and
---          says so
+-- Returns  {1, now, ttl}  transferred, and held for ttl ms
+--          {0, now}       from does not hold the lock; nothing was written
+--          {3, now}       the deadline has passed; nothing was written
+--          {4, now}       a later request of this client has already run
+-- Writes   KEYS[1], the keys of read holds; no TTL is shortened      Publishes  nothing
+-- Repeat   safe: a duplicate finds the hold under to, or under an earlier attempt of the same
+--          client, and reports success
 local lock, from, to, deadline = KEYS[1], ARGV[1], ARGV[2], tonumber(ARGV[3])
 local reads, writes, first_seq = tonumber(ARGV[4]), tonumber(ARGV[6]), tonumber(ARGV[8])
 
@@ -26,7 +25,7 @@ local now = clock()
 if deadline <= now then
   return { 3, now }
 end
--- has reports whether a holder has the lock in the mode that is passed on.
+-- holds reports whether a holder has the lock in the mode that is being transferred.
 local function holds(holder)
   if writes > 0 then
     return redis.call('HEXISTS', lock, holder .. ':write') == 1
@@ -36,7 +35,7 @@ end
 
 local found = holds(from) and from or holds(to) and to
 if not found and first_seq > 0 then
-  local own = string.find(from, ':detached:0$') and to or from -- the other one is a handle's
+  local own = string.find(from, ':detached:0$') and to or from -- the other ID is the handle's
   local client, all = client_of(own), redis.call('HGETALL', lock)
   for i = 1, #all, 2 do
     local holder = string.sub(all[i], -6) == ':write' and string.sub(all[i], 1, -7) or all[i]
@@ -51,10 +50,10 @@ end
 if not found or found ~= from and reads > 1 then
   return { 0, now }
 end
--- What is passed on lasts for as long as it would have.
+-- The hold keeps at least its remaining TTL.
 local ttl = reads > 0 and ttl_of(key_of(lock, found, 1)) or ttl_of(lock)
 if found ~= to then
-  if reads > 0 then -- to may read already, with a lease that is newer than this request
+  if reads > 0 then -- to may already be a reader, with a lease newer than this request
     ttl = math.max(ttl, ttl_of(key_of(lock, to, 1)))
   end
   redis.call('HDEL', lock, found, found .. ':write')

@@ -1,24 +1,23 @@
--- update.lua: say how a client holds the lock now. It never takes one. A writer that reads,
--- too, and writes no more, goes on reading, and others may.
+-- update.lua: set a client's hold counts and leases. It never acquires the lock. If a writer is
+-- left with only read holds, the lock is downgraded, and others can read.
 --
 -- KEYS[1]  lock, KEYS[2] writers, KEYS[3] readers: see lib_rwlock.lua
--- ARGV[1]  holder       by which the client is in
--- ARGV[2]  ends         when this request ends, by the server's clock in ms
+-- ARGV[1]  holder       the ID under which the client holds the lock
+-- ARGV[2]  deadline     of this request, in ms of the server's clock
 -- ARGV[3]  reads        the number of read holds
--- ARGV[4]  read lease   milliseconds, for all of them
--- ARGV[5]  writes       the number of write holds, and
--- ARGV[6]  write lease  their milliseconds
--- ARGV[7]  channel      told when others may read
--- ARGV[8]  turn         how long it then is the turn of the readers that wait, milliseconds
--- ARGV[9]  number       of the request: larger than those of all before about the holder
+-- ARGV[4]  read lease   for all of them, in ms
+-- ARGV[5]  writes       the number of write holds
+-- ARGV[6]  write lease  for all of them, in ms
+-- ARGV[7]  channel      notified of a downgrade
+-- ARGV[8]  read phase   see release.lua
+-- ARGV[9]  seq          the request's sequence number, larger than all earlier ones for this holder
 --
--- Returns  {1, now, left}  so it is, for so many ms
---          {0, now}        the holder isn't in; nothing was written
---          {3, now}        the request had ended; nothing was written
---          {4, now}        this request, or a later one, has said it before; nothing was written
--- Writes   KEYS[1], KEYS[3], the key of the client's read holds      Publishes  '1' when the
---          writer goes on reading
--- Repeat   safe: all values are absolute, and a later request wins. A late one doesn't undo
+-- Returns  {1, now, ttl}  updated, and held for ttl ms
+--          {0, now}       the holder does not hold the lock; nothing was written
+--          {3, now}       the deadline has passed; nothing was written
+--          {4, now}       this request, or a later one, has already run; nothing was written
+-- Writes   KEYS[1], KEYS[3], the key of the client's read holds      Publishes  '1' on a downgrade
+-- Repeat   safe: all values are absolute, and a later request wins. A delayed one does not undo
 --          a renewal: see read_lease_for
 local lock, readers = KEYS[1], KEYS[3]
 local holder, deadline = ARGV[1], tonumber(ARGV[2])
@@ -40,7 +39,7 @@ end
 local longest = scan_holders(lock, holder)
 local read_lease = read_lease_for(lock, holder, tonumber(ARGV[4]), deadline - now)
 local write_lease = math.min(tonumber(ARGV[6]), deadline - now)
-redis.call('HDEL', lock, '') -- behind a command that needs no memory, others may have some though it is full
+redis.call('HDEL', lock, '') -- a no-op write, after which Redis accepts the others even at maxmemory
 store_holds(lock, holder, seq, reads, read_lease, writes, write_lease, longest)
 if wrote and writes == 0 then
   start_read_phase(readers, now, tonumber(ARGV[8]))

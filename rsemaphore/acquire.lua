@@ -1,11 +1,12 @@
--- acquire.lua: take permits of a semaphore.
+-- acquire.lua: acquire permits of a plain semaphore.
 --
 -- KEYS     see number.lua
--- ARGV     n: an integer > 0, how many
+-- ARGV     n: number of permits, an integer > 0
 --
 -- Returns  1  granted
---          2  refused: it was never set, so that none are free
---          10 + m  refused: only m are free; or m < 0, which are free
+--          2  busy: the number of permits was never set
+--          10 + m  busy: only m permits are free
+--          m < 0   busy: the number of free permits is negative
 -- Writes   KEYS[1] if granted      Publishes  nothing
 -- Repeat   see record.lua
 function operations.acquire(n)

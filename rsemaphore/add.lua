@@ -1,15 +1,15 @@
--- add.lua: raise or lower the number of free permits: release, undo, and a change of the
--- total.
+-- add.lua: change the number of free permits. Release, undo and AddPermits use it.
 --
 -- KEYS     see number.lua
--- ARGV     n: an integer, negative to take away; channel: told the new number; there:
---          '1': only if KEYS[1] exists
+-- ARGV     n: an integer, negative to remove permits
+--          channel: receives the new number
+--          if_exists: '1' to do nothing unless KEYS[1] exists
 --
 -- Returns  1  done
---          2  done, but the notification was refused: waiters poll
+--          2  done, but Redis rejected PUBLISH, so waiters must poll
 --          0  KEYS[1] doesn't exist; nothing was written
---          3  the number would leave what a Lua number holds; nothing was written
--- Writes   KEYS[1], whose expiry stays      Publishes  the new number
+--          3  the number would overflow 53 bits; nothing was written
+-- Writes   KEYS[1], keeping its expiry      Publishes  the new number
 -- Repeat   see record.lua
 function operations.add(n, channel, if_exists)
   local free, set = read_free()

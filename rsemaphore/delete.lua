@@ -1,11 +1,11 @@
 -- delete.lua: remove a semaphore.
 --
 -- KEYS     see number.lua
--- KEYS[3]  permits  sorted set of an expirable one; a plain semaphore has one key less
+-- KEYS[3]  permits  sorted set of an expirable semaphore; a plain one has one key fewer
 -- ARGV     none
 --
 -- Returns  1  removed
---          0  there was none
+--          0  it did not exist
 -- Writes   KEYS[1], KEYS[3]      Publishes  nothing
 -- Repeat   see record.lua
 function operations.delete()

@@ -1,11 +1,10 @@
--- drain.lua: take all free permits.
+-- drain.lua: acquire all free permits.
 --
 -- KEYS     see number.lua
 -- ARGV     none
 --
--- Returns  how many there were: taken if positive; what was missing is forgiven if
---          negative
--- Writes   KEYS[1], to 0 if it exists; its expiry stays      Publishes  nothing
+-- Returns  the previous number of free permits, which may be negative
+-- Writes   KEYS[1], to 0 if it exists, keeping its expiry      Publishes  nothing
 -- Repeat   see record.lua
 function operations.drain()
   local free, set = read_free()

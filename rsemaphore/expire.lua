@@ -1,7 +1,7 @@
--- expire.lua: have a semaphore go after some time.
+-- expire.lua: set the TTL of a semaphore.
 --
 -- KEYS     see number.lua
--- KEYS[3]  permits  sorted set of an expirable one; a plain semaphore has one key less
+-- KEYS[3]  permits  sorted set of an expirable semaphore; a plain one has one key fewer
 -- ARGV     ttl: an integer > 0, milliseconds
 --
 -- Returns  1  done

@@ -1,5 +1,5 @@
--- expired.lua: opens, behind number.lua, the operations on permits that expire: it reads
--- how things stand, with what has expired counted as free.
+-- expired.lua: functions shared by the operations of an expirable semaphore. It follows
+-- number.lua in the script. Expired permits count as free.
 --
 -- KEYS[1]  free     see number.lua; absent = the semaphore isn't set
 -- KEYS[3]  permits  sorted set: permit id, 16 bytes -> epoch ms at which it expires,
@@ -7,8 +7,8 @@
 -- ARGV     none
 --
 -- Returns  nothing by itself
--- Writes   through collect(): KEYS[3] without what has expired, KEYS[1] with as many
---          more, unless it is absent      Publishes  nothing by itself
+-- Writes   through collect_expired: removes expired permits from KEYS[3] and adds their
+--          number to KEYS[1], if that exists      Publishes  nothing by itself
 -- Repeat   see record.lua
 local permits, never = KEYS[3], 922337203685477
 
@@ -16,8 +16,8 @@ local function format_int(n)
   return string.format('%.0f', n)
 end
 
--- look returns the number of free permits, whether it was set, and how many of them
--- have expired and still stand in the set; or what number() returns for another value.
+-- read_state returns the number of free permits, whether it is set, and how many expired permits
+-- are still in the sorted set. If the key holds another kind of value, it fails like read_free.
 local function read_state()
   local free, set = read_free()
   if not free then
@@ -27,8 +27,8 @@ local function read_state()
   return set and free + expired or 0, set, expired
 end
 
--- collect moves back what has expired. A thousand at a time: Redis does nothing else
--- meanwhile, and the others count as free where they are.
+-- collect_expired removes expired permits and adds them to the free ones. It handles at most 1,000,
+-- so as not to block Redis. The rest still count as free.
 local function collect_expired(expired, set)
   if expired == 0 then
     return
@@ -40,7 +40,7 @@ local function collect_expired(expired, set)
   end
 end
 
--- lives returns when a permit expires, or nil if it is unknown or has expired.
+-- expiry_of returns when a permit expires, or nil if it is unknown or has expired.
 local function expiry_of(id)
   local score = tonumber(redis.call('ZSCORE', permits, id) or '')
   if score and score > now then

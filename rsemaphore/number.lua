@@ -1,7 +1,7 @@
--- number.lua: opens the operations on a number of permits.
+-- number.lua: functions shared by all operations on a number of permits.
 --
 -- KEYS[1]  free     string: number of free permits, may be negative; absent = 0
--- KEYS[2]  record   see record.lua, which opens the script
+-- KEYS[2]  record   see record.lua, which begins the script
 -- ARGV     none
 --
 -- Returns  nothing by itself
@@ -9,8 +9,8 @@
 -- Repeat   see record.lua
 local max_permits = 9007199254740991 -- 2^53 - 1: every number up to it is exact
 
--- number returns the number of free permits, and whether it was ever set. If the key
--- holds something else it returns nil, and what an operation has to return then.
+-- read_free returns the number of free permits, and whether it is set. If the key holds another
+-- kind of value, it returns nil and the reply that the operation must return.
 local function read_free()
   local value = text(KEYS[1])
   if not value then
@@ -23,8 +23,8 @@ local function read_free()
   return n, true
 end
 
--- publish tells waiters, and returns whether they could be told: a user without rights
--- to the channel must still be able to give permits back.
+-- publish notifies waiters and reports whether Redis accepted the command. A user without ACL
+-- permission for the channel must still be able to release permits.
 local function publish(channel, n)
   local reply = redis.pcall('PUBLISH', channel, string.format('%.0f', n))
   return not (type(reply) == 'table' and reply.err)

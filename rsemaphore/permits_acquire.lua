@@ -1,15 +1,16 @@
--- permits_acquire.lua: take permits that expire, all or none.
+-- permits_acquire.lua: acquire expirable permits, all or none.
 --
 -- KEYS     see expired.lua
--- ARGV     wanted: an integer > 0, how many have to be free: those that are asked for
---          here, and those that the caller will ask for next; lease: an integer > 0,
---          milliseconds; channel: told that expired ones are free, if some are left; then
---          ids, which nobody else has: one for each permit to be taken, a thousand at most
+-- ARGV     wanted: how many permits must be free, an integer > 0. It includes those that the
+--            caller will request in later commands
+--          lease: an integer > 0, milliseconds
+--          channel: notified if permits have expired and some remain free
+--          then one unique ID for each permit to acquire, at most 1,000
 --
 -- Returns  1  granted
---          2  refused: it was never set, so that none are free
---          16 + 16384 * (ms + 1) + m  refused: m < wanted are free; in ms more of them will
---          have expired, so that there are enough; ms = -1: nobody knows when
+--          2  busy: the number of permits was never set
+--          16 + 16384 * (ms + 1) + m  busy: only m permits are free, and enough others
+--            expire in ms milliseconds; ms = -1 if that time is unknown
 -- Writes   KEYS[1], KEYS[3]      Publishes  the number of free permits, if some had expired
 -- Repeat   see record.lua
 function operations.acquire(wanted, lease, channel, ...)
@@ -34,11 +35,11 @@ function operations.acquire(wanted, lease, channel, ...)
       redis.call('PEXPIRE', permits, ttl)
     end
   else
-    -- The last of those that have to expire. Some may have already, in front of it.
+    -- Find the last permit that must expire. Those that already have come first in the set.
     local wait, rank = -1, format_int(expired + wanted - free - 1)
     local last = set and redis.call('ZRANGE', permits, rank, rank, 'WITHSCORES') or {}
     if last[2] and tonumber(last[2]) < never then
-      wait = math.min(tonumber(last[2]) - now, 137438953472) -- so that the answer is exact
+      wait = math.min(tonumber(last[2]) - now, 137438953472) -- 2^37, which keeps the reply exact
     end
     collect_expired(expired, set)
     reply = set and 16 + 16384 * (wait + 1) + math.max(free, 0) or 2

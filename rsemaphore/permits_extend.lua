@@ -1,10 +1,11 @@
 -- permits_extend.lua: give a permit a longer lease.
 --
 -- KEYS     see expired.lua
--- ARGV     id: the permit; lease: an integer > 0, milliseconds; channel: told that expired
---          ones are free
+-- ARGV     id: the permit
+--          lease: an integer > 0, milliseconds
+--          channel: notified if permits have expired
 --
--- Returns  1  it is there, for at least lease more
+-- Returns  1  the permit is held for at least lease more
 --          0  it is unknown or has expired
 -- Writes   KEYS[3], and KEYS[1] if some have expired; a lease is never shortened
 -- Publishes  the number of free permits, if some had expired

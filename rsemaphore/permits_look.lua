@@ -1,12 +1,12 @@
--- permits_look.lua: read how many permits there are, or how long one lasts.
+-- permits_look.lua: read the permit counts, and optionally the TTL of one permit.
 --
 -- KEYS[1]  free     string: number of free permits
 -- KEYS[2]  permits  sorted set: permit id -> epoch ms at which it expires
--- ARGV[1]  id       a permit; nil: none
+-- ARGV[1]  id       a permit; optional
 --
--- Returns  the value of KEYS[1], '' if it is absent; how many in KEYS[2] have expired;
---          how many are in use; how many ms the permit lasts: 0 if it is unknown or has
---          expired, -1 if it never expires
+-- Returns  {value, expired, used, ttl}: the value of KEYS[1], '' if it is absent; the numbers of
+--          expired and unexpired permits in KEYS[2]; and the permit's TTL in ms, which is 0 if
+--          it is unknown or has expired and -1 if it never expires
 -- Writes   nothing      Publishes  nothing
 -- Repeat   safe: it only reads
 local clock = redis.call('TIME')

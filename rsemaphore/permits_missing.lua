@@ -1,10 +1,9 @@
--- permits_missing.lua: look whether permits are there, before they are released in
--- several commands.
+-- permits_missing.lua: check that permits exist, before a release that needs several commands.
 --
 -- KEYS     see expired.lua
--- ARGV     ids, a thousand at most
+-- ARGV     at most 1,000 IDs
 --
--- Returns  0  all are there
+-- Returns  0  all exist
 --          i  the i-th is unknown or has expired
 -- Writes   nothing      Publishes  nothing
 -- Repeat   see record.lua

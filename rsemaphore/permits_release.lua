@@ -1,11 +1,12 @@
--- permits_release.lua: give permits back, or undo an acquisition that nobody waits for.
+-- permits_release.lua: release permits, or undo a canceled acquisition.
 --
 -- KEYS     see expired.lua
--- ARGV     channel: told the new number of free permits; all: '1': all or none, '0': those
---          that are there; then ids, each once, a thousand at most
+-- ARGV     channel: receives the new number of free permits
+--          all: '1' to release all or none, '0' to skip missing permits
+--          then at most 1,000 distinct IDs
 --
 -- Returns  2 * m      m permits were released
---          2 * m + 1  likewise, but the notification was refused: waiters poll
+--          2 * m + 1  likewise, but Redis rejected PUBLISH, so waiters must poll
 --          -i         the i-th is unknown or has expired, and none was released
 -- Writes   KEYS[1] unless it is absent, KEYS[3]      Publishes  the number of free permits
 --          if it changed
@@ -16,7 +17,7 @@ function operations.release(channel, all, ...)
     return set
   end
   local released, unknown = 0, nil
-  if all == '0' and expired <= 1000 then -- all that stand there after collect() haven't expired
+  if all == '0' and expired <= 1000 then -- collect_expired then leaves only live permits
     collect_expired(expired, set)
     released = redis.call('ZREM', permits, ...)
   else

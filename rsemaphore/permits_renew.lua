@@ -4,20 +4,19 @@
 -- ARGV[1]    lease    integer > 0, milliseconds
 -- ARGV[i+1]  id       a permit of KEYS[i]
 --
--- Returns  for each id  1  it is there, for at least lease more
+-- Returns  for each id  1  the permit is held for at least lease more
 --                       0  it is unknown or has expired; nothing was written
 -- Writes   KEYS[i]; a lease is never shortened      Publishes  nothing
--- Repeat   safe: running it twice leaves what running it once leaves. Late, it can
---          only give a permit that is there then a lease more
+-- Repeat   safe: a duplicate can only give a permit that is still held one more lease
 local clock = redis.call('TIME')
 local now = tonumber(clock[1]) * 1000 + math.floor(tonumber(clock[2]) / 1000)
 local lease = tonumber(ARGV[1])
 
--- Takes nothing out. After a write that needs no memory Redis refuses no other, however
--- full it is: ZADD would be, and the permits would run out.
+-- This removes nothing. Once a script has run a write that needs no memory, Redis accepts its other
+-- writes even at maxmemory. Otherwise it would reject ZADD, and the permits would expire.
 redis.pcall('ZREM', KEYS[1], '')
 
-local results = {}
+local results = {} -- first each permit's expiry, or false; then the reply
 for i, permits in ipairs(KEYS) do
   -- pcall: a key of another type is a lost permit, not a failure of the others.
   local score = redis.pcall('ZSCORE', permits, ARGV[i + 1])

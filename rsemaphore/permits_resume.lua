@@ -1,13 +1,13 @@
--- permits_resume.lua: pass a permit from one id to another, so that who knew it by the
--- old one can't have it too.
+-- permits_resume.lua: give a permit a new ID, so that whoever knows the old one loses it.
 --
 -- KEYS     see expired.lua
--- ARGV     from: id by which it is known; to: id by which it is to be known, once; lease:
---          an integer > 0, milliseconds
+-- ARGV     from: the current ID
+--          to: the new ID, which is unique
+--          lease: an integer > 0, milliseconds
 --
--- Returns  1  passed on
+-- Returns  1  transferred
 --          0  from is unknown or has expired; nothing was written
--- Writes   KEYS[3]; a lease is never shortened, but one without end is ended
+-- Writes   KEYS[3]; a lease is never shortened, except that an unlimited one becomes lease
 -- Publishes  nothing
 -- Repeat   see record.lua
 function operations.resume(from, to, lease)
@@ -18,7 +18,7 @@ function operations.resume(from, to, lease)
   if expires_at >= never or expires_at < now + lease then
     expires_at = now + lease
   end
-  redis.call('ZADD', permits, format_int(expires_at), to) -- before ZREM: an empty set would go, and its expiry with it
+  redis.call('ZADD', permits, format_int(expires_at), to) -- before ZREM: Redis deletes an empty set and its expiry
   redis.call('ZREM', permits, from)
   return 1
 end

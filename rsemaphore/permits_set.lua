@@ -1,13 +1,13 @@
 -- permits_set.lua: set the total number of permits, while some may be in use.
 --
 -- KEYS     see expired.lua
--- ARGV     n: an integer >= 0, how many there are to be, those in use included; channel:
---          told the number
+-- ARGV     n: the total, including permits in use, an integer >= 0
+--          channel: receives n
 --
 -- Returns  1  done
---          2  done, but the notification was refused: waiters poll
--- Writes   KEYS[1], whose expiry stays, and may be negative then; KEYS[3] without what has
---          expired      Publishes  n, if anything changed
+--          2  done, but Redis rejected PUBLISH, so waiters must poll
+-- Writes   KEYS[1], which keeps its expiry and may become negative; removes expired permits
+--          from KEYS[3]      Publishes  n, if anything changed
 -- Repeat   see record.lua
 function operations.total(n, channel)
   local free, set, expired = read_state()

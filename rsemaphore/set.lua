@@ -1,12 +1,13 @@
 -- set.lua: set the number of permits of a semaphore that has none yet.
 --
 -- KEYS     see number.lua; '0' counts as set
--- ARGV     n: an integer >= 0; channel: told the number; ttl: milliseconds after which
---          the semaphore goes, '0': never
+-- ARGV     n: an integer >= 0
+--          channel: receives n
+--          ttl: of the semaphore in milliseconds; '0' for none
 --
 -- Returns  1  set
---          2  set, but the notification was refused: waiters poll
---          0  it was set before; nothing was written
+--          2  set, but Redis rejected PUBLISH, so waiters must poll
+--          0  it was already set; nothing was written
 -- Writes   KEYS[1]      Publishes  the number
 -- Repeat   see record.lua
 function operations.set(n, channel, ttl)
