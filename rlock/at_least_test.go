@@ -171,5 +171,5 @@ func TestAtLeastOfNonsense(t *testing.T) {
 		_, err := c.Lock(t.Name()).TryLock(t.Context(), rlock.AtLeast(d))
 		require.ErrorIs(t, err, holdfast.ErrInvalid)
 	}
-	require.ErrorContains(t, c.Latch(t.Name()).TryAwait(t.Context(), rlock.AtLeast(time.Second)), "leave the option AtLeast out")
+	require.ErrorContains(t, c.Latch(t.Name()).TryAwait(t.Context(), rlock.AtLeast(time.Second)), "omit the AtLeast option")
 }

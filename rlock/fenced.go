@@ -86,7 +86,7 @@ func (l *FencedLock) CurrentToken(ctx context.Context) (int64, error) {
 // ErrUnavailable, ErrDenied, ErrClosed, the context's.
 func (l *FencedLock) RaiseToken(ctx context.Context, n int64) error {
 	if n < 0 || n >= lock.MaxToken {
-		return errs.Invalid("raise the token of %s to %d: choose from 0 to 2^52 - 2", errs.Quote(l.Name()), n)
+		return errs.Invalid("raise the token of %s to %d: the value must be between 0 and 2^52 - 2", errs.Quote(l.Name()), n)
 	}
 	_, err := l.lock.Mutate(ctx, "raise the token of", func(key string, until int64) script.Call {
 		return script.NewCall(raiseTokenScript, []string{key, tokenKey(key)}, until, n)

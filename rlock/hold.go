@@ -98,7 +98,7 @@ func (h *Hold) Extend(ctx context.Context, d time.Duration) error {
 		return core.ErrNilContext("extend", h.Name())
 	}
 	if d <= 0 {
-		return errs.Invalid("extend %s by %v: give a positive time", errs.Quote(h.Name()), d)
+		return errs.Invalid("extend %s by %v: the duration must be positive", errs.Quote(h.Name()), d)
 	}
 	return h.impl.Extend(ctx, d)
 }
@@ -109,7 +109,7 @@ func (h *Hold) Extend(ctx context.Context, d time.Duration) error {
 //
 // Errors: ErrInvalid for less than a millisecond; ErrNotHeld, with ErrLost if the hold was lost.
 func (h *Hold) AtLeast(d time.Duration) error {
-	if err := lease.Check(d, "minimum time"); err != nil {
+	if err := lease.Check(d, "minimum hold time"); err != nil {
 		return err
 	}
 	return h.impl.ReserveFor(lease.Round(d))
@@ -201,7 +201,7 @@ type Locker interface {
 // do is Do for any Locker.
 func do(ctx context.Context, l Locker, fn func(ctx context.Context) error, opts []Option) (err error) {
 	if fn == nil {
-		return errs.Invalid("run under lock %s: the function is nil: pass the work to do", errs.Quote(l.Name()))
+		return errs.Invalid("run under lock %s: the function is nil", errs.Quote(l.Name()))
 	}
 	h, err := l.Lock(ctx, hold.CallSiteAt(2).AddTo(opts)...)
 	if err != nil {

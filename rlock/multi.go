@@ -51,7 +51,7 @@ func NewMultiLock(resume func(ctx context.Context, handle string, opts ...Option
 	l := &MultiLock{group{resume: resume}}
 	l.setMembers(locks)
 	if len(locks) == 0 {
-		l.err = errs.Invalid("a multi lock was made of no locks: give it one or more")
+		l.err = errs.Invalid("a multi lock has no members; pass at least one lock")
 	}
 	if l.err == nil {
 		l.members, l.err = sortAndDedupe(l.members)
@@ -68,7 +68,7 @@ func sortAndDedupe(ms []member) ([]member, error) {
 		if slices.ContainsFunc(once, func(o member) bool {
 			return m.Client != o.Client && m.Key == o.Key && m.Server == o.Server && m.DB == o.DB
 		}) {
-			return nil, errs.Invalid("lock %s was given twice, by two clients of one server: they are two owners, of whom the second would wait for the first for ever; use one client", errs.Quote(m.Name()))
+			return nil, errs.Invalid("lock %s was passed twice, from two clients of the same server: the second would wait for the first forever; use one client", errs.Quote(m.Name()))
 		}
 		if !slices.ContainsFunc(once, m.isSame) {
 			once = append(once, m)
@@ -142,7 +142,7 @@ func (l *MultiLock) acquire(ctx context.Context, opts []Option, forever bool) (*
 		if c.LeaseSet && errors.Is(err, errs.ErrLost) {
 			ranOut++
 			if refused < 0 {
-				err = fmt.Errorf("%w; the lease of %v was used up, or its key gone, before all members were taken: all were released, choose a longer one", err, c.Lease)
+				err = fmt.Errorf("%w; the lease of %v expired, or a key disappeared, before all members were acquired; all were released; use a longer Lease", err, c.Lease)
 			}
 		}
 		taken := slices.DeleteFunc(t.holds, func(h *Hold) bool { return h == nil })
@@ -232,7 +232,7 @@ func (l *MultiLock) explain(ctx context.Context, refused int, err error) error {
 	case ctx.Err() != nil:
 		return l.errCanceled(ctx, "lock", err)
 	case isTaken && len(l.members) > 1:
-		return fmt.Errorf("%w (the member that is taken: %s)", &errs.NotAcquiredError{Name: l.name, Remaining: taken.Remaining, Holder: taken.Holder}, errs.Quote(l.members[refused].Name()))
+		return fmt.Errorf("%w (busy member: %s)", &errs.NotAcquiredError{Name: l.name, Remaining: taken.Remaining, Holder: taken.Holder}, errs.Quote(l.members[refused].Name()))
 	case isTaken:
 		return &errs.NotAcquiredError{Name: l.name, Remaining: taken.Remaining, Holder: taken.Holder}
 	case errors.Is(err, errs.ErrNotAcquired): // a Locker of the user's own

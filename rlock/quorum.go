@@ -75,7 +75,7 @@ func Quorum(locks ...Locker) *QuorumLock {
 	l := &QuorumLock{group: group{need: len(locks)/2 + 1}, lease: lease.Max}
 	l.setMembers(locks)
 	if len(locks) == 0 {
-		l.err = errs.Invalid("a quorum lock was made of no locks: give it one on each of several servers")
+		l.err = errs.Invalid("a quorum lock has no members; pass one lock for each server")
 	}
 	if l.err != nil {
 		return l
@@ -102,7 +102,7 @@ func independent(ms []member) error {
 	for i, m := range ms {
 		for _, o := range ms[:i] {
 			if m.isSame(o) || m.Client != "" && (m.Client == o.Client || m.Server == o.Server) {
-				return errs.Invalid("two members of a quorum lock, %s and %s, are on one server: they would fail together; give each a client of its own, on a server of its own", errs.Quote(o.Name()), errs.Quote(m.Name()))
+				return errs.Invalid("members %s and %s of a quorum lock are on the same server and would fail together; give each its own client and server", errs.Quote(o.Name()), errs.Quote(m.Name()))
 			}
 		}
 	}
@@ -189,7 +189,7 @@ func (l *QuorumLock) acquire(ctx context.Context, opts []Option, forever bool) (
 		case !won:
 			result, err = l.explain(votes, seen.ownID, early)
 		case ctx.Err() == nil:
-			err = fmt.Errorf("%w: %s: its lease of %v was used up before a majority of its members was taken: choose a longer one", errs.ErrLost, errs.Quote(l.name), term)
+			err = fmt.Errorf("%w: %s: the lease of %v expired before a majority of its members was acquired; use a longer lease", errs.ErrLost, errs.Quote(l.name), term)
 			ranOut++
 		}
 		if undo != nil {

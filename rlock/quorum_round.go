@@ -297,12 +297,12 @@ func (l *QuorumLock) explain(t tally, ownID string, early bool) (outcome, error)
 		}
 		return outcomeSplit, err
 	case t.granted+refused < l.need:
-		return outcomeFailed, fmt.Errorf("%w: lock %s: %d of its %d members answered: %w", errs.ErrUnavailable, errs.Quote(l.name), t.granted+refused, len(l.members),
+		return outcomeFailed, fmt.Errorf("%w: lock %s: %d of its %d members replied: %w", errs.ErrUnavailable, errs.Quote(l.name), t.granted+refused, len(l.members),
 			errors.Join(append(t.silent, t.broken...)...))
 	case done >= 0:
 		return outcomeTaken, &errs.NotAcquiredError{Name: l.name, Remaining: t.refusals[done].Remaining, Holder: t.refusals[done].Holder}
 	}
-	err := fmt.Errorf("%w: lock %s: no majority: of its %d members %d granted it, %d refused it (holder %s), and the rest failed: %w", errs.ErrUnavailable, errs.Quote(l.name),
+	err := fmt.Errorf("%w: lock %s: no majority: of its %d members, %d granted it, %d busy (holder %s), the rest failed: %w", errs.ErrUnavailable, errs.Quote(l.name),
 		len(l.members), t.granted, refused, errs.Quote(t.refusals[0].Holder), errors.Join(append(t.silent, t.broken...)...))
 	if early {
 		return outcomeUndecided, err

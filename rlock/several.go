@@ -221,7 +221,7 @@ func (s *groupHold) CheckDetach() error {
 	client, _, _ := strings.Cut(s.Owner(), ":")
 	for _, h := range s.snapshot() {
 		if !strings.HasPrefix(h.Owner(), client+":") {
-			return errs.Invalid("hold of %s can't be detached: its members belong to several clients, and a handle is resumed by one", errs.Quote(s.Name()))
+			return errs.Invalid("hold of %s can't be detached: its members belong to several clients, but only one client can resume a handle", errs.Quote(s.Name()))
 		}
 		if err := h.impl.CheckDetach(); err != nil {
 			return err
@@ -260,7 +260,7 @@ func (s *groupHold) Detach() (string, error) {
 		}
 		return h.Unlock(context.Background())
 	})
-	err = fmt.Errorf("holdfast: detach %s: the hold is over: %w", errs.Quote(s.Name()), errors.Join(err, joinExcept(undone, errs.ErrNotHeld)))
+	err = fmt.Errorf("holdfast: detach %s: the hold has ended: %w", errs.Quote(s.Name()), errors.Join(err, joinExcept(undone, errs.ErrNotHeld)))
 	s.finish(err)
 	return "", err
 }
@@ -326,7 +326,7 @@ func ResumeMulti(ctx context.Context, c *core.Services, handle string, resume re
 					err = errors.Join(releaseAll(context.Background(), s.members)...)
 				}
 				if err != nil {
-					c.Log.Warn("holdfast: a hold that was to be resumed can't be any more", "name", name, "cause", err)
+					c.Log.Warn("holdfast: resume failed and could not be undone; the handle is no longer valid", "name", name, "cause", err)
 				}
 			}
 			if !c.Tasks.Go(undo) {

@@ -87,9 +87,9 @@ func (b ExponentialBackoff) Delay(attempt int) time.Duration {
 func (b ExponentialBackoff) check() error {
 	switch {
 	case b.Initial < 0, b.Max < 0:
-		return errs.Invalid("backoff from %v to %v: pauses aren't negative: leave a field out for its default", b.Initial, b.Max)
+		return errs.Invalid("backoff from %v to %v: delays must not be negative; omit a field to get its default", b.Initial, b.Max)
 	case b.Multiplier != 0 && !(b.Multiplier >= 1):
-		return errs.Invalid("backoff with multiplier %v: choose at least 1, or leave it out for 2", b.Multiplier)
+		return errs.Invalid("backoff with multiplier %v: it must be at least 1; omit it to get the default of 2", b.Multiplier)
 	}
 	return nil
 }
@@ -106,7 +106,7 @@ func (b ConstantBackoff) Delay(int) time.Duration { return time.Duration(b) }
 
 func (b ConstantBackoff) check() error {
 	if b <= 0 {
-		return errs.Invalid("constant backoff of %v: a waiter that never pauses would keep Redis busy: choose 1ms or more", time.Duration(b))
+		return errs.Invalid("constant backoff of %v: retrying without a delay would keep Redis busy; use 1ms or more", time.Duration(b))
 	}
 	return nil
 }

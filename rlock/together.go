@@ -63,7 +63,7 @@ func (l *group) setMembers(locks []Locker) {
 	var names []string
 	for i, given := range locks {
 		if errs.IsNil(given) {
-			l.err = cmp.Or(l.err, errs.Invalid("lock number %d of several is nil: give it locks only", i+1))
+			l.err = cmp.Or(l.err, errs.Invalid("member %d of a multi or quorum lock is nil", i+1))
 			continue
 		}
 		m := member{Locker: given}
@@ -137,7 +137,7 @@ func (c *groupCall) take(ctx context.Context, m member, wait bool) (h *Hold, err
 		h, err = m.TryLock(ctx, append(c.memberOpts, Wait(time.Until(c.deadline)))...)
 	}
 	if err == nil && h == nil {
-		err = errs.Invalid("lock %s returned neither a hold nor an error: its Lock and TryLock return one of them", errs.Quote(m.Name()))
+		err = errs.Invalid("lock %s returned neither a hold nor an error; its Lock and TryLock must return one of them", errs.Quote(m.Name()))
 	}
 	return h, err
 }
@@ -250,7 +250,7 @@ func (l *group) ForceUnlock(ctx context.Context) (bool, error) {
 // whomever: one of a multi lock, or so many that no majority is free. ErrUnavailable if too few
 // members answered; else their errors.
 func (l *group) IsLocked(ctx context.Context) (bool, error) {
-	locked, err := queryMembers(ctx, l, "look at", Locker.IsLocked)
+	locked, err := queryMembers(ctx, l, "query", Locker.IsLocked)
 	held := len(slices.DeleteFunc(locked, func(l bool) bool { return !l }))
 	if held > 0 && held > len(l.members)-l.need {
 		return true, nil // whatever the others are
@@ -268,14 +268,14 @@ func (l *group) IsHeld(ctx context.Context) (bool, error) {
 // HoldCount is the number of holds that ctx's owner has of as many members as needed. Errors as
 // IsHeld.
 func (l *group) HoldCount(ctx context.Context) (int, error) {
-	counts, err := queryMembers(ctx, l, "look at", Locker.HoldCount)
+	counts, err := queryMembers(ctx, l, "query", Locker.HoldCount)
 	return nthLargest(l.need, counts), err
 }
 
 // TTL is for how long as many members as needed are held unless they are renewed: 0 if it is
 // free, negative if they have no expiry. Errors as IsLocked.
 func (l *group) TTL(ctx context.Context) (time.Duration, error) {
-	ttls, err := queryMembers(ctx, l, "look at", Locker.TTL)
+	ttls, err := queryMembers(ctx, l, "query", Locker.TTL)
 	return nthLargest(l.need, ttls), err
 }
 
@@ -312,7 +312,7 @@ func queryMembers[T any](ctx context.Context, l *group, what string, question fu
 	case err != nil && ctx.Err() != nil:
 		err = l.errCanceled(ctx, what, nil)
 	case errors.Is(err, context.DeadlineExceeded), script.Temporary(err):
-		err = fmt.Errorf("%w: %s %s: %d of its %d members answered: %w", errs.ErrUnavailable, what, errs.Quote(l.name), len(answers), len(l.members), err)
+		err = fmt.Errorf("%w: %s %s: %d of its %d members replied: %w", errs.ErrUnavailable, what, errs.Quote(l.name), len(answers), len(l.members), err)
 	}
 	return answers, err
 }

@@ -61,7 +61,7 @@ func ParseOptions(opts []Option) (Options, error) {
 		badLease = lease.Check(o.Lease, "lease")
 	}
 	if o.MinHold != 0 {
-		badMinimum = lease.Check(o.MinHold, "minimum time")
+		badMinimum = lease.Check(o.MinHold, "minimum hold time")
 	}
 	o.Lease, o.MinHold = lease.Round(o.Lease), lease.Round(o.MinHold)
 	return o, cmp.Or(badLease, badMinimum)
@@ -73,9 +73,9 @@ func ParseNonLockOptions(what, name string, opts []Option, leased bool) (Options
 	switch {
 	case err != nil:
 	case o.MinHold > 0:
-		err = errs.Invalid("%s %s: only locks have a minimum time: leave the option AtLeast out", what, errs.Quote(name))
+		err = errs.Invalid("%s %s: only locks have a minimum hold time; omit the AtLeast option", what, errs.Quote(name))
 	case o.LeaseSet && !leased:
-		err = errs.Invalid("%s %s: it has no lease: leave the option Lease out (permits that have one are those of ExpirableSemaphore)", what, errs.Quote(name))
+		err = errs.Invalid("%s %s: it has no lease; omit the Lease option, or use ExpirableSemaphore for permits with a lease", what, errs.Quote(name))
 	}
 	return o, err
 }
