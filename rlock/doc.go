@@ -1,27 +1,34 @@
-// Package rlock holds the exclusive locks. Users get them from a client:
+// Package rlock implements exclusive locks on Redis. Get a lock from a holdfast.Client:
 //
 //	lock := client.Lock("order:42")
 //	hold, err := lock.Lock(ctx)
 //
-// # What a lock can do
+// # Locks and holds
 //
-// The methods of [Lock] are those of [Locker], which all kinds of locks share;
-// those of a hold stand at [Hold]. Errors are matched with errors.Is against
-// holdfast.ErrNotAcquired and its like.
+// Every kind of lock implements [Locker]. Acquiring a lock returns a [Hold], which releases,
+// extends or detaches that one acquisition.
 //
-// # Who gets in again
+// The errors named in this documentation, such as ErrNotAcquired, are variables of package
+// holdfast. Test for them with errors.Is.
 //
-// A lock lets you in again if you come from inside its latest hold, with that hold's
-// [Hold.Context]. Everybody else takes turns, also two goroutines with the same
-// context. An older context, of a hold around the latest one, waits for itself: the
-// log says so after a second, once an hour for each name. For ported code that
-// thinks in threads there are explicit owners: holdfast.WithOwner.
+// # Re-entry
+//
+// A call re-enters a lock if its context derives from the [Hold.Context] of the lock's latest
+// hold. Every other call waits until the lock is free. Goroutines play no part: two goroutines
+// that lock with the same context exclude each other.
+//
+// A call that uses the context of an enclosing hold waits for the nested hold to end. That is a
+// deadlock if the caller itself has the nested hold. The client logs a warning after such a call
+// has waited for one second, at most once an hour for each name.
+//
+// Code that relies on thread-based ownership can set an explicit owner with holdfast.WithOwner.
 //
 // # Losing a hold
 //
-// [Hold.Context] ends before the key can expire in Redis. If Redis loses the key
-// earlier, it ends at the next renewal. Code that does work under a lock takes that
-// context, and stops when it ends. Its Err looks at the
-// clocks itself, so it is right even when the process was stopped and timers are
-// late; contexts derived from it follow a moment later.
+// [Hold.Context] is canceled before the lock's key can expire in Redis. If Redis loses the key
+// earlier, the context is canceled at the next renewal. Use that context for all work under the
+// lock, and stop when it is done.
+//
+// The context's Err method reads the clock, so it is accurate even if the process was suspended
+// and timers fire late. Contexts derived from it are canceled a moment later.
 package rlock

@@ -10,25 +10,29 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
-// FairLock is the re-entrant lock that is first come, first served over all clients:
-// Redisson's RFairLock, on the same keys. Who comes first is decided by the order in which
-// Redis hears of the waiters, and by its clock alone.
+// FairLock is a reentrant lock that serves the waiters of all clients in FIFO order. It is
+// compatible with Redisson's RFairLock and uses the same keys. The order is the one in which
+// requests reach Redis; the clients' clocks play no part.
 //
-// Each call of Lock, or of TryLock with Wait, has a place of its own in the queue. A call that
-// gives up leaves it. TryLock without Wait doesn't queue, and doesn't pass those who do: it is
-// ErrNotAcquired if somebody waits.
+// Each call of Lock, or of TryLock with Wait, has its own ticket in a queue in Redis. The ticket is
+// removed if the call times out or is canceled. TryLock without Wait neither joins nor overtakes the
+// queue: it returns ErrNotAcquired if anyone is waiting.
 //
-// A waiter keeps its place as long as it lives. If its process dies, it is passed over within
-// 15 s (or the time of holdfast.WithFairTimeout, if that is shorter), however many died
-// together. So is a waiter that is cut off from Redis for as long: it stands at the end when
-// it is back. A waiter of Redisson's that died is passed over when its place runs out.
+// A waiter keeps its ticket for as long as it can reach Redis. If its process dies, the ticket is
+// skipped within 15 s, or within the time set by holdfast.WithFairTimeout if that is shorter. The
+// limit is the same however many waiters die together. A waiter that is disconnected for that long
+// is skipped too, and rejoins at the end of the queue. A dead Redisson waiter is skipped when its
+// ticket expires.
 //
-// A plain lock of the same name excludes this one, but it doesn't queue, and those who wait for the one
-// notice a release of the other by polling only (holdfast.WithPollFallback). A MultiLock has no place in the queue of
-// a fair lock while it waits for another member: it may not get in as long as each has one.
+// A Lock and a FairLock with the same name exclude each other, but the Lock ignores the queue.
+// Waiters of one kind notice a release by the other kind only by polling (see
+// holdfast.WithPollFallback).
+//
+// A MultiLock waits for one member at a time, and has no ticket in the queues of the others. It can
+// starve if several of its members are fair locks that always have waiters.
 type FairLock struct{ single }
 
-// NewFairLock makes a lock on a client's services. Users call Client.FairLock.
+// Internal: NewFairLock creates a FairLock. Only package holdfast can call it; use Client.FairLock.
 func NewFairLock(s *core.Services, name string, opts ...LockOption) *FairLock {
 	return &FairLock{newSingle(s, fairKind(s.FairTimeout), name, opts)}
 }
@@ -41,18 +45,16 @@ var (
 )
 
 const (
-	// heartbeatTimeout is after how long without word a waiter counts as dead: as long as a
-	// server or a link may stall without costing anybody its place, with some
-	// room for the waiter to be heard of again.
+	// heartbeatTimeout is how long a waiter can go without an attempt before it counts as dead. It lets a
+	// waiter keep its ticket through a stall of the server or the link, and leaves it time to reconnect.
 	heartbeatTimeout = 15 * time.Second
-	// maxTicketTimeout bounds the time that a place adds to the queue. Waits may be as
-	// long as a century, and their sum must stay a number that Lua holds exactly.
+	// maxTicketTimeout limits the time that one ticket adds to the queue. A wait can be as long as a
+	// century, and the sum of all waits must stay a number that Lua represents exactly.
 	maxTicketTimeout = 24 * time.Hour
 )
 
-// fairKind is the lock with a queue in Redis. timeout is by how much a place is kept
-// longer than the one before, where the waiter doesn't say how long it waits; see
-// holdfast.WithFairTimeout.
+// fairKind describes a FairLock. timeout is the ticket timeout of a waiter that has no limit on its
+// wait; see holdfast.WithFairTimeout.
 func fairKind(timeout time.Duration) *lock.Kind {
 	k := *plainKind
 	k.ID = "fair"
@@ -66,13 +68,15 @@ func fairKind(timeout time.Duration) *lock.Kind {
 			return min(lease.Round(limit), maxTicketTimeout)
 		},
 		Dequeue: func(s lock.Args) script.Call {
-			return script.NewCall(dequeueScript, queueKeys(s.Key), s.HolderID, s.Channel, s.TicketTimeout.Milliseconds(), s.TicketID, s.CurrentHolderID)
+			return script.NewCall(dequeueScript, queueKeys(s.Key),
+				s.HolderID, s.Channel, s.TicketTimeout.Milliseconds(), s.TicketID, s.CurrentHolderID)
 		},
 	}
 	k.ExtraKeys = func(key string) []string { return queueKeys(key)[1:4] }
 	k.Acquire = func(s lock.Args) script.Call {
 		return script.NewCall(acquireFairScript, queueKeys(s.Key),
-			s.HolderID, s.Deadline, s.Lease.Milliseconds(), s.CurrentHolderID, s.Channel, s.TicketTimeout.Milliseconds(), s.HeartbeatTimeout.Milliseconds(), s.TicketID)
+			s.HolderID, s.Deadline, s.Lease.Milliseconds(), s.CurrentHolderID, s.Channel,
+			s.TicketTimeout.Milliseconds(), s.HeartbeatTimeout.Milliseconds(), s.TicketID)
 	}
 	k.Release = func(s lock.Args) script.Call {
 		return script.NewCall(releaseFairScript, queueKeys(s.Key), s.HolderID, s.Channel, s.ReservedUntil)
@@ -83,8 +87,8 @@ func fairKind(timeout time.Duration) *lock.Kind {
 	return &k
 }
 
-// queueKeys are lock, queue, timeout and alive in the scripts.
-// One more follows them, which never exists: see keys.AtRest.
+// queueKeys returns the keys that the scripts call lock, queue, timeout and alive. A fifth key follows,
+// which never exists; see keys.WithMigrationGuard.
 func queueKeys(key string) []string {
 	return keys.WithMigrationGuard(
 		key,

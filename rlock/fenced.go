@@ -10,37 +10,38 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
-// FencedLock is the re-entrant lock whose holds have a fencing token: Redisson's RFencedLock,
-// on the same keys. Hold.Token returns it. It is larger than that of every earlier hold of
-// this name, whatever became of the lock's key meanwhile.
+// FencedLock is a reentrant lock whose holds have a fencing token. It is compatible with Redisson's
+// RFencedLock and uses the same keys. [Hold.Token] returns the token. Each token is larger than all
+// earlier tokens for the same name, even if the lock's key has expired or was deleted in between.
 //
-// A resource that remembers the largest token it has seen, and refuses smaller ones, is safe
-// from a holder that lost the lock without noticing: see module fence, and
-// https://redis.io/docs/latest/develop/clients/patterns/distributed-locks/ on why a lease alone
-// can't be.
+// A lease alone can't protect a resource from a holder that has lost the lock without noticing. To be
+// safe, the resource must remember the largest token it has seen and reject smaller ones. See module
+// fence, and https://redis.io/docs/latest/develop/clients/patterns/distributed-locks/ for background.
 //
-// If you enter the lock again you keep the token, as long as one of the holds inside is fenced.
-// (Redisson raises it at every re-entry, so that a holder there fences off its own outer hold.)
-// Another kind of lock of the same name excludes this one, but its holds have no token.
+// A re-entry keeps the current token, provided that one of the existing holds is fenced. Redisson
+// differs: it increments the token at every re-entry, which invalidates the enclosing hold's token.
+// Another kind of lock with the same name excludes a FencedLock, but its holds have no token.
 //
-// The last token stands in a key of its own that never expires. It is gone if Redis loses its
-// data: use holdfast.WithClockTokens, or see RaiseToken. Tokens end at 2^52 - 1. Lock and TryLock return ErrInvalid after the
-// last one, and if the key of the token holds something else.
+// The last token is stored in a separate key that never expires. If Redis loses its data, it loses
+// that key too. Use holdfast.WithClockTokens to be safe from that, or [FencedLock.RaiseToken] to recover.
+//
+// The largest token is 2^52 - 1. Lock and TryLock return ErrInvalid after that token has been issued,
+// or if the token key holds another kind of value.
 type FencedLock struct{ single }
 
-// NewFencedLock makes a lock on a client's services. Users call
-// Client.FencedLock.
+// Internal: NewFencedLock creates a FencedLock. Only package holdfast can call it; use Client.FencedLock.
 func NewFencedLock(s *core.Services, name string, opts ...LockOption) *FencedLock {
 	return &FencedLock{newSingle(s, FencedKind(s), name, opts)}
 }
 
-// fencedKind is the lock whose holds have a fencing token.
+// fencedKind describes a FencedLock.
 var fencedKind = func() *lock.Kind {
 	k := *plainKind
 	k.ID = "fenced"
 	k.TokenKey = tokenKey
 	k.Acquire = func(s lock.Args) script.Call {
-		return script.NewCall(acquireFencedScript, []string{s.Key, tokenKey(s.Key)}, s.HolderID, s.Deadline, s.Lease.Milliseconds(), s.Writes)
+		return script.NewCall(acquireFencedScript, []string{s.Key, tokenKey(s.Key)},
+			s.HolderID, s.Deadline, s.Lease.Milliseconds(), s.Writes)
 	}
 	return &k
 }()
@@ -49,13 +50,14 @@ var fencedKind = func() *lock.Kind {
 var clockFencedKind = func() *lock.Kind {
 	k := *fencedKind
 	k.Acquire = func(s lock.Args) script.Call {
-		return script.NewCall(acquireFencedScript, []string{s.Key, tokenKey(s.Key)}, s.HolderID, s.Deadline, s.Lease.Milliseconds(), s.Writes, "clock")
+		return script.NewCall(acquireFencedScript, []string{s.Key, tokenKey(s.Key)},
+			s.HolderID, s.Deadline, s.Lease.Milliseconds(), s.Writes, "clock")
 	}
 	return &k
 }()
 
-// FencedKind returns the kind of fenced lock that a client's options select. It is for package
-// relection; users call Client.FencedLock.
+// Internal: FencedKind returns the kind of fenced lock that a client's options select. Only package
+// relection can call it; use Client.FencedLock.
 func FencedKind(s *core.Services) *lock.Kind {
 	if s.ClockTokens {
 		return clockFencedKind
@@ -63,27 +65,34 @@ func FencedKind(s *core.Services) *lock.Kind {
 	return fencedKind
 }
 
-// tokenKey is where Redisson keeps the last fencing token.
+// tokenKey returns the key of the last fencing token. Redisson uses the same one.
 func tokenKey(key string) string { return keys.Prefixed("redisson_lock_token", key) }
 
-// CurrentToken is the last token that was given: 0 if none was, or if it was
-// lost. Errors: ErrInvalid if the key of the token holds something else;
-// ErrUnavailable, ErrDenied, ErrClosed, the context's.
+// CurrentToken returns the last token that was issued. It returns 0 if none was issued, or if Redis
+// has lost it.
+//
+// Errors:
+//   - ErrInvalid if the token key holds another kind of value.
+//   - ErrUnavailable, ErrDenied, ErrClosed, the context's error.
 func (l *FencedLock) CurrentToken(ctx context.Context) (int64, error) {
-	n, err := l.lock.Object().WithKey(tokenKey(l.lock.Object().RedisKey()), "no fencing token that could still grow").Number(ctx, "read the token of")
+	obj := l.lock.Object()
+	token := obj.WithKey(tokenKey(obj.RedisKey()), "no fencing token that could still grow")
+	n, err := token.Number(ctx, "read the token of")
 	if n < 0 {
 		return 0, l.lock.BadTokenError()
 	}
 	return n, err
 }
 
-// RaiseToken sees to it that every token given from now on is larger than n; it
-// never lowers one. That is what to do after Redis has lost data, before the lock
-// is used again: n is the largest token that any fenced resource has seen, or
-// more. Clients with holdfast.WithClockTokens don't need it.
-// Errors: ErrInvalid for an n that is negative or larger than 2^52 - 2, or
-// if the key of the token holds something else; ErrUncertain if no answer came;
-// ErrUnavailable, ErrDenied, ErrClosed, the context's.
+// RaiseToken makes all future tokens larger than n. It never lowers the current token.
+//
+// Call it after Redis has lost data and before the lock is used again. Pass at least the largest token
+// that any protected resource has seen. Clients that use holdfast.WithClockTokens don't need it.
+//
+// Errors:
+//   - ErrInvalid if n is negative or above 2^52 - 2, or if the token key holds another kind of value.
+//   - ErrUncertain if Redis doesn't reply.
+//   - ErrUnavailable, ErrDenied, ErrClosed, the context's error.
 func (l *FencedLock) RaiseToken(ctx context.Context, n int64) error {
 	if n < 0 || n >= lock.MaxToken {
 		return errs.Invalid("raise the token of %s to %d: the value must be between 0 and 2^52 - 2", errs.Quote(l.Name()), n)
@@ -94,14 +103,17 @@ func (l *FencedLock) RaiseToken(ctx context.Context, n int64) error {
 	return err
 }
 
-// DeleteToken removes the token of a name that is used no more, and reports
-// whether there was one: otherwise the key stays for ever. Nobody may use the
-// name any more, nor what was fenced by it: its next token would be 1
-// (or the time, with holdfast.WithClockTokens). Errors:
-// ErrNotAcquired (a *NotAcquiredError) while somebody holds the lock; ErrInvalid
-// if the key of the token holds something else, which is left alone;
-// ErrUncertain if no answer came; ErrUnavailable, ErrDenied, ErrClosed, the
-// context's.
+// DeleteToken deletes the token key, which otherwise stays in Redis forever. It reports whether the
+// key existed.
+//
+// Call it only when both the name and the resources that it protected are retired. The next token for
+// the name would be 1 again, or the current time with holdfast.WithClockTokens.
+//
+// Errors:
+//   - ErrNotAcquired if the lock is held. The error is a *NotAcquiredError.
+//   - ErrInvalid if the token key holds another kind of value. The key is left unchanged.
+//   - ErrUncertain if Redis doesn't reply.
+//   - ErrUnavailable, ErrDenied, ErrClosed, the context's error.
 func (l *FencedLock) DeleteToken(ctx context.Context) (bool, error) {
 	return l.lock.Mutate(ctx, "delete the token of", func(key string, until int64) script.Call {
 		return script.NewCall(deleteTokenScript, []string{key, tokenKey(key)}, until)

@@ -12,19 +12,19 @@ import (
 	"github.com/holdfast-go/holdfast/internal/lock"
 )
 
-// Hold is one acquisition of a lock. To enter the lock once more makes another Hold;
-// each is released by itself.
+// Hold is one acquisition of a lock. Re-entering the lock returns another Hold, and each must be
+// released separately.
 //
-// If you drop a Hold without Unlock, the lock stays taken, and is renewed, until the
-// client is closed or the process ends. The log says where it was taken, once it has been
-// renewed (after a third of the lease, 10 s by default) and the collector has run.
-//
-// The errors that its methods name are variables of package holdfast: use errors.Is.
+// A Hold that is dropped without Unlock leaks: the lock stays held and renewed until the client
+// is closed or the process exits. The client logs where a leaked hold was acquired. It can do so
+// after the first renewal (a third of the lease, 10 s by default) and a garbage collection.
 type Hold struct{ impl hold.Impl }
 
-// FromContext returns the hold whose Context ctx is, or comes from: the innermost one, and whether
-// there is one. So code that Do or Guard has called finds its fencing token, or can Extend. Of
-// a multi lock it is that of the last member; of a quorum that of all.
+// FromContext returns the innermost hold from whose Context ctx derives, and reports whether there
+// is one. A function called by Do or Guard can use it to read its fencing token or to call Extend.
+//
+// For a MultiLock it returns the hold of the member that was acquired last. For a QuorumLock it
+// returns the hold of the whole quorum.
 func FromContext(ctx context.Context) (*Hold, bool) {
 	h, ok := ctx.Value(lease.HolderKey{}).(hold.Impl)
 	if !ok {
@@ -33,66 +33,81 @@ func FromContext(ctx context.Context) (*Hold, bool) {
 	return &Hold{h}, true
 }
 
-// kinds are those whose holds can be detached, by what their handles call them.
+// kinds maps the kind ID in a handle to the kind of lock that resumes it.
 var kinds = map[string]*lock.Kind{
 	plainKind.ID:  plainKind,
 	fencedKind.ID: fencedKind,
 	"spin":        spinKind(ExponentialBackoff{}),
-	"fair":        fairKind(5 * time.Minute), // its holds don't queue
+	"fair":        fairKind(5 * time.Minute), // the timeout is unused: Resume doesn't queue
 }
 
-// Kind returns the kind of lock that a handle calls id, or nil if it isn't one of this package.
+// Internal: Kind returns the kind of lock with the given ID in a handle, or nil if this package has
+// none. It is only for package holdfast.
 func Kind(id string) *lock.Kind { return kinds[id] }
 
-// Resume takes up a detached hold of a lock. Users call Client.Resume.
+// Internal: Resume resumes a detached hold of a single lock. Only package holdfast can call it; use
+// Client.Resume.
 func Resume(ctx context.Context, s *core.Services, kind *lock.Kind, h hold.Handle, opts ...Option) (*Hold, error) {
 	return asHold(lock.New(s, kind, string(h.Name), false).Resume(ctx, h, opts...))
 }
 
-// Name is the name of the lock. That of a multi lock is its members' names, joined by
-// commas.
+// Name returns the name of the lock. For a MultiLock it returns the members' names, joined by commas.
 func (h *Hold) Name() string { return h.impl.Name() }
 
-// Context is the context for work under the lock. It is that of the caller of Lock, and it
-// also ends with the hold. Code that locks with it enters the lock once more.
+// Context returns the context for work under the lock. It derives from the context that was passed
+// to Lock, and is also canceled when the hold ends. Locking with it re-enters the lock.
 //
-// It ends with cause ErrLost before the lock can pass to anybody else, with ErrReleased
-// at Unlock or Detach, and with ErrClosed at Client.Close. That of a multi lock also ends
-// when one of the members is lost or released. If the caller's context ends, this one
+// When the hold ends, context.Cause returns:
+//   - ErrLost if the hold was lost. An expiring hold is canceled before anyone else can acquire the lock.
+//   - ErrReleased after Unlock or Detach.
+//   - ErrClosed after Client.Close.
+//
+// For a MultiLock, the context is canceled as soon as any member is lost or released.
+//
+// Canceling the context that was passed to Lock cancels this context too, but does not release
+// the lock. The lock stays held and renewed until Unlock.
 // does, too, but the lock stays taken, and is renewed, until Unlock.
 func (h *Hold) Context() context.Context { return h.impl.Context() }
 
-// Owner is the holder in Redis: <client id>:<owner id>:<number>. It is a field of the
-// lock's hash; that of a writer has ":write" behind it. For members of several clients
-// it is the owner of the first one.
+// Owner returns the holder ID, which has the form <client id>:<owner id>:<number>. It is the field
+// name in the lock's hash in Redis; for a write lock, that field has the suffix ":write". For a
+// MultiLock or QuorumLock, Owner returns the holder ID of the first member.
 func (h *Hold) Owner() string { return h.impl.Owner() }
 
-// Token is the fencing token. It is 0 if the lock isn't fenced, or made of several.
+// Token returns the fencing token. It is 0 if the lock isn't fenced, and for a MultiLock or QuorumLock.
 func (h *Hold) Token() int64 { return h.impl.Token() }
 
-// ExpiresAt is until when the lock is certainly ours, unless it is renewed. Redis keeps it
-// a little longer. It is zero once the hold is over. A multi lock has the earliest time of
-// its members; a quorum has the time at which no majority of them is left.
+// ExpiresAt returns the time at which the hold expires unless it is renewed. The key in Redis
+// expires slightly later. After the hold has ended, ExpiresAt returns the zero time.
+//
+// A MultiLock's hold expires with its first member. A QuorumLock's hold expires when fewer than a
+// majority of its members remain.
 func (h *Hold) ExpiresAt() time.Time { return h.impl.ExpiresAt() }
 
-// Unlock releases this hold, and no other, also if ctx has ended. It then waits for the reply for 100 ms
-// or four round trips, whichever is longer.
+// Unlock releases this hold and no other, and waits for Redis to confirm it. It sends the release
+// even if ctx is already done. In that case it waits for 100 ms or four round trips, whichever is
+// longer.
 //
-// Errors: ErrNotHeld at a second call, and, with ErrLost, if the hold was lost;
-// ErrUncertain if Redis didn't answer within the command timeout (3 s, see
-// holdfast.WithCommandTimeout), or if ctx ended meanwhile: the release then goes on in the
-// background; ErrDenied; ErrClosed.
+// Errors:
+//   - ErrNotHeld if the hold has already ended. If it was lost, the error also matches ErrLost.
+//   - ErrUncertain if Redis doesn't reply within the command timeout (3 s by default, see
+//     holdfast.WithCommandTimeout), or if ctx is done first. The release continues in the background.
+//   - ErrDenied, ErrClosed.
 //
-// Of a multi lock all members are released, and their errors joined, losses first. Of a
-// quorum, too, but it is an error only if no majority was released.
+// For a MultiLock, Unlock releases all members and joins their errors, losses first. For a
+// QuorumLock it does the same, but returns nil if a majority was released.
 func (h *Hold) Unlock(ctx context.Context) error { return h.impl.Unlock(ctx) }
 
-// Extend gives the hold a lease of at least d from now. It never shortens one.
+// Extend makes the lease last at least d from now, and waits for Redis to confirm it. It never
+// shortens a lease.
 //
-// Errors: ErrInvalid if d isn't positive; ErrNotHeld, with ErrLost if the hold was lost;
-// ErrUncertain if Redis didn't answer within the command timeout, or if ctx ended meanwhile:
-// the old lease then counts; ErrUnavailable; ErrNotReplicated; ErrDenied; ErrClosed; that of
-// ctx if it had ended before, and nothing was sent.
+// Errors:
+//   - ErrInvalid if d isn't positive.
+//   - ErrNotHeld if the hold has ended. If it was lost, the error also matches ErrLost.
+//   - ErrUncertain if Redis doesn't reply within the command timeout, or if ctx is done first. The
+//     previous lease still applies.
+//   - The context's error if ctx was done before the call. Nothing is sent.
+//   - ErrUnavailable, ErrNotReplicated, ErrDenied, ErrClosed.
 func (h *Hold) Extend(ctx context.Context, d time.Duration) error {
 	if ctx == nil {
 		return core.ErrNilContext("extend", h.Name())
@@ -103,11 +118,15 @@ func (h *Hold) Extend(ctx context.Context, d time.Duration) error {
 	return h.impl.Extend(ctx, d)
 }
 
-// AtLeast keeps the name taken for at least d from now on, however early this hold is released. So does the
-// option AtLeast from the grant on; this is for those who learn only then whether there is work to do. It
-// never shortens an earlier minimum time, and doesn't wait for Redis, which is told at once.
+// AtLeast sets a minimum hold time: the lock stays reserved for at least d from now, even if the hold
+// is released earlier. Use it instead of the option [AtLeast] if you learn only after acquiring
+// the lock whether there is work to do.
 //
-// Errors: ErrInvalid for less than a millisecond; ErrNotHeld, with ErrLost if the hold was lost.
+// AtLeast never shortens a minimum hold time. It updates Redis in the background and doesn't block.
+//
+// Errors:
+//   - ErrInvalid if d is less than a millisecond.
+//   - ErrNotHeld if the hold has ended. If it was lost, the error also matches ErrLost.
 func (h *Hold) AtLeast(d time.Duration) error {
 	if err := lease.Check(d, "minimum hold time"); err != nil {
 		return err
@@ -115,90 +134,114 @@ func (h *Hold) AtLeast(d time.Duration) error {
 	return h.impl.ReserveFor(lease.Round(d))
 }
 
-// Detach ends this hold here, and returns a handle. Client.Resume makes a hold of it again,
-// once, in this process or another. The lock stays taken, and the handle good, for one lease
-// of this client (30 s, see holdfast.WithLease).
+// Detach ends the hold without releasing the lock, and returns a handle. Client.Resume turns the
+// handle back into a hold, in this process or another. A handle can be resumed only once. The lock
+// stays held and the handle stays valid for one lease of this client (30 s by default, see
+// holdfast.WithLease).
 //
-// Errors: ErrInvalid if somebody has entered the lock beside this hold, for a quorum, and
-// for members of several clients; ErrNotHeld; ErrDenied, ErrUnavailable and ErrClosed: the
-// hold goes on; ErrUncertain if Redis didn't answer within the command timeout: the hold is
-// over, and released in the background. The members of a multi lock are detached one by one.
-// If that fails for one of them, the hold is over, and all are released.
+// Errors:
+//   - ErrInvalid if the client has other holds of the lock, such as re-entries, or if the members
+//     belong to several clients, as those of a QuorumLock do.
+//   - ErrNotHeld if the hold has ended.
+//   - ErrDenied, ErrUnavailable, ErrClosed. Detach leaves the hold as it was.
+//   - ErrUncertain if Redis doesn't reply within the command timeout. The hold has ended, and the
+//     lock is released in the background.
+//
+// A MultiLock detaches each member separately. If that fails for any member, the hold ends and
+// all members are released.
 func (h *Hold) Detach() (handle string, err error) { return h.impl.Detach() }
 
-// Locker is what every kind of lock can do.
+// Locker is the interface that every kind of lock implements.
 //
-// A lock lets you in again if you come from inside its latest hold, with that hold's
-// Context. Everybody else takes turns; goroutines don't matter. Code that thinks in threads
-// can name its owner: holdfast.WithOwner.
+// A call re-enters a lock if its context derives from the [Hold.Context] of the lock's latest hold.
+// Every other call waits, whichever goroutine makes it. Code that relies on thread-based ownership
+// can set an explicit owner with holdfast.WithOwner.
 //
-// The errors that its methods name are variables of package holdfast: use errors.Is.
+// The errors named below are variables of package holdfast. Test for them with errors.Is.
 type Locker interface {
-	// Name is the name that the lock was made with.
+	// Name returns the name of the lock.
 	Name() string
 
-	// Lock waits until it has the lock or ctx ends, also while Redis doesn't answer. With
-	// Wait(d) it is TryLock.
+	// Lock blocks until it acquires the lock or ctx is done. It keeps retrying while Redis is
+	// unresponsive. With the option Wait, it behaves like TryLock.
 	//
-	// Errors: that of ctx, with what Redis said last; ErrInvalid for a bad name or option,
-	// or if the key holds something else; ErrReentry if the lock isn't re-entrant;
-	// ErrUpgrade if a reader wants to write; ErrNotReplicated; ErrDenied; ErrClosed. After
-	// an error nothing is held. What Redis grants later is released in the background. If Redis falls
-	// silent at that moment, the call may end some 50 ms after ctx.
+	// After an error the caller holds nothing. If Redis grants the lock after the call has failed,
+	// the lock is released in the background. If Redis stops responding just as ctx is done, Lock
+	// may return about 50 ms late.
+	//
+	// Errors:
+	//   - The context's error, together with the last error from Redis, if any.
+	//   - ErrInvalid for an invalid name or option, or if the key holds another kind of value.
+	//   - ErrReentry if the call would re-enter a lock that is not reentrant.
+	//   - ErrUpgrade if the holder of a read lock requests the write lock.
+	//   - ErrNotReplicated, ErrDenied, ErrClosed.
 	Lock(ctx context.Context, opts ...Option) (*Hold, error)
 
-	// TryLock asks once, or for as long as Wait(d) says.
+	// TryLock makes one attempt to acquire the lock. With the option Wait(d), it waits for up to d.
 	//
-	// Errors: as Lock, and ErrNotAcquired if somebody else holds the lock (a
-	// *NotAcquiredError tells for how long); ErrUnavailable if Redis didn't answer within
-	// the time to wait, or without Wait within the command timeout (3 s, see
-	// holdfast.WithCommandTimeout).
+	// Errors are those of Lock, and:
+	//   - ErrNotAcquired if the lock is busy. The error is a *NotAcquiredError, which has the
+	//     remaining lease.
+	//   - ErrUnavailable if Redis doesn't reply within d. Without Wait, the limit is the command
+	//     timeout (3 s by default, see holdfast.WithCommandTimeout).
 	TryLock(ctx context.Context, opts ...Option) (*Hold, error)
 
-	// Unlock releases the latest hold that was taken with ctx, or further in. If there is
-	// none it releases the nearest one that ctx comes from. It does so also if ctx has ended.
+	// Unlock releases the latest hold that was acquired with ctx, or is nested in such a hold. If
+	// there is none, it releases the innermost hold from whose Context ctx derives. It sends the
+	// release even if ctx is already done.
 	//
-	// Errors: ErrNoOwner if ctx comes from no hold, and names no owner; ErrNotHeld (a
-	// *NotHeldError tells why), with ErrLost if the hold was lost; ErrUncertain if Redis
-	// didn't answer within the command timeout, or if ctx ended meanwhile: the release then
-	// goes on in the background; ErrDenied; ErrClosed.
+	// Errors:
+	//   - ErrNoOwner if ctx derives from no hold and has no explicit owner.
+	//   - ErrNotHeld if there is no hold to release. The error is a *NotHeldError, which has the
+	//     reason. If the hold was lost, the error also matches ErrLost.
+	//   - ErrUncertain if Redis doesn't reply within the command timeout, or if ctx is done first.
+	//     The release continues in the background.
+	//   - ErrDenied, ErrClosed.
 	Unlock(ctx context.Context) error
 
-	// ForceUnlock opens the lock whoever holds it, and reports whether it was taken: held, or
-	// in its minimum time (AtLeast). A holder of this client learns of it at once, others when
-	// they renew their lease.
+	// ForceUnlock releases the lock regardless of who holds it. It reports whether the lock was
+	// held or reserved (see AtLeast). A holder in this client loses its hold immediately. Holders
+	// in other clients notice the loss at their next renewal.
 	//
-	// Errors: ErrInvalid if the key holds something else, which is left alone; ErrUncertain
-	// if Redis didn't answer within the command timeout, or if ctx ended meanwhile;
-	// ErrDenied; ErrClosed; that of ctx.
+	// Errors:
+	//   - ErrInvalid if the key holds another kind of value. The key is left unchanged.
+	//   - ErrUncertain if Redis doesn't reply within the command timeout, or if ctx is done first.
+	//   - ErrDenied, ErrClosed, the context's error.
 	ForceUnlock(ctx context.Context) (bool, error)
 
-	// IsLocked reports whether the lock is taken: held, or in its minimum time. It asks Redis, as the next three do;
-	// if the go-redis client reads from replicas, a replica answers.
+	// IsLocked reports whether the lock is held or reserved (see AtLeast).
 	//
-	// Errors: ErrUnavailable, ErrDenied, ErrInvalid, ErrClosed, that of ctx.
+	// IsLocked, IsHeld, HoldCount and TTL all query Redis. If the go-redis client is configured to
+	// read from replicas, they query a replica.
+	//
+	// Errors: ErrUnavailable, ErrDenied, ErrInvalid, ErrClosed, the context's error.
 	IsLocked(ctx context.Context) (bool, error)
 
-	// IsHeld reports whether ctx comes from inside a hold of the lock, or its owner has one.
-	// Errors: ErrNoOwner if ctx comes from no hold, and names no owner; else as IsLocked.
+	// IsHeld reports whether ctx derives from a hold of the lock, or has an explicit owner that holds it.
+	//
+	// Errors are those of IsLocked, and ErrNoOwner if ctx derives from no hold and has no explicit owner.
 	IsHeld(ctx context.Context) (bool, error)
 
-	// HoldCount is how many holds are inside if IsHeld is true, else 0. Errors: as IsHeld.
+	// HoldCount returns the number of holds, including re-entries, if IsHeld would report true.
+	// Otherwise it returns 0. Errors are those of IsHeld.
 	HoldCount(ctx context.Context) (int, error)
 
-	// TTL is how long the lock stays taken if nobody renews its lease. It is 0 if the lock
-	// is free, and negative if it has no expiry. Errors: as IsLocked.
+	// TTL returns the time until the lock expires unless it is renewed. The result is 0 if the lock
+	// is free, and negative if it has no expiry. Errors are those of IsLocked.
 	TTL(ctx context.Context) (time.Duration, error)
 
-	// Do runs fn with Hold.Context while it holds the lock, and releases it afterwards, also
-	// if fn panics.
+	// Do acquires the lock as Lock does, calls fn with the hold's Context, and releases the lock.
+	// It releases the lock even if fn panics.
 	//
-	// Errors: those of Lock, and fn didn't run; else that of fn, joined with that of Unlock:
-	// ErrLost if the hold ended before fn did. A nil fn is ErrInvalid.
+	// Errors:
+	//   - ErrInvalid if fn is nil.
+	//   - Those of Lock. In that case fn is not called.
+	//   - The error from fn, joined with the error from Unlock. The result matches ErrLost if the
+	//     hold was lost before fn returned.
 	Do(ctx context.Context, fn func(ctx context.Context) error, opts ...Option) error
 }
 
-// do is Do for any Locker.
+// do implements Do for any Locker. A Do method must call it directly, or the call site is wrong.
 func do(ctx context.Context, l Locker, fn func(ctx context.Context) error, opts []Option) (err error) {
 	if fn == nil {
 		return errs.Invalid("run under lock %s: the function is nil", errs.Quote(l.Name()))
@@ -215,47 +258,57 @@ func do(ctx context.Context, l Locker, fn func(ctx context.Context) error, opts 
 	return fn(h.Context())
 }
 
-// Option sets how one acquisition waits, and how long it lasts: see Wait and Lease.
+// Option configures one acquisition. See [Wait], [Lease], [AtLeast] and [MayStay].
 //
-// It is one type for the whole module: semaphores, latches and limiters take it, too.
+// Semaphores, latches and limiters use the same type.
 type Option = hold.Option
 
-// Wait bounds how long an acquisition may wait: d, or not at all if d is zero or negative.
-// Without it TryLock doesn't wait, and Lock waits until its context ends. If Redis doesn't
-// answer, a wait lasts half a second at least, and may end a quarter of a second late; that of
-// a multi lock as late as the command timeout. A quorum retries a split vote for up to the command
-// timeout, however short d is.
+// Wait limits the time that an acquisition waits to d. If d is zero or negative, the call doesn't
+// wait. Without this option, TryLock doesn't wait and Lock waits until its context is done.
+//
+// A call can take longer than d:
+//   - If Redis is unresponsive, a call that waits takes at least 500 ms, and may return up to
+//     250 ms after d. A MultiLock may return up to one command timeout after d.
+//   - A QuorumLock retries a split vote for up to the command timeout, however short d is.
 func Wait(d time.Duration) Option { return hold.Wait(d) }
 
-// Lease gives the hold a fixed lease instead of one that is renewed: it ends after d, whatever
-// its holder does. Without it the lease is that of the client (30 s, see holdfast.WithLease),
-// and renewed until Unlock. Fractions of a millisecond count as a whole one. Zero and less is
+// Lease gives the hold a fixed lease: it is not renewed, and expires after d even if its holder is
+// still working. Without this option, the hold has the client's lease (30 s by default, see
+// holdfast.WithLease), which is renewed until Unlock.
+//
+// The lease is rounded up to a whole millisecond. If d is less than a millisecond, the call returns
 // ErrInvalid.
 func Lease(d time.Duration) Option { return hold.Lease(d) }
 
-// AtLeast keeps the name taken for at least d from the grant on, by the server's clock, however
-// early it is released: for a job that is to run once, though the clocks of the machines that
-// try it differ. Nobody gets the name before that, not even the owner who had it. Unlock returns
-// at once, and no goroutine is left. If the process dies the name stays taken for the longer of d
-// and its lease. ForceUnlock opens it earlier. Zero is no minimum time; a negative one, or less than a millisecond, is
+// AtLeast sets a minimum hold time: the lock stays reserved for at least d after it is granted, even
+// if it is released earlier. The server's clock measures d. Use AtLeast for a scheduled job that must
+// run only once, although the machines that start it have clock skew.
+//
+// While the lock is reserved nobody can acquire it, not even its previous owner. Unlock doesn't wait
+// for the reservation to end, and leaves no goroutine running. If the process dies, the lock stays
+// reserved for d or for its lease, whichever is longer. ForceUnlock ends a reservation.
+//
+// A d of zero means no minimum hold time. For any other d below a millisecond, the call returns
 // ErrInvalid.
 //
-// Choose more than the clocks differ plus the command timeout (3 s): a try without an answer is
-// repeated for so long, and may find the name free again. With a d below the command timeout, a call
-// that doesn't wait repeats its try early (after 50 ms if Redis has been quick), so that a single lost
-// reply does no harm; on a slow link that may delay a client's first call by half a second. It needs a
-// client made by Open, or with ContextTimeoutEnabled, and works neither on a cluster nor with WithReplicas.
+// Set d above the clock skew plus the command timeout (3 s by default). An attempt that gets no reply
+// is retried for up to the command timeout, and a late retry could find the lock free again.
 //
-// For a MultiLock, and a quorum, the time counts for each member, from when all were taken. A
-// read-write lock stays taken in the way in which its client had it last.
-func AtLeast(d time.Duration) Option {
-	return func(o *hold.Options) { o.MinHold, o.MinHoldDeferred = d, false }
-}
+// If d is below the command timeout, a call that doesn't wait retries early, so that one lost reply
+// does no harm. The retry comes after 50 ms if Redis has been replying quickly. On a slow link, it may
+// delay a client's first call by 500 ms. Early retries need a client that was created by Open or has
+// ContextTimeoutEnabled set. They are not available on a cluster or with WithReplicas.
+//
+// For a MultiLock or QuorumLock, d applies to each member and starts when the whole lock is acquired.
+// A read-write lock stays reserved in the mode in which the client last held it.
+func AtLeast(d time.Duration) Option { return hold.AtLeast(d) }
 
-// MayStay prepares for a later Hold.AtLeast(d): if the process dies or is cut off after the grant, the
-// name stays taken for d, as with AtLeast. But Unlock frees it at once unless Hold.AtLeast was called. Use
-// it instead of AtLeast where a job that fails to start is to be left to others; of the two the
-// last one counts. Errors: as AtLeast.
-func MayStay(d time.Duration) Option {
-	return func(o *hold.Options) { o.MinHold, o.MinHoldDeferred = d, true }
-}
+// MayStay is like the option [AtLeast], except that Unlock frees the lock immediately unless
+// [Hold.AtLeast] has been called. If the process dies or is disconnected after acquiring the lock,
+// the lock stays reserved for d.
+//
+// Use MayStay if another machine should take over a job that fails to start: acquire the lock with
+// MayStay(d), and call Hold.AtLeast(d) once the job has started.
+//
+// The limits on d are those of AtLeast. If a call has both options, the last one applies.
+func MayStay(d time.Duration) Option { return hold.MayStay(d) }

@@ -15,25 +15,25 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
-// LockOption sets how a lock object behaves.
+// LockOption configures a lock when it is created.
 type LockOption func(*config)
 
 type config struct{ nonReentrant bool }
 
-// NonReentrant has a lock refuse a caller from inside its latest hold, with ErrReentry,
-// instead of letting it in once more.
+// NonReentrant disables re-entry. A call that would re-enter the lock returns ErrReentry instead.
 func NonReentrant() LockOption { return func(c *config) { c.nonReentrant = true } }
 
-// Lock is the re-entrant lock: Redisson's RLock, on the same keys. Any number of objects
-// for one name, in any number of goroutines, are one lock.
+// Lock is a reentrant lock. It is compatible with Redisson's RLock and uses the same keys.
+//
+// A Lock is safe for concurrent use. All Lock values with the same name refer to the same lock.
 type Lock struct{ single }
 
-// NewLock makes a lock on a client's services. Users call Client.Lock.
+// Internal: NewLock creates a Lock. Only package holdfast can call it; use Client.Lock.
 func NewLock(s *core.Services, name string, opts ...LockOption) *Lock {
 	return &Lock{newSingle(s, plainKind, name, opts)}
 }
 
-// plainKind is the re-entrant lock.
+// plainKind describes a Lock. The other kinds of this package are modified copies of it.
 var plainKind = &lock.Kind{
 	ID:      "lock",
 	Mode:    lock.Write,
@@ -51,7 +51,8 @@ var plainKind = &lock.Kind{
 		return script.NewCall(forceScript, []string{s.Key}, s.Holders[0], s.Channel, s.Deadline)
 	},
 	Transfer: func(s lock.Args) script.Call {
-		return script.NewCall(transferScript, []string{s.Key}, s.HolderID, s.ToHolderID, s.Deadline, s.Lease.Milliseconds(), s.FirstSeq)
+		return script.NewCall(transferScript, []string{s.Key},
+			s.HolderID, s.ToHolderID, s.Deadline, s.Lease.Milliseconds(), s.FirstSeq)
 	},
 	Holders: func(key string) script.Call { return script.NewCall(holdersScript, []string{key}) },
 	Renewal: lease.RenewBy(renewScript),
@@ -77,16 +78,17 @@ var (
 	holdersScript  = script.Load(lua, "lib_holder.lua", "holders.lua")
 )
 
-// channel is the one that Redisson publishes on.
+// channel returns the channel on which releases are published. Redisson uses the same one.
 func channel(key string) string { return keys.Prefixed("redisson_lock__channel", key) }
 
-// OfKind makes a lock of a kind that another package defines: a side of a read-write lock.
+// Internal: OfKind creates one side of a read-write lock. Only package rrwlock can call it; use
+// Client.RWLock.
 func OfKind(s *core.Services, kind *lock.Kind, name string) *Lock {
 	return &Lock{newSingle(s, kind, name, nil)}
 }
 
-// single is a lock on one name. All such locks embed it: go doc shows its methods as theirs,
-// which it wouldn't do if it were exported.
+// single implements Locker for a lock with one name. The public lock types embed it. It is unexported
+// so that go doc lists its methods as theirs.
 type single struct{ lock *lock.Lock }
 
 var _ Locker = (*single)(nil)
@@ -95,16 +97,16 @@ func newSingle(s *core.Services, kind *lock.Kind, name string, opts []LockOption
 	return single{lock.New(s, kind, name, hold.Apply(&config{}, opts).nonReentrant)}
 }
 
-// Name is the name that the lock was made with.
+// Name returns the name of the lock.
 func (l *single) Name() string { return l.lock.Name() }
 
-// Lock waits until it has the lock or ctx ends. After an error nothing is held. Errors: see
-// [Locker.Lock].
+// Lock blocks until it acquires the lock or ctx is done. After an error the caller holds nothing.
+// See [Locker.Lock] for the errors.
 func (l *single) Lock(ctx context.Context, opts ...Option) (*Hold, error) {
 	return asHold(l.lock.Lock(ctx, hold.CallSiteAt(1), opts...))
 }
 
-// asHold makes a Hold of what internal/lock returns.
+// asHold wraps a result of package lock in a Hold.
 func asHold(i hold.Impl, err error) (*Hold, error) {
 	if err != nil {
 		return nil, err
@@ -112,36 +114,38 @@ func asHold(i hold.Impl, err error) (*Hold, error) {
 	return &Hold{i}, nil
 }
 
-// TryLock asks once, or for as long as Wait(d) says. It returns ErrNotAcquired if somebody else
-// holds the lock, and ErrUnavailable if Redis doesn't answer. Other errors: see [Locker.TryLock].
+// TryLock makes one attempt to acquire the lock. With the option Wait(d), it waits for up to d. It
+// returns ErrNotAcquired if the lock is busy, and ErrUnavailable if Redis doesn't reply. See
+// [Locker.TryLock] for other errors.
 func (l *single) TryLock(ctx context.Context, opts ...Option) (*Hold, error) {
 	return asHold(l.lock.TryLock(ctx, hold.CallSiteAt(1), opts...))
 }
 
-// Unlock releases the latest hold that was taken with ctx, also if ctx has ended. It returns
-// ErrNotHeld if there is none, and ErrLost if it was lost. Other errors: see [Locker.Unlock].
+// Unlock releases the latest hold that was acquired with ctx, even if ctx is already done. It returns
+// ErrNotHeld if there is no such hold, and ErrLost if the hold was lost. See [Locker.Unlock] for details.
 func (l *single) Unlock(ctx context.Context) error { return l.lock.Unlock(ctx) }
 
-// ForceUnlock opens the lock whoever holds it, and reports whether it was held. Errors: see
-// [Locker.ForceUnlock].
+// ForceUnlock releases the lock regardless of who holds it. It reports whether the lock was held or
+// reserved. See [Locker.ForceUnlock] for the errors.
 func (l *single) ForceUnlock(ctx context.Context) (bool, error) { return l.lock.ForceUnlock(ctx) }
 
-// IsLocked reports whether anybody holds the lock. Errors: see [Locker.IsLocked].
+// IsLocked reports whether the lock is held or reserved. See [Locker.IsLocked] for the errors.
 func (l *single) IsLocked(ctx context.Context) (bool, error) { return l.lock.IsLocked(ctx) }
 
-// IsHeld reports whether ctx comes from inside a hold of the lock. Errors: see [Locker.IsHeld].
+// IsHeld reports whether ctx derives from a hold of the lock, or has an explicit owner that holds it.
+// See [Locker.IsHeld] for the errors.
 func (l *single) IsHeld(ctx context.Context) (bool, error) { return l.lock.IsHeld(ctx) }
 
-// HoldCount is how many holds are inside, if ctx comes from one of them, else 0. Errors: see
-// [Locker.HoldCount].
+// HoldCount returns the number of holds, including re-entries, if IsHeld would report true. Otherwise
+// it returns 0. See [Locker.HoldCount] for the errors.
 func (l *single) HoldCount(ctx context.Context) (int, error) { return l.lock.HoldCount(ctx) }
 
-// TTL is how long the lock stays taken if nobody renews its lease: 0 if it is free, negative if
-// it has no expiry. Errors: see [Locker.TTL].
+// TTL returns the time until the lock expires unless it is renewed. The result is 0 if the lock is
+// free, and negative if it has no expiry. See [Locker.TTL] for the errors.
 func (l *single) TTL(ctx context.Context) (time.Duration, error) { return l.lock.TTL(ctx) }
 
-// Do runs fn with Hold.Context while it holds the lock, and releases it afterwards. It returns
-// ErrLost if the hold ended before fn did. Other errors: see [Locker.Do].
+// Do acquires the lock, calls fn with the hold's Context, and releases the lock. It returns ErrLost if
+// the hold was lost before fn returned. See [Locker.Do] for other errors.
 func (l *single) Do(ctx context.Context, fn func(ctx context.Context) error, opts ...Option) error {
 	return do(ctx, l, fn, opts)
 }

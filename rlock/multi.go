@@ -15,38 +15,45 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
-// MultiLock is several locks as one, all or nothing: Redisson's RedissonMultiLock.
-// Its members may be of any kind, of several clients and servers, and of the
-// user's own making. It has no keys of its own in Redis: it is the sum of its
-// members, and whoever wants one of them alone contends with it.
+// MultiLock acquires several locks together: either all of them or none. It corresponds to Redisson's
+// RedissonMultiLock. The members can be of any kind, including your own implementations of [Locker],
+// and can belong to different clients and servers. A lock that is passed twice is acquired once.
 //
-// A lock that is given twice is taken once. Nobody waits for a member while holding
-// others: a caller that is refused one releases all, waits for that one alone, and begins again
-// with it, so that multi locks over the same names in another order can't block each
-// other. There is no promise of fairness: one that wants many contended names may see
-// many that want one of them go by.
+// A MultiLock has no keys of its own in Redis. It contends with anyone who locks one of its members.
 //
-// The members are taken one after the other, with two commands each for the whole hold, in
-// the order of their names: each from inside the one before it, so that the hold's context
-// lets its callees enter all of them again.
+// # Acquiring
 //
-// The lease of a hold counts from the end of the acquisition, and a fixed one ends for
-// all members as soon as it does for one. Its context ends as soon as one member is
-// lost or released; Unlock releases all. Its fencing token is 0: fence each member with
-// a FencedLock, and look at its own holds.
+// The members are acquired one at a time, sorted by name. Each costs two commands, an acquire and a
+// release. Each is acquired with the context of the previous one, so the hold's context re-enters all
+// of them.
 //
-// An Unlock of a member by its own Locker ends the hold's context (ErrReleased). The
-// other members stay held, and renewed, until the hold's Unlock, which gives them back
-// and says ErrNotHeld of this one; if it was taken again by itself meanwhile, that is
-// left alone. A hold is released without the members' own Unlock, which a type around a
-// lock may have.
+// A call never waits for one member while it holds others. If a member is busy, the call releases
+// the others, waits for the busy member, and then tries the others again. Multi locks with overlapping
+// members therefore can't deadlock. They are not fair: a call that needs many contended locks can be
+// overtaken repeatedly by calls that need only one.
+//
+// # Holding
+//
+// The lease starts when the last member is acquired. A fixed lease expires for all members as soon as
+// it expires for one. The hold's context is canceled as soon as any member is lost or released.
+//
+// The fencing token is 0. For fencing, use FencedLock members and take the tokens from their own holds.
+//
+// # Releasing
+//
+// [Hold.Unlock] releases all members. It releases their holds directly and doesn't call their
+// Locker.Unlock methods, so a wrapper that overrides Unlock doesn't see the release.
+//
+// If a member is released through its own Locker, the hold's context is canceled with ErrReleased.
+// The other members stay held and renewed. Hold.Unlock then releases them, and returns ErrNotHeld for
+// the missing member. It doesn't release that member if it has since been acquired separately.
 type MultiLock struct {
-	group // its members stand in the order in which they are taken
+	group // members are in the order of acquisition
 }
 
 var _ Locker = (*MultiLock)(nil)
 
-// NewMultiLock makes a multi lock. Users call Client.MultiLock: resume is its Resume.
+// NewMultiLock creates a MultiLock. Use Client.MultiLock instead, which passes Client.Resume as resume.
 func NewMultiLock(resume func(ctx context.Context, handle string, opts ...Option) (*Hold, error), locks ...Locker) *MultiLock {
 	l := &MultiLock{group{resume: resume}}
 	l.setMembers(locks)
@@ -60,72 +67,85 @@ func NewMultiLock(resume func(ctx context.Context, handle string, opts ...Option
 	return l
 }
 
-// sortAndDedupe returns the members in the order in which every process takes them, each lock
-// once.
+// sortAndDedupe removes duplicate members, and sorts the rest into the order in which every process
+// acquires them.
 func sortAndDedupe(ms []member) ([]member, error) {
 	var once []member
 	for _, m := range ms {
-		if slices.ContainsFunc(once, func(o member) bool {
-			return m.Client != o.Client && m.Key == o.Key && m.Server == o.Server && m.DB == o.DB
-		}) {
-			return nil, errs.Invalid("lock %s was passed twice, from two clients of the same server: the second would wait for the first forever; use one client", errs.Quote(m.Name()))
+		viaOtherClient := func(o member) bool {
+			return m.site.Client != o.site.Client && m.site.Key == o.site.Key && m.site.Server == o.site.Server && m.site.DB == o.site.DB
+		}
+		if slices.ContainsFunc(once, viaOtherClient) {
+			return nil, errs.Invalid("lock %s was passed twice, from two clients of the same server: "+
+				"the second would wait for the first forever; use one client", errs.Quote(m.lock.Name()))
 		}
 		if !slices.ContainsFunc(once, m.isSame) {
 			once = append(once, m)
 		}
 	}
 	slices.SortStableFunc(once, func(a, b member) int {
-		return cmp.Or(strings.Compare(a.Name(), b.Name()), strings.Compare(a.Server, b.Server),
-			strings.Compare(b.Kind, a.Kind)) // write before read: the writer may read
+		return cmp.Or(strings.Compare(a.lock.Name(), b.lock.Name()), strings.Compare(a.site.Server, b.site.Server),
+			strings.Compare(b.site.Kind, a.site.Kind)) // write before read: a writer can also read
 	})
 	return once, nil
 }
 
-// Lock waits until it has all members or ctx ends, also while Redis doesn't answer;
-// with Wait(d) it is TryLock. With the Context of a hold of them it enters each once more.
+// Lock blocks until it acquires all members or ctx is done. It keeps retrying while Redis is
+// unresponsive. With the option Wait, it behaves like TryLock. If ctx derives from a hold of the
+// members, Lock re-enters each of them.
 //
-// Errors: the context's, with what Redis said last; ErrLost if a fixed lease was used
-// up, three times, before the last member was taken: choose a longer one; ErrInvalid
-// for no members, a nil one, a bad name or option, or a key that holds something else;
-// ErrDenied; ErrReentry; ErrClosed; those of a Locker of the user's own. After an error
-// nothing is held: what may have been granted meanwhile is released in the background,
-// and the call returns when ctx ends, as Locker.Lock does.
+// After an error the caller holds nothing. Lock returns when ctx is done, as [Locker.Lock] does, and
+// releases in the background any member that Redis may have granted.
+//
+// Errors:
+//   - The context's error, together with the last error from Redis, if any.
+//   - ErrLost if, in three attempts, a fixed lease expired before the last member was acquired. Use
+//     a longer lease.
+//   - ErrInvalid if there are no members, a member is nil, a name or option is invalid, or a key
+//     holds another kind of value.
+//   - ErrDenied, ErrReentry, ErrClosed.
+//   - Any error from your own implementation of Locker.
 func (l *MultiLock) Lock(ctx context.Context, opts ...Option) (*Hold, error) {
 	return l.acquire(ctx, opts, true)
 }
 
-// TryLock asks every member once, or for as long as Wait(d) says, and once all the
-// way through however short that is: without an answer from Redis that may last the
-// command timeout (WithCommandTimeout). Errors: as Lock, and ErrNotAcquired (a
-// *NotAcquiredError with the remaining time of the member that refused, which the
-// text names); ErrUnavailable if Redis gave no answer.
+// TryLock makes one attempt to acquire all members. With the option Wait(d), it waits for up to d. It
+// completes the first attempt however short d is. If Redis is unresponsive, that can take as long as
+// the command timeout (see holdfast.WithCommandTimeout).
+//
+// Errors are those of Lock, and:
+//   - ErrNotAcquired if a member is busy. The error names that member, and wraps a *NotAcquiredError
+//     with its remaining lease.
+//   - ErrUnavailable if Redis doesn't reply.
 func (l *MultiLock) TryLock(ctx context.Context, opts ...Option) (*Hold, error) {
 	return l.acquire(ctx, opts, false)
 }
 
-// Do runs fn while holding all members, with Hold.Context, and releases them
-// afterwards, also if fn panics. Errors: those of Lock, with fn not called; else
-// fn's, joined with that of the release if there is one.
+// Do acquires all members as Lock does, calls fn with the hold's Context, and releases them, even if
+// fn panics. If Lock fails, Do returns its error and doesn't call fn. Otherwise it returns the error
+// from fn, joined with the error from Unlock.
 func (l *MultiLock) Do(ctx context.Context, fn func(ctx context.Context) error, opts ...Option) error {
 	return do(ctx, l, fn, opts)
 }
 
-// Nobody waits while holding something, so that two multi locks can't wait for each other.
-// A caller that is refused a member releases what it has, waits for that member alone,
-// keeps it, and asks for the others once more without waiting. Two that go on taking each
-// other's members this way part at random: a caller that is refused again soon after a wait
-// pauses for a random while, longer each time. And all ask in the same order, so that of
-// those who begin together the first member decides, and one of them gets on.
-
-// multiAttempt is a call of a multi lock, and what its present round has taken.
+// multiAttempt is one round of a call: one attempt to acquire all members.
 type multiAttempt struct {
-	groupCall
+	call    groupCall
 	members []member
-	holds   []*Hold   // by member; nil: not taken
-	last    *Hold     // the latest of them: its context is inside all
-	since   time.Time // when the first of them was taken
+	holds   []*Hold   // indexed like members; nil if not acquired
+	last    *Hold     // the latest hold, which is nested in all others
+	since   time.Time // when the first member was acquired
 }
 
+// acquire runs rounds until one acquires all members.
+//
+// A call never waits while it holds a member, so multi locks can't deadlock. If a member is busy, the
+// call releases the others. The next round waits for the busy member, keeps it, and tries the others
+// without waiting.
+//
+// Two calls could keep taking each other's members that way. To break such a livelock, a call that
+// fails again after waiting backs off for a random, growing time. All calls also use the same order,
+// so among calls that start together, the one that gets the first member makes progress.
 func (l *MultiLock) acquire(ctx context.Context, opts []Option, forever bool) (*Hold, error) {
 	c, err := l.newCall(ctx, opts, forever)
 	if err != nil {
@@ -134,19 +154,21 @@ func (l *MultiLock) acquire(ctx context.Context, opts []Option, forever bool) (*
 	l.releaseExpired(ctx)
 	ranOut, refused := 0, -1
 	for round := 0; ; round++ {
-		t := &multiAttempt{groupCall: c, members: l.members, holds: make([]*Hold, len(l.members))}
-		if refused, err = t.round(refused); err == nil {
-			s := &groupHold{of: &l.group, members: t.holds, parentCtx: ctx, holdCtx: t.last.Context, fixed: c.LeaseSet}
-			return l.register(s, c.Options), nil
+		t := &multiAttempt{call: c, members: l.members, holds: make([]*Hold, len(l.members))}
+		refused, err = t.round(refused)
+		if err == nil {
+			s := &groupHold{of: &l.group, members: t.holds, parentCtx: ctx, holdCtx: t.last.Context, fixed: c.opts.LeaseSet}
+			return l.register(s, c.opts), nil
 		}
-		if c.LeaseSet && errors.Is(err, errs.ErrLost) {
+		if c.opts.LeaseSet && errors.Is(err, errs.ErrLost) {
 			ranOut++
 			if refused < 0 {
-				err = fmt.Errorf("%w; the lease of %v expired, or a key disappeared, before all members were acquired; all were released; use a longer Lease", err, c.Lease)
+				err = fmt.Errorf("%w; the lease of %v expired, or a key disappeared, before all members were acquired; "+
+					"all were released; use a longer Lease", err, c.opts.Lease)
 			}
 		}
 		taken := slices.DeleteFunc(t.holds, func(h *Hold) bool { return h == nil })
-		if undo := c.undo(taken...); undo != nil { // it may go on so: the caller has to know
+		if undo := c.undo(taken...); undo != nil { // members may still be held, so the caller must know
 			return nil, errors.Join(l.explain(ctx, refused, err), undo)
 		}
 		mayPass := errors.Is(err, errs.ErrLost) || errors.Is(err, errs.ErrNotAcquired) || script.Temporary(err)
@@ -159,8 +181,8 @@ func (l *MultiLock) acquire(ctx context.Context, opts []Option, forever bool) (*
 	}
 }
 
-// round waits for the first member, unless that is -1, and then tries the others. After an error it
-// returns which member refused, or -1 if what was taken ended too early.
+// round waits for the member with index first, unless first is -1, and then tries the others. On error
+// it also returns the index of the member that failed, or -1 if an acquired member ended too early.
 func (t *multiAttempt) round(first int) (refused int, err error) {
 	if first >= 0 {
 		if err := t.add(first, true); err != nil {
@@ -172,7 +194,7 @@ func (t *multiAttempt) round(first int) (refused int, err error) {
 			continue
 		}
 		if err := t.add(i, false); err != nil {
-			if t.last != nil && t.ctx.Err() == nil && t.last.Context().Err() != nil {
+			if t.last != nil && t.call.ctx.Err() == nil && t.last.Context().Err() != nil {
 				return -1, context.Cause(t.last.Context())
 			}
 			return i, err
@@ -189,21 +211,22 @@ func (t *multiAttempt) round(first int) (refused int, err error) {
 	return -1, nil
 }
 
-// add takes a member, from inside those that are taken already.
+// add acquires member i, nested in the members that are already acquired.
 func (t *multiAttempt) add(i int, wait bool) error {
-	h, err := t.take(inner(t.ctx, t.last), t.members[i], wait)
+	h, err := t.call.take(inner(t.call.ctx, t.last), t.members[i], wait)
 	if err != nil {
 		return err
 	}
 	if t.last == nil {
 		t.since = time.Now()
 	}
-	t.holds[i], t.last = h, h
+	t.holds[i] = h
+	t.last = h
 	return nil
 }
 
-// inner returns a context inside h, if there is one, for a caller that took it with ctx. An explicit
-// owner stays what it is: each member then lets it in again.
+// nestedContext returns the context with which to acquire a lock nested in h, which was acquired with
+// ctx. If h is nil, that is ctx. An explicit owner is preserved, so that it can re-enter every member.
 func inner(ctx context.Context, h *Hold) context.Context {
 	if h == nil {
 		return ctx
@@ -214,40 +237,42 @@ func inner(ctx context.Context, h *Hold) context.Context {
 	return h.Context()
 }
 
-// alignLeases has a fixed lease end for all members when it does for the last one that was taken:
-// it counts from there.
+// alignLeases extends the fixed leases of earlier members to the expiry of the last one, so that the
+// lease counts from the end of the acquisition.
 func (t *multiAttempt) alignLeases() error {
-	if !t.LeaseSet {
+	if !t.call.opts.LeaseSet {
 		return nil
 	}
-	end, margin := t.last.ExpiresAt(), lease.Margin(t.Lease)
+	end, margin := t.last.ExpiresAt(), lease.Margin(t.call.opts.Lease)
 	older := slices.DeleteFunc(slices.Clone(t.holds), func(h *Hold) bool { return end.Sub(h.ExpiresAt()) <= margin })
-	return lossFirst(forEach(len(older), func(i int) error { return older[i].Extend(t.ctx, time.Until(end)+margin) }))
+	return lossFirst(forEach(len(older), func(i int) error { return older[i].Extend(t.call.ctx, time.Until(end)+margin) }))
 }
 
-// explain is the error of a call that ends with that of a member.
+// wrapError turns the error of the member with index failed into the error of the call.
 func (l *MultiLock) explain(ctx context.Context, refused int, err error) error {
 	taken, isTaken := errors.AsType[*errs.NotAcquiredError](err)
 	switch {
 	case ctx.Err() != nil:
 		return l.errCanceled(ctx, "lock", err)
 	case isTaken && len(l.members) > 1:
-		return fmt.Errorf("%w (busy member: %s)", &errs.NotAcquiredError{Name: l.name, Remaining: taken.Remaining, Holder: taken.Holder}, errs.Quote(l.members[refused].Name()))
+		whole := &errs.NotAcquiredError{Name: l.name, Remaining: taken.Remaining, Holder: taken.Holder}
+		return fmt.Errorf("%w (busy member: %s)", whole, errs.Quote(l.members[refused].lock.Name()))
 	case isTaken:
 		return &errs.NotAcquiredError{Name: l.name, Remaining: taken.Remaining, Holder: taken.Holder}
-	case errors.Is(err, errs.ErrNotAcquired): // a Locker of the user's own
+	case errors.Is(err, errs.ErrNotAcquired): // from a custom Locker
 		return fmt.Errorf("%w: %w", &errs.NotAcquiredError{Name: l.name, Remaining: -1}, err)
 	}
 	return fmt.Errorf("holdfast: lock %s: %w", errs.Quote(l.name), err)
 }
 
+// Bounds for the backoff between the rounds of a multi lock.
 const (
 	shortPause = 2 * time.Millisecond
 	longPause  = time.Second
 )
 
-// maxBackoff is how long a caller pauses at most that was refused again right after a wait: for
-// some times as long as others have seen its members taken in vain.
+// maxBackoff returns the upper limit of the random backoff after a failed round. It is a multiple of
+// the time for which this round blocked other callers by holding members.
 func (t *multiAttempt) maxBackoff(round int) time.Duration {
 	d := shortPause
 	if t.last != nil {

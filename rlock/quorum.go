@@ -16,61 +16,73 @@ import (
 	"github.com/holdfast-go/holdfast/internal/task"
 )
 
-// QuorumLock is a lock on several independent servers, taken by whoever has a
-// majority of them: it works on while a minority is down. It is the algorithm that
-// Redis calls Redlock (https://redis.io/docs/latest/develop/clients/patterns/distributed-locks/),
-// and the part of Redisson's RedissonRedLock. Make it of one lock on each server, by
-// a client each, mostly of the same name; three or five are usual.
+// QuorumLock is a lock on several independent servers. A caller holds it by holding a majority of its
+// members, so it keeps working while a minority of the servers is down. It implements the Redlock
+// algorithm (https://redis.io/docs/latest/develop/clients/patterns/distributed-locks/) and corresponds
+// to Redisson's RedissonRedLock.
 //
-// All members are asked at once, each within a tenth of the lease (50 to 500 ms). It is
-// held if a majority was granted, and what is left of the lease then, less 1 % of it
-// and 2 ms for the drift of clocks, is positive. Otherwise all is released, and, where
-// there is time to wait, everything tried again after a random pause of up to 200 ms:
-// waiters aren't told of a release. There is no order among waiters.
-//
-// In a split vote several callers each get a minority. They release it without waiting for a
-// server that is down, and retry after a random pause, which is longer if the servers are far
-// away. A call without Wait retries too: for at most the command timeout and half of AtLeast,
-// and only until it sees an owner with a majority, or a holder that is done.
-//
-// Members that reply after the majority are acquired in the background, within their command
-// timeout. A late grant joins the hold only if the majority has been held without a break. It
-// gets the hold's lease end and minimum time, and the hold's context re-enters it. Otherwise
-// it is released.
-//
-// Members are renewed each by itself. The hold is lost, and its context ends, as soon
-// as fewer than a majority of all members are held. A member that was lost, or whose
-// request was refused or failed, isn't requested again meanwhile.
-//
-// How safe this is has been disputed. Martin Kleppmann (“How to do distributed
-// locking”, https://martin.kleppmann.com/2016/02/08/how-to-do-distributed-locking.html)
-// shows that it rests on bounded delays and pauses and on clocks that don't jump, and
-// that no fencing token comes out of it; Salvatore Sanfilippo answers (“Is Redlock
-// safe?”, http://antirez.com/news/101) that the pauses it can't bear are those that
-// no lease bears. Both agree on the remedy where a mistake corrupts data: let the
-// resource refuse what comes late, with the token of a FencedLock on one server, not
-// with a quorum. A quorum saves from the loss of servers, not from a late holder. A
-// server that restarts without its data must stay away for a whole lease, else two
-// majorities can share it. See docs/quorum.md.
-//
-// An Unlock of a member by its own Locker takes it out of the quorum's hold; if it is
-// taken again by itself, that is left alone. A hold is released without the members'
-// own Unlock, which a type around a lock may have.
-//
-// Hold.Detach is ErrInvalid, since its members belong to several clients, and the
+// Create it with [Quorum] from one lock on each server, usually three or five with the same name. Each
+// server needs its own client. Because there are several clients, Hold.Detach returns ErrInvalid. The
 // fencing token is 0.
+//
+// # Acquiring
+//
+// An attempt sends a request to all members concurrently. Each has a tenth of the lease to reply, but
+// at least 50 ms and at most 500 ms. The attempt succeeds if a majority grants the lock before the
+// lease has expired. To allow for clock drift, the lease is shortened by a safety margin: 1% of the
+// lease or 10 ms, whichever is more, but no more than a quarter of the lease.
+//
+// A failed attempt releases all members. If the call has time left to wait, it retries after a random
+// backoff of up to 200 ms. Waiters aren't notified of a release, and are served in no particular order.
+//
+// In a split vote, several callers each get a minority. They release their members without waiting
+// for a server that is down, and retry after a random backoff, which is longer for distant servers.
+// Even a call that doesn't wait retries a split vote. It does so for at most the command timeout, or
+// half of its AtLeast time if that is shorter. It stops as soon as it sees that one owner has a
+// majority, or that a member is reserved by AtLeast.
+//
+// Members that reply after the majority are acquired in the background, within their command timeout.
+// A late member joins the hold only if the majority has been held without interruption; otherwise it
+// is released. A member that joins gets the hold's expiry and minimum hold time, and the hold's context
+// re-enters it.
+//
+// # Holding and releasing
+//
+// Each member is renewed separately. As soon as fewer than a majority of all members are held, the
+// hold is lost and its context is canceled. A hold doesn't retry a member that was busy, failed, or
+// was lost.
+//
+// [Hold.Unlock] releases the members' holds directly and doesn't call their Locker.Unlock methods, so a
+// wrapper that overrides Unlock doesn't see the release. A member that is released through its own
+// Locker leaves the hold. If it is then acquired separately, Hold.Unlock doesn't release it.
+//
+// # Safety
+//
+// The safety of Redlock is disputed. Martin Kleppmann (“How to do distributed locking”,
+// https://martin.kleppmann.com/2016/02/08/how-to-do-distributed-locking.html) shows that it assumes
+// bounded network delays, bounded process pauses, and clocks that don't jump. He also notes that it
+// yields no fencing token. Salvatore Sanfilippo (“Is Redlock safe?”, http://antirez.com/news/101)
+// replies that the pauses that break Redlock break every lock with a lease.
+//
+// Both agree on the remedy where a mistake would corrupt data: the resource must reject late writes.
+// For that, use the token of a [FencedLock] on one server. A quorum protects against the loss of
+// servers, not against a holder that keeps working after its lease has expired.
+//
+// A server that restarts without its data must stay offline for a whole lease. Otherwise it can be
+// part of two majorities at once. See docs/quorum.md.
 type QuorumLock struct {
 	group
-	lease   time.Duration // of a hold that is renewed: the shortest of the members' clients
-	timeout time.Duration // the shortest command timeout of those; 0: none is known
+	lease   time.Duration // of a renewed hold: the shortest lease among the members' clients
+	timeout time.Duration // the shortest command timeout among those clients; 0 if none is known
 }
 
 var _ Locker = (*QuorumLock)(nil)
 
-// Quorum makes a lock of locks, a majority of which has to be held. Each belongs to
-// a client of its own, on a server of its own: two of one client, or on what is known
-// to be one server, are ErrInvalid from the first call, as are none, a nil one, and
-// one with a bad name. It sends nothing.
+// Quorum returns a lock that is held by holding a majority of locks. It sends nothing to Redis.
+//
+// Each lock must have its own client and its own server. The methods of the QuorumLock return
+// ErrInvalid if two locks share a client or are known to share a server, if locks is empty, or if a
+// lock is nil or has an invalid name.
 func Quorum(locks ...Locker) *QuorumLock {
 	l := &QuorumLock{group: group{need: len(locks)/2 + 1}, lease: lease.Max}
 	l.setMembers(locks)
@@ -85,10 +97,10 @@ func Quorum(locks ...Locker) *QuorumLock {
 		l.name = locks[0].Name()
 	}
 	for _, m := range l.members {
-		if m.Lease > 0 {
-			l.lease = min(l.lease, m.Lease)
+		if m.site.Lease > 0 {
+			l.lease = min(l.lease, m.site.Lease)
 		}
-		if ours, ok := m.Locker.(interface{ commandTimeout() time.Duration }); ok {
+		if ours, ok := m.lock.(interface{ commandTimeout() time.Duration }); ok {
 			d := ours.commandTimeout()
 			l.timeout = min(cmp.Or(l.timeout, d), d)
 		}
@@ -97,63 +109,70 @@ func Quorum(locks ...Locker) *QuorumLock {
 	return l
 }
 
-// independent refuses members that would fail together.
+// checkIndependent returns an error if two members would fail together.
 func independent(ms []member) error {
 	for i, m := range ms {
 		for _, o := range ms[:i] {
-			if m.isSame(o) || m.Client != "" && (m.Client == o.Client || m.Server == o.Server) {
-				return errs.Invalid("members %s and %s of a quorum lock are on the same server and would fail together; give each its own client and server", errs.Quote(o.Name()), errs.Quote(m.Name()))
+			sameServer := m.site.Client != "" && (m.site.Client == o.site.Client || m.site.Server == o.site.Server)
+			if m.isSame(o) || sameServer {
+				return errs.Invalid("members %s and %s of a quorum lock are on the same server and would fail together; "+
+					"give each its own client and server", errs.Quote(o.lock.Name()), errs.Quote(m.lock.Name()))
 			}
 		}
 	}
 	return nil
 }
 
-// Lock tries until it has a majority or ctx ends; with Wait(d) it is TryLock. An
-// owner that holds it enters once more.
+// Lock retries until it acquires a majority or ctx is done. With the option Wait, it behaves like
+// TryLock. A caller that already holds the lock re-enters it.
 //
-// Errors: the context's; ErrLost if the lease was used up, three times, before a
-// majority was taken: choose a longer one; ErrInvalid, ErrDenied, ErrReentry, ErrClosed
-// and those of a Locker of the user's own, if so many members answer them that no
-// majority is left. After an error nothing is held: what may have been granted is
-// released, in the background if a server doesn't answer.
+// After an error the caller holds nothing. Members that may have been granted are released, in the
+// background if a server is unresponsive.
+//
+// Errors:
+//   - The context's error.
+//   - ErrLost if, in three attempts, the lease expired before a majority was acquired. Use a longer lease.
+//   - ErrInvalid, ErrDenied, ErrReentry, ErrClosed, or an error from your own implementation of
+//     Locker, if so many members return such errors that no majority is possible.
 func (l *QuorumLock) Lock(ctx context.Context, opts ...Option) (*Hold, error) {
 	return l.acquire(ctx, opts, true)
 }
 
-// TryLock asks every member once, or for as long as Wait(d) says, and retries a split
-// vote. Errors: as Lock, and ErrNotAcquired (a *NotAcquiredError) if so many members are
-// taken that no majority is left, or if a holder is in its minimum time; ErrUnavailable if
-// the members that didn't answer could have completed a majority.
+// TryLock makes one attempt to acquire a majority, and retries only after a split vote. With the option
+// Wait(d), it keeps retrying for up to d.
+//
+// Errors are those of Lock, and:
+//   - ErrNotAcquired if so many members are busy that no majority is possible, or if the lock is
+//     reserved (see AtLeast). The error is a *NotAcquiredError.
+//   - ErrUnavailable if the members that didn't reply could have completed a majority.
 func (l *QuorumLock) TryLock(ctx context.Context, opts ...Option) (*Hold, error) {
 	return l.acquire(ctx, opts, false)
 }
 
-// Do runs fn while holding the lock, with Hold.Context, and releases it
-// afterwards, also if fn panics. Errors: those of Lock, with fn not called; else
-// fn's, joined with that of the release if there is one.
+// Do acquires the lock as Lock does, calls fn with the hold's Context, and releases the lock, even if
+// fn panics. If Lock fails, Do returns its error and doesn't call fn. Otherwise it returns the error
+// from fn, joined with the error from Unlock.
 func (l *QuorumLock) Do(ctx context.Context, fn func(ctx context.Context) error, opts ...Option) error {
 	return do(ctx, l, fn, opts)
 }
 
-// perServer is the time that one server is given, for a lease of d. A server that is down must not
-// cost the others their lease.
+// memberTimeoutFor returns how long one member may take to reply if the lease is d. Waiting for a server
+// that is down must not use up the leases on the others.
 func perServer(d time.Duration) time.Duration {
 	return min(max(d/10, 50*time.Millisecond), 500*time.Millisecond)
 }
 
-// Bounds of the random time until the next try. It parts those who took each
-// other's majority.
+// Bounds for the random backoff between the rounds of a quorum. It separates the callers of a split vote.
 const (
 	shortRetry = 10 * time.Millisecond
 	longRetry  = 200 * time.Millisecond
 )
 
-// defaultTimeout stands in for the command timeout if no member's is known.
+// defaultTimeout replaces the command timeout if no member has a known one.
 const defaultTimeout = 3 * time.Second
 
-// retryWindow is for how long a call retries split votes even if it doesn't wait. It ends well before
-// the minimum time of a caller that won meanwhile, so that no retry runs a job twice.
+// retryWindow returns how long a call retries split votes even if it doesn't wait. The window ends well
+// before the minimum hold time of a caller that has won meanwhile, so that a retry can't run a job twice.
 func (l *QuorumLock) retryWindow(atLeast time.Duration) time.Duration {
 	window := cmp.Or(l.timeout, defaultTimeout)
 	if atLeast > 0 {
@@ -162,26 +181,29 @@ func (l *QuorumLock) retryWindow(atLeast time.Duration) time.Duration {
 	return window
 }
 
+// acquire runs rounds until one wins a majority, or the call has no reason or no time to retry.
 func (l *QuorumLock) acquire(ctx context.Context, opts []Option, forever bool) (*Hold, error) {
 	c, err := l.newCall(ctx, opts, forever)
 	if err != nil {
 		return nil, err
 	}
-	term := cmp.Or(c.Lease, l.lease)
+	term := cmp.Or(c.opts.Lease, l.lease)
 	c.memberTimeout = perServer(term)
 	if owner.From(ctx) == nil { // one owner for all members
 		c.ctx = owner.WithInner(ctx, owner.NewInternal())
 	}
-	seen, retryEnd := newBlockers(ctx, len(l.members)), time.Now().Add(l.retryWindow(c.MinHold))
-	ranOut, timeout := 0, c.memberTimeout
-	var last error // of the latest round that wasn't cut short, or of the first
+	seen := newBlockers(ctx, len(l.members))
+	retryEnd := time.Now().Add(l.retryWindow(c.opts.MinHold))
+	timeout := c.memberTimeout
+	ranOut := 0
+	var last error // from the latest round that wasn't cut short, or else from the first
 	for n := 0; ctx.Err() == nil; n++ {
 		start := time.Now()
 		r, replies := l.startRound(ctx, &c, term)
 		latency, early := r.collect(replies, seen, timeout)
 		won := r.win()
 		if won && ctx.Err() == nil && r.hold.EndedError() == nil {
-			return l.register(r.hold, c.Options), nil
+			return l.register(r.hold, c.opts), nil
 		}
 		votes, undo := r.abandon()
 		result := outcomeFailed
@@ -189,7 +211,8 @@ func (l *QuorumLock) acquire(ctx context.Context, opts []Option, forever bool) (
 		case !won:
 			result, err = l.explain(votes, seen.ownID, early)
 		case ctx.Err() == nil:
-			err = fmt.Errorf("%w: %s: the lease of %v expired before a majority of its members was acquired; use a longer lease", errs.ErrLost, errs.Quote(l.name), term)
+			err = fmt.Errorf("%w: %s: the lease of %v expired before a majority of its members was acquired; "+
+				"use a longer lease", errs.ErrLost, errs.Quote(l.name), term)
 			ranOut++
 		}
 		if undo != nil {
@@ -202,22 +225,29 @@ func (l *QuorumLock) acquire(ctx context.Context, opts []Option, forever bool) (
 		if result == outcomeFinal || ranOut == maxExpiredRounds {
 			return nil, err
 		}
-		cutShort := result == outcomeUndecided || timeout < c.memberTimeout && script.Temporary(err)
+		timedOutEarly := timeout < c.memberTimeout && script.Temporary(err)
+		cutShort := result == outcomeUndecided || timedOutEarly
 		if last == nil || !cutShort || undo != nil {
 			last = err
 		}
 
 		backoff := min(max(shortRetry, 2*time.Since(start))<<min(n, 5), max(longRetry, 4*latency))
 		if c.waits && !c.isLate() {
-			if c.pause(backoff); !c.isLate() {
+			c.pause(backoff)
+			if !c.isLate() {
 				continue
 			}
 		}
-		split := result == outcomeUndecided || result == outcomeSplit && seen.age(votes.refusals) <= c.memberTimeout
-		if left := time.Until(retryEnd); split && left > 0 {
-			task.Sleep(rand.N(min(backoff, left)), ctx.Done())
+
+		// The call doesn't wait, or its time is up. Only a split vote is retried now.
+		recentSplit := result == outcomeSplit && seen.age(votes.refusals) <= c.memberTimeout
+		split := result == outcomeUndecided || recentSplit
+		if remaining := time.Until(retryEnd); split && remaining > 0 {
+			task.Sleep(rand.N(min(backoff, remaining)), ctx.Done())
 		}
-		if timeout = min(c.memberTimeout, time.Until(retryEnd)); ctx.Err() == nil && (!split || timeout <= latency) {
+		timeout = min(c.memberTimeout, time.Until(retryEnd))
+		canRetry := split && timeout > latency
+		if ctx.Err() == nil && !canRetry {
 			return nil, last
 		}
 	}

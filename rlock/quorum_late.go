@@ -14,19 +14,19 @@ import (
 	"github.com/holdfast-go/holdfast/internal/owner"
 )
 
-// This file has the life of a quorum's hold after the vote: members that join late, and its context.
+// This file handles a quorum's hold after the vote: its context, and the members that join late.
 //
-// A late grant joins only while a majority of the present members is held. No member comes back once
-// it has ended, so the majority has then been held without a break. Otherwise another caller could
-// have held the name in between, and the late grant would hide that.
+// A late grant joins only while the current members still form a majority. A member that has ended
+// never returns, so the majority has then been held without interruption. Otherwise another caller
+// could have held the lock in between, and the late grant would hide that.
 
-// terms are what Extend and AtLeast have asked of a hold so far. A late member gets them before it joins.
+// terms are the times that Extend and AtLeast have set for a hold. A late member gets them before it joins.
 type terms struct {
 	leaseEnd   time.Time
 	minimumEnd time.Time
 }
 
-// apply gives h the terms.
+// apply extends the lease and the minimum hold time of h to the terms.
 func (t terms) apply(ctx context.Context, h *Hold) error {
 	if d := time.Until(t.leaseEnd); d > 0 {
 		if err := h.Extend(ctx, d); err != nil {
@@ -41,7 +41,8 @@ func (t terms) apply(ctx context.Context, h *Hold) error {
 
 // join makes a late grant a member of the hold, and reports whether it did.
 func (r *round) join(ctx context.Context, req *request, h *Hold) bool {
-	s, inside := r.hold, h.Context()
+	s := r.hold
+	memberCtx := h.Context()
 	var applied terms
 	for {
 		for _, m := range s.snapshot() {
@@ -52,12 +53,14 @@ func (r *round) join(ctx context.Context, req *request, h *Hold) bool {
 		held := r.state == roundWon && !s.ending.Load() && !s.expiresAtLocked().IsZero()
 		joins := held && wanted == applied
 		if joins {
-			s.members, r.late, req.granted = append(s.members, h), append(r.late, h), true
-			r.scope.add(inside)
+			s.members = append(s.members, h)
+			r.late = append(r.late, h)
+			req.granted = true
+			r.scope.addLocked(memberCtx)
 		}
 		s.mu.Unlock()
 		if joins {
-			r.watch(inside, onEnd)
+			r.watch(memberCtx, onEnd)
 			return true
 		}
 		if !held || wanted.apply(ctx, h) != nil { // the hold is valid without this member
@@ -67,19 +70,20 @@ func (r *round) join(ctx context.Context, req *request, h *Hold) bool {
 	}
 }
 
-// watch has the end of a late member noticed.
+// watch arranges for the hold to notice when a late member ends.
 func (r *round) watch(member context.Context, onEnd func()) {
 	switch s := r.hold; {
 	case onEnd != nil:
 		context.AfterFunc(member, onEnd)
 	case s.fixed || owner.From(s.parentCtx) != nil:
-		// Such a hold may end without its Unlock, and its context then releases the late members.
-		// Other holds get no context here, since that would keep a dropped one from being logged.
+		// Such a hold can end without Unlock, and its context must then release the late members.
+		// Don't create the context for other holds: that would prevent leak detection.
 		s.Context()
 	}
 }
 
-// releaseUnused releases a grant that no hold has. It waits only briefly: the release continues in the background.
+// releaseUnused releases a grant that belongs to no hold. It waits only briefly; the release continues
+// in the background.
 func releaseUnused(ctx context.Context, h *Hold) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoGrace)
 	defer cancel()
@@ -98,20 +102,20 @@ func (r *round) releaseLate() {
 	s.mu.Unlock()
 	for _, h := range late {
 		time.AfterFunc(max(s.marginLeft(), lease.Margin(r.lease)), func() {
-			_ = releaseUnused(s.parentCtx, h) // no caller is left to tell; the member's observer is told
+			_ = releaseUnused(s.parentCtx, h) // no caller is left; the member's observer gets the event
 		})
 	}
 }
 
-// lateScope stands for the late members in the place of a hold's context. So re-entry finds them also
-// from a copy of that place, as WithInnerOwner makes, that is older than they are.
+// lateScope represents the late members in the scope of a hold's context. Through it, re-entry finds them
+// even from a copy of that scope that was made before they joined, for example by WithInnerOwner.
 type lateScope struct{ place atomic.Pointer[owner.Scope] }
 
-// Scope implements owner.Hold. It is called under the mutex of a member, so it takes none.
+// Scope implements owner.Hold. It is called with a member's mutex held, so it must not lock.
 func (s *lateScope) Scope() *owner.Scope { return cmp.Or(s.place.Load(), &owner.Scope{}) }
 
-// add needs the hold's mutex.
-func (s *lateScope) add(member context.Context) {
+// addLocked adds the holds of a late member. The mutex in question is groupHold.mu.
+func (s *lateScope) addLocked(member context.Context) {
 	s.place.Store(&owner.Scope{Holds: slices.Concat(s.Scope().Holds, owner.ScopeOf(member).Holds)})
 }
 
@@ -123,11 +127,11 @@ func pendingIn(ctx context.Context) []*request {
 	return pending
 }
 
-// awaitEnclosing blocks while an enclosing hold is still acquiring m, or until ctx ends. A re-entry
-// that overtook that request would compete with it, and one of the two would lack the member.
+// awaitEnclosing blocks while an enclosing hold is still acquiring m, or until ctx is done. A re-entry
+// that overtook that request would compete with it, and one of the two would not get the member.
 func awaitEnclosing(ctx context.Context, m member) {
 	for _, req := range pendingIn(ctx) {
-		if req.isSame(m) {
+		if req.member.isSame(m) {
 			select {
 			case <-req.done:
 			case <-ctx.Done():
@@ -136,12 +140,12 @@ func awaitEnclosing(ctx context.Context, m member) {
 	}
 }
 
-// quorumValues gives the context of a quorum's hold its values. Unlike that of other holds, its
-// place grows when a member joins.
+// quorumValues supplies the values of the context of a quorum's hold. Unlike the scope of other holds,
+// its scope grows when a member joins.
 type quorumValues struct {
 	context.Context //nolint:containedctx // it is a context
 	round           *round
-	place           *owner.Scope // inside the members that the hold had when the context was made
+	place           *owner.Scope // covers the members that the hold had when the context was created
 }
 
 // Value implements context.Context.
@@ -159,18 +163,19 @@ func (c *quorumValues) Value(key any) any {
 	return c.Context.Value(key)
 }
 
-// newContext makes the context of a quorum's hold: it ends when no majority is left. It is
-// inside the holds of all members.
+// newContext creates the context of a quorum's hold. It re-enters all members, and is canceled when no
+// majority is left.
 func (r *round) newContext() context.Context {
 	s := r.hold
 	var members []context.Context
 	for _, h := range s.snapshot() {
 		members = append(members, h.Context())
 	}
-	parent := &quorumValues{Context: s.parentCtx, round: r, place: owner.ScopeOf(owner.Join(s.parentCtx, members...))}
+	scope := owner.ScopeOf(owner.Join(s.parentCtx, members...))
+	parent := &quorumValues{Context: s.parentCtx, round: r, place: scope}
 	ctx := lease.NewContext(parent, fmt.Sprintf("Hold(%q)", s.Name()), nil, s, r.cause)
 	onEnd := func() {
-		_ = ctx.Err() // which calls cause
+		_ = ctx.Err() // calls r.cause, and cancels ctx if there is one
 		r.releaseLate()
 	}
 	s.mu.Lock()
@@ -198,7 +203,8 @@ func (r *round) cause() error {
 			other = cmp.Or(other, why)
 		}
 	}
-	if len(lost) == 0 || s.ending.Load() && len(members)-len(lost) >= s.of.need { // else a loss has ended it
+	releasedBeforeLoss := s.ending.Load() && len(members)-len(lost) >= s.of.need
+	if len(lost) == 0 || releasedBeforeLoss {
 		return other
 	}
 	return fmt.Errorf("%w (no majority of %s is left)", lost[0], errs.Quote(s.Name()))

@@ -16,13 +16,13 @@ import (
 	"github.com/holdfast-go/holdfast/internal/task"
 )
 
-// round is one attempt at a majority: one request to each member. If it is won, it lives on with its
-// hold, and admits the grants that arrive late (quorum_late.go).
+// round is one attempt to win a majority, with one request to each member. A round that wins lives as
+// long as its hold, and admits the grants that arrive late (quorum_late.go).
 type round struct {
 	call     *groupCall
 	hold     *groupHold
 	lease    time.Duration // of the hold
-	requests []*request    // by member
+	requests []*request    // indexed like the members
 	pending  []*request    // those without a grant or a reply when the round was won
 	scope    lateScope
 
@@ -33,7 +33,7 @@ type round struct {
 	onMemberEnd func()  // nil until the hold has a context
 }
 
-// roundState decides what becomes of a grant.
+// roundState determines what happens to a grant when it arrives.
 type roundState int
 
 const (
@@ -44,10 +44,10 @@ const (
 
 // request is the TryLock of one member in one round.
 type request struct {
-	member
+	member  member
 	index   int
-	cancel  context.CancelCauseFunc // also ends the context of its hold
-	granted bool                    // its hold is a member of the round's; guarded by hold.mu
+	cancel  context.CancelCauseFunc // also cancels the context of its hold
+	granted bool                    // its hold is part of the round's hold; guarded by hold.mu
 	err     error                   // set before done is closed; nil if granted
 	done    chan struct{}           // closed when its grant has joined or been released, or it has failed
 }
@@ -56,29 +56,31 @@ type request struct {
 type outcome int
 
 const (
-	// outcomeTaken: one owner has a majority, or a holder is done and its minimum time runs.
+	// outcomeBusy: one owner has a majority, or the lock is reserved for a minimum hold time.
 	outcomeTaken outcome = iota
-	// outcomeSplit: members are taken, but nobody is known to have a majority.
+	// outcomeSplit: members are busy, but nobody is known to have a majority.
 	outcomeSplit
 	// outcomeUndecided: a split vote that didn't wait for all replies. It proves neither a holder nor a failure.
 	outcomeUndecided
-	// outcomeFailed: too few members replied, or the lease was used up.
+	// outcomeFailed: too few members replied, or the lease expired.
 	outcomeFailed
-	// outcomeFinal: so many members have a permanent error that no majority is left.
+	// outcomeFinal: so many members have a permanent error that no majority is possible.
 	outcomeFinal
 )
 
 // startRound sends a request to every member. The channel receives each request when it is done.
 func (l *QuorumLock) startRound(from context.Context, c *groupCall, lease time.Duration) (*round, <-chan *request) {
-	s := &groupHold{of: &l.group, parentCtx: from, fixed: c.LeaseSet, memberTimeout: c.memberTimeout}
+	s := &groupHold{of: &l.group, parentCtx: from, fixed: c.opts.LeaseSet, memberTimeout: c.memberTimeout}
 	r := &round{call: c, hold: s, lease: lease}
-	s.round, s.holdCtx = r, sync.OnceValue(r.newContext)
+	s.round = r
+	s.holdCtx = sync.OnceValue(r.newContext)
 	replies := make(chan *request, len(l.members))
 	for i, m := range l.members {
 		// A request may outlive the call, so only the round cancels it.
 		ctx, cancel := context.WithCancelCause(context.WithoutCancel(from))
 		req := &request{member: m, index: i, cancel: cancel, done: make(chan struct{})}
-		r.requests, s.cancels = append(r.requests, req), append(s.cancels, cancel)
+		r.requests = append(r.requests, req)
+		s.cancels = append(s.cancels, cancel)
 		go func() { // joined by abandon or by the hold's release
 			req.err = r.ask(ctx, req)
 			close(req.done)
@@ -88,10 +90,10 @@ func (l *QuorumLock) startRound(from context.Context, c *groupCall, lease time.D
 	return r, replies
 }
 
-// ask acquires one member. A grant that the round can't use is released.
+// acquireMember runs one request. It releases a grant that the round can't use.
 func (r *round) ask(ctx context.Context, req *request) error {
 	awaitEnclosing(ctx, req.member)
-	if owner.From(ctx) == nil { // only now: the enclosing hold may have gained this member
+	if owner.From(ctx) == nil { // check after waiting: the enclosing hold may have gained this member
 		ctx = owner.WithInner(ctx, owner.From(r.call.ctx))
 	}
 	h, err := r.call.take(ctx, req.member, false)
@@ -101,25 +103,27 @@ func (r *round) ask(ctx context.Context, req *request) error {
 	return errors.Join(script.ErrNoReply, releaseUnused(ctx, h))
 }
 
-// count adds a grant to an open round, and reports whether it did.
+// countGrant adds a grant to the round if it is open, and reports whether it did.
 func (r *round) count(req *request, h *Hold) bool {
 	s := r.hold
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if r.state == roundOpen {
-		s.members, req.granted = append(s.members, h), true
+		s.members = append(s.members, h)
+		req.granted = true
 	}
 	return req.granted
 }
 
-// collect waits for replies until the round is decided, for timeout at most. It returns how long a
-// majority took to reply, and whether it stopped before the timeout with replies missing.
+// collect waits for replies until the round is decided, but no longer than timeout. It returns how long
+// a majority took to reply, and whether it stopped before the timeout with replies missing.
 //
-// Once a majority has replied, the others get as much time again. To wait longer in a split vote
-// would block the granted members for everybody, on behalf of a server that may be down. But the
-// refusal may come from a leftover key, and then only the slow member can complete the majority. So
-// the wait grows with the time for which the same holders have refused. It is half of that time, so
-// that callers who block each other wait less and less.
+// Once a majority has replied, the other members get the same time again. Waiting longer in a split
+// vote would block the granted members for everyone, for the sake of a server that may be down.
+//
+// However, a busy reply may be caused by a leftover key, and then only the slow member can complete the
+// majority. So the wait grows with the time for which the same holders have been seen. It is half of
+// that time, so that callers that block each other wait less in each round.
 func (r *round) collect(replies <-chan *request, seen *blockers, timeout time.Duration) (latency time.Duration, early bool) {
 	start, need := time.Now(), r.hold.of.need
 	timer := time.NewTimer(timeout)
@@ -147,7 +151,7 @@ func (r *round) collect(replies <-chan *request, seen *blockers, timeout time.Du
 		switch {
 		case t.granted < need:
 			limit = max(limit, seen.age(t.refusals)/2)
-		case !seen.contended: // nobody is known to wait, so a little more time costs nothing
+		case !seen.contended: // nobody is known to be waiting, so a little more time costs nothing
 			limit = max(limit, latency+shortRetry)
 		}
 		early = limit < timeout
@@ -174,7 +178,7 @@ func (r *round) win() bool {
 	return true
 }
 
-// close admits no more grants, and cancels the requests without one.
+// close stops admitting grants, and cancels the requests that have none.
 func (r *round) close() {
 	r.hold.mu.Lock()
 	defer r.hold.mu.Unlock()
@@ -186,7 +190,7 @@ func (r *round) close() {
 	}
 }
 
-// wait blocks until all requests are done or ctx ends.
+// wait blocks until all requests are done or ctx is done.
 func (r *round) wait(ctx context.Context) {
 	for _, req := range r.requests {
 		select {
@@ -208,18 +212,18 @@ func (r *round) abandon() (tally, error) {
 	return t, err
 }
 
-// tally sorts the replies of a round.
+// tally classifies the replies of a round.
 type tally struct {
 	granted  int
 	refusals []refusal
-	silent   []error // no reply
-	broken   []error // a retry won't help
+	silent   []error // no reply, or a temporary error
+	broken   []error // errors that a retry won't fix
 }
 
-// refusal is the reply of a member that is taken.
+// busyReply is the reply of a member that someone else holds.
 type refusal struct {
 	index int
-	errs.NotAcquiredError
+	err   errs.NotAcquiredError
 }
 
 func (t *tally) add(req *request) {
@@ -228,7 +232,7 @@ func (t *tally) add(req *request) {
 	case err == nil:
 		t.granted++
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
-		// The round canceled it, not the caller. If it also says "taken", that was the reply to an earlier request.
+		// The round canceled it, not the caller. If err also matches ErrNotAcquired, that is from an earlier request.
 		t.silent = append(t.silent, fmt.Errorf("member %d: %w", req.index+1, lastFailure(err)))
 	case script.Temporary(err):
 		t.silent = append(t.silent, err)
@@ -241,7 +245,7 @@ func (t *tally) add(req *request) {
 	}
 }
 
-// lastFailure returns the failure of Redis that errs.WithLastError attached to a cancellation, or else ErrNoReply.
+// lastFailure returns the Redis error that errs.WithLastError attached to a cancellation, or else ErrNoReply.
 func lastFailure(canceled error) error {
 	var both interface{ Unwrap() []error }
 	if errors.As(canceled, &both) {
@@ -254,20 +258,22 @@ func lastFailure(canceled error) error {
 	return script.ErrNoReply
 }
 
-// hasOwner reports whether one owner holds need members. Holders that aren't known count as one.
-// ownID, the caller's explicit owner, identifies nobody: every process may have chosen it.
+// hasOwner reports whether one owner holds need members. All unknown holders count as one owner.
+// ownID, the caller's explicit owner, doesn't count: several processes may have chosen the same ID.
 func (t *tally) hasOwner(need int, ownID string) bool {
 	held := make(map[string]int)
 	for _, r := range t.refusals {
-		id := ownerOf(r.Holder)
-		if held[id]++; held[id] >= need && (id != ownID || id == "") {
+		id := ownerOf(r.err.Holder)
+		held[id]++
+		isOwnID := id != "" && id == ownID
+		if held[id] >= need && !isOwnID {
 			return true
 		}
 	}
 	return false
 }
 
-// ownerOf returns the owner in <client id>:<owner id>:<number>, the part that is the same on all servers.
+// ownerOf returns the owner ID in <client id>:<owner id>:<number>. Only that part is the same on all servers.
 func ownerOf(holder string) string {
 	_, id, _ := strings.Cut(holder, ":")
 	if i := strings.LastIndexByte(id, ':'); i >= 0 {
@@ -276,11 +282,11 @@ func ownerOf(holder string) string {
 	return id
 }
 
-// isDone reports whether the holder has released the member, which stays taken for its minimum time.
-func (r refusal) isDone() bool { return strings.HasPrefix(r.Holder, "done.") }
+// isReserved reports whether the holder has released the member, which stays reserved for its minimum hold time.
+func (r refusal) isDone() bool { return strings.HasPrefix(r.err.Holder, "done.") }
 
-// explain says why there is no majority. The name is taken only if the members that failed could
-// not have changed that, or if a holder is done: that one had a majority.
+// classifyFailure returns why a round has no majority. The lock counts as busy only if the members that
+// failed could not have changed the result, or if a member is reserved: its holder had a majority.
 func (l *QuorumLock) explain(t tally, ownID string, early bool) (outcome, error) {
 	spare, refused := len(l.members)-l.need, len(t.refusals)
 	done := slices.IndexFunc(t.refusals, refusal.isDone)
@@ -288,40 +294,43 @@ func (l *QuorumLock) explain(t tally, ownID string, early bool) (outcome, error)
 	case len(t.broken) > spare:
 		return outcomeFinal, fmt.Errorf("holdfast: lock %s: %w", errs.Quote(l.name), errors.Join(t.broken...))
 	case refused > spare:
-		// Once as many are free as are missing; a negative time, without an end, is the longest.
-		slices.SortFunc(t.refusals, func(a, b refusal) int { return cmp.Compare(uint64(a.Remaining), uint64(b.Remaining)) })
-		last := t.refusals[min(l.need-t.granted, refused)-1]
+		// Report the expiry at which enough members are free. A negative time means no expiry, and sorts last.
+		slices.SortFunc(t.refusals, func(a, b refusal) int { return cmp.Compare(uint64(a.err.Remaining), uint64(b.err.Remaining)) })
+		last := t.refusals[min(l.need-t.granted, refused)-1].err
 		err := &errs.NotAcquiredError{Name: l.name, Remaining: last.Remaining, Holder: last.Holder}
 		if done >= 0 || t.hasOwner(l.need, ownID) {
 			return outcomeTaken, err
 		}
 		return outcomeSplit, err
 	case t.granted+refused < l.need:
-		return outcomeFailed, fmt.Errorf("%w: lock %s: %d of its %d members replied: %w", errs.ErrUnavailable, errs.Quote(l.name), t.granted+refused, len(l.members),
+		return outcomeFailed, fmt.Errorf("%w: lock %s: %d of its %d members replied: %w",
+			errs.ErrUnavailable, errs.Quote(l.name), t.granted+refused, len(l.members),
 			errors.Join(append(t.silent, t.broken...)...))
 	case done >= 0:
-		return outcomeTaken, &errs.NotAcquiredError{Name: l.name, Remaining: t.refusals[done].Remaining, Holder: t.refusals[done].Holder}
+		reserved := t.refusals[done].err
+		return outcomeTaken, &errs.NotAcquiredError{Name: l.name, Remaining: reserved.Remaining, Holder: reserved.Holder}
 	}
-	err := fmt.Errorf("%w: lock %s: no majority: of its %d members, %d granted it, %d busy (holder %s), the rest failed: %w", errs.ErrUnavailable, errs.Quote(l.name),
-		len(l.members), t.granted, refused, errs.Quote(t.refusals[0].Holder), errors.Join(append(t.silent, t.broken...)...))
+	err := fmt.Errorf("%w: lock %s: no majority: of its %d members, %d granted it, %d busy (holder %s), the rest failed: %w",
+		errs.ErrUnavailable, errs.Quote(l.name), len(l.members), t.granted, refused, errs.Quote(t.refusals[0].err.Holder),
+		errors.Join(append(t.silent, t.broken...)...))
 	if early {
 		return outcomeUndecided, err
 	}
 	return outcomeSplit, err
 }
 
-// blockers remembers, over the rounds of one call, who has refused each member and since when. A
-// caller that lost a vote releases its members, and comes back under another number. A holder that
-// stays the same is therefore no party to a split vote.
+// blockers tracks, across the rounds of one call, who holds each busy member and since when. A caller
+// that loses a vote releases its members and retries with a new holder ID. So a holder ID that stays
+// the same is not part of a split vote.
 type blockers struct {
 	ownID     string // the caller's explicit owner; empty if it has none
 	holders   []blocker
-	contended bool // a member has refused at least once
+	contended bool // a member has been busy at least once
 }
 
 type blocker struct {
 	holder string
-	since  time.Time // zero: the member isn't known to be taken
+	since  time.Time // zero unless the member is known to be busy
 }
 
 func newBlockers(ctx context.Context, members int) *blockers {
@@ -332,7 +341,7 @@ func newBlockers(ctx context.Context, members int) *blockers {
 	return b
 }
 
-// note records the reply to a request.
+// record updates the blockers from the reply to a request.
 func (b *blockers) note(req *request) {
 	known := &b.holders[req.index]
 	if !errors.Is(req.err, errs.ErrNotAcquired) {
@@ -349,7 +358,7 @@ func (b *blockers) note(req *request) {
 	}
 }
 
-// age is for how long all these refusals have had the same holders.
+// age returns how long all of these members have had their current holders.
 func (b *blockers) age(refusals []refusal) time.Duration {
 	var newest time.Time
 	for _, r := range refusals {

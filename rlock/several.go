@@ -21,35 +21,34 @@ import (
 	"github.com/holdfast-go/holdfast/watchdog"
 )
 
-// groupHold is the inside of a Hold that is made of others: the members of a multi lock,
-// or of a quorum.
+// groupHold implements a Hold of a MultiLock or QuorumLock. It consists of the members' holds.
 type groupHold struct {
 	of            *group
-	parentCtx     context.Context           //nolint:containedctx // with which it was taken
-	holdCtx       func() context.Context    // of the hold
+	parentCtx     context.Context           //nolint:containedctx // the context with which it was acquired
+	holdCtx       func() context.Context    // returns the hold's context
 	fixed         bool                      // its lease isn't renewed
-	memberTimeout time.Duration             // one member may take so long to answer; 0: as long as it likes
-	cancels       []context.CancelCauseFunc // called when it is over
-	round         *round                    // that won it; nil for a multi lock
+	memberTimeout time.Duration             // how long one member may take to reply; 0 means no limit
+	cancels       []context.CancelCauseFunc // called when the hold ends
+	round         *round                    // the round that won it; nil for a multi lock
 
-	ending   atomic.Bool // somebody releases it, or detaches it
-	sweepDue atomic.Bool // sweep has scheduled its release
+	ending   atomic.Bool // a caller has begun to release or detach it
+	sweepDue atomic.Bool // releaseExpired has scheduled its release
 
 	mu      sync.Mutex // locked before the mutex of a member
-	members []*Hold    // not empty; those of a quorum may grow until begun is set
+	members []*Hold    // not empty; for a quorum it can grow until ending is set
 	terms   terms
 	ended   error // the result of the release or the detach
 }
 
-// snapshot returns the present members. The caller must not change the slice.
+// snapshot returns the current members. The caller must not modify the slice.
 func (s *groupHold) snapshot() []*Hold {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.members
 }
 
-// raise moves end, a field of terms, to at least d from now. It returns the members that the caller
-// has to tell: those that join later get the new terms by themselves.
+// raise moves end, a field of s.terms, to at least d from now. It returns the members that the caller
+// must update. Members that join later apply the new terms themselves.
 func (s *groupHold) raise(end *time.Time, d time.Duration) []*Hold {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -71,7 +70,7 @@ func (s *groupHold) Owner() string { return s.snapshot()[0].Owner() }
 // Token implements hold.Impl.
 func (*groupHold) Token() int64 { return 0 }
 
-// ExpiresAt implements hold.Impl: when fewer than the needed members are left.
+// ExpiresAt implements hold.Impl. The hold expires when fewer than the needed members are left.
 func (s *groupHold) ExpiresAt() time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -95,12 +94,12 @@ func isAlive(h *Hold) bool { return h.ExpiresAt().After(time.Now()) }
 // isGone reports whether none of its members is held.
 func (s *groupHold) isGone() bool { return !slices.ContainsFunc(s.snapshot(), isAlive) }
 
-// ranOut reports whether it has a fixed lease that is over.
+// leaseExpired reports whether s has a fixed lease that has expired.
 func (s *groupHold) ranOut() bool {
 	return s.fixed && errors.As(context.Cause(s.Context()), new(*watchdog.RanOutError))
 }
 
-// marginLeft is how long the safety margins of the members whose fixed lease has expired still last.
+// remainingMargin returns the longest remaining safety margin among the members whose fixed lease has expired.
 func (s *groupHold) marginLeft() (left time.Duration) {
 	for _, h := range s.snapshot() {
 		if isAlive(h) {
@@ -113,7 +112,7 @@ func (s *groupHold) marginLeft() (left time.Duration) {
 	return left
 }
 
-// isInside reports whether s re-entered outer, which is still held.
+// isNestedIn reports whether s re-entered outer, and outer is still held.
 func (s *groupHold) isInside(outer *groupHold) bool {
 	if outer == s || outer.ending.Load() || outer.ExpiresAt().IsZero() {
 		return false
@@ -121,10 +120,10 @@ func (s *groupHold) isInside(outer *groupHold) bool {
 	return owner.From(s.parentCtx).Same(owner.From(outer.parentCtx)) || owner.Within(s.parentCtx, outer.Context())
 }
 
-// discard releases what is left of a hold that has ended, unless somebody else does.
+// discard releases the remaining members of a hold that has ended, unless another caller is doing so.
 func (s *groupHold) discard(ctx context.Context) {
 	if s.claimEnd() == nil {
-		_ = s.release(ctx) // that it is lost, which its own Unlock says again
+		_ = s.release(ctx) // it reports the loss, which the hold's Unlock reports again
 	}
 }
 
@@ -142,7 +141,7 @@ func (s *groupHold) EndedError() error {
 	return lossFirst(each)
 }
 
-// claimEnd has the first caller end the hold. All others get an error.
+// claimEnd returns nil to the first caller, which must then end the hold. Later callers get an error.
 func (s *groupHold) claimEnd() error {
 	if !s.ending.Swap(true) {
 		return nil
@@ -152,7 +151,7 @@ func (s *groupHold) claimEnd() error {
 	return errs.HoldEnded(s.Name(), s.ended)
 }
 
-// finish notes what came of it.
+// finish records the result of ending the hold, and removes the hold from its group.
 func (s *groupHold) finish(err error) {
 	s.mu.Lock()
 	s.ended = err
@@ -174,7 +173,7 @@ func (s *groupHold) Unlock(ctx context.Context) error {
 	return s.release(ctx)
 }
 
-// release is Unlock for the caller that has begun it.
+// release releases all members. The caller must have won claimEnd.
 func (s *groupHold) release(ctx context.Context) error {
 	if s.round != nil {
 		s.round.close()
@@ -200,7 +199,7 @@ func (s *groupHold) Extend(ctx context.Context, d time.Duration) error {
 	ctx, cancel := withMemberTimeout(ctx, s.memberTimeout)
 	defer cancel()
 	members := s.snapshot()
-	if ctx.Err() == nil { // else nothing is sent
+	if ctx.Err() == nil { // otherwise nothing is sent, and the terms must not change
 		members = s.raise(&s.terms.leaseEnd, d)
 	}
 	return quorumError(s.of.need, forEach(len(members), func(i int) error { return members[i].Extend(ctx, d) }))
@@ -221,7 +220,8 @@ func (s *groupHold) CheckDetach() error {
 	client, _, _ := strings.Cut(s.Owner(), ":")
 	for _, h := range s.snapshot() {
 		if !strings.HasPrefix(h.Owner(), client+":") {
-			return errs.Invalid("hold of %s can't be detached: its members belong to several clients, but only one client can resume a handle", errs.Quote(s.Name()))
+			return errs.Invalid("hold of %s can't be detached: its members belong to several clients, "+
+				"but only one client can resume a handle", errs.Quote(s.Name()))
 		}
 		if err := h.impl.CheckDetach(); err != nil {
 			return err
@@ -230,10 +230,10 @@ func (s *groupHold) CheckDetach() error {
 	return nil
 }
 
-// Detach implements hold.Impl: it detaches the members, under one handle.
+// Detach implements hold.Impl. It detaches all members and combines their handles into one.
 func (s *groupHold) Detach() (string, error) {
 	if err := s.CheckDetach(); err != nil {
-		if s.EndedError() != nil && s.claimEnd() == nil { // a member is lost: nobody has a use for the others
+		if s.EndedError() != nil && s.claimEnd() == nil { // a member is lost, so the others are useless
 			_ = s.release(context.Background())
 		}
 		return "", err
@@ -253,23 +253,27 @@ func (s *groupHold) Detach() (string, error) {
 	}
 	undone := forEach(len(handles), func(i int) (err error) {
 		h := members[i]
-		if handles[i] != "" { // it was detached a moment ago
+		if handles[i] != "" { // this member was detached; resume it in order to release it
 			if h, err = s.of.resume(context.Background(), handles[i]); err != nil {
 				return err
 			}
 		}
 		return h.Unlock(context.Background())
 	})
-	err = fmt.Errorf("holdfast: detach %s: the hold has ended: %w", errs.Quote(s.Name()), errors.Join(err, joinExcept(undone, errs.ErrNotHeld)))
+	err = errors.Join(err, joinExcept(undone, errs.ErrNotHeld))
+	err = fmt.Errorf("holdfast: detach %s: the hold has ended: %w", errs.Quote(s.Name()), err)
 	s.finish(err)
 	return "", err
 }
 
-// RestoreHandle implements hold.Impl. A member for which that fails is released: nobody else
-// would do it.
+// RestoreHandle implements hold.Impl. It releases any member whose handle can't be restored, because
+// nobody else would.
 func (s *groupHold) RestoreHandle(handle string) error {
 	all, err := hold.ParseHandle(handle)
-	if err := cmp.Or(s.claimEnd(), err); err != nil {
+	if endErr := s.claimEnd(); endErr != nil {
+		return endErr
+	}
+	if err != nil {
 		return err
 	}
 	err = errors.Join(forEach(len(s.members), func(i int) error {
@@ -285,11 +289,11 @@ func (s *groupHold) RestoreHandle(handle string) error {
 	return err
 }
 
-// resumeFunc takes up a detached hold: it is Client.Resume.
+// resumeFunc is the type of Client.Resume.
 type resumeFunc = func(ctx context.Context, handle string, opts ...Option) (*Hold, error)
 
-// ResumeMulti takes up the detached hold of a multi lock, member by member. Users call
-// Client.Resume, which is also what takes up a member.
+// Internal: ResumeMulti resumes the detached hold of a MultiLock by calling resume for each member. Only
+// package holdfast can call it; use Client.Resume.
 func ResumeMulti(ctx context.Context, c *core.Services, handle string, resume resumeFunc, opts ...Option) (*Hold, error) {
 	all, err := hold.ParseHandle(handle)
 	if err != nil {
@@ -300,7 +304,7 @@ func ResumeMulti(ctx context.Context, c *core.Services, handle string, resume re
 	if err != nil {
 		return nil, err
 	}
-	if o.MinHold > 0 { // it counts once all are taken up
+	if o.MinHold > 0 { // the minimum hold time starts when all members are resumed
 		opts = append(slices.Clip(opts), MayStay(o.MinHold))
 	}
 	free, err := c.LockHandle(ctx, "resume", name, handle)
@@ -313,9 +317,10 @@ func ResumeMulti(ctx context.Context, c *core.Services, handle string, resume re
 	for _, one := range all.Members {
 		switch h, err := resume(inner(ctx, last), one, opts...); {
 		case err == nil:
-			s.members, last = append(s.members, h), h
+			s.members = append(s.members, h)
+			last = h
 		case errors.Is(err, errs.ErrNotHeld):
-			lost = err // nobody has a use for the others now
+			lost = err // resume the other members only to release them
 		default:
 			undo := func() {
 				defer free()
@@ -326,7 +331,8 @@ func ResumeMulti(ctx context.Context, c *core.Services, handle string, resume re
 					err = errors.Join(releaseAll(context.Background(), s.members)...)
 				}
 				if err != nil {
-					c.Log.Warn("holdfast: resume failed and could not be undone; the handle is no longer valid", "name", name, "cause", err)
+					c.Log.Warn("holdfast: resume failed and could not be undone; the handle is no longer valid",
+						"name", name, "cause", err)
 				}
 			}
 			if !c.Tasks.Go(undo) {
@@ -337,22 +343,22 @@ func ResumeMulti(ctx context.Context, c *core.Services, handle string, resume re
 	}
 	defer free()
 	if lost != nil {
-		return nil, errors.Join(fmt.Errorf("holdfast: resume %s: %w", errs.Quote(name), lost), errors.Join(releaseAll(ctx, s.members)...))
+		releaseErr := errors.Join(releaseAll(ctx, s.members)...)
+		return nil, errors.Join(fmt.Errorf("holdfast: resume %s: %w", errs.Quote(name), lost), releaseErr)
 	}
 	s.holdCtx = last.Context
 	return s.of.register(s, o), nil
 }
 
-// forEach runs f for 0 to n-1, all at once, and returns the errors when the last one has
-// returned.
+// forEach calls f concurrently for 0 to n-1, waits for all calls, and returns their errors.
 func forEach(n int, f func(i int) error) []error { return task.Each(n, n, f) }
 
-// releaseAll releases holds, all at once, whatever becomes of the others.
+// releaseAll releases holds concurrently. A failure of one doesn't affect the others.
 func releaseAll(ctx context.Context, holds []*Hold) []error {
 	return forEach(len(holds), func(i int) error { return holds[i].Unlock(ctx) })
 }
 
-// withMemberTimeout bounds ctx by the time that one member is given, unless that is 0.
+// withMemberTimeout limits ctx to d, unless d is 0.
 func withMemberTimeout(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
 	if d == 0 {
 		return ctx, func() {}
@@ -360,11 +366,13 @@ func withMemberTimeout(ctx context.Context, d time.Duration) (context.Context, c
 	return context.WithTimeoutCause(ctx, d, script.ErrCommandTimeout)
 }
 
-// forEachDetached is forEach for what may end a hold that ctx comes from: that doesn't cut f short. All else
-// that ends ctx does. f has perMember at most, unless that is 0. A ctx that has ended already is passed
-// on as it is: a member then waits briefly, and its release continues in the background.
+// forEachDetached is forEach for operations that may end a hold from which ctx derives. The end of a hold
+// doesn't cancel f, but any other cancellation of ctx does. f is limited to timeout, unless that is 0.
+//
+// If ctx is already done, f gets it unchanged. A member then waits briefly, and its release continues in
+// the background.
 func forEachDetached(ctx context.Context, perMember time.Duration, n int, f func(ctx context.Context, i int) error) []error {
-	ctx = cmp.Or(ctx, context.Background()) // releasing should not fail over nil
+	ctx = cmp.Or(ctx, context.Background()) // a nil context must not prevent a release
 	kept := ctx
 	if ctx.Done() != nil && ctx.Err() == nil {
 		var stop context.CancelFunc
@@ -376,8 +384,7 @@ func forEachDetached(ctx context.Context, perMember time.Duration, n int, f func
 	return forEach(n, func(i int) error { return f(kept, i) })
 }
 
-// quorumError is the outcome of something that was done to each member: a success if it was
-// one for as many as needed.
+// quorumError combines the members' results for one operation. It returns nil if at least need succeeded.
 func quorumError(need int, each []error) error {
 	done, gone := 0, 0
 	for _, err := range each {
@@ -391,14 +398,14 @@ func quorumError(need int, each []error) error {
 	if done >= need {
 		return nil
 	}
-	if len(each)-gone >= need { // enough of them may be held
+	if len(each)-gone >= need { // enough members may still be held, so don't report a loss
 		each = slices.DeleteFunc(each, func(err error) bool { return errors.Is(err, errs.ErrLost) })
 	}
 	return lossFirst(each)
 }
 
-// lossFirst joins errors, those of losses before others, and those of members that were never
-// held last: errors.As finds the first NotHeldError, whose reason is to be that of the whole.
+// lossFirst joins errors so that losses come first, and members that were never held come last. The order
+// matters because errors.As returns the first NotHeldError, whose reason must describe the whole hold.
 func lossFirst(each []error) error {
 	rank := func(err error) int {
 		notHeld, ok := errors.AsType[*errs.NotHeldError](err)

@@ -10,20 +10,21 @@ import (
 	"github.com/holdfast-go/holdfast/internal/lock"
 )
 
-// SpinLock is the re-entrant lock without pub/sub: Redisson's getSpinLock, on the keys of
-// Lock. Nobody subscribes, and Unlock publishes nothing. A waiter sleeps for as long as its
-// Backoff says, and asks again. It asks earlier if the holder's lease runs out, or if the
-// holder was of the same client.
+// SpinLock is a reentrant lock that polls instead of using pub/sub. It is compatible with Redisson's
+// getSpinLock and uses the same keys as [Lock]. A waiter sleeps for the delay that its [Backoff]
+// returns, and then retries. It retries earlier if the holder's lease expires, or if a holder in the
+// same client releases the lock.
 //
-// That costs Redis no subscriptions, and a steady trickle of commands for each client that
-// waits: of the goroutines of one client that want a name only one asks.
+// A SpinLock needs no subscriptions, and Unlock publishes nothing. In exchange, each waiting client
+// sends a steady stream of commands. If several goroutines of a client wait for the same name, only
+// one of them polls.
 //
-// A Lock of the same name excludes this one, and the other way round. But a Lock that waits
-// isn't told when a SpinLock is released. It notices when the holder's lease would have run out,
-// or by polling (holdfast.WithPollFallback). Use one kind for a name.
+// Use one kind of lock for each name. A Lock and a SpinLock with the same name exclude each other, but
+// a waiting Lock isn't notified when the SpinLock is released. It notices only when the holder's lease
+// would have expired, or at its next poll (see holdfast.WithPollFallback).
 type SpinLock struct{ single }
 
-// NewSpinLock makes a lock on a client's services. Users call Client.SpinLock.
+// Internal: NewSpinLock creates a SpinLock. Only package holdfast can call it; use Client.SpinLock.
 func NewSpinLock(s *core.Services, name string, b Backoff, opts ...LockOption) *SpinLock {
 	if errs.IsNil(b) {
 		b = ExponentialBackoff{}
@@ -35,7 +36,7 @@ func NewSpinLock(s *core.Services, name string, b Backoff, opts ...LockOption) *
 	return l
 }
 
-// spinKind is the lock without a channel.
+// spinKind describes a SpinLock.
 func spinKind(b Backoff) *lock.Kind {
 	k := *plainKind
 	k.ID = "spin"
@@ -44,24 +45,23 @@ func spinKind(b Backoff) *lock.Kind {
 	return &k
 }
 
-// Backoff says how long a waiter of a SpinLock sleeps before it asks again.
-// Implementations are called from any goroutine.
+// Backoff determines how long a waiter of a SpinLock sleeps between attempts. Implementations must be
+// safe for concurrent use.
 type Backoff interface {
-	// Delay returns the pause after so many refusals of one wait: 1 after the first.
-	// Anything below a millisecond counts as one.
+	// Delay returns how long to sleep after a failed attempt. The attempts of each wait are numbered
+	// from 1. A result below one millisecond counts as one millisecond.
 	Delay(attempt int) time.Duration
 }
 
-// ExponentialBackoff sleeps longer after each refusal, between half of the time
-// and the whole, by chance, so that waiters don't come all at once. The zero value
-// has Redisson's numbers.
+// ExponentialBackoff increases the delay after each attempt. It adds jitter so that waiters don't
+// retry together: the actual delay is random, between 50% and 100% of the computed one. The zero value
+// uses Redisson's defaults.
 type ExponentialBackoff struct {
-	// Initial is the first pause. Zero: 1 ms.
+	// Initial is the first delay. Zero means 1 ms.
 	Initial time.Duration
-	// Max is the longest pause. Zero: 128 ms, or Initial if that is more.
+	// Max is the longest delay. Zero means 128 ms or Initial, whichever is longer.
 	Max time.Duration
-	// Multiplier is how much longer each pause is than the one before. Zero: 2;
-	// otherwise at least 1.
+	// Multiplier is the factor by which the delay grows. Zero means 2. Any other value must be at least 1.
 	Multiplier float64
 }
 
@@ -77,7 +77,7 @@ func (b ExponentialBackoff) Delay(attempt int) time.Duration {
 		b.Multiplier = 2
 	}
 	d := b.Max
-	// In floating point, which overflows to infinity instead of turning negative.
+	// Use floating point, which overflows to infinity instead of turning negative.
 	if f := float64(b.Initial) * math.Pow(b.Multiplier, float64(max(attempt, 1)-1)); f < float64(b.Max) {
 		d = time.Duration(f)
 	}
@@ -94,11 +94,11 @@ func (b ExponentialBackoff) check() error {
 	return nil
 }
 
-// ConstantBackoff sleeps equally long after each refusal:
+// ConstantBackoff uses the same delay after every attempt:
 //
 //	client.SpinLock(name, rlock.ConstantBackoff(50*time.Millisecond))
 //
-// It must be positive: ErrInvalid from the lock's first call.
+// The delay must be positive. Otherwise the lock's methods return ErrInvalid.
 type ConstantBackoff time.Duration
 
 // Delay implements Backoff.

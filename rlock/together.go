@@ -21,44 +21,47 @@ import (
 	"github.com/holdfast-go/holdfast/internal/task"
 )
 
-// group is what a MultiLock and a QuorumLock have in common: several locks, so many of which
-// have to be held.
+// group is the common part of MultiLock and QuorumLock: a set of locks, of which a given number must be
+// held. Both types embed it for its exported methods.
 type group struct {
 	name          string
 	members       []member
-	need          int
-	memberTimeout time.Duration // one member may take so long to answer; 0: as long as it likes
+	need          int           // how many members must be held
+	memberTimeout time.Duration // how long one member may take to reply; 0 means no limit
 	resume        resumeFunc    // nil for a quorum
-	err           error         // told at the first call
+	err           error         // from construction; every call returns it
 
 	mu sync.Mutex
-	// holds are those that it has handed out, the latest last. An Unlock by the lock must not choose
-	// member by member: another acquisition may be in flight, or have other members, and the latest
-	// hold of each member would be parts of two.
+	// holds are the holds returned to callers, oldest first. Unlock(ctx) picks one of them. It can't
+	// release the latest hold of each member instead: another acquisition may be in flight or have
+	// different members, so those holds could belong to two acquisitions.
 	holds   []*groupHold
-	pruneAt int // so many there may be before those that ran out are looked for
+	pruneAt int // length of holds at which expired ones are removed
 }
 
 // member is one lock of a multi lock or a quorum.
 type member struct {
-	Locker
-	lock.Site // empty for a Locker of the user's own
+	lock Locker
+	site lock.Site // zero for a custom Locker
 }
 
 func (l *single) site() lock.Site { return l.lock.Site() }
 
 func (l *single) commandTimeout() time.Duration { return l.lock.Object().Svc.CommandTimeout }
 
-// isSame reports whether two members are one lock.
+// isSame reports whether two members are the same lock.
 func (m member) isSame(o member) bool {
-	v := reflect.ValueOf(m.Locker)
-	if v.Type() != reflect.TypeOf(o.Locker) || m.Site != o.Site {
+	v := reflect.ValueOf(m.lock)
+	if v.Type() != reflect.TypeOf(o.lock) || m.site != o.site {
 		return false
 	}
-	return m.Client != "" || v.Comparable() && m.Locker == o.Locker
+	if m.site.Client != "" { // a lock of this module, which its site identifies
+		return true
+	}
+	return v.Comparable() && m.lock == o.lock
 }
 
-// setMembers makes members of the Lockers that a user gave, and a name of their names.
+// setMembers sets the members, and joins their names into the name of the group.
 func (l *group) setMembers(locks []Locker) {
 	var names []string
 	for i, given := range locks {
@@ -66,17 +69,18 @@ func (l *group) setMembers(locks []Locker) {
 			l.err = cmp.Or(l.err, errs.Invalid("member %d of a multi or quorum lock is nil", i+1))
 			continue
 		}
-		m := member{Locker: given}
+		m := member{lock: given}
 		if ours, ok := given.(interface{ site() lock.Site }); ok {
-			m.Site = ours.site()
+			m.site = ours.site()
 		}
-		l.members, names = append(l.members, m), append(names, m.Name())
-		l.err = cmp.Or(l.err, m.Err)
+		l.members = append(l.members, m)
+		names = append(names, m.lock.Name())
+		l.err = cmp.Or(l.err, m.site.Err)
 	}
 	l.name = strings.Join(names, ",")
 }
 
-// check refuses calls that make no sense.
+// check returns an error if the group is invalid or ctx is nil.
 func (l *group) check(ctx context.Context, what string) error {
 	if l.err == nil && ctx == nil {
 		return core.ErrNilContext(what, l.name)
@@ -86,38 +90,31 @@ func (l *group) check(ctx context.Context, what string) error {
 
 // groupCall is one call of Lock or TryLock.
 type groupCall struct {
-	hold.Options
+	opts          hold.Options
 	ctx           context.Context //nolint:containedctx // lives as long as the call
-	memberOpts    []Option        // those that members are given
+	memberOpts    []Option        // passed to each member
 	waits         bool
-	deadline      time.Time     // of the wait; zero: that of the context
-	memberTimeout time.Duration // as that of together, but for the lease of this call
+	deadline      time.Time     // when the wait ends; zero if only ctx limits it
+	memberTimeout time.Duration // like group.memberTimeout, but for the lease of this call
 }
 
-// maxExpiredRounds is how often a lease may be used up before enough members are taken.
+// maxExpiredRounds is how often the lease may expire during an acquisition before the call fails.
 const maxExpiredRounds = 3
 
-// newCall checks a call and reads its options. forever: it waits unless they say otherwise.
+// newCall validates a call and parses its options. blocking is whether it waits without the option Wait.
 func (l *group) newCall(ctx context.Context, opts []Option, forever bool) (groupCall, error) {
 	o, err := hold.ParseOptions(opts)
-	c := groupCall{Options: o, ctx: ctx, waits: o.Waits(forever)}
-	if o.LeaseSet {
-		c.memberOpts = append(c.memberOpts, Lease(o.Lease))
-	}
-	if o.MinHold > 0 { // it counts once all are taken
-		c.memberOpts = append(c.memberOpts, MayStay(o.MinHold))
-	}
+	o.CallSite = cmp.Or(o.CallSite, hold.CallSiteAt(3)) // skip acquire and Lock
+	c := groupCall{opts: o, ctx: ctx, memberOpts: o.ForMember(), waits: o.Waits(forever)}
 	if o.Wait > 0 {
 		c.deadline = time.Now().Add(o.Wait)
 	}
-	caller := cmp.Or(o.CallSite, hold.CallSiteAt(3))       // behind acquire and Lock
-	c.memberOpts = slices.Clip(caller.AddTo(c.memberOpts)) // members may append to it, side by side
 	return c, cmp.Or(l.check(ctx, "lock"), err)
 }
 
 func (c *groupCall) isLate() bool { return !c.deadline.IsZero() && !time.Now().Before(c.deadline) }
 
-// pause waits for a random time of up to d, or until the context or the deadline ends it.
+// backOff sleeps for a random time of up to d. It returns early at the deadline, or when the context is done.
 func (c *groupCall) pause(d time.Duration) {
 	d = rand.N(d)
 	if !c.deadline.IsZero() {
@@ -126,27 +123,28 @@ func (c *groupCall) pause(d time.Duration) {
 	task.Sleep(d, c.ctx.Done())
 }
 
-// take asks for one member: once, or for as long as the call may wait.
+// acquireMember acquires m. It makes one attempt or, if wait is set, waits for as long as the call may.
 func (c *groupCall) take(ctx context.Context, m member, wait bool) (h *Hold, err error) {
 	switch {
 	case !wait:
-		h, err = m.TryLock(ctx, c.memberOpts...)
+		h, err = m.lock.TryLock(ctx, c.memberOpts...)
 	case c.deadline.IsZero():
-		h, err = m.Lock(ctx, c.memberOpts...)
+		h, err = m.lock.Lock(ctx, c.memberOpts...)
 	default:
-		h, err = m.TryLock(ctx, append(c.memberOpts, Wait(time.Until(c.deadline)))...)
+		h, err = m.lock.TryLock(ctx, append(c.memberOpts, Wait(time.Until(c.deadline)))...)
 	}
 	if err == nil && h == nil {
-		err = errs.Invalid("lock %s returned neither a hold nor an error; its Lock and TryLock must return one of them", errs.Quote(m.Name()))
+		err = errs.Invalid("lock %s returned neither a hold nor an error; its Lock and TryLock must return one of them",
+			errs.Quote(m.lock.Name()))
 	}
 	return h, err
 }
 
-// undoGrace is how long a caller stays whose context has ended, to send what is left to send.
+// undoGrace is how long a call whose context is done waits for its releases to be sent.
 const undoGrace = 10 * time.Millisecond
 
-// undo releases members that were taken in vain. A release that gets no answer in time goes on by
-// itself. The error is one that asking again won't mend.
+// undo releases the members of a failed round. A release that times out continues in the background.
+// undo returns only errors that a retry won't fix.
 func (c *groupCall) undo(holds ...*Hold) error {
 	ctx, cancel := withMemberTimeout(c.ctx, c.memberTimeout)
 	defer cancel()
@@ -157,19 +155,19 @@ func (c *groupCall) undo(holds ...*Hold) error {
 	return joinExcept(releaseAll(ctx, holds), errs.ErrNotHeld, errs.ErrClosed, errs.ErrUncertain)
 }
 
-// errCanceled is the error of a caller whose context has ended, with the last one that it met.
+// errCanceled returns the error for a call whose context is done. last is the call's last error, or nil.
 func (l *group) errCanceled(ctx context.Context, what string, last error) error {
 	return errs.WithLastError(errs.Failed(what, l.name, script.ContextError(ctx), false), last)
 }
 
-// register makes what the caller gets, once enough members are taken. A minimum time counts from here.
+// register records a successful acquisition and returns its Hold. The minimum hold time starts here.
 func (l *group) register(s *groupHold, o hold.Options) *Hold {
-	if o.MinHold > 0 && !o.MinHoldDeferred { // later: it is a member itself
-		_ = s.ReserveFor(o.MinHold) // if it is lost by now, its context says so
+	if o.MinHold > 0 && !o.MinHoldDeferred { // deferred: MayStay, or this group is a member of another
+		_ = s.ReserveFor(o.MinHold) // if the hold is already lost, its context reports that
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if len(l.holds) >= l.pruneAt { // holds with a fixed lease may have been left to it
+	if len(l.holds) >= l.pruneAt { // callers may have left holds with a fixed lease to expire
 		l.holds = slices.DeleteFunc(l.holds, (*groupHold).isGone)
 		l.pruneAt = 2*len(l.holds) + 8
 	}
@@ -184,11 +182,11 @@ func (l *group) activeHolds() []*groupHold {
 	return slices.Clone(l.holds)
 }
 
-// releaseExpired releases what is left of holds that ran out member by member: else a hold around
-// them would still count it, and nobody could enter again from there.
+// releaseExpired releases the remaining members of holds whose fixed lease has expired. Otherwise an
+// enclosing hold would still count them, and its context could not re-enter the lock.
 //
-// The holder may still be at work during the safety margin. So the release is delayed until the
-// margin has passed, unless an enclosing hold keeps waiters out.
+// The holder may still be working during the safety margin. So the release is delayed until the
+// margin has passed, unless an enclosing hold blocks the waiters anyway.
 func (l *group) releaseExpired(ctx context.Context) {
 	holds := l.activeHolds()
 	for _, s := range holds {
@@ -204,23 +202,29 @@ func (l *group) releaseExpired(ctx context.Context) {
 	}
 }
 
-// Name is the members' names, joined by commas; that of a quorum is the one that they share, if
-// they do.
+// Name returns the members' names, joined by commas. If all members of a QuorumLock have the same name,
+// it returns that name.
 func (l *group) Name() string { return l.name }
 
-// Unlock releases the latest hold that this lock gave to ctx's owner, as Hold.Unlock does:
-// exactly that one, also if ctx has ended, and of two calls at once each another one. An
-// owner that took the members otherwise, by their own Lockers or another such lock, releases its
-// latest hold of each. Errors: those of the members, joined, if fewer than needed were released;
-// ErrNotHeld names the members that it doesn't have, and the others are released all the same;
-// ErrNoOwner.
+// Unlock releases the latest hold that was acquired through this lock with ctx. If there is none, it
+// releases the hold from whose Context ctx derives. It releases that one hold as [Hold.Unlock] does,
+// even if ctx is already done. Concurrent calls release different holds.
+//
+// If the members were acquired in another way, individually or through another MultiLock or QuorumLock,
+// Unlock calls the Unlock method of each member.
+//
+// Unlock fails if it can't release all members of a MultiLock, or a majority of a QuorumLock. It then
+// returns the members' errors, joined, including:
+//   - ErrNotHeld for each member that the caller doesn't hold. The other members are still released.
+//   - ErrNoOwner if ctx derives from no hold and has no explicit owner.
 func (l *group) Unlock(ctx context.Context) error {
 	err := l.check(ctx, "unlock")
 	if err != nil {
 		return err
 	}
 	l.releaseExpired(ctx)
-	var with, around []*groupHold // taken with ctx or further in; those that ctx comes from
+	var with []*groupHold   // acquired with ctx, or nested in such a hold
+	var around []*groupHold // ctx derives from these
 	for _, s := range slices.Backward(l.activeHolds()) {
 		if owner.Within(s.parentCtx, ctx) {
 			with = append(with, s)
@@ -229,58 +233,67 @@ func (l *group) Unlock(ctx context.Context) error {
 		}
 	}
 	for _, s := range append(with, around...) {
-		if err = s.claimEnd(); err == nil {
+		err = s.claimEnd()
+		if err == nil {
 			return s.release(ctx)
 		}
 	}
-	if err != nil { // others are about to release them: no part of those is ours
+	if err != nil { // other callers are releasing these holds; leave their members to them
 		return err
 	}
-	return quorumError(l.need, forEachDetached(ctx, l.memberTimeout, len(l.members), func(ctx context.Context, i int) error { return l.members[i].Unlock(ctx) }))
+	results := forEachDetached(ctx, l.memberTimeout, len(l.members), func(ctx context.Context, i int) error {
+		return l.members[i].lock.Unlock(ctx)
+	})
+	return quorumError(l.need, results)
 }
 
-// ForceUnlock opens every member whoever holds it, and reports whether one of them was held.
-// Errors: as IsLocked.
+// ForceUnlock releases every member regardless of who holds it, and reports whether any was held.
+// Errors are those of IsLocked.
 func (l *group) ForceUnlock(ctx context.Context) (bool, error) {
 	opened, err := queryMembers(ctx, l, "force unlock", Locker.ForceUnlock)
 	return slices.Contains(opened, true), err
 }
 
-// IsLocked reports whether the lock can't be had now, since too many members are held, by
-// whomever: one of a multi lock, or so many that no majority is free. ErrUnavailable if too few
-// members answered; else their errors.
+// IsLocked reports whether so many members are held, by anyone, that the lock can't be acquired. For a
+// MultiLock, one held member is enough. For a QuorumLock, it means that no majority is free.
+//
+// It returns ErrUnavailable if too few members reply, and otherwise the members' errors.
 func (l *group) IsLocked(ctx context.Context) (bool, error) {
 	locked, err := queryMembers(ctx, l, "query", Locker.IsLocked)
 	held := len(slices.DeleteFunc(locked, func(l bool) bool { return !l }))
 	if held > 0 && held > len(l.members)-l.need {
-		return true, nil // whatever the others are
+		return true, nil // the members that failed can't change the result
 	}
 	return false, err
 }
 
-// IsHeld asks whether ctx's owner holds as many members as needed. ErrNoOwner if ctx carries
-// none; else as IsLocked.
+// IsHeld reports whether the caller, identified by ctx, holds all members of a MultiLock or a majority
+// of a QuorumLock.
+//
+// Errors are those of IsLocked, and ErrNoOwner if ctx derives from no hold and has no explicit owner.
 func (l *group) IsHeld(ctx context.Context) (bool, error) {
 	n, err := l.HoldCount(ctx)
 	return n > 0, err
 }
 
-// HoldCount is the number of holds that ctx's owner has of as many members as needed. Errors as
-// IsHeld.
+// HoldCount returns how many times the caller, identified by ctx, holds the lock. For a MultiLock, that
+// is the lowest count among the members. For a QuorumLock, it is the highest count that a majority
+// reaches. Errors are those of IsHeld.
 func (l *group) HoldCount(ctx context.Context) (int, error) {
 	counts, err := queryMembers(ctx, l, "query", Locker.HoldCount)
 	return nthLargest(l.need, counts), err
 }
 
-// TTL is for how long as many members as needed are held unless they are renewed: 0 if it is
-// free, negative if they have no expiry. Errors as IsLocked.
+// TTL returns how long all members of a MultiLock, or a majority of a QuorumLock, stay held unless they
+// are renewed. The result is 0 if too few members are held, and negative if they have no expiry. Errors
+// are those of IsLocked.
 func (l *group) TTL(ctx context.Context) (time.Duration, error) {
 	ttls, err := queryMembers(ctx, l, "query", Locker.TTL)
 	return nthLargest(l.need, ttls), err
 }
 
-// nthLargest is the largest number that need of the answers reach. A negative one, a time without an
-// end, is the largest of all.
+// nthLargest returns the largest number that at least need of the values reach, or 0 if there are too
+// few values. A negative value means no expiry, and counts as the largest.
 func nthLargest[T int | time.Duration](need int, answers []T) T {
 	if len(answers) < max(need, 1) {
 		return 0
@@ -289,8 +302,8 @@ func nthLargest[T int | time.Duration](need int, answers []T) T {
 	return answers[need-1]
 }
 
-// queryMembers asks every member, and returns the answers. The error is ErrUnavailable if they are too
-// few, or else that of the members.
+// queryMembers runs query on all members concurrently, and returns the successful results. If there are
+// too few, it also returns the members' errors, as ErrUnavailable if members didn't reply.
 func queryMembers[T any](ctx context.Context, l *group, what string, question func(Locker, context.Context) (T, error)) (answers []T, err error) {
 	if err := l.check(ctx, what); err != nil {
 		return nil, err
@@ -300,7 +313,7 @@ func queryMembers[T any](ctx context.Context, l *group, what string, question fu
 	}
 	var mu sync.Mutex
 	err = quorumError(l.need, forEachDetached(ctx, l.memberTimeout, len(l.members), func(ctx context.Context, i int) error {
-		answer, err := question(l.members[i].Locker, ctx)
+		answer, err := question(l.members[i].lock, ctx)
 		if err == nil {
 			mu.Lock()
 			defer mu.Unlock()
@@ -312,7 +325,8 @@ func queryMembers[T any](ctx context.Context, l *group, what string, question fu
 	case err != nil && ctx.Err() != nil:
 		err = l.errCanceled(ctx, what, nil)
 	case errors.Is(err, context.DeadlineExceeded), script.Temporary(err):
-		err = fmt.Errorf("%w: %s %s: %d of its %d members replied: %w", errs.ErrUnavailable, what, errs.Quote(l.name), len(answers), len(l.members), err)
+		err = fmt.Errorf("%w: %s %s: %d of its %d members replied: %w",
+			errs.ErrUnavailable, what, errs.Quote(l.name), len(answers), len(l.members), err)
 	}
 	return answers, err
 }

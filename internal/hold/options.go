@@ -2,24 +2,26 @@ package hold
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/lease"
 )
 
-// Options are the settings of one acquisition.
+// Options are the settings of one acquisition. When you add a field, decide in ForMember whether the
+// members of a multi lock or quorum get it.
 type Options struct {
 	Wait            time.Duration
 	WaitSet         bool
 	Lease           time.Duration
 	LeaseSet        bool
 	MinHold         time.Duration
-	MinHoldDeferred bool     // AtLeast counts from Impl.StayFor on: see rlock.MayStay
-	CallSite        CallSite // 0: the lock was called directly
+	MinHoldDeferred bool     // Unlock ignores MinHold unless Impl.ReserveFor was called; see rlock.MayStay
+	CallSite        CallSite // 0 if the user called the lock directly
 }
 
-// Waits reports whether the acquisition waits for a busy lock. blocking is whether it does without the option Wait.
+// Waits reports whether the acquisition waits for a busy lock. blocking is the result if Wait isn't set.
 func (o *Options) Waits(blocking bool) bool {
 	if o.WaitSet {
 		return o.Wait > 0
@@ -27,55 +29,84 @@ func (o *Options) Waits(blocking bool) bool {
 	return blocking
 }
 
-// Option sets one of them.
+// ForMember returns the options that a multi lock or quorum passes to each of its members.
+//
+// Wait is omitted, because the group decides how long to wait for each member. The minimum hold time is
+// deferred, because it starts only when the whole group is acquired. The result has no spare capacity,
+// so members can append to it concurrently.
+func (o *Options) ForMember() []Option {
+	var opts []Option
+	if o.LeaseSet {
+		opts = append(opts, Lease(o.Lease))
+	}
+	if o.MinHold > 0 {
+		opts = append(opts, MayStay(o.MinHold))
+	}
+	return slices.Clip(o.CallSite.AddTo(opts))
+}
+
+// Option modifies Options.
 type Option func(*Options)
 
-// Wait is what users call rlock.Wait.
+// Wait implements rlock.Wait.
 func Wait(d time.Duration) Option {
 	return func(o *Options) { o.Wait, o.WaitSet = min(d, lease.Max), true }
 }
 
-// Lease is what users call rlock.Lease.
+// Lease implements rlock.Lease.
 func Lease(d time.Duration) Option {
 	return func(o *Options) { o.Lease, o.LeaseSet = d, true }
 }
 
-// Apply applies the options that aren't nil, and returns what it was given.
-func Apply[T any, O ~func(*T)](to *T, opts []O) *T {
-	for _, set := range opts {
-		if set != nil {
-			set(to)
-		}
-	}
-	return to
+// AtLeast implements rlock.AtLeast.
+func AtLeast(d time.Duration) Option {
+	return func(o *Options) { o.MinHold, o.MinHoldDeferred = d, false }
 }
 
-// ParseOptions applies opts and checks what they say.
+// MayStay implements rlock.MayStay.
+func MayStay(d time.Duration) Option {
+	return func(o *Options) { o.MinHold, o.MinHoldDeferred = d, true }
+}
+
+// Apply applies the options that aren't nil to target, and returns target.
+func Apply[T any, O ~func(*T)](target *T, opts []O) *T {
+	for _, set := range opts {
+		if set != nil {
+			set(target)
+		}
+	}
+	return target
+}
+
+// ParseOptions applies opts, validates the result, and rounds the lease and the minimum hold time up to
+// whole milliseconds.
 func ParseOptions(opts []Option) (Options, error) {
 	if len(opts) == 0 {
 		return Options{}, nil
 	}
 	o := *Apply(&Options{}, opts)
-	var badLease, badMinimum error
+	var badLease, badMinHold error
 	if o.LeaseSet {
 		badLease = lease.Check(o.Lease, "lease")
 	}
 	if o.MinHold != 0 {
-		badMinimum = lease.Check(o.MinHold, "minimum hold time")
+		badMinHold = lease.Check(o.MinHold, "minimum hold time")
 	}
 	o.Lease, o.MinHold = lease.Round(o.Lease), lease.Round(o.MinHold)
-	return o, cmp.Or(badLease, badMinimum)
+	return o, cmp.Or(badLease, badMinHold)
 }
 
-// ParseNonLockOptions is Collect for what is no lock: it has no minimum time, and a lease only if leased.
-func ParseNonLockOptions(what, name string, opts []Option, leased bool) (Options, error) {
+// ParseNonLockOptions is ParseOptions for primitives other than locks. It rejects a minimum hold time,
+// and rejects a lease unless leased is set. op and name appear in the errors.
+func ParseNonLockOptions(op, name string, opts []Option, leased bool) (Options, error) {
 	o, err := ParseOptions(opts)
 	switch {
 	case err != nil:
 	case o.MinHold > 0:
-		err = errs.Invalid("%s %s: only locks have a minimum hold time; omit the AtLeast option", what, errs.Quote(name))
+		err = errs.Invalid("%s %s: only locks have a minimum hold time; omit the AtLeast option", op, errs.Quote(name))
 	case o.LeaseSet && !leased:
-		err = errs.Invalid("%s %s: it has no lease; omit the Lease option, or use ExpirableSemaphore for permits with a lease", what, errs.Quote(name))
+		err = errs.Invalid("%s %s: it has no lease; omit the Lease option, or use ExpirableSemaphore for permits with a lease",
+			op, errs.Quote(name))
 	}
 	return o, err
 }

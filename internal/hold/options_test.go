@@ -1,0 +1,51 @@
+package hold
+
+import (
+	"reflect"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// A new field of Options fails this test until it is set in group, and in member if ForMember passes it on.
+func TestForMemberHandlesEveryField(t *testing.T) {
+	group := Options{
+		Wait:            time.Second,
+		WaitSet:         true,
+		Lease:           time.Minute,
+		LeaseSet:        true,
+		MinHold:         time.Hour,
+		MinHoldDeferred: true,
+		CallSite:        1,
+	}
+	member := Options{
+		Lease:           time.Minute,
+		LeaseSet:        true,
+		MinHold:         time.Hour,
+		MinHoldDeferred: true,
+		CallSite:        1,
+	}
+	fields := reflect.ValueOf(group)
+	for _, f := range reflect.VisibleFields(fields.Type()) {
+		require.False(t, fields.FieldByIndex(f.Index).IsZero(), "handle Options.%s in ForMember, and set it in this test", f.Name)
+	}
+	require.Equal(t, member, *Apply(&Options{}, group.ForMember()))
+}
+
+func TestForMemberDefersTheMinimumHoldTime(t *testing.T) {
+	group := Options{MinHold: time.Hour}
+	require.Equal(t, Options{MinHold: time.Hour, MinHoldDeferred: true}, *Apply(&Options{}, group.ForMember()))
+}
+
+func TestForMemberOmitsUnsetOptions(t *testing.T) {
+	var group Options
+	require.Zero(t, *Apply(&Options{}, group.ForMember()))
+}
+
+// Members append to the result concurrently, so they must not share spare capacity.
+func TestForMemberLeavesNoSpareCapacity(t *testing.T) {
+	group := Options{Lease: time.Minute, LeaseSet: true, MinHold: time.Hour}
+	opts := group.ForMember()
+	require.Equal(t, len(opts), cap(opts))
+}
