@@ -60,29 +60,29 @@ func fairKind(timeout time.Duration) *lock.Kind {
 	k.ID = "fair"
 	k.Queue = &lock.Queue{
 		HeartbeatTimeout: min(heartbeatTimeout, timeout),
-		Channel:          func(key, place string) string { return channel(key) + ":" + place },
-		TicketTimeout: func(limit time.Duration) time.Duration {
-			if limit <= 0 {
+		Channel:          func(key, ticketID string) string { return channel(key) + ":" + ticketID },
+		TicketTimeout: func(maxWait time.Duration) time.Duration {
+			if maxWait <= 0 {
 				return timeout
 			}
-			return min(lease.Round(limit), maxTicketTimeout)
+			return min(lease.Round(maxWait), maxTicketTimeout)
 		},
-		Dequeue: func(s lock.Args) script.Call {
-			return script.NewCall(dequeueScript, queueKeys(s.Key),
-				s.HolderID, s.Channel, s.TicketTimeout.Milliseconds(), s.TicketID, s.CurrentHolderID)
+		Dequeue: func(a lock.Args) script.Call {
+			return script.NewCall(dequeueScript, queueKeys(a.Key),
+				a.HolderID, a.Channel, a.TicketTimeout.Milliseconds(), a.TicketID, a.CurrentHolderID)
 		},
 	}
 	k.ExtraKeys = func(key string) []string { return queueKeys(key)[1:4] }
-	k.Acquire = func(s lock.Args) script.Call {
-		return script.NewCall(acquireFairScript, queueKeys(s.Key),
-			s.HolderID, s.Deadline, s.Lease.Milliseconds(), s.CurrentHolderID, s.Channel,
-			s.TicketTimeout.Milliseconds(), s.HeartbeatTimeout.Milliseconds(), s.TicketID)
+	k.Acquire = func(a lock.Args) script.Call {
+		return script.NewCall(acquireFairScript, queueKeys(a.Key),
+			a.HolderID, a.Deadline, a.Lease.Milliseconds(), a.CurrentHolderID, a.Channel,
+			a.TicketTimeout.Milliseconds(), a.HeartbeatTimeout.Milliseconds(), a.TicketID)
 	}
-	k.Release = func(s lock.Args) script.Call {
-		return script.NewCall(releaseFairScript, queueKeys(s.Key), s.HolderID, s.Channel, s.ReservedUntil)
+	k.Release = func(a lock.Args) script.Call {
+		return script.NewCall(releaseFairScript, queueKeys(a.Key), a.HolderID, a.Channel, a.ReservedUntil)
 	}
-	k.ForceRelease = func(s lock.Args) script.Call {
-		return script.NewCall(forceFairScript, queueKeys(s.Key), s.Holders[0], s.Channel, s.Deadline)
+	k.ForceRelease = func(a lock.Args) script.Call {
+		return script.NewCall(forceFairScript, queueKeys(a.Key), a.Holders[0], a.Channel, a.Deadline)
 	}
 	return &k
 }

@@ -39,9 +39,9 @@ var fencedKind = func() *lock.Kind {
 	k := *plainKind
 	k.ID = "fenced"
 	k.TokenKey = tokenKey
-	k.Acquire = func(s lock.Args) script.Call {
-		return script.NewCall(acquireFencedScript, []string{s.Key, tokenKey(s.Key)},
-			s.HolderID, s.Deadline, s.Lease.Milliseconds(), s.Writes)
+	k.Acquire = func(a lock.Args) script.Call {
+		return script.NewCall(acquireFencedScript, []string{a.Key, tokenKey(a.Key)},
+			a.HolderID, a.Deadline, a.Lease.Milliseconds(), a.Writes)
 	}
 	return &k
 }()
@@ -49,9 +49,9 @@ var fencedKind = func() *lock.Kind {
 // clockFencedKind is fencedKind for a client with holdfast.WithClockTokens.
 var clockFencedKind = func() *lock.Kind {
 	k := *fencedKind
-	k.Acquire = func(s lock.Args) script.Call {
-		return script.NewCall(acquireFencedScript, []string{s.Key, tokenKey(s.Key)},
-			s.HolderID, s.Deadline, s.Lease.Milliseconds(), s.Writes, "clock")
+	k.Acquire = func(a lock.Args) script.Call {
+		return script.NewCall(acquireFencedScript, []string{a.Key, tokenKey(a.Key)},
+			a.HolderID, a.Deadline, a.Lease.Milliseconds(), a.Writes, "clock")
 	}
 	return &k
 }()
@@ -97,8 +97,8 @@ func (l *FencedLock) RaiseToken(ctx context.Context, n int64) error {
 	if n < 0 || n >= lock.MaxToken {
 		return errs.Invalid("raise the token of %s to %d: the value must be between 0 and 2^52 - 2", errs.Quote(l.Name()), n)
 	}
-	_, err := l.lock.Mutate(ctx, "raise the token of", func(key string, until int64) script.Call {
-		return script.NewCall(raiseTokenScript, []string{key, tokenKey(key)}, until, n)
+	_, err := l.lock.Mutate(ctx, "raise the token of", func(key string, deadline int64) script.Call {
+		return script.NewCall(raiseTokenScript, []string{key, tokenKey(key)}, deadline, n)
 	})
 	return err
 }
@@ -115,8 +115,8 @@ func (l *FencedLock) RaiseToken(ctx context.Context, n int64) error {
 //   - ErrUncertain if Redis doesn't reply.
 //   - ErrUnavailable, ErrDenied, ErrClosed, the context's error.
 func (l *FencedLock) DeleteToken(ctx context.Context) (bool, error) {
-	return l.lock.Mutate(ctx, "delete the token of", func(key string, until int64) script.Call {
-		return script.NewCall(deleteTokenScript, []string{key, tokenKey(key)}, until)
+	return l.lock.Mutate(ctx, "delete the token of", func(key string, deadline int64) script.Call {
+		return script.NewCall(deleteTokenScript, []string{key, tokenKey(key)}, deadline)
 	})
 }
 

@@ -38,21 +38,21 @@ var plainKind = &lock.Kind{
 	ID:      "lock",
 	Mode:    lock.Write,
 	Channel: channel,
-	Acquire: func(s lock.Args) script.Call {
-		return script.NewCall(acquireScript, []string{s.Key}, s.HolderID, s.Deadline, s.Lease.Milliseconds(), s.Writes)
+	Acquire: func(a lock.Args) script.Call {
+		return script.NewCall(acquireScript, []string{a.Key}, a.HolderID, a.Deadline, a.Lease.Milliseconds(), a.Writes)
 	},
-	Update: func(s lock.Args) script.Call {
-		return script.NewCall(updateScript, []string{s.Key}, s.HolderID, s.Deadline, s.Lease.Milliseconds(), s.Writes)
+	Update: func(a lock.Args) script.Call {
+		return script.NewCall(updateScript, []string{a.Key}, a.HolderID, a.Deadline, a.Lease.Milliseconds(), a.Writes)
 	},
-	Release: func(s lock.Args) script.Call {
-		return script.NewCall(releaseScript, []string{s.Key}, s.HolderID, s.Channel, s.ReservedUntil)
+	Release: func(a lock.Args) script.Call {
+		return script.NewCall(releaseScript, []string{a.Key}, a.HolderID, a.Channel, a.ReservedUntil)
 	},
-	ForceRelease: func(s lock.Args) script.Call {
-		return script.NewCall(forceScript, []string{s.Key}, s.Holders[0], s.Channel, s.Deadline)
+	ForceRelease: func(a lock.Args) script.Call {
+		return script.NewCall(forceScript, []string{a.Key}, a.Holders[0], a.Channel, a.Deadline)
 	},
-	Transfer: func(s lock.Args) script.Call {
-		return script.NewCall(transferScript, []string{s.Key},
-			s.HolderID, s.ToHolderID, s.Deadline, s.Lease.Milliseconds(), s.FirstSeq)
+	Transfer: func(a lock.Args) script.Call {
+		return script.NewCall(transferScript, []string{a.Key},
+			a.HolderID, a.ToHolderID, a.Deadline, a.Lease.Milliseconds(), a.FirstSeq)
 	},
 	Holders: func(key string) script.Call { return script.NewCall(holdersScript, []string{key}) },
 	Renewal: lease.RenewBy(renewScript),

@@ -69,25 +69,25 @@ func NewMultiLock(resume func(ctx context.Context, handle string, opts ...Option
 
 // sortAndDedupe removes duplicate members, and sorts the rest into the order in which every process
 // acquires them.
-func sortAndDedupe(ms []member) ([]member, error) {
-	var once []member
-	for _, m := range ms {
+func sortAndDedupe(members []member) ([]member, error) {
+	var unique []member
+	for _, m := range members {
 		viaOtherClient := func(o member) bool {
 			return m.site.Client != o.site.Client && m.site.Key == o.site.Key && m.site.Server == o.site.Server && m.site.DB == o.site.DB
 		}
-		if slices.ContainsFunc(once, viaOtherClient) {
+		if slices.ContainsFunc(unique, viaOtherClient) {
 			return nil, errs.Invalid("lock %s was passed twice, from two clients of the same server: "+
 				"the second would wait for the first forever; use one client", errs.Quote(m.lock.Name()))
 		}
-		if !slices.ContainsFunc(once, m.isSame) {
-			once = append(once, m)
+		if !slices.ContainsFunc(unique, m.isSame) {
+			unique = append(unique, m)
 		}
 	}
-	slices.SortStableFunc(once, func(a, b member) int {
+	slices.SortStableFunc(unique, func(a, b member) int {
 		return cmp.Or(strings.Compare(a.lock.Name(), b.lock.Name()), strings.Compare(a.site.Server, b.site.Server),
 			strings.Compare(b.site.Kind, a.site.Kind)) // write before read: a writer can also read
 	})
-	return once, nil
+	return unique, nil
 }
 
 // Lock blocks until it acquires all members or ctx is done. It keeps retrying while Redis is
@@ -146,64 +146,64 @@ type multiAttempt struct {
 // Two calls could keep taking each other's members that way. To break such a livelock, a call that
 // fails again after waiting backs off for a random, growing time. All calls also use the same order,
 // so among calls that start together, the one that gets the first member makes progress.
-func (l *MultiLock) acquire(ctx context.Context, opts []Option, forever bool) (*Hold, error) {
-	c, err := l.newCall(ctx, opts, forever)
+func (l *MultiLock) acquire(ctx context.Context, opts []Option, blocking bool) (*Hold, error) {
+	c, err := l.newCall(ctx, opts, blocking)
 	if err != nil {
 		return nil, err
 	}
 	l.releaseExpired(ctx)
-	ranOut, refused := 0, -1
+	expiredRounds, failed := 0, -1
 	for round := 0; ; round++ {
-		t := &multiAttempt{call: c, members: l.members, holds: make([]*Hold, len(l.members))}
-		refused, err = t.round(refused)
+		a := &multiAttempt{call: c, members: l.members, holds: make([]*Hold, len(l.members))}
+		failed, err = a.round(failed)
 		if err == nil {
-			s := &groupHold{of: &l.group, members: t.holds, parentCtx: ctx, holdCtx: t.last.Context, fixed: c.opts.LeaseSet}
-			return l.register(s, c.opts), nil
+			g := &groupHold{group: &l.group, members: a.holds, parentCtx: ctx, holdCtx: a.last.Context, fixedLease: c.opts.LeaseSet}
+			return l.register(g, c.opts), nil
 		}
 		if c.opts.LeaseSet && errors.Is(err, errs.ErrLost) {
-			ranOut++
-			if refused < 0 {
+			expiredRounds++
+			if failed < 0 {
 				err = fmt.Errorf("%w; the lease of %v expired, or a key disappeared, before all members were acquired; "+
 					"all were released; use a longer Lease", err, c.opts.Lease)
 			}
 		}
-		taken := slices.DeleteFunc(t.holds, func(h *Hold) bool { return h == nil })
-		if undo := c.undo(taken...); undo != nil { // members may still be held, so the caller must know
-			return nil, errors.Join(l.explain(ctx, refused, err), undo)
+		acquired := slices.DeleteFunc(a.holds, func(h *Hold) bool { return h == nil })
+		if undoErr := c.undo(acquired...); undoErr != nil { // members may still be held, so the caller must know
+			return nil, errors.Join(l.wrapError(ctx, failed, err), undoErr)
 		}
-		mayPass := errors.Is(err, errs.ErrLost) || errors.Is(err, errs.ErrNotAcquired) || script.Temporary(err)
-		if !mayPass || ctx.Err() != nil || !c.waits || c.isLate() || ranOut == maxExpiredRounds {
-			return nil, l.explain(ctx, refused, err)
+		retryable := errors.Is(err, errs.ErrLost) || errors.Is(err, errs.ErrNotAcquired) || script.Temporary(err)
+		if !retryable || ctx.Err() != nil || !c.waits || c.deadlinePassed() || expiredRounds == maxExpiredRounds {
+			return nil, l.wrapError(ctx, failed, err)
 		}
 		if round > 0 {
-			c.pause(t.maxBackoff(round))
+			c.backOff(a.maxBackoff(round))
 		}
 	}
 }
 
 // round waits for the member with index first, unless first is -1, and then tries the others. On error
 // it also returns the index of the member that failed, or -1 if an acquired member ended too early.
-func (t *multiAttempt) round(first int) (refused int, err error) {
+func (a *multiAttempt) round(first int) (failed int, err error) {
 	if first >= 0 {
-		if err := t.add(first, true); err != nil {
+		if err := a.add(first, true); err != nil {
 			return first, err
 		}
 	}
-	for i := range t.members {
+	for i := range a.members {
 		if i == first {
 			continue
 		}
-		if err := t.add(i, false); err != nil {
-			if t.last != nil && t.call.ctx.Err() == nil && t.last.Context().Err() != nil {
-				return -1, context.Cause(t.last.Context())
+		if err := a.add(i, false); err != nil {
+			if a.last != nil && a.call.ctx.Err() == nil && a.last.Context().Err() != nil {
+				return -1, context.Cause(a.last.Context())
 			}
 			return i, err
 		}
 	}
-	if err := t.alignLeases(); err != nil {
+	if err := a.alignLeases(); err != nil {
 		return -1, err
 	}
-	for _, h := range t.holds {
+	for _, h := range a.holds {
 		if !isAlive(h) {
 			return -1, cmp.Or(context.Cause(h.Context()), errs.ErrLost)
 		}
@@ -212,22 +212,22 @@ func (t *multiAttempt) round(first int) (refused int, err error) {
 }
 
 // add acquires member i, nested in the members that are already acquired.
-func (t *multiAttempt) add(i int, wait bool) error {
-	h, err := t.call.take(inner(t.call.ctx, t.last), t.members[i], wait)
+func (a *multiAttempt) add(i int, wait bool) error {
+	h, err := a.call.acquireMember(nestedContext(a.call.ctx, a.last), a.members[i], wait)
 	if err != nil {
 		return err
 	}
-	if t.last == nil {
-		t.since = time.Now()
+	if a.last == nil {
+		a.since = time.Now()
 	}
-	t.holds[i] = h
-	t.last = h
+	a.holds[i] = h
+	a.last = h
 	return nil
 }
 
 // nestedContext returns the context with which to acquire a lock nested in h, which was acquired with
 // ctx. If h is nil, that is ctx. An explicit owner is preserved, so that it can re-enter every member.
-func inner(ctx context.Context, h *Hold) context.Context {
+func nestedContext(ctx context.Context, h *Hold) context.Context {
 	if h == nil {
 		return ctx
 	}
@@ -239,26 +239,26 @@ func inner(ctx context.Context, h *Hold) context.Context {
 
 // alignLeases extends the fixed leases of earlier members to the expiry of the last one, so that the
 // lease counts from the end of the acquisition.
-func (t *multiAttempt) alignLeases() error {
-	if !t.call.opts.LeaseSet {
+func (a *multiAttempt) alignLeases() error {
+	if !a.call.opts.LeaseSet {
 		return nil
 	}
-	end, margin := t.last.ExpiresAt(), lease.Margin(t.call.opts.Lease)
-	older := slices.DeleteFunc(slices.Clone(t.holds), func(h *Hold) bool { return end.Sub(h.ExpiresAt()) <= margin })
-	return lossFirst(forEach(len(older), func(i int) error { return older[i].Extend(t.call.ctx, time.Until(end)+margin) }))
+	end, margin := a.last.ExpiresAt(), lease.Margin(a.call.opts.Lease)
+	older := slices.DeleteFunc(slices.Clone(a.holds), func(h *Hold) bool { return end.Sub(h.ExpiresAt()) <= margin })
+	return lossFirst(forEach(len(older), func(i int) error { return older[i].Extend(a.call.ctx, time.Until(end)+margin) }))
 }
 
 // wrapError turns the error of the member with index failed into the error of the call.
-func (l *MultiLock) explain(ctx context.Context, refused int, err error) error {
-	taken, isTaken := errors.AsType[*errs.NotAcquiredError](err)
+func (l *MultiLock) wrapError(ctx context.Context, failed int, err error) error {
+	busy, isBusy := errors.AsType[*errs.NotAcquiredError](err)
 	switch {
 	case ctx.Err() != nil:
 		return l.errCanceled(ctx, "lock", err)
-	case isTaken && len(l.members) > 1:
-		whole := &errs.NotAcquiredError{Name: l.name, Remaining: taken.Remaining, Holder: taken.Holder}
-		return fmt.Errorf("%w (busy member: %s)", whole, errs.Quote(l.members[refused].lock.Name()))
-	case isTaken:
-		return &errs.NotAcquiredError{Name: l.name, Remaining: taken.Remaining, Holder: taken.Holder}
+	case isBusy && len(l.members) > 1:
+		whole := &errs.NotAcquiredError{Name: l.name, Remaining: busy.Remaining, Holder: busy.Holder}
+		return fmt.Errorf("%w (busy member: %s)", whole, errs.Quote(l.members[failed].lock.Name()))
+	case isBusy:
+		return &errs.NotAcquiredError{Name: l.name, Remaining: busy.Remaining, Holder: busy.Holder}
 	case errors.Is(err, errs.ErrNotAcquired): // from a custom Locker
 		return fmt.Errorf("%w: %w", &errs.NotAcquiredError{Name: l.name, Remaining: -1}, err)
 	}
@@ -267,16 +267,16 @@ func (l *MultiLock) explain(ctx context.Context, refused int, err error) error {
 
 // Bounds for the backoff between the rounds of a multi lock.
 const (
-	shortPause = 2 * time.Millisecond
-	longPause  = time.Second
+	minMultiBackoff = 2 * time.Millisecond
+	maxMultiBackoff = time.Second
 )
 
 // maxBackoff returns the upper limit of the random backoff after a failed round. It is a multiple of
 // the time for which this round blocked other callers by holding members.
-func (t *multiAttempt) maxBackoff(round int) time.Duration {
-	d := shortPause
-	if t.last != nil {
-		d = max(d, time.Since(t.since))
+func (a *multiAttempt) maxBackoff(round int) time.Duration {
+	d := minMultiBackoff
+	if a.last != nil {
+		d = max(d, time.Since(a.since))
 	}
-	return min(d<<min(round, 3), longPause)
+	return min(d<<min(round, 3), maxMultiBackoff)
 }

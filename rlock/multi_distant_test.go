@@ -117,8 +117,8 @@ func TestPausesOfMultiLocks(t *testing.T) {
 	nothing := &multiAttempt{}
 	some := &multiAttempt{last: &Hold{}, since: time.Now().Add(-journey)}
 	hour := &multiAttempt{last: &Hold{}, since: time.Now().Add(-time.Hour)}
-	require.Equal(t, 2*shortPause, nothing.maxBackoff(1))
-	require.Equal(t, 8*shortPause, nothing.maxBackoff(1000))
+	require.Equal(t, 2*minMultiBackoff, nothing.maxBackoff(1))
+	require.Equal(t, 8*minMultiBackoff, nothing.maxBackoff(1000))
 	require.GreaterOrEqual(t, some.maxBackoff(1), 2*journey)
-	require.Equal(t, longPause, hour.maxBackoff(1000))
+	require.Equal(t, maxMultiBackoff, hour.maxBackoff(1000))
 }

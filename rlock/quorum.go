@@ -92,7 +92,7 @@ func Quorum(locks ...Locker) *QuorumLock {
 	if l.err != nil {
 		return l
 	}
-	l.err = independent(l.members)
+	l.err = checkIndependent(l.members)
 	if !slices.ContainsFunc(locks, func(m Locker) bool { return m.Name() != locks[0].Name() }) {
 		l.name = locks[0].Name()
 	}
@@ -100,19 +100,19 @@ func Quorum(locks ...Locker) *QuorumLock {
 		if m.site.Lease > 0 {
 			l.lease = min(l.lease, m.site.Lease)
 		}
-		if ours, ok := m.lock.(interface{ commandTimeout() time.Duration }); ok {
-			d := ours.commandTimeout()
+		if builtin, ok := m.lock.(interface{ commandTimeout() time.Duration }); ok {
+			d := builtin.commandTimeout()
 			l.timeout = min(cmp.Or(l.timeout, d), d)
 		}
 	}
-	l.memberTimeout = perServer(l.lease)
+	l.memberTimeout = memberTimeoutFor(l.lease)
 	return l
 }
 
 // checkIndependent returns an error if two members would fail together.
-func independent(ms []member) error {
-	for i, m := range ms {
-		for _, o := range ms[:i] {
+func checkIndependent(members []member) error {
+	for i, m := range members {
+		for _, o := range members[:i] {
 			sameServer := m.site.Client != "" && (m.site.Client == o.site.Client || m.site.Server == o.site.Server)
 			if m.isSame(o) || sameServer {
 				return errs.Invalid("members %s and %s of a quorum lock are on the same server and would fail together; "+
@@ -158,14 +158,14 @@ func (l *QuorumLock) Do(ctx context.Context, fn func(ctx context.Context) error,
 
 // memberTimeoutFor returns how long one member may take to reply if the lease is d. Waiting for a server
 // that is down must not use up the leases on the others.
-func perServer(d time.Duration) time.Duration {
+func memberTimeoutFor(d time.Duration) time.Duration {
 	return min(max(d/10, 50*time.Millisecond), 500*time.Millisecond)
 }
 
 // Bounds for the random backoff between the rounds of a quorum. It separates the callers of a split vote.
 const (
-	shortRetry = 10 * time.Millisecond
-	longRetry  = 200 * time.Millisecond
+	minQuorumBackoff = 10 * time.Millisecond
+	maxQuorumBackoff = 200 * time.Millisecond
 )
 
 // defaultTimeout replaces the command timeout if no member has a known one.
@@ -173,74 +173,74 @@ const defaultTimeout = 3 * time.Second
 
 // retryWindow returns how long a call retries split votes even if it doesn't wait. The window ends well
 // before the minimum hold time of a caller that has won meanwhile, so that a retry can't run a job twice.
-func (l *QuorumLock) retryWindow(atLeast time.Duration) time.Duration {
+func (l *QuorumLock) retryWindow(minHold time.Duration) time.Duration {
 	window := cmp.Or(l.timeout, defaultTimeout)
-	if atLeast > 0 {
-		return min(window, atLeast/2)
+	if minHold > 0 {
+		return min(window, minHold/2)
 	}
 	return window
 }
 
 // acquire runs rounds until one wins a majority, or the call has no reason or no time to retry.
-func (l *QuorumLock) acquire(ctx context.Context, opts []Option, forever bool) (*Hold, error) {
-	c, err := l.newCall(ctx, opts, forever)
+func (l *QuorumLock) acquire(ctx context.Context, opts []Option, blocking bool) (*Hold, error) {
+	c, err := l.newCall(ctx, opts, blocking)
 	if err != nil {
 		return nil, err
 	}
-	term := cmp.Or(c.opts.Lease, l.lease)
-	c.memberTimeout = perServer(term)
+	leaseTime := cmp.Or(c.opts.Lease, l.lease)
+	c.memberTimeout = memberTimeoutFor(leaseTime)
 	if owner.From(ctx) == nil { // one owner for all members
 		c.ctx = owner.WithInner(ctx, owner.NewInternal())
 	}
 	seen := newBlockers(ctx, len(l.members))
 	retryEnd := time.Now().Add(l.retryWindow(c.opts.MinHold))
 	timeout := c.memberTimeout
-	ranOut := 0
-	var last error // from the latest round that wasn't cut short, or else from the first
+	expiredRounds := 0
+	var lastErr error // from the latest round that wasn't cut short, or else from the first
 	for n := 0; ctx.Err() == nil; n++ {
 		start := time.Now()
-		r, replies := l.startRound(ctx, &c, term)
+		r, replies := l.startRound(ctx, &c, leaseTime)
 		latency, early := r.collect(replies, seen, timeout)
 		won := r.win()
 		if won && ctx.Err() == nil && r.hold.EndedError() == nil {
 			return l.register(r.hold, c.opts), nil
 		}
-		votes, undo := r.abandon()
+		votes, undoErr := r.abandon()
 		result := outcomeFailed
 		switch {
 		case !won:
-			result, err = l.explain(votes, seen.ownID, early)
+			result, err = l.classifyFailure(votes, seen.ownID, early)
 		case ctx.Err() == nil:
 			err = fmt.Errorf("%w: %s: the lease of %v expired before a majority of its members was acquired; "+
-				"use a longer lease", errs.ErrLost, errs.Quote(l.name), term)
-			ranOut++
+				"use a longer lease", errs.ErrLost, errs.Quote(l.name), leaseTime)
+			expiredRounds++
 		}
-		if undo != nil {
-			err = errors.Join(err, undo)
+		if undoErr != nil {
+			err = errors.Join(err, undoErr)
 		}
 		r.hold.finish(err)
 		if ctx.Err() != nil {
-			return nil, l.errCanceled(ctx, "lock", cmp.Or(last, err))
+			return nil, l.errCanceled(ctx, "lock", cmp.Or(lastErr, err))
 		}
-		if result == outcomeFinal || ranOut == maxExpiredRounds {
+		if result == outcomeFinal || expiredRounds == maxExpiredRounds {
 			return nil, err
 		}
 		timedOutEarly := timeout < c.memberTimeout && script.Temporary(err)
 		cutShort := result == outcomeUndecided || timedOutEarly
-		if last == nil || !cutShort || undo != nil {
-			last = err
+		if lastErr == nil || !cutShort || undoErr != nil {
+			lastErr = err
 		}
 
-		backoff := min(max(shortRetry, 2*time.Since(start))<<min(n, 5), max(longRetry, 4*latency))
-		if c.waits && !c.isLate() {
-			c.pause(backoff)
-			if !c.isLate() {
+		backoff := min(max(minQuorumBackoff, 2*time.Since(start))<<min(n, 5), max(maxQuorumBackoff, 4*latency))
+		if c.waits && !c.deadlinePassed() {
+			c.backOff(backoff)
+			if !c.deadlinePassed() {
 				continue
 			}
 		}
 
 		// The call doesn't wait, or its time is up. Only a split vote is retried now.
-		recentSplit := result == outcomeSplit && seen.age(votes.refusals) <= c.memberTimeout
+		recentSplit := result == outcomeSplit && seen.age(votes.busy) <= c.memberTimeout
 		split := result == outcomeUndecided || recentSplit
 		if remaining := time.Until(retryEnd); split && remaining > 0 {
 			task.Sleep(rand.N(min(backoff, remaining)), ctx.Done())
@@ -248,8 +248,8 @@ func (l *QuorumLock) acquire(ctx context.Context, opts []Option, forever bool) (
 		timeout = min(c.memberTimeout, time.Until(retryEnd))
 		canRetry := split && timeout > latency
 		if ctx.Err() == nil && !canRetry {
-			return nil, last
+			return nil, lastErr
 		}
 	}
-	return nil, l.errCanceled(ctx, "lock", last)
+	return nil, l.errCanceled(ctx, "lock", lastErr)
 }

@@ -22,8 +22,8 @@ import (
 
 // terms are the times that Extend and AtLeast have set for a hold. A late member gets them before it joins.
 type terms struct {
-	leaseEnd   time.Time
-	minimumEnd time.Time
+	leaseEnd      time.Time
+	reservedUntil time.Time
 }
 
 // apply extends the lease and the minimum hold time of h to the terms.
@@ -33,7 +33,7 @@ func (t terms) apply(ctx context.Context, h *Hold) error {
 			return err
 		}
 	}
-	if d := time.Until(t.minimumEnd); d > 0 {
+	if d := time.Until(t.reservedUntil); d > 0 {
 		return h.impl.ReserveFor(lease.Round(d))
 	}
 	return nil
@@ -41,24 +41,24 @@ func (t terms) apply(ctx context.Context, h *Hold) error {
 
 // join makes a late grant a member of the hold, and reports whether it did.
 func (r *round) join(ctx context.Context, req *request, h *Hold) bool {
-	s := r.hold
+	g := r.hold
 	memberCtx := h.Context()
 	var applied terms
 	for {
-		for _, m := range s.snapshot() {
+		for _, m := range g.snapshot() {
 			_ = m.Context().Err() // ends a member whose lease has expired by the wall clock only
 		}
-		s.mu.Lock()
-		wanted, onEnd := s.terms, r.onMemberEnd
-		held := r.state == roundWon && !s.ending.Load() && !s.expiresAtLocked().IsZero()
+		g.mu.Lock()
+		wanted, onEnd := g.terms, r.onMemberEnd
+		held := r.state == roundWon && !g.ending.Load() && !g.expiresAtLocked().IsZero()
 		joins := held && wanted == applied
 		if joins {
-			s.members = append(s.members, h)
+			g.members = append(g.members, h)
 			r.late = append(r.late, h)
 			req.granted = true
 			r.scope.addLocked(memberCtx)
 		}
-		s.mu.Unlock()
+		g.mu.Unlock()
 		if joins {
 			r.watch(memberCtx, onEnd)
 			return true
@@ -72,13 +72,13 @@ func (r *round) join(ctx context.Context, req *request, h *Hold) bool {
 
 // watch arranges for the hold to notice when a late member ends.
 func (r *round) watch(member context.Context, onEnd func()) {
-	switch s := r.hold; {
+	switch g := r.hold; {
 	case onEnd != nil:
 		context.AfterFunc(member, onEnd)
-	case s.fixed || owner.From(s.parentCtx) != nil:
+	case g.fixedLease || owner.From(g.parentCtx) != nil:
 		// Such a hold can end without Unlock, and its context must then release the late members.
 		// Don't create the context for other holds: that would prevent leak detection.
-		s.Context()
+		g.Context()
 	}
 }
 
@@ -93,30 +93,30 @@ func releaseUnused(ctx context.Context, h *Hold) error {
 // releaseLate releases the late members of a hold that has lost its majority, once the safety margin
 // has passed. Their leases began later than the hold's, and would outlast it.
 func (r *round) releaseLate() {
-	s := r.hold
-	s.mu.Lock()
+	g := r.hold
+	g.mu.Lock()
 	var late []*Hold
-	if !s.ending.Load() && s.expiresAtLocked().IsZero() {
+	if !g.ending.Load() && g.expiresAtLocked().IsZero() {
 		late, r.late = r.late, nil
 	}
-	s.mu.Unlock()
+	g.mu.Unlock()
 	for _, h := range late {
-		time.AfterFunc(max(s.marginLeft(), lease.Margin(r.lease)), func() {
-			_ = releaseUnused(s.parentCtx, h) // no caller is left; the member's observer gets the event
+		time.AfterFunc(max(g.remainingMargin(), lease.Margin(r.lease)), func() {
+			_ = releaseUnused(g.parentCtx, h) // no caller is left; the member's observer gets the event
 		})
 	}
 }
 
 // lateScope represents the late members in the scope of a hold's context. Through it, re-entry finds them
 // even from a copy of that scope that was made before they joined, for example by WithInnerOwner.
-type lateScope struct{ place atomic.Pointer[owner.Scope] }
+type lateScope struct{ scope atomic.Pointer[owner.Scope] }
 
 // Scope implements owner.Hold. It is called with a member's mutex held, so it must not lock.
-func (s *lateScope) Scope() *owner.Scope { return cmp.Or(s.place.Load(), &owner.Scope{}) }
+func (s *lateScope) Scope() *owner.Scope { return cmp.Or(s.scope.Load(), &owner.Scope{}) }
 
 // addLocked adds the holds of a late member. The mutex in question is groupHold.mu.
 func (s *lateScope) addLocked(member context.Context) {
-	s.place.Store(&owner.Scope{Holds: slices.Concat(s.Scope().Holds, owner.ScopeOf(member).Holds)})
+	s.scope.Store(&owner.Scope{Holds: slices.Concat(s.Scope().Holds, owner.ScopeOf(member).Holds)})
 }
 
 // pendingKey is the context key of the requests that were pending when the enclosing holds were won.
@@ -145,7 +145,7 @@ func awaitEnclosing(ctx context.Context, m member) {
 type quorumValues struct {
 	context.Context //nolint:containedctx // it is a context
 	round           *round
-	place           *owner.Scope // covers the members that the hold had when the context was created
+	scope           *owner.Scope // covers the members that the hold had when the context was created
 }
 
 // Value implements context.Context.
@@ -154,9 +154,9 @@ func (c *quorumValues) Value(key any) any {
 	case key == (lease.HolderKey{}):
 		return r.hold
 	case key == (owner.ContextKey{}) && len(r.pending) == 0:
-		return c.place
+		return c.scope
 	case key == (owner.ContextKey{}):
-		return &owner.Scope{Holds: slices.Concat(c.place.Holds, r.scope.Scope().Holds, []owner.Hold{&r.scope})}
+		return &owner.Scope{Holds: slices.Concat(c.scope.Holds, r.scope.Scope().Holds, []owner.Hold{&r.scope})}
 	case key == (pendingKey{}):
 		return slices.Concat(pendingIn(c.Context), r.pending)
 	}
@@ -166,22 +166,22 @@ func (c *quorumValues) Value(key any) any {
 // newContext creates the context of a quorum's hold. It re-enters all members, and is canceled when no
 // majority is left.
 func (r *round) newContext() context.Context {
-	s := r.hold
+	g := r.hold
 	var members []context.Context
-	for _, h := range s.snapshot() {
+	for _, h := range g.snapshot() {
 		members = append(members, h.Context())
 	}
-	scope := owner.ScopeOf(owner.Join(s.parentCtx, members...))
-	parent := &quorumValues{Context: s.parentCtx, round: r, place: scope}
-	ctx := lease.NewContext(parent, fmt.Sprintf("Hold(%q)", s.Name()), nil, s, r.cause)
+	scope := owner.ScopeOf(owner.Join(g.parentCtx, members...))
+	parent := &quorumValues{Context: g.parentCtx, round: r, scope: scope}
+	ctx := lease.NewContext(parent, fmt.Sprintf("Hold(%q)", g.Name()), nil, g, r.cause)
 	onEnd := func() {
 		_ = ctx.Err() // calls r.cause, and cancels ctx if there is one
 		r.releaseLate()
 	}
-	s.mu.Lock()
+	g.mu.Lock()
 	r.onMemberEnd = onEnd
-	s.mu.Unlock()
-	for _, h := range s.snapshot() {
+	g.mu.Unlock()
+	for _, h := range g.snapshot() {
 		context.AfterFunc(h.Context(), onEnd)
 	}
 	return ctx
@@ -189,23 +189,23 @@ func (r *round) newContext() context.Context {
 
 // cause returns why no majority is held, or nil.
 func (r *round) cause() error {
-	s := r.hold
-	if !s.ExpiresAt().IsZero() {
+	g := r.hold
+	if !g.ExpiresAt().IsZero() {
 		return nil
 	}
-	members := s.snapshot()
+	members := g.snapshot()
 	var lost []error
 	var other error
 	for _, h := range members {
-		if why := context.Cause(h.Context()); errors.Is(why, errs.ErrLost) {
-			lost = append(lost, why)
+		if cause := context.Cause(h.Context()); errors.Is(cause, errs.ErrLost) {
+			lost = append(lost, cause)
 		} else {
-			other = cmp.Or(other, why)
+			other = cmp.Or(other, cause)
 		}
 	}
-	releasedBeforeLoss := s.ending.Load() && len(members)-len(lost) >= s.of.need
+	releasedBeforeLoss := g.ending.Load() && len(members)-len(lost) >= g.group.need
 	if len(lost) == 0 || releasedBeforeLoss {
 		return other
 	}
-	return fmt.Errorf("%w (no majority of %s is left)", lost[0], errs.Quote(s.Name()))
+	return fmt.Errorf("%w (no majority of %s is left)", lost[0], errs.Quote(g.Name()))
 }

@@ -57,7 +57,7 @@ type outcome int
 
 const (
 	// outcomeBusy: one owner has a majority, or the lock is reserved for a minimum hold time.
-	outcomeTaken outcome = iota
+	outcomeBusy outcome = iota
 	// outcomeSplit: members are busy, but nobody is known to have a majority.
 	outcomeSplit
 	// outcomeUndecided: a split vote that didn't wait for all replies. It proves neither a holder nor a failure.
@@ -69,20 +69,20 @@ const (
 )
 
 // startRound sends a request to every member. The channel receives each request when it is done.
-func (l *QuorumLock) startRound(from context.Context, c *groupCall, lease time.Duration) (*round, <-chan *request) {
-	s := &groupHold{of: &l.group, parentCtx: from, fixed: c.opts.LeaseSet, memberTimeout: c.memberTimeout}
-	r := &round{call: c, hold: s, lease: lease}
-	s.round = r
-	s.holdCtx = sync.OnceValue(r.newContext)
+func (l *QuorumLock) startRound(parentCtx context.Context, c *groupCall, lease time.Duration) (*round, <-chan *request) {
+	g := &groupHold{group: &l.group, parentCtx: parentCtx, fixedLease: c.opts.LeaseSet, memberTimeout: c.memberTimeout}
+	r := &round{call: c, hold: g, lease: lease}
+	g.round = r
+	g.holdCtx = sync.OnceValue(r.newContext)
 	replies := make(chan *request, len(l.members))
 	for i, m := range l.members {
 		// A request may outlive the call, so only the round cancels it.
-		ctx, cancel := context.WithCancelCause(context.WithoutCancel(from))
+		ctx, cancel := context.WithCancelCause(context.WithoutCancel(parentCtx))
 		req := &request{member: m, index: i, cancel: cancel, done: make(chan struct{})}
 		r.requests = append(r.requests, req)
-		s.cancels = append(s.cancels, cancel)
+		g.cancels = append(g.cancels, cancel)
 		go func() { // joined by abandon or by the hold's release
-			req.err = r.ask(ctx, req)
+			req.err = r.acquireMember(ctx, req)
 			close(req.done)
 			replies <- req
 		}()
@@ -91,25 +91,25 @@ func (l *QuorumLock) startRound(from context.Context, c *groupCall, lease time.D
 }
 
 // acquireMember runs one request. It releases a grant that the round can't use.
-func (r *round) ask(ctx context.Context, req *request) error {
+func (r *round) acquireMember(ctx context.Context, req *request) error {
 	awaitEnclosing(ctx, req.member)
 	if owner.From(ctx) == nil { // check after waiting: the enclosing hold may have gained this member
 		ctx = owner.WithInner(ctx, owner.From(r.call.ctx))
 	}
-	h, err := r.call.take(ctx, req.member, false)
-	if err != nil || r.count(req, h) || r.join(ctx, req, h) {
+	h, err := r.call.acquireMember(ctx, req.member, false)
+	if err != nil || r.countGrant(req, h) || r.join(ctx, req, h) {
 		return err
 	}
 	return errors.Join(script.ErrNoReply, releaseUnused(ctx, h))
 }
 
 // countGrant adds a grant to the round if it is open, and reports whether it did.
-func (r *round) count(req *request, h *Hold) bool {
-	s := r.hold
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func (r *round) countGrant(req *request, h *Hold) bool {
+	g := r.hold
+	g.mu.Lock()
+	defer g.mu.Unlock()
 	if r.state == roundOpen {
-		s.members = append(s.members, h)
+		g.members = append(g.members, h)
 		req.granted = true
 	}
 	return req.granted
@@ -125,7 +125,7 @@ func (r *round) count(req *request, h *Hold) bool {
 // majority. So the wait grows with the time for which the same holders have been seen. It is half of
 // that time, so that callers that block each other wait less in each round.
 func (r *round) collect(replies <-chan *request, seen *blockers, timeout time.Duration) (latency time.Duration, early bool) {
-	start, need := time.Now(), r.hold.of.need
+	start, need := time.Now(), r.hold.group.need
 	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	var t tally
@@ -133,7 +133,7 @@ func (r *round) collect(replies <-chan *request, seen *blockers, timeout time.Du
 		select {
 		case req := <-replies:
 			t.add(req)
-			seen.note(req)
+			seen.record(req)
 		case <-timer.C:
 			return latency, early
 		case <-r.call.ctx.Done():
@@ -142,7 +142,7 @@ func (r *round) collect(replies <-chan *request, seen *blockers, timeout time.Du
 		if t.hasOwner(need, seen.ownID) {
 			return latency, false
 		}
-		if t.granted+len(t.refusals) < need {
+		if t.granted+len(t.busy) < need {
 			continue
 		}
 		elapsed := time.Since(start)
@@ -150,9 +150,9 @@ func (r *round) collect(replies <-chan *request, seen *blockers, timeout time.Du
 		limit := latency + max(latency, time.Millisecond)
 		switch {
 		case t.granted < need:
-			limit = max(limit, seen.age(t.refusals)/2)
+			limit = max(limit, seen.age(t.busy)/2)
 		case !seen.contended: // nobody is known to be waiting, so a little more time costs nothing
-			limit = max(limit, latency+shortRetry)
+			limit = max(limit, latency+minQuorumBackoff)
 		}
 		early = limit < timeout
 		timer.Reset(min(limit, timeout) - elapsed)
@@ -162,10 +162,10 @@ func (r *round) collect(replies <-chan *request, seen *blockers, timeout time.Du
 
 // win ends the vote, and reports whether a majority was granted.
 func (r *round) win() bool {
-	s := r.hold
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if len(s.members) < s.of.need {
+	g := r.hold
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if len(g.members) < g.group.need {
 		r.state = roundClosed
 		return false
 	}
@@ -214,34 +214,34 @@ func (r *round) abandon() (tally, error) {
 
 // tally classifies the replies of a round.
 type tally struct {
-	granted  int
-	refusals []refusal
-	silent   []error // no reply, or a temporary error
-	broken   []error // errors that a retry won't fix
+	granted   int
+	busy      []busyReply
+	temporary []error // no reply, or a temporary error
+	permanent []error // errors that a retry won't fix
 }
 
 // busyReply is the reply of a member that someone else holds.
-type refusal struct {
+type busyReply struct {
 	index int
 	err   errs.NotAcquiredError
 }
 
 func (t *tally) add(req *request) {
 	err := req.err
-	switch taken, isTaken := errors.AsType[*errs.NotAcquiredError](err); {
+	switch busy, isBusy := errors.AsType[*errs.NotAcquiredError](err); {
 	case err == nil:
 		t.granted++
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
 		// The round canceled it, not the caller. If err also matches ErrNotAcquired, that is from an earlier request.
-		t.silent = append(t.silent, fmt.Errorf("member %d: %w", req.index+1, lastFailure(err)))
+		t.temporary = append(t.temporary, fmt.Errorf("member %d: %w", req.index+1, lastFailure(err)))
 	case script.Temporary(err):
-		t.silent = append(t.silent, err)
-	case isTaken:
-		t.refusals = append(t.refusals, refusal{req.index, *taken})
+		t.temporary = append(t.temporary, err)
+	case isBusy:
+		t.busy = append(t.busy, busyReply{req.index, *busy})
 	case errors.Is(err, errs.ErrNotAcquired):
-		t.refusals = append(t.refusals, refusal{req.index, errs.NotAcquiredError{Remaining: -1}})
+		t.busy = append(t.busy, busyReply{req.index, errs.NotAcquiredError{Remaining: -1}})
 	default:
-		t.broken = append(t.broken, err)
+		t.permanent = append(t.permanent, err)
 	}
 }
 
@@ -262,7 +262,7 @@ func lastFailure(canceled error) error {
 // ownID, the caller's explicit owner, doesn't count: several processes may have chosen the same ID.
 func (t *tally) hasOwner(need int, ownID string) bool {
 	held := make(map[string]int)
-	for _, r := range t.refusals {
+	for _, r := range t.busy {
 		id := ownerOf(r.err.Holder)
 		held[id]++
 		isOwnID := id != "" && id == ownID
@@ -283,36 +283,36 @@ func ownerOf(holder string) string {
 }
 
 // isReserved reports whether the holder has released the member, which stays reserved for its minimum hold time.
-func (r refusal) isDone() bool { return strings.HasPrefix(r.err.Holder, "done.") }
+func (r busyReply) isReserved() bool { return strings.HasPrefix(r.err.Holder, "done.") }
 
 // classifyFailure returns why a round has no majority. The lock counts as busy only if the members that
 // failed could not have changed the result, or if a member is reserved: its holder had a majority.
-func (l *QuorumLock) explain(t tally, ownID string, early bool) (outcome, error) {
-	spare, refused := len(l.members)-l.need, len(t.refusals)
-	done := slices.IndexFunc(t.refusals, refusal.isDone)
+func (l *QuorumLock) classifyFailure(t tally, ownID string, early bool) (outcome, error) {
+	spare, busy := len(l.members)-l.need, len(t.busy)
+	firstReserved := slices.IndexFunc(t.busy, busyReply.isReserved)
 	switch {
-	case len(t.broken) > spare:
-		return outcomeFinal, fmt.Errorf("holdfast: lock %s: %w", errs.Quote(l.name), errors.Join(t.broken...))
-	case refused > spare:
+	case len(t.permanent) > spare:
+		return outcomeFinal, fmt.Errorf("holdfast: lock %s: %w", errs.Quote(l.name), errors.Join(t.permanent...))
+	case busy > spare:
 		// Report the expiry at which enough members are free. A negative time means no expiry, and sorts last.
-		slices.SortFunc(t.refusals, func(a, b refusal) int { return cmp.Compare(uint64(a.err.Remaining), uint64(b.err.Remaining)) })
-		last := t.refusals[min(l.need-t.granted, refused)-1].err
+		slices.SortFunc(t.busy, func(a, b busyReply) int { return cmp.Compare(uint64(a.err.Remaining), uint64(b.err.Remaining)) })
+		last := t.busy[min(l.need-t.granted, busy)-1].err
 		err := &errs.NotAcquiredError{Name: l.name, Remaining: last.Remaining, Holder: last.Holder}
-		if done >= 0 || t.hasOwner(l.need, ownID) {
-			return outcomeTaken, err
+		if firstReserved >= 0 || t.hasOwner(l.need, ownID) {
+			return outcomeBusy, err
 		}
 		return outcomeSplit, err
-	case t.granted+refused < l.need:
+	case t.granted+busy < l.need:
 		return outcomeFailed, fmt.Errorf("%w: lock %s: %d of its %d members replied: %w",
-			errs.ErrUnavailable, errs.Quote(l.name), t.granted+refused, len(l.members),
-			errors.Join(append(t.silent, t.broken...)...))
-	case done >= 0:
-		reserved := t.refusals[done].err
-		return outcomeTaken, &errs.NotAcquiredError{Name: l.name, Remaining: reserved.Remaining, Holder: reserved.Holder}
+			errs.ErrUnavailable, errs.Quote(l.name), t.granted+busy, len(l.members),
+			errors.Join(append(t.temporary, t.permanent...)...))
+	case firstReserved >= 0:
+		reserved := t.busy[firstReserved].err
+		return outcomeBusy, &errs.NotAcquiredError{Name: l.name, Remaining: reserved.Remaining, Holder: reserved.Holder}
 	}
 	err := fmt.Errorf("%w: lock %s: no majority: of its %d members, %d granted it, %d busy (holder %s), the rest failed: %w",
-		errs.ErrUnavailable, errs.Quote(l.name), len(l.members), t.granted, refused, errs.Quote(t.refusals[0].err.Holder),
-		errors.Join(append(t.silent, t.broken...)...))
+		errs.ErrUnavailable, errs.Quote(l.name), len(l.members), t.granted, busy, errs.Quote(t.busy[0].err.Holder),
+		errors.Join(append(t.temporary, t.permanent...)...))
 	if early {
 		return outcomeUndecided, err
 	}
@@ -342,7 +342,7 @@ func newBlockers(ctx context.Context, members int) *blockers {
 }
 
 // record updates the blockers from the reply to a request.
-func (b *blockers) note(req *request) {
+func (b *blockers) record(req *request) {
 	known := &b.holders[req.index]
 	if !errors.Is(req.err, errs.ErrNotAcquired) {
 		*known = blocker{}
@@ -350,8 +350,8 @@ func (b *blockers) note(req *request) {
 	}
 	b.contended = true
 	var holder string
-	if taken, ok := errors.AsType[*errs.NotAcquiredError](req.err); ok {
-		holder = taken.Holder
+	if busy, ok := errors.AsType[*errs.NotAcquiredError](req.err); ok {
+		holder = busy.Holder
 	}
 	if known.since.IsZero() || known.holder != holder {
 		*known = blocker{holder, time.Now()}
@@ -359,9 +359,9 @@ func (b *blockers) note(req *request) {
 }
 
 // age returns how long all of these members have had their current holders.
-func (b *blockers) age(refusals []refusal) time.Duration {
+func (b *blockers) age(busy []busyReply) time.Duration {
 	var newest time.Time
-	for _, r := range refusals {
+	for _, r := range busy {
 		if since := b.holders[r.index].since; since.After(newest) {
 			newest = since
 		}

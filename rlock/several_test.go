@@ -24,11 +24,11 @@ func (silentHold) Unlock(ctx context.Context) error {
 func TestQuorumUnlockPassesAnEndedContextOn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		silent := &Hold{silentHold{}}
-		s := &groupHold{of: &group{need: 2}, members: []*Hold{silent, silent, silent}, memberTimeout: perServer(time.Minute)}
+		g := &groupHold{group: &group{need: 2}, members: []*Hold{silent, silent, silent}, memberTimeout: memberTimeoutFor(time.Minute)}
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
 		start := time.Now()
-		require.ErrorIs(t, s.Unlock(ctx), errs.ErrUncertain)
+		require.ErrorIs(t, g.Unlock(ctx), errs.ErrUncertain)
 		require.Zero(t, time.Since(start))
 	})
 }

@@ -30,8 +30,8 @@ func NewSpinLock(s *core.Services, name string, b Backoff, opts ...LockOption) *
 		b = ExponentialBackoff{}
 	}
 	l := &SpinLock{newSingle(s, spinKind(b), name, opts)}
-	if ours, ok := b.(interface{ check() error }); ok {
-		l.lock.Object().SetInvalid(ours.check())
+	if builtin, ok := b.(interface{ check() error }); ok {
+		l.lock.Object().SetInvalid(builtin.check())
 	}
 	return l
 }

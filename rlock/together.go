@@ -64,14 +64,14 @@ func (m member) isSame(o member) bool {
 // setMembers sets the members, and joins their names into the name of the group.
 func (l *group) setMembers(locks []Locker) {
 	var names []string
-	for i, given := range locks {
-		if errs.IsNil(given) {
+	for i, locker := range locks {
+		if errs.IsNil(locker) {
 			l.err = cmp.Or(l.err, errs.Invalid("member %d of a multi or quorum lock is nil", i+1))
 			continue
 		}
-		m := member{lock: given}
-		if ours, ok := given.(interface{ site() lock.Site }); ok {
-			m.site = ours.site()
+		m := member{lock: locker}
+		if builtin, ok := locker.(interface{ site() lock.Site }); ok {
+			m.site = builtin.site()
 		}
 		l.members = append(l.members, m)
 		names = append(names, m.lock.Name())
@@ -81,9 +81,9 @@ func (l *group) setMembers(locks []Locker) {
 }
 
 // check returns an error if the group is invalid or ctx is nil.
-func (l *group) check(ctx context.Context, what string) error {
+func (l *group) check(ctx context.Context, op string) error {
 	if l.err == nil && ctx == nil {
-		return core.ErrNilContext(what, l.name)
+		return core.ErrNilContext(op, l.name)
 	}
 	return l.err
 }
@@ -102,20 +102,22 @@ type groupCall struct {
 const maxExpiredRounds = 3
 
 // newCall validates a call and parses its options. blocking is whether it waits without the option Wait.
-func (l *group) newCall(ctx context.Context, opts []Option, forever bool) (groupCall, error) {
+func (l *group) newCall(ctx context.Context, opts []Option, blocking bool) (groupCall, error) {
 	o, err := hold.ParseOptions(opts)
 	o.CallSite = cmp.Or(o.CallSite, hold.CallSiteAt(3)) // skip acquire and Lock
-	c := groupCall{opts: o, ctx: ctx, memberOpts: o.ForMember(), waits: o.Waits(forever)}
+	c := groupCall{opts: o, ctx: ctx, memberOpts: o.ForMember(), waits: o.Waits(blocking)}
 	if o.Wait > 0 {
 		c.deadline = time.Now().Add(o.Wait)
 	}
 	return c, cmp.Or(l.check(ctx, "lock"), err)
 }
 
-func (c *groupCall) isLate() bool { return !c.deadline.IsZero() && !time.Now().Before(c.deadline) }
+func (c *groupCall) deadlinePassed() bool {
+	return !c.deadline.IsZero() && !time.Now().Before(c.deadline)
+}
 
 // backOff sleeps for a random time of up to d. It returns early at the deadline, or when the context is done.
-func (c *groupCall) pause(d time.Duration) {
+func (c *groupCall) backOff(d time.Duration) {
 	d = rand.N(d)
 	if !c.deadline.IsZero() {
 		d = min(d, time.Until(c.deadline))
@@ -124,7 +126,7 @@ func (c *groupCall) pause(d time.Duration) {
 }
 
 // acquireMember acquires m. It makes one attempt or, if wait is set, waits for as long as the call may.
-func (c *groupCall) take(ctx context.Context, m member, wait bool) (h *Hold, err error) {
+func (c *groupCall) acquireMember(ctx context.Context, m member, wait bool) (h *Hold, err error) {
 	switch {
 	case !wait:
 		h, err = m.lock.TryLock(ctx, c.memberOpts...)
@@ -156,23 +158,23 @@ func (c *groupCall) undo(holds ...*Hold) error {
 }
 
 // errCanceled returns the error for a call whose context is done. last is the call's last error, or nil.
-func (l *group) errCanceled(ctx context.Context, what string, last error) error {
-	return errs.WithLastError(errs.Failed(what, l.name, script.ContextError(ctx), false), last)
+func (l *group) errCanceled(ctx context.Context, op string, lastErr error) error {
+	return errs.WithLastError(errs.Failed(op, l.name, script.ContextError(ctx), false), lastErr)
 }
 
 // register records a successful acquisition and returns its Hold. The minimum hold time starts here.
-func (l *group) register(s *groupHold, o hold.Options) *Hold {
+func (l *group) register(g *groupHold, o hold.Options) *Hold {
 	if o.MinHold > 0 && !o.MinHoldDeferred { // deferred: MayStay, or this group is a member of another
-		_ = s.ReserveFor(o.MinHold) // if the hold is already lost, its context reports that
+		_ = g.ReserveFor(o.MinHold) // if the hold is already lost, its context reports that
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if len(l.holds) >= l.pruneAt { // callers may have left holds with a fixed lease to expire
-		l.holds = slices.DeleteFunc(l.holds, (*groupHold).isGone)
+		l.holds = slices.DeleteFunc(l.holds, (*groupHold).allMembersEnded)
 		l.pruneAt = 2*len(l.holds) + 8
 	}
-	l.holds = append(l.holds, s)
-	return &Hold{s}
+	l.holds = append(l.holds, g)
+	return &Hold{g}
 }
 
 // activeHolds returns a copy of holds.
@@ -189,15 +191,15 @@ func (l *group) activeHolds() []*groupHold {
 // margin has passed, unless an enclosing hold blocks the waiters anyway.
 func (l *group) releaseExpired(ctx context.Context) {
 	holds := l.activeHolds()
-	for _, s := range holds {
-		gone := s.isGone()
-		if !gone && !s.ranOut() {
+	for _, g := range holds {
+		allEnded := g.allMembersEnded()
+		if !allEnded && !g.leaseExpired() {
 			continue
 		}
-		if gone || s.marginLeft() <= 0 || slices.ContainsFunc(holds, s.isInside) {
-			s.discard(ctx)
-		} else if !s.sweepDue.Swap(true) {
-			time.AfterFunc(s.marginLeft(), func() { s.discard(context.WithoutCancel(s.parentCtx)) })
+		if allEnded || g.remainingMargin() <= 0 || slices.ContainsFunc(holds, g.isNestedIn) {
+			g.discard(ctx)
+		} else if !g.releaseScheduled.Swap(true) {
+			time.AfterFunc(g.remainingMargin(), func() { g.discard(context.WithoutCancel(g.parentCtx)) })
 		}
 	}
 }
@@ -223,19 +225,19 @@ func (l *group) Unlock(ctx context.Context) error {
 		return err
 	}
 	l.releaseExpired(ctx)
-	var with []*groupHold   // acquired with ctx, or nested in such a hold
-	var around []*groupHold // ctx derives from these
-	for _, s := range slices.Backward(l.activeHolds()) {
-		if owner.Within(s.parentCtx, ctx) {
-			with = append(with, s)
-		} else if owner.Within(ctx, s.Context()) {
-			around = append(around, s)
+	var nested []*groupHold    // acquired with ctx, or nested in such a hold
+	var enclosing []*groupHold // ctx derives from these
+	for _, g := range slices.Backward(l.activeHolds()) {
+		if owner.Within(g.parentCtx, ctx) {
+			nested = append(nested, g)
+		} else if owner.Within(ctx, g.Context()) {
+			enclosing = append(enclosing, g)
 		}
 	}
-	for _, s := range append(with, around...) {
-		err = s.claimEnd()
+	for _, g := range append(nested, enclosing...) {
+		err = g.claimEnd()
 		if err == nil {
-			return s.release(ctx)
+			return g.release(ctx)
 		}
 	}
 	if err != nil { // other callers are releasing these holds; leave their members to them
@@ -250,8 +252,8 @@ func (l *group) Unlock(ctx context.Context) error {
 // ForceUnlock releases every member regardless of who holds it, and reports whether any was held.
 // Errors are those of IsLocked.
 func (l *group) ForceUnlock(ctx context.Context) (bool, error) {
-	opened, err := queryMembers(ctx, l, "force unlock", Locker.ForceUnlock)
-	return slices.Contains(opened, true), err
+	released, err := queryMembers(ctx, l, "force unlock", Locker.ForceUnlock)
+	return slices.Contains(released, true), err
 }
 
 // IsLocked reports whether so many members are held, by anyone, that the lock can't be acquired. For a
@@ -294,39 +296,39 @@ func (l *group) TTL(ctx context.Context) (time.Duration, error) {
 
 // nthLargest returns the largest number that at least need of the values reach, or 0 if there are too
 // few values. A negative value means no expiry, and counts as the largest.
-func nthLargest[T int | time.Duration](need int, answers []T) T {
-	if len(answers) < max(need, 1) {
+func nthLargest[T int | time.Duration](need int, values []T) T {
+	if len(values) < max(need, 1) {
 		return 0
 	}
-	slices.SortFunc(answers, func(a, b T) int { return cmp.Compare(uint64(b), uint64(a)) })
-	return answers[need-1]
+	slices.SortFunc(values, func(a, b T) int { return cmp.Compare(uint64(b), uint64(a)) })
+	return values[need-1]
 }
 
 // queryMembers runs query on all members concurrently, and returns the successful results. If there are
 // too few, it also returns the members' errors, as ErrUnavailable if members didn't reply.
-func queryMembers[T any](ctx context.Context, l *group, what string, question func(Locker, context.Context) (T, error)) (answers []T, err error) {
-	if err := l.check(ctx, what); err != nil {
+func queryMembers[T any](ctx context.Context, l *group, op string, query func(Locker, context.Context) (T, error)) (results []T, err error) {
+	if err := l.check(ctx, op); err != nil {
 		return nil, err
 	}
 	if ctx.Err() != nil {
-		return nil, l.errCanceled(ctx, what, nil)
+		return nil, l.errCanceled(ctx, op, nil)
 	}
 	var mu sync.Mutex
 	err = quorumError(l.need, forEachDetached(ctx, l.memberTimeout, len(l.members), func(ctx context.Context, i int) error {
-		answer, err := question(l.members[i].lock, ctx)
+		result, err := query(l.members[i].lock, ctx)
 		if err == nil {
 			mu.Lock()
 			defer mu.Unlock()
-			answers = append(answers, answer)
+			results = append(results, result)
 		}
 		return err
 	}))
 	switch {
 	case err != nil && ctx.Err() != nil:
-		err = l.errCanceled(ctx, what, nil)
+		err = l.errCanceled(ctx, op, nil)
 	case errors.Is(err, context.DeadlineExceeded), script.Temporary(err):
 		err = fmt.Errorf("%w: %s %s: %d of its %d members replied: %w",
-			errs.ErrUnavailable, what, errs.Quote(l.name), len(answers), len(l.members), err)
+			errs.ErrUnavailable, op, errs.Quote(l.name), len(results), len(l.members), err)
 	}
-	return answers, err
+	return results, err
 }
