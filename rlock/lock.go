@@ -15,14 +15,6 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
-// LockOption configures a lock when it is created.
-type LockOption func(*config)
-
-type config struct{ nonReentrant bool }
-
-// NonReentrant disables re-entry. A call that would re-enter the lock returns ErrReentry instead.
-func NonReentrant() LockOption { return func(c *config) { c.nonReentrant = true } }
-
 // Lock is a reentrant lock. It is compatible with Redisson's RLock and uses the same keys.
 //
 // A Lock is safe for concurrent use. All Lock values with the same name refer to the same lock.
@@ -104,14 +96,6 @@ func (l *single) Name() string { return l.lock.Name() }
 // See [Locker.Lock] for the errors.
 func (l *single) Lock(ctx context.Context, opts ...Option) (*Hold, error) {
 	return asHold(l.lock.Lock(ctx, hold.CallSiteAt(1), opts...))
-}
-
-// asHold wraps a result of package lock in a Hold.
-func asHold(i hold.Impl, err error) (*Hold, error) {
-	if err != nil {
-		return nil, err
-	}
-	return &Hold{i}, nil
 }
 
 // TryLock makes one attempt to acquire the lock. With the option Wait(d), it waits for up to d. It

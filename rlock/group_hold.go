@@ -1,7 +1,6 @@
 package rlock
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,13 +10,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/owner"
-	"github.com/holdfast-go/holdfast/internal/script"
-	"github.com/holdfast-go/holdfast/internal/task"
 	"github.com/holdfast-go/holdfast/watchdog"
 )
 
@@ -287,143 +283,4 @@ func (g *groupHold) RestoreHandle(handle string) error {
 	})...)
 	g.finish(err)
 	return err
-}
-
-// resumeFunc is the type of Client.Resume.
-type resumeFunc = func(ctx context.Context, handle string, opts ...Option) (*Hold, error)
-
-// Internal: ResumeMulti resumes the detached hold of a MultiLock by calling resume for each member. Only
-// package holdfast can call it; use Client.Resume.
-func ResumeMulti(ctx context.Context, svc *core.Services, handle string, resume resumeFunc, opts ...Option) (*Hold, error) {
-	parsed, err := hold.ParseHandle(handle)
-	if err != nil {
-		return nil, err
-	}
-	name := string(parsed.Name)
-	o, err := hold.ParseOptions(opts)
-	if err != nil {
-		return nil, err
-	}
-	if o.MinHold > 0 { // the minimum hold time starts when all members are resumed
-		opts = append(slices.Clip(opts), MayStay(o.MinHold))
-	}
-	unlockHandle, err := svc.LockHandle(ctx, "resume", name, handle)
-	if err != nil {
-		return nil, err
-	}
-	g := &groupHold{group: &group{name: name, need: len(parsed.Members), resume: resume}, parentCtx: ctx, fixedLease: o.LeaseSet}
-	var last *Hold
-	var lost error
-	for _, memberHandle := range parsed.Members {
-		switch h, err := resume(nestedContext(ctx, last), memberHandle, opts...); {
-		case err == nil:
-			g.members = append(g.members, h)
-			last = h
-		case errors.Is(err, errs.ErrNotHeld):
-			lost = err // resume the other members only to release them
-		default:
-			undo := func() {
-				defer unlockHandle()
-				var err error
-				if lost == nil {
-					err = g.RestoreHandle(handle)
-				} else {
-					err = errors.Join(releaseAll(context.Background(), g.members)...)
-				}
-				if err != nil {
-					svc.Log.Warn("holdfast: resume failed and could not be undone; the handle is no longer valid",
-						"name", name, "cause", err)
-				}
-			}
-			if !svc.Tasks.Go(undo) {
-				undo()
-			}
-			return nil, errors.Join(err, lost)
-		}
-	}
-	defer unlockHandle()
-	if lost != nil {
-		releaseErr := errors.Join(releaseAll(ctx, g.members)...)
-		return nil, errors.Join(fmt.Errorf("holdfast: resume %s: %w", errs.Quote(name), lost), releaseErr)
-	}
-	g.holdCtx = last.Context
-	return g.group.register(g, o), nil
-}
-
-// forEach calls f concurrently for 0 to n-1, waits for all calls, and returns their errors.
-func forEach(n int, f func(i int) error) []error { return task.Each(n, n, f) }
-
-// releaseAll releases holds concurrently. A failure of one doesn't affect the others.
-func releaseAll(ctx context.Context, holds []*Hold) []error {
-	return forEach(len(holds), func(i int) error { return holds[i].Unlock(ctx) })
-}
-
-// withMemberTimeout limits ctx to d, unless d is 0.
-func withMemberTimeout(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
-	if d == 0 {
-		return ctx, func() {}
-	}
-	return context.WithTimeoutCause(ctx, d, script.ErrCommandTimeout)
-}
-
-// forEachDetached is forEach for operations that may end a hold from which ctx derives. The end of a hold
-// doesn't cancel f, but any other cancellation of ctx does. f is limited to timeout, unless that is 0.
-//
-// If ctx is already done, f gets it unchanged. A member then waits briefly, and its release continues in
-// the background.
-func forEachDetached(ctx context.Context, timeout time.Duration, n int, f func(ctx context.Context, i int) error) []error {
-	ctx = cmp.Or(ctx, context.Background()) // a nil context must not prevent a release
-	detached := ctx
-	if ctx.Done() != nil && ctx.Err() == nil {
-		var stop context.CancelFunc
-		detached, stop = lease.IgnoreHoldEnd(ctx)
-		defer stop()
-	}
-	detached, cancel := withMemberTimeout(detached, timeout)
-	defer cancel()
-	return forEach(n, func(i int) error { return f(detached, i) })
-}
-
-// quorumError combines the members' results for one operation. It returns nil if at least need succeeded.
-func quorumError(need int, results []error) error {
-	succeeded, notHeld := 0, 0
-	for _, err := range results {
-		switch {
-		case err == nil:
-			succeeded++
-		case errors.Is(err, errs.ErrLost), errors.Is(err, errs.ErrNotHeld):
-			notHeld++
-		}
-	}
-	if succeeded >= need {
-		return nil
-	}
-	if len(results)-notHeld >= need { // enough members may still be held, so don't report a loss
-		results = slices.DeleteFunc(results, func(err error) bool { return errors.Is(err, errs.ErrLost) })
-	}
-	return lossFirst(results)
-}
-
-// lossFirst joins errors so that losses come first, and members that were never held come last. The order
-// matters because errors.As returns the first NotHeldError, whose reason must describe the whole hold.
-func lossFirst(results []error) error {
-	rank := func(err error) int {
-		notHeld, ok := errors.AsType[*errs.NotHeldError](err)
-		switch {
-		case errors.Is(err, errs.ErrLost):
-			return 0
-		case ok && notHeld.Reason == errs.NeverHeld:
-			return 2
-		}
-		return 1
-	}
-	return errors.Join(slices.SortedStableFunc(slices.Values(results), func(a, b error) int { return rank(a) - rank(b) })...)
-}
-
-// joinExcept joins the errors that match none of the harmless ones.
-func joinExcept(results []error, harmless ...error) error {
-	for _, target := range harmless {
-		results = slices.DeleteFunc(results, func(err error) bool { return errors.Is(err, target) })
-	}
-	return errors.Join(results...)
 }

@@ -162,7 +162,7 @@ func here(t testing.TB, l rlock.Locker, ctx context.Context) (*rlock.Hold, strin
 	_, _, line, _ := runtime.Caller(0)
 	h, err := l.Lock(ctx)
 	require.NoError(t, err)
-	return h, fmt.Sprintf("inside_test.go:%d", line+1)
+	return h, fmt.Sprintf("reentry_test.go:%d", line+1)
 }
 
 // service keeps a context, as one shouldn't.

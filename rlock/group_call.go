@@ -1,0 +1,81 @@
+package rlock
+
+import (
+	"cmp"
+	"context"
+	"math/rand/v2"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/hold"
+	"github.com/holdfast-go/holdfast/internal/task"
+)
+
+// groupCall is one call of Lock or TryLock.
+type groupCall struct {
+	opts          hold.Options
+	ctx           context.Context //nolint:containedctx // lives as long as the call
+	memberOpts    []Option        // passed to each member
+	waits         bool
+	deadline      time.Time     // when the wait ends; zero if only ctx limits it
+	memberTimeout time.Duration // like group.memberTimeout, but for the lease of this call
+}
+
+// maxExpiredRounds is how often the lease may expire during an acquisition before the call fails.
+const maxExpiredRounds = 3
+
+// newCall validates a call and parses its options. blocking is whether it waits without the option Wait.
+func (l *group) newCall(ctx context.Context, opts []Option, blocking bool) (groupCall, error) {
+	o, err := hold.ParseOptions(opts)
+	o.CallSite = cmp.Or(o.CallSite, hold.CallSiteAt(3)) // skip acquire and Lock
+	c := groupCall{opts: o, ctx: ctx, memberOpts: o.ForMember(), waits: o.Waits(blocking)}
+	if o.Wait > 0 {
+		c.deadline = time.Now().Add(o.Wait)
+	}
+	return c, cmp.Or(l.check(ctx, "lock"), err)
+}
+
+func (c *groupCall) deadlinePassed() bool {
+	return !c.deadline.IsZero() && !time.Now().Before(c.deadline)
+}
+
+// backOff sleeps for a random time of up to d. It returns early at the deadline, or when the context is done.
+func (c *groupCall) backOff(d time.Duration) {
+	d = rand.N(d)
+	if !c.deadline.IsZero() {
+		d = min(d, time.Until(c.deadline))
+	}
+	task.Sleep(d, c.ctx.Done())
+}
+
+// acquireMember acquires m. It makes one attempt or, if wait is set, waits for as long as the call may.
+func (c *groupCall) acquireMember(ctx context.Context, m member, wait bool) (h *Hold, err error) {
+	switch {
+	case !wait:
+		h, err = m.lock.TryLock(ctx, c.memberOpts...)
+	case c.deadline.IsZero():
+		h, err = m.lock.Lock(ctx, c.memberOpts...)
+	default:
+		h, err = m.lock.TryLock(ctx, append(c.memberOpts, Wait(time.Until(c.deadline)))...)
+	}
+	if err == nil && h == nil {
+		err = errs.Invalid("lock %s returned neither a hold nor an error; its Lock and TryLock must return one of them",
+			errs.Quote(m.lock.Name()))
+	}
+	return h, err
+}
+
+// undoGrace is how long a call whose context is done waits for its releases to be sent.
+const undoGrace = 10 * time.Millisecond
+
+// undo releases the members of a failed round. A release that times out continues in the background.
+// undo returns only errors that a retry won't fix.
+func (c *groupCall) undo(holds ...*Hold) error {
+	ctx, cancel := withMemberTimeout(c.ctx, c.memberTimeout)
+	defer cancel()
+	if ctx.Err() != nil {
+		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), undoGrace)
+		defer cancel()
+	}
+	return joinExcept(releaseAll(ctx, holds), errs.ErrNotHeld, errs.ErrClosed, errs.ErrUncertain)
+}

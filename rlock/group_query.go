@@ -1,0 +1,98 @@
+package rlock
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/script"
+)
+
+// ForceUnlock releases every member regardless of who holds it, and reports whether any was held.
+// Errors are those of IsLocked.
+func (l *group) ForceUnlock(ctx context.Context) (bool, error) {
+	released, err := queryMembers(ctx, l, "force unlock", Locker.ForceUnlock)
+	return slices.Contains(released, true), err
+}
+
+// IsLocked reports whether so many members are held, by anyone, that the lock can't be acquired. For a
+// MultiLock, one held member is enough. For a QuorumLock, it means that no majority is free.
+//
+// It returns ErrUnavailable if too few members reply, and otherwise the members' errors.
+func (l *group) IsLocked(ctx context.Context) (bool, error) {
+	locked, err := queryMembers(ctx, l, "query", Locker.IsLocked)
+	held := len(slices.DeleteFunc(locked, func(l bool) bool { return !l }))
+	if held > 0 && held > len(l.members)-l.need {
+		return true, nil // the members that failed can't change the result
+	}
+	return false, err
+}
+
+// IsHeld reports whether the caller, identified by ctx, holds all members of a MultiLock or a majority
+// of a QuorumLock.
+//
+// Errors are those of IsLocked, and ErrNoOwner if ctx derives from no hold and has no explicit owner.
+func (l *group) IsHeld(ctx context.Context) (bool, error) {
+	n, err := l.HoldCount(ctx)
+	return n > 0, err
+}
+
+// HoldCount returns how many times the caller, identified by ctx, holds the lock. For a MultiLock, that
+// is the lowest count among the members. For a QuorumLock, it is the highest count that a majority
+// reaches. Errors are those of IsHeld.
+func (l *group) HoldCount(ctx context.Context) (int, error) {
+	counts, err := queryMembers(ctx, l, "query", Locker.HoldCount)
+	return nthLargest(l.need, counts), err
+}
+
+// TTL returns how long all members of a MultiLock, or a majority of a QuorumLock, stay held unless they
+// are renewed. The result is 0 if too few members are held, and negative if they have no expiry. Errors
+// are those of IsLocked.
+func (l *group) TTL(ctx context.Context) (time.Duration, error) {
+	ttls, err := queryMembers(ctx, l, "query", Locker.TTL)
+	return nthLargest(l.need, ttls), err
+}
+
+// nthLargest returns the largest number that at least need of the values reach, or 0 if there are too
+// few values. A negative value means no expiry, and counts as the largest.
+func nthLargest[T int | time.Duration](need int, values []T) T {
+	if len(values) < max(need, 1) {
+		return 0
+	}
+	slices.SortFunc(values, func(a, b T) int { return cmp.Compare(uint64(b), uint64(a)) })
+	return values[need-1]
+}
+
+// queryMembers runs query on all members concurrently, and returns the successful results. If there are
+// too few, it also returns the members' errors, as ErrUnavailable if members didn't reply.
+func queryMembers[T any](ctx context.Context, l *group, op string, query func(Locker, context.Context) (T, error)) (results []T, err error) {
+	if err := l.check(ctx, op); err != nil {
+		return nil, err
+	}
+	if ctx.Err() != nil {
+		return nil, l.errCanceled(ctx, op, nil)
+	}
+	var mu sync.Mutex
+	err = quorumError(l.need, forEachDetached(ctx, l.memberTimeout, len(l.members), func(ctx context.Context, i int) error {
+		result, err := query(l.members[i].lock, ctx)
+		if err == nil {
+			mu.Lock()
+			defer mu.Unlock()
+			results = append(results, result)
+		}
+		return err
+	}))
+	switch {
+	case err != nil && ctx.Err() != nil:
+		err = l.errCanceled(ctx, op, nil)
+	case errors.Is(err, context.DeadlineExceeded), script.Temporary(err):
+		err = fmt.Errorf("%w: %s %s: %d of its %d members replied: %w",
+			errs.ErrUnavailable, op, errs.Quote(l.name), len(results), len(l.members), err)
+	}
+	return results, err
+}

@@ -1,0 +1,117 @@
+package rlock
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/hold"
+)
+
+// Locker is the interface that every kind of lock implements.
+//
+// A call re-enters a lock if its context derives from the [Hold.Context] of the lock's latest hold.
+// Every other call waits, whichever goroutine makes it. Code that relies on thread-based ownership
+// can set an explicit owner with holdfast.WithOwner.
+//
+// The errors named below are variables of package holdfast. Test for them with errors.Is.
+type Locker interface {
+	// Name returns the name of the lock.
+	Name() string
+
+	// Lock blocks until it acquires the lock or ctx is done. It keeps retrying while Redis is
+	// unresponsive. With the option Wait, it behaves like TryLock.
+	//
+	// After an error the caller holds nothing. If Redis grants the lock after the call has failed,
+	// the lock is released in the background. If Redis stops responding just as ctx is done, Lock
+	// may return about 50 ms late.
+	//
+	// Errors:
+	//   - The context's error, together with the last error from Redis, if any.
+	//   - ErrInvalid for an invalid name or option, or if the key holds another kind of value.
+	//   - ErrReentry if the call would re-enter a lock that is not reentrant.
+	//   - ErrUpgrade if the holder of a read lock requests the write lock.
+	//   - ErrNotReplicated, ErrDenied, ErrClosed.
+	Lock(ctx context.Context, opts ...Option) (*Hold, error)
+
+	// TryLock makes one attempt to acquire the lock. With the option Wait(d), it waits for up to d.
+	//
+	// Errors are those of Lock, and:
+	//   - ErrNotAcquired if the lock is busy. The error is a *NotAcquiredError, which has the
+	//     remaining lease.
+	//   - ErrUnavailable if Redis doesn't reply within d. Without Wait, the limit is the command
+	//     timeout (3 s by default, see holdfast.WithCommandTimeout).
+	TryLock(ctx context.Context, opts ...Option) (*Hold, error)
+
+	// Unlock releases the latest hold that was acquired with ctx, or is nested in such a hold. If
+	// there is none, it releases the innermost hold from whose Context ctx derives. It sends the
+	// release even if ctx is already done.
+	//
+	// Errors:
+	//   - ErrNoOwner if ctx derives from no hold and has no explicit owner.
+	//   - ErrNotHeld if there is no hold to release. The error is a *NotHeldError, which has the
+	//     reason. If the hold was lost, the error also matches ErrLost.
+	//   - ErrUncertain if Redis doesn't reply within the command timeout, or if ctx is done first.
+	//     The release continues in the background.
+	//   - ErrDenied, ErrClosed.
+	Unlock(ctx context.Context) error
+
+	// ForceUnlock releases the lock regardless of who holds it. It reports whether the lock was
+	// held or reserved (see AtLeast). A holder in this client loses its hold immediately. Holders
+	// in other clients notice the loss at their next renewal.
+	//
+	// Errors:
+	//   - ErrInvalid if the key holds another kind of value. The key is left unchanged.
+	//   - ErrUncertain if Redis doesn't reply within the command timeout, or if ctx is done first.
+	//   - ErrDenied, ErrClosed, the context's error.
+	ForceUnlock(ctx context.Context) (bool, error)
+
+	// IsLocked reports whether the lock is held or reserved (see AtLeast).
+	//
+	// IsLocked, IsHeld, HoldCount and TTL all query Redis. If the go-redis client is configured to
+	// read from replicas, they query a replica.
+	//
+	// Errors: ErrUnavailable, ErrDenied, ErrInvalid, ErrClosed, the context's error.
+	IsLocked(ctx context.Context) (bool, error)
+
+	// IsHeld reports whether ctx derives from a hold of the lock, or has an explicit owner that holds it.
+	//
+	// Errors are those of IsLocked, and ErrNoOwner if ctx derives from no hold and has no explicit owner.
+	IsHeld(ctx context.Context) (bool, error)
+
+	// HoldCount returns the number of holds, including re-entries, if IsHeld would report true.
+	// Otherwise it returns 0. Errors are those of IsHeld.
+	HoldCount(ctx context.Context) (int, error)
+
+	// TTL returns the time until the lock expires unless it is renewed. The result is 0 if the lock
+	// is free, and negative if it has no expiry. Errors are those of IsLocked.
+	TTL(ctx context.Context) (time.Duration, error)
+
+	// Do acquires the lock as Lock does, calls fn with the hold's Context, and releases the lock.
+	// It releases the lock even if fn panics.
+	//
+	// Errors:
+	//   - ErrInvalid if fn is nil.
+	//   - Those of Lock. In that case fn is not called.
+	//   - The error from fn, joined with the error from Unlock. The result matches ErrLost if the
+	//     hold was lost before fn returned.
+	Do(ctx context.Context, fn func(ctx context.Context) error, opts ...Option) error
+}
+
+// do implements Do for any Locker. A Do method must call it directly, or the call site is wrong.
+func do(ctx context.Context, l Locker, fn func(ctx context.Context) error, opts []Option) (err error) {
+	if fn == nil {
+		return errs.Invalid("run under lock %s: the function is nil", errs.Quote(l.Name()))
+	}
+	h, err := l.Lock(ctx, hold.CallSiteAt(2).AddTo(opts)...)
+	if err != nil {
+		return err
+	}
+	defer func() {
+		if uerr := h.Unlock(ctx); uerr != nil {
+			err = errors.Join(err, uerr)
+		}
+	}()
+	return fn(h.Context())
+}

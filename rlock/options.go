@@ -1,0 +1,70 @@
+package rlock
+
+import (
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/hold"
+)
+
+// LockOption configures a lock when it is created.
+type LockOption func(*config)
+
+type config struct{ nonReentrant bool }
+
+// NonReentrant disables re-entry. A call that would re-enter the lock returns ErrReentry instead.
+func NonReentrant() LockOption { return func(c *config) { c.nonReentrant = true } }
+
+// Option configures one acquisition. See [Wait], [Lease], [AtLeast] and [MayStay].
+//
+// Semaphores, latches and limiters use the same type.
+type Option = hold.Option
+
+// Wait limits the time that an acquisition waits to d. If d is zero or negative, the call doesn't
+// wait. Without this option, TryLock doesn't wait and Lock waits until its context is done.
+//
+// A call can take longer than d:
+//   - If Redis is unresponsive, a call that waits takes at least 500 ms, and may return up to
+//     250 ms after d. A MultiLock may return up to one command timeout after d.
+//   - A QuorumLock retries a split vote for up to the command timeout, however short d is.
+func Wait(d time.Duration) Option { return hold.Wait(d) }
+
+// Lease gives the hold a fixed lease: it is not renewed, and expires after d even if its holder is
+// still working. Without this option, the hold has the client's lease (30 s by default, see
+// holdfast.WithLease), which is renewed until Unlock.
+//
+// The lease is rounded up to a whole millisecond. If d is less than a millisecond, the call returns
+// ErrInvalid.
+func Lease(d time.Duration) Option { return hold.Lease(d) }
+
+// AtLeast sets a minimum hold time: the lock stays reserved for at least d after it is granted, even
+// if it is released earlier. The server's clock measures d. Use AtLeast for a scheduled job that must
+// run only once, although the machines that start it have clock skew.
+//
+// While the lock is reserved nobody can acquire it, not even its previous owner. Unlock doesn't wait
+// for the reservation to end, and leaves no goroutine running. If the process dies, the lock stays
+// reserved for d or for its lease, whichever is longer. ForceUnlock ends a reservation.
+//
+// A d of zero means no minimum hold time. For any other d below a millisecond, the call returns
+// ErrInvalid.
+//
+// Set d above the clock skew plus the command timeout (3 s by default). An attempt that gets no reply
+// is retried for up to the command timeout, and a late retry could find the lock free again.
+//
+// If d is below the command timeout, a call that doesn't wait retries early, so that one lost reply
+// does no harm. The retry comes after 50 ms if Redis has been replying quickly. On a slow link, it may
+// delay a client's first call by 500 ms. Early retries need a client that was created by Open or has
+// ContextTimeoutEnabled set. They are not available on a cluster or with WithReplicas.
+//
+// For a MultiLock or QuorumLock, d applies to each member and starts when the whole lock is acquired.
+// A read-write lock stays reserved in the mode in which the client last held it.
+func AtLeast(d time.Duration) Option { return hold.AtLeast(d) }
+
+// MayStay is like the option [AtLeast], except that Unlock frees the lock immediately unless
+// [Hold.AtLeast] has been called. If the process dies or is disconnected after acquiring the lock,
+// the lock stays reserved for d.
+//
+// Use MayStay if another machine should take over a job that fails to start: acquire the lock with
+// MayStay(d), and call Hold.AtLeast(d) once the job has started.
+//
+// The limits on d are those of AtLeast. If a call has both options, the last one applies.
+func MayStay(d time.Duration) Option { return hold.MayStay(d) }

@@ -1,0 +1,93 @@
+package rlock
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/core"
+	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/hold"
+	"github.com/holdfast-go/holdfast/internal/lock"
+)
+
+// kinds maps the kind ID in a handle to the kind of lock that resumes it.
+var kinds = map[string]*lock.Kind{
+	plainKind.ID:  plainKind,
+	fencedKind.ID: fencedKind,
+	"spin":        spinKind(ExponentialBackoff{}),
+	"fair":        fairKind(5 * time.Minute), // the timeout is unused: Resume doesn't queue
+}
+
+// Internal: Kind returns the kind of lock with the given ID in a handle, or nil if this package has
+// none. It is only for package holdfast.
+func Kind(id string) *lock.Kind { return kinds[id] }
+
+// Internal: Resume resumes a detached hold of a single lock. Only package holdfast can call it; use
+// Client.Resume.
+func Resume(ctx context.Context, s *core.Services, kind *lock.Kind, h hold.Handle, opts ...Option) (*Hold, error) {
+	return asHold(lock.New(s, kind, string(h.Name), false).Resume(ctx, h, opts...))
+}
+
+// resumeFunc is the type of Client.Resume.
+type resumeFunc = func(ctx context.Context, handle string, opts ...Option) (*Hold, error)
+
+// Internal: ResumeMulti resumes the detached hold of a MultiLock by calling resume for each member. Only
+// package holdfast can call it; use Client.Resume.
+func ResumeMulti(ctx context.Context, svc *core.Services, handle string, resume resumeFunc, opts ...Option) (*Hold, error) {
+	parsed, err := hold.ParseHandle(handle)
+	if err != nil {
+		return nil, err
+	}
+	name := string(parsed.Name)
+	o, err := hold.ParseOptions(opts)
+	if err != nil {
+		return nil, err
+	}
+	if o.MinHold > 0 { // the minimum hold time starts when all members are resumed
+		opts = append(slices.Clip(opts), MayStay(o.MinHold))
+	}
+	unlockHandle, err := svc.LockHandle(ctx, "resume", name, handle)
+	if err != nil {
+		return nil, err
+	}
+	g := &groupHold{group: &group{name: name, need: len(parsed.Members), resume: resume}, parentCtx: ctx, fixedLease: o.LeaseSet}
+	var last *Hold
+	var lost error
+	for _, memberHandle := range parsed.Members {
+		switch h, err := resume(nestedContext(ctx, last), memberHandle, opts...); {
+		case err == nil:
+			g.members = append(g.members, h)
+			last = h
+		case errors.Is(err, errs.ErrNotHeld):
+			lost = err // resume the other members only to release them
+		default:
+			undo := func() {
+				defer unlockHandle()
+				var err error
+				if lost == nil {
+					err = g.RestoreHandle(handle)
+				} else {
+					err = errors.Join(releaseAll(context.Background(), g.members)...)
+				}
+				if err != nil {
+					svc.Log.Warn("holdfast: resume failed and could not be undone; the handle is no longer valid",
+						"name", name, "cause", err)
+				}
+			}
+			if !svc.Tasks.Go(undo) {
+				undo()
+			}
+			return nil, errors.Join(err, lost)
+		}
+	}
+	defer unlockHandle()
+	if lost != nil {
+		releaseErr := errors.Join(releaseAll(ctx, g.members)...)
+		return nil, errors.Join(fmt.Errorf("holdfast: resume %s: %w", errs.Quote(name), lost), releaseErr)
+	}
+	g.holdCtx = last.Context
+	return g.group.register(g, o), nil
+}
