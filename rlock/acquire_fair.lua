@@ -1,185 +1,184 @@
--- acquire_fair.lua: take a fair lock, or stand in its queue.
+-- acquire_fair.lua: acquire a fair lock, or join its queue.
 --
--- KEYS[1]  lock     see lib_holder.lua
--- KEYS[2]  queue, timeout, alive: see lib_queue.lua
--- ARGV[1]  holder   who is to have it: another for each request
--- ARGV[2]  ends     when this request ends, by the server's clock in ms
--- ARGV[3]  lease    integer > 0, milliseconds
--- ARGV[4]  present  the client's own holder that is in; '': none. What it asked for before
---                   this is wanted by nobody else
--- ARGV[5]  channel  of the lock; each waiter's is <channel>:<holder>
--- ARGV[6]  wait     milliseconds that its place adds to the queue; 0: don't queue
--- ARGV[7]  beat     milliseconds without word after which it is dead
--- ARGV[8]  place    by which it stands in the queue until then, with the number of its first
---                   request; '': it doesn't
+-- KEYS[1]  lock               see lib_holder.lua
+-- KEYS[2]  queue, KEYS[3] timeout, KEYS[4] alive: see lib_queue.lua
+-- ARGV[1]  holder             the new holder ID, different for each request
+-- ARGV[2]  deadline           server time in ms at which this request expires
+-- ARGV[3]  lease              integer > 0, milliseconds
+-- ARGV[4]  current            the holder ID under which this client holds the lock; '': none. Any other
+--                             earlier ID of this client is a leftover that no caller holds
+-- ARGV[5]  channel            the lock's channel; each waiter's is <channel>:<ticket>
+-- ARGV[6]  ticket_timeout     milliseconds that the ticket adds to the queue; 0: don't queue
+-- ARGV[7]  heartbeat_timeout  milliseconds without a request after which the waiter counts as dead
+-- ARGV[8]  ticket             the waiter's ID in the queue, with the sequence number of its first request;
+--                             '': it doesn't queue
 --
--- Returns  {1, now, left}  taken, for so many ms
---          {2, now, left, holder}  refused; try again after so many ms: somebody else has it
---                          for so long, or, without holder, others are before; -1: held without
---                          expiry
---          {3, now}        the request had ended; nothing was written
---          {4, now}        this request, or a later one of the client, was there before
---          {5, now}        the key is a hash, but no lock; nothing was written
--- Writes   KEYS[1]. KEYS[2], KEYS[3], KEYS[4]: the place, which goes with a grant; those that
---          died before it; the time to live of all three, to some time after the last place
--- Publishes  '0' to whom is first after the dead are gone
--- Repeat   safe: a further copy does nothing. One that comes late takes the lock, if it is
---          free, until the request's end at most, or a place, which its client gives up after that
---          end, and which is dead a beat later
-local lock, holder, lease, present, channel = KEYS[1], ARGV[1], tonumber(ARGV[3]), ARGV[4], ARGV[5]
-local wait, beat, owner = tonumber(ARGV[6]), tonumber(ARGV[7]), ARGV[8]
+-- Returns  {1, now, ttl}            acquired for ttl ms
+--          {2, now, delay, holder}  busy; retry after delay ms; -1: held without expiry. holder is absent
+--                                   if the lock is free but other waiters are ahead
+--          {3, now}                 the deadline has passed; nothing was written
+--          {4, now}                 this request, or a later one of this client, has already been granted
+--          {5, now}                 the key is a hash, but not a lock; nothing was written
+-- Writes   KEYS[1]. In KEYS[2], KEYS[3] and KEYS[4] it adds the ticket, or removes it on a grant; removes
+--          dead waiters; and sets the TTLs to outlast the last ticket
+-- Publishes  '0' to the waiter that is first after dead waiters are removed
+-- Repeat   safe: a duplicate changes nothing. A delayed one can acquire a free lock, until the deadline at
+--          most. Or it can add a ticket, which its client removes after the deadline, and which counts as
+--          dead one heartbeat timeout later
+local lock, holder, lease, current, channel = KEYS[1], ARGV[1], tonumber(ARGV[3]), ARGV[4], ARGV[5]
+local ticket_timeout, heartbeat_timeout, ticket = tonumber(ARGV[6]), tonumber(ARGV[7]), ARGV[8]
 
-local left = math.min(tonumber(ARGV[2]) - now, lease)
-if left <= 0 then
+local grant_ttl = math.min(tonumber(ARGV[2]) - now, lease)
+if grant_ttl <= 0 then
   return { 3, now }
 end
-local there = redis.call('HLEN', lock) == 1 and redis.call('HKEYS', lock)[1]
-local number = there and there ~= present and number_of(there, client_of(holder))
-if number and number >= number_of(holder, client_of(holder)) then
+local stored = redis.call('HLEN', lock) == 1 and redis.call('HKEYS', lock)[1]
+local seq = stored and stored ~= current and seq_of(stored, client_of(holder))
+if seq and seq >= seq_of(holder, client_of(holder)) then
   return { 4, now }
-elseif number then
+elseif seq then
   redis.call('DEL', lock)
 end
 
 local ttl = redis.call('PTTL', lock)
 local free = ttl == -2
--- Two or more fields: a read-write lock, a rate limiter, or somebody's own hash.
+-- A hash with several fields is a read-write lock, a rate limiter, or application data.
 if not free and redis.call('HLEN', lock) ~= 1 then
   return { 5, now }
 end
 
-local waiting, places = redis.call('LLEN', queue), redis.call('ZCARD', timeout)
-local head, place, life
-if waiting > 0 or places > 0 or wait > 0 then
+local waiting, tickets = redis.call('LLEN', queue), redis.call('ZCARD', timeout)
+local head, expiry, heartbeat
+if waiting > 0 or tickets > 0 or ticket_timeout > 0 then
   head = redis.call('LINDEX', queue, 0)
-  place = redis.call('ZSCORE', timeout, owner)
-  life = redis.call('ZSCORE', alive, owner)
+  expiry = redis.call('ZSCORE', timeout, ticket)
+  heartbeat = redis.call('ZSCORE', alive, ticket)
 end
-local entered = false
-if number then
-  -- It was granted to this waiter before, and the answer was lost, or it is nobody's.
-  entered = owner ~= '' and not place and number > number_of(owner, client_of(owner))
-  if not entered and head and head ~= owner then
-    tell_next(channel, next_up(owner))
+local regrant = false
+if seq then
+  -- The deleted holder ID was either granted to this waiter, whose reply was lost, or a leftover.
+  regrant = ticket ~= '' and not expiry and seq > seq_of(ticket, client_of(ticket))
+  if not regrant and head and head ~= ticket then
+    notify_next(channel, next_waiter(ticket))
   end
 end
 
--- keep gives the queue a time to live after its last place. If all who wait die and
--- nobody comes by again, it goes a day later. Redisson doesn't renew that time: with
--- one of its waiters in the queue it is ten years.
-local function keep(last)
+-- refresh_expiry makes the queue's keys outlast the last ticket. If all waiters die and the lock isn't
+-- used again, the queue expires a day later. Redisson doesn't refresh the TTL, so it is ten years while
+-- a Redisson waiter is queued.
+local function refresh_expiry(last)
   redis.call('PEXPIRE', alive, string.format('%.0f', last - now + 60000))
-  local stays = 86400000
+  local grace = 86400000
   if redis.call('ZCARD', alive) < redis.call('LLEN', queue) then
-    stays = 3650 * stays
+    grace = 3650 * grace
   end
   for _, key in ipairs({queue, timeout}) do
-    redis.call('PEXPIRE', key, string.format('%.0f', last - now + stays))
+    redis.call('PEXPIRE', key, string.format('%.0f', last - now + grace))
   end
 end
 
--- latest is the time until which the last place is kept.
-local function latest()
+-- last_expiry returns the time at which the last ticket expires.
+local function last_expiry()
   return tonumber(redis.call('ZRANGE', timeout, -1, -1, 'WITHSCORES')[2])
 end
 
--- sort_out takes the dead off the queue, all at once, and mends a queue of which
--- list and sorted set disagree: who is in the list has a place, who has a place
--- and says that it lives is in the list. Those behind move up by what goes before them.
-local function sort_out(judge)
-  local line = redis.call('LRANGE', queue, 0, -1)
+-- prune_queue removes all dead waiters in one pass, if remove_dead is set. It also repairs a queue whose
+-- list and sorted set disagree: every ticket in the list gets an expiry, and every ticket with an expiry
+-- and a live heartbeat is put in the list. Later tickets move up by the time of the removed ones.
+local function prune_queue(remove_dead)
+  local list = redis.call('LRANGE', queue, 0, -1)
   local set = redis.call('ZRANGE', timeout, 0, -1, 'WITHSCORES')
-  local kept, life_of = pairs_of(set), pairs_of(redis.call('ZRANGE', alive, 0, -1, 'WITHSCORES'))
-  local seen, lost = {}, false
-  for _, o in ipairs(line) do
-    seen[o] = true
+  local expiry_of, heartbeat_of = scores_of(set), scores_of(redis.call('ZRANGE', alive, 0, -1, 'WITHSCORES'))
+  local seen, restored = {}, false
+  for _, id in ipairs(list) do
+    seen[id] = true
   end
   for i = 1, #set, 2 do
-    local o = set[i]
-    if not seen[o] and life_of[o] and lives(life_of[o]) then
-      line[#line + 1], seen[o], lost = o, true, true
+    local id = set[i]
+    if not seen[id] and heartbeat_of[id] and is_alive(heartbeat_of[id]) then
+      list[#list + 1], seen[id], restored = id, true, true
     end
   end
-  if lost then
+  if restored then
     local at = {}
-    for i, o in ipairs(line) do
-      at[o] = at[o] or i
+    for i, id in ipairs(list) do
+      at[id] = at[id] or i
     end
-    table.sort(line, function(a, b)
-      local ka, kb = kept[a] or 0, kept[b] or 0
+    table.sort(list, function(a, b)
+      local ka, kb = expiry_of[a] or 0, expiry_of[b] or 0
       return ka < kb or ka == kb and at[a] < at[b]
     end)
   end
 
-  local stay, moved, dead, before, up, first = {}, {}, {}, now + math.max(ttl, 0), 0, true
-  for _, o in ipairs(line) do
-    if seen[o] then
-      seen[o] = nil -- a second time in the list: once is enough
-      local score = kept[o]
-      local gone = not score and not life_of[o] -- nothing says who that is
-      if judge and o ~= owner and (first or life_of[o]) then
-        gone = gone or not lives(life_of[o], score)
+  local survivors, moved, dead, previous, gained, first = {}, {}, {}, now + math.max(ttl, 0), 0, true
+  for _, id in ipairs(list) do
+    if seen[id] then
+      seen[id] = nil -- skip duplicates in the list
+      local score = expiry_of[id]
+      local is_dead = not score and not heartbeat_of[id] -- nothing is known about this ticket
+      if remove_dead and id ~= ticket and (first or heartbeat_of[id]) then
+        is_dead = is_dead or not is_alive(heartbeat_of[id], score)
       end
-      if gone then
-        dead[#dead + 1] = o
-        up = up + math.max((score or 0) - before, 0)
+      if is_dead then
+        dead[#dead + 1] = id
+        gained = gained + math.max((score or 0) - previous, 0)
       else
         first = false
-        stay[#stay + 1] = o
-        if not score or up > 0 then
-          moved[#moved + 1] = string.format('%.0f', (score or before + beat) - up)
-          moved[#moved + 1] = o
+        survivors[#survivors + 1] = id
+        if not score or gained > 0 then
+          moved[#moved + 1] = string.format('%.0f', (score or previous + heartbeat_timeout) - gained)
+          moved[#moved + 1] = id
         end
-        life_of[o] = nil
+        heartbeat_of[id] = nil
       end
-      kept[o] = nil
-      before = math.max(score or before, before)
+      expiry_of[id] = nil
+      previous = math.max(score or previous, previous)
     end
   end
-  local past = {} -- lives that belong to nobody in the queue
-  for o in pairs(life_of) do
-    past[#past + 1] = o
+  local orphans = {} -- heartbeats without a ticket in the queue
+  for id in pairs(heartbeat_of) do
+    orphans[#orphans + 1] = id
   end
-  for o in pairs(kept) do -- places of nobody in the list, and not alive
-    dead[#dead + 1] = o
+  for id in pairs(expiry_of) do -- tickets that are neither in the list nor alive
+    dead[#dead + 1] = id
   end
-  local life_left = redis.call('PTTL', queue)
+  local queue_ttl = redis.call('PTTL', queue)
   redis.call('DEL', queue)
-  in_parts(stay, function(...)
+  in_chunks(survivors, function(...)
     redis.call('RPUSH', queue, ...)
   end)
-  if life_left > 0 then
-    redis.call('PEXPIRE', queue, life_left)
+  if queue_ttl > 0 then
+    redis.call('PEXPIRE', queue, queue_ttl)
   end
-  in_parts(dead, function(...)
+  in_chunks(dead, function(...)
     redis.call('ZREM', timeout, ...)
   end)
-  in_parts(moved, function(...)
+  in_chunks(moved, function(...)
     redis.call('ZADD', timeout, ...)
   end)
-  in_parts(past, function(...)
+  in_chunks(orphans, function(...)
     redis.call('ZREM', alive, ...)
   end)
-  if stay[1] and (waiting == 0 or places == 0) then
-    keep(latest()) -- list or sorted set were gone, and are made anew
+  if survivors[1] and (waiting == 0 or tickets == 0) then
+    refresh_expiry(last_expiry()) -- the list or the sorted set was recreated, and has no TTL
   end
-  head = stay[1]
-  place = redis.call('ZSCORE', timeout, owner)
+  head = survivors[1]
+  expiry = redis.call('ZSCORE', timeout, ticket)
 end
 
--- mind gives those of ours in the queue whose life nobody knows a beat to show that
--- they live. The private key was lost, as memory that is too small evicts it: who
--- died before would be taken for one of Redisson's, who are silent while they wait.
-local function mind()
-  local known = pairs_of(redis.call('ZRANGE', alive, 0, -1, 'WITHSCORES'))
-  local set, given, last = redis.call('ZRANGE', timeout, 0, -1, 'WITHSCORES'), {}, now
+-- restore_heartbeats gives each Go waiter without a heartbeat one heartbeat timeout to show that it is
+-- alive. That is needed if the alive key was lost, for example by eviction. A dead Go waiter would
+-- otherwise look like a Redisson waiter, which never sends heartbeats.
+local function restore_heartbeats()
+  local known = scores_of(redis.call('ZRANGE', alive, 0, -1, 'WITHSCORES'))
+  local set, added, last = redis.call('ZRANGE', timeout, 0, -1, 'WITHSCORES'), {}, now
   for i = 1, #set, 2 do
-    if ours(set[i]) and not known[set[i]] then
-      given[#given + 1], given[#given + 2] = string.format('%.0f', now + beat), set[i]
+    if is_go_waiter(set[i]) and not known[set[i]] then
+      added[#added + 1], added[#added + 2] = string.format('%.0f', now + heartbeat_timeout), set[i]
     end
     last = math.max(last, tonumber(set[i + 1]))
   end
-  in_parts(given, function(...)
+  in_chunks(added, function(...)
     redis.call('ZADD', alive, ...)
   end)
   if redis.call('PTTL', alive) == -1 then
@@ -187,70 +186,71 @@ local function mind()
   end
 end
 
-if head and head ~= owner and ours(head) and redis.call('ZSCORE', timeout, head) and not redis.call('ZSCORE', alive, head) then
-  mind()
+if head and head ~= ticket and is_go_waiter(head)
+  and redis.call('ZSCORE', timeout, head) and not redis.call('ZSCORE', alive, head) then
+  restore_heartbeats()
 end
 
-local judge = false
-if head and head ~= owner and not lives(redis.call('ZSCORE', alive, head), redis.call('ZSCORE', timeout, head)) then
-  -- Who has been cut off itself, by a server that stood still for example, is
-  -- no judge of others: it speaks up first. Who comes by is.
-  judge = not life or tonumber(life) - now >= beat / 3
+local remove_dead = false
+if head and head ~= ticket and not is_alive(redis.call('ZSCORE', alive, head), redis.call('ZSCORE', timeout, head)) then
+  -- A waiter whose own heartbeat is overdue, for example after a server stall, must not declare others
+  -- dead. It renews its heartbeat first. A caller that has no heartbeat yet may remove them.
+  remove_dead = not heartbeat or tonumber(heartbeat) - now >= heartbeat_timeout / 3
 end
-if judge or waiting ~= places then
-  local was = head
-  sort_out(judge)
-  if free and head and head ~= was and head ~= owner then
-    tell_next(channel, head)
+if remove_dead or waiting ~= tickets then
+  local old_head = head
+  prune_queue(remove_dead)
+  if free and head and head ~= old_head and head ~= ticket then
+    notify_next(channel, head)
   end
 end
 
-if entered or free and (not head or head == owner) then
-  if place then
-    if head == owner then
+if regrant or free and (not head or head == ticket) then
+  if expiry then
+    if head == ticket then
       redis.call('LPOP', queue)
     else
-      redis.call('LREM', queue, 1, owner)
+      redis.call('LREM', queue, 1, ticket)
     end
-    redis.call('ZREM', timeout, owner)
-    redis.call('ZREM', alive, owner)
-    shift(redis.call('ZRANGEBYSCORE', timeout, place, '+inf', 'WITHSCORES'), -wait)
+    redis.call('ZREM', timeout, ticket)
+    redis.call('ZREM', alive, ticket)
+    shift(redis.call('ZRANGEBYSCORE', timeout, expiry, '+inf', 'WITHSCORES'), -ticket_timeout)
   end
   redis.call('HSET', lock, holder, 1)
-  redis.call('PEXPIRE', lock, left)
-  return { 1, now, left }
+  redis.call('PEXPIRE', lock, grant_ttl)
+  return { 1, now, grant_ttl }
 end
 
 local rank = 0
-if wait > 0 then
+if ticket_timeout > 0 then
   local last
-  if not place then
+  if not expiry then
     local tail = redis.call('LINDEX', queue, -1)
     local after = tail and redis.call('ZSCORE', timeout, tail) or 0
-    last = math.max(tonumber(after), now + math.max(ttl, 0)) + wait
-    redis.call('RPUSH', queue, owner)
-    redis.call('ZADD', timeout, string.format('%.0f', last), owner)
-  elseif tonumber(place) - now < math.min(beat, wait) then
-    -- Its place ends soon, though it is still here: Redisson would drop it.
-    local by = now + math.max(ttl, 0) + wait - tonumber(place)
+    last = math.max(tonumber(after), now + math.max(ttl, 0)) + ticket_timeout
+    redis.call('RPUSH', queue, ticket)
+    redis.call('ZADD', timeout, string.format('%.0f', last), ticket)
+  elseif tonumber(expiry) - now < math.min(heartbeat_timeout, ticket_timeout) then
+    -- The waiter is alive, but its ticket expires soon, and Redisson would then remove it.
+    local by = now + math.max(ttl, 0) + ticket_timeout - tonumber(expiry)
     if by > 0 then
-      last = shift(redis.call('ZRANGEBYSCORE', timeout, place, '+inf', 'WITHSCORES'), by)
+      last = shift(redis.call('ZRANGEBYSCORE', timeout, expiry, '+inf', 'WITHSCORES'), by)
     end
   end
-  redis.call('ZADD', alive, string.format('%.0f', now + beat), owner)
-  if last or not life then -- without a life the private key may be new
-    keep(last or latest())
+  redis.call('ZADD', alive, string.format('%.0f', now + heartbeat_timeout), ticket)
+  if last or not heartbeat then -- without a previous heartbeat, the alive key may be new
+    refresh_expiry(last or last_expiry())
   end
-  rank = redis.call('ZRANK', timeout, owner)
+  rank = redis.call('ZRANK', timeout, ticket)
 end
 if ttl == -1 then
-  return { 2, now, -1, there }
+  return { 2, now, -1, stored }
 end
 if not free then
-  -- When the lease runs out nobody is told: the first tries first.
-  return { 2, now, ttl + math.min(rank, 5) * 20, there }
+  -- Nobody is notified when the lease expires. Stagger the retries so that the first waiter tries first.
+  return { 2, now, ttl + math.min(rank, 5) * 20, stored }
 end
--- It is the turn of somebody who was told, and may be dead. Those behind look
--- after it, the nearer the more often, to learn of the lease it gets.
-local ends = tonumber(redis.call('ZSCORE', alive, head) or redis.call('ZSCORE', timeout, head) or now)
-return { 2, now, math.max(math.min(ends - now + 1, math.max(rank, 1) * 100), 1) }
+-- The lock is free, and the first waiter has been notified but may be dead. The others poll to learn the
+-- lease that it gets. The closer a waiter is to the head, the more often it polls.
+local head_expiry = tonumber(redis.call('ZSCORE', alive, head) or redis.call('ZSCORE', timeout, head) or now)
+return { 2, now, math.max(math.min(head_expiry - now + 1, math.max(rank, 1) * 100), 1) }

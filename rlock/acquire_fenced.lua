@@ -1,16 +1,17 @@
--- acquire_fenced.lua: acquire.lua, with a fencing token.
+-- acquire_fenced.lua: like acquire.lua, but also issue a fencing token.
 --
 -- KEYS[1]  lock    see lib_holder.lua
--- KEYS[2]  token   integer without expiry: the last token that was given; absent: none was
--- ARGV[1]  holder, ARGV[2] ends, ARGV[3] lease, ARGV[4] count: see acquire.lua
--- ARGV[5]  source  'clock': the token is at least the server's time in microseconds; nil: it only counts
+-- KEYS[2]  token   integer without expiry: the last token issued; absent if there is none
+-- ARGV[1]  holder, ARGV[2] deadline, ARGV[3] lease, ARGV[4] count: see acquire.lua
+-- ARGV[5]  source  'clock': the token is at least the server time in microseconds; absent: it is a counter
 --
--- Returns  {1, now, left, token}  taken; token is larger than every one before
---          {2 to 5, …}            see acquire.lua
---          {6, now}               KEYS[2] holds no token that could grow, or the clock is past the
---                                 largest token; nothing was written
--- Writes   KEYS[1], KEYS[2], which never falls      Publishes  nothing
--- Repeat   safe: see acquire.lua. A further copy leaves a gap between two tokens
+-- Returns  {1, now, ttl, token}  acquired; token is larger than all earlier ones
+--          {0, now}              count includes holds that have been lost; nothing was written
+--          {2 to 5, …}           see acquire.lua
+--          {6, now}              KEYS[2] holds no token that can be incremented, or the clock is past the
+--                                largest token; nothing was written
+-- Writes   KEYS[1]; KEYS[2], which never decreases      Publishes  nothing
+-- Repeat   safe: see acquire.lua. A duplicate leaves a gap between two tokens
 local lock, holder, count = KEYS[1], ARGV[1], ARGV[4]
 
 local now = clock()
@@ -20,36 +21,36 @@ if last and by_clock then
   local time = redis.call('TIME')
   last = math.max(last, time[1] * 1000000 + time[2] - 1)
 end
-if not last or last >= 4503599627370495 then -- 2^52 - 1: the next one has to be exact, too
+if not last or last >= 4503599627370495 then -- 2^52 - 1: the next token must be exact too
   return { 6, now }
 end
-if tonumber(count) > 1 and redis.call('HLEN', lock) < 2 and redis.call('HEXISTS', lock, holder) == 0 then -- the holds beside it were lost
-  return { 0, now }
+if tonumber(count) > 1 and redis.call('HLEN', lock) < 2 and redis.call('HEXISTS', lock, holder) == 0 then
+  return { 0, now } -- the client's other holds were lost
 end
-local left = math.min(tonumber(ARGV[2]) - now, tonumber(ARGV[3]))
-if left <= 0 then
+local ttl = math.min(tonumber(ARGV[2]) - now, tonumber(ARGV[3]))
+if ttl <= 0 then
   return { 3, now }
 end
-local there = redis.call('HLEN', lock)
-if there > 1 then
+local holders = redis.call('HLEN', lock)
+if holders > 1 then
   return { 5, now }
-elseif there == 1 then
-  local present, ttl = redis.call('HKEYS', lock)[1], redis.call('PTTL', lock)
-  local number, mine = number_of(present, client_of(holder)), number_of(holder, client_of(holder))
-  if not number then
-    return { 2, now, ttl, present }
-  elseif number > mine then
+elseif holders == 1 then
+  local current, current_ttl = redis.call('HKEYS', lock)[1], redis.call('PTTL', lock)
+  local seq, own_seq = seq_of(current, client_of(holder)), seq_of(holder, client_of(holder))
+  if not seq then
+    return { 2, now, current_ttl, current }
+  elseif seq > own_seq then
     return { 4, now }
-  elseif number == mine then
-    left = math.max(left, ttl)
+  elseif seq == own_seq then
+    ttl = math.max(ttl, current_ttl)
   end
-  pass_on(lock, present, holder, count, left)
+  replace_holder(lock, current, holder, count, ttl)
 else
   redis.call('HSET', lock, holder, count)
-  redis.call('PEXPIRE', lock, left)
+  redis.call('PEXPIRE', lock, ttl)
 end
 if by_clock then
   redis.call('SET', KEYS[2], string.format('%.0f', last + 1)) -- Lua's own conversion keeps only 14 digits
-  return { 1, now, left, last + 1 }
+  return { 1, now, ttl, last + 1 }
 end
-return { 1, now, left, redis.call('INCR', KEYS[2]) }
+return { 1, now, ttl, redis.call('INCR', KEYS[2]) }

@@ -1,17 +1,17 @@
--- delete_token.lua: remove the token of a name that is used no more.
+-- delete_token.lua: delete the token of a name that is no longer used.
 --
--- KEYS[1]  lock   see lib_holder.lua
--- KEYS[2]  token  integer without expiry: the last token that was given; absent: none was
--- ARGV[1]  ends   when this request ends, by the server's clock in ms
+-- KEYS[1]  lock      see lib_holder.lua
+-- KEYS[2]  token     integer without expiry: the last token issued; absent if there is none
+-- ARGV[1]  deadline  server time in ms at which this request expires
 --
--- Returns  {1, now}        removed
---          {0, now}        there was none
---          {2, now, left}  refused: somebody holds the lock, for so many ms; -1: without expiry
---          {3, now}        the request had ended; nothing was written
---          {6, now}        KEYS[2] holds no token; nothing was written
+-- Returns  {1, now}       deleted
+--          {0, now}       there was no token
+--          {2, now, ttl}  busy: the lock is held for ttl ms; -1: no expiry
+--          {3, now}       the deadline has passed; nothing was written
+--          {6, now}       KEYS[2] holds something other than a token; nothing was written
 -- Writes   KEYS[2]      Publishes  nothing
--- Repeat   safe until the request's end: whoever uses the name again so soon after it was
---          given up may lose the new token
+-- Repeat   safe, unless the name is used again before the deadline: a duplicate could then delete the
+--          new token
 local lock, token = KEYS[1], KEYS[2]
 
 local now = clock()

@@ -1,16 +1,16 @@
--- force.lua: open a lock for a holder that was seen there.
+-- force.lua: release a lock if the given holder still holds it.
 --
--- KEYS[1]  lock     see lib_holder.lua
--- ARGV[1]  holder   who has it, of whichever client
--- ARGV[2]  channel  told that the lock is free; '': nobody is
--- ARGV[3]  ends     when this request ends, by the server's clock in ms
+-- KEYS[1]  lock      see lib_holder.lua
+-- ARGV[1]  holder    the holder ID to remove, of any client
+-- ARGV[2]  channel   where to publish the release; '': don't publish
+-- ARGV[3]  deadline  server time in ms at which this request expires
 --
--- Returns  {1, now, listeners}  opened; -1: the notification was refused
---          {0, now}             this holder doesn't have it any more; the lock was left alone
---          {3, now}             the request had ended; nothing was written
--- Writes   KEYS[1]      Publishes  '0' if it was held
--- Repeat   safe: the next holder has another name. One of Redisson's may come back, but not
---          before the request's end
+-- Returns  {1, now, subscribers}  released; -1: PUBLISH was rejected
+--          {0, now}               that holder no longer holds the lock; nothing was written
+--          {3, now}               the deadline has passed; nothing was written
+-- Writes   KEYS[1]      Publishes  '0' if the lock was released
+-- Repeat   safe: the next holder has a different ID. Redisson does reuse holder IDs; the deadline limits
+--          how long a duplicate could affect such a holder
 local lock, holder, channel = KEYS[1], ARGV[1], ARGV[2]
 
 local now = clock()
@@ -20,4 +20,4 @@ end
 if redis.call('HLEN', lock) ~= 1 or redis.call('HDEL', lock, holder) == 0 then
   return { 0, now }
 end
-return { 1, now, tell(channel) }
+return { 1, now, publish(channel) }

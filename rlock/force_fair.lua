@@ -1,15 +1,15 @@
--- force_fair.lua: open a fair lock for a holder that was seen there.
+-- force_fair.lua: release a fair lock if the given holder still holds it.
 --
--- KEYS[1]  lock     see lib_holder.lua
--- KEYS[2]  queue, timeout, alive: see lib_queue.lua
--- ARGV[1]  holder   who has it, of whichever client
--- ARGV[2]  channel  of the lock; each waiter's is <channel>:<holder>
--- ARGV[3]  ends     when this request ends, by the server's clock in ms
+-- KEYS[1]  lock      see lib_holder.lua
+-- KEYS[2]  queue, KEYS[3] timeout, KEYS[4] alive: see lib_queue.lua
+-- ARGV[1]  holder    the holder ID to remove, of any client
+-- ARGV[2]  channel   the lock's channel; each waiter's is <channel>:<ticket>
+-- ARGV[3]  deadline  server time in ms at which this request expires
 --
--- Returns  {1, now, listeners}  opened; -1: the notification was refused
---          {0, now}             this holder doesn't have it any more; the lock was left alone
---          {3, now}             the request had ended; nothing was written
--- Writes   KEYS[1]      Publishes  '0' to who is next, if it was held
+-- Returns  {1, now, subscribers}  released; -1: PUBLISH was rejected
+--          {0, now}               that holder no longer holds the lock; nothing was written
+--          {3, now}               the deadline has passed; nothing was written
+-- Writes   KEYS[1]      Publishes  '0' to the next waiter, if the lock was released
 -- Repeat   safe: see force.lua
 local lock, holder, channel = KEYS[1], ARGV[1], ARGV[2]
 
@@ -19,6 +19,6 @@ end
 if redis.call('HLEN', lock) ~= 1 or redis.call('HEXISTS', lock, holder) == 0 then
   return { 0, now }
 end
-local next = next_up()
+local next = next_waiter()
 redis.call('DEL', lock)
-return { 1, now, tell_next(channel, next) }
+return { 1, now, notify_next(channel, next) }

@@ -1,46 +1,50 @@
--- lib_holder.lua: opens the scripts of the exclusive locks (except acquire.lua, release.lua and renew.lua): who holds
--- a lock, and what time it is.
+-- lib_holder.lua: shared functions for holder IDs, the server's clock and publishing. It is prepended to
+-- all scripts of this package except acquire.lua, release.lua and renew.lua.
 --
--- KEYS[1]  lock  hash: holder -> number of holds; absent = free. A holder of this module is
---                <client id>:<owner id>:<number>. The number grows with every acquisition
---                of a client and never comes back, so a copy of a command that comes late
---                finds nothing that it could touch
--- ARGV     of the script that follows
+-- KEYS[1]  lock  hash: holder ID -> number of holds; absent if the lock is free. A holder ID of this
+--                module is <client id>:<owner id>:<sequence number>. The number grows with every acquire
+--                of a client and is never reused, so a delayed duplicate finds nothing that it could change
+-- ARGV     see the script that follows
 --
--- Returns  nothing: these are functions
--- Writes   what the script that follows says, through them      Publishes  likewise
+-- Returns  nothing: this file only defines functions
+-- Writes   see the script that follows      Publishes  see the script that follows
 -- Repeat   see the script that follows
+
+-- clock returns the server time in milliseconds.
 local function clock()
   local t = redis.call('TIME')
   return t[1] * 1000 + math.floor(t[2] / 1000)
 end
 
--- number_of returns the number of the client's own holder, nil for one of somebody else.
-local function number_of(holder, client)
+-- seq_of returns the sequence number of a holder ID if it belongs to client, and otherwise false or nil.
+local function seq_of(holder, client)
   return string.sub(holder, 1, #client) == client and tonumber(string.match(holder, ':(%d+)$'))
 end
 
+-- client_of returns the client ID of a holder ID, including the colon.
 local function client_of(holder)
   return string.match(holder, '^[^:]*:')
 end
 
--- pass_on has one holder take the place of another, with so many holds, for so many ms. The order
--- matters. Behind a command that needs no memory, HSET may have some though it is full. And the hash is never
--- empty in between: it would go, and in a cluster slot that moves no script can make it again.
-local function pass_on(lock, from, to, count, left)
-  redis.call('PEXPIRE', lock, left)
+-- replace_holder replaces one holder ID with another, and sets the hold count and the TTL in ms.
+--
+-- The order of the commands matters. PEXPIRE is first because it needs no memory: after one write, Redis
+-- lets a script run HSET even at maxmemory. HDEL is last so that the hash is never empty. An empty hash is
+-- deleted, and a script can't recreate a key while its cluster slot is migrating.
+local function replace_holder(lock, from, to, count, ttl)
+  redis.call('PEXPIRE', lock, ttl)
   redis.call('HSET', lock, to, count)
   if from ~= to then
     redis.call('HDEL', lock, from)
   end
 end
 
--- tell publishes a release and returns how many listen, -1 if that was refused: a user
--- without rights to the channel must still be able to unlock.
-local function tell(channel)
+-- publish announces a release, and returns the number of subscribers, or -1 if PUBLISH was rejected.
+-- A user without ACL permissions for the channel must still be able to unlock.
+local function publish(channel)
   if channel == '' then
     return 0
   end
-  local told = redis.pcall('PUBLISH', channel, '0')
-  return type(told) == 'number' and told or -1
+  local subscribers = redis.pcall('PUBLISH', channel, '0')
+  return type(subscribers) == 'number' and subscribers or -1
 end

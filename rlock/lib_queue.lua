@@ -1,44 +1,43 @@
--- lib_queue.lua: the queue of a fair lock. It follows lib_holder.lua in each of its
--- scripts, and only defines what they share.
+-- lib_queue.lua: shared functions for the queue of a fair lock. It follows lib_holder.lua in each of the
+-- fair lock's scripts.
 --
--- KEYS[2]  queue    list of holders to be, the next one first
--- KEYS[3]  timeout  sorted set: holder to be -> epoch ms until which its place is kept;
---                   each is later than the one before by its wait time
--- KEYS[4]  alive    private sorted set: holder to be -> epoch ms until which it lives.
---                   Redisson's aren't in it
--- KEYS[5]  none     never exists: so Redis runs none of these while the lock's cluster slot moves
--- ARGV[n]  nothing of its own
+-- KEYS[2]  queue    list of ticket IDs, the next waiter first
+-- KEYS[3]  timeout  sorted set: ticket ID -> epoch ms at which the ticket expires. Each ticket expires
+--                   one ticket timeout after the previous one
+-- KEYS[4]  alive    sorted set of heartbeats: ticket ID -> epoch ms until which the waiter counts as
+--                   alive. Redisson doesn't use it
+-- KEYS[5]  guard    never exists, so Redis rejects the script while the lock's cluster slot is migrating
+-- ARGV     see the script that follows
 --
--- Returns  nothing
--- Repeat   it reads the server's clock and writes nothing by itself
+-- Returns  nothing: this file only defines variables and functions
+-- Repeat   safe: by itself it only reads the server's clock
 local queue, timeout, alive = KEYS[2], KEYS[3], KEYS[4]
 local now = clock()
 
--- in_parts calls f with 1000 values of list at a time: Lua passes on some
--- thousands at most.
-local function in_parts(list, f)
+-- in_chunks calls f with up to 1000 values of list at a time, because Lua can unpack only a few thousand.
+local function in_chunks(list, f)
   for i = 1, #list, 1000 do
     f(unpack(list, i, math.min(i + 999, #list)))
   end
 end
 
--- ours reports whether a waiter is one of this module's: Redisson's have two parts, a
--- client and a thread.
-local function ours(owner)
-  return string.find(owner, '^[^:]*:.*:%d+$')
+-- is_go_waiter reports whether a ticket ID belongs to this module. Redisson's IDs have only two parts,
+-- a client and a thread.
+local function is_go_waiter(ticket)
+  return string.find(ticket, '^[^:]*:.*:%d+$')
 end
 
--- lives reports whether a waiter counts: one of ours as long as it says so, one
--- of Redisson's, which says nothing, as long as its place is kept.
-local function lives(life, kept)
-  if life then
-    return tonumber(life) >= now
+-- is_alive reports whether a waiter is alive. A Go waiter is alive until its heartbeat expires. A Redisson
+-- waiter has no heartbeat, and is alive until its ticket expires.
+local function is_alive(heartbeat, expiry)
+  if heartbeat then
+    return tonumber(heartbeat) >= now
   end
-  return kept and tonumber(kept) > now
+  return expiry and tonumber(expiry) > now
 end
 
--- pairs_of makes a table of what ZRANGE ... WITHSCORES answers.
-local function pairs_of(flat)
+-- scores_of converts a reply of ZRANGE ... WITHSCORES into a table of member -> score.
+local function scores_of(flat)
   local scores = {}
   for i = 1, #flat, 2 do
     scores[flat[i]] = tonumber(flat[i + 1])
@@ -46,50 +45,50 @@ local function pairs_of(flat)
   return scores
 end
 
--- shift moves the places of a ZRANGE ... WITHSCORES answer by so many ms, all
--- in one command, and returns the latest.
+-- shift adds by ms to the expiry of the tickets in a reply of ZRANGE ... WITHSCORES, and returns the
+-- latest expiry.
 local function shift(flat, by)
   local moved, last = {}, 0
   for i = 1, #flat, 2 do
     last = tonumber(flat[i + 1]) + by
     moved[i], moved[i + 1] = string.format('%.0f', last), flat[i]
   end
-  in_parts(moved, function(...)
+  in_chunks(moved, function(...)
     redis.call('ZADD', timeout, ...)
   end)
   return last
 end
 
--- next_up returns who is to be told that the lock is free: the first who counts,
--- or, if nobody does, the first, who may just be late. besides is passed over.
--- pcall: a key of another type must not keep the lock from being released.
-local function next_up(besides)
+-- next_waiter returns the ticket to notify that the lock is free, ignoring the ticket skip. That is the
+-- first live waiter or, if there is none, the first waiter, whose heartbeat may only be delayed.
+-- It uses pcall because a key of another type must not prevent a release.
+local function next_waiter(skip)
   local first = redis.pcall('LINDEX', queue, 0)
   if type(first) ~= 'string' then
     return nil
   end
-  local life, kept = redis.pcall('ZSCORE', alive, first), redis.pcall('ZSCORE', timeout, first)
-  if type(life) == 'table' or type(kept) == 'table' then
+  local heartbeat, expiry = redis.pcall('ZSCORE', alive, first), redis.pcall('ZSCORE', timeout, first)
+  if type(heartbeat) == 'table' or type(expiry) == 'table' then
     return first
   end
-  if first ~= besides and lives(life, kept) then
+  if first ~= skip and is_alive(heartbeat, expiry) then
     return first
   end
-  kept = pairs_of(redis.call('ZRANGE', timeout, 0, -1, 'WITHSCORES'))
-  life = pairs_of(redis.call('ZRANGE', alive, 0, -1, 'WITHSCORES'))
-  local late
-  for _, owner in ipairs(redis.call('LRANGE', queue, 0, -1)) do
-    if owner ~= besides then
-      if lives(life[owner], kept[owner]) then
-        return owner
+  expiry = scores_of(redis.call('ZRANGE', timeout, 0, -1, 'WITHSCORES'))
+  heartbeat = scores_of(redis.call('ZRANGE', alive, 0, -1, 'WITHSCORES'))
+  local fallback
+  for _, ticket in ipairs(redis.call('LRANGE', queue, 0, -1)) do
+    if ticket ~= skip then
+      if is_alive(heartbeat[ticket], expiry[ticket]) then
+        return ticket
       end
-      late = late or owner
+      fallback = fallback or ticket
     end
   end
-  return late
+  return fallback
 end
 
--- tell_next publishes to one waiter, and returns how many listen, -1 if that was refused.
-local function tell_next(channel, owner)
-  return owner and tell(channel .. ':' .. owner) or 0
+-- notify_next publishes to one waiter, and returns the number of subscribers, or -1 if PUBLISH was rejected.
+local function notify_next(channel, ticket)
+  return ticket and publish(channel .. ':' .. ticket) or 0
 end

@@ -1,16 +1,16 @@
--- raise_token.lua: let a lock's tokens grow from a given number on.
+-- raise_token.lua: make all future tokens of a lock larger than a given number.
 --
--- KEYS[1]  lock   see lib_holder.lua; not looked at
--- KEYS[2]  token  integer without expiry: the last token that was given; absent: none was
--- ARGV[1]  ends   when this request ends, by the server's clock in ms
--- ARGV[2]  least  integer >= 0: what the last token shall be at least
+-- KEYS[1]  lock      see lib_holder.lua; not accessed
+-- KEYS[2]  token     integer without expiry: the last token issued; absent if there is none
+-- ARGV[1]  deadline  server time in ms at which this request expires
+-- ARGV[2]  minimum   integer >= 0: the lower bound for the last token
 --
--- Returns  {1, now}  the last token is at least ARGV[2]
---          {3, now}  the request had ended; nothing was written
---          {6, now}  KEYS[2] holds no token; nothing was written
--- Writes   KEYS[2], which never falls      Publishes  nothing
--- Repeat   safe: running it twice leaves what running it once leaves
-local token, least = KEYS[2], ARGV[2]
+-- Returns  {1, now}  the last token is at least minimum
+--          {3, now}  the deadline has passed; nothing was written
+--          {6, now}  KEYS[2] holds something other than a token; nothing was written
+-- Writes   KEYS[2], which never decreases      Publishes  nothing
+-- Repeat   safe: it is idempotent
+local token, minimum = KEYS[2], ARGV[2]
 
 local now = clock()
 if tonumber(ARGV[1]) <= now then
@@ -20,7 +20,7 @@ local last = last_token(token)
 if not last then
   return { 6, now }
 end
-if last < tonumber(least) then
-  redis.call('SET', token, least)
+if last < tonumber(minimum) then
+  redis.call('SET', token, minimum)
 end
 return { 1, now }

@@ -1,37 +1,38 @@
--- release.lua: give back whatever this client has of a lock.
+-- release.lua: release a lock if this client holds it.
 --
--- KEYS[1]  lock     see acquire.lua
--- ARGV[1]  holder   the latest that may have it: earlier ones of this client are meant, too
--- ARGV[2]  channel  told that the lock is free; '': nobody is
--- ARGV[3]  stays    until then it stays taken, though nobody has it, by the server's clock in
---                   ms; 0: it becomes free. Its holder then is done.<holder>
+-- KEYS[1]  lock            see acquire.lua
+-- ARGV[1]  holder          the latest holder ID that may hold the lock; earlier IDs of this client match too
+-- ARGV[2]  channel         where to publish the release; '': don't publish
+-- ARGV[3]  reserved_until  server time in ms until which the lock stays reserved, under the holder ID
+--                          done.<holder>; 0: free it now
 --
--- Returns  listeners  released; -1: the notification was refused
---          {0, 0}     this client doesn't have it; the lock was left alone
--- Writes   KEYS[1]      Publishes  '0': who waits learns for how long yet
--- Repeat   safe: later holders of this client have a larger number
-local lock, holder, channel, stays = KEYS[1], ARGV[1], ARGV[2], ARGV[3]
+-- Returns  subscribers  released; -1: PUBLISH was rejected
+--          {0, 0}       this client doesn't hold the lock; nothing was written
+-- Writes   KEYS[1]      Publishes  '0', even if the lock stays reserved, so that waiters learn the new TTL
+-- Repeat   safe: later holder IDs of this client have larger sequence numbers
+local lock, holder, channel, reserved_until = KEYS[1], ARGV[1], ARGV[2], ARGV[3]
 
-local left = 0
-if stays ~= '0' then
+local ttl = 0
+if reserved_until ~= '0' then
   local time = redis.call('TIME')
-  left = stays - (time[1] * 1000 + math.floor(time[2] / 1000))
+  ttl = reserved_until - (time[1] * 1000 + math.floor(time[2] / 1000))
 end
-if left > 0 or redis.call('HDEL', lock, holder) == 0 then
-  local present = redis.call('HLEN', lock) == 1 and redis.call('HKEYS', lock)[1] or ''
-  local client, mine = string.match(holder, '^([^:]*):.*:(%d+)$')
-  local its_client, number = string.match(present, '^([^:]*):.*:(%d+)$')
-  if its_client ~= client or tonumber(number) > tonumber(mine) then
+if ttl > 0 or redis.call('HDEL', lock, holder) == 0 then
+  local current = redis.call('HLEN', lock) == 1 and redis.call('HKEYS', lock)[1] or ''
+  local client, own_seq = string.match(holder, '^([^:]*):.*:(%d+)$')
+  local current_client, seq = string.match(current, '^([^:]*):.*:(%d+)$')
+  if current_client ~= client or tonumber(seq) > tonumber(own_seq) then
     return { 0, 0 }
   end
-  if left > 0 then -- in this order: see pass_on in lib_holder.lua
-    redis.call('PEXPIRE', lock, left)
+  if ttl > 0 then -- the order matters; see replace_holder in lib_holder.lua
+    redis.call('PEXPIRE', lock, ttl)
     redis.call('HSET', lock, 'done.' .. holder, 1)
   end
-  redis.call('HDEL', lock, present)
+  redis.call('HDEL', lock, current)
 end
 if channel == '' then
   return 0
 end
-local listeners = redis.pcall('PUBLISH', channel, '0') -- a user without rights to the channel must still be able to unlock
-return type(listeners) == 'number' and listeners or -1
+-- pcall: a user without ACL permissions for the channel must still be able to unlock.
+local subscribers = redis.pcall('PUBLISH', channel, '0')
+return type(subscribers) == 'number' and subscribers or -1

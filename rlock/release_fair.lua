@@ -1,24 +1,24 @@
--- release_fair.lua: give a fair lock back, and tell the next in its queue.
+-- release_fair.lua: release a fair lock, and notify the next waiter.
 --
--- KEYS[1]  lock     see lib_holder.lua
--- KEYS[2]  queue, timeout, alive: see lib_queue.lua
--- ARGV[1]  holder   who has it
--- ARGV[2]  channel  of the lock; each waiter's is <channel>:<holder>
--- ARGV[3]  stays    see release.lua
+-- KEYS[1]  lock            see lib_holder.lua
+-- KEYS[2]  queue, KEYS[3] timeout, KEYS[4] alive: see lib_queue.lua
+-- ARGV[1]  holder          the current holder ID
+-- ARGV[2]  channel         the lock's channel; each waiter's is <channel>:<ticket>
+-- ARGV[3]  reserved_until  see release.lua
 --
--- Returns  {1, now, listeners}  released; -1: the notification was refused
---          {0, now}             the holder doesn't have it; the lock was left alone
--- Writes   KEYS[1]      Publishes  '0' to who is next
--- Repeat   safe: no holder comes back
+-- Returns  {1, now, subscribers}  released; -1: PUBLISH was rejected
+--          {0, now}               not held by that holder; nothing was written
+-- Writes   KEYS[1]      Publishes  '0' to the next waiter
+-- Repeat   safe: a holder ID is never reused
 local lock, holder, channel = KEYS[1], ARGV[1], ARGV[2]
 
 if redis.call('HLEN', lock) ~= 1 or redis.call('HEXISTS', lock, holder) == 0 then
   return { 0, now }
 end
-local next, left = next_up(), tonumber(ARGV[3]) - now
-if left > 0 then -- no client takes this holder for its own
-  pass_on(lock, holder, 'done.' .. holder, 1, left)
+local next, ttl = next_waiter(), tonumber(ARGV[3]) - now
+if ttl > 0 then -- with the prefix, no client mistakes the holder ID for its own
+  replace_holder(lock, holder, 'done.' .. holder, 1, ttl)
 else
   redis.call('DEL', lock)
 end
-return { 1, now, tell_next(channel, next) }
+return { 1, now, notify_next(channel, next) }

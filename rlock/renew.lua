@@ -1,25 +1,25 @@
--- renew.lua: give held locks a fresh lease.
+-- renew.lua: renew the leases of held locks.
 --
--- KEYS[i]    lock    hash: owner -> number of holds
+-- KEYS[i]    lock    hash: holder ID -> number of holds
 -- ARGV[1]    lease   integer > 0, milliseconds
--- ARGV[i+1]  owner   who should hold KEYS[i]
+-- ARGV[i+1]  holder  the holder ID that should hold KEYS[i]
 --
--- Returns  for each lock  1  the owner holds it, for at least lease more
---                         0  it doesn't; nothing was written
+-- Returns  for each lock  1  held, for at least lease ms from now
+--                         0  not held by that holder; nothing was written
 -- Writes   the expiry of KEYS[i], which is never shortened      Publishes  nothing
--- Repeat   safe: running it twice leaves what running it once leaves. Late, it
---          can only give what this owner holds then a lease more
+-- Repeat   safe: it is idempotent. A delayed duplicate can only add one lease to a lock that the
+--          same holder ID still holds
 local lease = tonumber(ARGV[1])
 
 local held = {}
 for i, lock in ipairs(KEYS) do
-  -- pcall: a key of another type is a lost hold, not a failure of the others.
-  local entered = redis.pcall('HEXISTS', lock, ARGV[i + 1])
-  held[i] = entered == 1 and redis.call('PTTL', lock) or false
+  -- pcall: a key of another type means that one hold is lost. It must not fail the other renewals.
+  local exists = redis.pcall('HEXISTS', lock, ARGV[i + 1])
+  held[i] = exists == 1 and redis.call('PTTL', lock) or false
 end
 for i, lock in ipairs(KEYS) do
   local ttl = held[i]
-  if ttl and ttl >= 0 and ttl <= lease then -- a renewal that replicas confirm has to write
+  if ttl and ttl >= 0 and ttl <= lease then -- <=: replicas can only acknowledge a renewal that writes
     redis.call('PEXPIRE', lock, ARGV[1])
   end
   held[i] = ttl and 1 or 0

@@ -1,44 +1,44 @@
--- transfer.lua: pass a lock from one holder to another: to one that only a handle names, or
--- back from there.
+-- transfer.lua: move a lock from one holder ID to another. Detach moves it to the ID in a handle, and
+-- Resume moves it from there.
 --
--- KEYS[1]  lock    see lib_holder.lua
--- ARGV[1]  from    who has it
--- ARGV[2]  to      who is to have it
--- ARGV[3]  ends    when this request ends, by the server's clock in ms
--- ARGV[4]  lease   integer > 0, milliseconds: it lasts for so long at least
--- ARGV[5]  first   the number of the first try to get it from a handle: what that client has with
---                  a smaller one is another hold. 0: from has it, and nobody else
+-- KEYS[1]  lock       see lib_holder.lua
+-- ARGV[1]  from       the current holder ID
+-- ARGV[2]  to         the new holder ID
+-- ARGV[3]  deadline   server time in ms at which this request expires
+-- ARGV[4]  lease      integer > 0, milliseconds: the minimum TTL afterwards
+-- ARGV[5]  first_seq  the sequence number of the first attempt to resume the handle. A holder ID of that
+--                     client with a smaller number belongs to another hold. 0: only from and to match
 --
--- Returns  {1, now, left}  passed on, for so many ms
---          {0, now}        from doesn't have it; nothing was written
---          {3, now}        the request had ended; nothing was written
---          {4, now}        a later request of this client was there before
--- Writes   KEYS[1], whose life is never shortened      Publishes  nothing
--- Repeat   safe: a further copy finds that to has it, or an earlier try of the same client,
---          and says so
-local lock, from, to, lease, first = KEYS[1], ARGV[1], ARGV[2], tonumber(ARGV[4]), tonumber(ARGV[5])
+-- Returns  {1, now, ttl}  transferred, and held for ttl ms
+--          {0, now}       from doesn't hold the lock; nothing was written
+--          {3, now}       the deadline has passed; nothing was written
+--          {4, now}       superseded by a later request of this client
+-- Writes   KEYS[1], whose TTL is never shortened      Publishes  nothing
+-- Repeat   safe: a retry finds the lock held by to, or by an earlier attempt of the same client, and
+--          reports success
+local lock, from, to, lease, first_seq = KEYS[1], ARGV[1], ARGV[2], tonumber(ARGV[4]), tonumber(ARGV[5])
 
 local now = clock()
-local left = math.min(tonumber(ARGV[3]) - now, lease)
-if left <= 0 then
+local ttl = math.min(tonumber(ARGV[3]) - now, lease)
+if ttl <= 0 then
   return { 3, now }
 end
-local present = redis.call('HLEN', lock) == 1 and redis.call('HKEYS', lock)[1]
-if not present then
+local current = redis.call('HLEN', lock) == 1 and redis.call('HKEYS', lock)[1]
+if not current then
   return { 0, now }
 end
-if present ~= from and present ~= to then
-  local mine = string.find(from, ':detached:0$') and to or from -- the other one is a handle's
-  local number = number_of(present, client_of(mine))
-  if first == 0 or not number or number < first then
+if current ~= from and current ~= to then
+  local own_id = string.find(from, ':detached:0$') and to or from -- the other one is the handle's ID
+  local seq = seq_of(current, client_of(own_id))
+  if first_seq == 0 or not seq or seq < first_seq then
     return { 0, now }
-  elseif number > number_of(mine, client_of(mine)) then
+  elseif seq > seq_of(own_id, client_of(own_id)) then
     return { 4, now }
   end
 end
-left = math.max(left, redis.call('PTTL', lock))
-if present == to then
+ttl = math.max(ttl, redis.call('PTTL', lock))
+if current == to then
   return { 1, now, redis.call('PTTL', lock) }
 end
-pass_on(lock, present, to, 1, left)
-return { 1, now, left }
+replace_holder(lock, current, to, 1, ttl)
+return { 1, now, ttl }
