@@ -13,10 +13,10 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// A name stays taken for its minimum time though the work ended at once, for everybody, also for
-// the owner who had it. Nobody does anything for that, and Unlock doesn't wait.
-func TestAtLeast(t *testing.T) {
-	const least = 400 * time.Millisecond
+// A lock that is released early stays reserved against everyone, including its previous owner. Unlock
+// doesn't wait, and no further command is needed to free the lock.
+func TestAtLeastKeepsTheLockReserved(t *testing.T) {
+	const minHold = 400 * time.Millisecond
 	c, other := connect(t), connect(t)
 	all := kinds(c)
 	all["Read"] = func(n string) holdfast.Locker { return c.RWLock(n).Read() }
@@ -26,12 +26,12 @@ func TestAtLeast(t *testing.T) {
 		t.Run(kind, func(t *testing.T) {
 			owner := holdfast.WithOwner(t.Context())
 			l := lock(t.Name())
-			began := time.Now()
-			h, err := l.Lock(owner, rlock.AtLeast(least))
+			start := time.Now()
+			h, err := l.Lock(owner, rlock.AtLeast(minHold))
 			require.NoError(t, err)
 			granted := time.Now()
 			require.NoError(t, h.Unlock(owner))
-			require.Less(t, time.Since(granted), least/2)
+			require.Less(t, time.Since(granted), minHold/2)
 
 			theirs := kinds(other)["Lock"](t.Name())
 			if kind == "Write" || kind == "Read" {
@@ -45,10 +45,10 @@ func TestAtLeast(t *testing.T) {
 					again = func() (*rlock.Hold, error) { return theirs.TryLock(t.Context()) }
 				}
 				_, err = again()
-				var taken *holdfast.NotAcquiredError
-				require.ErrorAs(t, err, &taken)
-				require.Positive(t, taken.Remaining)
-				require.LessOrEqual(t, taken.Remaining, least)
+				var busy *holdfast.NotAcquiredError
+				require.ErrorAs(t, err, &busy)
+				require.Positive(t, busy.Remaining)
+				require.LessOrEqual(t, busy.Remaining, minHold)
 			}
 			count, err := l.HoldCount(owner)
 			require.NoError(t, err)
@@ -56,17 +56,17 @@ func TestAtLeast(t *testing.T) {
 
 			next, err := theirs.Lock(t.Context())
 			require.NoError(t, err)
-			require.GreaterOrEqual(t, time.Since(began), least)
-			require.Less(t, time.Since(granted), least+time.Second, "who waits is in when the time is over")
+			require.GreaterOrEqual(t, time.Since(start), minHold)
+			require.Less(t, time.Since(granted), minHold+time.Second, "the waiter acquires when the reservation ends")
 			require.NoError(t, next.Unlock(t.Context()))
 		})
 	}
 }
 
-// The time belongs to the name: inner holds come and go, a fixed lease that is shorter ends the
-// hold and not the time, and a handle takes it along.
-func TestAtLeastOutlastsWhatIsInside(t *testing.T) {
-	const least = 500 * time.Millisecond
+// The minimum hold time belongs to the lock, not to one hold. It survives nested holds, the expiry of a
+// shorter fixed lease, and a transfer by handle.
+func TestAtLeastOutlastsTheHold(t *testing.T) {
+	const minHold = 500 * time.Millisecond
 	c, other := connect(t), connect(t)
 	free := func(name string) bool {
 		h, err := other.Lock(name).TryLock(t.Context())
@@ -77,36 +77,36 @@ func TestAtLeastOutlastsWhatIsInside(t *testing.T) {
 		require.NoError(t, h.Unlock(t.Context()))
 		return true
 	}
-	for what, use := range map[string]func(l *rlock.Lock) error{
-		"entered again": func(l *rlock.Lock) error {
+	for name, use := range map[string]func(l *rlock.Lock) error{
+		"re-entered": func(l *rlock.Lock) error {
 			return l.Do(t.Context(), func(ctx context.Context) error {
 				return l.Do(ctx, func(context.Context) error { return nil })
-			}, rlock.AtLeast(least))
+			}, rlock.AtLeast(minHold))
 		},
-		"of an inner hold": func(l *rlock.Lock) error {
+		"set by a nested hold": func(l *rlock.Lock) error {
 			return l.Do(t.Context(), func(ctx context.Context) error {
-				return l.Do(ctx, func(context.Context) error { return nil }, rlock.AtLeast(least))
+				return l.Do(ctx, func(context.Context) error { return nil }, rlock.AtLeast(minHold))
 			})
 		},
-		"lease over": func(l *rlock.Lock) error {
-			h, err := l.Lock(t.Context(), rlock.AtLeast(least), rlock.Lease(50*time.Millisecond))
+		"lease expired": func(l *rlock.Lock) error {
+			h, err := l.Lock(t.Context(), rlock.AtLeast(minHold), rlock.Lease(50*time.Millisecond))
 			if err == nil {
 				<-h.Context().Done()
 				require.ErrorIs(t, context.Cause(h.Context()), holdfast.ErrLost)
 			}
 			return err
 		},
-		"lease over, and another of the client waits": func(l *rlock.Lock) error {
-			_, err := l.Lock(t.Context(), rlock.AtLeast(least), rlock.Lease(50*time.Millisecond))
+		"lease expired with a local waiter": func(l *rlock.Lock) error {
+			_, err := l.Lock(t.Context(), rlock.AtLeast(minHold), rlock.Lease(50*time.Millisecond))
 			if err != nil {
 				return err
 			}
-			_, err = l.TryLock(t.Context(), rlock.Wait(least/2))
+			_, err = l.TryLock(t.Context(), rlock.Wait(minHold/2))
 			require.ErrorIs(t, err, holdfast.ErrNotAcquired)
 			return nil
 		},
 		"detached": func(l *rlock.Lock) error {
-			h, err := l.Lock(t.Context(), rlock.AtLeast(least))
+			h, err := l.Lock(t.Context(), rlock.AtLeast(minHold))
 			if err != nil {
 				return err
 			}
@@ -120,16 +120,16 @@ func TestAtLeastOutlastsWhatIsInside(t *testing.T) {
 			}
 			return h.Unlock(t.Context())
 		},
-		"handed on": func(l *rlock.Lock) error { // others of the same client wait for it
-			h, err := l.Lock(t.Context(), rlock.AtLeast(least))
+		"local handoff": func(l *rlock.Lock) error { // another caller of the same client is waiting
+			h, err := l.Lock(t.Context(), rlock.AtLeast(minHold))
 			if err != nil {
 				return err
 			}
-			ctx, cancel := context.WithTimeout(t.Context(), least/2)
+			ctx, cancel := context.WithTimeout(t.Context(), minHold/2)
 			defer cancel()
 			entered, waits := make(chan error, 1), make(chan struct{})
 			go func() {
-				_, err := l.Lock(noting{ctx, new(sync.Once), waits})
+				_, err := l.Lock(signalingContext{ctx, new(sync.Once), waits})
 				entered <- err
 			}()
 			<-waits
@@ -140,18 +140,18 @@ func TestAtLeastOutlastsWhatIsInside(t *testing.T) {
 			return nil
 		},
 	} {
-		t.Run(what, func(t *testing.T) {
+		t.Run(name, func(t *testing.T) {
 			l := c.Lock(t.Name())
-			began := time.Now()
+			start := time.Now()
 			require.NoError(t, use(l))
 			require.False(t, free(t.Name()))
-			redistest.Eventually(t, least+prompt, func() bool { return free(t.Name()) }, "the time is over")
-			require.GreaterOrEqual(t, time.Since(began), least)
+			redistest.Eventually(t, minHold+prompt, func() bool { return free(t.Name()) }, "the reservation ends")
+			require.GreaterOrEqual(t, time.Since(start), minHold)
 		})
 	}
 }
 
-// An acquisition that fails leaves the name free: nothing was done under it.
+// A failed acquisition reserves nothing, because no work was done under it.
 func TestAtLeastNeedsAGrant(t *testing.T) {
 	c, other := connect(t), connect(t)
 	h := held(t, other.Lock(t.Name()+" 2"))
@@ -165,7 +165,7 @@ func TestAtLeastNeedsAGrant(t *testing.T) {
 	}
 }
 
-func TestAtLeastOfNonsense(t *testing.T) {
+func TestAtLeastRejectsInvalidUse(t *testing.T) {
 	c := connect(t)
 	for _, d := range []time.Duration{-1, 30} {
 		_, err := c.Lock(t.Name()).TryLock(t.Context(), rlock.AtLeast(d))

@@ -17,7 +17,7 @@ func ExampleLock() {
 
 	lock := client.Lock("rlock-example:lock")
 	outer, _ := lock.Lock(ctx)
-	inner, _ := lock.Lock(outer.Context()) // re-enters: the context carries the owner
+	inner, _ := lock.Lock(outer.Context()) // re-enters: the context derives from the hold
 	count, _ := lock.HoldCount(outer.Context())
 	fmt.Println("holds:", count)
 	fmt.Println(inner.Unlock(ctx), outer.Unlock(ctx))
@@ -61,8 +61,8 @@ func ExampleOption() {
 	defer client.Close()
 	ctx := context.Background()
 
-	patient := []rlock.Option{rlock.Wait(5 * time.Second), rlock.Lease(30 * time.Second)}
-	hold, err := client.Lock("rlock-example:options").TryLock(ctx, patient...)
+	opts := []rlock.Option{rlock.Wait(5 * time.Second), rlock.Lease(30 * time.Second)}
+	hold, err := client.Lock("rlock-example:options").TryLock(ctx, opts...)
 	fmt.Println(err, hold.Unlock(ctx))
 	// Output:
 	// <nil> <nil>
@@ -82,7 +82,7 @@ func ExampleLockOption() {
 	// true
 }
 
-// The token goes with each write to whatever the lock protects; see module fence.
+// Send the token with each write to the resource that the lock protects. See module fence.
 func ExampleFencedLock() {
 	client, _ := holdfast.Open(rlock.URL())
 	defer client.Close()
@@ -104,8 +104,7 @@ func ExampleFencedLock() {
 	// <nil>
 }
 
-// After Redis has lost its data the tokens go on from the largest that the
-// database has seen.
+// After Redis has lost its data, continue from the largest token that the database has seen.
 func ExampleFencedLock_RaiseToken() {
 	client, _ := holdfast.Open(rlock.URL())
 	defer client.Close()
@@ -130,7 +129,7 @@ func ExampleSpinLock() {
 	defer client.Close()
 	ctx := context.Background()
 
-	lock := client.SpinLock("rlock-example:spin", nil) // 1 ms, doubling, to 128 ms
+	lock := client.SpinLock("rlock-example:spin", nil) // the default backoff doubles from 1 ms to 128 ms
 	hold, err := lock.TryLock(ctx, rlock.Wait(time.Second))
 	fmt.Println(err, hold.Unlock(ctx))
 	// Output:
@@ -167,7 +166,7 @@ func ExampleExponentialBackoff() {
 	// Output: true true true
 }
 
-// Waiters of any number of processes get in as they came.
+// Waiters acquire the lock in the order in which they arrive, across all processes.
 func ExampleFairLock() {
 	client, _ := holdfast.Open(rlock.URL())
 	defer client.Close()
@@ -177,11 +176,11 @@ func ExampleFairLock() {
 	hold, _ := lock.Lock(ctx)
 	served := make(chan bool)
 	go func() {
-		next, _ := lock.Lock(ctx) // stands in line
+		next, _ := lock.Lock(ctx) // joins the queue
 		served <- true
 		_ = next.Unlock(ctx)
 	}()
-	_, err := lock.TryLock(ctx) // doesn't, and passes nobody
+	_, err := lock.TryLock(ctx) // neither joins nor overtakes the queue
 	fmt.Println(errors.Is(err, holdfast.ErrNotAcquired))
 	_ = hold.Unlock(ctx)
 	fmt.Println(<-served)
@@ -190,7 +189,7 @@ func ExampleFairLock() {
 	// true
 }
 
-// Only a job that has started keeps the others away.
+// The lock stays reserved only if the job has started.
 func ExampleMayStay() {
 	client, _ := holdfast.Open(rlock.URL())
 	defer client.Close()

@@ -8,13 +8,13 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
-// URL is the server that the package's tests share.
+// URL returns the URL of the server that the package's tests share.
 func URL() string { return server.URL() }
 
-// Redis is a plain client of it, closed with the test.
+// Redis returns a go-redis client of that server. It is closed when the test ends.
 func Redis(t testing.TB, mod ...func(*redis.Options)) *redis.Client { return server.Client(t, mod...) }
 
-// FairScripts are the texts of the fair lock's scripts, by file.
+// FairScripts returns the sources of the fair lock's scripts, by file name.
 func FairScripts() map[string]string {
 	texts := make(map[string]string)
 	for _, s := range []*script.Script{acquireFairScript, releaseFairScript, forceFairScript, dequeueScript} {

@@ -15,13 +15,13 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
-// childEnv makes the test binary a process with many waiters, before any test of
-// it runs: server and name.
+// childEnv turns the test binary into a process with many waiters, instead of running tests. Its value
+// is the server's URL and the lock's name.
 const childEnv = "HOLDFAST_RLOCK_CHILD"
 
 const (
 	crowd     = 200
-	childFair = time.Second // its WithFairTimeout, and so its heartbeat
+	childFair = time.Second // the child's WithFairTimeout, and so its heartbeat timeout
 )
 
 func init() {
@@ -43,28 +43,28 @@ func init() {
 	select {} // until it is killed
 }
 
-// startCrowd starts the process and waits until all stand in line.
-func startCrowd(t *testing.T, l *line, url string) *exec.Cmd {
+// startCrowd starts the child process, and blocks until all its waiters are queued.
+func startCrowd(t *testing.T, l *fairQueue, url string) *exec.Cmd {
 	t.Helper()
 	cmd := exec.Command(os.Args[0])
 	cmd.Env = append(os.Environ(), childEnv+"="+url+" "+l.name)
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
 	require.NoError(t, cmd.Start())
 	t.Cleanup(func() {
-		_ = cmd.Process.Kill() // it was killed already, if all went well
+		_ = cmd.Process.Kill() // the test has already killed it, unless it failed
 		_ = cmd.Wait()
 	})
 	redistest.Eventually(t, time.Minute, func() bool { return len(l.owners()) >= crowd }, "the crowd waits")
 	return cmd
 }
 
-// A process with 200 waiters is killed. Who comes after gets in within a
-// heartbeat, and all the dead go at once, whether it stood in line before or not.
+// A process with 200 waiters is killed. The next waiter acquires the lock within one heartbeat timeout,
+// whether or not it was already queued. All dead waiters are removed together.
 func TestDeadWaitersAreSkippedTogether(t *testing.T) {
 	t.Parallel()
 	for _, queued := range []bool{true, false} {
 		t.Run(fmt.Sprint("queued=", queued), func(t *testing.T) {
-			l := newLine(t)
+			l := newFairQueue(t)
 			c := connect(t, holdfast.WithFairTimeout(childFair))
 			h := held(t, c.FairLock(l.name))
 			cmd := startCrowd(t, l, "redis://"+l.rdb.Options().Addr)

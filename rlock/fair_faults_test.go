@@ -21,7 +21,7 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// connectVia makes a client behind a proxy.
+// connectVia returns a fault proxy and a client that connects through it.
 func connectVia(t testing.TB, opts ...holdfast.Option) (*faultproxy.Proxy, *holdfast.Client) {
 	t.Helper()
 	rdb := rlock.Redis(t)
@@ -34,7 +34,7 @@ func connectVia(t testing.TB, opts ...holdfast.Option) (*faultproxy.Proxy, *hold
 	}), opts...)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
-	t.Cleanup(p.Cut) // before Close, which would sit out a read
+	t.Cleanup(p.Cut) // before Close, which would wait for a read to time out
 	return p, c
 }
 
@@ -49,22 +49,22 @@ func sending(t testing.TB, file string) faultproxy.Match {
 	}
 }
 
-// A caller whose context ends while the answer is held back leaves neither
-// hold nor place, whether it had got in or was queued.
+// A caller that is canceled while the reply is delayed leaves neither a hold nor a ticket, whether the
+// request acquired the lock or was queued.
 func TestFairCancelledLeavesNothing(t *testing.T) {
-	for _, taken := range []bool{false, true} {
+	for _, busy := range []bool{false, true} {
 		for _, by := range []string{"cancel", "deadline"} {
-			t.Run(fmt.Sprintf("taken=%v/%s", taken, by), func(t *testing.T) {
-				l := newLine(t)
+			t.Run(fmt.Sprintf("busy=%v/%s", busy, by), func(t *testing.T) {
+				l := newFairQueue(t)
 				p, c := connectVia(t, holdfast.WithLease(never))
 				other := connect(t)
 				var h *rlock.Hold
-				if taken {
+				if busy {
 					h = held(t, other.FairLock(l.name))
 				}
-				answer := make(chan struct{})
-				// Of each copy: there are several until the deadline.
-				kept := p.Add(faultproxy.Rule{Match: sending(t, "acquire_fair.lua"), Do: faultproxy.HoldReply(answer)})
+				reply := make(chan struct{})
+				// Delay every reply: the request is retried until the deadline.
+				kept := p.Add(faultproxy.Rule{Match: sending(t, "acquire_fair.lua"), Do: faultproxy.HoldReply(reply)})
 				ctx, cancel := context.WithCancel(t.Context())
 				if by == "deadline" {
 					ctx, cancel = context.WithTimeout(t.Context(), 1500*time.Millisecond) // after the script
@@ -82,11 +82,11 @@ func TestFairCancelledLeavesNothing(t *testing.T) {
 				err := <-got
 				require.Error(t, ctx.Err())
 				require.ErrorIs(t, err, ctx.Err())
-				close(answer)
+				close(reply)
 				redistest.Eventually(t, prompt, func() bool {
-					return l.gone() && (taken || l.rdb.Exists(t.Context(), l.name).Val() == 0)
+					return l.gone() && (busy || l.rdb.Exists(t.Context(), l.name).Val() == 0)
 				}, "nothing is left")
-				if taken {
+				if busy {
 					require.NoError(t, h.Unlock(t.Context()))
 				}
 				h, err = other.FairLock(l.name).TryLock(t.Context())
@@ -97,61 +97,60 @@ func TestFairCancelledLeavesNothing(t *testing.T) {
 	}
 }
 
-// A waiter that leaves before it learns of its place listens to nothing.
-func TestFairLeftBeforeTheAnswer(t *testing.T) {
-	l := newLine(t)
+// A waiter that is canceled before it learns of its ticket leaves no subscription.
+func TestFairCancelBeforeReplyLeavesNoSubscription(t *testing.T) {
+	l := newFairQueue(t)
 	h := held(t, connect(t).FairLock(l.name))
 	p, c := connectVia(t)
-	answer := make(chan struct{})
-	kept := p.Add(faultproxy.Rule{Match: sending(t, "acquire_fair.lua"), Times: 1, Do: faultproxy.HoldReply(answer)})
-	ctx, leave := context.WithCancel(t.Context())
+	reply := make(chan struct{})
+	kept := p.Add(faultproxy.Rule{Match: sending(t, "acquire_fair.lua"), Times: 1, Do: faultproxy.HoldReply(reply)})
+	ctx, cancel := context.WithCancel(t.Context())
 	got := make(chan error, 1)
 	go func() {
 		_, err := c.FairLock(l.name).Lock(ctx)
 		got <- err
 	}()
 	<-kept.Done()
-	leave()
+	cancel()
 	require.ErrorIs(t, <-got, context.Canceled)
-	close(answer)
+	close(reply)
 
-	// A channel that was asked for before this one stands now, too.
+	// Subscriptions are made in order, so once b is subscribed, a leaked one would be visible too.
 	o := order{test: t}
 	o.wait("b", c.FairLock(l.name), nil)
 	redistest.Eventually(t, prompt, func() bool {
 		channels, err := redistest.Channels(t.Context(), l.rdb, l.name)
 		return err == nil && len(channels) == 1 && strings.Contains(channels[0], ":b:")
-	}, "b alone listens")
+	}, "only b is subscribed")
 	require.NoError(t, h.Unlock(t.Context()))
 	o.wg.Wait()
 }
 
-// A request that comes when its waiter has got in, and left, finds nobody who wants a place: what
-// it makes goes when no further copy can come.
-func TestFairLateRequestLeavesNoPlace(t *testing.T) {
-	l := newLine(t)
+// A request that arrives after its waiter has acquired and released the lock creates an unwanted ticket.
+// The client removes it once no further duplicate can arrive.
+func TestFairDelayedRequestLeavesNoTicket(t *testing.T) {
+	l := newFairQueue(t)
 	p, c := connectVia(t, holdfast.WithLease(time.Second))
 	hold := make(chan struct{})
 	late := p.Add(faultproxy.Rule{Match: sending(t, "acquire_fair.lua"), Times: 1, Do: faultproxy.HoldRequest(hold)})
 	h := held(t, c.FairLock(l.name))
 	<-late.Done()
 	require.NoError(t, h.Unlock(t.Context()))
-	other := held(t, connect(t).FairLock(l.name)) // else the late one would take the lock
+	other := held(t, connect(t).FairLock(l.name)) // otherwise the delayed request would acquire the lock
 	close(hold)
 	l.await(1)
-	redistest.Eventually(t, prompt, l.gone, "its place is given up")
+	redistest.Eventually(t, prompt, l.gone, "its ticket is removed")
 	require.NoError(t, other.Unlock(t.Context()))
 }
 
-// A script whose reply was lost is sent again, and did its work
-// once: one hold, one place, one release.
-func TestFairRepliesLost(t *testing.T) {
+// A script whose reply was lost is retried, and takes effect once: one hold, one ticket, one release.
+func TestFairRetriesTakeEffectOnce(t *testing.T) {
 	for name, fault := range map[string]faultproxy.Action{
 		"reply lost": faultproxy.DropReply, "request lost": faultproxy.DropRequest,
 		"closed": faultproxy.CloseAfterForward, "closed before": faultproxy.CloseBeforeForward,
 	} {
 		t.Run(name, func(t *testing.T) {
-			l := newLine(t)
+			l := newFairQueue(t)
 			p, c := connectVia(t, holdfast.WithLease(never))
 			fair := c.FairLock(l.name)
 			owner := holdfast.WithOwnerID(t.Context(), "a")
@@ -167,14 +166,14 @@ func TestFairRepliesLost(t *testing.T) {
 			require.Equal(t, 1, n)
 
 			o := order{test: t}
-			lost = lose("acquire_fair.lua") // of the one that takes a place
+			lost = lose("acquire_fair.lua") // this time for a waiter that queues
 			o.wait("b", fair, nil)
 			<-lost.Done()
 			l.await(1)
 			o.wait("c", fair, nil)
 			l.await(2)
-			for place, kept := range l.scores() {
-				require.Less(t, kept, never+11*time.Minute, "one place adds its time once: %s", place)
+			for ticket, kept := range l.scores() {
+				require.Less(t, kept, never+11*time.Minute, "a ticket adds its timeout once: %s", ticket)
 			}
 
 			ctx, cancel := context.WithCancel(t.Context())
@@ -201,8 +200,8 @@ func TestFairRepliesLost(t *testing.T) {
 	}
 }
 
-// scripts is how many scripts the server was told to run.
-func scripts(t testing.TB, rdb *redis.Client) (calls int) {
+// scriptCalls returns how many scripts the server has received.
+func scriptCalls(t testing.TB, rdb *redis.Client) (calls int) {
 	t.Helper()
 	info, err := rdb.InfoMap(t.Context(), "commandstats").Result()
 	require.NoError(t, err)
@@ -217,61 +216,60 @@ func scripts(t testing.TB, rdb *redis.Client) (calls int) {
 	return calls
 }
 
-// A copy of an acquisition that stuck on its way, and arrives when the caller has long left,
-// can still take a free lock, or a place, until the end that it carries. After that it does
-// nothing.
-func TestFairLateCopyEndsWithItsRequest(t *testing.T) {
-	for _, taken := range []bool{false, true} {
-		for _, over := range []bool{false, true} {
-			t.Run(fmt.Sprintf("taken=%v/over=%v", taken, over), func(t *testing.T) {
-				l := newLine(t)
+// A duplicate acquire that arrives long after its caller has returned can still get a free lock or a
+// ticket, but only until its deadline. After that it does nothing.
+func TestFairDuplicateExpiresAtItsDeadline(t *testing.T) {
+	for _, busy := range []bool{false, true} {
+		for _, expired := range []bool{false, true} {
+			t.Run(fmt.Sprintf("busy=%v/expired=%v", busy, expired), func(t *testing.T) {
+				l := newFairQueue(t)
 				p, c := connectVia(t, holdfast.WithFairTimeout(500*time.Millisecond))
 				other := connect(t, holdfast.WithFairTimeout(500*time.Millisecond))
 				h := held(t, other.FairLock(l.name))
-				if !taken {
+				if !busy {
 					require.NoError(t, h.Unlock(t.Context()))
 				}
-				arrives, ends := make(chan struct{}), make(chan time.Time, 1)
+				arrives, deadlines := make(chan struct{}), make(chan time.Time, 1)
 				matches := sending(t, "acquire_fair.lua")
 				stuck := p.Add(faultproxy.Rule{Times: 1, Do: faultproxy.HoldRequest(arrives), Match: func(cmd []string) bool {
 					if !matches(cmd) {
 						return false
 					}
-					ms, err := strconv.ParseInt(cmd[9], 10, 64) // EVALSHA, its name, 5 keys, holder, end
+					ms, err := strconv.ParseInt(cmd[9], 10, 64) // after EVALSHA, hash, key count, 5 keys and holder
 					if err != nil {
 						t.Error(err)
 					}
 					select {
-					case ends <- time.UnixMilli(ms):
+					case deadlines <- time.UnixMilli(ms):
 					default:
 					}
 					return true
 				}})
 				late, err := c.FairLock(l.name).TryLock(t.Context(), rlock.Wait(500*time.Millisecond), rlock.Lease(time.Second))
-				if taken {
+				if busy {
 					require.ErrorIs(t, err, holdfast.ErrNotAcquired)
 				} else {
 					require.NoError(t, err)
 					require.NoError(t, late.Unlock(t.Context()))
 				}
 				<-stuck.Done()
-				redistest.Eventually(t, prompt, l.gone, "it has left")
-				end := <-ends
-				if over {
-					redistest.Eventually(t, prompt, func() bool { return l.rdb.Time(t.Context()).Val().After(end) }, "the request ends")
+				redistest.Eventually(t, prompt, l.gone, "the ticket is removed")
+				deadline := <-deadlines
+				if expired {
+					redistest.Eventually(t, prompt, func() bool { return l.rdb.Time(t.Context()).Val().After(deadline) }, "the deadline passes")
 				}
-				before := scripts(t, l.rdb)
+				before := scriptCalls(t, l.rdb)
 				close(arrives)
-				redistest.Eventually(t, prompt, func() bool { return scripts(t, l.rdb) > before }, "the late copy runs")
+				redistest.Eventually(t, prompt, func() bool { return scriptCalls(t, l.rdb) > before }, "the duplicate runs")
 				p.Cut()
-				if over {
+				if expired {
 					require.True(t, l.gone())
 				}
-				if taken {
+				if busy {
 					require.NoError(t, h.Unlock(t.Context()))
 				} else if ttl, now := l.rdb.PTTL(t.Context(), l.name).Val(), l.rdb.Time(t.Context()).Val(); ttl > 0 {
-					require.False(t, over, "it took the lock")
-					require.False(t, now.Add(ttl).After(end.Add(time.Millisecond)), "it stays for longer")
+					require.False(t, expired, "it took the lock")
+					require.False(t, now.Add(ttl).After(deadline.Add(time.Millisecond)), "the key outlives the deadline")
 				}
 				h = held(t, other.FairLock(l.name))
 				require.NoError(t, h.Unlock(t.Context()))
@@ -281,12 +279,12 @@ func TestFairLateCopyEndsWithItsRequest(t *testing.T) {
 	}
 }
 
-// A client whose clock is years behind or ahead stands in line as the
-// others do. Its clock is that of a bubble, which begins in the year 2000.
-func TestFairClocksDiffer(t *testing.T) {
+// A client whose clock is years behind or ahead queues like any other. It uses the clock of a synctest
+// bubble, which starts in the year 2000.
+func TestFairOrderIgnoresClockSkew(t *testing.T) {
 	for name, ahead := range map[string]time.Duration{"behind": 0, "ahead": 100 * 365 * 24 * time.Hour} {
 		t.Run(name, func(t *testing.T) {
-			l := newLine(t)
+			l := newFairQueue(t)
 			c := connect(t)
 			h := held(t, c.FairLock(l.name))
 			o := order{test: t}

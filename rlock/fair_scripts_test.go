@@ -13,11 +13,11 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/scripttest"
 )
 
-// sec is a second of these tests, in which what is rounded to 10 of them may take
-// as long as 5 on a slow machine.
+// sec is the time unit of these tests. Results are rounded to 10 units, so a slow machine may take
+// up to 5 without changing them.
 const sec = 10 * time.Second
 
-// fairBench is a bench with a queue.
+// fairBench is a test bench for a lock with a queue.
 type fairBench struct {
 	*scripttest.Scripts
 	kind                  *lock.Kind
@@ -28,19 +28,19 @@ func newFairBench(t testing.TB) *fairBench {
 	b := &fairBench{Scripts: scripttest.NewScripts(t, server.Client(t)), kind: fairKind(5 * time.Minute)}
 	keys := queueKeys(b.Key)
 	b.queue, b.timeout, b.alive = keys[1], keys[2], keys[3]
-	b.Look = b.look
+	b.Look = b.describe
 	return b
 }
 
-// look tells who has the lock, for how long, and the queue with the times for which places are
-// kept, in seconds, rounded to 10. It has to be the same in list, sorted set and, except for
-// Redisson's waiters, private set.
-func (b *fairBench) look() string {
+// describe returns the holder and its TTL, followed by the tickets and their expiry in units of sec,
+// rounded to 10. It checks that the list, the sorted set and the heartbeats have the same tickets.
+// Redisson's waiters have no heartbeats.
+func (b *fairBench) describe() string {
 	b.T.Helper()
 	ctx := b.T.Context()
 	state, now := free, b.Now()
 	for holder, count := range b.Redis.HGetAll(ctx, b.Key).Val() { // one
-		state = fmt.Sprintf("%s#%s=%v", holder, count, life(b.Redis, b.Key))
+		state = fmt.Sprintf("%s#%s=%v", holder, count, roundedTTL(b.Redis, b.Key))
 	}
 	line := []string{state, "|"}
 	owners := b.Redis.LRange(ctx, b.queue, 0, -1).Val()
@@ -55,49 +55,49 @@ func (b *fairBench) look() string {
 	require.Equal(b.T, slices.Sorted(slices.Values(ours)), slices.Sorted(slices.Values(live)))
 	if len(ours) > 0 {
 		last := time.UnixMilli(int64(kept[len(kept)-1].Score))
-		require.GreaterOrEqual(b.T, b.Redis.PTTL(ctx, b.alive).Val(), last.Sub(now), "the living are known as long as their places")
+		require.GreaterOrEqual(b.T, b.Redis.PTTL(ctx, b.alive).Val(), last.Sub(now), "the heartbeats must outlast the tickets")
 	}
 	return strings.Join(line, " ")
 }
 
-// waits is how a waiter asks that stands at a place: by a number that is larger than all before.
-func waits(place string, number int, lease, wait time.Duration) lock.Args {
-	return lock.Args{HolderID: renumbered(place, number), TicketID: place, Lease: lease, TicketTimeout: wait, HeartbeatTimeout: 60 * sec}
+// queueArgs returns the arguments of a queued waiter's acquire. seq must be larger than all earlier ones.
+func queueArgs(ticket string, seq int, lease, wait time.Duration) lock.Args {
+	return lock.Args{HolderID: renumbered(ticket, seq), TicketID: ticket, Lease: lease, TicketTimeout: wait, HeartbeatTimeout: 60 * sec}
 }
 
-// leaves is how one asks that gives up its place.
-func leaves(place string, number int, wait time.Duration) lock.Args {
-	return lock.Args{HolderID: renumbered(place, number), TicketID: place, TicketTimeout: wait}
+// dequeueArgs returns the arguments that remove a waiter's ticket.
+func dequeueArgs(ticket string, seq int, wait time.Duration) lock.Args {
+	return lock.Args{HolderID: renumbered(ticket, seq), TicketID: ticket, TicketTimeout: wait}
 }
 
-func renumbered(holder string, number int) string {
-	return fmt.Sprint(holder[:strings.LastIndexByte(holder, ':')+1], number)
+func renumbered(holder string, seq int) string {
+	return fmt.Sprint(holder[:strings.LastIndexByte(holder, ':')+1], seq)
 }
 
-// Clients a to d deal with one fair lock. What late copies of their takes change is who waits.
-func TestFairScriptsLeaveHoldersAloneWhenTheyComeLate(t *testing.T) {
+// Clients a to d use one fair lock. Delayed duplicates of their acquires can change only the queue.
+func TestDelayedFairScriptsKeepTheHolder(t *testing.T) {
 	const gone, done, taken, old = scripttest.Gone, scripttest.Done, scripttest.Taken, scripttest.Old
 	b := newFairBench(t)
 	k := b.kind
 	const m5, m15, m50 = 5 * time.Minute, 15 * time.Minute, 50 * time.Minute
-	b.Takes("a takes it", k.Acquire, waits("a:x:1", 2, m5, m50), done, old, "a:x:2#1=5m0s |")
-	b.Takes("b waits", k.Acquire, waits("b:x:1", 2, m5, m50), taken, taken, "a:x:2#1=5m0s | b:x:1+330")
-	b.Takes("c waits", k.Acquire, waits("c:x:1", 2, m5, 20*sec), taken, taken, "a:x:2#1=5m0s | b:x:1+330 c:x:1+350")
-	beside := waits("a:y:3", 4, m5, 10*sec)
+	b.Takes("a acquires", k.Acquire, queueArgs("a:x:1", 2, m5, m50), done, old, "a:x:2#1=5m0s |")
+	b.Takes("b waits", k.Acquire, queueArgs("b:x:1", 2, m5, m50), taken, taken, "a:x:2#1=5m0s | b:x:1+330")
+	b.Takes("c waits", k.Acquire, queueArgs("c:x:1", 2, m5, 20*sec), taken, taken, "a:x:2#1=5m0s | b:x:1+330 c:x:1+350")
+	beside := queueArgs("a:y:3", 4, m5, 10*sec)
 	beside.CurrentHolderID = "a:x:2"
-	b.Takes("another of a waits", k.Acquire, beside, taken, taken, "a:x:2#1=5m0s | b:x:1+330 c:x:1+350 a:y:3+360")
-	b.Takes("d comes by", k.Acquire, as("d:x:1", 1, m15), taken, taken, "a:x:2#1=5m0s | b:x:1+330 c:x:1+350 a:y:3+360")
-	b.Does("d gives up what it hasn't", k.Queue.Dequeue, leaves("d:x:2", 3, m5), gone, gone, "a:x:2#1=5m0s | b:x:1+330 c:x:1+350 a:y:3+360")
-	b.Does("c gives up", k.Queue.Dequeue, leaves("c:x:1", 3, 20*sec), done, gone, "a:x:2#1=5m0s | b:x:1+330 a:y:3+340")
-	b.Does("a enters again", k.Update, as("a:x:2", 2, m15), done, done, "a:x:2#2=15m0s | b:x:1+330 a:y:3+340")
-	b.Does("a frees it", k.Release, as("a:x:2", 0, 0), done, gone, "free | b:x:1+330 a:y:3+340")
-	b.Takes("a is too early", k.Acquire, waits("a:y:3", 5, m5, 10*sec), taken, taken, "free | b:x:1+330 a:y:3+340")
-	b.Takes("b gets it", k.Acquire, waits("b:x:1", 3, m5, m50), done, old, "b:x:3#1=5m0s | a:y:3+40")
+	b.Takes("another caller of a waits", k.Acquire, beside, taken, taken, "a:x:2#1=5m0s | b:x:1+330 c:x:1+350 a:y:3+360")
+	b.Takes("d tries without waiting", k.Acquire, as("d:x:1", 1, m15), taken, taken, "a:x:2#1=5m0s | b:x:1+330 c:x:1+350 a:y:3+360")
+	b.Does("d dequeues without a ticket", k.Queue.Dequeue, dequeueArgs("d:x:2", 3, m5), gone, gone, "a:x:2#1=5m0s | b:x:1+330 c:x:1+350 a:y:3+360")
+	b.Does("c dequeues", k.Queue.Dequeue, dequeueArgs("c:x:1", 3, 20*sec), done, gone, "a:x:2#1=5m0s | b:x:1+330 a:y:3+340")
+	b.Does("a re-enters", k.Update, as("a:x:2", 2, m15), done, done, "a:x:2#2=15m0s | b:x:1+330 a:y:3+340")
+	b.Does("a releases", k.Release, as("a:x:2", 0, 0), done, gone, "free | b:x:1+330 a:y:3+340")
+	b.Takes("a is too early", k.Acquire, queueArgs("a:y:3", 5, m5, 10*sec), taken, taken, "free | b:x:1+330 a:y:3+340")
+	b.Takes("b gets it", k.Acquire, queueArgs("b:x:1", 3, m5, m50), done, old, "b:x:3#1=5m0s | a:y:3+40")
 	b.Does("b is forced out", k.ForceRelease, force("b:x:3"), done, gone, "free | a:y:3+40")
-	b.Takes("a gets it", k.Acquire, waits("a:y:3", 6, m5, 10*sec), done, old, "a:y:6#1=5m0s |")
-	b.Takes("a asks again: the answer was lost", k.Acquire, waits("a:y:3", 7, m15, 10*sec), done, old, "a:y:7#1=15m0s |")
-	b.Does("a detaches", k.Transfer, pass("a:y:7", "h:detached:0", m5), done, done, "h:detached:0#1=15m0s |")
-	b.Does("c takes it up", k.Transfer, takingUp("h:detached:0", "c:x:4", m5), done, done, "c:x:4#1=15m0s |")
-	b.Does("c frees it", k.Release, as("c:x:4", 0, 0), done, gone, "free |")
-	b.Takes("a has the last word", k.Acquire, as("a:x:8", 1, m5), done, old, "a:x:8#1=5m0s |")
+	b.Takes("a gets it", k.Acquire, queueArgs("a:y:3", 6, m5, 10*sec), done, old, "a:y:6#1=5m0s |")
+	b.Takes("a retries after a lost reply", k.Acquire, queueArgs("a:y:3", 7, m15, 10*sec), done, old, "a:y:7#1=15m0s |")
+	b.Does("a detaches", k.Transfer, transfer("a:y:7", "h:detached:0", m5), done, done, "h:detached:0#1=15m0s |")
+	b.Does("c resumes", k.Transfer, resume("h:detached:0", "c:x:4", m5), done, done, "c:x:4#1=15m0s |")
+	b.Does("c releases", k.Release, as("c:x:4", 0, 0), done, gone, "free |")
+	b.Takes("a acquires last", k.Acquire, as("a:x:8", 1, m5), done, old, "a:x:8#1=5m0s |")
 }

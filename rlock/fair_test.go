@@ -19,13 +19,13 @@ import (
 )
 
 const (
-	// prompt is how long what happens at once may take on a busy machine.
+	// prompt is how long an immediate event may take on a busy machine.
 	prompt = 10 * time.Second
-	// never is a lease that doesn't end while a test runs.
+	// never is a lease that doesn't expire while a test runs.
 	never = 10 * time.Minute
 )
 
-// connect makes a client on the shared server, closed with the test.
+// connect returns a client of the shared server. It is closed when the test ends.
 func connect(t testing.TB, opts ...holdfast.Option) *holdfast.Client {
 	t.Helper()
 	c, err := holdfast.New(rlock.Redis(t), opts...)
@@ -34,49 +34,48 @@ func connect(t testing.TB, opts ...holdfast.Option) *holdfast.Client {
 	return c
 }
 
-// line looks at the queue of one fair lock.
-type line struct {
+// fairQueue inspects the queue of one fair lock.
+type fairQueue struct {
 	t    testing.TB
 	rdb  *redis.Client
 	name string
 }
 
-func newLine(t testing.TB) *line {
-	return &line{t, rlock.Redis(t), t.Name()}
+func newFairQueue(t testing.TB) *fairQueue {
+	return &fairQueue{t, rlock.Redis(t), t.Name()}
 }
 
-func (l *line) queue() string   { return "redisson_lock_queue:{" + l.name + "}" }
-func (l *line) timeout() string { return "redisson_lock_timeout:{" + l.name + "}" }
-func (l *line) alive() string   { return "{" + l.name + "}:holdfast:alive" }
+func (l *fairQueue) queue() string   { return "redisson_lock_queue:{" + l.name + "}" }
+func (l *fairQueue) timeout() string { return "redisson_lock_timeout:{" + l.name + "}" }
+func (l *fairQueue) alive() string   { return "{" + l.name + "}:holdfast:alive" }
 
-// owners are those who wait, the next one first: <client>:<owner>, without the number of their
-// place.
-func (l *line) owners() []string {
+// owners returns the waiters in queue order, as <client>:<owner> without the sequence number.
+func (l *fairQueue) owners() []string {
 	l.t.Helper()
-	places, err := l.rdb.LRange(context.Background(), l.queue(), 0, -1).Result()
+	tickets, err := l.rdb.LRange(context.Background(), l.queue(), 0, -1).Result()
 	require.NoError(l.t, err)
-	for i, place := range places {
-		places[i] = place[:strings.LastIndexByte(place, ':')]
+	for i, ticket := range tickets {
+		tickets[i] = ticket[:strings.LastIndexByte(ticket, ':')]
 	}
-	return places
+	return tickets
 }
 
-// await waits until so many wait.
-func (l *line) await(n int) {
+// await blocks until the queue has n waiters.
+func (l *fairQueue) await(n int) {
 	l.t.Helper()
 	redistest.Eventually(l.t, prompt, func() bool { return len(l.owners()) == n }, "%d in the queue", n)
 }
 
-// gone reports that nothing of the queue is left.
-func (l *line) gone() bool {
+// gone reports whether all keys of the queue have been deleted.
+func (l *fairQueue) gone() bool {
 	l.t.Helper()
 	n, err := l.rdb.Exists(context.Background(), l.queue(), l.timeout(), l.alive()).Result()
 	require.NoError(l.t, err)
 	return n == 0
 }
 
-// scores are for how long places are kept from now on.
-func (l *line) scores() map[string]time.Duration {
+// scores returns the time until each ticket expires.
+func (l *fairQueue) scores() map[string]time.Duration {
 	l.t.Helper()
 	now, err := l.rdb.Time(context.Background()).Result()
 	require.NoError(l.t, err)
@@ -89,7 +88,7 @@ func (l *line) scores() map[string]time.Duration {
 	return scores
 }
 
-// order notes who gets the lock, in which order.
+// order records the order in which waiters acquire a lock.
 type order struct {
 	mu   sync.Mutex
 	got  []string
@@ -97,8 +96,7 @@ type order struct {
 	test testing.TB
 }
 
-// wait starts a waiter, which notes that it got in and does what then says:
-// releases, if nil.
+// wait starts a waiter. When it acquires the lock, it records that and calls then, or Unlock if then is nil.
 func (o *order) wait(who string, l rlock.Locker, then func(*rlock.Hold) error, opts ...rlock.Option) {
 	o.wg.Go(func() {
 		h, err := l.Lock(holdfast.WithOwnerID(context.Background(), who), opts...)
@@ -125,9 +123,9 @@ func held(t testing.TB, l rlock.Locker, opts ...rlock.Option) *rlock.Hold {
 	return h
 }
 
-// Waiters of several clients get in as they came, each of them told on its own.
+// Waiters of several clients acquire the lock in order of arrival. Each is notified separately.
 func TestFairServesInOrder(t *testing.T) {
-	l := newLine(t)
+	l := newFairQueue(t)
 	clients := []*holdfast.Client{connect(t), connect(t), connect(t)}
 	h := held(t, clients[0].FairLock(l.name))
 	o := order{test: t}
@@ -140,7 +138,7 @@ func TestFairServesInOrder(t *testing.T) {
 	}
 	_, err := clients[1].FairLock(l.name).TryLock(t.Context())
 	require.ErrorIs(t, err, holdfast.ErrNotAcquired)
-	require.Len(t, l.owners(), 12, "who doesn't wait doesn't queue")
+	require.Len(t, l.owners(), 12, "a call that doesn't wait must not queue")
 	require.NoError(t, h.Unlock(t.Context()))
 	o.wg.Wait()
 	require.Equal(t, want, o.got)
@@ -150,13 +148,13 @@ func TestFairServesInOrder(t *testing.T) {
 	require.NoError(t, h.Unlock(t.Context()))
 }
 
-// Holders leave without a word, and the next one gets in by the lease.
-func TestFairLeaseRunsOut(t *testing.T) {
+// The holders never release the lock, and each next waiter acquires it when the lease expires.
+func TestFairServesTheNextWaiterAfterExpiry(t *testing.T) {
 	t.Parallel()
-	l := newLine(t)
+	l := newFairQueue(t)
 	c := connect(t)
 	const lease = 600 * time.Millisecond
-	held(t, c.FairLock(l.name), rlock.Lease(5*lease)) // until all wait
+	held(t, c.FairLock(l.name), rlock.Lease(5*lease)) // long enough for all waiters to queue
 	o := order{test: t}
 	var mu sync.Mutex
 	var starts []time.Time // of the leases
@@ -172,25 +170,24 @@ func TestFairLeaseRunsOut(t *testing.T) {
 	o.wg.Wait()
 	require.Equal(t, []string{"B", "C", "D"}, o.got)
 	for i := 1; i < len(starts); i++ {
-		require.Less(t, starts[i].Sub(starts[i-1]), lease+2*time.Second, "a poll was waited for")
+		require.Less(t, starts[i].Sub(starts[i-1]), lease+2*time.Second, "the waiter needed a poll")
 	}
 	require.True(t, l.gone())
 }
 
-// The key is deleted, or the lock is forced open: the first one gets in.
-func TestFairForcedOpenOrDeleted(t *testing.T) {
-	for name, open := range map[string]func(t *testing.T, l *line, c *holdfast.Client){
-		"forced": func(t *testing.T, l *line, c *holdfast.Client) {
+func TestFairServesTheNextWaiterAfterForceOrDelete(t *testing.T) {
+	for name, open := range map[string]func(t *testing.T, l *fairQueue, c *holdfast.Client){
+		"forced": func(t *testing.T, l *fairQueue, c *holdfast.Client) {
 			opened, err := c.FairLock(l.name).ForceUnlock(t.Context())
 			require.NoError(t, err)
 			require.True(t, opened)
 		},
-		"deleted": func(t *testing.T, l *line, _ *holdfast.Client) {
+		"deleted": func(t *testing.T, l *fairQueue, _ *holdfast.Client) {
 			require.NoError(t, l.rdb.Del(t.Context(), l.name).Err())
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			l := newLine(t)
+			l := newFairQueue(t)
 			holder, other := connect(t), connect(t, holdfast.WithPollFallback(500*time.Millisecond))
 			h := held(t, holder.FairLock(l.name))
 			o := order{test: t}
@@ -207,10 +204,10 @@ func TestFairForcedOpenOrDeleted(t *testing.T) {
 	}
 }
 
-// Who gives up, by time or by cancellation, takes its place along.
-func TestGivingUpLeavesNoPlace(t *testing.T) {
+// A waiter that times out or is canceled removes its ticket.
+func TestTimeoutAndCancelLeaveNoTicket(t *testing.T) {
 	t.Parallel()
-	l := newLine(t)
+	l := newFairQueue(t)
 	c, other := connect(t), connect(t)
 	h := held(t, c.FairLock(l.name))
 	var wg sync.WaitGroup
@@ -233,7 +230,7 @@ func TestGivingUpLeavesNoPlace(t *testing.T) {
 	cancel()
 	require.ErrorIs(t, <-gone, context.Canceled)
 	wg.Wait()
-	redistest.Eventually(t, prompt, l.gone, "all places are given up")
+	redistest.Eventually(t, prompt, l.gone, "all tickets are removed")
 	require.NoError(t, h.Unlock(t.Context()))
 	h, err := c.FairLock(l.name).TryLock(t.Context())
 	require.NoError(t, err)
@@ -241,11 +238,11 @@ func TestGivingUpLeavesNoPlace(t *testing.T) {
 	require.True(t, l.gone())
 }
 
-// A call that doesn't wait is told at once that the lock is taken. A waiter of its client
-// whose time is just over may learn it by the same answer, and takes its place along, too.
-func TestGivingUpBesideACallThatDoesNotWait(t *testing.T) {
+// A call that doesn't wait gets a busy reply at once. The same reply may also end a waiter of the same
+// client that has just timed out. That waiter must still remove its ticket.
+func TestTimeoutDuringTryLockLeavesNoTicket(t *testing.T) {
 	t.Parallel()
-	l := newLine(t)
+	l := newFairQueue(t)
 	h := held(t, connect(t).FairLock(l.name))
 	fair := connect(t).FairLock(l.name)
 	gone := make(chan error, 1)
@@ -263,13 +260,13 @@ func TestGivingUpBesideACallThatDoesNotWait(t *testing.T) {
 		default:
 		}
 	}
-	redistest.Eventually(t, prompt, l.gone, "its place is given up")
+	redistest.Eventually(t, prompt, l.gone, "its ticket is removed")
 	require.NoError(t, h.Unlock(t.Context()))
 }
 
-// The turn of a waiter that leaves at that moment goes to the one behind it.
-func TestLeavingInTurnLetsTheNextIn(t *testing.T) {
-	l := newLine(t)
+// If a waiter is canceled just as it reaches the head of the queue, the next waiter is notified.
+func TestCanceledHeadNotifiesTheNextWaiter(t *testing.T) {
+	l := newFairQueue(t)
 	c := connect(t)
 	for range 30 {
 		h := held(t, c.FairLock(l.name))
@@ -293,20 +290,19 @@ func TestLeavingInTurnLetsTheNextIn(t *testing.T) {
 		}
 		start := time.Now()
 		o.wg.Wait()
-		require.Less(t, time.Since(start), 4*time.Second, "it was found by a poll only")
+		require.Less(t, time.Since(start), 4*time.Second, "the waiter needed a poll")
 		redistest.Eventually(t, prompt, l.gone, "nothing is left")
 	}
 }
 
-// However often waiters try and give up, the times for which places are
-// kept stay near.
-func TestPlacesDontDrift(t *testing.T) {
+// The expiry of tickets doesn't drift, however often waiters join the queue and time out.
+func TestTicketExpiryDoesNotDrift(t *testing.T) {
 	t.Parallel()
 	const lease, fair, wait = 30 * time.Second, time.Second, 20 * time.Millisecond
-	l := newLine(t)
+	l := newFairQueue(t)
 	c := connect(t, holdfast.WithLease(lease), holdfast.WithFairTimeout(fair))
 	h := held(t, c.FairLock(l.name))
-	over := time.After(2 * time.Second)
+	timeUp := time.After(2 * time.Second)
 	stop := make(chan struct{})
 	var wg, loops sync.WaitGroup
 	for range 3 {
@@ -318,14 +314,14 @@ func TestPlacesDontDrift(t *testing.T) {
 				default:
 				}
 				_, err := c.FairLock(l.name).TryLock(context.Background(), rlock.Wait(wait))
-				// Nobody may have answered in such a time.
+				// Redis may not reply within such a short wait.
 				if !errors.Is(err, holdfast.ErrNotAcquired) && !errors.Is(err, holdfast.ErrUnavailable) {
 					t.Error(err)
 				}
 			}
 		})
 	}
-	wg.Go(func() { // and one who stays, and moves its place
+	wg.Go(func() { // one waiter stays, and keeps extending its ticket
 		h, err := c.FairLock(l.name).Lock(holdfast.WithOwnerID(context.Background(), "stays"))
 		if err == nil {
 			err = h.Unlock(context.Background())
@@ -334,16 +330,16 @@ func TestPlacesDontDrift(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	looks := 0
-	for done := false; !done; looks++ {
+	checks := 0
+	for done := false; !done; checks++ {
 		select {
-		case <-over:
+		case <-timeUp:
 			done = true
 		case <-time.After(10 * time.Millisecond):
 		}
-		for owner, kept := range l.scores() {
-			// A hundred tries, each of which moved it by its own time, show.
-			require.Less(t, kept, lease+20*fair, "%s: look %d", owner, looks)
+		for owner, ttl := range l.scores() {
+			// The limit is low enough to catch a hundred attempts that each add their own wait.
+			require.Less(t, ttl, lease+20*fair, "%s: check %d", owner, checks)
 		}
 	}
 	close(stop)
@@ -354,17 +350,16 @@ func TestPlacesDontDrift(t *testing.T) {
 	require.True(t, l.gone())
 }
 
-// A waiter that waits for longer than its place would be kept stays where
-// it is, and so do those behind it.
-func TestLivingWaitersKeepTheirPlace(t *testing.T) {
+// A waiter that waits beyond its ticket timeout keeps its position, and so do those behind it.
+func TestLiveWaitersKeepTheirTickets(t *testing.T) {
 	t.Parallel()
 	const fair = time.Second
-	l := newLine(t)
+	l := newFairQueue(t)
 	clients := []*holdfast.Client{
 		connect(t, holdfast.WithFairTimeout(fair)), connect(t, holdfast.WithFairTimeout(fair)),
 	}
 	h := held(t, clients[0].FairLock(l.name), rlock.Lease(time.Minute))
-	// The lock has no time to live that would keep places: they hang on their own.
+	// Without a TTL on the lock, the tickets' expiry depends on the waiters alone.
 	require.NoError(t, l.rdb.Persist(t.Context(), l.name).Err())
 	o := order{test: t}
 	var want []string
@@ -372,17 +367,17 @@ func TestLivingWaitersKeepTheirPlace(t *testing.T) {
 		o.wait(who, clients[i%2].FairLock(l.name), nil)
 		l.await(i + 1)
 		want = append(want, clients[i%2].ID()+":"+who)
-		// For longer than a waiter of Redisson's would be waited for, behind so many.
-		over := time.After(fair*time.Duration(i+1) + fair/2)
+		// Wait longer than a Redisson waiter's ticket would last at this position.
+		timeUp := time.After(fair*time.Duration(i+1) + fair/2)
 		for waiting := true; waiting; {
 			select {
-			case <-over:
+			case <-timeUp:
 				waiting = false
 			case <-time.After(fair / 20):
 			}
 			require.Equal(t, want, l.owners())
-			for owner, kept := range l.scores() {
-				require.Positive(t, kept, "Redisson would drop %s", owner)
+			for owner, ttl := range l.scores() {
+				require.Positive(t, ttl, "Redisson would drop %s", owner)
 			}
 		}
 	}
@@ -392,9 +387,9 @@ func TestLivingWaitersKeepTheirPlace(t *testing.T) {
 	require.True(t, l.gone())
 }
 
-// Whose place is gone all the same, notices and stands in line again.
-func TestLostPlaceIsTakenAgain(t *testing.T) {
-	l := newLine(t)
+// A waiter whose ticket has disappeared notices that, and joins the queue again.
+func TestWaiterRequeuesAfterLosingItsTicket(t *testing.T) {
+	l := newFairQueue(t)
 	c := connect(t, holdfast.WithFairTimeout(300*time.Millisecond))
 	h := held(t, c.FairLock(l.name))
 	o := order{test: t}
@@ -410,15 +405,15 @@ func TestLostPlaceIsTakenAgain(t *testing.T) {
 	require.True(t, l.gone())
 }
 
-// A place that is kept for somebody who isn't in the queue keeps nobody out of a free lock.
-func TestPlaceOfNobodyInTheQueue(t *testing.T) {
-	for who, place := range map[string]string{"Redisson's": "java:57", "ours": "gone:x:1"} {
+// An entry in the sorted set without one in the list doesn't block a free lock.
+func TestOrphanedTicketDoesNotBlock(t *testing.T) {
+	for who, ticket := range map[string]string{"Redisson's": "java:57", "ours": "gone:x:1"} {
 		for _, waits := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s/waits=%v", who, waits), func(t *testing.T) {
-				l := newLine(t)
+				l := newFairQueue(t)
 				c := connect(t)
 				later := l.rdb.Time(t.Context()).Val().Add(never)
-				require.NoError(t, l.rdb.ZAdd(t.Context(), l.timeout(), redis.Z{Score: float64(later.UnixMilli()), Member: place}).Err())
+				require.NoError(t, l.rdb.ZAdd(t.Context(), l.timeout(), redis.Z{Score: float64(later.UnixMilli()), Member: ticket}).Err())
 				var opts []rlock.Option
 				if waits {
 					opts = append(opts, rlock.Wait(prompt))
@@ -432,25 +427,24 @@ func TestPlaceOfNobodyInTheQueue(t *testing.T) {
 	}
 }
 
-// Plain and fair locks of one name exclude each other, and a key that
-// holds something else is refused.
+// Plain and fair locks with the same name exclude each other. A key of another type is rejected.
 func TestPlainAndFairExclude(t *testing.T) {
-	l := newLine(t)
+	l := newFairQueue(t)
 	c := connect(t, holdfast.WithPollFallback(200*time.Millisecond))
 	plain, fair := c.Lock(l.name), c.FairLock(l.name)
 	for _, pair := range [][2]rlock.Locker{{plain, fair}, {fair, plain}} {
 		h := held(t, pair[0])
-		taken := func(opts ...rlock.Option) {
+		requireBusy := func(opts ...rlock.Option) {
 			t.Helper()
 			require.ErrorIs(t, locktest.Answered(func() error {
 				_, err := pair[1].TryLock(t.Context(), opts...)
 				return err
 			}), holdfast.ErrNotAcquired)
 		}
-		taken()
+		requireBusy()
 		o := order{test: t}
 		o.wait("other", pair[1], nil)
-		taken(rlock.Wait(50 * time.Millisecond))
+		requireBusy(rlock.Wait(50 * time.Millisecond))
 		require.NoError(t, h.Unlock(t.Context()))
 		o.wg.Wait()
 		require.True(t, l.gone())
@@ -464,7 +458,7 @@ func TestPlainAndFairExclude(t *testing.T) {
 	require.Equal(t, "3", l.rdb.Get(t.Context(), l.name).Val())
 	require.True(t, l.gone())
 
-	// One of the lock's own keys is something else.
+	// One of the queue's keys has another type.
 	require.NoError(t, l.rdb.Del(t.Context(), l.name).Err())
 	for _, key := range []string{l.queue(), l.timeout(), l.alive()} {
 		require.NoError(t, l.rdb.Set(t.Context(), key, "x", 0).Err())
@@ -479,15 +473,15 @@ func TestPlainAndFairExclude(t *testing.T) {
 
 		h = held(t, fair)
 		require.NoError(t, l.rdb.Set(t.Context(), key, "x", 0).Err())
-		require.NoError(t, h.Unlock(t.Context()), "what is held can be released")
+		require.NoError(t, h.Unlock(t.Context()), "a held lock can still be released")
 		require.NoError(t, l.rdb.Del(t.Context(), key).Err())
 	}
 }
 
-// Calls of one explicit owner that wait at the same time have a place each. When one gets in,
-// the others enter, and their places go.
+// Concurrent calls of one explicit owner have one ticket each. When one acquires the lock, the others
+// re-enter it, and their tickets are removed.
 func TestFairCallsOfOneOwnerEnterTogether(t *testing.T) {
-	l := newLine(t)
+	l := newFairQueue(t)
 	c := connect(t)
 	fair := c.FairLock(l.name)
 	h := held(t, fair)
@@ -527,14 +521,14 @@ func TestFairCallsOfOneOwnerEnterTogether(t *testing.T) {
 	require.True(t, l.gone())
 }
 
-// Close and Shutdown tell waiters, whose places go with them.
-func TestFairCloseLeavesNoPlace(t *testing.T) {
+// Close and Shutdown fail the waiters and remove their tickets.
+func TestFairCloseLeavesNoTicket(t *testing.T) {
 	for name, end := range map[string]func(*holdfast.Client) error{
 		"Close":    (*holdfast.Client).Close,
 		"Shutdown": func(c *holdfast.Client) error { return c.Shutdown(context.Background()) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			l := newLine(t)
+			l := newFairQueue(t)
 			h := held(t, connect(t).FairLock(l.name))
 			c, err := holdfast.Open(rlock.URL())
 			require.NoError(t, err)

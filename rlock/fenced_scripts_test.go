@@ -21,7 +21,7 @@ func deleteToken(s lock.Args) script.Call {
 	return script.NewCall(deleteTokenScript, []string{s.Key, tokenKey(s.Key)}, s.Deadline)
 }
 
-// newFencedBench makes a bench that looks at the last token, too.
+// newFencedBench returns a test bench whose state includes the last token.
 func newFencedBench(t *testing.T) *scripttest.Scripts {
 	b := newBench(t)
 	look := b.Look
@@ -32,24 +32,23 @@ func newFencedBench(t *testing.T) *scripttest.Scripts {
 	return b
 }
 
-// Late copies of takes may leave gaps between tokens, but give none twice.
-func TestFencedScriptsLeaveHoldersAloneWhenTheyComeLate(t *testing.T) {
+// Delayed duplicates of an acquire may leave gaps between tokens, but never issue a token twice.
+func TestDelayedFencedScriptsKeepTheHolder(t *testing.T) {
 	const gone, done, taken = scripttest.Gone, scripttest.Done, scripttest.Taken
 	k := fencedKind
 	b := newFencedBench(t)
-	b.Takes("a takes it", k.Acquire, as("a:x:1", 1, s30), done, done, "a:x:1#1=30s | 1")
-	b.Does("a enters again", k.Update, as("a:x:1", 2, s60), done, done, "a:x:1#2=1m0s | 1")
-	b.Takes("b is refused", k.Acquire, as("b:y:1", 1, s120), taken, taken, "a:x:1#2=1m0s | 1")
-	b.Takes("a takes it anew", k.Acquire, as("a:x:2", 1, s90), done, done, "a:x:2#1=1m30s | 2")
-	b.Does("a frees it", k.Release, as("a:x:2", 0, 0), done, gone, "free | 2")
+	b.Takes("a acquires", k.Acquire, as("a:x:1", 1, s30), done, done, "a:x:1#1=30s | 1")
+	b.Does("a re-enters", k.Update, as("a:x:1", 2, s60), done, done, "a:x:1#2=1m0s | 1")
+	b.Takes("b finds it busy", k.Acquire, as("b:y:1", 1, s120), taken, taken, "a:x:1#2=1m0s | 1")
+	b.Takes("a acquires with a new ID", k.Acquire, as("a:x:2", 1, s90), done, done, "a:x:2#1=1m30s | 2")
+	b.Does("a releases", k.Release, as("a:x:2", 0, 0), done, gone, "free | 2")
 	b.Does("the token is raised", raiseToken(100), lock.Args{}, done, done, "free | 100")
-	b.Does("it doesn't fall", raiseToken(50), lock.Args{}, done, done, "free | 100")
-	b.Takes("b takes it", k.Acquire, as("b:y:2", 1, s30), done, done, "b:y:2#1=30s | 101")
+	b.Does("it never decreases", raiseToken(50), lock.Args{}, done, done, "free | 100")
+	b.Takes("b acquires", k.Acquire, as("b:y:2", 1, s30), done, done, "b:y:2#1=30s | 101")
 	b.Does("b is forced out", k.ForceRelease, force("b:y:2"), done, gone, "free | 101")
 }
 
-// Only the token of a name that nobody holds goes.
-func TestDeleteToken(t *testing.T) {
+func TestDeleteTokenRequiresAFreeLock(t *testing.T) {
 	b := newFencedBench(t)
 	require.EqualValues(t, scripttest.Gone, b.Run(deleteToken, lock.Args{}, s60)[0])
 	b.Run(fencedKind.Acquire, as("a:x:1", 1, s30), s60)
@@ -60,29 +59,29 @@ func TestDeleteToken(t *testing.T) {
 	require.Equal(t, "free | ", b.Look())
 }
 
-// The answer tells the token, which is larger than every one before, whoever had it.
+// The reply contains the token, which is larger than all earlier tokens of any holder.
 func TestFencedTokensGrow(t *testing.T) {
 	b := newFencedBench(t)
 	last := int64(0)
 	for i, holder := range []string{"a:x:1", "a:x:1", "a:x:2", "b:y:1", "a:x:3"} {
-		answer := b.Run(fencedKind.Acquire, as(holder, 1, s30), s60)
-		require.EqualValues(t, scripttest.Done, answer[0])
-		require.Greater(t, answer[3], last, i)
-		last = answer[3]
+		reply := b.Run(fencedKind.Acquire, as(holder, 1, s30), s60)
+		require.EqualValues(t, scripttest.Done, reply[0])
+		require.Greater(t, reply[3], last, i)
+		last = reply[3]
 		if i >= 2 {
 			b.Run(fencedKind.Release, as(holder, 0, 0), s60)
 		}
 	}
 }
 
-// What isn't a token that can grow is refused before anything is written.
-func TestFencedTokenKeyHoldsSomethingElse(t *testing.T) {
-	for what, bad := range map[string]any{
+// If the token key holds no token that can be incremented, the script fails before it writes anything.
+func TestFencedScriptsRejectAnInvalidToken(t *testing.T) {
+	for name, bad := range map[string]any{
 		"text": "abc", "empty": "", "fraction": "1.5", "negative": "-3", "space": " 1", "zeros": "007", "exponent": "1e3",
 		"the last": "4503599627370495", "beyond": "9223372036854775807", "huge": "123456789012345678901234567890",
 		"list": nil,
 	} {
-		t.Run(what, func(t *testing.T) {
+		t.Run(name, func(t *testing.T) {
 			b := newBench(t)
 			key := tokenKey(b.Key)
 			if bad == nil {
@@ -94,13 +93,13 @@ func TestFencedTokenKeyHoldsSomethingElse(t *testing.T) {
 			require.EqualValues(t, scripttest.BadToken, b.Run(fencedKind.Acquire, as("a:x:1", 1, s30), s60)[0])
 			require.Equal(t, free, b.Look())
 
-			// The same for a client that has the lock already.
+			// The same applies if the client already holds the lock.
 			b.Run(plainKind.Acquire, as("a:x:1", 1, s30), s60)
 			require.EqualValues(t, scripttest.BadToken, b.Run(fencedKind.Acquire, as("a:x:2", 2, s90), s120)[0])
 			require.Equal(t, "a:x:1#1=30s", b.Look())
 			b.Run(plainKind.Release, as("a:x:1", 0, 0), s60)
 
-			if what != "the last" && what != "beyond" && what != "huge" { // those are tokens, but can't grow
+			if name != "the last" && name != "beyond" && name != "huge" { // valid tokens, but too large to increment
 				for _, change := range []func(lock.Args) script.Call{raiseToken(7), deleteToken} {
 					require.EqualValues(t, scripttest.BadToken, b.Run(change, lock.Args{}, s60)[0])
 				}
@@ -110,8 +109,7 @@ func TestFencedTokenKeyHoldsSomethingElse(t *testing.T) {
 	}
 }
 
-// The largest tokens come through exactly.
-func TestFencedTokensNearTheLimit(t *testing.T) {
+func TestLargestTokensAreExact(t *testing.T) {
 	b := newBench(t)
 	require.NoError(t, b.Redis.Set(t.Context(), tokenKey(b.Key), lock.MaxToken-2, 0).Err())
 	for i, token := range []int64{lock.MaxToken - 1, lock.MaxToken} {
@@ -120,12 +118,12 @@ func TestFencedTokensNearTheLimit(t *testing.T) {
 	require.EqualValues(t, scripttest.BadToken, b.Run(fencedKind.Acquire, as("a:x:3", 1, s30), s60)[0])
 }
 
-// The spin lock publishes nothing, and says so to its client.
+// A spin lock's scripts publish nothing, and report no subscribers.
 func TestSpinScriptsPublishNothing(t *testing.T) {
 	b := newBench(t)
-	heard := b.Redis.PSubscribe(t.Context(), "*")
-	t.Cleanup(func() { _ = heard.Close() })
-	_, err := heard.Receive(t.Context()) // confirmed
+	sub := b.Redis.PSubscribe(t.Context(), "*")
+	t.Cleanup(func() { _ = sub.Close() })
+	_, err := sub.Receive(t.Context()) // confirmed
 	require.NoError(t, err)
 	require.Empty(t, spinKind(ExponentialBackoff{}).Channel("key"))
 	quiet := func(make func(lock.Args) script.Call) func(lock.Args) script.Call {
@@ -138,13 +136,13 @@ func TestSpinScriptsPublishNothing(t *testing.T) {
 		b.Run(plainKind.Acquire, as("a:x:1", 1, s30), s60)
 		state := as("a:x:1", 0, 0)
 		state.Holders = []string{"a:x:1"}
-		answer := b.Run(quiet(end), state, s60)
-		require.Equal(t, []int64{scripttest.Done, 0}, []int64{answer[0], answer[len(answer)-1]}, "nobody listens")
+		reply := b.Run(quiet(end), state, s60)
+		require.Equal(t, []int64{scripttest.Done, 0}, []int64{reply[0], reply[len(reply)-1]}, "no subscribers")
 		require.Equal(t, free, b.Look())
 	}
 	require.NoError(t, b.Redis.Publish(t.Context(), "the end of "+t.Name(), "").Err())
 	for {
-		m, err := heard.ReceiveMessage(t.Context())
+		m, err := sub.ReceiveMessage(t.Context())
 		require.NoError(t, err)
 		if m.Channel == "the end of "+t.Name() {
 			return

@@ -12,19 +12,19 @@ import (
 	"github.com/holdfast-go/holdfast/internal/hold"
 )
 
-// silentHold is a member whose server never replies.
-type silentHold struct{ hold.Impl }
+// unresponsiveHold is a member whose server never replies.
+type unresponsiveHold struct{ hold.Impl }
 
-func (silentHold) Unlock(ctx context.Context) error {
+func (unresponsiveHold) Unlock(ctx context.Context) error {
 	<-ctx.Done()
 	return errs.ErrUncertain
 }
 
-// How long a release waits after its context has ended is up to the member: the quorum adds nothing.
-func TestQuorumUnlockPassesAnEndedContextOn(t *testing.T) {
+// The member decides how long a release waits once its context is done. The quorum adds no delay.
+func TestQuorumUnlockAddsNoDelayToACanceledContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		silent := &Hold{silentHold{}}
-		g := &groupHold{group: &group{need: 2}, members: []*Hold{silent, silent, silent}, memberTimeout: memberTimeoutFor(time.Minute)}
+		unresponsive := &Hold{unresponsiveHold{}}
+		g := &groupHold{group: &group{need: 2}, members: []*Hold{unresponsive, unresponsive, unresponsive}, memberTimeout: memberTimeoutFor(time.Minute)}
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
 		start := time.Now()

@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/scripttest"
 )
 
-// lineUpScript makes the queue of a fair lock, as acquire_fair.lua leaves it.
-var lineUpScript = redis.NewScript(`
+// fillQueueScript builds the queue of a fair lock, in the form that acquire_fair.lua writes.
+var fillQueueScript = redis.NewScript(`
 local clock = redis.call('TIME')
 local now = clock[1] * 1000 + math.floor(clock[2] / 1000)
 for i = ARGV[1], ARGV[2] do
@@ -26,38 +26,37 @@ for _, key in ipairs(KEYS) do
 end
 return 0`)
 
-// However many wait for a fair lock, Redis isn't kept busy for long by who frees it or joins
-// them. Who gets it, or gives up, moves up the places of all behind it, as Redisson does: that
-// takes longer, the more there are (docs/reliability.md).
-func TestLongFairQueue(t *testing.T) {
+// Releasing a fair lock or joining its queue is fast however long the queue is. Acquiring it or leaving the
+// queue moves up all later tickets, as Redisson does, and so takes linear time (docs/reliability.md).
+func TestLongFairQueueKeepsScriptsFast(t *testing.T) {
 	const waiters, limit, each = 2000, 2 * time.Millisecond, 25 * time.Microsecond
 	const wait = 5 * time.Minute
 	b := newFairBench(t)
-	holder, next := as("holder:x:1", 1, time.Minute), waits("client000001:x:1", 2, time.Minute, wait)
+	holder, next := as("holder:x:1", 1, time.Minute), queueArgs("client000001:x:1", 2, time.Minute, wait)
 	held := func() {
 		b.Clear()
 		require.EqualValues(t, scripttest.Done, b.Run(b.kind.Acquire, holder, time.Minute)[0])
 		for i := 1; i <= waiters; i += 1000 {
-			require.NoError(t, lineUpScript.Run(context.Background(), b.Redis, []string{b.queue, b.timeout, b.alive}, i, i+999, wait.Milliseconds()).Err())
+			require.NoError(t, fillQueueScript.Run(context.Background(), b.Redis, []string{b.queue, b.timeout, b.alive}, i, i+999, wait.Milliseconds()).Err())
 		}
 	}
 	free := func() { require.EqualValues(t, scripttest.Done, b.Run(b.kind.Release, holder, time.Minute)[0]) }
-	for what, c := range map[string]struct {
+	for name, c := range map[string]struct {
 		prepare, call func()
 		limit         time.Duration
 	}{
-		"the holder frees it": {held, free, limit},
+		"the holder releases": {held, free, limit},
 		"another one waits": {held, func() {
-			require.EqualValues(t, scripttest.Taken, b.Run(b.kind.Acquire, waits("new:x:1", 2, time.Minute, wait), time.Minute)[0])
+			require.EqualValues(t, scripttest.Taken, b.Run(b.kind.Acquire, queueArgs("new:x:1", 2, time.Minute, wait), time.Minute)[0])
 		}, limit},
 		"the next one gets it": {func() { held(); free() }, func() {
 			require.EqualValues(t, scripttest.Done, b.Run(b.kind.Acquire, next, time.Minute)[0])
 		}, waiters * each},
 		"one in the middle gives up": {held, func() {
-			require.EqualValues(t, scripttest.Done, b.Run(b.kind.Queue.Dequeue, leaves("client001000:x:1", 3, wait), time.Minute)[0])
+			require.EqualValues(t, scripttest.Done, b.Run(b.kind.Queue.Dequeue, dequeueArgs("client001000:x:1", 3, wait), time.Minute)[0])
 		}, waiters * each},
 	} {
-		t.Run(what, func(t *testing.T) {
+		t.Run(name, func(t *testing.T) {
 			took := server.Busiest(t, c.limit, c.prepare, c.call)
 			t.Log(took)
 			require.Less(t, took, c.limit)

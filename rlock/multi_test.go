@@ -14,9 +14,9 @@ import (
 	"github.com/holdfast-go/holdfast/internal/hold"
 )
 
-const journey = 60 * time.Millisecond // to a distant server and back
+const roundTrip = 60 * time.Millisecond // to a distant server
 
-// distantLock is a lock of the user's own.
+// distantLock is a custom Locker on a distant server.
 type distantLock struct {
 	Locker
 	name string
@@ -27,14 +27,14 @@ func (l *distantLock) Name() string { return l.name }
 
 func (l *distantLock) Lock(ctx context.Context, _ ...Option) (*Hold, error) {
 	<-l.free
-	time.Sleep(journey)
+	time.Sleep(roundTrip)
 	return &Hold{&distantHold{ctx: ctx, lock: l}}, nil
 }
 
 func (l *distantLock) TryLock(ctx context.Context, _ ...Option) (*Hold, error) {
 	select {
 	case <-l.free:
-		time.Sleep(journey)
+		time.Sleep(roundTrip)
 		return &Hold{&distantHold{ctx: ctx, lock: l}}, nil
 	default:
 		return nil, &errs.NotAcquiredError{Name: l.name, Remaining: time.Second}
@@ -52,14 +52,14 @@ func (h *distantHold) Context() context.Context { return h.ctx }
 func (h *distantHold) ExpiresAt() time.Time     { return time.Now().Add(time.Minute) }
 
 func (h *distantHold) Unlock(context.Context) error {
-	time.Sleep(journey)
+	time.Sleep(roundTrip)
 	h.lock.free <- struct{}{}
 	return nil
 }
 
-// Two that take each other's members part soon, also where each step takes longer than the pauses
-// that are long enough beside a server nearby.
-func TestMultiLocksOnADistantServerPart(t *testing.T) {
+// Two multi locks that keep taking each other's members soon make progress, even if a round trip takes
+// longer than the backoff that suits a nearby server.
+func TestMultiLocksDontLivelockOnADistantServer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		members := make([]Locker, 2)
 		for i, name := range []string{"a", "b"} {
@@ -75,12 +75,12 @@ func TestMultiLocksOnADistantServerPart(t *testing.T) {
 			l := NewMultiLock(resume, members...)
 			all.Go(func() error {
 				for range calls {
-					asked := time.Now()
+					start := time.Now()
 					h, err := l.Lock(t.Context())
 					if err != nil {
 						return err
 					}
-					waits <- time.Since(asked)
+					waits <- time.Since(start)
 					if err := h.Unlock(t.Context()); err != nil {
 						return err
 					}
@@ -88,9 +88,9 @@ func TestMultiLocksOnADistantServerPart(t *testing.T) {
 				return nil
 			})
 		}
-		all.Go(func() error { // who is refused b waits for that, and then takes it first
+		all.Go(func() error { // a multi lock that finds b busy waits for it, and so acquires it first
 			for range calls / 50 {
-				time.Sleep(50 * journey)
+				time.Sleep(50 * roundTrip)
 				h, err := members[1].Lock(t.Context())
 				if err != nil {
 					return err
@@ -111,14 +111,14 @@ func TestMultiLocksOnADistantServerPart(t *testing.T) {
 	})
 }
 
-// A member that can't be had for a while, and of which nothing was taken in vain, is asked for again
-// after a short pause.
-func TestPausesOfMultiLocks(t *testing.T) {
+// The backoff is short if the round acquired nothing. Otherwise it grows with the time for which the round
+// held members.
+func TestMultiLockBackoffGrowsWithTimeHeld(t *testing.T) {
 	nothing := &multiAttempt{}
-	some := &multiAttempt{last: &Hold{}, since: time.Now().Add(-journey)}
+	some := &multiAttempt{last: &Hold{}, since: time.Now().Add(-roundTrip)}
 	hour := &multiAttempt{last: &Hold{}, since: time.Now().Add(-time.Hour)}
 	require.Equal(t, 2*minMultiBackoff, nothing.maxBackoff(1))
 	require.Equal(t, 8*minMultiBackoff, nothing.maxBackoff(1000))
-	require.GreaterOrEqual(t, some.maxBackoff(1), 2*journey)
+	require.GreaterOrEqual(t, some.maxBackoff(1), 2*roundTrip)
 	require.Equal(t, maxMultiBackoff, hour.maxBackoff(1000))
 }

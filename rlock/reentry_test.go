@@ -21,7 +21,7 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// kinds are the locks that keep siblings apart.
+// kinds returns a constructor for each exclusive kind of lock.
 func kinds(c *holdfast.Client) map[string]func(name string) holdfast.Locker {
 	return map[string]func(string) holdfast.Locker{
 		"Lock":   func(n string) holdfast.Locker { return c.Lock(n) },
@@ -32,8 +32,8 @@ func kinds(c *holdfast.Client) map[string]func(name string) holdfast.Locker {
 	}
 }
 
-// Twenty goroutines under one hold add to a counter, under another lock or under the same one
-// again. Ownership is passed on by the context, but siblings take turns.
+// Twenty goroutines under one hold increment a counter, under a second lock or by re-entering the first.
+// They all inherit the hold's context, but still exclude each other.
 func TestSiblingsLoseNoUpdates(t *testing.T) {
 	const goroutines, rounds = 20, 20
 	c := connect(t)
@@ -70,33 +70,32 @@ func TestSiblingsLoseNoUpdates(t *testing.T) {
 	}
 }
 
-// noting is a context that tells when somebody waits for its end.
-type noting struct {
+// signalingContext is a context that closes waits when Done is first called.
+type signalingContext struct {
 	context.Context
 	once  *sync.Once
 	waits chan struct{}
 }
 
-func (c noting) Done() <-chan struct{} {
+func (c signalingContext) Done() <-chan struct{} {
 	c.once.Do(func() { close(c.waits) })
 	return c.Context.Done()
 }
 
-// asking is a context that asks something about a hold when it is looked at, as the context of
-// a hold does itself when its lease is about to end.
-type asking struct {
+// queryingContext is a context whose Err queries a hold. A hold's own context does that when its lease
+// is about to expire.
+type queryingContext struct {
 	context.Context
 	hold *rlock.Hold
 }
 
-func (c asking) Err() error {
+func (c queryingContext) Err() error {
 	c.hold.ExpiresAt()
 	return c.Context.Err()
 }
 
-// No call looks at its context while it keeps others from asking about the name: it would wait
-// for itself.
-func TestContextsThatAskAboutTheName(t *testing.T) {
+// No call may check its context while it holds the entry's mutex: that would deadlock.
+func TestContextThatQueriesTheHoldDoesNotDeadlock(t *testing.T) {
 	l := connect(t).Lock(t.Name())
 	h := held(t, l)
 	ended, end := context.WithCancel(t.Context())
@@ -104,29 +103,29 @@ func TestContextsThatAskAboutTheName(t *testing.T) {
 	soon, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
 	for _, call := range []struct {
-		what string
+		name string
 		call func() error
 		want error
 	}{
-		{"extend", func() error { return h.Extend(asking{t.Context(), h}, time.Minute) }, nil},
-		{"extend too late", func() error { return h.Extend(asking{ended, h}, time.Minute) }, context.Canceled},
-		{"wait", func() error { _, err := l.Lock(asking{soon, h}); return err }, context.DeadlineExceeded},
-		{"unlock", func() error { return h.Unlock(asking{t.Context(), h}) }, nil},
+		{"extend", func() error { return h.Extend(queryingContext{t.Context(), h}, time.Minute) }, nil},
+		{"extend too late", func() error { return h.Extend(queryingContext{ended, h}, time.Minute) }, context.Canceled},
+		{"wait", func() error { _, err := l.Lock(queryingContext{soon, h}); return err }, context.DeadlineExceeded},
+		{"unlock", func() error { return h.Unlock(queryingContext{t.Context(), h}) }, nil},
 	} {
 		done := make(chan error, 1)
 		go func() { done <- call.call() }()
 		select {
 		case err := <-done:
-			require.ErrorIs(t, err, call.want, call.what)
+			require.ErrorIs(t, err, call.want, call.name)
 		case <-time.After(prompt):
-			t.Fatal("it waits for itself: ", call.what)
+			t.Fatal("deadlock: ", call.name)
 		}
 	}
 }
 
-// A stranger that waits first doesn't keep out those who come from inside the hold, which ends
-// only when they are done: nobody would ever get in.
-func TestStrangersDontKeepChildrenOut(t *testing.T) {
+// An unrelated waiter that arrived first must not block re-entries. The hold ends only after they are
+// done, so that would deadlock.
+func TestWaitersDontBlockReentry(t *testing.T) {
 	c, other := connect(t), connect(t)
 	for kind, lock := range kinds(c) {
 		t.Run(kind, func(t *testing.T) {
@@ -135,7 +134,7 @@ func TestStrangersDontKeepChildrenOut(t *testing.T) {
 			h := held(t, lock(t.Name()))
 			var strangers errgroup.Group
 			for _, l := range []holdfast.Locker{lock(t.Name()), kinds(other)[kind](t.Name())} {
-				stranger := noting{ctx, new(sync.Once), make(chan struct{})}
+				stranger := signalingContext{ctx, new(sync.Once), make(chan struct{})}
 				strangers.Go(func() error {
 					h, err := l.Lock(stranger)
 					if err == nil {
@@ -156,8 +155,8 @@ func TestStrangersDontKeepChildrenOut(t *testing.T) {
 	}
 }
 
-// here takes a lock, and returns the file and line where it did.
-func here(t testing.TB, l rlock.Locker, ctx context.Context) (*rlock.Hold, string) {
+// lockHere acquires a lock, and returns the file and line of the call.
+func lockHere(t testing.TB, l rlock.Locker, ctx context.Context) (*rlock.Hold, string) {
 	t.Helper()
 	_, _, line, _ := runtime.Caller(0)
 	h, err := l.Lock(ctx)
@@ -165,7 +164,7 @@ func here(t testing.TB, l rlock.Locker, ctx context.Context) (*rlock.Hold, strin
 	return h, fmt.Sprintf("reentry_test.go:%d", line+1)
 }
 
-// service keeps a context, as one shouldn't.
+// service stores a context, which is bad practice.
 type service struct {
 	ctx  context.Context
 	lock rlock.Locker
@@ -179,9 +178,9 @@ func (s *service) save(opts ...rlock.Option) error {
 	return err
 }
 
-// A call with the context of an outer hold waits for the inner one, and so perhaps for itself.
-// The error says where that was taken, and what to do.
-func TestOlderContextsWaitAndAreTold(t *testing.T) {
+// A call with the context of an enclosing hold waits for the nested hold, which may be a deadlock. The
+// error says where the nested hold was acquired, and how to fix the call.
+func TestOlderContextFailsWithADeadlockHint(t *testing.T) {
 	c := connect(t)
 	for kind, lock := range kinds(c) {
 		for how, call := range map[string]func(outer context.Context, l rlock.Locker) error{
@@ -212,25 +211,25 @@ func TestOlderContextsWaitAndAreTold(t *testing.T) {
 			t.Run(kind+"/"+how, func(t *testing.T) {
 				l := lock(t.Name())
 				outer := held(t, l)
-				inner, where := here(t, l, outer.Context())
+				inner, callSite := lockHere(t, l, outer.Context())
 				err := call(outer.Context(), l)
 				require.ErrorIs(t, err, holdfast.ErrNotAcquired)
-				require.ErrorContains(t, err, where)
+				require.ErrorContains(t, err, callSite)
 				require.ErrorContains(t, err, "WithInnerOwner")
 				require.NoError(t, inner.Unlock(t.Context()))
-				require.NoError(t, (&service{outer.Context(), l}).save(), "the inner hold is over")
+				require.NoError(t, (&service{outer.Context(), l}).save(), "the nested hold has ended")
 				require.NoError(t, outer.Unlock(t.Context()))
 			})
 		}
 	}
 }
 
-// What an older context needs where it can't be replaced.
+// WithInnerOwner is the fix where the older context can't be replaced.
 func TestInnerOwnerLocksAgainWithAnOlderContext(t *testing.T) {
 	l := connect(t).Lock(t.Name())
 	outer := held(t, l)
 	ctx := holdfast.WithInnerOwner(outer.Context())
-	inner, _ := here(t, l, ctx)
+	inner, _ := lockHere(t, l, ctx)
 	again, err := l.TryLock(ctx)
 	require.NoError(t, err)
 	for _, h := range []*rlock.Hold{again, inner, outer} {
@@ -238,26 +237,26 @@ func TestInnerOwnerLocksAgainWithAnOlderContext(t *testing.T) {
 	}
 }
 
-// The log tells of a call that has waited for a second, since it may do so for ever.
-func TestWaitForItselfIsLogged(t *testing.T) {
+// A call that may be deadlocked is logged after one second, because it may never return an error.
+func TestSelfDeadlockIsLogged(t *testing.T) {
 	t.Parallel()
 	log := &redistest.Diary{}
 	l := connect(t, holdfast.WithLogger(slog.New(slog.NewTextHandler(log, nil)))).Lock(t.Name())
 	outer := held(t, l)
-	inner, where := here(t, l, outer.Context())
+	inner, callSite := lockHere(t, l, outer.Context())
 	waits := make(chan error, 1)
 	go func() { waits <- (&service{outer.Context(), l}).save(rlock.Wait(prompt)) }()
 	redistest.Eventually(t, prompt, func() bool {
-		return logged(log, "level=WARN", "waiting for itself", where)
+		return logged(log, "level=WARN", "waiting for itself", callSite)
 	}, "it is logged")
 	require.NoError(t, inner.Unlock(t.Context()))
 	require.NoError(t, <-waits)
 	require.NoError(t, outer.Unlock(t.Context()))
 }
 
-// Two clients of one process are strangers to each other, but a context that went through a hold
-// of the other one still comes from inside.
-func TestTwoClientsInOneProcess(t *testing.T) {
+// Two clients in one process exclude each other. A context still re-enters a hold of one client after it
+// has passed through a hold of the other.
+func TestContextReentersThroughAnotherClientsHold(t *testing.T) {
 	a, b := connect(t), connect(t)
 	h := held(t, a.Lock(t.Name()))
 	_, err := b.Lock(t.Name()).TryLock(h.Context())
@@ -271,17 +270,17 @@ func TestTwoClientsInOneProcess(t *testing.T) {
 	}
 }
 
-// The usual way to be the only process: nobody keeps the hold, and it is renewed all the same.
-func TestForgottenHoldsAreRenewed(t *testing.T) {
+// A process that only wants to be a singleton often drops its hold. The hold is still renewed.
+func TestLeakedHoldsAreLoggedAndRenewed(t *testing.T) {
 	t.Parallel()
 	log, rdb := &redistest.Diary{}, rlock.Redis(t)
 	c := connect(t, holdfast.WithLease(1500*time.Millisecond), holdfast.WithLogger(slog.New(slog.NewTextHandler(log, nil))))
 	for kind, lock := range kinds(c) {
 		name := t.Name() + kind
-		where := forget(t, lock(name))
+		callSite := leak(t, lock(name))
 		redistest.Eventually(t, prompt, func() bool {
 			runtime.GC()
-			return logged(log, "level=ERROR", "dropped without Unlock", name, where)
+			return logged(log, "level=ERROR", "dropped without Unlock", name, callSite)
 		}, "%s: it is logged", kind)
 		last := rdb.PTTL(t.Context(), name).Val()
 		redistest.Eventually(t, prompt, func() bool {
@@ -293,15 +292,15 @@ func TestForgottenHoldsAreRenewed(t *testing.T) {
 	}
 }
 
-// forget takes a lock in a frame of its own, so that nothing of the hold is left.
+// leak acquires a lock in its own stack frame, so that no reference to the hold remains.
 //
 //go:noinline
-func forget(t testing.TB, l rlock.Locker) string {
-	_, where := here(t, l, t.Context())
-	return where
+func leak(t testing.TB, l rlock.Locker) string {
+	_, callSite := lockHere(t, l, t.Context())
+	return callSite
 }
 
-// logged reports whether a line of a log has all parts in it.
+// logged reports whether one line of the log contains all parts.
 func logged(log *redistest.Diary, parts ...string) bool {
 	for line := range strings.Lines(log.String()) {
 		if !slices.ContainsFunc(parts, func(p string) bool { return !strings.Contains(line, p) }) {
@@ -311,11 +310,11 @@ func logged(log *redistest.Diary, parts ...string) bool {
 	return false
 }
 
-// A holder whose key was deleted is told when a waiter of its own client gets the lock, not at its
-// next renewal.
-func TestHolderIsToldWhenItsOwnClientGetsTheLock(t *testing.T) {
+// A holder whose key was deleted loses its hold as soon as a waiter of the same client acquires the lock,
+// not at its next renewal.
+func TestHoldIsLostWhenItsOwnClientReacquires(t *testing.T) {
 	c := connect(t, holdfast.WithLease(never), holdfast.WithPollFallback(100*time.Millisecond))
-	l := newLine(t)
+	l := newFairQueue(t)
 	h := held(t, c.FairLock(l.name))
 	got := make(chan error, 1)
 	go func() {
@@ -323,19 +322,19 @@ func TestHolderIsToldWhenItsOwnClientGetsTheLock(t *testing.T) {
 	}()
 	l.await(1)
 	require.NoError(t, l.rdb.Del(t.Context(), l.name).Err())
-	require.ErrorIs(t, <-got, context.Canceled, "two were in")
+	require.ErrorIs(t, <-got, context.Canceled, "two callers held the lock")
 	require.ErrorIs(t, h.Unlock(t.Context()), holdfast.ErrLost)
 }
 
-// A detached hold can be taken up although others of the same client wait for the lock.
-func TestResumeBesideWaiters(t *testing.T) {
+// A detached hold can be resumed while other callers of the same client wait for the lock.
+func TestResumeOvertakesLocalWaiters(t *testing.T) {
 	c := connect(t, holdfast.WithLease(never))
 	for kind, lock := range kinds(c) {
 		t.Run(kind, func(t *testing.T) {
 			l := lock(t.Name())
 			handle, err := held(t, l).Detach()
 			require.NoError(t, err)
-			stranger, got := noting{t.Context(), new(sync.Once), make(chan struct{})}, make(chan error, 1)
+			stranger, got := signalingContext{t.Context(), new(sync.Once), make(chan struct{})}, make(chan error, 1)
 			go func() { got <- l.Do(stranger, func(context.Context) error { return nil }) }()
 			<-stranger.waits
 			h, err := c.Resume(t.Context(), handle)
@@ -346,13 +345,12 @@ func TestResumeBesideWaiters(t *testing.T) {
 	}
 }
 
-// Who enters a lock again, thousands of times, leaves no memory behind.
 func TestReentriesLeaveNoMemoryBehind(t *testing.T) {
 	const holds = 1000
 	c := connect(t)
 	live := func() (bytes int64) {
 		var m runtime.MemStats
-		for range 3 { // what cleanups held goes with the next one
+		for range 3 { // memory that cleanups hold is freed only by a later collection
 			runtime.GC()
 		}
 		runtime.ReadMemStats(&m)

@@ -15,111 +15,110 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/scripttest"
 )
 
-// Leases differ by more than tests take, so that it shows who has set one.
+// The leases differ by more than a test takes, so a TTL shows which command set it.
 const (
 	s30, s60, s90, s120 = 30 * time.Second, time.Minute, 90 * time.Second, 2 * time.Minute
 
 	free = scripttest.Free
 )
 
-// life is how long a key lives, so roughly that the same comes out for as long as a test runs.
-func life(rdb *redis.Client, key string) time.Duration {
+// roundedTTL returns a key's TTL, rounded so that the result is stable while a test runs.
+func roundedTTL(rdb *redis.Client, key string) time.Duration {
 	return rdb.PTTL(context.Background(), key).Val().Round(10 * time.Second)
 }
 
-// newBench makes a bench for the scripts of exclusive locks.
+// newBench returns a test bench for the scripts of exclusive locks.
 func newBench(t *testing.T) *scripttest.Scripts {
 	b := scripttest.NewScripts(t, server.Client(t))
 	b.Look = func() string {
 		for holder, count := range b.Redis.HGetAll(t.Context(), b.Key).Val() { // one
-			return fmt.Sprintf("%s#%s=%v", holder, count, life(b.Redis, b.Key))
+			return fmt.Sprintf("%s#%s=%v", holder, count, roundedTTL(b.Redis, b.Key))
 		}
 		return free
 	}
 	return b
 }
 
-// as is how a client tells Redis that it has a lock, or wants to.
+// as returns the arguments with which a client acquires, updates or releases a lock.
 func as(holder string, count int, lease time.Duration) lock.Args {
 	return lock.Args{HolderID: holder, Writes: count, Lease: lease}
 }
 
-// pass is a hold on its way from one holder to another.
-func pass(from, to string, lease time.Duration) lock.Args {
+// transfer returns the arguments that move a lock from one holder ID to another.
+func transfer(from, to string, lease time.Duration) lock.Args {
 	return lock.Args{HolderID: from, ToHolderID: to, Lease: lease}
 }
 
-// takingUp is pass in the other direction: to takes up what from, a handle, has.
-func takingUp(from, to string, lease time.Duration) lock.Args {
-	return pass(from, to, lease)
+// resume returns the arguments that move a lock from a handle's holder ID to a client's.
+func resume(from, to string, lease time.Duration) lock.Args {
+	return transfer(from, to, lease)
 }
 
 func force(holders ...string) lock.Args { return lock.Args{Holders: holders} }
 
-// Clients a and b deal with one lock. Whatever copies of their requests come late: who has
-// the lock keeps it, for as long as it had it.
-func TestScriptsLeaveHoldersAloneWhenTheyComeLate(t *testing.T) {
+// Clients a and b use one lock. Delayed duplicates of their requests never remove the holder or shorten
+// its lease.
+func TestDelayedScriptsKeepTheHolder(t *testing.T) {
 	const gone, done, taken, old = scripttest.Gone, scripttest.Done, scripttest.Taken, scripttest.Old
 	k := plainKind
 	b := newBench(t)
-	b.Takes("a takes it", k.Acquire, as("a:x:1", 1, s30), done, done, "a:x:1#1=30s")
-	b.Takes("b is refused", k.Acquire, as("b:y:1", 1, s120), taken, taken, "a:x:1#1=30s")
-	b.Does("b frees what it hasn't", k.Release, as("b:y:1", 0, 0), gone, gone, "a:x:1#1=30s")
-	b.Does("b keeps what it hasn't", k.Update, as("b:y:1", 1, s120), gone, gone, "a:x:1#1=30s")
-	b.Does("a enters again", k.Update, as("a:x:1", 2, s60), done, done, "a:x:1#2=1m0s")
+	b.Takes("a acquires", k.Acquire, as("a:x:1", 1, s30), done, done, "a:x:1#1=30s")
+	b.Takes("b finds it busy", k.Acquire, as("b:y:1", 1, s120), taken, taken, "a:x:1#1=30s")
+	b.Does("b releases without holding", k.Release, as("b:y:1", 0, 0), gone, gone, "a:x:1#1=30s")
+	b.Does("b updates without holding", k.Update, as("b:y:1", 1, s120), gone, gone, "a:x:1#1=30s")
+	b.Does("a re-enters", k.Update, as("a:x:1", 2, s60), done, done, "a:x:1#2=1m0s")
 	b.Does("a releases one", k.Update, as("a:x:1", 1, s30), done, done, "a:x:1#1=1m0s")
-	b.Takes("a takes it anew", k.Acquire, as("a:z:2", 1, s90), done, done, "a:z:2#1=1m30s")
-	b.Does("a frees it", k.Release, as("a:z:2", 0, 0), done, gone, free)
-	b.Takes("b takes it", k.Acquire, as("b:y:2", 1, s60), done, done, "b:y:2#1=1m0s")
-	b.Does("b detaches", k.Transfer, pass("b:y:2", "h:detached:0", s90), done, done, "h:detached:0#1=1m30s")
-	b.Does("a takes it up", k.Transfer, takingUp("h:detached:0", "a:x:3", s30), done, done, "a:x:3#1=1m30s")
-	b.Does("b can't take it up", k.Transfer, takingUp("h:detached:0", "b:y:3", s120), gone, gone, "a:x:3#1=1m30s")
-	again := takingUp("h:detached:0", "a:x:4", s30)
+	b.Takes("a acquires with a new ID", k.Acquire, as("a:z:2", 1, s90), done, done, "a:z:2#1=1m30s")
+	b.Does("a releases", k.Release, as("a:z:2", 0, 0), done, gone, free)
+	b.Takes("b acquires", k.Acquire, as("b:y:2", 1, s60), done, done, "b:y:2#1=1m0s")
+	b.Does("b detaches", k.Transfer, transfer("b:y:2", "h:detached:0", s90), done, done, "h:detached:0#1=1m30s")
+	b.Does("a resumes", k.Transfer, resume("h:detached:0", "a:x:3", s30), done, done, "a:x:3#1=1m30s")
+	b.Does("b can't resume", k.Transfer, resume("h:detached:0", "b:y:3", s120), gone, gone, "a:x:3#1=1m30s")
+	again := resume("h:detached:0", "a:x:4", s30)
 	again.FirstSeq = 4
-	b.Does("a can't take it up twice, though it holds the lock", k.Transfer, again, gone, gone, "a:x:3#1=1m30s")
+	b.Does("a can't resume twice, though it holds the lock", k.Transfer, again, gone, gone, "a:x:3#1=1m30s")
 	b.Does("b forces a out", k.ForceRelease, force("a:x:3"), done, gone, free)
-	b.Takes("a takes it once more", k.Acquire, as("a:x:5", 1, s120), done, done, "a:x:5#1=2m0s")
-	b.Does("a speaks for what it asked for before", k.Release, as("a:x:6", 0, 0), done, gone, free)
-	b.Takes("a has the last word", k.Acquire, as("a:x:7", 1, s30), done, done, "a:x:7#1=30s")
+	b.Takes("a acquires again", k.Acquire, as("a:x:5", 1, s120), done, done, "a:x:5#1=2m0s")
+	b.Does("a releases an earlier ID", k.Release, as("a:x:6", 0, 0), done, gone, free)
+	b.Takes("a acquires last", k.Acquire, as("a:x:7", 1, s30), done, done, "a:x:7#1=30s")
 }
 
-// A copy of a take that comes late may find the lock free. It has it until the request's end,
-// however long the lease; what its client does next speaks for it, too.
-func TestLateTakeEndsWithItsRequest(t *testing.T) {
-	for what, next := range map[string]func(b *scripttest.Scripts) []int64{
-		"a take": func(b *scripttest.Scripts) []int64 { return b.Run(plainKind.Acquire, as("a:z:2", 1, s30), s60) },
-		"a free": func(b *scripttest.Scripts) []int64 { return b.Run(plainKind.Release, as("a:z:2", 0, 0), s60) },
+// A delayed acquire may find the lock free. It then holds the lock only until its deadline, however long
+// the lease is. The client's next command replaces or releases it.
+func TestDelayedAcquireExpiresAtItsDeadline(t *testing.T) {
+	for name, next := range map[string]func(b *scripttest.Scripts) []int64{
+		"acquire": func(b *scripttest.Scripts) []int64 { return b.Run(plainKind.Acquire, as("a:z:2", 1, s30), s60) },
+		"release": func(b *scripttest.Scripts) []int64 { return b.Run(plainKind.Release, as("a:z:2", 0, 0), s60) },
 	} {
 		b := newBench(t)
-		answer := b.Run(plainKind.Acquire, as("a:x:1", 1, s120), s30)
-		require.EqualValues(t, scripttest.Done, answer[0])
-		require.WithinDuration(t, b.Now(), time.UnixMilli(answer[1]), 10*time.Second, "the caller is told the time, and so how much is left")
+		reply := b.Run(plainKind.Acquire, as("a:x:1", 1, s120), s30)
+		require.EqualValues(t, scripttest.Done, reply[0])
+		require.WithinDuration(t, b.Now(), time.UnixMilli(reply[1]), 10*time.Second, "the reply has the server time")
 		require.Equal(t, "a:x:1#1=30s", b.Look())
 		require.EqualValues(t, scripttest.Taken, b.Run(plainKind.Acquire, as("b:y:1", 1, s30), s60)[0])
-		require.EqualValues(t, scripttest.Done, next(b)[0], what)
-		require.NotContains(t, b.Look(), "a:x:1", what)
+		require.EqualValues(t, scripttest.Done, next(b)[0], name)
+		require.NotContains(t, b.Look(), "a:x:1", name)
 	}
 }
 
-// A client that doesn't know the server's clock yet, or has a wrong idea of it, is told the
-// time, and nothing happens.
-func TestRequestsWithoutTimeLearnIt(t *testing.T) {
+// If a client's estimate of the server's clock is missing or wrong, a script returns the time and writes nothing.
+func TestExpiredRequestsReturnTheServerTime(t *testing.T) {
 	for name, make := range map[string]func(lock.Args) script.Call{
-		"take": plainKind.Acquire, "keep": plainKind.Update, "force": plainKind.ForceRelease, "pass": plainKind.Transfer,
-		"take_fenced": fencedKind.Acquire, "raise_token": raiseToken(5), "delete_token": deleteToken,
+		"acquire": plainKind.Acquire, "update": plainKind.Update, "force": plainKind.ForceRelease, "transfer": plainKind.Transfer,
+		"acquire_fenced": fencedKind.Acquire, "raise_token": raiseToken(5), "delete_token": deleteToken,
 	} {
 		b := newBench(t)
 		b.Run(plainKind.Acquire, as("a:x:1", 1, s30), s60)
 		before, state := b.Now(), as("a:x:1", 7, s90)
 		state.ToHolderID, state.Holders = "a:x:2", []string{"a:x:1"}
-		answer := b.Run(make, state, -time.Since(time.Time{})/2) // long ago
-		require.EqualValues(t, scripttest.Late, answer[0], name)
-		require.WithinRange(t, time.UnixMilli(answer[1]), before.Truncate(time.Millisecond), b.Now())
+		reply := b.Run(make, state, -time.Since(time.Time{})/2) // long ago
+		require.EqualValues(t, scripttest.Late, reply[0], name)
+		require.WithinRange(t, time.UnixMilli(reply[1]), before.Truncate(time.Millisecond), b.Now())
 		require.Equal(t, "a:x:1#1=30s", b.Look(), name)
 	}
 }
 
-// A hash with further fields is another primitive's, also if one of them looks like a holder.
+// A hash with several fields belongs to another primitive, even if one field looks like a holder ID.
 func TestForeignHashesAreLeftAlone(t *testing.T) {
 	b := newBench(t)
 	require.NoError(t, b.Redis.HSet(t.Context(), b.Key, "a:x:1", 1, "mode", "read").Err())
@@ -127,9 +126,9 @@ func TestForeignHashesAreLeftAlone(t *testing.T) {
 		make func(lock.Args) script.Call
 		code int64
 	}{
-		"take": {plainKind.Acquire, scripttest.Foreign}, "take_fenced": {fencedKind.Acquire, scripttest.Foreign},
-		"free": {plainKind.Release, scripttest.Gone}, "keep": {plainKind.Update, scripttest.Gone},
-		"pass": {plainKind.Transfer, scripttest.Gone}, "force": {plainKind.ForceRelease, scripttest.Gone},
+		"acquire": {plainKind.Acquire, scripttest.Foreign}, "acquire_fenced": {fencedKind.Acquire, scripttest.Foreign},
+		"release": {plainKind.Release, scripttest.Gone}, "update": {plainKind.Update, scripttest.Gone},
+		"transfer": {plainKind.Transfer, scripttest.Gone}, "force": {plainKind.ForceRelease, scripttest.Gone},
 	} {
 		state := as("a:x:2", 2, s30)
 		state.ToHolderID, state.Holders = "a:x:3", []string{"a:x:1"}
@@ -139,21 +138,21 @@ func TestForeignHashesAreLeftAlone(t *testing.T) {
 	}
 }
 
-// Redisson's holders are other clients', whatever their numbers are.
-func TestJavaHoldersAreOthers(t *testing.T) {
+// Redisson's holder IDs always count as those of another client, whatever their numbers are.
+func TestRedissonHoldersCountAsOtherClients(t *testing.T) {
 	b := newBench(t)
 	for _, java := range []string{"java:57", "a1:57"} {
 		b.Clear()
 		require.NoError(t, b.Redis.HSet(t.Context(), b.Key, java, 1).Err())
-		answer := b.Run(plainKind.Acquire, as("a:x:99", 1, s30), s60)
-		require.Equal(t, []int64{scripttest.Taken, -1}, []int64{answer[0], answer[2]}, "it has no expiry")
+		reply := b.Run(plainKind.Acquire, as("a:x:99", 1, s30), s60)
+		require.Equal(t, []int64{scripttest.Taken, -1}, []int64{reply[0], reply[2]}, "it has no expiry")
 		require.EqualValues(t, scripttest.Gone, b.Run(plainKind.Release, as("a:x:99", 0, 0), s60)[0])
 		require.EqualValues(t, scripttest.Done, b.Run(plainKind.ForceRelease, force(java), s60)[0])
 		require.Equal(t, free, b.Look())
 	}
 }
 
-// A renewal gives those who are in a lease more, and nobody else.
+// A renewal extends only the locks that the given holder IDs hold.
 func TestRenewTouchesOnlyTheHolders(t *testing.T) {
 	b := newBench(t)
 	ctx := t.Context()
@@ -179,8 +178,8 @@ func TestRenewTouchesOnlyTheHolders(t *testing.T) {
 	}
 }
 
-// What a lock leaves in Redis is what a running Redisson 4.7.0 and 3.52.0 do.
-func TestNamesOfChannelsAndTokens(t *testing.T) {
+// The names are those that Redisson 4.7.0 and 3.52.0 use.
+func TestChannelAndTokenKeyMatchRedisson(t *testing.T) {
 	for name, want := range map[string]string{
 		"wire-n":    "redisson_lock__channel:{wire-n}",
 		"wire{y}-z": "redisson_lock__channel:wire{y}-z",
@@ -190,8 +189,8 @@ func TestNamesOfChannelsAndTokens(t *testing.T) {
 	}
 }
 
-// Names of commands are literals, so that a service which looks for them before it runs a
-// script (redisson #5596) finds them; and all that a script touches comes in KEYS and ARGV.
+// Command names are string literals, so that a service that scans a script before running it
+// (redisson #5596) finds them. Everything that a script accesses is passed in KEYS and ARGV.
 func TestScriptsNameTheirCommands(t *testing.T) {
 	for _, s := range []*script.Script{
 		acquireScript, acquireFencedScript, updateScript, releaseScript, forceScript, transferScript, renewScript, raiseTokenScript,

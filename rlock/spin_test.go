@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestExponentialBackoff(t *testing.T) {
+func TestExponentialBackoffGrowsWithJitter(t *testing.T) {
 	const ms = time.Millisecond
 	for _, c := range []struct {
 		backoff ExponentialBackoff
