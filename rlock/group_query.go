@@ -70,7 +70,9 @@ func nthLargest[T int | time.Duration](need int, values []T) T {
 
 // queryMembers runs query on all members concurrently, and returns the successful results. If there are
 // too few, it also returns the members' errors, as ErrUnavailable if members didn't reply.
-func queryMembers[T any](ctx context.Context, l *group, op string, query func(Locker, context.Context) (T, error)) (results []T, err error) {
+func queryMembers[T any](
+	ctx context.Context, l *group, op string, query func(Locker, context.Context) (T, error),
+) (results []T, err error) {
 	if err := l.check(ctx, op); err != nil {
 		return nil, err
 	}

@@ -73,7 +73,8 @@ func sortAndDedupe(members []member) ([]member, error) {
 	var unique []member
 	for _, m := range members {
 		viaOtherClient := func(o member) bool {
-			return m.site.Client != o.site.Client && m.site.Key == o.site.Key && m.site.Server == o.site.Server && m.site.DB == o.site.DB
+			sameKey := m.site.Key == o.site.Key && m.site.Server == o.site.Server && m.site.DB == o.site.DB
+			return sameKey && m.site.Client != o.site.Client
 		}
 		if slices.ContainsFunc(unique, viaOtherClient) {
 			return nil, errs.Invalid("lock %s was passed twice, from two clients of the same server: "+

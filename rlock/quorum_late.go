@@ -114,7 +114,7 @@ type lateScope struct{ scope atomic.Pointer[owner.Scope] }
 // Scope implements owner.Hold. It is called with a member's mutex held, so it must not lock.
 func (s *lateScope) Scope() *owner.Scope { return cmp.Or(s.scope.Load(), &owner.Scope{}) }
 
-// addLocked adds the holds of a late member. The mutex in question is groupHold.mu.
+// addLocked adds the holds of a late member, under groupHold.mu.
 func (s *lateScope) addLocked(member context.Context) {
 	s.scope.Store(&owner.Scope{Holds: slices.Concat(s.Scope().Holds, owner.ScopeOf(member).Holds)})
 }

@@ -53,11 +53,13 @@ func ResumeMulti(ctx context.Context, svc *core.Services, handle string, resume 
 	if err != nil {
 		return nil, err
 	}
-	g := &groupHold{group: &group{name: name, need: len(parsed.Members), resume: resume}, parentCtx: ctx, fixedLease: o.LeaseSet}
+	l := &group{name: name, need: len(parsed.Members), resume: resume}
+	g := &groupHold{group: l, parentCtx: ctx, fixedLease: o.LeaseSet}
 	var last *Hold
 	var lost error
 	for _, memberHandle := range parsed.Members {
-		switch h, err := resume(nestedContext(ctx, last), memberHandle, opts...); {
+		h, err := resume(nestedContext(ctx, last), memberHandle, opts...)
+		switch {
 		case err == nil:
 			g.members = append(g.members, h)
 			last = h
@@ -89,5 +91,5 @@ func ResumeMulti(ctx context.Context, svc *core.Services, handle string, resume 
 		return nil, errors.Join(fmt.Errorf("holdfast: resume %s: %w", errs.Quote(name), lost), releaseErr)
 	}
 	g.holdCtx = last.Context
-	return g.group.register(g, o), nil
+	return l.register(g, o), nil
 }

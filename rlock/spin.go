@@ -87,7 +87,8 @@ func (b ExponentialBackoff) Delay(attempt int) time.Duration {
 func (b ExponentialBackoff) check() error {
 	switch {
 	case b.Initial < 0, b.Max < 0:
-		return errs.Invalid("backoff from %v to %v: delays must not be negative; omit a field to get its default", b.Initial, b.Max)
+		return errs.Invalid("backoff from %v to %v: delays must not be negative; omit a field to get its default",
+			b.Initial, b.Max)
 	case b.Multiplier != 0 && !(b.Multiplier >= 1):
 		return errs.Invalid("backoff with multiplier %v: it must be at least 1; omit it to get the default of 2", b.Multiplier)
 	}
@@ -106,7 +107,8 @@ func (b ConstantBackoff) Delay(int) time.Duration { return time.Duration(b) }
 
 func (b ConstantBackoff) check() error {
 	if b <= 0 {
-		return errs.Invalid("constant backoff of %v: retrying without a delay would keep Redis busy; use 1ms or more", time.Duration(b))
+		return errs.Invalid("constant backoff of %v: retrying without a delay would keep Redis busy; use 1ms or more",
+			time.Duration(b))
 	}
 	return nil
 }
