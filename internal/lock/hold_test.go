@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/lease"
 )
 
@@ -42,5 +43,15 @@ func TestContextOfAHoldThatIsReleasedAtThisMoment(t *testing.T) {
 		e.unlock()
 		require.ErrorIs(t, ctx.Err(), context.Canceled)
 		require.ErrorIs(t, context.Cause(ctx), errs.ErrReleased)
+	})
+}
+
+func TestExtendOfAHoldThatRunsOutMeanwhile(t *testing.T) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
+		h, err := s.lock(s.plain).Lock(t.Context(), hold.Lease(time.Second))
+		require.NoError(t, err)
+		s.setFault(silent)
+		time.AfterFunc(1200*time.Millisecond, func() { s.setFault(nil) })
+		require.ErrorIs(t, h.Extend(t.Context(), time.Minute), errs.ErrLost)
 	})
 }

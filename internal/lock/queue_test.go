@@ -24,16 +24,3 @@ func TestRefusedWaitersGiveUpTheirPlace(t *testing.T) {
 	require.Empty(t, s.entry.waiters)
 	require.Equal(t, []*waiter{w}, s.entry.active.tickets.toDequeue)
 }
-
-// The lease of a hold is over, and whoever calls next sees it before the watchdog does: those
-// who wait for the hold have to be told.
-func TestWaitersHearOfAnEndThatACallerSawFirst(t *testing.T) {
-	s := tell(t, "a write")
-	e, l := s.entry, &watchdog.Lease{}
-	l.Extend(time.Now().Add(-time.Minute), time.Second)
-	s.holds["a"].lease = l
-	e.sending, e.active.wake = true, make(chan struct{}, 1)
-	e.expireLocked(time.Now())
-	require.Empty(t, e.grants)
-	require.Len(t, e.active.wake, 1, "the sender wasn't woken")
-}

@@ -1,14 +1,18 @@
 package lock
 
 import (
+	"context"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/owner"
 	"github.com/holdfast-go/holdfast/watchdog"
 )
@@ -75,6 +79,100 @@ func (s *story) named(r *grant) string {
 		}
 	}
 	return ""
+}
+
+// Two goroutines are one owner. One of them unlocks while the other is still entering: that means
+// the hold that there is, not the one that is to be.
+func TestUnlockWhileTheOwnerEntersAgain(t *testing.T) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
+		ctx, cancel := context.WithTimeout(owner.With(t.Context(), owner.Named("7")), time.Hour)
+		defer cancel()
+		first, err := s.lock(s.plain).Lock(ctx)
+		require.NoError(t, err)
+		answer := make(chan struct{})
+		s.setFault(func(string) error { <-answer; return nil })
+		again := start(func() (hold.Impl, error) { return s.lock(s.plain).Lock(ctx, hold.Lease(time.Minute)) })
+		synctest.Wait()
+		unlocked := start(func() (hold.Impl, error) { return nil, s.lock(s.plain).Unlock(ctx) })
+		synctest.Wait()
+		close(answer)
+		got := <-again
+		require.NoError(t, got.err)
+		require.NoError(t, (<-unlocked).err)
+		require.ErrorIs(t, first.Unlock(ctx), errs.ErrNotHeld)
+		require.NoError(t, got.hold.Unlock(ctx))
+	})
+}
+
+// Each inner hold has its own 10 ms: one that began just before those of another are over isn't
+// told to Redis for that, and one that stays is told in time.
+func TestOnlyAnInnerHoldThatStaysIsTold(t *testing.T) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
+		l := s.lock(s.plain)
+		outer, err := l.Lock(t.Context())
+		require.NoError(t, err)
+		before := s.sent()
+		for range 100 {
+			inner, err := l.Lock(outer.Context())
+			require.NoError(t, err)
+			time.Sleep(700 * time.Microsecond)
+			require.NoError(t, inner.Unlock(t.Context()))
+		}
+		require.Equal(t, before, s.sent())
+
+		stays, err := l.Lock(outer.Context())
+		require.NoError(t, err)
+		time.Sleep(reentrySyncDelay - time.Microsecond)
+		_, err = l.Lock(stays.Context()) // a younger one doesn't put it off
+		require.NoError(t, err)
+		require.Equal(t, before, s.sent())
+		time.Sleep(time.Microsecond)
+		synctest.Wait()
+		require.Equal(t, before+1, s.sent())
+		require.Equal(t, 2, s.lastCount())
+		time.Sleep(reentrySyncDelay)
+		synctest.Wait()
+		require.Equal(t, 3, s.lastCount())
+	})
+}
+
+// Handler, service and repository each lock the order.
+func TestShortHoldsInsideEachOtherCostNothing(t *testing.T) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
+		outer := s.enter(t, t.Context())
+		before := s.sent()
+		middle := s.enter(t, outer.Context())
+		require.NoError(t, s.enter(t, middle.Context()).Unlock(t.Context()))
+		require.NoError(t, middle.Unlock(t.Context()))
+		time.Sleep(time.Second)
+		require.Equal(t, before, s.sent())
+	})
+}
+
+// Siblings pay neither for their time in line, nor for one before them that has stayed.
+func TestShortHoldsOfSiblingsCostNothing(t *testing.T) {
+	for first, commands := range map[time.Duration]int{time.Millisecond: 0, 2 * reentrySyncDelay: 2} {
+		runInBubble(t, func(t *testing.T, s *fakeRedis) {
+			outer := s.enter(t, t.Context())
+			before := s.sent()
+			ahead := s.enter(t, outer.Context())
+			var siblings errgroup.Group
+			for range 100 {
+				siblings.Go(func() error {
+					h, err := s.lock(s.plain).Lock(outer.Context())
+					if err != nil {
+						return err
+					}
+					time.Sleep(700 * time.Microsecond)
+					return h.Unlock(t.Context())
+				})
+			}
+			time.Sleep(first)
+			require.NoError(t, ahead.Unlock(t.Context()))
+			require.NoError(t, siblings.Wait())
+			require.Equal(t, commands, s.sent()-before)
+		})
+	}
 }
 
 func TestWhoMayEnter(t *testing.T) {

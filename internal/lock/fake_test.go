@@ -282,3 +282,34 @@ func newSilent() *silence {
 func (s *silence) Ready() <-chan struct{} { return s.ready }
 func (*silence) Wake() <-chan struct{}    { return nil }
 func (s *silence) Close()                 { close(s.closed) }
+
+// enter takes the plain lock.
+func (s *fakeRedis) enter(t testing.TB, ctx context.Context) hold.Impl {
+	t.Helper()
+	h, err := s.lock(s.plain).Lock(ctx)
+	require.NoError(t, err)
+	return h
+}
+
+// lastCount is the number of holds in the latest command.
+func (s *fakeRedis) lastCount() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.calls[len(s.calls)-1].Writes
+}
+
+// present is who has the name.
+func (s *fakeRedis) present() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !time.Now().Before(s.ends) {
+		return ""
+	}
+	return s.holder
+}
+
+// slowly has every command take a while.
+func slowly(string) error {
+	time.Sleep(50 * time.Millisecond)
+	return nil
+}

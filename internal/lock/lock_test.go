@@ -1,0 +1,21 @@
+package lock
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/holdfast-go/holdfast/internal/task"
+)
+
+// A caller that comes to wait when it is in already, as on a busy machine, leaves no subscription.
+func TestWaiterThatIsInBeforeItWaits(t *testing.T) {
+	sub := newSilent()
+	w := &waiter{ticket: newTicket(), state: waiterDone, done: make(chan struct{})}
+	w.ticket.sub = sub
+	close(w.ticket.subCreated)
+	close(w.done)
+	_, err := (&entry{}).waitForGrant(t.Context(), w)
+	require.NoError(t, err)
+	require.True(t, task.IsClosed(sub.closed))
+}

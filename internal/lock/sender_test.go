@@ -1,0 +1,41 @@
+package lock
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/holdfast-go/holdfast/internal/hold"
+	"github.com/holdfast-go/holdfast/internal/task"
+	"github.com/holdfast-go/holdfast/internal/wait"
+)
+
+// An outer hold is released before the one inside it, and the release of that one hands the name on to
+// the last waiter. Nobody needs the subscription any more: it has to end.
+func TestSubscriptionEndsAfterHandingOnFromInside(t *testing.T) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
+		var subs []*silence
+		s.Waits.Subscribe = func(string) wait.Subscription {
+			subs = append(subs, newSilent())
+			return subs[len(subs)-1]
+		}
+		s.take(time.Second)
+		lock := func() (hold.Impl, error) { return s.lock(s.plain).Lock(context.Background()) }
+		first := start(lock)
+		synctest.Wait()
+		second := start(lock)
+		outer := (<-first).hold
+		inner, err := s.lock(s.plain).Lock(outer.Context())
+		require.NoError(t, err)
+		require.NoError(t, outer.Unlock(t.Context()))
+		require.NoError(t, inner.Unlock(t.Context()))
+		next := (<-second).hold
+		require.NoError(t, next.Unlock(t.Context()))
+		time.Sleep(time.Minute)
+		require.Len(t, subs, 1)
+		require.True(t, task.IsClosed(subs[0].closed), "nobody holds or wants the name, and the subscription stands")
+	})
+}
