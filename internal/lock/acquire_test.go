@@ -13,24 +13,23 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
-// Two siblings lock the same name again, one of them with a fencing token, for which Redis has to
-// be asked. The other enters meanwhile, in memory.
-func TestSiblingsWithAndWithoutToken(t *testing.T) {
+// Two siblings re-enter. One needs a fencing token from Redis, and the other gets its grant in memory meanwhile.
+func TestFencedReentryWaitsForASiblingThatReenteredLocally(t *testing.T) {
 	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		outer, err := s.lock(s.plain).Lock(t.Context())
 		require.NoError(t, err)
-		answer := make(chan struct{})
-		s.setFault(func(string) error { <-answer; return nil })
+		proceed := make(chan struct{})
+		s.setFault(func(string) error { <-proceed; return nil })
 		fenced := start(func() (hold.Impl, error) { return s.lock(s.fenced).Lock(outer.Context()) })
 		synctest.Wait()
 		plain, err := s.lock(s.plain).Lock(outer.Context())
-		close(answer)
+		close(proceed)
 		require.NoError(t, err)
 		synctest.Wait()
 		select {
 		case got := <-fenced:
 			require.NoError(t, got.err)
-			t.Fatal("both are in")
+			t.Fatal("both siblings hold the lock")
 		default:
 		}
 		require.NoError(t, plain.Unlock(t.Context()))
@@ -42,8 +41,7 @@ func TestSiblingsWithAndWithoutToken(t *testing.T) {
 	})
 }
 
-// The client is closed while a take is in flight, and the waiter hasn't come to notice either: it
-// would get a hold that nobody renews, or ends.
+// The client closes while an acquire is in flight, before the waiter notices. Nobody would renew or end its hold.
 func TestNothingIsGrantedAfterClose(t *testing.T) {
 	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		e, now := s.entry(t), time.Now()
@@ -60,56 +58,52 @@ func TestNothingIsGrantedAfterClose(t *testing.T) {
 	})
 }
 
-// Somebody else of this client waits already. The answer to a TryLock is lost once: it is asked for
-// again, at once.
-func TestLostAnswerBesideAWaiter(t *testing.T) {
+// The first attempt gets no reply. The retry doesn't wait for the other waiter's next attempt.
+func TestTryLockIsRetriedAtOnceWhileAnotherCallerWaits(t *testing.T) {
 	runInBubble(t, func(t *testing.T, s *fakeRedis) {
-		s.take(time.Hour)
+		s.holdElsewhere(time.Hour)
 		ctx, cancel := context.WithCancel(t.Context())
 		first := start(func() (hold.Impl, error) { return s.lock(s.plain).Lock(ctx) })
 		time.Sleep(5 * time.Second)
-		s.setFault(func(what string) error {
+		s.setFault(func(name string) error {
 			s.setFault(nil)
-			return silent(what)
+			return dropCommand(name)
 		})
-		began := time.Now()
+		startedAt := time.Now()
 		_, err := s.lock(s.plain).TryLock(t.Context())
 		require.ErrorIs(t, err, errs.ErrNotAcquired)
-		require.Less(t, time.Since(began), time.Second)
+		require.Less(t, time.Since(startedAt), time.Second)
 		cancel()
 		require.ErrorIs(t, (<-first).err, context.Canceled)
 	})
 }
 
-// The name becomes free, and nobody is told. A TryLock gets it, but has left before the answer, which
-// is lost. Who waits is in then, and not the ghost of that call.
-func TestGhostBesideAWaiter(t *testing.T) {
+// The lock becomes free without a notification. A TryLock acquires it, but the reply is lost and the call is
+// canceled.
+func TestWaiterTakesOverTheUnconfirmedGrantOfACanceledCall(t *testing.T) {
 	runInBubble(t, func(t *testing.T, s *fakeRedis) {
-		s.take(time.Hour)
-		waits := start(func() (hold.Impl, error) { return s.lock(s.plain).Lock(t.Context()) })
+		s.holdElsewhere(time.Hour)
+		waiting := start(func() (hold.Impl, error) { return s.lock(s.plain).Lock(t.Context()) })
 		time.Sleep(5 * time.Second)
-		s.setFault(func(what string) error {
+		s.setFault(func(name string) error {
 			s.setFault(nil)
-			s.mu.Lock()
-			s.holder, s.ends = s.calls[len(s.calls)-1].HolderID, time.Now().Add(s.Lease)
-			s.mu.Unlock()
-			return silent(what)
+			s.setHolder(s.lastArgs().HolderID, s.Lease)
+			return dropCommand(name)
 		})
 		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 		defer cancel()
 		_, err := s.lock(s.plain).TryLock(ctx)
 		require.ErrorIs(t, err, context.DeadlineExceeded)
-		began := time.Now()
-		got := <-waits
+		startedAt := time.Now()
+		got := <-waiting
 		require.NoError(t, got.err)
-		require.Less(t, time.Since(began), time.Second)
+		require.Less(t, time.Since(startedAt), time.Second)
 		require.NoError(t, got.hold.Unlock(t.Context()))
 	})
 }
 
-// The server's clock has jumped ahead by nearly a lease: what is left of a grant is over before the
-// next answer can come.
-func TestGrantOfWhichNothingIsLeftAfterTheClockJumped(t *testing.T) {
+// The server's clock jumps ahead by nearly a lease. The rest would expire before a top-up gets its reply.
+func TestGrantWithAlmostNoLeaseLeftIsRequestedAgain(t *testing.T) {
 	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		jumped := false
 		s.setFault(func(string) error {
@@ -118,43 +112,40 @@ func TestGrantOfWhichNothingIsLeftAfterTheClockJumped(t *testing.T) {
 				return nil
 			}
 			jumped = true
-			s.mu.Lock()
-			s.calls[len(s.calls)-1].Lease = 10 * time.Millisecond
-			s.mu.Unlock()
+			s.advanceClock(commandLifetime(s.Lease) - 10*time.Millisecond)
 			return nil
 		})
 		h, err := s.lock(s.plain).Lock(t.Context())
 		require.NoError(t, err)
 		time.Sleep(50 * time.Millisecond)
 		require.NoError(t, h.Context().Err())
+		require.Equal(t, 3, s.sent(), "want acquire, release, acquire")
 		require.NoError(t, h.Unlock(t.Context()))
 	})
 }
 
-// The name was lost, and another client had it meanwhile. A fenced lock inside the old hold asks Redis, which
-// must not take the name anew for the hold that was lost.
-func TestFencedLockInsideALostHold(t *testing.T) {
+// Another client held the lock in between. The acquire for the token must not create the key again for the lost hold.
+func TestFencedReentryDoesNotReviveALostHold(t *testing.T) {
 	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		outer, err := s.lock(s.plain).Lock(t.Context())
 		require.NoError(t, err)
-		s.take(time.Second) // forced open, say: another client is in
+		s.holdElsewhere(time.Second) // as after a ForceUnlock
 		time.Sleep(2 * time.Second)
 		inner, err := s.lock(s.fenced).TryLock(outer.Context())
 		if err == nil {
 			defer func() { _ = inner.Unlock(context.Background()) }()
 		}
-		require.ErrorIs(t, context.Cause(outer.Context()), errs.ErrLost, "another client had the name since")
+		require.ErrorIs(t, context.Cause(outer.Context()), errs.ErrLost)
 	})
 }
 
-// The same while the other client has it: Redis says so.
-func TestFencedLockInsideAHoldThatAnotherClientHas(t *testing.T) {
+func TestFencedReentryReportsALossToAnotherClient(t *testing.T) {
 	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		outer, err := s.lock(s.plain).Lock(t.Context())
 		require.NoError(t, err)
-		s.take(time.Second)
+		s.holdElsewhere(time.Second)
 		_, err = s.lock(s.fenced).TryLock(outer.Context())
 		require.Error(t, err)
-		require.ErrorIs(t, context.Cause(outer.Context()), errs.ErrLost, "another client has the name: %v", err)
+		require.ErrorIs(t, context.Cause(outer.Context()), errs.ErrLost, "TryLock returned %v", err)
 	})
 }

@@ -12,26 +12,26 @@ import (
 	"github.com/holdfast-go/holdfast/internal/hold"
 )
 
-// This client was never refused, and so doesn't listen. Others do: they have their turn, too.
-func TestOthersHaveTheirTurnBeforeWhoNeverWaited(t *testing.T) {
+// This client never got a busy reply, so the one subscriber is another client.
+func TestClientWithoutASubscriptionYieldsAfterARelease(t *testing.T) {
 	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		h, err := s.lock(s.plain).Lock(t.Context())
 		require.NoError(t, err)
 		next := start(func() (hold.Impl, error) { return s.lock(s.plain).Lock(t.Context()) })
 		time.Sleep(time.Second)
-		freed := time.Now()
+		released := time.Now()
 		require.NoError(t, h.Unlock(t.Context()))
 		got := <-next
 		require.NoError(t, got.err)
-		require.GreaterOrEqual(t, time.Since(freed), yieldTime)
+		require.GreaterOrEqual(t, time.Since(released), yieldTime)
 		require.NoError(t, got.hold.Unlock(t.Context()))
 	})
 }
 
-// Three other clients want a name: the one that had its turn asks again when the third of them has
-// released it, and sooner only if nobody takes it.
-func TestOtherClientsHaveTheirTurnFirst(t *testing.T) {
-	c, now := contention{sub: newSilent(), subscribed: true}, time.Now()
+// Three other clients wait. This client tries at once after the third release. Before that it waits for a time slice,
+// in case nobody takes the lock.
+func TestReleasingClientYieldsToEachOtherSubscriber(t *testing.T) {
+	c, now := contention{sub: newConfirmedSubscription(), subscribed: true}, time.Now()
 	delayAfterWakeup := func() time.Duration {
 		c.onWakeup(now)
 		return max(c.nextAttempt.Sub(now), 0)
@@ -49,8 +49,7 @@ func TestOtherClientsHaveTheirTurnFirst(t *testing.T) {
 	require.Zero(t, delayAfterWakeup())
 }
 
-// The same, and the name was lost: the release of the inner hold, the last one of its owner, is told so.
-func TestLossIsToldAtAReleaseFromInsideThatHandsOn(t *testing.T) {
+func TestHandoffFromANestedHoldReportsALoss(t *testing.T) {
 	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		outer, err := s.lock(s.plain).Lock(t.Context())
 		require.NoError(t, err)
@@ -59,7 +58,7 @@ func TestLossIsToldAtAReleaseFromInsideThatHandsOn(t *testing.T) {
 		require.NoError(t, outer.Unlock(t.Context()))
 		next := start(func() (hold.Impl, error) { return s.lock(s.plain).Lock(context.Background()) })
 		synctest.Wait()
-		s.take(time.Second) // the key is another client's
+		s.holdElsewhere(time.Second) // the hold is lost
 		require.ErrorIs(t, inner.Unlock(t.Context()), errs.ErrNotHeld)
 		h := (<-next).hold
 		_ = h.Unlock(t.Context())

@@ -14,8 +14,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
-// Who waits for a hold of its own client is logged after a second of its own wait.
-func TestWaitForOwnClientIsLoggedAfterASecond(t *testing.T) {
+// The second counts from the start of the wait, not from the start of the hold.
+func TestWaitForLocalHoldIsLoggedAfterASecond(t *testing.T) {
 	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		log := &redistest.Diary{}
 		s.Log = slog.New(slog.NewTextHandler(log, nil))
@@ -24,7 +24,7 @@ func TestWaitForOwnClientIsLoggedAfterASecond(t *testing.T) {
 		require.NoError(t, err)
 		time.Sleep(deadlockWarnAfter / 2)
 		start(func() (hold.Impl, error) { return l.Lock(t.Context()) })
-		_, err = l.Lock(h.Context()) // so the alarm rings earlier, too
+		_, err = l.Lock(h.Context()) // makes the timer fire earlier as well
 		require.NoError(t, err)
 		time.Sleep(deadlockWarnAfter - time.Millisecond)
 		synctest.Wait()
@@ -35,8 +35,8 @@ func TestWaitForOwnClientIsLoggedAfterASecond(t *testing.T) {
 	})
 }
 
-// The warning of a wait that is harmless, as a rule, doesn't keep back that of a call which waits for itself.
-func TestWaitForItselfIsLoggedAfterAnotherWait(t *testing.T) {
+// The warning about an ordinary wait must not suppress the one about a call that waits for itself.
+func TestEachDeadlockWarningHasItsOwnRateLimit(t *testing.T) {
 	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		log := &redistest.Diary{}
 		s.Log = slog.New(slog.NewTextHandler(log, nil))

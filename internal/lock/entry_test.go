@@ -12,36 +12,36 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
-// A log handler is the user's code, which may look at the lock.
+// A log handler is user code, and may call the lock.
 func TestNothingIsLoggedUnderTheMutex(t *testing.T) {
 	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		e := s.entry(t)
-		looks := &looking{Handler: slog.DiscardHandler, n: e}
-		s.Log = slog.New(looks)
+		probe := &mutexProbe{Handler: slog.DiscardHandler, entry: e}
+		s.Log = slog.New(probe)
 		w := &waiter{ticket: &ticket{id: "c:go:1"}}
 		e.lock()
 		e.active.tickets.scheduleDequeue(w)
 		e.onDequeueReplyLocked(&command{waiter: w}, script.Reply{Err: os.ErrInvalid})
 		e.onReleaseReplyLocked(time.Now(), &command{}, script.Reply{}, result{code: codeOK, subscribers: -1})
 		e.unlock()
-		require.Equal(t, []bool{true, true}, looks.free)
+		require.Equal(t, []bool{true, true}, probe.free)
 	})
 }
 
-// looking looks at a name whenever something is logged.
-type looking struct {
+// mutexProbe is a log handler that records whether the entry's mutex is free.
+type mutexProbe struct {
 	slog.Handler
-	n    *entry
-	free []bool
+	entry *entry
+	free  []bool
 }
 
-func (*looking) Enabled(context.Context, slog.Level) bool { return true }
+func (*mutexProbe) Enabled(context.Context, slog.Level) bool { return true }
 
-func (l *looking) Handle(context.Context, slog.Record) error {
-	free := l.n.mu.TryLock()
+func (p *mutexProbe) Handle(context.Context, slog.Record) error {
+	free := p.entry.mu.TryLock()
 	if free {
-		l.n.mu.Unlock()
+		p.entry.mu.Unlock()
 	}
-	l.free = append(l.free, free)
+	p.free = append(p.free, free)
 	return nil
 }

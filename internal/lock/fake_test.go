@@ -2,10 +2,10 @@ package lock
 
 import (
 	"context"
+	"errors"
 	"log/slog"
+	"net"
 	"os"
-	"slices"
-	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -23,64 +23,61 @@ import (
 	"github.com/holdfast-go/holdfast/watchdog"
 )
 
-const client = "c"
-
 func TestMain(m *testing.M) {
 	EnableInvariantChecks()
 	m.Run()
 }
 
-// fakeRedis is a client in a bubble, and a Redis that has one name and answers as the scripts of
-// rlock do.
+// fakeRedis is a client whose commands go to a fakeScripts instead of a server. It runs in a synctest bubble.
 type fakeRedis struct {
 	*core.Services
 	close                 func() // the first steps of a client's Close
 	plain, fenced, reader *Kind
 
-	mu     sync.Mutex
-	calls  []Args
-	holder string // "": the name is free
-	ends   time.Time
-	token  int64
-	// fault may keep a command for a while, or lose it, before it runs.
-	fault func(what string) error
+	mu      sync.Mutex
+	scripts fakeScripts
+	calls   []Args
+	fault   fault
 }
 
-var anyText = script.New("stage.lua", "return 0")
+// A fault is called with a script's name before the script runs. It may block to delay the command, or return
+// an error to drop it.
+type fault func(name string) error
 
-// runInBubble runs a test in a bubble.
+// runInBubble runs a test with fake time and a fakeRedis.
 func runInBubble(t *testing.T, test func(t *testing.T, s *fakeRedis)) {
+	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		s := &fakeRedis{}
-		rdb := redis.NewClient(&redis.Options{Addr: "127.0.0.1:1"}) // go-redis looks up names
+		s := &fakeRedis{scripts: fakeScripts{subscribers: 1}}
+		rdb := redis.NewClient(&redis.Options{
+			Addr: "127.0.0.1:1", // never dialed, but go-redis would resolve a host name
+			Dialer: func(context.Context, string, string) (net.Conn, error) {
+				return nil, errors.New("the fake has no connections")
+			},
+		})
 		rdb.AddHook(s)
-		tasks, stopped := task.NewGroup(), make(chan struct{})
+		log, tasks, closed := slog.New(slog.DiscardHandler), task.NewGroup(), make(chan struct{})
 		s.Services = &core.Services{
-			ClientID:       client,
-			Runner:         script.NewRunner(rdb, slog.New(slog.DiscardHandler), tasks),
-			Tasks:          tasks,
-			Waits:          &wait.Loop{Subscribe: func(string) wait.Subscription { return newSilent() }, Poll: time.Minute, CommandTimeout: 3 * time.Second, Closed: stopped},
+			ClientID: "c",
+			Runner:   script.NewRunner(rdb, log, tasks),
+			Tasks:    tasks,
+			Waits: &wait.Loop{
+				Subscribe:      func(string) wait.Subscription { return newConfirmedSubscription() },
+				Poll:           time.Minute,
+				CommandTimeout: 3 * time.Second,
+				Closed:         closed,
+			},
 			Watchdog:       watchdog.New(watchdog.Config{Lease: 30 * time.Second, Batch: 100, Renew: renewNone, Tasks: tasks}),
 			Lease:          30 * time.Second,
 			CommandTimeout: 3 * time.Second,
 			MapName:        func(name string) string { return name },
-			Log:            slog.New(slog.DiscardHandler),
+			Log:            log,
 		}
 		s.close = sync.OnceFunc(func() {
-			close(stopped)
+			close(closed)
 			s.Abandon()
 		})
-		s.plain = &Kind{
-			ID: "plain", Channel: func(key string) string { return key },
-			Acquire: s.call("take"), Update: s.call("keep"), Release: s.call("free"), Transfer: s.call("pass"), ForceRelease: s.call("force"),
-			Renewal: &lease.Renewal{},
-		}
-		fenced := *s.plain
-		fenced.ID, fenced.TokenKey, fenced.Acquire = "fenced", func(key string) string { return key + ":token" }, s.call("take fenced")
-		s.fenced = &fenced
-		reader := *s.plain
-		reader.ID, reader.Mode = "read", Read
-		s.reader = &reader
+		s.defineKinds()
 		defer func() {
 			s.setFault(nil)
 			s.close()
@@ -92,10 +89,42 @@ func runInBubble(t *testing.T, test func(t *testing.T, s *fakeRedis)) {
 	})
 }
 
+func (s *fakeRedis) defineKinds() {
+	plain := Kind{
+		ID:           "plain",
+		Channel:      func(key string) string { return key },
+		Acquire:      s.builder("acquire"),
+		Update:       s.builder("update"),
+		Release:      s.builder("release"),
+		Transfer:     s.builder("transfer"),
+		ForceRelease: s.builder("force"),
+		Renewal:      &lease.Renewal{},
+	}
+	fenced := plain
+	fenced.ID, fenced.Acquire = "fenced", s.builder("acquire_fenced")
+	fenced.TokenKey = func(key string) string { return key + ":token" }
+	reader := plain // the readers of this client share the lock, but exclude other clients
+	reader.ID, reader.Mode = "read", Read
+	s.plain, s.fenced, s.reader = &plain, &fenced, &reader
+}
+
+// renewNone gives no renewal a reply, so every lease expires at its deadline.
+func renewNone(_ context.Context, leases []*watchdog.Lease) []watchdog.Result {
+	return make([]watchdog.Result, len(leases))
+}
+
 // lock returns the fake's only lock.
 func (s *fakeRedis) lock(k *Kind) testLock { return testLock{New(s.Services, k, "name", false)} }
 
-// entry returns the entry of the fake's lock, which stays until the test ends.
+// mustLock acquires the plain lock.
+func (s *fakeRedis) mustLock(t *testing.T, ctx context.Context) hold.Impl {
+	t.Helper()
+	h, err := s.lock(s.plain).Lock(ctx)
+	require.NoError(t, err)
+	return h
+}
+
+// entry returns the entry of the fake's lock, and keeps it in the table until the test ends.
 func (s *fakeRedis) entry(t *testing.T) *entry {
 	e := s.lock(s.plain).l.ref()
 	t.Cleanup(e.unref)
@@ -132,7 +161,7 @@ type outcome struct {
 	err  error
 }
 
-// start makes a call on a goroutine of its own.
+// start runs a call on a new goroutine.
 func start(call func() (hold.Impl, error)) <-chan outcome {
 	got := make(chan outcome, 1)
 	go func() {
@@ -142,22 +171,28 @@ func start(call func() (hold.Impl, error)) <-chan outcome {
 	return got
 }
 
-func (s *fakeRedis) setFault(fault func(what string) error) {
+func (s *fakeRedis) setFault(f fault) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.fault = fault
+	s.fault = f
 }
 
-// silent loses every command.
-func silent(string) error {
+// dropCommand makes a command time out after 100 ms without running.
+func dropCommand(string) error {
 	time.Sleep(100 * time.Millisecond)
 	return os.ErrDeadlineExceeded
 }
 
-// hang loses the commands of one script, and keeps their sender for long.
-func hang(script string) func(string) error {
-	return func(what string) error {
-		if what != script {
+// delayCommand delays a command by 50 ms.
+func delayCommand(string) error {
+	time.Sleep(50 * time.Millisecond)
+	return nil
+}
+
+// hangOn makes the commands of one script time out after a minute without running.
+func hangOn(target string) fault {
+	return func(name string) error {
+		if name != target {
 			return nil
 		}
 		time.Sleep(time.Minute)
@@ -165,19 +200,58 @@ func hang(script string) func(string) error {
 	}
 }
 
-// sent is how many commands were made so far.
+// sent returns the number of commands so far.
 func (s *fakeRedis) sent() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.calls)
 }
 
-func (s *fakeRedis) call(what string) func(Args) script.Call {
-	return func(state Args) script.Call {
+// lastArgs returns the arguments of the latest command.
+func (s *fakeRedis) lastArgs() Args {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.calls[len(s.calls)-1]
+}
+
+// lastCount returns the hold count of the latest command.
+func (s *fakeRedis) lastCount() int { return s.lastArgs().Writes }
+
+// holder returns the holder ID in Redis, or "" if the lock is free.
+func (s *fakeRedis) holder() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.scripts.tick()
+	return s.scripts.holder
+}
+
+// setHolder overwrites the key.
+func (s *fakeRedis) setHolder(holderID string, ttl time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.scripts.tick()
+	s.scripts.store(holderID, 1, ttl.Milliseconds())
+}
+
+// holdElsewhere gives the lock to another client for d.
+func (s *fakeRedis) holdElsewhere(d time.Duration) { s.setHolder("other/host:go:1", d) }
+
+// advanceClock makes the server's clock jump ahead.
+func (s *fakeRedis) advanceClock(d time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.scripts.skew += d
+}
+
+var placeholderScript = script.New("fake.lua", "return 0")
+
+// builder returns a Kind's builder for one script. The command carries the script's name and an index into calls.
+func (s *fakeRedis) builder(name string) func(Args) script.Call {
+	return func(args Args) script.Call {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.calls = append(s.calls, state)
-		return script.NewCall(anyText, []string{state.Key}, what, len(s.calls)-1)
+		s.calls = append(s.calls, args)
+		return script.NewCall(placeholderScript, []string{args.Key}, name, len(s.calls)-1)
 	}
 }
 
@@ -200,116 +274,34 @@ func (s *fakeRedis) ProcessPipelineHook(redis.ProcessPipelineHook) redis.Process
 }
 
 func (s *fakeRedis) serve(cmd redis.Cmder) error {
-	what, call := cmd.Args()[4].(string), cmd.Args()[5].(int)
+	name, call := cmd.Args()[4].(string), cmd.Args()[5].(int) // after EVALSHA, the hash, 1 and the key
 	s.mu.Lock()
-	fault := s.fault
+	inject := s.fault
 	s.mu.Unlock()
-	if fault != nil {
-		if err := fault(what); err != nil {
+	if inject != nil {
+		if err := inject(name); err != nil {
 			return err
 		}
 	}
-	cmd.(interface{ SetVal(any) }).SetVal(s.answer(what, call))
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	cmd.(interface{ SetVal(any) }).SetVal(s.scripts.run(name, s.calls[call]))
 	return nil
 }
 
-func (s *fakeRedis) answer(what string, call int) []any {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	now, state := time.Now(), s.calls[call]
-	if !now.Before(s.ends) {
-		s.holder = ""
-	}
-	ours := len(s.holder) > len(client) && s.holder[:len(client)+1] == client+":"
-	say := func(code replyCode, more ...int64) []any {
-		all := []any{int64(code), now.UnixMilli()}
-		for _, n := range more {
-			all = append(all, n)
-		}
-		return all
-	}
-	takes := strings.HasPrefix(what, "take")
-	switch {
-	case what == "free" && (ours || s.holder == state.HolderID), what == "force" && slices.Contains(state.Holders, s.holder):
-		s.holder = ""
-		return say(codeOK, 1)
-	case what == "free", what == "force", !takes && s.holder != state.HolderID:
-		return say(codeNotHeld)
-	case takes && state.Writes > 1 && s.holder != state.HolderID:
-		return say(codeNotHeld)
-	case takes && s.holder != "" && !ours:
-		return say(codeBusy, s.ends.Sub(now).Milliseconds())
-	}
-	token := int64(0)
-	if what == "take fenced" {
-		s.token++
-		token = s.token
-	}
-	s.holder = state.HolderID
-	if what == "pass" {
-		s.holder = state.CurrentHolderID
-	}
-	if ends := now.Add(state.Lease); ends.After(s.ends) || takes {
-		s.ends = ends
-	}
-	return say(codeOK, s.ends.Sub(now).Milliseconds(), token)
+// fakeSubscription is a subscription that only the test confirms or notifies.
+type fakeSubscription struct{ ready, wake, closed chan struct{} }
+
+func newSubscription() *fakeSubscription {
+	return &fakeSubscription{ready: make(chan struct{}), wake: make(chan struct{}, 1), closed: make(chan struct{})}
 }
 
-// take has another client take the name for a while.
-func (s *fakeRedis) take(d time.Duration) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.holder, s.ends = "other:go:1", time.Now().Add(d)
-}
-
-// renewNone leaves every renewal without an answer: the stage's leases end at their deadlines.
-func renewNone(_ context.Context, ls []*watchdog.Lease) []watchdog.Result {
-	return make([]watchdog.Result, len(ls))
-}
-
-// silence is a subscription that stands at once, and on which nothing is heard.
-type silence struct {
-	ready  chan struct{}
-	closed chan struct{}
-}
-
-func newSilent() *silence {
-	s := &silence{make(chan struct{}), make(chan struct{})}
+func newConfirmedSubscription() *fakeSubscription {
+	s := newSubscription()
 	close(s.ready)
 	return s
 }
 
-func (s *silence) Ready() <-chan struct{} { return s.ready }
-func (*silence) Wake() <-chan struct{}    { return nil }
-func (s *silence) Close()                 { close(s.closed) }
-
-// enter takes the plain lock.
-func (s *fakeRedis) enter(t testing.TB, ctx context.Context) hold.Impl {
-	t.Helper()
-	h, err := s.lock(s.plain).Lock(ctx)
-	require.NoError(t, err)
-	return h
-}
-
-// lastCount is the number of holds in the latest command.
-func (s *fakeRedis) lastCount() int {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.calls[len(s.calls)-1].Writes
-}
-
-// present is who has the name.
-func (s *fakeRedis) present() string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if !time.Now().Before(s.ends) {
-		return ""
-	}
-	return s.holder
-}
-
-// slowly has every command take a while.
-func slowly(string) error {
-	time.Sleep(50 * time.Millisecond)
-	return nil
-}
+func (s *fakeSubscription) Ready() <-chan struct{} { return s.ready }
+func (s *fakeSubscription) Wake() <-chan struct{}  { return s.wake }
+func (s *fakeSubscription) Close()                 { close(s.closed) }

@@ -13,28 +13,27 @@ import (
 	"github.com/holdfast-go/holdfast/internal/lease"
 )
 
-// After a stop of the process the watchdog and the holder see at the same time that the lease
-// is over. The holder's first look is right even if the watchdog was first, and hasn't come to
-// the context yet.
-func TestFirstLookWhileTheWatchdogEndsTheHold(t *testing.T) {
+// After a process pause, the watchdog and the holder notice the expiry at the same time. The holder's first check
+// must be right even if the watchdog has closed the lease but not yet canceled the context.
+func TestContextReportsExpiryBeforeTheWatchdogCancelsIt(t *testing.T) {
 	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		h, err := s.lock(s.plain).Lock(t.Context())
 		require.NoError(t, err)
 		ctx := h.Context()
-		h.(*Hold).grant.lease.Close() // the watchdog's first step: it tells nobody
+		h.(*Hold).grant.lease.Close() // the watchdog's first step, which notifies nobody
 		time.Sleep(s.Lease)
 		synctest.Wait()
-		require.NoError(t, ctx.(*lease.Context).Context.Err(), "nobody has looked yet")
+		require.NoError(t, ctx.(*lease.Context).Context.Err(), "canceled before the first check")
 		require.ErrorIs(t, ctx.Err(), context.Canceled)
 		require.ErrorIs(t, context.Cause(ctx), errs.ErrLost)
 	})
 }
 
-// A release takes the hold out first, and then ends its context. On a busy machine the next one
-// may be in before that: who looks at the context learns it all the same.
-func TestContextOfAHoldThatIsReleasedAtThisMoment(t *testing.T) {
+// A release ends the grant first and cancels its context afterwards. On a busy machine the next holder may start in
+// between.
+func TestContextReportsReleaseBeforeItIsCanceled(t *testing.T) {
 	runInBubble(t, func(t *testing.T, s *fakeRedis) {
-		h := s.enter(t, t.Context()).(*Hold)
+		h := s.mustLock(t, t.Context()).(*Hold)
 		ctx, e := h.Context(), h.grant.entry
 		require.NoError(t, ctx.Err())
 		e.lock()
@@ -46,11 +45,11 @@ func TestContextOfAHoldThatIsReleasedAtThisMoment(t *testing.T) {
 	})
 }
 
-func TestExtendOfAHoldThatRunsOutMeanwhile(t *testing.T) {
+func TestExtendReturnsErrLostIfTheLeaseExpiresMeanwhile(t *testing.T) {
 	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		h, err := s.lock(s.plain).Lock(t.Context(), hold.Lease(time.Second))
 		require.NoError(t, err)
-		s.setFault(silent)
+		s.setFault(dropCommand)
 		time.AfterFunc(1200*time.Millisecond, func() { s.setFault(nil) })
 		require.ErrorIs(t, h.Extend(t.Context(), time.Minute), errs.ErrLost)
 	})

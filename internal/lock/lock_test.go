@@ -8,9 +8,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/task"
 )
 
-// A caller that comes to wait when it is in already, as on a busy machine, leaves no subscription.
-func TestWaiterThatIsInBeforeItWaits(t *testing.T) {
-	sub := newSilent()
+func TestWaiterThatIsGrantedBeforeItBlocksClosesItsSubscription(t *testing.T) {
+	sub := newConfirmedSubscription()
 	w := &waiter{ticket: newTicket(), state: waiterDone, done: make(chan struct{})}
 	w.ticket.sub = sub
 	close(w.ticket.subCreated)

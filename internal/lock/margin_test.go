@@ -33,14 +33,14 @@ func TestLocalWaiterWaitsForTheMarginOfAFixedLease(t *testing.T) {
 
 func TestLocalWaiterWaitsForTheMarginOfALeaseThatWasNotRenewed(t *testing.T) {
 	runInBubble(t, func(t *testing.T, s *fakeRedis) {
-		h := s.enter(t, t.Context())
+		h := s.mustLock(t, t.Context())
 		requireMargin(t, h, s.Lease, func() (hold.Impl, error) { return s.lock(s.plain).Lock(t.Context()) })
 	})
 }
 
 func TestSiblingWaitsForTheMarginOfANestedHold(t *testing.T) {
 	runInBubble(t, func(t *testing.T, s *fakeRedis) {
-		outer := s.enter(t, t.Context())
+		outer := s.mustLock(t, t.Context())
 		inner, err := s.lock(s.plain).Lock(outer.Context(), hold.Lease(2*time.Second))
 		require.NoError(t, err)
 		requireMargin(t, inner, 2*time.Second, func() (hold.Impl, error) { return s.lock(s.plain).Lock(outer.Context()) })
@@ -62,7 +62,7 @@ func TestTryLockWithinTheMarginIsBusy(t *testing.T) {
 // The last live hold is released within the margin of an expired one. Other clients still have to wait.
 func TestReleaseDoesNotCutTheMarginOfAnotherHoldShort(t *testing.T) {
 	runInBubble(t, func(t *testing.T, s *fakeRedis) {
-		outer := s.enter(t, t.Context())
+		outer := s.mustLock(t, t.Context())
 		inner, err := s.lock(s.plain).Lock(outer.Context(), hold.Lease(2*time.Second))
 		require.NoError(t, err)
 		<-inner.Context().Done()
@@ -72,9 +72,7 @@ func TestReleaseDoesNotCutTheMarginOfAnotherHoldShort(t *testing.T) {
 
 		isHeld := func() bool {
 			synctest.Wait()
-			s.mu.Lock()
-			defer s.mu.Unlock()
-			return s.holder != ""
+			return s.holder() != ""
 		}
 		time.Sleep(lease.Margin(2*time.Second) - time.Nanosecond)
 		require.True(t, isHeld())
@@ -86,12 +84,12 @@ func TestReleaseDoesNotCutTheMarginOfAnotherHoldShort(t *testing.T) {
 // Otherwise the last Unlock would return before the lock is free, and Close would leave it held for a whole lease.
 func TestUnlockOfAnExpiredHoldEndsItsMargin(t *testing.T) {
 	runInBubble(t, func(t *testing.T, s *fakeRedis) {
-		outer := s.enter(t, t.Context())
+		outer := s.mustLock(t, t.Context())
 		inner, err := s.lock(s.plain).Lock(outer.Context(), hold.Lease(2*time.Second))
 		require.NoError(t, err)
 		<-inner.Context().Done()
 		require.ErrorIs(t, inner.Unlock(t.Context()), errs.ErrLost)
 		require.NoError(t, outer.Unlock(t.Context()))
-		require.Empty(t, s.present())
+		require.Empty(t, s.holder())
 	})
 }

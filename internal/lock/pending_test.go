@@ -9,9 +9,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/hold"
 )
 
-// A hold and one inside it have the same short lease. The inner one is released in time, but Redis
-// hears of it when both have run out: that is no loss, as it isn't for a hold that is alone.
-func TestReleaseThatArrivesAfterTheLease(t *testing.T) {
+// The inner hold is released in time, but the update reaches Redis after both leases have expired.
+func TestNestedReleaseThatArrivesAfterTheLeaseIsNoLoss(t *testing.T) {
 	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		outer, err := s.lock(s.plain).Lock(t.Context(), hold.Lease(100*time.Millisecond))
 		require.NoError(t, err)
@@ -23,9 +22,7 @@ func TestReleaseThatArrivesAfterTheLease(t *testing.T) {
 	})
 }
 
-// An owner enters again for a short time, and Redis answers when that is over. It asks once more,
-// instead of getting a hold that has ended.
-func TestEnteringAgainWhenTheAnswerComesTooLate(t *testing.T) {
+func TestReentryIsRetriedIfItsLeaseExpiresBeforeTheReply(t *testing.T) {
 	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		outer, err := s.lock(s.plain).Lock(t.Context())
 		require.NoError(t, err)
@@ -42,11 +39,11 @@ func TestEnteringAgainWhenTheAnswerComesTooLate(t *testing.T) {
 	})
 }
 
-// The command that tells of an inner hold has no answer, and may have run.
-func TestCountFallsAfterAKeepWithoutAnAnswer(t *testing.T) {
+// The update that counted the inner hold may have run.
+func TestCountIsCorrectedAfterAnUpdateWithoutAReply(t *testing.T) {
 	runInBubble(t, func(t *testing.T, s *fakeRedis) {
-		inner := s.enter(t, s.enter(t, t.Context()).Context())
-		s.setFault(silent)
+		inner := s.mustLock(t, s.mustLock(t, t.Context()).Context())
+		s.setFault(dropCommand)
 		time.Sleep(2 * reentrySyncDelay)
 		s.setFault(nil)
 		require.NoError(t, inner.Unlock(t.Context()))

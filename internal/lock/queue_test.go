@@ -10,10 +10,8 @@ import (
 	"github.com/holdfast-go/holdfast/watchdog"
 )
 
-// A waiter in a Queue whose time was over, and who stays for one more answer, is refused when
-// another one of its client gets in. Its place in Redis goes, too.
-func TestRefusedWaitersGiveUpTheirPlace(t *testing.T) {
-	s, now := tell(t, "a write"), time.Now()
+func TestFinalTryThatALocalHoldBlocksGivesUpItsTicket(t *testing.T) {
+	s, now := newHoldTree(t, "a write"), time.Now()
 	s.holds["a"].lease = &watchdog.Lease{}
 	s.holds["a"].lease.Extend(now, time.Minute)
 	w := &waiter{req: request{kind: &Kind{Queue: &Queue{}}}, mode: waitFinalTry, ticket: &ticket{id: "c:o:1"}, done: make(chan struct{})}

@@ -17,44 +17,46 @@ import (
 	"github.com/holdfast-go/holdfast/watchdog"
 )
 
-// story is a name and what happens to it, in words:
+// holdTree is an entry whose grants are built from a list of events, separated by semicolons:
 //
-//	a write           a is a hold, taken from nowhere
-//	b read in a       taken with a's context
-//	c write as 7      taken by an explicit owner, who starts outside all holds
-//	d write as 7 in a taken by an explicit owner who stays inside
-//	e other in a      a hold of another name
-//	free a            it is over
-type story struct {
+//	a write            a is acquired with a plain context
+//	b read in a        b is acquired with the context of a
+//	c write as 7       by explicit owner 7, outside all holds
+//	d write as 7 in a  by explicit owner 7, with a context that derives from a
+//	e other in a       e is a hold of another lock
+//	release a          a ends
+type holdTree struct {
 	t     *testing.T
 	entry *entry
 	holds map[string]*grant
 }
 
-func tell(t *testing.T, text string) *story {
-	s := &story{t, &entry{table: &table{}, svc: &core.Services{Watchdog: &watchdog.Watchdog{}}, active: &activity{}}, make(map[string]*grant)}
+func newHoldTree(t *testing.T, text string) *holdTree {
+	e := &entry{table: &table{}, svc: &core.Services{Watchdog: &watchdog.Watchdog{}}, active: &activity{}}
+	s := &holdTree{t: t, entry: e, holds: make(map[string]*grant)}
 	for event := range strings.SplitSeq(text, "; ") {
-		hold, call, _ := strings.Cut(event, " ")
+		name, call, _ := strings.Cut(event, " ")
 		switch {
-		case hold == "free":
+		case name == "release":
 			require.Equal(t, grantActive, s.entry.endGrantLocked(s.holds[call], errs.ErrReleased))
 		case strings.HasPrefix(call, "other"):
-			_, place := s.call(call)
-			s.holds[hold] = (&entry{table: s.entry.table, svc: s.entry.svc, id: entryKey{key: "other"}}).addGrantLocked(time.Now(), &request{kind: &Kind{}, scope: *place}, nil, 0, grantActive)
+			_, scope := s.parseCall(call)
+			other := &entry{table: s.entry.table, svc: s.entry.svc, id: entryKey{key: "other"}}
+			s.holds[name] = other.addGrantLocked(time.Now(), &request{kind: &Kind{}, scope: *scope}, nil, 0, grantActive)
 		default:
-			mode, place := s.call(call)
-			outer, ok, err := s.entry.canGrantLocked(place, mode)
+			mode, scope := s.parseCall(call)
+			parent, ok, err := s.entry.canGrantLocked(scope, mode)
 			require.NoError(t, err, event)
 			require.True(t, ok, event)
-			s.holds[hold] = s.entry.addGrantLocked(time.Now(), &request{kind: &Kind{Mode: mode}, scope: *place}, outer, 0, grantActive)
+			s.holds[name] = s.entry.addGrantLocked(time.Now(), &request{kind: &Kind{Mode: mode}, scope: *scope}, parent, 0, grantActive)
 		}
 	}
 	return s
 }
 
-// call is how somebody asks: "write as 7 in a".
-func (s *story) call(text string) (Mode, *owner.Scope) {
-	mode, place := Write, &owner.Scope{}
+// parseCall parses the mode and scope of a call, such as "write as 7 in a".
+func (s *holdTree) parseCall(text string) (Mode, *owner.Scope) {
+	mode, scope := Write, &owner.Scope{}
 	if strings.HasPrefix(text, "read") {
 		mode = Read
 	}
@@ -62,41 +64,40 @@ func (s *story) call(text string) (Mode, *owner.Scope) {
 	for i, word := range words {
 		switch word {
 		case "as":
-			place.Owner = owner.Named(words[i+1])
+			scope.Owner = owner.Named(words[i+1])
 		case "in":
 			require.Contains(s.t, s.holds, words[i+1])
-			place.Holds = []owner.Hold{s.holds[words[i+1]]}
+			scope.Holds = []owner.Hold{s.holds[words[i+1]]}
 		}
 	}
-	return mode, place
+	return mode, scope
 }
 
-// named is the name of a hold, "" for none.
-func (s *story) named(r *grant) string {
-	for name, o := range s.holds {
-		if o == r {
+// nameOf returns the name of g, or "" if g is nil.
+func (s *holdTree) nameOf(g *grant) string {
+	for name, other := range s.holds {
+		if other == g {
 			return name
 		}
 	}
 	return ""
 }
 
-// Two goroutines are one owner. One of them unlocks while the other is still entering: that means
-// the hold that there is, not the one that is to be.
-func TestUnlockWhileTheOwnerEntersAgain(t *testing.T) {
+// Two goroutines share an owner. One unlocks while Redis has yet to confirm the other's re-entry.
+func TestUnlockSkipsAPendingReentry(t *testing.T) {
 	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		ctx, cancel := context.WithTimeout(owner.With(t.Context(), owner.Named("7")), time.Hour)
 		defer cancel()
 		first, err := s.lock(s.plain).Lock(ctx)
 		require.NoError(t, err)
-		answer := make(chan struct{})
-		s.setFault(func(string) error { <-answer; return nil })
-		again := start(func() (hold.Impl, error) { return s.lock(s.plain).Lock(ctx, hold.Lease(time.Minute)) })
+		proceed := make(chan struct{})
+		s.setFault(func(string) error { <-proceed; return nil })
+		reentry := start(func() (hold.Impl, error) { return s.lock(s.plain).Lock(ctx, hold.Lease(time.Minute)) })
 		synctest.Wait()
 		unlocked := start(func() (hold.Impl, error) { return nil, s.lock(s.plain).Unlock(ctx) })
 		synctest.Wait()
-		close(answer)
-		got := <-again
+		close(proceed)
+		got := <-reentry
 		require.NoError(t, got.err)
 		require.NoError(t, (<-unlocked).err)
 		require.ErrorIs(t, first.Unlock(ctx), errs.ErrNotHeld)
@@ -104,9 +105,8 @@ func TestUnlockWhileTheOwnerEntersAgain(t *testing.T) {
 	})
 }
 
-// Each inner hold has its own 10 ms: one that began just before those of another are over isn't
-// told to Redis for that, and one that stays is told in time.
-func TestOnlyAnInnerHoldThatStaysIsTold(t *testing.T) {
+// The timer of an earlier re-entry must not sync a later one early, and a later one must not postpone an earlier one.
+func TestReentryIsSyncedOnlyAfterItsOwnDelay(t *testing.T) {
 	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		l := s.lock(s.plain)
 		outer, err := l.Lock(t.Context())
@@ -120,10 +120,10 @@ func TestOnlyAnInnerHoldThatStaysIsTold(t *testing.T) {
 		}
 		require.Equal(t, before, s.sent())
 
-		stays, err := l.Lock(outer.Context())
+		longLived, err := l.Lock(outer.Context())
 		require.NoError(t, err)
 		time.Sleep(reentrySyncDelay - time.Microsecond)
-		_, err = l.Lock(stays.Context()) // a younger one doesn't put it off
+		_, err = l.Lock(longLived.Context()) // must not postpone the sync
 		require.NoError(t, err)
 		require.Equal(t, before, s.sent())
 		time.Sleep(time.Microsecond)
@@ -136,26 +136,26 @@ func TestOnlyAnInnerHoldThatStaysIsTold(t *testing.T) {
 	})
 }
 
-// Handler, service and repository each lock the order.
-func TestShortHoldsInsideEachOtherCostNothing(t *testing.T) {
+// A handler, a service and a repository each take the same lock.
+func TestShortNestedHoldsSendNoCommand(t *testing.T) {
 	runInBubble(t, func(t *testing.T, s *fakeRedis) {
-		outer := s.enter(t, t.Context())
+		outer := s.mustLock(t, t.Context())
 		before := s.sent()
-		middle := s.enter(t, outer.Context())
-		require.NoError(t, s.enter(t, middle.Context()).Unlock(t.Context()))
+		middle := s.mustLock(t, outer.Context())
+		require.NoError(t, s.mustLock(t, middle.Context()).Unlock(t.Context()))
 		require.NoError(t, middle.Unlock(t.Context()))
 		time.Sleep(time.Second)
 		require.Equal(t, before, s.sent())
 	})
 }
 
-// Siblings pay neither for their time in line, nor for one before them that has stayed.
-func TestShortHoldsOfSiblingsCostNothing(t *testing.T) {
+// Neither their time in the local queue nor a long hold before them counts towards reentrySyncDelay.
+func TestShortHoldsOfSiblingsSendNoCommand(t *testing.T) {
 	for first, commands := range map[time.Duration]int{time.Millisecond: 0, 2 * reentrySyncDelay: 2} {
 		runInBubble(t, func(t *testing.T, s *fakeRedis) {
-			outer := s.enter(t, t.Context())
+			outer := s.mustLock(t, t.Context())
 			before := s.sent()
-			ahead := s.enter(t, outer.Context())
+			ahead := s.mustLock(t, outer.Context())
 			var siblings errgroup.Group
 			for range 100 {
 				siblings.Go(func() error {
@@ -175,44 +175,44 @@ func TestShortHoldsOfSiblingsCostNothing(t *testing.T) {
 	}
 }
 
-func TestWhoMayEnter(t *testing.T) {
-	for _, c := range []struct{ danger, story, enter, wait, upgrade string }{
-		{danger: "a stranger gets in", story: "a write", wait: "write; write as 7"},
-		{danger: "code inside a hold waits for itself", story: "a write", enter: "write in a; write as 7 in a"},
-		{danger: "siblings lose updates", story: "a write; b write in a", wait: "write in a", enter: "write in b"},
-		{danger: "an older context walks in", story: "a write; b write in a; c write in b", wait: "write in a; write in b"},
-		{danger: "a hold that is over shuts its outer one", story: "a write; b write in a; free b", enter: "write in a; write in b", wait: "write"},
-		{danger: "the outer hold ends first, and its context still opens", story: "a write; b write in a; free a", wait: "write in a", enter: "write in b"},
-		{danger: "a free name stays shut", story: "a write; b write in a; free a; free b", enter: "write; write in a; write as 7"},
-		{danger: "a hold of another name between them hides the outer one", story: "a write; x other in a", enter: "write in x"},
-		{danger: "a hold of another name opens this one", story: "x other; a write", wait: "write in x"},
+func TestGrantRequiresThatConflictingHoldsEncloseTheCall(t *testing.T) {
+	for _, c := range []struct{ name, holds, granted, blocked, upgrade string }{
+		{name: "an unrelated call is blocked", holds: "a write", blocked: "write; write as 7"},
+		{name: "a nested call re-enters", holds: "a write", granted: "write in a; write as 7 in a"},
+		{name: "siblings exclude each other", holds: "a write; b write in a", blocked: "write in a", granted: "write in b"},
+		{name: "the context of an outer hold is blocked", holds: "a write; b write in a; c write in b", blocked: "write in a; write in b"},
+		{name: "an ended hold falls back to its parent", holds: "a write; b write in a; release b", granted: "write in a; write in b", blocked: "write"},
+		{name: "an ended outer hold allows no re-entry", holds: "a write; b write in a; release a", blocked: "write in a", granted: "write in b"},
+		{name: "a free lock is granted to any call", holds: "a write; b write in a; release a; release b", granted: "write; write in a; write as 7"},
+		{name: "re-entry passes through a hold of another lock", holds: "a write; x other in a", granted: "write in x"},
+		{name: "a hold of another lock allows no re-entry", holds: "x other; a write", blocked: "write in x"},
 
-		{danger: "an owner waits for itself", story: "a write as 7", enter: "write as 7; write in a", wait: "write as 8"},
-		{danger: "an owner in a middleware lets all its goroutines in", story: "a write as 7; b write in a", wait: "write as 7; write in a"},
-		{danger: "an owner's holds end out of order, and it is shut out", story: "a write as 7; b write as 7; free a", enter: "write as 7", wait: "write in a"},
-		{danger: "an owner is inside though it starts outside", story: "a write; b write in a", wait: "write as 7"},
-		{danger: "an inner owner waits for itself", story: "a write; b write as 7 in a", enter: "write as 7 in a; write in b", wait: "write in a; write as 8 in a"},
+		{name: "an owner re-enters", holds: "a write as 7", granted: "write as 7; write in a", blocked: "write as 8"},
+		{name: "a nested hold blocks its owner's other calls", holds: "a write as 7; b write in a", blocked: "write as 7; write in a"},
+		{name: "an owner re-enters after its first hold ends", holds: "a write as 7; b write as 7; release a", granted: "write as 7", blocked: "write in a"},
+		{name: "an owner outside all holds is blocked", holds: "a write; b write in a", blocked: "write as 7"},
+		{name: "an inner owner re-enters", holds: "a write; b write as 7 in a", granted: "write as 7 in a; write in b", blocked: "write in a; write as 8 in a"},
 
-		{danger: "readers keep each other out", story: "a read", enter: "read; read in a; read as 7", wait: "write"},
-		{danger: "a reader that wants to write waits for itself", story: "a read; b read", upgrade: "write in a; write in b"},
-		{danger: "a reader slips in beside the writer", story: "a write", wait: "read; read as 7", enter: "read in a"},
-		{danger: "a writer's readers keep each other out", story: "a write; b read in a", enter: "read in a; read in b; write in b", wait: "write in a; read"},
-		{danger: "a reader slips in beside a writer further in", story: "a write; b read in a; c write in b", wait: "read in a; read in b", enter: "read in c"},
-		{danger: "a writer that goes on reading writes again", story: "a write; b read in a; free a", upgrade: "write in b", enter: "read", wait: "write"},
+		{name: "readers share the lock", holds: "a read", granted: "read; read in a; read as 7", blocked: "write"},
+		{name: "a reader can't upgrade", holds: "a read; b read", upgrade: "write in a; write in b"},
+		{name: "a writer blocks unrelated readers", holds: "a write", blocked: "read; read as 7", granted: "read in a"},
+		{name: "a writer's nested readers share the lock", holds: "a write; b read in a", granted: "read in a; read in b; write in b", blocked: "write in a; read"},
+		{name: "a nested writer blocks outer readers", holds: "a write; b read in a; c write in b", blocked: "read in a; read in b", granted: "read in c"},
+		{name: "a downgraded writer can't upgrade", holds: "a write; b read in a; release a", upgrade: "write in b", granted: "read", blocked: "write"},
 	} {
-		t.Run(c.danger, func(t *testing.T) {
-			s := tell(t, c.story)
+		t.Run(c.name, func(t *testing.T) {
+			s := newHoldTree(t, c.holds)
 			for _, want := range []struct {
 				calls string
 				ok    bool
 				err   error
-			}{{c.enter, true, nil}, {c.wait, false, nil}, {c.upgrade, false, errs.ErrUpgrade}} {
+			}{{c.granted, true, nil}, {c.blocked, false, nil}, {c.upgrade, false, errs.ErrUpgrade}} {
 				for call := range strings.SplitSeq(want.calls, "; ") {
 					if call == "" {
 						continue
 					}
-					mode, place := s.call(call)
-					_, ok, err := s.entry.canGrantLocked(place, mode)
+					mode, scope := s.parseCall(call)
+					_, ok, err := s.entry.canGrantLocked(scope, mode)
 					require.ErrorIs(t, err, want.err, call)
 					require.Equal(t, want.ok, ok, call)
 				}
@@ -221,61 +221,59 @@ func TestWhoMayEnter(t *testing.T) {
 	}
 }
 
-// What another client holds in the same process is nothing that one of this client comes from.
-func TestHoldsOfAnotherClientOpenNothing(t *testing.T) {
-	ours, theirs := tell(t, "a write"), tell(t, "b write")
+func TestHoldOfAnotherClientAllowsNoReentry(t *testing.T) {
+	ours, theirs := newHoldTree(t, "a write"), newHoldTree(t, "b write")
 	_, ok, err := ours.entry.canGrantLocked(&owner.Scope{Holds: []owner.Hold{theirs.holds["b"]}}, Write)
 	require.NoError(t, err)
 	require.False(t, ok)
 }
 
-// Else a lock that isn't re-entrant would refuse it, and others would be told that they wait for
-// themselves.
-func TestNobodyIsInsideAHoldThatIsOver(t *testing.T) {
-	s := tell(t, "a write; free a; b write")
+// Otherwise a non-reentrant lock would reject the call, and other locks would warn of a self-deadlock.
+func TestEndedHoldEnclosesNothing(t *testing.T) {
+	s := newHoldTree(t, "a write; release a; b write")
 	require.Nil(t, s.entry.liveEnclosingLocked(&owner.Scope{Holds: []owner.Hold{s.holds["a"]}}))
-	s = tell(t, "a write; b write in a; free b")
+	s = newHoldTree(t, "a write; b write in a; release b")
 	require.Same(t, s.holds["a"], s.entry.liveEnclosingLocked(&owner.Scope{Holds: []owner.Hold{s.holds["b"]}}))
 }
 
-func TestWhichHoldUnlockMeans(t *testing.T) {
-	for _, c := range []struct{ danger, story, call, want string }{
-		{"a stranger unlocks", "a write", "write as 7", ""},
-		{"the outer hold ends before the inner one", "a write; b write in a", "write in a", "b"},
-		{"what was taken further in stays", "a write as 7; b write in a", "write as 7", "b"},
-		{"a hold's own context can't unlock it", "a write; b write in a", "write in b", "b"},
-		{"a hold ends twice", "a write; b write in a; free b", "write in b", "a"},
-		{"the other mode ends", "a write; b read in a", "write in a", "a"},
-		{"the other mode ends, further in", "a write; b read in a", "read in a", "b"},
-		{"the other mode ends, further out", "a write; b read in a", "write in b", "a"},
-		{"a hold that is over ends once more", "a write; b read in a; free a", "write in b", ""},
-		{"an earlier sibling ends", "a write; b read in a; c read in a", "read in a", "c"},
-		{"another reader ends", "a read as 7; b read as 8", "read as 7", "a"},
+func TestUnlockChoosesTheLatestHoldOfItsScope(t *testing.T) {
+	for _, c := range []struct{ name, holds, call, want string }{
+		{"none for an unrelated owner", "a write", "write as 7", ""},
+		{"the inner hold first", "a write; b write in a", "write in a", "b"},
+		{"an owner's nested hold first", "a write as 7; b write in a", "write as 7", "b"},
+		{"the hold of the context itself", "a write; b write in a", "write in b", "b"},
+		{"the parent of an ended hold", "a write; b write in a; release b", "write in b", "a"},
+		{"not a nested hold of the other mode", "a write; b read in a", "write in a", "a"},
+		{"a nested hold of the same mode", "a write; b read in a", "read in a", "b"},
+		{"an enclosing hold of the same mode", "a write; b read in a", "write in b", "a"},
+		{"not an ended parent", "a write; b read in a; release a", "write in b", ""},
+		{"the latest sibling", "a write; b read in a; c read in a", "read in a", "c"},
+		{"not another owner's read hold", "a read as 7; b read as 8", "read as 7", "a"},
 	} {
-		t.Run(c.danger, func(t *testing.T) {
-			s := tell(t, c.story)
-			mode, place := s.call(c.call)
-			require.Equal(t, c.want, s.named(s.entry.unlockTargetLocked(place, mode)))
+		t.Run(c.name, func(t *testing.T) {
+			s := newHoldTree(t, c.holds)
+			mode, scope := s.parseCall(c.call)
+			require.Equal(t, c.want, s.nameOf(s.entry.unlockTargetLocked(scope, mode)))
 		})
 	}
 }
 
-func TestHowManyHoldsACallShares(t *testing.T) {
+func TestHoldCountIncludesTheHoldsWithTheSameRoot(t *testing.T) {
 	for _, c := range []struct {
-		danger, story, call string
-		want                int
+		name, holds, call string
+		want              int
 	}{
-		{"a stranger counts", "a write; b write in a", "write", 0},
-		{"only those further out count", "a write; b write in a", "write in a", 2},
-		{"only those further in count", "a write; b write in a", "write in b", 2},
-		{"a hold that is over counts", "a write; b write in a; free a", "write in b", 1},
-		{"other readers count", "a read; b read; c read in a", "read in c", 2},
-		{"the other mode counts", "a write; b read in a; c read in a", "write in c", 1},
+		{"none for an unrelated call", "a write; b write in a", "write", 0},
+		{"nested holds count", "a write; b write in a", "write in a", 2},
+		{"enclosing holds count", "a write; b write in a", "write in b", 2},
+		{"ended holds don't count", "a write; b write in a; release a", "write in b", 1},
+		{"unrelated readers don't count", "a read; b read; c read in a", "read in c", 2},
+		{"the other mode doesn't count", "a write; b read in a; c read in a", "write in c", 1},
 	} {
-		t.Run(c.danger, func(t *testing.T) {
-			s := tell(t, c.story)
-			mode, place := s.call(c.call)
-			require.Equal(t, c.want, s.entry.holdCountLocked(place, mode))
+		t.Run(c.name, func(t *testing.T) {
+			s := newHoldTree(t, c.holds)
+			mode, scope := s.parseCall(c.call)
+			require.Equal(t, c.want, s.entry.holdCountLocked(scope, mode))
 		})
 	}
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
-// A take that ran late is answered with the server's time alone. The key ends with the request, and so must the hold.
-func TestGrantOfALateTakeIsShorter(t *testing.T) {
+// The reply is only the server time. The key expires at the command's deadline at the latest, and so must the hold.
+func TestLeaseOfADelayedAcquireEndsAtItsDeadline(t *testing.T) {
 	acquire := &command{kind: cmdAcquire, args: Args{Lease: 30 * time.Second, Deadline: 100_000}}
 	for now, ttl := range map[int64]time.Duration{60_000: 30 * time.Second, 70_000: 30 * time.Second, 99_000: time.Second} {
 		require.Equal(t, result{code: codeOK, serverTime: serverMillis(now), ttl: ttl}, acquire.parseReply(script.Reply{Val: now}))

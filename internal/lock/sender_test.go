@@ -13,16 +13,15 @@ import (
 	"github.com/holdfast-go/holdfast/internal/wait"
 )
 
-// An outer hold is released before the one inside it, and the release of that one hands the name on to
-// the last waiter. Nobody needs the subscription any more: it has to end.
-func TestSubscriptionEndsAfterHandingOnFromInside(t *testing.T) {
+// The outer hold is released first. The inner one then hands the lock off to the last waiter.
+func TestSubscriptionClosesAfterAHandoffFromANestedHold(t *testing.T) {
 	runInBubble(t, func(t *testing.T, s *fakeRedis) {
-		var subs []*silence
+		var subs []*fakeSubscription
 		s.Waits.Subscribe = func(string) wait.Subscription {
-			subs = append(subs, newSilent())
+			subs = append(subs, newConfirmedSubscription())
 			return subs[len(subs)-1]
 		}
-		s.take(time.Second)
+		s.holdElsewhere(time.Second)
 		lock := func() (hold.Impl, error) { return s.lock(s.plain).Lock(context.Background()) }
 		first := start(lock)
 		synctest.Wait()
@@ -36,6 +35,6 @@ func TestSubscriptionEndsAfterHandingOnFromInside(t *testing.T) {
 		require.NoError(t, next.Unlock(t.Context()))
 		time.Sleep(time.Minute)
 		require.Len(t, subs, 1)
-		require.True(t, task.IsClosed(subs[0].closed), "nobody holds or wants the name, and the subscription stands")
+		require.True(t, task.IsClosed(subs[0].closed), "the subscription outlives the last waiter")
 	})
 }

@@ -10,21 +10,20 @@ import (
 	"github.com/holdfast-go/holdfast/internal/errs"
 )
 
-// Callers share the name's alarm, and each is told at its own time: also if the alarm rings for
-// something else in between.
-func TestEachChangeWithoutAnAnswerEndsAtItsOwnTime(t *testing.T) {
+// The operations share the entry's timer, which also fires for a re-entry in between.
+func TestEachUnconfirmedOpTimesOutAtItsOwnTime(t *testing.T) {
 	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		l := s.lock(s.plain)
 		h, err := l.Lock(t.Context())
 		require.NoError(t, err)
-		s.setFault(silent)
+		s.setFault(dropCommand)
 		took := make(chan time.Duration, 2)
-		timed := func(what func() error) {
-			began := time.Now()
-			if err := what(); !errors.Is(err, errs.ErrUncertain) {
+		timed := func(call func() error) {
+			startedAt := time.Now()
+			if err := call(); !errors.Is(err, errs.ErrUncertain) {
 				t.Error(err)
 			}
-			took <- time.Since(began)
+			took <- time.Since(startedAt)
 		}
 		go timed(func() error { return h.Extend(t.Context(), time.Minute) })
 		time.Sleep(700 * time.Millisecond)

@@ -13,9 +13,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
-// A writer and a reader of one client ask at the same time. That nobody may write, since others
-// read, says nothing about who wants to read.
-func TestRefusedWriterBesideAReader(t *testing.T) {
+// Readers of other clients block the writer, but not the reader.
+func TestBusyReplyToAWriterDoesNotFailAReader(t *testing.T) {
 	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		e, now := s.entry(t), time.Now()
 		e.lock()
@@ -28,16 +27,14 @@ func TestRefusedWriterBesideAReader(t *testing.T) {
 	})
 }
 
-// A handle that is no longer good is taken up beside a TryLock. What Redis says of the handle is no
-// answer to the TryLock.
-func TestTryLockBesideAHandle(t *testing.T) {
+func TestReplyToAResumeDoesNotDecideATryLock(t *testing.T) {
 	runInBubble(t, func(t *testing.T, s *fakeRedis) {
-		s.take(time.Hour)
+		s.holdElsewhere(time.Hour)
 		ctx, cancel := context.WithCancel(t.Context())
 		first := start(func() (hold.Impl, error) { return s.lock(s.plain).Lock(ctx) })
 		time.Sleep(5 * time.Second)
-		answer := make(chan struct{})
-		s.setFault(func(string) error { <-answer; return nil })
+		proceed := make(chan struct{})
+		s.setFault(func(string) error { <-proceed; return nil })
 		try := func() (hold.Impl, error) { return s.lock(s.plain).TryLock(t.Context()) }
 		before := start(try)
 		synctest.Wait()
@@ -46,19 +43,19 @@ func TestTryLockBesideAHandle(t *testing.T) {
 			return s.lock(s.plain).Resume(t.Context(), hold.Handle{Kind: "plain", HolderID: "x:detached:0"})
 		})
 		synctest.Wait()
-		close(answer)
-		began := time.Now()
+		close(proceed)
+		startedAt := time.Now()
 		require.ErrorIs(t, (<-before).err, errs.ErrNotAcquired)
 		require.ErrorIs(t, (<-resumed).err, errs.ErrNotHeld)
 		require.ErrorIs(t, (<-tried).err, errs.ErrNotAcquired)
-		require.Less(t, time.Since(began), time.Second)
+		require.Less(t, time.Since(startedAt), time.Second)
 		cancel()
 		require.ErrorIs(t, (<-first).err, context.Canceled)
 	})
 }
 
-// Who is in already can't have what a handle stands for: that would keep it out.
-func TestOldHandleInsideAHold(t *testing.T) {
+// A valid handle would have blocked the enclosing hold.
+func TestResumeWithinAHoldReturnsErrNotHeld(t *testing.T) {
 	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		h, err := s.lock(s.plain).Lock(t.Context())
 		require.NoError(t, err)
@@ -68,8 +65,8 @@ func TestOldHandleInsideAHold(t *testing.T) {
 	})
 }
 
-// Who enters again needs Redis' word for a lease of its own. It waits for a moment only, but Redis answers.
-func TestShortWaitOfWhoEntersAgain(t *testing.T) {
+// A re-entry with a fixed lease needs a confirmation, which takes longer than the wait.
+func TestReentryWithAShortWaitGetsTimeForItsReply(t *testing.T) {
 	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		outer, err := s.lock(s.plain).Lock(t.Context())
 		require.NoError(t, err)
@@ -81,10 +78,10 @@ func TestShortWaitOfWhoEntersAgain(t *testing.T) {
 	})
 }
 
-// A waiter whose time is over shortly before half a second asks once more. The answer gets some time.
-func TestLastQuestionOfAWaitOfNearlyHalfASecond(t *testing.T) {
+// The wait ends just before wait.MinFirstAttempt has passed, and the reply takes longer than the rest of that.
+func TestFinalTryGetsTimeForItsReply(t *testing.T) {
 	runInBubble(t, func(t *testing.T, s *fakeRedis) {
-		s.take(time.Hour)
+		s.holdElsewhere(time.Hour)
 		ctx, cancel := context.WithCancel(t.Context())
 		other := start(func() (hold.Impl, error) { return s.lock(s.plain).Lock(ctx) })
 		time.Sleep(time.Second)
@@ -96,19 +93,18 @@ func TestLastQuestionOfAWaitOfNearlyHalfASecond(t *testing.T) {
 	})
 }
 
-// This client waits for a name with one kind of lock, and asks once with another: the answer to the one is none to the
-// other, so Redis is asked for both, and not again and again.
-func TestTryOfAnotherKindBesideAWaiter(t *testing.T) {
+// The reply for one kind doesn't apply to the other. The sender must not keep repeating the first waiter's attempt.
+func TestTryLockOfAnotherKindGetsItsOwnAttempt(t *testing.T) {
 	runInBubble(t, func(t *testing.T, s *fakeRedis) {
-		s.take(time.Hour)
+		s.holdElsewhere(time.Hour)
 		ctx, cancel := context.WithCancel(t.Context())
-		waits := start(func() (hold.Impl, error) { return s.lock(s.plain).Lock(ctx) })
+		waiting := start(func() (hold.Impl, error) { return s.lock(s.plain).Lock(ctx) })
 		time.Sleep(time.Second)
 		before := s.sent()
 		_, err := s.lock(s.fenced).TryLock(t.Context())
 		require.ErrorIs(t, err, errs.ErrNotAcquired)
 		require.Less(t, s.sent()-before, 5)
 		cancel()
-		require.Error(t, (<-waits).err)
+		require.Error(t, (<-waiting).err)
 	})
 }
