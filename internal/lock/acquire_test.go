@@ -149,3 +149,31 @@ func TestFencedReentryReportsALossToAnotherClient(t *testing.T) {
 		require.ErrorIs(t, context.Cause(outer.Context()), errs.ErrLost, "TryLock returned %v", err)
 	})
 }
+
+func TestUnusableGrantIsReleased(t *testing.T) {
+	runScenarios(t, []scenario{
+		{
+			name:  "its waiter was canceled",
+			given: "lock a; cancel a",
+			steps: []step{
+				{"reply ok", "release #1", "claim=uncertain", ""},
+			},
+		},
+		{
+			name:  "it is stale",
+			given: "lock a",
+			steps: []step{
+				{"reply ok ttl=1s", "release #1", "claim=uncertain waiters=[write:blocking:waiting]", ""},
+				{"reply ok", "acquire #2 w1 30s", "claim=none waiters=[write:blocking:waiting]", ""},
+			},
+		},
+		{
+			name:  "too few replicas acknowledged it",
+			given: "lock a",
+			steps: []step{
+				{"reply not-replicated", "release #1", "claim=uncertain(maybe released) pending=[rollback]", ""},
+				{"reply ok", "", "claim=none", "lock a: ErrNotReplicated"},
+			},
+		},
+	})
+}

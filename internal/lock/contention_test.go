@@ -64,3 +64,24 @@ func TestHandoffFromANestedHoldReportsALoss(t *testing.T) {
 		_ = h.Unlock(t.Context())
 	})
 }
+
+func TestHandoffLastsForOneTimeSlice(t *testing.T) {
+	runScenarios(t, []scenario{
+		{
+			name:  "within the slice the next waiter needs no acquire",
+			given: "lock a; reply ok; lock b; sleep 10ms",
+			steps: []step{
+				{"unlock a", "update #1 w1 30s", "claim=owned(w1 r0) grants=[write:active] pending=[release]", "lock b: ok"},
+				{"reply ok", "", "claim=owned(w1 r0) grants=[write:active]", "unlock a: ok"},
+			},
+		},
+		{
+			name:  "after the slice the lock is released first",
+			given: "lock a; reply ok; lock b; sleep 11ms",
+			steps: []step{
+				{"unlock a", "release #1", "claim=uncertain waiters=[write:blocking:waiting] pending=[release]", ""},
+				{"reply ok", "acquire #2 w1 30s", "claim=none waiters=[write:blocking:waiting]", "unlock a: ok"},
+			},
+		},
+	})
+}

@@ -1,7 +1,6 @@
 package lock
 
 import (
-	"context"
 	"log/slog"
 	"os"
 	"testing"
@@ -10,38 +9,44 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 // A log handler is user code, and may call the lock.
 func TestNothingIsLoggedUnderTheMutex(t *testing.T) {
 	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		e := s.entry(t)
-		probe := &mutexProbe{Handler: slog.DiscardHandler, entry: e}
-		s.Log = slog.New(probe)
+		var free []bool
+		s.Log = slog.New(logHook(func(slog.Record) {
+			isFree := e.mu.TryLock()
+			if isFree {
+				e.mu.Unlock()
+			}
+			free = append(free, isFree)
+		}))
 		w := &waiter{ticket: &ticket{id: "c:go:1"}}
 		e.lock()
 		e.active.tickets.scheduleDequeue(w)
 		e.onDequeueReplyLocked(&command{waiter: w}, script.Reply{Err: os.ErrInvalid})
 		e.onReleaseReplyLocked(time.Now(), &command{}, script.Reply{}, result{code: codeOK, subscribers: -1})
 		e.unlock()
-		require.Equal(t, []bool{true, true}, probe.free)
+		require.Equal(t, []bool{true, true}, free)
 	})
 }
 
-// mutexProbe is a log handler that records whether the entry's mutex is free.
-type mutexProbe struct {
-	slog.Handler
-	entry *entry
-	free  []bool
-}
-
-func (*mutexProbe) Enabled(context.Context, slog.Level) bool { return true }
-
-func (p *mutexProbe) Handle(context.Context, slog.Record) error {
-	free := p.entry.mu.TryLock()
-	if free {
-		p.entry.mu.Unlock()
-	}
-	p.free = append(p.free, free)
-	return nil
+// A log handler may be slow, and the holders must stop at once.
+func TestAllContextsEndBeforeALossIsLogged(t *testing.T) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
+		first, err := s.lock(s.reader).Lock(t.Context())
+		require.NoError(t, err)
+		second, err := s.lock(s.reader).Lock(t.Context())
+		require.NoError(t, err)
+		firstDone, secondDone := first.Context().Done(), second.Context().Done()
+		var bothEnded []bool
+		s.Log = slog.New(logHook(func(slog.Record) {
+			bothEnded = append(bothEnded, task.IsClosed(firstDone) && task.IsClosed(secondDone))
+		}))
+		s.lock(s.reader).l.MarkLost([]string{first.Owner()}, "was forced open")
+		require.Equal(t, []bool{true, true}, bothEnded)
+	})
 }

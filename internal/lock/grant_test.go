@@ -68,3 +68,35 @@ func TestLocalReentryBecomesActiveWhenItIsTheOnlyHold(t *testing.T) {
 		require.ErrorIs(t, inner.Unlock(t.Context()), errs.ErrLost)
 	})
 }
+
+func TestEndedGrantIsHandledByItsPreviousState(t *testing.T) {
+	runScenarios(t, []scenario{
+		{
+			name:  "the release of a local grant sends no command",
+			given: "lock a; reply ok",
+			steps: []step{
+				{"lock b in=a", "", "claim=owned(w1 r0) grants=[write:active write:local]", "lock b: ok"},
+				{"unlock b", "", "claim=owned(w1 r0) grants=[write:active]", "unlock b: ok"},
+			},
+		},
+		{
+			name:  "the release of an active grant sends an update",
+			given: "lock a; reply ok; lock b in=a",
+			steps: []step{
+				{"sleep 10ms", "update #1 w2 30s", "claim=owned(w1 r0) grants=[write:active write:active]", ""},
+				{"reply ok", "", "claim=owned(w2 r0) grants=[write:active write:active]", ""},
+				{"unlock b", "update #1 w1 30s", "claim=owned(w2 r0) grants=[write:active] pending=[release]", ""},
+				{"reply ok", "", "claim=owned(w1 r0) grants=[write:active]", "unlock b: ok"},
+			},
+		},
+		{
+			name:  "the loss of a pending grant isn't logged, and its waiter acquires instead",
+			given: "lock a; reply ok",
+			steps: []step{
+				{"lock b in=a lease=1m", "update #1 w2 1m0s replicated", "claim=owned(w1 r0) grants=[write:active write:pending] pending=[reenter]", ""},
+				{"reply not-held", "acquire #3 w1 1m0s", "claim=none waiters=[write:blocking:waiting]", "loss logged"},
+				{"reply ok", "", "claim=owned(w1 r0) grants=[write:active]", "lock b: ok"},
+			},
+		},
+	})
+}

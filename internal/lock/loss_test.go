@@ -56,3 +56,16 @@ func TestExpiryFoundByACallerWakesTheSender(t *testing.T) {
 	require.Empty(t, e.grants)
 	require.Len(t, e.active.wake, 1, "the sender wasn't woken")
 }
+
+// Ending a grant raises the reservation, so the loss must drop it afterwards.
+func TestLossDropsTheReservation(t *testing.T) {
+	runScenarios(t, []scenario{
+		{
+			name:  "the cleanup reserves nothing",
+			given: "lock a minhold=10s; reply ok; extend a lease=1m; reply timeout",
+			steps: []step{
+				{"reply not-held", "release #1", "claim=uncertain", "extend a: ErrLost; loss logged"},
+			},
+		},
+	})
+}

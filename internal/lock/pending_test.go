@@ -51,3 +51,56 @@ func TestCountIsCorrectedAfterAnUpdateWithoutAReply(t *testing.T) {
 		require.Equal(t, 1, s.lastCount())
 	})
 }
+
+func TestFailedReentryIsRolledBack(t *testing.T) {
+	runScenarios(t, []scenario{
+		{
+			name:  "too few replicas: the rollback keeps its lease, and the caller waits for it",
+			given: "lock a; reply ok; lock b in=a lease=1m",
+			steps: []step{
+				{"reply not-replicated", "update #1 w1 1m0s replicated", "claim=owned(unsynced) grants=[write:active] pending=[rollback]", ""},
+				{"reply ok", "", "claim=owned(w1 r0) grants=[write:active]", "lock b: ErrNotReplicated"},
+			},
+		},
+		{
+			name:  "rejected: the caller fails at once",
+			given: "lock a; reply ok; lock b in=a lease=1m",
+			steps: []step{
+				{"reply rejected", "update #1 w1 30s", "claim=owned(w2 r0) grants=[write:active]", "lock b: ErrDenied"},
+			},
+		},
+		{
+			name:  "canceled: the operation only loses its waiter",
+			given: "lock a; reply ok; lock b in=a lease=1m",
+			steps: []step{
+				{"cancel b", "", "claim=owned(w1 r0) grants=[write:active] pending=[reenter]", "lock b: canceled"},
+				{"reply ok", "update #1 w1 1m0s", "claim=owned(w2 r0) grants=[write:active]", ""},
+				{"reply ok", "", "claim=owned(w1 r0) grants=[write:active]", ""},
+			},
+		},
+	})
+}
+
+// The command shares the slice entry.pending. Every reply in a scenario checks that it wasn't modified in place.
+func TestReplyConfirmsOnlyTheOpsOfItsCommand(t *testing.T) {
+	runScenarios(t, []scenario{
+		{
+			name:  "an operation is added",
+			given: "lock a; reply ok; extend a lease=1m",
+			steps: []step{
+				{"extend a lease=2m", "", "claim=owned(w1 r0) grants=[write:active] pending=[extend extend]", ""},
+				{"reply ok", "update #1 w1 2m0s replicated", "claim=owned(w1 r0) grants=[write:active] pending=[extend]", "extend a: ok"},
+				{"reply ok", "", "claim=owned(w1 r0) grants=[write:active]", "extend a: ok"},
+			},
+		},
+		{
+			name:  "an operation in the middle fails",
+			given: "lock a; reply ok; lock b in=a lease=1s; reply ok ttl=30s; extend a lease=1m; extend b lease=1m; extend a lease=1m",
+			steps: []step{
+				{"reply timeout", "update #1 w2 1m0s replicated", "claim=owned(unsynced) grants=[write:active write:active] pending=[extend extend extend]", ""},
+				{"sleep 1s", "", "claim=owned(unsynced) grants=[write:active] pending=[extend extend]", "extend b: ErrLost; loss logged"},
+				{"reply ok", "update #1 w1 59s", "claim=owned(w2 r0) grants=[write:active]", "extend a: ok; extend a: ok"},
+			},
+		},
+	})
+}

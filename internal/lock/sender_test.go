@@ -38,3 +38,17 @@ func TestSubscriptionClosesAfterAHandoffFromANestedHold(t *testing.T) {
 		require.True(t, task.IsClosed(subs[0].closed), "the subscription outlives the last waiter")
 	})
 }
+
+// An effect runs user code, such as a log handler, and the caller may recover from its panic.
+func TestEntryKeepsWorkingIfAnEffectPanicsDuringAnInlineSend(t *testing.T) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
+		e := s.entry(t)
+		e.lock()
+		e.afterUnlockLocked(func() { panic("log handler") })
+		require.PanicsWithValue(t, "log handler", e.sendInlineAndUnlock)
+
+		h, err := s.lock(s.plain).TryLock(t.Context())
+		require.NoError(t, err)
+		require.NoError(t, h.Unlock(t.Context()))
+	})
+}

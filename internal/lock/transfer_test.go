@@ -106,3 +106,48 @@ func TestHandleStaysValidIfResumeIsCanceledAsItIsGranted(t *testing.T) {
 		require.ErrorIs(t, next.err, errs.ErrNotAcquired)
 	})
 }
+
+func TestTransferIsIndependentOfTheClaimState(t *testing.T) {
+	runScenarios(t, []scenario{
+		{
+			name:  "a restore runs while the claim is none",
+			given: "resume a",
+			steps: []step{
+				{"cancel a", "", "claim=none transfer=restore", "resume a: canceled"},
+				{"reply not-sent", "transfer #1 w1 30s to handle", "claim=none transfer=restore", ""},
+				{"reply not-held", "", "claim=none", ""},
+			},
+		},
+		{
+			name:  "a restore replaces the release of an uncertain claim",
+			given: "resume a; cancel a",
+			steps: []step{
+				{"reply timeout", "transfer #1 w1 30s to handle", "claim=uncertain(maybe released) transfer=restore", ""},
+				{"reply ok", "", "claim=none", ""},
+			},
+		},
+		{
+			name: "a Resume without enough replicas fails after the restore",
+			steps: []step{
+				{"resume a", "acquire #1 w1 30s from handle", "claim=none waiters=[write:try-once:waiting]", ""},
+				{"reply not-replicated", "transfer #1 w1 30s to handle", "claim=uncertain(maybe released) transfer=restore", ""},
+				{"reply ok", "", "claim=none", "resume a: ErrNotReplicated"},
+			},
+		},
+		{
+			name:  "a rejected detach leaves the claim owned",
+			given: "lock a; reply ok; detach a",
+			steps: []step{
+				{"reply rejected", "", "claim=owned(w1 r0) grants=[write:active]", "detach a: ErrDenied"},
+			},
+		},
+		{
+			name:  "a detach without a reply ends in a release",
+			given: "lock a; reply ok; detach a",
+			steps: []step{
+				{"sleep 3s", "", "claim=owned(w1 r0)", "detach a: ErrUncertain"},
+				{"reply timeout", "release #1", "claim=uncertain", ""},
+			},
+		},
+	})
+}

@@ -108,3 +108,25 @@ func TestTryLockOfAnotherKindGetsItsOwnAttempt(t *testing.T) {
 		require.Error(t, (<-waiting).err)
 	})
 }
+
+func TestWaitEndsWithAFinalTry(t *testing.T) {
+	runScenarios(t, []scenario{
+		{
+			name:  "without a ticket",
+			given: "lock a wait=1s; reply busy",
+			steps: []step{
+				{"sleep 1s", "acquire #2 w1 30s", "claim=none waiters=[write:final-try:waiting]", ""},
+				{"reply busy", "", "claim=none", "lock a: ErrNotAcquired"},
+			},
+		},
+		{
+			name:  "with a ticket, before its next heartbeat",
+			given: "lock a kind=fair wait=1s; reply busy",
+			steps: []step{
+				{"sleep 1s", "acquire #3 w1 30s ticket=#1", "claim=none waiters=[write:final-try:waiting]", ""},
+				{"reply busy", "dequeue ticket=#1", "claim=none dequeue=[write:final-try:done]", "lock a: ErrNotAcquired"},
+				{"reply ok", "", "claim=none", ""},
+			},
+		},
+	})
+}

@@ -1,0 +1,360 @@
+package lock
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/hold"
+	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/task"
+	"github.com/holdfast-go/holdfast/internal/wait"
+)
+
+// A scenario tests the decision layer. Calls run on their own goroutines, and the test takes the place of the
+// sender and of Redis. The client's lease is 30 s, its command timeout 3 s and its poll interval 1 min.
+//
+// The events are:
+//
+//	lock a, try a, resume a  start Lock, TryLock or Resume, and name the hold a. The options are
+//	                         kind=fair|fenced|read, in=<hold>, lease=, minhold= and wait=<duration>
+//	unlock a, detach a       start that method of the hold
+//	extend a lease=1m        start Extend
+//	cancel a                 cancel the context of the call that acquires a
+//	watch a                  report the end of the hold's context from now on
+//	reply ok                 finish the command in flight; see scenarioReplies and scenarioErrors.
+//	                         The option ttl=<duration> defaults to the command's lease
+//	notify #1                notify the waiter with that ticket
+//	sleep 1s                 let time pass; the sender decides only at its end
+//	close                    close the client
+type scenario struct {
+	name  string
+	given string // events to run first without checks, separated by semicolons
+	steps []step
+}
+
+// A step is an event and everything that follows from it.
+type step struct {
+	event    string
+	command  string // that the sender sends next, or "" if none; see formatCommand
+	state    string // entry.String afterwards
+	outcomes string // the calls that returned, the watched contexts that ended and the logged losses, sorted
+}
+
+var scenarioReplies = map[string]replyCode{
+	"ok":              codeOK,
+	"busy":            codeBusy,
+	"not-held":        codeNotHeld,
+	"deadline-passed": codeDeadlinePassed,
+	"superseded":      codeSuperseded,
+}
+
+var scenarioErrors = map[string]script.Reply{
+	"timeout":        {Err: errs.ErrUnavailable, MaybeRan: true},
+	"not-sent":       {Err: errs.ErrUnavailable},
+	"rejected":       {Err: errs.ErrDenied},
+	"not-replicated": {Err: &errs.NotReplicatedError{Want: 1}, MaybeRan: true},
+}
+
+func runScenarios(t *testing.T, scenarios []scenario) {
+	t.Helper()
+	for _, sc := range scenarios {
+		t.Run(sc.name, func(t *testing.T) {
+			runInBubble(t, func(t *testing.T, s *fakeRedis) {
+				r := newScenarioRun(t, s)
+				if sc.given != "" {
+					for event := range strings.SplitSeq(sc.given, "; ") {
+						r.step(event)
+					}
+				}
+				for i, want := range sc.steps {
+					if got := r.step(want.event); got != want {
+						t.Fatalf("step %d:\n got %q\nwant %q", i+1, got, want)
+					}
+				}
+			})
+		})
+	}
+}
+
+// scenarioRun is the state of a running scenario.
+type scenarioRun struct {
+	t       *testing.T
+	fake    *fakeRedis
+	entry   *entry
+	kinds   map[string]*Kind
+	cancels map[string]context.CancelFunc
+	watched map[string]context.Context
+
+	inFlight *command
+	sentAt   time.Time
+	sentOps  []*pendingOp // a copy of inFlight.ops
+
+	mu       sync.Mutex
+	holds    map[string]hold.Impl
+	subs     map[string]*fakeSubscription // by channel
+	outcomes []string
+}
+
+func newScenarioRun(t *testing.T, s *fakeRedis) *scenarioRun {
+	fair := *s.plain
+	fair.ID = "fair"
+	fair.Queue = &Queue{
+		TicketTimeout:    func(time.Duration) time.Duration { return time.Minute },
+		HeartbeatTimeout: 15 * time.Second,
+		Channel:          func(_, ticketID string) string { return shortID(ticketID) },
+	}
+	r := &scenarioRun{
+		t:       t,
+		fake:    s,
+		entry:   s.entry(t),
+		kinds:   map[string]*Kind{"": s.plain, "fenced": s.fenced, "read": s.reader, "fair": &fair},
+		cancels: make(map[string]context.CancelFunc),
+		watched: make(map[string]context.Context),
+		holds:   make(map[string]hold.Impl),
+		subs:    make(map[string]*fakeSubscription),
+	}
+	s.Log = slog.New(logHook(func(record slog.Record) {
+		if record.Message == "holdfast: hold lost" {
+			r.report("loss logged")
+		}
+	}))
+	s.Waits.Subscribe = func(channel string) wait.Subscription {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.subs[channel] = newSubscription()
+		return r.subs[channel]
+	}
+	r.entry.sending, r.entry.active.wake = true, make(chan struct{}, 1) // so that no real sender starts
+	return r
+}
+
+// step runs an event, lets the sender decide, and returns what happened.
+func (r *scenarioRun) step(event string) step {
+	got, e := step{event: event}, r.entry
+	r.apply(event)
+	synctest.Wait()
+	if r.inFlight == nil {
+		e.lock()
+		c, _ := e.nextCommandLocked(time.Now())
+		e.unlock()
+		if c != nil {
+			r.inFlight, r.sentAt, r.sentOps = c, time.Now(), slices.Clone(c.ops)
+			got.command = formatCommand(c)
+		}
+		synctest.Wait()
+	}
+	for name, ctx := range r.watched {
+		if task.IsClosed(ctx.Done()) {
+			r.report("context " + name + ": " + errorName(context.Cause(ctx)))
+			delete(r.watched, name)
+		}
+	}
+	e.lock()
+	got.state = e.String()
+	e.unlock()
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	slices.Sort(r.outcomes)
+	got.outcomes, r.outcomes = strings.Join(r.outcomes, "; "), nil
+	return got
+}
+
+// eventOptions are the key=value words of an event.
+type eventOptions map[string]string
+
+func (r *scenarioRun) apply(event string) {
+	verb, rest, _ := strings.Cut(event, " ")
+	name, rest, _ := strings.Cut(rest, " ")
+	opts := make(eventOptions)
+	for word := range strings.FieldsSeq(rest) {
+		key, value, _ := strings.Cut(word, "=")
+		opts[key] = value
+	}
+	ctx, label := r.t.Context(), verb+" "+name
+	switch verb {
+	case "lock", "try", "resume":
+		r.acquire(verb, name, opts)
+	case "unlock":
+		h := r.hold(name)
+		r.start(label, func() error { return h.Unlock(ctx) })
+	case "extend":
+		h, d := r.hold(name), r.duration(opts["lease"])
+		r.start(label, func() error { return h.Extend(ctx, d) })
+	case "detach":
+		h := r.hold(name)
+		r.start(label, func() error {
+			_, err := h.Detach()
+			return err
+		})
+	case "cancel":
+		r.cancels[name]()
+	case "watch":
+		r.watched[name] = r.hold(name).Context()
+	case "reply":
+		r.reply(name, opts)
+	case "notify":
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		require.Contains(r.t, r.subs, name)
+		task.Wake(r.subs[name].wake)
+	case "sleep":
+		time.Sleep(r.duration(name))
+	case "close":
+		go r.fake.close()
+	default:
+		r.t.Fatalf("unknown event %q", event)
+	}
+}
+
+func (r *scenarioRun) acquire(verb, name string, opts eventOptions) {
+	parent := r.t.Context()
+	if outer := opts["in"]; outer != "" {
+		parent = context.WithoutCancel(r.hold(outer).Context()) // so that the call outlives the outer hold
+	}
+	ctx, cancel := context.WithCancel(parent)
+	r.cancels[name] = cancel
+	r.t.Cleanup(cancel)
+
+	maxWait, lease, minHold := r.duration(opts["wait"]), r.duration(opts["lease"]), r.duration(opts["minhold"])
+	option := func(o *hold.Options) {
+		o.Wait, o.WaitSet = maxWait, maxWait > 0
+		o.Lease, o.LeaseSet = lease, lease > 0
+		o.MinHold = minHold
+	}
+	l := r.fake.lock(r.kinds[opts["kind"]])
+	r.start(verb+" "+name, func() (err error) {
+		var h hold.Impl
+		switch verb {
+		case "lock":
+			h, err = l.Lock(ctx, option)
+		case "try":
+			h, err = l.TryLock(ctx, option)
+		case "resume":
+			h, err = l.Resume(ctx, hold.Handle{HolderID: testHandle})
+		}
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.holds[name] = h
+		return err
+	})
+}
+
+// reply finishes the command in flight.
+func (r *scenarioRun) reply(name string, opts eventOptions) {
+	c, e := r.inFlight, r.entry
+	require.NotNil(r.t, c, "no command is in flight")
+	require.True(r.t, slices.Equal(r.sentOps, c.ops), "the operations of the command in flight were modified")
+	r.inFlight = nil
+
+	reply, isError := scenarioErrors[name]
+	reply.SentAt = r.sentAt
+	var res result
+	if !isError {
+		require.Contains(r.t, scenarioReplies, name)
+		res.code, res.serverTime = scenarioReplies[name], serverMillis(time.Now().UnixMilli())
+		res.ttl = cmp.Or(r.duration(opts["ttl"]), c.args.Lease)
+	}
+	e.lock()
+	defer e.unlock()
+	e.handleReplyLocked(time.Now(), c, reply, res)
+}
+
+// start runs a call on a new goroutine, and reports its result.
+func (r *scenarioRun) start(label string, call func() error) {
+	go func() { r.report(label + ": " + errorName(call())) }()
+}
+
+func (r *scenarioRun) report(outcome string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.outcomes = append(r.outcomes, outcome)
+}
+
+func (r *scenarioRun) hold(name string) hold.Impl {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	require.NotNil(r.t, r.holds[name], "%s was never granted", name)
+	return r.holds[name]
+}
+
+// duration parses a duration. An empty text is 0.
+func (r *scenarioRun) duration(text string) time.Duration {
+	d, err := time.ParseDuration(cmp.Or(text, "0"))
+	require.NoError(r.t, err)
+	return d
+}
+
+// formatCommand prints a command's kind, holder ID, hold counts, lease and optional arguments. "replicated" marks
+// an update that waits for replicas. Acquires always do.
+func formatCommand(c *command) string {
+	a := c.args
+	words := []string{c.kind.String()}
+	add := func(present bool, format string, args ...any) {
+		if present {
+			words = append(words, fmt.Sprintf(format, args...))
+		}
+	}
+	add(c.kind != cmdDequeue, "%s", shortID(a.HolderID))
+	add(a.Writes > 0, "w%d", a.Writes)
+	add(a.Reads > 0, "r%d", a.Reads)
+	add(a.Lease > 0, "%v", a.Lease)
+	add(a.TicketID != "", "ticket=%s", shortID(a.TicketID))
+	add(a.ReservedUntil > 0, "reserve=%v", time.Until(time.UnixMilli(a.ReservedUntil)))
+	add(c.kind == cmdAcquire && c.waiter.req.isResume(), "from handle")
+	add(c.kind == cmdTransfer, "to handle")
+	add(c.kind == cmdUpdate && c.grantsLease, "replicated")
+	return strings.Join(words, " ")
+}
+
+// shortID abbreviates a holder ID to its sequence number.
+func shortID(holderID string) string { return fmt.Sprintf("#%d", seqOf(holderID)) }
+
+// errorName returns the name of the most specific sentinel that err matches.
+func errorName(err error) string {
+	for _, known := range []struct {
+		err  error
+		name string
+	}{
+		{nil, "ok"},
+		{context.Canceled, "canceled"},
+		{errs.ErrClosed, "ErrClosed"},
+		{errs.ErrUncertain, "ErrUncertain"},
+		{errs.ErrLost, "ErrLost"},
+		{errs.ErrNotHeld, "ErrNotHeld"},
+		{errs.ErrReleased, "ErrReleased"},
+		{errs.ErrNotReplicated, "ErrNotReplicated"},
+		{errs.ErrDenied, "ErrDenied"},
+		{errs.ErrUnavailable, "ErrUnavailable"},
+		{errs.ErrNotAcquired, "ErrNotAcquired"},
+	} {
+		if errors.Is(err, known.err) {
+			return known.name
+		}
+	}
+	return err.Error()
+}
+
+// logHook is a log handler that calls a function for every record.
+type logHook func(slog.Record)
+
+func (logHook) Enabled(context.Context, slog.Level) bool { return true }
+func (h logHook) WithAttrs([]slog.Attr) slog.Handler     { return h }
+func (h logHook) WithGroup(string) slog.Handler          { return h }
+
+func (h logHook) Handle(_ context.Context, record slog.Record) error {
+	h(record)
+	return nil
+}
