@@ -8,6 +8,9 @@
 // Every kind of lock implements [Locker]. Acquiring a lock returns a [Hold], which releases,
 // extends or detaches that one acquisition.
 //
+// A lock is free, held or reserved. It is reserved if it has been released, but its minimum hold
+// time has not yet passed (see [AtLeast]). A lock that is held or reserved is busy for other callers.
+//
 // The errors named in this documentation, such as ErrNotAcquired, are variables of package
 // holdfast. Test for them with errors.Is.
 //

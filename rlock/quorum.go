@@ -33,7 +33,8 @@ import (
 // lease or 10 ms, whichever is more, but no more than a quarter of the lease.
 //
 // A failed attempt releases all members. If the call has time left to wait, it retries after a random
-// backoff of up to 200 ms. Waiters aren't notified of a release, and are served in no particular order.
+// backoff of up to 200 ms, or up to four round trips if that is longer. Waiters aren't notified of a
+// release, and are served in no particular order.
 //
 // In a split vote, several callers each get a minority. They release their members without waiting
 // for a server that is down, and retry after a random backoff, which is longer for distant servers.

@@ -21,8 +21,8 @@ var kinds = map[string]*lock.Kind{
 	"fair":        fairKind(5 * time.Minute), // the timeout is unused: Resume doesn't queue
 }
 
-// Internal: Kind returns the kind of lock with the given ID in a handle, or nil if this package has
-// none. It is only for package holdfast.
+// Internal: Kind maps the kind ID in a handle to a kind of lock, or to nil if this package doesn't
+// define it. Only package holdfast can use the result.
 func Kind(id string) *lock.Kind { return kinds[id] }
 
 // Internal: Resume resumes a detached hold of a single lock. Only package holdfast can call it; use
