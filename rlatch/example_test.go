@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-go/holdfast/rlatch"
 )
 
-// Three workers report; whoever waits, in whatever process, goes on after the last.
+// Three workers count down. Waiters in any process continue after the last one.
 func ExampleLatch() {
 	client, _ := holdfast.Open(rlatch.Server().URL())
 	defer client.Close()

@@ -9,10 +9,10 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
-// Server is what the package's tests share; each uses names of its own.
+// Server returns the Redis server that the package's tests share. Each test uses its own names.
 func Server() *redistest.Server { return server }
 
-// Scripts is how many scripts it has run.
+// Scripts returns how many scripts the server has run.
 func Scripts(t testing.TB) (n int) {
 	t.Helper()
 	info, err := server.Client(t).InfoMap(t.Context(), "commandstats").Result()

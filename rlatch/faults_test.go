@@ -14,8 +14,7 @@ import (
 	"github.com/holdfast-go/holdfast/rlatch"
 )
 
-// throughProxy is a client whose connections go through a proxy, which gives up a
-// read after so long.
+// throughProxy returns a client with the given read timeout whose connections go through a proxy.
 func throughProxy(t testing.TB, read time.Duration, opts ...holdfast.Option) (*holdfast.Client, *faultproxy.Proxy) {
 	t.Helper()
 	proxy := faultproxy.New(t, rlatch.Server().Addr())
@@ -26,8 +25,7 @@ func throughProxy(t testing.TB, read time.Duration, opts ...holdfast.Option) (*h
 
 var anyScript = faultproxy.Cmd("EVALSHA", "EVAL")
 
-// A count-down whose reply is lost, or whose first copy runs after all that came
-// later, takes exactly one off.
+// CountDown decrements once, even if its reply is lost or the original runs after all later commands.
 func TestCountDownSentTwice(t *testing.T) {
 	c, proxy := throughProxy(t, 200*time.Millisecond)
 	l := c.Latch(name(t))
@@ -44,7 +42,7 @@ func TestCountDownSentTwice(t *testing.T) {
 	late := proxy.Add(faultproxy.Rule{Match: anyScript, Do: faultproxy.HoldRequest(free), Times: 1})
 	require.NoError(t, l.CountDown(t.Context()))
 	require.Zero(t, count(t, l))
-	set(t, l, 5) // a new round, which the late copy must leave alone
+	set(t, l, 5) // a new round, which the delayed duplicate must not change
 	before := rlatch.Scripts(t)
 	close(free)
 	redistest.Eventually(t, prompt, func() bool { return rlatch.Scripts(t) > before }, "the late copy didn't run")
@@ -52,8 +50,8 @@ func TestCountDownSentTwice(t *testing.T) {
 	require.EqualValues(t, 5, count(t, l))
 }
 
-// A count-down whose caller leaves, or that finds no server at first, goes on: a
-// worker's report isn't lost because its request is over.
+// A CountDown that is canceled, or finds Redis unavailable, continues in the background. A worker's
+// completion must not be lost just because its context is done.
 func TestCountDownGoesOnBehindItsCaller(t *testing.T) {
 	c, proxy := throughProxy(t, 200*time.Millisecond)
 	other := connect(t).Latch(name(t))
@@ -74,7 +72,7 @@ func TestCountDownGoesOnBehindItsCaller(t *testing.T) {
 	redistest.Eventually(t, prompt, func() bool { return count(t, other) == 0 }, "the count-down was lost")
 }
 
-// No answer is never "not open", nor "open".
+// A missing reply is reported as neither open nor closed.
 func TestAwaitWithoutServer(t *testing.T) {
 	c, proxy := throughProxy(t, 200*time.Millisecond, holdfast.WithCommandTimeout(500*time.Millisecond))
 	l := c.Latch(name(t))
@@ -110,7 +108,7 @@ func TestOpenedWhileTheSubscriptionIsRebuilt(t *testing.T) {
 	allReturn(t, done, 1)
 }
 
-// A user without rights to the channel still counts down; waiters poll.
+// A user without ACL permission for the channel can still count down. Waiters poll.
 func TestPublishIsRefused(t *testing.T) {
 	srv := redistest.Start(t)
 	admin := srv.Client(t)
@@ -129,8 +127,8 @@ func TestPublishIsRefused(t *testing.T) {
 	require.True(t, was)
 }
 
-// After a long outage the network delivers what was sent at its beginning. By then
-// nothing that was kept for a while may be counted on.
+// After a long outage, the network delivers commands that were sent when it began. By then every
+// temporary record has expired.
 func TestCopiesFromBeforeAnOutage(t *testing.T) {
 	const timeout = time.Second
 	c, proxy := throughProxy(t, 100*time.Millisecond, holdfast.WithCommandTimeout(timeout))

@@ -19,7 +19,7 @@ import (
 	"github.com/holdfast-go/holdfast/rlatch"
 )
 
-// prompt is how long what happens "at once" may take on a busy machine.
+// prompt is how long an immediate action may take on a busy machine.
 const prompt = 5 * time.Second
 
 // noPoll keeps the slow poll from hiding a wake-up that was lost.
@@ -27,7 +27,7 @@ var noPoll = holdfast.WithPollFallback(time.Hour)
 
 var names sync.Map // testing.TB -> string
 
-// name is one that no other test uses, nor an earlier run of this one.
+// name returns a name that no other test, and no earlier run of this one, uses.
 func name(t testing.TB) string {
 	n, _ := names.LoadOrStore(t, fmt.Sprint(t.Name(), "-", time.Now().UnixNano()))
 	return n.(string)
@@ -73,8 +73,8 @@ func newPeer(t testing.TB) *peer {
 	return &peer{newClient(t, rdb, noPoll), sent}
 }
 
-// await starts n calls of Await on each latch, and returns where they report once
-// all are parked: refused, subscribed, and refused once more.
+// await starts n calls of Await on each latch and returns the channel of their results. It returns
+// once every call has checked the latch, subscribed, and checked again.
 func (p *peer) await(t testing.TB, n int, latches ...*rlatch.Latch) <-chan error {
 	t.Helper()
 	n *= len(latches)
@@ -109,7 +109,7 @@ func subscribed(t testing.TB, rdb *redis.Client, name string) int64 {
 	return n[channel]
 }
 
-// Twenty waiters in two clients, on one object and on several: all are told.
+// Twenty waiters in two clients, on one Latch value and on several, all return.
 func TestAllWaitersAreTold(t *testing.T) {
 	a, b := newPeer(t), newPeer(t)
 	n := name(t)
@@ -130,8 +130,7 @@ func TestAllWaitersAreTold(t *testing.T) {
 	}, "the channel still has a subscriber")
 }
 
-// The count of a live latch can't be changed, never goes below zero, and can be set
-// again only after it got there.
+// A count cannot be replaced, never falls below zero, and can be set again only after it reaches zero.
 func TestSetAgainAndCountedTooFar(t *testing.T) {
 	a, b := newPeer(t), connect(t)
 	n := name(t)
@@ -157,8 +156,7 @@ func TestSetAgainAndCountedTooFar(t *testing.T) {
 	require.NoError(t, l.Await(ctx), "open stays open")
 }
 
-// A latch that is set again in the same instant lets go whom the round before held,
-// and holds whoever comes after.
+// A latch that is set again immediately releases the waiters of the previous round, and blocks later ones.
 func TestWaitersOfTheFirstRoundAreLetGo(t *testing.T) {
 	a, b := newPeer(t), connect(t)
 	l, other := a.Latch(name(t)), b.Latch(name(t))
@@ -175,8 +173,8 @@ func TestWaitersOfTheFirstRoundAreLetGo(t *testing.T) {
 	}
 }
 
-// Waiters of a latch that is deleted go on: no latch is an open latch. By Delete at
-// once; if somebody deletes the key, at the next poll.
+// Waiters return when the latch is deleted: immediately after Delete, or at the next poll if the key
+// is deleted directly.
 func TestDeletedWhileSomebodyWaits(t *testing.T) {
 	a, b := newPeer(t), connect(t, holdfast.WithPollFallback(100*time.Millisecond))
 	l := a.Latch(name(t))
@@ -199,8 +197,7 @@ func TestDeletedWhileSomebodyWaits(t *testing.T) {
 	allReturn(t, polling, 1)
 }
 
-// A Java service that counts down is heard: all it does is change the key and
-// publish.
+// Waiters notice a count-down by Redisson, which only changes the key and publishes.
 func TestRedissonCountsDown(t *testing.T) {
 	a, rdb := newPeer(t), rlatch.Server().Client(t)
 	require.NoError(t, rdb.Set(t.Context(), name(t), "1", 0).Err())
@@ -210,7 +207,7 @@ func TestRedissonCountsDown(t *testing.T) {
 	allReturn(t, done, 3)
 }
 
-// Many count down at once, in two clients: each takes one, and the last one opens.
+// Concurrent calls in two clients each decrement once, and the last opens the latch.
 func TestConcurrentCountDowns(t *testing.T) {
 	a, b := connect(t), connect(t)
 	const each = 50
@@ -237,7 +234,7 @@ func TestConcurrentCountDowns(t *testing.T) {
 	wg.Wait()
 }
 
-// A name that holds something else is left alone, and the error says what it is.
+// A key with another kind of value is left unchanged, and the error says what it holds.
 func TestNameHoldsSomethingElse(t *testing.T) {
 	c, rdb := connect(t), rlatch.Server().Client(t)
 	ctx := t.Context()
@@ -303,8 +300,8 @@ func TestBadInput(t *testing.T) {
 	require.ErrorIs(t, good.Await(ctx), holdfast.ErrClosed)
 }
 
-// Where pub/sub may be sharded, the channel of a name with braces is in another slot
-// than its key. It is refused before anything is sent.
+// If pub/sub may be sharded, the channel and the key of a name with braces are in different slots.
+// The name is rejected before anything is sent.
 func TestNamesWithBracesOnACluster(t *testing.T) {
 	c := newClient(t, redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{rlatch.Server().Addr()}}))
 	_, err := c.Latch("x{y}z").TrySetCount(t.Context(), 1)
@@ -317,7 +314,7 @@ func TestNamesWithBracesOnACluster(t *testing.T) {
 	require.NoError(t, l.Await(t.Context()))
 }
 
-// A waiter leaves when its context ends or its client closes, and leaves nothing.
+// A waiter returns when its context is done or its client is closed, and leaves nothing behind.
 func TestWaitersLeave(t *testing.T) {
 	a := newPeer(t)
 	l := a.Latch(name(t))
@@ -338,7 +335,7 @@ func TestWaitersLeave(t *testing.T) {
 	require.Equal(t, "1", rdb.Get(t.Context(), name(t)).Val())
 }
 
-// A count that Redis can't lower is a bad name, not a refusal by Redis.
+// A count that Redis cannot decrement is ErrInvalid, not ErrDenied.
 func TestCountThatRedisCannotLower(t *testing.T) {
 	c := connect(t)
 	rdb := rlatch.Server().Client(t)

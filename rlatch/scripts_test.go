@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/wait"
 )
 
-// bench runs operations on a latch, copy by copy.
+// bench runs operations on a latch, each with its duplicates.
 type bench struct {
 	*Latch
 	*copies.Bench
@@ -70,7 +70,7 @@ func (b *bench) state() string {
 	return fmt.Sprint(b.rdb.Get(ctx, b.obj.RedisKey()).Val(), " ", opened != "" && opened != "0")
 }
 
-// Whatever copies of a request arrive when, the count is the same.
+// Duplicates of a request do not change the count, whenever they arrive.
 func TestCopiesOfRequests(t *testing.T) {
 	b := newBench(t, t.Name())
 	for _, s := range []struct {
@@ -95,7 +95,7 @@ func TestCopiesOfRequests(t *testing.T) {
 		{"4 to 3", b.countDown(), "1", "3 true"},
 	} {
 		if s.name == "1 to 0" {
-			b.ask() // somebody waits
+			b.ask() // adds a waiter
 		}
 		require.Equal(t, s.answer, b.run(s.step), s.name)
 		require.Equal(t, s.state, b.state(), s.name)
@@ -105,7 +105,7 @@ func TestCopiesOfRequests(t *testing.T) {
 	require.Positive(t, ttl, "private keys don't stay")
 }
 
-// A latch that nobody waited for leaves nothing.
+// A latch that had no waiters leaves no keys.
 func TestNothingIsLeft(t *testing.T) {
 	b := newBench(t, t.Name())
 	b.run(b.set(1))
@@ -113,8 +113,8 @@ func TestNothingIsLeft(t *testing.T) {
 	require.Zero(t, b.rdb.Exists(t.Context(), b.obj.RedisKey(), b.openedKey).Val())
 }
 
-// Who began to wait before the latch was opened is let go, whatever round runs
-// when it looks again, and whether or not the note of the opening still stands.
+// A waiter that began before the latch opened returns, whichever round is running at its next check,
+// and whether or not the opening is still recorded.
 func TestLookKnowsItsRound(t *testing.T) {
 	b := newBench(t, t.Name())
 	b.run(b.set(1))
@@ -138,8 +138,8 @@ func TestLookKnowsItsRound(t *testing.T) {
 	require.EqualValues(t, 0, b.ask(second-codeClosedBase))
 }
 
-// What the scripts publish and leave, call by call: the record of a running
-// Redisson 4.7.0, chapters CountDownLatch and CountDownLatch name with braces.
+// The messages and keys after each call match those recorded from Redisson 4.7.0 (chapters
+// CountDownLatch and CountDownLatch name with braces).
 func TestWireLayout(t *testing.T) {
 	for _, name := range []string{"latch-wire-n", "latch-wire{y}z"} {
 		b := newBench(t, name)
@@ -172,8 +172,7 @@ func TestWireLayout(t *testing.T) {
 	}
 }
 
-// Names of commands are literals, and all that a script touches comes in KEYS and
-// ARGV.
+// Command names are literals, and scripts touch only what KEYS and ARGV name.
 func TestScriptSources(t *testing.T) {
 	for _, s := range []*script.Script{awaitScript, latchScript} {
 		require.NotRegexp(t, `redis\.p?call\(\s*[^'\s]`, s.Source(), s.Name())

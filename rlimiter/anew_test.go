@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast-go/holdfast/rlimiter"
 )
 
-// A limiter goes, and its rate is set again while the window lives on. The window had an end, which mustn't
-// take the grants along that come after.
+// A limiter expires, and its rate is set again while the window still exists. The window's old expiry
+// must not remove the later grants.
 func TestRateSetAgainKeepsLaterGrants(t *testing.T) {
 	const interval = 2 * time.Second
 	l, ctx := connect(t).RateLimiter(name(t)), t.Context()
@@ -28,8 +28,8 @@ func TestRateSetAgainKeepsLaterGrants(t *testing.T) {
 	require.Equal(t, time.Duration(-1), rlimiter.Server().Client(t).PTTL(ctx, "{"+name(t)+"}:permits").Val())
 }
 
-// More grants have left the window than one command drops, and as many are in it as one reads: each
-// command of Release has to get on.
+// More grants have left the window than one command drops, and it holds as many as one command reads.
+// Each command of Release must still make progress.
 func TestReleaseBehindManyThatHaveLeft(t *testing.T) {
 	l := connect(t).RateLimiter(name(t))
 	require.NoError(t, l.SetRate(t.Context(), rlimiter.Overall, 10_000, time.Hour))

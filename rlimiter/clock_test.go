@@ -12,8 +12,7 @@ import (
 	"github.com/holdfast-go/holdfast/rlimiter"
 )
 
-// setBack leaves the window as it stands after the server's clock was set back by d:
-// its grants lie in the future.
+// setBack moves the grants d into the future, as if the server's clock had been set back.
 func setBack(t testing.TB, name string, d time.Duration) {
 	t.Helper()
 	rdb := rlimiter.Server().Client(t)
@@ -26,8 +25,8 @@ func setBack(t testing.TB, name string, d time.Duration) {
 	require.NoError(t, rdb.ZAddArgs(t.Context(), key, redis.ZAddArgs{XX: true, Members: grants}).Err())
 }
 
-// When the server's clock is set back the grants seem to have been made in the
-// future, and would stay in the window for as long as it was set back.
+// After the server's clock is set back, grants appear to be in the future. They must not stay in the
+// window for that much longer.
 func TestServersClockSetBack(t *testing.T) {
 	for _, grants := range []int64{3, 2000} {
 		for _, each := range []int64{1, 4} {
@@ -50,8 +49,8 @@ func TestServersClockSetBack(t *testing.T) {
 	}
 }
 
-// A Java client whose clock is a little ahead stamps its grants so. They stay as they
-// are: by that clock they leave the window in time.
+// A Java client whose clock is slightly ahead dates its grants in the future. They are left unchanged,
+// because by that clock they leave the window on time.
 func TestClockOfAnotherClientALittleAhead(t *testing.T) {
 	l := connect(t).RateLimiter(name(t))
 	const interval = time.Hour

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-go/holdfast/rlimiter"
 )
 
-// Two calls a minute, over all processes together.
+// Allow two calls a minute across all processes.
 func ExampleLimiter() {
 	client, _ := holdfast.Open(rlimiter.Server().URL())
 	defer client.Close()
@@ -20,7 +20,7 @@ func ExampleLimiter() {
 	set, err := calls.TrySetRate(ctx, rlimiter.Overall, 2, time.Minute)
 	fmt.Println("set:", set, err)
 	fmt.Println(calls.Acquire(ctx, 1), calls.Acquire(ctx, 1))
-	err = calls.TryAcquire(ctx, 1, rlimiter.Wait(time.Second)) // doesn't wait in vain
+	err = calls.TryAcquire(ctx, 1, rlimiter.Wait(time.Second)) // fails immediately, since a second is too short
 	fmt.Println("limited:", errors.Is(err, holdfast.ErrNotAcquired))
 	// Output:
 	// set: true <nil>
@@ -56,7 +56,7 @@ func ExampleRateOption() {
 	// Output: <nil>
 }
 
-// A refusal says when it is worth to ask again.
+// The error says when to retry.
 func ExampleOption() {
 	client, _ := holdfast.Open(rlimiter.Server().URL())
 	defer client.Close()
@@ -71,7 +71,7 @@ func ExampleOption() {
 	// Output: true true
 }
 
-// A limiter for each customer: nobody sets it first, and it goes when it isn't used.
+// One limiter per customer. It needs no setup, and expires when it is idle.
 func ExampleLimiterOption() {
 	client, _ := holdfast.Open(rlimiter.Server().URL())
 	defer client.Close()

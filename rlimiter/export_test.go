@@ -11,10 +11,10 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
-// Server is what the package's tests share; each uses names of its own.
+// Server returns the Redis server that the package's tests share. Each test uses its own names.
 func Server() *redistest.Server { return server }
 
-// Scripts is how many scripts it has run.
+// Scripts returns how many scripts the server has run.
 func Scripts(t testing.TB) (n int) {
 	t.Helper()
 	info, err := server.Client(t).InfoMap(t.Context(), "commandstats").Result()
@@ -30,18 +30,18 @@ func Scripts(t testing.TB) (n int) {
 	return n
 }
 
-// permitsOf is how many permits a member of the sorted set stands for.
+// permitsOf returns the number of permits in a member of the sorted set.
 func permitsOf(member string) int64 {
 	return int64(binary.LittleEndian.Uint32([]byte(member[len(member)-4:])))
 }
 
-// Grant is one grant as it stands in Redis.
+// Grant is one grant as Redis stores it.
 type Grant struct {
 	Member string
 	At, N  int64 // ms of the server's clock; permits
 }
 
-// Grants are those in the window over all clients of a name, oldest first.
+// Grants returns the grants in a limiter's shared window, oldest first.
 func Grants(t testing.TB, name string) (all []Grant) {
 	t.Helper()
 	zs, err := server.Client(t).ZRangeWithScores(context.Background(), "{"+name+"}:permits", 0, -1).Result()

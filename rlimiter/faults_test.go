@@ -17,8 +17,7 @@ import (
 	"github.com/holdfast-go/holdfast/rlimiter"
 )
 
-// throughProxy is a client whose connections go through a proxy, which gives up a
-// read after so long.
+// throughProxy returns a client with the given read timeout whose connections go through a proxy.
 func throughProxy(t testing.TB, read time.Duration, opts ...holdfast.Option) (*holdfast.Client, *faultproxy.Proxy) {
 	t.Helper()
 	proxy := faultproxy.New(t, rlimiter.Server().Addr())
@@ -29,8 +28,8 @@ func throughProxy(t testing.TB, read time.Duration, opts ...holdfast.Option) (*h
 
 var anyScript = faultproxy.Cmd("EVALSHA", "EVAL")
 
-// What is sent twice is taken, or released, once; also if the first copy runs when
-// the second has been answered.
+// An acquisition or release that is sent twice takes effect once, even if the original runs after
+// the retry has been answered.
 func TestAcquireSentTwiceCountsOnce(t *testing.T) {
 	c, proxy := throughProxy(t, 200*time.Millisecond)
 	l, watch := c.RateLimiter(name(t)), connect(t).RateLimiter(name(t))
@@ -59,8 +58,7 @@ func TestAcquireSentTwiceCountsOnce(t *testing.T) {
 	require.EqualValues(t, left, available(t, watch))
 }
 
-// An acquisition whose caller leaves while its reply is in flight takes nothing in
-// the end, whether it ran or not.
+// An acquisition that is canceled in flight uses up no permits, whether or not it ran.
 func TestCancelledAcquireGivesItsGrantBack(t *testing.T) {
 	for _, hold := range []func(<-chan struct{}) faultproxy.Action{faultproxy.HoldReply, faultproxy.HoldRequest} {
 		c, proxy := throughProxy(t, 10*time.Second)
@@ -78,14 +76,13 @@ func TestCancelledAcquireGivesItsGrantBack(t *testing.T) {
 		require.ErrorIs(t, <-got, context.Canceled)
 		close(free)
 		redistest.Eventually(t, prompt, func() bool { return available(t, watch) == 9 }, "the grant stays with nobody")
-		require.NoError(t, c.Close()) // waits for what goes on behind
+		require.NoError(t, c.Close()) // waits for the background undo
 		require.EqualValues(t, 9, available(t, watch))
 		require.Len(t, rlimiter.Grants(t, n), 1)
 	}
 }
 
-// Contexts that end at any moment of an acquisition, on a slow link: each call ends
-// with its permit or without, and nothing is left of those without.
+// Acquisitions on a slow link are canceled at random moments. Those that fail leave no grant.
 func TestAcquiresCancelledAtRandomEatNoPermit(t *testing.T) {
 	c, proxy := throughProxy(t, 10*time.Second)
 	proxy.SetLatency(time.Millisecond, 8*time.Millisecond)
@@ -117,7 +114,7 @@ func TestAcquiresCancelledAtRandomEatNoPermit(t *testing.T) {
 	require.Len(t, rlimiter.Grants(t, name(t)), int(got))
 }
 
-// No answer is never a refusal.
+// A missing reply is never reported as ErrNotAcquired.
 func TestAcquireWithoutServer(t *testing.T) {
 	c, proxy := throughProxy(t, 200*time.Millisecond, holdfast.WithCommandTimeout(500*time.Millisecond))
 	l := c.RateLimiter(name(t))
@@ -137,9 +134,8 @@ func TestAcquireWithoutServer(t *testing.T) {
 	require.NoError(t, <-back, "it waits until the server is back")
 }
 
-// After a long outage the network delivers what was sent at its beginning. By then
-// nothing that was kept for a while may be counted on: the record of the client's
-// requests has gone.
+// After a long outage, the network delivers commands that were sent when it began. By then the record
+// of the client's requests has expired.
 func TestCopiesFromBeforeAnOutage(t *testing.T) {
 	for what, call := range map[string]func(context.Context, *rlimiter.Limiter) error{
 		"SetRate": func(ctx context.Context, l *rlimiter.Limiter) error {
@@ -183,8 +179,7 @@ func TestCopiesFromBeforeAnOutage(t *testing.T) {
 	}
 }
 
-// However much was asked for, what a client leaves in Redis beside the limiter is one
-// small record, and that goes when it is idle.
+// However many requests a client sends, it adds only one small record to Redis, and removes it when idle.
 func TestRequestsLeaveNothing(t *testing.T) {
 	l, rdb := connect(t).RateLimiter(name(t)), rlimiter.Server().Client(t)
 	ctx := t.Context()

@@ -26,7 +26,7 @@ return 0`)
 
 var fills atomic.Int64
 
-// fill has a limiter grant so often so many permits, so long ago.
+// fill adds grants of each permits to a limiter's window, dated ago in the past.
 func fill(t testing.TB, name string, grants, each int64, ago time.Duration) {
 	t.Helper()
 	rdb := rlimiter.Server().Client(t)
@@ -38,15 +38,15 @@ func fill(t testing.TB, name string, grants, each int64, ago time.Duration) {
 	}
 }
 
-// A window of 20,000 grants, all or nearly all of which have just left it, or none:
-// no call keeps Redis busy for long, and it has the same effect as on a small one.
+// A window has 20,000 grants, of which all, nearly all or none have just left it. No call blocks Redis
+// for long, and each has the same effect as on a small window.
 func TestLargeWindow(t *testing.T) {
 	const grants, interval, limit = 20000, time.Hour, 2 * time.Millisecond
 	l := connect(t).RateLimiter(name(t))
 	ctx := t.Context()
 	for _, each := range []int64{1, 3} {
 		const rate = 10 * grants
-		// window makes one of that many grants that have left, and that many in it.
+		// window creates a limiter with the given numbers of expired and live grants.
 		window := func(left, live int64) func() {
 			return func() {
 				require.NoError(t, l.SetRate(ctx, rlimiter.Overall, rate, interval))

@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-go/holdfast/rlimiter"
 )
 
-// setByOthers sets a rate as a client without our checks may.
+// setByOthers sets a rate directly, as a client without this package's validation could.
 func setByOthers(t testing.TB, name string, rate int, interval, keepAlive time.Duration) {
 	t.Helper()
 	rdb := rlimiter.Server().Client(t)
@@ -20,8 +20,8 @@ func setByOthers(t testing.TB, name string, rate int, interval, keepAlive time.D
 	require.NoError(t, rdb.PExpire(t.Context(), name, keepAlive).Err())
 }
 
-// A limiter that goes before its interval is over forgets what it has granted, and
-// grants the whole rate again to whoever sets it anew.
+// A limiter that expired within its interval would forget its grants, and grant the whole rate again
+// once it was set again.
 func TestKeepAliveShorterThanTheInterval(t *testing.T) {
 	l, rdb := connect(t).RateLimiter(name(t)), rlimiter.Server().Client(t)
 	ctx := t.Context()
@@ -40,7 +40,7 @@ func TestKeepAliveShorterThanTheInterval(t *testing.T) {
 	for _, key := range keys {
 		require.GreaterOrEqual(t, rdb.PTTL(ctx, key).Val(), interval-prompt, "%s goes before its grants have left the window", key)
 	}
-	// Others go on giving it a short life, and set it anew when it is gone.
+	// Other clients can still give it a short TTL, and set it again after it expires.
 	require.NoError(t, rdb.PExpire(ctx, name(t), short).Err())
 	require.NoError(t, l.TryAcquire(ctx, 1))
 	require.NoError(t, rdb.Del(ctx, name(t)).Err())
@@ -51,8 +51,7 @@ func TestKeepAliveShorterThanTheInterval(t *testing.T) {
 	require.EqualValues(t, 1, available(t, l), "what was granted counts")
 }
 
-// A limiter that lives as long as its interval is still there for those who wait for
-// a permit to become free, round after round.
+// A limiter whose keep-alive equals its interval does not expire while callers wait for the next permit.
 func TestKeepAliveAsLongAsTheInterval(t *testing.T) {
 	a, b := connect(t).RateLimiter(name(t)), connect(t).RateLimiter(name(t))
 	const interval = 50 * time.Millisecond
@@ -77,7 +76,7 @@ func TestKeepAliveAsLongAsTheInterval(t *testing.T) {
 	}, "it stays although nobody uses it")
 }
 
-// A refusal is a use.
+// An unsuccessful attempt also refreshes the expiry.
 func TestRefusalKeepsAlive(t *testing.T) {
 	l, rdb := connect(t).RateLimiter(name(t)), rlimiter.Server().Client(t)
 	ctx := t.Context()

@@ -19,12 +19,12 @@ import (
 	"github.com/holdfast-go/holdfast/rlimiter"
 )
 
-// prompt is how long what happens "at once" may take on a busy machine.
+// prompt is how long an immediate action may take on a busy machine.
 const prompt = 5 * time.Second
 
 var names sync.Map // testing.TB -> string
 
-// name is one that no other test uses, nor an earlier run of this one.
+// name returns a name that no other test, and no earlier run of this one, uses.
 func name(t testing.TB) string {
 	n, _ := names.LoadOrStore(t, fmt.Sprint(t.Name(), "-", time.Now().UnixNano()))
 	return n.(string)
@@ -65,7 +65,7 @@ func available(t testing.TB, l *rlimiter.Limiter) int64 {
 	return n
 }
 
-// remaining is the time that a refusal tells.
+// remaining returns the wait that a NotAcquiredError reports.
 func remaining(t testing.TB, err error) time.Duration {
 	t.Helper()
 	require.ErrorIs(t, err, holdfast.ErrNotAcquired)
@@ -74,7 +74,7 @@ func remaining(t testing.TB, err error) time.Duration {
 	return refused.Remaining
 }
 
-// Whatever the first call finds, it is told apart.
+// Calls report a missing rate, and only the first TrySetRate sets one.
 func TestRateIsSetOnce(t *testing.T) {
 	a, b := connect(t).RateLimiter(name(t)), connect(t).RateLimiter(name(t))
 	ctx := t.Context()
@@ -112,8 +112,8 @@ func TestRateIsSetOnce(t *testing.T) {
 	require.False(t, was)
 }
 
-// A refusal comes at once, with the time: also where there would be time to wait,
-// but not enough of it. Who waits long enough is served then, and asks but once more.
+// TryAcquire fails immediately and reports the wait, even if Wait allows a shorter one. A caller that
+// waits long enough succeeds with just one more command.
 func TestWaitIsWhatRedisSays(t *testing.T) {
 	p := connect(t, holdfast.WithPollFallback(time.Hour))
 	l := p.RateLimiter(name(t))
@@ -136,7 +136,7 @@ func TestWaitIsWhatRedisSays(t *testing.T) {
 	require.Len(t, rlimiter.Grants(t, name(t)), 1)
 }
 
-// Nothing adds up while nobody asks.
+// Permits do not accumulate while the limiter is idle.
 func TestNoDriftAfterIdle(t *testing.T) {
 	l := connect(t).RateLimiter(name(t))
 	const interval = 100 * time.Millisecond
@@ -151,8 +151,8 @@ func TestNoDriftAfterIdle(t *testing.T) {
 	}
 }
 
-// Goroutines of a client that wait stand in line: those who come later don't
-// overtake one that wants many, and only the first asks.
+// A client's waiters form a queue. Later ones do not overtake one that wants many permits, and only
+// the first sends requests.
 func TestLocalWaitersStandInLine(t *testing.T) {
 	p := connect(t, holdfast.WithPollFallback(time.Hour))
 	l := p.RateLimiter(name(t))
@@ -165,7 +165,7 @@ func TestLocalWaitersStandInLine(t *testing.T) {
 	mine := int64(0) // sent by the test
 	redistest.Eventually(t, prompt, func() bool {
 		mine++
-		// Who stands in line asks again; who is about to join it doesn't.
+		// A queued waiter retries; one that is about to join the queue does not.
 		require.NoError(t, l.UpdateRate(ctx, rlimiter.Overall, 10, time.Hour))
 		return p.sent.Count("evalsha")-before > 1+mine
 	}, "it doesn't stand in line")
@@ -183,7 +183,7 @@ func TestLocalWaitersStandInLine(t *testing.T) {
 		t.Fatal("there are but 5:", err)
 	case <-time.After(100 * time.Millisecond):
 	}
-	require.NoError(t, l.Release(ctx, 5)) // wakes the line at once
+	require.NoError(t, l.Release(ctx, 5)) // wakes the queue immediately
 	require.NoError(t, <-many)
 	require.NoError(t, <-ones)
 	require.NoError(t, <-ones)
@@ -208,7 +208,7 @@ func TestPerClient(t *testing.T) {
 	require.Zero(t, available(t, b))
 }
 
-// Whoever changes the rate knows but its own window. The others' follow it, too.
+// A client that changes the rate can adjust only its own window, but the others follow the new rate too.
 func TestRateOfEachClientIsChangedByAnother(t *testing.T) {
 	a, b := connect(t).RateLimiter(name(t)), connect(t).RateLimiter(name(t))
 	ctx := t.Context()
@@ -226,7 +226,7 @@ func TestRateOfEachClientIsChangedByAnother(t *testing.T) {
 	require.NoError(t, b.TryAcquire(ctx, 1))
 }
 
-// A rate that was lowered counts what was granted before.
+// Earlier grants count against a lowered rate.
 func TestUpdateKeepsTheWindow(t *testing.T) {
 	l := connect(t).RateLimiter(name(t))
 	ctx := t.Context()
@@ -243,7 +243,7 @@ func TestUpdateKeepsTheWindow(t *testing.T) {
 	require.EqualValues(t, 10, available(t, l))
 }
 
-// Grants that are released by the hundred, and numbers beyond 32 bits.
+// Releases of hundreds of grants work, and so do numbers beyond 32 bits.
 func TestManyPermits(t *testing.T) {
 	l := connect(t).RateLimiter(name(t))
 	ctx := t.Context()
@@ -263,7 +263,7 @@ func TestManyPermits(t *testing.T) {
 	require.EqualValues(t, 1<<32-1-70000, rlimiter.Grants(t, name(t))[0].N)
 }
 
-// A waiter whose limiter is deleted, or whose client closes, is told.
+// A waiter returns an error when its limiter is deleted or its client is closed.
 func TestWaitersAreTold(t *testing.T) {
 	p := connect(t)
 	l, other := p.RateLimiter(name(t)), connect(t).RateLimiter(name(t))
@@ -298,8 +298,8 @@ func TestWaitersAreTold(t *testing.T) {
 	require.Len(t, rlimiter.Grants(t, name(t)), 1)
 }
 
-// A name that holds something else is left alone, and the error says what it is; and
-// a limiter's name is no lock, latch or semaphore.
+// A key with another kind of value is left unchanged, and the error says what it holds. Likewise,
+// a limiter's name cannot be used for a lock, latch or semaphore.
 func TestNameHoldsSomethingElse(t *testing.T) {
 	c, rdb := connect(t), rlimiter.Server().Client(t)
 	ctx := t.Context()
@@ -382,7 +382,7 @@ func TestBadInput(t *testing.T) {
 	}
 	require.EqualValues(t, 5, available(t, l), "nothing was taken")
 
-	// Times without a meaning in Redis are capped.
+	// Durations too long for Redis are capped.
 	require.NoError(t, l.SetRate(ctx, rlimiter.Overall, 1, math.MaxInt64, nil, rlimiter.KeepAlive(math.MaxInt64)))
 	require.NoError(t, l.Acquire(ctx, 1))
 	require.Greater(t, remaining(t, l.TryAcquire(ctx, 1, rlimiter.Wait(math.MaxInt64))), 90*365*24*time.Hour)
@@ -400,7 +400,7 @@ func TestBadInput(t *testing.T) {
 	require.NoError(t, l.Release(none, 1), "giving back shouldn't fail over that")
 }
 
-// The rate of a deploy counts at once, and what was granted before counts, too.
+// The new rate applies immediately, and earlier grants still count.
 func TestEnsureRate(t *testing.T) {
 	l := connect(t).RateLimiter(name(t))
 	require.NoError(t, l.EnsureRate(t.Context(), rlimiter.Overall, 2, time.Hour))
@@ -412,7 +412,7 @@ func TestEnsureRate(t *testing.T) {
 	require.ErrorContains(t, l.EnsureRate(t.Context(), rlimiter.Overall, 5, 1), "is a unit missing")
 }
 
-// A limiter with a default needs no call that sets it, and no command more.
+// A limiter with a default needs neither TrySetRate nor an extra command.
 func TestDefaultRate(t *testing.T) {
 	c := connect(t)
 	l := c.RateLimiter(name(t), rlimiter.Default(rlimiter.Overall, 2, time.Hour, rlimiter.KeepAlive(2*time.Hour)))

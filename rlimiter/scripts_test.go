@@ -18,7 +18,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest/copies"
 )
 
-// bench runs operations on a limiter, copy by copy.
+// bench runs operations on a limiter, each with its duplicates.
 type bench struct {
 	*Limiter
 	*copies.Bench
@@ -60,13 +60,13 @@ func (b *bench) run(s numbered.Operation) int64 {
 	return n
 }
 
-// acquire takes permits; of a refusal the time may differ from copy to copy.
+// acquire acquires permits. The time in a busy reply can differ between duplicates.
 func (b *bench) acquire(n int64) int64 {
 	b.t.Helper()
 	return b.run(b.acquireOp(n, newMember(n)))
 }
 
-// free is how many permits the limiter says there are.
+// free returns the number of available permits that the limiter reports.
 func (b *bench) free() int64 {
 	b.t.Helper()
 	r := b.obj.Svc.Runner.Once(b.t.Context(), b.availableCall())
@@ -74,7 +74,7 @@ func (b *bench) free() int64 {
 	return r.Int()
 }
 
-// total is how many permits the grants in a sorted set stand for.
+// total returns the number of permits in the grants of a sorted set.
 func (b *bench) total(i int) (n int64) {
 	b.t.Helper()
 	for _, m := range b.rdb.ZRange(context.Background(), b.windowKeys[i], 0, -1).Val() {
@@ -83,8 +83,8 @@ func (b *bench) total(i int) (n int64) {
 	return n
 }
 
-// state is all that a copy might change: the rate, its time to live in tens of
-// seconds, and the windows: value, number of grants, permits granted.
+// state describes everything that a duplicate could change: the rate, its TTL in tens of seconds, and
+// for each window its value, number of grants and permits granted.
 func (b *bench) state() string {
 	b.t.Helper()
 	ctx := context.Background()
@@ -98,7 +98,7 @@ func (b *bench) state() string {
 	return s.String()
 }
 
-// Whatever copies of a request arrive when, the window is the same.
+// Duplicates of a request do not change the window, whenever they arrive.
 func TestCopiesOfRequests(t *testing.T) {
 	b := newBench(t)
 	rate := func(mode string, k Kind, n int64, keep time.Duration) numbered.Operation {
@@ -148,18 +148,17 @@ func TestCopiesOfRequests(t *testing.T) {
 	}
 }
 
-// A copy that comes when its grant has left the window takes nothing either.
+// A duplicate that arrives after its grant has left the window acquires nothing.
 func TestLateCopyAfterTheInterval(t *testing.T) {
 	b := newBench(t)
 	b.run(b.setRate("try", Config{Rate: 3, Interval: 50 * time.Millisecond}))
 	require.EqualValues(t, granted, b.acquire(3))
 	redistest.Eventually(t, 10*time.Second, func() bool { return b.free() == 3 }, "the window doesn't empty")
-	b.run(operation("delete")) // and every copy of what was sent before
+	b.run(operation("delete")) // also replays every earlier request
 	require.Zero(t, b.total(1))
 }
 
-// A grant that nobody waits for is taken back, whatever rate is set meanwhile, and
-// nothing else: also if it was never made.
+// An undo removes its own grant and nothing else, even if the rate has changed or the grant was never made.
 func TestUndoneAcquisition(t *testing.T) {
 	for _, ran := range []bool{false, true} {
 		for _, kind := range []Kind{Overall, PerClient} {
@@ -181,8 +180,8 @@ func TestUndoneAcquisition(t *testing.T) {
 	}
 }
 
-// What a limiter leaves in Redis, call by call: the record of a running Redisson
-// 4.7.0, chapter RateLimiter; the expiry by keepAlive was seen there too.
+// The keys after each call match those recorded from Redisson 4.7.0 (chapter RateLimiter), including
+// the expiry that keepAlive sets.
 func TestWireLayout(t *testing.T) {
 	b := newBench(t)
 	ctx, key := t.Context(), b.obj.RedisKey()
@@ -220,8 +219,8 @@ func TestWireLayout(t *testing.T) {
 	}
 }
 
-// Redisson gives permits back by raising the value alone, without limit, and may
-// leave it behind the rate. Neither lets too many through, nor locks up for ever.
+// Redisson releases permits by raising only the value, without limit, and can leave the value out of
+// step with the rate. Neither may admit too many callers or block them forever.
 func TestValueThatDoesNotFitTheGrants(t *testing.T) {
 	b := newBench(t)
 	ctx := t.Context()
@@ -242,8 +241,8 @@ func TestValueThatDoesNotFitTheGrants(t *testing.T) {
 	require.EqualValues(t, granted, b.acquire(10), "the grants don't account for so little")
 }
 
-// Names of commands are literals, all that a script touches comes in KEYS and ARGV;
-// and no client's clock: a time in an argument is a length, never a date.
+// Command names are literals, and scripts touch only what KEYS and ARGV name. No client clock is used:
+// every time argument is a duration.
 func TestScriptsUseNoClientClock(t *testing.T) {
 	for _, s := range []*script.Script{limiterScript, availableScript} {
 		require.NotRegexp(t, `redis\.p?call\(\s*[^'\s]`, s.Source(), s.Name())

@@ -17,13 +17,13 @@ import (
 	"github.com/holdfast-go/holdfast/rlimiter"
 )
 
-// window is what a limiter should know: a list of grants by the server's clock.
+// window models a limiter as a list of grants dated by the server's clock.
 type window struct {
 	rate, interval int64
 	grants         []rlimiter.Grant
 }
 
-// free is how many permits there are at a moment, in ms of the server's clock.
+// free returns the number of available permits at a time in ms of the server's clock.
 func (w *window) free(at int64) int64 {
 	n := w.rate
 	for _, g := range w.grants {
@@ -34,7 +34,7 @@ func (w *window) free(at int64) int64 {
 	return n
 }
 
-// giveBack takes the newest n permits out that are in the window at that moment.
+// release removes the newest n permits that are in the window at that time.
 func (w *window) giveBack(at, n int64) {
 	for i := len(w.grants) - 1; i >= 0 && n > 0 && w.grants[i].At >= at-w.interval; i-- {
 		back := min(n, w.grants[i].N)
@@ -44,9 +44,8 @@ func (w *window) giveBack(at, n int64) {
 	w.grants = slices.DeleteFunc(w.grants, func(g rlimiter.Grant) bool { return g.N == 0 })
 }
 
-// Random calls, each held against a model that knows the grants of the server's
-// record alone: what is granted fits the window, what is refused doesn't, and the
-// time that a refusal tells is the time after which it would.
+// Random calls are checked against a model that knows only the grants stored in Redis. A granted request
+// must fit the window. A busy one must not, and must report the time after which it would.
 func TestWindowAgainstAModel(t *testing.T) {
 	const rate, interval = 20, 60
 	seed := rand.Uint64()
@@ -94,7 +93,7 @@ func TestWindowAgainstAModel(t *testing.T) {
 			require.NoError(t, l.Release(ctx, n))
 			after := now()
 			if at := after; w.edgeBetween(before, after) {
-				// Which grants were still in the window can't be told: ask Redis.
+				// The model cannot tell which grants were still in the window, so read them from Redis.
 				w.grants = slices.DeleteFunc(rlimiter.Grants(t, name(t)), func(g rlimiter.Grant) bool { return g.At < at-interval })
 			} else {
 				w.giveBack(after, n)
@@ -124,9 +123,8 @@ func (w *window) edgeBetween(before, after int64) bool {
 	})
 }
 
-// Two clients with many goroutines, in bursts on the borders of windows and between
-// them: in no span of the interval are there more grants than the rate, and what is
-// allowed is used.
+// Two clients with many goroutines acquire in bursts, on window boundaries and between them. No period
+// of one interval has more grants than the rate, and the allowed permits are used.
 func TestNeverMoreThanTheRateInAnySpan(t *testing.T) {
 	const rate, spans = 10, 6
 	const interval = 500 * time.Millisecond
@@ -152,7 +150,7 @@ func TestNeverMoreThanTheRateInAnySpan(t *testing.T) {
 		l := []*peer{a, b}[i%2].RateLimiter(name(t))
 		wg.Go(func() {
 			for n := 0; ctx.Err() == nil; n++ {
-				if i < 10 { // wait as long as it takes; the others come in bursts on the borders
+				if i < 10 { // these block; the others come in bursts on window boundaries
 					if err := l.Acquire(ctx, 1); err != nil && !errors.Is(err, context.DeadlineExceeded) {
 						t.Error(err)
 					}

@@ -23,7 +23,7 @@ func connect(t testing.TB, opts ...holdfast.Option) *holdfast.Client {
 	return c
 }
 
-// look returns a plain client on the shared server.
+// plainClient returns a go-redis client on the shared server.
 func look(t testing.TB) *redis.Client {
 	t.Helper()
 	opts, err := redis.ParseURL(rrwlock.URL())

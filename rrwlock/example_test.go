@@ -19,7 +19,7 @@ func exampleClient() *holdfast.Client {
 	return c
 }
 
-// Many read at once; one writes, alone.
+// Readers share the lock. A writer needs it exclusively.
 func ExampleRWLock() {
 	ctx := context.Background()
 	client := exampleClient()
@@ -42,7 +42,7 @@ func ExampleRWLock() {
 	// write: true
 }
 
-// A writer goes on reading what it wrote, and lets others read it meanwhile.
+// A writer downgrades to a read hold, so that others can read too.
 func ExampleRWLock_Write() {
 	client := exampleClient()
 	defer client.Close()
@@ -68,7 +68,7 @@ func ExampleRWLock_Write() {
 	// <nil>
 }
 
-// A reading hold is one like any other.
+// A read hold is used like any other hold.
 func ExampleRWLock_Read() {
 	ctx := context.Background()
 	client := exampleClient()

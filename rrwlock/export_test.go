@@ -2,10 +2,10 @@ package rrwlock
 
 import "github.com/holdfast-go/holdfast/internal/script"
 
-// URL is the server that the package's tests share.
+// URL returns the address of the Redis server that the package's tests share.
 func URL() string { return server.URL() }
 
-// Sources are the texts of the scripts, by name.
+// Sources returns the source of each script, by name.
 func Sources() map[string]string {
 	texts := make(map[string]string)
 	for _, s := range []*script.Script{acquireScript, updateScript, releaseScript, renewScript, dequeueScript, transferScript} {

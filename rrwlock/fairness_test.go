@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast-go/holdfast/rrwlock"
 )
 
-// Readers that waited for a writer read together, not one after the other.
+// Readers that waited for a writer hold the lock together, not one after the other.
 func TestReadersGetInTogether(t *testing.T) {
 	c1, c2 := silent(t), silent(t)
 	w := take(t, c1.RWLock(t.Name()).Write(), as(t, "writer"))
@@ -41,7 +41,7 @@ func TestReadersGetInTogether(t *testing.T) {
 	nothingLeft(t, look(t), t.Name())
 }
 
-// A write lease that runs out tells nobody; those who wait to read know when.
+// An expiring write lease publishes nothing, but waiting readers know when to retry.
 func TestWriterIsGoneWithoutAWord(t *testing.T) {
 	dead, c := connect(t), silent(t)
 	start := time.Now()
@@ -54,8 +54,8 @@ func TestWriterIsGoneWithoutAWord(t *testing.T) {
 	require.GreaterOrEqual(t, time.Since(start), time.Second)
 }
 
-// A writer that waits keeps newcomers out, not those who are in; when it leaves,
-// newcomers are let in at once.
+// A waiting writer blocks new readers, but not existing ones. When it cancels, new readers acquire
+// the lock immediately.
 func TestWriterThatLeavesLetsReadersIn(t *testing.T) {
 	c1, c2, rdb := silent(t), silent(t), look(t)
 	rw, other := c1.RWLock(t.Name()), c2.RWLock(t.Name())
@@ -88,7 +88,7 @@ func TestWriterThatLeavesLetsReadersIn(t *testing.T) {
 	nothingLeft(t, rdb, t.Name())
 }
 
-// What Redis keeps of a writer that died while it waited lapses.
+// The ticket of a writer that died while waiting expires.
 func TestWriterThatDiedKeepsNobodyOut(t *testing.T) {
 	c, rdb := silent(t), look(t)
 	rw := c.RWLock(t.Name())
@@ -103,8 +103,8 @@ func TestWriterThatDiedKeepsNobodyOut(t *testing.T) {
 	unlock(t, r)
 }
 
-// A reader that died while it waited for the writer delays the next writer by the
-// readers' turn, no more; one that left, not at all.
+// A reader that died while waiting delays the next writer by at most the read phase. One that canceled
+// does not delay it.
 func TestReadersTurnEnds(t *testing.T) {
 	c, rdb := silent(t), look(t)
 	rw := c.RWLock(t.Name())
@@ -127,7 +127,7 @@ func TestReadersTurnEnds(t *testing.T) {
 	unlock(t, got(t, locking(as(t, "c"), rw.Write()), "the readers' turn is over"))
 }
 
-// Those who were kept out by a writer go before the next one.
+// Readers that a writer blocked go before the next writer.
 func TestReadersGoBeforeTheNextWriter(t *testing.T) {
 	c1, c2, rdb := silent(t), silent(t), look(t)
 	for i := range 10 {
@@ -153,8 +153,7 @@ func TestReadersGoBeforeTheNextWriter(t *testing.T) {
 	}
 }
 
-// Readers that come and go without a gap don't keep a writer out, nor writers that
-// follow each other a reader.
+// Overlapping readers do not starve a writer, and consecutive writers do not starve a reader.
 func TestNobodyStarves(t *testing.T) {
 	clients := []*holdfast.Client{connect(t), connect(t)}
 	stream := func(ctx context.Context, wg *sync.WaitGroup, served *atomic.Int64, n int, hold time.Duration, side func(*rrwlock.RWLock) rrwlock.Locker, name string) {
@@ -193,8 +192,8 @@ func TestNobodyStarves(t *testing.T) {
 			for range 5 {
 				before := served.Load()
 				unlock(t, got(t, locking(t.Context(), sides[1](clients[0].RWLock(t.Name()))), "it starves"))
-				// One phase of the others, and what was in flight when it asked; not their
-				// stream, which serves 600 a second.
+				// A caller waits for one phase of the others and for what was in flight, not for their whole
+				// stream of 600 acquisitions a second.
 				require.Less(t, served.Load()-before, int64(240))
 			}
 			cancel()

@@ -28,8 +28,8 @@ func sending(t testing.TB, file string) faultproxy.Match {
 	}
 }
 
-// connectVia makes a client on the shared server through a proxy of its own. The
-// server knows the scripts, so that no first copy meets NOSCRIPT.
+// connectVia returns a client on the shared server behind its own proxy. It loads the scripts first,
+// so that no command gets NOSCRIPT.
 func connectVia(t testing.TB, readTimeout time.Duration, opts ...holdfast.Option) (*faultproxy.Proxy, *holdfast.Client) {
 	t.Helper()
 	rdb := look(t)
@@ -42,7 +42,7 @@ func connectVia(t testing.TB, readTimeout time.Duration, opts ...holdfast.Option
 	c, err := holdfast.New(via, opts...)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
-	t.Cleanup(p.Cut) // before the client's Close, which would sit out a read
+	t.Cleanup(p.Cut) // before the client's Close, which would wait for a read to time out
 	return p, c
 }
 
@@ -51,7 +51,7 @@ var sides = map[string]func(*rrwlock.RWLock) rrwlock.Locker{
 	"write": (*rrwlock.RWLock).Write,
 }
 
-// A caller that leaves while its grant is on the way leaves nothing behind.
+// A caller that cancels while its grant is in flight leaves nothing behind.
 func TestCallerLeavesDuringTheGrant(t *testing.T) {
 	for mode, side := range sides {
 		t.Run(mode, func(t *testing.T) {
@@ -72,8 +72,8 @@ func TestCallerLeavesDuringTheGrant(t *testing.T) {
 	}
 }
 
-// A waiter that is told of a release while the answer to its last question is on the way asks
-// again at once: that answer is older than the news.
+// A waiter that is notified of a release while its attempt is in flight retries immediately, because
+// the reply is older than the notification.
 func TestReleaseWhileAWaiterAsks(t *testing.T) {
 	p, c := connectVia(t, time.Minute, holdfast.WithPollFallback(time.Hour))
 	blocker := connect(t)
@@ -97,21 +97,21 @@ func TestReleaseWhileAWaiterAsks(t *testing.T) {
 	second := p.Add(faultproxy.Rule{Match: sending(t, "acquire.lua"), Times: 1, Do: faultproxy.HoldReply(answer)})
 	call := locking(t.Context(), c.RWLock(t.Name()).Read())
 	<-first.Done()
-	<-second.Done() // sent once the subscription stands
+	<-second.Done() // sent once the subscription is confirmed
 	require.NoError(t, held.Unlock(t.Context()))
 	require.NoError(t, marked.Unlock(t.Context()))
-	require.NoError(t, <-mark) // by the same connection: the news is there, too
+	require.NoError(t, <-mark) // same connection, so the notification has arrived too
 	close(answer)
 	select {
 	case r := <-call:
 		require.NoError(t, r.err)
 		require.NoError(t, r.hold.Unlock(t.Context()))
-	case <-time.After(3 * time.Second): // a reader asks by itself every 4 s
+	case <-time.After(3 * time.Second): // a reader retries unprompted every 4 s
 		t.Fatal("the waiter sleeps on")
 	}
 }
 
-// listeners is how many channels of a pattern somebody listens to.
+// listeners returns how many channels that match a pattern have subscribers.
 func listeners(t testing.TB, pattern string) int {
 	t.Helper()
 	channels, err := look(t).PubSubChannels(t.Context(), pattern).Result()
@@ -119,8 +119,7 @@ func listeners(t testing.TB, pattern string) int {
 	return len(channels)
 }
 
-// One request counts once, whatever becomes of its first reply, that
-// of the acquisition or that of the release.
+// An acquisition or release takes effect once, even if its first reply is lost.
 func TestLostRepliesCountOnce(t *testing.T) {
 	for mode, side := range sides {
 		for _, do := range []struct {
@@ -151,7 +150,7 @@ func TestLostRepliesCountOnce(t *testing.T) {
 	}
 }
 
-// Every reader is renewed, and none by another.
+// Each reader is renewed, and no reader renews another.
 func TestReadersAreRenewedOneByOne(t *testing.T) {
 	const lease = 3 * time.Second
 	clients := []*holdfast.Client{connect(t, holdfast.WithLease(lease)), connect(t, holdfast.WithLease(lease))}
@@ -173,7 +172,7 @@ func TestReadersAreRenewedOneByOne(t *testing.T) {
 	nothingLeft(t, look(t), t.Name())
 }
 
-// A reader that died is gone within its lease, however long others read on.
+// A dead reader expires with its lease, however long others keep reading.
 func TestCrashedReaderGoesWithinItsLease(t *testing.T) {
 	const lease = time.Second
 	dead, live := connect(t, holdfast.WithLease(lease)), connect(t, holdfast.WithLease(never))
@@ -190,7 +189,7 @@ func TestCrashedReaderGoesWithinItsLease(t *testing.T) {
 	nothingLeft(t, rdb, t.Name())
 }
 
-// A waiter learns of a dead reader's end from its lease: nobody says so.
+// Nothing is published when a dead reader expires, so the waiter relies on the reported TTL.
 func TestWriterWaitsOutADeadReader(t *testing.T) {
 	const lease = 3 * time.Second
 	dead, c := connect(t, holdfast.WithLease(lease)), silent(t)
@@ -202,8 +201,7 @@ func TestWriterWaitsOutADeadReader(t *testing.T) {
 	nothingLeft(t, look(t), t.Name())
 }
 
-// Loss of a read hold is told like that of any other: the key of the hold is gone,
-// though the hash is there.
+// A read hold is lost when its own key is missing, even though the hash still exists.
 func TestLostReadHoldIsTold(t *testing.T) {
 	c, other, rdb := connect(t, holdfast.WithLease(3*time.Second)), connect(t), look(t)
 	a, b := take(t, c.RWLock(t.Name()).Read(), as(t, "a")), take(t, other.RWLock(t.Name()).Read(), as(t, "b"))
@@ -219,7 +217,7 @@ func TestLostReadHoldIsTold(t *testing.T) {
 	nothingLeft(t, rdb, t.Name())
 }
 
-// Shutdown gives both modes back, and waiters leave nothing.
+// Shutdown releases both modes, and waiters leave no tickets.
 func TestShutdownGivesBack(t *testing.T) {
 	c, rdb := connect(t, holdfast.WithLease(never)), look(t)
 	other := silent(t)

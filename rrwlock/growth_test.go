@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/scripttest"
 )
 
-// crowdScript adds readers, each a client of its own.
+// addReadersScript adds readers, each from a different client.
 var crowdScript = redis.NewScript(`
 redis.call('HSET', KEYS[1], 'mode', 'read')
 for i = ARGV[1], ARGV[2] do
@@ -26,7 +26,7 @@ end
 redis.call('PEXPIRE', KEYS[1], 60000)
 return 0`)
 
-// crowd has clients read, for so long.
+// addReaders adds the readers first to last, with the given TTL.
 func crowd(b *scripttest.Scripts, first, last int, life time.Duration) {
 	const atOnce = 1000 // or a slow server is busy for long
 	for ; first <= last; first += atOnce {
@@ -35,7 +35,7 @@ func crowd(b *scripttest.Scripts, first, last int, life time.Duration) {
 	}
 }
 
-// However many clients read, no call keeps Redis busy for long.
+// However many clients read, no call blocks Redis for long.
 func TestCrowdOfReadersCostsNothing(t *testing.T) {
 	const readers, limit = 4000, 2 * time.Millisecond
 	b := newBench(t)
@@ -63,8 +63,7 @@ func TestCrowdOfReadersCostsNothing(t *testing.T) {
 	}
 }
 
-// Of a crowd that has died one still reads: it alone keeps writers out, and for no longer than
-// it reads.
+// All but one of many readers have died. The live one blocks writers, but only while it holds the lock.
 func TestLastReaderOfACrowdThatDied(t *testing.T) {
 	b := newBench(t)
 	crowd(b, 2, 500, time.Millisecond)

@@ -56,9 +56,8 @@ type modelHold struct {
 	alive bool
 }
 
-// Three owners in three processes do anything at all, and now and then a lease ends
-// or somebody opens the lock by force: what is granted, refused, held and lost is
-// what the model says.
+// Three owners in three clients make random calls, and occasionally a lease expires or the lock is
+// force-unlocked. Every grant, busy reply, hold and loss must match the model.
 func TestAgainstModel(t *testing.T) {
 	rdb := look(t)
 	for round := range 12 {
@@ -146,7 +145,7 @@ func TestAgainstModel(t *testing.T) {
 					did = fmt.Sprintf("force, want %v", want)
 					opened, err := l.ForceUnlock(t.Context())
 					require.NoError(t, err)
-					// A hash of dead readers only may be opened as if they lived.
+					// ForceUnlock may report success for a hash that has only dead readers.
 					if opened != want && (want || m.writes > 0 || len(m.reads) > 0) {
 						require.Failf(t, "differs from the model", "%s: %v", did, opened)
 					}
@@ -171,7 +170,7 @@ func TestAgainstModel(t *testing.T) {
 					_ = h.Unlock(t.Context()) // some are lost
 				}
 			}
-			// Dead readers may be left, whose keys were deleted. They are in nobody's way.
+			// Dead readers whose keys were deleted may remain. They block nobody.
 			unlock(t, take(t, locks["a"].Write(), t.Context()))
 			nothingLeft(t, rdb, name)
 		})

@@ -16,16 +16,15 @@ import (
 )
 
 const (
-	// prompt is how long what happens "at once" may take on a busy machine.
+	// prompt is how long an immediate action may take on a busy machine.
 	prompt = 5 * time.Second
-	// never is a lease that doesn't end, and a poll that doesn't come, while a test
-	// runs.
+	// never is a lease or poll interval longer than any test.
 	never = 10 * time.Minute
 )
 
 func as(t testing.TB, id string) context.Context { return holdfast.WithOwnerID(t.Context(), id) }
 
-// silent makes a client that learns of nothing by polling.
+// connectNoPoll returns a client that never polls.
 func silent(t testing.TB) *holdfast.Client {
 	return connect(t, holdfast.WithLease(never), holdfast.WithPollFallback(never))
 }
@@ -45,7 +44,7 @@ func locking(ctx context.Context, l rrwlock.Locker, opts ...rrwlock.Option) <-ch
 	return c
 }
 
-// got awaits a hold.
+// awaitHold waits for a call to return a hold.
 func got(t testing.TB, c <-chan result, what string) *rrwlock.Hold {
 	t.Helper()
 	return gotWithin(t, prompt, c, what)
@@ -103,8 +102,7 @@ func unlock(t testing.TB, h *rrwlock.Hold) {
 	require.NoError(t, h.Unlock(context.Background()))
 }
 
-// nothingLeft holds that a name left nothing, but what a waiter's place leaves for
-// a while.
+// nothingLeft asserts that a lock has no keys left, apart from short-lived bookkeeping.
 func nothingLeft(t testing.TB, rdb *redis.Client, name string) {
 	t.Helper()
 	redistest.Eventually(t, prompt, func() bool {
@@ -146,8 +144,7 @@ func TestModes(t *testing.T) {
 	nothingLeft(t, look(t), t.Name())
 }
 
-// The writer reads, gives the write hold back, and those who waited to read are
-// told at once.
+// The writer takes a read hold and releases its write hold. Waiting readers are woken immediately.
 func TestDowngradeLetsReadersIn(t *testing.T) {
 	c1, c2 := silent(t), silent(t)
 	rw, other := c1.RWLock(t.Name()), c2.RWLock(t.Name())
@@ -167,7 +164,7 @@ func TestDowngradeLetsReadersIn(t *testing.T) {
 	nothingLeft(t, look(t), t.Name())
 }
 
-// A write hold ends with its lease, for others too, however long its owner reads on.
+// A write hold expires with its lease, in Redis too, however long its owner keeps reading.
 func TestWriterReadsLongerThanItWrites(t *testing.T) {
 	rw, other := silent(t).RWLock(t.Name()), silent(t).RWLock(t.Name())
 	w := take(t, rw.Write(), as(t, "a"), rrwlock.Lease(500*time.Millisecond))
@@ -180,7 +177,7 @@ func TestWriterReadsLongerThanItWrites(t *testing.T) {
 	nothingLeft(t, look(t), t.Name())
 }
 
-// The reading part of a write hold ends without ending the rest.
+// A writer can release its read hold and keep its write hold.
 func TestWriterReads(t *testing.T) {
 	rw, other := connect(t).RWLock(t.Name()), connect(t).RWLock(t.Name())
 	out := func() {
@@ -207,8 +204,7 @@ func TestWriterReads(t *testing.T) {
 	nothingLeft(t, look(t), t.Name())
 }
 
-// Who reads is told at once that it can't become the writer, also where others of
-// its client stand in line.
+// A reader's attempt to write fails immediately, even if other callers of its client are queued.
 func TestUpgradeIsRefusedAtOnce(t *testing.T) {
 	c := silent(t)
 	rw, rdb := c.RWLock(t.Name()), look(t)
@@ -237,8 +233,7 @@ func TestUpgradeIsRefusedAtOnce(t *testing.T) {
 	nothingLeft(t, rdb, t.Name())
 }
 
-// Read holds end one by one, in any order, and none takes along, or leaves behind,
-// more than its own protection.
+// Read holds can be released in any order. Each release removes exactly its own share of the lease.
 func TestReadHoldsGivenBackOutOfOrder(t *testing.T) {
 	rw, rdb := connect(t, holdfast.WithLease(never)).RWLock(t.Name()), look(t)
 	ctx := as(t, "a")
@@ -266,7 +261,7 @@ func TestReadHoldsGivenBackOutOfOrder(t *testing.T) {
 	nothingLeft(t, rdb, t.Name())
 }
 
-// ForceUnlock opens one side, and tells who held it.
+// ForceUnlock releases one side, and its holders are notified.
 func TestForceUnlockOfEachSide(t *testing.T) {
 	c := connect(t, holdfast.WithLease(never))
 	rw, rdb := c.RWLock(t.Name()), look(t)
@@ -294,8 +289,8 @@ func TestForceUnlockOfEachSide(t *testing.T) {
 	nothingLeft(t, rdb, t.Name())
 }
 
-// A hold of an owner that reads and writes can't be passed on: the two would be
-// two owners'. A read hold can be taken up beside others.
+// An owner that both reads and writes cannot detach a hold, because the two holds would then have
+// different owners. A read hold can be resumed alongside other readers.
 func TestHandOverOfModes(t *testing.T) {
 	c := connect(t, holdfast.WithLease(never))
 	rw := c.RWLock(t.Name())
@@ -321,7 +316,7 @@ func TestHandOverOfModes(t *testing.T) {
 	nothingLeft(t, look(t), t.Name())
 }
 
-// Nobody takes the handle up.
+// The handle is never resumed.
 func TestDetachedHoldKeepsItsMinimumTime(t *testing.T) {
 	rw := connect(t).RWLock(t.Name())
 	for _, l := range []rlock.Locker{rw.Write(), rw.Read()} {
@@ -337,8 +332,8 @@ func TestDetachedHoldKeepsItsMinimumTime(t *testing.T) {
 	}
 }
 
-// A plain lock and a read-write lock on one name never hold at once, and neither
-// touches what the other left.
+// A plain lock and a read-write lock with the same name are never held at once, and neither changes
+// the other's data.
 func TestOneNameForTwoKinds(t *testing.T) {
 	c := connect(t)
 	rw := c.RWLock(t.Name())
@@ -370,8 +365,7 @@ func TestOneNameForTwoKinds(t *testing.T) {
 	require.Equal(t, before, rdb.Dump(t.Context(), t.Name()).Val())
 }
 
-// A name that another kind has in use is a lock that is held: the error must not
-// tell anybody to remove it.
+// A name in use by another kind of lock may be held, so the error must not advise removing it.
 func TestNameOfAnotherKind(t *testing.T) {
 	c, rdb := silent(t), look(t)
 	hold, err := c.Lock(t.Name()).Lock(t.Context())

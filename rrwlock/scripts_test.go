@@ -17,13 +17,13 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/scripttest"
 )
 
-// Leases differ by more than tests take, so that it shows who has set one.
+// The leases differ by more than a test's duration, so that a TTL shows which request set it.
 const (
 	s30, s60, s90, s120 = 30 * time.Second, time.Minute, 90 * time.Second, 2 * time.Minute
 )
 
-// newBench makes a bench that tells the mode, the holders with the time to live of their read
-// holds, the time to live of it all, and who waits to write and to read.
+// newBench returns a bench whose state shows the mode, the holders with the TTL of their read holds,
+// the lock's TTL, and the waiting writers and readers.
 func newBench(t testing.TB) *scripttest.Scripts {
 	b := scripttest.NewScripts(t, server.Client(t))
 	b.Look = func() string {
@@ -36,7 +36,7 @@ func newBench(t testing.TB) *scripttest.Scripts {
 				if holder, writes := strings.CutSuffix(field, ":write"); writes {
 					count, life = count+"+"+cmp.Or(all[holder], "0"), b.Key
 				} else if all[field+":write"] != "" {
-					continue // as long as it writes nobody asks whether it reads
+					continue // a writer's read holds do not matter
 				}
 				ttl := b.Redis.PTTL(t.Context(), life).Val().Round(10 * time.Second)
 				state = append(state, fmt.Sprintf("%s#%s=%v", field, count, ttl))
@@ -52,7 +52,7 @@ func newBench(t testing.TB) *scripttest.Scripts {
 	return b
 }
 
-// has is how a client has the lock, or is to have it.
+// holding returns the arguments for a holder with these hold counts and leases.
 func has(holder string, reads int, readLease time.Duration, writes int, writeLease time.Duration) lock.Args {
 	return lock.Args{
 		HolderID: holder, Reads: reads, ReadLease: readLease, Writes: writes, WriteLease: writeLease,
@@ -60,26 +60,26 @@ func has(holder string, reads int, readLease time.Duration, writes int, writeLea
 	}
 }
 
-// numbered is a state that a Keep tells.
+// withSeq adds the sequence number of an update.
 func numbered(number uint64, s lock.Args) lock.Args {
 	s.Seq = number
 	return s
 }
 
-// beside is a state that is asked for by a client that has the lock already as another holder.
+// withCurrent adds the holder ID under which the client already holds the lock.
 func beside(present string, s lock.Args) lock.Args {
 	s.CurrentHolderID = present
 	return s
 }
 
-// at is a state that is asked for by one that waits at a place.
+// withTicket adds a waiter's ticket.
 func at(place string, s lock.Args) lock.Args {
 	s.TicketID, s.HeartbeatTimeout = place, time.Hour
 	return s
 }
 
-// Clients a, b and c deal with one lock, in both modes. Whatever copies of their requests come
-// late: who has the lock keeps it, for as long as it had it, and nobody gets in beside a writer.
+// Clients a, b and c use one lock in both modes. Whichever duplicates arrive late, every holder keeps
+// the lock and its lease, and nobody acquires it alongside a writer.
 func TestScriptsLeaveHoldersAloneWhenTheyComeLate(t *testing.T) {
 	const gone, done, taken, old = scripttest.Gone, scripttest.Done, scripttest.Taken, scripttest.Old
 	r, w := readKind, writeKind
@@ -111,8 +111,8 @@ func TestScriptsLeaveHoldersAloneWhenTheyComeLate(t *testing.T) {
 	b.Takes("a has the last word", r.Acquire, has("a:x:4", 1, s30, 0, 0), done, old, "read a:x:4#1=30s | |")
 }
 
-// The first copy of a request arrives shortly before its end. Meanwhile a renewal has extended the
-// lease, and the client relies on that.
+// A delayed request arrives shortly before its deadline. Meanwhile a renewal has extended the lease,
+// and the client relies on that.
 func TestLateRequestDoesNotShortenAReadLease(t *testing.T) {
 	r, w := readKind, writeKind
 	reader := has("a:x:1", 1, s60, 0, 0)
@@ -124,7 +124,7 @@ func TestLateRequestDoesNotShortenAReadLease(t *testing.T) {
 	}{
 		"keep": {take: r.Acquire, held: reader, late: r.Update, asked: numbered(2, has("a:x:1", 2, s60, 0, 0)), want: "read a:x:1#2=1m0s | |"},
 		"take": {take: r.Acquire, held: reader, late: r.Acquire, asked: beside("a:x:1", has("a:y:2", 2, s60, 0, 0)), want: "read a:x:1#2=1m0s | |"},
-		// A pass has no number, so it may be older than the request that set the longer lease.
+		// A transfer has no sequence number, so it may be older than the request that set the longer lease.
 		"pass": {take: r.Acquire, held: reader, beside: "h:detached:0", late: r.Transfer, asked: resume, want: "read a:x:1#2=1m0s | |"},
 		// The reader relies on the expiry of the whole lock: its own key is gone.
 		"downgrade": {take: w.Acquire, held: has("a:x:1", 0, 0, 1, s60), late: w.Update, asked: numbered(2, reader), want: "read a:x:1#1=1m0s | |"},

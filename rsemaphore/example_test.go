@@ -16,7 +16,7 @@ func ExampleSemaphore() {
 	ctx := context.Background()
 
 	s := client.Semaphore("rsemaphore-example:downloads")
-	_, _ = s.TrySetPermits(ctx, 3) // whoever comes first
+	_, _ = s.TrySetPermits(ctx, 3) // only the first call sets it
 	if err := s.Acquire(ctx, 2); err != nil {
 		fmt.Println(err)
 		return
@@ -42,7 +42,7 @@ func ExampleOption() {
 	// <nil>
 }
 
-// Permits of a process that dies come back when their lease ends.
+// The permits of a process that dies become free when their leases expire.
 func ExampleExpirable() {
 	client, _ := holdfast.Open(rsemaphore.Server().URL())
 	defer client.Close()
@@ -55,7 +55,7 @@ func ExampleExpirable() {
 	fmt.Println("left:", available)
 
 	ids := []string{permits[0].ID(), permits[1].ID()}
-	fmt.Println(e.Release(ctx, ids...)) // by anyone who knows them
+	fmt.Println(e.Release(ctx, ids...)) // any client can release by ID
 	fmt.Println(errors.Is(e.Release(ctx, ids...), holdfast.ErrNotHeld))
 	// Output:
 	// left: 1
@@ -75,7 +75,7 @@ func ExamplePermit() {
 		fmt.Println(err)
 		return
 	}
-	work := permit.Context() // ends before the permit can be somebody else's
+	work := permit.Context() // canceled before anyone else can get the permit
 	fmt.Println(work.Err(), permit.Release(ctx))
 	fmt.Println(context.Cause(work))
 	// Output:
@@ -83,7 +83,7 @@ func ExamplePermit() {
 	// holdfast: hold released
 }
 
-// A permit passes to another process by a handle, once.
+// A handle transfers a permit to another process. It works once.
 func ExamplePermit_Detach() {
 	client, _ := holdfast.Open(rsemaphore.Server().URL())
 	defer client.Close()
@@ -94,7 +94,7 @@ func ExamplePermit_Detach() {
 	permit, _ := e.Acquire(ctx)
 	handle, _ := permit.Detach()
 
-	permit, err := e.Resume(ctx, handle) // as a rule in another process
+	permit, err := e.Resume(ctx, handle) // usually in another process
 	fmt.Println(err, permit.Release(ctx))
 	// Output:
 	// <nil> <nil>

@@ -21,7 +21,7 @@ import (
 	"github.com/holdfast-go/holdfast/rsemaphore"
 )
 
-// Requests whose reply is lost count once, and say so.
+// A request whose reply is lost takes effect once, and the retry returns its result.
 func TestLostRepliesCountOnceExpirable(t *testing.T) {
 	c, proxy := through(t)
 	e := c.ExpirableSemaphore(t.Name())
@@ -56,7 +56,7 @@ func TestLostRepliesCountOnceExpirable(t *testing.T) {
 	}
 }
 
-// An acquisition that was cancelled on its way is undone, and isn't renewed.
+// An acquisition that is canceled in flight is undone, and its permit is not renewed.
 func TestCancelledAcquireIsUndoneExpirable(t *testing.T) {
 	c, proxy := through(t)
 	e := c.ExpirableSemaphore(t.Name())
@@ -78,7 +78,7 @@ func TestCancelledAcquireIsUndoneExpirable(t *testing.T) {
 	eventually(t, "they are released", func() bool { return acquired(t, look) == 0 && available(t, look) == 5 })
 }
 
-// Acquisitions that are cancelled at any moment eat no permit.
+// Canceling an acquisition at any moment leaks no permit.
 func TestCancelledAcquiresEatNoPermitExpirable(t *testing.T) {
 	c, proxy := through(t)
 	proxy.SetLatency(time.Millisecond, 10*time.Millisecond)
@@ -107,7 +107,6 @@ func TestCancelledAcquiresEatNoPermitExpirable(t *testing.T) {
 	require.Zero(t, members(t, t.Name()))
 }
 
-// A context that has ended doesn't keep permits from being released.
 func TestReleaseWithAnEndedContextExpirable(t *testing.T) {
 	e := connect(t).ExpirableSemaphore(t.Name())
 	set(t, e, 2)
@@ -122,7 +121,7 @@ func TestReleaseWithAnEndedContextExpirable(t *testing.T) {
 	require.EqualValues(t, 2, available(t, e))
 }
 
-// Shutdown gives permits back; Close leaves them to their leases.
+// Shutdown releases permits. Close leaves them to expire.
 func TestShutdownAndCloseOfPermits(t *testing.T) {
 	ctx := t.Context()
 	look := connect(t).ExpirableSemaphore(t.Name())
@@ -147,12 +146,12 @@ func TestShutdownAndCloseOfPermits(t *testing.T) {
 	require.EqualValues(t, 6, available(t, look))
 }
 
-// book is a log that tests read.
+// logBuffer collects log output for a test to read.
 type book struct{ redistest.Diary }
 
 func (b *book) has(text string) bool { return strings.Contains(b.String(), text) }
 
-// A permit that is dropped stays taken, and the log says so.
+// A leaked permit stays acquired, and the leak is logged.
 func TestDroppedPermitStaysTaken(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context()) // a parent that outlives them
 	defer cancel()
@@ -187,7 +186,7 @@ func TestDroppedPermitStaysTaken(t *testing.T) {
 	runtime.KeepAlive(kept)
 }
 
-// A permit passes from process to process, once.
+// A handle transfers a permit to another process, once.
 func TestPermitIsHandedOver(t *testing.T) {
 	ctx := t.Context()
 	p1 := connect(t, holdfast.WithLease(watched))
@@ -217,7 +216,7 @@ func TestPermitIsHandedOver(t *testing.T) {
 	redistest.Eventually(t, watched+prompt, func() bool { return got.ExpiresAt().Sub(was) > watched }, "it is renewed there")
 	require.EqualValues(t, 1, acquired(t, p3.ExpirableSemaphore(t.Name())))
 
-	// By its id, from a client that still renews it.
+	// Resume by ID, while another client still renews the permit.
 	taken, err := p3.ExpirableSemaphore(t.Name()).Resume(ctx, got.ID(), rsemaphore.Lease(time.Minute))
 	require.NoError(t, err)
 	select {
@@ -230,8 +229,7 @@ func TestPermitIsHandedOver(t *testing.T) {
 	require.EqualValues(t, 1, available(t, p3.ExpirableSemaphore(t.Name())))
 }
 
-// A resumption that is cancelled leaves the handle good; one whose reply is lost
-// works.
+// A canceled Resume leaves the handle valid. One whose reply is lost succeeds.
 func TestResumeUnderFaults(t *testing.T) {
 	c, proxy := through(t)
 	e := c.ExpirableSemaphore(t.Name())
@@ -274,14 +272,14 @@ func TestResumeUnderFaults(t *testing.T) {
 	require.NoError(t, p.Release(t.Context()))
 }
 
-// Who left a resumption makes the handle good again behind: until that is done
-// other calls with it, or with the permit's id, wait.
+// A canceled Resume restores the handle in the background. Until then, other calls with the handle
+// or the permit's ID block.
 func TestResumeLeftAndTriedAgain(t *testing.T) {
 	proxy := faultproxy.New(t, rsemaphore.Server().Addr())
 	rdb := redis.NewClient(&redis.Options{Addr: proxy.Addr(), ReadTimeout: time.Minute})
 	t.Cleanup(func() { require.NoError(t, rdb.Close()) })
 	c := newClient(t, rdb, holdfast.WithCommandTimeout(time.Minute))
-	t.Cleanup(proxy.Cut) // before the client's Close, which would sit out a read
+	t.Cleanup(proxy.Cut) // before the client's Close, which would wait for a read to time out
 	e := c.ExpirableSemaphore(t.Name())
 	set(t, e, 1)
 	p, err := e.Acquire(t.Context())
@@ -367,8 +365,7 @@ func TestPermitsAreObserved(t *testing.T) {
 	require.Positive(t, counts["Renewed"])
 }
 
-// Where PUBLISH is refused, those of this client who wait learn of its releases all
-// the same.
+// If Redis rejects PUBLISH, a release still wakes the waiters of the same client.
 func TestPermitGivenBackUnheard(t *testing.T) {
 	admin := rsemaphore.Server().Client(t)
 	user := t.Name()
@@ -381,7 +378,7 @@ func TestPermitGivenBackUnheard(t *testing.T) {
 	require.NoError(t, err)
 	var sent redistest.CommandCounter
 	rdb.AddHook(&sent)
-	// A fixed time to wait, so that the holder's lease isn't what ends it.
+	// Wait for a fixed time, so that the holder's lease cannot be what ends the wait.
 	got := make(chan error, 1)
 	go func() {
 		_, err := e.Acquire(t.Context(), rsemaphore.Wait(20*time.Second))
@@ -394,7 +391,8 @@ func TestPermitGivenBackUnheard(t *testing.T) {
 	require.Less(t, time.Since(began), 10*time.Second, "it waited for the lease")
 }
 
-// The context of a permit ends before others can have it, also while a Detach, or a release by its id, has no answer.
+// A permit's context is canceled before others can get the permit, even while a Detach or a release
+// by ID has no reply.
 func TestContextWhileAPermitGoes(t *testing.T) {
 	for what, do := range map[string]func(*rsemaphore.Expirable, *rsemaphore.Permit) error{
 		"detach": func(_ *rsemaphore.Expirable, p *rsemaphore.Permit) error { _, err := p.Detach(); return err },
@@ -403,7 +401,7 @@ func TestContextWhileAPermitGoes(t *testing.T) {
 		},
 	} {
 		t.Run(what, func(t *testing.T) {
-			t.Parallel() // it waits for the end of a lease
+			t.Parallel() // it waits for a lease to expire
 			c, proxy := through(t, holdfast.WithLease(600*time.Millisecond))
 			e, other := c.ExpirableSemaphore(t.Name()), connect(t).ExpirableSemaphore(t.Name())
 			set(t, e, 1)
@@ -421,7 +419,7 @@ func TestContextWhileAPermitGoes(t *testing.T) {
 	}
 }
 
-// A permit of this client is taken up by its id, and a renewal finds the old id gone: that is no loss.
+// A client resumes its own permit by ID, and a renewal finds the old ID missing.
 func TestResumeOfAnOwnPermit(t *testing.T) {
 	c, proxy := through(t, holdfast.WithLease(600*time.Millisecond))
 	e := c.ExpirableSemaphore(t.Name())
@@ -436,7 +434,7 @@ func TestResumeOfAnOwnPermit(t *testing.T) {
 	require.NoError(t, q.Release(t.Context()))
 }
 
-// The first of many permits have expired when the last is granted: all or none.
+// The first of many permits have expired when the last is granted, so the call gets none.
 func TestLeaseThatIsTooShortForMany(t *testing.T) {
 	c, proxy := through(t)
 	e := c.ExpirableSemaphore(t.Name())
@@ -447,8 +445,8 @@ func TestLeaseThatIsTooShortForMany(t *testing.T) {
 	eventually(t, "none stays taken", func() bool { return acquired(t, e) == 0 })
 }
 
-// A silent server keeps nobody: neither who releases many permits by their ids, nor who takes one up, nor whose
-// permits no replica confirms.
+// An unresponsive server does not block a release of many permits by ID, a Resume, or an acquisition
+// that no replica acknowledges.
 func TestSilentServerKeepsNobody(t *testing.T) {
 	const soon = 200 * time.Millisecond
 	c, proxy := through(t, holdfast.WithCommandTimeout(time.Minute))

@@ -15,10 +15,10 @@ import (
 	"github.com/holdfast-go/holdfast/rsemaphore"
 )
 
-// watched is a lease that tests wait for the renewals and the end of.
+// shortLease is short enough for tests to wait for its renewals and its expiry.
 const watched = 2 * time.Second
 
-// members are the permits in use, expired ones included, as Redis has them.
+// members returns the size of the sorted set of permits, including expired ones.
 func members(t testing.TB, name string) int64 {
 	t.Helper()
 	n, err := rsemaphore.Server().Client(t).ZCard(context.Background(), "{"+name+"}:timeout").Result()
@@ -103,8 +103,7 @@ func TestExpirableGivesAndTakes(t *testing.T) {
 	require.EqualValues(t, 3, available(t, e))
 	require.Zero(t, acquired(t, e))
 
-	// What somebody else gave back is lost for its holder, who is told at the latest
-	// when he gives it back.
+	// A permit that another client released is lost. Its holder finds out at the latest when it calls Release.
 	err = ps[0].Release(ctx)
 	require.ErrorIs(t, err, holdfast.ErrNotHeld)
 	require.ErrorIs(t, err, holdfast.ErrLost)
@@ -118,7 +117,7 @@ func TestExpirableGivesAndTakes(t *testing.T) {
 	require.NoError(t, e.Release(ctx))
 }
 
-// A key that goes takes its permits along.
+// Removing a semaphore removes its permits.
 func TestPermitsGoWithTheirSemaphore(t *testing.T) {
 	ctx := t.Context()
 	rdb := rsemaphore.Server().Client(t)
@@ -149,7 +148,7 @@ func TestPermitsGoWithTheirSemaphore(t *testing.T) {
 	}
 }
 
-// Renewed permits last; those of a client that ends come back.
+// Renewed permits stay valid. Those of a client that dies become free.
 func TestPermitsAreRenewedUntilTheProcessEnds(t *testing.T) {
 	ctx := t.Context()
 	proxied, proxy := through(t, holdfast.WithLease(watched))
@@ -171,7 +170,7 @@ func TestPermitsAreRenewedUntilTheProcessEnds(t *testing.T) {
 	}, "the fixed one comes back, the others don't")
 	require.EqualValues(t, 2, available(t, look), "counted as free")
 
-	proxy.Blackhole(true) // as a process that was killed
+	proxy.Blackhole(true) // as if the process were killed
 	for _, p := range ps {
 		<-p.Context().Done()
 		require.ErrorIs(t, context.Cause(p.Context()), holdfast.ErrLost)
@@ -181,7 +180,7 @@ func TestPermitsAreRenewedUntilTheProcessEnds(t *testing.T) {
 	proxy.Blackhole(false)
 }
 
-// The context of a permit ends before Redis lets it go.
+// A permit's context is canceled before the permit expires in Redis.
 func TestPermitEndsBeforeItsLease(t *testing.T) {
 	e := connect(t).ExpirableSemaphore(t.Name())
 	set(t, e, 1)
@@ -194,7 +193,7 @@ func TestPermitEndsBeforeItsLease(t *testing.T) {
 	require.ErrorIs(t, p.Release(t.Context()), holdfast.ErrLost)
 }
 
-// Expired permits come back by themselves, and wake who waits.
+// An expired permit becomes free without a release, and wakes a waiter.
 func TestExpiredPermitWakesAWaiter(t *testing.T) {
 	ctx := t.Context()
 	dead := connect(t)
@@ -205,7 +204,7 @@ func TestExpiredPermitWakesAWaiter(t *testing.T) {
 	require.NoError(t, err)
 	_, err = dead.ExpirableSemaphore(t.Name()).Acquire(ctx, rsemaphore.Lease(time.Hour))
 	require.NoError(t, err)
-	require.NoError(t, dead.Close()) // gives nothing back
+	require.NoError(t, dead.Close()) // releases nothing
 	p, err := e.Acquire(ctx)
 	require.NoError(t, err)
 	took := time.Since(start)
@@ -218,7 +217,7 @@ func TestExpiredPermitWakesAWaiter(t *testing.T) {
 	require.NoError(t, p.Release(ctx))
 }
 
-// What has expired counts as free, however often one looks.
+// Expired permits count as free, however often the counts are read.
 func TestLookingChangesNothing(t *testing.T) {
 	ctx := t.Context()
 	e := connect(t).ExpirableSemaphore(t.Name())
@@ -236,8 +235,7 @@ func TestLookingChangesNothing(t *testing.T) {
 	require.EqualValues(t, 2, members(t, t.Name()), "still where they were")
 }
 
-// As many waiters go on as permits come back, whether by a release, by an
-// expiry or by a higher total.
+// Each permit that becomes free serves one waiter, whether through a release, an expiry or a higher total.
 func TestManyPermitsWakeManyWaitersExpirable(t *testing.T) {
 	ctx := t.Context()
 	p1 := connect(t, holdfast.WithPollFallback(time.Hour)).ExpirableSemaphore(t.Name())
@@ -383,7 +381,7 @@ func TestExpirableRefusesBadInput(t *testing.T) {
 	require.ErrorIs(t, err, holdfast.ErrInvalid)
 }
 
-// Do releases whatever becomes of its function; ids that can be none are no permits that aren't held.
+// Do releases the permit however its function ends. A malformed ID is ErrInvalid.
 func TestExpirableDo(t *testing.T) {
 	e := connect(t).ExpirableSemaphore(t.Name())
 	set(t, e, 1)

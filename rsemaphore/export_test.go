@@ -2,5 +2,5 @@ package rsemaphore
 
 import "github.com/holdfast-go/holdfast/internal/testkit/redistest"
 
-// Server is the one that the package's tests share.
+// Server returns the Redis server that the package's tests share.
 func Server() *redistest.Server { return server }

@@ -10,8 +10,7 @@ import (
 	"github.com/holdfast-go/holdfast/rsemaphore"
 )
 
-// 10,000 permits in one call travel in several commands, none of which keeps Redis busy for
-// long.
+// A call for 10,000 permits uses several commands, none of which blocks Redis for long.
 func TestManyPermitsInOneCall(t *testing.T) {
 	const permits, limit = 10000, 2 * time.Millisecond
 	e := connect(t).ExpirableSemaphore(t.Name())

@@ -15,10 +15,10 @@ import (
 	"github.com/holdfast-go/holdfast/rsemaphore"
 )
 
-// An outage that begins when a part of many permits is taken is like any other: the caller
-// leaves when its context ends, or else waits until Redis answers.
+// An outage begins when only some of many permits are acquired. As in any outage, the call blocks
+// until its context is done or Redis replies.
 func TestOutageAmidManyPermits(t *testing.T) {
-	const many = 300 // more than one command takes
+	const many = 300 // more than fit into one command
 	begin := func(t *testing.T, timeout time.Duration) (*rsemaphore.Expirable, *faultproxy.Fault) {
 		c, proxy := through(t, holdfast.WithCommandTimeout(timeout))
 		e := c.ExpirableSemaphore(t.Name())
@@ -58,7 +58,7 @@ func TestOutageAmidManyPermits(t *testing.T) {
 	})
 }
 
-// Shutdown returns when its context ends, however many names a silent server has.
+// Shutdown returns when its context is done, however many semaphores are on an unresponsive server.
 func TestShutdownDuringAnOutage(t *testing.T) {
 	const names, timeout = 4, 2 * time.Second
 	c, proxy := through(t, holdfast.WithCommandTimeout(timeout))
@@ -76,7 +76,7 @@ func TestShutdownDuringAnOutage(t *testing.T) {
 	require.Less(t, time.Since(began), 2*timeout, "Close takes 2 s at most")
 }
 
-// While Redis' memory is full permits are renewed, as locks are.
+// Permits are renewed at maxmemory, as locks are.
 func TestRenewalWhileMemoryIsFull(t *testing.T) {
 	srv := redistest.Start(t)
 	rdb := srv.Client(t)

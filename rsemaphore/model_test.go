@@ -14,8 +14,7 @@ import (
 	"github.com/holdfast-go/holdfast/rsemaphore"
 )
 
-// Three clients do at random what a semaphore can do; a number in Go says what must
-// come of it.
+// Three clients make random calls, and an integer models the expected results.
 func TestSemaphoreAgainstAModel(t *testing.T) {
 	for seed := range uint64(5) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
@@ -79,8 +78,7 @@ func TestSemaphoreAgainstAModel(t *testing.T) {
 	}
 }
 
-// The same for expiring permits. Time passes by moving an expiry into the past, as
-// the lease of a client that crashed does.
+// The same for expirable permits. The test simulates a crashed client by moving an expiry into the past.
 func TestExpirableAgainstAModel(t *testing.T) {
 	for seed := range uint64(5) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
@@ -111,7 +109,7 @@ func TestExpirableAgainstAModel(t *testing.T) {
 					for _, p := range ps {
 						ids = append(ids, p.ID())
 					}
-				case 3: // by whichever client
+				case 3: // by any client
 					if len(ids) == 0 {
 						break
 					}

@@ -13,8 +13,8 @@ import (
 	"github.com/holdfast-go/holdfast/rsemaphore"
 )
 
-// After a long outage the network delivers what was sent at its beginning. By then
-// nothing that was kept for a while may be counted on.
+// After a long outage, the network delivers commands that were sent when it began. By then every
+// temporary record has expired.
 func TestCopiesFromBeforeAnOutage(t *testing.T) {
 	const timeout = time.Second
 	c, proxy := through(t, holdfast.WithCommandTimeout(timeout))
@@ -52,8 +52,7 @@ func TestCopiesFromBeforeAnOutage(t *testing.T) {
 	require.EqualValues(t, 7, available(t, s))
 }
 
-// While Redis' memory is full it refuses what may need more. What is released arrives
-// all the same.
+// At maxmemory Redis rejects writes that may need memory. Releases must still succeed.
 func TestReleaseWhileMemoryIsFull(t *testing.T) {
 	srv := redistest.Start(t)
 	rdb := srv.Client(t)
@@ -72,8 +71,8 @@ func TestReleaseWhileMemoryIsFull(t *testing.T) {
 	require.EqualValues(t, 3, available(t, e))
 }
 
-// One that hangs doesn't keep its neighbours: a caller leaves when its context ends, and
-// what it was granted meanwhile is released.
+// A stuck request does not block other callers of the client. Each returns when its context is done,
+// and what it was granted in the meantime is released.
 func TestNeighboursOfAStuckRequest(t *testing.T) {
 	c, proxy := through(t)
 	s := c.Semaphore(t.Name())

@@ -15,11 +15,11 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
-// letter makes an id that is easy to read.
+// letter returns an ID that is easy to read.
 func letter(c byte) string { return strings.Repeat(string(c), 16) }
 
-// used is what is in use: the letters of ids, each with its time left in tens of
-// seconds, and "!" behind those that have expired.
+// used describes the permits in use: the letter of each ID with its TTL in tens of seconds, and "!"
+// after those that have expired.
 func (b *bench) used() string {
 	b.t.Helper()
 	ctx := context.Background()
@@ -39,7 +39,7 @@ func (b *bench) used() string {
 	return fmt.Sprint(b.state(), " ", out)
 }
 
-// Whatever copies of a request arrive when, the permits are the same.
+// Duplicates of a request do not change the permits, whenever they arrive.
 func TestCopiesOfPermitRequests(t *testing.T) {
 	a, b, c, d, e := letter('a'), letter('b'), letter('c'), letter('d'), letter('e')
 	const s30, s60, s90 = 30000, 60000, 90000
@@ -48,7 +48,7 @@ func TestCopiesOfPermitRequests(t *testing.T) {
 		name   string
 		do     string
 		argv   []any
-		answer string // "": that of a refusal, which says when there will be more
+		answer string // "" for a busy reply, which contains a time
 		state  string
 	}{
 		{"a asks for nothing", "acquire", []any{1, s30, channel, a}, "2", "none []"},
@@ -86,7 +86,7 @@ func TestCopiesOfPermitRequests(t *testing.T) {
 	}
 }
 
-// What has expired is moved back by whoever comes first, once, and told.
+// The first operation after an expiry frees the permit, once, and publishes that.
 func TestWhoLooksFirstMovesExpiredPermitsBack(t *testing.T) {
 	for _, c := range []struct {
 		name   string
@@ -139,7 +139,7 @@ func TestWhoLooksFirstMovesExpiredPermitsBack(t *testing.T) {
 	}
 }
 
-// When very many have expired they come back in parts, and all count at once.
+// A large number of expired permits is collected in chunks, but all count as free immediately.
 func TestManyExpiredPermitsComeBackInParts(t *testing.T) {
 	b := newBench(t, permitsScript, (*bench).state)
 	require.NoError(t, b.rdb.Set(t.Context(), b.key, 0, 0).Err())
@@ -155,7 +155,7 @@ func TestManyExpiredPermitsComeBackInParts(t *testing.T) {
 	}
 }
 
-// A refusal says when there will be enough, and how many there are.
+// A busy reply says how many permits are free, and when there will be enough.
 func TestRefusalSaysWhenEnoughWillHaveExpired(t *testing.T) {
 	b := newBench(t, permitsScript, (*bench).used)
 	require.NoError(t, b.rdb.Set(t.Context(), b.key, 4, 0).Err())
@@ -177,7 +177,7 @@ func TestRefusalSaysWhenEnoughWillHaveExpired(t *testing.T) {
 	}
 }
 
-// Renewals touch what is there and alive, and shorten nothing.
+// A renewal changes only unexpired permits, and never shortens a lease.
 func TestRenewTouchesOnlyLivePermits(t *testing.T) {
 	ctx := t.Context()
 	b := newBench(t, permitsScript, (*bench).used)

@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest/copies"
 )
 
-// bench runs operations on a semaphore, copy by copy.
+// bench runs operations on a semaphore, each with its duplicates.
 type bench struct {
 	*copies.Bench
 	t       *testing.T
@@ -51,7 +51,7 @@ func (b *bench) state() string {
 
 const channel = "redisson_sc:{scripts}"
 
-// life is what may happen to one semaphore.
+// lifecycle is a sequence of operations on one semaphore.
 var life = []struct {
 	name   string
 	do     string
@@ -92,7 +92,7 @@ var life = []struct {
 	{"drain them all", "drain", nil, "9007199254740991", "0 30s"},
 }
 
-// Whatever copies of a request arrive when, the numbers are the same.
+// Duplicates of a request do not change the number of permits, whenever they arrive.
 func TestCopiesOfRequests(t *testing.T) {
 	b := newBench(t, semaphoreScript, (*bench).state)
 	for _, s := range life {
@@ -101,7 +101,7 @@ func TestCopiesOfRequests(t *testing.T) {
 	}
 }
 
-// Every operation refuses a value that is no number of permits, and leaves it.
+// Every operation rejects a value that is not a number of permits, and leaves it unchanged.
 func TestOtherValuesAreLeftAlone(t *testing.T) {
 	dump := func(b *bench) string { return b.rdb.Dump(context.Background(), b.key).Val() }
 	refuses := func(code string, put func(*bench) error) {

@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast-go/holdfast/rsemaphore"
 )
 
-// A request whose reply is lost counts once.
+// A request whose reply is lost takes effect once.
 func TestLostRepliesCountOnce(t *testing.T) {
 	for _, do := range []faultproxy.Action{faultproxy.DropReply, faultproxy.CloseAfterForward} {
 		c, proxy := through(t)
@@ -42,7 +42,7 @@ func TestLostRepliesCountOnce(t *testing.T) {
 	}
 }
 
-// A copy that comes late, after everything else, changes nothing.
+// A duplicate that arrives after all later commands changes nothing.
 func TestLateCopiesMintNothing(t *testing.T) {
 	c, proxy := through(t)
 	look := rsemaphore.Server().Client(t)
@@ -80,7 +80,6 @@ func calls(t testing.TB, rdb *redis.Client) (n int) {
 	return n
 }
 
-// An acquisition that was cancelled on its way is undone.
 func TestCancelledAcquireIsUndone(t *testing.T) {
 	c, proxy := through(t)
 	s := c.Semaphore(t.Name())
@@ -106,7 +105,7 @@ func TestCancelledAcquireIsUndone(t *testing.T) {
 	require.True(t, taken(t, t.Name(), "5"))
 }
 
-// taken reports whether the key of a semaphore has a value.
+// hasValue reports whether the key of a semaphore has the given value.
 func taken(t testing.TB, key, value string) bool {
 	t.Helper()
 	v, err := rsemaphore.Server().Client(t).Get(context.Background(), key).Result()
@@ -114,7 +113,7 @@ func taken(t testing.TB, key, value string) bool {
 	return v == value
 }
 
-// Acquisitions that are cancelled at any moment eat no permit.
+// Canceling an acquisition at any moment leaks no permit.
 func TestCancelledAcquiresEatNoPermit(t *testing.T) {
 	c, proxy := through(t)
 	proxy.SetLatency(time.Millisecond, 10*time.Millisecond)
@@ -142,7 +141,6 @@ func TestCancelledAcquiresEatNoPermit(t *testing.T) {
 	require.True(t, taken(t, t.Name(), "5"))
 }
 
-// A context that has ended doesn't keep a permit from being released.
 func TestReleaseWithAnEndedContext(t *testing.T) {
 	s := connect(t).Semaphore(t.Name())
 	set(t, s, 1)
@@ -156,7 +154,7 @@ func TestReleaseWithAnEndedContext(t *testing.T) {
 	require.EqualValues(t, 1, available(t, s))
 }
 
-// A release without an answer goes on in the background, and counts once.
+// A release without a reply continues in the background, and takes effect once.
 func TestReleaseGoesOnBehindItsCaller(t *testing.T) {
 	c, proxy := through(t, holdfast.WithCommandTimeout(300*time.Millisecond))
 	s := c.Semaphore(t.Name())

@@ -19,7 +19,7 @@ import (
 	"github.com/holdfast-go/holdfast/rsemaphore"
 )
 
-// prompt is how long what happens "at once" may take on a busy machine.
+// prompt is how long an immediate action may take on a busy machine.
 const prompt = 5 * time.Second
 
 // newClient makes a client on rdb, closed with the test.
@@ -37,7 +37,7 @@ func connect(t testing.TB, opts ...holdfast.Option) *holdfast.Client {
 	return newClient(t, rsemaphore.Server().Client(t), opts...)
 }
 
-// through makes a client behind a proxy of its own.
+// connectViaProxy returns a client behind its own proxy.
 func through(t testing.TB, opts ...holdfast.Option) (*holdfast.Client, *faultproxy.Proxy) {
 	t.Helper()
 	proxy := faultproxy.New(t, rsemaphore.Server().Addr())
@@ -51,7 +51,7 @@ func eventually(t testing.TB, what string, cond func() bool) {
 	redistest.Eventually(t, prompt, cond, "%s", what)
 }
 
-// available asks a semaphore of either kind.
+// available returns the number of free permits of either kind of semaphore.
 func available(t testing.TB, s interface {
 	Available(context.Context) (int64, error)
 },
@@ -182,7 +182,7 @@ func TestSetPermitsLeavesAUsedSemaphoreAlone(t *testing.T) {
 	}
 }
 
-// As many waiters go on as there are permits.
+// Each free permit serves one waiter.
 func TestManyPermitsWakeManyWaiters(t *testing.T) {
 	ctx := t.Context()
 	p1, p2 := connect(t, holdfast.WithPollFallback(time.Hour)), connect(t, holdfast.WithPollFallback(time.Hour))
@@ -215,7 +215,7 @@ func TestManyPermitsWakeManyWaiters(t *testing.T) {
 	require.Zero(t, available(t, s))
 }
 
-// Those who want other numbers are served past one who wants more than there is.
+// A waiter that wants more permits than are free does not block those that want fewer.
 func TestBigWishDoesNotBlockSmallOnes(t *testing.T) {
 	ctx := t.Context()
 	c := connect(t, holdfast.WithPollFallback(time.Hour))
@@ -300,7 +300,7 @@ func TestSemaphoreRefusesBadInput(t *testing.T) {
 	require.EqualValues(t, 6, available(t, s))
 }
 
-// A name that holds something else is told, and left alone.
+// A key with another kind of value is reported and left unchanged.
 func TestNameHoldsSomethingElse(t *testing.T) {
 	ctx := t.Context()
 	c := connect(t)
@@ -342,8 +342,7 @@ func TestNameHoldsSomethingElse(t *testing.T) {
 	require.EqualValues(t, 1, available(t, s))
 }
 
-// Who asks before anybody has set the number is told so, and not that all are
-// taken; after that not any more.
+// Until the number of permits is set, the error says so instead of reporting that all are in use.
 func TestNeverSet(t *testing.T) {
 	c := connect(t)
 	ctx := t.Context()

@@ -14,8 +14,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
 )
 
-// TestTotalsAreExactUnderLostReplies has three clients take and give back permits of both kinds, a tenth of
-// whose replies are lost, and looks at what is left.
+// Three clients acquire and release permits of both kinds, and a tenth of the replies are lost.
 func TestTotalsAreExactUnderLostReplies(t *testing.T) {
 	const permits = 4
 	set(t, connect(t).Semaphore(t.Name()), permits)
