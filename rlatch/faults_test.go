@@ -26,7 +26,7 @@ func throughProxy(t testing.TB, read time.Duration, opts ...holdfast.Option) (*h
 var anyScript = faultproxy.Cmd("EVALSHA", "EVAL")
 
 // CountDown decrements once, even if its reply is lost or the original runs after all later commands.
-func TestCountDownSentTwice(t *testing.T) {
+func TestCountDownSentTwiceCountsOnce(t *testing.T) {
 	c, proxy := throughProxy(t, 200*time.Millisecond)
 	l := c.Latch(name(t))
 	set(t, l, 3)
@@ -52,7 +52,7 @@ func TestCountDownSentTwice(t *testing.T) {
 
 // A CountDown that is canceled, or finds Redis unavailable, continues in the background. A worker's
 // completion must not be lost just because its context is done.
-func TestCountDownGoesOnBehindItsCaller(t *testing.T) {
+func TestCountDownContinuesInTheBackground(t *testing.T) {
 	c, proxy := throughProxy(t, 200*time.Millisecond)
 	other := connect(t).Latch(name(t))
 	set(t, other, 2)
@@ -73,7 +73,7 @@ func TestCountDownGoesOnBehindItsCaller(t *testing.T) {
 }
 
 // A missing reply is reported as neither open nor closed.
-func TestAwaitWithoutServer(t *testing.T) {
+func TestMissingReplyIsNeitherOpenNorClosed(t *testing.T) {
 	c, proxy := throughProxy(t, 200*time.Millisecond, holdfast.WithCommandTimeout(500*time.Millisecond))
 	l := c.Latch(name(t))
 	set(t, l, 1)
@@ -93,7 +93,7 @@ func TestAwaitWithoutServer(t *testing.T) {
 }
 
 // Messages that are lost while the subscription is rebuilt don't matter.
-func TestOpenedWhileTheSubscriptionIsRebuilt(t *testing.T) {
+func TestOpeningDuringResubscribeIsNoticed(t *testing.T) {
 	c, proxy := throughProxy(t, time.Second, noPoll)
 	l, other := c.Latch(name(t)), connect(t).Latch(name(t))
 	set(t, other, 1)
@@ -109,7 +109,7 @@ func TestOpenedWhileTheSubscriptionIsRebuilt(t *testing.T) {
 }
 
 // A user without ACL permission for the channel can still count down. Waiters poll.
-func TestPublishIsRefused(t *testing.T) {
+func TestCountDownSucceedsWithoutPublish(t *testing.T) {
 	srv := redistest.Start(t)
 	admin := srv.Client(t)
 	require.NoError(t, admin.Do(t.Context(), "ACL", "SETUSER", "mute", "on", ">pw", "~*", "+@all", "resetchannels").Err())
@@ -129,7 +129,7 @@ func TestPublishIsRefused(t *testing.T) {
 
 // After a long outage, the network delivers commands that were sent when it began. By then every
 // temporary record has expired.
-func TestCopiesFromBeforeAnOutage(t *testing.T) {
+func TestDuplicatesFromBeforeAnOutageChangeNothing(t *testing.T) {
 	const timeout = time.Second
 	c, proxy := throughProxy(t, 100*time.Millisecond, holdfast.WithCommandTimeout(timeout))
 	rdb := rlatch.Server().Client(t)
@@ -154,6 +154,6 @@ func TestCopiesFromBeforeAnOutage(t *testing.T) {
 	require.NoError(t, rdb.Del(t.Context(), append(kept, "none")...).Err())
 	before := rlatch.Scripts(t)
 	close(arrives)
-	redistest.Eventually(t, prompt, func() bool { return rlatch.Scripts(t) >= before+late.Hits()+never.Hits() }, "the late copies didn't run")
+	redistest.Eventually(t, prompt, func() bool { return rlatch.Scripts(t) >= before+late.Hits()+never.Hits() }, "the delayed duplicates did not run")
 	require.EqualValues(t, 7, count(t, l))
 }

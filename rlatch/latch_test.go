@@ -96,7 +96,7 @@ func allReturn(t testing.TB, done <-chan error, n int) {
 		case err := <-done:
 			require.NoError(t, err)
 		case <-late:
-			t.Fatalf("only %d of %d waiters were let go", i, n)
+			t.Fatalf("only %d of %d waiters returned", i, n)
 		}
 	}
 }
@@ -110,7 +110,7 @@ func subscribed(t testing.TB, rdb *redis.Client, name string) int64 {
 }
 
 // Twenty waiters in two clients, on one Latch value and on several, all return.
-func TestAllWaitersAreTold(t *testing.T) {
+func TestAllWaitersAreWoken(t *testing.T) {
 	a, b := newPeer(t), newPeer(t)
 	n := name(t)
 	one := a.Latch(n)
@@ -131,7 +131,7 @@ func TestAllWaitersAreTold(t *testing.T) {
 }
 
 // A count cannot be replaced, never falls below zero, and can be set again only after it reaches zero.
-func TestSetAgainAndCountedTooFar(t *testing.T) {
+func TestCountStopsAtZeroAndCanBeSetAgain(t *testing.T) {
 	a, b := newPeer(t), connect(t)
 	n := name(t)
 	l := a.Latch(n)
@@ -157,7 +157,7 @@ func TestSetAgainAndCountedTooFar(t *testing.T) {
 }
 
 // A latch that is set again immediately releases the waiters of the previous round, and blocks later ones.
-func TestWaitersOfTheFirstRoundAreLetGo(t *testing.T) {
+func TestWaitersOfThePreviousRoundReturn(t *testing.T) {
 	a, b := newPeer(t), connect(t)
 	l, other := a.Latch(name(t)), b.Latch(name(t))
 	ctx := t.Context()
@@ -175,7 +175,7 @@ func TestWaitersOfTheFirstRoundAreLetGo(t *testing.T) {
 
 // Waiters return when the latch is deleted: immediately after Delete, or at the next poll if the key
 // is deleted directly.
-func TestDeletedWhileSomebodyWaits(t *testing.T) {
+func TestDeleteWakesWaiters(t *testing.T) {
 	a, b := newPeer(t), connect(t, holdfast.WithPollFallback(100*time.Millisecond))
 	l := a.Latch(name(t))
 	set(t, l, 7)
@@ -198,7 +198,7 @@ func TestDeletedWhileSomebodyWaits(t *testing.T) {
 }
 
 // Waiters notice a count-down by Redisson, which only changes the key and publishes.
-func TestRedissonCountsDown(t *testing.T) {
+func TestRedissonCountDownWakesWaiters(t *testing.T) {
 	a, rdb := newPeer(t), rlatch.Server().Client(t)
 	require.NoError(t, rdb.Set(t.Context(), name(t), "1", 0).Err())
 	done := a.await(t, 3, a.Latch(name(t)))
@@ -208,7 +208,7 @@ func TestRedissonCountsDown(t *testing.T) {
 }
 
 // Concurrent calls in two clients each decrement once, and the last opens the latch.
-func TestConcurrentCountDowns(t *testing.T) {
+func TestConcurrentCountDownsEachCountOnce(t *testing.T) {
 	a, b := connect(t), connect(t)
 	const each = 50
 	set(t, a.Latch(name(t)), 2*each)
@@ -235,7 +235,7 @@ func TestConcurrentCountDowns(t *testing.T) {
 }
 
 // A key with another kind of value is left unchanged, and the error says what it holds.
-func TestNameHoldsSomethingElse(t *testing.T) {
+func TestForeignValueIsReportedAndKept(t *testing.T) {
 	c, rdb := connect(t), rlatch.Server().Client(t)
 	ctx := t.Context()
 	for kind, put := range map[string]func(key string) error{
@@ -263,7 +263,7 @@ func TestNameHoldsSomethingElse(t *testing.T) {
 	}
 }
 
-func TestBadInput(t *testing.T) {
+func TestBadInputIsRejected(t *testing.T) {
 	c := connect(t)
 	ctx := t.Context()
 	good := c.Latch(name(t))
@@ -302,7 +302,7 @@ func TestBadInput(t *testing.T) {
 
 // If pub/sub may be sharded, the channel and the key of a name with braces are in different slots.
 // The name is rejected before anything is sent.
-func TestNamesWithBracesOnACluster(t *testing.T) {
+func TestNamesWithBracesAreRejectedOnACluster(t *testing.T) {
 	c := newClient(t, redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{rlatch.Server().Addr()}}))
 	_, err := c.Latch("x{y}z").TrySetCount(t.Context(), 1)
 	require.ErrorIs(t, err, holdfast.ErrInvalid)
@@ -315,7 +315,7 @@ func TestNamesWithBracesOnACluster(t *testing.T) {
 }
 
 // A waiter returns when its context is done or its client is closed, and leaves nothing behind.
-func TestWaitersLeave(t *testing.T) {
+func TestWaitersReturnOnCancelOrClose(t *testing.T) {
 	a := newPeer(t)
 	l := a.Latch(name(t))
 	set(t, l, 1)
@@ -323,11 +323,11 @@ func TestWaitersLeave(t *testing.T) {
 	left := make(chan error, 1)
 	go func() { left <- l.Await(ctx) }()
 	stay := a.await(t, 1, l)
-	why := errors.New("enough")
-	cancel(why)
+	cause := errors.New("enough")
+	cancel(cause)
 	err := <-left
 	require.ErrorIs(t, err, context.Canceled)
-	require.ErrorIs(t, err, why)
+	require.ErrorIs(t, err, cause)
 	require.NoError(t, a.Close())
 	require.ErrorIs(t, <-stay, holdfast.ErrClosed)
 	rdb := rlatch.Server().Client(t)
@@ -336,7 +336,7 @@ func TestWaitersLeave(t *testing.T) {
 }
 
 // A count that Redis cannot decrement is ErrInvalid, not ErrDenied.
-func TestCountThatRedisCannotLower(t *testing.T) {
+func TestOutOfRangeCountIsInvalid(t *testing.T) {
 	c := connect(t)
 	rdb := rlatch.Server().Client(t)
 	for _, count := range []string{"9223372036854775808", "99999999999999999999"} {

@@ -55,7 +55,7 @@ func (b *bench) run(s numbered.Operation) string {
 	return b.Run(s.Verb, s.Args...)
 }
 
-func (b *bench) ask(seen ...any) int64 {
+func (b *bench) check(seen ...any) int64 {
 	b.t.Helper()
 	reply := b.obj.Svc.Runner.Once(b.t.Context(), b.awaitCall(seen...))
 	require.NoError(b.t, reply.Err)
@@ -71,13 +71,13 @@ func (b *bench) state() string {
 }
 
 // Duplicates of a request do not change the count, whenever they arrive.
-func TestCopiesOfRequests(t *testing.T) {
+func TestDuplicateRequestsChangeNothing(t *testing.T) {
 	b := newBench(t, t.Name())
 	for _, s := range []struct {
-		name   string
-		step   numbered.Operation
-		answer string
-		state  string
+		name      string
+		step      numbered.Operation
+		wantReply string
+		state     string
 	}{
 		{"an open latch is counted down", b.countDown(), "0", " false"},
 		{"there is nothing to delete", b.remove(), "0", " false"},
@@ -95,9 +95,9 @@ func TestCopiesOfRequests(t *testing.T) {
 		{"4 to 3", b.countDown(), "1", "3 true"},
 	} {
 		if s.name == "1 to 0" {
-			b.ask() // adds a waiter
+			b.check() // adds a waiter
 		}
-		require.Equal(t, s.answer, b.run(s.step), s.name)
+		require.Equal(t, s.wantReply, b.run(s.step), s.name)
 		require.Equal(t, s.state, b.state(), s.name)
 	}
 	ttl, err := b.rdb.PTTL(t.Context(), b.openedKey).Result()
@@ -106,7 +106,7 @@ func TestCopiesOfRequests(t *testing.T) {
 }
 
 // A latch that had no waiters leaves no keys.
-func TestNothingIsLeft(t *testing.T) {
+func TestLatchWithoutWaitersLeavesNoKeys(t *testing.T) {
 	b := newBench(t, t.Name())
 	b.run(b.set(1))
 	require.Equal(t, "2", b.run(b.countDown()))
@@ -115,27 +115,27 @@ func TestNothingIsLeft(t *testing.T) {
 
 // A waiter that began before the latch opened returns, whichever round is running at its next check,
 // and whether or not the opening is still recorded.
-func TestLookKnowsItsRound(t *testing.T) {
+func TestAwaitScriptDetectsTheEndOfItsRound(t *testing.T) {
 	b := newBench(t, t.Name())
 	b.run(b.set(1))
-	first := b.ask()
+	first := b.check()
 	require.EqualValues(t, codeClosedBase, first, "never opened before")
-	require.EqualValues(t, first, b.ask(first-codeClosedBase), "still the same round")
+	require.EqualValues(t, first, b.check(first-codeClosedBase), "still the same round")
 
 	require.Equal(t, "2", b.run(b.countDown()))
-	require.EqualValues(t, 0, b.ask(first-codeClosedBase))
+	require.EqualValues(t, 0, b.check(first-codeClosedBase))
 	b.run(b.set(1))
-	require.EqualValues(t, 0, b.ask(first-codeClosedBase), "its round is over")
+	require.EqualValues(t, 0, b.check(first-codeClosedBase), "its round is over")
 
-	second := b.ask()
+	second := b.check()
 	require.Greater(t, second, first)
-	require.EqualValues(t, second, b.ask(second-codeClosedBase), "the round before is none of its business")
+	require.EqualValues(t, second, b.check(second-codeClosedBase), "the round before is none of its business")
 	require.NoError(t, b.rdb.Del(t.Context(), b.openedKey).Err())
-	require.Greater(t, b.ask(second-codeClosedBase), int64(codeBadValue), "an expired note says nothing")
-	require.Greater(t, b.ask(second-codeClosedBase), int64(codeBadValue), "nor does the one that stands in its place")
+	require.Greater(t, b.check(second-codeClosedBase), int64(codeBadValue), "an expired note says nothing")
+	require.Greater(t, b.check(second-codeClosedBase), int64(codeBadValue), "nor does the one that stands in its place")
 	require.Equal(t, "1", b.run(b.remove()))
 	b.run(b.set(1))
-	require.EqualValues(t, 0, b.ask(second-codeClosedBase))
+	require.EqualValues(t, 0, b.check(second-codeClosedBase))
 }
 
 // The messages and keys after each call match those recorded from Redisson 4.7.0 (chapters

@@ -27,7 +27,7 @@ func setBack(t testing.TB, name string, d time.Duration) {
 
 // After the server's clock is set back, grants appear to be in the future. They must not stay in the
 // window for that much longer.
-func TestServersClockSetBack(t *testing.T) {
+func TestGrantsExpireAfterClockIsSetBack(t *testing.T) {
 	for _, grants := range []int64{3, 2000} {
 		for _, each := range []int64{1, 4} {
 			t.Run(fmt.Sprint(grants, " grants of ", each), func(t *testing.T) {
@@ -51,7 +51,7 @@ func TestServersClockSetBack(t *testing.T) {
 
 // A Java client whose clock is slightly ahead dates its grants in the future. They are left unchanged,
 // because by that clock they leave the window on time.
-func TestClockOfAnotherClientALittleAhead(t *testing.T) {
+func TestSmallClockSkewIsTolerated(t *testing.T) {
 	l := connect(t).RateLimiter(name(t))
 	const interval = time.Hour
 	set(t, l, 1, interval)

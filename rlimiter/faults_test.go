@@ -54,12 +54,12 @@ func TestAcquireSentTwiceCountsOnce(t *testing.T) {
 	}
 	before := rlimiter.Scripts(t)
 	close(free)
-	redistest.Eventually(t, prompt, func() bool { return rlimiter.Scripts(t) >= before+2 }, "the late copies didn't run")
+	redistest.Eventually(t, prompt, func() bool { return rlimiter.Scripts(t) >= before+2 }, "the delayed duplicates did not run")
 	require.EqualValues(t, left, available(t, watch))
 }
 
 // An acquisition that is canceled in flight uses up no permits, whether or not it ran.
-func TestCancelledAcquireGivesItsGrantBack(t *testing.T) {
+func TestCanceledAcquireIsUndone(t *testing.T) {
 	for _, hold := range []func(<-chan struct{}) faultproxy.Action{faultproxy.HoldReply, faultproxy.HoldRequest} {
 		c, proxy := throughProxy(t, 10*time.Second)
 		n := name(t)
@@ -83,7 +83,7 @@ func TestCancelledAcquireGivesItsGrantBack(t *testing.T) {
 }
 
 // Acquisitions on a slow link are canceled at random moments. Those that fail leave no grant.
-func TestAcquiresCancelledAtRandomEatNoPermit(t *testing.T) {
+func TestRandomlyCanceledAcquiresLeakNoPermit(t *testing.T) {
 	c, proxy := throughProxy(t, 10*time.Second)
 	proxy.SetLatency(time.Millisecond, 8*time.Millisecond)
 	l, watch := c.RateLimiter(name(t)), connect(t).RateLimiter(name(t))
@@ -115,7 +115,7 @@ func TestAcquiresCancelledAtRandomEatNoPermit(t *testing.T) {
 }
 
 // A missing reply is never reported as ErrNotAcquired.
-func TestAcquireWithoutServer(t *testing.T) {
+func TestMissingReplyIsNotReportedAsBusy(t *testing.T) {
 	c, proxy := throughProxy(t, 200*time.Millisecond, holdfast.WithCommandTimeout(500*time.Millisecond))
 	l := c.RateLimiter(name(t))
 	set(t, l, 1, time.Hour)
@@ -136,8 +136,8 @@ func TestAcquireWithoutServer(t *testing.T) {
 
 // After a long outage, the network delivers commands that were sent when it began. By then the record
 // of the client's requests has expired.
-func TestCopiesFromBeforeAnOutage(t *testing.T) {
-	for what, call := range map[string]func(context.Context, *rlimiter.Limiter) error{
+func TestDuplicatesFromBeforeAnOutageChangeNothing(t *testing.T) {
+	for desc, call := range map[string]func(context.Context, *rlimiter.Limiter) error{
 		"SetRate": func(ctx context.Context, l *rlimiter.Limiter) error {
 			return l.SetRate(ctx, rlimiter.Overall, 99, time.Hour)
 		},
@@ -147,7 +147,7 @@ func TestCopiesFromBeforeAnOutage(t *testing.T) {
 		},
 		"Delete": func(ctx context.Context, l *rlimiter.Limiter) error { _, err := l.Delete(ctx); return err },
 	} {
-		t.Run(what, func(t *testing.T) {
+		t.Run(desc, func(t *testing.T) {
 			const timeout = 300 * time.Millisecond
 			c, proxy := throughProxy(t, 100*time.Millisecond, holdfast.WithCommandTimeout(timeout))
 			l, watch := c.RateLimiter(name(t)), connect(t).RateLimiter(name(t))
@@ -173,7 +173,7 @@ func TestCopiesFromBeforeAnOutage(t *testing.T) {
 			require.NoError(t, rdb.Del(ctx, records...).Err())
 			before := rlimiter.Scripts(t)
 			close(arrives)
-			redistest.Eventually(t, prompt, func() bool { return rlimiter.Scripts(t) >= before+late.Hits()+never.Hits() }, "the late copies didn't run")
+			redistest.Eventually(t, prompt, func() bool { return rlimiter.Scripts(t) >= before+late.Hits()+never.Hits() }, "the delayed duplicates did not run")
 			require.EqualValues(t, 5, available(t, watch))
 		})
 	}

@@ -55,7 +55,7 @@ func TestLargeWindow(t *testing.T) {
 			}
 		}
 		acquire := func(n int64) func() { return func() { require.NoError(t, l.TryAcquire(ctx, n)) } }
-		for what, c := range map[string]struct {
+		for desc, c := range map[string]struct {
 			prepare func()
 			call    func()
 			free    int64 // afterwards
@@ -66,14 +66,14 @@ func TestLargeWindow(t *testing.T) {
 			"acquire, none has left":          {window(0, grants), acquire(7), rate - grants*each - 7},
 			"acquire all that there is":       {window(grants/2, grants/2), acquire(rate - grants/2*each), 0},
 			"give nearly all back":            {window(0, grants), func() { require.NoError(t, l.Release(ctx, each*(grants-10))) }, rate - 10*each},
-			"give back, a few are left":       {window(grants, 10), func() { require.NoError(t, l.Release(ctx, each*9)) }, rate - each},
+			"release, a few are left":         {window(grants, 10), func() { require.NoError(t, l.Release(ctx, each*9)) }, rate - each},
 			"look":                            {window(grants/2, grants/2), func() { available(t, l) }, rate - grants/2*each},
 			"change the rate":                 {window(0, grants), func() { require.NoError(t, l.UpdateRate(ctx, rlimiter.Overall, 2*rate, interval)) }, 2*rate - grants*each},
-			"set anew":                        {window(0, grants), func() { require.NoError(t, l.SetRate(ctx, rlimiter.Overall, 5, interval)) }, 5},
-			"refused, many have to leave":     {window(0, grants), func() { require.Greater(t, remaining(t, l.TryAcquire(ctx, rate)), interval/3) }, rate - grants*each},
+			"set again":                       {window(0, grants), func() { require.NoError(t, l.SetRate(ctx, rlimiter.Overall, 5, interval)) }, 5},
+			"busy, many have to leave":        {window(0, grants), func() { require.Greater(t, remaining(t, l.TryAcquire(ctx, rate)), interval/3) }, rate - grants*each},
 			"the server's clock was set back": {func() { window(0, grants)(); setBack(t, name(t), 24*time.Hour) }, func() { available(t, l) }, rate - grants*each},
 		} {
-			t.Run(fmt.Sprint(what, ", grants of ", each), func(t *testing.T) {
+			t.Run(fmt.Sprint(desc, ", grants of ", each), func(t *testing.T) {
 				took := rlimiter.Server().Busiest(t, limit, c.prepare, c.call)
 				t.Log(took)
 				require.Less(t, took, limit)

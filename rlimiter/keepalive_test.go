@@ -22,7 +22,7 @@ func setByOthers(t testing.TB, name string, rate int, interval, keepAlive time.D
 
 // A limiter that expired within its interval would forget its grants, and grant the whole rate again
 // once it was set again.
-func TestKeepAliveShorterThanTheInterval(t *testing.T) {
+func TestShortKeepAliveCannotExceedTheRate(t *testing.T) {
 	l, rdb := connect(t).RateLimiter(name(t)), rlimiter.Server().Client(t)
 	ctx := t.Context()
 	const interval, short = time.Hour, time.Minute
@@ -38,7 +38,7 @@ func TestKeepAliveShorterThanTheInterval(t *testing.T) {
 	require.NoError(t, l.Acquire(ctx, 1))
 	keys := []string{name(t), "{" + name(t) + "}:value", "{" + name(t) + "}:permits"}
 	for _, key := range keys {
-		require.GreaterOrEqual(t, rdb.PTTL(ctx, key).Val(), interval-prompt, "%s goes before its grants have left the window", key)
+		require.GreaterOrEqual(t, rdb.PTTL(ctx, key).Val(), interval-prompt, "%s expires before its grants have left the window", key)
 	}
 	// Other clients can still give it a short TTL, and set it again after it expires.
 	require.NoError(t, rdb.PExpire(ctx, name(t), short).Err())
@@ -52,7 +52,7 @@ func TestKeepAliveShorterThanTheInterval(t *testing.T) {
 }
 
 // A limiter whose keep-alive equals its interval does not expire while callers wait for the next permit.
-func TestKeepAliveAsLongAsTheInterval(t *testing.T) {
+func TestKeepAliveOfOneIntervalOutlastsWaiters(t *testing.T) {
 	a, b := connect(t).RateLimiter(name(t)), connect(t).RateLimiter(name(t))
 	const interval = 50 * time.Millisecond
 	set(t, a, 1, interval, rlimiter.KeepAlive(interval))
@@ -77,7 +77,7 @@ func TestKeepAliveAsLongAsTheInterval(t *testing.T) {
 }
 
 // An unsuccessful attempt also refreshes the expiry.
-func TestRefusalKeepsAlive(t *testing.T) {
+func TestBusyAttemptRefreshesKeepAlive(t *testing.T) {
 	l, rdb := connect(t).RateLimiter(name(t)), rlimiter.Server().Client(t)
 	ctx := t.Context()
 	set(t, l, 1, time.Minute, rlimiter.KeepAlive(time.Hour))

@@ -114,7 +114,7 @@ func TestRateIsSetOnce(t *testing.T) {
 
 // TryAcquire fails immediately and reports the wait, even if Wait allows a shorter one. A caller that
 // waits long enough succeeds with just one more command.
-func TestWaitIsWhatRedisSays(t *testing.T) {
+func TestWaitFollowsTheReportedTime(t *testing.T) {
 	p := connect(t, holdfast.WithPollFallback(time.Hour))
 	l := p.RateLimiter(name(t))
 	ctx := t.Context()
@@ -153,7 +153,7 @@ func TestNoDriftAfterIdle(t *testing.T) {
 
 // A client's waiters form a queue. Later ones do not overtake one that wants many permits, and only
 // the first sends requests.
-func TestLocalWaitersStandInLine(t *testing.T) {
+func TestLocalWaitersAreServedInOrder(t *testing.T) {
 	p := connect(t, holdfast.WithPollFallback(time.Hour))
 	l := p.RateLimiter(name(t))
 	ctx := t.Context()
@@ -195,7 +195,7 @@ func TestLocalWaitersStandInLine(t *testing.T) {
 	require.Less(t, p.sent.Count("evalsha")-before-mine, int64(60), "they stampeded")
 }
 
-func TestPerClient(t *testing.T) {
+func TestPerClientWindowsAreSeparate(t *testing.T) {
 	a, b := connect(t).RateLimiter(name(t)), connect(t).RateLimiter(name(t))
 	ctx := t.Context()
 	require.NoError(t, a.SetRate(ctx, rlimiter.PerClient, 2, time.Hour))
@@ -244,7 +244,7 @@ func TestUpdateKeepsTheWindow(t *testing.T) {
 }
 
 // Releases of hundreds of grants work, and so do numbers beyond 32 bits.
-func TestManyPermits(t *testing.T) {
+func TestLargeCountsAreExact(t *testing.T) {
 	l := connect(t).RateLimiter(name(t))
 	ctx := t.Context()
 	set(t, l, 350, time.Hour)
@@ -264,7 +264,7 @@ func TestManyPermits(t *testing.T) {
 }
 
 // A waiter returns an error when its limiter is deleted or its client is closed.
-func TestWaitersAreTold(t *testing.T) {
+func TestWaitersFailOnDeleteOrClose(t *testing.T) {
 	p := connect(t)
 	l, other := p.RateLimiter(name(t)), connect(t).RateLimiter(name(t))
 	ctx := t.Context()
@@ -285,11 +285,11 @@ func TestWaitersAreTold(t *testing.T) {
 
 	leaving, cancel := context.WithCancelCause(ctx)
 	done = waits(leaving)
-	why := errors.New("enough")
-	cancel(why)
+	cause := errors.New("enough")
+	cancel(cause)
 	err = <-done
 	require.ErrorIs(t, err, context.Canceled)
-	require.ErrorIs(t, err, why)
+	require.ErrorIs(t, err, cause)
 
 	done = waits(ctx)
 	require.NoError(t, p.Close())
@@ -300,7 +300,7 @@ func TestWaitersAreTold(t *testing.T) {
 
 // A key with another kind of value is left unchanged, and the error says what it holds. Likewise,
 // a limiter's name cannot be used for a lock, latch or semaphore.
-func TestNameHoldsSomethingElse(t *testing.T) {
+func TestForeignValueIsReportedAndKept(t *testing.T) {
 	c, rdb := connect(t), rlimiter.Server().Client(t)
 	ctx := t.Context()
 	hold, err := c.Lock(name(t) + "lock").Lock(ctx)
@@ -308,7 +308,7 @@ func TestNameHoldsSomethingElse(t *testing.T) {
 	defer func() { require.NoError(t, hold.Unlock(ctx)) }()
 	require.NoError(t, rdb.Set(ctx, name(t)+"string", "x", 0).Err())
 	require.NoError(t, rdb.HSet(ctx, name(t)+"hash", "rate", "many", "interval", "long").Err())
-	for kind, what := range map[string]string{
+	for kind, desc := range map[string]string{
 		"lock": "a hash that is not a rate limiter", "string": "a string", "hash": "a hash that is not a rate limiter",
 	} {
 		key := name(t) + kind
@@ -324,7 +324,7 @@ func TestNameHoldsSomethingElse(t *testing.T) {
 			l.UpdateRate(ctx, rlimiter.Overall, 1, time.Second), l.Acquire(ctx, 1), l.TryAcquire(ctx, 1), l.Release(ctx, 1),
 		} {
 			require.ErrorIs(t, err, holdfast.ErrInvalid, "%s %d", kind, i)
-			require.ErrorContains(t, err, what)
+			require.ErrorContains(t, err, desc)
 		}
 		_, err = l.Config(ctx)
 		require.ErrorIs(t, err, holdfast.ErrInvalid)
@@ -342,7 +342,7 @@ func TestNameHoldsSomethingElse(t *testing.T) {
 	require.True(t, there)
 }
 
-func TestBadInput(t *testing.T) {
+func TestBadInputIsRejected(t *testing.T) {
 	c := connect(t)
 	ctx := t.Context()
 	l := c.RateLimiter(name(t))
@@ -401,7 +401,7 @@ func TestBadInput(t *testing.T) {
 }
 
 // The new rate applies immediately, and earlier grants still count.
-func TestEnsureRate(t *testing.T) {
+func TestEnsureRateKeepsTheWindow(t *testing.T) {
 	l := connect(t).RateLimiter(name(t))
 	require.NoError(t, l.EnsureRate(t.Context(), rlimiter.Overall, 2, time.Hour))
 	require.NoError(t, l.Acquire(t.Context(), 2))
@@ -413,7 +413,7 @@ func TestEnsureRate(t *testing.T) {
 }
 
 // A limiter with a default needs neither TrySetRate nor an extra command.
-func TestDefaultRate(t *testing.T) {
+func TestDefaultRateNeedsNoSetup(t *testing.T) {
 	c := connect(t)
 	l := c.RateLimiter(name(t), rlimiter.Default(rlimiter.Overall, 2, time.Hour, rlimiter.KeepAlive(2*time.Hour)))
 	require.NoError(t, l.Acquire(t.Context(), 1))

@@ -99,13 +99,13 @@ func (b *bench) state() string {
 }
 
 // Duplicates of a request do not change the window, whenever they arrive.
-func TestCopiesOfRequests(t *testing.T) {
+func TestDuplicateRequestsChangeNothing(t *testing.T) {
 	b := newBench(t)
 	rate := func(mode string, k Kind, n int64, keep time.Duration) numbered.Operation {
 		return b.setRate(mode, Config{Kind: k, Rate: n, Interval: time.Hour, KeepAlive: keep})
 	}
 	take := func(n int64) numbered.Operation { return b.acquireOp(n, newMember(n)) }
-	const refused = -1 // with a time
+	const busy = -1 // with a time
 	for _, s := range []struct {
 		name  string
 		step  numbered.Operation
@@ -118,28 +118,28 @@ func TestCopiesOfRequests(t *testing.T) {
 		{"try to set", rate("try", Overall, 5, 0), 1, "[5 0] 0s [ 0 0] [ 0 0]"},
 		{"try to set again", rate("try", PerClient, 7, 0), 0, "[5 0] 0s [ 0 0] [ 0 0]"},
 		{"take 2", take(2), granted, "[5 0] 0s [3 1 2] [ 0 0]"},
-		{"take 4, too many", take(4), refused, "[5 0] 0s [3 1 2] [ 0 0]"},
+		{"take 4, too many", take(4), busy, "[5 0] 0s [3 1 2] [ 0 0]"},
 		{"take 6, never", take(6), codeAboveRate, "[5 0] 0s [3 1 2] [ 0 0]"},
 		{"take 3", take(3), granted, "[5 0] 0s [0 2 5] [ 0 0]"},
-		{"take 1, too many", take(1), refused, "[5 0] 0s [0 2 5] [ 0 0]"},
+		{"take 1, too many", take(1), busy, "[5 0] 0s [0 2 5] [ 0 0]"},
 		{"give 1 back, a part of a grant", operation("release", 1), 1, "[5 0] 0s [1 2 4] [ 0 0]"},
 		{"give 3 back, a grant and a part", operation("release", 3), 1, "[5 0] 0s [4 1 1] [ 0 0]"},
 		{"give back more than there is", operation("release", 9), 1, "[5 0] 0s [5 0 0] [ 0 0]"},
 		{"take all", take(5), granted, "[5 0] 0s [0 1 5] [ 0 0]"},
 		{"raise", rate("update", Overall, 8, 2*time.Hour), 1, "[8 0] 2h0m0s [3 1 5] [ 0 0]"},
 		{"lower", rate("update", Overall, 4, 3*time.Hour), 1, "[4 0] 3h0m0s [-1 1 5] [ 0 0]"},
-		{"take 1 after lowering", take(1), refused, "[4 0] 3h0m0s [-1 1 5] [ 0 0]"},
+		{"take 1 after lowering", take(1), busy, "[4 0] 3h0m0s [-1 1 5] [ 0 0]"},
 		{"per client", rate("set", PerClient, 3, 0), 1, "[3 1] 0s [-1 1 5] [ 0 0]"},
 		{"take 1 per client", take(1), granted, "[3 1] 0s [-1 1 5] [2 1 1]"},
 		{"expire", operation("expire", 60_000), 1, "[3 1] 1m0s [-1 1 5] [2 1 1]"},
 		{"clear", rate("set", PerClient, 2, 0), 1, "[2 1] 1m0s [-1 1 5] [ 0 0]"},
 		{"delete", operation("delete"), 1, "[<nil> <nil>] 0s [ 0 0] [ 0 0]"},
 		{"delete nothing", operation("delete"), 0, "[<nil> <nil>] 0s [ 0 0] [ 0 0]"},
-		{"set anew", rate("try", Overall, 2, 0), 1, "[2 0] 0s [ 0 0] [ 0 0]"},
+		{"set again", rate("try", Overall, 2, 0), 1, "[2 0] 0s [ 0 0] [ 0 0]"},
 		{"take 1", take(1), granted, "[2 0] 0s [1 1 1] [ 0 0]"},
 	} {
 		reply := b.run(s.step)
-		if s.reply == refused {
+		if s.reply == busy {
 			require.InDelta(t, time.Hour.Milliseconds(), reply-codeBusyBase, 60000, s.name)
 		} else {
 			require.Equal(t, s.reply, reply, s.name)
@@ -149,7 +149,7 @@ func TestCopiesOfRequests(t *testing.T) {
 }
 
 // A duplicate that arrives after its grant has left the window acquires nothing.
-func TestLateCopyAfterTheInterval(t *testing.T) {
+func TestDuplicateAfterTheIntervalAcquiresNothing(t *testing.T) {
 	b := newBench(t)
 	b.run(b.setRate("try", Config{Rate: 3, Interval: 50 * time.Millisecond}))
 	require.EqualValues(t, granted, b.acquire(3))
@@ -159,7 +159,7 @@ func TestLateCopyAfterTheInterval(t *testing.T) {
 }
 
 // An undo removes its own grant and nothing else, even if the rate has changed or the grant was never made.
-func TestUndoneAcquisition(t *testing.T) {
+func TestUndoRemovesOnlyItsOwnGrant(t *testing.T) {
 	for _, ran := range []bool{false, true} {
 		for _, kind := range []Kind{Overall, PerClient} {
 			t.Run(fmt.Sprint("ran=", ran, "/", kind), func(t *testing.T) {
@@ -221,7 +221,7 @@ func TestWireLayout(t *testing.T) {
 
 // Redisson releases permits by raising only the value, without limit, and can leave the value out of
 // step with the rate. Neither may admit too many callers or block them forever.
-func TestValueThatDoesNotFitTheGrants(t *testing.T) {
+func TestInconsistentValueIsRecounted(t *testing.T) {
 	b := newBench(t)
 	ctx := t.Context()
 	b.run(b.setRate("try", Config{Rate: 5, Interval: time.Hour}))

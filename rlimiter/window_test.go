@@ -35,7 +35,7 @@ func (w *window) free(at int64) int64 {
 }
 
 // release removes the newest n permits that are in the window at that time.
-func (w *window) giveBack(at, n int64) {
+func (w *window) release(at, n int64) {
 	for i := len(w.grants) - 1; i >= 0 && n > 0 && w.grants[i].At >= at-w.interval; i-- {
 		back := min(n, w.grants[i].N)
 		w.grants[i].N -= back
@@ -83,10 +83,10 @@ func TestWindowAgainstAModel(t *testing.T) {
 			}
 			refused++
 			due := remaining(t, err).Milliseconds()
-			require.Less(t, w.free(before), n, "refused what is free")
+			require.Less(t, w.free(before), n, "busy although permits are free")
 			require.Positive(t, due)
-			require.Less(t, w.free(before+due-1), n, "told to wait longer than it takes")
-			require.GreaterOrEqual(t, w.free(after+due), n, "told to come back too early")
+			require.Less(t, w.free(before+due-1), n, "the reported wait is too long")
+			require.GreaterOrEqual(t, w.free(after+due), n, "the reported wait is too short")
 		case p < 85:
 			given++
 			n := 1 + rng.Int64N(6)
@@ -96,7 +96,7 @@ func TestWindowAgainstAModel(t *testing.T) {
 				// The model cannot tell which grants were still in the window, so read them from Redis.
 				w.grants = slices.DeleteFunc(rlimiter.Grants(t, name(t)), func(g rlimiter.Grant) bool { return g.At < at-interval })
 			} else {
-				w.giveBack(after, n)
+				w.release(after, n)
 			}
 		case p < 90:
 			w.rate = 8 + rng.Int64N(rate)

@@ -17,14 +17,14 @@ import (
 // connect makes a client on the shared server, closed with the test.
 func connect(t testing.TB, opts ...holdfast.Option) *holdfast.Client {
 	t.Helper()
-	c, err := holdfast.New(look(t), opts...)
+	c, err := holdfast.New(plainClient(t), opts...)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	return c
 }
 
 // plainClient returns a go-redis client on the shared server.
-func look(t testing.TB) *redis.Client {
+func plainClient(t testing.TB) *redis.Client {
 	t.Helper()
 	opts, err := redis.ParseURL(rrwlock.URL())
 	require.NoError(t, err)
@@ -43,7 +43,7 @@ func TestContract(t *testing.T) {
 			locks := make(map[rrwlock.Locker]*rrwlock.RWLock)
 			clients := make(map[rrwlock.Locker]*holdfast.Client)
 			k := locktest.Kind{
-				Redis: look(t),
+				Redis: plainClient(t),
 				New: func(t *testing.T, lease time.Duration) func(string) rrwlock.Locker {
 					c := connect(t, holdfast.WithLease(lease))
 					return func(name string) rrwlock.Locker {

@@ -32,7 +32,7 @@ func sending(t testing.TB, file string) faultproxy.Match {
 // so that no command gets NOSCRIPT.
 func connectVia(t testing.TB, readTimeout time.Duration, opts ...holdfast.Option) (*faultproxy.Proxy, *holdfast.Client) {
 	t.Helper()
-	rdb := look(t)
+	rdb := plainClient(t)
 	for _, text := range rrwlock.Sources() {
 		require.NoError(t, rdb.ScriptLoad(t.Context(), text).Err())
 	}
@@ -52,12 +52,12 @@ var sides = map[string]func(*rrwlock.RWLock) rrwlock.Locker{
 }
 
 // A caller that cancels while its grant is in flight leaves nothing behind.
-func TestCallerLeavesDuringTheGrant(t *testing.T) {
+func TestCancelDuringGrantLeavesNothing(t *testing.T) {
 	for mode, side := range sides {
 		t.Run(mode, func(t *testing.T) {
 			p, c := connectVia(t, time.Minute)
-			answer := make(chan struct{})
-			granted := p.Add(faultproxy.Rule{Match: sending(t, "acquire.lua"), Times: 1, Do: faultproxy.HoldReply(answer)})
+			sendReply := make(chan struct{})
+			granted := p.Add(faultproxy.Rule{Match: sending(t, "acquire.lua"), Times: 1, Do: faultproxy.HoldReply(sendReply)})
 			ctx, cancel := context.WithCancel(t.Context())
 			call := locking(ctx, side(c.RWLock(t.Name())))
 			<-granted.Done()
@@ -66,15 +66,15 @@ func TestCallerLeavesDuringTheGrant(t *testing.T) {
 			r := <-call
 			require.ErrorIs(t, r.err, context.Canceled)
 			require.Nil(t, r.hold)
-			close(answer)
-			nothingLeft(t, look(t), t.Name())
+			close(sendReply)
+			nothingLeft(t, plainClient(t), t.Name())
 		})
 	}
 }
 
 // A waiter that is notified of a release while its attempt is in flight retries immediately, because
 // the reply is older than the notification.
-func TestReleaseWhileAWaiterAsks(t *testing.T) {
+func TestReleaseDuringAttemptCausesRetry(t *testing.T) {
 	p, c := connectVia(t, time.Minute, holdfast.WithPollFallback(time.Hour))
 	blocker := connect(t)
 	held, err := blocker.RWLock(t.Name()).Write().Lock(t.Context())
@@ -92,16 +92,16 @@ func TestReleaseWhileAWaiterAsks(t *testing.T) {
 	}()
 	redistest.Eventually(t, prompt, func() bool { return listeners(t, "*"+t.Name()+"-mark*") == 1 }, "the mark has a waiter")
 
-	answer := make(chan struct{})
+	sendReply := make(chan struct{})
 	first := p.Add(faultproxy.Rule{Match: sending(t, "acquire.lua"), Times: 1})
-	second := p.Add(faultproxy.Rule{Match: sending(t, "acquire.lua"), Times: 1, Do: faultproxy.HoldReply(answer)})
+	second := p.Add(faultproxy.Rule{Match: sending(t, "acquire.lua"), Times: 1, Do: faultproxy.HoldReply(sendReply)})
 	call := locking(t.Context(), c.RWLock(t.Name()).Read())
 	<-first.Done()
 	<-second.Done() // sent once the subscription is confirmed
 	require.NoError(t, held.Unlock(t.Context()))
 	require.NoError(t, marked.Unlock(t.Context()))
 	require.NoError(t, <-mark) // same connection, so the notification has arrived too
-	close(answer)
+	close(sendReply)
 	select {
 	case r := <-call:
 		require.NoError(t, r.err)
@@ -114,7 +114,7 @@ func TestReleaseWhileAWaiterAsks(t *testing.T) {
 // listeners returns how many channels that match a pattern have subscribers.
 func listeners(t testing.TB, pattern string) int {
 	t.Helper()
-	channels, err := look(t).PubSubChannels(t.Context(), pattern).Result()
+	channels, err := plainClient(t).PubSubChannels(t.Context(), pattern).Result()
 	require.NoError(t, err)
 	return len(channels)
 }
@@ -135,7 +135,7 @@ func TestLostRepliesCountOnce(t *testing.T) {
 				}
 				for i := range 2 {
 					lose([]string{"acquire.lua", "update.lua"}[i])
-					take(t, l, ctx)
+					mustLock(t, l, ctx)
 					require.Equal(t, i+1, count(t, l, ctx))
 				}
 				for i := range 2 {
@@ -144,7 +144,7 @@ func TestLostRepliesCountOnce(t *testing.T) {
 					require.Equal(t, 1-i, count(t, l, ctx))
 				}
 				require.ErrorIs(t, l.Unlock(ctx), holdfast.ErrNotHeld)
-				nothingLeft(t, look(t), t.Name())
+				nothingLeft(t, plainClient(t), t.Name())
 			})
 		}
 	}
@@ -157,59 +157,59 @@ func TestReadersAreRenewedOneByOne(t *testing.T) {
 	writer := connect(t).RWLock(t.Name()).Write()
 	var holds []*rrwlock.Hold
 	for i := range 50 {
-		holds = append(holds, take(t, clients[i%2].RWLock(t.Name()).Read(), as(t, fmt.Sprint(i))))
+		holds = append(holds, mustLock(t, clients[i%2].RWLock(t.Name()).Read(), as(t, fmt.Sprint(i))))
 	}
-	refused(t, writer, as(t, "w"), rrwlock.Wait(lease*3/2))
+	requireBusy(t, writer, as(t, "w"), rrwlock.Wait(lease*3/2))
 	for i, h := range holds {
 		require.NoError(t, h.Context().Err(), i)
 		unlock(t, h)
 		require.ErrorIs(t, h.Unlock(t.Context()), holdfast.ErrNotHeld)
 		if i < len(holds)-1 {
-			refused(t, writer, as(t, "w"))
+			requireBusy(t, writer, as(t, "w"))
 		}
 	}
-	unlock(t, got(t, locking(as(t, "w"), writer), "the last reader is gone"))
-	nothingLeft(t, look(t), t.Name())
+	unlock(t, awaitHold(t, locking(as(t, "w"), writer), "the last reader is gone"))
+	nothingLeft(t, plainClient(t), t.Name())
 }
 
 // A dead reader expires with its lease, however long others keep reading.
-func TestCrashedReaderGoesWithinItsLease(t *testing.T) {
+func TestCrashedReaderExpiresWithItsLease(t *testing.T) {
 	const lease = time.Second
 	dead, live := connect(t, holdfast.WithLease(lease)), connect(t, holdfast.WithLease(never))
-	rw, rdb := live.RWLock(t.Name()), look(t)
-	crashed := take(t, dead.RWLock(t.Name()).Read(), as(t, "crashed"))
-	h := take(t, rw.Read(), as(t, "live"))
+	rw, rdb := live.RWLock(t.Name()), plainClient(t)
+	crashed := mustLock(t, dead.RWLock(t.Name()).Read(), as(t, "crashed"))
+	h := mustLock(t, rw.Read(), as(t, "live"))
 	require.NoError(t, dead.Close()) // held locks are left to expire
 	key := "{" + t.Name() + "}:" + crashed.Owner() + ":rwlock_timeout:1"
 	redistest.Eventually(t, prompt, func() bool { return rdb.Exists(t.Context(), key).Val() == 0 }, "its own lease ends")
-	refused(t, connect(t).RWLock(t.Name()).Write(), as(t, "w"))
+	requireBusy(t, connect(t).RWLock(t.Name()).Write(), as(t, "w"))
 	require.NoError(t, h.Context().Err())
 	unlock(t, h)
-	unlock(t, take(t, connect(t).RWLock(t.Name()).Write(), as(t, "w"))) // at once
+	unlock(t, mustLock(t, connect(t).RWLock(t.Name()).Write(), as(t, "w"))) // at once
 	nothingLeft(t, rdb, t.Name())
 }
 
 // Nothing is published when a dead reader expires, so the waiter relies on the reported TTL.
 func TestWriterWaitsOutADeadReader(t *testing.T) {
 	const lease = 3 * time.Second
-	dead, c := connect(t, holdfast.WithLease(lease)), silent(t)
-	take(t, dead.RWLock(t.Name()).Read(), as(t, "crashed"))
+	dead, c := connect(t, holdfast.WithLease(lease)), connectNoPoll(t)
+	mustLock(t, dead.RWLock(t.Name()).Read(), as(t, "crashed"))
 	w := locking(as(t, "w"), c.RWLock(t.Name()).Write())
-	waiting(t, look(t), t.Name(), "writers", 1)
+	waiting(t, plainClient(t), t.Name(), "writers", 1)
 	require.NoError(t, dead.Close())
-	unlock(t, gotWithin(t, lease+prompt, w, "the lease is over"))
-	nothingLeft(t, look(t), t.Name())
+	unlock(t, awaitHoldWithin(t, lease+prompt, w, "the lease is over"))
+	nothingLeft(t, plainClient(t), t.Name())
 }
 
 // A read hold is lost when its own key is missing, even though the hash still exists.
-func TestLostReadHoldIsTold(t *testing.T) {
-	c, other, rdb := connect(t, holdfast.WithLease(3*time.Second)), connect(t), look(t)
-	a, b := take(t, c.RWLock(t.Name()).Read(), as(t, "a")), take(t, other.RWLock(t.Name()).Read(), as(t, "b"))
+func TestLostReadHoldIsReported(t *testing.T) {
+	c, other, rdb := connect(t, holdfast.WithLease(3*time.Second)), connect(t), plainClient(t)
+	a, b := mustLock(t, c.RWLock(t.Name()).Read(), as(t, "a")), mustLock(t, other.RWLock(t.Name()).Read(), as(t, "b"))
 	require.NoError(t, rdb.Del(t.Context(), "{"+t.Name()+"}:"+a.Owner()+":rwlock_timeout:1").Err())
 	select {
 	case <-a.Context().Done():
 	case <-time.After(prompt):
-		require.FailNow(t, "not told")
+		require.FailNow(t, "not notified")
 	}
 	require.ErrorIs(t, context.Cause(a.Context()), holdfast.ErrLost)
 	require.NoError(t, b.Context().Err())
@@ -218,12 +218,12 @@ func TestLostReadHoldIsTold(t *testing.T) {
 }
 
 // Shutdown releases both modes, and waiters leave no tickets.
-func TestShutdownGivesBack(t *testing.T) {
-	c, rdb := connect(t, holdfast.WithLease(never)), look(t)
-	other := silent(t)
+func TestShutdownReleasesBothModes(t *testing.T) {
+	c, rdb := connect(t, holdfast.WithLease(never)), plainClient(t)
+	other := connectNoPoll(t)
 	rw := c.RWLock(t.Name())
-	take(t, rw.Write(), as(t, "a"))
-	take(t, rw.Read(), as(t, "a"))
+	mustLock(t, rw.Write(), as(t, "a"))
+	mustLock(t, rw.Read(), as(t, "a"))
 	w, r := locking(as(t, "b"), rw.Write()), locking(as(t, "c"), rw.Read())
 	waiting(t, rdb, t.Name(), "writers", 1)
 	waiting(t, rdb, t.Name(), "readers", 1)
@@ -231,6 +231,6 @@ func TestShutdownGivesBack(t *testing.T) {
 	require.NoError(t, c.Shutdown(t.Context()))
 	require.ErrorIs(t, (<-w).err, holdfast.ErrClosed)
 	require.ErrorIs(t, (<-r).err, holdfast.ErrClosed)
-	unlock(t, got(t, after, "it was all released"))
+	unlock(t, awaitHold(t, after, "it was all released"))
 	nothingLeft(t, rdb, t.Name())
 }

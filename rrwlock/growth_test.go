@@ -16,7 +16,7 @@ import (
 )
 
 // addReadersScript adds readers, each from a different client.
-var crowdScript = redis.NewScript(`
+var addReadersScript = redis.NewScript(`
 redis.call('HSET', KEYS[1], 'mode', 'read')
 for i = ARGV[1], ARGV[2] do
   local holder = string.format('client%d:x:1', i)
@@ -27,10 +27,10 @@ redis.call('PEXPIRE', KEYS[1], 60000)
 return 0`)
 
 // addReaders adds the readers first to last, with the given TTL.
-func crowd(b *scripttest.Scripts, first, last int, life time.Duration) {
+func addReaders(b *scripttest.Scripts, first, last int, ttl time.Duration) {
 	const atOnce = 1000 // or a slow server is busy for long
 	for ; first <= last; first += atOnce {
-		err := crowdScript.Run(context.Background(), b.Redis, []string{b.Key}, first, min(first+atOnce-1, last), life.Milliseconds()).Err()
+		err := addReadersScript.Run(context.Background(), b.Redis, []string{b.Key}, first, min(first+atOnce-1, last), ttl.Milliseconds()).Err()
 		require.NoError(b.T, err)
 	}
 }
@@ -39,23 +39,23 @@ func crowd(b *scripttest.Scripts, first, last int, life time.Duration) {
 func TestCrowdOfReadersCostsNothing(t *testing.T) {
 	const readers, limit = 4000, 2 * time.Millisecond
 	b := newBench(t)
-	one := has("client500:x:1", 1, s60, 0, 0)
+	one := holding("client500:x:1", 1, s60, 0, 0)
 	detached := lock.Args{HolderID: one.HolderID, ToHolderID: "h:detached:0", Reads: 1, ReadLease: s60}
-	for what, c := range map[string]struct {
+	for desc, c := range map[string]struct {
 		make   func(lock.Args) script.Call
 		state  lock.Args
 		answer int64
 	}{
 		"one leaves":       {readKind.Release, one, scripttest.Done},
-		"one enters":       {readKind.Acquire, has("new:x:1", 1, s60, 0, 0), scripttest.Done},
-		"one enters again": {readKind.Update, numbered(2, one), scripttest.Done},
+		"one enters":       {readKind.Acquire, holding("new:x:1", 1, s60, 0, 0), scripttest.Done},
+		"one enters again": {readKind.Update, withSeq(2, one), scripttest.Done},
 		"one detaches":     {readKind.Transfer, detached, scripttest.Done},
-		"one can't write":  {writeKind.Acquire, has("new:x:1", 0, 0, 1, s60), scripttest.Taken},
+		"one can't write":  {writeKind.Acquire, holding("new:x:1", 0, 0, 1, s60), scripttest.Taken},
 	} {
-		t.Run(what, func(t *testing.T) {
+		t.Run(desc, func(t *testing.T) {
 			took := server.Busiest(t, limit, func() {
 				b.Clear()
-				crowd(b, 1, readers, time.Minute)
+				addReaders(b, 1, readers, time.Minute)
 			}, func() { require.Equal(t, c.answer, b.Run(c.make, c.state, time.Minute)[0]) })
 			t.Log(took)
 			require.Less(t, took, limit)
@@ -64,15 +64,15 @@ func TestCrowdOfReadersCostsNothing(t *testing.T) {
 }
 
 // All but one of many readers have died. The live one blocks writers, but only while it holds the lock.
-func TestLastReaderOfACrowdThatDied(t *testing.T) {
+func TestLastLiveReaderBlocksWriters(t *testing.T) {
 	b := newBench(t)
-	crowd(b, 2, 500, time.Millisecond)
-	crowd(b, 1, 1, time.Minute)
+	addReaders(b, 2, 500, time.Millisecond)
+	addReaders(b, 1, 1, time.Minute)
 	last := keys.Suffixed(b.Key, "client500:x:1:rwlock_timeout:1")
 	redistest.Eventually(t, 10*time.Second, func() bool { return b.Redis.Exists(t.Context(), last).Val() == 0 }, "they die")
-	writer := has("new:x:1", 0, 0, 1, s60)
+	writer := holding("new:x:1", 0, 0, 1, s60)
 	require.EqualValues(t, scripttest.Taken, b.Run(writeKind.Acquire, writer, time.Minute)[0])
-	require.EqualValues(t, scripttest.Done, b.Run(readKind.Release, has("client1:x:1", 0, 0, 0, 0), time.Minute)[0])
+	require.EqualValues(t, scripttest.Done, b.Run(readKind.Release, holding("client1:x:1", 0, 0, 0, 0), time.Minute)[0])
 	require.Equal(t, "free | |", b.Look())
 	require.EqualValues(t, scripttest.Done, b.Run(writeKind.Acquire, writer, time.Minute)[0])
 }

@@ -59,7 +59,7 @@ type modelHold struct {
 // Three owners in three clients make random calls, and occasionally a lease expires or the lock is
 // force-unlocked. Every grant, busy reply, hold and loss must match the model.
 func TestAgainstModel(t *testing.T) {
-	rdb := look(t)
+	rdb := plainClient(t)
 	for round := range 12 {
 		seed := rand.Uint64()
 		t.Run(fmt.Sprint(round), func(t *testing.T) {
@@ -84,9 +84,9 @@ func TestAgainstModel(t *testing.T) {
 					}
 				}
 			}
-			acquire := func(o, mode string, l rrwlock.Locker, ask func(string) error) string {
+			acquire := func(o, mode string, l rrwlock.Locker, attempt func(string) error) string {
 				h, err := l.TryLock(as(t, o))
-				want := ask(o)
+				want := attempt(o)
 				if !errors.Is(err, want) {
 					require.Failf(t, "differs from the model", "%s %ss: %v, want %v", o, mode, err, want)
 				}
@@ -171,7 +171,7 @@ func TestAgainstModel(t *testing.T) {
 				}
 			}
 			// Dead readers whose keys were deleted may remain. They block nobody.
-			unlock(t, take(t, locks["a"].Write(), t.Context()))
+			unlock(t, mustLock(t, locks["a"].Write(), t.Context()))
 			nothingLeft(t, rdb, name)
 		})
 	}

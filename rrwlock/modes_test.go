@@ -25,7 +25,7 @@ const (
 func as(t testing.TB, id string) context.Context { return holdfast.WithOwnerID(t.Context(), id) }
 
 // connectNoPoll returns a client that never polls.
-func silent(t testing.TB) *holdfast.Client {
+func connectNoPoll(t testing.TB) *holdfast.Client {
 	return connect(t, holdfast.WithLease(never), holdfast.WithPollFallback(never))
 }
 
@@ -45,19 +45,19 @@ func locking(ctx context.Context, l rrwlock.Locker, opts ...rrwlock.Option) <-ch
 }
 
 // awaitHold waits for a call to return a hold.
-func got(t testing.TB, c <-chan result, what string) *rrwlock.Hold {
+func awaitHold(t testing.TB, c <-chan result, desc string) *rrwlock.Hold {
 	t.Helper()
-	return gotWithin(t, prompt, c, what)
+	return awaitHoldWithin(t, prompt, c, desc)
 }
 
-func gotWithin(t testing.TB, d time.Duration, c <-chan result, what string) *rrwlock.Hold {
+func awaitHoldWithin(t testing.TB, d time.Duration, c <-chan result, desc string) *rrwlock.Hold {
 	t.Helper()
 	select {
 	case r := <-c:
-		require.NoError(t, r.err, what)
+		require.NoError(t, r.err, desc)
 		return r.hold
 	case <-time.After(d):
-		require.FailNow(t, "not promptly: "+what)
+		require.FailNow(t, "not promptly: "+desc)
 		return nil
 	}
 }
@@ -84,14 +84,14 @@ func count(t testing.TB, l rrwlock.Locker, ctx context.Context) int {
 	return n
 }
 
-func take(t testing.TB, l rrwlock.Locker, ctx context.Context, opts ...rrwlock.Option) *rrwlock.Hold {
+func mustLock(t testing.TB, l rrwlock.Locker, ctx context.Context, opts ...rrwlock.Option) *rrwlock.Hold {
 	t.Helper()
 	h, err := l.TryLock(ctx, opts...)
 	require.NoError(t, err)
 	return h
 }
 
-func refused(t testing.TB, l rrwlock.Locker, ctx context.Context, opts ...rrwlock.Option) {
+func requireBusy(t testing.TB, l rrwlock.Locker, ctx context.Context, opts ...rrwlock.Option) {
 	t.Helper()
 	_, err := l.TryLock(ctx, opts...)
 	require.ErrorIs(t, err, holdfast.ErrNotAcquired)
@@ -118,77 +118,77 @@ func nothingLeft(t testing.TB, rdb *redis.Client, name string) {
 
 func TestModes(t *testing.T) {
 	rw, other := connect(t).RWLock(t.Name()), connect(t).RWLock(t.Name())
-	a := take(t, rw.Read(), as(t, "a"))
-	b := take(t, other.Read(), as(t, "b"))
+	a := mustLock(t, rw.Read(), as(t, "a"))
+	b := mustLock(t, other.Read(), as(t, "b"))
 	require.True(t, locked(t, rw.Read()))
 	require.False(t, locked(t, rw.Write()))
-	again := take(t, rw.Read(), as(t, "a"))
+	again := mustLock(t, rw.Read(), as(t, "a"))
 	require.Equal(t, 2, count(t, rw.Read(), as(t, "a")))
 	require.Zero(t, count(t, rw.Write(), as(t, "a")))
-	refused(t, other.Write(), as(t, "c"))
+	requireBusy(t, other.Write(), as(t, "c"))
 	unlock(t, a)
 	unlock(t, b)
-	refused(t, other.Write(), as(t, "c"))
+	requireBusy(t, other.Write(), as(t, "c"))
 	require.Equal(t, 1, count(t, rw.Read(), as(t, "a")))
 	require.NoError(t, again.Context().Err())
 	unlock(t, again)
 
-	w := take(t, other.Write(), as(t, "c"))
+	w := mustLock(t, other.Write(), as(t, "c"))
 	require.ErrorIs(t, rw.Write().Unlock(as(t, "a")), holdfast.ErrNotHeld)
 	require.Zero(t, count(t, other.Read(), as(t, "c")))
 	require.True(t, strings.Contains(w.Owner(), ":c:"), w.Owner())
 	require.True(t, locked(t, rw.Write()))
 	require.False(t, locked(t, rw.Read()))
-	refused(t, rw.Read(), as(t, "a"))
+	requireBusy(t, rw.Read(), as(t, "a"))
 	unlock(t, w)
-	nothingLeft(t, look(t), t.Name())
+	nothingLeft(t, plainClient(t), t.Name())
 }
 
 // The writer takes a read hold and releases its write hold. Waiting readers are woken immediately.
-func TestDowngradeLetsReadersIn(t *testing.T) {
-	c1, c2 := silent(t), silent(t)
+func TestDowngradeWakesReaders(t *testing.T) {
+	c1, c2 := connectNoPoll(t), connectNoPoll(t)
 	rw, other := c1.RWLock(t.Name()), c2.RWLock(t.Name())
-	w := take(t, rw.Write(), as(t, "a"))
-	r := take(t, rw.Read(), as(t, "a")) // not w.Context(), which ends with w
+	w := mustLock(t, rw.Write(), as(t, "a"))
+	r := mustLock(t, rw.Read(), as(t, "a")) // not w.Context(), which ends with w
 	calls := []<-chan result{locking(as(t, "b"), other.Read()), locking(as(t, "c"), rw.Read())}
-	waiting(t, look(t), t.Name(), "readers", 2)
+	waiting(t, plainClient(t), t.Name(), "readers", 2)
 	unlock(t, w)
 	require.True(t, locked(t, rw.Read()))
 	for _, c := range calls {
-		unlock(t, got(t, c, "a reader goes in beside the writer that was"))
+		unlock(t, awaitHold(t, c, "a reader joins the downgraded writer"))
 	}
 	require.NoError(t, r.Context().Err())
 	_, err := rw.Write().TryLock(r.Context())
 	require.ErrorIs(t, err, holdfast.ErrUpgrade, "it is a reader now")
 	unlock(t, r)
-	nothingLeft(t, look(t), t.Name())
+	nothingLeft(t, plainClient(t), t.Name())
 }
 
 // A write hold expires with its lease, in Redis too, however long its owner keeps reading.
-func TestWriterReadsLongerThanItWrites(t *testing.T) {
-	rw, other := silent(t).RWLock(t.Name()), silent(t).RWLock(t.Name())
-	w := take(t, rw.Write(), as(t, "a"), rrwlock.Lease(500*time.Millisecond))
-	r := take(t, rw.Read(), as(t, "a"))
-	unlock(t, got(t, locking(as(t, "b"), other.Read()), "the write lease is over"))
+func TestWriteLeaseExpiresWhileOwnerReads(t *testing.T) {
+	rw, other := connectNoPoll(t).RWLock(t.Name()), connectNoPoll(t).RWLock(t.Name())
+	w := mustLock(t, rw.Write(), as(t, "a"), rrwlock.Lease(500*time.Millisecond))
+	r := mustLock(t, rw.Read(), as(t, "a"))
+	unlock(t, awaitHold(t, locking(as(t, "b"), other.Read()), "the write lease is over"))
 	require.ErrorIs(t, w.Unlock(t.Context()), holdfast.ErrLost)
 	require.NoError(t, r.Context().Err())
-	refused(t, other.Write(), as(t, "b"))
+	requireBusy(t, other.Write(), as(t, "b"))
 	unlock(t, r)
-	nothingLeft(t, look(t), t.Name())
+	nothingLeft(t, plainClient(t), t.Name())
 }
 
 // A writer can release its read hold and keep its write hold.
-func TestWriterReads(t *testing.T) {
+func TestWriterCanAlsoRead(t *testing.T) {
 	rw, other := connect(t).RWLock(t.Name()), connect(t).RWLock(t.Name())
 	out := func() {
 		t.Helper()
-		refused(t, other.Read(), as(t, "b"))
-		refused(t, other.Write(), as(t, "b"))
+		requireBusy(t, other.Read(), as(t, "b"))
+		requireBusy(t, other.Write(), as(t, "b"))
 	}
 	ctx := as(t, "a")
 	for range 2 {
-		take(t, rw.Write(), ctx)
-		take(t, rw.Read(), ctx)
+		mustLock(t, rw.Write(), ctx)
+		mustLock(t, rw.Read(), ctx)
 	}
 	out()
 	for range 2 {
@@ -201,14 +201,14 @@ func TestWriterReads(t *testing.T) {
 		require.NoError(t, rw.Write().Unlock(ctx))
 	}
 	require.ErrorIs(t, rw.Write().Unlock(ctx), holdfast.ErrNotHeld)
-	nothingLeft(t, look(t), t.Name())
+	nothingLeft(t, plainClient(t), t.Name())
 }
 
 // A reader's attempt to write fails immediately, even if other callers of its client are queued.
-func TestUpgradeIsRefusedAtOnce(t *testing.T) {
-	c := silent(t)
-	rw, rdb := c.RWLock(t.Name()), look(t)
-	r := take(t, rw.Read(), as(t, "a"))
+func TestUpgradeFailsImmediately(t *testing.T) {
+	c := connectNoPoll(t)
+	rw, rdb := c.RWLock(t.Name()), plainClient(t)
+	r := mustLock(t, rw.Read(), as(t, "a"))
 	first := locking(as(t, "b"), rw.Write())
 	waiting(t, rdb, t.Name(), "writers", 1)
 	second := locking(as(t, "c"), rw.Write())
@@ -228,18 +228,18 @@ func TestUpgradeIsRefusedAtOnce(t *testing.T) {
 	}
 	require.NoError(t, r.Context().Err())
 	unlock(t, r)
-	unlock(t, got(t, first, "the writer that waited"))
-	unlock(t, got(t, second, "the one behind it"))
+	unlock(t, awaitHold(t, first, "the writer that waited"))
+	unlock(t, awaitHold(t, second, "the one behind it"))
 	nothingLeft(t, rdb, t.Name())
 }
 
 // Read holds can be released in any order. Each release removes exactly its own share of the lease.
-func TestReadHoldsGivenBackOutOfOrder(t *testing.T) {
-	rw, rdb := connect(t, holdfast.WithLease(never)).RWLock(t.Name()), look(t)
+func TestReadHoldsCanBeReleasedInAnyOrder(t *testing.T) {
+	rw, rdb := connect(t, holdfast.WithLease(never)).RWLock(t.Name()), plainClient(t)
 	ctx := as(t, "a")
-	long := take(t, rw.Read(), ctx, rrwlock.Lease(time.Hour))
-	short := take(t, rw.Read(), ctx, rrwlock.Lease(20*time.Second))
-	mid := take(t, rw.Read(), ctx, rrwlock.Lease(20*time.Minute))
+	long := mustLock(t, rw.Read(), ctx, rrwlock.Lease(time.Hour))
+	short := mustLock(t, rw.Read(), ctx, rrwlock.Lease(20*time.Second))
+	mid := mustLock(t, rw.Read(), ctx, rrwlock.Lease(20*time.Minute))
 	ttl := func() time.Duration { return rdb.PTTL(t.Context(), t.Name()).Val() }
 	require.Greater(t, ttl(), 59*time.Minute)
 	unlock(t, long)
@@ -247,14 +247,14 @@ func TestReadHoldsGivenBackOutOfOrder(t *testing.T) {
 	require.Greater(t, ttl(), 19*time.Minute)
 	unlock(t, mid)
 	require.LessOrEqual(t, ttl(), 20*time.Second)
-	kept := take(t, rw.Read(), ctx) // renewed
+	kept := mustLock(t, rw.Read(), ctx) // renewed
 	unlock(t, short)
 	require.Greater(t, ttl(), 9*time.Minute)
 	own, err := rdb.Keys(t.Context(), "*"+t.Name()+"*rwlock_timeout*").Result()
 	require.NoError(t, err)
 	require.Len(t, own, 1)
 	require.NoError(t, kept.Extend(t.Context(), 2*time.Hour))
-	inner := take(t, rw.Read(), ctx, rrwlock.Lease(time.Minute))
+	inner := mustLock(t, rw.Read(), ctx, rrwlock.Lease(time.Minute))
 	unlock(t, inner)
 	require.Greater(t, ttl(), 119*time.Minute, "what was extended stays")
 	unlock(t, kept)
@@ -262,16 +262,16 @@ func TestReadHoldsGivenBackOutOfOrder(t *testing.T) {
 }
 
 // ForceUnlock releases one side, and its holders are notified.
-func TestForceUnlockOfEachSide(t *testing.T) {
+func TestForceUnlockReleasesOneSide(t *testing.T) {
 	c := connect(t, holdfast.WithLease(never))
-	rw, rdb := c.RWLock(t.Name()), look(t)
+	rw, rdb := c.RWLock(t.Name()), plainClient(t)
 	force := func(l rrwlock.Locker, want bool) {
 		t.Helper()
 		opened, err := l.ForceUnlock(t.Context())
 		require.NoError(t, err)
 		require.Equal(t, want, opened)
 	}
-	a, b := take(t, rw.Read(), as(t, "a")), take(t, rw.Read(), as(t, "b"))
+	a, b := mustLock(t, rw.Read(), as(t, "a")), mustLock(t, rw.Read(), as(t, "b"))
 	force(rw.Write(), false)
 	force(rw.Read(), true)
 	for _, h := range []*rrwlock.Hold{a, b} {
@@ -279,8 +279,8 @@ func TestForceUnlockOfEachSide(t *testing.T) {
 		require.ErrorIs(t, h.Unlock(t.Context()), holdfast.ErrLost)
 	}
 	nothingLeft(t, rdb, t.Name())
-	w := take(t, rw.Write(), as(t, "a"))
-	r := take(t, rw.Read(), as(t, "a"))
+	w := mustLock(t, rw.Write(), as(t, "a"))
+	r := mustLock(t, rw.Read(), as(t, "a"))
 	force(rw.Read(), false)
 	force(rw.Write(), true)
 	for _, h := range []*rrwlock.Hold{w, r} {
@@ -291,11 +291,11 @@ func TestForceUnlockOfEachSide(t *testing.T) {
 
 // An owner that both reads and writes cannot detach a hold, because the two holds would then have
 // different owners. A read hold can be resumed alongside other readers.
-func TestHandOverOfModes(t *testing.T) {
+func TestDetachNeedsASingleMode(t *testing.T) {
 	c := connect(t, holdfast.WithLease(never))
 	rw := c.RWLock(t.Name())
-	w := take(t, rw.Write(), as(t, "a"))
-	r := take(t, rw.Read(), as(t, "a"))
+	w := mustLock(t, rw.Write(), as(t, "a"))
+	r := mustLock(t, rw.Read(), as(t, "a"))
 	for _, h := range []*rrwlock.Hold{w, r} {
 		_, err := h.Detach()
 		require.ErrorIs(t, err, holdfast.ErrInvalid)
@@ -304,16 +304,16 @@ func TestHandOverOfModes(t *testing.T) {
 	unlock(t, w)
 	handle, err := r.Detach()
 	require.NoError(t, err)
-	b := take(t, rw.Read(), as(t, "b"))
+	b := mustLock(t, rw.Read(), as(t, "b"))
 	up, err := c.Resume(as(t, "b"), handle)
 	require.NoError(t, err)
 	require.NoError(t, b.Context().Err())
 	require.Equal(t, 2, count(t, rw.Read(), as(t, "b")))
 	unlock(t, b)
-	refused(t, rw.Write(), as(t, "c"))
+	requireBusy(t, rw.Write(), as(t, "c"))
 	unlock(t, up)
-	unlock(t, take(t, rw.Write(), as(t, "c")))
-	nothingLeft(t, look(t), t.Name())
+	unlock(t, mustLock(t, rw.Write(), as(t, "c")))
+	nothingLeft(t, plainClient(t), t.Name())
 }
 
 // The handle is never resumed.
@@ -334,10 +334,10 @@ func TestDetachedHoldKeepsItsMinimumTime(t *testing.T) {
 
 // A plain lock and a read-write lock with the same name are never held at once, and neither changes
 // the other's data.
-func TestOneNameForTwoKinds(t *testing.T) {
+func TestTwoKindsOnOneNameExcludeEachOther(t *testing.T) {
 	c := connect(t)
 	rw := c.RWLock(t.Name())
-	plain := take(t, c.Lock(t.Name()), as(t, "a"))
+	plain := mustLock(t, c.Lock(t.Name()), as(t, "a"))
 	for _, id := range []string{"a", "b"} {
 		for _, l := range []rrwlock.Locker{rw.Read(), rw.Write()} {
 			_, err := l.TryLock(as(t, id))
@@ -348,14 +348,14 @@ func TestOneNameForTwoKinds(t *testing.T) {
 	}
 	unlock(t, plain)
 	for _, l := range []rrwlock.Locker{rw.Read(), rw.Write()} {
-		h := take(t, l, as(t, "a"))
+		h := mustLock(t, l, as(t, "a"))
 		_, err := c.Lock(t.Name()).TryLock(as(t, "a"))
 		require.ErrorIs(t, err, holdfast.ErrInvalid)
 		require.ErrorIs(t, c.Lock(t.Name()).Unlock(as(t, "b")), holdfast.ErrNotHeld)
 		require.NoError(t, h.Context().Err())
 		unlock(t, h)
 	}
-	rdb := look(t)
+	rdb := plainClient(t)
 	require.NoError(t, rdb.HSet(t.Context(), t.Name(), "mode", "read", "retries", 3).Err())
 	before := rdb.Dump(t.Context(), t.Name()).Val()
 	_, err := rw.Write().TryLock(as(t, "a"))
@@ -366,29 +366,29 @@ func TestOneNameForTwoKinds(t *testing.T) {
 }
 
 // A name in use by another kind of lock may be held, so the error must not advise removing it.
-func TestNameOfAnotherKind(t *testing.T) {
-	c, rdb := silent(t), look(t)
+func TestErrorForAnotherKindDoesNotAdviseRemoval(t *testing.T) {
+	c, rdb := connectNoPoll(t), plainClient(t)
 	hold, err := c.Lock(t.Name()).Lock(t.Context())
 	require.NoError(t, err)
-	for what, ask := range map[string]func(context.Context) error{
+	for desc, attempt := range map[string]func(context.Context) error{
 		"write":     func(ctx context.Context) error { _, err := c.RWLock(t.Name()).Write().TryLock(ctx); return err },
 		"read":      func(ctx context.Context) error { _, err := c.RWLock(t.Name()).Read().TryLock(ctx); return err },
 		"latch":     func(ctx context.Context) error { _, err := c.Latch(t.Name()).TrySetCount(ctx, 1); return err },
 		"semaphore": func(ctx context.Context) error { return c.Semaphore(t.Name()).TryAcquire(ctx, 1) },
 	} {
-		err := ask(t.Context())
-		require.ErrorIs(t, err, holdfast.ErrInvalid, what)
-		require.ErrorContains(t, err, `holdfast inspect "`+t.Name()+`"`, what)
-		require.NotContains(t, err.Error(), "remove", what)
+		err := attempt(t.Context())
+		require.ErrorIs(t, err, holdfast.ErrInvalid, desc)
+		require.ErrorContains(t, err, `holdfast inspect "`+t.Name()+`"`, desc)
+		require.NotContains(t, err.Error(), "remove", desc)
 	}
 	unlock(t, hold)
 
-	writer := take(t, c.RWLock(t.Name()).Write(), as(t, "a"))
-	for what, l := range map[string]holdfast.Locker{"lock": c.Lock(t.Name())} {
+	writer := mustLock(t, c.RWLock(t.Name()).Write(), as(t, "a"))
+	for desc, l := range map[string]holdfast.Locker{"lock": c.Lock(t.Name())} {
 		_, err = l.TryLock(t.Context())
-		require.ErrorIs(t, err, holdfast.ErrInvalid, what)
-		require.ErrorContains(t, err, "which may be held", what)
-		require.NotContains(t, err.Error(), "remove", what)
+		require.ErrorIs(t, err, holdfast.ErrInvalid, desc)
+		require.ErrorContains(t, err, "which may be held", desc)
+		require.NotContains(t, err.Error(), "remove", desc)
 	}
 	unlock(t, writer)
 	nothingLeft(t, rdb, t.Name())

@@ -23,42 +23,42 @@ func TestOvertakenCommandKeepsTheRenewedLease(t *testing.T) {
 		prepare prepare
 	}{
 		"Unlock": {"update.lua", func(t *testing.T, _ *holdfast.Client, l *rrwlock.RWLock) (*rrwlock.Hold, func() error) {
-			stays, leaves := take(t, l.Read(), as(t, "a")), take(t, l.Read(), as(t, "b"))
+			stays, leaves := mustLock(t, l.Read(), as(t, "a")), mustLock(t, l.Read(), as(t, "b"))
 			return stays, func() error { return leaves.Unlock(t.Context()) }
 		}},
 		"Extend": {"update.lua", func(t *testing.T, _ *holdfast.Client, l *rrwlock.RWLock) (*rrwlock.Hold, func() error) {
-			stays := take(t, l.Read(), as(t, "a"))
+			stays := mustLock(t, l.Read(), as(t, "a"))
 			return stays, func() error { return stays.Extend(t.Context(), time.Second) }
 		}},
 		"re-entry": {"update.lua", func(t *testing.T, _ *holdfast.Client, l *rrwlock.RWLock) (*rrwlock.Hold, func() error) {
-			return take(t, l.Read(), as(t, "a")), func() error {
+			return mustLock(t, l.Read(), as(t, "a")), func() error {
 				_, err := l.Read().Lock(as(t, "a"), rrwlock.Lease(lease))
 				return err
 			}
 		}},
 		"arriving reader": {"acquire.lua", func(t *testing.T, _ *holdfast.Client, l *rrwlock.RWLock) (*rrwlock.Hold, func() error) {
-			return take(t, l.Read(), as(t, "a")), func() error {
+			return mustLock(t, l.Read(), as(t, "a")), func() error {
 				_, err := l.Read().Lock(as(t, "b"))
 				return err
 			}
 		}},
 		"Resume": {"transfer.lua", func(t *testing.T, c *holdfast.Client, l *rrwlock.RWLock) (*rrwlock.Hold, func() error) {
 			other := connect(t, holdfast.WithLease(lease))
-			handle, err := take(t, other.RWLock(l.Name()).Read(), t.Context()).Detach()
+			handle, err := mustLock(t, other.RWLock(l.Name()).Read(), t.Context()).Detach()
 			require.NoError(t, err)
-			return take(t, l.Read(), as(t, "a")), func() error {
+			return mustLock(t, l.Read(), as(t, "a")), func() error {
 				_, err := c.Resume(t.Context(), handle)
 				return err
 			}
 		}},
 		"downgrade": {"update.lua", func(t *testing.T, _ *holdfast.Client, l *rrwlock.RWLock) (*rrwlock.Hold, func() error) {
-			write := take(t, l.Write(), as(t, "a"))
-			return take(t, l.Read(), as(t, "a")), func() error { return write.Unlock(t.Context()) }
+			write := mustLock(t, l.Write(), as(t, "a"))
+			return mustLock(t, l.Read(), as(t, "a")), func() error { return write.Unlock(t.Context()) }
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			rdb := look(t)
+			rdb := plainClient(t)
 			p, c := connectVia(t, time.Minute, holdfast.WithLease(lease), holdfast.WithCommandTimeout(time.Minute))
 			stays, call := tc.prepare(t, c, c.RWLock(t.Name()))
 

@@ -32,13 +32,13 @@ func newBench(t testing.TB) *scripttest.Scripts {
 			state = []string{all["mode"]}
 			delete(all, "mode")
 			for _, field := range slices.Sorted(maps.Keys(all)) {
-				count, life := all[field], keys.Suffixed(b.Key, field+":rwlock_timeout:1")
+				count, leaseKey := all[field], keys.Suffixed(b.Key, field+":rwlock_timeout:1")
 				if holder, writes := strings.CutSuffix(field, ":write"); writes {
-					count, life = count+"+"+cmp.Or(all[holder], "0"), b.Key
+					count, leaseKey = count+"+"+cmp.Or(all[holder], "0"), b.Key
 				} else if all[field+":write"] != "" {
 					continue // a writer's read holds do not matter
 				}
-				ttl := b.Redis.PTTL(t.Context(), life).Val().Round(10 * time.Second)
+				ttl := b.Redis.PTTL(t.Context(), leaseKey).Val().Round(10 * time.Second)
 				state = append(state, fmt.Sprintf("%s#%s=%v", field, count, ttl))
 			}
 		}
@@ -53,7 +53,7 @@ func newBench(t testing.TB) *scripttest.Scripts {
 }
 
 // holding returns the arguments for a holder with these hold counts and leases.
-func has(holder string, reads int, readLease time.Duration, writes int, writeLease time.Duration) lock.Args {
+func holding(holder string, reads int, readLease time.Duration, writes int, writeLease time.Duration) lock.Args {
 	return lock.Args{
 		HolderID: holder, Reads: reads, ReadLease: readLease, Writes: writes, WriteLease: writeLease,
 		Lease: max(readLease, writeLease),
@@ -61,82 +61,82 @@ func has(holder string, reads int, readLease time.Duration, writes int, writeLea
 }
 
 // withSeq adds the sequence number of an update.
-func numbered(number uint64, s lock.Args) lock.Args {
+func withSeq(number uint64, s lock.Args) lock.Args {
 	s.Seq = number
 	return s
 }
 
 // withCurrent adds the holder ID under which the client already holds the lock.
-func beside(present string, s lock.Args) lock.Args {
-	s.CurrentHolderID = present
+func withCurrent(current string, s lock.Args) lock.Args {
+	s.CurrentHolderID = current
 	return s
 }
 
 // withTicket adds a waiter's ticket.
-func at(place string, s lock.Args) lock.Args {
-	s.TicketID, s.HeartbeatTimeout = place, time.Hour
+func withTicket(ticket string, s lock.Args) lock.Args {
+	s.TicketID, s.HeartbeatTimeout = ticket, time.Hour
 	return s
 }
 
 // Clients a, b and c use one lock in both modes. Whichever duplicates arrive late, every holder keeps
 // the lock and its lease, and nobody acquires it alongside a writer.
-func TestScriptsLeaveHoldersAloneWhenTheyComeLate(t *testing.T) {
+func TestDelayedDuplicatesDoNotAffectHolders(t *testing.T) {
 	const gone, done, taken, old = scripttest.Gone, scripttest.Done, scripttest.Taken, scripttest.Old
 	r, w := readKind, writeKind
 	b := newBench(t)
-	b.Takes("a reads", r.Acquire, has("a:x:1", 1, s30, 0, 0), done, old, "read a:x:1#1=30s | |")
-	b.Does("a reads again", r.Update, numbered(2, has("a:x:1", 2, s120, 0, 0)), done, old, "read a:x:1#2=2m0s | |")
-	b.Does("a releases the longer one", r.Update, numbered(3, has("a:x:1", 1, s60, 0, 0)), done, old, "read a:x:1#1=1m0s | |")
-	b.Takes("b reads", r.Acquire, has("b:x:1", 1, s90, 0, 0), done, old, "read a:x:1#1=1m0s b:x:1#1=1m30s | |")
-	b.Takes("c can't write", w.Acquire, has("c:x:1", 0, 0, 1, s120), taken, taken, "read a:x:1#1=1m0s b:x:1#1=1m30s | |")
-	b.Does("c frees what it hasn't", w.Release, has("c:x:1", 0, 0, 0, 0), gone, gone, "read a:x:1#1=1m0s b:x:1#1=1m30s | |")
-	b.Does("b frees it", r.Release, has("b:x:1", 0, 0, 0, 0), done, gone, "read a:x:1#1=1m0s | |")
-	b.Does("a frees it", r.Release, has("a:x:1", 0, 0, 0, 0), done, gone, "free | |")
-	b.Takes("a writes", w.Acquire, has("a:x:2", 0, 0, 1, s60), done, old, "write a:x:2:write#1+0=1m0s | |")
-	b.Takes("b can't read", r.Acquire, has("b:x:2", 1, s120, 0, 0), taken, taken, "write a:x:2:write#1+0=1m0s | |")
-	b.Does("the writer reads", r.Update, numbered(3, has("a:x:2", 1, s30, 1, s60)), done, old, "write a:x:2:write#1+1=1m0s | |")
-	b.Does("it goes on reading", w.Update, numbered(4, has("a:x:2", 1, s30, 0, 0)), done, old, "read a:x:2#1=30s | |")
-	b.Takes("b reads beside it", r.Acquire, has("b:x:3", 1, s60, 0, 0), done, old, "read a:x:2#1=30s b:x:3#1=1m0s | |")
-	b.Takes("another of b reads, too", r.Acquire, beside("b:x:3", has("b:y:4", 2, s90, 0, 0)), done, old, "read a:x:2#1=30s b:x:3#2=1m30s | |")
-	b.Takes("c waits to write", w.Acquire, at("c:x:2", has("c:x:3", 0, 0, 1, s30)), taken, taken, "read a:x:2#1=30s b:x:3#2=1m30s | c:x:2 |")
-	b.Takes("d lets it go first", r.Acquire, at("d:x:1", has("d:x:2", 1, s30, 0, 0)), taken, taken, "read a:x:2#1=30s b:x:3#2=1m30s | c:x:2 | d:x:1")
-	b.Does("b frees it", r.Release, has("b:x:3", 0, 0, 0, 0), done, gone, "read a:x:2#1=30s | c:x:2 | d:x:1")
+	b.Takes("a reads", r.Acquire, holding("a:x:1", 1, s30, 0, 0), done, old, "read a:x:1#1=30s | |")
+	b.Does("a reads again", r.Update, withSeq(2, holding("a:x:1", 2, s120, 0, 0)), done, old, "read a:x:1#2=2m0s | |")
+	b.Does("a releases the longer one", r.Update, withSeq(3, holding("a:x:1", 1, s60, 0, 0)), done, old, "read a:x:1#1=1m0s | |")
+	b.Takes("b reads", r.Acquire, holding("b:x:1", 1, s90, 0, 0), done, old, "read a:x:1#1=1m0s b:x:1#1=1m30s | |")
+	b.Takes("c can't write", w.Acquire, holding("c:x:1", 0, 0, 1, s120), taken, taken, "read a:x:1#1=1m0s b:x:1#1=1m30s | |")
+	b.Does("c frees what it hasn't", w.Release, holding("c:x:1", 0, 0, 0, 0), gone, gone, "read a:x:1#1=1m0s b:x:1#1=1m30s | |")
+	b.Does("b frees it", r.Release, holding("b:x:1", 0, 0, 0, 0), done, gone, "read a:x:1#1=1m0s | |")
+	b.Does("a frees it", r.Release, holding("a:x:1", 0, 0, 0, 0), done, gone, "free | |")
+	b.Takes("a writes", w.Acquire, holding("a:x:2", 0, 0, 1, s60), done, old, "write a:x:2:write#1+0=1m0s | |")
+	b.Takes("b can't read", r.Acquire, holding("b:x:2", 1, s120, 0, 0), taken, taken, "write a:x:2:write#1+0=1m0s | |")
+	b.Does("the writer reads", r.Update, withSeq(3, holding("a:x:2", 1, s30, 1, s60)), done, old, "write a:x:2:write#1+1=1m0s | |")
+	b.Does("it goes on reading", w.Update, withSeq(4, holding("a:x:2", 1, s30, 0, 0)), done, old, "read a:x:2#1=30s | |")
+	b.Takes("b reads beside it", r.Acquire, holding("b:x:3", 1, s60, 0, 0), done, old, "read a:x:2#1=30s b:x:3#1=1m0s | |")
+	b.Takes("another of b reads, too", r.Acquire, withCurrent("b:x:3", holding("b:y:4", 2, s90, 0, 0)), done, old, "read a:x:2#1=30s b:x:3#2=1m30s | |")
+	b.Takes("c waits to write", w.Acquire, withTicket("c:x:2", holding("c:x:3", 0, 0, 1, s30)), taken, taken, "read a:x:2#1=30s b:x:3#2=1m30s | c:x:2 |")
+	b.Takes("d lets it go first", r.Acquire, withTicket("d:x:1", holding("d:x:2", 1, s30, 0, 0)), taken, taken, "read a:x:2#1=30s b:x:3#2=1m30s | c:x:2 | d:x:1")
+	b.Does("b frees it", r.Release, holding("b:x:3", 0, 0, 0, 0), done, gone, "read a:x:2#1=30s | c:x:2 | d:x:1")
 	b.Does("a is forced out", r.ForceRelease, lock.Args{Holders: []string{"a:x:2"}}, done, gone, "free | c:x:2 | d:x:1")
-	b.Takes("c writes", w.Acquire, at("c:x:2", has("c:x:4", 0, 0, 1, s60)), done, old, "write c:x:4:write#1+0=1m0s | | d:x:1")
-	b.Takes("c asks again: the answer was lost", w.Acquire, at("c:x:2", has("c:x:5", 0, 0, 1, s30)), done, old, "write c:x:5:write#1+0=30s | | d:x:1")
+	b.Takes("c writes", w.Acquire, withTicket("c:x:2", holding("c:x:4", 0, 0, 1, s60)), done, old, "write c:x:4:write#1+0=1m0s | | d:x:1")
+	b.Takes("c asks again: the answer was lost", w.Acquire, withTicket("c:x:2", holding("c:x:5", 0, 0, 1, s30)), done, old, "write c:x:5:write#1+0=30s | | d:x:1")
 	b.Does("c detaches", w.Transfer, lock.Args{HolderID: "c:x:5", ToHolderID: "h:detached:0", Writes: 1, WriteLease: s90}, done, done, "write h:detached:0:write#1+0=1m30s | | d:x:1")
 	b.Does("a takes it up", w.Transfer, lock.Args{HolderID: "h:detached:0", ToHolderID: "a:x:3", Writes: 1, WriteLease: s60}, done, done, "write a:x:3:write#1+0=1m30s | | d:x:1")
 	b.Does("d leaves", r.Queue.Dequeue, lock.Args{HolderID: "d:x:3", TicketID: "d:x:1"}, done, gone, "write a:x:3:write#1+0=1m30s | |")
-	b.Does("a frees it", w.Release, has("a:x:3", 0, 0, 0, 0), done, gone, "free | |")
-	b.Takes("a has the last word", r.Acquire, has("a:x:4", 1, s30, 0, 0), done, old, "read a:x:4#1=30s | |")
+	b.Does("a frees it", w.Release, holding("a:x:3", 0, 0, 0, 0), done, gone, "free | |")
+	b.Takes("a has the last word", r.Acquire, holding("a:x:4", 1, s30, 0, 0), done, old, "read a:x:4#1=30s | |")
 }
 
 // A delayed request arrives shortly before its deadline. Meanwhile a renewal has extended the lease,
 // and the client relies on that.
 func TestLateRequestDoesNotShortenAReadLease(t *testing.T) {
 	r, w := readKind, writeKind
-	reader := has("a:x:1", 1, s60, 0, 0)
+	reader := holding("a:x:1", 1, s60, 0, 0)
 	resume := lock.Args{HolderID: "h:detached:0", ToHolderID: "a:x:1", Reads: 2, ReadLease: s30, FirstSeq: 2}
 	for name, tc := range map[string]struct {
 		take, late   func(lock.Args) script.Call
 		held, asked  lock.Args
 		beside, want string // beside: another reader
 	}{
-		"keep": {take: r.Acquire, held: reader, late: r.Update, asked: numbered(2, has("a:x:1", 2, s60, 0, 0)), want: "read a:x:1#2=1m0s | |"},
-		"take": {take: r.Acquire, held: reader, late: r.Acquire, asked: beside("a:x:1", has("a:y:2", 2, s60, 0, 0)), want: "read a:x:1#2=1m0s | |"},
+		"keep": {take: r.Acquire, held: reader, late: r.Update, asked: withSeq(2, holding("a:x:1", 2, s60, 0, 0)), want: "read a:x:1#2=1m0s | |"},
+		"take": {take: r.Acquire, held: reader, late: r.Acquire, asked: withCurrent("a:x:1", holding("a:y:2", 2, s60, 0, 0)), want: "read a:x:1#2=1m0s | |"},
 		// A transfer has no sequence number, so it may be older than the request that set the longer lease.
 		"pass": {take: r.Acquire, held: reader, beside: "h:detached:0", late: r.Transfer, asked: resume, want: "read a:x:1#2=1m0s | |"},
 		// The reader relies on the expiry of the whole lock: its own key is gone.
-		"downgrade": {take: w.Acquire, held: has("a:x:1", 0, 0, 1, s60), late: w.Update, asked: numbered(2, reader), want: "read a:x:1#1=1m0s | |"},
+		"downgrade": {take: w.Acquire, held: holding("a:x:1", 0, 0, 1, s60), late: w.Update, asked: withSeq(2, reader), want: "read a:x:1#1=1m0s | |"},
 		"release of a longer hold": {
-			take: r.Acquire, held: has("a:x:1", 2, s120, 0, 0), late: r.Update, asked: numbered(2, reader), want: "read a:x:1#1=1m0s | |",
+			take: r.Acquire, held: holding("a:x:1", 2, s120, 0, 0), late: r.Update, asked: withSeq(2, reader), want: "read a:x:1#1=1m0s | |",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newBench(t)
 			require.EqualValues(t, scripttest.Done, b.Run(tc.take, tc.held, time.Hour)[0])
 			if tc.beside != "" {
-				require.EqualValues(t, scripttest.Done, b.Run(r.Acquire, has(tc.beside, 1, s30, 0, 0), time.Hour)[0])
+				require.EqualValues(t, scripttest.Done, b.Run(r.Acquire, holding(tc.beside, 1, s30, 0, 0), time.Hour)[0])
 			}
 			require.EqualValues(t, scripttest.Done, b.Run(tc.late, tc.asked, 20*time.Second)[0])
 			require.Equal(t, tc.want, b.Look())

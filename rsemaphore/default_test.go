@@ -109,7 +109,7 @@ func TestDefaultWakesWaitersOnAMissingKey(t *testing.T) {
 }
 
 func TestUndoOfCanceledAcquireRespectsTheCeiling(t *testing.T) {
-	c, proxy := through(t)
+	c, proxy := connectViaProxy(t)
 	rdb := rsemaphore.Server().Client(t)
 	s := c.Semaphore(t.Name()).WithDefault(5)
 	require.NoError(t, s.Acquire(t.Context(), 1)) // loads the script

@@ -23,7 +23,7 @@ import (
 
 // A request whose reply is lost takes effect once, and the retry returns its result.
 func TestLostRepliesCountOnceExpirable(t *testing.T) {
-	c, proxy := through(t)
+	c, proxy := connectViaProxy(t)
 	e := c.ExpirableSemaphore(t.Name())
 	set(t, e, 10)
 	lose := func(call func() error) {
@@ -57,8 +57,8 @@ func TestLostRepliesCountOnceExpirable(t *testing.T) {
 }
 
 // An acquisition that is canceled in flight is undone, and its permit is not renewed.
-func TestCancelledAcquireIsUndoneExpirable(t *testing.T) {
-	c, proxy := through(t)
+func TestCanceledExpirableAcquireIsUndone(t *testing.T) {
+	c, proxy := connectViaProxy(t)
 	e := c.ExpirableSemaphore(t.Name())
 	look := connect(t).ExpirableSemaphore(t.Name())
 	set(t, e, 5)
@@ -79,8 +79,8 @@ func TestCancelledAcquireIsUndoneExpirable(t *testing.T) {
 }
 
 // Canceling an acquisition at any moment leaks no permit.
-func TestCancelledAcquiresEatNoPermitExpirable(t *testing.T) {
-	c, proxy := through(t)
+func TestCanceledExpirableAcquiresLeakNoPermit(t *testing.T) {
+	c, proxy := connectViaProxy(t)
 	proxy.SetLatency(time.Millisecond, 10*time.Millisecond)
 	e := c.ExpirableSemaphore(t.Name())
 	set(t, e, 5)
@@ -102,12 +102,12 @@ func TestCancelledAcquiresEatNoPermitExpirable(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	require.NoError(t, c.Shutdown(t.Context()), "which waits for what goes on behind the callers")
-	require.True(t, taken(t, t.Name(), "5"))
+	require.NoError(t, c.Shutdown(t.Context()), "it waits for the background releases")
+	require.True(t, hasValue(t, t.Name(), "5"))
 	require.Zero(t, members(t, t.Name()))
 }
 
-func TestReleaseWithAnEndedContextExpirable(t *testing.T) {
+func TestExpirableReleaseSucceedsWithCanceledContext(t *testing.T) {
 	e := connect(t).ExpirableSemaphore(t.Name())
 	set(t, e, 2)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -122,7 +122,7 @@ func TestReleaseWithAnEndedContextExpirable(t *testing.T) {
 }
 
 // Shutdown releases permits. Close leaves them to expire.
-func TestShutdownAndCloseOfPermits(t *testing.T) {
+func TestShutdownReleasesPermitsAndCloseDoesNot(t *testing.T) {
 	ctx := t.Context()
 	look := connect(t).ExpirableSemaphore(t.Name())
 	set(t, look, 10)
@@ -147,16 +147,16 @@ func TestShutdownAndCloseOfPermits(t *testing.T) {
 }
 
 // logBuffer collects log output for a test to read.
-type book struct{ redistest.Diary }
+type logBuffer struct{ redistest.Diary }
 
-func (b *book) has(text string) bool { return strings.Contains(b.String(), text) }
+func (b *logBuffer) has(text string) bool { return strings.Contains(b.String(), text) }
 
 // A leaked permit stays acquired, and the leak is logged.
-func TestDroppedPermitStaysTaken(t *testing.T) {
+func TestLeakedPermitStaysAcquired(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context()) // a parent that outlives them
 	defer cancel()
-	log := &book{}
-	e := connect(t, holdfast.WithLease(watched), holdfast.WithLogger(slog.New(slog.NewTextHandler(log, nil)))).ExpirableSemaphore(t.Name())
+	log := &logBuffer{}
+	e := connect(t, holdfast.WithLease(shortLease), holdfast.WithLogger(slog.New(slog.NewTextHandler(log, nil)))).ExpirableSemaphore(t.Name())
 	set(t, e, 3)
 	var used, dropped, released string
 	kept := func() context.Context {
@@ -171,8 +171,8 @@ func TestDroppedPermitStaysTaken(t *testing.T) {
 		runtime.GC()
 		return log.has(dropped)
 	}, "it is logged")
-	last := watched
-	redistest.Eventually(t, watched+prompt, func() bool {
+	last := shortLease
+	redistest.Eventually(t, shortLease+prompt, func() bool {
 		left, err := e.LeaseOf(ctx, dropped)
 		require.NoError(t, err)
 		renewed := left > last
@@ -187,10 +187,10 @@ func TestDroppedPermitStaysTaken(t *testing.T) {
 }
 
 // A handle transfers a permit to another process, once.
-func TestPermitIsHandedOver(t *testing.T) {
+func TestHandleTransfersPermitOnce(t *testing.T) {
 	ctx := t.Context()
-	p1 := connect(t, holdfast.WithLease(watched))
-	p2, p3 := connect(t, holdfast.WithLease(watched)), connect(t)
+	p1 := connect(t, holdfast.WithLease(shortLease))
+	p2, p3 := connect(t, holdfast.WithLease(shortLease)), connect(t)
 	e := p1.ExpirableSemaphore(t.Name())
 	set(t, e, 1)
 	p, err := e.Acquire(ctx)
@@ -213,7 +213,7 @@ func TestPermitIsHandedOver(t *testing.T) {
 	require.ErrorIs(t, err, holdfast.ErrLost)
 	require.ErrorIs(t, p3.ExpirableSemaphore(t.Name()).Release(ctx, p.ID()), holdfast.ErrNotHeld, "the old id is no good")
 	was := got.ExpiresAt()
-	redistest.Eventually(t, watched+prompt, func() bool { return got.ExpiresAt().Sub(was) > watched }, "it is renewed there")
+	redistest.Eventually(t, shortLease+prompt, func() bool { return got.ExpiresAt().Sub(was) > shortLease }, "it is renewed there")
 	require.EqualValues(t, 1, acquired(t, p3.ExpirableSemaphore(t.Name())))
 
 	// Resume by ID, while another client still renews the permit.
@@ -223,15 +223,15 @@ func TestPermitIsHandedOver(t *testing.T) {
 	case <-got.Context().Done():
 		require.ErrorIs(t, context.Cause(got.Context()), holdfast.ErrLost)
 	case <-time.After(prompt):
-		t.Fatal("the former holder isn't told")
+		t.Fatal("the former holder is not notified")
 	}
 	require.NoError(t, taken.Release(ctx))
 	require.EqualValues(t, 1, available(t, p3.ExpirableSemaphore(t.Name())))
 }
 
 // A canceled Resume leaves the handle valid. One whose reply is lost succeeds.
-func TestResumeUnderFaults(t *testing.T) {
-	c, proxy := through(t)
+func TestResumeSurvivesCancelAndLostReply(t *testing.T) {
+	c, proxy := connectViaProxy(t)
 	e := c.ExpirableSemaphore(t.Name())
 	set(t, e, 1)
 	for range 2 { // with the script loaded and without
@@ -274,7 +274,7 @@ func TestResumeUnderFaults(t *testing.T) {
 
 // A canceled Resume restores the handle in the background. Until then, other calls with the handle
 // or the permit's ID block.
-func TestResumeLeftAndTriedAgain(t *testing.T) {
+func TestCanceledResumeCanBeRetried(t *testing.T) {
 	proxy := faultproxy.New(t, rsemaphore.Server().Addr())
 	rdb := redis.NewClient(&redis.Options{Addr: proxy.Addr(), ReadTimeout: time.Minute})
 	t.Cleanup(func() { require.NoError(t, rdb.Close()) })
@@ -330,7 +330,7 @@ func TestPermitsAreObserved(t *testing.T) {
 	ctx := t.Context()
 	var mu sync.Mutex
 	balance, counts := map[string]int{}, map[string]int{}
-	c := connect(t, holdfast.WithLease(watched), holdfast.WithObserver(func(e holdfast.Event) {
+	c := connect(t, holdfast.WithLease(shortLease), holdfast.WithObserver(func(e holdfast.Event) {
 		mu.Lock()
 		defer mu.Unlock()
 		counts[reflect.TypeOf(e).Name()]++
@@ -366,7 +366,7 @@ func TestPermitsAreObserved(t *testing.T) {
 }
 
 // If Redis rejects PUBLISH, a release still wakes the waiters of the same client.
-func TestPermitGivenBackUnheard(t *testing.T) {
+func TestReleaseWakesLocalWaitersWithoutPublish(t *testing.T) {
 	admin := rsemaphore.Server().Client(t)
 	user := t.Name()
 	require.NoError(t, admin.Do(t.Context(), "acl", "setuser", user, "on", ">pw", "~*", "resetchannels", "+@all").Err())
@@ -393,16 +393,16 @@ func TestPermitGivenBackUnheard(t *testing.T) {
 
 // A permit's context is canceled before others can get the permit, even while a Detach or a release
 // by ID has no reply.
-func TestContextWhileAPermitGoes(t *testing.T) {
-	for what, do := range map[string]func(*rsemaphore.Expirable, *rsemaphore.Permit) error{
+func TestContextEndsOnTimeDuringDetachOrRelease(t *testing.T) {
+	for desc, do := range map[string]func(*rsemaphore.Expirable, *rsemaphore.Permit) error{
 		"detach": func(_ *rsemaphore.Expirable, p *rsemaphore.Permit) error { _, err := p.Detach(); return err },
 		"release, with one that is unknown": func(e *rsemaphore.Expirable, p *rsemaphore.Permit) error {
 			return e.Release(context.Background(), p.ID(), strings.Repeat("0", 32))
 		},
 	} {
-		t.Run(what, func(t *testing.T) {
+		t.Run(desc, func(t *testing.T) {
 			t.Parallel() // it waits for a lease to expire
-			c, proxy := through(t, holdfast.WithLease(600*time.Millisecond))
+			c, proxy := connectViaProxy(t, holdfast.WithLease(600*time.Millisecond))
 			e, other := c.ExpirableSemaphore(t.Name()), connect(t).ExpirableSemaphore(t.Name())
 			set(t, e, 1)
 			p, err := e.Acquire(t.Context())
@@ -420,8 +420,8 @@ func TestContextWhileAPermitGoes(t *testing.T) {
 }
 
 // A client resumes its own permit by ID, and a renewal finds the old ID missing.
-func TestResumeOfAnOwnPermit(t *testing.T) {
-	c, proxy := through(t, holdfast.WithLease(600*time.Millisecond))
+func TestResumingOwnPermitIsNotALoss(t *testing.T) {
+	c, proxy := connectViaProxy(t, holdfast.WithLease(600*time.Millisecond))
 	e := c.ExpirableSemaphore(t.Name())
 	set(t, e, 1)
 	p, err := e.Acquire(t.Context())
@@ -435,8 +435,8 @@ func TestResumeOfAnOwnPermit(t *testing.T) {
 }
 
 // The first of many permits have expired when the last is granted, so the call gets none.
-func TestLeaseThatIsTooShortForMany(t *testing.T) {
-	c, proxy := through(t)
+func TestAcquireNFailsIfLeaseExpiresMidway(t *testing.T) {
+	c, proxy := connectViaProxy(t)
 	e := c.ExpirableSemaphore(t.Name())
 	set(t, e, 300)
 	proxy.SetLatency(100*time.Millisecond, 100*time.Millisecond)
@@ -447,9 +447,9 @@ func TestLeaseThatIsTooShortForMany(t *testing.T) {
 
 // An unresponsive server does not block a release of many permits by ID, a Resume, or an acquisition
 // that no replica acknowledges.
-func TestSilentServerKeepsNobody(t *testing.T) {
+func TestUnresponsiveServerBlocksNoCaller(t *testing.T) {
 	const soon = 200 * time.Millisecond
-	c, proxy := through(t, holdfast.WithCommandTimeout(time.Minute))
+	c, proxy := connectViaProxy(t, holdfast.WithCommandTimeout(time.Minute))
 	e := c.ExpirableSemaphore(t.Name())
 	set(t, e, 200)
 	many, err := e.AcquireN(t.Context(), 150)

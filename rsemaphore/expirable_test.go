@@ -16,7 +16,7 @@ import (
 )
 
 // shortLease is short enough for tests to wait for its renewals and its expiry.
-const watched = 2 * time.Second
+const shortLease = 2 * time.Second
 
 // members returns the size of the sorted set of permits, including expired ones.
 func members(t testing.TB, name string) int64 {
@@ -33,7 +33,7 @@ func acquired(t testing.TB, e *rsemaphore.Expirable) int64 {
 	return n
 }
 
-func TestExpirableGivesAndTakes(t *testing.T) {
+func TestExpirableAcquiresAndReleases(t *testing.T) {
 	ctx := t.Context()
 	e := connect(t).ExpirableSemaphore(t.Name())
 	other := connect(t).ExpirableSemaphore(t.Name())
@@ -118,10 +118,10 @@ func TestExpirableGivesAndTakes(t *testing.T) {
 }
 
 // Removing a semaphore removes its permits.
-func TestPermitsGoWithTheirSemaphore(t *testing.T) {
+func TestPermitsAreRemovedWithTheirSemaphore(t *testing.T) {
 	ctx := t.Context()
 	rdb := rsemaphore.Server().Client(t)
-	e := connect(t, holdfast.WithLease(watched)).ExpirableSemaphore(t.Name())
+	e := connect(t, holdfast.WithLease(shortLease)).ExpirableSemaphore(t.Name())
 	set(t, e, 3)
 	_, err := e.Acquire(ctx, rsemaphore.Lease(time.Hour))
 	require.NoError(t, err)
@@ -143,7 +143,7 @@ func TestPermitsGoWithTheirSemaphore(t *testing.T) {
 		case <-p.Context().Done():
 			require.ErrorIs(t, context.Cause(p.Context()), holdfast.ErrLost)
 		case <-time.After(prompt):
-			t.Fatal("the holder isn't told")
+			t.Fatal("the holder is not notified")
 		}
 	}
 }
@@ -151,16 +151,16 @@ func TestPermitsGoWithTheirSemaphore(t *testing.T) {
 // Renewed permits stay valid. Those of a client that dies become free.
 func TestPermitsAreRenewedUntilTheProcessEnds(t *testing.T) {
 	ctx := t.Context()
-	proxied, proxy := through(t, holdfast.WithLease(watched))
+	proxied, proxy := connectViaProxy(t, holdfast.WithLease(shortLease))
 	e := proxied.ExpirableSemaphore(t.Name())
 	look := connect(t).ExpirableSemaphore(t.Name())
 	set(t, look, 5)
 	ps, err := e.AcquireN(ctx, 3)
 	require.NoError(t, err)
-	_, err = e.Acquire(ctx, rsemaphore.Lease(watched/3))
+	_, err = e.Acquire(ctx, rsemaphore.Lease(shortLease/3))
 	require.NoError(t, err)
-	until := time.Now().Add(watched * 3 / 2)
-	redistest.Eventually(t, 2*watched+prompt, func() bool {
+	until := time.Now().Add(shortLease * 3 / 2)
+	redistest.Eventually(t, 2*shortLease+prompt, func() bool {
 		for _, p := range ps {
 			require.NoError(t, p.Context().Err())
 		}
@@ -176,7 +176,7 @@ func TestPermitsAreRenewedUntilTheProcessEnds(t *testing.T) {
 		require.ErrorIs(t, context.Cause(p.Context()), holdfast.ErrLost)
 		require.ErrorIs(t, p.Release(ctx), holdfast.ErrLost)
 	}
-	redistest.Eventually(t, watched+prompt, func() bool { return available(t, look) == 5 }, "they come back")
+	redistest.Eventually(t, shortLease+prompt, func() bool { return available(t, look) == 5 }, "they come back")
 	proxy.Blackhole(false)
 }
 
@@ -218,7 +218,7 @@ func TestExpiredPermitWakesAWaiter(t *testing.T) {
 }
 
 // Expired permits count as free, however often the counts are read.
-func TestLookingChangesNothing(t *testing.T) {
+func TestQueriesChangeNothing(t *testing.T) {
 	ctx := t.Context()
 	e := connect(t).ExpirableSemaphore(t.Name())
 	set(t, e, 3)
@@ -304,20 +304,20 @@ func TestPermitsShareTheirRenewal(t *testing.T) {
 	commands := &redistest.CommandCounter{}
 	rdb := rsemaphore.Server().Client(t)
 	rdb.AddHook(commands)
-	e := newClient(t, rdb, holdfast.WithLease(watched)).ExpirableSemaphore(t.Name())
+	e := newClient(t, rdb, holdfast.WithLease(shortLease)).ExpirableSemaphore(t.Name())
 	set(t, e, 50)
 	ps, err := e.AcquireN(t.Context(), 50)
 	require.NoError(t, err)
 	commands.Reset()
 	was := ps[0].ExpiresAt()
-	redistest.Eventually(t, watched+prompt, func() bool { return ps[0].ExpiresAt().Sub(was) > watched*3/4 }, "renewed three times")
+	redistest.Eventually(t, shortLease+prompt, func() bool { return ps[0].ExpiresAt().Sub(was) > shortLease*3/4 }, "renewed three times")
 	require.Less(t, commands.Total(), int64(25), "50 permits, renewed a few times")
 	for _, p := range ps {
 		require.NoError(t, p.Context().Err())
 	}
 }
 
-func TestExpirableRefusesBadInput(t *testing.T) {
+func TestExpirableRejectsBadInput(t *testing.T) {
 	ctx := t.Context()
 	c := connect(t)
 	e := c.ExpirableSemaphore(t.Name())
@@ -382,7 +382,7 @@ func TestExpirableRefusesBadInput(t *testing.T) {
 }
 
 // Do releases the permit however its function ends. A malformed ID is ErrInvalid.
-func TestExpirableDo(t *testing.T) {
+func TestDoAlwaysReleases(t *testing.T) {
 	e := connect(t).ExpirableSemaphore(t.Name())
 	set(t, e, 1)
 	failed := errors.New("failed")

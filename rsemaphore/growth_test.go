@@ -35,11 +35,11 @@ func TestManyPermitsInOneCall(t *testing.T) {
 			release()
 		}
 	}
-	for what, c := range map[string]struct{ prepare, call func() }{
+	for desc, c := range map[string]struct{ prepare, call func() }{
 		"acquire": {free, acquire},
 		"release": {func() { free(); acquire() }, release},
 	} {
-		t.Run(what, func(t *testing.T) {
+		t.Run(desc, func(t *testing.T) {
 			took := rsemaphore.Server().Busiest(t, limit, c.prepare, c.call)
 			t.Log(took)
 			require.Less(t, took, limit)

@@ -17,10 +17,10 @@ import (
 
 // An outage begins when only some of many permits are acquired. As in any outage, the call blocks
 // until its context is done or Redis replies.
-func TestOutageAmidManyPermits(t *testing.T) {
+func TestAcquireNWaitsThroughAnOutage(t *testing.T) {
 	const many = 300 // more than fit into one command
 	begin := func(t *testing.T, timeout time.Duration) (*rsemaphore.Expirable, *faultproxy.Fault) {
-		c, proxy := through(t, holdfast.WithCommandTimeout(timeout))
+		c, proxy := connectViaProxy(t, holdfast.WithCommandTimeout(timeout))
 		e := c.ExpirableSemaphore(t.Name())
 		set(t, e, many)
 		p, err := e.Acquire(t.Context()) // the scripts are loaded
@@ -59,9 +59,9 @@ func TestOutageAmidManyPermits(t *testing.T) {
 }
 
 // Shutdown returns when its context is done, however many semaphores are on an unresponsive server.
-func TestShutdownDuringAnOutage(t *testing.T) {
+func TestShutdownHonorsContextDuringAnOutage(t *testing.T) {
 	const names, timeout = 4, 2 * time.Second
-	c, proxy := through(t, holdfast.WithCommandTimeout(timeout))
+	c, proxy := connectViaProxy(t, holdfast.WithCommandTimeout(timeout))
 	for i := range names {
 		e := c.ExpirableSemaphore(fmt.Sprint(t.Name(), i))
 		set(t, e, 1)
@@ -77,7 +77,7 @@ func TestShutdownDuringAnOutage(t *testing.T) {
 }
 
 // Permits are renewed at maxmemory, as locks are.
-func TestRenewalWhileMemoryIsFull(t *testing.T) {
+func TestRenewalSucceedsAtMaxmemory(t *testing.T) {
 	srv := redistest.Start(t)
 	rdb := srv.Client(t)
 	c := newClient(t, srv.Client(t), holdfast.WithLease(time.Second))

@@ -15,9 +15,9 @@ import (
 
 // After a long outage, the network delivers commands that were sent when it began. By then every
 // temporary record has expired.
-func TestCopiesFromBeforeAnOutage(t *testing.T) {
+func TestDuplicatesFromBeforeAnOutageChangeNothing(t *testing.T) {
 	const timeout = time.Second
-	c, proxy := through(t, holdfast.WithCommandTimeout(timeout))
+	c, proxy := connectViaProxy(t, holdfast.WithCommandTimeout(timeout))
 	look, ctx := rsemaphore.Server().Client(t), t.Context()
 	s := c.Semaphore(t.Name())
 	set(t, s, 9)
@@ -48,12 +48,12 @@ func TestCopiesFromBeforeAnOutage(t *testing.T) {
 	require.NoError(t, look.Del(ctx, append(kept, "none")...).Err())
 	before := calls(t, look)
 	close(arrives)
-	eventually(t, "the late copies didn't run", func() bool { return calls(t, look) >= before+copies })
+	eventually(t, "the delayed duplicates did not run", func() bool { return calls(t, look) >= before+copies })
 	require.EqualValues(t, 7, available(t, s))
 }
 
 // At maxmemory Redis rejects writes that may need memory. Releases must still succeed.
-func TestReleaseWhileMemoryIsFull(t *testing.T) {
+func TestReleaseSucceedsAtMaxmemory(t *testing.T) {
 	srv := redistest.Start(t)
 	rdb := srv.Client(t)
 	c := newClient(t, srv.Client(t))
@@ -73,8 +73,8 @@ func TestReleaseWhileMemoryIsFull(t *testing.T) {
 
 // A stuck request does not block other callers of the client. Each returns when its context is done,
 // and what it was granted in the meantime is released.
-func TestNeighboursOfAStuckRequest(t *testing.T) {
-	c, proxy := through(t)
+func TestStuckRequestDoesNotBlockOtherCallers(t *testing.T) {
+	c, proxy := connectViaProxy(t)
 	s := c.Semaphore(t.Name())
 	set(t, s, 9)
 	require.NoError(t, s.Acquire(t.Context(), 1))
@@ -91,7 +91,7 @@ func TestNeighboursOfAStuckRequest(t *testing.T) {
 		require.ErrorIs(t, <-left, context.DeadlineExceeded)
 	}
 	proxy.Blackhole(false)
-	eventually(t, "it isn't released", func() bool { return taken(t, t.Name(), "8") })
+	eventually(t, "it isn't released", func() bool { return hasValue(t, t.Name(), "8") })
 	require.NoError(t, c.Shutdown(t.Context()))
-	require.True(t, taken(t, t.Name(), "8"))
+	require.True(t, hasValue(t, t.Name(), "8"))
 }

@@ -40,16 +40,16 @@ func (b *bench) used() string {
 }
 
 // Duplicates of a request do not change the permits, whenever they arrive.
-func TestCopiesOfPermitRequests(t *testing.T) {
+func TestDuplicatePermitRequestsChangeNothing(t *testing.T) {
 	a, b, c, d, e := letter('a'), letter('b'), letter('c'), letter('d'), letter('e')
 	const s30, s60, s90 = 30000, 60000, 90000
 	bench := newBench(t, permitsScript, (*bench).used)
 	for _, s := range []struct {
-		name   string
-		do     string
-		argv   []any
-		answer string // "" for a busy reply, which contains a time
-		state  string
+		name      string
+		do        string
+		argv      []any
+		wantReply string // "" for a busy reply, which contains a time
+		state     string
 	}{
 		{"a asks for nothing", "acquire", []any{1, s30, channel, a}, "2", "none []"},
 		{"set", "set", []any{3, channel, 0}, "1", "3 []"},
@@ -79,22 +79,22 @@ func TestCopiesOfPermitRequests(t *testing.T) {
 		{"f leaves nothing", "release", []any{channel, 1, letter('f')}, "-1", "none []"},
 	} {
 		code := bench.Run(s.do, s.argv...)
-		if s.answer != "" {
-			require.Equal(t, s.answer, code, s.name)
+		if s.wantReply != "" {
+			require.Equal(t, s.wantReply, code, s.name)
 		}
 		require.Equal(t, s.state, bench.used(), s.name)
 	}
 }
 
 // The first operation after an expiry frees the permit, once, and publishes that.
-func TestWhoLooksFirstMovesExpiredPermitsBack(t *testing.T) {
+func TestFirstOperationCollectsExpiredPermits(t *testing.T) {
 	for _, c := range []struct {
-		name   string
-		do     string
-		argv   []any // CH is the channel
-		answer string
-		state  string
-		told   string
+		name      string
+		do        string
+		argv      []any // CH is the channel
+		wantReply string
+		state     string
+		published string
 	}{
 		{"acquire", "acquire", []any{2, 30000, "CH", letter('x'), letter('y')}, "1", "1 [c60 x30 y30]", "1"},
 		{"acquire of all", "acquire", []any{3, 30000, "CH", letter('x'), letter('y'), letter('z')}, "1", "0 [c60 x30 y30 z30]", ""},
@@ -124,23 +124,23 @@ func TestWhoLooksFirstMovesExpiredPermitsBack(t *testing.T) {
 			}
 
 			code := b.Run(c.do, c.argv...)
-			if c.answer != "" {
-				require.Equal(t, c.answer, code)
+			if c.wantReply != "" {
+				require.Equal(t, c.wantReply, code)
 			}
 			require.Equal(t, c.state, b.used())
-			if c.told != "" {
+			if c.published != "" {
 				ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 				defer cancel()
 				m, err := sub.ReceiveMessage(ctx)
 				require.NoError(t, err)
-				require.Equal(t, c.told, m.Payload)
+				require.Equal(t, c.published, m.Payload)
 			}
 		})
 	}
 }
 
 // A large number of expired permits is collected in chunks, but all count as free immediately.
-func TestManyExpiredPermitsComeBackInParts(t *testing.T) {
+func TestManyExpiredPermitsAreCollectedInChunks(t *testing.T) {
 	b := newBench(t, permitsScript, (*bench).state)
 	require.NoError(t, b.rdb.Set(t.Context(), b.key, 0, 0).Err())
 	pipe := b.rdb.Pipeline()
@@ -156,7 +156,7 @@ func TestManyExpiredPermitsComeBackInParts(t *testing.T) {
 }
 
 // A busy reply says how many permits are free, and when there will be enough.
-func TestRefusalSaysWhenEnoughWillHaveExpired(t *testing.T) {
+func TestBusyReplyReportsWhenEnoughExpire(t *testing.T) {
 	b := newBench(t, permitsScript, (*bench).used)
 	require.NoError(t, b.rdb.Set(t.Context(), b.key, 4, 0).Err())
 	for i, lease := range []int{50000, 20000, 80000} {

@@ -52,12 +52,12 @@ func (b *bench) state() string {
 const channel = "redisson_sc:{scripts}"
 
 // lifecycle is a sequence of operations on one semaphore.
-var life = []struct {
-	name   string
-	do     string
-	argv   []any
-	answer string
-	state  string
+var lifecycle = []struct {
+	name      string
+	do        string
+	argv      []any
+	wantReply string
+	state     string
 }{
 	{"acquire of nothing", "acquire", []any{1}, "2", "none"},
 	{"release of nothing", "add", []any{1, channel, 1}, "0", "none"},
@@ -93,10 +93,10 @@ var life = []struct {
 }
 
 // Duplicates of a request do not change the number of permits, whenever they arrive.
-func TestCopiesOfRequests(t *testing.T) {
+func TestDuplicateRequestsChangeNothing(t *testing.T) {
 	b := newBench(t, semaphoreScript, (*bench).state)
-	for _, s := range life {
-		require.Equal(t, s.answer, b.Run(s.do, s.argv...), s.name)
+	for _, s := range lifecycle {
+		require.Equal(t, s.wantReply, b.Run(s.do, s.argv...), s.name)
 		require.Equal(t, s.state, b.state(), s.name)
 	}
 }
@@ -109,7 +109,7 @@ func TestOtherValuesAreLeftAlone(t *testing.T) {
 		b := newBench(t, semaphoreScript, dump)
 		require.NoError(t, put(b))
 		was := dump(b)
-		for _, s := range life {
+		for _, s := range lifecycle {
 			if s.name == s.do || s.do == "acquire" && s.name == "acquire 1" || s.name == "release 1" { // each operation once
 				require.Equal(t, code, b.Run(s.do, s.argv...), s.name)
 				require.Equal(t, was, dump(b), s.name)

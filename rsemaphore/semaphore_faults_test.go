@@ -19,7 +19,7 @@ import (
 // A request whose reply is lost takes effect once.
 func TestLostRepliesCountOnce(t *testing.T) {
 	for _, do := range []faultproxy.Action{faultproxy.DropReply, faultproxy.CloseAfterForward} {
-		c, proxy := through(t)
+		c, proxy := connectViaProxy(t)
 		s := c.Semaphore(fmt.Sprint(t.Name(), do))
 		set(t, s, 10)
 		lose := func(call func() error) {
@@ -43,8 +43,8 @@ func TestLostRepliesCountOnce(t *testing.T) {
 }
 
 // A duplicate that arrives after all later commands changes nothing.
-func TestLateCopiesMintNothing(t *testing.T) {
-	c, proxy := through(t)
+func TestDelayedDuplicatesCreateNoPermits(t *testing.T) {
+	c, proxy := connectViaProxy(t)
 	look := rsemaphore.Server().Client(t)
 	s := c.Semaphore(t.Name())
 	set(t, s, 5)
@@ -56,7 +56,7 @@ func TestLateCopiesMintNothing(t *testing.T) {
 		func() error { return s.Release(t.Context(), 2) },
 	} {
 		f := proxy.Add(faultproxy.Rule{Match: faultproxy.Cmd("evalsha"), Times: 1, Do: faultproxy.HoldRequest(late)})
-		require.NoError(t, call(), "its further copy is answered")
+		require.NoError(t, call(), "the retry gets a reply")
 		f.Remove()
 	}
 	require.EqualValues(t, 5, available(t, s))
@@ -80,8 +80,8 @@ func calls(t testing.TB, rdb *redis.Client) (n int) {
 	return n
 }
 
-func TestCancelledAcquireIsUndone(t *testing.T) {
-	c, proxy := through(t)
+func TestCanceledAcquireIsUndone(t *testing.T) {
+	c, proxy := connectViaProxy(t)
 	s := c.Semaphore(t.Name())
 	set(t, s, 5)
 	require.NoError(t, s.Acquire(t.Context(), 1)) // the scripts are loaded
@@ -93,20 +93,20 @@ func TestCancelledAcquireIsUndone(t *testing.T) {
 		back := make(chan error, 1)
 		go func() { back <- s.Acquire(ctx, 2) }()
 		if action(nil) == faultproxy.HoldReply(nil) {
-			eventually(t, "it is taken", func() bool { return taken(t, t.Name(), "3") })
+			eventually(t, "it is taken", func() bool { return hasValue(t, t.Name(), "3") })
 		}
 		cancel()
 		require.ErrorIs(t, <-back, context.Canceled)
 		f.Remove()
 		close(release)
-		eventually(t, "it is released", func() bool { return taken(t, t.Name(), "5") })
+		eventually(t, "it is released", func() bool { return hasValue(t, t.Name(), "5") })
 	}
 	require.NoError(t, c.Shutdown(t.Context()))
-	require.True(t, taken(t, t.Name(), "5"))
+	require.True(t, hasValue(t, t.Name(), "5"))
 }
 
 // hasValue reports whether the key of a semaphore has the given value.
-func taken(t testing.TB, key, value string) bool {
+func hasValue(t testing.TB, key, value string) bool {
 	t.Helper()
 	v, err := rsemaphore.Server().Client(t).Get(context.Background(), key).Result()
 	require.NoError(t, err)
@@ -114,8 +114,8 @@ func taken(t testing.TB, key, value string) bool {
 }
 
 // Canceling an acquisition at any moment leaks no permit.
-func TestCancelledAcquiresEatNoPermit(t *testing.T) {
-	c, proxy := through(t)
+func TestCanceledAcquiresLeakNoPermit(t *testing.T) {
+	c, proxy := connectViaProxy(t)
 	proxy.SetLatency(time.Millisecond, 10*time.Millisecond)
 	s := c.Semaphore(t.Name())
 	set(t, s, 5)
@@ -137,11 +137,11 @@ func TestCancelledAcquiresEatNoPermit(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	require.NoError(t, c.Shutdown(t.Context()), "which waits for what goes on behind the callers")
-	require.True(t, taken(t, t.Name(), "5"))
+	require.NoError(t, c.Shutdown(t.Context()), "it waits for the background releases")
+	require.True(t, hasValue(t, t.Name(), "5"))
 }
 
-func TestReleaseWithAnEndedContext(t *testing.T) {
+func TestReleaseSucceedsWithCanceledContext(t *testing.T) {
 	s := connect(t).Semaphore(t.Name())
 	set(t, s, 1)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -155,19 +155,19 @@ func TestReleaseWithAnEndedContext(t *testing.T) {
 }
 
 // A release without a reply continues in the background, and takes effect once.
-func TestReleaseGoesOnBehindItsCaller(t *testing.T) {
-	c, proxy := through(t, holdfast.WithCommandTimeout(300*time.Millisecond))
+func TestReleaseContinuesInTheBackground(t *testing.T) {
+	c, proxy := connectViaProxy(t, holdfast.WithCommandTimeout(300*time.Millisecond))
 	s := c.Semaphore(t.Name())
 	set(t, s, 3)
 	require.NoError(t, s.Acquire(t.Context(), 2))
 	proxy.Blackhole(true)
 	require.ErrorIs(t, s.Release(t.Context(), 2), holdfast.ErrUncertain)
-	require.True(t, taken(t, t.Name(), "1"))
+	require.True(t, hasValue(t, t.Name(), "1"))
 	proxy.Blackhole(false)
-	eventually(t, "it is released", func() bool { return taken(t, t.Name(), "3") })
+	eventually(t, "it is released", func() bool { return hasValue(t, t.Name(), "3") })
 }
 
-func TestClosedClientRefuses(t *testing.T) {
+func TestClosedClientRejectsCalls(t *testing.T) {
 	ctx := t.Context()
 	c := connect(t)
 	s := c.Semaphore(t.Name())
@@ -182,5 +182,5 @@ func TestClosedClientRefuses(t *testing.T) {
 	require.ErrorIs(t, s.Release(ctx, 1), holdfast.ErrClosed)
 	_, err := s.Available(ctx)
 	require.ErrorIs(t, err, holdfast.ErrClosed)
-	require.True(t, taken(t, t.Name(), "0"), "plain permits have no holder who gives them back")
+	require.True(t, hasValue(t, t.Name(), "0"), "plain permits have no holder who gives them back")
 }

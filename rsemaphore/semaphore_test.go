@@ -38,7 +38,7 @@ func connect(t testing.TB, opts ...holdfast.Option) *holdfast.Client {
 }
 
 // connectViaProxy returns a client behind its own proxy.
-func through(t testing.TB, opts ...holdfast.Option) (*holdfast.Client, *faultproxy.Proxy) {
+func connectViaProxy(t testing.TB, opts ...holdfast.Option) (*holdfast.Client, *faultproxy.Proxy) {
 	t.Helper()
 	proxy := faultproxy.New(t, rsemaphore.Server().Addr())
 	rdb := redis.NewClient(&redis.Options{Addr: proxy.Addr(), ReadTimeout: 200 * time.Millisecond, PoolSize: 50})
@@ -46,9 +46,9 @@ func through(t testing.TB, opts ...holdfast.Option) (*holdfast.Client, *faultpro
 	return newClient(t, rdb, opts...), proxy
 }
 
-func eventually(t testing.TB, what string, cond func() bool) {
+func eventually(t testing.TB, desc string, cond func() bool) {
 	t.Helper()
-	redistest.Eventually(t, prompt, cond, "%s", what)
+	redistest.Eventually(t, prompt, cond, "%s", desc)
 }
 
 // available returns the number of free permits of either kind of semaphore.
@@ -85,7 +85,7 @@ func subscribed(t testing.TB, name string) bool {
 	return false
 }
 
-func TestSemaphoreGivesAndTakes(t *testing.T) {
+func TestSemaphoreAcquiresAndReleases(t *testing.T) {
 	ctx := t.Context()
 	s := connect(t).Semaphore(t.Name())
 	other := connect(t).Semaphore(t.Name())
@@ -140,7 +140,7 @@ func TestSemaphoreGivesAndTakes(t *testing.T) {
 	ok, err := s.TrySetPermitsFor(ctx, 1, 100*time.Millisecond)
 	require.NoError(t, err)
 	require.True(t, ok)
-	eventually(t, "it goes", func() bool {
+	eventually(t, "it expires", func() bool {
 		there, err := s.Exists(ctx)
 		require.NoError(t, err)
 		return !there
@@ -216,7 +216,7 @@ func TestManyPermitsWakeManyWaiters(t *testing.T) {
 }
 
 // A waiter that wants more permits than are free does not block those that want fewer.
-func TestBigWishDoesNotBlockSmallOnes(t *testing.T) {
+func TestLargeRequestDoesNotBlockSmallOnes(t *testing.T) {
 	ctx := t.Context()
 	c := connect(t, holdfast.WithPollFallback(time.Hour))
 	s := c.Semaphore(t.Name())
@@ -257,18 +257,18 @@ func TestUncontendedPairIsTwoCommands(t *testing.T) {
 	require.EqualValues(t, 20, commands.Count("evalsha"))
 }
 
-func TestSemaphoreRefusesBadInput(t *testing.T) {
+func TestSemaphoreRejectsBadInput(t *testing.T) {
 	ctx := t.Context()
 	c := connect(t)
 	s := c.Semaphore(t.Name())
 	set(t, s, 5)
 	for _, n := range []int64{0, -1, math.MinInt64, math.MaxInt64, 1 << 53} {
-		what := fmt.Sprint(n)
-		require.ErrorIs(t, s.Acquire(ctx, n), holdfast.ErrInvalid, what)
-		require.ErrorIs(t, s.TryAcquire(ctx, n), holdfast.ErrInvalid, what)
-		require.ErrorIs(t, s.Release(ctx, n), holdfast.ErrInvalid, what)
+		desc := fmt.Sprint(n)
+		require.ErrorIs(t, s.Acquire(ctx, n), holdfast.ErrInvalid, desc)
+		require.ErrorIs(t, s.TryAcquire(ctx, n), holdfast.ErrInvalid, desc)
+		require.ErrorIs(t, s.Release(ctx, n), holdfast.ErrInvalid, desc)
 		_, err := s.ReleaseIfExists(ctx, n)
-		require.ErrorIs(t, err, holdfast.ErrInvalid, what)
+		require.ErrorIs(t, err, holdfast.ErrInvalid, desc)
 	}
 	for _, n := range []int64{-1, math.MinInt64, math.MaxInt64, 1 << 53} {
 		_, err := s.TrySetPermits(ctx, n)
@@ -301,12 +301,12 @@ func TestSemaphoreRefusesBadInput(t *testing.T) {
 }
 
 // A key with another kind of value is reported and left unchanged.
-func TestNameHoldsSomethingElse(t *testing.T) {
+func TestForeignValueIsReportedAndKept(t *testing.T) {
 	ctx := t.Context()
 	c := connect(t)
 	rdb := rsemaphore.Server().Client(t)
 	s := c.Semaphore(t.Name())
-	for what, put := range map[string]func() error{
+	for desc, put := range map[string]func() error{
 		"a string that is not a number": func() error { return rdb.Set(ctx, t.Name(), `{"a": 1}`, 0).Err() },
 		"a list":                        func() error { return rdb.RPush(ctx, t.Name(), "x").Err() },
 		"a hash": func() error {
@@ -329,11 +329,11 @@ func TestNameHoldsSomethingElse(t *testing.T) {
 			"Delete":        func() error { _, err := s.Delete(ctx); return err },
 		} {
 			err := call()
-			require.ErrorIs(t, err, holdfast.ErrInvalid, "%s on %s", name, what)
-			require.Contains(t, err.Error(), what, name)
+			require.ErrorIs(t, err, holdfast.ErrInvalid, "%s on %s", name, desc)
+			require.Contains(t, err.Error(), desc, name)
 			require.Contains(t, err.Error(), t.Name(), name)
 		}
-		require.Equal(t, was, rdb.Dump(ctx, t.Name()).Val(), what)
+		require.Equal(t, was, rdb.Dump(ctx, t.Name()).Val(), desc)
 	}
 	require.NoError(t, rdb.Del(ctx, t.Name()).Err())
 	set(t, s, 1)
@@ -343,28 +343,28 @@ func TestNameHoldsSomethingElse(t *testing.T) {
 }
 
 // Until the number of permits is set, the error says so instead of reporting that all are in use.
-func TestNeverSet(t *testing.T) {
+func TestUnsetSemaphoreIsReported(t *testing.T) {
 	c := connect(t)
 	ctx := t.Context()
 	s, e := c.Semaphore(t.Name()), c.ExpirableSemaphore(t.Name()+":expirable")
-	ask := map[string]func() error{
+	attempts := map[string]func() error{
 		"semaphore": func() error { return s.TryAcquire(ctx, 1) },
 		"waiting":   func() error { return s.TryAcquire(ctx, 1, holdfast.Wait(50*time.Millisecond)) },
 		"expirable": func() error { _, err := e.TryAcquire(ctx); return err },
 	}
-	for what, f := range ask {
+	for desc, f := range attempts {
 		var refused *holdfast.NotAcquiredError
-		require.ErrorAs(t, locktest.Answered(f), &refused, what)
-		require.True(t, refused.Unset, what)
-		require.ErrorContains(t, refused, "TrySetPermits", what)
+		require.ErrorAs(t, locktest.Answered(f), &refused, desc)
+		require.True(t, refused.Unset, desc)
+		require.ErrorContains(t, refused, "TrySetPermits", desc)
 	}
 	_, err := s.TrySetPermits(ctx, 0)
 	require.NoError(t, err)
 	_, err = e.TrySetPermits(ctx, 0)
 	require.NoError(t, err)
-	for what, f := range ask {
+	for desc, f := range attempts {
 		var refused *holdfast.NotAcquiredError
-		require.ErrorAs(t, locktest.Answered(f), &refused, what)
-		require.False(t, refused.Unset, what)
+		require.ErrorAs(t, locktest.Answered(f), &refused, desc)
+		require.False(t, refused.Unset, desc)
 	}
 }

@@ -29,7 +29,7 @@ func TestTotalsAreExactUnderLostReplies(t *testing.T) {
 	var clients []*holdfast.Client
 	var wg sync.WaitGroup
 	for seed := range uint64(3) {
-		c, proxy := through(t)
+		c, proxy := connectViaProxy(t)
 		clients = append(clients, c)
 		proxy.Add(faultproxy.Rule{Match: faultproxy.All(faultproxy.Cmd("evalsha", "eval"), faultproxy.Prob(0.1, seed)), Do: faultproxy.DropReply})
 		for g := range 4 {
@@ -64,9 +64,9 @@ func TestTotalsAreExactUnderLostReplies(t *testing.T) {
 	}
 	wg.Wait()
 	for _, c := range clients {
-		require.NoError(t, c.Shutdown(t.Context()), "which waits for what goes on behind the callers")
+		require.NoError(t, c.Shutdown(t.Context()), "it waits for the background releases")
 	}
-	require.True(t, taken(t, t.Name(), "4"))
-	require.True(t, taken(t, t.Name()+":e", "4"))
+	require.True(t, hasValue(t, t.Name(), "4"))
+	require.True(t, hasValue(t, t.Name()+":e", "4"))
 	require.Zero(t, members(t, t.Name()+":e"))
 }
