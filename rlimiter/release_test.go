@@ -1,0 +1,23 @@
+package rlimiter_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/holdfast-go/holdfast/rlimiter"
+)
+
+// More grants have left the window than one command drops, and it holds as many as one command reads.
+// Each command of Release must still make progress.
+func TestReleaseProgressesPastManyExpiredGrants(t *testing.T) {
+	l := connect(t).RateLimiter(name(t))
+	require.NoError(t, l.SetRate(t.Context(), rlimiter.Overall, 10_000, time.Hour))
+	fill(t, name(t), 300, 2, time.Hour+time.Second)
+	fill(t, name(t), 200, 2, 30*time.Minute)
+	before := rlimiter.Scripts(t)
+	require.NoError(t, l.Release(t.Context(), 1))
+	require.Less(t, rlimiter.Scripts(t)-before, 10)
+	require.EqualValues(t, 10_000-399, available(t, l))
+}
