@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast-go/holdfast/integration/internal/topology"
 )
 
-// The test binary is also the client process, as the program is.
+// Like the program, the test binary also serves as the client process.
 func TestMain(m *testing.M) {
 	if role := os.Getenv(roleEnv); role != "" {
 		os.Exit(clientMain(role))
@@ -24,7 +24,7 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// play makes a short run, and returns its exit code, its output and its last line.
+// play does a short run and returns its exit code, its output and its last line.
 func play(t *testing.T, args ...string) (code int, output, last string) {
 	t.Helper()
 	var out bytes.Buffer
@@ -43,8 +43,7 @@ func TestShortRunOfASingleServer(t *testing.T) {
 	require.NoDirExists(t, dir, "all was well")
 }
 
-// A run that can't fail would prove nothing: clients that are broken on purpose
-// must be noticed, and what shows it kept.
+// Deliberately broken clients must be detected, and the evidence saved. A run that can't fail would prove nothing.
 func TestBrokenClientsAreNoticed(t *testing.T) {
 	for _, control := range []string{trespasser, deaf} {
 		t.Run(control, func(t *testing.T) {
@@ -80,7 +79,7 @@ func TestScheduleDependsOnTheSeedAlone(t *testing.T) {
 			end[l] = e.At + e.For
 			require.LessOrEqual(t, end[l], 10*time.Minute-quiet)
 		}
-		// Each kind comes, in the short form too.
+		// Every kind of fault occurs, even in the short form.
 		seen := map[string]bool{}
 		for _, e := range plan(all, 1, 30*time.Second) {
 			seen[e.Kind] = true
@@ -109,7 +108,7 @@ func TestUsage(t *testing.T) {
 	require.Contains(t, output, "move-slowly")
 }
 
-// Whoever stops a run finds no server and no client of it afterwards.
+// An interrupted run leaves no server or client process behind.
 func TestInterruptedRunLeavesNoProcess(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	out := &watched{seen: make(chan struct{}), word: "begins"}
@@ -119,7 +118,7 @@ func TestInterruptedRunLeavesNoProcess(t *testing.T) {
 		done <- chaos(ctx, []string{"-duration", "1m", "-clients", "2", "-v", "-out", dir}, out)
 	}()
 	select {
-	case <-out.seen: // a fault: all is running
+	case <-out.seen: // a fault has started, so everything is running
 	case <-time.After(time.Minute):
 		t.Fatal("no fault")
 	}
@@ -128,7 +127,7 @@ func TestInterruptedRunLeavesNoProcess(t *testing.T) {
 	require.Empty(t, children(t))
 }
 
-// children are the processes that this one has started and that are still there.
+// children returns the live child processes of this process.
 func children(t *testing.T) (pids []int) {
 	t.Helper()
 	stats, err := filepath.Glob("/proc/[0-9]*/stat")
@@ -150,7 +149,7 @@ func children(t *testing.T) (pids []int) {
 	return pids
 }
 
-// watched tells when a word is written.
+// watched signals when a given word is written.
 type watched struct {
 	bytes.Buffer
 	word string

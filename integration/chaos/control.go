@@ -18,14 +18,14 @@ import (
 	"github.com/holdfast-go/holdfast/integration/internal/worker"
 )
 
-// Roles that this program plays when it is started again by itself.
+// Roles of this program when it runs as its own child.
 const (
 	roleEnv = "HOLDFAST_CHAOS_ROLE"
 
 	clientRole = "client"
-	// Controls: clients that are broken on purpose. A run with one must fail.
+	// Controls are deliberately broken clients. A run with one must fail.
 	trespasser = "trespasser" // enters without the lock
-	deaf       = "deaf"       // stays inside though its hold is lost
+	deaf       = "deaf"       // keeps working after its hold is lost
 )
 
 // clientMain is the main of a client process.
@@ -44,8 +44,7 @@ func clientMain(role string) int {
 	return 2
 }
 
-// control is a broken client: until in is closed it says of the locks in use that
-// it holds them, wrongly.
+// control is a broken client. Until in is closed, it falsely records that it holds the locks in use.
 func control(role string, in io.Reader) error {
 	ctx, stop := context.WithCancel(context.Background())
 	defer stop()
@@ -66,7 +65,7 @@ func control(role string, in io.Reader) error {
 	if err != nil {
 		return err
 	}
-	// Not through the proxies: it fails by itself.
+	// Bypass the proxies: the control must fail without a fault.
 	rdb := topology.Endpoint{Kind: topology.Kind(c.Topology), Addrs: c.Addrs, MasterName: c.MasterName}.Client(
 		func(o *topology.ClientOptions) { o.Username, o.Password = c.Username, c.Password })
 	defer rdb.Close()
@@ -82,7 +81,7 @@ func control(role string, in io.Reader) error {
 	return errors.Join(client.Close(), w.Close())
 }
 
-// claim says for a second that the process holds a lock.
+// claim records for one second that the process holds a lock.
 func claim(ctx context.Context, role string, c worker.Config, w *history.Writer, client *holdfast.Client, rdb redis.UniversalClient) error {
 	name := worker.NameOf(c.Prefix, history.Lock, 0, (history.Now()-c.Epoch)/int64(c.Generation))
 	ctx = holdfast.WithOwner(ctx)
@@ -105,6 +104,6 @@ func claim(ctx context.Context, role string, c worker.Config, w *history.Writer,
 	w.Seen(id, history.Now())
 	op.Call, op.Hold = history.Release, id
 	id = w.Begin(op)
-	w.End(id, history.Result{Outcome: history.Done}) // as if all were well: nothing else shall be found
+	w.End(id, history.Result{Outcome: history.Done}) // a normal result, so that nothing else is reported
 	return nil
 }

@@ -55,5 +55,5 @@ func (f *death) Aim(_ context.Context, w *world, e *history.Event) error {
 
 func (f *death) Begin(_ context.Context, w *world) error { return w.fleet.replace(f.who) }
 
-// End: it is over.
+// End has nothing to undo.
 func (*death) End(context.Context, *world) error { return nil }

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-go/holdfast/integration/internal/topology"
 )
 
-// Faults that take data away.
+// Faults that lose data.
 var dataFaults = []kind{
 	{
 		name: "lose-server", does: "kill -9 of the server, which comes back empty",
@@ -24,7 +24,7 @@ var dataFaults = []kind{
 	},
 }
 
-// emptied kills the only server and its data.
+// emptied kills the only server and deletes its data.
 type emptied struct{}
 
 func (emptied) Begin(_ context.Context, w *world) error {
@@ -36,7 +36,7 @@ func (emptied) End(ctx context.Context, w *world) error {
 	return retry(ctx, w.top.Nodes()[0].RestartEmpty)
 }
 
-// eviction makes the memory of a master too small.
+// eviction lowers a master's memory limit.
 type eviction struct {
 	pick uint64
 	node *topology.Node
@@ -48,14 +48,14 @@ func (f *eviction) Aim(ctx context.Context, w *world, e *history.Event) (err err
 }
 
 func (f *eviction) Begin(ctx context.Context, _ *world) error {
-	// Again and again: go-redis refuses to dial for a while after a server was down.
+	// Retry, because go-redis refuses to dial for a while after a server was down.
 	return retry(ctx, func() error {
 		admin := f.node.Admin()
 		used, err := usedMemory(ctx, f.node)
 		if err != nil {
 			return err
 		}
-		// A little below: some keys go. Far below: all go, and writes are refused.
+		// Slightly below usage, some keys are evicted. Far below, all are, and writes are rejected.
 		limit := used - 8<<10
 		if f.pick>>32%2 == 0 {
 			limit = used / 2

@@ -11,8 +11,7 @@ import (
 
 var replicated = []topology.Kind{topology.Sentinel, topology.Cluster}
 
-// Failovers. Replication is asynchronous: what a master answered and had not sent
-// on is lost with it.
+// Failovers. Replication is asynchronous, so acknowledged writes that were not yet replicated are lost.
 var failoverFaults = []kind{
 	{
 		name: "failover", changes: true, does: "SENTINEL FAILOVER, CLUSTER FAILOVER: a replica takes over in good order",
@@ -33,7 +32,7 @@ var failoverFaults = []kind{
 	},
 }
 
-// handover makes a replica the master while all are alive.
+// handover promotes a replica while all servers are up.
 type handover struct {
 	pick uint64
 	old  *topology.Node
@@ -47,8 +46,7 @@ func (f *handover) Aim(ctx context.Context, w *world, e *history.Event) (err err
 }
 
 func (f *handover) Begin(ctx context.Context, w *world) error {
-	// Sentinels may give up: the one that promotes a replica, if another one makes
-	// it follow again.
+	// Sentinels may abort: one may turn the replica that another has just promoted back into a replica.
 	return retry(ctx, func() error {
 		ctx, cancel := context.WithTimeout(ctx, patience/6)
 		defer cancel()
@@ -59,12 +57,12 @@ func (f *handover) Begin(ctx context.Context, w *world) error {
 
 func (*handover) End(ctx context.Context, w *world) error { return w.top.Await(ctx) }
 
-// deposed takes a master away until another one has taken its place.
+// deposed makes a master unavailable until another one replaces it.
 type deposed struct {
 	pick     uint64
 	down, up func(*topology.Node) error
 	old      *topology.Node
-	slot     int // one that it has, in a cluster
+	slot     int // one of its slots, in a cluster
 }
 
 func killed(n *topology.Node) error {

@@ -7,8 +7,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
 )
 
-// Faults between clients and servers: at the proxies, all of them unless it says
-// otherwise.
+// Network faults. They apply to all proxies unless stated otherwise.
 var linkFaults = []kind{
 	{
 		name: "drop-replies", does: "5 % of all replies are lost; their connections stay open and silent",
@@ -52,7 +51,7 @@ var linkFaults = []kind{
 	},
 }
 
-// rule does something to a share of all requests.
+// rule applies a fault to a fraction of all requests.
 type rule struct {
 	do    faultproxy.Action
 	share float64

@@ -12,16 +12,14 @@ import (
 // appUser is the user that the clients log in as.
 const appUser, appPassword = "app", "app"
 
-// users is the file of users that every start of a server reads. What ACL SETUSER
-// changes is not written to it.
+// users is the ACL file that a server reads at every start. ACL SETUSER does not change it.
 const users = "user " + appUser + " on >" + appPassword + " ~* &* +@all\nuser default on nopass ~* &* +@all\n"
 
-// downAfter is after which silence a server is taken for dead. Faults after which
-// nothing shall fail over stay well below.
+// downAfter is how long a server may be unresponsive before it is considered down. Faults that must not cause a
+// failover are much shorter.
 const downAfter = 1500 * time.Millisecond
 
-// Faults that an operator may cause at all servers. A server that is down or stopped
-// at that moment hears nothing of it, or late.
+// Faults that an operator may cause on all servers. A server that is down or paused misses them, or gets them late.
 var orderFaults = []kind{
 	{
 		name: "kill-pubsub", does: "CLIENT KILL TYPE pubsub on every server, every 100 ms",
@@ -52,7 +50,7 @@ var orderFaults = []kind{
 	},
 }
 
-// Faults of one server after which all data is there.
+// Faults of one server that lose no data.
 var serverFaults = []kind{
 	{
 		name: "freeze-server", does: "SIGSTOP of a master, too short to be taken for dead",
@@ -96,10 +94,10 @@ func (f clientPause) Begin(ctx context.Context, w *world) error {
 	return w.onEach(func(n *topology.Node) error { return n.Admin().ClientPause(ctx, f.time).Err() })
 }
 
-// End: it ends by itself.
+// End does nothing, because the fault ends by itself.
 func (clientPause) End(context.Context, *world) error { return nil }
 
-// freeze stops a master.
+// freeze pauses a master.
 type freeze struct {
 	pick uint64
 	node *topology.Node
@@ -113,14 +111,14 @@ func (f *freeze) Aim(ctx context.Context, w *world, e *history.Event) (err error
 func (f *freeze) Begin(context.Context, *world) error { return f.node.Pause() }
 func (f *freeze) End(context.Context, *world) error   { return f.node.Resume() }
 
-// denial takes rights from the clients' user.
+// denial revokes ACL permissions of the clients' user.
 type denial struct{ take, give []string }
 
 func (f *denial) Begin(ctx context.Context, w *world) error {
 	return w.onEach(func(n *topology.Node) error { return n.Admin().ACLSetUser(ctx, appUser, f.take...).Err() })
 }
 
-// End gives the rights back, also where the server is down and comes back by and by.
+// End restores the permissions, also on a server that is down and comes back later.
 func (f *denial) End(ctx context.Context, w *world) error {
 	var all error
 	for _, n := range w.top.Nodes() {
@@ -137,5 +135,5 @@ func (kill) Begin(_ context.Context, w *world) error {
 	return nil
 }
 
-// End tries again: on a busy machine a server may take too long to come up.
+// End retries, because a server may start slowly on a busy machine.
 func (kill) End(ctx context.Context, w *world) error { return retry(ctx, w.top.Nodes()[0].Restart) }

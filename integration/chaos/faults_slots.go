@@ -14,7 +14,7 @@ import (
 
 var clusters = []topology.Kind{topology.Cluster}
 
-// Slots that move, with their keys. No data is lost.
+// Slot migrations. They lose no data.
 var slotFaults = []kind{
 	{
 		name: "move-slots", does: "slots with keys move to another master, one after the other",
@@ -33,7 +33,7 @@ var slotFaults = []kind{
 type moving struct {
 	pick  uint64
 	slots int
-	open  time.Duration // how long each is open on both sides
+	open  time.Duration // how long each slot stays in the migrating state
 }
 
 func (f *moving) Begin(ctx context.Context, w *world) error {
@@ -67,7 +67,7 @@ func slotWithKeys(ctx context.Context, n *topology.Node) (int, error) {
 	return keys.Slot(key), err
 }
 
-// aim chooses a master, and says in the event which names are concerned.
+// aim chooses a master and records the affected names in the event.
 func (w *world) aim(ctx context.Context, pick uint64, e *history.Event) (*topology.Node, error) {
 	n, err := w.master(ctx, pick)
 	if err != nil || w.top.Kind() != topology.Cluster {
@@ -77,7 +77,7 @@ func (w *world) aim(ctx context.Context, pick uint64, e *history.Event) (*topolo
 	return n, err
 }
 
-// slotsOf are the ranges of slots that a master has.
+// slotsOf returns the slot ranges of a master.
 func slotsOf(ctx context.Context, n *topology.Node) (ranges [][2]int, err error) {
 	slots, err := n.Admin().ClusterSlots(ctx).Result() //nolint:staticcheck // Redis 6.2 has no CLUSTER SHARDS
 	if err != nil {

@@ -18,23 +18,23 @@ import (
 	"github.com/holdfast-go/holdfast/integration/internal/worker"
 )
 
-// fleet is the client processes. Each place has one; one that is killed is
-// followed by a new one in its place. The methods may be called from any goroutine.
+// fleet is the client processes, one per position. A killed process is replaced by a new one. A fleet is safe for
+// concurrent use.
 type fleet struct {
 	dir  string
 	tell func(format string, args ...any)
-	// task is what the process of a place is told to do, as JSON.
+	// task is the configuration of one process, sent as JSON.
 	task func(process, place int, history string) worker.Config
 
 	mu     sync.Mutex
-	places []*client // the present ones
+	places []*client // the current processes
 	all    []*client
 	closed bool
 }
 
 // client is one process.
 type client struct {
-	process int // its number in history
+	process int // its number in the history
 	place   int
 	role    string
 	history string // file
@@ -43,7 +43,7 @@ type client struct {
 	stdin   io.Closer
 	began   time.Time
 	exited  chan struct{}
-	err     error // of Wait; after exited
+	err     error // the result of Wait; valid once exited is closed
 	// Guarded by the fleet's mutex.
 	killed   bool // on purpose
 	stopping bool
@@ -51,7 +51,7 @@ type client struct {
 
 func (c *client) String() string { return fmt.Sprintf("client %d", c.process) }
 
-// start fills all places: n with clients, and one more with a control, if any.
+// start starts n clients, and a control if there is one.
 func (f *fleet) start(n int, control string) error {
 	for place := range n {
 		if err := f.launch(place, clientRole); err != nil {
@@ -64,7 +64,7 @@ func (f *fleet) start(n int, control string) error {
 	return nil
 }
 
-// launch starts a process in a place.
+// launch starts a process at a position.
 func (f *fleet) launch(place int, role string) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -126,17 +126,17 @@ func (f *fleet) launch(place int, role string) error {
 	return nil
 }
 
-// at is the process of a place.
+// at returns the process at a position.
 func (f *fleet) at(pick uint64) *client {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.places[pick%uint64(len(f.places))]
 }
 
-// freeze stops a process without its knowing.
+// freeze pauses a process without notice.
 func (f *fleet) freeze(c *client) error { return c.cmd.Process.Signal(syscall.SIGSTOP) }
 
-// thaw lets it go on.
+// thaw resumes a paused process.
 func (f *fleet) thaw(c *client) error { return c.cmd.Process.Signal(syscall.SIGCONT) }
 
 // replace kills a process and starts another one in its place.
@@ -151,8 +151,7 @@ func (f *fleet) replace(c *client) error {
 	return f.launch(c.place, c.role)
 }
 
-// finish has all processes stop their work and end by themselves, and answers
-// what is wrong with how they did. One that takes longer than limit prints its
+// finish asks all processes to exit and returns their errors. A process that takes longer than limit dumps its
 // goroutines to its log and is killed.
 func (f *fleet) finish(ctx context.Context, limit time.Duration) (wrong []string) {
 	f.mu.Lock()
@@ -183,7 +182,7 @@ func (f *fleet) finish(ctx context.Context, limit time.Duration) (wrong []string
 	return wrong
 }
 
-// early returns which processes ended though nobody asked them to.
+// early returns the processes that exited unexpectedly.
 func (f *fleet) early() (ended []string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -200,7 +199,7 @@ func (f *fleet) early() (ended []string) {
 	return ended
 }
 
-// killedOnes are the processes that were killed on purpose.
+// killedOnes returns the processes that were killed on purpose.
 func (f *fleet) killedOnes() (killed []int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -212,9 +211,9 @@ func (f *fleet) killedOnes() (killed []int) {
 	return killed
 }
 
-// dump has a process write its goroutines to its log, and end.
+// dump makes a process write its goroutines to its log and exit.
 func (f *fleet) dump(c *client) {
-	_ = c.cmd.Process.Signal(syscall.SIGQUIT) // it may have ended in this moment
+	_ = c.cmd.Process.Signal(syscall.SIGQUIT) // it may have just exited
 	_ = c.cmd.Process.Signal(syscall.SIGCONT)
 	select {
 	case <-c.exited:
@@ -228,7 +227,7 @@ func (f *fleet) kill(c *client) {
 	<-c.exited
 }
 
-// close ends all processes at once.
+// close kills all processes.
 func (f *fleet) close() {
 	f.mu.Lock()
 	f.closed = true

@@ -2,8 +2,7 @@ package main
 
 import "syscall"
 
-// ownGroup keeps the signals of a terminal away from a process, and has the
-// kernel kill it when this one dies.
+// ownGroup shields a process from terminal signals, and makes the kernel kill it when this process dies.
 func ownGroup() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 }

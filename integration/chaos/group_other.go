@@ -4,5 +4,5 @@ package main
 
 import "syscall"
 
-// ownGroup keeps the signals of a terminal away from a process.
+// ownGroup shields a process from terminal signals.
 func ownGroup() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }

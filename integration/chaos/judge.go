@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast-go/holdfast/integration/internal/worker"
 )
 
-// verdict is what is said of a run.
+// verdict is the result of a run.
 type verdict struct {
 	cfg        config
 	violations []string
@@ -24,7 +24,7 @@ type verdict struct {
 	longest    time.Duration // call after the last fault
 }
 
-// String is one line.
+// String returns a one-line summary.
 func (v verdict) String() string {
 	what := "PASS"
 	if len(v.violations) > 0 {
@@ -51,7 +51,7 @@ func (v verdict) String() string {
 		len(v.violations), v.longest.Round(time.Millisecond))
 }
 
-// recorded is what all processes have written down so far.
+// recorded loads the history that all processes have written so far.
 func (r *runner) recorded() (*history.History, error) {
 	files, err := filepath.Glob(filepath.Join(r.dir, "*.jsonl"))
 	if err != nil {
@@ -66,7 +66,7 @@ func (r *runner) recorded() (*history.History, error) {
 	return h, nil
 }
 
-// conserve has the permits counted that are left when all clients have ended.
+// conserve counts the available permits after all clients have exited.
 func (r *runner) conserve(ctx context.Context) error {
 	h, err := r.recorded()
 	if err != nil {
@@ -75,7 +75,7 @@ func (r *runner) conserve(ctx context.Context) error {
 	return worker.Conserve(ctx, r.task()(history.Judge, 0, ""), h, r.world.events)
 }
 
-// judge reads what all processes wrote down, and checks it.
+// judge loads the history and checks it.
 func (r *runner) judge(context.Context) (verdict, error) {
 	v := verdict{cfg: r.config, violations: slices.Concat(r.world.wrong, r.violation), faults: r.world.done, outcomes: make(map[history.Outcome]int)}
 	r.unwatch()

@@ -18,30 +18,28 @@ import (
 // name is the form of the names that clients use (worker.NameOf).
 const name = prefix + `[a-z]+-\d+-\d+`
 
-// lasting are the keys that may be there when nobody is: numbers of permits and
-// counts, rates and their windows, fencing tokens. All others end with who made them,
-// at the latest after their time to live.
+// lasting matches the keys that may remain without clients: permit counts, latch counts, rates and their windows, and
+// fencing tokens. All other keys are deleted by their client or expire.
 var lasting = regexp.MustCompile(`^(?:` +
 	prefix + `(?:semaphore|expirable|latch|limiter)-\d+-\d+|` +
 	`\{` + prefix + `limiter-\d+-\d+\}:(?:value|permits)|` +
 	`redisson_lock_token:\{` + prefix + `fenced-\d+-\d+\})$`)
 
-// permits are those that are out and expire. What has expired stays until somebody
-// comes by, and counts as back.
+// permits matches the key of held expirable permits. Expired ones remain until the next command, and count as
+// released.
 var permits = regexp.MustCompile(`^\{` + prefix + `expirable-\d+-\d+\}:timeout$`)
 
-// notes are the records of clients' last commands, and of latches that were opened. They
-// outlive who made them, by noted at most, and nobody waits for that: each is judged by its
-// time to live.
+// notes matches the command records of clients and the markers of opened latches. They outlive their client by at most
+// noted. The run checks their TTL instead of waiting.
 var notes = regexp.MustCompile(`^` + name + `:holdfast:\{` + name + `\}:(?:last:|opened$)`)
 
 const noted = 11 * time.Minute
 
-// queues are places of waiters. Those of a killed process stay until somebody comes
-// by, or until they expire, and so do those that a server brought back.
+// queues matches the keys that store tickets. Tickets of a killed process, and tickets that a server restored, remain
+// until the next command or until they expire.
 var queues = regexp.MustCompile(`^(?:redisson_lock_(?:queue|timeout):\{(` + name + `)\}|\{(` + name + `)\}:holdfast:(?:alive|writers|readers))$`)
 
-// queueOf answers whose queue a key is, "" if it is none.
+// queueOf returns the name of the lock whose queue a key is, or "".
 func queueOf(key string) string {
 	if m := queues.FindStringSubmatch(key); m != nil {
 		return m[1] + m[2]
@@ -49,14 +47,13 @@ func queueOf(key string) string {
 	return ""
 }
 
-// excuse is what may have left places in queues.
+// excuse lists the legitimate causes of leftover tickets.
 type excuse struct {
 	killed []int                  // processes
-	lost   func(name string) bool // whether data of it were lost, so that who had left may be back
+	lost   func(name string) bool // whether its data was lost, which may restore removed tickets
 }
 
-// place reports whether a place in the queue of a name may be left. It is called
-// <id of the client>:<process>-<worker>-<number>.
+// place reports whether a ticket may remain in the queue of a name. Its ID is <client ID>:<process>-<worker>-<number>.
 func (x excuse) place(queue, place string) bool {
 	if x.lost(queue) || place == "" && len(x.killed) > 0 { // the end of the readers' turn
 		return true
@@ -67,8 +64,8 @@ func (x excuse) place(queue, place string) bool {
 	return err == nil && slices.Contains(x.killed, process)
 }
 
-// leftovers returns what the clients, all of which have ended, left in the servers.
-// The holds of those that were killed have a lease to run out.
+// leftovers returns what remains on the servers after all clients have exited. The holds of killed clients get one
+// lease to expire.
 func leftovers(ctx context.Context, top *topology.Topology, x excuse) (left []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*lease+patience/2)
 	defer cancel()
@@ -77,7 +74,7 @@ func leftovers(ctx context.Context, top *topology.Topology, x excuse) (left []st
 		for _, n := range top.Nodes() {
 			found, err := leftAt(ctx, n, x)
 			if err != nil {
-				return fmt.Errorf("look at %s: %w", n.Name(), err) // what the look before has found stands
+				return fmt.Errorf("look at %s: %w", n.Name(), err) // keep the findings of the previous scan
 			}
 			all = append(all, found...)
 		}
@@ -92,7 +89,7 @@ func leftovers(ctx context.Context, top *topology.Topology, x excuse) (left []st
 	return nil, err
 }
 
-// leftAt looks at one server.
+// leftAt scans one server.
 func leftAt(ctx context.Context, n *topology.Node, x excuse) (left []string, err error) {
 	say := func(format string, args ...any) {
 		left = append(left, "left at "+n.Name()+": "+fmt.Sprintf(format, args...))
@@ -126,8 +123,8 @@ func leftAt(ctx context.Context, n *topology.Node, x excuse) (left []string, err
 	return left, err
 }
 
-// keysLeft are the keys of a server that should have gone, and those that never
-// will, in words. A replica waits for its master to remove what has expired.
+// keysLeft describes the keys of a server that should be gone, and those that will never expire. A replica waits for
+// its master to remove expired keys.
 func keysLeft(ctx context.Context, rdb *redis.Client, x excuse) (left []string, err error) {
 	keys := rdb.Scan(ctx, 0, "*", 1000).Iterator()
 	var names []string
@@ -152,7 +149,7 @@ func keysLeft(ctx context.Context, rdb *redis.Client, x excuse) (left []string, 
 		}
 		switch {
 		case err != nil:
-			if !strings.HasPrefix(err.Error(), "MOVED ") { // a replica of a cluster: its master is asked, too
+			if !strings.HasPrefix(err.Error(), "MOVED ") { // a cluster replica; its master is scanned too
 				return nil, err
 			}
 		case ttl == -2: // it has gone
@@ -166,8 +163,7 @@ func keysLeft(ctx context.Context, rdb *redis.Client, x excuse) (left []string, 
 	return left, nil
 }
 
-// timesToLive asks for many at a time: notes are thousands. Each answer may be an
-// error of its own.
+// timesToLive pipelines its queries, because there are thousands of records. Each reply may be an error.
 func timesToLive(ctx context.Context, rdb *redis.Client, keys []string) (ttls []*redis.DurationCmd, err error) {
 	for some := range slices.Chunk(keys, 500) {
 		_, err := rdb.Pipelined(ctx, func(p redis.Pipeliner) error {
@@ -184,8 +180,7 @@ func timesToLive(ctx context.Context, rdb *redis.Client, keys []string) (ttls []
 	return ttls, nil
 }
 
-// membersLeft are the members of a key that have no excuse: places in queues, and
-// permits that haven't expired.
+// membersLeft returns the unexcused members of a key: tickets, and permits that have not expired.
 func membersLeft(ctx context.Context, rdb *redis.Client, key string, ttl time.Duration, x excuse) (members []string, err error) {
 	queue := queueOf(key)
 	switch {

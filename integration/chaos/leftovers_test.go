@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-go/holdfast/integration/internal/topology"
 )
 
-// Which keys may be left, by their exact form and by whose they are.
+// Whether a key may remain depends on its exact form and its owner.
 func TestKeysLeft(t *testing.T) {
 	top, err := topology.Start(t.Context(), topology.Single, topology.Options{Dir: t.TempDir()})
 	require.NoError(t, err)

@@ -1,17 +1,14 @@
-// Chaos lets client processes work with all primitives while a nemesis breaks
-// links, servers and the processes themselves, and then judges the history of all
-// calls.
+// Chaos runs client processes that use all primitives while a nemesis injects faults into links, servers and the
+// processes themselves. It then checks the history of all calls.
 //
 //	go run ./chaos -topology single|sentinel|cluster -duration 30s -seed 1 -clients 8 -goroutines 16
 //
-// It exits with 0 only if nothing was violated. The last line of its output is the
-// verdict. On failure all that was recorded stays in a folder (-out): the history
-// of each process, the verdict, a view of what has no explanation (HTML), the
-// schedule of faults, and the logs of servers and clients.
+// It exits with 0 only if no invariant was violated. The last line of its output is the verdict. On failure it keeps a
+// directory (-out) with the history of each process, the verdict, an HTML view of the unexplained calls, the fault
+// schedule, and the logs of servers and clients.
 //
-// The faults and their moments depend on the seed, the duration and the topology
-// alone. What the processes do depends on the seed and on the answers that they
-// get: a second run with the same seed meets the same faults, not the same history.
+// The fault schedule depends only on the seed, the duration and the topology. The processes' calls also depend on the
+// replies that they get, so a second run with the same seed has the same faults but a different history.
 package main
 
 import (
@@ -36,14 +33,14 @@ func main() {
 	if role := os.Getenv(roleEnv); role != "" {
 		os.Exit(clientMain(role))
 	}
-	redis.SetLogger(silence{}) // servers that are down are the point here
+	redis.SetLogger(silence{}) // servers are expected to be down
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	code := chaos(ctx, os.Args[1:], os.Stdout)
 	stop()
 	os.Exit(code)
 }
 
-// silence is a log for go-redis; that of the clients is in their own files.
+// silence discards the log of go-redis. The clients log to their own files.
 type silence struct{}
 
 // Printf does nothing.
@@ -54,10 +51,10 @@ const (
 	passed   = 0
 	violated = 1
 	usage    = 2
-	broken   = 3 // the run could not be made to its end
+	broken   = 3 // the run could not be completed
 )
 
-// chaos is the program.
+// chaos runs the program.
 func chaos(ctx context.Context, args []string, out io.Writer) int {
 	cfg, err := parse(args, out)
 	if errors.Is(err, flag.ErrHelp) {
@@ -86,7 +83,7 @@ func chaos(ctx context.Context, args []string, out io.Writer) int {
 	return passed
 }
 
-// config is what the flags say.
+// config holds the flags.
 type config struct {
 	kind       topology.Kind
 	duration   time.Duration

@@ -15,20 +15,18 @@ import (
 	"github.com/holdfast-go/holdfast/integration/internal/topology"
 )
 
-// fault is one thing that goes wrong, from Begin to End. End is called in any case,
-// also when Begin answered an error, and puts everything right again.
+// fault is one failure, which lasts from Begin to End. End undoes it, and is called even if Begin returned an error.
 type fault interface {
 	Begin(ctx context.Context, w *world) error
 	End(ctx context.Context, w *world) error
 }
 
-// aimed is a fault that chooses what it happens to: before it begins, and it says
-// so in the event that goes down in history.
+// aimed is a fault that chooses its target before it starts, and records the target in its event.
 type aimed interface {
 	Aim(ctx context.Context, w *world, e *history.Event) error
 }
 
-// kind is a sort of fault.
+// kind is a kind of fault.
 type kind struct {
 	name string
 	does string // one line, for -list and the docs
@@ -36,14 +34,14 @@ type kind struct {
 	on   []topology.Kind // nil: everywhere
 
 	least, most time.Duration // how long it lasts
-	after       time.Duration // what the next of its lane waits for besides
+	after       time.Duration // extra delay before the next fault in its lane
 	loses       bool          // acknowledged writes may be lost
-	changes     bool          // others may be masters afterwards
+	changes     bool          // may change which servers are masters
 
 	new func(e event) fault
 }
 
-// kindsFor are those that can happen to a topology.
+// kindsFor returns the kinds that apply to a topology.
 func kindsFor(t topology.Kind) (some []kind) {
 	for _, k := range kinds {
 		if k.on == nil || slices.Contains(k.on, t) {
@@ -53,10 +51,10 @@ func kindsFor(t topology.Kind) (some []kind) {
 	return some
 }
 
-// kinds is all that the nemesis can do.
+// kinds lists all faults that the nemesis can inject.
 var kinds = slices.Concat(linkFaults, orderFaults, serverFaults, dataFaults, failoverFaults, slotFaults, clientFaults)
 
-// world is what the faults happen to.
+// world is the servers, proxies and clients that faults act on.
 type world struct {
 	top     *topology.Topology
 	proxies *topology.Proxies
@@ -64,12 +62,12 @@ type world struct {
 	tell    func(format string, args ...any)
 
 	events *history.Writer
-	// changing counts the present faults that may change who is a master.
+	// changing counts the active faults that may change a master.
 	changing atomic.Int64
 
 	mu    sync.Mutex
 	done  map[string]int // faults by kind
-	wrong []string       // what the nemesis could not do, or undo
+	wrong []string       // faults that could not be injected or undone
 }
 
 func (w *world) failed(format string, args ...any) {
@@ -79,7 +77,7 @@ func (w *world) failed(format string, args ...any) {
 	w.tell("    "+format, args...)
 }
 
-// master is one of the present masters.
+// master returns one of the current masters.
 func (w *world) master(ctx context.Context, pick uint64) (*topology.Node, error) {
 	var masters []*topology.Node
 	err := retry(ctx, func() (err error) {
@@ -92,8 +90,8 @@ func (w *world) master(ctx context.Context, pick uint64) (*topology.Node, error)
 	return masters[pick%uint64(len(masters))], nil
 }
 
-// onEach tells every server that holds data something. One that can't be reached, or
-// is just coming back, is left out: another fault may have taken it away.
+// onEach runs a command on every data server. It skips servers that are unreachable or still starting, since another
+// fault may be the cause.
 func (w *world) onEach(f func(n *topology.Node) error) error {
 	var all error
 	for _, n := range w.top.Nodes() {
@@ -105,10 +103,9 @@ func (w *world) onEach(f func(n *topology.Node) error) error {
 	return all
 }
 
-// haunt carries out a schedule: each lane in its order, at the planned moments or, if
-// what came before took longer, as soon as that is over, and in a long run after a
-// while of peace. What could begin only after the end of the schedule is left out. It
-// returns when all faults are over.
+// haunt runs a schedule and returns when all faults have ended. The faults of a lane run in order, each at its planned
+// time or as soon as the previous one has ended. In a long run, a quiet period follows such a delay. Faults that could
+// start only after the end of the schedule are skipped.
 func haunt(ctx context.Context, w *world, events []event, began time.Time, end time.Duration) {
 	var wg sync.WaitGroup
 	for _, l := range lanes {
@@ -131,8 +128,7 @@ func haunt(ctx context.Context, w *world, events []event, began time.Time, end t
 					continue
 				}
 				w.suffer(ctx, k, e, began)
-				// While masters change hardly anything is certain: what is judged are
-				// the holds between.
+				// Few holds are certain during a failover, so leave time for holds that can be checked.
 				peace = time.Now().Add(min(2*k.after, end/100))
 			}
 		})
@@ -140,11 +136,10 @@ func haunt(ctx context.Context, w *world, events []event, began time.Time, end t
 	wg.Wait()
 }
 
-// patience bounds how long it may take to begin a fault, and to put it right: on a
-// machine with much else to do, servers take their time.
+// patience bounds the time to inject a fault and to undo it. Servers are slow on a busy machine.
 const patience = time.Minute
 
-// suffer lets one fault happen.
+// suffer injects one fault and undoes it.
 func (w *world) suffer(ctx context.Context, k kind, e event, began time.Time) {
 	w.tell("%8.3fs begins %s", time.Since(began).Seconds(), e.Kind)
 	f := k.new(e)
@@ -152,7 +147,7 @@ func (w *world) suffer(ctx context.Context, k kind, e event, began time.Time) {
 	defer cancel()
 	note := history.Event{What: e.Kind, Loses: k.loses}
 	if a, ok := f.(aimed); ok {
-		// A server that is asked what there is may have no time to answer.
+		// Queries of the topology may time out.
 		if err := retry(bounded, func() error {
 			note = history.Event{What: e.Kind, Loses: k.loses}
 			return a.Aim(bounded, w, &note)
@@ -175,7 +170,7 @@ func (w *world) suffer(ctx context.Context, k kind, e event, began time.Time) {
 	if err == nil {
 		sleepUntil(ctx, time.Now().Add(e.For))
 	}
-	// Servers and proxies are put right even when the run was interrupted.
+	// Servers and proxies are restored even if the run was interrupted.
 	bounded, cancel = context.WithTimeout(context.WithoutCancel(ctx), patience)
 	defer cancel()
 	if err := f.End(bounded, w); err != nil && ctx.Err() == nil {
@@ -192,7 +187,7 @@ func kindOf(name string) kind {
 	return kinds[slices.IndexFunc(kinds, func(k kind) bool { return k.name == name })]
 }
 
-// sleepUntil reports false if ctx ended before.
+// sleepUntil reports false if ctx is done first.
 func sleepUntil(ctx context.Context, at time.Time) bool {
 	t := time.NewTimer(time.Until(at))
 	defer t.Stop()
@@ -204,8 +199,7 @@ func sleepUntil(ctx context.Context, at time.Time) bool {
 	}
 }
 
-// every calls f at once and then at each tick until stop is called, which answers
-// the errors of all calls.
+// every calls f now and at each tick until stop is called. stop returns the errors of all calls.
 func every(d time.Duration, f func() error) (stop func() error) {
 	quit, done := make(chan struct{}), make(chan struct{})
 	var failed error

@@ -22,24 +22,22 @@ const (
 	lease    = 2 * time.Second // of what clients hold
 	noFaults = "none"
 
-	// beat is how long a waiter of a fair lock that was killed holds up the others:
-	// longer than clients are stopped, shorter than a call may hang.
+	// beat is how long a killed waiter of a fair lock blocks the others. It is longer than a client's pause and
+	// shorter than a call may hang.
 	beat = 6 * time.Second
 
 	prefix     = "chaos:"        // of all names
-	generation = 5 * time.Second // after which others are used
+	generation = 5 * time.Second // how long a set of names is used
 
-	// settles is how long calls in flight may take after the clients were told to
-	// stop, when nothing is broken any more.
+	// settles is how long calls in flight may take after the clients were asked to stop, with no fault active.
 	settles = 15 * time.Second
 
-	// rests is how long they may take then: to see that nothing of theirs is left,
-	// and to close.
+	// rests is how long the clients then have to check for leaks and close.
 	rests = 2*lease + 10*time.Second
 )
 
-// run is one run from the start of the servers to the verdict. An error says that
-// there is none: it was interrupted, or what it needs isn't here.
+// run does one run, from starting the servers to the verdict. It returns an error if there is no verdict, because it
+// was interrupted or a prerequisite is missing.
 func run(ctx context.Context, cfg config, out io.Writer) (v verdict, err error) {
 	dir, err := folder(cfg.out)
 	if err != nil {
@@ -73,7 +71,7 @@ func run(ctx context.Context, cfg config, out io.Writer) (v verdict, err error) 
 	return r.judge(ctx)
 }
 
-// chosen are the kinds of faults of a run.
+// chosen returns the kinds of faults for a run.
 func chosen(cfg config) []kind {
 	all := kindsFor(cfg.kind)
 	if cfg.only == nil {
@@ -111,7 +109,7 @@ func writeSchedule(dir string, cfg config, events []event, out io.Writer) error 
 	return os.WriteFile(filepath.Join(dir, "schedule.txt"), []byte(text.String()), 0o644)
 }
 
-// runner is the parts of a run.
+// runner is the state of a run.
 type runner struct {
 	config
 	dir      string
@@ -121,16 +119,16 @@ type runner struct {
 
 	top       *topology.Topology
 	proxies   *topology.Proxies
-	guarded   *register.Register // what fenced locks guard; nothing disturbs it
+	guarded   *register.Register // the resource that fenced locks guard; no fault affects it
 	fleet     *fleet
-	unwatch   func() // ends the watch of stalls
+	unwatch   func() // stops the stall detection
 	world     *world
 	unplanned []history.Event
-	calm      int64 // history.Now when the last fault was over
+	calm      int64 // history.Now when the last fault ended
 	violation []string
 }
 
-// tell prints what happens, with -v.
+// tell prints progress if -v is set.
 func (r *runner) tell(format string, args ...any) {
 	if !r.verbose {
 		return
@@ -140,7 +138,7 @@ func (r *runner) tell(format string, args ...any) {
 	fmt.Fprintf(r.out, format+"\n", args...)
 }
 
-// start brings up everything but the faults.
+// start starts everything except the faults.
 func (r *runner) start(ctx context.Context) (err error) {
 	began := time.Now()
 	acl := filepath.Join(r.dir, "users.acl")
@@ -174,7 +172,7 @@ func (r *runner) start(ctx context.Context) (err error) {
 	return r.fleet.start(r.clients, r.control)
 }
 
-// task is what each process is told.
+// task returns the configuration of each process.
 func (r *runner) task() func(process, place int, history string) worker.Config {
 	e := r.proxies.Endpoint()
 	epoch := history.Now()
@@ -202,7 +200,7 @@ func (r *runner) task() func(process, place int, history string) worker.Config {
 	}
 }
 
-// work lets the clients work, the nemesis haunt them, and everything come to rest.
+// work runs the clients and the nemesis, and waits for both to finish.
 func (r *runner) work(ctx context.Context) error {
 	began := time.Now()
 	end := began.Add(r.duration)
@@ -217,13 +215,13 @@ func (r *runner) work(ctx context.Context) error {
 	if err := r.top.Await(bounded); err != nil {
 		return fmt.Errorf("the servers don't come to rest: %w", err)
 	}
-	// A server that was stopped may have taken a right away later than it was meant.
+	// A paused server may have revoked a permission later than planned.
 	if err := (&denial{give: []string{"&*", "+@all"}}).End(bounded, r.world); err != nil {
 		return err
 	}
 	r.calm = history.Now()
 	r.tell("%8.3fs all faults are over", time.Since(began).Seconds())
-	// Of work without faults there is some in any case.
+	// Always include some work without faults.
 	if least := time.Now().Add(min(quiet, r.duration/3)); end.Before(least) {
 		end = least
 	}
@@ -250,7 +248,7 @@ func (r *runner) work(ctx context.Context) error {
 	return err
 }
 
-// close ends all that still runs.
+// close stops everything that is still running.
 func (r *runner) close() (err error) {
 	if r.unwatch != nil {
 		r.unwatch()

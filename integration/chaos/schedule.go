@@ -9,14 +9,13 @@ import (
 	"time"
 )
 
-// lane is a line of faults that follow each other. Faults of different lanes
-// happen at the same time.
+// lane is a sequence of faults. Different lanes run concurrently.
 type lane string
 
 const (
 	links   lane = "links"   // between clients and servers
-	orders  lane = "orders"  // what an operator may tell all servers at once
-	servers lane = "servers" // what happens to one of them
+	orders  lane = "orders"  // an operator's commands to all servers
+	servers lane = "servers" // faults of one server
 	clients lane = "clients" // the processes
 )
 
@@ -25,9 +24,9 @@ var lanes = []lane{links, orders, servers, clients}
 // event is one fault of a schedule.
 type event struct {
 	At   time.Duration // after the start of the work
-	For  time.Duration // how long it lasts; 0: it is over at once
+	For  time.Duration // its duration; 0 if it is instantaneous
 	Kind string
-	Pick uint64 // which node, client, slots: the fault takes of it what it needs
+	Pick uint64 // random bits from which the fault picks its node, client or slots
 }
 
 func (e event) String() string {
@@ -39,15 +38,14 @@ const (
 	quiet      = 5 * time.Second // of work after the last fault, a third of the run at most
 )
 
-// plan makes the schedule of a run. It depends on its arguments alone: the same
-// seed gives the same faults at the same moments. Every kind comes once before
-// any comes twice, in an order that the seed shuffles.
+// plan builds the schedule of a run. It is deterministic: the same arguments give the same faults at the same times.
+// Every kind occurs once, in an order that the seed shuffles, before any occurs twice.
 func plan(kinds []kind, seed uint64, duration time.Duration) []event {
 	end := duration - min(quiet, duration/3)
 	var all []event
 	for _, l := range lanes {
 		h := fnv.New64a()
-		_, _ = io.WriteString(h, string(l)) // a hash takes everything
+		_, _ = io.WriteString(h, string(l)) // writing to a hash never fails
 		rnd := rand.New(rand.NewPCG(seed, h.Sum64()))
 		var deck []kind
 		for at := firstFault + upTo(rnd, l.gap()); ; {

@@ -9,12 +9,11 @@ import (
 	"github.com/holdfast-go/holdfast/integration/internal/topology"
 )
 
-// On a machine that is busy enough a server, or the proxies in this process, may get no
-// time for as long as an answer may take. What is missing then is no fault of the
-// library's: so such times are looked for, and go down in history.
+// On a busy machine, a server or the proxies in this process may get no CPU time for as long as a command timeout. The
+// library is not at fault for the missing replies, so such stalls are detected and recorded in the history.
 
-// sluggish is how long a server may take to answer before it counts as stalled: well
-// below what the library leaves to the last question of a wait, a quarter of a second.
+// sluggish is the reply time above which a server counts as stalled. It is well below the 250 ms that the library
+// gives the last attempt of a wait.
 const sluggish = 100 * time.Millisecond
 
 // watchStalls records stalls of this process and of the servers, until stop is called.
@@ -26,7 +25,7 @@ func watchStalls(nodes []*topology.Node, events *history.Writer) (stop func()) {
 		all.Go(func() {
 			for ctx.Err() == nil {
 				asked := history.Now()
-				_ = n.Admin().Ping(ctx).Err() // one that is down is in history already
+				_ = n.Admin().Ping(ctx).Err() // a server that is down is already in the history
 				if now := history.Now(); time.Duration(now-asked) > sluggish && ctx.Err() == nil {
 					events.Stalled(nil, asked, now)
 				}

@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-go/holdfast/integration/internal/topology"
 )
 
-// A server that gets no time stands in history.
+// A stalled server is recorded in the history.
 func TestStalledServerIsNoted(t *testing.T) {
 	top, err := topology.Start(t.Context(), topology.Single, topology.Options{Dir: t.TempDir()})
 	require.NoError(t, err)

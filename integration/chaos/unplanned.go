@@ -11,13 +11,12 @@ import (
 	"github.com/holdfast-go/holdfast/integration/internal/topology"
 )
 
-// On a machine that is busy enough a master may be silent for so long that the
-// others replace it though nobody wanted that. It is as good a failover as any, and
-// loses as much: so it is looked for, and goes down in history.
+// On a busy machine, a master may be unresponsive for long enough to cause an unplanned failover. That can lose data
+// like any other, so it is detected and recorded in the history.
 
 var unplanned = kind{name: "unplanned-failover"}
 
-// lookout notes masters that change while no fault changes them.
+// lookout records changes of master that no fault caused.
 type lookout struct {
 	w    *world
 	stop context.CancelFunc
@@ -46,7 +45,7 @@ func (l *lookout) watch(ctx context.Context) {
 		now, ours := l.masters(ctx), l.w.changing.Load() != 0
 		switch {
 		case ours:
-			before = "" // whatever it is next
+			before = "" // accept whichever masters come next
 		case now == "":
 		case before != "" && now != before:
 			l.w.tell("         a failover that nobody asked for: %s, now %s", before, now)
@@ -71,7 +70,7 @@ func (l *lookout) watch(ctx context.Context) {
 	}
 }
 
-// masters are the names of the masters, "" if that isn't clear.
+// masters returns the names of the masters, or "" if they are unclear.
 func (l *lookout) masters(ctx context.Context) string {
 	masters, err := l.w.top.Masters(ctx)
 	if err != nil {
@@ -85,7 +84,7 @@ func (l *lookout) masters(ctx context.Context) string {
 	return strings.Join(names, " ")
 }
 
-// close ends the watch, and returns what was seen.
+// close stops watching and returns the recorded events.
 func (l *lookout) close() []history.Event {
 	l.stop()
 	l.wg.Wait()

@@ -1,11 +1,9 @@
-// Package containers runs part of the suites against Redis in containers, through
-// testcontainers: other networks, other ways to stop and to kill, other clocks of
-// start and end than those of a process of our own.
+// Package containers runs part of the suites against Redis in containers, using testcontainers. Containers differ from
+// local processes in networking, in how they are stopped and killed, and in the timing of startup and shutdown.
 //
-// HOLDFAST_TEST_IMAGE names the image: scripts/image.sh makes one out of the local
-// redis-server, and redis:8 would do where a registry can be reached. Without it,
-// nothing is run, which is said in capitals. scripts/containers.sh does all that is
-// needed on a machine of its own.
+// HOLDFAST_TEST_IMAGE names the image. scripts/image.sh builds one from the local redis-server; redis:8 also works if
+// a registry is reachable. Without the variable no test runs, and a notice says so. scripts/containers.sh does the
+// whole setup on a dedicated machine.
 package containers
 
 import (
@@ -34,14 +32,13 @@ func TestMain(m *testing.M) {
 		fmt.Fprintln(os.Stderr, "containers:", err)
 		os.Exit(1)
 	}
-	// The client of the engine keeps connections that nobody here owns.
+	// The container engine's client keeps connections open that these tests don't own.
 	goleak.VerifyTestMain(m,
 		goleak.IgnoreAnyFunction("net/http.(*persistConn).readLoop"),
 		goleak.IgnoreAnyFunction("net/http.(*persistConn).writeLoop"))
 }
 
-// local makes sure that nothing leaves this machine: all containers are reached at
-// 127.0.0.1, and none is started besides those of the tests.
+// local keeps all traffic on this machine: containers are reached at 127.0.0.1, and only the tests' own are started.
 func local() error {
 	for name, value := range map[string]string{
 		"TESTCONTAINERS_RYUK_DISABLED": "true",      // its image would have to be pulled

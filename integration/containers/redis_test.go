@@ -19,7 +19,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
-// server is Redis in a container, at an address of 127.0.0.1 that stays.
+// server is Redis in a container, at a fixed address on 127.0.0.1.
 type server struct {
 	testcontainers.Container
 	engine *testcontainers.DockerClient
@@ -27,8 +27,7 @@ type server struct {
 	admin  *redis.Client
 }
 
-// run starts a container in the network of this machine: what servers announce to
-// each other is what clients can reach, too.
+// run starts a container on the host network, so that clients can reach the addresses that servers announce.
 func run(t *testing.T, args ...string) *server {
 	t.Helper()
 	port, err := redistest.FreePort()
@@ -57,7 +56,7 @@ func run(t *testing.T, args ...string) *server {
 
 func (s *server) addr() string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(s.port)) }
 
-// await waits until it answers.
+// await waits until the server replies.
 func (s *server) await(t *testing.T) {
 	t.Helper()
 	redistest.Eventually(t, time.Minute, func() bool { return s.admin.Ping(t.Context()).Err() == nil }, "%s doesn't answer", s.addr())

@@ -36,8 +36,7 @@ func TestSingle(t *testing.T) {
 	t.Run("StoppedAndKilled", func(t *testing.T) { restarted(t, s) })
 }
 
-// While the container stands still calls wait for it, and go on with it; a hold whose
-// lease ran out meanwhile is lost.
+// Calls block while the container is paused and continue afterwards. A hold whose lease expired meanwhile is lost.
 func paused(t *testing.T, s *server) {
 	p := single(s)
 	short, long := p.With(t, locktest.Link{Lease: time.Second}), p.With(t, locktest.Link{Lease: never})
@@ -48,7 +47,7 @@ func paused(t *testing.T, s *server) {
 	s.pause(t)
 	got := make(chan error, 1)
 	go func() { got <- long.Lock("paused-new").Do(t.Context(), func(context.Context) error { return nil }) }()
-	<-lost.Context().Done() // by the clock, no answer says so
+	<-lost.Context().Done() // by the local clock, without a reply
 	require.ErrorIs(t, context.Cause(lost.Context()), holdfast.ErrLost)
 	select {
 	case err := <-got:
@@ -61,8 +60,7 @@ func paused(t *testing.T, s *server) {
 	require.NoError(t, kept.Unlock(t.Context()))
 }
 
-// A server that was stopped or killed comes back empty: waiters go on, and whoever
-// held something is told.
+// A stopped or killed server restarts empty. Waiters proceed, and holders are notified.
 func restarted(t *testing.T, s *server) {
 	p := single(s)
 	for what, down := range map[string]func(){
@@ -98,8 +96,7 @@ func restarted(t *testing.T, s *server) {
 	}
 }
 
-// The container of the master is killed: work goes on at the replica that takes its
-// place.
+// Work continues on the promoted replica after the master's container is killed.
 func TestSentinel(t *testing.T) {
 	servers, e := replicated(t)
 	p := scenario.Place{Endpoint: e, Addrs: e.Addrs}

@@ -12,11 +12,11 @@ import (
 	"github.com/holdfast-go/holdfast/fence"
 )
 
-// table is a fenced table in a database, whose names are words of SQL.
+// table is a fenced table whose names are SQL keywords.
 type table struct {
 	*fence.Table
 	db   *sql.DB
-	text func(query string) string // in the words of the database
+	text func(query string) string // translates to the database's dialect
 }
 
 func (d database) table(t *testing.T, db *sql.DB, schema, holder string) table {
@@ -119,8 +119,7 @@ func holders(t *testing.T, x table) {
 	}
 }
 
-// A transaction that has read before sees the rows as they were then, and yet finds out why it
-// was refused.
+// A transaction that reads from an older snapshot still finds out why its write was rejected.
 func transaction(t *testing.T, x table) {
 	ctx := t.Context()
 	require.NoError(t, x.Put(ctx, x.db, 1, "a", fence.Set("stock", 10)))
@@ -138,7 +137,7 @@ func transaction(t *testing.T, x table) {
 	require.ErrorIs(t, err, fence.ErrNoRow)
 }
 
-// Many put a row that isn't there yet: the largest token stands in the end.
+// When many insert the same row concurrently, the largest token wins.
 func atOnce(t *testing.T, x table) {
 	const writers = 20
 	var all sync.WaitGroup

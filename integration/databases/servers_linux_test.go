@@ -27,7 +27,7 @@ const ready = time.Minute
 type database struct {
 	name    string // of its folder
 	dialect fence.Dialect
-	// prepare makes the files in dir, run is the server on a socket there.
+	// prepare creates the files in dir, and run starts the server on a socket there.
 	prepare, run func(home, dir string) *exec.Cmd
 	driver, dsn  string // %s: dir
 }
@@ -66,10 +66,10 @@ func mysqld(program, home, dir string, more ...string) *exec.Cmd {
 	}, more...)...)
 }
 
-// nobody is who runs a server for root, whom Postgres refuses.
+// nobody is the user that runs a server when the tests run as root, which Postgres rejects.
 const nobody = 65534
 
-// user is what MySQL wants to be told, though it is who runs it anyway.
+// user is the flag that MySQL requires, even for the user that already runs it.
 func user() string {
 	if os.Getuid() == 0 {
 		return "nobody"
@@ -77,7 +77,7 @@ func user() string {
 	return os.Getenv("USER")
 }
 
-// home is where its files are. What isn't here is said, and fails in CI.
+// home returns the directory of its files. A missing database is reported, and fails the test in CI.
 func (d database) home(t *testing.T) (home string, here bool) {
 	t.Helper()
 	home, err := filepath.Abs("../../.cache/databases/" + d.name)
@@ -93,7 +93,7 @@ func (d database) home(t *testing.T) (home string, here bool) {
 	return "", false
 }
 
-// start starts a database for the time of a test.
+// start starts a database for the duration of a test.
 func (d database) start(t *testing.T, home string) *sql.DB {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "db") // a socket's path must be short
@@ -105,7 +105,7 @@ func (d database) start(t *testing.T, home string) *sql.DB {
 		attr.Credential = &syscall.Credential{Uid: nobody, Gid: nobody}
 	}
 
-	env := append(os.Environ(), "TMPDIR="+dir) // at its start MySQL removes what another one has in there
+	env := append(os.Environ(), "TMPDIR="+dir) // at startup MySQL deletes another instance's files there
 	prepare := d.prepare(home, dir)
 	prepare.SysProcAttr, prepare.Dir, prepare.Env = attr, dir, env
 	out, err := prepare.CombinedOutput()
@@ -116,7 +116,7 @@ func (d database) start(t *testing.T, home string) *sql.DB {
 	require.NoError(t, run.Start())
 	t.Cleanup(func() {
 		require.NoError(t, run.Process.Kill())
-		_ = run.Wait() // says that it was killed
+		_ = run.Wait() // reports the kill
 		if t.Failed() {
 			t.Logf("%s", log)
 		}

@@ -11,15 +11,15 @@ import (
 	"github.com/holdfast-go/holdfast/integration/internal/history"
 )
 
-// actor is one goroutine of a client. It takes one step after the other.
+// actor is one goroutine of a client. It runs steps sequentially.
 type actor struct {
 	*world
 	*client
 	*rand.Rand
 	worker int
 
-	thread context.Context // with an explicit owner, from the first use on
-	owners int             // fresh ones so far
+	thread context.Context // has an explicit owner; set at first use
+	owners int             // number of owners created so far
 
 	calling int64 // ID of the last call
 }
@@ -34,13 +34,13 @@ func (a *actor) run() {
 
 func (a *actor) chance(p float64) bool { return a.Float64() < p }
 
-// some is a time: mostly around the pace of this history, sometimes much less or more.
+// some returns a random duration, usually near the pace of this history and sometimes far from it.
 func (a *actor) some() time.Duration {
 	return between(a.Rand, a.pace/10, a.pace*10)
 }
 
-// owner is a context with an explicit owner, and what the check calls it: one that this
-// actor uses again and again, as a thread would; or none, for an owner that nobody else is.
+// owner returns a context and the name of its owner in the history. The owner is either explicit and reused by this
+// actor, like a thread, or implicit and unique.
 func (a *actor) owner() (context.Context, string) {
 	if a.chance(0.7) {
 		id := fmt.Sprintf("%d-%d", a.process, a.worker)
@@ -53,7 +53,7 @@ func (a *actor) owner() (context.Context, string) {
 	return nil, fmt.Sprintf("%d-%d-%d", a.process, a.worker, a.owners)
 }
 
-// call makes one call and notes it; it returns how it ended, and its ID.
+// call makes and records one call, and returns its result and ID.
 func (a *actor) call(op history.Op, do func(r *history.Result) error) (history.Result, int64) {
 	a.awake()
 	op.Process, op.Worker = a.process, a.worker
@@ -67,12 +67,12 @@ func (a *actor) call(op history.Op, do func(r *history.Result) error) (history.R
 	if err != nil {
 		r.Error = err.Error()
 	}
-	a.awake() // a stopped process sees no answer
+	a.awake() // a paused process sees no reply
 	a.record.end(id, r)
 	return r, id
 }
 
-// outcome tells errors apart.
+// outcome classifies an error.
 func outcome(err error) history.Outcome {
 	switch {
 	case err == nil:

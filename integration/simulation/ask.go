@@ -5,18 +5,18 @@ import (
 	"time"
 )
 
-// ask is one way of asking for something that others may have.
+// ask describes how to acquire a lock or permits.
 type ask struct {
 	ctx   context.Context
 	end   context.CancelFunc
-	calls string        // lock (waits until ctx ends), try, or wait (for at most d)
+	calls string        // lock (waits until ctx is done), try, or wait (for at most d)
 	d     time.Duration //
 	lease time.Duration
 	fixed bool          // it isn't renewed
-	bound time.Duration // of the call, where nothing is broken; 0: as long as others have it
+	bound time.Duration // limit of the call without faults; 0: it waits as long as others hold the name
 }
 
-// asks chooses a way. Who holds something already doesn't wait without a bound.
+// asks chooses how to acquire. An actor that already holds something never waits without a bound.
 func (a *actor) asks(ctx context.Context, forever bool) ask {
 	q := ask{ctx: ctx, end: func() {}, lease: a.lease, calls: "try", bound: a.timeout}
 	if a.chance(0.2) {
@@ -26,13 +26,13 @@ func (a *actor) asks(ctx context.Context, forever bool) ask {
 	case forever && a.chance(0.5):
 		q.calls, q.bound = "lock", 0
 	case a.chance(0.3):
-	case a.chance(0.3): // a waiter that leaves
+	case a.chance(0.3): // a waiter that cancels
 		q.calls, q.d = "lock", a.some()
 		q.bound = q.d
 		var cancel context.CancelFunc
 		q.ctx, cancel = context.WithCancel(ctx)
 		timer := time.AfterFunc(q.d, cancel)
-		// Who has got what it wanted stops the timer: else its hold's context would end.
+		// The timer is stopped after a successful call, or it would cancel the hold's context.
 		q.end = func() { timer.Stop() }
 	default:
 		q.calls, q.d = "wait", a.some()
@@ -41,6 +41,6 @@ func (a *actor) asks(ctx context.Context, forever bool) ask {
 	return q
 }
 
-// left reports whether an answer may be missing because of the caller: its context had
-// ended, or the last question had no more than a moment for its answer.
+// left reports whether the caller may be the reason for a missing reply: its context was done, or the last attempt had
+// very little time.
 func (q ask) left() bool { return q.calls == "wait" || q.ctx.Err() != nil }

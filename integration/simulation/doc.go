@@ -1,9 +1,7 @@
-// Package simulation runs short random histories of several holdfast clients in
-// testing/synctest bubbles, where time costs nothing, and has package history judge
-// them. Its tests are the program; README.md says how to use it.
+// Package simulation runs short random histories of several holdfast clients in the fake time of testing/synctest, and
+// checks them with package history. It is run through its tests; see README.md.
 //
-// A seed stands for a plan: how many clients and goroutines, which leases and times,
-// and what goes wrong as a client sends its command number so and so. Each client is a
-// real one on a real go-redis client; the link between it and the server is in package
-// link, the server in package server.
+// A seed determines a plan: the number of clients and goroutines, the leases and timings, and the faults, each of
+// which is triggered by a client's nth command. Each client is a real holdfast client on a real go-redis client.
+// Package link simulates the network, and package server simulates Redis.
 package simulation

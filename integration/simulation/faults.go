@@ -9,13 +9,13 @@ import (
 	"github.com/holdfast-go/holdfast/integration/simulation/link"
 )
 
-// fault is something that happens as a client sends a certain command.
+// fault is injected when a client sends a certain command.
 type fault struct {
 	client int
-	nth    int // command of this client
+	nth    int // index of the triggering command in this client
 	action action
 	lasts  time.Duration
-	behind int // a copy: by so many commands
+	behind int // for a duplicate: how many commands later it runs
 }
 
 func (f fault) String() string {
@@ -31,7 +31,7 @@ type action struct {
 	do   func(w *world, c *client, command []byte, f fault) link.Fate
 }
 
-// fated is a fault of this one command.
+// fated is a fault that affects only the triggering command.
 func fated(what string, fate func(lasts time.Duration) link.Fate) action {
 	return action{what: what, do: func(w *world, c *client, _ []byte, f fault) link.Fate {
 		w.during(f.lasts, history.Event{What: what, Process: &c.process}, nil)
@@ -45,9 +45,8 @@ var (
 	lostCommand = fated("the connection ends before the command arrives", func(time.Duration) link.Fate { return link.Fate{Cut: link.Before} })
 	lostAnswer  = fated("the connection ends before the answer arrives", func(time.Duration) link.Fate { return link.Fate{Cut: link.After} })
 
-	// overtaken delays a command for longer than the renewal interval, so that a renewal on another
-	// connection runs first. It is postponed until the client sends a command that is no renewal
-	// while it has a lease to renew.
+	// overtaken delays a command for longer than the renewal interval, so that a renewal on another connection runs
+	// first. It is postponed until the client has a lease to renew and sends a command other than a renewal.
 	overtaken = action{what: "renewals overtake this or a later command", do: func(w *world, c *client, command []byte, f fault) link.Fate {
 		if !w.holdsLease(c) || strings.Contains(describe(command), "renew.lua") {
 			c.mu.Lock()
@@ -59,8 +58,7 @@ var (
 		return link.Fate{Late: f.lasts}
 	}}
 
-	// again runs the command once more, after a time or behind some other commands of its
-	// client, on a connection of its own.
+	// again runs a duplicate of the command on its own connection, after a delay or after more commands of its client.
 	again = action{what: "the command runs once more, later", do: func(w *world, c *client, command []byte, f fault) link.Fate {
 		w.record.say(func() string { return "FAULT a copy of this command is made, for later" })
 		if f.behind == 0 {
@@ -82,7 +80,7 @@ var (
 
 	cutAll = action{what: "all connections end", do: func(w *world, c *client, _ []byte, f fault) link.Fate {
 		w.during(0, history.Event{What: "all connections end", Process: &c.process}, nil)
-		// Behind this Write, which holds go-redis' mutex.
+		// Run after this Write, which holds a mutex of go-redis.
 		w.later(0, func() { c.link.Cut(f.nth%2 == 0) })
 		return link.Fate{}
 	}}
@@ -139,7 +137,7 @@ var (
 	clockBack = action{what: "the server's clock jumps back", do: func(w *world, _ *client, _ []byte, f fault) link.Fate {
 		w.mu.Lock()
 		w.back += f.lasts
-		shut := w.back + w.lease + 10*w.pace // a name may be, whose minimum time began before: see some
+		shut := w.back + w.lease + 10*w.pace // a minimum hold time that began earlier may still block the name; see some
 		w.mu.Unlock()
 		w.server.MoveClock(-f.lasts)
 		w.during(shut, history.Event{What: "the server's clock jumps back"}, nil)

@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// passOn lets go of a hold, and has some client take it up again. Nobody else may get
-// in between: to the check the handle is an owner, too.
+// passOn detaches a hold and resumes it in a random client. Nobody else may acquire the lock in between, so the
+// history treats the handle as an owner.
 func (a *actor) passOn(v visit, id int64, h *rlock.Hold) {
 	a.awake()
 	if h.Context().Err() == nil {
@@ -27,12 +27,12 @@ func (a *actor) passOn(v visit, id int64, h *rlock.Hold) {
 	var handle string
 	r, _ := a.call(op, func(r *history.Result) (err error) {
 		handle, err = h.Detach()
-		if v.reads && errors.Is(err, holdfast.ErrInvalid) { // others of its client read, too
+		if v.reads && errors.Is(err, holdfast.ErrInvalid) { // its client has other readers
 			r.Outcome = history.Refused
 		}
 		return err
 	})
-	if r.Outcome != history.Done { // it is still ours, or at least some members of a multi lock are
+	if r.Outcome != history.Done { // still held, or at least some members of a multi lock are
 		a.give(v, id, nil, h)
 		return
 	}
@@ -40,7 +40,7 @@ func (a *actor) passOn(v visit, id int64, h *rlock.Hold) {
 	between := v.op
 	between.Owner = fmt.Sprintf("handle %d-%d-%d", a.process, a.worker, a.owners)
 	between.Hold = id
-	between.Call, between.Lease, between.Fixed = take, a.lease/2, true // it is renewed no more
+	between.Call, between.Lease, between.Fixed = take, a.lease/2, true // it is no longer renewed
 	_, passing := a.call(between, func(*history.Result) error { return nil })
 	time.Sleep(a.some())
 
@@ -67,12 +67,12 @@ func (a *actor) passOn(v visit, id int64, h *rlock.Hold) {
 	b.give(taker, id, nil, h)
 }
 
-// force opens a lock, whoever holds it. To the check that is a loss of data.
+// force calls ForceUnlock. The history treats that as data loss.
 func (a *actor) force(l rlock.Locker) {
 	a.awake()
 	over := a.record.fault(history.Event{What: "forced open", Loses: true, Scope: history.Scope{Names: []string{l.Name()}}})
 	_, err := l.ForceUnlock(context.Background())
-	if err != nil { // it may run until the time of the command is over
+	if err != nil { // it may still run until the command's deadline
 		time.Sleep(a.timeout)
 	}
 	over()

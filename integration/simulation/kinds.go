@@ -6,14 +6,14 @@ import (
 	"github.com/holdfast-go/holdfast/integration/internal/history"
 )
 
-// kind is what a history is about.
+// kind is the primitive that a history tests.
 type kind struct {
 	name  string
 	is    history.Kind // to the check
-	names int          // that are in use
-	use   func(*actor) // takes one and gives it back
-	polls bool         // waiters ask again and again
-	// numbered: its requests are counted, and Redis remembers the last one for a while.
+	names int          // number of names in use
+	use   func(*actor) // acquires and releases once
+	polls bool         // waiters poll
+	// numbered means that commands have sequence numbers, and Redis keeps a record of the last one for a while.
 	numbered bool
 }
 
@@ -41,7 +41,7 @@ func kindNames() (names []string) {
 	return names
 }
 
-// kindOf returns the kind of this name, or else that of a seed.
+// kindOf returns the kind with this name, or else the kind that the seed selects.
 func kindOf(name string, seed uint64) kind {
 	if i := slices.Index(kindNames(), name); i >= 0 {
 		return kinds[i]

@@ -31,7 +31,7 @@ func (a *actor) useNonReentrantLock() {
 	a.hold(a.visit(history.NonReentrant, name), a.Lock(name, rlock.NonReentrant()))
 }
 
-// useMultiLock takes one of three names, or two of them as one.
+// useMultiLock acquires one of three names, or a multi lock of two of them.
 func (a *actor) useMultiLock() {
 	i := a.IntN(3)
 	if a.chance(0.3) {
@@ -50,8 +50,7 @@ func (a *actor) useFencedLock() {
 	a.hold(a.visit("", name), a.FencedLock(name))
 }
 
-// useFairLock has a new owner each time: the queue shows who waits, and one who had
-// left it a moment ago may still be in it.
+// useFairLock uses a new owner each time, because the queue may still list an owner that has just canceled.
 func (a *actor) useFairLock() {
 	name := a.name(0)
 	v := a.visit("", name)
@@ -61,7 +60,7 @@ func (a *actor) useFairLock() {
 	a.hold(v, a.FairLock(name))
 }
 
-// useRWLock reads, writes, or goes from writing to reading.
+// useRWLock reads, writes, or downgrades from writing to reading.
 func (a *actor) useRWLock() {
 	name := a.name(0)
 	v, l := a.visit("", name), a.RWLock(name)
@@ -81,23 +80,22 @@ func (a *actor) useRWLock() {
 		reading.reads, reading.inside = true, true
 		r, read := a.take(reading, v.from(w), l.Read())
 		a.give(v, id, l.Write(), w)
-		if r != nil { // no writer got in between
+		if r != nil { // no writer acquired in between
 			time.Sleep(a.some())
 			a.give(reading, read, l.Read(), r)
 		}
 	}
 }
 
-// visit is what an actor does with a lock, from its outermost hold to the end of that.
+// visit is an actor's use of a lock, from acquiring its outermost hold to releasing it.
 type visit struct {
-	op     history.Op      // of each call, more or less
-	thread context.Context // with an explicit owner; nil: there is none
+	op     history.Op      // template for each call
+	thread context.Context // has an explicit owner; nil if there is none
 	reads  bool
-	inside bool // a hold: then a wait has a bound
+	inside bool // inside a hold, waits are bounded
 }
 
-// visit begins one, as an owner that this actor uses again and again, as a thread would,
-// or as one that nobody else is.
+// visit starts a visit, either with the explicit owner that this actor reuses like a thread, or with a unique one.
 func (a *actor) visit(flavor string, names ...string) visit {
 	v := visit{op: history.Op{Kind: a.kind.is, Flavor: flavor, Name: names[0]}}
 	if len(names) > 1 {
@@ -107,9 +105,8 @@ func (a *actor) visit(flavor string, names ...string) visit {
 	return v
 }
 
-// from is a context to lock with, from within another hold unless that is nil. An
-// explicit owner is a thread: it is in because it is the same. Else a lock lets in who
-// comes from inside its latest hold.
+// from returns a context to lock with, nested in another hold unless that is nil. An explicit owner re-enters by
+// identity, like a thread. Otherwise the context must derive from the latest hold.
 func (v visit) from(within *rlock.Hold) context.Context {
 	switch {
 	case v.thread != nil:
@@ -120,10 +117,10 @@ func (v visit) from(within *rlock.Hold) context.Context {
 	return context.Background()
 }
 
-// hold takes a lock, works, perhaps enters it again, and gives it back.
+// hold acquires a lock, works, may re-enter it, and releases it.
 func (a *actor) hold(v visit, l rlock.Locker) { a.enter(v, nil, l, 0.3) }
 
-// enter is hold, from within another hold unless that is nil.
+// enter is like hold, but nested in another hold unless that is nil.
 func (a *actor) enter(v visit, within *rlock.Hold, l rlock.Locker, again float64) {
 	v.inside = within != nil
 	h, id := a.take(v, v.from(within), l)
@@ -147,7 +144,7 @@ func (a *actor) enter(v visit, within *rlock.Hold, l rlock.Locker, again float64
 	a.give(v, id, l, h)
 }
 
-// take asks for a lock. From then on it is noted until when the hold is certain.
+// take acquires a lock and starts recording how long the hold is certain.
 func (a *actor) take(v visit, ctx context.Context, l rlock.Locker) (h *rlock.Hold, id int64) {
 	q := a.asks(ctx, !v.inside)
 	op := v.op
@@ -187,14 +184,13 @@ func (a *actor) take(v visit, ctx context.Context, l rlock.Locker) (h *rlock.Hol
 	}
 	a.watch(id, h.Context())
 	a.trackHold(v, id, h)
-	if q.fixed && a.chance(0.3) { // to the last moment, when others get in
+	if q.fixed && a.chance(0.3) { // until the last moment before others can acquire
 		<-h.Context().Done()
 	}
 	return h, id
 }
 
-// seeInQueue looks now and then whether a waiter is in the queue of a fair lock, until it
-// is, or is called off.
+// seeInQueue polls the queue of a fair lock until the waiter appears in it or the polling is canceled.
 func (a *actor) seeInQueue(op history.Op) (off context.CancelFunc) {
 	ctx, off := context.WithCancel(context.Background())
 	id, place := a.calling, a.ID()+":"+op.Owner
@@ -216,10 +212,9 @@ func (a *actor) seeInQueue(op history.Op) (off context.CancelFunc) {
 	return off
 }
 
-// watch notes until when a hold is certain: its context ends, or it is released
-// (see give).
+// watch records how long a hold is certain: until its context is done or it is released.
 func (a *actor) watch(id int64, hold context.Context) {
-	alive := hold.Err() == nil // else it was lost while the client stood still
+	alive := hold.Err() == nil // otherwise it was lost while the client was paused
 	if alive {
 		a.record.seen(id, a.record.now())
 	}
@@ -237,8 +232,7 @@ func (a *actor) watch(id int64, hold context.Context) {
 	})
 }
 
-// give releases a hold: by itself, or the latest one of its owner; sometimes with a
-// context that has ended.
+// give releases a hold, directly or as the latest hold of its owner, sometimes with a canceled context.
 func (a *actor) give(v visit, id int64, l rlock.Locker, h *rlock.Hold) {
 	op := v.op
 	op.Call, op.Hold, op.Bound = history.Release, id, a.timeout

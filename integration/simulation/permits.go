@@ -13,16 +13,15 @@ import (
 
 // Numbers that all clients agree on.
 const (
-	permits = 3 // of a semaphore: several are in at a time, and never all who want to
+	permits = 3 // of a semaphore: enough for several holders, too few for all
 	count   = 2 // of a latch
 	rate    = 3 // of a limiter, in each interval
 )
 
-// numbered is a call about something that has no owners.
+// numbered describes a call of a primitive without owners.
 func (a *actor) numbered() history.Op { return history.Op{Kind: a.kind.is, Name: a.name(0)} }
 
-// setUp sets a number, if nobody did before. It is said again and again, since the
-// server may forget it.
+// setUp sets a number unless it is already set. It is called repeatedly, because the server may lose its data.
 func (a *actor) setUp(op history.Op, n int64, set func(context.Context, int64) (bool, error)) {
 	op.Call, op.N, op.Bound = history.Set, n, a.timeout
 	a.call(op, func(r *history.Result) error {
@@ -43,7 +42,7 @@ func (a *actor) look(op history.Op, read func(context.Context) (int64, error)) {
 	})
 }
 
-// useSemaphore takes permits and gives them back.
+// useSemaphore acquires and releases permits.
 func (a *actor) useSemaphore() {
 	op, s := a.numbered(), a.Semaphore(a.name(0))
 	a.setUp(op, permits, s.TrySetPermits)
@@ -73,7 +72,7 @@ func (a *actor) useSemaphore() {
 	a.call(op, func(*history.Result) error { return s.Release(context.Background(), op.N) })
 }
 
-// useExpirable takes a permit that is renewed, or has a fixed lease, and gives it back.
+// useExpirable acquires and releases a permit with a renewed or fixed lease.
 func (a *actor) useExpirable() {
 	op, e := a.numbered(), a.ExpirableSemaphore(a.name(0))
 	a.setUp(op, permits, e.TrySetPermits)
@@ -128,7 +127,7 @@ func (a *actor) useExpirable() {
 	})
 }
 
-// useLatch sets it, counts down, or waits for others who do.
+// useLatch sets a latch, counts it down, or waits for it.
 func (a *actor) useLatch() {
 	op, l := a.numbered(), a.Latch(a.name(0))
 	switch {
@@ -158,7 +157,7 @@ func (a *actor) useLatch() {
 	}
 }
 
-// useLimiter asks for some permits of a rate.
+// useLimiter acquires permits from a rate limiter.
 func (a *actor) useLimiter() {
 	op, l := a.numbered(), a.RateLimiter(a.name(0))
 	interval := max(time.Millisecond, (2 * a.pace).Truncate(time.Millisecond))
@@ -180,7 +179,7 @@ func (a *actor) useLimiter() {
 			err = l.TryAcquire(q.ctx, op.N)
 		}
 		r.Left = q.left()
-		if errors.Is(err, holdfast.ErrInvalid) { // the server has forgotten the rate
+		if errors.Is(err, holdfast.ErrInvalid) { // the server has lost the rate
 			r.Outcome = history.Refused
 		}
 		return err

@@ -8,21 +8,21 @@ import (
 	"time"
 )
 
-// plan is what a seed stands for.
+// plan is the configuration and the faults that a seed determines.
 type plan struct {
 	seed uint64
 	kind kind
 
 	clients int // processes
-	actors  int // goroutines of each
-	steps   int // that each actor takes
+	actors  int // goroutines per client
+	steps   int // steps per actor
 
 	lease   time.Duration // of holds that are renewed
 	timeout time.Duration // of a command
-	pace    time.Duration // how long holds and pauses are, more or less
-	far     time.Duration // by how much longer answers to the first client take, always
-	// idle is after how long without use a connection isn't used again; 0: go-redis' own. Where
-	// sockets are real go-redis sees which of them have ended, here it would try each.
+	pace    time.Duration // typical length of holds and pauses
+	far     time.Duration // constant extra delay of replies to the first client
+	// idle is the idle timeout of connections; 0 means the go-redis default. With real sockets go-redis detects closed
+	// connections, but here it would try each one.
 	idle time.Duration
 
 	faults []fault
@@ -47,7 +47,7 @@ func (p *plan) addFault(r *rand.Rand, a action, low, high time.Duration) {
 	p.faults = append(p.faults, fault{client: 1 + r.IntN(p.clients), nth: 1 + r.IntN(5*p.steps*p.actors), action: a, lasts: between(r, low, high)})
 }
 
-// planOf draws a plan with some kinds of faults, and with commands that run once more.
+// planOf draws a plan with the given kinds of faults and with duplicate commands.
 func planOf(seed uint64, k kind, from []action) plan {
 	r := rand.New(rand.NewPCG(seed, 0))
 	p := plan{
@@ -63,14 +63,14 @@ func planOf(seed uint64, k kind, from []action) plan {
 		p.pace = min(p.pace, 50*time.Millisecond)
 	}
 	longest := 5 * time.Minute
-	if r.IntN(2) == 0 { // as long as the history takes, more or less
+	if r.IntN(2) == 0 { // roughly the length of the history
 		longest = 10 * p.pace * time.Duration(p.steps)
 	}
 	draw := func(a action) { p.addFault(r, a, time.Millisecond, longest) }
 	for range min(len(from), r.IntN(4)) {
 		draw(from[r.IntN(len(from))])
 	}
-	for range 2 * r.IntN(4) { // they cost nothing, and most of them find nothing to spoil
+	for range 2 * r.IntN(4) { // duplicates are cheap, and most of them have no effect
 		draw(again)
 		p.faults[len(p.faults)-1].behind = r.IntN(2) * (1 + r.IntN(12))
 	}
@@ -79,8 +79,7 @@ func planOf(seed uint64, k kind, from []action) plan {
 
 func pick[T any](r *rand.Rand, from ...T) T { return from[r.IntN(len(from))] }
 
-// between draws a time whose logarithm is spread evenly: as many below as above a
-// second, say.
+// between draws a duration from a log-uniform distribution.
 func between(r *rand.Rand, low, high time.Duration) time.Duration {
 	return time.Duration(float64(low) * math.Pow(float64(high)/float64(low), r.Float64()))
 }

@@ -58,10 +58,10 @@ func (r *region) close() {
 	for _, s := range r.servers {
 		s.Close()
 	}
-	time.Sleep(time.Minute) // for what go-redis ends in the background
+	time.Sleep(time.Minute) // lets the background goroutines of go-redis exit
 }
 
-// pod starts a process whose replies from each server take so much longer. Its connections are open.
+// pod starts a process with the given reply delay for each server. Its connections are already open.
 func (r *region) pod(delays ...time.Duration) *pod {
 	p := &pod{}
 	r.pods = append(r.pods, p)

@@ -13,27 +13,25 @@ import (
 	"github.com/holdfast-go/holdfast/integration/internal/history"
 )
 
-// record is what happened in one run: calls and faults for the check, and besides
-// what went to the server, for people.
+// record is the record of one run: calls and faults for the check, and a trace of commands for debugging.
 type record struct {
 	mu    sync.Mutex
 	began time.Time
 	last  int64
 	history.History
 	said  []line
-	short *strings.Replacer // of what is too long to read
+	short *strings.Replacer // abbreviates long strings
 }
 
-// line is something for people.
+// line is one line of the trace.
 type line struct {
 	at   int64
-	text func() string // made when somebody wants to read it
+	text func() string // formatted only when needed
 }
 
 func newRecord() *record { return &record{began: time.Now(), short: strings.NewReplacer()} }
 
-// nowLocked is a clock in nanoseconds that never shows one time twice: what happens at
-// one moment of the bubble has an order all the same.
+// nowLocked returns strictly increasing nanoseconds, so that events at the same fake time are still ordered.
 func (r *record) nowLocked() int64 {
 	r.last = max(r.last+1, int64(time.Since(r.began)))
 	return r.last
@@ -45,14 +43,14 @@ func (r *record) now() int64 {
 	return r.nowLocked()
 }
 
-// say notes something for people.
+// say adds a line to the trace.
 func (r *record) say(text func() string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.said = append(r.said, line{r.nowLocked(), text})
 }
 
-// begin notes a call that is about to be made, and returns its ID.
+// begin records the start of a call and returns its ID.
 func (r *record) begin(op history.Op) int64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -61,14 +59,14 @@ func (r *record) begin(op history.Op) int64 {
 	return op.ID
 }
 
-// calls is how many were made.
+// calls returns the number of calls so far.
 func (r *record) calls() int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return len(r.Ops)
 }
 
-// end notes how a call ended.
+// end records the result of a call.
 func (r *record) end(id int64, result history.Result) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -76,15 +74,15 @@ func (r *record) end(id int64, result history.Result) {
 	r.Ops[id-1].Result = result
 }
 
-// queued notes that a waiter is in the queue of a fair lock.
+// queued records that a waiter is in the queue of a fair lock.
 func (r *record) queued(id int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.Ops[id-1].Queue = r.nowLocked()
 }
 
-// copied notes that a late copy of a command runs. What it is granted nobody uses, so a waiter of a
-// fair lock that it names may lose its place.
+// copied records that a delayed duplicate runs. Nobody uses what it is granted, so a fair lock's waiter that it names
+// may lose its ticket.
 func (r *record) copied(args []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -96,13 +94,13 @@ func (r *record) copied(args []string) {
 	}
 }
 
-// shut notes that a late copy has taken a name that nobody wanted any more.
+// shut records that a delayed duplicate acquired a name that nobody wanted any longer.
 func (r *record) shut(d time.Duration) {
 	r.fault(history.Event{What: "a late copy has it", End: r.now() + int64(d)})
 }
 
-// seen notes that what a call acquired was certain at a moment that is over. It isn't any more once
-// its release has begun: that of a permit by its id ends the context only when it is answered.
+// seen records that an acquisition was certain at a past time. It is not certain once its release has started, because
+// releasing a permit by ID cancels the context only when the reply arrives.
 func (r *record) seen(id, at int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -115,7 +113,7 @@ func (r *record) seen(id, at int64) {
 	op.Seen = max(op.Seen, at)
 }
 
-// told notes that the holder has learnt of its loss.
+// told records that the holder was notified of its loss.
 func (r *record) told(id int64, cause error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -124,7 +122,7 @@ func (r *record) told(id int64, cause error) {
 	}
 }
 
-// fault notes a fault that begins now, and returns what ends it.
+// fault records the start of a fault and returns a function that records its end.
 func (r *record) fault(e history.Event) (over func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -152,7 +150,7 @@ func (r *record) lastLoss() (end time.Time, ok bool) {
 	return r.began.Add(time.Duration(last)), ok
 }
 
-// report notes that a client has ended.
+// report records that a client has finished.
 func (r *record) report(process int, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -163,10 +161,10 @@ func (r *record) report(process int, err error) {
 	r.Reports = append(r.Reports, p)
 }
 
-// Lines that are told of what came before and after a violation.
+// The number of trace lines to print before and after a violation.
 const before, after = 80, 10
 
-// tell writes what happened around a moment, in the order in which it did; 0: at the end.
+// tell writes the trace around a given time, or its end if the time is 0.
 func (r *record) tell(w io.Writer, moment int64) {
 	all := r.said
 	for i := range r.Ops {
@@ -208,7 +206,7 @@ func sortLines(all []line) {
 	slices.SortStableFunc(all, func(a, b line) int { return cmp.Compare(a.at, b.at) })
 }
 
-// begun is a call in a few words.
+// begun summarizes a call.
 func begun(op *history.Op) string {
 	text := fmt.Sprintf("client %d/%d #%d: %s %s %s", op.Process, op.Worker, op.ID, op.Flavor, op.Call, strings.Join(op.AllNames(), ", "))
 	if op.Owner != "" {
@@ -226,7 +224,7 @@ func begun(op *history.Op) string {
 	return text
 }
 
-// ended is its end.
+// ended summarizes the result of a call.
 func ended(op *history.Op) string {
 	text := fmt.Sprintf("client %d/%d #%d: %s", op.Process, op.Worker, op.ID, op.Outcome)
 	if op.Granted != 0 {

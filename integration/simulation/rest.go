@@ -11,8 +11,7 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// rest looks at what is left when all clients have ended: whether a new one gets what
-// it asks for, and which keys stay.
+// rest checks the state after all clients have finished: whether a new client can acquire, and which keys remain.
 func (w *world) rest() error {
 	c, err := w.newClient(history.Judge)
 	if err != nil {
@@ -25,7 +24,7 @@ func (w *world) rest() error {
 	if err := c.shutdown(); err != nil {
 		wrong = append(wrong, fmt.Errorf("the last client: %w", err))
 	}
-	time.Sleep(48 * time.Hour) // longer than any key may have to live
+	time.Sleep(48 * time.Hour) // longer than any TTL
 	db := w.server.DB()
 	for _, key := range db.Keys() {
 		if !w.lasting(key) {
@@ -35,9 +34,9 @@ func (w *world) rest() error {
 	return errors.Join(wrong...)
 }
 
-// available takes a lock, or counts permits, for the last time.
+// available acquires a lock, or counts permits, one last time.
 func (w *world) available(c *client, name string) error {
-	// After the server's clock was set back a minimum time lasts for as much longer.
+	// Setting the server's clock back lengthens a minimum hold time by the same amount.
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
 	defer cancel()
 	var l rlock.Locker
@@ -47,7 +46,7 @@ func (w *world) available(c *client, name string) error {
 		return nil
 	case history.Semaphore:
 	case history.Expirable:
-		time.Sleep(2 * w.lease) // what was lost on its way comes back with its lease
+		time.Sleep(2 * w.lease) // permits leaked in transit return when their leases expire
 		look = c.ExpirableSemaphore(name).Available
 	case history.RW:
 		l = c.RWLock(name).Write()
@@ -69,13 +68,12 @@ func (w *world) available(c *client, name string) error {
 	return err
 }
 
-// lasting reports whether a key may stay when nobody is there: numbers that were set,
-// and fencing tokens.
+// lasting reports whether a key may remain without clients: configured numbers and fencing tokens.
 func (w *world) lasting(key string) bool {
 	switch w.kind.is {
 	case history.Semaphore, history.Latch:
 		return key == w.name(0)
-	case history.Expirable: // what has expired stays until somebody comes by
+	case history.Expirable: // expired permits remain until the next command
 		return key == w.name(0) || key == "{"+w.name(0)+"}:timeout"
 	case history.Limiter:
 		return key == w.name(0) || strings.HasPrefix(key, "{"+w.name(0)+"}:")

@@ -9,15 +9,14 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// commands is how many the client has sent.
+// commands returns the number of commands that the client has sent.
 func (c *client) commands() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.sent
 }
 
-// A waiter of a fair lock whose grant comes when its lease is as good as over asks again, and
-// nobody gets in before it.
+// If a fair lock's grant arrives with its lease almost expired, the waiter retries and keeps its position.
 func TestLateGrantKeepsItsTurn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, err := newWorld(plan{kind: kindOf("fair", 0), clients: 3, lease: time.Second, timeout: 3 * time.Second})
@@ -44,7 +43,7 @@ func TestLateGrantKeepsItsTurn(t *testing.T) {
 			time.Sleep(time.Millisecond)
 		}
 		require.NoError(t, h.Unlock(t.Context()))
-		time.Sleep(900 * time.Millisecond) // the request is good for 1.25 s, and its lease ends with it
+		time.Sleep(900 * time.Millisecond) // the request is valid for 1.25 s, and its lease ends with it
 		first.link.Speak(0)
 		require.Equal(t, first.process, <-got)
 		require.Equal(t, second.process, <-got)
@@ -52,6 +51,6 @@ func TestLateGrantKeepsItsTurn(t *testing.T) {
 			require.NoError(t, c.shutdown())
 		}
 		w.server.Close()
-		time.Sleep(time.Second) // for what go-redis ends in the background
+		time.Sleep(time.Second) // lets the background goroutines of go-redis exit
 	})
 }

@@ -29,18 +29,17 @@ var (
 	enough    = flag.Int64("enough", 5, "end after so many histories with violations")
 )
 
-// found is a history, and what is wrong with it.
+// found is a history and its violations.
 type found struct {
 	plan       plan
 	record     *record
 	violations []history.Violation
 }
 
-// patience is how long a history may take, in real time: most take some milliseconds.
+// patience is the real time that a history may take. Most take a few milliseconds.
 const patience = time.Minute
 
-// simulate runs a history and checks it. One that stands still, because a goroutine waits
-// for a mutex that nobody releases, can't be ended: the process is.
+// simulate runs and checks a history. A history that deadlocks on a mutex cannot be stopped, so the process exits.
 func simulate(t *testing.T, p plan) (f found) {
 	f.plan = p
 	stuck := time.AfterFunc(patience, func() {
@@ -50,7 +49,7 @@ func simulate(t *testing.T, p plan) (f found) {
 	defer stuck.Stop()
 	pprof.Do(t.Context(), pprof.Labels("history", label(p)), func(context.Context) {
 		defer func() {
-			if r := recover(); r != nil { // goroutines that nothing will wake
+			if r := recover(); r != nil { // goroutines that are blocked forever
 				f.violations = append(f.violations, history.Violation{Kind: "deadlock", Text: fmt.Sprintf("%v\n%s", r, stacks(p))})
 			}
 		}()
@@ -70,7 +69,7 @@ func simulate(t *testing.T, p plan) (f found) {
 
 func label(p plan) string { return fmt.Sprintf("seed %d %s", p.seed, p.kind.name) }
 
-// stacks are those of the goroutines that a history has left.
+// stacks returns the stacks of the goroutines that a history leaked.
 func stacks(p plan) string {
 	buf := make([]byte, 1<<20)
 	all := strings.Split(string(buf[:runtime.Stack(buf, true)]), "\n\n")
@@ -96,10 +95,10 @@ func (f found) String() string {
 	return b.String()
 }
 
-// TestHistories runs one short history after the other, as many as there is time for.
+// TestHistories runs as many short histories as time allows.
 func TestHistories(t *testing.T) {
 	if *seedFlag != 0 {
-		for range 200 { // the order of what happens at one moment isn't the seed's to say
+		for range 200 { // the seed doesn't determine the order of simultaneous events
 			if f := simulate(t, newPlan(*seedFlag, kindOf(*kindFlag, *seedFlag))); len(f.violations) > 0 {
 				t.Fatal(f)
 			}
@@ -137,11 +136,11 @@ func TestHistories(t *testing.T) {
 	fmt.Println(&count)
 }
 
-// tally is what is said of many histories.
+// tally is the statistics of many histories.
 type tally struct {
 	began    time.Time
 	ran, bad atomic.Int64
-	minutes  atomic.Int64 // that something was said of
+	minutes  atomic.Int64 // minutes for which progress was printed
 }
 
 func (c *tally) String() string {
@@ -157,7 +156,7 @@ func (c *tally) eachMinute() {
 	}
 }
 
-// Late copies of commands alone do no harm, whatever kind it is.
+// Delayed duplicates alone are harmless for every kind.
 func TestLateCopies(t *testing.T) {
 	for _, k := range kinds {
 		t.Run(k.name, func(t *testing.T) {

@@ -20,18 +20,18 @@ import (
 	"github.com/holdfast-go/holdfast/integration/simulation/server"
 )
 
-// world is everything that lives in one bubble.
+// world is the clients, links and server of one bubble.
 type world struct {
 	plan
 	record  *record
 	server  *server.Server
 	leases  leases
 	clients []*client
-	copying sync.Mutex // late copies run one by one, so that it is clear which one made a key
+	copying sync.Mutex // serializes duplicates, so that it is clear which one created a key
 
 	mu     sync.Mutex
-	back   time.Duration  // by how much the server's clock was set back in all
-	calm   bool           // no further faults begin
+	back   time.Duration  // total time by which the server's clock was set back
+	calm   bool           // no more faults start
 	faults sync.WaitGroup // that go on
 }
 
@@ -44,10 +44,10 @@ type client struct {
 
 	mu        sync.Mutex
 	sent      int              // commands
-	copies    map[int][][]byte // of commands, to run again behind the one of this number
+	copies    map[int][][]byte // duplicates to run after the command with this index
 	postponed []fault          // that wait for a suitable command
-	since     int64            // when it was stopped; 0: it runs
-	runs      chan struct{}    // closed when it goes on
+	since     int64            // when it was paused; 0 while it runs
+	runs      chan struct{}    // closed when it resumes
 }
 
 func newWorld(p plan) (*world, error) {
@@ -79,11 +79,11 @@ func (w *world) newClient(process int) (c *client, err error) {
 	}
 	c.rdb = redis.NewClient(&redis.Options{
 		Dialer:                   c.link.Dial,
-		PoolSize:                 1000, // who waits for a connection gets a timer that bubbles would share
+		PoolSize:                 1000, // waiting for a connection would use a timer that bubbles share
 		ConnMaxIdleTime:          w.idle,
 		ContextTimeoutEnabled:    w.seed%2 == 0, // then a lone caller sends its command itself
 		Protocol:                 2,
-		DisableIdentity:          true, // two commands less for each connection
+		DisableIdentity:          true, // saves two commands per connection
 		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
 	})
 	c.Client, err = holdfast.New(c.rdb, holdfast.WithLease(w.lease), holdfast.WithCommandTimeout(w.timeout), holdfast.WithFairTimeout(beat))
@@ -93,7 +93,7 @@ func (w *world) newClient(process int) (c *client, err error) {
 // name is the i-th name of this history.
 func (w *world) name(i int) string { return fmt.Sprintf("%s-%d", w.kind.name, i) }
 
-// onCommand is asked what becomes of each command.
+// onCommand decides what happens to each command.
 func (w *world) onCommand(c *client, command []byte) (fate link.Fate) {
 	if bytes.Contains(command, []byte("\nping\r")) || bytes.Contains(command, []byte("\nhello\r")) {
 		return fate
@@ -128,11 +128,10 @@ func (w *world) onCommand(c *client, command []byte) (fate link.Fate) {
 	return fate
 }
 
-// runAgain runs scripts that a client has sent before, on a connection of their own.
+// runAgain runs duplicates of a client's scripts on a separate connection.
 //
-// Once the server's clock was set back, a numbered request that had ended is good again.
-// If it had no answer its record is still there, but that of one which had may have gone:
-// TCP makes no copy of that.
+// Setting the server's clock back makes an expired numbered request valid again. If it got no reply, its record still
+// exists. The record of one that got a reply may be gone, but TCP does not duplicate such a request.
 func (w *world) runAgain(commands []byte) {
 	w.mu.Lock()
 	back := w.back > 0
@@ -152,7 +151,7 @@ func (w *world) runAgain(commands []byte) {
 			switch {
 			case !wasFree || !db.Exists(key):
 			case w.kind.numbered || strings.HasPrefix(server.Describe(args), "acquire"):
-				w.record.shut(db.TTL(key)) // until the request's end, unless its client has something to say
+				w.record.shut(db.TTL(key)) // until the request's deadline, unless its client sends another command
 			default:
 				w.record.report(history.Judge, fmt.Errorf("a delayed duplicate that is no acquire made the key: %s", server.Describe(args)))
 			}
@@ -160,7 +159,7 @@ func (w *world) runAgain(commands []byte) {
 	}
 }
 
-// describe is what a client wrote, in a few words.
+// describe summarizes the commands that a client wrote.
 func describe(commands []byte) string {
 	var all []string
 	for _, args := range link.Commands(commands) {
@@ -169,7 +168,7 @@ func describe(commands []byte) string {
 	return strings.Join(all, " | ")
 }
 
-// begins reports whether a fault may begin. It then counts until Done.
+// begins reports whether a fault may start. If so, the fault is active until Done is called.
 func (w *world) begins() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -179,7 +178,7 @@ func (w *world) begins() bool {
 	return !w.calm
 }
 
-// settle waits until the last fault is over, and has none begin.
+// settle prevents new faults and waits for the active ones to end.
 func (w *world) settle() {
 	w.mu.Lock()
 	w.calm = true
@@ -187,7 +186,7 @@ func (w *world) settle() {
 	w.faults.Wait()
 }
 
-// later does something that belongs to a fault, after a while.
+// later runs part of a fault after a delay.
 func (w *world) later(d time.Duration, do func()) {
 	w.faults.Add(1)
 	time.AfterFunc(d, func() {
@@ -196,7 +195,7 @@ func (w *world) later(d time.Duration, do func()) {
 	})
 }
 
-// during notes a fault that lasts, and calls over, if not nil, at its end.
+// during records a fault with a duration, and calls over at its end unless that is nil.
 func (w *world) during(d time.Duration, e history.Event, over func()) {
 	ends := w.record.fault(e)
 	w.later(d, func() {
@@ -207,7 +206,7 @@ func (w *world) during(d time.Duration, e history.Event, over func()) {
 	})
 }
 
-// stop has everybody in this process wait who asks whether it runs.
+// stop pauses the process: its goroutines block at their next call of awake.
 func (c *client) stop(at int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -225,7 +224,7 @@ func (c *client) goOn() {
 	}
 }
 
-// awake waits until the process runs.
+// awake blocks while the process is paused.
 func (c *client) awake() {
 	for {
 		c.mu.Lock()
@@ -238,7 +237,7 @@ func (c *client) awake() {
 	}
 }
 
-// lastAwake is the last moment, at that one or before, at which the process ran.
+// lastAwake returns the latest time, up to the given one, at which the process was running.
 func (c *client) lastAwake(at int64) int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -248,14 +247,14 @@ func (c *client) lastAwake(at int64) int64 {
 	return at
 }
 
-// beat is how long a waiter of a fair lock holds up the others that isn't heard of any more,
-// and so does a place that a late copy has made.
+// beat is how long an unresponsive waiter of a fair lock, or a ticket created by a delayed duplicate, blocks the
+// others.
 const beat = 6 * time.Second
 
-// stuck is for how long everybody may wait, longer than anything lasts.
+// stuck is how long all actors may be blocked. It exceeds every lease and fault.
 const stuck = 20 * time.Minute
 
-// run lets all clients work, come to their end, and looks at what they leave.
+// run runs all clients to completion and checks the final state.
 func (w *world) run() {
 	var all sync.WaitGroup
 	for _, c := range w.clients {
@@ -273,7 +272,7 @@ func (w *world) run() {
 		w.settle()
 		close(done)
 	}()
-	for calls := -1; !over(done, stuck) && calls != w.record.calls(); { // else the check says who hangs
+	for calls := -1; !over(done, stuck) && calls != w.record.calls(); { // otherwise the check reports which call hangs
 		calls = w.record.calls()
 	}
 	for _, c := range w.clients {
@@ -282,10 +281,10 @@ func (w *world) run() {
 	<-done
 	w.record.report(history.Judge, w.rest())
 	w.server.Close()
-	time.Sleep(time.Second) // for what go-redis ends in the background
+	time.Sleep(time.Second) // lets the background goroutines of go-redis exit
 }
 
-// over waits until something is done, and reports whether it was within d.
+// over waits up to d for completion, and reports whether it came in time.
 func over(done <-chan struct{}, d time.Duration) bool {
 	select {
 	case <-done:
@@ -295,7 +294,7 @@ func over(done <-chan struct{}, d time.Duration) bool {
 	}
 }
 
-// shutdown ends a client.
+// shutdown shuts a client down.
 func (c *client) shutdown() error {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()

@@ -14,25 +14,24 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// Options of a check. The zero value is what a run is judged by.
+// Options configures a check. Runs are checked with the zero value.
 type Options struct {
-	// Limit bounds the search for an order of one name's calls: a search that is
-	// over counts as failed. Default 1 minute.
+	// Limit bounds the search for a linearization of one name's calls. A search that times out fails. Default 1
+	// minute.
 	Limit time.Duration
-	// Grace is how long a call may take beyond its bound, from the end of the last
-	// fault that it met. Default 10 s.
+	// Grace is how long a call may exceed its bound, counted from the end of the last fault that affected it. Default
+	// 10 s.
 	Grace time.Duration
-	// Beat is for how long a waiter of a fair lock keeps its place at least without
-	// being heard. Default 15 s.
+	// Beat is how long a fair lock keeps a waiter's ticket, at least, without a heartbeat. Default 15 s.
 	Beat time.Duration
 }
 
-// Violation is something that must not be.
+// Violation is a broken invariant.
 type Violation struct {
-	Kind string // of the invariant: exclusion, hang, leak, …
-	Name string // concerned; may be empty
+	Kind string // the invariant: exclusion, hang, leak, …
+	Name string // the affected name; may be empty
 	Text string
-	At   int64 // when it was so; 0 if that isn't known
+	At   int64 // when it happened; 0 if unknown
 }
 
 func (v Violation) String() string { return fmt.Sprintf("%s: %s: %s", v.Kind, v.Name, v.Text) }
@@ -41,22 +40,22 @@ func (v Violation) String() string { return fmt.Sprintf("%s: %s: %s", v.Kind, v.
 type Verdict struct {
 	Violations []Violation
 	Calls      int // with an end
-	Open       int // calls without one
+	Open       int // calls without an outcome
 	Names      int
-	Largest    int           // partition, in calls
+	Largest    int           // size of the largest partition, in calls
 	Slowest    time.Duration // search
-	Holds      int           // that were certain for a while, and permits
-	Told       int           // losses of holds that were told
-	Excused    int           // windows of losses of data that some of a hold's life fell into
-	Lasted     int64         // how long all holds were seen to last
-	Judged     int64         // outside of those windows
-	Queued     int           // pairs of waiters whose order was judged
+	Holds      int           // holds and permits that were certain for some time
+	Told       int           // losses that were reported to their holders
+	Excused    int           // data loss windows that overlapped a hold
+	Lasted     int64         // total observed duration of all holds
+	Judged     int64         // the part of Lasted outside data loss windows
+	Queued     int           // pairs of waiters whose order was checked
 
 	pictures map[string][]byte // HTML of partitions that failed, by name
 	history  *History
 }
 
-// String is one line, for the end of a run.
+// String returns a one-line summary.
 func (v Verdict) String() string {
 	what := "OK"
 	if len(v.Violations) > 0 {
@@ -66,7 +65,7 @@ func (v Verdict) String() string {
 		what, v.Calls, v.Open, v.Names, v.Largest, v.Slowest.Round(time.Millisecond), v.Holds, v.Told, v.Excused, v.Share(), v.Queued)
 }
 
-// Share is how much of the time of all holds was judged, in percent.
+// Share returns the percentage of the total hold time that was checked.
 func (v Verdict) Share() string {
 	if v.Lasted == 0 {
 		return "none"
@@ -74,9 +73,8 @@ func (v Verdict) Share() string {
 	return fmt.Sprintf("%.0f %%", 100*float64(v.Judged)/float64(v.Lasted))
 }
 
-// Save writes the verdict (verdict.txt), the whole history in the order of its
-// beginnings (history.jsonl), and porcupine's view of each partition that failed
-// (<name>.html) into a folder.
+// Save writes into a directory the verdict (verdict.txt), the history sorted by start time (history.jsonl), and
+// porcupine's visualization of each failed partition (<name>.html).
 func (v Verdict) Save(dir string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
@@ -100,7 +98,7 @@ func (v Verdict) Save(dir string) error {
 	return v.history.Save(filepath.Join(dir, "history.jsonl"))
 }
 
-// fileName keeps what every file system takes.
+// fileName reduces a name to characters that every file system accepts.
 func fileName(name string) string {
 	return strings.Map(func(r rune) rune {
 		if r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || r == '-' || r == '_' {
@@ -110,7 +108,7 @@ func fileName(name string) string {
 	}, name)
 }
 
-// Check looks for everything that must not be. It doesn't change the history.
+// Check checks all invariants. It does not modify the history.
 func Check(h *History, o Options) Verdict {
 	if o.Limit == 0 {
 		o.Limit = time.Minute
@@ -143,7 +141,7 @@ func Check(h *History, o Options) Verdict {
 	return c.verdict
 }
 
-// check is one check that is running.
+// check is the state of one call of Check.
 type check struct {
 	Options
 	history *History
@@ -158,8 +156,8 @@ func (c *check) violatedAt(at int64, kind, name, format string, args ...any) {
 	c.verdict.Violations = append(c.verdict.Violations, Violation{Kind: kind, Name: name, Text: fmt.Sprintf(format, args...), At: at})
 }
 
-// count counts, and finds what needs no search: errors that nothing explains, and
-// what processes say of themselves.
+// count gathers statistics and finds the violations that need no search: unexplained errors, and those in the
+// processes' reports.
 func (c *check) count() {
 	for _, op := range c.history.Ops {
 		if op.Told != 0 {
@@ -228,7 +226,7 @@ func (c *check) views() []*view {
 	return all
 }
 
-// explain looks for an order of the calls of a name that explains all answers.
+// explain searches for an order of a name's calls that explains all results.
 func (c *check) explain(v *view) {
 	v.certain()
 	c.verdict.Holds += v.holds
@@ -261,8 +259,7 @@ func (c *check) explain(v *view) {
 	c.picture(v)
 }
 
-// stuck returns the call that comes to its end first, of those for which the longest order has no
-// place.
+// stuck returns the earliest-ending call that is missing from the longest partial linearization.
 func stuck(v *view, info porcupine.LinearizationInfo) (first *porcupine.Operation) {
 	var longest []int
 	for _, of := range info.PartialLinearizations() {
@@ -280,7 +277,7 @@ func stuck(v *view, info porcupine.LinearizationInfo) (first *porcupine.Operatio
 	return first
 }
 
-// picture draws a partition that failed.
+// picture renders a failed partition.
 func (c *check) picture(v *view) {
 	_, info := porcupine.CheckOperationsVerbose(models[v.kind], v.calls, min(c.Limit, 10*time.Second))
 	var html bytes.Buffer

@@ -12,11 +12,10 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Made-up histories count in milliseconds.
+// Synthetic histories count in milliseconds.
 const ms = int64(time.Millisecond)
 
-// calls gives made-up calls of one kind and name their ids, and turns them into
-// milliseconds.
+// calls assigns IDs to synthetic calls of one kind and name, and scales their times to milliseconds.
 func calls(k Kind, name string, ops ...Op) []Op {
 	for i := range ops {
 		op := &ops[i]
@@ -53,14 +52,14 @@ func bound(d time.Duration) func(*Op) {
 
 func lasts(d time.Duration) func(*Op) { return func(op *Op) { op.Lease = d } }
 
-// open is a call of which only the begin was recorded.
+// open is a call whose end was not recorded.
 func open(op *Op) { op.Result = Result{} }
 
 func fixed(op *Op) { op.Fixed = true }
 
 func told(at int64) func(*Op) { return func(op *Op) { op.Told = at } }
 
-// gone is a release of what had been lost.
+// gone is the release of a lost hold.
 func gone(op *Op) { op.Outcome = Lost }
 
 func failed(op *Op) { op.Outcome, op.Error = Failed, "it can't be" }
@@ -80,8 +79,7 @@ func killed1At(at int64) Event {
 	return Event{What: "kill", Process: &process1, Killed: true, Begin: at}
 }
 
-// Each invariant accepts what is right and rejects what is broken. want is the kind
-// of the violation; empty: none.
+// Each invariant accepts valid histories and rejects invalid ones. want is the kind of violation, or empty for none.
 func TestCheck(t *testing.T) {
 	lost := func(from, to int64) Event { return Event{What: "lost", Loses: true, Begin: from, End: to} }
 	type events = []Event
@@ -112,7 +110,7 @@ func TestCheck(t *testing.T) {
 			did(1, 2, Acquire, "a", lookedAt(10)), did(3, 4, Acquire, "b", lookedAt(5), func(op *Op) { op.Names = []string{"m", "n"} }),
 		)},
 
-		// The window: from the loss until one lease after the data are there again.
+		// The window lasts from the loss until one lease after recovery.
 		"loss: two hold it in the window": {"", events{lost(5, 10)}, calls(Lock, "n",
 			did(1, 2, Acquire, "a", lookedAt(90)), did(11, 12, Acquire, "b", lookedAt(80)),
 		)},
@@ -377,7 +375,7 @@ func TestCheck(t *testing.T) {
 	}
 }
 
-// A write that a newer token kept out comes from a hold that was over.
+// A write that is rejected for a stale token must come from a hold that has ended.
 func TestCheckOfTheGuardedResource(t *testing.T) {
 	hold := func(last int64) []Op { return calls(Fenced, "n", did(1, 2, Acquire, "a", token(1), lookedAt(last))) }
 	write := func(mods ...func(*Op)) Op { return did(5, 6, Write, "a", append(mods, about(1), with(1))...) }
@@ -395,7 +393,7 @@ func TestCheckOfTheGuardedResource(t *testing.T) {
 	require.Len(t, check(nil, 10, write(), other), 1)
 }
 
-// A name that came after a loss of data, or lies elsewhere, has lost nothing.
+// A data loss does not affect a name that is first used later or is outside its scope.
 func TestLostOf(t *testing.T) {
 	h := made([]Event{{Loses: true, Begin: 5, End: 10, Scope: Scope{Names: []string{"n"}}}, {What: "cut", Begin: 20, End: 30}},
 		calls(Lock, "n", did(1, 2, Acquire, "a")), calls(Lock, "m", did(1, 2, Acquire, "a")))
@@ -405,7 +403,7 @@ func TestLostOf(t *testing.T) {
 	require.False(t, made([]Event{{Loses: true, Begin: 5, End: 10}}, calls(Lock, "n", did(10, 12, Acquire, "a"))).LostOf("n"))
 }
 
-// What processes say of themselves counts.
+// Errors and leaks that processes report are violations.
 func TestCheckOfReports(t *testing.T) {
 	h := &History{Reports: []Report{{Process: 1}, {Process: 2, Leaks: "a goroutine"}, {Process: 3, Error: "a call that didn't end"}}}
 	v := Check(h, Options{})
@@ -414,7 +412,7 @@ func TestCheckOfReports(t *testing.T) {
 	require.Equal(t, "process", v.Violations[1].Kind)
 }
 
-// A search that is over without a result has failed.
+// A search that times out fails.
 func TestCheckThatTakesTooLong(t *testing.T) {
 	ops := []Op{did(1, 2, Set, "", n(40))}
 	for range 39 {
@@ -426,7 +424,7 @@ func TestCheckThatTakesTooLong(t *testing.T) {
 	require.Equal(t, "undecided", v.Violations[0].Kind)
 }
 
-// The artifacts of a failure: the verdict, the history, and a picture of the name.
+// A failure saves the verdict, the history, and a visualization of the name.
 func TestArtifacts(t *testing.T) {
 	h := made([]Event{killed1}, calls(Lock, "a:b/c",
 		did(1, 2, Acquire, "a", lookedAt(10)), did(3, 4, Acquire, "b", lookedAt(5)), did(5, 0, Acquire, "c", open),
@@ -448,8 +446,7 @@ func TestArtifacts(t *testing.T) {
 	require.Contains(t, string(html), "acquire by a")
 }
 
-// Of a hold of 98 ms a loss takes 5 and a lease; a hold that began after it has all of
-// its time judged.
+// A loss excludes 5 ms and one lease from a hold of 98 ms. A hold that began after the loss is checked in full.
 func TestShareOfWhatIsJudged(t *testing.T) {
 	h := made([]Event{{What: "lost", Loses: true, Begin: 15, End: 20}}, calls(Lock, "n",
 		did(1, 2, Acquire, "a", lookedAt(100), lasts(40*time.Millisecond)),
@@ -462,8 +459,8 @@ func TestShareOfWhatIsJudged(t *testing.T) {
 	require.Equal(t, "none", Verdict{}.Share())
 }
 
-// What Check looks at instead of the whole history says the same: where all looks
-// are left out, an order explains the one if and only if one explains the other.
+// Check's reduced history is equivalent to the full one: without read-only calls, one is linearizable if and only if
+// the other is.
 func TestCertainSaysTheSame(t *testing.T) {
 	wrong := 0
 	for seed := range uint64(3000) {
@@ -486,7 +483,7 @@ func TestCertainSaysTheSame(t *testing.T) {
 	require.Less(t, wrong, 2500)
 }
 
-// anyHistory makes up holds of some owners, right or wrong.
+// anyHistory generates random holds of several owners, valid or not.
 func anyHistory(r *rand.Rand, k Kind) []Op {
 	var ops []Op
 	if k == Semaphore {
@@ -522,7 +519,7 @@ func anyHistory(r *rand.Rand, k Kind) []Op {
 	return ops
 }
 
-// Nobody else gets a name in its minimum time, unless data were lost, or it was forced open.
+// No other owner acquires a lock during its minimum hold time, except after data loss or ForceUnlock.
 func TestMinimumTime(t *testing.T) {
 	history := func(next int64, events ...Event) *History {
 		ops := calls(Lock, "n",

@@ -7,7 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Now is the clock of all records: CLOCK_MONOTONIC, in nanoseconds.
+// Now returns the time used in all records: CLOCK_MONOTONIC, in nanoseconds.
 func Now() int64 {
 	var t unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_MONOTONIC, &t); err != nil {
@@ -16,5 +16,5 @@ func Now() int64 {
 	return t.Nano()
 }
 
-// After is a moment d after at.
+// After returns at plus d.
 func After(at int64, d time.Duration) int64 { return at + int64(d) }

@@ -1,126 +1,118 @@
-// Package history is what client processes and the nemesis of a chaos run write
-// down, and the check of it: what was asked and answered, when, and what was done
-// to the servers meanwhile.
+// Package history records and checks a chaos run: the calls of the client processes, their results and times, and the
+// faults that the nemesis injected meanwhile.
 //
 // # Records
 //
-// Each process appends to a file of its own, one JSON text a line: the begin of a
-// call before it is made, its end after it has returned. A process that is killed
-// loses at most the ends of the calls in flight; such a call has no end, and is
-// open: it may take effect at any later moment, or never. The nemesis writes
-// events into a file of the same form. Load puts files together.
+// Each process appends JSON lines to its own file. It records the start of a call before making it, and the end after
+// it returns. A killed process loses at most the ends of its calls in flight. Such a call is open: it may take effect
+// at any later time, or never. The nemesis writes events to a file of the same format. Load merges the files.
 //
-// All times are nanoseconds of CLOCK_MONOTONIC ([Now]), which all processes of a
-// machine share, and which no change of the date moves. A begin is read before the
-// call, an end after it.
+// All times are nanoseconds of CLOCK_MONOTONIC ([Now]), which all processes of a machine share and which setting the
+// date does not affect.
 //
 // # Outcomes
 //
-// [Done]: granted, or released. [Refused]: somebody else has it, or the time was
-// over; always legal. [Lost]: what was to be released or extended had been lost,
-// and the holder was told. [Unknown]: no answer came, or none that decides; what it
-// may have taken is undone in the background. [Failed]: an error that nothing
-// explains, which is a violation.
+//   - [Done]: granted or released.
+//   - [Refused]: busy, or the wait timed out. This is always legal.
+//   - [Lost]: the hold to release or extend had been lost, and the holder was notified.
+//   - [Unknown]: no conclusive reply arrived. Anything that the call acquired is released in the background.
+//   - [Failed]: an unexplained error, which is a violation.
 //
 // # When a hold is certain
 //
-// The end of a call is read after it returned; between the two the process may
-// have been stopped for longer than any lease. So a hold counts only where its
-// holder has seen it: a look is the clock, and then Err of the hold's context, nil.
-// A hold is certain from the end of its acquisition until its last look (Op.Seen):
-// not until its release began, since what happens between look and release is not
-// known. Two holders that exclude each other and are certain at one moment are a
-// violation: the first has not been told of its loss before the second could get
-// in. That covers every way of losing: a lease that ran out while the process was
-// stopped or cut off is told by the clock, before the server lets the key go.
+// A process may be paused for longer than any lease between the return of a call and reading the clock. A hold
+// therefore counts only while its holder observes it. An observation reads the clock and then finds that Err of the
+// hold's context is nil.
 //
-// # When data are lost
+// A hold is certain from the end of its acquisition to its last observation (Op.Seen). Nothing is known about the time
+// from then to the release. It is a violation if two mutually exclusive holds are certain at the same time, because
+// the first holder was not notified of its loss before the second acquired. This also covers a paused or partitioned
+// process: its own clock must end the hold before the key expires on the server.
 //
-// A server that is killed and comes back empty, a failover that leaves out what
-// the replica hadn't got, a key that is deleted or evicted: no clock shows these. A
-// holder learns of them at its next renewal, or, for a fixed lease, at its deadline.
-// Until then somebody else may get in. So an event that loses data opens a window:
+// # Data loss
 //
-//	from  the begin of the event: the kill, the freeze or the cut-off of the old
-//	      master, the DEL, the moment at which memory became too small
-//	to    its end (the old master serves no more, and the new one or the empty one
-//	      serves: the promotion; memory is enough again) and one lease: the longest
-//	      that was asked for the hold, since a renewal that the old master still
-//	      answered was sent before the event's end. All holds of a process on one lock
-//	      that are renewed last as long as the one of them that was extended by most
+// No clock reveals that a server restarted empty, that a failover dropped unreplicated writes, or that a key was
+// deleted or evicted. A holder finds out at its next renewal, or at the deadline of a fixed lease. Another client may
+// acquire the lock until then. An event that loses data therefore opens a window:
 //
-// In its window nothing is certain of a hold whose acquisition began before the
-// event's end, so two may hold then. Nor of what callers of the same client got from it in
-// memory, without a word of Redis: a re-entry, or a lock that was handed on. It is excused for
-// nothing else:
+//   - It opens when the event starts: the old master is killed, paused or partitioned, the DEL runs, or memory runs
+//     short.
+//   - It closes one lease after the event ends, because the old master may have acknowledged a renewal until then. The
+//     event ends when the old master has stopped serving and the promoted or empty one serves, or when there is enough
+//     memory again.
 //
-//   - names that were not held when the event began, nor asked for before its end,
-//     have no window: two who acquire after it exclude each other at once;
-//   - an event concerns the names of its scope only (all, some, or those of the
-//     slots of one node);
-//   - a hold that is still seen after the window is certain again: it was renewed by
-//     the server that serves now, or should have been told.
+// The lease is the longest one requested for the hold. A process's renewed holds of one lock all last as long as the
+// one that was extended furthest.
 //
-// With a lease of 30 s and renewal every third of it a holder is told within some 10
-// s, and never later than 30 s after the promotion.
+// Inside the window, a hold whose acquisition started before the event ended is not certain, so two clients may hold
+// the lock. The same applies to holds derived from it without a command to Redis, by re-entry or local handoff.
+// Nothing else is excused:
 //
-// A server that is killed and restarted with all its data (appendfsync always), one
-// that is stopped and continued, and a slot that is moved lose nothing and open no
-// window. Fencing tokens begin anew with an event that loses data: they are compared
-// among grants that ended before it and among those that began after it. What has
-// no holders (permits without names, the count of a latch, the grants of a limiter)
-// is not judged from the begin of such an event on, under names that were in use.
+//   - A name has no window if it was neither held when the event started nor requested before it ended. Holds acquired
+//     afterwards exclude each other immediately.
+//   - An event affects only the names in its scope: all names, a list, or the slots of one node.
+//   - A hold that is still observed after the window is certain again. Either the current server renewed it, or its
+//     holder should have been notified.
 //
-// # The models
+// With a lease of 30 s, renewed after each third, a holder is notified within about 10 s, and never later than 30 s
+// after the promotion.
 //
-// [Exact] hands calls to porcupine as they were: each takes effect at one moment
-// between begin and end, and every look has to be explained. That suits histories of
-// some dozen calls a name of which few are open.
+// Restarting a server with all its data (appendfsync always), pausing it, and migrating a slot lose nothing and open
+// no window. Fencing tokens restart at a data loss: they are compared among the grants that ended before it, and among
+// those that started after it. State without holders (plain permits, a latch's count, a limiter's grants) is not
+// checked from the start of a data loss on, for names that were in use.
 //
-// [Check] first moves what can be moved: an acquisition to its end, a release to its
-// begin (for what has a context, to the last look). Each such move only makes room
-// for the others, so that an order exists for what is left if and only if one existed
-// before; a test compares the two on random histories. Calls that would take
-// something and have no answer are left out, and those that would give have given.
-// Looks keep their time, and may see as much more taken as was in flight. Then hardly
-// anything overlaps, and thousands of calls of a name are decided in milliseconds; a
-// search that takes longer than its limit has failed. The models:
+// # Models
 //
-//	lock, fair    one owner, as often as it likes; not re-entrant: once
-//	fenced        and tokens: no two owners have one, and none is smaller than one before
-//	rw            one writer, or readers; the writer may read, and go on reading
-//	semaphore     no more permits than were set; at the end as many as at the begin, but
-//	              for what killed processes had, or were about to give back
-//	expirable     the same by ids, none twice; at the end all
-//	latch         nobody gets through before as many count-downs as were set have begun
-//	limiter       no interval, nor up to twenty in a row, in which more was granted for
-//	              sure than the rate allows
+// [Exact] passes calls to porcupine unchanged: each takes effect at one instant between its start and its end, and
+// every read must be explained. That suits histories with a few dozen calls per name, few of them open.
 //
-// Besides: a write to the guarded resource that a newer token kept out comes from a
-// hold that is not seen afterwards; who was seen in the queue of a fair lock gets in
-// before all who asked later, unless it was silent for 15 s; no call takes longer
-// than its bound and 10 s from the end of the last fault that it met, one whose process
-// was killed meanwhile included, and none without a bound waits for 10 s, without a
-// fault, for what nobody can have; no process reports goroutines, connections, holds or
-// subscriptions that were left. What is left in the servers the runner looks for: keys,
-// but for numbers that were set; places in queues, except for those of killed processes;
-// subscriptions; connections. The records of clients' last commands about permits, counts
-// and rates outlive them, and are judged by having no more than 11 minutes to live.
+// [Check] first reduces the history. It moves an acquisition to its end, and a release to its start or, for a hold
+// with a context, to the last observation. Each move only leaves more room for other calls, so the reduced history is
+// linearizable if and only if the original is. A test compares the two on random histories. Acquisitions without a
+// reply are omitted, and releases without a reply count as done. Reads keep their times and may include whatever was
+// in flight.
+//
+// Hardly any calls overlap after that, so thousands of calls per name are checked in milliseconds. A search that
+// exceeds its time limit fails. The models are:
+//
+//	lock, fair    one owner, any number of times; only once if not re-entrant
+//	fenced        as lock; no two owners share a token, and tokens never decrease
+//	rw            one writer, or readers; the writer may also read, and downgrade
+//	semaphore     no more permits than were set; all are back at the end, except those
+//	              that killed processes held or were about to release
+//	expirable     the same by ID, no ID twice; all are back at the end
+//	latch         no waiter returns before the set number of count-downs has started
+//	limiter       no interval, and no run of up to twenty, with more certain grants
+//	              than the rate allows
+//
+// Further invariants:
+//
+//   - If the guarded resource rejects a write for a stale token, its hold is not observed afterwards.
+//   - A waiter seen in the queue of a fair lock acquires before all later callers, unless it was unresponsive for 15
+//     s.
+//   - No call takes more than its bound plus 10 s from the end of the last fault that affected it. This includes calls
+//     whose process was killed meanwhile.
+//   - Without a fault, no unbounded call waits 10 s for something that nobody can be holding.
+//   - No process reports leaked goroutines, connections, holds or subscriptions.
+//
+// The runner checks the servers for leftover subscriptions, connections, keys (other than configured numbers) and
+// tickets (other than those of killed processes). The command records of semaphores, latches and limiters outlive
+// their clients, and must have a TTL of at most 11 minutes.
 //
 // # Errors and losses
 //
-// An answer may be missing, and a hold may be lost, only if something explains it:
+// A missing reply or a lost hold needs one of these explanations:
 //
-//   - a fault of servers, links or the process itself that was there between 2 s before
-//     the call began and its end, or, for a loss, from a lease and 2 s before it was told
-//     until then; that another process was stopped or killed explains nothing;
-//   - a [Stall] in that time: the machine gave the process, the runner or a server none;
-//   - the process had begun to work within these 2 s;
-//   - for an answer: the caller's context had ended, or it had a time to wait (the last
-//     question of a wait has a quarter of a second for its answer);
-//   - for a loss: its lease was fixed, and over; or its context is that of another hold of
-//     the same owner, which was lost.
+//   - A fault of the servers, the links or the process itself, between 2 s before the call and its end. For a loss,
+//     the period starts one lease plus 2 s before the notification. Pausing or killing another process explains
+//     nothing.
+//   - A [Stall] in that period: the process, the runner or a server got no CPU time.
+//   - The process started within those 2 s.
+//   - For a reply: the caller's context was done, or the call had a wait limit. The last attempt of a wait has only
+//     250 ms for its reply.
+//   - For a loss: the lease was fixed and had expired, or the context derives from a lost hold of the same owner.
 //
-// With several faults at any time that judges the quiet end of a run, and runs without
+// Several faults are usually active at once, so in practice this checks the quiet end of a run, and runs without
 // faults.
 package history

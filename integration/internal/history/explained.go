@@ -6,14 +6,13 @@ import (
 	"time"
 )
 
-// aftermath is how long a fault that is over may still be felt: connections are made
-// anew, and requests sent again. A process that has just begun has as long to connect.
+// aftermath is how long a fault may have effects after it ends, while clients reconnect and retry. A new process has
+// the same time to connect.
 const aftermath = 2 * time.Second
 
-// errors looks for calls without an answer, and for losses, that no fault explains: one
-// of the servers, the links or the process itself, or a time in which it got none from
-// its machine; from aftermath before the call began, or a lease and aftermath before the
-// loss was told. Besides, callers leave, and a lease that nobody renews runs out.
+// errors finds missing replies and losses that no fault explains. A fault of the servers, the links or the process
+// itself counts, as does a stall. It may date from aftermath before the call started, or from a lease plus aftermath
+// before the loss was reported. Canceled calls and expired fixed leases need no explanation.
 func (c *check) errors() {
 	began := make(map[int]int64)
 	holds := make(map[key]*Op)
@@ -21,7 +20,7 @@ func (c *check) errors() {
 		process int
 		owner   string
 	}
-	first := make(map[entry]int64) // hold of an owner that was lost
+	first := make(map[entry]int64) // each owner's first lost hold
 	leases := c.leases()
 	for i := range c.history.Ops {
 		op := &c.history.Ops[i]
@@ -38,8 +37,7 @@ func (c *check) errors() {
 			}
 		}
 	}
-	// A hold whose context had ended before, with that of the hold around it, may have been
-	// lost at any time since.
+	// If a hold's context ended with that of the enclosing hold, it may have been lost at any time since.
 	lost := func(hold *Op, at int64) {
 		lease := max(hold.Lease, leases[key{hold.Process, hold.ID}])
 		switch outer, ok := first[entry{hold.Process, hold.Owner}]; {
@@ -67,8 +65,7 @@ func (c *check) errors() {
 	}
 }
 
-// explained reports whether within a time, or shortly before it, a process met a fault
-// or had just begun.
+// explained reports whether a process had a fault, or had just started, during a period or shortly before it.
 func (c *check) explained(process int, began map[int]int64, from, to int64) bool {
 	from = After(from, -aftermath)
 	return from < began[process] || slices.ContainsFunc(c.history.Events, func(e Event) bool {
@@ -77,7 +74,7 @@ func (c *check) explained(process int, began map[int]int64, from, to int64) bool
 	})
 }
 
-// leases are the longest that holds were extended by.
+// leases returns the longest extension of each hold.
 func (c *check) leases() map[key]time.Duration {
 	all := make(map[key]time.Duration)
 	for i := range c.history.Ops {

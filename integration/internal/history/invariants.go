@@ -7,24 +7,22 @@ import (
 	"time"
 )
 
-// rounding is by how much a server that counts whole milliseconds may be off.
+// rounding is the error of a server that counts whole milliseconds.
 const rounding = 2 * time.Millisecond
 
-// spans is over how many intervals of a limiter's rate the sum of grants is looked at:
-// a grant that waited for longer than one counts in a longer one only.
+// spans is the most intervals over which a limiter's grants are summed. A call that waited for more than one interval
+// counts only in a longer span.
 const spans = 20
 
-// jump is what a fixed lease may lack where the server's clock had jumped ahead: for more than that
-// it is asked for again.
+// jump is how much shorter a fixed lease may be after the server's clock jumped ahead. If more is missing, the client
+// retries.
 const jump = 125 * time.Millisecond
 
-// drift is by which part of a time the server's clock, which may be slewed, may be
-// faster than that of the records.
+// drift is the fraction by which the server's clock, which may be slewed, may run faster than the clock of the
+// records.
 const drift = 1000
 
-// rates looks for a time as long as some of the rate's intervals in which more was
-// granted than the rate allows in so many. What lost data have made the limiter
-// forget is not judged.
+// rates finds a run of intervals with more grants than the rate allows. Periods affected by data loss are not checked.
 func (c *check) rates(v *view) {
 	var n int64 // of the rate
 	var per time.Duration
@@ -44,7 +42,7 @@ func (c *check) rates(v *view) {
 	slices.SortFunc(grants, func(a, b *Op) int { return cmp.Compare(a.End, b.End) })
 	for _, first := range grants {
 		from := first.Start
-		var within int64 // all that began and ended within a time was granted in it
+		var within int64 // a call that started and ended within a period was granted in it
 		rest := grants
 		for k := range int64(spans) {
 			span := time.Duration(k+1) * per
@@ -62,10 +60,9 @@ func (c *check) rates(v *view) {
 	}
 }
 
-// fences looks at the writes to a guarded resource. One that was refused because a
-// newer token had been there comes from a hold that was over; no two owners have
-// the same token. Where data were lost tokens may have fallen: then they are to be
-// raised before the lock is used again, which the workers don't do.
+// fences checks the writes to a guarded resource. A write rejected for a stale token must come from a hold that has
+// ended, and no two owners may share a token. Tokens may decrease after data loss, because the workers don't raise
+// them as an application should.
 func (c *check) fences(v *view) {
 	holds := make(map[key]*Op)
 	for i := range c.history.Ops {
@@ -74,7 +71,7 @@ func (c *check) fences(v *view) {
 		}
 	}
 	losses := c.history.losses()
-	began := make(map[string]int64) // what was lost before a name was used isn't its
+	began := make(map[string]int64) // a loss before a name's first use doesn't affect it
 	for i := range c.history.Ops {
 		if op := &c.history.Ops[i]; op.Kind == Fenced {
 			if first, ok := began[op.Name]; !ok || op.Start < first {
@@ -108,13 +105,15 @@ func (c *check) fences(v *view) {
 	}
 }
 
-// order looks at the queue of a fair lock: who was seen in it gets in before all
-// who asked later, if it is served at all, and was not silent for so long that its
-// place may have been lost. Who holds the lock may enter it again. A grant of which
-// the waiter learns only when its lease is over is worth nothing, and costs the place:
-// nobody else has the lock then for as long as that lease.
+// order checks that a fair lock is FIFO. A waiter seen in the queue, if it acquires at all, does so before all later
+// callers. There are three exceptions:
+//
+//   - The waiter was unresponsive for long enough to lose its ticket.
+//   - The holder re-enters.
+//   - The waiter learned of its grant only after the lease expired, which costs it the ticket. Nobody else holds the
+//     lock during that lease.
 func (c *check) order(v *view) {
-	enters := make(map[*Op]bool) // by one who is in, as far as known
+	enters := make(map[*Op]bool) // re-entries, as far as known
 	owners := make(map[string]bool)
 	for _, op := range v.ops {
 		if op.takes() && op.Outcome == Done {
@@ -140,9 +139,8 @@ func (c *check) order(v *view) {
 	}
 }
 
-// stays looks for somebody who got a name in its minimum time. Who forced it open, or lost data,
-// ends that time; so does a writer who goes on reading. Who had it before, and hasn't heard yet
-// that it was forced open, may enter it again in memory.
+// stays finds acquisitions during another hold's minimum hold time. ForceUnlock, data loss and a downgrade end that
+// time. An earlier holder that has not yet noticed a ForceUnlock may still re-enter locally.
 func (c *check) stays(v *view) {
 	for _, a := range v.ops {
 		if a.AtLeast == 0 || a.Outcome != Done || !a.takes() {
@@ -164,7 +162,7 @@ func (c *check) stays(v *view) {
 	}
 }
 
-// entersAgain reports whether the owner of an acquisition had an earlier one then, as far as it knew.
+// entersAgain reports whether the owner of an acquisition believed that it already held the lock.
 func (v *view) entersAgain(b *Op) bool {
 	return slices.ContainsFunc(v.ops, func(a *Op) bool {
 		return a.takes() && a.Outcome == Done && a.Process == b.Process && a.Owner == b.Owner && a.End < b.Start &&
@@ -174,7 +172,7 @@ func (v *view) entersAgain(b *Op) bool {
 	})
 }
 
-// idle reports whether within a time nobody is known to have had it for as long as d.
+// idle reports whether a period has a gap of at least d without a known holder.
 func (v *view) idle(from, to int64, d time.Duration) bool {
 	var known []span
 	for _, op := range v.ops {
@@ -192,10 +190,9 @@ func (v *view) idle(from, to int64, d time.Duration) bool {
 	return false
 }
 
-// hangs looks for calls that took longer than they may: their bound, and the grace,
-// from their begin or from the end of the last fault that they met. One without a
-// bound of its own waits for others to give something back: it hangs if nobody can
-// have held that for as long as the grace, without a fault.
+// hangs finds calls that exceeded their bound plus the grace period, counted from their start or from the end of the
+// last fault that affected them. An unbounded call waits for others to release. It hangs if, without a fault, nobody
+// can have held the name for a whole grace period.
 func (c *check) hangs(v *view) {
 	var held []span
 	for _, op := range v.ops {
@@ -241,9 +238,8 @@ func (c *check) hangs(v *view) {
 	}
 }
 
-// calm answers from when on, within a time, there was no fault any more that a call
-// meets. One that has a bound doesn't depend on what other processes hold, and so not
-// on whether these are stopped.
+// calm returns the time within a period after which no fault affected a call. A bounded call does not depend on what
+// other processes hold, so pausing those does not affect it.
 func (c *check) calm(op *Op, from, to int64) int64 {
 	for _, e := range c.history.Events {
 		if op.Bound > 0 && e.Process != nil && *e.Process != op.Process {
@@ -266,7 +262,7 @@ func (c *check) killed(process int) int64 {
 	return 0
 }
 
-// about is a view of several names at once.
+// about returns a combined view of several names.
 func (c *check) about(names []string, v *view) *view {
 	all := &view{leases: v.leases}
 	for i := range c.history.Ops {
@@ -278,10 +274,9 @@ func (c *check) about(names []string, v *view) *view {
 	return all
 }
 
-// held returns when a name may have been held, by order of begin: from half a grace
-// before the end of each call that took it (a grant that takes longer to be told has
-// met a fault), or from the begin of one that may have, until one lease after it was
-// released or known of.
+// held returns the periods in which a name may have been held, sorted by start. A period starts half a grace period
+// before a successful acquisition ended (a slower reply implies a fault), or at the start of an acquisition whose
+// outcome is unknown. It ends one lease after the release or the last observation.
 func (c *check) held(v *view) []span {
 	given := make(map[key]int64)
 	for _, op := range v.ops {
@@ -305,7 +300,7 @@ func (c *check) held(v *view) []span {
 		if s.to > math.MaxInt64-int64(lease) {
 			s.to = math.MaxInt64 - int64(lease)
 		}
-		s.to = max(After(s.to, lease), After(op.End, op.AtLeast)) // a release without an answer leaves that to the lease
+		s.to = max(After(s.to, lease), After(op.End, op.AtLeast)) // after a release without a reply, the lease has to expire
 		all = append(all, s)
 	}
 	slices.SortFunc(all, func(a, b span) int { return cmp.Compare(a.from, b.from) })

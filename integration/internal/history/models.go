@@ -7,11 +7,11 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// An open call takes effect in a model wherever it can. That it may never have
-// done so needs no words: then its place is at the end, where nobody looks.
+// An open call takes effect in a model wherever it can. A call that never took effect needs no special case: it is
+// ordered last, where nothing observes it.
 
-// Models by kind. A refusal is always right: a lock that is free may refuse, when a
-// hold is handed on for example, but none may be granted that is taken.
+// The models, by kind. A busy result is always legal, because a free lock may report busy, for example during a local
+// handoff. Granting a held lock never is.
 var models = map[Kind]porcupine.Model{
 	Lock:      lockModel,
 	Fair:      lockModel,
@@ -22,14 +22,13 @@ var models = map[Kind]porcupine.Model{
 	Latch:     latchModel,
 }
 
-// Model returns the model of a kind. It partitions by name. A limiter has none,
-// since time is part of what it does.
+// Model returns the model of a kind, partitioned by name. A limiter has none, because its behavior depends on time.
 func Model(k Kind) (porcupine.Model, bool) {
 	m, ok := models[k]
 	return m, ok
 }
 
-// model makes a model of typed states.
+// model builds a model with typed states.
 func model[S any](init S, next func(S, step, answer) (bool, S), equal func(a, b S) bool) porcupine.Model {
 	return porcupine.Model{
 		Partition: byName,
@@ -46,7 +45,7 @@ func model[S any](init S, next func(S, step, answer) (bool, S), equal func(a, b 
 	}
 }
 
-// set is a small set that is never changed, only made anew.
+// set is a small immutable set.
 type set[T comparable] []T
 
 func (s set[T]) with(v ...T) set[T] { return append(slices.Clone(s), v...) }
@@ -59,7 +58,7 @@ func (s set[T]) without(v T) (set[T], bool) {
 	return slices.Delete(slices.Clone(s), i, i+1), true
 }
 
-// equal compares sets; two orders of the same elements are one set.
+// equal compares sets, ignoring order.
 func (s set[T]) equal(o set[T]) bool {
 	return len(s) == len(o) && !slices.ContainsFunc(s, func(v T) bool { return !slices.Contains(o, v) })
 }
@@ -74,8 +73,8 @@ type locked struct {
 	of    string // whose it is
 }
 
-// lockModel is the lock, re-entrant unless its flavor says otherwise; with
-// tokens, if they are granted.
+// lockModel models a lock, which is re-entrant unless its flavor says otherwise. It checks fencing tokens if there are
+// any.
 var lockModel = model(locked{}, func(s locked, in step, out answer) (bool, locked) {
 	switch {
 	case in.reset:
@@ -96,7 +95,7 @@ var lockModel = model(locked{}, func(s locked, in step, out answer) (bool, locke
 		if out.open() {
 			s.taken = s.taken.with(in.id)
 		} else if in.token != 0 {
-			// Re-entry has the token of the outer hold. No two owners have one.
+			// A re-entry has the token of the enclosing hold. No two owners share a token.
 			if in.token < s.token || in.token == s.token && s.of != in.owner {
 				return false, s
 			}
@@ -135,12 +134,11 @@ func (s locked) released(owner string) locked {
 
 // shared is the state of a read-write lock: holds by owner.
 type shared struct {
-	writers, readers map[string]int64 // of writers one at most
+	writers, readers map[string]int64 // at most one writer
 	taken            set[int64]
 }
 
-// more answers holds with n more of owner, who may get fewer than none of them:
-// then nothing is changed.
+// more returns holds with n added to the count of owner. If the count would be negative, nothing changes.
 func more(holds map[string]int64, owner string, n int64) (map[string]int64, bool) {
 	if holds[owner]+n < 0 {
 		return holds, false

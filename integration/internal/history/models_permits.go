@@ -3,13 +3,12 @@ package history
 // permits is the state of a semaphore.
 type permits struct {
 	is    bool // it was set
-	maybe bool // by a call without an answer, perhaps
+	maybe bool // possibly set by a call without a reply
 	free  int64
 	taken set[int64] // open calls that took effect
 }
 
-// semaphoreModel is the semaphore whose permits have no names. It has none before
-// it is set.
+// semaphoreModel models the plain semaphore, which has no permits until it is set.
 var semaphoreModel = model(permits{}, func(s permits, in step, out answer) (bool, permits) {
 	if in.undo {
 		var took bool
@@ -49,7 +48,7 @@ var semaphoreModel = model(permits{}, func(s permits, in step, out answer) (bool
 	return a.is == b.is && a.maybe == b.maybe && a.free == b.free && a.taken.equal(b.taken)
 })
 
-// expirable is the state of a semaphore whose permits have names.
+// expirable is the state of a semaphore whose permits have IDs.
 type expirable struct {
 	total int64
 	out   set[string] // permits that are held
@@ -57,11 +56,10 @@ type expirable struct {
 	taken int64       // permits that they took
 }
 
-// expirableModel is the semaphore with expiring permits: no more of them are out
-// than there are, and none twice.
+// expirableModel models the semaphore with expiring permits: no more are held than were set, and none is held twice.
 var expirableModel = model(expirable{}, func(s expirable, in step, out answer) (bool, expirable) {
 	if in.reset {
-		return true, s // what is held then is not looked at for a while
+		return true, s // holds are not checked for a while after this
 	}
 	if in.undo {
 		var took bool
@@ -109,8 +107,8 @@ var expirableModel = model(expirable{}, func(s expirable, in step, out answer) (
 	return a.total == b.total && a.taken == b.taken && a.out.equal(b.out) && a.open.equal(b.open)
 })
 
-// latchModel is the count-down latch; its state is the count. Slack is how many
-// open count-downs began before the call ended: each may have taken effect.
+// latchModel models the count-down latch. Its state is the count. Slack is the number of open count-downs that started
+// before the call ended, each of which may have taken effect.
 var latchModel = model(int64(0), func(count int64, in step, out answer) (bool, int64) {
 	switch in.call {
 	case Set:

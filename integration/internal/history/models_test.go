@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// did is one call of a made-up history, from and to in any unit.
+// did is one call of a synthetic history. from and to may be in any unit.
 func did(from, to int64, c Call, owner string, mods ...func(*Op)) Op {
 	op := Op{Process: 1, Name: "n", Call: c, Owner: owner, Start: from, Result: Result{End: to, Outcome: Done}}
 	for _, m := range mods {
@@ -25,14 +25,13 @@ func of(ids ...string) func(*Op)  { return func(op *Op) { op.Of = ids } }
 func once(op *Op)                 { op.Flavor = NonReentrant }
 func refused(op *Op)              { op.Outcome = Refused }
 
-// maybe is a call without an answer, whose caller had left.
+// maybe is a canceled call without a reply.
 func maybe(op *Op) { op.Outcome, op.Left = Unknown, true }
 
-// unanswered is one whose caller had not.
+// unanswered is a call without a reply that was not canceled.
 func unanswered(op *Op) { op.Outcome = Unknown }
 
-// A model that accepts everything would prove nothing: each accepts what is
-// right, and rejects what is broken.
+// Each model accepts valid histories and rejects invalid ones. A model that accepted everything would prove nothing.
 func TestModelsTellRightFromWrong(t *testing.T) {
 	type calls = []Op
 	for name, c := range map[string]struct {

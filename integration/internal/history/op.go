@@ -5,11 +5,11 @@ import (
 	"time"
 )
 
-// Kind is what a name is: a name belongs to one kind.
+// Kind is a kind of primitive. Each name has one kind.
 type Kind string
 
-// Kinds. Those of locks that share their layout, and so may contend for one name
-// (re-entrant, not re-entrant, spin, multi), are all Lock: see Op.Flavor.
+// The kinds. Re-entrant, non-re-entrant, spin and multi locks share a layout and may contend for one name, so they are
+// all Lock. See Op.Flavor.
 const (
 	Lock      Kind = "lock"
 	Fair      Kind = "fair"
@@ -22,12 +22,12 @@ const (
 	Register  Kind = "register" // what a fenced lock guards
 )
 
-// Call is what is asked.
+// Call identifies an operation.
 type Call string
 
 // Calls.
 const (
-	Acquire   Call = "acquire"    // a lock, to write; permits; grants of a limiter
+	Acquire   Call = "acquire"    // a lock or write lock; permits; a limiter's grants
 	Release   Call = "release"    // of what Acquire took
 	Read      Call = "read"       // a read lock
 	ReadEnd   Call = "read end"   // of what Read took
@@ -36,13 +36,13 @@ const (
 	CountDown Call = "count down" //
 	Await     Call = "await"      //
 	IsLocked  Call = "is locked"  // answers 0 or 1
-	HoldCount Call = "hold count" // of the owner, as far as it was told
+	HoldCount Call = "hold count" // the owner's count, as far as it knows
 	ReadCount Call = "read count" // likewise, of read holds
 	Available Call = "available"  // permits, a latch's count
 	Write     Call = "write"      // to the register, with the token
 )
 
-// NonReentrant is the flavor of locks that an owner gets once.
+// NonReentrant is the flavor of locks that cannot be re-entered.
 const NonReentrant = "nonreentrant"
 
 // Outcome is how a call ended.
@@ -67,38 +67,36 @@ type Op struct {
 	Worker  int   `json:"worker"`
 
 	Kind   Kind     `json:"kind"`
-	Flavor string   `json:"flavor,omitempty"` // plain, spin, multi, …: for people
+	Flavor string   `json:"flavor,omitempty"` // plain, spin, multi, …: for display
 	Name   string   `json:"name,omitempty"`
 	Names  []string `json:"names,omitempty"` // of a multi lock, instead of Name
 	Call   Call     `json:"call"`
 	Owner  string   `json:"owner,omitempty"`
 
 	N     int64         `json:"n,omitempty"`     // permits, count
-	Hold  int64         `json:"hold,omitempty"`  // ID of the acquisition that this call is about, or takes over
+	Hold  int64         `json:"hold,omitempty"`  // ID of the acquisition that this call refers to or resumes
 	Lease time.Duration `json:"lease,omitempty"` // of what is acquired or extended; of a rate: its interval
 	Fixed bool          `json:"fixed,omitempty"` // the lease isn't renewed
-	// AtLeast is how long the name stays taken from the grant on.
+	// AtLeast is the minimum hold time, counted from the grant.
 	AtLeast time.Duration `json:"atLeast,omitempty"`
-	Of      []string      `json:"of,omitempty"`    // ids of permits that the call is about
+	Of      []string      `json:"of,omitempty"`    // IDs of the permits that the call refers to
 	Token   int64         `json:"token,omitempty"` // that a Write carries
 
-	// Bound is how long the call may take where nothing is broken; 0: as long as
-	// others hold what it waits for.
+	// Bound is how long the call may take without faults. Zero means that it waits as long as others hold the name.
 	Bound time.Duration `json:"bound,omitempty"`
 
 	Start int64 `json:"start"`
 	Result
 
-	// Seen is the last moment at which what the call acquired was certainly held;
-	// 0 if none is known. Told is the first moment at which its holder knew of its
-	// loss; 0 if it was not lost, as far as known.
+	// Seen is the last time at which the acquisition was certainly held, or 0 if there is none. Told is when its
+	// holder first knew of its loss, or 0 if no loss is known.
 	Seen  int64  `json:"-"`
 	Queue int64  `json:"-"` // when it was seen in the queue of a fair lock
 	Told  int64  `json:"-"`
 	Cause string `json:"-"` // of the loss
 }
 
-// String is a call in words.
+// String describes the call.
 func (op Op) String() string {
 	text := fmt.Sprintf("process %d worker %d call %d: %s %s %s", op.Process, op.Worker, op.ID, op.Flavor, op.Kind, op.Call)
 	if op.Owner != "" {
@@ -119,58 +117,52 @@ type Result struct {
 	Value   int64    `json:"value,omitempty"`   // that was read
 	Error   string   `json:"error,omitempty"`
 
-	// Left says that the caller's context had ended, or that it had a time to
-	// wait: the last question has a quarter of a second for its answer, which is little
-	// on a busy machine.
+	// Left reports that the caller's context was done, or that the call had a wait limit. The last attempt of a wait
+	// has 250 ms for its reply, which is short on a busy machine.
 	Left bool `json:"left,omitempty"`
 }
 
-// Stall is an Event, a Harmless one: a process, or a server, got no time from its
-// machine. Nothing may be late or wrong for it, but an answer may be missing: to its
-// process, or to all without one.
+// Stall is a Harmless Event in which a process or server got no CPU time. It excuses no late or wrong result, but it
+// does excuse a missing reply: in its process, or in all processes if it has none.
 const Stall = "stall"
 
-// Event is something that was done to servers, links or clients, from Begin to
-// End; End is 0 if it lasts.
+// Event is a fault of servers, links or clients, from Begin to End. End is 0 while it is in progress.
 type Event struct {
 	ID   int64  `json:"id"`
 	What string `json:"what"` // for people
 
-	// Loses says that keys of Scope may vanish, or fall back to what they were,
-	// at any moment of the event: a server that is killed, until it is back empty;
-	// a failover, from the death (or isolation) of the old master until the new one
-	// serves and the old one serves no more; keys deleted; memory that is too small.
+	// Loses reports that keys in Scope may vanish or revert at any time during the event. Such events are: a killed
+	// server, until it is back empty; a failover, from the death or isolation of the old master until only the new one
+	// serves; deleted keys; and eviction.
 	Loses bool  `json:"loses,omitempty"`
 	Scope Scope `json:"scope,omitzero"`
 
-	// Process is the client process that is stopped (from before SIGSTOP until
-	// after SIGCONT) or, with Killed, dead from the moment of the event on; nil for
-	// what concerns servers or links.
+	// Process is the client process that is paused (from before SIGSTOP until after SIGCONT) or, with Killed, dead
+	// from the event on. It is nil for faults of servers or links.
 	Process *int `json:"process,omitempty"`
 	Killed  bool `json:"killed,omitempty"`
 
-	// Harmless says that calls are neither slower nor fail for it: a note.
+	// Harmless marks an informational event, which neither slows calls nor makes them fail.
 	Harmless bool `json:"harmless,omitempty"`
 
 	Begin int64 `json:"begin,omitempty"`
 	End   int64 `json:"end,omitempty"`
 }
 
-// Scope is what an event concerns: all names, or these, or those of these ranges
-// of hash slots.
+// Scope is the names that an event affects: all, those listed, or those in the listed ranges of hash slots.
 type Scope struct {
 	Names []string `json:"names,omitempty"`
 	Slots [][2]int `json:"slots,omitempty"` // first and last
 }
 
-// Judge is the process that looks at what is left when all others have ended.
+// Judge is the process that checks the final state after all others have exited.
 const Judge = 0
 
-// Report is the last word of a process that ended by itself.
+// Report is the final record of a process that exited normally.
 type Report struct {
 	Process int            `json:"process"`
 	At      int64          `json:"at"`
 	Calls   map[string]int `json:"calls"`           // by outcome
-	Leaks   string         `json:"leaks,omitempty"` // goroutines or connections that were left, in words
-	Error   string         `json:"error,omitempty"` // what should not happen, in words
+	Leaks   string         `json:"leaks,omitempty"` // description of leaked goroutines or connections
+	Error   string         `json:"error,omitempty"` // description of an unexpected error
 }

@@ -11,21 +11,20 @@ import (
 	"slices"
 )
 
-// History is what all processes wrote down.
+// History is the merged records of all processes.
 type History struct {
 	Ops     []Op    // by Start
 	Events  []Event // by Begin
 	Reports []Report
 }
 
-// key finds a call.
+// key identifies a call.
 type key struct {
 	process int
 	id      int64
 }
 
-// Load reads files of Writers and puts them together. A last line that was cut off
-// is left out: its process was killed meanwhile.
+// Load reads and merges files written by Writers. It ignores a truncated last line, which a killed process may leave.
 func Load(paths ...string) (*History, error) {
 	h := &History{}
 	for _, path := range paths {
@@ -63,7 +62,7 @@ func (h *History) read(path string) error {
 	for n := 1; ; n++ {
 		text, err := in.ReadBytes('\n')
 		if errors.Is(err, io.EOF) {
-			return nil // with a rest, if its process was killed
+			return nil // ignoring a partial line of a killed process
 		}
 		if err != nil {
 			return err
@@ -80,7 +79,7 @@ func (h *History) read(path string) error {
 	}
 }
 
-// add takes up one line. The maps lead from what began in this file to its place.
+// add processes one line. The maps give the index of each call and event that started in this file.
 func (h *History) add(l line, ops map[key]int, events map[int64]int) error {
 	switch {
 	case l.Begin != nil:

@@ -9,8 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// What was written is read, also when the process was killed in the middle of a
-// line.
+// Records are read back, even if the process was killed in the middle of a line.
 func TestRecords(t *testing.T) {
 	dir := t.TempDir()
 	w, err := Create(filepath.Join(dir, "1.jsonl"), 1)
@@ -20,7 +19,7 @@ func TestRecords(t *testing.T) {
 	w.End(id, Result{Outcome: Done, Granted: 7})
 	at := Now()
 	w.Seen(id, at)
-	w.Seen(id, at-1) // a look may be written later
+	w.Seen(id, at-1) // observations may be recorded out of order
 	w.Queued(id, at)
 	w.Told(id, errors.New("lost"))
 	w.Begin(Op{Kind: Latch, Name: "m", Call: Await})
@@ -56,7 +55,7 @@ func TestRecords(t *testing.T) {
 	require.Len(t, h.Reports, 1)
 }
 
-// A file that is no history is an error, and so is one that can't be written.
+// A malformed file and an unwritable file are errors.
 func TestBadRecords(t *testing.T) {
 	dir := t.TempDir()
 	for name, text := range map[string]string{

@@ -17,17 +17,17 @@ type step struct {
 	flavor string
 	owner  string
 	n      int64
-	id     int64    // of an open call, and of its undoing
+	id     int64    // of an open call and of its undo
 	ids    []string // of permits
-	token  int64    // that was granted; 0 is not looked at
-	undo   bool     // the end of what an open call may have taken
-	reset  bool     // the data may be gone: tokens begin anew
-	loose  bool     // a look that need not be exact, or a write whose reads may be certain before it
-	slack  int64    // by how much less than there should be it may see
+	token  int64    // the granted token; 0 is not checked
+	undo   bool     // undoes what an open call may have acquired
+	reset  bool     // data may be lost, so tokens restart
+	loose  bool     // a read that need not be exact, or a write hold whose read holds may be certain before it
+	slack  int64    // how far a read may be below the expected value
 	text   string   // for people
 }
 
-// answer is what was answered.
+// answer is the result of a call.
 type answer struct {
 	outcome Outcome
 	value   int64
@@ -35,18 +35,17 @@ type answer struct {
 
 func (a answer) open() bool { return a.outcome == Unknown || a.outcome == Open }
 
-// never is when a call ends that doesn't.
+// never is the end time of an open call.
 const never = math.MaxInt64
 
-// Exact makes of calls what porcupine searches an order for: each takes effect at
-// one moment between its begin and its end. A call without an answer may do so at
-// any later moment, or never; if it was to take something it is followed by its
-// undoing, which is open too. It is for histories in which nothing is lost: where
-// all looks have to be explained, and open calls are few.
+// Exact converts calls to porcupine operations, each of which takes effect at one instant between its start and its
+// end. A call without a reply may take effect at any later time, or never. If it is an acquisition, an undo follows
+// it, which is also open. Exact suits histories without losses and with few open calls, in which every read must be
+// explained.
 func Exact(ops []Op) []porcupine.Operation {
 	var out []porcupine.Operation
 	add := func(s step, a answer, from, to int64) {
-		// A client of porcupine's has one call at a time; here each has one in all.
+		// A porcupine client makes one call at a time, so each call gets its own client.
 		out = append(out, porcupine.Operation{ClientId: len(out), Input: s, Call: from, Output: a, Return: to})
 	}
 	for _, op := range ops {
@@ -68,7 +67,7 @@ func Exact(ops []Op) []porcupine.Operation {
 	return out
 }
 
-// AllNames are those that a call is about: one, except for a multi lock.
+// AllNames returns the names of a call. Only a multi lock has more than one.
 func (op *Op) AllNames() []string {
 	if len(op.Names) > 0 {
 		return op.Names
@@ -82,7 +81,7 @@ func (op *Op) step(name string) step {
 		s.ids = op.IDs
 	}
 	if op.takesOver() {
-		s.token = 0 // it is that of the hold which was passed on
+		s.token = 0 // the token is that of the transferred hold
 	}
 	s.text = fmt.Sprintf("%d/%d", op.Process, op.ID)
 	return s
@@ -90,21 +89,21 @@ func (op *Op) step(name string) step {
 
 func (op *Op) answer() answer { return answer{outcome: op.Outcome, value: op.Value} }
 
-// takes reports whether a call takes something that is released.
+// takes reports whether a call acquires something that is later released.
 func (op *Op) takes() bool { return op.Call == Acquire || op.Call == Read }
 
-// takesOver reports whether a call takes up a hold that was there already.
+// takesOver reports whether a call resumes an existing hold.
 func (op *Op) takesOver() bool { return op.takes() && op.Hold != 0 }
 
-// gives reports whether a call gives something back.
+// gives reports whether a call releases something.
 func (op *Op) gives() bool { return op.Call == Release || op.Call == ReadEnd }
 
-// looks reports whether a call changes nothing.
+// looks reports whether a call is read-only.
 func (op *Op) looks() bool {
 	return op.Call == IsLocked || op.Call == HoldCount || op.Call == ReadCount || op.Call == Available
 }
 
-// byName splits a history: names have nothing to do with each other.
+// byName partitions a history by name. Names are independent.
 func byName(calls []porcupine.Operation) [][]porcupine.Operation {
 	parts := make(map[string][]porcupine.Operation)
 	for _, c := range calls {

@@ -11,16 +11,16 @@ import (
 	"github.com/holdfast-go/holdfast/internal/keys"
 )
 
-// span is a time, its ends included.
+// span is a closed interval of time.
 type span struct{ from, to int64 }
 
-// loss is a time in which data may have gone.
+// loss is a period in which data may have been lost.
 type loss struct {
 	span
 	scope Scope
 }
 
-// losses are the events that lose data; one that lasts is never over.
+// losses returns the events that lose data. An event in progress never ends.
 func (h *History) losses() (all []loss) {
 	for _, e := range h.Events {
 		if e.Loses {
@@ -30,7 +30,7 @@ func (h *History) losses() (all []loss) {
 	return all
 }
 
-// LostOf reports whether data of a name may have been lost since it was first used.
+// LostOf reports whether a name's data may have been lost since its first use.
 func (h *History) LostOf(name string) bool {
 	i := slices.IndexFunc(h.Ops, func(op Op) bool { return slices.Contains(op.AllNames(), name) })
 	return i >= 0 && slices.ContainsFunc(h.losses(), func(l loss) bool {
@@ -57,23 +57,22 @@ func (s Scope) concerns(name string) bool {
 	return slices.ContainsFunc(s.Slots, func(r [2]int) bool { return r[0] <= slot && slot <= r[1] })
 }
 
-// view is what is certain of one name: what its partition of the check is made of.
+// view is what is certain about one name. It is the input for that name's partition.
 type view struct {
 	kind   Kind
 	name   string
 	ops    []*Op // by Start
 	losses []loss
-	leases map[key]time.Duration // of holds, the longest that was asked for
-	over   map[int]int64         // when processes ended by themselves
+	leases map[key]time.Duration // the longest lease requested for each hold
+	over   map[int]int64         // when processes exited normally
 	killed map[int]int64         // when the others were killed
-	long   []span                // faults that an undoing may have to sit out, by begin
+	long   []span                // faults that may delay an undo, sorted by start
 	calls  []porcupine.Operation
 
 	began map[*Op]int64 // see possession
 
 	holds, excused int
-	// All that holds were seen to last, and what is left of it outside of the windows
-	// of losses.
+	// The total observed duration of holds, and the part of it outside data loss windows.
 	lasted, judged int64
 }
 
@@ -81,13 +80,12 @@ func (v *view) add(s step, a answer, from, to int64) {
 	v.calls = append(v.calls, porcupine.Operation{ClientId: len(v.calls), Input: s, Call: from, Output: a, Return: to})
 }
 
-// certain fills in calls: those that have taken effect for sure, where that leaves
-// most room for the others. An acquisition counts from its end, and what gives
-// back from its begin (permits, count-downs) or from the holder's last look before
-// it: each of these moves makes room only, so if no order explains what is left,
-// none explains what was. It takes the search from hours to moments, since hardly
-// anything overlaps any more. Calls without an answer that would take something
-// are left out, and those that would give have given at their begin.
+// certain fills in calls with those that certainly took effect, each placed where it leaves the most room for the
+// others. An acquisition counts from its end. A release counts from its start (permits, count-downs) or from the
+// holder's last observation. These moves only add room, so if the reduced history is not linearizable, neither is the
+// original. They cut the search from hours to moments, because hardly any calls still overlap.
+//
+// Acquisitions without a reply are omitted. Releases without a reply count from their start.
 func (v *view) certain() {
 	switch v.kind {
 	case Semaphore:
@@ -99,7 +97,7 @@ func (v *view) certain() {
 	}
 }
 
-// held is for what has holders who are told of a loss.
+// held reduces the calls of a primitive whose holders are notified of a loss.
 func (v *view) held() {
 	done := answer{outcome: Done}
 	if v.kind == Expirable {
@@ -118,10 +116,10 @@ func (v *view) held() {
 		switch {
 		case op.takes() && op.Outcome == Done:
 			if slices.ContainsFunc(v.losses, func(l loss) bool { return op.Start < l.to && op.End > l.from }) {
-				s.token = 0 // of before or after, who knows
+				s.token = 0 // it may date from before or after the loss
 			}
 			for _, c := range v.certainOf(op) {
-				s.loose = c.from > op.End // after a loss, which takes away less of what has a shorter lease
+				s.loose = c.from > op.End // after a loss, whose window is shorter for a shorter lease
 				v.add(s, done, c.from, c.from)
 				end := s
 				end.token, end.call = 0, Release
@@ -143,10 +141,9 @@ func (v *view) held() {
 	}
 }
 
-// certainOf returns when what was acquired was held for sure. A loss of data takes
-// away its time and one lease more: until then the holder is told, or the hold has
-// turned out to be there still. It does so only for what was, or may have been,
-// acquired before the data were there again.
+// certainOf returns the periods in which an acquisition was certainly held. A data loss removes its own duration plus
+// one lease, after which the holder has been notified or the hold has proved to exist. That applies only to what may
+// have been acquired before the loss ended.
 func (v *view) certainOf(op *Op) []span {
 	if op.Seen < op.End {
 		return nil
@@ -174,17 +171,16 @@ func (v *view) certainOf(op *Op) []span {
 	return all
 }
 
-// possession returns when its client asked for the name that it has had since, at this
-// acquisition. Callers of one client hand a name on, and enter again, in memory: until the
-// client hears of a loss, none of them can. Redis is asked for a fixed lease, and for all that
-// read and write.
+// possession returns, for an acquisition, when its client requested the name that it has held ever since. Handoff and
+// re-entry within a client are local, so no caller can notice a loss before the client does. Fixed leases and
+// read-write locks always go to Redis.
 func (v *view) possession(op *Op) int64 {
 	if op.Fixed || v.kind == RW || v.kind == Expirable {
 		return op.Start
 	}
 	if v.began == nil {
 		v.began = make(map[*Op]int64)
-		gone := make(map[key]int64) // when what was acquired was released
+		gone := make(map[key]int64) // when each acquisition was released
 		var taken []*Op
 		for _, o := range v.ops {
 			switch {
@@ -201,7 +197,7 @@ func (v *view) possession(op *Op) int64 {
 			v.began[o] = o.Start
 			present := slices.DeleteFunc(latest[o.Process], func(p *Op) bool { return gone[key{p.Process, p.ID}] < o.Start })
 			for _, p := range present {
-				if p.Owner == o.Owner || gone[key{p.Process, p.ID}] <= o.End { // entered again, or handed on
+				if p.Owner == o.Owner || gone[key{p.Process, p.ID}] <= o.End { // re-entry or local handoff
 					v.began[o] = min(v.began[o], v.began[p])
 				}
 			}
@@ -214,8 +210,8 @@ func (v *view) possession(op *Op) int64 {
 	return op.Start
 }
 
-// extended answers until when a hold may last because another one of its process was
-// extended before at: all that are renewed have one lease, as they have one key.
+// extended returns how long a hold may last because another hold of its process was extended before at. Renewed holds
+// share one key, and therefore one lease.
 func (v *view) extended(op *Op, at int64) (until int64) {
 	if op.Fixed || v.kind == Expirable {
 		return 0
@@ -224,7 +220,7 @@ func (v *view) extended(op *Op, at int64) (until int64) {
 		if e.Call != Extend || e.Process != op.Process || e.Start >= at || e.Outcome == Lost {
 			continue
 		}
-		sent := at // one without an answer is sent again
+		sent := at // a call without a reply is retried
 		if e.Outcome == Done {
 			sent = min(e.End, at)
 		}
@@ -246,8 +242,7 @@ func without(all []span, hole span) (left []span) {
 	return left
 }
 
-// end returns the moment from which nothing is known of a name without holders: a
-// loss of data takes all that follows.
+// end returns the time after which nothing is known about a primitive without holders: the start of a data loss.
 func (v *view) end() int64 {
 	end := int64(math.MaxInt64)
 	for _, l := range v.losses {
@@ -258,14 +253,14 @@ func (v *view) end() int64 {
 	return end
 }
 
-// permits is for those that have no names.
+// permits reduces the calls of a plain semaphore.
 func (v *view) permits() {
 	done, end := answer{outcome: Done}, v.end()
 	for _, op := range v.ops {
 		s := op.step(v.name)
 		switch {
 		case op.Start > end:
-		case op.Call == Set && op.Outcome != Open && op.End > end: // a copy before the loss may have set it, whatever one after it was answered
+		case op.Call == Set && op.Outcome != Open && op.End > end: // a duplicate may have set it before the loss, whatever a later one returned
 			v.add(s, answer{outcome: Unknown}, op.Start, op.Start)
 		case op.Outcome == Done && op.End > end && !op.gives(): // likewise
 		case op.Call == Set && op.Outcome != Refused:
@@ -282,18 +277,15 @@ func (v *view) permits() {
 	}
 }
 
-// wasSet reports whether somebody knows that there is a number of permits. If all
-// who set it left without an answer there may be none.
+// wasSet reports whether any caller knows that the number of permits is set. It may be unset if no Set got a reply.
 func (v *view) wasSet() bool {
 	return slices.ContainsFunc(v.ops, func(op *Op) bool {
 		return op.Call == Set && (op.Outcome == Done || op.Outcome == Refused)
 	})
 }
 
-// slack is how many permits fewer than it should a look may see, because calls
-// that take may have taken effect before they count, or without an answer, and
-// those that give later than they count. A number that is there already is not set
-// again, whoever asks for it.
+// slack returns how many permits too few a read may see. Acquisitions may take effect before they count, or without a
+// reply, and releases after they count. A Set never changes an existing number.
 func (v *view) slack(look *Op) (n int64) {
 	for _, op := range v.ops {
 		if op.looks() || op.Start > look.End || op.Call == Set && v.setBefore(look.Start) {
@@ -306,21 +298,19 @@ func (v *view) slack(look *Op) (n int64) {
 	return n
 }
 
-// setBefore reports whether somebody knew by then that there is a number of permits.
+// setBefore reports whether any caller knew by then that the number of permits was set.
 func (v *view) setBefore(at int64) bool {
 	return slices.ContainsFunc(v.ops, func(op *Op) bool {
 		return op.Call == Set && (op.Outcome == Done || op.Outcome == Refused) && op.End < at
 	})
 }
 
-// undoing is how long what a call has left behind takes to come to its end: a
-// command's time, a lease, and some seconds to try again.
+// undoing is how long a call's background work may take: a command timeout, a lease, and a few seconds of retries.
 const undoing = 10 * time.Second
 
-// settled answers from when on a call changes nothing any more. One without an
-// answer, or that was refused, may have taken something that is released behind
-// the caller, and what was to be released is so in the background, too: as long
-// as the process lives. One that is killed in the midst of it leaves that for ever.
+// settled returns the time after which a call has no more effects. A call that was busy or got no reply may have
+// acquired something, which is released in the background. Releases also continue in the background while the process
+// lives. If the process is killed meanwhile, the call never settles.
 func (v *view) settled(op *Op) int64 {
 	if op.Outcome == Done {
 		return op.End
@@ -344,8 +334,8 @@ func (v *view) settled(op *Op) int64 {
 	return After(from, undoing)
 }
 
-// latch looks for the order of the calls that were answered. Each count-down that
-// was not, or only after a loss of data, may have taken effect from its begin on.
+// latch reduces the calls of a latch to those with a reply. A count-down without a reply, or with one only after a
+// data loss, may have taken effect at any time since its start.
 func (v *view) latch() {
 	end := v.end()
 	var open []int64
@@ -365,21 +355,20 @@ func (v *view) latch() {
 			}
 		}
 		if op.Call == Available {
-			continue // a set without an answer may show
+			continue // a Set without a reply may be visible
 		}
 		v.add(s, op.answer(), op.Start, op.End)
 	}
 }
 
-// overlap finds two holders that are certain at one moment and exclude each other,
-// for the text of a violation.
+// overlap finds two mutually exclusive holds that are certain at the same time, for the text of a violation.
 func (v *view) overlap() (a, b *Op, at int64) {
 	type hold struct {
 		op *Op
 		span
 	}
 	var before []hold
-	quiet := *v // certainOf counts
+	quiet := *v // certainOf updates the statistics
 	for _, op := range v.ops {
 		if !op.takes() || op.Outcome != Done {
 			continue

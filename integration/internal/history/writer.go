@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// line is what stands in a line of a file: one of these.
+// line is one line of a file. Exactly one kind of record is set.
 type line struct {
 	Begin  *Op     `json:"begin,omitempty"`
 	End    *ended  `json:"end,omitempty"`
@@ -24,8 +24,7 @@ type ended struct {
 	Result
 }
 
-// seen is a look at a hold: Seen is when it was certain, or Told when it was not
-// any more.
+// seen is an observation of a hold. Seen is when it was certain; Told is when it was found lost.
 type seen struct {
 	Process int    `json:"process"`
 	ID      int64  `json:"id"` // of the acquisition
@@ -40,9 +39,8 @@ type over struct {
 	End int64 `json:"end"`
 }
 
-// Writer appends to the file of one process. Each record is one write to the
-// kernel, which outlives the process. Its methods may be called from any
-// goroutine. The first failure is answered by Close.
+// Writer appends to the file of one process. Each record is one write system call, so it survives a kill. A Writer is
+// safe for concurrent use. Close returns its first error.
 type Writer struct {
 	process int
 
@@ -52,7 +50,7 @@ type Writer struct {
 	err  error
 }
 
-// Create makes the file of a process; it must not exist yet.
+// Create creates the file of a process, which must not exist yet.
 func Create(path string, process int) (*Writer, error) {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY|os.O_APPEND, 0o644)
 	if err != nil {
@@ -99,37 +97,35 @@ func (w *Writer) End(id int64, r Result) {
 	w.write(line{End: &ended{Process: w.process, ID: id, Result: r}})
 }
 
-// Seen records that what a call acquired was certain at a moment that is over: the
-// clock was read, and then the context of the hold answered no error.
+// Seen records that an acquisition was certain at a past time: the caller read the clock, and then found that the
+// hold's context had no error.
 func (w *Writer) Seen(id, at int64) {
 	w.write(line{Seen: &seen{Process: w.process, ID: id, Seen: at}})
 }
 
-// Queued records that a waiter was in the queue of a fair lock at a moment that is
-// over: the server was asked, and then the clock.
+// Queued records that a waiter was in the queue of a fair lock by a past time: the caller queried the server, and then
+// read the clock.
 func (w *Writer) Queued(id, at int64) {
 	w.write(line{Seen: &seen{Process: w.process, ID: id, Queue: at}})
 }
 
-// Told records that the holder of what a call acquired has learnt by now of its
-// loss.
+// Told records that the holder of an acquisition now knows of its loss.
 func (w *Writer) Told(id int64, cause error) {
 	w.write(line{Seen: &seen{Process: w.process, ID: id, Told: Now(), Cause: fmt.Sprint(cause)}})
 }
 
-// Begins records that something begins to be done, now, before it is done, and
-// answers its ID.
+// Begins records the start of an event and returns its ID. Call it before injecting the fault.
 func (w *Writer) Begins(e Event) int64 {
 	e.ID, e.Begin, e.End = w.next(), Now(), 0
 	w.write(line{Event: &e})
 	return e.ID
 }
 
-// Ends records that it is over, after it is.
+// Ends records the end of an event. Call it after the fault has ended.
 func (w *Writer) Ends(id int64) { w.write(line{Over: &over{ID: id, End: Now()}}) }
 
-// Stalls records, until done is closed, each time in which this process got none
-// from its machine. With a process they are its own, else everybody's.
+// Stalls records the periods in which this process gets no CPU time, until done is closed. They apply to the given
+// process, or to all if there is none.
 func (w *Writer) Stalls(done <-chan struct{}, process *int) {
 	const often, late = 20 * time.Millisecond, 200 * time.Millisecond
 	for last := Now(); ; {
@@ -146,18 +142,18 @@ func (w *Writer) Stalls(done <-chan struct{}, process *int) {
 	}
 }
 
-// Stalled records a Stall that is over.
+// Stalled records a Stall that has ended.
 func (w *Writer) Stalled(process *int, begin, end int64) {
 	w.write(line{Event: &Event{ID: w.next(), What: Stall, Harmless: true, Process: process, Begin: begin, End: end}})
 }
 
-// Report records the last word of the process.
+// Report writes the final record of the process.
 func (w *Writer) Report(r Report) {
 	r.Process, r.At = w.process, Now()
 	w.write(line{Report: &r})
 }
 
-// Close closes the file, and returns the first error of all its records.
+// Close closes the file and returns the first error of any write.
 func (w *Writer) Close() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()

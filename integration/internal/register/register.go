@@ -1,7 +1,5 @@
-// Package register is a resource that a fenced lock guards: for each name it
-// remembers the largest token that it has seen, and refuses smaller ones. It lives
-// in a process of its own, beside the servers that are disturbed, and is reached by
-// TCP, one line of JSON each way.
+// Package register is a resource for a fenced lock to guard. It remembers the largest token for each name and rejects
+// smaller ones. It runs in a process that no fault affects, and speaks TCP with one line of JSON each way.
 package register
 
 import (
@@ -13,7 +11,7 @@ import (
 	"time"
 )
 
-// Patience is how long a write may take.
+// Patience is the timeout of a write.
 const Patience = 5 * time.Second
 
 type request struct {
@@ -22,7 +20,7 @@ type request struct {
 	Token int64  `json:"token"`
 }
 
-// answer is the largest token that was seen, that of the request included.
+// answer is the largest token seen, including that of the request.
 type answer struct {
 	Newest int64 `json:"newest"`
 }
@@ -37,7 +35,7 @@ type Register struct {
 	links  map[net.Conn]bool // nil once it was closed
 }
 
-// Listen makes an empty one, on a free port of 127.0.0.1.
+// Listen starts an empty register on a free port of 127.0.0.1.
 func Listen() (*Register, error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -48,10 +46,10 @@ func Listen() (*Register, error) {
 	return r, nil
 }
 
-// Addr is where it is.
+// Addr returns its address.
 func (r *Register) Addr() string { return r.listener.Addr().String() }
 
-// Close ends it, and returns when nothing of it is left.
+// Close stops the register and waits for its goroutines.
 func (r *Register) Close() error {
 	err := r.listener.Close()
 	r.mu.Lock()
@@ -73,7 +71,7 @@ func (r *Register) accept() {
 		r.mu.Lock()
 		if r.links == nil {
 			r.mu.Unlock()
-			_ = c.Close() // nobody has heard of it
+			_ = c.Close() // it was never used
 			return
 		}
 		r.links[c] = true
@@ -88,14 +86,14 @@ func (r *Register) serve(c net.Conn) {
 		defer r.mu.Unlock()
 		if r.links != nil {
 			delete(r.links, c)
-			_ = c.Close() // what was answered is answered
+			_ = c.Close() // all replies were already written
 		}
 	}()
 	in, out := json.NewDecoder(bufio.NewReader(c)), json.NewEncoder(c)
 	for {
 		var q request
 		if err := in.Decode(&q); err != nil {
-			return // the client has left
+			return // the client has disconnected
 		}
 		if err := out.Encode(answer{Newest: r.write(q)}); err != nil {
 			return
@@ -103,7 +101,7 @@ func (r *Register) serve(c net.Conn) {
 	}
 }
 
-// write takes up a token unless it has seen a larger one, and returns the largest.
+// write stores a token unless it has seen a larger one, and returns the largest.
 func (r *Register) write(q request) int64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -118,11 +116,11 @@ type Link struct {
 	in   *json.Decoder
 }
 
-// Dial makes a link. Nothing is sent.
+// Dial returns a link without connecting.
 func Dial(addr string) *Link { return &Link{addr: addr} }
 
-// Write writes under a token, and returns the largest that the register has seen:
-// if that is another, nothing was written.
+// Write writes with a token and returns the largest token that the register has seen. If they differ, nothing was
+// written.
 func (l *Link) Write(name, owner string, token int64) (newest int64, err error) {
 	if l.conn == nil {
 		if l.conn, err = net.DialTimeout("tcp", l.addr, Patience); err != nil {
@@ -139,15 +137,15 @@ func (l *Link) Write(name, owner string, token int64) (newest int64, err error) 
 		err = l.in.Decode(&a)
 	}
 	if err != nil {
-		l.Close() // what comes next would be the answer to this
+		l.Close() // a late reply would be mistaken for the next one
 	}
 	return a.Newest, err
 }
 
-// Close ends the link. It may be used again.
+// Close closes the connection. The link can be used again.
 func (l *Link) Close() {
 	if l.conn != nil {
-		_ = l.conn.Close() // there is nothing that could be lost
+		_ = l.conn.Close() // nothing is buffered
 		l.conn = nil
 	}
 }

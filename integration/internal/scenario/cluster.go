@@ -23,20 +23,20 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
-// diary keeps what a client logs.
+// diary collects a client's log.
 type diary struct{ redistest.Diary }
 
 func (d *diary) logger() *slog.Logger { return slog.New(slog.NewTextHandler(d, nil)) }
 
-// ThousandsOfHolds renews n holds over a link with 5 ms of delay, in batches for
-// each node. One that can't be renewed costs the others nothing.
+// ThousandsOfHolds renews n holds in batches per node, over a link with 5 ms of delay. A hold that cannot be renewed
+// does not affect the others.
 func (p Place) ThousandsOfHolds(t *testing.T, n int) {
 	locktest.Patiently(t, 3*time.Second, func(lease time.Duration) bool { return p.thousands(t, n, lease) })
 }
 
 func (p Place) thousands(t *testing.T, n int, lease time.Duration) (kept bool) {
 	rdb := p.Redis(t)
-	// This is about renewals. To release thousands at once may take longer than 3 s where others have the processors.
+	// This tests renewals. On a busy machine, releasing thousands of holds at once may take more than 3 s.
 	c := p.Via(t, locktest.Link{Lease: lease}, holdfast.WithCommandTimeout(30*time.Second))
 	name := t.Name() + lease.String() + "-"
 	hs := make([]*holdfast.Hold, n)
@@ -70,8 +70,7 @@ func (p Place) thousands(t *testing.T, n int, lease time.Duration) (kept bool) {
 	return lost == 1 && len(left) == n
 }
 
-// ScriptsAreFlushed has servers that forget their scripts all the time, while
-// slots move, are no error for anybody.
+// ScriptsAreFlushed checks that no call fails while servers keep flushing their scripts and slots migrate.
 func ScriptsAreFlushed(t *testing.T, top *topology.Topology) {
 	const lease = 5 * time.Second // among fifty goroutines
 	p := On(top)
@@ -105,7 +104,7 @@ func ScriptsAreFlushed(t *testing.T, top *topology.Topology) {
 	}()
 	if top.Kind() == topology.Cluster {
 		faults.Go(func() {
-			for i := range 5 { // the slots of five of them go round
+			for i := range 5 { // the slots of five of them keep migrating
 				slot := keys.Slot(prefix + strconv.Itoa(i))
 				for _, to := range top.Nodes()[:2] {
 					if err := top.MoveSlots(t.Context(), slot, slot, to, nil); err != nil {
@@ -153,8 +152,8 @@ func ScriptsAreFlushed(t *testing.T, top *topology.Topology) {
 	require.NotContains(t, log.String(), "NOSCRIPT", "a renewal logged it")
 }
 
-// NamesOfAllKinds looks at names: those that can't work are refused; all others work,
-// whatever they are, where a script that touches two slots fails.
+// NamesOfAllKinds checks that unusable names are rejected and all others work, on servers where a cross-slot script
+// fails.
 func (p Place) NamesOfAllKinds(t *testing.T) {
 	a, b, rdb := p.Connect(t), p.Connect(t), p.Redis(t)
 	before, err := redistest.Keys(t.Context(), rdb, "")
@@ -179,8 +178,7 @@ func (p Place) NamesOfAllKinds(t *testing.T) {
 	}
 }
 
-// SlotMovesWhileSomeoneWaits moves a slot: who waits follows a slot that moves, and is
-// woken by the release at its new place.
+// SlotMovesWhileSomeoneWaits checks that a waiter follows a migrating slot and is woken by a release on the new node.
 func SlotMovesWhileSomeoneWaits(t *testing.T, top *topology.Topology, mode holdfast.ShardedPubSub) {
 	p := On(top)
 	rdb := p.Redis(t)

@@ -1,4 +1,3 @@
-// Package scenario holds the tests that run on whatever servers they are given: the
-// contract of every kind of lock, a hand-over of every other primitive, and the
-// scenarios of faults that matter beyond a single server. Only tests import it.
+// Package scenario contains tests that run on any topology: the contract of every kind of lock, a handoff of every
+// other primitive, and the fault scenarios that involve more than one server. Only tests import it.
 package scenario

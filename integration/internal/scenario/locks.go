@@ -16,12 +16,12 @@ type Lock struct {
 	Name         string
 	Make         func(c *holdfast.Client, name string) rlock.Locker
 	NonReentrant bool
-	// Shared: read holds of a read-write lock, whose rival is its write side.
+	// Shared marks the read side of a read-write lock. Its rival is the write side.
 	Shared    bool
 	ReadWrite bool
 }
 
-// Locks are all kinds, the plain one first.
+// Locks lists all kinds, starting with the plain lock.
 func Locks() []Lock {
 	return []Lock{
 		{Name: "Lock", Make: func(c *holdfast.Client, name string) rlock.Locker { return c.Lock(name) }},
@@ -39,7 +39,7 @@ func Locks() []Lock {
 	}
 }
 
-// made remembers which client made a lock.
+// made records which client created a lock.
 type made struct {
 	mu sync.Mutex
 	by map[rlock.Locker]*holdfast.Client
@@ -61,7 +61,7 @@ func (m *made) client(l rlock.Locker) *holdfast.Client {
 	return m.by[l]
 }
 
-// rival is what keeps out a kind's holds, where that isn't the same lock.
+// rival returns the lock that blocks a kind's holds, if that is a different lock.
 func (l Lock) rival(m *made) func(rlock.Locker) rlock.Locker {
 	if !l.Shared {
 		return nil
@@ -87,7 +87,7 @@ func (p Place) Contract(t *testing.T, l Lock) {
 	})
 }
 
-// Faults plays the scenarios that concern any lock for a kind.
+// Faults runs the fault scenarios common to all locks for a kind.
 func (p Place) Faults(t *testing.T, l Lock) {
 	m := &made{}
 	locktest.RunFaults(t, locktest.Place{

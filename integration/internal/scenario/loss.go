@@ -15,12 +15,12 @@ import (
 )
 
 const (
-	prompt = 10 * time.Second // generous: what is asserted is order, not speed
+	prompt = 10 * time.Second // generous, because the tests assert order and not speed
 	never  = 10 * time.Minute
 )
 
-// Evicted lets a server run out of memory: all holds go, and their holders learn of
-// it by the next renewal. It needs servers of its own.
+// Evicted makes a server evict all holds, and checks that their holders are notified by the next renewal. It needs
+// dedicated servers.
 func (p Place) Evicted(t *testing.T) {
 	const lease = 3 * time.Second
 	rdb := p.Redis(t)

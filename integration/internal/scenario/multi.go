@@ -16,12 +16,11 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// alone hides what a lock is, as a type of the user's own around it does: such
-// members are taken one by one.
+// alone hides a lock's type, as a user's wrapper would. Such members are acquired one at a time.
 type alone struct{ rlock.Locker }
 
-// MultiInterruptedHalfWay breaks off: whatever stops the acquisition of a multi lock of
-// five names, on a cluster in as many slots, nothing of it stays.
+// MultiInterruptedHalfWay checks that an interrupted acquisition of a multi lock leaves nothing held, whatever the
+// cause. The lock has five names, in five slots on a cluster.
 func (p Place) MultiInterruptedHalfWay(t *testing.T) {
 	rdb := p.Redis(t)
 	look := p.Connect(t)
@@ -46,13 +45,13 @@ func (p Place) MultiInterruptedHalfWay(t *testing.T) {
 		}
 		c := p.Via(t, locktest.Link{Read: 300 * time.Millisecond, Lease: never}, holdfast.WithCommandTimeout(2*time.Second))
 		l := make5(c.Client)
-		for range 2 { // the scripts are known from here on
+		for range 2 { // loads the scripts
 			h, err := l.Lock(t.Context())
 			require.NoError(t, err)
 			require.NoError(t, h.Unlock(t.Context()))
 		}
-		// from makes the fault happen to the scripts from the nth on, times often, and
-		// calls seen then. It is to be ended before the fault's consequences can.
+		// from applies the fault to the given number of scripts, starting with the nth, and then calls seen. Its
+		// effects last until it is removed.
 		from := func(nth, times int32, do faultproxy.Action, seen func()) (end func() int32) {
 			var count atomic.Int32
 			faults := c.Add(faultproxy.Rule{Do: do, Match: func(cmd []string) bool {
@@ -74,7 +73,7 @@ func (p Place) MultiInterruptedHalfWay(t *testing.T) {
 		}
 		nothing := func() {}
 
-		h, err := l.Lock(t.Context()) // from now on the servers' clocks and scripts are known
+		h, err := l.Lock(t.Context()) // loads the scripts and learns the servers' clocks
 		require.NoError(t, err)
 		require.NoError(t, h.Unlock(t.Context()))
 		end := from(1, 0, faultproxy.Pass, nothing)

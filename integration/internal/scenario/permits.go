@@ -18,14 +18,14 @@ import (
 	"github.com/holdfast-go/holdfast/rlimiter"
 )
 
-// permits are what is acquired in numbers.
+// permits abstracts the primitives that grant permits.
 type permits struct {
-	// take acquires one and answers how it is released.
+	// take acquires one permit and returns a function that releases it.
 	take func(ctx context.Context) (giveBack func(context.Context) error, err error)
-	// left is how many there are for others.
+	// left returns the number of available permits.
 	left func(ctx context.Context) (int64, error)
-	// keep: what was acquired isn't released after a cancellation. A limiter takes the
-	// newest grants out, and that may be one which is being undone at that moment.
+	// keep means that permits are not released after a cancellation. A limiter releases its newest grants, and one of
+	// those may be being undone at the same time.
 	keep  bool
 	total int64
 }
@@ -35,7 +35,7 @@ const (
 	rate   = 1000 // of the limiter, whose permits aren't released
 )
 
-// supplies are all kinds of permits, each of which has permits under name.
+// supplies lists all kinds of permits, each set up under name.
 func supplies(t *testing.T, c *holdfast.Client, look *holdfast.Client, name string) map[string]permits {
 	t.Helper()
 	ctx := t.Context()
@@ -75,8 +75,8 @@ func supplies(t *testing.T, c *holdfast.Client, look *holdfast.Client, name stri
 	}
 }
 
-// CancelledAcquiresEatNoPermit cancels acquisitions whose contexts end around the
-// moment of their success, over a slow link.
+// CancelledAcquiresEatNoPermit checks that no permit leaks when acquisitions over a slow link are canceled just as
+// they succeed.
 func (p Place) CancelledAcquiresEatNoPermit(t *testing.T) {
 	c := p.Via(t, locktest.Link{})
 	for _, x := range c.All() {
@@ -96,7 +96,7 @@ func (p Place) CancelledAcquiresEatNoPermit(t *testing.T) {
 						if s.keep {
 							break
 						}
-						// The context may end under it; it goes on behind.
+						// If the context is canceled during the call, it continues in the background.
 						if err := giveBack(ctx); err != nil && !errors.Is(err, holdfast.ErrUncertain) {
 							t.Error(kind, err)
 						}
@@ -121,11 +121,11 @@ func (p Place) CancelledAcquiresEatNoPermit(t *testing.T) {
 	}
 }
 
-// PermitsCountOnce loses replies: what is sent again is taken, and released, once.
+// PermitsCountOnce drops replies and checks that a retried acquire or release takes effect once.
 func (p Place) PermitsCountOnce(t *testing.T) {
 	c := p.Via(t, locktest.Link{Read: 200 * time.Millisecond})
 	for kind, s := range supplies(t, c.Client, p.Connect(t), t.Name()) {
-		for range 2 { // the scripts are known at the second time
+		for range 2 { // the first round loads the scripts
 			giveBack, err := s.take(t.Context())
 			require.NoError(t, err)
 			require.NoError(t, giveBack(t.Context()))

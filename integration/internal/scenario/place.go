@@ -13,29 +13,28 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
-// Place is where scenarios are played.
+// Place is the deployment that scenarios run on.
 type Place struct {
-	// Endpoint is what clients are told.
+	// Endpoint is what clients connect to.
 	Endpoint topology.Endpoint
-	// Addrs are all servers, sentinels included: a proxy can stand before each.
+	// Addrs lists all servers, including sentinels, so that each can get a proxy.
 	Addrs []string
-	// Replicas, if given, are how many replicas clients wait for, where their leases
-	// leave the time.
+	// Replicas, if set, is how many replicas clients wait for when their leases are long enough.
 	Replicas int
-	// Quiet: nothing else uses the servers while a scenario runs.
+	// Quiet means that nothing else uses the servers while a scenario runs.
 	Quiet bool
 }
 
-// On is the place that a topology is.
+// On returns the Place of a topology.
 func On(top *topology.Topology) Place {
 	p := Place{Endpoint: top.Endpoint(), Addrs: top.Addrs()}
 	if top.Kind() == topology.Replicated {
-		p.Replicas = 1 // of two: nothing counts that only the master has
+		p.Replicas = 1 // of two, so that no grant exists only on the master
 	}
 	return p
 }
 
-// Redis is a client that looks at the servers, closed with the test.
+// Redis returns a go-redis client for inspecting the servers. It is closed with the test.
 func (p Place) Redis(t testing.TB, mods ...func(*topology.ClientOptions)) redis.UniversalClient {
 	t.Helper()
 	rdb := p.Endpoint.Client(mods...)
@@ -66,7 +65,7 @@ func (p Place) client(t testing.TB, rdb redis.UniversalClient, l locktest.Link, 
 	return c
 }
 
-// With makes a client, closed with the test. Of l it takes all but Read.
+// With makes a client that is closed with the test. It applies all of l except Read.
 func (p Place) With(t testing.TB, l locktest.Link, opts ...holdfast.Option) *holdfast.Client {
 	t.Helper()
 	return p.client(t, p.Redis(t), locktest.Link{Lease: l.Lease, Poll: l.Poll}, opts...)
@@ -93,6 +92,6 @@ func (p Place) Via(t testing.TB, l locktest.Link, opts ...holdfast.Option) Behin
 	sent := &redistest.CommandCounter{}
 	rdb.AddHook(sent)
 	c := p.client(t, rdb, l, opts...)
-	t.Cleanup(proxies.Cut) // before the client's Close, which would sit out a read
+	t.Cleanup(proxies.Cut) // before the client's Close, which would wait for a blocked read
 	return Behind{Client: c, Proxies: proxies, Sent: sent}
 }

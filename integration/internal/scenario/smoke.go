@@ -16,11 +16,11 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// Trial has one name taken by a client, waited for by another, passed on and given
-// back. It returns an error if anything goes otherwise.
+// Trial has one client acquire a name and another wait for it, acquire it and release it. It returns an error if any
+// step fails.
 type Trial func(ctx context.Context, a, b *holdfast.Client, name string) error
 
-// Trials are one for everything that a client makes.
+// Trials has one trial for each primitive.
 func Trials() map[string]Trial {
 	return map[string]Trial{
 		"lock":   passes(func(c *holdfast.Client, name string) rlock.Locker { return c.Lock(name) }),
@@ -41,7 +41,7 @@ func Trials() map[string]Trial {
 	}
 }
 
-// Smoke runs all trials: whoever waits is woken, as polling is out of the question.
+// Smoke runs all trials with polling disabled, so every waiter must be woken by a notification.
 func (p Place) Smoke(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -51,7 +51,7 @@ func (p Place) Smoke(t *testing.T) {
 	}
 }
 
-// second is the error of a call whose answer doesn't matter here.
+// second returns the error of a call and discards its result.
 func second(_ bool, err error) error { return err }
 
 // passes is the trial of an exclusive lock.
@@ -143,8 +143,8 @@ func openLatch(ctx context.Context, a, b *holdfast.Client, name string) error {
 	return errors.Join(a.Latch(name).CountDown(ctx), b.Latch(name).CountDown(ctx), <-got, <-got)
 }
 
-// waitForRate takes what there is, waits for what the window brings, and for what
-// is released, which wakes those of the same client.
+// waitForRate uses up the permits, waits for the window to free some, and waits for a release, which wakes waiters of
+// the same client.
 func waitForRate(ctx context.Context, a, b *holdfast.Client, name string) error {
 	ours, theirs := a.RateLimiter(name), b.RateLimiter(name)
 	if _, err := ours.TrySetRate(ctx, rlimiter.Overall, 2, 50*time.Millisecond); err != nil {

@@ -21,8 +21,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/locktest"
 )
 
-// childEnv makes a test binary a holder that is going to be stopped: the name of
-// its lock, and the endpoint as JSON.
+// childEnv makes the test binary a holder to be paused. Its value is the name of the lock and the endpoint as JSON.
 const childEnv = "HOLDFAST_SCENARIO_HOLDER"
 
 const (
@@ -30,8 +29,7 @@ const (
 	stoppedFor   = 2 * stoppedLease
 )
 
-// Child is what a TestMain calls first: where the process is the child of Stopped it
-// plays its part and doesn't return.
+// Child must be called first in TestMain. In the child process of Stopped, it runs the holder and does not return.
 func Child() {
 	name, endpoint, ok := strings.Cut(os.Getenv(childEnv), " ")
 	if !ok {
@@ -44,7 +42,7 @@ func Child() {
 	os.Exit(0)
 }
 
-// hold is stopped for longer than the lease of its hold.
+// hold is the child, which is paused for longer than its lease.
 func hold(name, endpoint string) error {
 	var e topology.Endpoint
 	if err := json.Unmarshal([]byte(endpoint), &e); err != nil {
@@ -57,9 +55,8 @@ func hold(name, endpoint string) error {
 	return errors.Join(locktest.HoldThroughStop(c.Lock(name), stoppedFor), c.Close())
 }
 
-// Stopped is about a process that stands still for longer than its lease: at its
-// first look it knows, and the other's hold isn't touched. The TestMain has to call
-// Child.
+// Stopped pauses a process for longer than its lease. Its first check must show the loss, and the next holder must be
+// unaffected. TestMain must call Child.
 func (p Place) Stopped(t *testing.T) {
 	endpoint, err := json.Marshal(p.Endpoint)
 	require.NoError(t, err)
@@ -75,7 +72,7 @@ func (p Place) Stopped(t *testing.T) {
 	defer func() {
 		_ = stdin.Close()
 		_ = cmd.Process.Kill() // it has ended already, if all went well
-		_ = cmd.Wait()         // killed, or ended: either is an error here that says nothing
+		_ = cmd.Wait()         // the exit status means nothing here
 	}()
 	lines := bufio.NewScanner(out)
 	says := func(want string) {
@@ -90,7 +87,7 @@ func (p Place) Stopped(t *testing.T) {
 	require.NoError(t, err, "the lease of a stopped process doesn't end")
 	<-time.After(time.Until(at.Add(stoppedFor + 200*time.Millisecond)))
 	require.NoError(t, cmd.Process.Signal(syscall.SIGCONT))
-	says("true true") // the first look at the context
+	says("true true") // the first check of the context
 	says("true true") // the unlock
 	require.NoError(t, h.Unlock(t.Context()), "the other's hold was touched")
 }

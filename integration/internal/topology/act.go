@@ -14,15 +14,14 @@ const failoverGivesUp = 7 * time.Second
 
 var errNoFailover = errors.New("nothing fails over here")
 
-// Failover hands the place of a master to one of its replicas in good order
-// (SENTINEL FAILOVER, CLUSTER FAILOVER) and returns the new master once it is one.
-// The old one becomes a replica of it by and by; Await waits for that. For what
-// happens when a master dies: n.Kill, then AwaitMaster.
+// Failover promotes one of a master's replicas with SENTINEL FAILOVER or CLUSTER FAILOVER, and returns the new master
+// once it has that role. The old master becomes its replica later; Await waits for that. To test a crash, use n.Kill
+// and AwaitMaster.
 func (t *Topology) Failover(ctx context.Context, n *Node) (*Node, error) {
 	var request func(context.Context) error
 	switch t.kind {
 	case Sentinel:
-		// Refused while one is in flight, and until replicas have been looked at.
+		// The command is rejected during another failover, and until the replicas have been discovered.
 		request = func(ctx context.Context) error {
 			return t.sentinels[0].admin.Do(ctx, "sentinel", "failover", masterName).Err()
 		}
@@ -48,8 +47,7 @@ func (t *Topology) Failover(ctx context.Context, n *Node) (*Node, error) {
 	}
 }
 
-// failover asks once. What was agreed to may come to nothing: the servers give up
-// after 5 s.
+// failover makes one attempt. An accepted failover may still be aborted, because the servers give up after 5 s.
 func (t *Topology) failover(ctx context.Context, n *Node, request func(context.Context) error) (next *Node, err error) {
 	if err := redistest.Retry(ctx, func() error { return request(ctx) }); err != nil {
 		return nil, err
@@ -66,7 +64,7 @@ func (t *Topology) failover(ctx context.Context, n *Node, request func(context.C
 	return next, err
 }
 
-// successor is the master instead of n, nil while there is none.
+// successor returns the master that replaced n, or nil if there is none yet.
 func (t *Topology) successor(ctx context.Context, n *Node) (*Node, error) {
 	if t.kind == Sentinel {
 		return t.sentinelsMaster(ctx)
@@ -83,9 +81,8 @@ func (t *Topology) successor(ctx context.Context, n *Node) (*Node, error) {
 	return nil, nil
 }
 
-// MoveSlots gives the slots from first to last and their keys to another master of
-// a cluster, as resharding does, whoever has them. between, if not nil, is called
-// once for each slot, while it is open on both sides.
+// MoveSlots migrates the slots from first to last and their keys to another master, whichever nodes own them. If
+// between is not nil, it is called once for each slot while the slot is migrating.
 func (t *Topology) MoveSlots(ctx context.Context, first, last int, to *Node, between func()) error {
 	if t.kind != Cluster {
 		return errors.New("topology: only a cluster has slots")
@@ -95,7 +92,7 @@ func (t *Topology) MoveSlots(ctx context.Context, first, last int, to *Node, bet
 		if err != nil {
 			return err
 		}
-		end := slot // of those that have the same owner
+		end := slot // end of the run of slots with the same owner
 		for _, v := range t.views(ctx) {
 			for v.node == from && end < last && v.has(end+1) {
 				end++

@@ -1,22 +1,19 @@
-// Package topology starts Redis as it is run in production, on 127.0.0.1, from a
-// server binary alone: a single server, a master with replicas, a master with
-// replicas under sentinels, a cluster with replicas. It does to them what happens
-// to servers: kills, restarts with and without their data, stops, failovers,
-// slots that move.
+// Package topology starts production-like Redis deployments on 127.0.0.1, and needs only a server binary: a single
+// server, a master with replicas, the same with sentinels, or a cluster with replicas. It can kill servers, restart
+// them with or without their data, pause them, fail over, and migrate slots.
 //
-// It is for tests (Run) and for programs (Start): everything answers an error.
+// Tests use Run and programs use Start. Failures are returned as errors.
 //
 //	top, err := topology.Start(ctx, topology.Cluster, topology.Options{})
 //	defer top.Close()
-//	proxies, err := top.Proxies()     // a fault proxy before every server
+//	proxies, err := top.Proxies()     // a fault proxy in front of every server
 //	defer proxies.Close()
 //	rdb := proxies.Endpoint().Client() // goes through them
 //	owner, err := top.Owner(ctx, "name")
 //	err = top.Failover(ctx, owner)
 //
-// Another process gets at the servers through an Endpoint, which is plain data.
+// Another process reaches the servers through an Endpoint, which is plain data.
 //
-// Proxies are not announced by the servers: the client's dialer puts the proxy's
-// address in place of the node's. What servers say to each other never goes
-// through them.
+// The servers don't announce the proxies. Instead, the client's dialer replaces a node's address with that of its
+// proxy. Traffic between servers never goes through a proxy.
 package topology

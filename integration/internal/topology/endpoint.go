@@ -8,21 +8,19 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// Endpoint is all that a client has to know of a topology. It is plain data, which
-// can be sent to another process as JSON.
+// Endpoint is what a client needs to connect to a topology. It can be sent to another process as JSON.
 type Endpoint struct {
 	Kind       Kind              `json:"kind"`
 	Addrs      []string          `json:"addrs"`                // the server; the sentinels; the nodes
 	MasterName string            `json:"masterName,omitempty"` // as the sentinels know it
 	Password   string            `json:"password,omitempty"`
-	Via        map[string]string `json:"via,omitempty"` // a server's address -> that to dial instead
+	Via        map[string]string `json:"via,omitempty"` // maps a server's address to the one to dial instead
 }
 
 // Dialer dials a server.
 type Dialer = func(ctx context.Context, network, addr string) (net.Conn, error)
 
-// ClientOptions are what a user may choose about a client of any kind. Zero values
-// are go-redis' defaults.
+// ClientOptions configures a client of any kind. Zero values mean the go-redis defaults.
 type ClientOptions struct {
 	Username, Password string
 	PoolSize           int
@@ -30,14 +28,13 @@ type ClientOptions struct {
 	DialTimeout        time.Duration
 	ReadTimeout        time.Duration
 	WriteTimeout       time.Duration
-	// Dial is told the address that a server has, or the one that Endpoint.Via puts
-	// in its place. nil: dials it.
+	// Dial receives a server's address, or its replacement from Endpoint.Via. If it is nil, the address is dialed
+	// directly.
 	Dial Dialer
 }
 
-// Client is a client of these servers: *redis.Client, or *redis.ClusterClient for a
-// cluster. A cluster's client looks for changes every second, where go-redis looks
-// once a minute. The caller closes it.
+// Client returns a *redis.Client, or a *redis.ClusterClient for a cluster. A cluster client reloads its state every
+// second instead of every minute. The caller must close it.
 func (e Endpoint) Client(mods ...func(*ClientOptions)) redis.UniversalClient {
 	o := ClientOptions{Password: e.Password}
 	for _, m := range mods {
@@ -68,7 +65,7 @@ func (e Endpoint) Client(mods ...func(*ClientOptions)) redis.UniversalClient {
 	}
 }
 
-// dialer puts the addresses of proxies in place of the servers'.
+// dialer replaces the servers' addresses with those of their proxies.
 func (e Endpoint) dialer(o ClientOptions) Dialer {
 	timeout := o.DialTimeout
 	if timeout == 0 {

@@ -10,10 +10,10 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
-// adminTimeout is how long a server may take to answer what is asked of it here.
+// adminTimeout is the timeout of administrative commands.
 const adminTimeout = time.Second
 
-// Node is one server process. Its address stays over restarts.
+// Node is one server process. It keeps its address across restarts.
 type Node struct {
 	name   string
 	server *redistest.Server
@@ -22,7 +22,7 @@ type Node struct {
 
 func newNode(name string, s *redistest.Server) *Node {
 	opts := s.Options()
-	// A server that is stopped or gone is told at once.
+	// Fail fast if the server is paused or down.
 	opts.MaxRetries = -1
 	opts.DialTimeout, opts.ReadTimeout, opts.WriteTimeout = adminTimeout, adminTimeout, adminTimeout
 	opts.DialerRetries = 1
@@ -30,13 +30,13 @@ func newNode(name string, s *redistest.Server) *Node {
 	return &Node{name: name, server: s, admin: redis.NewClient(opts)}
 }
 
-// Name is the node's within its topology, and that of the folder with its log.
+// Name returns the node's name in its topology, which also names its log directory.
 func (n *Node) Name() string { return n.name }
 
 // Addr is its host:port.
 func (n *Node) Addr() string { return n.server.Addr() }
 
-// Pid is its process, 0 while it is down.
+// Pid returns its process ID, or 0 while it is down.
 func (n *Node) Pid() int { return n.server.Pid() }
 
 // Log is the path of its log.
@@ -45,15 +45,15 @@ func (n *Node) Log() string { return n.server.Log() }
 // Server is the process behind it.
 func (n *Node) Server() *redistest.Server { return n.server }
 
-// Admin is a client for looking at this one server, and for doing to it what an
-// operator may do. It doesn't repeat what fails, and gives up after a second.
+// Admin returns a client for inspecting and administering this server. It does not retry, and times out after a
+// second.
 func (n *Node) Admin() *redis.Client { return n.admin }
 
 // Kill ends the server with SIGKILL. Restart brings it back.
 func (n *Node) Kill() { n.server.Kill() }
 
-// Restart brings it up at the same address, and kills it first if it runs: with
-// its data if the topology is durable, else empty.
+// Restart starts the server at the same address, killing it first if it is running. It keeps its data only if the
+// topology is durable.
 func (n *Node) Restart() error { return n.wrap("restart", n.server.TryRestart()) }
 
 // RestartEmpty is Restart without the data, whatever the topology.
@@ -65,10 +65,10 @@ func (n *Node) RestartEmpty() error {
 	return n.Restart()
 }
 
-// Pause stops it with SIGSTOP.
+// Pause pauses the server with SIGSTOP.
 func (n *Node) Pause() error { return n.wrap("pause", n.server.TryPause()) }
 
-// Resume lets it go on.
+// Resume continues a paused server.
 func (n *Node) Resume() error { return n.wrap("resume", n.server.TryResume()) }
 
 func (n *Node) wrap(what string, err error) error {

@@ -9,16 +9,15 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
 )
 
-// Proxies are fault proxies, one before every server of a topology, the sentinels
-// included.
+// Proxies is a set of fault proxies, one in front of every server and sentinel of a topology.
 type Proxies struct {
 	endpoint Endpoint
 	byAddr   map[string]*faultproxy.Proxy
 	close    func()
 }
 
-// Proxies puts a fault proxy before each server. Several sets may stand beside each
-// other: one for each client, say. The caller closes them, after the clients.
+// Proxies starts a fault proxy in front of each server. Several sets may exist, such as one per client. The caller
+// must close them after the clients.
 func (t *Topology) Proxies() (*Proxies, error) {
 	return NewProxies(t.Endpoint(), t.Addrs())
 }
@@ -31,8 +30,7 @@ func (t *Topology) Addrs() (addrs []string) {
 	return addrs
 }
 
-// NewProxies is Topology.Proxies for servers that somebody else has started: all
-// those at addrs.
+// NewProxies is like Topology.Proxies for the servers at addrs, which were started elsewhere.
 func NewProxies(e Endpoint, addrs []string) (*Proxies, error) {
 	p := &Proxies{endpoint: e, byAddr: make(map[string]*faultproxy.Proxy)}
 	p.endpoint.Via = make(map[string]string)
@@ -53,7 +51,7 @@ func NewProxies(e Endpoint, addrs []string) (*Proxies, error) {
 	return p, nil
 }
 
-// Endpoint is the topology's, with every server behind its proxy.
+// Endpoint returns the topology's endpoint with every server behind its proxy.
 func (p *Proxies) Endpoint() Endpoint {
 	e := p.endpoint
 	e.Addrs = slices.Clone(e.Addrs)
@@ -61,13 +59,13 @@ func (p *Proxies) Endpoint() Endpoint {
 	return e
 }
 
-// Of is the proxy before a node.
+// Of returns the proxy of a node.
 func (p *Proxies) Of(n *Node) *faultproxy.Proxy { return p.byAddr[n.Addr()] }
 
-// All are all of them.
+// All returns all proxies.
 func (p *Proxies) All() []*faultproxy.Proxy { return slices.Collect(maps.Values(p.byAddr)) }
 
-// Add puts a rule into force at all of them. A rule's Times count at each.
+// Add adds a rule to every proxy. Each proxy counts the rule's Times separately.
 func (p *Proxies) Add(r faultproxy.Rule) []*faultproxy.Fault {
 	var faults []*faultproxy.Fault
 	for _, x := range p.byAddr {
@@ -83,5 +81,5 @@ func (p *Proxies) Cut() {
 	}
 }
 
-// Close ends them and all connections through them.
+// Close stops the proxies and closes their connections.
 func (p *Proxies) Close() { p.close() }

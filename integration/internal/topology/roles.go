@@ -21,13 +21,13 @@ const Slots = 16384
 
 var errNoMaster = errors.New("no master")
 
-// Owner is the master that has a name now, whatever the kind.
+// Owner returns the master that currently serves a name, in any kind of topology.
 func (t *Topology) Owner(ctx context.Context, name string) (*Node, error) {
 	return t.OwnerOf(ctx, keys.Slot(name))
 }
 
-// OwnerOf is Owner by the slot, which matters in a cluster alone. Where servers
-// contradict each other the youngest decision counts; none is an error.
+// OwnerOf is like Owner for a slot, which matters only in a cluster. If servers disagree, the latest epoch wins. It
+// returns an error if there is no owner.
 func (t *Topology) OwnerOf(ctx context.Context, slot int) (*Node, error) {
 	switch t.kind {
 	case Sentinel:
@@ -39,7 +39,7 @@ func (t *Topology) OwnerOf(ctx context.Context, slot int) (*Node, error) {
 	}
 }
 
-// Masters are all masters that have names now.
+// Masters returns all masters that currently serve names.
 func (t *Topology) Masters(ctx context.Context) ([]*Node, error) {
 	if t.kind != Cluster {
 		m, err := t.OwnerOf(ctx, 0)
@@ -60,7 +60,7 @@ func (t *Topology) Masters(ctx context.Context) ([]*Node, error) {
 	return found, nil
 }
 
-// Replicas are the nodes that follow n, in their own words.
+// Replicas returns the nodes that report n as their master.
 func (t *Topology) Replicas(ctx context.Context, n *Node) ([]*Node, error) {
 	var found []*Node
 	for _, r := range t.nodes {
@@ -96,8 +96,7 @@ func (n *Node) info(ctx context.Context, section string) (map[string]string, err
 	return fields, nil
 }
 
-// sentinelsMaster is what a quorum of sentinels takes for the master, if it says so
-// itself.
+// sentinelsMaster returns the master according to a quorum of sentinels, if that server agrees.
 func (t *Topology) sentinelsMaster(ctx context.Context) (*Node, error) {
 	votes := make(map[string]int)
 	for _, s := range t.sentinels {
@@ -122,7 +121,7 @@ func (t *Topology) sentinelsMaster(ctx context.Context) (*Node, error) {
 	return nil, fmt.Errorf("topology: %w: the sentinels say %v", errNoMaster, votes)
 }
 
-// view is what a node of a cluster says of itself.
+// view is what a cluster node reports about itself.
 type view struct {
 	node   *Node
 	id     string
@@ -131,7 +130,7 @@ type view struct {
 	slots  [][2]int
 }
 
-// views asks all nodes; those that don't answer are left out.
+// views queries all nodes, and omits those that don't reply.
 func (t *Topology) views(ctx context.Context) (all []view) {
 	for _, n := range t.nodes {
 		text, err := n.admin.ClusterNodes(ctx).Result()
@@ -166,7 +165,7 @@ func parseMyself(n *Node, line string) (view, bool) {
 		}
 		from, err1 := strconv.Atoi(first)
 		to, err2 := strconv.Atoi(last)
-		if err1 == nil && err2 == nil { // else a slot on its way: [7-<-id]
+		if err1 == nil && err2 == nil { // otherwise a migrating slot: [7-<-id]
 			v.slots = append(v.slots, [2]int{from, to})
 		}
 	}
@@ -195,8 +194,7 @@ func (t *Topology) slotOwner(ctx context.Context, slot int) (*Node, error) {
 	return best.node, nil
 }
 
-// AwaitMaster returns the master of a name once there is one that isn't old (nil:
-// any) and takes writes.
+// AwaitMaster waits until a master other than old serves a name and accepts writes, and returns it. old may be nil.
 func (t *Topology) AwaitMaster(ctx context.Context, name string, old *Node) (*Node, error) {
 	var found *Node
 	err := redistest.Retry(ctx, func() error {
@@ -222,9 +220,8 @@ func (t *Topology) AwaitMaster(ctx context.Context, name string, old *Node) (*No
 	return found, err
 }
 
-// Await returns once all servers run and are in their place again: every replica
-// follows, sentinels see all servers alive, the cluster is fine, complete and the
-// same in the eyes of every node.
+// Await waits until the topology is healthy: all servers run, every replica follows its master, sentinels see all
+// servers up, and all nodes of a cluster agree on a complete configuration.
 func (t *Topology) Await(ctx context.Context) error {
 	switch t.kind {
 	case Single:
@@ -238,11 +235,9 @@ func (t *Topology) Await(ctx context.Context) error {
 	}
 }
 
-// awaitReplicas returns once every node is a master or follows one, their numbers
-// are right, and each master has had a write acknowledged by all of its replicas. That
-// a replica's link is up is not enough: after a whole copy its master sends on only
-// once the replica has reported, up to a second later, and what is written until then
-// is lost in a failover.
+// awaitReplicas waits until every node is a master or a replica, their numbers are right, and all replicas have
+// acknowledged a write of their master. A link that is up is not enough. After a full sync, the master streams only
+// once the replica has reported back, up to a second later, and a failover loses the writes made until then.
 func (t *Topology) awaitReplicas(ctx context.Context) error {
 	want := len(t.nodes) / 2
 	if t.kind != Cluster {
@@ -282,7 +277,7 @@ func (t *Topology) awaitReplicas(ctx context.Context) error {
 // confirm writes something to a master, and waits until that many replicas have it.
 func (n *Node) confirm(ctx context.Context, replicas int) error {
 	const tries, patience = 1000, 2 * time.Second
-	conn := n.admin.Conn() // WAIT is about the writes of its connection
+	conn := n.admin.Conn() // WAIT covers only the writes of its connection
 	defer conn.Close()
 	for i := range tries {
 		key := fmt.Sprintf("topology:confirm:%d", i)
@@ -354,8 +349,7 @@ func (t *Topology) awaitCluster(ctx context.Context) error {
 	})
 }
 
-// agree returns an error unless all nodes of a cluster give each the same role,
-// master and slots.
+// agree returns an error unless all cluster nodes agree on each node's role, master and slots.
 func (t *Topology) agree(ctx context.Context) error {
 	var first string
 	for i, n := range t.nodes {

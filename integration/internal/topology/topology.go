@@ -28,7 +28,7 @@ const (
 	Cluster    Kind = "cluster"    // three masters with a replica each
 )
 
-// Kinds are all of them.
+// Kinds returns all kinds.
 func Kinds() []Kind { return []Kind{Single, Replicated, Sentinel, Cluster} }
 
 // ParseKind returns the kind of that name.
@@ -39,22 +39,20 @@ func ParseKind(name string) (Kind, error) {
 	return "", fmt.Errorf("topology: %q is none of %v", name, Kinds())
 }
 
-// Options say how the servers are to be. The zero value is a server from PATH
-// that forgets everything when it restarts.
+// Options configures the servers. The zero value runs the server from PATH without persistence.
 type Options struct {
 	// Binary is the server; empty: what HOLDFAST_REDIS_SERVER names, or what is in PATH.
 	Binary string
-	// Dir keeps the logs of all servers, one folder each, after the end. It is made
-	// if it isn't there. Empty: a temporary folder that goes with the servers.
+	// Dir holds the servers' logs, one directory each, and outlives them. It is created if needed. If it is empty, a
+	// temporary directory is used and removed with the servers.
 	Dir string
-	// Durable servers write every change to disk before they answer (appendfsync
-	// always), and come back with it. Others come back empty.
+	// Durable servers write every change to disk before they reply (appendfsync always), and keep their data across
+	// restarts. Others restart empty.
 	Durable bool
-	// Password is asked for by all servers but the sentinels.
+	// Password is required by all servers except the sentinels.
 	Password string
-	// DownAfter is how long a server may be silent before the others take it for
-	// dead: sentinel's down-after-milliseconds and cluster-node-timeout. 0: a second
-	// under sentinels, two in a cluster.
+	// DownAfter is how long a server may be unresponsive before it is considered down. It sets down-after-milliseconds
+	// or cluster-node-timeout. The default is one second with sentinels and two in a cluster.
 	DownAfter time.Duration
 	// Args are further arguments for every server but the sentinels.
 	Args []string
@@ -82,7 +80,7 @@ const (
 	startTimeout = 60 * time.Second
 )
 
-// Topology are servers that belong together.
+// Topology is a set of servers that form one deployment.
 type Topology struct {
 	kind      Kind
 	options   Options
@@ -91,9 +89,8 @@ type Topology struct {
 	sentinels []*Node
 }
 
-// Start starts the servers of a kind and returns once all are in their place:
-// replicas follow, sentinels know each other and the replicas, the cluster is
-// fine on every node. The caller closes it.
+// Start starts the servers of a kind and waits until they are ready: replicas follow their master, sentinels know each
+// other and the replicas, and every cluster node is healthy. The caller must close the topology.
 func Start(ctx context.Context, kind Kind, o Options) (*Topology, error) {
 	t := &Topology{kind: kind, options: o}
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
@@ -109,8 +106,8 @@ func Start(ctx context.Context, kind Kind, o Options) (*Topology, error) {
 	return t, nil
 }
 
-// Run is Start for a test, which ends the servers; if it has failed the ends of
-// their logs are in its output.
+// Run is like Start for a test. It stops the servers when the test ends, and prints the ends of their logs if it
+// failed.
 func Run(tb testing.TB, kind Kind, o Options) *Topology {
 	tb.Helper()
 	t, err := Start(context.Background(), kind, o)
@@ -162,8 +159,7 @@ func (t *Topology) startReplicated(context.Context) error {
 		return err
 	}
 	for i := range replicas {
-		// In the file, not among the arguments: a replica that was made master
-		// and restarts is a master.
+		// Use the file instead of arguments, so that a promoted replica restarts as a master.
 		if err := t.launch("server-"+strconv.Itoa(i+2), []string{"replicaof " + host + " " + port}); err != nil {
 			return err
 		}
@@ -175,7 +171,7 @@ func (t *Topology) startSentinel(ctx context.Context) error {
 	if err := t.startReplicated(ctx); err != nil {
 		return err
 	}
-	if err := t.awaitReplicas(ctx); err != nil { // the sentinels' first look shall see them
+	if err := t.awaitReplicas(ctx); err != nil { // so that the sentinels discover them at once
 		return err
 	}
 	for i := range sentinels {
@@ -195,9 +191,8 @@ func (t *Topology) startSentinel(ctx context.Context) error {
 		}
 		n := newNode(name, s)
 		t.sentinels = append(t.sentinels, n)
-		// How often they look at the servers and tell each other; by default it takes
-		// them 10 s to notice that a former master is to be made a replica. What a
-		// failover itself takes doesn't depend on it. Redis 6.2 can't be told.
+		// Shorten the sentinels' polling and gossip intervals. By default they take 10 s to turn a former master into
+		// a replica. The duration of a failover is unaffected. Redis 6.2 cannot configure this.
 		err = n.admin.Do(ctx, "sentinel", "debug", "info-period", 1000, "publish-period", 500).Err()
 		var refused redis.Error
 		if err != nil && !errors.As(err, &refused) {
@@ -241,21 +236,20 @@ func (t *Topology) launch(name string, conf []string, args ...string) error {
 	return nil
 }
 
-// Kind is what it was started as.
+// Kind returns the kind of the topology.
 func (t *Topology) Kind() Kind { return t.kind }
 
 // Dir is the folder with the servers' logs.
 func (t *Topology) Dir() string { return t.dir }
 
-// Nodes are the servers that hold data, in the order of their start: the first
-// masters first. Which are masters now is for Masters to say.
+// Nodes returns the data servers in start order, the initial masters first. Use Masters for the current masters.
 func (t *Topology) Nodes() []*Node { return slices.Clone(t.nodes) }
 
-// Sentinels are the sentinels, none where there are no such.
+// Sentinels returns the sentinels, if any.
 func (t *Topology) Sentinels() []*Node { return slices.Clone(t.sentinels) }
 
-// Close ends all servers. A folder that Options named keeps the logs; the data goes.
-// A server that had died by itself is an error.
+// Close stops all servers and deletes their data. Logs in Options.Dir are kept. It returns an error if a server had
+// exited unexpectedly.
 func (t *Topology) Close() error {
 	var err error
 	for _, n := range slices.Concat(t.sentinels, t.nodes) {
@@ -280,7 +274,7 @@ func (t *Topology) Client(mods ...func(*ClientOptions)) redis.UniversalClient {
 	return t.Endpoint().Client(mods...)
 }
 
-// Endpoint is what a client has to know.
+// Endpoint returns what a client needs to connect.
 func (t *Topology) Endpoint() Endpoint {
 	e := Endpoint{Kind: t.kind, Password: t.options.Password}
 	switch t.kind {

@@ -106,8 +106,7 @@ func TestFailovers(t *testing.T) {
 			require.NoError(t, err)
 			require.NotEmpty(t, replicas)
 
-			// On a busy machine servers may take each other for dead at any time: so
-			// who is the master is asked anew.
+			// A busy machine can cause a failover at any time, so query the master again.
 			old, err = top.AwaitMaster(ctx, "k", nil)
 			require.NoError(t, err)
 			old.Kill()
@@ -117,7 +116,7 @@ func TestFailovers(t *testing.T) {
 			require.NoError(t, old.Restart())
 			require.NoError(t, top.Await(ctx))
 
-			// Who doesn't answer is replaced, and finds its place when it does again.
+			// An unresponsive master is replaced, and rejoins when it recovers.
 			old, err = top.AwaitMaster(ctx, "k", nil)
 			require.NoError(t, err)
 			require.NoError(t, old.Pause())

@@ -1,17 +1,15 @@
-// Package wire gives tests links to a Redis server on which packets can be made to
-// vanish, as in a real outage: no connection is closed, no proxy stands in between,
-// and the kernel sends again what was lost when the link is back. That is how
-// commands reach a server up to minutes late.
+// Package wire gives tests network links to a Redis server that can drop packets, as in a real outage. No connection
+// is closed and no proxy is involved. When the link recovers, the kernel retransmits what was lost, so commands can
+// reach the server minutes late.
 //
 //	func TestMain(m *testing.M) {
 //		wire.Enter() // what follows runs in a network namespace of its own
 //		os.Exit(m.Run())
 //	}
 //
-// New starts a server in a further namespace, and Net.Link lays a pair of virtual
-// cables between the two. A link breaks when both ends take a wrong hardware address
-// for the other's: packets leave as ever, and nobody takes them in.
+// New starts a server in another namespace, and Net.Link connects the two with a veth pair. To break a link, both ends
+// get a wrong hardware address for their peer, so packets are sent but never received.
 //
-// It needs Linux, the programs ip and nsenter, and the right to make network
-// namespaces: root, or user namespaces.
+// The package needs Linux, the programs ip and nsenter, and permission to create network namespaces, as root or
+// through user namespaces.
 package wire

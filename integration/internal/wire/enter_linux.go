@@ -13,10 +13,9 @@ import (
 // insideEnv tells the test binary that it is in the namespace already.
 const insideEnv = "HOLDFAST_TEST_IN_NAMESPACE"
 
-// Enter runs this test binary again, with its arguments, in a network namespace of its
-// own, and ends with its exit code: what follows Enter runs inside. Where no namespace
-// can be made the tests fail; in CI (CI=true), whose machines may not allow it, they say
-// so instead.
+// Enter re-executes this test binary, with its arguments, in a new network namespace and exits with its exit code. The
+// code after Enter therefore runs inside. If no namespace can be created, the tests fail. In CI (CI=true), where that
+// may be forbidden, they print a notice instead.
 func Enter() {
 	if os.Getenv(insideEnv) != "" {
 		if err := run("", "link set lo up"); err != nil {
@@ -44,8 +43,8 @@ func fail(err error) {
 	os.Exit(1)
 }
 
-// ways to get a namespace, the simplest first. A user namespace makes anybody root
-// within it, where the system lets it.
+// ways lists the ways to get a namespace, simplest first. A user namespace makes any user root inside it, if the
+// system allows that.
 func ways() []*syscall.SysProcAttr {
 	asRoot := &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET}
 	asUser := &syscall.SysProcAttr{
@@ -59,8 +58,8 @@ func ways() []*syscall.SysProcAttr {
 	return []*syscall.SysProcAttr{asUser}
 }
 
-// again runs this program as a child and returns its exit code. An error means that it
-// couldn't be started, or isn't allowed to make links where it is.
+// again runs this program as a child and returns its exit code. An error means that the child could not start or may
+// not create links.
 func again(attr *syscall.SysProcAttr) (code int, err error) {
 	// The kernel kills the child when the thread that started it ends.
 	runtime.LockOSThread()

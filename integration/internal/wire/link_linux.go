@@ -15,17 +15,17 @@ import (
 	"time"
 )
 
-// Link is a cable between the tests and the server. The server has an address of its
-// own on each, so that every link breaks by itself.
+// Link is a network link between the tests and the server. The server has a separate address on each, so links break
+// independently.
 type Link struct {
 	net *Net
 	id  int64
 }
 
-// lastLink is the id of the link that was laid last, by whatever Net.
+// lastLink is the ID of the latest link of any Net.
 var lastLink atomic.Int64
 
-// Link lays one more link to the server.
+// Link adds a link to the server.
 func (n *Net) Link() (*Link, error) {
 	l := &Link{net: n, id: lastLink.Add(1)}
 	if l.id > 0xffff {
@@ -51,7 +51,7 @@ func (n *Net) Link() (*Link, error) {
 	return l, l.Mend()
 }
 
-// end of a link.
+// end is one end of a link.
 type end int
 
 const (
@@ -73,20 +73,18 @@ const nobody = "02:00:ff:ff:ff:ff"
 // Addr is the server's host:port on this link.
 func (l *Link) Addr() string { return net.JoinHostPort(l.ip(there), port) }
 
-// LoseAnswers has everything vanish that the server sends. Commands still reach it
-// over connections that stand, and run.
+// LoseAnswers drops all packets from the server. Commands on established connections still arrive and run.
 func (l *Link) LoseAnswers() error { return l.aim(there, nobody) }
 
-// Break has everything vanish, in both directions.
+// Break drops all packets in both directions.
 func (l *Link) Break() error { return errors.Join(l.aim(here, nobody), l.aim(there, nobody)) }
 
-// Mend lets packets through again. What was lost is sent again by the kernels, at
-// moments of their choice: see Unsent.
+// Mend lets packets through again. The kernel decides when to retransmit lost ones; see Unsent.
 func (l *Link) Mend() error {
 	return errors.Join(l.aim(here, l.hardware(there)), l.aim(there, l.hardware(here)))
 }
 
-// aim has one end send its packets to a hardware address.
+// aim makes one end send its packets to a hardware address.
 func (l *Link) aim(from end, address string) error {
 	where := ""
 	if from == there {
@@ -95,23 +93,21 @@ func (l *Link) aim(from end, address string) error {
 	return run(where, fmt.Sprintf("neigh replace %s lladdr %s dev %s nud permanent", l.ip(here+there-from), address, l.dev(from)))
 }
 
-// Unsent is the number of connections on which something still has to reach the
-// server, those included that their client has closed: while there are any, commands
-// from before may come. It may be a moment old.
+// Unsent returns the number of connections with data still to reach the server, including those that the client has
+// closed. Delayed commands may arrive until it is zero. The result may be slightly stale.
 func (l *Link) Unsent() (int, error) {
 	waiting, err := l.net.conns.read()
 	return waiting[l.ip(there)], err
 }
 
-// connections is what the kernel knows of them. Its table is long where there are many,
-// and is read for all links together.
+// connections caches the kernel's connection table, which can be long and is read once for all links.
 type connections struct {
 	mu      sync.Mutex
 	asked   time.Time
 	waiting map[string]int // server's address -> connections with something to be sent
 }
 
-// fresh is how old an answer may be.
+// fresh is the maximum age of the cache.
 const fresh = 200 * time.Millisecond
 
 func (c *connections) read() (map[string]int, error) {
@@ -133,11 +129,10 @@ func (c *connections) read() (map[string]int, error) {
 	return waiting, nil
 }
 
-// unsent reads the kernel's table. Its columns: number, own address, the other's, state,
-// bytes to be sent and to be read; numbers are in hexadecimal, addresses in the byte order
-// of the machine.
+// unsent reads the kernel's table. Its columns are the index, local address, remote address, state, and the sizes of
+// the send and receive queues. Numbers are hexadecimal, and addresses are in host byte order.
 func unsent(table io.Reader) (map[string]int, error) {
-	const opening = "02" // nothing has been sent but the wish to connect
+	const opening = "02" // SYN_SENT
 	waiting := map[string]int{}
 	lines := bufio.NewScanner(table)
 	lines.Scan() // the titles

@@ -20,13 +20,12 @@ import (
 
 const (
 	port = "6379"
-	// startTimeout is how long a server may take to answer.
+	// startTimeout is how long a server may take to start.
 	startTimeout = 20 * time.Second
 	probeEvery   = 10 * time.Millisecond
 )
 
-// Net is a server in a network namespace of its own, and the links that lead to it.
-// The methods may be called from any goroutine.
+// Net is a server in its own network namespace, and the links to it. It is safe for concurrent use.
 type Net struct {
 	dir    string
 	cmd    *exec.Cmd
@@ -38,8 +37,8 @@ type Net struct {
 	links []*Link
 }
 
-// New starts a server, with the given extra arguments, and lays a first link to it,
-// which Steady returns. The caller ends both with Close.
+// New starts a server with the given extra arguments and creates a first link, which Steady returns. The caller must
+// call Close.
 func New(args ...string) (*Net, error) {
 	dir, err := os.MkdirTemp("", "wire-")
 	if err != nil {
@@ -82,8 +81,7 @@ func (n *Net) start(args []string) error {
 		defer runtime.UnlockOSThread()
 		err := n.cmd.Start()
 		if err == nil {
-			// On a busy machine the tests' own trouble is not to be the server's. Who may not
-			// do this does without.
+			// Keep the tests' own load from starving the server. This is skipped if it is not permitted.
 			_ = syscall.Setpriority(syscall.PRIO_PROCESS, n.cmd.Process.Pid, -10)
 		}
 		started <- err
@@ -138,13 +136,13 @@ func (n *Net) log() string {
 	return string(b)
 }
 
-// Steady is a link that nobody should break: for those who look on.
+// Steady returns a link for observers, which must not be broken.
 func (n *Net) Steady() *Link { return n.steady }
 
-// Close takes the links away and ends the server.
+// Close removes the links and stops the server.
 func (n *Net) Close() error {
 	select {
-	case <-n.exited: // and the links went with its namespace
+	case <-n.exited: // the links were removed with its namespace
 		return errors.Join(errors.New("wire: the server had died by itself:\n"+n.log()), os.RemoveAll(n.dir))
 	default:
 	}
@@ -159,11 +157,10 @@ func (n *Net) Close() error {
 	return errors.Join(err, os.RemoveAll(n.dir))
 }
 
-// there is the option of nsenter that leads into the server's namespace.
+// there returns the nsenter option that enters the server's namespace.
 func (n *Net) there() string { return "--net=/proc/" + strconv.Itoa(n.cmd.Process.Pid) + "/ns/net" }
 
-// run has ip carry out commands, one a line: here, or in the namespace that an option
-// of nsenter names.
+// run runs ip commands, one per line, here or in the namespace that an nsenter option names.
 func run(there string, lines ...string) error {
 	words := []string{"ip", "-batch", "-"}
 	if there != "" {

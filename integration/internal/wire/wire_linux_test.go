@@ -18,8 +18,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// What is sent into an outage runs after it, though its sender has closed the
-// connection; and other links don't notice.
+// A command sent during an outage runs afterwards, even though its connection was closed. Other links are unaffected.
 func TestCommandsComeLate(t *testing.T) {
 	ctx := t.Context()
 	n, err := New()
@@ -31,7 +30,7 @@ func TestCommandsComeLate(t *testing.T) {
 	look := redis.NewClient(&redis.Options{Addr: n.Steady().Addr()})
 	defer look.Close()
 	rdb := redis.NewClient(&redis.Options{Addr: l.Addr(), ReadTimeout: time.Second, MaxRetries: -1})
-	require.NoError(t, rdb.Ping(ctx).Err()) // one connection stands
+	require.NoError(t, rdb.Ping(ctx).Err()) // establishes one connection
 
 	require.NoError(t, l.Break())
 	require.Error(t, rdb.Incr(ctx, "n").Err())
@@ -49,7 +48,7 @@ func TestCommandsComeLate(t *testing.T) {
 	}, "the kernel has nothing left to send")
 }
 
-// A command whose answer vanishes has run.
+// A command whose reply is dropped has still run.
 func TestAnswersAreLost(t *testing.T) {
 	ctx := context.Background()
 	n, err := New()

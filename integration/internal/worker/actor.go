@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-go/holdfast/integration/internal/register"
 )
 
-// use is how an actor uses a name of each kind, once.
+// use maps each kind to a function that uses one name once.
 var use = map[history.Kind]func(a *actor){
 	history.Lock:      (*actor).useLock,
 	history.Fair:      (*actor).useFairLock,
@@ -24,13 +24,13 @@ var use = map[history.Kind]func(a *actor){
 	history.Limiter:   (*actor).useLimiter,
 }
 
-// All are the kinds that are used by default.
+// All lists the kinds that are used by default.
 var All = []history.Kind{
 	history.Lock, history.Fair, history.Fenced, history.RW,
 	history.Semaphore, history.Expirable, history.Latch, history.Limiter,
 }
 
-// actor is one goroutine. It makes one call after the other.
+// actor is one goroutine. It makes calls sequentially.
 type actor struct {
 	*process
 	*rand.Rand
@@ -48,21 +48,21 @@ func (a *actor) run() {
 	}
 }
 
-// name is one of those of a kind that are in use.
+// name picks one of the current names of a kind.
 func (a *actor) name(k history.Kind) string { return a.nameOf(k, a.IntN(a.Names)) }
 
 func (a *actor) nameOf(k history.Kind, i int) string {
 	return NameOf(a.Prefix, k, i, a.generation())
 }
 
-// owner is a context with an owner that nobody else is, and its id.
+// owner returns a context with a unique owner, and the owner's ID.
 func (a *actor) owner() (context.Context, string) {
 	a.owners++
 	id := fmt.Sprintf("%d-%d-%d", a.Process, a.worker, a.owners)
 	return holdfast.WithOwnerID(context.Background(), id), id
 }
 
-// NameOf is a name of a run.
+// NameOf returns a name of a run.
 func NameOf(prefix string, k history.Kind, i int, generation int64) string {
 	return fmt.Sprintf("%s%s-%d-%d", prefix, k, i, generation)
 }
@@ -90,7 +90,7 @@ func (a *actor) call(op history.Op, do func(id int64, r *history.Result) error) 
 	return r, id
 }
 
-// outcome tells errors apart.
+// outcome classifies an error.
 func outcome(err error) history.Outcome {
 	switch {
 	case err == nil:

@@ -1,11 +1,9 @@
-// Package worker is one client process of a chaos run: goroutines that use names of
-// all primitives as a seed tells them, and write down what they ask and are
-// answered (package history).
+// Package worker is one client process of a chaos run. Its goroutines use all primitives at random, as a seed
+// determines, and record their calls and results with package history.
 //
-// A process is told what to do by one line of JSON, a Config, on its standard
-// input; it stops when that is closed, or by SIGTERM: it begins nothing more, lets
-// the calls in flight come to their end, looks for holds and subscriptions that were
-// forgotten, closes the client, looks for what was left, and writes a Report as the last line of its history.
+// A process reads its Config as one line of JSON from standard input, and stops when the input is closed or on
+// SIGTERM. It then starts no more calls, waits for those in flight, checks for leaked holds and subscriptions, closes
+// the client, checks for other leaks, and writes a Report as the last line of its history.
 package worker
 
 import (
@@ -26,25 +24,25 @@ const (
 	Cluster  Topology = "cluster"
 )
 
-// Config is what one process does. Durations are nanoseconds in JSON.
+// Config configures one process. Durations are nanoseconds in JSON.
 type Config struct {
 	Process    int    `json:"process"`
 	Seed       uint64 `json:"seed"`       // the same for all processes
 	Goroutines int    `json:"goroutines"` // default 16
 	Names      int    `json:"names"`      // of each kind at a time; default 3
-	History    string `json:"history"`    // file to be made
+	History    string `json:"history"`    // the file to create
 
 	Topology   Topology          `json:"topology"` // default single
 	Addrs      []string          `json:"addrs"`    // the server; the sentinels; nodes of the cluster
 	MasterName string            `json:"master_name,omitempty"`
-	Proxies    map[string]string `json:"proxies,omitempty"` // real address to that which is dialled instead
+	Proxies    map[string]string `json:"proxies,omitempty"` // maps a server's address to the one to dial instead
 	Username   string            `json:"username,omitempty"`
 	Password   string            `json:"password,omitempty"`
 
 	Prefix string `json:"prefix,omitempty"` // of all names; default "chaos:"
-	// Epoch is the moment (history.Now) at which the first generation of names
-	// begins, the same for all processes, and Generation how long each lasts;
-	// default 5 s, some hundred calls of a name. Each generation has names of its own.
+	// Epoch is when (history.Now) the first generation of names starts, and is the same for all processes. Generation
+	// is how long each lasts; the default of 5 s gives a few hundred calls per name. Each generation has its own
+	// names.
 	Epoch      int64         `json:"epoch"`
 	Generation time.Duration `json:"generation,omitempty"`
 
@@ -62,11 +60,11 @@ type Config struct {
 	// guard nothing.
 	Register string `json:"register,omitempty"`
 
-	// Settle is how long the calls in flight have at the stop; default 30 s.
+	// Settle is how long calls in flight may take after the stop; default 30 s.
 	Settle time.Duration `json:"settle,omitempty"`
 }
 
-// complete fills in what was left out, and refuses what makes no sense.
+// complete fills in defaults and rejects invalid values.
 func (c Config) complete() (Config, error) {
 	set(&c.Goroutines, 16)
 	set(&c.Names, 3)

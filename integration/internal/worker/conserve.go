@@ -10,11 +10,9 @@ import (
 	"github.com/holdfast-go/holdfast/integration/internal/history"
 )
 
-// Conserve looks at the permits of all semaphores of a history, after all its
-// processes have ended, and writes down how many are free: those that were set are
-// all back, except for what processes that were killed have taken along. (Of permits
-// with a lease these come back, too: Conserve waits for that, up to twice the lease
-// that the processes used.) It works as the judge, in whose file w writes.
+// Conserve records the available permits of every semaphore in a history, after all its processes have exited. All
+// permits must be back, except those that killed processes held. Expirable permits return even then, and Conserve
+// waits up to twice the processes' lease for them. It acts as the judge process, whose file w writes.
 func Conserve(ctx context.Context, c Config, h *history.History, w *history.Writer) (err error) {
 	c.Process, c.Goroutines, c.History = history.Judge, 1, "none"
 	if c, err = c.complete(); err != nil {
@@ -55,7 +53,7 @@ func Conserve(ctx context.Context, c Config, h *history.History, w *history.Writ
 				w.End(id, history.Result{Outcome: history.Done, Value: n})
 				break
 			}
-			// Somebody who was killed has some, as far as their lease goes.
+			// A killed process holds some until their lease expires.
 			w.End(id, history.Result{Outcome: history.Refused, Value: n})
 			select {
 			case <-time.After(100 * time.Millisecond):

@@ -13,9 +13,8 @@ import (
 // it.
 func ClientName(process int) string { return fmt.Sprintf("holdfast-chaos-%d", process) }
 
-// dial makes the go-redis client of a process. It reaches the servers by way of
-// the proxies: what a server or a sentinel says of addresses is theirs, and is
-// translated when they are dialled.
+// dial creates the go-redis client of a process. Servers and sentinels report their real addresses, which the dialer
+// translates to those of the proxies.
 func dial(c Config) (redis.UniversalClient, error) {
 	var d net.Dialer
 	dialer := func(ctx context.Context, network, addr string) (net.Conn, error) {
@@ -26,7 +25,7 @@ func dial(c Config) (redis.UniversalClient, error) {
 		defer cancel()
 		return d.DialContext(ctx, network, addr)
 	}
-	pool := 4 * c.Goroutines // each may have a call that it left in flight
+	pool := 4 * c.Goroutines // each may also have a canceled call in flight
 	switch c.Topology {
 	case Single:
 		return redis.NewClient(&redis.Options{

@@ -13,10 +13,10 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// lookEvery is how often a holder looks at its hold, for the record.
+// lookEvery is how often a holder checks its hold and records the observation.
 const lookEvery = 100 * time.Millisecond
 
-// ask is one way of asking for a lock or permits.
+// ask describes how to acquire a lock or permits.
 type ask struct {
 	ctx   context.Context //nolint:containedctx // of one call
 	end   context.CancelFunc
@@ -25,13 +25,13 @@ type ask struct {
 	lease time.Duration
 	fixed bool // it isn't renewed
 	bound time.Duration
-	short bool // the last question may have had no more than a moment for its answer
+	short bool // the last attempt may have had very little time for its reply
 }
 
-// left reports whether an answer may be missing because of the caller.
+// left reports whether the caller may be the reason for a missing reply.
 func (q ask) left() bool { return q.short || q.ctx.Err() != nil }
 
-// asks chooses a way. forever says that a wait without a bound is one.
+// asks chooses how to acquire. forever allows an unbounded wait.
 func (a *actor) asks(ctx context.Context, forever, leased bool) ask {
 	q := ask{ctx: ctx, end: func() {}, lease: a.Lease}
 	if leased && a.chance(0.3) {
@@ -44,7 +44,7 @@ func (a *actor) asks(ctx context.Context, forever, leased bool) ask {
 		if a.chance(0.3) {
 			q.opts = append(q.opts, rlock.Wait(0))
 		}
-	case a.chance(0.2): // a waiter that leaves
+	case a.chance(0.2): // a waiter that cancels
 		q.wait, q.bound = true, 10*time.Millisecond+a.upTo(500*time.Millisecond)
 		q.ctx, q.end = a.leaving(ctx, q.bound)
 	case forever && a.chance(0.3):
@@ -57,8 +57,8 @@ func (a *actor) asks(ctx context.Context, forever, leased bool) ask {
 	return q
 }
 
-// leaving is a context that ends after d, one way or another. A caller that has
-// what it wants stops it: then it doesn't end before end is called.
+// leaving returns a context that is canceled or times out after d. A caller that succeeds stops it, and it then lasts
+// until end is called.
 func (a *actor) leaving(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
 	if a.chance(0.3) {
 		return context.WithTimeout(ctx, d)
@@ -79,14 +79,13 @@ var (
 	reading = mode{history.Read, history.ReadEnd, history.ReadCount}
 )
 
-// useLock takes one of the locks that share a layout.
+// useLock acquires one of the locks that share a layout.
 func (a *actor) useLock() {
 	i := a.IntN(a.Names)
 	op := history.Op{Kind: history.Lock, Flavor: "plain", Name: a.nameOf(history.Lock, i)}
 	l := rlock.Locker(a.client.Lock(op.Name))
 	again := 0.2
-	// Names that are taken by one kind alone, mostly: what a spin lock releases
-	// nobody is told, so that others would wait for their poll.
+	// Most names are used by one kind only. A spin lock publishes no release, so other kinds would have to poll.
 	switch i % 3 {
 	case 0:
 		if a.chance(0.9) {
@@ -120,7 +119,7 @@ func (a *actor) useLock() {
 	a.hold(ctx, op, l, writing, again, nil)
 }
 
-// useFairLock waits in line, and looks at the queue meanwhile.
+// useFairLock waits for a fair lock and watches its queue meanwhile.
 func (a *actor) useFairLock() {
 	op := history.Op{Kind: history.Fair, Name: a.name(history.Fair)}
 	ctx, owner := a.owner()
@@ -128,7 +127,7 @@ func (a *actor) useFairLock() {
 	a.hold(ctx, op, a.client.FairLock(op.Name), writing, 0.1, nil)
 }
 
-// inQueue looks at the queue of a fair lock until a waiter is in it.
+// inQueue polls the queue of a fair lock until a waiter appears in it.
 func (a *actor) inQueue(ctx context.Context, id int64, name, owner string) {
 	queue, place := keys.Prefixed("redisson_lock_queue", name), a.client.ID()+":"+owner+":" // and a number
 	for ctx.Err() == nil {
@@ -157,7 +156,7 @@ func (a *actor) useFencedLock() {
 	})
 }
 
-// useRWLock reads, writes, or goes from writing to reading.
+// useRWLock reads, writes, or downgrades from writing to reading.
 func (a *actor) useRWLock() {
 	op := history.Op{Kind: history.RW, Name: a.name(history.RW)}
 	l := a.client.RWLock(op.Name)
@@ -168,7 +167,7 @@ func (a *actor) useRWLock() {
 		a.hold(ctx, op, l.Read(), reading, 0.2, nil)
 	case a.chance(0.6):
 		a.hold(ctx, op, l.Write(), writing, 0.2, nil)
-	case a.chance(0.8): // no writer gets in between
+	case a.chance(0.8): // no writer acquires in between
 		var reads *rlock.Hold
 		var read int64
 		a.hold(ctx, op, l.Write(), writing, 0, func(_ int64, h *rlock.Hold) {
@@ -178,7 +177,7 @@ func (a *actor) useRWLock() {
 			a.keep(read, reads.Context(), a.work())
 			a.give(op, read, reads, reading)
 		}
-	default: // which is refused
+	default: // an upgrade, which is rejected
 		a.hold(ctx, op, l.Read(), reading, 0, func(_ int64, h *rlock.Hold) {
 			if up, id := a.take(h.Context(), op, l.Write(), writing); up != nil {
 				a.give(op, id, up, writing)
@@ -187,8 +186,8 @@ func (a *actor) useRWLock() {
 	}
 }
 
-// hold takes a lock, works, perhaps enters it again, and gives it back. With, if not
-// nil, is called while it is held.
+// hold acquires a lock, works, may re-enter it, and releases it. If with is not nil, it is called while the lock is
+// held.
 func (a *actor) hold(ctx context.Context, op history.Op, l rlock.Locker, m mode, again float64, with func(id int64, h *rlock.Hold)) {
 	h, id := a.take(ctx, op, l, m)
 	if h == nil {
@@ -215,9 +214,9 @@ func (a *actor) hold(ctx context.Context, op history.Op, l rlock.Locker, m mode,
 	a.give(op, id, h, m)
 }
 
-// take asks for a lock.
+// take acquires a lock.
 func (a *actor) take(ctx context.Context, op history.Op, l rlock.Locker, m mode) (h *rlock.Hold, id int64) {
-	// Whoever holds something already, as the context shows, doesn't wait for ever.
+	// A caller whose context shows that it already holds something never waits forever.
 	q := a.asks(ctx, ctx.Done() == nil, true)
 	op.Call, op.Lease, op.Fixed, op.Bound = m.take, q.lease, q.fixed, q.bound
 	_, id = a.call(op, func(id int64, r *history.Result) (err error) {
@@ -242,7 +241,7 @@ func (a *actor) take(ctx context.Context, op history.Op, l rlock.Locker, m mode)
 		return nil, id
 	}
 	a.keep(id, h.Context(), 0)
-	context.AfterFunc(h.Context(), q.end) // the hold's context is the caller's, too
+	context.AfterFunc(h.Context(), q.end) // the hold's context derives from the caller's
 	return h, id
 }
 
@@ -251,7 +250,7 @@ func (a *actor) give(op history.Op, id int64, h *rlock.Hold, m mode) {
 	a.call(op, func(int64, *history.Result) error { return h.Unlock(context.Background()) })
 }
 
-// extend gives what a call acquired a longer lease.
+// extend extends the lease of an acquisition.
 func (a *actor) extend(op history.Op, id int64, do func(context.Context, time.Duration) error) {
 	op.Call, op.Hold, op.Lease, op.Bound = history.Extend, id, a.Lease+a.upTo(a.Lease), a.CommandTimeout
 	a.call(op, func(int64, *history.Result) error { return do(context.Background(), op.Lease) })
@@ -278,9 +277,8 @@ func (a *actor) work() time.Duration {
 	return a.upTo(5 * time.Millisecond)
 }
 
-// keep works for d under what a call acquired, looks at it now and then, and writes
-// down when it was certain, and when its loss was told. It reports whether it is
-// still there.
+// keep works for d under an acquisition, checks it periodically, and records when it was certain and when it was found
+// lost. It reports whether it is still held.
 func (a *actor) keep(id int64, hold context.Context, d time.Duration) bool {
 	until := history.After(history.Now(), d)
 	var certain int64

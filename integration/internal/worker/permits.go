@@ -13,7 +13,7 @@ import (
 
 // Numbers that all processes agree on.
 const (
-	// Permits of a semaphore: several are in at a time, and never all who want to.
+	// Permits is the size of a semaphore: enough for several holders, too few for all.
 	Permits = 5
 	count   = 4 // of a latch
 
@@ -21,8 +21,7 @@ const (
 	interval = 500 * time.Millisecond
 )
 
-// setUp sets a number, if nobody did before. It has to be said again and again,
-// since servers may forget it.
+// setUp sets a number unless it is already set. It is called repeatedly, because servers may lose their data.
 func (a *actor) setUp(op history.Op, n int64, set func(context.Context, int64) (bool, error)) {
 	op.Call, op.N, op.Bound = history.Set, n, a.CommandTimeout
 	a.call(op, func(_ int64, r *history.Result) error {
@@ -34,7 +33,7 @@ func (a *actor) setUp(op history.Op, n int64, set func(context.Context, int64) (
 	})
 }
 
-// useSemaphore takes permits and gives them back, perhaps in parts.
+// useSemaphore acquires permits and releases them, possibly in parts.
 func (a *actor) useSemaphore() {
 	op := history.Op{Kind: history.Semaphore, Name: a.name(history.Semaphore)}
 	s := a.client.Semaphore(op.Name)
@@ -69,8 +68,7 @@ func (a *actor) useSemaphore() {
 	a.call(op, func(int64, *history.Result) error { return s.Release(context.Background(), n) })
 }
 
-// useExpirable takes permits that are renewed, or have a fixed lease, and gives
-// them back by themselves or by their ids.
+// useExpirable acquires permits with a renewed or fixed lease, and releases them directly or by ID.
 func (a *actor) useExpirable() {
 	op := history.Op{Kind: history.Expirable, Name: a.name(history.Expirable)}
 	e := a.client.ExpirableSemaphore(op.Name)
@@ -102,7 +100,7 @@ func (a *actor) useExpirable() {
 	if len(ps) == 0 {
 		return
 	}
-	// Several permits are kept as one: until the first of them is over.
+	// Several permits are treated as one hold, which lasts until the first of them ends.
 	all, end := context.WithCancelCause(ps[0].Context())
 	defer end(nil)
 	for _, p := range ps[1:] {
@@ -120,7 +118,7 @@ func (a *actor) useExpirable() {
 	a.giveBack(op, id, e, ps)
 }
 
-// every is the context of several permits; its Err looks at each.
+// every is the context of several permits. Its Err checks each one.
 type every struct {
 	context.Context //nolint:containedctx // it is a context
 	ps              []*rsemaphore.Permit
@@ -135,7 +133,7 @@ func (c every) Err() error {
 	return c.Context.Err()
 }
 
-// giveBack gives permits back in one of the ways to do so.
+// giveBack releases permits in a random way.
 func (a *actor) giveBack(op history.Op, id int64, e *rsemaphore.Expirable, ps []*rsemaphore.Permit) {
 	ids := make([]string, len(ps))
 	for i, p := range ps {
@@ -164,7 +162,7 @@ func (a *actor) giveBack(op history.Op, id int64, e *rsemaphore.Expirable, ps []
 	}
 }
 
-// useLatch sets it, counts down, or waits for others who do.
+// useLatch sets a latch, counts it down, or waits for it.
 func (a *actor) useLatch() {
 	op := history.Op{Kind: history.Latch, Name: a.name(history.Latch)}
 	l := a.client.Latch(op.Name)
@@ -192,7 +190,7 @@ func (a *actor) useLatch() {
 	}
 }
 
-// useLimiter asks for some permits of a rate.
+// useLimiter acquires permits from a rate limiter.
 func (a *actor) useLimiter() {
 	op := history.Op{Kind: history.Limiter, Name: a.name(history.Limiter)}
 	l := a.client.RateLimiter(op.Name)

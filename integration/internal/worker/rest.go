@@ -14,18 +14,17 @@ import (
 	"github.com/holdfast-go/holdfast/integration/internal/history"
 )
 
-// locks are the kinds whose keys name who holds them.
+// locks lists the kinds whose keys name their holders.
 var locks = []history.Kind{history.Lock, history.Fair, history.Fenced, history.RW}
 
-// rest waits until nothing in the servers is this process' any more, although its
-// client is still there: Shutdown would give back what was forgotten, and be none
-// the wiser. What is undone behind a caller, or was lost and told, may take its lease
-// (an extended one is up to two), a subscription its linger.
+// rest waits until the servers have no holds or subscriptions of this process. It runs while the client is open,
+// because Shutdown would release leaked holds and hide them. An undo in the background or a lost hold may take a lease
+// to disappear, or two if it was extended. A subscription takes its linger time.
 func (p *process) rest() error {
 	bound := 2*p.Lease + lingers
 	ctx, cancel := context.WithTimeout(context.Background(), bound)
 	defer cancel()
-	var last error // that says something: not of a look that ctx has ended
+	var last error // the last error that cancellation of ctx did not cause
 	for {
 		left, err := p.left(ctx)
 		switch {
@@ -44,8 +43,7 @@ func (p *process) rest() error {
 	}
 }
 
-// left returns the holds and subscriptions of this process, in words. It looks at the
-// keys, not through the library.
+// left describes the holds and subscriptions of this process. It reads the keys directly, not through the library.
 func (p *process) left(ctx context.Context) (left []string, err error) {
 	pipe := p.rdb.Pipeline()
 	held := make(map[string]*redis.StringSliceCmd)
@@ -72,7 +70,7 @@ func (p *process) left(ctx context.Context) (left []string, err error) {
 	return append(left, subs...), err
 }
 
-// subscriptions are the connections of this process that have some.
+// subscriptions returns the connections of this process that are subscribed.
 func (p *process) subscriptions(ctx context.Context) (subs []string, err error) {
 	var mu sync.Mutex
 	look := func(ctx context.Context, c *redis.Client) error {

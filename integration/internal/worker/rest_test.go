@@ -11,8 +11,7 @@ import (
 	"github.com/holdfast-go/holdfast/integration/internal/history"
 )
 
-// What Shutdown would put in order is seen before: a hold that is renewed though
-// nobody has it any more, and a channel that nobody unsubscribes.
+// A leaked hold and a leaked subscription are detected before Shutdown would clean them up.
 func TestForgottenIsSeenBeforeShutdown(t *testing.T) {
 	c, err := Config{
 		Process: 7, Addrs: []string{server.Addr()}, History: "none", Prefix: t.Name() + ":",

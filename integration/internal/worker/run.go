@@ -65,10 +65,9 @@ func Main(in io.Reader, errs io.Writer) int {
 	return 0
 }
 
-// Run works until ctx ends. Then it begins nothing more and comes to its end,
-// within Settle and the time that Close takes. What is wrong afterwards (calls that
-// don't end, goroutines left, a history that could not be written) is its error,
-// and stands in the Report, too.
+// Run works until ctx is done. It then starts no more calls, and returns within Settle plus the time that Close takes.
+// It returns an error, and also writes it to the Report, if calls hang, goroutines leak, or the history cannot be
+// written.
 func Run(ctx context.Context, c Config) error {
 	c, err := c.complete()
 	if err != nil {
@@ -118,8 +117,7 @@ func Run(ctx context.Context, c Config) error {
 	return errors.Join(err, w.Close())
 }
 
-// work lets all goroutines do as they like until ctx ends, and their calls come to
-// an end.
+// work runs all goroutines until ctx is done, and waits for their calls to return.
 func (p *process) work(ctx context.Context) error {
 	var all sync.WaitGroup
 	for i := range p.Goroutines {
@@ -149,11 +147,11 @@ func (p *process) work(ctx context.Context) error {
 	return fmt.Errorf("worker: %d goroutines have a call that didn't end within %v of the stop", p.busy.Load(), p.Settle)
 }
 
-// close closes everything; what hangs is an error.
+// close closes everything, and returns an error if that hangs.
 func (p *process) close() error {
 	done := make(chan error, 1)
 	go func() {
-		// What is in flight in the background comes to its end first.
+		// Let background work finish first.
 		ctx, cancel := context.WithTimeout(context.Background(), p.Settle)
 		defer cancel()
 		done <- p.client.Shutdown(ctx)
@@ -171,7 +169,7 @@ func (p *process) close() error {
 	return errors.Join(err, p.rdb.Close())
 }
 
-// leaks answers goroutines that are left, in words.
+// leaks describes the leaked goroutines.
 func (p *process) leaks(before goleak.Option) string {
 	var left error
 	if !within(lingers, func() bool { left = goleak.Find(before); return left == nil }) {
@@ -180,11 +178,10 @@ func (p *process) leaks(before goleak.Option) string {
 	return ""
 }
 
-// lingers is how long go-redis may take to end what it had begun: to connect, for
-// example.
+// lingers is how long go-redis may take to finish background work such as dialing.
 const lingers = 5 * time.Second
 
-// within asks again and again, for so long at most, whether something is so.
+// within polls a condition for a limited time.
 func within(d time.Duration, is func() bool) bool {
 	for end := time.Now().Add(d); ; <-time.After(10 * time.Millisecond) {
 		if is() {

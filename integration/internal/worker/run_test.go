@@ -18,7 +18,7 @@ import (
 	"github.com/holdfast-go/holdfast/integration/internal/register"
 )
 
-// party is some processes on one server.
+// party is a group of processes on one server.
 type party struct {
 	*testing.T
 	dir   string
@@ -58,13 +58,13 @@ func begin(t *testing.T, n int) *party {
 	return p
 }
 
-// end waits for a process that was told to end.
+// end waits for a process that was asked to stop.
 func (p *party) end(c *client) {
 	p.Helper()
 	require.NoError(p, c.Wait(), c.says.String())
 }
 
-// history is what all have written, with the permits that are left.
+// history returns the records of all processes, with the final permit counts.
 func (p *party) history() *history.History {
 	p.Helper()
 	h, err := history.Load(p.paths...)
@@ -79,7 +79,7 @@ func (p *party) history() *history.History {
 	return h
 }
 
-// check fails for all that is wrong.
+// check fails the test for every violation.
 func check(t *testing.T, h *history.History) history.Verdict {
 	t.Helper()
 	v := history.Check(h, history.Options{})
@@ -90,9 +90,8 @@ func check(t *testing.T, h *history.History) history.Verdict {
 	return v
 }
 
-// Two processes on one server that nobody disturbs: nothing is wrong, and the
-// history tells of all primitives. One is told to stop by its input, one by a
-// signal.
+// Two processes without faults violate nothing and use all primitives. One is stopped through its input, the other by
+// a signal.
 func TestTwoProcesses(t *testing.T) {
 	p := begin(t, 2)
 	<-time.After(2 * time.Second)
@@ -121,8 +120,7 @@ func TestTwoProcesses(t *testing.T) {
 	}
 }
 
-// One that is killed leaves its calls open, and takes its permits along; all else
-// it held comes back.
+// A killed process leaves open calls and leaks its plain permits. Everything else that it held expires.
 func TestKilledProcess(t *testing.T) {
 	p := begin(t, 2)
 	<-time.After(time.Second)
@@ -144,7 +142,7 @@ func TestKilledProcess(t *testing.T) {
 	require.Len(t, h.Reports, 1)
 }
 
-// What makes no sense is refused before anything is done.
+// An invalid Config is rejected before any work starts.
 func TestConfig(t *testing.T) {
 	for want, c := range map[string]Config{
 		"no address":        {History: "h"},
