@@ -217,10 +217,15 @@ func TestLateHoldersOverwriteNothing(t *testing.T) {
 	var mu sync.Mutex
 	var sqlFences, redisFences []int64 // in the order of the writes
 	stale := 0
+	sawStale := func() bool {
+		mu.Lock()
+		defer mu.Unlock()
+		return stale > 0
+	}
 	var wg sync.WaitGroup
 	for range 8 {
 		wg.Go(func() {
-			for range 12 {
+			for round := 0; round < 12 || !sawStale() && round < 1000; round++ { // a loaded machine may need more
 				h, err := l.Lock(t.Context(), holdfast.Lease(4*time.Millisecond))
 				if err != nil {
 					t.Error(err)

@@ -38,5 +38,6 @@ func TestRecordsBeyondTheBacklogAreDroppedAndCounted(t *testing.T) {
 	lines := strings.Split(strings.TrimSpace(w.String()), "\n")
 	require.Len(t, lines, 2)
 	require.Contains(t, lines[0], "msg=first name=a")
-	require.Contains(t, lines[1], `log records were dropped because the handler is too slow" records=3`)
+	require.Contains(t, lines[1], `log records were dropped because the handler is too slow"`)
+	require.Contains(t, lines[1], "records=3")
 }
