@@ -103,20 +103,30 @@ func newClient(rdb, owned redis.UniversalClient, set settings) *Client {
 	s.QueueLogs()
 	s.ClientID = set.label + "/" + uuid.NewString()
 	s.Tasks = task.NewGroup()
-	s.Runner = script.NewRunner(rdb, s.Log, s.Tasks)
-	s.Runner.Shard(set.sharding)
+	var hub *pubsub.Hub // needs the runner, which calls it only after a command
+	s.Runner = script.NewRunner(rdb, script.Config{
+		Log:         s.Log,
+		Tasks:       s.Tasks,
+		Sharding:    set.sharding,
+		Replicas:    set.replicas,
+		ReadTimeout: set.connDefaults().read,
+		Recovered:   func(disconnected bool) { hub.Doubt(disconnected) },
+	})
 	sharded := s.Runner.Sharded
 	if !s.Runner.MayShard {
 		sharded = nil
 	}
-	hub := pubsub.New(rdb, sharded, s.Tasks, s.Log)
-	s.Runner.Replicas = set.replicas
-	s.Runner.ReadTimeout = set.connDefaults().read
-	s.Runner.Recovered = hub.Doubt
+	hub = pubsub.New(rdb, sharded, s.Tasks, s.Log)
 	s.Numbered = numbered.New(numbered.Config{Runner: s.Runner, Tasks: s.Tasks, Timeout: s.CommandTimeout})
 	closing := make(chan struct{})
 	subscribe := func(channel string) wait.Subscription { return hub.Subscribe(channel) }
-	s.Waits = &wait.Loop{Subscribe: subscribe, Poll: set.poll, CommandTimeout: s.CommandTimeout, Closed: closing}
+	s.Waits = &wait.Loop{
+		Subscribe:      subscribe,
+		Poll:           set.poll,
+		CommandTimeout: s.CommandTimeout,
+		Closed:         closing,
+		ReplyTime:      s.Runner.ReplyTime,
+	}
 	cfg := watchdog.Config{
 		Lease:  s.Lease,
 		Batch:  set.batch,
@@ -243,7 +253,7 @@ func (c *Client) Resume(ctx context.Context, handle string, opts ...rlock.Option
 // Shutdown blocks in two stages: first for the releases, then for requests that are still in flight. Each stage
 // waits at most the command timeout, even if ctx allows more. (A client that holds more than 1,000 names releases
 // 1,000 at a time, and the timeout applies to each release.) Canceling ctx ends the wait early. In either case
-// Shutdown then calls [Client.Close].
+// Shutdown then closes the client as [Client.Close] does, but waits for that at most 200 ms after ctx has ended.
 //
 // Locks and expirable permits that were not released by then are left to expire, and the error names them.
 // The permits of a plain semaphore have no lease. If their release is still unconfirmed, it is lost, and the
@@ -259,7 +269,7 @@ func (c *Client) Shutdown(ctx context.Context) error {
 	}
 	c.stopAcquiring()
 	err := c.services.Drain(ctx)
-	return errors.Join(err, c.Close())
+	return errors.Join(err, c.close(ctx))
 }
 
 // Close stops the client without releasing its holds. Renewal stops, so held locks expire with their leases.
@@ -273,21 +283,34 @@ func (c *Client) Shutdown(ctx context.Context) error {
 //     end after the ReadTimeout of the go-redis client (5 s by default), and their results are ignored. Close
 //     logs a warning.
 //   - A logger or an observer blocks. It keeps one goroutine alive until it returns.
-func (c *Client) Close() error {
+func (c *Client) Close() error { return c.close(context.Background()) }
+
+// close is Close with waits that ctx can shorten.
+func (c *Client) close(ctx context.Context) error {
 	c.closeOnce.Do(func() {
-		began := time.Now()
+		start, tasks := time.Now(), c.services.Tasks
+		waitForTasks := func(limit time.Duration) bool {
+			if tasks.WaitFor(ctx, limit-time.Since(start)) {
+				return true
+			}
+			return ctx.Err() != nil && tasks.WaitFor(context.Background(), canceledCloseWait)
+		}
 		c.stopAcquiring()
 		c.services.Abandon()
-		c.services.Tasks.Stop()
+		tasks.Stop()
 		if c.owned != nil {
 			// Give requests in flight time to undo themselves. Closing go-redis then interrupts blocked reads.
-			c.services.Tasks.WaitFor(closeGrace - time.Since(began))
+			waitForTasks(closeGrace)
 			c.closeErr = c.owned.Close()
 		}
-		if !c.services.Tasks.WaitFor(closeTimeout - time.Since(began)) {
+		if !waitForTasks(closeTimeout) {
 			c.services.Log.Warn("holdfast: closed with commands in flight; they end after the ReadTimeout of the go-redis client")
 		}
-		c.services.Flush(time.Now().Add(max(closeTimeout-time.Since(began), minFlush)))
+		flushTime := minFlush
+		if ctx.Err() == nil {
+			flushTime = max(closeTimeout-time.Since(start), minFlush)
+		}
+		c.services.Flush(time.Now().Add(flushTime))
 	})
 	return c.closeErr
 }
@@ -297,6 +320,8 @@ const (
 	closeTimeout = 2 * time.Second
 	// closeGrace is how long Close waits before it closes its own connections, even with commands in flight.
 	closeGrace = 1500 * time.Millisecond
+	// canceledCloseWait replaces each of the two after the context of Shutdown has ended.
+	canceledCloseWait = 50 * time.Millisecond
 	// minFlush is how long Close still waits for the logger and the observer when closeTimeout is used up.
 	minFlush = 100 * time.Millisecond
 )

@@ -26,7 +26,7 @@ type bench struct {
 
 func newBench(t *testing.T, name string) *bench {
 	b := &bench{t: t, rdb: server.Client(t)}
-	runner := script.NewRunner(b.rdb, nil, nil)
+	runner := script.NewRunner(b.rdb, script.Config{})
 	b.Latch = NewLatch(&core.Services{
 		Runner:   runner,
 		Numbered: numbered.New(numbered.Config{Runner: runner}),

@@ -28,7 +28,7 @@ type bench struct {
 
 func newBench(t *testing.T) *bench {
 	b := &bench{t: t, rdb: server.Client(t)}
-	runner := script.NewRunner(b.rdb, nil, nil)
+	runner := script.NewRunner(b.rdb, script.Config{})
 	name := fmt.Sprint("scripts:", t.Name(), time.Now().UnixNano())
 	b.Limiter = NewLimiter(&core.Services{
 		ClientID: "client-1",

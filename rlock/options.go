@@ -24,7 +24,7 @@ type Option = hold.Option
 //
 // A call can take longer than d:
 //   - If Redis is unresponsive, a call that waits takes at least 500 ms, and may return up to
-//     250 ms after d. A MultiLock may return up to one command timeout after d.
+//     250 ms or four round trips after d. A MultiLock may return up to one command timeout after d.
 //   - A QuorumLock retries a split vote for up to the command timeout, however short d is.
 func Wait(d time.Duration) Option { return hold.Wait(d) }
 

@@ -191,7 +191,7 @@ func TestRenewTouchesOnlyLivePermits(t *testing.T) {
 	hex := func(c byte) string { return id(letter(c)).String() }
 	for range 2 {
 		call := renewal.Call([]string{key, key, key, key, key, list}, []string{hex('a'), hex('b'), hex('c'), hex('n'), hex('x'), hex('a')}, 30*time.Second)
-		r := script.NewRunner(b.rdb, nil, nil).Once(ctx, call)
+		r := script.NewRunner(b.rdb, script.Config{}).Once(ctx, call)
 		require.NoError(t, r.Err)
 		require.Equal(t, []any{int64(1), int64(1), int64(0), int64(1), int64(0), int64(0)}, r.Val)
 		require.Contains(t, b.used(), "[a30 b90 c! n")

@@ -2,6 +2,8 @@ package simulation
 
 import (
 	"context"
+	"fmt"
+	"sync"
 	"testing"
 	"time"
 
@@ -72,4 +74,51 @@ func TestQuorumWithoutAMajorityIsNotReportedAsCanceled(t *testing.T) {
 		assert.ErrorIs(t, err, holdfast.ErrUnavailable)
 		assert.NotErrorIs(t, err, context.Canceled)
 	})
+}
+
+func TestShutdownReturnsWhenItsContextEnds(t *testing.T) {
+	inRegion(t, func(t *testing.T, r *region) {
+		p := r.pod(0, 0, 0)
+		_, err := p.clients[0].Lock("a").Lock(t.Context())
+		require.NoError(t, err)
+		p.links[0].Silence()
+		defer p.links[0].Speak(time.Millisecond)
+		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+		defer cancel()
+		start := time.Now()
+		assert.ErrorIs(t, p.clients[0].Shutdown(ctx), holdfast.ErrUncertain)
+		assert.LessOrEqual(t, time.Since(start), 400*time.Millisecond)
+	})
+}
+
+// The final attempts of a fair lock are sent one by one, and on a slow link even one takes longer than 250 ms.
+func TestWaitsThatTimeOutTogetherAreBusy(t *testing.T) {
+	wait := holdfast.Wait(5 * time.Second)
+	for kind, try := range map[string]func(context.Context, *holdfast.Client) error{
+		"lock": func(ctx context.Context, c *holdfast.Client) error {
+			_, err := c.Lock("x").TryLock(ctx, wait)
+			return err
+		},
+		"fair": func(ctx context.Context, c *holdfast.Client) error {
+			_, err := c.FairLock("x").TryLock(ctx, wait)
+			return err
+		},
+		"semaphore": func(ctx context.Context, c *holdfast.Client) error {
+			return c.Semaphore("x").WithDefault(1).TryAcquire(ctx, 1, wait)
+		},
+	} {
+		for roundTrip, callers := range map[time.Duration]int{2 * time.Millisecond: 200, 150 * time.Millisecond: 20, 300 * time.Millisecond: 1} {
+			t.Run(fmt.Sprint(kind, "/", roundTrip), func(t *testing.T) {
+				inRegion(t, func(t *testing.T, r *region) {
+					require.NoError(t, try(t.Context(), r.pod(0, 0, 0).clients[0]))
+					distant := r.pod(roundTrip, 0, 0).clients[0]
+					var all sync.WaitGroup
+					for range callers {
+						all.Go(func() { assert.ErrorIs(t, try(t.Context(), distant), holdfast.ErrNotAcquired) })
+					}
+					all.Wait()
+				})
+			})
+		}
+	}
 }

@@ -72,7 +72,8 @@ func (e *entry) onGrantedLocked(now time.Time, c *command, sentAt time.Time, res
 		return
 	}
 	parent, grantable, _ := e.canGrantLocked(&req.scope, req.kind.Mode)
-	if !grantable && !req.isResume() { // a sibling has re-entered in memory meanwhile
+	siblingEntered := !grantable && !req.isResume() // in memory, while the acquire was in flight
+	if siblingEntered || e.transfer.isRestore() {   // a restore would move the new hold to the handle
 		w.attempted = false
 		return
 	}

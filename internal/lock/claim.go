@@ -30,7 +30,8 @@ func (s claimState) String() string {
 // A client starts to own a lock in acquired, and stops in exactly one of these:
 //
 //   - releaseSent: the last hold is over and the release is about to be sent. It doesn't wait for the reply.
-//   - expired: the last hold's lease has expired, and its safety margin has passed or its holder has called Unlock.
+//   - expired: the last hold's lease has expired, and its safety margin has passed or its holder has called
+//     Hold.Unlock.
 //   - lost: Redis reported that the key is missing or belongs to somebody else.
 //   - transferTimedOut: a transfer back to a handle got no reply for a whole lease.
 //   - clear: a transfer to a handle was confirmed, or the client was closed.

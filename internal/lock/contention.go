@@ -49,7 +49,7 @@ func (e *entry) tryHandoffLocked(now time.Time, released *grant) bool {
 // it remains, and no replica has to acknowledge the grant.
 func (e *entry) leaseIsFreshLocked(now time.Time) bool {
 	l := e.claim.renewedLease
-	return e.claim.owned && e.svc.Runner.Replicas.N == 0 && l != nil && l.Left(now) >= e.svc.Lease/2
+	return e.claim.owned && !e.svc.Runner.WaitsForReplicas() && l != nil && l.Left(now) >= e.svc.Lease/2
 }
 
 // contention is what an entry knows about other clients, and when its waiters without a ticket try next.

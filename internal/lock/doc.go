@@ -92,7 +92,7 @@
 //   - A holder ID is never reused, so a delayed duplicate finds nothing that it could change.
 //   - A lease counts from the moment its command was sent.
 //   - A hold's context ends before its loss is logged, and before the next waiter gets the lock.
-//   - An expired grant blocks local waiters until its safety margin has passed or its holder calls Unlock.
+//   - An expired grant blocks local waiters until its safety margin has passed or its holder calls Hold.Unlock.
 //
 // # Mutex rules
 //

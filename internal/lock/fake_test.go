@@ -59,7 +59,7 @@ func runInBubble(t *testing.T, test func(t *testing.T, s *fakeRedis)) {
 		log, tasks, closed := slog.New(slog.DiscardHandler), task.NewGroup(), make(chan struct{})
 		s.Services = &core.Services{
 			ClientID: "c",
-			Runner:   script.NewRunner(rdb, log, tasks),
+			Runner:   script.NewRunner(rdb, script.Config{Log: log, Tasks: tasks}),
 			Tasks:    tasks,
 			Waits: &wait.Loop{
 				Subscribe:      func(string) wait.Subscription { return newConfirmedSubscription() },

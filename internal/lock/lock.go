@@ -121,7 +121,7 @@ func (l *Lock) acquire(ctx context.Context, req *request) (_ hold.Impl, err erro
 // submit returns one of three things: the grant of a local re-entry, a waiter to block on, or an error.
 func (e *entry) submit(req *request) (*grant, *waiter, error) {
 	e.lock()
-	now := req.start // read a moment ago; saves the fast paths a clock read
+	now := time.Now()
 	e.expireLocked(now)
 	parent, grantable, err := e.canGrantLocked(&req.scope, req.kind.Mode)
 	if err == nil {

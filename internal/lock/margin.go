@@ -9,8 +9,8 @@ import (
 
 // The context of a hold ends one safety margin before its lease does, so that the holder has time to stop.
 // Other clients wait for the key to expire. This client could release or take over its own key at once, so
-// an expired grant stays in entry.lapsed until the margin has passed or its holder calls Unlock. It blocks
-// local waiters, and Redis still counts it.
+// an expired grant stays in entry.lapsed until the margin has passed or its holder calls Hold.Unlock. It
+// blocks local waiters, and Redis still counts it.
 
 // untilLeaseEnd returns the time until the lease of g ends, including the safety margin.
 func (g *grant) untilLeaseEnd(now time.Time) time.Duration {

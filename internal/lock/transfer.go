@@ -33,6 +33,9 @@ type transfer struct {
 // isDetach reports whether t is a detach. t may be nil.
 func (t *transfer) isDetach() bool { return t != nil && t.grant != nil }
 
+// isRestore reports whether t is a restore. t may be nil.
+func (t *transfer) isRestore() bool { return t != nil && t.grant == nil }
+
 func (t *transfer) String() string {
 	if t.isDetach() {
 		return "detach"
@@ -71,7 +74,7 @@ func (e *entry) beginDetachLocked(g *grant, toHolderID string) *transfer {
 // restoreHandleLocked undoes the Resume of w. If err isn't nil, w fails with it afterwards. If this client has other
 // read holds, the resumed one shares their holder ID and can't be separated again. The handle is used up then.
 func (e *entry) restoreHandleLocked(now time.Time, w *waiter, err error) {
-	if e.isHeldLocked() {
+	if e.isHeldLocked() || e.transfer.isDetach() {
 		e.claim.setSynced(unknownCounts)
 		e.claim.reserve(w.req.resume.reservedUntil)
 		if err != nil {

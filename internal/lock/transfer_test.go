@@ -135,6 +135,13 @@ func TestTransferIsIndependentOfTheClaimState(t *testing.T) {
 			},
 		},
 		{
+			name:  "a restore doesn't replace a detach",
+			given: "lock a kind=read; reply ok; resume b kind=read; detach a; unlock a",
+			steps: []step{
+				{"cancel b", "", "claim=owned(unsynced) pending=[release] transfer=detach", "resume b: canceled"},
+			},
+		},
+		{
 			name:  "a rejected detach leaves the claim owned",
 			given: "lock a; reply ok; detach a",
 			steps: []step{
@@ -149,5 +156,25 @@ func TestTransferIsIndependentOfTheClaimState(t *testing.T) {
 				{"reply timeout", "release #1", "claim=uncertain", ""},
 			},
 		},
+	})
+}
+
+// A Resume is granted, but canceled before its caller receives the grant. The acquire of another reader is in
+// flight by then. Both share one holder ID, which the restore is about to move to the handle.
+func TestNothingIsGrantedDuringARestore(t *testing.T) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
+		e, now, resume := s.entry(t), time.Now(), s.request(s.reader)
+		resume.resume.holderID = "x:detached:0"
+		granted := result{code: codeOK, ttl: s.Lease}
+		e.lock()
+		defer e.unlock()
+		resumer := e.enqueueLocked(now, resume)
+		e.handleReplyLocked(now, e.acquireCommandLocked(now, resumer), script.Reply{SentAt: now}, granted)
+		reader := e.enqueueLocked(now, s.request(s.reader))
+		inFlight := e.acquireCommandLocked(now, reader)
+		require.ErrorIs(t, e.cancelWaiterLocked(now, resumer, context.Canceled), context.Canceled)
+
+		e.handleReplyLocked(now, inFlight, script.Reply{SentAt: now}, granted)
+		require.Equal(t, "claim=owned(w0 r2) waiters=[read:try-once:waiting] transfer=restore", e.String())
 	})
 }

@@ -255,8 +255,10 @@ func (e *entry) beginFinalTryLocked(now time.Time, w *waiter) time.Duration {
 		return 0
 	}
 	w.attempted, w.replied = false, false
-	e.active.contention.attemptNow()
-	return wait.MinLaterAttempt
+	if w.ticket != nil {
+		w.ticket.nextAttempt = time.Time{}
+	}
+	return e.svc.Waits.LaterAttemptTime()
 }
 
 // cancelWaiterLocked withdraws a call and returns its error. cancelErr is the error of its context or of Close,

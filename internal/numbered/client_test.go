@@ -41,7 +41,7 @@ func newCounter(t *testing.T, timeout time.Duration) *counter {
 		require.NoError(t, rdb.Close())
 	})
 	log := slog.New(slog.DiscardHandler)
-	c := New(Config{Runner: script.NewRunner(rdb, log, tasks), Tasks: tasks, Timeout: timeout})
+	c := New(Config{Runner: script.NewRunner(rdb, script.Config{Log: log, Tasks: tasks}), Tasks: tasks, Timeout: timeout})
 	key := fmt.Sprint(t.Name(), time.Now().UnixNano())
 	n := &counter{Client: c, t: t, proxy: proxy, direct: server.Client(t), target: c.Target(key, counting), key: key, timeout: timeout}
 	require.EqualValues(t, 0, n.add(t.Context(), Drop, 0).N) // loads the script and learns the server's time
@@ -250,7 +250,7 @@ func TestOutcomeIsUnknownAfterRecordTTL(t *testing.T) {
 func TestOperationsRunWhenMemoryIsFull(t *testing.T) {
 	full := redistest.Start(t)
 	rdb := full.Client(t)
-	runner := script.NewRunner(rdb, nil, nil)
+	runner := script.NewRunner(rdb, script.Config{})
 	command := func(number int) script.Reply {
 		end := time.Now().Add(time.Minute).UnixMilli()
 		return runner.Once(t.Context(), script.NewCall(counting, []string{"{n}", "{n}:record"}, number, recordTTLMillis, end, 1, "add", 1))

@@ -40,7 +40,7 @@ type fixture struct {
 
 func newFixture(t *testing.T) *fixture {
 	rdb := server.Client(t)
-	return &fixture{t: t, rdb: rdb, key: fmt.Sprint(t.Name(), time.Now().UnixNano()), runner: script.NewRunner(rdb, nil, nil)}
+	return &fixture{t: t, rdb: rdb, key: fmt.Sprint(t.Name(), time.Now().UnixNano()), runner: script.NewRunner(rdb, script.Config{})}
 }
 
 const recordTTLMillis = 60_000

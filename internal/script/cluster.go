@@ -47,9 +47,9 @@ const (
 	Off
 )
 
-// Shard sets how scripts publish. It must be called before the first call. Auto means Off for a cluster client with
+// setSharding sets how scripts publish. Auto means Off for a cluster client with
 // its own ClusterSlots, such as one for sentinels: there is no real cluster, so other clients don't shard either.
-func (r *Runner) Shard(mode Sharding) {
+func (r *Runner) setSharding(mode Sharding) {
 	if mode == Auto && (r.cluster == nil || r.cluster.Options().ClusterSlots != nil) {
 		mode = Off
 	}

@@ -8,11 +8,16 @@ import (
 )
 
 const (
-	// graceRoundTrips covers a command in flight, a new connection and the release itself.
+	// graceRoundTrips covers a command in flight, a new connection and the command itself.
 	graceRoundTrips = 4
 	// graceJitter covers the scheduling delays of a busy machine.
 	graceJitter = 100 * time.Millisecond
 )
+
+// ReplyTime returns how long a command may take to get its reply from a healthy server: a few round trips.
+func (r *Runner) ReplyTime() time.Duration {
+	return graceRoundTrips * time.Duration(r.roundTrip.Load())
+}
 
 // WithGrace returns a context that ends when a release should stop waiting for its reply. That is ctx itself
 // while it is live. If ctx has already ended, it is a context that lasts a few round trips. The caller
@@ -30,7 +35,7 @@ func (r *Runner) Grace() (_ context.Context, stop func()) {
 	if r.stalled.Load() {
 		return task.CanceledContext, func() {}
 	}
-	d := max(graceRoundTrips*time.Duration(r.roundTrip.Load()), graceJitter)
+	d := max(r.ReplyTime(), graceJitter)
 	ctx, cancel := context.WithCancel(context.Background())
 	timer := time.AfterFunc(d, func() {
 		r.stalled.Store(true)

@@ -40,7 +40,7 @@ func TestFailureOf(t *testing.T) {
 // The first reply after failures calls Recovered once, with the worst kind of failure.
 func TestRecoveredIsCalledOncePerOutage(t *testing.T) {
 	var calls []bool
-	r := &Runner{Recovered: func(disconnected bool) { calls = append(calls, disconnected) }}
+	r := &Runner{cfg: Config{Recovered: func(disconnected bool) { calls = append(calls, disconnected) }}}
 	r.recovered()
 	require.Empty(t, calls, "nothing had failed")
 	r.failed(&net.OpError{Op: "read", Err: os.ErrDeadlineExceeded})

@@ -66,7 +66,7 @@ func TestConcurrentCommandsArePipelined(t *testing.T) {
 		rdb := redis.NewClient(&redis.Options{Addr: "127.0.0.1:0"})
 		defer rdb.Close()
 		rdb.AddHook(s)
-		r := NewRunner(rdb, nil, nil)
+		r := NewRunner(rdb, Config{})
 		var calls sync.WaitGroup
 		call := func(n int) {
 			for i := range n {
@@ -134,7 +134,7 @@ func TestBlockedPipelineReturnsTheHookError(t *testing.T) {
 	defer rdb.Close()
 	open := errors.New("the circuit is open")
 	rdb.AddHook(blockingHook{open})
-	for _, reply := range NewRunner(rdb, slog.New(slog.DiscardHandler), nil).Batch(t.Context(), []Call{NewCall(echo, []string{"key"}, "1"), NewCall(echo, []string{"key"}, "2")}) {
+	for _, reply := range NewRunner(rdb, Config{Log: slog.New(slog.DiscardHandler)}).Batch(t.Context(), []Call{NewCall(echo, []string{"key"}, "1"), NewCall(echo, []string{"key"}, "2")}) {
 		require.ErrorIs(t, reply.Err, open)
 	}
 }
@@ -165,7 +165,7 @@ func TestBatchIsPipelinedAfterNoScript(t *testing.T) {
 		defer cancel()
 		var batch sync.WaitGroup
 		batch.Go(func() {
-			for _, reply := range NewRunner(rdb, nil, nil).Batch(ctx, slices.Repeat([]Call{NewCall(echo, []string{"key"}, "1")}, 50)) {
+			for _, reply := range NewRunner(rdb, Config{}).Batch(ctx, slices.Repeat([]Call{NewCall(echo, []string{"key"}, "1")}, 50)) {
 				assert.NoError(t, reply.Err)
 			}
 		})

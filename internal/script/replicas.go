@@ -31,15 +31,15 @@ func (c Call) Replicated(granted func(val any) bool) Call {
 }
 
 // needsReplicas reports whether c is followed by WAIT.
-func (r *Runner) needsReplicas(c *Call) bool { return c.granted != nil && r.Replicas.N > 0 }
+func (r *Runner) needsReplicas(c *Call) bool { return c.granted != nil && r.cfg.Replicas.N > 0 }
 
 // sendReplicated is like send, but pipelines WAIT after the command. It picks the key's node itself, because a
 // cluster client would send the keyless WAIT to any node. If both val and err are set, WAIT failed.
 func (r *Runner) sendReplicated(ctx context.Context, c *Call, t text, load bool) (val any, acks int64, err error) {
 	sendTo := func(pipe redis.Pipeliner) {
 		cmd := c.command(ctx, t, load)
-		timeout := max(r.Replicas.Timeout, time.Millisecond) // 0 would wait forever
-		waitCmd := redis.NewIntCmd(ctx, "wait", r.Replicas.N, timeout.Milliseconds())
+		timeout := max(r.cfg.Replicas.Timeout, time.Millisecond) // 0 would wait forever
+		waitCmd := redis.NewIntCmd(ctx, "wait", r.cfg.Replicas.N, timeout.Milliseconds())
 		r.exec(ctx, pipe, cmd, waitCmd)
 		val, err = result(cmd, cmd.Err())
 		if err == nil {

@@ -28,12 +28,12 @@ func (r *Runner) Do(ctx context.Context, deadline time.Time, c Call) Reply {
 	defer cancel()
 	var backoff Backoff
 	outcome := Reply{SentAt: time.Now()} // the combined outcome of the attempts so far
-	for bound.Err() == nil && r.tasks.Context().Err() == nil {
+	for bound.Err() == nil && r.cfg.Tasks.Context().Err() == nil {
 		if !outcome.MaybeRan {
 			outcome.SentAt = time.Now()
 		}
 		attempt := func() Reply { return r.Once(context.WithoutCancel(ctx), c) }
-		reply, finished := task.RunDetachable(r.tasks, bound.Done(), attempt, nil)
+		reply, finished := task.RunDetachable(r.cfg.Tasks, bound.Done(), attempt, nil)
 		if !finished {
 			outcome.MaybeRan = true
 			break
@@ -56,7 +56,7 @@ func (r *Runner) Do(ctx context.Context, deadline time.Time, c Call) Reply {
 // last is the error of the last attempt, or nil.
 func (r *Runner) CanceledError(ctx context.Context, last error) error {
 	switch {
-	case r.tasks.Context().Err() != nil:
+	case r.cfg.Tasks.Context().Err() != nil:
 		return errs.WithLastError(errs.ErrClosed, last)
 	case !errors.Is(context.Cause(ctx), ErrCommandTimeout):
 		return errs.WithLastError(ContextError(ctx), last)
@@ -111,10 +111,10 @@ func (r *Runner) SleepBackoff(b *Backoff, sentAt time.Time, cause error, key str
 	if *b == Backoff(MaxBackoff) && before != *b { // once, after a second or so
 		level = slog.LevelWarn
 	}
-	r.log.Log(context.Background(), level, "holdfast: no reply, retrying", "key", key, "cause", cause)
+	r.cfg.Log.Log(context.Background(), level, "holdfast: no reply, retrying", "key", key, "cause", cause)
 	select {
 	case <-time.After(d):
 	case <-stop:
-	case <-r.tasks.Done():
+	case <-r.cfg.Tasks.Done():
 	}
 }

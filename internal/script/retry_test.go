@@ -62,7 +62,7 @@ func TestBackoffCountsFromTheSendTime(t *testing.T) {
 				tasks := task.NewGroup()
 				defer tasks.Wait()
 				defer tasks.Stop()
-				r := NewRunner(rdb, slog.New(slog.DiscardHandler), tasks).Do(t.Context(), time.Now().Add(commandTimeout), NewCall(New("nothing", "return 1"), []string{"key"}))
+				r := NewRunner(rdb, Config{Log: slog.New(slog.DiscardHandler), Tasks: tasks}).Do(t.Context(), time.Now().Add(commandTimeout), NewCall(New("nothing", "return 1"), []string{"key"}))
 				require.Error(t, r.Err)
 				require.GreaterOrEqual(t, int(c.server.sent.Load()), c.least)
 				require.LessOrEqual(t, int(c.server.sent.Load()), c.most)

@@ -15,26 +15,31 @@ import (
 	"github.com/holdfast-go/holdfast/internal/task"
 )
 
-// Runner sends scripts for one client.
-type Runner struct {
-	// Replicas, Recovered and ReadTimeout are optional, and must be set before the first call.
+// Config configures a Runner. The zero value is enough for Once and Batch.
+type Config struct {
+	Log      *slog.Logger
+	Tasks    *task.Group // owns the commands that Do no longer waits for
+	Sharding Sharding
 	Replicas Replicas
-	// Recovered is called at the first reply after a failure. disconnected reports that the failure may mean
-	// that commands now go to another server.
-	Recovered func(disconnected bool)
 	// ReadTimeout is how long a command waits for its reply, if the go-redis client applies context deadlines
 	// to reads. See sendContext.
 	ReadTimeout time.Duration
+	// Recovered is called at the first reply after a failure. disconnected reports that the failure may mean
+	// that commands now go to another server. It may be nil.
+	Recovered func(disconnected bool)
+}
+
+// Runner sends scripts for one client.
+type Runner struct {
 	// Clocks estimates the servers' clocks. Code that finds a timestamp in a reply passes it to Clocks.Observe.
 	Clocks *clock.Clocks
-	// MayShard reports whether SPUBLISH may be used, as far as is known before any command. Shard sets it.
+	// MayShard reports whether SPUBLISH may be used, as far as is known before any command.
 	MayShard bool
 
 	rdb     redis.UniversalClient
 	cluster *redis.ClusterClient // rdb, or nil on a single server
 	bounded bool                 // go-redis applies context deadlines to commands
-	log     *slog.Logger
-	tasks   *task.Group // owns the commands that Do no longer waits for
+	cfg     Config
 
 	sharding      atomic.Int32              // a Sharding; Auto until the cluster has been queried
 	failures      atomic.Int32              // failure bits of all commands since the last reply
@@ -50,21 +55,24 @@ type Runner struct {
 	cancelInline context.CancelFunc // never called: the deadline cancels inlineCtx
 }
 
-// NewRunner returns a runner. log and tasks may be nil if only Once is used.
-func NewRunner(rdb redis.UniversalClient, log *slog.Logger, tasks *task.Group) *Runner {
-	r := &Runner{rdb: rdb, log: log, tasks: tasks, lanes: make(map[string]*lane), inlineCtx: task.CanceledContext}
+// NewRunner returns a runner. It sends nothing.
+func NewRunner(rdb redis.UniversalClient, cfg Config) *Runner {
+	r := &Runner{rdb: rdb, cfg: cfg, lanes: make(map[string]*lane), inlineCtx: task.CanceledContext}
 	if c, ok := rdb.(*redis.Client); ok {
 		o := c.Options()
 		r.bounded = o.ContextTimeoutEnabled && o.ReadTimeout >= 0 && o.WriteTimeout >= 0 // else it sets no deadlines
 	}
 	r.cluster, _ = rdb.(*redis.ClusterClient)
 	r.Clocks = clock.New(r.Cluster())
-	r.Shard(Auto)
+	r.setSharding(cfg.Sharding)
 	return r
 }
 
 // Redis returns the go-redis client, for plain commands.
 func (r *Runner) Redis() redis.UniversalClient { return r.rdb }
+
+// WaitsForReplicas reports whether replicas must acknowledge acquisitions and renewals.
+func (r *Runner) WaitsForReplicas() bool { return r.cfg.Replicas.N > 0 }
 
 // CheckClosed returns ErrClosed if the go-redis client was closed. It sends nothing: its command has a canceled
 // context, and go-redis checks for a closed client first.
@@ -105,8 +113,8 @@ func (r *Runner) once(ctx context.Context, c *Call, load bool) Reply {
 		r.observeRoundTrip(took)
 	}
 	reply := r.reply(ctx, c, sentAt, val, err)
-	if err == nil && r.needsReplicas(c) && acks < int64(r.Replicas.N) && c.granted(val) {
-		reply.Err = &errs.NotReplicatedError{Acks: int(acks), Want: r.Replicas.N, Timeout: r.Replicas.Timeout}
+	if err == nil && r.needsReplicas(c) && acks < int64(r.cfg.Replicas.N) && c.granted(val) {
+		reply.Err = &errs.NotReplicatedError{Acks: int(acks), Want: r.cfg.Replicas.N, Timeout: r.cfg.Replicas.Timeout}
 		reply.MaybeRan = true
 	}
 	return reply

@@ -16,7 +16,7 @@ const (
 
 // canBound reports whether a deadline limits the duration of a command. It doesn't on a cluster, where go-redis
 // may query the nodes first, or when the command waits for replicas.
-func (r *Runner) canBound() bool { return r.bounded && r.Replicas.N == 0 }
+func (r *Runner) canBound() bool { return r.bounded && r.cfg.Replicas.N == 0 }
 
 // CanSendInline reports whether the next command is likely to get a prompt reply: the last one did, and none is
 // in flight. The caller may then set Call.Inline and send on its own goroutine.
@@ -58,7 +58,7 @@ const connectTimeout = 1500 * time.Millisecond
 // sendContext returns the context of one attempt. Its deadline limits the read, if the client applies deadlines.
 // It is also canceled after connectTimeout, which interrupts connecting but not reading.
 func (r *Runner) sendContext(ctx context.Context) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithTimeout(ctx, max(r.ReadTimeout, connectTimeout)+r.Replicas.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, max(r.cfg.ReadTimeout, connectTimeout)+r.cfg.Replicas.Timeout)
 	timer := time.AfterFunc(connectTimeout, cancel)
 	return ctx, func() {
 		timer.Stop()

@@ -18,7 +18,7 @@ func TestNoInlineSendWhileCommandsHang(t *testing.T) {
 		rdb := redis.NewClient(&redis.Options{Addr: "127.0.0.1:0", ContextTimeoutEnabled: true})
 		defer rdb.Close()
 		rdb.AddHook(s)
-		r := NewRunner(rdb, nil, nil)
+		r := NewRunner(rdb, Config{})
 		call := func() { r.Once(t.Context(), NewCall(echo, []string{"key"}, "1")) }
 		s.release <- struct{}{}
 		call()

@@ -68,14 +68,20 @@ func (g *Group) Stop() {
 // Wait blocks until all goroutines have returned.
 func (g *Group) Wait() { g.wg.Wait() }
 
-// WaitFor is like Wait, but blocks for at most d. It reports whether all goroutines have returned.
-func (g *Group) WaitFor(d time.Duration) bool {
+// WaitFor is like Wait, but blocks for at most d, or until ctx ends. It reports whether all goroutines have returned.
+func (g *Group) WaitFor(ctx context.Context, d time.Duration) bool {
 	done := make(chan struct{})
 	go func() { // ends with the last goroutine
 		g.wg.Wait()
 		close(done)
 	}()
-	return !Sleep(d, done)
+	select {
+	case <-done:
+		return true
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
+	return false
 }
 
 // RunDetachable runs f on a goroutine of the group and returns its result and true. If detach is closed or the

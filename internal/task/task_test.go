@@ -52,7 +52,7 @@ func TestStopAndWait(t *testing.T) {
 		synctest.Wait()
 		g.Stop()
 		require.False(t, <-finished)
-		require.False(t, g.WaitFor(time.Second), "o is stuck")
+		require.False(t, g.WaitFor(t.Context(), time.Second), "o is stuck")
 		close(stuck)
 		g.Wait()
 		require.True(t, o.abandoned)

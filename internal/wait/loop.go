@@ -77,11 +77,21 @@ type Loop struct {
 	// CommandTimeout limits the single attempt of a caller that doesn't wait.
 	CommandTimeout time.Duration
 	Closed         <-chan struct{}
+	// ReplyTime returns how long a reply may take on the current link. It may be nil.
+	ReplyTime func() time.Duration
 
 	wakeAlls atomic.Uint64 // number of WakeAll calls
 
 	mu     sync.Mutex
 	queues map[queueKey]*queue
+}
+
+// LaterAttemptTime returns the minimum timeout of an attempt: MinLaterAttempt, or more on a slow link.
+func (l *Loop) LaterAttemptTime() time.Duration {
+	if l.ReplyTime == nil {
+		return MinLaterAttempt
+	}
+	return max(MinLaterAttempt, l.ReplyTime())
 }
 
 // result is the outcome or the error of an attempt.
@@ -100,7 +110,7 @@ type waiter struct {
 	ctx            context.Context  //nolint:containedctx // lives as long as the call
 	deadline       time.Time        // zero means no limit
 	timeout        <-chan time.Time // fires at the deadline
-	minAttemptTime time.Duration    // for the next attempt, even beyond the deadline
+	minAttemptTime time.Duration    // for the first attempt, even beyond the deadline
 	backoff        time.Duration    // after an attempt without a reply
 	queue          *queue           // nil until it joins one
 	isHead         bool
@@ -145,7 +155,7 @@ func (l *Loop) Acquire(ctx context.Context, s Spec) error {
 	return w.loop(!attempted || missed)
 }
 
-// loop alternates between attempts and sleeping. It starts with an attempt if tryNow is set.
+// loop alternates between attempts and sleeping. It starts with an attempt if attempts is set.
 func (w *waiter) loop(attempts bool) error {
 	// An attempt that precedes the subscription's confirmation can miss a release, so it is repeated then.
 	subscribed := w.queue.sub != nil && task.IsClosed(w.queue.sub.Ready())
@@ -209,12 +219,12 @@ func (w *waiter) attempt() (done bool, err error) {
 func (w *waiter) try() {
 	ctx, deadline := w.ctx, w.deadline
 	if !deadline.IsZero() {
-		deadline = time.Now().Add(max(time.Until(deadline), w.minAttemptTime))
+		deadline = time.Now().Add(max(time.Until(deadline), w.minAttemptTime, w.waits.LaterAttemptTime()))
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithDeadlineCause(ctx, deadline, script.ErrCommandTimeout)
 		defer cancel()
 	}
-	w.minAttemptTime = MinLaterAttempt
+	w.minAttemptTime = 0
 	w.out, w.err = w.spec.Try(ctx, deadline)
 	ownDeadline := !deadline.IsZero() && w.ctx.Err() == nil // as opposed to the caller's
 	if ownDeadline && errors.Is(w.err, context.DeadlineExceeded) {

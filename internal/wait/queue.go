@@ -87,7 +87,7 @@ func (w *waiter) waitForHead() error {
 	if err := w.interrupted(); err != nil {
 		return err
 	}
-	w.minAttemptTime = max(MinLaterAttempt, MinFirstAttempt-w.spec.Wait)
+	w.minAttemptTime = MinFirstAttempt - w.spec.Wait
 	w.try() // the queue's result may be older than this call
 	return w.finalError()
 }

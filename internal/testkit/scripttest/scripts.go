@@ -77,7 +77,7 @@ func (s *Scripts) Now() time.Time {
 func (s *Scripts) Run(make func(lock.Args) script.Call, state lock.Args, d time.Duration) []int64 {
 	s.T.Helper()
 	state.Key, state.Channel, state.Deadline = s.Key, "channel", s.Now().Add(d).UnixMilli()
-	reply := script.NewRunner(s.Redis, nil, nil).Once(context.Background(), make(state))
+	reply := script.NewRunner(s.Redis, script.Config{}).Once(context.Background(), make(state))
 	require.NoError(s.T, reply.Err)
 	if n, isNumber := reply.Val.(int64); isNumber { // what a take or a free has to say when it is done
 		return []int64{Done, n}

@@ -57,7 +57,7 @@ func (b *Bench) Run(do string, args ...any) (answer string) {
 // once runs one copy and returns what the record says.
 func (b *Bench) once(c script.Call) string {
 	b.tb.Helper()
-	reply := script.NewRunner(b.rdb, nil, nil).Once(context.Background(), c)
+	reply := script.NewRunner(b.rdb, script.Config{}).Once(context.Background(), c)
 	if reply.Err != nil {
 		b.tb.Fatal(reply.Err)
 	}
