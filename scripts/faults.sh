@@ -2,7 +2,7 @@
 # Checks that the simulation detects known bugs. Applies each patch in integration/simulation/testdata/faults
 # to a copy of the tree, and runs histories until one fails.
 #
-#   scripts/faults.sh [name…]   e.g. scripts/faults.sh keep-makes-the-key; default: all
+#   scripts/faults.sh [name…]   e.g. scripts/faults.sh update-creates-key; default: all
 #
 #   FOR   time limit for each patch (1m)
 set -euo pipefail

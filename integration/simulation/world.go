@@ -83,6 +83,10 @@ func (w *world) newClient(process int) (c *client, err error) {
 		ConnMaxIdleTime:          w.idle,
 		ContextTimeoutEnabled:    w.seed%2 == 0, // then a lone caller sends its command itself
 		Protocol:                 2,
+		ReadBufferSize:           connBufferSize,
+		WriteBufferSize:          connBufferSize,
+		PipelineReadBufferSize:   connBufferSize,
+		PipelineWriteBufferSize:  connBufferSize,
 		DisableIdentity:          true, // saves two commands per connection
 		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
 	})
@@ -300,3 +304,7 @@ func (c *client) shutdown() error {
 	defer cancel()
 	return errors.Join(c.Shutdown(ctx), c.rdb.Close())
 }
+
+// connBufferSize replaces the buffers of 32 and 128 KiB that go-redis allocates for every dial. Clearing those took
+// a tenth of a run's time.
+const connBufferSize = 4096
