@@ -23,8 +23,8 @@ const (
 	workers = 4   // goroutines of each
 	length  = 900 // of a history, in calls
 
-	// names are in use at a time. After so many calls come new ones: the longer
-	// the history of a name, the more orders of its open calls there are to search.
+	// The number of names in use at a time, and of calls after which new names are used. The longer a name's history,
+	// the more orders of its open calls must be searched.
 	names    = 3
 	perNames = 60
 )
@@ -38,8 +38,7 @@ func fleet(t *testing.T, seed uint64) (all []*holdfast.Client) {
 		proxy.Add(faultproxy.Rule{Match: faultproxy.All(scripts, faultproxy.Prob(0.01, seed+2*i)), Do: faultproxy.DropReply})
 		proxy.Add(faultproxy.Rule{Match: faultproxy.All(scripts, faultproxy.Prob(0.02, seed+2*i+1)), Do: faultproxy.CloseAfterForward})
 		rdb := redis.NewClient(&redis.Options{Addr: proxy.Addr(), ReadTimeout: 200 * time.Millisecond})
-		// The patience is below the read timeout, so that a lost reply is an open
-		// call for those who don't wait.
+		// The command timeout is below the read timeout, so that a lost reply leaves a non-waiting call open.
 		c, err := holdfast.New(rdb, holdfast.WithCommandTimeout(100*time.Millisecond))
 		require.NoError(t, err)
 		t.Cleanup(func() {
@@ -59,7 +58,7 @@ type worker struct {
 	client *holdfast.Client
 }
 
-// run lets all workers do as they like until the history is long enough.
+// run runs all workers until the history is long enough.
 func run(t *testing.T, k history.Kind, does func(*worker)) *record {
 	t.Helper()
 	h, seed := &record{kind: k}, rand.Uint64()
@@ -79,8 +78,7 @@ func run(t *testing.T, k history.Kind, does func(*worker)) *record {
 	return h
 }
 
-// connect makes a client with a link that loses nothing, and empties the server
-// of what another run of the test has left.
+// connect makes a client with a reliable link, and deletes what an earlier run of the test left on the server.
 func connect(t *testing.T) *holdfast.Client {
 	t.Helper()
 	require.NoError(t, server.Client(t).FlushAll(t.Context()).Err())
@@ -90,11 +88,10 @@ func connect(t *testing.T) *holdfast.Client {
 	return c
 }
 
-// settles is how long what goes on behind the calls may take: less than a lease,
-// which would end a hold that was left.
+// settles is how long background work may take. It is shorter than a lease, so that expiry can't hide a leaked hold.
 const settles = 15 * time.Second
 
-// eventually waits for what goes on behind the calls.
+// eventually waits for background work.
 func eventually(t *testing.T, what string, cond func(*redis.Client) (bool, error)) {
 	t.Helper()
 	look := server.Client(t)
@@ -113,7 +110,7 @@ func nothingHeld(t *testing.T) {
 	})
 }
 
-// name is one of those that are in use.
+// name picks one of the names in use.
 func (w *worker) name() string {
 	return nameOf(w.T, w.size()/perNames*names+w.IntN(names))
 }
@@ -122,7 +119,7 @@ func nameOf(t *testing.T, i int) string { return fmt.Sprintf("%s-%d", t.Name(), 
 
 func (w *worker) chance(p float64) bool { return w.Float64() < p }
 
-// impatient is a context that ends soon.
+// impatient returns a context with a short timeout.
 func (w *worker) impatient(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, w.upTo(15*time.Millisecond))
 }
@@ -134,13 +131,13 @@ func (w *worker) pause() {
 	<-time.After(w.upTo(2 * time.Millisecond))
 }
 
-// begin is a call that is about to be made.
+// begin describes a call that is about to be made.
 func begin(op history.Op) history.Op {
 	op.Start = history.Now()
 	return op
 }
 
-// took records a call that wanted something, and reports whether it got it.
+// took records an acquisition and reports whether it succeeded.
 func (w *worker) took(op history.Op, err error) bool {
 	switch {
 	case err == nil:
@@ -156,7 +153,7 @@ func (w *worker) took(op history.Op, err error) bool {
 	return false
 }
 
-// gave records a call that gave something back.
+// gave records a release.
 func (w *worker) gave(op history.Op, err error) {
 	switch {
 	case err == nil:
@@ -168,7 +165,7 @@ func (w *worker) gave(op history.Op, err error) {
 	}
 }
 
-// saw records a look, unless there was no answer.
+// saw records a read, unless it got no reply.
 func (w *worker) saw(op history.Op, n int64, err error) {
 	switch {
 	case err == nil:
@@ -184,7 +181,7 @@ func unanswered(err error) bool {
 		errors.Is(err, context.DeadlineExceeded)
 }
 
-// requireTelling fails for a history in which too little happened.
+// requireTelling fails if too little happened for the history to be meaningful.
 func requireTelling(t *testing.T, h *record, c history.Call) {
 	t.Helper()
 	done, refused, open := h.count(c, history.Done), h.count(c, history.Refused), h.count(c, history.Unknown)

@@ -15,8 +15,7 @@ import (
 	"github.com/holdfast-go/holdfast/integration/internal/history"
 )
 
-// record is what was asked and answered. Its methods may be called from any
-// goroutine.
+// record collects calls and their results. It is safe for concurrent use.
 type record struct {
 	kind history.Kind
 	mu   sync.Mutex
@@ -30,7 +29,7 @@ func (h *record) size() int {
 	return len(h.ops)
 }
 
-// add records a call that has come to its end.
+// add records a completed call.
 func (h *record) add(op history.Op, o history.Outcome) {
 	op.End, op.Outcome, op.Kind = history.Now(), o, h.kind
 	h.mu.Lock()
@@ -49,7 +48,7 @@ func (h *record) count(c history.Call, o history.Outcome) (n int) {
 	return n
 }
 
-// searchLimit bounds the search for an order. One that is over fails the test.
+// searchLimit bounds the search for an order. A search that times out fails the test.
 const searchLimit = 2 * time.Minute
 
 func (h *record) model(t *testing.T) porcupine.Model {
@@ -59,7 +58,7 @@ func (h *record) model(t *testing.T) porcupine.Model {
 	return m
 }
 
-// check searches the order that explains the history.
+// check searches for an order that explains the history.
 func (h *record) check(t *testing.T) {
 	t.Helper()
 	began, m := time.Now(), h.model(t)
@@ -73,10 +72,10 @@ func (h *record) check(t *testing.T) {
 	require.Equal(t, porcupine.Ok, result, "no order explains the answers, or none was found in time; go test -artifacts keeps %s", picture)
 }
 
-// names are those that were used.
+// names returns the names that were used.
 func (h *record) names() []string { return slices.Sorted(maps.Keys(h.byName())) }
 
-// byName splits a history: names have nothing to do with each other.
+// byName partitions a history by name. Names are independent.
 func (h *record) byName() map[string][]history.Op {
 	parts := make(map[string][]history.Op)
 	for _, op := range h.ops {
@@ -85,9 +84,8 @@ func (h *record) byName() map[string][]history.Op {
 	return parts
 }
 
-// rejectWithout makes sure that the check of this history can fail: without some
-// call it makes no sense. It looks first at the names with the fewest open calls: to
-// find no order means to have tried all.
+// rejectWithout verifies that the check can fail: removing some call must make the history invalid. It starts with the
+// names that have the fewest open calls, because a rejection requires trying every order.
 func (h *record) rejectWithout(t *testing.T, c history.Call) {
 	t.Helper()
 	open := func(ops []history.Op) (n int) {

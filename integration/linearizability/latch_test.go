@@ -18,7 +18,7 @@ func TestLatch(t *testing.T) {
 	h.rejectWithout(t, history.Set)
 }
 
-// useLatch sets it, counts down, waits, or looks.
+// useLatch sets a latch, counts it down, waits for it, or reads it.
 func (w *worker) useLatch() {
 	name, ctx := w.name(), context.Background()
 	l := w.client.Latch(name)

@@ -22,7 +22,7 @@ func TestLock(t *testing.T) {
 	h.rejectWithout(t, history.Release)
 }
 
-// Tokens rise with each holder, also where calls without an answer took some.
+// Tokens increase with each holder, even when calls without a reply consumed some.
 func TestFencedLock(t *testing.T) {
 	last := connect(t)
 	h := run(t, history.Fenced, (*worker).useFencedLock)
@@ -33,7 +33,7 @@ func TestFencedLock(t *testing.T) {
 	h.rejectWithout(t, history.Release)
 }
 
-// takeAll takes each lock once more: a hold that was left would show.
+// takeAll acquires each lock once more, to detect leaked holds.
 func (h *record) takeAll(t *testing.T, make func(name string) rlock.Locker) {
 	t.Helper()
 	ctx := holdfast.WithOwnerID(t.Context(), "last")
@@ -46,7 +46,7 @@ func (h *record) takeAll(t *testing.T, make func(name string) rlock.Locker) {
 	}
 }
 
-// useLock takes a lock, perhaps more than once, and gives it back.
+// useLock acquires a lock, possibly more than once, and releases it.
 func (w *worker) useLock() {
 	name := w.name()
 	l := w.client.Lock(name)
@@ -77,8 +77,7 @@ var (
 	read  = mode{history.Read, history.ReadEnd, history.ReadCount}
 )
 
-// hold takes any kind of lock for ctx's owner, perhaps more than once, and looks
-// at it.
+// hold acquires any kind of lock for ctx's owner, possibly more than once, and queries it.
 func (w *worker) hold(ctx context.Context, l rlock.Locker, m mode, depth int) {
 	owner, _ := holdfast.OwnerID(ctx)
 	w.holding(ctx, l, m, func() {
@@ -94,7 +93,7 @@ func (w *worker) hold(ctx context.Context, l rlock.Locker, m mode, depth int) {
 	})
 }
 
-// holding does something with a lock held, if it gets it.
+// holding acquires a lock and, if that succeeds, runs a function under it.
 func (w *worker) holding(ctx context.Context, l rlock.Locker, m mode, do func()) {
 	owner, _ := holdfast.OwnerID(ctx)
 	op := begin(history.Op{Name: l.Name(), Call: m.take, Owner: owner})
@@ -110,7 +109,7 @@ func (w *worker) holding(ctx context.Context, l rlock.Locker, m mode, do func())
 	w.gave(op, hold.Unlock(context.Background()))
 }
 
-// take asks in one of the ways to ask.
+// take acquires in a random way.
 func (w *worker) take(ctx context.Context, l rlock.Locker) (*rlock.Hold, error) {
 	if w.chance(0.15) {
 		ctx, cancel := w.impatient(ctx)

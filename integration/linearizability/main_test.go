@@ -1,14 +1,11 @@
-// Package linearizability records what concurrent callers ask and are answered,
-// over links that lose replies, and checks that one order of the calls explains
-// all answers: each call at one moment between its begin and its end, on an object
-// that does one thing at a time. The search is that of
-// github.com/anishathalye/porcupine.
+// Package linearizability records concurrent calls over links that lose replies, and checks that the history is
+// linearizable: some order of the calls, each taking effect at one instant between its start and its end, explains all
+// results. It uses github.com/anishathalye/porcupine for the search.
 //
-// A call that ended without an answer is left open: it may take effect at any
-// later time, or never. One that was to take something is followed by its undoing,
-// which is open too. The models, and the proof that each can reject, are those of
-// package history. A refusal is always right: a lock that is free may refuse,
-// when a hold is handed on for example, but none may be granted that is taken.
+// A call without a reply stays open: it may take effect at any later time, or never. An open acquisition is followed
+// by an undo, which is also open. The models, and the tests that each can reject a history, are in package history. A
+// busy result is always legal, because a free lock may report busy, for example during a local handoff. Granting a
+// held lock never is.
 package linearizability
 
 import (

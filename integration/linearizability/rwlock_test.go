@@ -16,7 +16,7 @@ func TestRWLock(t *testing.T) {
 	requireTelling(t, h, history.Acquire)
 	requireTelling(t, h, history.Read)
 	nothingHeld(t)
-	redistest.Eventually(t, settles/5, func() bool { // they end by themselves, too, but later
+	redistest.Eventually(t, settles/5, func() bool { // they would also expire, but later
 		left, err := server.Client(t).Keys(t.Context(), "{"+t.Name()+"-*").Result()
 		return err == nil && len(left) == 0
 	}, "nobody has a place in line")
@@ -26,8 +26,7 @@ func TestRWLock(t *testing.T) {
 	h.rejectWithout(t, history.ReadEnd)
 }
 
-// useRWLock reads, writes, reads while it writes and stays to read, or tries to
-// write while it reads, which is refused.
+// useRWLock reads, writes, downgrades, or attempts an upgrade, which is rejected.
 func (w *worker) useRWLock() {
 	l := w.client.RWLock(w.name())
 	ctx := holdfast.WithOwner(context.Background())

@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-go/holdfast/rsemaphore"
 )
 
-// enough permits that several are in at a time, and too few for all.
+// enough is a number of permits that allows several holders, but not all.
 const enough = 4
 
 func TestSemaphore(t *testing.T) {
@@ -24,7 +24,7 @@ func TestSemaphore(t *testing.T) {
 		set, err := direct.Semaphore(name).Exists(t.Context())
 		require.NoError(t, err)
 		if !set {
-			continue // all who tried to set it left without an answer
+			continue // no attempt to set it got a reply
 		}
 		eventually(t, "no permit is lost", func(rdb *redis.Client) (bool, error) {
 			n, err := rdb.Get(t.Context(), name).Int()
@@ -38,7 +38,7 @@ func TestSemaphore(t *testing.T) {
 	h.rejectWithout(t, history.Release)
 }
 
-// useSemaphore sets permits, takes some and gives them back, perhaps in parts.
+// useSemaphore sets permits, acquires some and releases them, possibly in parts.
 func (w *worker) useSemaphore() {
 	name, ctx := w.name(), context.Background()
 	s := w.client.Semaphore(name)
@@ -71,7 +71,7 @@ func (w *worker) useSemaphore() {
 	w.gave(op, s.Release(ctx, n))
 }
 
-// permits asks for n in one of the ways to ask.
+// permits acquires n permits in a random way.
 func (w *worker) permits(ctx context.Context, s *rsemaphore.Semaphore, n int64) error {
 	if w.chance(0.15) {
 		ctx, cancel := w.impatient(ctx)

@@ -15,9 +15,9 @@ import (
 
 const (
 	closeLimit = 2 * time.Second
-	// grace is how long a call that ends with Close may take until it has returned.
+	// grace is how long a call that Close interrupts may take to return.
 	grace = 100 * time.Millisecond
-	// inFlight is how long calls have been waiting for an answer when their client is closed.
+	// inFlight is how long calls have been waiting for a reply when their client is closed.
 	inFlight = 500 * time.Millisecond
 )
 
@@ -37,8 +37,7 @@ func clients(t *testing.T, l *wire.Link) map[string]*holdfast.Client {
 	return map[string]*holdfast.Client{"New": c, "Open": opened(t, l)}
 }
 
-// Close returns in time when packets vanish, also with holds and with calls in flight,
-// and no call is left behind it.
+// Close returns in time while packets are dropped, even with holds and calls in flight. No call outlives it.
 func TestLimitsOfClose(t *testing.T) {
 	t.Parallel()
 	l := newLink(t)
@@ -89,7 +88,7 @@ func closeInTime(t *testing.T, how string, c *holdfast.Client) (closed time.Time
 	return closed
 }
 
-// endless are calls of a client, which holds h, that have no answer before it is closed.
+// endless returns calls that get no reply before their client, which holds h, is closed.
 func endless(c *holdfast.Client, h *holdfast.Hold) []namedCall {
 	name := h.Name()
 	return []namedCall{
@@ -111,7 +110,7 @@ type namedCall struct {
 	call func(context.Context)
 }
 
-// Shutdown returns soon after its context has ended, and names what it couldn't give back.
+// Shutdown returns soon after its context is done, and lists what it could not release.
 func TestLimitsOfShutdown(t *testing.T) {
 	t.Parallel()
 	l := newLink(t)

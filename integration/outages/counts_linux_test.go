@@ -12,12 +12,11 @@ import (
 const (
 	// plenty is a number that doesn't run out.
 	plenty = 1_000_000
-	// inBackground is how long what goes on in the background may take once the link works.
+	// inBackground is how long background work may take after the link has recovered.
 	inBackground = 30 * time.Second
 )
 
-// countTrials are all calls that change a number: once, and, if they take or give one,
-// again and again.
+// countTrials covers all calls that change a number: each once, and repeatedly if it acquires or releases one permit.
 func countTrials() (trials []trial) {
 	for _, ch := range changes {
 		trials = append(trials, both(ch.name, "", func(s *scene) { once(s, ch) })...)
@@ -28,7 +27,7 @@ func countTrials() (trials []trial) {
 	return trials
 }
 
-// once has an outage meet a call. Its answer has to be true of what happened.
+// once interrupts one call with an outage. The call's result must match what happened.
 func once(s *scene, ch change) {
 	ctx := context.Background()
 	if !s.set(ch, ch.from) {
@@ -65,7 +64,7 @@ func once(s *scene, ch change) {
 	})
 }
 
-// often calls without a pause to speak of, before, during and after the outage.
+// often calls almost continuously before, during and after the outage.
 func often(s *scene, ch change) {
 	ctx, cancel := until(context.Background(), s.quiet)
 	defer cancel()
@@ -88,13 +87,12 @@ func often(s *scene, ch change) {
 	s.expect(ch, plenty+step*done, plenty+step*(done+unknown), nil)
 }
 
-// set has somebody else, whose link works, make the number n.
+// set sets the number to n through a client whose link works.
 func (s *scene) set(ch change, n int64) bool {
 	return s.answered(func(ctx context.Context) error { return ch.of.set(ctx, s.theirs, s.name, n) })
 }
 
-// answered calls what somebody else does over a link that works. On a busy machine the
-// answer may come too late: then it is done once more.
+// answered makes a call over the working link. It retries a call that times out, as one may on a busy machine.
 func (s *scene) answered(call func(context.Context) error) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), inBackground)
 	defer cancel()
@@ -108,8 +106,7 @@ func (s *scene) answered(call func(context.Context) error) bool {
 	return err == nil
 }
 
-// expect looks whether a number lies between two others, at the latest when what goes on
-// in the background has ended.
+// expect checks that a number is within a range, at the latest once background work has finished.
 func (s *scene) expect(ch change, a, b int64, answer error) {
 	ctx, cancel := context.WithTimeout(context.Background(), inBackground)
 	defer cancel()

@@ -1,13 +1,11 @@
-// Package outages has tests behind links on which packets really vanish, and come late
-// (see package wire): how long calls last meanwhile, and that nobody is harmed when the
-// link is back. They need Linux, wait for minutes, and run where HOLDFAST_OUTAGES says how
-// many outages there are. scripts/outages.sh does all that; it takes flags, too:
+// Package outages tests clients behind links that really drop and delay packets (see package wire). It checks how long
+// calls take during an outage, and that delayed commands do no harm afterwards. The tests need Linux, take minutes,
+// and run only if HOLDFAST_OUTAGES gives the number of outages. scripts/outages.sh sets that up and accepts flags:
 //
 //	scripts/outages.sh -run TestLimits
 //	scripts/outages.sh -run TestOutages -trials '^lock: unlock' -times 10 -lasts 40s -lease 30s
 //
-// A trial (report) is a call of one client that an outage (outage) meets, and what comes
-// of it. Names that one alone may have are rooms (room): guests of both sides of the link
-// want to be in, and whoever frees a name too late lets a second one in. Numbers
-// (numbers) are looked at from the side that works.
+// A trial is one call that an outage interrupts, and its consequences. For exclusive primitives, contenders on both
+// sides of the link compete for a name, and an exclusion check detects a delayed release that admits a second holder.
+// Counters are read over the working link.
 package outages

@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-go/holdfast/rsemaphore"
 )
 
-// held is what one alone can have: a hold, or the only permit of a semaphore.
+// held is an exclusive grant: a hold, or the only permit of a semaphore.
 type held interface {
 	Context() context.Context
 	Unlock(ctx context.Context) error
@@ -18,22 +18,22 @@ type held interface {
 	ExpiresAt() time.Time
 }
 
-// door is a name as one client gets in.
+// door is one client's way to acquire a name.
 type door struct {
-	shared bool // with others who come in by such a door
+	shared bool // its holders don't exclude each other
 	lock   func(ctx context.Context) (held, error)
 	try    func(ctx context.Context) (held, error)
 	resume func(ctx context.Context, handle string) (held, error)
-	// What only locks can do; nil for permits.
+	// Operations that only locks have; nil for permits.
 	locker rlock.Locker
 }
 
-// kind is a way to keep others out.
+// kind is a primitive used for mutual exclusion.
 type kind struct {
 	name string
-	// mine is the door of those whom the outage meets, theirs that of the others.
+	// mine is for the clients that the outage cuts off, and theirs for the others.
 	mine, theirs func(c *holdfast.Client, name string) door
-	// build makes the name what it is; nil where nothing has to be done.
+	// build sets up the name. It is nil if no setup is needed.
 	build func(ctx context.Context, c *holdfast.Client, name string) error
 }
 
@@ -76,7 +76,7 @@ func doorOf(c *holdfast.Client, l rlock.Locker) door {
 	}
 }
 
-// orNone is no hold after an error, instead of an interface with a nil pointer in it.
+// orNone returns a nil interface after an error, instead of one that holds a nil pointer.
 func orNone(h *rlock.Hold, err error) (held, error) {
 	if err != nil {
 		return nil, err

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-go/holdfast"
 )
 
-// pretended is a hold that no server knows of.
+// pretended is a fake hold that no server knows of.
 type pretended struct {
 	ctx  context.Context
 	end  context.CancelCauseFunc
@@ -32,7 +32,7 @@ func (p *pretended) Unlock(context.Context) error {
 	return nil
 }
 
-// judged is what a room finds.
+// judged returns what an exclusion check finds.
 func judged(look func(*room)) map[fault]bool {
 	r := &report{}
 	v := r.begin(trial{what: "judged"})

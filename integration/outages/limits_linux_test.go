@@ -18,14 +18,14 @@ const (
 	commandTimeout = 3 * time.Second // the default of WithCommandTimeout
 	// slack is what a busy machine may add.
 	slack = time.Second
-	// patience is how long a call is waited for that takes too long.
+	// patience is how long to wait for a call that exceeds its limit.
 	patience = time.Minute
 )
 
-// call is one that doesn't wait for anybody.
+// call is a call that doesn't wait for other holders.
 type call struct {
 	name string
-	// prepare does what comes before, while the link works, and returns the call.
+	// prepare does the setup while the link works, and returns the call.
 	prepare func(ctx context.Context, c *holdfast.Client, name string) (func(context.Context) error, error)
 }
 
@@ -104,14 +104,14 @@ var calls = []call{
 	})},
 }
 
-// free is a call that needs nothing before.
+// free is a call that needs no setup.
 func free(f func(context.Context, *holdfast.Client, string) error) func(context.Context, *holdfast.Client, string) (func(context.Context) error, error) {
 	return func(_ context.Context, c *holdfast.Client, name string) (func(context.Context) error, error) {
 		return func(ctx context.Context) error { return f(ctx, c, name) }, nil
 	}
 }
 
-// holding is a call of somebody who holds the lock.
+// holding is a call that needs the lock to be held.
 func holding(f func(context.Context, *holdfast.Client, *holdfast.Hold) error) func(context.Context, *holdfast.Client, string) (func(context.Context) error, error) {
 	return func(ctx context.Context, c *holdfast.Client, name string) (func(context.Context) error, error) {
 		h, err := c.Lock(name).Lock(ctx)
@@ -119,8 +119,8 @@ func holding(f func(context.Context, *holdfast.Client, *holdfast.Hold) error) fu
 	}
 }
 
-// A call that doesn't wait returns within the command timeout when packets vanish,
-// with a context that never ends, whether it finds a connection or has to dial.
+// While packets are dropped, a non-waiting call returns within the command timeout, even if its context has no
+// deadline. That holds whether it has a connection or must dial.
 func TestLimitsOfCalls(t *testing.T) {
 	t.Parallel()
 	l := newLink(t)
@@ -160,7 +160,7 @@ func TestLimitsOfCalls(t *testing.T) {
 	allReturn(t, l, &wg)
 }
 
-// allReturn waits for calls; if they hang, the link is mended, so that they end some time.
+// allReturn waits for calls. If they hang, it restores the link so that they can finish.
 func allReturn(t *testing.T, l *wire.Link, calls *sync.WaitGroup) {
 	t.Helper()
 	done := make(chan struct{})

@@ -10,23 +10,23 @@ import (
 	"github.com/holdfast-go/holdfast"
 )
 
-// margin is how long after a call has ended without an answer what it sent may still run.
+// margin is how long a command may still run after its call returned without a reply.
 const margin = 2 * time.Second
 
-// operation is what an outage interrupts of somebody's work with a lock.
+// operation is the lock operation that an outage interrupts.
 type operation struct {
 	name string
-	// holds is how often the caller is in when the outage begins.
+	// holds is the caller's hold count when the outage starts.
 	holds int
-	// act is the call that meets the outage. It returns what it took besides.
+	// act is the interrupted call. It returns any additional hold that it acquired.
 	act func(w *work) (held, error)
-	// again is called when the link is back, with what act left unfinished.
+	// again finishes what act left undone, after the link has recovered.
 	again func(w *work) (held, error)
-	// lockOnly: permits don't have it.
+	// lockOnly marks operations that permits lack.
 	lockOnly bool
 }
 
-// work is that of the caller whom an outage interrupts.
+// work is the state of the interrupted caller.
 type work struct {
 	*scene
 	door
@@ -62,7 +62,7 @@ var operations = []operation{
 	}},
 }
 
-// takeUp resumes what is detached, if anything is.
+// takeUp resumes the detached hold, if there is one.
 func (w *work) takeUp() (held, error) {
 	if w.handle == "" {
 		return nil, nil
@@ -74,12 +74,11 @@ func (w *work) takeUp() (held, error) {
 	return h, err
 }
 
-// lockTrials are all combinations of kinds, operations and owners, and of who has the
-// name when late commands come.
+// lockTrials covers all combinations of kind, operation, owner, and who holds the name when delayed commands arrive.
 func lockTrials() (trials []trial) {
 	for _, k := range kinds {
 		owners := map[string]context.Context{"": context.Background()}
-		if k.name != "permit" { // they know no owners
+		if k.name != "permit" { // permits have no owners
 			owners[", explicit owner"] = holdfast.WithOwnerID(context.Background(), "7")
 		}
 		for _, op := range operations {
@@ -100,9 +99,9 @@ func lockTrials() (trials []trial) {
 	return trials
 }
 
-// interrupt has an outage meet an operation. Its caller goes on as programs do, and wants
-// the name again; so do others. One of them stays inside until nothing can come late any
-// more, the others wait for the name all the time: whoever frees it lets them in.
+// interrupt interrupts an operation with an outage. Its caller then competes for the name again, as do others. One of
+// them holds it until no delayed command can arrive any more. The rest keep waiting, so a wrong release would admit a
+// second holder.
 func interrupt(s *scene, k kind, op operation, owner context.Context, stays bool) {
 	w := &work{scene: s, door: k.mine(s.mine, s.name), ctx: owner}
 	if err := w.prepare(k, op); err != nil {
@@ -121,7 +120,7 @@ func interrupt(s *scene, k kind, op operation, owner context.Context, stays bool
 	r.isFree(k.theirs(s.theirs, s.name))
 }
 
-// prepare takes what the caller has when the outage begins.
+// prepare acquires what the caller holds when the outage starts.
 func (w *work) prepare(k kind, op operation) error {
 	ctx := w.ctx
 	if k.build != nil {
@@ -144,7 +143,7 @@ func (w *work) prepare(k kind, op operation) error {
 	return err
 }
 
-// meet does what the outage interrupts, and leaves.
+// meet runs the interrupted operation, and then releases.
 func (w *work) meet(op operation) {
 	w.take(op.act)
 	if op.again != nil {
@@ -164,8 +163,8 @@ func (w *work) take(f func(*work) (held, error)) {
 	}
 }
 
-// force has an outage meet a ForceUnlock. Once that has ended without an answer it opens
-// nothing any more: neither the hold that it saw, nor the next one.
+// force interrupts a ForceUnlock with an outage. Once the call has returned without a reply, it must release neither
+// the hold that it saw nor the next one.
 func force(s *scene, k kind) {
 	theirs := k.theirs(s.theirs, s.name)
 	seen, err := theirs.lock(context.Background())
@@ -184,7 +183,7 @@ func force(s *scene, k kind) {
 	if held, err := theirs.locker.IsHeld(seen.Context()); unanswered && held && err == nil {
 		all.Go(func() { r.receive(holder, seen) })
 	} else {
-		_ = seen.Unlock(context.Background()) // it was opened in time
+		_ = seen.Unlock(context.Background()) // ForceUnlock ran in time
 		all.Go(func() { r.use(holder) })
 	}
 	all.Go(func() { r.use(guest{who: "a waiter", door: theirs}) })
@@ -192,7 +191,7 @@ func force(s *scene, k kind) {
 	r.isFree(theirs)
 }
 
-// crowd has goroutines of both clients come and go all the time, whatever happens.
+// crowd has goroutines of both clients acquire and release continuously.
 func crowd(s *scene, k kind) {
 	if k.build != nil {
 		if !s.answered(func(ctx context.Context) error { return k.build(ctx, s.theirs, s.name) }) {

@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast-go/holdfast/integration/internal/wire"
 )
 
-// runEnv has the tests run, which wait for minutes.
+// runEnv enables the tests, which take minutes.
 const runEnv = "HOLDFAST_OUTAGES"
 
 // server and the links to it are shared by the tests.
@@ -28,7 +28,7 @@ func TestMain(m *testing.M) {
 		return
 	}
 	wire.Enter()
-	redis.SetLogger(silent{}) // it tells of every connection that breaks
+	redis.SetLogger(silent{}) // it logs every broken connection
 	os.Exit(run(m))
 }
 
@@ -50,8 +50,8 @@ func run(m *testing.M) int {
 	return code
 }
 
-// left waits until no goroutine of a client is left. One of go-redis that dials goes
-// on after its client was closed, for as long as an attempt may take.
+// left waits for the goroutines of all clients to exit. A go-redis dial continues after its client is closed, for up
+// to one attempt.
 func left() error {
 	const dialTimeout = 5 * time.Second
 	over := time.Now().Add(2 * dialTimeout)
@@ -66,7 +66,7 @@ type silent struct{}
 
 func (silent) Printf(context.Context, string, ...any) {}
 
-// newLink lays a link that the end of the test mends.
+// newLink creates a link that is restored when the test ends.
 func newLink(t *testing.T) *wire.Link {
 	t.Helper()
 	l, err := server.Link()
@@ -75,8 +75,7 @@ func newLink(t *testing.T) *wire.Link {
 	return l
 }
 
-// plain makes a client on a go-redis client with its default options, the usual case.
-// The end of the test closes both.
+// plain makes a client on a go-redis client with default options. Both are closed with the test.
 func plain(t *testing.T, l *wire.Link, opts ...holdfast.Option) (*holdfast.Client, *redis.Client) {
 	t.Helper()
 	rdb := redis.NewClient(&redis.Options{Addr: l.Addr()})

@@ -9,9 +9,9 @@ import (
 	"github.com/holdfast-go/holdfast/rlimiter"
 )
 
-// number is one that clients share.
+// number is a counter that clients share.
 type number struct {
-	// set makes it n, whatever it was; look reads it.
+	// set overwrites it with n, and look reads it.
 	set  func(ctx context.Context, c *holdfast.Client, name string, n int64) error
 	look func(ctx context.Context, c *holdfast.Client, name string) (int64, error)
 }
@@ -70,19 +70,19 @@ func setRate(ctx context.Context, c *holdfast.Client, name string, n int64) erro
 	return c.RateLimiter(name).SetRate(ctx, rlimiter.Overall, n, time.Hour)
 }
 
-// fate is what may become of a call that ended with an error.
+// fate is the possible effect of a call that returned an error.
 type fate int
 
 const (
-	// ends: it ran within the command timeout, or never does.
+	// ends means that it ran within the command timeout, or never runs.
 	ends fate = iota
-	// undone: it took nothing, or gives it back in the background.
+	// undone means that it acquired nothing, or releases it in the background.
 	undone
-	// goesOn in the background, and is carried out once at most.
+	// goesOn means that it continues in the background, and runs at most once.
 	goesOn
 )
 
-// change is a call that an outage meets. It makes one number of another, once.
+// change is a call that an outage interrupts. It changes a counter from one value to another, once.
 type change struct {
 	name     string
 	of       number
@@ -157,7 +157,7 @@ func acquireGrant(ctx context.Context, c *holdfast.Client, name string) error {
 	return c.RateLimiter(name).Acquire(ctx, 1)
 }
 
-// givenUp is a call whose context ends after a second.
+// givenUp is a call whose context times out after a second.
 func givenUp(f func(context.Context, *holdfast.Client, string) error) func(context.Context, *holdfast.Client, string) error {
 	return func(ctx context.Context, c *holdfast.Client, name string) error {
 		ctx, cancel := context.WithTimeout(ctx, time.Second)

@@ -12,46 +12,44 @@ import (
 )
 
 const (
-	// clientsShare is how many trials have one client: it has connections for all of them.
+	// clientsShare is how many trials share one client, which has connections for all of them.
 	clientsShare = 8
-	// warm is how many connections a client has when the outage begins. Those that the
-	// first commands don't take carry further copies of them.
+	// warm is how many connections a client has when the outage starts. Those that the first commands don't use carry
+	// their retries.
 	warm = clientsShare + clientsShare/2
-	// halfBroken is how long commands still arrive after answers are lost.
+	// halfBroken is how long commands still arrive once replies are being dropped.
 	halfBroken = 200 * time.Millisecond
-	// settled is how long the last commands that came late may take to show.
+	// settled is how long the last delayed commands may take to have a visible effect.
 	settled = time.Second
-	// lookEvery is how often a state is looked at that sends no event.
+	// lookEvery is the polling interval for state that has no notification.
 	lookEvery = 100 * time.Millisecond
-	// askEvery is how often the kernel is asked what it has still to send: it tells of
-	// all connections.
+	// askEvery is the polling interval for the kernel's send queues. Each read covers all connections.
 	askEvery = 500 * time.Millisecond
 	// theirLease is that of the clients that aren't cut off.
 	theirLease = 10 * time.Second
 )
 
-// path leads to the server, breaks, and delivers late what was sent meanwhile.
+// path is a route to the server that can break, and later delivers what was sent meanwhile.
 type path interface {
 	Addr() string
-	// LoseAnswers lets commands through, and nothing back.
+	// LoseAnswers lets commands through and drops replies.
 	LoseAnswers() error
 	Break() error
 	Mend() error
-	// Unsent is how much may still come late.
+	// Unsent returns how much may still arrive late.
 	Unsent() (int, error)
 }
 
-// outage is one interruption of a path, and those that it meets. The channels are
-// closed one after the other.
+// outage is one interruption of a path, and the trials that it affects. The channels are closed in order.
 type outage struct {
 	path   path
 	lasts  time.Duration
 	steady string // the server's address for those who aren't cut off
 
-	silent chan struct{} // answers are lost
+	silent chan struct{} // replies are dropped
 	broken chan struct{} // commands, too
 	mended chan struct{}
-	quiet  chan struct{} // nothing that was sent before can come any more
+	quiet  chan struct{} // no delayed command can arrive any more
 }
 
 func newOutage(p path, steady string, lasts time.Duration) *outage {
@@ -61,8 +59,7 @@ func newOutage(p path, steady string, lasts time.Duration) *outage {
 	}
 }
 
-// scene is where one trial happens: a name of its own, a client that the outage cuts
-// off, and one that it doesn't.
+// scene is the environment of one trial: its own name, a client that the outage cuts off, and one that it doesn't.
 type scene struct {
 	*outage
 	*verdict
@@ -73,7 +70,7 @@ type scene struct {
 	ready        func()
 }
 
-// begins returns at the moment when the trial's command is to meet the outage.
+// begins blocks until the trial should send its command into the outage.
 func (s *scene) begins() {
 	s.ready()
 	if s.answerLost {
@@ -83,7 +80,7 @@ func (s *scene) begins() {
 	}
 }
 
-// until is ctx up to a moment of the outage.
+// until returns a context that is canceled at a phase of the outage.
 func until(ctx context.Context, moment <-chan struct{}) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	go func() {
@@ -96,7 +93,7 @@ func until(ctx context.Context, moment <-chan struct{}) (context.Context, contex
 	return ctx, cancel
 }
 
-// over reports whether a moment of the outage has passed.
+// over reports whether the outage has reached a phase.
 func over(moment <-chan struct{}) bool {
 	select {
 	case <-moment:
@@ -106,16 +103,15 @@ func over(moment <-chan struct{}) bool {
 	}
 }
 
-// preparing has places for those outages whose trials are being prepared: hundreds that
-// make their connections at the same moment would keep each other from it.
+// preparing limits how many outages prepare their trials concurrently. Hundreds of simultaneous dials would time out.
 var preparing = make(chan struct{}, 2)
 
-// meet has trials meet the outage, and returns when all of them are over.
+// meet runs trials through the outage and waits for them.
 func (o *outage) meet(id string, trials []trial, leases []time.Duration, report *report) error {
 	preparing <- struct{}{}
 	prepared := sync.OnceFunc(func() { <-preparing })
 	defer prepared()
-	// One client for all of them, but a trial doesn't wait for the connections of others.
+	// All trials share one client, with enough connections that none waits for another.
 	theirs, leave, err := client(&redis.Options{Addr: o.steady, PoolSize: max(len(trials), warm)}, 0, holdfast.WithLease(theirLease))
 	if err != nil {
 		return err
@@ -154,7 +150,7 @@ func (o *outage) meet(id string, trials []trial, leases []time.Duration, report 
 	return err
 }
 
-// happen makes the outage, and waits until everything that it delayed has come.
+// happen runs the outage, and waits until all delayed commands have arrived.
 func (o *outage) happen() error {
 	defer close(o.quiet)
 	var failed error
@@ -177,8 +173,7 @@ func (o *outage) happen() error {
 	return failed
 }
 
-// client makes a holdfast client on a plain go-redis client, which has some connections
-// already.
+// client makes a holdfast client on a default go-redis client with some open connections.
 func client(server *redis.Options, connections int, opts ...holdfast.Option) (c *holdfast.Client, leave func(), err error) {
 	rdb := redis.NewClient(server)
 	conns := make([]*redis.Conn, min(connections, rdb.Options().PoolSize))
@@ -193,7 +188,7 @@ func client(server *redis.Options, connections int, opts ...holdfast.Option) (c 
 	}
 	c, err = holdfast.New(rdb, opts...)
 	return c, func() {
-		_ = c.Close()   // what is left to expire is no error
+		_ = c.Close()   // holds that are left to expire are not an error
 		_ = rdb.Close() // connections that were broken
 	}, err
 }

@@ -25,18 +25,17 @@ var (
 )
 
 const (
-	// atOnce is how many outages happen at the same time: they wait more than they compute.
-	// Each has some 150 connections, and 40 trials that are busy with them.
+	// atOnce is how many outages run concurrently. They mostly wait. Each has about 150 connections and 40 trials.
 	atOnce = 30
-	// dealt is how many trials one of many outages meets.
+	// dealt is the number of trials per outage when there are several outages.
 	dealt = 40
-	// proxied: for so many outages there is one besides that a proxy makes.
+	// proxied is the number of real outages for each additional one that a proxy simulates.
 	proxied = 4
 )
 
-// TestOutages has outages meet everything that clients do. Nobody is harmed: one holder
-// at a time, what is counted counts once, and what ended without an answer does nothing
-// later. HOLDFAST_OUTAGES says how many there are; a single one meets all trials.
+// TestOutages interrupts every client operation with outages. It checks that there is one holder at a time, that each
+// count applies once, and that a call that returned without a reply has no later effect. HOLDFAST_OUTAGES is the
+// number of outages. A single outage runs all trials.
 func TestOutages(t *testing.T) {
 	n, err := strconv.Atoi(os.Getenv(runEnv))
 	require.NoError(t, err, "%s is a number of outages", runEnv)
@@ -64,7 +63,7 @@ func TestOutages(t *testing.T) {
 	r.print(t, os.Stdout)
 }
 
-// chosen are the trials that the flags ask for.
+// chosen returns the trials that the flags select.
 func chosen(t *testing.T) (trials []trial) {
 	t.Helper()
 	choose, err := regexp.Compile(*only)
@@ -78,9 +77,8 @@ func chosen(t *testing.T) (trials []trial) {
 	return trials
 }
 
-// rehearse has trials of all kinds take a path that doesn't break. It shows that nothing
-// but outages does harm; and from then on the server has all scripts: one that it doesn't
-// know does nothing when it comes late.
+// rehearse runs all kinds of trials on a path that doesn't break. That shows that they pass without an outage. It also
+// loads all scripts, since a delayed call of an unknown script would do nothing.
 func rehearse(t *testing.T, trials []trial) {
 	t.Helper()
 	seen := map[string]bool{}
@@ -96,15 +94,15 @@ func rehearse(t *testing.T, trials []trial) {
 	require.False(t, t.Failed(), "without an outage")
 }
 
-// plan is an outage that is to come.
+// plan describes a scheduled outage.
 type plan struct {
 	trials []trial
 	lasts  time.Duration
-	// open makes the path that breaks, and what takes it away in the end.
+	// open returns the path and a function that removes it.
 	open func() (path, func(), error)
 }
 
-// planned are n real outages, and some that a proxy makes besides.
+// planned returns n real outages and some that a proxy simulates.
 func planned(n int, trials []trial) (plans []plan) {
 	d := &deck{all: trials}
 	real, byProxy := dealt, dealt
@@ -144,8 +142,7 @@ func (whole) Break() error         { return nil }
 func (whole) Mend() error          { return nil }
 func (whole) Unsent() (int, error) { return 0, nil }
 
-// length is how long something lasts, in seconds: so long if it is the only outage, else
-// by chance.
+// length returns a duration in seconds: fixed if there is only one outage, and otherwise random.
 func length(n, single, low, high int) time.Duration {
 	switch {
 	case *lasts > 0:
@@ -156,7 +153,7 @@ func length(n, single, low, high int) time.Duration {
 	return time.Duration(low)*time.Second + rand.N(time.Duration(high-low)*time.Second)
 }
 
-// leases are those of the clients, one after the other.
+// leases lists the leases that the clients use in turn.
 func leases() []time.Duration {
 	if *oneLease > 0 {
 		return []time.Duration{*oneLease}
@@ -164,7 +161,7 @@ func leases() []time.Duration {
 	return shuffled([]time.Duration{5 * time.Second, 10 * time.Second, 20 * time.Second, 30 * time.Second})
 }
 
-// deck deals all trials, then all of them again, in ever new orders.
+// deck deals all trials repeatedly, shuffled each time.
 type deck struct{ all, left []trial }
 
 func (d *deck) deal(n int) []trial {

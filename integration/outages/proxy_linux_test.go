@@ -7,16 +7,15 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
 )
 
-// lateProxy is a path on which scripts don't arrive for a while, and late afterwards,
-// between newer ones. Everything else passes: so a client goes on sending, over ever new
-// connections, where a real outage lets nothing out.
+// lateProxy is a path that holds scripts back and later delivers them among newer ones. Everything else passes, so a
+// client keeps sending on new connections, which a real outage would prevent.
 type lateProxy struct {
 	*faultproxy.Proxy
 	late time.Duration // how long after the end the last ones arrive
 
 	rules  []*faultproxy.Fault
-	lots   [3]chan struct{} // scripts come in so many lots: each one when its channel is closed
-	next   atomic.Int64     // the lot of the next script
+	lots   [3]chan struct{} // scripts are delivered in batches, each when its channel is closed
+	next   atomic.Int64     // the batch of the next script
 	toCome atomic.Int64     // lots
 }
 

@@ -14,19 +14,18 @@ import (
 	"github.com/holdfast-go/holdfast"
 )
 
-// trial is something that an outage meets.
+// trial is an operation that an outage interrupts.
 type trial struct {
 	what    string // its row in the report
 	variant string
 	run     func(*scene)
-	// answerLost: the command that meets the outage runs, and its answer is lost.
-	// Otherwise the command itself is.
+	// answerLost means that the command runs and its reply is lost. Otherwise the command is lost.
 	answerLost bool
 }
 
 func (tr trial) String() string { return tr.what + tr.variant }
 
-// both are the trials of a call: the outage takes its command, or the answer.
+// both returns the two trials of a call: one loses the command, the other the reply.
 func both(what, variant string, run func(*scene)) []trial {
 	return []trial{
 		{what: what, variant: variant + ", command lost", run: run},
@@ -34,7 +33,7 @@ func both(what, variant string, run func(*scene)) []trial {
 	}
 }
 
-// fault is a way in which a promise is broken.
+// fault is a way to break a guarantee.
 type fault string
 
 const (
@@ -49,16 +48,16 @@ const (
 // faults in the order in which they are shown.
 var faults = []fault{twoHolders, lost, shut, miscounted, ranLate, failed}
 
-// report is what all trials found. Its methods may be called from any goroutine.
+// report collects the findings of all trials. It is safe for concurrent use.
 type report struct {
 	mu   sync.Mutex
 	rows map[string]*row
 }
 
-// row is about the trials of one kind.
+// row summarizes the trials of one kind.
 type row struct {
 	trials int
-	// unknown is how many calls ended without an answer, which shows that outages met them.
+	// unknown counts the calls without a reply, which shows that the outages hit them.
 	unknown int
 	found   map[fault][]string
 }
@@ -84,7 +83,7 @@ type verdict struct {
 	seen   map[fault]bool // guarded by report.mu
 }
 
-// violated notes a fault; each counts once a trial.
+// violated records a fault, at most once per trial.
 func (v *verdict) violated(f fault, format string, args ...any) {
 	v.report.mu.Lock()
 	defer v.report.mu.Unlock()
@@ -94,8 +93,7 @@ func (v *verdict) violated(f fault, format string, args ...any) {
 	}
 }
 
-// unanswered reports whether err says that nobody knows what became of a call, and
-// counts it.
+// unanswered reports whether err means that the outcome of a call is unknown, and counts it if so.
 func (v *verdict) unanswered(err error) bool {
 	if !errors.Is(err, holdfast.ErrUncertain) {
 		return false
@@ -106,7 +104,7 @@ func (v *verdict) unanswered(err error) bool {
 	return true
 }
 
-// print writes a table, and has the test fail for each kind of fault.
+// print writes a table and fails the test for each kind of fault.
 func (r *report) print(t *testing.T, out io.Writer) {
 	t.Helper()
 	r.mu.Lock()

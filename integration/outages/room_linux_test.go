@@ -10,38 +10,38 @@ import (
 )
 
 const (
-	// away is how long a guest who has been in stays away, so that others get in.
+	// away is how long a contender pauses after a release, so that others can acquire.
 	away = 500 * time.Millisecond
-	// short is a restless guest's stay, and its absence.
+	// short is the hold time and the pause of a restless contender.
 	short = 20 * time.Millisecond
-	// prompt is how long what happens at once may take on a busy machine.
+	// prompt is how long an immediate event may take on a busy machine.
 	prompt = 10 * time.Second
 )
 
-// room is a name, and who is in: one alone may be.
+// room tracks the holders of a name, and checks that there is only one.
 type room struct {
 	*scene
 	mu     sync.Mutex
 	inside map[string]presence
 }
 
-// presence is one hold of a guest.
+// presence is one hold of a contender.
 type presence struct {
 	held
 	shared bool
 }
 
-// guest is somebody who wants to be in.
+// guest is a caller that competes for the name.
 type guest struct {
 	who string
 	door
 	owner context.Context // nil: a fresh one for each hold
-	// stays: once in, until nothing can come late any more. Others leave at once, and
-	// come again; the restless ones soon.
+	// stays means that it holds until no delayed command can arrive any more. Others release at once and acquire
+	// again, the restless ones after a shorter pause.
 	stays, restless bool
 }
 
-// use has a guest come in and go until the outage is over.
+// use has a contender acquire and release until the outage has ended.
 func (r *room) use(g guest) {
 	if g.owner == nil {
 		g.owner = context.Background()
@@ -65,7 +65,7 @@ func (r *room) use(g guest) {
 	}
 }
 
-// receive has a guest be in with a hold, and leave.
+// receive records a contender's hold, and releases it.
 func (r *room) receive(g guest, h held) {
 	r.enter(g, h)
 	switch {
@@ -77,8 +77,8 @@ func (r *room) receive(g guest, h held) {
 	r.unanswered(h.Unlock(context.Background()))
 }
 
-// stay keeps a hold until the outage is over. A lease may run out meanwhile, if the guest
-// is cut off or the machine busy; but nobody takes the hold away.
+// stay keeps a hold until the outage has ended. Its lease may expire if the contender is cut off or the machine is
+// busy, but nobody may release it.
 func (r *room) stay(g guest, h held) {
 	tick := time.NewTicker(lookEvery)
 	defer tick.Stop()
@@ -100,12 +100,12 @@ func (r *room) stay(g guest, h held) {
 	}
 }
 
-// enter notes that a guest is in, and finds two of them.
+// enter records a hold and detects two concurrent holders.
 func (r *room) enter(g guest, h held) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for who, other := range r.inside {
-		// The other one first: if the newcomer is still in after that, both were in at once.
+		// Check the other hold first. If the new one is still live after that, they overlapped.
 		if who != g.who && !(other.shared && g.shared) && other.Context().Err() == nil && h.Context().Err() == nil {
 			r.violated(twoHolders, "%s and %s (outage of %v, lease %v)", who, g.who, r.lasts, r.lease)
 		}
@@ -116,8 +116,8 @@ func (r *room) enter(g guest, h held) {
 	r.inside[g.who] = presence{h, g.shared}
 }
 
-// isFree looks whether a name that nobody holds can be had: at the latest when the lease
-// of a command that came late has ended.
+// isFree checks that a name without holders can be acquired, at the latest when the lease of a delayed command has
+// expired.
 func (r *room) isFree(d door) {
 	ctx, cancel := context.WithTimeout(context.Background(), max(r.lease, theirLease)+prompt)
 	defer cancel()
@@ -128,7 +128,7 @@ func (r *room) isFree(d door) {
 	case err != nil:
 		r.violated(failed, "in the end: %v", err)
 	default:
-		// A busy machine may be late, and for longer than a lease.
+		// A busy machine can add a delay of more than a lease.
 		if err := h.Unlock(ctx); err != nil && !r.unanswered(err) && !errors.Is(err, holdfast.ErrLost) {
 			r.violated(failed, "in the end: %v", err)
 		}

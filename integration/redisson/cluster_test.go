@@ -15,8 +15,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
-// On a cluster both sides choose sharded pub/sub by themselves, and hear each
-// other there: neither polls.
+// On a cluster both sides choose sharded pub/sub automatically and wake each other without polling.
 func TestCluster(t *testing.T) {
 	for _, version := range []string{newest, older} {
 		t.Run(version, func(t *testing.T) {
@@ -30,7 +29,7 @@ func TestCluster(t *testing.T) {
 			hears := func(t *testing.T, channel string, n int64) {
 				t.Helper()
 				redistest.Eventually(t, prompt, func() bool {
-					var sum atomic.Int64 // a node tells of its own only
+					var sum atomic.Int64 // a node reports only its own subscribers
 					err := rdb.ForEachMaster(context.Background(), func(ctx context.Context, node *redis.Client) error {
 						all, err := node.PubSubShardNumSub(ctx, channel).Result()
 						sum.Add(all[channel])
@@ -70,7 +69,7 @@ func TestCluster(t *testing.T) {
 				}
 			}
 
-			// A renewal keeps a lock in whichever slot it is.
+			// Renewal works in every slot.
 			var holds []*holdfast.Hold
 			for _, name := range names("kept") {
 				h, err := c.Lock(name).Lock(t.Context())
@@ -102,7 +101,7 @@ func TestCluster(t *testing.T) {
 				waits.OK()
 			}
 
-			// Go's re-entries, tokens and readers are what Java sees, in whichever slot.
+			// Java sees Go's re-entries, tokens and readers in every slot.
 			for _, name := range names("again") {
 				outer, err := c.FencedLock(name).Lock(t.Context())
 				require.NoError(t, err)
@@ -136,7 +135,7 @@ func TestCluster(t *testing.T) {
 				writes.Call("unlock").OK()
 			}
 
-			// A multi lock over all nodes keeps out, and is kept out by, each of its names.
+			// A multi lock across all nodes and the locks of its names exclude each other.
 			all := names("multi")
 			var members []holdfast.Locker
 			for _, name := range all {
@@ -196,7 +195,7 @@ func TestCluster(t *testing.T) {
 				require.False(t, redisson.Get[bool](theirs.Call("tryAcquire", 1)))
 			}
 
-			// What a JVM held when it was killed is Go's after a lease, in whichever slot.
+			// Go acquires the locks of a killed JVM after one lease, in every slot.
 			var left []<-chan result
 			for _, name := range names("left") {
 				j.Owner(t, name).Object("Lock", name).Call("lock").OK()

@@ -1,6 +1,6 @@
-// Package redisson drives real Redisson clients beside Go ones, on one server,
-// and shows that both sides can use the same names at the same time.
+// Package redisson runs real Redisson clients alongside Go clients on one server, and checks that both can use the
+// same names at the same time.
 //
-// peer/ is the Java side: one Redisson client that does what it is told on
-// stdin. scripts/redisson.sh compiles it against the versions that are tested.
+// peer/ is the Java side: one Redisson client that executes commands from stdin. scripts/redisson.sh compiles it
+// against the tested versions.
 package redisson

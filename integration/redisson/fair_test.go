@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
-// Waiters of both sides are served strictly in the order in which they came.
+// Waiters of both sides acquire in strict arrival order.
 func TestFairQueueOfBothSides(t *testing.T) {
 	versions(t, func(t *testing.T, j *redisson.JVM) {
 		c, _ := connect(t)
@@ -70,8 +70,7 @@ func TestFairQueueOfBothSides(t *testing.T) {
 	})
 }
 
-// A JVM that dies in the queue is passed over when its place has expired: a Java
-// waiter gives no other sign of life.
+// A JVM that dies in the queue is skipped once its ticket expires. Java waiters send no heartbeat.
 func TestFairQueuePassesADeadJVM(t *testing.T) {
 	for _, version := range []string{newest, older} {
 		t.Run(version, func(t *testing.T) {
@@ -81,7 +80,7 @@ func TestFairQueuePassesADeadJVM(t *testing.T) {
 			rdb := server.Client(t)
 			first, err := c.FairLock(t.Name()).Lock(t.Context())
 			require.NoError(t, err)
-			const wait = 3 * time.Second // its place is kept for as long
+			const wait = 3 * time.Second // its ticket lasts as long
 			victim.Owner(t, "a").Object("FairLock", t.Name()).Call("tryLock", wait.Milliseconds(), watched.Milliseconds(), redisson.Millis)
 			redistest.Eventually(t, prompt, func() bool {
 				return rdb.LLen(t.Context(), "redisson_lock_queue:{"+t.Name()+"}").Val() == 1

@@ -18,27 +18,27 @@ import (
 	"github.com/holdfast-go/holdfast/rsemaphore"
 )
 
-// fixed is a lease that is neither renewed nor over while a test lasts: whoever gets
-// in long before its end has had a message.
+// fixed is a lease that is not renewed and outlasts a test. A waiter that acquires much earlier was woken by a
+// message.
 const fixed = 20 * time.Second
 
-// party is one side of a hand-over.
+// party is one side of a handoff.
 type party struct {
-	ask  func() error // waits until it has it
+	ask  func() error // blocks until it has acquired
 	give func() error
 }
 
-// exchange is what goes to and fro between the sides.
+// exchange is a primitive that the two sides hand back and forth.
 type exchange struct {
 	java func(o *redisson.Owner, name string) party
 	mine func(t *testing.T, c *holdfast.Client, name string) party
-	// asks is how often a side may ask after a release: once, if the machine is quick.
+	// asks is how many attempts a side may make after a release. A fast machine needs one.
 	asks int64
-	// newOnly: 3.x hasn't got it.
+	// newOnly marks primitives that 3.x lacks.
 	newOnly bool
-	// listens: a Java waiter that listens has no thread that sleeps.
+	// listens means that the Java waiter uses a listener instead of a parked thread.
 	listens bool
-	// goOnly: Redisson's waiter comes back by itself.
+	// goOnly means that Redisson's waiter retries without a message.
 	goOnly bool
 }
 
@@ -170,7 +170,7 @@ func scripts(t *testing.T, rdb *redis.Client) int64 {
 	return sum
 }
 
-// table is where the sides of one exchange sit.
+// table is the state of one exchange.
 type table struct {
 	exchange
 
@@ -186,7 +186,7 @@ func (e exchange) between(t *testing.T, c *holdfast.Client, j *redisson.JVM, rdb
 	return &table{exchange: e, rdb: rdb, mine: e.mine(t, c, name), java: e.java(o, name), owner: o, name: name}
 }
 
-// listened says whether somebody listens for the name, on whichever channel.
+// listened reports whether any channel of the name has a subscriber.
 func (p *table) listened(t *testing.T) bool {
 	t.Helper()
 	on, err := p.rdb.PubSubChannels(context.Background(), "*{"+p.name+"}*").Result()
@@ -194,8 +194,7 @@ func (p *table) listened(t *testing.T) bool {
 	return len(on) > 0
 }
 
-// goWaits has Go ask for what Java has, and answers once it sleeps: it has asked,
-// listens, and has asked again.
+// goWaits makes Go wait for what Java holds. It returns once Go has tried, subscribed and tried again.
 func (p *table) goWaits(t *testing.T) <-chan error {
 	t.Helper()
 	before := scripts(t, p.rdb)
@@ -217,7 +216,7 @@ func (p *table) javaWaits(t *testing.T) <-chan error {
 	return got
 }
 
-// taken waits for what must come by a message, and returns how long it took.
+// taken waits for an acquisition that a message must trigger, and returns how long it took.
 func taken(t *testing.T, got <-chan error, since time.Time) time.Duration {
 	t.Helper()
 	select {
@@ -230,9 +229,8 @@ func taken(t *testing.T, got <-chan error, since time.Time) time.Duration {
 	}
 }
 
-// Whatever is released goes to and fro between the sides within 100 ms, by messages
-// alone: in the median, as a machine may stop either side for a while. Leases are long
-// and fixed, so that nothing else could wake a waiter, and none asks in between.
+// A handoff between the sides takes under 100 ms and needs only messages. The test uses the median, because the
+// machine may stall either side. Leases are long and fixed, so nothing else can wake a waiter, and no waiter polls.
 func TestHandOver(t *testing.T) {
 	const rounds, bar = 7, 100 * time.Millisecond
 	versions(t, func(t *testing.T, j *redisson.JVM) {
@@ -276,8 +274,8 @@ func TestHandOver(t *testing.T) {
 			})
 		}
 
-		// All wait at once, Go and then Java: nobody polls while nothing happens. Who stands in a queue shows every 5 s that it
-		// lives, and others look as seldom whether a message was lost: once each within the time at most.
+		// All wait together, first Go and then Java, and nobody polls while idle. A queued waiter sends a heartbeat
+		// every 5 s, and others check as rarely for a lost message, so each sends at most one command in this time.
 		for _, side := range []string{"Go", "Java"} {
 			t.Run("quiet "+side, func(t *testing.T) {
 				waiting := make(map[*table]<-chan error)
@@ -314,8 +312,7 @@ func TestHandOver(t *testing.T) {
 	})
 }
 
-// What Redisson says nothing about is learned when the lease that a waiter was told
-// is over, and not by asking in between.
+// When Redisson publishes no release, a waiter retries once the TTL that it saw has passed, and does not poll before.
 func TestReleasesThatRedissonDoesNotTell(t *testing.T) {
 	versions(t, func(t *testing.T, j *redisson.JVM) {
 		const lease = 2500 * time.Millisecond
@@ -369,7 +366,7 @@ func TestReleasesThatRedissonDoesNotTell(t *testing.T) {
 			})
 		}
 
-		// A Java spin lock listens to nobody: it asks until it gets in.
+		// A Java spin lock doesn't subscribe. It polls until it acquires.
 		t.Run("a spin lock waits", func(t *testing.T) {
 			h, err := c.Lock(t.Name()).Lock(t.Context(), holdfast.Lease(fixed))
 			require.NoError(t, err)

@@ -32,7 +32,7 @@ type JVM struct {
 	mu    sync.Mutex
 	next  int
 	calls map[int]*Future
-	gone  error // why no answer comes any more
+	gone  error // why no more replies will come
 
 	ended chan struct{}
 }
@@ -51,7 +51,7 @@ type Config struct {
 	Addrs []string
 }
 
-// Start starts a JVM for one test, whose end ends it.
+// Start starts a JVM that is stopped when the test ends.
 func Start(tb testing.TB, home string, c Config) *JVM {
 	tb.Helper()
 	j, err := Launch(home, c)
@@ -79,7 +79,7 @@ func Launch(home string, c Config) (*JVM, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Small: several run on one machine, each for seconds.
+	// Keep JVMs small: several run on one machine, each for a few seconds.
 	args := []string{
 		"-Xmx192m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xshare:auto",
 		"-cp", dir + string(os.PathListSeparator) + strings.TrimSpace(string(path)),
@@ -121,13 +121,13 @@ func Launch(home string, c Config) (*JVM, error) {
 // ID is Redisson's client id, the first half of its owners.
 func (j *JVM) ID() string { return j.id }
 
-// Kill ends the process as a crash does, and waits for it.
+// Kill kills the process, as in a crash, and waits for it.
 func (j *JVM) Kill() {
 	_ = j.cmd.Process.Kill() // it may have ended already
 	<-j.ended
 }
 
-// expect makes the future of the next call.
+// expect creates the future of the next call.
 func (j *JVM) expect(tb testing.TB) *Future {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -140,7 +140,7 @@ func (j *JVM) expect(tb testing.TB) *Future {
 	return f
 }
 
-// read hands out the answers until the process ends.
+// read dispatches replies until the process exits.
 func (j *JVM) read(out io.Reader) {
 	defer close(j.ended)
 	lines := bufio.NewScanner(out)
@@ -154,7 +154,7 @@ func (j *JVM) read(out io.Reader) {
 		if err := json.Unmarshal(lines.Bytes(), &a); err != nil {
 			a.Error = fmt.Sprintf("an answer that is none: %s", lines.Bytes())
 		}
-		id := 0 // the first, which no request asked for
+		id := 0 // the first reply, which has no request
 		if a.ID != nil {
 			id = *a.ID
 		}
@@ -180,23 +180,23 @@ func (j *JVM) read(out io.Reader) {
 	}
 }
 
-// Owner is a Java thread, which Redisson takes for an owner.
+// Owner is a Java thread, which is what Redisson treats as an owner.
 type Owner struct {
 	tb   testing.TB
 	jvm  *JVM
 	name string
 }
 
-// Owner answers this test's thread of this name; it is started at its first call.
+// Owner returns this test's thread with the given name. The thread starts at its first call.
 func (j *JVM) Owner(tb testing.TB, name string) *Owner { return &Owner{tb, j, tb.Name() + "/" + name} }
 
-// Field is the owner as it stands in Redis.
+// Field returns the owner's ID as stored in Redis.
 func (o *Owner) Field() string {
 	o.tb.Helper()
 	return o.jvm.id + ":" + strconv.FormatInt(Get[int64](o.object("", "").Call("threadId")), 10)
 }
 
-// Parked says whether the owner's thread sleeps in a call until a message wakes it.
+// Parked reports whether the owner's thread is blocked in a call, waiting for a message.
 func (o *Owner) Parked() bool {
 	o.tb.Helper()
 	look := &Owner{o.tb, o.jvm, o.name + "/parked"}
@@ -227,8 +227,7 @@ const Millis = "ms"
 // D makes a java.time.Duration.
 func D(d time.Duration) any { return map[string]int64{"ms": d.Milliseconds()} }
 
-// Call calls a method and answers at once. Calls of one owner run one after the
-// other.
+// Call starts a method call and returns at once. The calls of one owner run sequentially.
 func (o *Object) Call(method string, args ...any) *Future {
 	j, tb := o.owner.jvm, o.owner.tb
 	tb.Helper()
@@ -273,7 +272,7 @@ func (f *Future) end(value json.RawMessage, err error) {
 // Done is closed once the call has ended.
 func (f *Future) Done() <-chan struct{} { return f.done }
 
-// Err waits for the end of the call: an *Exception, or that the JVM is gone.
+// Err waits for the call and returns its error: an *Exception, or that the JVM has exited.
 func (f *Future) Err() error {
 	f.tb.Helper()
 	select {
@@ -285,20 +284,19 @@ func (f *Future) Err() error {
 	}
 }
 
-// Answer waits for the end of the call and returns what it returned, as JSON;
-// nil if it threw.
+// Answer waits for the call and returns its result as JSON, or nil if it threw.
 func (f *Future) Answer() json.RawMessage {
 	<-f.done
 	return f.value
 }
 
-// OK waits for the end of a call that must succeed.
+// OK waits for a call that must succeed.
 func (f *Future) OK() {
 	f.tb.Helper()
 	require.NoError(f.tb, f.Err())
 }
 
-// Get waits for the answer of a call that must succeed.
+// Get waits for a call that must succeed, and returns its result.
 func Get[T any](f *Future) T {
 	f.tb.Helper()
 	require.NoError(f.tb, f.Err())
@@ -307,7 +305,7 @@ func Get[T any](f *Future) T {
 	return v
 }
 
-// tail keeps the last of what a process wrote.
+// tail keeps the end of a process's output.
 type tail struct {
 	mu sync.Mutex
 	b  bytes.Buffer

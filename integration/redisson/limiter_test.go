@@ -22,18 +22,17 @@ import (
 	"github.com/holdfast-go/holdfast/rlimiter"
 )
 
-// grant is one as the server recorded it.
+// grant is a grant as the server recorded it.
 type grant struct {
-	// made is when the server did it, by its clock, and stamp what was written into
-	// the sorted set: Redisson writes the time at which it sent its request.
+	// made is the server's time of the grant, and stamp is its score in the sorted set. Redisson writes the time at
+	// which it sent the request.
 	made, stamp time.Time
 	permits     int
 }
 
-// recorded follows what the server does until the function that it answers is
-// called, which answers every grant of the limiter in the order in which they were
-// made. Reading the sorted set now and then would tell the stamps, but neither that
-// order nor when a grant was made.
+// recorded monitors the server until the returned function is called. That function returns the limiter's grants in
+// the order in which they were made. Polling the sorted set would give the stamps, but not the order or the times of
+// the grants.
 func recorded(t *testing.T, name string) (end func() []grant) {
 	t.Helper()
 	conn, err := net.Dial("tcp", server.Addr())
@@ -110,7 +109,7 @@ func monitored(line string) (at time.Time, command []string) {
 func byStamp(g grant) time.Time { return g.stamp }
 func byMade(g grant) time.Time  { return g.made }
 
-// most is how many permits were granted at most in a span that is open at its end.
+// most returns the most permits granted in any half-open span.
 func most(grants []grant, span time.Duration, at func(grant) time.Time) int {
 	sorted := slices.SortedFunc(slices.Values(grants), func(a, b grant) int { return at(a).Compare(at(b)) })
 	worst, sum, from := 0, 0, 0
@@ -125,8 +124,8 @@ func most(grants []grant, span time.Duration, at func(grant) time.Time) int {
 	return worst
 }
 
-// mostInWindow is how many permits the window held at most when a grant was made:
-// those that had been granted until then with a stamp less than an interval old.
+// mostInWindow returns the most permits in the window at the time of any grant. The window holds earlier grants whose
+// stamps are less than an interval old.
 func mostInWindow(grants []grant, per time.Duration) int {
 	worst := 0
 	for i, g := range grants {
@@ -141,7 +140,7 @@ func mostInWindow(grants []grant, per time.Duration) int {
 	return worst
 }
 
-// early is by how much a stamp is older than its grant, at most.
+// early returns the most by which a stamp precedes its grant.
 func early(grants []grant) time.Duration {
 	var worst time.Duration
 	for _, g := range grants {
@@ -158,9 +157,9 @@ func count(grants []grant) int {
 	return n
 }
 
-// A limiter that both sides use never has more permits in its window than its rate,
-// as the server recorded them. Spans of an interval keep to the rate as far as
-// Redisson's stamps are right: see TestLimiterStampsOfJava.
+// The window of a limiter shared by both sides never holds more permits than its rate, as the server recorded them.
+// Any span of one interval also keeps to the rate, as far as Redisson's stamps are accurate; see
+// TestLimiterStampsOfJava.
 func TestLimiterOfBothSides(t *testing.T) {
 	versions(t, func(t *testing.T, j *redisson.JVM) {
 		const rate, per, intervals = 20, time.Second, 6
@@ -172,8 +171,7 @@ func TestLimiterOfBothSides(t *testing.T) {
 		require.EqualValues(t, rate, config.Rate)
 		require.Equal(t, rlimiter.Overall, config.Kind)
 
-		// Each call goes on until it is granted: what is given up would be recorded,
-		// and taken back.
+		// Each call waits until it is granted. A canceled one would be recorded and then undone.
 		end := recorded(t, t.Name())
 		until := time.Now().Add(intervals * per)
 		var mine, javas atomic.Int64
@@ -209,7 +207,7 @@ func TestLimiterOfBothSides(t *testing.T) {
 				used += g.permits
 			}
 		}
-		// Of the stamps the part of a millisecond is missing.
+		// Stamps are truncated to milliseconds.
 		sure := max(per-early(grants), time.Millisecond)
 		t.Logf("Go %d, Java %d; %d of %d used; of a rate of %d at most %d in the window, %d in a span by stamps, %d by when they were made; stamps are up to %s early",
 			mine.Load(), javas.Load(), used, rate*intervals, rate,
@@ -222,15 +220,14 @@ func TestLimiterOfBothSides(t *testing.T) {
 	})
 }
 
-// Redisson stamps a grant with its own time when it sends the request. One that is
-// late counts in the window as if it had been made then, and leaves it as much too
-// early: a span of an interval can see more than the rate, by the stamps (the grants
-// that had left for those who look at the time had not for the late one) and by the
-// time at which they were made. What is in the window is right at any moment.
+// Redisson stamps a grant with its own time when it sends the request. A delayed request counts as if it had been
+// granted then, and leaves the window too early by the delay. A span of one interval can therefore exceed the rate,
+// both by grant times and by stamps: grants that had expired by the current time had not expired by the delayed stamp.
+// The window itself never exceeds the rate.
 func TestLimiterStampsOfJava(t *testing.T) {
 	for _, version := range []string{newest, older} {
 		t.Run(version, func(t *testing.T) {
-			const rate, per = 2, 1500 * time.Millisecond // Redisson sends again after 3 s
+			const rate, per = 2, 1500 * time.Millisecond // Redisson retries after 3 s
 			proxy := faultproxy.New(t, server.Addr())
 			config := alone(version)
 			config.Addrs = []string{proxy.Addr()}
@@ -241,7 +238,7 @@ func TestLimiterStampsOfJava(t *testing.T) {
 				_, err := c.RateLimiter(name).TrySetRate(t.Context(), rlimiter.Overall, rate, per)
 				require.NoError(t, err)
 			}
-			// What a first call has to load would come into the time between.
+			// Warm up, so that loading does not distort the timing.
 			require.True(t, redisson.Get[bool](theirs.Object("RateLimiter", t.Name()+" before").Call("tryAcquire")))
 
 			end := recorded(t, t.Name())
@@ -268,13 +265,12 @@ func TestLimiterStampsOfJava(t *testing.T) {
 	}
 }
 
-// Permits that are released: Redisson counts them as free, and leaves their grant in
-// the window, which makes them free once more when it runs out. holdfast takes the
-// grant out, so that an interval never sees more than the rate of permits kept.
+// Redisson counts released permits as free but leaves their grant in the window, so they are freed again when it
+// expires. holdfast removes the grant, so the permits kept in an interval never exceed the rate.
 func TestLimiterRelease(t *testing.T) {
 	const rate, per = 5, 2 * time.Second
-	// three acquires all, gives all back, acquires all again half an interval later,
-	// without a wait, and once more as soon as that is possible.
+	// three acquires all permits, releases them, acquires them again half an interval later without waiting, and once
+	// more as soon as possible.
 	three := func(t *testing.T, name string, acquire, try, release func() error) (second, third grant) {
 		t.Helper()
 		end := recorded(t, name)

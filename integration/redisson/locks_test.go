@@ -19,17 +19,17 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// kind is one sort of lock on both sides.
+// kind is a kind of lock that both sides have.
 type kind struct {
 	java string // Redisson's factory method without get
 	mine func(c *holdfast.Client, name string) holdfast.Locker
 	// channel is where its releases are published.
 	channel string
-	// silent: Redisson publishes nothing when it unlocks.
+	// silent means that Redisson publishes nothing when it unlocks.
 	silent bool
-	// newOnly: 3.x hasn't got it.
+	// newOnly marks kinds that 3.x lacks.
 	newOnly bool
-	// once: it isn't re-entrant.
+	// once means that it isn't re-entrant.
 	once bool
 }
 
@@ -47,7 +47,7 @@ var kinds = []kind{
 	{java: "WriteLock", channel: "redisson_rwlock:{%}", mine: func(c *holdfast.Client, n string) holdfast.Locker { return c.RWLock(n).Write() }},
 }
 
-// eachKind runs a test for each kind, beside each version of Redisson.
+// eachKind runs a test for each kind against each version of Redisson.
 func eachKind(t *testing.T, test func(t *testing.T, j *redisson.JVM, k kind)) {
 	versions(t, func(t *testing.T, j *redisson.JVM) {
 		for _, k := range kinds {
@@ -62,13 +62,13 @@ func eachKind(t *testing.T, test func(t *testing.T, j *redisson.JVM, k kind)) {
 	})
 }
 
-// wait starts Go's waiter, and answers once it would hear of a release.
+// wait starts a Go waiter and returns once it is subscribed.
 func (k kind) wait(t *testing.T, c *holdfast.Client, name string) <-chan result {
 	t.Helper()
 	return k.waitBeside(0, t, c, name)
 }
 
-// waitBeside is wait while so many others do.
+// waitBeside is like wait with the given number of other subscribers.
 func (k kind) waitBeside(others int, t *testing.T, c *holdfast.Client, name string) <-chan result {
 	t.Helper()
 	lock := func() (*holdfast.Hold, error) { return k.mine(c, name).Lock(t.Context()) }
@@ -84,8 +84,7 @@ func (k kind) waitBeside(others int, t *testing.T, c *holdfast.Client, name stri
 	return waiting(t, rdb, strings.ReplaceAll(k.channel, "%", name), others, lock)
 }
 
-// What Java holds is refused to Go, waited for without asking, and obtained when
-// Java gives it back.
+// A lock held in Java is busy for Go. Go waits without polling and acquires it when Java releases it.
 func TestHeldInJava(t *testing.T) {
 	eachKind(t, func(t *testing.T, j *redisson.JVM, k kind) {
 		c, sent := connect(t)
@@ -106,8 +105,8 @@ func TestHeldInJava(t *testing.T) {
 		got := k.wait(t, c, name)
 		settled := sent.Total()
 		stays(t, got, "Redisson's watchdog keeps it")
-		// A refusal that carries a time to live is followed by a look at its end,
-		// and once a lease for the place of a waiter that keeps one.
+		// After a busy reply with a TTL, the waiter retries when that has passed. A queued waiter also refreshes its
+		// ticket once per lease.
 		require.LessOrEqual(t, sent.Total()-settled, int64(12), "it polls")
 		unlocked := time.Now()
 		theirs.Call("unlock").OK()
@@ -118,7 +117,7 @@ func TestHeldInJava(t *testing.T) {
 	})
 }
 
-// field is an owner as it stands in the hash.
+// field returns an owner's field in the hash.
 func field(k kind, owner string) string {
 	if k.java == "WriteLock" {
 		return owner + ":write"
@@ -126,7 +125,7 @@ func field(k kind, owner string) string {
 	return owner
 }
 
-// What Go holds is refused to Java, waited for and obtained when Go gives it back.
+// A lock held in Go is busy for Java. Java waits and acquires it when Go releases it.
 func TestHeldInGo(t *testing.T) {
 	eachKind(t, func(t *testing.T, j *redisson.JVM, k kind) {
 		c, _ := connect(t)
@@ -150,8 +149,8 @@ func TestHeldInGo(t *testing.T) {
 	})
 }
 
-// What Go takes for a minimum time Java doesn't get before that, though Go released it at
-// once: neither if it tries all the time, nor if it waits, which nobody wakes then.
+// Java cannot acquire during Go's minimum hold time, even though Go released at once. That holds whether Java polls or
+// waits, in which case no message wakes it.
 func TestTakenForAMinimumTimeInGo(t *testing.T) {
 	eachKind(t, func(t *testing.T, j *redisson.JVM, k kind) {
 		const least = time.Second
@@ -177,12 +176,12 @@ func TestTakenForAMinimumTimeInGo(t *testing.T) {
 	})
 }
 
-// renamed gives the count of one owner to another.
+// renamed moves the count of one owner to another.
 var renamed = redis.NewScript(`
 	redis.call('HSET', KEYS[1], ARGV[2], redis.call('HGET', KEYS[1], ARGV[1]))
 	return redis.call('HDEL', KEYS[1], ARGV[1])`)
 
-// A re-entry of one side counts as the other side reads it.
+// Each side reads the other's re-entry count correctly.
 func TestReentry(t *testing.T) {
 	eachKind(t, func(t *testing.T, j *redisson.JVM, k kind) {
 		c, _ := connect(t)
@@ -212,8 +211,8 @@ func TestReentry(t *testing.T) {
 			require.NoError(t, err)
 			return outer, inner
 		}
-		// Java reads Go's count and counts on. It asks for its own threads only, so the
-		// field is given the name of one.
+		// Java reads and increments Go's count. It queries only its own threads, so the field is renamed to one of
+		// them.
 		outer, inner := both()
 		require.NoError(t, renamed.Run(t.Context(), server.Client(t), []string{name},
 			field(k, outer.Owner()), field(k, j.Owner(t, "a").Field())).Err())
@@ -237,8 +236,8 @@ func TestReentry(t *testing.T) {
 	})
 }
 
-// holder starts a process that holds every kind of lock, under the name and its own,
-// and renews them until it is killed. It is gone when the channel is closed.
+// holder starts a process that holds and renews one lock of every kind, named after name and the kind, until it is
+// killed. The channel is closed when it has exited.
 func holder(t *testing.T, name string) (*exec.Cmd, <-chan struct{}) {
 	t.Helper()
 	cmd := exec.Command(os.Args[0])
@@ -249,7 +248,7 @@ func holder(t *testing.T, name string) (*exec.Cmd, <-chan struct{}) {
 	require.NoError(t, cmd.Start())
 	gone := make(chan struct{})
 	t.Cleanup(func() {
-		_ = cmd.Process.Kill() // by now it is, if all went well
+		_ = cmd.Process.Kill() // normally it is already dead
 		<-gone
 	})
 	holds := make(chan bool, 1)
@@ -268,7 +267,7 @@ func holder(t *testing.T, name string) (*exec.Cmd, <-chan struct{}) {
 	return cmd, gone
 }
 
-// hold is what that process does.
+// hold is the main function of that process.
 func hold(addr, name string) error {
 	rdb := redis.NewClient(&redis.Options{Addr: addr})
 	c, err := holdfast.New(rdb, holdfast.WithLease(watched))
@@ -285,7 +284,7 @@ func hold(addr, name string) error {
 	return nil
 }
 
-// A lock whose JVM was killed is Go's when the lease is over, and the reverse.
+// Go acquires the lock of a killed JVM when its lease expires, and vice versa.
 func TestTheOtherSideDies(t *testing.T) {
 	for _, version := range []string{newest, older} {
 		t.Run(version, func(t *testing.T) {
@@ -300,7 +299,7 @@ func TestTheOtherSideDies(t *testing.T) {
 					o := survivor.Owner(t, k.java)
 					require.False(t, redisson.Get[bool](o.Object(k.java, t.Name()+k.java).Call("tryLock")))
 					waits[k.java] = o.Object(k.java, t.Name()+k.java).Call("lock")
-					if !k.silent { // a spin lock naps
+					if !k.silent { // a spin lock polls
 						sleeps(t, o)
 					}
 				}
@@ -345,7 +344,7 @@ func TestTheOtherSideDies(t *testing.T) {
 	}
 }
 
-// A force unlock by the other side is noticed by the holder.
+// The holder notices a force unlock by the other side.
 func TestForcedByTheOtherSide(t *testing.T) {
 	eachKind(t, func(t *testing.T, j *redisson.JVM, k kind) {
 		c, _ := connect(t)
@@ -375,7 +374,7 @@ func TestForcedByTheOtherSide(t *testing.T) {
 	})
 }
 
-// Tokens grow across both sides, and a re-entry of ours keeps its own.
+// Tokens increase across both sides, and a re-entry in Go keeps its token.
 func TestFencingTokensGrow(t *testing.T) {
 	versions(t, func(t *testing.T, j *redisson.JVM) {
 		c, _ := connect(t)

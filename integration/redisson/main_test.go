@@ -23,12 +23,12 @@ const (
 	newest = "4.7.0"
 	older  = "3.52.0"
 
-	// without is set by who knows that this machine can't have a JVM.
+	// without is set on machines that cannot run a JVM.
 	without = "HOLDFAST_WITHOUT_REDISSON"
 
 	// watched is the lease of holds that are renewed, on both sides.
 	watched = 3 * time.Second
-	// prompt bounds what a message wakes; the polls of both sides are further off.
+	// prompt bounds a wake-up by message. The polling intervals of both sides are longer.
 	prompt = 10 * time.Second
 	never  = time.Hour
 )
@@ -49,7 +49,7 @@ func TestMain(m *testing.M) {
 		return
 	}
 	flag.Parse()
-	// Tests sleep through leases; the processors limit nothing.
+	// The tests mostly sleep, so CPUs are not the limit.
 	if err := flag.Set("test.parallel", "16"); err != nil {
 		panic(err)
 	}
@@ -93,8 +93,7 @@ func alone(version string) redisson.Config {
 	return redisson.Config{Version: version, Watchdog: watched, Addrs: []string{server.Addr()}}
 }
 
-// launched are what the tests share: one JVM of each version, made when first
-// asked for. Tests of one version run after those of the other.
+// launched holds the shared JVMs, one per version, started on first use. Versions are tested one after the other.
 var launched = make(map[string]*redisson.JVM)
 
 func shared(t *testing.T, version string) *redisson.JVM {
@@ -107,15 +106,14 @@ func shared(t *testing.T, version string) *redisson.JVM {
 	return launched[version]
 }
 
-// versions runs a test beside each version; parts of it may be parallel.
+// versions runs a test against each version. Its subtests may be parallel.
 func versions(t *testing.T, test func(t *testing.T, j *redisson.JVM)) {
 	for _, v := range []string{newest, older} {
 		t.Run(v, func(t *testing.T) { test(t, shared(t, v)) })
 	}
 }
 
-// connect makes a client that sleeps until it is told, and tells how many
-// commands it sent.
+// connect makes a client that waits for messages instead of polling, and counts its commands.
 func connect(t *testing.T, opts ...holdfast.Option) (*holdfast.Client, *redistest.CommandCounter) {
 	t.Helper()
 	sent := &redistest.CommandCounter{}
@@ -133,9 +131,8 @@ type result struct {
 	err  error
 }
 
-// waiting starts a Lock call and answers once it listens on the channel, where so
-// many others do. Who has what it waited for listens for a while yet: that is over
-// before.
+// waiting starts a Lock call and returns once it has subscribed, alongside the given number of others. It first waits
+// for the lingering subscriptions of earlier waiters to end.
 func waiting(t *testing.T, rdb *redis.Client, channel string, others int, lock func() (*holdfast.Hold, error)) <-chan result {
 	t.Helper()
 	listening(t, rdb, channel, others)
@@ -144,19 +141,19 @@ func waiting(t *testing.T, rdb *redis.Client, channel string, others int, lock f
 	return got
 }
 
-// listening waits until so many listen.
+// listening waits for a number of subscribers.
 func listening(t *testing.T, rdb *redis.Client, channel string, n int) {
 	t.Helper()
 	redistest.Eventually(t, prompt, func() bool { return listeners(t, rdb, channel) == int64(n) }, "%d listen on %s", n, channel)
 }
 
-// sleeps waits until a Java thread sleeps in a call, so that it hears of a release.
+// sleeps waits until a Java thread is parked in a call, so that a release will wake it.
 func sleeps(t *testing.T, o *redisson.Owner) {
 	t.Helper()
 	redistest.Eventually(t, prompt, o.Parked, "the Java waiter sleeps")
 }
 
-// soon waits for the end of a Java call that a message ends.
+// soon waits for a Java call that a message must wake.
 func soon(t *testing.T, f *redisson.Future, what string) {
 	t.Helper()
 	select {
@@ -196,7 +193,7 @@ func receive(t *testing.T, got <-chan result, what string) result {
 	}
 }
 
-// stays checks that nothing comes for longer than a lease, which is renewed.
+// stays checks that nothing arrives for longer than a lease, which must therefore have been renewed.
 func stays[T any](t *testing.T, got <-chan T, what string) {
 	t.Helper()
 	select {

@@ -15,33 +15,31 @@ import (
 	"github.com/holdfast-go/holdfast/rsemaphore"
 )
 
-// mappedLease is that of both sides: whoever gets in long before its end has had a
-// message.
+// mappedLease is the lease of both sides. A waiter that acquires much earlier was woken by a message.
 const mappedLease = 30 * time.Second
 
 // side is what one side does with one primitive.
 type side struct {
-	take func()              // gets what keeps the other side out
-	try  func() bool         // asks for what the other side has
-	wait func() <-chan error // waits for it; nil where no message ends a wait
+	take func()              // acquires, which blocks the other side
+	try  func() bool         // tries to acquire what the other side holds
+	wait func() <-chan error // waits for it; nil if no message ends a wait
 	give func()              // releases what take got
 	done func()              // releases what try or wait got
-	// parked says that a Java waiter would hear of a release, see
-	// TestReleaseOfAWriterIsMissed.
+	// parked reports whether a release would wake the Java waiter; see TestReleaseOfAWriterIsMissed.
 	parked func() bool
 }
 
-// primitive is one that both sides have, under a name that is mapped.
+// primitive is a primitive that both sides use under a mapped name.
 type primitive struct {
-	// channel is where it is told that something was released: % is the key.
+	// channel is where releases are published, with % for the key.
 	channel string
-	// lock: it needs no setting, and leaves nothing behind.
+	// lock means that it needs no setup and leaves no keys behind.
 	lock bool
 	mine func(t *testing.T, c *holdfast.Client, name string) side
 	java func(t *testing.T, o *redisson.Owner, name string) side
 }
 
-// ofLocks is a kind of lock: one side has the one, the other asks for the other.
+// ofLocks is a pair of locks: one side holds the first, and the other side requests the second.
 func ofLocks(channel, javaHas, javaWants string, has, wants func(c *holdfast.Client, name string) holdfast.Locker) primitive {
 	return primitive{
 		channel: channel, lock: true,
@@ -212,7 +210,7 @@ var primitives = map[string]primitive{
 			}
 		},
 	},
-	"RateLimiter": { // nothing is released, so there is nothing to be told
+	"RateLimiter": { // nothing is released, so nothing is published
 		mine: func(t *testing.T, c *holdfast.Client, name string) side {
 			t.Helper()
 			l := c.RateLimiter(name)
@@ -241,7 +239,7 @@ var primitives = map[string]primitive{
 func plainLock(c *holdfast.Client, n string) holdfast.Locker { return c.Lock(n) }
 func fairLock(c *holdfast.Client, n string) holdfast.Locker  { return c.FairLock(n) }
 
-// asked says whether what was asked for was granted.
+// asked reports whether an attempt succeeded.
 func asked(t *testing.T, err error) bool {
 	t.Helper()
 	if err != nil {
@@ -256,10 +254,8 @@ func start(wait func() error) <-chan error {
 	return got
 }
 
-// A NameMapper in Java and a prefix or mapper in Go that agree are one set of
-// names: each side is kept out by the other and hears its releases, and what
-// stands in Redis has the mapped name. To whoever has no mapper, on either side,
-// it is another name.
+// A Java NameMapper and a matching Go prefix or mapper share one namespace: each side blocks and wakes the other, and
+// Redis has the mapped name. A client without a mapper, on either side, sees a different name.
 func TestNameMapper(t *testing.T) {
 	const prefix = "app:"
 	mappings := map[string]holdfast.Option{
@@ -302,7 +298,7 @@ func TestNameMapper(t *testing.T) {
 					if !p.lock {
 						return
 					}
-					// At the end: 3.x leaves a note of each unlock for a while.
+					// This comes last, because 3.x keeps a marker of each unlock for a while.
 					for _, has := range []side{mine, javas} {
 						has.take()
 						for _, without := range others {
@@ -326,7 +322,7 @@ type pair struct {
 	seen      func(t *testing.T) // checks who sees it under which name
 }
 
-// round has one side keep the other out, and then let it in.
+// round has one side block the other, and then release.
 func (p pair) round(t *testing.T, has, wants side) {
 	t.Helper()
 	has.take()
@@ -374,7 +370,7 @@ func (p pair) round(t *testing.T, has, wants side) {
 	}
 }
 
-// find returns what has the name in it, which is the mapped one everywhere.
+// find returns everything that contains the name, which must always be the mapped one.
 func (p pair) find(t *testing.T, ask func(pattern string) *redis.StringSliceCmd) []string {
 	t.Helper()
 	found, err := ask("*" + p.name + "*").Result()

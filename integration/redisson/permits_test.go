@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
-// A semaphore with waiters of both sides: what one releases the other gets.
+// Waiters of each side get the semaphore permits that the other side releases.
 func TestSemaphoreOfBothSides(t *testing.T) {
 	versions(t, func(t *testing.T, j *redisson.JVM) {
 		c, _ := connect(t)
@@ -40,7 +40,7 @@ func TestSemaphoreOfBothSides(t *testing.T) {
 			require.Fail(t, "Java's release wakes nobody in Go")
 		}
 
-		// Java waits for Go, who listens no more.
+		// Java waits for Go, which has unsubscribed.
 		listening(t, rdb, channel, 0)
 		waits := theirs.Call("acquire", 3)
 		listening(t, rdb, channel, 1)
@@ -61,8 +61,7 @@ func TestSemaphoreOfBothSides(t *testing.T) {
 	})
 }
 
-// Permit ids that one side took are released by the other; those of a JVM come
-// back when their lease is over, and wake who waits.
+// Each side can release the other's permit IDs. A JVM's permits return when their lease expires, which wakes waiters.
 func TestPermitsOfBothSides(t *testing.T) {
 	versions(t, func(t *testing.T, j *redisson.JVM) {
 		c, _ := connect(t)
@@ -108,8 +107,8 @@ func TestPermitsOfBothSides(t *testing.T) {
 		require.NoError(t, err)
 		require.Greater(t, left, time.Hour)
 
-		// Go waits for what Java releases, by its id. All leases are long: their ends are
-		// looked at, too.
+		// Go waits for a permit that Java releases by ID. All leases are long, because waiters also retry when one
+		// expires.
 		require.NoError(t, renewed.Release(t.Context()))
 		theirs.Call("acquire", fixed.Milliseconds(), redisson.Millis).OK()
 		listening(t, rdb, channel, 0)
@@ -175,7 +174,7 @@ func TestLatchOfBothSides(t *testing.T) {
 	})
 }
 
-// A multi lock of one side keeps that of the other out as long as they share a name.
+// Multi locks of the two sides exclude each other if they share a name.
 func TestMultiLockOfBothSides(t *testing.T) {
 	versions(t, func(t *testing.T, j *redisson.JVM) {
 		c, _ := connect(t)

@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest/record"
 )
 
-// java is where one section is played by a live Redisson.
+// java replays one section on a live Redisson.
 type java struct {
 	*record.Scene
 	jvm *redisson.JVM
@@ -41,7 +41,7 @@ func (s *java) anonymous(line string) string {
 	return strings.ReplaceAll(line, s.jvm.ID(), "<client>")
 }
 
-// onceOnly is the section of a lock that its holder can't enter again.
+// onceOnly is the section of a non-re-entrant lock.
 func onceOnly(s *java, kind string) {
 	l := s.of(1, kind, "n")
 	l.Call("lock").OK()
@@ -54,7 +54,7 @@ func onceOnly(s *java, kind string) {
 	s.Look("unlock")
 }
 
-// sections are the calls that the records in test/golden/testdata are of, made anew.
+// sections repeats the calls that were recorded in test/golden/testdata.
 var sections = map[string]func(*java){
 	"RLock": func(s *java) {
 		l := s.of(1, "Lock", "n")
@@ -249,9 +249,8 @@ var sections = map[string]func(*java){
 	},
 }
 
-// The records that holdfast is compared with, call by call, are what a Redisson
-// leaves here and now: keys, types, fields, members, times to live, messages and
-// answers.
+// The golden records that holdfast is compared with match what a live Redisson produces: keys, types, fields, members,
+// TTLs, messages and results.
 func TestRecordsAreOfALiveRedisson(t *testing.T) {
 	for _, version := range []string{newest, older} {
 		t.Run(version, func(t *testing.T) {

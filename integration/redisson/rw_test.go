@@ -18,8 +18,8 @@ var writeKind = kind{java: "WriteLock", channel: rwChannel, mine: func(c *holdfa
 
 var readKind = kind{java: "ReadLock", channel: rwChannel, mine: func(c *holdfast.Client, n string) holdfast.Locker { return c.RWLock(n).Read() }}
 
-// Readers of both sides are in together and keep writers of both sides out;
-// those are let in when the last reader goes, whichever side it is of.
+// Readers of both sides share the lock and block writers of both sides. A writer acquires when the last reader of
+// either side releases.
 func TestReadersOfBothSides(t *testing.T) {
 	versions(t, func(t *testing.T, j *redisson.JVM) {
 		for _, last := range []string{"Go", "Java"} {
@@ -59,9 +59,9 @@ func TestReadersOfBothSides(t *testing.T) {
 				_, err = c.RWLock(name).Read().TryLock(t.Context())
 				require.ErrorIs(t, err, holdfast.ErrNotAcquired)
 
-				// A writer's unlock lets all waiting readers of the other side in.
+				// A writer's unlock admits all waiting readers of the other side.
 				var readers []<-chan result
-				for i := range 3 { // one client listens once
+				for i := range 3 { // one client has one subscription
 					c, _ := connect(t)
 					readers = append(readers, readKind.waitBeside(i, t, c, name))
 				}
@@ -78,7 +78,7 @@ func TestReadersOfBothSides(t *testing.T) {
 	})
 }
 
-// A Java reader waits for a Go writer, and all of them get in at its unlock.
+// Java readers wait for a Go writer, and all acquire when it unlocks.
 func TestJavaReadersWaitForGo(t *testing.T) {
 	versions(t, func(t *testing.T, j *redisson.JVM) {
 		c, _ := connect(t)
@@ -103,8 +103,8 @@ func TestJavaReadersWaitForGo(t *testing.T) {
 	})
 }
 
-// A writer that reads and gives the write lock back is a reader for the other
-// side: its readers get in, its writers don't. Redisson publishes nothing then.
+// After a downgrade, the other side's readers can acquire and its writers cannot. Redisson publishes nothing for a
+// downgrade.
 func TestDowngrade(t *testing.T) {
 	versions(t, func(t *testing.T, j *redisson.JVM) {
 		c, _ := connect(t)
@@ -127,7 +127,7 @@ func TestDowngrade(t *testing.T) {
 		jr.Call("lock").OK()
 		got := readKind.wait(t, c, name)
 		jw.Call("unlock").OK()
-		mine := receive(t, got, "a read lock beside the reader that was a writer") // by the time to live
+		mine := receive(t, got, "a read lock beside the reader that was a writer") // when the TTL has passed
 		_, err = c.RWLock(name).Write().TryLock(t.Context())
 		require.ErrorIs(t, err, holdfast.ErrNotAcquired)
 		jr.Call("unlock").OK()
@@ -136,9 +136,8 @@ func TestDowngrade(t *testing.T) {
 	})
 }
 
-// Redisson 3.52.0 renews the keys of its read holds for the first name of a
-// batch only. The others lose theirs, though their hash lives on, and whoever
-// looks next takes those readers for gone: Redisson's own scripts, and ours.
+// Redisson 3.52.0 renews the keys of read holds only for the first name of a batch. Those of the other names expire
+// although their hash remains, so the next script, Redisson's or ours, treats those readers as gone.
 func TestOlderRenewsTheFirstReadLockOnly(t *testing.T) {
 	for version, renewed := range map[string]int64{newest: 2, older: 1} {
 		t.Run(version, func(t *testing.T) {
@@ -158,10 +157,9 @@ func TestOlderRenewsTheFirstReadLockOnly(t *testing.T) {
 	}
 }
 
-// Redisson drops the message of a writer's release if its waiter isn't asleep yet: it
-// wakes as many as sleep, and the one that was just refused, and goes to sleep next,
-// stays there until the lease that it was told has ended. Here the answer of its try
-// comes behind the message; they come on two connections.
+// Redisson drops a writer's release message for a waiter that is not parked yet. It wakes only the parked threads, so
+// one that just got a busy reply sleeps until the TTL that it saw has passed. Here the reply arrives after the
+// message, on a different connection.
 func TestReleaseOfAWriterIsMissed(t *testing.T) {
 	for _, version := range []string{newest, older} {
 		t.Run(version, func(t *testing.T) {
@@ -180,8 +178,8 @@ func TestReleaseOfAWriterIsMissed(t *testing.T) {
 			got := asleep.Object("ReadLock", name).Call("lock")
 			sleeps(t, asleep)
 
-			// The second reader asks, listens already, as the first one does, and asks
-			// again: that answer is held.
+			// The second reader tries, shares the first reader's subscription, and tries again. That reply is held
+			// back.
 			answer := make(chan struct{})
 			tries := 0
 			id := j.Owner(t, "late").Field()
@@ -197,12 +195,12 @@ func TestReleaseOfAWriterIsMissed(t *testing.T) {
 			})
 			late := j.Owner(t, "late").Object("ReadLock", name).Call("lock")
 			<-held.Done()
-			// Not its answer: that may come on the connection where the other is held.
+			// Don't wait for its reply, which may use the connection that is held back.
 			again := proxy.Add(faultproxy.Rule{Match: func(cmd []string) bool {
 				return slices.Contains(cmd, name) && slices.Contains(cmd, woken)
 			}})
 			require.NoError(t, w.Unlock(t.Context()))
-			<-again.Done() // the first reader asks: so the message has come
+			<-again.Done() // the first reader retries, so the message has arrived
 			close(answer)
 			got.OK()
 			sleeps(t, j.Owner(t, "late"))

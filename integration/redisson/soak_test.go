@@ -25,8 +25,8 @@ import (
 const (
 	// soakEnv is how long the mixed soak lasts: 10 s by default.
 	soakEnv = "HOLDFAST_REDISSON_SOAK"
-	// childEnv makes this binary another process: one of the soak (address, names, end),
-	// or one that holds locks ("hold", address, name).
+	// childEnv makes this binary a child process: either a soak worker (address, names, end) or a lock holder ("hold",
+	// address, name).
 	childEnv = "HOLDFAST_REDISSON_CHILD"
 
 	permits  = 3
@@ -35,19 +35,18 @@ const (
 	// processes are two JVMs and two of Go.
 	processes = 4
 
-	// soakLease is that of holds that a JVM renews, and soakLong is how long some of
-	// them last, unless the soak itself is short: without renewal others would come in
-	// meanwhile.
+	// soakLease is the lease of holds that a JVM renews. soakLong is how long some of them last, unless the soak is
+	// short. Without renewal, others would acquire meanwhile.
 	soakLease = 10 * time.Second
 	soakLong  = soakLease + 2*time.Second
-	// oneIn is how many visits there are to one that lasts so long.
+	// oneIn is the number of holds for each long one.
 	oneIn = 400
-	// answers bounds a Java call: more than the time for which any of them waits.
+	// answers is the timeout of a Java call. It exceeds the longest wait.
 	answers = time.Minute
 )
 
-// guard is a register that whoever holds a primitive enters and leaves. It knows
-// how many are in, and refuses one too many, or a token that isn't larger.
+// guard is a register that holders enter and leave. It counts them, and rejects one too many or a token that does not
+// increase.
 var guard = redis.NewScript(`
 	local n = tonumber(redis.call('HGET', KEYS[1], ARGV[1]) or '0')
 	if ARGV[2] == 'leave' then
@@ -64,9 +63,9 @@ var guard = redis.NewScript(`
 	redis.call('HINCRBY', KEYS[1], 'total', 1)
 	return 1`)
 
-// room is what one primitive lets in.
+// room describes the holders that a primitive admits.
 type room struct {
-	as, against string // readers and writers keep each other out
+	as, against string // readers and writers exclude each other
 	max         int
 }
 
@@ -77,14 +76,14 @@ var (
 	threes = room{"in", "", permits}
 )
 
-// tally is what a side did: by kind, and what it should not have seen.
+// tally is one side's counts by kind, and its violations.
 type tally struct {
 	Kinds      map[string]did
 	Violations []string
 }
 
-// did is how often one kind was granted and refused, and how often nobody knows what
-// became of a request to give it back. Long are those that outlasted a lease.
+// did counts the outcomes for one kind: granted, busy, and releases with an unknown outcome. Long counts holds that
+// outlasted a lease.
 type did struct{ Granted, Refused, Unknown, Long int }
 
 func (t *tally) add(o tally) {
@@ -102,8 +101,7 @@ func (t *tally) count(kind string, d did) {
 	t.Kinds[kind] = did{sum.Granted + d.Granted, sum.Refused + d.Refused, sum.Unknown + d.Unknown, sum.Long + d.Long}
 }
 
-// unknown is the error of a call that gives something back and had no answer: both
-// sides give up on requests where a machine is too busy. It may have been done.
+// unknown is the error of a release without a reply, which may still have run. Both sides time out on a busy machine.
 type unknown struct{ error }
 
 // soaker is one worker.
@@ -112,7 +110,7 @@ type soaker struct {
 
 	rdb  *redis.Client
 	kind string
-	long bool // some visits are
+	long bool // some holds are long
 }
 
 func (t *soaker) violation(format string, args ...any) {
@@ -138,8 +136,7 @@ func (t *soaker) visit(name string, r room, token int64, renewed bool) {
 	}
 }
 
-// gate is a latch for each round, which opens when every process has counted down:
-// nobody gets through before.
+// gate has a latch for each round. Nobody may pass until every process has counted down.
 func (t *soaker) gate(round *int, until time.Time, set, countDown func(name string) error, await func(name string) (bool, error)) error {
 	name := fmt.Sprint("latch-", *round)
 	counted := "guard:" + name
@@ -176,8 +173,8 @@ func (t *soaker) gate(round *int, until time.Time, set, countDown func(name stri
 
 func pause(d time.Duration) { <-time.After(d) }
 
-// workersOf is how many a process has. Java readers don't stand back for writers: with
-// more of them, who pause less, no writer would ever get in.
+// workersOf returns the number of workers per process. Java readers don't yield to writers, so more readers with
+// shorter pauses would starve the writers.
 func workersOf(kind string) int {
 	if kind == "ReadLock" {
 		return 1
@@ -195,7 +192,7 @@ type crew struct {
 	all   tally
 }
 
-// run has one worker go on until the time is over, or it sees what it should not.
+// run runs one worker until the deadline or a violation.
 func (c *crew) run(kind string, once func(t *soaker) error) {
 	c.wg.Go(func() {
 		t := soaker{rdb: c.rdb, kind: kind, long: c.long}
@@ -213,8 +210,7 @@ func (c *crew) run(kind string, once func(t *soaker) error) {
 			case errors.Is(err, holdfast.ErrNotAcquired),
 				// A wait that was too short for this machine.
 				errors.Is(err, holdfast.ErrUnavailable),
-				// It couldn't subscribe, or its request had no answer: it holds nothing,
-				// or lets it expire.
+				// It couldn't subscribe or got no reply, so it holds nothing or lets the hold expire.
 				errors.As(err, &java) && java.Class == "RedisTimeoutException":
 				t.count(kind, did{Refused: 1})
 			default:
@@ -232,7 +228,7 @@ func (c *crew) wait() tally {
 	return c.all
 }
 
-// given is the end of a call that gives something back.
+// given classifies the result of a release.
 func given(err error) error {
 	if errors.Is(err, holdfast.ErrUnavailable) || errors.Is(err, holdfast.ErrUncertain) {
 		return unknown{err}
@@ -240,7 +236,7 @@ func given(err error) error {
 	return err
 }
 
-// goWork uses every primitive until the time is over.
+// goWork uses every primitive until the deadline.
 func goWork(rdb *redis.Client, c *holdfast.Client, base string, until time.Time) tally {
 	crew := crew{rdb: rdb, until: until}
 	ctx := context.Background()
@@ -255,10 +251,10 @@ func goWork(rdb *redis.Client, c *holdfast.Client, base string, until time.Time)
 			if err != nil {
 				return err
 			}
-			if again && rand.N(4) == 0 { // it comes in again, and is in until the last unlock
+			if again && rand.N(4) == 0 { // re-enter; the lock stays held until the last unlock
 				inner, err := l.TryLock(h.Context())
 				if err != nil {
-					return fmt.Errorf("re-entry: %s", err) //nolint:errorlint // a refusal is a fault here
+					return fmt.Errorf("re-entry: %s", err) //nolint:errorlint // busy is a violation here
 				}
 				if err := given(inner.Unlock(ctx)); err != nil {
 					return err
@@ -327,7 +323,7 @@ func ended(f *redisson.Future) (string, error) {
 	}
 }
 
-// got says whether a call that answers a boolean or an id was granted.
+// got reports whether a call that returns a boolean or an ID succeeded.
 func (t *soaker) got(f *redisson.Future) (string, bool, error) {
 	text, err := ended(f)
 	if err != nil {
@@ -340,7 +336,7 @@ func (t *soaker) got(f *redisson.Future) (string, bool, error) {
 	return text, granted, nil
 }
 
-// gave is the end of a call that gives something back.
+// gave classifies the result of a Java release.
 func gave(f *redisson.Future) error {
 	_, err := ended(f)
 	var e *redisson.Exception
@@ -350,7 +346,7 @@ func gave(f *redisson.Future) error {
 	return err
 }
 
-// javaWork is the same by one JVM.
+// javaWork is like goWork for one JVM.
 func javaWork(t *testing.T, rdb *redis.Client, j *redisson.JVM, base string, until time.Time) tally {
 	crew := crew{rdb: rdb, until: until, long: time.Until(until) > 4*soakLong}
 	run := func(kind string, once func(o *redisson.Owner, t *soaker) error) {
@@ -415,7 +411,7 @@ func javaWork(t *testing.T, rdb *redis.Client, j *redisson.JVM, base string, unt
 		_, granted, err := t.got(s.Call("tryAcquire", 1, 1000, redisson.Millis))
 		var e *redisson.Exception
 		if errors.As(err, &e) && e.Class == "RedisTimeoutException" {
-			return unknown{err} // a permit may be gone: nothing lets it expire
+			return unknown{err} // a plain permit may have leaked
 		}
 		if !granted {
 			return err
@@ -486,8 +482,8 @@ func child(spec string) error {
 	return errors.Join(json.NewEncoder(os.Stdout).Encode(did), c.Close())
 }
 
-// Two JVMs and two Go processes use all primitives on the same names. Whoever is
-// in enters a register that only lets in whom the primitive may.
+// Two JVMs and two Go processes use all primitives on the same names. Each holder enters a register that admits only
+// what the primitive allows.
 func TestSoak(t *testing.T) {
 	lasts := 10 * time.Second
 	if s := os.Getenv(soakEnv); s != "" {
@@ -562,7 +558,7 @@ func TestSoak(t *testing.T) {
 	require.NoError(t, err)
 	if lost := sides["Java"].Kinds["semaphore"].Unknown + sides["Go"].Kinds["semaphore"].Unknown; lost == 0 {
 		require.EqualValues(t, permits, free)
-	} else { // each of them was taken or released, or it was not
+	} else { // each of them may or may not have taken effect
 		require.GreaterOrEqual(t, free, int64(permits-lost))
 	}
 	redistest.Eventually(t, 30*time.Second, func() bool { // the longest lease
@@ -571,7 +567,7 @@ func TestSoak(t *testing.T) {
 	}, "permits are missing")
 	granted, err := rdb.Get(t.Context(), "guard:limiter").Int64()
 	require.NoError(t, err)
-	// So many windows began, and one had begun before.
+	// Count the windows that started, plus the one already in progress.
 	require.LessOrEqual(t, granted, int64(soakRate)*int64(time.Since(began)/time.Second+2))
 	redistest.Eventually(t, 30*time.Second, func() bool { // the longest lease
 		n, err := rdb.Exists(t.Context(), base+"lock", base+"fair", base+"fenced", base+"rw", base+"m1", base+"m2").Result()

@@ -20,14 +20,14 @@ const (
 	turnsHeld    = time.Millisecond
 )
 
-// turns is how often one of several clients had a lock, and the longest time for which it hadn't.
+// turns is how often a client held a lock, and its longest gap between holds.
 type turns struct {
 	served  int64
 	longest time.Duration
 }
 
-// Bar: two clients and two JVMs, with 16 callers each, want one name, and hold it for 1 ms: each JVM has
-// at least half of an equal share, and nobody goes without for more than a second.
+// Target: two clients and two JVMs, with 16 callers each, contend for one name and hold it for 1 ms. Each JVM gets at
+// least half of an equal share, and nobody starves for more than a second.
 func BenchmarkTurns(b *testing.B) {
 	for b.Loop() {
 		srv := redistest.Start(b)
@@ -65,7 +65,7 @@ func BenchmarkTurns(b *testing.B) {
 	b.ReportMetric(0, "ns/op")
 }
 
-// takeTurns has goroutines take a lock again and again.
+// takeTurns has goroutines acquire a lock in a loop.
 func takeTurns(b *testing.B, l holdfast.Locker) (t turns) {
 	ctx, cancel := context.WithTimeout(b.Context(), turnsTime)
 	defer cancel()
@@ -77,7 +77,7 @@ func takeTurns(b *testing.B, l holdfast.Locker) (t turns) {
 			for {
 				h, err := l.Lock(ctx)
 				if err != nil {
-					return // the time is over
+					return // the deadline has passed
 				}
 				mu.Lock()
 				now := time.Now()

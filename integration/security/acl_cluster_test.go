@@ -13,8 +13,8 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// On a cluster a user needs what the docs name besides. Without a right to sharded
-// channels plain ones are used, or waiters poll.
+// On a cluster a user needs the additional permissions in the docs. Without access to sharded channels, waiters use
+// plain channels or poll.
 func TestACLCluster(t *testing.T) {
 	rows := documented(t)
 	besides := rows["on a cluster"]
@@ -45,7 +45,7 @@ func TestACLCluster(t *testing.T) {
 	}
 }
 
-// WithReplicas asks for one command more.
+// WithReplicas needs one more command.
 func TestACLReplicas(t *testing.T) {
 	rows := documented(t)
 	besides := rows["with WithReplicas"]

@@ -19,8 +19,7 @@ import (
 // lease is short, so that an exercise lasts through some renewals.
 const lease = 2 * time.Second
 
-// exercises work with everything that a primitive can do, as two clients of one
-// user, and answer what went wrong.
+// exercises maps each primitive to a function that uses all its features, as two clients of one user.
 var exercises = map[string]func(context.Context, *pair) error{
 	"Lock": func(ctx context.Context, p *pair) error {
 		return p.lock(ctx, func(c *holdfast.Client) rlock.Locker { return c.Lock("n") })
@@ -50,8 +49,7 @@ var exercises = map[string]func(context.Context, *pair) error{
 	"Inspect, Locks":     func(ctx context.Context, p *pair) error { return p.inspect(ctx) },
 }
 
-// A user with exactly the documented rights can do everything, notifications
-// included.
+// A user with exactly the documented permissions can do everything, including notifications.
 func TestACLDocumentedRights(t *testing.T) {
 	rows := documented(t)
 	for what := range exercises {
@@ -70,7 +68,7 @@ func TestACLDocumentedRights(t *testing.T) {
 	}
 }
 
-// One right less, and the error says which. Without pub/sub waiters poll.
+// If one permission is missing, the error names it. Without pub/sub, waiters poll.
 func TestACLOneRightLess(t *testing.T) {
 	rows := documented(t)
 	for what := range exercises {
@@ -106,8 +104,8 @@ func TestACLOneRightLess(t *testing.T) {
 	}
 }
 
-// oneLess requires that an exercise with a right less fails with an error that
-// names it; or does all its work, if it is one of notifications.
+// oneLess runs an exercise with one permission missing, and requires an error that names it. If only notifications
+// need the permission, the exercise must succeed.
 func oneLess(t *testing.T, what string, r rights, lacks string) {
 	p := newPair(t, r, holdfast.WithPollFallback(50*time.Millisecond))
 	err := errors.Join(exercises[what](within(t, 4*prompt), p), errors.Join(p.failures()...))
@@ -129,8 +127,7 @@ func oneLess(t *testing.T, what string, r rights, lacks string) {
 	require.NotContains(t, err.Error()+log, password)
 }
 
-// What a script did before a right was missing is taken back: a lock without an
-// expiry would be taken for ever.
+// A script that is denied halfway is undone. Otherwise a lock without an expiry would be held forever.
 func TestACLHalfDone(t *testing.T) {
 	all := documented(t)
 	for what, take := range map[string]func(*pair) rlock.Locker{
@@ -157,7 +154,7 @@ func TestACLHalfDone(t *testing.T) {
 	}
 }
 
-// pair are two clients of one user, as in two processes.
+// pair is two clients of one user, as if in two processes.
 type pair struct {
 	t      *testing.T
 	prefix string

@@ -17,7 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// authority signs certificates, and has its own in a file.
+// authority is a certificate authority whose own certificate is in a file.
 type authority struct {
 	dir, file string
 	cert      *x509.Certificate
@@ -42,8 +42,7 @@ func newAuthority(t *testing.T, name string) *authority {
 // certFiles are the files of a certificate and its key.
 type certFiles struct{ cert, key string }
 
-// issue makes a certificate for a name and 127.0.0.1, or for the name alone, that
-// ends at a given time.
+// issue creates a certificate with a given expiry, for a name and optionally for 127.0.0.1.
 func (a *authority) issue(t *testing.T, name string, local bool, end time.Time) certFiles {
 	template := &x509.Certificate{
 		Subject: pkix.Name{CommonName: name}, DNSNames: []string{name}, NotAfter: end,
@@ -62,7 +61,7 @@ func (a *authority) issue(t *testing.T, name string, local bool, end time.Time) 
 	return files
 }
 
-// sign signs a certificate; without an authority, by itself.
+// sign signs a certificate, or self-signs it if there is no authority.
 func sign(t *testing.T, template *x509.Certificate, by *authority) ([]byte, *ecdsa.PrivateKey) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)

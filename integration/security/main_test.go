@@ -1,5 +1,4 @@
-// Package security tests what stands between holdfast and those who shouldn't get
-// at it: rights, TLS, passwords, and names that are more than names.
+// Package security tests ACL permissions, TLS, the handling of passwords, and names with special characters.
 package security
 
 import (
@@ -29,9 +28,9 @@ func TestMain(m *testing.M) {
 }
 
 const (
-	// prompt is how long what happens "at once" may take on a busy machine.
+	// prompt is how long an immediate event may take on a busy machine.
 	prompt = 10 * time.Second
-	// never is a time that doesn't end while a test runs.
+	// never is a duration that outlasts any test.
 	never = 10 * time.Minute
 )
 
@@ -44,14 +43,14 @@ func open(t testing.TB, url string, opts ...holdfast.Option) *holdfast.Client {
 	return c
 }
 
-// within bounds a test's calls: what hangs fails.
+// within returns a context with a timeout, so that a hanging call fails.
 func within(t testing.TB, d time.Duration) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), d)
 	t.Cleanup(cancel)
 	return ctx
 }
 
-// lines are what a client told its log, at every level.
+// lines collects a client's log at every level.
 type lines struct{ redistest.Diary }
 
 func (l *lines) option() holdfast.Option {

@@ -17,7 +17,7 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// odd are names that would be more than names to somebody who splices.
+// odd lists names that would be dangerous if spliced into a command or script.
 var odd = []string{
 	"plain", "with space", `"quoted"`, `it's`, "back`tick", "line\nbreak", "crlf\r\n*1\r\n$8\r\nFLUSHALL\r\n", "nul\x00nul", "\x00", "\xff\xfe\xfd",
 	"{tag}", "a{tag}b", "{", "}", "{}", "a}b{c", "]] redis.call('FLUSHALL') --[[", "' .. redis.call('FLUSHALL') .. '", "KEYS[1]", "%s%d%n", "*", "?", "[a-z]",
@@ -25,9 +25,8 @@ var odd = []string{
 	strings.Repeat("n", 32<<10), strings.Repeat("n", 64<<10), "", "EVAL \"return 1\" 0", "mode", "0", "-1", "9223372036854775808", "nan",
 }
 
-// FuzzNames works with all primitives under a name on a real server. Nothing but
-// the keys that are made of the name changes, whatever is in it; what isn't taken
-// for a name is refused before anything is sent.
+// FuzzNames uses all primitives with a given name on a real server. Only keys derived from the name may change,
+// whatever it contains. An invalid name is rejected before anything is sent.
 func FuzzNames(f *testing.F) {
 	for _, name := range odd {
 		f.Add(name)
@@ -49,7 +48,7 @@ func FuzzNames(f *testing.F) {
 				require.True(t, madeOf(key, name), "%q is not made of %q", key, name)
 			}
 			require.NoError(t, c.Close())
-			// One kind at a time: a name is one thing.
+			// One kind at a time, because a name has only one kind.
 			require.Equal(t, "untouched", rdb.Get(ctx, "bystander").Val())
 			require.NoError(t, rdb.FlushDB(ctx).Err())
 			require.NoError(t, rdb.Set(ctx, "bystander", "untouched", 0).Err())
@@ -57,7 +56,7 @@ func FuzzNames(f *testing.F) {
 	})
 }
 
-// madeOf reports whether a key is one of those that WIRE layouts make of a name.
+// madeOf reports whether a key is one that the wire layouts derive from a name.
 func madeOf(key, name string) bool {
 	wrapped := "{" + name + "}"
 	if strings.Contains(name, "{") {
@@ -82,7 +81,7 @@ func allKeys(t *testing.T, ctx context.Context, rdb *redis.Client) (keys []strin
 	return keys
 }
 
-// works leave something under a name, each of another kind.
+// works has one function per kind, which leaves state under a name.
 var works = []func(ctx context.Context, c *holdfast.Client, name string) error{
 	func(ctx context.Context, c *holdfast.Client, name string) error { return hold(ctx, c.Lock(name)) },
 	func(ctx context.Context, c *holdfast.Client, name string) error { return hold(ctx, c.FairLock(name)) },
@@ -132,7 +131,7 @@ var works = []func(ctx context.Context, c *holdfast.Client, name string) error{
 	},
 }
 
-// hold takes a lock, refuses somebody else, and leaves it held.
+// hold acquires a lock, checks that it is busy for another owner, and leaves it held.
 func hold(ctx context.Context, l rlock.Locker) error {
 	h, err := l.Lock(ctx)
 	if err != nil {
@@ -145,7 +144,7 @@ func hold(ctx context.Context, l rlock.Locker) error {
 	return errors.Join(inner.Extend(ctx, 2*never), inner.Unlock(ctx))
 }
 
-// An owner's id is data, too.
+// An owner's ID is also treated as data.
 func TestOwnersAreData(t *testing.T) {
 	c := open(t, server.URL(), holdfast.WithLease(never))
 	rdb := server.Client(t)

@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
-// spoken is what go-redis told its own log.
+// spoken collects the log of go-redis.
 var spoken lines
 
 type goRedisLog struct{}
@@ -25,8 +25,8 @@ func (goRedisLog) Printf(_ context.Context, format string, v ...any) {
 	fmt.Fprintf(&spoken, format+"\n", v...)
 }
 
-// urls are URLs of all forms, with a password, to where it is wrong, to where
-// nobody answers, and that can't be read.
+// urls returns URLs of all forms with a password: those that the server rejects, those without a server, and malformed
+// ones.
 func urls(t *testing.T) (refused, dead, bad map[string]string) {
 	srv := redistest.Start(t, "--requirepass", "another")
 	cluster := redistest.StartCluster(t, 1, "--requirepass", "another")
@@ -65,8 +65,8 @@ func urls(t *testing.T) (refused, dead, bad map[string]string) {
 	return refused, dead, bad
 }
 
-// No text tells a password: errors, logs at every level, inspection, events, the
-// client itself, the command line, go-redis' own log.
+// No output reveals a password: errors, logs at every level, inspection, events, the formatted client, the command
+// line, and the log of go-redis.
 func TestPasswordsAreNotTold(t *testing.T) {
 	refused, dead, bad := urls(t)
 	tool := filepath.Join(t.TempDir(), "holdfast")
@@ -107,7 +107,7 @@ func TestPasswordsAreNotTold(t *testing.T) {
 			t.Parallel()
 			want := holdfast.ErrDenied
 			if strings.Contains(url, "sentinel_password") {
-				want = nil // to go-redis a sentinel that refuses is one that isn't there
+				want = nil // go-redis reports a sentinel that denies access as unreachable
 			}
 			use(t, url, 2*prompt, want)
 		})

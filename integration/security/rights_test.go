@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// rights are what a row of docs/acl.md asks for.
+// rights is the permissions in one row of docs/acl.md.
 type rights struct{ keys, channels, commands []string }
 
 // documented reads the table of docs/acl.md.
@@ -31,15 +31,15 @@ func documented(t *testing.T) map[string]rights {
 	return rows
 }
 
-// A plain lock needs no key and no channel besides these, whatever becomes of the table: with
-// a prefix of its own an application can't touch the locks of others.
+// A plain lock needs only these keys and channels, however the table changes. An application with its own prefix
+// therefore can't touch the locks of others.
 func TestACLLockNeedsItsPrefixAlone(t *testing.T) {
 	lock := documented(t)["Lock"]
 	require.Equal(t, []string{"app:*"}, lock.keys)
 	require.Equal(t, []string{"redisson_lock__channel:{app:*}"}, lock.channels)
 }
 
-// The lines to paste say what the table does.
+// The lines to paste match the table.
 func TestACLLinesToPaste(t *testing.T) {
 	text, err := os.ReadFile("../../docs/acl.md")
 	require.NoError(t, err)
@@ -61,7 +61,7 @@ func TestACLLinesToPaste(t *testing.T) {
 	}
 }
 
-// quoted are the words between backquotes.
+// quoted returns the words between backquotes.
 func quoted(cell string) (words []string) {
 	for i, w := range strings.Split(cell, "`") {
 		if i%2 == 1 {
@@ -71,13 +71,13 @@ func quoted(cell string) (words []string) {
 	return words
 }
 
-// without answers rights that lack one word.
+// without returns a list of permissions with one removed.
 func without(words []string, lacks string) []string {
 	return slices.DeleteFunc(slices.Clone(words), func(w string) bool { return w == lacks })
 }
 
-// user makes a user with these rights and nothing else on the shared server, and
-// answers its URL. Names of prefix app: in the rights become those of prefix.
+// user creates a user with exactly these permissions on the shared server, and returns its URL. It replaces the prefix
+// app: in the permissions with prefix.
 func (r rights) user(t *testing.T, name, prefix string) (url string) {
 	t.Helper()
 	r.make(t, server.Client(t, func(o *redis.Options) { o.PoolSize = 1 }), name, prefix)
@@ -101,6 +101,6 @@ func (r rights) make(t *testing.T, rdb *redis.Client, name, prefix string) {
 
 const (
 	password = "s3:cr/e@t"
-	// escaped is the password as it stands in a URL.
+	// escaped is the password, escaped for a URL.
 	escaped = "s3%3Acr%2Fe%40t"
 )

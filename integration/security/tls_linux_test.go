@@ -8,8 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Open reads the system's roots. On a starved machine that takes seconds, which the first
-// command doesn't have.
+// Open loads the system's root certificates. On a starved machine that takes seconds, which would time out the first
+// command.
 func TestTLSRootsAreReadByOpen(t *testing.T) {
 	const fresh = "HOLDFAST_TEST_FRESH_PROCESS" // a process reads them once
 	if os.Getenv(fresh) == "" {

@@ -21,14 +21,14 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// secured is a server that asks for certificates on one of its two ports.
+// secured is a server that requires certificates on one of its two ports.
 type secured struct {
 	*redistest.Server
 	addr string // of the port with TLS
 	ca   *authority
 }
 
-// startTLS starts a server with a certificate of ca, who also signs its clients'.
+// startTLS starts a server with a certificate from ca, which also signs the client certificates.
 func startTLS(t *testing.T, ca *authority, cert certFiles, args ...string) *secured {
 	t.Helper()
 	l, err := net.Listen("tcp4", "127.0.0.1:0")
@@ -42,7 +42,7 @@ func startTLS(t *testing.T, ca *authority, cert certFiles, args ...string) *secu
 	return &secured{redistest.Start(t, args...), addr.String(), ca}
 }
 
-// url is the server's, with what a client says of TLS.
+// url returns the server's URL with a client's TLS parameters.
 func (s *secured) url(scheme, hosts string, tls map[string]string) string {
 	q := url.Values{}
 	for k, v := range tls {
@@ -51,7 +51,7 @@ func (s *secured) url(scheme, hosts string, tls map[string]string) string {
 	return scheme + "://:" + escaped + "@" + hosts + "?" + q.Encode()
 }
 
-// trusting are the parameters of a client that the server accepts.
+// trusting returns client parameters that the server accepts.
 func trusting(ca *authority, client certFiles) map[string]string {
 	return map[string]string{"tls_ca_file": ca.file, "tls_cert_file": client.cert, "tls_key_file": client.key}
 }
@@ -65,8 +65,7 @@ func requireWorks(t *testing.T, url string) {
 	require.NoError(t, p.lock(within(t, 3*prompt), func(c *holdfast.Client) rlock.Locker { return c.Lock("n") }))
 }
 
-// With an own authority and a client certificate everything works, on all kinds of
-// deployments.
+// A private authority and a client certificate work on all kinds of deployments.
 func TestTLS(t *testing.T) {
 	ca := newAuthority(t, "authority")
 	cert, client := ca.issue(t, "server", true, tomorrow()), ca.issue(t, "client", false, tomorrow())
@@ -94,7 +93,7 @@ func TestTLS(t *testing.T) {
 		}, "the cluster is up")
 		_, port, err := net.SplitHostPort(s.addr)
 		require.NoError(t, err)
-		// The second host is another name of the same: each is verified by its own.
+		// The second host is an alias of the first. Each is verified against its own name.
 		requireWorks(t, s.url("rediss+cluster", "localhost:1,127.0.0.1:"+port, parameters))
 	})
 	t.Run("sentinel", func(t *testing.T) {
@@ -103,8 +102,7 @@ func TestTLS(t *testing.T) {
 		sentinel := redistest.StartSentinel(t)
 		host, port, err := net.SplitHostPort(s.addr)
 		require.NoError(t, err)
-		// The sentinel itself speaks no TLS, so that it takes this master for dead; it
-		// tells its address all the same.
+		// The sentinel doesn't use TLS, so it considers this master down, but still reports its address.
 		rdb := redis.NewSentinelClient(&redis.Options{Addr: sentinel.SentinelAddr()})
 		defer rdb.Close()
 		require.NoError(t, rdb.Monitor(t.Context(), "secured", host, port, "1").Err())
@@ -114,7 +112,7 @@ func TestTLS(t *testing.T) {
 	})
 }
 
-// terminate returns the address of a listener that takes TLS off what it passes on.
+// terminate returns the address of a proxy that terminates TLS.
 func terminate(t *testing.T, ca *authority, cert certFiles, to string) (addr string) {
 	pair, err := tls.LoadX509KeyPair(cert.cert, cert.key)
 	require.NoError(t, err)
@@ -152,7 +150,7 @@ func terminate(t *testing.T, ca *authority, cert certFiles, to string) (addr str
 	return l.Addr().String()
 }
 
-// Where the two sides don't trust each other the error says so, soon.
+// If either side distrusts the other, the call fails quickly and the error says why.
 func TestTLSIsRefused(t *testing.T) {
 	ca, stranger := newAuthority(t, "authority"), newAuthority(t, "stranger")
 	cert, client := ca.issue(t, "server", true, tomorrow()), ca.issue(t, "client", false, tomorrow())
@@ -183,7 +181,7 @@ func TestTLSIsRefused(t *testing.T) {
 			require.ErrorIs(t, err, c.want)
 			require.ErrorContains(t, err, c.says)
 			require.NotErrorIs(t, err, holdfast.ErrNotAcquired)
-			_, err = client.Lock("n").Lock(within(t, 5*time.Second)) // while a server isn't there it lasts
+			_, err = client.Lock("n").Lock(within(t, 5*time.Second)) // it waits while the server is unavailable
 			require.ErrorIs(t, err, c.want)
 			require.NoError(t, client.Close()) // flushes the queued log records
 			requireNoPassword(t, err.Error(), log.String())
@@ -191,7 +189,7 @@ func TestTLSIsRefused(t *testing.T) {
 	}
 }
 
-// A client certificate that was renewed is taken up with the next connection.
+// The next connection uses a renewed client certificate.
 func TestTLSClientCertificateIsRenewed(t *testing.T) {
 	ca := newAuthority(t, "authority")
 	s := startTLS(t, ca, ca.issue(t, "server", true, tomorrow()), "--requirepass", password)
@@ -207,7 +205,7 @@ func TestTLSClientCertificateIsRenewed(t *testing.T) {
 	require.NoError(t, h.Unlock(within(t, prompt)))
 }
 
-// What can't be right is refused by Open.
+// Open rejects invalid TLS parameters.
 func TestTLSParameters(t *testing.T) {
 	ca := newAuthority(t, "authority")
 	pair := ca.issue(t, "client", false, tomorrow())
@@ -239,7 +237,7 @@ func TestTLSParameters(t *testing.T) {
 	}
 }
 
-// requireNoPassword requires that none of texts tells the password, in any form.
+// requireNoPassword requires that none of texts contains the password in any form.
 func requireNoPassword(t *testing.T, texts ...string) {
 	t.Helper()
 	for _, text := range texts {

@@ -14,8 +14,7 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// handOver has b wait for what a holds for longer than its lease, and then lets it
-// in. It answers b's error.
+// handOver has b wait while a holds for longer than its lease, and then releases. It returns b's error.
 func (p *pair) handOver(ctx context.Context, take func(context.Context) error, give func() error) error {
 	done := make(chan error, 1)
 	go func() { done <- take(ctx) }()
@@ -32,7 +31,7 @@ func (p *pair) handOver(ctx context.Context, take func(context.Context) error, g
 	return errors.Join(give(), <-done)
 }
 
-// lock does with a lock what a Locker can do.
+// lock exercises every method of a Locker.
 func (p *pair) lock(ctx context.Context, of func(*holdfast.Client) rlock.Locker) error {
 	l, other := of(p.a), of(p.b)
 	h, err := l.Lock(ctx)
@@ -97,7 +96,7 @@ func (p *pair) lock(ctx context.Context, of func(*holdfast.Client) rlock.Locker)
 	return p.cohort(ctx, l, other)
 }
 
-// election has one client lead for longer than a lease, and then the other one, who waits.
+// election has one client lead for longer than a lease, followed by the waiting one.
 func (p *pair) election(ctx context.Context) error {
 	over := errors.New("the term is over")
 	leads := make(chan struct{})
@@ -142,7 +141,7 @@ func (p *pair) election(ctx context.Context) error {
 	}
 }
 
-// cohort hands a lock within a client, and to those outside, with one who leaves.
+// cohort hands a lock off within a client and to another client, with one waiter that cancels.
 func (p *pair) cohort(ctx context.Context, l, other rlock.Locker) error {
 	h, err := l.Lock(ctx)
 	if err != nil {
@@ -181,7 +180,7 @@ func (p *pair) fenced(ctx context.Context) error {
 	return step("tokens", err)
 }
 
-// queue has waiters of a fair lock die, and others pass them over.
+// queue has waiters of a fair lock die, and others skip them.
 func (p *pair) queue(ctx context.Context) error {
 	key := p.prefix + "q"
 	rdb := server.Client(p.t)
@@ -205,7 +204,7 @@ func (p *pair) queue(ctx context.Context) error {
 	return step("pass over the dead", err)
 }
 
-// readers has several read, one of them twice, and one of them die.
+// readers runs several readers, of which one re-enters and one dies.
 func (p *pair) readers(ctx context.Context) error {
 	read := func(c *holdfast.Client) rlock.Locker { return c.RWLock("r").Read() }
 	if err := p.readAndWrite(ctx); err != nil {
@@ -246,8 +245,7 @@ func (p *pair) readers(ctx context.Context) error {
 	return step("look and force", errors.Join(err1, err2, err3, err4))
 }
 
-// readAndWrite has readers wait for a writer that goes on as a reader, and the
-// other way round.
+// readAndWrite has readers wait for a writer that downgrades, and a writer wait for readers.
 func (p *pair) readAndWrite(ctx context.Context) error {
 	rw, other := p.a.RWLock("r"), p.b.RWLock("r")
 	h, err := rw.Write().Lock(ctx)
@@ -427,7 +425,7 @@ func (p *pair) limiter(ctx context.Context) error {
 	if err := l.SetRate(ctx, rlimiter.Overall, 1000, time.Hour); err != nil {
 		return step("set", err)
 	}
-	for i := range 200 { // some of them leave between the grant and its answer
+	for i := range 200 { // some are canceled between the grant and its reply
 		leaves, cancel := context.WithTimeout(ctx, time.Duration(i)*5*time.Microsecond)
 		_ = l.Acquire(leaves, 1) // granted or not
 		cancel()
@@ -436,7 +434,7 @@ func (p *pair) limiter(ctx context.Context) error {
 	return step("delete", err)
 }
 
-// inspect looks at all that the server's own user has set up.
+// inspect inspects everything that the server's default user has set up.
 func (p *pair) inspect(ctx context.Context) error {
 	all, err := holdfast.Open(server.URL(), holdfast.WithPrefix(p.prefix))
 	if err != nil {
@@ -452,7 +450,7 @@ func (p *pair) inspect(ctx context.Context) error {
 	ended := make(chan struct{}, 3)
 	for _, l := range []rlock.Locker{all.FairLock("fair"), all.RWLock("read").Write(), all.RWLock("write").Read()} {
 		go func() {
-			_, _ = l.Lock(holdfast.WithOwner(waiting)) // its end is that of the exercise
+			_, _ = l.Lock(holdfast.WithOwner(waiting)) // it ends with the exercise
 			ended <- struct{}{}
 		}()
 	}

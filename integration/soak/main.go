@@ -1,7 +1,6 @@
-// Soak works on all primitives for a long time, with connections and scripts lost
-// now and then, and looks whether anything grows: heap, goroutines, keys,
-// connections. It draws the four curves. Its exit code is 0 only if none of them
-// grew beyond its bound, no call failed, and nothing was left in the end.
+// Soak uses all primitives for a long time, occasionally dropping connections and flushing scripts, and checks that
+// the heap, goroutines, keys and connections don't grow. It plots the four curves. It exits with 0 only if none
+// exceeded its bound, no call failed, and nothing was left at the end.
 //
 //	go run ./soak -duration 10m -svg ../docs/soak.svg
 package main
@@ -38,7 +37,7 @@ func main() {
 	svg := flag.String("svg", "", "file to draw the curves into")
 	flag.Parse()
 	cfg.every = max(cfg.duration/300, 200*time.Millisecond)
-	cfg.lease = 30 * time.Second // as by default: a machine with other work stalls
+	cfg.lease = 30 * time.Second // the default, because a busy machine stalls
 	if flag.NArg() > 0 || cfg.duration < time.Second || cfg.clients < 1 || cfg.workers < 1 || cfg.pace <= 0 {
 		flag.Usage()
 		os.Exit(2)
@@ -51,7 +50,7 @@ func main() {
 	}
 }
 
-// run soaks a server of its own, and returns what is wrong.
+// run soaks a dedicated server and returns the failures.
 func run(ctx context.Context, cfg config, svg string, out io.Writer) error {
 	srv, stop, err := redistest.StartMain()
 	if err != nil {

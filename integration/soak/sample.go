@@ -13,18 +13,16 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// series is one curve. Its room is made before the run.
+// series is one curve. It is preallocated before the run.
 type series struct {
 	name, unit string
 	at         []time.Duration
 	values     []float64
-	// share and more say by how much it may grow between the first and the last
-	// quarter of what is judged.
+	// share and more limit its growth between the first and last quarter of the checked samples.
 	share, more float64
-	// ceiling is instead of both where the level itself is known: what is killed
-	// comes back when it is needed.
+	// ceiling replaces both if the level is known, as for connections, which are killed and reopened on demand.
 	ceiling float64
-	// settles is when it may first be judged.
+	// settles is the warm-up time, which is not checked.
 	settles time.Duration
 }
 
@@ -121,7 +119,7 @@ func (r *result) judge(out io.Writer) (wrong []error) {
 	return wrong
 }
 
-// bound is what may be measured in the end, if it was from at first.
+// bound returns the largest allowed final value for the initial value from.
 func (s *series) bound(from float64) float64 {
 	if s.ceiling > 0 {
 		return s.ceiling
@@ -129,8 +127,8 @@ func (s *series) bound(from float64) float64 {
 	return from*(1+s.share) + s.more
 }
 
-// growth returns the medians of the first and of the last quarter of what was
-// measured since it settled, and whether that is enough to judge.
+// growth returns the medians of the first and last quarter of the samples after the warm-up, and whether there are
+// enough samples.
 func (s *series) growth() (from, to float64, enough bool) {
 	first, _ := slices.BinarySearch(s.at, s.settles)
 	settled := s.values[first:]

@@ -24,17 +24,16 @@ type result struct {
 	series []*series
 	tally  *tally
 	faults int
-	left   []error // what is there after the end, and shouldn't
+	left   []error // what should not remain after the run
 }
 
-// ourselves is the name of the connections that look at the server.
+// ourselves is the name of the connections that inspect the server.
 const ourselves = "soak"
 
-// patience is how long a call may go without an answer: growth is looked for here,
-// not delay.
+// patience is the command timeout. It is long, because the soak checks growth and not latency.
 const patience = 30 * time.Second
 
-// settles is how long what goes on behind the calls, and leases, may take in the end.
+// settles is how long background work and leases may take to end after the run.
 const settles = time.Minute
 
 func soak(ctx context.Context, cfg config, srv *redistest.Server, out io.Writer) (*result, error) {
@@ -98,7 +97,7 @@ func soak(ctx context.Context, cfg config, srv *redistest.Server, out io.Writer)
 	return r, nil
 }
 
-// faults takes things away that have to come back, and returns how often.
+// faults periodically drops connections and scripts, and returns how often it did.
 func faults(ctx context.Context, admin *redis.Client, rnd *rand.Rand) (n int) {
 	tick := time.NewTicker(5 * time.Second)
 	defer tick.Stop()
@@ -123,13 +122,12 @@ func faults(ctx context.Context, admin *redis.Client, rnd *rand.Rand) (n int) {
 	}
 }
 
-// leftovers waits until nothing is there but what expires, and returns what stays.
+// leftovers waits until only expiring keys remain, and returns anything else.
 func leftovers(ctx context.Context, admin *redis.Client, goroutines int) (left []error) {
 	var found []error
 	look := func() bool {
 		found = nil
-		// go-redis leaves a connection that it was making when its client was closed
-		// to the collector.
+		// If its client is closed during a dial, go-redis leaves the connection to the garbage collector.
 		runtime.GC()
 		if n := runtime.NumGoroutine(); n > goroutines {
 			found = append(found, fmt.Errorf("%d goroutines, %d before", n, goroutines))
@@ -163,8 +161,7 @@ func leftovers(ctx context.Context, admin *redis.Client, goroutines int) (left [
 	return found
 }
 
-// strays are the keys that no marker is: markers are left to expire, and do so
-// within 70 s.
+// strays returns the keys that are not markers. Markers are left to expire, which takes at most 70 s.
 func strays(ctx context.Context, admin *redis.Client) (keys []string, err error) {
 	all := admin.Scan(ctx, 0, "*", 1000).Iterator()
 	for all.Next(ctx) {
@@ -188,7 +185,7 @@ func isMarker(key string) bool {
 	return strings.Contains(key, ":holdfast:") && (strings.Contains(key, ":req:") || strings.Contains(key, ":last:") || strings.HasSuffix(key, ":opened"))
 }
 
-// comeAndGo makes clients, and closes them with holds and waiters.
+// comeAndGo creates clients and closes them while they have holds and waiters.
 func comeAndGo(ctx context.Context, srv *redistest.Server, lease time.Duration, t *tally) {
 	for i := 0; ctx.Err() == nil; i++ {
 		t.count("client", func() error {

@@ -10,8 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The program finds nothing in a short run, and draws. The lease is longer than a busy machine
-// keeps a process waiting.
+// A short run passes and draws its plot. The lease is longer than a stall on a busy machine.
 func TestShortSoak(t *testing.T) {
 	cfg := config{
 		duration: 6 * time.Second, every: 100 * time.Millisecond, clients: 2, workers: 12, pace: 20 * time.Millisecond,
@@ -26,7 +25,7 @@ func TestShortSoak(t *testing.T) {
 	require.Contains(t, out.String(), "SOAK: PASS")
 }
 
-// What grows is told, what wavers isn't.
+// Growth is reported, and fluctuation is not.
 func TestJudge(t *testing.T) {
 	for what, c := range map[string]struct {
 		value func(i int) float64

@@ -9,8 +9,7 @@ import (
 	"sync"
 )
 
-// tally counts calls by what they were to do. It keeps no more than that: memory
-// is what is measured.
+// tally counts calls by operation. It stores nothing else, because memory is being measured.
 type tally struct {
 	mu    sync.Mutex
 	calls map[string]*count
@@ -18,12 +17,12 @@ type tally struct {
 
 type count struct {
 	done, refused, failed int
-	first                 error // that it failed with
+	first                 error // its first error
 }
 
 func newTally() *tally { return &tally{calls: make(map[string]*count)} }
 
-// count makes a call. allowed are the errors with which it may end.
+// count makes and counts a call. allowed lists the errors that it may return.
 func (t *tally) count(what string, call func() error, allowed ...error) {
 	err := call()
 	t.mu.Lock()

@@ -13,12 +13,12 @@ import (
 	"github.com/holdfast-go/holdfast/rsemaphore"
 )
 
-// shared is the number of names of each kind that all workers want.
+// shared is the number of names of each kind that all workers contend for.
 const shared = 5
 
 func name(kind string, i int) string { return fmt.Sprintf("%s-%d", kind, i%shared) }
 
-// things are what has to be set up, and removed in the end.
+// things is the primitives that must be set up first and removed at the end.
 type things struct{}
 
 const permits = 8
@@ -34,12 +34,12 @@ func prepare(ctx context.Context, c *holdfast.Client) (things, error) {
 	return things{}, errors.Join(errs...)
 }
 
-// remove takes everything away that doesn't expire, and sees that nothing is held.
+// remove deletes everything that doesn't expire, and checks that nothing is held.
 func (things) remove(ctx context.Context, c *holdfast.Client) error {
 	var errs []error
 	for i := range shared {
 		s, e := c.Semaphore(name("semaphore", i)), c.ExpirableSemaphore(name("expirable", i))
-		// What a request took whose caller has left is released behind him.
+		// What a canceled request acquired is released in the background.
 		until, enough := context.WithTimeout(ctx, settles)
 		err := s.Acquire(until, permits)
 		if err != nil {
@@ -65,7 +65,7 @@ func (things) remove(ctx context.Context, c *holdfast.Client) error {
 	return errors.Join(errs...)
 }
 
-// worker makes one call after the other.
+// worker makes calls sequentially.
 type worker struct {
 	*rand.Rand
 	cfg           *config
@@ -75,16 +75,16 @@ type worker struct {
 	things        things
 }
 
-// mine returns a name that nobody has used before, nor will.
+// mine returns a unique name.
 func (w *worker) mine(kind string) string {
 	w.round++
 	return fmt.Sprintf("%s-of-%d-%d", kind, w.id, w.round)
 }
 
-// errShort says that no answer came within the few milliseconds of a Wait.
+// errShort means that no reply arrived within a Wait of a few milliseconds.
 var errShort = errors.New("the wait was too short for an answer")
 
-// late are the errors of calls that may wait only so long.
+// late lists the errors of calls with a time limit.
 var late = []error{errShort, holdfast.ErrNotAcquired, context.DeadlineExceeded, context.Canceled}
 
 func (w *worker) work(ctx context.Context) {
@@ -132,8 +132,7 @@ func (w *worker) work(ctx context.Context) {
 	}
 }
 
-// tooShort is the error of a call that had a few milliseconds: no answer is then no
-// failure.
+// tooShort maps the error of a call that had only a few milliseconds, for which a missing reply is not a failure.
 func tooShort(err error) error {
 	if errors.Is(err, holdfast.ErrUnavailable) && !errors.Is(err, holdfast.ErrUncertain) {
 		return fmt.Errorf("%w (%w)", errShort, err)
@@ -143,8 +142,8 @@ func tooShort(err error) error {
 
 func (w *worker) upTo(d time.Duration) time.Duration { return time.Duration(w.Int64N(int64(d)) + 1) }
 
-// lock takes a lock as its users do: with a bound, an impatient context, a fixed
-// lease, twice, for longer than its lease, or without giving it back.
+// lock acquires a lock as users do: with a wait limit, a short timeout or a fixed lease, twice, for longer than its
+// lease, or without releasing it.
 func (w *worker) lock(ctx context.Context, what string, l rlock.Locker) {
 	w.tally.count(what, func() error {
 		var opts []rlock.Option
@@ -167,7 +166,7 @@ func (w *worker) lock(ctx context.Context, what string, l rlock.Locker) {
 		}
 		after := context.WithoutCancel(ctx)
 		switch {
-		case way < 2: // it isn't released: its lease ends
+		case way < 2: // not released, so its lease expires
 			return nil
 		case way < 10:
 			err = h.Extend(after, 2*w.cfg.lease)
@@ -231,7 +230,7 @@ func (w *worker) expirable(ctx context.Context, e *rsemaphore.Expirable) {
 	}, late...)
 }
 
-// latch has one wait for two.
+// latch has one caller wait for two count-downs.
 func (w *worker) latch(ctx context.Context, name string) {
 	w.tally.count("latch", func() error {
 		after := context.WithoutCancel(ctx)
@@ -246,7 +245,7 @@ func (w *worker) latch(ctx context.Context, name string) {
 	})
 }
 
-// passOn hands a hold to another client.
+// passOn transfers a hold to another client.
 func (w *worker) passOn(ctx context.Context) {
 	w.tally.count("pass on", func() error {
 		h, err := w.client.Lock(w.mine("passed")).Lock(ctx)

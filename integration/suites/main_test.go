@@ -1,5 +1,5 @@
-// Package suites plays the same tests on every topology and every server version.
-// doc.go of integration says how to run them.
+// Package suites runs the same tests on every topology and server version. The documentation of the integration module
+// says how to run them.
 package suites
 
 import (
@@ -13,7 +13,7 @@ import (
 
 func TestMain(m *testing.M) {
 	scenario.Child()
-	// These tests wait more than they work. A number that was asked for stays.
+	// These tests mostly wait. An explicit -parallel is respected.
 	flag.Parse()
 	if f := flag.Lookup("test.parallel"); f.Value.String() == f.DefValue {
 		if err := f.Value.Set("8"); err != nil {

@@ -20,7 +20,7 @@ import (
 	"github.com/holdfast-go/holdfast/rlimiter"
 )
 
-// refusals are what servers answer for a while: none has run anything.
+// refusals lists temporary server errors. Each means that the command did not run.
 var refusals = map[string]string{
 	"CLUSTERDOWN": "CLUSTERDOWN The cluster is down",
 	"TRYAGAIN":    "TRYAGAIN Multiple keys request during rehashing of slot",
@@ -30,8 +30,7 @@ var refusals = map[string]string{
 	"MASTERDOWN":  "MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'.",
 }
 
-// While a server answers so, no caller hears of it who has the time to wait, holds
-// go on, and nothing happens twice.
+// A temporary error is invisible to callers with time to wait. Holds survive it, and nothing runs twice.
 func TestTemporaryRefusals(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []topology.Kind{topology.Single, topology.Cluster} {
@@ -45,8 +44,7 @@ func TestTemporaryRefusals(t *testing.T) {
 	}
 }
 
-// A redirection to a node that is the right one, or that sends back, is followed
-// until it leads somewhere.
+// A redirection is followed until it succeeds, even if it points to the same node or back again.
 func TestRedirections(t *testing.T) {
 	t.Parallel()
 	top, p := start(t, topology.Cluster)
@@ -70,12 +68,12 @@ func TestRedirections(t *testing.T) {
 	}
 }
 
-// temporarily has the servers answer every script with an error for some time,
-// while a hold is to be renewed and others ask.
+// temporarily makes the servers fail every script for a while, during which a hold needs renewal and others try to
+// acquire.
 func temporarily(t *testing.T, p scenario.Place, text string) {
 	const (
 		lease = 5 * time.Second
-		lasts = 2 * time.Second // longer than a renewal is off, shorter than a call's patience
+		lasts = 2 * time.Second // longer than the renewal interval, shorter than the command timeout
 	)
 	c := p.Via(t, locktest.Link{Lease: lease})
 	name := keyOf(t)
@@ -136,7 +134,7 @@ func temporarily(t *testing.T, p scenario.Place, text string) {
 			t.Fatal("a call doesn't end")
 		}
 	}
-	<-time.After(lease - lasts) // the lease would be over by now
+	<-time.After(lease - lasts) // the lease would have expired by now
 	require.NoError(t, held.Context().Err(), "the hold wasn't renewed")
 	require.NoError(t, held.Unlock(t.Context()))
 	n, err := sem.Available(t.Context())
@@ -147,8 +145,7 @@ func temporarily(t *testing.T, p scenario.Place, text string) {
 	require.EqualValues(t, 2, n)
 }
 
-// The real thing: a script of somebody else that doesn't end, and a master that
-// turns replica.
+// The same with real causes: another client's endless script, and a master that becomes a replica.
 func TestServersThatAreBusyOrReadOnly(t *testing.T) {
 	t.Parallel()
 	top := topology.Run(t, topology.Single, topology.Options{Args: []string{"--lua-time-limit", "50"}})
@@ -189,7 +186,7 @@ func TestServersThatAreBusyOrReadOnly(t *testing.T) {
 	require.NoError(t, held.Context().Err())
 	require.NoError(t, held.Unlock(t.Context()))
 
-	// Who has no time is told what it was.
+	// A caller that can't wait gets the server's error.
 	require.NoError(t, admin.Do(t.Context(), "replicaof", "127.0.0.1", "1").Err())
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 	defer cancel()
@@ -200,7 +197,7 @@ func TestServersThatAreBusyOrReadOnly(t *testing.T) {
 	require.NoError(t, admin.Do(t.Context(), "replicaof", "no", "one").Err())
 }
 
-// A cluster that is down while a majority of its masters is gone, and up again.
+// A cluster is down while a majority of its masters is gone, and then recovers.
 func TestClusterThatWasDown(t *testing.T) {
 	t.Parallel()
 	top := topology.Run(t, topology.Cluster, topology.Options{DownAfter: time.Second, Durable: true})
@@ -243,5 +240,5 @@ func TestClusterThatWasDown(t *testing.T) {
 	require.NoError(t, held.Unlock(t.Context()))
 }
 
-// keyOf is a name of the test without what a hash tag can't have in it.
+// keyOf returns the test's name without the characters that a hash tag can't contain.
 func keyOf(t *testing.T) string { return strings.NewReplacer("/", "-", " ", "-").Replace(t.Name()) }

@@ -14,8 +14,7 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// quiet is a time to be taken for dead that is long enough for a busy machine, in
-// tests where nothing dies.
+// quiet is a failure detection timeout that is long enough for a busy machine, for tests in which no server dies.
 const quiet = 5 * time.Second
 
 func start(t *testing.T, kind topology.Kind) (*topology.Topology, scenario.Place) {
@@ -24,10 +23,9 @@ func start(t *testing.T, kind topology.Kind) (*topology.Topology, scenario.Place
 	return top, scenario.On(top)
 }
 
-// everywhere plays the tests of every kind of lock on every topology: make topologies.
-// The scripts are the same on all of them. What differs is how a key finds its server,
-// and that differs between kinds on a cluster alone: so elsewhere the plain lock stands
-// for all, and the kinds are tested on a single server by their packages and test/faults.
+// everywhere runs the lock tests on every topology (make topologies). Topologies differ only in how keys are routed,
+// and only on a cluster does that depend on the kind of lock. Elsewhere the plain lock therefore represents all kinds,
+// which their own packages and test/faults cover on a single server.
 var everywhere = os.Getenv("HOLDFAST_EVERYWHERE") == "1"
 
 func locksOn(kind topology.Kind) []scenario.Lock {
@@ -61,7 +59,7 @@ func TestTopologies(t *testing.T) {
 					t.Run("SlotMovesSharded", func(t *testing.T) { t.Parallel(); scenario.SlotMovesWhileSomeoneWaits(t, top, holdfast.On) })
 				}
 			})
-			// These are alone with the servers.
+			// These need exclusive use of the servers.
 			if kind == topology.Cluster {
 				t.Run("ThousandsOfHolds", func(t *testing.T) { p.ThousandsOfHolds(t, 2000) })
 				t.Run("ScriptsAreFlushed", func(t *testing.T) { scenario.ScriptsAreFlushed(t, top) })
@@ -72,8 +70,7 @@ func TestTopologies(t *testing.T) {
 	}
 }
 
-// This scenario gives each answer 300 ms. Beside the contracts, which keep the processors busy, one can
-// take longer than that.
+// This scenario allows 300 ms per reply, which may not be enough while the contract tests keep the CPUs busy.
 func TestMultiInterruptedHalfWay(t *testing.T) {
 	for _, kind := range topology.Kinds() {
 		t.Run(string(kind), func(t *testing.T) {
@@ -84,8 +81,8 @@ func TestMultiInterruptedHalfWay(t *testing.T) {
 	}
 }
 
-// A quorum of servers that are run in different ways. It gives each a part of the
-// lease to answer, so nothing runs beside it.
+// The quorum's servers have different topologies. Each gets only a part of the lease to reply, so this test runs
+// alone.
 func TestContractQuorum(t *testing.T) {
 	var ps []scenario.Place
 	var rdbs []redis.UniversalClient

@@ -15,8 +15,8 @@ import (
 	"github.com/holdfast-go/holdfast/integration/internal/topology"
 )
 
-// serversEnv names the servers of TestVersions, as PATH does folders. Without it
-// they are those that scripts/programs.sh has fetched.
+// serversEnv lists the servers of TestVersions, separated as in PATH. The default is those that scripts/programs.sh
+// has fetched.
 const serversEnv = "HOLDFAST_TEST_SERVERS"
 
 // fetched is how many there are if none is missing.
@@ -43,9 +43,8 @@ func servers(t *testing.T) []string {
 	return found
 }
 
-// Every script, and what is around them, on other servers than the one from PATH,
-// on which all the other tests run: what works alone may fail on a cluster, or on a
-// server that knows no sharded channels.
+// Runs every script and its Go side on servers other than the one from PATH, which all other tests use. What works on
+// a single server may fail on a cluster, or on a server without sharded channels.
 func TestVersions(t *testing.T) {
 	for _, binary := range servers(t) {
 		for _, kind := range []topology.Kind{topology.Single, topology.Cluster} {

@@ -7,8 +7,7 @@ import (
 	"time"
 )
 
-// atomicAddr is an address that can move: new connections go to where it points,
-// as behind a name or a virtual address.
+// atomicAddr is an address that can change, like a DNS name or a virtual IP. New connections use its current value.
 type atomicAddr struct{ p atomic.Pointer[string] }
 
 func (a *atomicAddr) set(addr string) { a.p.Store(&addr) }
@@ -18,5 +17,5 @@ func (a *atomicAddr) dial(ctx context.Context, network, _ string) (net.Conn, err
 	return d.DialContext(ctx, network, *a.p.Load())
 }
 
-// pause lets time pass, where that is the point.
+// pause sleeps, in tests that need time to pass.
 func pause(d time.Duration) { <-time.After(d) }

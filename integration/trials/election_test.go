@@ -22,10 +22,9 @@ import (
 	"github.com/holdfast-go/holdfast/relection"
 )
 
-// runForLeader is what a candidate does. While it leads it looks at its context every
-// millisecond, and says when that was alive: "token time". An order is a token: the
-// leader of that term steps down, and says "token time down". A term that ended
-// otherwise is "token time lost".
+// runForLeader is the main function of a candidate. While it leads, it checks its context every millisecond and prints
+// "token time" if that is live. When it reads its term's token from its input, it steps down and prints "token time
+// down". If the term ends otherwise, it prints "token time lost".
 func runForLeader(c *holdfast.Client, name string, orders <-chan string) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -39,7 +38,7 @@ func runForLeader(c *holdfast.Client, name string, orders <-chan string) error {
 	}()
 	err := c.Election(name).Run(ctx, func(ctx context.Context, t relection.Term) error {
 		for {
-			at := history.Now() // before the look: it was alive then, if it is now
+			at := history.Now() // read before the check: a context that is live now was live then
 			switch {
 			case ctx.Err() != nil:
 				fmt.Println(t.Token(), at, "lost")
@@ -62,16 +61,16 @@ func runForLeader(c *holdfast.Client, name string, orders <-chan string) error {
 type reign struct {
 	by          *process
 	token       int64
-	first, last int64         // looks at a context that was alive
-	over        int64         // it had stepped down
-	ended       chan struct{} // its leader has said so, or is dead
+	first, last int64         // observations of a live context
+	over        int64         // when it had stepped down
+	ended       chan struct{} // closed when its leader reports the end, or dies
 }
 
-// race are the candidates of one election.
+// race is the candidates of one election.
 type race struct {
 	testing.TB
 	url, name  string
-	candidates map[*process]chan struct{} // closed when all that it said was read
+	candidates map[*process]chan struct{} // closed when all its output was read
 	began      chan *reign
 	leader     *reign
 
@@ -108,7 +107,7 @@ func (r *race) join() {
 	}()
 }
 
-// hear takes in what a leader says, and returns its term, nil if that is over.
+// hear processes a leader's output, and returns its term, or nil if that has ended.
 func (r *race) hear(p *process, now *reign, line string) *reign {
 	var token, at int64
 	var end string
@@ -120,7 +119,7 @@ func (r *race) hear(p *process, now *reign, line string) *reign {
 	defer r.mu.Unlock()
 	if now == nil {
 		if end != "" {
-			return nil // it was over before the first look
+			return nil // it ended before the first observation
 		}
 		now = &reign{by: p, token: token, first: at, ended: make(chan struct{})}
 		r.reigns = append(r.reigns, now)
@@ -194,15 +193,15 @@ func (r *race) end(how string) (took time.Duration, hit bool) {
 	return time.Duration(r.leader.first - from), from > 0 && r.leader.first > from
 }
 
-// ended is what came of the terms that ended in one way.
+// ended is the results for the terms that ended in one way.
 type ended struct {
 	how  string
 	took spread // until the next one led
 }
 
-// endTerms ends so many terms in each way, in turn, and then all candidates. It
-// checks that the context of each term had ended when the next one began, and that
-// tokens grew. missed are terms that had ended by themselves.
+// endTerms ends a number of terms in each way, in turn, and then stops all candidates. It checks that each term's
+// context was done before the next term began, and that tokens increased. missed counts the terms that had ended by
+// themselves.
 func (r *race) endTerms(terms map[string]int) (all []ended, missed int) {
 	all = []ended{{how: stepsDown}, {how: isKilled}, {how: isStopped}}
 	for more := true; more; {
@@ -237,7 +236,7 @@ func (r *race) endTerms(terms map[string]int) (all []ended, missed int) {
 	return all, missed
 }
 
-// One leads at a time, whatever ends a term, and then another one does.
+// There is one leader at a time, and a successor however a term ends.
 func TestOneLeadsAtATime(t *testing.T) {
 	t.Parallel()
 	r := startRace(t, server.URL())
@@ -249,9 +248,8 @@ func TestOneLeadsAtATime(t *testing.T) {
 	t.Logf("%d terms, %d ended by themselves", len(r.reigns), missed)
 }
 
-// Bar: 50 terms on a single server, and 50 under sentinels: never do two lead. When a
-// leader steps down the next one leads within 50 ms (median); when it is killed or
-// stopped, within its lease and a second.
+// Target: no two leaders in 50 terms on a single server and 50 with sentinels. The successor leads within 50 ms
+// (median) of a step-down, and within a lease plus one second of a kill or pause.
 func BenchmarkElection50(b *testing.B) {
 	rows := [][]string{{"servers", "the leader", "terms", "the next one leads after: median", "longest"}}
 	for _, kind := range []topology.Kind{topology.Single, topology.Sentinel} {

@@ -18,8 +18,7 @@ import (
 	"github.com/holdfast-go/holdfast/integration/internal/topology"
 )
 
-// disaster is a way in which a master loses its place; undo brings it back, once
-// another has it.
+// disaster is a way to make a master fail over. undo brings the server back after it was replaced.
 type disaster struct {
 	how    string
 	strike func(ctx context.Context, top *topology.Topology, n *topology.Node) error
@@ -47,9 +46,8 @@ var disasters = []disaster{
 	},
 }
 
-// connect makes a go-redis client as users have it, except for one setting: a server
-// that is stopped, not dead, holds each command for as long as the read timeout,
-// which is 3 s by default.
+// connect makes a default go-redis client, except for the read timeout. A paused server blocks each command for that
+// long, which is 3 s by default.
 func connect(top *topology.Topology) redis.UniversalClient {
 	const timeout = 500 * time.Millisecond
 	e := top.Endpoint()
@@ -59,7 +57,7 @@ func connect(top *topology.Topology) redis.UniversalClient {
 	return e.Client(func(o *topology.ClientOptions) { o.ReadTimeout = timeout })
 }
 
-// namesOf answers n names that a master has.
+// namesOf returns n names that a master serves.
 func namesOf(tb testing.TB, top *topology.Topology, m *topology.Node, n int, what string) (names []string) {
 	for i := 0; len(names) < n; i++ {
 		name := fmt.Sprintf("%s-%d", what, i)
@@ -72,9 +70,8 @@ func namesOf(tb testing.TB, top *topology.Topology, m *topology.Node, n int, wha
 	return names
 }
 
-// newMaster returns once a server other than old is the master of its names, in
-// its own eyes and, under sentinels, in those of one of them: the earliest moment
-// at which a client could know. It asks no server that may be stopped.
+// newMaster waits until a server other than old reports that it is the master of old's names and, with sentinels, one
+// of them agrees. That is the earliest time at which a client could know. It queries no server that may be paused.
 func newMaster(tb testing.TB, top *topology.Topology, old *topology.Node, before map[*topology.Node]bool) (*topology.Node, time.Time) {
 	ctx := context.Background()
 	var mu sync.Mutex
@@ -127,11 +124,11 @@ func newMaster(tb testing.TB, top *topology.Topology, old *topology.Node, before
 	}
 }
 
-// failedOver is what came of one failover.
+// failedOver is the result of one failover.
 type failedOver struct {
 	took spread // from the new master to each worker's next hold
-	// unreleased are the same times for names whose last release the new master
-	// hadn't got: to it they are held until the lease ends.
+	// unreleased is like took for names whose last release didn't reach the new master, where they stay held until the
+	// lease expires.
 	unreleased spread
 	lost       int // of the holds that were there before and are renewed
 	held       int
@@ -140,8 +137,7 @@ type failedOver struct {
 
 var rounds atomic.Int64
 
-// failOverUnder has workers lock and unlock names of one master, and others held, and
-// takes the master's place away.
+// failOverUnder fails a master over while workers lock and unlock some of its names, and others stay held.
 func failOverUnder(tb testing.TB, top *topology.Topology, clients []*party, workers int, d disaster) (r failedOver) {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*hang)
 	defer cancel()
@@ -152,7 +148,7 @@ func failOverUnder(tb testing.TB, top *topology.Topology, clients []*party, work
 		before[m] = true
 	}
 	old := masters[0]
-	round := rounds.Add(1) // each has names of its own: a release that was lost is no other's affair
+	round := rounds.Add(1) // each round has its own names, so that a lost release affects no other
 	names := namesOf(tb, top, old, workers, fmt.Sprint("worked-", round))
 	r.errors = make(map[string]int)
 
@@ -169,7 +165,7 @@ func failOverUnder(tb testing.TB, top *topology.Topology, clients []*party, work
 		at time.Time
 	}
 	var since atomic.Pointer[beginning] // of the new master
-	var released sync.Map               // owner -> when its unlock had been answered
+	var released sync.Map               // owner -> when its unlock returned
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	working, stop := context.WithCancel(ctx)
@@ -203,7 +199,7 @@ func failOverUnder(tb testing.TB, top *topology.Topology, clients []*party, work
 					continue
 				}
 				if b := since.Load(); b != nil && !counted {
-					// The old master may serve for a moment more: that isn't going on.
+					// The old master may serve a little longer, which doesn't count as recovery.
 					at := time.Now()
 					if there, err := b.of.Admin().HExists(ctx, l.Name(), h.Owner()).Result(); err == nil && there {
 						counted = true
@@ -277,7 +273,7 @@ func startFailovers(tb testing.TB, kind topology.Kind) (*topology.Topology, []*p
 	return top, clients
 }
 
-// Work goes on after a failover, and what was held long before it is held still.
+// Work continues after a failover, and holds acquired long before it survive.
 func TestWorkGoesOnAfterFailover(t *testing.T) {
 	for _, kind := range []topology.Kind{topology.Sentinel, topology.Cluster} {
 		t.Run(string(kind), func(t *testing.T) {
@@ -290,8 +286,7 @@ func TestWorkGoesOnAfterFailover(t *testing.T) {
 	}
 }
 
-// Bar: 20 failovers under sentinels and 20 in a cluster: every worker has its next
-// hold within 2 s after the servers have a new master.
+// Target: in 20 failovers with sentinels and 20 in a cluster, every worker acquires again within 2 s of the promotion.
 func BenchmarkFailover20(b *testing.B) {
 	const times, workers = 20, 10
 	for _, kind := range []topology.Kind{topology.Sentinel, topology.Cluster} {
@@ -335,9 +330,8 @@ func BenchmarkFailover20(b *testing.B) {
 	}
 }
 
-// Another server is the master by now, and the old one runs on
-// and can be reached. A waiter whose subscription stands there hears nothing of a
-// release at the new one; it gets in by the fallback poll, or before.
+// The old master stays reachable after a failover. A waiter that is still subscribed there misses a release on the new
+// master, and acquires at the fallback poll at the latest.
 func TestFormerMasterKeepsRunning(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*hang)
 	defer cancel()

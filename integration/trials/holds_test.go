@@ -16,8 +16,7 @@ import (
 	"github.com/holdfast-go/holdfast/integration/internal/topology"
 )
 
-// pipelines counts, at the clients of a cluster's nodes, how many pipelines they
-// send and how many commands are in them, and what is sent alone.
+// pipelines counts the pipelines, pipelined commands and single commands that the clients of a cluster's nodes send.
 type pipelines struct{ sent, commands, alone atomic.Int64 }
 
 func (*pipelines) DialHook(next redis.DialHook) redis.DialHook { return next }
@@ -37,11 +36,11 @@ func (p *pipelines) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.Pr
 	}
 }
 
-// held is what came of many holds on a cluster.
+// held is the result of many holds on a cluster.
 type held struct {
 	lost              int
-	pipelines, within float64 // a second; commands in one
-	alone             float64 // commands a second
+	pipelines, within float64 // pipelines per second; commands per pipeline
+	alone             float64 // single commands per second
 	nearest           time.Duration
 }
 
@@ -140,8 +139,8 @@ func TestHoldsOnASlowCluster(t *testing.T) {
 	require.Greater(t, r.within, 5.0, "renewals go out one by one")
 }
 
-// Bar: 20,000 holds on a cluster, over links with 5 ms of delay, lease 3 s: none is
-// lost in a minute; renewals are pipelined per node.
+// Target: of 20,000 holds on a cluster, with 5 ms of link delay and a lease of 3 s, none is lost in a minute. Renewals
+// are pipelined per node.
 func BenchmarkHolds20000OnACluster(b *testing.B) {
 	for b.Loop() {
 		r := holdMany(b, 20_000, 3*time.Second, 5*time.Millisecond, time.Minute)

@@ -20,19 +20,18 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// lossLease is the lease of the holds that are lost, a renewal every third of it.
+// lossLease is the lease of the holds that are lost. They are renewed after each third of it.
 const lossLease = 1500 * time.Millisecond
 
 // loss is a way to lose a hold.
 type loss struct {
 	how string
-	// clock: the holder's own clock shows it, so that it is told before anybody
-	// else can get in. Otherwise it is told at the next renewal, or, where the
-	// lease is fixed, at its end.
+	// clock means that the holder's own clock detects the loss, before anybody else can acquire. Otherwise it is
+	// detected at the next renewal, or at the end of a fixed lease.
 	clock bool
 	fixed bool
 	lags  bool // the replica gets nothing of it
-	// lose makes n trials at once.
+	// lose runs n trials concurrently.
 	lose func(tb testing.TB, how loss, n int) []trial
 }
 
@@ -41,11 +40,11 @@ type trial struct {
 	struck time.Time // the moment of the loss
 	told   time.Time // Hold.Context().Done() was seen closed
 	taken  time.Time // somebody else was granted the name
-	// blind: Hold.Context().Err() was nil when somebody else had the name.
+	// blind means that Hold.Context().Err() was nil while somebody else held the name.
 	blind bool
 }
 
-// bound is what a loss promises.
+// bound returns the guaranteed time to detect a loss.
 func (l loss) bound() string {
 	switch {
 	case l.clock:
@@ -73,22 +72,22 @@ var losses = []loss{
 	{how: "key deleted, fixed lease", fixed: true, lose: onServer(deleteKeys)},
 }
 
-// scene is where holds are lost.
+// scene is the servers and clients of a loss.
 type scene struct {
 	tb     testing.TB
 	server *redistest.Server
 	names  []string
 	admin  *redis.Client
-	// theirs is the client of those who want the names next.
+	// theirs is the client of the next holders.
 	theirs *party
-	// to is where the connections of both go; a failover moves it.
+	// to is the address that both clients dial. A failover changes it.
 	to atomicAddr
 	// replica follows the server over the relay, if there is one.
 	replica *redistest.Server
 	relay   *relay
 }
 
-// asHolder is the user that holders are, so that its rights can be taken away.
+// asHolder is the holders' ACL user, whose permissions can be revoked.
 const asHolder = "holder"
 
 func newScene(tb testing.TB, n int) *scene {
@@ -98,7 +97,7 @@ func newScene(tb testing.TB, n int) *scene {
 	for i := range n {
 		s.names = append(s.names, fmt.Sprint("lost-", i))
 	}
-	// Who waits asks often: some of the losses tell nobody.
+	// Waiters poll often, because some losses publish no message.
 	s.theirs = newParty(tb, redis.NewClient(s.options("default")), holdfast.WithPollFallback(10*time.Millisecond))
 	return s
 }
@@ -116,8 +115,8 @@ func (s *scene) end() {
 	s.server.Kill()
 }
 
-// lose has each of the names held, each by a client of its own, strikes between
-// two renewals, and waits until all holders are told and all names taken.
+// lose acquires each name with its own client, and injects the fault between two renewals. It waits until all holders
+// are notified and all names are acquired again.
 func (s *scene) lose(how loss, holder func() redis.UniversalClient, strike func()) []trial {
 	tb, ctx := s.tb, context.Background()
 	var parties []*party
@@ -131,7 +130,7 @@ func (s *scene) lose(how loss, holder func() redis.UniversalClient, strike func(
 		h, err := p.Lock(name).Lock(ctx, opts...)
 		require.NoError(tb, err)
 		parties, holds = append(parties, p), append(holds, h)
-		pause(lossLease / 3 / time.Duration(len(s.names))) // so that their renewals fall apart
+		pause(lossLease / 3 / time.Duration(len(s.names))) // staggers their renewals
 	}
 	defer leaveAll(parties...)
 
@@ -158,8 +157,8 @@ func (s *scene) lose(how loss, holder func() redis.UniversalClient, strike func(
 			}
 			err = next.Unlock(ctx)
 			if errors.Is(err, holdfast.ErrLost) {
-				// Keys were still being evicted, or the first lease had ended before the strike came,
-				// which hit this hold, too. Once it is over nothing does.
+				// The fault hit this hold too: keys were still being evicted, or the first lease expired before the
+				// fault. Once the fault has ended, nothing else can hit it.
 				<-struck
 				err = s.theirs.Lock(s.names[i]).Do(limit, func(context.Context) error { return nil })
 			}
@@ -177,14 +176,14 @@ func (s *scene) lose(how loss, holder func() redis.UniversalClient, strike func(
 	strike()
 	close(struck)
 	wg.Wait()
-	runtime.KeepAlive(holds) // those that are dropped are renewed no more
+	runtime.KeepAlive(holds) // unreachable holds are no longer renewed
 	for i := range trials {
 		trials[i].struck = at
 	}
 	return trials
 }
 
-// viaProxy makes losses on the way between the holders and the server.
+// viaProxy causes losses in the network between the holders and the server.
 func viaProxy(strike func(*faultproxy.Proxy)) func(testing.TB, loss, int) []trial {
 	return func(tb testing.TB, how loss, n int) []trial {
 		s := newScene(tb, n)
@@ -200,7 +199,7 @@ func viaProxy(strike func(*faultproxy.Proxy)) func(testing.TB, loss, int) []tria
 	}
 }
 
-// onServer makes losses that happen at a server.
+// onServer causes losses on a server.
 func onServer(strike func(*scene)) func(testing.TB, loss, int) []trial {
 	return func(tb testing.TB, how loss, n int) []trial {
 		s := newScene(tb, n)
@@ -221,7 +220,7 @@ func comesBackLate(s *scene) {
 	s.server.Restart()
 }
 
-// loseRights leaves the holders without any.
+// loseRights revokes all permissions of the holders.
 func loseRights(s *scene) {
 	require.NoError(s.tb, s.admin.Do(context.Background(), "acl", "setuser", asHolder, "resetkeys").Err())
 }
@@ -230,8 +229,7 @@ func deleteKeys(s *scene) {
 	require.NoError(s.tb, s.admin.Del(context.Background(), s.names...).Err())
 }
 
-// evictKeys has the server throw out what has an expiry, and then lets it take in
-// new keys again.
+// evictKeys makes the server evict keys with an expiry, and then lets it accept writes again.
 func evictKeys(s *scene) {
 	ctx := context.Background()
 	require.NoError(s.tb, s.admin.ConfigSet(ctx, "maxmemory-policy", "volatile-lru").Err())
@@ -251,7 +249,7 @@ func forceOpen(s *scene) {
 	}
 }
 
-// onPair makes losses that need a replica, which follows over a relay.
+// onPair causes losses that need a replica, which replicates through a relay.
 func onPair(strike func(*scene)) func(testing.TB, loss, int) []trial {
 	return func(tb testing.TB, how loss, n int) []trial {
 		s := newScene(tb, n)
@@ -262,7 +260,7 @@ func onPair(strike func(*scene)) func(testing.TB, loss, int) []trial {
 		}
 		return s.lose(how, func() redis.UniversalClient {
 			o := s.options("default")
-			if how.clock { // they don't hear of the new master
+			if how.clock { // they don't learn of the new master
 				o.Dialer = nil
 			}
 			return redis.NewClient(o)
@@ -270,7 +268,7 @@ func onPair(strike func(*scene)) func(testing.TB, loss, int) []trial {
 	}
 }
 
-// follow starts a replica and waits until it has what there is.
+// follow starts a replica and waits until it is in sync.
 func (s *scene) follow() {
 	ctx := context.Background()
 	require.NoError(s.tb, s.admin.ConfigSet(ctx, "repl-diskless-sync-delay", "0").Err())
@@ -298,16 +296,15 @@ func promote(tb testing.TB, s *redistest.Server) {
 	require.NoError(tb, rdb.Do(context.Background(), "replicaof", "no", "one").Err())
 }
 
-// failOver has the replica take over, which was cut off before the names were held.
+// failOver promotes the replica, which was cut off before the names were acquired.
 func failOver(s *scene) {
 	s.server.Kill()
 	promote(s.tb, s.replica)
 	s.to.set(s.replica.Addr())
 }
 
-// demote has the replica take over in an orderly way, with all keys; clients that
-// don't hear of it go on with the old master. (Promoting one server before the
-// other is demoted would be another loss: renewals in between are on one only.)
+// demote does an orderly failover that keeps all keys. Clients that don't learn of it keep using the old master.
+// Promoting before demoting would be a different loss, because renewals in between would reach only one server.
 func demote(s *scene) {
 	ctx := context.Background()
 	require.NoError(s.tb, s.admin.Do(ctx, "failover").Err())
@@ -318,8 +315,8 @@ func demote(s *scene) {
 	s.to.set(s.replica.Addr())
 }
 
-// told are the times from the end of the holder's context to the next holder: what
-// is positive was told in time.
+// told returns the times from the end of each holder's context to the next grant. A positive time means that the
+// holder was notified in time.
 func told(trials []trial) (s spread) {
 	for _, t := range trials {
 		s = append(s, t.taken.Sub(t.told))
@@ -336,9 +333,8 @@ func blind(trials []trial) (n int) {
 	return n
 }
 
-// What a clock shows is told before anybody else gets in, whatever the machine
-// does: Err was looked at when the next one had the lock. What no clock shows is
-// told before the lease would have ended.
+// A loss that the clock can detect is reported before anybody else acquires, regardless of load: Err is checked once
+// the next holder has the lock. Other losses are reported before the lease would have expired.
 func TestLossIsTold(t *testing.T) {
 	var wg sync.WaitGroup
 	for _, l := range losses {
@@ -353,9 +349,9 @@ func TestLossIsTold(t *testing.T) {
 	wg.Wait()
 }
 
-// Bar: what a clock shows is told before somebody else gets in, every time; what
-// no clock shows at the next renewal, a third of the lease later at most. Prints
-// the table of docs/reliability.md, or some of its rows: -bench 'Loss/key|forced'.
+// Target: a loss that the clock can detect is always reported before somebody else acquires. Other losses are reported
+// at the next renewal, at most a third of the lease later. Prints the table of docs/reliability.md, or some of its
+// rows: -bench 'Loss/key|forced'.
 func BenchmarkLoss(b *testing.B) {
 	const rounds, atOnce = 5, 20
 	rows := [][]string{{"how the hold is lost", "trials", "both believed to hold", "told before the next holder: least", "median", "bound"}}
@@ -381,5 +377,5 @@ func BenchmarkLoss(b *testing.B) {
 	printTable(rows)
 }
 
-// slack is what a busy machine may add to a time that a bar bounds.
+// slack is what a busy machine may add to a target time.
 const slack = 100 * time.Millisecond

@@ -1,10 +1,9 @@
-// Package trials breaks things many times and measures what comes of it: whether
-// a holder is told before somebody else gets in, what a failover costs with and
-// without replicas that confirm, how soon work goes on, whether a job runs once, and
-// whether one leads at a time. docs/reliability.md holds the figures.
+// Package trials injects faults repeatedly and measures the results: whether a holder is notified before another
+// acquires, what a failover loses with and without replica acknowledgments, how soon work resumes, whether a job runs
+// once, and whether there is one leader at a time. The figures are in docs/reliability.md.
 //
-// Each trial has two forms. As a test it is short and requires what must hold on
-// any machine; as a benchmark it is long, requires its bar and prints what it saw:
+// Each trial has two forms. The test is short and checks what must hold on any machine. The benchmark is long, checks
+// its target and prints its measurements:
 //
 //	go test -run '^$' -bench . -benchtime 1x -timeout 60m ./integration/trials
 package trials
@@ -26,11 +25,11 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
-// server is shared by what doesn't disturb it.
+// server is shared by the trials that don't disrupt it.
 var server *redistest.Server
 
 func TestMain(m *testing.M) {
-	redis.SetLogger(silent{}) // it tells of every connection that we break
+	redis.SetLogger(silent{}) // it logs every broken connection
 	if role := os.Getenv(childRole); role != "" {
 		os.Exit(child(role))
 	}
@@ -42,14 +41,14 @@ type silent struct{}
 func (silent) Printf(context.Context, string, ...any) {}
 
 const (
-	// prompt is how long what happens "at once" may take on a busy machine.
+	// prompt is how long an immediate event may take on a busy machine.
 	prompt = 10 * time.Second
-	// hang is how long a call may take that only has to end.
+	// hang is the timeout of a call whose duration doesn't matter.
 	hang = 30 * time.Second
 )
 
-// party is a holdfast client on a go-redis client of its own. Parties of a trial
-// go before the servers of the next one come.
+// party is a holdfast client with its own go-redis client. A trial's clients are closed before the next trial's
+// servers start.
 type party struct {
 	*holdfast.Client
 	rdb redis.UniversalClient
@@ -64,9 +63,9 @@ func newParty(tb testing.TB, rdb redis.UniversalClient, opts ...holdfast.Option)
 	return p
 }
 
-// leave closes both clients; again, it does nothing.
+// leave closes both clients. It is idempotent.
 func (p *party) leave() {
-	_ = p.Close()     // what is left to expire is no error
+	_ = p.Close()     // holds that are left to expire are not an error
 	_ = p.rdb.Close() // closed before, or connections that were broken
 }
 
@@ -78,7 +77,7 @@ func leaveAll(parties ...*party) {
 	wg.Wait()
 }
 
-// spread are durations of one kind.
+// spread is a sample of durations.
 type spread []time.Duration
 
 func (s spread) sorted() spread {
@@ -91,7 +90,7 @@ func (s spread) min() time.Duration    { return s.at(0) }
 func (s spread) median() time.Duration { return s.at(0.5) }
 func (s spread) max() time.Duration    { return s.at(1) }
 
-// at is the value below which a part of the others lies.
+// at returns a quantile.
 func (s spread) at(part float64) time.Duration {
 	if len(s) == 0 {
 		return 0
@@ -99,7 +98,7 @@ func (s spread) at(part float64) time.Duration {
 	return s.sorted()[int(part*float64(len(s)-1))]
 }
 
-// report tells a benchmark's reader of s in milliseconds.
+// report reports s as benchmark metrics, in milliseconds.
 func (s spread) report(b *testing.B, what string) {
 	b.ReportMetric(ms(s.median()), "ms_"+what+"_median")
 	b.ReportMetric(ms(s.max()), "ms_"+what+"_max")

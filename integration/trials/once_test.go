@@ -20,9 +20,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
 )
 
-// A job runs every 2 s on one of three processes. Their timers are up to 800 ms
-// apart, so that the job, which takes 5 ms, has long ended when the last of them
-// tries it.
+// A job runs every 2 s on one of three processes. Their timers are up to 800 ms apart, so the job, which takes 5 ms,
+// has long finished when the last one tries it.
 const (
 	jobEvery = 2 * time.Second
 	jobApart = 800 * time.Millisecond
@@ -40,8 +39,7 @@ type try struct {
 	Failed          string
 }
 
-// tryJob is what each of the processes does: an order says when the first tick is,
-// and how many there are.
+// tryJob is the main function of each process. Its input gives the time of the first tick and the number of ticks.
 func tryJob(c *holdfast.Client, name string, orders <-chan string) error {
 	ctx := context.Background()
 	fmt.Println("ready")
@@ -52,7 +50,7 @@ func tryJob(c *holdfast.Client, name string, orders <-chan string) error {
 	}
 	out := json.NewEncoder(os.Stdout)
 	for i := range ticks {
-		// From all at once to as far apart as they get.
+		// The skew grows from zero to its maximum.
 		late := time.Duration(i%5) * rand.N(jobApart/4)
 		pause(time.Duration(history.After(start, time.Duration(i)*jobEvery+late) - history.Now()))
 		t := try{Tick: i, Asked: history.Now()}
@@ -105,25 +103,25 @@ func startJob(tb testing.TB, url string, ticks int) (tries func() []try) {
 	}
 }
 
-// jobs is what came of a job's ticks.
+// jobs is the results of a job's ticks.
 type jobs struct {
 	once int
-	// late are ticks at which it ran twice, or not at all, since a try came so late that it
-	// belonged to another tick: the machine was busy, or many replies in a row were lost.
+	// late counts the ticks at which the job ran twice or not at all because an attempt slipped into another tick: the
+	// machine was busy, or many consecutive replies were lost.
 	late int
-	// unknown are ticks at which nobody got an answer.
+	// unknown counts the ticks at which nobody got a reply.
 	unknown int
-	failed  int // calls that ended without an answer
+	failed  int // calls that returned without a reply
 	faults  []string
 }
 
-// judge counts, and finds what is the lock's fault: a run within the minimum time of
-// the one before, and none at a tick though the name was free.
+// judge counts the runs and finds the lock's failures: a run within the minimum hold time of the previous one, and a
+// tick without a run although the name was free.
 func judge(tries []try, ticks int) (j jobs) {
 	slices.SortFunc(tries, func(a, b try) int { return cmp.Compare(a.Answered, b.Answered) })
 	runs := make([]int, ticks)
 	answers := make([]int, ticks)
-	free := make([]bool, ticks)  // it was when somebody asked
+	free := make([]bool, ticks)  // it was free at some attempt
 	twice := make([]bool, ticks) // it ran again too early
 	var last *try                // that ran
 	for i, t := range tries {
@@ -162,8 +160,7 @@ func judge(tries []try, ticks int) (j jobs) {
 	return j
 }
 
-// runJobs has a job tried on a link that is sound, and another one where one reply in
-// ten is lost.
+// runJobs runs one job over a reliable link, and another over a link that loses one reply in ten.
 func runJobs(tb testing.TB, ticks int) (sound, lossy jobs, lost int) {
 	p, err := faultproxy.NewFor(server.Addr())
 	require.NoError(tb, err)
@@ -177,8 +174,7 @@ func runJobs(tb testing.TB, ticks int) (sound, lossy jobs, lost int) {
 	return judge(direct(), ticks), judge(viaProxy(), ticks), replies.Hits()
 }
 
-// A job whose processes have different clocks runs once at each tick, also if replies
-// are lost.
+// A job runs once per tick despite clock skew and lost replies.
 func TestJobRunsOnce(t *testing.T) {
 	t.Parallel()
 	sound, lossy, lost := runJobs(t, 5)
@@ -187,8 +183,8 @@ func TestJobRunsOnce(t *testing.T) {
 	require.Empty(t, lossy.faults)
 }
 
-// Bar: 100 ticks, three processes whose timers are up to 800 ms apart: one run at
-// each, also if one reply in ten is lost.
+// Target: one run at each of 100 ticks, with three processes whose timers are up to 800 ms apart, even if one reply in
+// ten is lost.
 func BenchmarkJobRunsOnce100(b *testing.B) {
 	const ticks = 100
 	for b.Loop() {

@@ -16,8 +16,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
-// childRole in the environment makes this binary a process of a trial: what it
-// does, the server, and the name that it uses.
+// childRole is the environment variable that makes this binary a child process. It gives the role, the server and the
+// name to use.
 const childRole = "HOLDFAST_TRIALS_CHILD"
 
 func child(role string) int {
@@ -44,9 +44,8 @@ func child(role string) int {
 	return 0
 }
 
-// asClient runs a role with a client of its own, and looks for goroutines that are
-// left when that is closed. orders are the lines of standard input; when the test
-// closes it, or dies, the role has to end.
+// asClient runs a role with its own client, and checks for leaked goroutines after closing it. orders is the lines of
+// standard input. The role must return when the test closes that input or dies.
 func asClient(url, name string, role func(c *holdfast.Client, name string, orders <-chan string) error) error {
 	c, err := holdfast.Open(url, holdfast.WithLease(lossLease))
 	if err != nil {
@@ -74,14 +73,14 @@ func startProcess(tb testing.TB, role, server, name string) *process {
 	return &process{redistest.StartSelf(tb, childRole+"="+role+" "+server+" "+name)}
 }
 
-// order tells the process something: see asClient.
+// order sends the process a line of input; see asClient.
 func (p *process) order(words ...any) error {
 	_, err := fmt.Fprintln(p.Stdin, words...)
 	return err
 }
 
-// end closes the processes' standard input, and waits until they have ended in good
-// order: all at once, since the race detector keeps each for a second.
+// end closes the processes' standard input and waits for them to exit cleanly. It does so concurrently, because the
+// race detector delays each exit by a second.
 func end(tb testing.TB, processes []*process) {
 	for _, p := range processes {
 		require.NoError(tb, p.Stdin.Close())

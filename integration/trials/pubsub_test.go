@@ -17,8 +17,8 @@ import (
 // fallback is the default of WithPollFallback.
 const fallback = 5 * time.Second
 
-// handOffs has two clients give a lock to and fro, on several names at once, and
-// answers how long each took: from the call of Unlock to the other's grant.
+// handOffs has two clients hand several locks back and forth, and returns the time of each handoff, from the call of
+// Unlock to the other's grant.
 func handOffs(tb testing.TB, srv *redistest.Server, names, each int) (all spread) {
 	ctx := context.Background()
 	clients := []*party{newParty(tb, srv.Client(tb)), newParty(tb, srv.Client(tb))}
@@ -72,8 +72,7 @@ func handOffs(tb testing.TB, srv *redistest.Server, names, each int) (all spread
 	return all
 }
 
-// killPubSub ends all pub/sub connections of a server, again and again, and
-// answers how many by then.
+// killPubSub repeatedly kills all pub/sub connections of a server, and counts them.
 func killPubSub(tb testing.TB, srv *redistest.Server, every time.Duration) (stop func() int64) {
 	admin := srv.Client(tb)
 	over, done := make(chan struct{}), make(chan struct{})
@@ -99,7 +98,7 @@ func killPubSub(tb testing.TB, srv *redistest.Server, every time.Duration) (stop
 	return func() int64 { close(over); <-done; return killed }
 }
 
-// However often the connections die that tell of releases, each waiter gets in.
+// Every waiter acquires, however often the pub/sub connections die.
 func TestHandOffsWhilePubSubDies(t *testing.T) {
 	srv := redistest.Start(t)
 	stop := killPubSub(t, srv, 100*time.Millisecond)
@@ -108,8 +107,8 @@ func TestHandOffsWhilePubSubDies(t *testing.T) {
 	require.Len(t, took, 100)
 }
 
-// Bar: pub/sub connections killed every 100 ms, 1000 hand-offs: every one done,
-// none takes longer than the fallback poll.
+// Target: with pub/sub connections killed every 100 ms, all 1000 handoffs complete, each within the fallback poll
+// interval.
 func BenchmarkPubSubKilled1000(b *testing.B) {
 	const names, each = 2, 500
 	for b.Loop() {

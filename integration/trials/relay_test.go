@@ -8,10 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// relay forwards TCP connections whatever they carry, so that it can stand
-// between a replica and its master: package faultproxy reads what passes, and
-// replication is not made of requests and replies. While it is stopped nothing
-// passes; connections stay.
+// relay forwards raw TCP between a replica and its master. Package faultproxy can't, because it parses requests and
+// replies. While the relay is stopped, connections stay open and nothing passes.
 type relay struct {
 	listener net.Listener
 	to       string
@@ -100,7 +98,7 @@ func (r *relay) ended() bool {
 	return r.over
 }
 
-// stop holds back what comes from now on.
+// stop holds back all further data.
 func (r *relay) stop() {
 	r.mu.Lock()
 	defer r.mu.Unlock()

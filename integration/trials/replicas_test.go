@@ -37,15 +37,15 @@ func (p promotion) link() string {
 	return "keeps up as it can"
 }
 
-// promoted is what came of it.
+// promoted is the result of a promotion.
 type promoted struct {
 	granted int // holds, by the old master, while it lived
 	refused int // acquisitions with ErrNotReplicated
-	doubled int // names that two held at once, as far as both were told
-	// Of those, late writes of the earlier holder that a guarded resource let
-	// through after one of the later holder's, by what it looks at.
+	doubled int // names that two clients both believed they held
+	// Among those, the earlier holder's delayed writes that a guarded resource accepted after a write of the later
+	// holder, for each kind of check.
 	lateByToken, lateByHolder int
-	// raised: later holders whose writes were refused until they had raised the token.
+	// raised counts the later holders whose writes were rejected until they raised the token.
 	raised int
 }
 
@@ -105,7 +105,7 @@ func (p promotion) run(tb testing.TB) (r promoted) {
 					return
 				default:
 				}
-				// Asked once: what has no answer when the master dies isn't asked again.
+				// Try once: a request without a reply when the master dies is not retried.
 				h, err := before.FencedLock(fmt.Sprintf("taken-%d-%d", g, i)).TryLock(ctx)
 				mu.Lock()
 				switch {
@@ -125,7 +125,7 @@ func (p promotion) run(tb testing.TB) (r promoted) {
 	}
 	close(over)
 	if p.confirm == 0 {
-		master.Kill() // at once: what is in flight has been granted by it or by none
+		master.Kill() // immediately, so that a request in flight is granted by this master or not at all
 	} else {
 		wg.Wait() // or it would be killed while they wait for replicas, and grant nothing
 		master.Kill()
@@ -171,9 +171,8 @@ func (p promotion) run(tb testing.TB) (r promoted) {
 	return r
 }
 
-// raised is what a holder does whose token a resource has seen already, with another
-// holder: the tokens have fallen behind, since Redis has lost some. They are raised,
-// and the lock is taken anew.
+// raised recovers when a resource has already seen a token from another holder, which means that Redis has lost
+// tokens. It raises the token and acquires the lock again.
 func raised(tb testing.TB, lock interface {
 	RaiseToken(context.Context, int64) error
 	holdfast.Locker
@@ -187,8 +186,8 @@ func raised(tb testing.TB, lock interface {
 	return next
 }
 
-// guarded is a resource that compares tokens; byHolder, it also remembers whose the
-// largest one was, and takes it from nobody else.
+// guarded is a resource that compares tokens. With byHolder it also remembers who used the largest one, and rejects
+// that token from anyone else.
 type guarded struct {
 	byHolder bool
 	token    int64
@@ -203,8 +202,8 @@ func (g *guarded) write(h *holdfast.Hold) bool {
 	return true
 }
 
-// What all replicas have confirmed has one holder after a failover; what none has
-// confirmed has two, which shows that the trial can tell.
+// A hold that all replicas acknowledged has one holder after a failover. One that none acknowledged has two, which
+// shows that the trial can detect that.
 func TestFailoverRightAfterAcquisition(t *testing.T) {
 	all := promotion{lag: true, confirm: 2}.run(t)
 	none := promotion{lag: true}.run(t)
@@ -226,11 +225,10 @@ func TestClockTokensGrowAcrossFailover(t *testing.T) {
 	require.Zero(t, r.raised, "a new holder was refused")
 }
 
-// Bar: with WithReplicas of all replicas a failover right after acquisitions never
-// makes two holders, and with WithClockTokens no late write passes and no token needs
-// raising. How often there are two holders with fewer replicas is measured. Prints
-// the table of docs/reliability.md, or some of its rows:
-// -bench 'FailoverAfterAcquisition/stopped/2_of_2'.
+// Target: with WithReplicas for all replicas, a failover right after acquisitions never produces two holders. With
+// WithClockTokens, no delayed write is accepted and no token needs raising. The benchmark also measures how often
+// fewer replicas give two holders. Prints the table of docs/reliability.md, or some of its rows: -bench
+// 'FailoverAfterAcquisition/stopped/2_of_2'.
 func BenchmarkFailoverAfterAcquisition(b *testing.B) {
 	const failovers = 20
 	rows := [][]string{{

@@ -17,7 +17,7 @@ import (
 // reshardLease is short, so that several renewals fall into the move.
 const reshardLease = 3 * time.Second
 
-// namesIn answers so many names for each of the first slots.
+// namesIn returns a number of names for each of the first slots.
 func namesIn(slots, each int) (names []string) {
 	found := make([]int, slots)
 	for i := 0; len(names) < slots*each; i++ {
@@ -30,7 +30,7 @@ func namesIn(slots, each int) (names []string) {
 	return names
 }
 
-// resharded is what came of a move.
+// resharded is the result of a migration.
 type resharded struct {
 	moving  time.Duration
 	renewed int    // holds that were renewed after the move
@@ -38,9 +38,8 @@ type resharded struct {
 	took    spread // from each unlock to the waiter's grant
 }
 
-// reshard has names held by one client and waited for by another, moves their
-// slots to another master, each of them open on both sides for a while, gives all
-// names back, and waits for the waiters.
+// reshard migrates slots whose names one client holds and another waits for, leaving each slot migrating for a while.
+// It then releases all names and waits for the waiters.
 func reshard(tb testing.TB, slots, each int, open time.Duration) (r resharded) {
 	ctx, cancel := context.WithTimeout(context.Background(), 4*hang)
 	defer cancel()
@@ -85,8 +84,7 @@ func reshard(tb testing.TB, slots, each int, open time.Duration) (r resharded) {
 	require.NoError(tb, top.MoveSlots(ctx, 0, slots-1, to, func() { pause(open) }))
 	r.moving = time.Since(begin)
 
-	// What is renewed from now on is renewed at the new place. (One renewal may have
-	// been answered at the old one just before.)
+	// Renewals from now on go to the new node. The old node may have replied to one just before.
 	moved := time.Now()
 	for _, h := range holds {
 		eventually(tb, 2*reshardLease, "the hold is renewed or lost", func() bool {
@@ -108,16 +106,15 @@ func reshard(tb testing.TB, slots, each int, open time.Duration) (r resharded) {
 	return r
 }
 
-// Slots that move take their locks, waiters and renewals along.
+// Locks, waiters and renewals follow a migrating slot.
 func TestReshardWhileWaiting(t *testing.T) {
 	r := reshard(t, 10, 5, 50*time.Millisecond)
 	t.Logf("moved in %v; hand-offs: median %v, longest %v", r.moving, r.took.median(), r.took.max())
 	require.Equal(t, 50, r.renewed)
 }
 
-// Bar: 100 slots move with 500 names held and 500 waiters: nobody hangs, no error
-// reaches a caller, and what is held is renewed. A waiter whose subscription was on
-// its way may wait for the fallback poll, no longer.
+// Target: 100 slots migrate with 500 holds and 500 waiters. No call hangs or fails, and all holds are renewed. A
+// waiter whose subscription was being moved may wait for the fallback poll, but no longer.
 func BenchmarkReshard100(b *testing.B) {
 	const slots, each = 100, 5
 	for b.Loop() {

@@ -16,19 +16,18 @@ import (
 const (
 	// restartLease is the lease of those who hold when the server dies.
 	restartLease = 3 * time.Second
-	// goesOn is how soon work has to go on after the servers do.
+	// goesOn is how soon work must resume after the servers have recovered.
 	goesOn = 2 * time.Second
 )
 
-// restarted is what came of one restart.
+// restarted is the result of one restart.
 type restarted struct {
-	proceeded spread // from the server's first answer to each waiter's grant
+	proceeded spread // from the server's first reply to each waiter's grant
 	told      spread // to the end of each old holder's context
 }
 
-// restart has each of several names held and waited for by every client, kills the
-// server and starts it again, empty, and waits until all have had their turn and
-// all old holders know.
+// restart kills the server while several names are held and every client waits for them, and restarts it empty. It
+// waits until all waiters have acquired and all old holders are notified.
 func restart(tb testing.TB, srv *redistest.Server, clients []*party, names int, down time.Duration) (r restarted) {
 	ctx := context.Background()
 	waiting, cancel := context.WithTimeout(ctx, hang)
@@ -91,7 +90,7 @@ func restart(tb testing.TB, srv *redistest.Server, clients []*party, names int, 
 	return r
 }
 
-// A server that comes back empty lets all waiters in, and old holders are told.
+// After the server restarts empty, all waiters acquire and old holders are notified.
 func TestServerRestartedEmpty(t *testing.T) {
 	srv := redistest.Start(t)
 	var clients []*party
@@ -105,8 +104,7 @@ func TestServerRestartedEmpty(t *testing.T) {
 	}
 }
 
-// Bar: the server is killed and restarted empty, 20 times, with 200 waiters: all
-// proceed within 2 s of the restart; old holders are told.
+// Target: in 20 empty restarts with 200 waiters, all proceed within 2 s of the restart, and old holders are notified.
 func BenchmarkRestart20(b *testing.B) {
 	const times, names, parties = 20, 50, 4
 	for b.Loop() {
@@ -117,7 +115,7 @@ func BenchmarkRestart20(b *testing.B) {
 		}
 		var proceeded, told spread
 		for i := range times {
-			// From a blink to longer than a lease.
+			// The downtime ranges from very short to longer than a lease.
 			r := restart(b, srv, clients, names, time.Duration(i)*restartLease/10)
 			proceeded, told = append(proceeded, r.proceeded...), append(told, r.told...)
 		}

@@ -19,13 +19,12 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// wakes is the gap in its clock by which a process knows that it was stopped.
+// wakes is the clock gap from which a process infers that it was paused.
 const wakes = lossLease
 
-// hold holds a lock, and says after a stop what its context answers at the first
-// look, since when it would have answered so, what woke first, and what comes of
-// its unlock. It spins on a single thread, so that nothing of the client can run
-// between the stop and that look.
+// hold holds a lock. After a pause it prints its context's error at the first check, since when that has been the
+// error, what woke first, and the result of its unlock. It spins on a single thread, so that the client cannot run
+// between the pause and that check.
 func hold(addr, name string) error {
 	runtime.GOMAXPROCS(1)
 	rdb := redis.NewClient(&redis.Options{Addr: addr})
@@ -42,7 +41,7 @@ func hold(addr, name string) error {
 		os.Exit(1)
 	}()
 	ends := h.ExpiresAt()
-	last := time.Now() // before the parent knows, who may stop us at once
+	last := time.Now() // before notifying the parent, which may pause this process at once
 	fmt.Println("held")
 	for {
 		now := time.Now()
@@ -67,17 +66,16 @@ func startHolder(tb testing.TB, addr, name string) *process {
 	return p
 }
 
-// verdict is what a process said after its stop.
+// verdict is what a process reported after its pause.
 type verdict struct {
-	told    bool // at the first look
+	told    bool // at the first check
 	refused bool // its unlock
 	since   time.Time
 	kept    bool // the other's hold was untouched
 	taken   time.Time
 }
 
-// stopProcesses stops n processes that hold a lock each until somebody else has
-// taken it, and lets them go on.
+// stopProcesses pauses n processes, each holding a lock, until somebody else has acquired it, and then resumes them.
 func stopProcesses(tb testing.TB, n int) []verdict {
 	ctx := context.Background()
 	others := newParty(tb, server.Client(tb))
@@ -118,8 +116,8 @@ func stopProcesses(tb testing.TB, n int) []verdict {
 	return verdicts
 }
 
-// stopClients is a way to lose: told is the moment since when the holder's context
-// says so to whoever looks; a process that is stopped can't look sooner.
+// stopClients loses holds by pausing their processes. The time of notification is when the holder's context would
+// first report the loss, since a paused process can't check it.
 func stopClients(tb testing.TB, _ loss, n int) (trials []trial) {
 	for _, v := range stopProcesses(tb, n) {
 		trials = append(trials, trial{told: v.since, taken: v.taken, blind: !v.told || !v.refused || !v.kept})
@@ -127,8 +125,8 @@ func stopClients(tb testing.TB, _ loss, n int) (trials []trial) {
 	return trials
 }
 
-// Bar: a client is stopped for longer than its lease, 100 times: its context has
-// ended at the first look, its unlock is refused, and the other's hold untouched.
+// Target: in 100 pauses longer than the lease, the client's context is done at the first check, its unlock fails, and
+// the next holder is unaffected.
 func BenchmarkStopped100(b *testing.B) {
 	const rounds, atOnce = 5, 20
 	for b.Loop() {
