@@ -24,8 +24,8 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// play does a short run and returns its exit code, its output and its last line.
-func play(t *testing.T, args ...string) (code int, output, last string) {
+// runShort does a short run and returns its exit code, its output and its last line.
+func runShort(t *testing.T, args ...string) (code int, output, last string) {
 	t.Helper()
 	var out bytes.Buffer
 	code = chaos(t.Context(), append([]string{"-clients", "3", "-goroutines", "4", "-v"}, args...), &out)
@@ -35,7 +35,7 @@ func play(t *testing.T, args ...string) (code int, output, last string) {
 
 func TestShortRunOfASingleServer(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "out")
-	code, output, last := play(t, "-topology", "single", "-duration", "6s", "-seed", "7", "-out", dir)
+	code, output, last := runShort(t, "-topology", "single", "-duration", "6s", "-seed", "7", "-out", dir)
 	require.Equal(t, passed, code, output)
 	require.True(t, strings.HasPrefix(last, "PASS: single, seed 7"), last)
 	require.NotContains(t, last, " 0 operations")
@@ -48,7 +48,7 @@ func TestBrokenClientsAreNoticed(t *testing.T) {
 	for _, control := range []string{trespasser, deaf} {
 		t.Run(control, func(t *testing.T) {
 			dir := filepath.Join(t.TempDir(), "out")
-			code, output, last := play(t, "-duration", "3s", "-faults", noFaults, "-control", control, "-out", dir)
+			code, output, last := runShort(t, "-duration", "3s", "-faults", noFaults, "-control", control, "-out", dir)
 			require.Equal(t, violated, code, output)
 			require.True(t, strings.HasPrefix(last, "FAIL: single"), last)
 			require.Contains(t, output, "VIOLATION: ")
@@ -100,10 +100,10 @@ func TestUsage(t *testing.T) {
 		{"-no-such-flag"},
 		{"argument"},
 	} {
-		code, output, _ := play(t, args...)
+		code, output, _ := runShort(t, args...)
 		require.Equal(t, usage, code, "%v: %s", args, output)
 	}
-	code, output, _ := play(t, "-list", "-topology", "cluster")
+	code, output, _ := runShort(t, "-list", "-topology", "cluster")
 	require.Equal(t, passed, code)
 	require.Contains(t, output, "move-slowly")
 }

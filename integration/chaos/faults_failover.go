@@ -48,7 +48,7 @@ func (f *handover) Aim(ctx context.Context, w *world, e *history.Event) (err err
 func (f *handover) Begin(ctx context.Context, w *world) error {
 	// Sentinels may abort: one may turn the replica that another has just promoted back into a replica.
 	return retry(ctx, func() error {
-		ctx, cancel := context.WithTimeout(ctx, patience/6)
+		ctx, cancel := context.WithTimeout(ctx, faultTimeout/6)
 		defer cancel()
 		_, err := w.top.Failover(ctx, f.old)
 		return err

@@ -199,8 +199,8 @@ func (f *fleet) early() (ended []string) {
 	return ended
 }
 
-// killedOnes returns the processes that were killed on purpose.
-func (f *fleet) killedOnes() (killed []int) {
+// killedProcesses returns the processes that were killed on purpose.
+func (f *fleet) killedProcesses() (killed []int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, c := range f.all {

@@ -97,7 +97,7 @@ func (r *runner) judge(context.Context) (verdict, error) {
 	}
 	began := time.Now()
 	found := history.Check(h, history.Options{Beat: beat})
-	r.tell("the check took %v", time.Since(began).Round(time.Millisecond))
+	r.logf("the check took %v", time.Since(began).Round(time.Millisecond))
 	v.found = found
 	for _, x := range found.Violations {
 		v.violations = append(v.violations, x.String())

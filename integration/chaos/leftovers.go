@@ -18,9 +18,9 @@ import (
 // name is the form of the names that clients use (worker.NameOf).
 const name = prefix + `[a-z]+-\d+-\d+`
 
-// lasting matches the keys that may remain without clients: permit counts, latch counts, rates and their windows, and
+// persistentKeys matches the keys that may remain without clients: permit counts, latch counts, rates and their windows, and
 // fencing tokens. All other keys are deleted by their client or expire.
-var lasting = regexp.MustCompile(`^(?:` +
+var persistentKeys = regexp.MustCompile(`^(?:` +
 	prefix + `(?:semaphore|expirable|latch|limiter)-\d+-\d+|` +
 	`\{` + prefix + `limiter-\d+-\d+\}:(?:value|permits)|` +
 	`redisson_lock_token:\{` + prefix + `fenced-\d+-\d+\})$`)
@@ -29,11 +29,11 @@ var lasting = regexp.MustCompile(`^(?:` +
 // released.
 var permits = regexp.MustCompile(`^\{` + prefix + `expirable-\d+-\d+\}:timeout$`)
 
-// notes matches the command records of clients and the markers of opened latches. They outlive their client by at most
+// recordKeys matches the command records of clients and the markers of opened latches. They outlive their client by at most
 // noted. The run checks their TTL instead of waiting.
-var notes = regexp.MustCompile(`^` + name + `:holdfast:\{` + name + `\}:(?:last:|opened$)`)
+var recordKeys = regexp.MustCompile(`^` + name + `:holdfast:\{` + name + `\}:(?:last:|opened$)`)
 
-const noted = 11 * time.Minute
+const maxRecordTTL = 11 * time.Minute
 
 // queues matches the keys that store tickets. Tickets of a killed process, and tickets that a server restored, remain
 // until the next command or until they expire.
@@ -53,8 +53,8 @@ type excuse struct {
 	lost   func(name string) bool // whether its data was lost, which may restore removed tickets
 }
 
-// place reports whether a ticket may remain in the queue of a name. Its ID is <client ID>:<process>-<worker>-<number>.
-func (x excuse) place(queue, place string) bool {
+// allowsTicket reports whether a ticket may remain in the queue of a name. Its ID is <client ID>:<process>-<worker>-<number>.
+func (x excuse) allowsTicket(queue, place string) bool {
 	if x.lost(queue) || place == "" && len(x.killed) > 0 { // the end of the readers' turn
 		return true
 	}
@@ -67,7 +67,7 @@ func (x excuse) place(queue, place string) bool {
 // leftovers returns what remains on the servers after all clients have exited. The holds of killed clients get one
 // lease to expire.
 func leftovers(ctx context.Context, top *topology.Topology, x excuse) (left []string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, 2*lease+patience/2)
+	ctx, cancel := context.WithTimeout(ctx, 2*lease+faultTimeout/2)
 	defer cancel()
 	err = retry(ctx, func() error {
 		var all []string
@@ -129,7 +129,7 @@ func keysLeft(ctx context.Context, rdb *redis.Client, x excuse) (left []string, 
 	keys := rdb.Scan(ctx, 0, "*", 1000).Iterator()
 	var names []string
 	for keys.Next(ctx) {
-		if !lasting.MatchString(keys.Val()) {
+		if !persistentKeys.MatchString(keys.Val()) {
 			names = append(names, keys.Val())
 		}
 	}
@@ -153,7 +153,7 @@ func keysLeft(ctx context.Context, rdb *redis.Client, x excuse) (left []string, 
 				return nil, err
 			}
 		case ttl == -2: // it has gone
-		case ttl > 0 && ttl <= noted && notes.MatchString(key):
+		case ttl > 0 && ttl <= maxRecordTTL && recordKeys.MatchString(key):
 		case permits.MatchString(key) && len(members) == 0:
 		case ttl > 0 && queueOf(key) != "" && len(members) == 0:
 		default:
@@ -197,5 +197,5 @@ func membersLeft(ctx context.Context, rdb *redis.Client, key string, ttl time.Du
 	default:
 		members, err = rdb.ZRange(ctx, key, 0, -1).Result()
 	}
-	return slices.DeleteFunc(members, func(m string) bool { return x.place(queue, m) }), err
+	return slices.DeleteFunc(members, func(m string) bool { return x.allowsTicket(queue, m) }), err
 }

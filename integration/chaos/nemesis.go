@@ -21,8 +21,8 @@ type fault interface {
 	End(ctx context.Context, w *world) error
 }
 
-// aimed is a fault that chooses its target before it starts, and records the target in its event.
-type aimed interface {
+// targeted is a fault that chooses its target before it starts, and records the target in its event.
+type targeted interface {
 	Aim(ctx context.Context, w *world, e *history.Event) error
 }
 
@@ -103,10 +103,10 @@ func (w *world) onEach(f func(n *topology.Node) error) error {
 	return all
 }
 
-// haunt runs a schedule and returns when all faults have ended. The faults of a lane run in order, each at its planned
+// runSchedule runs a schedule and returns when all faults have ended. The faults of a lane run in order, each at its planned
 // time or as soon as the previous one has ended. In a long run, a quiet period follows such a delay. Faults that could
 // start only after the end of the schedule are skipped.
-func haunt(ctx context.Context, w *world, events []event, began time.Time, end time.Duration) {
+func runSchedule(ctx context.Context, w *world, events []event, began time.Time, end time.Duration) {
 	var wg sync.WaitGroup
 	for _, l := range lanes {
 		wg.Go(func() {
@@ -127,7 +127,7 @@ func haunt(ctx context.Context, w *world, events []event, began time.Time, end t
 					w.tell("%8.3fs left out, as there is no time for it: %s", late.Seconds(), e.Kind)
 					continue
 				}
-				w.suffer(ctx, k, e, began)
+				w.inject(ctx, k, e, began)
 				// Few holds are certain during a failover, so leave time for holds that can be checked.
 				peace = time.Now().Add(min(2*k.after, end/100))
 			}
@@ -136,17 +136,17 @@ func haunt(ctx context.Context, w *world, events []event, began time.Time, end t
 	wg.Wait()
 }
 
-// patience bounds the time to inject a fault and to undo it. Servers are slow on a busy machine.
-const patience = time.Minute
+// faultTimeout bounds the time to inject a fault and to undo it. Servers are slow on a busy machine.
+const faultTimeout = time.Minute
 
-// suffer injects one fault and undoes it.
-func (w *world) suffer(ctx context.Context, k kind, e event, began time.Time) {
+// inject injects one fault and undoes it.
+func (w *world) inject(ctx context.Context, k kind, e event, began time.Time) {
 	w.tell("%8.3fs begins %s", time.Since(began).Seconds(), e.Kind)
 	f := k.new(e)
-	bounded, cancel := context.WithTimeout(ctx, e.For+patience)
+	bounded, cancel := context.WithTimeout(ctx, e.For+faultTimeout)
 	defer cancel()
 	note := history.Event{What: e.Kind, Loses: k.loses}
-	if a, ok := f.(aimed); ok {
+	if a, ok := f.(targeted); ok {
 		// Queries of the topology may time out.
 		if err := retry(bounded, func() error {
 			note = history.Event{What: e.Kind, Loses: k.loses}
@@ -171,7 +171,7 @@ func (w *world) suffer(ctx context.Context, k kind, e event, began time.Time) {
 		sleepUntil(ctx, time.Now().Add(e.For))
 	}
 	// Servers and proxies are restored even if the run was interrupted.
-	bounded, cancel = context.WithTimeout(context.WithoutCancel(ctx), patience)
+	bounded, cancel = context.WithTimeout(context.WithoutCancel(ctx), faultTimeout)
 	defer cancel()
 	if err := f.End(bounded, w); err != nil && ctx.Err() == nil {
 		w.failed("nemesis: %s could not be put right: %v", e.Kind, err)

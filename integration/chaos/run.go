@@ -128,8 +128,8 @@ type runner struct {
 	violation []string
 }
 
-// tell prints progress if -v is set.
-func (r *runner) tell(format string, args ...any) {
+// logf prints progress if -v is set.
+func (r *runner) logf(format string, args ...any) {
 	if !r.verbose {
 		return
 	}
@@ -166,9 +166,9 @@ func (r *runner) start(ctx context.Context) (err error) {
 		return err
 	}
 	r.unwatch = watchStalls(r.top.Nodes(), events)
-	r.fleet = &fleet{dir: r.dir, tell: r.tell, task: r.task()}
-	r.world = &world{top: r.top, proxies: r.proxies, fleet: r.fleet, events: events, tell: r.tell, done: make(map[string]int)}
-	r.tell("servers are up, after %v", time.Since(began).Round(time.Millisecond))
+	r.fleet = &fleet{dir: r.dir, tell: r.logf, task: r.task()}
+	r.world = &world{top: r.top, proxies: r.proxies, fleet: r.fleet, events: events, tell: r.logf, done: make(map[string]int)}
+	r.logf("servers are up, after %v", time.Since(began).Round(time.Millisecond))
 	return r.fleet.start(r.clients, r.control)
 }
 
@@ -206,11 +206,11 @@ func (r *runner) work(ctx context.Context) error {
 	end := began.Add(r.duration)
 	watch := watchMasters(ctx, r.world)
 	defer watch.close()
-	haunt(ctx, r.world, r.schedule, began, r.duration-min(quiet, r.duration/3))
+	runSchedule(ctx, r.world, r.schedule, began, r.duration-min(quiet, r.duration/3))
 	if err := ctx.Err(); err != nil {
 		return errors.New("interrupted")
 	}
-	bounded, cancel := context.WithTimeout(ctx, patience)
+	bounded, cancel := context.WithTimeout(ctx, faultTimeout)
 	defer cancel()
 	if err := r.top.Await(bounded); err != nil {
 		return fmt.Errorf("the servers don't come to rest: %w", err)
@@ -220,7 +220,7 @@ func (r *runner) work(ctx context.Context) error {
 		return err
 	}
 	r.calm = history.Now()
-	r.tell("%8.3fs all faults are over", time.Since(began).Seconds())
+	r.logf("%8.3fs all faults are over", time.Since(began).Seconds())
 	// Always include some work without faults.
 	if least := time.Now().Add(min(quiet, r.duration/3)); end.Before(least) {
 		end = least
@@ -229,9 +229,9 @@ func (r *runner) work(ctx context.Context) error {
 		return errors.New("interrupted")
 	}
 	r.violation = append(r.violation, r.fleet.early()...)
-	r.tell("%8.3fs the clients are told to stop", time.Since(began).Seconds())
+	r.logf("%8.3fs the clients are told to stop", time.Since(began).Seconds())
 	r.violation = append(r.violation, r.fleet.finish(ctx, settles+rests)...)
-	r.tell("%8.3fs the clients have ended", time.Since(began).Seconds())
+	r.logf("%8.3fs the clients have ended", time.Since(began).Seconds())
 	if ctx.Err() != nil {
 		return errors.New("interrupted")
 	}
@@ -243,7 +243,7 @@ func (r *runner) work(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	left, err := leftovers(ctx, r.top, excuse{killed: r.fleet.killedOnes(), lost: h.LostOf})
+	left, err := leftovers(ctx, r.top, excuse{killed: r.fleet.killedProcesses(), lost: h.LostOf})
 	r.violation = append(r.violation, left...)
 	return err
 }

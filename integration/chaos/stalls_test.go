@@ -12,7 +12,7 @@ import (
 )
 
 // A stalled server is recorded in the history.
-func TestStalledServerIsNoted(t *testing.T) {
+func TestStalledServerIsRecorded(t *testing.T) {
 	top, err := topology.Start(t.Context(), topology.Single, topology.Options{Dir: t.TempDir()})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, top.Close()) }()
@@ -22,7 +22,7 @@ func TestStalledServerIsNoted(t *testing.T) {
 	stop := watchStalls(top.Nodes(), w)
 	from := history.Now()
 	require.NoError(t, top.Nodes()[0].Pause())
-	<-time.After(4 * sluggish)
+	<-time.After(4 * stallThreshold)
 	require.NoError(t, top.Nodes()[0].Resume())
 	require.NoError(t, top.Nodes()[0].Admin().Ping(t.Context()).Err())
 	to := history.Now()

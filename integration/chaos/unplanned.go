@@ -16,8 +16,8 @@ import (
 
 var unplanned = kind{name: "unplanned-failover"}
 
-// lookout records changes of master that no fault caused.
-type lookout struct {
+// masterWatcher records changes of master that no fault caused.
+type masterWatcher struct {
 	w    *world
 	stop context.CancelFunc
 	wg   sync.WaitGroup
@@ -28,16 +28,16 @@ type lookout struct {
 // replicas.
 const stale = 2*downAfter + time.Second
 
-func watchMasters(ctx context.Context, w *world) *lookout {
+func watchMasters(ctx context.Context, w *world) *masterWatcher {
 	ctx, stop := context.WithCancel(ctx)
-	l := &lookout{w: w, stop: stop}
+	l := &masterWatcher{w: w, stop: stop}
 	if w.top.Kind() != topology.Single {
 		l.wg.Go(func() { l.watch(ctx) })
 	}
 	return l
 }
 
-func (l *lookout) watch(ctx context.Context) {
+func (l *masterWatcher) watch(ctx context.Context) {
 	tick := time.NewTicker(250 * time.Millisecond)
 	defer tick.Stop()
 	before := ""
@@ -50,7 +50,7 @@ func (l *lookout) watch(ctx context.Context) {
 		case before != "" && now != before:
 			l.w.tell("         a failover that nobody asked for: %s, now %s", before, now)
 			e := history.Event{What: unplanned.name, Loses: true, Begin: history.After(history.Now(), -stale)}
-			bounded, cancel := context.WithTimeout(ctx, patience)
+			bounded, cancel := context.WithTimeout(ctx, faultTimeout)
 			err := l.w.top.Await(bounded)
 			cancel()
 			if err != nil && ctx.Err() == nil {
@@ -71,7 +71,7 @@ func (l *lookout) watch(ctx context.Context) {
 }
 
 // masters returns the names of the masters, or "" if they are unclear.
-func (l *lookout) masters(ctx context.Context) string {
+func (l *masterWatcher) masters(ctx context.Context) string {
 	masters, err := l.w.top.Masters(ctx)
 	if err != nil {
 		return ""
@@ -85,7 +85,7 @@ func (l *lookout) masters(ctx context.Context) string {
 }
 
 // close stops watching and returns the recorded events.
-func (l *lookout) close() []history.Event {
+func (l *masterWatcher) close() []history.Event {
 	l.stop()
 	l.wg.Wait()
 	return l.seen

@@ -88,14 +88,14 @@ func connect(t *testing.T) *holdfast.Client {
 	return c
 }
 
-// settles is how long background work may take. It is shorter than a lease, so that expiry can't hide a leaked hold.
-const settles = 15 * time.Second
+// settleTimeout is how long background work may take. It is shorter than a lease, so that expiry can't hide a leaked hold.
+const settleTimeout = 15 * time.Second
 
 // eventually waits for background work.
 func eventually(t *testing.T, what string, cond func(*redis.Client) (bool, error)) {
 	t.Helper()
 	look := server.Client(t)
-	redistest.Eventually(t, settles, func() bool {
+	redistest.Eventually(t, settleTimeout, func() bool {
 		ok, err := cond(look)
 		return err == nil && ok
 	}, "%s", what)
@@ -119,8 +119,8 @@ func nameOf(t *testing.T, i int) string { return fmt.Sprintf("%s-%d", t.Name(), 
 
 func (w *worker) chance(p float64) bool { return w.Float64() < p }
 
-// impatient returns a context with a short timeout.
-func (w *worker) impatient(ctx context.Context) (context.Context, context.CancelFunc) {
+// shortContext returns a context with a short timeout.
+func (w *worker) shortContext(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, w.upTo(15*time.Millisecond))
 }
 
@@ -137,8 +137,8 @@ func begin(op history.Op) history.Op {
 	return op
 }
 
-// took records an acquisition and reports whether it succeeded.
-func (w *worker) took(op history.Op, err error) bool {
+// recordAcquire records an acquisition and reports whether it succeeded.
+func (w *worker) recordAcquire(op history.Op, err error) bool {
 	switch {
 	case err == nil:
 		w.add(op, history.Done)
@@ -153,8 +153,8 @@ func (w *worker) took(op history.Op, err error) bool {
 	return false
 }
 
-// gave records a release.
-func (w *worker) gave(op history.Op, err error) {
+// recordRelease records a release.
+func (w *worker) recordRelease(op history.Op, err error) {
 	switch {
 	case err == nil:
 		w.add(op, history.Done)
@@ -165,8 +165,8 @@ func (w *worker) gave(op history.Op, err error) {
 	}
 }
 
-// saw records a read, unless it got no reply.
-func (w *worker) saw(op history.Op, n int64, err error) {
+// recordRead records a read, unless it got no reply.
+func (w *worker) recordRead(op history.Op, n int64, err error) {
 	switch {
 	case err == nil:
 		op.Value = n
@@ -181,8 +181,8 @@ func unanswered(err error) bool {
 		errors.Is(err, context.DeadlineExceeded)
 }
 
-// requireTelling fails if too little happened for the history to be meaningful.
-func requireTelling(t *testing.T, h *record, c history.Call) {
+// requireMeaningful fails if too little happened for the history to be meaningful.
+func requireMeaningful(t *testing.T, h *record, c history.Call) {
 	t.Helper()
 	done, refused, open := h.count(c, history.Done), h.count(c, history.Refused), h.count(c, history.Unknown)
 	counts := fmt.Sprintf("%s: %d granted, %d refused, %d open", c, done, refused, open)

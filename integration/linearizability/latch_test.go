@@ -12,7 +12,7 @@ import (
 func TestLatch(t *testing.T) {
 	connect(t)
 	h := run(t, history.Latch, (*worker).useLatch)
-	requireTelling(t, h, history.Await)
+	requireMeaningful(t, h, history.Await)
 	h.check(t)
 	h.rejectWithout(t, history.CountDown)
 	h.rejectWithout(t, history.Set)
@@ -30,22 +30,22 @@ func (w *worker) useLatch() {
 			w.add(op, history.Refused)
 			return
 		}
-		w.took(op, err)
+		w.recordAcquire(op, err)
 	case w.chance(0.5):
 		op := begin(history.Op{Name: name, Call: history.CountDown})
-		w.gave(op, l.CountDown(ctx))
+		w.recordRelease(op, l.CountDown(ctx))
 	case w.chance(0.3):
 		op := begin(history.Op{Name: name, Call: history.Available})
 		n, err := l.Count(ctx)
-		w.saw(op, n, err)
+		w.recordRead(op, n, err)
 	default:
 		op := begin(history.Op{Name: name, Call: history.Await})
-		ctx, cancel := w.impatient(ctx)
+		ctx, cancel := w.shortContext(ctx)
 		defer cancel()
 		if w.chance(0.3) {
-			w.took(op, l.Await(ctx))
+			w.recordAcquire(op, l.Await(ctx))
 			return
 		}
-		w.took(op, l.TryAwait(context.Background(), holdfast.Wait(w.upTo(30*time.Millisecond))))
+		w.recordAcquire(op, l.TryAwait(context.Background(), holdfast.Wait(w.upTo(30*time.Millisecond))))
 	}
 }

@@ -15,9 +15,9 @@ import (
 func TestLock(t *testing.T) {
 	last := connect(t)
 	h := run(t, history.Lock, (*worker).useLock)
-	requireTelling(t, h, history.Acquire)
+	requireMeaningful(t, h, history.Acquire)
 	nothingHeld(t)
-	h.takeAll(t, func(name string) rlock.Locker { return last.Lock(name) })
+	h.acquireAll(t, func(name string) rlock.Locker { return last.Lock(name) })
 	h.check(t)
 	h.rejectWithout(t, history.Release)
 }
@@ -26,15 +26,15 @@ func TestLock(t *testing.T) {
 func TestFencedLock(t *testing.T) {
 	last := connect(t)
 	h := run(t, history.Fenced, (*worker).useFencedLock)
-	requireTelling(t, h, history.Acquire)
+	requireMeaningful(t, h, history.Acquire)
 	nothingHeld(t)
-	h.takeAll(t, func(name string) rlock.Locker { return last.FencedLock(name) })
+	h.acquireAll(t, func(name string) rlock.Locker { return last.FencedLock(name) })
 	h.check(t)
 	h.rejectWithout(t, history.Release)
 }
 
-// takeAll acquires each lock once more, to detect leaked holds.
-func (h *record) takeAll(t *testing.T, make func(name string) rlock.Locker) {
+// acquireAll acquires each lock once more, to detect leaked holds.
+func (h *record) acquireAll(t *testing.T, make func(name string) rlock.Locker) {
 	t.Helper()
 	ctx := holdfast.WithOwnerID(t.Context(), "last")
 	for _, name := range h.names() {
@@ -57,7 +57,7 @@ func (w *worker) useLock() {
 		if is {
 			n = 1
 		}
-		w.saw(op, n, err)
+		w.recordRead(op, n, err)
 		return
 	}
 	ctx := holdfast.WithOwner(context.Background())
@@ -88,7 +88,7 @@ func (w *worker) hold(ctx context.Context, l rlock.Locker, m mode, depth int) {
 		if w.chance(0.2) {
 			op := begin(history.Op{Name: l.Name(), Call: m.count, Owner: owner})
 			n, err := l.HoldCount(ctx)
-			w.saw(op, int64(n), err)
+			w.recordRead(op, int64(n), err)
 		}
 	})
 }
@@ -97,22 +97,22 @@ func (w *worker) hold(ctx context.Context, l rlock.Locker, m mode, depth int) {
 func (w *worker) holding(ctx context.Context, l rlock.Locker, m mode, do func()) {
 	owner, _ := holdfast.OwnerID(ctx)
 	op := begin(history.Op{Name: l.Name(), Call: m.take, Owner: owner})
-	hold, err := w.take(ctx, l)
+	hold, err := w.acquire(ctx, l)
 	if err == nil {
 		op.Granted = hold.Token()
 	}
-	if !w.took(op, err) {
+	if !w.recordAcquire(op, err) {
 		return
 	}
 	do()
 	op = begin(history.Op{Name: l.Name(), Call: m.give, Owner: owner})
-	w.gave(op, hold.Unlock(context.Background()))
+	w.recordRelease(op, hold.Unlock(context.Background()))
 }
 
-// take acquires in a random way.
-func (w *worker) take(ctx context.Context, l rlock.Locker) (*rlock.Hold, error) {
+// acquire acquires in a random way.
+func (w *worker) acquire(ctx context.Context, l rlock.Locker) (*rlock.Hold, error) {
 	if w.chance(0.15) {
-		ctx, cancel := w.impatient(ctx)
+		ctx, cancel := w.shortContext(ctx)
 		defer cancel()
 		return l.Lock(ctx)
 	}

@@ -13,14 +13,14 @@ import (
 func TestRWLock(t *testing.T) {
 	last := connect(t)
 	h := run(t, history.RW, (*worker).useRWLock)
-	requireTelling(t, h, history.Acquire)
-	requireTelling(t, h, history.Read)
+	requireMeaningful(t, h, history.Acquire)
+	requireMeaningful(t, h, history.Read)
 	nothingHeld(t)
-	redistest.Eventually(t, settles/5, func() bool { // they would also expire, but later
+	redistest.Eventually(t, settleTimeout/5, func() bool { // they would also expire, but later
 		left, err := server.Client(t).Keys(t.Context(), "{"+t.Name()+"-*").Result()
 		return err == nil && len(left) == 0
 	}, "nobody has a place in line")
-	h.takeAll(t, func(name string) rlock.Locker { return last.RWLock(name).Write() })
+	h.acquireAll(t, func(name string) rlock.Locker { return last.RWLock(name).Write() })
 	h.check(t)
 	h.rejectWithout(t, history.Release)
 	h.rejectWithout(t, history.ReadEnd)
@@ -51,7 +51,7 @@ func (w *worker) downgrade(ctx context.Context, reads, writes rlock.Locker) {
 	w.holding(ctx, writes, write, func() {
 		op := begin(history.Op{Name: reads.Name(), Call: history.Read, Owner: owner})
 		hold, err := reads.TryLock(ctx)
-		if w.took(op, err) {
+		if w.recordAcquire(op, err) {
 			kept = hold
 		}
 	})
@@ -60,5 +60,5 @@ func (w *worker) downgrade(ctx context.Context, reads, writes rlock.Locker) {
 	}
 	w.pause()
 	op := begin(history.Op{Name: reads.Name(), Call: history.ReadEnd, Owner: owner})
-	w.gave(op, kept.Unlock(context.Background()))
+	w.recordRelease(op, kept.Unlock(context.Background()))
 }

@@ -19,7 +19,7 @@ const enough = 4
 func TestSemaphore(t *testing.T) {
 	direct := connect(t)
 	h := run(t, history.Semaphore, (*worker).useSemaphore)
-	requireTelling(t, h, history.Acquire)
+	requireMeaningful(t, h, history.Acquire)
 	for _, name := range h.names() {
 		set, err := direct.Semaphore(name).Exists(t.Context())
 		require.NoError(t, err)
@@ -45,7 +45,7 @@ func (w *worker) useSemaphore() {
 	if w.chance(0.2) {
 		op := begin(history.Op{Name: name, Call: history.Available})
 		n, err := s.Available(ctx)
-		w.saw(op, n, err)
+		w.recordRead(op, n, err)
 		return
 	}
 	op := begin(history.Op{Name: name, Call: history.Set, N: enough})
@@ -53,28 +53,28 @@ func (w *worker) useSemaphore() {
 	if err == nil && !set {
 		w.add(op, history.Refused)
 	} else {
-		w.took(op, err)
+		w.recordAcquire(op, err)
 	}
 
 	n := 1 + w.Int64N(enough)
 	op = begin(history.Op{Name: name, Call: history.Acquire, N: n})
-	if !w.took(op, w.permits(ctx, s, n)) {
+	if !w.recordAcquire(op, w.permits(ctx, s, n)) {
 		return
 	}
 	w.pause()
 	if n > 1 && w.chance(0.5) {
 		n--
 		op := begin(history.Op{Name: name, Call: history.Release, N: 1})
-		w.gave(op, s.Release(ctx, 1))
+		w.recordRelease(op, s.Release(ctx, 1))
 	}
 	op = begin(history.Op{Name: name, Call: history.Release, N: n})
-	w.gave(op, s.Release(ctx, n))
+	w.recordRelease(op, s.Release(ctx, n))
 }
 
 // permits acquires n permits in a random way.
 func (w *worker) permits(ctx context.Context, s *rsemaphore.Semaphore, n int64) error {
 	if w.chance(0.15) {
-		ctx, cancel := w.impatient(ctx)
+		ctx, cancel := w.shortContext(ctx)
 		defer cancel()
 		return s.Acquire(ctx, n)
 	}

@@ -110,7 +110,7 @@ func (s *scene) answered(call func(context.Context) error) bool {
 func (s *scene) expect(ch change, a, b int64, answer error) {
 	ctx, cancel := context.WithTimeout(context.Background(), inBackground)
 	defer cancel()
-	tick := time.NewTicker(lookEvery)
+	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	for seen := "no answer"; ; {
 		if n, err := ch.of.look(ctx, s.theirs, s.name); err == nil {

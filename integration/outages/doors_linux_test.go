@@ -18,8 +18,8 @@ type held interface {
 	ExpiresAt() time.Time
 }
 
-// door is one client's way to acquire a name.
-type door struct {
+// acquirer is one client's way to acquire a name.
+type acquirer struct {
 	shared bool // its holders don't exclude each other
 	lock   func(ctx context.Context) (held, error)
 	try    func(ctx context.Context) (held, error)
@@ -32,43 +32,43 @@ type door struct {
 type kind struct {
 	name string
 	// mine is for the clients that the outage cuts off, and theirs for the others.
-	mine, theirs func(c *holdfast.Client, name string) door
+	mine, theirs func(c *holdfast.Client, name string) acquirer
 	// build sets up the name. It is nil if no setup is needed.
 	build func(ctx context.Context, c *holdfast.Client, name string) error
 }
 
 var kinds = []kind{
-	{name: "lock", mine: plainDoor, theirs: plainDoor},
+	{name: "lock", mine: plainAcquirer, theirs: plainAcquirer},
 	same("fair lock", func(c *holdfast.Client, name string) rlock.Locker { return c.FairLock(name) }),
 	same("fenced lock", func(c *holdfast.Client, name string) rlock.Locker { return c.FencedLock(name) }),
 	same("spin lock", func(c *holdfast.Client, name string) rlock.Locker { return c.SpinLock(name, nil) }),
 	{name: "read lock", mine: read, theirs: write},
 	{name: "write lock", mine: write, theirs: read},
-	{name: "multi lock", mine: func(c *holdfast.Client, name string) door {
-		return doorOf(c, c.MultiLock(c.Lock(name), c.Lock(name+"+")))
-	}, theirs: plainDoor},
+	{name: "multi lock", mine: func(c *holdfast.Client, name string) acquirer {
+		return acquirerOf(c, c.MultiLock(c.Lock(name), c.Lock(name+"+")))
+	}, theirs: plainAcquirer},
 	{name: "permit", mine: permits, theirs: permits, build: func(ctx context.Context, c *holdfast.Client, name string) error {
 		return c.ExpirableSemaphore(name).SetPermits(ctx, 1)
 	}},
 }
 
-func plainDoor(c *holdfast.Client, name string) door { return doorOf(c, c.Lock(name)) }
+func plainAcquirer(c *holdfast.Client, name string) acquirer { return acquirerOf(c, c.Lock(name)) }
 
-func read(c *holdfast.Client, name string) door {
-	d := doorOf(c, c.RWLock(name).Read())
+func read(c *holdfast.Client, name string) acquirer {
+	d := acquirerOf(c, c.RWLock(name).Read())
 	d.shared = true
 	return d
 }
 
-func write(c *holdfast.Client, name string) door { return doorOf(c, c.RWLock(name).Write()) }
+func write(c *holdfast.Client, name string) acquirer { return acquirerOf(c, c.RWLock(name).Write()) }
 
 func same(name string, of func(*holdfast.Client, string) rlock.Locker) kind {
-	d := func(c *holdfast.Client, name string) door { return doorOf(c, of(c, name)) }
+	d := func(c *holdfast.Client, name string) acquirer { return acquirerOf(c, of(c, name)) }
 	return kind{name: name, mine: d, theirs: d}
 }
 
-func doorOf(c *holdfast.Client, l rlock.Locker) door {
-	return door{
+func acquirerOf(c *holdfast.Client, l rlock.Locker) acquirer {
+	return acquirer{
 		lock:   func(ctx context.Context) (held, error) { return orNone(l.Lock(ctx)) },
 		try:    func(ctx context.Context) (held, error) { return orNone(l.TryLock(ctx)) },
 		resume: func(ctx context.Context, handle string) (held, error) { return orNone(c.Resume(ctx, handle)) },
@@ -96,7 +96,7 @@ func (p permit) Extend(ctx context.Context, d time.Duration) error {
 	return p.of.Extend(ctx, p.ID(), d)
 }
 
-func permits(c *holdfast.Client, name string) door {
+func permits(c *holdfast.Client, name string) acquirer {
 	e := c.ExpirableSemaphore(name)
 	wrap := func(p *rsemaphore.Permit, err error) (held, error) {
 		if err != nil {
@@ -104,7 +104,7 @@ func permits(c *holdfast.Client, name string) door {
 		}
 		return permit{p, e}, nil
 	}
-	return door{
+	return acquirer{
 		lock:   func(ctx context.Context) (held, error) { return wrap(e.Acquire(ctx)) },
 		try:    func(ctx context.Context) (held, error) { return wrap(e.TryAcquire(ctx)) },
 		resume: func(ctx context.Context, handle string) (held, error) { return wrap(e.Resume(ctx, handle)) },

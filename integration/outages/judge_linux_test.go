@@ -10,50 +10,50 @@ import (
 	"github.com/holdfast-go/holdfast"
 )
 
-// pretended is a fake hold that no server knows of.
-type pretended struct {
+// fakeHold is a fake hold that no server knows of.
+type fakeHold struct {
 	ctx  context.Context
 	end  context.CancelCauseFunc
 	ends time.Time
 }
 
-func pretend(lease time.Duration) *pretended {
+func newFakeHold(lease time.Duration) *fakeHold {
 	ctx, end := context.WithCancelCause(context.Background())
-	return &pretended{ctx, end, time.Now().Add(lease)}
+	return &fakeHold{ctx, end, time.Now().Add(lease)}
 }
 
-func (p *pretended) Context() context.Context                    { return p.ctx }
-func (p *pretended) ExpiresAt() time.Time                        { return p.ends }
-func (p *pretended) Detach() (string, error)                     { return "", nil }
-func (p *pretended) Extend(context.Context, time.Duration) error { return nil }
+func (p *fakeHold) Context() context.Context                    { return p.ctx }
+func (p *fakeHold) ExpiresAt() time.Time                        { return p.ends }
+func (p *fakeHold) Detach() (string, error)                     { return "", nil }
+func (p *fakeHold) Extend(context.Context, time.Duration) error { return nil }
 
-func (p *pretended) Unlock(context.Context) error {
+func (p *fakeHold) Unlock(context.Context) error {
 	p.end(holdfast.ErrReleased)
 	return nil
 }
 
 // judged returns what an exclusion check finds.
-func judged(look func(*room)) map[fault]bool {
+func judged(look func(*exclusion)) map[fault]bool {
 	r := &report{}
 	v := r.begin(trial{what: "judged"})
-	look(&room{scene: &scene{outage: newOutage(whole(""), "", 0), verdict: v}})
+	look(&exclusion{scene: &scene{outage: newOutage(whole(""), "", 0), verdict: v}})
 	return v.seen
 }
 
 func TestTwoHoldersAreFound(t *testing.T) {
-	one, two := guest{who: "one"}, guest{who: "two"}
-	require.Equal(t, map[fault]bool{twoHolders: true}, judged(func(r *room) {
-		r.enter(one, pretend(time.Minute))
-		r.enter(two, pretend(time.Minute))
+	one, two := contender{who: "one"}, contender{who: "two"}
+	require.Equal(t, map[fault]bool{twoHolders: true}, judged(func(r *exclusion) {
+		r.enter(one, newFakeHold(time.Minute))
+		r.enter(two, newFakeHold(time.Minute))
 	}))
-	require.Empty(t, judged(func(r *room) {
-		r.receive(one, pretend(time.Minute)) // and leaves
-		r.enter(two, pretend(time.Minute))
+	require.Empty(t, judged(func(r *exclusion) {
+		r.receive(one, newFakeHold(time.Minute)) // and leaves
+		r.enter(two, newFakeHold(time.Minute))
 	}))
 	one.shared, two.shared = true, true
-	require.Empty(t, judged(func(r *room) {
-		r.enter(one, pretend(time.Minute))
-		r.enter(two, pretend(time.Minute))
+	require.Empty(t, judged(func(r *exclusion) {
+		r.enter(one, newFakeHold(time.Minute))
+		r.enter(two, newFakeHold(time.Minute))
 	}))
 }
 
@@ -62,8 +62,8 @@ func TestHoldsThatAreTakenAwayAreFound(t *testing.T) {
 		time.Minute: {lost: true},
 		0:           {}, // it has run out
 	} {
-		h := pretend(lease)
+		h := newFakeHold(lease)
 		h.end(holdfast.ErrLost)
-		require.Equal(t, want, judged(func(r *room) { r.stay(guest{}, h) }))
+		require.Equal(t, want, judged(func(r *exclusion) { r.stay(contender{}, h) }))
 	}
 }

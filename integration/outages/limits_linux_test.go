@@ -18,8 +18,8 @@ const (
 	commandTimeout = 3 * time.Second // the default of WithCommandTimeout
 	// slack is what a busy machine may add.
 	slack = time.Second
-	// patience is how long to wait for a call that exceeds its limit.
-	patience = time.Minute
+	// hangTimeout is how long to wait for a call that exceeds its limit.
+	hangTimeout = time.Minute
 )
 
 // call is a call that doesn't wait for other holders.
@@ -171,8 +171,8 @@ func allReturn(t *testing.T, l *wire.Link, calls *sync.WaitGroup) {
 	select {
 	case <-done:
 		return
-	case <-time.After(patience):
-		t.Errorf("some calls hang for %v, until the link is back", patience)
+	case <-time.After(hangTimeout):
+		t.Errorf("some calls hang for %v, until the link is back", hangTimeout)
 	}
 	require.NoError(t, l.Mend())
 	<-done

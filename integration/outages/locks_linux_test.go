@@ -29,7 +29,7 @@ type operation struct {
 // work is the state of the interrupted caller.
 type work struct {
 	*scene
-	door
+	acquirer
 	ctx    context.Context // carries an explicit owner, or none
 	holds  []held
 	handle string // of a hold that is detached
@@ -51,8 +51,8 @@ var operations = []operation{
 	{name: "detach", holds: 1, act: func(w *work) (h held, err error) {
 		w.handle, err = w.last().Detach()
 		return nil, err
-	}, again: (*work).takeUp},
-	{name: "resume", holds: 1, act: (*work).takeUp, again: (*work).takeUp},
+	}, again: (*work).resumeDetached},
+	{name: "resume", holds: 1, act: (*work).resumeDetached, again: (*work).resumeDetached},
 	{name: "work under it", holds: 1, act: func(w *work) (held, error) {
 		select {
 		case <-w.last().Context().Done():
@@ -62,8 +62,8 @@ var operations = []operation{
 	}},
 }
 
-// takeUp resumes the detached hold, if there is one.
-func (w *work) takeUp() (held, error) {
+// resumeDetached resumes the detached hold, if there is one.
+func (w *work) resumeDetached() (held, error) {
 	if w.handle == "" {
 		return nil, nil
 	}
@@ -103,19 +103,19 @@ func lockTrials() (trials []trial) {
 // them holds it until no delayed command can arrive any more. The rest keep waiting, so a wrong release would admit a
 // second holder.
 func interrupt(s *scene, k kind, op operation, owner context.Context, stays bool) {
-	w := &work{scene: s, door: k.mine(s.mine, s.name), ctx: owner}
+	w := &work{scene: s, acquirer: k.mine(s.mine, s.name), ctx: owner}
 	if err := w.prepare(k, op); err != nil {
 		s.violated(failed, "before the outage: %v", err)
 		return
 	}
-	r := &room{scene: s}
+	r := &exclusion{scene: s}
 	s.begins()
 
 	var all sync.WaitGroup
-	all.Go(func() { r.use(guest{who: "somebody else", door: k.theirs(s.theirs, s.name), stays: !stays}) })
-	w.meet(op)
-	all.Go(func() { r.use(guest{who: "another goroutine", door: k.mine(s.mine, s.name)}) })
-	r.use(guest{who: "the interrupted one", door: w.door, owner: owner, stays: stays})
+	all.Go(func() { r.use(contender{who: "somebody else", acquirer: k.theirs(s.theirs, s.name), stays: !stays}) })
+	w.runOperation(op)
+	all.Go(func() { r.use(contender{who: "another goroutine", acquirer: k.mine(s.mine, s.name)}) })
+	r.use(contender{who: "the interrupted one", acquirer: w.acquirer, owner: owner, stays: stays})
 	all.Wait()
 	r.isFree(k.theirs(s.theirs, s.name))
 }
@@ -143,8 +143,8 @@ func (w *work) prepare(k kind, op operation) error {
 	return err
 }
 
-// meet runs the interrupted operation, and then releases.
-func (w *work) meet(op operation) {
+// runOperation runs the interrupted operation, and then releases.
+func (w *work) runOperation(op operation) {
 	w.take(op.act)
 	if op.again != nil {
 		<-w.mended
@@ -177,16 +177,16 @@ func force(s *scene, k kind) {
 	unanswered := s.unanswered(err)
 	pause(margin)
 
-	r := &room{scene: s}
+	r := &exclusion{scene: s}
 	var all sync.WaitGroup
-	holder := guest{who: "the holder", door: theirs, stays: true}
+	holder := contender{who: "the holder", acquirer: theirs, stays: true}
 	if held, err := theirs.locker.IsHeld(seen.Context()); unanswered && held && err == nil {
 		all.Go(func() { r.receive(holder, seen) })
 	} else {
 		_ = seen.Unlock(context.Background()) // ForceUnlock ran in time
 		all.Go(func() { r.use(holder) })
 	}
-	all.Go(func() { r.use(guest{who: "a waiter", door: theirs}) })
+	all.Go(func() { r.use(contender{who: "a waiter", acquirer: theirs}) })
 	all.Wait()
 	r.isFree(theirs)
 }
@@ -198,16 +198,16 @@ func crowd(s *scene, k kind) {
 			return
 		}
 	}
-	r := &room{scene: s}
+	r := &exclusion{scene: s}
 	var all sync.WaitGroup
 	for i := range 3 {
-		g := guest{who: fmt.Sprint("goroutine ", i), door: k.mine(s.mine, s.name), restless: true}
+		g := contender{who: fmt.Sprint("goroutine ", i), acquirer: k.mine(s.mine, s.name), restless: true}
 		if i > 0 && k.name != "permit" {
 			g.owner = holdfast.WithOwnerID(context.Background(), fmt.Sprint(i))
 		}
 		all.Go(func() { r.use(g) })
 	}
-	all.Go(func() { r.use(guest{who: "somebody else", door: k.theirs(s.theirs, s.name), restless: true}) })
+	all.Go(func() { r.use(contender{who: "somebody else", acquirer: k.theirs(s.theirs, s.name), restless: true}) })
 	s.ready()
 	all.Wait()
 	r.isFree(k.theirs(s.theirs, s.name))

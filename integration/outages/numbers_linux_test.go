@@ -70,12 +70,12 @@ func setRate(ctx context.Context, c *holdfast.Client, name string, n int64) erro
 	return c.RateLimiter(name).SetRate(ctx, rlimiter.Overall, n, time.Hour)
 }
 
-// fate is the possible effect of a call that returned an error.
-type fate int
+// effect is the possible effect of a call that returned an error.
+type effect int
 
 const (
 	// ends means that it ran within the command timeout, or never runs.
-	ends fate = iota
+	ends effect = iota
 	// undone means that it acquired nothing, or releases it in the background.
 	undone
 	// goesOn means that it continues in the background, and runs at most once.
@@ -87,13 +87,13 @@ type change struct {
 	name     string
 	of       number
 	from, to int64
-	fate     fate
+	fate     effect
 	call     func(ctx context.Context, c *holdfast.Client, name string) error
 }
 
 var changes = []change{
 	{"semaphore: Acquire", permitsLeft, 10, 9, undone, acquirePermit},
-	{"semaphore: Acquire, given up", permitsLeft, 10, 9, undone, givenUp(acquirePermit)},
+	{"semaphore: Acquire, given up", permitsLeft, 10, 9, undone, timedOut(acquirePermit)},
 	{"semaphore: TryAcquire", permitsLeft, 10, 9, undone, func(ctx context.Context, c *holdfast.Client, name string) error {
 		return c.Semaphore(name).TryAcquire(ctx, 1)
 	}},
@@ -133,7 +133,7 @@ var changes = []change{
 		return err
 	}},
 	{"limiter: Acquire", grantsLeft, 10, 9, undone, acquireGrant},
-	{"limiter: Acquire, given up", grantsLeft, 10, 9, undone, givenUp(acquireGrant)},
+	{"limiter: Acquire, given up", grantsLeft, 10, 9, undone, timedOut(acquireGrant)},
 	{"limiter: TryAcquire", grantsLeft, 10, 9, undone, func(ctx context.Context, c *holdfast.Client, name string) error {
 		return c.RateLimiter(name).TryAcquire(ctx, 1)
 	}},
@@ -157,8 +157,8 @@ func acquireGrant(ctx context.Context, c *holdfast.Client, name string) error {
 	return c.RateLimiter(name).Acquire(ctx, 1)
 }
 
-// givenUp is a call whose context times out after a second.
-func givenUp(f func(context.Context, *holdfast.Client, string) error) func(context.Context, *holdfast.Client, string) error {
+// timedOut is a call whose context times out after a second.
+func timedOut(f func(context.Context, *holdfast.Client, string) error) func(context.Context, *holdfast.Client, string) error {
 	return func(ctx context.Context, c *holdfast.Client, name string) error {
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()

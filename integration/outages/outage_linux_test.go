@@ -21,10 +21,10 @@ const (
 	halfBroken = 200 * time.Millisecond
 	// settled is how long the last delayed commands may take to have a visible effect.
 	settled = time.Second
-	// lookEvery is the polling interval for state that has no notification.
-	lookEvery = 100 * time.Millisecond
-	// askEvery is the polling interval for the kernel's send queues. Each read covers all connections.
-	askEvery = 500 * time.Millisecond
+	// pollInterval is the polling interval for state that has no notification.
+	pollInterval = 100 * time.Millisecond
+	// kernelPollInterval is the polling interval for the kernel's send queues. Each read covers all connections.
+	kernelPollInterval = 500 * time.Millisecond
 	// theirLease is that of the clients that aren't cut off.
 	theirLease = 10 * time.Second
 )
@@ -106,8 +106,8 @@ func over(moment <-chan struct{}) bool {
 // preparing limits how many outages prepare their trials concurrently. Hundreds of simultaneous dials would time out.
 var preparing = make(chan struct{}, 2)
 
-// meet runs trials through the outage and waits for them.
-func (o *outage) meet(id string, trials []trial, leases []time.Duration, report *report) error {
+// runTrials runs trials through the outage and waits for them.
+func (o *outage) runTrials(id string, trials []trial, leases []time.Duration, report *report) error {
 	preparing <- struct{}{}
 	prepared := sync.OnceFunc(func() { <-preparing })
 	defer prepared()
@@ -166,7 +166,7 @@ func (o *outage) happen() error {
 	step(o.path.LoseAnswers, o.silent, halfBroken)
 	step(o.path.Break, o.broken, o.lasts)
 	step(o.path.Mend, o.mended, 0)
-	for left := 1; left > 0 && failed == nil; pause(askEvery) {
+	for left := 1; left > 0 && failed == nil; pause(kernelPollInterval) {
 		left, failed = o.path.Unsent()
 	}
 	pause(settled)

@@ -89,7 +89,7 @@ func rehearse(t *testing.T, trials []trial) {
 	})
 	r := &report{}
 	addr := server.Steady().Addr()
-	require.NoError(t, newOutage(whole(addr), addr, 0).meet("rehearsal", trials, leases(), r))
+	require.NoError(t, newOutage(whole(addr), addr, 0).runTrials("rehearsal", trials, leases(), r))
 	r.print(t, io.Discard)
 	require.False(t, t.Failed(), "without an outage")
 }
@@ -130,7 +130,7 @@ func (p plan) happen(id string, r *report) error {
 		return err
 	}
 	defer end()
-	return newOutage(way, server.Steady().Addr(), p.lasts).meet(id, p.trials, leases(), r)
+	return newOutage(way, server.Steady().Addr(), p.lasts).runTrials(id, p.trials, leases(), r)
 }
 
 // whole is a path that doesn't break.

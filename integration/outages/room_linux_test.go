@@ -18,8 +18,8 @@ const (
 	prompt = 10 * time.Second
 )
 
-// room tracks the holders of a name, and checks that there is only one.
-type room struct {
+// exclusion tracks the holders of a name, and checks that there is only one.
+type exclusion struct {
 	*scene
 	mu     sync.Mutex
 	inside map[string]presence
@@ -31,10 +31,10 @@ type presence struct {
 	shared bool
 }
 
-// guest is a caller that competes for the name.
-type guest struct {
+// contender is a caller that competes for the name.
+type contender struct {
 	who string
-	door
+	acquirer
 	owner context.Context // nil: a fresh one for each hold
 	// stays means that it holds until no delayed command can arrive any more. Others release at once and acquire
 	// again, the restless ones after a shorter pause.
@@ -42,7 +42,7 @@ type guest struct {
 }
 
 // use has a contender acquire and release until the outage has ended.
-func (r *room) use(g guest) {
+func (r *exclusion) use(g contender) {
 	if g.owner == nil {
 		g.owner = context.Background()
 	}
@@ -66,7 +66,7 @@ func (r *room) use(g guest) {
 }
 
 // receive records a contender's hold, and releases it.
-func (r *room) receive(g guest, h held) {
+func (r *exclusion) receive(g contender, h held) {
 	r.enter(g, h)
 	switch {
 	case g.stays:
@@ -79,8 +79,8 @@ func (r *room) receive(g guest, h held) {
 
 // stay keeps a hold until the outage has ended. Its lease may expire if the contender is cut off or the machine is
 // busy, but nobody may release it.
-func (r *room) stay(g guest, h held) {
-	tick := time.NewTicker(lookEvery)
+func (r *exclusion) stay(g contender, h held) {
+	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	for ends := h.ExpiresAt(); ; {
 		select {
@@ -88,7 +88,7 @@ func (r *room) stay(g guest, h held) {
 			return
 		case <-h.Context().Done():
 			cause := context.Cause(h.Context())
-			if left := time.Until(ends); errors.Is(cause, holdfast.ErrLost) && left > lookEvery {
+			if left := time.Until(ends); errors.Is(cause, holdfast.ErrLost) && left > pollInterval {
 				r.violated(lost, "%s, %.1f s before the lease would have ended: %v (outage of %v, lease %v)", g.who, left.Seconds(), cause, r.lasts, r.lease)
 			}
 			return
@@ -101,7 +101,7 @@ func (r *room) stay(g guest, h held) {
 }
 
 // enter records a hold and detects two concurrent holders.
-func (r *room) enter(g guest, h held) {
+func (r *exclusion) enter(g contender, h held) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for who, other := range r.inside {
@@ -118,7 +118,7 @@ func (r *room) enter(g guest, h held) {
 
 // isFree checks that a name without holders can be acquired, at the latest when the lease of a delayed command has
 // expired.
-func (r *room) isFree(d door) {
+func (r *exclusion) isFree(d acquirer) {
 	ctx, cancel := context.WithTimeout(context.Background(), max(r.lease, theirLease)+prompt)
 	defer cancel()
 	h, err := d.lock(ctx)

@@ -127,7 +127,7 @@ func TestCluster(t *testing.T) {
 				reads.Call("unlock").OK()
 				require.False(t, redisson.Get[bool](writes.Call("tryLock")))
 				waits := writes.Call("lock")
-				sleeps(t, o)
+				awaitParked(t, o)
 				require.NoError(t, r.Unlock(t.Context()))
 				waits.OK()
 				_, err = c.RWLock("rw-" + name).Read().TryLock(t.Context())

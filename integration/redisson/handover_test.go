@@ -313,7 +313,7 @@ func TestHandOver(t *testing.T) {
 }
 
 // When Redisson publishes no release, a waiter retries once the TTL that it saw has passed, and does not poll before.
-func TestReleasesThatRedissonDoesNotTell(t *testing.T) {
+func TestUnpublishedReleaseIsFoundAfterTheTTL(t *testing.T) {
 	versions(t, func(t *testing.T, j *redisson.JVM) {
 		const lease = 2500 * time.Millisecond
 		c, sent := connect(t)

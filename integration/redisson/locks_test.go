@@ -65,11 +65,11 @@ func eachKind(t *testing.T, test func(t *testing.T, j *redisson.JVM, k kind)) {
 // wait starts a Go waiter and returns once it is subscribed.
 func (k kind) wait(t *testing.T, c *holdfast.Client, name string) <-chan result {
 	t.Helper()
-	return k.waitBeside(0, t, c, name)
+	return k.waitWithOthers(0, t, c, name)
 }
 
-// waitBeside is like wait with the given number of other subscribers.
-func (k kind) waitBeside(others int, t *testing.T, c *holdfast.Client, name string) <-chan result {
+// waitWithOthers is like wait with the given number of other subscribers.
+func (k kind) waitWithOthers(others int, t *testing.T, c *holdfast.Client, name string) <-chan result {
 	t.Helper()
 	lock := func() (*holdfast.Hold, error) { return k.mine(c, name).Lock(t.Context()) }
 	rdb := server.Client(t)
@@ -104,7 +104,7 @@ func TestHeldInJava(t *testing.T) {
 
 		got := k.wait(t, c, name)
 		settled := sent.Total()
-		stays(t, got, "Redisson's watchdog keeps it")
+		requireStillBlocked(t, got, "Redisson's watchdog keeps it")
 		// After a busy reply with a TTL, the waiter retries when that has passed. A queued waiter also refreshes its
 		// ticket once per lease.
 		require.LessOrEqual(t, sent.Total()-settled, int64(12), "it polls")
@@ -138,7 +138,7 @@ func TestHeldInGo(t *testing.T) {
 		require.False(t, redisson.Get[bool](a.Call("isHeldByCurrentThread")))
 
 		got := b.Call("lock")
-		stays(t, got.Done(), "holdfast's watchdog keeps it")
+		requireStillBlocked(t, got.Done(), "holdfast's watchdog keeps it")
 		unlocked := time.Now()
 		require.NoError(t, h.Unlock(t.Context()))
 		got.OK()
@@ -151,7 +151,7 @@ func TestHeldInGo(t *testing.T) {
 
 // Java cannot acquire during Go's minimum hold time, even though Go released at once. That holds whether Java polls or
 // waits, in which case no message wakes it.
-func TestTakenForAMinimumTimeInGo(t *testing.T) {
+func TestMinimumHoldTimeBlocksJava(t *testing.T) {
 	eachKind(t, func(t *testing.T, j *redisson.JVM, k kind) {
 		const least = time.Second
 		c, _ := connect(t)
@@ -300,7 +300,7 @@ func TestTheOtherSideDies(t *testing.T) {
 					require.False(t, redisson.Get[bool](o.Object(k.java, t.Name()+k.java).Call("tryLock")))
 					waits[k.java] = o.Object(k.java, t.Name()+k.java).Call("lock")
 					if !k.silent { // a spin lock polls
-						sleeps(t, o)
+						awaitParked(t, o)
 					}
 				}
 				<-time.After(watched * 3 / 2)

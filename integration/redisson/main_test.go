@@ -147,8 +147,8 @@ func listening(t *testing.T, rdb *redis.Client, channel string, n int) {
 	redistest.Eventually(t, prompt, func() bool { return listeners(t, rdb, channel) == int64(n) }, "%d listen on %s", n, channel)
 }
 
-// sleeps waits until a Java thread is parked in a call, so that a release will wake it.
-func sleeps(t *testing.T, o *redisson.Owner) {
+// awaitParked waits until a Java thread is parked in a call, so that a release will wake it.
+func awaitParked(t *testing.T, o *redisson.Owner) {
 	t.Helper()
 	redistest.Eventually(t, prompt, o.Parked, "the Java waiter sleeps")
 }
@@ -193,8 +193,8 @@ func receive(t *testing.T, got <-chan result, what string) result {
 	}
 }
 
-// stays checks that nothing arrives for longer than a lease, which must therefore have been renewed.
-func stays[T any](t *testing.T, got <-chan T, what string) {
+// requireStillBlocked checks that nothing arrives for longer than a lease, which must therefore have been renewed.
+func requireStillBlocked[T any](t *testing.T, got <-chan T, what string) {
 	t.Helper()
 	select {
 	case <-got:

@@ -55,7 +55,7 @@ func ofLocks(channel, javaHas, javaWants string, has, wants func(c *holdfast.Cli
 				try: func() bool {
 					h, err := wants(c, name).TryLock(t.Context())
 					got = h
-					return asked(t, err)
+					return succeeded(t, err)
 				},
 				wait: func() <-chan error {
 					return start(func() (err error) {
@@ -102,7 +102,7 @@ var primitives = map[string]primitive{
 					require.NoError(t, err)
 					require.NoError(t, s.TryAcquire(t.Context(), 1))
 				},
-				try:  func() bool { return asked(t, s.TryAcquire(t.Context(), 1)) },
+				try:  func() bool { return succeeded(t, s.TryAcquire(t.Context(), 1)) },
 				wait: func() <-chan error { return start(func() error { return s.Acquire(t.Context(), 1) }) },
 				give: give, done: give,
 			}
@@ -139,7 +139,7 @@ var primitives = map[string]primitive{
 					require.NoError(t, err)
 					require.NoError(t, try())
 				},
-				try: func() bool { return asked(t, try()) },
+				try: func() bool { return succeeded(t, try()) },
 				wait: func() <-chan error {
 					return start(func() (err error) {
 						p, err = e.Acquire(t.Context())
@@ -192,7 +192,7 @@ var primitives = map[string]primitive{
 					require.NoError(t, err)
 					require.True(t, set)
 				},
-				try:  func() bool { return asked(t, l.TryAwait(t.Context())) },
+				try:  func() bool { return succeeded(t, l.TryAwait(t.Context())) },
 				wait: func() <-chan error { return start(func() error { return l.Await(t.Context()) }) },
 				give: func() { require.NoError(t, l.CountDown(t.Context())) },
 				done: func() {},
@@ -219,7 +219,7 @@ var primitives = map[string]primitive{
 					require.NoError(t, l.SetRate(t.Context(), rlimiter.Overall, 1, time.Hour)) // clears the window
 					require.NoError(t, l.TryAcquire(t.Context(), 1))
 				},
-				try: func() bool { return asked(t, l.TryAcquire(t.Context(), 1)) },
+				try: func() bool { return succeeded(t, l.TryAcquire(t.Context(), 1)) },
 			}
 		},
 		java: func(t *testing.T, o *redisson.Owner, name string) side {
@@ -239,8 +239,8 @@ var primitives = map[string]primitive{
 func plainLock(c *holdfast.Client, n string) holdfast.Locker { return c.Lock(n) }
 func fairLock(c *holdfast.Client, n string) holdfast.Locker  { return c.FairLock(n) }
 
-// asked reports whether an attempt succeeded.
-func asked(t *testing.T, err error) bool {
+// succeeded reports whether an attempt succeeded.
+func succeeded(t *testing.T, err error) bool {
 	t.Helper()
 	if err != nil {
 		require.ErrorIs(t, err, holdfast.ErrNotAcquired)

@@ -251,7 +251,7 @@ var sections = map[string]func(*java){
 
 // The golden records that holdfast is compared with match what a live Redisson produces: keys, types, fields, members,
 // TTLs, messages and results.
-func TestRecordsAreOfALiveRedisson(t *testing.T) {
+func TestRecordsMatchALiveRedisson(t *testing.T) {
 	for _, version := range []string{newest, older} {
 		t.Run(version, func(t *testing.T) {
 			own := redistest.Start(t) // each section empties it

@@ -40,7 +40,7 @@ func TestReadersOfBothSides(t *testing.T) {
 
 				javaWriter := j.Owner(t, "writer").Object("WriteLock", name)
 				goWriter := writeKind.wait(t, c, name)
-				stays(t, goWriter, "both readers are renewed")
+				requireStillBlocked(t, goWriter, "both readers are renewed")
 				giveBack := []func(){
 					func() { theirs.Call("unlock").OK() },
 					func() { require.NoError(t, mine.Unlock(t.Context())) },
@@ -53,7 +53,7 @@ func TestReadersOfBothSides(t *testing.T) {
 				giveBack[1]()
 				w := receive(t, goWriter, "the write lock")
 				waits := javaWriter.Call("lock")
-				sleeps(t, j.Owner(t, "writer"))
+				awaitParked(t, j.Owner(t, "writer"))
 				require.NoError(t, w.hold.Unlock(t.Context()))
 				waits.OK()
 				_, err = c.RWLock(name).Read().TryLock(t.Context())
@@ -63,7 +63,7 @@ func TestReadersOfBothSides(t *testing.T) {
 				var readers []<-chan result
 				for i := range 3 { // one client has one subscription
 					c, _ := connect(t)
-					readers = append(readers, readKind.waitBeside(i, t, c, name))
+					readers = append(readers, readKind.waitWithOthers(i, t, c, name))
 				}
 				javaWriter.Call("unlock").OK()
 				var in []*holdfast.Hold
@@ -88,7 +88,7 @@ func TestJavaReadersWaitForGo(t *testing.T) {
 		for _, who := range []string{"a", "b", "c"} {
 			require.False(t, redisson.Get[bool](j.Owner(t, who).Object("ReadLock", t.Name()).Call("tryLock")))
 			got = append(got, j.Owner(t, who).Object("ReadLock", t.Name()).Call("lock"))
-			sleeps(t, j.Owner(t, who))
+			awaitParked(t, j.Owner(t, who))
 		}
 		require.NoError(t, w.Unlock(t.Context()))
 		for _, f := range got {
@@ -115,7 +115,7 @@ func TestDowngrade(t *testing.T) {
 		require.NoError(t, err)
 		theirs := j.Owner(t, "a").Object("ReadLock", name)
 		waits := theirs.Call("lock")
-		sleeps(t, j.Owner(t, "a"))
+		awaitParked(t, j.Owner(t, "a"))
 		require.NoError(t, w.Unlock(t.Context()))
 		soon(t, waits, "ours tells waiters")
 		require.False(t, redisson.Get[bool](j.Owner(t, "w").Object("WriteLock", name).Call("tryLock")))
@@ -176,7 +176,7 @@ func TestReleaseOfAWriterIsMissed(t *testing.T) {
 			asleep := j.Owner(t, "asleep")
 			woken := asleep.Field()
 			got := asleep.Object("ReadLock", name).Call("lock")
-			sleeps(t, asleep)
+			awaitParked(t, asleep)
 
 			// The second reader tries, shares the first reader's subscription, and tries again. That reply is held
 			// back.
@@ -203,9 +203,9 @@ func TestReleaseOfAWriterIsMissed(t *testing.T) {
 			<-again.Done() // the first reader retries, so the message has arrived
 			close(answer)
 			got.OK()
-			sleeps(t, j.Owner(t, "late"))
+			awaitParked(t, j.Owner(t, "late"))
 			require.True(t, redisson.Get[bool](j.Owner(t, "third").Object("ReadLock", name).Call("tryLock")), "readers may come in")
-			stays(t, late.Done(), "it has heard the message")
+			requireStillBlocked(t, late.Done(), "it has heard the message")
 
 			// The last reader's release is another message, which isn't lost.
 			j.Owner(t, "third").Object("ReadLock", name).Call("unlock").OK()

@@ -41,8 +41,8 @@ const (
 	soakLong  = soakLease + 2*time.Second
 	// oneIn is the number of holds for each long one.
 	oneIn = 400
-	// answers is the timeout of a Java call. It exceeds the longest wait.
-	answers = time.Minute
+	// javaCallTimeout is the timeout of a Java call. It exceeds the longest wait.
+	javaCallTimeout = time.Minute
 )
 
 // guard is a register that holders enter and leave. It counts them, and rejects one too many or a token that does not
@@ -228,8 +228,8 @@ func (c *crew) wait() tally {
 	return c.all
 }
 
-// given classifies the result of a release.
-func given(err error) error {
+// releaseResult classifies the result of a release.
+func releaseResult(err error) error {
 	if errors.Is(err, holdfast.ErrUnavailable) || errors.Is(err, holdfast.ErrUncertain) {
 		return unknown{err}
 	}
@@ -256,12 +256,12 @@ func goWork(rdb *redis.Client, c *holdfast.Client, base string, until time.Time)
 				if err != nil {
 					return fmt.Errorf("re-entry: %s", err) //nolint:errorlint // busy is a violation here
 				}
-				if err := given(inner.Unlock(ctx)); err != nil {
+				if err := releaseResult(inner.Unlock(ctx)); err != nil {
 					return err
 				}
 			}
 			t.visit(name, r, h.Token(), false)
-			return given(h.Unlock(ctx))
+			return releaseResult(h.Unlock(ctx))
 		})
 	}
 	locked("Lock", c.Lock(base+"lock"), "lock", alone1, true)
@@ -276,7 +276,7 @@ func goWork(rdb *redis.Client, c *holdfast.Client, base string, until time.Time)
 			return err
 		}
 		t.visit("semaphore", threes, 0, false)
-		return given(s.Release(ctx, 1))
+		return releaseResult(s.Release(ctx, 1))
 	})
 	run("permits", func(t *soaker) error {
 		p, err := c.ExpirableSemaphore(base+"permits").TryAcquire(ctx, holdfast.Wait(time.Second))
@@ -284,7 +284,7 @@ func goWork(rdb *redis.Client, c *holdfast.Client, base string, until time.Time)
 			return err
 		}
 		t.visit("permits", threes, 0, false)
-		return given(p.Release(ctx))
+		return releaseResult(p.Release(ctx))
 	})
 	run("limiter", func(t *soaker) error {
 		err := c.RateLimiter(base+"limiter").TryAcquire(ctx, 1, holdfast.Wait(time.Second))
@@ -301,7 +301,7 @@ func goWork(rdb *redis.Client, c *holdfast.Client, base string, until time.Time)
 				_, err := c.Latch(base+name).TrySetCount(ctx, processes)
 				return err
 			},
-			func(name string) error { return given(c.Latch(base + name).CountDown(ctx)) },
+			func(name string) error { return releaseResult(c.Latch(base + name).CountDown(ctx)) },
 			func(name string) (bool, error) {
 				err := c.Latch(base+name).TryAwait(ctx, holdfast.Wait(time.Second))
 				if errors.Is(err, holdfast.ErrNotAcquired) || errors.Is(err, holdfast.ErrUnavailable) {
@@ -318,7 +318,7 @@ func ended(f *redisson.Future) (string, error) {
 	select {
 	case <-f.Done():
 		return string(f.Answer()), f.Err()
-	case <-time.After(answers):
+	case <-time.After(javaCallTimeout):
 		return "", errors.New("a Java call hangs")
 	}
 }
@@ -336,8 +336,8 @@ func (t *soaker) got(f *redisson.Future) (string, bool, error) {
 	return text, granted, nil
 }
 
-// gave classifies the result of a Java release.
-func gave(f *redisson.Future) error {
+// javaReleaseResult classifies the result of a Java release.
+func javaReleaseResult(f *redisson.Future) error {
 	_, err := ended(f)
 	var e *redisson.Exception
 	if errors.As(err, &e) && e.Class == "RedisTimeoutException" {
@@ -390,14 +390,14 @@ func javaWork(t *testing.T, rdb *redis.Client, j *redisson.JVM, base string, unt
 					err = errors.New("re-entry is refused")
 				}
 				if err == nil {
-					err = gave(l.Call("unlock"))
+					err = javaReleaseResult(l.Call("unlock"))
 				}
 				if err != nil {
 					return err
 				}
 			}
 			t.visit(name, r, token, renewed)
-			return gave(l.Call("unlock"))
+			return javaReleaseResult(l.Call("unlock"))
 		})
 	}
 	locked("Lock", "lock", alone1, true)
@@ -417,7 +417,7 @@ func javaWork(t *testing.T, rdb *redis.Client, j *redisson.JVM, base string, unt
 			return err
 		}
 		t.visit("semaphore", threes, 0, false)
-		return gave(s.Call("release"))
+		return javaReleaseResult(s.Call("release"))
 	})
 	run("permits", func(o *redisson.Owner, t *soaker) error {
 		s := o.Object("PermitExpirableSemaphore", base+"permits")
@@ -430,7 +430,7 @@ func javaWork(t *testing.T, rdb *redis.Client, j *redisson.JVM, base string, unt
 			return err
 		}
 		t.visit("permits", threes, 0, false)
-		return gave(s.Call("release", id))
+		return javaReleaseResult(s.Call("release", id))
 	})
 	run("limiter", func(o *redisson.Owner, t *soaker) error {
 		_, granted, err := t.got(o.Object("RateLimiter", base+"limiter").Call("tryAcquire", redisson.D(time.Second)))
@@ -449,7 +449,7 @@ func javaWork(t *testing.T, rdb *redis.Client, j *redisson.JVM, base string, unt
 				_, err := ended(latch(name).Call("trySetCount", processes))
 				return err
 			},
-			func(name string) error { return gave(latch(name).Call("countDown")) },
+			func(name string) error { return javaReleaseResult(latch(name).Call("countDown")) },
 			func(name string) (bool, error) {
 				text, err := ended(latch(name).Call("await", 1000, redisson.Millis))
 				return text == "true", err
@@ -534,7 +534,7 @@ func TestSoak(t *testing.T) {
 	}()
 	select {
 	case <-over:
-	case <-time.After(lasts + 2*answers):
+	case <-time.After(lasts + 2*javaCallTimeout):
 		require.Fail(t, "somebody goes on when the time is over")
 	}
 	sides := map[string]*tally{"Java": {}, "Go": {}}

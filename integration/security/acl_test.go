@@ -50,7 +50,7 @@ var exercises = map[string]func(context.Context, *pair) error{
 }
 
 // A user with exactly the documented permissions can do everything, including notifications.
-func TestACLDocumentedRights(t *testing.T) {
+func TestACLDocumentedPermissionsSuffice(t *testing.T) {
 	rows := documented(t)
 	for what := range exercises {
 		require.Contains(t, rows, what)
@@ -69,7 +69,7 @@ func TestACLDocumentedRights(t *testing.T) {
 }
 
 // If one permission is missing, the error names it. Without pub/sub, waiters poll.
-func TestACLOneRightLess(t *testing.T) {
+func TestACLErrorNamesTheMissingPermission(t *testing.T) {
 	rows := documented(t)
 	for what := range exercises {
 		all := rows[what]
@@ -82,7 +82,7 @@ func TestACLOneRightLess(t *testing.T) {
 				}
 				less := all
 				less.commands = without(all.commands, c)
-				oneLess(t, what, less, c)
+				runWithoutPermission(t, what, less, c)
 			})
 		}
 		for _, k := range all.keys {
@@ -90,7 +90,7 @@ func TestACLOneRightLess(t *testing.T) {
 				t.Parallel()
 				less := all
 				less.keys = without(all.keys, k)
-				oneLess(t, what, less, "key")
+				runWithoutPermission(t, what, less, "key")
 			})
 		}
 		for _, c := range all.channels {
@@ -98,15 +98,15 @@ func TestACLOneRightLess(t *testing.T) {
 				t.Parallel()
 				less := all
 				less.channels = without(all.channels, c)
-				oneLess(t, what, less, "")
+				runWithoutPermission(t, what, less, "")
 			})
 		}
 	}
 }
 
-// oneLess runs an exercise with one permission missing, and requires an error that names it. If only notifications
+// runWithoutPermission runs an exercise with one permission missing, and requires an error that names it. If only notifications
 // need the permission, the exercise must succeed.
-func oneLess(t *testing.T, what string, r rights, lacks string) {
+func runWithoutPermission(t *testing.T, what string, r permissions, lacks string) {
 	p := newPair(t, r, holdfast.WithPollFallback(50*time.Millisecond))
 	err := errors.Join(exercises[what](within(t, 4*prompt), p), errors.Join(p.failures()...))
 	switch lacks {
@@ -128,7 +128,7 @@ func oneLess(t *testing.T, what string, r rights, lacks string) {
 }
 
 // A script that is denied halfway is undone. Otherwise a lock without an expiry would be held forever.
-func TestACLHalfDone(t *testing.T) {
+func TestACLPartialAcquireIsUndone(t *testing.T) {
 	all := documented(t)
 	for what, take := range map[string]func(*pair) rlock.Locker{
 		"Lock":       func(p *pair) rlock.Locker { return p.a.Lock("n") },
@@ -159,12 +159,12 @@ type pair struct {
 	t      *testing.T
 	prefix string
 	a, b   *holdfast.Client
-	log    lines
+	log    logBuffer
 	mu     sync.Mutex
 	failed []error // renewals
 }
 
-func newPair(t *testing.T, r rights, opts ...holdfast.Option) *pair {
+func newPair(t *testing.T, r permissions, opts ...holdfast.Option) *pair {
 	name := strings.NewReplacer("/", "-", "|", "_", " ", "_", "*", "", "{", "", "}", "", ":", "_", ",", "").Replace(t.Name())
 	p := &pair{t: t, prefix: name + ":"}
 	url := r.user(t, name, p.prefix)

@@ -50,9 +50,9 @@ func within(t testing.TB, d time.Duration) context.Context {
 	return ctx
 }
 
-// lines collects a client's log at every level.
-type lines struct{ redistest.Diary }
+// logBuffer collects a client's log at every level.
+type logBuffer struct{ redistest.Diary }
 
-func (l *lines) option() holdfast.Option {
+func (l *logBuffer) option() holdfast.Option {
 	return holdfast.WithLogger(slog.New(slog.NewTextHandler(l, &slog.HandlerOptions{Level: slog.LevelDebug})))
 }

@@ -16,13 +16,13 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
-// spoken collects the log of go-redis.
-var spoken lines
+// goRedisOutput collects the log of go-redis.
+var goRedisOutput logBuffer
 
 type goRedisLog struct{}
 
 func (goRedisLog) Printf(_ context.Context, format string, v ...any) {
-	fmt.Fprintf(&spoken, format+"\n", v...)
+	fmt.Fprintf(&goRedisOutput, format+"\n", v...)
 }
 
 // urls returns URLs of all forms with a password: those that the server rejects, those without a server, and malformed
@@ -67,7 +67,7 @@ func urls(t *testing.T) (refused, dead, bad map[string]string) {
 
 // No output reveals a password: errors, logs at every level, inspection, events, the formatted client, the command
 // line, and the log of go-redis.
-func TestPasswordsAreNotTold(t *testing.T) {
+func TestPasswordsAreNotRevealed(t *testing.T) {
 	refused, dead, bad := urls(t)
 	tool := filepath.Join(t.TempDir(), "holdfast")
 	out, err := exec.CommandContext(within(t, 5*time.Minute), "go", "build", "-buildvcs=false", "-o", tool, "../../cmd/holdfast").CombinedOutput()
@@ -81,7 +81,7 @@ func TestPasswordsAreNotTold(t *testing.T) {
 		}
 	}
 	use := func(t *testing.T, url string, timeout time.Duration, want error) {
-		var log lines
+		var log logBuffer
 		var events []string
 		c := open(t, url, log.option(), holdfast.WithCommandTimeout(timeout),
 			holdfast.WithObserver(func(e holdfast.Event) { events = append(events, fmt.Sprintf("%+v", e)) }))
@@ -131,7 +131,7 @@ func TestPasswordsAreNotTold(t *testing.T) {
 	}
 	t.Run("accepted", func(t *testing.T) {
 		srv := redistest.Start(t, "--requirepass", password)
-		var log lines
+		var log logBuffer
 		c := open(t, "redis://:"+escaped+"@"+srv.Addr(), log.option())
 		_, err := c.Lock("n").Lock(within(t, prompt))
 		require.NoError(t, err)
@@ -147,5 +147,5 @@ func TestPasswordsAreNotTold(t *testing.T) {
 		require.NoError(t, c.Close()) // flushes the queued log records
 		requireNoPassword(t, info.String(), string(asJSON), fmt.Sprintf("%+v", info), log.String(), string(out))
 	})
-	t.Cleanup(func() { requireNoPassword(t, spoken.String()) })
+	t.Cleanup(func() { requireNoPassword(t, goRedisOutput.String()) })
 }

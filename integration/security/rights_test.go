@@ -10,22 +10,22 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// rights is the permissions in one row of docs/acl.md.
-type rights struct{ keys, channels, commands []string }
+// permissions is the permissions in one row of docs/acl.md.
+type permissions struct{ keys, channels, commands []string }
 
 // documented reads the table of docs/acl.md.
-func documented(t *testing.T) map[string]rights {
+func documented(t *testing.T) map[string]permissions {
 	t.Helper()
 	text, err := os.ReadFile("../../docs/acl.md")
 	require.NoError(t, err)
-	rows := make(map[string]rights)
+	rows := make(map[string]permissions)
 	for line := range strings.Lines(string(text)) {
 		line = strings.ReplaceAll(line, `\|`, "\x00")
 		cells := strings.Split(strings.TrimSpace(line), "|")
 		if len(cells) != 6 || !strings.Contains(cells[4], "`") {
 			continue
 		}
-		rows[strings.TrimSpace(cells[1])] = rights{quoted(cells[2]), quoted(cells[3]), quoted(cells[4])}
+		rows[strings.TrimSpace(cells[1])] = permissions{quoted(cells[2]), quoted(cells[3]), quoted(cells[4])}
 	}
 	require.NotEmpty(t, rows)
 	return rows
@@ -78,13 +78,13 @@ func without(words []string, lacks string) []string {
 
 // user creates a user with exactly these permissions on the shared server, and returns its URL. It replaces the prefix
 // app: in the permissions with prefix.
-func (r rights) user(t *testing.T, name, prefix string) (url string) {
+func (r permissions) user(t *testing.T, name, prefix string) (url string) {
 	t.Helper()
 	r.make(t, server.Client(t, func(o *redis.Options) { o.PoolSize = 1 }), name, prefix)
 	return "redis://" + name + ":" + escaped + "@" + server.Addr() + "/0?pool_size=4"
 }
 
-func (r rights) make(t *testing.T, rdb *redis.Client, name, prefix string) {
+func (r permissions) make(t *testing.T, rdb *redis.Client, name, prefix string) {
 	t.Helper()
 	args := []any{"acl", "setuser", name, "reset", "on", ">" + password, "resetkeys", "resetchannels", "-@all"}
 	for _, k := range r.keys {

@@ -175,7 +175,7 @@ func TestTLSIsRefused(t *testing.T) {
 	} {
 		t.Run(what, func(t *testing.T) {
 			t.Parallel()
-			var log lines
+			var log logBuffer
 			client := open(t, c.url, holdfast.WithCommandTimeout(2*time.Second), log.option())
 			_, err := client.Lock("n").TryLock(within(t, prompt))
 			require.ErrorIs(t, err, c.want)

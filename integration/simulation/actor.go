@@ -26,7 +26,7 @@ type actor struct {
 
 func (a *actor) run() {
 	for range a.steps {
-		time.Sleep(a.some())
+		time.Sleep(a.randomDuration())
 		a.awake()
 		a.kind.use(a)
 	}
@@ -34,8 +34,8 @@ func (a *actor) run() {
 
 func (a *actor) chance(p float64) bool { return a.Float64() < p }
 
-// some returns a random duration, usually near the pace of this history and sometimes far from it.
-func (a *actor) some() time.Duration {
+// randomDuration returns a random duration, usually near the pace of this history and sometimes far from it.
+func (a *actor) randomDuration() time.Duration {
 	return between(a.Rand, a.pace/10, a.pace*10)
 }
 

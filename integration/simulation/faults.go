@@ -31,8 +31,8 @@ type action struct {
 	do   func(w *world, c *client, command []byte, f fault) link.Fate
 }
 
-// fated is a fault that affects only the triggering command.
-func fated(what string, fate func(lasts time.Duration) link.Fate) action {
+// commandFault is a fault that affects only the triggering command.
+func commandFault(what string, fate func(lasts time.Duration) link.Fate) action {
 	return action{what: what, do: func(w *world, c *client, _ []byte, f fault) link.Fate {
 		w.during(f.lasts, history.Event{What: what, Process: &c.process}, nil)
 		return fate(f.lasts)
@@ -40,10 +40,10 @@ func fated(what string, fate func(lasts time.Duration) link.Fate) action {
 }
 
 var (
-	lateCommand = fated("the command is late", func(d time.Duration) link.Fate { return link.Fate{Late: d} })
-	lateAnswer  = fated("the answer is late", func(d time.Duration) link.Fate { return link.Fate{AnswerLate: d} })
-	lostCommand = fated("the connection ends before the command arrives", func(time.Duration) link.Fate { return link.Fate{Cut: link.Before} })
-	lostAnswer  = fated("the connection ends before the answer arrives", func(time.Duration) link.Fate { return link.Fate{Cut: link.After} })
+	lateCommand = commandFault("the command is late", func(d time.Duration) link.Fate { return link.Fate{Late: d} })
+	lateAnswer  = commandFault("the answer is late", func(d time.Duration) link.Fate { return link.Fate{AnswerLate: d} })
+	lostCommand = commandFault("the connection ends before the command arrives", func(time.Duration) link.Fate { return link.Fate{Cut: link.Before} })
+	lostAnswer  = commandFault("the connection ends before the answer arrives", func(time.Duration) link.Fate { return link.Fate{Cut: link.After} })
 
 	// overtaken delays a command for longer than the renewal interval, so that a renewal on another connection runs
 	// first. It is postponed until the client has a lease to renew and sends a command other than a renewal.
@@ -60,9 +60,9 @@ var (
 
 	// again runs a duplicate of the command on its own connection, after a delay or after more commands of its client.
 	again = action{what: "the command runs once more, later", do: func(w *world, c *client, command []byte, f fault) link.Fate {
-		w.record.say(func() string { return "FAULT a copy of this command is made, for later" })
+		w.record.trace(func() string { return "FAULT a copy of this command is made, for later" })
 		if f.behind == 0 {
-			w.later(f.lasts, func() { w.runAgain(command) })
+			w.later(f.lasts, func() { w.runDuplicates(command) })
 			return link.Fate{}
 		}
 		c.mu.Lock()
@@ -87,10 +87,10 @@ var (
 
 	still = action{what: "the client stands still", do: func(w *world, c *client, _ []byte, f fault) link.Fate {
 		c.link.Freeze()
-		c.stop(w.record.now())
+		c.pause(w.record.now())
 		w.during(f.lasts, history.Event{What: "the client stands still", Process: &c.process}, func() {
 			c.link.Speak(0)
-			c.goOn()
+			c.resume()
 		})
 		return link.Fate{}
 	}}
@@ -137,7 +137,7 @@ var (
 	clockBack = action{what: "the server's clock jumps back", do: func(w *world, _ *client, _ []byte, f fault) link.Fate {
 		w.mu.Lock()
 		w.back += f.lasts
-		shut := w.back + w.lease + 10*w.pace // a minimum hold time that began earlier may still block the name; see some
+		shut := w.back + w.lease + 10*w.pace // a minimum hold time that began earlier may still block the name; see randomDuration
 		w.mu.Unlock()
 		w.server.MoveClock(-f.lasts)
 		w.during(shut, history.Event{What: "the server's clock jumps back"}, nil)

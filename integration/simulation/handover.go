@@ -11,9 +11,9 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// passOn detaches a hold and resumes it in a random client. Nobody else may acquire the lock in between, so the
+// transfer detaches a hold and resumes it in a random client. Nobody else may acquire the lock in between, so the
 // history treats the handle as an owner.
-func (a *actor) passOn(v visit, id int64, h *rlock.Hold) {
+func (a *actor) transfer(v visit, id int64, h *rlock.Hold) {
 	a.awake()
 	if h.Context().Err() == nil {
 		a.record.seen(id, a.record.now())
@@ -33,7 +33,7 @@ func (a *actor) passOn(v visit, id int64, h *rlock.Hold) {
 		return err
 	})
 	if r.Outcome != history.Done { // still held, or at least some members of a multi lock are
-		a.give(v, id, nil, h)
+		a.release(v, id, nil, h)
 		return
 	}
 	a.owners++
@@ -42,7 +42,7 @@ func (a *actor) passOn(v visit, id int64, h *rlock.Hold) {
 	between.Hold = id
 	between.Call, between.Lease, between.Fixed = take, a.lease/2, true // it is no longer renewed
 	_, passing := a.call(between, func(*history.Result) error { return nil })
-	time.Sleep(a.some())
+	time.Sleep(a.randomDuration())
 
 	b := *a
 	b.client = a.clients[a.IntN(len(a.clients))]
@@ -63,8 +63,8 @@ func (a *actor) passOn(v visit, id int64, h *rlock.Hold) {
 	}
 	b.watch(id, h.Context())
 	b.trackHold(taker, id, h)
-	time.Sleep(a.some())
-	b.give(taker, id, nil, h)
+	time.Sleep(a.randomDuration())
+	b.release(taker, id, nil, h)
 }
 
 // force calls ForceUnlock. The history treats that as data loss.

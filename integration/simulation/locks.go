@@ -71,18 +71,18 @@ func (a *actor) useRWLock() {
 	case a.chance(0.6):
 		a.hold(v, l.Write())
 	default:
-		w, id := a.take(v, v.from(nil), l.Write())
+		w, id := a.acquire(v, v.from(nil), l.Write())
 		if w == nil {
 			return
 		}
-		time.Sleep(a.some())
+		time.Sleep(a.randomDuration())
 		reading := v
 		reading.reads, reading.inside = true, true
-		r, read := a.take(reading, v.from(w), l.Read())
-		a.give(v, id, l.Write(), w)
+		r, read := a.acquire(reading, v.from(w), l.Read())
+		a.release(v, id, l.Write(), w)
 		if r != nil { // no writer acquired in between
-			time.Sleep(a.some())
-			a.give(reading, read, l.Read(), r)
+			time.Sleep(a.randomDuration())
+			a.release(reading, read, l.Read(), r)
 		}
 	}
 }
@@ -123,30 +123,30 @@ func (a *actor) hold(v visit, l rlock.Locker) { a.enter(v, nil, l, 0.3) }
 // enter is like hold, but nested in another hold unless that is nil.
 func (a *actor) enter(v visit, within *rlock.Hold, l rlock.Locker, again float64) {
 	v.inside = within != nil
-	h, id := a.take(v, v.from(within), l)
+	h, id := a.acquire(v, v.from(within), l)
 	if h == nil {
 		return
 	}
-	time.Sleep(a.some())
+	time.Sleep(a.randomDuration())
 	if a.chance(0.1) {
 		op := v.op
-		op.Call, op.Hold, op.Lease, op.Bound = history.Extend, id, a.lease+a.some(), a.timeout
+		op.Call, op.Hold, op.Lease, op.Bound = history.Extend, id, a.lease+a.randomDuration(), a.timeout
 		a.call(op, func(*history.Result) error { return h.Extend(context.Background(), op.Lease) })
 	}
 	if a.chance(again) && h.Context().Err() == nil {
 		a.enter(v, h, l, again/2)
 	}
 	if a.chance(0.1) && within == nil {
-		a.passOn(v, id, h)
+		a.transfer(v, id, h)
 		return
 	}
-	time.Sleep(a.some())
-	a.give(v, id, l, h)
+	time.Sleep(a.randomDuration())
+	a.release(v, id, l, h)
 }
 
-// take acquires a lock and starts recording how long the hold is certain.
-func (a *actor) take(v visit, ctx context.Context, l rlock.Locker) (h *rlock.Hold, id int64) {
-	q := a.asks(ctx, !v.inside)
+// acquire acquires a lock and starts recording how long the hold is certain.
+func (a *actor) acquire(v visit, ctx context.Context, l rlock.Locker) (h *rlock.Hold, id int64) {
+	q := a.drawSpec(ctx, !v.inside)
 	op := v.op
 	op.Call, op.Lease, op.Fixed, op.Bound = history.Acquire, q.lease, q.fixed, q.bound
 	if v.reads {
@@ -160,12 +160,12 @@ func (a *actor) take(v visit, ctx context.Context, l rlock.Locker) (h *rlock.Hol
 		opts = append(opts, holdfast.Wait(q.d))
 	}
 	if !v.inside && !v.reads && a.chance(0.2) {
-		op.AtLeast = a.some() + time.Millisecond
+		op.AtLeast = a.randomDuration() + time.Millisecond
 		opts = append(opts, holdfast.AtLeast(op.AtLeast))
 	}
 	_, id = a.call(op, func(r *history.Result) (err error) {
 		if op.Kind == history.Fair {
-			defer a.seeInQueue(op)()
+			defer a.watchQueue(op)()
 		}
 		if q.calls == "lock" {
 			h, err = l.Lock(q.ctx, opts...)
@@ -175,7 +175,7 @@ func (a *actor) take(v visit, ctx context.Context, l rlock.Locker) (h *rlock.Hol
 		if err == nil {
 			r.Granted = h.Token()
 		}
-		r.Left = q.left()
+		r.Left = q.mayMissReply()
 		return err
 	})
 	q.end()
@@ -190,8 +190,8 @@ func (a *actor) take(v visit, ctx context.Context, l rlock.Locker) (h *rlock.Hol
 	return h, id
 }
 
-// seeInQueue polls the queue of a fair lock until the waiter appears in it or the polling is canceled.
-func (a *actor) seeInQueue(op history.Op) (off context.CancelFunc) {
+// watchQueue polls the queue of a fair lock until the waiter appears in it or the polling is canceled.
+func (a *actor) watchQueue(op history.Op) (off context.CancelFunc) {
 	ctx, off := context.WithCancel(context.Background())
 	id, place := a.calling, a.ID()+":"+op.Owner
 	go func() {
@@ -227,13 +227,13 @@ func (a *actor) watch(id int64, hold context.Context) {
 			a.record.seen(id, a.lastAwake(a.record.now()))
 		}
 		if errors.Is(cause, holdfast.ErrLost) {
-			a.record.told(id, cause)
+			a.record.lossNotified(id, cause)
 		}
 	})
 }
 
-// give releases a hold, directly or as the latest hold of its owner, sometimes with a canceled context.
-func (a *actor) give(v visit, id int64, l rlock.Locker, h *rlock.Hold) {
+// release releases a hold, directly or as the latest hold of its owner, sometimes with a canceled context.
+func (a *actor) release(v visit, id int64, l rlock.Locker, h *rlock.Hold) {
 	op := v.op
 	op.Call, op.Hold, op.Bound = history.Release, id, a.timeout
 	if v.reads {

@@ -33,8 +33,8 @@ func (a *actor) setUp(op history.Op, n int64, set func(context.Context, int64) (
 	})
 }
 
-// look reads a number.
-func (a *actor) look(op history.Op, read func(context.Context) (int64, error)) {
+// readNumber reads a number.
+func (a *actor) readNumber(op history.Op, read func(context.Context) (int64, error)) {
 	op.Call, op.Bound = history.Available, a.timeout
 	a.call(op, func(r *history.Result) (err error) {
 		r.Value, err = read(context.Background())
@@ -47,9 +47,9 @@ func (a *actor) useSemaphore() {
 	op, s := a.numbered(), a.Semaphore(a.name(0))
 	a.setUp(op, permits, s.TrySetPermits)
 	if a.chance(0.1) {
-		a.look(op, s.Available)
+		a.readNumber(op, s.Available)
 	}
-	q := a.asks(context.Background(), false)
+	q := a.drawSpec(context.Background(), false)
 	op.Call, op.N, op.Bound = history.Acquire, 1+a.Int64N(2), q.bound
 	r, id := a.call(op, func(r *history.Result) (err error) {
 		switch q.calls {
@@ -60,14 +60,14 @@ func (a *actor) useSemaphore() {
 		default:
 			err = s.TryAcquire(q.ctx, op.N)
 		}
-		r.Left = q.left()
+		r.Left = q.mayMissReply()
 		return err
 	})
 	q.end()
 	if r.Outcome != history.Done {
 		return
 	}
-	time.Sleep(a.some())
+	time.Sleep(a.randomDuration())
 	op.Call, op.Hold, op.Bound = history.Release, id, a.timeout
 	a.call(op, func(*history.Result) error { return s.Release(context.Background(), op.N) })
 }
@@ -76,7 +76,7 @@ func (a *actor) useSemaphore() {
 func (a *actor) useExpirable() {
 	op, e := a.numbered(), a.ExpirableSemaphore(a.name(0))
 	a.setUp(op, permits, e.TrySetPermits)
-	q := a.asks(context.Background(), false)
+	q := a.drawSpec(context.Background(), false)
 	op.Call, op.N, op.Lease, op.Fixed, op.Bound = history.Acquire, 1, q.lease, q.fixed, q.bound
 	var opts []rsemaphore.Option
 	if q.fixed {
@@ -95,7 +95,7 @@ func (a *actor) useExpirable() {
 		if err == nil {
 			r.IDs = []string{p.ID()}
 		}
-		r.Left = q.left()
+		r.Left = q.mayMissReply()
 		return err
 	})
 	q.end()
@@ -104,13 +104,13 @@ func (a *actor) useExpirable() {
 	}
 	a.watch(id, p.Context())
 	a.trackPermit(id, p)
-	time.Sleep(a.some())
+	time.Sleep(a.randomDuration())
 	op.Lease, op.Fixed, op.Hold, op.Of, op.Bound = 0, false, id, []string{p.ID()}, a.timeout
 	if a.chance(0.1) {
 		extend := op
-		extend.Call, extend.Lease = history.Extend, a.lease+a.some()
+		extend.Call, extend.Lease = history.Extend, a.lease+a.randomDuration()
 		a.call(extend, func(*history.Result) error { return e.Extend(context.Background(), p.ID(), extend.Lease) })
-		time.Sleep(a.some())
+		time.Sleep(a.randomDuration())
 	}
 	a.awake()
 	if p.Context().Err() == nil {
@@ -137,9 +137,9 @@ func (a *actor) useLatch() {
 		op.Call, op.Bound = history.CountDown, a.timeout
 		a.call(op, func(*history.Result) error { return l.CountDown(context.Background()) })
 	case a.chance(0.1):
-		a.look(op, l.Count)
+		a.readNumber(op, l.Count)
 	default:
-		q := a.asks(context.Background(), false)
+		q := a.drawSpec(context.Background(), false)
 		defer q.end()
 		op.Call, op.Bound = history.Await, q.bound
 		a.call(op, func(r *history.Result) (err error) {
@@ -151,7 +151,7 @@ func (a *actor) useLatch() {
 			default:
 				err = l.TryAwait(q.ctx)
 			}
-			r.Left = q.left()
+			r.Left = q.mayMissReply()
 			return err
 		})
 	}
@@ -166,7 +166,7 @@ func (a *actor) useLimiter() {
 	a.setUp(set, rate, func(ctx context.Context, n int64) (bool, error) {
 		return l.TrySetRate(ctx, rlimiter.Overall, n, interval)
 	})
-	q := a.asks(context.Background(), false)
+	q := a.drawSpec(context.Background(), false)
 	defer q.end()
 	op.Call, op.N, op.Bound = history.Acquire, 1+a.Int64N(2), q.bound
 	a.call(op, func(r *history.Result) (err error) {
@@ -178,7 +178,7 @@ func (a *actor) useLimiter() {
 		default:
 			err = l.TryAcquire(q.ctx, op.N)
 		}
-		r.Left = q.left()
+		r.Left = q.mayMissReply()
 		if errors.Is(err, holdfast.ErrInvalid) { // the server has lost the rate
 			r.Outcome = history.Refused
 		}

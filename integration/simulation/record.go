@@ -43,8 +43,8 @@ func (r *record) now() int64 {
 	return r.nowLocked()
 }
 
-// say adds a line to the trace.
-func (r *record) say(text func() string) {
+// trace adds a line to the trace.
+func (r *record) trace(text func() string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.said = append(r.said, line{r.nowLocked(), text})
@@ -81,9 +81,9 @@ func (r *record) queued(id int64) {
 	r.Ops[id-1].Queue = r.nowLocked()
 }
 
-// copied records that a delayed duplicate runs. Nobody uses what it is granted, so a fair lock's waiter that it names
+// duplicateRan records that a delayed duplicate runs. Nobody uses what it is granted, so a fair lock's waiter that it names
 // may lose its ticket.
-func (r *record) copied(args []string) {
+func (r *record) duplicateRan(args []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for i := range r.Ops {
@@ -94,8 +94,8 @@ func (r *record) copied(args []string) {
 	}
 }
 
-// shut records that a delayed duplicate acquired a name that nobody wanted any longer.
-func (r *record) shut(d time.Duration) {
+// blockedByDuplicate records that a delayed duplicate acquired a name that nobody wanted any longer.
+func (r *record) blockedByDuplicate(d time.Duration) {
 	r.fault(history.Event{What: "a late copy has it", End: r.now() + int64(d)})
 }
 
@@ -113,8 +113,8 @@ func (r *record) seen(id, at int64) {
 	op.Seen = max(op.Seen, at)
 }
 
-// told records that the holder was notified of its loss.
-func (r *record) told(id int64, cause error) {
+// lossNotified records that the holder was notified of its loss.
+func (r *record) lossNotified(id int64, cause error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if op := &r.Ops[id-1]; op.Told == 0 {
@@ -164,14 +164,14 @@ func (r *record) report(process int, err error) {
 // The number of trace lines to print before and after a violation.
 const before, after = 80, 10
 
-// tell writes the trace around a given time, or its end if the time is 0.
-func (r *record) tell(w io.Writer, moment int64) {
+// writeTrace writes the trace around a given time, or its end if the time is 0.
+func (r *record) writeTrace(w io.Writer, moment int64) {
 	all := r.said
 	for i := range r.Ops {
 		op := &r.Ops[i]
-		all = append(all, line{op.Start, func() string { return begun(op) }})
+		all = append(all, line{op.Start, func() string { return describeCall(op) }})
 		if op.Outcome != history.Open {
-			all = append(all, line{op.End, func() string { return ended(op) }})
+			all = append(all, line{op.End, func() string { return describeResult(op) }})
 		}
 		if op.Told != 0 {
 			all = append(all, line{op.Told, func() string { return fmt.Sprintf("client %d is told that #%d is lost", op.Process, op.ID) }})
@@ -206,8 +206,8 @@ func sortLines(all []line) {
 	slices.SortStableFunc(all, func(a, b line) int { return cmp.Compare(a.at, b.at) })
 }
 
-// begun summarizes a call.
-func begun(op *history.Op) string {
+// describeCall summarizes a call.
+func describeCall(op *history.Op) string {
 	text := fmt.Sprintf("client %d/%d #%d: %s %s %s", op.Process, op.Worker, op.ID, op.Flavor, op.Call, strings.Join(op.AllNames(), ", "))
 	if op.Owner != "" {
 		text += " as " + op.Owner
@@ -224,8 +224,8 @@ func begun(op *history.Op) string {
 	return text
 }
 
-// ended summarizes the result of a call.
-func ended(op *history.Op) string {
+// describeResult summarizes the result of a call.
+func describeResult(op *history.Op) string {
 	text := fmt.Sprintf("client %d/%d #%d: %s", op.Process, op.Worker, op.ID, op.Outcome)
 	if op.Granted != 0 {
 		text += fmt.Sprintf(", token %d", op.Granted)

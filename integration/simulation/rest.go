@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// rest checks the state after all clients have finished: whether a new client can acquire, and which keys remain.
-func (w *world) rest() error {
+// checkFinalState checks the state after all clients have finished: whether a new client can acquire, and which keys remain.
+func (w *world) checkFinalState() error {
 	c, err := w.newClient(history.Judge)
 	if err != nil {
 		return err
@@ -27,7 +27,7 @@ func (w *world) rest() error {
 	time.Sleep(48 * time.Hour) // longer than any TTL
 	db := w.server.DB()
 	for _, key := range db.Keys() {
-		if !w.lasting(key) {
+		if !w.mayRemain(key) {
 			wrong = append(wrong, fmt.Errorf("key %s is left, time to live %v", key, db.TTL(key)))
 		}
 	}
@@ -68,8 +68,8 @@ func (w *world) available(c *client, name string) error {
 	return err
 }
 
-// lasting reports whether a key may remain without clients: configured numbers and fencing tokens.
-func (w *world) lasting(key string) bool {
+// mayRemain reports whether a key may remain without clients: configured numbers and fencing tokens.
+func (w *world) mayRemain(key string) bool {
 	switch w.kind.is {
 	case history.Semaphore, history.Latch:
 		return key == w.name(0)

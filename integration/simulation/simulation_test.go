@@ -36,14 +36,14 @@ type found struct {
 	violations []history.Violation
 }
 
-// patience is the real time that a history may take. Most take a few milliseconds.
-const patience = time.Minute
+// historyTimeout is the real time that a history may take. Most take a few milliseconds.
+const historyTimeout = time.Minute
 
 // simulate runs and checks a history. A history that deadlocks on a mutex cannot be stopped, so the process exits.
 func simulate(t *testing.T, p plan) (f found) {
 	f.plan = p
-	stuck := time.AfterFunc(patience, func() {
-		fmt.Printf("seed %d: %s\nVIOLATION: it stands still: no end after %v of real time\n%s\n%s\n", p.seed, p, patience, stacks(p), howToRepeat(p))
+	stuck := time.AfterFunc(historyTimeout, func() {
+		fmt.Printf("seed %d: %s\nVIOLATION: it stands still: no end after %v of real time\n%s\n%s\n", p.seed, p, historyTimeout, stacks(p), howToRepeat(p))
 		os.Exit(1)
 	})
 	defer stuck.Stop()
@@ -63,7 +63,7 @@ func simulate(t *testing.T, p plan) (f found) {
 			f.violations = w.leases.violations
 		})
 	})
-	f.violations = append(f.violations, history.Check(&f.record.History, history.Options{Beat: beat}).Violations...)
+	f.violations = append(f.violations, history.Check(&f.record.History, history.Options{Beat: heartbeatTimeout}).Violations...)
 	return f
 }
 
@@ -90,7 +90,7 @@ func (f found) String() string {
 		fmt.Fprintln(&b, "VIOLATION:", v)
 		at = cmp.Or(at, v.At) // of the first
 	}
-	f.record.tell(&b, at)
+	f.record.writeTrace(&b, at)
 	fmt.Fprintln(&b, howToRepeat(f.plan))
 	return b.String()
 }

@@ -90,7 +90,7 @@ func (w *world) newClient(process int) (c *client, err error) {
 		DisableIdentity:          true, // saves two commands per connection
 		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
 	})
-	c.Client, err = holdfast.New(c.rdb, holdfast.WithLease(w.lease), holdfast.WithCommandTimeout(w.timeout), holdfast.WithFairTimeout(beat))
+	c.Client, err = holdfast.New(c.rdb, holdfast.WithLease(w.lease), holdfast.WithCommandTimeout(w.timeout), holdfast.WithFairTimeout(heartbeatTimeout))
 	return c, err
 }
 
@@ -111,32 +111,32 @@ func (w *world) onCommand(c *client, command []byte) (fate link.Fate) {
 		due, c.postponed = append(due, c.postponed[0]), c.postponed[1:]
 	}
 	c.mu.Unlock()
-	w.record.say(func() string { return fmt.Sprintf("  client %d sends command %d: %s", c.process, n, describe(command)) })
+	w.record.trace(func() string { return fmt.Sprintf("  client %d sends command %d: %s", c.process, n, describe(command)) })
 	for _, f := range w.plan.faults {
 		if f.client == c.process && f.nth == n {
 			due = append(due, f)
 		}
 	}
 	for _, f := range due {
-		if w.begins() {
+		if w.tryStartFault() {
 			fate = cmp.Or(f.action.do(w, c, command, f), fate)
 			w.faults.Done()
 		}
 	}
 	for _, copy := range copies {
-		if w.begins() {
-			w.later(time.Millisecond, func() { w.runAgain(copy) })
+		if w.tryStartFault() {
+			w.later(time.Millisecond, func() { w.runDuplicates(copy) })
 			w.faults.Done()
 		}
 	}
 	return fate
 }
 
-// runAgain runs duplicates of a client's scripts on a separate connection.
+// runDuplicates runs duplicates of a client's scripts on a separate connection.
 //
 // Setting the server's clock back makes an expired numbered request valid again. If it got no reply, its record still
 // exists. The record of one that got a reply may be gone, but TCP does not duplicate such a request.
-func (w *world) runAgain(commands []byte) {
+func (w *world) runDuplicates(commands []byte) {
 	w.mu.Lock()
 	back := w.back > 0
 	w.mu.Unlock()
@@ -147,15 +147,15 @@ func (w *world) runAgain(commands []byte) {
 	defer w.copying.Unlock()
 	for _, args := range link.Commands(commands) {
 		if server.IsScript(args) {
-			w.record.say(func() string { return "FAULT a copy runs: " + server.Describe(args) })
-			w.record.copied(args)
+			w.record.trace(func() string { return "FAULT a copy runs: " + server.Describe(args) })
+			w.record.duplicateRan(args)
 			db, key := w.server.DB(), args[3]
 			wasFree := !db.Exists(key)
 			w.server.Run(args)
 			switch {
 			case !wasFree || !db.Exists(key):
 			case w.kind.numbered || strings.HasPrefix(server.Describe(args), "acquire"):
-				w.record.shut(db.TTL(key)) // until the request's deadline, unless its client sends another command
+				w.record.blockedByDuplicate(db.TTL(key)) // until the request's deadline, unless its client sends another command
 			default:
 				w.record.report(history.Judge, fmt.Errorf("a delayed duplicate that is no acquire made the key: %s", server.Describe(args)))
 			}
@@ -172,8 +172,8 @@ func describe(commands []byte) string {
 	return strings.Join(all, " | ")
 }
 
-// begins reports whether a fault may start. If so, the fault is active until Done is called.
-func (w *world) begins() bool {
+// tryStartFault reports whether a fault may start. If so, the fault is active until Done is called.
+func (w *world) tryStartFault() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if !w.calm {
@@ -210,8 +210,8 @@ func (w *world) during(d time.Duration, e history.Event, over func()) {
 	})
 }
 
-// stop pauses the process: its goroutines block at their next call of awake.
-func (c *client) stop(at int64) {
+// pause pauses the process: its goroutines block at their next call of awake.
+func (c *client) pause(at int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.runs == nil {
@@ -219,7 +219,7 @@ func (c *client) stop(at int64) {
 	}
 }
 
-func (c *client) goOn() {
+func (c *client) resume() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.runs != nil {
@@ -251,9 +251,9 @@ func (c *client) lastAwake(at int64) int64 {
 	return at
 }
 
-// beat is how long an unresponsive waiter of a fair lock, or a ticket created by a delayed duplicate, blocks the
+// heartbeatTimeout is how long an unresponsive waiter of a fair lock, or a ticket created by a delayed duplicate, blocks the
 // others.
-const beat = 6 * time.Second
+const heartbeatTimeout = 6 * time.Second
 
 // stuck is how long all actors may be blocked. It exceeds every lease and fault.
 const stuck = 20 * time.Minute
@@ -276,20 +276,20 @@ func (w *world) run() {
 		w.settle()
 		close(done)
 	}()
-	for calls := -1; !over(done, stuck) && calls != w.record.calls(); { // otherwise the check reports which call hangs
+	for calls := -1; !doneWithin(done, stuck) && calls != w.record.calls(); { // otherwise the check reports which call hangs
 		calls = w.record.calls()
 	}
 	for _, c := range w.clients {
 		w.record.report(c.process, c.shutdown())
 	}
 	<-done
-	w.record.report(history.Judge, w.rest())
+	w.record.report(history.Judge, w.checkFinalState())
 	w.server.Close()
 	time.Sleep(time.Second) // lets the background goroutines of go-redis exit
 }
 
-// over waits up to d for completion, and reports whether it came in time.
-func over(done <-chan struct{}, d time.Duration) bool {
+// doneWithin waits up to d for completion, and reports whether it came in time.
+func doneWithin(done <-chan struct{}, d time.Duration) bool {
 	select {
 	case <-done:
 		return true

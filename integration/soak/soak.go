@@ -30,11 +30,11 @@ type result struct {
 // ourselves is the name of the connections that inspect the server.
 const ourselves = "soak"
 
-// patience is the command timeout. It is long, because the soak checks growth and not latency.
-const patience = 30 * time.Second
+// commandTimeout is the command timeout. It is long, because the soak checks growth and not latency.
+const commandTimeout = 30 * time.Second
 
-// settles is how long background work and leases may take to end after the run.
-const settles = time.Minute
+// settleTimeout is how long background work and leases may take to end after the run.
+const settleTimeout = time.Minute
 
 func soak(ctx context.Context, cfg config, srv *redistest.Server, out io.Writer) (*result, error) {
 	opts := srv.Options()
@@ -49,7 +49,7 @@ func soak(ctx context.Context, cfg config, srv *redistest.Server, out io.Writer)
 	r := &result{cfg: cfg, tally: newTally(), series: newSeries(cfg)}
 	var clients []*holdfast.Client
 	for range cfg.clients {
-		c, err := holdfast.Open(fmt.Sprintf("%s?pool_size=%d&pool_timeout=1m", srv.URL(), poolSize), holdfast.WithLease(cfg.lease), holdfast.WithCommandTimeout(patience))
+		c, err := holdfast.Open(fmt.Sprintf("%s?pool_size=%d&pool_timeout=1m", srv.URL(), poolSize), holdfast.WithLease(cfg.lease), holdfast.WithCommandTimeout(commandTimeout))
 		if err != nil {
 			return nil, err
 		}
@@ -73,7 +73,7 @@ func soak(ctx context.Context, cfg config, srv *redistest.Server, out io.Writer)
 			wg.Go(func() { w.work(working) })
 		}
 	}
-	wg.Go(func() { comeAndGo(working, srv, cfg.lease, r.tally) })
+	wg.Go(func() { churnClients(working, srv, cfg.lease, r.tally) })
 	wg.Go(func() { r.faults = faults(working, admin, rand.New(rand.NewPCG(cfg.seed, 1<<32))) })
 	err = r.sample(working, admin, out)
 	wg.Wait()
@@ -155,7 +155,7 @@ func leftovers(ctx context.Context, admin *redis.Client, goroutines int) (left [
 	}
 	tick := time.NewTicker(200 * time.Millisecond)
 	defer tick.Stop()
-	for end := time.Now().Add(settles); !look() && time.Now().Before(end); {
+	for end := time.Now().Add(settleTimeout); !look() && time.Now().Before(end); {
 		<-tick.C
 	}
 	return found
@@ -185,11 +185,11 @@ func isMarker(key string) bool {
 	return strings.Contains(key, ":holdfast:") && (strings.Contains(key, ":req:") || strings.Contains(key, ":last:") || strings.HasSuffix(key, ":opened"))
 }
 
-// comeAndGo creates clients and closes them while they have holds and waiters.
-func comeAndGo(ctx context.Context, srv *redistest.Server, lease time.Duration, t *tally) {
+// churnClients creates clients and closes them while they have holds and waiters.
+func churnClients(ctx context.Context, srv *redistest.Server, lease time.Duration, t *tally) {
 	for i := 0; ctx.Err() == nil; i++ {
 		t.count("client", func() error {
-			c, err := holdfast.Open(srv.URL()+"?pool_size=2&pool_timeout=1m", holdfast.WithLease(lease), holdfast.WithCommandTimeout(patience))
+			c, err := holdfast.Open(srv.URL()+"?pool_size=2&pool_timeout=1m", holdfast.WithLease(lease), holdfast.WithCommandTimeout(commandTimeout))
 			if err != nil {
 				return err
 			}

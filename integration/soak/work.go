@@ -40,7 +40,7 @@ func (things) remove(ctx context.Context, c *holdfast.Client) error {
 	for i := range shared {
 		s, e := c.Semaphore(name("semaphore", i)), c.ExpirableSemaphore(name("expirable", i))
 		// What a canceled request acquired is released in the background.
-		until, enough := context.WithTimeout(ctx, settles)
+		until, enough := context.WithTimeout(ctx, settleTimeout)
 		err := s.Acquire(until, permits)
 		if err != nil {
 			err = fmt.Errorf("%s hasn't %d permits in the end: %w", s.Name(), permits, err)
@@ -58,7 +58,7 @@ func (things) remove(ctx context.Context, c *holdfast.Client) error {
 		_, err2 := s.Delete(ctx)
 		_, err3 := e.Delete(ctx)
 		_, err4 := c.RateLimiter(name("limiter", i)).Delete(ctx)
-		err5 := c.FencedLock(name("fenced", i)).Do(ctx, func(context.Context) error { return nil }, rlock.Wait(settles))
+		err5 := c.FencedLock(name("fenced", i)).Do(ctx, func(context.Context) error { return nil }, rlock.Wait(settleTimeout))
 		_, err6 := c.FencedLock(name("fenced", i)).DeleteToken(ctx)
 		errs = append(errs, err, err2, err3, err4, err5, err6)
 	}
@@ -75,8 +75,8 @@ type worker struct {
 	things        things
 }
 
-// mine returns a unique name.
-func (w *worker) mine(kind string) string {
+// uniqueName returns a unique name.
+func (w *worker) uniqueName(kind string) string {
 	w.round++
 	return fmt.Sprintf("%s-of-%d-%d", kind, w.id, w.round)
 }
@@ -95,7 +95,7 @@ func (w *worker) work(ctx context.Context) {
 		case 0:
 			w.lock(ctx, "lock", c.Lock(name("lock", i)))
 		case 1:
-			w.lock(ctx, "lock, own", c.Lock(w.mine("lock")))
+			w.lock(ctx, "lock, own", c.Lock(w.uniqueName("lock")))
 		case 2:
 			w.lock(ctx, "fair", c.FairLock(name("fair", i)))
 		case 3:
@@ -107,7 +107,7 @@ func (w *worker) work(ctx context.Context) {
 		case 6:
 			w.lock(ctx, "write", c.RWLock(name("rw", i)).Write())
 		case 7:
-			w.lock(ctx, "multi", c.MultiLock(c.Lock(name("multi", i)), c.FairLock(name("multi-fair", i+1)), c.Lock(w.mine("multi"))))
+			w.lock(ctx, "multi", c.MultiLock(c.Lock(name("multi", i)), c.FairLock(name("multi-fair", i+1)), c.Lock(w.uniqueName("multi"))))
 		case 8:
 			w.lock(ctx, "not reentrant", c.Lock(name("strict", i), rlock.NonReentrant()))
 		case 9:
@@ -117,14 +117,14 @@ func (w *worker) work(ctx context.Context) {
 		case 11:
 			w.expirable(ctx, c.ExpirableSemaphore(name("expirable", i)))
 		case 12:
-			w.latch(ctx, w.mine("latch"))
+			w.latch(ctx, w.uniqueName("latch"))
 		case 13:
 			l := c.RateLimiter(name("limiter", i))
 			w.tally.count("limiter", func() error {
 				return tooShort(l.TryAcquire(ctx, 1, rlimiter.Wait(10*time.Millisecond+w.upTo(50*time.Millisecond))))
 			}, late...)
 		case 14:
-			w.passOn(ctx)
+			w.transfer(ctx)
 		case 15:
 			w.look(ctx, i)
 		}
@@ -245,10 +245,10 @@ func (w *worker) latch(ctx context.Context, name string) {
 	})
 }
 
-// passOn transfers a hold to another client.
-func (w *worker) passOn(ctx context.Context) {
+// transfer transfers a hold to another client.
+func (w *worker) transfer(ctx context.Context) {
 	w.tally.count("pass on", func() error {
-		h, err := w.client.Lock(w.mine("passed")).Lock(ctx)
+		h, err := w.client.Lock(w.uniqueName("passed")).Lock(ctx)
 		if err != nil {
 			return err
 		}

@@ -99,7 +99,7 @@ func (r *race) join() {
 		defer close(read)
 		var now *reign
 		for p.Lines.Scan() {
-			now = r.hear(p, now, p.Lines.Text())
+			now = r.handleLine(p, now, p.Lines.Text())
 		}
 		if now != nil {
 			close(now.ended)
@@ -107,8 +107,8 @@ func (r *race) join() {
 	}()
 }
 
-// hear processes a leader's output, and returns its term, or nil if that has ended.
-func (r *race) hear(p *process, now *reign, line string) *reign {
+// handleLine processes a leader's output, and returns its term, or nil if that has ended.
+func (r *race) handleLine(p *process, now *reign, line string) *reign {
 	var token, at int64
 	var end string
 	if n, err := fmt.Sscan(line, &token, &at, &end); n < 2 {
@@ -179,7 +179,7 @@ func (r *race) end(how string) (took time.Duration, hit bool) {
 		delete(r.candidates, old.by)
 		r.join()
 	case isStopped:
-		pause(time.Duration(history.After(from, wakes+200*time.Millisecond) - history.Now()))
+		pause(time.Duration(history.After(from, pauseThreshold+200*time.Millisecond) - history.Now()))
 		require.NoError(r, old.by.Cmd.Process.Signal(syscall.SIGCONT))
 	}
 	select {

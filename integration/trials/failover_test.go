@@ -274,12 +274,12 @@ func startFailovers(tb testing.TB, kind topology.Kind) (*topology.Topology, []*p
 }
 
 // Work continues after a failover, and holds acquired long before it survive.
-func TestWorkGoesOnAfterFailover(t *testing.T) {
+func TestWorkResumesAfterFailover(t *testing.T) {
 	for _, kind := range []topology.Kind{topology.Sentinel, topology.Cluster} {
 		t.Run(string(kind), func(t *testing.T) {
 			top, clients := startFailovers(t, kind)
 			r := failOverUnder(t, top, clients, 4, disasters[0])
-			leaveAll(clients...)
+			closeAll(clients...)
 			t.Logf("work goes on after %v to %v; %d of %d holds lost; errors: %v", r.took.min(), r.took.max(), r.lost, r.held, r.errors)
 			require.Zero(t, r.lost, "holds that the replica had were lost")
 		})
@@ -309,7 +309,7 @@ func BenchmarkFailover20(b *testing.B) {
 						failed[what] += n
 					}
 				}
-				leaveAll(clients...)
+				closeAll(clients...)
 				rows := [][]string{{"the master was", "times", "work went on after: median", "longest"}}
 				for _, d := range disasters {
 					s := took[d.how]
@@ -321,7 +321,7 @@ func BenchmarkFailover20(b *testing.B) {
 				b.ReportMetric(float64(len(unreleased)), "releases_that_were_lost")
 				b.ReportMetric(float64(lost), "holds_lost")
 				b.ReportMetric(float64(held), "holds")
-				if all.max() > goesOn {
+				if all.max() > recoveryTarget {
 					b.Errorf("%s: work went on only %v after there was a new master", kind, all.max())
 				}
 			}
@@ -337,7 +337,7 @@ func TestFormerMasterKeepsRunning(t *testing.T) {
 	defer cancel()
 	top := topology.Run(t, topology.Sentinel, topology.Options{})
 	a, b := newParty(t, connect(top), holdfast.WithLease(failoverLease)), newParty(t, connect(top))
-	defer leaveAll(a, b)
+	defer closeAll(a, b)
 	h, err := a.Lock("kept").Lock(ctx)
 	require.NoError(t, err)
 	got := make(chan time.Time, 1)

@@ -68,7 +68,7 @@ func holdMany(tb testing.TB, names int, lease, delay, during time.Duration) (r h
 		},
 	})
 	c := newParty(tb, rdb, holdfast.WithLease(lease))
-	defer c.leave()
+	defer c.close()
 
 	holds := make([]*holdfast.Hold, names)
 	var wg sync.WaitGroup

@@ -62,7 +62,7 @@ var losses = []loss{
 	{how: "client stopped (SIGSTOP)", clock: true, lose: stopClients},
 	{how: "server hangs (SIGSTOP) for longer than the lease", clock: true, lose: onServer(hangs)},
 	{how: "server gone, an empty one takes its place after the lease", clock: true, lose: onServer(comesBackLate)},
-	{how: "renewal refused: rights taken away (ACL)", clock: true, lose: onServer(loseRights)},
+	{how: "renewal refused: rights taken away (ACL)", clock: true, lose: onServer(revokePermissions)},
 	{how: "renewal refused: the server has become a replica (READONLY)", clock: true, lose: onPair(demote)},
 	{how: "server restarted empty at once", lose: onServer(func(s *scene) { s.server.Restart() })},
 	{how: "failover to a replica that hasn't got the key", lose: onPair(failOver), lags: true},
@@ -107,7 +107,7 @@ func (s *scene) options(user string) *redis.Options {
 }
 
 func (s *scene) end() {
-	s.theirs.leave()
+	s.theirs.close()
 	if s.relay != nil {
 		s.relay.close()
 		s.replica.Kill()
@@ -132,7 +132,7 @@ func (s *scene) lose(how loss, holder func() redis.UniversalClient, strike func(
 		parties, holds = append(parties, p), append(holds, h)
 		pause(lossLease / 3 / time.Duration(len(s.names))) // staggers their renewals
 	}
-	defer leaveAll(parties...)
+	defer closeAll(parties...)
 
 	struck := make(chan struct{})
 	trials := make([]trial, len(s.names))
@@ -220,8 +220,8 @@ func comesBackLate(s *scene) {
 	s.server.Restart()
 }
 
-// loseRights revokes all permissions of the holders.
-func loseRights(s *scene) {
+// revokePermissions revokes all permissions of the holders.
+func revokePermissions(s *scene) {
 	require.NoError(s.tb, s.admin.Do(context.Background(), "acl", "setuser", asHolder, "resetkeys").Err())
 }
 
@@ -315,9 +315,9 @@ func demote(s *scene) {
 	s.to.set(s.replica.Addr())
 }
 
-// told returns the times from the end of each holder's context to the next grant. A positive time means that the
+// notificationLeads returns the times from the end of each holder's context to the next grant. A positive time means that the
 // holder was notified in time.
-func told(trials []trial) (s spread) {
+func notificationLeads(trials []trial) (s spread) {
 	for _, t := range trials {
 		s = append(s, t.taken.Sub(t.told))
 	}
@@ -335,12 +335,12 @@ func blind(trials []trial) (n int) {
 
 // A loss that the clock can detect is reported before anybody else acquires, regardless of load: Err is checked once
 // the next holder has the lock. Other losses are reported before the lease would have expired.
-func TestLossIsTold(t *testing.T) {
+func TestLossIsReportedInTime(t *testing.T) {
 	var wg sync.WaitGroup
 	for _, l := range losses {
 		wg.Go(func() { // all at once: they wait most of the time
 			trials := l.lose(t, l, 2)
-			t.Logf("%s: told before the next holder: %v", l.how, told(trials))
+			t.Logf("%s: told before the next holder: %v", l.how, notificationLeads(trials))
 			if l.clock && blind(trials) > 0 {
 				t.Errorf("%s: somebody else had the lock before the holder was told", l.how)
 			}
@@ -362,7 +362,7 @@ func BenchmarkLoss(b *testing.B) {
 				for range rounds {
 					trials = append(trials, l.lose(b, l, atOnce)...)
 				}
-				s := told(trials)
+				s := notificationLeads(trials)
 				rows = append(rows, []string{l.how, fmt.Sprint(len(trials)), fmt.Sprint(blind(trials)), millis(s.min()), millis(s.median()), l.bound()})
 				switch {
 				case l.clock && blind(trials) > 0:

@@ -59,20 +59,20 @@ func newParty(tb testing.TB, rdb redis.UniversalClient, opts ...holdfast.Option)
 	c, err := holdfast.New(rdb, opts...)
 	require.NoError(tb, err)
 	p := &party{Client: c, rdb: rdb}
-	tb.Cleanup(p.leave)
+	tb.Cleanup(p.close)
 	return p
 }
 
-// leave closes both clients. It is idempotent.
-func (p *party) leave() {
+// close closes both clients. It is idempotent.
+func (p *party) close() {
 	_ = p.Close()     // holds that are left to expire are not an error
 	_ = p.rdb.Close() // closed before, or connections that were broken
 }
 
-func leaveAll(parties ...*party) {
+func closeAll(parties ...*party) {
 	var wg sync.WaitGroup
 	for _, p := range parties {
-		wg.Go(p.leave)
+		wg.Go(p.close)
 	}
 	wg.Wait()
 }

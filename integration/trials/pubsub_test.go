@@ -22,7 +22,7 @@ const fallback = 5 * time.Second
 func handOffs(tb testing.TB, srv *redistest.Server, names, each int) (all spread) {
 	ctx := context.Background()
 	clients := []*party{newParty(tb, srv.Client(tb)), newParty(tb, srv.Client(tb))}
-	defer leaveAll(clients...)
+	defer closeAll(clients...)
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for n := range names {

@@ -85,7 +85,7 @@ func (p promotion) run(tb testing.TB) (r promoted) {
 		return newParty(tb, redis.NewClient(&redis.Options{Addr: master.Addr(), Dialer: to.dial, ReadTimeout: time.Second}), opts...)
 	}
 	before, after := client(opts...), client()
-	defer leaveAll(before, after)
+	defer closeAll(before, after)
 	if p.confirm > 0 { // until the master counts both
 		eventually(tb, prompt, "replicas confirm", func() bool {
 			h, err := before.Lock("first").TryLock(ctx)

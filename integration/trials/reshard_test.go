@@ -46,7 +46,7 @@ func reshard(tb testing.TB, slots, each int, open time.Duration) (r resharded) {
 	top := topology.Run(tb, topology.Cluster, topology.Options{})
 	holder := newParty(tb, connect(top), holdfast.WithLease(reshardLease))
 	waiter := newParty(tb, connect(top))
-	defer leaveAll(holder, waiter)
+	defer closeAll(holder, waiter)
 	masters, err := top.Masters(ctx)
 	require.NoError(tb, err)
 	from, err := top.OwnerOf(ctx, 0)

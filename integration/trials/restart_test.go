@@ -16,8 +16,8 @@ import (
 const (
 	// restartLease is the lease of those who hold when the server dies.
 	restartLease = 3 * time.Second
-	// goesOn is how soon work must resume after the servers have recovered.
-	goesOn = 2 * time.Second
+	// recoveryTarget is how soon work must resume after the servers have recovered.
+	recoveryTarget = 2 * time.Second
 )
 
 // restarted is the result of one restart.
@@ -97,7 +97,7 @@ func TestServerRestartedEmpty(t *testing.T) {
 	for range 4 {
 		clients = append(clients, newParty(t, srv.Client(t), holdfast.WithLease(restartLease)))
 	}
-	defer leaveAll(clients...)
+	defer closeAll(clients...)
 	for range 2 {
 		r := restart(t, srv, clients, 5, 200*time.Millisecond)
 		t.Logf("waiters proceed after %v to %v, old holders are told until %v", r.proceeded.min(), r.proceeded.max(), r.told.max())
@@ -119,11 +119,11 @@ func BenchmarkRestart20(b *testing.B) {
 			r := restart(b, srv, clients, names, time.Duration(i)*restartLease/10)
 			proceeded, told = append(proceeded, r.proceeded...), append(told, r.told...)
 		}
-		leaveAll(clients...)
+		closeAll(clients...)
 		b.ReportMetric(float64(len(proceeded))/times, "waiters")
 		proceeded.report(b, "until_a_waiter_proceeds")
 		told.report(b, "until_a_holder_is_told")
-		if len(proceeded) != times*names*parties || proceeded.max() > goesOn {
+		if len(proceeded) != times*names*parties || proceeded.max() > recoveryTarget {
 			b.Errorf("%d of %d waiters proceeded, the last one after %v", len(proceeded), times*names*parties, proceeded.max())
 		}
 	}

@@ -19,8 +19,8 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// wakes is the clock gap from which a process infers that it was paused.
-const wakes = lossLease
+// pauseThreshold is the clock gap from which a process infers that it was paused.
+const pauseThreshold = lossLease
 
 // hold holds a lock. After a pause it prints its context's error at the first check, since when that has been the
 // error, what woke first, and the result of its unlock. It spins on a single thread, so that the client cannot run
@@ -45,7 +45,7 @@ func hold(addr, name string) error {
 	fmt.Println("held")
 	for {
 		now := time.Now()
-		if now.Sub(last) > wakes {
+		if now.Sub(last) > pauseThreshold {
 			break
 		}
 		last = now
@@ -79,7 +79,7 @@ type verdict struct {
 func stopProcesses(tb testing.TB, n int) []verdict {
 	ctx := context.Background()
 	others := newParty(tb, server.Client(tb))
-	defer others.leave()
+	defer others.close()
 	verdicts := make([]verdict, n)
 	var wg sync.WaitGroup
 	for i := range n {
@@ -96,7 +96,7 @@ func stopProcesses(tb testing.TB, n int) []verdict {
 				return
 			}
 			v.taken = time.Now()
-			pause(time.Until(stopped.Add(wakes + 200*time.Millisecond)))
+			pause(time.Until(stopped.Add(pauseThreshold + 200*time.Millisecond)))
 			if err := p.Cmd.Process.Signal(syscall.SIGCONT); err != nil {
 				tb.Error(err)
 			}

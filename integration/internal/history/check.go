@@ -135,7 +135,7 @@ func Check(h *History, o Options) Verdict {
 		case Fair:
 			c.order(v)
 		}
-		c.stays(v)
+		c.minHoldTimes(v)
 		c.hangs(v)
 	}
 	return c.verdict
@@ -194,7 +194,7 @@ func (c *check) views() []*view {
 		switch s := e.span(); {
 		case e.Killed && e.Process != nil:
 			killed[*e.Process] = e.Begin
-		case !e.Killed && !e.Harmless && (e.End == 0 || s.to-s.from > int64(undoing/4)):
+		case !e.Killed && !e.Harmless && (e.End == 0 || s.to-s.from > int64(undoTimeout/4)):
 			long = append(long, s)
 		}
 	}

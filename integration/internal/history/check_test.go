@@ -413,7 +413,7 @@ func TestCheckOfReports(t *testing.T) {
 }
 
 // A search that times out fails.
-func TestCheckThatTakesTooLong(t *testing.T) {
+func TestCheckFailsWhenTheSearchTimesOut(t *testing.T) {
 	ops := []Op{did(1, 2, Set, "", n(40))}
 	for range 39 {
 		ops = append(ops, did(3, 100, CountDown, ""))
@@ -447,7 +447,7 @@ func TestArtifacts(t *testing.T) {
 }
 
 // A loss excludes 5 ms and one lease from a hold of 98 ms. A hold that began after the loss is checked in full.
-func TestShareOfWhatIsJudged(t *testing.T) {
+func TestShareExcludesDataLossWindows(t *testing.T) {
 	h := made([]Event{{What: "lost", Loses: true, Begin: 15, End: 20}}, calls(Lock, "n",
 		did(1, 2, Acquire, "a", lookedAt(100), lasts(40*time.Millisecond)),
 		did(101, 102, Acquire, "b", lookedAt(104)),
@@ -461,7 +461,7 @@ func TestShareOfWhatIsJudged(t *testing.T) {
 
 // Check's reduced history is equivalent to the full one: without read-only calls, one is linearizable if and only if
 // the other is.
-func TestCertainSaysTheSame(t *testing.T) {
+func TestReducedHistoryIsEquivalent(t *testing.T) {
 	wrong := 0
 	for seed := range uint64(3000) {
 		r := rand.New(rand.NewPCG(seed, 1))

@@ -27,7 +27,7 @@ func (c *check) errors() {
 		if at, ok := began[op.Process]; !ok || op.Start < at {
 			began[op.Process] = op.Start
 		}
-		if !op.takes() {
+		if !op.acquires() {
 			continue
 		}
 		holds[key{op.Process, op.ID}] = op

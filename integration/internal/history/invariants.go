@@ -66,7 +66,7 @@ func (c *check) rates(v *view) {
 func (c *check) fences(v *view) {
 	holds := make(map[key]*Op)
 	for i := range c.history.Ops {
-		if op := &c.history.Ops[i]; op.Kind == Fenced && op.takes() {
+		if op := &c.history.Ops[i]; op.Kind == Fenced && op.acquires() {
 			holds[key{op.Process, op.ID}] = op
 		}
 	}
@@ -116,7 +116,7 @@ func (c *check) order(v *view) {
 	enters := make(map[*Op]bool) // re-entries, as far as known
 	owners := make(map[string]bool)
 	for _, op := range v.ops {
-		if op.takes() && op.Outcome == Done {
+		if op.acquires() && op.Outcome == Done {
 			enters[op], owners[op.Owner] = owners[op.Owner], true
 		}
 	}
@@ -128,7 +128,7 @@ func (c *check) order(v *view) {
 			continue
 		}
 		for _, later := range v.ops[i:] {
-			if later.Start <= first.Queue || !later.takes() || later.Outcome != Done || later.takesOver() || enters[later] || later.Owner == first.Owner || later.Start > first.End {
+			if later.Start <= first.Queue || !later.acquires() || later.Outcome != Done || later.resumes() || enters[later] || later.Owner == first.Owner || later.Start > first.End {
 				continue
 			}
 			c.verdict.Queued++
@@ -139,35 +139,35 @@ func (c *check) order(v *view) {
 	}
 }
 
-// stays finds acquisitions during another hold's minimum hold time. ForceUnlock, data loss and a downgrade end that
+// minHoldTimes finds acquisitions during another hold's minimum hold time. ForceUnlock, data loss and a downgrade end that
 // time. An earlier holder that has not yet noticed a ForceUnlock may still re-enter locally.
-func (c *check) stays(v *view) {
+func (c *check) minHoldTimes(v *view) {
 	for _, a := range v.ops {
-		if a.AtLeast == 0 || a.Outcome != Done || !a.takes() {
+		if a.AtLeast == 0 || a.Outcome != Done || !a.acquires() {
 			continue
 		}
 		until := After(a.Start, a.AtLeast-a.AtLeast/drift-rounding)
 		i := slices.IndexFunc(v.ops, func(op *Op) bool {
-			return op.gives() && op.Process == a.Process && op.Hold == a.ID && op.Outcome == Done
+			return op.releases() && op.Process == a.Process && op.Hold == a.ID && op.Outcome == Done
 		})
 		goesOn := func(op *Op) bool { return op.Call == Read && op.Process == a.Process && op.Start < until }
 		if i < 0 || slices.ContainsFunc(v.ops, goesOn) || slices.ContainsFunc(v.losses, func(l loss) bool { return l.from <= until && l.to >= a.Start }) {
 			continue
 		}
 		for _, b := range v.ops {
-			if b.takes() && !b.takesOver() && b.Outcome == Done && b.Start > v.ops[i].End && b.End < until && !v.entersAgain(b) {
+			if b.acquires() && !b.resumes() && b.Outcome == Done && b.Start > v.ops[i].End && b.End < until && !v.reenters(b) {
 				c.violatedAt(b.End, "at least", v.name, "%s: it was to stay taken for %v, and yet %s", a, a.AtLeast, b)
 			}
 		}
 	}
 }
 
-// entersAgain reports whether the owner of an acquisition believed that it already held the lock.
-func (v *view) entersAgain(b *Op) bool {
+// reenters reports whether the owner of an acquisition believed that it already held the lock.
+func (v *view) reenters(b *Op) bool {
 	return slices.ContainsFunc(v.ops, func(a *Op) bool {
-		return a.takes() && a.Outcome == Done && a.Process == b.Process && a.Owner == b.Owner && a.End < b.Start &&
+		return a.acquires() && a.Outcome == Done && a.Process == b.Process && a.Owner == b.Owner && a.End < b.Start &&
 			!slices.ContainsFunc(v.ops, func(op *Op) bool {
-				return op.gives() && op.Process == a.Process && op.Hold == a.ID && op.Start < b.Start
+				return op.releases() && op.Process == a.Process && op.Hold == a.ID && op.Start < b.Start
 			})
 	})
 }
@@ -176,7 +176,7 @@ func (v *view) entersAgain(b *Op) bool {
 func (v *view) idle(from, to int64, d time.Duration) bool {
 	var known []span
 	for _, op := range v.ops {
-		if op.takes() && op.Outcome == Done {
+		if op.acquires() && op.Outcome == Done {
 			known = append(known, span{op.End, max(op.End, op.Seen)})
 		}
 	}
@@ -211,7 +211,7 @@ func (c *check) hangs(v *view) {
 			}
 			continue
 		}
-		if op.looks() || op.gives() || op.Kind == Latch || op.Kind == Limiter {
+		if op.isRead() || op.releases() || op.Kind == Latch || op.Kind == Limiter {
 			continue
 		}
 		if held == nil {
@@ -280,13 +280,13 @@ func (c *check) about(names []string, v *view) *view {
 func (c *check) held(v *view) []span {
 	given := make(map[key]int64)
 	for _, op := range v.ops {
-		if op.gives() && op.Outcome != Open {
+		if op.releases() && op.Outcome != Open {
 			given[key{op.Process, op.Hold}] = op.End
 		}
 	}
 	var all []span
 	for _, op := range v.ops {
-		if !op.takes() || op.Outcome == Refused {
+		if !op.acquires() || op.Outcome == Refused {
 			continue
 		}
 		lease := max(op.Lease, v.leases[key{op.Process, op.ID}])

@@ -32,7 +32,7 @@ func maybe(op *Op) { op.Outcome, op.Left = Unknown, true }
 func unanswered(op *Op) { op.Outcome = Unknown }
 
 // Each model accepts valid histories and rejects invalid ones. A model that accepted everything would prove nothing.
-func TestModelsTellRightFromWrong(t *testing.T) {
+func TestModelsAcceptValidAndRejectInvalidHistories(t *testing.T) {
 	type calls = []Op
 	for name, c := range map[string]struct {
 		kind  Kind

@@ -52,13 +52,13 @@ func Exact(ops []Op) []porcupine.Operation {
 		for _, name := range op.AllNames() {
 			s, a, to := op.step(name), op.answer(), op.End
 			if a.open() {
-				if op.looks() {
+				if op.isRead() {
 					continue
 				}
 				to, s.id = never, int64(len(out)+1)
 			}
 			add(s, a, op.Start, to)
-			if a.open() && op.takes() {
+			if a.open() && op.acquires() {
 				s.undo = true
 				add(s, a, op.Start, never)
 			}
@@ -80,7 +80,7 @@ func (op *Op) step(name string) step {
 	if len(op.IDs) > 0 {
 		s.ids = op.IDs
 	}
-	if op.takesOver() {
+	if op.resumes() {
 		s.token = 0 // the token is that of the transferred hold
 	}
 	s.text = fmt.Sprintf("%d/%d", op.Process, op.ID)
@@ -89,17 +89,17 @@ func (op *Op) step(name string) step {
 
 func (op *Op) answer() answer { return answer{outcome: op.Outcome, value: op.Value} }
 
-// takes reports whether a call acquires something that is later released.
-func (op *Op) takes() bool { return op.Call == Acquire || op.Call == Read }
+// acquires reports whether a call acquires something that is later released.
+func (op *Op) acquires() bool { return op.Call == Acquire || op.Call == Read }
 
-// takesOver reports whether a call resumes an existing hold.
-func (op *Op) takesOver() bool { return op.takes() && op.Hold != 0 }
+// resumes reports whether a call resumes an existing hold.
+func (op *Op) resumes() bool { return op.acquires() && op.Hold != 0 }
 
-// gives reports whether a call releases something.
-func (op *Op) gives() bool { return op.Call == Release || op.Call == ReadEnd }
+// releases reports whether a call releases something.
+func (op *Op) releases() bool { return op.Call == Release || op.Call == ReadEnd }
 
-// looks reports whether a call is read-only.
-func (op *Op) looks() bool {
+// isRead reports whether a call is read-only.
+func (op *Op) isRead() bool {
 	return op.Call == IsLocked || op.Call == HoldCount || op.Call == ReadCount || op.Call == Available
 }
 
@@ -141,7 +141,7 @@ func describe(in, out any) string {
 		b.WriteString(": ?")
 	case a.outcome != Done:
 		fmt.Fprintf(&b, ": %s", a.outcome)
-	case s.looks():
+	case s.isRead():
 		fmt.Fprintf(&b, ": %d", a.value)
 		if s.slack > 0 {
 			fmt.Fprintf(&b, " (or up to %d more)", s.slack)
@@ -150,4 +150,4 @@ func describe(in, out any) string {
 	return b.String()
 }
 
-func (s step) looks() bool { op := Op{Call: s.call}; return op.looks() }
+func (s step) isRead() bool { op := Op{Call: s.call}; return op.isRead() }

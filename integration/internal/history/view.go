@@ -114,7 +114,7 @@ func (v *view) held() {
 	for _, op := range v.ops {
 		s := op.step(v.name)
 		switch {
-		case op.takes() && op.Outcome == Done:
+		case op.acquires() && op.Outcome == Done:
 			if slices.ContainsFunc(v.losses, func(l loss) bool { return op.Start < l.to && op.End > l.from }) {
 				s.token = 0 // it may date from before or after the loss
 			}
@@ -129,7 +129,7 @@ func (v *view) held() {
 				v.add(end, done, c.to, c.to)
 				s.token = 0
 			}
-		case op.looks() && op.Outcome == Done:
+		case op.isRead() && op.Outcome == Done:
 			s.loose = true
 			if op.Call == Available {
 				if op.Process != Judge || len(v.losses) > 0 || !v.wasSet() {
@@ -184,7 +184,7 @@ func (v *view) possession(op *Op) int64 {
 		var taken []*Op
 		for _, o := range v.ops {
 			switch {
-			case o.takes() && o.Outcome == Done:
+			case o.acquires() && o.Outcome == Done:
 				taken = append(taken, o)
 				gone[key{o.Process, o.ID}] = max(gone[key{o.Process, o.ID}], o.Seen)
 			case o.Hold != 0:
@@ -262,13 +262,13 @@ func (v *view) permits() {
 		case op.Start > end:
 		case op.Call == Set && op.Outcome != Open && op.End > end: // a duplicate may have set it before the loss, whatever a later one returned
 			v.add(s, answer{outcome: Unknown}, op.Start, op.Start)
-		case op.Outcome == Done && op.End > end && !op.gives(): // likewise
+		case op.Outcome == Done && op.End > end && !op.releases(): // likewise
 		case op.Call == Set && op.Outcome != Refused:
 			v.add(s, op.answer(), op.Start, op.Start)
-		case op.takes() && op.Outcome == Done:
+		case op.acquires() && op.Outcome == Done:
 			v.holds++
 			v.add(s, done, op.End, op.End)
-		case op.gives():
+		case op.releases():
 			v.add(s, done, op.Start, op.Start)
 		case op.Call == Available && op.Outcome == Done && v.wasSet():
 			s.slack = v.slack(op)
@@ -288,7 +288,7 @@ func (v *view) wasSet() bool {
 // reply, and releases after they count. A Set never changes an existing number.
 func (v *view) slack(look *Op) (n int64) {
 	for _, op := range v.ops {
-		if op.looks() || op.Start > look.End || op.Call == Set && v.setBefore(look.Start) {
+		if op.isRead() || op.Start > look.End || op.Call == Set && v.setBefore(look.Start) {
 			continue
 		}
 		if v.settled(op) >= look.Start {
@@ -305,8 +305,8 @@ func (v *view) setBefore(at int64) bool {
 	})
 }
 
-// undoing is how long a call's background work may take: a command timeout, a lease, and a few seconds of retries.
-const undoing = 10 * time.Second
+// undoTimeout is how long a call's background work may take: a command timeout, a lease, and a few seconds of retries.
+const undoTimeout = 10 * time.Second
 
 // settled returns the time after which a call has no more effects. A call that was busy or got no reply may have
 // acquired something, which is released in the background. Releases also continue in the background while the process
@@ -324,14 +324,14 @@ func (v *view) settled(op *Op) int64 {
 	}
 	from := op.End
 	for _, f := range v.long {
-		if f.from < After(from, undoing) && f.to > from {
+		if f.from < After(from, undoTimeout) && f.to > from {
 			from = f.to
 		}
 	}
-	if from > math.MaxInt64-int64(undoing) || After(from, undoing) > killed {
+	if from > math.MaxInt64-int64(undoTimeout) || After(from, undoTimeout) > killed {
 		return math.MaxInt64
 	}
-	return After(from, undoing)
+	return After(from, undoTimeout)
 }
 
 // latch reduces the calls of a latch to those with a reply. A count-down without a reply, or with one only after a
@@ -370,7 +370,7 @@ func (v *view) overlap() (a, b *Op, at int64) {
 	var before []hold
 	quiet := *v // certainOf updates the statistics
 	for _, op := range v.ops {
-		if !op.takes() || op.Outcome != Done {
+		if !op.acquires() || op.Outcome != Done {
 			continue
 		}
 		for _, s := range quiet.certainOf(op) {

@@ -23,10 +23,10 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
-// diary collects a client's log.
-type diary struct{ redistest.Diary }
+// logBuffer collects a client's log.
+type logBuffer struct{ redistest.Diary }
 
-func (d *diary) logger() *slog.Logger { return slog.New(slog.NewTextHandler(d, nil)) }
+func (d *logBuffer) logger() *slog.Logger { return slog.New(slog.NewTextHandler(d, nil)) }
 
 // ThousandsOfHolds renews n holds in batches per node, over a link with 5 ms of delay. A hold that cannot be renewed
 // does not affect the others.
@@ -75,7 +75,7 @@ func ScriptsAreFlushed(t *testing.T, top *topology.Topology) {
 	const lease = 5 * time.Second // among fifty goroutines
 	p := On(top)
 	rdb := p.Redis(t)
-	log := &diary{}
+	log := &logBuffer{}
 	a, b := p.With(t, locktest.Link{Lease: lease}, holdfast.WithLogger(log.logger())), p.With(t, locktest.Link{Lease: lease})
 	flushing, stop := context.WithCancel(t.Context())
 	var faults, wg sync.WaitGroup

@@ -16,8 +16,8 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// alone hides a lock's type, as a user's wrapper would. Such members are acquired one at a time.
-type alone struct{ rlock.Locker }
+// opaqueLock hides a lock's type, as a user's wrapper would. Such members are acquired one at a time.
+type opaqueLock struct{ rlock.Locker }
 
 // MultiInterruptedHalfWay checks that an interrupted acquisition of a multi lock leaves nothing held, whatever the
 // cause. The lock has five names, in five slots on a cluster.
@@ -26,7 +26,7 @@ func (p Place) MultiInterruptedHalfWay(t *testing.T) {
 	look := p.Connect(t)
 	for way, wrap := range map[string]func(rlock.Locker) rlock.Locker{
 		"plain":   func(l rlock.Locker) rlock.Locker { return l },
-		"wrapped": func(l rlock.Locker) rlock.Locker { return alone{l} },
+		"wrapped": func(l rlock.Locker) rlock.Locker { return opaqueLock{l} },
 	} {
 		n := t.Name() + way
 		make5 := func(c *holdfast.Client) *rlock.MultiLock {

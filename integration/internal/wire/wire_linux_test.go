@@ -19,7 +19,7 @@ func TestMain(m *testing.M) {
 }
 
 // A command sent during an outage runs afterwards, even though its connection was closed. Other links are unaffected.
-func TestCommandsComeLate(t *testing.T) {
+func TestDelayedCommandsRunAfterTheOutage(t *testing.T) {
 	ctx := t.Context()
 	n, err := New()
 	require.NoError(t, err)
@@ -49,7 +49,7 @@ func TestCommandsComeLate(t *testing.T) {
 }
 
 // A command whose reply is dropped has still run.
-func TestAnswersAreLost(t *testing.T) {
+func TestCommandRunsWhenItsReplyIsDropped(t *testing.T) {
 	ctx := context.Background()
 	n, err := New()
 	require.NoError(t, err)

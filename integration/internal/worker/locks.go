@@ -13,11 +13,11 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// lookEvery is how often a holder checks its hold and records the observation.
-const lookEvery = 100 * time.Millisecond
+// checkInterval is how often a holder checks its hold and records the observation.
+const checkInterval = 100 * time.Millisecond
 
-// ask describes how to acquire a lock or permits.
-type ask struct {
+// acquireSpec describes how to acquire a lock or permits.
+type acquireSpec struct {
 	ctx   context.Context //nolint:containedctx // of one call
 	end   context.CancelFunc
 	wait  bool // Lock, not TryLock
@@ -28,12 +28,12 @@ type ask struct {
 	short bool // the last attempt may have had very little time for its reply
 }
 
-// left reports whether the caller may be the reason for a missing reply.
-func (q ask) left() bool { return q.short || q.ctx.Err() != nil }
+// mayMissReply reports whether the caller may be the reason for a missing reply.
+func (q acquireSpec) mayMissReply() bool { return q.short || q.ctx.Err() != nil }
 
-// asks chooses how to acquire. forever allows an unbounded wait.
-func (a *actor) asks(ctx context.Context, forever, leased bool) ask {
-	q := ask{ctx: ctx, end: func() {}, lease: a.Lease}
+// drawSpec chooses how to acquire. forever allows an unbounded wait.
+func (a *actor) drawSpec(ctx context.Context, forever, leased bool) acquireSpec {
+	q := acquireSpec{ctx: ctx, end: func() {}, lease: a.Lease}
 	if leased && a.chance(0.3) {
 		q.fixed, q.lease = true, a.Lease/2+a.upTo(a.Lease/2)
 		q.opts = append(q.opts, rlock.Lease(q.lease))
@@ -46,7 +46,7 @@ func (a *actor) asks(ctx context.Context, forever, leased bool) ask {
 		}
 	case a.chance(0.2): // a waiter that cancels
 		q.wait, q.bound = true, 10*time.Millisecond+a.upTo(500*time.Millisecond)
-		q.ctx, q.end = a.leaving(ctx, q.bound)
+		q.ctx, q.end = a.cancelAfter(ctx, q.bound)
 	case forever && a.chance(0.3):
 		q.wait = true
 	default:
@@ -57,9 +57,9 @@ func (a *actor) asks(ctx context.Context, forever, leased bool) ask {
 	return q
 }
 
-// leaving returns a context that is canceled or times out after d. A caller that succeeds stops it, and it then lasts
+// cancelAfter returns a context that is canceled or times out after d. A caller that succeeds stops it, and it then lasts
 // until end is called.
-func (a *actor) leaving(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
+func (a *actor) cancelAfter(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
 	if a.chance(0.3) {
 		return context.WithTimeout(ctx, d)
 	}
@@ -105,7 +105,7 @@ func (a *actor) useLock() {
 		l = a.client.MultiLock(a.client.Lock(op.Names[0]), a.client.Lock(op.Names[1]))
 	}
 	if op.Name != "" && a.chance(0.1) {
-		a.look(context.Background(), op, history.IsLocked, func(ctx context.Context) (int64, error) {
+		a.readNumber(context.Background(), op, history.IsLocked, func(ctx context.Context) (int64, error) {
 			is, err := l.IsLocked(ctx)
 			if is {
 				return 1, err
@@ -171,16 +171,16 @@ func (a *actor) useRWLock() {
 		var reads *rlock.Hold
 		var read int64
 		a.hold(ctx, op, l.Write(), writing, 0, func(_ int64, h *rlock.Hold) {
-			reads, read = a.take(h.Context(), op, l.Read(), reading)
+			reads, read = a.acquire(h.Context(), op, l.Read(), reading)
 		})
 		if reads != nil {
-			a.keep(read, reads.Context(), a.work())
-			a.give(op, read, reads, reading)
+			a.observe(read, reads.Context(), a.work())
+			a.release(op, read, reads, reading)
 		}
 	default: // an upgrade, which is rejected
 		a.hold(ctx, op, l.Read(), reading, 0, func(_ int64, h *rlock.Hold) {
-			if up, id := a.take(h.Context(), op, l.Write(), writing); up != nil {
-				a.give(op, id, up, writing)
+			if up, id := a.acquire(h.Context(), op, l.Write(), writing); up != nil {
+				a.release(op, id, up, writing)
 			}
 		})
 	}
@@ -189,12 +189,12 @@ func (a *actor) useRWLock() {
 // hold acquires a lock, works, may re-enter it, and releases it. If with is not nil, it is called while the lock is
 // held.
 func (a *actor) hold(ctx context.Context, op history.Op, l rlock.Locker, m mode, again float64, with func(id int64, h *rlock.Hold)) {
-	h, id := a.take(ctx, op, l, m)
+	h, id := a.acquire(ctx, op, l, m)
 	if h == nil {
 		return
 	}
 	d := a.work()
-	live := a.keep(id, h.Context(), d/2)
+	live := a.observe(id, h.Context(), d/2)
 	if live && with != nil {
 		with(id, h)
 	}
@@ -205,19 +205,19 @@ func (a *actor) hold(ctx context.Context, op history.Op, l rlock.Locker, m mode,
 		a.hold(h.Context(), op, l, m, again/2, with)
 	}
 	if live && op.Name != "" && a.chance(0.1) {
-		a.look(h.Context(), op, m.count, func(ctx context.Context) (int64, error) {
+		a.readNumber(h.Context(), op, m.count, func(ctx context.Context) (int64, error) {
 			n, err := l.HoldCount(ctx)
 			return int64(n), err
 		})
 	}
-	a.keep(id, h.Context(), d/2)
-	a.give(op, id, h, m)
+	a.observe(id, h.Context(), d/2)
+	a.release(op, id, h, m)
 }
 
-// take acquires a lock.
-func (a *actor) take(ctx context.Context, op history.Op, l rlock.Locker, m mode) (h *rlock.Hold, id int64) {
+// acquire acquires a lock.
+func (a *actor) acquire(ctx context.Context, op history.Op, l rlock.Locker, m mode) (h *rlock.Hold, id int64) {
 	// A caller whose context shows that it already holds something never waits forever.
-	q := a.asks(ctx, ctx.Done() == nil, true)
+	q := a.drawSpec(ctx, ctx.Done() == nil, true)
 	op.Call, op.Lease, op.Fixed, op.Bound = m.take, q.lease, q.fixed, q.bound
 	_, id = a.call(op, func(id int64, r *history.Result) (err error) {
 		if op.Kind == history.Fair && a.chance(0.3) {
@@ -233,19 +233,19 @@ func (a *actor) take(ctx context.Context, op history.Op, l rlock.Locker, m mode)
 		if err == nil {
 			r.Granted = h.Token()
 		}
-		r.Left = q.left()
+		r.Left = q.mayMissReply()
 		return err
 	})
 	if h == nil {
 		q.end()
 		return nil, id
 	}
-	a.keep(id, h.Context(), 0)
+	a.observe(id, h.Context(), 0)
 	context.AfterFunc(h.Context(), q.end) // the hold's context derives from the caller's
 	return h, id
 }
 
-func (a *actor) give(op history.Op, id int64, h *rlock.Hold, m mode) {
+func (a *actor) release(op history.Op, id int64, h *rlock.Hold, m mode) {
 	op.Call, op.Hold, op.Lease, op.Fixed, op.Bound = m.give, id, 0, false, a.CommandTimeout
 	a.call(op, func(int64, *history.Result) error { return h.Unlock(context.Background()) })
 }
@@ -256,8 +256,8 @@ func (a *actor) extend(op history.Op, id int64, do func(context.Context, time.Du
 	a.call(op, func(int64, *history.Result) error { return do(context.Background(), op.Lease) })
 }
 
-// look reads a number.
-func (a *actor) look(ctx context.Context, op history.Op, c history.Call, read func(context.Context) (int64, error)) {
+// readNumber reads a number.
+func (a *actor) readNumber(ctx context.Context, op history.Op, c history.Call, read func(context.Context) (int64, error)) {
 	op.Call, op.Lease, op.Bound = c, 0, a.CommandTimeout
 	a.call(op, func(_ int64, r *history.Result) (err error) {
 		r.Value, err = read(ctx)
@@ -277,9 +277,9 @@ func (a *actor) work() time.Duration {
 	return a.upTo(5 * time.Millisecond)
 }
 
-// keep works for d under an acquisition, checks it periodically, and records when it was certain and when it was found
+// observe works for d under an acquisition, checks it periodically, and records when it was certain and when it was found
 // lost. It reports whether it is still held.
-func (a *actor) keep(id int64, hold context.Context, d time.Duration) bool {
+func (a *actor) observe(id int64, hold context.Context, d time.Duration) bool {
 	until := history.After(history.Now(), d)
 	var certain int64
 	for {
@@ -299,11 +299,11 @@ func (a *actor) keep(id int64, hold context.Context, d time.Duration) bool {
 			a.Seen(id, certain)
 			return true
 		}
-		if left > lookEvery {
+		if left > checkInterval {
 			a.Seen(id, certain)
 		}
 		select {
-		case <-time.After(min(left, lookEvery)):
+		case <-time.After(min(left, checkInterval)):
 		case <-hold.Done():
 		}
 	}

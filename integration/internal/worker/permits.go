@@ -39,10 +39,10 @@ func (a *actor) useSemaphore() {
 	s := a.client.Semaphore(op.Name)
 	a.setUp(op, Permits, s.TrySetPermits)
 	if a.chance(0.2) {
-		a.look(context.Background(), op, history.Available, s.Available)
+		a.readNumber(context.Background(), op, history.Available, s.Available)
 		return
 	}
-	q := a.asks(context.Background(), false, false)
+	q := a.drawSpec(context.Background(), false, false)
 	defer q.end()
 	op.Call, op.N, op.Bound = history.Acquire, 1+a.Int64N(3), q.bound
 	r, id := a.call(op, func(_ int64, r *history.Result) (err error) {
@@ -51,7 +51,7 @@ func (a *actor) useSemaphore() {
 		} else {
 			err = s.TryAcquire(q.ctx, op.N, q.opts...)
 		}
-		r.Left = q.left()
+		r.Left = q.mayMissReply()
 		return err
 	})
 	if r.Outcome != history.Done {
@@ -73,7 +73,7 @@ func (a *actor) useExpirable() {
 	op := history.Op{Kind: history.Expirable, Name: a.name(history.Expirable)}
 	e := a.client.ExpirableSemaphore(op.Name)
 	a.setUp(op, Permits, e.TrySetPermits)
-	q := a.asks(context.Background(), false, true)
+	q := a.drawSpec(context.Background(), false, true)
 	op.Call, op.N, op.Lease, op.Fixed, op.Bound = history.Acquire, 1, q.lease, q.fixed, q.bound
 	if q.wait && a.chance(0.3) {
 		op.N = 2
@@ -93,7 +93,7 @@ func (a *actor) useExpirable() {
 		for _, p := range ps {
 			r.IDs = append(r.IDs, p.ID())
 		}
-		r.Left = q.left()
+		r.Left = q.mayMissReply()
 		return err
 	})
 	defer q.end()
@@ -108,14 +108,14 @@ func (a *actor) useExpirable() {
 	}
 	hold := every{all, ps}
 	d := a.work()
-	live := a.keep(id, hold, d/2)
+	live := a.observe(id, hold, d/2)
 	if live && a.chance(0.3) {
 		for _, p := range ps {
 			a.extend(op, id, func(ctx context.Context, d time.Duration) error { return e.Extend(ctx, p.ID(), d) })
 		}
 	}
-	a.keep(id, hold, d/2)
-	a.giveBack(op, id, e, ps)
+	a.observe(id, hold, d/2)
+	a.releasePermits(op, id, e, ps)
 }
 
 // every is the context of several permits. Its Err checks each one.
@@ -133,8 +133,8 @@ func (c every) Err() error {
 	return c.Context.Err()
 }
 
-// giveBack releases permits in a random way.
-func (a *actor) giveBack(op history.Op, id int64, e *rsemaphore.Expirable, ps []*rsemaphore.Permit) {
+// releasePermits releases permits in a random way.
+func (a *actor) releasePermits(op history.Op, id int64, e *rsemaphore.Expirable, ps []*rsemaphore.Permit) {
 	ids := make([]string, len(ps))
 	for i, p := range ps {
 		ids[i] = p.ID()
@@ -173,9 +173,9 @@ func (a *actor) useLatch() {
 		op.Call, op.Bound = history.CountDown, a.CommandTimeout
 		a.call(op, func(int64, *history.Result) error { return l.CountDown(context.Background()) })
 	case a.chance(0.1):
-		a.look(context.Background(), op, history.Available, l.Count)
+		a.readNumber(context.Background(), op, history.Available, l.Count)
 	default:
-		q := a.asks(context.Background(), false, false)
+		q := a.drawSpec(context.Background(), false, false)
 		defer q.end()
 		op.Call, op.Bound = history.Await, q.bound
 		a.call(op, func(_ int64, r *history.Result) (err error) {
@@ -184,7 +184,7 @@ func (a *actor) useLatch() {
 			} else {
 				err = l.TryAwait(q.ctx, q.opts...)
 			}
-			r.Left = q.left()
+			r.Left = q.mayMissReply()
 			return err
 		})
 	}
@@ -201,7 +201,7 @@ func (a *actor) useLimiter() {
 			return l.TrySetRate(ctx, rlimiter.Overall, n, interval)
 		})
 	}
-	q := a.asks(context.Background(), false, false)
+	q := a.drawSpec(context.Background(), false, false)
 	defer q.end()
 	op.Call, op.N, op.Bound = history.Acquire, 1+a.Int64N(2), q.bound
 	a.call(op, func(_ int64, r *history.Result) error {
@@ -211,7 +211,7 @@ func (a *actor) useLimiter() {
 		} else {
 			err = l.TryAcquire(q.ctx, op.N, q.opts...)
 		}
-		r.Left = q.left()
+		r.Left = q.mayMissReply()
 		if errors.Is(err, holdfast.ErrInvalid) { // nobody has set the rate, or the server lost it
 			r.Outcome = history.Refused
 		}

@@ -17,16 +17,16 @@ import (
 // locks lists the kinds whose keys name their holders.
 var locks = []history.Kind{history.Lock, history.Fair, history.Fenced, history.RW}
 
-// rest waits until the servers have no holds or subscriptions of this process. It runs while the client is open,
+// awaitIdle waits until the servers have no holds or subscriptions of this process. It runs while the client is open,
 // because Shutdown would release leaked holds and hide them. An undo in the background or a lost hold may take a lease
 // to disappear, or two if it was extended. A subscription takes its linger time.
-func (p *process) rest() error {
+func (p *process) awaitIdle() error {
 	bound := 2*p.Lease + lingers
 	ctx, cancel := context.WithTimeout(context.Background(), bound)
 	defer cancel()
 	var last error // the last error that cancellation of ctx did not cause
 	for {
-		left, err := p.left(ctx)
+		left, err := p.leftovers(ctx)
 		switch {
 		case err == nil && len(left) == 0:
 			return nil
@@ -43,8 +43,8 @@ func (p *process) rest() error {
 	}
 }
 
-// left describes the holds and subscriptions of this process. It reads the keys directly, not through the library.
-func (p *process) left(ctx context.Context) (left []string, err error) {
+// leftovers describes the holds and subscriptions of this process. It reads the keys directly, not through the library.
+func (p *process) leftovers(ctx context.Context) (left []string, err error) {
 	pipe := p.rdb.Pipeline()
 	held := make(map[string]*redis.StringSliceCmd)
 	for g := range (history.Now()-p.Epoch)/int64(p.Generation) + 1 {

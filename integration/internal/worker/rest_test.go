@@ -12,7 +12,7 @@ import (
 )
 
 // A leaked hold and a leaked subscription are detected before Shutdown would clean them up.
-func TestForgottenIsSeenBeforeShutdown(t *testing.T) {
+func TestLeaksAreDetectedBeforeShutdown(t *testing.T) {
 	c, err := Config{
 		Process: 7, Addrs: []string{server.Addr()}, History: "none", Prefix: t.Name() + ":",
 		Lease: 300 * time.Millisecond, Epoch: history.Now(),
@@ -25,23 +25,23 @@ func TestForgottenIsSeenBeforeShutdown(t *testing.T) {
 	p.client, err = holdfast.New(p.rdb, holdfast.WithLease(c.Lease))
 	require.NoError(t, err)
 	defer func() { require.NoError(t, p.client.Close()) }()
-	require.NoError(t, p.rest())
+	require.NoError(t, p.awaitIdle())
 
 	name := NameOf(c.Prefix, history.RW, 1, 0)
 	h, err := p.client.RWLock(name).Read().Lock(t.Context())
 	require.NoError(t, err)
-	err = p.rest()
+	err = p.awaitIdle()
 	require.ErrorContains(t, err, name+" is held by "+p.client.ID()+":")
 	require.NoError(t, h.Unlock(t.Context()))
-	require.NoError(t, p.rest())
+	require.NoError(t, p.awaitIdle())
 
 	sub := p.rdb.Subscribe(t.Context(), "news")
 	defer func() { require.NoError(t, sub.Close()) }()
 	_, err = sub.Receive(t.Context())
 	require.NoError(t, err)
-	require.ErrorContains(t, p.rest(), "subscribed: ")
+	require.ErrorContains(t, p.awaitIdle(), "subscribed: ")
 	require.NoError(t, sub.Unsubscribe(t.Context()))
-	require.NoError(t, p.rest())
+	require.NoError(t, p.awaitIdle())
 }
 
 // Another server's list, another process' connection.

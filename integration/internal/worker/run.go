@@ -99,7 +99,7 @@ func Run(ctx context.Context, c Config) error {
 	stalls.Go(func() { w.Stalls(over, &c.Process) })
 	hang := p.work(ctx)
 	if hang == nil {
-		hang = p.rest()
+		hang = p.awaitIdle()
 	}
 	closed := p.close()
 	close(over)

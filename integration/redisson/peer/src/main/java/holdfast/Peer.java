@@ -27,20 +27,22 @@ import org.redisson.api.*; // NameMapper, in 3.x
 import org.redisson.config.*; // NameMapper, in 4.x
 
 /**
- * One Redisson client that does what it is told: a JSON object a line on stdin, an answer a line
- * on stdout, in the order in which calls end.
+ * One Redisson client that executes requests. It reads one JSON object per line from stdin, and
+ * writes one reply per line to stdout, in the order in which the calls complete.
  *
- * <p>A request is {id, owner, kind, name, call, args}. Each owner is a thread, as Redisson's owners
- * are; its calls run one after the other, those of others beside them. kind is the factory method
- * of RedissonClient without its "get" ("Lock", "FairLock", "RateLimiter", ...), or "ReadLock" and
- * "WriteLock"; a multi lock has names, and kind "MultiLock". call is a method of the object, args
- * are numbers, texts, lists; "ms" stands for TimeUnit.MILLISECONDS, {"ms": n} for a Duration. Call
- * "threadId" answers the thread's id, "clientId" that of the client,
- * "parked" whether the thread of the owner called name waits for a message about a lock. "turns" has
- * many threads lock and unlock: see there.
+ * <p>A request is {id, owner, kind, name, call, args}. Each owner is a thread, as in Redisson. The
+ * calls of one owner run sequentially, and different owners run concurrently. kind is the factory
+ * method of RedissonClient without its "get" ("Lock", "FairLock", "RateLimiter", ...), "ReadLock"
+ * or "WriteLock". A multi lock has kind "MultiLock" and a list of names. call is a method of the
+ * object. args are numbers, strings and lists; "ms" means TimeUnit.MILLISECONDS, and {"ms": n} a
+ * Duration.
  *
- * <p>An answer is {id, value} or {id, error}, where error is the name of the exception's class and
- * its message. The end of stdin shuts the client down; to kill it, kill the process.
+ * <p>Some calls are special. "threadId" and "clientId" return those IDs. "parked" reports whether
+ * the thread of the owner called name is waiting for a lock's message. "turns" has many threads
+ * lock and unlock.
+ *
+ * <p>A reply is {id, value} or {id, error}, where error is the exception's class name and message.
+ * The client shuts down at the end of stdin. To simulate a crash, kill the process.
  */
 public final class Peer {
   private static final Gson GSON = new GsonBuilder().serializeNulls().disableHtmlEscaping().create();
@@ -60,7 +62,7 @@ public final class Peer {
    */
   public static void main(String[] args) throws Exception {
     PrintStream out = new PrintStream(System.out, true, StandardCharsets.UTF_8);
-    System.setOut(System.err); // nobody else's words among the answers
+    System.setOut(System.err); // keep other output out of the replies
     Config config = new Config();
     config.setLockWatchdogTimeout(Long.parseLong(args[0]));
     if (args.length > 4) {
@@ -89,7 +91,7 @@ public final class Peer {
     System.exit(0);
   }
 
-  /** The setting moved: 3.x has it among those of the servers, 4.x in Config. */
+  /** This setting is in the servers' configuration in 3.x, and in Config in 4.x. */
   private static void mapNames(Config config, BaseConfig<?> servers, String prefix) throws ReflectiveOperationException {
     if (prefix.isEmpty()) {
       return;
@@ -177,8 +179,8 @@ public final class Peer {
   }
 
   /**
-   * Has threads take a lock again and again, each time for held ms, and answers how often they had it
-   * within so many ms, and the longest time in ms for which none of them had.
+   * Has threads acquire a lock in a loop, holding it for held ms each time. Returns the number of
+   * holds within the given time, and the longest gap between them in ms.
    */
   private static long[] turns(RLock lock, int threads, long held, long ms) {
     long[] served = new long[2];
