@@ -53,7 +53,7 @@ func TestBrokenClientsAreNoticed(t *testing.T) {
 			require.True(t, strings.HasPrefix(last, "FAIL: single"), last)
 			require.Contains(t, output, "VIOLATION: ")
 			require.NotContains(t, output, "by itself", "the control could not do what it was for")
-			require.Contains(t, output, dir, "nobody is told where to look")
+			require.Contains(t, output, dir, "the output names the artifact directory")
 			for _, name := range []string{
 				"violations.txt", "schedule.txt", "nemesis.jsonl", "client-01.jsonl", "client-01.log",
 				"servers/server/server.log", "verdict/verdict.txt", "verdict/history.jsonl", "verdict/*.html",

@@ -40,7 +40,7 @@ func clientMain(role string) int {
 		}
 		return 0
 	}
-	fmt.Fprintln(os.Stderr, "nobody plays the role", role)
+	fmt.Fprintln(os.Stderr, "unknown role", role)
 	return 2
 }
 

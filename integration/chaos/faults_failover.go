@@ -87,7 +87,7 @@ func (f *deposed) Begin(ctx context.Context, w *world) error {
 	return retry(ctx, func() error {
 		now, err := w.top.OwnerOf(ctx, f.slot)
 		if err == nil && now == f.old {
-			err = errors.New("nobody has taken over yet")
+			err = errors.New("no replica has been promoted yet")
 		}
 		return err
 	})

@@ -69,7 +69,7 @@ func (f *fleet) launch(place int, role string) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.closed {
-		return errors.New("the run is over")
+		return errors.New("the run has ended")
 	}
 	process := len(f.all) + 1
 	base := filepath.Join(f.dir, fmt.Sprintf("client-%02d", process))
@@ -175,7 +175,7 @@ func (f *fleet) finish(ctx context.Context, limit time.Duration) (wrong []string
 				wrong = append(wrong, fmt.Sprintf("%v: %v; see %s", c, c.err, c.log))
 			}
 		case <-ctx.Done():
-			wrong = append(wrong, fmt.Sprintf("%v hangs: %v after it was told to stop; its goroutines are in %s", c, limit, c.log))
+			wrong = append(wrong, fmt.Sprintf("%v hangs: %v after it was asked to stop; its goroutines are in %s", c, limit, c.log))
 			f.dump(c)
 		}
 	}

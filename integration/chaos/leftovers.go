@@ -30,7 +30,7 @@ var persistentKeys = regexp.MustCompile(`^(?:` +
 var permits = regexp.MustCompile(`^\{` + prefix + `expirable-\d+-\d+\}:timeout$`)
 
 // recordKeys matches the command records of clients and the markers of opened latches. They outlive their client by at most
-// noted. The run checks their TTL instead of waiting.
+// maxRecordTTL. The run checks their TTL instead of waiting.
 var recordKeys = regexp.MustCompile(`^` + name + `:holdfast:\{` + name + `\}:(?:last:|opened$)`)
 
 const maxRecordTTL = 11 * time.Minute
@@ -74,7 +74,7 @@ func leftovers(ctx context.Context, top *topology.Topology, x excuse) (left []st
 		for _, n := range top.Nodes() {
 			found, err := leftAt(ctx, n, x)
 			if err != nil {
-				return fmt.Errorf("look at %s: %w", n.Name(), err) // keep the findings of the previous scan
+				return fmt.Errorf("scan %s: %w", n.Name(), err) // keep the findings of the previous scan
 			}
 			all = append(all, found...)
 		}

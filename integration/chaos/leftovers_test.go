@@ -59,9 +59,9 @@ func TestKeysLeft(t *testing.T) {
 		"a permit":                        {true, sorted("{chaos:expirable-0-1}:timeout", 0, soon, "p")},
 		"a permit that has expired":       {false, sorted("{chaos:expirable-0-1}:timeout", 0, time.Now().Add(-time.Minute), "p")},
 		"a queue of one that was killed":  {false, list("redisson_lock_queue:{chaos:fair-0-1}", day, "id:3-1-1:7")},
-		"a queue for ever":                {true, list("redisson_lock_queue:{chaos:fair-0-1}", 0, "id:3-1-1:7")},
+		"a queue without an expiry":       {true, list("redisson_lock_queue:{chaos:fair-0-1}", 0, "id:3-1-1:7")},
 		"a queue of one that lived":       {true, list("redisson_lock_queue:{chaos:fair-0-1}", day, "id:3-1-1:7", "id:33-1-1:7")},
-		"a queue that came back":          {false, list("redisson_lock_queue:{chaos:fair-1-1}", day, "id:33-1-1:7")},
+		"a restored queue":                {false, list("redisson_lock_queue:{chaos:fair-1-1}", day, "id:33-1-1:7")},
 		"a reader that was killed":        {false, sorted("{chaos:rw-0-1}:holdfast:readers", day, soon, "id:3-1-1:7", "")},
 		"a reader that lived":             {true, sorted("{chaos:rw-0-1}:holdfast:readers", day, soon, "id:4-1-1:7", "")},
 	} {

@@ -104,7 +104,7 @@ func parse(args []string, out io.Writer) (config, error) {
 	f := flag.NewFlagSet("chaos", flag.ContinueOnError)
 	f.SetOutput(out)
 	top := f.String("topology", string(topology.Single), "single, sentinel or cluster")
-	f.DurationVar(&c.duration, "duration", 30*time.Second, "of the work; what calls and servers need to come to rest comes on top")
+	f.DurationVar(&c.duration, "duration", 30*time.Second, "of the workload, excluding the time that calls and servers need to settle")
 	f.Uint64Var(&c.seed, "seed", 1, "of the schedule and of what clients do")
 	f.IntVar(&c.clients, "clients", 8, "processes")
 	f.IntVar(&c.goroutines, "goroutines", 16, "of each process")

@@ -174,7 +174,7 @@ func (w *world) inject(ctx context.Context, k kind, e event, began time.Time) {
 	bounded, cancel = context.WithTimeout(context.WithoutCancel(ctx), faultTimeout)
 	defer cancel()
 	if err := f.End(bounded, w); err != nil && ctx.Err() == nil {
-		w.failed("nemesis: %s could not be put right: %v", e.Kind, err)
+		w.failed("nemesis: %s could not be undone: %v", e.Kind, err)
 	}
 	w.events.Ends(id)
 	w.mu.Lock()

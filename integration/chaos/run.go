@@ -213,7 +213,7 @@ func (r *runner) work(ctx context.Context) error {
 	bounded, cancel := context.WithTimeout(ctx, faultTimeout)
 	defer cancel()
 	if err := r.top.Await(bounded); err != nil {
-		return fmt.Errorf("the servers don't come to rest: %w", err)
+		return fmt.Errorf("the servers did not recover: %w", err)
 	}
 	// A paused server may have revoked a permission later than planned.
 	if err := (&denial{give: []string{"&*", "+@all"}}).End(bounded, r.world); err != nil {
@@ -229,7 +229,7 @@ func (r *runner) work(ctx context.Context) error {
 		return errors.New("interrupted")
 	}
 	r.violation = append(r.violation, r.fleet.early()...)
-	r.logf("%8.3fs the clients are told to stop", time.Since(began).Seconds())
+	r.logf("%8.3fs stopping the clients", time.Since(began).Seconds())
 	r.violation = append(r.violation, r.fleet.finish(ctx, settles+rests)...)
 	r.logf("%8.3fs the clients have ended", time.Since(began).Seconds())
 	if ctx.Err() != nil {

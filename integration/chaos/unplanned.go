@@ -48,13 +48,13 @@ func (l *masterWatcher) watch(ctx context.Context) {
 			before = "" // accept whichever masters come next
 		case now == "":
 		case before != "" && now != before:
-			l.w.tell("         a failover that nobody asked for: %s, now %s", before, now)
+			l.w.tell("         an unplanned failover: %s, now %s", before, now)
 			e := history.Event{What: unplanned.name, Loses: true, Begin: history.After(history.Now(), -stale)}
 			bounded, cancel := context.WithTimeout(ctx, faultTimeout)
 			err := l.w.top.Await(bounded)
 			cancel()
 			if err != nil && ctx.Err() == nil {
-				l.w.failed("nemesis: after a failover that nobody asked for the servers don't come to rest: %v", err)
+				l.w.failed("nemesis: after an unplanned failover the servers did not recover: %v", err)
 			}
 			e.End = history.Now()
 			l.seen = append(l.seen, e)

@@ -59,7 +59,7 @@ func (s *server) addr() string { return net.JoinHostPort("127.0.0.1", strconv.It
 // await waits until the server replies.
 func (s *server) await(t *testing.T) {
 	t.Helper()
-	redistest.Eventually(t, time.Minute, func() bool { return s.admin.Ping(t.Context()).Err() == nil }, "%s doesn't answer", s.addr())
+	redistest.Eventually(t, time.Minute, func() bool { return s.admin.Ping(t.Context()).Err() == nil }, "%s doesn't reply", s.addr())
 }
 
 func (s *server) kill(t *testing.T) {

@@ -129,6 +129,6 @@ func (d database) start(t *testing.T, home string) *sql.DB {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		return db.PingContext(ctx) == nil
-	}, "%s doesn't answer", d.name)
+	}, "%s doesn't reply", d.name)
 	return db
 }

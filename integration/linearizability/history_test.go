@@ -63,13 +63,13 @@ func (h *record) check(t *testing.T) {
 	t.Helper()
 	began, m := time.Now(), h.model(t)
 	result, info := porcupine.CheckOperationsVerbose(m, history.Exact(h.ops), searchLimit)
-	t.Logf("%d calls, looked at for %v: %s", len(h.ops), time.Since(began).Round(time.Millisecond), result)
+	t.Logf("%d calls, searched for %v: %s", len(h.ops), time.Since(began).Round(time.Millisecond), result)
 	if result == porcupine.Ok {
 		return
 	}
 	picture := filepath.Join(t.ArtifactDir(), "history.html")
 	require.NoError(t, porcupine.VisualizePath(m, info, picture))
-	require.Equal(t, porcupine.Ok, result, "no order explains the answers, or none was found in time; go test -artifacts keeps %s", picture)
+	require.Equal(t, porcupine.Ok, result, "no order explains the results, or none was found in time; go test -artifacts keeps %s", picture)
 }
 
 // names returns the names that were used.

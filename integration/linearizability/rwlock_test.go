@@ -19,7 +19,7 @@ func TestRWLock(t *testing.T) {
 	redistest.Eventually(t, settleTimeout/5, func() bool { // they would also expire, but later
 		left, err := server.Client(t).Keys(t.Context(), "{"+t.Name()+"-*").Result()
 		return err == nil && len(left) == 0
-	}, "nobody has a place in line")
+	}, "no tickets remain")
 	h.acquireAll(t, func(name string) rlock.Locker { return last.RWLock(name).Write() })
 	h.check(t)
 	h.rejectWithout(t, history.Release)

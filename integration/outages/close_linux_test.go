@@ -141,7 +141,7 @@ func TestLimitsOfShutdown(t *testing.T) {
 				t.Errorf("%s: Shutdown with 2 s returned after %.1f s: %v", tr.how, took.Seconds(), err)
 			}
 			if err == nil {
-				t.Errorf("%s: Shutdown says that it gave everything back", tr.how)
+				t.Errorf("%s: Shutdown reports that it released everything", tr.how)
 			}
 		})
 	}

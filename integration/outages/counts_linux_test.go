@@ -122,7 +122,7 @@ func (s *scene) expect(ch change, a, b int64, answer error) {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			s.violated(miscounted, "%s, not %d to %d, after the answer: %v (outage of %v)", seen, min(a, b), max(a, b), answer, s.lasts)
+			s.violated(miscounted, "%s, not %d to %d, after the result: %v (outage of %v)", seen, min(a, b), max(a, b), answer, s.lasts)
 			return
 		}
 	}

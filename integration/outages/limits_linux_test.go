@@ -131,7 +131,7 @@ func TestLimitsOfCalls(t *testing.T) {
 	}
 	var trials []trial
 	for i, call := range calls {
-		for _, how := range []string{"on a connection that stands", "has to dial"} {
+		for _, how := range []string{"on an open connection", "has to dial"} {
 			c, rdb := plain(t, l)
 			f, err := call.prepare(t.Context(), c, fmt.Sprintf("limits-%d-%s", i, how))
 			require.NoError(t, err, call.name)

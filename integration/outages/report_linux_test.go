@@ -41,7 +41,7 @@ const (
 	lost       fault = "lost though nothing was lost"
 	shut       fault = "free, but shut for longer than a lease"
 	miscounted fault = "counted wrongly"
-	ranLate    fault = "ran after it had ended without an answer"
+	ranLate    fault = "ran after it had returned without a reply"
 	failed     fault = "failed"
 )
 

@@ -123,7 +123,7 @@ func TestCluster(t *testing.T) {
 				require.NoError(t, err)
 				o := j.Owner(t, name)
 				reads, writes := o.Object("ReadLock", "rw-"+name), o.Object("WriteLock", "rw-"+name)
-				require.True(t, redisson.Get[bool](reads.Call("tryLock")), "readers of both sides are in")
+				require.True(t, redisson.Get[bool](reads.Call("tryLock")), "readers of both sides hold the lock")
 				reads.Call("unlock").OK()
 				require.False(t, redisson.Get[bool](writes.Call("tryLock")))
 				waits := writes.Call("lock")

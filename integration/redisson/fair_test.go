@@ -55,7 +55,7 @@ func TestFairQueueOfBothSides(t *testing.T) {
 			}
 			redistest.Eventually(t, prompt, func() bool {
 				return rdb.LLen(t.Context(), "redisson_lock_queue:{"+name+"}").Val() == int64(i+1)
-			}, "waiter %d stands in the queue", i)
+			}, "waiter %d is in the queue", i)
 		}
 		require.NoError(t, first.Unlock(t.Context()))
 		for i := range waiters {
@@ -63,7 +63,7 @@ func TestFairQueueOfBothSides(t *testing.T) {
 			case who := <-served:
 				require.Equal(t, i, who)
 			case <-time.After(prompt):
-				require.Fail(t, "the queue stands still", "waiter %d", i)
+				require.Fail(t, "the queue does not advance", "waiter %d", i)
 			}
 		}
 		redistest.Eventually(t, prompt, func() bool { return rdb.Exists(t.Context(), name).Val() == 0 }, "all gave it back")
@@ -84,11 +84,11 @@ func TestFairQueuePassesADeadJVM(t *testing.T) {
 			victim.Owner(t, "a").Object("FairLock", t.Name()).Call("tryLock", wait.Milliseconds(), watched.Milliseconds(), redisson.Millis)
 			redistest.Eventually(t, prompt, func() bool {
 				return rdb.LLen(t.Context(), "redisson_lock_queue:{"+t.Name()+"}").Val() == 1
-			}, "Java stands in the queue")
+			}, "Java is in the queue")
 			got := async(func() (*holdfast.Hold, error) { return c.FairLock(t.Name()).Lock(t.Context()) })
 			redistest.Eventually(t, prompt, func() bool {
 				return rdb.LLen(t.Context(), "redisson_lock_queue:{"+t.Name()+"}").Val() == 2
-			}, "Go stands behind it")
+			}, "Go is queued behind it")
 			victim.Kill()
 			require.NoError(t, first.Unlock(t.Context()))
 			select {

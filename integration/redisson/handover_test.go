@@ -268,7 +268,7 @@ func TestHandOver(t *testing.T) {
 					t.Logf("to %s: median %s, worst %s", to, all[rounds/2], all[rounds-1])
 					require.Less(t, all[rounds/2], bar, "to %s", to)
 				}
-				t.Logf("asked after a release: Go %d, Java %d in %d rounds", asksOfGo, asksOfJava, rounds)
+				t.Logf("attempts after a release: Go %d, Java %d in %d rounds", asksOfGo, asksOfJava, rounds)
 				require.LessOrEqual(t, asksOfGo, p.asks*rounds, "Go polls")
 				require.LessOrEqual(t, asksOfJava, p.asks*rounds, "Java polls")
 			})
@@ -295,7 +295,7 @@ func TestHandOver(t *testing.T) {
 				before := scripts(t, rdb)
 				<-time.After(watched)
 				asked := scripts(t, rdb) - before
-				t.Logf("%d waiters asked %d times in %s", len(waiting), asked, watched)
+				t.Logf("%d waiters made %d attempts in %s", len(waiting), asked, watched)
 				require.LessOrEqual(t, asked, int64(len(waiting)), "somebody polls")
 				for p, got := range waiting {
 					has, wants := p.java, p.mine
@@ -353,10 +353,10 @@ func TestUnpublishedReleaseIsFoundAfterTheTTL(t *testing.T) {
 				got := waiting(t, rdb, strings.ReplaceAll(silently.channel, "%", name), 0, func() (*holdfast.Hold, error) {
 					return silently.wants(c, name).Lock(t.Context())
 				})
-				redistest.Eventually(t, prompt, func() bool { return sent.Count("evalsha", "eval") >= 2 }, "it has asked twice")
+				redistest.Eventually(t, prompt, func() bool { return sent.Count("evalsha", "eval") >= 2 }, "it has tried twice")
 				silently.give(o, name)
 				r := receive(t, got, "what is free")
-				t.Logf("learned %s after the lock was asked for, by %d questions", r.at.Sub(asked), sent.Count("evalsha", "eval"))
+				t.Logf("acquired %s after the request, in %d attempts", r.at.Sub(asked), sent.Count("evalsha", "eval"))
 				require.GreaterOrEqual(t, r.at.Sub(asked), lease, "it was told")
 				require.LessOrEqual(t, sent.Total(), int64(5), "it polls")
 				require.NoError(t, r.hold.Unlock(t.Context()))
@@ -373,7 +373,7 @@ func TestUnpublishedReleaseIsFoundAfterTheTTL(t *testing.T) {
 			spins := j.Owner(t, "a").Object("SpinLock", t.Name())
 			before := scripts(t, rdb)
 			waits := spins.Call("lock", fixed.Milliseconds(), redisson.Millis)
-			redistest.Eventually(t, prompt, func() bool { return scripts(t, rdb) >= before+5 }, "it asks again and again")
+			redistest.Eventually(t, prompt, func() bool { return scripts(t, rdb) >= before+5 }, "it polls")
 			require.Zero(t, listeners(t, rdb, "redisson_lock__channel:{"+t.Name()+"}"))
 			require.NoError(t, h.Unlock(t.Context()))
 			waits.OK()

@@ -152,7 +152,7 @@ func (j *JVM) read(out io.Reader) {
 			Error string          `json:"error"`
 		}
 		if err := json.Unmarshal(lines.Bytes(), &a); err != nil {
-			a.Error = fmt.Sprintf("an answer that is none: %s", lines.Bytes())
+			a.Error = fmt.Sprintf("malformed reply: %s", lines.Bytes())
 		}
 		id := 0 // the first reply, which has no request
 		if a.ID != nil {

@@ -358,7 +358,7 @@ func TestForcedByTheOtherSide(t *testing.T) {
 		case <-h.Context().Done(): // at the next renewal
 			require.ErrorIs(t, context.Cause(h.Context()), holdfast.ErrLost)
 		case <-time.After(prompt):
-			require.Fail(t, "the Go holder isn't told")
+			require.Fail(t, "the Go holder isn't notified")
 		}
 		require.ErrorIs(t, h.Unlock(t.Context()), holdfast.ErrLost)
 

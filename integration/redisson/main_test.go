@@ -160,7 +160,7 @@ func soon(t *testing.T, f *redisson.Future, what string) {
 	case <-f.Done():
 		f.OK()
 	case <-time.After(fixed / 2):
-		require.Fail(t, "the Java waiter isn't told: "+what)
+		require.Fail(t, "the Java waiter isn't notified: "+what)
 	}
 }
 
@@ -188,7 +188,7 @@ func receive(t *testing.T, got <-chan result, what string) result {
 		require.NoError(t, r.err, what)
 		return r
 	case <-time.After(prompt):
-		require.Fail(t, "nothing came: "+what)
+		require.Fail(t, "nothing arrived: "+what)
 		return result{}
 	}
 }

@@ -326,7 +326,7 @@ type pair struct {
 func (p pair) round(t *testing.T, has, wants side) {
 	t.Helper()
 	has.take()
-	require.False(t, wants.try(), "both are in")
+	require.False(t, wants.try(), "both hold it")
 	keys := p.find(t, func(pattern string) *redis.StringSliceCmd { return p.rdb.Keys(t.Context(), pattern) })
 	require.Contains(t, keys, p.key)
 	p.seen(t)

@@ -71,7 +71,7 @@ func TestPermitsOfBothSides(t *testing.T) {
 		require.True(t, set)
 
 		id := redisson.Get[string](theirs.Call("acquire"))
-		require.NoError(t, e.Release(t.Context(), id), "Go gives back what Java took")
+		require.NoError(t, e.Release(t.Context(), id), "Go releases what Java acquired")
 		require.False(t, redisson.Get[bool](theirs.Call("tryRelease", id)))
 		p, err := e.Acquire(t.Context())
 		require.NoError(t, err)
@@ -80,7 +80,7 @@ func TestPermitsOfBothSides(t *testing.T) {
 		case <-p.Context().Done():
 			require.ErrorIs(t, context.Cause(p.Context()), holdfast.ErrLost)
 		case <-time.After(prompt):
-			require.Fail(t, "the permit's holder isn't told")
+			require.Fail(t, "the permit's holder isn't notified")
 		}
 
 		short := redisson.Get[string](theirs.Call("acquire", watched.Milliseconds(), redisson.Millis))
@@ -91,7 +91,7 @@ func TestPermitsOfBothSides(t *testing.T) {
 		require.NoError(t, err)
 		require.Zero(t, redisson.Get[int](theirs.Call("availablePermits")))
 		got, err := e.TryAcquire(t.Context(), holdfast.Wait(2*prompt))
-		require.NoError(t, err, "Java's lease is over")
+		require.NoError(t, err, "Java's lease has expired")
 		require.Error(t, theirs.Call("release", short).Err())
 
 		rdb := server.Client(t)
@@ -160,7 +160,7 @@ func TestLatchOfBothSides(t *testing.T) {
 		case err := <-goWaits:
 			require.NoError(t, err)
 		case <-time.After(prompt):
-			require.Fail(t, "the Go waiter isn't told")
+			require.Fail(t, "the Go waiter isn't notified")
 		}
 		set, err = l.TrySetCount(t.Context(), 1)
 		require.NoError(t, err)

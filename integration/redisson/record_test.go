@@ -264,7 +264,7 @@ func TestRecordsMatchALiveRedisson(t *testing.T) {
 			for _, theirs := range recorded {
 				t.Run(theirs.Name, func(t *testing.T) {
 					play := sections[theirs.Name]
-					require.NotNil(t, play, "nobody plays this section")
+					require.NotNil(t, play, "this section has no replay")
 					s := &java{Scene: record.NewScene(t, own.Client(t)), jvm: j, threads: make(map[string]int)}
 					s.Anonymous = s.anonymous
 					play(s)

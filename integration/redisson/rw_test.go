@@ -204,7 +204,7 @@ func TestReleaseOfAWriterIsMissed(t *testing.T) {
 			close(answer)
 			got.OK()
 			awaitParked(t, j.Owner(t, "late"))
-			require.True(t, redisson.Get[bool](j.Owner(t, "third").Object("ReadLock", name).Call("tryLock")), "readers may come in")
+			require.True(t, redisson.Get[bool](j.Owner(t, "third").Object("ReadLock", name).Call("tryLock")), "readers may acquire")
 			requireStillBlocked(t, late.Done(), "it has heard the message")
 
 			// The last reader's release is another message, which isn't lost.

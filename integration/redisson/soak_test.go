@@ -535,7 +535,7 @@ func TestSoak(t *testing.T) {
 	select {
 	case <-over:
 	case <-time.After(lasts + 2*javaCallTimeout):
-		require.Fail(t, "somebody goes on when the time is over")
+		require.Fail(t, "a worker is still running after the deadline")
 	}
 	sides := map[string]*tally{"Java": {}, "Go": {}}
 	kinds := make(map[string]bool)
@@ -551,7 +551,7 @@ func TestSoak(t *testing.T) {
 	require.Len(t, kinds, 10)
 	for kind := range kinds {
 		for side, did := range sides {
-			require.Positive(t, did.Kinds[kind].Granted, "%s never got in: %s", side, kind)
+			require.Positive(t, did.Kinds[kind].Granted, "%s never acquired: %s", side, kind)
 		}
 	}
 	free, err := c.Semaphore(base + "semaphore").Available(t.Context())

@@ -60,7 +60,7 @@ func TestACLDocumentedPermissionsSuffice(t *testing.T) {
 			t.Parallel()
 			p := newPair(t, rows[what], holdfast.WithPollFallback(never))
 			require.NoError(t, exercise(within(t, 4*prompt), p))
-			require.NoError(t, errors.Join(p.failures()...), "behind the calls")
+			require.NoError(t, errors.Join(p.failures()...), "in the background")
 			log := p.closeAndReadLog()
 			require.NotContains(t, log, "refused")
 			require.NotContains(t, log, "PUBLISH is denied")
@@ -122,7 +122,7 @@ func runWithoutPermission(t *testing.T, what string, r permissions, lacks string
 	require.NotErrorIs(t, err, holdfast.ErrNotAcquired)
 	require.Contains(t, strings.ToLower(err.Error()), lacks)
 	if lacks == "key" {
-		require.Contains(t, err.Error(), p.prefix, "the keys are told")
+		require.Contains(t, err.Error(), p.prefix, "the error names the keys")
 	}
 	require.NotContains(t, err.Error()+log, password)
 }

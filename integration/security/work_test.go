@@ -24,7 +24,7 @@ func (p *pair) handOver(ctx context.Context, take func(context.Context) error, g
 	case <-rest.C:
 	case err := <-done:
 		if err == nil {
-			err = errors.New("it got in beside the holder")
+			err = errors.New("it acquired alongside the holder")
 		}
 		return err
 	}
@@ -44,7 +44,7 @@ func (p *pair) lock(ctx context.Context, of func(*holdfast.Client) rlock.Locker)
 	_, err4 := l.TTL(ctx)
 	inner, err := l.TryLock(h.Context())
 	if err = errors.Join(err1, err2, err3, err4, err); err != nil {
-		return errors.Join(step("look, and enter again", err), h.Unlock(ctx))
+		return errors.Join(step("query and re-enter", err), h.Unlock(ctx))
 	}
 	if err := inner.Unlock(ctx); err != nil {
 		return step("unlock once", err)
@@ -98,7 +98,7 @@ func (p *pair) lock(ctx context.Context, of func(*holdfast.Client) rlock.Locker)
 
 // election has one client lead for longer than a lease, followed by the waiting one.
 func (p *pair) election(ctx context.Context) error {
-	over := errors.New("the term is over")
+	over := errors.New("the term has ended")
 	leads := make(chan struct{})
 	run := func(c *holdfast.Client, lead func(context.Context, relection.Term) error) error {
 		if err := c.Election("n").Run(ctx, lead); !errors.Is(err, over) {
@@ -242,7 +242,7 @@ func (p *pair) readers(ctx context.Context) error {
 	_, err2 := l.HoldCount(second.Context())
 	_, err3 := l.TTL(ctx)
 	_, err4 := l.ForceUnlock(ctx)
-	return step("look and force", errors.Join(err1, err2, err3, err4))
+	return step("query and force", errors.Join(err1, err2, err3, err4))
 }
 
 // readAndWrite has readers wait for a writer that downgrades, and a writer wait for readers.
@@ -318,7 +318,7 @@ func (p *pair) semaphore(ctx context.Context) error {
 	_, err3 := s.Drain(ctx)
 	_, err4 := s.Exists(ctx)
 	_, err5 := s.Delete(ctx)
-	return step("look and remove", errors.Join(err1, err2, err3, err4, err5))
+	return step("query and remove", errors.Join(err1, err2, err3, err4, err5))
 }
 
 func (p *pair) expirable(ctx context.Context) error {
@@ -358,7 +358,7 @@ func (p *pair) expirable(ctx context.Context) error {
 	_, err1 = e.LeaseOf(ctx, mine[1])
 	handle, err2 := permits[1].Detach()
 	if err := errors.Join(err1, err2); err != nil {
-		return step("look at a lease", err)
+		return step("query a lease", err)
 	}
 	again, err := other.Resume(ctx, handle)
 	if err != nil {
@@ -371,7 +371,7 @@ func (p *pair) expirable(ctx context.Context) error {
 	err5 := e.SetPermits(ctx, 5)
 	_, err6 := e.Exists(ctx)
 	_, err7 := e.Delete(ctx)
-	return step("look and remove", errors.Join(err1, err2, err3, err4, err5, err6, err7))
+	return step("query and remove", errors.Join(err1, err2, err3, err4, err5, err6, err7))
 }
 
 func (p *pair) latch(ctx context.Context) error {
@@ -404,7 +404,7 @@ func (p *pair) limiter(ctx context.Context) error {
 			}
 		}
 		if err := l.SetRate(ctx, kind, 5, time.Hour); err != nil {
-			return step("set anew", err)
+			return step("set again", err)
 		}
 		err = errors.Join(l.Acquire(ctx, 3), l.Release(ctx, 2), l.UpdateRate(ctx, kind, 4, time.Hour))
 		value := "{" + p.prefix + l.Name() + "}:value"
@@ -418,7 +418,7 @@ func (p *pair) limiter(ctx context.Context) error {
 		_, err4 := l.Expire(ctx, time.Hour)
 		_, err5 := l.Delete(ctx)
 		if err := errors.Join(err, err1, err2, err3, err4, err5); err != nil {
-			return step("give back, look and remove", err)
+			return step("release, query and remove", err)
 		}
 	}
 	l := p.a.RateLimiter("left")
@@ -472,7 +472,7 @@ func (p *pair) inspect(ctx context.Context) error {
 	redistest.Eventually(p.t, prompt, func() bool {
 		n, err := rdb.Exists(ctx, "redisson_lock_queue:{"+p.prefix+"fair}", "{"+p.prefix+"read}:holdfast:writers", "{"+p.prefix+"write}:holdfast:readers").Result()
 		return err == nil && n == 3
-	}, "the waiters stand in line")
+	}, "the waiters are queued")
 
 	seen := 0
 	for info, err := range p.a.Locks(ctx, "*") {

@@ -20,7 +20,7 @@ type fault struct {
 
 func (f fault) String() string {
 	if f.behind > 0 {
-		return fmt.Sprintf("command %d of client %d runs once more, behind its command %d", f.nth, f.client, f.nth+f.behind)
+		return fmt.Sprintf("command %d of client %d is duplicated after its command %d", f.nth, f.client, f.nth+f.behind)
 	}
 	return fmt.Sprintf("as client %d sends its command %d: %s, %v", f.client, f.nth, f.action.what, f.lasts.Round(time.Microsecond))
 }
@@ -41,9 +41,9 @@ func commandFault(what string, fate func(lasts time.Duration) link.Fate) action 
 
 var (
 	lateCommand = commandFault("the command is late", func(d time.Duration) link.Fate { return link.Fate{Late: d} })
-	lateAnswer  = commandFault("the answer is late", func(d time.Duration) link.Fate { return link.Fate{AnswerLate: d} })
+	lateAnswer  = commandFault("the reply is delayed", func(d time.Duration) link.Fate { return link.Fate{AnswerLate: d} })
 	lostCommand = commandFault("the connection ends before the command arrives", func(time.Duration) link.Fate { return link.Fate{Cut: link.Before} })
-	lostAnswer  = commandFault("the connection ends before the answer arrives", func(time.Duration) link.Fate { return link.Fate{Cut: link.After} })
+	lostAnswer  = commandFault("the connection closes before the reply arrives", func(time.Duration) link.Fate { return link.Fate{Cut: link.After} })
 
 	// overtaken delays a command for longer than the renewal interval, so that a renewal on another connection runs
 	// first. It is postponed until the client has a lease to renew and sends a command other than a renewal.
@@ -85,10 +85,10 @@ var (
 		return link.Fate{}
 	}}
 
-	still = action{what: "the client stands still", do: func(w *world, c *client, _ []byte, f fault) link.Fate {
+	still = action{what: "the client is paused", do: func(w *world, c *client, _ []byte, f fault) link.Fate {
 		c.link.Freeze()
 		c.pause(w.record.now())
-		w.during(f.lasts, history.Event{What: "the client stands still", Process: &c.process}, func() {
+		w.during(f.lasts, history.Event{What: "the client is paused", Process: &c.process}, func() {
 			c.link.Speak(0)
 			c.resume()
 		})
@@ -108,7 +108,7 @@ var (
 		return link.Fate{}
 	}}
 
-	emptied = action{what: "the server comes back empty", do: func(w *world, _ *client, _ []byte, f fault) link.Fate {
+	emptied = action{what: "the server restarts empty", do: func(w *world, _ *client, _ []byte, f fault) link.Fate {
 		for _, c := range w.clients {
 			c.link.Refuse(true)
 		}
@@ -117,7 +117,7 @@ var (
 				c.link.Cut(false)
 			}
 		})
-		w.during(min(f.lasts, 10*time.Second), history.Event{What: "the server comes back empty", Loses: true}, func() {
+		w.during(min(f.lasts, 10*time.Second), history.Event{What: "the server restarts empty", Loses: true}, func() {
 			w.server.Run([]string{"FLUSHALL"})
 			w.server.Run([]string{"SCRIPT", "FLUSH"})
 			for _, c := range w.clients {

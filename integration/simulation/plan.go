@@ -88,7 +88,7 @@ func (p plan) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s, %d clients with %d goroutines each, %d steps, lease %v, command timeout %v", p.kind.name, p.clients, p.actors, p.steps, p.lease, p.timeout)
 	if p.far > 0 {
-		fmt.Fprintf(&b, "\n    answers to client 1 take %v longer", p.far)
+		fmt.Fprintf(&b, "\n    replies to client 1 take %v longer", p.far)
 	}
 	for _, f := range p.faults {
 		fmt.Fprintf(&b, "\n    %s", f)

@@ -174,7 +174,7 @@ func (r *record) writeTrace(w io.Writer, moment int64) {
 			all = append(all, line{op.End, func() string { return describeResult(op) }})
 		}
 		if op.Told != 0 {
-			all = append(all, line{op.Told, func() string { return fmt.Sprintf("client %d is told that #%d is lost", op.Process, op.ID) }})
+			all = append(all, line{op.Told, func() string { return fmt.Sprintf("client %d is notified that #%d is lost", op.Process, op.ID) }})
 		}
 	}
 	for _, e := range r.Events {

@@ -58,7 +58,7 @@ func (w *world) available(c *client, name string) error {
 	if l != nil {
 		h, err := l.Lock(ctx)
 		if err != nil {
-			return fmt.Errorf("nobody gets %s any more: %w", name, err)
+			return fmt.Errorf("%s can no longer be acquired: %w", name, err)
 		}
 		return h.Unlock(ctx)
 	}

@@ -24,7 +24,7 @@ var (
 	seedFlag  = flag.Uint64("seed", 0, "run only this history, again and again until it fails, up to 200 times")
 	kindFlag  = flag.String("kind", "", "only histories of this kind: "+strings.Join(kindNames(), ", "))
 	firstFlag = flag.Uint64("first", 1, "the first seed")
-	forFlag   = flag.Duration("for", 5*time.Second, "how long to go on; 0: until told to stop")
+	forFlag   = flag.Duration("for", 5*time.Second, "how long to run; 0: until interrupted")
 	countFlag = flag.Int64("histories", 0, "stop after exactly this many histories; use it with -for 0")
 	enough    = flag.Int64("enough", 5, "end after so many histories with violations")
 )

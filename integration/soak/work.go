@@ -82,7 +82,7 @@ func (w *worker) uniqueName(kind string) string {
 }
 
 // errShort means that no reply arrived within a Wait of a few milliseconds.
-var errShort = errors.New("the wait was too short for an answer")
+var errShort = errors.New("the wait was too short for a reply")
 
 // late lists the errors of calls with a time limit.
 var late = []error{errShort, holdfast.ErrNotAcquired, context.DeadlineExceeded, context.Canceled}

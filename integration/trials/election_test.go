@@ -112,7 +112,7 @@ func (r *race) handleLine(p *process, now *reign, line string) *reign {
 	var token, at int64
 	var end string
 	if n, err := fmt.Sscan(line, &token, &at, &end); n < 2 {
-		r.Errorf("a candidate says %q: %v", line, err)
+		r.Errorf("a candidate printed %q: %v", line, err)
 		return now
 	}
 	r.mu.Lock()

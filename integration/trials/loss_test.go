@@ -152,7 +152,7 @@ func (s *scene) lose(how loss, holder func() redis.UniversalClient, strike func(
 			}
 			t.taken, t.blind = time.Now(), h.Context().Err() == nil
 			if err != nil {
-				tb.Errorf("%s: nobody else gets the lock: %v", how.how, err)
+				tb.Errorf("%s: the next holder cannot acquire the lock: %v", how.how, err)
 				return
 			}
 			err = next.Unlock(ctx)
@@ -342,7 +342,7 @@ func TestLossIsReportedInTime(t *testing.T) {
 			trials := l.lose(t, l, 2)
 			t.Logf("%s: told before the next holder: %v", l.how, notificationLeads(trials))
 			if l.clock && blind(trials) > 0 {
-				t.Errorf("%s: somebody else had the lock before the holder was told", l.how)
+				t.Errorf("%s: somebody else had the lock before the holder was notified", l.how)
 			}
 		})
 	}
@@ -366,7 +366,7 @@ func BenchmarkLoss(b *testing.B) {
 				rows = append(rows, []string{l.how, fmt.Sprint(len(trials)), fmt.Sprint(blind(trials)), millis(s.min()), millis(s.median()), l.bound()})
 				switch {
 				case l.clock && blind(trials) > 0:
-					b.Errorf("%d of %d holders were not told, or wrongly treated, when somebody else had the lock", blind(trials), len(trials))
+					b.Errorf("%d of %d holders were not notified, or wrongly treated, when somebody else had the lock", blind(trials), len(trials))
 				case !l.clock && !l.fixed && -s.min() > lossLease/3+slack:
 					b.Errorf("told %v after the next holder; a renewal comes every %v", -s.min(), lossLease/3)
 				}

@@ -87,7 +87,7 @@ func end(tb testing.TB, processes []*process) {
 	}
 	for _, p := range processes {
 		for p.Lines.Scan() {
-			tb.Error("a process says at its end: ", p.Lines.Text())
+			tb.Error("a process printed on exit: ", p.Lines.Text())
 		}
 		require.NoError(tb, p.Cmd.Wait())
 	}

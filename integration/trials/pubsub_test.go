@@ -45,7 +45,7 @@ func handOffs(tb testing.TB, srv *redistest.Server, names, each int) (all spread
 					defer cancel()
 					h, err := next.Lock(limit)
 					if err != nil {
-						tb.Error("a hand-off that never came: ", err)
+						tb.Error("a handoff that never happened: ", err)
 					}
 					granted <- grant{h, time.Now()}
 				}()

@@ -67,7 +67,7 @@ func reshard(tb testing.TB, slots, each int, open time.Duration) (r resharded) {
 		waiters.Go(func() {
 			h, err := waiter.Lock(name).Lock(ctx)
 			if err != nil {
-				tb.Errorf("a waiter was told: %v", err)
+				tb.Errorf("a waiter failed: %v", err)
 				return
 			}
 			took[i] = time.Since(given[i])

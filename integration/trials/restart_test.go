@@ -53,7 +53,7 @@ func restart(tb testing.TB, srv *redistest.Server, clients []*party, names int, 
 			wg.Go(func() {
 				h, err := c.Lock(name).Lock(waiting)
 				if err != nil {
-					tb.Errorf("a waiter was left behind: %v", err)
+					tb.Errorf("a waiter never acquired: %v", err)
 					return
 				}
 				events <- event{time.Now(), false}
@@ -84,7 +84,7 @@ func restart(tb testing.TB, srv *redistest.Server, clients []*party, names int, 
 	}
 	for _, h := range old {
 		if err := h.Unlock(ctx); err == nil {
-			tb.Error("an old holder gave back what it had lost")
+			tb.Error("an old holder released a lost hold")
 		}
 	}
 	return r

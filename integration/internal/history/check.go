@@ -243,7 +243,7 @@ func (c *check) explain(v *view) {
 	case porcupine.Unknown:
 		c.violated("undecided", v.name, "no order of %d calls was found within %v, nor that there is none", len(v.calls), c.Limit)
 	case porcupine.Illegal:
-		text := fmt.Sprintf("no order of %d calls explains the answers", len(v.calls))
+		text := fmt.Sprintf("no order of %d calls explains the results", len(v.calls))
 		var when int64
 		if a, b, at := v.overlap(); a != nil && v.kind != Expirable && v.kind != Semaphore {
 			when = at
@@ -251,7 +251,7 @@ func (c *check) explain(v *view) {
 		}
 		_, info := porcupine.CheckOperationsVerbose(models[v.kind], v.calls, min(c.Limit, 10*time.Second))
 		if s := stuck(v, info); s != nil {
-			text += fmt.Sprintf("; the longest one has no place for %s from %d to %d", describe(s.Input, s.Output), s.Call, s.Return)
+			text += fmt.Sprintf("; the longest one cannot include %s from %d to %d", describe(s.Input, s.Output), s.Call, s.Return)
 			when = cmp.Or(when, s.Return)
 		}
 		c.violatedAt(when, "order", v.name, "%s", text)

@@ -89,10 +89,10 @@ func TestModelsAcceptValidAndRejectInvalidHistories(t *testing.T) {
 		"rw: two readers": {RW, true, calls{
 			did(1, 2, Read, "a"), did(3, 4, Read, "b"), did(5, 6, ReadEnd, "a"),
 		}},
-		"rw: a writer beside a reader": {RW, false, calls{
+		"rw: a writer alongside a reader": {RW, false, calls{
 			did(1, 2, Read, "a"), did(3, 4, Acquire, "b"), did(5, 6, ReadEnd, "a"),
 		}},
-		"rw: a reader beside a writer": {RW, false, calls{
+		"rw: a reader alongside a writer": {RW, false, calls{
 			did(1, 2, Acquire, "a"), did(3, 4, Read, "b"), did(5, 6, Release, "a"),
 		}},
 		"rw: a reader becomes the writer": {RW, false, calls{
@@ -101,7 +101,7 @@ func TestModelsAcceptValidAndRejectInvalidHistories(t *testing.T) {
 		"rw: the writer reads, and stays": {RW, true, calls{
 			did(1, 2, Acquire, "a"), did(3, 4, Read, "a"), did(5, 6, Release, "a"), did(7, 8, Read, "b"),
 		}},
-		"rw: a writer gets in beside one who stayed to read": {RW, false, calls{
+		"rw: a writer acquires alongside one that downgraded": {RW, false, calls{
 			did(1, 2, Acquire, "a"), did(3, 4, Read, "a"), did(5, 6, Release, "a"), did(7, 8, Acquire, "b"),
 		}},
 		"rw: an open reader was undone": {RW, true, calls{
@@ -111,7 +111,7 @@ func TestModelsAcceptValidAndRejectInvalidHistories(t *testing.T) {
 		"semaphore: all permits": {Semaphore, true, calls{
 			did(1, 2, Set, "", n(2)), did(3, 4, Acquire, "", n(2)), did(5, 6, Available, ""),
 		}},
-		"semaphore: set by a call without an answer": {Semaphore, true, calls{
+		"semaphore: set by a call without a reply": {Semaphore, true, calls{
 			did(1, 2, Set, "", n(2), maybe), did(3, 4, Acquire, "", n(2)),
 		}},
 		"semaphore: before it was set": {Semaphore, false, calls{
@@ -132,7 +132,7 @@ func TestModelsAcceptValidAndRejectInvalidHistories(t *testing.T) {
 		"semaphore: an open call took a permit, and gave it back": {Semaphore, true, calls{
 			did(1, 2, Set, "", n(1)), did(3, 4, Acquire, "", n(1), maybe), did(5, 6, Available, ""), did(7, 8, Available, "", value(1)),
 		}},
-		"semaphore: an open call gave back what it never took": {Semaphore, false, calls{
+		"semaphore: an open call released what it never acquired": {Semaphore, false, calls{
 			did(1, 2, Set, "", n(1)), did(3, 4, Acquire, "", n(1), maybe), did(5, 6, Available, "", value(2)),
 		}},
 

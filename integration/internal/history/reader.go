@@ -110,7 +110,7 @@ func (h *History) add(l line, ops map[key]int, events map[int64]int) error {
 	case l.Over != nil:
 		i, ok := events[l.Over.ID]
 		if !ok {
-			return fmt.Errorf("event %d is over and never began", l.Over.ID)
+			return fmt.Errorf("event %d ended but never began", l.Over.ID)
 		}
 		h.Events[i].End = l.Over.End
 	case l.Report != nil:

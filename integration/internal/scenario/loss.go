@@ -62,7 +62,7 @@ func (p Place) Evicted(t *testing.T) {
 			select {
 			case <-h.ctx.Done():
 			case <-time.After(prompt):
-				t.Errorf("the holder of %s wasn't told", h.kind)
+				t.Errorf("the holder of %s wasn't notified", h.kind)
 			}
 		})
 	}

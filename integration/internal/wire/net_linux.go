@@ -121,7 +121,7 @@ func (n *Net) awaitServer() error {
 		case <-n.exited:
 			return errors.New("wire: the server exited")
 		case <-ctx.Done():
-			return fmt.Errorf("wire: the server doesn't answer: %w", err)
+			return fmt.Errorf("wire: the server doesn't reply: %w", err)
 		}
 	}
 }

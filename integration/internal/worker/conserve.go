@@ -47,7 +47,7 @@ func Conserve(ctx context.Context, c Config, h *history.History, w *history.Writ
 			}
 			if err != nil {
 				w.End(id, history.Result{Outcome: history.Unknown, Error: err.Error()})
-				return fmt.Errorf("worker: look at %s: %w", op.Name, err)
+				return fmt.Errorf("worker: scan %s: %w", op.Name, err)
 			}
 			if op.Kind == history.Semaphore || n == Permits || time.Now().After(until) {
 				w.End(id, history.Result{Outcome: history.Done, Value: n})

@@ -33,7 +33,7 @@ func (p *process) awaitIdle() error {
 		case err == nil:
 			last = fmt.Errorf("worker: left %v after the last call, before Shutdown: %s", bound, strings.Join(left, "; "))
 		case ctx.Err() == nil || last == nil:
-			last = fmt.Errorf("worker: look at what is left before Shutdown: %w", err)
+			last = fmt.Errorf("worker: check for leftovers before Shutdown: %w", err)
 		}
 		select {
 		case <-ctx.Done():
