@@ -146,7 +146,7 @@ func judge(tries []try, ticks int) (j jobs) {
 	}
 	for i, n := range runs {
 		switch {
-		case twice[i]: // told above
+		case twice[i]: // reported above
 		case n == 1:
 			j.once++
 		case n == 0 && answers[i] == 0:

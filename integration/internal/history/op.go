@@ -35,7 +35,7 @@ const (
 	Set       Call = "set"        // permits, count, rate
 	CountDown Call = "count down" //
 	Await     Call = "await"      //
-	IsLocked  Call = "is locked"  // answers 0 or 1
+	IsLocked  Call = "is locked"  // returns 0 or 1
 	HoldCount Call = "hold count" // the owner's count, as far as it knows
 	ReadCount Call = "read count" // likewise, of read holds
 	Available Call = "available"  // permits, a latch's count
