@@ -43,7 +43,7 @@ func left(b testing.TB, rdb *redis.Client) (n int) {
 func ours() (n int) {
 	buf := make([]byte, 16<<20)
 	for stack := range strings.SplitSeq(string(buf[:runtime.Stack(buf, true)]), "\n\n") {
-		if strings.Contains(stack, "holdfast/internal/task.") || strings.Contains(stack, "holdfast/internal/hold.") {
+		if strings.Contains(stack, "holdfast/internal/task.") || strings.Contains(stack, "holdfast/internal/core.") {
 			n++
 		}
 	}

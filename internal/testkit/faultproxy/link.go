@@ -15,19 +15,19 @@ const (
 	dialTimeout = 10 * time.Second
 )
 
-// request is what waits to be forwarded to the server.
+// request is a request that waits to be forwarded to the server.
 type request struct {
 	raw   []byte
-	cmd   []string // empty: the server doesn't answer it
+	cmd   []string // if empty, the server sends no reply
 	fault *Fault
 }
 
-// reply is what waits to be delivered to the client.
+// reply is a reply that waits to be delivered to the client.
 type reply struct {
 	raw   []byte
-	due   time.Time       // not before; zero: at once
-	until <-chan struct{} // not before it is closed; nil: at once
-	close bool            // in place of a reply: close the connection
+	due   time.Time       // earliest delivery; zero means immediately
+	until <-chan struct{} // if not nil, deliver only after it is closed
+	close bool            // close the connection instead of replying
 }
 
 // link is one client connection and the server connection that belongs to it.
@@ -35,20 +35,20 @@ type link struct {
 	p      *Proxy
 	client net.Conn
 
-	ctx    context.Context // ended by kill
+	ctx    context.Context // canceled by kill
 	cancel context.CancelFunc
 
-	clientGone  chan struct{} // closed by readRequests: the client sends nothing any more
-	backendGone chan struct{} // closed by readReplies: the server answers nothing any more
+	clientGone  chan struct{} // closed by readRequests when the client stops sending
+	backendGone chan struct{} // closed by readReplies when the server stops sending
 	requests    *queue[request]
 	replies     *queue[reply]
 	held        atomic.Int64 // requests under HoldRequest that are not delivered yet
 
-	// mu also makes one step of taking a record from the matcher and queueing
-	// what comes of it, so that a marker can't overtake a reply.
+	// mu also makes it atomic to take a record from the matcher and queue its reply, so that a marker can't
+	// overtake a reply.
 	mu      sync.Mutex
 	m       matcher
-	silent  bool     // a reply is missing: the client gets no further one
+	silent  bool     // a reply was lost, so the client gets no more
 	backend net.Conn // nil until dialed
 }
 
@@ -65,7 +65,7 @@ func newLink(p *Proxy, client net.Conn) *link {
 	return l
 }
 
-// run serves the link until both sides are done with it, or kill.
+// run serves the link until both sides have closed it or kill is called.
 func (l *link) run() {
 	defer l.kill()
 	var wg sync.WaitGroup
@@ -81,8 +81,8 @@ func (l *link) run() {
 	l.writeBackend(backend)
 }
 
-// dial connects to the server, after the end of a black hole. A client that left
-// during it has sent nothing: its connection would not have come about.
+// dial connects to the server once there is no black hole. If the client disconnected during the black hole,
+// nothing is forwarded, because a real connection would never have been established.
 func (l *link) dial() (net.Conn, error) {
 	waited, ok := l.p.hole.pass(l.ctx.Done())
 	if !ok {
@@ -106,8 +106,7 @@ func (l *link) dial() (net.Conn, error) {
 	return backend, nil
 }
 
-// kill ends the link at once: its sockets are closed under their readers and
-// writers, and whoever waits is let go.
+// kill closes both sockets immediately and unblocks the link's goroutines.
 func (l *link) kill() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -118,8 +117,8 @@ func (l *link) kill() {
 	}
 }
 
-// cut closes the connection on both sides, except that a held request still gets
-// to the server. When it returns, the client's side is closed.
+// cut closes both sides of the connection, except that a held request still reaches the server. The client's side
+// is closed when cut returns.
 func (l *link) cut() {
 	l.client.Close()
 	if l.held.Load() == 0 {
@@ -128,7 +127,7 @@ func (l *link) cut() {
 	<-l.clientGone
 }
 
-// readRequests takes what the client sends and decides which fault it meets.
+// readRequests reads the client's requests and selects the fault for each.
 func (l *link) readRequests() {
 	defer close(l.clientGone)
 	defer l.p.open.Add(-1)
@@ -151,8 +150,8 @@ func (l *link) readRequests() {
 	}
 }
 
-// writeBackend forwards requests, in order. When there are no more, the server
-// learns that the client has left, and answers with its own end.
+// writeBackend forwards requests in order. After the last one it closes the write side, which makes the server
+// close the connection.
 func (l *link) writeBackend(backend net.Conn) {
 	defer l.requests.drop()
 	out := bufio.NewWriterSize(backend, bufferSize)
@@ -175,11 +174,10 @@ func (l *link) writeBackend(backend net.Conn) {
 	}
 }
 
-// forward writes one request and makes the faults that concern requests. It
-// reports whether to go on.
+// forward writes one request and injects the request faults. It reports whether to continue.
 func (l *link) forward(rq request, out *bufio.Writer) bool {
 	switch k := rq.fault.kindOf(); k {
-	case dropRequest, answerRequest:
+	case dropRequest, rejectRequest:
 		rq.fault.hit()
 		l.mark(rq)
 		return true
@@ -189,8 +187,7 @@ func (l *link) forward(rq request, out *bufio.Writer) bool {
 		}
 		rq.fault.hit()
 		l.mark(rq)
-		// The server's side stays until the client's is closed: the server might
-		// drop replies that are still to come.
+		// Keep the server's side open until the client's is closed, or the server might drop pending replies.
 		wait(l.clientGone, l.backendGone)
 		l.kill()
 		return false
@@ -215,29 +212,28 @@ func (l *link) forward(rq request, out *bufio.Writer) bool {
 	if _, err := out.Write(rq.raw); err != nil {
 		return false
 	}
-	// What was held is on its way before it stops to count as held: see cut.
+	// Flush a held request before it stops counting as held; see cut.
 	return rq.fault.kindOf() != holdRequest || out.Flush() == nil
 }
 
-// mark notes a request that is not forwarded, in its place among the others.
+// mark queues a marker in place of a request that is not forwarded.
 func (l *link) mark(rq request) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	r := newRecord(rq.cmd, rq.fault)
 	r.marker = true
 	l.m.push(r)
-	l.settle()
+	l.applyMarkersLocked()
 }
 
-// settle carries out the markers that have come to the head of the line. The
-// caller holds mu.
-func (l *link) settle() {
+// applyMarkersLocked applies the markers that have reached the head of the queue.
+func (l *link) applyMarkersLocked() {
 	for r := l.m.head(); r != nil && r.marker; r = l.m.head() {
 		l.m.pop()
 		switch r.fault.kindOf() {
 		case closeBeforeForward:
 			l.replies.push(reply{close: true})
-		case answerRequest:
+		case rejectRequest:
 			if !l.silent {
 				l.replies.push(reply{raw: errorReply(r.fault.rule.Do.text), due: l.p.arrival()})
 			}
@@ -249,14 +245,14 @@ func (l *link) settle() {
 
 func errorReply(text string) []byte { return []byte("-" + text + "\r\n") }
 
-// missing notes that the client will not get the reply to r.
+// missing records that the client will not get the reply to r.
 func (l *link) missing(r *record) {
 	if !r.subscribes() && !l.m.subscribed() {
 		l.silent = true
 	}
 }
 
-// readReplies takes what the server sends and matches it.
+// readReplies reads the server's replies and matches them to requests.
 func (l *link) readReplies(backend net.Conn) {
 	defer close(l.backendGone)
 	defer l.replies.end()
@@ -267,15 +263,15 @@ func (l *link) readReplies(backend net.Conn) {
 			l.broken("reply", err)
 			return
 		}
-		l.answer(v)
+		l.queueReply(v)
 	}
 }
 
-// answer queues a reply for the client, with the fault it meets.
-func (l *link) answer(v value) {
+// queueReply queues a reply for the client and applies its fault.
+func (l *link) queueReply(v value) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	defer l.settle()
+	defer l.applyMarkersLocked()
 	out := reply{raw: v.raw, due: l.p.arrival()}
 	r := l.m.reply(v)
 	if r == nil {
@@ -310,8 +306,7 @@ func (l *link) answer(v value) {
 	}
 }
 
-// writeClient delivers replies, in order and when they are due, and then closes
-// the client's connection.
+// writeClient delivers replies in order, each when it is due, and then closes the client's connection.
 func (l *link) writeClient() {
 	defer l.replies.drop()
 	defer l.client.Close()
@@ -330,10 +325,10 @@ func (l *link) writeClient() {
 			return
 		}
 	}
-	l.p.hole.pass(l.ctx.Done()) // the end doesn't get through a black hole either
+	l.p.hole.pass(l.ctx.Done()) // a black hole also delays the close
 }
 
-// deliver writes one reply when it is due and reports whether to go on.
+// deliver writes one reply when it is due and reports whether to continue.
 func (l *link) deliver(r reply, out *bufio.Writer) bool {
 	stop := l.ctx.Done()
 	if r.until != nil {
@@ -357,7 +352,7 @@ func (l *link) deliver(r reply, out *bufio.Writer) bool {
 	return err == nil
 }
 
-// broken ends the link after an error of a reader that is not a connection's end.
+// broken ends the link after a read error other than a closed connection.
 func (l *link) broken(what string, err error) {
 	if errors.Is(err, errProtocol) {
 		l.p.report("%s on link to %s: %v", what, l.p.backend, err)
@@ -365,7 +360,7 @@ func (l *link) broken(what string, err error) {
 	}
 }
 
-// wait returns true when until is closed, false when stop is closed before.
+// wait returns true when until is closed, or false if stop is closed first.
 func wait(until, stop <-chan struct{}) bool {
 	select {
 	case <-until:
@@ -384,7 +379,7 @@ func isClosed(ch <-chan struct{}) bool {
 	}
 }
 
-// sleep returns true after d, false when stop is closed before.
+// sleep returns true after d, or false if stop is closed first.
 func sleep(d time.Duration, stop <-chan struct{}) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()

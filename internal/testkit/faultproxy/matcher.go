@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// subscribing are the commands that are answered per channel. The word is also
-// the first element of each confirmation.
+// subscribing lists the commands that get one confirmation per channel. The command name is also the first element
+// of each confirmation.
 var subscribing = map[string]struct {
 	set  string // which kind of subscription it changes
 	adds bool
@@ -19,9 +19,8 @@ var subscribing = map[string]struct {
 	"sunsubscribe": {"shard", false},
 }
 
-// record is a request that was forwarded and not yet answered in full, or a
-// marker for one that was not forwarded: a marker takes effect when all requests
-// before it are answered.
+// record is a forwarded request that still awaits replies, or a marker for a request that was not forwarded. A
+// marker takes effect once all earlier requests have their replies.
 type record struct {
 	name   string // lower case
 	cmd    []string
@@ -29,8 +28,8 @@ type record struct {
 	marker bool
 	hit    bool // the fault was counted
 
-	begun bool // some confirmations of a subscribing command have come
-	left  int  // how many are still to come
+	begun     bool // some confirmations of a subscribing command have arrived
+	remaining int  // confirmations still expected
 }
 
 func newRecord(cmd []string, fault *Fault) *record {
@@ -42,20 +41,16 @@ func (r *record) subscribes() bool {
 	return ok
 }
 
-// matcher finds the request that a reply belongs to: replies come in the order of
-// requests, one each. Pub/sub is the exception:
+// matcher finds the request that a reply belongs to. Each request gets one reply, in order, except in pub/sub:
 //
-//   - RESP3: messages and other news are push values and answer nothing. A
-//     subscribing command is answered by one push per channel, in its place in the
-//     order, or by one ordinary error. Every other value is an ordinary reply.
-//   - RESP2: the same content comes in plain arrays. Messages are told apart by
-//     their first word, while the connection has subscriptions: the server answers
-//     hardly anything else in that state. Confirmations are told apart by their
-//     first word, when such a command is next in line.
+//   - In RESP3, messages and other notifications are push values that belong to no request. A subscribing command
+//     gets one push per channel, in order, or one ordinary error. Every other value is an ordinary reply.
+//   - In RESP2, the same content arrives as plain arrays. Messages are recognized by their first word while the
+//     connection has subscriptions, when the server accepts few other commands. Confirmations are recognized by
+//     their first word when a subscribing command is next in the queue.
 //
-// UNSUBSCRIBE without channels is answered once for each subscription there is,
-// so the matcher keeps account of them. Inside MULTI a subscribing command gets
-// the ordinary QUEUED, and its confirmations are nested in the answer to EXEC.
+// UNSUBSCRIBE without channels gets one confirmation per subscription, so the matcher tracks subscriptions. Inside
+// MULTI a subscribing command gets the usual QUEUED, and its confirmations are nested in the reply to EXEC.
 type matcher struct {
 	waiting []*record
 	resp3   bool
@@ -88,12 +83,12 @@ func (m *matcher) subscribed() bool {
 	return false
 }
 
-// reply returns the request that v answers, or nil if v was not asked for.
-// Requests that are answered in full have left the line of waiting ones.
+// reply returns the request that v belongs to, or nil if v is unsolicited. It removes a request from the queue once
+// all its replies have arrived.
 func (m *matcher) reply(v value) *record {
 	isPush := v.kind() == '>'
 	if isPush || v.kind() == '*' && !m.resp3 {
-		// Both exist in RESP2 only where subscriptions do, or are about to.
+		// In RESP2, messages and confirmations occur only with current or pending subscriptions.
 		if isPush || m.subscribed() || m.head() != nil && m.head().subscribes() {
 			if r, ok := m.pubsub(v, isPush); ok {
 				return r
@@ -101,7 +96,7 @@ func (m *matcher) reply(v value) *record {
 		}
 	}
 
-	// A subscribing command that was confirmed is over once anything else is answered.
+	// Any other reply completes a subscribing command that has had a confirmation.
 	for r := m.head(); r != nil && r.begun; r = m.head() {
 		m.pop()
 	}
@@ -113,8 +108,7 @@ func (m *matcher) reply(v value) *record {
 	return r
 }
 
-// pubsub handles what may be a message or a confirmation, and reports whether it
-// was one.
+// pubsub reports whether v is a message or a confirmation, and if so handles it.
 func (m *matcher) pubsub(v value, isPush bool) (*record, bool) {
 	words := v.words(2)
 	if len(words) == 0 {
@@ -133,7 +127,7 @@ func (m *matcher) pubsub(v value, isPush bool) (*record, bool) {
 	}
 	r := m.head()
 	if r == nil || r.marker || r.name != word || len(r.cmd) > 1 && !slices.Contains(r.cmd[1:], name) {
-		// Not asked for: the server ends shard subscriptions when a slot moves.
+		// Unsolicited: the server ends shard subscriptions when a slot migrates.
 		if isPush || m.subscribed() {
 			m.note(change.set, name, change.adds)
 			return nil, true
@@ -142,20 +136,20 @@ func (m *matcher) pubsub(v value, isPush bool) (*record, bool) {
 	}
 	if !r.begun {
 		r.begun = true
-		r.left = len(r.cmd) - 1
-		if r.left == 0 {
-			r.left = max(1, len(m.subs[change.set]))
+		r.remaining = len(r.cmd) - 1
+		if r.remaining == 0 {
+			r.remaining = max(1, len(m.subs[change.set]))
 		}
 	}
 	m.note(change.set, name, change.adds)
-	r.left--
-	if r.left == 0 {
+	r.remaining--
+	if r.remaining == 0 {
 		m.pop()
 	}
 	return r, true
 }
 
-// note keeps account of subscriptions.
+// note tracks subscriptions.
 func (m *matcher) note(set, name string, adds bool) {
 	if !adds {
 		delete(m.subs[set], name)
@@ -170,7 +164,7 @@ func (m *matcher) note(set, name string, adds bool) {
 	m.subs[set][name] = true
 }
 
-// follow keeps up with commands that change how the connection speaks.
+// follow tracks commands that change the connection's protocol state.
 func (m *matcher) follow(r *record, v value) {
 	if v.kind() == '-' || v.kind() == '!' {
 		return

@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// Proxy forwards connections on 127.0.0.1 to one server. All methods may be
-// called from any goroutine and at any time; a change concerns what comes after it.
+// Proxy forwards connections on 127.0.0.1 to one server. Its methods are safe for concurrent use. A change affects
+// only later traffic.
 type Proxy struct {
 	backend  string
 	listener net.Listener
@@ -32,8 +32,8 @@ type Proxy struct {
 	links  map[*link]bool
 }
 
-// New starts a proxy for the server at backend, host:port. The end of the test
-// closes it. Bytes that it can't read as RESP fail the test.
+// New starts a proxy for the server at backend (host:port). It is closed when the test ends. Invalid RESP fails the
+// test.
 func New(tb testing.TB, backend string) *Proxy {
 	tb.Helper()
 	p, err := newProxy(backend, func(format string, args ...any) { tb.Errorf("faultproxy: "+format, args...) })
@@ -44,8 +44,8 @@ func New(tb testing.TB, backend string) *Proxy {
 	return p
 }
 
-// NewFor is New without a test, for a proxy that several tests share: the caller
-// closes it, and unreadable bytes are reported on standard error.
+// NewFor is like New for a proxy that several tests share. The caller must close it. Invalid RESP is reported on
+// standard error.
 func NewFor(backend string) (*Proxy, error) {
 	return newProxy(backend, func(format string, args ...any) {
 		fmt.Fprintf(os.Stderr, "faultproxy: "+format+"\n", args...)
@@ -65,8 +65,8 @@ func newProxy(backend string, report func(string, ...any)) (*Proxy, error) {
 // Addr is the host:port for clients to connect to.
 func (p *Proxy) Addr() string { return p.listener.Addr().String() }
 
-// Close closes the listener and all connections, forgets what is held, and returns
-// when the last goroutine is gone. A second call does nothing.
+// Close closes the listener and all connections, discards held requests and replies, and waits for all goroutines
+// to exit. A second call does nothing.
 func (p *Proxy) Close() {
 	p.mu.Lock()
 	p.closed = true
@@ -123,34 +123,30 @@ func (p *Proxy) current() []*link {
 	return links
 }
 
-// Conns is the number of connections that clients have open.
+// Conns returns the number of open client connections.
 func (p *Proxy) Conns() int { return int(p.open.Load()) }
 
-// Add puts a rule in force, behind those that are. The first rule that applies to
-// a request decides about it, once, when the proxy reads the request.
+// Add appends a rule. When the proxy reads a request, it applies the first rule that matches.
 func (p *Proxy) Add(r Rule) *Fault { return p.rules.add(r) }
 
-// Blackhole stops all forwarding, in both directions, without closing anything,
-// or lets it go on. What arrives meanwhile is kept and forwarded afterwards, also
-// for a client that has left by then. A new connection is accepted and gets no
-// answer; if its client leaves before the end, the server never hears of it.
+// Blackhole suspends or resumes forwarding in both directions, without closing connections. Data that arrives in
+// the meantime is forwarded afterwards, even if its client has disconnected. A new connection is accepted but gets
+// no reply; if its client disconnects before forwarding resumes, the server never sees it.
 func (p *Proxy) Blackhole(on bool) { p.hole.set(on) }
 
-// Refuse closes new connections at once, or serves them again. Those that exist
-// are not touched.
+// Refuse sets whether new connections are closed immediately. Existing connections are not affected.
 func (p *Proxy) Refuse(on bool) { p.refuse.Store(on) }
 
-// Cut closes all connections that exist now; new ones are served. Requests under
-// HoldRequest are kept, and delivered to the server when they are let go.
+// Cut closes all current connections; new ones are still accepted. Requests held by HoldRequest are kept, and reach
+// the server when they are released.
 func (p *Proxy) Cut() {
 	for _, l := range p.current() {
 		l.cut()
 	}
 }
 
-// SetLatency delivers each reply, and each message, a random time between low and
-// high after it came. It is a latency: pipelined replies wait side by side, not one
-// after the other, and their order is kept. Zero values end it.
+// SetLatency delays each reply and message by a random duration between low and high. The delays of pipelined
+// replies overlap rather than add up, and order is preserved. Zero values turn it off.
 func (p *Proxy) SetLatency(low, high time.Duration) {
 	if low <= 0 && high <= 0 {
 		p.latency.Store(nil)
@@ -159,7 +155,7 @@ func (p *Proxy) SetLatency(low, high time.Duration) {
 	p.latency.Store(&[2]time.Duration{low, high})
 }
 
-// arrival is when a reply that came now is due at the client; zero: at once.
+// arrival returns when a reply received now is due at the client. Zero means immediately.
 func (p *Proxy) arrival() time.Time {
 	lat := p.latency.Load()
 	if lat == nil {
@@ -172,7 +168,7 @@ func (p *Proxy) arrival() time.Time {
 	return time.Now().Add(d)
 }
 
-// hole is the switch of Blackhole.
+// hole is the state of Blackhole.
 type hole struct {
 	lifted atomic.Pointer[chan struct{}] // nil: off
 	mu     sync.Mutex                    // one set at a time
@@ -191,8 +187,7 @@ func (h *hole) set(on bool) {
 	}
 }
 
-// pass returns when there is no black hole, and whether it had to wait for that.
-// It returns false when stop is closed before.
+// pass blocks while the black hole is on, and reports whether it had to wait. ok is false if stop is closed first.
 func (h *hole) pass(stop <-chan struct{}) (waited, ok bool) {
 	for lifted := h.lifted.Load(); lifted != nil; lifted = h.lifted.Load() {
 		waited = true

@@ -2,8 +2,7 @@ package faultproxy
 
 import "sync"
 
-// queue is an unbounded queue with one reader, which can wait for a message and
-// for other events at once.
+// queue is an unbounded queue with one reader, which can wait for items and for cancellation together.
 type queue[T any] struct {
 	wake chan struct{} // one slot: something changed
 
@@ -26,7 +25,7 @@ func (q *queue[T]) push(v T) {
 	q.signal()
 }
 
-// end says that nothing more comes. What is queued can still be taken.
+// end closes the queue for writing. Queued items can still be taken.
 func (q *queue[T]) end() {
 	q.mu.Lock()
 	q.ended = true
@@ -34,15 +33,15 @@ func (q *queue[T]) end() {
 	q.signal()
 }
 
-// drop is the reader's end: it takes nothing any more.
+// drop closes the queue from the reader's side.
 func (q *queue[T]) drop() {
 	q.mu.Lock()
 	q.ended, q.items = true, nil
 	q.mu.Unlock()
 }
 
-// take waits for items and returns all there are. It returns false when the queue
-// has ended and is empty, or when stop is closed.
+// take blocks until there are items and returns all of them. It returns false if the queue has ended and is empty,
+// or if stop is closed.
 func (q *queue[T]) take(stop <-chan struct{}) ([]T, bool) {
 	for {
 		q.mu.Lock()
@@ -66,6 +65,6 @@ func (q *queue[T]) take(stop <-chan struct{}) ([]T, bool) {
 func (q *queue[T]) signal() {
 	select {
 	case q.wake <- struct{}{}:
-	default: // a signal is waiting already
+	default: // a signal is already pending
 	}
 }

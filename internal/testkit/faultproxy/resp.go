@@ -16,13 +16,13 @@ const (
 	growStep = 64 << 10
 )
 
-// errProtocol marks bytes that are not the RESP this package reads.
+// errProtocol marks input that is not supported RESP.
 var errProtocol = errors.New("faultproxy: protocol error")
 
 // value is one complete RESP value as it came over the wire.
 type value struct {
 	raw  []byte
-	body int // where the value begins in raw, behind its attributes
+	body int // offset of the value in raw, after its attributes
 }
 
 // kind is the value's type byte.
@@ -47,7 +47,7 @@ func readValue(r *bufio.Reader) (value, error) {
 	}
 }
 
-// midway turns the end of input inside a value into an unexpected one.
+// midway converts io.EOF inside a value to io.ErrUnexpectedEOF.
 func midway(err error, inside bool) error {
 	if inside && errors.Is(err, io.EOF) {
 		return io.ErrUnexpectedEOF
@@ -55,8 +55,8 @@ func midway(err error, inside bool) error {
 	return err
 }
 
-// appendValue appends the bytes of the next value, with all that is nested in it,
-// to dst. Attributes count as a value of their own here.
+// appendValue appends the bytes of the next value, including nested values, to dst. An attribute counts as a
+// separate value here.
 func appendValue(dst []byte, r *bufio.Reader, depth int) ([]byte, error) {
 	if depth > maxDepth {
 		return dst, fmt.Errorf("%w: nested deeper than %d", errProtocol, maxDepth)
@@ -94,7 +94,7 @@ func appendValue(dst []byte, r *bufio.Reader, depth int) ([]byte, error) {
 		if err != nil {
 			return dst, err
 		}
-		if attribute[0] != '|' { // those are in addition to the elements
+		if attribute[0] != '|' { // attributes don't count as elements
 			i++
 		}
 		if dst, err = appendValue(dst, r, depth+1); err != nil {
@@ -104,8 +104,7 @@ func appendValue(dst []byte, r *bufio.Reader, depth int) ([]byte, error) {
 	return dst, nil
 }
 
-// readRequest reads one request and returns it raw and as words. No words means
-// an empty array, which the server doesn't answer.
+// readRequest reads one request and returns it raw and as words. An empty array has no words and gets no reply.
 func readRequest(r *bufio.Reader) (raw []byte, cmd []string, err error) {
 	if raw, err = appendLine(nil, r); err != nil {
 		return nil, nil, err
@@ -166,8 +165,7 @@ func appendLine(dst []byte, r *bufio.Reader) ([]byte, error) {
 	return dst, nil
 }
 
-// appendBulk appends n bytes and their CRLF. It grows dst with what arrives: a
-// length is only a claim.
+// appendBulk appends n bytes and their CRLF. It grows dst as data arrives instead of trusting n.
 func appendBulk(dst []byte, r *bufio.Reader, n int) ([]byte, error) {
 	for left := n + 2; left > 0; {
 		step := min(left, growStep)
@@ -184,7 +182,7 @@ func appendBulk(dst []byte, r *bufio.Reader, n int) ([]byte, error) {
 	return dst, nil
 }
 
-// length reads the number behind a type byte; -1 is a null.
+// length parses the number after a type byte; -1 means null.
 func length(line []byte) (int, error) {
 	n, err := strconv.Atoi(string(line[1:]))
 	if err != nil || n < -1 || n > maxBulk {
@@ -193,8 +191,8 @@ func length(line []byte) (int, error) {
 	return n, nil
 }
 
-// words returns the first limit elements of an aggregate as text: what bulk,
-// simple and number values say. Anything else ends the list; a null is "".
+// words returns up to limit elements of an aggregate as text. It stops at the first element that is not a bulk
+// string, a simple string or a number. A null is "".
 func (v value) words(limit int) []string {
 	r := bufio.NewReaderSize(bytes.NewReader(v.raw[v.body:]), 128)
 	head, err := appendLine(nil, r)

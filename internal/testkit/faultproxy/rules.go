@@ -9,9 +9,8 @@ import (
 	"time"
 )
 
-// Match says whether a rule applies to a request; cmd is its words as they were
-// sent. Calls for one proxy come one at a time, so a Match may keep state; it must
-// not call the proxy's methods and must not wait.
+// Match reports whether a rule applies to a request; cmd holds its words as sent. One proxy never calls a Match
+// concurrently, so it may keep state. It must not block or call the proxy's methods.
 type Match func(cmd []string) bool
 
 // Cmd matches requests by command name, in any case.
@@ -33,8 +32,8 @@ func Prob(p float64, seed uint64) Match {
 	}
 }
 
-// All matches what every one of ms matches. A later one is asked only when those
-// before it said yes: put Prob last to give it the commands that matter.
+// All matches a request if every one of ms does. It stops at the first mismatch, so put Prob last to apply it only
+// to the relevant commands.
 func All(ms ...Match) Match {
 	return func(cmd []string) bool {
 		for _, m := range ms {
@@ -62,13 +61,13 @@ const (
 	delayReply
 	holdReply
 	holdRequest
-	answerRequest
+	rejectRequest
 	replaceReply
 )
 
 // onRequest reports whether the fault happens before the request is forwarded.
 func (k kind) onRequest() bool {
-	return k == dropRequest || k == closeBeforeForward || k == holdRequest || k == answerRequest
+	return k == dropRequest || k == closeBeforeForward || k == holdRequest || k == rejectRequest
 }
 
 // Action is what a rule does to a request or its reply.
@@ -81,52 +80,48 @@ type Action struct {
 
 // The actions without a parameter.
 var (
-	// Pass does nothing, but counts and keeps the rules behind it away. It is the
-	// zero Action.
+	// Pass only counts the request and hides it from later rules. It is the zero Action.
 	Pass = Action{kind: pass}
-	// DropReply forwards the request and swallows its reply. The connection stays
-	// open and silent, see the package comment. Of a SUBSCRIBE and its kin all
-	// confirmations are swallowed, and nothing else.
+	// DropReply forwards the request and discards its reply. The connection stays open but delivers no more
+	// replies; see the package comment. For SUBSCRIBE and related commands, only the confirmations are discarded.
 	DropReply = Action{kind: dropReply}
-	// DropRequest swallows the request: the server never sees it. The connection
-	// stays open and silent, see the package comment.
+	// DropRequest discards the request, so the server never sees it. The connection stays open but delivers no more
+	// replies; see the package comment.
 	DropRequest = Action{kind: dropRequest}
-	// CloseAfterForward closes the client's connection in place of the reply: the
-	// server has carried out the request. Earlier replies are delivered.
+	// CloseAfterForward lets the server run the request, then closes the client's connection instead of replying.
+	// Earlier replies are delivered.
 	CloseAfterForward = Action{kind: closeAfterForward}
-	// CloseBeforeForward closes the client's connection in place of forwarding the
-	// request and any later one. Replies to earlier requests are delivered first.
+	// CloseBeforeForward closes the client's connection instead of forwarding this and later requests. Replies to
+	// earlier requests are delivered first.
 	CloseBeforeForward = Action{kind: closeBeforeForward}
 )
 
-// Delay delivers the reply later by d, and so what follows it on the connection.
+// Delay delays the reply, and later ones on the connection, by d.
 func Delay(d time.Duration) Action { return Action{kind: delayReply, delay: d} }
 
-// HoldReply keeps the reply, and what follows it on the connection, until ch is closed.
+// HoldReply withholds the reply, and later ones on the connection, until ch is closed.
 func HoldReply(ch <-chan struct{}) Action { return Action{kind: holdReply, until: ch} }
 
-// HoldRequest keeps the request, and what follows it on the connection, until ch
-// is closed. It is delivered then even if the client has closed the connection
-// meanwhile or Cut has: a copy that arrives late. Only the proxy's Close, or the
-// end of the server's connection, makes it vanish.
+// HoldRequest withholds the request, and later ones on the connection, until ch is closed. It is then delivered
+// even if the client or Cut has closed the connection, which simulates a delayed duplicate. It is discarded only if
+// the proxy or the server's connection is closed.
 func HoldRequest(ch <-chan struct{}) Action { return Action{kind: holdRequest, until: ch} }
 
-// Refusal answers with an error reply of that text ("LOADING Redis is loading …") in
-// the server's place, which never sees the request.
-func Refusal(text string) Action { return Action{kind: answerRequest, text: text} }
+// Refusal replies with the given error, such as "LOADING Redis is loading …", without forwarding the request.
+func Refusal(text string) Action { return Action{kind: rejectRequest, text: text} }
 
-// Misreport forwards the request and puts an error reply of that text in place of the
-// real one: a proxy that gave up waiting says so of a command that has run.
+// Misreport forwards the request and replaces its reply with the given error, as a proxy does that times out on a
+// command that has run.
 func Misreport(text string) Action { return Action{kind: replaceReply, text: text} }
 
-// Rule says which requests meet with which fault.
+// Rule selects requests and the fault to inject for them.
 type Rule struct {
-	Match Match  // nil: every request, those that set up a connection included
+	Match Match  // nil matches every request, including connection setup
 	Times int    // how many requests it applies to; 0: no limit
 	Do    Action // what happens to them
 }
 
-// Fault is a rule in force, see Proxy.Add.
+// Fault is an active rule; see Proxy.Add.
 type Fault struct {
 	rule  Rule
 	set   *ruleSet
@@ -136,16 +131,15 @@ type Fault struct {
 	once  sync.Once
 }
 
-// Hits is how often the fault has happened. What concerns a reply happens when
-// the reply reaches the proxy, so the server has carried the request out; what
-// concerns a request happens when it is its turn to be forwarded.
+// Hits returns how often the fault has been injected. A reply fault counts when the reply reaches the proxy, so the
+// server has run the request. A request fault counts when the request is due to be forwarded.
 func (f *Fault) Hits() int { return int(f.hits.Load()) }
 
 // Done is closed at the first hit.
 func (f *Fault) Done() <-chan struct{} { return f.first }
 
-// Remove takes the rule out of force. Requests that it matched before keep their
-// fate: a held one stays held until its channel is closed.
+// Remove deactivates the rule. Requests that already matched are not affected: a held one stays held until its
+// channel is closed.
 func (f *Fault) Remove() { f.set.remove(f) }
 
 func (f *Fault) hit() {
@@ -153,7 +147,7 @@ func (f *Fault) hit() {
 	f.once.Do(func() { close(f.first) })
 }
 
-// kindOf is the action's kind; no fault is pass.
+// kindOf returns the kind of the action, or pass if f is nil.
 func (f *Fault) kindOf() kind {
 	if f == nil {
 		return pass
@@ -161,9 +155,9 @@ func (f *Fault) kindOf() kind {
 	return f.rule.Do.kind
 }
 
-// ruleSet is the list of rules in force, in the order they were added.
+// ruleSet lists the active rules in the order they were added.
 type ruleSet struct {
-	any atomic.Bool // whether faults is not empty: spares most requests the lock
+	any atomic.Bool // faults is not empty; lets most requests skip the mutex
 
 	mu     sync.Mutex
 	faults []*Fault

@@ -1,5 +1,4 @@
-// Package locktest is the contract suite that every kind of lock passes. Only
-// tests import it.
+// Package locktest is the contract suite that every kind of lock must pass. Only tests import it.
 package locktest
 
 import (
@@ -21,33 +20,29 @@ import (
 
 // Kind is one kind of lock under test.
 type Kind struct {
-	// New makes a client of its own, closed with the test, whose holds that
-	// are renewed have this lease, and answers how it makes locks of a name.
+	// New creates a client with the given lease for renewed holds, and returns its lock constructor. The client is
+	// closed when the test ends.
 	New func(t *testing.T, lease time.Duration) func(name string) rlock.Locker
-	// Redis looks at the same servers.
+	// Redis is a client for inspecting the same servers.
 	Redis redis.UniversalClient
-	// Resume takes up a detached hold with the client that l was made by.
+	// Resume resumes a detached hold with the client that created l.
 	Resume func(l rlock.Locker, ctx context.Context, handle string) (*rlock.Hold, error)
-	// NonReentrant kinds answer ErrReentry to an owner who is in.
+	// NonReentrant kinds return ErrReentry to an owner that already holds the lock.
 	NonReentrant bool
-	// Rival answers the lock of l's name that l's holds keep out, and whose holds
-	// keep out l, where that isn't l itself: several may read, but no writer beside
-	// them. nil: l itself.
+	// Rival returns the lock of the same name that conflicts with l, such as the write lock for a read lock. If
+	// Rival is nil, l conflicts with itself.
 	Rival func(l rlock.Locker) rlock.Locker
-	// ReadWrite kinds are at home in the hash of a read-write lock, and not in that
-	// of a plain one.
+	// ReadWrite kinds use the hash layout of a read-write lock rather than that of a plain lock.
 	ReadWrite bool
-	// More are further servers on which the lock has the same key: what the suite
-	// does to a key it does on each.
+	// More lists further servers on which the lock has the same key. The suite changes a key on all of them.
 	More []redis.UniversalClient
-	// Splits: contenders who try at once may keep each other out, so that none of
-	// them wins.
+	// Splits is set if simultaneous contenders can block each other so that none wins.
 	Splits bool
-	// NoHandOver: holds can't be detached, which is ErrInvalid.
+	// NoHandOver is set if Detach returns ErrInvalid.
 	NoHandOver bool
 }
 
-// servers are all on which the lock has its key.
+// servers returns all servers on which the lock has its key.
 func (k Kind) servers() []redis.UniversalClient {
 	return append([]redis.UniversalClient{k.Redis}, k.More...)
 }
@@ -67,8 +62,8 @@ func (k Kind) rival(l rlock.Locker) rlock.Locker {
 }
 
 const (
-	lease  = 5 * time.Second  // a quorum gives each server a tenth of it to answer
-	prompt = 10 * time.Second // generous: what is asserted is order, not speed
+	lease  = 5 * time.Second  // a quorum gives each server a tenth of it to reply
+	prompt = 10 * time.Second // generous, because the tests assert order, not speed
 )
 
 var names struct {
@@ -94,37 +89,37 @@ func Run(t *testing.T, k Kind) {
 		name string
 		run  func(*testing.T, Kind)
 	}{
-		{"HoldsAndFrees", holdsAndFrees},
+		{"AcquiresAndReleases", acquiresAndReleases},
 		{"ExcludesOwnersOfOneClient", excludesOwners},
 		{"ExcludesOtherClients", excludesClients},
 		{"ReentersByContextOnly", reenters},
-		{"EachHoldIsGivenBackOnce", givenBackOnce},
+		{"EachHoldIsReleasedOnce", releasedOnce},
 		{"UnlockByOwner", unlockByOwner},
-		{"NotHeldSaysWhy", notHeldSaysWhy},
+		{"NotHeldErrorHasReason", notHeldHasReason},
 		{"NoOwner", noOwner},
 		{"WaiterIsWoken", waiterIsWoken},
 		{"WaitIsBounded", waitIsBounded},
 		{"WaitEndsWithContext", waitEndsWithContext},
-		{"FixedLeaseEnds", fixedLeaseEnds},
+		{"FixedLeaseExpires", fixedLeaseExpires},
 		{"RenewedLeaseLasts", renewedLeaseLasts},
-		{"LifeIsNeverShortened", neverShortened},
+		{"TTLIsNeverShortened", neverShortened},
 		{"ForceUnlock", forceUnlock},
-		{"LossIsToldAtRenewal", lossIsTold},
+		{"RenewalDetectsLoss", renewalDetectsLoss},
 		{"Extend", extend},
 		{"Do", do},
-		{"DoFreesOnPanic", doPanics},
+		{"DoReleasesOnPanic", doPanics},
 		{"UnlockAfterContextEnded", unlockAfterContext},
 		{"OneOfTwentyWins", oneOfTwenty},
 		{"BadArguments", badArguments},
 		{"ForeignKeysAreLeftAlone", foreignKeys},
-		{"HandOver", handOver},
+		{"DetachAndResume", detachAndResume},
 		{"MutualExclusionUnderLoad", exclusionUnderLoad},
 	} {
 		t.Run(c.name, func(t *testing.T) { c.run(t, k) })
 	}
 }
 
-func holdsAndFrees(t *testing.T, k Kind) {
+func acquiresAndReleases(t *testing.T, k Kind) {
 	l := k.New(t, lease)(name(t))
 	ctx := as(t, "a")
 	locked, err := l.IsLocked(ctx)
@@ -161,18 +156,18 @@ func holdsAndFrees(t *testing.T, k Kind) {
 	require.False(t, locked)
 }
 
-// Answered asks up to four times, until somebody answers: on a machine that stands
-// still, nobody may in the time that a call has.
-func Answered(ask func() error) error {
+// Answered calls fn up to four times, until it returns something other than ErrUnavailable. On a stalled machine
+// any call can time out.
+func Answered(fn func() error) error {
 	for range 3 {
-		if err := ask(); !errors.Is(err, errs.ErrUnavailable) {
+		if err := fn(); !errors.Is(err, errs.ErrUnavailable) {
 			return err
 		}
 	}
-	return ask()
+	return fn()
 }
 
-func refused(t *testing.T, l rlock.Locker, ctx context.Context) {
+func requireBusy(t *testing.T, l rlock.Locker, ctx context.Context) {
 	t.Helper()
 	err := Answered(func() error {
 		_, err := l.TryLock(ctx)
@@ -190,12 +185,12 @@ func excludesOwners(t *testing.T, k Kind) {
 	h, err := l.Lock(as(t, "a"))
 	require.NoError(t, err)
 	rival := k.rival(l)
-	refused(t, rival, as(t, "b"))
-	refused(t, rival, t.Context()) // a fresh owner is somebody else
+	requireBusy(t, rival, as(t, "b"))
+	requireBusy(t, rival, t.Context()) // a context without an owner is a different owner
 	require.NoError(t, h.Unlock(t.Context()))
 	h, err = rival.TryLock(as(t, "b"))
 	require.NoError(t, err)
-	refused(t, l, as(t, "a"))
+	requireBusy(t, l, as(t, "a"))
 	require.NoError(t, h.Unlock(t.Context()))
 }
 
@@ -204,7 +199,7 @@ func excludesClients(t *testing.T, k Kind) {
 	l1, l2 := k.New(t, lease)(n), k.New(t, lease)(n)
 	h, err := l1.Lock(as(t, "a"))
 	require.NoError(t, err)
-	refused(t, k.rival(l2), as(t, "a")) // the same id in another client is another owner
+	requireBusy(t, k.rival(l2), as(t, "a")) // the same id in another client is another owner
 	require.ErrorIs(t, l2.Unlock(as(t, "a")), errs.ErrNotHeld)
 	held, err := l1.IsHeld(as(t, "a"))
 	require.NoError(t, err)
@@ -231,7 +226,7 @@ func reenters(t *testing.T, k Kind) {
 
 	require.NoError(t, inner.Unlock(t.Context()))
 	require.NoError(t, outer.Context().Err())
-	refused(t, k.rival(l), as(t, "b"))
+	requireBusy(t, k.rival(l), as(t, "b"))
 	count, err = l.HoldCount(outer.Context())
 	require.NoError(t, err)
 	require.Equal(t, 1, count)
@@ -241,7 +236,7 @@ func reenters(t *testing.T, k Kind) {
 	require.False(t, locked)
 }
 
-func givenBackOnce(t *testing.T, k Kind) {
+func releasedOnce(t *testing.T, k Kind) {
 	l := k.New(t, lease)(name(t))
 	h, err := l.Lock(t.Context())
 	require.NoError(t, err)
@@ -276,7 +271,7 @@ func reason(t *testing.T, err error) errs.Reason {
 	return e.Reason
 }
 
-func notHeldSaysWhy(t *testing.T, k Kind) {
+func notHeldHasReason(t *testing.T, k Kind) {
 	l := k.New(t, lease)(name(t))
 	ctx := owner.With(t.Context(), owner.New())
 	require.Equal(t, errs.NeverHeld, reason(t, l.Unlock(ctx)))
@@ -318,13 +313,13 @@ func waiterIsWoken(t *testing.T, k Kind) {
 	}()
 	held, err := k.rival(l2).IsHeld(as(t, "b"))
 	require.NoError(t, err)
-	require.False(t, held, "a waiter is no holder")
+	require.False(t, held, "a waiter is not a holder")
 	require.NoError(t, h.Unlock(t.Context()))
 	select {
 	case err := <-got:
 		require.NoError(t, err)
 	case <-time.After(prompt):
-		t.Fatal("the waiter slept through the release")
+		t.Fatal("the release did not wake the waiter")
 	}
 }
 
@@ -374,7 +369,7 @@ func oneOfTwenty(t *testing.T, k Kind) {
 		require.Len(t, wins, 1)
 	default:
 		require.Len(t, wins, 20, "they may all hold it")
-		refused(t, k.rival(l), as(t, "b"))
+		requireBusy(t, k.rival(l), as(t, "b"))
 	}
 	close(wins)
 	for h := range wins {
@@ -455,7 +450,7 @@ func foreignKeys(t *testing.T, k Kind) {
 			require.ErrorIs(t, err, errs.ErrInvalid)
 			require.ErrorIs(t, l.Unlock(as(t, "a")), errs.ErrNotHeld)
 			for i, rdb := range k.servers() {
-				require.Equal(t, before[i], rdb.Dump(t.Context(), n).Val(), "it was touched")
+				require.Equal(t, before[i], rdb.Dump(t.Context(), n).Val(), "the key was modified")
 			}
 		})
 	}
@@ -464,14 +459,14 @@ func foreignKeys(t *testing.T, k Kind) {
 func exclusionUnderLoad(t *testing.T, k Kind) {
 	n := name(t)
 	a, b := k.New(t, 10*time.Second)(n), k.New(t, 10*time.Second)(n)
-	inside, done := 0, 0 // guarded by the lock alone: the race detector watches
+	inside, done := 0, 0 // guarded only by the lock, so the race detector checks exclusion
 	var wg sync.WaitGroup
 	for i := range 16 {
 		l := a
 		if i%2 == 1 {
 			l = b
 		}
-		shares := k.Rival != nil && i%4 > 1 // beside others of its kind; the rest keeps them out
+		shares := k.Rival != nil && i%4 > 1 // a reader; the other goroutines are writers
 		if !shares {
 			l = k.rival(l)
 		}
@@ -484,11 +479,11 @@ func exclusionUnderLoad(t *testing.T, k Kind) {
 				}
 				if shares {
 					if inside != 0 {
-						t.Errorf("beside %d that keep it out", inside)
+						t.Errorf("reading concurrently with %d writers", inside)
 					}
 				} else {
 					if inside++; inside != 1 {
-						t.Errorf("%d inside", inside)
+						t.Errorf("%d concurrent holders", inside)
 					}
 					inside--
 					done++
@@ -508,5 +503,5 @@ func exclusionUnderLoad(t *testing.T, k Kind) {
 	redistest.Eventually(t, 2*time.Second, func() bool {
 		left, err := redistest.Channels(t.Context(), k.Redis, n)
 		return err == nil && len(left) == 0
-	}, "channels are left")
+	}, "all subscriptions end")
 }

@@ -13,22 +13,22 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-func fixedLeaseEnds(t *testing.T, k Kind) {
+func fixedLeaseExpires(t *testing.T, k Kind) {
 	n := name(t)
 	l := k.New(t, time.Minute)(n)
 	h, err := l.Lock(t.Context(), rlock.Lease(100*time.Millisecond))
 	require.NoError(t, err)
 	other, err := k.rival(l).Lock(as(t, "b"))
-	require.NoError(t, err, "a waiter gets what expires")
+	require.NoError(t, err, "a waiter acquires an expired lock")
 	require.ErrorIs(t, h.Context().Err(), context.Canceled)
 	require.ErrorIs(t, context.Cause(h.Context()), errs.ErrLost)
 	require.ErrorIs(t, h.Unlock(t.Context()), errs.ErrLost)
 	require.NoError(t, other.Unlock(t.Context()))
 }
 
-// Patiently calls try with a lease, and with twice as long a one for as long as it
-// answers that a hold was lost: a machine that stands still for longer than two thirds
-// of a lease loses it rightly. Renewal that doesn't work loses any.
+// Patiently calls try with lease, and doubles the lease and retries while try reports a lost hold, up to four
+// attempts. A machine that stalls for two thirds of a lease legitimately loses the hold, whereas broken renewal
+// loses it with any lease.
 func Patiently(t testing.TB, lease time.Duration, try func(lease time.Duration) (kept bool)) {
 	t.Helper()
 	for range 4 {
@@ -46,15 +46,15 @@ func renewedLeaseLasts(t *testing.T, k Kind) {
 		h, err := l.Lock(t.Context())
 		require.NoError(t, err)
 		theirs, err := k.rival(l).TryLock(as(t, "b"), rlock.Wait(3*lease))
-		if h.Context().Err() != nil || errors.Is(err, errs.ErrUnavailable) { // slow, either
+		if h.Context().Err() != nil || errors.Is(err, errs.ErrUnavailable) { // the machine stalled
 			if err == nil {
-				_ = theirs.Unlock(t.Context()) // which may be as slow
+				_ = theirs.Unlock(t.Context()) // may time out too
 			}
 			return false
 		}
 		require.ErrorIs(t, err, errs.ErrNotAcquired)
 		err = h.Unlock(t.Context())
-		if errors.Is(err, errs.ErrUncertain) || errors.Is(err, errs.ErrLost) { // slow now
+		if errors.Is(err, errs.ErrUncertain) || errors.Is(err, errs.ErrLost) { // the machine stalled
 			return false
 		}
 		require.NoError(t, err)
@@ -85,9 +85,9 @@ func neverShortened(t *testing.T, k Kind) {
 	}, "the lock is free once the safety margin of the inner hold has passed")
 }
 
-func lossIsTold(t *testing.T, k Kind) {
+func renewalDetectsLoss(t *testing.T, k Kind) {
 	n := name(t)
-	l := k.New(t, lease/5)(n) // the sooner it is told
+	l := k.New(t, lease/5)(n) // short, so that the loss is detected soon
 	h, err := l.Lock(t.Context())
 	require.NoError(t, err)
 	k.del(t, n)
@@ -117,7 +117,7 @@ func extend(t *testing.T, k Kind) {
 	require.ErrorIs(t, h.Extend(t.Context(), time.Second), errs.ErrNotHeld)
 }
 
-func handOver(t *testing.T, k Kind) {
+func detachAndResume(t *testing.T, k Kind) {
 	n := name(t)
 	l1, l2 := k.New(t, lease)(n), k.New(t, lease)(n)
 	h, err := l1.Lock(t.Context())
@@ -125,7 +125,7 @@ func handOver(t *testing.T, k Kind) {
 	handle, err := h.Detach()
 	if k.NoHandOver {
 		require.ErrorIs(t, err, errs.ErrInvalid)
-		require.NoError(t, h.Context().Err(), "it is held as before")
+		require.NoError(t, h.Context().Err(), "the hold is unaffected")
 		require.NoError(t, h.Unlock(t.Context()))
 		return
 	}
@@ -134,15 +134,15 @@ func handOver(t *testing.T, k Kind) {
 	require.ErrorIs(t, h.Unlock(t.Context()), errs.ErrNotHeld)
 	_, err = h.Detach()
 	require.ErrorIs(t, err, errs.ErrNotHeld)
-	refused(t, k.rival(l1), as(t, "b"))
+	requireBusy(t, k.rival(l1), as(t, "b"))
 
 	taken, err := k.Resume(l2, t.Context(), handle)
 	require.NoError(t, err)
 	_, err = k.Resume(l1, t.Context(), handle)
 	require.ErrorIs(t, err, errs.ErrNotHeld, "a handle works once")
 	before := taken.ExpiresAt()
-	redistest.Eventually(t, prompt, func() bool { return taken.ExpiresAt().After(before) }, "it isn't renewed at the new place")
-	refused(t, k.rival(l1), as(t, "b"))
+	redistest.Eventually(t, prompt, func() bool { return taken.ExpiresAt().After(before) }, "the resuming client renews the hold")
+	requireBusy(t, k.rival(l1), as(t, "b"))
 	require.NoError(t, taken.Unlock(t.Context()))
 	locked, err := l1.IsLocked(t.Context())
 	require.NoError(t, err)
@@ -190,7 +190,7 @@ func forceUnlock(t *testing.T, k Kind) {
 	opened, err = l2.ForceUnlock(t.Context())
 	require.NoError(t, err)
 	require.True(t, opened)
-	require.Error(t, h.Context().Err(), "a hold of the same client is told at once")
+	require.Error(t, h.Context().Err(), "a hold of the same client ends immediately")
 }
 
 func unlockAfterContext(t *testing.T, k Kind) {
@@ -224,17 +224,17 @@ func waitEndsWithContext(t *testing.T, k Kind) {
 	l := k.New(t, time.Minute)(name(t))
 	h, err := l.Lock(t.Context())
 	require.NoError(t, err)
-	why := errors.New("the request is over")
+	cause := errors.New("request canceled")
 	ctx, cancel := context.WithCancelCause(as(t, "b"))
 	got := make(chan error, 1)
 	go func() {
 		_, err := k.rival(l).Lock(ctx)
 		got <- err
 	}()
-	cancel(why)
+	cancel(cause)
 	err = <-got
 	require.ErrorIs(t, err, context.Canceled)
-	require.ErrorIs(t, err, why)
+	require.ErrorIs(t, err, cause)
 	require.NotErrorIs(t, err, errs.ErrNotAcquired)
 
 	ctx, cancelTimeout := context.WithTimeout(as(t, "b"), 20*time.Millisecond)
@@ -256,14 +256,14 @@ func doPanics(t *testing.T, k Kind) {
 
 func do(t *testing.T, k Kind) {
 	l := k.New(t, lease)(name(t))
-	why := errors.New("fn failed")
+	cause := errors.New("fn failed")
 	err := l.Do(t.Context(), func(ctx context.Context) error {
 		held, err := l.IsHeld(ctx)
 		require.NoError(t, err)
 		require.True(t, held)
-		return why
+		return cause
 	})
-	require.ErrorIs(t, err, why)
+	require.ErrorIs(t, err, cause)
 	locked, err := l.IsLocked(t.Context())
 	require.NoError(t, err)
 	require.False(t, locked)

@@ -21,37 +21,36 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// Place is where a kind of lock meets faults: servers behind fault proxies, one or
-// many.
+// Place is the environment for the fault scenarios: one or more servers behind fault proxies.
 type Place struct {
-	// Connect makes a client of its own behind proxies of its own, closed with the test.
+	// Connect creates a client with its own proxies. They are closed when the test ends.
 	Connect func(t *testing.T, l Link) Party
-	// Redis looks at the same servers, past the proxies.
+	// Redis is a client for inspecting the same servers, bypassing the proxies.
 	Redis redis.UniversalClient
 	// Rival is as in Kind.
 	Rival func(l rlock.Locker) rlock.Locker
-	// Guard, if given, is called before a scenario which must leave no goroutine
-	// with a client that stays open, and what it answers is called after it.
+	// Guard, if set, is called before a scenario that must not leak goroutines while its client stays open. The
+	// function it returns is called after the scenario.
 	Guard func(t *testing.T, p Party) (check func())
-	// Quiet: nothing else uses the servers, which may be paused for all.
+	// Quiet is set if nothing else uses the servers, so that they may be paused.
 	Quiet bool
 }
 
-// Link is how a client gets to the servers. Zero values are defaults.
+// Link configures a client's connection to the servers. Zero values mean the defaults.
 type Link struct {
-	Lease time.Duration // of holds that are renewed
-	Read  time.Duration // when a lost reply is noticed
-	Poll  time.Duration // how often waiters look without being woken
+	Lease time.Duration // lease of renewed holds
+	Read  time.Duration // read timeout
+	Poll  time.Duration // polling interval of waiters
 }
 
 // Party is one client.
 type Party struct {
 	Lock    func(name string) rlock.Locker
-	Proxies []*faultproxy.Proxy // to all servers that it may get to
+	Proxies []*faultproxy.Proxy // one for each server that it may reach
 	Sent    *redistest.CommandCounter
 }
 
-// add puts a rule into force at all proxies; a single name meets it at one.
+// add adds a rule to all proxies. The commands for one name pass through only one of them.
 func (p Party) add(r faultproxy.Rule) faults {
 	var fs faults
 	for _, x := range p.Proxies {
@@ -66,9 +65,8 @@ func (p Party) each(f func(*faultproxy.Proxy)) {
 	}
 }
 
-// warm makes the servers know the scripts of a name's kind: else the first copy of
-// each would be answered with NOSCRIPT, and what happens to it would happen to
-// nothing.
+// warm loads the scripts of a lock into the servers. Otherwise the first call of each script would get NOSCRIPT,
+// and a fault would hit a command that does nothing.
 func (p Party) warm(t *testing.T, name string) rlock.Locker {
 	t.Helper()
 	l := p.Lock(name)
@@ -97,14 +95,14 @@ func (fs faults) remove() {
 
 func (fs faults) await(t *testing.T) {
 	t.Helper()
-	redistest.Eventually(t, prompt, func() bool { return fs.hits() > 0 }, "the fault doesn't happen")
+	redistest.Eventually(t, prompt, func() bool { return fs.hits() > 0 }, "the fault is injected")
 }
 
 var anyScript = faultproxy.Cmd("evalsha", "eval")
 
 const (
-	watched = 1500 * time.Millisecond // a lease that is renewed, short enough to watch
-	never   = 10 * time.Minute
+	shortLease = 1500 * time.Millisecond // a lease short enough to observe renewals
+	never      = 10 * time.Minute
 )
 
 func (p Place) rival(l rlock.Locker) rlock.Locker {
@@ -121,8 +119,8 @@ func (p Place) guard(t *testing.T, party Party) func() {
 	return p.Guard(t, party)
 }
 
-// requireNothing waits until no key and no channel with part in its name is left,
-// but for a fenced lock's tokens, which outlive it.
+// requireNothing waits until no key or channel has part in its name. It ignores fencing token keys, which outlive
+// their lock.
 func (p Place) requireNothing(t *testing.T, part string) {
 	t.Helper()
 	var left []string
@@ -135,17 +133,17 @@ func (p Place) requireNothing(t *testing.T, part string) {
 		cs, err := redistest.Channels(t.Context(), p.Redis, part)
 		left = append(ks, cs...)
 		return err == nil && len(left) == 0
-	}, "something is left with %s in its name", part)
+	}, "no key or channel contains %s", part)
 }
 
-// RunFaults plays the scenarios of faults that concern any lock.
+// RunFaults runs the fault scenarios that apply to every kind of lock.
 func RunFaults(t *testing.T, p Place) {
 	for _, c := range []struct {
 		name string
 		run  func(*testing.T, Place)
 	}{
 		{"NoRenewalAfterTheRelease", noRenewalAfterRelease},
-		{"CallerLeavesDuringTheGrant", callerLeaves},
+		{"CancelDuringTheGrant", cancelDuringGrant},
 		{"CancelledAtRandomMoments", cancelledAtRandom},
 		{"LossByCutLink", cutLink},
 		{"LossByDeletion", deleted},
@@ -156,7 +154,7 @@ func RunFaults(t *testing.T, p Place) {
 	}
 }
 
-// Renewal must not outlive the release, however the two meet.
+// Renewal must stop with the release, however the two interleave.
 func noRenewalAfterRelease(t *testing.T, p Place) {
 	const lease = 300 * time.Millisecond
 	c := p.Connect(t, Link{Lease: lease})
@@ -190,21 +188,21 @@ func noRenewalAfterRelease(t *testing.T, p Place) {
 	throughout(t, lease, "something is still renewed", func() bool { return c.Sent.Count("evalsha", "eval") == 0 })
 }
 
-// A caller who leaves while the answer is on its way leaves nothing behind.
-func callerLeaves(t *testing.T, p Place) {
+// A caller that cancels while the grant's reply is in flight leaves nothing behind.
+func cancelDuringGrant(t *testing.T, p Place) {
 	for _, deadline := range []bool{false, true} {
-		c := p.Connect(t, Link{Lease: watched})
+		c := p.Connect(t, Link{Lease: shortLease})
 		n := name(t)
 		l := c.warm(t, n)
 		check := p.guard(t, c)
-		answer := make(chan struct{})
-		granted := c.add(faultproxy.Rule{Match: anyScript, Do: faultproxy.HoldReply(answer)})
+		deliver := make(chan struct{})
+		granted := c.add(faultproxy.Rule{Match: anyScript, Do: faultproxy.HoldReply(deliver)})
 
 		want := context.Canceled
 		ctx, cancel := context.WithCancel(t.Context())
 		if deadline {
 			want = context.DeadlineExceeded
-			ctx, cancel = context.WithTimeout(t.Context(), time.Second) // after the grant, and before the read is given up
+			ctx, cancel = context.WithTimeout(t.Context(), time.Second) // after the grant, before the read timeout
 		}
 		call := async(func() (*rlock.Hold, error) { return l.Lock(ctx) })
 		granted.await(t)
@@ -214,13 +212,13 @@ func callerLeaves(t *testing.T, p Place) {
 		if !deadline {
 			cancel()
 		}
-		r := await(t, call, 4*time.Second, "the caller leaves at once") // the read would take longer
+		r := await(t, call, 4*time.Second, "the call returns immediately") // sooner than the read timeout
 		require.ErrorIs(t, r.err, want)
 		require.Nil(t, r.hold)
-		close(answer)
+		close(deliver)
 		granted.remove()
 		p.requireNothing(t, n)
-		throughout(t, watched/2, "it came back", func() bool {
+		throughout(t, shortLease/2, "the key reappeared", func() bool {
 			held, err := p.Redis.Exists(t.Context(), n).Result()
 			return err == nil && held == 0
 		})
@@ -229,7 +227,7 @@ func callerLeaves(t *testing.T, p Place) {
 	}
 }
 
-// Cancelling at any moment leaves no key, no goroutine and no subscription.
+// Canceling at any moment leaves no key, goroutine or subscription.
 func cancelledAtRandom(t *testing.T, p Place) {
 	const workers, each = 30, 20
 	c := p.Connect(t, Link{})
@@ -246,7 +244,7 @@ func cancelledAtRandom(t *testing.T, p Place) {
 				h, err := l.Lock(ctx)
 				switch {
 				case err == nil:
-					// Unlock may say ErrUncertain: ctx may end under it.
+					// Unlock may return ErrUncertain, because ctx can be canceled during the call.
 					if err := h.Unlock(ctx); err != nil && !errors.Is(err, errs.ErrUncertain) {
 						t.Error(err)
 					}
@@ -262,13 +260,14 @@ func cancelledAtRandom(t *testing.T, p Place) {
 	check()
 }
 
-// RequireLost waits for the end of a hold's context, by loss, and has its Unlock say so.
+// RequireLost waits until a hold's context is canceled, and requires that its cause and the error of Unlock are
+// ErrLost.
 func RequireLost(t testing.TB, h *rlock.Hold) {
 	t.Helper()
 	select {
 	case <-h.Context().Done():
 	case <-time.After(prompt):
-		t.Fatal("the holder wasn't told")
+		t.Fatal("the hold's context was not canceled")
 	}
 	require.ErrorIs(t, context.Cause(h.Context()), errs.ErrLost)
 	err := h.Unlock(t.Context())
@@ -276,9 +275,9 @@ func RequireLost(t testing.TB, h *rlock.Hold) {
 	require.ErrorIs(t, err, errs.ErrLost)
 }
 
-// A holder that is cut off is told before its lease ends on the server.
+// A partitioned holder is notified before its lease expires on the server.
 func cutLink(t *testing.T, p Place) {
-	c, other := p.Connect(t, Link{Lease: watched}), p.Connect(t, Link{Lease: never})
+	c, other := p.Connect(t, Link{Lease: shortLease}), p.Connect(t, Link{Lease: never})
 	n := name(t)
 	h, err := c.Lock(n).Lock(t.Context())
 	require.NoError(t, err)
@@ -288,13 +287,13 @@ func cutLink(t *testing.T, p Place) {
 	require.Error(t, h.Context().Err())
 	c.each(func(x *faultproxy.Proxy) { x.Refuse(false) })
 	RequireLost(t, h)
-	require.NoError(t, theirs.Unlock(t.Context()), "the other's hold was touched")
+	require.NoError(t, theirs.Unlock(t.Context()), "the other hold was affected")
 }
 
-// What no clock shows is told at the next renewal.
+// The next renewal detects a deleted key.
 func deleted(t *testing.T, p Place) {
 	other := p.Connect(t, Link{Lease: never})
-	Patiently(t, 2*watched, func(lease time.Duration) bool {
+	Patiently(t, 2*shortLease, func(lease time.Duration) bool {
 		n := name(t)
 		h, err := p.Connect(t, Link{Lease: lease}).Lock(n).Lock(t.Context())
 		require.NoError(t, err)
@@ -303,17 +302,16 @@ func deleted(t *testing.T, p Place) {
 		theirs, err := p.rival(other.Lock(n)).TryLock(t.Context(), rlock.Wait(prompt))
 		require.NoError(t, err)
 		RequireLost(t, h)
-		early := time.Now().Before(ends) // else it was told by the end of the lease alone
+		early := time.Now().Before(ends) // otherwise only the lease's expiry ended the hold
 		if !early {
-			t.Logf("lease %v: told %v before its end", lease, time.Until(ends))
+			t.Logf("lease %v: loss detected %v before expiry", lease, time.Until(ends))
 		}
 		require.NoError(t, theirs.Unlock(t.Context()))
 		return early
 	})
 }
 
-// requireOnce holds and frees a lock whose acquisition meets a fault, and requires
-// that it counts once.
+// requireOnce acquires and releases a lock under a fault, and requires that the acquisition counts once.
 func (p Place) requireOnce(t *testing.T, l rlock.Locker) {
 	t.Helper()
 	h, err := l.Lock(t.Context())
@@ -324,10 +322,10 @@ func (p Place) requireOnce(t *testing.T, l rlock.Locker) {
 	require.NoError(t, h.Unlock(t.Context()))
 	held, err := p.Redis.Exists(t.Context(), l.Name()).Result()
 	require.NoError(t, err)
-	require.Zero(t, held, "one unlock doesn't free it")
+	require.Zero(t, held, "one unlock did not release it")
 }
 
-// An acquisition that is sent again counts once.
+// A retried acquisition counts once.
 func acquireSentTwice(t *testing.T, p Place) {
 	for what, do := range map[string]faultproxy.Action{
 		"reply dropped":       faultproxy.DropReply,
@@ -358,7 +356,7 @@ func acquireSentTwice(t *testing.T, p Place) {
 	})
 }
 
-// An unlock whose answer was lost succeeds, takes one hold, and wakes.
+// An unlock whose reply was lost succeeds, releases one hold, and wakes the waiter.
 func unlockSentTwice(t *testing.T, p Place) {
 	for what, do := range map[string]faultproxy.Action{
 		"reply dropped": faultproxy.DropReply, "closed after it ran": faultproxy.CloseAfterForward,
@@ -369,16 +367,16 @@ func unlockSentTwice(t *testing.T, p Place) {
 			l := c.warm(t, n)
 			ctx := owner.With(t.Context(), owner.New())
 			for range 2 {
-				_, err := l.Lock(ctx, rlock.Lease(never)) // of a re-entry without a lease of its own Redis may never hear
+				_, err := l.Lock(ctx, rlock.Lease(never)) // a re-entry without its own lease may stay local
 				require.NoError(t, err)
 			}
 			theirs := p.rival(other.Lock(n))
 			waiter := async(func() (*rlock.Hold, error) { return theirs.Lock(t.Context()) })
 			redistest.Eventually(t, prompt, func() bool {
-				// It has tried, subscribed, and tried again.
+				// The waiter has made an attempt, subscribed, and retried.
 				channels, err := redistest.Channels(t.Context(), p.Redis, n)
 				return err == nil && len(channels) > 0 && other.Sent.Count("evalsha", "eval") >= 2
-			}, "nobody waits")
+			}, "the waiter has subscribed")
 
 			for left := 1; left >= 0; left-- {
 				lost := c.add(faultproxy.Rule{Match: anyScript, Times: 1, Do: do})
@@ -401,7 +399,7 @@ func unlockSentTwice(t *testing.T, p Place) {
 	}
 }
 
-// result is what a call on another goroutine answered.
+// result is the result of a call on another goroutine.
 type result struct {
 	hold *rlock.Hold
 	err  error
@@ -427,8 +425,7 @@ func await(t *testing.T, c <-chan result, d time.Duration, what string) result {
 	}
 }
 
-// throughout fails the test if cond is false at any time within d: that nothing
-// happens takes time to see.
+// throughout fails the test if cond is false at any time during d.
 func throughout(t *testing.T, d time.Duration, what string, cond func() bool) {
 	t.Helper()
 	tick := time.NewTicker(5 * time.Millisecond)

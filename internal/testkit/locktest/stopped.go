@@ -13,11 +13,13 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// HoldThroughStop is what a process does that is stopped for longer than its lease:
-// it locks l, prints "held", and once it has stood still for stopped, prints whether
-// its hold's context had ended at the first look, and by loss, and then whether its
-// Unlock is ErrNotHeld, and ErrLost. It spins on a single thread, so that no timer
-// of the watchdog can come before that look, and ends with its standard input.
+// HoldThroughStop is the body of a child process that its parent stops for longer than the lease. It locks l,
+// prints "held", and spins until it detects a pause of at least stopped. It then prints two lines: whether the
+// hold's context was already done and whether its cause is ErrLost; and whether Unlock returned ErrNotHeld and
+// ErrLost.
+//
+// It spins on a single thread, so that no watchdog timer fires before the check. It exits when its standard input
+// is closed.
 func HoldThroughStop(l rlock.Locker, stopped time.Duration) error {
 	runtime.GOMAXPROCS(1)
 	h, err := l.Lock(context.Background())
@@ -25,10 +27,10 @@ func HoldThroughStop(l rlock.Locker, stopped time.Duration) error {
 		return err
 	}
 	go func() {
-		_, _ = io.Copy(io.Discard, os.Stdin) // ends with the parent
+		_, _ = io.Copy(io.Discard, os.Stdin) // returns when the parent exits
 		os.Exit(1)
 	}()
-	last := time.Now() // before the parent knows, who may stop us at once
+	last := time.Now() // before printing, because the parent may then stop us immediately
 	fmt.Println("held")
 	for {
 		now := time.Now()

@@ -10,9 +10,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Busiest returns for how long a script that f runs keeps the server from its other work. Other
-// processes may stop the server meanwhile: so prepare and f run up to ten times, until it took less
-// than limit, and of many scripts, which have to be alike, the middle one counts.
+// Busiest returns how long a script run by f blocks the server. Because other processes can stall the server, it
+// repeats prepare and f up to ten times, until the result is below limit. If f runs several scripts, they must be
+// alike, and the median counts.
 func (s *Server) Busiest(tb testing.TB, limit time.Duration, prepare, f func()) time.Duration {
 	tb.Helper()
 	ctx, rdb := context.Background(), s.Client(tb)

@@ -22,9 +22,8 @@ type Cluster struct {
 	nodes []*Server
 }
 
-// StartCluster starts n masters that share the slots in equal ranges, each with
-// the given extra arguments, and returns once every node knows all the others and
-// says that the cluster is fine.
+// StartCluster starts n masters with equal slot ranges and the given extra arguments. It returns once every node
+// knows all the others and reports a healthy cluster.
 func StartCluster(tb testing.TB, n int, args ...string) *Cluster {
 	tb.Helper()
 	if n < 1 {
@@ -43,9 +42,8 @@ func StartCluster(tb testing.TB, n int, args ...string) *Cluster {
 	return c
 }
 
-// NodeArgs make a server a node of a cluster in which a node that is gone is
-// noticed after the given time; the 15 s that servers take by default are long for
-// a test.
+// NodeArgs returns the arguments that make a server a cluster node with the given node timeout. The default of 15s
+// is too long for a test.
 func NodeArgs(timeout time.Duration) []string {
 	return []string{
 		"--cluster-enabled", "yes",
@@ -54,11 +52,9 @@ func NodeArgs(timeout time.Duration) []string {
 	}
 }
 
-// FormCluster makes a cluster of servers that were started with NodeArgs. The
-// masters get equal ranges of slots, and each replica follows the master of its
-// place in the list (the list of masters begins anew when it is shorter). It
-// returns once every node knows all the others and says that the cluster is fine,
-// and every replica follows.
+// FormCluster joins servers that were started with NodeArgs into a cluster. The masters get equal slot ranges, and
+// the replicas are assigned to them round-robin. It returns once every node knows all the others and reports a
+// healthy cluster, and every replica is in sync.
 func FormCluster(ctx context.Context, masters []*Server, replicas ...*Server) error {
 	all := append(append([]*Server(nil), masters...), replicas...)
 	clients := make([]*redis.Client, len(all))
@@ -69,7 +65,7 @@ func FormCluster(ctx context.Context, masters []*Server, replicas ...*Server) er
 	}
 	n := len(masters)
 	for i, rdb := range clients {
-		// Nodes that begin with equal epochs first have to settle who changes.
+		// Distinct epochs spare the nodes from resolving collisions first.
 		if err := rdb.Do(ctx, "cluster", "set-config-epoch", i+1).Err(); err != nil {
 			return fmt.Errorf("set-config-epoch: %w", err)
 		}
@@ -84,13 +80,13 @@ func FormCluster(ctx context.Context, masters []*Server, replicas ...*Server) er
 		if err := rdb.ClusterAddSlots(ctx, slots...).Err(); err != nil { // Redis 6.2 can't take ranges
 			return fmt.Errorf("add slots %d-%d: %w", first, last, err)
 		}
-		// A master would wait some seconds for more replicas to come.
+		// By default a master waits several seconds for more replicas before it syncs.
 		if err := rdb.ConfigSet(ctx, "repl-diskless-sync-delay", "0").Err(); err != nil {
 			return err
 		}
 	}
 	for i, rdb := range clients {
-		// Gossip would spread this by itself, but takes its time.
+		// Gossip would spread this too, but slowly.
 		for _, other := range all[i+1:] {
 			host, port, err := net.SplitHostPort(other.Addr())
 			if err != nil {
@@ -105,7 +101,7 @@ func FormCluster(ctx context.Context, masters []*Server, replicas ...*Server) er
 		master, ours := clients[i%n], clients[n+i]
 		id, err := clusterID(ctx, master)
 		if err == nil {
-			// It has to have heard of the master before it can follow it.
+			// This fails until the replica has learned of the master.
 			err = Retry(ctx, func() error { return ours.ClusterReplicate(ctx, id).Err() })
 		}
 		if err == nil {
@@ -118,7 +114,7 @@ func FormCluster(ctx context.Context, masters []*Server, replicas ...*Server) er
 	return awaitCluster(ctx, clients, n)
 }
 
-// clusterID is a node's name; Redis 6.2 has it in CLUSTER MYID, too.
+// clusterID returns a node's ID. CLUSTER MYID also works on Redis 6.2.
 func clusterID(ctx context.Context, rdb *redis.Client) (string, error) {
 	return rdb.Do(ctx, "cluster", "myid").Text()
 }
@@ -154,7 +150,7 @@ func containsAll(s string, parts []string) bool {
 	return true
 }
 
-// Addrs are the addresses of all nodes.
+// Addrs returns the addresses of all nodes.
 func (c *Cluster) Addrs() []string {
 	addrs := make([]string, len(c.nodes))
 	for i, s := range c.nodes {
@@ -163,12 +159,11 @@ func (c *Cluster) Addrs() []string {
 	return addrs
 }
 
-// Nodes are the servers, in the order of the slots they were given. A node that
-// is restarted finds its way back: it keeps its identity and slots, not its data.
+// Nodes returns the servers in the order of their initial slots. A restarted node rejoins the cluster with its
+// identity and slots, but without its data.
 func (c *Cluster) Nodes() []*Server { return append([]*Server(nil), c.nodes...) }
 
-// Client returns a cluster client of its own that the end of the test closes.
-// Each mod may change its options.
+// Client returns a new cluster client that is closed when the test ends. Each mod may change its options.
 func (c *Cluster) Client(tb testing.TB, mod ...func(*redis.ClusterOptions)) *redis.ClusterClient {
 	tb.Helper()
 	opts := &redis.ClusterOptions{Addrs: c.Addrs(), Password: c.nodes[0].password}
@@ -180,7 +175,7 @@ func (c *Cluster) Client(tb testing.TB, mod ...func(*redis.ClusterOptions)) *red
 	return rdb
 }
 
-// Owner is the node that says it has a slot.
+// Owner returns the node that claims a slot.
 func (c *Cluster) Owner(tb testing.TB, slot int) *Server {
 	tb.Helper()
 	for _, s := range c.nodes {
@@ -188,7 +183,7 @@ func (c *Cluster) Owner(tb testing.TB, slot int) *Server {
 		defer rdb.Close()
 		ranges, err := rdb.ClusterSlots(context.Background()).Result() //nolint:staticcheck // Redis 6.2 has no CLUSTER SHARDS
 		if err != nil {
-			continue // it is down; another knows
+			continue // this node is down; query the next
 		}
 		for _, r := range ranges {
 			if r.Start <= slot && slot <= r.End && len(r.Nodes) > 0 {
@@ -204,9 +199,8 @@ func (c *Cluster) Owner(tb testing.TB, slot int) *Server {
 	return nil
 }
 
-// MoveSlot gives a slot and its keys to another node, as resharding does, and
-// returns once both have it so. between, if not nil, is called while the slot is
-// open on both sides, before any key has moved.
+// MoveSlot migrates a slot and its keys to another node, as resharding does, and returns once both nodes agree. If
+// between is not nil, it is called while the slot is migrating, before any key has moved.
 func (c *Cluster) MoveSlot(tb testing.TB, slot int, to *Server, between func()) {
 	tb.Helper()
 	if err := MoveSlots(context.Background(), slot, slot, c.Owner(tb, slot), to, between); err != nil {
@@ -214,10 +208,9 @@ func (c *Cluster) MoveSlot(tb testing.TB, slot int, to *Server, between func()) 
 	}
 }
 
-// MoveSlots gives the slots from first to last, which from has, and their keys to
-// another master, one after the other, as resharding does. between, if not nil, is
-// called once for each, while it is open on both sides, before any of its keys has
-// moved. After an error the slot that was on its way is open still.
+// MoveSlots migrates the slots first to last, with their keys, from one master to another, one slot at a time. If
+// between is not nil, it is called for each slot while it is migrating, before any of its keys has moved. After an
+// error the current slot remains in the migrating state.
 func MoveSlots(ctx context.Context, first, last int, from, to *Server, between func()) error {
 	src, dst := redis.NewClient(from.Options()), redis.NewClient(to.Options())
 	defer src.Close()
@@ -243,7 +236,7 @@ func MoveSlots(ctx context.Context, first, last int, from, to *Server, between f
 		if err := moveKeys(ctx, slot, src, to); err != nil {
 			return err
 		}
-		// The new owner first: at no moment has nobody the slot.
+		// Update the new owner first, so that the slot always has an owner.
 		for _, rdb := range []*redis.Client{dst, src} {
 			if err := rdb.Do(ctx, "cluster", "setslot", slot, "node", dstID).Err(); err != nil {
 				return err
@@ -253,7 +246,7 @@ func MoveSlots(ctx context.Context, first, last int, from, to *Server, between f
 	return nil
 }
 
-// moveKeys moves what src has in an open slot.
+// moveKeys moves the keys of a migrating slot from src.
 func moveKeys(ctx context.Context, slot int, src *redis.Client, to *Server) error {
 	host, port, err := net.SplitHostPort(to.Addr())
 	if err != nil {

@@ -8,20 +8,18 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// setup are the commands that go-redis sends by itself on a new connection. How
-// many there are depends on the pool, so they are left out of Total.
+// setup lists the commands that go-redis sends on every new connection. Their number depends on the pool, so Total
+// excludes them.
 var setup = map[string]bool{"hello": true, "client": true, "auth": true, "select": true}
 
-// CommandCounter is a go-redis hook that counts the commands a client is asked
-// to send, by lower-case name, each command of a pipeline as one. What scripts
-// call inside is not counted, in contrast to INFO commandstats.
+// CommandCounter is a go-redis hook that counts a client's commands by lower-case name, including each command of a
+// pipeline. Unlike INFO commandstats, it does not count the commands that scripts call.
 //
-// A hook stands above go-redis' own retries and redirections, so a command that
-// is sent again counts once. MULTI and EXEC of a TxPipeline count like any other.
-// PubSub (SUBSCRIBE and its kin) bypasses hooks: count those at the server.
+// Hooks run above the retries and redirections of go-redis, so a retried command counts once. The MULTI and EXEC of
+// a TxPipeline count like other commands. Pub/sub commands bypass hooks; count those at the server.
 //
-// Install it with AddHook; one counter may serve several clients. The zero value
-// is ready, and it must not be copied.
+// Install it with AddHook. Several clients may share one counter. The zero value is ready to use and must not be
+// copied.
 type CommandCounter struct {
 	mu     sync.Mutex
 	counts map[string]int64
@@ -29,7 +27,7 @@ type CommandCounter struct {
 
 var _ redis.Hook = (*CommandCounter)(nil)
 
-// Count returns how often the named commands (lower case) were sent, in all.
+// Count returns how often the named commands (lower case) were sent in total.
 func (c *CommandCounter) Count(names ...string) int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -40,8 +38,7 @@ func (c *CommandCounter) Count(names ...string) int64 {
 	return n
 }
 
-// Total returns how many commands were sent, without those that set up a
-// connection: HELLO, CLIENT, AUTH and SELECT.
+// Total returns the number of commands sent, excluding connection setup: HELLO, CLIENT, AUTH and SELECT.
 func (c *CommandCounter) Total() int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -2,8 +2,8 @@ package redistest
 
 import "syscall"
 
-// dieWithParent has the kernel kill the server when the test binary dies without
-// running its cleanups (a timeout, a panic, SIGKILL).
+// dieWithParent makes the kernel kill the server if the test binary dies without running its cleanups, as after a
+// timeout, a panic or SIGKILL.
 func dieWithParent() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 }

@@ -4,6 +4,6 @@ package redistest
 
 import "syscall"
 
-// dieWithParent: only Linux has a parent-death signal. Elsewhere a test binary
-// that is killed leaves its servers behind.
+// dieWithParent returns nil, because only Linux has a parent-death signal. On other systems, killing a test binary
+// leaves its servers running.
 func dieWithParent() *syscall.SysProcAttr { return nil }

@@ -5,8 +5,7 @@ import (
 	"sync"
 )
 
-// Diary keeps what is written to it, from any goroutine: a log, to look at
-// afterwards. The zero value is ready.
+// Diary is a buffer that is safe for concurrent use, for capturing a log. The zero value is ready to use.
 type Diary struct {
 	mu  sync.Mutex
 	buf bytes.Buffer
@@ -19,7 +18,7 @@ func (d *Diary) Write(p []byte) (int, error) {
 	return d.buf.Write(p)
 }
 
-// String is all that was written.
+// String returns everything written so far.
 func (d *Diary) String() string {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -1,9 +1,7 @@
-// Package redistest starts real Redis servers for tests: a single one, a
-// cluster, or a master with a sentinel. Tests import it, and programs that measure.
+// Package redistest starts real Redis servers for tests and benchmarks: a single server, a cluster, or a master
+// with a sentinel.
 //
-// Every server is a process of its own on 127.0.0.1, in a temporary folder,
-// without persistence, and it never outlives the test binary. The binary is the
-// one that the environment variable HOLDFAST_REDIS_SERVER names, else
-// redis-server, else valkey-server, from PATH. Where none is found the test
-// fails; it is never skipped.
+// Each server is a separate process on 127.0.0.1, in a temporary directory and without persistence. It never
+// outlives the test binary. The server binary is the one named by the environment variable HOLDFAST_REDIS_SERVER,
+// or else redis-server or valkey-server from PATH. If none is found, the test fails; it is never skipped.
 package redistest

@@ -8,9 +8,8 @@ import (
 
 const pollEvery = 2 * time.Millisecond
 
-// Eventually returns once cond holds, and ends the test with msg (formatted with
-// args) if it doesn't within the given time. It is for states that send no event;
-// where there is an event, wait for that. Call it from the test's own goroutine.
+// Eventually polls cond until it returns true. If that takes longer than within, it fails the test with msg,
+// formatted with args. Prefer waiting for an event where there is one. Call it from the test's goroutine.
 func Eventually(tb testing.TB, within time.Duration, cond func() bool, msg string, args ...any) {
 	tb.Helper()
 	if !poll(within, cond) {
@@ -18,20 +17,20 @@ func Eventually(tb testing.TB, within time.Duration, cond func() bool, msg strin
 	}
 }
 
-// poll asks at once, then at every tick, and a last time when the time is over:
-// a slow machine may have had no turn in between.
+// poll calls cond immediately, at every tick, and once more at the timeout, because a slow machine may have skipped
+// the ticks.
 func poll(within time.Duration, cond func() bool) bool {
 	tick := time.NewTicker(pollEvery)
 	defer tick.Stop()
-	over := time.NewTimer(within)
-	defer over.Stop()
+	timeout := time.NewTimer(within)
+	defer timeout.Stop()
 	for {
 		if cond() {
 			return true
 		}
 		select {
 		case <-tick.C:
-		case <-over.C:
+		case <-timeout.C:
 			return cond()
 		}
 	}

@@ -9,15 +9,12 @@ import (
 	"strings"
 )
 
-// Launch is Start without a test: for programs, and for what is made of several
-// servers. The caller ends the server with Stop.
+// Launch is Start without a test, for programs and for multi-server topologies. The caller must call Stop.
 //
-// Bin is the server binary, empty for the one that Start would take. Dir is the
-// server's folder, which must be there and be its alone: its log (server.log), its
-// configuration file and, if args say so, its data are in it, and stay there. What
-// the server is told later (to follow another master, say) is written to the file
-// when somebody asks it to, and is in force after a restart. Conf are lines of that
-// file, ahead of args, which can't be changed later.
+// bin is the server binary; if it is empty, Launch uses the same one as Start. dir must exist and belong to this
+// server alone. It holds the log (server.log), the configuration file and any persisted data, and is not removed.
+// conf holds lines for the configuration file. The server can rewrite that file, so later changes, such as a new
+// master, can survive a restart. args override the file and cannot be changed later.
 func Launch(bin, dir string, conf []string, args ...string) (*Server, error) {
 	lines := append([]string{`save ""`, "appendonly no", "daemonize no"}, conf...)
 	path := filepath.Join(dir, "server.conf")
@@ -36,17 +33,17 @@ func LaunchSentinel(bin, dir string, w Watch) (*Server, error) {
 	return start(bin, dir, args)
 }
 
-// Stop ends the server for good, and reports whether it had died by itself before.
+// Stop terminates the server permanently and reports whether it had already died on its own.
 func (s *Server) Stop() (died bool) { return s.stop() }
 
-// Log is the path of the log of all of the server's runs.
+// Log returns the path of the log, which covers all runs of the server.
 func (s *Server) Log() string { return s.logPath() }
 
-// LogTail is the end of that log.
+// LogTail returns the end of the log.
 func (s *Server) LogTail() string { return s.logTail() }
 
-// Wipe takes the data away that a server which is down has kept, so that it comes
-// back empty. What a node of a cluster knows about the cluster stays.
+// Wipe deletes the persisted data of a stopped server, so that it restarts empty. A cluster node keeps its cluster
+// configuration.
 func (s *Server) Wipe() error {
 	s.life.Lock()
 	defer s.life.Unlock()

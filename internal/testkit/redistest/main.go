@@ -8,13 +8,12 @@ import (
 	"go.uber.org/goleak"
 )
 
-// probing is a goroutine of a go-redis pool that could not connect for a while: it
-// sees within a second that its client is closed.
+// probing ignores the goroutine that a go-redis pool starts after repeated dial failures. It exits up to a second
+// after its client is closed.
 var probing = goleak.IgnoreAnyFunction("github.com/redis/go-redis/v9/internal/pool.(*ConnPool).tryDial")
 
-// Main is the TestMain of a package that shares one server: it starts it, hands
-// it to use, runs the tests, stops it, looks for goroutines that are left, and
-// exits.
+// Main implements TestMain for a package whose tests share one server. It starts the server, passes it to use, runs
+// the tests, stops the server, checks for leaked goroutines, and exits.
 func Main(m *testing.M, use func(*Server)) {
 	srv, stop, err := StartMain()
 	if err != nil {

@@ -12,14 +12,14 @@ import (
 	"time"
 )
 
-// pause stops the process and waits until the kernel shows it as stopped: the
-// signal alone is only on its way when kill(2) returns.
+// pause stops the process and waits until the kernel shows it as stopped, because kill(2) returns before the signal
+// is delivered.
 func (p *process) pause() error {
 	if err := p.signal(syscall.SIGSTOP); err != nil {
 		return err
 	}
 	if runtime.GOOS != "linux" {
-		return nil // no /proc to look at
+		return nil // no /proc on this system
 	}
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()

@@ -17,9 +17,8 @@ import (
 const (
 	binaryEnv = "HOLDFAST_REDIS_SERVER"
 
-	// Ports are taken from below the ranges that systems use for outgoing
-	// connections, so that no client's own port collides with a server that is
-	// down for a moment. A cluster node also binds its port + 10000.
+	// These ports are below the ephemeral ranges, so that no outgoing connection takes the port of a server that is
+	// briefly down. A cluster node also binds its port + 10000.
 	portMin, portMax = 10240, 22240
 	busOffset        = 10000
 
@@ -36,9 +35,9 @@ var (
 type process struct {
 	cmd    *exec.Cmd
 	log    string
-	logAt  int64         // where this run begins in log
+	logAt  int64         // offset of this run in the log
 	exited chan struct{} // closed once the process was waited for
-	killed atomic.Bool   // its end was asked for
+	killed atomic.Bool   // kill was called
 }
 
 // findBinary returns the server's path, or an error that says what to install.
@@ -59,7 +58,7 @@ func findBinary() (string, error) {
 		"(Debian and Ubuntu: apt-get install redis-server; macOS: brew install redis) or name one in %s", binaryEnv)
 }
 
-// FreePort finds a port on 127.0.0.1 that nobody listens on just now.
+// FreePort returns a port on 127.0.0.1 that is currently unused.
 func FreePort() (int, error) {
 	var err error
 	for range 200 {
@@ -98,8 +97,8 @@ func startProcess(bin string, argv []string, log string) (*process, error) {
 
 	started := make(chan error, 1)
 	go func() {
-		// The kernel sends the parent-death signal when the thread that forked
-		// ends, so this thread is kept for as long as the server runs.
+		// The kernel sends the parent-death signal when the forking thread exits, so keep this thread for as long
+		// as the server runs.
 		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
 		err := cmd.Start()
@@ -107,7 +106,7 @@ func startProcess(bin string, argv []string, log string) (*process, error) {
 		if err != nil {
 			return
 		}
-		_ = cmd.Wait() // "signal: killed" is the usual end
+		_ = cmd.Wait() // usually "signal: killed"
 		close(p.exited)
 	}()
 	if err := <-started; err != nil {
@@ -127,17 +126,17 @@ func (p *process) running() bool {
 	}
 }
 
-// kill ends the process, waits for it, and reports whether it had died before
-// anybody asked for it. A stopped process dies of SIGKILL as well.
+// kill kills the process, waits for it, and reports whether it had already died on its own. SIGKILL also kills a
+// stopped process.
 func (p *process) kill() (died bool) {
 	died = !p.running() && !p.killed.Load()
 	p.killed.Store(true)
-	_ = p.cmd.Process.Kill() // the only error is that it has ended already
+	_ = p.cmd.Process.Kill() // fails only if it has already exited
 	<-p.exited
 	return died
 }
 
-// output is what this run has written so far, up to its last max bytes.
+// output returns the end of this run's output.
 func (p *process) output() []byte { return readTail(p.log, p.logAt, 64*tailBytes) }
 
 // portTaken reports whether this run ended because its port was in use.
@@ -147,11 +146,11 @@ func (p *process) portTaken() bool {
 
 func (s *Server) logPath() string { return filepath.Join(s.dir, "server.log") }
 
-// logTail is the end of the log of all runs.
+// logTail returns the end of the log of all runs.
 func (s *Server) logTail() string { return string(readTail(s.logPath(), 0, tailBytes)) }
 
-// readTail reads the last limit bytes of a file, but nothing before from. It is
-// for messages only, so an unreadable file becomes the text.
+// readTail returns the last limit bytes of a file, starting no earlier than offset from. It is only for messages,
+// so it returns a read error as text.
 func readTail(path string, from, limit int64) []byte {
 	b, err := os.ReadFile(path)
 	if err != nil {
@@ -161,7 +160,7 @@ func readTail(path string, from, limit int64) []byte {
 	return b[max(0, int64(len(b))-limit):]
 }
 
-// argValue returns what follows name in args, "" if it isn't there.
+// argValue returns the argument that follows name in args, or "".
 func argValue(args []string, name string) string {
 	for i, a := range args[:max(0, len(args)-1)] {
 		if a == name {

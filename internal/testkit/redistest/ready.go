@@ -15,8 +15,8 @@ const (
 	probeTimeout = time.Second
 )
 
-// awaitReady returns once p itself answers at addr. Another server may sit on
-// the same port: then p is about to exit, and the answer was not its own.
+// awaitReady blocks until process p responds at addr. A reply from another server on that port does not count; p is
+// then about to exit.
 func awaitReady(p *process, addr, password string, deadline time.Time) error {
 	tick := time.NewTicker(probeEvery)
 	defer tick.Stop()
@@ -41,9 +41,8 @@ func awaitReady(p *process, addr, password string, deadline time.Time) error {
 	}
 }
 
-// probe asks the server at addr for PING and for its process id. It speaks over
-// a bare connection: a go-redis pool keeps a dialing goroutine for up to a second
-// after its Close when nobody listens.
+// probe pings the server at addr and returns its process ID. It uses a raw connection, because a go-redis pool that
+// fails to connect keeps a dialing goroutine for up to a second after Close.
 func probe(addr, password string) (pid int, err error) {
 	conn, err := net.DialTimeout("tcp4", addr, probeTimeout)
 	if err != nil {
@@ -56,14 +55,14 @@ func probe(addr, password string) (pid int, err error) {
 
 	in := bufio.NewReader(conn)
 	if password != "" {
-		if err := ask(conn, in, "+OK", "AUTH", password); err != nil {
+		if err := expectReply(conn, in, "+OK", "AUTH", password); err != nil {
 			return 0, err
 		}
 	}
-	if err := ask(conn, in, "+PONG", "PING"); err != nil {
+	if err := expectReply(conn, in, "+PONG", "PING"); err != nil {
 		return 0, err
 	}
-	if err := ask(conn, in, "$", "INFO", "server"); err != nil {
+	if err := expectReply(conn, in, "$", "INFO", "server"); err != nil {
 		return 0, err
 	}
 	for {
@@ -77,8 +76,8 @@ func probe(addr, password string) (pid int, err error) {
 	}
 }
 
-// ask sends one command and wants the first line of its answer to begin with want.
-func ask(conn net.Conn, in *bufio.Reader, want string, cmd ...string) error {
+// expectReply sends one command and checks that the first line of the reply begins with want.
+func expectReply(conn net.Conn, in *bufio.Reader, want string, cmd ...string) error {
 	var b strings.Builder
 	fmt.Fprintf(&b, "*%d\r\n", len(cmd))
 	for _, arg := range cmd {

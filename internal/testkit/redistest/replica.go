@@ -12,19 +12,18 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// replicaTimeout bounds how long a replica may take to come up to its master.
+// replicaTimeout limits how long a replica may take to catch up with its master.
 const replicaTimeout = 20 * time.Second
 
-// StartReplica starts a replica of s, with the given extra arguments, and returns
-// once it follows. It is a server like any other: Pause keeps it from
-// acknowledging anything while its connection stays, Kill ends it.
+// StartReplica starts a replica of s with the given extra arguments, and returns once it is in sync. Pause stops
+// its acknowledgments but keeps its connection open; Kill terminates it.
 func (s *Server) StartReplica(tb testing.TB, args ...string) *Server {
 	tb.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), replicaTimeout)
 	defer cancel()
 	master := redis.NewClient(s.Options())
 	defer master.Close()
-	// The master would wait some seconds for more replicas to come.
+	// By default a master waits several seconds for more replicas before it syncs.
 	if err := master.ConfigSet(ctx, "repl-diskless-sync-delay", "0").Err(); err != nil {
 		tb.Fatal("redistest: replica: ", err)
 	}
@@ -45,8 +44,8 @@ func (s *Server) StartReplica(tb testing.TB, args ...string) *Server {
 
 var errOffline = errors.New("the master doesn't count it as online")
 
-// follows returns why a replica doesn't follow its master yet, or nil. Its own
-// word comes too early: the master sends it nothing until it has said so.
+// follows returns nil once the replica is in sync with its master, and otherwise the reason. The replica's own
+// status is not enough: the master streams nothing until the replica has acknowledged the sync.
 func (s *Server) follows(ctx context.Context, master *redis.Client) error {
 	info, err := master.Info(ctx, "replication").Result()
 	if err == nil && !strings.Contains(info, fmt.Sprintf(",port=%d,state=online,", s.port)) {
@@ -55,8 +54,7 @@ func (s *Server) follows(ctx context.Context, master *redis.Client) error {
 	return err
 }
 
-// StartReplica starts a replica of one of the cluster's masters and returns once
-// it follows.
+// StartReplica starts a replica of one of the cluster's masters and returns once it is in sync.
 func (c *Cluster) StartReplica(tb testing.TB, master *Server) *Server {
 	tb.Helper()
 	r := Start(tb, master.args[len(plainArgs(nil)):]...)
@@ -80,7 +78,7 @@ func (c *Cluster) StartReplica(tb testing.TB, master *Server) *Server {
 		if err := ours.ClusterMeet(ctx, host, port).Err(); err != nil {
 			return err
 		}
-		// It has to have heard of the master before it can follow it.
+		// This fails until the replica has learned of the master.
 		return Retry(ctx, func() error { return ours.ClusterReplicate(ctx, id).Err() })
 	}()
 	if err == nil {
@@ -92,7 +90,7 @@ func (c *Cluster) StartReplica(tb testing.TB, master *Server) *Server {
 	return r
 }
 
-// Retry calls f until it succeeds or ctx ends: then it is its cause, and f's error.
+// Retry calls f until it succeeds. If ctx is done first, it returns the cause of ctx and the last error of f.
 func Retry(ctx context.Context, f func() error) error {
 	tick := time.NewTicker(probeEvery)
 	defer tick.Stop()

@@ -10,15 +10,15 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Self is the test binary once more, as a process of its own.
+// Self is a child process that runs the test binary.
 type Self struct {
 	Cmd   *exec.Cmd
 	Stdin io.WriteCloser
-	Lines *bufio.Scanner // what it prints
+	Lines *bufio.Scanner // its standard output
 }
 
-// StartSelf starts one, which ends with the test at the latest. role, a variable of its
-// environment, tells it what to do: see TestMain, or an init, of the package.
+// StartSelf starts a child process that is killed when the test ends. role is an environment variable that tells
+// the package's TestMain or init function what the child should do.
 func StartSelf(tb testing.TB, role string) *Self {
 	tb.Helper()
 	p := &Self{Cmd: exec.Command(os.Args[0])}
@@ -32,8 +32,8 @@ func StartSelf(tb testing.TB, role string) *Self {
 	p.Lines = bufio.NewScanner(out)
 	require.NoError(tb, p.Cmd.Start())
 	tb.Cleanup(func() {
-		_ = p.Cmd.Process.Kill() // it has ended already, if all went well
-		_ = p.Cmd.Wait()         // killed, or ended: either is an error here that says nothing
+		_ = p.Cmd.Process.Kill() // normally it has already exited
+		_ = p.Cmd.Wait()         // the exit status doesn't matter
 	})
 	return p
 }

@@ -20,8 +20,8 @@ type Sentinel struct {
 	sentinel *Server
 }
 
-// StartSentinel starts a master, with the given extra arguments, and a sentinel
-// that knows it. There is no replica, so nothing can fail over.
+// StartSentinel starts a master with the given extra arguments, and a sentinel that monitors it. There is no
+// replica, so no failover is possible.
 func StartSentinel(tb testing.TB, args ...string) *Sentinel {
 	tb.Helper()
 	master := Start(tb, args...)
@@ -33,15 +33,15 @@ func StartSentinel(tb testing.TB, args ...string) *Sentinel {
 	return &Sentinel{master: master, sentinel: startAt(tb, dir, argv)}
 }
 
-// Watch is what a sentinel is to watch.
+// Watch configures what a sentinel monitors.
 type Watch struct {
 	Master    *Server
 	Quorum    int           // how many sentinels must agree that the master is down
-	DownAfter time.Duration // how long it may be silent
-	Failover  time.Duration // how long a failover may take; a next one waits for twice as long. 0: the server's default
+	DownAfter time.Duration // how long the master may be unresponsive
+	Failover  time.Duration // failover timeout; a retry waits twice as long. 0 means the server's default
 }
 
-// sentinelArgs writes the file of a sentinel, and returns how it is started.
+// sentinelArgs writes a sentinel's configuration file and returns its command-line arguments.
 func sentinelArgs(dir string, w Watch) ([]string, error) {
 	host, port, err := net.SplitHostPort(w.Master.Addr())
 	if err != nil {
@@ -57,7 +57,7 @@ func sentinelArgs(dir string, w Watch) ([]string, error) {
 	if w.Master.password != "" {
 		lines = append(lines, fmt.Sprintf("sentinel auth-pass %s %s", masterName, w.Master.password))
 	}
-	// The sentinel rewrites its file, so it is in a folder of its own.
+	// The sentinel rewrites this file, so it needs its own directory.
 	conf := filepath.Join(dir, "sentinel.conf")
 	if err := os.WriteFile(conf, []byte(strings.Join(lines, "\n")+"\n"), 0o600); err != nil {
 		return nil, err
@@ -77,8 +77,7 @@ func (s *Sentinel) Master() *Server { return s.master }
 // Server is the sentinel's own process.
 func (s *Sentinel) Server() *Server { return s.sentinel }
 
-// Client returns a client that asks the sentinel for the master; the end of the
-// test closes it. Each mod may change its options.
+// Client returns a failover client that is closed when the test ends. Each mod may change its options.
 func (s *Sentinel) Client(tb testing.TB, mod ...func(*redis.FailoverOptions)) *redis.Client {
 	tb.Helper()
 	opts := &redis.FailoverOptions{

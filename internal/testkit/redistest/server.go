@@ -20,8 +20,8 @@ const (
 	portAttempts = 20
 )
 
-// Server is one server process. Its address stays the same over Kill and
-// Restart. The methods may be called from any goroutine.
+// Server is one server process. Its address stays the same across Kill and Restart. Its methods are safe for
+// concurrent use.
 type Server struct {
 	tb       testing.TB // nil for a server of StartMain
 	bin      string
@@ -34,20 +34,18 @@ type Server struct {
 	proc atomic.Pointer[process]
 }
 
-// Start starts a server with the given extra arguments and returns once it
-// answers. It fails the test when there is no binary or the server doesn't come
-// up. The end of the test ends the server; if the test failed or the server died
-// by itself, the end of the server's log is in the test's output.
+// Start starts a server with the given extra arguments and returns once it responds. It fails the test if there is
+// no binary or the server does not start. The server is stopped when the test ends. If the test failed or the
+// server crashed, the end of the server's log is added to the test's output.
 //
-// A password given as --requirepass is part of Options and URL.
+// A password passed with --requirepass is included in Options and URL.
 func Start(tb testing.TB, args ...string) *Server {
 	tb.Helper()
 	return startAt(tb, tempDir(tb), plainArgs(args))
 }
 
-// MakeDir makes a folder for a server: in memory where the system has a place for that.
-// A cluster's node saves what it knows and waits for the disk, which takes many seconds
-// while builds keep it busy.
+// MakeDir creates a directory for a server, on a memory file system if there is one. Cluster nodes sync their
+// configuration to disk, which can take many seconds on a busy machine.
 func MakeDir() (string, error) {
 	dir, err := os.MkdirTemp("/dev/shm", "redistest-")
 	if err != nil {
@@ -59,7 +57,7 @@ func MakeDir() (string, error) {
 	return dir, nil
 }
 
-// tempDir is a folder for a server that goes with the test.
+// tempDir returns a directory for a server that is removed when the test ends.
 func tempDir(tb testing.TB) string {
 	tb.Helper()
 	dir, err := MakeDir()
@@ -126,14 +124,13 @@ func StartMain(args ...string) (srv *Server, stop func(), err error) {
 	}), nil
 }
 
-// plainArgs are the arguments of a server that is not a sentinel.
+// plainArgs returns the arguments of a server that is not a sentinel.
 func plainArgs(extra []string) []string {
 	return append([]string{"--save", "", "--appendonly", "no", "--daemonize", "no"}, extra...)
 }
 
-// start runs a server in dir on a port that was free. A port may be taken
-// between the look and the server's bind: then another one is tried. An empty bin
-// is the one that findBinary knows.
+// start runs a server in dir on a free port. If another process takes the port before the server binds it, start
+// tries another. An empty bin means the result of findBinary.
 func start(bin, dir string, args []string) (*Server, error) {
 	if bin == "" {
 		var err error
@@ -157,7 +154,7 @@ func start(bin, dir string, args []string) (*Server, error) {
 	return s, nil
 }
 
-// launch starts the process on s.port and waits until it answers.
+// launch starts the process on s.port and waits until it responds.
 func (s *Server) launch(deadline time.Time) error {
 	argv := append([]string{}, s.args...)
 	argv = append(argv, "--port", strconv.Itoa(s.port), "--bind", "127.0.0.1", "--dir", s.dir)
@@ -173,7 +170,7 @@ func (s *Server) launch(deadline time.Time) error {
 	return nil
 }
 
-// stop ends the process for good and reports whether it had died before.
+// stop terminates the process permanently and reports whether it had already died.
 func (s *Server) stop() (died bool) {
 	s.life.Lock()
 	defer s.life.Unlock()
@@ -195,14 +192,12 @@ func (s *Server) URL() string {
 	return u.String()
 }
 
-// Options are go-redis' defaults with the server's address and password. Each
-// call returns a new value, free to be changed.
+// Options returns the go-redis defaults with the server's address and password. The caller may modify the result.
 func (s *Server) Options() *redis.Options {
 	return &redis.Options{Addr: s.Addr(), Password: s.password, ContextTimeoutEnabled: true}
 }
 
-// Client returns a client of its own that the end of the test closes. Each mod
-// may change its options.
+// Client returns a new client that is closed when the test ends. Each mod may change its options.
 func (s *Server) Client(tb testing.TB, mod ...func(*redis.Options)) *redis.Client {
 	tb.Helper()
 	opts := s.Options()
@@ -223,7 +218,7 @@ func closeAtEnd(tb testing.TB, c interface{ Close() error }) {
 	})
 }
 
-// Pid is the id of the running process, 0 while there is none.
+// Pid returns the process ID, or 0 if the server is not running.
 func (s *Server) Pid() int {
 	if p := s.proc.Load(); p.running() {
 		return p.pid()
@@ -231,27 +226,26 @@ func (s *Server) Pid() int {
 	return 0
 }
 
-// Kill ends the server with SIGKILL and waits until it is gone. What it held is
-// lost. Without a running server it does nothing.
+// Kill sends SIGKILL to the server and waits for it to exit. Its data is lost. Kill does nothing if the server is
+// not running.
 func (s *Server) Kill() {
 	s.life.Lock()
 	defer s.life.Unlock()
 	s.proc.Load().kill()
 }
 
-// Restart brings the server up again on the same port and returns once it
-// answers: empty, unless it was told to keep its data. A server that still runs is
-// killed first. On failure the test is marked as failed (a server of StartMain
-// panics).
+// Restart starts the server again on the same port and returns once it responds. The server is empty unless
+// persistence is configured. A running server is killed first. On failure Restart marks the test as failed, or
+// panics for a server from StartMain.
 func (s *Server) Restart() { s.fail("restart", s.TryRestart()) }
 
-// TryRestart is Restart for those who look at the error themselves.
+// TryRestart is like Restart but returns the error.
 func (s *Server) TryRestart() error {
 	s.life.Lock()
 	defer s.life.Unlock()
 	s.proc.Load().kill()
 
-	// The port can't be changed any more: wait for whoever took it meanwhile.
+	// The port is fixed now, so wait if another process has taken it.
 	tick := time.NewTicker(probeEvery)
 	defer tick.Stop()
 	deadline := time.Now().Add(startTimeout)
@@ -264,21 +258,21 @@ func (s *Server) TryRestart() error {
 	}
 }
 
-// Pause freezes the server with SIGSTOP and returns once it stands still:
-// connections stay open and new ones are accepted by the kernel, but nothing is
-// answered. On failure the test is marked as failed (a server of StartMain panics).
+// Pause freezes the server with SIGSTOP and returns once it has stopped. Connections stay open and the kernel
+// accepts new ones, but no command gets a reply. On failure Pause marks the test as failed, or panics for a server
+// from StartMain.
 func (s *Server) Pause() { s.fail("pause", s.TryPause()) }
 
-// TryPause is Pause for those who look at the error themselves.
+// TryPause is like Pause but returns the error.
 func (s *Server) TryPause() error { return s.proc.Load().pause() }
 
-// Resume lets a paused server go on; it then works off what was sent meanwhile.
+// Resume continues a paused server, which then processes the commands sent in the meantime.
 func (s *Server) Resume() { s.fail("resume", s.TryResume()) }
 
-// TryResume is Resume for those who look at the error themselves.
+// TryResume is like Resume but returns the error.
 func (s *Server) TryResume() error { return s.proc.Load().resume() }
 
-// fail uses Errorf, not Fatal: faults are often made from other goroutines.
+// fail uses Errorf rather than Fatal, because faults are often injected from other goroutines.
 func (s *Server) fail(what string, err error) {
 	if err == nil {
 		return

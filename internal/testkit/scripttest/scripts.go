@@ -1,4 +1,5 @@
-// Package scripttest runs the scripts of a kind of lock on a real server, copy by copy.
+// Package scripttest runs the scripts of a lock kind on a real server and checks that delayed duplicates are
+// harmless.
 package scripttest
 
 import (
@@ -18,7 +19,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
-// Answers of a lock's scripts, as internal/lock knows them.
+// Reply codes of the lock scripts, as defined in internal/lock.
 const (
 	Gone     = 0
 	Done     = 1
@@ -29,27 +30,27 @@ const (
 	BadToken = 6
 )
 
-// Scripts runs the scripts of a kind of lock on a real server, copy by copy.
+// Scripts runs the scripts of one lock kind on one key.
 type Scripts struct {
 	T     testing.TB
 	Redis *redis.Client
 	Key   string
-	// Look tells what Redis has: Free, or each holder with its count and how long it lasts, as
-	// in "a#2=30s", after "read" if there may be several. What stands behind a " | " may
-	// differ after a late copy of a take: the last token, or who waits.
+	// Look describes the state in Redis: Free, or each holder with its count and remaining lease, as in "a#2=30s".
+	// A shared lock has the prefix "read". Text after " | ", such as the last token or the waiters, may change
+	// after a delayed duplicate of an acquire.
 	Look func() string
 
 	sent []request
 }
 
-// NewScripts makes a bench on a key of its own.
+// NewScripts returns a Scripts with a unique key.
 func NewScripts(t testing.TB, rdb *redis.Client) *Scripts {
 	s := &Scripts{T: t, Redis: rdb, Key: "scripts:" + t.Name()}
 	s.Clear()
 	return s
 }
 
-// Clear deletes all that has the key in its name.
+// Clear deletes every key whose name contains the lock's key.
 func (s *Scripts) Clear() {
 	s.T.Helper()
 	if found := s.keys(); len(found) > 0 {
@@ -64,7 +65,7 @@ func (s *Scripts) keys() []string {
 	return found
 }
 
-// Now is the server's clock.
+// Now returns the server's time.
 func (s *Scripts) Now() time.Time {
 	s.T.Helper()
 	now, err := s.Redis.Time(context.Background()).Result()
@@ -72,48 +73,47 @@ func (s *Scripts) Now() time.Time {
 	return now
 }
 
-// Run sends a request that ends after d, and returns the answer: its code, the server's time,
-// and what follows of numbers.
+// Run sends a request whose deadline is d from now. It returns the reply code, the server's time, and any further
+// numbers in the reply.
 func (s *Scripts) Run(make func(lock.Args) script.Call, state lock.Args, d time.Duration) []int64 {
 	s.T.Helper()
 	state.Key, state.Channel, state.Deadline = s.Key, "channel", s.Now().Add(d).UnixMilli()
 	reply := script.NewRunner(s.Redis, script.Config{}).Once(context.Background(), make(state))
 	require.NoError(s.T, reply.Err)
-	if n, isNumber := reply.Val.(int64); isNumber { // what a take or a free has to say when it is done
+	if n, isNumber := reply.Val.(int64); isNumber { // a successful acquire or release returns one number
 		return []int64{Done, n}
 	}
 	var answer []int64
 	for _, part := range reply.Val.([]any) {
-		if n, ok := part.(int64); ok { // not who has the lock
+		if n, ok := part.(int64); ok { // skip the holder ID
 			answer = append(answer, n)
 		}
 	}
 	return answer
 }
 
-// request is one of a history.
+// request is one step of a history.
 type request struct {
 	what  string
 	make  func(lock.Args) script.Call
 	state lock.Args
-	takes bool // it may make the key
+	takes bool // it may create the key
 }
 
-// enough is when a request of a history ends, if it isn't said to be late.
-const enough = time.Hour
+// farDeadline is the deadline of a request that is meant to arrive in time.
+const farDeadline = time.Hour
 
-// Takes is the next request of a history, which may take the lock: see Does.
+// Takes is like Does for a request that may acquire the lock.
 func (s *Scripts) Takes(what string, make func(lock.Args) script.Call, state lock.Args, code, again int64, leaves string) {
 	s.T.Helper()
 	s.play(request{what, make, state, true}, code, again, leaves)
 }
 
-// Does is the next request of a history. code is in its answer, again in that to a second
-// copy, and leaves is what Look says then.
+// Does runs the next request of a history. It expects the reply code code, the code again for an immediate
+// duplicate, and the state leaves from Look.
 //
-// After it all requests that were sent until then run once more, as copies do that were held
-// up on their way: with time left, with hardly any left, and after their end. Nobody who has
-// the lock may notice.
+// It then replays every request sent so far, as delayed duplicates: well before their deadline, just before it, and
+// after it. No replay may affect a current holder.
 func (s *Scripts) Does(what string, make func(lock.Args) script.Call, state lock.Args, code, again int64, leaves string) {
 	s.T.Helper()
 	s.play(request{what, make, state, false}, code, again, leaves)
@@ -121,14 +121,14 @@ func (s *Scripts) Does(what string, make func(lock.Args) script.Call, state lock
 
 func (s *Scripts) play(r request, code, again int64, leaves string) {
 	s.T.Helper()
-	require.Equal(s.T, code, s.Run(r.make, r.state, enough)[0], r.what)
+	require.Equal(s.T, code, s.Run(r.make, r.state, farDeadline)[0], r.what)
 	require.Equal(s.T, leaves, s.Look(), r.what)
 	saved := s.save()
-	require.Equal(s.T, again, s.Run(r.make, r.state, enough)[0], "a second copy of %q", r.what)
+	require.Equal(s.T, again, s.Run(r.make, r.state, farDeadline)[0], "a second copy of %q", r.what)
 	s.restore(saved)
 	s.sent = append(s.sent, r)
 	for _, old := range s.sent {
-		for _, left := range []time.Duration{enough, 5 * time.Second, 0} {
+		for _, left := range []time.Duration{farDeadline, 5 * time.Second, 0} {
 			code := s.Run(old.make, old.state, left)[0]
 			s.compare(leaves, old, code, left, fmt.Sprintf("after %q a copy of %q with %v left (answer %d)", r.what, old.what, left, code))
 			s.restore(saved)
@@ -136,7 +136,7 @@ func (s *Scripts) play(r request, code, again int64, leaves string) {
 	}
 }
 
-// compare looks at what a late copy has done.
+// compare checks the effect of a delayed duplicate.
 func (s *Scripts) compare(before string, old request, code int64, left time.Duration, what string) {
 	s.T.Helper()
 	before, now := counts.ReplaceAllString(before, ""), counts.ReplaceAllString(s.Look(), "")
@@ -152,12 +152,12 @@ func (s *Scripts) compare(before string, old request, code int64, left time.Dura
 	joined := slices.DeleteFunc(strings.Fields(is), func(h string) bool { return slices.Contains(holders, h) })
 	switch {
 	case was == Free:
-	case strings.HasPrefix(was, "read "): // others may read beside them
+	case strings.HasPrefix(was, "read "): // other readers may join
 		require.Len(s.T, strings.Fields(is), len(holders)+len(joined), what)
 	default:
 		require.Equal(s.T, was, is, what)
 	}
-	for _, h := range joined { // nobody wants that: so it ends with the request
+	for _, h := range joined { // an unwanted hold must expire by the request's deadline
 		if _, life, ok := strings.Cut(h, "="); ok {
 			d, err := time.ParseDuration(life)
 			require.NoError(s.T, err)
@@ -166,11 +166,11 @@ func (s *Scripts) compare(before string, old request, code int64, left time.Dura
 	}
 }
 
-// Free is what Look says first of a lock that nobody has.
+// Free is how Look describes a lock without holders.
 const Free = "free"
 
-// counts of holds may be out of date after a late copy, until the next change: nobody decides
-// anything by them.
+// counts matches hold counts. A delayed duplicate may leave them stale until the next change, which is harmless
+// because no decision depends on them.
 var counts = regexp.MustCompile(`#[\d+]+`)
 
 type savedKey struct {
@@ -178,7 +178,7 @@ type savedKey struct {
 	ttl       time.Duration
 }
 
-// save remembers all keys.
+// save takes a snapshot of all keys.
 func (s *Scripts) save() (saved []savedKey) {
 	s.T.Helper()
 	ctx := context.Background()
@@ -190,7 +190,7 @@ func (s *Scripts) save() (saved []savedKey) {
 	return saved
 }
 
-// restore puts back what save remembered.
+// restore restores a snapshot from save.
 func (s *Scripts) restore(saved []savedKey) {
 	s.T.Helper()
 	s.Clear()
@@ -199,7 +199,7 @@ func (s *Scripts) restore(saved []savedKey) {
 	}
 }
 
-// Texts are those that Redis is given of the scripts called name, or of all where name is empty.
+// Texts returns the source, as sent to Redis, of the scripts called name, or of all scripts if name is empty.
 func Texts(name string) (texts []string) {
 	for _, s := range script.All {
 		if s.Name() == name || name == "" {

@@ -1,6 +1,5 @@
-// Package copies runs the commands of a numbered script (package numbered) on a real
-// server as a bad network does: each several times, and after it once more all those
-// that came before. It is imported by _test.go files alone.
+// Package copies tests a numbered script (see package numbered) against duplicate commands on a real server. It
+// runs each command several times and then replays all earlier ones, as a bad network might. Only tests import it.
 package copies
 
 import (
@@ -14,7 +13,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
-// Bench runs the operations of a script, each as a command of its own.
+// Bench runs the operations of a script, each as a separate command.
 type Bench struct {
 	tb     testing.TB
 	rdb    *redis.Client
@@ -24,16 +23,16 @@ type Bench struct {
 	sent   []script.Call
 }
 
-// New makes a Bench. KEYS of the script are key, a record, more, and one that never exists; state is all that a
-// copy might change.
+// New returns a Bench. The script's KEYS are key, a command record, more, and a key that never exists. The state
+// function returns everything that a duplicate might change.
 func New(tb testing.TB, rdb *redis.Client, state func() string, s *script.Script, key string, more ...string) *Bench {
 	return &Bench{tb: tb, rdb: rdb, script: s, keys: keys.WithMigrationGuard(append([]string{key, key + ":record"}, more...)...), state: state}
 }
 
 const forAWhile = 60_000 // ms
 
-// Run runs an operation and returns its answer. The test fails if a copy of it, or of
-// one before it, gets another answer or changes anything.
+// Run runs an operation and returns its result. The test fails if a duplicate of this or an earlier operation gets
+// a different result or changes the state.
 func (b *Bench) Run(do string, args ...any) (answer string) {
 	b.tb.Helper()
 	end := b.rdb.Time(context.Background()).Val().UnixMilli() + forAWhile
@@ -54,7 +53,7 @@ func (b *Bench) Run(do string, args ...any) (answer string) {
 	return answer
 }
 
-// once runs one copy and returns what the record says.
+// once sends c once and returns the result stored in the command record.
 func (b *Bench) once(c script.Call) string {
 	b.tb.Helper()
 	reply := script.NewRunner(b.rdb, script.Config{}).Once(context.Background(), c)

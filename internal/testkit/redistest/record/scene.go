@@ -14,39 +14,38 @@ import (
 	"github.com/holdfast-go/holdfast/internal/keys"
 )
 
-// latchPrefix begins the keys by which Redisson knows its own resends: private to
-// the sender, as ours are.
+// latchPrefix is the prefix of the keys that Redisson uses to detect its own retries. Like ours, they are private
+// to the sender.
 const latchPrefix = "redisson_unlock_latch:"
 
-// Scene is where one section is played: an empty Redis, and somebody who looks
-// and listens.
+// Scene runs one section of a recording on an empty Redis, and captures keys and published messages.
 type Scene struct {
 	testing.TB
 	Redis *redis.Client
-	// Anonymous writes what differs from run to run, ids of clients and threads,
-	// as the files do.
+	// Anonymous replaces the values that vary between runs, such as client and thread IDs, with the placeholders
+	// used in the files.
 	Anonymous func(string) string
 
-	ears    *redis.PubSub
+	sub     *redis.PubSub
 	names   idNames
 	began   time.Time
 	answers []string
 	steps   []Step
 }
 
-// NewScene empties the server.
+// NewScene flushes the server and returns a Scene on it.
 func NewScene(tb testing.TB, rdb *redis.Client) *Scene {
 	tb.Helper()
 	s := &Scene{TB: tb, Redis: rdb, began: time.Now()}
 	require.NoError(tb, rdb.FlushAll(tb.Context()).Err())
-	s.ears = rdb.PSubscribe(tb.Context(), "*")
-	tb.Cleanup(func() { require.NoError(tb, s.ears.Close()) })
-	_, err := s.ears.Receive(tb.Context()) // the confirmation
+	s.sub = rdb.PSubscribe(tb.Context(), "*")
+	tb.Cleanup(func() { require.NoError(tb, s.sub.Close()) })
+	_, err := s.sub.Receive(tb.Context()) // the confirmation
 	require.NoError(tb, err)
 	return s
 }
 
-// Section is what was seen.
+// Section returns what has been captured.
 func (s *Scene) Section(name string) Section {
 	if len(s.answers) > 0 {
 		s.steps = append(s.steps, Step{Lines: s.answers})
@@ -55,12 +54,12 @@ func (s *Scene) Section(name string) Section {
 	return Section{name, s.steps}
 }
 
-// Answer notes what a call answered, in the words of the record.
+// Answer records the result of a call, worded as in the recording.
 func (s *Scene) Answer(format string, args ...any) {
 	s.answers = append(s.answers, s.Anonymous(fmt.Sprintf(format, args...)))
 }
 
-// Look ends a step: it notes all that stands in Redis, and what was said.
+// Look ends a step. It records all keys in Redis and the messages published during the step.
 func (s *Scene) Look(name string) {
 	s.Helper()
 	lines := slices.Concat(s.answers, s.keys(), s.messages())
@@ -95,8 +94,7 @@ func (s *Scene) keys() (lines []string) {
 	return lines
 }
 
-// checkPrivate holds a key that Redisson doesn't know to what WIRE promises of
-// it: it goes by itself, and it stands in the slot of its name.
+// checkPrivate checks that a key unknown to Redisson expires and is in the same slot as its name, as WIRE promises.
 func (s *Scene) checkPrivate(key string, ttl time.Duration) {
 	s.Helper()
 	require.Positive(s, ttl, "the private key %s never goes", key)
@@ -138,7 +136,7 @@ func (s *Scene) value(key, kind string) (words []string) {
 	return words
 }
 
-// score writes a moment near now as its distance, and anything else as it is.
+// score formats a timestamp near now as an offset from now, and any other number unchanged.
 func score(f float64, now time.Time) string {
 	d := time.UnixMilli(int64(f)).Sub(now)
 	switch n := int(d.Round(time.Second) / time.Second); {
@@ -151,13 +149,13 @@ func score(f float64, now time.Time) string {
 	}
 }
 
-// messages are those since the last look: all that came before one of our own.
+// messages returns the messages published since the last Look. It publishes a marker to find their end.
 func (s *Scene) messages() (lines []string) {
 	s.Helper()
 	const mark = "golden:look"
 	require.NoError(s, s.Redis.Publish(s.Context(), mark, "").Err())
 	for {
-		msg, err := s.ears.ReceiveMessage(s.Context())
+		msg, err := s.sub.ReceiveMessage(s.Context())
 		require.NoError(s, err)
 		if msg.Channel == mark {
 			return lines

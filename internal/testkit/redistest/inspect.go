@@ -10,14 +10,13 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// EachMaster calls f with a client of each server that rdb sends writes to: the
-// masters of a cluster one after the other, else rdb itself.
+// EachMaster calls f for each master of a cluster, one at a time. For any other client it calls f with rdb.
 func EachMaster(ctx context.Context, rdb redis.UniversalClient, f func(context.Context, redis.UniversalClient) error) error {
 	cluster, ok := rdb.(*redis.ClusterClient)
 	if !ok {
 		return f(ctx, rdb)
 	}
-	var mu sync.Mutex // ForEachMaster asks them at once
+	var mu sync.Mutex // ForEachMaster calls concurrently
 	return cluster.ForEachMaster(ctx, func(ctx context.Context, master *redis.Client) error {
 		mu.Lock()
 		defer mu.Unlock()
@@ -27,8 +26,8 @@ func EachMaster(ctx context.Context, rdb redis.UniversalClient, f func(context.C
 
 var private = regexp.MustCompile(`:holdfast:.*\b(?:req|last):`)
 
-// Keys are the keys on all masters whose names contain part, except for the markers
-// of requests and the records of clients' last commands, which go by themselves.
+// Keys returns the keys on all masters whose names contain part. It omits request markers and clients' command
+// records, which expire on their own.
 func Keys(ctx context.Context, rdb redis.UniversalClient, part string) (found []string, err error) {
 	err = EachMaster(ctx, rdb, func(ctx context.Context, master redis.UniversalClient) error {
 		it := master.Scan(ctx, 0, "*", 1000).Iterator()
@@ -42,8 +41,8 @@ func Keys(ctx context.Context, rdb redis.UniversalClient, part string) (found []
 	return found, err
 }
 
-// Channels are those with part in their names that somebody has subscribed to, on
-// any master, sharded ones (which Redis 6 doesn't have) included.
+// Channels returns the subscribed channels on all masters whose names contain part. It includes sharded channels,
+// which Redis 6 lacks.
 func Channels(ctx context.Context, rdb redis.UniversalClient, part string) (found []string, err error) {
 	err = EachMaster(ctx, rdb, func(ctx context.Context, master redis.UniversalClient) error {
 		plain, err := master.PubSubChannels(ctx, "*").Result()
