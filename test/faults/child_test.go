@@ -18,8 +18,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
-// Some faults need a process: one that is stopped, or many that start at once.
-// The test binary is started again as that process, before any test of it runs.
+// Some faults need separate processes: one that is stopped, or many that start at once. The test binary runs itself
+// as such a process, which plays its role instead of running tests.
 const childEnv = "HOLDFAST_TEST_CHILD" // role, server, name
 
 func init() {
@@ -48,15 +48,14 @@ func startChild(t *testing.T, role, addr, name string) *child {
 	return &child{redistest.StartSelf(t, childEnv+"="+role+" "+addr+" "+name)}
 }
 
-// line is the next line that the process writes.
+// line returns the next line of the process's output.
 func (c *child) line(t *testing.T) string {
 	t.Helper()
-	require.True(t, c.Lines.Scan(), "the process has ended: %v", c.Lines.Err())
+	require.True(t, c.Lines.Scan(), "the process exited: %v", c.Lines.Err())
 	return c.Lines.Text()
 }
 
-// stopped is the gap in a child's clock by which it knows that it was stopped:
-// longer than its lease.
+// stopped is the jump in a child's clock from which it concludes that it was stopped. It is longer than the lease.
 const stopped = 2 * watched
 
 // holderChild is stopped for longer than the lease of its hold.
@@ -68,11 +67,10 @@ func holderChild(rdb *redis.Client, name string) error {
 	return errors.Join(locktest.HoldThroughStop(c.Lock(name), stopped), c.Close())
 }
 
-// crowd is how many owners each process of a crowd has.
+// crowd is the number of owners in each process of a crowd.
 const crowd = 2000
 
-// crowdChild tries one name under many owners at once, keeps what it gets, and
-// says how often it did.
+// crowdChild tries one lock with many owners at once, keeps the holds that it gets, and prints their number.
 func crowdChild(rdb *redis.Client, name string) error {
 	c, err := holdfast.New(rdb, holdfast.WithLease(never))
 	if err != nil {
@@ -117,6 +115,6 @@ func crowdChild(rdb *redis.Client, name string) error {
 		break
 	}
 	fmt.Println(won, len(owners), c.ID(), sample)
-	told.Scan() // keep it until the parent has read all
+	told.Scan() // hold on until the parent has read all results
 	return nil
 }

@@ -20,7 +20,7 @@ import (
 	"github.com/holdfast-go/holdfast/rsemaphore"
 )
 
-// ranOn is how often the nodes of a cluster carried out a command.
+// ranOn returns how often the nodes of a cluster ran a command.
 func ranOn(t testing.TB, c *redistest.Cluster, command string) (n int) {
 	t.Helper()
 	for _, s := range c.Nodes() {
@@ -38,8 +38,7 @@ func ranOn(t testing.TB, c *redistest.Cluster, command string) (n int) {
 	return n
 }
 
-// Releases are told in the way that was chosen, and no other; waiters are woken
-// by them, not by polling.
+// Releases are published only in the configured pub/sub mode, and waiters are woken by them rather than by polling.
 func TestShardedPubSubOnACluster(t *testing.T) {
 	t.Parallel() // a cluster of its own
 	for what, c := range map[string]struct {
@@ -70,7 +69,7 @@ func TestShardedPubSubOnACluster(t *testing.T) {
 	}
 }
 
-// A single server has no shards, but may be told to use their commands.
+// A single server has no shards, but sharded pub/sub can still be enabled.
 func TestShardedPubSubOnASingleServer(t *testing.T) {
 	for mode, command := range map[holdfast.ShardedPubSub]string{holdfast.Auto: "publish", holdfast.On: "spublish"} {
 		srv := redistest.Start(t)
@@ -90,8 +89,8 @@ func TestShardedPubSubOnASingleServer(t *testing.T) {
 	require.ErrorIs(t, err, holdfast.ErrInvalid)
 }
 
-// The slot of a name moves while somebody waits for it and somebody holds it.
-func TestSlotMovesWhileSomeoneWaits(t *testing.T) {
+// A slot migrates while its lock has a holder and a waiter.
+func TestWaiterSurvivesSlotMigration(t *testing.T) {
 	t.Parallel()
 	for what, mode := range map[string]holdfast.ShardedPubSub{"sharded": holdfast.On, "plain": holdfast.Off} {
 		t.Run(what, func(t *testing.T) {
@@ -135,14 +134,13 @@ func TestSlotMovesWhileSomeoneWaits(t *testing.T) {
 					plain, err := rdb.PubSubChannels(t.Context(), "*").Result()
 					require.NoError(t, err)
 					return len(sharded)+len(plain) == 0
-				}, "subscriptions are left")
+				}, "all subscriptions end")
 			}
 		})
 	}
 }
 
-// Whatever is done with a plain lock, it is one key: no second one has to be in its slot, or among
-// a user's rights.
+// A plain lock only ever uses one key, so no second key has to be in its slot or in a user's ACL permissions.
 func TestPlainLockIsOneKey(t *testing.T) {
 	p, c := connectVia(t, server, nil, holdfast.WithLease(3*time.Second))
 	var mu sync.Mutex
@@ -182,9 +180,9 @@ func TestPlainLockIsOneKey(t *testing.T) {
 	require.Equal(t, map[string]bool{t.Name(): true}, touched)
 }
 
-// While a slot is open, as it moves, its locks are taken, extended and released as ever. A script
-// with a second key would be told TRYAGAIN for so long.
-func TestLocksInAnOpenSlot(t *testing.T) {
+// Locks in a migrating slot are acquired, extended and released as usual. A script with a second key would get
+// TRYAGAIN for the whole migration.
+func TestLocksWorkInAMigratingSlot(t *testing.T) {
 	t.Parallel() // a cluster of its own
 	cluster := redistest.StartCluster(t, 3)
 	c := newClient(t, cluster.Client(t), holdfast.WithLease(never))
@@ -201,7 +199,7 @@ func TestLocksInAnOpenSlot(t *testing.T) {
 		before, err := lock("{n}" + kind).Lock(t.Context())
 		require.NoError(t, err)
 		cluster.MoveSlot(t, slot, to, func() {
-			// One that stands at the old owner, and one that is made at the new one.
+			// One lock exists on the old node, and one is created on the new node.
 			h, err := lock("{n}" + kind + " new").TryLock(t.Context())
 			require.NoError(t, err, kind)
 			for _, h := range []*rlock.Hold{before, h} {
@@ -213,10 +211,9 @@ func TestLocksInAnOpenSlot(t *testing.T) {
 	}
 }
 
-// A node that is gone answers nothing, not even that its slots are elsewhere. Who
-// can't connect to it looks where they are; go-redis by itself would ask it for up
-// to a minute.
-func TestSlotsOfADeadNodeAreLookedFor(t *testing.T) {
+// A dead node sends no MOVED replies. A client that can't connect to it reloads the slot map; go-redis alone would
+// keep using that node for up to a minute.
+func TestDeadNodeReloadsTheSlotMap(t *testing.T) {
 	cluster := redistest.StartCluster(t, 3, "--cluster-require-full-coverage", "no")
 	nodes := cluster.Nodes()
 	c := newClient(t, cluster.Client(t), holdfast.WithLease(2*prompt))
@@ -228,7 +225,7 @@ func TestSlotsOfADeadNodeAreLookedFor(t *testing.T) {
 	}
 	held, err := c.Lock(name).Lock(t.Context())
 	require.NoError(t, err)
-	other := newClient(t, cluster.Client(t)) // which knows the slots from now on
+	other := newClient(t, cluster.Client(t)) // it caches the slot map now
 	_, err = other.Lock(name).TryLock(t.Context())
 	require.ErrorIs(t, err, holdfast.ErrNotAcquired)
 	cluster.MoveSlot(t, keys.Slot(name), nodes[1], nil)
@@ -240,21 +237,21 @@ func TestSlotsOfADeadNodeAreLookedFor(t *testing.T) {
 	redistest.Eventually(t, 2*prompt, func() bool { return held.ExpiresAt().After(ends) }, "no renewal")
 	require.NoError(t, held.Unlock(t.Context()))
 
-	nodes[0].Restart() // else go-redis dials it for a second after its end
+	nodes[0].Restart() // or go-redis keeps dialing it for a second after Close
 	eventually(t, "go-redis dials no more", func() bool {
 		_, stacks := running()
 		return !strings.Contains(stacks, "tryDial")
 	})
 }
 
-// A node that hangs costs the holds on that node, and no others.
-func TestHungNodeCostsItsOwnNames(t *testing.T) {
+// A hung node loses only the holds on that node.
+func TestHungNodeLosesOnlyItsOwnHolds(t *testing.T) {
 	t.Parallel() // servers of its own, and mostly waiting
 	const holds, lease = 300, 3 * time.Second
-	cluster := redistest.StartCluster(t, 3, "--cluster-node-timeout", "60000") // nobody takes over
+	cluster := redistest.StartCluster(t, 3, "--cluster-node-timeout", "60000") // no failover
 	hangs := cluster.Nodes()[0]
 	rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: cluster.Addrs()})
-	t.Cleanup(func() { _ = rdb.Close() }) // of connections that are stuck
+	t.Cleanup(func() { _ = rdb.Close() }) // fails for stuck connections
 	c, err := holdfast.New(rdb, holdfast.WithLease(lease))
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = c.Close() })
@@ -285,8 +282,8 @@ func TestHungNodeCostsItsOwnNames(t *testing.T) {
 	}
 }
 
-// While a slot moves, a script can't make a key in it. An acquisition that clears the last expired
-// permit away must not be stopped at their empty set: it would count the new permit, but not write it down.
+// A script can't create a key in a migrating slot. An acquisition that removes the last expired permit empties the
+// set, and must not be aborted there: it would count the new permit without storing it.
 func TestNoPermitIsLostWhileItsSlotMoves(t *testing.T) {
 	t.Parallel() // a cluster of its own
 	cluster := redistest.StartCluster(t, 2)

@@ -13,9 +13,9 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// Of several writers of one client that wait only one asks Redis. Another one is told the truth all the same, when its
-// time is over.
-func TestSecondWriterThatWaitsShortly(t *testing.T) {
+// Only one of a client's waiting writers sends attempts to Redis. Another one still gets the right error when its
+// wait times out.
+func TestSecondWriterWithAShortWaitIsBusy(t *testing.T) {
 	c := connect(t)
 	_, err := connect(t).RWLock(t.Name()).Write().Lock(t.Context())
 	require.NoError(t, err)
@@ -32,8 +32,8 @@ func TestSecondWriterThatWaitsShortly(t *testing.T) {
 	require.Error(t, (<-first).err)
 }
 
-// A handle is taken up also where the caller gives a time to wait: it never stands in a queue behind its own hold.
-func TestResumeWithATimeToWait(t *testing.T) {
+// Resume with a Wait option never queues behind its own hold.
+func TestResumeWithWaitDoesNotQueue(t *testing.T) {
 	c := connect(t)
 	for what, l := range map[string]rlock.Locker{
 		"plain": c.Lock(t.Name() + "p"), "fair": c.FairLock(t.Name() + "f"),
@@ -55,8 +55,9 @@ func TestResumeWithATimeToWait(t *testing.T) {
 	}
 }
 
-// A multi lock that is refused, or can't be taken up, leaves no minimum time behind, also as a member of another one.
-func TestMinimumTimeOfMembersThatAreGivenBack(t *testing.T) {
+// A multi lock that is busy or can't be resumed leaves no minimum hold time behind, even as a member of another
+// multi lock.
+func TestRolledBackMembersLeaveNoMinimumTime(t *testing.T) {
 	c, other := connect(t), connect(t)
 	a, b, z := c.Lock(t.Name()+"a"), c.Lock(t.Name()+"b"), c.Lock(t.Name()+"z")
 	_, err := other.Lock(z.Name()).Lock(t.Context())
@@ -79,7 +80,7 @@ func TestMinimumTimeOfMembersThatAreGivenBack(t *testing.T) {
 	}
 }
 
-// Two that read inside a writer's hold, and want to write, would wait for each other.
+// Two read holds nested in a write hold would deadlock if both waited for the write lock.
 func TestTwoReadersInsideAWriterWantToWrite(t *testing.T) {
 	rw := connect(t).RWLock(t.Name())
 	w, err := rw.Write().Lock(t.Context())
@@ -91,7 +92,7 @@ func TestTwoReadersInsideAWriterWantToWrite(t *testing.T) {
 	one := async(func() (*holdfast.Hold, error) { return rw.Write().Lock(r1.Context()) })
 	two := async(func() (*holdfast.Hold, error) { return rw.Write().Lock(r2.Context()) })
 	refused, reads, other, stays := result{}, r1, two, r2
-	select { // who comes later
+	select { // whichever comes second
 	case refused = <-one:
 	case refused = <-two:
 		reads, other, stays = r2, one, r1
@@ -105,33 +106,33 @@ func TestTwoReadersInsideAWriterWantToWrite(t *testing.T) {
 	require.NoError(t, w.Unlock(t.Context()))
 }
 
-// A reader is refused since a writer waits, who has died. The lock is free, and a writer gets it: what the reader was told
-// isn't meant for it.
-func TestWriterIsntToldWhatAReaderWas(t *testing.T) {
+// A reader is blocked by a waiting writer that has died. The lock is free, so another writer acquires it: the
+// reader's busy reply doesn't apply to writers.
+func TestReadersBusyReplyDoesNotFailAWriter(t *testing.T) {
 	p, c := connectVia(t, server, nil)
 	rdb, rw := server.Client(t), c.RWLock(t.Name())
 	now := rdb.Time(t.Context()).Val().UnixMilli()
 	require.NoError(t, rdb.ZAdd(t.Context(), "{"+t.Name()+"}:holdfast:writers", redis.Z{Score: float64(now + 60_000), Member: "dead:go:1"}).Err())
 	p.SetLatency(50*time.Millisecond, 50*time.Millisecond)
 	var all []<-chan result
-	for _, l := range []rlock.Locker{rw.Read(), rw.Read(), rw.Write()} { // the first is asked for, the others wait for that
+	for _, l := range []rlock.Locker{rw.Read(), rw.Read(), rw.Write()} { // the first is sent; the others wait for its reply
 		all = append(all, async(func() (*holdfast.Hold, error) { return l.TryLock(t.Context()) }))
 	}
 	require.ErrorIs(t, (<-all[0]).err, holdfast.ErrNotAcquired)
 	require.ErrorIs(t, (<-all[1]).err, holdfast.ErrNotAcquired)
 	got := <-all[2]
-	require.NoError(t, got.err, "nobody has it")
+	require.NoError(t, got.err, "the lock is free")
 	require.NoError(t, got.hold.Unlock(t.Context()))
 }
 
-// Writers that keep the name for a minimum time let those read who wait, as others do.
+// Writers with a minimum hold time let waiting readers in, as other writers do.
 func TestReadersBehindWritersWithAMinimumTime(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	var writes atomic.Int32
 	for range 3 {
 		w := connect(t).RWLock(t.Name()).Write()
-		go func() { // ends with ctx, or the client
+		go func() { // stops with ctx or the client
 			for ctx.Err() == nil {
 				if h, err := w.Lock(ctx, rlock.AtLeast(1200*time.Millisecond)); err == nil {
 					writes.Add(1)
@@ -148,8 +149,8 @@ func TestReadersBehindWritersWithAMinimumTime(t *testing.T) {
 	require.NoError(t, h.Unlock(t.Context()))
 }
 
-// Who asks once is answered, though many of its client stand in a queue, and show again and again that they live.
-func TestTryBesideManyInAQueue(t *testing.T) {
+// A single attempt gets a reply although many waiters of its client are queued and keep sending heartbeats.
+func TestTryLockIsNotStarvedByQueuedWaiters(t *testing.T) {
 	const many = 200
 	p, far := connectVia(t, server, nil)
 	_, err := connect(t).FairLock(t.Name()).Lock(t.Context())
@@ -160,7 +161,7 @@ func TestTryBesideManyInAQueue(t *testing.T) {
 	for range many {
 		go func() { _, _ = far.FairLock(t.Name()).Lock(ctx) }()
 	}
-	eventually(t, "they stand in the queue", func() bool {
+	eventually(t, "they are queued", func() bool {
 		return server.Client(t).LLen(t.Context(), "redisson_lock_queue:{"+t.Name()+"}").Val() >= many/2
 	})
 	_, err = far.FairLock(t.Name()).TryLock(t.Context())

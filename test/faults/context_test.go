@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// stuckLog keeps whoever logs until it is closed.
+// stuckLog blocks every log call until its channel is closed.
 type stuckLog struct {
 	slog.Handler
 	until chan struct{}
@@ -26,7 +26,7 @@ func (l stuckLog) Handle(context.Context, slog.Record) error {
 	return nil
 }
 
-// Many readers of one client are cut off. None of them goes on because the log takes its time.
+// Many readers of one client are partitioned. A blocked logger delays the cancellation of none of them.
 func TestContextsEndBeforeAnythingIsLogged(t *testing.T) {
 	log := stuckLog{until: make(chan struct{})}
 	p, c := connectVia(t, server, readTimeout(200*time.Millisecond), holdfast.WithLease(time.Second), holdfast.WithLogger(slog.New(log)))
@@ -43,13 +43,12 @@ func TestContextsEndBeforeAnythingIsLogged(t *testing.T) {
 		select {
 		case <-end:
 		case <-time.After(prompt):
-			t.Fatal("a reader goes on")
+			t.Fatal("a reader's context was not canceled")
 		}
 	}
 }
 
-// Whoever gives a hold back with the context of one that was taken inside it waits
-// for the answer, although the release ends that context.
+// Unlock with the context of a nested hold waits for the reply, although the release cancels that context.
 func TestUnlockWithTheContextOfAnInnerHold(t *testing.T) {
 	rdb := server.Client(t)
 	for what, c := range map[string]struct {
@@ -104,9 +103,8 @@ func TestUnlockWithTheContextOfAnInnerHold(t *testing.T) {
 	}
 }
 
-// A holder is told that its lock was forced open, also if who did it has left
-// before the answer.
-func TestForcedOpenByACallerWhoLeft(t *testing.T) {
+// A holder is notified of a ForceUnlock even if its caller canceled before the reply.
+func TestCanceledForceUnlockStillEndsTheHold(t *testing.T) {
 	p, c := connectVia(t, server, nil, holdfast.WithLease(never))
 	l := c.Lock(t.Name())
 	h, err := l.Lock(t.Context(), rlock.Lease(never))
@@ -117,20 +115,20 @@ func TestForcedOpenByACallerWhoLeft(t *testing.T) {
 	call := async(func() (*holdfast.Hold, error) { _, err := l.ForceUnlock(ctx); return nil, err })
 	<-held.Done()
 	cancel()
-	require.ErrorIs(t, await(t, call, prompt, "the caller leaves").err, context.Canceled)
+	require.ErrorIs(t, await(t, call, prompt, "the canceled call returns").err, context.Canceled)
 	require.NoError(t, h.Context().Err())
 	close(arrives)
 	select {
 	case <-h.Context().Done():
 	case <-time.After(prompt):
-		require.FailNow(t, "it was never told")
+		require.FailNow(t, "the hold's context was not canceled")
 	}
 	require.ErrorIs(t, context.Cause(h.Context()), holdfast.ErrLost)
 }
 
-// An outer hold that is released while the inner one's members run out, one after
-// the other, leaves nothing behind, also where nobody has looked at a clock.
-func TestUnlockWhileAnInnerLeaseRunsOut(t *testing.T) {
+// Releasing an outer hold while the members of a nested hold expire one by one leaves nothing behind, even if no
+// expiry has been checked yet.
+func TestUnlockWhileAnInnerLeaseExpires(t *testing.T) {
 	t.Parallel()
 	const delay, lease = 400 * time.Millisecond, 1500 * time.Millisecond
 	rdb := server.Client(t)
@@ -138,7 +136,7 @@ func TestUnlockWhileAnInnerLeaseRunsOut(t *testing.T) {
 	p, c := connectVia(t, server, nil, holdfast.WithLease(never), holdfast.WithObserver(func(e holdfast.Event) {
 		if lost, ok := e.(holdfast.HoldLost); ok && lost.Name == t.Name()+"-late" {
 			close(blocked)
-			<-goOn // the watchdog is late
+			<-goOn // delays later events
 		}
 	}))
 	t.Cleanup(func() { close(goOn) }) // before the client's Close
@@ -153,7 +151,7 @@ func TestUnlockWhileAnInnerLeaseRunsOut(t *testing.T) {
 	_, err = c.Lock(t.Name()+"-late").Lock(t.Context(), rlock.Lease(time.Until(first)/2))
 	require.NoError(t, err)
 	<-blocked
-	<-time.After(time.Until(first) + delay/4) // the first member has run out, the others haven't
+	<-time.After(time.Until(first) + delay/4) // only the first member has expired
 	require.NoError(t, outer.Unlock(t.Context()))
 	require.Empty(t, leftKeys(t, rdb, t.Name()))
 	require.ErrorIs(t, inner.Unlock(t.Context()), holdfast.ErrLost)

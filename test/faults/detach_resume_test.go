@@ -13,9 +13,8 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// A multi lock one of whose members is lost, and another of which can't be taken up,
-// is of no use to anybody: what was taken up of it is released.
-func TestResumeOfAMultiLockInPieces(t *testing.T) {
+// If one member of a multi lock is lost and another can't be resumed, the members that were resumed are released.
+func TestPartlyResumedMultiLockIsReleased(t *testing.T) {
 	rdb := server.Client(t)
 	for name, second := range map[string]func(c *holdfast.Client, names ...string) rlock.Locker{
 		"plain": func(c *holdfast.Client, names ...string) rlock.Locker { return c.Lock(names[0]) },
@@ -26,7 +25,7 @@ func TestResumeOfAMultiLockInPieces(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			p, c := connectVia(t, server, readTimeout(100*time.Millisecond), holdfast.WithLease(never), holdfast.WithCommandTimeout(400*time.Millisecond))
 			first, last := t.Name()+"-0", t.Name()+"-2"
-			// Their order is that of their names, for locks whose server isn't known.
+			// Locks whose server is unknown are ordered by name.
 			h, err := c.MultiLock(alone{c.Lock(first)}, alone{second(c, t.Name()+"-1", t.Name()+"-1b")}, alone{c.Lock(last)}).Lock(t.Context())
 			require.NoError(t, err)
 			handle, err := h.Detach()
@@ -48,9 +47,9 @@ func TestResumeOfAMultiLockInPieces(t *testing.T) {
 	}
 }
 
-// A member that was resumed and can't be put back, because its new owner has entered
-// it once more, is released, instead of being renewed for nobody.
-func TestResumedMemberThatCannotBePutBack(t *testing.T) {
+// A resumed member whose new owner has re-entered it can't be restored to the handle. It is released rather than
+// renewed without a holder.
+func TestResumedMemberThatCannotBeRestoredIsReleased(t *testing.T) {
 	p, c := connectVia(t, server, readTimeout(100*time.Millisecond), holdfast.WithLease(never), holdfast.WithCommandTimeout(400*time.Millisecond))
 	first, last := t.Name()+"-0", t.Name()+"-1"
 	h, err := c.MultiLock(alone{c.Lock(first)}, alone{c.Lock(last)}).Lock(t.Context())
@@ -67,7 +66,7 @@ func TestResumedMemberThatCannotBePutBack(t *testing.T) {
 	<-asked.Done()
 	in, err := c.Lock(first).Lock(ctx)
 	require.NoError(t, err)
-	require.ErrorIs(t, await(t, call, prompt, "its patience is over").err, holdfast.ErrUnavailable)
+	require.ErrorIs(t, await(t, call, prompt, "the command timeout passes").err, holdfast.ErrUnavailable)
 	eventually(t, "the resumed hold is released", func() bool {
 		n, err := c.Lock(first).HoldCount(ctx)
 		return err == nil && n == 1
@@ -78,7 +77,7 @@ func TestResumedMemberThatCannotBePutBack(t *testing.T) {
 	require.NoError(t, rdb.Del(t.Context(), last).Err(), "it is left to its lease")
 }
 
-// A multi lock one member of which can't be detached is held by nobody afterwards.
+// If one member of a multi lock can't be detached, no member stays held.
 func TestDetachOfAMultiLockFailsHalfWay(t *testing.T) {
 	for name, lock := range map[string]func(c *holdfast.Client, ls []rlock.Locker) rlock.Locker{
 		"multi": func(c *holdfast.Client, ls []rlock.Locker) rlock.Locker { return c.MultiLock(ls...) },
@@ -105,7 +104,7 @@ func TestDetachOfAMultiLockFailsHalfWay(t *testing.T) {
 	}
 }
 
-// An owner that has entered a member once more keeps the whole hold: nothing is detached.
+// If the owner has re-entered a member, nothing is detached and it keeps the whole hold.
 func TestDetachOfAMultiLockWithAHoldInside(t *testing.T) {
 	c := connect(t, holdfast.WithLease(never))
 	ls := members(t, c, multiWays["plain"], 3)
@@ -120,9 +119,8 @@ func TestDetachOfAMultiLockWithAHoldInside(t *testing.T) {
 	require.NoError(t, h.Unlock(t.Context()))
 }
 
-// Who left a resumption makes the handle good again behind: until that is done
-// other calls with it wait, whoever they are.
-func TestResumeLeftAndTriedAgain(t *testing.T) {
+// A canceled Resume restores the handle in the background. Other calls with that handle wait until it is restored.
+func TestCanceledResumeCanBeRetried(t *testing.T) {
 	for name, lock := range map[string]func(t *testing.T, c *holdfast.Client) rlock.Locker{
 		"one": func(t *testing.T, c *holdfast.Client) rlock.Locker { return c.Lock(t.Name()) },
 		"multi": func(t *testing.T, c *holdfast.Client) rlock.Locker {
@@ -148,7 +146,7 @@ func TestResumeLeftAndTriedAgain(t *testing.T) {
 			call := async(resume(ctx))
 			<-held.Done()
 			cancel()
-			require.ErrorIs(t, await(t, call, prompt, "the caller leaves").err, context.Canceled)
+			require.ErrorIs(t, await(t, call, prompt, "the canceled call returns").err, context.Canceled)
 
 			ctx, cancel = context.WithTimeout(t.Context(), 100*time.Millisecond)
 			defer cancel()
@@ -165,13 +163,13 @@ func TestResumeLeftAndTriedAgain(t *testing.T) {
 			require.NoError(t, r.hold.Unlock(t.Context()))
 
 			down := async(func() (*holdfast.Hold, error) { return nil, c.Shutdown(t.Context()) })
-			require.NoError(t, await(t, down, prompt, "nothing is left that a shutdown waits for").err)
+			require.NoError(t, await(t, down, prompt, "Shutdown has nothing to wait for").err)
 		})
 	}
 }
 
-// Of two who resume at once one has the hold.
-func TestResumedTwiceAtOnce(t *testing.T) {
+// Of two concurrent Resume calls, exactly one gets the hold.
+func TestOneOfTwoConcurrentResumesWins(t *testing.T) {
 	p, c := connectVia(t, server, readTimeout(never), holdfast.WithLease(never))
 	h, err := c.Lock(t.Name()).Lock(t.Context())
 	require.NoError(t, err)
@@ -190,8 +188,7 @@ func TestResumedTwiceAtOnce(t *testing.T) {
 	require.NoError(t, r.hold.Unlock(t.Context()))
 }
 
-// A renewal that crosses a Detach finds the lock with its new holder. That is no loss: the
-// handle is good.
+// A renewal that races with Detach finds the lock under its new holder ID. That is not a loss: the handle is valid.
 func TestDetachWhileTheHoldIsRenewed(t *testing.T) {
 	p, c := connectVia(t, server, readTimeout(never), holdfast.WithLease(time.Second), holdfast.WithCommandTimeout(time.Minute))
 	h, err := c.Lock(t.Name()).Lock(t.Context())
@@ -207,7 +204,7 @@ func TestDetachWhileTheHoldIsRenewed(t *testing.T) {
 	<-passed.Done()
 	renewed := p.Add(faultproxy.Rule{Match: sending(t, "renew.lua")})
 	<-renewed.Done()
-	other, err := c.Lock(t.Name() + "-other").Lock(t.Context()) // its answer comes behind that
+	other, err := c.Lock(t.Name() + "-other").Lock(t.Context()) // its reply follows the renewal's
 	require.NoError(t, err)
 	require.NoError(t, other.Unlock(t.Context()))
 	close(arrives)
@@ -218,7 +215,7 @@ func TestDetachWhileTheHoldIsRenewed(t *testing.T) {
 	require.NoError(t, h.Unlock(t.Context()))
 }
 
-// A multi lock that has lost a member can't be detached any more: the others are released.
+// A multi lock that has lost a member can't be detached; the other members are released.
 func TestDetachOfAMultiLockThatLostAMember(t *testing.T) {
 	rdb := server.Client(t)
 	c := connect(t, holdfast.WithLease(time.Second))

@@ -39,10 +39,10 @@ func everywhere(t *testing.T, test func(t *testing.T, connect func(...holdfast.O
 	})
 }
 
-// A server that forgets its scripts all the time is no error for anybody.
-func TestScriptsAreFlushed(t *testing.T) {
+// Repeated SCRIPT FLUSH causes no errors.
+func TestScriptFlushCausesNoErrors(t *testing.T) {
 	everywhere(t, func(t *testing.T, connect func(...holdfast.Option) *holdfast.Client, nodes []*redis.Client) {
-		const lease = 5 * time.Second // among fifty goroutines
+		const lease = 5 * time.Second // long enough with fifty busy goroutines
 		log := &logged{}
 		a, b := connect(holdfast.WithLease(lease), holdfast.WithLogger(log.logger())), connect(holdfast.WithLease(lease))
 		flushing, stop := context.WithCancel(t.Context())
@@ -106,15 +106,14 @@ func TestScriptsAreFlushed(t *testing.T) {
 			require.NoError(t, h.Context().Err())
 			require.NoError(t, h.Unlock(t.Context()))
 		}
-		require.Zero(t, log.about("NOSCRIPT"), "a renewal told of it")
+		require.Zero(t, log.about("NOSCRIPT"), "a renewal logged NOSCRIPT")
 		r := await(t, parked, prompt, "the parked waiter gets it")
 		require.NoError(t, r.err)
 		require.NoError(t, r.hold.Unlock(t.Context()))
 	})
 }
 
-// requireError requires that an error matches all of want, and of the sentinels
-// that callers branch on nothing else.
+// requireError requires that err matches all of want, and none of the other sentinels that callers branch on.
 func requireError(t testing.TB, err error, want ...error) {
 	t.Helper()
 	for _, target := range []error{
@@ -125,22 +124,21 @@ func requireError(t testing.TB, err error, want ...error) {
 	}
 }
 
-// short is the time that calls are given which somebody answers, and shorter that
-// of those which nobody does.
+// short is the timeout of calls that get a reply, and shorter that of calls that don't.
 const (
 	short   = time.Second
 	shorter = 400 * time.Millisecond
 )
 
-// "Taken", "no answer", "refused" and "your time is over" are told apart.
-func TestErrorsAreToldApart(t *testing.T) {
+// Busy, unavailable, denied and canceled are distinct errors.
+func TestErrorsAreDistinguishable(t *testing.T) {
 	t.Parallel() // a server of its own, and mostly waiting
-	// Each case is made after a hold was taken by c.
+	// Each case starts with a hold of c.
 	srv := redistest.Start(t)
 	setup := func(t *testing.T, short time.Duration) (p *faultproxy.Proxy, c *holdfast.Client, h *holdfast.Hold) {
 		p, c = connectVia(t, srv, func(o *redis.Options) {
 			o.ReadTimeout, o.DialTimeout, o.DialerRetries = short*2/3, short*2/3, 1
-			o.MaxRetries = -1 // go-redis would try for longer than the calls below may
+			o.MaxRetries = -1 // the retries of go-redis would outlast the calls below
 		}, holdfast.WithCommandTimeout(2*short), holdfast.WithLease(never))
 		h, err := c.Lock(t.Name()).Lock(t.Context())
 		require.NoError(t, err)
@@ -197,7 +195,7 @@ func TestErrorsAreToldApart(t *testing.T) {
 			admin := srv.Client(t, func(o *redis.Options) { o.Password = secret })
 			require.NoError(t, admin.ConfigSet(t.Context(), "requirepass", "").Err())
 		}()
-		p.Cut() // new connections have to say who they are
+		p.Cut() // new connections must authenticate
 		l := c.Lock(t.Name() + "2")
 		for _, f := range []func() error{
 			func() error { _, err := l.TryLock(t.Context()); return err },
@@ -241,7 +239,7 @@ func TestErrorsAreToldApart(t *testing.T) {
 		longer, cancel := context.WithTimeout(t.Context(), 2*short)
 		defer cancel()
 		other := async(func() (*holdfast.Hold, error) { return l.Lock(longer) })
-		_, err = l.Lock(soon(t)) // one of the two is second in the local line
+		_, err = l.Lock(soon(t)) // one of the two is second in the local queue
 		requireError(t, err, context.DeadlineExceeded, holdfast.ErrUnavailable)
 		requireError(t, await(t, other, prompt, "it ends").err, context.DeadlineExceeded, holdfast.ErrUnavailable)
 		err = h.Unlock(soon(t))
@@ -249,10 +247,10 @@ func TestErrorsAreToldApart(t *testing.T) {
 	})
 }
 
-// back is after how long a silent server answers again.
+// back is how long a server stays unresponsive.
 const back = 5 * time.Second
 
-// silences are the ways in which a server doesn't answer.
+// silences runs test once for each way in which a server can be unresponsive.
 func silences(t *testing.T, test func(t *testing.T, silent func(bool), c *holdfast.Client, h *holdfast.Hold)) {
 	for what, kind := range map[string]func(t *testing.T, srv *redistest.Server, p *faultproxy.Proxy, on bool){
 		"black hole": func(_ *testing.T, _ *redistest.Server, p *faultproxy.Proxy, on bool) { p.Blackhole(on) },
@@ -264,7 +262,7 @@ func silences(t *testing.T, test func(t *testing.T, silent func(bool), c *holdfa
 			}
 		},
 		"client pause": func(t *testing.T, srv *redistest.Server, _ *faultproxy.Proxy, on bool) {
-			if on { // it ends by itself: an unpause would be kept waiting, too
+			if on { // it ends on its own; CLIENT UNPAUSE would block too
 				rdb := redis.NewClient(srv.Options())
 				defer rdb.Close()
 				require.NoError(t, rdb.Do(t.Context(), "client", "pause", back.Milliseconds(), "all").Err())
@@ -289,12 +287,12 @@ func silences(t *testing.T, test func(t *testing.T, silent func(bool), c *holdfa
 	}
 }
 
-// However a server is silent, calls keep to their time, and one that may wait
-// for ever succeeds when it is back.
-func TestTimesAreKeptWithoutAServer(t *testing.T) {
-	const slack = 2500 * time.Millisecond // less than back, with the time of any call
+// Calls respect their timeouts however a server is unresponsive, and a call without a timeout succeeds once it
+// recovers.
+func TestTimeoutsHoldWithoutAServer(t *testing.T) {
+	const slack = 2500 * time.Millisecond // less than back, even with any call's timeout added
 	silences(t, func(t *testing.T, silent func(bool), c *holdfast.Client, h *holdfast.Hold) {
-		start := time.Now() // before it is silent, which ends by itself in some cases
+		start := time.Now() // first, because some outages end on their own
 		silent(true)
 		background := async(func() (*holdfast.Hold, error) { return c.Lock("a").Lock(context.Background()) })
 		type call struct {
@@ -307,7 +305,7 @@ func TestTimesAreKeptWithoutAServer(t *testing.T) {
 			t.Cleanup(cancel)
 			return ctx
 		}
-		// A single sending may take the read timeout beyond the command timeout.
+		// A single attempt may exceed the command timeout by the read timeout.
 		const once = 2 * time.Second
 		calls := map[string]call{
 			"try": {once, []error{holdfast.ErrUnavailable}, async(func() (*holdfast.Hold, error) {
@@ -316,7 +314,7 @@ func TestTimesAreKeptWithoutAServer(t *testing.T) {
 			"try for 1 s": {time.Second, []error{holdfast.ErrUnavailable}, async(func() (*holdfast.Hold, error) {
 				return c.Lock("c").TryLock(context.Background(), holdfast.Wait(time.Second))
 			})},
-			"try for 1 s, second in line": {time.Second, []error{holdfast.ErrUnavailable}, async(func() (*holdfast.Hold, error) {
+			"try for 1 s, second in the queue": {time.Second, []error{holdfast.ErrUnavailable}, async(func() (*holdfast.Hold, error) {
 				return c.Lock("a").TryLock(context.Background(), holdfast.Wait(time.Second))
 			})},
 			"lock for 1 s": {time.Second, []error{context.DeadlineExceeded}, async(func() (*holdfast.Hold, error) {
@@ -344,7 +342,7 @@ func TestTimesAreKeptWithoutAServer(t *testing.T) {
 		r := await(t, background, prompt, "the server is back")
 		require.NoError(t, r.err)
 		require.NoError(t, r.hold.Unlock(t.Context()))
-		for _, name := range []string{"b", "c", "d", "held"} { // no call that gave up has left something
+		for _, name := range []string{"b", "c", "d", "held"} { // no failed call has left a key behind
 			h, err := c.Lock(name).TryLock(t.Context(), holdfast.Wait(prompt))
 			require.NoError(t, err)
 			require.NoError(t, h.Unlock(t.Context()))
@@ -352,7 +350,7 @@ func TestTimesAreKeptWithoutAServer(t *testing.T) {
 	})
 }
 
-// A context that is over still releases.
+// Unlock releases the lock even if its context is done.
 func TestUnlockWithAnEndedContext(t *testing.T) {
 	t.Parallel() // it waits for deadlines
 	c, rdb := connect(t, holdfast.WithLease(never)), server.Client(t)
@@ -384,7 +382,7 @@ func TestUnlockWithAnEndedContext(t *testing.T) {
 					end()
 					<-h.Context().Done()
 					require.Equal(t, ctx.Err(), h.Context().Err())
-					require.True(t, exists(t, rdb, l.Name()), "ending gives nothing back by itself")
+					require.True(t, exists(t, rdb, l.Name()), "cancellation does not release the lock")
 					if by == "hold" {
 						err = h.Unlock(ctx)
 					} else {
@@ -404,8 +402,8 @@ func TestUnlockWithAnEndedContext(t *testing.T) {
 	}
 }
 
-// Who waits for a server that is gone leaves word of it in the log, once.
-func TestSilenceOfTheServerIsLogged(t *testing.T) {
+// A waiter logs an unreachable server once.
+func TestUnreachableServerIsLoggedOnce(t *testing.T) {
 	srv := redistest.Start(t)
 	p := newParty(t, srv.Client(t, func(o *redis.Options) { o.DialerRetries = 1 }))
 	srv.Kill()
@@ -420,8 +418,8 @@ func TestSilenceOfTheServerIsLogged(t *testing.T) {
 	srv.Restart()
 }
 
-// ForceUnlock ends the context of the hold. A caller that came with it is told its success all the same.
-func TestForceUnlockFromInside(t *testing.T) {
+// ForceUnlock cancels the hold's context, but still reports success to a caller that passed that context.
+func TestForceUnlockWithTheHoldsContextSucceeds(t *testing.T) {
 	t.Parallel()
 	l := connect(t).Lock(t.Name())
 	for range 50 {
@@ -434,8 +432,8 @@ func TestForceUnlockFromInside(t *testing.T) {
 	}
 }
 
-// Where there is nothing to run, or nothing to lock, the call says so, and takes nothing.
-func TestNothingToRunOrToLock(t *testing.T) {
+// A nil function or lock is ErrInvalid, and nothing is acquired.
+func TestNilFunctionOrLockIsInvalid(t *testing.T) {
 	t.Parallel()
 	c := connect(t, holdfast.WithObserver(func(e holdfast.Event) { t.Errorf("%T", e) }))
 	l, permits := c.Lock(t.Name()), c.ExpirableSemaphore(t.Name()+"-permits")
@@ -459,8 +457,8 @@ func TestNothingToRunOrToLock(t *testing.T) {
 	}
 }
 
-// What Redis refuses says which lock was asked for.
-func TestRefusalNamesTheLock(t *testing.T) {
+// An error from Redis names the lock.
+func TestRejectionNamesTheLock(t *testing.T) {
 	t.Parallel()
 	rdb := redistest.Start(t).Client(t)
 	l := newClient(t, rdb).Lock("order:17")
@@ -468,7 +466,7 @@ func TestRefusalNamesTheLock(t *testing.T) {
 	h, err := l.Lock(t.Context())
 	require.NoError(t, err)
 	require.NoError(t, rdb.Do(t.Context(), "acl", "setuser", "default", "-@scripting").Err())
-	for _, l := range []rlock.Locker{other, l} { // the second enters again
+	for _, l := range []rlock.Locker{other, l} { // the second is a re-entry
 		_, err := l.TryLock(h.Context(), holdfast.Lease(never))
 		require.ErrorIs(t, err, holdfast.ErrDenied)
 		require.ErrorContains(t, err, `lock "order:17"`)

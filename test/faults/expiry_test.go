@@ -10,9 +10,9 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// Each holder of a fair lock, in a client of its own, leaves without a
-// word; who is next gets in by the lease, in the order of the queue.
-func TestFairHoldersLeaveWithoutAWord(t *testing.T) {
+// Each holder of a fair lock has its own client and never unlocks. The waiters acquire the lock in queue order as
+// the leases expire.
+func TestFairWaitersFollowExpiredHoldersInOrder(t *testing.T) {
 	t.Parallel() // it waits
 	const lease = 2 * time.Second
 	rdb := server.Client(t)
@@ -24,7 +24,7 @@ func TestFairHoldersLeaveWithoutAWord(t *testing.T) {
 		calls = append(calls, begin(func() (*rlock.Hold, error) {
 			return l.TryLock(t.Context(), holdfast.Wait(never), holdfast.Lease(lease))
 		}))
-		eventually(t, "it stands in the queue", func() bool {
+		eventually(t, "it is queued", func() bool {
 			n, err := rdb.LLen(t.Context(), "redisson_lock_queue:{"+t.Name()+"}").Result()
 			return err == nil && n == int64(i+1)
 		})
@@ -32,7 +32,7 @@ func TestFairHoldersLeaveWithoutAWord(t *testing.T) {
 	before := time.Now()
 	for i, c := range calls {
 		v := granted(t, c, 2*lease+prompt)
-		require.GreaterOrEqual(t, time.Since(before), lease/2*time.Duration(i), "it came before the lease of the one before it was over")
+		require.GreaterOrEqual(t, time.Since(before), lease/2*time.Duration(i), "acquired before the previous lease expired")
 		for _, later := range calls[i+1:] {
 			waits(t, later)
 		}
@@ -41,9 +41,8 @@ func TestFairHoldersLeaveWithoutAWord(t *testing.T) {
 	eventually(t, "nothing is left", func() bool { return len(leftKeys(t, rdb, t.Name())) == 0 })
 }
 
-// A writer leaves without a word; all readers, of two clients, get in
-// when its lease ends, and hold at the same time.
-func TestWriterLeavesWithoutAWord(t *testing.T) {
+// A writer never unlocks. When its lease expires, all readers of two clients acquire the lock together.
+func TestAllReadersFollowAnExpiredWriter(t *testing.T) {
 	t.Parallel() // it waits
 	const lease = time.Second
 	rdb := server.Client(t)
@@ -61,7 +60,7 @@ func TestWriterLeavesWithoutAWord(t *testing.T) {
 	for _, c := range calls {
 		holds = append(holds, granted(t, c, lease+prompt).hold)
 	}
-	require.GreaterOrEqual(t, time.Since(start), lease, "a reader came before the writer's lease was over")
+	require.GreaterOrEqual(t, time.Since(start), lease, "a reader acquired before the writer's lease expired")
 	for _, h := range holds {
 		require.NoError(t, h.Context().Err())
 		require.NoError(t, h.Unlock(t.Context()))

@@ -21,10 +21,10 @@ import (
 
 const century = 100 * 365 * 24 * time.Hour
 
-// Extreme times neither overflow nor become none.
+// Extreme durations neither overflow nor round to zero.
 func TestExtremeLeases(t *testing.T) {
 	c, rdb := connect(t), server.Client(t)
-	for d, want := range map[time.Duration]time.Duration{ // 0: refused
+	for d, want := range map[time.Duration]time.Duration{ // 0 means invalid
 		math.MinInt64: 0, -time.Hour: 0, -1: 0, 0: 0,
 		30: 0, 999 * time.Microsecond: 0, time.Millisecond: time.Millisecond, // a unit is missing
 		1500 * time.Microsecond: 2 * time.Millisecond, 24 * time.Hour: 24 * time.Hour,
@@ -39,7 +39,7 @@ func TestExtremeLeases(t *testing.T) {
 				return
 			}
 			require.NoError(t, err)
-			if until := h.ExpiresAt(); want >= time.Second || !until.IsZero() { // a lease of ms may be over by now
+			if until := h.ExpiresAt(); want >= time.Second || !until.IsZero() { // a lease of milliseconds may have expired by now
 				require.WithinRange(t, until, before.Add(want-lease.Margin(want)), time.Now().Add(want))
 			}
 			if want < time.Second {
@@ -66,8 +66,7 @@ func TestExtremeLeases(t *testing.T) {
 	}
 }
 
-// Zero and less is one try; however long a wait may last, it ends with a release
-// and doesn't spin.
+// A wait of zero or less is a single attempt. A wait of any length ends with a release and doesn't spin.
 func TestExtremeWaits(t *testing.T) {
 	sent, c := counting(t, holdfast.WithLease(never))
 	keeper, rdb := connect(t, holdfast.WithLease(never)), server.Client(t)
@@ -107,7 +106,7 @@ func TestExtremeWaits(t *testing.T) {
 	}
 }
 
-// The lease of a client is checked when it is made, and capped.
+// New validates and caps the client's lease.
 func TestExtremeWatchdogs(t *testing.T) {
 	for _, d := range []time.Duration{math.MinInt64, -1, 0, 1, time.Millisecond, 29 * time.Millisecond} {
 		_, err := holdfast.New(server.Client(t), holdfast.WithLease(d))
@@ -128,9 +127,9 @@ func TestExtremeWatchdogs(t *testing.T) {
 	}
 }
 
-// A name is refused, or all that stands in Redis for it is in one slot.
+// A name is either invalid, or all its keys are in one slot.
 func FuzzNames(f *testing.F) {
-	node := redistest.StartCluster(f, 1).Nodes()[0] // it refuses scripts over several slots
+	node := redistest.StartCluster(f, 1).Nodes()[0] // it rejects scripts that span slots
 	rdb := node.Client(f)
 	c := newClient(f, node.Client(f), holdfast.WithLease(time.Minute))
 	for _, name := range []string{
@@ -171,8 +170,7 @@ func FuzzNames(f *testing.F) {
 	})
 }
 
-// model is what a lock should do. An owner may believe that it holds what has
-// been taken from it.
+// model is the expected behavior of a lock. An owner may believe that it still holds a lock that it has lost.
 type model struct {
 	holder  int // -1: free
 	count   int
@@ -186,7 +184,7 @@ func (m *model) lock(o int) error {
 	case -1:
 		m.believe[o] = 1
 	default:
-		m.believe[o] = 0 // told by the refusal
+		m.believe[o] = 0 // the busy reply reveals the loss
 		return holdfast.ErrNotAcquired
 	}
 	m.holder, m.count = o, m.believe[o]
@@ -208,7 +206,7 @@ func (m *model) unlock(o int) error {
 	return nil
 }
 
-// force opens the lock; the holds of the owners of that client end at once.
+// force models ForceUnlock, which immediately ends the holds of that client's owners.
 func (m *model) force(of ...int) bool {
 	was := m.holder >= 0
 	m.holder, m.count = -1, 0
@@ -262,7 +260,7 @@ func FuzzSequences(f *testing.F) {
 			case 3, 4, 5:
 				require.ErrorIs(t, locks[o].Unlock(ctx[o]), m.unlock(o), at...)
 			default:
-				if m.holder >= 0 { // a holder hears of another client's ForceUnlock only later
+				if m.holder >= 0 { // a holder learns of another client's ForceUnlock only later
 					o = m.holder
 				}
 				opened, err := locks[o].ForceUnlock(ctx[o])
@@ -274,14 +272,14 @@ func FuzzSequences(f *testing.F) {
 				id, _ := holdfast.OwnerID(ctx[m.holder])
 				want[c[m.holder/2].ID()+":"+id] = strconv.Itoa(m.count)
 			}
-			redistest.Eventually(t, prompt, func() bool { // of a re-entry Redis hears a moment later
-				got := map[string]string{} // without the number that ends each holder
+			redistest.Eventually(t, prompt, func() bool { // a re-entry reaches Redis a moment later
+				got := map[string]string{} // without the sequence number of each holder ID
 				for holder, n := range rdb.HGetAll(t.Context(), name).Val() {
 					got[holder[:strings.LastIndexByte(holder, ':')]] = n
 				}
 				return maps.Equal(want, got)
-			}, "Redis doesn't say what the model does")
-			for o, believed := range m.believe { // who was told is told by each hold's context
+			}, "Redis matches the model")
+			for o, believed := range m.believe { // each hold's context reflects what its owner knows
 				alive := 0
 				for _, h := range holds[o] {
 					if h.Context().Err() == nil {

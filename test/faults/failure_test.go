@@ -121,7 +121,7 @@ func TestUnknownMasterIsRetriedWhileASentinelIsDown(t *testing.T) {
 	require.ErrorContains(t, err, `"mian"`)
 }
 
-// One caller blocks, and the reply that it got before the server died says nothing to later callers.
+// The busy reply that a blocked caller got before the server died must not be reported to later callers.
 func TestOutageBehindAWaiterIsNotReportedAsBusy(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)

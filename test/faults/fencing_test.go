@@ -26,8 +26,7 @@ import (
 // tokenKey is where Redisson keeps a lock's last token.
 func tokenKey(name string) string { return "redisson_lock_token:{" + name + "}" }
 
-// redissonLock does what a Redisson client does that takes a fenced lock which is
-// free, and returns its token.
+// redissonLock acquires a free fenced lock as a Redisson client would, and returns its token.
 func redissonLock(t testing.TB, rdb *redis.Client, name, owner string) int64 {
 	t.Helper()
 	token, err := redis.NewScript(`
@@ -39,7 +38,7 @@ func redissonLock(t testing.TB, rdb *redis.Client, name, owner string) int64 {
 	return token
 }
 
-// Tokens grow whatever becomes of the lock's key, and not at a re-entry.
+// Tokens increase whatever happens to the lock's key, but not on re-entry.
 func TestFencingTokensGrow(t *testing.T) {
 	t.Parallel() // a server of its own, and mostly waiting
 	srv := redistest.Start(t)
@@ -71,7 +70,7 @@ func TestFencingTokensGrow(t *testing.T) {
 	require.NoError(t, inner.Unlock(t.Context()))
 	require.Equal(t, time.Duration(-1), rdb.PTTL(t.Context(), tokenKey(name)).Val(), "it never expires")
 
-	b := grown(l2.Lock(t.Context())) // when a's lease has run out
+	b := grown(l2.Lock(t.Context())) // after a's lease expires
 	require.NoError(t, rdb.Del(t.Context(), name).Err())
 	c := grown(l1.TryLock(t.Context()))
 	locktest.RequireLost(t, b)
@@ -88,8 +87,8 @@ func TestFencingTokensGrow(t *testing.T) {
 	e := grown(l1.TryLock(t.Context()))
 	require.NoError(t, e.Unlock(t.Context()))
 
-	// A server that comes back without its data begins anew. That can't be
-	// healed from here; what it has to go on from can be told.
+	// A server that restarts without its data restarts the tokens. The client can't detect that, but RaiseToken can
+	// repair it.
 	srv.Kill()
 	srv.Restart()
 	f, err := l1.Lock(t.Context())
@@ -98,7 +97,7 @@ func TestFencingTokensGrow(t *testing.T) {
 	require.NoError(t, l2.RaiseToken(t.Context(), last))
 	again, err := l1.Lock(f.Context())
 	require.NoError(t, err)
-	require.Equal(t, f.Token(), again.Token(), "who is in keeps the token of its outer hold")
+	require.Equal(t, f.Token(), again.Token(), "a re-entry keeps the token of its outer hold")
 	require.NoError(t, again.Unlock(t.Context()))
 	require.NoError(t, f.Unlock(t.Context()))
 	g := grown(l1.Lock(t.Context()))
@@ -108,7 +107,7 @@ func TestFencingTokensGrow(t *testing.T) {
 	require.NoError(t, h.Unlock(t.Context()))
 }
 
-// The token of a retired name can be removed, but not under a holder.
+// The token key of a retired name can be deleted, but not while the lock is held.
 func TestFencingTokensOfRetiredNames(t *testing.T) {
 	rdb := server.Client(t)
 	c := connect(t, holdfast.WithLease(never))
@@ -136,9 +135,8 @@ func TestFencingTokensOfRetiredNames(t *testing.T) {
 	require.Empty(t, leftKeys(t, rdb, t.Name()))
 }
 
-// Four clients under load, with holders that die, locks that are forced open and
-// keys that are deleted: whoever asks after somebody was granted gets a larger
-// token, and no two get the same.
+// Four clients run under load, with dying holders, forced unlocks and deleted keys. A call that starts after a
+// grant gets a larger token, and no token is issued twice.
 func TestFencingTokensUnderLoad(t *testing.T) {
 	t.Parallel()
 	const workers, each = 24, 40
@@ -148,7 +146,7 @@ func TestFencingTokensUnderLoad(t *testing.T) {
 		clients = append(clients, connect(t))
 	}
 	name := t.Name()
-	var highest atomic.Int64 // of the grants that have been answered
+	var highest atomic.Int64 // highest token returned so far
 	var seen sync.Map
 	var granted atomic.Int64
 	var wg sync.WaitGroup
@@ -167,10 +165,10 @@ func TestFencingTokensUnderLoad(t *testing.T) {
 				token := h.Token()
 				granted.Add(1)
 				if token <= before {
-					t.Errorf("token %d after token %d was given", token, before)
+					t.Errorf("token %d issued after token %d", token, before)
 				}
 				if _, twice := seen.LoadOrStore(token, true); twice {
-					t.Errorf("token %d was given twice", token)
+					t.Errorf("token %d was issued twice", token)
 				}
 				for old := highest.Load(); token > old && !highest.CompareAndSwap(old, token); old = highest.Load() {
 				}
@@ -178,15 +176,15 @@ func TestFencingTokensUnderLoad(t *testing.T) {
 				switch {
 				case err == nil && inner.Token() != token && h.Context().Err() == nil:
 					t.Errorf("re-entry has token %d instead of %d", inner.Token(), token)
-				case err == nil && inner.Token() != token: // the lock was lost between: a first entry
+				case err == nil && inner.Token() != token: // the lock was lost in between, so this is a new acquisition
 					if _, twice := seen.LoadOrStore(inner.Token(), true); twice {
-						t.Errorf("token %d was given twice", inner.Token())
+						t.Errorf("token %d was issued twice", inner.Token())
 					}
 				case errors.Is(err, holdfast.ErrNotAcquired):
 					err = nil
 				}
 				switch rnd.IntN(8) {
-				case 0: // a crash: its lease ends it
+				case 0: // a crash: the lease expires
 				case 1:
 					_, err = l.ForceUnlock(t.Context())
 				case 2:
@@ -214,7 +212,7 @@ func TestFencingTokensUnderLoad(t *testing.T) {
 	t.Logf("%d grants, last token %d", granted.Load(), current)
 }
 
-// A fenced acquisition that is sent again counts once; it may leave a gap between tokens.
+// A retried fenced acquisition counts once, but may leave a gap between tokens.
 func TestFencedAcquireSentTwice(t *testing.T) {
 	t.Parallel()
 	rdb := server.Client(t)
@@ -229,7 +227,7 @@ func TestFencedAcquireSentTwice(t *testing.T) {
 			faulty := func(l holdfast.Locker, ctx context.Context) *holdfast.Hold {
 				t.Helper()
 				fault := p.Add(faultproxy.Rule{Match: anyScript, Times: 2, Do: do})
-				h, err := l.Lock(ctx, holdfast.Lease(never)) // else a re-entry doesn't ask Redis
+				h, err := l.Lock(ctx, holdfast.Lease(never)) // or a re-entry stays local
 				require.NoError(t, err)
 				require.Equal(t, 2, fault.Hits())
 				return h
@@ -263,7 +261,7 @@ func TestFencedAcquireSentTwice(t *testing.T) {
 	}
 }
 
-// A fenced unlock whose answer was lost succeeds, and leaves the token alone.
+// A fenced unlock whose reply was lost succeeds and doesn't change the token.
 func TestFencedUnlockSentTwice(t *testing.T) {
 	rdb := server.Client(t)
 	p, c := connectVia(t, server, readTimeout(100*time.Millisecond), holdfast.WithLease(never))
@@ -281,9 +279,8 @@ func TestFencedUnlockSentTwice(t *testing.T) {
 	require.NoError(t, r.hold.Unlock(t.Context()))
 }
 
-// A caller of a fenced lock who leaves during the grant leaves nothing but a
-// token that nobody has.
-func TestCallerLeavesAFencedGrant(t *testing.T) {
+// A caller that cancels during a fenced grant leaves nothing behind but an unused token.
+func TestCancelDuringAFencedGrantLeavesNoHold(t *testing.T) {
 	rdb := server.Client(t)
 	p, c := connectVia(t, server, nil, holdfast.WithLease(never))
 	before := goroutines(t, func(name string) holdfast.Locker { return c.Lock(name) })
@@ -294,19 +291,19 @@ func TestCallerLeavesAFencedGrant(t *testing.T) {
 	call := async(func() (*holdfast.Hold, error) { return c.FencedLock(t.Name()).Lock(ctx) })
 	<-granted.Done()
 	cancel()
-	r := await(t, call, 2*time.Second, "the caller leaves at once")
+	r := await(t, call, 2*time.Second, "the canceled call returns immediately")
 	require.ErrorIs(t, r.err, context.Canceled)
 	close(answer)
 	eventually(t, "it is free again", func() bool { return !exists(t, rdb, t.Name()) })
 	requireGoroutines(t, before)
 	h, err := c.FencedLock(t.Name()).Lock(t.Context())
 	require.NoError(t, err)
-	require.Greater(t, h.Token(), int64(1)) // it may have been asked for twice
+	require.Greater(t, h.Token(), int64(1)) // the acquire may have been sent twice
 	require.NoError(t, h.Unlock(t.Context()))
 }
 
-// A copy that arrives after later steps raises no token.
-func TestLateCopyOfAFencedAcquire(t *testing.T) {
+// A duplicate that arrives after later commands doesn't raise the token.
+func TestDelayedFencedAcquireRaisesNoToken(t *testing.T) {
 	srv := redistest.Start(t)
 	rdb := srv.Client(t)
 	p, c := connectVia(t, srv, readTimeout(60*time.Millisecond), holdfast.WithLease(never))
@@ -353,8 +350,8 @@ func TestLateCopyOfAFencedAcquire(t *testing.T) {
 				state, token := rdb.HGetAll(t.Context(), t.Name()).Val(), rdb.Get(t.Context(), tokenKey(t.Name())).Val()
 				ran := scripts(t, rdb)
 				close(arrives)
-				eventually(t, "the late copy runs", func() bool { return scripts(t, rdb) > ran })
-				if len(state) > 0 { // else it may take the free lock, until the end that it carries
+				eventually(t, "the delayed duplicate runs", func() bool { return scripts(t, rdb) > ran })
+				if len(state) > 0 { // otherwise it may acquire the free lock until its deadline
 					require.ElementsMatch(t, slices.Collect(maps.Keys(state)), rdb.HKeys(t.Context(), t.Name()).Val())
 				}
 				require.GreaterOrEqual(t, rdb.Get(t.Context(), tokenKey(t.Name())).Val(), token)
@@ -363,9 +360,9 @@ func TestLateCopyOfAFencedAcquire(t *testing.T) {
 	}
 }
 
-// Who gets in again while its lost hold still stands in Redis has a new token,
-// even if the first copy never arrived.
-func TestFencedAfterALossThatRedisDoesNotKnow(t *testing.T) {
+// An owner that acquires again while its lost hold still exists in Redis gets a new token, even if the first
+// attempt never arrived.
+func TestReacquireAfterALocalLossGetsANewToken(t *testing.T) {
 	rdb := server.Client(t)
 	for _, do := range []faultproxy.Action{faultproxy.Pass, faultproxy.DropRequest, faultproxy.DropReply} {
 		p, c := connectVia(t, server, readTimeout(60*time.Millisecond), holdfast.WithLease(never))
@@ -373,7 +370,7 @@ func TestFencedAfterALossThatRedisDoesNotKnow(t *testing.T) {
 		l, ctx := c.FencedLock(name), holdfast.WithOwner(t.Context())
 		h, err := l.Lock(ctx, rlock.Lease(50*time.Millisecond))
 		require.NoError(t, err)
-		require.NoError(t, rdb.Persist(t.Context(), name).Err()) // in place of a margin that is hard to meet
+		require.NoError(t, rdb.Persist(t.Context(), name).Err()) // simulates the safety margin, which is hard to hit
 		locktest.RequireLost(t, h)
 		p.Add(faultproxy.Rule{Match: anyScript, Times: 1, Do: do})
 		again, err := l.Lock(ctx)
@@ -384,7 +381,7 @@ func TestFencedAfterALossThatRedisDoesNotKnow(t *testing.T) {
 }
 
 // A handle carries the token.
-func TestFencedHandOver(t *testing.T) {
+func TestHandleCarriesTheToken(t *testing.T) {
 	c1, c2 := connect(t, holdfast.WithLease(never)), connect(t, holdfast.WithLease(never))
 	h, err := c1.FencedLock(t.Name()).Lock(t.Context())
 	require.NoError(t, err)
@@ -406,8 +403,7 @@ func TestFencedHandOver(t *testing.T) {
 	require.NoError(t, next.Unlock(t.Context()))
 }
 
-// The kinds of exclusive locks share the lock's key: they exclude each other and
-// enter each other.
+// The exclusive lock kinds share the lock's key, so they exclude and re-enter each other.
 func TestOneNameForSeveralKindsOfLocks(t *testing.T) {
 	c1, c2 := connect(t, holdfast.WithLease(never)), connect(t, holdfast.WithLease(never))
 	kinds := map[string]func(c *holdfast.Client, name string) holdfast.Locker{
@@ -441,8 +437,8 @@ func TestOneNameForSeveralKindsOfLocks(t *testing.T) {
 	}
 }
 
-// A token key that holds something else is refused in words, and left alone.
-func TestTokenKeyHoldsSomethingElse(t *testing.T) {
+// A token key with any other content causes a descriptive error and is not modified.
+func TestForeignTokenKeyIsInvalid(t *testing.T) {
 	rdb := server.Client(t)
 	c := connect(t)
 	for what, put := range map[string]func(key string) error{
@@ -519,7 +515,7 @@ func TestTokensBadInput(t *testing.T) {
 	require.ErrorIs(t, closed.FencedLock(t.Name()).RaiseToken(t.Context(), 1), holdfast.ErrClosed)
 }
 
-// A name with a prefix has its token beside its key.
+// The name mapper also applies to the token key.
 func TestTokenKeyIsMapped(t *testing.T) {
 	rdb := server.Client(t)
 	c := connect(t, holdfast.WithPrefix("app:"))

@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// behind is a member that is asked when over is closed, by the answer of another.
+// behind is a member whose Unlock waits until over is closed, which the release of another member does.
 type behind struct {
 	rlock.Locker
 	over <-chan struct{}
@@ -28,10 +28,9 @@ func (b *behind) Unlock(ctx context.Context) error {
 	return b.Locker.Unlock(ctx)
 }
 
-// An Unlock by the multi lock, beside a re-entry of its owner that has one member and
-// waits for the answer of the other, releases the hold that there was, and leaves
-// the re-entry alone.
-func TestMultiUnlockBesideAnAcquisition(t *testing.T) {
+// MultiLock.Unlock runs while a re-entry of the same owner has one member and awaits the reply for the other. It
+// releases the existing hold and leaves the re-entry alone.
+func TestMultiUnlockLeavesAConcurrentReentryAlone(t *testing.T) {
 	rdb := server.Client(t)
 	p, c := connectVia(t, server, nil, holdfast.WithLease(never))
 	names := []string{t.Name() + "-0", t.Name() + "-1"}
@@ -45,13 +44,13 @@ func TestMultiUnlockBesideAnAcquisition(t *testing.T) {
 		Match: func(cmd []string) bool { return anyScript(cmd) && slices.Contains(cmd, names[1]) },
 		Times: 1, Do: faultproxy.HoldReply(arrives),
 	})
-	enters := async(func() (*holdfast.Hold, error) { return l.TryLock(ctx(), holdfast.Lease(never)) }) // which asks Redis
+	enters := async(func() (*holdfast.Hold, error) { return l.TryLock(ctx(), holdfast.Lease(never)) }) // the lease forces a round trip
 	<-held.Done()
 	leaves := async(func() (*holdfast.Hold, error) { return nil, l.Unlock(ctx()) })
 	<-outer.Context().Done()
 	close(arrives)
-	require.NoError(t, await(t, leaves, prompt, "the other's answer is there").err)
-	in := await(t, enters, prompt, "its answer is there")
+	require.NoError(t, await(t, leaves, prompt, "the other member has replied").err)
+	in := await(t, enters, prompt, "the member has replied")
 	require.NoError(t, in.err)
 	require.NoError(t, in.hold.Context().Err())
 	for _, name := range names {
@@ -65,7 +64,7 @@ func TestMultiUnlockBesideAnAcquisition(t *testing.T) {
 	requireNoKeys(t, rdb, t.Name())
 }
 
-// gated is a member whose own Unlock waits.
+// gated is a member whose Unlock blocks.
 type gated struct {
 	rlock.Locker
 	gate <-chan struct{}
@@ -76,9 +75,9 @@ func (g gated) Unlock(ctx context.Context) error {
 	return g.Locker.Unlock(ctx)
 }
 
-// Of two who give back one hold, by the lock and by the hold, one does; the other has
-// no half of it, nor of the hold around it.
-func TestMultiUnlockBesideAnother(t *testing.T) {
+// If the lock and the hold release the same hold concurrently, one succeeds. The other releases no member, neither
+// of that hold nor of the enclosing one.
+func TestOneOfTwoConcurrentMultiUnlocksWins(t *testing.T) {
 	c := connect(t, holdfast.WithLease(never))
 	gate := make(chan struct{})
 	l := c.MultiLock(c.FairLock(t.Name()+"-0"), gated{c.FairLock(t.Name() + "-1"), gate})
@@ -96,7 +95,7 @@ func TestMultiUnlockBesideAnother(t *testing.T) {
 	require.NoError(t, outer.Unlock(t.Context()))
 	require.Empty(t, leftKeys(t, server.Client(t), t.Name()))
 
-	// Many times, whoever is the first.
+	// Repeat, so that both orders occur.
 	for range 100 {
 		outer, err := l.Lock(ctx)
 		require.NoError(t, err)
@@ -115,19 +114,18 @@ func TestMultiUnlockBesideAnother(t *testing.T) {
 	}
 }
 
-// Holds of one quorum lock that have other members: an Unlock by the lock leaves the
-// outer one its majority.
-func TestQuorumUnlockOfOtherMembers(t *testing.T) {
+// Nested holds of a quorum lock may have different members. Unlock on the lock leaves the outer hold its majority.
+func TestQuorumUnlockKeepsTheOuterMajority(t *testing.T) {
 	t.Parallel() // servers of its own, and mostly waiting
 	f := newThree(t, holdfast.WithLease(time.Minute))
-	other, err := f.locks[2].Lock(t.Context()) // keeps the outer hold from the third member
+	other, err := f.locks[2].Lock(t.Context()) // blocks the outer hold from the third member
 	require.NoError(t, err)
 	outer, err := f.quorum.Lock(t.Context())
 	require.NoError(t, err)
 	require.NoError(t, other.Unlock(t.Context()))
-	sibling, err := f.locks[0].Lock(outer.Context()) // keeps the inner hold from the first
+	sibling, err := f.locks[0].Lock(outer.Context()) // blocks the inner hold from the first
 	require.NoError(t, err)
-	inner, err := f.quorum.Lock(outer.Context(), rlock.Lease(time.Minute)) // else the servers aren't asked
+	inner, err := f.quorum.Lock(outer.Context(), rlock.Lease(time.Minute)) // or the re-entry stays local
 	require.NoError(t, err)
 	require.NoError(t, sibling.Unlock(t.Context()))
 
@@ -141,7 +139,7 @@ func TestQuorumUnlockOfOtherMembers(t *testing.T) {
 	}
 }
 
-// ofThree runs a test of a multi lock of three members, taken in either way.
+// ofThree runs a test on a multi lock of three members, both plain and wrapped.
 func ofThree(t *testing.T, test func(t *testing.T, ls []rlock.Locker, l *rlock.MultiLock)) {
 	for way, wrap := range multiWays {
 		t.Run(way, func(t *testing.T) {
@@ -152,9 +150,9 @@ func ofThree(t *testing.T, test func(t *testing.T, ls []rlock.Locker, l *rlock.M
 	}
 }
 
-// What is left of the newest hold is released, with what is missing told, and not
-// that of the hold around it.
-func TestMultiUnlockOfWhatIsLeft(t *testing.T) {
+// Unlock releases the remaining members of the newest hold and reports the missing ones. The enclosing hold is not
+// affected.
+func TestMultiUnlockReleasesTheRemainingMembers(t *testing.T) {
 	ofThree(t, func(t *testing.T, ls []rlock.Locker, l *rlock.MultiLock) {
 		outer, err := l.Lock(t.Context())
 		require.NoError(t, err)
@@ -168,8 +166,8 @@ func TestMultiUnlockOfWhatIsLeft(t *testing.T) {
 	})
 }
 
-// A multi lock one of whose members was lost, released once more, was lost, although
-// the others were released: errors.As agrees with errors.Is.
+// A second Unlock of a multi lock that lost a member still reports a loss, although the other members were
+// released. errors.As agrees with errors.Is.
 func TestMultiUnlockAfterALoss(t *testing.T) {
 	ofThree(t, func(t *testing.T, ls []rlock.Locker, l *rlock.MultiLock) {
 		h, err := l.Lock(holdfast.WithOwner(t.Context()))
@@ -189,10 +187,9 @@ func requireLost(t *testing.T, err error) {
 	require.Equal(t, holdfast.Lost, e.Reason)
 }
 
-// A multi lock inside another, and one that was resumed, are released whole, too;
-// members that were taken one at a time each by its own Unlock, which the end of
-// another doesn't cut short.
-func TestMultiUnlockOfOthers(t *testing.T) {
+// Nested and resumed multi locks are released completely too. Members that were acquired separately are released by
+// their own Unlock, which the release of another member doesn't cancel.
+func TestMultiUnlockReleasesNestedAndResumedHolds(t *testing.T) {
 	rdb := server.Client(t)
 	c := connect(t, holdfast.WithLease(never))
 	ctx := holdfast.WithOwner(t.Context())

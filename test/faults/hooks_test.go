@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast-go/holdfast"
 )
 
-// swallow is a hook that keeps errors back.
+// swallow is a hook that suppresses errors.
 type swallow struct{}
 
 func (swallow) DialHook(next redis.DialHook) redis.DialHook { return next }
@@ -33,8 +33,8 @@ func (swallow) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.Process
 	}
 }
 
-// A hook of the user's that keeps errors back doesn't make a failure of Redis look like an answer.
-func TestHookThatKeepsErrorsBack(t *testing.T) {
+// A hook that suppresses errors must not make a failure of Redis look like a reply.
+func TestErrorSuppressedByAHookIsStillAnError(t *testing.T) {
 	rdb := redis.NewClient(&redis.Options{Addr: "127.0.0.1:1", DialerRetries: 1})
 	defer rdb.Close()
 	rdb.AddHook(swallow{})
@@ -45,7 +45,7 @@ func TestHookThatKeepsErrorsBack(t *testing.T) {
 	require.Error(t, c.Semaphore(t.Name()).TryAcquire(t.Context(), 1))
 }
 
-// forgotten is a connection that a firewall may have forgotten: what is written to it then gets nowhere.
+// forgotten is a connection that a firewall can drop silently, after which writes go nowhere.
 type forgotten struct {
 	net.Conn
 	made  int64
@@ -59,8 +59,9 @@ func (f forgotten) Write(b []byte) (int, error) {
 	return f.Conn.Write(b)
 }
 
-// All idle connections lead nowhere, and new ones work. Each costs the time of a read: a lock doesn't try them all.
-func TestForgottenConnections(t *testing.T) {
+// All idle connections are dead, and new ones work. Each dead one costs a read timeout, so a lock must not try them
+// all.
+func TestDeadIdleConnectionsAreSkipped(t *testing.T) {
 	const idle, read = 20, 500 * time.Millisecond
 	var epoch atomic.Int64
 	rdb := server.Client(t, func(o *redis.Options) {

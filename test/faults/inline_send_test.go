@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
 )
 
-// onCaller counts the commands that are sent on the goroutine of a test, and panics at some.
+// onCaller counts the commands sent on the test's goroutine, and can panic in some.
 type onCaller struct{ own, others, panics atomic.Int32 }
 
 func (*onCaller) DialHook(next redis.DialHook) redis.DialHook { return next }
@@ -40,15 +40,15 @@ func quickServer(t *testing.T, mod func(*redis.Options)) (*onCaller, holdfast.Lo
 	rdb := server.Client(t, mod)
 	rdb.AddHook(h)
 	l := newClient(t, rdb, holdfast.WithLease(never)).Lock(t.Name())
-	require.NoError(t, l.Do(t.Context(), func(context.Context) error { return nil })) // it was quick
+	require.NoError(t, l.Do(t.Context(), func(context.Context) error { return nil })) // records a fast reply
 	h.own.Store(0)
 	h.others.Store(0)
 	return h, l
 }
 
-// Who is alone with a quick server sends its commands itself: a goroutine in between would take
-// as long as Redis. That needs a go-redis client whose reads end with their context.
-func TestLoneCallerAsksByItself(t *testing.T) {
+// With a fast server, a lone caller sends its commands inline, because switching goroutines would take as long as
+// the round trip. This requires a go-redis client whose reads respect context deadlines.
+func TestLoneCallerSendsInline(t *testing.T) {
 	pairs := func(l holdfast.Locker) {
 		for range 20 {
 			require.NoError(t, l.Do(t.Context(), func(context.Context) error { return nil }))
@@ -56,16 +56,16 @@ func TestLoneCallerAsksByItself(t *testing.T) {
 	}
 	h, l := quickServer(t, func(*redis.Options) {})
 	pairs(l)
-	require.Greater(t, h.own.Load(), h.others.Load()) // not all: one answer may have been slow
+	require.Greater(t, h.own.Load(), h.others.Load()) // not all, because a reply may have been slow
 	h, l = quickServer(t, func(o *redis.Options) { o.ContextTimeoutEnabled = false })
 	pairs(l)
 	require.Zero(t, h.own.Load())
 	require.EqualValues(t, 40, h.others.Load())
 }
 
-// A caller may recover from a panic, as net/http does. One of a hook is no more than a lost answer:
-// the name is as good as before.
-func TestHookPanicsInACall(t *testing.T) {
+// A caller may recover from a panic, as net/http does. A panic in a hook counts as a lost reply, and the lock stays
+// usable.
+func TestPanicInAHookLeavesTheLockUsable(t *testing.T) {
 	h, l := quickServer(t, func(*redis.Options) {})
 	h.panics.Store(1)
 	eventually(t, "a call sends by itself", func() bool {
@@ -74,8 +74,8 @@ func TestHookPanicsInACall(t *testing.T) {
 	})
 }
 
-// A server that was quick a moment ago falls silent: who is alone leaves as anybody else.
-func TestLoneCallerLeavesASilentServer(t *testing.T) {
+// If a fast server becomes unresponsive, a lone caller can cancel like any other.
+func TestLoneCallerCanCancelOnAnUnresponsiveServer(t *testing.T) {
 	p, c := connectVia(t, server, readTimeout(never), holdfast.WithLease(never), holdfast.WithCommandTimeout(time.Second))
 	l := c.Lock(t.Name())
 	h, err := l.Lock(t.Context())
@@ -88,26 +88,26 @@ func TestLoneCallerLeavesASilentServer(t *testing.T) {
 	defer cancel()
 	_, err = c.Lock(t.Name() + "-other").Lock(ctx)
 	require.ErrorIs(t, err, context.DeadlineExceeded)
-	require.Less(t, time.Since(began), prompt) // reads last for ever
+	require.Less(t, time.Since(began), prompt) // there is no read timeout
 }
 
-// Close waits for the command that a lone caller has sent, and what it was granted is released:
-// nobody would hold the lock until its lease is over.
-func TestCloseWhileALoneCallerAsks(t *testing.T) {
+// Close waits for a lone caller's inline command and releases what it was granted. Otherwise the lock would be
+// blocked until its lease expired.
+func TestInlineGrantIsReleasedByClose(t *testing.T) {
 	rdb := server.Client(t)
 	for i := range 20 {
 		p := faultproxy.New(t, server.Addr())
 		c, err := holdfast.Open("redis://"+p.Addr(), holdfast.WithLease(never))
 		require.NoError(t, err)
 		l := c.Lock(t.Name())
-		for range 3 { // it is quick
+		for range 3 { // records fast replies
 			require.NoError(t, l.Do(t.Context(), func(context.Context) error { return nil }))
 		}
 		asked := p.Add(faultproxy.Rule{Match: sending(t, "acquire.lua"), Times: 1, Do: faultproxy.Delay(time.Duration(i) * time.Millisecond)})
 		call := async(func() (*holdfast.Hold, error) { return l.TryLock(t.Context()) })
 		<-asked.Done()
 		require.NoError(t, c.Close())
-		if r := await(t, call, prompt, "the client is closed"); r.err == nil { // it was granted before
+		if r := await(t, call, prompt, "the client is closed"); r.err == nil { // granted before Close
 			require.ErrorIs(t, context.Cause(r.hold.Context()), holdfast.ErrClosed)
 			require.NoError(t, rdb.Del(t.Context(), t.Name()).Err())
 			continue

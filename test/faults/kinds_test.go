@@ -15,8 +15,8 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// kinds are what a client makes, each as a trial of one name: taken, waited for
-// by another client, passed on, released.
+// kinds has a test for each primitive: one client acquires a name, another waits for it, acquires it and releases
+// it.
 var kinds = map[string]func(t *testing.T, a, b *holdfast.Client, name string) error{
 	"lock": passes(func(c *holdfast.Client, name string) rlock.Locker { return c.Lock(name) }),
 	"fair": passes(func(c *holdfast.Client, name string) rlock.Locker { return c.FairLock(name) }),
@@ -85,10 +85,10 @@ var kinds = map[string]func(t *testing.T, a, b *holdfast.Client, name string) er
 	},
 }
 
-// second is the error of a call whose answer doesn't matter here.
+// second returns the error of a call whose result doesn't matter.
 func second(_ bool, err error) error { return err }
 
-// passes is the trial of an exclusive lock.
+// passes returns the test for an exclusive lock.
 func passes(lock func(*holdfast.Client, string) rlock.Locker) func(*testing.T, *holdfast.Client, *holdfast.Client, string) error {
 	return func(t *testing.T, a, b *holdfast.Client, name string) error {
 		return pass(t, lock(a, name), lock(b, name))
@@ -102,7 +102,7 @@ func pass(t *testing.T, first, second rlock.Locker) error {
 		return err
 	}
 	if _, err := second.TryLock(ctx); !errors.Is(err, holdfast.ErrNotAcquired) {
-		return errors.Join(errors.New("not refused"), err)
+		return errors.Join(errors.New("not busy"), err)
 	}
 	got := make(chan error, 1)
 	go func() { got <- second.Do(ctx, func(context.Context) error { return nil }) }()
@@ -113,8 +113,8 @@ func pass(t *testing.T, first, second rlock.Locker) error {
 	return err
 }
 
-// Names that can't work are refused; what has a name otherwise works whatever the
-// name, on a cluster, where a script that touches two slots fails.
+// Every name is either invalid or works with every primitive, even on a cluster, where a script that touches two
+// slots fails.
 func TestNamesOfAllKindsOnACluster(t *testing.T) {
 	t.Parallel() // a cluster of its own
 	cluster := redistest.StartCluster(t, 3)
@@ -136,7 +136,7 @@ func TestNamesOfAllKindsOnACluster(t *testing.T) {
 	for _, s := range cluster.Nodes() {
 		left, err := s.Client(t).Keys(t.Context(), "*").Result()
 		require.NoError(t, err)
-		for _, key := range left { // markers, and what outlives a lock by design
+		for _, key := range left { // markers, and keys that outlive a lock by design
 			require.True(t, strings.Contains(key, "holdfast:") || strings.Contains(key, "redisson_lock_token"), "%.80q is left", key)
 		}
 	}

@@ -21,7 +21,7 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// logged keeps what a client logs.
+// logged captures a client's log records.
 type logged struct {
 	mu      sync.Mutex
 	records []string
@@ -37,7 +37,7 @@ func (l *logged) Write(line []byte) (int, error) {
 // logger writes to l.
 func (l *logged) logger() *slog.Logger { return slog.New(slog.NewTextHandler(l, nil)) }
 
-// about counts the records with all of parts in them.
+// about counts the records that contain all of parts.
 func (l *logged) about(parts ...string) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -54,17 +54,16 @@ func (l *logged) about(parts ...string) int {
 	return n
 }
 
-// gentle is a lease that stands the collector beside it, and a machine that stands
-// still for a moment.
+// gentle is a lease long enough to survive garbage collections and short stalls of the machine.
 const gentle = 3 * time.Second
 
-// logging makes a client on the shared server whose log is kept.
+// logging returns a client on the shared server, and its log.
 func logging(t testing.TB) (*logged, *holdfast.Client) {
 	l := &logged{}
 	return l, connect(t, holdfast.WithLease(gentle), holdfast.WithLogger(l.logger()))
 }
 
-// collected runs the collector until cond holds, which may take the end of a lease.
+// collected runs the garbage collector until cond is true, which may take up to a lease.
 func collected(t testing.TB, what string, cond func() bool) {
 	t.Helper()
 	redistest.Eventually(t, gentle+prompt, func() bool {
@@ -82,13 +81,12 @@ func acquireAndDrop(t testing.TB, ctx context.Context, l *rlock.Lock, times int)
 	for range times {
 		h, err := l.TryLock(ctx)
 		require.NoError(t, err)
-		ctx = h.Context() // further in: a hold within the hold
+		ctx = h.Context() // the next hold is nested in this one
 	}
 }
 
-// The usual way to be the only process: whoever forgets the hold keeps it all the same, and
-// the log says where it was taken.
-func TestForgottenHoldStaysHeld(t *testing.T) {
+// A leaked hold stays held, which is a common way to run a single instance. The log names its call site.
+func TestLeakedHoldStaysHeld(t *testing.T) {
 	log, c := logging(t)
 	acquireAndDrop(t, t.Context(), c.Lock(t.Name()), 1)
 	collected(t, "it is logged", func() bool { return log.about("dropped without Unlock", t.Name(), "leaked_hold_test.go:") > 0 })
@@ -101,8 +99,8 @@ func TestForgottenHoldStaysHeld(t *testing.T) {
 	require.NoError(t, c.Shutdown(t.Context()))
 }
 
-// A lease that is extended again and again is never due for renewal.
-func TestForgottenReaderIsLoggedBesideOneThatExtends(t *testing.T) {
+// A lease that is extended repeatedly is never due for renewal.
+func TestLeakedReaderIsLoggedWhileAnotherExtends(t *testing.T) {
 	log, c := logging(t)
 	l := c.RWLock(t.Name()).Read()
 	_, err := l.Lock(t.Context())
@@ -116,7 +114,7 @@ func TestForgottenReaderIsLoggedBesideOneThatExtends(t *testing.T) {
 	require.NoError(t, h.Unlock(t.Context()))
 }
 
-// A holder learns of a loss by the log, too.
+// A loss is logged.
 func TestLossIsLogged(t *testing.T) {
 	log, c := logging(t)
 	rdb := server.Client(t)
@@ -127,8 +125,8 @@ func TestLossIsLogged(t *testing.T) {
 	eventually(t, "the loss is logged", func() bool { return log.about("hold lost", "level=ERROR", t.Name()) == 1 })
 }
 
-// collectDropped returns when the collector has reported the holds that nobody refers to: one that is
-// dropped here is logged, and then another one.
+// collectDropped returns once all unreachable holds have been reported. It leaks two holds in turn and waits until
+// each is logged.
 func collectDropped(t testing.TB, log *logged, c *holdfast.Client) {
 	t.Helper()
 	for range 2 {
@@ -148,7 +146,7 @@ func TestHoldOfAnOwnerIsNotDropped(t *testing.T) {
 	require.Zero(t, log.about("dropped", t.Name()))
 }
 
-// askedContext calls a function when it is asked whether it has ended.
+// askedContext calls a function whenever Err is called.
 type askedContext struct {
 	context.Context //nolint:containedctx // it is a context
 	asked           func()
@@ -164,13 +162,13 @@ func TestHoldIsNotDroppedInItsUnlock(t *testing.T) {
 	log, c := logging(t)
 	h, err := c.Lock(t.Name()).Lock(t.Context())
 	require.NoError(t, err)
-	collectDropped(t, log, c) // by then it is watched
+	collectDropped(t, log, c) // by now the leak check has started
 	require.NoError(t, h.Unlock(askedContext{t.Context(), func() { collectDropped(t, log, c) }}))
 	require.Zero(t, log.about("dropped", t.Name()))
 }
 
-// A quorum has an owner of its own, with which the user can't unlock.
-func TestForgottenQuorumIsLogged(t *testing.T) {
+// A quorum has an internal owner, with which the user can't unlock.
+func TestLeakedQuorumIsLogged(t *testing.T) {
 	log := &logged{}
 	var members []rlock.Locker
 	for range 3 {
@@ -184,8 +182,8 @@ func TestForgottenQuorumIsLogged(t *testing.T) {
 	collected(t, "it is logged", func() bool { return log.about("dropped without Unlock", t.Name()) > 0 })
 }
 
-// A handler for JSON doesn't ask a value for its String.
-func TestJSONLogSaysWhereAHoldWasTaken(t *testing.T) {
+// The JSON handler doesn't call a value's String method.
+func TestJSONLogHasTheCallSite(t *testing.T) {
 	log := &logged{}
 	c := connect(t, holdfast.WithLease(gentle), holdfast.WithLogger(slog.New(slog.NewJSONHandler(log, nil))))
 	acquireAndDrop(t, t.Context(), c.Lock(t.Name()), 1)
@@ -194,8 +192,8 @@ func TestJSONLogSaysWhereAHoldWasTaken(t *testing.T) {
 	require.NoError(t, c.Shutdown(t.Context()))
 }
 
-// Whatever takes the lock for a user, the place is the user's line.
-func TestHoldsSayTheLineOfTheUser(t *testing.T) {
+// The call site is the user's line, whichever wrapper acquires the lock.
+func TestHoldsReportTheUsersCallSite(t *testing.T) {
 	type work = func(context.Context) error
 	for how, run := range map[string]func(context.Context, *holdfast.Client, string, work) error{
 		"Do": func(ctx context.Context, c *holdfast.Client, name string, f work) error {
@@ -253,8 +251,9 @@ func TestHoldsSayTheLineOfTheUser(t *testing.T) {
 	}
 }
 
-// A permit's context leads to the permit. If what the client keeps led to that context, no permit would ever be collected.
-func TestForgottenPermitWithAContextIsLogged(t *testing.T) {
+// A permit's context references the permit. If the client referenced that context, no permit would ever be
+// collected.
+func TestLeakedPermitWithAContextIsLogged(t *testing.T) {
 	log, c := logging(t)
 	e := c.ExpirableSemaphore(t.Name())
 	require.NoError(t, e.SetPermits(t.Context(), 1))

@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// Whatever is asked of a closed client is ErrClosed, at once.
+// Every call on a closed client returns ErrClosed immediately.
 func TestEveryCallAfterClose(t *testing.T) {
 	c := connect(t)
 	ctx := holdfast.WithOwner(t.Context())

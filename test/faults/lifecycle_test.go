@@ -15,8 +15,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
-// requireClosed requires that no call of a closed client does anything else than
-// answer ErrClosed, at once.
+// requireClosed requires that every call on a closed client returns ErrClosed immediately.
 func requireClosed(t *testing.T, c *holdfast.Client, holds ...*holdfast.Hold) {
 	t.Helper()
 	l, ctx := c.Lock(t.Name()+"-closed"), holdfast.WithOwner(t.Context())
@@ -47,7 +46,7 @@ func requireClosed(t *testing.T, c *holdfast.Client, holds ...*holdfast.Hold) {
 	require.NoError(t, c.Shutdown(ctx))
 }
 
-// Close tells waiters and holders, and leaves what is held to its lease.
+// Close notifies waiters and holders, and leaves held locks to expire.
 func TestClose(t *testing.T) {
 	const lease = 2 * time.Second
 	rdb, keeper := server.Client(t), connect(t, holdfast.WithLease(never))
@@ -70,7 +69,7 @@ func TestClose(t *testing.T) {
 	awaitWaiter(t, rdb, t.Name()+"-taken")
 
 	var closing sync.WaitGroup
-	for range 3 { // at once, too
+	for range 3 { // concurrent calls too
 		closing.Go(func() {
 			if err := c.Close(); err != nil {
 				t.Error(err)
@@ -78,7 +77,7 @@ func TestClose(t *testing.T) {
 		})
 	}
 	for _, w := range waiters {
-		require.ErrorIs(t, await(t, w, prompt, "waiters are told").err, holdfast.ErrClosed)
+		require.ErrorIs(t, await(t, w, prompt, "waiters are notified").err, holdfast.ErrClosed)
 	}
 	closing.Wait()
 	for _, h := range []*holdfast.Hold{h, fixed} {
@@ -89,12 +88,12 @@ func TestClose(t *testing.T) {
 	requireGoroutines(t, before)
 	requireNoChannels(t, rdb, t.Name())
 	requireClosed(t, c, h, fixed)
-	eventually(t, "the lease ends", func() bool { return !exists(t, rdb, t.Name()) })
+	eventually(t, "the lease expires", func() bool { return !exists(t, rdb, t.Name()) })
 	require.NoError(t, rdb.Del(t.Context(), fixed.Name()).Err())
 	require.NoError(t, taken.Unlock(t.Context()))
 }
 
-// Shutdown gives everything back, of all owners, and tells waiters.
+// Shutdown releases the holds of all owners and notifies waiters.
 func TestShutdown(t *testing.T) {
 	rdb, keeper := server.Client(t), connect(t, holdfast.WithLease(never))
 	taken, err := keeper.Lock(t.Name() + "-taken").Lock(t.Context())
@@ -114,7 +113,7 @@ func TestShutdown(t *testing.T) {
 	awaitWaiter(t, rdb, holds[0].Name())
 
 	require.NoError(t, c.Shutdown(t.Context()))
-	require.ErrorIs(t, await(t, waiter, prompt, "waiters are told").err, holdfast.ErrClosed)
+	require.ErrorIs(t, await(t, waiter, prompt, "waiters are notified").err, holdfast.ErrClosed)
 	r := await(t, theirs, prompt, "others are let in")
 	require.NoError(t, r.err)
 	require.NoError(t, r.hold.Unlock(t.Context()))
@@ -126,8 +125,7 @@ func TestShutdown(t *testing.T) {
 	require.NoError(t, taken.Unlock(t.Context()))
 }
 
-// What is being acquired while Shutdown runs is released, too: when it
-// returns no key is left, even if the connection is closed with it.
+// Shutdown also releases acquisitions in flight. No key is left when it returns, even if it closes the connection.
 func TestShutdownUnderLoad(t *testing.T) {
 	srv := redistest.Start(t)
 	rdb := srv.Client(t)
@@ -163,7 +161,7 @@ func TestShutdownUnderLoad(t *testing.T) {
 	}
 }
 
-// Shutdown ends with its context when the server doesn't answer.
+// Shutdown returns when its context is done if the server is unresponsive.
 func TestShutdownWithoutServer(t *testing.T) {
 	p, c := connectVia(t, server, readTimeout(500*time.Millisecond), holdfast.WithLease(time.Minute))
 	for i := range 100 {
@@ -181,7 +179,7 @@ func TestShutdownWithoutServer(t *testing.T) {
 	requireClosed(t, c)
 }
 
-// A go-redis client that is closed first is told as such.
+// If the go-redis client is closed first, the error says so.
 func TestGoRedisClosedFirst(t *testing.T) {
 	rdb := redis.NewClient(server.Options())
 	const lease = 3 * time.Second
@@ -210,7 +208,7 @@ func TestGoRedisClosedFirst(t *testing.T) {
 	require.NoError(t, c.Close())
 }
 
-// Every kind of deployment that works: lock, wait, wake, renew, unlock.
+// Lock, wait, wake, renew and unlock work on every supported deployment.
 func TestDeployments(t *testing.T) {
 	for what, connect := range map[string]func(t *testing.T) func() redis.UniversalClient{
 		"single": func(t *testing.T) func() redis.UniversalClient {
@@ -232,7 +230,7 @@ func TestDeployments(t *testing.T) {
 	} {
 		t.Run(what, func(t *testing.T) {
 			t.Parallel()
-			const lease = 3 * time.Second // a cluster starts beside it
+			const lease = 3 * time.Second // a cluster starts concurrently
 			rdb := connect(t)
 			a := newClient(t, rdb(), holdfast.WithLease(lease))
 			b := newClient(t, rdb(), holdfast.WithLease(lease), holdfast.WithPollFallback(never))

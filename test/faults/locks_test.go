@@ -12,8 +12,8 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// The scenarios that are the same for any lock and on any servers, here for the
-// plain lock on a single one; module integration plays them for all kinds, on all.
+// The shared fault scenarios, for the plain lock on a single server. The integration module runs them for all kinds
+// and topologies.
 func TestFaults(t *testing.T) {
 	srv := redistest.Start(t)
 	locktest.RunFaults(t, locktest.Place{
@@ -36,7 +36,7 @@ func TestFaults(t *testing.T) {
 			sent := &redistest.CommandCounter{}
 			rdb.AddHook(sent)
 			c := newClient(t, rdb, opts...)
-			t.Cleanup(p.Cut) // before the client's Close, which would sit out a read
+			t.Cleanup(p.Cut) // before the client's Close, which would wait for a blocked read
 			return locktest.Party{
 				Lock:    func(name string) rlock.Locker { return c.Lock(name) },
 				Proxies: []*faultproxy.Proxy{p},

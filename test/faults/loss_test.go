@@ -18,7 +18,7 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// What no clock shows is told at the next renewal.
+// The next renewal detects an evicted key.
 func TestEvictedHoldIsReported(t *testing.T) {
 	t.Parallel()
 	const lease = 3 * time.Second
@@ -29,27 +29,27 @@ func TestEvictedHoldIsReported(t *testing.T) {
 	require.NoError(t, err)
 	ends := h.ExpiresAt()
 	require.NoError(t, rdb.ConfigSet(t.Context(), "maxmemory", "1").Err())
-	eventually(t, "the key goes", func() bool { return !exists(t, rdb, "n") })
+	eventually(t, "the key is evicted", func() bool { return !exists(t, rdb, "n") })
 	require.NoError(t, rdb.ConfigSet(t.Context(), "maxmemory", "0").Err())
 	theirs, err := b.Lock("n").TryLock(t.Context())
 	require.NoError(t, err)
 	locktest.RequireLost(t, h)
-	require.True(t, time.Now().Before(ends), "the lease had to run out before it was told")
+	require.True(t, time.Now().Before(ends), "the loss was only detected when the lease expired")
 	require.NoError(t, theirs.Unlock(t.Context()))
 }
 
-// The end of trust lies before the end of the lease on the server, by the
-// margin, whatever the answers' way takes. Both clocks are this machine's.
+// The local deadline precedes the server's expiry by the safety margin, whatever the reply's latency. Both use this
+// machine's clock.
 func TestDeadlineIsBeforeTheServersExpiry(t *testing.T) {
 	t.Parallel()
 	const lease = 3 * time.Second
-	margin := 10*time.Millisecond - time.Millisecond // the server counts whole ones
+	margin := 10*time.Millisecond - time.Millisecond // the server counts whole milliseconds
 	rdb := server.Client(t)
 	p, c := connectVia(t, server, nil, holdfast.WithLease(lease))
-	p.SetLatency(40*time.Millisecond, 60*time.Millisecond) // an answer's own age must not count
+	p.SetLatency(40*time.Millisecond, 60*time.Millisecond) // the reply's latency must not extend the deadline
 	before := func(h *holdfast.Hold) {
 		t.Helper()
-		trusted := h.ExpiresAt() // first: a renewal in between moves the server's
+		trusted := h.ExpiresAt() // read first, because a renewal in between moves the server's expiry
 		ends, err := rdb.PExpireTime(t.Context(), h.Name()).Result()
 		require.NoError(t, err)
 		require.GreaterOrEqual(t, time.UnixMilli(ends.Milliseconds()).Sub(trusted), margin)
@@ -70,7 +70,7 @@ func TestDeadlineIsBeforeTheServersExpiry(t *testing.T) {
 	before(h)
 	require.NoError(t, h.Unlock(t.Context()))
 
-	// Of several copies, the first that may have run counts.
+	// With retries, the lease counts from the first attempt that may have run.
 	p.Add(faultproxy.Rule{Match: sending(t, "acquire.lua"), Times: 1, Do: faultproxy.Delay(300 * time.Millisecond)})
 	q, slow := connectVia(t, server, readTimeout(100*time.Millisecond), holdfast.WithLease(lease))
 	q.Add(faultproxy.Rule{Match: sending(t, "acquire.lua"), Times: 2, Do: faultproxy.DropReply})
@@ -82,9 +82,8 @@ func TestDeadlineIsBeforeTheServersExpiry(t *testing.T) {
 	}
 }
 
-// A grant that was in flight for longer than its lease is no hold: it is asked
-// for again, and counts once.
-func TestGrantOlderThanItsLease(t *testing.T) {
+// A grant that was in flight for longer than its lease is not a hold. The acquire is retried and counts once.
+func TestGrantOlderThanItsLeaseIsRetried(t *testing.T) {
 	t.Parallel() // it waits
 	const lease = 2 * time.Second
 	rdb := server.Client(t)
@@ -102,9 +101,8 @@ func TestGrantOlderThanItsLease(t *testing.T) {
 	}
 }
 
-// Twenty links are cut at random moments. When a key is found free, its holder's
-// context must have ended.
-func TestCutLinkIsToldBeforeTheKeyIsFree(t *testing.T) {
+// Twenty links are cut at random moments. Whenever a key is found free, its holder's context must already be done.
+func TestPartitionedHolderIsNotifiedBeforeTheKeyExpires(t *testing.T) {
 	const trials = 20
 	rdb := server.Client(t)
 	smallest := time.Duration(1<<63 - 1)
@@ -136,13 +134,12 @@ func TestCutLinkIsToldBeforeTheKeyIsFree(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	t.Logf("%d trials: smallest time from the end of the context to the free key %v, %d told late", trials, smallest, late)
-	// What a holder sees who looks is certain, and required by whenFree; who waits for
-	// Done depends on the scheduler of a busy machine, too.
+	t.Logf("%d trials: smallest time from the end of the context to the free key %v, %d notified late", trials, smallest, late)
+	// A holder that calls Err is guaranteed to see the loss, which whenFree requires. One that waits on Done also
+	// depends on the scheduler.
 }
 
-// whenFree polls until a hold's key is gone, and requires that its context says
-// so by then.
+// whenFree polls until a hold's key is gone, and requires that its context is done by then.
 func whenFree(t *testing.T, rdb *redis.Client, h *holdfast.Hold) time.Time {
 	for {
 		n, err := rdb.Exists(context.Background(), h.Name()).Result()

@@ -16,9 +16,9 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// locks are the kinds whose holder in Redis is another one at each try.
+// locks lists the kinds that use a new holder ID for each attempt.
 var locks = map[string]struct {
-	take string // the script
+	take string // the acquire script
 	make func(c *holdfast.Client, name string) rlock.Locker
 }{
 	"lock":   {"acquire.lua", func(c *holdfast.Client, name string) rlock.Locker { return c.Lock(name) }},
@@ -28,8 +28,7 @@ var locks = map[string]struct {
 	"write":  {"acquire.lua", func(c *holdfast.Client, name string) rlock.Locker { return c.RWLock(name).Write() }},
 }
 
-// firstAlone lets the first copy of a script run, but not its answer through, and none of those
-// behind it.
+// firstAlone lets the first call of a script run but drops its reply, and blocks all retries.
 func firstAlone(t *testing.T, p *faultproxy.Proxy, script string) (end func()) {
 	first := p.Add(faultproxy.Rule{Match: sending(t, script), Times: 1, Do: faultproxy.DropReply})
 	others := p.Add(faultproxy.Rule{Match: sending(t, script), Do: faultproxy.DropRequest})
@@ -40,9 +39,9 @@ func firstAlone(t *testing.T, p *faultproxy.Proxy, script string) (end func()) {
 	}
 }
 
-// A caller gives up after several tries. What the first has taken is released, though the last
-// one, which would have had a holder of its own, never came.
-func TestOnlyTheFirstTryArrived(t *testing.T) {
+// A caller gives up after several attempts. The hold of the first is released, although the last, with its own
+// holder ID, never arrived.
+func TestUnconfirmedFirstAttemptIsReleased(t *testing.T) {
 	for kind, l := range locks {
 		t.Run(kind, func(t *testing.T) {
 			p, c := connectVia(t, server, readTimeout(100*time.Millisecond), holdfast.WithLease(never), holdfast.WithCommandTimeout(600*time.Millisecond))
@@ -57,8 +56,8 @@ func TestOnlyTheFirstTryArrived(t *testing.T) {
 	}
 }
 
-// Likewise the handle stays good.
-func TestOnlyTheFirstTryToResumeArrived(t *testing.T) {
+// In the same situation, a handle stays valid.
+func TestUnconfirmedResumeKeepsTheHandleValid(t *testing.T) {
 	for kind, l := range locks {
 		t.Run(kind, func(t *testing.T) {
 			p, c := connectVia(t, server, readTimeout(100*time.Millisecond), holdfast.WithLease(never), holdfast.WithCommandTimeout(600*time.Millisecond))
@@ -79,9 +78,8 @@ func TestOnlyTheFirstTryToResumeArrived(t *testing.T) {
 	}
 }
 
-// A caller leaves while it resumes a hold. The command that makes the handle good again is lost
-// once, and sent again.
-func TestHandleIsGoodAgainThoughARequestIsLost(t *testing.T) {
+// A caller cancels a Resume. The command that restores the handle is lost once and retried.
+func TestRestoringAHandleIsRetried(t *testing.T) {
 	for kind, l := range locks {
 		t.Run(kind, func(t *testing.T) {
 			p, c := connectVia(t, server, readTimeout(time.Second), holdfast.WithLease(never))
@@ -96,7 +94,7 @@ func TestHandleIsGoodAgainThoughARequestIsLost(t *testing.T) {
 			call := async(func() (*holdfast.Hold, error) { return c.Resume(ctx, handle) })
 			<-resumed.Done()
 			cancel()
-			require.ErrorIs(t, await(t, call, prompt, "the caller leaves").err, context.Canceled)
+			require.ErrorIs(t, await(t, call, prompt, "the canceled call returns").err, context.Canceled)
 			close(arrives)
 			<-back.Done()
 			other := connect(t)
@@ -109,9 +107,10 @@ func TestHandleIsGoodAgainThoughARequestIsLost(t *testing.T) {
 	}
 }
 
-// A fair lock is granted to a waiter whose answer is lost, and another waiter of the same client leaves. Its word doesn't
-// take the lock, nor the turn, from the first one; also if nobody can connect for a while after that.
-func TestGrantWithoutAnswerWhileAnotherWaiterLeaves(t *testing.T) {
+// A fair lock is granted to a waiter whose reply is lost, and another waiter of the same client cancels. Its
+// dequeue takes neither the lock nor the queue position from the first, even if connections fail for a while
+// afterwards.
+func TestUnconfirmedGrantSurvivesAnotherWaitersDequeue(t *testing.T) {
 	for what, cutOff := range map[string]bool{"lost": false, "lost, and no connection": true} {
 		t.Run(what, func(t *testing.T) {
 			var unreachable atomic.Bool
@@ -130,7 +129,7 @@ func TestGrantWithoutAnswerWhileAnotherWaiterLeaves(t *testing.T) {
 			defer leave()
 			stands := func(ctx context.Context, c *holdfast.Client, place int64) <-chan result {
 				got := async(func() (*holdfast.Hold, error) { return c.FairLock(t.Name()).Lock(ctx) })
-				eventually(t, "it stands in the queue", func() bool {
+				eventually(t, "it is queued", func() bool {
 					return server.Client(t).LLen(t.Context(), "redisson_lock_queue:{"+t.Name()+"}").Val() == place
 				})
 				return got
@@ -143,7 +142,7 @@ func TestGrantWithoutAnswerWhileAnotherWaiterLeaves(t *testing.T) {
 			if cutOff {
 				unreachable.Store(true)
 				p.Cut()
-				_, err := c.FairLock(t.Name()).TryLock(t.Context()) // meanwhile the first one has asked again, in vain
+				_, err := c.FairLock(t.Name()).TryLock(t.Context()) // meanwhile the first waiter's retry has failed
 				require.ErrorIs(t, err, holdfast.ErrUnavailable)
 			}
 			leave()

@@ -1,6 +1,5 @@
-// Package faults puts whole clients through what goes wrong in production: lost
-// replies, cut links, silent and forgetful servers, processes that stand still,
-// owners that get in each other's way.
+// Package faults tests complete clients under production faults: lost replies, cut connections, unresponsive
+// servers, data loss, stopped processes and competing owners.
 package faults
 
 import (
@@ -26,13 +25,11 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/scripttest"
 )
 
-// server is shared by all tests of the package that don't disturb it: each
-// uses names of its own.
+// server is shared by the tests that don't disturb it. Each test uses its own names.
 var server *redistest.Server
 
 func TestMain(m *testing.M) {
-	// Those that run beside others mostly wait, for the ends of leases. -parallel says
-	// otherwise.
+	// The parallel tests mostly wait for leases to expire. The -parallel flag overrides this default.
 	if err := flag.Set("test.parallel", "4"); err != nil {
 		panic(err)
 	}
@@ -40,7 +37,7 @@ func TestMain(m *testing.M) {
 	redistest.Main(m, func(s *redistest.Server) { server = s })
 }
 
-// newClient makes a client on rdb, closed with the test.
+// newClient returns a client on rdb that is closed when the test ends.
 func newClient(t testing.TB, rdb redis.UniversalClient, opts ...holdfast.Option) *holdfast.Client {
 	t.Helper()
 	c, err := holdfast.New(rdb, opts...)
@@ -49,13 +46,13 @@ func newClient(t testing.TB, rdb redis.UniversalClient, opts ...holdfast.Option)
 	return c
 }
 
-// connect makes a client on the shared server.
+// connect returns a client on the shared server.
 func connect(t testing.TB, opts ...holdfast.Option) *holdfast.Client {
 	t.Helper()
 	return newClient(t, server.Client(t), opts...)
 }
 
-// exists reports whether a key is there.
+// exists reports whether a key exists.
 func exists(t testing.TB, rdb *redis.Client, key string) bool {
 	t.Helper()
 	n, err := rdb.Exists(context.Background(), key).Result()
@@ -64,21 +61,20 @@ func exists(t testing.TB, rdb *redis.Client, key string) bool {
 }
 
 const (
-	// prompt is how long what happens "at once" may take on a busy machine.
+	// prompt is how long something immediate may take on a busy machine.
 	prompt = 5 * time.Second
-	// never is a lease that doesn't end while a test runs.
+	// never is a lease that doesn't expire during a test.
 	never = 10 * time.Minute
 )
 
-// eventually waits for an event that the test can only see by looking.
+// eventually polls until cond is true, and fails the test after prompt.
 func eventually(t testing.TB, what string, cond func() bool) {
 	t.Helper()
 	redistest.Eventually(t, prompt, cond, "%s", what)
 }
 
-// connectVia makes a client that reaches srv through a proxy of its own. The
-// server knows the scripts: else the first copy of each would meet NOSCRIPT, and
-// a fault that happens to it would happen to nothing.
+// connectVia returns a client that reaches srv through its own proxy. It loads the scripts first. Otherwise the
+// first call of each would get NOSCRIPT, and a fault would hit a command that does nothing.
 func connectVia(t testing.TB, srv *redistest.Server, mod func(*redis.Options), opts ...holdfast.Option) (*faultproxy.Proxy, *holdfast.Client) {
 	t.Helper()
 	p := faultproxy.New(t, srv.Addr())
@@ -90,11 +86,11 @@ func connectVia(t testing.TB, srv *redistest.Server, mod func(*redis.Options), o
 	})
 	loadScripts(t, srv.Client(t))
 	c := newClient(t, rdb, opts...)
-	t.Cleanup(p.Cut) // before the client's Close, which would sit out a read
+	t.Cleanup(p.Cut) // before the client's Close, which would wait for a blocked read
 	return p, c
 }
 
-// readTimeout is for connectVia: when a lost reply is noticed.
+// readTimeout is an option for connectVia that sets how soon a lost reply is noticed.
 func readTimeout(d time.Duration) func(*redis.Options) {
 	return func(o *redis.Options) { o.ReadTimeout = d }
 }
@@ -126,8 +122,7 @@ func loadScripts(t testing.TB, rdb *redis.Client) {
 // anyScript matches every script.
 var anyScript = faultproxy.Cmd("evalsha", "eval")
 
-// leftKeys are the keys whose name contains part, except for the markers of
-// requests, which go by themselves.
+// leftKeys returns the keys whose names contain part, except for request markers, which expire on their own.
 func leftKeys(t testing.TB, rdb *redis.Client, part string) []string {
 	t.Helper()
 	var left []string
@@ -141,21 +136,21 @@ func leftKeys(t testing.TB, rdb *redis.Client, part string) []string {
 	return left
 }
 
-// requireNoKeys waits until nothing is left but markers, which have an expiry.
+// requireNoKeys waits until only markers are left, and requires that they expire.
 func requireNoKeys(t testing.TB, rdb *redis.Client, part string) {
 	t.Helper()
-	eventually(t, "keys are left", func() bool { return len(leftKeys(t, rdb, part)) == 0 })
+	eventually(t, "all keys are deleted", func() bool { return len(leftKeys(t, rdb, part)) == 0 })
 	it := rdb.Scan(t.Context(), 0, "*:holdfast:req:*", 1000).Iterator()
 	for it.Next(t.Context()) {
-		require.NotEqual(t, time.Duration(-1), rdb.PTTL(t.Context(), it.Val()).Val(), "a marker stays for ever: %s", it.Val())
+		require.NotEqual(t, time.Duration(-1), rdb.PTTL(t.Context(), it.Val()).Val(), "a marker has no expiry: %s", it.Val())
 	}
 	require.NoError(t, it.Err())
 }
 
-// requireNoChannels waits until nobody listens to channels with part in them.
+// requireNoChannels waits until no channel whose name contains part has subscribers.
 func requireNoChannels(t testing.TB, rdb *redis.Client, part string) {
 	t.Helper()
-	eventually(t, "subscriptions are left", func() bool {
+	eventually(t, "all subscriptions end", func() bool {
 		channels, err := rdb.PubSubChannels(t.Context(), "*").Result()
 		require.NoError(t, err)
 		for _, c := range channels {
@@ -167,8 +162,8 @@ func requireNoChannels(t testing.TB, rdb *redis.Client, part string) {
 	})
 }
 
-// goroutines is the number of goroutines once the clients that make these locks
-// have been through a wait, so that what they keep until Close is there already.
+// goroutines returns the number of goroutines after each client has waited for a lock once, so that the goroutines
+// it keeps until Close are included.
 func goroutines(t testing.TB, makers ...func(name string) holdfast.Locker) int {
 	t.Helper()
 	for i, lock := range makers {
@@ -182,7 +177,7 @@ func goroutines(t testing.TB, makers ...func(name string) holdfast.Locker) int {
 				require.NoError(t, theirs.Unlock(t.Context()))
 				return false
 			}
-			err = h.Unlock(t.Context()) // the other was taken, or not answered in such a time
+			err = h.Unlock(t.Context()) // the other attempt was busy or timed out
 			if errors.Is(err, holdfast.ErrLost) {
 				return false
 			}
@@ -193,8 +188,7 @@ func goroutines(t testing.TB, makers ...func(name string) holdfast.Locker) int {
 	return settled()
 }
 
-// running is the number of goroutines without those of the test's own proxy, and
-// what they do.
+// running returns the number and the stacks of all goroutines except those of the proxy.
 func running() (n int, stacks string) {
 	buf := make([]byte, 4<<20)
 	for s := range strings.SplitSeq(string(buf[:runtime.Stack(buf, true)]), "\n\n") {
@@ -206,7 +200,7 @@ func running() (n int, stacks string) {
 	return n, stacks
 }
 
-// settled is a number of goroutines that has stopped falling.
+// settled returns the number of goroutines once it has stopped falling.
 func settled() int {
 	least, _ := running()
 	for calm := 0; calm < 20; calm++ {
@@ -218,7 +212,7 @@ func settled() int {
 	return least
 }
 
-// requireGoroutines waits until there are no more than before.
+// requireGoroutines waits until there are at most before goroutines.
 func requireGoroutines(t testing.TB, before int) {
 	t.Helper()
 	if !within(prompt, func() bool { n, _ := running(); return n <= before }) {
@@ -227,7 +221,7 @@ func requireGoroutines(t testing.TB, before int) {
 	}
 }
 
-// within reports whether cond comes true in time.
+// within reports whether cond becomes true within d.
 func within(d time.Duration, cond func() bool) bool {
 	for end := time.Now().Add(d); ; <-time.After(2 * time.Millisecond) {
 		if cond() {
@@ -239,8 +233,7 @@ func within(d time.Duration, cond func() bool) bool {
 	}
 }
 
-// throughout fails the test if cond is false at any time within d: that nothing
-// happens takes time to see.
+// throughout fails the test if cond is false at any time during d.
 func throughout(t testing.TB, d time.Duration, what string, cond func() bool) {
 	t.Helper()
 	for end := time.Now().Add(d); time.Now().Before(end); <-time.After(2 * time.Millisecond) {
@@ -250,7 +243,7 @@ func throughout(t testing.TB, d time.Duration, what string, cond func() bool) {
 	}
 }
 
-// result is what a call on another goroutine answered, and when.
+// result is the result of a call on another goroutine, and when it returned.
 type result struct {
 	hold *holdfast.Hold
 	err  error
@@ -267,7 +260,7 @@ func async(f func() (*holdfast.Hold, error)) <-chan result {
 	return c
 }
 
-// await returns an acquisition's result, which has to come within d.
+// await returns an acquisition's result, and fails the test after d.
 func await(t testing.TB, c <-chan result, d time.Duration, what string) result {
 	t.Helper()
 	select {
@@ -279,7 +272,7 @@ func await(t testing.TB, c <-chan result, d time.Duration, what string) result {
 	}
 }
 
-// longest keeps the longest of many durations.
+// longest tracks the maximum of many durations.
 type longest struct{ atomic.Int64 }
 
 func (l *longest) note(d time.Duration) {

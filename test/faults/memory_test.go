@@ -13,8 +13,8 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// While Redis' memory is full it refuses whatever may need more (noeviction). What is released
-// arrives all the same, also a part of what a client has.
+// With full memory and noeviction, Redis rejects commands that may allocate. Releases still succeed, including
+// partial ones.
 func TestReleasesWhileMemoryIsFull(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
@@ -24,7 +24,7 @@ func TestReleasesWhileMemoryIsFull(t *testing.T) {
 		t.Helper()
 		outer, err := first.Lock(ctx)
 		require.NoError(t, err)
-		inner, err = second.Lock(outer.Context(), holdfast.Lease(never)) // of which Redis is told at once
+		inner, err = second.Lock(outer.Context(), holdfast.Lease(never)) // the lease forces a round trip
 		require.NoError(t, err)
 		return outer, inner
 	}
@@ -52,7 +52,7 @@ func TestReleasesWhileMemoryIsFull(t *testing.T) {
 	require.NoError(t, limiter.SetRate(ctx, rlimiter.Overall, 5, time.Hour))
 	require.NoError(t, limiter.Acquire(ctx, 3))
 
-	require.NoError(t, rdb.HSet(ctx, "taken before", c.ID()+":go:0", 1).Err()) // by a take whose answer was lost
+	require.NoError(t, rdb.HSet(ctx, "taken before", c.ID()+":go:0", 1).Err()) // by an acquire whose reply was lost
 
 	require.NoError(t, rdb.ConfigSet(ctx, "maxmemory", "1").Err())
 	require.ErrorContains(t, rdb.Incr(ctx, "other").Err(), "OOM")

@@ -13,8 +13,7 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// alone hides what a lock is, as a type of the user's own around it does: a multi
-// lock asks it through its methods.
+// alone hides a lock's type, as a user's wrapper does, so a multi lock can only call its methods.
 type alone struct{ rlock.Locker }
 
 func TestContractMultiLock(t *testing.T) {

@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// What a crowd of multi locks does in each of two processes.
+// The workload of each of the two processes.
 const (
 	multiNames  = 6 // the last two are read-write locks
 	multiCrowd  = 10
@@ -29,7 +29,7 @@ type multiMember struct {
 	reads bool
 }
 
-// randomMembers are locks of some of the names, in any order, once or twice.
+// randomMembers returns locks for some of the names, in random order and possibly repeated.
 func randomMembers(c *holdfast.Client, name string) (ms []multiMember) {
 	for _, i := range rand.Perm(multiNames)[:1+rand.IntN(multiNames)] {
 		n := fmt.Sprint(name, i)
@@ -50,11 +50,10 @@ func randomMembers(c *holdfast.Client, name string) (ms []multiMember) {
 	return ms
 }
 
-// A writer counts so much where a reader counts one.
+// oneWriter is the weight of a writer; a reader weighs 1.
 const oneWriter = 1000
 
-// inside counts in Redis who is inside, by weight, and returns who was there that
-// should not have been.
+// inside counts the current holders in Redis by weight, and reports any that conflict.
 func inside(ctx context.Context, rdb *redis.Client, ms []multiMember, sign int64) error {
 	seen := map[string]bool{}
 	counts := map[*redis.IntCmd]multiMember{}
@@ -81,8 +80,7 @@ func inside(ctx context.Context, rdb *redis.Client, ms []multiMember, sign int64
 	return nil
 }
 
-// multiRace has a crowd take random multi locks, round after round, and returns the
-// longest time that one waited.
+// multiRace has many goroutines acquire random multi locks repeatedly, and returns the longest wait.
 func multiRace(rdb *redis.Client, name string) (time.Duration, error) {
 	c, err := holdfast.New(rdb, holdfast.WithLease(never), holdfast.WithPollFallback(never))
 	if err != nil {
@@ -138,8 +136,7 @@ func multiChild(rdb *redis.Client, name string) error {
 	return err
 }
 
-// Multi locks over the same names in any order, in two processes, all get on, and
-// keep each other out.
+// Multi locks over the same names in any order, in two processes, exclude each other without deadlock.
 func TestMultiLocksInOppositeOrder(t *testing.T) {
 	other := startChild(t, "multi", server.Addr(), t.Name())
 	require.Equal(t, "ready", other.line(t))
@@ -157,7 +154,7 @@ func TestMultiLocksInOppositeOrder(t *testing.T) {
 	}
 }
 
-// Two that take the same two names in opposite order, on two servers, get on.
+// Two multi locks over the same two names in opposite order, on two servers, don't deadlock.
 func TestMultiLocksInOppositeOrderOnTwoServers(t *testing.T) {
 	f := newThree(t, holdfast.WithLease(never), holdfast.WithPollFallback(never))
 	var wg sync.WaitGroup

@@ -19,14 +19,13 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// What the members of a multi lock may be: a client's locks, and types of the user's own
-// around them, of which it knows nothing.
+// multiWays lists the kinds of members: a client's locks, and opaque wrappers around them.
 var multiWays = map[string]func(l rlock.Locker) rlock.Locker{
 	"plain":   func(l rlock.Locker) rlock.Locker { return l },
 	"wrapped": func(l rlock.Locker) rlock.Locker { return alone{l} },
 }
 
-// members are locks of c with names of the test's own.
+// members returns locks of c with names unique to the test.
 func members(t testing.TB, c *holdfast.Client, way func(rlock.Locker) rlock.Locker, n int) (ls []rlock.Locker) {
 	for i := range n {
 		ls = append(ls, way(c.Lock(fmt.Sprintf("%s-%d", t.Name(), i))))
@@ -34,8 +33,8 @@ func members(t testing.TB, c *holdfast.Client, way func(rlock.Locker) rlock.Lock
 	return ls
 }
 
-// A caller who leaves while the grant is on its way leaves nothing behind.
-func TestMultiCallerLeavesDuringTheGrant(t *testing.T) {
+// A caller that cancels while the grant is in flight leaves nothing behind.
+func TestMultiCancelDuringTheGrantLeavesNothing(t *testing.T) {
 	t.Parallel()
 	rdb := server.Client(t)
 	for way, wrap := range multiWays {
@@ -59,7 +58,7 @@ func TestMultiCallerLeavesDuringTheGrant(t *testing.T) {
 				if end == "cancel" {
 					cancel()
 				}
-				r := await(t, call, prompt, "the caller leaves")
+				r := await(t, call, prompt, "the canceled call returns")
 				require.ErrorIs(t, r.err, ctx.Err())
 				close(arrives)
 				requireNoKeys(t, rdb, t.Name())
@@ -69,7 +68,7 @@ func TestMultiCallerLeavesDuringTheGrant(t *testing.T) {
 	}
 }
 
-// nth matches the n-th of the commands that match, over all proxies that use it.
+// nth matches the nth command that match accepts, counted over all proxies that use it.
 func nth(n int32, match faultproxy.Match) faultproxy.Match {
 	var seen atomic.Int32
 	return func(cmd []string) bool { return match(cmd) && seen.Add(1) == n }
@@ -81,8 +80,7 @@ func since(n int32, match faultproxy.Match) faultproxy.Match {
 	return func(cmd []string) bool { return match(cmd) && seen.Add(1) >= n }
 }
 
-// An acquisition that ends half-way leaves none of its members taken, on neither
-// server.
+// An acquisition that is interrupted halfway leaves no member held on either server.
 func TestMultiInterruptedHalfWay(t *testing.T) {
 	second := redistest.Start(t)
 	rdbs := []*redis.Client{server.Client(t), second.Client(t)}
@@ -93,7 +91,7 @@ func TestMultiInterruptedHalfWay(t *testing.T) {
 			requireNoChannels(t, rdb, t.Name())
 		}
 	}
-	// Five names on two servers; the clients lose patience soon.
+	// Five names on two servers, with a short command timeout.
 	setup := func(t *testing.T, wrap func(rlock.Locker) rlock.Locker) (ps []*faultproxy.Proxy, l *rlock.MultiLock) {
 		var ls []rlock.Locker
 		var c *holdfast.Client
@@ -106,7 +104,7 @@ func TestMultiInterruptedHalfWay(t *testing.T) {
 		return ps, c.MultiLock(ls...)
 	}
 	for way, wrap := range multiWays {
-		const last = 4 // the command that takes the fourth
+		const last = 4 // the command that acquires the fourth member
 		t.Run(way+"/cancelled", func(t *testing.T) {
 			t.Parallel()
 			ps, l := setup(t, wrap)
@@ -127,7 +125,7 @@ func TestMultiInterruptedHalfWay(t *testing.T) {
 			call := async(func() (*holdfast.Hold, error) { return l.Lock(ctx) })
 			<-hit
 			cancel()
-			r := await(t, call, prompt, "the caller leaves")
+			r := await(t, call, prompt, "the canceled call returns")
 			require.ErrorIs(t, r.err, context.Canceled)
 			close(arrives)
 			requireFree(t)
@@ -182,17 +180,16 @@ func TestMultiInterruptedHalfWay(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
 			call := async(func() (*holdfast.Hold, error) { return l.Lock(ctx) })
 			awaitWaiter(t, rdbs[1], blocker.Name())
-			require.Empty(t, leftKeys(t, rdbs[0], t.Name()), "who waits holds nothing back")
+			require.Empty(t, leftKeys(t, rdbs[0], t.Name()), "a waiter holds no members")
 			cancel()
-			require.ErrorIs(t, await(t, call, prompt, "the caller leaves").err, context.Canceled)
+			require.ErrorIs(t, await(t, call, prompt, "the canceled call returns").err, context.Canceled)
 			require.NoError(t, blocker.Unlock(t.Context()))
 			requireFree(t)
 		})
 	}
 }
 
-// It never succeeds while one member is somebody else's, whatever it is told of
-// waits and leases.
+// A multi lock never succeeds while another owner holds a member, whatever the wait and the lease.
 func TestMultiNeverWithoutOneMember(t *testing.T) {
 	rdb := server.Client(t)
 	for way, wrap := range multiWays {
@@ -225,12 +222,12 @@ func TestMultiNeverWithoutOneMember(t *testing.T) {
 	}
 }
 
-// A lease counts from the end of the acquisition; if the first member's was used
-// up before the last one was taken, it is a failure, and nothing stays taken.
-func TestMultiLeaseUsedUpOnTheWay(t *testing.T) {
+// A lease counts from the end of the acquisition. If the first member's lease expires before the last member is
+// acquired, the call fails and nothing stays held.
+func TestMultiFailsIfALeaseExpiresDuringAcquisition(t *testing.T) {
 	t.Parallel()
-	// The lease ends shortly before the third answer. If the machine holds up the second one for so long, the
-	// call has nothing to wait for, and what it asked for last is released behind it.
+	// The lease expires shortly before the third reply. If the machine delays the second reply that long, the call
+	// returns without waiting, and its last attempt is released in the background.
 	const delay, short = 250 * time.Millisecond, 730 * time.Millisecond
 	rdb := server.Client(t)
 	p, c := connectVia(t, server, nil)
@@ -240,7 +237,7 @@ func TestMultiLeaseUsedUpOnTheWay(t *testing.T) {
 		t.Run(what, func(t *testing.T) {
 			_, err := l.TryLock(t.Context(), append(opts, holdfast.Lease(short))...)
 			require.ErrorIs(t, err, holdfast.ErrLost)
-			require.Empty(t, leftKeys(t, rdb, "TestMultiLeaseUsedUpOnTheWay"), "all were released")
+			require.Empty(t, leftKeys(t, rdb, "TestMultiFailsIfALeaseExpiresDuringAcquisition"), "all were released")
 		})
 	}
 	t.Run("long enough", func(t *testing.T) {
@@ -248,16 +245,15 @@ func TestMultiLeaseUsedUpOnTheWay(t *testing.T) {
 		start := time.Now()
 		h, err := l.TryLock(t.Context(), holdfast.Lease(lease))
 		require.NoError(t, err)
-		// The first member alone would end 5 s after start, less a margin.
+		// On its own, the first member would expire 5s after start, less the margin.
 		require.Greater(t, h.ExpiresAt().Sub(start), lease-lease/100+3*delay)
 		require.NoError(t, h.Unlock(t.Context()))
 	})
 }
 
-// A fixed lease ends for all members when it does for the last one that was taken, however
-// slow the link was. An outer hold stays, and whoever releases what, in whatever order,
-// leaves nothing behind.
-func TestMultiLeaseRunsOutAsOne(t *testing.T) {
+// A fixed lease expires for all members when it does for the last one acquired, however slow the link was. An outer
+// hold survives, and releasing in any order leaves nothing behind.
+func TestMultiMembersExpireTogether(t *testing.T) {
 	t.Parallel()
 	const delay, lease = 100 * time.Millisecond, time.Second
 	rdb := server.Client(t)
@@ -325,9 +321,9 @@ func TestMultiLeaseRunsOutAsOne(t *testing.T) {
 	})
 }
 
-// Who releases, or opens, with the hold's own context isn't cut short by what the
-// first member's answer ends. What the caller ends does.
-func TestFromInsideTheHold(t *testing.T) {
+// Unlock and ForceUnlock with the hold's own context are not cut short when the first member's reply cancels that
+// context. The caller's own cancellation does end them.
+func TestMultiReleaseWithTheHoldsContext(t *testing.T) {
 	rdb := server.Client(t)
 	setup := func(t *testing.T) (*faultproxy.Proxy, rlock.Locker, *holdfast.Hold) {
 		p, c := connectVia(t, server, nil, holdfast.WithLease(never))
@@ -356,7 +352,7 @@ func TestFromInsideTheHold(t *testing.T) {
 		p.Add(faultproxy.Rule{Match: anyScript, Do: faultproxy.HoldReply(arrives)})
 		ctx, cancel := context.WithTimeout(h.Context(), 300*time.Millisecond)
 		defer cancel()
-		err := await(t, async(func() (*holdfast.Hold, error) { return nil, l.Unlock(ctx) }), prompt, "the caller leaves").err
+		err := await(t, async(func() (*holdfast.Hold, error) { return nil, l.Unlock(ctx) }), prompt, "the canceled call returns").err
 		close(arrives)
 		require.ErrorIs(t, err, holdfast.ErrUncertain)
 		require.ErrorIs(t, err, context.DeadlineExceeded)
@@ -364,7 +360,7 @@ func TestFromInsideTheHold(t *testing.T) {
 	})
 	t.Run("its caller's cancellation", func(t *testing.T) {
 		p, l, h := setup(t)
-		_, err := l.Lock(h.Context(), holdfast.Lease(never)) // whose end Redis is told
+		_, err := l.Lock(h.Context(), holdfast.Lease(never)) // its release needs a round trip
 		require.NoError(t, err)
 		arrives := make(chan struct{})
 		held := p.Add(faultproxy.Rule{Match: anyScript, Do: faultproxy.HoldReply(arrives)})
@@ -372,7 +368,7 @@ func TestFromInsideTheHold(t *testing.T) {
 		call := async(func() (*holdfast.Hold, error) { return nil, l.Unlock(ctx) })
 		<-held.Done()
 		cancel()
-		err = await(t, call, prompt, "the caller leaves").err
+		err = await(t, call, prompt, "the canceled call returns").err
 		close(arrives)
 		require.ErrorIs(t, err, holdfast.ErrUncertain)
 		require.ErrorIs(t, err, context.Canceled)
@@ -381,7 +377,7 @@ func TestFromInsideTheHold(t *testing.T) {
 	})
 }
 
-// The loss of one member ends the context of all; Unlock frees the others.
+// The loss of one member cancels the context of the whole hold. Unlock releases the others.
 func TestMultiMemberIsLost(t *testing.T) {
 	t.Parallel() // it waits for renewals
 	rdb := server.Client(t)
@@ -395,7 +391,7 @@ func TestMultiMemberIsLost(t *testing.T) {
 			select {
 			case <-h.Context().Done():
 			case <-time.After(prompt):
-				t.Fatal("the holder wasn't told")
+				t.Fatal("the hold's context was not canceled")
 			}
 			require.ErrorIs(t, context.Cause(h.Context()), holdfast.ErrLost)
 			require.ErrorContains(t, context.Cause(h.Context()), ls[1].Name())
@@ -410,8 +406,8 @@ func TestMultiMemberIsLost(t *testing.T) {
 	}
 }
 
-// A member that its own Locker releases is missing: the context ends.
-func TestMultiMemberIsGivenBack(t *testing.T) {
+// Releasing a member through its own Locker cancels the hold's context.
+func TestReleasingAMemberEndsTheMultiHold(t *testing.T) {
 	c := connect(t)
 	ls := members(t, c, multiWays["plain"], 3)
 	h, err := c.MultiLock(ls...).Lock(t.Context())
@@ -423,7 +419,7 @@ func TestMultiMemberIsGivenBack(t *testing.T) {
 	require.Empty(t, leftKeys(t, server.Client(t), t.Name()))
 }
 
-// What makes no sense is refused in words, at the first call.
+// Invalid multi locks return a descriptive error at the first call.
 func TestMultiInvalid(t *testing.T) {
 	c, sibling := connect(t), connect(t)
 	elsewhere := newClient(t, redistest.Start(t).Client(t))
@@ -466,7 +462,7 @@ func TestMultiInvalid(t *testing.T) {
 	require.NoError(t, h.Context().Err(), "it is held as before")
 	require.NoError(t, h.Unlock(t.Context()))
 
-	// A lock that isn't re-entrant says so, and the others are released.
+	// A non-reentrant member returns its error, and the other members are released.
 	ctx := holdfast.WithOwner(t.Context())
 	_, err = c.Lock(n + "2").Lock(ctx)
 	require.NoError(t, err)
@@ -476,7 +472,7 @@ func TestMultiInvalid(t *testing.T) {
 	require.Empty(t, leftKeys(t, server.Client(t), n))
 }
 
-// noHold is a Locker that breaks its promise.
+// noHold is a Locker that returns neither a hold nor an error.
 type noHold struct{ rlock.Locker }
 
 func (noHold) TryLock(context.Context, ...rlock.Option) (*rlock.Hold, error) { return nil, nil }
@@ -501,8 +497,8 @@ func TestMultiCommands(t *testing.T) {
 	}
 }
 
-// A lock that is given twice is taken once.
-func TestMultiMemberGivenTwice(t *testing.T) {
+// A lock that is passed twice is acquired once.
+func TestMultiDuplicateMemberIsAcquiredOnce(t *testing.T) {
 	c := connect(t)
 	n := t.Name()
 	l := c.MultiLock(c.Lock(n), c.Lock(n+"2"), c.Lock(n, rlock.NonReentrant()))
@@ -514,7 +510,7 @@ func TestMultiMemberGivenTwice(t *testing.T) {
 	require.NoError(t, h.Unlock(t.Context()))
 }
 
-// One owner holds all, whatever the client that a member belongs to.
+// One owner holds all members, whichever clients they belong to.
 func TestMultiOneOwner(t *testing.T) {
 	c, other := connect(t), connect(t)
 	ls := slices.Concat(members(t, c, multiWays["plain"], 2), []rlock.Locker{other.Lock(t.Name() + "-other")})

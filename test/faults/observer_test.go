@@ -22,7 +22,7 @@ import (
 	"github.com/holdfast-go/holdfast/rlimiter"
 )
 
-// witness writes down what an observer is told.
+// witness records the events that an observer receives.
 type witness struct {
 	mu     sync.Mutex
 	events []holdfast.Event
@@ -40,7 +40,7 @@ func (d *witness) all() []holdfast.Event {
 	return slices.Clone(d.events)
 }
 
-// kinds are the types of what was told, without renewals and wishes.
+// kinds returns the type names of the events, except for Renewed and Wanted.
 func (d *witness) kinds() string {
 	var words []string
 	for _, e := range d.all() {
@@ -61,14 +61,14 @@ func of[E holdfast.Event](d *witness) (found []E) {
 	return found
 }
 
-// who is what an event is about, without the context.
+// who returns an event's subject without its context.
 func who(e holdfast.Event) holdfast.Subject {
 	about := e.About()
 	about.Context = nil
 	return about
 }
 
-func TestObserverIsToldOfHolds(t *testing.T) {
+func TestObserverSeesHolds(t *testing.T) {
 	var d witness
 	c := connect(t, holdfast.WithObserver(d.note))
 	l, other := c.Lock(t.Name()), connect(t).Lock(t.Name())
@@ -93,7 +93,7 @@ func TestObserverIsToldOfHolds(t *testing.T) {
 		require.Positive(t, e.Held)
 	}
 
-	// Refused, with the wait; bad arguments ask nobody.
+	// A busy lock emits Refused with the time waited; invalid arguments emit nothing.
 	theirs, err := other.Lock(t.Context())
 	require.NoError(t, err)
 	const wait = 300 * time.Millisecond
@@ -121,7 +121,7 @@ func TestObserverIsToldOfHolds(t *testing.T) {
 	require.Equal(t, "Acquired Acquired Released Released Refused Acquired Released Acquired Refused Released", d.kinds())
 }
 
-func TestObserverIsToldOfLosses(t *testing.T) {
+func TestObserverSeesLosses(t *testing.T) {
 	rdb := server.Client(t)
 	for what, lose := range map[string]func(l holdfast.Locker, h *holdfast.Hold){
 		"at a renewal": func(_ holdfast.Locker, h *holdfast.Hold) {
@@ -143,7 +143,7 @@ func TestObserverIsToldOfLosses(t *testing.T) {
 			h, err := l.Lock(t.Context())
 			require.NoError(t, err)
 			lose(l, h)
-			eventually(t, "the loss is told", func() bool { return len(of[holdfast.HoldLost](&d)) > 0 })
+			eventually(t, "HoldLost is emitted", func() bool { return len(of[holdfast.HoldLost](&d)) > 0 })
 			require.Equal(t, "Acquired HoldLost", d.kinds())
 			e := of[holdfast.HoldLost](&d)[0]
 			require.ErrorIs(t, e.Cause, holdfast.ErrLost)
@@ -153,37 +153,36 @@ func TestObserverIsToldOfLosses(t *testing.T) {
 	}
 }
 
-func TestObserverIsToldOfRenewals(t *testing.T) {
+func TestObserverSeesRenewals(t *testing.T) {
 	t.Parallel() // it waits for renewals
 	const lease = 3 * time.Second
 	var d witness
 	p, c := connectVia(t, server, func(o *redis.Options) {
-		o.DialerRetries, o.MaxRetries = 1, -1 // go-redis would try until the lease has ended
+		o.DialerRetries, o.MaxRetries = 1, -1 // or go-redis would retry until the lease expires
 	}, holdfast.WithObserver(d.note), holdfast.WithLease(lease))
 	h, err := c.Lock(t.Name()).Lock(t.Context())
 	require.NoError(t, err)
-	eventually(t, "a renewal is told", func() bool { return len(of[holdfast.Renewed](&d)) > 0 })
+	eventually(t, "Renewed is emitted", func() bool { return len(of[holdfast.Renewed](&d)) > 0 })
 	e := of[holdfast.Renewed](&d)[0]
 	require.Equal(t, holdfast.Subject{Name: t.Name(), Kind: "lock", Owner: h.Owner(), Permits: 1}, who(e))
 
 	p.Refuse(true)
 	p.Cut()
-	eventually(t, "a failure is told", func() bool { return len(of[holdfast.RenewalFailed](&d)) > 0 })
+	eventually(t, "RenewalFailed is emitted", func() bool { return len(of[holdfast.RenewalFailed](&d)) > 0 })
 	f := of[holdfast.RenewalFailed](&d)[0]
 	require.ErrorIs(t, f.Err, holdfast.ErrUnavailable)
 	require.Equal(t, who(e), who(f))
-	redistest.Eventually(t, lease+prompt, func() bool { return len(of[holdfast.HoldLost](&d)) > 0 }, "the loss is told")
-	require.False(t, time.Now().Before(f.Until), "it was lost before it said")
-	runtime.KeepAlive(h) // or nobody renews it
+	redistest.Eventually(t, lease+prompt, func() bool { return len(of[holdfast.HoldLost](&d)) > 0 }, "HoldLost is emitted")
+	require.False(t, time.Now().Before(f.Until), "the hold was lost before RenewalFailed.Until")
+	runtime.KeepAlive(h) // keeps the leak check quiet
 	p.Refuse(false)
 }
 
-// Every hold that was acquired has one end, whatever happens to it: who counts
-// can tell how many there are.
+// Every acquired hold has exactly one ending event, so an observer can count the current holds.
 func TestObserverSeesOneEndPerHold(t *testing.T) {
 	var d witness
 	p, c := connectVia(t, server, readTimeout(200*time.Millisecond), holdfast.WithObserver(d.note), holdfast.WithCommandTimeout(time.Second))
-	// One is released without an answer, one is left to Close, one is normal.
+	// One release gets no reply, one hold is left to Close, and one is normal.
 	cut, err := c.Lock(t.Name() + "-cut").Lock(t.Context())
 	require.NoError(t, err)
 	_, err = c.Lock(t.Name() + "-left").Lock(t.Context())
@@ -213,7 +212,7 @@ func TestObserverSeesOneEndPerHold(t *testing.T) {
 	}, ends)
 }
 
-// A hold that is on its way to a handle has one end, too, whatever becomes of the handle.
+// A hold that is being detached also has exactly one ending event, whatever happens to the handle.
 func TestObserverSeesOneEndOfADetachedHold(t *testing.T) {
 	var d witness
 	p, c := connectVia(t, server, readTimeout(200*time.Millisecond), holdfast.WithObserver(d.note), holdfast.WithCommandTimeout(500*time.Millisecond))
@@ -261,9 +260,8 @@ func TestLossAtTheReleaseIsLogged(t *testing.T) {
 	require.Contains(t, log.String(), "hold lost")
 }
 
-// An observer that panics, on whichever goroutine, spoils nothing: calls get
-// their answers, renewal and losses go on.
-func TestObserverThatPanics(t *testing.T) {
+// A panic in the observer is harmless on any goroutine: calls return, and renewal and loss detection continue.
+func TestObserverPanicIsHarmless(t *testing.T) {
 	t.Parallel() // it waits for renewals
 	var d witness
 	var log diary
@@ -283,14 +281,13 @@ func TestObserverThatPanics(t *testing.T) {
 	require.NoError(t, c.Lock(t.Name()).Do(t.Context(), func(context.Context) error { return nil }))
 }
 
-func TestObserverMustBeThere(t *testing.T) {
+func TestNilObserverIsInvalid(t *testing.T) {
 	_, err := holdfast.New(server.Client(t), holdfast.WithObserver(nil))
 	require.ErrorIs(t, err, holdfast.ErrInvalid)
 }
 
-// The number of those who wait can be told at any moment, whatever they wait for, and what they are
-// told of has their context.
-func TestObserverCountsWhoWaits(t *testing.T) {
+// An observer can count the waiters of every primitive at any moment, and their events carry their context.
+func TestObserverCanCountWaiters(t *testing.T) {
 	var d witness
 	c := connect(t, holdfast.WithObserver(d.note))
 	type key struct{}
@@ -351,8 +348,8 @@ func TestObserverCountsWhoWaits(t *testing.T) {
 	}
 }
 
-// Permits, and locks that are taken together, are told of as single locks are.
-func TestObserverIsToldOfPermitsAndMultiLocks(t *testing.T) {
+// Permits and multi locks emit the same events as single locks.
+func TestObserverSeesPermitsAndMultiLocks(t *testing.T) {
 	t.Parallel() // it waits for renewals
 	var d witness
 	c := connect(t, holdfast.WithObserver(d.note), holdfast.WithLease(3*time.Second))
@@ -377,7 +374,7 @@ func TestObserverIsToldOfPermitsAndMultiLocks(t *testing.T) {
 	require.NoError(t, err)
 	_, err = s.TryAcquire(t.Context())
 	require.ErrorIs(t, err, holdfast.ErrNotAcquired)
-	eventually(t, "a renewal is told", func() bool {
+	eventually(t, "Renewed is emitted", func() bool {
 		renewed := of[holdfast.Renewed](&d)
 		return len(renewed) > 0 && renewed[len(renewed)-1].Kind == "permit"
 	})

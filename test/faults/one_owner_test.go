@@ -14,8 +14,7 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// Goroutines of one owner that give their holds back at once don't read each
-// other's work as a loss.
+// Goroutines of one owner that release concurrently don't mistake each other's release for a loss.
 func TestUnlocksOfOneOwnerAtOnce(t *testing.T) {
 	c := connect(t)
 	l := c.Lock(t.Name())
@@ -40,7 +39,7 @@ func TestUnlocksOfOneOwnerAtOnce(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		// A hold that was released twice leaves another one: give that back.
+		// If one hold was released twice, another remains; release it.
 		for l.Unlock(ctx) == nil {
 		}
 		locked, err := l.IsLocked(ctx)
@@ -49,7 +48,7 @@ func TestUnlocksOfOneOwnerAtOnce(t *testing.T) {
 	}
 }
 
-// Two Unlock(ctx) of one owner free two holds.
+// Two concurrent Unlock(ctx) calls of one owner release two holds.
 func TestUnlockByOwnerTwiceAtOnce(t *testing.T) {
 	l := connect(t).Lock(t.Name())
 	for range 200 {
@@ -97,9 +96,9 @@ func TestNonReentrantAgainstSiblings(t *testing.T) {
 	}
 }
 
-// A sibling that stands in the local line behind somebody else walks in as soon
-// as its owner has the lock: it must not wait for those whom its owner keeps out.
-func TestSiblingStepsOutOfTheLine(t *testing.T) {
+// A waiter re-enters as soon as its owner holds the lock, even from behind another owner in the local queue. It
+// must not wait for waiters that its own owner blocks.
+func TestSiblingReentersFromTheLocalQueue(t *testing.T) {
 	c := connect(t)
 	l := c.Lock(t.Name())
 	first, err := l.Lock(t.Context())
@@ -129,7 +128,7 @@ func TestSiblingStepsOutOfTheLine(t *testing.T) {
 		select {
 		case g := <-got:
 			byWho[g.who] = g.hold
-			if g.who == "stranger" { // was first in line: the siblings' turn is next
+			if g.who == "stranger" { // it was first in the queue; the siblings are next
 				require.NoError(t, g.hold.Unlock(t.Context()))
 				g = <-got
 				byWho[g.who] = g.hold
@@ -147,9 +146,8 @@ func TestSiblingStepsOutOfTheLine(t *testing.T) {
 	}
 }
 
-// ForceUnlock while the owner re-enters: whatever the order, every hold is
-// either told or really there.
-func TestForceUnlockBesideReentry(t *testing.T) {
+// If ForceUnlock races with a re-entry, every hold either is canceled or exists in Redis.
+func TestForceUnlockRacesWithReentry(t *testing.T) {
 	c, other := connect(t), connect(t)
 	for i := range 30 {
 		l := c.Lock(fmt.Sprint(t.Name(), i))
@@ -173,7 +171,7 @@ func TestForceUnlockBesideReentry(t *testing.T) {
 		if inner == nil || inner.Context().Err() != nil {
 			continue
 		}
-		// It says that it is alive: then nobody else can get in.
+		// The hold is live, so no other client can acquire the lock.
 		_, err = other.Lock(l.Name()).TryLock(t.Context())
 		if inner.Context().Err() == nil {
 			require.ErrorIs(t, err, holdfast.ErrNotAcquired)
@@ -182,7 +180,7 @@ func TestForceUnlockBesideReentry(t *testing.T) {
 	}
 }
 
-// An owner whose id was chosen is known by that id, not by its context.
+// A named owner is identified by its ID, not by its context.
 func TestLossIsRememberedByID(t *testing.T) {
 	l := connect(t).Lock(t.Name())
 	h, err := l.Lock(holdfast.WithOwnerID(t.Context(), "7"), holdfast.Lease(20*time.Millisecond))

@@ -22,12 +22,12 @@ import (
 func awaitWaiter(t testing.TB, rdb *redis.Client, name string) {
 	t.Helper()
 	channel := "redisson_lock__channel:{" + name + "}"
-	eventually(t, "somebody waits", func() bool {
+	eventually(t, "a waiter has subscribed", func() bool {
 		return rdb.PubSubNumSub(context.Background(), channel).Val()[channel] > 0
 	})
 }
 
-// Of thousands of owners in several processes one wins: ids don't collide.
+// One of thousands of owners in several processes wins, so IDs don't collide.
 func TestOneOfManyOwnersWins(t *testing.T) {
 	var crowds []*child
 	for range 4 {
@@ -84,7 +84,7 @@ func TestOneOfManyOwnersWins(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// Unlocking what isn't held is an error, and touches nothing.
+// Unlocking a lock that isn't held is an error and changes nothing.
 func TestUnlockingWhatIsNotHeld(t *testing.T) {
 	t.Parallel()
 	rdb := server.Client(t)
@@ -161,8 +161,7 @@ func TestOwnersAreContexts(t *testing.T) {
 	require.NoError(t, <-apart)
 }
 
-// One owner enters a lock that isn't re-entrant once, however its goroutines
-// meet, and a re-entrant one as often as they are.
+// Concurrent goroutines of one owner acquire a non-reentrant lock once, and a re-entrant lock once each.
 func TestOneOwnerInManyGoroutines(t *testing.T) {
 	c, other := connect(t, holdfast.WithLease(never)), connect(t, holdfast.WithLease(never))
 	rdb := server.Client(t)
@@ -201,8 +200,8 @@ func TestOneOwnerInManyGoroutines(t *testing.T) {
 	}
 }
 
-// A name that holds something else is refused in words, and left alone.
-func TestNamesThatHoldSomethingElse(t *testing.T) {
+// A key with any other content causes a descriptive error and is not modified.
+func TestForeignKeysAreInvalidAndUnchanged(t *testing.T) {
 	rdb := server.Client(t)
 	c := connect(t)
 	for what, put := range map[string]func(key string) error{
@@ -247,8 +246,7 @@ func TestNamesThatHoldSomethingElse(t *testing.T) {
 	}
 }
 
-// A waiter that is cancelled at the very moment of the release either has the
-// lock or an error, never something between.
+// A waiter that is canceled at the moment of the release gets either the lock or an error.
 func TestCancelledAtTheRelease(t *testing.T) {
 	const workers, each = 10, 200
 	rdb := server.Client(t, func(o *redis.Options) { o.PoolSize = workers })
@@ -284,7 +282,7 @@ func TestCancelledAtTheRelease(t *testing.T) {
 				case r.err == nil:
 					won.Add(1)
 					if v := rdb.HGet(t.Context(), name, r.hold.Owner()).Val(); v != "1" {
-						t.Errorf("granted, but Redis says %q", v)
+						t.Errorf("granted, but Redis has %q", v)
 					}
 					if err := r.hold.Unlock(t.Context()); err != nil {
 						t.Error(err)

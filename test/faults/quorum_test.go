@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// three are three servers, and a lock on each by a client of its own.
+// three is three servers, each with its own client and lock.
 type three struct {
 	servers []*redistest.Server
 	proxies []*faultproxy.Proxy
@@ -39,9 +39,9 @@ func threeOf(t *testing.T, servers []*redistest.Server, opts ...holdfast.Option)
 	return f
 }
 
-// lockAll takes the quorum with all of its members: on a busy machine one may be too slow.
+// lockAll acquires the quorum with all members. It retries, because one may be too slow on a busy machine.
 func (f *three) lockAll(t *testing.T) (h *holdfast.Hold) {
-	eventually(t, "all members are taken", func() bool {
+	eventually(t, "all members are acquired", func() bool {
 		var err error
 		h, err = f.quorum.Lock(t.Context())
 		require.NoError(t, err)
@@ -56,8 +56,8 @@ func (f *three) lockAll(t *testing.T) (h *holdfast.Hold) {
 	return h
 }
 
-// Several locks say who is in the way, as a single one does.
-func TestRefusalOfSeveralNamesTheHolder(t *testing.T) {
+// The busy error of a multi or quorum lock names the holder, as that of a single lock does.
+func TestBusyGroupNamesTheHolder(t *testing.T) {
 	f := newThree(t, holdfast.WithLabel("orders-7f9c"))
 	h, other := f.lockAll(t), threeOf(t, f.servers)
 	c := connect(t)
@@ -112,7 +112,7 @@ func TestQuorumWithoutOneServer(t *testing.T) {
 	}
 }
 
-// Without a majority of servers nobody has it; that isn't the same as taken.
+// Without a majority of servers the acquisition fails, with a different error than for a busy lock.
 func TestQuorumWithoutMajority(t *testing.T) {
 	t.Parallel() // servers of its own, and mostly waiting
 	for what, fault := range map[string]func(s *redistest.Server){
@@ -166,10 +166,9 @@ func TestQuorumIsLostWithItsMajority(t *testing.T) {
 	requireNoKeys(t, f.servers[1].Client(t), "quorum")
 }
 
-// Members that would fail together are no quorum.
-// One server has lost its member, another one is silent. A majority may be held, so nobody is told
-// that the hold is lost.
-func TestQuorumWithOneLossAndOneSilence(t *testing.T) {
+// One server has lost its member and another is unresponsive. A majority may still be held, so the hold is not
+// reported as lost.
+func TestQuorumWithOneLossAndOneTimeoutIsNotLost(t *testing.T) {
 	var servers []*redistest.Server
 	var locks []rlock.Locker
 	for range 3 {
@@ -206,7 +205,7 @@ func TestQuorumInvalid(t *testing.T) {
 	require.Empty(t, leftKeys(t, server.Client(t), n))
 }
 
-// With a bare majority one loss is the loss of all: the member that was never taken doesn't make up for it.
+// With a bare majority, one loss ends the hold: the member that was never acquired doesn't count.
 func TestQuorumLosesABareMajority(t *testing.T) {
 	t.Parallel()
 	f := newThree(t)
@@ -223,9 +222,9 @@ func TestQuorumLosesABareMajority(t *testing.T) {
 	require.NoError(t, other.Unlock(t.Context()))
 }
 
-// Each member has to find its latest hold among those that the context is directly inside, not an outer one by
-// way of another member.
-func TestQuorumIsEnteredAgainAndAgain(t *testing.T) {
+// Each member must find its latest hold among those that directly enclose the context, not an outer hold by way of
+// another member.
+func TestQuorumReentersRepeatedly(t *testing.T) {
 	f := newThree(t)
 	ctx := f.lockAll(t).Context()
 	for depth := 2; depth <= 5; depth++ {
@@ -235,7 +234,7 @@ func TestQuorumIsEnteredAgainAndAgain(t *testing.T) {
 	}
 }
 
-// The loss of a minority is none of the hold, also not in hindsight.
+// Losing a minority doesn't lose the hold, and Unlock doesn't report a loss either.
 func TestQuorumThatLostAMinorityIsReleased(t *testing.T) {
 	f := newThree(t)
 	h := f.lockAll(t)

@@ -21,7 +21,7 @@ import (
 // watched is a short lease for tests in which renewals happen.
 const watched = 600 * time.Millisecond
 
-// counting makes a client on the shared server whose commands are counted.
+// counting returns a client on the shared server, and a counter of its commands.
 func counting(t testing.TB, opts ...holdfast.Option) (*redistest.CommandCounter, *holdfast.Client) {
 	t.Helper()
 	rdb := server.Client(t)
@@ -30,11 +30,10 @@ func counting(t testing.TB, opts ...holdfast.Option) (*redistest.CommandCounter,
 	return n, newClient(t, rdb, opts...)
 }
 
-// One lost answer must not end renewal, whether it is noticed within the lease or
-// after it, nor must a lease that couldn't be saved keep the next hold of the
-// name from being renewed.
+// One lost reply must not stop renewal, whether it is noticed before or after the lease expires. An expired lease
+// must not prevent the renewal of the next hold of that name.
 func TestRenewalOutlivesFailures(t *testing.T) {
-	for _, sixths := range []time.Duration{1, 9, 20} { // of the lease, until it is noticed
+	for _, sixths := range []time.Duration{1, 9, 20} { // the read timeout, in sixths of the lease
 		t.Run(fmt.Sprintf("%d sixths", sixths), func(t *testing.T) {
 			t.Parallel()
 			locktest.Patiently(t, 2*watched, func(lease time.Duration) bool {
@@ -44,9 +43,8 @@ func TestRenewalOutlivesFailures(t *testing.T) {
 	}
 }
 
-// outlives has a hold outlive one lost answer, and the next one of its name a lease
-// that wasn't saved. It returns false if a hold is lost, for which its context must
-// have ended.
+// outlives checks that a hold survives one lost reply, and that the next hold of its name is renewed after a lease
+// has expired. It returns false if a hold is lost, in which case its context must be done.
 func outlives(t *testing.T, lease, noticed time.Duration) bool {
 	rdb := server.Client(t)
 	p, c := connectVia(t, server, readTimeout(noticed), holdfast.WithLease(lease))
@@ -74,7 +72,7 @@ func outlives(t *testing.T, lease, noticed time.Duration) bool {
 	}
 
 	fails := p.Add(faultproxy.Rule{Match: sending(t, "renew.lua"), Do: faultproxy.DropRequest})
-	redistest.Eventually(t, lease+prompt, func() bool { return !exists(t, rdb, h.Name()) }, "the lease ends")
+	redistest.Eventually(t, lease+prompt, func() bool { return !exists(t, rdb, h.Name()) }, "the lease expires")
 	locktest.RequireLost(t, h)
 	fails.Remove()
 	h, err = l.Lock(t.Context())
@@ -82,7 +80,7 @@ func outlives(t *testing.T, lease, noticed time.Duration) bool {
 	if !stays(h, 2*lease) {
 		return false
 	}
-	// It may run out behind the last look.
+	// The lease may expire after the last check.
 	if err := h.Unlock(t.Context()); err != nil {
 		require.ErrorIs(t, err, holdfast.ErrLost)
 		return false
@@ -90,14 +88,14 @@ func outlives(t *testing.T, lease, noticed time.Duration) bool {
 	return true
 }
 
-// An unlock that couldn't be sent ends the renewal all the same.
+// An unlock that couldn't be sent still stops the renewal.
 func TestRenewalEndsWithAFailedUnlock(t *testing.T) {
 	t.Parallel() // it waits
 	for _, back := range []bool{true, false} {
 		t.Run("back="+strconv.FormatBool(back), func(t *testing.T) {
-			lease := 2 * time.Second // which is waited for
+			lease := 2 * time.Second // the test waits for it to expire
 			if back {
-				lease = 4 * prompt // which isn't
+				lease = 4 * prompt // the test doesn't wait for it
 			}
 			p, c := connectVia(t, server, nil, holdfast.WithLease(lease), holdfast.WithCommandTimeout(200*time.Millisecond))
 			other := connect(t)
@@ -114,7 +112,7 @@ func TestRenewalEndsWithAFailedUnlock(t *testing.T) {
 			h, err = other.Lock(t.Name()).TryLock(t.Context(), holdfast.Wait(lease+prompt))
 			require.NoError(t, err)
 			if back {
-				require.Less(t, time.Since(start), lease/2, "the release goes on behind the caller")
+				require.Less(t, time.Since(start), lease/2, "the release continues in the background")
 			}
 			require.NoError(t, h.Unlock(t.Context()))
 		})
@@ -151,7 +149,7 @@ func TestRenewalAfterReentry(t *testing.T) {
 	throughout(t, lease/2, "something is still renewed", func() bool { return sent.Total() == 0 })
 }
 
-// Renewal leaves alone what has passed to somebody else.
+// Renewal doesn't touch a lock that another owner now holds.
 func TestRenewalLeavesAForeignHoldAlone(t *testing.T) {
 	t.Parallel() // it waits
 	const lease = 3 * watched
@@ -168,15 +166,15 @@ func TestRenewalLeavesAForeignHoldAlone(t *testing.T) {
 	for exists(t, rdb, t.Name()) {
 		at, err := rdb.PExpireTime(t.Context(), t.Name()).Result()
 		require.NoError(t, err)
-		if at > 0 { // it may have gone in between
+		if at > 0 { // it may have expired in between
 			require.Equal(t, ends, at, "a foreign hold was renewed")
 		}
 	}
 	locktest.RequireLost(t, other)
 }
 
-// Thousands of holds over a slow link: renewed in batches, and one that can't be
-// renewed costs the others nothing. The whole size, 20,000, is a benchmark.
+// Thousands of holds are renewed in batches over a slow link, and one that can't be renewed doesn't affect the
+// others. A benchmark runs the full size of 20,000.
 func TestThousandsOfHoldsAreRenewed(t *testing.T) {
 	t.Parallel()
 	const holds, lease = 2000, 3 * time.Second

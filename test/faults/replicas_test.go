@@ -21,7 +21,7 @@ import (
 // ackTime is how long tests wait for a replica that doesn't acknowledge.
 const ackTime = 100 * time.Millisecond
 
-// requireNotReplicated requires an error that says how many of how many.
+// requireNotReplicated requires an error that reports acks of want acknowledgments.
 func requireNotReplicated(t *testing.T, err error, acks, want int) {
 	t.Helper()
 	require.ErrorIs(t, err, holdfast.ErrNotReplicated)
@@ -32,8 +32,8 @@ func requireNotReplicated(t *testing.T, err error, acks, want int) {
 	require.Contains(t, err.Error(), fmt.Sprintf("%d of %d", acks, want))
 }
 
-// confirmed takes a lock that a replica confirms: on a busy machine it takes a
-// moment longer now and then.
+// confirmed acquires a lock that a replica acknowledges. It retries, because the replica can be slow on a busy
+// machine.
 func confirmed(t *testing.T, take func() (*holdfast.Hold, error)) *holdfast.Hold {
 	t.Helper()
 	for end := time.Now().Add(prompt); ; {
@@ -45,13 +45,13 @@ func confirmed(t *testing.T, take func() (*holdfast.Hold, error)) *holdfast.Hold
 	}
 }
 
-// Replicas confirm what is acquired, on the connection of the script and with one
-// round trip; without the option nothing of that is sent.
+// An acquisition waits for replicas on the script's connection, in the same round trip. Without the option no WAIT
+// is sent.
 func TestReplicasConfirm(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
 	srv.StartReplica(t)
-	for n, scripts := range []int{0: 2, 1: 4} { // they confirm a re-entry, too, of which Redis needn't hear else
+	for n, scripts := range []int{0: 2, 1: 4} { // with replicas a re-entry needs a round trip too
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
 			var sent redistest.CommandCounter
 			rdb := srv.Client(t)
@@ -65,7 +65,7 @@ func TestReplicasConfirm(t *testing.T) {
 			cycle := func() error {
 				return l.Do(ctx, func(ctx context.Context) error { return l.Do(ctx, func(context.Context) error { return nil }) })
 			}
-			require.NoError(t, cycle()) // the server knows the scripts from now on
+			require.NoError(t, cycle()) // loads the scripts
 			sent.Reset()
 			outer, err := l.Lock(ctx)
 			require.NoError(t, err)
@@ -80,8 +80,7 @@ func TestReplicasConfirm(t *testing.T) {
 	}
 }
 
-// A lock that no replica has is not held: not by the caller, and not by anybody
-// when the caller learns of it.
+// An unreplicated acquisition fails, and is undone before the call returns.
 func TestUnreplicatedAcquisitionIsUndone(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
@@ -101,7 +100,7 @@ func TestUnreplicatedAcquisitionIsUndone(t *testing.T) {
 			bounded, cancel := context.WithTimeout(ctx, prompt)
 			defer cancel()
 
-			// A re-entry: the hold outside it is as good as before.
+			// A failed re-entry doesn't affect the enclosing hold.
 			_, err := l.Lock(bounded)
 			requireNotReplicated(t, err, 0, 1)
 			require.Equal(t, map[string]string{outer.Owner(): "1"}, rdb.HGetAll(t.Context(), t.Name()).Val())
@@ -121,7 +120,7 @@ func TestUnreplicatedAcquisitionIsUndone(t *testing.T) {
 				require.False(t, exists(t, rdb, t.Name()), how)
 			}
 
-			// Somebody else's is refused, not unreplicated.
+			// A lock held by another owner is busy, not unreplicated.
 			theirs, err := other.Lock(t.Name()).Lock(t.Context())
 			require.NoError(t, err)
 			_, err = l.TryLock(ctx)
@@ -132,8 +131,8 @@ func TestUnreplicatedAcquisitionIsUndone(t *testing.T) {
 	}
 }
 
-// Who waits for the lock is woken when an acquisition was undone.
-func TestUndoneForWantOfReplicasWakesWaiters(t *testing.T) {
+// Undoing an acquisition wakes the waiters.
+func TestUndoingAnUnreplicatedAcquisitionWakesWaiters(t *testing.T) {
 	srv := redistest.Start(t)
 	c := newClient(t, srv.Client(t), holdfast.WithReplicas(1, ackTime))
 	other := newClient(t, srv.Client(t), holdfast.WithPollFallback(never))
@@ -150,8 +149,8 @@ func TestUndoneForWantOfReplicasWakesWaiters(t *testing.T) {
 	require.NoError(t, h.Unlock(t.Context()))
 }
 
-// A renewal that replicas don't confirm renews nothing: it is tried again, and
-// the holder is told in time if that doesn't help.
+// An unreplicated renewal doesn't extend the lease. It is retried, and if that fails the holder is notified in
+// time.
 func TestUnreplicatedRenewal(t *testing.T) {
 	t.Parallel() // servers of its own, and mostly waiting
 	srv := redistest.Start(t)
@@ -176,7 +175,7 @@ func TestUnreplicatedRenewal(t *testing.T) {
 	select {
 	case <-h.Context().Done():
 	case <-time.After(lease + prompt):
-		t.Fatal("the loss isn't told")
+		t.Fatal("the loss is not reported")
 	}
 	cause := context.Cause(h.Context())
 	require.ErrorIs(t, cause, holdfast.ErrLost)
@@ -185,8 +184,8 @@ func TestUnreplicatedRenewal(t *testing.T) {
 	replica.Resume()
 }
 
-// What is gone on the master is gone, whoever confirms that.
-func TestUnreplicatedRenewalOfWhatIsGone(t *testing.T) {
+// A key that is missing on the master is a loss, whether or not replicas acknowledge.
+func TestMissingKeyIsALossWithoutReplicas(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
 	replica := srv.StartReplica(t)
@@ -196,15 +195,14 @@ func TestUnreplicatedRenewalOfWhatIsGone(t *testing.T) {
 	ends := h.ExpiresAt()
 	require.NoError(t, srv.Client(t).Del(t.Context(), t.Name()).Err())
 	<-h.Context().Done()
-	require.True(t, time.Now().Before(ends), "the lease had to run out before it was told")
+	require.True(t, time.Now().Before(ends), "the loss was only detected when the lease expired")
 	require.NotErrorIs(t, context.Cause(h.Context()), holdfast.ErrNotReplicated)
 	replica.Resume()
 }
 
-// A copy that is sent because the first reply was lost asks the replicas too,
-// although it has nothing to write that the first hasn't written; WAIT on a
-// connection that wrote nothing is answered at once by all of them.
-func TestResendsAskReplicas(t *testing.T) {
+// A retry after a lost reply must also wait for the replicas, although the first attempt has already written
+// everything. On a connection without writes, WAIT would succeed immediately.
+func TestRetriesWaitForReplicas(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
 	replica := srv.StartReplica(t)
@@ -237,9 +235,8 @@ func TestResendsAskReplicas(t *testing.T) {
 	}
 }
 
-// The script was answered and WAIT was not: the request isn't answered, and is
-// sent again.
-func TestLostAnswerOfReplicas(t *testing.T) {
+// If the script gets a reply and WAIT doesn't, the request is retried.
+func TestLostReplyToWaitIsRetried(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
 	srv.StartReplica(t)
@@ -252,8 +249,8 @@ func TestLostAnswerOfReplicas(t *testing.T) {
 	require.NoError(t, h.Unlock(t.Context()))
 }
 
-// Without the right to WAIT nothing is acquired, and the error says why.
-func TestReplicasWithoutTheRightToWait(t *testing.T) {
+// Without the ACL permission for WAIT nothing is acquired, and the error says why.
+func TestReplicasWithoutPermissionForWait(t *testing.T) {
 	srv := redistest.Start(t)
 	admin := srv.Client(t)
 	require.NoError(t, admin.Do(t.Context(), "acl", "setuser", "app", "on", ">pw", "~*", "&*", "+@all", "-wait").Err())
@@ -264,8 +261,7 @@ func TestReplicasWithoutTheRightToWait(t *testing.T) {
 	eventually(t, "it is undone", func() bool { return !exists(t, admin, t.Name()) })
 }
 
-// A hold that is resumed is acquired too: if replicas don't have it the handle
-// stays good.
+// Resume also waits for replicas. If they don't acknowledge, the handle stays valid.
 func TestUnreplicatedResume(t *testing.T) {
 	srv := redistest.Start(t)
 	replica := srv.StartReplica(t)
@@ -291,8 +287,7 @@ func TestUnreplicatedResume(t *testing.T) {
 	require.NoError(t, resumed.Unlock(t.Context()))
 }
 
-// On a cluster WAIT goes where the script went: to the master of the key. A slot
-// that moves takes its locks along.
+// On a cluster, WAIT follows the script to the key's master, also after the slot migrates.
 func TestReplicasOnACluster(t *testing.T) {
 	t.Parallel() // a cluster of its own
 	cluster := redistest.StartCluster(t, 2)
@@ -320,7 +315,7 @@ func TestReplicasOnACluster(t *testing.T) {
 		eventually(t, "it is renewed", func() bool { return h.ExpiresAt().After(ends) })
 	}
 
-	// The slot moves while the lock is held: first the key, then the word of it.
+	// The slot migrates while the lock is held: first the key, then the slot assignment.
 	from, to := nodes[0].Client(t), nodes[1].Client(t)
 	ids := make([]string, 2)
 	for i, node := range []*redis.Client{from, to} {
@@ -350,7 +345,7 @@ func TestReplicasOnACluster(t *testing.T) {
 	}
 }
 
-func TestReplicasThatMakeNoSense(t *testing.T) {
+func TestInvalidReplicaOptions(t *testing.T) {
 	rdb := server.Client(t)
 	hasty := server.Client(t, func(o *redis.Options) { o.ReadTimeout = 200 * time.Millisecond })
 	for what, c := range map[string]struct {
@@ -375,7 +370,7 @@ func TestReplicasThatMakeNoSense(t *testing.T) {
 	require.NoError(t, c.Close())
 }
 
-// Permits and locks that are taken together keep to the option, too.
+// The option also applies to permits and multi locks.
 func TestUnreplicatedPermitsAndMultiLocks(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t) // which has no replica
@@ -383,7 +378,7 @@ func TestUnreplicatedPermitsAndMultiLocks(t *testing.T) {
 	c := newClient(t, srv.Client(t), holdfast.WithReplicas(1, ackTime))
 	_, err := c.MultiLock(c.Lock(t.Name()+"-1"), c.Lock(t.Name()+"-2")).TryLock(t.Context())
 	requireNotReplicated(t, err, 0, 1)
-	require.False(t, exists(t, rdb, t.Name()+"-1") || exists(t, rdb, t.Name()+"-2"), "it was told before it was undone")
+	require.False(t, exists(t, rdb, t.Name()+"-1") || exists(t, rdb, t.Name()+"-2"), "the call returned before it was undone")
 
 	rw := c.RWLock(t.Name() + "-rw")
 	for what, l := range map[string]holdfast.Locker{
@@ -412,7 +407,7 @@ func TestUnreplicatedPermitsAndMultiLocks(t *testing.T) {
 	require.Equal(t, int64(3), free)
 }
 
-// A permit's lease that replicas don't have is no longer than before.
+// An unreplicated Extend doesn't lengthen a permit's lease.
 func TestUnreplicatedExtensionOfAPermit(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)

@@ -16,9 +16,9 @@ import (
 	"github.com/holdfast-go/holdfast/rlimiter"
 )
 
-// whileItMoves calls f while the slot of a name is on its way to the other one of two nodes, and some of its keys may have
-// moved. Redis stops a script on the old node at any key that isn't there: also at one
-// that the script itself has just emptied. The move goes on when f is done, or was told to try again.
+// whileItMoves calls f while the slot of a name migrates to the other of two nodes, and some of its keys may have
+// moved. On the old node, Redis aborts a script at any missing key, even one that the script has just emptied. The
+// migration completes when f returns or gets TRYAGAIN.
 func whileItMoves(t *testing.T, cluster *redistest.Cluster, name string, f func() error, moved ...string) error {
 	t.Helper()
 	ctx, slot, to := t.Context(), keys.Slot(name), cluster.Nodes()[0]
@@ -45,8 +45,8 @@ func whileItMoves(t *testing.T, cluster *redistest.Cluster, name string, f func(
 	return <-result
 }
 
-// makeUp makes up a waiter in each of some helper keys of a lock: Redis runs a script in a slot that
-// moves only if all its keys are on one node.
+// makeUp writes a fake waiter to some helper keys of a lock, because Redis runs a script in a migrating slot only
+// if all its keys are on one node.
 func makeUp(t *testing.T, rdb redis.Cmdable, name string, helpers ...string) (made []string) {
 	t.Helper()
 	waiter := redis.Z{Score: float64(time.Now().Add(time.Minute).UnixMilli()), Member: "other:go:1"}
@@ -70,7 +70,7 @@ var (
 	rwHelpers   = []string{"holdfast:writers", "holdfast:readers"}
 )
 
-// A lock that changes its holder while its slot moves isn't free in between, nor afterwards.
+// A lock that changes its holder during a slot migration is never free, during or after it.
 func TestNoLockOpensWhileItsSlotMoves(t *testing.T) {
 	t.Parallel() // a cluster of its own
 	cluster := redistest.StartCluster(t, 2)
@@ -85,7 +85,7 @@ func TestNoLockOpensWhileItsSlotMoves(t *testing.T) {
 		"read":   {func(c *holdfast.Client, name string) holdfast.Locker { return c.RWLock(name).Read() }, rwHelpers},
 		"write":  {func(c *holdfast.Client, name string) holdfast.Locker { return c.RWLock(name).Write() }, rwHelpers},
 	} {
-		// Each returns what is done while the slot moves.
+		// Each function returns the call to make during the migration.
 		for what, prepare := range map[string]func(*testing.T, *holdfast.Client, *holdfast.Hold) func() error{
 			"unlock with a minimum time": func(t *testing.T, _ *holdfast.Client, h *holdfast.Hold) func() error {
 				require.NoError(t, h.AtLeast(20*time.Second))
@@ -108,7 +108,7 @@ func TestNoLockOpensWhileItsSlotMoves(t *testing.T) {
 				makeUp(t, rdb, t.Name(), k.helpers...)
 				err = whileItMoves(t, cluster, t.Name(), do)
 				holders := slices.DeleteFunc(rdb.HKeys(t.Context(), t.Name()).Val(), func(field string) bool { return field == "mode" })
-				require.Len(t, holders, 1, "the call said: %v", err)
+				require.Len(t, holders, 1, "the call returned %v", err)
 				require.NoError(t, err)
 			})
 		}
@@ -118,7 +118,7 @@ func TestNoLockOpensWhileItsSlotMoves(t *testing.T) {
 	t.Run("a fencing token for a lock that is held", func(t *testing.T) {
 		c := newClient(t, rdb)
 		fenced := c.FencedLock(t.Name())
-		require.NoError(t, fenced.Do(t.Context(), nothing)) // makes the token's key
+		require.NoError(t, fenced.Do(t.Context(), nothing)) // creates the token key
 		h, err := c.Lock(t.Name()).Lock(t.Context())
 		require.NoError(t, err)
 		err = whileItMoves(t, cluster, t.Name(), func() error { return fenced.Do(h.Context(), nothing) })
@@ -128,16 +128,16 @@ func TestNoLockOpensWhileItsSlotMoves(t *testing.T) {
 		require.NoError(t, h.Unlock(t.Context()))
 	})
 
-	t.Run("a take that finds an earlier one of its client", func(t *testing.T) {
+	t.Run("an acquire that finds an earlier one of its client", func(t *testing.T) {
 		c := newClient(t, rdb)
 		require.NoError(t, rdb.HSet(t.Context(), t.Name(), c.ID()+":go:0", 1).Err())
 		require.NoError(t, whileItMoves(t, cluster, t.Name(), func() error { return c.Lock(t.Name()).Do(t.Context(), nothing) }))
 	})
 }
 
-// To take a dead waiter out, a script empties the queue and puts the others back. It isn't stopped in between:
-// see keys.AtRest.
-func TestNoWaiterLosesItsPlaceWhileItsSlotMoves(t *testing.T) {
+// To remove a dead waiter, a script empties the queue and restores the others. It must not be aborted in between;
+// see keys.WithMigrationGuard.
+func TestNoWaiterLosesItsTicketWhileItsSlotMoves(t *testing.T) {
 	t.Parallel() // a cluster of its own
 	cluster, ctx := redistest.StartCluster(t, 2), t.Context()
 	rdb := cluster.Client(t)
@@ -148,11 +148,11 @@ func TestNoWaiterLosesItsPlaceWhileItsSlotMoves(t *testing.T) {
 	require.NoError(t, rdb.LPush(ctx, queue, "dead:go:1").Err())
 	other := newClient(t, rdb).FairLock(t.Name())
 	err = whileItMoves(t, cluster, t.Name(), func() error { _, err := other.TryLock(ctx); return err })
-	require.Equal(t, living, rdb.LRange(ctx, queue, 0, -1).Val(), "the call said: %v", err)
+	require.Equal(t, living, rdb.LRange(ctx, queue, 0, -1).Val(), "the call returned %v", err)
 	require.ErrorIs(t, err, holdfast.ErrNotAcquired)
 }
 
-// The keys of a read-write lock move one by one. Whichever node has only some of them decides nothing.
+// The keys of a read-write lock migrate one by one. A node that has only some of them makes no decision.
 func TestReadWriteLockWhileItsSlotMoves(t *testing.T) {
 	t.Parallel() // a cluster of its own
 	cluster := redistest.StartCluster(t, 2)
@@ -204,12 +204,12 @@ func TestReadWriteLockWhileItsSlotMoves(t *testing.T) {
 	})
 }
 
-// A release takes a grant out of the window and puts its rest back. It isn't stopped in between.
+// A release removes a grant from the window and writes back the remainder. It must not be aborted in between.
 func TestLimiterGrantsNoMoreWhileItsSlotMoves(t *testing.T) {
 	t.Parallel() // a cluster of its own
 	cluster, ctx := redistest.StartCluster(t, 2), t.Context()
 	l := newClient(t, cluster.Client(t)).RateLimiter(t.Name())
-	for _, kind := range []rlimiter.Kind{rlimiter.PerClient, rlimiter.Overall} { // so that all its keys are there
+	for _, kind := range []rlimiter.Kind{rlimiter.PerClient, rlimiter.Overall} { // so that all its keys exist
 		require.NoError(t, l.SetRate(ctx, kind, 10, time.Minute))
 		require.NoError(t, l.Acquire(ctx, 10))
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// hourly is a backoff so long that whoever gets in meanwhile didn't wait for it.
+// hourly is a backoff so long that a waiter that succeeds can't have slept through it.
 const hourly = rlock.ConstantBackoff(time.Hour)
 
 // A spin lock neither subscribes nor publishes.
@@ -30,11 +30,11 @@ func TestSpinLockWithoutPubSub(t *testing.T) {
 		return c2.SpinLock("n", notedBackoff{tried}).Lock(t.Context())
 	})
 	for want := 1; want <= 10; want++ {
-		require.Equal(t, want, <-tried, "it is given the number of refusals")
+		require.Equal(t, want, <-tried, "it receives the number of failed attempts")
 	}
 	require.Zero(t, subscribers(t, rdb))
 	require.NoError(t, h.Unlock(t.Context()))
-	r := await(t, waiter, prompt, "it asks again")
+	r := await(t, waiter, prompt, "it retries")
 	require.NoError(t, r.err)
 	require.NoError(t, r.hold.Unlock(t.Context()))
 	opened, err := c1.SpinLock("n", nil).ForceUnlock(t.Context())
@@ -46,7 +46,7 @@ func TestSpinLockWithoutPubSub(t *testing.T) {
 	require.Zero(t, calls)
 }
 
-// notedBackoff tells of each pause, which is short.
+// notedBackoff reports each call and returns a short delay.
 type notedBackoff struct{ attempts chan int }
 
 func (b notedBackoff) Delay(attempt int) time.Duration {
@@ -57,7 +57,7 @@ func (b notedBackoff) Delay(attempt int) time.Duration {
 	return -1 // a millisecond
 }
 
-// However many goroutines of a client wait, one alone asks, and seldom.
+// Only one of a client's waiting goroutines sends attempts, and it backs off.
 func TestSpinIsNoBusyLoop(t *testing.T) {
 	t.Parallel()
 	const waiters, idle = 100, 2 * time.Second
@@ -77,10 +77,10 @@ func TestSpinIsNoBusyLoop(t *testing.T) {
 			}
 		})
 	}
-	eventually(t, "somebody asks", func() bool { return sent.Total() > 0 })
+	eventually(t, "an attempt is sent", func() bool { return sent.Total() > 0 })
 	sent.Reset()
-	<-time.After(idle) // what is measured
-	// From 1 ms doubling to 128 ms, each between half and whole.
+	<-time.After(idle) // the measured interval
+	// The backoff doubles from 1ms to 128ms, with jitter of 50% to 100%.
 	require.LessOrEqual(t, int(sent.Total()), int(idle/(64*time.Millisecond))+16)
 	require.Positive(t, sent.Total())
 	require.NoError(t, h.Unlock(t.Context()))
@@ -88,8 +88,7 @@ func TestSpinIsNoBusyLoop(t *testing.T) {
 	require.Equal(t, waiters, inside)
 }
 
-// A goroutine of the same client that gives the lock back needs no message to
-// wake the next one, whatever its kind of lock.
+// A release wakes the next waiter of the same client without a message, whatever the kind of lock.
 func TestSpinNeighbourIsWoken(t *testing.T) {
 	for what, next := range map[string]func(c *holdfast.Client) holdfast.Locker{
 		"spin":  func(c *holdfast.Client) holdfast.Locker { return c.SpinLock(t.Name(), hourly) },
@@ -109,9 +108,8 @@ func TestSpinNeighbourIsWoken(t *testing.T) {
 	}
 }
 
-// A pause ends with the context, with the time to wait, and with the holder's
-// lease.
-func TestSpinPauseEnds(t *testing.T) {
+// A backoff ends early when the context is done, the wait times out, or the holder's lease expires.
+func TestSpinBackoffEndsEarly(t *testing.T) {
 	t.Parallel() // it waits
 	c1, c2 := connect(t, holdfast.WithLease(never)), connect(t, holdfast.WithLease(never))
 	l := c2.SpinLock(t.Name(), hourly)
@@ -129,7 +127,7 @@ func TestSpinPauseEnds(t *testing.T) {
 
 	waiter = async(func() (*holdfast.Hold, error) { return l.TryLock(t.Context(), rlock.Wait(3*time.Second)) })
 	require.NoError(t, h.Unlock(t.Context()))
-	r := await(t, waiter, prompt, "it asks a last time")
+	r := await(t, waiter, prompt, "it makes a final attempt")
 	require.NoError(t, r.err)
 	require.NoError(t, r.hold.Unlock(t.Context()))
 

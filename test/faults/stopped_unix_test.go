@@ -14,8 +14,7 @@ import (
 	"github.com/holdfast-go/holdfast"
 )
 
-// A process that was stopped for longer than its lease learns at its first look
-// that the lock is somebody else's.
+// A process that was stopped for longer than its lease sees the loss the first time it checks its context.
 func TestProcessStoppedForLongerThanItsLease(t *testing.T) {
 	t.Parallel()
 	other := connect(t)
@@ -30,16 +29,16 @@ func TestProcessStoppedForLongerThanItsLease(t *testing.T) {
 			l := other.Lock(name)
 			h, err := l.TryLock(t.Context(), holdfast.Wait(prompt))
 			if err != nil {
-				t.Error("the lease of a stopped process doesn't end:", err)
+				t.Error("the lease of a stopped process doesn't expire:", err)
 				return
 			}
 			<-time.After(time.Until(at.Add(stopped + 200*time.Millisecond)))
 			if err := p.Cmd.Process.Signal(syscall.SIGCONT); err != nil {
 				t.Error(err)
 			}
-			for _, what := range []string{"the first look at the context", "the unlock"} {
+			for _, what := range []string{"the first check of the context", "the unlock"} {
 				if !p.Lines.Scan() || p.Lines.Text() != "true true" {
-					t.Errorf("%s said %q", what, p.Lines.Text())
+					t.Errorf("%s printed %q", what, p.Lines.Text())
 				}
 			}
 			if err := h.Unlock(t.Context()); err != nil {

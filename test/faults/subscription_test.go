@@ -20,13 +20,12 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// Subscriptions: what waiting costs, and what is left of it.
+// These tests cover the cost of subscriptions and their cleanup.
 
-// gone is within what a channel nobody waits on is off the server: a second is
-// promised, the rest is the machine's.
+// gone is how soon a channel without waiters is unsubscribed: the promised second, plus slack for the machine.
 const gone = 2 * time.Second
 
-// subscribers is the number of connections with subscriptions.
+// subscribers returns the number of connections with subscriptions.
 func subscribers(t *testing.T, rdb *redis.Client) int {
 	t.Helper()
 	list, err := rdb.Do(context.Background(), "client", "list", "type", "pubsub").Text()
@@ -41,8 +40,7 @@ func channels(t *testing.T, rdb *redis.Client) int {
 	return len(names)
 }
 
-// served is how often a server carried out a command, rejected how often it
-// refused to.
+// served returns how often a server ran a command, and how often it rejected it.
 func served(t *testing.T, rdb *redis.Client, command string) (calls, rejected int) {
 	t.Helper()
 	info, err := rdb.Info(context.Background(), "commandstats").Result()
@@ -66,7 +64,7 @@ func TestNothingStaysSubscribed(t *testing.T) {
 	admin := srv.Client(t)
 	key := func(i int) string { return fmt.Sprintf("n%d", i) }
 
-	// The first wait brings what stays.
+	// The first wait starts the goroutines that last until Close.
 	require.NoError(t, admin.HSet(t.Context(), "first", "ghost:1", 1).Err())
 	require.ErrorIs(t, locktest.Answered(func() error {
 		_, err := p2.Lock("first").TryLock(t.Context(), rlock.Wait(50*time.Millisecond))
@@ -89,13 +87,13 @@ func TestNothingStaysSubscribed(t *testing.T) {
 			cancels[i] = cancel
 			waiters[i] = begin(func() (*rlock.Hold, error) {
 				if i%4 == 1 {
-					return p2.Lock(name).TryLock(ctx, rlock.Wait(time.Second)) // among 500 a try takes a while
+					return p2.Lock(name).TryLock(ctx, rlock.Wait(time.Second)) // among 500 waiters an attempt takes a while
 				}
 				return p2.Lock(name).Lock(ctx)
 			})
 		}
 		if from/batch%2 == 0 { // else in whatever state they are
-			eventually(t, "those who stay listen", func() bool { return channels(t, admin) >= batch*3/4 })
+			eventually(t, "the remaining waiters are subscribed", func() bool { return channels(t, admin) >= batch*3/4 })
 		}
 		for i := range batch {
 			switch i % 4 {
@@ -103,7 +101,7 @@ func TestNothingStaysSubscribed(t *testing.T) {
 				require.NoError(t, holds[i].Unlock(t.Context()))
 			case 2:
 				cancels[i]()
-			case 3: // somebody puts something else there
+			case 3: // the key is overwritten with another type
 				require.NoError(t, admin.Set(t.Context(), key(from+i), "x", 0).Err())
 				require.NoError(t, admin.Publish(t.Context(), channelOf(key(from+i)), "0").Err())
 			}
@@ -135,10 +133,9 @@ func TestNothingStaysSubscribed(t *testing.T) {
 	require.Zero(t, p2.log.count("connection lost"), p2.log)
 }
 
-// A wait whose subscription is never answered ends as it should, and the next
-// one on the name is woken as if nothing had been.
+// A wait whose subscription is never confirmed ends normally, and the next waiter on that name is still woken.
 func TestTimedOutSubscriptionPoisonsNothing(t *testing.T) {
-	t.Parallel() // it waits for the hub to give the link up
+	t.Parallel() // it waits for the hub to abandon the connection
 	srv := redistest.Start(t)
 	p := faultproxy.New(t, srv.Addr())
 	p1 := newParty(t, srv.Client(t), holdfast.WithLease(never))
@@ -153,7 +150,7 @@ func TestTimedOutSubscriptionPoisonsNothing(t *testing.T) {
 	require.ErrorIs(t, b.err, holdfast.ErrNotAcquired)
 	require.Equal(t, 1, fault.Hits())
 
-	// From here on the link is sound.
+	// From here on the link works.
 	before := p2.answered.count()
 	c := begin(func() (*rlock.Hold, error) { return p2.Lock("n").Lock(t.Context()) })
 	redistest.Eventually(t, 4*prompt, func() bool { return p2.answered.count() >= before+2 }, "not confirmed")
@@ -196,16 +193,15 @@ func TestOneConnectionForAllWaiters(t *testing.T) {
 		granted(t, w, 10*time.Second)
 	}
 	calls, _ := served(t, admin, "subscribe")
-	// One SUBSCRIBE is in flight at a time and takes along all names that came
-	// meanwhile: how many depends on the machine, one a name would be none.
+	// One SUBSCRIBE is in flight at a time, and the next one batches all names that arrived meanwhile. The batch
+	// size depends on the machine.
 	require.LessOrEqual(t, calls, names/4)
 	require.LessOrEqual(t, p2.scripts(), 2*names+2*names*each+names*each/2)
 	redistest.Eventually(t, gone, func() bool { return channels(t, admin) == 0 }, "channels stay subscribed")
 }
 
-// A subscription that doesn't come uses up the time to wait, and doesn't make a
-// free lock taken.
-func TestLateSubscriptionEndsWithALastTry(t *testing.T) {
+// A delayed subscription uses up the wait, but must not make a free lock appear busy.
+func TestDelayedSubscriptionEndsWithAFinalAttempt(t *testing.T) {
 	t.Parallel() // it mostly waits
 	const wait = 3 * time.Second
 	p := faultproxy.New(t, server.Addr())
@@ -223,7 +219,7 @@ func TestLateSubscriptionEndsWithALastTry(t *testing.T) {
 		}))
 	}
 	happens(t, fault.Done(), "SUBSCRIBE")
-	require.NoError(t, a.Unlock(t.Context())) // unheard
+	require.NoError(t, a.Unlock(t.Context())) // the waiter misses this message
 	var got []*rlock.Hold
 	for _, w := range waiters {
 		v := ended(t, w, wait+prompt)
@@ -234,7 +230,7 @@ func TestLateSubscriptionEndsWithALastTry(t *testing.T) {
 			require.ErrorIs(t, v.err, holdfast.ErrNotAcquired)
 		}
 	}
-	require.Len(t, got, 1, "a free lock was called taken")
+	require.Len(t, got, 1, "a free lock was reported as busy")
 	require.NoError(t, got[0].Unlock(t.Context()))
 }
 
@@ -242,7 +238,7 @@ func TestPubSubNotAllowed(t *testing.T) {
 	const poll = 300 * time.Millisecond
 	for what, c := range map[string]struct {
 		rules []any
-		mute  bool // PUBLISH is refused, too
+		mute  bool // PUBLISH is denied too
 	}{
 		"no channels":      {[]any{"+@all", "resetchannels"}, true},
 		"no SUBSCRIBE":     {[]any{"+@all", "-subscribe", "allchannels"}, false},
@@ -262,11 +258,11 @@ func TestPubSubNotAllowed(t *testing.T) {
 			require.NoError(t, a.Unlock(t.Context()))
 			require.False(t, exists(t, admin, "n"), "the notification's failure kept the lock")
 
-			// A waiter of another process lives on its poll.
+			// A waiter in another process falls back to polling.
 			a, err = p1.Lock("n").Lock(t.Context())
 			require.NoError(t, err)
 			b := begin(func() (*rlock.Hold, error) { return p2.Lock("n").Lock(t.Context()) })
-			eventually(t, "the refusal is told", func() bool { return p2.log.count("SUBSCRIBE was refused") > 0 })
+			eventually(t, "the denied SUBSCRIBE is logged", func() bool { return p2.log.count("SUBSCRIBE was refused") > 0 })
 			require.Contains(t, p2.log.String(), "NOPERM")
 			before, start := p2.scripts(), time.Now()
 			_, err = p2.Lock("n").TryLock(t.Context(), rlock.Wait(3*poll))
@@ -280,9 +276,9 @@ func TestPubSubNotAllowed(t *testing.T) {
 			}
 			require.Equal(t, c.mute, publishDenied(), p1.log)
 
-			// One of the same process is told in the process, poll or not.
+			// A waiter in the same process is woken directly, without polling.
 			d := begin(func() (*rlock.Hold, error) { return p1.Lock("n").Lock(t.Context()) })
-			eventually(t, "the refusal is told", func() bool { return p1.log.count("SUBSCRIBE was refused") > 0 })
+			eventually(t, "the denied SUBSCRIBE is logged", func() bool { return p1.log.count("SUBSCRIBE was refused") > 0 })
 			waits(t, d)
 			opened, err := p1.Lock("n").ForceUnlock(t.Context())
 			require.NoError(t, err)
@@ -373,7 +369,7 @@ func TestOldSignalsCauseNoBusyLoop(t *testing.T) {
 		}
 		_, err = pipe.Exec(t.Context())
 		require.NoError(t, err)
-		// One connection keeps order: when this is heard, they have come.
+		// A connection preserves order, so once this message is received, the others have arrived.
 		m, err := p1.Lock(name + "-behind").Lock(t.Context())
 		require.NoError(t, err)
 		seen := p2.answered.count()

@@ -12,9 +12,9 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
-// A proxy between client and server may answer with an error of its own, whether the
-// command has run or not. Nothing is lost by that.
-func TestErrorReplyThatNobodyKnows(t *testing.T) {
+// A proxy between client and server may reply with its own error, whether or not the command has run. No hold is
+// lost.
+func TestUnknownErrorReplyLosesNothing(t *testing.T) {
 	t.Parallel()
 	const text = "upstream failure"
 	for what, do := range map[string]faultproxy.Action{
@@ -50,9 +50,8 @@ func TestErrorReplyThatNobodyKnows(t *testing.T) {
 	}
 }
 
-// While the error lasts a caller is told, soon, and what may have been taken is given
-// back behind it.
-func TestErrorReplyThatNobodyKnowsStays(t *testing.T) {
+// If the error persists, the call fails soon, and anything it may have acquired is released in the background.
+func TestPersistentUnknownErrorFailsTheCall(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
 	p, c := connectVia(t, srv, nil, holdfast.WithCommandTimeout(300*time.Millisecond))

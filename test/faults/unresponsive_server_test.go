@@ -12,9 +12,9 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
 )
 
-// While nothing answers, no call lasts longer than its time, with a go-redis client that
-// waits for 5 s, too. Close and Shutdown return, and no call goes on after them.
-func TestSilentServerKeepsNobody(t *testing.T) {
+// With an unresponsive server, no call outlasts its timeout, even if the go-redis read timeout is 5s. Close and
+// Shutdown return, and no call continues after them.
+func TestUnresponsiveServerBlocksNoCall(t *testing.T) {
 	t.Parallel() // mostly waiting
 	const (
 		timeout = time.Second
@@ -24,7 +24,7 @@ func TestSilentServerKeepsNobody(t *testing.T) {
 	for how, open := range map[string]func(t *testing.T, addr string) *holdfast.Client{
 		"New": func(t *testing.T, addr string) *holdfast.Client {
 			rdb := redis.NewClient(&redis.Options{Addr: addr})
-			t.Cleanup(func() { _ = rdb.Close() }) // connections that are stuck
+			t.Cleanup(func() { _ = rdb.Close() }) // fails for stuck connections
 			c, err := holdfast.New(rdb, holdfast.WithCommandTimeout(timeout))
 			require.NoError(t, err)
 			return c
@@ -64,7 +64,7 @@ func TestSilentServerKeepsNobody(t *testing.T) {
 					require.ErrorIs(t, c.Shutdown(ctx), holdfast.ErrUncertain)
 					limit += timeout
 				} else {
-					_ = c.Close() // of connections that are stuck
+					_ = c.Close() // fails for stuck connections
 				}
 				require.Less(t, time.Since(began), limit)
 				require.ErrorIs(t, await(t, waiter, slack, "a call outlives its client").err, holdfast.ErrClosed)

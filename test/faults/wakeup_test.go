@@ -18,12 +18,12 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// Lost wake-ups: a waiter that nobody wakes.
+// These tests look for lost wake-ups.
 
-// deaf is a poll so slow that it can't hide a lost wake-up.
+// deaf is a polling interval so long that it can't hide a lost wake-up.
 const deaf = time.Hour
 
-// party is one toolkit client on a go-redis client of its own.
+// party is a holdfast client with its own go-redis client.
 type party struct {
 	*holdfast.Client
 	sent     *redistest.CommandCounter
@@ -46,15 +46,15 @@ func through(p *faultproxy.Proxy) func(*redis.Options) {
 	return func(o *redis.Options) { o.Addr = p.Addr() }
 }
 
-// scripts is how many scripts the party has sent.
+// scripts returns how many scripts the party has sent.
 func (p *party) scripts() int { return int(p.sent.Count("evalsha", "eval")) }
 
-// diary keeps what a client logs.
+// diary captures a client's log.
 type diary struct{ redistest.Diary }
 
 func (d *diary) count(text string) int { return strings.Count(d.String(), text) }
 
-// verdict is how an acquisition ended.
+// verdict is the result of an acquisition.
 type verdict struct {
 	hold *rlock.Hold
 	err  error
@@ -102,7 +102,7 @@ func waits(t *testing.T, c <-chan verdict) {
 	}
 }
 
-// happens waits for the end of a channel.
+// happens waits until c is closed.
 func happens(t *testing.T, c <-chan struct{}, what string) {
 	t.Helper()
 	timer := time.NewTimer(prompt)
@@ -116,7 +116,7 @@ func happens(t *testing.T, c <-chan struct{}, what string) {
 
 func channelOf(name string) string { return "redisson_lock__channel:{" + name + "}" }
 
-// listeners is how many connections are subscribed to a lock's channel.
+// listeners returns how many connections are subscribed to a lock's channel.
 func listeners(t *testing.T, rdb *redis.Client, name string) int {
 	t.Helper()
 	n, err := rdb.PubSubNumSub(context.Background(), channelOf(name)).Result()
@@ -124,22 +124,22 @@ func listeners(t *testing.T, rdb *redis.Client, name string) int {
 	return int(n[channelOf(name)])
 }
 
-// answers is a hook that sees the answers of scripts before their callers do.
+// answers is a hook that sees the replies to scripts before their callers do.
 type answers struct {
 	mu sync.Mutex
 	n  int
-	in int // do runs at the in-th answer from now
+	in int // do runs at the in-th reply from now
 	do func()
 }
 
-// count is how many there were.
+// count returns the number of replies so far.
 func (a *answers) count() int {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.n
 }
 
-// at runs do between the in-th answer from now and its caller.
+// at runs do at the in-th reply from now, before its caller receives it.
 func (a *answers) at(in int, do func()) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -168,7 +168,7 @@ func (a *answers) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 
 func (a *answers) note(command string, err error) {
 	if err != nil || command != "evalsha" && command != "eval" {
-		return // NOSCRIPT is no answer
+		return // NOSCRIPT doesn't count
 	}
 	a.mu.Lock()
 	a.n++
@@ -189,9 +189,9 @@ func TestReleaseBetweenTryAndSubscription(t *testing.T) {
 		fault   func(gate <-chan struct{}) faultproxy.Action
 		scripts int // that B sends to get it
 	}{
-		// The server has subscribed B when A unlocks: the message is on its way.
+		// The server has subscribed B when A unlocks, so the message is delivered.
 		"confirmation late": {faultproxy.HoldReply, 3},
-		// It hasn't: nobody hears the message.
+		// The server has not subscribed B yet, so the message is lost.
 		"request late": {faultproxy.HoldRequest, 2},
 	} {
 		t.Run(what, func(t *testing.T) {
@@ -244,9 +244,9 @@ func TestReleaseBetweenTryAndSubscription(t *testing.T) {
 			freed := make(chan error, 1)
 			free := func() { freed <- a.Unlock(context.Background()) }
 			switch i % 5 {
-			case 0: // the first try was refused, and B doesn't know yet
+			case 0: // the first attempt was busy, and B doesn't know yet
 				p2.answered.at(1, free)
-			case 1: // the same with the try after the confirmation
+			case 1: // the same for the attempt after the confirmation
 				p2.answered.at(2, free)
 			case 2: // the request to subscribe has reached the server
 				fault := p.Add(faultproxy.Rule{Match: faultproxy.Cmd("subscribe"), Times: 1})
@@ -276,7 +276,7 @@ func TestReleaseBetweenTryAndSubscription(t *testing.T) {
 			p2.answered.at(0, nil)
 			cancel()
 		}
-		require.Less(t, longest, 2*time.Second) // a second, and the machine's share
+		require.Less(t, longest, 2*time.Second) // a second, plus slack for the machine
 	})
 }
 
@@ -319,7 +319,7 @@ func TestMessagesLostDuringReconnect(t *testing.T) {
 	require.Equal(t, before+2*waiters, p2.scripts(), "one try and one unlock each")
 }
 
-func TestWaiterGetsInWhenTheLeaseRunsOut(t *testing.T) {
+func TestWaiterAcquiresWhenTheLeaseExpires(t *testing.T) {
 	t.Parallel()
 	const lease = time.Second
 	p1 := newParty(t, server.Client(t))
@@ -335,7 +335,7 @@ func TestWaiterGetsInWhenTheLeaseRunsOut(t *testing.T) {
 	require.GreaterOrEqual(t, time.Since(start), lease, "two held it")
 	require.LessOrEqual(t, p2.scripts(), 5)
 
-	// And on: B doesn't unlock either, C stands in line for it here, D there.
+	// B doesn't unlock either. C waits in the same client and D in another.
 	c := begin(func() (*rlock.Hold, error) {
 		return p2.Lock(t.Name()).TryLock(t.Context(), rlock.Wait(20*time.Second), rlock.Lease(lease))
 	})
@@ -427,7 +427,7 @@ func TestHashWithoutExpiry(t *testing.T) {
 		})
 	}
 
-	// The key ends while it is asked about, at whatever point.
+	// The key expires at an arbitrary point during an attempt.
 	t.Run("vanishes", func(t *testing.T) {
 		p1 := newParty(t, server.Client(t), holdfast.WithPollFallback(deaf))
 		admin := server.Client(t)
@@ -443,12 +443,12 @@ func TestHashWithoutExpiry(t *testing.T) {
 	})
 }
 
-// stopper is a hook that stops whoever sends a script for one key.
+// stopper is a hook that blocks the sender of a script for one key.
 type stopper struct {
 	key     string
-	armed   chan struct{} // closed: stop
-	stopped chan struct{} // closed: somebody is
-	gate    chan struct{} // closed: go on
+	armed   chan struct{} // closed to start blocking
+	stopped chan struct{} // closed once a sender is blocked
+	gate    chan struct{} // closed to continue
 	once    sync.Once
 }
 
@@ -481,7 +481,7 @@ func (s *stopper) pass(cmd redis.Cmder) {
 	}
 }
 
-func TestSlowReceiverHoldsUpNobody(t *testing.T) {
+func TestSlowReceiverBlocksNoOtherWaiter(t *testing.T) {
 	const names, messages = 300, 5000
 	key := func(i int) string { return fmt.Sprintf("%s-%d", t.Name(), i) }
 	rdb := server.Client(t)
@@ -520,10 +520,10 @@ func TestSlowReceiverHoldsUpNobody(t *testing.T) {
 	}
 	waits(t, waiters[0])
 
-	// The burst is one signal for the one that was stopped.
+	// The blocked waiter sees the whole burst as one signal.
 	before, seen := p2.scripts(), p2.answered.count()
 	close(stop.gate)
-	eventually(t, "the stopped one looks again", func() bool { return p2.answered.count() > seen })
+	eventually(t, "the blocked waiter retries", func() bool { return p2.answered.count() > seen })
 	require.NoError(t, holds[0].Unlock(t.Context()))
 	v := granted(t, waiters[0], prompt)
 	require.LessOrEqual(t, p2.scripts(), before+4)

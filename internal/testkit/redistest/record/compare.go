@@ -9,16 +9,16 @@ import (
 	"time"
 )
 
-// Difference is a step after which ours is something else on purpose: lines of
-// theirs that are missing, and lines that stand instead.
+// Difference is an intended deviation from the recording at one step: Redisson's lines that are missing, and the
+// lines that replace them.
 type Difference struct {
 	Section, Step string
 	Theirs, Ours  []string
 	Why           string
 }
 
-// Compare finds what is different in a section and not excused, and excuses
-// without a difference.
+// Compare reports the differences in a section that excuses doesn't cover, and the excuses that match no
+// difference.
 func Compare(theirs, ours Section, excuses []Difference) (faults []string) {
 	excuses = slices.DeleteFunc(slices.Clone(excuses), func(d Difference) bool { return d.Section != theirs.Name })
 	for i, want := range theirs.Steps {
@@ -53,8 +53,7 @@ func Compare(theirs, ours Section, excuses []Difference) (faults []string) {
 	return faults
 }
 
-// without removes from both, one for one, the lines that say the same, and
-// answers what is left.
+// without removes matching lines from both lists, one for one, and returns the rest.
 func without(theirs, ours []string, took time.Duration) (onlyTheirs, onlyOurs []string) {
 	onlyOurs = slices.Clone(ours)
 	for _, line := range theirs {
@@ -70,16 +69,15 @@ func without(theirs, ours []string, took time.Duration) (onlyTheirs, onlyOurs []
 
 var moment = regexp.MustCompile(`ttl \d+s|<now[+-]?\d+s>`)
 
-// drift is how many seconds times may be apart: the Java program took its own
-// time between two looks.
+// drift is how many seconds two times may differ, because the Java program took time between snapshots.
 const drift = 3
 
-// readerValue is what the key of a reader's time holds. Redisson writes a 1 and
-// never reads it; holdfast keeps the number of the reader's last request there.
+// readerValue matches the value of a reader's timeout key. Redisson writes 1 and never reads it; holdfast stores
+// the sequence number of the reader's last request.
 var readerValue = regexp.MustCompile(`(:rwlock_timeout:\d+ \| string \| .* \| )\d+$`)
 
-// same reports whether two lines say the same. Times may be apart, and ours
-// shorter by what this run has taken.
+// same reports whether two lines match. Times may differ by drift, and ours may also be shorter by the duration of
+// this run.
 func same(theirs, ours string, took time.Duration) bool {
 	theirs, ours = readerValue.ReplaceAllString(theirs, "${1}n"), readerValue.ReplaceAllString(ours, "${1}n")
 	if moment.ReplaceAllString(theirs, "<moment>") != moment.ReplaceAllString(ours, "<moment>") {

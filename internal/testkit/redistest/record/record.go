@@ -1,5 +1,5 @@
-// Package record is what a program leaves in Redis after each of its calls,
-// written down: read from a file, seen on a server, and compared.
+// Package record describes what a program leaves in Redis after each call. It reads recordings from files, captures
+// them from a server, and compares them.
 package record
 
 import (
@@ -15,14 +15,14 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Step is what one call was seen to do, as lines in the form of the record:
+// Step is the observed effect of one call, as lines in the recording's format:
 //
 //	key NAME | type | ttl 30s | value     or: no ttl
 //	msg CHANNEL <- payload
-//	anything else: what the call answered
+//	anything else: the call's result
 //
-// Answers stand before the heading of their step in a file, as they were printed
-// before the look at Redis. Those behind the last heading are the step named "".
+// In a file, results precede the heading of their step, because they were printed before Redis was read. Those
+// after the last heading form the step named "".
 type Step struct {
 	Name  string
 	Lines []string
@@ -35,7 +35,7 @@ type Section struct {
 	Steps []Step
 }
 
-// String is the section as a file has it, except for the order of things.
+// String formats the section as in a file, except for the order of lines.
 func (s Section) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "# %s\n", s.Name)
@@ -59,7 +59,7 @@ func (s Section) String() string {
 	return b.String()
 }
 
-// Read reads a file. What it says is made comparable.
+// Read reads a recording and normalizes it for comparison.
 func Read(tb testing.TB, file string) []Section {
 	tb.Helper()
 	text, err := os.ReadFile(file)
@@ -83,13 +83,13 @@ func Read(tb testing.TB, file string) []Section {
 			flush()
 			sections = append(sections, Section{Name: title})
 			names = &idNames{}
-		case len(sections) == 0 || line == "": // before the first section: what the file is
+		case len(sections) == 0 || line == "": // the text before the first section describes the file
 		case isStep:
 			s := &sections[len(sections)-1]
 			s.Steps = append(s.Steps, Step{Name: name, Lines: answers})
 			answers = nil
 		case strings.HasPrefix(line, "key "+latchPrefix):
-			// Private to the sender, as ours are: how Redisson knows its own resends.
+			// Redisson uses these keys to detect its own retries. Like ours, they are private to the sender.
 		case strings.HasPrefix(line, "key "), strings.HasPrefix(line, "msg "):
 			steps := sections[len(sections)-1].Steps
 			require.NotEmpty(tb, steps, "%s: before any step: %s", file, line)
@@ -104,7 +104,7 @@ func Read(tb testing.TB, file string) []Section {
 	return sections
 }
 
-// comparable puts the fields of a hash in order and gives random ids names.
+// comparable sorts the fields of a hash and replaces random IDs with names.
 func comparable(line string, names *idNames) string {
 	parts := strings.Split(line, " | ")
 	if len(parts) != 4 {
@@ -120,7 +120,7 @@ func comparable(line string, names *idNames) string {
 		for i := 0; i < len(words); i += 2 {
 			words[i] = names.of(words[i])
 		}
-		// Of one moment: Redis orders them by their bytes, which are random.
+		// Redis orders members with equal scores by their bytes, which are random.
 		for i := 2; i < len(words); i += 2 {
 			if words[i+1] == words[i-1] && words[i] < words[i-2] {
 				words[i], words[i-2] = words[i-2], words[i]
@@ -131,20 +131,20 @@ func comparable(line string, names *idNames) string {
 	return strings.Join(parts, " | ")
 }
 
-// idNames names the random ids of one section by the order in which they turn
-// up: so it shows that the same permit is meant in two steps.
+// idNames names the random IDs of one section in order of appearance, so that a permit can be recognized across
+// steps.
 type idNames struct{ seen []string }
 
 var rawByte = regexp.MustCompile(`\\x[0-9a-f]{2}`)
 
-// of returns a member with its 16 random bytes replaced by a name: alone in
-// expiring permits, packed between a length and a number in grants of a limiter.
+// of replaces the 16 random bytes of a member with a name. They are the whole member for an expirable permit, and
+// packed between a length and a number for a limiter's grant.
 func (n *idNames) of(member string) string {
 	if !rawByte.MatchString(member) {
 		return member
 	}
 	raw := rawByte.ReplaceAllStringFunc(member, func(x string) string {
-		b, _ := hex.DecodeString(x[2:]) // the pattern says that it is hex
+		b, _ := hex.DecodeString(x[2:]) // the pattern guarantees hex
 		return string(b)
 	})
 	switch {

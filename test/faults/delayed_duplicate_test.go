@@ -21,7 +21,7 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// scripts is how many scripts a server has run.
+// scripts returns how many scripts a server has run.
 func scripts(t testing.TB, rdb *redis.Client) int {
 	t.Helper()
 	info, err := rdb.InfoMap(t.Context(), "commandstats").Result()
@@ -38,7 +38,7 @@ func scripts(t testing.TB, rdb *redis.Client) int {
 	return n
 }
 
-// stage is what a late copy meets: a lock of one owner, and somebody else.
+// stage is the setting for a delayed duplicate: one owner's lock and a second client.
 type stage struct {
 	t      *testing.T
 	ctx    context.Context // the owner's
@@ -54,7 +54,7 @@ func (s *stage) lock() {
 	s.t.Helper()
 	var opts []rlock.Option
 	if len(s.holds) > 0 {
-		opts = append(opts, holdfast.Lease(time.Hour)) // else Redis isn't asked
+		opts = append(opts, holdfast.Lease(time.Hour)) // or a re-entry stays local
 	}
 	h, err := s.l.TryLock(s.ctx, opts...)
 	require.NoError(s.t, err)
@@ -99,7 +99,7 @@ func (s *stage) resume() {
 func (s *stage) othersLock() {
 	s.t.Helper()
 	var err error
-	s.theirs, err = s.other.TryLock(s.ctx, holdfast.Lease(never)) // Redis is asked: it may have been forced open
+	s.theirs, err = s.other.TryLock(s.ctx, holdfast.Lease(never)) // forces a round trip, because it may have been force-unlocked
 	require.NoError(s.t, err)
 }
 
@@ -109,14 +109,13 @@ func (s *stage) othersUnlock() {
 	s.theirs = nil
 }
 
-// A first copy that stuck on its way, was sent again, and arrives after any
-// later step, changes nothing that somebody has. An acquisition may take a lock that is
-// free, until the end that it carries: its client takes it over at once.
-func TestLateCopies(t *testing.T) {
+// A command is delayed, retried, and its first copy arrives after any later step. It changes no existing hold. A
+// delayed acquire may take a free lock until its deadline; its client can take that over immediately.
+func TestDelayedDuplicatesChangeNoHold(t *testing.T) {
 	type steps = []func(*stage)
 	lock, unlock, force := (*stage).lock, (*stage).unlock, (*stage).force
 	taken, freed := (*stage).othersLock, (*stage).othersUnlock
-	later := map[string]steps{ // after a step that leaves it free
+	later := map[string]steps{ // after a step that leaves the lock free
 		"nothing": nil, "lock": {lock}, "lock twice": {lock, lock},
 		"somebody else": {taken}, "somebody else, then lock": {taken, freed, lock},
 		"lock, detach": {lock, (*stage).detach}, "lock, unlock": {lock, unlock},
@@ -175,12 +174,12 @@ func TestLateCopies(t *testing.T) {
 					state, ends := rdb.HGetAll(t.Context(), t.Name()).Val(), rdb.PExpireTime(t.Context(), t.Name()).Val()
 					ran := scripts(t, rdb)
 					close(arrives)
-					eventually(t, "the late copy runs", func() bool { return scripts(t, rdb) > ran })
+					eventually(t, "the delayed duplicate runs", func() bool { return scripts(t, rdb) > ran })
 					if len(state) == 0 && c.file == "acquire.lua" {
 						s.lock()
 						s.unlock()
 					}
-					if c.file == "update.lua" { // it may write an older count, of the same holder
+					if c.file == "update.lua" { // it may write an older count for the same holder
 						require.ElementsMatch(t, slices.Collect(maps.Keys(state)), rdb.HKeys(t.Context(), t.Name()).Val())
 						require.GreaterOrEqual(t, rdb.PExpireTime(t.Context(), t.Name()).Val(), ends)
 					} else {
@@ -200,9 +199,8 @@ func TestLateCopies(t *testing.T) {
 	}
 }
 
-// A copy that is sent again after the first one has let somebody else in leaves
-// that one alone.
-func TestResendLeavesTheNextHolderAlone(t *testing.T) {
+// If the first copy of a command has let another client acquire the lock, the retry doesn't affect that client.
+func TestRetryLeavesTheNextHolderAlone(t *testing.T) {
 	rdb := server.Client(t)
 	for what, c := range map[string]struct {
 		file string
@@ -226,7 +224,7 @@ func TestResendLeavesTheNextHolderAlone(t *testing.T) {
 			again := p.Add(faultproxy.Rule{Match: sending(t, c.file)})
 			require.NoError(t, c.call(l, h))
 			require.Positive(t, again.Hits())
-			r := await(t, next, prompt, "somebody else is let in")
+			r := await(t, next, prompt, "the other client acquires the lock")
 			require.NoError(t, r.err)
 			require.Equal(t, map[string]string{r.hold.Owner(): "1"}, rdb.HGetAll(t.Context(), t.Name()).Val())
 			require.NoError(t, r.hold.Unlock(t.Context()))
@@ -234,9 +232,9 @@ func TestResendLeavesTheNextHolderAlone(t *testing.T) {
 	}
 }
 
-// A call that gave up leaves nothing behind that could do harm when it arrives
-// at last: neither a hold that nobody has, nor the end of a later one.
-func TestLateCopyOfACallThatGaveUp(t *testing.T) {
+// The delayed command of a call that timed out is harmless: it neither leaves an orphaned hold nor ends a later
+// one.
+func TestDelayedCommandOfATimedOutCallIsHarmless(t *testing.T) {
 	for what, c := range map[string]struct {
 		file string
 		call func(s *stage) error
@@ -273,7 +271,7 @@ func TestLateCopyOfACallThatGaveUp(t *testing.T) {
 			arrives := make(chan struct{})
 			p.Add(faultproxy.Rule{Match: sending(t, c.file), Times: 1, Do: faultproxy.HoldRequest(arrives)})
 			rest := p.Add(faultproxy.Rule{Match: anyScript, Do: faultproxy.DropRequest})
-			if what == "release" || what == "detach" { // its own lock comes through
+			if what == "release" || what == "detach" { // its own acquire is not delayed
 				rest.Remove()
 				rest = p.Add(faultproxy.Rule{Match: sending(t, c.file), Do: faultproxy.DropRequest})
 			}
@@ -291,7 +289,7 @@ func TestLateCopyOfACallThatGaveUp(t *testing.T) {
 			state, ran := rdb.HGetAll(t.Context(), what).Val(), scripts(t, rdb)
 			require.Equal(t, map[string]string{h.Owner(): "1"}, state)
 			close(arrives)
-			eventually(t, "the late copy runs", func() bool { return scripts(t, rdb) > ran })
+			eventually(t, "the delayed duplicate runs", func() bool { return scripts(t, rdb) > ran })
 			require.Equal(t, state, rdb.HGetAll(t.Context(), what).Val())
 			require.NoError(t, h.Unlock(t.Context()))
 			require.False(t, exists(t, rdb, what))
@@ -299,9 +297,8 @@ func TestLateCopyOfACallThatGaveUp(t *testing.T) {
 	}
 }
 
-// A ForceUnlock that ended without an answer opens nothing later, not even for the holder that it
-// saw.
-func TestLateForceOfACallThatGaveUp(t *testing.T) {
+// A ForceUnlock that timed out releases nothing later, not even the holder that it saw.
+func TestDelayedForceUnlockReleasesNothing(t *testing.T) {
 	t.Parallel() // a server of its own, and mostly waiting
 	const timeout = time.Second
 	srv := redistest.Start(t)
@@ -321,7 +318,7 @@ func TestLateForceOfACallThatGaveUp(t *testing.T) {
 		Match: func(cmd []string) bool { return force(cmd) || forceFair(cmd) },
 		Do:    faultproxy.HoldRequest(arrives),
 	})
-	for _, l := range locks(client) { // one by one: else a look may travel with a force, and be held with it
+	for _, l := range locks(client) { // one by one, or a read may be pipelined with a force and held with it
 		_, err := l.ForceUnlock(t.Context())
 		require.ErrorIs(t, err, holdfast.ErrUncertain, l.Name())
 	}
@@ -330,13 +327,13 @@ func TestLateForceOfACallThatGaveUp(t *testing.T) {
 	eventually(t, "the time stands still", func() bool { return time.Now().After(over) })
 	ran := scripts(t, srv.Client(t))
 	close(arrives)
-	eventually(t, "the late copies run", func() bool { return scripts(t, srv.Client(t)) >= ran+late.Hits() })
+	eventually(t, "the delayed duplicates run", func() bool { return scripts(t, srv.Client(t)) >= ran+late.Hits() })
 	for _, h := range holds {
 		require.NoError(t, h.Unlock(t.Context()), h.Name())
 	}
 }
 
-// prefixing is a hook that puts every script's first key under a prefix, in place.
+// prefixing is a hook that prefixes the first key of every script, in place.
 type prefixing struct{}
 
 func (prefixing) DialHook(next redis.DialHook) redis.DialHook { return next }
@@ -354,7 +351,7 @@ func (prefixing) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 	}
 }
 
-// What a hook does to one request does nothing to the next.
+// A hook's changes to one request don't affect the next.
 func TestHookThatChangesArguments(t *testing.T) {
 	rdb := server.Client(t)
 	loadScripts(t, rdb)
@@ -370,7 +367,7 @@ func TestHookThatChangesArguments(t *testing.T) {
 	}
 }
 
-// With one answer in twenty lost, thousands of lock-unlock pairs come out right.
+// Thousands of lock and unlock pairs stay correct when one reply in twenty is lost.
 func TestPairsOverALossyLink(t *testing.T) {
 	t.Parallel()
 	const workers, pairs, names = 20, 100, 10
@@ -401,7 +398,7 @@ func TestPairsOverALossyLink(t *testing.T) {
 					t.Error("two hold ", name)
 				}
 				if state := rdb.HGetAll(t.Context(), name).Val(); len(state) != 1 || state[h.Owner()] != "1" {
-					t.Errorf("%s holds it, Redis says %v", h.Owner(), state)
+					t.Errorf("%s holds it, Redis has %v", h.Owner(), state)
 				}
 				inside[n].Add(-1)
 				err = h.Unlock(t.Context())
@@ -415,7 +412,7 @@ func TestPairsOverALossyLink(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	t.Logf("%d pairs, %d answers lost, %d unlocks uncertain", workers*pairs, drops[0].Hits()+drops[1].Hits(), uncertain.Load())
+	t.Logf("%d pairs, %d replies lost, %d unlocks uncertain", workers*pairs, drops[0].Hits()+drops[1].Hits(), uncertain.Load())
 	require.Positive(t, drops[0].Hits())
 	requireNoKeys(t, rdb, t.Name())
 }

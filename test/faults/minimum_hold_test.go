@@ -13,8 +13,8 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// A side of a read-write lock lasts as long as its longest hold. What comes after the grant doesn't
-// shorten a minimum time.
+// Each side of a read-write lock lasts as long as its longest hold. Nothing after the grant shortens a minimum hold
+// time.
 func TestMinimumTimeOfAReadWriteLock(t *testing.T) {
 	const least = 3 * time.Second
 	for how, then := range map[string]func(c *holdfast.Client, h *holdfast.Hold){
@@ -34,7 +34,7 @@ func TestMinimumTimeOfAReadWriteLock(t *testing.T) {
 			"write": func(c *holdfast.Client, name string) rlock.Locker { return c.RWLock(name).Write() },
 		} {
 			t.Run(side+", "+how, func(t *testing.T) {
-				t.Parallel() // it waits for the end
+				t.Parallel() // it waits for the minimum hold time
 				c, began := connect(t), time.Now()
 				h, err := l(c, t.Name()).Lock(t.Context(), rlock.AtLeast(least), rlock.Lease(500*time.Millisecond))
 				require.NoError(t, err)
@@ -47,9 +47,9 @@ func TestMinimumTimeOfAReadWriteLock(t *testing.T) {
 	}
 }
 
-// A multi lock that is refused has taken some of its members already: their minimum time is
-// forgotten, and no other.
-func TestMinimumTimeOfARefusedMultiLock(t *testing.T) {
+// A multi lock that turns out busy has already acquired some members. Their minimum hold time is discarded, but not
+// that of other holds.
+func TestBusyMultiLockLeavesNoMinimumTime(t *testing.T) {
 	p, c := connectVia(t, server, nil)
 	other := connect(t)
 	a, b := c.Lock(t.Name()+"-a"), c.Lock(t.Name()+"-b")
@@ -65,7 +65,7 @@ func TestMinimumTimeOfARefusedMultiLock(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, theirs.Unlock(t.Context()))
 
-	// The outer hold has one, and is released while the multi lock asks.
+	// The outer hold has a minimum hold time, and is released during the multi lock's attempt.
 	outer, err = a.Lock(t.Context(), rlock.AtLeast(time.Hour))
 	require.NoError(t, err)
 	answer, take := make(chan struct{}), sending(t, "acquire.lua")
@@ -81,7 +81,7 @@ func TestMinimumTimeOfARefusedMultiLock(t *testing.T) {
 	require.ErrorIs(t, err, holdfast.ErrNotAcquired)
 }
 
-// The first member's lease is over before the last one answers.
+// The first member's lease expires before the last member replies.
 func TestMinimumTimeOfAMultiLockThatTookTooLong(t *testing.T) {
 	p, c := connectVia(t, server, nil)
 	a, b := c.Lock(t.Name()+"-a"), c.Lock(t.Name()+"-b")
@@ -99,7 +99,7 @@ func TestMinimumTimeOfAMultiLockThatTookTooLong(t *testing.T) {
 	}
 }
 
-// A lock is forced open in its minimum time. The answer to the next caller of that client is lost.
+// A lock is force-unlocked during its minimum hold time, and the reply to that client's next caller is lost.
 func TestMinimumTimeEndsWithForce(t *testing.T) {
 	p, c := connectVia(t, server, readTimeout(200*time.Millisecond))
 	l := c.Lock(t.Name())
@@ -127,7 +127,7 @@ func TestMinimumTimeEndsWithForce(t *testing.T) {
 	require.NoError(t, got.hold.Unlock(t.Context()))
 }
 
-// Beside other readers of its client an abandoned Resume can't give the hold back to the handle.
+// While its client has other readers, a canceled Resume can't restore the handle.
 func TestMinimumTimeOfAnAbandonedResume(t *testing.T) {
 	p, c := connectVia(t, server, nil)
 	other := connect(t)
@@ -145,16 +145,16 @@ func TestMinimumTimeOfAnAbandonedResume(t *testing.T) {
 	cancel()
 	require.ErrorIs(t, (<-resumed).err, context.Canceled)
 	close(answer)
-	_, err = c.Resume(t.Context(), handle) // behind that answer
+	_, err = c.Resume(t.Context(), handle) // queued behind that reply
 	require.ErrorIs(t, err, holdfast.ErrNotHeld)
 	require.NoError(t, mine.Unlock(t.Context()))
 	_, err = other.RWLock(t.Name()).Write().TryLock(t.Context())
 	require.ErrorIs(t, err, holdfast.ErrNotAcquired)
 }
 
-// A request that comes late, or to a server whose clock is ahead, leaves less time to the key. If the process dies the
-// name stays taken for the minimum time all the same, of a multi lock from when all were taken.
-func TestMinimumTimeOfALateTake(t *testing.T) {
+// A delayed request, or a server whose clock is ahead, gives the key a shorter TTL. If the process dies, the name
+// still stays reserved for the minimum hold time. For a multi lock that time starts when all members are acquired.
+func TestMinimumTimeSurvivesADelayedAcquire(t *testing.T) {
 	const least, late = 20 * time.Second, 1400 * time.Millisecond
 	p, c := connectVia(t, server, nil, holdfast.WithLease(3*time.Second))
 	a, b := c.Lock(t.Name()+"-a"), c.Lock(t.Name()+"-b")
@@ -170,22 +170,23 @@ func TestMinimumTimeOfALateTake(t *testing.T) {
 	}
 }
 
-// A hold that gets its minimum time later has it as one that had it from the beginning, also if the process dies.
-func TestMinimumTimeGivenLater(t *testing.T) {
+// A deferred minimum hold time protects the name like any other, even if the process dies.
+func TestDeferredMinimumTimeReachesRedis(t *testing.T) {
 	c, other := connect(t), connect(t)
 	h, err := c.Lock(t.Name()).Lock(t.Context())
 	require.NoError(t, err)
 	require.ErrorIs(t, h.AtLeast(0), holdfast.ErrInvalid)
 	require.NoError(t, h.AtLeast(time.Hour))
-	eventually(t, "Redis hears of it", func() bool { return server.Client(t).PTTL(t.Context(), t.Name()).Val() > 59*time.Minute })
+	eventually(t, "Redis has the minimum hold time", func() bool { return server.Client(t).PTTL(t.Context(), t.Name()).Val() > 59*time.Minute })
 	require.NoError(t, h.Unlock(t.Context()))
 	require.ErrorIs(t, h.AtLeast(time.Hour), holdfast.ErrNotHeld)
 	_, err = other.Lock(t.Name()).TryLock(t.Context())
 	require.ErrorIs(t, err, holdfast.ErrNotAcquired)
 }
 
-// Detach had no answer: the hold is over, and released in the background, but not before its minimum time.
-func TestMinimumTimeOfADetachWithoutAnswer(t *testing.T) {
+// After a Detach without a reply, the hold has ended. It is released in the background, but not before its minimum
+// hold time.
+func TestMinimumTimeSurvivesAnUnconfirmedDetach(t *testing.T) {
 	p, c := connectVia(t, server, readTimeout(100*time.Millisecond), holdfast.WithCommandTimeout(400*time.Millisecond))
 	h, err := c.Lock(t.Name()).Lock(t.Context(), rlock.AtLeast(time.Hour))
 	require.NoError(t, err)
@@ -201,9 +202,9 @@ func TestMinimumTimeOfADetachWithoutAnswer(t *testing.T) {
 	})
 }
 
-// A try that sat out the read timeout would ask again when a short minimum time is over, and run the
-// job a second time.
-func TestLostRefusalIsAskedForAgainWithinTheMinimumTime(t *testing.T) {
+// An attempt that waited for the read timeout would be retried after a short minimum hold time, and run the job
+// twice.
+func TestLostBusyReplyIsRetriedWithinTheMinimumTime(t *testing.T) {
 	const least = 2 * time.Second
 	p, c := connectVia(t, server, readTimeout(2*least), holdfast.WithCommandTimeout(5*least))
 	_, err := c.Lock(t.Name()).IsLocked(t.Context()) // it connects
@@ -218,7 +219,7 @@ func TestLostRefusalIsAskedForAgainWithinTheMinimumTime(t *testing.T) {
 	require.NoError(t, server.Client(t).Del(t.Context(), t.Name()).Err())
 }
 
-// Asking again early doesn't keep a distant server from being heard.
+// Early retries don't prevent the reply of a distant server from being received.
 func TestShortMinimumTimeOnASlowLink(t *testing.T) {
 	p, c := connectVia(t, server, nil, holdfast.WithCommandTimeout(prompt))
 	p.SetLatency(200*time.Millisecond, 200*time.Millisecond)
