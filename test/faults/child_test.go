@@ -56,11 +56,11 @@ func (c *child) line(t *testing.T) string {
 }
 
 // stopped is the jump in a child's clock from which it concludes that it was stopped. It is longer than the lease.
-const stopped = 2 * watched
+const stopped = 2 * shortLease
 
 // holderChild is stopped for longer than the lease of its hold.
 func holderChild(rdb *redis.Client, name string) error {
-	c, err := holdfast.New(rdb, holdfast.WithLease(watched))
+	c, err := holdfast.New(rdb, holdfast.WithLease(shortLease))
 	if err != nil {
 		return err
 	}
@@ -78,9 +78,9 @@ func crowdChild(rdb *redis.Client, name string) error {
 	}
 	l := c.Lock(name)
 	fmt.Println("ready")
-	told := bufio.NewScanner(os.Stdin)
-	if !told.Scan() {
-		return told.Err()
+	stdin := bufio.NewScanner(os.Stdin)
+	if !stdin.Scan() {
+		return stdin.Err()
 	}
 	var mu sync.Mutex
 	var wg sync.WaitGroup
@@ -115,6 +115,6 @@ func crowdChild(rdb *redis.Client, name string) error {
 		break
 	}
 	fmt.Println(won, len(owners), c.ID(), sample)
-	told.Scan() // hold on until the parent has read all results
+	stdin.Scan() // hold on until the parent has read all results
 	return nil
 }

@@ -51,14 +51,14 @@ func TestShardedPubSubOnACluster(t *testing.T) {
 	} {
 		t.Run(what, func(t *testing.T) {
 			cluster := redistest.StartCluster(t, 3)
-			opts := []holdfast.Option{holdfast.WithShardedPubSub(c.mode), holdfast.WithPollFallback(deaf), holdfast.WithLease(never)}
+			opts := []holdfast.Option{holdfast.WithShardedPubSub(c.mode), holdfast.WithPollFallback(noPolling), holdfast.WithLease(never)}
 			p1, p2 := newClient(t, cluster.Client(t), opts...), newParty(t, cluster.Client(t), opts...)
 			for _, name := range []string{"a", "b", "c", "x{y}z", "{order}:7"} {
 				a, err := p1.Lock(name).Lock(t.Context())
 				require.NoError(t, err)
-				before := p2.answered.count()
+				before := p2.replies.count()
 				b := begin(func() (*rlock.Hold, error) { return p2.Lock(name).Lock(t.Context()) })
-				redistest.Eventually(t, prompt, func() bool { return p2.answered.count() >= before+2 }, "no try after the confirmation")
+				redistest.Eventually(t, prompt, func() bool { return p2.replies.count() >= before+2 }, "no try after the confirmation")
 				require.NoError(t, a.Unlock(t.Context()))
 				v := granted(t, b, prompt)
 				require.NoError(t, v.hold.Unlock(t.Context()))
@@ -74,11 +74,11 @@ func TestShardedPubSubOnASingleServer(t *testing.T) {
 	for mode, command := range map[holdfast.ShardedPubSub]string{holdfast.Auto: "publish", holdfast.On: "spublish"} {
 		srv := redistest.Start(t)
 		p1 := newClient(t, srv.Client(t), holdfast.WithShardedPubSub(mode), holdfast.WithLease(never))
-		p2 := newParty(t, srv.Client(t), holdfast.WithShardedPubSub(mode), holdfast.WithPollFallback(deaf))
+		p2 := newParty(t, srv.Client(t), holdfast.WithShardedPubSub(mode), holdfast.WithPollFallback(noPolling))
 		a, err := p1.Lock("n").Lock(t.Context())
 		require.NoError(t, err)
 		b := begin(func() (*rlock.Hold, error) { return p2.Lock("n").Lock(t.Context()) })
-		redistest.Eventually(t, prompt, func() bool { return p2.answered.count() >= 2 }, "no try after the confirmation")
+		redistest.Eventually(t, prompt, func() bool { return p2.replies.count() >= 2 }, "no try after the confirmation")
 		require.NoError(t, a.Unlock(t.Context()))
 		v := granted(t, b, prompt)
 		require.NoError(t, v.hold.Unlock(t.Context()))
@@ -98,15 +98,15 @@ func TestWaiterSurvivesSlotMigration(t *testing.T) {
 			cluster := redistest.StartCluster(t, 3)
 			opts := []holdfast.Option{holdfast.WithShardedPubSub(mode), holdfast.WithLease(6 * time.Second)}
 			p1 := newClient(t, cluster.Client(t), opts...)
-			p2 := newParty(t, cluster.Client(t), append(opts, holdfast.WithPollFallback(deaf))...)
+			p2 := newParty(t, cluster.Client(t), append(opts, holdfast.WithPollFallback(noPolling))...)
 			const name = "n"
 			slot := keys.Slot(name)
 			for i := range 3 {
 				a, err := p1.Lock(name).Lock(t.Context())
 				require.NoError(t, err)
-				before := p2.answered.count()
+				before := p2.replies.count()
 				b := begin(func() (*rlock.Hold, error) { return p2.Lock(name).Lock(t.Context()) })
-				redistest.Eventually(t, prompt, func() bool { return p2.answered.count() >= before+2 }, "no try after the confirmation")
+				redistest.Eventually(t, prompt, func() bool { return p2.replies.count() >= before+2 }, "no try after the confirmation")
 				to := cluster.Nodes()[(i+1)%3]
 				if cluster.Owner(t, slot) == to {
 					to = cluster.Nodes()[(i+2)%3]
@@ -128,7 +128,7 @@ func TestWaiterSurvivesSlotMigration(t *testing.T) {
 			}
 			for _, s := range cluster.Nodes() {
 				rdb := s.Client(t)
-				redistest.Eventually(t, gone, func() bool {
+				redistest.Eventually(t, unsubscribeTime, func() bool {
 					sharded, err := rdb.PubSubShardChannels(t.Context(), "*").Result()
 					require.NoError(t, err)
 					plain, err := rdb.PubSubChannels(t.Context(), "*").Result()
@@ -298,7 +298,7 @@ func TestNoPermitIsLostWhileItsSlotMoves(t *testing.T) {
 	require.NoError(t, rdb.ZAdd(ctx, permits, redis.Z{Score: 1, Member: id}).Err()) // it has expired
 
 	var p *rsemaphore.Permit
-	err = whileItMoves(t, cluster, t.Name(), func() (err error) {
+	err = duringMigration(t, cluster, t.Name(), func() (err error) {
 		p, err = s.Acquire(ctx)
 		return err
 	})

@@ -70,7 +70,7 @@ func TestUnlockWithTheContextOfAnInnerHold(t *testing.T) {
 		},
 		"multi lock of types around locks": {
 			func(c *holdfast.Client, name string) rlock.Locker {
-				return c.MultiLock(alone{c.Lock(name + ":a")}, alone{c.Lock(name + ":b")})
+				return c.MultiLock(opaque{c.Lock(name + ":a")}, opaque{c.Lock(name + ":b")})
 			},
 			func(c *holdfast.Client, name string) rlock.Locker { return c.Lock(name + ":c") },
 		},
@@ -153,6 +153,6 @@ func TestUnlockWhileAnInnerLeaseExpires(t *testing.T) {
 	<-blocked
 	<-time.After(time.Until(first) + delay/4) // only the first member has expired
 	require.NoError(t, outer.Unlock(t.Context()))
-	require.Empty(t, leftKeys(t, rdb, t.Name()))
+	require.Empty(t, remainingKeys(t, rdb, t.Name()))
 	require.ErrorIs(t, inner.Unlock(t.Context()), holdfast.ErrLost)
 }

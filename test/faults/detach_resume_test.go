@@ -26,7 +26,7 @@ func TestPartlyResumedMultiLockIsReleased(t *testing.T) {
 			p, c := connectVia(t, server, readTimeout(100*time.Millisecond), holdfast.WithLease(never), holdfast.WithCommandTimeout(400*time.Millisecond))
 			first, last := t.Name()+"-0", t.Name()+"-2"
 			// Locks whose server is unknown are ordered by name.
-			h, err := c.MultiLock(alone{c.Lock(first)}, alone{second(c, t.Name()+"-1", t.Name()+"-1b")}, alone{c.Lock(last)}).Lock(t.Context())
+			h, err := c.MultiLock(opaque{c.Lock(first)}, opaque{second(c, t.Name()+"-1", t.Name()+"-1b")}, opaque{c.Lock(last)}).Lock(t.Context())
 			require.NoError(t, err)
 			handle, err := h.Detach()
 			require.NoError(t, err)
@@ -39,7 +39,7 @@ func TestPartlyResumedMultiLockIsReleased(t *testing.T) {
 			_, err = c.Resume(t.Context(), handle)
 			require.ErrorIs(t, err, holdfast.ErrUnavailable)
 			eventually(t, "the second member is released", func() bool {
-				return slices.Equal(leftKeys(t, rdb, t.Name()), []string{last})
+				return slices.Equal(remainingKeys(t, rdb, t.Name()), []string{last})
 			})
 			require.ErrorIs(t, err, holdfast.ErrLost)
 			require.NoError(t, rdb.Del(t.Context(), last).Err(), "it is left to its lease")
@@ -52,7 +52,7 @@ func TestPartlyResumedMultiLockIsReleased(t *testing.T) {
 func TestResumedMemberThatCannotBeRestoredIsReleased(t *testing.T) {
 	p, c := connectVia(t, server, readTimeout(100*time.Millisecond), holdfast.WithLease(never), holdfast.WithCommandTimeout(400*time.Millisecond))
 	first, last := t.Name()+"-0", t.Name()+"-1"
-	h, err := c.MultiLock(alone{c.Lock(first)}, alone{c.Lock(last)}).Lock(t.Context())
+	h, err := c.MultiLock(opaque{c.Lock(first)}, opaque{c.Lock(last)}).Lock(t.Context())
 	require.NoError(t, err)
 	handle, err := h.Detach()
 	require.NoError(t, err)
@@ -73,7 +73,7 @@ func TestResumedMemberThatCannotBeRestoredIsReleased(t *testing.T) {
 	})
 	require.NoError(t, in.Unlock(t.Context()))
 	rdb := server.Client(t)
-	require.Equal(t, []string{last}, leftKeys(t, rdb, t.Name()))
+	require.Equal(t, []string{last}, remainingKeys(t, rdb, t.Name()))
 	require.NoError(t, rdb.Del(t.Context(), last).Err(), "it is left to its lease")
 }
 

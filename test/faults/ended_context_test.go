@@ -32,13 +32,13 @@ func returns(t testing.TB, what string, call func() error) error {
 	return await(t, async(func() (*holdfast.Hold, error) { return nil, call() }), prompt, what).err
 }
 
-// patient makes a call that waits for the command timeout fail its test.
-var patient = holdfast.WithCommandTimeout(time.Minute)
+// longTimeout makes a call that waits for the command timeout fail its test.
+var longTimeout = holdfast.WithCommandTimeout(time.Minute)
 
 func TestNestedDoReturnsWhenItsContextEnds(t *testing.T) {
 	t.Parallel()
 	for kind := range lockers(connect(t), "") {
-		p, c := connectVia(t, server, nil, patient)
+		p, c := connectVia(t, server, nil, longTimeout)
 		outer, inner := lockers(c, t.Name()+"outer")[kind], lockers(c, t.Name()+"inner")[kind]
 		ctx, cancel := context.WithCancel(t.Context())
 		var resume func()
@@ -66,7 +66,7 @@ func TestNestedDoReturnsWhenItsContextEnds(t *testing.T) {
 // Unlock itself ends the context that it is given here. The request's context still ends the call.
 func TestUnlockWithTheHoldsContextReturnsWhenTheRequestIsCanceled(t *testing.T) {
 	t.Parallel()
-	p, c := connectVia(t, server, nil, patient)
+	p, c := connectVia(t, server, nil, longTimeout)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	h, err := c.Lock(t.Name()).Lock(ctx)
@@ -78,7 +78,7 @@ func TestUnlockWithTheHoldsContextReturnsWhenTheRequestIsCanceled(t *testing.T) 
 
 func TestReleasesReturnWhenTheirContextHasEnded(t *testing.T) {
 	t.Parallel()
-	p, c := connectVia(t, server, nil, patient)
+	p, c := connectVia(t, server, nil, longTimeout)
 	ctx, name := t.Context(), t.Name()
 	semaphore, expirable, latch, limiter := c.Semaphore(name+"s"), c.ExpirableSemaphore(name+"e"), c.Latch(name+"l"), c.RateLimiter(name+"r")
 	require.NoError(t, errors.Join(
@@ -116,7 +116,7 @@ func TestReleasesReturnWhenTheirContextHasEnded(t *testing.T) {
 
 func TestElectionReturnsWhenItsContextEnds(t *testing.T) {
 	t.Parallel()
-	p, c := connectVia(t, server, nil, patient)
+	p, c := connectVia(t, server, nil, longTimeout)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	err := returns(t, "Run", func() error {
@@ -132,7 +132,7 @@ func TestElectionReturnsWhenItsContextEnds(t *testing.T) {
 // No release waits for the reply to another one.
 func TestShutdownReleasesConcurrently(t *testing.T) {
 	t.Parallel()
-	p, c := connectVia(t, server, nil, patient)
+	p, c := connectVia(t, server, nil, longTimeout)
 	var contexts []context.Context
 	for range 5 {
 		h, err := c.RWLock(t.Name()).Read().Lock(t.Context())

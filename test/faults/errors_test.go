@@ -247,11 +247,11 @@ func TestErrorsAreDistinguishable(t *testing.T) {
 	})
 }
 
-// back is how long a server stays unresponsive.
-const back = 5 * time.Second
+// outage is how long a server stays unresponsive.
+const outage = 5 * time.Second
 
-// silences runs test once for each way in which a server can be unresponsive.
-func silences(t *testing.T, test func(t *testing.T, silent func(bool), c *holdfast.Client, h *holdfast.Hold)) {
+// forEachOutage runs test once for each way in which a server can be unresponsive.
+func forEachOutage(t *testing.T, test func(t *testing.T, silent func(bool), c *holdfast.Client, h *holdfast.Hold)) {
 	for what, kind := range map[string]func(t *testing.T, srv *redistest.Server, p *faultproxy.Proxy, on bool){
 		"black hole": func(_ *testing.T, _ *redistest.Server, p *faultproxy.Proxy, on bool) { p.Blackhole(on) },
 		"stopped": func(_ *testing.T, srv *redistest.Server, _ *faultproxy.Proxy, on bool) {
@@ -265,7 +265,7 @@ func silences(t *testing.T, test func(t *testing.T, silent func(bool), c *holdfa
 			if on { // it ends on its own; CLIENT UNPAUSE would block too
 				rdb := redis.NewClient(srv.Options())
 				defer rdb.Close()
-				require.NoError(t, rdb.Do(t.Context(), "client", "pause", back.Milliseconds(), "all").Err())
+				require.NoError(t, rdb.Do(t.Context(), "client", "pause", outage.Milliseconds(), "all").Err())
 			}
 		},
 		"gone": func(_ *testing.T, srv *redistest.Server, _ *faultproxy.Proxy, on bool) {
@@ -290,8 +290,8 @@ func silences(t *testing.T, test func(t *testing.T, silent func(bool), c *holdfa
 // Calls respect their timeouts however a server is unresponsive, and a call without a timeout succeeds once it
 // recovers.
 func TestTimeoutsHoldWithoutAServer(t *testing.T) {
-	const slack = 2500 * time.Millisecond // less than back, even with any call's timeout added
-	silences(t, func(t *testing.T, silent func(bool), c *holdfast.Client, h *holdfast.Hold) {
+	const slack = 2500 * time.Millisecond // less than outage, even with any call's timeout added
+	forEachOutage(t, func(t *testing.T, silent func(bool), c *holdfast.Client, h *holdfast.Hold) {
 		start := time.Now() // first, because some outages end on their own
 		silent(true)
 		background := async(func() (*holdfast.Hold, error) { return c.Lock("a").Lock(context.Background()) })
@@ -332,7 +332,7 @@ func TestTimeoutsHoldWithoutAServer(t *testing.T) {
 			}
 			require.NotErrorIs(t, r.err, holdfast.ErrNotAcquired, what)
 		}
-		<-time.After(time.Until(start.Add(back - 1500*time.Millisecond)))
+		<-time.After(time.Until(start.Add(outage - 1500*time.Millisecond)))
 		select {
 		case r := <-background:
 			t.Fatal("a call without a limit ended: ", r.err)

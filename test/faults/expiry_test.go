@@ -18,9 +18,9 @@ func TestFairWaitersFollowExpiredHoldersInOrder(t *testing.T) {
 	rdb := server.Client(t)
 	_, err := connect(t).FairLock(t.Name()).Lock(t.Context(), holdfast.Lease(2*lease)) // until all wait
 	require.NoError(t, err)
-	var calls []<-chan verdict
+	var calls []<-chan outcome
 	for i := range 3 {
-		l := connect(t, holdfast.WithPollFallback(deaf)).FairLock(t.Name())
+		l := connect(t, holdfast.WithPollFallback(noPolling)).FairLock(t.Name())
 		calls = append(calls, begin(func() (*rlock.Hold, error) {
 			return l.TryLock(t.Context(), holdfast.Wait(never), holdfast.Lease(lease))
 		}))
@@ -38,7 +38,7 @@ func TestFairWaitersFollowExpiredHoldersInOrder(t *testing.T) {
 		}
 		require.Equal(t, map[string]string{v.hold.Owner(): "1"}, rdb.HGetAll(t.Context(), t.Name()).Val())
 	}
-	eventually(t, "nothing is left", func() bool { return len(leftKeys(t, rdb, t.Name())) == 0 })
+	eventually(t, "nothing is left", func() bool { return len(remainingKeys(t, rdb, t.Name())) == 0 })
 }
 
 // A writer never unlocks. When its lease expires, all readers of two clients acquire the lock together.
@@ -49,9 +49,9 @@ func TestAllReadersFollowAnExpiredWriter(t *testing.T) {
 	start := time.Now()
 	_, err := connect(t).RWLock(t.Name()).Write().Lock(t.Context(), holdfast.Lease(lease))
 	require.NoError(t, err)
-	var calls []<-chan verdict
+	var calls []<-chan outcome
 	for range 2 {
-		l := connect(t, holdfast.WithPollFallback(deaf)).RWLock(t.Name()).Read()
+		l := connect(t, holdfast.WithPollFallback(noPolling)).RWLock(t.Name()).Read()
 		for range 3 {
 			calls = append(calls, begin(func() (*rlock.Hold, error) { return l.Lock(t.Context()) }))
 		}
@@ -65,5 +65,5 @@ func TestAllReadersFollowAnExpiredWriter(t *testing.T) {
 		require.NoError(t, h.Context().Err())
 		require.NoError(t, h.Unlock(t.Context()))
 	}
-	eventually(t, "nothing is left", func() bool { return len(leftKeys(t, rdb, t.Name())) == 0 })
+	eventually(t, "nothing is left", func() bool { return len(remainingKeys(t, rdb, t.Name())) == 0 })
 }

@@ -132,7 +132,7 @@ func TestFencingTokensOfRetiredNames(t *testing.T) {
 	there, err = l.DeleteToken(t.Context())
 	require.NoError(t, err)
 	require.True(t, there)
-	require.Empty(t, leftKeys(t, rdb, t.Name()))
+	require.Empty(t, remainingKeys(t, rdb, t.Name()))
 }
 
 // Four clients run under load, with dying holders, forced unlocks and deleted keys. A call that starts after a

@@ -14,13 +14,13 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// behind is a member whose Unlock waits until over is closed, which the release of another member does.
-type behind struct {
+// delayedMember is a member whose Unlock waits until over is closed, which the release of another member does.
+type delayedMember struct {
 	rlock.Locker
 	over <-chan struct{}
 }
 
-func (b *behind) Unlock(ctx context.Context) error {
+func (b *delayedMember) Unlock(ctx context.Context) error {
 	<-b.over
 	if err := ctx.Err(); err != nil {
 		return fmt.Errorf("cut short: %w", err)
@@ -93,7 +93,7 @@ func TestOneOfTwoConcurrentMultiUnlocksWins(t *testing.T) {
 	require.NoError(t, await(t, byLock, prompt, "nothing to wait for").err)
 	require.NoError(t, outer.Context().Err())
 	require.NoError(t, outer.Unlock(t.Context()))
-	require.Empty(t, leftKeys(t, server.Client(t), t.Name()))
+	require.Empty(t, remainingKeys(t, server.Client(t), t.Name()))
 
 	// Repeat, so that both orders occur.
 	for range 100 {
@@ -110,7 +110,7 @@ func TestOneOfTwoConcurrentMultiUnlocksWins(t *testing.T) {
 		} else {
 			require.ErrorIs(t, outer.Unlock(t.Context()), holdfast.ErrNotHeld)
 		}
-		require.Empty(t, leftKeys(t, server.Client(t), t.Name()))
+		require.Empty(t, remainingKeys(t, server.Client(t), t.Name()))
 	}
 }
 
@@ -162,7 +162,7 @@ func TestMultiUnlockReleasesTheRemainingMembers(t *testing.T) {
 		require.ErrorIs(t, l.Unlock(outer.Context()), holdfast.ErrNotHeld)
 		require.NoError(t, outer.Context().Err())
 		require.NoError(t, l.Unlock(outer.Context()))
-		require.Empty(t, leftKeys(t, server.Client(t), t.Name()))
+		require.Empty(t, remainingKeys(t, server.Client(t), t.Name()))
 	})
 }
 
@@ -175,7 +175,7 @@ func TestMultiUnlockAfterALoss(t *testing.T) {
 		require.NoError(t, server.Client(t).Del(t.Context(), ls[1].Name()).Err())
 		requireLost(t, h.Unlock(t.Context()))
 		requireLost(t, l.Unlock(h.Context()))
-		require.Empty(t, leftKeys(t, server.Client(t), t.Name()))
+		require.Empty(t, remainingKeys(t, server.Client(t), t.Name()))
 	})
 }
 
@@ -204,7 +204,7 @@ func TestMultiUnlockReleasesNestedAndResumedHolds(t *testing.T) {
 		require.NoError(t, one.Context().Err())
 		require.ErrorIs(t, h.Unlock(t.Context()), holdfast.ErrNotHeld)
 		require.NoError(t, one.Unlock(t.Context()))
-		require.Empty(t, leftKeys(t, rdb, t.Name()))
+		require.Empty(t, remainingKeys(t, rdb, t.Name()))
 	})
 	t.Run("resumed", func(t *testing.T) {
 		ls := members(t, c, multiWays["plain"], 4)
@@ -216,23 +216,23 @@ func TestMultiUnlockReleasesNestedAndResumedHolds(t *testing.T) {
 		_, err = c.Resume(ctx, handle)
 		require.NoError(t, err)
 		require.NoError(t, c.MultiLock(ls...).Unlock(ctx))
-		require.Empty(t, leftKeys(t, rdb, t.Name()))
+		require.Empty(t, remainingKeys(t, rdb, t.Name()))
 	})
 	t.Run("each on its own", func(t *testing.T) {
 		ls := members(t, c, multiWays["plain"], 4)
-		last := &behind{Locker: ls[3]}
+		last := &delayedMember{Locker: ls[3]}
 		h, err := ls[0].Lock(t.Context())
 		require.NoError(t, err)
 		_, err = last.Lock(h.Context())
 		require.NoError(t, err)
 		last.over = h.Context().Done()
 		require.NoError(t, c.MultiLock(ls[0], last).Unlock(h.Context()))
-		require.Empty(t, leftKeys(t, rdb, t.Name()))
+		require.Empty(t, remainingKeys(t, rdb, t.Name()))
 	})
 	t.Run("each on its own, of a quorum", func(t *testing.T) {
 		f := newThree(t, holdfast.WithLease(time.Minute))
 		f.servers[0].Kill() // so that both others are needed
-		last := &behind{Locker: f.locks[2]}
+		last := &delayedMember{Locker: f.locks[2]}
 		h, err := f.locks[1].Lock(t.Context())
 		require.NoError(t, err)
 		_, err = last.Lock(h.Context())

@@ -45,14 +45,14 @@ func TestErrorSuppressedByAHookIsStillAnError(t *testing.T) {
 	require.Error(t, c.Semaphore(t.Name()).TryAcquire(t.Context(), 1))
 }
 
-// forgotten is a connection that a firewall can drop silently, after which writes go nowhere.
-type forgotten struct {
+// droppedConn is a connection that a firewall can drop silently, after which writes go nowhere.
+type droppedConn struct {
 	net.Conn
 	made  int64
 	since *atomic.Int64
 }
 
-func (f forgotten) Write(b []byte) (int, error) {
+func (f droppedConn) Write(b []byte) (int, error) {
 	if f.since.Load() > f.made {
 		return len(b), nil
 	}
@@ -68,7 +68,7 @@ func TestDeadIdleConnectionsAreSkipped(t *testing.T) {
 		o.ReadTimeout, o.PoolSize = read, 2*idle
 		o.Dialer = func(ctx context.Context, network, addr string) (net.Conn, error) {
 			conn, err := new(net.Dialer).DialContext(ctx, network, addr)
-			return forgotten{conn, epoch.Load(), &epoch}, err
+			return droppedConn{conn, epoch.Load(), &epoch}, err
 		}
 	})
 	c := newClient(t, rdb)

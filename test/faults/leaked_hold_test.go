@@ -54,19 +54,19 @@ func (l *logged) about(parts ...string) int {
 	return n
 }
 
-// gentle is a lease long enough to survive garbage collections and short stalls of the machine.
-const gentle = 3 * time.Second
+// safeLease is a lease long enough to survive garbage collections and short stalls of the machine.
+const safeLease = 3 * time.Second
 
 // logging returns a client on the shared server, and its log.
 func logging(t testing.TB) (*logged, *holdfast.Client) {
 	l := &logged{}
-	return l, connect(t, holdfast.WithLease(gentle), holdfast.WithLogger(l.logger()))
+	return l, connect(t, holdfast.WithLease(safeLease), holdfast.WithLogger(l.logger()))
 }
 
 // collected runs the garbage collector until cond is true, which may take up to a lease.
 func collected(t testing.TB, what string, cond func() bool) {
 	t.Helper()
-	redistest.Eventually(t, gentle+prompt, func() bool {
+	redistest.Eventually(t, safeLease+prompt, func() bool {
 		runtime.GC()
 		return cond()
 	}, "%s", what)
@@ -108,7 +108,7 @@ func TestLeakedReaderIsLoggedWhileAnotherExtends(t *testing.T) {
 	h, err := l.Lock(t.Context())
 	require.NoError(t, err)
 	collected(t, "it is logged", func() bool {
-		require.NoError(t, h.Extend(t.Context(), gentle))
+		require.NoError(t, h.Extend(t.Context(), safeLease))
 		return log.about("dropped without Unlock", t.Name()) > 0
 	})
 	require.NoError(t, h.Unlock(t.Context()))
@@ -146,14 +146,14 @@ func TestHoldOfAnOwnerIsNotDropped(t *testing.T) {
 	require.Zero(t, log.about("dropped", t.Name()))
 }
 
-// askedContext calls a function whenever Err is called.
-type askedContext struct {
+// errHookContext calls a function whenever Err is called.
+type errHookContext struct {
 	context.Context //nolint:containedctx // it is a context
-	asked           func()
+	onErr           func()
 }
 
-func (c askedContext) Err() error {
-	c.asked()
+func (c errHookContext) Err() error {
+	c.onErr()
 	return c.Context.Err()
 }
 
@@ -163,7 +163,7 @@ func TestHoldIsNotDroppedInItsUnlock(t *testing.T) {
 	h, err := c.Lock(t.Name()).Lock(t.Context())
 	require.NoError(t, err)
 	collectDropped(t, log, c) // by now the leak check has started
-	require.NoError(t, h.Unlock(askedContext{t.Context(), func() { collectDropped(t, log, c) }}))
+	require.NoError(t, h.Unlock(errHookContext{t.Context(), func() { collectDropped(t, log, c) }}))
 	require.Zero(t, log.about("dropped", t.Name()))
 }
 
@@ -172,7 +172,7 @@ func TestLeakedQuorumIsLogged(t *testing.T) {
 	log := &logged{}
 	var members []rlock.Locker
 	for range 3 {
-		c, err := holdfast.Open(redistest.Start(t).URL(), holdfast.WithLease(gentle), holdfast.WithLogger(log.logger()))
+		c, err := holdfast.Open(redistest.Start(t).URL(), holdfast.WithLease(safeLease), holdfast.WithLogger(log.logger()))
 		require.NoError(t, err)
 		t.Cleanup(func() { require.NoError(t, c.Close()) })
 		members = append(members, c.Lock(t.Name()))
@@ -185,7 +185,7 @@ func TestLeakedQuorumIsLogged(t *testing.T) {
 // The JSON handler doesn't call a value's String method.
 func TestJSONLogHasTheCallSite(t *testing.T) {
 	log := &logged{}
-	c := connect(t, holdfast.WithLease(gentle), holdfast.WithLogger(slog.New(slog.NewJSONHandler(log, nil))))
+	c := connect(t, holdfast.WithLease(safeLease), holdfast.WithLogger(slog.New(slog.NewJSONHandler(log, nil))))
 	acquireAndDrop(t, t.Context(), c.Lock(t.Name()), 1)
 	collected(t, "it is logged", func() bool { return log.about("dropped without Unlock") > 0 })
 	require.Equal(t, 1, log.about(`"taken":"faults/leaked_hold_test.go:`))

@@ -117,7 +117,7 @@ func TestShutdown(t *testing.T) {
 	r := await(t, theirs, prompt, "others are let in")
 	require.NoError(t, r.err)
 	require.NoError(t, r.hold.Unlock(t.Context()))
-	require.Equal(t, []string{taken.Name()}, leftKeys(t, rdb, t.Name()))
+	require.Equal(t, []string{taken.Name()}, remainingKeys(t, rdb, t.Name()))
 	for _, h := range holds {
 		require.ErrorIs(t, context.Cause(h.Context()), holdfast.ErrReleased)
 	}
@@ -153,9 +153,9 @@ func TestShutdownUnderLoad(t *testing.T) {
 				}
 			})
 		}
-		eventually(t, "work is under way", func() bool { return len(leftKeys(t, rdb, strconv.Itoa(round)+"-")) > 5 })
+		eventually(t, "work is under way", func() bool { return len(remainingKeys(t, rdb, strconv.Itoa(round)+"-")) > 5 })
 		require.NoError(t, c.Shutdown(t.Context()))
-		left := leftKeys(t, rdb, strconv.Itoa(round)+"-")
+		left := remainingKeys(t, rdb, strconv.Itoa(round)+"-")
 		wg.Wait()
 		require.Empty(t, left, "round %d", round)
 	}

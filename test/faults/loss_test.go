@@ -110,7 +110,7 @@ func TestPartitionedHolderIsNotifiedBeforeTheKeyExpires(t *testing.T) {
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for i := range trials {
-		p, c := connectVia(t, server, nil, holdfast.WithLease(watched))
+		p, c := connectVia(t, server, nil, holdfast.WithLease(shortLease))
 		wg.Go(func() {
 			h, err := c.Lock(t.Name() + strconv.Itoa(i)).Lock(t.Context())
 			if err != nil {
@@ -119,7 +119,7 @@ func TestPartitionedHolderIsNotifiedBeforeTheKeyExpires(t *testing.T) {
 			}
 			ended := make(chan time.Time, 1)
 			context.AfterFunc(h.Context(), func() { ended <- time.Now() })
-			<-time.After(watched/2 + rand.N(watched)) // some renewals later
+			<-time.After(shortLease/2 + rand.N(shortLease)) // some renewals later
 			p.Refuse(true)
 			p.Cut()
 			free := whenFree(t, rdb, h)

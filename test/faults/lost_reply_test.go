@@ -28,8 +28,8 @@ var locks = map[string]struct {
 	"write":  {"acquire.lua", func(c *holdfast.Client, name string) rlock.Locker { return c.RWLock(name).Write() }},
 }
 
-// firstAlone lets the first call of a script run but drops its reply, and blocks all retries.
-func firstAlone(t *testing.T, p *faultproxy.Proxy, script string) (end func()) {
+// runOnlyFirstAttempt lets the first call of a script run but drops its reply, and blocks all retries.
+func runOnlyFirstAttempt(t *testing.T, p *faultproxy.Proxy, script string) (end func()) {
 	first := p.Add(faultproxy.Rule{Match: sending(t, script), Times: 1, Do: faultproxy.DropReply})
 	others := p.Add(faultproxy.Rule{Match: sending(t, script), Do: faultproxy.DropRequest})
 	return func() {
@@ -45,7 +45,7 @@ func TestUnconfirmedFirstAttemptIsReleased(t *testing.T) {
 	for kind, l := range locks {
 		t.Run(kind, func(t *testing.T) {
 			p, c := connectVia(t, server, readTimeout(100*time.Millisecond), holdfast.WithLease(never), holdfast.WithCommandTimeout(600*time.Millisecond))
-			end := firstAlone(t, p, l.take)
+			end := runOnlyFirstAttempt(t, p, l.take)
 			_, err := l.make(c, t.Name()).TryLock(t.Context())
 			require.ErrorIs(t, err, holdfast.ErrUnavailable)
 			end()
@@ -67,7 +67,7 @@ func TestUnconfirmedResumeKeepsTheHandleValid(t *testing.T) {
 			require.NoError(t, err)
 			ctx, cancel := context.WithTimeout(t.Context(), 400*time.Millisecond)
 			defer cancel()
-			end := firstAlone(t, p, "transfer.lua")
+			end := runOnlyFirstAttempt(t, p, "transfer.lua")
 			_, err = c.Resume(ctx, handle)
 			require.ErrorIs(t, err, context.DeadlineExceeded)
 			end()

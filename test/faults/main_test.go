@@ -122,8 +122,8 @@ func loadScripts(t testing.TB, rdb *redis.Client) {
 // anyScript matches every script.
 var anyScript = faultproxy.Cmd("evalsha", "eval")
 
-// leftKeys returns the keys whose names contain part, except for request markers, which expire on their own.
-func leftKeys(t testing.TB, rdb *redis.Client, part string) []string {
+// remainingKeys returns the keys whose names contain part, except for request markers, which expire on their own.
+func remainingKeys(t testing.TB, rdb *redis.Client, part string) []string {
 	t.Helper()
 	var left []string
 	it := rdb.Scan(t.Context(), 0, "*", 1000).Iterator()
@@ -139,7 +139,7 @@ func leftKeys(t testing.TB, rdb *redis.Client, part string) []string {
 // requireNoKeys waits until only markers are left, and requires that they expire.
 func requireNoKeys(t testing.TB, rdb *redis.Client, part string) {
 	t.Helper()
-	eventually(t, "all keys are deleted", func() bool { return len(leftKeys(t, rdb, part)) == 0 })
+	eventually(t, "all keys are deleted", func() bool { return len(remainingKeys(t, rdb, part)) == 0 })
 	it := rdb.Scan(t.Context(), 0, "*:holdfast:req:*", 1000).Iterator()
 	for it.Next(t.Context()) {
 		require.NotEqual(t, time.Duration(-1), rdb.PTTL(t.Context(), it.Val()).Val(), "a marker has no expiry: %s", it.Val())

@@ -59,7 +59,7 @@ func TestReleasesWhileMemoryIsFull(t *testing.T) {
 	for _, h := range holds {
 		require.NoError(t, h.Unlock(ctx), h.Name())
 	}
-	require.Equal(t, []string{"redisson_lock_token:{held fenced}"}, leftKeys(t, rdb, "held"))
+	require.Equal(t, []string{"redisson_lock_token:{held fenced}"}, remainingKeys(t, rdb, "held"))
 	for _, h := range staying {
 		require.NoError(t, h.Unlock(ctx), h.Name())
 		require.Positive(t, rdb.PTTL(ctx, h.Name()).Val(), h.Name())

@@ -13,8 +13,8 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// alone hides a lock's type, as a user's wrapper does, so a multi lock can only call its methods.
-type alone struct{ rlock.Locker }
+// opaque hides a lock's type, as a user's wrapper does, so a multi lock can only call its methods.
+type opaque struct{ rlock.Locker }
 
 func TestContractMultiLock(t *testing.T) {
 	plain := func(c *holdfast.Client, name string) rlock.Locker { return c.Lock(name) }
@@ -23,10 +23,10 @@ func TestContractMultiLock(t *testing.T) {
 			return []rlock.Locker{plain(c, name), plain(c, name+":2"), plain(c, name+":3")}
 		},
 		"Wrapped": func(c *holdfast.Client, name string) []rlock.Locker {
-			return []rlock.Locker{alone{plain(c, name)}, alone{plain(c, name+":2")}}
+			return []rlock.Locker{opaque{plain(c, name)}, opaque{plain(c, name+":2")}}
 		},
 		"Mixed": func(c *holdfast.Client, name string) []rlock.Locker {
-			return []rlock.Locker{plain(c, name+":0"), alone{plain(c, name)}, plain(c, name+":2"), c.MultiLock(plain(c, name+":3"), plain(c, name+":4"))}
+			return []rlock.Locker{plain(c, name+":0"), opaque{plain(c, name)}, plain(c, name+":2"), c.MultiLock(plain(c, name+":3"), plain(c, name+":4"))}
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

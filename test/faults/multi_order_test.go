@@ -40,7 +40,7 @@ func randomMembers(c *holdfast.Client, name string) (ms []multiMember) {
 		case i >= multiNames-2:
 			m.Locker = c.RWLock(n).Write()
 		case rand.IntN(3) == 0:
-			m.Locker = alone{m.Locker}
+			m.Locker = opaque{m.Locker}
 		}
 		ms = append(ms, m)
 	}

@@ -22,7 +22,7 @@ import (
 // multiWays lists the kinds of members: a client's locks, and opaque wrappers around them.
 var multiWays = map[string]func(l rlock.Locker) rlock.Locker{
 	"plain":   func(l rlock.Locker) rlock.Locker { return l },
-	"wrapped": func(l rlock.Locker) rlock.Locker { return alone{l} },
+	"wrapped": func(l rlock.Locker) rlock.Locker { return opaque{l} },
 }
 
 // members returns locks of c with names unique to the test.
@@ -54,7 +54,7 @@ func TestMultiCancelDuringTheGrantLeavesNothing(t *testing.T) {
 				defer cancel()
 				call := async(func() (*holdfast.Hold, error) { return l.Lock(ctx) })
 				<-held.Done()
-				require.NotEmpty(t, leftKeys(t, rdb, t.Name()), "the script ran")
+				require.NotEmpty(t, remainingKeys(t, rdb, t.Name()), "the script ran")
 				if end == "cancel" {
 					cancel()
 				}
@@ -167,8 +167,8 @@ func TestMultiInterruptedHalfWay(t *testing.T) {
 			_, err = l.TryLock(t.Context(), holdfast.Wait(2*time.Second))
 			require.ErrorIs(t, err, holdfast.ErrNotAcquired)
 			require.ErrorContains(t, err, blocker.Name())
-			require.Empty(t, leftKeys(t, rdbs[0], t.Name()), "nothing is held when the call returns")
-			require.Equal(t, []string{blocker.Name()}, leftKeys(t, rdbs[1], t.Name()))
+			require.Empty(t, remainingKeys(t, rdbs[0], t.Name()), "nothing is held when the call returns")
+			require.Equal(t, []string{blocker.Name()}, remainingKeys(t, rdbs[1], t.Name()))
 			require.NoError(t, blocker.Unlock(t.Context()))
 			requireFree(t)
 		})
@@ -180,7 +180,7 @@ func TestMultiInterruptedHalfWay(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
 			call := async(func() (*holdfast.Hold, error) { return l.Lock(ctx) })
 			awaitWaiter(t, rdbs[1], blocker.Name())
-			require.Empty(t, leftKeys(t, rdbs[0], t.Name()), "a waiter holds no members")
+			require.Empty(t, remainingKeys(t, rdbs[0], t.Name()), "a waiter holds no members")
 			cancel()
 			require.ErrorIs(t, await(t, call, prompt, "the canceled call returns").err, context.Canceled)
 			require.NoError(t, blocker.Unlock(t.Context()))
@@ -212,7 +212,7 @@ func TestMultiNeverWithoutOneMember(t *testing.T) {
 							return err
 						})
 						require.ErrorIs(t, err, holdfast.ErrNotAcquired)
-						require.Equal(t, []string{ls[1].Name()}, leftKeys(t, rdb, t.Name()))
+						require.Equal(t, []string{ls[1].Name()}, remainingKeys(t, rdb, t.Name()))
 					}
 				}
 			}
@@ -237,7 +237,7 @@ func TestMultiFailsIfALeaseExpiresDuringAcquisition(t *testing.T) {
 		t.Run(what, func(t *testing.T) {
 			_, err := l.TryLock(t.Context(), append(opts, holdfast.Lease(short))...)
 			require.ErrorIs(t, err, holdfast.ErrLost)
-			require.Empty(t, leftKeys(t, rdb, "TestMultiFailsIfALeaseExpiresDuringAcquisition"), "all were released")
+			require.Empty(t, remainingKeys(t, rdb, "TestMultiFailsIfALeaseExpiresDuringAcquisition"), "all were released")
 		})
 	}
 	t.Run("long enough", func(t *testing.T) {
@@ -336,7 +336,7 @@ func TestMultiReleaseWithTheHoldsContext(t *testing.T) {
 		_, l, h := setup(t)
 		require.NoError(t, l.Unlock(h.Context()))
 		require.ErrorIs(t, context.Cause(h.Context()), holdfast.ErrReleased)
-		require.Empty(t, leftKeys(t, rdb, t.Name()))
+		require.Empty(t, remainingKeys(t, rdb, t.Name()))
 	})
 	t.Run("force unlock", func(t *testing.T) {
 		_, l, h := setup(t)
@@ -344,7 +344,7 @@ func TestMultiReleaseWithTheHoldsContext(t *testing.T) {
 		require.NoError(t, err)
 		require.True(t, opened)
 		require.ErrorIs(t, context.Cause(h.Context()), holdfast.ErrLost)
-		require.Empty(t, leftKeys(t, rdb, t.Name()))
+		require.Empty(t, remainingKeys(t, rdb, t.Name()))
 	})
 	t.Run("its caller's deadline", func(t *testing.T) {
 		p, l, h := setup(t)
@@ -396,11 +396,11 @@ func TestMultiMemberIsLost(t *testing.T) {
 			require.ErrorIs(t, context.Cause(h.Context()), holdfast.ErrLost)
 			require.ErrorContains(t, context.Cause(h.Context()), ls[1].Name())
 			require.True(t, h.ExpiresAt().IsZero())
-			require.Len(t, leftKeys(t, rdb, t.Name()), 2, "the others are kept until the unlock")
+			require.Len(t, remainingKeys(t, rdb, t.Name()), 2, "the others are kept until the unlock")
 			err = h.Unlock(t.Context())
 			require.ErrorIs(t, err, holdfast.ErrNotHeld)
 			require.ErrorIs(t, err, holdfast.ErrLost)
-			require.Empty(t, leftKeys(t, rdb, t.Name()))
+			require.Empty(t, remainingKeys(t, rdb, t.Name()))
 			require.ErrorIs(t, h.Unlock(t.Context()), holdfast.ErrLost)
 		})
 	}
@@ -416,7 +416,7 @@ func TestReleasingAMemberEndsTheMultiHold(t *testing.T) {
 	require.Error(t, h.Context().Err())
 	require.ErrorIs(t, context.Cause(h.Context()), holdfast.ErrReleased)
 	require.ErrorIs(t, h.Unlock(t.Context()), holdfast.ErrNotHeld)
-	require.Empty(t, leftKeys(t, server.Client(t), t.Name()))
+	require.Empty(t, remainingKeys(t, server.Client(t), t.Name()))
 }
 
 // Invalid multi locks return a descriptive error at the first call.
@@ -433,7 +433,7 @@ func TestMultiInvalid(t *testing.T) {
 		l := c.MultiLock(ls...)
 		_, err := l.TryLock(t.Context())
 		require.ErrorIs(t, err, holdfast.ErrInvalid, what)
-		require.Empty(t, leftKeys(t, server.Client(t), n), what)
+		require.Empty(t, remainingKeys(t, server.Client(t), n), what)
 		_ = l.Name() // must not panic
 	}
 	_, err := c.MultiLock(c.Lock(n)).Lock(nil) //nolint:staticcheck // a caller's mistake
@@ -442,7 +442,7 @@ func TestMultiInvalid(t *testing.T) {
 	for what, ls := range map[string][]rlock.Locker{
 		"one name twice":          {c.Lock(n), c.Lock(n + "2"), c.Lock(n)},
 		"one name on two servers": {c.Lock(n), elsewhere.Lock(n)},
-		"twice, in two ways":      {c.Lock(n), alone{c.Lock(n)}, c.Lock(n + "2")},
+		"twice, in two ways":      {c.Lock(n), opaque{c.Lock(n)}, c.Lock(n + "2")},
 	} {
 		l := c.MultiLock(ls...)
 		h, err := l.TryLock(t.Context())
@@ -451,7 +451,7 @@ func TestMultiInvalid(t *testing.T) {
 		_, err = c.MultiLock(ls[0]).TryLock(t.Context())
 		require.ErrorIs(t, err, holdfast.ErrNotAcquired)
 		require.NoError(t, h.Unlock(t.Context()), what)
-		require.Empty(t, leftKeys(t, server.Client(t), n), what)
+		require.Empty(t, remainingKeys(t, server.Client(t), n), what)
 	}
 
 	// A handle is resumed by one client.
@@ -469,7 +469,7 @@ func TestMultiInvalid(t *testing.T) {
 	_, err = c.MultiLock(c.Lock(n), c.Lock(n+"2", rlock.NonReentrant())).Lock(ctx)
 	require.ErrorIs(t, err, holdfast.ErrReentry)
 	require.NoError(t, c.Lock(n+"2").Unlock(ctx))
-	require.Empty(t, leftKeys(t, server.Client(t), n))
+	require.Empty(t, remainingKeys(t, server.Client(t), n))
 }
 
 // noHold is a Locker that returns neither a hold nor an error.

@@ -22,26 +22,26 @@ import (
 	"github.com/holdfast-go/holdfast/rlimiter"
 )
 
-// witness records the events that an observer receives.
-type witness struct {
+// eventRecorder records the events that an observer receives.
+type eventRecorder struct {
 	mu     sync.Mutex
 	events []holdfast.Event
 }
 
-func (d *witness) note(e holdfast.Event) {
+func (d *eventRecorder) note(e holdfast.Event) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.events = append(d.events, e)
 }
 
-func (d *witness) all() []holdfast.Event {
+func (d *eventRecorder) all() []holdfast.Event {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return slices.Clone(d.events)
 }
 
 // kinds returns the type names of the events, except for Renewed and Wanted.
-func (d *witness) kinds() string {
+func (d *eventRecorder) kinds() string {
 	var words []string
 	for _, e := range d.all() {
 		if word := reflect.TypeOf(e).Name(); word != "Renewed" && word != "Wanted" {
@@ -52,7 +52,7 @@ func (d *witness) kinds() string {
 }
 
 // of returns the events of one type.
-func of[E holdfast.Event](d *witness) (found []E) {
+func of[E holdfast.Event](d *eventRecorder) (found []E) {
 	for _, e := range d.all() {
 		if e, ok := e.(E); ok {
 			found = append(found, e)
@@ -61,15 +61,15 @@ func of[E holdfast.Event](d *witness) (found []E) {
 	return found
 }
 
-// who returns an event's subject without its context.
-func who(e holdfast.Event) holdfast.Subject {
+// subjectOf returns an event's subject without its context.
+func subjectOf(e holdfast.Event) holdfast.Subject {
 	about := e.About()
 	about.Context = nil
 	return about
 }
 
 func TestObserverSeesHolds(t *testing.T) {
-	var d witness
+	var d eventRecorder
 	c := connect(t, holdfast.WithObserver(d.note))
 	l, other := c.Lock(t.Name()), connect(t).Lock(t.Name())
 	ctx := holdfast.WithOwner(t.Context())
@@ -85,7 +85,7 @@ func TestObserverSeesHolds(t *testing.T) {
 	require.Equal(t, "Acquired Acquired Released Released", d.kinds())
 	for _, e := range d.all() {
 		if _, ok := e.(holdfast.Wanted); !ok {
-			require.Equal(t, about, who(e))
+			require.Equal(t, about, subjectOf(e))
 		}
 	}
 	for _, e := range of[holdfast.Released](&d) {
@@ -105,7 +105,7 @@ func TestObserverSeesHolds(t *testing.T) {
 	require.Len(t, refused, 1)
 	require.ErrorIs(t, refused[0].Err, holdfast.ErrNotAcquired)
 	require.GreaterOrEqual(t, refused[0].Waited, wait)
-	require.Equal(t, holdfast.Subject{Name: t.Name(), Kind: "lock", Permits: 1}, who(refused[0]))
+	require.Equal(t, holdfast.Subject{Name: t.Name(), Kind: "lock", Permits: 1}, subjectOf(refused[0]))
 	require.NoError(t, theirs.Unlock(t.Context()))
 
 	// Detached and resumed: released here, acquired there.
@@ -137,8 +137,8 @@ func TestObserverSeesLosses(t *testing.T) {
 		},
 	} {
 		t.Run(what, func(t *testing.T) {
-			var d witness
-			c := connect(t, holdfast.WithObserver(d.note), holdfast.WithLease(watched))
+			var d eventRecorder
+			c := connect(t, holdfast.WithObserver(d.note), holdfast.WithLease(shortLease))
 			l := c.Lock(t.Name())
 			h, err := l.Lock(t.Context())
 			require.NoError(t, err)
@@ -148,7 +148,7 @@ func TestObserverSeesLosses(t *testing.T) {
 			e := of[holdfast.HoldLost](&d)[0]
 			require.ErrorIs(t, e.Cause, holdfast.ErrLost)
 			require.Positive(t, e.Held)
-			require.Equal(t, holdfast.Subject{Name: t.Name(), Kind: "lock", Owner: h.Owner(), Permits: 1}, who(e))
+			require.Equal(t, holdfast.Subject{Name: t.Name(), Kind: "lock", Owner: h.Owner(), Permits: 1}, subjectOf(e))
 		})
 	}
 }
@@ -156,7 +156,7 @@ func TestObserverSeesLosses(t *testing.T) {
 func TestObserverSeesRenewals(t *testing.T) {
 	t.Parallel() // it waits for renewals
 	const lease = 3 * time.Second
-	var d witness
+	var d eventRecorder
 	p, c := connectVia(t, server, func(o *redis.Options) {
 		o.DialerRetries, o.MaxRetries = 1, -1 // or go-redis would retry until the lease expires
 	}, holdfast.WithObserver(d.note), holdfast.WithLease(lease))
@@ -164,14 +164,14 @@ func TestObserverSeesRenewals(t *testing.T) {
 	require.NoError(t, err)
 	eventually(t, "Renewed is emitted", func() bool { return len(of[holdfast.Renewed](&d)) > 0 })
 	e := of[holdfast.Renewed](&d)[0]
-	require.Equal(t, holdfast.Subject{Name: t.Name(), Kind: "lock", Owner: h.Owner(), Permits: 1}, who(e))
+	require.Equal(t, holdfast.Subject{Name: t.Name(), Kind: "lock", Owner: h.Owner(), Permits: 1}, subjectOf(e))
 
 	p.Refuse(true)
 	p.Cut()
 	eventually(t, "RenewalFailed is emitted", func() bool { return len(of[holdfast.RenewalFailed](&d)) > 0 })
 	f := of[holdfast.RenewalFailed](&d)[0]
 	require.ErrorIs(t, f.Err, holdfast.ErrUnavailable)
-	require.Equal(t, who(e), who(f))
+	require.Equal(t, subjectOf(e), subjectOf(f))
 	redistest.Eventually(t, lease+prompt, func() bool { return len(of[holdfast.HoldLost](&d)) > 0 }, "HoldLost is emitted")
 	require.False(t, time.Now().Before(f.Until), "the hold was lost before RenewalFailed.Until")
 	runtime.KeepAlive(h) // keeps the leak check quiet
@@ -180,7 +180,7 @@ func TestObserverSeesRenewals(t *testing.T) {
 
 // Every acquired hold has exactly one ending event, so an observer can count the current holds.
 func TestObserverSeesOneEndPerHold(t *testing.T) {
-	var d witness
+	var d eventRecorder
 	p, c := connectVia(t, server, readTimeout(200*time.Millisecond), holdfast.WithObserver(d.note), holdfast.WithCommandTimeout(time.Second))
 	// One release gets no reply, one hold is left to Close, and one is normal.
 	cut, err := c.Lock(t.Name() + "-cut").Lock(t.Context())
@@ -214,7 +214,7 @@ func TestObserverSeesOneEndPerHold(t *testing.T) {
 
 // A hold that is being detached also has exactly one ending event, whatever happens to the handle.
 func TestObserverSeesOneEndOfADetachedHold(t *testing.T) {
-	var d witness
+	var d eventRecorder
 	p, c := connectVia(t, server, readTimeout(200*time.Millisecond), holdfast.WithObserver(d.note), holdfast.WithCommandTimeout(500*time.Millisecond))
 	h, err := c.Lock(t.Name()).Lock(t.Context())
 	require.NoError(t, err)
@@ -225,7 +225,7 @@ func TestObserverSeesOneEndOfADetachedHold(t *testing.T) {
 	require.NoError(t, c.Close())
 	require.Equal(t, "Acquired Released", d.kinds())
 
-	d = witness{}
+	d = eventRecorder{}
 	p, c = connectVia(t, server, nil, holdfast.WithObserver(d.note))
 	h, err = c.Lock(t.Name() + "-2").Lock(t.Context())
 	require.NoError(t, err)
@@ -250,7 +250,7 @@ func TestObserverSeesOneEndOfADetachedHold(t *testing.T) {
 
 // A loss may be noticed only at the release, whose error is often thrown away.
 func TestLossAtTheReleaseIsLogged(t *testing.T) {
-	var log diary
+	var log logBuffer
 	c := connect(t, holdfast.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
 	h, err := c.Lock(t.Name()).Lock(t.Context())
 	require.NoError(t, err)
@@ -263,8 +263,8 @@ func TestLossAtTheReleaseIsLogged(t *testing.T) {
 // A panic in the observer is harmless on any goroutine: calls return, and renewal and loss detection continue.
 func TestObserverPanicIsHarmless(t *testing.T) {
 	t.Parallel() // it waits for renewals
-	var d witness
-	var log diary
+	var d eventRecorder
+	var log logBuffer
 	c := connect(t, holdfast.WithLease(3*time.Second), holdfast.WithLogger(slog.New(slog.NewTextHandler(&log, nil))),
 		holdfast.WithObserver(func(e holdfast.Event) {
 			d.note(e)
@@ -288,7 +288,7 @@ func TestNilObserverIsInvalid(t *testing.T) {
 
 // An observer can count the waiters of every primitive at any moment, and their events carry their context.
 func TestObserverCanCountWaiters(t *testing.T) {
-	var d witness
+	var d eventRecorder
 	c := connect(t, holdfast.WithObserver(d.note))
 	type key struct{}
 	ctx := context.WithValue(t.Context(), key{}, "a trace")
@@ -351,7 +351,7 @@ func TestObserverCanCountWaiters(t *testing.T) {
 // Permits and multi locks emit the same events as single locks.
 func TestObserverSeesPermitsAndMultiLocks(t *testing.T) {
 	t.Parallel() // it waits for renewals
-	var d witness
+	var d eventRecorder
 	c := connect(t, holdfast.WithObserver(d.note), holdfast.WithLease(3*time.Second))
 	h, err := c.MultiLock(c.Lock(t.Name()+"-1"), c.Lock(t.Name()+"-2")).Lock(t.Context())
 	require.NoError(t, err)
@@ -381,5 +381,5 @@ func TestObserverSeesPermitsAndMultiLocks(t *testing.T) {
 	require.NoError(t, p.Release(t.Context()))
 	require.Equal(t, "Acquired Acquired Released Released Acquired Refused Released Acquired Refused Released", d.kinds())
 	last := of[holdfast.Released](&d)[3]
-	require.Equal(t, holdfast.Subject{Name: s.Name(), Kind: "permit", Owner: p.ID(), Permits: 1}, who(last))
+	require.Equal(t, holdfast.Subject{Name: s.Name(), Kind: "permit", Owner: p.ID(), Permits: 1}, subjectOf(last))
 }

@@ -106,7 +106,7 @@ func TestQuorumWithoutOneServer(t *testing.T) {
 				requireNoKeys(t, f.servers[i].Client(t), "quorum")
 			}
 			eventually(t, "what was sent to the third is undone, too", func() bool {
-				return len(leftKeys(t, f.servers[1].Client(t), "quorum")) == 0
+				return len(remainingKeys(t, f.servers[1].Client(t), "quorum")) == 0
 			})
 		})
 	}
@@ -193,7 +193,7 @@ func TestQuorumInvalid(t *testing.T) {
 	n := t.Name()
 	for what, ls := range map[string][]rlock.Locker{
 		"none": {}, "nil": {c.Lock(n), nil}, "one client": {c.Lock(n), c.Lock(n + "2")}, "one server": {c.Lock(n), sibling.Lock(n)},
-		"bad name": {c.Lock("a{")}, "one twice": {alone{c.Lock(n)}, alone{c.Lock(n)}},
+		"bad name": {c.Lock("a{")}, "one twice": {opaque{c.Lock(n)}, opaque{c.Lock(n)}},
 	} {
 		if what == "one twice" {
 			ls[1] = ls[0]
@@ -202,7 +202,7 @@ func TestQuorumInvalid(t *testing.T) {
 		require.ErrorIs(t, err, holdfast.ErrInvalid, what)
 		require.ErrorIs(t, rlock.Quorum(ls...).Unlock(holdfast.WithOwner(t.Context())), holdfast.ErrInvalid, what)
 	}
-	require.Empty(t, leftKeys(t, server.Client(t), n))
+	require.Empty(t, remainingKeys(t, server.Client(t), n))
 }
 
 // With a bare majority, one loss ends the hold: the member that was never acquired doesn't count.

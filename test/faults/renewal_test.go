@@ -18,8 +18,8 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// watched is a short lease for tests in which renewals happen.
-const watched = 600 * time.Millisecond
+// shortLease is a short lease for tests in which renewals happen.
+const shortLease = 600 * time.Millisecond
 
 // counting returns a client on the shared server, and a counter of its commands.
 func counting(t testing.TB, opts ...holdfast.Option) (*redistest.CommandCounter, *holdfast.Client) {
@@ -36,7 +36,7 @@ func TestRenewalOutlivesFailures(t *testing.T) {
 	for _, sixths := range []time.Duration{1, 9, 20} { // the read timeout, in sixths of the lease
 		t.Run(fmt.Sprintf("%d sixths", sixths), func(t *testing.T) {
 			t.Parallel()
-			locktest.Patiently(t, 2*watched, func(lease time.Duration) bool {
+			locktest.Patiently(t, 2*shortLease, func(lease time.Duration) bool {
 				return outlives(t, lease, lease*sixths/6)
 			})
 		})
@@ -152,8 +152,8 @@ func TestRenewalAfterReentry(t *testing.T) {
 // Renewal doesn't touch a lock that another owner now holds.
 func TestRenewalLeavesAForeignHoldAlone(t *testing.T) {
 	t.Parallel() // it waits
-	const lease = 3 * watched
-	a, b, rdb := connect(t, holdfast.WithLease(watched)), connect(t, holdfast.WithLease(watched)), server.Client(t)
+	const lease = 3 * shortLease
+	a, b, rdb := connect(t, holdfast.WithLease(shortLease)), connect(t, holdfast.WithLease(shortLease)), server.Client(t)
 	h, err := a.Lock(t.Name()).Lock(t.Context())
 	require.NoError(t, err)
 	require.NoError(t, rdb.Del(t.Context(), t.Name()).Err())

@@ -16,10 +16,10 @@ import (
 	"github.com/holdfast-go/holdfast/rlimiter"
 )
 
-// whileItMoves calls f while the slot of a name migrates to the other of two nodes, and some of its keys may have
+// duringMigration calls f while the slot of a name migrates to the other of two nodes, and some of its keys may have
 // moved. On the old node, Redis aborts a script at any missing key, even one that the script has just emptied. The
 // migration completes when f returns or gets TRYAGAIN.
-func whileItMoves(t *testing.T, cluster *redistest.Cluster, name string, f func() error, moved ...string) error {
+func duringMigration(t *testing.T, cluster *redistest.Cluster, name string, f func() error, moved ...string) error {
 	t.Helper()
 	ctx, slot, to := t.Context(), keys.Slot(name), cluster.Nodes()[0]
 	from := cluster.Owner(t, slot)
@@ -45,9 +45,9 @@ func whileItMoves(t *testing.T, cluster *redistest.Cluster, name string, f func(
 	return <-result
 }
 
-// makeUp writes a fake waiter to some helper keys of a lock, because Redis runs a script in a migrating slot only
+// addFakeWaiters writes a fake waiter to some helper keys of a lock, because Redis runs a script in a migrating slot only
 // if all its keys are on one node.
-func makeUp(t *testing.T, rdb redis.Cmdable, name string, helpers ...string) (made []string) {
+func addFakeWaiters(t *testing.T, rdb redis.Cmdable, name string, helpers ...string) (made []string) {
 	t.Helper()
 	waiter := redis.Z{Score: float64(time.Now().Add(time.Minute).UnixMilli()), Member: "other:go:1"}
 	for _, helper := range helpers {
@@ -105,8 +105,8 @@ func TestNoLockOpensWhileItsSlotMoves(t *testing.T) {
 				h, err := k.lock(c, t.Name()).Lock(t.Context())
 				require.NoError(t, err)
 				do := prepare(t, c, h)
-				makeUp(t, rdb, t.Name(), k.helpers...)
-				err = whileItMoves(t, cluster, t.Name(), do)
+				addFakeWaiters(t, rdb, t.Name(), k.helpers...)
+				err = duringMigration(t, cluster, t.Name(), do)
 				holders := slices.DeleteFunc(rdb.HKeys(t.Context(), t.Name()).Val(), func(field string) bool { return field == "mode" })
 				require.Len(t, holders, 1, "the call returned %v", err)
 				require.NoError(t, err)
@@ -121,7 +121,7 @@ func TestNoLockOpensWhileItsSlotMoves(t *testing.T) {
 		require.NoError(t, fenced.Do(t.Context(), nothing)) // creates the token key
 		h, err := c.Lock(t.Name()).Lock(t.Context())
 		require.NoError(t, err)
-		err = whileItMoves(t, cluster, t.Name(), func() error { return fenced.Do(h.Context(), nothing) })
+		err = duringMigration(t, cluster, t.Name(), func() error { return fenced.Do(h.Context(), nothing) })
 		_, otherErr := newClient(t, rdb).Lock(t.Name()).TryLock(t.Context())
 		require.ErrorIs(t, otherErr, holdfast.ErrNotAcquired)
 		require.NoError(t, err)
@@ -131,7 +131,7 @@ func TestNoLockOpensWhileItsSlotMoves(t *testing.T) {
 	t.Run("an acquire that finds an earlier one of its client", func(t *testing.T) {
 		c := newClient(t, rdb)
 		require.NoError(t, rdb.HSet(t.Context(), t.Name(), c.ID()+":go:0", 1).Err())
-		require.NoError(t, whileItMoves(t, cluster, t.Name(), func() error { return c.Lock(t.Name()).Do(t.Context(), nothing) }))
+		require.NoError(t, duringMigration(t, cluster, t.Name(), func() error { return c.Lock(t.Name()).Do(t.Context(), nothing) }))
 	})
 }
 
@@ -143,11 +143,11 @@ func TestNoWaiterLosesItsTicketWhileItsSlotMoves(t *testing.T) {
 	rdb := cluster.Client(t)
 	_, err := newClient(t, rdb).FairLock(t.Name()).Lock(ctx)
 	require.NoError(t, err)
-	queue := makeUp(t, rdb, t.Name(), fairHelpers...)[0]
+	queue := addFakeWaiters(t, rdb, t.Name(), fairHelpers...)[0]
 	living := rdb.LRange(ctx, queue, 0, -1).Val()
 	require.NoError(t, rdb.LPush(ctx, queue, "dead:go:1").Err())
 	other := newClient(t, rdb).FairLock(t.Name())
-	err = whileItMoves(t, cluster, t.Name(), func() error { _, err := other.TryLock(ctx); return err })
+	err = duringMigration(t, cluster, t.Name(), func() error { _, err := other.TryLock(ctx); return err })
 	require.Equal(t, living, rdb.LRange(ctx, queue, 0, -1).Val(), "the call returned %v", err)
 	require.ErrorIs(t, err, holdfast.ErrNotAcquired)
 }
@@ -162,14 +162,14 @@ func TestReadWriteLockWhileItsSlotMoves(t *testing.T) {
 		_, err := newClient(t, rdb).RWLock(t.Name()).Read().Lock(t.Context())
 		require.NoError(t, err)
 		writer := newClient(t, rdb).RWLock(t.Name()).Write()
-		allButTheReaders := append(makeUp(t, rdb, t.Name(), rwHelpers...), t.Name())
-		err = whileItMoves(t, cluster, t.Name(), func() error { _, err := writer.TryLock(t.Context()); return err }, allButTheReaders...)
+		allButTheReaders := append(addFakeWaiters(t, rdb, t.Name(), rwHelpers...), t.Name())
+		err = duringMigration(t, cluster, t.Name(), func() error { _, err := writer.TryLock(t.Context()); return err }, allButTheReaders...)
 		require.ErrorIs(t, err, holdfast.ErrNotAcquired)
 	})
 
 	t.Run("nor does its renewal", func(t *testing.T) {
 		answered := make(chan holdfast.Event, 1)
-		c := newClient(t, rdb, holdfast.WithLease(gentle), holdfast.WithObserver(func(e holdfast.Event) {
+		c := newClient(t, rdb, holdfast.WithLease(safeLease), holdfast.WithObserver(func(e holdfast.Event) {
 			switch e.(type) {
 			case holdfast.RenewalFailed, holdfast.HoldLost:
 				select {
@@ -180,7 +180,7 @@ func TestReadWriteLockWhileItsSlotMoves(t *testing.T) {
 		}))
 		h, err := c.RWLock(t.Name()).Read().Lock(t.Context())
 		require.NoError(t, err)
-		require.NoError(t, whileItMoves(t, cluster, t.Name(), func() error { <-answered; return nil }, t.Name()))
+		require.NoError(t, duringMigration(t, cluster, t.Name(), func() error { <-answered; return nil }, t.Name()))
 		require.NoError(t, h.Unlock(t.Context()))
 	})
 
@@ -188,8 +188,8 @@ func TestReadWriteLockWhileItsSlotMoves(t *testing.T) {
 		writer := newClient(t, rdb).RWLock(t.Name()).Write()
 		h, err := writer.Lock(t.Context())
 		require.NoError(t, err)
-		makeUp(t, rdb, t.Name(), rwHelpers...)
-		require.NoError(t, whileItMoves(t, cluster, t.Name(), func() error { _, err := writer.ForceUnlock(t.Context()); return err }))
+		addFakeWaiters(t, rdb, t.Name(), rwHelpers...)
+		require.NoError(t, duringMigration(t, cluster, t.Name(), func() error { _, err := writer.ForceUnlock(t.Context()); return err }))
 		require.ErrorIs(t, context.Cause(h.Context()), holdfast.ErrLost)
 	})
 
@@ -199,8 +199,8 @@ func TestReadWriteLockWhileItsSlotMoves(t *testing.T) {
 		require.NoError(t, rdb.Del(t.Context(), t.Name()).Err())
 		_, err = newClient(t, rdb).RWLock(t.Name()).Write().Lock(t.Context())
 		require.NoError(t, err)
-		makeUp(t, rdb, t.Name(), rwHelpers...)
-		require.ErrorIs(t, whileItMoves(t, cluster, t.Name(), func() error { return h.Unlock(t.Context()) }), holdfast.ErrLost)
+		addFakeWaiters(t, rdb, t.Name(), rwHelpers...)
+		require.ErrorIs(t, duringMigration(t, cluster, t.Name(), func() error { return h.Unlock(t.Context()) }), holdfast.ErrLost)
 	})
 }
 
@@ -213,7 +213,7 @@ func TestLimiterGrantsNoMoreWhileItsSlotMoves(t *testing.T) {
 		require.NoError(t, l.SetRate(ctx, kind, 10, time.Minute))
 		require.NoError(t, l.Acquire(ctx, 10))
 	}
-	err := whileItMoves(t, cluster, t.Name(), func() error { return l.Release(ctx, 1) })
+	err := duringMigration(t, cluster, t.Name(), func() error { return l.Release(ctx, 1) })
 	free, lookErr := l.Available(ctx)
 	require.NoError(t, lookErr)
 	require.EqualValues(t, 1, free)

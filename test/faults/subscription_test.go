@@ -22,8 +22,8 @@ import (
 
 // These tests cover the cost of subscriptions and their cleanup.
 
-// gone is how soon a channel without waiters is unsubscribed: the promised second, plus slack for the machine.
-const gone = 2 * time.Second
+// unsubscribeTime is how soon a channel without waiters is unsubscribed: the promised second, plus slack for the machine.
+const unsubscribeTime = 2 * time.Second
 
 // subscribers returns the number of connections with subscriptions.
 func subscribers(t *testing.T, rdb *redis.Client) int {
@@ -60,7 +60,7 @@ func TestNothingStaysSubscribed(t *testing.T) {
 	const names, batch = 2000, 500
 	srv := redistest.Start(t)
 	p1 := newParty(t, srv.Client(t), holdfast.WithLease(never))
-	p2 := newParty(t, srv.Client(t), holdfast.WithPollFallback(deaf))
+	p2 := newParty(t, srv.Client(t), holdfast.WithPollFallback(noPolling))
 	admin := srv.Client(t)
 	key := func(i int) string { return fmt.Sprintf("n%d", i) }
 
@@ -76,7 +76,7 @@ func TestNothingStaysSubscribed(t *testing.T) {
 
 	for from := 0; from < names; from += batch {
 		holds := make([]*rlock.Hold, batch)
-		waiters := make([]<-chan verdict, batch)
+		waiters := make([]<-chan outcome, batch)
 		cancels := make([]context.CancelFunc, batch)
 		for i := range batch {
 			name := key(from + i)
@@ -122,9 +122,9 @@ func TestNothingStaysSubscribed(t *testing.T) {
 			}
 		}
 	}
-	redistest.Eventually(t, gone, func() bool { return channels(t, admin) == 0 }, "channels stay subscribed")
+	redistest.Eventually(t, unsubscribeTime, func() bool { return channels(t, admin) == 0 }, "channels stay subscribed")
 	require.Equal(t, idle, subscribers(t, admin))
-	redistest.Eventually(t, gone, func() bool { return runtime.NumGoroutine() <= goroutines+5 }, "goroutines are left")
+	redistest.Eventually(t, unsubscribeTime, func() bool { return runtime.NumGoroutine() <= goroutines+5 }, "goroutines are left")
 
 	require.ErrorIs(t, locktest.Answered(func() error {
 		_, err := p2.Lock("first").TryLock(t.Context(), rlock.Wait(50*time.Millisecond))
@@ -139,7 +139,7 @@ func TestTimedOutSubscriptionPoisonsNothing(t *testing.T) {
 	srv := redistest.Start(t)
 	p := faultproxy.New(t, srv.Addr())
 	p1 := newParty(t, srv.Client(t), holdfast.WithLease(never))
-	p2 := newParty(t, srv.Client(t, through(p)), holdfast.WithPollFallback(deaf))
+	p2 := newParty(t, srv.Client(t, through(p)), holdfast.WithPollFallback(noPolling))
 	admin := srv.Client(t)
 	a, err := p1.Lock("n").Lock(t.Context())
 	require.NoError(t, err)
@@ -151,14 +151,14 @@ func TestTimedOutSubscriptionPoisonsNothing(t *testing.T) {
 	require.Equal(t, 1, fault.Hits())
 
 	// From here on the link works.
-	before := p2.answered.count()
+	before := p2.replies.count()
 	c := begin(func() (*rlock.Hold, error) { return p2.Lock("n").Lock(t.Context()) })
-	redistest.Eventually(t, 4*prompt, func() bool { return p2.answered.count() >= before+2 }, "not confirmed")
+	redistest.Eventually(t, 4*prompt, func() bool { return p2.replies.count() >= before+2 }, "not confirmed")
 	waits(t, c)
 	require.NoError(t, a.Unlock(t.Context()))
 	v := granted(t, c, prompt)
 	require.NoError(t, v.hold.Unlock(t.Context()))
-	redistest.Eventually(t, gone, func() bool { return channels(t, admin) == 0 }, "channels stay subscribed")
+	redistest.Eventually(t, unsubscribeTime, func() bool { return channels(t, admin) == 0 }, "channels stay subscribed")
 }
 
 func TestOneConnectionForAllWaiters(t *testing.T) {
@@ -173,7 +173,7 @@ func TestOneConnectionForAllWaiters(t *testing.T) {
 		require.NoError(t, err)
 		holds = append(holds, h)
 	}
-	var waiters []<-chan verdict
+	var waiters []<-chan outcome
 	for i := range names * each {
 		waiters = append(waiters, begin(func() (*rlock.Hold, error) {
 			h, err := p2.Lock(fmt.Sprint("n", i%names)).TryLock(t.Context(), rlock.Wait(10*time.Second))
@@ -185,7 +185,7 @@ func TestOneConnectionForAllWaiters(t *testing.T) {
 	}
 	eventually(t, "all names are listened to", func() bool { return channels(t, admin) == names })
 	require.Equal(t, 1, subscribers(t, admin))
-	eventually(t, "everybody sleeps", func() bool { return p2.answered.count() >= 2*names })
+	eventually(t, "everybody sleeps", func() bool { return p2.replies.count() >= 2*names })
 	for _, h := range holds {
 		require.NoError(t, h.Unlock(t.Context()))
 	}
@@ -197,7 +197,7 @@ func TestOneConnectionForAllWaiters(t *testing.T) {
 	// size depends on the machine.
 	require.LessOrEqual(t, calls, names/4)
 	require.LessOrEqual(t, p2.scripts(), 2*names+2*names*each+names*each/2)
-	redistest.Eventually(t, gone, func() bool { return channels(t, admin) == 0 }, "channels stay subscribed")
+	redistest.Eventually(t, unsubscribeTime, func() bool { return channels(t, admin) == 0 }, "channels stay subscribed")
 }
 
 // A delayed subscription uses up the wait, but must not make a free lock appear busy.
@@ -206,13 +206,13 @@ func TestDelayedSubscriptionEndsWithAFinalAttempt(t *testing.T) {
 	const wait = 3 * time.Second
 	p := faultproxy.New(t, server.Addr())
 	p1 := newParty(t, server.Client(t), holdfast.WithLease(never))
-	p2 := newParty(t, server.Client(t, through(p)), holdfast.WithPollFallback(deaf))
+	p2 := newParty(t, server.Client(t, through(p)), holdfast.WithPollFallback(noPolling))
 	a, err := p1.Lock(t.Name()).Lock(t.Context())
 	require.NoError(t, err)
 	gate := make(chan struct{})
 	defer close(gate)
 	fault := p.Add(faultproxy.Rule{Match: faultproxy.Cmd("subscribe"), Do: faultproxy.HoldRequest(gate)})
-	var waiters []<-chan verdict
+	var waiters []<-chan outcome
 	for range 4 {
 		waiters = append(waiters, begin(func() (*rlock.Hold, error) {
 			return p2.Lock(t.Name()).TryLock(t.Context(), rlock.Wait(wait))
@@ -250,7 +250,7 @@ func TestPubSubNotAllowed(t *testing.T) {
 			rules := append([]any{"acl", "setuser", "app", "reset", "on", ">secret", "allkeys"}, c.rules...)
 			require.NoError(t, admin.Do(t.Context(), rules...).Err())
 			as := func(o *redis.Options) { o.Username, o.Password = "app", "secret" }
-			p1 := newParty(t, srv.Client(t, as), holdfast.WithLease(never), holdfast.WithPollFallback(deaf))
+			p1 := newParty(t, srv.Client(t, as), holdfast.WithLease(never), holdfast.WithPollFallback(noPolling))
 			p2 := newParty(t, srv.Client(t, as), holdfast.WithPollFallback(poll))
 
 			a, err := p1.Lock("n").Lock(t.Context())
@@ -306,7 +306,7 @@ func TestWaitersDontStampede(t *testing.T) {
 	a, err := p1.Lock("n").Lock(t.Context())
 	require.NoError(t, err)
 	inside := 0 // guarded by the lock alone
-	wait := func(p *party) <-chan verdict {
+	wait := func(p *party) <-chan outcome {
 		return begin(func() (*rlock.Hold, error) {
 			h, err := p.Lock("n").Lock(t.Context())
 			if err != nil {
@@ -317,7 +317,7 @@ func TestWaitersDontStampede(t *testing.T) {
 			return h, h.Unlock(t.Context())
 		})
 	}
-	var all []<-chan verdict
+	var all []<-chan outcome
 	for range waiters {
 		all = append(all, wait(p2))
 	}
@@ -346,7 +346,7 @@ func TestWaitersDontStampede(t *testing.T) {
 func TestOldSignalsCauseNoBusyLoop(t *testing.T) {
 	const own, bursts, messages = 2000, 5, 1600 // 10,000 releases
 	p1 := newParty(t, server.Client(t), holdfast.WithLease(never))
-	p2 := newParty(t, server.Client(t), holdfast.WithPollFallback(deaf))
+	p2 := newParty(t, server.Client(t), holdfast.WithPollFallback(noPolling))
 	admin := server.Client(t)
 	name := t.Name()
 	for range own {
@@ -372,9 +372,9 @@ func TestOldSignalsCauseNoBusyLoop(t *testing.T) {
 		// A connection preserves order, so once this message is received, the others have arrived.
 		m, err := p1.Lock(name + "-behind").Lock(t.Context())
 		require.NoError(t, err)
-		seen := p2.answered.count()
+		seen := p2.replies.count()
 		behind := begin(func() (*rlock.Hold, error) { return p2.Lock(name + "-behind").Lock(t.Context()) })
-		eventually(t, "it sleeps", func() bool { return p2.answered.count() >= seen+2 })
+		eventually(t, "it sleeps", func() bool { return p2.replies.count() >= seen+2 })
 		require.NoError(t, m.Unlock(t.Context()))
 		require.NoError(t, granted(t, behind, prompt).hold.Unlock(t.Context()))
 	}

@@ -20,22 +20,22 @@ import (
 
 // These tests look for lost wake-ups.
 
-// deaf is a polling interval so long that it can't hide a lost wake-up.
-const deaf = time.Hour
+// noPolling is a polling interval so long that it can't hide a lost wake-up.
+const noPolling = time.Hour
 
 // party is a holdfast client with its own go-redis client.
 type party struct {
 	*holdfast.Client
-	sent     *redistest.CommandCounter
-	answered *answers
-	log      *diary
+	sent    *redistest.CommandCounter
+	replies *replyHook
+	log     *logBuffer
 }
 
 func newParty(t *testing.T, rdb redis.UniversalClient, opts ...holdfast.Option) *party {
 	t.Helper()
-	p := &party{sent: &redistest.CommandCounter{}, answered: &answers{}, log: &diary{}}
+	p := &party{sent: &redistest.CommandCounter{}, replies: &replyHook{}, log: &logBuffer{}}
 	rdb.AddHook(p.sent)
-	rdb.AddHook(p.answered)
+	rdb.AddHook(p.replies)
 	opts = append(opts, holdfast.WithLogger(slog.New(slog.NewTextHandler(p.log, nil))))
 	p.Client = newClient(t, rdb, opts...)
 	return p
@@ -49,38 +49,38 @@ func through(p *faultproxy.Proxy) func(*redis.Options) {
 // scripts returns how many scripts the party has sent.
 func (p *party) scripts() int { return int(p.sent.Count("evalsha", "eval")) }
 
-// diary captures a client's log.
-type diary struct{ redistest.Diary }
+// logBuffer captures a client's log.
+type logBuffer struct{ redistest.Diary }
 
-func (d *diary) count(text string) int { return strings.Count(d.String(), text) }
+func (d *logBuffer) count(text string) int { return strings.Count(d.String(), text) }
 
-// verdict is the result of an acquisition.
-type verdict struct {
+// outcome is the result of an acquisition.
+type outcome struct {
 	hold *rlock.Hold
 	err  error
 	took time.Duration
 }
 
 // begin starts an acquisition.
-func begin(lock func() (*rlock.Hold, error)) <-chan verdict {
-	c := make(chan verdict, 1)
+func begin(lock func() (*rlock.Hold, error)) <-chan outcome {
+	c := make(chan outcome, 1)
 	start := time.Now()
 	go func() {
 		h, err := lock()
-		c <- verdict{h, err, time.Since(start)}
+		c <- outcome{h, err, time.Since(start)}
 	}()
 	return c
 }
 
 // granted waits for an acquisition that must succeed within d.
-func granted(t *testing.T, c <-chan verdict, d time.Duration) verdict {
+func granted(t *testing.T, c <-chan outcome, d time.Duration) outcome {
 	t.Helper()
 	v := ended(t, c, d)
 	require.NoError(t, v.err)
 	return v
 }
 
-func ended(t *testing.T, c <-chan verdict, d time.Duration) verdict {
+func ended(t *testing.T, c <-chan outcome, d time.Duration) outcome {
 	t.Helper()
 	timer := time.NewTimer(d)
 	defer timer.Stop()
@@ -89,11 +89,11 @@ func ended(t *testing.T, c <-chan verdict, d time.Duration) verdict {
 		return v
 	case <-timer.C:
 		t.Fatalf("still waiting after %v", d)
-		return verdict{}
+		return outcome{}
 	}
 }
 
-func waits(t *testing.T, c <-chan verdict) {
+func waits(t *testing.T, c <-chan outcome) {
 	t.Helper()
 	select {
 	case v := <-c:
@@ -124,8 +124,8 @@ func listeners(t *testing.T, rdb *redis.Client, name string) int {
 	return int(n[channelOf(name)])
 }
 
-// answers is a hook that sees the replies to scripts before their callers do.
-type answers struct {
+// replyHook is a hook that sees the replies to scripts before their callers do.
+type replyHook struct {
 	mu sync.Mutex
 	n  int
 	in int // do runs at the in-th reply from now
@@ -133,22 +133,22 @@ type answers struct {
 }
 
 // count returns the number of replies so far.
-func (a *answers) count() int {
+func (a *replyHook) count() int {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.n
 }
 
 // at runs do at the in-th reply from now, before its caller receives it.
-func (a *answers) at(in int, do func()) {
+func (a *replyHook) at(in int, do func()) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.in, a.do = in, do
 }
 
-func (a *answers) DialHook(next redis.DialHook) redis.DialHook { return next }
+func (a *replyHook) DialHook(next redis.DialHook) redis.DialHook { return next }
 
-func (a *answers) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+func (a *replyHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
 	return func(ctx context.Context, cmds []redis.Cmder) error {
 		err := next(ctx, cmds)
 		for _, cmd := range cmds {
@@ -158,7 +158,7 @@ func (a *answers) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.Proc
 	}
 }
 
-func (a *answers) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+func (a *replyHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 	return func(ctx context.Context, cmd redis.Cmder) error {
 		err := next(ctx, cmd)
 		a.note(cmd.Name(), err)
@@ -166,7 +166,7 @@ func (a *answers) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 	}
 }
 
-func (a *answers) note(command string, err error) {
+func (a *replyHook) note(command string, err error) {
 	if err != nil || command != "evalsha" && command != "eval" {
 		return // NOSCRIPT doesn't count
 	}
@@ -197,7 +197,7 @@ func TestReleaseBetweenTryAndSubscription(t *testing.T) {
 		t.Run(what, func(t *testing.T) {
 			p := faultproxy.New(t, server.Addr())
 			p1 := newParty(t, server.Client(t))
-			p2 := newParty(t, server.Client(t, through(p)), holdfast.WithPollFallback(deaf))
+			p2 := newParty(t, server.Client(t, through(p)), holdfast.WithPollFallback(noPolling))
 			name := t.Name()
 			a, err := p1.Lock(name).Lock(t.Context())
 			require.NoError(t, err)
@@ -220,7 +220,7 @@ func TestReleaseBetweenTryAndSubscription(t *testing.T) {
 	t.Run("delayed by half a second", func(t *testing.T) {
 		p := faultproxy.New(t, server.Addr())
 		p1 := newParty(t, server.Client(t))
-		p2 := newParty(t, server.Client(t, through(p)), holdfast.WithPollFallback(deaf))
+		p2 := newParty(t, server.Client(t, through(p)), holdfast.WithPollFallback(noPolling))
 		a, err := p1.Lock(t.Name()).Lock(t.Context())
 		require.NoError(t, err)
 		fault := p.Add(faultproxy.Rule{Match: faultproxy.Cmd("subscribe"), Do: faultproxy.Delay(500 * time.Millisecond)})
@@ -235,7 +235,7 @@ func TestReleaseBetweenTryAndSubscription(t *testing.T) {
 	t.Run("a thousand times", func(t *testing.T) {
 		p := faultproxy.New(t, server.Addr())
 		p1 := newParty(t, server.Client(t), holdfast.WithLease(never))
-		p2 := newParty(t, server.Client(t, through(p)), holdfast.WithPollFallback(deaf))
+		p2 := newParty(t, server.Client(t, through(p)), holdfast.WithPollFallback(noPolling))
 		var longest time.Duration
 		for i := range 1000 {
 			name := fmt.Sprintf("%s-%d", t.Name(), i)
@@ -245,9 +245,9 @@ func TestReleaseBetweenTryAndSubscription(t *testing.T) {
 			free := func() { freed <- a.Unlock(context.Background()) }
 			switch i % 5 {
 			case 0: // the first attempt was busy, and B doesn't know yet
-				p2.answered.at(1, free)
+				p2.replies.at(1, free)
 			case 1: // the same for the attempt after the confirmation
-				p2.answered.at(2, free)
+				p2.replies.at(2, free)
 			case 2: // the request to subscribe has reached the server
 				fault := p.Add(faultproxy.Rule{Match: faultproxy.Cmd("subscribe"), Times: 1})
 				go func() {
@@ -273,7 +273,7 @@ func TestReleaseBetweenTryAndSubscription(t *testing.T) {
 			require.NoError(t, <-freed)
 			require.NoError(t, b.hold.Unlock(t.Context()))
 			longest = max(longest, b.took)
-			p2.answered.at(0, nil)
+			p2.replies.at(0, nil)
 			cancel()
 		}
 		require.Less(t, longest, 2*time.Second) // a second, plus slack for the machine
@@ -285,11 +285,11 @@ func TestMessagesLostDuringReconnect(t *testing.T) {
 	srv := redistest.Start(t)
 	p := faultproxy.New(t, srv.Addr())
 	p1 := newParty(t, srv.Client(t), holdfast.WithLease(time.Minute))
-	p2 := newParty(t, srv.Client(t, through(p)), holdfast.WithPollFallback(deaf))
+	p2 := newParty(t, srv.Client(t, through(p)), holdfast.WithPollFallback(noPolling))
 	admin := srv.Client(t)
 
 	var as []*rlock.Hold
-	var bs []<-chan verdict
+	var bs []<-chan outcome
 	for i := range waiters {
 		name := fmt.Sprintf("n%d", i)
 		a, err := p1.Lock(name).Lock(t.Context())
@@ -297,7 +297,7 @@ func TestMessagesLostDuringReconnect(t *testing.T) {
 		as = append(as, a)
 		bs = append(bs, begin(func() (*rlock.Hold, error) { return p2.Lock(name).Lock(t.Context()) }))
 	}
-	eventually(t, "the waiters sleep", func() bool { return p2.answered.count() >= 2*waiters })
+	eventually(t, "the waiters sleep", func() bool { return p2.replies.count() >= 2*waiters })
 	before := p2.scripts()
 
 	p.Refuse(true)
@@ -323,8 +323,8 @@ func TestWaiterAcquiresWhenTheLeaseExpires(t *testing.T) {
 	t.Parallel()
 	const lease = time.Second
 	p1 := newParty(t, server.Client(t))
-	p2 := newParty(t, server.Client(t), holdfast.WithPollFallback(deaf))
-	p3 := newParty(t, server.Client(t), holdfast.WithPollFallback(deaf))
+	p2 := newParty(t, server.Client(t), holdfast.WithPollFallback(noPolling))
+	p3 := newParty(t, server.Client(t), holdfast.WithPollFallback(noPolling))
 	start := time.Now()
 	_, err := p1.Lock(t.Name()).Lock(t.Context(), rlock.Lease(lease))
 	require.NoError(t, err)
@@ -355,7 +355,7 @@ func TestKeyDeletedWhileOthersWait(t *testing.T) {
 	admin := server.Client(t)
 	_, err := p1.Lock(t.Name()).Lock(t.Context(), rlock.Lease(time.Minute))
 	require.NoError(t, err)
-	waiters := []<-chan verdict{}
+	waiters := []<-chan outcome{}
 	for _, p := range []*party{p2, p2, p3} {
 		waiters = append(waiters, begin(func() (*rlock.Hold, error) {
 			h, err := p.Lock(t.Name()).Lock(t.Context())
@@ -366,7 +366,7 @@ func TestKeyDeletedWhileOthersWait(t *testing.T) {
 		}))
 	}
 	eventually(t, "both clients listen", func() bool { return listeners(t, admin, t.Name()) == 2 })
-	eventually(t, "both clients poll", func() bool { return p2.answered.count() >= 4 && p3.answered.count() >= 4 })
+	eventually(t, "both clients poll", func() bool { return p2.replies.count() >= 4 && p3.replies.count() >= 4 })
 	require.NoError(t, admin.Del(t.Context(), t.Name()).Err())
 	for _, w := range waiters {
 		granted(t, w, poll+prompt)
@@ -383,7 +383,7 @@ func TestDeletedKeyIsSeenByTheDefaultPoll(t *testing.T) {
 	require.NoError(t, admin.HSet(t.Context(), "n", "ghost:1", 1).Err())
 	require.NoError(t, admin.PExpire(t.Context(), "n", time.Minute).Err())
 	b := begin(func() (*rlock.Hold, error) { return p2.Lock("n").Lock(t.Context()) })
-	eventually(t, "the waiter sleeps", func() bool { return p2.answered.count() >= 2 })
+	eventually(t, "the waiter sleeps", func() bool { return p2.replies.count() >= 2 })
 	require.NoError(t, admin.Del(t.Context(), "n").Err())
 	v := granted(t, b, 2*prompt)
 	require.NoError(t, v.hold.Unlock(t.Context()))
@@ -429,7 +429,7 @@ func TestHashWithoutExpiry(t *testing.T) {
 
 	// The key expires at an arbitrary point during an attempt.
 	t.Run("vanishes", func(t *testing.T) {
-		p1 := newParty(t, server.Client(t), holdfast.WithPollFallback(deaf))
+		p1 := newParty(t, server.Client(t), holdfast.WithPollFallback(noPolling))
 		admin := server.Client(t)
 		const rounds = 100
 		for i := range rounds {
@@ -488,18 +488,18 @@ func TestSlowReceiverBlocksNoOtherWaiter(t *testing.T) {
 	stop := &stopper{key: key(0), armed: make(chan struct{}), stopped: make(chan struct{}), gate: make(chan struct{})}
 	rdb.AddHook(stop)
 	p1 := newParty(t, server.Client(t), holdfast.WithLease(never))
-	p2 := newParty(t, rdb, holdfast.WithPollFallback(deaf))
+	p2 := newParty(t, rdb, holdfast.WithPollFallback(noPolling))
 	admin := server.Client(t)
 
 	var holds []*rlock.Hold
-	var waiters []<-chan verdict
+	var waiters []<-chan outcome
 	for i := range names {
 		h, err := p1.Lock(key(i)).Lock(t.Context())
 		require.NoError(t, err)
 		holds = append(holds, h)
 		waiters = append(waiters, begin(func() (*rlock.Hold, error) { return p2.Lock(key(i)).Lock(context.Background()) }))
 	}
-	eventually(t, "everybody sleeps", func() bool { return p2.answered.count() >= 2*names })
+	eventually(t, "everybody sleeps", func() bool { return p2.replies.count() >= 2*names })
 
 	close(stop.armed)
 	require.NoError(t, admin.Publish(t.Context(), channelOf(key(0)), "0").Err())
@@ -521,9 +521,9 @@ func TestSlowReceiverBlocksNoOtherWaiter(t *testing.T) {
 	waits(t, waiters[0])
 
 	// The blocked waiter sees the whole burst as one signal.
-	before, seen := p2.scripts(), p2.answered.count()
+	before, seen := p2.scripts(), p2.replies.count()
 	close(stop.gate)
-	eventually(t, "the blocked waiter retries", func() bool { return p2.answered.count() > seen })
+	eventually(t, "the blocked waiter retries", func() bool { return p2.replies.count() > seen })
 	require.NoError(t, holds[0].Unlock(t.Context()))
 	v := granted(t, waiters[0], prompt)
 	require.LessOrEqual(t, p2.scripts(), before+4)
