@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
+	"github.com/holdfast-go/holdfast/internal/testkit/locktest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/rlatch"
 )
@@ -58,8 +59,8 @@ func TestCountDownContinuesInTheBackground(t *testing.T) {
 	set(t, other, 2)
 	over, cancel := context.WithCancel(t.Context())
 	cancel()
-	require.NoError(t, c.Latch(name(t)).CountDown(over), "a context that has ended doesn't keep it back")
-	require.EqualValues(t, 1, count(t, other))
+	locktest.RequireReleaseSent(t, c.Latch(name(t)).CountDown(over))
+	redistest.Eventually(t, prompt, func() bool { return count(t, other) == 1 }, "it counts despite the canceled context")
 
 	proxy.Blackhole(true)
 	soon, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)

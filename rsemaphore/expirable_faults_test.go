@@ -16,6 +16,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
+	"github.com/holdfast-go/holdfast/internal/testkit/locktest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/rsemaphore"
 )
@@ -115,9 +116,9 @@ func TestExpirableReleaseSucceedsWithCanceledContext(t *testing.T) {
 	cancel()
 	require.ErrorIs(t, ps[0].Context().Err(), context.Canceled)
 	require.EqualValues(t, 2, acquired(t, e), "the end of the context gives nothing back")
-	require.NoError(t, ps[0].Release(ctx))
-	require.NoError(t, e.Release(ctx, ps[1].ID()))
-	require.EqualValues(t, 2, available(t, e))
+	locktest.RequireReleaseSent(t, ps[0].Release(ctx))
+	locktest.RequireReleaseSent(t, e.Release(ctx, ps[1].ID()))
+	redistest.Eventually(t, prompt, func() bool { return available(t, e) == 2 }, "both are released")
 }
 
 // Shutdown releases permits. Close leaves them to expire.

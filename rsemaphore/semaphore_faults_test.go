@@ -13,6 +13,8 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
+	"github.com/holdfast-go/holdfast/internal/testkit/locktest"
+	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/rsemaphore"
 )
 
@@ -147,8 +149,8 @@ func TestReleaseSucceedsWithCanceledContext(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	require.NoError(t, s.Acquire(ctx, 1))
 	cancel()
-	require.NoError(t, s.Release(ctx, 1))
-	require.EqualValues(t, 1, available(t, s))
+	locktest.RequireReleaseSent(t, s.Release(ctx, 1))
+	redistest.Eventually(t, prompt, func() bool { return available(t, s) == 1 }, "it is released")
 	require.ErrorIs(t, s.Acquire(ctx, 1), context.Canceled)
 	require.ErrorIs(t, s.AddPermits(ctx, 1), context.Canceled)
 	require.EqualValues(t, 1, available(t, s))
