@@ -14,8 +14,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
-// Bar: 64 goroutines of one client take one name equally often, one at a time: at least 10 times
-// what the floor does alone, at most 0.3 commands each, the longest wait at most 5 times the median.
+// Bar: 64 goroutines of one client contend for one lock, each equally often. Throughput is at least 10 times the
+// uncontended floor, with at most 0.3 commands per acquisition, and the longest wait is at most 5 times the median.
 // A wait lasts from a goroutine's release to its next grant. Figures are medians of the rounds.
 func BenchmarkContended64(b *testing.B) {
 	const goroutines, each, rounds, alone = 64, 100, 15, 500
@@ -63,9 +63,8 @@ func BenchmarkContended64(b *testing.B) {
 	b.ReportMetric(0, "ns/op")
 }
 
-// Bar: 1000 goroutines wait on 1000 names: one pub/sub connection, at most 100
-// SUBSCRIBE commands; released at once, all are in after at most 0.7 of the time that the floor
-// takes for as many names.
+// Bar: 1000 goroutines waiting on 1000 names use one pub/sub connection and at most 100 SUBSCRIBE commands. When
+// all are released at once, all acquire within 0.7 of the time that the floor takes for as many names.
 func BenchmarkWaiters1000(b *testing.B) {
 	const names = 1000
 	for b.Loop() {
@@ -98,7 +97,7 @@ func BenchmarkWaiters1000(b *testing.B) {
 			chans, err := look.PubSubChannels(ctx, "*waiters-*").Result()
 			return err == nil && len(chans) == names
 		})
-		// Each has to try once more after its confirmation.
+		// Each waiter retries once after its subscription is confirmed.
 		eventually(b, 20*time.Second, "all parked", func() bool {
 			return waiter.commands.Count("evalsha") >= 2*names
 		})

@@ -19,10 +19,10 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
-// heartbeat is within which time a waiter that died is passed over.
+// heartbeat is the time within which a dead waiter is skipped.
 const heartbeat = 15 * time.Second
 
-// Bar: a fair lock that nobody else wants takes 2 commands per lock and unlock.
+// Bar: an uncontended fair lock takes 2 commands per lock and unlock.
 func BenchmarkFairUncontended(b *testing.B) {
 	s := newSide(b, server.Options())
 	l := s.FairLock("fair-uncontended")
@@ -43,8 +43,8 @@ func BenchmarkFairUncontended(b *testing.B) {
 	b.ReportMetric(perPair, "commands/pair")
 }
 
-// fairChild is a process with so many waiters, each of which notes on a list that
-// it got in, and gives the lock back.
+// fairChild is a process with the given number of waiters. Each logs its acquisition in a list and releases the
+// lock.
 func fairChild(role string) int {
 	words := strings.Fields(role) // fair, URL, name, waiters
 	n, err := strconv.Atoi(words[3])
@@ -88,7 +88,7 @@ func fairChild(role string) int {
 	return 0
 }
 
-// startFair starts such a process.
+// startFair starts a fairChild.
 func startFair(b *testing.B, srv *redistest.Server, name string, waiters int) *exec.Cmd {
 	b.Helper()
 	cmd := exec.Command(os.Args[0])
@@ -99,13 +99,13 @@ func startFair(b *testing.B, srv *redistest.Server, name string, waiters int) *e
 	require.NoError(b, cmd.Start())
 	b.Cleanup(func() {
 		_ = stdin.Close()
-		_ = cmd.Process.Kill() // it has ended, if all went well
+		_ = cmd.Process.Kill() // normally it has already exited
 		_ = cmd.Wait()
 	})
 	return cmd
 }
 
-// calls are how often the server has run scripts, and what those called.
+// calls returns how many scripts the server has run, and how many commands they called.
 func calls(b *testing.B, rdb *redis.Client) (scripts, inside int64) {
 	b.Helper()
 	info, err := rdb.InfoMap(context.Background(), "commandstats").Result()
@@ -125,7 +125,7 @@ func calls(b *testing.B, rdb *redis.Client) (scripts, inside int64) {
 	return scripts, inside
 }
 
-// owners cuts the numbers off: a waiter holds the lock under another number than it had in the queue.
+// owners strips the sequence numbers, because a waiter's holder ID has a different one than its ticket.
 func owners(holders []string) (all []string) {
 	for _, h := range holders {
 		all = append(all, h[:strings.LastIndexByte(h, ':')])
@@ -133,8 +133,8 @@ func owners(holders []string) (all []string) {
 	return all
 }
 
-// handOff has a lock go through the hands of waiters in 4 processes, and answers
-// what a hand-off cost, and what a waiter in all.
+// handOff passes a lock through waiters in 4 processes, and returns the cost per handoff and the total cost per
+// waiter.
 func handOff(b *testing.B, waiters int) (commands, inAll, inside float64) {
 	b.Helper()
 	srv := redistest.Start(b)
@@ -153,24 +153,23 @@ func handOff(b *testing.B, waiters int) (commands, inAll, inside float64) {
 		queue = look.LRange(ctx, "redisson_lock_queue:{"+name+"}", 0, -1).Val()
 		chans := look.PubSubChannels(ctx, "*"+name+"*").Val()
 		scripts, _ := calls(b, look)
-		// Each tries a second time once it listens.
+		// Each waiter retries once it has subscribed.
 		return len(queue) == waiters && len(chans) == waiters && scripts-before >= int64(2*waiters)
 	})
 	scripts, calledInside := calls(b, look)
 	require.NoError(b, h.Unlock(ctx))
 	log := name + ":log"
 	eventually(b, time.Minute, "all served", func() bool { return look.LLen(ctx, log).Val() == int64(waiters) })
-	eventually(b, time.Minute, "the last has given it back", func() bool { return look.Exists(ctx, name).Val() == 0 })
+	eventually(b, time.Minute, "the last waiter has released it", func() bool { return look.Exists(ctx, name).Val() == 0 })
 	after, insideAfter := calls(b, look)
 	require.Equal(b, owners(queue), owners(look.LRange(ctx, log, 0, -1).Val()), "not in the order of arrival")
 	n := float64(waiters)
-	// RPUSH of the log, and our own looks, are not the scripts'.
+	// Exclude the RPUSH of the log and this benchmark's own reads.
 	return float64(after-scripts) / n, float64(after-before) / n, float64(insideAfter-calledInside) / n
 }
 
-// Bars: 200 waiters in 4 processes get in strictly as they came, with at most 4
-// commands each in all, and what the scripts call inside for a hand-off doesn't
-// grow with the queue.
+// Bars: 200 waiters in 4 processes acquire strictly in arrival order, with at most 4 commands each. The number of
+// commands that the scripts call per handoff doesn't grow with the queue.
 func BenchmarkFairQueue(b *testing.B) {
 	for b.Loop() {
 		_, _, short := handOff(b, 48)
@@ -185,8 +184,7 @@ func BenchmarkFairQueue(b *testing.B) {
 	b.ReportMetric(0, "ns/op")
 }
 
-// Bar: 200 waiters of a process that was killed are ahead; the next one gets in
-// within one heartbeat of the release.
+// Bar: behind 200 waiters of a killed process, the next waiter acquires within one heartbeat of the release.
 func BenchmarkFairDead200(b *testing.B) {
 	for b.Loop() {
 		srv := redistest.Start(b)

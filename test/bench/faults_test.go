@@ -25,8 +25,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
-// left counts the keys of a server without the markers of requests, which have
-// a time to live.
+// left counts a server's keys, except for request markers, which expire.
 func left(b testing.TB, rdb *redis.Client) (n int) {
 	b.Helper()
 	keys, err := rdb.Keys(context.Background(), "*").Result()
@@ -39,7 +38,7 @@ func left(b testing.TB, rdb *redis.Client) (n int) {
 	return n
 }
 
-// ours counts the goroutines of the client: go-redis and the proxy have theirs.
+// ours counts the client's goroutines, excluding those of go-redis and the proxy.
 func ours() (n int) {
 	buf := make([]byte, 16<<20)
 	for stack := range strings.SplitSeq(string(buf[:runtime.Stack(buf, true)]), "\n\n") {
@@ -50,9 +49,8 @@ func ours() (n int) {
 	return n
 }
 
-// Bar: 10,000 acquisitions cancelled at random moments on a link with 0 to 3 ms
-// of delay: a second later no key, goroutine or subscription is left; every call
-// is back within 50 ms of its cancel.
+// Bar: 10,000 acquisitions are canceled at random moments on a link with 0 to 3 ms of delay. Every call returns
+// within 50 ms of its cancellation, and a second later no key, goroutine or subscription is left.
 func BenchmarkCancelled10000(b *testing.B) {
 	const calls, goroutines = 10_000, 50
 	for b.Loop() {
@@ -162,9 +160,8 @@ func BenchmarkDroppedReplies20000(b *testing.B) {
 	b.ReportMetric(0, "ns/op")
 }
 
-// Bar: 200 trials in which the link is cut, half of them with both cores busy:
-// the holder's context ends before the key is free, every time. The server's
-// own clock says when it lets the key go.
+// Bar: in 200 trials with a cut link, half of them with both cores busy, the holder's context is always canceled
+// before the key expires by the server's clock.
 func BenchmarkCutLink200(b *testing.B) {
 	const trials, atOnce, lease = 200, 20, 900 * time.Millisecond
 	for b.Loop() {
@@ -176,7 +173,7 @@ func BenchmarkCutLink200(b *testing.B) {
 					cmd := exec.Command(os.Args[0])
 					cmd.Env = append(os.Environ(), childRole+"=load")
 					require.NoError(b, cmd.Start())
-					b.Cleanup(func() { _ = cmd.Process.Kill() }) // if we don't get to that below
+					b.Cleanup(func() { _ = cmd.Process.Kill() }) // in case of an early return
 					load = append(load, cmd)
 				}
 			}
@@ -201,8 +198,8 @@ func BenchmarkCutLink200(b *testing.B) {
 	b.ReportMetric(0, "ns/op")
 }
 
-// cutLink holds n names, cuts the link at a random moment, and returns how long
-// before its key's end each holder's context ended.
+// cutLink holds n locks and cuts the link at a random moment. It returns how long before each key's expiry its
+// holder's context was canceled.
 func cutLink(b testing.TB, n int, lease time.Duration) []time.Duration {
 	srv := server
 	proxy, err := faultproxy.NewFor(srv.Addr())
@@ -232,8 +229,7 @@ func cutLink(b testing.TB, n int, lease time.Duration) []time.Duration {
 			ended[i] = time.Now()
 		})
 	}
-	// No renewal comes through any more, so PEXPIRETIME is the server's last word
-	// on when the key goes: by the same clock as ours.
+	// No more renewals arrive, so PEXPIRETIME is final. The server uses the same clock as this process.
 	margins := make([]time.Duration, n)
 	pipe := look.Pipeline()
 	goes := make([]*redis.DurationCmd, n)
@@ -251,8 +247,8 @@ func cutLink(b testing.TB, n int, lease time.Duration) []time.Duration {
 	return margins
 }
 
-// childRole in the environment makes this binary a child: "load" keeps a core
-// busy, a URL makes it the process that is stopped.
+// childRole is the environment variable that makes this binary a child process. "load" keeps a core busy, and a URL
+// selects stopChild.
 const childRole = "HOLDFAST_BENCH_CHILD"
 
 func child(role string) int {
@@ -281,8 +277,7 @@ func child(role string) int {
 	return stopChild(role)
 }
 
-// stopChild holds a lock and tells on each line of its input what its context
-// says at that moment.
+// stopChild holds a lock, and reports the state of its context at the first check after it was stopped.
 func stopChild(url string) int {
 	c, err := holdfast.Open(url, holdfast.WithLease(300*time.Millisecond))
 	if err != nil {
@@ -296,13 +291,12 @@ func stopChild(url string) int {
 		return 1
 	}
 	ctx := h.Context()
-	// Busy looking: the stop hits anywhere, and the first look after it is the
-	// first one that finds the clock far ahead.
-	last := time.Now() // before we tell: the stop may come at once
+	// Spin, so that the stop can hit anywhere. The first check after it is the one that sees the clock jump.
+	last := time.Now() // before printing, because the stop may follow immediately
 	fmt.Println("held")
 	for {
 		now := time.Now()
-		err := ctx.Err() // after the clock: a stop between the two is no blind look
+		err := ctx.Err() // after reading the clock, so that a stop in between can't make it stale
 		if now.Sub(last) > 500*time.Millisecond {
 			fmt.Println("first look:", err != nil)
 			return 0
@@ -311,8 +305,8 @@ func stopChild(url string) int {
 	}
 }
 
-// Bar: a process is stopped for longer than its lease, 30 times: at the first
-// look after it goes on, Err is not nil, every time.
+// Bar: a process is stopped for longer than its lease, 30 times. Each time, the first call of Err after it
+// continues is not nil.
 func BenchmarkStopped30(b *testing.B) {
 	const trials = 30
 	for b.Loop() {
@@ -333,7 +327,7 @@ func BenchmarkStopped30(b *testing.B) {
 				n, err := look.Exists(context.Background(), fmt.Sprint("stopped-", i)).Result()
 				return err == nil && n == 0
 			})
-			<-time.After(600 * time.Millisecond) // longer than what the child takes for a stop
+			<-time.After(600 * time.Millisecond) // longer than the jump that the child treats as a stop
 			require.NoError(b, cmd.Process.Signal(syscall.SIGCONT))
 			rest, err := io.ReadAll(in)
 			require.NoError(b, err)

@@ -16,8 +16,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
 )
 
-// Bar: where a packet takes half a millisecond each way, a free lock costs what its two commands
-// do: at least 0.97 of the floor.
+// Bar: with half a millisecond of latency each way, an uncontended lock costs no more than its two commands: at
+// least 0.97 of the floor.
 func BenchmarkDistant(b *testing.B) {
 	const rounds, pairs, trip = 20, 50, time.Millisecond
 	for b.Loop() {
@@ -49,14 +49,15 @@ func BenchmarkDistant(b *testing.B) {
 
 const handOverRole = "hand-over "
 
-// Bar: from one process's Unlock to the grant of another that waits, at most 2.5 times as long as
-// for one that asks again without a pause.
+// Bar: the time from one process's Unlock to the grant of a waiter in another is at most 2.5 times that of a waiter
+// that polls without delay.
 func BenchmarkHandOver(b *testing.B) {
 	const rounds = 300
 	holder, f, ctx := newSide(b, server.Options()), newFloor(b), b.Context()
 	_, out := startChild(b, handOverRole+server.Addr())
 	grants := json.NewDecoder(out)
-	// handOver has the other process wait in one of the two ways, and returns the µs until it is in.
+	// handOver makes the other process wait in one of the two ways, and returns the microseconds until it acquires
+	// the lock.
 	handOver := func(way string, release func() error) float64 {
 		asked := serverCalls(b, f.rdb, "evalsha")
 		require.NoError(b, f.rdb.RPush(ctx, "hand-over:way", way).Err())

@@ -17,10 +17,9 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
-// Bar: 5000 renewed holds, lease 6 s, for 30 s: at most 26 commands a second,
-// the same in the last 10 s as in the first, also after 100,000 pairs before;
-// goroutines independent of the number of holds, none lost, at most 1.2 KB of
-// heap a hold, flat over time.
+// Bar: 5000 renewed holds with a lease of 6 s, kept for 30 s, take at most 26 commands a second. The rate is the
+// same in the first and last 10 s, also after 100,000 earlier pairs. No hold is lost, the number of goroutines
+// doesn't depend on the number of holds, and the heap stays flat at no more than 1.2 KB per hold.
 func BenchmarkHolds5000(b *testing.B) {
 	const holds = 5000
 	for b.Loop() {
@@ -29,7 +28,7 @@ func BenchmarkHolds5000(b *testing.B) {
 		for i := range 100_000 {
 			pair(ctx, b, s.Lock(fmt.Sprint("before-", i%100)))
 		}
-		// Renewals open a few connections, of 64 KB each, however many holds there are. They are opened here.
+		// Renewals use a few connections of 64 KB each, however many holds there are. Open them before measuring.
 		require.NoError(b, errors.Join(task.Each(8, 8, func(int) error {
 			_, err := s.rdb.Pipelined(ctx, func(p redis.Pipeliner) error { return p.Do(ctx, "wait", 1, 100).Err() })
 			return err

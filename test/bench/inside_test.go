@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Bar: to lock and unlock again inside a held lock takes no command, and at most 3 µs, median of the rounds.
+// Bar: a re-entry and its unlock take no command and at most 3 µs, as the median of the rounds.
 func BenchmarkInside(b *testing.B) {
 	const rounds, pairs = 21, 5000
 	s := newSide(b, server.Options())

@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Bar: a count-down is one command, and so is a look at an open latch.
+// Bar: a count-down is one command, and so is a check of an open latch.
 func BenchmarkLatch(b *testing.B) {
 	const n = 1000
 	s := newSide(b, server.Options())
@@ -28,7 +28,7 @@ func BenchmarkLatch(b *testing.B) {
 		b.ReportMetric(float64(countDowns)/n, "commands/countdown")
 		b.ReportMetric(float64(s.commands.Total())/n, "commands/await_open")
 		if countDowns > n+1 || s.commands.Total() > n+1 { // one more loads the script
-			b.Errorf("%d count-downs and looks sent %d and %d commands", n, countDowns, s.commands.Total())
+			b.Errorf("%d count-downs and checks sent %d and %d commands", n, countDowns, s.commands.Total())
 		}
 	}
 }

@@ -25,8 +25,8 @@ const (
 	limiterProcesses = 4
 )
 
-// limiterChild takes permits with many goroutines for as long as the measurement
-// lasts, and says how many commands that took.
+// limiterChild acquires permits with many goroutines during the measurement, and prints how many commands that
+// took.
 func limiterChild(url string) int {
 	c, err := holdfast.Open(url)
 	if err != nil {
@@ -63,8 +63,8 @@ func limiterChild(url string) int {
 	return 0
 }
 
-// grants reads those of a name until done is closed, often enough to miss none: they
-// stay in Redis for an interval. The answer is in ms of the server's clock.
+// grants polls a limiter's grants until done is closed, often enough to miss none, since each stays in Redis for
+// one interval. It returns their times in milliseconds of the server's clock.
 func grants(b *testing.B, rdb *redis.Client, name string, done <-chan struct{}) []int64 {
 	b.Helper()
 	seen := map[string]int64{}
@@ -88,9 +88,8 @@ func grants(b *testing.B, rdb *redis.Client, name string, done <-chan struct{}) 
 	return at
 }
 
-// Bar: four processes on a limiter of 100 a second, for 20 s: by the server's clock
-// never more than 100 grants in any span of a second, and at least 97 % of what is
-// allowed.
+// Bar: four processes share a limiter of 100 a second for 20 s. By the server's clock, no span of one second has
+// more than 100 grants, and at least 97% of the allowance is used.
 func BenchmarkLimiter(b *testing.B) {
 	rdb := server.Client(b)
 	for i := 0; b.Loop(); i++ {
@@ -133,7 +132,7 @@ func BenchmarkLimiter(b *testing.B) {
 		if most > limiterRate || used < allowed*97/100 {
 			b.Errorf("%d of %d grants, at most %d in a second", used, allowed, most)
 		}
-		// Nobody waits now: an acquisition is one command.
+		// Without waiters, an acquisition is one command.
 		require.NoError(b, s.RateLimiter(name).SetRate(b.Context(), rlimiter.Overall, 1000000, time.Second))
 		require.NoError(b, s.RateLimiter(name).Acquire(b.Context(), 1))
 		s.commands.Reset()

@@ -1,6 +1,8 @@
-// Package bench measures what holdfast promises: `make bench`. Everything runs
-// against a redis-server that the run starts; rival code takes
-// turns with ours, round by round, so that a busy machine slows both.
+// Package bench measures holdfast's performance targets; run it with `make bench`. It starts its own redis-server.
+// Baselines alternate with holdfast round by round, so that a busy machine slows both alike.
+//
+// The comment of each benchmark states its target after "Bar:". The floor is a minimal lock that serves as the
+// baseline.
 package bench
 
 import (
@@ -41,7 +43,7 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// side is one client with a count of what it sends.
+// side is a client with a counter of its commands.
 type side struct {
 	*holdfast.Client
 	rdb      *redis.Client
@@ -62,7 +64,7 @@ func newSide(b testing.TB, opts *redis.Options, with ...holdfast.Option) *side {
 	return s
 }
 
-// startChild starts this program as a process with a role (see child), and returns what it prints.
+// startChild starts this program as a child process with a role (see child), and returns its output.
 func startChild(b testing.TB, role string, args ...string) (*exec.Cmd, io.Reader) {
 	b.Helper()
 	cmd := exec.Command(os.Args[0], args...)
@@ -71,7 +73,7 @@ func startChild(b testing.TB, role string, args ...string) (*exec.Cmd, io.Reader
 	out, err := cmd.StdoutPipe()
 	require.NoError(b, err)
 	require.NoError(b, cmd.Start())
-	b.Cleanup(func() { _ = cmd.Process.Kill() }) // it has ended, if all went well
+	b.Cleanup(func() { _ = cmd.Process.Kill() }) // normally it has already exited
 	return cmd, out
 }
 
@@ -100,8 +102,7 @@ func liveHeap() uint64 {
 	return m.HeapAlloc
 }
 
-// serverCalls counts top-level commands of a kind that clients can't count in a
-// hook: those of subscription connections.
+// serverCalls counts the top-level commands that a hook can't see: those of subscription connections.
 func serverCalls(b testing.TB, rdb *redis.Client, name string) (n int64) {
 	b.Helper()
 	info, err := rdb.InfoMap(context.Background(), "commandstats").Result()

@@ -15,11 +15,11 @@ import (
 	"github.com/holdfast-go/holdfast/rlimiter"
 )
 
-// Bar: after a million semaphore pairs, count-downs and grants of a limiter by 20 clients
-// within a minute, Redis has less than 1 MB more than the limiter's window.
+// Bar: after a million semaphore pairs, count-downs and limiter grants by 20 clients within a minute, Redis uses
+// less than 1 MB beyond the limiter's window.
 //
-// This does a hundredth of it, and then a 20th: what stays doesn't grow with the number, since
-// each client has one small record a name.
+// The benchmark runs a hundredth of that, and then a twentieth. Memory must not grow with the count, because each
+// client has one small record per name.
 func BenchmarkMemory(b *testing.B) {
 	const clients, goroutines = 20, 8
 	for b.Loop() {
@@ -65,7 +65,7 @@ func BenchmarkMemory(b *testing.B) {
 	b.ReportMetric(0, "ns/op")
 }
 
-// besidesWindow is what all keys take but the window of the limiter.
+// besidesWindow returns the memory of all keys except the limiter's window.
 func besidesWindow(b *testing.B, rdb *redis.Client) (bytes int64) {
 	b.Helper()
 	ctx := context.Background()

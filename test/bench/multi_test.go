@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// Bar: five names cost a multi lock two commands each, as they do by themselves.
+// Bar: a multi lock of five names takes two commands per name, as separate locks do.
 func BenchmarkMultiLock(b *testing.B) {
 	const names, rounds, pairs = 5, 10, 200
 	s := newSide(b, server.Options())

@@ -11,8 +11,7 @@ import (
 	"github.com/holdfast-go/holdfast"
 )
 
-// Bar: 64 goroutines with a name each lock and unlock at least twice as often as the floor,
-// which is alone.
+// Bar: 64 goroutines, each with its own name, reach at least twice the throughput of the single-goroutine floor.
 func BenchmarkNames64(b *testing.B) {
 	const goroutines, pairs, rounds = 64, 8000, 9
 	f := newFloor(b)

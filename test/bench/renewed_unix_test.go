@@ -18,8 +18,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
-// Bar: what it costs to keep a hold is the same among 1,000 and among 200,000 of one
-// client, with the default lease, and none is lost. Costs are processor time for one renewal.
+// Bar: the CPU time per renewal is the same with 1,000 and with 200,000 holds of one client at the default lease,
+// and no hold is lost.
 func BenchmarkHoldsRenewed(b *testing.B) {
 	for _, holds := range []int{1_000, 10_000, 100_000, 200_000} {
 		b.Run(fmt.Sprint(holds), func(b *testing.B) {
@@ -55,7 +55,7 @@ func keepHolds(b *testing.B, holds int) {
 		})
 	}
 	require.NoError(b, g.Wait())
-	liveHeap() // what is left of that isn't their cost
+	liveHeap() // collect the setup's garbage before measuring
 	var client, server time.Duration
 	for range rounds {
 		own, scripts := used()
@@ -70,7 +70,7 @@ func keepHolds(b *testing.B, holds int) {
 	b.ReportMetric(float64(client.Nanoseconds())/1e3/float64(rounds*holds), "client-µs/renewal")
 	b.ReportMetric(float64(server.Nanoseconds())/1e3/float64(rounds*holds), "server-µs/renewal")
 	b.ReportMetric(float64(lost), "lost")
-	require.NoError(b, rdb.FlushAll(ctx).Err()) // quicker than to release them
+	require.NoError(b, rdb.FlushAll(ctx).Err()) // faster than releasing them
 	require.NoError(b, c.Close())
 }
 

@@ -34,8 +34,7 @@ func BenchmarkRWUncontended(b *testing.B) {
 	b.ReportMetric(0, "ns/op")
 }
 
-// Bar: 100 readers that come and go, each for 50 ms, so that somebody always reads:
-// a writer gets in within 2 s.
+// Bar: with 100 overlapping readers that each hold for 50 ms, a writer acquires within 2 s.
 func BenchmarkRWStarvation(b *testing.B) {
 	const readers, hold, writes = 100, 50 * time.Millisecond, 20
 	for b.Loop() {

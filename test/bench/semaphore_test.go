@@ -29,13 +29,12 @@ const (
 	semaphoreCalls     = 20_000
 )
 
-// semaphoreRole starts the role of a process of BenchmarkSemaphore; the rest is the
-// address of the proxy and that of the server.
+// semaphoreRole is the prefix of the role of a BenchmarkSemaphore child. The addresses of the proxy and the server
+// follow.
 const semaphoreRole = "semaphore "
 
-// Bar: a semaphore of 10, 64 goroutines in 4 processes, 20,000 acquisitions, a
-// tenth of them cancelled, 5 % of the replies dropped: never more than 10 at once,
-// and exactly 10 free at the end.
+// Bar: 64 goroutines in 4 processes make 20,000 acquisitions from a semaphore of 10, with a tenth canceled and 5%
+// of the replies dropped. At most 10 permits are held at once, and exactly 10 are free at the end.
 func BenchmarkSemaphore(b *testing.B) {
 	for b.Loop() {
 		srv := redistest.Start(b)
@@ -74,8 +73,8 @@ func BenchmarkSemaphore(b *testing.B) {
 	b.ReportMetric(0, "ns/op")
 }
 
-// semaphoreChild is one process: it prints how many calls were served, cancelled and
-// uncertain, and the most that it has seen inside at once, over all processes.
+// semaphoreChild is one process. It prints how many calls succeeded, were canceled and were uncertain, and the most
+// concurrent holders that it saw across all processes.
 func semaphoreChild(role string) int {
 	proxy, direct, _ := strings.Cut(strings.TrimPrefix(role, semaphoreRole), " ")
 	rdb := redis.NewClient(&redis.Options{Addr: proxy, ReadTimeout: 100 * time.Millisecond, PoolSize: 100})
@@ -115,14 +114,14 @@ func semaphoreChild(role string) int {
 				}
 				for was := most.Load(); n > was && !most.CompareAndSwap(was, n); was = most.Load() {
 				}
-				<-time.After(rand.N(time.Millisecond)) // so that there is something to see
+				<-time.After(rand.N(time.Millisecond)) // so that holders overlap
 				if err := count.Decr(context.Background(), "inside").Err(); err != nil {
 					fmt.Fprintln(os.Stderr, err)
 					failed.Add(1)
 				}
 				switch err := s.Release(ctx, 1); {
 				case errors.Is(err, holdfast.ErrUncertain):
-					uncertain.Add(1) // it goes on behind
+					uncertain.Add(1) // it continues in the background
 				case err != nil:
 					fmt.Fprintln(os.Stderr, err)
 					failed.Add(1)
@@ -132,7 +131,7 @@ func semaphoreChild(role string) int {
 		})
 	}
 	wg.Wait()
-	if err := c.Shutdown(context.Background()); err != nil { // waits for what goes on behind
+	if err := c.Shutdown(context.Background()); err != nil { // waits for background releases
 		fmt.Fprintln(os.Stderr, err)
 		failed.Add(1)
 	}

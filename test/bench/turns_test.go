@@ -24,9 +24,9 @@ const (
 	turnsHeld    = time.Millisecond
 )
 
-// Bar: 4 processes of 16 goroutines want one name, and hold it for 1 ms: at least 0.95 of what
-// the floor does alone, at most 1.5 commands each; the busiest process has at most 1.4 times as
-// many as the idlest; 99 of 100 waits are over within 250 ms.
+// Bar: 4 processes of 16 goroutines contend for one lock and hold it for 1 ms. Throughput is at least 0.95 of the
+// uncontended floor, with at most 1.5 commands per acquisition. The busiest process acquires at most 1.4 times as
+// often as the idlest, and 99% of the waits take at most 250 ms.
 func BenchmarkTurns(b *testing.B) {
 	const processes = 4
 	for b.Loop() {
@@ -80,10 +80,10 @@ func turnsChild(url string) int {
 				asked := time.Now()
 				h, err := l.Lock(ctx)
 				if err != nil {
-					return // the time is over
+					return // the run has ended
 				}
 				waits[i] = append(waits[i], time.Since(asked))
-				time.Sleep(turnsHeld) // the work that the lock is for
+				time.Sleep(turnsHeld) // the critical section
 				if err := h.Unlock(context.Background()); err != nil {
 					fmt.Fprintln(os.Stderr, err)
 				}
@@ -97,8 +97,8 @@ func turnsChild(url string) int {
 	return 0
 }
 
-// Bar: 64 goroutines of one client take and release a permit of 64 at least 5 times as often as
-// one alone, with at most half a command for each pair.
+// Bar: 64 goroutines of one client acquire and release one of 64 permits at least 5 times as often as a single
+// goroutine, with at most half a command per pair.
 func BenchmarkPermits64(b *testing.B) {
 	const goroutines, pairs = 64, 20_000
 	s := newSide(b, server.Options())

@@ -11,8 +11,7 @@ import (
 	"github.com/holdfast-go/holdfast"
 )
 
-// floor is the least that a lock on Redis can be: go-redis, one minimal script
-// to lock and one to unlock, nothing around them.
+// floor is the minimal Redis lock: plain go-redis with one small script to lock and one to unlock.
 type floor struct {
 	rdb          *redis.Client
 	lock, unlock *redis.Script
@@ -58,8 +57,8 @@ func pair(ctx context.Context, b testing.TB, l holdfast.Locker) {
 	}
 }
 
-// Bar: 2 commands, both EVALSHA; at least 0.7 of the floor's throughput, 0.85 without a context that can end, median
-// of the rounds.
+// Bar: 2 commands, both EVALSHA. Throughput is at least 0.7 of the floor, or 0.85 with a context that can't be
+// canceled, as the median of the rounds.
 func BenchmarkUncontended(b *testing.B) {
 	const rounds, pairs = 30, 500
 	for name, ctx := range map[string]func() (context.Context, context.CancelFunc){

@@ -2,10 +2,10 @@ package golden
 
 import "github.com/holdfast-go/holdfast/internal/testkit/redistest/record"
 
-// differences that are meant. An entry that no longer differs fails the test.
+// differences lists the intended deviations from Redisson. An entry that no longer differs fails the test.
 //
-// Not listed, since no other party looks at them: private keys, whose names have
-// `holdfast:` in them here and begin with `redisson_unlock_latch:` there.
+// Private keys are not listed, because no other client reads them. Their names contain `holdfast:` here, and begin
+// with `redisson_unlock_latch:` in Redisson.
 var differences = []record.Difference{
 	{
 		Section: "RLock",

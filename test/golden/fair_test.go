@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// prompt is how long what happens at once may take on a busy machine.
+// prompt is how long something immediate may take on a busy machine.
 const prompt = 20 * time.Second
 
 func fairLock(s *stage) {
@@ -40,7 +40,7 @@ func fairLock(s *stage) {
 	s.Look("all done")
 }
 
-// waiter asks for l on a goroutine, and tells whether it got it.
+// waiter acquires l on a new goroutine, and reports whether it succeeded.
 func (s *stage) waiter(l rlock.Locker, thread int, opts ...rlock.Option) <-chan bool {
 	got := make(chan bool, 1)
 	go func() {
@@ -53,7 +53,7 @@ func (s *stage) waiter(l rlock.Locker, thread int, opts ...rlock.Option) <-chan 
 	return got
 }
 
-// queued waits until so many stand in line.
+// queued waits until n waiters are queued.
 func (s *stage) queued(n int64) {
 	s.Helper()
 	redistest.Eventually(s, prompt, func() bool {

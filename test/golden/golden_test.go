@@ -9,11 +9,11 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest/record"
 )
 
-// records are of two versions of Redisson. The steps are the same, except for locks
-// that only the newer one has.
+// records are the recordings of two Redisson versions. Their steps are the same, except for locks that only the
+// newer version has.
 var records = []string{"redisson-4.7.0.txt", "redisson-4.7.0-only.txt", "redisson-3.52.0.txt"}
 
-// calls of each section, by its name in the records.
+// calls maps the name of each section to its calls.
 var calls = map[string]func(*stage){
 	"RLock":                  reentrantLock,
 	"RLock name with braces": namedWithBraces,
@@ -32,8 +32,8 @@ var calls = map[string]func(*stage){
 	"CountDownLatch name with braces": latchWithBraces,
 }
 
-// What holdfast leaves after each call is what Redisson leaves, except for the
-// listed differences; every section and every step of the records is played.
+// After each call, holdfast leaves the same state in Redis as Redisson, except for the listed differences. Every
+// section and step of the recordings is run.
 func TestRecords(t *testing.T) {
 	played := make(map[string]record.Section)
 	var all []record.Section
@@ -62,7 +62,7 @@ func TestRecords(t *testing.T) {
 	}
 }
 
-// unknown finds what is played or excused, and in no record.
+// unknown reports the calls and differences that match no recording.
 func unknown(sections []record.Section) (faults []string) {
 	there := make(map[string]bool)
 	for _, s := range sections {

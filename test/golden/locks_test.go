@@ -7,7 +7,7 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// lock takes l for a thread.
+// lock acquires l for a thread.
 func (s *stage) lock(l rlock.Locker, thread int, opts ...rlock.Option) *rlock.Hold {
 	s.Helper()
 	h, err := l.Lock(s.as(thread), opts...)

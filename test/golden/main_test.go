@@ -1,8 +1,6 @@
-// Package golden compares what holdfast leaves in Redis with what Redisson
-// leaves there. testdata holds the records: after each call of a Java program,
-// every key with its type, time to live and value, and every message. The tests
-// make the same calls and look at the same things; where holdfast differs on
-// purpose, differences_test.go says how and why.
+// Package golden compares the state that holdfast and Redisson leave in Redis. The recordings in testdata list,
+// after each call of a Java program, every key with its type, TTL and value, and every published message. The tests
+// make the same calls and capture the same data. differences_test.go lists and explains the intended deviations.
 package golden
 
 import (
@@ -11,7 +9,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
-// server belongs to this package alone: a section begins by emptying it.
+// server is used only by this package, because each section flushes it.
 var server *redistest.Server
 
 func TestMain(m *testing.M) {

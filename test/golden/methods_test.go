@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Every method of Redisson's locks and synchronizers has its counterpart, or the
-// reason why there is none, in the table of its type in the porting guide.
+// For every method of Redisson's locks and synchronizers, the porting guide's table for its type lists a
+// counterpart or the reason why there is none.
 func TestEveryMethodHasACounterpart(t *testing.T) {
 	record, err := os.ReadFile("testdata/redisson-methods.txt")
 	require.NoError(t, err)
@@ -42,8 +42,8 @@ func TestEveryMethodHasACounterpart(t *testing.T) {
 	require.Len(t, tables, 8)
 }
 
-// tablesOf are the guide's tables, by the type that the heading over them begins with,
-// or that their first column is named after.
+// tablesOf returns the guide's tables by type. The type is the first word of the table's heading, or the title of
+// its first column.
 func tablesOf(guide string) map[string]string {
 	types := regexp.MustCompile("^(?:## (?:[A-Za-z]+: )?(R[A-Z][A-Za-z]+)\\b|\\| `(RedissonClient)` \\|)")
 	tables := make(map[string]string)

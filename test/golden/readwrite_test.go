@@ -51,7 +51,7 @@ func manyReaders(s *stage) {
 	s.Look("three unlocks")
 }
 
-// try asks for l once, and tells whether the thread got it.
+// try makes one attempt to acquire l for a thread, and reports whether it succeeded.
 func (s *stage) try(l rlock.Locker, thread int) bool {
 	s.Helper()
 	_, err := l.TryLock(s.as(thread))

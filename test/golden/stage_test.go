@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest/record"
 )
 
-// stage is where one section is played by holdfast.
+// stage runs one section with holdfast.
 type stage struct {
 	*record.Scene
 	client *holdfast.Client
@@ -35,7 +35,7 @@ func play(t *testing.T, name string, calls func(*stage)) record.Section {
 	return s.Section(name)
 }
 
-// as is a context of the owner that in Java is a thread.
+// as returns the context of the owner that corresponds to a Java thread.
 func (s *stage) as(thread int) context.Context {
 	return holdfast.WithOwnerID(s.Context(), strconv.Itoa(thread))
 }
@@ -46,15 +46,14 @@ func (s *stage) ok(err error) {
 	require.NoError(s, err)
 }
 
-// yes is ok for calls that answer whether they did it.
+// yes is like ok for calls that also report whether they had an effect.
 func (s *stage) yes(did bool, err error) {
 	s.Helper()
 	require.NoError(s, err)
 	require.True(s, did)
 }
 
-// counted waits until Redis says how often the lock n is held: it hears of a re-entry a moment
-// later.
+// counted waits until Redis has the given hold count for lock n. A re-entry reaches Redis a moment later.
 func (s *stage) counted(holds string) {
 	s.Helper()
 	rdb := server.Client(s)
@@ -67,8 +66,8 @@ func (s *stage) counted(holds string) {
 
 var thread = regexp.MustCompile(`<client>:(\d+):\d+`)
 
-// anonymous replaces this client's id and its owners as in the record. The number behind an
-// owner says which of its holds it is.
+// anonymous replaces this client's ID and owners with the recording's placeholders. The number after an owner
+// identifies one of its holds.
 func (s *stage) anonymous(line string) string {
 	line = strings.ReplaceAll(line, s.client.ID(), "<client>")
 	return thread.ReplaceAllString(line, "<client>:<$1>")

@@ -1,5 +1,5 @@
-// Command llms writes llms.txt: what a coding assistant needs to use this library, made of top.md
-// and the signatures in the code. See make llms.
+// Command llms generates llms.txt, a summary of this library for coding assistants, from top.md and the signatures
+// in the code. Run it with make llms.
 package main
 
 import (
@@ -22,7 +22,7 @@ var top string
 
 const module = "github.com/holdfast-go/holdfast"
 
-// packages are those that users import, by folder.
+// packages lists the directories of the public packages.
 var packages = []string{".", "rlock", "rrwlock", "relection", "rsemaphore", "rlatch", "rlimiter", "inspect", "fence", "schedule", "holdfasttest"}
 
 func main() {
@@ -36,7 +36,7 @@ func main() {
 	}
 }
 
-// write returns the whole text, made of the code below root.
+// write returns the complete text, generated from the code under root.
 func write(root string) (string, error) {
 	w := &writer{root: root, files: token.NewFileSet()}
 	w.WriteString(top)
@@ -60,7 +60,7 @@ type writer struct {
 
 	root  string
 	files *token.FileSet
-	said  map[string]bool // methods that a type before had, too
+	said  map[string]bool // methods already listed for an earlier type
 }
 
 // load reads the package in a folder, without its tests.
@@ -116,8 +116,8 @@ func (w *writer) typ(p *doc.Package, t *doc.Type) error {
 	return w.aliased(spec)
 }
 
-// funcs writes functions or methods. Those that another type of the package has as well are only
-// named, and those for other packages of this module are left out.
+// funcs writes functions or methods. It only names those already listed for another type, and omits those meant for
+// other packages of this module.
 func (w *writer) funcs(p *doc.Package, funcs []*doc.Func) {
 	var again []string
 	for _, f := range funcs {
@@ -136,7 +136,7 @@ func (w *writer) funcs(p *doc.Package, funcs []*doc.Func) {
 	}
 }
 
-// aliased writes the fields and methods of a type that is declared in a package which users can't import.
+// aliased writes the fields and methods of a type declared in an internal package.
 func (w *writer) aliased(spec *ast.TypeSpec) error {
 	name, ok := spec.Type.(*ast.SelectorExpr)
 	if !ok || !spec.Assign.IsValid() {
@@ -144,7 +144,7 @@ func (w *writer) aliased(spec *ast.TypeSpec) error {
 	}
 	dir := filepath.Join("internal", name.X.(*ast.Ident).Name)
 	if _, err := os.Stat(filepath.Join(w.root, dir)); err != nil {
-		return nil // of another public package, which says it
+		return nil // listed with its own public package
 	}
 	p, err := w.load(dir)
 	if err != nil {
@@ -208,14 +208,14 @@ func (w *writer) say(p *doc.Package, code, text string) {
 }
 
 var (
-	inner    = regexp.MustCompile(`\*(hold\.Services|lock\.Kind)`) // types that users can't have
+	inner    = regexp.MustCompile(`\*(hold\.Services|lock\.Kind)`) // types that users can't obtain
 	comments = regexp.MustCompile(`\s*//[^\n]*`)
 	spaces   = regexp.MustCompile(`\n\s*`)
 )
 
 func (w *writer) print(n ast.Node) string {
 	var b bytes.Buffer
-	if err := printer.Fprint(&b, w.files, n); err != nil { // only of what isn't Go
+	if err := printer.Fprint(&b, w.files, n); err != nil { // fails only for invalid Go
 		panic(err)
 	}
 	return strings.ReplaceAll(spaces.ReplaceAllString(comments.ReplaceAllString(b.String(), ""), "; "), "{; ", "{ ")

@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// llms.txt is what the code says now.
+// llms.txt matches the current code.
 func TestIsNew(t *testing.T) {
 	want, err := write("../..")
 	require.NoError(t, err)

@@ -1,5 +1,5 @@
-// Command recording makes a moving picture of what `holdfast demo` prints, which it reads from
-// stdin: an SVG that needs no script and no fonts of its own. See make demo-svg.
+// Command recording reads the output of `holdfast demo` from stdin and writes an animated SVG that needs no scripts
+// or embedded fonts. Run it with make demo-svg.
 package main
 
 import (
@@ -16,8 +16,8 @@ import (
 var parts = []string{"1.", "4."}
 
 const (
-	seconds = 30 // of the whole picture, which then begins again
-	rest    = 5  // of these, for reading the end
+	seconds = 30 // length of one loop of the animation
+	rest    = 5  // final pause, included in seconds
 	height  = 22 // of a line, in pixels
 	width   = 820
 )
@@ -56,8 +56,7 @@ func read(r io.Reader) (lines []string, err error) {
 	return lines, s.Err()
 }
 
-// draw has each line appear in its turn, and stay until the end. A reader who wants no motion sees
-// all of them.
+// draw makes the lines appear one by one and stay until the end. With reduced motion, all are visible at once.
 func draw(lines []string) string {
 	var styles, texts strings.Builder
 	for i, line := range lines {

@@ -46,7 +46,7 @@ func TestDropReplyNeverGivesTheNextReplyInstead(t *testing.T) {
 	c := dialRaw(t, p)
 	p.Add(Rule{Match: Cmd("get"), Times: 1, Do: DropReply})
 	c.send("ECHO a", "GET k", "ECHO b")
-	c.want("$1~a~") // what came before the loss is delivered
+	c.want("$1~a~") // replies before the loss are delivered
 	c.silence()
 }
 
@@ -104,8 +104,8 @@ func TestCloseBeforeForwardIsNotCarriedOut(t *testing.T) {
 	require.ErrorIs(t, direct.Get(ctx, "k").Err(), redis.Nil, "nor is what follows")
 }
 
-// A close must not overtake replies that are still on their way.
-func TestClosesKeepTheirPlaceBehindDelayedReplies(t *testing.T) {
+// A close must not overtake replies that are still in flight.
+func TestCloseFollowsDelayedReplies(t *testing.T) {
 	for name, do := range map[string]Action{"after": CloseAfterForward, "before": CloseBeforeForward} {
 		t.Run(name, func(t *testing.T) {
 			p, _, _, _ := setup(t)
@@ -139,7 +139,7 @@ func TestDelayMakesAReplyLate(t *testing.T) {
 	require.EqualValues(t, 3, via.Incr(ctx, "n").Val())
 }
 
-func TestHoldReplyUntilItIsLetGo(t *testing.T) {
+func TestHoldReplyWaitsForItsChannel(t *testing.T) {
 	p, _, direct, ctx := setup(t)
 	via := viaProxy(t, p, func(o *redis.Options) { o.ReadTimeout = patience })
 	let := make(chan struct{})
@@ -153,7 +153,7 @@ func TestHoldReplyUntilItIsLetGo(t *testing.T) {
 	close(let)
 	require.EqualValues(t, 1, <-answered)
 
-	// Other replies of the connection keep their place behind it.
+	// Later replies on the connection wait behind it.
 	let = make(chan struct{})
 	f = p.Add(Rule{Match: Cmd("incr"), Times: 1, Do: HoldReply(let)})
 	c := dialRaw(t, p)
@@ -172,13 +172,13 @@ func TestHoldRequestArrivesAfterNewerCommands(t *testing.T) {
 
 	requireTimeout(t, via.Set(ctx, "k", "old", 0).Err())
 	requireDone(t, f)
-	awaitConns(t, p, 0) // the client gave the connection up
+	awaitConns(t, p, 0) // the client closed the connection
 	require.NoError(t, via.Set(ctx, "k", "new", 0).Err())
 	require.Equal(t, "new", direct.Get(ctx, "k").Val())
 
-	f.Remove() // changes nothing for what is held
+	f.Remove() // doesn't affect a held request
 	close(let)
-	redistest.Eventually(t, patience, func() bool { return direct.Get(ctx, "k").Val() == "old" }, "the late copy did not arrive")
+	redistest.Eventually(t, patience, func() bool { return direct.Get(ctx, "k").Val() == "old" }, "the delayed duplicate did not arrive")
 }
 
 func TestHoldRequestOutlivesCut(t *testing.T) {
@@ -192,8 +192,8 @@ func TestHoldRequestOutlivesCut(t *testing.T) {
 	require.Error(t, <-failed)
 	require.EqualValues(t, 1, via.Incr(ctx, "n").Val())
 	close(let)
-	redistest.Eventually(t, patience, func() bool { return direct.Get(ctx, "n").Val() == "2" }, "the late copy did not arrive")
-	awaitServerConns(ctx, t, direct, 2) // direct and via: the copy's connection is not left behind
+	redistest.Eventually(t, patience, func() bool { return direct.Get(ctx, "n").Val() == "2" }, "the delayed duplicate did not arrive")
+	awaitServerConns(ctx, t, direct, 2) // direct and via; the duplicate's connection is closed
 }
 
 func TestHoldRequestKeepsTheOrderOfItsConnection(t *testing.T) {
@@ -249,8 +249,7 @@ func TestScriptsAreMatchedByHash(t *testing.T) {
 	require.EqualValues(t, 2, script.Run(ctx, via, []string{"n"}).Val())
 }
 
-// go-redis sends again by default what may have been carried out: the danger that
-// the proxy is for.
+// By default go-redis retries a command that may have run. That is the hazard this proxy exists to test.
 func TestLostReplyIsCarriedOutTwiceByDefault(t *testing.T) {
 	p, _, direct, ctx := setup(t)
 	via := viaProxy(t, p, func(o *redis.Options) { o.MaxRetries = 3 })
@@ -288,7 +287,7 @@ func awaitConns(t *testing.T, p *Proxy, n int) {
 	redistest.Eventually(t, patience, func() bool { return p.Conns() == n }, "want %d connections", n)
 }
 
-// awaitServerConns waits for the number of connections that the server has.
+// awaitServerConns waits until the server has the given number of connections.
 func awaitServerConns(ctx context.Context, t *testing.T, rdb *redis.Client, n int) {
 	t.Helper()
 	count := func() int {
@@ -305,7 +304,7 @@ func awaitServerConns(ctx context.Context, t *testing.T, rdb *redis.Client, n in
 	redistest.Eventually(t, patience, func() bool { return count() == n }, "the server has %d connections, want %d", count(), n)
 }
 
-func TestRefusalTakesTheReplysPlace(t *testing.T) {
+func TestRefusalReplacesTheReply(t *testing.T) {
 	p, via, direct, ctx := setup(t)
 	f := p.Add(Rule{Match: Cmd("incr"), Times: 2, Do: Refusal("OOPS not now")})
 	require.EqualError(t, via.Incr(ctx, "n").Err(), "OOPS not now")

@@ -26,7 +26,7 @@ func TestBlackholeForwardsNothingAndThenWhatWasQueued(t *testing.T) {
 	c.send("SET k v", "ECHO b")
 	c.silence()
 	requireTimeout(t, via.Incr(ctx, "n").Err()) // on the connection that exists
-	awaitConns(t, p, conns-1)                   // which the client has given up
+	awaitConns(t, p, conns-1)                   // which the client has closed
 	requireTimeout(t, via.Incr(ctx, "m").Err()) // on a new one
 	require.Zero(t, direct.Exists(ctx, "k", "n", "m").Val())
 
@@ -61,7 +61,7 @@ func TestBlackholeServesANewConnectionAfterwards(t *testing.T) {
 	awaitConns(t, p, 2)
 	require.NoError(t, gone.c.Close())
 	awaitConns(t, p, 1)
-	awaitServerConns(ctx, t, direct, 1) // the server has not heard of them
+	awaitServerConns(ctx, t, direct, 1) // the server has not seen them
 	p.Blackhole(false)
 	stays.want("+OK~")
 	require.Zero(t, direct.Exists(ctx, "gone").Val())
@@ -169,7 +169,7 @@ func TestLatencyIsWithinItsBounds(t *testing.T) {
 	require.Equal(t, low, time.Until(p.arrival()).Round(time.Second))
 }
 
-func TestRequestOfAClientThatLeftIsDelivered(t *testing.T) {
+func TestRequestOfADisconnectedClientIsDelivered(t *testing.T) {
 	p, _, direct, ctx := setup(t)
 	c := dialRaw(t, p)
 	c.send("INCR n")

@@ -64,8 +64,8 @@ func TestHundredConnectionsGetTheirOwnReplies(t *testing.T) {
 	require.Equal(t, fmt.Sprint(conns*rounds), direct.Get(ctx, "n").Val())
 }
 
-// Under random faults a client sees errors, never a wrong reply, and the counters
-// agree: what was answered was carried out, and what was not forwarded was not.
+// Under random faults a client sees errors but never a wrong reply. The counters agree: every command with a reply
+// ran, and none ran that wasn't forwarded.
 func TestRandomFaultsNeverGiveAWrongReply(t *testing.T) {
 	const workers, rounds = 16, 60
 	p, _, direct, ctx := setup(t)

@@ -31,7 +31,7 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(stopAfter{m, stop})
 }
 
-// stopAfter stops the server before goleak looks.
+// stopAfter stops the server before the goleak check.
 type stopAfter struct {
 	m    *testing.M
 	stop func()
@@ -47,8 +47,8 @@ const (
 	patience    = 10 * time.Second
 )
 
-// setup gives a proxy in front of the emptied server, a client through it that
-// doesn't retry, and a client past it.
+// setup flushes the server and returns a proxy for it, a client through the proxy that doesn't retry, and a direct
+// client.
 func setup(t *testing.T) (p *Proxy, via, direct *redis.Client, ctx context.Context) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
@@ -75,7 +75,7 @@ func requireTimeout(t *testing.T, err error) {
 	require.True(t, ne.Timeout(), "%v", err)
 }
 
-// requireClosed wants the error of a connection that the other side closed.
+// requireClosed requires the error of a connection that the peer closed.
 func requireClosed(t *testing.T, err error) {
 	t.Helper()
 	require.Error(t, err)
@@ -151,7 +151,7 @@ func (r *raw) hello() {
 	require.Equal(r.t, byte('%'), v.kind())
 }
 
-// silence wants nothing to come for a moment, or as long as the test gives.
+// silence requires that nothing arrives for a moment.
 func (r *raw) silence() {
 	r.t.Helper()
 	require.NoError(r.t, r.c.SetReadDeadline(time.Now().Add(50*time.Millisecond)))
@@ -160,7 +160,7 @@ func (r *raw) silence() {
 	require.NoError(r.t, r.c.SetReadDeadline(time.Now().Add(patience)))
 }
 
-// closed wants the other side to have closed the connection.
+// closed requires that the peer has closed the connection.
 func (r *raw) closed() {
 	r.t.Helper()
 	_, err := r.in.ReadByte()

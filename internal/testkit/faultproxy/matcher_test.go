@@ -8,9 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestMatching feeds requests and replies to a matcher. Each line of a script is
-// "> COMMAND" or "VALUE = NAME", where NAME is the command that the value answers,
-// or "-" if it answers none. At the end nothing may be waiting.
+// TestMatching feeds requests and replies to a matcher. Each line of a script is "> COMMAND" or "VALUE = NAME",
+// where NAME is the command that the value replies to, or "-" for none. No request may be pending at the end.
 func TestMatching(t *testing.T) {
 	for name, script := range map[string]string{
 		"one each, in order": `

@@ -30,7 +30,7 @@ func TestClusterServesAllSlots(t *testing.T) {
 	}
 	require.EqualValues(t, 50, total)
 
-	// Every node answers with the same owners from the start.
+	// Every node reports the same slot owners from the start.
 	for _, s := range c.Nodes() {
 		slots, err := s.Client(t).ClusterShards(ctx).Result()
 		require.NoError(t, err)
@@ -87,7 +87,7 @@ func TestSentinelLeadsToTheMaster(t *testing.T) {
 			require.Equal(t, s.Master().Addr(), info["ip"]+":"+info["port"])
 			require.Equal(t, s.SentinelAddr(), s.Server().Addr())
 
-			// Both come back as what they were.
+			// Both keep their roles after a restart.
 			s.Server().Restart()
 			s.Master().Restart()
 			require.ErrorIs(t, rdb.Get(ctx, "k").Err(), redis.Nil)

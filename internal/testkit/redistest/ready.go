@@ -28,7 +28,7 @@ func awaitReady(p *process, addr, password string, deadline time.Time) error {
 		case err == nil:
 			return errPortTaken
 		case time.Now().After(deadline):
-			return fmt.Errorf("no answer in time: %w", err)
+			return fmt.Errorf("timed out waiting for a reply: %w", err)
 		}
 		select {
 		case <-p.exited:
@@ -91,7 +91,7 @@ func expectReply(conn net.Conn, in *bufio.Reader, want string, cmd ...string) er
 		return err
 	}
 	if !strings.HasPrefix(line, want) {
-		return errors.New(cmd[0] + " was answered with " + strings.TrimSpace(line))
+		return errors.New(cmd[0] + " returned " + strings.TrimSpace(line))
 	}
 	return nil
 }

@@ -54,7 +54,7 @@ func TestStartMainStops(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, srv.Client(t).Ping(testContext(t)).Err())
 	stop()
-	stop() // twice is once
+	stop() // a second call does nothing
 	requireNobodyListens(t, srv.Addr())
 	_, err = os.Stat(srv.dir)
 	require.ErrorIs(t, err, os.ErrNotExist)
@@ -85,7 +85,7 @@ func TestBinaryFromEnvironmentIsUsed(t *testing.T) {
 	require.Equal(t, bin, Start(t).bin)
 }
 
-func TestBadArgumentFailsWithTheServersOwnWords(t *testing.T) {
+func TestBadArgumentFailsWithTheServersMessage(t *testing.T) {
 	tb := &fakeTB{TB: t}
 	require.True(t, tb.run(func() { Start(tb, "--no-such-option", "1") }))
 	require.Contains(t, tb.lines[0], "no-such-option")
@@ -94,12 +94,12 @@ func TestBadArgumentFailsWithTheServersOwnWords(t *testing.T) {
 
 func TestTakenPortIsNoticed(t *testing.T) {
 	other := Start(t)
-	// Another server on the port answers PING: it must not pass for ours.
+	// Another server on the port replies to PING, and must not be mistaken for ours.
 	s := &Server{bin: other.bin, dir: t.TempDir(), args: plainArgs(nil), port: other.port}
 	require.ErrorIs(t, s.launch(time.Now().Add(startTimeout)), errPortTaken)
 	require.NotZero(t, other.Pid())
 
-	// A listener that never answers, too.
+	// Nor must a listener that never replies.
 	l, err := net.Listen("tcp4", "127.0.0.1:0")
 	require.NoError(t, err)
 	defer l.Close()
@@ -138,7 +138,7 @@ func TestRestartWaitsForItsPort(t *testing.T) {
 	require.NoError(t, err)
 
 	var accepting sync.WaitGroup
-	accepting.Go(func() { // nobody is answered, nobody is kept waiting
+	accepting.Go(func() { // close each connection without a reply
 		for {
 			conn, err := l.Accept()
 			if err != nil {
@@ -163,7 +163,7 @@ func TestRestartWaitsForItsPort(t *testing.T) {
 	require.NoError(t, srv.Client(t).Ping(testContext(t)).Err())
 }
 
-func TestPauseStopsAnswersAndResumeGivesThem(t *testing.T) {
+func TestPauseWithholdsRepliesUntilResume(t *testing.T) {
 	srv := Start(t)
 	ctx := testContext(t)
 	rdb := srv.Client(t, func(o *redis.Options) {
@@ -178,7 +178,7 @@ func TestPauseStopsAnswersAndResumeGivesThem(t *testing.T) {
 	require.True(t, timeout.Timeout())
 
 	srv.Resume()
-	// What was sent during the pause is done now.
+	// Commands sent during the pause run now.
 	Eventually(t, 5*time.Second, func() bool { return rdb.Get(ctx, "n").Val() == "1" }, "INCR was not carried out")
 
 	srv.Pause()
@@ -216,7 +216,7 @@ func TestLogIsShownWhenTheServerDiedOrTheTestFailed(t *testing.T) {
 	require.Contains(t, strings.Join(failed.lines, "\n"), "Ready to accept connections")
 
 	fine := &fakeTB{TB: t}
-	Start(fine).Kill() // asked for: nothing to report
+	Start(fine).Kill() // intentional, so nothing is reported
 	fine.finish()
 	require.Empty(t, fine.lines)
 }

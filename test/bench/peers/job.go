@@ -12,7 +12,7 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// jobEnv in the environment makes this program do one job, and print its figures.
+// jobEnv is the environment variable that makes this program run one job and print its figures.
 const jobEnv = "HOLDFAST_PEERS_JOB"
 
 // job is what one process does: one contestant, one workload.
@@ -22,7 +22,7 @@ type job struct {
 	Time                 time.Duration
 }
 
-// run has a new process do the job.
+// run runs the job in a new process.
 func (j job) run(ctx context.Context) (f figures, err error) {
 	self, err := os.Executable()
 	if err != nil {
@@ -42,7 +42,7 @@ func (j job) run(ctx context.Context) (f figures, err error) {
 	return f, json.Unmarshal(out, &f)
 }
 
-// work is the new process.
+// work is the body of that process.
 func work(text string) error {
 	var j job
 	if err := json.Unmarshal([]byte(text), &j); err != nil {
@@ -73,7 +73,7 @@ func (j job) do() (figures, error) {
 		defer client.Close()
 		locks[i] = lock
 	}
-	if _, err := w.run(ctx, w, locks, "warm-up", j.Time/10); err != nil { // it connects, and loads scripts
+	if _, err := w.run(ctx, w, locks, "warm-up", j.Time/10); err != nil { // connects and loads scripts
 		return nil, fmt.Errorf("warm-up: %w", err)
 	}
 	if err := server.ConfigResetStat(ctx).Err(); err != nil {
@@ -91,8 +91,8 @@ func (j job) do() (figures, error) {
 	return f, err
 }
 
-// commandsSent is how many commands clients have sent: scripts, subscriptions, and
-// the one that is named. (The server's statistics also have what scripts call inside.)
+// commandsSent returns how many commands clients have sent: scripts, subscriptions and the named command. The
+// server's statistics also include the commands that scripts call.
 func commandsSent(ctx context.Context, server *redis.Client, more string) (sum float64, err error) {
 	info, err := server.InfoMap(ctx, "commandstats").Result()
 	if err != nil {

@@ -18,7 +18,7 @@ import (
 	"github.com/holdfast-go/holdfast"
 )
 
-// lockFunc waits for a lock until ctx ends, and returns what unlocks it.
+// lockFunc blocks until it acquires a lock or ctx is done, and returns the unlock function.
 type lockFunc func(ctx context.Context, name string) (unlock func(context.Context) error, err error)
 
 // contestant is a library with its settings.
@@ -26,13 +26,13 @@ type contestant struct {
 	Name     string
 	Module   string
 	Settings string // in Markdown
-	sends    string // a command that it sends beside scripts and subscriptions
+	sends    string // a command that it sends besides scripts and subscriptions
 	open     func(addr string) (lockFunc, io.Closer, error)
 }
 
 const lease = 30 * time.Second // where there is no default
 
-// contestants are in the order of the page: holdfast first, and last what is no library.
+// contestants are in page order: holdfast first, and the hand-written loop last.
 var contestants = []contestant{
 	{
 		Name:     "holdfast",
@@ -127,7 +127,7 @@ func openRueidislock(addr string) (lockFunc, io.Closer, error) {
 		KeyMajority:  1, NoLoopTracking: true, TryNextAfter: time.Second,
 	})
 	return func(ctx context.Context, name string) (func(context.Context) error, error) {
-		// It releases a lock when the context of the call ends. Here that must end the wait alone.
+		// This library releases a lock when the call's context is done. Here the context must only end the wait.
 		waiting, cancel := context.WithCancel(context.WithoutCancel(ctx))
 		stop := context.AfterFunc(ctx, cancel)
 		_, release, err := locker.WithContext(waiting, name)
@@ -150,10 +150,10 @@ func (c rueidisCloser) Close() error {
 	return nil
 }
 
-// unlockScript returns nil, for go-redis an error, if the lock was lost.
+// unlockScript returns nil, which go-redis reports as an error, if the lock was lost.
 var unlockScript = redis.NewScript(`return redis.call('GET', KEYS[1]) == ARGV[1] and redis.call('DEL', KEYS[1])`)
 
-// openLoop is the lock that many write themselves.
+// openLoop opens the typical hand-written polling lock.
 func openLoop(addr string) (lockFunc, io.Closer, error) {
 	rdb := redis.NewClient(&redis.Options{Addr: addr})
 	return func(ctx context.Context, name string) (func(context.Context) error, error) {

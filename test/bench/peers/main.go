@@ -1,11 +1,10 @@
-// Peers measures holdfast beside other libraries that lock names on Redis. It
-// starts a server of its own.
+// Peers benchmarks holdfast against other Redis lock libraries. It starts its own server.
 //
 //	go run ./test/bench/peers -out docs               writes benchmarks.md and benchmarks.svg
-//	go run ./test/bench/peers -rounds 1 -time 200ms   prints the page, for a quick look
+//	go run ./test/bench/peers -rounds 1 -time 200ms   prints the page, for a quick check
 //
-// The libraries take turns, so that other work of the machine slows all of them.
-// Each turn is a process of its own on an emptied server: see job.
+// The libraries alternate, so that other load on the machine slows all of them alike. Each run is a separate
+// process on a flushed server; see job.
 package main
 
 import (
@@ -82,7 +81,7 @@ func measure(ctx context.Context, addr string, rounds int, t time.Duration) (row
 	for n := range rounds {
 		for w, load := range workloads {
 			for i := range contestants {
-				c := (i + n) % len(contestants) // another one begins each round
+				c := (i + n) % len(contestants) // rotate the first contestant of each round
 				f, err := job{Workload: w, Contestant: c, Addr: addr, Time: t}.run(ctx)
 				if err != nil {
 					return nil, fmt.Errorf("%s, %s: %w", contestants[c].Name, load.title, err)

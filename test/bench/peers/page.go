@@ -38,12 +38,12 @@ func (p page) markdown() ([]byte, error) {
 	return b.Bytes(), err
 }
 
-// Machine says where and when the figures were made.
+// Machine describes where and when the figures were measured.
 func (p page) Machine() string {
 	return fmt.Sprintf("%d processors, %s/%s, %s, %s", runtime.NumCPU(), runtime.GOOS, runtime.GOARCH, runtime.Version(), time.Now().UTC().Format(time.DateOnly))
 }
 
-// Version is that of a module in this program.
+// Version returns the version of a module linked into this program.
 func (p page) Version(module string) string {
 	if info, ok := debug.ReadBuildInfo(); ok {
 		for _, m := range info.Deps {
@@ -71,7 +71,7 @@ type row struct {
 	Values       []float64
 }
 
-// better is how many times better one contestant is than another.
+// better returns how many times better one contestant is than another.
 func (r row) better(one, other int) float64 {
 	if r.Figure == rate {
 		return r.Values[one] / r.Values[other]
@@ -79,10 +79,10 @@ func (r row) better(one, other int) float64 {
 	return r.Values[other] / r.Values[one]
 }
 
-// Ahead says which library is better, holdfast or the best of the others, and how many times.
+// Ahead reports whether holdfast or the best other library is ahead, and by what factor.
 func (r row) Ahead() string {
 	rival := 1
-	for i := range r.Values[:len(r.Values)-1] { // the last contestant is no library
+	for i := range r.Values[:len(r.Values)-1] { // the last contestant is not a library
 		if i > 0 && r.better(i, rival) > 1 {
 			rival = i
 		}
@@ -104,7 +104,7 @@ func (r row) Cells() (cells []string) {
 	return cells
 }
 
-// number has three digits that count, and commas between thousands.
+// number formats f with three significant digits and thousands separators.
 func number(f float64) string {
 	if f == 0 {
 		return "0"
@@ -118,7 +118,7 @@ func number(f float64) string {
 	return s
 }
 
-// The head of the picture has colours for light and for dark pages.
+// pictureHead defines colors for light and dark pages.
 const pictureHead = `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %[1]d %[2]d" width="%[1]d" role="img" aria-label="holdfast beside other libraries">
 <style>
 text { font: 13px system-ui, sans-serif; fill: #24292f }

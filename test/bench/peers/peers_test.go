@@ -22,7 +22,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// holdfast does every workload, and each of the others one.
+// holdfast runs every workload, and each other library runs one.
 func TestEveryLibraryWorks(t *testing.T) {
 	for c, contestant := range contestants {
 		t.Run(contestant.Name, func(t *testing.T) { // one by one: some keep a processor busy
@@ -46,7 +46,7 @@ func TestEveryLibraryWorks(t *testing.T) {
 
 func TestTwoHoldersAreSeen(t *testing.T) {
 	open := func(ctx context.Context, _ string) (func(context.Context) error, error) {
-		return func(context.Context) error { return nil }, ctx.Err() // lets everybody in
+		return func(context.Context) error { return nil }, ctx.Err() // excludes nobody
 	}
 	for _, w := range workloads[3:] {
 		_, err := w.run(t.Context(), w, []lockFunc{open, open}, "", time.Second)
@@ -54,7 +54,7 @@ func TestTwoHoldersAreSeen(t *testing.T) {
 	}
 }
 
-func TestPageSaysWhoIsAhead(t *testing.T) {
+func TestPageNamesTheFastestLibrary(t *testing.T) {
 	rows := []row{
 		{"a", rate, []float64{5000, 6170, 1, 1, 1, 1, 99960}},
 		{"b", rate, []float64{5000, 1, 2500, 1, 1, 1, 99960}},

@@ -13,10 +13,10 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// figures are what a job came to.
+// figures are the results of a job.
 type figures map[string]float64
 
-// The names of figures, as the page shows them. More is better for rate alone.
+// The names of the figures, as shown on the page. Higher is better only for rate.
 const (
 	rate         = "acquisitions a second"
 	commands     = "commands per acquisition"
@@ -25,7 +25,7 @@ const (
 	acquisitions = "acquisitions" // not shown
 )
 
-// workload is what every contestant is asked to do.
+// workload is a scenario that every contestant runs.
 type workload struct {
 	title      string
 	clients    int // each has connections of its own, as if it were a process
@@ -48,7 +48,7 @@ var workloads = []workload{
 	{title: "hand-over to a client that waits", clients: 2, run: handOver, shows: []string{delay}},
 }
 
-// errTogether is the worst that a lock can do.
+// errTogether reports a violation of mutual exclusion.
 var errTogether = errors.New("two held the lock at once")
 
 // compete has all goroutines lock and unlock as often as they can.
@@ -71,7 +71,7 @@ func compete(ctx context.Context, w workload, locks []lockFunc, name string, t t
 			for waiting.Err() == nil {
 				asked := time.Now()
 				unlock, err := lock(waiting, name)
-				most = max(most, time.Since(asked)) // also of a wait that the end cuts off
+				most = max(most, time.Since(asked)) // includes a wait cut off by the end of the run
 				if err != nil && waiting.Err() != nil {
 					break
 				}
@@ -81,7 +81,7 @@ func compete(ctx context.Context, w workload, locks []lockFunc, name string, t t
 				if holders[own].Add(1) != 1 {
 					return errTogether
 				}
-				time.Sleep(w.held) // the work that the lock is for
+				time.Sleep(w.held) // the critical section
 				holders[own].Add(-1)
 				if err := unlock(ctx); err != nil {
 					return fmt.Errorf("unlock: %w", err)
@@ -100,7 +100,7 @@ func compete(ctx context.Context, w workload, locks []lockFunc, name string, t t
 	return figures{acquisitions: sum, rate: sum / time.Since(start).Seconds(), longest: ms(slices.Max(waits))}, err
 }
 
-// handOver passes a lock to and fro between two clients: one waits while the other holds it.
+// handOver passes a lock back and forth between two clients: one waits while the other holds it.
 func handOver(ctx context.Context, _ workload, locks []lockFunc, name string, t time.Duration) (figures, error) {
 	unlock, err := locks[0](ctx, name)
 	if err != nil {
@@ -119,8 +119,7 @@ func handOver(ctx context.Context, _ workload, locks []lockFunc, name string, t 
 			got = time.Now()
 			return err
 		})
-		// The work that the lock is for. It takes longer than a pause between two
-		// questions of a waiter, and a random time, so that none is lucky.
+		// The critical section is longer than a waiter's retry interval, and random, so that no library is favored.
 		time.Sleep(100*time.Millisecond + rand.N(100*time.Millisecond))
 		released := time.Now()
 		if err := errors.Join(unlock(ctx), waiter.Wait()); err != nil {

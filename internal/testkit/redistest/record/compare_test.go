@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The comparison itself finds what it is for.
+// Compare detects each kind of difference.
 func TestCompare(t *testing.T) {
 	const held, msg = "key n | hash | ttl 30s | <client>:<1> 1", "msg c <- 0"
 	one := func(lines ...string) Section {
@@ -49,7 +49,7 @@ func TestCompare(t *testing.T) {
 	}
 }
 
-// Ids that are random differ, and yet it shows which is which.
+// Random IDs differ between runs, but remain distinguishable.
 func TestRandomIDs(t *testing.T) {
 	const a, b = `\x00bcdefghijklmnop`, `\xffbcdefghijklmnop`
 	var names idNames

@@ -97,7 +97,7 @@ func (s *Scene) keys() (lines []string) {
 // checkPrivate checks that a key unknown to Redisson expires and is in the same slot as its name, as WIRE promises.
 func (s *Scene) checkPrivate(key string, ttl time.Duration) {
 	s.Helper()
-	require.Positive(s, ttl, "the private key %s never goes", key)
+	require.Positive(s, ttl, "the private key %s has no expiry", key)
 	base, _, _ := strings.Cut(key, ":holdfast:")
 	require.Equal(s, keys.Slot(base), keys.Slot(key), key)
 }
