@@ -25,8 +25,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
-// left counts a server's keys, except for request markers, which expire.
-func left(b testing.TB, rdb *redis.Client) (n int) {
+// countKeys counts a server's keys, except for request markers, which expire.
+func countKeys(b testing.TB, rdb *redis.Client) (n int) {
 	b.Helper()
 	keys, err := rdb.Keys(context.Background(), "*").Result()
 	require.NoError(b, err)
@@ -38,8 +38,8 @@ func left(b testing.TB, rdb *redis.Client) (n int) {
 	return n
 }
 
-// ours counts the client's goroutines, excluding those of go-redis and the proxy.
-func ours() (n int) {
+// clientGoroutines counts the client's goroutines, excluding those of go-redis and the proxy.
+func clientGoroutines() (n int) {
 	buf := make([]byte, 16<<20)
 	for stack := range strings.SplitSeq(string(buf[:runtime.Stack(buf, true)]), "\n\n") {
 		if strings.Contains(stack, "holdfast/internal/task.") || strings.Contains(stack, "holdfast/internal/core.") {
@@ -60,7 +60,7 @@ func BenchmarkCancelled10000(b *testing.B) {
 		s := newSide(b, &redis.Options{Addr: proxy.Addr(), PoolSize: 100})
 		look := srv.Client(b)
 		pair(context.Background(), b, s.Lock("warm-up"))
-		before := ours()
+		before := clientGoroutines()
 
 		var slowest, granted atomic.Int64
 		var wg sync.WaitGroup
@@ -98,9 +98,9 @@ func BenchmarkCancelled10000(b *testing.B) {
 		<-time.After(time.Second) // the bar: what is left one second later
 		chans, err := look.PubSubChannels(context.Background(), "*").Result()
 		require.NoError(b, err)
-		b.ReportMetric(float64(left(b, look)), "keys_left")
+		b.ReportMetric(float64(countKeys(b, look)), "keys_left")
 		b.ReportMetric(float64(len(chans)), "subscriptions_left")
-		b.ReportMetric(float64(max(ours()-before, 0)), "goroutines_more")
+		b.ReportMetric(float64(max(clientGoroutines()-before, 0)), "goroutines_more")
 		b.ReportMetric(float64(slowest.Load())/1e6, "ms_slowest_return")
 		b.ReportMetric(float64(granted.Load()), "granted")
 	}
@@ -155,7 +155,7 @@ func BenchmarkDroppedReplies20000(b *testing.B) {
 		b.ReportMetric(float64(notHeld.Load()), "false_not_held")
 		b.ReportMetric(float64(double.Load()), "double_holds")
 		b.ReportMetric(float64(uncertain.Load()), "uncertain")
-		b.ReportMetric(float64(left(b, look)), "keys_left")
+		b.ReportMetric(float64(countKeys(b, look)), "keys_left")
 	}
 	b.ReportMetric(0, "ns/op")
 }

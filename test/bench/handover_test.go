@@ -59,9 +59,9 @@ func BenchmarkHandOver(b *testing.B) {
 	// handOver makes the other process wait in one of the two ways, and returns the microseconds until it acquires
 	// the lock.
 	handOver := func(way string, release func() error) float64 {
-		asked := serverCalls(b, f.rdb, "evalsha")
+		callsBefore := serverCalls(b, f.rdb, "evalsha")
 		require.NoError(b, f.rdb.RPush(ctx, "hand-over:way", way).Err())
-		eventually(b, 20*time.Second, "it waits", func() bool { return serverCalls(b, f.rdb, "evalsha") >= asked+2 })
+		eventually(b, 20*time.Second, "it waits", func() bool { return serverCalls(b, f.rdb, "evalsha") >= callsBefore+2 })
 		released, granted := time.Now(), time.Time{}
 		require.NoError(b, release())
 		require.NoError(b, grants.Decode(&granted))

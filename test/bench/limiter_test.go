@@ -104,8 +104,8 @@ func BenchmarkLimiter(b *testing.B) {
 		for range limiterProcesses {
 			cmd, out := startChild(b, "limiter "+server.URL(), name)
 			wg.Go(func() {
-				for said := bufio.NewScanner(out); said.Scan(); {
-					b.Error(said.Text())
+				for lines := bufio.NewScanner(out); lines.Scan(); {
+					b.Error(lines.Text())
 				}
 				if err := cmd.Wait(); err != nil {
 					b.Error(err)

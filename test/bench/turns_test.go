@@ -77,12 +77,12 @@ func turnsChild(url string) int {
 	for i := range waits {
 		wg.Go(func() {
 			for l := c.Lock("turns"); ; {
-				asked := time.Now()
+				waitStart := time.Now()
 				h, err := l.Lock(ctx)
 				if err != nil {
 					return // the run has ended
 				}
-				waits[i] = append(waits[i], time.Since(asked))
+				waits[i] = append(waits[i], time.Since(waitStart))
 				time.Sleep(turnsHeld) // the critical section
 				if err := h.Unlock(context.Background()); err != nil {
 					fmt.Fprintln(os.Stderr, err)

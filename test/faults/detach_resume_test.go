@@ -57,13 +57,13 @@ func TestResumedMemberThatCannotBeRestoredIsReleased(t *testing.T) {
 	handle, err := h.Detach()
 	require.NoError(t, err)
 	transfer := sending(t, "transfer.lua")
-	asked := p.Add(faultproxy.Rule{
+	fault := p.Add(faultproxy.Rule{
 		Match: func(cmd []string) bool { return transfer(cmd) && slices.Contains(cmd, last) },
 		Do:    faultproxy.DropRequest,
 	})
 	ctx := holdfast.WithOwnerID(t.Context(), t.Name())
 	call := async(func() (*holdfast.Hold, error) { return c.Resume(ctx, handle) })
-	<-asked.Done()
+	<-fault.Done()
 	in, err := c.Lock(first).Lock(ctx)
 	require.NoError(t, err)
 	require.ErrorIs(t, await(t, call, prompt, "the command timeout passes").err, holdfast.ErrUnavailable)

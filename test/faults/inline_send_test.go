@@ -103,9 +103,9 @@ func TestInlineGrantIsReleasedByClose(t *testing.T) {
 		for range 3 { // records fast replies
 			require.NoError(t, l.Do(t.Context(), func(context.Context) error { return nil }))
 		}
-		asked := p.Add(faultproxy.Rule{Match: sending(t, "acquire.lua"), Times: 1, Do: faultproxy.Delay(time.Duration(i) * time.Millisecond)})
+		fault := p.Add(faultproxy.Rule{Match: sending(t, "acquire.lua"), Times: 1, Do: faultproxy.Delay(time.Duration(i) * time.Millisecond)})
 		call := async(func() (*holdfast.Hold, error) { return l.TryLock(t.Context()) })
-		<-asked.Done()
+		<-fault.Done()
 		require.NoError(t, c.Close())
 		if r := await(t, call, prompt, "the client is closed"); r.err == nil { // granted before Close
 			require.ErrorIs(t, context.Cause(r.hold.Context()), holdfast.ErrClosed)

@@ -229,8 +229,8 @@ func TestObserverSeesOneEndOfADetachedHold(t *testing.T) {
 	p, c = connectVia(t, server, nil, holdfast.WithObserver(d.note))
 	h, err = c.Lock(t.Name() + "-2").Lock(t.Context())
 	require.NoError(t, err)
-	answer := make(chan struct{})
-	detaching := p.Add(faultproxy.Rule{Match: sending(t, "transfer.lua"), Times: 1, Do: faultproxy.HoldReply(answer)})
+	deliver := make(chan struct{})
+	detaching := p.Add(faultproxy.Rule{Match: sending(t, "transfer.lua"), Times: 1, Do: faultproxy.HoldReply(deliver)})
 	detached := async(func() (*holdfast.Hold, error) {
 		_, err := h.Detach()
 		return nil, err
@@ -242,7 +242,7 @@ func TestObserverSeesOneEndOfADetachedHold(t *testing.T) {
 		_, err := c.Lock(t.Name() + "-3").TryLock(t.Context())
 		return err != nil
 	})
-	close(answer)
+	close(deliver)
 	require.NoError(t, <-down)
 	require.NoError(t, (<-detached).err)
 	require.Equal(t, 1, len(of[holdfast.Released](&d))+len(of[holdfast.HoldLost](&d)), d.kinds())

@@ -168,19 +168,19 @@ func TestReadWriteLockWhileItsSlotMoves(t *testing.T) {
 	})
 
 	t.Run("nor does its renewal", func(t *testing.T) {
-		answered := make(chan holdfast.Event, 1)
+		events := make(chan holdfast.Event, 1)
 		c := newClient(t, rdb, holdfast.WithLease(safeLease), holdfast.WithObserver(func(e holdfast.Event) {
 			switch e.(type) {
 			case holdfast.RenewalFailed, holdfast.HoldLost:
 				select {
-				case answered <- e:
+				case events <- e:
 				default:
 				}
 			}
 		}))
 		h, err := c.RWLock(t.Name()).Read().Lock(t.Context())
 		require.NoError(t, err)
-		require.NoError(t, duringMigration(t, cluster, t.Name(), func() error { <-answered; return nil }, t.Name()))
+		require.NoError(t, duringMigration(t, cluster, t.Name(), func() error { <-events; return nil }, t.Name()))
 		require.NoError(t, h.Unlock(t.Context()))
 	})
 

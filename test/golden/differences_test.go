@@ -11,7 +11,7 @@ var differences = []record.Difference{
 		Section: "RLock",
 		Theirs:  []string{"unlock when not held: IllegalMonitorStateException: attempt to unlock lock, not locked by current thread by node id: <client> thread-id: 1"},
 		Ours:    []string{"unlock when not held: holdfast: not held: \"n\": expired or lost"},
-		Why:     "an error, and it says what became of the hold",
+		Why:     "an error that says how the hold ended",
 	},
 	heldAlready("NonReentrantLock"),
 	heldAlready("NonReentrantFairLock"),
@@ -121,12 +121,12 @@ var differences = []record.Difference{
 		Section: "ReadWriteLock", Step: "write lock again",
 		Theirs: []string{"key n | hash | ttl 60s | <client>:<1>:write 2 mode write"},
 		Ours:   []string{"key n | hash | ttl 30s | <client>:<1>:write 2 mode write"},
-		Why:    "a writer's re-entry doesn't add its lease to the life that is left: a writer that dies is missed after one lease, however deep it was",
+		Why:    "a writer's re-entry doesn't add its lease to the TTL, so a dead writer expires after one lease at any depth",
 	},
 	{
 		Section: "ReadWriteLock", Step: "downgraded",
 		Ours: []string{"msg redisson_rwlock:{n} <- 1"},
-		Why:  "readers may come in from that moment: they are told, instead of finding out when the writer's lease would have ended",
+		Why:  "readers may acquire now, so they are notified instead of waiting for the writer's lease to expire",
 	},
 	{
 		Section: "PermitExpirableSemaphore", Step: "acquire, no lease",
@@ -155,10 +155,10 @@ var differences = []record.Difference{
 }
 
 const (
-	keepsToken    = "a re-entry keeps its token: a larger one would fence off what the same owner writes with the outer hold's"
-	queueEnds     = "if all who wait die and nobody comes by again, the queue goes a day after the last place was kept"
-	oneReader     = "all readers of a client are one holder with one key: what a reader costs doesn't grow with the crowd"
-	renewedPermit = "a permit without a lease is renewed, instead of lasting for ever: a process that dies gives its permits back"
+	keepsToken    = "a re-entry keeps its token, because a larger one would fence off the writes of the outer hold"
+	queueEnds     = "if all waiters die and the lock is never used again, the queue expires a day after the last ticket was refreshed"
+	oneReader     = "all readers of a client share one holder and one key, so the cost of a reader doesn't grow with their number"
+	renewedPermit = "a permit without a lease is renewed instead of lasting forever, so the permits of a dead process expire"
 )
 
 func heldAlready(section string) record.Difference {

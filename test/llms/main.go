@@ -46,7 +46,7 @@ func write(root string) (string, error) {
 			return "", err
 		}
 		fmt.Fprintf(w, "\n## %s\n\n%s\n\n```go\n", p.ImportPath, p.Synopsis(p.Doc))
-		w.said = make(map[string]bool)
+		w.listed = make(map[string]bool)
 		if err := w.list(p); err != nil {
 			return "", err
 		}
@@ -58,9 +58,9 @@ func write(root string) (string, error) {
 type writer struct {
 	bytes.Buffer
 
-	root  string
-	files *token.FileSet
-	said  map[string]bool // methods already listed for an earlier type
+	root   string
+	files  *token.FileSet
+	listed map[string]bool // methods already listed for an earlier type
 }
 
 // load reads the package in a folder, without its tests.
@@ -124,10 +124,10 @@ func (w *writer) funcs(p *doc.Package, funcs []*doc.Func) {
 		signature := f.Name + w.print(f.Decl.Type)
 		switch {
 		case inner.MatchString(signature):
-		case f.Recv != "" && w.said[signature]:
+		case f.Recv != "" && w.listed[signature]:
 			again = append(again, f.Name)
 		default:
-			w.said[signature] = f.Recv != ""
+			w.listed[signature] = f.Recv != ""
 			w.line(p, f.Decl, f.Doc)
 		}
 	}

@@ -69,9 +69,9 @@ func compete(ctx context.Context, w workload, locks []lockFunc, name string, t t
 		all.Go(func() error {
 			count, most := 0, time.Duration(0)
 			for waiting.Err() == nil {
-				asked := time.Now()
+				waitStart := time.Now()
 				unlock, err := lock(waiting, name)
-				most = max(most, time.Since(asked)) // includes a wait cut off by the end of the run
+				most = max(most, time.Since(waitStart)) // includes a wait cut off by the end of the run
 				if err != nil && waiting.Err() != nil {
 					break
 				}

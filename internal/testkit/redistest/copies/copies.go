@@ -33,24 +33,24 @@ const forAWhile = 60_000 // ms
 
 // Run runs an operation and returns its result. The test fails if a duplicate of this or an earlier operation gets
 // a different result or changes the state.
-func (b *Bench) Run(do string, args ...any) (answer string) {
+func (b *Bench) Run(do string, args ...any) (result string) {
 	b.tb.Helper()
 	end := b.rdb.Time(context.Background()).Val().UnixMilli() + forAWhile
 	argv := append([]any{len(b.sent) + 1, forAWhile, end, len(args), do}, args...)
 	b.sent = append(b.sent, script.NewCall(b.script, b.keys, argv...))
-	answer = b.once(b.sent[len(b.sent)-1])
+	result = b.once(b.sent[len(b.sent)-1])
 	state := b.state()
 	for i, c := range slices.Backward(b.sent) {
 		for range 2 {
-			if got := b.once(c); got != answer {
-				b.tb.Fatalf("%s %v returned %s: copy %d returns %s", do, args, answer, i, got)
+			if got := b.once(c); got != result {
+				b.tb.Fatalf("%s %v returned %s: copy %d returns %s", do, args, result, i, got)
 			}
 			if got := b.state(); got != state {
 				b.tb.Fatalf("after %s %v there was %s; copy %d made it %s", do, args, state, i, got)
 			}
 		}
 	}
-	return answer
+	return result
 }
 
 // once sends c once and returns the result stored in the command record.
@@ -60,9 +60,9 @@ func (b *Bench) once(c script.Call) string {
 	if reply.Err != nil {
 		b.tb.Fatal(reply.Err)
 	}
-	said, _ := reply.Val.([]any)
-	if len(said) != 3 || said[1] != int64(len(b.sent)) {
+	parts, _ := reply.Val.([]any)
+	if len(parts) != 3 || parts[1] != int64(len(b.sent)) {
 		b.tb.Fatalf("command %d was answered %v", len(b.sent), reply.Val)
 	}
-	return said[2].(string)
+	return parts[2].(string)
 }
