@@ -47,9 +47,9 @@ func (e *entry) onGrantedLocked(now time.Time, c *command, sentAt time.Time, res
 	if e.claim.owned && !sharedID && c.args.HolderID != e.claim.holderID {
 		e.onKeyMissingLocked(now) // or Redis would have replied busy
 	}
-	waiting, stale := w.state == waiterWaiting, w.isStaleGrant(now, sentAt, res.ttl)
+	waiting, stale := w.state == waiterWaiting, w.isStaleReply(now, sentAt, res.ttl)
 	if stale && waiting && w.ticket != nil && !sharedID { // releasing would cost it its position
-		w.staleGrants++
+		w.staleReplies++
 		w.ticket.maybeGranted = true
 		return
 	}
@@ -65,7 +65,7 @@ func (e *entry) onGrantedLocked(now time.Time, c *command, sentAt time.Time, res
 	e.active.contention.onGranted()
 
 	if !waiting || stale || e.isClosing() {
-		w.staleGrants++
+		w.staleReplies++
 		if req.isResume() {
 			e.restoreHandleLocked(now, w, nil)
 		}
@@ -95,16 +95,16 @@ func (e *entry) failBlockedTriesLocked(ttl time.Duration) {
 	}
 }
 
-// maxStaleGrants is how often a stale grant is requested again before the waiter accepts one.
-const maxStaleGrants = 3
+// maxStaleReplies is how often a lease is requested again before the waiter accepts a stale one.
+const maxStaleReplies = 3
 
-// isStaleGrant reports whether so little of a granted lease remains that it should be requested again. Either the
+// isStaleReply reports whether so little of a granted lease remains that it should be requested again. Either the
 // reply was slow, or the server's clock has jumped ahead of this client's estimate.
-func (w *waiter) isStaleGrant(now, sentAt time.Time, ttl time.Duration) bool {
+func (w *waiter) isStaleReply(now, sentAt time.Time, ttl time.Duration) bool {
 	requested, usable := w.req.lease, w.req.usableTTL(ttl)
 	shortened := usable < requested/4
 	expired := now.Sub(sentAt) >= usable-lease.Margin(usable)
-	worthRetrying := requested >= 10*lease.Margin(requested) && w.staleGrants < maxStaleGrants
+	worthRetrying := requested >= 10*lease.Margin(requested) && w.staleReplies < maxStaleReplies
 	return (shortened || expired) && worthRetrying
 }
 
@@ -159,7 +159,11 @@ func (e *entry) onAcquireErrorLocked(now time.Time, c *command, reply script.Rep
 	switch {
 	case reply.PartiallyRan, errors.Is(err, errs.ErrNotReplicated):
 		e.undoAcquireLocked(now, w, err)
-	case !reply.ShouldRetry(), persistent:
+	case reply.ShouldRetry() && !persistent:
+	case w.req.isResume() && w.state == waiterWaiting && e.claim.state(now) == claimUncertain:
+		e.moveWaiterLocked(w, waiterUndoing) // an earlier attempt may have taken the handle
+		e.restoreHandleLocked(now, w, err)
+	default:
 		e.failWaiterLocked(w, err)
 	}
 }

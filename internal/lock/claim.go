@@ -138,7 +138,7 @@ func (c *claim) releaseConfirmed() {
 func (c *claim) expired(now time.Time, last *watchdog.Lease, clientLease time.Duration) {
 	c.owned = false
 	maybeRenewed := last.Renew != nil // by a renewal without a reply
-	maybeExtended := c.maxLease > last.Duration() || c.keyExpiry.After(leaseEnd(last).Add(deadlineSlack))
+	maybeExtended := c.maxLease > last.Duration() || c.keyExpiry.After(marginEnd(last).Add(deadlineSlack))
 	if maybeRenewed || maybeExtended {
 		c.cleanupUntil = now.Add(max(c.maxLease, clientLease))
 	}
@@ -148,7 +148,8 @@ func (c *claim) expired(now time.Time, last *watchdog.Lease, clientLease time.Du
 // uncertain instead if an earlier update is unconfirmed.
 func (c *claim) lost() { c.owned, c.renewedLease = false, nil }
 
-// transferTimedOut moves from owned to none or uncertain: the key has expired under either holder ID.
+// transferTimedOut moves from owned to none or uncertain: a restore got no reply for a lease, and the key is
+// left to expire.
 func (c *claim) transferTimedOut() { c.owned = false }
 
 // clear moves from any state to none: the lock belongs to a handle now, or Close left it to expire.
@@ -179,7 +180,7 @@ func (c *claim) leaseStopped(l *watchdog.Lease) {
 	if c.renewedLease == l {
 		c.renewedLease = nil
 	}
-	c.keyLastsUntil(leaseEnd(l))
+	c.keyLastsUntil(marginEnd(l))
 }
 
 // reserve keeps the lock reserved until the given time, for a hold that has ended.
@@ -188,5 +189,5 @@ func (c *claim) reserve(until serverMillis) { c.reservedUntil = max(c.reservedUn
 // dropReservation forgets the minimum hold time.
 func (c *claim) dropReservation() { c.reservedUntil = 0 }
 
-// leaseEnd returns when a lease ends, including its safety margin.
-func leaseEnd(l *watchdog.Lease) time.Time { return l.Deadline().Add(lease.Margin(l.Duration())) }
+// marginEnd returns when the safety margin after a lease ends.
+func marginEnd(l *watchdog.Lease) time.Time { return l.Deadline().Add(lease.Margin(l.Duration())) }

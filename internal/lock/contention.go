@@ -29,7 +29,9 @@ func (e *entry) tryHandoffLocked(now time.Time, released *grant) bool {
 	switch {
 	case !released.kind.allowsHandoff() || !req.kind.allowsHandoff():
 		return false
-	case released.scope.Owner != nil || req.scope.Owner != nil || req.isResume(): // needs its own holder ID
+	case released.scope.Owner != nil || released.root().scope.Owner != nil: // the holder ID names that owner
+		return false
+	case req.scope.Owner != nil || req.isResume(): // it needs its own holder ID
 		return false
 	case !req.autoRenew || released.lease != e.claim.renewedLease || !e.leaseIsFreshLocked(now):
 		return false

@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
+	"github.com/holdfast-go/holdfast/internal/owner"
 )
 
 // This client never got a busy reply, so the one subscriber is another client.
@@ -83,5 +84,21 @@ func TestHandoffLastsForOneTimeSlice(t *testing.T) {
 				{"reply ok", "acquire #2 w1 30s", "claim=none waiters=[write:blocking:waiting]", "unlock a: ok"},
 			},
 		},
+	})
+}
+
+func TestHolderIDOfAnExplicitOwnerIsNotHandedOff(t *testing.T) {
+	runInBubble(t, func(t *testing.T, s *fakeRedis) {
+		outer, err := s.lock(s.plain).Lock(owner.With(t.Context(), owner.Named("7")))
+		require.NoError(t, err)
+		inner, err := s.lock(s.plain).Lock(outer.Context())
+		require.NoError(t, err)
+		next := start(func() (hold.Impl, error) { return s.lock(s.plain).Lock(t.Context()) })
+		synctest.Wait()
+		require.NoError(t, outer.Unlock(t.Context()))
+		require.NoError(t, inner.Unlock(t.Context()))
+		got := <-next
+		require.NoError(t, got.err)
+		require.NotEqual(t, outer.Owner(), got.hold.Owner())
 	})
 }

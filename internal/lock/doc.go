@@ -4,12 +4,17 @@
 // # Terms
 //
 //   - An entry is this client's state for one lock. The table maps keys to entries.
-//   - A waiter is one call of Lock, TryLock or Resume.
+//   - A waiter is one call of Lock, TryLock or Resume that can't be granted in memory at once.
 //   - A grant is one hold, as the entry knows it. The caller gets a Hold that points to it.
 //   - The claim is what Redis holds for this client. All grants of an entry share it.
 //   - A pending operation is a change to the grants that Redis has yet to confirm.
 //   - A ticket is a waiter's position in a queue in Redis. Fair and read-write locks use tickets.
 //   - The sender is the goroutine that sends an entry's commands.
+//   - A lease expires at its local deadline. The key lasts one safety margin longer. In between, the lease's
+//     grants are lapsed.
+//   - A handle is the string that Detach returns and Resume takes.
+//   - A holder ID names this client's claim in Redis. An owner is an explicit identity in a context. Hold.Owner and
+//     the log attribute "owner" are holder IDs.
 //
 // # Model
 //
@@ -27,7 +32,7 @@
 //
 //	kind.go        what differs between kinds of locks
 //	lock.go        Lock, TryLock, Resume, Unlock; blocking for a grant
-//	hold.go        the caller's handle; blocking for a confirmation
+//	hold.go        the caller's Hold; blocking for a confirmation
 //	detach.go      Detach; blocking for a transfer
 //	query.go       IsLocked, HoldCount, TTL and other queries
 //	force.go       ForceUnlock and other commands that bypass the sender
@@ -40,7 +45,7 @@
 //	invariants.go  the checks that tests run at every unlock
 //	sender.go      the send loop, in the background or inline
 //	retry.go       backoff after a command without a reply
-//	timer.go       the entry's one timer
+//	timer.go       the entry's timer, and the watchdog's callback
 //	time.go        the server's clock
 //	shutdown.go    Drain and Abandon
 //	diagnose.go    the self-deadlock warning; leaked holds
@@ -68,7 +73,7 @@
 //
 //	none, uncertain → owned      an acquire is granted
 //	owned → uncertain            a release is sent
-//	owned → none or uncertain    the last lease expires; Redis reports a loss; a transfer times out
+//	owned → none or uncertain    the last grant's margin ends; Redis reports a loss; a restore times out
 //	none → uncertain             an acquire may have run, but has no reply
 //	uncertain → none             a release is confirmed; an acquire is busy; time passes
 //	any → none                   a transfer is confirmed; the client is closed
@@ -83,7 +88,7 @@
 //
 //	pending → active             Redis confirms the re-entry
 //	local → active               after reentrySyncDelay, or when it becomes the oldest grant
-//	any → ended                  release, expiry, loss, Close
+//	any → ended                  release, Detach, expiry, loss, a failed re-entry, Close
 //
 // # Invariants
 //
@@ -91,16 +96,19 @@
 //   - After a release is sent, nobody gets a grant until a new acquire is granted.
 //   - A holder ID is never reused, so a delayed duplicate finds nothing that it could change.
 //   - A lease counts from the moment its command was sent.
-//   - A hold's context ends before its loss is logged, and before the next waiter gets the lock.
+//   - A hold's context ends before its loss is logged, and before the next waiter gets the lock. After a loss,
+//     only Err is certain to report that by then; Done may close a moment later.
 //   - An expired grant blocks local waiters until its safety margin has passed or its holder calls Hold.Unlock.
+//     A loss, a confirmed Detach, Shutdown and Close end the margin early.
 //
 // # Mutex rules
 //
 // The order is table.mu, entry.mu, the watchdog's mutex, a lease's mutex.
 //
 //   - A function whose name ends in Locked needs entry.mu. It doesn't block, call Redis or run user code. It may
-//     call the watchdog, subscribe, set the timer and wake the sender. Everything else goes through afterUnlockLocked.
-//   - Such a function takes the time as a parameter. Its caller reads the clock after taking the mutex.
+//     call the watchdog, subscribe, start a task, set the timer and wake the sender. Everything else goes through
+//     afterUnlockLocked.
+//   - If it needs the time, it takes it as a parameter. Its caller reads the clock after taking the mutex.
 //   - A function whose name ends in AndUnlock releases a mutex that its caller took. There are four.
 //   - entry.lock doesn't check leases. Code that needs them current calls expireLocked.
 package lock

@@ -18,7 +18,7 @@ type entry struct {
 	svc   *core.Services
 	id    entryKey
 	name  string       // as the user wrote it
-	refs  atomic.Int32 // calls in progress
+	refs  atomic.Int32 // keep it in the table; the methods of Hold take none
 
 	mu sync.Mutex
 
@@ -87,7 +87,7 @@ func (e *entry) ensureActiveLocked() {
 // isHeldLocked reports whether a grant is live, or expired but within its safety margin.
 func (e *entry) isHeldLocked() bool { return len(e.grants) > 0 || len(e.lapsed) > 0 }
 
-// isClosing reports whether Shutdown or Close has begun. Nothing is granted from then on.
+// isClosing reports whether Shutdown or Close has begun. No acquire or handoff grants a hold from then on.
 func (e *entry) isClosing() bool { return task.IsClosed(e.svc.Waits.Closed) }
 
 // String describes the entry in one line, for tests and failed invariants. The caller holds the mutex.

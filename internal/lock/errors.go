@@ -63,7 +63,7 @@ func (e *entry) errBusyLocked(req *request, ttl time.Duration, holderID string) 
 func (e *entry) errBusyLocallyLocked(now time.Time, req *request) error {
 	ttl := time.Duration(-1)
 	for _, g := range slices.Concat(e.grants, e.lapsed) {
-		ttl = max(ttl, g.untilLeaseEnd(now).Round(time.Millisecond))
+		ttl = max(ttl, g.untilMarginEnd(now).Round(time.Millisecond))
 	}
 	return e.errBusyLocked(req, ttl, e.claim.holderID)
 }

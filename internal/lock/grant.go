@@ -45,10 +45,10 @@ type grant struct {
 
 	// Guarded by the entry's mutex.
 	state         grantState
-	releasing     bool            // an Unlock has chosen it; stays set after the end
+	releasing     bool            // an Unlock is canceling its context before a handoff; stays set
 	stopRequested bool            // Shutdown has asked its holder to release it
 	cause         error           // why it ended
-	lease         *watchdog.Lease // auto-renewed grants share claim.renewedLease
+	lease         *watchdog.Lease // fixed once a caller has the grant; may be claim.renewedLease
 	reservedUntil serverMillis    // end of its minimum hold time
 	cancel        context.CancelCauseFunc
 	leak          leakCheck

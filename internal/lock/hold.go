@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
-// Hold is the caller's handle on a grant. It is a separate object so that the garbage collector can detect when
+// Hold is the caller's reference to a grant. It is a separate object so that the garbage collector can detect when
 // the caller has leaked it: once its leakCheck has started, the entry leads neither to it nor to its context.
 type Hold struct {
 	grant  *grant
@@ -27,7 +27,7 @@ type Hold struct {
 
 var _ hold.Impl = (*Hold)(nil)
 
-// newHold returns the handle of a new grant.
+// newHold returns the Hold of a new grant.
 func (e *entry) newHold(ctx context.Context, g *grant, req *request) *Hold {
 	h := &Hold{grant: g, parent: ctx}
 	// A fixed lease ends by itself, and an explicit owner can unlock with its context.

@@ -8,7 +8,7 @@ import (
 
 var invariantChecks atomic.Bool
 
-// EnableInvariantChecks makes every entry check its invariants whenever its mutex is released, and panic on a
+// EnableInvariantChecks makes every entry check its invariants at every entry.unlock, and panic on a
 // violation. Tests and the simulation call it. Each check takes time linear in the entry's size.
 func EnableInvariantChecks() { invariantChecks.Store(true) }
 

@@ -89,10 +89,10 @@ type Queue struct {
 type Args struct {
 	Key     string
 	Channel string // empty: publish nothing
-	// HolderID is <client ID>:<owner ID>:<sequence number>. The number grows with every acquire of a client
+	// HolderID is <client ID>:<owner ID>:<sequence number>. The number grows with every new holder ID of a client
 	// and is never reused, so a delayed duplicate finds nothing that it could change.
 	HolderID string
-	// Seq orders updates. It comes from the same sequence as the numbers in holder IDs.
+	// Seq orders the updates of a read-write lock. It comes from the same sequence as the numbers in holder IDs.
 	Seq uint64
 	// Deadline is the server time, in milliseconds, after which the command does nothing.
 	Deadline int64

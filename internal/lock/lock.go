@@ -231,7 +231,7 @@ func (e *entry) unsubscribe(t *ticket) {
 
 // Unlock releases the hold that ctx identifies.
 func (l *Lock) Unlock(ctx context.Context) error {
-	scope, err := l.scopeOf(ctx)
+	scope, err := l.scopeOf(ctx, "unlock")
 	if err != nil {
 		return err
 	}
@@ -253,8 +253,8 @@ func (l *Lock) Unlock(ctx context.Context) error {
 }
 
 // scopeOf returns the scope of ctx. It fails if ctx has no explicit owner and derives from no hold.
-func (l *Lock) scopeOf(ctx context.Context) (*owner.Scope, error) {
-	if err := l.obj.Validate(ctx, "query"); err != nil {
+func (l *Lock) scopeOf(ctx context.Context, op string) (*owner.Scope, error) {
+	if err := l.obj.Validate(ctx, op); err != nil {
 		return nil, err
 	}
 	scope := owner.ScopeOf(ctx)

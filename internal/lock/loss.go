@@ -13,33 +13,8 @@ import (
 // grants on that lease end, and the claim lasts for their safety margin (margin.go). In a loss, Redis reports
 // that the key is missing or belongs to somebody else: the claim and all grants end at once.
 
-// LeaseEnded implements watchdog.Holder.
-func (e *entry) LeaseEnded(l *watchdog.Lease, cause error) {
-	e.lock()
-	defer e.unlock()
-	now := time.Now()
-	switch {
-	case !e.usesLeaseLocked(l): // its grants have ended already
-		return
-	case isExpiry(cause):
-		e.onLeaseExpiredLocked(now, l, cause)
-	case e.transfer != nil: // the renewal may have run after the transfer, whose reply decides
-		e.transfer.deferredLoss = cause
-		time.AfterFunc(l.Deadline().Sub(now), e.expire)
-	default:
-		e.loseClaimLocked(now, cause)
-	}
-	e.wakeSenderLocked()
-}
-
 // isExpiry reports whether cause is the expiry of a lease.
 func isExpiry(cause error) bool { return errors.As(cause, new(*watchdog.RanOutError)) }
-
-func (e *entry) expire() {
-	e.lock()
-	defer e.unlock()
-	e.expireLocked(time.Now())
-}
 
 // expireLocked ends the grants whose deadline has passed, without waiting for the watchdog's timer.
 func (e *entry) expireLocked(now time.Time) {
@@ -59,8 +34,12 @@ func (e *entry) expireLocked(now time.Time) {
 // onLeaseExpiredLocked ends the grants on an expired lease, and starts their safety margin.
 func (e *entry) onLeaseExpiredLocked(now time.Time, l *watchdog.Lease, cause error) {
 	for _, g := range slices.Clone(e.grants) {
-		if g.lease == l {
-			e.loseGrantLocked(now, g, cause)
+		if g.lease != l {
+			continue
+		}
+		hadHolder := g.state != grantPending
+		e.revokeGrantLocked(now, g, cause)
+		if hadHolder { // a claim that is left without grants is released
 			e.lapsed = append(e.lapsed, g)
 		}
 	}
@@ -83,20 +62,20 @@ func (e *entry) loseClaimLocked(now time.Time, cause error) {
 	if e.transfer != nil {
 		e.finishTransferLocked(e.errNotHeld(errs.Lost))
 	}
-	e.loseGrantsLocked(now, cause)
+	e.revokeGrantsLocked(now, cause)
 	e.claim.dropReservation() // after the grants, whose end raises it
 	e.completeOpsLocked(e.pending, e.errNotHeld(errs.Lost))
 }
 
-// loseGrantsLocked ends all grants, the newest first.
-func (e *entry) loseGrantsLocked(now time.Time, cause error) {
+// revokeGrantsLocked ends all grants, the newest first.
+func (e *entry) revokeGrantsLocked(now time.Time, cause error) {
 	for len(e.grants) > 0 {
-		e.loseGrantLocked(now, e.grants[len(e.grants)-1], cause)
+		e.revokeGrantLocked(now, e.grants[len(e.grants)-1], cause)
 	}
 }
 
-// loseGrantLocked ends a live grant that its holder didn't release, and reports that.
-func (e *entry) loseGrantLocked(now time.Time, g *grant, cause error) {
+// revokeGrantLocked ends a live grant that its holder didn't release, and reports that.
+func (e *entry) revokeGrantLocked(now time.Time, g *grant, cause error) {
 	previous := e.endGrantLocked(g, cause)
 	e.stopLeaseIfUnusedLocked(g.lease)
 	e.failOpsOfLocked(now, g)

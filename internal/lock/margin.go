@@ -7,20 +7,20 @@ import (
 	"github.com/holdfast-go/holdfast/internal/lease"
 )
 
-// The context of a hold ends one safety margin before its lease does, so that the holder has time to stop.
-// Other clients wait for the key to expire. This client could release or take over its own key at once, so
-// an expired grant stays in entry.lapsed until the margin has passed or its holder calls Hold.Unlock. It
-// blocks local waiters, and Redis still counts it.
+// The context of a hold ends when its lease expires, one safety margin before its key does, so that the
+// holder has time to stop. Other clients wait for the key to expire. This client could release or take over
+// its own key at once, so an expired grant stays in entry.lapsed until the margin has passed or its holder
+// calls Hold.Unlock. It blocks local waiters, and Redis still counts it.
 
-// untilLeaseEnd returns the time until the lease of g ends, including the safety margin.
-func (g *grant) untilLeaseEnd(now time.Time) time.Duration {
+// untilMarginEnd returns the time until the safety margin after the lease of g ends.
+func (g *grant) untilMarginEnd(now time.Time) time.Duration {
 	return g.lease.Left(now) + lease.Margin(g.lease.Duration())
 }
 
 // endMarginsLocked ends the margins that have passed, and sets the timer for the others.
 func (e *entry) endMarginsLocked(now time.Time) {
 	for _, g := range slices.Clone(e.lapsed) {
-		if e.isDueLocked(now, now.Add(g.untilLeaseEnd(now))) {
+		if e.isDueLocked(now, now.Add(g.untilMarginEnd(now))) {
 			e.endMarginLocked(now, g)
 		}
 	}

@@ -189,8 +189,8 @@ func (e *entry) onUpdatedLocked(now time.Time, c *command, sentAt time.Time, res
 	for _, op := range c.ops {
 		switch w := op.waiter; {
 		case op.kind == opRollback || !op.grant.isLive():
-		case op.hasReenteringWaiter() && w.isStaleGrant(now, sentAt, res.ttl):
-			w.staleGrants++
+		case op.hasReenteringWaiter() && w.isStaleReply(now, sentAt, res.ttl):
+			w.staleReplies++
 			continue // it stays pending for another update
 		case op.hasReenteringWaiter():
 			e.attachLeaseLocked(op.grant, &w.req, sentAt, res)

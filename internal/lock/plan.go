@@ -95,7 +95,7 @@ func (e *entry) acquireCleansUpLocked(now time.Time, w *waiter) bool {
 	switch {
 	case w == nil:
 		return false
-	case len(e.pending) > 0: // they need the release's reply
+	case len(e.pending) > 0 || len(e.orphans) > 0: // they need the release's reply
 		return false
 	case e.reservedUntilLocked(now) > 0: // only a release stores the reservation
 		return false
@@ -206,7 +206,7 @@ func (e *entry) argsLocked(now time.Time, kind *Kind) Args {
 		args.add(g.kind.Mode, 0, g.leaseToRequest(now, e.svc.Lease))
 	}
 	for _, g := range e.lapsed {
-		args.add(g.kind.Mode, 0, lease.Round(max(g.untilLeaseEnd(now), time.Millisecond)))
+		args.add(g.kind.Mode, 0, lease.Round(max(g.untilMarginEnd(now), time.Millisecond)))
 	}
 	args.raiseLease(e.untilServerTime(now, e.reservedUntilLocked(now)))
 	return args

@@ -32,13 +32,14 @@ func (l *Lock) IsHeld(ctx context.Context) (bool, error) {
 // HoldCount returns the number of nested holds that ctx belongs to. It counts them in memory, and checks in
 // Redis that the lock is still held.
 func (l *Lock) HoldCount(ctx context.Context) (int, error) {
-	scope, err := l.scopeOf(ctx)
+	scope, err := l.scopeOf(ctx, "query")
 	if err != nil {
 		return 0, err
 	}
 	e := l.ref()
 	defer e.unref()
 	e.lock()
+	e.expireLocked(time.Now())
 	count, holderID := e.holdCountLocked(scope, l.kind.Mode), e.claim.holderID
 	e.unlock()
 	if count == 0 {

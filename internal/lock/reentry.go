@@ -169,7 +169,7 @@ func (g *grant) isReleasable(mode Mode) bool {
 func (e *entry) holdCountLocked(scope *owner.Scope, mode Mode) (count int) {
 	root := e.liveEnclosingLocked(scope).root()
 	for _, g := range e.grants {
-		if g.kind.Mode == mode && g.root() == root {
+		if g.kind.Mode == mode && g.state != grantPending && g.root() == root {
 			count++
 		}
 	}

@@ -87,7 +87,7 @@ func (e *entry) abandon() (hasTickets bool) {
 	if e.abandoned {
 		e.dropMarginsLocked()
 		e.completeOpsLocked(e.pending, errs.ErrClosed)
-		e.loseGrantsLocked(time.Now(), errs.ErrClosed)
+		e.revokeGrantsLocked(time.Now(), errs.ErrClosed)
 	}
 	if e.sending {
 		e.wakeSenderLocked()

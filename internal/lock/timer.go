@@ -1,6 +1,10 @@
 package lock
 
-import "time"
+import (
+	"time"
+
+	"github.com/holdfast-go/holdfast/watchdog"
+)
 
 // entryTimer is the one timer of an entry. Nearly everything that it guards ends before its time, so a timer
 // per call would be wasted.
@@ -73,4 +77,29 @@ func (e *entry) checkClosed() {
 		e.failWaitersLocked(err)
 		e.wakeSenderLocked()
 	}
+}
+
+// LeaseEnded implements watchdog.Holder.
+func (e *entry) LeaseEnded(l *watchdog.Lease, cause error) {
+	e.lock()
+	defer e.unlock()
+	now := time.Now()
+	switch {
+	case !e.usesLeaseLocked(l): // its grants have ended already
+		return
+	case isExpiry(cause):
+		e.onLeaseExpiredLocked(now, l, cause)
+	case e.transfer != nil: // the renewal may have run after the transfer, whose reply decides
+		e.transfer.deferredLoss = cause
+		time.AfterFunc(l.Deadline().Sub(now), e.expire) // the watchdog has dropped this lease
+	default:
+		e.loseClaimLocked(now, cause)
+	}
+	e.wakeSenderLocked()
+}
+
+func (e *entry) expire() {
+	e.lock()
+	defer e.unlock()
+	e.expireLocked(time.Now())
 }

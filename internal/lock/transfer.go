@@ -27,7 +27,7 @@ type transfer struct {
 	failedWaiter *waiter
 	failErr      error     // for failedWaiter once the handle is restored; nil if it doesn't wait for that
 	firstSeq     uint64    // see Args.FirstSeq
-	giveUpAt     time.Time // the key has expired by then
+	giveUpAt     time.Time // retries stop then
 }
 
 // isDetach reports whether t is a detach. t may be nil.

@@ -142,6 +142,22 @@ func TestTransferIsIndependentOfTheClaimState(t *testing.T) {
 			},
 		},
 		{
+			name:  "a Resume that fails after an attempt without a reply restores its handle",
+			given: "resume a; reply timeout",
+			steps: []step{
+				{"reply rejected", "transfer #2 w1 30s to handle", "claim=uncertain(maybe released) transfer=restore", ""},
+				{"reply ok", "", "claim=none", "resume a: ErrDenied"},
+			},
+		},
+		{
+			name:  "an acquire doesn't replace the release of an aborted detach",
+			given: "lock a; reply ok; lock b; detach a; sleep 3s; reply timeout",
+			steps: []step{
+				{"reply timeout", "", "claim=uncertain(maybe released) waiters=[write:blocking:waiting]", ""},
+				{"sleep 1s", "release #1", "claim=uncertain(maybe released) waiters=[write:blocking:waiting]", ""},
+			},
+		},
+		{
 			name:  "a rejected detach leaves the claim owned",
 			given: "lock a; reply ok; detach a",
 			steps: []step{

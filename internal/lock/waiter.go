@@ -50,13 +50,13 @@ type waiter struct {
 	req    request
 	ticket *ticket // nil unless it waits in a queue in Redis
 
-	state       waiterState
-	mode        waitMode
-	attempted   bool      // an attempt that covers it was sent after it arrived
-	replied     bool      // such an attempt got a reply
-	staleGrants int       // grants that arrived too late to use
-	firstSeq    uint64    // sequence number of its first attempt to resume; 0 before that
-	warnAt      time.Time // when to warn of a self-deadlock; zero: never
+	state        waiterState
+	mode         waitMode
+	attempted    bool      // an attempt that covers it was sent after it arrived
+	replied      bool      // such an attempt got a reply
+	staleReplies int       // successful replies that arrived too late to use
+	firstSeq     uint64    // sequence number of its first attempt to resume; 0 before that
+	warnAt       time.Time // when to warn of a self-deadlock; zero: never
 
 	grant *grant
 	err   error
