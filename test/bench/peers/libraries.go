@@ -37,13 +37,13 @@ var contestants = []contestant{
 	{
 		Name:     "holdfast",
 		Module:   "github.com/holdfast-go/holdfast",
-		Settings: "`holdfast.Open(url)`, nothing set: waiters are notified; the lease of 30 s is renewed",
+		Settings: "`holdfast.Open(url)` with defaults: waiters are notified; the lease of 30 s is renewed",
 		open:     openHoldfast,
 	},
 	{
 		Name:     "redsync",
 		Module:   "github.com/go-redsync/redsync/v4",
-		Settings: "`NewMutex(name, WithTries(math.MaxInt))`, nothing else set: waiters ask again after 50 to 250 ms; the lease is 8 s",
+		Settings: "`NewMutex(name, WithTries(math.MaxInt))`, otherwise defaults: waiters retry after 50 to 250 ms; the lease is 8 s",
 		sends:    "set",
 		open:     openRedsync(),
 	},
@@ -57,7 +57,7 @@ var contestants = []contestant{
 	{
 		Name:     "redislock",
 		Module:   "github.com/bsm/redislock",
-		Settings: "`Obtain` with `LinearBackoff(100*time.Millisecond)`, as in its example: waiters ask again after 100 ms; a lease of 30 s",
+		Settings: "`Obtain` with `LinearBackoff(100*time.Millisecond)`, as in its example: waiters retry after 100 ms; a lease of 30 s",
 		open:     openRedislock(100 * time.Millisecond),
 	},
 	{
@@ -69,13 +69,13 @@ var contestants = []contestant{
 	{
 		Name:     "rueidislock",
 		Module:   "github.com/redis/rueidis",
-		Settings: "`KeyMajority: 1` and `NoLoopTracking`, as it advises for one server, and 1 s for an answer (`TryNextAfter`): waiters are notified; the lease of 5 s is renewed",
+		Settings: "`KeyMajority: 1` and `NoLoopTracking`, as it advises for one server, and 1 s for a reply (`TryNextAfter`): waiters are notified; the lease of 5 s is renewed",
 		open:     openRueidislock,
 	},
 	{
 		Name:     "bare loop",
 		Module:   "github.com/redis/go-redis/v9",
-		Settings: "`SetNX` again and again without a pause, and a script that deletes the key if it is still one's own",
+		Settings: "`SetNX` in a loop without backoff, and a script that deletes the key if the caller still owns it",
 		sends:    "set",
 		open:     openLoop,
 	},
