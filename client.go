@@ -146,7 +146,7 @@ func newClient(rdb, owned redis.UniversalClient, set settings) *Client {
 // that this client stores in Redis begins with it.
 func (c *Client) ID() string { return c.services.ClientID }
 
-// Lock returns the re-entrant lock with the given name. It is compatible with Redisson's RLock.
+// Lock returns the reentrant lock with the given name. It is compatible with Redisson's RLock.
 func (c *Client) Lock(name string, opts ...rlock.LockOption) *rlock.Lock {
 	return rlock.NewLock(c.services, name, opts...)
 }

@@ -16,7 +16,7 @@ var (
 	ErrReleased = errs.ErrReleased
 	// ErrNoOwner means that the call needs a context with an owner, and the context has none.
 	ErrNoOwner = errs.ErrNoOwner
-	// ErrReentry means that the owner already holds a lock that isn't re-entrant.
+	// ErrReentry means that the owner already holds a lock that isn't reentrant.
 	ErrReentry = errs.ErrReentry
 	// ErrUpgrade means that the holder of a read lock requested the write lock, which would deadlock.
 	ErrUpgrade = errs.ErrUpgrade

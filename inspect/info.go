@@ -19,7 +19,7 @@ type Kind string
 const (
 	// Free means that the name doesn't exist and has no waiters.
 	Free Kind = "free"
-	// Lock is a re-entrant, non-reentrant or spin lock, or a fair lock without waiters.
+	// Lock is a reentrant, non-reentrant or spin lock, or a fair lock without waiters.
 	Lock Kind = "lock"
 	// FairLock is a lock with a queue of waiters.
 	FairLock Kind = "fair lock"

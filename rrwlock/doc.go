@@ -8,7 +8,7 @@
 // The lock can be held by any number of readers or by one writer. The writer may also take a read
 // hold, and keeps it after releasing the write hold. A reader cannot upgrade: its attempt to write
 // fails immediately with ErrUpgrade, because two upgrading readers would deadlock. Both modes are
-// re-entrant, through the context only.
+// reentrant, through the context only.
 //
 // The readers of one client share a lease in Redis, which is the longest that any of them requested.
 // If the client dies, its read holds expire with that lease, even while other clients keep reading.

@@ -298,7 +298,7 @@ func TestLimiterRelease(t *testing.T) {
 				return nil
 			},
 			func() error { return l.Call("release", rate).Err() })
-		require.Less(t, third.made.Sub(second.made), per, "Redisson has been fixed: docs/redisson.md says otherwise")
+		require.Less(t, third.made.Sub(second.made), per, "Redisson has been fixed: README.md says otherwise")
 	})
 	t.Run("holdfast", func(t *testing.T) {
 		c, _ := connect(t)

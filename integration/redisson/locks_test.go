@@ -29,7 +29,7 @@ type kind struct {
 	silent bool
 	// newOnly marks kinds that 3.x lacks.
 	newOnly bool
-	// once means that it isn't re-entrant.
+	// once means that it isn't reentrant.
 	once bool
 }
 

@@ -41,7 +41,7 @@ func (s *java) anonymous(line string) string {
 	return strings.ReplaceAll(line, s.jvm.ID(), "<client>")
 }
 
-// onceOnly is the section of a non-re-entrant lock.
+// onceOnly is the section of a non-reentrant lock.
 func onceOnly(s *java, kind string) {
 	l := s.of(1, kind, "n")
 	l.Call("lock").OK()

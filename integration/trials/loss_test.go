@@ -350,7 +350,7 @@ func TestLossIsReportedInTime(t *testing.T) {
 }
 
 // Target: a loss that the clock can detect is always reported before somebody else acquires. Other losses are reported
-// at the next renewal, at most a third of the lease later. Prints the table of docs/reliability.md, or some of its
+// at the next renewal, at most a third of the lease later. Prints a table, or some of its
 // rows: -bench 'Loss/key|forced'.
 func BenchmarkLoss(b *testing.B) {
 	const rounds, atOnce = 5, 20

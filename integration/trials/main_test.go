@@ -1,6 +1,6 @@
 // Package trials injects faults repeatedly and measures the results: whether a holder is notified before another
 // acquires, what a failover loses with and without replica acknowledgments, how soon work resumes, whether a job runs
-// once, and whether there is one leader at a time. The figures are in docs/reliability.md.
+// once, and whether there is one leader at a time. docs/reliability.md states the outcomes.
 //
 // Each trial has two forms. The test is short and checks what must hold on any machine. The benchmark is long, checks
 // its target and prints its measurements:

@@ -227,7 +227,7 @@ func TestClockTokensGrowAcrossFailover(t *testing.T) {
 
 // Target: with WithReplicas for all replicas, a failover right after acquisitions never produces two holders. With
 // WithClockTokens, no delayed write is accepted and no token needs raising. The benchmark also measures how often
-// fewer replicas give two holders. Prints the table of docs/reliability.md, or some of its rows: -bench
+// fewer replicas give two holders. Prints a table, or some of its rows: -bench
 // 'FailoverAfterAcquisition/stopped/2_of_2'.
 func BenchmarkFailoverAfterAcquisition(b *testing.B) {
 	const failovers = 20

@@ -147,7 +147,7 @@ func (l *Lock) explain(ctx context.Context, err error) error {
 	case script.IsWrongType(err):
 		return l.wrongTypeError(ctx, err)
 	case errors.Is(err, errs.ErrReentry):
-		return fmt.Errorf("%w: %s, and this lock is not re-entrant", errs.ErrReentry, errs.Quote(l.Name()))
+		return fmt.Errorf("%w: %s, and this lock is not reentrant", errs.ErrReentry, errs.Quote(l.Name()))
 	case errors.Is(err, errs.ErrUpgrade):
 		return fmt.Errorf("%w: %s: the caller has a read hold and would deadlock: release it first, or take the write lock before the read lock", errs.ErrUpgrade, errs.Quote(l.Name()))
 	}

@@ -161,7 +161,7 @@ func TestOwnersAreContexts(t *testing.T) {
 	require.NoError(t, <-apart)
 }
 
-// Concurrent goroutines of one owner acquire a non-reentrant lock once, and a re-entrant lock once each.
+// Concurrent goroutines of one owner acquire a non-reentrant lock once, and a reentrant lock once each.
 func TestOneOwnerInManyGoroutines(t *testing.T) {
 	c, other := connect(t, holdfast.WithLease(never)), connect(t, holdfast.WithLease(never))
 	rdb := server.Client(t)

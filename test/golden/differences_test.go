@@ -165,7 +165,7 @@ func heldAlready(section string) record.Difference {
 	return record.Difference{
 		Section: section, Step: "tryLock of the holder",
 		Theirs: []string{"its holder tries again: IllegalMonitorStateException: Lock 'n' is non-reentrant and is already held"},
-		Ours:   []string{"its holder tries again: holdfast: owner holds it already: \"n\", and this lock is not re-entrant"},
+		Ours:   []string{"its holder tries again: holdfast: owner holds it already: \"n\", and this lock is not reentrant"},
 		Why:    "an error, ErrReentry",
 	}
 }

@@ -76,7 +76,7 @@
 // Hardly any calls overlap after that, so thousands of calls per name are checked in milliseconds. A search that
 // exceeds its time limit fails. The models are:
 //
-//	lock, fair    one owner, any number of times; only once if not re-entrant
+//	lock, fair    one owner, any number of times; only once if not reentrant
 //	fenced        as lock; no two owners share a token, and tokens never decrease
 //	rw            one writer, or readers; the writer may also read, and downgrade
 //	semaphore     no more permits than were set; all are back at the end, except those

@@ -73,7 +73,7 @@ type locked struct {
 	of    string // whose it is
 }
 
-// lockModel models a lock, which is re-entrant unless its flavor says otherwise. It checks fencing tokens if there are
+// lockModel models a lock, which is reentrant unless its flavor says otherwise. It checks fencing tokens if there are
 // any.
 var lockModel = model(locked{}, func(s locked, in step, out answer) (bool, locked) {
 	switch {

@@ -66,7 +66,7 @@ func TestModelsAcceptValidAndRejectInvalidHistories(t *testing.T) {
 		"lock: refused although free":  {Lock, true, calls{did(1, 2, Acquire, "a", refused)}},
 		"lock: released by a stranger": {Lock, false, calls{did(1, 2, Acquire, "a"), did(3, 4, Release, "b")}},
 		"lock: entered again":          {Lock, true, calls{did(1, 2, Acquire, "a"), did(3, 4, Acquire, "a")}},
-		"lock: entered again, although not re-entrant": {Lock, false, calls{
+		"lock: entered again, although not reentrant": {Lock, false, calls{
 			did(1, 2, Acquire, "a", once), did(3, 4, Acquire, "a", once),
 		}},
 

@@ -8,7 +8,7 @@ import (
 // Kind is a kind of primitive. Each name has one kind.
 type Kind string
 
-// The kinds. Re-entrant, non-re-entrant, spin and multi locks share a layout and may contend for one name, so they are
+// The kinds. Re-entrant, non-reentrant, spin and multi locks share a layout and may contend for one name, so they are
 // all Lock. See Op.Flavor.
 const (
 	Lock      Kind = "lock"
