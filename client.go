@@ -253,10 +253,10 @@ func (c *Client) Resume(ctx context.Context, handle string, opts ...rlock.Option
 // Shutdown blocks in two stages: first for the releases, then for requests that are still in flight. Each stage
 // waits at most the command timeout, even if ctx allows more. (A client that holds more than 1,000 names releases
 // 1,000 at a time, and the timeout applies to each release.) Canceling ctx ends the wait early. In either case
-// Shutdown then closes the client as [Client.Close] does, but waits for that at most 200 ms after ctx has ended.
+// Shutdown then closes the client as [Client.Close] does, but returns at most 200 ms after ctx has ended.
 //
 // Locks and expirable permits that were not released by then are left to expire, and the error names them.
-// The permits of a plain semaphore have no lease. If their release is still unconfirmed, it is lost, and the
+// The permits of a plain semaphore have no lease. A release that is still unconfirmed is abandoned, and the
 // semaphore may be short of those permits from then on.
 //
 // The error joins the following:

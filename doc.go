@@ -9,10 +9,10 @@
 //	defer hold.Unlock(ctx)
 //	return ship(hold.Context(), order)
 //
-// A hold is one acquisition of a lock. Its lease is renewed automatically until it is released. Code that locks
-// "order:42" with the context from Hold.Context re-enters the lock. Every other caller waits.
+// A hold is one acquisition of a lock. Its lease, the expiry in Redis, is renewed automatically until it is released.
+// Code that locks "order:42" with the context from Hold.Context re-enters the lock. Every other caller waits.
 //
 // If the lease can't be renewed, that context is canceled before anyone else can acquire the lock. If Redis
-// itself loses the lock, for example in a failover, the context is canceled at the next renewal. The README
-// lists what is and isn't guaranteed.
+// itself loses the lock, for example in a failover, the context is canceled at the next renewal. See
+// docs/reliability.md for what is and isn't guaranteed.
 package holdfast

@@ -20,7 +20,7 @@ var (
 	ErrReentry = errs.ErrReentry
 	// ErrUpgrade means that the holder of a read lock requested the write lock, which would deadlock.
 	ErrUpgrade = errs.ErrUpgrade
-	// ErrNotReplicated means that too few replicas acknowledged an acquisition, so it was undone.
+	// ErrNotReplicated means that too few replicas acknowledged a write. An acquisition is then undone.
 	// See [NotReplicatedError] and [WithReplicas].
 	ErrNotReplicated = errs.ErrNotReplicated
 	// ErrClosed means that the client was closed.

@@ -74,7 +74,8 @@ type (
 //	}
 //	e.About() // Name, Kind, Owner, Permits, Context
 //
-// To count what is being waited for, add Permits on Wanted and subtract it on Acquired and Refused.
+// For a gauge of the locks and permits that callers are waiting for, add Permits on Wanted and subtract it on
+// Acquired and Refused.
 //
 // Each Acquired is followed by exactly one Released or HoldLost, at the latest during Close. Each member of a
 // MultiLock and each expirable permit has its own events. The permits of a plain semaphore or a rate limiter are an

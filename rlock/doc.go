@@ -21,7 +21,7 @@
 // that lock with the same context exclude each other.
 //
 // A call that uses the context of an enclosing hold waits for the nested hold to end. That is a
-// deadlock if the caller itself has the nested hold. The client logs a warning after such a call
+// deadlock if the call runs inside the nested hold. The client logs a warning after such a call
 // has waited for one second, at most once an hour for each name.
 //
 // Code that relies on thread-based ownership can set an explicit owner with holdfast.WithOwner.

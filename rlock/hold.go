@@ -39,14 +39,13 @@ func (h *Hold) Name() string { return h.impl.Name() }
 //
 // When the hold ends, context.Cause returns:
 //   - ErrLost if the hold was lost. An expiring hold is canceled before anyone else can acquire the lock.
-//   - ErrReleased after Unlock or Detach.
+//   - ErrReleased after Unlock, Detach or Client.Shutdown.
 //   - ErrClosed after Client.Close.
 //
 // For a MultiLock, the context is canceled as soon as any member is lost or released.
 //
 // Canceling the context that was passed to Lock cancels this context too, but does not release
 // the lock. The lock stays held and renewed until Unlock.
-// does, too, but the lock stays taken, and is renewed, until Unlock.
 func (h *Hold) Context() context.Context { return h.impl.Context() }
 
 // Owner returns the holder ID, which has the form <client id>:<owner id>:<number>. It is the field

@@ -40,7 +40,8 @@ import (
 // for a server that is down, and retry after a random backoff, which is longer for distant servers.
 // Even a call that doesn't wait retries a split vote. It does so for at most the command timeout, or
 // half of its AtLeast time if that is shorter. It stops as soon as it sees that one owner has a
-// majority, or that a member is reserved by AtLeast.
+// majority, or that a member is reserved by AtLeast. On a slow network with a server down, that time
+// can pass without a winner, and every caller gets ErrNotAcquired. See docs/quorum.md.
 //
 // Members that reply after the majority are acquired in the background, within their command timeout.
 // A late member joins the hold only if the majority has been held without interruption; otherwise it
