@@ -213,7 +213,9 @@ func (c *Client) Election(name string) *relection.Election { return relection.Ne
 // reads a different key and returns ErrNotHeld.
 //
 // If ctx is canceled during the call, the handle stays valid. It is restored in the background, and another
-// Resume of the same handle waits until that is done.
+// Resume of the same handle waits until that is done. In two cases the handle is used up all the same, and the
+// next Resume returns ErrNotHeld: the client has another read hold of the same lock, or the network delays the
+// canceled command until after the restore.
 //
 // The handle of a multi lock is resumed member by member. If one member is lost, the others are released.
 //

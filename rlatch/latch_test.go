@@ -242,7 +242,7 @@ func TestForeignValueIsReportedAndKept(t *testing.T) {
 		"a list":                         func(key string) error { return rdb.RPush(ctx, key, "x").Err() },
 		"a hash":                         func(key string) error { return rdb.HSet(ctx, key, "f", "x").Err() },
 		"a string that is not a count":   func(key string) error { return rdb.Set(ctx, key, "{\"a\":1}", 0).Err() },
-		"a string that is  no count":     func(key string) error { return rdb.Set(ctx, key, "1.5", 0).Err() },
+		"a string that is  not a count":  func(key string) error { return rdb.Set(ctx, key, "1.5", 0).Err() },
 		"a string that  is not a count ": func(key string) error { return rdb.Set(ctx, key, "", 0).Err() },
 	} {
 		key := name(t) + kind

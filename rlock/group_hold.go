@@ -119,8 +119,21 @@ func (g *groupHold) isNestedIn(outer *groupHold) bool {
 // discard releases the remaining members of a hold that has ended, unless another caller is doing so.
 func (g *groupHold) discard(ctx context.Context) {
 	if g.claimEnd() == nil {
-		_ = g.release(ctx) // it reports the loss, which the hold's Unlock reports again
+		_ = g.endMembers(ctx, discardMember) // it reports the loss, which the hold's Unlock reports again
 	}
+}
+
+// discardMember releases a member unless it has ended. Unlocking an expired member would end its safety
+// margin, which only its holder may do.
+func discardMember(h *Hold, ctx context.Context) error {
+	err := h.impl.EndedError()
+	if err == nil {
+		return h.Unlock(ctx)
+	}
+	if nested, ok := h.impl.(*groupHold); ok {
+		nested.discard(ctx)
+	}
+	return err
 }
 
 // EndedError implements hold.Impl. It returns why too few members are held, or nil.
@@ -170,13 +183,16 @@ func (g *groupHold) Unlock(ctx context.Context) error {
 }
 
 // release releases all members. The caller must have won claimEnd.
-func (g *groupHold) release(ctx context.Context) error {
+func (g *groupHold) release(ctx context.Context) error { return g.endMembers(ctx, (*Hold).Unlock) }
+
+// endMembers calls end for all members concurrently, and finishes the hold.
+func (g *groupHold) endMembers(ctx context.Context, end func(*Hold, context.Context) error) error {
 	if g.round != nil {
 		g.round.close()
 	}
 	members := g.snapshot()
 	results := forEachDetached(ctx, g.memberTimeout, len(members), func(ctx context.Context, i int) error {
-		err := members[i].Unlock(ctx)
+		err := end(members[i], ctx)
 		if g.round != nil {
 			g.round.wait(ctx) // for the requests that were just canceled
 		}

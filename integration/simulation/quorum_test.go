@@ -376,3 +376,22 @@ func TestSeveralLocksReturnWhenTheContextEnds(t *testing.T) {
 		})
 	}
 }
+
+// Unlocking a nested hold cleans up the expired one around it, whose holder may still be working.
+func TestExpiredQuorumKeepsItsMarginWhenANestedHoldIsUnlocked(t *testing.T) {
+	inRegion(t, func(t *testing.T, r *region) {
+		const lease, margin = 100 * time.Second, time.Second
+		quorum, other := r.pod(0, 0, 0).quorum("q"), r.pod(0, 0, 0).quorum("q")
+		outer, err := quorum.Lock(t.Context(), holdfast.Lease(lease))
+		require.NoError(t, err)
+		inner, err := quorum.Lock(outer.Context())
+		require.NoError(t, err)
+		<-outer.Context().Done()
+		expired := time.Now()
+		time.Sleep(10 * time.Millisecond) // all members have expired
+		require.NoError(t, inner.Unlock(t.Context()))
+		_, err = other.Lock(t.Context())
+		require.NoError(t, err)
+		require.GreaterOrEqual(t, time.Since(expired), margin-10*time.Millisecond)
+	})
+}

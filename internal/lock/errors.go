@@ -74,7 +74,8 @@ func (e *entry) errWaitEndedLocked(now time.Time, w *waiter, cancelErr error) er
 	failure, contention := e.active.retry.lastErr, &e.active.contention
 	// Final tries in a queue are sent one by one, so a reply to another one after the wait ended counts too.
 	busyAfterWait := w.mode == waitFinalTry && contention.lastBusy.at.After(w.req.start.Add(w.req.maxWait))
-	sawBusy := w.replied || busyAfterWait
+	busyDuringWait := w.replied && !contention.lastBusy.at.Before(w.req.start) // the reply may have been a grant
+	sawBusy := busyDuringWait || busyAfterWait
 	if cancelErr != nil { // only context for cancelErr, so an earlier reply will do
 		sawBusy = contention.busyCount > 0
 	}
