@@ -303,7 +303,7 @@ func (t *Table) run(ctx context.Context, db DB, op string, s *statement, token i
 				"nothing was written; use the underlying table", t.table)
 		case kind == triggered && unchanged:
 			return nil
-		case kind == triggered:
+		case kind != plain:
 			return fmt.Errorf("%w: fence: %s %s: no row changed although the token is not stale; "+
 				"a trigger or rule may have skipped or redirected the write, so it was not retried: "+
 				"read the row, and fence a table whose triggers keep the write", holdfast.ErrUncertain, op, t.table)

@@ -79,7 +79,7 @@ func (a *acquirer) try(ctx context.Context, deadline time.Time) (wait.Outcome, e
 		reply.MaybeRan = false
 	case reply.MaybeRan && script.Temporary(reply.Err):
 		// This must not match ErrUnavailable: the wait loop would retry, and might acquire twice.
-		return wait.Outcome{}, fmt.Errorf("%w: %s %s: %v", //nolint:errorlint // see above
+		return wait.Outcome{}, fmt.Errorf("%w: %s %s: %v",
 			errs.ErrUncertain, a.spec.What, errs.Quote(a.obj.name), reply.Err) //nolint:errorlint // see above
 	}
 	if err := a.obj.replyError(ctx, a.spec.What, reply); err != nil {
