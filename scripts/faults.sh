@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Checks that the simulation detects known bugs. Applies each patch in integration/simulation/testdata/faults
-# to a copy of the tree, and runs histories until one fails.
+# to a copy of the tree, and runs histories until one fails. A line "Kind: NAME" in a patch limits them to that kind.
 #
 #   scripts/faults.sh [name…]   e.g. scripts/faults.sh update-creates-key; default: all
 #
@@ -26,8 +26,9 @@ unseen=()
 for name in "${@%.patch}"; do
   git apply "$faults/$name.patch"
   go test -c -o simulation.test ./integration/simulation
+  kind=$(sed -n 's/^Kind: //p' "$faults/$name.patch")
   from=$SECONDS
-  if ./simulation.test -test.run '^TestHistories$' -for "${FOR:-1m}" -first "${FIRST:-1}" -enough 1 >log 2>&1; then
+  if ./simulation.test -test.run '^TestHistories$' -kind "$kind" -for "${FOR:-1m}" -first "${FIRST:-1}" -enough 1 >log 2>&1; then
     unseen+=("$name")
     echo "NOT FOUND: $name: $(grep '^simulation:' log | tail -n 1)"
   elif ! grep -q VIOLATION: log; then
