@@ -25,6 +25,7 @@ func (a *actor) transfer(v visit, id int64, h *rlock.Hold) {
 	op := v.op
 	op.Call, op.Hold, op.Bound = give, id, a.timeout
 	var handle string
+	a.markDetaching(id)
 	r, _ := a.call(op, func(r *history.Result) (err error) {
 		handle, err = h.Detach()
 		if v.reads && errors.Is(err, holdfast.ErrInvalid) { // its client has other readers

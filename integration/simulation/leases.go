@@ -20,6 +20,7 @@ import (
 // It is accessed only while no command runs: see [server.Server.Exclusively].
 type leases struct {
 	tracked    []trackedLease
+	detaching  map[int64]bool // the acquisitions on which Detach was called
 	violations []history.Violation
 }
 
@@ -36,8 +37,19 @@ type trackedLease struct {
 func (a *actor) trackHold(v visit, id int64, h *rlock.Hold) {
 	client := a.ID()
 	for _, name := range v.op.AllNames() {
-		a.track(trackedLease{id, a.process, name, h.ExpiresAt, func() time.Duration { return a.holdTTL(name, client, v.reads) }})
+		ttl := func() time.Duration { return a.holdTTL(name, client, v.reads, a.leases.detaching[id]) }
+		a.track(trackedLease{id, a.process, name, h.ExpiresAt, ttl})
 	}
+}
+
+// markDetaching lets the holder of a handle stand in for an acquisition. Call it before Detach.
+func (w *world) markDetaching(id int64) {
+	w.server.Exclusively(func() {
+		if w.leases.detaching == nil {
+			w.leases.detaching = make(map[int64]bool)
+		}
+		w.leases.detaching[id] = true
+	})
 }
 
 // trackPermit checks a permit from now until it ends or is untracked.
@@ -105,7 +117,7 @@ func (w *world) mayPredateLoss(deadline time.Time) bool {
 }
 
 // holdTTL returns how long Redis keeps a client's hold on a lock, or 0 if it has none.
-func (w *world) holdTTL(name, client string, reads bool) time.Duration {
+func (w *world) holdTTL(name, client string, reads, detaching bool) time.Duration {
 	db := w.server.DB()
 	fields, err := db.HKeys(name)
 	if err != nil { // the key is gone
@@ -127,8 +139,10 @@ func (w *world) holdTTL(name, client string, reads bool) time.Duration {
 			detached = max(detached, ttl)
 		}
 	}
-	if own == 0 { // during Detach the hold is alive until the reply arrives, but Redis has the handle's holder
-		return detached
+	// During Detach the hold is alive until the reply arrives, but Redis has the handle's holder. An entry of the
+	// client itself can then be the leftover of a delayed duplicate.
+	if detaching {
+		return max(own, detached)
 	}
 	return own
 }

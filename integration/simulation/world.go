@@ -29,10 +29,11 @@ type world struct {
 	clients []*client
 	copying sync.Mutex // serializes duplicates, so that it is clear which one created a key
 
-	mu     sync.Mutex
-	back   time.Duration  // total time by which the server's clock was set back
-	calm   bool           // no more faults start
-	faults sync.WaitGroup // that go on
+	mu        sync.Mutex
+	back      time.Duration  // total time by which the server's clock was set back
+	calm      bool           // no more faults start
+	lastFault time.Time      // when the last delayed part of a fault ran
+	faults    sync.WaitGroup // that go on
 }
 
 // client is a process: one holdfast client on one go-redis client.
@@ -188,7 +189,15 @@ func (w *world) settle() {
 	w.calm = true
 	w.mu.Unlock()
 	w.faults.Wait()
+	w.mu.Lock()
+	recovered := w.lastFault.Add(reconnectTime)
+	w.mu.Unlock()
+	time.Sleep(time.Until(recovered))
 }
+
+// reconnectTime is how long a client may need after a fault to deliver what is pending: a connection attempt, and the
+// backoff after it. Before that, Shutdown may rightly return ErrUncertain, because it waits only for the command timeout.
+const reconnectTime = 3 * time.Second
 
 // later runs part of a fault after a delay.
 func (w *world) later(d time.Duration, do func()) {
@@ -196,6 +205,9 @@ func (w *world) later(d time.Duration, do func()) {
 	time.AfterFunc(d, func() {
 		defer w.faults.Done()
 		do()
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.lastFault = time.Now()
 	})
 }
 
