@@ -21,8 +21,12 @@ func ExampleWithClockTokens() {
 
 	lock := client.FencedLock("example:clock-tokens")
 	before, _ := lock.Lock(ctx)
-	_ = before.Unlock(ctx)
-	_, _ = lock.DeleteToken(ctx) // as after a restart without persistence
+	if err := before.Unlock(ctx); err != nil {
+		fmt.Println(err)
+	}
+	if _, err := lock.DeleteToken(ctx); err != nil { // as after a restart without persistence
+		fmt.Println(err)
+	}
 	after, _ := lock.Lock(ctx)
 	defer after.Unlock(ctx)
 	fmt.Println(after.Token() > before.Token())

@@ -132,7 +132,7 @@ func TestAwaitScriptDetectsTheEndOfItsRound(t *testing.T) {
 	require.EqualValues(t, second, b.check(second-codeClosedBase), "the round before is none of its business")
 	require.NoError(t, b.rdb.Del(t.Context(), b.openedKey).Err())
 	require.Greater(t, b.check(second-codeClosedBase), int64(codeBadValue), "an expired note says nothing")
-	require.Greater(t, b.check(second-codeClosedBase), int64(codeBadValue), "nor does the one that stands in its place")
+	require.Greater(t, b.check(second-codeClosedBase), int64(codeBadValue), "nor does its replacement")
 	require.Equal(t, "1", b.run(b.remove()))
 	b.run(b.set(1))
 	require.EqualValues(t, 0, b.check(second-codeClosedBase))

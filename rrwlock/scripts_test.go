@@ -103,7 +103,7 @@ func TestDelayedDuplicatesDoNotAffectHolders(t *testing.T) {
 	b.Does("b frees it", r.Release, holding("b:x:3", 0, 0, 0, 0), done, gone, "read a:x:2#1=30s | c:x:2 | d:x:1")
 	b.Does("a is forced out", r.ForceRelease, lock.Args{Holders: []string{"a:x:2"}}, done, gone, "free | c:x:2 | d:x:1")
 	b.Takes("c writes", w.Acquire, withTicket("c:x:2", holding("c:x:4", 0, 0, 1, s60)), done, old, "write c:x:4:write#1+0=1m0s | | d:x:1")
-	b.Takes("c asks again: the answer was lost", w.Acquire, withTicket("c:x:2", holding("c:x:5", 0, 0, 1, s30)), done, old, "write c:x:5:write#1+0=30s | | d:x:1")
+	b.Takes("c retries: the reply was lost", w.Acquire, withTicket("c:x:2", holding("c:x:5", 0, 0, 1, s30)), done, old, "write c:x:5:write#1+0=30s | | d:x:1")
 	b.Does("c detaches", w.Transfer, lock.Args{HolderID: "c:x:5", ToHolderID: "h:detached:0", Writes: 1, WriteLease: s90}, done, done, "write h:detached:0:write#1+0=1m30s | | d:x:1")
 	b.Does("a takes it up", w.Transfer, lock.Args{HolderID: "h:detached:0", ToHolderID: "a:x:3", Writes: 1, WriteLease: s60}, done, done, "write a:x:3:write#1+0=1m30s | | d:x:1")
 	b.Does("d leaves", r.Queue.Dequeue, lock.Args{HolderID: "d:x:3", TicketID: "d:x:1"}, done, gone, "write a:x:3:write#1+0=1m30s | |")

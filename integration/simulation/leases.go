@@ -42,7 +42,7 @@ func (a *actor) trackHold(v visit, id int64, h *rlock.Hold) {
 	}
 }
 
-// markDetaching lets the holder of a handle stand in for an acquisition. Call it before Detach.
+// markDetaching makes the lease check count a detached holder for an acquisition. Call it before Detach.
 func (w *world) markDetaching(id int64) {
 	w.server.Exclusively(func() {
 		if w.leases.detaching == nil {
