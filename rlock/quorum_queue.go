@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/core"
+	"github.com/holdfast-go/holdfast/internal/sched"
 	"github.com/holdfast-go/holdfast/internal/task"
-	"github.com/holdfast-go/holdfast/internal/wait"
 )
 
 // quorumQueue orders the callers of one process that wait for the same quorum, so that they don't split the vote
@@ -46,7 +46,7 @@ var queues = struct {
 // ticket is one call's place in a quorumQueue.
 type ticket struct {
 	queue    *quorumQueue
-	deadline wait.Deadline
+	deadline sched.Deadline
 	wake     chan struct{} // signals that it has got or lost the turn
 
 	// Guarded by queues.mu.
@@ -60,7 +60,7 @@ type ticket struct {
 
 // joinQueue adds a call to the queue for key. roundTrip is the current estimate for a majority.
 func joinQueue(ctx context.Context, key queueKey, roundTrip time.Duration) *ticket {
-	t := &ticket{deadline: wait.DeadlineOf(ctx, time.Now()), wake: make(chan struct{}, 1)}
+	t := &ticket{deadline: sched.DeadlineOf(ctx, time.Now()), wake: make(chan struct{}, 1)}
 	queues.mu.Lock()
 	defer queues.mu.Unlock()
 	q := queues.byKey[key]

@@ -4,7 +4,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/holdfast-go/holdfast/internal/wait"
+	"github.com/holdfast-go/holdfast/internal/sched"
 )
 
 // route decides how the callers of a quorumQueue ask for the lock. There are two kinds of round:
@@ -28,7 +28,7 @@ type route struct {
 
 	estimate time.Duration // of the round trip to a majority, by the clients
 	latency  time.Duration // of a majority in the latest vote; unlike estimate, it excludes servers that are down
-	holdTime wait.HoldTime
+	holdTime sched.HoldTime
 }
 
 // routeState is the kind of the next round.
@@ -112,7 +112,7 @@ type plan struct {
 	roundTrip  time.Duration
 }
 
-func (r *route) plan(deadline wait.Deadline) plan {
+func (r *route) plan(deadline sched.Deadline) plan {
 	return plan{
 		gated:      r.state == routeGate,
 		gate:       r.gate,

@@ -3,14 +3,12 @@ package lock
 import (
 	"strings"
 	"time"
+
+	"github.com/holdfast-go/holdfast/internal/sched"
 )
 
-const (
-	// minSliceRedisson replaces minSlice while Redisson contends, which releases the lock after every hold.
-	minSliceRedisson = time.Millisecond
-	// redissonMemory is how long a Redisson holder counts as a contender after it was seen.
-	redissonMemory = time.Second
-)
+// redissonMemory is how long a Redisson holder counts as a contender after it was seen.
+const redissonMemory = time.Second
 
 // contention is what busy replies have shown.
 type contention struct {
@@ -47,7 +45,7 @@ func isRedisson(holderID string) bool {
 // sliceEnd returns the end of a time slice that begins now.
 func (c *contention) sliceEnd(now time.Time, roundTrip time.Duration) time.Time {
 	if now.Sub(c.redissonSeen) < redissonMemory {
-		return now.Add(min(max(2*roundTrip, minSliceRedisson), maxSlice))
+		return now.Add(sched.ShortSlice(roundTrip))
 	}
-	return now.Add(sliceLength(roundTrip))
+	return now.Add(sched.Slice(roundTrip))
 }

@@ -52,7 +52,7 @@
 //	sender.go      the send loop, in the background or inline
 //	retry.go       backoff after a command without a reply
 //	timer.go       the entry's timer, and the watchdog's callback
-//	time.go        the server's clock
+//	server_time.go the server's clock
 //	shutdown.go    Drain and Abandon
 //	diagnose.go    the self-deadlock warning; leaked holds
 //	report.go      waiters and grants for package report; breaking a deadlock

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/core"
+	"github.com/holdfast-go/holdfast/internal/sched"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
-	"github.com/holdfast-go/holdfast/internal/wait"
 )
 
 // entry is this client's state for one lock. At most one of its commands is in flight.
@@ -59,8 +59,8 @@ type activity struct {
 	contention    contention
 	turns         turns
 	race          race
-	holdTime      wait.HoldTime // of exclusive holds
-	fair          *fairQueue    // nil until the fair line has a ticket
+	holdTime      sched.HoldTime // of exclusive holds
+	fair          *fairQueue     // nil until the fair line has a ticket
 	tickets       ticketCleanup
 	closedCheckAt time.Time // of the last checkClosed
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/owner"
-	"github.com/holdfast-go/holdfast/internal/wait"
+	"github.com/holdfast-go/holdfast/internal/sched"
 	"github.com/holdfast-go/holdfast/watchdog"
 )
 
@@ -38,7 +38,7 @@ type grant struct {
 	holderID string
 	token    int64
 	since    time.Time
-	deadline wait.Deadline // of the call that acquired it
+	deadline sched.Deadline // of the call that acquired it
 	callSite hold.CallSite
 	tracker  *core.Tracker // nil if there is no observer
 	role     hold.Role
@@ -52,7 +52,7 @@ type grant struct {
 	releasing     bool         // an Unlock is canceling its context before a handoff; stays set
 	stopRequested bool         // Shutdown has asked its holder to release it
 	parent        *grant       // the nearest hold that it re-entered and that was live when last checked; may be nil
-	lostReentries []*grant     // those that lapsed while it was live, until they are unlocked; see lost.go
+	lostReentries []*grant     // those that lapsed while it was live, until they are unlocked; see lapsed_reentry.go
 	chain         counts       // live grants among it and its ancestors, as of chainEpoch
 	chainEpoch    uint64       // see grantSet.epoch
 	cause         error        // why it ended

@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/object"
 	"github.com/holdfast-go/holdfast/internal/owner"
+	"github.com/holdfast-go/holdfast/internal/sched"
 	"github.com/holdfast-go/holdfast/internal/task"
-	"github.com/holdfast-go/holdfast/internal/wait"
 )
 
 // Lock is a lock of one kind on one name. It has no state of its own: that is in the client's table.
@@ -90,7 +90,7 @@ func (l *Lock) newRequest(ctx context.Context, site hold.CallSite, opts []hold.O
 		nonReentrant:    l.nonReentrant,
 		blocks:          o.Waits(blocking),
 		start:           now,
-		deadline:        wait.DeadlineOf(ctx, now),
+		deadline:        sched.DeadlineOf(ctx, now),
 		role:            o.Role,
 		callSite:        cmp.Or(o.CallSite, site),
 	}, scope.Owner.Check()

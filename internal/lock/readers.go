@@ -1,6 +1,10 @@
 package lock
 
-import "time"
+import (
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/sched"
+)
 
 // The readers of a client share its claim. One acquire asks for all readers that wait. For a time slice after a
 // reply that confirmed the claim and showed no waiting writer, readers don't wait for a command in flight.
@@ -31,7 +35,7 @@ func (e *entry) onReadersConfirmedLocked(now time.Time, c *command, sentAt time.
 		e.claim.shareUntil(time.Time{})
 		return
 	}
-	e.claim.shareUntil(sentAt.Add(sliceLength(e.svc.Runner.RoundTrip())))
+	e.claim.shareUntil(sentAt.Add(sched.Slice(e.svc.Runner.RoundTrip())))
 	for _, w := range e.lineLocked(lineReaders).list() {
 		if g := e.joinReadersLocked(now, &w.req); g != nil {
 			e.finishWaiterLocked(w, g, nil)

@@ -5,7 +5,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/owner"
-	"github.com/holdfast-go/holdfast/internal/wait"
+	"github.com/holdfast-go/holdfast/internal/sched"
 )
 
 // request is what a caller of Lock, TryLock or Resume asked for. It never changes.
@@ -22,7 +22,7 @@ type request struct {
 	nonReentrant    bool
 	blocks          bool // it waits if the lock is busy
 	start           time.Time
-	deadline        wait.Deadline // of its context
+	deadline        sched.Deadline // of its context
 	callSite        hold.CallSite
 	resume          resumeState // zero unless the call is Resume
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
+	"github.com/holdfast-go/holdfast/internal/sched"
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
@@ -65,7 +66,7 @@ func TestUnlockSucceedsIfTheNextHolderDetachesFirst(t *testing.T) {
 // The transfer ran but its reply is lost, so the handle holds the lock. The next waiter must acquire from Redis.
 func TestAbortedDetachDoesNotHandTheLockOff(t *testing.T) {
 	runInBubble(t, func(t *testing.T, s *fakeRedis) {
-		s.CommandTimeout = minSlice / 2
+		s.CommandTimeout = sched.Slice(0) / 2
 		h, err := s.lock(s.plain).Lock(t.Context())
 		require.NoError(t, err)
 		next := start(func() (hold.Impl, error) { return s.lock(s.plain).Lock(t.Context()) })

@@ -1,6 +1,10 @@
 package lock
 
-import "time"
+import (
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/sched"
+)
 
 // Clients take turns with a contended lock. A client keeps it for a time slice. If its release then notifies other
 // clients, it yields: it makes no attempt until it has seen as many releases as there were clients. Without that
@@ -9,19 +13,8 @@ import "time"
 // A subscriber may not want the lock, so a yield also ends when the lock stays free for a while. That is a miss.
 // A client for which that while is too brief asks for priority instead (priority.go).
 
-const (
-	// sliceRoundTrips makes a time slice long against the two or three round trips that lie between two slices.
-	sliceRoundTrips    = 20
-	minSlice, maxSlice = 10 * time.Millisecond, 200 * time.Millisecond
-
-	// minYield is how long a free lock is left to others, in addition to two round trips.
-	minYield = 2 * time.Millisecond
-)
-
-// sliceLength returns the length of a time slice.
-func sliceLength(roundTrip time.Duration) time.Duration {
-	return min(max(sliceRoundTrips*roundTrip, minSlice), maxSlice)
-}
+// minYield is how long a free lock is left to others, in addition to two round trips.
+const minYield = 2 * time.Millisecond
 
 // ownSubscription is what a yield knows about this client's subscription to the lock's channel.
 type ownSubscription uint8
@@ -140,7 +133,7 @@ func (t *turns) isYielding(now time.Time) bool { return now.Before(t.until) }
 // deniesFinalTry reports whether a wait that began at start and has timed out fails without another attempt. Under
 // overload such attempts never stop, and would take the other clients' turns.
 func (t *turns) deniesFinalTry(now, start time.Time, roundTrip time.Duration) bool {
-	return t.left > 0 && start.Before(t.takenAt) && now.Sub(t.takenAt) < t.wait+sliceLength(roundTrip)
+	return t.left > 0 && start.Before(t.takenAt) && now.Sub(t.takenAt) < t.wait+sched.Slice(roundTrip)
 }
 
 // onGranted ends the yield, and returns the end of the time slice. fresh is that of a new slice.

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/holdfast-go/holdfast/internal/sched"
 )
 
 // releaseAfterSlice is a release at the end of a time slice, by a subscribed client.
@@ -29,11 +31,11 @@ func TestYieldLastsForOneReleaseOfEachOtherClient(t *testing.T) {
 func TestSliceContinuesForACallerThatLocksInALoop(t *testing.T) {
 	var turns turns
 	now := time.Now()
-	end := now.Add(minSlice)
+	end := now.Add(sched.Slice(0))
 	for ; now.Before(end); now = now.Add(time.Millisecond) {
 		turns.onReleased(now, release{others: 1, sliceEnd: end}, 0)
 		require.False(t, turns.isYielding(now))
-		require.Equal(t, end, turns.onGranted(now, now.Add(minSlice), 0))
+		require.Equal(t, end, turns.onGranted(now, now.Add(sched.Slice(0)), 0))
 	}
 	turns.onReleased(now, release{others: 1, sliceEnd: end}, 0)
 	require.True(t, turns.isYielding(now))

@@ -1,7 +1,6 @@
 package wait
 
 import (
-	"math"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/numbered"
@@ -110,15 +109,13 @@ func (a *ask) addLocked(l *line, slot int, size int64, limit int) *entry {
 
 func (e *entry) cost() int { return max(e.Cost, 1) }
 
+// needLocked returns how much time a waiter must have left for a grant to be of use to it. A plain semaphore and a
+// limiter see no holds. Too long a guess wastes no permits, because they go to another waiter or to the second line.
+func (q *queue) needLocked() time.Duration { return q.holdTime.Need(q.sender.RoundTrip()) }
+
 // passOverLocked moves a waiter to the second line if its deadline is near, and reports whether it did.
 func (q *queue) passOverLocked(e *entry, now time.Time) bool {
-	// Without a measured hold time, assume the longest that Deadline allows. A plain semaphore and a limiter never
-	// have one. Too long a guess wastes no permits, because they go to another waiter or to the second line.
-	need := time.Duration(math.MaxInt64)
-	if q.holdTime != (HoldTime{}) {
-		need = q.holdTime.Need(q.sender.RoundTrip())
-	}
-	if e.line != &q.waiting || !e.deadline.IsNear(now, need) {
+	if e.line != &q.waiting || !e.deadline.IsNear(now, q.needLocked()) {
 		return false
 	}
 	q.waiting.remove(e)

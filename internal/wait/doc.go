@@ -20,7 +20,7 @@
 // and is undone only if there is none. A later caller doesn't get it, because Redis may have granted it before that
 // call began.
 //
-// A waiter whose [Deadline] is near moves to a second line, which gets only what the first cannot use.
+// A waiter whose [sched.Deadline] is near moves to a second line, which gets only what the first cannot use.
 //
 // While a queue is blocked, its asks are short, and a newcomer causes none unless it wants less than was refused or
 // doesn't wait. So the work per event doesn't grow with the number of waiters.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/sched"
 )
 
 // recentRefusal is how long a refusal spares a waiter that times out its final attempt. It limits the commands
@@ -17,7 +18,7 @@ type entry struct {
 	Request
 	queue    *queue
 	seq      uint64 // order of arrival in the queue
-	deadline Deadline
+	deadline sched.Deadline
 	waitEnd  time.Time // zero if it is blocking
 
 	line     *line // nil once it has ended
@@ -42,7 +43,7 @@ func (l *Loop) Enqueue(ctx context.Context, r Request) (Grant, error) {
 		return Grant{}, err
 	}
 	start := time.Now()
-	e := &entry{Request: r, deadline: DeadlineOf(ctx, start), done: make(chan struct{})}
+	e := &entry{Request: r, deadline: sched.DeadlineOf(ctx, start), done: make(chan struct{})}
 	if !r.Blocking {
 		e.waitEnd = start.Add(max(r.Wait, 0))
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/numbered"
+	"github.com/holdfast-go/holdfast/internal/sched"
 )
 
 // askState is how far a queue's current ask has come.
@@ -31,7 +32,7 @@ type queue struct {
 	timedOut       list.List // of *entry in either line that end at the next refusal
 	singleAttempts int       // how many of those never waited
 	lastSeq        uint64    // of the newest waiter
-	holdTime       HoldTime
+	holdTime       sched.HoldTime
 
 	state       askState
 	due         bool // something happened that the last ask may not have seen

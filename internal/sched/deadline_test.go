@@ -1,4 +1,4 @@
-package wait
+package sched
 
 import (
 	"context"
@@ -25,6 +25,7 @@ func TestDeadlineIsNearOnlyInItsLastQuarter(t *testing.T) {
 func TestNeedGrowsWhileDeadlinesCutHoldsShort(t *testing.T) {
 	const work, roundTrip = 20 * time.Millisecond, 100 * time.Microsecond
 	var h HoldTime
+	h.Observe(roundTrip)
 	for range 40 {
 		h.Observe(min(work, h.Need(roundTrip)))
 	}

@@ -1,4 +1,4 @@
-package wait
+package sched
 
 import (
 	"context"
@@ -46,11 +46,19 @@ type HoldTime struct{ average time.Duration }
 // Observe adds the duration of a hold.
 func (h *HoldTime) Observe(d time.Duration) {
 	if h.average == 0 {
-		h.average = d
+		h.average = max(d, 1)
 	}
 	h.average += (d - h.average) / 4
 }
 
+// unknownNeed is the need of a caller if no hold has been seen. Deadline reduces it to a quarter of the caller's time.
+const unknownNeed = 24 * time.Hour
+
 // Need returns how much time a caller needs from its grant on: a round trip, and twice the average hold time.
 // The factor covers variation. It also lets the average grow when deadlines cut the holds short.
-func (h *HoldTime) Need(roundTrip time.Duration) time.Duration { return roundTrip + 2*h.average }
+func (h *HoldTime) Need(roundTrip time.Duration) time.Duration {
+	if h.average == 0 {
+		return unknownNeed
+	}
+	return roundTrip + 2*h.average
+}
