@@ -52,14 +52,14 @@ import (
 // The other members stay held and renewed. Hold.Unlock then releases them, and returns ErrNotHeld for
 // the missing member. It doesn't release that member if it has since been acquired separately.
 type MultiLock struct {
-	group // members are in the order of acquisition
+	composite // members are in the order of acquisition
 }
 
 var _ Locker = (*MultiLock)(nil)
 
 // NewMultiLock creates a MultiLock. Use Client.MultiLock instead, which passes Client.Resume as resume.
 func NewMultiLock(resume func(ctx context.Context, handle string, opts ...Option) (*Hold, error), locks ...Locker) *MultiLock {
-	l := &MultiLock{group{resume: resume}}
+	l := &MultiLock{composite{resume: resume}}
 	l.setMembers(locks)
 	if len(locks) == 0 {
 		l.err = errs.Invalid("a multi lock has no members; pass at least one lock")
@@ -141,7 +141,7 @@ func (l *MultiLock) Do(ctx context.Context, fn func(ctx context.Context) error, 
 
 // multiAttempt is one round of a call: one attempt to acquire all members.
 type multiAttempt struct {
-	call    groupCall
+	call    compositeCall
 	members []member
 	holds   []*Hold   // indexed like members; nil if not acquired
 	last    *Hold     // the latest hold, which is nested in all others
@@ -167,7 +167,7 @@ func (l *MultiLock) acquire(ctx context.Context, opts []Option, blocking bool) (
 		a := &multiAttempt{call: c, members: l.members, holds: make([]*Hold, len(l.members))}
 		failed, err = a.round(failed)
 		if err == nil {
-			g := &groupHold{group: &l.group, members: a.holds, parentCtx: ctx, newContext: a.last.Context, fixedLease: c.opts.LeaseSet}
+			g := &compositeHold{composite: &l.composite, members: a.holds, parentCtx: ctx, newContext: a.last.Context, fixedLease: c.opts.LeaseSet}
 			return l.register(g, c.opts), nil
 		}
 		if c.opts.LeaseSet && errors.Is(err, errs.ErrLost) {
@@ -194,7 +194,7 @@ func (l *MultiLock) acquire(ctx context.Context, opts []Option, blocking bool) (
 // firstToAwait returns the member that the first round waits for, or -1. Calls queue for the first member, where they
 // take turns with other clients; a single attempt would go out of turn. But a wait gives up on an unresponsive
 // server sooner than an attempt does, so a call begins with an attempt unless the server is known to be fast enough.
-func (l *MultiLock) firstToAwait(c *groupCall) int {
+func (l *MultiLock) firstToAwait(c *compositeCall) int {
 	first := l.members[0]
 	if !c.waits || first.core() == nil {
 		return -1

@@ -83,7 +83,7 @@ import (
 // A server that restarts without its data must stay offline for a whole lease. Otherwise it can be
 // part of two majorities at once. See docs/quorum.md.
 type QuorumLock struct {
-	group
+	composite
 	lease   time.Duration // of a renewed hold: the shortest lease among the members' clients
 	timeout time.Duration // the shortest command timeout among those clients; 0 if none is known
 
@@ -99,7 +99,7 @@ var _ Locker = (*QuorumLock)(nil)
 // if two locks share a client or are known to share a server, if locks is empty or has more than 10,000
 // elements, or if a lock is nil or has an invalid name.
 func Quorum(locks ...Locker) *QuorumLock {
-	l := &QuorumLock{group: group{need: len(locks)/2 + 1}, lease: lease.Max}
+	l := &QuorumLock{composite: composite{need: len(locks)/2 + 1}, lease: lease.Max}
 	l.setMembers(locks)
 	if len(locks) == 0 {
 		l.err = errs.Invalid("a quorum lock has no members; pass one lock for each server")
@@ -211,11 +211,11 @@ func (l *QuorumLock) retryWindow(minHold time.Duration) time.Duration {
 
 // quorumCall is one call of Lock or TryLock of a quorum.
 type quorumCall struct {
-	groupCall
+	compositeCall
 	lock      *QuorumLock
-	parentCtx context.Context //nolint:containedctx // the caller's; groupCall.ctx also has an owner
+	parentCtx context.Context //nolint:containedctx // the caller's; compositeCall.ctx also has an owner
 	lease     time.Duration   // of the hold
-	ticket    *ticket         // nil if it isn't in a queue
+	caller    *queuedCaller   // nil if it isn't in a queue
 }
 
 // acquire runs rounds until one wins a majority, or the call has no reason or no time to retry.
@@ -226,12 +226,12 @@ func (l *QuorumLock) acquire(ctx context.Context, opts []Option, blocking bool) 
 	}
 	call.memberOpts = slices.Clip(append(call.memberOpts, hold.As(hold.QuorumMember)))
 	defer l.reportWait(&call)()
-	c := &quorumCall{groupCall: call, lock: l, parentCtx: ctx, lease: cmp.Or(call.opts.Lease, l.lease)}
+	c := &quorumCall{compositeCall: call, lock: l, parentCtx: ctx, lease: cmp.Or(call.opts.Lease, l.lease)}
 	c.memberTimeout = memberTimeoutFor(c.lease)
 	if owner.From(ctx) == nil { // one owner for all members
 		c.ctx = owner.WithInner(ctx, owner.NewInternal())
 	}
-	c.ticket = l.enqueue(ctx, &c.groupCall)
+	c.caller = l.enqueue(ctx, &c.compositeCall)
 	defer c.leaveQueue()
 	seen := newBlockers(ctx, len(l.members))
 	retryEnd := time.Now().Add(l.retryWindow(c.opts.MinHold))

@@ -174,7 +174,7 @@ func (r *round) cause() error {
 			other = cmp.Or(other, cause)
 		}
 	}
-	releasedBeforeLoss := g.ending.Load() && len(members)-len(lost) >= g.group.need
+	releasedBeforeLoss := g.ending.Load() && len(members)-len(lost) >= g.composite.need
 	if len(lost) == 0 || releasedBeforeLoss {
 		return other
 	}

@@ -21,12 +21,12 @@ type quorumQueue struct {
 
 	// Guarded by queues.mu.
 
-	tickets int       // calls that use the queue
-	waiting list.List // of *ticket, in order of arrival
-	passed  list.List // of *ticket, those whose deadline is near, in the order in which they were passed over
-	turn    *ticket   // nil if nobody has it
-	holder  *ticket   // the latest winner, until it releases
-	refusal error     // why the lock was last unavailable; nil if that isn't known
+	callers int           // calls that use the queue
+	waiting list.List     // of *queuedCaller, in order of arrival
+	passed  list.List     // of *queuedCaller, those whose deadline is near, in the order in which they were passed over
+	turn    *queuedCaller // nil if nobody has it
+	holder  *queuedCaller // the latest winner, until it releases
+	refusal error         // why the lock was last unavailable; nil if that isn't known
 	route   route
 	timer   *time.Timer // calls updateLocked when the route ends
 }
@@ -43,8 +43,8 @@ var queues = struct {
 	byKey map[queueKey]*quorumQueue
 }{byKey: make(map[queueKey]*quorumQueue)}
 
-// ticket is one call's place in a quorumQueue.
-type ticket struct {
+// queuedCaller is one call in a quorumQueue.
+type queuedCaller struct {
 	queue    *quorumQueue
 	deadline sched.Deadline
 	wake     chan struct{} // signals that it has got or lost the turn
@@ -59,8 +59,8 @@ type ticket struct {
 }
 
 // joinQueue adds a call to the queue for key. roundTrip is the current estimate for a majority.
-func joinQueue(ctx context.Context, key queueKey, roundTrip time.Duration) *ticket {
-	t := &ticket{deadline: sched.DeadlineOf(ctx, time.Now()), wake: make(chan struct{}, 1)}
+func joinQueue(ctx context.Context, key queueKey, roundTrip time.Duration) *queuedCaller {
+	c := &queuedCaller{deadline: sched.DeadlineOf(ctx, time.Now()), wake: make(chan struct{}, 1)}
 	queues.mu.Lock()
 	defer queues.mu.Unlock()
 	q := queues.byKey[key]
@@ -70,21 +70,21 @@ func joinQueue(ctx context.Context, key queueKey, roundTrip time.Duration) *tick
 			queues.byKey[key] = q
 		}
 	}
-	t.queue = q
-	q.tickets++
+	c.queue = q
+	q.callers++
 	q.route.estimate = roundTrip
-	t.moveLocked(&q.waiting)
+	c.moveLocked(&q.waiting)
 	q.updateLocked()
-	return t
+	return c
 }
 
-// moveLocked moves t to the end of a list, or out of its list if to is nil.
-func (t *ticket) moveLocked(to *list.List) {
-	if t.list != nil {
-		t.list.Remove(t.element)
+// moveLocked moves c to the end of a list, or out of its list if to is nil.
+func (c *queuedCaller) moveLocked(to *list.List) {
+	if c.list != nil {
+		c.list.Remove(c.element)
 	}
-	if t.list = to; to != nil {
-		t.element = to.PushBack(t)
+	if c.list = to; to != nil {
+		c.element = to.PushBack(c)
 	}
 }
 
@@ -105,9 +105,9 @@ func (q *quorumQueue) updateLocked() {
 		q.passTurnLocked(now)
 	}
 	switch {
-	case awaitsRelease, q.tickets == 0 && q.route.state == routeGate: // the next caller needs the route
+	case awaitsRelease, q.callers == 0 && q.route.state == routeGate: // the next caller needs the route
 		q.setTimerLocked(q.route.until.Sub(now))
-	case q.tickets == 0:
+	case q.callers == 0:
 		if q.timer != nil {
 			q.timer.Stop()
 		}
@@ -137,8 +137,8 @@ func (q *quorumQueue) passTurnLocked(now time.Time) {
 		return
 	}
 	next := q.waiting.Front()
-	for ; next != nil && next.Value.(*ticket).deadline.IsNear(now, q.route.need()); next = q.waiting.Front() {
-		next.Value.(*ticket).moveLocked(&q.passed)
+	for ; next != nil && next.Value.(*queuedCaller).deadline.IsNear(now, q.route.need()); next = q.waiting.Front() {
+		next.Value.(*queuedCaller).moveLocked(&q.passed)
 	}
 	if next == nil && q.turn == nil {
 		next = q.passed.Back()
@@ -149,61 +149,61 @@ func (q *quorumQueue) passTurnLocked(now time.Time) {
 	if q.turn != nil {
 		task.Wake(q.turn.wake)
 	}
-	q.turn = next.Value.(*ticket)
+	q.turn = next.Value.(*queuedCaller)
 	q.turn.replaceable = false
 	q.turn.moveLocked(nil)
 	task.Wake(q.turn.wake)
 }
 
-// takeTurn returns what to do next if t has the turn. Otherwise it makes sure that t is queued, and returns false.
-func (t *ticket) takeTurn() (plan, bool) {
+// takeTurn returns what to do next if c has the turn. Otherwise it makes sure that c is queued, and returns false.
+func (c *queuedCaller) takeTurn() (plan, bool) {
 	queues.mu.Lock()
 	defer queues.mu.Unlock()
-	q := t.queue
+	q := c.queue
 	switch {
-	case q.turn == t && q.awaitsReleaseLocked(): // a caller that it replaced has won
+	case q.turn == c && q.awaitsReleaseLocked(): // a caller that it replaced has won
 		q.turn = nil
-		t.list, t.element = &q.waiting, q.waiting.PushFront(t)
-	case q.turn != t && t.list == nil: // it was replaced
-		t.moveLocked(&q.passed)
+		c.list, c.element = &q.waiting, q.waiting.PushFront(c)
+	case q.turn != c && c.list == nil: // it was replaced
+		c.moveLocked(&q.passed)
 	}
 	q.updateLocked()
-	if q.turn != t {
+	if q.turn != c {
 		return plan{}, false
 	}
-	t.replaceable = false
-	return q.route.plan(t.deadline), true
+	c.replaceable = false
+	return q.route.plan(c.deadline), true
 }
 
-// hasTurn reports whether t has the turn.
-func (t *ticket) hasTurn() bool {
+// hasTurn reports whether c has the turn.
+func (c *queuedCaller) hasTurn() bool {
 	queues.mu.Lock()
 	defer queues.mu.Unlock()
-	return t.queue.turn == t
+	return c.queue.turn == c
 }
 
-// setReplaceable sets whether a caller with more time takes the turn from t.
-func (t *ticket) setReplaceable(replaceable bool) {
-	t.queue.update(func(time.Time) { t.replaceable = replaceable })
+// setReplaceable sets whether a caller with more time takes the turn from c.
+func (c *queuedCaller) setReplaceable(replaceable bool) {
+	c.queue.update(func(time.Time) { c.replaceable = replaceable })
 }
 
 // sharedRefusal returns the error for a call whose Wait has elapsed. It returns nil if the call should make a last
 // attempt instead, because the reason isn't known or no other caller would be disturbed.
-func (t *ticket) sharedRefusal() error {
+func (c *queuedCaller) sharedRefusal() error {
 	queues.mu.Lock()
 	defer queues.mu.Unlock()
-	if t.queue.tickets == 1 {
+	if c.queue.callers == 1 {
 		return nil
 	}
-	return t.queue.refusal
+	return c.queue.refusal
 }
 
 // reportVote records the replies to a round that asked all members at once, and its error if that applies to every
 // caller. It reports whether the next round waits at a gate, and so needs no backoff.
-func (t *ticket) reportVote(v vote, refusal error) (gated bool) {
-	q := t.queue
+func (c *queuedCaller) reportVote(v vote, refusal error) (gated bool) {
+	q := c.queue
 	q.update(func(now time.Time) {
-		v.heldLocally = q.holder != nil && q.holder != t
+		v.heldLocally = q.holder != nil && q.holder != c
 		q.route.onVote(now, v)
 		gated = q.route.state == routeGate
 		if refusal != nil {
@@ -214,38 +214,38 @@ func (t *ticket) reportVote(v vote, refusal error) (gated bool) {
 }
 
 // reportGate records how a round that began at the gate has ended.
-func (t *ticket) reportGate(result gateResult) {
-	t.queue.update(func(now time.Time) { t.queue.route.onGate(now, result) })
+func (c *queuedCaller) reportGate(result gateResult) {
+	c.queue.update(func(now time.Time) { c.queue.route.onGate(now, result) })
 }
 
 // reportHold records that the call has acquired the lock. refusal describes the hold to other callers. It must
 // precede the report of the round, or the next caller could vote while the lock is held.
-func (t *ticket) reportHold(refusal error) {
-	q := t.queue
-	q.update(func(now time.Time) { q.holder, q.refusal, t.wonAt = t, refusal, now })
+func (c *queuedCaller) reportHold(refusal error) {
+	q := c.queue
+	q.update(func(now time.Time) { q.holder, q.refusal, c.wonAt = c, refusal, now })
 }
 
 // reportRelease records that the call's hold, which ended at the given time, has been released on a majority.
-func (t *ticket) reportRelease(endedAt time.Time) {
-	q := t.queue
+func (c *queuedCaller) reportRelease(endedAt time.Time) {
+	q := c.queue
 	q.update(func(time.Time) {
-		q.route.holdTime.Observe(endedAt.Sub(t.wonAt))
-		if q.holder == t {
+		q.route.holdTime.Observe(endedAt.Sub(c.wonAt))
+		if q.holder == c {
 			q.holder = nil
 		}
 	})
 }
 
 // leave removes the call from the queue. It may be called more than once.
-func (t *ticket) leave() {
-	q := t.queue
+func (c *queuedCaller) leave() {
+	q := c.queue
 	q.update(func(time.Time) {
-		if !t.left {
-			t.left = true
-			q.tickets--
+		if !c.left {
+			c.left = true
+			q.callers--
 		}
-		t.moveLocked(nil)
-		if q.turn == t {
+		c.moveLocked(nil)
+		if q.turn == c {
 			q.turn = nil
 		}
 	})

@@ -12,7 +12,7 @@ import (
 func TestQuorumQueuePassesOverNearDeadlines(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		key := queueKey{members: t.Name()}
-		join := func(timeout time.Duration) *ticket {
+		join := func(timeout time.Duration) *queuedCaller {
 			ctx, cancel := context.WithTimeout(t.Context(), timeout)
 			defer cancel()
 			return joinQueue(ctx, key, 5*time.Millisecond)
@@ -20,7 +20,7 @@ func TestQuorumQueuePassesOverNearDeadlines(t *testing.T) {
 		first, hurried, lessHurried := join(time.Hour), join(100*time.Millisecond), join(101*time.Millisecond)
 		patient := joinQueue(t.Context(), key, 5*time.Millisecond)
 		time.Sleep(90 * time.Millisecond)
-		order := []*ticket{first, patient, lessHurried, hurried}
+		order := []*queuedCaller{first, patient, lessHurried, hurried}
 		for i, next := range order {
 			require.True(t, next.hasTurn(), "turn %d", i)
 			next.leave()

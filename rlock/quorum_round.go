@@ -15,12 +15,12 @@ import (
 // round is one attempt to win a majority, with one request to each member. A round that wins lives as
 // long as its hold, and admits the grants that arrive late (quorum_late.go).
 type round struct {
-	call      *groupCall
-	hold      *groupHold
+	call      *compositeCall
+	hold      *compositeHold
 	lease     time.Duration // of the hold
 	requests  []*request    // in a vote, indexed like the members
 	replies   chan *request // receives each request when it is done
-	ticket    *ticket       // of the call, if it queued and the round has won
+	caller    *queuedCaller // of the call, if it queued and the round has won
 	pending   []*request    // those without a grant or a reply when the round was won
 	lateHolds owner.LateHolds
 	running   atomic.Int32 // requests that aren't done
@@ -56,8 +56,8 @@ func (req *request) isDone() bool { return task.IsClosed(req.done) }
 // newRound returns a round that has no requests yet.
 func (c *quorumCall) newRound() *round {
 	l := c.lock
-	g := &groupHold{group: &l.group, parentCtx: c.parentCtx, fixedLease: c.opts.LeaseSet, memberTimeout: c.memberTimeout}
-	r := &round{call: &c.groupCall, hold: g, lease: c.lease, replies: make(chan *request, len(l.members))}
+	g := &compositeHold{composite: &l.composite, parentCtx: c.parentCtx, fixedLease: c.opts.LeaseSet, memberTimeout: c.memberTimeout}
+	r := &round{call: &c.compositeCall, hold: g, lease: c.lease, replies: make(chan *request, len(l.members))}
 	g.round = r
 	g.newContext = r.newContext
 	r.running.Store(int32(len(l.members)))
@@ -69,7 +69,7 @@ func (r *round) send(i int, p patience) {
 	g := r.hold
 	// A request may outlive the call, so only the round cancels it.
 	ctx, cancel := context.WithCancelCause(context.WithoutCancel(g.parentCtx))
-	req := &request{member: g.group.members[i], index: i, cancel: cancel, done: make(chan struct{})}
+	req := &request{member: g.composite.members[i], index: i, cancel: cancel, done: make(chan struct{})}
 	r.requests = append(r.requests, req)
 	g.cancels = append(g.cancels, cancel)
 	go func() { // joined by abandon or by the hold's release
@@ -120,7 +120,7 @@ func (r *round) countGrant(req *request, h *Hold) bool {
 // majority. So the wait grows with the time for which the same holders have been seen. It is half of
 // that time, so that callers that block each other wait less in each round.
 func (r *round) collect(seen *blockers, timeout time.Duration) (latency time.Duration, early bool) {
-	start, need := time.Now(), r.hold.group.need
+	start, need := time.Now(), r.hold.composite.need
 	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	var t tally
@@ -160,7 +160,7 @@ func (r *round) collect(seen *blockers, timeout time.Duration) (latency time.Dur
 func (r *round) collectGrants(timeout time.Duration) {
 	timer := time.NewTimer(timeout)
 	defer timer.Stop()
-	for granted, missing := 1, len(r.requests)-1; granted < r.hold.group.need && missing > 0; missing-- {
+	for granted, missing := 1, len(r.requests)-1; granted < r.hold.composite.need && missing > 0; missing-- {
 		select {
 		case req := <-r.replies:
 			if req.err == nil {
@@ -179,7 +179,7 @@ func (r *round) win() bool {
 	g := r.hold
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if len(g.members) < g.group.need {
+	if len(g.members) < g.composite.need {
 		r.state = roundClosed
 		return false
 	}

@@ -35,8 +35,8 @@ func (l *QuorumLock) setQueue() {
 	l.queueKey = queueKey{l.members[0].core().Object().Svc, id.String()}
 }
 
-// enqueue returns the ticket of a call, or nil if the call doesn't queue.
-func (l *QuorumLock) enqueue(ctx context.Context, c *groupCall) *ticket {
+// enqueue returns the queuedCaller of a call, or nil if the call doesn't queue.
+func (l *QuorumLock) enqueue(ctx context.Context, c *compositeCall) *queuedCaller {
 	if !c.waits || l.gates == nil || l.holdsMember(ctx) {
 		return nil
 	}
@@ -49,7 +49,7 @@ func (l *QuorumLock) enqueue(ctx context.Context, c *groupCall) *ticket {
 }
 
 // reportWait makes a call that waits visible in the reports of each member's client, until end is called.
-func (l *QuorumLock) reportWait(c *groupCall) (end func()) {
+func (l *QuorumLock) reportWait(c *compositeCall) (end func()) {
 	var ends []func()
 	for _, m := range l.members {
 		if core := m.core(); core != nil && c.waits {
@@ -77,7 +77,7 @@ func (l *QuorumLock) holdsMember(ctx context.Context) bool {
 // wait blocks until the call should vote or its context is done, and then returns neither a hold nor an error. It
 // returns a hold if a gated round has won, and an error if the call has failed.
 func (c *quorumCall) wait() (*Hold, error) {
-	for c.ticket != nil && c.ctx.Err() == nil {
+	for c.caller != nil && c.ctx.Err() == nil {
 		p, hasTurn := c.awaitTurn()
 		switch {
 		case c.ctx.Err() != nil:
@@ -101,7 +101,7 @@ func (c *quorumCall) wait() (*Hold, error) {
 // awaitTurn blocks until the call has the turn. It returns false if its Wait elapses or its context is done first,
 // or if it has left the queue because it can re-enter.
 func (c *quorumCall) awaitTurn() (plan, bool) {
-	p, hasTurn := c.ticket.takeTurn()
+	p, hasTurn := c.caller.takeTurn()
 	if hasTurn {
 		return p, true
 	}
@@ -114,8 +114,8 @@ func (c *quorumCall) awaitTurn() (plan, bool) {
 			recheck = time.After(interval)
 		}
 		select {
-		case <-c.ticket.wake:
-			p, hasTurn = c.ticket.takeTurn()
+		case <-c.caller.wake:
+			p, hasTurn = c.caller.takeTurn()
 		case <-recheck:
 			if c.lock.holdsMember(c.parentCtx) {
 				c.leaveQueue()
@@ -150,16 +150,16 @@ func earliest(a, b time.Time) time.Time {
 
 // sharedRefusal returns why the other callers of the queue couldn't acquire the lock, or nil.
 func (c *quorumCall) sharedRefusal() error {
-	if c.ticket == nil {
+	if c.caller == nil {
 		return nil
 	}
-	return c.ticket.sharedRefusal()
+	return c.caller.sharedRefusal()
 }
 
 func (c *quorumCall) leaveQueue() {
-	if c.ticket != nil {
-		c.ticket.leave()
-		c.ticket = nil
+	if c.caller != nil {
+		c.caller.leave()
+		c.caller = nil
 	}
 }
 
@@ -171,7 +171,7 @@ func (c *quorumCall) runGatedRound(p plan) (*Hold, error) {
 	r.send(p.gate, patience{wait: 2 * maxGateWait, useBy: useBy}) // the round cancels it earlier
 	result := c.awaitGate(r, p, useBy)
 	if result == gateWon {
-		c.ticket.setReplaceable(false)
+		c.caller.setReplaceable(false)
 		limit := min(p.wait, c.memberTimeout) // the gate's lease is running
 		for i := range c.lock.members {
 			if i != p.gate {
@@ -181,7 +181,7 @@ func (c *quorumCall) runGatedRound(p plan) (*Hold, error) {
 		r.collectGrants(limit)
 		if r.win() && c.ctx.Err() == nil && r.hold.EndedError() == nil {
 			h := c.register(r)
-			c.ticket.reportGate(gateWon)
+			c.caller.reportGate(gateWon)
 			return h, nil
 		}
 		result = gateFailed
@@ -191,7 +191,7 @@ func (c *quorumCall) runGatedRound(p plan) (*Hold, error) {
 	if c.ctx.Err() != nil { // that says nothing about the gate
 		result = gateLeft
 	}
-	c.ticket.reportGate(result)
+	c.caller.reportGate(result)
 	if undoErr != nil {
 		return nil, fmt.Errorf("holdfast: lock %s: %w", errs.Quote(c.lock.name), undoErr)
 	}
@@ -223,9 +223,9 @@ func (c *quorumCall) awaitGate(r *round, p plan, useBy time.Time) gateResult {
 			}
 			return gateWon
 		case <-short:
-			c.ticket.setReplaceable(true)
-		case <-c.ticket.wake:
-			if !c.ticket.hasTurn() {
+			c.caller.setReplaceable(true)
+		case <-c.caller.wake:
+			if !c.caller.hasTurn() {
 				timeout.Reset(min(overlap, time.Until(until)))
 			}
 		case <-timeout.C:
@@ -240,7 +240,7 @@ func (c *quorumCall) awaitGate(r *round, p plan, useBy time.Time) gateResult {
 
 // reportVote tells the queue about a vote and its error. It reports whether the next round is gated.
 func (c *quorumCall) reportVote(r *round, latency time.Duration, result outcome, err error) (gated bool) {
-	if c.ticket == nil || c.ctx.Err() != nil {
+	if c.caller == nil || c.ctx.Err() != nil {
 		return false
 	}
 	v := vote{won: result == outcomeWon, latency: latency}
@@ -259,15 +259,15 @@ func (c *quorumCall) reportVote(r *round, latency time.Duration, result outcome,
 	if result == outcomeBusy || (result == outcomeFailed && errors.Is(err, errs.ErrUnavailable)) {
 		refusal = err
 	}
-	return c.ticket.reportVote(v, refusal)
+	return c.caller.reportVote(v, refusal)
 }
 
 // register returns the Hold of a round that has won.
 func (c *quorumCall) register(r *round) *Hold {
-	if g := r.hold; c.ticket != nil {
-		r.ticket = c.ticket
+	if g := r.hold; c.caller != nil {
+		r.caller = c.caller
 		remaining := max(time.Until(g.ExpiresAt()), 0)
-		c.ticket.reportHold(&errs.NotAcquiredError{Name: g.Name(), Remaining: remaining, Holder: g.Owner()})
+		c.caller.reportHold(&errs.NotAcquiredError{Name: g.Name(), Remaining: remaining, Holder: g.Owner()})
 	}
 	return c.lock.register(r.hold, c.opts)
 }

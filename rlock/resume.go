@@ -50,8 +50,8 @@ func ResumeMulti(ctx context.Context, svc *core.Services, handle string, resume 
 	if err != nil {
 		return nil, err
 	}
-	l := &group{name: name, need: len(parsed.Members), resume: resume}
-	g := &groupHold{group: l, parentCtx: ctx, fixedLease: o.LeaseSet}
+	l := &composite{name: name, need: len(parsed.Members), resume: resume}
+	g := &compositeHold{composite: l, parentCtx: ctx, fixedLease: o.LeaseSet}
 	var last *Hold
 	var lost error
 	for _, memberHandle := range parsed.Members {

@@ -89,7 +89,7 @@ func overloaded(work time.Duration, holders int, capacity, share float64) demand
 func perSecond(d time.Duration) float64 { return 1 / d.Seconds() }
 
 func TestLoad(t *testing.T) {
-	for _, p := range slices.Concat(locks, groups, permits) {
+	for _, p := range slices.Concat(locks, composites, permits) {
 		for _, s := range scenarios() {
 			name := fmt.Sprintf("%s/%s/rtt=%dms/%s/clients=%d", p.name, s.shape, s.roundTrip.Milliseconds(), s.limit, s.clients)
 			t.Run(name, func(t *testing.T) {

@@ -15,7 +15,7 @@ import (
 
 // ForceUnlock releases every member regardless of who holds it, and reports whether any was held.
 // Errors are those of IsLocked.
-func (l *group) ForceUnlock(ctx context.Context) (bool, error) {
+func (l *composite) ForceUnlock(ctx context.Context) (bool, error) {
 	released, err := queryMembers(ctx, l, "force unlock", Locker.ForceUnlock)
 	return slices.Contains(released, true), err
 }
@@ -24,7 +24,7 @@ func (l *group) ForceUnlock(ctx context.Context) (bool, error) {
 // MultiLock, one held member is enough. For a QuorumLock, it means that no majority is free.
 //
 // It returns ErrUnavailable if too few members reply, and otherwise the members' errors.
-func (l *group) IsLocked(ctx context.Context) (bool, error) {
+func (l *composite) IsLocked(ctx context.Context) (bool, error) {
 	locked, err := queryMembers(ctx, l, "query", Locker.IsLocked)
 	held := len(slices.DeleteFunc(locked, func(l bool) bool { return !l }))
 	if held > 0 && held > len(l.members)-l.need {
@@ -37,7 +37,7 @@ func (l *group) IsLocked(ctx context.Context) (bool, error) {
 // of a QuorumLock.
 //
 // Errors are those of IsLocked, and ErrNoOwner if ctx derives from no hold and has no explicit owner.
-func (l *group) IsHeld(ctx context.Context) (bool, error) {
+func (l *composite) IsHeld(ctx context.Context) (bool, error) {
 	n, err := l.HoldCount(ctx)
 	return n > 0, err
 }
@@ -45,7 +45,7 @@ func (l *group) IsHeld(ctx context.Context) (bool, error) {
 // HoldCount returns how many times the caller, identified by ctx, holds the lock. For a MultiLock, that
 // is the lowest count among the members. For a QuorumLock, it is the highest count that a majority
 // reaches. Errors are those of IsHeld.
-func (l *group) HoldCount(ctx context.Context) (int, error) {
+func (l *composite) HoldCount(ctx context.Context) (int, error) {
 	counts, err := queryMembers(ctx, l, "query", Locker.HoldCount)
 	return nthLargest(l.need, counts), err
 }
@@ -53,7 +53,7 @@ func (l *group) HoldCount(ctx context.Context) (int, error) {
 // TTL returns how long all members of a MultiLock, or a majority of a QuorumLock, stay held unless they
 // are renewed. The result is 0 if too few members are held, and negative if they have no expiry. Errors
 // are those of IsLocked.
-func (l *group) TTL(ctx context.Context) (time.Duration, error) {
+func (l *composite) TTL(ctx context.Context) (time.Duration, error) {
 	ttls, err := queryMembers(ctx, l, "query", Locker.TTL)
 	return nthLargest(l.need, ttls), err
 }
@@ -71,7 +71,7 @@ func nthLargest[T int | time.Duration](need int, values []T) T {
 // queryMembers runs query on all members concurrently, and returns the successful results. If there are
 // too few, it also returns the members' errors, as ErrUnavailable if members didn't reply.
 func queryMembers[T any](
-	ctx context.Context, l *group, op string, query func(Locker, context.Context) (T, error),
+	ctx context.Context, l *composite, op string, query func(Locker, context.Context) (T, error),
 ) (results []T, err error) {
 	if err := l.check(ctx, op); err != nil {
 		return nil, err

@@ -8,10 +8,10 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-var groups = []primitive{
-	{name: "multi", target: doing(multiLock), block: holding(multiLock), demand: groupDemand(2, 0.75)},
-	{name: "multi-of-three", target: perRequest(multiOfThree), block: holding(middleMember), demand: groupDemand(4, 0.8)},
-	{name: "quorum", servers: 3, target: perRequest(quorumLock), block: holding(quorumLock), demand: groupDemand(2, 0.6)},
+var composites = []primitive{
+	{name: "multi", target: doing(multiLock), block: holding(multiLock), demand: compositeDemand(2, 0.75)},
+	{name: "multi-of-three", target: perRequest(multiOfThree), block: holding(middleMember), demand: compositeDemand(4, 0.8)},
+	{name: "quorum", servers: 3, target: perRequest(quorumLock), block: holding(quorumLock), demand: compositeDemand(2, 0.6)},
 }
 
 func multiLock(p process) locker { return p[0].MultiLock(p[0].Lock("a"), p[0].Lock("b")) }
@@ -34,9 +34,9 @@ func perRequest(lock func(process) locker) func(process, scenario) load.Target {
 	}
 }
 
-// groupDemand is for a group of locks that needs some round trips between two holders. share of that capacity must
+// compositeDemand is for a composite lock that needs some round trips between two holders. share of that capacity must
 // be served under overload.
-func groupDemand(roundTrips time.Duration, share float64) func(scenario) demand {
+func compositeDemand(roundTrips time.Duration, share float64) func(scenario) demand {
 	return func(s scenario) demand {
 		work := workAt(s.roundTrip)
 		capacity := perSecond(work + roundTrips*s.roundTrip)

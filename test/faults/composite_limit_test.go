@@ -23,7 +23,7 @@ func manyLocks(c *holdfast.Client, prefix string, n int) []rlock.Locker {
 	return locks
 }
 
-func TestGroupRejectsTooManyMembers(t *testing.T) {
+func TestCompositeRejectsTooManyMembers(t *testing.T) {
 	t.Parallel()
 	c := connect(t)
 	locks := manyLocks(c, t.Name(), maxMembers+1)

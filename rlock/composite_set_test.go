@@ -56,7 +56,7 @@ func (h *sharedHold) Unlock(context.Context) error {
 	return nil
 }
 
-func TestGroupCallsDontExamineOtherHolds(t *testing.T) {
+func TestCompositeCallsDontExamineOtherHolds(t *testing.T) {
 	const holds = 2000
 	for name, c := range map[string]struct {
 		explicit bool
@@ -95,7 +95,7 @@ func TestGroupCallsDontExamineOtherHolds(t *testing.T) {
 }
 
 // Two callers nest their holds beyond the indexed depth. Each Unlock releases its caller's innermost hold.
-func TestGroupUnlocksDeepHoldsInReverseOrder(t *testing.T) {
+func TestCompositeUnlocksDeepHoldsInReverseOrder(t *testing.T) {
 	l := NewMultiLock(nil, &sharedLock{})
 	roots := []context.Context{owner.With(t.Context(), owner.New()), owner.With(t.Context(), owner.New())}
 	stacks := make([][]*Hold, len(roots))

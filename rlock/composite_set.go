@@ -12,18 +12,18 @@ import (
 	"github.com/holdfast-go/holdfast/internal/owner"
 )
 
-// holdSet is the holds of one group. A group of read locks can have thousands, so they are indexed by scope and
+// holdSet is the holds of one composite. A composite of read locks can have thousands, so they are indexed by scope and
 // by expiry. The zero value is empty.
 type holdSet struct {
 	mu      sync.Mutex // locked before the mutex of a hold
-	all     list.List  // of *groupHold, oldest first, like the other lists
+	all     list.List  // of *compositeHold, oldest first, like the other lists
 	lastSeq uint64
 	pruneAt int // length of all at which ended holds are removed
 
-	nested map[owner.ID]*list.List // the holds that were acquired within a scope
-	deep   list.List               // the holds that are nested too deeply to be in nested
-	inner  map[owner.ID]*groupHold // by the scope of the hold's context
-	due    dueHeap                 // the holds with a fixed lease
+	nested map[owner.ID]*list.List     // the holds that were acquired within a scope
+	deep   list.List                   // the holds that are nested too deeply to be in nested
+	inner  map[owner.ID]*compositeHold // by the scope of the hold's context
+	due    dueHeap                     // the holds with a fixed lease
 }
 
 // maxIndexedDepth limits the entries that one hold has in holdSet.nested. Deeper holds are searched newest first,
@@ -43,7 +43,7 @@ type holdPlace struct {
 }
 
 // add adds a hold that has just been acquired.
-func (s *holdSet) add(g *groupHold) {
+func (s *holdSet) add(g *compositeHold) {
 	scope := owner.ScopeOf(g.parentCtx)
 	lineage, indexed := scope.Lineage(maxIndexedDepth)
 	s.mu.Lock()
@@ -83,7 +83,7 @@ func (s *holdSet) pruneLocked() {
 		return
 	}
 	for e := s.all.Front(); e != nil; {
-		g := e.Value.(*groupHold)
+		g := e.Value.(*compositeHold)
 		e = e.Next()
 		if g.allMembersEnded() {
 			s.removeLocked(g)
@@ -93,7 +93,7 @@ func (s *holdSet) pruneLocked() {
 }
 
 // setInnerScope records the scope of a hold's context.
-func (s *holdSet) setInnerScope(g *groupHold, scope *owner.Scope) {
+func (s *holdSet) setInnerScope(g *compositeHold, scope *owner.Scope) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if g.place.inner = scope; g.place.seq > 0 {
@@ -102,7 +102,7 @@ func (s *holdSet) setInnerScope(g *groupHold, scope *owner.Scope) {
 }
 
 // remove removes a hold, if it is in the set.
-func (s *holdSet) remove(g *groupHold) {
+func (s *holdSet) remove(g *compositeHold) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if g.place.seq > 0 {
@@ -110,7 +110,7 @@ func (s *holdSet) remove(g *groupHold) {
 	}
 }
 
-func (s *holdSet) removeLocked(g *groupHold) {
+func (s *holdSet) removeLocked(g *compositeHold) {
 	p := &g.place
 	s.all.Remove(p.inAll)
 	if p.inDeep != nil {
@@ -132,8 +132,8 @@ func (s *holdSet) removeLocked(g *groupHold) {
 
 // unlockTargets yields the holds that Unlock may release for a call from scope, in order of preference: those
 // acquired within scope, and then those that enclose it, each newest first. The loop may change the set.
-func (s *holdSet) unlockTargets(scope *owner.Scope) iter.Seq[*groupHold] {
-	return func(yield func(*groupHold) bool) {
+func (s *holdSet) unlockTargets(scope *owner.Scope) iter.Seq[*compositeHold] {
+	return func(yield func(*compositeHold) bool) {
 		for _, find := range []finder{s.nestedInLocked, s.enclosingLocked} {
 			for g := range s.search(find, scope) {
 				if !yield(g) {
@@ -145,9 +145,11 @@ func (s *holdSet) unlockTargets(scope *owner.Scope) iter.Seq[*groupHold] {
 }
 
 // isNested reports whether g re-entered another hold that is still held.
-func (s *holdSet) isNested(g *groupHold) bool {
+func (s *holdSet) isNested(g *compositeHold) bool {
 	scope := owner.ScopeOf(g.parentCtx)
-	isHeld := func(outer *groupHold) bool { return outer != g && !outer.ending.Load() && !outer.ExpiresAt().IsZero() }
+	isHeld := func(outer *compositeHold) bool {
+		return outer != g && !outer.ending.Load() && !outer.ExpiresAt().IsZero()
+	}
 	for outer := range s.search(s.enclosingLocked, scope) {
 		if isHeld(outer) {
 			return true
@@ -166,11 +168,11 @@ func (s *holdSet) isNested(g *groupHold) bool {
 
 // finder returns the newest hold that is related to scope in some way and has a sequence number below before. It
 // returns nil if there is none.
-type finder func(scope *owner.Scope, before uint64) *groupHold
+type finder func(scope *owner.Scope, before uint64) *compositeHold
 
 // search yields all holds that find finds, newest first. It doesn't hold the mutex while the loop runs.
-func (s *holdSet) search(find finder, scope *owner.Scope) iter.Seq[*groupHold] {
-	return func(yield func(*groupHold) bool) {
+func (s *holdSet) search(find finder, scope *owner.Scope) iter.Seq[*compositeHold] {
+	return func(yield func(*compositeHold) bool) {
 		for before := ^uint64(0); ; {
 			s.mu.Lock()
 			g := find(scope, before)
@@ -184,21 +186,21 @@ func (s *holdSet) search(find finder, scope *owner.Scope) iter.Seq[*groupHold] {
 }
 
 // nestedInLocked is the finder of the holds that were acquired within scope.
-func (s *holdSet) nestedInLocked(scope *owner.Scope, before uint64) (found *groupHold) {
+func (s *holdSet) nestedInLocked(scope *owner.Scope, before uint64) (found *compositeHold) {
 	if indexed := s.nested[scope.ID()]; indexed != nil {
-		found = newest(indexed, 0, before, func(*groupHold) bool { return true })
+		found = newest(indexed, 0, before, func(*compositeHold) bool { return true })
 	}
-	if g := newest(&s.deep, seqOf(found), before, func(g *groupHold) bool { return g.place.scope.Within(scope) }); g != nil {
+	if g := newest(&s.deep, seqOf(found), before, func(g *compositeHold) bool { return g.place.scope.Within(scope) }); g != nil {
 		return g
 	}
 	return found
 }
 
 // enclosingLocked is the finder of the holds from whose context scope derives.
-func (s *holdSet) enclosingLocked(scope *owner.Scope, before uint64) (found *groupHold) {
+func (s *holdSet) enclosingLocked(scope *owner.Scope, before uint64) (found *compositeHold) {
 	lineage, indexed := scope.Lineage(maxIndexedDepth)
 	if !indexed {
-		return newest(&s.all, 0, before, func(g *groupHold) bool { return g.place.inner != nil && scope.Within(g.place.inner) })
+		return newest(&s.all, 0, before, func(g *compositeHold) bool { return g.place.inner != nil && scope.Within(g.place.inner) })
 	}
 	for _, id := range lineage {
 		if g := s.inner[id]; seqOf(g) > seqOf(found) && seqOf(g) < before {
@@ -209,9 +211,9 @@ func (s *holdSet) enclosingLocked(scope *owner.Scope, before uint64) (found *gro
 }
 
 // newest returns the last matching hold of a list with a sequence number between after and before, or nil.
-func newest(holds *list.List, after, before uint64, matches func(*groupHold) bool) *groupHold {
+func newest(holds *list.List, after, before uint64, matches func(*compositeHold) bool) *compositeHold {
 	for e := holds.Back(); e != nil; e = e.Prev() {
-		switch g := e.Value.(*groupHold); {
+		switch g := e.Value.(*compositeHold); {
 		case g.place.seq <= after:
 			return nil
 		case g.place.seq < before && matches(g):
@@ -222,7 +224,7 @@ func newest(holds *list.List, after, before uint64, matches func(*groupHold) boo
 }
 
 // seqOf returns the sequence number of g, or 0 if g is nil.
-func seqOf(g *groupHold) uint64 {
+func seqOf(g *compositeHold) uint64 {
 	if g == nil {
 		return 0
 	}
@@ -230,7 +232,7 @@ func seqOf(g *groupHold) uint64 {
 }
 
 // checkAt makes takeDue return g from the given time on.
-func (s *holdSet) checkAt(g *groupHold, at time.Time) {
+func (s *holdSet) checkAt(g *compositeHold, at time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if g.place.seq > 0 && g.place.dueIndex == 0 {
@@ -240,7 +242,7 @@ func (s *holdSet) checkAt(g *groupHold, at time.Time) {
 }
 
 // takeDue returns the holds whose time to be checked has come, oldest first, and cancels their checks.
-func (s *holdSet) takeDue(now time.Time) (due []*groupHold) {
+func (s *holdSet) takeDue(now time.Time) (due []*compositeHold) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for len(s.due) > 0 {
@@ -248,14 +250,14 @@ func (s *holdSet) takeDue(now time.Time) (due []*groupHold) {
 		if now.Before(at) && now.Before(at.Round(0)) { // the monotonic clock stops during a suspension
 			break
 		}
-		due = append(due, heap.Pop(&s.due).(*groupHold))
+		due = append(due, heap.Pop(&s.due).(*compositeHold))
 	}
-	slices.SortFunc(due, func(a, b *groupHold) int { return cmp.Compare(a.place.seq, b.place.seq) })
+	slices.SortFunc(due, func(a, b *compositeHold) int { return cmp.Compare(a.place.seq, b.place.seq) })
 	return due
 }
 
 // dueHeap implements heap.Interface. It orders holds by holdPlace.dueAt.
-type dueHeap []*groupHold
+type dueHeap []*compositeHold
 
 func (h dueHeap) Len() int           { return len(h) }
 func (h dueHeap) Less(i, j int) bool { return h[i].place.dueAt.Before(h[j].place.dueAt) }
@@ -266,7 +268,7 @@ func (h dueHeap) Swap(i, j int) {
 }
 
 func (h *dueHeap) Push(x any) {
-	g := x.(*groupHold)
+	g := x.(*compositeHold)
 	*h = append(*h, g)
 	g.place.dueIndex = len(*h)
 }

@@ -10,7 +10,7 @@ import (
 )
 
 // errCanceled returns the error for a call whose context is done. last is the call's last error, or nil.
-func (l *group) errCanceled(ctx context.Context, op string, lastErr error) error {
+func (l *composite) errCanceled(ctx context.Context, op string, lastErr error) error {
 	return errs.WithLastError(errs.Failed(op, l.name, script.ContextError(ctx), false), lastErr)
 }
 

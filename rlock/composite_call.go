@@ -13,36 +13,36 @@ import (
 	"github.com/holdfast-go/holdfast/internal/task"
 )
 
-// groupCall is one call of Lock or TryLock.
-type groupCall struct {
+// compositeCall is one call of Lock or TryLock.
+type compositeCall struct {
 	opts          hold.Options
 	ctx           context.Context //nolint:containedctx // lives as long as the call
 	memberOpts    []Option        // passed to each member
 	waits         bool
 	deadline      time.Time     // when the wait ends; zero if only ctx limits it
-	memberTimeout time.Duration // like group.memberTimeout, but for the lease of this call
+	memberTimeout time.Duration // like composite.memberTimeout, but for the lease of this call
 }
 
 // maxExpiredRounds is how often the lease may expire during an acquisition before the call fails.
 const maxExpiredRounds = 3
 
 // newCall validates a call and parses its options. blocking is whether it waits without the option Wait.
-func (l *group) newCall(ctx context.Context, opts []Option, blocking bool) (groupCall, error) {
+func (l *composite) newCall(ctx context.Context, opts []Option, blocking bool) (compositeCall, error) {
 	o, err := hold.ParseOptions(opts)
 	o.CallSite = cmp.Or(o.CallSite, hold.CallSiteAt(3)) // skip acquire and Lock
-	c := groupCall{opts: o, ctx: ctx, memberOpts: o.ForMember(), waits: o.Waits(blocking)}
+	c := compositeCall{opts: o, ctx: ctx, memberOpts: o.ForMember(), waits: o.Waits(blocking)}
 	if o.Wait > 0 {
 		c.deadline = time.Now().Add(o.Wait)
 	}
 	return c, cmp.Or(l.check(ctx, "lock"), err)
 }
 
-func (c *groupCall) deadlinePassed() bool {
+func (c *compositeCall) deadlinePassed() bool {
 	return !c.deadline.IsZero() && !time.Now().Before(c.deadline)
 }
 
 // backOff sleeps for a random time of up to d. It returns early at the deadline, or when the context is done.
-func (c *groupCall) backOff(d time.Duration) {
+func (c *compositeCall) backOff(d time.Duration) {
 	d = rand.N(d)
 	if !c.deadline.IsZero() {
 		d = min(d, time.Until(c.deadline))
@@ -51,7 +51,7 @@ func (c *groupCall) backOff(d time.Duration) {
 }
 
 // acquireMember acquires m. It makes one attempt or, if wait is set, waits for as long as the call may.
-func (c *groupCall) acquireMember(ctx context.Context, m member, wait bool) (h *Hold, err error) {
+func (c *compositeCall) acquireMember(ctx context.Context, m member, wait bool) (h *Hold, err error) {
 	switch {
 	case !wait:
 		h, err = m.lock.TryLock(ctx, c.memberOpts...)
@@ -77,7 +77,7 @@ type patience struct {
 }
 
 // tryMember acquires m, and waits for it as p says, whether or not the call has time left.
-func (c *groupCall) tryMember(ctx context.Context, m member, p patience) (*Hold, error) {
+func (c *compositeCall) tryMember(ctx context.Context, m member, p patience) (*Hold, error) {
 	if p.wait == 0 || p.tryFirst {
 		h, err := c.acquireMember(ctx, m, false)
 		if p.wait == 0 || !errors.Is(err, errs.ErrNotAcquired) {
@@ -92,7 +92,7 @@ func (c *groupCall) tryMember(ctx context.Context, m member, p patience) (*Hold,
 }
 
 // withQueueDeadline returns a context that reports at as its deadline until restore is called, but doesn't end then.
-// A lock passes over waiters whose deadline is near. This tells it when a grant stops being of use to a group, which
+// A lock passes over waiters whose deadline is near. This tells it when a grant stops being of use to a composite, which
 // has more to do afterwards. restore must precede any use of the hold, whose context has the true deadline.
 //
 // If at is zero, it returns ctx.
@@ -123,7 +123,7 @@ const undoGrace = 10 * time.Millisecond
 
 // undo releases the members of a failed round. A release that times out continues in the background.
 // undo returns only errors that a retry won't fix.
-func (c *groupCall) undo(holds ...*Hold) error {
+func (c *compositeCall) undo(holds ...*Hold) error {
 	ctx, cancel := withMemberTimeout(c.ctx, c.memberTimeout)
 	defer cancel()
 	if ctx.Err() != nil {

@@ -17,9 +17,9 @@ import (
 	"github.com/holdfast-go/holdfast/internal/task"
 )
 
-// group is the common part of MultiLock and QuorumLock: a set of locks, of which a given number must be
+// composite is the common part of MultiLock and QuorumLock: a set of locks, of which a given number must be
 // held. Both types embed it for its exported methods.
-type group struct {
+type composite struct {
 	name          string
 	members       []member
 	need          int           // how many members must be held
@@ -36,8 +36,8 @@ type group struct {
 // maxMembers is the most members that a multi lock or a quorum can have.
 const maxMembers = 10_000
 
-// checkSize returns an error if the group has too many members. kind names the group in the error.
-func (l *group) checkSize(kind string) error {
+// checkSize returns an error if the composite has too many members. kind names the composite in the error.
+func (l *composite) checkSize(kind string) error {
 	if len(l.members) > maxMembers {
 		return errs.Invalid("a %s has %d members, but the limit is %d; use fewer locks", kind, len(l.members), maxMembers)
 	}
@@ -54,7 +54,7 @@ func (l *single) site() lock.Site { return l.lock.Site() }
 
 func (l *single) commandTimeout() time.Duration { return l.lock.Object().Svc.CommandTimeout }
 
-// core returns the lock behind a member, or nil if the member is a group or a custom Locker. A type that embeds a
+// core returns the lock behind a member, or nil if the member is a composite or a custom Locker. A type that embeds a
 // lock of this module counts as custom, because it may override methods.
 func (m member) core() *lock.Lock {
 	switch l := m.lock.(type) {
@@ -116,8 +116,8 @@ func (m member) isSame(o member) bool {
 	return ok && otherOK && id == other
 }
 
-// setMembers sets the members, and joins their names into the name of the group.
-func (l *group) setMembers(locks []Locker) {
+// setMembers sets the members, and joins their names into the name of the composite.
+func (l *composite) setMembers(locks []Locker) {
 	var names []string
 	for i, locker := range locks {
 		if errs.IsNil(locker) {
@@ -135,8 +135,8 @@ func (l *group) setMembers(locks []Locker) {
 	l.name = strings.Join(names, ",")
 }
 
-// check returns an error if the group is invalid or ctx is nil.
-func (l *group) check(ctx context.Context, op string) error {
+// check returns an error if the composite is invalid or ctx is nil.
+func (l *composite) check(ctx context.Context, op string) error {
 	if l.err == nil && ctx == nil {
 		return core.ErrNilContext(op, l.name)
 	}
@@ -144,8 +144,8 @@ func (l *group) check(ctx context.Context, op string) error {
 }
 
 // register records a successful acquisition and returns its Hold. The minimum and maximum hold time start here.
-func (l *group) register(g *groupHold, o hold.Options) *Hold {
-	if o.MinHold > 0 && !o.MinHoldDeferred { // deferred: MayStay, or this group is a member of another
+func (l *composite) register(g *compositeHold, o hold.Options) *Hold {
+	if o.MinHold > 0 && !o.MinHoldDeferred { // deferred: MayStay, or this composite is a member of another
 		_ = g.ReserveFor(o.MinHold) // if the hold is already lost, its context reports that
 	}
 	g.SetLimit(hold.NewLimit(o.MaxHold))
@@ -158,7 +158,7 @@ func (l *group) register(g *groupHold, o hold.Options) *Hold {
 //
 // The holder may still be working during the safety margin. So the release is delayed until the
 // margin has passed, unless an enclosing hold blocks the waiters anyway.
-func (l *group) releaseExpired(ctx context.Context) {
+func (l *composite) releaseExpired(ctx context.Context) {
 	for _, g := range l.holds.takeDue(time.Now()) {
 		switch {
 		case g.allMembersEnded():
@@ -181,7 +181,7 @@ func (l *group) releaseExpired(ctx context.Context) {
 
 // Name returns the members' names, joined by commas. If all members of a QuorumLock have the same name,
 // it returns that name.
-func (l *group) Name() string { return l.name }
+func (l *composite) Name() string { return l.name }
 
 // Unlock releases the latest hold that was acquired through this lock with ctx. If there is none, it
 // releases the hold from whose Context ctx derives. It releases that one hold as [Hold.Unlock] does,
@@ -194,7 +194,7 @@ func (l *group) Name() string { return l.name }
 // returns the members' errors, joined, including:
 //   - ErrNotHeld for each member that the caller doesn't hold. The other members are still released.
 //   - ErrNoOwner if ctx derives from no hold and has no explicit owner.
-func (l *group) Unlock(ctx context.Context) error {
+func (l *composite) Unlock(ctx context.Context) error {
 	err := l.check(ctx, "unlock")
 	if err != nil {
 		return err

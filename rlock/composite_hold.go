@@ -17,9 +17,9 @@ import (
 	"github.com/holdfast-go/holdfast/watchdog"
 )
 
-// groupHold implements a Hold of a MultiLock or QuorumLock. It consists of the members' holds.
-type groupHold struct {
-	group         *group
+// compositeHold implements a Hold of a MultiLock or QuorumLock. It consists of the members' holds.
+type compositeHold struct {
+	composite     *composite
 	parentCtx     context.Context           //nolint:containedctx // the context with which it was acquired
 	newContext    func() context.Context    // creates the hold's context, which many holds never need
 	fixedLease    bool                      // its lease isn't renewed
@@ -29,7 +29,7 @@ type groupHold struct {
 
 	ctxOnce sync.Once
 	ctx     context.Context //nolint:containedctx // the hold's context
-	place   holdPlace       // in group.holds
+	place   holdPlace       // in composite.holds
 
 	ending           atomic.Bool // a caller has begun to release or detach it
 	releaseScheduled atomic.Bool // releaseExpired has scheduled its release
@@ -41,7 +41,7 @@ type groupHold struct {
 }
 
 // snapshot returns the current members. The caller must not modify the slice.
-func (g *groupHold) snapshot() []*Hold {
+func (g *compositeHold) snapshot() []*Hold {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.members
@@ -49,7 +49,7 @@ func (g *groupHold) snapshot() []*Hold {
 
 // raise moves end, a field of g.terms, to at least d from now. It returns the members that the caller
 // must update. Members that join later apply the new terms themselves.
-func (g *groupHold) raise(end *time.Time, d time.Duration) []*Hold {
+func (g *compositeHold) raise(end *time.Time, d time.Duration) []*Hold {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if t := time.Now().Add(min(d, lease.Max)); t.After(*end) {
@@ -59,44 +59,44 @@ func (g *groupHold) raise(end *time.Time, d time.Duration) []*Hold {
 }
 
 // Name implements hold.Impl.
-func (g *groupHold) Name() string { return g.group.name }
+func (g *compositeHold) Name() string { return g.composite.name }
 
 // Context implements hold.Impl.
-func (g *groupHold) Context() context.Context {
+func (g *compositeHold) Context() context.Context {
 	g.ctxOnce.Do(func() {
 		g.ctx = g.newContext()
-		g.group.holds.setInnerScope(g, owner.ScopeOf(g.ctx))
+		g.composite.holds.setInnerScope(g, owner.ScopeOf(g.ctx))
 	})
 	return g.ctx
 }
 
 // Owner implements hold.Impl.
-func (g *groupHold) Owner() string { return g.snapshot()[0].Owner() }
+func (g *compositeHold) Owner() string { return g.snapshot()[0].Owner() }
 
 // Token implements hold.Impl.
-func (*groupHold) Token() int64 { return 0 }
+func (*compositeHold) Token() int64 { return 0 }
 
 // ExpiresAt implements hold.Impl. The hold expires when fewer than the needed members are left.
-func (g *groupHold) ExpiresAt() time.Time {
+func (g *compositeHold) ExpiresAt() time.Time {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.expiresAtLocked()
 }
 
-func (g *groupHold) expiresAtLocked() time.Time {
+func (g *compositeHold) expiresAtLocked() time.Time {
 	ends := make([]time.Time, len(g.members))
 	for i, h := range g.members {
 		ends[i] = h.ExpiresAt()
 	}
 	slices.SortFunc(ends, func(a, b time.Time) int { return b.Compare(a) })
-	if end := ends[g.group.need-1]; end.After(time.Now()) {
+	if end := ends[g.composite.need-1]; end.After(time.Now()) {
 		return end
 	}
 	return time.Time{}
 }
 
 // nextMemberExpiry returns when the first of the remaining members expires, or the zero time if none is left.
-func (g *groupHold) nextMemberExpiry() (first time.Time) {
+func (g *compositeHold) nextMemberExpiry() (first time.Time) {
 	now := time.Now()
 	for _, h := range g.snapshot() {
 		if end := h.ExpiresAt(); end.After(now) && (first.IsZero() || end.Before(first)) {
@@ -107,7 +107,7 @@ func (g *groupHold) nextMemberExpiry() (first time.Time) {
 }
 
 // FirstExpiry implements lease.SharedHolder. It is unknown while a member with an earlier expiry may still join.
-func (g *groupHold) FirstExpiry() time.Time {
+func (g *compositeHold) FirstExpiry() time.Time {
 	if g.round != nil && g.round.running.Load() > 0 {
 		return time.Time{}
 	}
@@ -117,15 +117,15 @@ func (g *groupHold) FirstExpiry() time.Time {
 func isAlive(h *Hold) bool { return h.ExpiresAt().After(time.Now()) }
 
 // allMembersEnded reports whether none of its members is held.
-func (g *groupHold) allMembersEnded() bool { return !slices.ContainsFunc(g.snapshot(), isAlive) }
+func (g *compositeHold) allMembersEnded() bool { return !slices.ContainsFunc(g.snapshot(), isAlive) }
 
 // leaseExpired reports whether g has a fixed lease that has expired.
-func (g *groupHold) leaseExpired() bool {
+func (g *compositeHold) leaseExpired() bool {
 	return g.fixedLease && errors.As(context.Cause(g.Context()), new(*watchdog.RanOutError))
 }
 
 // remainingMargin returns the longest remaining safety margin among the members whose fixed lease has expired.
-func (g *groupHold) remainingMargin() (remaining time.Duration) {
+func (g *compositeHold) remainingMargin() (remaining time.Duration) {
 	for _, h := range g.snapshot() {
 		if isAlive(h) {
 			continue
@@ -138,7 +138,7 @@ func (g *groupHold) remainingMargin() (remaining time.Duration) {
 }
 
 // discard releases the remaining members of a hold that has ended, unless another caller is doing so.
-func (g *groupHold) discard(ctx context.Context) {
+func (g *compositeHold) discard(ctx context.Context) {
 	if g.claimEnd() == nil {
 		_ = g.endMembers(ctx, discardMember) // it reports the loss, which the hold's Unlock reports again
 	}
@@ -151,14 +151,14 @@ func discardMember(h *Hold, ctx context.Context) error {
 	if err == nil {
 		return h.Unlock(ctx)
 	}
-	if nested, ok := h.state().(*groupHold); ok {
+	if nested, ok := h.state().(*compositeHold); ok {
 		nested.discard(ctx)
 	}
 	return err
 }
 
 // EndedError implements hold.Impl. It returns why too few members are held, or nil.
-func (g *groupHold) EndedError() error {
+func (g *compositeHold) EndedError() error {
 	if !g.ExpiresAt().IsZero() {
 		return nil
 	}
@@ -172,7 +172,7 @@ func (g *groupHold) EndedError() error {
 }
 
 // claimEnd returns nil to the first caller, which must then end the hold. Later callers get an error.
-func (g *groupHold) claimEnd() error {
+func (g *compositeHold) claimEnd() error {
 	if !g.ending.Swap(true) {
 		return nil
 	}
@@ -181,31 +181,31 @@ func (g *groupHold) claimEnd() error {
 	return errs.HoldEnded(g.Name(), g.endErr)
 }
 
-// finish records the result of ending the hold, and removes the hold from its group.
-func (g *groupHold) finish(err error) {
+// finish records the result of ending the hold, and removes the hold from its composite.
+func (g *compositeHold) finish(err error) {
 	g.mu.Lock()
 	g.endErr = err
 	g.mu.Unlock()
-	g.group.holds.remove(g)
+	g.composite.holds.remove(g)
 	for _, cancel := range g.cancels {
 		cancel(nil)
 	}
 }
 
 // Unlock implements hold.Impl.
-func (g *groupHold) Unlock(ctx context.Context) error {
+func (g *compositeHold) Unlock(ctx context.Context) error {
 	if err := g.claimEnd(); err != nil {
 		return err
 	}
-	g.group.releaseExpired(ctx)
+	g.composite.releaseExpired(ctx)
 	return g.release(ctx)
 }
 
 // release releases all members. The caller must have won claimEnd.
-func (g *groupHold) release(ctx context.Context) error { return g.endMembers(ctx, (*Hold).Unlock) }
+func (g *compositeHold) release(ctx context.Context) error { return g.endMembers(ctx, (*Hold).Unlock) }
 
 // endMembers calls end for all members concurrently, and finishes the hold.
-func (g *groupHold) endMembers(ctx context.Context, end func(*Hold, context.Context) error) error {
+func (g *compositeHold) endMembers(ctx context.Context, end func(*Hold, context.Context) error) error {
 	if g.round != nil {
 		g.round.close()
 	}
@@ -214,20 +214,20 @@ func (g *groupHold) endMembers(ctx context.Context, end func(*Hold, context.Cont
 	results := forEachDetached(ctx, g.memberTimeout, len(members), func(ctx context.Context, i int) error {
 		err := end(members[i], ctx)
 		if r := g.round; r != nil {
-			if r.ticket != nil && int(ended.Add(1)) == g.group.need { // the next caller needn't wait for a slow server
-				r.ticket.reportRelease(start)
+			if r.caller != nil && int(ended.Add(1)) == g.composite.need { // the next caller needn't wait for a slow server
+				r.caller.reportRelease(start)
 			}
 			r.wait(ctx) // for the requests that were just canceled
 		}
 		return err
 	})
-	err := quorumError(g.group.need, results)
+	err := quorumError(g.composite.need, results)
 	g.finish(err)
 	return err
 }
 
 // Extend implements hold.Impl.
-func (g *groupHold) Extend(ctx context.Context, d time.Duration) error {
+func (g *compositeHold) Extend(ctx context.Context, d time.Duration) error {
 	if err := g.EndedError(); err != nil {
 		return err
 	}
@@ -237,17 +237,17 @@ func (g *groupHold) Extend(ctx context.Context, d time.Duration) error {
 	if ctx.Err() == nil { // otherwise nothing is sent, and the terms must not change
 		members = g.raise(&g.terms.leaseEnd, d)
 	}
-	return quorumError(g.group.need, forEach(len(members), func(i int) error { return members[i].Extend(ctx, d) }))
+	return quorumError(g.composite.need, forEach(len(members), func(i int) error { return members[i].Extend(ctx, d) }))
 }
 
 // ReserveFor implements hold.Impl.
-func (g *groupHold) ReserveFor(d time.Duration) error {
+func (g *compositeHold) ReserveFor(d time.Duration) error {
 	members := g.raise(&g.terms.reservedUntil, d)
-	return quorumError(g.group.need, forEach(len(members), func(i int) error { return members[i].state().ReserveFor(d) }))
+	return quorumError(g.composite.need, forEach(len(members), func(i int) error { return members[i].state().ReserveFor(d) }))
 }
 
 // SetLimit implements hold.Impl.
-func (g *groupHold) SetLimit(limit hold.Limit) {
+func (g *compositeHold) SetLimit(limit hold.Limit) {
 	if !limit.IsSet() {
 		return
 	}
@@ -263,8 +263,8 @@ func (g *groupHold) SetLimit(limit hold.Limit) {
 }
 
 // CheckDetach implements hold.Impl.
-func (g *groupHold) CheckDetach() error {
-	g.group.releaseExpired(context.Background())
+func (g *compositeHold) CheckDetach() error {
+	g.composite.releaseExpired(context.Background())
 	if err := g.EndedError(); err != nil {
 		return err
 	}
@@ -282,7 +282,7 @@ func (g *groupHold) CheckDetach() error {
 }
 
 // Detach implements hold.Impl. It detaches all members and combines their handles into one.
-func (g *groupHold) Detach() (string, error) {
+func (g *compositeHold) Detach() (string, error) {
 	if err := g.CheckDetach(); err != nil {
 		if g.EndedError() != nil {
 			g.discard(context.Background())
@@ -305,7 +305,7 @@ func (g *groupHold) Detach() (string, error) {
 	undone := forEach(len(handles), func(i int) (err error) {
 		h := members[i]
 		if handles[i] != "" { // this member was detached; resume it in order to release it
-			if h, err = g.group.resume(context.Background(), handles[i]); err != nil {
+			if h, err = g.composite.resume(context.Background(), handles[i]); err != nil {
 				return err
 			}
 		}
@@ -319,7 +319,7 @@ func (g *groupHold) Detach() (string, error) {
 
 // RestoreHandle implements hold.Impl. It releases any member whose handle can't be restored, because
 // nobody else would.
-func (g *groupHold) RestoreHandle(handle string) error {
+func (g *compositeHold) RestoreHandle(handle string) error {
 	parsed, err := hold.ParseHandle(handle)
 	if endErr := g.claimEnd(); endErr != nil {
 		return endErr

@@ -24,7 +24,7 @@ func (unresponsiveHold) Unlock(ctx context.Context) error {
 func TestQuorumUnlockAddsNoDelayToACanceledContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		unresponsive := &Hold{unresponsiveHold{}}
-		g := &groupHold{group: &group{need: 2}, members: []*Hold{unresponsive, unresponsive, unresponsive}, memberTimeout: memberTimeoutFor(time.Minute)}
+		g := &compositeHold{composite: &composite{need: 2}, members: []*Hold{unresponsive, unresponsive, unresponsive}, memberTimeout: memberTimeoutFor(time.Minute)}
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
 		start := time.Now()
