@@ -1,6 +1,6 @@
 SHELL := bash
 .DEFAULT_GOAL := help
-.PHONY: help test integration compat simulate simulate-faults load topologies bench bench-peers bench-load demo-svg screenshots llms chaos chaos-long outages redisson redisson-bench redisson-soak trials soak lint fmt pin install-check tidy
+.PHONY: help test integration compat simulate simulate-faults load topologies bench bench-peers bench-load bench-fleet demo-svg screenshots llms chaos chaos-long outages redisson redisson-bench redisson-soak trials soak lint fmt pin install-check tidy
 
 BENCH ?= .
 BENCHTIME ?= 1x
@@ -53,6 +53,11 @@ bench-peers: ## compare with other libraries (5 minutes); writes docs/benchmarks
 bench-load: ## compare served against offered rate through a 2 ms link (3 minutes); writes its section of docs/benchmarks.md and a chart
 	@scripts/test.sh --setup
 	@go run ./test/bench/peers -load -out docs
+
+bench-fleet: ## compare 10, 100 and 500 clients on one name (4 minutes); writes its section of docs/benchmarks.md and a chart; RUN=lock/, CLIENTS=10,100 or WINDOW=1s prints a part instead
+	@scripts/test.sh --setup
+	@go run ./test/bench/peers -fleet $(if $(RUN),-run '$(RUN)') $(if $(CLIENTS),-clients '$(CLIENTS)') $(if $(WINDOW),-time '$(WINDOW)') \
+		$(if $(RUN)$(CLIENTS)$(WINDOW),,-out docs)
 
 chaos: ## run processes under injected faults, 30 s per topology; see scripts/chaos.sh for SEEDS, TOPOLOGIES, DURATION and more
 	@scripts/chaos.sh

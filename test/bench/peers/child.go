@@ -36,6 +36,9 @@ func exitIfChild() {
 	if text := os.Getenv(loadJobEnv); text != "" {
 		exit(work(text, &loadJob{}))
 	}
+	if text := os.Getenv(fleetJobEnv); text != "" {
+		exit(work(text, &fleetJob{}))
+	}
 }
 
 // work decodes text into job, does it and prints the result.

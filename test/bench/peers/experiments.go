@@ -14,8 +14,13 @@ type experiment struct {
 	clients  int
 	work     time.Duration
 	holders  int // that may work at once; zero means any number
-	blip     bool
+	blip     blip
 }
+
+// blip is a time in which nothing is granted. The zero value means that there is none.
+type blip struct{ start, length time.Duration }
+
+var shortBlip = blip{start: 100 * time.Millisecond, length: blipLength}
 
 var experiments = []experiment{
 	{
@@ -46,7 +51,7 @@ var experiments = []experiment{
 	{
 		Title: "Limiter, 5,000 a second, after a blip", rivals: true,
 		subjects: limiterSubjects(2000, blipLength),
-		rates:    []float64{500, 1500, 3000}, clients: 1, blip: true,
+		rates:    []float64{500, 1500, 3000}, clients: 1, blip: shortBlip,
 	},
 	{
 		Title:    "holdfast's semaphores, 10 permits, 10 ms of work",
@@ -56,12 +61,12 @@ var experiments = []experiment{
 	{
 		Title:    "Read lock and semaphores of 1,000 permits, after a blip",
 		subjects: append(semaphoreSubjects(1000), readSubject),
-		rates:    []float64{500, 1500, 3000}, clients: 1, work: time.Millisecond, blip: true,
+		rates:    []float64{500, 1500, 3000}, clients: 1, work: time.Millisecond, blip: shortBlip,
 	},
 }
 
 func experimentCalled(title string) (experiment, error) {
-	for _, e := range experiments {
+	for _, e := range append([]experiment{fleetRecovery}, experiments...) {
 		if e.Title == title {
 			return e, nil
 		}

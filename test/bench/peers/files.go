@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -12,41 +13,61 @@ import (
 
 const pageFile = "benchmarks.md"
 
-// loadSection matches the page's section on load. The submatch is the text between its markers.
-var loadSection = regexp.MustCompile(`(?s)<!-- BEGIN load[^\n]*\n(.*)<!-- END load -->`)
+// section is the name of a part of the page that has its own make target, template and chart.
+type section string
 
-// writePage writes the page and its chart to dir. It keeps the section on load of the page that is there.
+const (
+	loadSection  section = "load"
+	fleetSection section = "fleet"
+)
+
+// afterSections is the heading that follows the sections.
+const afterSections = "## Other differences\n"
+
+// pattern matches the section. The submatch is the text between its markers.
+func (s section) pattern() *regexp.Regexp {
+	return regexp.MustCompile(fmt.Sprintf(`(?s)<!-- BEGIN %[1]s[^\n]*\n(.*)<!-- END %[1]s -->`, s))
+}
+
+// writePage writes the page and its chart to dir. It keeps the sections of the page that is there.
 func writePage(dir string, text, chart []byte) error {
 	path := filepath.Join(dir, pageFile)
 	old, err := os.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if kept := loadSection.FindSubmatch(old); kept != nil {
-		if text, err = withLoadSection(text, kept[1]); err != nil {
-			return err
+	for _, s := range []section{loadSection, fleetSection} {
+		if kept := s.pattern().FindSubmatch(old); kept != nil {
+			if text, err = s.replace(text, kept[1]); err != nil {
+				return err
+			}
 		}
 	}
 	return errors.Join(os.WriteFile(path, text, 0o644), os.WriteFile(filepath.Join(dir, "benchmarks.svg"), chart, 0o644))
 }
 
-// writeLoadSection replaces the section on load of the page in dir, and writes its chart.
-func writeLoadSection(dir string, section, chart []byte) error {
+// write replaces the section of the page in dir, and writes its chart.
+func (s section) write(dir string, body, chart []byte) error {
 	path := filepath.Join(dir, pageFile)
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return err
 	}
-	if text, err = withLoadSection(text, section); err != nil {
+	if text, err = s.replace(text, body); err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
-	return errors.Join(os.WriteFile(path, text, 0o644), os.WriteFile(filepath.Join(dir, "benchmarks-load.svg"), chart, 0o644))
+	return errors.Join(os.WriteFile(path, text, 0o644), os.WriteFile(filepath.Join(dir, "benchmarks-"+string(s)+".svg"), chart, 0o644))
 }
 
-func withLoadSection(text, section []byte) ([]byte, error) {
-	at := loadSection.FindSubmatchIndex(text)
-	if at == nil {
-		return nil, errors.New("the page has no markers for the section on load: run make bench-peers first")
+// replace returns the page text with body as its section. It adds the section if it is missing.
+func (s section) replace(text, body []byte) ([]byte, error) {
+	if at := s.pattern().FindSubmatchIndex(text); at != nil {
+		return slices.Concat(text[:at[2]], body, text[at[3]:]), nil
 	}
-	return slices.Concat(text[:at[2]], section, text[at[3]:]), nil
+	at := bytes.Index(text, []byte(afterSections))
+	if at < 0 {
+		return nil, fmt.Errorf("the page has no markers for the section %q, and no place for them: run make bench-peers first", s)
+	}
+	added := fmt.Appendf(nil, "<!-- BEGIN %[1]s: written by `make bench-%[1]s` from test/bench/peers/%[1]s.md.tmpl -->\n%[2]s<!-- END %[1]s -->\n\n", s, body)
+	return slices.Concat(text[:at], added, text[at:]), nil
 }

@@ -60,12 +60,17 @@ func (j job) do() (figures, error) {
 
 // commandsSent returns how many commands clients have sent: scripts, subscriptions and the named command. The
 // server's statistics also include the commands that scripts call.
-func commandsSent(ctx context.Context, server *redis.Client, more string) (sum float64, err error) {
+func commandsSent(ctx context.Context, server *redis.Client, more string) (float64, error) {
 	info, err := server.InfoMap(ctx, "commandstats").Result()
 	if err != nil {
 		return 0, err
 	}
-	for _, name := range []string{"eval", "evalsha", "subscribe", "unsubscribe", "ping", more} {
+	return countCalls(info, "eval", "evalsha", "subscribe", "unsubscribe", "ping", more)
+}
+
+// countCalls returns how often the named commands have run, according to a reply to INFO.
+func countCalls(info map[string]map[string]string, names ...string) (sum float64, err error) {
+	for _, name := range names {
 		if text, ok := info["Commandstats"]["cmdstat_"+name]; ok {
 			var calls float64
 			if _, err := fmt.Sscanf(text, "calls=%g,", &calls); err != nil {

@@ -21,7 +21,6 @@ const loadJobEnv = "HOLDFAST_PEERS_LOAD_JOB"
 const (
 	linkDelay    = 2 * time.Millisecond
 	warmup       = 300 * time.Millisecond // longer than load.Timeout, so that a queue has reached its full length
-	blipStart    = 100 * time.Millisecond
 	blipLength   = 400 * time.Millisecond
 	recoveryTime = time.Second // from the end of the blip to the measuring window
 )
@@ -62,7 +61,7 @@ func compareUnderLoad(ctx context.Context, chosen []experiment, window time.Dura
 		_, err = os.Stdout.Write(text)
 		return err
 	}
-	return writeLoadSection(out, text, loadChart(p.Panels))
+	return loadSection.write(out, text, loadChart(p.Panels))
 }
 
 // roundTrip returns the median time of a PING, in milliseconds.
@@ -119,24 +118,20 @@ func (j loadJob) do() (load.Result, error) {
 		return load.Result{}, err
 	}
 	s := e.subjects[j.Subject]
-	targets := make([]load.Target, e.clients)
-	for i := range targets {
-		target, client, err := s.open(j.Link)
-		if err != nil {
-			return load.Result{}, err
-		}
-		defer client.Close()
-		targets[i] = target
+	targets, clients, err := s.openAll(j.Link, e.clients)
+	if err != nil {
+		return load.Result{}, err
 	}
+	defer clients.Close()
 
 	plan := load.Plan{Seed: 1, Rate: j.Rate, Work: e.work, Holders: e.holders, Warmup: warmup, Window: j.Window}
 	var blocker sync.WaitGroup
 	var blipErr error
-	if e.blip {
-		plan.Warmup = blipStart + blipLength + recoveryTime
+	if e.blip.length > 0 {
+		plan.Warmup = e.blip.start + e.blip.length + recoveryTime
 		blocker.Go(func() {
-			time.Sleep(blipStart)
-			blipErr = s.blip(ctx, server, func() { time.Sleep(blipLength) })
+			time.Sleep(e.blip.start)
+			blipErr = s.blip(ctx, server, func() { time.Sleep(e.blip.length) })
 		})
 	}
 	result, err := load.Run(ctx, plan, func(ctx context.Context, r load.Request) error {

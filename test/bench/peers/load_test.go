@@ -39,7 +39,7 @@ func TestEverySubjectServesExceptInABlip(t *testing.T) {
 				require.NoError(t, err)
 				defer client.Close()
 				require.True(t, isServed(t, target, time.Minute))
-				if !e.blip {
+				if e.blip.length == 0 {
 					return
 				}
 				start := time.Now()
@@ -66,7 +66,7 @@ func TestBothTargetsKeepEachOthersSection(t *testing.T) {
 		require.NoError(t, writePage(dir, text, nil))
 	}
 	writePeers("first server")
-	require.NoError(t, writeLoadSection(dir, []byte("outdated figures\n"), nil))
+	require.NoError(t, loadSection.write(dir, []byte("outdated figures\n"), nil))
 
 	e, err := experimentCalled("Limiter, 2,000 a second")
 	require.NoError(t, err)
@@ -80,10 +80,10 @@ func TestBothTargetsKeepEachOthersSection(t *testing.T) {
 
 	writePeers("second server")
 	require.Contains(t, read(pageFile), "second server")
-	require.Equal(t, loadSection.FindString(text), loadSection.FindString(read(pageFile)))
+	require.Equal(t, loadSection.pattern().FindString(text), loadSection.pattern().FindString(read(pageFile)))
 
 	require.NoError(t, os.WriteFile(filepath.Join(dir, pageFile), []byte("another page"), 0o644))
-	require.ErrorContains(t, writeLoadSection(dir, nil, nil), "no markers")
+	require.ErrorContains(t, loadSection.write(dir, nil, nil), "no markers")
 }
 
 func TestLoadSectionNamesTheLibraryAhead(t *testing.T) {

@@ -3,6 +3,8 @@
 //	go run ./test/bench/peers -out docs               writes benchmarks.md and benchmarks.svg
 //	go run ./test/bench/peers -rounds 1 -time 200ms   prints the page, for a quick check
 //	go run ./test/bench/peers -load -out docs         writes the page's section on load, and benchmarks-load.svg
+//	go run ./test/bench/peers -fleet -out docs        writes the page's section on fleets, and benchmarks-fleet.svg
+//	go run ./test/bench/peers -fleet -run lock/ -clients 100 -time 1s   prints a part of that section
 //
 // The libraries alternate, so that other load on the machine slows all of them alike. Each run is a separate
 // process on a flushed server; see job.
@@ -24,16 +26,26 @@ import (
 func main() {
 	exitIfChild()
 	rounds := flag.Int("rounds", 3, "how often each library does each workload; the page shows medians")
-	t := flag.Duration("time", 0, "how long it works each time (default 2s, or 1s with -load)")
+	t := flag.Duration("time", 0, "how long it works each time (default 2s; 1s with -load; with -fleet it grows with the clients)")
 	underLoad := flag.Bool("load", false, "measure served against offered rate through a delaying link, in one round")
+	fleets := flag.Bool("fleet", false, "measure many clients that wait for one name, in one round")
+	run := flag.String("run", "", "with -fleet, a regular expression that selects among lock/LIBRARY, write, fair, semaphore, limiter and recovery")
+	clients := flag.String("clients", "10,100,500", "with -fleet, the numbers of clients; recovery always has 200")
 	out := flag.String("out", "", "folder to write into (default: print the page)")
 	flag.Parse()
-	if flag.NArg() > 0 || *rounds < 1 || *t < 0 {
+	if flag.NArg() > 0 || *rounds < 1 || *t < 0 || *underLoad && *fleets {
 		flag.Usage()
 		os.Exit(2)
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
+	if *fleets {
+		plan, err := planFleets(*run, *clients, *t)
+		if err != nil {
+			exit(err)
+		}
+		exit(compareFleets(ctx, plan, *out))
+	}
 	if *underLoad {
 		exit(compareUnderLoad(ctx, experiments, cmp.Or(*t, time.Second), *out))
 	}

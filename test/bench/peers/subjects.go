@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/go-redis/redis_rate/v10"
@@ -21,10 +22,39 @@ const loadName = "load"
 // subject is one primitive of one library.
 type subject struct {
 	name string
+	// sends is a command that it sends besides scripts and subscriptions, and that its scripts don't call.
+	sends string
 	// open connects one client.
 	open func(addr string) (load.Target, io.Closer, error)
-	// blip keeps requests from being granted while wait runs, which takes blipLength.
+	// blip keeps requests from being granted while wait runs. For a limiter, wait must take one interval.
 	blip func(ctx context.Context, server *redis.Client, wait func()) error
+}
+
+// openAll connects n clients.
+func (s subject) openAll(addr string, n int) ([]load.Target, io.Closer, error) {
+	var targets []load.Target
+	var clients closers
+	for range n {
+		target, client, err := s.open(addr)
+		if err != nil {
+			return nil, nil, errors.Join(err, clients.Close())
+		}
+		targets, clients = append(targets, target), append(clients, client)
+	}
+	return targets, clients, nil
+}
+
+// closers closes its elements concurrently.
+type closers []io.Closer
+
+func (all closers) Close() error {
+	errs := make([]error, len(all))
+	var closing sync.WaitGroup
+	for i, c := range all {
+		closing.Go(func() { errs[i] = c.Close() })
+	}
+	closing.Wait()
+	return errors.Join(errs...)
 }
 
 // acquireFunc blocks until it is granted or ctx is done, and returns the release function.
@@ -53,7 +83,7 @@ func lockSubjects(names ...string) (subjects []subject) {
 		if !slices.Contains(names, c.Name) {
 			continue
 		}
-		subjects = append(subjects, subject{name: c.Name, open: func(addr string) (load.Target, io.Closer, error) {
+		subjects = append(subjects, subject{name: c.Name, sends: c.sends, open: func(addr string) (load.Target, io.Closer, error) {
 			lock, client, err := c.open(addr)
 			return acquireFunc(func(ctx context.Context) (func(context.Context) error, error) { return lock(ctx, loadName) }).serve, client, err
 		}})
