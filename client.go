@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/numbered"
 	"github.com/holdfast-go/holdfast/internal/result"
+	"github.com/holdfast-go/holdfast/internal/sched"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
 	"github.com/holdfast-go/holdfast/internal/wait"
@@ -143,9 +144,20 @@ func newClient(rdb, owned redis.UniversalClient, set settings) *Client {
 	}
 	s.Numbered = numbered.New(numbered.Config{Runner: s.Runner, Tasks: s.Tasks, Timeout: s.CommandTimeout})
 	closing := make(chan struct{})
-	subscribe := func(channel string) wait.Subscription { return hub.Subscribe(channel) }
+	subscribe := func(channel string) sched.Subscription { return hub.Subscribe(channel) }
+	s.Scheduler = &sched.Scheduler{
+		ClientID:          s.ClientID,
+		Poll:              set.poll,
+		Subscribe:         subscribe,
+		RoundTrip:         s.Runner.RoundTrip,
+		CountsSubscribers: s.Runner.CountsSubscribers,
+		Go:                s.Tasks.Go,
+		Done:              s.Tasks.Done(),
+		OnDenied:          s.WarnQueueDenied,
+	}
 	s.Waits = &wait.Loop{
 		Subscribe:      subscribe,
+		Scheduler:      s.Scheduler,
 		Poll:           set.poll,
 		CommandTimeout: s.CommandTimeout,
 		Closed:         closing,

@@ -8,13 +8,14 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast/internal/keys"
+	"github.com/holdfast-go/holdfast/internal/sched"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 const (
 	// linger is how long a channel stays subscribed after its last waiter.
-	linger = 100 * time.Millisecond
+	linger = sched.Linger
 	// pingAfter is the idle time after which a connection is pinged. After twice that time it counts as dead.
 	pingAfter = 3 * time.Second
 	// probeTimeout is how long a connection has to reply to a probe.

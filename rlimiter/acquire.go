@@ -12,8 +12,10 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
+	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/numbered"
 	"github.com/holdfast-go/holdfast/internal/object"
+	"github.com/holdfast-go/holdfast/internal/sched"
 	"github.com/holdfast-go/holdfast/internal/wait"
 )
 
@@ -63,11 +65,14 @@ func (l *Limiter) acquire(ctx context.Context, n int64, request wait.Request) er
 		return err
 	}
 	finish := l.obj.Svc.BeginAcquire(l.subject(ctx, n))
-	// There is no channel, because each reply says when to retry.
-	request.Key, request.Class = l.obj.RedisKey(), wait.Class{Wanted: n, Default: l.defaultText}
+	key := l.obj.RedisKey()
+	request.Key, request.Class = key, wait.Class{Wanted: n, Default: l.defaultText}
+	// Callers that want one permit must not starve one that wants many. Those that don't wait bypass them.
 	if request.Blocking || request.Wait > 0 {
-		// Callers that want one permit must not starve one that wants many. Those that don't wait bypass them.
-		request.Variant, request.Order = "waiting", wait.Strict
+		request.Order = wait.Strict
+		request.Clients = sched.Name{Key: key, Channel: keys.Prefixed("holdfast_limiter", key), Silent: true}
+	} else {
+		request.Variant = "try"
 	}
 	fresh := freshness{runner: l.obj.Svc.Runner}
 	request.Review = func(reply numbered.Reply) (wait.Result, bool) {
@@ -134,8 +139,6 @@ func (l *Limiter) parseBusy(code, n int64) wait.Result {
 			"%d permits exceed the rate and can never be granted at once; acquire fewer at a time", n)}
 	case codeUndecided:
 		return wait.Result{Retry: true}
-	case wait.Deferred:
-		return wait.DeferredResult()
 	}
 	return wait.Result{Busy: wait.Outcome{TTL: time.Duration(code-codeBusyBase) * time.Millisecond}}
 }

@@ -14,10 +14,10 @@
 --            0  there is none
 --            4  retry: more grants have left the window than one command can count. Each
 --               attempt removes some of them. Or acquire_next follows one that has to wait
---            5  deferred; see turn.lua
 --            10 + n  busy: there are too few permits for n ms more. After enough ms there are
 --               enough, unless others acquire them first. The two times are equal, except
---               when too many grants must leave to count them all
+--               when too many grants must leave to count them all. If the permits are left to
+--               other clients, both are the time until the next grant leaves the window
 -- Writes   value, permits; with keepAliveTime also their expiry and the limiter's, even
 --          if busy      Publishes  nothing
 -- Repeat   see record.lua
@@ -101,10 +101,13 @@ local function grant(wanted, members)
     w.total, w.free = w.old + freed, rate - freed
   end
 
-  local granted = admit(w.free, wanted, #members / member_size)
-  if granted == 0 then
+  local granted = math.min(#members / member_size, math.floor((basis and w.free or share(w.free, rate)) / wanted))
+  if granted <= 0 then
+    if w.live > 0 then
+      return busy(w.expired, w.expired)
+    end
     keep_alive()
-    return 0, deferred
+    return 0, 10, 0
   end
   local args, score = {}, format_int(w.now)
   for i = 1, granted do
@@ -134,6 +137,7 @@ function operations.acquire_next(wanted, members, ...)
     more, refusal, enough = grant(wanted, string.sub(members, granted * member_size + 1))
     granted = granted + more
   end
+  note(granted * wanted, not must_wait and not basis and refusal and wanted)
   must_wait = refusal ~= nil
   return string.format('%.0f:%.0f,%.0f,%.0f,%.0f', granted > 0 and 1 or refusal, granted, refusal or 0, enough or 0, interval)
 end
@@ -141,4 +145,10 @@ end
 function operations.acquire(...)
   must_wait = false
   return operations.acquire_next(...)
+end
+
+count_free = function()
+  if rate and not bad_key and not basis then -- a limiter per client has no queue
+    return read_window().free, rate
+  end
 end

@@ -21,7 +21,7 @@ import (
 var lua embed.FS
 
 var (
-	limiterScript = numbered.NewScript("limiter.lua", wait.TurnScript+script.Read(lua,
+	limiterScript = numbered.NewScript("limiter.lua", wait.Script+script.Read(lua,
 		"window.lua", "acquire.lua", "allow.lua", "undo.lua", "release.lua", "rate.lua", "expire.lua", "delete.lua"))
 	availableScript = script.Load(lua, "window.lua", "available.lua")
 )
@@ -67,7 +67,7 @@ func NewLimiter(s *core.Services, name string, opts ...LimiterOption) *Limiter {
 		keys.Suffixed(key, "permits"+clientSuffix),
 		keys.Private(key, "rate"+clientSuffix),
 	}}
-	o.SetOperations(limiterScript, "a hash that is not a rate limiter", append(l.windowKeys, wait.TurnKey(key))...)
+	o.SetOperations(limiterScript, "a hash that is not a rate limiter", l.windowKeys...)
 	return hold.Apply(l, opts)
 }
 

@@ -6,13 +6,14 @@
 -- ARGV[5]  source  'clock': the token is at least the server time in microseconds; 'counter': it is a counter
 -- ARGV[6]  held    '1': the client holds the lock under this holder ID, and wants another token, for a
 --                  re-entry or for its next caller
+-- ARGV[7 to 9]     for the queue of clients, see queue.lua; absent if no caller waits
 --
 -- Returns  {1, now, ttl, token}  acquired; token is larger than all earlier ones
 --          {0, now}              held is set, but the lock has been lost; nothing was written
 --          {2 to 5, …}           see acquire.lua
 --          {6, now}              KEYS[2] holds no token that can be incremented, or the clock is past the
 --                                largest token; nothing was written
--- Writes   KEYS[1]; KEYS[2], which never decreases      Publishes  nothing
+-- Writes   KEYS[1]; KEYS[2], which never decreases; the queue      Publishes  see queue.lua
 -- Repeat   safe: see acquire.lua. A duplicate leaves a gap between two tokens
 local lock, holder, count = KEYS[1], ARGV[1], ARGV[4]
 
@@ -35,23 +36,30 @@ if ttl <= 0 then
   return { 3, now }
 end
 local holders = redis.call('HLEN', lock)
+local queue = (holders == 1 or has_tickets(ARGV[7])) and open_lock_queue(7, now)
 if holders > 1 then
   return { 5, now }
 elseif holders == 1 then
   local current, current_ttl = redis.call('HKEYS', lock)[1], redis.call('PTTL', lock)
   local seq, own_seq = seq_of(current, client_of(holder)), seq_of(holder, client_of(holder))
   if not seq then
+    local status = queue and queue.settle(0, nil, 0, 1)
     require_primary(lock)
-    return { 2, now, current_ttl, current }
+    return { 2, now, current_ttl, current, status }
   elseif seq > own_seq then
     return { 4, now }
   elseif seq == own_seq then
     ttl = math.max(ttl, current_ttl)
   end
   replace_holder(lock, current, holder, count, ttl)
+elseif queue and queue.share(1) == 0 then
+  return { 2, now, 0, '', queue.settle(1, nil, 0, 1) }
 else
   redis.call('HSET', lock, holder, count)
   redis.call('PEXPIRE', lock, ttl)
+end
+if queue then
+  queue.settle(0, nil, 1)
 end
 if by_clock then
   redis.call('SET', KEYS[2], string.format('%.0f', last + 1)) -- Lua's own conversion keeps only 14 digits

@@ -54,7 +54,7 @@ var clockFencedKind = func() *lock.Kind {
 func acquireFenced(source string) func(lock.Args) script.Call {
 	return func(a lock.Args) script.Call {
 		return script.NewCall(acquireFencedScript, []string{a.Key, tokenKey(a.Key)},
-			a.Priority.Append(a.Key, a.HolderID, a.Deadline, a.Lease.Milliseconds(), a.Writes, source, a.CurrentHolderID != "")...)
+			a.Clients.Append(a.HolderID, a.Deadline, a.Lease.Milliseconds(), a.Writes, source, a.CurrentHolderID != "")...)
 	}
 }
 
@@ -123,7 +123,7 @@ func (l *FencedLock) DeleteToken(ctx context.Context) (bool, error) {
 }
 
 var (
-	acquireFencedScript = lock.LoadAcquire(lua, "lib_holder.lua", "lib_token.lua", "acquire_fenced.lua")
+	acquireFencedScript = lock.LoadQueued(lua, "lib_holder.lua", "lib_token.lua", "acquire_fenced.lua")
 	raiseTokenScript    = script.Load(lua, "lib_holder.lua", "lib_token.lua", "raise_token.lua")
 	deleteTokenScript   = script.Load(lua, "lib_holder.lua", "lib_token.lua", "delete_token.lua")
 )

@@ -37,13 +37,13 @@ var plainKind = &lock.Kind{
 	Channel: channel,
 	Acquire: func(a lock.Args) script.Call {
 		return script.NewCall(acquireScript, []string{a.Key},
-			a.Priority.Append(a.Key, a.HolderID, a.Deadline, a.Lease.Milliseconds(), a.Writes)...)
+			a.Clients.Append(a.HolderID, a.Deadline, a.Lease.Milliseconds(), a.Writes)...)
 	},
 	Update: func(a lock.Args) script.Call {
 		return script.NewCall(updateScript, []string{a.Key}, a.HolderID, a.Deadline, a.Lease.Milliseconds(), a.Writes)
 	},
 	Release: func(a lock.Args) script.Call {
-		return script.NewCall(releaseScript, []string{a.Key}, a.HolderID, a.Channel, a.ReservedUntil)
+		return script.NewCall(releaseScript, []string{a.Key}, a.Clients.Append(a.HolderID, a.Channel, a.ReservedUntil)...)
 	},
 	ForceRelease: func(a lock.Args) script.Call {
 		return script.NewCall(forceScript, []string{a.Key}, a.Holders[0], a.Channel, a.Deadline)
@@ -67,9 +67,9 @@ var plainKind = &lock.Kind{
 var lua embed.FS
 
 var (
-	acquireScript  = lock.LoadAcquire(lua, "acquire.lua")
+	acquireScript  = lock.LoadQueued(lua, "acquire.lua")
 	updateScript   = script.Load(lua, "lib_holder.lua", "update.lua")
-	releaseScript  = script.Load(lua, "release.lua")
+	releaseScript  = lock.LoadQueued(lua, "release.lua")
 	forceScript    = script.Load(lua, "lib_holder.lua", "force.lua")
 	transferScript = script.Load(lua, "lib_holder.lua", "transfer.lua")
 	renewScript    = script.Load(lua, "renew.lua")

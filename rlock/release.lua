@@ -5,10 +5,13 @@
 -- ARGV[2]  channel         where to publish the release; '': don't publish
 -- ARGV[3]  reserved_until  server time in ms until which the lock stays reserved, under the holder ID
 --                          done.<holder>; 0: free it now
+-- ARGV[4 to 6]             for the queue of clients; see queue.lua
 --
 -- Returns  subscribers  released; -1: PUBLISH was rejected
+--          {1, 0, subscribers, '', status}  the same, if the queue was used
 --          {0, 0}       this client doesn't hold the lock; nothing was written
--- Writes   KEYS[1]      Publishes  '0', even if the lock stays reserved, so that waiters learn the new TTL
+-- Writes   KEYS[1], the queue
+-- Publishes  '0', even if the lock stays reserved, so that waiters learn the new TTL; see also queue.lua
 -- Repeat   safe: later holder IDs of this client have larger sequence numbers
 local lock, holder, channel, reserved_until = KEYS[1], ARGV[1], ARGV[2], ARGV[3]
 
@@ -39,4 +42,10 @@ if channel == '' then
 end
 -- pcall: a user without ACL permissions for the channel must still be able to unlock.
 local subscribers = redis.pcall('PUBLISH', channel, '0')
-return type(subscribers) == 'number' and subscribers or -1
+subscribers = type(subscribers) == 'number' and subscribers or -1
+local queue = (subscribers > 0 or has_tickets(ARGV[4])) and open_lock_queue(4)
+if not queue then
+  return subscribers
+end
+queue.released(subscribers)
+return { 1, 0, subscribers, '', queue.settle(ttl > 0 and 0 or 1) }

@@ -207,35 +207,3 @@ func TestScriptsNameTheirCommands(t *testing.T) {
 		require.NotRegexp(t, `redis\.p?call\(\s*[^'\s]`, s.Source(), s.Name())
 	}
 }
-
-func TestPriorityKeepsAFreeLockForOneClient(t *testing.T) {
-	t.Parallel()
-	b := newBench(t)
-	attempt := func(holder string, mode lock.PriorityMode, ttl time.Duration) int64 {
-		a := as(holder, 1, s30)
-		a.Priority = lock.Priority{Mode: mode, TTL: ttl}
-		return b.Run(plainKind.Acquire, a, s60)[0]
-	}
-	release := func(holder string) { b.Run(plainKind.Release, as(holder, 0, 0), s60) }
-	const done, taken, respect = int64(scripttest.Done), int64(scripttest.Taken), lock.PriorityRespect
-
-	require.Equal(t, done, attempt("a:x:1", respect, 0))
-	require.Equal(t, taken, attempt("b:x:1", respect, s60))
-	require.Equal(t, taken, attempt("c:x:1", respect, s120), "it replaces b")
-	require.Equal(t, taken, attempt("d:x:1", respect, s30), "it replaces nobody")
-	release("a:x:1")
-	for _, other := range []string{"a:x:2", "b:x:2", "d:x:2"} {
-		require.Equal(t, taken, attempt(other, respect, 0), other)
-	}
-	require.Equal(t, done, attempt("a:x:3", lock.PriorityIgnore, 0))
-	release("a:x:3")
-	require.Equal(t, done, attempt("c:x:2", respect, s120))
-	release("c:x:2")
-	require.Equal(t, done, attempt("a:x:4", respect, 0), "the grant has ended the priority")
-
-	require.Equal(t, taken, attempt("b:x:3", respect, s60))
-	release("a:x:4")
-	require.Equal(t, done, attempt("d:x:3", lock.PriorityRevoke, 0))
-	release("d:x:3")
-	require.Equal(t, done, attempt("a:x:5", respect, 0))
-}

@@ -11,15 +11,16 @@
 -- ARGV[8]  write lease        for all of them, in ms
 -- ARGV[9]  heartbeat timeout  how long the ticket is valid, in ms; 0 if no caller waits
 -- ARGV[10] ticket             shared by the client's waiters of this mode; '' if there are none
+-- ARGV[11 to 13]              for the queue of clients, see queue.lua; absent unless writers wait
 --
 -- Returns  {0, now}       current does not hold the lock; nothing was written
 --          {1, now, ttl, 0, writer}   granted for ttl ms; writer is 1 if a writer waits
---          {2, now, ttl, 0, readers}  busy for ttl ms (-1: no expiry): another client holds the lock,
---                         or waiters have priority; readers is 1 if readers keep a writer out
+--          {2, now, ttl, 0, status}   busy for ttl ms (-1: no expiry): another client holds the lock,
+--                         or waiters have priority; status is that of the queue, if it was used
 --          {3, now}       the deadline has passed; nothing was written
 --          {4, now}       this request, or a later one of the client, has already run
 --          {5, now}       the key is a hash, but not a read-write lock; nothing was written
--- Writes   KEYS[1] to KEYS[3], and the key of the client's read holds      Publishes  nothing
+-- Writes   KEYS[1] to KEYS[3], and the key of the client's read holds; the queue      Publishes  see queue.lua
 -- Repeat   safe: a duplicate does nothing. A delayed request can take a ticket, or a free lock
 --          until its deadline at most, and the client's next command supersedes it. It does not
 --          undo a renewal of current: see read_lease_for
@@ -53,13 +54,19 @@ if current ~= '' and redis.call('HEXISTS', lock, current) + redis.call('HEXISTS'
 end
 local ttl = redis.call('PTTL', lock)
 
+local queue -- of clients; nil until it is needed
+
+-- busy refuses the request. queue is set only if the lock is free, but offered to another client.
 local function busy(key, retry_after, ms)
+  local free = queue and 1 or 0
+  queue = queue or open_lock_queue(11, now)
+  local status = queue and queue.settle(free, nil, 0, 1)
   if heartbeat_timeout > 0 then
     enqueue(key, ticket, now, ms or heartbeat_timeout)
   else
     require_primary(lock)
   end
-  return { 2, now, retry_after, 0, mode == 'write' and not has_writer and 1 or 0 }
+  return { 2, now, retry_after, 0, status }
 end
 
 -- create must precede the removal of tickets. Redis checks its memory limit only at the first write of a script.
@@ -81,6 +88,10 @@ if mode == 'write' then
   -- The count includes the phase marker ''.
   if phase_end > 0 and redis.call('ZCOUNT', readers, '(' .. now, '+inf') > 1 then
     return busy(writers, phase_end - now)
+  end
+  queue = has_tickets(ARGV[11]) and open_lock_queue(11, now)
+  if queue and queue.share(1) == 0 then
+    return busy(writers, 0)
   end
   create()
   if redis.call('ZSCORE', readers, '') then
@@ -112,4 +123,7 @@ local grantee = current ~= '' and current or holder
 local read_lease = read_lease_for(lock, grantee, tonumber(ARGV[6]), deadline - now)
 local write_lease = math.min(tonumber(ARGV[8]), deadline - now)
 store_holds(lock, grantee, seq, reads, read_lease, writes, write_lease, longest)
+if queue then
+  queue.settle(0, nil, 1)
+end
 return { 1, now, math.max(read_lease, write_lease), 0, writes == 0 and writer_waits(writers, now) or 0 }

@@ -5,10 +5,12 @@
 -- ARGV[2]  channel         notified when others can retry
 -- ARGV[3]  read phase      how long waiting readers have priority after a writer, in ms
 -- ARGV[4]  reserved until  the end of the minimum hold time, in ms of the server's clock; 0 if none
+-- ARGV[5 to 7]             for the queue of clients; see queue.lua
 --
--- Returns  {1, now, subscribers}  released; subscribers is -1 if Redis rejected PUBLISH
+-- Returns  {1, now, subscribers, '', status}  released; subscribers is -1 if Redis rejected PUBLISH. status is
+--                                 that of the queue, if it was used
 --          {0, now}               the holder did not hold the lock, or had expired and is now removed
--- Writes   KEYS[1], KEYS[3], the key of the client's read holds
+-- Writes   KEYS[1], KEYS[3], the key of the client's read holds, the queue
 -- Publishes  '1' after a writer, '0' after the last reader. It does so even if the lock stays
 --          reserved, so that waiters retry and learn the new TTL
 -- Repeat   safe: holder IDs are never reused
@@ -50,4 +52,11 @@ if wrote then
   start_read_phase(readers, now, tonumber(ARGV[3]) + math.max(reserved_for, 0))
   listeners = publish(channel, '1')
 end
-return { (wrote or read) and 1 or 0, now, listeners }
+local status
+local is_free = redis.call('EXISTS', lock) == 0
+local queue = is_free and (wrote and listeners > 0 or has_tickets(ARGV[5])) and open_lock_queue(5, now)
+if queue and read_phase_end(readers, now) == 0 then -- otherwise the last reader of the phase makes the offer
+  queue.released(wrote and listeners or -1) -- after readers, the subscribers are readers that wait for a writer
+  status = queue.settle(1)
+end
+return { (wrote or read) and 1 or 0, now, listeners, '', status }

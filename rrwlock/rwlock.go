@@ -80,9 +80,9 @@ const (
 var lua embed.FS
 
 var (
-	acquireScript  = lock.LoadAcquire(lua, "lib_rwlock.lua", "acquire.lua")
+	acquireScript  = lock.LoadQueued(lua, "lib_rwlock.lua", "acquire.lua")
 	updateScript   = script.Load(lua, "lib_rwlock.lua", "update.lua")
-	releaseScript  = script.Load(lua, "lib_rwlock.lua", "release.lua")
+	releaseScript  = lock.LoadQueued(lua, "lib_rwlock.lua", "release.lua")
 	forceScript    = script.Load(lua, "lib_rwlock.lua", "force.lua")
 	transferScript = script.Load(lua, "lib_rwlock.lua", "transfer.lua")
 	dequeueScript  = script.Load(lua, "lib_rwlock.lua", "dequeue.lua")
@@ -104,7 +104,7 @@ func newKind(id string, mode lock.Mode, heartbeatTimeout time.Duration) *lock.Ki
 		Layout:  "rw",
 		Channel: channel,
 		Acquire: func(a lock.Args) script.Call {
-			return script.NewCall(acquireScript, allKeys(a.Key), a.Priority.Append(a.Key, a.HolderID, a.Deadline, a.CurrentHolderID, id,
+			return script.NewCall(acquireScript, allKeys(a.Key), a.Clients.Append(a.HolderID, a.Deadline, a.CurrentHolderID, id,
 				a.Reads, a.ReadLease.Milliseconds(), a.Writes, a.WriteLease.Milliseconds(),
 				a.HeartbeatTimeout.Milliseconds(), a.Ticket.ID)...)
 		},
@@ -115,7 +115,7 @@ func newKind(id string, mode lock.Mode, heartbeatTimeout time.Duration) *lock.Ki
 		},
 		Release: func(a lock.Args) script.Call {
 			return script.NewCall(releaseScript, allKeys(a.Key),
-				a.HolderID, a.Channel, readPhase.Milliseconds(), a.ReservedUntil)
+				a.Clients.Append(a.HolderID, a.Channel, readPhase.Milliseconds(), a.ReservedUntil)...)
 		},
 		ForceRelease: func(a lock.Args) script.Call {
 			argv := []any{a.Deadline, a.Channel, readPhase.Milliseconds()}

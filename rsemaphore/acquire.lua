@@ -6,8 +6,7 @@
 --
 -- Returns  1  all were granted. Otherwise partial (see record.lua) of:
 --          2  busy: the number of permits was never set
---          5  deferred; see turn.lua
---          10 + m  busy: only m permits are free
+--          10 + m  busy: only m permits are free and not left to other clients
 --          m < 0   busy: the number of free permits is negative
 -- Writes   KEYS[1] if any was granted      Publishes  nothing
 -- Repeat   see record.lua
@@ -16,14 +15,21 @@ function operations.acquire(n, count)
   if not free then
     return set
   end
+  n, count = tonumber(n), tonumber(count or 1)
   if not set then
+    note(0, n)
     return 2
   end
-  n, count = tonumber(n), tonumber(count or 1)
-  local granted, defers = admit(free, n, count)
+  free = share(free)
+  local granted = math.max(0, math.min(count, math.floor(free / n)))
+  note(granted * n, granted < count and n)
   if granted > 0 then
     redis.call('DECRBY', KEYS[1], string.format('%.0f', granted * n))
     free = free - granted * n
   end
-  return granted == count and 1 or partial(granted, defers and deferred or free < 0 and free or 10 + free)
+  return granted == count and 1 or partial(granted, free < 0 and free or 10 + free)
+end
+
+count_free = function()
+  return (read_free())
 end

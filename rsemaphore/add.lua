@@ -24,5 +24,6 @@ function operations.add(n, channel, if_exists)
     return 3
   end
   redis.call('INCRBY', KEYS[1], n)
+  freed = freed + math.max(tonumber(n), 0)
   return publish(channel, new) and 1 or 2
 end

@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/numbered"
 	"github.com/holdfast-go/holdfast/internal/object"
+	"github.com/holdfast-go/holdfast/internal/sched"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/wait"
 )
@@ -20,7 +21,7 @@ var lua embed.FS
 
 // newCounterScript returns a script with the operations that both semaphores share, and those in files.
 func newCounterScript(name string, files ...string) *script.Script {
-	shared := wait.TurnScript + script.Read(lua, "number.lua", "add.lua", "set.lua", "expire.lua", "delete.lua")
+	shared := wait.Script + script.Read(lua, "number.lua", "add.lua", "set.lua", "expire.lua", "delete.lua")
 	return numbered.NewScript(name, shared+script.Read(lua, files...))
 }
 
@@ -55,7 +56,7 @@ type counter struct {
 
 // newCounter returns a counter that runs the operations of ops on o. extraKeys are appended to their KEYS.
 func newCounter(o *object.Object, queueKey string, ops *script.Script, extraKeys ...string) counter {
-	o.SetOperations(ops, "a string that is not a number of permits", append(extraKeys, wait.TurnKey(o.RedisKey()))...)
+	o.SetOperations(ops, "a string that is not a number of permits", extraKeys...)
 	return counter{obj: o, channel: keys.Prefixed("redisson_sc", o.RedisKey()), queueKey: queueKey}
 }
 
@@ -157,18 +158,20 @@ func (s counter) wakeLocalWaiters(publishDenied bool) {
 	}
 }
 
-// offerToLocalWaiters returns op, which frees permits, such that this client's waiters ask in the same command.
-func (s counter) offerToLocalWaiters(op numbered.Operation) numbered.Operation {
-	waits, key := s.obj.Svc.Waits, s.queueKey
-	op.OnSend = func() { waits.Releasing(key) }
+// passOn returns op, which frees permits, such that its command passes them on to whoever waits.
+func (s counter) passOn(op numbered.Operation) numbered.Operation {
+	op.OnSend = func() { s.obj.Releasing(s.queueKey, s.clients()) }
 	return op
 }
+
+// clients names the queue of clients.
+func (s counter) clients() sched.Name { return sched.Name{Key: s.obj.RedisKey(), Channel: s.channel} }
 
 // request describes how a call waits for n permits. A blocking call waits even without the Wait option.
 func (s counter) request(n int64, options hold.Options, blocking bool) wait.Request {
 	r := wait.Request{
 		Key:      s.queueKey,
-		Channel:  s.channel,
+		Clients:  s.clients(),
 		Class:    wait.Class{Wanted: n},
 		Blocking: blocking && !options.WaitSet,
 		Wait:     options.Wait,
@@ -176,6 +179,7 @@ func (s counter) request(n int64, options hold.Options, blocking bool) wait.Requ
 	if s.defaultPermits != 0 {
 		// These waiters cannot queue behind the others, which never create a missing key.
 		r.Variant, r.Default = "default", strconv.FormatInt(s.defaultPermits, 10)
+		r.Clients.Variant = ":default"
 	}
 	return r
 }

@@ -27,5 +27,6 @@ end
 -- permission for the channel must still be able to release permits.
 local function publish(channel, n)
   local reply = redis.pcall('PUBLISH', channel, string.format('%.0f', n))
-  return not (type(reply) == 'table' and reply.err)
+  subscribers = type(reply) == 'number' and reply or nil
+  return subscribers ~= nil
 end

@@ -9,9 +9,8 @@
 --
 -- Returns  1  all were granted. Otherwise partial (see record.lua) of:
 --          2  busy: the number of permits was never set
---          5  deferred; see turn.lua
---          16 + 16384 * (ms + 1) + m  busy: only m permits are free, and enough others
---            expire in ms milliseconds; ms = -1 if that time is unknown
+--          16 + 16384 * (ms + 1) + m  busy: only m permits are free and not left to other clients,
+--            and enough others expire in ms milliseconds; ms = -1 if that time is unknown
 -- Writes   KEYS[1], KEYS[3]      Publishes  the number of free permits, if some had expired
 -- Repeat   see record.lua
 function operations.acquire(wanted, lease, channel, ...)
@@ -23,28 +22,28 @@ function operations.acquire(wanted, lease, channel, ...)
   local ids, reply = { ... }, 1
   local each = math.min(wanted, #ids)
   local count = #ids / each
-  local granted, defers = admit(free, wanted, count)
+  local usable = share(free)
+  local granted = math.max(0, math.min(count, math.floor(usable / wanted)))
+  note(granted * each, granted < count and wanted)
   local ttl = -1
   if granted > 0 then
     ttl = redis.call('PTTL', KEYS[1])
     redis.call('DECRBY', KEYS[1], granted * each)
-    free = free - granted * each
+    free, usable = free - granted * each, usable - granted * each
     local expires_at, members = format_int(now + lease), {}
     for i = 1, granted * each do
       members[2 * i - 1], members[2 * i] = expires_at, ids[i]
     end
     redis.call('ZADD', permits, unpack(members))
   end
-  if defers then
-    reply = partial(granted, deferred)
-  elseif granted < count then
+  if granted < count then
     -- Find the last permit that must expire. Those that already have come first in the set.
-    local wait, rank = -1, format_int(expired + wanted - free - 1)
+    local wait, rank = -1, format_int(expired + wanted - usable - 1)
     local last = set and redis.call('ZRANGE', permits, rank, rank, 'WITHSCORES') or {}
     if last[2] and tonumber(last[2]) < never then
       wait = math.min(tonumber(last[2]) - now, 137438953472) -- 2^37, which keeps the reply exact
     end
-    reply = partial(granted, set and 16 + 16384 * (wait + 1) + math.max(free, 0) or 2)
+    reply = partial(granted, set and 16 + 16384 * (wait + 1) + math.max(usable, 0) or 2)
   end
   collect_expired(expired, set)
   if ttl >= 0 then
@@ -54,4 +53,8 @@ function operations.acquire(wanted, lease, channel, ...)
     publish(channel, free)
   end
   return reply
+end
+
+count_free = function()
+  return (read_state())
 end

@@ -37,6 +37,7 @@ function operations.release(channel, all, ...)
   end
   if set and released > 0 then
     redis.call('INCRBY', KEYS[1], released)
+    freed = freed + released
   end
   local published = true
   if set and released + expired > 0 then

@@ -155,7 +155,7 @@ func (e *Expirable) release(ctx context.Context, all bool, ids []id) (int, error
 // releaseOp returns the operation of permits_release.lua.
 func (e *Expirable) releaseOp(all bool, ids []id) numbered.Operation {
 	op := numbered.Operation{Verb: "release", Args: withIDs(ids, e.channel, all), OnCancel: numbered.Deliver}
-	return e.offerToLocalWaiters(e.applyDefault(op))
+	return e.passOn(e.applyDefault(op))
 }
 
 // handleReleaseReply decodes a reply of permits_release.lua into the result of release.

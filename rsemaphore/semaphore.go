@@ -175,7 +175,7 @@ func (s *Semaphore) releaseOp(n int64, ifExists bool) numbered.Operation {
 	if s.defaultPermits != 0 {
 		op.Verb = "release" // see default.lua
 	}
-	return s.offerToLocalWaiters(s.applyDefault(op))
+	return s.passOn(s.applyDefault(op))
 }
 
 // ReleaseIfExists is like [Semaphore.Release], but does nothing if the semaphore does not exist,

@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/numbered"
 	"github.com/holdfast-go/holdfast/internal/report"
+	"github.com/holdfast-go/holdfast/internal/sched"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
 	"github.com/holdfast-go/holdfast/internal/wait"
@@ -27,7 +28,9 @@ type Services struct {
 	Runner   *script.Runner
 	Tasks    *task.Group
 	Waits    *wait.Loop
-	Watchdog *watchdog.Watchdog
+	// Scheduler has what the tickets of this client share.
+	Scheduler *sched.Scheduler
+	Watchdog  *watchdog.Watchdog
 	// Numbered sends the operations that must run exactly once.
 	Numbered *numbered.Client
 	// Lease is the lease of auto-renewed holds.
@@ -94,6 +97,12 @@ func (s *Services) WarnPublishDenied(key string) {
 		s.Log.Warn("holdfast: PUBLISH is denied, so waiters fall back to polling; grant this user the lock's channels",
 			"key", key)
 	})
+}
+
+// WarnQueueDenied logs that a script could not use the queue of clients.
+func (s *Services) WarnQueueDenied(key string) {
+	s.Log.Warn("holdfast: the queue of waiting clients is denied, so they race for each release; grant this user the permissions in docs/acl.md",
+		"key", sched.QueueKey(key))
 }
 
 // WarnUnreleased logs the error of a release that has no caller to return it to. It does nothing if err is nil.

@@ -23,6 +23,9 @@ func (e *entry) onAcquireReplyLocked(now time.Time, c *command, reply script.Rep
 		e.onFairBatchLocked(now, c, res)
 		defer e.settleFairLineLocked(c, res.head)
 	}
+	if c.args.Clients.Mode != "" && (res.code == codeOK || res.code == codeBusy) {
+		c.line.client.OnReply(res.clients)
+	}
 	if res.code == codeOK || res.code == codeNotHeld {
 		e.completeReleasesLocked(now, c.ops, res.code == codeOK) // see handoffCommandLocked
 	}
@@ -67,7 +70,7 @@ func (e *entry) onGrantedLocked(now time.Time, c *command, sentAt time.Time, res
 		if sharedID && c.args.CurrentHolderID != "" {
 			holderID = c.args.CurrentHolderID
 		}
-		e.claim.acquired(req, holderID, max(c.args.Lease, res.ttl), e.beginSliceLocked(now, c, sentAt))
+		e.claim.acquired(now, req, holderID, max(c.args.Lease, res.ttl), e.active.contention.slice(now, e.svc.Runner.RoundTrip()))
 	}
 	e.claim.setSynced(c.args.counts())
 	e.active.contention.onGranted()
@@ -86,17 +89,6 @@ func (e *entry) onGrantedLocked(now time.Time, c *command, sentAt time.Time, res
 			e.failWaiterLocked(w, e.errBusyLocked(&w.req, res.ttl, e.claim.holderID))
 		}
 	}
-}
-
-// beginSliceLocked returns the end of the time slice of a new claim.
-func (e *entry) beginSliceLocked(now time.Time, c *command, sentAt time.Time) time.Time {
-	roundTrip := e.svc.Runner.RoundTrip()
-	end := e.active.contention.sliceEnd(now, roundTrip)
-	if c.line.id != lineExclusive {
-		return end
-	}
-	e.active.race = race{}
-	return e.active.turns.onGranted(sentAt, end, roundTrip)
 }
 
 // granteesLocked returns the waiters that a successful acquire is for. The claim belongs to the client, so an
@@ -165,15 +157,8 @@ func (e *entry) onBusyLocked(now time.Time, c *command, res result) {
 	if l.id == lineReaders {
 		e.claim.shareUntil(time.Time{})
 	}
-	if l.id == lineExclusive {
-		e.active.race.onBusy(now, res.rival, e.active.turns.left > 0, e.svc.Runner.RoundTrip())
-		e.active.turns.onOthersHeld(now)
-		if res.rival == rivalOtherMode { // the subscribers are readers, and this is their turn
-			e.active.turns.stopYielding()
-		}
-	}
 
-	kind, interval := w.req.kind, e.svc.Waits.Poll
+	kind, interval, ttl := w.req.kind, e.svc.Waits.Poll, res.ttl
 	switch {
 	case l.id == lineFair: // see onFairBatchLocked
 		return
@@ -182,16 +167,19 @@ func (e *entry) onBusyLocked(now time.Time, c *command, res result) {
 		if c.backoffErr != nil {
 			e.failWaiterLocked(w, c.backoffErr)
 		}
-	case l.blocking > 0:
-		e.subscribeLocked(l, kind.Channel(e.id.key))
+	case l.blocking == 0:
+	case l.id == lineReaders:
+		e.subscribeLocked(l, c.args.Channel)
+	default:
+		if res.clients.OfferEnds > 0 && ttl == 0 { // the lock is free, but offered to another client
+			ttl = -1
+		}
+		interval, ttl = l.client.Await(now, c.args.name(), res.clients, ttl), -1
 	}
 	if l.ticket != nil {
-		interval = e.heartbeatInterval(kind.Queue)
+		interval = min(interval, e.heartbeatInterval(kind.Queue))
 	}
-	if res.rival == rivalPriority {
-		interval = min(interval, e.active.race.revokeAt.Sub(now))
-	}
-	l.attemptAfter(now, interval, res.ttl)
+	l.attemptAfter(now, interval, ttl)
 }
 
 // onAcquireErrorLocked handles an acquire that got no reply, or an error reply.

@@ -86,19 +86,14 @@ func (e *entry) admitSiblingsLocked(now time.Time, group *siblings) (reentrant *
 	return nil
 }
 
-// failTriesLocked fails the waiters of l that don't wait any longer, if a local hold blocks them or it is another
-// client's turn.
+// failTriesLocked fails the waiters of l that don't wait any longer, if a local hold blocks them.
 func (e *entry) failTriesLocked(now time.Time, l *line) {
-	turns := &e.active.turns
-	if !e.isHeldLocked() && (l.id != lineExclusive || turns.left == 0) {
+	if !e.isHeldLocked() {
 		return
 	}
 	for _, w := range l.tries.list() {
-		switch _, _, err := e.recheckWaiterLocked(now, w); {
-		case err != nil:
+		if _, _, err := e.recheckWaiterLocked(now, w); err != nil {
 			e.failWaiterLocked(w, err)
-		case w.mode == waitFinalTry && l.id == lineExclusive && turns.deniesFinalTry(now, w.req.start, e.svc.Runner.RoundTrip()):
-			e.failWaiterLocked(w, e.errOthersTurnLocked(&w.req))
 		}
 	}
 }

@@ -1,10 +1,6 @@
 package lock
 
-import (
-	"time"
-
-	"github.com/holdfast-go/holdfast/internal/task"
-)
+import "time"
 
 // nextAttemptLocked is nextCommandLocked when the claim needs nothing: it serves the waiters. reentrant is a
 // nested waiter that needs an acquire, or nil.
@@ -12,6 +8,9 @@ func (e *entry) nextAttemptLocked(now time.Time, reentrant *waiter) (*command, t
 	closing := e.isClosing() // every waiter is about to be canceled
 	if w := e.maybeGrantedLocked(); w != nil && !closing {
 		return e.fairCommandLocked(now, w.line), time.Time{}
+	}
+	if c := e.leaveCommandLocked(); c != nil {
+		return c, time.Time{}
 	}
 	tickets := &e.active.tickets
 	if l := e.lineLocked(lineFair); l != nil && l.waiters.isEmpty() && (closing || !e.rejoinLastLocked(l)) {
@@ -60,7 +59,7 @@ func (e *entry) attemptDueLocked(now time.Time, l *line) (at time.Time, ok bool)
 	case !l.tries.isEmpty(): // admitLocked has failed those that need no reply
 		return now, true
 	default:
-		at, ok = e.blockingDueLocked(now, l)
+		at, ok = e.blockingDueLocked(l)
 	}
 	if l.mode() == Write && e.grants.live[Write] > 0 {
 		// The attempt only looks after tickets. Most holds are short, and it would delay their release.
@@ -70,7 +69,7 @@ func (e *entry) attemptDueLocked(now time.Time, l *line) (at time.Time, ok bool)
 }
 
 // blockingDueLocked is attemptDueLocked for the exclusive line or the readers, if all their calls wait.
-func (e *entry) blockingDueLocked(now time.Time, l *line) (at time.Time, ok bool) {
+func (e *entry) blockingDueLocked(l *line) (at time.Time, ok bool) {
 	kind := l.anyWaiter().req.kind
 	if kind.Queue == nil || l.ticket != nil {
 		at = l.nextAttempt
@@ -78,12 +77,8 @@ func (e *entry) blockingDueLocked(now time.Time, l *line) (at time.Time, ok bool
 	if e.holdsBlockLocked(l.mode()) { // the release of the local hold wakes the sender
 		return at, kind.Queue != nil
 	}
-	if turns := &e.active.turns; l.id == lineExclusive && turns.isYielding(now) {
-		if l.sub == nil && kind.Backoff == nil {
-			e.subscribeLocked(l, kind.Channel(e.id.key))
-			turns.onSubscribed(task.IsClosed(l.sub.Ready()))
-		}
-		at = latest(at, turns.until)
+	if l.client != nil && !at.IsZero() {
+		at = earliest(at, l.client.RefreshAt())
 	}
 	return at, true
 }
@@ -106,7 +101,7 @@ func (e *entry) acquireCommandLocked(now time.Time, w *waiter) *command {
 	case lineReaders:
 		e.gatherReadersLocked(c)
 	case lineExclusive:
-		c.args.Priority = e.priorityLocked(now, l)
+		e.queueAttemptLocked(now, c)
 	case lineResume, lineFair:
 	}
 	if l.ticket != nil {

@@ -46,7 +46,8 @@ type claim struct {
 	maxLease      time.Duration // longest lease requested under this claim
 	keyExpiry     time.Time     // latest known expiry of the key
 	reservedUntil serverMillis  // minimum hold time of the grants that have ended
-	sliceEnd      time.Time     // end of this client's time slice
+	slice         time.Duration // length of this client's time slice
+	sliceEnd      time.Time     // its end
 	passable      bool          // another caller may take it over: it has no queue in Redis, and its holder ID names no owner
 	sharedUntil   time.Time     // readers may join in memory until then
 }
@@ -79,13 +80,14 @@ func (c *claim) String() string {
 }
 
 // acquired moves from none or uncertain to owned: Redis granted an acquire. It forgets the previous claim.
-func (c *claim) acquired(req *request, holderID string, lease time.Duration, sliceEnd time.Time) {
+func (c *claim) acquired(now time.Time, req *request, holderID string, lease, slice time.Duration) {
 	*c = claim{
 		owned:    true,
 		kind:     req.kind,
 		holderID: holderID,
 		maxLease: lease,
-		sliceEnd: sliceEnd,
+		slice:    slice,
+		sliceEnd: now.Add(slice),
 		passable: req.kind.Queue == nil && req.scope.Owner == nil,
 	}
 }
@@ -165,12 +167,6 @@ func (c *claim) handedOff(kind *Kind) { c.kind = kind }
 
 // isInSliceAt reports whether the claim is owned, and this client's time slice hasn't ended.
 func (c *claim) isInSliceAt(now time.Time) bool { return c.owned && !now.After(c.sliceEnd) }
-
-// takesTurns reports whether a release of the claim begins the turn of other clients. Readers don't exclude each
-// other, and the queue of a fair lock has its own order.
-func (c *claim) takesTurns() bool {
-	return c.kind.Mode == Write && !c.sliceEnd.IsZero() && (c.kind.Queue == nil || c.kind.Queue.PerClient)
-}
 
 // shareUntil lets readers join in memory until t.
 func (c *claim) shareUntil(t time.Time) { c.sharedUntil = t }

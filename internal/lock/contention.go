@@ -42,10 +42,10 @@ func isRedisson(holderID string) bool {
 	return holderID != "" && !strings.Contains(holderID, "/") && !strings.Contains(holderID, ":detached:")
 }
 
-// sliceEnd returns the end of a time slice that begins now.
-func (c *contention) sliceEnd(now time.Time, roundTrip time.Duration) time.Time {
+// slice returns the length of a time slice that begins now.
+func (c *contention) slice(now time.Time, roundTrip time.Duration) time.Duration {
 	if now.Sub(c.redissonSeen) < redissonMemory {
-		return now.Add(sched.ShortSlice(roundTrip))
+		return sched.ShortSlice(roundTrip)
 	}
-	return now.Add(sched.Slice(roundTrip))
+	return sched.Slice(roundTrip)
 }

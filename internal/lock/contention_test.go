@@ -11,25 +11,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/owner"
-	"github.com/holdfast-go/holdfast/internal/wait"
 )
-
-// This client never got a busy reply, so the one subscriber is another client.
-func TestClientWithoutASubscriptionYieldsAfterARelease(t *testing.T) {
-	runInBubble(t, func(t *testing.T, s *fakeRedis) {
-		s.Waits.Subscribe = func(string) wait.Subscription { return newSubscription() }
-		h, err := s.lock(s.plain).Lock(t.Context())
-		require.NoError(t, err)
-		next := start(func() (hold.Impl, error) { return s.lock(s.plain).Lock(t.Context()) })
-		time.Sleep(time.Second)
-		released := time.Now()
-		require.NoError(t, h.Unlock(t.Context()))
-		got := <-next
-		require.NoError(t, got.err)
-		require.GreaterOrEqual(t, time.Since(released), minYield)
-		require.NoError(t, got.hold.Unlock(t.Context()))
-	})
-}
 
 func TestHandoffFromANestedHoldReportsALoss(t *testing.T) {
 	runInBubble(t, func(t *testing.T, s *fakeRedis) {

@@ -9,8 +9,8 @@
 //   - A grant is one hold, as the entry knows it. The caller gets a Hold that points to it.
 //   - The claim is what Redis holds for this client. All grants of an entry share it.
 //   - A pending operation is a change to the grants that Redis has yet to confirm.
-//   - A ticket is a position in a queue in Redis: of one waiter of a fair lock, or of all readers or all
-//     writers of a client.
+//   - A ticket is a position in a queue in Redis: of one waiter of a fair lock, of all readers or all
+//     writers of a client, or of the exclusive line in the queue of clients (package sched).
 //   - The sender is the goroutine that sends an entry's commands.
 //   - A lease expires at its local deadline. The key lasts one safety margin longer. In between, the lease's
 //     grants are lapsed.
@@ -78,8 +78,7 @@
 //	handoff.go     passing the claim to the next local caller
 //	readers.go     one acquire for all readers; joining in memory
 //	extension.go   ending a reader's longer lease with its hold
-//	turns.go       time slices, and yielding to other clients
-//	priority.go    asking for the next turn, if yields are too brief
+//	clients.go     the exclusive line's place in the queue of clients
 //	contention.go  what busy replies have shown
 //	ticket.go      tickets and their removal
 //	fair.go        the batches of a fair lock's tickets

@@ -57,8 +57,6 @@ type activity struct {
 	justUpdated   bool      // the last command was an update, so an attempt may go before the next one
 	retry         retryState
 	contention    contention
-	turns         turns
-	race          race
 	holdTime      sched.HoldTime // of exclusive holds
 	fair          *fairQueue     // nil until the fair line has a ticket
 	tickets       ticketCleanup
@@ -95,17 +93,8 @@ func (e *entry) afterUnlockLocked(f func()) { e.effects.callbacks = append(e.eff
 // ensureActiveLocked creates the entry's activity if it has none.
 func (e *entry) ensureActiveLocked() {
 	if e.active == nil {
-		e.active = &activity{turns: e.table.turns.take(e.id)}
+		e.active = &activity{}
 	}
-}
-
-// deactivateLocked drops the entry's activity. The table keeps its turns, so that a caller that locks in a loop
-// yields too.
-func (e *entry) deactivateLocked() {
-	if e.active != nil && e.active.turns.isContended() {
-		e.table.turns.set(e.id, e.active.turns)
-	}
-	e.active = nil
 }
 
 // isHeldLocked reports whether a grant is live, or expired but within its safety margin.

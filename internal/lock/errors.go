@@ -76,14 +76,6 @@ func (e *entry) errBusyLocallyLocked(now time.Time, req *request) error {
 	return e.errBusyLocked(req, ttl.Round(time.Millisecond), e.claim.holderID)
 }
 
-// errOthersTurnLocked is errBusyLocked for a request that fails while this client yields to others.
-func (e *entry) errOthersTurnLocked(req *request) error {
-	if busy := e.active.contention.lastBusy; busy.at.After(e.active.turns.releasedAt) {
-		return e.errBusyLocked(req, busy.ttl, busy.holderID)
-	}
-	return e.errBusyLocked(req, 0, "")
-}
-
 // errWaitEndedLocked returns the error of a canceled waiter. cancelErr is the error of its context or of Close, or
 // nil if its wait timed out. A failure of Redis is never reported as a busy lock.
 func (e *entry) errWaitEndedLocked(now time.Time, w *waiter, cancelErr error) error {

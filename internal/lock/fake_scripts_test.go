@@ -13,6 +13,8 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
+	"github.com/holdfast-go/holdfast/internal/sched"
+	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
@@ -319,7 +321,7 @@ func runOnRedis(t *testing.T, rdb *redis.Client, c scriptCase) (reply any, key s
 		require.NoError(t, rdb.HSet(ctx, a.Key, c.current, 1).Err())
 		require.NoError(t, rdb.PExpire(ctx, a.Key, scriptCaseTTL).Err())
 	}
-	var source []byte
+	source := []byte(sched.Script + script.Read(lua, "lib_clients.lua"))
 	for _, name := range []string{"lib_holder", "lib_token", c.script} {
 		text, err := os.ReadFile(filepath.Join("..", "..", "rlock", name+".lua"))
 		require.NoError(t, err)

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/lease"
+	"github.com/holdfast-go/holdfast/internal/sched"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
 	"github.com/holdfast-go/holdfast/internal/wait"
@@ -62,7 +63,7 @@ func runInBubble(t *testing.T, test func(t *testing.T, s *fakeRedis)) {
 			Runner:   script.NewRunner(rdb, script.Config{Log: log, Tasks: tasks}),
 			Tasks:    tasks,
 			Waits: &wait.Loop{
-				Subscribe:      func(string) wait.Subscription { return newConfirmedSubscription() },
+				Subscribe:      func(string) sched.Subscription { return newConfirmedSubscription() },
 				Poll:           time.Minute,
 				CommandTimeout: 3 * time.Second,
 				Closed:         closed,
@@ -72,6 +73,15 @@ func runInBubble(t *testing.T, test func(t *testing.T, s *fakeRedis)) {
 			CommandTimeout: 3 * time.Second,
 			MapName:        func(name string) string { return name },
 			Log:            log,
+		}
+		s.Scheduler = &sched.Scheduler{
+			ClientID:          s.ClientID,
+			Poll:              s.Waits.Poll,
+			Subscribe:         func(channel string) sched.Subscription { return s.Waits.Subscribe(channel) },
+			RoundTrip:         s.Runner.RoundTrip,
+			CountsSubscribers: s.Runner.CountsSubscribers,
+			Go:                tasks.Go,
+			Done:              tasks.Done(),
 		}
 		s.close = sync.OnceFunc(func() {
 			close(closed)

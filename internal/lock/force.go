@@ -95,7 +95,6 @@ func (l *Lock) MarkLost(holders []string, how string) {
 		e.loseClaimLocked(time.Now(), fmt.Errorf("%w: %s %s", errs.ErrLost, errs.Quote(l.Name()), how))
 	}
 	e.ensureActiveLocked()
-	e.active.turns.stopYielding()
 	for l := range e.active.waiters.allLines() {
 		l.attemptNow()
 	}

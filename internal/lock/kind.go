@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/lease"
+	"github.com/holdfast-go/holdfast/internal/sched"
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
@@ -128,8 +129,8 @@ type Args struct {
 	Ticket           Ticket
 	HeartbeatTimeout time.Duration
 	Batch            TicketBatch
-	// Priority is zero unless clients take turns with an exclusive lock.
-	Priority Priority
+	// Clients is for the queue of clients. It is zero except in a release, and in an acquire for exclusive waiters.
+	Clients sched.Request
 	// CurrentHolderID is the holder ID under which this client owns the lock, or empty if it doesn't.
 	CurrentHolderID string
 

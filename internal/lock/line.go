@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/sched"
 	"github.com/holdfast-go/holdfast/internal/task"
-	"github.com/holdfast-go/holdfast/internal/wait"
 )
 
 // lineID selects one of an entry's lines.
@@ -47,9 +47,11 @@ type line struct {
 	lastReplied uint64    // number of its latest attempt that got a reply
 	ticket      *ticket   // that all its waiters share; see Queue.PerClient
 
-	sub        wait.Subscription // nil until an attempt is busy
-	channel    string            // of sub
-	subscribed bool              // Redis has confirmed sub
+	client *clientTicket // of lineExclusive, once a caller has waited in it; it has that line's subscriptions
+
+	sub        sched.Subscription // nil until an attempt is busy
+	channel    string             // of sub
+	subscribed bool               // Redis has confirmed sub
 }
 
 // isEmpty reports whether the line has no waiters. l may be nil.
@@ -123,19 +125,22 @@ func (e *entry) unsubscribeLocked(l *line) {
 	}
 	e.afterUnlockLocked(l.sub.Close)
 	l.sub, l.subscribed = nil, false
-	if l.id == lineExclusive {
-		e.active.turns.onUnsubscribed()
-	}
 }
 
 // refreshLinesLocked handles the signals that have arrived, and cleans up after the lines in which nobody waits.
 // The sender calls it between commands, so a notification is never older than the last reply.
-func (e *entry) refreshLinesLocked(now time.Time) {
+func (e *entry) refreshLinesLocked() {
 	for l := range e.active.waiters.allLines() {
 		if l.blocking == 0 {
 			e.unsubscribeLocked(l)
 			e.active.tickets.leave(l.ticket)
 			l.ticket = nil
+			l.attemptNow()
+		}
+		if t := l.client; t != nil && l.blocking == 0 {
+			t.Close()
+		} else if t != nil && t.notified {
+			t.notified = false
 			l.attemptNow()
 		}
 		subscribed, notified := l.signals()
@@ -147,18 +152,9 @@ func (e *entry) refreshLinesLocked(now time.Time) {
 		}
 		select {
 		case <-notified:
-			e.onNotifiedLocked(now, l)
+			l.attemptNow()
 		default:
 		}
-	}
-}
-
-// onNotifiedLocked handles a message on the channel of l.
-func (e *entry) onNotifiedLocked(now time.Time, l *line) {
-	l.attemptNow()
-	if l.id == lineExclusive {
-		e.active.turns.onNotified(now)
-		e.active.race.onNotified()
 	}
 }
 

@@ -250,22 +250,18 @@ func (e *entry) onReleaseReplyLocked(now time.Time, c *command, reply script.Rep
 	e.claim.releaseConfirmed()
 	e.releaseOrphansLocked()
 	e.completeReleasesLocked(now, c.ops, res.code == codeOK)
-	e.afterReleaseLocked(now, res.subscribers)
+	e.afterReleaseLocked(res.subscribers)
 	if res.subscribers < 0 {
 		e.afterUnlockLocked(func() { e.svc.WarnPublishDenied(e.id.key) })
 	}
 }
 
 // afterReleaseLocked decides when the waiters try next after a release that notified the given number of subscribers.
-func (e *entry) afterReleaseLocked(now time.Time, subscribers int) {
+func (e *entry) afterReleaseLocked(subscribers int) {
 	for l := range e.active.waiters.allLines() {
 		if l.id != lineFair || subscribers <= 0 { // otherwise the next ticket has been notified
 			l.attemptNow()
 		}
-	}
-	if e.claim.takesTurns() {
-		released := newRelease(subscribers, e.lineLocked(lineExclusive), e.claim.sliceEnd)
-		e.active.turns.onReleased(now, released, e.svc.Runner.RoundTrip())
 	}
 }
 

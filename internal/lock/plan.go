@@ -28,6 +28,7 @@ const (
 	cmdRelease                     // remove whatever this client has
 	cmdTransfer                    // move the claim to a handle
 	cmdDequeue                     // remove tickets
+	cmdLeave                       // leave the queue of clients
 )
 
 func (k commandKind) String() string {
@@ -37,6 +38,7 @@ func (k commandKind) String() string {
 		cmdRelease:  "release",
 		cmdTransfer: "transfer",
 		cmdDequeue:  "dequeue",
+		cmdLeave:    "leave",
 	}[k]
 }
 
@@ -83,7 +85,7 @@ func (e *entry) planLocked(now time.Time) (*command, time.Time) {
 		e.claim.clear()
 	}
 	reentrant := e.admitLocked(now)
-	e.refreshLinesLocked(now)
+	e.refreshLinesLocked()
 	e.active.tickets.dequeueReappeared(now, e.isClosing())
 	if retryAt := e.active.retry.at; now.Before(retryAt) {
 		return nil, retryAt
@@ -162,7 +164,9 @@ func (e *entry) releaseCommandLocked(now time.Time) *command {
 	e.claim.releaseSent(now)
 	args := e.argsLocked(now, e.claim.kind)
 	args.ReservedUntil = int64(e.claim.reservedUntil)
-	return &command{kind: cmdRelease, build: e.claim.kind.Release, args: args, ops: e.pending}
+	c := &command{kind: cmdRelease, build: e.claim.kind.Release, args: args, ops: e.pending}
+	e.queueReleaseLocked(c)
+	return c
 }
 
 // argsLocked describes the lock as it is held now.

@@ -31,7 +31,7 @@ func (e *entry) onReadersGrantedLocked(now time.Time, c *command, sentAt time.Ti
 // onReadersConfirmedLocked handles a successful acquire or update. Unless a writer waits, it lets readers join in
 // memory, beginning with those that arrived while the command was in flight.
 func (e *entry) onReadersConfirmedLocked(now time.Time, c *command, sentAt time.Time, res result) {
-	if c.args.Writes > 0 || !e.claim.kind.sharesHolderID() || res.rival == rivalOtherMode {
+	if c.args.Writes > 0 || !e.claim.kind.sharesHolderID() || res.writerWaits {
 		e.claim.shareUntil(time.Time{})
 		return
 	}

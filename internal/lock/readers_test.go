@@ -26,7 +26,7 @@ func TestReadersShareTheClaim(t *testing.T) {
 			name:  "but not if a writer waits",
 			given: "lock a kind=shared; try b kind=shared",
 			steps: []step{
-				{"reply ok rival=other-mode", "acquire #3 r2 30s", "claim=owned(w0 r1) grants=[read:active] waiters=[read:try-once:waiting]", "lock a: ok"},
+				{"reply ok writer=waits", "acquire #3 r2 30s", "claim=owned(w0 r1) grants=[read:active] waiters=[read:try-once:waiting]", "lock a: ok"},
 				{"reply busy", "", "claim=owned(w0 r1) grants=[read:active]", "try b: ErrNotAcquired"},
 			},
 		},
@@ -42,7 +42,7 @@ func TestReadersShareTheClaim(t *testing.T) {
 		},
 		{
 			name:  "or an update has shown a writer",
-			given: busy + "; reply ok rival=other-mode; extend a lease=1m",
+			given: busy + "; reply ok writer=waits; extend a lease=1m",
 			steps: []step{{"lock b kind=shared", "", blocked, ""}},
 		},
 		{

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/sched"
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
@@ -22,17 +23,6 @@ const (
 	codeBadToken       replyCode = 6 // the token key holds no token that can grow
 )
 
-// rival is who else wants a lock, as far as a reply says.
-type rival int64
-
-const (
-	// rivalOtherMode comes from a read-write lock. After a grant or an update it means that a writer waits. In a
-	// busy reply to a writer it means that readers are ahead.
-	rivalOtherMode rival = 1
-	// rivalPriority means that the lock is free, but another client has priority.
-	rivalPriority rival = 2
-)
-
 // result is a parsed reply.
 type result struct {
 	code        replyCode
@@ -42,7 +32,9 @@ type result struct {
 	token       int64
 	holderID    string // of a busy lock, if the script knows it
 
-	rival rival // the fifth element, if it is a number
+	// The fifth element is a number after a read-write lock's grant or update, and otherwise a status, if any.
+	writerWaits bool
+	clients     sched.Status
 	// The fifth and sixth elements of a fair lock's reply.
 	head    string   // the first ticket, if the lock is free
 	missing []string // the refreshed tickets that aren't in the queue
@@ -53,6 +45,9 @@ type result struct {
 func (c *command) parseReply(reply script.Reply) result {
 	number, isNumber := reply.Val.(int64)
 	switch {
+	case c.kind == cmdLeave:
+		status, _ := reply.Val.(string)
+		return result{code: codeOK, clients: sched.ParseStatus(status)}
 	case !isNumber:
 		return parseList(reply, c.kind)
 	case c.kind == cmdAcquire:
@@ -80,7 +75,11 @@ func parseList(reply script.Reply, kind commandKind) result {
 	if len(list) > 3 {
 		res.holderID, _ = list[3].(string)
 	}
-	res.rival = rival(numberAt(4))
+	res.writerWaits = numberAt(4) == 1
+	if len(list) == 5 {
+		status, _ := list[4].(string)
+		res.clients = sched.ParseStatus(status)
+	}
 	if len(list) > 5 {
 		res.head, _ = list[4].(string)
 		missing, _ := list[5].([]any)
@@ -134,5 +133,6 @@ func (e *entry) handleReplyLocked(now time.Time, c *command, reply script.Reply,
 		e.onTransferReplyLocked(now, reply, res)
 	case cmdDequeue:
 		e.onDequeueReplyLocked(c, reply)
+	case cmdLeave:
 	}
 }

@@ -19,9 +19,9 @@ import (
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/owner"
+	"github.com/holdfast-go/holdfast/internal/sched"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
-	"github.com/holdfast-go/holdfast/internal/wait"
 )
 
 // A scenario tests the decision layer. Calls run on their own goroutines, and the test takes the place of the
@@ -38,7 +38,7 @@ import (
 //	watch a                  report the end of the hold's context from now on
 //	reply ok                 finish the command in flight; see scenarioReplies and scenarioErrors.
 //	                         The option ttl=<duration> defaults to the command's lease. The others are
-//	                         rival=other-mode|priority, subscribers=1|2, head=<ticket> and missing=<ticket>
+//	                         writer=waits, place=<place in the queue of clients>, subscribers=1|2, head=<ticket> and missing=<ticket>
 //	notify #1                notify the waiter with that ticket; notify name publishes on the lock's channel
 //	sleep 1s                 let time pass; the sender decides only at its end
 //	close                    close the client
@@ -139,7 +139,7 @@ func newScenarioRun(t *testing.T, s *fakeRedis) *scenarioRun {
 			r.report("loss logged")
 		}
 	}))
-	s.Waits.Subscribe = func(channel string) wait.Subscription {
+	s.Waits.Subscribe = func(channel string) sched.Subscription {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		r.subs[channel] = newSubscription()
@@ -278,7 +278,8 @@ func (r *scenarioRun) reply(name string, opts eventOptions) {
 		require.Contains(r.t, scenarioReplies, name)
 		res.code, res.serverTime = scenarioReplies[name], serverMillis(time.Now().UnixMilli())
 		res.ttl = cmp.Or(r.duration(opts["ttl"]), c.args.Lease)
-		res.rival = map[string]rival{"other-mode": rivalOtherMode, "priority": rivalPriority}[opts["rival"]]
+		res.writerWaits = opts["writer"] == "waits"
+		res.clients = sched.ParseStatus(opts["place"] + ",0,0,0")
 		res.subscribers = map[string]int{"1": 1, "2": 2}[opts["subscribers"]]
 		res.head = strings.Replace(opts["head"], "#", "c:go:", 1)
 		res.missing = strings.Fields(strings.Replace(opts["missing"], "#", "c:go:", 1))
@@ -323,7 +324,7 @@ func formatCommand(c *command) string {
 			words = append(words, fmt.Sprintf(format, args...))
 		}
 	}
-	add(c.kind != cmdDequeue, "%s", shortID(a.HolderID))
+	add(c.kind != cmdDequeue && c.kind != cmdLeave, "%s", shortID(a.HolderID))
 	add(a.Writes > 0, "w%d", a.Writes)
 	add(a.Reads > 0, "r%d", a.Reads)
 	add(a.Lease > 0, "%v", a.Lease)
@@ -332,9 +333,7 @@ func formatCommand(c *command) string {
 	add(len(a.Batch.Refresh) > 0, "refresh=%s", shortIDs(a.Batch.Refresh))
 	add(len(a.Batch.Join) > 0, "join=%s", shortIDs(a.Batch.Join))
 	add(len(a.Batch.Leave) > 0, "leave=%s", shortIDs(a.Batch.Leave))
-	add(a.Priority.Mode == PriorityRespect, "respect")
-	add(a.Priority.Mode == PriorityRevoke, "revoke")
-	add(a.Priority.TTL > 0, "priority=%v", a.Priority.TTL)
+	add(a.Clients.Mode == sched.Take, "out of turn")
 	add(a.ReservedUntil > 0, "reserve=%v", time.Until(time.UnixMilli(a.ReservedUntil)))
 	add(c.kind == cmdAcquire && c.waiter.req.isResume(), "from handle")
 	add(c.kind == cmdTransfer, "to handle")

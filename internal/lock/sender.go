@@ -63,11 +63,8 @@ func (e *entry) waitForWork(wakeAt time.Time) bool {
 		return false
 	case <-wake:
 	case <-time.After(time.Until(wakeAt)):
-	case <-subscribed[lineExclusive]:
 	case <-subscribed[lineReaders]:
 	case <-subscribed[lineFair]:
-	case <-notified[lineExclusive]:
-		notifiedLine = lines[lineExclusive]
 	case <-notified[lineReaders]:
 		notifiedLine = lines[lineReaders]
 	case <-notified[lineFair]:
@@ -76,7 +73,7 @@ func (e *entry) waitForWork(wakeAt time.Time) bool {
 	if notifiedLine != nil {
 		e.lock()
 		defer e.unlock()
-		e.onNotifiedLocked(time.Now(), notifiedLine)
+		notifiedLine.attemptNow()
 	}
 	return true
 }
@@ -153,6 +150,7 @@ func (e *entry) roundTrip(c *command, inline bool) {
 	if res.serverTime > 0 {
 		runner.Clocks.Observe(e.id.key, int64(res.serverTime), reply.SentAt, time.Now())
 	}
+	followUp(e.svc, c.args.name(), res.clients)
 	if c.kind == cmdAcquire && res.code == codeBusy {
 		c.callBackoff() // user code, so not under the mutex
 	}

@@ -9,15 +9,15 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast/internal/hold"
+	"github.com/holdfast-go/holdfast/internal/sched"
 	"github.com/holdfast-go/holdfast/internal/task"
-	"github.com/holdfast-go/holdfast/internal/wait"
 )
 
 // The outer hold is released first. The inner one then hands the lock off to the last waiter.
 func TestSubscriptionClosesAfterAHandoffFromANestedHold(t *testing.T) {
 	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		var subs []*fakeSubscription
-		s.Waits.Subscribe = func(string) wait.Subscription {
+		s.Waits.Subscribe = func(string) sched.Subscription {
 			subs = append(subs, newConfirmedSubscription())
 			return subs[len(subs)-1]
 		}

@@ -23,7 +23,6 @@ type table struct {
 
 	warned  boundedMap[warningKey, time.Time] // rate limit of deadlock warnings
 	lastEnd boundedMap[ownerKey, errs.Reason] // how an explicit owner's last hold ended
-	turns   boundedMap[entryKey, turns]       // of contended locks, while their entries have no activity
 }
 
 // entryKey identifies a lock: its key in Redis and its Kind.Layout.
@@ -68,7 +67,7 @@ func (e *entry) unref() {
 		return
 	}
 	if len(e.pending) == 0 && e.waiterCountLocked() == 0 { // otherwise the client was closed meanwhile
-		e.deactivateLocked()
+		e.active = nil
 	}
 	if !e.isHeldLocked() && t.entries[e.id] == e {
 		e.stopTimerLocked()
@@ -106,15 +105,6 @@ func (m *boundedMap[K, V]) get(key K) V {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.values[key]
-}
-
-// take removes and returns the value of key.
-func (m *boundedMap[K, V]) take(key K) V {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	value := m.values[key]
-	delete(m.values, key)
-	return value
 }
 
 func (m *boundedMap[K, V]) set(key K, value V) {

@@ -84,7 +84,7 @@ func (e *entry) hasTicketsLocked() bool {
 		return false
 	}
 	for l := range e.active.waiters.allLines() {
-		if l.ticket != nil || (l.id == lineFair && !l.waiters.isEmpty()) {
+		if l.ticket != nil || l.client.isQueued() || (l.id == lineFair && !l.waiters.isEmpty()) {
 			return true
 		}
 	}

@@ -81,14 +81,8 @@ func (e *entry) enqueueLocked(now time.Time, req *request) *waiter {
 	e.ensureActiveLocked()
 	e.active.retry.onNewWaiter()
 	l := e.active.waiters.line(req.line())
-	if l.isEmpty() {
-		if !l.subscribed { // nothing has kept the last busy reply current
-			l.attemptNow()
-		}
-		if l.id == lineExclusive {
-			e.active.turns.onFirstWaiter(now)
-			e.active.race = race{}
-		}
+	if l.isEmpty() && !l.subscribed { // nothing has kept the last busy reply current
+		l.attemptNow()
 	}
 	w := &waiter{req: *req, line: l, mode: waitTryOnce, firstAttempt: e.active.attempts + 1, done: make(chan struct{})}
 	if req.blocks {

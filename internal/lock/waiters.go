@@ -74,6 +74,9 @@ func (e *entry) listWaiterLocked(w *waiter) {
 	if w.req.blocks {
 		l.blocking++
 	}
+	if w.req.blocks && l.id == lineExclusive {
+		e.addCallerLocked(w)
+	}
 	switch {
 	case l.id != lineFair:
 		l.waiters.push(w)

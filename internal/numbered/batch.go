@@ -15,6 +15,8 @@ type Batch struct {
 	OnReplies func([]Reply)
 	// OnStuck is called after each attempt that fails with an error that may never go away. Retries continue.
 	OnStuck func(error)
+	// BestEffort means that the operations aren't retried for their own sake. OnStuck may be nil then.
+	BestEffort bool
 }
 
 // Submit adds a batch to the next command that has room for it. It doesn't block. If the client is closed, it
@@ -67,9 +69,13 @@ func (b Batch) build(limit int) []*pendingOp {
 		b.OnReplies(nil)
 	}
 	ops, replies, missing := make([]*pendingOp, len(operations)), make([]Reply, len(operations)), len(operations)
+	onCancel := Resolve
+	if b.BestEffort {
+		onCancel = Drop
+	}
 	for i, op := range operations {
 		ops[i] = &pendingOp{canceled: true, Operation: Operation{
-			Target: b.Target, Verb: op.Verb, Args: op.Args, Grants: op.Grants, OnCancel: Resolve,
+			Target: b.Target, Verb: op.Verb, Args: op.Args, Grants: op.Grants, OnCancel: onCancel,
 			OnLateResult: func(reply Reply) {
 				replies[i] = reply
 				if missing--; missing == 0 {

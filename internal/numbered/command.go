@@ -74,7 +74,9 @@ func (q *queue) send(ops []*pendingOp, batches []Batch) bool {
 				q.cancel(p)
 			}
 			for _, b := range batches {
-				b.OnStuck(reply.Err)
+				if b.OnStuck != nil {
+					b.OnStuck(reply.Err)
+				}
 			}
 		}
 		q.client.cfg.Runner.SleepBackoff(&q.backoff, reply.SentAt, reply.Err, q.key, nil)

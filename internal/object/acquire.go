@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/numbered"
 	"github.com/holdfast-go/holdfast/internal/report"
+	"github.com/holdfast-go/holdfast/internal/sched"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
 	"github.com/holdfast-go/holdfast/internal/wait"
@@ -55,7 +56,7 @@ type AcquireSpec struct {
 	// UndoIsIdempotent means that an undo identifies the grants, and does nothing if they don't exist. Then it is
 	// also sent when the outcome of the attempt is unknown.
 	UndoIsIdempotent bool
-	// OnBusy interprets any result other than numbered.Granted and wait.Deferred. It need not set Granted.
+	// OnBusy interprets any result other than numbered.Granted. It need not set Granted.
 	OnBusy func(result int64) wait.Result
 	// CheckGrant, if set, is called with the send time of an attempt that was granted. If it returns an error, the
 	// attempt is undone and fails.
@@ -101,12 +102,16 @@ type foreignKeyError struct{ reply numbered.Reply }
 
 func (*foreignKeyError) Error() string { return "the key holds another kind of value" }
 
+// Releasing is wait.Loop.Releasing for the object.
+func (o *Object) Releasing(queueKey string, name sched.Name) {
+	o.Svc.Waits.Releasing(queueKey, sender{o}, name)
+}
+
 // sender implements wait.Sender.
 type sender struct{ obj *Object }
 
 func (s sender) LastError() error         { return s.obj.Svc.Numbered.LastError(s.obj.target) }
 func (s sender) RoundTrip() time.Duration { return s.obj.Svc.Runner.RoundTrip() }
-func (s sender) Go(f func()) bool         { return s.obj.Svc.Tasks.Go(f) }
 
 // Submit also makes Shutdown wait for the batch.
 func (s sender) Submit(b numbered.Batch) bool {
@@ -178,9 +183,7 @@ func (a *acquirer) decode(reply numbered.Reply, count int) (result wait.Result, 
 			return wait.Result{Err: err}, granted
 		}
 	}
-	if reply.N == wait.Deferred {
-		result = wait.DeferredResult()
-	} else if granted < count {
+	if granted < count {
 		result = a.spec.OnBusy(reply.N)
 	}
 	result.Granted = granted

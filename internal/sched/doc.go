@@ -1,2 +1,43 @@
 // Package sched decides who goes next: among the callers of one client, and among the clients that wait for one name.
+// It grants nothing. If its state is lost, denied or wrong, order and cost suffer, but safety doesn't.
+//
+// # Within a client
+//
+// Callers are served in order of arrival. One whose [Deadline] is near is passed over while others wait. For a time
+// [Slice] after a grant, a client passes what it releases to its own callers.
+//
+// # Between clients
+//
+// Plain, fenced and write locks, semaphores and limiters have one queue of clients in Redis (queue.lua). A lock counts
+// as one permit.
+//
+//	ticket     a client's place in the queue, however many of its callers wait. A refused attempt adds it, and
+//	           every attempt refreshes it. A client that is served goes to the back, or leaves.
+//	offer      free permits that are left to one ticket. Its client is notified on a channel of its own.
+//	grace      how long an offer lasts. A ticket whose offer lapses is removed.
+//	front      the first ticket. Only its client listens on the shared channel, where Redisson announces releases.
+//	outsiders  subscribers of the shared channel that have no ticket: Redisson, earlier releases, and clients
+//	           without permission for the queue. They share one ticket, which has a short grace.
+//
+// Every script that touches the queue walks it from the front. It removes dead tickets, moves those whose callers are
+// all near their deadline behind the others, makes offers for what is free, and notifies a new front. So a grant
+// costs the same number of commands however many clients wait.
+//
+// # Failures
+//
+//   - A client is killed. Nobody receives its offer, so the same walk goes on to the next ticket.
+//   - A client is frozen. The client whose command made the offer follows it up after the grace.
+//   - A holder dies. The front makes an attempt when the lease expires, and the others a little later.
+//   - Anything else, such as a deleted queue or a lost message: every client makes an attempt at its poll interval.
+//   - The queue is denied, or its slot is migrating. Clients listen on the shared channel and race.
+//
+// # Files
+//
+//	deadline.go   when a caller is passed over
+//	slice.go      time slices
+//	scheduler.go  what a client shares among its names; following up offers
+//	ticket.go     what a client listens to, and when it makes its next attempt
+//	listener.go   a subscription that wakes a ticket's owner
+//	request.go    the arguments of queue.lua
+//	status.go     its reply
 package sched

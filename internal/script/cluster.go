@@ -76,6 +76,12 @@ func (r *Runner) Sharded(ctx context.Context) (bool, error) {
 	return mode == On, nil
 }
 
+// CountsSubscribers reports whether the reply to a script's PUBLISH counts all subscribers. On a cluster without
+// sharded pub/sub, it counts only those of one node.
+func (r *Runner) CountsSubscribers() bool {
+	return r.cluster == nil || Sharding(r.sharding.Load()) == On
+}
+
 // maxRefusedProbes is how many refusals in an unknown wording show that sharded pub/sub is unsupported.
 const maxRefusedProbes = 3
 

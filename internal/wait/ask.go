@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/numbered"
+	"github.com/holdfast-go/holdfast/internal/sched"
 	"github.com/holdfast-go/holdfast/internal/task"
 )
 
@@ -15,12 +16,14 @@ const blockedCost = 16
 type ask struct {
 	queue     *queue
 	runs      []*run
-	undecoded int // runs without a result; guarded by Loop.mu
+	clients   sched.Request
+	status    *sched.Status // nil unless the queue of clients has replied
+	undecoded int           // runs without a result; guarded by Loop.mu
 }
 
 // run is consecutive requests of one class.
 type run struct {
-	entries []*entry // those it was built for; its grants may go to others
+	waiters []*waiter // those it was built for; its grants may go to others
 	attempt Attempt
 	sentAt  time.Time
 	result  Result
@@ -28,28 +31,27 @@ type run struct {
 
 // build chooses the requests, and returns at most limit operations for them.
 func (a *ask) build(limit int) []numbered.Operation {
-	turnArgs := a.choose(limit)
-	ops := make([]numbered.Operation, len(a.runs))
+	a.choose(limit - 1)
+	ops := make([]numbered.Operation, len(a.runs), len(a.runs)+1)
 	for i, r := range a.runs {
-		r.attempt = r.entries[0].NewAttempt(len(r.entries), i > 0 && a.queue.order == Strict)
+		r.attempt = r.waiters[0].NewAttempt(len(r.waiters), i > 0 && a.queue.order == Strict)
 		ops[i] = r.attempt.Operation
-		if turnArgs != nil {
-			ops[i] = inTurn(ops[i], turnArgs)
-			turnArgs = noClaim // a later run must not restore a claim that has been served
-		}
 	}
-	return ops
+	if a.clients.Mode == "" {
+		return ops
+	}
+	return withClients(ops, &a.clients)
 }
 
-// choose sets the runs, and returns the result of turnArgsLocked.
-func (a *ask) choose(limit int) (turnArgs []any) {
+// choose sets the runs, and how they use the queue of clients.
+func (a *ask) choose(limit int) {
 	q := a.queue
 	q.loop.mu.Lock()
 	defer q.loop.mu.Unlock()
 	q.state = inFlight
-	if q.turns.yields || task.IsClosed(q.loop.Closed) {
-		q.turns.yields = false
-		return nil
+	if q.yields || task.IsClosed(q.loop.Closed) {
+		q.yields = false
+		return
 	}
 	q.due, q.askedSeq = false, q.lastSeq
 	waitingLimit := limit
@@ -61,8 +63,9 @@ func (a *ask) choose(limit int) (turnArgs []any) {
 	} else if q.order == FirstFit { // smaller requests can use permits that the first line can't
 		a.addLineLocked(&q.passed, q.waiting.smallestSize()-1, limit)
 	}
-	a.undecoded = len(a.runs)
-	return a.turnArgsLocked()
+	if a.undecoded = len(a.runs); len(a.runs) > 0 {
+		a.clients = q.clientsRequestLocked(time.Now())
+	}
 }
 
 // addLineLocked adds the first waiters of a line that want at most size permits, and reports whether that was all
@@ -81,44 +84,44 @@ func (a *ask) addLineLocked(l *line, size int64, limit int) (complete bool) {
 
 // addLocked adds the waiters from a slot on that want at most size permits, until their cost is reached or the ask
 // has limit runs. It returns the first of them that it left out, or nil.
-func (a *ask) addLocked(l *line, slot int, size int64, limit int) *entry {
+func (a *ask) addLocked(l *line, slot int, size int64, limit int) *waiter {
 	q, now := a.queue, time.Now()
 	budget := MaxCost
 	if q.last.isBlocked() {
 		budget = min(max(2*q.last.grantedCost, blockedCost), MaxCost)
 	}
 	var r *run
-	for e := l.find(slot, size); e != nil; e = l.find(slot, size) {
-		slot = e.slot + 1
-		if q.passOverLocked(e, now) {
+	for w := l.find(slot, size); w != nil; w = l.find(slot, size) {
+		slot = w.slot + 1
+		if q.passOverLocked(w, now) {
 			continue
 		}
-		extends := r != nil && r.entries[0].Class == e.Class
+		extends := r != nil && r.waiters[0].Class == w.Class
 		if budget <= 0 || !extends && len(a.runs) >= limit {
-			return e
+			return w
 		}
 		if !extends {
 			r = &run{}
 			a.runs = append(a.runs, r)
 		}
-		r.entries = append(r.entries, e)
-		budget -= e.cost()
+		r.waiters = append(r.waiters, w)
+		budget -= w.cost()
 	}
 	return nil
 }
 
-func (e *entry) cost() int { return max(e.Cost, 1) }
+func (w *waiter) cost() int { return max(w.Cost, 1) }
 
 // needLocked returns how much time a waiter must have left for a grant to be of use to it. A plain semaphore and a
 // limiter see no holds. Too long a guess wastes no permits, because they go to another waiter or to the second line.
 func (q *queue) needLocked() time.Duration { return q.holdTime.Need(q.sender.RoundTrip()) }
 
 // passOverLocked moves a waiter to the second line if its deadline is near, and reports whether it did.
-func (q *queue) passOverLocked(e *entry, now time.Time) bool {
-	if e.line != &q.waiting || !e.deadline.IsNear(now, q.needLocked()) {
+func (q *queue) passOverLocked(w *waiter, now time.Time) bool {
+	if w.line != &q.waiting || !w.deadline.IsNear(now, q.needLocked()) {
 		return false
 	}
-	q.waiting.remove(e)
-	q.passed.push(e)
+	q.waiting.remove(w)
+	q.passed.push(w)
 	return true
 }

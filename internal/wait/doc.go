@@ -25,12 +25,10 @@
 // While a queue is blocked, its asks are short, and a newcomer causes none unless it wants less than was refused or
 // doesn't wait. So the work per event doesn't grow with the number of waiters.
 //
-// # Turns
+// # Other clients
 //
-// A queue asks in the command in which its client releases, and a near client reacts sooner than a far one. Either
-// would starve other clients. So a queue yields after each time slice, which gives a chance to Redisson and to any
-// client that knows no claims. And a queue that has gone without a grant for a while claims the next turn in Redis.
-// Other queues then leave its request the permits as soon as it fits.
+// A queue has one ticket in the queue of clients, which package sched describes. It asks in the command in which its
+// client releases. During its time slice that ask keeps the released permits, and afterwards it waits its turn.
 //
 // # Files
 //
@@ -39,6 +37,6 @@
 //	queue.go    the state of a queue, and when it asks
 //	ask.go      which requests an ask contains
 //	reply.go    who gets the grants and the refusals
-//	turn.go     time slices and claims
+//	clients.go  the queue of clients
 //	line.go     waiters in order, searchable by size and class
 package wait

@@ -13,8 +13,8 @@ import (
 // that a stream of timeouts causes.
 const recentRefusal = 20 * time.Millisecond
 
-// entry is a request in a queue. Loop.mu guards the fields that change.
-type entry struct {
+// waiter is a request in a queue. Loop.mu guards the fields that change.
+type waiter struct {
 	Request
 	queue    *queue
 	seq      uint64 // order of arrival in the queue
@@ -43,32 +43,32 @@ func (l *Loop) Enqueue(ctx context.Context, r Request) (Grant, error) {
 		return Grant{}, err
 	}
 	start := time.Now()
-	e := &entry{Request: r, deadline: sched.DeadlineOf(ctx, start), done: make(chan struct{})}
+	w := &waiter{Request: r, deadline: sched.DeadlineOf(ctx, start), done: make(chan struct{})}
 	if !r.Blocking {
-		e.waitEnd = start.Add(max(r.Wait, 0))
+		w.waitEnd = start.Add(max(r.Wait, 0))
 	}
-	l.join(e)
+	l.join(w)
 	switch {
 	case r.Blocking:
-		l.block(ctx, e, nil)
+		l.block(ctx, w, nil)
 	case r.isSingleAttempt():
-		l.block(ctx, e, time.After(l.CommandTimeout))
-	case !l.block(ctx, e, time.After(r.Wait)):
-		replyBy := l.timeOut(e)
-		l.block(ctx, e, time.After(max(time.Until(replyBy), MinFirstAttempt-time.Since(start))))
+		l.block(ctx, w, time.After(l.CommandTimeout))
+	case !l.block(ctx, w, time.After(r.Wait)):
+		replyBy := l.timeOut(w)
+		l.block(ctx, w, time.After(max(time.Until(replyBy), MinFirstAttempt-time.Since(start))))
 	}
 	select {
-	case <-e.done:
+	case <-w.done:
 	default:
-		l.leave(e, l.CheckCanceled(ctx, r.Name))
+		l.leave(w, l.CheckCanceled(ctx, r.Name))
 	}
-	return e.grant, e.err
+	return w.grant, w.err
 }
 
 // block returns false if timeout fires before the wait ends.
-func (l *Loop) block(ctx context.Context, e *entry, timeout <-chan time.Time) bool {
+func (l *Loop) block(ctx context.Context, w *waiter, timeout <-chan time.Time) bool {
 	select {
-	case <-e.done:
+	case <-w.done:
 	case <-ctx.Done():
 	case <-l.Closed:
 	case <-timeout:
@@ -78,63 +78,66 @@ func (l *Loop) block(ctx context.Context, e *entry, timeout <-chan time.Time) bo
 }
 
 // join appends a waiter to its queue.
-func (l *Loop) join(e *entry) {
+func (l *Loop) join(w *waiter) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	q := l.queueLocked(&e.Request)
+	q := l.queueLocked(&w.Request)
 	q.lastSeq++
-	e.queue, e.seq = q, q.lastSeq
-	q.waiting.push(e)
-	if e.isSingleAttempt() {
+	w.queue, w.seq = q, q.lastSeq
+	q.waiting.push(w)
+	q.demand += min(w.Wanted, maxDemand)
+	if w.isSingleAttempt() {
 		q.singleAttempts++
-		q.awaitFinalReplyLocked(e)
+		q.awaitFinalReplyLocked(w)
+	} else {
+		q.ticket.AddCaller(w.deadline, q.needLocked(), w.waitEnd)
 	}
 	q.advanceLocked()
 }
 
 // timeOut handles the end of a waiter's Wait. An earlier refusal is checked again: a release may have gone unseen, or
 // Redis may have failed since. It returns when that reply is overdue.
-func (l *Loop) timeOut(e *entry) (replyBy time.Time) {
+func (l *Loop) timeOut(w *waiter) (replyBy time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	q := e.queue
-	if e.line == nil {
+	q := w.queue
+	if w.line == nil {
 		return time.Time{}
 	}
-	answered := e.seq <= q.last.lastSeq
+	answered := w.seq <= q.last.lastSeq
 	upToDate := q.state == idle && time.Since(q.last.at) < recentRefusal
 	switch {
 	case answered && q.last.err != nil:
-		q.endLocked(e, q.last.err)
-	case answered && upToDate && q.refusesLocked(e):
-		q.endLocked(e, q.last.busyError(e))
+		q.endLocked(w, q.last.err)
+	case answered && upToDate && q.refusesLocked(w):
+		q.endLocked(w, q.last.busyError(w))
 	default:
-		q.awaitFinalReplyLocked(e)
+		q.awaitFinalReplyLocked(w)
 	}
 	q.advanceLocked()
 	return q.submittedAt.Add(l.LaterAttemptTime())
 }
 
 // leave ends a wait, unless it has ended. cancelErr is nil if the final reply is overdue.
-func (l *Loop) leave(e *entry, cancelErr error) {
-	lastErr := e.Sender.LastError()
+func (l *Loop) leave(w *waiter, cancelErr error) {
+	lastErr := w.Sender.LastError()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	q := e.queue
-	if e.line == nil {
+	q := w.queue
+	if w.line == nil {
 		return
 	}
 	switch {
 	case cancelErr == nil && lastErr != nil:
-		q.endLocked(e, errs.Failed("waiting for", e.Name, lastErr, false))
+		q.endLocked(w, errs.Failed("waiting for", w.Name, lastErr, false))
 	case cancelErr == nil:
-		q.endLocked(e, noReplyError(e.Name))
+		q.endLocked(w, noReplyError(w.Name))
 	case lastErr != nil:
-		q.endLocked(e, errs.WithLastError(cancelErr, lastErr))
+		q.endLocked(w, errs.WithLastError(cancelErr, lastErr))
 	case q.last.isBlocked():
-		q.endLocked(e, errs.WithLastError(cancelErr, q.last.busyError(e)))
+		q.endLocked(w, errs.WithLastError(cancelErr, q.last.busyError(w)))
 	default:
-		q.endLocked(e, errs.WithLastError(cancelErr, q.last.err))
+		q.endLocked(w, errs.WithLastError(cancelErr, q.last.err))
 	}
 	q.advanceLocked()
 }

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/holdfast-go/holdfast/internal/sched"
 )
 
 const (
@@ -54,6 +56,15 @@ type fixture struct {
 func newFixture(handler func(ctx context.Context, who string, until time.Time) (Outcome, error)) *fixture {
 	b := &fixture{created: time.Now(), closed: make(chan struct{}), handler: handler}
 	b.Loop = &Loop{Subscribe: b.subscribe, Poll: poll, CommandTimeout: commandTimeout, Closed: b.closed}
+	b.Scheduler = &sched.Scheduler{
+		ClientID:          "client",
+		Poll:              poll,
+		Subscribe:         b.subscribe,
+		RoundTrip:         func() time.Duration { return roundTrip },
+		CountsSubscribers: func() bool { return true },
+		Go:                func(f func()) bool { go f(); return true },
+		Done:              b.closed,
+	}
 	return b
 }
 
@@ -62,7 +73,7 @@ func replies(out Outcome, err error) func(context.Context, string, time.Time) (O
 	return func(context.Context, string, time.Time) (Outcome, error) { return out, err }
 }
 
-func (b *fixture) subscribe(string) Subscription {
+func (b *fixture) subscribe(string) sched.Subscription {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	s := &sub{b: b, ready: make(chan struct{}), wake: make(chan struct{}, 1)}

@@ -11,39 +11,39 @@ const noSize = math.MaxInt64
 // line is waiters in order of arrival. Each operation takes amortized logarithmic time. The zero value is empty.
 type line struct {
 	length int
-	slots  []*entry // nil where a waiter has left
+	slots  []*waiter // nil where a waiter has left
 	// smallest is a binary tree in an array: node i has the children 2i and 2i+1. Its second half has the size of
 	// the request in each slot, and every other node has the minimum of its children.
 	smallest []int64
-	classes  map[Class]*list.List // of *entry
+	classes  map[Class]*list.List // of *waiter
 }
 
 // push appends a waiter. It may change the slots of the others.
-func (l *line) push(e *entry) {
+func (l *line) push(w *waiter) {
 	if len(l.slots) == len(l.smallest)/2 {
 		l.compact()
 	}
 	l.length++
-	l.place(e)
+	l.place(w)
 	if l.classes == nil {
 		l.classes = make(map[Class]*list.List)
 	}
-	if l.classes[e.Class] == nil {
-		l.classes[e.Class] = list.New()
+	if l.classes[w.Class] == nil {
+		l.classes[w.Class] = list.New()
 	}
-	e.line, e.inClass = l, l.classes[e.Class].PushBack(e)
+	w.line, w.inClass = l, l.classes[w.Class].PushBack(w)
 }
 
 // remove removes a waiter. The others keep their slots.
-func (l *line) remove(e *entry) {
+func (l *line) remove(w *waiter) {
 	l.length--
-	l.slots[e.slot] = nil
-	l.setSize(e.slot, noSize)
-	class := l.classes[e.Class]
-	if class.Remove(e.inClass); class.Len() == 0 {
-		delete(l.classes, e.Class)
+	l.slots[w.slot] = nil
+	l.setSize(w.slot, noSize)
+	class := l.classes[w.Class]
+	if class.Remove(w.inClass); class.Len() == 0 {
+		delete(l.classes, w.Class)
 	}
-	e.line, e.inClass = nil, nil
+	w.line, w.inClass = nil, nil
 }
 
 // compact closes the gaps, and leaves at least as many free slots as there are waiters.
@@ -53,21 +53,21 @@ func (l *line) compact() {
 		capacity *= 2
 	}
 	old := l.slots
-	l.slots, l.smallest = make([]*entry, 0, capacity), make([]int64, 2*capacity)
+	l.slots, l.smallest = make([]*waiter, 0, capacity), make([]int64, 2*capacity)
 	for i := range l.smallest {
 		l.smallest[i] = noSize
 	}
-	for _, e := range old {
-		if e != nil {
-			l.place(e)
+	for _, w := range old {
+		if w != nil {
+			l.place(w)
 		}
 	}
 }
 
-func (l *line) place(e *entry) {
-	e.slot = len(l.slots)
-	l.slots = append(l.slots, e)
-	l.setSize(e.slot, e.Wanted)
+func (l *line) place(w *waiter) {
+	w.slot = len(l.slots)
+	l.slots = append(l.slots, w)
+	l.setSize(w.slot, w.Wanted)
 }
 
 func (l *line) setSize(slot int, size int64) {
@@ -90,7 +90,7 @@ func (l *line) smallestSize() int64 {
 const anySize = noSize - 1
 
 // find returns the first waiter from a slot on that wants at most size permits, or nil.
-func (l *line) find(slot int, size int64) *entry {
+func (l *line) find(slot int, size int64) *waiter {
 	if slot >= len(l.slots) {
 		return nil
 	}
@@ -114,9 +114,9 @@ func (l *line) find(slot int, size int64) *entry {
 }
 
 // firstOf returns the first waiter of a class, or nil.
-func (l *line) firstOf(c Class) *entry {
+func (l *line) firstOf(c Class) *waiter {
 	if class := l.classes[c]; class != nil {
-		return class.Front().Value.(*entry)
+		return class.Front().Value.(*waiter)
 	}
 	return nil
 }

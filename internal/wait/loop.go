@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/sched"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
 )
@@ -25,15 +26,6 @@ const (
 	firstBackoff = 50 * time.Millisecond
 	maxBackoff   = time.Second
 )
-
-// Subscription is a subscription to one channel.
-type Subscription interface {
-	// Ready is closed once the subscription is confirmed. Messages published after that are delivered.
-	Ready() <-chan struct{}
-	// Wake receives one value per burst of messages.
-	Wake() <-chan struct{}
-	Close()
-}
 
 // Outcome is the reply to an attempt. The other fields apply only if Granted is false.
 type Outcome struct {
@@ -66,7 +58,8 @@ type Spec struct {
 
 // Loop runs acquisitions for one client.
 type Loop struct {
-	Subscribe func(channel string) Subscription
+	Subscribe func(channel string) sched.Subscription
+	Scheduler *sched.Scheduler
 	Poll      time.Duration
 	// CommandTimeout limits the single attempt of a caller that doesn't wait.
 	CommandTimeout time.Duration
@@ -77,6 +70,7 @@ type Loop struct {
 	// mu guards the queues and their waiters. Sender.Submit and Sender.Go are called with it held.
 	mu     sync.Mutex
 	queues map[string][]*queue // by Request.Key; one for each variant
+	offers map[string]bool     // the Redis keys whose released permits have yet to be offered to other clients
 }
 
 // LaterAttemptTime returns the minimum timeout of an attempt: MinLaterAttempt, or more on a slow link.
@@ -93,8 +87,8 @@ type result struct {
 	err error
 }
 
-// waiter is one acquisition that may wait.
-type waiter struct {
+// caller is one acquisition that makes its own attempts.
+type caller struct {
 	waits          *Loop
 	spec           Spec
 	result                          // of the last attempt
@@ -113,28 +107,28 @@ type waiter struct {
 //   - ErrClosed, or the context's error.
 //   - Any other error of Spec.Try.
 func (l *Loop) Acquire(ctx context.Context, s Spec) error {
-	w := &waiter{waits: l, spec: s, ctx: ctx, minAttemptTime: MinFirstAttempt}
-	if err := w.interrupted(); err != nil {
+	c := &caller{waits: l, spec: s, ctx: ctx, minAttemptTime: MinFirstAttempt}
+	if err := c.interrupted(); err != nil {
 		return err
 	}
 	if !s.Blocking && s.Wait <= 0 {
-		w.out, w.err = s.Try(ctx, time.Now().Add(l.CommandTimeout))
-		return w.finalError()
+		c.out, c.err = s.Try(ctx, time.Now().Add(l.CommandTimeout))
+		return c.finalError()
 	}
 	if !s.Blocking {
-		w.deadline, w.timeout = time.Now().Add(s.Wait), time.After(s.Wait)
+		c.deadline, c.timeout = time.Now().Add(s.Wait), time.After(s.Wait)
 	}
-	if done, err := w.attempt(); done {
+	if done, err := c.attempt(); done {
 		return err
 	}
-	return w.loop()
+	return c.loop()
 }
 
 // loop subscribes, and then alternates between sleeping and attempts.
-func (w *waiter) loop() error {
+func (c *caller) loop() error {
 	var ready, wake <-chan struct{}
-	if w.spec.Channel != "" {
-		sub := w.waits.Subscribe(w.spec.Channel)
+	if c.spec.Channel != "" {
+		sub := c.waits.Subscribe(c.spec.Channel)
 		defer sub.Close()
 		ready, wake = sub.Ready(), sub.Wake()
 	}
@@ -143,76 +137,76 @@ func (w *waiter) loop() error {
 		case <-ready: // an attempt that precedes the confirmation can miss a release, so it is repeated
 			ready = nil
 		case <-wake:
-		case <-time.After(w.sleepTime()):
-		case <-w.timeout:
-			return w.finalTry()
-		case <-w.ctx.Done(): // the next attempt returns the error
-		case <-w.waits.Closed:
+		case <-time.After(c.sleepTime()):
+		case <-c.timeout:
+			return c.finalTry()
+		case <-c.ctx.Done(): // the next attempt returns the error
+		case <-c.waits.Closed:
 		}
-		if done, err := w.attempt(); done {
+		if done, err := c.attempt(); done {
 			return err
 		}
 	}
 }
 
 // attempt makes one attempt, updates the backoff, and reports whether the wait has ended.
-func (w *waiter) attempt() (done bool, err error) {
-	if err := w.interrupted(); err != nil {
+func (c *caller) attempt() (done bool, err error) {
+	if err := c.interrupted(); err != nil {
 		return true, err
 	}
-	prevErr := w.err
-	w.try()
+	prevErr := c.err
+	c.try()
 	switch {
-	case w.err == nil && w.out.Granted:
+	case c.err == nil && c.out.Granted:
 		return true, nil
-	case w.err == nil:
-		w.backoff = 0
-	case script.Temporary(w.err):
-		w.backoff = nextBackoff(w.backoff)
-	case w.backoff > 0 && w.ctx.Err() != nil: // canceled during a retry: also report the earlier failure
-		return true, fmt.Errorf("%w (%w)", w.err, prevErr)
+	case c.err == nil:
+		c.backoff = 0
+	case script.Temporary(c.err):
+		c.backoff = nextBackoff(c.backoff)
+	case c.backoff > 0 && c.ctx.Err() != nil: // canceled during a retry: also report the earlier failure
+		return true, fmt.Errorf("%w (%w)", c.err, prevErr)
 	default:
-		return true, w.err
+		return true, c.err
 	}
-	err = w.interrupted()
-	if err == nil && !w.deadline.IsZero() && !time.Now().Before(w.deadline) { // the deadline passed meanwhile
-		err = w.finalError()
+	err = c.interrupted()
+	if err == nil && !c.deadline.IsZero() && !time.Now().Before(c.deadline) { // the deadline passed meanwhile
+		err = c.finalError()
 	}
 	return err != nil, err
 }
 
 // try calls Spec.Try with the remaining time, and stores the result.
-func (w *waiter) try() {
-	ctx, deadline := w.ctx, w.deadline
+func (c *caller) try() {
+	ctx, deadline := c.ctx, c.deadline
 	if !deadline.IsZero() {
-		deadline = time.Now().Add(max(time.Until(deadline), w.minAttemptTime, w.waits.LaterAttemptTime()))
+		deadline = time.Now().Add(max(time.Until(deadline), c.minAttemptTime, c.waits.LaterAttemptTime()))
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithDeadlineCause(ctx, deadline, script.ErrCommandTimeout)
 		defer cancel()
 	}
-	w.minAttemptTime = 0
-	w.out, w.err = w.spec.Try(ctx, deadline)
-	ownDeadline := !deadline.IsZero() && w.ctx.Err() == nil // as opposed to the caller's
-	if ownDeadline && errors.Is(w.err, context.DeadlineExceeded) {
-		w.err = noReplyError(w.spec.Name)
+	c.minAttemptTime = 0
+	c.out, c.err = c.spec.Try(ctx, deadline)
+	ownDeadline := !deadline.IsZero() && c.ctx.Err() == nil // as opposed to the caller's
+	if ownDeadline && errors.Is(c.err, context.DeadlineExceeded) {
+		c.err = noReplyError(c.spec.Name)
 	}
 }
 
 // finalTry ends a wait that has timed out. An earlier busy result is checked again: a release may have gone
 // unseen, or Redis may have failed since.
-func (w *waiter) finalTry() error {
-	if w.err == nil {
-		w.try()
+func (c *caller) finalTry() error {
+	if c.err == nil {
+		c.try()
 	}
-	return w.finalError()
+	return c.finalError()
 }
 
 // sleepTime returns how long to wait for a message before the next attempt.
-func (w *waiter) sleepTime() time.Duration {
-	if w.err != nil {
-		return w.backoff
+func (c *caller) sleepTime() time.Duration {
+	if c.err != nil {
+		return c.backoff
 	}
-	return w.waits.retryAfter(w.out.TTL)
+	return c.waits.retryAfter(c.out.TTL)
 }
 
 // retryAfter returns the longest time between a busy attempt and the next one.
@@ -230,22 +224,22 @@ func noReplyError(name string) error {
 }
 
 // finalError returns the result of a wait that has ended: nil if the last attempt was granted.
-func (w *waiter) finalError() error {
-	if w.err != nil || w.out.Granted {
-		return w.err
+func (c *caller) finalError() error {
+	if c.err != nil || c.out.Granted {
+		return c.err
 	}
-	return w.out.busyError(w.spec.Name, 0)
+	return c.out.busyError(c.spec.Name, 0)
 }
 
 // interrupted returns an error if the context is canceled or the client is closed. The error includes the result
 // of the last attempt.
-func (w *waiter) interrupted() error {
-	err := w.waits.CheckCanceled(w.ctx, w.spec.Name)
-	noAttemptYet := w.err == nil && w.out == (Outcome{})
+func (c *caller) interrupted() error {
+	err := c.waits.CheckCanceled(c.ctx, c.spec.Name)
+	noAttemptYet := c.err == nil && c.out == (Outcome{})
 	if err == nil || noAttemptYet {
 		return err
 	}
-	return errs.WithLastError(err, w.finalError())
+	return errs.WithLastError(err, c.finalError())
 }
 
 // CheckCanceled returns an error if the client is closing or ctx is canceled.

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/sched"
 )
 
 func TestZeroWaitMakesOneAttempt(t *testing.T) {
@@ -449,7 +450,7 @@ func TestReleaseIsSeenIfSubscribedAtTheDeadline(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			l := heldLock()
 			b := newFixture(l.try)
-			b.Loop.Subscribe = func(channel string) Subscription {
+			b.Loop.Subscribe = func(channel string) sched.Subscription {
 				time.Sleep(time.Second) // so that the confirmation and the timeout are both ready
 				return b.subscribe(channel)
 			}

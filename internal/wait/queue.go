@@ -24,37 +24,49 @@ type queue struct {
 	loop         *Loop
 	key, variant string
 	order        Order
-	channel      string
+	name         sched.Name
 	sender       Sender
 
 	waiting        line
 	passed         line      // waiters whose deadline is near
-	timedOut       list.List // of *entry in either line that end at the next refusal
+	timedOut       list.List // of *waiter in either line that end at the next refusal
 	singleAttempts int       // how many of those never waited
 	lastSeq        uint64    // of the newest waiter
+	demand         int64     // the permits that all waiters want
 	holdTime       sched.HoldTime
 
 	state       askState
 	due         bool // something happened that the last ask may not have seen
 	submittedAt time.Time
 	askedSeq    uint64 // lastSeq when the last ask was built
-	turns       turns
+
+	ticket   sched.Ticket
+	sliceEnd time.Time
+	yields   bool // the command that is being built gets no ask
 
 	last    verdict
 	backoff time.Duration // after an ask that failed
 	timer   *time.Timer   // for the next ask; nil until it is needed
-	unwatch chan struct{} // closing it ends the subscription; nil until there is one
+	timerAt time.Time
+}
+
+// findQueueLocked returns a queue, or nil.
+func (l *Loop) findQueueLocked(key, variant string) *queue {
+	for _, q := range l.queues[key] {
+		if q.variant == variant {
+			return q
+		}
+	}
+	return nil
 }
 
 // queueLocked returns the queue for a request, and creates it if necessary.
 func (l *Loop) queueLocked(r *Request) *queue {
-	for _, q := range l.queues[r.Key] {
-		if q.variant == r.Variant {
-			return q
-		}
+	if q := l.findQueueLocked(r.Key, r.Variant); q != nil {
+		return q
 	}
-	q := &queue{loop: l, key: r.Key, variant: r.Variant, order: r.Order, channel: r.Channel, sender: r.Sender}
-	q.turns = newTurns(time.Now(), r.Sender.RoundTrip())
+	q := &queue{loop: l, key: r.Key, variant: r.Variant, order: r.Order, name: r.Clients, sender: r.Sender}
+	q.ticket = l.Scheduler.NewTicket(q.wake)
 	if r.Key != "" {
 		if l.queues == nil {
 			l.queues = make(map[string][]*queue)
@@ -76,17 +88,6 @@ func (l *Loop) forQueues(key string, f func(*queue)) {
 // WakeAll makes the queues of a key ask. It is for permits that became free without a notification.
 func (l *Loop) WakeAll(key string) { l.forQueues(key, (*queue).wakeLocked) }
 
-// Releasing makes the queues of a key ask in the command that releases permits, which saves a round trip. It is
-// for numbered.Operation.OnSend.
-func (l *Loop) Releasing(key string) {
-	l.forQueues(key, func(q *queue) {
-		if q.last.isBlocked() {
-			q.turns.releasing(time.Now(), q.sender.RoundTrip())
-			q.wakeLocked()
-		}
-	})
-}
-
 // ObserveHold tells the queues of a key how long a permit was held.
 func (l *Loop) ObserveHold(key string, d time.Duration) {
 	l.forQueues(key, func(q *queue) { q.holdTime.Observe(d) })
@@ -105,14 +106,16 @@ func (q *queue) wakeLocked() {
 	q.advanceLocked()
 }
 
-// advanceLocked subscribes and asks if that is due. It must follow every change of the queue.
+// advanceLocked asks if that is due. It must follow every change of the queue.
 func (q *queue) advanceLocked() {
 	if q.length() == 0 {
+		if q.state == idle && q.ticket.IsQueued() {
+			q.leaveLocked()
+		}
 		return
 	}
-	if q.unwatch == nil && q.channel != "" && q.last.isBlocked() && q.length() > q.timedOut.Len() {
-		q.unwatch = make(chan struct{})
-		q.sender.Go(q.watch)
+	if at := q.ticket.RefreshAt(); q.state == idle && q.last.err == nil && !at.IsZero() && at.Before(q.timerAt) {
+		q.wakeAtLocked(at)
 	}
 	if q.state == idle && (q.due || q.last.err == nil && q.mayFitLocked()) {
 		a := &ask{queue: q}
@@ -135,55 +138,41 @@ func (q *queue) mayFitLocked() bool {
 }
 
 // firstLocked returns the waiter that is next in order, or nil.
-func (q *queue) firstLocked() *entry {
+func (q *queue) firstLocked() *waiter {
 	if q.waiting.length > 0 {
 		return q.waiting.find(0, anySize)
 	}
 	return q.passed.find(0, anySize)
 }
 
-// watch wakes the queue on each message, until it is empty.
-func (q *queue) watch() {
-	sub := q.loop.Subscribe(q.channel)
-	defer sub.Close()
-	for ready := sub.Ready(); ; q.wake() {
-		select {
-		case <-ready: // an ask that precedes the confirmation can miss a release, so it is repeated
-			ready = nil
-		case <-sub.Wake():
-		case <-q.unwatch:
-			return
-		}
-	}
-}
-
-// wakeAfterLocked schedules the next ask.
-func (q *queue) wakeAfterLocked(d time.Duration) {
-	if q.timer == nil {
-		q.timer = time.AfterFunc(d, q.wake)
+// wakeAtLocked schedules the next ask.
+func (q *queue) wakeAtLocked(at time.Time) {
+	if q.timerAt = at; q.timer == nil {
+		q.timer = time.AfterFunc(time.Until(at), q.wake)
 	} else {
-		q.timer.Reset(d)
+		q.timer.Reset(time.Until(at))
 	}
 }
 
 // awaitFinalReplyLocked makes a waiter end at the next refusal of an ask that was built after it joined.
-func (q *queue) awaitFinalReplyLocked(e *entry) {
-	e.timedOut = q.timedOut.PushBack(e)
-	q.due = q.due || q.state != inFlight || e.seq > q.askedSeq
+func (q *queue) awaitFinalReplyLocked(w *waiter) {
+	w.timedOut = q.timedOut.PushBack(w)
+	q.due = q.due || q.state != inFlight || w.seq > q.askedSeq
 }
 
-// endLocked ends a wait with err, or with e.grant if err is nil. The last one removes the queue. An ask in flight
+// endLocked ends a wait with err, or with w.grant if err is nil. The last one removes the queue. An ask in flight
 // then finds no waiters, and undoes its grants.
-func (q *queue) endLocked(e *entry, err error) {
-	e.line.remove(e)
-	if e.timedOut != nil {
-		q.timedOut.Remove(e.timedOut)
+func (q *queue) endLocked(w *waiter, err error) {
+	w.line.remove(w)
+	q.demand -= min(w.Wanted, maxDemand)
+	if w.timedOut != nil {
+		q.timedOut.Remove(w.timedOut)
 	}
-	if e.isSingleAttempt() {
+	if w.isSingleAttempt() {
 		q.singleAttempts--
 	}
-	e.err = err
-	close(e.done)
+	w.err = err
+	close(w.done)
 	if q.length() > 0 {
 		return
 	}
@@ -195,8 +184,5 @@ func (q *queue) endLocked(e *entry, err error) {
 	if q.timer != nil {
 		q.timer.Stop()
 	}
-	if q.unwatch != nil {
-		close(q.unwatch)
-	}
-	q.withdrawClaimLocked()
+	q.ticket.Close()
 }

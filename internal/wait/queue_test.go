@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/sched"
 )
 
 func times64(count int, n int64) []int64 { return slices.Repeat([]int64{n}, count) }
@@ -323,17 +324,40 @@ func TestCloseEndsQueuedWaitsAndUndoesTheirGrants(t *testing.T) {
 	})
 }
 
-func TestStarvedQueueClaimsATurnAndWithdrawsIt(t *testing.T) {
+func TestQueuedClientLeavesWithItsLastWaiter(t *testing.T) {
 	inBubble(t, FirstFit, func(t *testing.T, s *stock) {
+		s.status, s.unconfirmed = "2,0,0,0", true
 		ctx, cancel := context.WithCancel(t.Context())
-		s.wants(ctx, 3, 2)
-		s.add(0)
-		require.Empty(t, s.claims)
-		pass(firstPatience.least)
-		s.add(0)
-		require.Equal(t, []int64{2}, s.claims)
+		s.wants(ctx, 3)
+		settle()
 		cancel()
 		settle()
-		require.Equal(t, []int64{2, 0}, s.claims)
+		require.Equal(t, []string{"wait", "leave"}, s.modes)
+	})
+}
+
+func TestReleaseWithoutWaitersMakesAnOfferAndFollowsItUp(t *testing.T) {
+	inBubble(t, FirstFit, func(t *testing.T, s *stock) {
+		s.status = "0,50,50,0"
+		s.Releasing(name, s, clients)
+		settle()
+		s.with(func() { s.status = "0,0,0,0" })
+		pass(time.Minute)
+		require.Equal(t, []string{"offer", "offer"}, s.modes)
+	})
+}
+
+func TestClientKeepsItsPermitsForOneTimeSlice(t *testing.T) {
+	inBubble(t, FirstFit, func(t *testing.T, s *stock) {
+		s.status, s.unconfirmed, s.free = "1,0,0,0", true, 1
+		s.wants(t.Context(), 1)
+		s.wants(t.Context(), 1, 1)
+		settle()
+		for _, want := range []string{"keep", "wait"} {
+			s.with(func() { s.modes = nil })
+			s.Releasing(name, s, clients)
+			pass(sched.Slice(roundTrip))
+			require.Equal(t, []string{want}, s.modes)
+		}
 	})
 }

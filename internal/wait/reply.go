@@ -5,6 +5,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/numbered"
+	"github.com/holdfast-go/holdfast/internal/sched"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
 )
@@ -20,23 +21,23 @@ type verdict struct {
 	refused int64             // the smallest size that was refused
 	busy    Outcome           // for that size
 	bySize  map[int64]Outcome // for each size that was refused
-	retryAt time.Time
+	sentAt  time.Time
+	ttl     time.Duration // the shortest Outcome.TTL, or negative
 }
 
 func (v *verdict) isBlocked() bool { return v.refused > 0 }
 
-// refuse records that a run was busy. The next ask is timed from when this one was sent, so that it reaches Redis
-// when the TTL ends, whatever the distance.
-func (v *verdict) refuse(r *run, retryAfter time.Duration) {
-	size, retryAt := r.entries[0].Wanted, r.sentAt.Add(retryAfter)
+// refuse records that a run was busy.
+func (v *verdict) refuse(r *run) {
+	size, ttl := r.waiters[0].Wanted, r.result.Busy.TTL
 	if !v.isBlocked() {
-		v.bySize, v.retryAt = make(map[int64]Outcome), retryAt
+		v.bySize, v.sentAt, v.ttl = make(map[int64]Outcome), r.sentAt, ttl
 	}
 	if !v.isBlocked() || size <= v.refused {
 		v.refused, v.busy = size, r.result.Busy
 	}
-	if retryAt.Before(v.retryAt) {
-		v.retryAt = retryAt
+	if v.ttl < 0 || ttl >= 0 && ttl < v.ttl {
+		v.ttl = ttl
 	}
 	reported := r.result.Busy
 	if r.result.Enough > 0 {
@@ -46,18 +47,21 @@ func (v *verdict) refuse(r *run, retryAfter time.Duration) {
 }
 
 // busyError returns the error of a waiter that is refused.
-func (v *verdict) busyError(e *entry) error {
-	out, ok := v.bySize[e.Wanted]
+func (v *verdict) busyError(w *waiter) error {
+	out, ok := v.bySize[w.Wanted]
 	if !ok {
 		out = v.bySize[v.refused]
 	}
-	return out.busyError(e.Name, e.Wanted)
+	return out.busyError(w.Name, w.Wanted)
 }
 
 // decode interprets the replies. The last result to arrive finishes the ask.
 func (a *ask) decode(replies []numbered.Reply) {
 	if len(a.runs) == 0 {
 		a.queue.skip()
+	}
+	if q := a.queue; len(replies) > len(a.runs) && replies[len(a.runs)].Err == nil {
+		a.status = new(q.loop.followUp(q.sender, q.name, replies[len(a.runs)]))
 	}
 	for i, r := range a.runs {
 		r.attempt.Decode(replies[i], func(result Result) {
@@ -70,13 +74,13 @@ func (a *ask) decode(replies []numbered.Reply) {
 
 // review applies Request.Review to the result of a run.
 func (r *run) review(reply numbered.Reply, result Result) Result {
-	review := r.entries[0].Review
+	review := r.waiters[0].Review
 	if review == nil || result.Err != nil || reply.Err != nil {
 		return result
 	}
 	result, discard := review(reply)
 	if discard {
-		r.attempt.Undo(0, len(r.entries))
+		r.attempt.Undo(0, len(r.waiters))
 	}
 	return result
 }
@@ -102,10 +106,14 @@ func (a *ask) record(r *run, sentAt time.Time, result Result) (undos []func()) {
 	if a.undecoded--; a.undecoded > 0 {
 		return nil
 	}
-	now := time.Now()
+	now, status := time.Now(), sched.Status{}
+	if a.status != nil {
+		status = *a.status
+		q.ticket.OnReply(status)
+	}
 	for _, r := range a.runs {
-		if r.result.Granted > 0 {
-			q.turns.served(now, q.sender.RoundTrip())
+		if r.result.Granted > 0 && a.clients.Mode == sched.Wait {
+			q.sliceEnd = now.Add(sched.Slice(q.sender.RoundTrip()))
 		}
 		if used := q.distributeLocked(r, now); used < r.result.Granted {
 			undos = append(undos, func() { r.attempt.Undo(used, r.result.Granted) })
@@ -116,7 +124,7 @@ func (a *ask) record(r *run, sentAt time.Time, result Result) (undos []func()) {
 	}
 	if v, decided := a.judgeLocked(now); decided {
 		q.last = v
-		q.applyVerdictLocked(now)
+		q.applyVerdictLocked(now, status)
 	} else {
 		q.due = true
 	}
@@ -127,23 +135,23 @@ func (a *ask) record(r *run, sentAt time.Time, result Result) (undos []func()) {
 
 // distributeLocked gives the grants of a run to waiters, and returns how many it could.
 func (q *queue) distributeLocked(r *run, now time.Time) (used int) {
-	idsEach := len(r.attempt.IDs) / len(r.entries)
+	idsEach := len(r.attempt.IDs) / len(r.waiters)
 	for ; used < r.result.Granted; used++ {
-		e := q.recipientLocked(r.entries[0].Class, now)
-		if e == nil {
+		w := q.recipientLocked(r.waiters[0].Class, now)
+		if w == nil {
 			break
 		}
-		e.grant = Grant{IDs: r.attempt.IDs[used*idsEach : (used+1)*idsEach], SentAt: r.sentAt}
-		q.endLocked(e, nil)
+		w.grant = Grant{IDs: r.attempt.IDs[used*idsEach : (used+1)*idsEach], SentAt: r.sentAt}
+		q.endLocked(w, nil)
 	}
 	return used
 }
 
 // recipientLocked returns the waiter that gets the next grant of a class, or nil.
-func (q *queue) recipientLocked(c Class, now time.Time) *entry {
-	for e := q.waiting.firstOf(c); e != nil && e.seq <= q.askedSeq; e = q.waiting.firstOf(c) {
-		if !q.passOverLocked(e, now) {
-			return e
+func (q *queue) recipientLocked(c Class, now time.Time) *waiter {
+	for w := q.waiting.firstOf(c); w != nil && w.seq <= q.askedSeq; w = q.waiting.firstOf(c) {
+		if !q.passOverLocked(w, now) {
+			return w
 		}
 	}
 	return q.passed.firstOf(c)
@@ -155,29 +163,29 @@ func (a *ask) judgeLocked(now time.Time) (v verdict, decided bool) {
 	q := a.queue
 	v = verdict{at: now, lastSeq: q.askedSeq}
 	for _, r := range a.runs {
-		v.grantedCost += r.result.Granted * r.entries[0].cost()
+		v.grantedCost += r.result.Granted * r.waiters[0].cost()
 		switch result := r.result; {
-		case result.Granted == len(r.entries):
+		case result.Granted == len(r.waiters):
 		case result.Err != nil && script.Temporary(result.Err):
 			v.err = result.Err
 		case result.Err != nil:
-			for _, e := range r.entries {
-				if e.line != nil {
-					q.endLocked(e, result.Err)
+			for _, w := range r.waiters {
+				if w.line != nil {
+					q.endLocked(w, result.Err)
 				}
 			}
 		case q.order == Strict && v.isBlocked(): // the script didn't consider it
 		case result.Retry:
 			return v, false
 		default:
-			v.refuse(r, q.loop.retryAfter(result.Busy.TTL))
+			v.refuse(r)
 		}
 	}
 	return v, true
 }
 
 // applyVerdictLocked ends the waits that have run out of time, and schedules the next ask.
-func (q *queue) applyVerdictLocked(now time.Time) {
+func (q *queue) applyVerdictLocked(now time.Time, status sched.Status) {
 	if q.last.err == nil {
 		q.backoff = 0
 	}
@@ -185,14 +193,14 @@ func (q *queue) applyVerdictLocked(now time.Time) {
 		return
 	}
 	for item := q.timedOut.Front(); item != nil; {
-		e := item.Value.(*entry)
+		w := item.Value.(*waiter)
 		item = item.Next()
 		switch {
-		case e.seq > q.last.lastSeq:
+		case w.seq > q.last.lastSeq:
 		case q.last.err != nil:
-			q.endLocked(e, q.last.err)
-		case q.refusesLocked(e):
-			q.endLocked(e, q.last.busyError(e))
+			q.endLocked(w, q.last.err)
+		case q.refusesLocked(w):
+			q.endLocked(w, q.last.busyError(w))
 		}
 	}
 	if q.order == Strict && q.last.isBlocked() {
@@ -202,24 +210,25 @@ func (q *queue) applyVerdictLocked(now time.Time) {
 	case q.length() == 0:
 	case q.last.err != nil:
 		q.backoff = nextBackoff(q.backoff)
-		q.wakeAfterLocked(q.backoff)
-	default:
-		q.wakeAfterLocked(q.last.retryAt.Sub(now))
+		q.wakeAtLocked(now.Add(q.backoff))
+	case q.length() == q.timedOut.Len(): // they have made another ask due
+	default: // it is timed from when this ask was sent, so that it reaches Redis on time, whatever the distance
+		q.wakeAtLocked(q.last.sentAt.Add(q.ticket.Await(now, q.name, status, q.last.ttl)))
 	}
 }
 
 // refusesLocked reports whether the last refusal also applies to a waiter.
-func (q *queue) refusesLocked(e *entry) bool {
-	return q.last.isBlocked() && (q.order == Strict || e.Wanted >= q.last.refused || e.line == &q.passed)
+func (q *queue) refusesLocked(w *waiter) bool {
+	return q.last.isBlocked() && (q.order == Strict || w.Wanted >= q.last.refused || w.line == &q.passed)
 }
 
 // failEarlyLocked ends the first waits as long as they would time out before there are enough permits.
 func (q *queue) failEarlyLocked(now time.Time) {
-	for e := q.firstLocked(); e != nil; e = q.firstLocked() {
-		if e.Blocking || e.seq > q.last.lastSeq || e.Wanted < q.last.refused || e.waitEnd.Sub(now) >= q.last.busy.TTL {
+	for w := q.firstLocked(); w != nil; w = q.firstLocked() {
+		if w.Blocking || w.seq > q.last.lastSeq || w.Wanted < q.last.refused || w.waitEnd.Sub(now) >= q.last.busy.TTL {
 			return
 		}
-		q.endLocked(e, q.last.busyError(e))
+		q.endLocked(w, q.last.busyError(w))
 	}
 }
 
@@ -227,7 +236,7 @@ func (q *queue) failEarlyLocked(now time.Time) {
 func (q *queue) failAll(err error) {
 	q.loop.mu.Lock()
 	defer q.loop.mu.Unlock()
-	for e := q.firstLocked(); e != nil; e = q.firstLocked() {
-		q.endLocked(e, errs.Failed("waiting for", e.Name, err, false))
+	for w := q.firstLocked(); w != nil; w = q.firstLocked() {
+		q.endLocked(w, errs.Failed("waiting for", w.Name, err, false))
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/numbered"
+	"github.com/holdfast-go/holdfast/internal/sched"
 )
 
 // Order is how a queue treats a request that doesn't fit.
@@ -33,12 +34,12 @@ const MaxCost = 500
 // Request is one call that wants permits.
 type Request struct {
 	Name string
-	// Key and Variant select the queue, whose requests must agree in Order and Channel. A request without a Key has
+	// Key and Variant select the queue, whose requests must agree in Order and Clients. A request without a Key has
 	// a queue of its own.
 	Key, Variant string
 	Order        Order
-	// Channel is where releases are published. If it is empty, the queue only polls.
-	Channel string
+	// Clients names the queue of clients. If it is zero, the queue only polls.
+	Clients sched.Name
 	Class
 	// Cost is the work that the request adds to a run, such as its number of IDs. It counts as at least 1.
 	Cost int
@@ -64,8 +65,6 @@ type Sender interface {
 	LastError() error
 	// RoundTrip returns how long recent commands took.
 	RoundTrip() time.Duration
-	// Go starts a goroutine that the client waits for, unless the client is closed.
-	Go(func()) bool
 }
 
 // Attempt is the operation for one run. Its functions must not block on Redis.

@@ -2,15 +2,19 @@ package wait
 
 import (
 	"context"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/numbered"
+	"github.com/holdfast-go/holdfast/internal/sched"
 )
 
 const roundTrip = 2 * time.Millisecond
+
+var clients = sched.Name{Key: name, Channel: "c"}
 
 // stock is a fake Sender with a server that has permits. A command reaches the server after half a round trip.
 type stock struct {
@@ -25,8 +29,9 @@ type stock struct {
 	fail    func(wanted int64) error
 	stall   chan struct{} // if set, replies wait until it is closed
 	lastErr error
-	asks    []int // the number of requests in each command
-	claims  []int64
+	asks    []int    // the number of requests in each command
+	status  string   // the reply of the queue of clients
+	modes   []string // of the operations on that queue
 	undone  int64
 }
 
@@ -62,11 +67,6 @@ func (s *stock) with(f func()) {
 }
 
 func (*stock) RoundTrip() time.Duration { return roundTrip }
-
-func (*stock) Go(f func()) bool {
-	go f()
-	return true
-}
 
 func (s *stock) LastError() (err error) {
 	s.with(func() { err = s.lastErr })
@@ -109,12 +109,10 @@ func (s *stock) perform(ops []numbered.Operation) (replies []numbered.Reply) {
 		asked, refused := 0, false
 		for _, op := range ops {
 			reply := numbered.Reply{SentAt: sentAt}
-			if op.Verb == "end_turn" {
-				s.claims, replies = append(s.claims, 0), append(replies, reply)
+			if op.Verb == "settle" {
+				reply.Detail = s.status
+				s.modes, replies = append(s.modes, strings.Fields(op.Args[2].(string))[0]), append(replies, reply)
 				continue
-			}
-			if wanted, claims := op.Args[0].(int64); claims && op.Verb == "in_turn" {
-				s.claims = append(s.claims, wanted)
 			}
 			args := op.Args[len(op.Args)-3:]
 			n, count, follows := args[0].(int64), args[1].(int), args[2].(bool)
@@ -140,7 +138,7 @@ func (s *stock) perform(ops []numbered.Operation) (replies []numbered.Reply) {
 
 // request returns a blocking request for n permits.
 func (s *stock) request(n int64) Request {
-	r := Request{Name: name, Key: name, Order: s.order, Channel: "c", Class: Class{Wanted: n}, Blocking: true, Sender: s}
+	r := Request{Name: name, Key: name, Order: s.order, Clients: clients, Class: Class{Wanted: n}, Blocking: true, Sender: s}
 	r.NewAttempt = func(count int, follows bool) Attempt {
 		return Attempt{
 			Operation: numbered.Operation{Verb: "acquire", Args: []any{n, count, follows}},

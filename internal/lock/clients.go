@@ -1,0 +1,104 @@
+package lock
+
+import (
+	"context"
+	"embed"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/core"
+	"github.com/holdfast-go/holdfast/internal/sched"
+	"github.com/holdfast-go/holdfast/internal/script"
+)
+
+// The exclusive line has one ticket in the queue of clients, which package sched describes. A spin lock has no
+// channel, and so no queue. The queue of a fair lock is Redisson's (fair.go).
+
+//go:embed *.lua
+var lua embed.FS
+
+// LoadQueued is script.Load for a script whose arguments end with those of Args.Clients.
+func LoadQueued(files embed.FS, names ...string) *script.Script {
+	return script.New(names[len(names)-1], sched.Script+script.Read(lua, "lib_clients.lua")+script.Read(files, names...))
+}
+
+var offerScript = LoadQueued(lua, "offer.lua")
+
+func offerCall(a Args) script.Call {
+	return script.NewCall(offerScript, []string{a.Key}, a.Clients.Append()...)
+}
+
+// name returns the lock of a command, as package sched identifies it.
+func (a *Args) name() sched.Name { return sched.Name{Key: a.Key, Channel: a.Channel} }
+
+// clientTicket is the ticket of the exclusive line.
+type clientTicket struct {
+	sched.Ticket
+	name     sched.Name // as of the last attempt
+	notified bool       // the sender has yet to handle a wakeup
+}
+
+// addCallerLocked makes the ticket cover w, which waits in the exclusive line.
+func (e *entry) addCallerLocked(w *waiter) {
+	l := w.line
+	if l.client == nil {
+		l.client = &clientTicket{Ticket: e.svc.Scheduler.NewTicket(func() { e.onClientNotified(l) })}
+	}
+	l.client.AddCaller(w.req.deadline, e.needBeforeAcquireLocked(), w.req.waitEnd())
+}
+
+func (e *entry) onClientNotified(l *line) {
+	e.lock()
+	defer e.unlock()
+	if l.blocking > 0 {
+		l.client.notified = true
+		e.wakeSenderLocked()
+	}
+}
+
+// isQueued reports whether Redis has the ticket. t may be nil.
+func (t *clientTicket) isQueued() bool { return t != nil && t.IsQueued() }
+
+// queueAttemptLocked makes c, an acquire of the exclusive line, use the queue if anybody waits.
+func (e *entry) queueAttemptLocked(now time.Time, c *command) {
+	l, mode := c.line, sched.Wait
+	if e.claim.owned || c.args.Channel == "" || l.blocking == 0 && !l.client.isQueued() {
+		return
+	}
+	if l.blocking < l.len {
+		mode = sched.Take
+	}
+	l.client.name = c.args.name()
+	c.args.Clients = l.client.Attempt(now, l.client.name, mode, 1)
+}
+
+// queueReleaseLocked makes c, a release, offer the lock to the queue. The outsiders get a turn after each time slice.
+func (e *entry) queueReleaseLocked(c *command) {
+	if c.args.Channel != "" {
+		roundTrip := e.svc.Runner.RoundTrip()
+		c.args.Clients = e.svc.Scheduler.Request(c.args.name(), sched.Offer)
+		c.args.Clients.Pause = e.claim.slice + sched.Gap(roundTrip)
+	}
+}
+
+// leaveCommandLocked returns a command that removes the ticket of an exclusive line in which nobody waits, or nil. It
+// isn't retried: a ticket that stays costs the other clients one grace at most.
+func (e *entry) leaveCommandLocked() *command {
+	l := e.lineLocked(lineExclusive)
+	if l == nil || l.blocking > 0 || !l.client.isQueued() {
+		return nil
+	}
+	name := l.client.name
+	return &command{kind: cmdLeave, build: offerCall, args: Args{Key: name.Key, Channel: name.Channel, Clients: l.client.Leave(name)}}
+}
+
+// followUp checks on the offers that a command has made. It needs no entry.
+func followUp(svc *core.Services, name sched.Name, status sched.Status) {
+	if status == (sched.Status{}) {
+		return
+	}
+	svc.Scheduler.FollowUp(name.Key, status, func() {
+		reply := svc.Runner.Once(context.Background(), offerCall(Args{Key: name.Key, Clients: svc.Scheduler.Request(name, sched.Offer)}))
+		text, _ := reply.Val.(string) // after an error, the polls of the waiters move the queue on
+		followUp(svc, name, sched.ParseStatus(text))
+	})
+}

@@ -1,0 +1,50 @@
+package sched
+
+import (
+	"strconv"
+	"strings"
+	"time"
+)
+
+// Place is where a client stands in a queue. A positive one counts from the front.
+type Place int
+
+// The places that have a meaning of their own.
+const (
+	// Denied means that the queue can't be used, for a reason that won't pass by itself.
+	Denied Place = -1
+	// Unqueued means that the client has no ticket.
+	Unqueued Place = 0
+	// Front is the first ticket.
+	Front Place = 1
+)
+
+// Status is the reply of queue.lua, whose text is the four fields, separated by commas. The zero value stands for a
+// script that didn't use the queue.
+type Status struct {
+	Place Place
+	// OfferEnds is when the first offer lapses, or 0 if there is none.
+	OfferEnds time.Duration
+	// CheckIn is when the offers that this command made have lapsed, or 0 if it made none.
+	CheckIn time.Duration
+	// ListenIn is how much longer the queue counts as moving. Until then every release is likely to make an offer.
+	ListenIn time.Duration
+}
+
+// ParseStatus parses a status. It returns the zero value if text isn't one.
+func ParseStatus(text string) Status {
+	if text == "" {
+		return Status{}
+	}
+	var n [4]int64
+	for i := range n {
+		field, rest, _ := strings.Cut(text, ",")
+		value, err := strconv.ParseInt(field, 10, 32)
+		if err != nil {
+			return Status{}
+		}
+		n[i], text = value, rest
+	}
+	const ms = time.Millisecond
+	return Status{Place(n[0]), time.Duration(n[1]) * ms, time.Duration(n[2]) * ms, time.Duration(n[3]) * ms}
+}
