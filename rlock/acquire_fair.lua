@@ -17,6 +17,7 @@
 --          refresh            get a heartbeat, as does ticket
 --          join               are added to the end of the queue, or get a heartbeat if they are in it
 --          leave              leave the queue after the attempt
+-- ARGV[n]  requeue            the last argument; '1': unless the lock is granted, ticket moves to the end of the queue
 --
 -- Returns  {1, now, ttl, '', '', missing}          acquired for ttl ms. missing lists the tickets that
 --                                                  should have got a heartbeat but aren't in the queue
@@ -29,15 +30,16 @@
 -- Writes   KEYS[1]. In KEYS[2], KEYS[3] and KEYS[4] it applies the lists; removes the ticket on a
 --          grant; removes dead waiters; and sets the TTLs to outlast the last ticket
 -- Publishes  '0' to the waiter that has become first in the queue of a free lock
--- Repeat   safe: a duplicate changes nothing. A delayed one can acquire a free lock, until the deadline at
---          most. Or it can add tickets, which its client removes after the deadline, and which count as
---          dead one heartbeat timeout later
+-- Repeat   safe: a duplicate changes nothing, except that it may requeue the ticket again. A delayed one can
+--          acquire a free lock, until the deadline at most. Or it can add tickets, which its client removes
+--          after the deadline, and which count as dead one heartbeat timeout later
 local lock, holder, lease, current, channel = KEYS[1], ARGV[1], tonumber(ARGV[3]), ARGV[4], ARGV[5]
 local ticket_timeout, heartbeat_timeout, ticket = tonumber(ARGV[6]), tonumber(ARGV[7]), ARGV[8]
 local remove, at = read_tickets(9)
 local refresh, at = read_tickets(at)
 local join, at = read_tickets(at)
-local leave = read_tickets(at)
+local leave, at = read_tickets(at)
+local requeue = ARGV[at] == '1'
 
 local grant_ttl = math.min(tonumber(ARGV[2]) - now, lease)
 if grant_ttl <= 0 then
@@ -232,7 +234,12 @@ local own, joins = { id = ticket, timeout = ticket_timeout }, false
 for _, t in ipairs(join) do
   joins = joins or t.id == ticket
 end
-if granted and ticket ~= '' then
+if requeue and expiry and not granted and redis.call('LINDEX', queue, -1) ~= ticket then
+  remove_tickets({ own })
+  if not joins then
+    join[#join + 1] = own
+  end
+elseif granted and ticket ~= '' then
   leave[#leave + 1] = own
 elseif ticket ~= '' and not joins then
   table.insert(refresh, 1, own)

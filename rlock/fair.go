@@ -18,10 +18,10 @@ import (
 // removed if the call times out or is canceled. TryLock without Wait neither joins nor overtakes the
 // queue: it returns ErrNotAcquired if anyone is waiting.
 //
-// Nobody overtakes a ticket. But a waiter gives up its ticket a moment before the deadline of its
-// context, if other callers of its client wait behind it: the lock would come too late for its work.
-// That moment is a few round trips plus twice the recent hold time, and at most a quarter of the time
-// that the call began with. The call still returns at its deadline.
+// Nobody overtakes a ticket. But a waiter gives up its position a moment before the deadline of its
+// context: the lock would come too late for its work. That moment is a few round trips plus twice the
+// recent hold time, and at most a quarter of the time that the call began with. It is that quarter if
+// the client knows no recent hold. Until its deadline, the waiter still gets a lock that nobody else wants.
 //
 // A waiter keeps its ticket for as long as it can reach Redis. If its process dies, the ticket is
 // skipped within 15 s, or within the time set by holdfast.WithFairTimeout if that is shorter. The
@@ -84,7 +84,7 @@ func fairKind(timeout time.Duration) *lock.Kind {
 			a.Ticket.Timeout.Milliseconds(), a.HeartbeatTimeout.Milliseconds(), a.Ticket.ID,
 		}
 		argv = appendTickets(argv, a.Batch.Remove, a.Batch.Refresh, a.Batch.Join, a.Batch.Leave)
-		return script.NewCall(acquireFairScript, queueKeys(a.Key), argv...)
+		return script.NewCall(acquireFairScript, queueKeys(a.Key), append(argv, a.Batch.Requeue)...)
 	}
 	k.Release = func(a lock.Args) script.Call {
 		return script.NewCall(releaseFairScript, queueKeys(a.Key), a.HolderID, a.Channel, a.ReservedUntil)

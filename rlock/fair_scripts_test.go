@@ -144,3 +144,22 @@ func TestFairAcquireAppliesItsBatch(t *testing.T) {
 	b.Run(b.kind.Queue.Dequeue, lock.Args{HolderID: "a:x:200", CurrentHolderID: "a:x:106", Batch: lock.TicketBatch{Remove: tickets(5, 6)}}, time.Hour)
 	require.Equal(t, "a:x:106#1=5m0s | b:x:1+50", b.Look())
 }
+
+func TestFairAcquireRequeuesItsTicket(t *testing.T) {
+	t.Parallel()
+	b := newFairBench(t)
+	requeue := func(ticket string, seq int, wait time.Duration) string {
+		a := queueArgs(ticket, seq, 30*sec, wait)
+		a.Batch = lock.TicketBatch{Requeue: true}
+		b.Run(b.kind.Acquire, a, time.Hour)
+		return b.Look()
+	}
+	b.Run(b.kind.Acquire, as("h:x:1", 1, 30*sec), time.Hour)
+	b.Run(b.kind.Acquire, queueArgs("a:x:1", 2, 30*sec, 100*sec), time.Hour)
+	b.Run(b.kind.Acquire, queueArgs("b:x:1", 2, 30*sec, 20*sec), time.Hour)
+	require.Equal(t, "h:x:1#1=5m0s | b:x:1+50 a:x:1+150", requeue("a:x:1", 3, 100*sec))
+	require.Equal(t, "h:x:1#1=5m0s | b:x:1+50 a:x:1+150", requeue("a:x:1", 3, 100*sec), "a duplicate")
+	require.Equal(t, "h:x:1#1=5m0s | b:x:1+50 a:x:1+150", requeue("c:x:1", 2, 100*sec), "only Join adds a ticket")
+	b.Run(b.kind.Release, as("h:x:1", 0, 0), time.Hour)
+	require.Equal(t, "b:x:3#1=5m0s | a:x:1+130", requeue("b:x:1", 3, 20*sec), "the attempt comes first")
+}

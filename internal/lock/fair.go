@@ -13,6 +13,9 @@ import (
 // A waiter whose deadline is near gives up its ticket if others wait behind it. It leaves with an attempt, so a
 // free lock is granted whenever its queue moves. Otherwise, under overload, each notification would reach a ticket
 // that is already on its way out.
+//
+// If none of this client's callers waits behind it, the attempt moves its ticket to the end of the queue instead, once.
+// Other clients go first, and it still gets a lock that they don't want. Under overload it has left before its turn comes again.
 
 // fairQueue is the work that the tickets of the fair line need.
 type fairQueue struct {
@@ -52,7 +55,7 @@ func (e *entry) fairDueLocked(now time.Time, l *line) (time.Time, bool) {
 		return now, true
 	}
 	at := earliest(l.nextAttempt, q.heartbeatAt)
-	if first != l.waiters.last() {
+	if first != l.waiters.last() || !first.ticket.requeued {
 		at = earliest(at, first.req.deadline.NearAt(e.lastAttemptNeedLocked()))
 	}
 	return at, true
@@ -96,6 +99,7 @@ func (e *entry) fairCommandLocked(now time.Time, l *line) *command {
 		Refresh: ticketArgs(sent.refresh),
 		Join:    ticketArgs(sent.join),
 		Leave:   ticketArgs(sent.leave),
+		Requeue: w == l.waiters.last() && !w.ticket.requeued && w.req.deadline.IsNear(now, e.lastAttemptNeedLocked()),
 	}
 	return c
 }
@@ -158,6 +162,9 @@ func (e *entry) onFairBatchLocked(now time.Time, c *command, res result) {
 		if t.isWanted() && (t != sent.attempt || res.code != codeOK) {
 			t.state = ticketGone
 		}
+	}
+	if c.args.Batch.Requeue {
+		sent.attempt.requeued = true
 	}
 	l.attemptAfter(now, e.heartbeatInterval(c.waiter.req.kind.Queue), res.ttl)
 	e.rejoinLocked(l, res.missing)
@@ -234,6 +241,7 @@ func (e *entry) rejoinLastLocked(l *line) bool {
 	if last != nil {
 		l.aside.remove(func(w *waiter) bool { return w == last })
 		e.takeTicketLocked(last)
+		last.ticket.requeued = true
 	}
 	return last != nil
 }

@@ -183,11 +183,14 @@ func TestFairTicketsChangeInBatches(t *testing.T) {
 			},
 		},
 		{
-			name:  "it keeps its ticket if nobody waits behind it",
+			name:  "it moves its ticket to the end of the queue, once, if no local caller waits behind it",
 			given: "lock h kind=fair; reply ok; sleep 10ms; lock a kind=fair deadline=1s; reply busy; unlock h; reply ok; reply busy",
 			steps: []step{
-				{"sleep 999ms", "", one, ""},
-				{"notify #3", "acquire #6 w1 30s ticket=#3", one, ""},
+				{"sleep 979ms", "", one, ""},
+				{"sleep 1ms", "acquire #6 w1 30s ticket=#3 requeue", one, ""},
+				{"reply busy", "", one, ""},
+				{"sleep 19ms", "", one, ""},
+				{"notify #3", "acquire #7 w1 30s ticket=#3", one, ""},
 				{"reply ok", "", "claim=owned(w1 r0) grants=[write:active]", "lock a: ok"},
 			},
 		},

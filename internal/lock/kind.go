@@ -103,6 +103,8 @@ type TicketBatch struct {
 	Join []Ticket
 	// Leave are removed after the attempt.
 	Leave []Ticket
+	// Requeue moves the ticket of the attempt to the end of the queue, unless the attempt succeeds.
+	Requeue bool
 }
 
 // Args are the arguments of a script: how this client holds a lock, or wants to.

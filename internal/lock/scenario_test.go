@@ -329,6 +329,7 @@ func formatCommand(c *command) string {
 	add(a.Reads > 0, "r%d", a.Reads)
 	add(a.Lease > 0, "%v", a.Lease)
 	add(a.Ticket.ID != "", "ticket=%s", shortID(a.Ticket.ID))
+	add(a.Batch.Requeue, "requeue")
 	add(len(a.Batch.Remove) > 0, "remove=%s", shortIDs(a.Batch.Remove))
 	add(len(a.Batch.Refresh) > 0, "refresh=%s", shortIDs(a.Batch.Refresh))
 	add(len(a.Batch.Join) > 0, "join=%s", shortIDs(a.Batch.Join))
