@@ -8,6 +8,7 @@ package server
 
 import (
 	"bufio"
+	"bytes"
 	"crypto/sha1"
 	"encoding/hex"
 	"io"
@@ -24,7 +25,8 @@ import (
 // Server runs one command after the other, a script as one of them. Its time is the
 // bubble's, or is off by some.
 type Server struct {
-	mini *miniredis.Miniredis
+	mini     *miniredis.Miniredis
+	messages atomic.Int64 // see Messages
 
 	busy    sync.Mutex                // one command at a time
 	current atomic.Pointer[mini.Peer] // whose command runs
@@ -52,7 +54,23 @@ func New() (*Server, error) {
 func (s *Server) Close() { s.mini.Close() }
 
 // Serve takes the server's end of a connection.
-func (s *Server) Serve(c net.Conn) { s.mini.Server().ServeConn(c) }
+func (s *Server) Serve(c net.Conn) { s.mini.Server().ServeConn(countingConn{c, &s.messages}) }
+
+// Messages returns the number of pub/sub messages that the server has sent: one for each subscriber of each PUBLISH.
+func (s *Server) Messages() int64 { return s.messages.Load() }
+
+// countingConn counts the pub/sub messages that are written to a connection.
+type countingConn struct {
+	net.Conn
+	messages *atomic.Int64
+}
+
+var messageHeader = []byte("3\r\n$7\r\nmessage\r\n") // after * in RESP2, and > in RESP3
+
+func (c countingConn) Write(p []byte) (int, error) {
+	c.messages.Add(int64(bytes.Count(p, messageHeader)))
+	return c.Conn.Write(p)
+}
 
 // hook runs before every command, those of scripts included, and in its place.
 func (s *Server) hook(c *mini.Peer, cmd string, args ...string) bool {
