@@ -49,9 +49,7 @@ var (
 	// first. It is postponed until the client has a lease to renew and sends a command other than a renewal.
 	overtaken = action{what: "renewals overtake this or a later command", do: func(w *world, c *client, command []byte, f fault) link.Fate {
 		if !w.holdsLease(c) || strings.Contains(describe(command), "renew.lua") {
-			c.mu.Lock()
-			defer c.mu.Unlock()
-			c.postponed = append(c.postponed, f)
+			c.postpone(f)
 			return link.Fate{}
 		}
 		w.during(f.lasts, history.Event{What: "renewals overtake the command", Process: &c.process}, nil)
@@ -145,7 +143,7 @@ var (
 	}}
 )
 
-// all are the faults that a plan draws from. It draws again and overtaken separately.
+// all are the faults that a plan draws from. It draws again, overtaken and the damages separately.
 var all = []action{
 	lateCommand, lateAnswer, lostCommand, lostAnswer, silence, cutAll, still,
 	flushed, deleted, emptied, clockForward, clockBack,

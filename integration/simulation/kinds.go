@@ -15,20 +15,21 @@ type kind struct {
 	polls bool         // waiters poll
 	// numbered means that commands have sequence numbers, and Redis keeps a record of the last one for a while.
 	numbered bool
+	queues   bool // waiting clients take tickets in the queue of clients
 }
 
 var kinds = []kind{
-	{name: "lock", is: history.Lock, names: 1, use: (*actor).useLock},
+	{name: "lock", is: history.Lock, names: 1, use: (*actor).useLock, queues: true},
 	{name: "spin", is: history.Lock, names: 1, use: (*actor).useSpinLock, polls: true},
-	{name: "nonreentrant", is: history.Lock, names: 1, use: (*actor).useNonReentrantLock},
-	{name: "multi", is: history.Lock, names: 3, use: (*actor).useMultiLock},
+	{name: "nonreentrant", is: history.Lock, names: 1, use: (*actor).useNonReentrantLock, queues: true},
+	{name: "multi", is: history.Lock, names: 3, use: (*actor).useMultiLock, queues: true},
 	{name: "fair", is: history.Fair, names: 1, use: (*actor).useFairLock},
-	{name: "fenced", is: history.Fenced, names: 1, use: (*actor).useFencedLock},
-	{name: "rw", is: history.RW, names: 1, use: (*actor).useRWLock},
-	{name: "semaphore", is: history.Semaphore, names: 1, use: (*actor).useSemaphore, numbered: true},
-	{name: "expirable", is: history.Expirable, names: 1, use: (*actor).useExpirable, numbered: true},
+	{name: "fenced", is: history.Fenced, names: 1, use: (*actor).useFencedLock, queues: true},
+	{name: "rw", is: history.RW, names: 1, use: (*actor).useRWLock, queues: true},
+	{name: "semaphore", is: history.Semaphore, names: 1, use: (*actor).useSemaphore, numbered: true, queues: true},
+	{name: "expirable", is: history.Expirable, names: 1, use: (*actor).useExpirable, numbered: true, queues: true},
 	{name: "latch", is: history.Latch, names: 1, use: (*actor).useLatch, numbered: true},
-	{name: "limiter", is: history.Limiter, names: 1, use: (*actor).useLimiter, numbered: true},
+	{name: "limiter", is: history.Limiter, names: 1, use: (*actor).useLimiter, numbered: true, queues: true},
 }
 
 // hasLeases reports whether clients renew what they acquire.

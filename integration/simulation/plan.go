@@ -31,15 +31,35 @@ type plan struct {
 // newPlan draws the plan of a seed.
 func newPlan(seed uint64, k kind) plan {
 	p := planOf(seed, k, all)
-	if !k.hasLeases() {
-		return p
-	}
 	r := rand.New(rand.NewPCG(seed, math.MaxUint64)) // a stream that no client or actor uses
-	for range pick(r, 0, 0, 1, 3) {
-		// A lease is renewed after a third of its length, and a request is valid for the whole of it.
-		p.addFault(r, overtaken, p.lease/3, p.lease)
+	if k.hasLeases() {
+		for range pick(r, 0, 0, 1, 3) {
+			// A lease is renewed after a third of its length, and a request is valid for the whole of it.
+			p.addFault(r, overtaken, p.lease/3, p.lease)
+		}
+	}
+	if k.queues {
+		for range pick(r, 0, 0, 1, 3) {
+			p.addFault(r, pick(r, damages...).action(), time.Millisecond, p.pace)
+		}
 	}
 	return p
+}
+
+// One history in fleetOdds has a fleet, which costs as much as many of the others.
+const (
+	fleetOdds                   = 25
+	smallestFleet, largestFleet = 8, 100
+)
+
+// drawFleet may replace the few clients of a plan by a fleet whose clients each take one or two short steps.
+func (p *plan) drawFleet() {
+	r := rand.New(rand.NewPCG(p.seed, math.MaxUint64-1)) // a stream that no client or actor uses
+	if p.kind.polls || r.IntN(fleetOdds) != 0 {
+		return
+	}
+	p.clients = pick(r, largestFleet, smallestFleet+r.IntN(largestFleet-smallestFleet), smallestFleet+r.IntN(2*smallestFleet))
+	p.actors, p.steps, p.pace = 1, 1+r.IntN(2), min(p.pace, 50*time.Millisecond)
 }
 
 // addFault adds a fault at a random command, with a duration between low and high.
@@ -62,6 +82,7 @@ func planOf(seed uint64, k kind, from []action) plan {
 	if k.polls { // hundreds of times a second
 		p.pace = min(p.pace, 50*time.Millisecond)
 	}
+	p.drawFleet()
 	longest := 5 * time.Minute
 	if r.IntN(2) == 0 { // roughly the length of the history
 		longest = 10 * p.pace * time.Duration(p.steps)

@@ -17,7 +17,7 @@ func (w *world) checkFinalState() error {
 	if err != nil {
 		return err
 	}
-	var wrong []error
+	wrong := []error{w.checkQueuesExpireSoon()}
 	for i := range w.kind.names {
 		wrong = append(wrong, w.available(c, w.name(i)))
 	}
@@ -29,6 +29,30 @@ func (w *world) checkFinalState() error {
 	for _, key := range db.Keys() {
 		if !w.mayRemain(key) {
 			wrong = append(wrong, fmt.Errorf("key %s is left, time to live %v", key, db.TTL(key)))
+		}
+	}
+	return errors.Join(wrong...)
+}
+
+// queueLifetime is how long a queue of clients may outlive its last client: a few poll intervals.
+const queueLifetime = 6 * pollInterval
+
+// checkQueuesExpireSoon checks the queues that the clients have left. Damage sets an expiry of its own.
+func (w *world) checkQueuesExpireSoon() error {
+	w.mu.Lock()
+	damaged, longest := w.damaged, queueLifetime+w.back
+	w.mu.Unlock()
+	if damaged {
+		longest += damageLifetime
+	}
+	var wrong []error
+	db := w.server.DB()
+	for i := range w.kind.names {
+		q := w.queue(i)
+		for _, key := range []string{q.order, q.tickets} {
+			if ttl := db.TTL(key); db.Exists(key) && (ttl <= 0 || ttl > longest) {
+				wrong = append(wrong, fmt.Errorf("key %s outlives its clients, time to live %v", key, ttl))
+			}
 		}
 	}
 	return errors.Join(wrong...)

@@ -33,6 +33,7 @@ type world struct {
 
 	mu        sync.Mutex
 	back      time.Duration  // total time by which the server's clock was set back
+	damaged   bool           // a fault has changed a queue of clients
 	calm      bool           // no more faults start
 	lastFault time.Time      // when the last delayed part of a fault ran
 	faults    sync.WaitGroup // that go on
@@ -232,6 +233,13 @@ func (w *world) during(d time.Duration, e history.Event, over func()) {
 	})
 }
 
+// postpone moves a fault to the client's next command.
+func (c *client) postpone(f fault) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.postponed = append(c.postponed, f)
+}
+
 // pause pauses the process: its goroutines block at their next call of awake.
 func (c *client) pause(at int64) {
 	c.mu.Lock()
@@ -276,6 +284,9 @@ func (c *client) lastAwake(at int64) int64 {
 // heartbeatTimeout is how long an unresponsive waiter of a fair lock, or a ticket created by a delayed duplicate, blocks the
 // others.
 const heartbeatTimeout = 6 * time.Second
+
+// pollInterval is the default of WithPollFallback.
+const pollInterval = 5 * time.Second
 
 // stuck is how long all actors may be blocked. It exceeds every lease and fault.
 const stuck = 20 * time.Minute
