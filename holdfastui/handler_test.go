@@ -5,7 +5,9 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -56,6 +58,24 @@ func TestLongListIsCutAndSaysSo(t *testing.T) {
 	require.Contains(t, request(h, http.MethodGet, "/").Body.String(), "The search stopped early")
 	page := request(h, http.MethodGet, `/?pattern="><b>`).Body.String()
 	require.NotContains(t, page, "<b>")
+}
+
+func TestPagesShowQueuedClients(t *testing.T) {
+	t.Parallel()
+	c := connect(t, redistest.For(t).URL())
+	_, err := c.Lock("n").Lock(t.Context())
+	require.NoError(t, err)
+	var calls sync.WaitGroup
+	t.Cleanup(calls.Wait)
+	for range 2 {
+		l := connect(t, redistest.For(t).URL()).Lock("n")
+		calls.Go(func() { _, _ = l.Lock(t.Context()) }) // until the test ends
+	}
+	h := Handler(c)
+	redistest.Eventually(t, time.Minute, func() bool {
+		return strings.Contains(request(h, http.MethodGet, "/?lock=n").Body.String(), "2 clients queued")
+	}, "the lock's page shows the queue")
+	require.Regexp(t, `(?s)>Queued clients<.*<td class="number">2<td class="number">2<`, request(h, http.MethodGet, "/").Body.String())
 }
 
 func TestGraphKeepsDeadlocksWhenItIsFull(t *testing.T) {

@@ -56,7 +56,7 @@ func runScan(ctx context.Context, client *holdfast.Client, pattern string) *scan
 		if s.Incomplete = ctx.Err() != nil || len(s.Locks) == maxNames; s.Incomplete {
 			break
 		}
-		isFreeToken := info.Kind == holdfast.KindFencedLock && !info.Held()
+		isFreeToken := info.Kind == holdfast.KindFencedLock && !info.Held() && info.Waiting() == 0
 		if s.Err = cmp.Or(s.Err, err); err == nil && !isFreeToken {
 			s.Locks = append(s.Locks, info)
 		}

@@ -18,7 +18,7 @@ type Kind string
 
 // Values of [Kind]. Primitives that look the same in Redis share a value.
 const (
-	// Free means that the name doesn't exist and has no waiters.
+	// Free means that the name doesn't exist, and no other key reveals its kind.
 	Free Kind = "free"
 	// Lock is a reentrant, non-reentrant or spin lock, or a fair lock without waiters.
 	Lock Kind = "lock"
@@ -28,7 +28,7 @@ const (
 	FencedLock Kind = "fenced lock"
 	// RWLock is a read-write lock.
 	RWLock Kind = "read-write lock"
-	// Semaphore is an integer that is below 1 or has a subscriber on its semaphore channel.
+	// Semaphore is an integer that is below 1, or has queued clients or a subscriber on its semaphore channel.
 	Semaphore Kind = "semaphore"
 	// ExpirableSemaphore is a semaphore whose permits have leases.
 	ExpirableSemaphore Kind = "expirable semaphore"
@@ -63,6 +63,10 @@ type Info struct {
 	// Queue lists up to Limit waiters for a fair lock, in queue order. QueueLen is their total number.
 	Queue    []Waiter
 	QueueLen int
+	// QueuedClients is the number of clients that are queued for a plain, fenced or write lock, a semaphore or a rate
+	// limiter, however many calls wait in each. A client that has died counts for up to three of its poll intervals.
+	// Redisson, releases up to bdda5fd, and clients without the queue's ACL permissions show only in Listeners.
+	QueuedClients int
 	// Writers and Readers list who waits for a read-write lock, with one element for all such callers of a client.
 	// Redisson's waiters are not included.
 	Writers, Readers []Waiter
@@ -73,8 +77,9 @@ type Info struct {
 	PermitCount int
 	// Rate is the configuration of a rate limiter. It is nil for other kinds.
 	Rate *Rate
-	// Listeners is the number of connections subscribed to the primitive's channel on the server that replied. Each
-	// client that waits or watches has one. Waiters for a fair lock are counted in Queue instead.
+	// Listeners is the number of connections subscribed to the primitive's channel on the server that replied: those of
+	// clients that watch, or that wait without queuing, such as Redisson. Of the QueuedClients only the first listens.
+	// Waiters for a fair lock are counted in Queue instead.
 	Listeners int64
 
 	// LongHolds, SlowWaits and Deadlocks are what the clients have reported about this name; see [Waits]. They may be a
@@ -175,7 +180,9 @@ func (i Info) Details() []string {
 	add := func(format string, args ...any) { d = append(d, fmt.Sprintf(format, args...)) }
 	switch i.Kind {
 	case Free:
-		return nil
+		if i.QueuedClients == 0 {
+			return nil
+		}
 	case Unknown:
 		add("a Redis %s", i.Type)
 		return d
@@ -209,7 +216,12 @@ func (i Info) Details() []string {
 	if i.Token > 0 {
 		add("token %d", i.Token)
 	}
-	if n := i.Waiting(); n > 0 {
+	if i.QueuedClients == 1 {
+		add("1 client queued")
+	} else if i.QueuedClients > 1 {
+		add("%d clients queued", i.QueuedClients)
+	}
+	if n := i.waitingCalls(); n > 0 {
 		add("%d waiting", n)
 	}
 	if i.IsDeadlocked() {

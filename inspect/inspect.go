@@ -43,7 +43,7 @@ func one(ctx context.Context, s *core.Services, name string) (Info, error) {
 
 // call returns the script call that inspects key.
 func call(key string) script.Call {
-	chans := channels(key)
+	chans, queue := channels(key), keys.Private(key, "queue")
 	return script.NewCall(
 		inspectScript,
 		[]string{
@@ -58,6 +58,8 @@ func call(key string) script.Call {
 			keys.Suffixed(key, "value"),
 			keys.Suffixed(key, "permits"),
 			keys.Private(key, "opened"),
+			queue,
+			queue + ":tickets",
 		},
 		suffixedPrefix(key), Limit, chans[0], chans[1], chans[2], chans[3],
 	)

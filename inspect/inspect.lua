@@ -11,6 +11,8 @@
 -- KEYS[9]   value     string: permits left in the window of a rate limiter
 -- KEYS[10]  grants    sorted set: grant in that window -> its time in ms
 -- KEYS[11]  opened    string: when a latch with this name was last opened
+-- KEYS[12]  clients   sorted set: the queue of clients, by ticket ID; '*' is not a client
+-- KEYS[13]  tickets   hash: ticket ID -> integers and commas; the fourth is the ticket's expiry in ms
 -- ARGV[1]   prefix    of the keys of read holds
 -- ARGV[2]   limit     integer: maximum length of a list; the total sizes are returned too
 -- ARGV[3]   channel   of a semaphore
@@ -22,7 +24,7 @@
 --          lives (ttl in ms of each reader, in the order of fields; -2: expired), token, queue (waiter,
 --          timeout and alive, '' if missing), waiting (their number), writers and readers (waiter, ms),
 --          leases (permit, ms), leased and expired (their numbers), left (available permits of a limiter),
---          opened, listening (subscribers of each channel)
+--          opened, queued (clients with a ticket), listening (subscribers of each channel)
 -- Writes   nothing      Publishes  nothing
 -- Repeat   safe: it only reads. The keys of read holds derive from the fields of the hash, so they
 --          can't be passed in KEYS. They are in the same slot as KEYS[1]
@@ -76,6 +78,21 @@ local function available(rate, interval)
     free = free + (d and a + 256 * (b + 256 * (c + 256 * d)) or 0)
   end
   return math.min(free, rate)
+end
+
+-- queued returns the number of clients with a ticket that hasn't expired. A client may have two tickets. Those
+-- beyond the limit aren't read, and count as one client each.
+local function queued()
+  local ids = redis.call('ZRANGE', KEYS[12], 0, limit - 1)
+  local count, seen = redis.call('ZCARD', KEYS[12]) - #ids, { ['*'] = true }
+  for i, ticket in ipairs(redis.call('HMGET', KEYS[13], unpack(ids))) do
+    local client = string.match(ids[i], '^[^:]*')
+    local expires = tonumber(string.match(ticket or '', '^[^,]*,[^,]*,[^,]*,(%d+)') or '0')
+    if expires > now and not seen[client] then
+      count, seen[client] = count + 1, true
+    end
+  end
+  return count
 end
 
 local kind = typeOf(name)
@@ -150,6 +167,10 @@ if (kind == 'string' or kind == 'none') and typeOf(KEYS[8]) == 'zset' then
   put('leased', redis.call('ZCARD', KEYS[8]))
   put('expired', redis.call('ZCOUNT', KEYS[8], '-inf', whole(now)))
   waiters('leases', KEYS[8])
+end
+
+if typeOf(KEYS[12]) == 'zset' and typeOf(KEYS[13]) == 'hash' then
+  put('queued', queued())
 end
 
 -- Use pcall: the ACL user may lack the permission, and an old server may lack the command.

@@ -31,6 +31,7 @@ type (
 		Token      int64        `json:"token,omitempty"`
 		Queue      []jsonWaiter `json:"queue,omitempty"`
 		QueueLen   int          `json:"queueLength,omitempty"`
+		Queued     int          `json:"queuedClients,omitempty"`
 		Writers    []jsonWaiter `json:"waitingWriters,omitempty"`
 		Readers    []jsonWaiter `json:"waitingReaders,omitempty"`
 		Value      *int64       `json:"value,omitempty"`
@@ -87,6 +88,7 @@ func (i Info) MarshalJSON() ([]byte, error) {
 		Token:     i.Token,
 		Queue:     jsonWaiters(i.Queue),
 		QueueLen:  i.QueueLen,
+		Queued:    i.QueuedClients,
 		Writers:   jsonWaiters(i.Writers),
 		Readers:   jsonWaiters(i.Readers),
 		PermitNum: i.PermitCount,

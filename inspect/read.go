@@ -99,13 +99,14 @@ func readInfo(name, key string, val any) Info {
 	a := parseResult(val)
 	now := a.number("now")
 	i := Info{
-		Name:     name,
-		Key:      key,
-		Type:     a.text("type"),
-		At:       time.UnixMilli(now),
-		TTL:      ttl(a.number("ttl")),
-		Token:    a.number("token"),
-		QueueLen: int(a.number("waiting")),
+		Name:          name,
+		Key:           key,
+		Type:          a.text("type"),
+		At:            time.UnixMilli(now),
+		TTL:           ttl(a.number("ttl")),
+		Token:         a.number("token"),
+		QueueLen:      int(a.number("waiting")),
+		QueuedClients: int(a.number("queued")),
 	}
 	for n := range a.list("listening") {
 		i.Listeners = max(i.Listeners, a.listening(n)) // not the sum: a watcher subscribes to all channels
@@ -256,7 +257,7 @@ func (i *Info) readNumber(a result, now int64) {
 	case a.has("leases"):
 		i.Kind = ExpirableSemaphore
 		i.readPermits(a, now)
-	case i.Value < 1, a.listening(0) > a.watchers(): // a latch is deleted when it reaches 0
+	case i.Value < 1, i.QueuedClients > 0, a.listening(0) > a.watchers(): // a latch is deleted at 0, and has no queue
 		i.Kind = Semaphore
 	case a.has("opened"), a.listening(1) > a.watchers():
 		i.Kind = Latch

@@ -284,7 +284,7 @@ func skipHelper(key string) string {
 }
 
 // private matches the suffixed helper keys that no other program would create.
-var private = regexp.MustCompile(`(?s):holdfast:(\{.*\}:)?(alive|writers|readers|leader|opened|priority|group|result|last:[\w-]+|rate:\S+)$|:rwlock_timeout:\d+$`)
+var private = regexp.MustCompile(`(?s):holdfast:(\{.*\}:)?(alive|writers|readers|leader|opened|priority|queue|queue:tickets|group|result|last:[\w-]+|rate:\S+)$|:rwlock_timeout:\d+$`)
 
 // checkPrimary leaves the connections to a demoted primary before the scan uses them.
 func (w *walk) checkPrimary() error {

@@ -17,16 +17,17 @@ func (i Info) Age() time.Duration {
 }
 
 // Waiting returns how many calls are known to wait, from the reports or from the queues in Redis.
-func (i Info) Waiting() int {
+// Each queued client has at least one.
+func (i Info) Waiting() int { return max(i.waitingCalls(), i.QueuedClients) }
+
+// waitingCalls returns the number of waiters that are reported or listed.
+func (i Info) waitingCalls() int {
 	reported := 0
 	for _, w := range i.SlowWaits {
 		reported += w.Count
 	}
-	return max(reported, i.storedWaiters())
+	return max(reported, i.QueueLen+len(i.Writers)+len(i.Readers))
 }
-
-// storedWaiters returns the number of waiters in Redis. Those of a plain lock only subscribe.
-func (i Info) storedWaiters() int { return i.QueueLen + len(i.Writers) + len(i.Readers) }
 
 // IsDeadlocked reports whether the name is part of a certain deadlock.
 func (i Info) IsDeadlocked() bool {

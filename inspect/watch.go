@@ -70,13 +70,14 @@ func Watch(ctx context.Context, s *core.Services, name string) iter.Seq2[Info, e
 	}
 }
 
-// same reports whether a and b are equal apart from times, reports and the number of listeners.
+// same reports whether a and b are equal apart from times, reports and the numbers of listeners and queued clients.
 // Leases and tickets run down and are renewed without counting as a change.
 func same(a, b Info) bool {
 	normalize := func(i Info) Info {
 		i.At = time.Time{}
 		i.TTL = min(max(i.TTL, -1), 1)
-		i.Listeners, i.LongHolds, i.SlowWaits, i.Deadlocks, i.ReportsErr = 0, nil, nil, nil, nil
+		i.Listeners, i.QueuedClients = 0, 0
+		i.LongHolds, i.SlowWaits, i.Deadlocks, i.ReportsErr = nil, nil, nil, nil
 		i.Holders = cloned(i.Holders, func(h *Holder) { h.TTL = min(max(h.TTL, -1), 1) })
 		i.Queue = cloned(i.Queue, func(w *Waiter) { w.Until = time.Time{} })
 		i.Writers = cloned(i.Writers, func(w *Waiter) { w.Until = time.Time{} })

@@ -61,6 +61,7 @@ func writeInfo(w io.Writer, i holdfast.Info) error {
 	if i.Token > 0 {
 		facts.row("token", strconv.FormatInt(i.Token, 10))
 	}
+	facts.row("queued clients", strconv.Itoa(i.QueuedClients))
 	facts.row("listeners", strconv.FormatInt(i.Listeners, 10))
 	facts.row("seen", i.At.Format(time.RFC3339Nano)+" by the server's clock")
 	if note := reportsNote(i); note != "" {

@@ -75,8 +75,10 @@ func TestCommandsShowAnIncident(t *testing.T) {
 	require.Contains(t, parsed.Deadlocks[0].Steps, struct{ Key string }{"app:x"})
 
 	out, _ = run("ls", "--prefix", "app:", "--stuck")
-	require.Regexp(t, `\norder +lock +held by hung, age \S+, taken at `+line+`, 50 waiting, expires in \S+\nx .*DEADLOCK`, out)
+	require.Regexp(t, `\norder +lock +held by hung, age \S+, taken at `+line+`, 1 client queued, 50 waiting, expires in \S+\nx .*DEADLOCK`, out)
 	require.NotContains(t, out, "unwanted")
+	out, _ = run("inspect", "--prefix", "app:", "order")
+	require.Regexp(t, `\nqueued clients +1\n`, out)
 	out, _ = run("ls", "--prefix", "app:", "--longer-than", "1s", "app:un*")
 	require.Contains(t, out, "unwanted")
 

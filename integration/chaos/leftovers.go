@@ -37,6 +37,11 @@ var recordKeys = regexp.MustCompile(`^` + name + `:holdfast:\{` + name + `\}:(?:
 
 const maxRecordTTL = 11 * time.Minute
 
+// clientQueues matches the two keys of a queue of clients. They outlive their last client by at most maxQueueTTL.
+var clientQueues = regexp.MustCompile(`^` + name + `(?::shard:\d+)?:holdfast:\{` + name + `(?::shard:\d+)?\}:queue(?::tickets)?$`)
+
+const maxQueueTTL = 3 * poll
+
 // queues matches the keys that store tickets. Tickets of a killed process, and tickets that a server restored, remain
 // until the next command or until they expire.
 var queues = regexp.MustCompile(`^(?:redisson_lock_(?:queue|timeout):\{(` + name + `)\}|\{(` + name + `)\}:holdfast:(?:alive|writers|readers))$`)
@@ -156,6 +161,7 @@ func keysLeft(ctx context.Context, rdb *redis.Client, x excuse) (left []string, 
 			}
 		case ttl == -2: // it has gone
 		case ttl > 0 && ttl <= maxRecordTTL && recordKeys.MatchString(key):
+		case ttl > 0 && ttl <= maxQueueTTL && clientQueues.MatchString(key):
 		case permits.MatchString(key) && len(members) == 0:
 		case ttl > 0 && queueOf(key) != "" && len(members) == 0:
 		default:

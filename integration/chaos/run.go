@@ -20,6 +20,7 @@ import (
 
 const (
 	lease    = 2 * time.Second // of what clients hold
+	poll     = time.Second     // of waiting clients
 	noFaults = "none"
 
 	// beat is how long a killed waiter of a fair lock blocks the others. It is longer than a client's pause and
@@ -193,6 +194,7 @@ func (r *runner) task() func(process, place int, history string) worker.Config {
 			Epoch:      epoch,
 			Generation: generation,
 			Lease:      lease,
+			Poll:       poll,
 
 			FairTimeout: beat,
 			Settle:      settles,

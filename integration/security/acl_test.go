@@ -83,7 +83,11 @@ func TestACLErrorNamesTheMissingPermission(t *testing.T) {
 				}
 				less := all
 				less.commands = without(all.commands, c)
-				runWithoutPermission(t, what, less, c)
+				if onlyQueueNeeds(t, what, c) {
+					runWithoutPermission(t, what, less, "")
+				} else {
+					runWithoutPermission(t, what, less, c)
+				}
 			})
 		}
 		for _, k := range all.keys {
@@ -106,7 +110,7 @@ func TestACLErrorNamesTheMissingPermission(t *testing.T) {
 }
 
 // runWithoutPermission runs an exercise with one permission missing, and requires an error that names it. If only notifications
-// need the permission, the exercise must succeed.
+// or the queue of clients need the permission, the exercise must succeed.
 func runWithoutPermission(t *testing.T, what string, r permissions, lacks string) {
 	p := newPair(t, r, holdfast.WithPollFallback(50*time.Millisecond))
 	err := errors.Join(exercises[what](within(t, 4*prompt), p), errors.Join(p.failures()...))

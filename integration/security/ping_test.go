@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
-// Ping passes with exactly the Lock row, and reports each permission of it that is missing.
+// Ping passes with exactly the Lock row, and reports each missing permission of it that locks or notifications need.
 func TestACLPingNeedsTheLockRow(t *testing.T) {
 	all := documented(t)["Lock"]
 	for _, lacks := range append([]string{"nothing"}, all.commands...) {
@@ -20,10 +20,10 @@ func TestACLPingNeedsTheLockRow(t *testing.T) {
 			less.commands = without(all.commands, lacks)
 			p := newPair(t, less)
 			err := p.a.Ping(within(t, 4*prompt))
-			switch lacks {
-			case "nothing", "unsubscribe":
+			switch {
+			case lacks == "nothing", lacks == "unsubscribe", onlyQueueNeeds(t, "Lock", lacks):
 				require.NoError(t, err)
-			case "publish", "subscribe":
+			case lacks == "publish", lacks == "subscribe":
 				require.ErrorIs(t, err, holdfast.ErrNoPubSub)
 			default:
 				require.ErrorIs(t, err, holdfast.ErrDenied)

@@ -16,9 +16,11 @@ import (
 type permissions struct{ keys, channels, commands []string }
 
 // documented reads the table of docs/acl.md.
-func documented(t *testing.T) map[string]permissions {
+func documented(t *testing.T) map[string]permissions { return readRows(t, "../../docs/acl.md") }
+
+func readRows(t *testing.T, path string) map[string]permissions {
 	t.Helper()
-	text, err := os.ReadFile("../../docs/acl.md")
+	text, err := os.ReadFile(path)
 	require.NoError(t, err)
 	rows := make(map[string]permissions)
 	for line := range strings.Lines(string(text)) {

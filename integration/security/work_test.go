@@ -475,6 +475,11 @@ func (p *pair) inspect(ctx context.Context) error {
 		return err == nil && n == 3
 	}, "the waiters are queued")
 
+	redistest.Eventually(p.t, prompt, func() bool {
+		info, err := all.Inspect(ctx, "read")
+		return err == nil && info.QueuedClients == 1
+	}, "the writer's client is queued")
+
 	seen := 0
 	for info, err := range p.a.Locks(ctx, "*") {
 		if err != nil {
@@ -482,6 +487,9 @@ func (p *pair) inspect(ctx context.Context) error {
 		}
 		if _, err := p.a.Inspect(ctx, info.Name); err != nil {
 			return step("inspect", err)
+		}
+		if info.Name == "read" && info.QueuedClients != 1 {
+			return fmt.Errorf("saw %d queued clients of 1", info.QueuedClients)
 		}
 		seen++
 	}

@@ -104,9 +104,9 @@ func (c checkup) checkPrimary(ctx context.Context, key string) (found []Check) {
 	found = append(found, srv.checkVersion(), c.checkTopology(ctx, srv), srv.checkEviction())
 	// A replica that doesn't acknowledge is the only failure that comes after every command was accepted.
 	if lockErr == nil || errors.Is(lockErr, errs.ErrNotReplicated) {
-		found = append(found, passed(Rights, "the user may run the commands of a lock"), c.checkPubSub(ctx, key))
+		found = append(found, c.checkPubSub(ctx, key))
 		if c.thorough {
-			found = append(found, c.checkRoundTrip(ctx, key))
+			found = append(found, c.checkQueue(ctx, key), c.checkRoundTrip(ctx, key))
 		}
 	}
 	if c.thorough {

@@ -6,10 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
 )
@@ -21,6 +23,7 @@ var (
 	commandsScript = script.Load(files, "commands.lua")
 	writeScript    = script.Load(files, "write.lua")
 	evalScript     = script.Load(files, "eval.lua")
+	queueScript    = script.Load(files, "queue.lua")
 	publishScript  = script.Load(files, "publish.lua")
 )
 
@@ -36,6 +39,25 @@ func (c checkup) tryLock(ctx context.Context, key string) error {
 		return err
 	}
 	return c.send(ctx, script.NewCall(writeScript, []string{key}).Replicated(func(any) bool { return true }))
+}
+
+// checkQueue checks that clients could queue for a lock at key. A denied command is only a warning, because they then
+// race for each release.
+func (c checkup) checkQueue(ctx context.Context, key string) Check {
+	reply := c.svc.Send(ctx, script.NewCall(queueScript, []string{key}, keys.Private(key, "queue")))
+	if reply.Err != nil {
+		return blame(reply.Err)
+	}
+	rejected, _ := reply.Val.([]any)
+	if len(rejected) == 0 {
+		return passed(Rights, "the user may run the commands of a lock")
+	}
+	var grants strings.Builder
+	for _, command := range rejected {
+		fmt.Fprintf(&grants, " +%v", command)
+	}
+	return advised(Rights, "the queue of clients is denied, so every release wakes all waiting clients",
+		"grant"+grants.String()+" on the prefix's keys, and let scripts use undeclared keys; see docs/acl.md")
 }
 
 // send is like Services.Send, but doesn't retry if the first attempt shows that replicas are missing or that the

@@ -88,8 +88,8 @@ func TestFairLockCostsTheSameInAnyFleet(t *testing.T) {
 	}
 }
 
-// servedUnderOverload returns how many requests a second are served if they have deadlines, and are spread over clients.
-func servedUnderOverload(t *testing.T, servers, clients int, lock func(process) locker) (served float64) {
+// lockServedUnderOverload returns how many requests a second are served if they have deadlines, and are spread over clients.
+func lockServedUnderOverload(t *testing.T, servers, clients int, lock func(process) locker) (served float64) {
 	synctest.Test(t, func(t *testing.T) {
 		const work = 50 * time.Millisecond
 		w := newWorld(t, servers)
@@ -112,9 +112,9 @@ func servedUnderOverload(t *testing.T, servers, clients int, lock func(process) 
 }
 
 func TestOverloadedFairLockServesAFleet(t *testing.T) {
-	one := servedUnderOverload(t, 1, 1, fairLock)
+	one := lockServedUnderOverload(t, 1, 1, fairLock)
 	for _, clients := range []int{20, 200} {
-		assert.GreaterOrEqual(t, servedUnderOverload(t, 1, clients, fairLock), 0.75*one, "%d clients", clients)
+		assert.GreaterOrEqual(t, lockServedUnderOverload(t, 1, clients, fairLock), 0.75*one, "%d clients", clients)
 	}
 }
 

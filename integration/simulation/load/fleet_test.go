@@ -166,12 +166,12 @@ func TestFleetUnderOverloadServesAsMuchAsOneClient(t *testing.T) {
 	for _, kind := range queuedKinds {
 		var alone float64
 		inBubble(t, kind.name+"/clients=1", func(t *testing.T) {
-			alone = servedUnderOverload(t, kind, 1)
+			alone = fleetGoodput(t, kind, 1)
 			t.Logf("served %.1f a second", alone)
 		})
 		for _, clients := range []int{20, 60, 200} {
 			inBubble(t, fmt.Sprintf("%s/clients=%d", kind.name, clients), func(t *testing.T) {
-				served := servedUnderOverload(t, kind, clients)
+				served := fleetGoodput(t, kind, clients)
 				t.Logf("served %.1f a second, and one client %.1f", served, alone)
 				assert.GreaterOrEqual(t, served, 0.75*alone)
 				assert.Positive(t, served)
@@ -180,8 +180,8 @@ func TestFleetUnderOverloadServesAsMuchAsOneClient(t *testing.T) {
 	}
 }
 
-// servedUnderOverload spreads calls with deadlines over the clients, and returns how many a second finish in time.
-func servedUnderOverload(t *testing.T, kind queued, clients int) float64 {
+// fleetGoodput spreads calls with deadlines over the clients, and returns how many a second finish in time.
+func fleetGoodput(t *testing.T, kind queued, clients int) float64 {
 	const deadline, warmup, window = 300 * time.Millisecond, time.Second, 3 * time.Second
 	f := newClientFleet(t, kind, clients, 2, 50*time.Millisecond)
 	random := rand.New(rand.NewPCG(1, 2))
