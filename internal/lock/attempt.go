@@ -101,6 +101,9 @@ func (e *entry) acquireCommandLocked(now time.Time, w *waiter) *command {
 	case lineReaders:
 		e.gatherReadersLocked(c)
 	case lineExclusive:
+		if l.client.isQueued() { // a spin lock has no channel, but must refresh the ticket that a plain waiter got
+			c.args.Channel = l.client.name.Channel
+		}
 		e.queueAttemptLocked(now, c)
 	case lineResume, lineFair:
 	}
