@@ -19,7 +19,7 @@
 --               when too many grants must leave to count them all. If the permits are left to
 --               other clients, both are the time until the next grant leaves the window
 -- Writes   value, permits; with keepAliveTime also their expiry and the limiter's, even
---          if busy      Publishes  nothing
+--          if busy; the queue of clients      Publishes  see clients.lua
 -- Repeat   see record.lua
 local must_wait = false -- the previous acquisition was not granted in full
 local searchable = 1000 -- how many more grants last_to_leave may read in this command
@@ -102,7 +102,7 @@ local function grant(wanted, members)
   end
 
   local granted = math.min(#members / member_size, math.floor((basis and w.free or share(w.free, rate)) / wanted))
-  if granted <= 0 then
+  if granted <= 0 then -- the free permits are left to other clients
     if w.live > 0 then
       return busy(w.expired, w.expired)
     end
@@ -137,7 +137,8 @@ function operations.acquire_next(wanted, members, ...)
     more, refusal, enough = grant(wanted, string.sub(members, granted * member_size + 1))
     granted = granted + more
   end
-  note(granted * wanted, not must_wait and not basis and refusal and wanted)
+  local needs_ticket = refusal and not must_wait and not basis -- a ticket names the first request that waits
+  note(granted * wanted, needs_ticket and wanted)
   must_wait = refusal ~= nil
   return string.format('%.0f:%.0f,%.0f,%.0f,%.0f', granted > 0 and 1 or refusal, granted, refusal or 0, enough or 0, interval)
 end

@@ -22,16 +22,20 @@
 // # Waiting
 //
 // When there are too few permits, Redis replies with the time until there will be enough, and the client
-// retries then. It does not subscribe, and polls only at the interval of WithPollFallback.
+// retries then, or after the interval of WithPollFallback if that is sooner.
 //
 // A client's goroutines that wait for the same limiter form one queue, however many permits each wants.
 // One command asks for all of them that can be served, and stops at the first request that does not fit.
 // Callers that want one permit therefore cannot starve a caller that wants many.
 //
-// There is no strict order between clients. A client whose waiters have got nothing for a while claims the next turn:
-// for 50 ms or 2 round trips at first, and for 100 ms or 20 round trips after a grant. Other clients then leave it
-// the permits for one request as soon as they are available, however far it is from Redis. Redisson and a
-// TryAcquire that does not wait neither make nor respect such claims.
+// Waiting clients form a queue in Redis, with one ticket for each. A client gets only the permits that those ahead
+// of it do not wait for, so small requests cannot starve a large one of another client either. The first client
+// retries when there will be enough permits. The others subscribe, and are notified when they are next. A client that
+// is served goes to the back.
+//
+// The order between clients is not strict. Redisson and a TryAcquire that does not wait take whatever is available,
+// and a client loses its place when its last waiter leaves. If the ACL denies the queue, permits go to whoever asks
+// first. A [PerClient] limiter needs no such queue.
 //
 // Release and a rate change wake the waiters of the same client immediately. Other clients notice when
 // their sleep ends, or at their next poll.
@@ -59,7 +63,9 @@
 //
 // A refusal reports a wait that is long enough, unless others acquire the permits first. It can be longer
 // than necessary if grants have several permits, over 1,000 must leave the window and over 1,000 may stay.
-// Waiters aren't delayed by that.
+// Waiters aren't delayed by that. If the permits are left to other clients, the wait is only the time until the
+// next grant leaves the window.
 //
-// Besides the window, Redis stores about 100 bytes per client, until a second after its last request.
+// Besides the window, Redis stores about 100 bytes per client, until a second after its last request, and
+// a ticket for each client that waits.
 package rlimiter

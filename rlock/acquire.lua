@@ -9,12 +9,13 @@
 -- ARGV[4]  count     the number of holds to store
 -- ARGV[5 to 7]       for the queue of clients, see queue.lua; absent if no caller waits
 --
--- Returns  now                    acquired, for the lease or until the deadline, whichever ends first
---          {2, now, ttl, holder, status}  busy for ttl ms; -1: no expiry. If the lock is offered to another
---                                 client, ttl is 0 and holder is ''. status is that of the queue, if it was used
---          {3, now}               the deadline has passed; nothing was written
---          {4, now}               superseded by a later request of this client
---          {5, now}               the key is a hash, but not a lock; nothing was written
+-- Returns  now       acquired, for the lease or until the deadline, whichever ends first
+--          {2, now, ttl, holder, status}
+--                    busy for ttl ms; -1: no expiry. If the lock is offered to another client, ttl is 0
+--                    and holder is ''. status is that of the queue, if it was used
+--          {3, now}  the deadline has passed; nothing was written
+--          {4, now}  superseded by a later request of this client
+--          {5, now}  the key is a hash, but not a lock; nothing was written
 -- Writes   KEYS[1], the queue      Publishes  see queue.lua
 -- Repeat   safe: the same sequence number writes the same state, and an earlier one writes nothing.
 --          A delayed duplicate holds the lock until the deadline at most, and the client's next

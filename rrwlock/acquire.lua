@@ -16,7 +16,7 @@
 -- Returns  {0, now}       current does not hold the lock; nothing was written
 --          {1, now, ttl, 0, writer}   granted for ttl ms; writer is 1 if a writer waits
 --          {2, now, ttl, 0, status}   busy for ttl ms (-1: no expiry): another client holds the lock,
---                         or waiters have priority; status is that of the queue, if it was used
+--                         or other waiters go first; status is that of the queue, if it was used
 --          {3, now}       the deadline has passed; nothing was written
 --          {4, now}       this request, or a later one of the client, has already run
 --          {5, now}       the key is a hash, but not a read-write lock; nothing was written

@@ -24,6 +24,9 @@
 // acquired the lock, for at most one second. A waiter that dies delays others by at most 5 seconds if
 // it is a writer, or one second if it is a reader.
 //
+// Clients whose writers wait form a queue in Redis, as for a plain lock, and a release notifies only the first. A
+// TryLock that does not wait ignores that queue.
+//
 // A busy client learns of another client's writer from its next reply. Until then, and for at most 20
 // round trips or 10 ms, its readers may still join in memory.
 //

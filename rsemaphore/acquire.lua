@@ -8,7 +8,7 @@
 --          2  busy: the number of permits was never set
 --          10 + m  busy: only m permits are free and not left to other clients
 --          m < 0   busy: the number of free permits is negative
--- Writes   KEYS[1] if any was granted      Publishes  nothing
+-- Writes   KEYS[1] if any was granted; the queue of clients      Publishes  see clients.lua
 -- Repeat   see record.lua
 function operations.acquire(n, count)
   local free, set = read_free()

@@ -10,11 +10,13 @@
 // permits does not block callers that want one, and they can starve it. Callers that use WithDefault have a
 // separate queue.
 //
-// There is no strict order between processes. A client passes the permits that it releases to its own waiters,
-// but after every 16 round trips (at least 10 ms) it leaves a release to whoever asks first. A client whose waiters
-// have got nothing for a while claims the next turn: for 50 ms or 2 round trips at first, and for 100 ms or 20
-// round trips after a grant. Other clients then leave it the permits for one request as soon as they are free, however
-// far it is from Redis. Redisson and a TryAcquire that does not wait neither make nor respect such claims.
+// Waiting clients form a queue in Redis, with one ticket for each. A release notifies only the first clients whose
+// requests fit, and other waiters leave them those permits for 50 ms plus two round trips. So the cost of a grant
+// does not grow with the number of clients. A client that is served goes to the back. For 20 round trips after that
+// (10 to 200 ms), it passes the permits that it releases to its own waiters.
+//
+// The order between clients is not strict. Redisson and a TryAcquire that does not wait take whatever is free, and a
+// client loses its place when its last waiter leaves. If the ACL denies the queue, clients race for each release.
 //
 // # Overload
 //

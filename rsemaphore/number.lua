@@ -24,7 +24,7 @@ local function read_free()
 end
 
 -- publish notifies waiters and reports whether Redis accepted the command. A user without ACL
--- permission for the channel must still be able to release permits.
+-- permission for the channel must still be able to release permits. It sets subscribers; see clients.lua.
 local function publish(channel, n)
   local reply = redis.pcall('PUBLISH', channel, string.format('%.0f', n))
   subscribers = type(reply) == 'number' and reply or nil

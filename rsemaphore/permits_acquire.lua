@@ -11,7 +11,8 @@
 --          2  busy: the number of permits was never set
 --          16 + 16384 * (ms + 1) + m  busy: only m permits are free and not left to other clients,
 --            and enough others expire in ms milliseconds; ms = -1 if that time is unknown
--- Writes   KEYS[1], KEYS[3]      Publishes  the number of free permits, if some had expired
+-- Writes   KEYS[1], KEYS[3]; the queue of clients
+-- Publishes  the number of free permits, if some had expired; see also clients.lua
 -- Repeat   see record.lua
 function operations.acquire(wanted, lease, channel, ...)
   local free, set, expired = read_state()

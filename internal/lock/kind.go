@@ -131,7 +131,7 @@ type Args struct {
 	Ticket           Ticket
 	HeartbeatTimeout time.Duration
 	Batch            TicketBatch
-	// Clients is for the queue of clients. It is zero except in a release, and in an acquire for exclusive waiters.
+	// Clients is for the queue of clients. It is zero except in a release, a leave, and an acquire of the exclusive line.
 	Clients sched.Request
 	// CurrentHolderID is the holder ID under which this client owns the lock, or empty if it doesn't.
 	CurrentHolderID string

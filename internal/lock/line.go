@@ -49,6 +49,7 @@ type line struct {
 
 	client *clientTicket // of lineExclusive, once a caller has waited in it; it has that line's subscriptions
 
+	// The subscription of lineReaders or lineFair.
 	sub        sched.Subscription // nil until an attempt is busy
 	channel    string             // of sub
 	subscribed bool               // Redis has confirmed sub

@@ -32,9 +32,9 @@ type result struct {
 	token       int64
 	holderID    string // of a busy lock, if the script knows it
 
-	// The fifth element is a number after a read-write lock's grant or update, and otherwise a status, if any.
-	writerWaits bool
-	clients     sched.Status
+	// The fifth element is one of these, if the reply has no sixth.
+	writerWaits bool         // after a read-write lock's grant or update
+	clients     sched.Status // after a busy reply or a release
 	// The fifth and sixth elements of a fair lock's reply.
 	head    string   // the first ticket, if the lock is free
 	missing []string // the refreshed tickets that aren't in the queue

@@ -48,7 +48,7 @@ func (e *entry) runSender(c *command) {
 }
 
 // waitForWork blocks until the desired state changes, a subscription signals, or wakeAt. It returns false if
-// the client is closed.
+// the client is closed. The subscriptions of the exclusive line signal through wakeSenderLocked.
 func (e *entry) waitForWork(wakeAt time.Time) bool {
 	e.lock()
 	wake, lines := e.active.wake, e.active.waiters.lines

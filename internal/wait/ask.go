@@ -29,7 +29,7 @@ type run struct {
 	result  Result
 }
 
-// build chooses the requests, and returns at most limit operations for them.
+// build chooses the requests, and returns at most limit operations: one for each run, and one for the queue of clients.
 func (a *ask) build(limit int) []numbered.Operation {
 	a.choose(limit - 1)
 	ops := make([]numbered.Operation, len(a.runs), len(a.runs)+1)

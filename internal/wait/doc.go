@@ -27,16 +27,19 @@
 //
 // # Other clients
 //
-// A queue has one ticket in the queue of clients, which package sched describes. It asks in the command in which its
-// client releases. During its time slice that ask keeps the released permits, and afterwards it waits its turn.
+// A queue has one ticket in the queue of clients, which package sched describes. When its client releases permits, a
+// blocked queue asks in the same command. During the client's time slice that ask keeps the released permits.
+// Afterwards it gets only what the tickets ahead of it can't use.
 //
 // # Files
 //
-//	request.go  what a primitive supplies
-//	enqueue.go  the caller's side: joining, timing out, leaving
-//	queue.go    the state of a queue, and when it asks
-//	ask.go      which requests an ask contains
-//	reply.go    who gets the grants and the refusals
-//	clients.go  the queue of clients
-//	line.go     waiters in order, searchable by size and class
+//	loop.go      Loop; callers that make their own attempts
+//	listener.go  the wakeups of several channels, merged
+//	request.go   what a primitive supplies
+//	enqueue.go   the caller's side: joining, timing out, leaving
+//	queue.go     the state of a queue, and when it asks
+//	ask.go       which requests an ask contains
+//	reply.go     who gets the grants and the refusals
+//	clients.go   the queue of clients
+//	line.go      waiters in order, searchable by size and class
 package wait

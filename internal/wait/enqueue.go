@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/sched"
 )
 
-// recentRefusal is how long a refusal spares a waiter that times out its final attempt. It limits the commands
+// recentRefusal is how long after a refusal a waiter that times out makes no final attempt. It limits the commands
 // that a stream of timeouts causes.
 const recentRefusal = 20 * time.Millisecond
 

@@ -67,7 +67,7 @@ type Loop struct {
 	// ReplyTime returns how long a reply may take on the current link. It may be nil.
 	ReplyTime func() time.Duration
 
-	// mu guards the queues and their waiters. Sender.Submit and Sender.Go are called with it held.
+	// mu guards the queues and their waiters. Sender.Submit and the methods of Scheduler are called with it held.
 	mu     sync.Mutex
 	queues map[string][]*queue // by Request.Key; one for each variant
 	offers map[string]bool     // the Redis keys whose released permits have yet to be offered to other clients
@@ -89,7 +89,7 @@ type result struct {
 
 // caller is one acquisition that makes its own attempts.
 type caller struct {
-	waits          *Loop
+	loop           *Loop
 	spec           Spec
 	result                          // of the last attempt
 	ctx            context.Context  //nolint:containedctx // lives as long as the call
@@ -107,7 +107,7 @@ type caller struct {
 //   - ErrClosed, or the context's error.
 //   - Any other error of Spec.Try.
 func (l *Loop) Acquire(ctx context.Context, s Spec) error {
-	c := &caller{waits: l, spec: s, ctx: ctx, minAttemptTime: MinFirstAttempt}
+	c := &caller{loop: l, spec: s, ctx: ctx, minAttemptTime: MinFirstAttempt}
 	if err := c.interrupted(); err != nil {
 		return err
 	}
@@ -121,14 +121,14 @@ func (l *Loop) Acquire(ctx context.Context, s Spec) error {
 	if done, err := c.attempt(); done {
 		return err
 	}
-	return c.loop()
+	return c.retry()
 }
 
-// loop subscribes, and then alternates between sleeping and attempts.
-func (c *caller) loop() error {
+// retry subscribes, and then alternates between sleeping and attempts.
+func (c *caller) retry() error {
 	var ready, wake <-chan struct{}
 	if c.spec.Channel != "" {
-		sub := c.waits.Subscribe(c.spec.Channel)
+		sub := c.loop.Subscribe(c.spec.Channel)
 		defer sub.Close()
 		ready, wake = sub.Ready(), sub.Wake()
 	}
@@ -141,7 +141,7 @@ func (c *caller) loop() error {
 		case <-c.timeout:
 			return c.finalTry()
 		case <-c.ctx.Done(): // the next attempt returns the error
-		case <-c.waits.Closed:
+		case <-c.loop.Closed:
 		}
 		if done, err := c.attempt(); done {
 			return err
@@ -179,7 +179,7 @@ func (c *caller) attempt() (done bool, err error) {
 func (c *caller) try() {
 	ctx, deadline := c.ctx, c.deadline
 	if !deadline.IsZero() {
-		deadline = time.Now().Add(max(time.Until(deadline), c.minAttemptTime, c.waits.LaterAttemptTime()))
+		deadline = time.Now().Add(max(time.Until(deadline), c.minAttemptTime, c.loop.LaterAttemptTime()))
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithDeadlineCause(ctx, deadline, script.ErrCommandTimeout)
 		defer cancel()
@@ -203,18 +203,13 @@ func (c *caller) finalTry() error {
 
 // sleepTime returns how long to wait for a message before the next attempt.
 func (c *caller) sleepTime() time.Duration {
-	if c.err != nil {
+	switch {
+	case c.err != nil:
 		return c.backoff
+	case c.out.TTL < 0:
+		return c.loop.Poll
 	}
-	return c.waits.retryAfter(c.out.TTL)
-}
-
-// retryAfter returns the longest time between a busy attempt and the next one.
-func (l *Loop) retryAfter(ttl time.Duration) time.Duration {
-	if ttl < 0 {
-		return l.Poll
-	}
-	return min(max(ttl, time.Millisecond)+ttlRounding, l.Poll)
+	return min(max(c.out.TTL, time.Millisecond)+ttlRounding, c.loop.Poll)
 }
 
 func nextBackoff(last time.Duration) time.Duration { return min(max(2*last, firstBackoff), maxBackoff) }
@@ -234,7 +229,7 @@ func (c *caller) finalError() error {
 // interrupted returns an error if the context is canceled or the client is closed. The error includes the result
 // of the last attempt.
 func (c *caller) interrupted() error {
-	err := c.waits.CheckCanceled(c.ctx, c.spec.Name)
+	err := c.loop.CheckCanceled(c.ctx, c.spec.Name)
 	noAttemptYet := c.err == nil && c.out == (Outcome{})
 	if err == nil || noAttemptYet {
 		return err

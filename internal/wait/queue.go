@@ -24,7 +24,7 @@ type queue struct {
 	loop         *Loop
 	key, variant string
 	order        Order
-	name         sched.Name
+	name         sched.Name // of the queue of clients; zero if it uses none
 	sender       Sender
 
 	waiting        line
@@ -41,8 +41,8 @@ type queue struct {
 	askedSeq    uint64 // lastSeq when the last ask was built
 
 	ticket   sched.Ticket
-	sliceEnd time.Time
-	yields   bool // the command that is being built gets no ask
+	sliceEnd time.Time // until then an ask keeps the permits that its command releases
+	yields   bool      // the command that is being built gets no ask; see Loop.Releasing
 
 	last    verdict
 	backoff time.Duration // after an ask that failed
@@ -106,7 +106,8 @@ func (q *queue) wakeLocked() {
 	q.advanceLocked()
 }
 
-// advanceLocked asks if that is due. It must follow every change of the queue.
+// advanceLocked asks if that is due, or leaves the queue of clients if nobody waits. It must follow every change of
+// the queue.
 func (q *queue) advanceLocked() {
 	if q.length() == 0 {
 		if q.state == idle && q.ticket.IsQueued() {
