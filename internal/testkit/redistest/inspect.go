@@ -24,10 +24,10 @@ func EachMaster(ctx context.Context, rdb redis.UniversalClient, f func(context.C
 	})
 }
 
-// bookkeeping matches the keys that outlive a call by design: clients' command records, and their reports.
-var bookkeeping = regexp.MustCompile(`(?s):holdfast:.*\blast:|holdfast:waits$`)
+// bookkeeping matches the keys that outlive a call by design: clients' command records, their reports and their queues.
+var bookkeeping = regexp.MustCompile(`(?s):holdfast:.*\blast:|:holdfast:.*\bqueue(:tickets)?$|holdfast:waits$`)
 
-// Keys returns the keys on all masters whose names contain part. It omits clients' command records and reports, provided
+// Keys returns the keys on all masters whose names contain part. It omits the keys of bookkeeping, provided
 // that they expire.
 func Keys(ctx context.Context, rdb redis.UniversalClient, part string) (found []string, err error) {
 	const noExpiry = -1
