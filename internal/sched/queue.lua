@@ -15,6 +15,7 @@ local function open_queue(key, channel, request, now)
   local tickets, outsiders = key .. ':tickets', '*'
   local max_steps = 100 -- of one walk; they take Redis a third of a millisecond
   local max_grace = 3000
+  local max_life = 345600000 -- 4 days: longer than any ticket lasts; see Attempt in ticket.go
   local huge = 1125899906842624 -- 2^50: above every time and every regular place
 
   -- parse returns a ticket, or nil. Times are in ms.
@@ -62,7 +63,7 @@ local function open_queue(key, channel, request, now)
     stored = redis.call('ZRANK', key, own_id) and parse(own_id, values[2])
     head = {
       last = tonumber(last) or 0, moving_until = soon(moving_until), outsiders_at = soon(outsiders_at),
-      expires = tonumber(expires) or 0, front = front or '',
+      expires = math.min(tonumber(expires) or 0, now + max_life), front = front or '',
     }
   end
 

@@ -268,6 +268,10 @@ func TestQueueRecoversFromCorruptValues(t *testing.T) {
 		"a member is missing":  {func(q *queueTest) { q.do("ZREM", q.key, "b") }, joins("b", "a b")},
 		"the header is broken": {func(q *queueTest) { q.do("HSET", q.ticketsKey, "", "x") }, step{at: ms, by: "c", want: 1, queue: "a b c", notified: "a"}},
 		"the hash is missing":  {func(q *queueTest) { q.do("DEL", q.ticketsKey) }, step{at: ms, by: "c", free: 1, want: 1, taken: 1}},
+		"the header never expires": {
+			func(q *queueTest) { q.do("HSET", q.ticketsKey, "", "0,0,0,"+strings.Repeat("9", 30)+",a") },
+			step{by: "b", want: 1, queue: "a b", status: &Status{Place: 2}},
+		},
 		"an offer never ends": {
 			func(q *queueTest) {
 				q.do("HSET", q.ticketsKey, "a", "1,1,9000000000000,9000000000000,9000000000000,1,0,1,9000000000000")

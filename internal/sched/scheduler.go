@@ -44,8 +44,14 @@ type Scheduler struct {
 	denied sync.Once
 
 	mu        sync.RWMutex
-	followUps map[string]*time.Timer // by key
-	listening map[string]int         // by shared channel, the subscriptions that the server counts
+	followUps map[string]followUp // by key
+	listening map[string]int      // by shared channel, the subscriptions that the server counts
+}
+
+// followUp is a pending check on the offers of one key.
+type followUp struct {
+	timer *time.Timer
+	at    time.Time
 }
 
 // Request returns the arguments of a command that makes no attempt. mode is Offer or Leave.
@@ -78,26 +84,30 @@ func (s *Scheduler) FollowUp(key string, status Status, offer func()) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if timer := s.followUps[key]; timer != nil && (status.CheckIn > 0 || status.OfferEnds == 0) {
-		timer.Stop()
+	at := time.Now().Add(status.CheckIn + rounding)
+	if earlier, ok := s.followUps[key]; ok {
+		if status.OfferEnds > 0 && (status.CheckIn == 0 || earlier.at.After(at)) {
+			return // it covers this command's offers too
+		}
+		earlier.timer.Stop()
 		delete(s.followUps, key)
 	}
 	if status.CheckIn == 0 {
 		return
 	}
 	if s.followUps == nil {
-		s.followUps = make(map[string]*time.Timer)
+		s.followUps = make(map[string]followUp)
 	}
 	var timer *time.Timer
 	timer = time.AfterFunc(status.CheckIn+rounding, func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if s.followUps[key] == timer {
+		if s.followUps[key].timer == timer {
 			delete(s.followUps, key)
 			s.Go(offer)
 		}
 	})
-	s.followUps[key] = timer
+	s.followUps[key] = followUp{timer, at}
 }
 
 // countListener adds n to the subscriptions to a shared channel.

@@ -19,6 +19,7 @@ func TestOffersAreFollowedUpOnceWhenTheyLapse(t *testing.T) {
 		"the offer is still there":             {name.Key, Status{Place: 2, OfferEnds: grace - 10*ms}, grace + rounding},
 		"the offer is gone":                    {name.Key, Status{Place: 2}, 0},
 		"another key has no offer":             {"other", Status{Place: 2}, grace + rounding},
+		"a later offer lapses first":           {name.Key, Status{OfferEnds: ms, CheckIn: ms}, grace + rounding},
 		"a later command made another offer":   {name.Key, offered, 10*ms + grace + rounding},
 	} {
 		t.Run(title, func(t *testing.T) {

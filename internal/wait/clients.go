@@ -107,7 +107,7 @@ func (l *Loop) Releasing(key string, sender Sender, name sched.Name) {
 func (q *queue) leaveLocked() {
 	r := q.ticket.Leave(q.name)
 	q.loop.settle(q.sender, q.name, func() sched.Request {
-		if q.loop.findQueueLocked(q.key, q.variant) != nil {
+		if next := q.loop.findQueueLocked(q.key, q.variant); next != nil && next.length() > next.singleAttempts {
 			return sched.Request{}
 		}
 		return r
