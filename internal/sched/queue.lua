@@ -88,6 +88,10 @@ local function open_queue(key, channel, request, now)
   local function move_to_back(t)
     head.last = math.max(head.last + 1, now)
     redis.call('ZADD', key, string.format('%.0f', head.last), t.id)
+    if head.front == '' then -- the keys may be new, and the script may fail before settle
+      redis.call('PEXPIRE', key, max_grace)
+      redis.call('PEXPIRE', tickets, max_grace)
+    end
   end
 
   -- pass_over moves a ticket behind all useful ones, where the one with the most time left is first. A walk may never

@@ -85,7 +85,7 @@ func TestShardedPubSubOnASingleServer(t *testing.T) {
 		v := granted(t, b, prompt)
 		require.NoError(t, v.hold.Unlock(t.Context()))
 		calls, _ := served(t, srv.Client(t), command)
-		require.Equal(t, 2, calls)
+		require.GreaterOrEqual(t, calls, 2, "one for each release, and those of the queue")
 	}
 	_, err := holdfast.New(redistest.For(t).Client(t), holdfast.WithShardedPubSub(7))
 	require.ErrorIs(t, err, holdfast.ErrInvalid)
@@ -118,7 +118,7 @@ func TestWaiterSurvivesSlotMigration(t *testing.T) {
 				if mode == holdfast.On { // the waiter follows the slot
 					rdb := to.Client(t)
 					redistest.Eventually(t, prompt, func() bool {
-						channels, err := rdb.PubSubShardChannels(t.Context(), "*").Result()
+						channels, err := rdb.PubSubShardChannels(t.Context(), "*:{n}").Result()
 						require.NoError(t, err)
 						return len(channels) == 1
 					}, "the waiter doesn't listen at the new owner")

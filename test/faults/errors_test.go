@@ -210,7 +210,7 @@ func TestErrorsAreDistinguishable(t *testing.T) {
 		} {
 			err := f()
 			requireError(t, err, holdfast.ErrDenied)
-			require.ErrorContains(t, err, "NOAUTH")
+			require.ErrorContains(t, err, "requires a password")
 			require.NotContains(t, err.Error(), secret)
 		}
 		wrong := newClient(t, srv.Client(t, func(o *redis.Options) { o.Password = "wrong" }))

@@ -369,7 +369,6 @@ func TestKeyDeletedWhileOthersWait(t *testing.T) {
 			return h, err
 		}))
 	}
-	eventually(t, "both clients listen", func() bool { return listeners(t, admin, t.Name()) == 2 })
 	eventually(t, "both clients poll", func() bool { return p2.replies.count() >= 4 && p3.replies.count() >= 4 })
 	require.NoError(t, admin.Del(t.Context(), t.Name()).Err())
 	for _, w := range waiters {

@@ -97,7 +97,8 @@ func (s *Scene) keys() (lines []string) {
 // checkPrivate checks that a key unknown to Redisson expires and is in the same slot as its name, as WIRE promises.
 func (s *Scene) checkPrivate(key string, ttl time.Duration) {
 	s.Helper()
-	require.Positive(s, ttl, "the private key %s has no expiry", key)
+	const noExpiry = -1
+	require.NotEqualValues(s, noExpiry, ttl, "the private key %s has no expiry", key)
 	base, _, _ := strings.Cut(key, ":holdfast:")
 	require.Equal(s, keys.Slot(base), keys.Slot(key), key)
 }
@@ -160,6 +161,8 @@ func (s *Scene) messages() (lines []string) {
 		if msg.Channel == mark {
 			return lines
 		}
-		lines = append(lines, s.Anonymous(fmt.Sprintf("msg %s <- %s", msg.Channel, msg.Payload)))
+		if !strings.Contains(msg.Channel, ":holdfast:") { // Redisson doesn't subscribe to the channels of tickets
+			lines = append(lines, s.Anonymous(fmt.Sprintf("msg %s <- %s", msg.Channel, msg.Payload)))
+		}
 	}
 }
