@@ -81,7 +81,7 @@ func (s counter) trySet(ctx context.Context, n, ttl int64) (bool, error) {
 	if err := s.validateCount(opSet, n, 0); err != nil {
 		return false, err
 	}
-	return s.mutate(ctx, opSet, numbered.Operation{Verb: "set", Args: []any{n, s.channel, ttl}})
+	return s.mutate(ctx, opSet, s.passOn(numbered.Operation{Verb: "set", Args: []any{n, s.channel, ttl}}))
 }
 
 // AddPermits changes the number of permits by n, which may be negative. If the number of free permits
@@ -94,7 +94,7 @@ func (s counter) AddPermits(ctx context.Context, n int64) error {
 	if err := s.validateCount("add permits to", n, -maxPermits-1); err != nil {
 		return err
 	}
-	_, err := s.mutateAdd(ctx, "add permits to", n, s.applyDefault(s.addOp(n, false, numbered.Drop)))
+	_, err := s.mutateAdd(ctx, "add permits to", n, s.passOn(s.applyDefault(s.addOp(n, false, numbered.Drop))))
 	return err
 }
 
@@ -158,7 +158,7 @@ func (s counter) wakeLocalWaiters(publishDenied bool) {
 	}
 }
 
-// passOn returns op, which frees permits, such that its command passes them on to whoever waits.
+// passOn returns op, which can free permits, such that its command passes them on to whoever waits.
 func (s counter) passOn(op numbered.Operation) numbered.Operation {
 	op.OnSend = func() { s.obj.Releasing(s.queueKey, s.clients()) }
 	return op

@@ -70,7 +70,7 @@ func (e *Expirable) SetPermits(ctx context.Context, n int64) error {
 	if err := e.validateCount(opSet, n, 0); err != nil {
 		return err
 	}
-	_, err := e.mutate(ctx, opSet, numbered.Operation{Verb: "total", Args: []any{n, e.channel}})
+	_, err := e.mutate(ctx, opSet, e.passOn(numbered.Operation{Verb: "total", Args: []any{n, e.channel}}))
 	return err
 }
 
