@@ -6,6 +6,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/lease"
+	"github.com/holdfast-go/holdfast/internal/sched"
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
@@ -176,7 +177,7 @@ func (e *entry) onBusyLocked(now time.Time, c *command, res result) {
 		}
 		interval, ttl = l.client.Await(now, c.args.name(), res.clients, ttl), -1
 	}
-	if l.ticket != nil {
+	if l.ticket != nil && res.clients.Place <= sched.Front { // the first writer's ticket keeps readers out for all
 		interval = min(interval, e.heartbeatInterval(kind.Queue))
 	}
 	l.attemptAfter(now, interval, ttl)

@@ -30,7 +30,7 @@ type Config struct {
 }
 
 const (
-	// refreshInterval is how often a report is written that hasn't changed and has no ordinary wait.
+	// refreshInterval is how often a report is written that hasn't changed and can't be part of a deadlock.
 	refreshInterval = 5 * time.Second
 	// Bounds of the time without commands after Redis has refused one.
 	firstBackoff = 10 * time.Second
@@ -113,7 +113,7 @@ func (r *Reporter) tick() {
 	toLog := r.slow.due(s.Now, own)
 
 	var view View
-	if r.isDue(s.Now, own) {
+	if r.isDue(s, own, toLog) {
 		req := request{key: key, seq: own.Seq, waits: waits.value(), holds: holds.value()}
 		req.fetch, req.first = r.toFetch(s.Now, own, toLog)
 		if err == nil {
@@ -151,16 +151,25 @@ func summarize(r *Report) (all []summary) {
 	return all
 }
 
-// isDue reports whether own must be written. Waits are written at every tick, because deadlock detection needs newer
-// reports. A client that omits something does so too, to learn what others wait for.
-func (r *Reporter) isDue(now time.Time, own *Report) bool {
+// isDue reports whether own must be written. A client that can be part of a deadlock writes at every tick, because
+// detection needs newer reports. One that omits something does so too, to learn what others wait for.
+func (r *Reporter) isDue(s *Snapshot, own *Report, toLog []*Wait) bool {
 	switch {
-	case now.Before(r.writes.until):
+	case s.Now.Before(r.writes.until):
 		return false
-	case own.Omitted > 0, slices.ContainsFunc(own.Waits, func(w Wait) bool { return w.Role != hold.Standing || len(w.Inside) > 0 }):
+	case own.Omitted > 0, len(toLog) > 0, s.blocksWhileWaiting(own):
 		return true
 	}
-	return !slices.Equal(summarize(own), r.last) || len(r.last) > 0 && now.Sub(r.sentAt) >= refreshInterval
+	return !slices.Equal(summarize(own), r.last) || len(r.last) > 0 && s.Now.Sub(r.sentAt) >= refreshInterval
+}
+
+// blocksWhileWaiting reports whether the client waits, and others may wait for it: it has a hold, or it is the first of
+// the writers that readers are queued behind.
+func (s *Snapshot) blocksWhileWaiting(own *Report) bool {
+	holds := slices.ContainsFunc(own.Holds, func(h Hold) bool { return h.Role != hold.Standing })
+	return slices.ContainsFunc(s.waits, func(g *waitGroup) bool {
+		return len(g.inside) > 0 || g.Role != hold.Standing && (holds || g.Kind == kindWrite && !g.Behind)
+	})
 }
 
 // toFetch returns which parts of the other reports this tick needs, and the client whose parts matter most.

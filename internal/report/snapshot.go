@@ -43,6 +43,8 @@ type LocalWait struct {
 	Scope    *owner.Scope
 	Reenters uint64
 	Blocker  string
+	// Behind means that other clients are ahead in the lock's queue. It isn't stored.
+	Behind bool
 	// Fail makes the call return err, if it still waits. It is nil unless the call waits for a lock.
 	Fail func(err error)
 }

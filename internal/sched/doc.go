@@ -28,6 +28,7 @@
 //   - A client is killed. Nobody receives its offer, so the same walk goes on to the next ticket.
 //   - A client is frozen. The client whose command made the offer follows it up after the grace.
 //   - A holder dies. The front makes an attempt when the lease expires, and the others a little later.
+//     After a lease that is shorter than the poll interval, that can be one lease for each dead client ahead.
 //   - Anything else, such as a deleted queue or a lost message: every client makes an attempt at its poll interval.
 //   - The queue is denied, or its slot is migrating. Clients listen on the shared channel and race.
 //

@@ -67,7 +67,7 @@ func (s *Scheduler) Request(name Name, mode Mode) Request {
 	return r
 }
 
-// Gap returns how long free permits are left to the outsiders.
+// Gap returns how long a client needs to react to a message. Free permits are left to the outsiders for that long.
 func Gap(roundTrip time.Duration) time.Duration { return minGap + 2*roundTrip }
 
 func (s *Scheduler) grace() time.Duration { return minGrace + 2*s.RoundTrip() }

@@ -26,6 +26,9 @@ type Ticket struct {
 // another goroutine, possibly even after Close.
 func (s *Scheduler) NewTicket(wake func()) Ticket { return Ticket{scheduler: s, wake: wake} }
 
+// IsBehind reports whether other clients were ahead at the last reply.
+func (t *Ticket) IsBehind() bool { return t.place > Front }
+
 // IsQueued reports whether Redis had the ticket at the last reply.
 func (t *Ticket) IsQueued() bool { return t.place >= Front }
 
@@ -87,8 +90,8 @@ func (t *Ticket) Await(now time.Time, name Name, status Status, ttl time.Duratio
 		return s.Poll
 	}
 	// Behind the front, this attempt is only for the case that the clients ahead are gone. It must be rare while they
-	// are not, so it allows each of them a whole ttl, unless the last attempt was long ago.
-	each := s.grace()
+	// are not, so it allows each of them its round trips, and a whole ttl unless the last attempt was long ago.
+	each := Gap(s.RoundTrip())
 	if now.Sub(previous) < s.Poll/2 || previous.IsZero() {
 		each += ttl
 	}

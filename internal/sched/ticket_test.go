@@ -108,7 +108,7 @@ func TestNextAttemptIsDueWhenNoMessageWouldCome(t *testing.T) {
 		"denied":                      {Status{Place: Denied}, second, second + rounding},
 		"an offer that lapses":        {Status{Place: Front, OfferEnds: 3 * ms}, -1, 3*ms + rounding},
 		"a TTL before the lapse":      {Status{Place: Front, OfferEnds: 30 * ms}, 3 * ms, 3*ms + rounding},
-		"a TTL for each client ahead": {Status{Place: 3}, second, second + rounding + 2*(second+grace)},
+		"a TTL for each client ahead": {Status{Place: 3}, second, second + rounding + 2*(second+Gap(roundTrip))},
 		"far behind":                  {Status{Place: math.MaxInt32}, second, poll},
 	} {
 		t.Run(title, func(t *testing.T) {
@@ -117,10 +117,10 @@ func TestNextAttemptIsDueWhenNoMessageWouldCome(t *testing.T) {
 	}
 }
 
-func TestClientsAheadGetOnlyAGraceAfterALongWait(t *testing.T) {
+func TestClientsAheadGetOnlyTheirRoundTripsAfterALongWait(t *testing.T) {
 	inBubble(t, func(t *testing.T, f *fixture) {
 		pass(f.refuse(Status{Place: 3}, time.Hour))
-		require.Equal(t, time.Second+rounding+2*grace, f.refuse(Status{Place: 3}, time.Second))
+		require.Equal(t, time.Second+rounding+2*Gap(roundTrip), f.refuse(Status{Place: 3}, time.Second))
 	})
 }
 

@@ -195,6 +195,31 @@ func TestReaderBehindAWaitingWriter(t *testing.T) {
 	})
 }
 
+// Of the writers that hold nothing, only the first reports every second. That must be enough.
+func TestReaderBehindAQueueOfWriters(t *testing.T) {
+	for wait := 6 * time.Second; wait < 12*time.Second; wait += 700 * time.Millisecond {
+		play(t, func(s *scene) {
+			a, b := s.client("a"), s.client("b", holdfast.WithDeadlockBreaking())
+			x, y := s.must(a.RWLock("x").Read().Lock(s.ctx)), s.must(b.Lock("y").Lock(s.ctx))
+			nothing := func(context.Context) error { return nil }
+			var others sync.WaitGroup
+			for i := range 4 {
+				w := s.client(fmt.Sprint("writer", i))
+				others.Go(func() { assert.NoError(s, w.RWLock("x").Write().Do(s.ctx, nothing)) })
+				time.Sleep(330 * time.Millisecond)
+			}
+			others.Go(func() { assert.NoError(s, errors.Join(a.Lock("y").Do(x.Context(), nothing), x.Unlock(s.ctx))) })
+			time.Sleep(wait)
+
+			start := time.Now()
+			assert.ErrorIs(s, b.RWLock("x").Read().Do(y.Context(), nothing), holdfast.ErrDeadlock)
+			assert.Less(s, time.Since(start), 5*time.Second+moment)
+			assert.NoError(s, y.Unlock(s.ctx))
+			others.Wait()
+		})
+	}
+}
+
 func TestExplicitOwnersShowTheCycle(t *testing.T) {
 	play(t, func(s *scene) {
 		results := make(chan error)
