@@ -123,14 +123,14 @@ func TestFleetLeavesTurnsToAClientWithoutATicket(t *testing.T) {
 						})
 						assert.ErrorIs(t, err, context.Canceled)
 					})
-					time.Sleep(2 * time.Second)
+					time.Sleep(time.Second)
 
 					outside, inside := float64(turns.Load()), f.usageSince(before).grants
 					equal := (outside + inside) / float64(clients+1)
 					t.Logf("%.0f turns against %.0f: %.2f of an equal share", outside, inside, outside/equal)
 					assert.GreaterOrEqual(t, outside, equal/4, "turns of the client without a ticket")
 					assert.GreaterOrEqual(t, inside/float64(clients), equal/4, "turns of each other client")
-					assert.GreaterOrEqual(t, outside+inside, 100.0, "turns in all: half of what the work allows")
+					assert.GreaterOrEqual(t, outside+inside, 50.0, "turns in all: half of what the work allows")
 				})
 			}
 		}

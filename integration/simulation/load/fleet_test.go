@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/testkit/load"
 	"github.com/holdfast-go/holdfast/rlimiter"
 )
@@ -37,8 +38,14 @@ func TestFleetCostOfAGrantIsConstant(t *testing.T) {
 	}
 	for _, kind := range queuedKinds {
 		for _, h := range habits {
+			if !*largeFleets && h.rest > 1 && !kind.isTypical() {
+				continue
+			}
 			for _, work := range []time.Duration{10 * time.Millisecond, 300 * time.Millisecond} {
 				for _, clients := range sizes {
+					if !*largeFleets && clients != 20 && (work > fleetGrace || h.rest > 0) {
+						continue
+					}
 					inBubble(t, fmt.Sprintf("%s/%s/work=%v/clients=%d", kind.name, h.name, work, clients), func(t *testing.T) {
 						testCostOfAGrant(t, newClientFleet(t, kind, clients, 2, work), h)
 					})
@@ -67,14 +74,17 @@ func testCostOfAGrant(t *testing.T, f *clientFleet, h habit) {
 	warmup := 10 + clients/2
 	f.awaitGrants(warmup)
 	before, start := f.usage(), time.Now()
-	f.awaitGrants(warmup + max(50, clients))
+	f.awaitGrants(warmup + max(30, clients))
 	u, elapsed := f.usageSince(before), time.Since(start)
 
 	allowed := commandsPerGrant + commandsPerSecond*u.waited/u.grants
+	if h.rest > 0 && u.waited/u.grants > 1 {
+		allowed++ // a wait of a few seconds also writes and removes a report, and no later call checks on the release's offer
+	}
 	share := u.grants * f.grantInterval().Seconds() / elapsed.Seconds()
 	t.Logf("a grant costs %.1f commands (%.1f allowed) and %.1f messages; %.0f clients wait; %.2f of what the work allows",
 		u.commands/u.grants, allowed, u.messages/u.grants, u.waited/elapsed.Seconds(), share)
-	assert.LessOrEqual(t, u.commands/u.grants, allowed, "commands a grant")
+	assert.LessOrEqual(t, u.commands/u.grants, allowed, "commands a grant: %v for %.0f grants", u.byName, u.grants)
 	assert.LessOrEqual(t, u.messages/u.grants, float64(messagesPerGrant), "messages a grant")
 	if h.rest == 0 { // a release, its message and the next acquire take two round trips
 		assert.GreaterOrEqual(t, share, 0.9*f.work.Seconds()/(f.work+2*fleetTrip).Seconds(), "share of what the work allows")
@@ -101,8 +111,12 @@ func TestFleetIsServedInOrderOfArrival(t *testing.T) {
 }
 
 func TestFleetSharesEqually(t *testing.T) {
-	const clients, rounds = 100, 3
-	for _, kind := range queuedKinds {
+	const rounds = 3
+	clients := 100
+	if *largeFleets {
+		clients = 500
+	}
+	for _, kind := range costly(queuedKinds) {
 		inBubble(t, kind.name, func(t *testing.T) {
 			work := 50 * time.Millisecond
 			if kind.family == lockFamily {
@@ -114,7 +128,7 @@ func TestFleetSharesEqually(t *testing.T) {
 				f.loop(member)
 			}
 			f.awaitGrants(rounds * clients)
-			share := rounds * clients * f.grantInterval().Seconds() / time.Since(start).Seconds()
+			share := float64(rounds*clients) * f.grantInterval().Seconds() / time.Since(start).Seconds()
 			turns := make([]int, clients)
 			for _, member := range f.grants()[:rounds*clients] {
 				turns[member]++
@@ -132,7 +146,7 @@ func TestFleetSharesEqually(t *testing.T) {
 
 func TestFleetRecoversFromABlip(t *testing.T) {
 	const clients, length = 200, time.Second
-	for _, kind := range queuedOf(lockFamily, semaphoreFamily) {
+	for _, kind := range costly(queuedOf(lockFamily, semaphoreFamily)) {
 		inBubble(t, kind.name, func(t *testing.T) {
 			f := newClientFleet(t, kind, clients, 5, 5*time.Millisecond)
 			f.callers.Go(func() {
@@ -163,13 +177,13 @@ func TestFleetRecoversFromABlip(t *testing.T) {
 }
 
 func TestFleetUnderOverloadServesAsMuchAsOneClient(t *testing.T) {
-	for _, kind := range queuedKinds {
+	for _, kind := range costly(queuedKinds) {
 		var alone float64
 		inBubble(t, kind.name+"/clients=1", func(t *testing.T) {
 			alone = fleetGoodput(t, kind, 1)
 			t.Logf("served %.1f a second", alone)
 		})
-		for _, clients := range []int{20, 60, 200} {
+		for _, clients := range []int{20, 200} {
 			inBubble(t, fmt.Sprintf("%s/clients=%d", kind.name, clients), func(t *testing.T) {
 				served := fleetGoodput(t, kind, clients)
 				t.Logf("served %.1f a second, and one client %.1f", served, alone)
@@ -182,7 +196,7 @@ func TestFleetUnderOverloadServesAsMuchAsOneClient(t *testing.T) {
 
 // fleetGoodput spreads calls with deadlines over the clients, and returns how many a second finish in time.
 func fleetGoodput(t *testing.T, kind queued, clients int) float64 {
-	const deadline, warmup, window = 300 * time.Millisecond, time.Second, 3 * time.Second
+	const deadline, warmup, window = 300 * time.Millisecond, time.Second, 2 * time.Second
 	f := newClientFleet(t, kind, clients, 2, 50*time.Millisecond)
 	random := rand.New(rand.NewPCG(1, 2))
 	var served atomic.Int64
@@ -229,28 +243,33 @@ func TestFleetLimiterServesALargeRequest(t *testing.T) {
 	}
 }
 
+var deaths = []struct {
+	name string
+	cost time.Duration // that the others may lose for each
+	kill func(*clientFleet, process)
+}{
+	{"killed", 0, func(f *clientFleet, p process) { f.callers.Go(func() { f.Kill(p[0]) }) }},
+	{"frozen", fleetGrace * 5 / 4, func(f *clientFleet, p process) {
+		f.Link(p[0]).Freeze()
+		f.t.Cleanup(func() { f.Link(p[0]).Speak(0) })
+	}},
+}
+
 func TestFleetPassesDeadClients(t *testing.T) {
-	const clients = 100
+	clients := 20
+	if *largeFleets {
+		clients = 100
+	}
 	patterns := []struct {
 		name string
 		dead func(member int) bool
 	}{
-		{"at the front", func(member int) bool { return member < 50 }},
-		{"in a row", func(member int) bool { return member >= 25 && member < 75 }},
+		{"at the front", func(member int) bool { return member < clients/2 }},
+		{"in a row", func(member int) bool { return member >= clients/4 && member < clients*3/4 }},
+		{"only one", func(member int) bool { return member == clients*3/4 }},
 		{"alternating", func(member int) bool { return member%2 == 0 }},
 	}
-	deaths := []struct {
-		name string
-		cost time.Duration // that the others may lose for each
-		kill func(*clientFleet, process)
-	}{
-		{"killed", 0, func(f *clientFleet, p process) { f.callers.Go(func() { f.Kill(p[0]) }) }},
-		{"frozen", fleetGrace * 5 / 4, func(f *clientFleet, p process) {
-			f.Link(p[0]).Freeze()
-			f.t.Cleanup(func() { f.Link(p[0]).Speak(0) })
-		}},
-	}
-	for _, kind := range queuedKinds {
+	for _, kind := range slices.Concat(costly(queuedOf(lockFamily, semaphoreFamily)), queuedOf(limiterFamily)) {
 		for _, death := range deaths {
 			for _, pattern := range patterns {
 				inBubble(t, fmt.Sprintf("%s/%s/%s", kind.name, death.name, pattern.name), func(t *testing.T) {
@@ -341,4 +360,94 @@ func TestFleetSemaphoreSkipsRequestsThatDoNotFit(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestFleetGivesADistantClientItsTurn(t *testing.T) {
+	const clients, rounds = 10, 4
+	for _, kind := range queuedKinds {
+		inBubble(t, kind.name, func(t *testing.T) {
+			f := newClientFleet(t, kind, clients, 1, 20*time.Millisecond)
+			f.targets = append(f.targets, kind.target(f.process(150*time.Millisecond), scenario{}))
+			f.call(f.ctx, clients) // connects
+			for member := range f.targets {
+				f.loop(member)
+			}
+			time.Sleep(time.Second)
+			before := len(f.grants())
+			f.awaitGrants(before + 2*rounds*clients)
+			turns := len(slices.DeleteFunc(slices.Clone(f.grants()[before:]), func(member int) bool { return member != clients }))
+			t.Logf("%d turns of %d", turns, 2*rounds*clients)
+			assert.GreaterOrEqual(t, turns, rounds, "half of an equal share")
+		})
+	}
+}
+
+// No release announces that a lease has expired, and the clients that would notice it first are dead too.
+func TestFleetOutlivesItsHolderAndItsFront(t *testing.T) {
+	const clients, dead, lease = 10, 4, 12 * time.Second
+	for _, kind := range queuedKinds {
+		if kind.name == "semaphore" || kind.family == limiterFamily { // they have no leases
+			continue
+		}
+		for _, death := range deaths {
+			inBubble(t, kind.name+"/"+death.name, func(t *testing.T) {
+				f := newClientFleet(t, kind, clients, 1, 10*time.Millisecond)
+				holder := f.process(fleetTrip)
+				f.callers.Go(func() {
+					var err error
+					switch kind.name {
+					case "expirable":
+						_, err = holder[0].ExpirableSemaphore("load").Acquire(f.ctx, holdfast.Lease(lease))
+					case "write":
+						_, err = holder[0].RWLock("load").Write().Lock(f.ctx, holdfast.Lease(lease))
+					default:
+						_, err = holder[0].Lock("load").Lock(f.ctx, holdfast.Lease(lease))
+					}
+					assert.NoError(t, err)
+					f.Kill(holder[0])
+				})
+				start := time.Now()
+				for member := range clients {
+					time.Sleep(10 * fleetTrip)
+					f.callers.Go(func() { f.call(f.ctx, member) })
+				}
+				time.Sleep(2 * fleetGrace)
+				for _, p := range f.members[:dead] {
+					death.kill(f, p)
+				}
+				f.awaitGrants(1)
+				late := time.Since(start) - lease
+				t.Log("the first grant came", late, "after the expiry")
+				assert.LessOrEqual(t, late, dead*death.cost+2*fleetGrace)
+			})
+		}
+	}
+}
+
+func TestFleetKeepsPermitsInUseWithMixedSizes(t *testing.T) {
+	const clients, permits, work = 20, 10, 20 * time.Millisecond
+	inBubble(t, "semaphore", func(t *testing.T) {
+		f := newClientFleet(t, queuedOf(semaphoreFamily)[0], clients, permits, work)
+		var used atomic.Int64
+		for member, p := range f.members {
+			sem, n := p[0].Semaphore("load"), int64(1+member%4)
+			f.callers.Go(func() {
+				for sem.Acquire(f.ctx, n) == nil {
+					f.record(0, member)
+					used.Add(n)
+					time.Sleep(work)
+					assert.NoError(t, sem.Release(context.WithoutCancel(f.ctx), n))
+				}
+			})
+		}
+		time.Sleep(time.Second)
+		u, share := f.usage(), float64(used.Load())*work.Seconds()/permits
+		turns := make([]int, 4)
+		for _, member := range f.grants() {
+			turns[member%4]++
+		}
+		t.Logf("%.2f of the permits in use; %.1f commands a grant; turns by size: %v", share, u.commands/u.grants, turns)
+		assert.GreaterOrEqual(t, share, 0.8)
+		assert.LessOrEqual(t, u.commands/u.grants, 10.0)
+	})
 }

@@ -4,9 +4,10 @@ import (
 	"context"
 	"errors"
 	"flag"
+	"maps"
 	"slices"
+	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -20,7 +21,7 @@ import (
 	"github.com/holdfast-go/holdfast/rlimiter"
 )
 
-var largeFleets = flag.Bool("large-fleets", false, "also count the cost of a grant with 500 clients")
+var largeFleets = flag.Bool("large-fleets", false, "run every fleet test at every size, up to 500 clients")
 
 const (
 	fleetTrip  = time.Millisecond                  // the round trip of a fleet's clients
@@ -56,6 +57,14 @@ var queuedKinds = []queued{
 
 func queuedOf(families ...family) []queued {
 	return slices.DeleteFunc(slices.Clone(queuedKinds), func(k queued) bool { return !slices.Contains(families, k.family) })
+}
+
+// isTypical reports whether k stands for the others in tests that take long.
+func (k queued) isTypical() bool { return k.name == "plain" || k.name == "expirable" }
+
+// costly returns the kinds for a test that takes long.
+func costly(kinds []queued) []queued {
+	return slices.DeleteFunc(slices.Clone(kinds), func(k queued) bool { return !*largeFleets && !k.isTypical() })
 }
 
 func blockLock(lock func(process) locker) func(context.Context, process, int64) (func() error, error) {
@@ -94,18 +103,18 @@ type clientFleet struct {
 	cancel  context.CancelFunc
 	callers sync.WaitGroup
 
-	commands atomic.Int64
-
 	mu       sync.Mutex
-	order    []int         // the member of each grant
-	waiting  int           // calls
-	waited   time.Duration // by all calls together, until waitedAt
+	commands map[string]int // by script or command
+	order    []int          // the member of each grant
+	waiting  int            // calls
+	waited   time.Duration  // by all calls together, until waitedAt
 	waitedAt time.Time
 }
 
 // newClientFleet sets up a primitive that serves the given number of permits, or one for a lock, in each period of work.
 func newClientFleet(t *testing.T, kind queued, clients int, permits int64, work time.Duration) *clientFleet {
 	f := &clientFleet{world: newWorld(t, 1), t: t, kind: kind, permits: permits, work: work, waitedAt: time.Now()}
+	f.commands = make(map[string]int)
 	f.ctx, f.cancel = context.WithCancel(t.Context())
 	t.Cleanup(f.stop)
 	f.admin = f.process(time.Microsecond)
@@ -123,7 +132,10 @@ func newClientFleet(t *testing.T, kind queued, clients int, permits int64, work 
 	}
 	f.Servers[0].AfterCommand(func(command []string) {
 		if server.IsScript(command) || command[0] == "SUBSCRIBE" || command[0] == "UNSUBSCRIBE" {
-			f.commands.Add(1)
+			name, _, _ := strings.Cut(server.Describe(command[:min(len(command), 3)]), " ")
+			f.mu.Lock()
+			defer f.mu.Unlock()
+			f.commands[name]++
 		}
 	})
 	return f
@@ -193,19 +205,27 @@ func (f *clientFleet) awaitGrants(n int) {
 // usage is what a fleet has used since its start, or in a period.
 type usage struct {
 	grants, commands, messages float64
-	waited                     float64 // seconds, by all calls together
+	waited                     float64        // seconds, by all calls together
+	byName                     map[string]int // the commands
 }
 
 func (f *clientFleet) usage() usage {
 	f.record(0)
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return usage{float64(len(f.order)), float64(f.commands.Load()), float64(f.Servers[0].Messages()), f.waited.Seconds()}
+	u := usage{float64(len(f.order)), 0, float64(f.Servers[0].Messages()), f.waited.Seconds(), maps.Clone(f.commands)}
+	for _, n := range f.commands {
+		u.commands += float64(n)
+	}
+	return u
 }
 
 func (f *clientFleet) usageSince(before usage) usage {
 	u := f.usage()
-	return usage{u.grants - before.grants, u.commands - before.commands, u.messages - before.messages, u.waited - before.waited}
+	for name, n := range before.byName {
+		u.byName[name] -= n
+	}
+	return usage{u.grants - before.grants, u.commands - before.commands, u.messages - before.messages, u.waited - before.waited, u.byName}
 }
 
 // pause sleeps for d, and reports whether ctx is still live.

@@ -34,6 +34,7 @@ func newInterpreter() *interpreter {
 		l.Push(lua.LString(name))
 		l.Call(1, 0)
 	}
+	speedUpMatch(l)
 	redis := l.NewTable()
 	l.SetFuncs(redis, map[string]lua.LGFunction{
 		"call":               func(l *lua.LState) int { return it.redisCall(true) },
@@ -168,9 +169,9 @@ func write(c *mini.Peer, v lua.LValue) {
 }
 
 var (
-	compiled sync.Map // scripts by their text
-	titles   sync.Map // what they are called, by hash
-	title    = regexp.MustCompile(`(?m)^-- ([a-z_]+\.lua):`)
+	compiled sync.Map                                                              // scripts by their text
+	titles   sync.Map                                                              // what they are called, by hash
+	title    = regexp.MustCompile(`(?m)(?:\A|^(?:[^-\n].*)?\n)-- ([a-z_]+\.lua):`) // the first line of a comment
 )
 
 func compile(script string) (*lua.FunctionProto, error) {
