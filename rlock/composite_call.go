@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
+	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
 )
 
@@ -70,16 +71,24 @@ func (c *compositeCall) acquireMember(ctx context.Context, m member, wait bool) 
 // patience is how tryMember treats a busy member. With the zero value it fails.
 type patience struct {
 	wait time.Duration // for the member
-	// tryFirst makes one attempt before the wait. A waiter may yield to other processes, which an attempt doesn't.
+	// tryFirst makes one attempt before the wait. A waiter respects the member's queue, which an attempt doesn't.
 	tryFirst bool
 	// useBy, unless it is zero, replaces the context's deadline in the member's queue. See withQueueDeadline.
 	useBy time.Time
+	// onBusy, unless it is nil, is called if the single or first attempt finds the member busy.
+	onBusy func(*errs.NotAcquiredError)
 }
+
+// untilCanceled is a patience.wait without a limit.
+const untilCanceled time.Duration = -1
 
 // tryMember acquires m, and waits for it as p says, whether or not the call has time left.
 func (c *compositeCall) tryMember(ctx context.Context, m member, p patience) (*Hold, error) {
 	if p.wait == 0 || p.tryFirst {
 		h, err := c.acquireMember(ctx, m, false)
+		if busy, ok := errors.AsType[*errs.NotAcquiredError](err); ok && p.onBusy != nil && ctx.Err() == nil && !script.Temporary(err) {
+			p.onBusy(busy)
+		}
 		if p.wait == 0 || !errors.Is(err, errs.ErrNotAcquired) {
 			return h, err
 		}
@@ -87,7 +96,10 @@ func (c *compositeCall) tryMember(ctx context.Context, m member, p patience) (*H
 	ctx, restore := withQueueDeadline(ctx, p.useBy)
 	defer restore()
 	limited := *c
-	limited.deadline = time.Now().Add(p.wait)
+	limited.deadline = time.Time{}
+	if p.wait != untilCanceled {
+		limited.deadline = time.Now().Add(p.wait)
+	}
 	return limited.acquireMember(ctx, m, true)
 }
 

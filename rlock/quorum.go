@@ -34,9 +34,10 @@ import (
 // lease or 10 ms, whichever is more, but no more than a quarter of the lease.
 //
 // A failed attempt releases all members. A call that waits then blocks on one member, the gate, as a
-// caller of that lock does. It is notified of a release and takes turns with other processes. Once it
-// has the gate, it asks the other members. It also repeats the attempt on all members from time to
-// time, so it doesn't depend on the gate's server.
+// caller of that lock does. The gate's queue serves the waiting processes in order. Once the call has
+// the gate, it asks the other members. The first process in that queue checks the gate at least every
+// 700 ms, and the others less often. If the gate doesn't answer, or keeps a holder that has no majority,
+// the call repeats the attempt on all members.
 //
 // Callers of one process that wait for the same members form a queue, whether or not they share a
 // QuorumLock. Only one at a time goes to Redis. They are served in order of arrival, except that a
@@ -216,6 +217,7 @@ type quorumCall struct {
 	parentCtx context.Context //nolint:containedctx // the caller's; compositeCall.ctx also has an owner
 	lease     time.Duration   // of the hold
 	caller    *queuedCaller   // nil if it isn't in a queue
+	queue     *quorumQueue    // that it is or was in; nil if there is none
 }
 
 // acquire runs rounds until one wins a majority, or the call has no reason or no time to retry.
@@ -231,7 +233,9 @@ func (l *QuorumLock) acquire(ctx context.Context, opts []Option, blocking bool) 
 	if owner.From(ctx) == nil { // one owner for all members
 		c.ctx = owner.WithInner(ctx, owner.NewInternal())
 	}
-	c.caller = l.enqueue(ctx, &c.compositeCall)
+	if c.caller = l.enqueue(ctx, &c.compositeCall); c.caller != nil {
+		c.queue = c.caller.queue
+	}
 	defer c.leaveQueue()
 	seen := newBlockers(ctx, len(l.members))
 	retryEnd := time.Now().Add(l.retryWindow(c.opts.MinHold))
@@ -245,14 +249,14 @@ func (l *QuorumLock) acquire(ctx context.Context, opts []Option, blocking bool) 
 			}
 		}
 		if ctx.Err() != nil {
-			return nil, l.errCanceled(ctx, "lock", cmp.Or(lastErr, c.sharedRefusal()))
+			return nil, l.errCanceled(ctx, "lock", cmp.Or(lastErr, c.lastRefusal()))
 		}
 		start := time.Now()
 		r := c.newRound()
 		for i := range l.members {
 			r.send(i, patience{})
 		}
-		latency, early := r.collect(seen, timeout)
+		latency, early := r.collect(seen, timeout, waits && c.caller != nil)
 		won := r.win()
 		if won && ctx.Err() == nil && r.hold.EndedError() == nil {
 			h := c.register(r)

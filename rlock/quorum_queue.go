@@ -21,14 +21,15 @@ type quorumQueue struct {
 
 	// Guarded by queues.mu.
 
-	callers int           // calls that use the queue
-	waiting list.List     // of *queuedCaller, in order of arrival
-	passed  list.List     // of *queuedCaller, those whose deadline is near, in the order in which they were passed over
-	turn    *queuedCaller // nil if nobody has it
-	holder  *queuedCaller // the latest winner, until it releases
-	refusal error         // why the lock was last unavailable; nil if that isn't known
-	route   route
-	timer   *time.Timer // calls updateLocked when the route ends
+	callers   int           // calls that use the queue
+	waiting   list.List     // of *queuedCaller, in order of arrival
+	passed    list.List     // of *queuedCaller, those whose deadline is near, in the order in which they were passed over
+	turn      *queuedCaller // nil if nobody has it
+	holder    *queuedCaller // the latest winner, until it releases
+	refusal   error         // why the lock was last unavailable; nil if that isn't known
+	refusedAt time.Time
+	route     route
+	timer     *time.Timer // calls updateLocked when the route ends
 }
 
 // queueKey identifies the members of a quorum. Callers may build a QuorumLock for each request.
@@ -105,8 +106,10 @@ func (q *quorumQueue) updateLocked() {
 		q.passTurnLocked(now)
 	}
 	switch {
-	case awaitsRelease, q.callers == 0 && q.route.state == routeGate: // the next caller needs the route
+	case awaitsRelease:
 		q.setTimerLocked(q.route.until.Sub(now))
+	case q.callers == 0 && q.route.state == routeGate && now.Before(q.route.checkAt): // the next caller needs the route
+		q.setTimerLocked(q.route.checkAt.Sub(now))
 	case q.callers == 0:
 		if q.timer != nil {
 			q.timer.Stop()
@@ -172,7 +175,9 @@ func (c *queuedCaller) takeTurn() (plan, bool) {
 		return plan{}, false
 	}
 	c.replaceable = false
-	return q.route.plan(c.deadline), true
+	p := q.route.plan(c.deadline)
+	p.hasSuccessor = q.waiting.Len() > 0 && !c.deadline.IsNear(time.Now(), q.route.need())
+	return p, true
 }
 
 // hasTurn reports whether c has the turn.
@@ -187,49 +192,84 @@ func (c *queuedCaller) setReplaceable(replaceable bool) {
 	c.queue.update(func(time.Time) { c.replaceable = replaceable })
 }
 
+// maxRefusalAge is how long the error of one attempt stands for those of other callers.
+const maxRefusalAge = time.Second
+
 // sharedRefusal returns the error for a call whose Wait has elapsed. It returns nil if the call should make a last
-// attempt instead, because the reason isn't known or no other caller would be disturbed.
+// attempt instead, because the reason isn't known or is outdated, or because no other caller would be disturbed.
 func (c *queuedCaller) sharedRefusal() error {
 	queues.mu.Lock()
 	defer queues.mu.Unlock()
-	if c.queue.callers == 1 {
+	q, now := c.queue, time.Now()
+	switch {
+	case q.callers == 1:
+		return nil
+	case now.Sub(q.refusedAt) > maxRefusalAge:
+		q.refusedAt = now // one attempt is enough
 		return nil
 	}
-	return c.queue.refusal
+	return q.refusal
 }
 
-// reportVote records the replies to a round that asked all members at once, and its error if that applies to every
-// caller. It reports whether the next round waits at a gate, and so needs no backoff.
-func (c *queuedCaller) reportVote(v vote, refusal error) (gated bool) {
+// lastRefusal returns why the lock was last unavailable, or nil.
+func (q *quorumQueue) lastRefusal() error {
+	queues.mu.Lock()
+	defer queues.mu.Unlock()
+	return q.refusal
+}
+
+// reportRefusal records the error of a vote, which applies to every caller.
+func (q *quorumQueue) reportRefusal(refusal error) {
+	q.update(func(now time.Time) { q.refusal, q.refusedAt = refusal, now })
+}
+
+// reportVote records the replies to a round that asked all members at once. It reports whether the next round waits
+// at a gate, and so needs no backoff.
+func (c *queuedCaller) reportVote(v vote) (gated bool) {
 	q := c.queue
 	q.update(func(now time.Time) {
 		v.heldLocally = q.holder != nil && q.holder != c
 		q.route.onVote(now, v)
 		gated = q.route.state == routeGate
-		if refusal != nil {
-			q.refusal = refusal
-		}
 	})
 	return gated
 }
 
 // reportGate records how a round that began at the gate has ended.
-func (c *queuedCaller) reportGate(result gateResult) {
-	c.queue.update(func(now time.Time) { c.queue.route.onGate(now, result) })
+func (c *queuedCaller) reportGate(result gateResult, replies []memberReply) {
+	c.queue.update(func(now time.Time) { c.queue.route.onGate(now, result, replies) })
+}
+
+// reportCheck records a check of the gate. It returns the new plan, and whether the call keeps waiting for that gate.
+func (c *queuedCaller) reportCheck(check gateCheck, contended bool) (p plan, waits bool) {
+	c.queue.update(func(now time.Time) {
+		waits = c.queue.route.onCheck(now, check, contended)
+		p = c.queue.route.plan(c.deadline)
+	})
+	return p, waits
 }
 
 // reportHold records that the call has acquired the lock. refusal describes the hold to other callers. It must
 // precede the report of the round, or the next caller could vote while the lock is held.
 func (c *queuedCaller) reportHold(refusal error) {
 	q := c.queue
-	q.update(func(now time.Time) { q.holder, q.refusal, c.wonAt = c, refusal, now })
+	q.update(func(now time.Time) { q.holder, q.refusal, q.refusedAt, c.wonAt = c, refusal, now, now })
 }
 
 // reportRelease records that the call's hold, which ended at the given time, has been released on a majority.
+//
+// A long hold may have outlasted the queue. The queue returns for a moment, or else a caller that locks in a loop would
+// vote, and take the lock from the process whose turn it is.
 func (c *queuedCaller) reportRelease(endedAt time.Time) {
 	q := c.queue
-	q.update(func(time.Time) {
+	q.update(func(now time.Time) {
 		q.route.holdTime.Observe(endedAt.Sub(c.wonAt))
+		if q.callers == 0 && q.holder == c && q.route.state == routeGate {
+			q.route.enterGate(now)
+			if q.key != (queueKey{}) && queues.byKey[q.key] == nil {
+				queues.byKey[q.key] = q
+			}
+		}
 		if q.holder == c {
 			q.holder = nil
 		}

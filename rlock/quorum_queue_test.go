@@ -39,7 +39,7 @@ func TestQuorumQueueIsRemovedAfterAHoldWithoutUnlock(t *testing.T) {
 		}
 		winner := joinQueue(t.Context(), key, time.Millisecond)
 		winner.reportHold(nil)
-		winner.reportVote(vote{won: true, replies: []memberReply{{index: 0}}}, nil)
+		winner.reportVote(vote{won: true, replies: []memberReply{{index: 0}}})
 		winner.leave()
 		require.True(t, exists())
 		time.Sleep(time.Second)

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/owner"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
@@ -45,10 +46,11 @@ const (
 type request struct {
 	member  member
 	index   int
-	cancel  context.CancelCauseFunc // also cancels the context of its hold
-	granted bool                    // its hold is part of the round's hold; guarded by hold.mu
-	err     error                   // set before done is closed; nil if granted
-	done    chan struct{}           // closed when its grant has joined or been released, or it has failed
+	cancel  context.CancelCauseFunc               // also cancels the context of its hold
+	granted bool                                  // its hold is part of the round's hold; guarded by hold.mu
+	err     error                                 // set before done is closed; nil if granted
+	busy    atomic.Pointer[errs.NotAcquiredError] // the reply to its first attempt, if that was busy
+	done    chan struct{}                         // closed when its grant has joined or been released, or it has failed
 }
 
 func (req *request) isDone() bool { return task.IsClosed(req.done) }
@@ -91,6 +93,7 @@ func (r *round) acquireMember(ctx context.Context, req *request, p patience) err
 	if owner.From(ctx) == nil { // check after waiting: the enclosing hold may have gained this member
 		ctx = owner.WithInner(ctx, owner.From(r.call.ctx))
 	}
+	p.onBusy = req.busy.Store
 	h, err := r.call.tryMember(ctx, req.member, p)
 	if err != nil || r.countGrant(req, h) || r.join(ctx, req, h) {
 		return err
@@ -119,7 +122,10 @@ func (r *round) countGrant(req *request, h *Hold) bool {
 // However, a busy reply may be caused by a leftover key, and then only the slow member can complete the
 // majority. So the wait grows with the time for which the same holders have been seen. It is half of
 // that time, so that callers that block each other wait less in each round.
-func (r *round) collect(seen *blockers, timeout time.Duration) (latency time.Duration, early bool) {
+//
+// If the replies choose a gate, it also waits that extra time when one owner is known to have a majority. Otherwise
+// chance would decide which members have replied, and processes would wait at different gates.
+func (r *round) collect(seen *blockers, timeout time.Duration, choosesGate bool) (latency time.Duration, early bool) {
 	start, need := time.Now(), r.hold.composite.need
 	timer := time.NewTimer(timeout)
 	defer timer.Stop()
@@ -134,7 +140,8 @@ func (r *round) collect(seen *blockers, timeout time.Duration) (latency time.Dur
 		case <-r.call.ctx.Done():
 			return latency, false
 		}
-		if t.hasOwner(need, seen.ownID) {
+		isOwned := t.hasOwner(need, seen.ownID)
+		if isOwned && !choosesGate {
 			return latency, false
 		}
 		if t.granted+len(t.busy) < need {
@@ -144,6 +151,7 @@ func (r *round) collect(seen *blockers, timeout time.Duration) (latency time.Dur
 		latency = cmp.Or(latency, elapsed)
 		limit := latency + max(latency, time.Millisecond)
 		switch {
+		case isOwned:
 		case t.granted < need:
 			limit = max(limit, seen.age(t.busy)/2)
 		case !seen.contended: // nobody is known to be waiting, so a little more time costs nothing
@@ -172,6 +180,27 @@ func (r *round) collectGrants(timeout time.Duration) {
 			return
 		}
 	}
+}
+
+// replied returns the members that have been granted or found busy, in the given order.
+func (r *round) replied(order []int) []memberReply {
+	r.hold.mu.Lock()
+	defer r.hold.mu.Unlock()
+	byMember := make(map[int]memberReply, len(r.requests))
+	for _, req := range r.requests {
+		if req.granted {
+			byMember[req.index] = memberReply{index: req.index}
+		} else if busy := req.busy.Load(); busy != nil {
+			byMember[req.index] = memberReply{index: req.index, busy: true, holder: busy.Holder}
+		}
+	}
+	var replies []memberReply
+	for _, i := range order {
+		if reply, ok := byMember[i]; ok {
+			replies = append(replies, reply)
+		}
+	}
+	return replies
 }
 
 // win ends the vote, and reports whether a majority was granted.

@@ -2,6 +2,7 @@ package rlock
 
 import (
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/sched"
@@ -11,20 +12,22 @@ import (
 //
 //   - A vote asks all members at once. It takes one round trip, but processes that vote together split the vote,
 //     and the nearest process would always win.
-//   - A gated round first waits for one member, the gate, as a caller of that single lock does. It is notified of
-//     the release and takes turns with other processes. Only then does it ask the other members.
+//   - A gated round first waits for one member, the gate, as a caller of that single lock does. The gate's
+//     queue orders the processes. Only then does it ask the other members.
 //
-// All processes prefer the same gate, but nothing depends on their agreement. The gate's server may be down, so
-// a wait that makes no progress ends with a vote.
+// All processes prefer the same gate, but safety doesn't depend on their agreement. The gate's server may be down, so
+// routeGate ends with a vote unless a grant or a check (quorum_check.go) prolongs it.
 type route struct {
 	state routeState
 	until time.Time // when routeDirect or routeGate ends
 
 	gate        int            // index of the gate among the members; set unless the state is routeProbe
 	gateClosed  chan struct{}  // closed when routeDirect begins; nil from then until routeGate does
-	leftovers   map[int]string // by member, the holders that were outvoted in the latest vote that was won
-	contendedAt time.Time      // when a vote last found a member held by another process
-	timeouts    int            // gated rounds that timed out since the last win
+	leftovers   map[int]string // by member, the holders that were outvoted in the latest vote that was won, or failed a check
+	contendedAt time.Time      // when a vote or a check last found a member held by another process
+	lastCheck   gateCheck
+	checkAt     time.Time // when the next check is due, in routeGate
+	checks      int       // since the last win
 
 	estimate time.Duration // of the round trip to a majority, by the clients
 	latency  time.Duration // of a majority in the latest vote; unlike estimate, it excludes servers that are down
@@ -45,10 +48,11 @@ const (
 )
 
 const (
-	// sliceRoundTrips is the length of a time slice. It is long against the round trip that a gated round adds.
-	sliceRoundTrips = 20
-	// maxGateWait limits the stall if the gate's server fails, however distant it is.
-	maxGateWait = 800 * time.Millisecond
+	// maxCheckInterval and minCheckTimeout together limit the stall if the gate's server fails.
+	maxCheckInterval = 700 * time.Millisecond
+	minCheckTimeout  = 100 * time.Millisecond
+	// checkRoundTrips is twice the most that a check takes.
+	checkRoundTrips = 8
 	// contentionMemory is how long all rounds are gated after contendedAt.
 	contentionMemory = time.Second
 )
@@ -59,22 +63,17 @@ func (r *route) roundTrip() time.Duration { return max(r.estimate, r.latency) }
 // gated round two, and one is spare.
 func (r *route) need() time.Duration { return r.holdTime.Need(4 * r.roundTrip()) }
 
-// slice returns how long routeDirect lasts.
-func (r *route) slice() time.Duration {
-	return min(max(sliceRoundTrips*r.roundTrip(), minQuorumBackoff), maxQuorumBackoff)
+// turnTime returns the time for a few turns of other processes.
+func (r *route) turnTime() time.Duration {
+	holds := min(4*r.holdTime.Need(0), maxQuorumBackoff)
+	return max(holds, sched.Slice(r.roundTrip()), checkRoundTrips*r.roundTrip())
 }
 
-// gateWait returns how long a gated round may wait: long enough for the turns of several other processes, and
-// longer after each timeout.
-func (r *route) gateWait() time.Duration {
-	d := min(max(minQuorumBackoff, 4*r.holdTime.Need(0))<<min(r.timeouts, 5), maxQuorumBackoff)
-	return min(max(d, sliceRoundTrips*r.roundTrip()), maxGateWait)
-}
-
-// enterGate starts or prolongs routeGate. The jitter separates processes that block each other from different gates.
+// enterGate starts or prolongs routeGate. Checks become rarer while the wait lasts. The jitter spreads those of a fleet.
 func (r *route) enterGate(now time.Time) {
-	d := r.gateWait()
-	r.state, r.until = routeGate, now.Add(d-rand.N(d/4))
+	d := min(r.turnTime()<<min(r.checks, 7), maxCheckInterval)
+	r.state, r.checkAt = routeGate, now.Add(d-rand.N(d/4))
+	r.until = r.checkAt.Add(max(checkRoundTrips*r.roundTrip(), minCheckTimeout))
 	if r.gateClosed == nil {
 		r.gateClosed = make(chan struct{})
 	}
@@ -82,7 +81,7 @@ func (r *route) enterGate(now time.Time) {
 
 // enterDirect starts a time slice. It recalls the callers at the gate, which would compete with the votes.
 func (r *route) enterDirect(now time.Time) {
-	r.state, r.until = routeDirect, now.Add(r.slice())
+	r.state, r.until = routeDirect, now.Add(sched.Slice(r.roundTrip()))
 	if r.gateClosed != nil {
 		close(r.gateClosed)
 		r.gateClosed = nil
@@ -97,7 +96,6 @@ func (r *route) advance(now time.Time) {
 		r.enterGate(now)
 	case r.state == routeGate:
 		r.state = routeProbe
-		r.timeouts++
 	}
 }
 
@@ -106,10 +104,14 @@ type plan struct {
 	gated      bool
 	gate       int             // index of the member
 	gateClosed <-chan struct{} // ends the wait for the gate early
-	until      time.Time       // when to stop waiting for the gate
-	nearAt     time.Time       // when the caller's deadline is near; zero if it has none
-	wait       time.Duration   // for the other members
+	lastCheck  gateCheck
+	checkAt    time.Time     // when to check the gate
+	until      time.Time     // when to stop waiting for the gate, unless the check succeeds
+	nearAt     time.Time     // when the caller's deadline is near; zero if it has none
+	wait       time.Duration // for the other members
 	roundTrip  time.Duration
+	// hasSuccessor means that another caller of the process can take over the turn. The queue sets it.
+	hasSuccessor bool
 }
 
 func (r *route) plan(deadline sched.Deadline) plan {
@@ -117,9 +119,11 @@ func (r *route) plan(deadline sched.Deadline) plan {
 		gated:      r.state == routeGate,
 		gate:       r.gate,
 		gateClosed: r.gateClosed,
+		lastCheck:  r.lastCheck,
+		checkAt:    r.checkAt,
 		until:      r.until,
 		nearAt:     deadline.NearAt(r.need()),
-		wait:       r.gateWait(),
+		wait:       r.turnTime(),
 		roundTrip:  r.roundTrip(),
 	}
 }
@@ -138,36 +142,45 @@ type memberReply struct {
 	holder string
 }
 
+// usable returns the replies of the members that can be the gate. A holder that was outvoted and is still there is a
+// leftover key. It neither makes a good gate nor competes.
+func (r *route) usable(replies []memberReply) []memberReply {
+	return slices.DeleteFunc(slices.Clone(replies), func(reply memberReply) bool {
+		holder, ok := r.leftovers[reply.index]
+		return ok && reply.busy && holder == reply.holder
+	})
+}
+
+// chooseGate makes the first of the usable members the gate.
+func (r *route) chooseGate(usable []memberReply) {
+	r.gate = -1
+	if len(usable) > 0 {
+		r.gate = usable[0].index
+		r.lastCheck = gateCheck{gate: sighting{r.gate, usable[0].holder}}
+	}
+}
+
 // onVote chooses the gate and the state after a vote.
-//
-// A holder that was outvoted and is still there is a leftover key. It neither makes a good gate nor competes.
 func (r *route) onVote(now time.Time, v vote) {
 	r.latency = v.latency
-	gate, contended := -1, false
-	outvoted := make(map[int]string)
-	for _, reply := range v.replies {
-		if reply.busy {
-			outvoted[reply.index] = reply.holder
-		}
-		if holder, ok := r.leftovers[reply.index]; ok && reply.busy && holder == reply.holder {
-			continue
-		}
-		contended = contended || reply.busy
-		if gate < 0 {
-			gate = reply.index
-		}
-	}
+	usable := r.usable(v.replies)
+	r.chooseGate(usable)
+	contended := slices.ContainsFunc(usable, func(reply memberReply) bool { return reply.busy })
 	if v.won {
-		r.leftovers, r.timeouts = outvoted, 0
+		r.leftovers, r.checks = make(map[int]string), 0
+		for _, reply := range v.replies {
+			if reply.busy {
+				r.leftovers[reply.index] = reply.holder
+			}
+		}
 	}
-	r.gate = gate
 	switch {
 	case contended:
 		if !v.heldLocally {
 			r.contendedAt = now
 		}
 		r.enterGate(now)
-	case !v.won || gate < 0: // servers have failed, which no release will change, or the grants came too late to be listed
+	case !v.won || r.gate < 0: // servers have failed, which no release will change, or the grants came too late to be listed
 		r.state = routeProbe
 	case r.state != routeDirect:
 		r.enterDirect(now)
@@ -183,17 +196,41 @@ const (
 	gateFailed            // the gate returned an error, or no majority followed it
 )
 
-// onGate chooses the state after a gated round.
-func (r *route) onGate(now time.Time, result gateResult) {
-	switch {
-	case result == gateLeft:
-	case result == gateFailed || r.gate < 0: // a vote may have found no gate since this round began
+// onGate chooses the state after a gated round. A round that has won chooses the gate again from its replies, so that
+// all processes return to the same one after a failure.
+func (r *route) onGate(now time.Time, result gateResult, replies []memberReply) {
+	switch result {
+	case gateLeft:
+	case gateFailed:
 		r.state = routeProbe
-	case now.Sub(r.contendedAt) < contentionMemory:
-		r.timeouts = 0
-		r.enterGate(now)
-	default:
-		r.timeouts = 0
-		r.enterDirect(now)
+	case gateWon:
+		r.chooseGate(r.usable(replies)) // the granted members are usable
+		r.checks = 0
+		if now.Sub(r.contendedAt) < contentionMemory {
+			r.enterGate(now)
+		} else {
+			r.enterDirect(now)
+		}
 	}
+}
+
+// onCheck records a check that the gate has answered, and reports whether the wait for that gate goes on.
+func (r *route) onCheck(now time.Time, check gateCheck, contended bool) bool {
+	if r.state != routeGate || r.gate != check.gate.index {
+		return false
+	}
+	if check.leftover {
+		if r.leftovers == nil {
+			r.leftovers = make(map[int]string)
+		}
+		r.leftovers[r.gate], r.state = check.gate.holder, routeProbe
+		return false
+	}
+	if contended {
+		r.contendedAt = now
+	}
+	r.lastCheck = check
+	r.checks++
+	r.enterGate(now)
+	return true
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
@@ -81,10 +82,10 @@ func (c *quorumCall) wait() (*Hold, error) {
 		p, hasTurn := c.awaitTurn()
 		switch {
 		case c.ctx.Err() != nil:
-		case hasTurn && !p.gated:
+		case c.caller == nil, hasTurn && !p.gated:
 			return nil, nil
 		case c.deadlinePassed():
-			err := c.sharedRefusal()
+			err := c.caller.sharedRefusal()
 			if !hasTurn {
 				c.leaveQueue()
 			}
@@ -148,12 +149,12 @@ func earliest(a, b time.Time) time.Time {
 	return a
 }
 
-// sharedRefusal returns why the other callers of the queue couldn't acquire the lock, or nil.
-func (c *quorumCall) sharedRefusal() error {
+// lastRefusal returns why the other callers of the queue couldn't acquire the lock, or nil.
+func (c *quorumCall) lastRefusal() error {
 	if c.caller == nil {
 		return nil
 	}
-	return c.caller.sharedRefusal()
+	return c.queue.lastRefusal()
 }
 
 func (c *quorumCall) leaveQueue() {
@@ -167,9 +168,8 @@ func (c *quorumCall) leaveQueue() {
 // a member may still be held. The vote that follows finds the reason.
 func (c *quorumCall) runGatedRound(p plan) (*Hold, error) {
 	r := c.newRound()
-	useBy := earliest(p.nearAt, c.deadline)
-	r.send(p.gate, patience{wait: 2 * maxGateWait, useBy: useBy}) // the round cancels it earlier
-	result := c.awaitGate(r, p, useBy)
+	r.send(p.gate, patience{wait: untilCanceled, useBy: c.gateDeadline(p)})
+	result := c.awaitGate(r, p)
 	if result == gateWon {
 		c.caller.setReplaceable(false)
 		limit := min(p.wait, c.memberTimeout) // the gate's lease is running
@@ -181,7 +181,7 @@ func (c *quorumCall) runGatedRound(p plan) (*Hold, error) {
 		r.collectGrants(limit)
 		if r.win() && c.ctx.Err() == nil && r.hold.EndedError() == nil {
 			h := c.register(r)
-			c.caller.reportGate(gateWon)
+			c.caller.reportGate(gateWon, r.replied(c.lock.gates))
 			return h, nil
 		}
 		result = gateFailed
@@ -191,7 +191,7 @@ func (c *quorumCall) runGatedRound(p plan) (*Hold, error) {
 	if c.ctx.Err() != nil { // that says nothing about the gate
 		result = gateLeft
 	}
-	c.caller.reportGate(result)
+	c.caller.reportGate(result, nil)
 	if undoErr != nil {
 		return nil, fmt.Errorf("holdfast: lock %s: %w", errs.Quote(c.lock.name), undoErr)
 	}
@@ -201,22 +201,64 @@ func (c *quorumCall) runGatedRound(p plan) (*Hold, error) {
 	return nil, nil
 }
 
+// gateDeadline returns the deadline that the gate's queue sees, or the zero time. The ticket expires then, unless a
+// successor has refreshed it.
+func (c *quorumCall) gateDeadline(p plan) time.Time {
+	if p.hasSuccessor {
+		return earliest(p.nearAt, c.deadline) // so the gate prefers the successor once that has the turn
+	}
+	if deadline, ok := c.ctx.Deadline(); ok {
+		return deadline.Add(-p.roundTrip) // the other members take that long
+	}
+	return time.Time{}
+}
+
 // awaitGate blocks until the gate is granted, and then returns gateWon.
 //
-// At useBy the caller offers its turn to the next one, whom the gate prefers from then on. The caller stays a little
+// When its deadline is near or its Wait has elapsed, the caller offers its turn to the next one. It stays a little
 // longer: the process keeps its place among the others, and an acquire in flight can be granted only to its owner.
-func (c *quorumCall) awaitGate(r *round, p plan, useBy time.Time) gateResult {
+func (c *quorumCall) awaitGate(r *round, p plan) gateResult {
 	overlap := max(2*p.roundTrip, time.Millisecond)
-	until := p.until
+	var leaveAt time.Time
 	if !c.deadline.IsZero() {
-		until = earliest(until, c.deadline.Add(overlap))
+		leaveAt = c.deadline.Add(overlap)
 	}
-	timeout := time.NewTimer(time.Until(until))
+	timeout := time.NewTimer(time.Until(earliest(p.until, leaveAt)))
 	defer timeout.Stop()
-	short, stop := timerAt(useBy)
+	checkDue := time.NewTimer(time.Until(p.checkAt))
+	defer checkDue.Stop()
+	short, stop := timerAt(earliest(p.nearAt, c.deadline))
 	defer stop()
+
+	var checking sync.WaitGroup
+	defer checking.Wait()
+	ctx, cancel := context.WithCancel(c.ctx)
+	defer cancel()
+	checked := make(chan gateCheck, 1)
+	start, isBehind := time.Now(), false
+	var skipUntil time.Time
 	for {
 		select {
+		case <-checkDue.C:
+			isBehind = c.lock.members[p.gate].core().IsQueuedBehind()
+			if isBehind && time.Now().Before(skipUntil) {
+				checked <- p.lastCheck
+				continue
+			}
+			skipUntil = time.Now().Add(c.checkPause(start))
+			checking.Go(func() {
+				if check, err := c.lock.checkGate(ctx, p.lastCheck); err == nil { // otherwise the timeout leads to a vote
+					checked <- check
+				}
+			})
+		case check := <-checked:
+			next, waits := c.caller.reportCheck(check, isBehind || c.lock.isOtherProcess(check.gate))
+			if !waits {
+				return gateLeft
+			}
+			p.lastCheck, p.until = next.lastCheck, next.until
+			checkDue.Reset(time.Until(next.checkAt))
+			timeout.Reset(time.Until(earliest(p.until, leaveAt)))
 		case req := <-r.replies:
 			if req.err != nil {
 				return gateFailed
@@ -224,9 +266,13 @@ func (c *quorumCall) awaitGate(r *round, p plan, useBy time.Time) gateResult {
 			return gateWon
 		case <-short:
 			c.caller.setReplaceable(true)
+			if p.hasSuccessor && c.caller.hasTurn() && !c.deadlinePassed() { // the successor is gone, so it needs a new ticket
+				return gateLeft
+			}
 		case <-c.caller.wake:
 			if !c.caller.hasTurn() {
-				timeout.Reset(min(overlap, time.Until(until)))
+				leaveAt = earliest(leaveAt, time.Now().Add(overlap))
+				timeout.Reset(time.Until(earliest(p.until, leaveAt)))
 			}
 		case <-timeout.C:
 			return gateLeft
@@ -240,26 +286,13 @@ func (c *quorumCall) awaitGate(r *round, p plan, useBy time.Time) gateResult {
 
 // reportVote tells the queue about a vote and its error. It reports whether the next round is gated.
 func (c *quorumCall) reportVote(r *round, latency time.Duration, result outcome, err error) (gated bool) {
-	if c.caller == nil || c.ctx.Err() != nil {
+	if c.queue == nil || c.ctx.Err() != nil {
 		return false
 	}
-	v := vote{won: result == outcomeWon, latency: latency}
-	for _, i := range c.lock.gates {
-		var reply tally
-		if req := r.requests[i]; req.isDone() {
-			reply.add(req)
-		}
-		if reply.granted > 0 {
-			v.replies = append(v.replies, memberReply{index: i})
-		} else if len(reply.busy) > 0 {
-			v.replies = append(v.replies, memberReply{index: i, busy: true, holder: reply.busy[0].err.Holder})
-		}
-	}
-	var refusal error
 	if result == outcomeBusy || (result == outcomeFailed && errors.Is(err, errs.ErrUnavailable)) {
-		refusal = err
+		c.queue.reportRefusal(err)
 	}
-	return c.caller.reportVote(v, refusal)
+	return c.caller != nil && c.caller.reportVote(vote{won: result == outcomeWon, latency: latency, replies: r.replied(c.lock.gates)})
 }
 
 // register returns the Hold of a round that has won.

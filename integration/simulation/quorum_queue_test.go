@@ -72,7 +72,7 @@ func TestQuorumServesLocalCallersInOrder(t *testing.T) {
 	})
 }
 
-func TestDistantProcessGetsABusyGroup(t *testing.T) {
+func TestDistantProcessGetsABusyComposite(t *testing.T) {
 	for name, lock := range map[string]func(p *pod) rlock.Locker{
 		"quorum": func(p *pod) rlock.Locker { return p.quorum("q") },
 		"multi": func(p *pod) rlock.Locker {

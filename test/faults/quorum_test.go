@@ -57,7 +57,7 @@ func (f *three) lockAll(t *testing.T) (h *holdfast.Hold) {
 }
 
 // The busy error of a multi or quorum lock names the holder, as that of a single lock does.
-func TestBusyGroupNamesTheHolder(t *testing.T) {
+func TestBusyCompositeNamesTheHolder(t *testing.T) {
 	t.Parallel()
 	f := newThree(t, holdfast.WithLabel("orders-7f9c"))
 	h, other := f.lockAll(t), threeOf(t, f.servers)

@@ -74,8 +74,16 @@ func (f *workers) check(t *testing.T, d time.Duration, members int) {
 	assert.LessOrEqual(t, commands, 10*float64(members)*grants+0.5*float64(len(each))*d.Seconds())
 }
 
+// fleetSizes returns the numbers of processes with which the cost of a grant is measured.
+func fleetSizes() []int {
+	if *largeFleets {
+		return []int{10, 100, 500}
+	}
+	return []int{10, 100}
+}
+
 func TestFairLockCostsTheSameInAnyFleet(t *testing.T) {
-	for _, clients := range []int{10, 100, 500} {
+	for _, clients := range fleetSizes() {
 		t.Run(fmt.Sprint("clients=", clients), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				const work = 10 * time.Millisecond
