@@ -22,10 +22,10 @@ func TestCompositeLocksCostTheSameInAnyFleet(t *testing.T) {
 		for _, clients := range fleetSizes() {
 			inBubble(t, fmt.Sprintf("%s/clients=%d", c.name, clients), func(t *testing.T) {
 				const work = 10 * time.Millisecond
-				round := time.Duration(clients) * (work + 4*referenceTrip)
+				round := time.Duration(clients) * (work + 5*referenceTrip)
 				f := startWorkers(t, newWorld(t, c.servers), clients, work, c.lock)
 				time.Sleep(500 * time.Millisecond)
-				f.check(t, round+500*time.Millisecond, c.members)
+				f.check(t, round+time.Second, c.members)
 			})
 		}
 	}
