@@ -78,7 +78,7 @@ type Info struct {
 	// Rate is the configuration of a rate limiter. It is nil for other kinds.
 	Rate *Rate
 	// Listeners is the number of connections subscribed to the primitive's channel on the server that replied: those of
-	// clients that watch, or that wait without queuing, such as Redisson. Of the QueuedClients only the first listens.
+	// clients that watch, or that wait without queuing, such as Redisson. Of the QueuedClients at most the first listens.
 	// Waiters for a fair lock are counted in Queue instead.
 	Listeners int64
 

@@ -57,7 +57,7 @@ func (c checkup) checkQueue(ctx context.Context, key string) Check {
 		fmt.Fprintf(&grants, " +%v", command)
 	}
 	return advised(Rights, "the queue of clients is denied, so every release wakes all waiting clients",
-		"grant"+grants.String()+" on the prefix's keys, and let scripts use undeclared keys; see docs/acl.md")
+		"grant"+grants.String()+" on the prefix's keys; a server other than Redis or Valkey must also let scripts use undeclared keys; see docs/acl.md")
 }
 
 // send is like Services.Send, but doesn't retry if the first attempt shows that replicas are missing or that the
