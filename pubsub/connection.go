@@ -163,7 +163,7 @@ func (l *link) receive(msg any, replyErr error) (rejected string) {
 	l.hub.mu.Lock()
 	defer l.hub.mu.Unlock()
 	l.conn.markAlive(time.Now())
-	if replyErr != nil {
+	if replyErr != nil && !script.Unsupported(replyErr, "ping") { // a denied ping is as good as a pong
 		return l.handleRejectionLocked(script.Temporary(script.WrapError(replyErr)))
 	}
 	switch m := msg.(type) {

@@ -157,6 +157,23 @@ func TestSubscribeDoesntWaitForPong(t *testing.T) {
 	b.awaitFor(pingAfter/2, s.Ready(), "confirmation")
 }
 
+// The ACL may deny PING. That reply must not be taken for the one to a SUBSCRIBE that follows it.
+func TestDeniedPingRefusesNoChannel(t *testing.T) {
+	t.Parallel()
+	p := faultproxy.New(t, redistest.For(t).Addr())
+	b := newFixture(t, redistest.For(t), p)
+	b.ready(b.channel(1))
+	gate := make(chan struct{})
+	subscribe := p.Add(faultproxy.Rule{Match: faultproxy.Cmd("subscribe"), Do: faultproxy.HoldReply(gate)})
+	s := b.Subscribe(b.channel(2))
+	b.await(subscribe.Done(), "SUBSCRIBE")
+	admin := redistest.For(t).Client(t)
+	require.NoError(t, admin.Do(t.Context(), "acl", "setuser", "default", "-ping").Err())
+	require.Empty(t, b.plain.receive(nil, admin.Ping(t.Context()).Err()))
+	close(gate)
+	b.await(s.Ready(), "confirmation")
+}
+
 func TestConnectionWithoutChannelsIsClosed(t *testing.T) {
 	t.Parallel()
 	p := faultproxy.New(t, redistest.For(t).Addr())

@@ -23,7 +23,7 @@ import (
 )
 
 // queueWarning is part of what a client logs if the queue of clients is denied.
-const queueWarning = "QUEUEWARNING"
+const queueWarning = "the queue of waiting clients is denied"
 
 // beforeQueue returns the rows of the last release that had no queue of clients.
 func beforeQueue(t *testing.T) map[string]permissions { return readRows(t, "testdata/acl_bdda5fd.md") }

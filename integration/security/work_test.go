@@ -447,9 +447,10 @@ func (p *pair) inspect(ctx context.Context) error {
 			return err
 		}
 	}
+	other := open(p.t, redistest.For(p.t).URL(), holdfast.WithPrefix(p.prefix)) // a client doesn't queue behind itself
 	waiting, stop := context.WithCancel(ctx)
 	ended := make(chan struct{}, 3)
-	for _, l := range []rlock.Locker{all.FairLock("fair"), all.RWLock("read").Write(), all.RWLock("write").Read()} {
+	for _, l := range []rlock.Locker{all.FairLock("fair"), other.RWLock("read").Write(), all.RWLock("write").Read()} {
 		go func() {
 			_, _ = l.Lock(holdfast.WithOwner(waiting)) // it ends with the exercise
 			ended <- struct{}{}

@@ -65,7 +65,7 @@ func restart(tb testing.TB, srv *redistest.Server, clients []*party, names int, 
 	}
 	admin := srv.Client(tb)
 	eventually(tb, prompt, "all wait", func() bool {
-		chans, err := admin.PubSubChannels(ctx, "*restarted-*").Result()
+		chans, err := admin.PubSubChannels(ctx, "*:{restarted-?}").Result()
 		return err == nil && len(chans) == names
 	})
 	require.NoError(tb, admin.Close())

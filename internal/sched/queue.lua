@@ -14,6 +14,7 @@
 local function open_queue(key, channel, request, now)
   local tickets, outsiders = key .. ':tickets', '*'
   local max_steps = 100 -- of one walk; they take Redis a third of a millisecond
+  local max_offers = 16 -- at a time, because every walk passes them. Each client that takes one makes the next
   local max_grace = 3000
   local max_life = 345600000 -- 4 days: longer than any ticket lasts; see Attempt in ticket.go
   local huge = 1125899906842624 -- 2^50: above every time and every regular place
@@ -174,7 +175,7 @@ local function open_queue(key, channel, request, now)
   -- walk offers free permits to the tickets in order, and notifies a new front. If capacity is given, it stops at a
   -- ticket that doesn't fit but could. It returns the permits that are left, at this client's ticket if to_me is set.
   local function walk(free, capacity, to_me)
-    local at, front = 0, nil
+    local at, front, offers = 0, nil, 0
     offer_ends = nil
     for step = 1, max_steps do
       local id = redis.call('ZRANGE', key, at, at)[1]
@@ -193,13 +194,13 @@ local function open_queue(key, channel, request, now)
         if t == me and to_me then
           return free
         elseif t.offer > 0 then
-          free, offer_ends = free - t.offer, math.min(offer_ends or huge, t.offer_end)
+          free, offer_ends, offers = free - t.offer, math.min(offer_ends or huge, t.offer_end), offers + 1
         elseif t.want <= free then -- this client, which needs no offer
           free, offer_ends = free - t.demand, now
         elseif capacity and t.want <= capacity then
           free = 0
         end
-        if front and free <= 0 then
+        if front and (free <= 0 or offers >= max_offers) then
           return 0
         end
       end
@@ -288,6 +289,9 @@ local function open_queue(key, channel, request, now)
     end
     return attempt(function()
       refresh()
+      if me.offer >= me.demand and me.offer_end > now then
+        return math.min(me.offer, free)
+      end
       return math.max(walk(free, capacity, true), 0)
     end) or free
   end
