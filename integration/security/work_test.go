@@ -476,9 +476,8 @@ func (p *pair) inspect(ctx context.Context) error {
 		return err == nil && n == 3
 	}, "the waiters are queued")
 
-	redistest.Eventually(p.t, prompt, func() bool {
-		info, err := all.Inspect(ctx, "read")
-		return err == nil && info.QueuedClients == 1
+	redistest.Eventually(p.t, prompt, func() bool { // Inspect would load the script that the user is to load
+		return rdb.ZCard(ctx, p.prefix+"read:holdfast:{"+p.prefix+"read}:queue").Val() == 1
 	}, "the writer's client is queued")
 
 	seen := 0
