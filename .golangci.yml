@@ -167,7 +167,7 @@ linters:
         layer-primitives-without-lease:
           list-mode: strict
           files:
-            - ${config-path}/{rlatch,rlimiter}/**
+            - ${config-path}/{rlatch,rlimiter,rquota}/**
             - "!$test"
           allow:
             - $gostd

@@ -25,6 +25,7 @@ import (
 	"github.com/holdfast-go/holdfast/rlatch"
 	"github.com/holdfast-go/holdfast/rlimiter"
 	"github.com/holdfast-go/holdfast/rlock"
+	"github.com/holdfast-go/holdfast/rquota"
 	"github.com/holdfast-go/holdfast/rrwlock"
 	"github.com/holdfast-go/holdfast/rsemaphore"
 	"github.com/holdfast-go/holdfast/watchdog"
@@ -224,6 +225,12 @@ func (c *Client) RWLock(name string) *rrwlock.RWLock { return rrwlock.New(c.serv
 // RateLimiter returns the rate limiter with the given name. It is compatible with Redisson's RRateLimiter.
 func (c *Client) RateLimiter(name string, opts ...rlimiter.LimiterOption) *rlimiter.Limiter {
 	return rlimiter.NewLimiter(c.services, name, opts...)
+}
+
+// Quota returns the quota with the given name and limits. It needs no set-up, and leaves nothing in Redis once it is
+// unused. Use it for limits per customer, and for outside APIs.
+func (c *Client) Quota(name string, limits ...rquota.Limit) *rquota.Quota {
+	return rquota.New(c.services, name, limits...)
 }
 
 // FairLock returns the fair lock with the given name. Waiters acquire it in order of arrival, across all clients.

@@ -23,8 +23,8 @@ type Caller struct {
 	Site hold.CallSite
 }
 
-// beginWait makes a call that waits visible to reports, until end is called.
-func (o *Object) beginWait(ctx context.Context, c Caller, waits bool) (end func()) {
+// BeginWait makes a call visible to reports if it waits, until end is called.
+func (o *Object) BeginWait(ctx context.Context, c Caller, waits bool) (end func()) {
 	if !waits {
 		return func() {}
 	}
@@ -39,7 +39,7 @@ func (o *Object) Await(ctx context.Context, op string, caller Caller, spec wait.
 	}
 	o.Svc.BeginRequest()
 	defer o.Svc.EndRequest()
-	defer o.beginWait(ctx, caller, spec.Blocking || spec.Wait > 0)()
+	defer o.BeginWait(ctx, caller, spec.Blocking || spec.Wait > 0)()
 	spec.Name = o.name
 	return o.Svc.Waits.Acquire(ctx, spec)
 }
@@ -87,7 +87,7 @@ func (o *Object) Acquire(ctx context.Context, request wait.Request, spec Acquire
 	}
 	o.Svc.BeginRequest()
 	defer o.Svc.EndRequest()
-	defer o.beginWait(ctx, spec.Caller, request.Blocking || request.Wait > 0)()
+	defer o.BeginWait(ctx, spec.Caller, request.Blocking || request.Wait > 0)()
 	request.Name, request.Sender, request.NewAttempt = o.name, sender{o}, (&acquirer{o, spec}).newAttempt
 	grant, err := o.Svc.Waits.Enqueue(ctx, request)
 	if foreign, ok := errors.AsType[*foreignKeyError](err); ok {

@@ -46,6 +46,19 @@ func (o *Object) Mutate(ctx context.Context, op string, operation numbered.Opera
 	return reply, o.replyError(ctx, op, reply)
 }
 
+// Send runs a script that writes but is safe to repeat, and retries until the command timeout. Errors are as for
+// Mutate.
+func (o *Object) Send(ctx context.Context, op string, call script.Call) (script.Reply, error) {
+	reply := o.Svc.Send(ctx, call)
+	switch {
+	case reply.Err == nil:
+		return reply, nil
+	case script.IsWrongType(reply.Err):
+		return reply, o.WrongTypeError(ctx, reply.Err)
+	}
+	return reply, errs.Failed(op, o.name, reply.Err, reply.MaybeRan)
+}
+
 // send calls numbered.Client.Do, and makes Shutdown wait for the operation. If the caller stops waiting,
 // onLateResult gets the final result.
 func (o *Object) send(ctx context.Context, operation numbered.Operation, onLateResult func(numbered.Reply)) numbered.Reply {

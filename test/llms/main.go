@@ -23,7 +23,7 @@ var top string
 const module = "github.com/holdfast-go/holdfast"
 
 // packages lists the directories of the public packages.
-var packages = []string{".", "rlock", "rrwlock", "relection", "rgroup", "rsemaphore", "rlatch", "rlimiter", "holdfasthttp", "inspect", "holdfastui", "fence", "schedule", "holdfastotel", "holdfasttest"}
+var packages = []string{".", "rlock", "rrwlock", "relection", "rgroup", "rsemaphore", "rlatch", "rlimiter", "rquota", "holdfasthttp", "inspect", "holdfastui", "fence", "schedule", "holdfastotel", "holdfasttest"}
 
 func main() {
 	out, err := write(".")

@@ -1,0 +1,88 @@
+package rquota
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/hold"
+	"github.com/holdfast-go/holdfast/internal/object"
+	"github.com/holdfast-go/holdfast/internal/task"
+)
+
+// deadlineMargin is how long before its deadline a call must be due, in addition to a few round trips.
+const deadlineMargin = 10 * time.Millisecond
+
+// Acquire blocks until all limits have room for a call, and charges it. A limit that costs doesn't name costs 1.
+// Waiters are served in order, across all clients. Acquire keeps retrying while Redis is unavailable.
+//
+// A call that can't be served before the deadline of ctx fails at once, and costs nothing. Under overload the others
+// are served just before theirs, so give the work that follows a later deadline. If ctx is canceled during the wait,
+// the call stays charged.
+//
+// Errors:
+//   - ErrNotAcquired, together with context.DeadlineExceeded: the wait would outlast the deadline. The
+//     *NotAcquiredError has the time until there is room.
+//   - ErrUnavailable, together with the context's error: Redis did not reply before ctx ended
+//   - the other errors of [Quota.Allow]
+func (q *Quota) Acquire(ctx context.Context, costs ...Charge) (*Grant, error) {
+	if err := q.obj.ValidateOpen(ctx, opAcquire); err != nil {
+		return nil, err
+	}
+	amounts, err := q.costsOf(costs)
+	if err != nil {
+		return nil, err
+	}
+	finish := q.obj.Svc.BeginAcquire(q.subject(ctx))
+	endWait := q.obj.BeginWait(ctx, object.Caller{Kind: kind, Role: hold.Standing, Site: hold.CallSiteAt(1)}, true)
+	at, err := q.await(ctx, amounts)
+	endWait()
+	finish("", err)
+	if err != nil {
+		return nil, err
+	}
+	return &Grant{quota: q, at: at, costs: amounts}, nil
+}
+
+// await returns the time at which the call was charged, once that has come.
+func (q *Quota) await(ctx context.Context, costs []int64) (serverTime, error) {
+	var reserved serverTime
+	for {
+		if task.IsClosed(q.obj.Svc.Waits.Closed) {
+			return 0, fmt.Errorf("%w: %s %s", errs.ErrClosed, opAcquire, errs.Quote(q.Name()))
+		}
+		a, err := q.charge(ctx, costs, q.maxWait(ctx), reserved)
+		switch {
+		case errors.Is(err, errs.ErrUnavailable) && !errors.Is(err, errs.ErrNotReplicated) && ctx.Err() == nil:
+			continue // charge has retried for the command timeout
+		case err != nil:
+			return 0, err
+		case a.outcome == refused:
+			return 0, fmt.Errorf("%w, which is too late (%w)", q.exhausted(a.wait), context.DeadlineExceeded)
+		case a.outcome == postponed:
+			reserved = 0
+		case a.wait == 0:
+			return a.at, nil
+		default:
+			reserved = a.at
+		}
+		select {
+		case <-time.After(a.wait):
+		case <-q.obj.Svc.Waits.Closed:
+		case <-ctx.Done():
+			return 0, q.obj.Svc.CanceledError(ctx, opAcquire, q.Name(), nil)
+		}
+	}
+}
+
+// maxWait returns how far ahead a call may reserve, so that it can still confirm before its deadline.
+func (q *Quota) maxWait(ctx context.Context) time.Duration {
+	deadline, ok := ctx.Deadline()
+	if !ok {
+		return math.MaxInt64
+	}
+	return max(time.Until(deadline)-deadlineMargin-q.obj.Svc.Runner.ReplyTime(), 0)
+}

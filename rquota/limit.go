@@ -1,0 +1,109 @@
+package rquota
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/errs"
+)
+
+const (
+	maxLimits = 16
+	// maxAmount is exact in Lua, and is the largest integer of a structured HTTP field.
+	maxAmount  = 999_999_999_999_999
+	maxPeriod  = 10 * 366 * 24 * time.Hour
+	maxNameLen = 64
+)
+
+type limitKind uint8
+
+const (
+	bucket limitKind = iota
+	window
+	windowWithBurst // invalid
+)
+
+// Limit is one limit of a quota. Limits can be compared with ==.
+type Limit struct {
+	name     string
+	kind     limitKind
+	n, burst int64
+	period   time.Duration
+}
+
+// Rate returns a token bucket that is refilled evenly with n per period, as in golang.org/x/time/rate. It starts full
+// and holds n, unless [Limit.Burst] sets another size. So up to n plus the burst can pass in one period.
+//
+// name has 1 to 64 letters, digits or any of -_. and is unique within the quota. n is at least 1 and below 10^15, and
+// period is between a millisecond and ten years. Otherwise every call on the quota returns ErrInvalid.
+func Rate(name string, n int64, period time.Duration) Limit {
+	return Limit{name: name, kind: bucket, n: n, burst: n, period: period}
+}
+
+// Window returns a limit of n in each fixed window of the length period. Windows count from the Unix epoch: those of
+// 24 hours begin at midnight UTC, and those of a week on Thursday. The arguments are as for [Rate].
+func Window(name string, n int64, period time.Duration) Limit {
+	return Limit{name: name, kind: window, n: n, burst: n, period: period}
+}
+
+// Burst returns a [Rate] whose bucket holds n, which is the most that can pass at once. n is at least 1. It isn't
+// valid for a [Window].
+func (l Limit) Burst(n int64) Limit {
+	if l.burst = n; l.kind == window {
+		l.kind = windowWithBurst
+	}
+	return l
+}
+
+// problem says what is wrong with l and how to fix it. It returns "" for a valid limit.
+func (l Limit) problem() string {
+	switch {
+	case l.name == "" || len(l.name) > maxNameLen || strings.ContainsFunc(l.name, isInvalidInName):
+		return "its name must have 1 to 64 letters, digits or any of -_."
+	case l.n < 1 || l.n > maxAmount:
+		return fmt.Sprintf("it allows %d; that must be between 1 and %d", l.n, int64(maxAmount))
+	case l.kind == windowWithBurst:
+		return "a Window has no burst; use Rate"
+	case l.burst < 1 || l.burst > maxAmount:
+		return fmt.Sprintf("its burst is %d; that must be between 1 and %d", l.burst, int64(maxAmount))
+	case l.period < time.Millisecond || l.period > maxPeriod:
+		return fmt.Sprintf("its period is %v; that must be between a millisecond and ten years, such as time.Minute", l.period)
+	}
+	return ""
+}
+
+func isInvalidInName(r rune) bool {
+	isLetter := 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z'
+	return !isLetter && (r < '0' || r > '9') && r != '-' && r != '_' && r != '.'
+}
+
+func validateLimits(quota string, limits []Limit) error {
+	if len(limits) == 0 || len(limits) > maxLimits {
+		return errs.Invalid("quota %s has %d limits; pass 1 to %d, from rquota.Rate or rquota.Window", errs.Quote(quota), len(limits), maxLimits)
+	}
+	for i, l := range limits {
+		problem := l.problem()
+		if problem == "" && indexOf(limits, l.name) < i {
+			problem = "its name is used twice; give each limit its own"
+		}
+		if problem != "" {
+			return errs.Invalid("limit %s of quota %s: %s", errs.Quote(l.name), errs.Quote(quota), problem)
+		}
+	}
+	return nil
+}
+
+func indexOf(limits []Limit, name string) int {
+	return slices.IndexFunc(limits, func(l Limit) bool { return l.name == name })
+}
+
+// appendArgs appends the arguments of read_limits in state.lua.
+func (l Limit) appendArgs(argv []any, cost int64) []any {
+	burst := l.burst
+	if l.kind == window {
+		burst = 0
+	}
+	return append(argv, l.name, l.n, l.period.Microseconds(), burst, cost)
+}
