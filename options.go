@@ -177,14 +177,40 @@ func WithReplicas(n int, timeout time.Duration) Option {
 //
 // Two conditions apply:
 //
-//   - Every client that uses the name must set this option. Other clients, including Redisson, only increment the
-//     counter. If one of them acquires first after a data loss, it continues from an old value or from 1.
+//   - Every client that uses the name must set this option or [WithTokenTTL]. Other clients, including Redisson, only
+//     increment the counter. If one of them acquires first after a data loss, it continues from an old value or from 1.
 //   - The clock skew between the servers must be less than the duration of the failover or restart.
 //
 // Tokens have 16 digits, so store them in 64 bits. They stay that large if the option is removed,
 // and reach the limit of 2^52 - 1 in the year 2112. An ACL user needs the SET command.
 func WithClockTokens() Option {
 	return validOption(func(s *settings) { s.svc.ClockTokens = true })
+}
+
+// WithTokenTTL makes fenced locks, elections and the shards of groups leave nothing in Redis. The key of a name's last
+// token, and an election's list of changes, expire after d without a holder. By default they never expire.
+// d must be at least 1 s, and values above a century are capped.
+//
+// The option implies [WithClockTokens], so tokens keep growing after their key has expired. The key lasts while the
+// lock is held, detached or reserved. If the token is ahead of the server's clock, as after FencedLock.RaiseToken, the
+// key also lasts until d after the clock has passed it. A key without expiry gets one at the next acquisition.
+// Once the key has expired, FencedLock.CurrentToken returns 0 and [Client.Inspect] shows no token.
+//
+// Tokens only grow on these conditions, in addition to those of WithClockTokens:
+//
+//   - The server's clock never goes back by more than d, by a correction or by a failover to another server.
+//   - Every client that acquires the name has this option or WithClockTokens. Any other client, including Redisson,
+//     starts again from 1 if it finds the key expired. So keep WithClockTokens if you remove this option.
+//
+// Only a client with this option extends the expiry. If another client resumes a detached hold, or a FencedLock
+// re-enters another kind of lock, the key can expire during the hold. Later tokens are still larger.
+//
+// An ACL user needs the SET command.
+func WithTokenTTL(d time.Duration) Option {
+	if d < time.Second {
+		return invalidOption("WithTokenTTL(%v): the TTL must be at least 1s, and more than the server's clock can go back; omit the option to keep tokens forever", d)
+	}
+	return validOption(func(s *settings) { s.svc.ClockTokens, s.svc.TokenTTL = true, lease.Round(d) })
 }
 
 // checkReplicas validates the timeout of WithReplicas against the lease and the other timeouts.

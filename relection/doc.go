@@ -22,5 +22,5 @@
 //
 // A waiting candidate sends as few commands as a waiter for a lock. A term costs three commands plus its renewals, and
 // each Proclaim costs one. Two small keys remain for every name that was ever used: the last token and the list of
-// recent changes.
+// recent changes. With holdfast.WithTokenTTL they expire.
 package relection

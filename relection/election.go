@@ -35,7 +35,7 @@ type Election struct {
 
 // Internal: New implements holdfast.Client.Election. Only the root package can call it.
 func New(s *core.Services, name string) *Election {
-	return &Election{lock: lock.New(s, rlock.FencedKind(s).ReleasedByHolder(), name, true), svc: s}
+	return &Election{lock: lock.New(s, rlock.ElectionKind(s, changesLabel).ReleasedByHolder(), name, true), svc: s}
 }
 
 // Name returns the name of the election.

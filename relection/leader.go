@@ -15,8 +15,10 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
+const changesLabel = "leader"
+
 // changesKey returns the key of the list of recent changes. The channel that announces them has the same name.
-func (e *Election) changesKey() string { return keys.Private(e.lock.Object().RedisKey(), "leader") }
+func (e *Election) changesKey() string { return keys.Private(e.lock.Object().RedisKey(), changesLabel) }
 
 // Leader describes the leader of an election. The zero value means that there is none.
 type Leader struct {

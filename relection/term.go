@@ -22,7 +22,7 @@ type term struct {
 
 // Token returns the fencing token of the term. It is larger than those of all earlier terms as long as
 // Redis keeps its data. After a restart or failover that loses data, tokens can repeat unless every
-// candidate uses holdfast.WithClockTokens.
+// candidate uses holdfast.WithClockTokens or holdfast.WithTokenTTL.
 func (t Term) Token() int64 { return t.hold.Token() }
 
 // maxValue limits the size of a value in bytes, because watchers read up to 50 of them at once.
@@ -48,7 +48,8 @@ func (t Term) Proclaim(ctx context.Context, value string) error {
 func (t *term) proclaim(ctx context.Context, step int64, value string) error {
 	e := t.election
 	recorded, err := e.lock.Mutate(ctx, "proclaim a value for", func(key string, deadline int64) script.Call {
-		return script.NewCall(proclaimScript, []string{key, e.changesKey()}, deadline, t.hold.Owner(), t.hold.Token(), step, value, e.changesKey())
+		return script.NewCall(proclaimScript, []string{key, e.changesKey()},
+			deadline, t.hold.Owner(), t.hold.Token(), step, value, e.changesKey(), e.svc.TokenTTL.Milliseconds())
 	})
 	if err == nil && !recorded {
 		e.lock.MarkLost([]string{t.hold.Owner()}, "was no longer held at Proclaim")

@@ -43,6 +43,7 @@
 //
 // Each member sends a heartbeat every fifth of its lease, or at its poll interval if that is shorter. The locks are
 // renewed in batches. The fencing token and the recent terms of each shard stay in Redis, as those of any election do.
+// With holdfast.WithTokenTTL they expire.
 //
 // A change costs each member a heartbeat or two, whose replies have only its own shards. A member reacts to changes at
 // most once per pause, and plans are a pause apart. The pause is 2 ms for each member, and at most 500 ms.

@@ -1,7 +1,7 @@
 -- delete_token.lua: delete the token of a name that is no longer used.
 --
 -- KEYS[1]  lock      see lib_holder.lua
--- KEYS[2]  token     integer without expiry: the last token issued; absent if there is none
+-- KEYS[2]  token     see acquire_fenced.lua
 -- ARGV[1]  deadline  server time in ms at which this request expires
 --
 -- Returns  {1, now}       deleted

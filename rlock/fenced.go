@@ -22,8 +22,9 @@ import (
 // differs: it increments the token at every re-entry, which invalidates the enclosing hold's token.
 // Another kind of lock with the same name excludes a FencedLock, but its holds have no token.
 //
-// The last token is stored in a separate key that never expires. If Redis loses its data, it loses
-// that key too. Use holdfast.WithClockTokens to be safe from that, or [FencedLock.RaiseToken] to recover.
+// The last token is stored in a separate key that never expires, unless the client has holdfast.WithTokenTTL.
+// If Redis loses its data, it loses that key too.
+// Use holdfast.WithClockTokens to be safe from that, or [FencedLock.RaiseToken] to recover.
 //
 // The largest token is 2^52 - 1. Lock and TryLock return ErrInvalid after that token has been issued,
 // or if the token key holds another kind of value.
@@ -51,17 +52,24 @@ var clockFencedKind = func() *lock.Kind {
 }()
 
 // acquireFenced returns the acquire of a fenced lock whose tokens have the given source; see acquire_fenced.lua.
-func acquireFenced(source string) func(lock.Args) script.Call {
+func acquireFenced(source any) func(lock.Args) script.Call {
 	return func(a lock.Args) script.Call {
 		return script.NewCall(acquireFencedScript, []string{a.Key, tokenKey(a.Key)},
 			a.Clients.Append(a.HolderID, a.Deadline, a.Lease.Milliseconds(), a.Writes, source, a.CurrentHolderID != "")...)
 	}
 }
 
-// Internal: FencedKind returns the kind of fenced lock that a client's options select. Only package
-// relection can call it; use Client.FencedLock.
-func FencedKind(s *core.Services) *lock.Kind {
-	if s.ClockTokens {
+// Internal: FencedKind returns the kind of fenced lock that a client's options select. Only this
+// module can call it; use Client.FencedLock.
+func FencedKind(s *core.Services) *lock.Kind { return ElectionKind(s, "") }
+
+// Internal: ElectionKind is FencedKind for a lock whose private key with the label changes expires with
+// its token. Only package relection can call it; use Client.Election.
+func ElectionKind(s *core.Services, changes string) *lock.Kind {
+	switch {
+	case s.TokenTTL > 0:
+		return tokenExpiry{s.TokenTTL, changes}.kind()
+	case s.ClockTokens:
 		return clockFencedKind
 	}
 	return fencedKind
@@ -70,8 +78,8 @@ func FencedKind(s *core.Services) *lock.Kind {
 // tokenKey returns the key of the last fencing token. Redisson uses the same one.
 func tokenKey(key string) string { return keys.Prefixed("redisson_lock_token", key) }
 
-// CurrentToken returns the last token that was issued. It returns 0 if none was issued, or if Redis
-// has lost it.
+// CurrentToken returns the last token that was issued. It returns 0 if none was issued, if Redis
+// has lost it, or if it has expired (see holdfast.WithTokenTTL).
 //
 // Errors:
 //   - ErrInvalid if the token key holds another kind of value.
@@ -100,13 +108,13 @@ func (l *FencedLock) RaiseToken(ctx context.Context, n int64) error {
 		return errs.Invalid("raise the token of %s to %d: the value must be between 0 and 2^52 - 2", errs.Quote(l.Name()), n)
 	}
 	_, err := l.lock.Mutate(ctx, "raise the token of", func(key string, deadline int64) script.Call {
-		return script.NewCall(raiseTokenScript, []string{key, tokenKey(key)}, deadline, n)
+		return script.NewCall(raiseTokenScript, []string{key, tokenKey(key)}, deadline, n, l.lock.Object().Svc.TokenTTL.Milliseconds())
 	})
 	return err
 }
 
-// DeleteToken deletes the token key, which otherwise stays in Redis forever. It reports whether the
-// key existed.
+// DeleteToken deletes the token key, which stays in Redis forever without holdfast.WithTokenTTL. It
+// reports whether the key existed.
 //
 // Call it only when both the name and the resources that it protected are retired. The next token for
 // the name would be 1 again, or the current time with holdfast.WithClockTokens.

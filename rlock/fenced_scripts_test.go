@@ -14,7 +14,7 @@ import (
 
 func raiseToken(n int64) func(lock.Args) script.Call {
 	return func(s lock.Args) script.Call {
-		return script.NewCall(raiseTokenScript, []string{s.Key, tokenKey(s.Key)}, s.Deadline, n)
+		return script.NewCall(raiseTokenScript, []string{s.Key, tokenKey(s.Key)}, s.Deadline, n, 0)
 	}
 }
 

@@ -27,6 +27,9 @@ func Kind(id string) *lock.Kind { return kinds[id] }
 // Internal: Resume resumes a detached hold of a single lock. Only package holdfast can call it; use
 // Client.Resume.
 func Resume(ctx context.Context, s *core.Services, kind *lock.Kind, h hold.Handle, opts ...Option) (*Hold, error) {
+	if kind == fencedKind {
+		kind = FencedKind(s)
+	}
 	return asHold(lock.New(s, kind, string(h.Name), false).Resume(ctx, h, opts...))
 }
 

@@ -41,6 +41,8 @@ type Services struct {
 	CommandTimeout time.Duration
 	// ClockTokens makes fencing tokens at least the server's time in microseconds.
 	ClockTokens bool
+	// TokenTTL is how long the key of a fencing token outlives its lock; 0 means forever. It implies ClockTokens.
+	TokenTTL time.Duration
 	// MapName maps a name to its key.
 	MapName func(string) string
 	Log     *slog.Logger

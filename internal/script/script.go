@@ -11,6 +11,7 @@ import (
 	"crypto/sha1"
 	"embed"
 	"encoding/hex"
+	"slices"
 	"strings"
 	"time"
 
@@ -88,6 +89,12 @@ type Call struct {
 // NewCall returns a call. There must be at least one key.
 func NewCall(s *Script, keys []string, argv ...any) Call {
 	return Call{script: s, keys: keys, argv: argv}
+}
+
+// Extended returns the call with s in place of its script, and with further arguments.
+func (c Call) Extended(s *Script, argv ...any) Call {
+	c.script, c.argv = s, slices.Concat(c.argv, argv)
+	return c
 }
 
 // command builds the command for one attempt. With load it uses EVAL instead of EVALSHA, which also loads the
