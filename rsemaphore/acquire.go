@@ -35,7 +35,8 @@ func (e *Expirable) Acquire(ctx context.Context, opts ...Option) (*Permit, error
 	return firstPermit(e.acquire(ctx, 1, opts, true))
 }
 
-// AcquireN is like [Expirable.Acquire], but acquires n permits, all or none. n must be between 1 and 10,000.
+// AcquireN is like [Expirable.Acquire], but acquires n permits, all or none. n must be between 1 and 10,000,
+// and at most the limit of [Expirable.WithLimit].
 // It returns ErrLost if the lease of the first permit expires before the last one is acquired.
 //
 // Redisson: acquire(int), tryAcquire(int, …).
@@ -90,6 +91,9 @@ func firstPermit(ps []*Permit, err error) (*Permit, error) {
 func (e *Expirable) acquire(ctx context.Context, n int, opts []Option, blocking bool) ([]*Permit, error) {
 	if n < 1 || n > maxPerCall {
 		return nil, e.obj.Invalid(opAcquire, "%d permits: the number must be between 1 and %d", n, maxPerCall)
+	}
+	if e.limit > 0 && int64(n) > e.limit {
+		return nil, e.obj.Invalid(opAcquire, "%d permits exceed the limit of %d and can never be granted; acquire fewer", n, e.limit)
 	}
 	options, err := hold.ParseNonLockOptions(opAcquire, e.Name(), opts, true)
 	if err != nil {
@@ -237,7 +241,7 @@ func (a *acquisition) newAttempt(wanted, count int) object.Attempt {
 	ids := newIDs(count * each)
 	op := numbered.Operation{Verb: "acquire", Args: withIDs(ids, wanted, a.lease.Milliseconds(), a.sem.channel)}
 	attempt := object.Attempt{
-		Operation: a.sem.applyDefault(op),
+		Operation: a.sem.applyLimit(a.sem.applyDefault(op)),
 		IDs:       make([]string, len(ids)),
 		Undo:      func(from, to int) numbered.Operation { return a.sem.releaseOp(false, ids[from*each:to*each]) },
 	}

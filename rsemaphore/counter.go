@@ -1,6 +1,7 @@
 package rsemaphore
 
 import (
+	"cmp"
 	"context"
 	"embed"
 	"strconv"
@@ -40,6 +41,7 @@ const (
 	opAcquire = "acquire of"
 	opRelease = "release of"
 	opSet     = "set the permits of"
+	opAdd     = "add permits to"
 	opResume  = "resume a permit of"
 	opRead    = "read"
 )
@@ -52,6 +54,7 @@ type counter struct {
 	queueKey string // identifies the local queues of this client's waiters
 
 	defaultPermits int64 // see WithDefault; 0 if there is none
+	limit          int64 // see WithLimit; 0 if there is none
 }
 
 // newCounter returns a counter that runs the operations of ops on o. extraKeys are appended to their KEYS.
@@ -68,7 +71,8 @@ func (s counter) Name() string { return s.obj.Name() }
 // returns immediately.
 //
 // Errors:
-//   - ErrInvalid: n or the name is invalid, or the key holds another kind of value, which is left unchanged
+//   - ErrInvalid: n or the name is invalid, or the key holds another kind of value, which is left unchanged;
+//     or the semaphore is the result of [Expirable.WithLimit]
 //   - ErrUncertain: no reply arrived, and the command may have run
 //   - ErrUnavailable, ErrDenied, ErrClosed, or the context's error
 //
@@ -78,7 +82,7 @@ func (s counter) TrySetPermits(ctx context.Context, n int64) (bool, error) {
 }
 
 func (s counter) trySet(ctx context.Context, n, ttl int64) (bool, error) {
-	if err := s.validateCount(opSet, n, 0); err != nil {
+	if err := cmp.Or(s.validateCount(opSet, n, 0), s.validateStored(opSet)); err != nil {
 		return false, err
 	}
 	return s.mutate(ctx, opSet, s.passOn(numbered.Operation{Verb: "set", Args: []any{n, s.channel, ttl}}))
@@ -91,10 +95,10 @@ func (s counter) trySet(ctx context.Context, n, ttl int64) (bool, error) {
 //
 // Redisson: addPermits(int).
 func (s counter) AddPermits(ctx context.Context, n int64) error {
-	if err := s.validateCount("add permits to", n, -maxPermits-1); err != nil {
+	if err := cmp.Or(s.validateCount(opAdd, n, -maxPermits-1), s.validateStored(opAdd)); err != nil {
 		return err
 	}
-	_, err := s.mutateAdd(ctx, "add permits to", n, s.passOn(s.applyDefault(s.addOp(n, false, numbered.Drop))))
+	_, err := s.mutateAdd(ctx, opAdd, n, s.passOn(s.applyDefault(s.addOp(n, false, numbered.Drop))))
 	return err
 }
 
@@ -118,14 +122,18 @@ func (s counter) Expire(ctx context.Context, d time.Duration) (bool, error) {
 
 // Delete removes the semaphore and reports whether it existed. The acquired permits of an Expirable are
 // removed with it, and their holders find out at the next renewal. Waiters keep waiting until the number
-// of permits is set again.
+// of permits is set again, unless they have a limit.
 //
 // Delete a semaphore only when it is not in use. Permits of a plain Semaphore that are released
 // afterwards, including those of a canceled Acquire, are added to the new number.
 //
 // It returns the errors of TrySetPermits.
 func (s counter) Delete(ctx context.Context) (bool, error) {
-	return s.mutate(ctx, "delete", numbered.Operation{Verb: "delete", Essential: true})
+	op := numbered.Operation{Verb: "delete", Essential: true}
+	if s.limit != 0 { // all its permits become free
+		op = s.passOn(op)
+	}
+	return s.mutate(ctx, "delete", op)
 }
 
 // addOp returns the operation that adds n free permits. With ifExists it does not create the key.
@@ -165,7 +173,9 @@ func (s counter) passOn(op numbered.Operation) numbered.Operation {
 }
 
 // clients names the queue of clients.
-func (s counter) clients() sched.Name { return sched.Name{Key: s.obj.RedisKey(), Channel: s.channel} }
+func (s counter) clients() sched.Name {
+	return sched.Name{Key: s.obj.RedisKey(), Channel: s.channel, Limit: s.limit}
+}
 
 // request describes how a call waits for n permits. A blocking call waits even without the Wait option.
 func (s counter) request(n int64, options hold.Options, blocking bool) wait.Request {
@@ -180,6 +190,11 @@ func (s counter) request(n int64, options hold.Options, blocking bool) wait.Requ
 		// These waiters cannot queue behind the others, which never create a missing key.
 		r.Variant, r.Default = "default", strconv.FormatInt(s.defaultPermits, 10)
 		r.Clients.Variant = ":default"
+	}
+	if s.limit != 0 {
+		// These waiters must not queue behind those with a smaller limit.
+		r.Variant = ":" + strconv.FormatInt(s.limit, 10)
+		r.Clients.Variant = r.Variant
 	}
 	return r
 }

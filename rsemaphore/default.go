@@ -45,6 +45,8 @@ func (s *Semaphore) WithDefault(n int64) *Semaphore {
 //
 // Use the same n in every process. Do not combine it with AddPermits or SetPermits: permits above n
 // are discarded, and a data loss forgets the change. Redisson has no equivalent.
+//
+// The key never expires. Prefer [Expirable.WithLimit] unless Java clients share the name.
 func (e *Expirable) WithDefault(n int64) *Expirable {
 	bounded := NewExpirable(e.obj.Svc, e.Name())
 	bounded.setDefault(n)

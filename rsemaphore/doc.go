@@ -1,6 +1,19 @@
-// Package rsemaphore provides two distributed semaphores. A [Semaphore] (Redisson's RSemaphore) is a
-// counter of permits that any caller may acquire and release. An [Expirable] (RPermitExpirableSemaphore)
-// gives each permit an ID and a lease, so the permits of a process that dies become free again.
+// Package rsemaphore provides two distributed semaphores. Most programs want an [Expirable] with a limit:
+//
+//	jobs := client.ExpirableSemaphore("jobs:" + tenant).WithLimit(3)
+//	err := jobs.Do(ctx, export) // blocks until fewer than 3 run, in all processes together
+//
+// An Expirable (Redisson's RPermitExpirableSemaphore) gives each permit an ID and a lease, so the permits of a
+// process that dies become free again. A [Semaphore] (RSemaphore) is a counter of permits that any caller may
+// acquire and release.
+//
+// # The number of permits
+//
+// With [Expirable.WithLimit] the number is an argument. A new one applies to the next acquire, and an idle name has no
+// key in Redis, so there can be a name per customer.
+//
+// TrySetPermits and WithDefault store the number instead, as Java clients need it. That key never expires by itself,
+// and keeps its value when the number in the code changes.
 //
 // # Order of waiters
 //
@@ -8,7 +21,7 @@
 // whole requests in order, and skips those that do not fit. A caller therefore never overtakes an earlier one that
 // wants the same number of permits, not even with a TryAcquire that does not wait. But a caller that waits for five
 // permits does not block callers that want one, and they can starve it. Callers that use WithDefault have a
-// separate queue.
+// separate queue, and so have those of each limit.
 //
 // Waiting clients form a queue in Redis, with one ticket for each. A release notifies only the first clients whose
 // requests fit, and other waiters leave them those permits for 50 ms plus two round trips. So the cost of a grant
@@ -16,7 +29,8 @@
 // (10 to 200 ms), it passes the permits that it releases to its own waiters.
 //
 // The order between clients is not strict. Redisson and a TryAcquire that does not wait take whatever is free, and a
-// client loses its place when its last waiter leaves. If the ACL denies the queue, clients race for each release.
+// client loses its place when its last waiter leaves. Clients with different limits wait in different queues, whose
+// first clients race. If the ACL denies the queue, all clients race for each release.
 //
 // # Overload
 //
@@ -39,7 +53,8 @@
 //
 // # When Redis loses its data
 //
-// The number of permits is lost too. Acquire then blocks, and the first Release of a plain
+// A limit is not affected, but a stored number of permits is lost too.
+// Acquire then blocks, and the first Release of a plain
 // semaphore recreates the key with only the permits that it returns. [Semaphore.WithDefault] and
 // [Expirable.WithDefault] return semaphores that restore their own number.
 //

@@ -10,6 +10,26 @@ import (
 	"github.com/holdfast-go/holdfast/rsemaphore"
 )
 
+// Each tenant runs as many jobs at once as its plan allows.
+func ExampleExpirable_WithLimit() {
+	client, _ := holdfast.Open(rsemaphore.Server().URL())
+	defer client.Close()
+	ctx := context.Background()
+
+	jobs := client.ExpirableSemaphore("rsemaphore-example:jobs:acme")
+	err := jobs.WithLimit(1).Do(ctx, func(ctx context.Context) error {
+		_, err := jobs.WithLimit(1).TryAcquire(ctx)
+		fmt.Println(errors.Is(err, holdfast.ErrNotAcquired))
+		fmt.Println(jobs.WithLimit(10).Available(ctx)) // after an upgrade of the plan
+		return nil
+	})
+	fmt.Println(err)
+	// Output:
+	// true
+	// 9 <nil>
+	// <nil>
+}
+
 func ExampleSemaphore() {
 	client, _ := holdfast.Open(rsemaphore.Server().URL())
 	defer client.Close()
@@ -48,8 +68,7 @@ func ExampleExpirable() {
 	defer client.Close()
 	ctx := context.Background()
 
-	e := client.ExpirableSemaphore("rsemaphore-example:workers")
-	_, _ = e.TrySetPermits(ctx, 3)
+	e := client.ExpirableSemaphore("rsemaphore-example:workers").WithLimit(3)
 	permits, _ := e.AcquireN(ctx, 2) // renewed until they are released
 	available, _ := e.Available(ctx)
 	fmt.Println("left:", available)
@@ -68,8 +87,7 @@ func ExamplePermit() {
 	defer client.Close()
 	ctx := context.Background()
 
-	e := client.ExpirableSemaphore("rsemaphore-example:permit")
-	_, _ = e.TrySetPermits(ctx, 1)
+	e := client.ExpirableSemaphore("rsemaphore-example:permit").WithLimit(1)
 	permit, err := e.Acquire(ctx, rsemaphore.Lease(time.Minute))
 	if err != nil {
 		fmt.Println(err)
@@ -89,8 +107,7 @@ func ExamplePermit_Detach() {
 	defer client.Close()
 	ctx := context.Background()
 
-	e := client.ExpirableSemaphore("rsemaphore-example:handle")
-	_, _ = e.TrySetPermits(ctx, 1)
+	e := client.ExpirableSemaphore("rsemaphore-example:handle").WithLimit(1)
 	permit, _ := e.Acquire(ctx)
 	handle, _ := permit.Detach()
 
@@ -117,6 +134,7 @@ func ExampleSemaphore_WithDefault() {
 	// 50 <nil>
 }
 
+// A default stores the number of permits, for a name that Java clients share.
 func ExampleExpirable_WithDefault() {
 	client, _ := holdfast.Open(rsemaphore.Server().URL())
 	defer client.Close()

@@ -1,6 +1,7 @@
 package rsemaphore
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -24,10 +25,10 @@ const (
 
 var (
 	permitsScript = newCounterScript(
-		"permits", "expired.lua", "permits_acquire.lua", "permits_release.lua", "permits_missing.lua",
+		"permits", "permits_expiry.lua", "expired.lua", "permits_acquire.lua", "permits_release.lua", "permits_missing.lua",
 		"permits_extend.lua", "permits_resume.lua", "permits_set.lua", "permits_default.lua",
 	)
-	renewScript  = script.Load(lua, "permits_renew.lua")
+	renewScript  = script.Load(lua, "permits_expiry.lua", "permits_renew.lua")
 	countsScript = script.Load(lua, "permits_look.lua")
 )
 
@@ -39,7 +40,8 @@ var (
 // it at that moment. Leases follow the server's clock. Java clients use their own clocks, so all clocks
 // must agree if they share the semaphore.
 //
-// A semaphore has no permits until its number is set, so Acquire blocks (but see [Expirable.WithDefault]).
+// Give the number of permits with [Expirable.WithLimit]. For a name that Java clients share, store it in Redis with
+// [Expirable.WithDefault] or TrySetPermits. Without any of these, Acquire blocks.
 // The number can be up to 2^53 - 1, although Java clients read only 32 bits. The package documentation
 // describes the order in which waiters are served.
 type Expirable struct {
@@ -67,7 +69,7 @@ func permitsKey(key string) string { return keys.Suffixed(key, "timeout") }
 //
 // Redisson: setPermits(int).
 func (e *Expirable) SetPermits(ctx context.Context, n int64) error {
-	if err := e.validateCount(opSet, n, 0); err != nil {
+	if err := cmp.Or(e.validateCount(opSet, n, 0), e.validateStored(opSet)); err != nil {
 		return err
 	}
 	_, err := e.mutate(ctx, opSet, e.passOn(numbered.Operation{Verb: "total", Args: []any{n, e.channel}}))
@@ -75,7 +77,8 @@ func (e *Expirable) SetPermits(ctx context.Context, n int64) error {
 }
 
 // Permits returns the current total number of permits, including those in use. If the number was never
-// set, it returns 0 or the default. Like Available and Acquired, it changes nothing in Redis.
+// set, it returns 0 or the default. With a limit, it returns the limit.
+// Like Available and Acquired, it changes nothing in Redis.
 //
 // It can return ErrUnavailable, ErrDenied, ErrInvalid, ErrClosed or the context's error.
 //
@@ -196,6 +199,9 @@ func (e *Expirable) readCounts(ctx context.Context, argv ...any) (n counts, err 
 		n.free -= e.discardable(n, expired)
 	} else if e.defaultPermits != 0 {
 		n.free = e.defaultPermits - n.used
+	}
+	if e.limit != 0 {
+		n.free = e.limit - n.used
 	}
 	return n, err
 }

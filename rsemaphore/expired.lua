@@ -1,7 +1,7 @@
 -- expired.lua: functions shared by the operations of an expirable semaphore. It follows
--- number.lua in the script. Expired permits count as free.
+-- number.lua and permits_expiry.lua. Expired permits count as free.
 --
--- KEYS[1]  free     see number.lua; absent = the semaphore isn't set
+-- KEYS[1]  free     see number.lua; absent = the semaphore isn't set, or its callers bring a limit
 -- KEYS[3]  permits  sorted set: permit id, 16 bytes -> epoch ms at which it expires,
 --                   922337203685477 = never
 -- ARGV     none
@@ -45,5 +45,17 @@ local function expiry_of(id)
   local score = tonumber(redis.call('ZSCORE', permits, id) or '')
   if score and score > now then
     return score
+  end
+end
+
+-- These operations can create the counter.
+for _, name in ipairs({ 'set', 'add' }) do
+  local operation = operations[name]
+  operations[name] = function(...)
+    local reply = operation(...)
+    if type(reply) == 'number' then
+      sync_expiry(KEYS[1], permits, now)
+    end
+    return reply
   end
 end

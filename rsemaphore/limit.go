@@ -1,71 +1,42 @@
 package rsemaphore
 
-import (
-	"context"
-	"errors"
-	"sync"
-	"time"
+import "github.com/holdfast-go/holdfast/internal/numbered"
 
-	"github.com/holdfast-go/holdfast/internal/errs"
-	"github.com/holdfast-go/holdfast/internal/hold"
-	"github.com/holdfast-go/holdfast/internal/lease"
-)
-
-// permitLimit is the maximum hold time of a permit. See holdfast.AtMost.
-type permitLimit struct {
-	hold.Limit
-	timer    *time.Timer
-	stopOnce sync.Once
-	released chan struct{} // closed when the holder's Release has succeeded
+// WithLimit returns a semaphore of the same name that grants a permit only while fewer than n are in use. It sends
+// no command and leaves e unchanged. If n is below 1 or above 2^53 - 1, every call on the result returns ErrInvalid.
+//
+// n is an argument of each acquire, and is not stored. So the semaphore needs no TrySetPermits, a new n applies to
+// the next acquire, and nothing stays in Redis after the last permit is released or has expired. A lower n takes no
+// permit away. Callers may disagree on n: each is held to its own, and only those with the same n wait in order.
+//
+// Permits returns n, and Available returns n less the permits in use. TrySetPermits, SetPermits and AddPermits
+// return ErrInvalid. Exists and Expire concern a stored number of permits, so they report false if there is none.
+//
+// Permits that were acquired without WithLimit count too, and a stored number is kept in step. So a deploy from
+// [Expirable.WithDefault] or TrySetPermits admits no more than the larger of the two numbers. Delete the key with the
+// stored number afterwards. Use WithDefault for a name that Java clients share, because they need that key.
+//
+// If Redis loses its data, more than n can be in use until the lost permits end: at their next renewal, or with
+// their fixed lease. Redisson has no equivalent.
+func (e *Expirable) WithLimit(n int64) *Expirable {
+	limited := NewExpirable(e.obj.Svc, e.Name())
+	limited.obj.SetInvalid(limited.validateCount("WithLimit on", n, 1))
+	limited.limit = n
+	return limited
 }
 
-// setLimit starts the maximum hold time. The caller holds the registry's mutex, which orders it before end.
-func (g *grant) setLimit(limit hold.Limit) {
-	g.limit.Limit = limit
-	if limit.IsSet() {
-		g.limit.released = make(chan struct{})
-		g.limit.timer = time.AfterFunc(limit.Max, func() { g.sem.obj.Svc.Tasks.Do(func() { _ = g.checkEnded() }) })
+// applyLimit turns an acquire into an acquire_within of permits_acquire.lua, if the semaphore has a limit.
+func (s counter) applyLimit(op numbered.Operation) numbered.Operation {
+	if s.limit != 0 {
+		op.Verb, op.Args = "acquire_within", append([]any{s.limit}, op.Args...)
 	}
+	return op
 }
 
-// endOverdue ends a permit whose limit has passed, and releases it one safety margin later.
-func (g *grant) endOverdue() {
-	svc := g.sem.obj.Svc
-	svc.BeginRequest() // Shutdown waits for the release
-	ended := g.end(g.limit.Exceeded(g.lease.Name, g.callSite))
-	release := func() {
-		defer svc.EndRequest()
-		g.releaseAfterMargin()
+// validateStored returns ErrInvalid if the semaphore has a limit, which a stored number would not affect.
+func (s counter) validateStored(opName string) error {
+	if s.limit > 0 {
+		return s.obj.Invalid(opName, "WithLimit stores no number of permits; pass the new number to WithLimit")
 	}
-	if !ended || !svc.Tasks.Go(release) {
-		svc.EndRequest()
-	}
-}
-
-// releaseAfterMargin releases an overdue permit after the safety margin, unless the client is closed first.
-func (g *grant) releaseAfterMargin() {
-	svc := g.sem.obj.Svc
-	select {
-	case <-time.After(lease.Margin(min(g.lease.Duration(), svc.Lease))):
-	case <-svc.Tasks.Done():
-		return
-	case <-g.limit.released:
-		return
-	}
-	if err := g.sem.releaseExisting(context.Background(), []id{g.id}); err != nil && !errors.Is(err, errs.ErrClosed) {
-		svc.Log.Warn("holdfast: could not release a permit that was held too long; it expires by itself",
-			"name", g.lease.Name, "permit", g.lease.Field, "cause", err)
-	}
-}
-
-// releaseIfOverdue releases a permit that has ended at its limit, because its holder has stopped.
-func (g *grant) releaseIfOverdue(ctx context.Context) (err error) {
-	if errors.Is(*g.cause.Load(), errs.ErrHeldTooLong) {
-		g.limit.stopOnce.Do(func() {
-			if err = g.sem.releaseExisting(ctx, []id{g.id}); err == nil {
-				close(g.limit.released)
-			}
-		})
-	}
-	return err
+	return nil
 }

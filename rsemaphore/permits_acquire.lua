@@ -1,7 +1,9 @@
 -- permits_acquire.lua: acquire expirable permits, for as many whole requests as fit.
 --
 -- KEYS     see expired.lua
--- ARGV     wanted: how many permits must be free for each request, an integer > 0
+-- ARGV     limit, only for acquire_within: how many permits may be in use, whatever the counter says. The counter
+--            isn't created, but one that exists is kept in step
+--          wanted: how many permits must be free for each request, an integer > 0
 --          lease: an integer > 0, milliseconds
 --          channel: notified if permits have expired and some remain free
 --          then one unique ID for each permit to acquire, at most 1,000: wanted of them for each
@@ -11,14 +13,16 @@
 --          2  busy: the number of permits was never set
 --          16 + 16384 * (ms + 1) + m  busy: only m permits are free and not left to other clients,
 --            and enough others expire in ms milliseconds; ms = -1 if that time is unknown
--- Writes   KEYS[1], KEYS[3]; the queue of clients
+-- Writes   KEYS[1] unless it is absent, KEYS[3] and its expiry; the queue of clients
 -- Publishes  the number of free permits, if some had expired; see also clients.lua
 -- Repeat   see record.lua
-function operations.acquire(wanted, lease, channel, ...)
+function operations.acquire_within(limit, wanted, lease, channel, ...)
   local free, set, expired = read_state()
   if not free then
     return set
   end
+  local used = limit and redis.call('ZCARD', permits) - expired
+  free = limit and limit - used or free
   wanted = tonumber(wanted)
   local ids, reply = { ... }, 1
   local each = math.min(wanted, #ids)
@@ -28,8 +32,10 @@ function operations.acquire(wanted, lease, channel, ...)
   note(granted * each, granted < count and wanted)
   local ttl = -1
   if granted > 0 then
-    ttl = redis.call('PTTL', KEYS[1])
-    redis.call('DECRBY', KEYS[1], granted * each)
+    if set then
+      ttl = redis.call('PTTL', KEYS[1])
+      redis.call('DECRBY', KEYS[1], granted * each)
+    end
     free, usable = free - granted * each, usable - granted * each
     local expires_at, members = format_int(now + lease), {}
     for i = 1, granted * each do
@@ -40,15 +46,17 @@ function operations.acquire(wanted, lease, channel, ...)
   if granted < count then
     -- Find the last permit that must expire. Those that already have come first in the set.
     local wait, rank = -1, format_int(expired + wanted - usable - 1)
-    local last = set and redis.call('ZRANGE', permits, rank, rank, 'WITHSCORES') or {}
+    local last = (set or limit) and redis.call('ZRANGE', permits, rank, rank, 'WITHSCORES') or {}
     if last[2] and tonumber(last[2]) < never then
       wait = math.min(tonumber(last[2]) - now, 137438953472) -- 2^37, which keeps the reply exact
     end
-    reply = partial(granted, set and 16 + 16384 * (wait + 1) + math.max(usable, 0) or 2)
+    reply = partial(granted, (set or limit) and 16 + 16384 * (wait + 1) + math.max(usable, 0) or 2)
   end
   collect_expired(expired, set)
   if ttl >= 0 then
     redis.call('PEXPIRE', permits, ttl)
+  else
+    sync_expiry(KEYS[1], permits, now, not set and granted > 0 and used == 0)
   end
   if expired > 0 and free > 0 then
     publish(channel, free)
@@ -56,6 +64,12 @@ function operations.acquire(wanted, lease, channel, ...)
   return reply
 end
 
-count_free = function()
-  return (read_state())
+function operations.acquire(...)
+  return operations.acquire_within(nil, ...)
+end
+
+count_free = function(queue_key)
+  local free, _, expired = read_state()
+  local limit = string.match(queue_key, ':(%d+)$') -- see QueueKey in package sched
+  return free and limit and limit - redis.call('ZCARD', permits) + expired or free
 end

@@ -7,7 +7,7 @@
 --
 -- Returns  1  the permit is held for at least lease more
 --          0  it is unknown or has expired
--- Writes   KEYS[3], and KEYS[1] if some have expired; a lease is never shortened
+-- Writes   KEYS[3] and its expiry, and KEYS[1] if some have expired; a lease is never shortened
 -- Publishes  the number of free permits, if some had expired
 -- Repeat   see record.lua
 function operations.extend(id, lease, channel)
@@ -20,6 +20,7 @@ function operations.extend(id, lease, channel)
   if expires_at and expires_at < now + lease then
     redis.call('ZADD', permits, format_int(now + lease), id)
   end
+  sync_expiry(KEYS[1], permits, now)
   if set and expired > 0 then
     publish(channel, free)
   end

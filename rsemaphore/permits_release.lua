@@ -8,8 +8,8 @@
 -- Returns  2 * m      m permits were released
 --          2 * m + 1  likewise, but Redis rejected PUBLISH, so waiters must poll
 --          -i         the i-th is unknown or has expired, and none was released
--- Writes   KEYS[1] unless it is absent, KEYS[3]      Publishes  the number of free permits
---          if it changed
+-- Writes   KEYS[1] unless it is absent, KEYS[3] and its expiry
+-- Publishes  the number of free permits if it changed; without a counter, the number released
 -- Repeat   see record.lua
 function operations.release(channel, all, ...)
   local free, set, expired = read_state()
@@ -37,10 +37,11 @@ function operations.release(channel, all, ...)
   end
   if set and released > 0 then
     redis.call('INCRBY', KEYS[1], released)
-    freed = freed + released
   end
+  freed = freed + released
+  sync_expiry(KEYS[1], permits, now)
   local published = true
-  if set and released + expired > 0 then
+  if released + expired > 0 then
     published = publish(channel, free + released)
   end
   return unknown and -unknown or 2 * released + (published and 0 or 1)

@@ -3,10 +3,11 @@
 -- KEYS[i]    permits  sorted set: permit id -> epoch ms at which it expires
 -- ARGV[1]    lease    integer > 0, milliseconds
 -- ARGV[i+1]  id       a permit of KEYS[i]
+-- ARGV[#KEYS+i+1]     the key of the counter of KEYS[i]; see permits_expiry.lua
 --
 -- Returns  for each id  1  the permit is held for at least lease more
 --                       0  it is unknown or has expired; nothing was written
--- Writes   KEYS[i]; a lease is never shortened      Publishes  nothing
+-- Writes   KEYS[i] and its expiry; a lease is never shortened      Publishes  nothing
 -- Repeat   safe: a duplicate can only give a permit that is still held one more lease
 local clock = redis.call('TIME')
 local now = tonumber(clock[1]) * 1000 + math.floor(tonumber(clock[2]) / 1000)
@@ -26,10 +27,17 @@ for i, permits in ipairs(KEYS) do
   score = type(score) ~= 'table' and score and tonumber(score)
   results[i] = score and score > now and score
 end
+local renewed = {} -- set -> its counter
 for i, permits in ipairs(KEYS) do
   if results[i] and results[i] < now + lease then
     redis.call('ZADD', permits, string.format('%.0f', now + lease), ARGV[i + 1])
   end
+  if results[i] then
+    renewed[permits] = ARGV[#KEYS + i + 1]
+  end
   results[i] = results[i] and 1 or 0
+end
+for permits, counter in pairs(renewed) do
+  sync_expiry(counter, permits, now)
 end
 return results

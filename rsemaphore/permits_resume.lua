@@ -7,7 +7,7 @@
 --
 -- Returns  1  transferred
 --          0  from is unknown or has expired; nothing was written
--- Writes   KEYS[3]; a lease is never shortened, except that an unlimited one becomes lease
+-- Writes   KEYS[3] and its expiry; a lease is never shortened, except that an unlimited one becomes lease
 -- Publishes  nothing
 -- Repeat   see record.lua
 function operations.resume(from, to, lease)
@@ -20,5 +20,6 @@ function operations.resume(from, to, lease)
   end
   redis.call('ZADD', permits, format_int(expires_at), to) -- before ZREM: Redis deletes an empty set and its expiry
   redis.call('ZREM', permits, from)
+  sync_expiry(KEYS[1], permits, now)
   return 1
 end

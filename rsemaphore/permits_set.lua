@@ -21,5 +21,6 @@ function operations.total(n, channel)
     return 1
   end
   redis.call('INCRBY', KEYS[1], format_int(delta))
+  sync_expiry(KEYS[1], permits, now)
   return publish(channel, tonumber(n)) and 1 or 2
 end

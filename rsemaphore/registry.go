@@ -49,11 +49,14 @@ func registryFor(s *core.Services) *registry {
 // renewal is shared by all permits.
 var renewal = &lease.Renewal{Call: func(ks, ids []string, d time.Duration) script.Call {
 	sets := make([]string, len(ks))
-	argv := append(make([]any, 0, 1+len(ids)), d.Milliseconds())
+	argv := append(make([]any, 0, 1+2*len(ids)), d.Milliseconds())
 	for i, k := range ks {
 		sets[i] = permitsKey(k)
 		raw, _ := hex.DecodeString(ids[i]) // cannot fail: it comes from id.String
 		argv = append(argv, string(raw))
+	}
+	for _, k := range ks {
+		argv = append(argv, k)
 	}
 	return script.NewCall(renewScript, sets, argv...)
 }}

@@ -96,7 +96,7 @@ func followUp(svc *core.Services, name sched.Name, status sched.Status) {
 	if status == (sched.Status{}) {
 		return
 	}
-	svc.Scheduler.FollowUp(name.Key, status, func() {
+	svc.Scheduler.FollowUp(name.Queue(), status, func() {
 		reply := svc.Runner.Once(context.Background(), offerCall(Args{Key: name.Key, Clients: svc.Scheduler.Request(name, sched.Offer)}))
 		text, _ := reply.Val.(string) // after an error, the polls of the waiters move the queue on
 		followUp(svc, name, sched.ParseStatus(text))

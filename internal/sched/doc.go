@@ -9,15 +9,15 @@
 // # Between clients
 //
 // Plain, fenced and write locks, semaphores and limiters have one queue of clients in Redis (queue.lua). A lock counts
-// as one permit.
+// as one permit. A semaphore whose callers bring their own limit has one for each limit.
 //
 //	ticket     a client's place in the queue, however many of its callers wait. A refused attempt adds it, and
 //	           every attempt refreshes it. A client that is served goes to the back, or leaves.
 //	offer      free permits that are left to one ticket. Its client is notified on a channel of its own.
 //	grace      how long an offer lasts. A ticket whose offer lapses is removed.
 //	front      the first ticket. Only its client listens on the shared channel, where Redisson announces releases.
-//	outsiders  subscribers of the shared channel that have no ticket: Redisson, earlier releases, and clients
-//	           without permission for the queue. They share one ticket, which has a short grace.
+//	outsiders  subscribers of the shared channel that have no ticket: Redisson, earlier releases, clients with
+//	           another limit or without permission for the queue. They share one ticket, which has a short grace.
 //
 // Every script that touches the queue walks it from the front. It removes dead tickets, moves those whose callers are
 // all near their deadline behind the others, makes offers for what is free, and notifies a new front. So a grant

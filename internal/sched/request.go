@@ -13,7 +13,8 @@ import (
 //go:embed queue.lua
 var Script string
 
-// QueueKey returns the key of the queue of the clients that wait for key.
+// QueueKey returns the key of the queue of the clients that wait for key. The queue for a Name.Limit has that
+// key, a colon and the limit.
 func QueueKey(key string) string { return keys.Private(key, "queue") }
 
 // Mode is what a command does with the queue.
@@ -63,7 +64,11 @@ func (r *Request) Append(argv ...any) []any {
 		add(n, ',')
 	}
 	text = append(append(append(text, "0,0 "...), r.clientID...), r.name.Variant...)
-	return append(argv, QueueKey(r.name.Key), r.name.Channel, string(text))
+	key := QueueKey(r.name.Key)
+	if r.name.Limit != 0 {
+		key += ":" + strconv.FormatInt(r.name.Limit, 10)
+	}
+	return append(argv, key, r.name.Channel, string(text))
 }
 
 func bit(b bool) int64 {

@@ -23,7 +23,19 @@ type Name struct {
 	Silent bool
 	// Variant is appended to the ticket ID. It is for a client that needs a second ticket for one key.
 	Variant string
+	// Limit, if not 0, is the number of permits as the callers see it. Callers that disagree on it disagree on what is
+	// free, so each limit has a queue of its own, and the clients in the others are its outsiders.
+	Limit int64
 }
+
+// Queue identifies a queue of clients.
+type Queue struct {
+	key   string
+	limit int64
+}
+
+// Queue returns the queue that the tickets of n are in.
+func (n Name) Queue() Queue { return Queue{n.Key, n.Limit} }
 
 // Scheduler is what the tickets of one client share. It is safe for concurrent use.
 type Scheduler struct {
@@ -44,11 +56,11 @@ type Scheduler struct {
 	denied sync.Once
 
 	mu        sync.RWMutex
-	followUps map[string]followUp // by key
-	listening map[string]int      // by shared channel, the subscriptions that the server counts
+	followUps map[Queue]followUp
+	listening map[string]int // by shared channel, the subscriptions that the server counts
 }
 
-// followUp is a pending check on the offers of one key.
+// followUp is a pending check on the offers of one queue.
 type followUp struct {
 	timer *time.Timer
 	at    time.Time
@@ -75,39 +87,39 @@ func (s *Scheduler) grace() time.Duration { return minGrace + 2*s.RoundTrip() }
 // FollowUp must be called with every status. If its command made offers, it calls offer on a new goroutine when they
 // have lapsed, unless a later status shows that they are gone. offer must send a command in mode Offer. Otherwise a
 // frozen client would stall the queue until the next poll.
-func (s *Scheduler) FollowUp(key string, status Status, offer func()) {
+func (s *Scheduler) FollowUp(queue Queue, status Status, offer func()) {
 	if status == (Status{}) {
 		return
 	}
 	if status.Place == Denied {
-		s.denied.Do(func() { s.OnDenied(key) })
+		s.denied.Do(func() { s.OnDenied(queue.key) })
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	at := time.Now().Add(status.CheckIn + rounding)
-	if earlier, ok := s.followUps[key]; ok {
+	if earlier, ok := s.followUps[queue]; ok {
 		if status.OfferEnds > 0 && (status.CheckIn == 0 || earlier.at.After(at)) {
 			return // it covers this command's offers too
 		}
 		earlier.timer.Stop()
-		delete(s.followUps, key)
+		delete(s.followUps, queue)
 	}
 	if status.CheckIn == 0 {
 		return
 	}
 	if s.followUps == nil {
-		s.followUps = make(map[string]followUp)
+		s.followUps = make(map[Queue]followUp)
 	}
 	var timer *time.Timer
 	timer = time.AfterFunc(status.CheckIn+rounding, func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if s.followUps[key].timer == timer {
-			delete(s.followUps, key)
+		if s.followUps[queue].timer == timer {
+			delete(s.followUps, queue)
 			s.Go(offer)
 		}
 	})
-	s.followUps[key] = followUp{timer, at}
+	s.followUps[queue] = followUp{timer, at}
 }
 
 // countListener adds n to the subscriptions to a shared channel.

@@ -30,9 +30,9 @@ func TestOffersAreFollowedUpOnceWhenTheyLapse(t *testing.T) {
 					calls.Add(1)
 					after.Store(int64(time.Since(start)))
 				}
-				f.FollowUp(name.Key, offered, offer)
+				f.FollowUp(name.Queue(), offered, offer)
 				pass(10 * ms)
-				f.FollowUp(c.key, c.later, offer)
+				f.FollowUp(Queue{key: c.key}, c.later, offer)
 				pass(time.Minute)
 				require.Equal(t, c.want, time.Duration(after.Load()))
 				require.LessOrEqual(t, calls.Load(), int64(1))
@@ -47,7 +47,7 @@ func TestFollowUpContinuesPastSeveralFrozenClients(t *testing.T) {
 		var offer func()
 		offer = func() {
 			if offers.Add(1) <= 3 {
-				f.FollowUp(name.Key, Status{OfferEnds: grace, CheckIn: grace}, offer)
+				f.FollowUp(name.Queue(), Status{OfferEnds: grace, CheckIn: grace}, offer)
 			}
 		}
 		offer()
@@ -58,7 +58,7 @@ func TestFollowUpContinuesPastSeveralFrozenClients(t *testing.T) {
 
 func TestClosedClientFollowsNothingUp(t *testing.T) {
 	inBubble(t, func(t *testing.T, f *fixture) {
-		f.FollowUp(name.Key, Status{OfferEnds: grace, CheckIn: grace}, func() { t.Error("followed up after Close") })
+		f.FollowUp(name.Queue(), Status{OfferEnds: grace, CheckIn: grace}, func() { t.Error("followed up after Close") })
 		f.close()
 	})
 }
@@ -67,9 +67,9 @@ func TestDeniedQueueIsReportedOnce(t *testing.T) {
 	inBubble(t, func(t *testing.T, f *fixture) {
 		var denied []string
 		f.OnDenied = func(key string) { denied = append(denied, key) }
-		f.FollowUp("allowed", Status{Place: Front}, nil)
-		f.FollowUp("first", Status{Place: Denied}, nil)
-		f.FollowUp("second", Status{Place: Denied}, nil)
+		f.FollowUp(Queue{key: "allowed"}, Status{Place: Front}, nil)
+		f.FollowUp(Queue{key: "first"}, Status{Place: Denied}, nil)
+		f.FollowUp(Queue{key: "second"}, Status{Place: Denied}, nil)
 		require.Equal(t, []string{"first"}, denied)
 	})
 }

@@ -32,7 +32,7 @@ func (q *queue) clientsRequestLocked(now time.Time) sched.Request {
 	case now.Before(q.sliceEnd):
 		mode = sched.Keep
 	}
-	delete(q.loop.offers, q.name.Key) // the ask offers what it leaves
+	delete(q.loop.offers, q.name.Queue()) // the ask offers what it leaves
 	return q.ticket.Attempt(now, q.name, mode, q.demand)
 }
 
@@ -47,7 +47,7 @@ func withClients(ops []numbered.Operation, r *sched.Request) []numbered.Operatio
 func (l *Loop) followUp(sender Sender, name sched.Name, reply numbered.Reply) sched.Status {
 	status := sched.ParseStatus(reply.Detail)
 	if status != (sched.Status{}) {
-		l.Scheduler.FollowUp(name.Key, status, func() {
+		l.Scheduler.FollowUp(name.Queue(), status, func() {
 			l.settle(sender, name, func() sched.Request { return l.Scheduler.Request(name, sched.Offer) })
 		})
 	}
@@ -87,18 +87,18 @@ func (l *Loop) Releasing(key string, sender Sender, name sched.Name) {
 			q.wakeLocked()
 		}
 	}
-	if l.offers[name.Key] {
+	if l.offers[name.Queue()] {
 		return
 	}
 	if l.offers == nil {
-		l.offers = make(map[string]bool)
+		l.offers = make(map[sched.Queue]bool)
 	}
-	l.offers[name.Key] = true
+	l.offers[name.Queue()] = true
 	l.settle(sender, name, func() sched.Request {
-		if !l.offers[name.Key] {
+		if !l.offers[name.Queue()] {
 			return sched.Request{}
 		}
-		delete(l.offers, name.Key)
+		delete(l.offers, name.Queue())
 		return l.Scheduler.Request(name, sched.Offer)
 	})
 }

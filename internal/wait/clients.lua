@@ -9,8 +9,8 @@
 -- Writes   the queue, and what the acquisition writes      Publishes  likewise
 -- Repeat   see record.lua and queue.lua
 
--- The primitive sets this to a function that returns how many permits are free, and for a limiter its rate. It returns
--- nil if the primitive has no queue.
+-- The primitive sets this to a function that returns how many permits are free, and for a limiter its rate. Its
+-- argument is the key of the queue. It returns nil if the primitive has no queue.
 local count_free
 local freed, subscribers = 0, nil -- of the releases in this command: their permits, and whom the last one reached
 local ask                         -- from queued until settle
@@ -58,7 +58,7 @@ function operations.settle(key, channel, request)
   if not queue then
     return 0
   end
-  local free, capacity = count_free()
+  local free, capacity = count_free(a.key)
   if not free then -- the client leaves
     free, a.want = 0, nil
   end

@@ -69,8 +69,8 @@ type Loop struct {
 
 	// mu guards the queues and their waiters. Sender.Submit and the methods of Scheduler are called with it held.
 	mu     sync.Mutex
-	queues map[string][]*queue // by Request.Key; one for each variant
-	offers map[string]bool     // the Redis keys whose released permits have yet to be offered to other clients
+	queues map[string][]*queue  // by Request.Key; one for each variant
+	offers map[sched.Queue]bool // where released permits have yet to be offered to other clients
 }
 
 // LaterAttemptTime returns the minimum timeout of an attempt: MinLaterAttempt, or more on a slow link.
