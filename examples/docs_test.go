@@ -18,6 +18,7 @@ var imports = []string{
 	"github.com/go-co-op/gocron/v2", "github.com/robfig/cron/v3", "golang.org/x/sync/errgroup",
 	"github.com/holdfast-go/holdfast", "github.com/holdfast-go/holdfast/fence", "github.com/holdfast-go/holdfast/relection", "github.com/holdfast-go/holdfast/rlock", "github.com/holdfast-go/holdfast/schedule",
 	"github.com/holdfast-go/holdfast/holdfastotel", "github.com/redis/go-redis/v9",
+	"github.com/holdfast-go/holdfast/rlimiter", "github.com/holdfast-go/holdfast/rquota",
 	"net/http", "testing", "testing/synctest", "github.com/holdfast-go/holdfast/rgroup", "github.com/holdfast-go/holdfast/holdfasthttp", "github.com/holdfast-go/holdfast/holdfasttest",
 }
 
@@ -27,6 +28,7 @@ const declarations = `package docs
 import (
 	"context"
 	"database/sql"
+	"time"
 )
 
 type (
@@ -39,9 +41,14 @@ var (
 	balance any
 	db      *sql.DB
 	ErrBusy error
+
+	id       string
+	estimate int64
 )
 
 func inTx(context.Context, *sql.DB, func(*sql.Tx) (Receipt, error)) (r Receipt, err error) { return }
+
+func callAPI(context.Context) (used int64, retryAfter time.Duration) { return }
 
 func ship(context.Context, any) error   { return nil }
 func report(context.Context) error      { return nil }
@@ -91,7 +98,7 @@ use(t, tenant, feeds, store, refreshAndStore, follow, migrate, accountOf, &mux, 
 func TestCodeInDocs(t *testing.T) {
 	t.Parallel()
 	files := map[string]string{"declarations.go": declarations, "from-others.md-tables.go": program(callsInTables(t))}
-	for _, page := range []string{"../README.md", "jobs.md", "observability.md", "patterns.md", "quorum.md", "redisson.md", "using.md"} {
+	for _, page := range []string{"../README.md", "jobs.md", "limits.md", "observability.md", "patterns.md", "quorum.md", "redisson.md", "using.md"} {
 		text, err := os.ReadFile(filepath.Join("..", "docs", page))
 		require.NoError(t, err)
 		blocks := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(string(text), -1)
