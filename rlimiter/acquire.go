@@ -74,6 +74,9 @@ func (l *Limiter) acquire(ctx context.Context, n int64, request wait.Request) er
 	} else {
 		request.Variant = "try"
 	}
+	if l.defaultRate != nil {
+		request.OnDetail = l.warnOfStoredRate
+	}
 	fresh := freshness{runner: l.obj.Svc.Runner}
 	request.Review = func(reply numbered.Reply) (wait.Result, bool) {
 		a, err := l.parseAnswer(reply)

@@ -18,6 +18,7 @@
 --               enough, unless others acquire them first. The two times are equal, except
 --               when too many grants must leave to count them all. If the permits are left to
 --               other clients, both are the time until the next grant leaves the window
+--          If the stored rate differs from the one in ARGV, ';rate,interval,kind' ends the details, also those of 3
 -- Writes   value, permits; with keepAliveTime also their expiry and the limiter's, even
 --          if busy; the queue of clients      Publishes  see clients.lua
 -- Repeat   see record.lua
@@ -119,7 +120,7 @@ local function grant(wanted, members)
   return granted
 end
 
-function operations.acquire_next(wanted, members, ...)
+local function acquire(wanted, members, ...)
   wanted = tonumber(wanted)
   if not bad_key and not rate and ... then
     operations.rate('try', ...)
@@ -141,6 +142,19 @@ function operations.acquire_next(wanted, members, ...)
   note(granted * wanted, needs_ticket and wanted)
   must_wait = refusal ~= nil
   return string.format('%.0f:%.0f,%.0f,%.0f,%.0f', granted > 0 and 1 or refusal, granted, refusal or 0, enough or 0, interval)
+end
+
+-- with_stored_rate appends the stored rate to a reply, if it differs from the caller's default.
+local function with_stored_rate(reply, _, _, new, per, kind)
+  local stored_kind = basis and '1' or '0'
+  if bad_key or not new or tonumber(new) == rate and tonumber(per) == interval and kind == stored_kind then
+    return reply
+  end
+  return (reply == 3 and '3:' or reply) .. string.format(';%.0f,%.0f,', rate, interval) .. stored_kind
+end
+
+function operations.acquire_next(...)
+  return with_stored_rate(acquire(...), ...)
 end
 
 function operations.acquire(...)

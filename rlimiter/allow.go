@@ -77,6 +77,7 @@ func (l *Limiter) allow(ctx context.Context, n int64, count int) (allowance, err
 		if err != nil {
 			return allowance{}, err
 		}
+		l.warnOfStoredRate(reply.Detail)
 		answer, err := l.parseAnswer(reply)
 		if err = cmp.Or(err, l.result(answer, n).Err); err != nil {
 			return allowance{}, err

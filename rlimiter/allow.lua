@@ -5,17 +5,19 @@
 --
 -- Returns  the reply of acquire.lua. If that has details, they continue with ',rate,remaining,reset':
 --          the rate; the permits that are available afterwards; and the time in ms until the
---          oldest grant leaves the window
+--          oldest grant leaves the window. A stored rate that differs comes last
 -- Writes   what acquire.lua writes      Publishes  nothing
 -- Repeat   see record.lua
 function operations.allow(...)
   droppable = droppable + 1 -- a command may have many of these, and each adds a grant
-  local reply = operations.acquire(...)
+  must_wait = false
+  local reply = acquire(...)
   if bad_key or type(reply) == 'number' then
-    return reply
+    return with_stored_rate(reply, ...)
   end
   local budget = droppable
   local w = read_window()
   droppable = budget -- nothing is dropped here
-  return reply .. string.format(',%.0f,%.0f,%.0f', rate, math.max(w.free, 0), w.live > 0 and time_left(w, w.expired) or 0)
+  reply = reply .. string.format(',%.0f,%.0f,%.0f', rate, math.max(w.free, 0), w.live > 0 and time_left(w, w.expired) or 0)
+  return with_stored_rate(reply, ...)
 end

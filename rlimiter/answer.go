@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/numbered"
 	"github.com/holdfast-go/holdfast/internal/script"
@@ -24,11 +25,12 @@ type answer struct {
 }
 
 func (l *Limiter) parseAnswer(reply numbered.Reply) (answer, error) {
-	if reply.Detail == "" {
+	detail, _, _ := strings.Cut(reply.Detail, ";") // warnOfStoredRate reads the rest
+	if detail == "" {
 		return answer{refusal: reply.N}, nil
 	}
 	var nums [7]int64
-	for i, text := range strings.SplitN(reply.Detail, ",", len(nums)) {
+	for i, text := range strings.SplitN(detail, ",", len(nums)) {
 		var err error
 		if nums[i], err = strconv.ParseInt(text, 10, 64); err != nil {
 			return answer{}, fmt.Errorf("%w: %s %s: the key holds a hash that is not a rate limiter; use another name",
@@ -39,6 +41,30 @@ func (l *Limiter) parseAnswer(reply numbered.Reply) (answer, error) {
 		sentAt: reply.SentAt, granted: int(nums[0]), refusal: nums[1], enough: millis(nums[2]), interval: millis(nums[3]),
 		rate: nums[4], remaining: nums[5], reset: millis(nums[6]),
 	}, nil
+}
+
+// warnOfStoredRate logs a stored rate that differs from the default, if the details of a reply have one.
+func (l *Limiter) warnOfStoredRate(detail string) {
+	_, stored, differs := strings.Cut(detail, ";")
+	if !differs {
+		return
+	}
+	l.obj.Svc.WarnStoredLimit(core.StoredLimit{
+		Kind: "limiter", Name: l.Name(), Stored: describeRate(strings.Split(stored, ",")), Default: describeRate(strings.Fields(l.defaultText)),
+		Remedy: "call EnsureRate with the default, or use Client.Quota, which stores no rate",
+	})
+}
+
+// describeRate describes a rate whose first fields are the number of permits, the interval in ms and the kind.
+func describeRate(fields []string) string {
+	if len(fields) >= 3 {
+		interval, errInterval := strconv.ParseInt(fields[1], 10, 64)
+		kind, errKind := strconv.Atoi(fields[2])
+		if errInterval == nil && errKind == nil {
+			return fmt.Sprintf("%s per %v, %v", fields[0], millis(interval), Kind(kind))
+		}
+	}
+	return strings.Join(fields, ",") // another client has stored something unusual
 }
 
 // maxStale is how many stale grants in a row are rejected. The round trip is estimated over all servers of a client,

@@ -95,3 +95,25 @@ func TestBusyAttemptRefreshesKeepAlive(t *testing.T) {
 		require.Greater(t, rdb.PTTL(ctx, key).Val(), 50*time.Minute, key)
 	}
 }
+
+func TestWindowOfAClientExpiresAfterItsGrants(t *testing.T) {
+	t.Parallel()
+	ctx, c, rdb := t.Context(), connect(t), redistest.For(t).Client(t)
+	l := c.RateLimiter(name(t))
+	requireTTL := func(after string, err error, interval time.Duration) {
+		t.Helper()
+		require.NoError(t, err, after)
+		for _, label := range []string{"value", "permits"} {
+			ttl := rdb.PTTL(ctx, "{"+name(t)+"}:"+label+":"+c.ID()).Val()
+			require.Greater(t, ttl, interval, "%s after %s", label, after)
+			require.LessOrEqual(t, ttl, interval+time.Minute, "%s after %s", label, after)
+		}
+		require.Negative(t, rdb.PTTL(ctx, name(t)).Val(), "the rate stays")
+	}
+	require.NoError(t, l.SetRate(ctx, rlimiter.PerClient, 3, time.Hour))
+	requireTTL("Acquire", l.Acquire(ctx, 3), time.Hour)
+	requireTTL("Release", l.Release(ctx, 1), time.Hour)
+	requireTTL("UpdateRate", l.UpdateRate(ctx, rlimiter.PerClient, 3, 2*time.Hour), 2*time.Hour)
+	_, err := l.Allow(ctx, 3)
+	requireTTL("a refusal", err, 2*time.Hour)
+}

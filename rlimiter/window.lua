@@ -18,6 +18,7 @@
 local limiter = KEYS[1]
 local rate, interval, keep_alive_time -- nil if no rate is set
 local value, permits, basis           -- keys of the selected window
+local idle_margin = 60000             -- ms for which a client's keys outlast its grants
 local bad_key                         -- 'type' or 'value' if KEYS[1] is not a limiter; see record.lua
 
 -- select_window selects the window for a type of rate.
@@ -86,7 +87,7 @@ end
 local function write_free(n)
   redis.call('SET', value, format_int(n))
   if basis then -- needed only while there are grants
-    redis.call('SET', basis, format_int(rate), 'PX', format_int(interval + 60000))
+    redis.call('SET', basis, format_int(rate), 'PX', format_int(interval + idle_margin))
   end
 end
 
@@ -100,11 +101,12 @@ local function sum(first, last)
 end
 
 -- sync_expiry makes the window last as long as the limiter, and at least until its grants have left
--- it. Otherwise a limiter that is set again would grant the same permits twice.
+-- it. Otherwise a limiter that is set again would grant the same permits twice. The window of one
+-- client expires even if the limiter doesn't, because that client may be gone. Every grant restarts that time.
 local function sync_expiry()
   local ttl = redis.call('PTTL', limiter)
-  if ttl >= 0 then
-    ttl = format_int(math.max(ttl, interval + 1))
+  if ttl >= 0 or basis then
+    ttl = format_int(math.max(ttl, interval + (ttl >= 0 and 1 or idle_margin)))
     redis.call('PEXPIRE', value, ttl)
     redis.call('PEXPIRE', permits, ttl)
   else -- the limiter may have had an expiry earlier

@@ -210,6 +210,9 @@ func (a *acquisition) acquireBatch(ctx context.Context, request wait.Request) er
 	if wanted > maxPerCommand {
 		request.Cost = wait.MaxCost // it must be alone in its operation; see permits_acquire.lua
 	}
+	if a.sem.defaultPermits != 0 {
+		request.OnDetail = a.sem.warnOfStored
+	}
 	grant, err := a.sem.obj.Acquire(ctx, request, object.AcquireSpec{
 		What:             opAcquire,
 		Caller:           object.Caller{Kind: HandleKind, Site: a.options.CallSite},

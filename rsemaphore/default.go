@@ -2,9 +2,11 @@ package rsemaphore
 
 import (
 	"context"
+	"strconv"
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/numbered"
 	"github.com/holdfast-go/holdfast/internal/object"
 	"github.com/holdfast-go/holdfast/internal/script"
@@ -16,7 +18,8 @@ import (
 //
 // An acquire, Release, Drain or AddPermits that finds the key missing sets it to n first, also
 // after Delete or Expire. Until then Available returns n and Exists returns false. An existing
-// key keeps its value, and ReleaseIfExists never creates the key.
+// key keeps its value, and ReleaseIfExists never creates the key. An acquire that finds more than n permits
+// free logs a warning, at most once a minute. A stored number below n looks like permits in use.
 //
 // n is also the ceiling for releases through the result: a permit that would raise the number of
 // free permits above n is discarded without an error. Redis does not know of permits acquired
@@ -37,14 +40,15 @@ func (s *Semaphore) WithDefault(n int64) *Semaphore {
 //
 // An acquire, release, Extend or AddPermits that finds the key missing first sets it to n less the
 // unexpired permits, also after Delete or Expire. Until then Available and Permits report as if that
-// had happened, and Exists returns false. An existing key keeps its value.
+// had happened, and Exists returns false. An existing key keeps its value: an acquire that finds
+// another total than n logs a warning, at most once a minute.
 //
 // n is also the ceiling for the result and the permits acquired through it: while free and acquired
 // permits add up to more than n, a permit that is released or expires is discarded. A permit that
 // Redis has lost ends at its next renewal, or with its fixed lease. Until then more than n can be in use.
 //
-// Use the same n in every process. Do not combine it with AddPermits or SetPermits: permits above n
-// are discarded, and a data loss forgets the change. Redisson has no equivalent.
+// Use the same n in every process. To change it, also call SetPermits with the new n. Do not store another
+// number: permits above n are discarded, and a data loss forgets the change. Redisson has no equivalent.
 //
 // The key never expires. Prefer [Expirable.WithLimit] unless Java clients share the name.
 func (e *Expirable) WithDefault(n int64) *Expirable {
@@ -65,6 +69,22 @@ func (s counter) applyDefault(op numbered.Operation) numbered.Operation {
 		op.Verb, op.Args = "with_default", append([]any{s.defaultPermits, s.channel, op.Verb}, op.Args...)
 	}
 	return op
+}
+
+// warnOfStored logs the detail of a reply of default.lua.
+func (s *Semaphore) warnOfStored(free string) {
+	s.obj.Svc.WarnStoredLimit(core.StoredLimit{
+		Kind: "semaphore", Name: s.Name(), Stored: "at least " + free, Default: strconv.FormatInt(s.defaultPermits, 10),
+		Remedy: "call Delete while no permit is in use, or use ExpirableSemaphore with WithLimit, which stores no number",
+	})
+}
+
+// warnOfStored logs the detail of a reply of permits_default.lua.
+func (e *Expirable) warnOfStored(total string) {
+	e.obj.Svc.WarnStoredLimit(core.StoredLimit{
+		Kind: HandleKind, Name: e.Name(), Stored: total, Default: strconv.FormatInt(e.defaultPermits, 10),
+		Remedy: "use WithLimit, which stores no number; or call SetPermits with the default if Java clients share the name",
+	})
 }
 
 // availableOrDefault reads the number of free permits, which is the default if the key is missing.

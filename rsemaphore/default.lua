@@ -5,7 +5,8 @@
 --          'acquire', 'drain', 'add', or 'release', which is 'add' with the default as its
 --          ceiling; then the arguments of that operation
 --
--- Returns  the reply of the operation
+-- Returns  the reply of the operation. If more than the default were free before an acquire that is granted or
+--          refused as a whole, a colon and their number follow
 -- Writes   KEYS[1], to the default if it is missing (unless the operation requires that it
 --          exists); then what the operation writes
 -- Publishes  the default if it was set; then what the operation publishes
@@ -29,5 +30,9 @@ function operations.with_default(default, channel, name, ...)
     local accepted = math.max(0, math.min(tonumber(n), tonumber(default) - free))
     return operations.add(string.format('%.0f', accepted), channel, if_exists)
   end
-  return operations[name](...)
+  local reply = operations[name](...)
+  if name == 'acquire' and type(reply) == 'number' and free > tonumber(default) then
+    return string.format('%.0f:%.0f', reply, free)
+  end
+  return reply
 end

@@ -60,7 +60,7 @@ func TestPermitsDefaultScriptCountsOnce(t *testing.T) {
 		{"expired permit above the ceiling", "1", true, []any{"extend", a, 60000, channel}, "1", "1 [a60 b30]"},
 		{"expired permit below the ceiling", "0", true, []any{"extend", a, 60000, channel}, "1", "1 [a60 b30]"},
 		{"one of two is discarded", "2", false, []any{"release", channel, 0, a, b}, "4", "3 []"},
-		{"acquire above the ceiling", "9", false, []any{"acquire", 1, 30000, channel, a}, "1", "8 [a30]"},
+		{"acquire above the ceiling", "9", false, []any{"acquire", 1, 30000, channel, a}, "1:9", "8 [a30]"},
 		{"release above the ceiling", "", true, []any{"release", channel, 1, a}, "2", "8 []"},
 		{"add overflows", "none", false, []any{"add", int64(maxPermits), channel, 0}, "3", "none []"},
 		{"add starts from the default", "none", false, []any{"add", -1, channel, 0}, "1", "2 []"},

@@ -3,7 +3,9 @@ package rsemaphore_test
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"math"
+	"strings"
 	"testing"
 	"time"
 
@@ -162,4 +164,26 @@ func TestExpiredPermitsDoNotExceedTheDefault(t *testing.T) {
 	total, err := e.Permits(ctx)
 	require.NoError(t, err)
 	require.EqualValues(t, 3, total)
+}
+
+func TestStoredNumberThatDiffersFromTheDefaultIsLogged(t *testing.T) {
+	t.Parallel()
+	ctx := t.Context()
+	var log redistest.Diary
+	c := connect(t, holdfast.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
+	e, s := c.ExpirableSemaphore(t.Name()), c.Semaphore(t.Name()+"-plain")
+	take(t, e.WithDefault(3), 1)
+	take(t, e.WithDefault(3), 1)
+	take(t, e.WithLimit(10), 2)
+	requireFull(t, e.WithDefault(3))
+	require.NoError(t, s.WithDefault(10).Acquire(ctx, 1))
+	require.NoError(t, s.WithDefault(10).Acquire(ctx, 1))
+	for range 3 {
+		requireFull(t, e.WithDefault(10))
+		require.NoError(t, s.WithDefault(3).Acquire(ctx, 1))
+	}
+	require.NoError(t, c.Close()) // flushes the log
+	require.Equal(t, 2, strings.Count(log.String(), "a stored limit differs"), log.String())
+	require.Contains(t, log.String(), `stored=3 default=10 remedy="use WithLimit`)
+	require.Contains(t, log.String(), `stored="at least 8" default=3 remedy="call Delete`)
 }

@@ -26,7 +26,7 @@ const (
 var (
 	permitsScript = newCounterScript(
 		"permits", "permits_expiry.lua", "expired.lua", "permits_acquire.lua", "permits_release.lua", "permits_missing.lua",
-		"permits_extend.lua", "permits_resume.lua", "permits_set.lua", "permits_default.lua",
+		"permits_extend.lua", "permits_resume.lua", "permits_set.lua", "permits_default.lua", "permits_queues.lua",
 	)
 	renewScript  = script.Load(lua, "permits_expiry.lua", "permits_renew.lua")
 	countsScript = script.Load(lua, "permits_look.lua")

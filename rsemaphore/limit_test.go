@@ -235,6 +235,9 @@ func TestLargerLimitDoesNotWaitBehindASmallerOne(t *testing.T) {
 	take(t, withoutPolls(t).WithLimit(4), 2)
 	smaller := []<-chan error{startWaiter(t, shared.WithDefault(2), "", 1), startWaiter(t, shared.WithLimit(2), ":2", 1)}
 	larger := []<-chan error{startWaiter(t, shared.WithLimit(4), ":4", 1), startWaiter(t, withoutPolls(t).WithLimit(4), ":4", 2)}
+	rdb, list := redistest.For(t).Client(t), sched.QueueKey(t.Name())+":limits"
+	require.Equal(t, []string{"2", "4"}, rdb.ZRange(ctx, list, 0, -1).Val())
+	require.Positive(t, rdb.PTTL(ctx, list).Val())
 	for _, p := range permits {
 		require.NoError(t, p.Release(ctx))
 	}

@@ -6,7 +6,8 @@
 -- ARGV     default: an integer > 0; channel: notified when the default is set; name:
 --          'acquire', 'release', 'extend' or 'add'; then the arguments of that operation
 --
--- Returns  the reply of the operation
+-- Returns  the reply of the operation. If the stored total differs from the default at an acquire that is granted
+--          or refused as a whole, a colon and that total follow
 -- Writes   KEYS[1]: the default less the permits in KEYS[3] if it is missing, or less the
 --          discarded permits; and what the operation writes
 -- Publishes  the number of free permits if the default was set; then what the operation
@@ -42,6 +43,8 @@ function operations.with_default(default, channel, name, ...)
   local reply = operations[name](...)
   if name == 'release' then
     discard(math.floor(reply / 2))
+  elseif name == 'acquire' and type(reply) == 'number' and set and free + used ~= default then
+    return string.format('%.0f:%.0f', reply, free + used)
   end
   return reply
 end

@@ -107,7 +107,11 @@ func (s *Semaphore) acquire(ctx context.Context, n int64, opts []Option, blockin
 		return err
 	}
 	finish := s.obj.Svc.BeginAcquire(s.subject(ctx, n))
-	_, err := s.obj.Acquire(ctx, s.request(n, options, blocking), object.AcquireSpec{
+	request := s.request(n, options, blocking)
+	if s.defaultPermits != 0 {
+		request.OnDetail = s.warnOfStored
+	}
+	_, err := s.obj.Acquire(ctx, request, object.AcquireSpec{
 		What:   opAcquire,
 		Caller: object.Caller{Kind: "semaphore", Site: hold.CallSiteAt(2)},
 		NewAttempt: func(count int, _ bool) object.Attempt {

@@ -63,6 +63,7 @@ type Services struct {
 
 	handles        sync.Map  // handle being resumed -> channel that is closed afterwards
 	publishWarning sync.Once // limits WarnPublishDenied to one log line
+	storedLimits   storedLimitWarnings
 }
 
 // Key returns the Redis key of a name, or ErrInvalid if the name or the mapped key is invalid.

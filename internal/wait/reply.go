@@ -64,6 +64,9 @@ func (a *ask) decode(replies []numbered.Reply) {
 		a.status = new(q.loop.followUp(q.sender, q.name, replies[len(a.runs)]))
 	}
 	for i, r := range a.runs {
+		if onDetail := r.waiters[0].OnDetail; onDetail != nil && replies[i].Detail != "" {
+			onDetail(replies[i].Detail)
+		}
 		r.attempt.Decode(replies[i], func(result Result) {
 			for _, undo := range a.record(r, replies[i].SentAt, r.review(replies[i], result)) {
 				undo()

@@ -53,6 +53,9 @@ type Request struct {
 	// Review, if set, replaces the result of an attempt that didn't fail. It is for replies whose details decide the
 	// result. If discard is true, all grants of the attempt are undone. It may be called after this request has ended.
 	Review func(reply numbered.Reply) (result Result, discard bool)
+	// OnDetail, if set, is called with the Detail of an attempt's reply, if it has one, before any wait ends. It must
+	// not block. It may be called after this request has ended.
+	OnDetail func(detail string)
 }
 
 func (r *Request) isSingleAttempt() bool { return !r.Blocking && r.Wait <= 0 }

@@ -152,6 +152,18 @@ var differences = []record.Difference{
 		Ours:   []string{"release again: permit <id 1>: holdfast: not held: \"n\": never held by this owner"},
 		Why:    "an error that says what is wrong",
 	},
+	{
+		Section: "RateLimiter", Step: "tryAcquire(1)",
+		Theirs: []string{
+			`key {n}:permits:<client> | zset | no ttl | \x10<id 2>\x01\x00\x00\x00 <now0s>`,
+			"key {n}:value:<client> | string | no ttl | 2",
+		},
+		Ours: []string{
+			`key {n}:permits:<client> | zset | ttl 70s | \x10<id 2>\x01\x00\x00\x00 <now0s>`,
+			"key {n}:value:<client> | string | ttl 70s | 2",
+		},
+		Why: "the window of a client expires after its grants have left it, so a client that is gone leaves no keys",
+	},
 }
 
 const (

@@ -1,0 +1,29 @@
+package core
+
+import (
+	"log/slog"
+	"strconv"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestStoredLimitIsLoggedOnceAMinutePerKind(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log strings.Builder
+		s := &Services{Log: slog.New(slog.NewTextHandler(&log, nil))}
+		for i := range 1000 {
+			s.WarnStoredLimit(StoredLimit{Kind: "limiter", Name: strconv.Itoa(i)})
+		}
+		s.WarnStoredLimit(StoredLimit{Kind: "semaphore"})
+		require.Equal(t, 2, strings.Count(log.String(), "\n"))
+		require.Len(t, s.storedLimits.kinds, 2)
+
+		time.Sleep(time.Minute)
+		s.WarnStoredLimit(StoredLimit{Kind: "limiter"})
+		require.Contains(t, log.String(), "suppressed=999")
+	})
+}
