@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/holdfasthttp"
+	"github.com/holdfast-go/holdfast/rquota"
 )
 
 func ExampleRateLimitConfig() {
@@ -28,6 +29,33 @@ func ExampleRateLimitConfig() {
 	// Output:
 	// 200 "default";q=1;w=60
 	// 429 "default";q=1;w=60
+}
+
+func ExampleRateLimitConfig_plans() {
+	client := open(server.URL())
+	defer client.Close()
+
+	plans := map[string][]rquota.Limit{
+		"free": {rquota.Rate("minute", 1, time.Minute)},
+		"paid": {rquota.Rate("minute", 600, time.Minute), rquota.Window("day", 100_000, 24*time.Hour)},
+	}
+	plan := "free" // stands for the plan of the authenticated account
+	limit, _ := holdfasthttp.RateLimit(client, holdfasthttp.RateLimitConfig{
+		Key:     func(r *http.Request) string { return r.Header.Get("Authorization") },
+		Limits:  func(*http.Request) []rquota.Limit { return plans[plan] },
+		Timeout: 5 * time.Second,
+	})
+	handler := limit(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+
+	for _, plan = range []string{"free", "free", "paid"} {
+		w := httptest.NewRecorder()
+		handler.ServeHTTP(w, httptest.NewRequestWithContext(context.Background(), http.MethodGet, "/", nil))
+		fmt.Println(w.Code, w.Header().Get("RateLimit-Policy"))
+	}
+	// Output:
+	// 200 "minute";q=1;w=60
+	// 429 "minute";q=1;w=60
+	// 200 "minute";q=600;w=60, "day";q=100000;w=86400
 }
 
 func ExampleIdempotencyConfig() {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"net/http"
 	"regexp"
@@ -13,10 +12,10 @@ import (
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/task"
-	"github.com/holdfast-go/holdfast/rlimiter"
+	"github.com/holdfast-go/holdfast/rquota"
 )
 
-// RateLimitConfig configures [RateLimit]. Limit, Per and Key are required.
+// RateLimitConfig configures [RateLimit]. Key is required, and either Limit and Per, or Limits.
 type RateLimitConfig struct {
 	// Limit is the maximum number of requests per key in any period of the length Per. Per is at least a millisecond.
 	Limit int64
@@ -24,7 +23,7 @@ type RateLimitConfig struct {
 	// Key returns whom a request counts against, such as its account. Requests with an empty key share one limit.
 	Key func(*http.Request) string
 	// Name names the policy in the response fields and in Redis. Limits with the same name and rate share their counts.
-	// It has up to 64 letters, digits and any of -_. The default is "default".
+	// With Limits, it only names the counts in Redis. It has up to 64 letters, digits and any of -_. The default is "default".
 	Name string
 	// Timeout is how long Redis may leave all requests of a key without a reply before it counts as failed. Time in
 	// which this process is too busy to read a reply doesn't count. The first request needs about six round trips, to
@@ -32,8 +31,15 @@ type RateLimitConfig struct {
 	Timeout time.Duration
 	// FailClosed refuses requests with 503 while Redis fails or is out of memory. By default they are served without a limit.
 	FailClosed bool
-	// Log receives at most one failure of Redis per second. The default is slog.Default.
+	// Log receives at most one failure of Redis, and one error in Limits, per second. The default is slog.Default.
 	Log *slog.Logger
+	// Limits returns the limits of a request's key, such as those of its plan. The request costs 1 under each, and each is
+	// announced under its own name. A changed limit applies to the next request, and keeps the count that has its name.
+	// Limits is called concurrently.
+	//
+	// If it returns no limit or an invalid one, the request gets 500 and the cause is logged, also without FailClosed.
+	// To exempt a request, route it around the middleware.
+	Limits func(*http.Request) []rquota.Limit
 }
 
 const (
@@ -54,10 +60,11 @@ var policyName = regexp.MustCompile(`^[\w.-]{1,64}$`)
 //
 // The fields count in whole seconds, so 10 requests in 100 ms are announced as q=100;w=1, and 9 available ones as a=90.
 //
-// Concurrent requests of a key share a command. While a key is over its limit, Redis is asked only every 100 ms. The
-// requests in between are refused from memory, and observers don't see them.
+// Limit and Per are an exact sliding window, as in package rlimiter. Concurrent requests of a key share a command, and a
+// new Limit or Per starts with a new count. Limits is a quota, as in package rquota, and the fields list all its limits.
 //
-// The state of an idle key expires. A new Limit or Per starts with a new count.
+// While a key is over its limit, Redis is asked only every 100 ms. The requests in between are refused from memory, and
+// observers don't see them. The state of an idle key expires.
 //
 // RateLimit returns ErrInvalid if client is nil or the configuration is invalid.
 func RateLimit(client *holdfast.Client, cfg RateLimitConfig) (Middleware, error) {
@@ -65,22 +72,28 @@ func RateLimit(client *holdfast.Client, cfg RateLimitConfig) (Middleware, error)
 	switch {
 	case client == nil || cfg.Key == nil:
 		return nil, errs.Invalid("RateLimit needs a client and a Key function")
-	case cfg.Limit < 1 || cfg.Limit > maxLimit:
-		return nil, errs.Invalid("RateLimit: Limit is %d; it must be between 1 and %d", cfg.Limit, maxLimit)
-	case cfg.Per < time.Millisecond || cfg.Timeout < time.Millisecond:
-		return nil, errs.Invalid("RateLimit: Per (%v) and Timeout (%v) must be at least a millisecond: is a unit missing, as in time.Minute?", cfg.Per, cfg.Timeout)
+	case cfg.Limits != nil && (cfg.Limit != 0 || cfg.Per != 0):
+		return nil, errs.Invalid("RateLimit: set either Limit and Per, or Limits")
+	case cfg.Limits == nil && (cfg.Limit < 1 || cfg.Limit > maxLimit):
+		return nil, errs.Invalid("RateLimit: Limit is %d; it must be between 1 and %d, unless Limits is set", cfg.Limit, maxLimit)
+	case cfg.Limits == nil && cfg.Per < time.Millisecond:
+		return nil, errs.Invalid("RateLimit: Per (%v) must be at least a millisecond: is a unit missing, as in time.Minute?", cfg.Per)
+	case cfg.Timeout < time.Millisecond:
+		return nil, errs.Invalid("RateLimit: Timeout (%v) must be at least a millisecond: is a unit missing, as in time.Second?", cfg.Timeout)
 	case !policyName.MatchString(cfg.Name):
 		return nil, errs.Invalid("RateLimit: Name %s must have 1 to 64 letters, digits or any of -_.", errs.Quote(cfg.Name))
 	}
 	l := &rateLimit{
-		client: client,
-		cfg:    cfg,
-		// With the rate in the name, servers that disagree on it during a deploy each enforce their own.
-		prefix:   fmt.Sprintf("ratelimit:%s:%d:%d:", cfg.Name, cfg.Limit, cfg.Per.Milliseconds()),
-		rate:     rlimiter.Default(rlimiter.Overall, cfg.Limit, cfg.Per, rlimiter.KeepAlive(cfg.Per)),
+		cfg:      cfg,
 		failures: failureLog{log: cfg.Log},
+		mistakes: failureLog{log: cfg.Log},
 		keys:     activeKeys{states: make(map[string]*keyState)},
 		silence:  silenceTimer{timeout: cfg.Timeout, watches: make(map[*silenceWatch]struct{})},
+	}
+	if cfg.Limits != nil {
+		l.counterOf, l.keys.maxCommands = quotaCounters(client, cfg), maxQuotaCommands
+	} else {
+		l.counterOf = windowCounters(client, cfg)
 	}
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -92,18 +105,24 @@ func RateLimit(client *holdfast.Client, cfg RateLimitConfig) (Middleware, error)
 }
 
 type rateLimit struct {
-	client   *holdfast.Client
-	cfg      RateLimitConfig
-	prefix   string
-	rate     rlimiter.LimiterOption
-	failures failureLog
-	keys     activeKeys
-	silence  silenceTimer
+	cfg RateLimitConfig
+	// counterOf returns an error if the limits of the request are invalid.
+	counterOf func(*http.Request) (counter, error)
+	failures  failureLog // of Redis
+	mistakes  failureLog // errors of counterOf
+	keys      activeKeys
+	silence   silenceTimer
 }
 
 // admit reports whether the request may proceed. Otherwise it has replied.
 func (l *rateLimit) admit(w http.ResponseWriter, r *http.Request) bool {
-	d, isKnown := l.check(r)
+	c, err := l.counterOf(r)
+	if err != nil {
+		l.mistakes.add("holdfast: a request was refused, because RateLimitConfig.Limits returned no valid limits", err)
+		refuse(w, http.StatusInternalServerError, "The rate limit is misconfigured. Contact the operator.")
+		return false
+	}
+	d, isKnown := l.check(r.Context(), c)
 	if !isKnown {
 		if r.Context().Err() != nil || l.cfg.FailClosed { // disconnecting must not be a way around the limit
 			refuseFor(w, http.StatusServiceUnavailable, time.Second, "The rate limit could not be checked. Retry later.")
@@ -111,40 +130,29 @@ func (l *rateLimit) admit(w http.ResponseWriter, r *http.Request) bool {
 		}
 		return true
 	}
-	// A permit returns up to a millisecond after the interval. That must not round up to another second, so the
-	// response waits for it.
-	if d.RetryAfter > d.Interval {
-		time.Sleep(time.Millisecond)
-	}
-	reset, retryAfter := min(d.Reset, d.Interval), min(d.RetryAfter, d.Interval)
-	quota, window := policy(d.Limit, d.Interval)
-	available := scale(d.Remaining, max(1000/max(d.Interval.Milliseconds(), 1), 1))
-	// Add, because the fields are lists and a request may pass several limits.
-	w.Header().Add("RateLimit-Policy", fmt.Sprintf("%q;q=%d;w=%d", l.cfg.Name, quota, window))
-	w.Header().Add("RateLimit", fmt.Sprintf("%q;a=%d;w=%d", l.cfg.Name, available, seconds(reset)))
+	d = c.prepareReply(d)
+	announce(w.Header(), d.Limits)
 	if !d.Allowed {
-		refuseFor(w, http.StatusTooManyRequests, retryAfter, "The rate limit is exceeded. Retry after the time in Retry-After.")
+		refuseFor(w, http.StatusTooManyRequests, d.RetryAfter, "The rate limit is exceeded. Retry after the time in Retry-After.")
 	}
 	return d.Allowed
 }
 
 // check decides a request. isKnown is false if Redis has failed or the request was canceled.
-func (l *rateLimit) check(r *http.Request) (d rlimiter.Decision, isKnown bool) {
-	name := l.prefix + digest(l.cfg.Key(r))
-	key, refusal := l.keys.enter(name)
+func (l *rateLimit) check(request context.Context, c counter) (d rquota.Decision, isKnown bool) {
+	key, refusal := l.keys.enter(c.id())
 	if key == nil {
 		return refusal, true
 	}
-	askedAt := time.Now()
-	ctx, stop := l.silence.watch(r.Context(), &key.replies)
+	ctx, stop := l.silence.watch(request, &key.replies)
 	defer stop()
-	ctx = task.WithProgress(ctx, func() { key.replies.Add(1) })
-	d, err := l.allow(ctx, name)
+	d, err := l.keys.decide(ctx, key, func() (rquota.Decision, error) {
+		return l.allow(task.WithProgress(ctx, func() { key.replies.Add(1) }), c)
+	})
 	if err == nil {
-		l.keys.leaveDecided(key, askedAt, d)
 		return d, true
 	}
-	if r.Context().Err() == nil {
+	if request.Err() == nil {
 		l.failures.add("holdfast: a rate limit could not be checked", err)
 	}
 	return l.keys.leaveFailed(key)
@@ -152,25 +160,12 @@ func (l *rateLimit) check(r *http.Request) (d rlimiter.Decision, isKnown bool) {
 
 // allow asks Redis. If the command timeout ends a call that has outlasted Timeout, ctx is still live because this
 // process is overloaded. That isn't a failure of Redis, so allow asks again.
-func (l *rateLimit) allow(ctx context.Context, name string) (rlimiter.Decision, error) {
-	limiter := l.client.RateLimiter(name, l.rate)
+func (l *rateLimit) allow(ctx context.Context, c counter) (rquota.Decision, error) {
 	for {
 		start := time.Now()
-		d, err := limiter.Allow(ctx, 1)
+		d, err := c.allow(ctx)
 		if !errors.Is(err, holdfast.ErrUnavailable) || ctx.Err() != nil || time.Since(start) <= l.cfg.Timeout {
 			return d, err
 		}
 	}
 }
-
-// policy returns a rate as a quota and a window in seconds. The window is the fewest intervals that make whole seconds.
-func policy(limit int64, interval time.Duration) (quota, window int64) {
-	ms, periods := interval.Milliseconds(), int64(1)
-	for ms*periods%1000 != 0 {
-		periods++
-	}
-	return scale(limit, periods), ms * periods / 1000
-}
-
-// scale returns a number of requests for up to 1,000 periods, within the range of a structured field.
-func scale(requests, periods int64) int64 { return min(requests*periods, maxLimit) }

@@ -1,11 +1,14 @@
 package holdfasthttp
 
 import (
+	"context"
+	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/holdfast-go/holdfast/rlimiter"
+	"github.com/holdfast-go/holdfast/rquota"
 )
 
 // recheckInterval is how often Redis is asked about a key that is over its limit. Somebody may have reset its count.
@@ -13,41 +16,56 @@ const recheckInterval = 100 * time.Millisecond
 
 // activeKeys remembers the keys that are being checked or were just refused.
 type activeKeys struct {
+	maxCommands int // in flight for one key; 0 means any number
+
 	mu     sync.Mutex
 	states map[string]*keyState
 }
 
 // keyState is what the requests of one key share.
 type keyState struct {
-	name    string
-	replies atomic.Uint64 // of Redis
+	name     string
+	replies  atomic.Uint64 // of Redis
+	commands chan struct{} // a semaphore of maxCommands, or nil
 
 	// Guarded by activeKeys.mu.
-	users     int               // checks in flight, and recent ones that ended in a refusal
-	refusal   rlimiter.Decision // the last one
-	refusedAt time.Time         // when it arrived
-	fullUntil time.Time         // no permit returns before this
+	users     int             // checks in flight, and recent ones that ended in a refusal
+	refusal   rquota.Decision // the last one
+	askedAt   time.Time       // when it was requested
+	refusedAt time.Time       // when it arrived
+	fullUntil time.Time       // no permit returns before this
 	recheckAt time.Time
 }
 
 // refusalLocked returns the last refusal as of now, and whether it still holds.
-func (k *keyState) refusalLocked(now time.Time) (rlimiter.Decision, bool) {
+func (k *keyState) refusalLocked(now time.Time) (rquota.Decision, bool) {
 	if !now.Before(k.fullUntil) {
-		return rlimiter.Decision{}, false
+		return rquota.Decision{}, false
 	}
-	d, age := k.refusal, now.Sub(k.refusedAt)
-	d.RetryAfter, d.Reset = d.RetryAfter-age, max(d.Reset-age, time.Millisecond)
-	return d, true
+	return k.agedRefusalLocked(now), true
 }
 
-// enter begins a check, which leaveDecided or leaveFailed must end. If a recent refusal makes the check unnecessary, it
+// agedRefusalLocked returns the last refusal with its times as of now.
+func (k *keyState) agedRefusalLocked(now time.Time) rquota.Decision {
+	d, age := k.refusal, now.Sub(k.refusedAt)
+	d.RetryAfter, d.Limits = max(d.RetryAfter-age, time.Millisecond), slices.Clone(d.Limits)
+	for i, s := range d.Limits {
+		d.Limits[i].Reset = max(s.Reset-age, time.Millisecond)
+	}
+	return d
+}
+
+// enter begins a check, which decide must continue. If a recent refusal makes the check unnecessary, it
 // returns that refusal and no state.
-func (a *activeKeys) enter(name string) (*keyState, rlimiter.Decision) {
+func (a *activeKeys) enter(name string) (*keyState, rquota.Decision) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	k, now := a.states[name], time.Now()
 	if k == nil {
 		k = &keyState{name: name}
+		if a.maxCommands > 0 {
+			k.commands = make(chan struct{}, a.maxCommands)
+		}
 		a.states[name] = k
 	}
 	if d, holds := k.refusalLocked(now); holds && now.Before(k.recheckAt) {
@@ -55,11 +73,47 @@ func (a *activeKeys) enter(name string) (*keyState, rlimiter.Decision) {
 	}
 	k.recheckAt = now.Add(recheckInterval)
 	k.users++
-	return k, rlimiter.Decision{}
+	return k, rquota.Decision{}
 }
 
-// leaveDecided ends a check that began at askedAt.
-func (a *activeKeys) leaveDecided(k *keyState, askedAt time.Time, d rlimiter.Decision) {
+// decide blocks until the key may send another command, and then calls ask, unless a request was refused meanwhile. It
+// ends the check, except that leaveFailed must follow an error.
+func (a *activeKeys) decide(ctx context.Context, k *keyState, ask func() (rquota.Decision, error)) (rquota.Decision, error) {
+	if k.commands != nil {
+		enteredAt := time.Now()
+		select {
+		case k.commands <- struct{}{}:
+			defer func() { <-k.commands }()
+		case <-ctx.Done():
+			return rquota.Decision{}, fmt.Errorf("no reply from Redis to earlier requests of the key: %w", context.Cause(ctx))
+		}
+		if d, isRefused := a.leaveIfRefusedSince(k, enteredAt); isRefused {
+			return d, nil
+		}
+	}
+	askedAt := time.Now()
+	d, err := ask()
+	if err == nil {
+		a.leaveDecided(k, askedAt, d)
+	}
+	return d, err
+}
+
+// leaveIfRefusedSince ends a check that began at enteredAt, if a refusal has arrived since that applies to it: one
+// that still holds, or that was requested while the check waited.
+func (a *activeKeys) leaveIfRefusedSince(k *keyState, enteredAt time.Time) (rquota.Decision, bool) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	now := time.Now()
+	if k.askedAt.After(enteredAt) || k.refusedAt.After(enteredAt) && now.Before(k.fullUntil) {
+		a.releaseLocked(k)
+		return k.agedRefusalLocked(now), true
+	}
+	return rquota.Decision{}, false
+}
+
+// leaveDecided ends a check that asked Redis at askedAt.
+func (a *activeKeys) leaveDecided(k *keyState, askedAt time.Time, d rquota.Decision) {
 	k.replies.Add(1)
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -70,13 +124,13 @@ func (a *activeKeys) leaveDecided(k *keyState, askedAt time.Time, d rlimiter.Dec
 		a.releaseLocked(k)
 		return
 	}
-	// Redis decided after askedAt, and has rounded the wait up to a whole millisecond.
-	k.refusal, k.refusedAt, k.fullUntil = d, time.Now(), askedAt.Add(d.RetryAfter-time.Millisecond)
+	// Redis decided after askedAt, and may have rounded the wait up to a whole millisecond.
+	k.refusal, k.askedAt, k.refusedAt, k.fullUntil = d, askedAt, time.Now(), askedAt.Add(d.RetryAfter-time.Millisecond)
 	a.releaseLater(k)
 }
 
 // leaveFailed ends a check without a decision. It returns the last refusal, and whether that still holds.
-func (a *activeKeys) leaveFailed(k *keyState) (rlimiter.Decision, bool) {
+func (a *activeKeys) leaveFailed(k *keyState) (rquota.Decision, bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	now := time.Now()

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/holdfasthttp"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
+	"github.com/holdfast-go/holdfast/rquota"
 )
 
 var ok = http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
@@ -65,6 +66,7 @@ func TestInvalidRateLimit(t *testing.T) {
 	for _, cfg := range []holdfasthttp.RateLimitConfig{
 		{Limit: 1, Per: time.Second},
 		{Per: time.Second, Key: user},
+		{Limit: 1, Per: time.Second, Key: user, Limits: func(*http.Request) []rquota.Limit { return nil }},
 		{Limit: 1, Per: 60, Key: user},
 		{Limit: 1, Per: time.Second, Key: user, Timeout: -1},
 		{Limit: 1, Per: time.Second, Key: user, Name: "a\r\nb"},

@@ -1,0 +1,104 @@
+package holdfasthttp
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/rlimiter"
+	"github.com/holdfast-go/holdfast/rquota"
+)
+
+// A counter is what one request counts against in Redis.
+type counter interface {
+	// id is equal for requests that have the same key and limits, so that a refusal of one holds for the others.
+	id() string
+	// allow asks Redis.
+	allow(ctx context.Context) (rquota.Decision, error)
+	// prepareReply returns d with the times that the response announces. It doesn't modify d.Limits, which is shared.
+	prepareReply(d rquota.Decision) rquota.Decision
+}
+
+// windowCounter is the sliding window of Limit and Per.
+type windowCounter struct {
+	client       *holdfast.Client
+	name, policy string
+	rate         rlimiter.LimiterOption
+}
+
+func windowCounters(client *holdfast.Client, cfg RateLimitConfig) func(*http.Request) (counter, error) {
+	// With the rate in the name, servers that disagree on it during a deploy each enforce their own.
+	prefix := fmt.Sprintf("ratelimit:%s:%d:%d:", cfg.Name, cfg.Limit, cfg.Per.Milliseconds())
+	rate := rlimiter.Default(rlimiter.Overall, cfg.Limit, cfg.Per, rlimiter.KeepAlive(cfg.Per))
+	return func(r *http.Request) (counter, error) {
+		return windowCounter{client, prefix + digest(cfg.Key(r)), cfg.Name, rate}, nil
+	}
+}
+
+func (c windowCounter) id() string { return c.name }
+
+func (c windowCounter) allow(ctx context.Context) (rquota.Decision, error) {
+	d, err := c.client.RateLimiter(c.name, c.rate).Allow(ctx, 1)
+	state := rquota.State{Name: c.policy, Limit: d.Limit, Period: d.Interval, Remaining: d.Remaining, Reset: d.Reset}
+	return rquota.Decision{Allowed: d.Allowed, RetryAfter: d.RetryAfter, Limits: []rquota.State{state}}, err
+}
+
+func (windowCounter) prepareReply(d rquota.Decision) rquota.Decision {
+	s := d.Limits[0]
+	// A permit returns up to a millisecond after the interval. That must not round up to another second, so the
+	// response waits for it.
+	if d.RetryAfter > s.Period {
+		time.Sleep(time.Millisecond)
+	}
+	s.Reset = min(s.Reset, s.Period)
+	d.RetryAfter, d.Limits = min(d.RetryAfter, s.Period), []rquota.State{s}
+	return d
+}
+
+// maxQuotaCommands is how many requests of one key may await Redis. A quota doesn't combine calls as a limiter does, so
+// a flood would otherwise send all its commands before the first refusal arrives, and delay those of other keys.
+const maxQuotaCommands = 100
+
+// quotaCounter is the quota of Limits.
+type quotaCounter struct {
+	quota  *rquota.Quota
+	limits []rquota.Limit
+}
+
+func quotaCounters(client *holdfast.Client, cfg RateLimitConfig) func(*http.Request) (counter, error) {
+	prefix := "ratelimit:" + cfg.Name + ":quota:"
+	return func(r *http.Request) (counter, error) {
+		limits := cfg.Limits(r)
+		quota := client.Quota(prefix+digest(cfg.Key(r)), limits...)
+		// An empty pause only validates. The ErrInvalid of Allow may also be about the server, which FailClosed decides.
+		if err := quota.Pause(r.Context(), 0); errors.Is(err, holdfast.ErrInvalid) {
+			return nil, err
+		}
+		return quotaCounter{quota, limits}, nil
+	}
+}
+
+func (c quotaCounter) id() string { return c.quota.Name() + fmt.Sprint(c.limits) }
+
+func (c quotaCounter) allow(ctx context.Context) (rquota.Decision, error) { return c.quota.Allow(ctx) }
+
+// prepareReply announces when an empty bucket has its next token. Clients would otherwise wait until it is full.
+func (c quotaCounter) prepareReply(d rquota.Decision) rquota.Decision {
+	d.Limits = slices.Clone(d.Limits)
+	for i, s := range d.Limits {
+		isBucket := c.limits[i] != rquota.Window(s.Name, s.Limit, s.Period)
+		if isBucket && s.Remaining == 0 {
+			next := d.RetryAfter
+			if d.Allowed {
+				next = s.Period / time.Duration(s.Limit)
+			}
+			s.Reset = min(s.Reset, next)
+		}
+		d.Limits[i].Reset = max(s.Reset, time.Millisecond)
+	}
+	return d
+}
