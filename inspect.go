@@ -22,6 +22,8 @@ type (
 	HeldPermit = inspect.Permit
 	// Rate is the configuration of a rate limiter. See [inspect.Rate].
 	Rate = inspect.Rate
+	// QuotaUsage is what is used of one limit of a quota. See [inspect.Usage].
+	QuotaUsage = inspect.Usage
 )
 
 // Values of [Kind]. Primitives that look the same in Redis share a value. KindLock covers plain, non-reentrant and
@@ -37,6 +39,7 @@ const (
 	KindLatch       = inspect.Latch
 	KindCounter     = inspect.Counter // a semaphore, a latch, or an unrelated integer
 	KindRateLimiter = inspect.RateLimiter
+	KindQuota       = inspect.Quota
 	KindUnknown     = inspect.Unknown
 )
 
@@ -56,7 +59,7 @@ func (c *Client) Inspect(ctx context.Context, name string) (Info, error) {
 	return inspect.One(ctx, c.services, name)
 }
 
-// Locks iterates over the locks, semaphores, latches and rate limiters whose names match a Redis glob pattern,
+// Locks iterates over the locks, semaphores, latches, rate limiters and quotas whose names match a Redis glob pattern,
 // such as h*llo, h?llo or h[ae]llo. It yields each name once.
 //
 //	for info, err := range client.Locks(ctx, "order:*") { … }

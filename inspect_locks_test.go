@@ -48,13 +48,17 @@ func seedAllKinds(t *testing.T, rdb redis.Cmdable) map[string]holdfast.Kind {
 		"set z:expirable 1", "zadd {z:expirable}:timeout 1 aaaaaaaaaaaaaaaa",
 		"hset z:limiter rate 5 interval 1000 type 0 keepAliveTime 0", "set {z:limiter}:value 4", "zadd {z:limiter}:permits 1 x",
 		"hset z:{tag}:limiter rate 5 interval 1000 type 1 keepAliveTime 0", "set z:{tag}:limiter:value:"+javaClient+" 4",
+		"zadd {z:limited}:timeout 922337203685477 aaaaaaaaaaaaaaaa", "zadd z:{tag}:limited:timeout 922337203685477 aaaaaaaaaaaaaaaa",
 		"set z:is:value 3", "set {z:no-limiter}:value 3",
 		// Helper keys, markers and unrelated data.
 		"set {z:lock}:holdfast:last:abc 1", "set redisson_unlock_latch:{z:lock}:abc 1", "zadd {z:fair}:holdfast:alive 1 c:2",
 		"set z:text hello", "rpush z:list 1", "sadd z:set 1", "zadd z:zset 1 1", "xadd z:stream * a 1", "hset z:hash a 1 b 2", "pfadd z:hll a",
+		"zadd {z:sessions}:timeout 922337203685477 ann", "zadd {z:expired}:timeout 1 aaaaaaaaaaaaaaaa",
 		"hset y:lock c:1 1",
 	)
+	require.NoError(t, rdb.MSet(t.Context(), "z:quota", "quota 0 day 1.000000 1 9000000000000000", "z:prose", "quota exceeded").Err())
 	return map[string]holdfast.Kind{
+		"z:quota": holdfast.KindQuota, "z:limited": holdfast.KindExpirable, "z:{tag}:limited": holdfast.KindExpirable,
 		"z:lock": holdfast.KindLock, "z:{tag}:lock": holdfast.KindLock,
 		"z:fenced": holdfast.KindFencedLock, "z:fenced-free": holdfast.KindFencedLock, "z:{tag}:fenced-free": holdfast.KindFencedLock,
 		"z:fair": holdfast.KindFairLock, "z:fair-free": holdfast.KindFairLock,
@@ -162,7 +166,7 @@ func TestLocksFindsAllWhenFilteringFails(t *testing.T) {
 	redistest.Long(t)
 	srv := redistest.Start(t)
 	want := seedAllKinds(t, srv.Client(t))
-	for _, command := range []string{"type", "strlen", "get", "hlen", "hmget", "hgetall"} {
+	for _, command := range []string{"type", "getrange", "strlen", "get", "hlen", "hmget", "hgetall"} {
 		for name, action := range map[string]faultproxy.Action{
 			"denied":       faultproxy.Refusal("NOPERM this user has no permissions to run the command"),
 			"redirected":   faultproxy.Refusal("ASK 1 " + srv.Addr()),
@@ -171,6 +175,9 @@ func TestLocksFindsAllWhenFilteringFails(t *testing.T) {
 			t.Run(command+"/"+name, func(t *testing.T) {
 				proxy := faultproxy.New(t, srv.Addr())
 				fault := proxy.Add(faultproxy.Rule{Match: faultproxy.Cmd(command), Do: action})
+				if command == "strlen" || command == "get" { // they stand in for GETRANGE
+					proxy.Add(faultproxy.Rule{Match: faultproxy.Cmd("getrange"), Do: faultproxy.Refusal("NOPERM this user has no permissions to run the command")})
+				}
 				rdb := srv.Client(t, func(o *redis.Options) { o.Addr, o.MaxRetries = proxy.Addr(), -1 })
 				require.Equal(t, want, listed(t, newClient(t, rdb), "z:*"))
 				require.Positive(t, fault.Hits())
@@ -194,13 +201,13 @@ func TestLocksReportsProgress(t *testing.T) {
 
 	seedUnrelated(t, srv.Client(t), 500)
 	all := progress(srv.Client(t))
-	require.Len(t, all, 9, "three passes of four steps, the last of which doesn't report")
+	require.Len(t, all, 12, "four passes of four steps, the last of which doesn't report")
 	for i, p := range all {
-		require.Equal(t, inspect.Progress{Done: i + 1 + i/3, Total: 12}, p)
+		require.Equal(t, inspect.Progress{Done: i + 1 + i/3, Total: 16}, p)
 	}
 
 	all = progress(srv.Client(t, func(o *redis.Options) { o.Username, o.Password = "app", "pw" }))
-	require.Equal(t, inspect.Progress{Done: 11}, all[len(all)-1], "the total is unknown without DBSIZE")
+	require.Equal(t, inspect.Progress{Done: 15}, all[len(all)-1], "the total is unknown without DBSIZE")
 }
 
 // A name that exists throughout is found once, while other names are added and deleted.

@@ -14,7 +14,7 @@ type (
 	// Subject identifies the hold or the permits that an event is about. Every event embeds one. Its fields are:
 	//
 	//	Name    string           name of the primitive
-	//	Kind    string           "lock", "fenced", "limiter", …
+	//	Kind    string           "lock", "fenced", "limiter", "quota", …
 	//	Owner   string           holder ID, or the ID of a permit; empty if there is none
 	//	Permits int64            number of permits; 1 for a lock
 	//	Context context.Context  context of the call, for tracing; it may be canceled

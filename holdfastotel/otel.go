@@ -12,8 +12,8 @@
 //	holdfast.renewal.failures  counter          renewals that failed, each of which is retried
 //	holdfast.deadlocks         counter          confirmed deadlocks; each client in a cycle counts it
 //
-// All have the attribute holdfast.kind, such as "lock" or "permit". A failure adds error.type, such as "not_acquired",
-// "timeout" or "held_too_long".
+// All have the attribute holdfast.kind, such as "lock", "permit" or "quota". A failure adds error.type, such as
+// "not_acquired", "timeout" or "held_too_long". A call that a quota refuses is "not_acquired".
 //
 // # Spans
 //

@@ -20,6 +20,7 @@ import (
 	"github.com/holdfast-go/holdfast/holdfastotel"
 	"github.com/holdfast-go/holdfast/holdfasttest"
 	"github.com/holdfast-go/holdfast/rlock"
+	"github.com/holdfast-go/holdfast/rquota"
 )
 
 type fixture struct {
@@ -134,6 +135,27 @@ func TestMetricsOfALostHold(t *testing.T) {
 	}, f.metrics(t))
 	require.Len(t, f.spans.Ended(), 2, "a renewal makes no span")
 	require.Equal(t, codes.Error, f.spans.Ended()[1].Status().Code)
+}
+
+func TestMetricsOfAQuota(t *testing.T) {
+	f := newFixture()
+	q := holdfasttest.New(t, f.option).Quota("api", rquota.Rate("day", 1, 24*time.Hour))
+	_, err := q.Acquire(t.Context())
+	require.NoError(t, err)
+	_, err = q.Allow(t.Context())
+	require.NoError(t, err)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+	defer cancel()
+	_, err = q.Acquire(ctx)
+	require.ErrorIs(t, err, holdfast.ErrNotAcquired)
+	require.Equal(t, map[string]int64{
+		"holdfast.wait.active holdfast.kind=quota":                           0,
+		"holdfast.wait.duration holdfast.kind=quota":                         1,
+		"holdfast.wait.duration error.type=not_acquired,holdfast.kind=quota": 2,
+	}, f.metrics(t))
+	for _, s := range f.spans.Ended() {
+		require.Equal(t, codes.Unset, s.Status().Code)
+	}
 }
 
 func family(name string) []attribute.KeyValue {

@@ -12,8 +12,8 @@
 // expire late by 10 µs per key, and by 100 ms at most.
 //
 // A server that is started inside a [testing/synctest] bubble has no socket and follows the bubble's clock exactly. There
-// time.Sleep lets leases, timeouts and rate limits pass at once, for clients and server alike. A server or client
-// must not be used both inside and outside a bubble.
+// time.Sleep lets leases, timeouts, rate limits and quotas pass at once, for clients and server alike. A server or
+// client must not be used both inside and outside a bubble.
 //
 // Use it to test how your code uses locks. It is a single server without replicas, ACL users or
 // persistence, and its Lua interpreter differs from that of Redis. Use a real Redis to test failovers

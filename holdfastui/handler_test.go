@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
+	"github.com/holdfast-go/holdfast/rquota"
 )
 
 // server is for the examples.
@@ -76,6 +77,18 @@ func TestPagesShowQueuedClients(t *testing.T) {
 		return strings.Contains(request(h, http.MethodGet, "/?lock=n").Body.String(), "2 clients queued")
 	}, "the lock's page shows the queue")
 	require.Regexp(t, `(?s)>Queued clients<.*<td class="number">2<td class="number">2<`, request(h, http.MethodGet, "/").Body.String())
+}
+
+func TestPagesShowQuotas(t *testing.T) {
+	t.Parallel()
+	c := connect(t, redistest.For(t).URL())
+	q := c.Quota("api", rquota.Rate("tokens", 100, 100*time.Hour))
+	_, err := q.Allow(t.Context(), rquota.Cost("tokens", 40))
+	require.NoError(t, err)
+	require.NoError(t, q.Pause(t.Context(), time.Hour))
+	h := Handler(c)
+	require.Regexp(t, `<td>quota\s+<td>paused for \S+, tokens: 40 used`, request(h, http.MethodGet, "/").Body.String())
+	require.Regexp(t, `<td>tokens<td class="number">40.0<td>[^<]+<td class="number">(40|39)h`, request(h, http.MethodGet, "/?lock=api").Body.String())
 }
 
 func TestGraphKeepsDeadlocksWhenItIsFull(t *testing.T) {

@@ -3,6 +3,7 @@ package inspect
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/redis/go-redis/v9"
 
@@ -24,7 +25,7 @@ type verdict struct {
 	next      check
 }
 
-// candidates returns those keys of one server that may be the main key of a primitive. It takes up to three
+// candidates returns those keys of one server that may be the main key of a primitive. It takes up to four
 // pipelines of plain commands, which cost Redis a small fraction of what inspect.lua does.
 func candidates(ctx context.Context, s *core.Services, node redis.Cmdable, keys []string) ([]string, error) {
 	type undecided struct {
@@ -71,7 +72,7 @@ func checkType(ctx context.Context, pipe redis.Pipeliner, key string) func() ver
 	return func() verdict {
 		switch kind.Val() {
 		case "string":
-			return verdict{next: checkLength}
+			return verdict{next: checkStart}
 		case "hash":
 			return verdict{next: checkHash}
 		}
@@ -79,21 +80,40 @@ func checkType(ctx context.Context, pipe redis.Pipeliner, key string) func() ver
 	}
 }
 
+// checkStart looks for a semaphore, a latch or a quota in the first bytes of a string. The permission for GETRANGE
+// is optional, and it doesn't tell an empty string from a missing one.
+func checkStart(ctx context.Context, pipe redis.Pipeliner, key string) func() verdict {
+	start := pipe.GetRange(ctx, key, 0, longestInteger)
+	return func() verdict {
+		switch {
+		case start.Err() != nil:
+			return verdict{next: checkLength}
+		case start.Val() == "":
+			return verdict{next: checkString}
+		}
+		return verdict{candidate: isCandidateString(start.Val())}
+	}
+}
+
 // checkLength keeps long strings from being fetched.
 func checkLength(ctx context.Context, pipe redis.Pipeliner, key string) func() verdict {
 	length := pipe.StrLen(ctx, key)
 	return func() verdict {
-		if length.Err() == nil && length.Val() <= longestInteger {
-			return verdict{next: checkInteger}
+		if length.Err() == nil && length.Val() <= longestQuota {
+			return verdict{next: checkString}
 		}
 		return verdict{candidate: length.Err() != nil}
 	}
 }
 
-// checkInteger looks for a semaphore or a latch.
-func checkInteger(ctx context.Context, pipe redis.Pipeliner, key string) func() verdict {
+// checkString is like checkStart, but fetches the whole string.
+func checkString(ctx context.Context, pipe redis.Pipeliner, key string) func() verdict {
 	text := pipe.Get(ctx, key)
-	return func() verdict { return verdict{candidate: text.Err() != nil || isNumber(text.Val())} }
+	return func() verdict { return verdict{candidate: text.Err() != nil || isCandidateString(text.Val())} }
+}
+
+func isCandidateString(s string) bool {
+	return len(s) <= longestInteger && isNumber(s) || strings.HasPrefix(s, quotaPrefix)
 }
 
 // checkHash looks for a read-write lock or a rate limiter. Any other lock has one field.

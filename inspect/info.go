@@ -38,6 +38,8 @@ const (
 	Counter Kind = "counter"
 	// RateLimiter is a rate limiter.
 	RateLimiter Kind = "rate limiter"
+	// Quota is a quota that is in use or paused. An idle one is Free.
+	Quota Kind = "quota"
 	// Unknown is any other data.
 	Unknown Kind = "unknown"
 )
@@ -70,13 +72,17 @@ type Info struct {
 	// Writers and Readers list who waits for a read-write lock, with one element for all such callers of a client.
 	// Redisson's waiters are not included.
 	Writers, Readers []Waiter
-	// Value is the count of a semaphore, latch or counter. Expired permits count as free.
+	// Value is the count of a semaphore, latch or counter. Expired permits count as free. An expirable semaphore
+	// whose limit is an argument has no count: its Type is "none", and its Value 0.
 	Value int64
 	// Permits lists up to Limit acquired permits of an expirable semaphore. PermitCount is their total number.
 	Permits     []Permit
 	PermitCount int
 	// Rate is the configuration of a rate limiter. It is nil for other kinds.
 	Rate *Rate
+	// Usage lists what is used of each limit of a quota, by name. PausedUntil is the end of its pause, or zero.
+	Usage       []Usage
+	PausedUntil time.Time
 	// Listeners is the number of connections subscribed to the primitive's channel on the server that replied: those of
 	// clients that watch, or that wait without queuing, such as Redisson. Of the QueuedClients at most the first listens.
 	// Waiters for a fair lock are counted in Queue instead.
@@ -169,6 +175,15 @@ func (i Info) IsLock() bool {
 	return false
 }
 
+// hasCount reports whether Value applies.
+func (i Info) hasCount() bool {
+	switch i.Kind {
+	case Semaphore, ExpirableSemaphore, Latch, Counter:
+		return i.Type != "none"
+	}
+	return false
+}
+
 // String returns a one-line summary.
 func (i Info) String() string {
 	return fmt.Sprintf("%s: %s", errs.Quote(i.Name), strings.Join(append([]string{string(i.Kind)}, i.Details()...), ", "))
@@ -187,11 +202,17 @@ func (i Info) Details() []string {
 		add("a Redis %s", i.Type)
 		return d
 	case Semaphore, ExpirableSemaphore:
-		add("%d free", i.Value)
+		if i.hasCount() {
+			add("%d free", i.Value)
+		} else if i.PermitCount == 0 {
+			add("no permits out")
+		}
 	case Latch, Counter:
 		add("%d", i.Value)
 	case RateLimiter:
 		d = append(d, i.Rate.String())
+	case Quota:
+		d = append(d, i.quotaSummary())
 	default:
 		switch {
 		case i.HolderCount == 0:

@@ -20,7 +20,7 @@
 -- ARGV[5..] channel   of other primitives
 --
 -- Returns  a flat list of labels and values; labels that don't apply are omitted:
---          now, type, ttl (ms, -1: none), text, fields (a flat list), len (their number),
+--          now, type, ttl (ms, -1: none), text, quota (the string of one), fields (a flat list), len (their number),
 --          lives (ttl in ms of each reader, in the order of fields; -2: expired), token, queue (waiter,
 --          timeout and alive, '' if missing), waiting (their number), writers and readers (waiter, ms),
 --          leases (permit, ms), leased and expired (their numbers), left (available permits of a limiter),
@@ -29,6 +29,7 @@
 -- Repeat   safe: it only reads. The keys of read holds derive from the fields of the hash, so they
 --          can't be passed in KEYS. They are in the same slot as KEYS[1]
 local name, limit = KEYS[1], tonumber(ARGV[2])
+local longest_quota = 4096 -- as in quota.go
 local time = redis.call('TIME')
 local now = time[1] * 1000 + math.floor(time[2] / 1000)
 
@@ -103,7 +104,11 @@ if kind ~= 'none' then
 end
 
 if kind == 'string' then
-  put('text', text(name) or '')
+  local value = redis.call('STRLEN', name) <= longest_quota and redis.call('GET', name) or ''
+  put('text', #value <= 20 and value or '')
+  if string.sub(value, 1, 6) == 'quota ' then
+    put('quota', value)
+  end
   if redis.call('EXISTS', KEYS[11]) == 1 then
     put('opened', 1)
   end

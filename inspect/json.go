@@ -38,6 +38,8 @@ type (
 		Permits    []jsonPermit `json:"permits,omitempty"`
 		PermitNum  int          `json:"permitCount,omitempty"`
 		Rate       *jsonRate    `json:"rate,omitempty"`
+		Usage      []jsonUsage  `json:"usage,omitempty"`
+		Paused     *time.Time   `json:"pausedUntil,omitempty"`
 		Listeners  int64        `json:"listeners"`
 		LongHolds  []LongHold   `json:"longHolds,omitempty"`
 		SlowWaits  []SlowWait   `json:"slowWaits,omitempty"`
@@ -64,6 +66,12 @@ type (
 		ID      string     `json:"id"`
 		Expires *time.Time `json:"expires,omitempty"` // absent: never
 		Label   string     `json:"label,omitempty"`
+	}
+	jsonUsage struct {
+		Limit  string    `json:"limit"`
+		Used   float64   `json:"used"`
+		At     time.Time `json:"at"`
+		Resets time.Time `json:"resets"`
 	}
 	jsonRate struct {
 		Permits   int64  `json:"permits"`
@@ -92,6 +100,7 @@ func (i Info) MarshalJSON() ([]byte, error) {
 		Writers:   jsonWaiters(i.Writers),
 		Readers:   jsonWaiters(i.Readers),
 		PermitNum: i.PermitCount,
+		Paused:    optionalTime(i.PausedUntil),
 		Listeners: i.Listeners,
 		LongHolds: i.LongHolds,
 		SlowWaits: i.SlowWaits,
@@ -123,9 +132,11 @@ func (i Info) MarshalJSON() ([]byte, error) {
 			Where: long.Where,
 		})
 	}
-	switch i.Kind {
-	case Semaphore, ExpirableSemaphore, Latch, Counter:
+	if i.hasCount() {
 		j.Value = &i.Value
+	}
+	for _, u := range i.Usage {
+		j.Usage = append(j.Usage, jsonUsage{u.Limit, u.Used, u.At.UTC(), u.Resets.UTC()})
 	}
 	for _, p := range i.Permits {
 		long, _ := i.HoldOf(p.ID)

@@ -119,7 +119,11 @@ func readInfo(name, key string, val any) Info {
 	case "hash":
 		i.readHash(a)
 	case "string":
-		i.readNumber(a, now)
+		if value := a.text("quota"); quotaFormat.MatchString(value) {
+			i.readQuota(value)
+		} else {
+			i.readNumber(a, now)
+		}
 	default:
 		i.Kind = Unknown
 	}
@@ -256,6 +260,7 @@ func (i *Info) readNumber(a result, now int64) {
 		i.Kind = Unknown
 	case a.has("leases"):
 		i.Kind = ExpirableSemaphore
+		i.Value += a.number("expired") // even if no script has reclaimed them yet
 		i.readPermits(a, now)
 	case i.Value < 1, i.QueuedClients > 0, a.listening(0) > a.watchers(): // a latch is deleted at 0, and has no queue
 		i.Kind = Semaphore
@@ -266,9 +271,8 @@ func (i *Info) readNumber(a result, now int64) {
 	}
 }
 
-// readPermits lists the acquired permits. Expired permits count as free, even if no script has reclaimed them yet.
+// readPermits lists the acquired permits that haven't expired.
 func (i *Info) readPermits(a result, now int64) {
-	i.Value += a.number("expired")
 	i.PermitCount = int(a.number("leased") - a.number("expired"))
 	flat := a.strings("leases")
 	for n := 0; n+1 < len(flat); n += 2 {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -64,21 +63,12 @@ func (w *walk) run(pattern string) error {
 	if err := w.checkPrimary(); err != nil {
 		return err
 	}
-	p := w.mapper.pattern(pattern)
-	// A primitive without a main key, such as a free fenced lock, is found through its helper keys.
-	passes := []struct {
-		pattern string
-		mainKey func(key string) string
-	}{
-		{p, skipHelper},
-		{helperPattern + "{" + p + "}", mainKeyOfWrapped},
-		{helperPattern + p, mainKeyOfUnwrapped},
-	}
+	passes := passesFor(w.mapper.pattern(pattern))
 	w.meter.report, _ = w.ctx.Value(progressKey{}).(func(Progress))
 	w.meter.estimate = sync.OnceValue(func() int { return len(passes) * scansPerPass(w.ctx, w.svc, nodes) })
 	for _, node := range nodes {
 		for _, pass := range passes {
-			if err := w.scan(node, pass.pattern, pass.mainKey); err != nil {
+			if err := w.scan(node, pass); err != nil {
 				if errors.Is(err, errStopped) {
 					return nil
 				}
@@ -106,9 +96,8 @@ func (w *walk) nodes(ctx context.Context) ([]redis.Cmdable, error) {
 	return nodes, err
 }
 
-// scan yields the primitives on one server that have a key matching p. mainKey maps such a key to the primitive's
-// main key, or to "" to skip it.
-func (w *walk) scan(node redis.Cmdable, p string, mainKey func(string) string) error {
+// scan yields the primitives that one pass finds on one server.
+func (w *walk) scan(node redis.Cmdable, p pass) error {
 	type page struct {
 		keys []string
 		next uint64
@@ -116,16 +105,13 @@ func (w *walk) scan(node redis.Cmdable, p string, mainKey func(string) string) e
 	var cursor uint64
 	for {
 		got, err := core.Query(w.ctx, w.svc, func(ctx context.Context) (page, error) {
-			found, next, err := node.Scan(ctx, cursor, p, scanCount).Result()
+			found, next, err := node.Scan(ctx, cursor, p.pattern, scanCount).Result()
 			return page{found, next}, script.Named("scan", err)
 		})
 		if err != nil {
 			return err
 		}
-		for i, key := range got.keys {
-			got.keys[i] = mainKey(key)
-		}
-		if err := w.read(node, got.keys); err != nil {
+		if err := w.read(node, p.mainKeys(got.keys)); err != nil {
 			return err
 		}
 		w.meter.step(got.next != 0)
@@ -184,7 +170,7 @@ func (w *walk) show(key string, reply script.Reply) error {
 		return stopUnless(w.yield(Info{Name: name, Key: key, Kind: Unknown}, err))
 	}
 	info := readInfo(name, key, reply.Val)
-	if info.Kind == Free || info.Kind == Unknown {
+	if info.Kind == Free || info.Kind == Unknown || hasOnlyOtherSet(info) {
 		return nil
 	}
 	if info.Kind == Counter || info.Kind == Semaphore {
@@ -195,6 +181,16 @@ func (w *walk) show(key string, reply script.Reply) error {
 	}
 	w.reports.complete(w.ctx, &info)
 	return stopUnless(w.yield(info, nil))
+}
+
+// permitIDLen is the length of a Permit's ID.
+const permitIDLen = 32
+
+// hasOnlyOtherSet reports whether all that exists of a name is a sorted set with the key of its permits, but without a
+// live permit. That may be the data of another program.
+func hasOnlyOtherSet(i Info) bool {
+	isOther := slices.ContainsFunc(i.Permits, func(p Permit) bool { return len(p.ID) != permitIDLen })
+	return i.Kind == ExpirableSemaphore && !i.hasCount() && (i.PermitCount == 0 || isOther)
 }
 
 func stopUnless(more bool) error {
@@ -222,69 +218,6 @@ func (w *walk) isLimiterValue(key string) (bool, error) {
 	}
 	return readInfo(limiter, limiter, reply.Val).Kind == RateLimiter, nil
 }
-
-// unwrap returns the name in a helper key's hash tag: s without the added braces, or s itself if the name has its own.
-// It returns "" if s has no braces.
-func unwrap(s string) string {
-	if inner, ok := strings.CutPrefix(s, "{"); ok {
-		if inner, ok := strings.CutSuffix(inner, "}"); ok && !strings.ContainsAny(inner, "{}") {
-			return inner
-		}
-	}
-	if !strings.Contains(s, "{") {
-		return ""
-	}
-	return s
-}
-
-// helperPattern matches the prefixes of token and queue keys. It spells out five letters, because a wildcard could
-// match part of the name.
-const helperPattern = "redisson_lock_[tq][ou][ke][eu][ne]:"
-
-// trimHelperPrefix returns what follows the prefix of a token or queue key, or "" for any other key.
-func trimHelperPrefix(key string) string {
-	for _, label := range []string{"redisson_lock_token:", "redisson_lock_queue:"} {
-		if rest, ok := strings.CutPrefix(key, label); ok {
-			return rest
-		}
-	}
-	return ""
-}
-
-// mainKeyOfWrapped returns the main key of a helper key that added braces around it, or "".
-func mainKeyOfWrapped(key string) string {
-	rest := trimHelperPrefix(key)
-	if name := unwrap(rest); name != rest {
-		return name
-	}
-	return ""
-}
-
-// mainKeyOfUnwrapped returns the main key of a helper key if the main key has its own braces, or "".
-func mainKeyOfUnwrapped(key string) string {
-	rest := trimHelperPrefix(key)
-	if name := unwrap(rest); name == rest {
-		return name
-	}
-	return ""
-}
-
-// skipHelper returns key, or "" if it is a helper key.
-func skipHelper(key string) string {
-	for _, label := range []string{"redisson_lock_token:", "redisson_lock_queue:", "redisson_lock_timeout:", "redisson_unlock_latch:"} {
-		if strings.HasPrefix(key, label) {
-			return ""
-		}
-	}
-	// The expression is slow, and most keys contain neither word.
-	if (strings.Contains(key, ":holdfast:") || strings.Contains(key, ":rwlock_timeout:")) && private.MatchString(key) {
-		return ""
-	}
-	return key
-}
-
-// private matches the suffixed helper keys that no other program would create.
-var private = regexp.MustCompile(`(?s):holdfast:(\{.*\}:)?(alive|writers|readers|leader|opened|priority|queue|queue:tickets|group|result|last:[\w-]+|rate:\S+)$|:rwlock_timeout:\d+$`)
 
 // checkPrimary leaves the connections to a demoted primary before the scan uses them.
 func (w *walk) checkPrimary() error {

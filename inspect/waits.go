@@ -36,7 +36,7 @@ type Call struct {
 	Client string
 	// Name is the name that the caller used, and Key its Redis key. Beyond 200 bytes both are abbreviated.
 	Name, Key string
-	// Kind is "lock", "spin", "fair", "fenced", "read", "write", "semaphore", "permit", "limiter", "latch" or "ensure".
+	// Kind is "lock", "spin", "fair", "fenced", "read", "write", "semaphore", "permit", "limiter", "quota", "latch" or "ensure".
 	Kind string
 	// Count is the number of calls.
 	Count int
@@ -50,7 +50,7 @@ type Call struct {
 	// Quorum reports that the lock is a member of a quorum.
 	Quorum bool
 	// Expected reports that a long time is normal, as for the leader and the candidates of an election, and for the
-	// waiters of a latch or a rate limiter.
+	// waiters of a latch, a rate limiter or a quota.
 	Expected bool
 }
 

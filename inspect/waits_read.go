@@ -143,7 +143,7 @@ type reported struct {
 
 // complete adds what the reports say to i. It reads them only if somebody may hold or wait.
 func (c *reportCache) complete(ctx context.Context, i *Info) {
-	if i.Kind == Unknown || !i.Held() && i.Listeners == 0 && i.Waiting() == 0 && i.Kind != RateLimiter {
+	if i.Kind == Unknown || !i.Held() && i.Listeners == 0 && i.Waiting() == 0 && i.Kind != RateLimiter && i.Kind != Quota {
 		return
 	}
 	if time.Now().After(c.validUntil) {

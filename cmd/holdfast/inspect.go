@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"strconv"
 	"time"
 
@@ -17,11 +18,13 @@ type inspectCmd struct {
 
 // Help returns the text that kong prints below the summary.
 func (inspectCmd) Help() string {
-	return `Shows the current state of NAME: its kind, holders, hold counts, remaining lease, waiters, permits, fencing token and rate. It changes nothing. If the service uses WithPrefix, pass --prefix or the full key.
+	return `Shows the current state of NAME: its kind, holders, hold counts, remaining lease, waiters, permits, fencing token, rate and usage. It changes nothing. If the service uses WithPrefix, pass --prefix or the full key.
 
 Holders are shown by label, which is usually <program>.<process id>@<host>. The ID column has the holder ID as stored in Redis.
 
 AGE, TAKEN AT and the table of waiting calls come from the reports that clients publish about waits and holds that are older than a second. Pass --prefix if the service uses WithPrefix. LEASE LEFT is not an age: it goes back up with each renewal.
+
+Redis stores what is used of a quota, but not its limits. USED is the amount at the last charge or reservation: that of a window stays until it resets, and that of a rate falls evenly.
 
 Exit codes: 0 on success, even if NAME does not exist; 64 for a usage error; 69 if Redis did not reply; 77 if ` + deniedHelp + `.
 
@@ -42,7 +45,7 @@ func (c *inspectCmd) Run(p *program) error {
 		case c.JSON:
 			return writeJSON(p.stdout, info)
 		}
-		if info.Type == "none" && isTerminal(p.stdout) { // the name may be from the log of a service with a prefix
+		if info.Type == "none" && !info.Held() && isTerminal(p.stdout) { // the name may be from the log of a service with a prefix
 			defer p.suggestPrefix(s)
 		}
 		return writeInfo(p.stdout, info)
@@ -96,7 +99,15 @@ func writeInfo(w io.Writer, i holdfast.Info) error {
 		label, age, where := reportedHold(i, h.ID)
 		permits.row(h.ID, label, age, where, formatUntil(h.Expires, i.At, "never"))
 	}
-	return errors.Join(err, holders.flushSection(), waitsTable(w, i.SlowWaits).flushSection(),
+	limits := newTable(w, "LIMIT", "USED", "AS OF", "RESETS IN")
+	for _, u := range i.Usage {
+		asOf := formatAge(i.At.Sub(u.At).Abs()) + " ago"
+		if ahead := u.At.Sub(i.At); ahead >= time.Millisecond { // the precision of i.At
+			asOf = "in " + formatAge(ahead)
+		}
+		limits.row(escape(u.Limit), strconv.FormatFloat(math.Ceil(u.Used), 'f', 0, 64), asOf, formatAge(u.Resets.Sub(i.At)))
+	}
+	return errors.Join(err, limits.flushSection(), holders.flushSection(), waitsTable(w, i.SlowWaits).flushSection(),
 		queue.flushSection(), waiting.flushSection(), permits.flushSection())
 }
 

@@ -3,11 +3,13 @@ package main
 import (
 	"encoding/json"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
+	"github.com/holdfast-go/holdfast/rquota"
 )
 
 func TestInspect(t *testing.T) {
@@ -44,4 +46,25 @@ func TestInspect(t *testing.T) {
 	code, stdout, _ = holdfastRun(t, "inspect", lockName(t)+":free")
 	require.Zero(t, code)
 	require.Regexp(t, `kind +free\n`, stdout)
+}
+
+func TestCommandsKnowQuotas(t *testing.T) {
+	redistest.Long(t)
+	t.Parallel()
+	c, err := holdfast.Open(redistest.For(t).URL())
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, c.Close()) })
+	q := c.Quota(lockName(t), rquota.Rate("tokens", 100, 100*time.Hour))
+	_, err = q.Allow(t.Context(), rquota.Cost("tokens", 40))
+	require.NoError(t, err)
+	require.NoError(t, q.Pause(t.Context(), time.Hour))
+
+	code, stdout, stderr := holdfastRun(t, "inspect", q.Name())
+	require.Zero(t, code, stderr)
+	require.Regexp(t, `LIMIT +USED +AS OF +RESETS IN\ntokens +40 +\S+ ago +(40|39)h`, stdout)
+	_, stdout, _ = holdfastRun(t, "ls", q.Name())
+	require.Regexp(t, ` quota +paused for \S+, tokens: 40 used`, stdout)
+	code, _, stderr = holdfastRun(t, "unlock", "--force", q.Name())
+	require.Equal(t, 64, code)
+	require.Contains(t, stderr, "is not a lock (quota")
 }

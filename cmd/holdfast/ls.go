@@ -23,7 +23,7 @@ type lsCmd struct {
 
 // Help returns the text that kong prints below the summary.
 func (lsCmd) Help() string {
-	return `Lists locks, semaphores, latches and rate limiters, whether Go, Java or holdfast run created them. It uses SCAN and pipelines, so it does not block Redis. Each line is a snapshot of one name; the list as a whole is not a snapshot. If stderr is a terminal, it shows the progress of a long scan.
+	return `Lists locks, semaphores, latches, rate limiters and quotas, whether Go, Java or holdfast run created them. It uses SCAN and pipelines, so it does not block Redis. Each line is a snapshot of one name; the list as a whole is not a snapshot. If stderr is a terminal, it shows the progress of a long scan.
 
 Names are full keys: a service that uses WithPrefix("app:") matches app:*. Unprintable bytes are escaped, as in \xff. With --json, names are unsorted unless you pass --sort.
 

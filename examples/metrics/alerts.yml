@@ -31,7 +31,7 @@ groups:
           action: Run holdfast doctor. Holds are lost when their leases expire.
 
       - alert: HoldfastWaitersPileUp
-        expr: sum by (job) (holdfast_wait_active{holdfast_kind!="limiter"}) > 20
+        expr: sum by (job) (holdfast_wait_active{holdfast_kind!~"limiter|quota"}) > 20
         for: 2m
         labels: {severity: warning}
         annotations:
@@ -41,7 +41,7 @@ groups:
       - alert: HoldfastSlowWaits
         expr: >
           histogram_quantile(0.99,
-            sum by (job, le) (rate(holdfast_wait_duration_seconds_bucket{holdfast_kind!="limiter"}[5m]))) > 1
+            sum by (job, le) (rate(holdfast_wait_duration_seconds_bucket{holdfast_kind!~"limiter|quota"}[5m]))) > 1
         for: 10m
         labels: {severity: warning}
         annotations:

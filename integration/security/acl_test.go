@@ -46,6 +46,7 @@ var exercises = map[string]func(context.Context, *pair) error{
 	"ExpirableSemaphore": func(ctx context.Context, p *pair) error { return p.expirable(ctx) },
 	"Latch":              func(ctx context.Context, p *pair) error { return p.latch(ctx) },
 	"RateLimiter":        func(ctx context.Context, p *pair) error { return p.limiter(ctx) },
+	"Quota":              func(ctx context.Context, p *pair) error { return p.quota(ctx) },
 	"Election":           func(ctx context.Context, p *pair) error { return p.election(ctx) },
 	"Inspect, Locks":     func(ctx context.Context, p *pair) error { return p.inspect(ctx) },
 }
@@ -115,7 +116,7 @@ func runWithoutPermission(t *testing.T, what string, r permissions, lacks string
 	p := newPair(t, r, holdfast.WithPollFallback(50*time.Millisecond))
 	err := errors.Join(exercises[what](within(t, 4*prompt), p), errors.Join(p.failures()...))
 	switch lacks {
-	case "", "publish", "subscribe", "unsubscribe", "ping", "pubsub|numsub":
+	case "", "publish", "subscribe", "unsubscribe", "ping", "pubsub|numsub", "getrange":
 		require.NoError(t, err)
 		return
 	}
@@ -178,6 +179,7 @@ func TestACLPartialAcquireIsUndone(t *testing.T) {
 type pair struct {
 	t      *testing.T
 	prefix string
+	url    string
 	a, b   *holdfast.Client
 	log    logBuffer
 	mu     sync.Mutex
@@ -187,12 +189,12 @@ type pair struct {
 func newPair(t *testing.T, r permissions, opts ...holdfast.Option) *pair {
 	name := strings.NewReplacer("/", "-", "|", "_", " ", "_", "*", "", "{", "", "}", "", ":", "_", ",", "").Replace(t.Name())
 	p := &pair{t: t, prefix: name + ":"}
-	url := r.user(t, name, p.prefix)
+	p.url = r.user(t, name, p.prefix)
 	if !slices.Contains(r.commands, "hmget") || !slices.Contains(r.commands, "hkeys") { // reports are optional, and have their own row
 		opts = append(opts, holdfast.WithoutReports())
 	}
 	opts = append(opts, holdfast.WithPrefix(p.prefix), holdfast.WithLease(lease), holdfast.WithFairTimeout(2*lease), holdfast.WithObserver(p.observe), p.log.option())
-	p.a, p.b = open(t, url, opts...), open(t, url, opts...)
+	p.a, p.b = open(t, p.url, opts...), open(t, p.url, opts...)
 	return p
 }
 

@@ -30,7 +30,8 @@ func beforeQueue(t *testing.T) map[string]permissions { return readRows(t, "test
 
 // onlyQueueNeeds reports whether a command is in a row only for the queue of clients.
 func onlyQueueNeeds(t *testing.T, row, command string) bool {
-	return slices.Contains(documented(t)[row].commands, command) && !slices.Contains(beforeQueue(t)[row].commands, command)
+	_, hasQueue := queueUsers[row]
+	return hasQueue && slices.Contains(documented(t)[row].commands, command) && !slices.Contains(beforeQueue(t)[row].commands, command)
 }
 
 // A user runs work while it has the name "n", which admits one caller at a time.
@@ -179,6 +180,9 @@ func TestACLRowsBeforeTheQueueStillWork(t *testing.T) {
 // Every method still works, and waiters are notified.
 func TestACLRowsBeforeTheQueueSuffice(t *testing.T) {
 	for row, exercise := range exercises {
+		if row == "Quota" { // that release had none
+			continue
+		}
 		t.Run(row, func(t *testing.T) {
 			t.Parallel()
 			p := newPair(t, beforeQueue(t)[row], holdfast.WithPollFallback(never))

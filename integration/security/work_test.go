@@ -4,14 +4,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/testkit/locktest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/relection"
 	"github.com/holdfast-go/holdfast/rlimiter"
 	"github.com/holdfast-go/holdfast/rlock"
+	"github.com/holdfast-go/holdfast/rquota"
 )
 
 // handOver has b wait while a holds for longer than its lease, and then releases. It returns b's error.
@@ -435,6 +438,29 @@ func (p *pair) limiter(ctx context.Context) error {
 	return step("delete", err)
 }
 
+func (p *pair) quota(ctx context.Context) error {
+	limits := []rquota.Limit{rquota.Rate("rate", 10, lease/2), rquota.Window("day", 1000, 24*time.Hour)}
+	q := p.a.Quota("q", limits...)
+	if _, err := q.Allow(ctx, rquota.Cost("rate", 10)); err != nil {
+		return step("allow", err)
+	}
+	if err := q.Pause(ctx, lease/10); err != nil {
+		return step("pause", err)
+	}
+	addr := redistest.For(p.t).Addr()
+	proxy := faultproxy.New(p.t, addr)
+	other := open(p.t, strings.Replace(p.url, addr, proxy.Addr(), 1), holdfast.WithPrefix(p.prefix), holdfast.WithoutReports())
+	grant, err := other.Quota("q", limits...).Acquire(ctx, rquota.Cost("rate", 5))
+	if err != nil {
+		return step("wait", err)
+	}
+	if err := grant.Settle(ctx, rquota.Cost("rate", 6)); err != nil {
+		return step("settle", err)
+	}
+	proxy.Add(faultproxy.Rule{Match: faultproxy.Cmd("evalsha"), Times: 1, Do: faultproxy.CloseAfterForward})
+	return step("settle with a lost reply", grant.Settle(ctx, rquota.Cost("rate", 1)))
+}
+
 // inspect inspects everything that the server's default user has set up.
 func (p *pair) inspect(ctx context.Context) error {
 	all, err := holdfast.Open(redistest.For(p.t).URL(), holdfast.WithPrefix(p.prefix))
@@ -467,7 +493,8 @@ func (p *pair) inspect(ctx context.Context) error {
 	_, err3 := all.ExpirableSemaphore("expirable").Acquire(ctx)
 	_, err4 := all.Latch("latch").TrySetCount(ctx, 1)
 	_, err5 := all.RateLimiter("limiter").TrySetRate(ctx, rlimiter.Overall, 1, time.Hour)
-	if err := errors.Join(err1, err2, err3, err4, err5, all.RateLimiter("limiter").Acquire(ctx, 1)); err != nil {
+	_, err6 := all.Quota("quota", rquota.Rate("hour", 1, time.Hour)).Allow(ctx)
+	if err := errors.Join(err1, err2, err3, err4, err5, err6, all.RateLimiter("limiter").Acquire(ctx, 1)); err != nil {
 		return err
 	}
 	rdb := redistest.For(p.t).Client(p.t)
@@ -493,8 +520,8 @@ func (p *pair) inspect(ctx context.Context) error {
 		}
 		seen++
 	}
-	if seen != 9 {
-		return fmt.Errorf("saw %d names of 9", seen)
+	if seen != 10 {
+		return fmt.Errorf("saw %d names of 10", seen)
 	}
 	return nil
 }
