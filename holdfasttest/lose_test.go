@@ -47,3 +47,26 @@ func TestLoseEndsPermitsAndKeepsTheSemaphore(t *testing.T) {
 		})
 	}
 }
+
+func TestSemaphoreWithALimitIsListedAndCanBeLost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, s := t.Context(), NewServer(t)
+		client := s.Client(holdfast.WithPrefix("app:"))
+		p, err := client.ExpirableSemaphore("e").WithLimit(1).Acquire(ctx)
+		require.NoError(t, err)
+		listed := func() (all []string) {
+			for info, err := range client.Locks(ctx, "*") {
+				require.NoError(t, err)
+				all = append(all, info.String())
+			}
+			return all
+		}
+		require.Equal(t, []string{`"e": expirable semaphore, 1 permits out`}, listed())
+
+		lost, err := s.Lose(ctx, "e")
+		require.NoError(t, err)
+		require.True(t, lost)
+		require.ErrorIs(t, context.Cause(p.Context()), holdfast.ErrLost)
+		require.Empty(t, listed())
+	})
+}
