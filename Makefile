@@ -46,9 +46,9 @@ screenshots: ## take screenshots of the web page in Chromium, into .cache/screen
 llms: ## regenerate llms.txt, for coding assistants, from the code
 	@go run ./test/llms > .llms.new && mv .llms.new llms.txt
 
-bench-peers: ## compare with other libraries (5 minutes); writes docs/benchmarks.md and its chart; ROUNDS=1 is a short run
+bench-peers: ## compare with other libraries (5 minutes); writes docs/benchmarks.md and its chart; ROUNDS=1 is a short run; RUN=Allow prints a part instead
 	@scripts/test.sh --setup
-	@go run ./test/bench/peers -rounds $(or $(ROUNDS),3) -out docs
+	@go run ./test/bench/peers -rounds $(or $(ROUNDS),3) $(if $(RUN),-run '$(RUN)',-out docs)
 
 bench-load: ## compare served against offered rate through a 2 ms link (3 minutes); writes its section of docs/benchmarks.md and a chart
 	@scripts/test.sh --setup

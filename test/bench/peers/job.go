@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"syscall"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -14,7 +15,7 @@ const jobEnv = "HOLDFAST_PEERS_JOB"
 
 // job is what one process does: one contestant, one workload.
 type job struct {
-	Workload, Contestant int // which of workloads and contestants
+	Workload, Contestant int // which of workloads, and of its contestants
 	Addr                 string
 	Time                 time.Duration
 }
@@ -30,7 +31,8 @@ func (j job) do() (figures, error) {
 	if err := errors.Join(server.FlushAll(ctx).Err(), server.ScriptFlush(ctx).Err()); err != nil {
 		return nil, err
 	}
-	w, c := workloads[j.Workload], contestants[j.Contestant]
+	w := workloads[j.Workload]
+	c := w.contestants()[j.Contestant]
 	locks := make([]lockFunc, w.clients)
 	for i := range locks {
 		lock, client, err := c.open(j.Addr)
@@ -46,6 +48,10 @@ func (j job) do() (figures, error) {
 	if err := server.ConfigResetStat(ctx).Err(); err != nil {
 		return nil, err
 	}
+	before, err := cpuUsed(ctx, server)
+	if err != nil {
+		return nil, err
+	}
 	f, err := w.run(ctx, w, locks, "peers", j.Time)
 	if err != nil {
 		return nil, err
@@ -53,9 +59,24 @@ func (j job) do() (figures, error) {
 	if f[acquisitions] == 0 {
 		return nil, errors.New("nobody got the lock: give it more time")
 	}
+	after, err := cpuUsed(ctx, server)
+	if err != nil {
+		return nil, err
+	}
+	for what := range after {
+		f[what] = (after[what] - before[what]) / f[acquisitions]
+	}
 	sent, err := commandsSent(ctx, server, c.sends)
 	f[commands] = sent / f[acquisitions]
 	return f, err
+}
+
+// cpuUsed returns the microseconds of CPU time that this process and the server have used so far.
+func cpuUsed(ctx context.Context, server *redis.Client) (figures, error) {
+	var own syscall.Rusage
+	u, err := readUsage(ctx, server, "")
+	err = errors.Join(err, syscall.Getrusage(syscall.RUSAGE_SELF, &own))
+	return figures{clientCPU: float64(own.Utime.Nano()+own.Stime.Nano()) / 1e3, redisCPU: u.cpu * 1e6}, err
 }
 
 // commandsSent returns how many commands clients have sent: scripts, subscriptions and the named command. The

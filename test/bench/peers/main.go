@@ -2,6 +2,7 @@
 //
 //	go run ./test/bench/peers -out docs               writes benchmarks.md and benchmarks.svg
 //	go run ./test/bench/peers -rounds 1 -time 200ms   prints the page, for a quick check
+//	go run ./test/bench/peers -run 'Allow|64 locks/rueidis'   prints those figures, with their CPU time
 //	go run ./test/bench/peers -load -out docs         writes the page's section on load, and benchmarks-load.svg
 //	go run ./test/bench/peers -fleet -out docs        writes the page's section on fleets, and benchmarks-fleet.svg
 //	go run ./test/bench/peers -fleet -run lock/ -clients 100 -time 1s   prints a part of that section
@@ -15,8 +16,11 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"io"
 	"os"
 	"os/signal"
+	"regexp"
+	"slices"
 	"syscall"
 	"time"
 
@@ -29,11 +33,11 @@ func main() {
 	t := flag.Duration("time", 0, "how long it works each time (default 2s; 1s with -load; with -fleet it grows with the clients)")
 	underLoad := flag.Bool("load", false, "measure served against offered rate through a delaying link, in one round")
 	fleets := flag.Bool("fleet", false, "measure many clients that wait for one name, in one round")
-	run := flag.String("run", "", "with -fleet, a regular expression that selects among lock/LIBRARY, write, fair, semaphore, limiter and recovery")
+	run := flag.String("run", "", "a regular expression that selects among WORK/LIBRARY; with -fleet, among lock/LIBRARY, write, fair, semaphore, limiter and recovery")
 	clients := flag.String("clients", "10,100,500", "with -fleet, the numbers of clients; recovery always has 200")
 	out := flag.String("out", "", "folder to write into (default: print the page)")
 	flag.Parse()
-	if flag.NArg() > 0 || *rounds < 1 || *t < 0 || *underLoad && *fleets {
+	if flag.NArg() > 0 || *rounds < 1 || *t < 0 || *underLoad && *fleets || *run != "" && !*fleets && (*underLoad || *out != "") {
 		flag.Usage()
 		os.Exit(2)
 	}
@@ -48,6 +52,9 @@ func main() {
 	}
 	if *underLoad {
 		exit(compareUnderLoad(ctx, experiments, cmp.Or(*t, time.Second), *out))
+	}
+	if *run != "" {
+		exit(compareSelected(ctx, os.Stdout, *run, *rounds, cmp.Or(*t, 2*time.Second)))
 	}
 	exit(compare(ctx, *rounds, cmp.Or(*t, 2*time.Second), *out))
 }
@@ -67,7 +74,7 @@ func compare(ctx context.Context, rounds int, t time.Duration, out string) error
 		return err
 	}
 	defer stop()
-	rows, err := measure(ctx, srv.Addr(), rounds, t)
+	all, err := measure(ctx, srv.Addr(), regexp.MustCompile(""), rounds, t)
 	if err != nil {
 		return err
 	}
@@ -75,7 +82,11 @@ func compare(ctx context.Context, rounds int, t time.Duration, out string) error
 	if err != nil {
 		return err
 	}
-	text, err := page{Rows: rows, Contestants: contestants, Server: server, Rounds: rounds, Time: t}.markdown()
+	rows, quotaRows := all.rows()
+	text, err := page{
+		Rows: rows, Contestants: contestants, QuotaRows: quotaRows, QuotaContestants: quotaContestants,
+		Server: server, Rounds: rounds, Time: t,
+	}.markdown()
 	if err != nil {
 		return err
 	}
@@ -86,34 +97,91 @@ func compare(ctx context.Context, rounds int, t time.Duration, out string) error
 	return writePage(out, text, picture(rows))
 }
 
-// measure returns the rows of the page: medians of all rounds.
-func measure(ctx context.Context, addr string, rounds int, t time.Duration) (rows []row, err error) {
-	all := make(map[[2]int][]figures) // by workload and contestant
-	for n := range rounds {
-		for w, load := range workloads {
-			for i := range contestants {
-				c := (i + n) % len(contestants) // rotate the first contestant of each round
-				f, err := job{Workload: w, Contestant: c, Addr: addr, Time: t}.run(ctx)
-				if err != nil {
-					return nil, fmt.Errorf("%s, %s: %w", contestants[c].Name, load.title, err)
-				}
-				fmt.Fprintf(os.Stderr, "%d/%d %s, %s: %.4g %s\n", n+1, rounds, load.title, contestants[c].Name, f[load.shows[0]], load.shows[0])
-				all[[2]int{w, c}] = append(all[[2]int{w, c}], f)
+// compareSelected measures the pairs of workload and contestant that match pattern, and prints their figures.
+func compareSelected(ctx context.Context, out io.Writer, pattern string, rounds int, t time.Duration) error {
+	selects, err := regexp.Compile(pattern)
+	if err != nil {
+		return err
+	}
+	srv, stop, err := redistest.StartMain()
+	if err != nil {
+		return err
+	}
+	defer stop()
+	all, err := measure(ctx, srv.Addr(), selects, rounds, t)
+	if err != nil {
+		return err
+	}
+	if len(all) == 0 {
+		return fmt.Errorf("%q selects nothing; match a workload and a library, as in %q", pattern, "64 locks/holdfast")
+	}
+	var text []byte
+	for w, load := range workloads {
+		for c, contestant := range load.contestants() {
+			if len(all[pair{w, c}]) == 0 {
+				continue
+			}
+			text = fmt.Appendf(text, "%s/%s\n", load.title, contestant.Name)
+			for _, what := range slices.Concat(load.shows, []string{clientCPU, redisCPU}) {
+				text = fmt.Appendf(text, "%10s  %s\n", number(all.median(pair{w, c}, what)), what)
 			}
 		}
 	}
+	_, err = out.Write(text)
+	return err
+}
+
+// pair is the indexes of a workload and of one of its contestants.
+type pair struct{ workload, contestant int }
+
+// measurements are the figures of each round.
+type measurements map[pair][]figures
+
+// measure runs the pairs whose WORK/LIBRARY matches selects.
+func measure(ctx context.Context, addr string, selects *regexp.Regexp, rounds int, t time.Duration) (measurements, error) {
+	all := make(measurements)
+	for n := range rounds {
+		for w, load := range workloads {
+			rivals := load.contestants()
+			for i := range rivals {
+				c := (i + n) % len(rivals) // rotate the first contestant of each round
+				if !selects.MatchString(load.title + "/" + rivals[c].Name) {
+					continue
+				}
+				f, err := job{Workload: w, Contestant: c, Addr: addr, Time: t}.run(ctx)
+				if err != nil {
+					return nil, fmt.Errorf("%s, %s: %w", rivals[c].Name, load.title, err)
+				}
+				fmt.Fprintf(os.Stderr, "%d/%d %s, %s: %.4g %s\n", n+1, rounds, load.title, rivals[c].Name, f[load.shows[0]], load.shows[0])
+				all[pair{w, c}] = append(all[pair{w, c}], f)
+			}
+		}
+	}
+	return all, nil
+}
+
+func (all measurements) median(p pair, what string) float64 {
+	var values []float64
+	for _, f := range all[p] {
+		values = append(values, f[what])
+	}
+	return median(values)
+}
+
+// rows returns the rows of the page's two tables: medians of all rounds.
+func (all measurements) rows() (locks, quotas []row) {
 	for w, load := range workloads {
 		for _, what := range load.shows {
 			r := row{Work: load.title, Figure: what}
-			for c := range contestants {
-				var values []float64
-				for _, f := range all[[2]int{w, c}] {
-					values = append(values, f[what])
-				}
-				r.Values = append(r.Values, median(values))
+			for c := range load.contestants() {
+				r.Values = append(r.Values, all.median(pair{w, c}, what))
 			}
-			rows = append(rows, r)
+			if load.isQuota {
+				quotas = append(quotas, r)
+			} else {
+				locks = append(locks, r)
+			}
 		}
 	}
-	return rows, nil
+	return locks, quotas
 }

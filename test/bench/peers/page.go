@@ -21,11 +21,13 @@ var pageText string
 
 // page is what the template reads.
 type page struct {
-	Rows        []row
-	Contestants []contestant
-	Server      string
-	Rounds      int
-	Time        time.Duration
+	Rows             []row
+	Contestants      []contestant
+	QuotaRows        []row
+	QuotaContestants []contestant
+	Server           string
+	Rounds           int
+	Time             time.Duration
 }
 
 func (p page) markdown() ([]byte, error) { return render(pageText, p) }
@@ -91,6 +93,9 @@ func (r row) Ahead() string {
 	}
 	return leader(r.better(0, rival), contestants[rival].Name)
 }
+
+// QuotaAhead is Ahead for a row of quotaContestants.
+func (r row) QuotaAhead() string { return leader(r.better(0, 1), quotaContestants[1].Name) }
 
 // leader names the library that is ahead by more than 10%, given how many times better holdfast is than its rival.
 func leader(ratio float64, rival string) string {

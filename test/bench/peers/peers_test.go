@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io"
 	"os"
+	"strings"
 	"testing"
 	"time"
 
@@ -26,7 +27,7 @@ func TestEveryLibraryWorks(t *testing.T) {
 		t.Run(contestant.Name, func(t *testing.T) { // one by one: some keep a processor busy
 			addr := redistest.Start(t).Addr()
 			for w, load := range workloads {
-				if c > 0 && w != c%len(workloads) {
+				if load.isQuota || c > 0 && w != c%(len(workloads)-1) {
 					continue
 				}
 				f, err := job{Workload: w, Contestant: c, Addr: addr, Time: 300 * time.Millisecond}.run(t.Context())
@@ -42,11 +43,19 @@ func TestEveryLibraryWorks(t *testing.T) {
 	}
 }
 
+func TestSelectedWorkloadsRunAlone(t *testing.T) {
+	var out strings.Builder
+	require.NoError(t, compareSelected(t.Context(), &out, "^Allow", 1, 300*time.Millisecond))
+	require.Regexp(t, `^Allow.*/rquota\n(.*\n){4}Allow.*/redis_rate\n(.*\n){4}$`, out.String())
+	require.Equal(t, 2, strings.Count(out.String(), " 1  "+commands), out.String())
+	require.ErrorContains(t, compareSelected(t.Context(), &out, "no such work", 1, time.Second), "selects nothing")
+}
+
 func TestTwoHoldersAreSeen(t *testing.T) {
 	open := func(ctx context.Context, _ string) (func(context.Context) error, error) {
 		return func(context.Context) error { return nil }, ctx.Err() // excludes nobody
 	}
-	for _, w := range workloads[3:] {
+	for _, w := range workloads[3:5] {
 		_, err := w.run(t.Context(), w, []lockFunc{open, open}, "", time.Second)
 		require.ErrorIs(t, err, errTogether, w.title)
 	}
@@ -59,13 +68,15 @@ func TestPageNamesTheFastestLibrary(t *testing.T) {
 		{"c", delay, []float64{0.333, 95, 4, 50, 4.5, 9, 0.1}},
 		{"d", delay, []float64{1.05, 95, 4, 50, 1, 9, 0.1}},
 	}
-	text, err := page{Rows: rows, Contestants: contestants}.markdown()
+	quotas := []row{{"e", rate, []float64{300, 200}}}
+	text, err := page{Rows: rows, Contestants: contestants, QuotaRows: quotas, QuotaContestants: quotaContestants}.markdown()
 	require.NoError(t, err)
 	for _, line := range []string{
 		"| a | " + rate + " | 5,000 | 6,170 | 1 | 1 | 1 | 1 | 100,000 | redsync: 1.2 times |\n",
 		"| b | " + rate + " | 5,000 | 1 | 2,500 | 1 | 1 | 1 | 100,000 | holdfast: 2.0 times |\n",
 		"| c | " + delay + " | 0.333 | 95 | 4 | 50 | 4.5 | 9 | 0.1 | holdfast: 12.0 times |\n",
 		"| d | " + delay + " | 1.05 | 95 | 4 | 50 | 1 | 9 | 0.1 | none |\n",
+		"| e | " + rate + " | 300 | 200 | holdfast: 1.5 times |\n",
 	} {
 		require.Contains(t, string(text), line)
 	}

@@ -22,6 +22,8 @@ const (
 	commands     = "commands per acquisition"
 	longest      = "longest wait, ms"
 	delay        = "release to next holder, ms"
+	clientCPU    = "client CPU per acquisition, µs"
+	redisCPU     = "Redis CPU per acquisition, µs"
 	acquisitions = "acquisitions" // not shown
 )
 
@@ -34,6 +36,14 @@ type workload struct {
 	held       time.Duration
 	run        func(ctx context.Context, w workload, locks []lockFunc, name string, t time.Duration) (figures, error)
 	shows      []string
+	isQuota    bool // quotaContestants run it, and it has a table of its own
+}
+
+func (w workload) contestants() []contestant {
+	if w.isQuota {
+		return quotaContestants
+	}
+	return contestants
 }
 
 // workloads are in the order of the page.
@@ -46,6 +56,10 @@ var workloads = []workload{
 		clients: 4, goroutines: 16, held: time.Millisecond, run: compete, shows: []string{rate, commands, longest},
 	},
 	{title: "hand-over to a client that waits", clients: 2, run: handOver, shows: []string{delay}},
+	{
+		title: "Allow over 10,000 names, 64 goroutines", isQuota: true,
+		clients: 1, goroutines: 64, run: allowMany, shows: []string{rate, commands},
+	},
 }
 
 // errTogether reports a violation of mutual exclusion.
