@@ -20,7 +20,19 @@ func (e *entry) wakeSenderLocked() {
 func (e *entry) startSenderLocked(first *command) {
 	e.ensureActiveLocked()
 	e.active.wake = make(chan struct{}, 1)
-	e.sending = e.svc.Tasks.Go(func() { e.runSender(first) })
+	e.sending = e.svc.Tasks.Go(func() {
+		growStack(0)
+		e.runSender(first)
+	})
+}
+
+// growStack grows a new goroutine's stack to 8 KB at once. The runtime would otherwise grow it in steps, deep inside
+// a command, and adjust every frame each time. The index i, which is 0, keeps the compiler from removing the frame.
+//
+//go:noinline
+func growStack(i int) byte {
+	var frame [5 << 10]byte
+	return frame[i]
 }
 
 // runSender sends commands until Redis has the desired state and every waiter is blocked by a local hold.
