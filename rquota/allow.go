@@ -21,7 +21,7 @@ type State struct {
 	Name   string
 	Limit  int64
 	Period time.Duration
-	// Remaining is how much more fits at once, after all reservations.
+	// Remaining is how much more fits at once, after all reservations. A pause or a waiter can refuse a call all the same.
 	Remaining int64
 	// Reset is the time until a Rate is full again, or until a Window ends.
 	Reset time.Duration

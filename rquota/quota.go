@@ -19,7 +19,7 @@ var pauseScript = script.Load(lua, "state.lua", "pause.lua")
 
 // Operation names for error texts.
 const (
-	opAcquire = "acquire of quota"
+	opAcquire = "charge quota"
 	opSettle  = "settle a grant of quota"
 	opPause   = "pause quota"
 )
@@ -54,14 +54,14 @@ func (q *Quota) Name() string { return q.obj.Name() }
 //
 // Errors:
 //   - ErrUncertain, together with another error: no reply arrived, and the pause may have begun
-//   - ErrInvalid: d is more than ten years, or as for [Quota.Allow]
+//   - ErrInvalid: d is less than a microsecond or more than ten years, or as for [Quota.Allow]
 //   - ErrUnavailable, ErrDenied, ErrClosed, or the context's error
 func (q *Quota) Pause(ctx context.Context, d time.Duration) error {
 	if err := q.obj.ValidateOpen(ctx, opPause); err != nil || d <= 0 {
 		return err
 	}
-	if d > maxPeriod {
-		return q.obj.Invalid(opPause, "%v is more than ten years; pass a duration, not a time", d)
+	if d < time.Microsecond || d > maxPeriod {
+		return q.obj.Invalid(opPause, "%v must be between a microsecond and ten years; pass a duration such as 30*time.Second", d)
 	}
 	_, err := q.obj.Send(ctx, opPause, script.NewCall(pauseScript, []string{q.obj.RedisKey()}, d.Microseconds()))
 	return err
