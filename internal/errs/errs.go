@@ -57,7 +57,7 @@ func (e *NotAcquiredError) Error() string {
 	prefix := fmt.Sprintf("%v: %s", ErrNotAcquired, Quote(e.Name))
 	switch {
 	case e.Unset:
-		return fmt.Sprintf("%s: wanted %d, but the number of permits was never set or was deleted; call TrySetPermits",
+		return fmt.Sprintf("%s: wanted %d, but the number of permits was never set or was deleted; call TrySetPermits, or use WithLimit on an ExpirableSemaphore",
 			prefix, e.Wanted)
 	case e.Wanted > 0 && e.Remaining < 0:
 		return fmt.Sprintf("%s: wanted %d, free %d", prefix, e.Wanted, e.Free)

@@ -45,7 +45,7 @@ func Check(name string) error {
 	const slotHint = "its helper keys would fall into another cluster slot; remove it or write a whole hash tag {…}"
 	switch opens := strings.Contains(name, "{"); {
 	case name == "":
-		return errs.Invalid("name is empty: a lock needs a name")
+		return errs.Invalid("name is empty: pass one such as \"order:42\"")
 	case len(name) > MaxName:
 		return errs.Invalid("name %s is longer than %d bytes: use a shorter one, such as its hash",
 			errs.Quote(name), MaxName)
