@@ -44,7 +44,7 @@ func (q *Quota) Allow(ctx context.Context, costs ...Charge) (Decision, error) {
 		return Decision{}, err
 	}
 	finish := q.obj.Svc.BeginAcquire(q.subject(ctx))
-	a, err := q.charge(ctx, amounts, 0, 0)
+	a, err := q.charge(ctx, amounts, 0, 0, 0)
 	if err != nil {
 		finish("", err)
 		return Decision{}, err

@@ -11,10 +11,6 @@ import (
 
 var chargeScript = script.Load(lua, "state.lua", "charge.lua")
 
-// maxDelay is how late a reservation may be confirmed, in addition to a few round trips. Later ones are made again, so
-// that the waiters of a stalled process or network don't all pass at once.
-const maxDelay = 100 * time.Millisecond
-
 // outcome is the first element of the reply of charge.lua.
 type outcome int64
 
@@ -36,10 +32,9 @@ type answer struct {
 	states  []any // two numbers for each limit
 }
 
-// charge runs charge.lua. reserved is the time of the reservation to confirm, or 0.
-func (q *Quota) charge(ctx context.Context, costs []int64, maxWait time.Duration, reserved serverTime) (answer, error) {
+// charge runs charge.lua. reserved is the time of the reservation to confirm, or 0, and delay how late that may be.
+func (q *Quota) charge(ctx context.Context, costs []int64, maxWait time.Duration, reserved serverTime, delay time.Duration) (answer, error) {
 	const header = 3 // of the arguments and of the reply
-	delay := maxDelay + q.obj.Svc.Runner.ReplyTime()
 	argv := append(make([]any, 0, header+5*len(costs)), maxWait.Microseconds(), int64(reserved), delay.Microseconds())
 	for i, l := range q.limits {
 		argv = l.appendArgs(argv, costs[i])

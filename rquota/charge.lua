@@ -8,7 +8,7 @@
 --
 -- Returns  {outcome, wait, time}, and for each limit what remains of it and the time until it is reset. outcome is
 --          0  refused: there is room only at time, after wait
---          1  charged at time. Unless wait is 0, the caller must confirm after it
+--          1  charged at time. Unless wait is negligible, the caller must confirm then
 --          2  confirmed, likewise
 --          3  postponed: the window with room can be reserved only after wait
 -- Writes   KEYS[1] if the outcome is 1      Publishes  nothing

@@ -11,17 +11,19 @@
 //
 // Redis stores only what was used, under the name of each limit. A changed limit applies to the next call, and what
 // was used still counts. Processes may disagree during a deploy: each applies its own limits to the shared usage.
+// If they disagree on the period of a [Window], the shorter one resets the count; give the new one another name.
 // A quota needs no set-up. It is one small key, which expires when it is as good as new.
 //
 // # Waiting
 //
 // [Quota.Acquire] reserves the first time at which all limits have room, after all earlier reservations. It is charged
 // at once, sleeps until that time, and then confirms. So waiters are served in order across clients, a large cost
-// doesn't starve, and a grant takes two commands at most. [Quota.Allow] is refused while others wait.
+// doesn't starve, and a grant takes two commands, or three after a slow one. [Quota.Allow] is refused while others wait.
 //
-// A reservation stays charged if its caller cancels. So does one that falls into a pause, or that is confirmed more
-// than 100 ms plus a few round trips late; its caller reserves again. Reservations keep their times when a limit is
-// changed or a grant is settled.
+// A reservation stays charged if its caller cancels. So does one that falls into a pause, or that is confirmed too
+// late; its caller reserves again. Too late is after the end of its window, or by more than 100 ms, a few round trips
+// and 1 % of the time in which the fastest limit refills. A reply that takes as long is confirmed again. Reservations
+// keep their times when a limit is changed or a grant is settled.
 //
 // A window can be reserved from ten minutes before it begins. Until then its waiters sleep without a place, so they
 // block nobody if the limit is raised.

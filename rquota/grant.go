@@ -24,8 +24,9 @@ type Grant struct {
 // Settle sets what the call has really cost, and refunds or charges the difference. A limit that costs doesn't name
 // stays as it is. A further Settle corrects the last one, so repeating it is harmless.
 //
-// A refund fills a [Rate] at most to its burst. A [Window] gets it only if it is the window that was charged, and no
-// later one is reserved. An extra charge may exceed the limit, and delays the calls that haven't reserved yet.
+// A refund fills a [Rate] at most to its burst, as of the last reservation. A [Window] gets it only if it is the window
+// that was charged, and no later one is reserved. An extra charge may exceed the limit, and delays the calls that
+// haven't reserved yet.
 //
 // Settle blocks for one command. It is sent even if ctx has ended, and continues in the background until the client
 // is closed.

@@ -75,7 +75,7 @@ local function store(paused_until, usages, now)
   local ends = math.max(paused_until, now)
   local value = paused_until > now and string.format('quota %.0f', paused_until) or 'quota 0'
   for name, usage in pairs(usages) do
-    value = value .. string.format(' %s %.6f %.0f %.0f', name, usage.used, usage.at, usage.ends)
+    value = value .. string.format(' %s %.12f %.0f %.0f', name, usage.used, usage.at, usage.ends)
     ends = math.max(ends, usage.ends)
   end
   redis.call('SET', KEYS[1], value, 'PX', string.format('%.0f', math.ceil((ends - now) / 1000) + 1))

@@ -1,0 +1,52 @@
+package rquota_test
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
+	"github.com/holdfast-go/holdfast/rquota"
+)
+
+func TestEveryCallWorksOnACluster(t *testing.T) {
+	t.Parallel()
+	redistest.Long(t)
+	c, err := holdfast.New(redistest.StartCluster(t, 3).Client(t))
+	require.NoError(t, err)
+	defer c.Close()
+	for i := range 10 {
+		q := c.Quota(fmt.Sprint("key:", i), rquota.Rate("a", 10, decade), rquota.Window("b", 10, decade))
+		grant, err := q.Acquire(t.Context(), rquota.Cost("a", 8))
+		require.NoError(t, err)
+		require.NoError(t, grant.Settle(t.Context(), rquota.Cost("a", 3)))
+		require.NoError(t, q.Pause(t.Context(), time.Hour))
+		require.Equal(t, []int64{7, 9}, remaining(t, q, "a", "b"))
+	}
+}
+
+func TestAcquireGivesUpOnAWrongAddress(t *testing.T) {
+	t.Parallel()
+	redistest.Long(t)
+	replica := redistest.Start(t).StartReplica(t)
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	defer cancel()
+	_, err := connect(t, replica.URL(), holdfast.WithCommandTimeout(time.Second)).Quota("q", rquota.Rate("a", 1, decade)).Acquire(ctx)
+	require.ErrorContains(t, err, "the server is a replica")
+	require.NoError(t, ctx.Err())
+}
+
+func TestReplicaHasTheChargeOfAGrant(t *testing.T) {
+	t.Parallel()
+	redistest.Long(t)
+	primary := redistest.Start(t)
+	replica := primary.StartReplica(t).Client(t)
+	q := connect(t, primary.URL(), holdfast.WithReplicas(1, 2*time.Second)).Quota("q", rquota.Rate("a", 10, decade))
+	_, err := q.Acquire(t.Context(), rquota.Cost("a", 3))
+	require.NoError(t, err)
+	require.Contains(t, replica.Get(t.Context(), "q").Val(), " a 3.0")
+}
