@@ -83,6 +83,29 @@ func TestInspectCountsQueuedClients(t *testing.T) {
 	}
 }
 
+func TestInspectCountsTheQueuedClientsOfEveryLimit(t *testing.T) {
+	t.Parallel()
+	c := connect(t)
+	_, err := c.ExpirableSemaphore(t.Name()).WithLimit(2).AcquireN(t.Context(), 2)
+	require.NoError(t, err)
+	ctx, cancel := context.WithCancel(t.Context())
+	var calls sync.WaitGroup
+	defer calls.Wait()
+	defer cancel()
+	for _, n := range []int64{1, 2, 2} {
+		e := connect(t).ExpirableSemaphore(t.Name()).WithLimit(n)
+		calls.Go(func() { _, _ = e.Acquire(ctx) }) // it is canceled
+	}
+	eventually(t, "three clients are queued", func() bool {
+		i, err := c.Inspect(ctx, t.Name())
+		return err == nil && i.QueuedClients == 3
+	})
+	for i, err := range c.Locks(ctx, "*"+t.Name()+"*") {
+		require.NoError(t, err)
+		require.Equal(t, t.Name(), i.Name)
+	}
+}
+
 func TestInspectCountsOnlyLiveTicketsOfClients(t *testing.T) {
 	t.Parallel()
 	rdb, c := redistest.For(t).Client(t), connect(t)

@@ -202,7 +202,8 @@ func WithClockTokens() Option {
 //   - Every client that acquires the name has this option or WithClockTokens. Any other client, including Redisson,
 //     starts again from 1 if it finds the key expired. So keep WithClockTokens if you remove this option.
 //
-// Only a client with this option extends the expiry. If another client resumes a detached hold, or a FencedLock
+// Upgrade all candidates of an election before one of them sets this option. Only a client with it extends the expiry.
+// If another client resumes a detached hold, or a FencedLock
 // re-enters another kind of lock, the key can expire during the hold. Later tokens are still larger.
 //
 // An ACL user needs the SET command.

@@ -205,7 +205,7 @@ func (i Info) Details() []string {
 		if i.hasCount() {
 			add("%d free", i.Value)
 		} else if i.PermitCount == 0 {
-			add("no permits out")
+			add("no permits in use")
 		}
 	case Latch, Counter:
 		add("%d", i.Value)

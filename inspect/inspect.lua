@@ -11,7 +11,8 @@
 -- KEYS[9]   value     string: permits left in the window of a rate limiter
 -- KEYS[10]  grants    sorted set: grant in that window -> its time in ms
 -- KEYS[11]  opened    string: when a latch with this name was last opened
--- KEYS[12]  clients   sorted set: the queue of clients, by ticket ID; '*' is not a client
+-- KEYS[12]  clients   sorted set: the queue of clients, by ticket ID; '*' is not a client.
+--                     The keys of a limit's queue derive from it; see permits_queues.lua in rsemaphore
 -- KEYS[13]  tickets   hash: ticket ID -> integers and commas; the fourth is the ticket's expiry in ms
 -- ARGV[1]   prefix    of the keys of read holds
 -- ARGV[2]   limit     integer: maximum length of a list; the total sizes are returned too
@@ -81,16 +82,27 @@ local function available(rate, interval)
   return math.min(free, rate)
 end
 
--- queued returns the number of clients with a ticket that hasn't expired. A client may have two tickets. Those
--- beyond the limit aren't read, and count as one client each.
+-- queued returns the number of clients with a ticket that hasn't expired. A client may have several tickets. Those
+-- beyond the limit aren't read, and count as one client each. A semaphore has another queue for each number that
+-- its waiters have passed to WithLimit.
 local function queued()
-  local ids = redis.call('ZRANGE', KEYS[12], 0, limit - 1)
-  local count, seen = redis.call('ZCARD', KEYS[12]) - #ids, { ['*'] = true }
-  for i, ticket in ipairs(redis.call('HMGET', KEYS[13], unpack(ids))) do
-    local client = string.match(ids[i], '^[^:]*')
-    local expires = tonumber(string.match(ticket or '', '^[^,]*,[^,]*,[^,]*,(%d+)') or '0')
-    if expires > now and not seen[client] then
-      count, seen[client] = count + 1, true
+  local queues, count, seen, budget = { KEYS[12] }, 0, { ['*'] = true }, limit
+  for _, n in ipairs(redis.pcall('ZRANGE', KEYS[12] .. ':limits', 0, limit - 1)) do
+    queues[#queues + 1] = KEYS[12] .. ':' .. n
+  end
+  for _, queue in ipairs(queues) do
+    local ids = budget > 0 and redis.pcall('ZRANGE', queue, 0, budget - 1) or {}
+    local tickets = #ids > 0 and redis.pcall('HMGET', queue .. ':tickets', unpack(ids)) or {}
+    local length = redis.pcall('ZCARD', queue)
+    if type(length) == 'number' and not tickets.err then
+      count, budget = count + length - #ids, budget - #ids
+    end
+    for i, ticket in ipairs(tickets) do
+      local client = string.match(ids[i], '^[^:]*')
+      local expires = tonumber(string.match(ticket or '', '^[^,]*,[^,]*,[^,]*,(%d+)') or '0')
+      if expires > now and not seen[client] then
+        count, seen[client] = count + 1, true
+      end
     end
   end
   return count
@@ -174,8 +186,9 @@ if (kind == 'string' or kind == 'none') and typeOf(KEYS[8]) == 'zset' then
   waiters('leases', KEYS[8])
 end
 
-if typeOf(KEYS[12]) == 'zset' and typeOf(KEYS[13]) == 'hash' then
-  put('queued', queued())
+local clients = queued()
+if clients > 0 then
+  put('queued', clients)
 end
 
 -- Use pcall: the ACL user may lack the permission, and an old server may lack the command.

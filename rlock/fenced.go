@@ -63,8 +63,8 @@ func acquireFenced(source any) func(lock.Args) script.Call {
 // module can call it; use Client.FencedLock.
 func FencedKind(s *core.Services) *lock.Kind { return ElectionKind(s, "") }
 
-// Internal: ElectionKind is FencedKind for a lock whose private key with the label changes expires with
-// its token. Only package relection can call it; use Client.Election.
+// Internal: ElectionKind is like FencedKind. changes is the label of a private key that expires with
+// the token. Only package relection can call it; use Client.Election.
 func ElectionKind(s *core.Services, changes string) *lock.Kind {
 	switch {
 	case s.TokenTTL > 0:

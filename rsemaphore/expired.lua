@@ -52,7 +52,11 @@ end
 for _, name in ipairs({ 'set', 'add' }) do
   local operation = operations[name]
   operations[name] = function(...)
+    local is_limited = name == 'set' and redis.call('PTTL', permits) >= 0 -- without a counter, a limit has set that
     local reply = operation(...)
+    if is_limited and (reply == 1 or reply == 2) then -- collect_expired returns those that have expired
+      redis.call('DECRBY', KEYS[1], redis.call('ZCARD', permits))
+    end
     if type(reply) == 'number' then
       sync_expiry(KEYS[1], permits, now)
     end

@@ -8,13 +8,15 @@ import "github.com/holdfast-go/holdfast/internal/numbered"
 // n is an argument of each acquire, and is not stored. So the semaphore needs no TrySetPermits, a new n applies to
 // the next acquire, and nothing stays in Redis after the last permit is released or has expired. A lower n takes no
 // permit away. Callers may disagree on n: each is held to its own, and only those with the same n wait in order.
+// So a waiter can starve while callers with a higher n keep coming. WithLimit and WithDefault replace each other.
 //
 // Permits returns n, and Available returns n less the permits in use. TrySetPermits, SetPermits and AddPermits
 // return ErrInvalid. Exists and Expire concern a stored number of permits, so they report false if there is none.
 //
 // Permits that were acquired without WithLimit count too, and a stored number is kept in step. So a deploy from
-// [Expirable.WithDefault] or TrySetPermits admits no more than the larger of the two numbers. Delete the key with the
-// stored number afterwards. Use WithDefault for a name that Java clients share, because they need that key.
+// [Expirable.WithDefault] or TrySetPermits admits no more than the larger of the two numbers. Afterwards remove the
+// stored number with the Redis command DEL; Delete and Expire would also remove the permits in use. Redisson and
+// releases up to bdda5fd can miscount a name that WithLimit used first, so use WithDefault while they share it.
 //
 // If Redis loses its data, more than n can be in use until the lost permits end: at their next renewal, or with
 // their fixed lease. Redisson has no equivalent.

@@ -38,6 +38,23 @@ func requireFull(t *testing.T, e *rsemaphore.Expirable) {
 	require.False(t, busy.Unset)
 }
 
+func TestTrySetPermitsCountsThePermitsOfALimit(t *testing.T) {
+	t.Parallel()
+	e := withoutPolls(t)
+	held := take(t, e.WithLimit(3), 2)
+	set, err := e.TrySetPermits(t.Context(), 3)
+	require.NoError(t, err)
+	require.True(t, set)
+	held = append(held, take(t, e, 1)...)
+	requireFull(t, e)
+	for _, p := range held {
+		require.NoError(t, p.Release(t.Context()))
+	}
+	free, err := e.Available(t.Context())
+	require.NoError(t, err)
+	require.EqualValues(t, 3, free)
+}
+
 // setTTL returns the TTL of the sorted set of the test's semaphore.
 func setTTL(t *testing.T) time.Duration {
 	return redistest.For(t).Client(t).PTTL(t.Context(), "{"+t.Name()+"}:timeout").Val()
