@@ -70,7 +70,7 @@ func TestInspectReadsTheLargestQuota(t *testing.T) {
 	const most = 999_999_999_999_999
 	c := connect(t, holdfast.WithPrefix(t.Name()+":"))
 	var limits []rquota.Limit
-	var costs []rquota.Charge
+	var costs []rquota.Amount
 	for n := range 16 {
 		name := fmt.Sprintf("%064d", n)
 		limits, costs = append(limits, rquota.Rate(name, most, time.Hour)), append(costs, rquota.Cost(name, most))

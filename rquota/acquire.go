@@ -34,7 +34,7 @@ const (
 //     *NotAcquiredError has the time until there is room.
 //   - ErrUnavailable, together with the context's error: Redis did not reply before ctx ended
 //   - the other errors of [Quota.Allow]
-func (q *Quota) Acquire(ctx context.Context, costs ...Charge) (*Grant, error) {
+func (q *Quota) Acquire(ctx context.Context, costs ...Amount) (*Grant, error) {
 	if err := q.obj.ValidateOpen(ctx, opAcquire); err != nil {
 		return nil, err
 	}

@@ -34,8 +34,9 @@ type State struct {
 //   - ErrInvalid: the name, a limit or a cost is invalid, a cost can never fit, or the key holds something else
 //   - ErrUnavailable: Redis did not reply within the command timeout
 //   - ErrUncertain, together with another error: the call may have been charged
-//   - ErrNotReplicated, ErrDenied, ErrClosed, or the context's error
-func (q *Quota) Allow(ctx context.Context, costs ...Charge) (Decision, error) {
+//   - ErrNotReplicated: the call stays charged
+//   - ErrDenied, ErrClosed, or the context's error
+func (q *Quota) Allow(ctx context.Context, costs ...Amount) (Decision, error) {
 	if err := q.obj.ValidateOpen(ctx, opAcquire); err != nil {
 		return Decision{}, err
 	}

@@ -40,6 +40,7 @@ func (q *Quota) charge(ctx context.Context, costs []int64, maxWait time.Duration
 		argv = l.appendArgs(argv, costs[i])
 	}
 	call := script.NewCall(chargeScript, []string{q.obj.RedisKey()}, argv...).Replicated(isCharged)
+	call.Charges = true
 	reply, err := q.obj.Send(ctx, opAcquire, call)
 	if err != nil {
 		return answer{}, err

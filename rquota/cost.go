@@ -6,25 +6,25 @@ import (
 	"github.com/holdfast-go/holdfast/internal/errs"
 )
 
-// Charge is what a call costs under one limit. [Cost] returns one.
-type Charge struct {
+// Amount is what a call costs under one limit. [Cost] returns one.
+type Amount struct {
 	limit string
 	n     int64
 }
 
 // Cost says that a call costs n under the limit with the given name. n may be 0, but not negative.
-func Cost(limit string, n int64) Charge { return Charge{limit, n} }
+func Cost(limit string, n int64) Amount { return Amount{limit, n} }
 
-// setCosts stores the charges in costs, which has one element for each limit.
-func (q *Quota) setCosts(op string, costs []int64, charges []Charge) error {
-	for i, c := range charges {
+// setCosts stores the amounts in costs, which has one element for each limit.
+func (q *Quota) setCosts(op string, costs []int64, amounts []Amount) error {
+	for i, c := range amounts {
 		at := indexOf(q.limits, c.limit)
 		switch {
 		case at < 0:
 			return q.obj.Invalid(op, "it has no limit %s; pass Cost the name of a Rate or Window", errs.Quote(c.limit))
 		case c.n < 0 || c.n > maxAmount:
 			return q.obj.Invalid(op, "the cost of %s is %d; it must be between 0 and %d", errs.Quote(c.limit), c.n, int64(maxAmount))
-		case slices.ContainsFunc(charges[:i], func(earlier Charge) bool { return earlier.limit == c.limit }):
+		case slices.ContainsFunc(amounts[:i], func(earlier Amount) bool { return earlier.limit == c.limit }):
 			return q.obj.Invalid(op, "%s has two costs; pass their sum", errs.Quote(c.limit))
 		}
 		costs[at] = c.n
@@ -33,9 +33,9 @@ func (q *Quota) setCosts(op string, costs []int64, charges []Charge) error {
 }
 
 // costsOf returns what a call costs under each limit, or ErrInvalid if that can never fit.
-func (q *Quota) costsOf(charges []Charge) ([]int64, error) {
+func (q *Quota) costsOf(amounts []Amount) ([]int64, error) {
 	costs := slices.Repeat([]int64{1}, len(q.limits))
-	if err := q.setCosts(opAcquire, costs, charges); err != nil {
+	if err := q.setCosts(opAcquire, costs, amounts); err != nil {
 		return nil, err
 	}
 	for i, l := range q.limits {

@@ -12,7 +12,8 @@
 // Redis stores only what was used, under the name of each limit. A changed limit applies to the next call, and what
 // was used still counts. Processes may disagree during a deploy: each applies its own limits to the shared usage.
 // If they disagree on the period of a [Window], the shorter one resets the count; give the new one another name.
-// A quota needs no set-up. It is one small key, which expires when it is as good as new.
+// A quota needs no set-up. It is one small key, which expires when all buckets are full, and all windows and any
+// pause have ended.
 //
 // # Waiting
 //
@@ -25,7 +26,7 @@
 // and 1 % of the time in which the fastest limit refills. A reply that takes as long is confirmed again. Reservations
 // keep their times when a limit is changed or a grant is settled.
 //
-// A window can be reserved from ten minutes before it begins. Until then its waiters sleep without a place, so they
+// A window can be reserved from ten minutes before it begins. Until then its waiters sleep without a reservation, so they
 // block nobody if the limit is raised.
 //
 // # Failures

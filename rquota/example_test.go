@@ -29,7 +29,7 @@ func ExampleQuota() {
 	// true
 }
 
-// Charge an estimate, and correct it when the cost is known.
+// Amount an estimate, and correct it when the cost is known.
 func ExampleGrant() {
 	client, _ := holdfast.Open(server.URL())
 	defer client.Close()
@@ -89,7 +89,7 @@ func ExampleState() {
 }
 
 // One upload costs its size under one limit, and 1 under the other.
-func ExampleCharge() {
+func ExampleAmount() {
 	client, _ := holdfast.Open(server.URL())
 	defer client.Close()
 

@@ -18,7 +18,7 @@ type Grant struct {
 	at    serverTime
 
 	mu    sync.Mutex
-	costs []int64 // what may have been charged so far, by limit
+	costs []int64 // what has been charged so far, by limit
 }
 
 // Settle sets what the call has really cost, and refunds or charges the difference. A limit that costs doesn't name
@@ -33,9 +33,10 @@ type Grant struct {
 //
 // Errors:
 //   - ErrInvalid: a cost is invalid, the key holds something else, or Acquire didn't return this grant
-//   - ErrUncertain: no reply arrived, and the command may have run or may still run. It counts as done.
+//   - ErrUncertain: no reply arrived, and the command may have run or may still run. If Settle is repeated, it may
+//     charge twice, but never refunds twice.
 //   - ErrUnavailable, ErrDenied, ErrClosed, or the context's error
-func (g *Grant) Settle(ctx context.Context, costs ...Charge) error {
+func (g *Grant) Settle(ctx context.Context, costs ...Amount) error {
 	if g == nil || g.quota == nil {
 		return errs.Invalid("Settle needs a grant that Acquire has returned without an error")
 	}
@@ -55,18 +56,18 @@ func (g *Grant) Settle(ctx context.Context, costs ...Charge) error {
 	obj := *g.quota.obj // few quotas are settled, so only this copy gets the operations
 	obj.SetOperations(settleScript, badValueText)
 	reply, err := obj.Mutate(ctx, opSettle, numbered.Operation{Verb: "settle", Args: args, OnCancel: numbered.Deliver})
-	if err != nil && !reply.MaybeRan && !reply.Canceled {
-		g.undo(changes)
+	if err != nil && !reply.Canceled { // otherwise it is still being sent
+		g.undo(changes, reply.MaybeRan)
 	}
 	return err
 }
 
 // replaceCosts records new costs, and returns how each has changed.
-func (g *Grant) replaceCosts(charges []Charge) (changes []int64, err error) {
+func (g *Grant) replaceCosts(amounts []Amount) (changes []int64, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	changes = slices.Clone(g.costs)
-	if err := g.quota.setCosts(opSettle, changes, charges); err != nil {
+	if err := g.quota.setCosts(opSettle, changes, amounts); err != nil {
 		return nil, err
 	}
 	for i, cost := range changes {
@@ -75,11 +76,14 @@ func (g *Grant) replaceCosts(charges []Charge) (changes []int64, err error) {
 	return changes, nil
 }
 
-// undo takes back changes that didn't reach Redis.
-func (g *Grant) undo(changes []int64) {
+// undo takes back changes that Redis hasn't confirmed. A refund that may have run stays, so that no later Settle can
+// refund more than was charged.
+func (g *Grant) undo(changes []int64, maybeRan bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for i, change := range changes {
-		g.costs[i] -= change
+		if change > 0 || !maybeRan {
+			g.costs[i] -= change
+		}
 	}
 }

@@ -50,7 +50,8 @@ func New(s *core.Services, name string, limits ...Limit) *Quota {
 func (q *Quota) Name() string { return q.obj.Name() }
 
 // Pause lets no call pass for d, in any process. Use it when an outside API replies with 429 and Retry-After. It
-// never shortens an earlier pause, and does nothing if d isn't positive. It blocks for one command.
+// never shortens an earlier pause, and only validates the quota if d isn't positive.
+// It blocks for one command.
 //
 // Errors:
 //   - ErrUncertain, together with another error: no reply arrived, and the pause may have begun

@@ -21,7 +21,7 @@ const decade = 3650 * 24 * time.Hour
 // remaining returns what remains of each limit. names must list them all.
 func remaining(t *testing.T, q *rquota.Quota, names ...string) (left []int64) {
 	t.Helper()
-	var free []rquota.Charge
+	var free []rquota.Amount
 	for _, name := range names {
 		free = append(free, rquota.Cost(name, 0))
 	}
@@ -116,6 +116,25 @@ func TestSettleTakesEffectOnce(t *testing.T) {
 	}
 }
 
+func TestUnconfirmedChargeIsNotRefunded(t *testing.T) {
+	t.Parallel()
+	p := faultproxy.New(t, redistest.For(t).Addr())
+	q := connect(t, "redis://"+p.Addr(), holdfast.WithCommandTimeout(time.Second)).Quota("q", rquota.Rate("a", 100, decade))
+	direct := connect(t, redistest.For(t).URL()).Quota("q", rquota.Rate("a", 100, decade))
+	_, err := direct.Acquire(t.Context(), rquota.Cost("a", 50))
+	require.NoError(t, err)
+	grant, err := q.Acquire(t.Context(), rquota.Cost("a", 10))
+	require.NoError(t, err)
+	require.NoError(t, grant.Settle(t.Context(), rquota.Cost("a", 11)))
+
+	p.Blackhole(true)
+	require.ErrorIs(t, grant.Settle(t.Context(), rquota.Cost("a", 40)), holdfast.ErrUncertain)
+	p.Cut()
+	p.Blackhole(false)
+	require.NoError(t, grant.Settle(t.Context(), rquota.Cost("a", 10)))
+	require.LessOrEqual(t, remaining(t, direct, "a")[0], int64(40))
+}
+
 func TestQuotaIsOneSmallKeyThatExpires(t *testing.T) {
 	t.Parallel()
 	rdb := redistest.For(t).Client(t)
@@ -140,7 +159,7 @@ func TestInvalidArgumentsAreExplained(t *testing.T) {
 	a := rquota.Rate("a", 10, time.Second)
 	for i, tc := range []struct {
 		limits []rquota.Limit
-		costs  []rquota.Charge
+		costs  []rquota.Amount
 		want   string
 	}{
 		{nil, nil, "has 0 limits"},
@@ -152,10 +171,10 @@ func TestInvalidArgumentsAreExplained(t *testing.T) {
 		{[]rquota.Limit{rquota.Rate("a", 1, 60)}, nil, "its period is 60ns"},
 		{[]rquota.Limit{a.Burst(0)}, nil, "its burst is 0"},
 		{[]rquota.Limit{rquota.Window("a", 1, time.Second).Burst(1)}, nil, "no burst"},
-		{[]rquota.Limit{a}, []rquota.Charge{rquota.Cost("b", 1)}, `no limit "b"`},
-		{[]rquota.Limit{a}, []rquota.Charge{rquota.Cost("a", -1)}, "is -1"},
-		{[]rquota.Limit{a}, []rquota.Charge{rquota.Cost("a", 1), rquota.Cost("a", 1)}, "two costs"},
-		{[]rquota.Limit{a.Burst(5)}, []rquota.Charge{rquota.Cost("a", 6)}, "at most 5 can pass at once"},
+		{[]rquota.Limit{a}, []rquota.Amount{rquota.Cost("b", 1)}, `no limit "b"`},
+		{[]rquota.Limit{a}, []rquota.Amount{rquota.Cost("a", -1)}, "is -1"},
+		{[]rquota.Limit{a}, []rquota.Amount{rquota.Cost("a", 1), rquota.Cost("a", 1)}, "two costs"},
+		{[]rquota.Limit{a.Burst(5)}, []rquota.Amount{rquota.Cost("a", 6)}, "at most 5 can pass at once"},
 	} {
 		q := c.Quota(fmt.Sprint(i), tc.limits...)
 		_, errAllow := q.Allow(t.Context(), tc.costs...)

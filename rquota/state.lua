@@ -1,11 +1,11 @@
 -- state.lua: how the scripts of a quota read and write it. All times are microseconds of the server's clock.
 --
 -- KEYS[1]  quota   string: 'quota', the end of its pause or 0, and for each limit its name, what is used of it, as of
---                  when, and when it is as good as new; all separated by spaces
+--                  when, and when that usage is gone; all separated by spaces
 -- ARGV     five for each limit, where the script says; see read_limits
 --
 -- Returns  nothing: this file only defines functions
--- Writes   through store: KEYS[1], which expires when all of it is as good as new      Publishes  nothing
+-- Writes   through store: KEYS[1], which expires with its last usage or pause      Publishes  nothing
 -- Repeat   see the script that follows
 local not_a_quota = 'WRONGTYPE holdfast: a string that is not a quota'
 local century = 3155760000000000 -- no time is further ahead, so that all are exact

@@ -40,6 +40,17 @@ func TestAcquireGivesUpOnAWrongAddress(t *testing.T) {
 	require.NoError(t, ctx.Err())
 }
 
+func TestCallThatNoReplicaAcknowledgesIsChargedOnce(t *testing.T) {
+	t.Parallel()
+	url, limit := redistest.For(t).URL(), rquota.Rate("a", 10, decade)
+	q := connect(t, url, holdfast.WithReplicas(1, 10*time.Millisecond)).Quota("q", limit)
+	_, err := q.Allow(t.Context())
+	require.ErrorIs(t, err, holdfast.ErrNotReplicated)
+	_, err = q.Acquire(t.Context())
+	require.ErrorIs(t, err, holdfast.ErrNotReplicated)
+	require.Equal(t, []int64{8}, remaining(t, connect(t, url).Quota("q", limit), "a"))
+}
+
 func TestReplicaHasTheChargeOfAGrant(t *testing.T) {
 	t.Parallel()
 	redistest.Long(t)

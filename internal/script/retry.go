@@ -38,7 +38,7 @@ func (r *Runner) Do(ctx context.Context, deadline time.Time, c Call) Reply {
 			outcome.MaybeRan = true
 			break
 		}
-		if !reply.ShouldRetry() {
+		if !reply.ShouldRetry() || c.Charges && errors.Is(reply.Err, errs.ErrNotReplicated) {
 			reply.SentAt = outcome.SentAt
 			reply.Resent = outcome.MaybeRan
 			reply.MaybeRan = outcome.MaybeRan && reply.Err != nil

@@ -77,6 +77,8 @@ type Call struct {
 	// Inline marks a call that is sent on the caller's goroutine, where it can't be canceled. It waits at most
 	// 50 ms for a reply, and then gives up the connection. Set it only if CanSendInline returns true.
 	Inline bool
+	// Charges marks a call whose every run has a cost. Do doesn't retry it if too few replicas acknowledge it.
+	Charges bool
 
 	script   *Script
 	keys     []string

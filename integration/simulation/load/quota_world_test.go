@@ -82,7 +82,7 @@ func (w *quotaWorld) quota(caller int) *rquota.Quota {
 }
 
 func (w *quotaWorld) acquire(ctx context.Context, caller int, tokens int64) (*rquota.Grant, error) {
-	var costs []rquota.Charge
+	var costs []rquota.Amount
 	if slices.ContainsFunc(w.limits, func(l quotaLimit) bool { return l.name == "tokens" }) {
 		costs = append(costs, rquota.Cost("tokens", tokens))
 	}

@@ -90,7 +90,7 @@ func (m *quotaModel) quota() *rquota.Quota {
 	return m.clients[m.rand.IntN(len(m.clients))].Quota("q", limits...)
 }
 
-func (m *quotaModel) drawCosts() (costs []int64, charges []rquota.Charge) {
+func (m *quotaModel) drawCosts() (costs []int64, charges []rquota.Amount) {
 	for _, l := range m.limits {
 		cost := m.rand.Int64N(1 + l.burst>>m.rand.IntN(3))
 		costs, charges = append(costs, cost), append(charges, rquota.Cost(l.name, cost))
