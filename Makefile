@@ -1,6 +1,6 @@
 SHELL := bash
 .DEFAULT_GOAL := help
-.PHONY: help test integration compat simulate simulate-faults load topologies bench bench-peers bench-load bench-fleet demo-svg screenshots llms chaos chaos-long outages redisson redisson-bench redisson-soak trials soak lint fmt pin install-check tidy
+.PHONY: help test integration compat simulate simulate-faults load topologies bench bench-peers bench-load bench-fleet demo-svg screenshots llms chaos chaos-long outages redisson redisson-bench redisson-soak trials soak names lint fmt pin install-check tidy
 
 BENCH ?= .
 BENCHTIME ?= 1x
@@ -87,6 +87,10 @@ trials: ## measure the losses, failovers and restarts in docs/reliability.md; BE
 soak: ## run all primitives for 10 minutes (SOAK) and draw docs/soak.svg; fails if heap, goroutines, keys or connections grow
 	@scripts/test.sh --setup
 	@cd integration && go run ./soak -duration $(SOAK) -svg ../docs/soak.svg
+
+names: ## use a million names (NAMES) each of lock, fenced lock, semaphore and quota; fails if a key without expiry or heap remains
+	@scripts/test.sh --setup
+	@cd integration && go run ./names $(if $(NAMES),-n $(NAMES))
 
 lint: ## check formatting, go vet, go fix, import layers, Lua scripts and known vulnerabilities
 	@scripts/lint.sh
