@@ -16,6 +16,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/examples/internal/stage"
+	"github.com/holdfast-go/holdfast/rsemaphore"
 )
 
 const (
@@ -37,12 +38,8 @@ func run(ctx context.Context, s *stage.Stage) error {
 	}
 	defer stop()
 	db := &database{}
-	pool := pods[0].ExpirableSemaphore("connections")
-	if _, err := pool.TrySetPermits(ctx, connections); err != nil {
-		return err
-	}
 
-	if _, err := pods[2].ExpirableSemaphore("connections").Acquire(ctx); err != nil {
+	if _, err := pool(pods[2]).Acquire(ctx); err != nil {
 		return err
 	}
 	if err := pods[2].Close(); err != nil { // nothing is released, as in a crash
@@ -62,7 +59,7 @@ func run(ctx context.Context, s *stage.Stage) error {
 	// Acquire all permits, including the one that the dead pod held.
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	permits, err := pool.AcquireN(ctx, connections)
+	permits, err := pool(pods[0]).AcquireN(ctx, connections)
 	if err != nil {
 		return fmt.Errorf("the permit of the dead pod didn't come back: %w", err)
 	}
@@ -75,12 +72,17 @@ func run(ctx context.Context, s *stage.Stage) error {
 	return nil
 }
 
+// pool has one permit for each connection. It needs no set-up, and leaves no key behind.
+func pool(pod *holdfast.Client) *rsemaphore.Expirable {
+	return pod.ExpirableSemaphore("connections").WithLimit(connections)
+}
+
 // database simulates a database with a connection limit.
 type database struct{ open atomic.Int64 }
 
 func (db *database) query(ctx context.Context, pod *holdfast.Client, who string, n int) error {
 	if !*withoutPermits {
-		permit, err := pod.ExpirableSemaphore("connections").Acquire(ctx)
+		permit, err := pool(pod).Acquire(ctx)
 		if err != nil {
 			return err
 		}

@@ -9,13 +9,15 @@ import (
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/holdfasthttp"
 	"github.com/holdfast-go/holdfast/rgroup"
+	"github.com/holdfast-go/holdfast/rquota"
 )
 
 // This file has all of the shop's locking code.
 
-// protect limits each customer to 5 requests a minute, and places an order once however often it is sent.
+// protect limits each customer to the requests of its plan, and places an order once however often it is sent.
 func (p *pod) protect(api http.Handler) (http.Handler, error) {
-	limited, errLimit := holdfasthttp.RateLimit(p.client, holdfasthttp.RateLimitConfig{Limit: 5, Per: time.Minute, Key: customer, Timeout: 3 * time.Second})
+	limits := func(r *http.Request) []rquota.Limit { return planOf(r).requests }
+	limited, errLimit := holdfasthttp.RateLimit(p.client, holdfasthttp.RateLimitConfig{Limits: limits, Key: customer, Timeout: 3 * time.Second})
 	once, errOnce := holdfasthttp.Idempotency(p.client, holdfasthttp.IdempotencyConfig{Caller: customer, Required: true})
 	if err := errors.Join(errLimit, errOnce); err != nil {
 		return nil, err
@@ -35,6 +37,39 @@ func (p *pod) sell(ctx context.Context, item string) (order int64, err error) {
 	}
 	defer func() { err = errors.Join(err, p.client.ByName().Unlock(ctx, "stock:"+item)) }()
 	return p.takeFromStock(ctx, item)
+}
+
+// writeNote writes a gift note. A customer has at most the jobs of its plan at once, and an order has one writer.
+// Neither name leaves a lasting key: the limit isn't stored, and the client has WithTokenTTL.
+func (p *pod) writeNote(ctx context.Context, customer string, plan plan, order string) (note string, err error) {
+	err = p.client.ExpirableSemaphore("jobs:"+customer).WithLimit(plan.jobs).Do(ctx, func(ctx context.Context) error {
+		return p.client.FencedLock("order:"+order).Do(ctx, func(ctx context.Context) error {
+			if note, err = p.askModel(ctx); err != nil {
+				return err
+			}
+			return p.storeNote(ctx, order, note)
+		})
+	})
+	return note, err
+}
+
+// askModel calls the model within the limits that all pods share. After a 429 they all pause, and it tries again.
+func (p *pod) askModel(ctx context.Context) (string, error) {
+	model := p.client.Quota("model", rquota.Rate("requests", 60, time.Minute), rquota.Rate("tokens", 40_000, time.Minute))
+	for {
+		grant, err := model.Acquire(ctx, rquota.Cost("tokens", noteTokens))
+		if err != nil {
+			return "", err
+		}
+		a, err := p.callModel(ctx)
+		if err != nil {
+			return "", err // the cost is unknown, so the estimate stays charged
+		}
+		err = errors.Join(model.Pause(ctx, a.retryAfter), grant.Settle(ctx, rquota.Cost("tokens", a.tokens)))
+		if err != nil || a.retryAfter == 0 {
+			return a.text, err
+		}
+	}
 }
 
 // ship runs the pod's share of the warehouses until ctx is canceled.

@@ -1,5 +1,6 @@
-// Shop is an order service on two pods, with a rate limit, idempotency keys, a catalog that is built once, a lock per
-// item, warehouses that are spread over the pods, metrics and holdfast's web page. locking.go has all its locking code.
+// Shop is an order service on two pods, with limits per plan, idempotency keys, a catalog that is built once, a lock per
+// item, gift notes from a metered API, warehouses that are spread over the pods, metrics and holdfast's web page.
+// locking.go has all its locking code.
 package main
 
 import (
@@ -21,6 +22,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/examples/internal/stage"
+	"github.com/holdfast-go/holdfast/fence"
 	"github.com/holdfast-go/holdfast/holdfastotel"
 	"github.com/holdfast-go/holdfast/holdfastui"
 )
@@ -39,14 +41,18 @@ func run(ctx context.Context, s *stage.Stage) error {
 		return err
 	}
 	metrics := holdfastotel.Instrument(holdfastotel.WithMeterProvider(sdkmetric.NewMeterProvider(sdkmetric.WithReader(reader))))
+	notes, err := fence.NewValues(s.DB, fence.KeepFence(keepNotes))
+	if err != nil {
+		return err
+	}
 	var pods []*pod
 	for _, name := range []string{"pod-1", "pod-2"} {
-		client, err := s.Pod(holdfast.WithLabel(name), metrics)
+		client, err := s.Pod(holdfast.WithLabel(name), holdfast.WithTokenTTL(time.Hour), metrics)
 		if err != nil {
 			return err
 		}
 		defer client.Close()
-		pods = append(pods, &pod{s, name, client})
+		pods = append(pods, &pod{s, name, client, notes})
 	}
 	api, err := balance(pods)
 	if err != nil {
@@ -96,7 +102,7 @@ func serve(ctx context.Context, handler http.Handler, pods []*pod) error {
 	err = tour(ctx, url, pods[0].client)
 	stop()
 	if err = errors.Join(err, running.Wait()); err == nil {
-		fmt.Println("one catalog, one order, one request too many, two warehouses per pod")
+		fmt.Println("one catalog, one order, one request too many, six notes, two warehouses per pod")
 	}
 	return err
 }

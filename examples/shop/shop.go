@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/examples/internal/stage"
+	"github.com/holdfast-go/holdfast/fence"
 )
 
 const itemsInStock = 100
@@ -25,6 +26,7 @@ type pod struct {
 	*stage.Stage
 	name   string
 	client *holdfast.Client
+	notes  *fence.Values
 }
 
 // customer returns who has sent a request. A real shop would authenticate it.
@@ -40,6 +42,7 @@ func (p *pod) api() http.Handler {
 		order, err := p.sell(r.Context(), r.PathValue("item"))
 		p.reply(w, fmt.Sprint("order ", order), err)
 	})
+	mux.HandleFunc("POST /notes/{order}", p.postNote)
 	return mux
 }
 

@@ -27,6 +27,12 @@ func tour(ctx context.Context, url string, client *holdfast.Client) error {
 			return err
 		}
 	}
+	for i := range 6 { // more than the free plan allows
+		visitors.Go(func() error { return visit(ctx, "pro-1", "POST", fmt.Sprint(url, "/notes/", i), "Happy birthday") })
+	}
+	if err := visitors.Wait(); err != nil {
+		return err
+	}
 	for path, want := range map[string]string{"/metrics": "holdfast_hold_duration", "/locks/": "holdfast"} {
 		if err := visit(ctx, "on call", "GET", url+path, want); err != nil {
 			return err
