@@ -14,7 +14,9 @@ const (
 	// heapSlack is how far the heap may stay above its earlier size, however many names were used. The runtime keeps
 	// the descriptors of goroutines that have ended.
 	heapSlack = 512 << 10
-	pollEvery = 500 * time.Millisecond
+
+	sweepTimeout = 10 * time.Second
+	pollEvery    = 500 * time.Millisecond
 )
 
 // liveHeap returns the bytes that are reachable. The second collection empties the sync.Pools.
@@ -35,12 +37,17 @@ func pause(ctx context.Context) error {
 	}
 }
 
-// awaitSweep blocks until the clients have deleted their command records, and so have forgotten their idle names.
-func awaitSweep(ctx context.Context, admin *redis.Client) error {
-	for {
+// awaitSweep blocks until the clients have deleted their command records, and so have forgotten their idle names. It
+// gives up after sweepTimeout, because the record of a command that has timed out stays until it expires.
+func awaitSweep(ctx context.Context, admin *redis.Client, out io.Writer) error {
+	for end := time.Now().Add(sweepTimeout); ; {
 		records, err := admin.Keys(ctx, "*:last:*").Result()
 		if err != nil || len(records) == 0 {
 			return err
+		}
+		if time.Now().After(end) {
+			fmt.Fprintf(out, "%d command records are left to expire, such as %q\n", len(records), records[0])
+			return nil
 		}
 		if err := pause(ctx); err != nil {
 			return err

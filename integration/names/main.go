@@ -68,7 +68,7 @@ func run(ctx context.Context, cfg config, out io.Writer) error {
 			return err
 		}
 	}
-	if err := awaitSweep(ctx, admin); err != nil {
+	if err := awaitSweep(ctx, admin, out); err != nil {
 		return err
 	}
 	before := liveHeap()
@@ -79,7 +79,7 @@ func run(ctx context.Context, cfg config, out io.Writer) error {
 		}
 		fmt.Fprintf(out, "%-12s %d names in %v; heap %d KiB\n", w.kind, cfg.names, time.Since(start).Round(time.Millisecond), liveHeap()>>10)
 	}
-	if err := awaitSweep(ctx, admin); err != nil {
+	if err := awaitSweep(ctx, admin, out); err != nil {
 		return err
 	}
 	if err := errors.Join(checkHeap(ctx, before, cfg.settle, out), checkKeys(ctx, admin, out)); err != nil {
