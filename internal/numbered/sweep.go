@@ -47,5 +47,8 @@ func (c *Client) forgetIdle() (calls []script.Call, done bool) {
 			calls = append(calls, script.NewCall(forgetScript, []string{c.recordKey(key)}, q.seq))
 		}
 	}
+	if len(c.queues) == 0 {
+		c.queues = make(map[string]*queue) // a map keeps its largest size
+	}
 	return calls, len(c.queues) == 0
 }
