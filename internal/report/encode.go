@@ -70,7 +70,8 @@ func (s *Snapshot) item(i *LocalItem) Item {
 }
 
 func (s *Snapshot) holdRecord(h *LocalHold) Hold {
-	return Hold{Item: s.item(&h.LocalItem), Owner: Shorten(h.HolderID)}
+	youngest := max(s.Now.Sub(later(h.youngest, s.lastShort[h.Key])), 0).Milliseconds()
+	return Hold{Item: s.item(&h.LocalItem), Owner: Shorten(h.HolderID), Youngest: &youngest}
 }
 
 func (s *Snapshot) waitRecord(g *waitGroup, breakable bool) Wait {

@@ -35,6 +35,8 @@ type LocalHold struct {
 	LocalItem
 	HolderID string
 	Owner    *owner.Owner // its explicit owner, or nil
+
+	youngest time.Time // when the last of those that it stands for began
 }
 
 // LocalWait is a blocked call of this client. The fields are those of Wait.
@@ -77,7 +79,8 @@ type Snapshot struct {
 
 	run       []rankedHold // of the name that is being added
 	holds     []rankedHold
-	longHolds int // including those that are no candidates
+	longHolds int                  // including those that are no candidates
+	lastShort map[string]time.Time // by key: when the last hold began that is too young to be reported
 }
 
 // waitGroup is the calls that wait for the same name at the same line, inside the same holds. Its LocalWait is the oldest.
@@ -150,7 +153,7 @@ func (s *Snapshot) findEnclosing() {
 
 func (s *Snapshot) enclose(g *waitGroup, h LocalHold) {
 	if len(g.inside) < maxEnclosing && !slices.ContainsFunc(g.inside, func(other LocalHold) bool { return other.ID == h.ID }) {
-		h.count = 1
+		h.count, h.youngest = 1, h.Since
 		g.inside, s.inside[h.ID] = append(g.inside, h), true
 	}
 }
@@ -163,6 +166,7 @@ func (s *Snapshot) AddHold(h LocalHold) {
 		}
 	}
 	if !s.IsSlow(h.Since) {
+		s.lastShort[h.Key] = later(s.lastShort[h.Key], h.Since)
 		return
 	}
 	s.longHolds++
@@ -174,9 +178,10 @@ func (s *Snapshot) AddHold(h LocalHold) {
 	}
 	if i := slices.IndexFunc(s.run[:min(len(s.run), maxEnclosing)], isSame); i >= 0 {
 		s.run[i].count++
+		s.run[i].youngest = later(s.run[i].youngest, h.Since)
 		return
 	}
-	h.count = 1
+	h.count, h.youngest = 1, h.Since
 	s.run = append(s.run, rankedHold{h, s.wanted[Shorten(h.Key)]})
 }
 
@@ -214,6 +219,13 @@ func (i *LocalItem) compare(other *LocalItem) int {
 	return cmp.Or(trueFirst(i.Role != hold.Standing, other.Role != hold.Standing), i.Since.Compare(other.Since), cmp.Compare(i.ID, other.ID))
 }
 
+func later(a, b time.Time) time.Time {
+	if b.After(a) {
+		return b
+	}
+	return a
+}
+
 func trueFirst(a, b bool) int {
 	switch {
 	case a == b:
@@ -227,12 +239,13 @@ func trueFirst(a, b bool) int {
 // takeSnapshot collects from all sources. active is whether a later snapshot may find something.
 func (r *Reporter) takeSnapshot() (s *Snapshot, active bool) {
 	s = &Snapshot{
-		Now:      time.Now(),
-		reporter: r,
-		wanted:   make(map[Text]bool),
-		groups:   make(map[groupKey]*waitGroup),
-		byOwner:  make(map[string][]*waitGroup),
-		inside:   make(map[uint64]bool),
+		Now:       time.Now(),
+		reporter:  r,
+		wanted:    make(map[Text]bool),
+		groups:    make(map[groupKey]*waitGroup),
+		byOwner:   make(map[string][]*waitGroup),
+		inside:    make(map[uint64]bool),
+		lastShort: make(map[string]time.Time),
 	}
 	for _, key := range r.wantedByOthers {
 		s.wanted[key] = true
