@@ -47,6 +47,12 @@ func handled[T any](instrument T, err error) T {
 	return instrument
 }
 
+// These values of error.type are outcomes that a caller expects. Only metrics have them.
+const (
+	notAcquired = "not_acquired"
+	canceled    = "canceled"
+)
+
 // errorTypes are the values of error.type. The first match applies.
 var errorTypes = []struct {
 	err  error
@@ -55,14 +61,14 @@ var errorTypes = []struct {
 	{holdfast.ErrDeadlock, "deadlock"},
 	{holdfast.ErrHeldTooLong, "held_too_long"},
 	{holdfast.ErrLost, "lost"},
-	{holdfast.ErrNotAcquired, "not_acquired"},
+	{holdfast.ErrNotAcquired, notAcquired},
 	{holdfast.ErrClosed, "closed"},
 	{holdfast.ErrUncertain, "uncertain"},
 	{holdfast.ErrDenied, "denied"},
 	{holdfast.ErrUnavailable, "unavailable"},
 	{holdfast.ErrNotReplicated, "not_replicated"},
 	{context.DeadlineExceeded, "timeout"},
-	{context.Canceled, "canceled"},
+	{context.Canceled, canceled},
 	{holdfast.ErrInvalid, "invalid"},
 	{holdfast.ErrReentry, "reentry"},
 	{holdfast.ErrUpgrade, "upgrade"},

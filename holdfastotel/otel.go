@@ -13,13 +13,15 @@
 //	holdfast.deadlocks         counter          confirmed deadlocks; each client in a cycle counts it
 //
 // All have the attribute holdfast.kind, such as "lock", "permit" or "quota". A failure adds error.type, such as
-// "not_acquired", "timeout" or "held_too_long". A call that a quota refuses is "not_acquired".
+// "not_acquired", "timeout" or "held_too_long". A call that a quota refuses is "not_acquired". The waits and holds of
+// elections and of the shards of groups have holdfast.election, which is true. Leave them out of alerts on waiting.
 //
 // # Spans
 //
 // Each call that acquires is a span "holdfast wait". If it had to wait, holdfast.blocker is the ID of the holder. Each hold
-// is a span "holdfast hold", and the hold's context carries it, so the work under the lock nests in it. A busy lock is
-// no error of a span. Renewals make no spans.
+// is a span "holdfast hold", and the hold's context carries it, so the work under the lock nests in it. Renewals make no
+// spans. A span that fails has the status Error and error.type. A busy lock, or a wait that its caller cancels, is not a
+// failure, so its span has neither.
 //
 // Lock names often contain IDs of users or orders. So neither they nor error texts, which quote them, are exported,
 // unless [WithNameAttributes] does it.
@@ -44,6 +46,7 @@ const scope = "github.com/holdfast-go/holdfast/holdfastotel"
 
 const (
 	kindKey      = attribute.Key("holdfast.kind")
+	electionKey  = attribute.Key("holdfast.election")
 	blockerKey   = attribute.Key("holdfast.blocker")
 	holderKey    = attribute.Key("holdfast.holder")
 	errorTypeKey = attribute.Key("error.type")
@@ -97,6 +100,9 @@ type recorder struct {
 
 func (r *recorder) attributes(about holdfast.Subject) []attribute.KeyValue {
 	attrs := []attribute.KeyValue{kindKey.String(about.Kind)}
+	if about.Election {
+		attrs = append(attrs, electionKey.Bool(true))
+	}
 	if r.ofName != nil {
 		attrs = append(attrs, r.ofName(about.Name)...)
 	}
@@ -125,11 +131,11 @@ func (p *period) end(err error) metric.MeasurementOption {
 	ctx := trace.ContextWithSpan(context.Background(), p.span) // for exemplars
 	p.active.Add(ctx, -1, metric.WithAttributes(p.attrs...))
 	if err != nil {
-		errType := errorTypeKey.String(errorType(err))
-		p.attrs = append(p.attrs, errType)
-		p.span.SetAttributes(errType)
-		if !errors.Is(err, holdfast.ErrNotAcquired) {
-			p.span.SetStatus(codes.Error, errorType(err))
+		errType := errorType(err)
+		p.attrs = append(p.attrs, errorTypeKey.String(errType))
+		if errType != notAcquired && errType != canceled {
+			p.span.SetAttributes(errorTypeKey.String(errType))
+			p.span.SetStatus(codes.Error, "") // the error's text would quote the lock's name
 		}
 	}
 	outcome := metric.WithAttributes(p.attrs...)

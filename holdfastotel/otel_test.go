@@ -2,9 +2,11 @@ package holdfastotel_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -19,6 +21,7 @@ import (
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/holdfastotel"
 	"github.com/holdfast-go/holdfast/holdfasttest"
+	"github.com/holdfast-go/holdfast/relection"
 	"github.com/holdfast-go/holdfast/rlock"
 	"github.com/holdfast-go/holdfast/rquota"
 )
@@ -155,6 +158,43 @@ func TestMetricsOfAQuota(t *testing.T) {
 	}, f.metrics(t))
 	for _, s := range f.spans.Ended() {
 		require.Equal(t, codes.Unset, s.Status().Code)
+	}
+}
+
+func TestOnlyFailuresMarkASpan(t *testing.T) { synctest.Test(t, onlyFailuresMarkASpan) }
+
+func onlyFailuresMarkASpan(t *testing.T) {
+	f, server := newFixture(), holdfasttest.NewServer(t)
+	lock := server.Client(f.option).Lock("n")
+	_, err := server.Client().Lock("n").Lock(t.Context())
+	require.NoError(t, err)
+	canceled, cancel := context.WithCancel(t.Context())
+	defer time.AfterFunc(100*time.Millisecond, cancel).Stop()
+	_, err = lock.Lock(canceled)
+	require.ErrorIs(t, err, context.Canceled)
+	_, err = lock.TryLock(t.Context())
+	require.ErrorIs(t, err, holdfast.ErrNotAcquired)
+	late, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+	defer cancel()
+	_, err = lock.Lock(late)
+	require.ErrorIs(t, err, context.DeadlineExceeded)
+
+	for i, errType := range []string{"canceled", "not_acquired", "timeout"} {
+		span := f.spans.Ended()[i]
+		attrs := attribute.NewSet(span.Attributes()...)
+		require.Equal(t, errType == "timeout", attrs.HasValue("error.type"), errType)
+		require.Equal(t, errType == "timeout", span.Status().Code == codes.Error, errType)
+		require.Contains(t, f.metrics(t), "holdfast.wait.duration error.type="+errType+",holdfast.kind=lock")
+	}
+}
+
+func TestCandidatesHaveTheirOwnSeries(t *testing.T) {
+	f := newFixture()
+	over := errors.New("the term is over")
+	require.ErrorIs(t, holdfasttest.New(t, f.option).Election("e").Run(t.Context(), func(context.Context, relection.Term) error { return over }), over)
+	require.Len(t, f.metrics(t), 4)
+	for series := range f.metrics(t) {
+		require.Contains(t, series, "holdfast.election=true")
 	}
 }
 

@@ -1,6 +1,7 @@
 # Prometheus alert rules for the metrics of holdfastotel. Adjust the thresholds to your locks.
 #
 # A counter has no series until its first event, and increase() misses that event. The "unless … offset" terms catch it.
+# Waits for rate limits, and those of an election's followers, are meant to be long. The rules on waiting leave them out.
 groups:
   - name: holdfast
     rules:
@@ -31,7 +32,7 @@ groups:
           action: Run holdfast doctor. Holds are lost when their leases expire.
 
       - alert: HoldfastWaitersPileUp
-        expr: sum by (job) (holdfast_wait_active{holdfast_kind!~"limiter|quota"}) > 20
+        expr: sum by (job) (holdfast_wait_active{holdfast_kind!~"limiter|quota", holdfast_election!="true"}) > 20
         for: 2m
         labels: {severity: warning}
         annotations:
@@ -41,7 +42,7 @@ groups:
       - alert: HoldfastSlowWaits
         expr: >
           histogram_quantile(0.99,
-            sum by (job, le) (rate(holdfast_wait_duration_seconds_bucket{holdfast_kind!~"limiter|quota"}[5m]))) > 1
+            sum by (job, le) (rate(holdfast_wait_duration_seconds_bucket{holdfast_kind!~"limiter|quota", holdfast_election!="true"}[5m]))) > 1
         for: 10m
         labels: {severity: warning}
         annotations:

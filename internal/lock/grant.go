@@ -85,8 +85,10 @@ func (e *entry) addGrantLocked(now time.Time, req *request, parent *grant, token
 		deadline: req.deadline,
 		callSite: req.callSite,
 		role:     req.role,
-		tracker:  e.svc.NewTracker(hold.Subject{Name: e.name, Kind: req.kind.ID, Owner: e.claim.holderID, Permits: 1}, now),
 		state:    state,
+		tracker: e.svc.NewTracker(hold.Subject{
+			Name: e.name, Kind: req.kind.ID, Owner: e.claim.holderID, Permits: 1, Election: req.role == hold.Standing,
+		}, now),
 	}
 	e.grants.add(g)
 	if parent != nil && parent.maxHold().IsSet() { // the parent may be released first

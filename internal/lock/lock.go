@@ -110,7 +110,7 @@ func (l *Lock) acquire(ctx context.Context, req *request) (result hold.Impl, err
 				l.svc.WarnUnreleased(l.Name(), e.release(context.WithoutCancel(ctx), granted))
 			}
 		}()
-		endAcquire := l.svc.BeginAcquire(hold.Subject{Name: l.Name(), Kind: l.kind.ID, Permits: 1, Context: ctx})
+		endAcquire := l.svc.BeginAcquire(hold.Subject{Name: l.Name(), Kind: l.kind.ID, Permits: 1, Election: req.role == hold.Standing, Context: ctx})
 		defer func() {
 			endAcquire(cmp.Or(blocker, holderIn(err)), err, tracker)
 			isReported = true
