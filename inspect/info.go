@@ -95,6 +95,9 @@ type Info struct {
 	Deadlocks []Deadlock
 	// ReportsErr is why the reports couldn't be read, or nil.
 	ReportsErr error
+
+	watchers  int64 // how many of the Listeners only watch
+	holdEnded bool  // the reports have a hold that Redis no longer has
 }
 
 // Limit is the maximum length of each list in an Info.

@@ -44,6 +44,7 @@ type (
 		LongHolds  []LongHold   `json:"longHolds,omitempty"`
 		SlowWaits  []SlowWait   `json:"slowWaits,omitempty"`
 		Deadlocks  []Deadlock   `json:"deadlocks,omitempty"`
+		AgeUnknown bool         `json:"ageUnknown,omitempty"`
 		ReportsErr string       `json:"reportsError,omitempty"`
 	}
 	jsonHolder struct {
@@ -106,6 +107,7 @@ func (i Info) MarshalJSON() ([]byte, error) {
 		SlowWaits: i.SlowWaits,
 		Deadlocks: i.Deadlocks,
 	}
+	j.AgeUnknown = i.AgeUnknown()
 	if i.ReportsErr != nil {
 		j.ReportsErr = i.ReportsErr.Error()
 	}

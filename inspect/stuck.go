@@ -46,6 +46,7 @@ func (i Info) HeldLongerThan(d time.Duration) bool {
 
 // IsStuck reports whether the name needs attention: it is part of a deadlock, it is held without expiry, or somebody
 // waits or listens while a hold is older than [HungAfter]. A holder that is merely slow looks the same as one that hangs.
+// That includes most busy names; [Info.IsStalled] leaves them out.
 func (i Info) IsStuck() bool {
 	return len(i.Deadlocks) > 0 || i.NeverExpires() || i.HeldLongerThan(HungAfter) && (i.Waiting() > 0 || i.Listeners > 0)
 }

@@ -62,6 +62,10 @@ type LongHold struct {
 	Call
 	// Owner is the holder ID, or the ID of a permit.
 	Owner string
+
+	// youngest is the age of the last hold that its client has added. Reports of earlier releases lack it.
+	youngest    time.Duration
+	hasYoungest bool
 }
 
 // String returns a short description, such as: orders-1 for 5m2s at shop/pay.go:42.
@@ -116,7 +120,9 @@ func (w SlowWait) Holder() string {
 // Deadlock is a cycle of waits.
 type Deadlock struct {
 	// Possible reports that the cycle shows only between processes: each holds something that the previous one waits for.
-	// It is a deadlock only if the holders themselves are waiting, which their contexts don't show.
+	// It is a deadlock only if the holders themselves are waiting, which their contexts don't show. Unless a context shows
+	// it, a hold counts only after [StalledAfter], and calls at its own line don't. A semaphore counts once none of its
+	// permits has changed hands for that long.
 	Possible bool
 	// Steps are the waits. Each is blocked by the client of the next, and the last by that of the first. A step's
 	// BlockedBy is the one hold that is part of the cycle. It is empty for a reader that waits behind the next step's writer.

@@ -51,8 +51,8 @@ func newWaits(v report.View) Waits {
 	}
 	slices.SortStableFunc(all.Holds, func(a, b LongHold) int { return cmp.Compare(b.Age, a.Age) })
 	slices.SortStableFunc(all.Waits, func(a, b SlowWait) int { return cmp.Compare(b.Age, a.Age) })
-	certain, possible := v.Deadlocks()
-	for i, c := range slices.Concat(certain, possible) {
+	certain, _ := v.Deadlocks()
+	for i, c := range slices.Concat(certain, v.PossibleDeadlocks(certain, StalledAfter)) {
 		all.Deadlocks = append(all.Deadlocks, Deadlock{Possible: i >= len(certain), Steps: newSteps(c, v.Now)})
 	}
 	return all
@@ -76,7 +76,11 @@ func newCall(r *report.Report, i *report.Item, now int64) Call {
 }
 
 func newLongHold(h report.Holder, now int64) LongHold {
-	return LongHold{Call: newCall(h.Report, &h.Item, now), Owner: string(h.Owner)}
+	long := LongHold{Call: newCall(h.Report, &h.Item, now), Owner: string(h.Owner)}
+	if h.Youngest != nil {
+		long.youngest, long.hasYoungest = time.Duration(*h.Youngest)*time.Millisecond+long.ReportAge, true
+	}
+	return long
 }
 
 func newSlowWait(w report.Waiter, blockers []report.Holder, now int64) SlowWait {
@@ -198,6 +202,8 @@ func (i *Info) addHolds(holds []LongHold) {
 	for _, h := range holds {
 		if current[h.Owner] {
 			i.LongHolds = append(i.LongHolds, h)
+		} else if i.HolderCount == len(i.Holders) && i.PermitCount == len(i.Permits) {
+			i.holdEnded = true
 		}
 	}
 }

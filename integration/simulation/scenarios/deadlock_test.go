@@ -254,7 +254,7 @@ func TestCycleThatNoContextShowsIsOnlyPossible(t *testing.T) {
 			playOn(t, 3, func(s *scene) {
 				a := s.clients("a", holdfast.WithDeadlockBreaking())
 				tangle := pairs(s, a, s.clients("b", holdfast.WithDeadlockBreaking()))
-				time.Sleep(20 * time.Second)
+				time.Sleep(35 * time.Second) // beyond inspect.StalledAfter
 				deadlocks := s.waits(a[0]).Deadlocks
 				require.Len(s, deadlocks, 1)
 				require.True(s, deadlocks[0].Possible)
