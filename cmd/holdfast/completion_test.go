@@ -30,7 +30,7 @@ func TestCompletion(t *testing.T) {
 		"dem":                    "demo",
 		"-v --redis ls un":       "unlock",
 		"help ins":               "inspect",
-		"ls --s":                 "--stuck --sort",
+		"ls --s":                 "--stuck --stuck-after --sort",
 		"ls --sort ":             "name age time waiting",
 		"ls --sort=t":            "--sort=time",
 		"ls --redis ":            "",

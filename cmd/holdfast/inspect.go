@@ -18,7 +18,7 @@ type inspectCmd struct {
 
 // Help returns the text that kong prints below the summary.
 func (inspectCmd) Help() string {
-	return `Shows the current state of NAME: its kind, holders, hold counts, remaining lease, waiters, permits, fencing token, rate and usage. It changes nothing. If the service uses WithPrefix, pass --prefix or the full key.
+	return `Shows the current state of NAME: its kind, holders, hold counts, remaining lease, waiters, permits, fencing token, rate and usage. It changes nothing. If the service uses WithPrefix, pass --prefix or the full key. If NAME is free and clients report under another prefix, stderr names that prefix.
 
 Holders are shown by label, which is usually <program>.<process id>@<host>. The ID column has the holder ID as stored in Redis.
 
@@ -39,18 +39,21 @@ func (c *inspectCmd) Run(p *program) error {
 	c.Name = p.withoutPrefix(c.Name)
 	return p.withClient(func(s *session) error {
 		info, err := s.client.Inspect(s.ctx, c.Name)
-		switch {
-		case err != nil:
+		if err != nil {
 			return err
-		case c.JSON:
-			return writeJSON(p.stdout, info)
 		}
-		if info.Type == "none" && !info.Held() && isTerminal(p.stdout) { // the name may be from the log of a service with a prefix
+		if isAbsent(info) {
 			defer p.suggestPrefix(s)
+		}
+		if c.JSON {
+			return writeJSON(p.stdout, info)
 		}
 		return writeInfo(p.stdout, info)
 	})
 }
+
+// isAbsent reports whether a name has no key and no holder. It may then be from the log of a service with a prefix.
+func isAbsent(i holdfast.Info) bool { return i.Type == "none" && !i.Held() }
 
 // writeInfo writes the full state of a primitive as tables.
 func writeInfo(w io.Writer, i holdfast.Info) error {
@@ -124,8 +127,13 @@ func reportsNote(i holdfast.Info) string {
 	switch {
 	case i.ReportsErr != nil:
 		return escape(i.ReportsErr.Error())
-	case len(i.LongHolds) == 0 && len(i.Holders) > 0 && i.Holders[0].Label() != "" && !i.Holders[0].Done && i.Key == i.Name:
-		return "none: the hold is younger than 2s, or its service has a prefix (pass --prefix)"
+	case !i.AgeUnknown(), len(i.Holders) > 0 && i.Holders[0].Label() == "": // Redisson never reports
+	case len(i.LongHolds) > 0:
+		return "incomplete: the other holds are younger than 2s, or aren't in a report"
+	case i.Key == i.Name:
+		return "none: the hold is younger than 2s or isn't in a report, or its service has a prefix (pass --prefix)"
+	default:
+		return "none: the hold is younger than 2s or isn't in a report"
 	}
 	return ""
 }

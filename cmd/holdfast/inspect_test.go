@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/json"
+	"os"
 	"testing"
 	"time"
 
@@ -67,4 +68,36 @@ func TestCommandsKnowQuotas(t *testing.T) {
 	code, _, stderr = holdfastRun(t, "unlock", "--force", q.Name())
 	require.Equal(t, 64, code)
 	require.Contains(t, stderr, "is not a lock (quota")
+}
+
+func TestFreeNameSuggestsThePrefix(t *testing.T) {
+	redistest.Long(t)
+	t.Parallel()
+	c, err := holdfast.Open(redistest.For(t).URL(), holdfast.WithPrefix("app:"))
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, c.Close()) })
+	_, err = c.Lock("order").Lock(t.Context())
+	require.NoError(t, err)
+	redistest.Eventually(t, testTimeout, func() bool {
+		all, err := c.Waits(t.Context())
+		return err == nil && len(all.Holds) == 1
+	}, "the hold is not reported")
+	const hint = "pass --prefix 'app:'"
+
+	for _, args := range [][]string{{"inspect", "order"}, {"inspect", "--json", "order"}, {"inspect", "--prefix", "ap:", "order"}, {"ls", "order"}} {
+		code, _, stderr := holdfastRun(t, args...)
+		require.Zero(t, code, stderr)
+		require.Contains(t, stderr, hint, args)
+	}
+	_, _, stderr := holdfastRun(t, "inspect", "--prefix", "app:", "other")
+	require.Empty(t, stderr)
+
+	w := startProgram(t, nil, "watch", "order")
+	require.Regexp(t, `free$`, w.line())
+	_, err = client(t).Lock("order").Lock(t.Context())
+	require.NoError(t, err)
+	require.Contains(t, w.line(), "held by") // so the hint has been printed
+	w.signal(os.Interrupt)
+	_, _, stderr = w.wait()
+	require.Contains(t, stderr, hint)
 }

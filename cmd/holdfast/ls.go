@@ -9,16 +9,18 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/inspect"
 )
 
 type lsCmd struct {
-	All     bool          `help:"Also list free fenced locks, whose tokens remain in Redis."`
-	Held    bool          `help:"List only what is held, or reserved for its minimum hold time."`
-	Stuck   bool          `help:"List only deadlocks, what has been held for over 2s while others wait or watch, and what is held without expiry."`
-	Longer  time.Duration `name:"longer-than" placeholder:"D" help:"List only what has been held for longer than D, whether or not anybody waits."`
-	Sort    lsOrder       `placeholder:"name|age|time|waiting" help:"Sort by name (default), by age (oldest first), by remaining lease (longest first), or by waiters (most first)."`
-	JSON    bool          `name:"json" help:"Print one JSON object per line."`
-	Pattern string        `arg:"" type:"name" optional:"" default:"*" help:"Redis glob pattern, such as h*llo, h?llo or h[ae]llo. Default: all names."`
+	All     bool           `help:"Also list free fenced locks, whose tokens remain in Redis."`
+	Held    bool           `help:"List only what is held, or reserved for its minimum hold time."`
+	Stuck   bool           `help:"List only deadlocks, what somebody waits for although no hold has ended for 30s, and what is held without expiry."`
+	After   *time.Duration `name:"stuck-after" placeholder:"D" help:"Like --stuck, with D instead of 30s."`
+	Longer  time.Duration  `name:"longer-than" placeholder:"D" help:"List only what has been held for longer than D, whether or not anybody waits."`
+	Sort    lsOrder        `placeholder:"name|age|time|waiting" help:"Sort by name (default), by age (oldest first), by remaining lease (longest first), or by waiters (most first)."`
+	JSON    bool           `name:"json" help:"Print one JSON object per line."`
+	Pattern string         `arg:"" type:"name" optional:"" default:"*" help:"Redis glob pattern, such as h*llo, h?llo or h[ae]llo. Default: all names."`
 }
 
 // Help returns the text that kong prints below the summary.
@@ -31,7 +33,9 @@ Some kinds look the same in Redis. A fair lock without waiters is listed as a lo
 
 "3 clients queued" means that three processes wait for their turn, and "5 waiting" counts calls. "2 listening" means that two processes are subscribed to the name's channel: those that watch, those that wait without queuing, such as Redisson, and the first of the queue. --held and --stuck omit plain semaphores, which do not record who holds their permits.
 
-"age" is how long a lock has been held, and "expires in" is its remaining lease. Ages, lines and deadlocks come from the reports of clients, so pass --prefix if they use WithPrefix. The leader of an election is never stuck.
+"age" is how long a lock has been held, and "expires in" is its remaining lease. Ages, lines and deadlocks come from the reports of clients, so pass --prefix if they use WithPrefix. The leader of an election is never stuck, and neither is a name that keeps changing hands, however long its queue is.
+
+A hold's age is unknown if it is below 2s, if its client doesn't report, like Redisson, or if it doesn't fit into the report, which has about 150 holds and prefers those that somebody waits for. --stuck, --longer-than and --sort age say on stderr how many names that affects. Their JSON has "ageUnknown".
 
 The locks of holdfast and Redisson always expire. If a lock is held without expiry, another program wrote it or its expiry was removed. Permits without expiry are common in Redisson; check that their holders are alive.
 
@@ -51,11 +55,15 @@ func (c *lsCmd) Run(p *program) error {
 	if c.Longer < 0 {
 		return usage("--longer-than must not be negative")
 	}
+	if c.stuckAfter() < 0 {
+		return usage("--stuck-after must not be negative")
+	}
+	c.Stuck = c.Stuck || c.After != nil
 	return p.withClient(func(s *session) error {
 		var shown []holdfast.Info
 		var firstErr error // the error of the first unreadable name
 		var reportsErr error
-		matched, unreadable := 0, 0
+		matched, unreadable, undecided := 0, 0, 0
 		for info, err := range p.locks(s, c.Pattern, c.streams() && isTerminal(p.stdout)) {
 			switch {
 			case err != nil && info.Name != "":
@@ -66,6 +74,9 @@ func (c *lsCmd) Run(p *program) error {
 				return err
 			}
 			matched, reportsErr = matched+1, cmp.Or(reportsErr, info.ReportsErr)
+			if c.lacksAge(info) {
+				undecided++
+			}
 			switch {
 			case !c.selects(info):
 			case c.streams():
@@ -81,9 +92,12 @@ func (c *lsCmd) Run(p *program) error {
 			return err
 		}
 		if len(shown) == 0 && firstErr == nil && !c.JSON {
-			p.warnf("%s", c.explainEmpty(p, s, matched))
+			p.warnf("%s", c.explainEmpty(p, s, matched, undecided))
 		}
-		c.explainReports(p, s, reportsErr)
+		if undecided > 0 && reportsErr == nil {
+			p.warnf("%s", c.explainUnknownAges(undecided))
+		}
+		c.explainReports(p, s, reportsErr, matched == 0 && firstErr == nil && !c.JSON)
 		if unreadable > 1 {
 			firstErr = fmt.Errorf("cannot read %d names; first error: %w", unreadable, firstErr)
 		}
@@ -92,12 +106,13 @@ func (c *lsCmd) Run(p *program) error {
 }
 
 // explainReports warns if the flags ask for reports, and those may be missing. err is why they couldn't be read.
-func (c *lsCmd) explainReports(p *program, s *session, err error) {
+// A wrong prefix may also be why nothing was found.
+func (c *lsCmd) explainReports(p *program, s *session, err error, foundNothing bool) {
 	needsReports := c.Stuck || c.Longer > 0 || c.Sort == "age"
 	switch {
 	case err != nil && (needsReports || p.prefix != ""):
 		p.warnf("ages, lines and deadlocks are missing: %v", err)
-	case needsReports:
+	case needsReports, foundNothing:
 		p.suggestPrefix(s)
 	}
 }
@@ -109,13 +124,43 @@ func (c *lsCmd) streams() bool { return c.JSON && c.Sort == "" }
 func (c *lsCmd) selects(i holdfast.Info) bool {
 	switch {
 	case c.Longer > 0:
-		return i.HeldLongerThan(c.Longer) && (!c.Stuck || i.IsStuck())
+		return i.HeldLongerThan(c.Longer) && (!c.Stuck || i.IsStalled(c.stuckAfter()))
 	case c.Stuck:
-		return i.IsStuck()
+		return i.IsStalled(c.stuckAfter())
 	case c.Held:
 		return i.Held()
 	}
 	return c.All || i.Kind != holdfast.KindFencedLock || i.Held() || i.Waiting() > 0
+}
+
+// stuckAfter returns the value of --stuck-after, or its default.
+func (c *lsCmd) stuckAfter() time.Duration {
+	if c.After == nil {
+		return inspect.StalledAfter
+	}
+	return *c.After
+}
+
+// lacksAge reports whether an unknown age may be why i isn't listed, or why it is listed out of order.
+func (c *lsCmd) lacksAge(i holdfast.Info) bool {
+	if !c.Stuck && c.Longer == 0 {
+		return c.Sort == "age" && i.AgeUnknown()
+	}
+	mayBeStuck := !c.Stuck || i.IsStalled(c.stuckAfter()) || i.MayBeStalled(c.stuckAfter())
+	mayBeOld := c.Longer == 0 || i.HeldLongerThan(c.Longer) || i.AgeUnknown()
+	return mayBeStuck && mayBeOld && !c.selects(i)
+}
+
+// explainUnknownAges says what it means for the list that n names lack an age.
+func (c *lsCmd) explainUnknownAges(n int) string {
+	which, effect := "held", "left out (see --held)"
+	if c.Stuck {
+		which, effect = "with waiters", "left out (see --held --sort waiting)"
+	} else if c.Longer == 0 {
+		effect = "sorted as young"
+	}
+	return fmt.Sprintf("unknown age for %s %s, %s; reports lack holds younger than 2s, those beyond about 150 per client, and Redisson's",
+		countNames(n), which, effect)
 }
 
 // write prints JSON or a table. On a terminal, a total follows the table.
@@ -141,9 +186,14 @@ func (c *lsCmd) write(p *program, shown []holdfast.Info) error {
 	return err
 }
 
-// explainEmpty explains why nothing was listed. matched is the number of names that matched the pattern.
-func (c *lsCmd) explainEmpty(p *program, s *session, matched int) string {
+// explainEmpty explains why nothing was listed. matched is the number of names that matched the pattern, and
+// undecided the number of those that lack an age.
+func (c *lsCmd) explainEmpty(p *program, s *session, matched, undecided int) string {
 	switch {
+	case undecided > 0 && c.Stuck:
+		return countNames(matched) + " found, none known to be stuck"
+	case undecided > 0:
+		return countNames(matched) + " found, none known to be held for that long"
 	case matched > 0 && c.Stuck:
 		return countNames(matched) + " found, none stuck"
 	case matched > 0 && c.Longer > 0:

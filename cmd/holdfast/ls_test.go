@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/json"
+	"fmt"
 	"regexp"
 	"strings"
 	"testing"
@@ -87,7 +88,11 @@ func TestLsFiltersAndSorts(t *testing.T) {
 	} {
 		code, stdout, stderr := holdfastRun(t, append(strings.Fields("ls "+flags), prefix+"*")...)
 		require.Zero(t, code, stderr)
-		require.Empty(t, stderr, flags)
+		if strings.Contains(flags, "--stuck") {
+			require.Contains(t, stderr, "unknown age for 1 name with waiters", "b-long has no report")
+		} else {
+			require.Empty(t, stderr, flags)
+		}
 		if want == "" {
 			require.Equal(t, 3, strings.Count(stdout, "\n"), stdout)
 			continue
@@ -145,4 +150,33 @@ func TestLsSummarizesUnreadableKeys(t *testing.T) {
 	require.Regexp(t, `^holdfast: cannot read 3 names; first error: .+\n$`, stderr)
 	code, _, stderr = holdfastRun(t, "ls", "app:*", "--redis", url)
 	require.Zero(t, code, stderr)
+}
+
+// A report has room for only some of the holds. Each name is either listed or counted.
+func TestLsCountsNamesOfUnknownAge(t *testing.T) {
+	redistest.Long(t)
+	t.Parallel()
+	const locks = 400
+	c := client(t)
+	for i := range locks {
+		_, err := c.Lock(fmt.Sprint(lockName(t), i)).Lock(t.Context())
+		require.NoError(t, err)
+	}
+	redistest.Eventually(t, testTimeout, func() bool {
+		all, err := c.Waits(t.Context())
+		return err == nil && len(all.Holds)+all.Omitted == locks
+	}, "the holds are not reported")
+
+	code, stdout, stderr := holdfastRun(t, "ls", "--json", "--longer-than", "500ms")
+	require.Zero(t, code, stderr)
+	unknown := fmt.Sprintf("unknown age for %d names held", locks-strings.Count(stdout, "\n"))
+	require.Contains(t, stderr, unknown+", left out")
+	_, _, stderr = holdfastRun(t, "ls", "--longer-than", "1h")
+	require.Contains(t, stderr, "400 names found, none known to be held for that long")
+	_, stdout, stderr = holdfastRun(t, "ls", "--json", "--sort", "age")
+	require.Contains(t, stderr, fmt.Sprintf("unknown age for %d names held, sorted as young", strings.Count(stdout, `"ageUnknown":true`)))
+	_, _, stderr = holdfastRun(t, "ls", "--stuck")
+	require.Equal(t, "holdfast: 400 names found, none stuck\n", stderr, "nobody waits")
+	code, _, stderr = holdfastRun(t, "ls", "--stuck-after=-1s")
+	require.Equal(t, 64, code, stderr)
 }

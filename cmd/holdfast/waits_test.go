@@ -74,7 +74,7 @@ func TestCommandsShowAnIncident(t *testing.T) {
 	require.NoError(t, json.Unmarshal([]byte(out), &parsed))
 	require.Contains(t, parsed.Deadlocks[0].Steps, struct{ Key string }{"app:x"})
 
-	out, _ = run("ls", "--prefix", "app:", "--stuck")
+	out, _ = run("ls", "--prefix", "app:", "--stuck-after", "2s")
 	require.Regexp(t, `\norder +lock +held by hung, age \S+, taken at `+line+`, 1 client queued, 50 waiting, expires in \S+\nx .*DEADLOCK`, out)
 	require.NotContains(t, out, "unwanted")
 	out, _ = run("inspect", "--prefix", "app:", "order")

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/holdfast-go/holdfast"
@@ -16,7 +17,7 @@ type watchCmd struct {
 
 // Help returns the text that kong prints below the summary.
 func (watchCmd) Help() string {
-	return `Shows the state of NAME until Ctrl-C. If the service uses WithPrefix, pass --prefix or the full key.
+	return `Shows the state of NAME until Ctrl-C. If the service uses WithPrefix, pass --prefix or the full key. If NAME is free at first and clients report under another prefix, stderr names that prefix.
 
 On a terminal, the full state is redrawn every second and whenever a change is published. Otherwise one line is printed per change, with the server's time. A change that is undone between two reads is missed. If Redis does not reply, watch reports that and keeps trying.
 
@@ -50,12 +51,12 @@ func (c *watchCmd) Run(p *program) error {
 				}
 			}
 		}()
-		return c.follow(ctx, p, s.client, snapshots)
+		return c.follow(ctx, p, s, snapshots)
 	})
 	return endedByCtrlC(err)
 }
 
-func (c *watchCmd) follow(ctx context.Context, p *program, client *holdfast.Client, snapshots <-chan snapshot) error {
+func (c *watchCmd) follow(ctx context.Context, p *program, s *session, snapshots <-chan snapshot) error {
 	live := isTerminal(p.stdout) && !c.JSON
 	var tick <-chan time.Time
 	if live {
@@ -63,6 +64,7 @@ func (c *watchCmd) follow(ctx context.Context, p *program, client *holdfast.Clie
 		defer t.Stop()
 		tick = t.C
 	}
+	hint, isFirst := "", true
 	for {
 		var snap snapshot
 		var ok bool
@@ -72,7 +74,7 @@ func (c *watchCmd) follow(ctx context.Context, p *program, client *holdfast.Clie
 				return ctx.Err()
 			}
 		case <-tick: // the remaining times change even if the state doesn't
-			snap.info, snap.err = client.Inspect(ctx, c.Name)
+			snap.info, snap.err = s.client.Inspect(ctx, c.Name)
 			snap.info.Name = c.Name
 		}
 		switch {
@@ -87,7 +89,26 @@ func (c *watchCmd) follow(ctx context.Context, p *program, client *holdfast.Clie
 		if err := c.draw(p, snap.info, live); err != nil {
 			return err
 		}
+		switch {
+		case !isAbsent(snap.info):
+			hint = ""
+		case isFirst:
+			hint = p.prefixHint(s)
+			fmt.Fprint(p.stderr, hint)
+		case live && isTerminal(p.stderr): // draw has cleared the screen
+			fmt.Fprint(p.stderr, hint)
+		}
+		isFirst = false
 	}
+}
+
+// prefixHint returns what suggestPrefix would print.
+func (p *program) prefixHint(s *session) string {
+	var hint strings.Builder
+	buffered := *p
+	buffered.stderr = &hint
+	buffered.suggestPrefix(s)
+	return hint.String()
 }
 
 func (c *watchCmd) draw(p *program, i holdfast.Info, live bool) error {
