@@ -116,9 +116,10 @@ func (s *scene) startWorkload() *workload {
 		w.processes = append(w.processes, s.clients(fmt.Sprint("p", p)))
 	}
 	// A few processes run all jobs side by side, so that each holds what another waits for. The others run one.
-	for p, c := range w.processes[:3+len(mixedJobs)] {
+	const generalists = 2
+	for p, c := range w.processes[:generalists+len(mixedJobs)] {
 		for j, run := range mixedJobs {
-			if p >= 3 && j != p-3 {
+			if p >= generalists && j != p-generalists {
 				continue
 			}
 			random := rand.New(rand.NewPCG(uint64(p), uint64(j)))
@@ -145,7 +146,7 @@ func (s *scene) startWorkload() *workload {
 	}
 	_, err := w.processes[0][0].Latch("latch").TrySetCount(ctx, 1)
 	require.NoError(s, err)
-	for p, c := range w.processes[3+len(mixedJobs):] { // these calls end with ctx
+	for p, c := range w.processes[generalists+len(mixedJobs):] { // these calls end with ctx
 		calls.Go(func() { _ = c[0].Latch("latch").Await(ctx) })
 		calls.Go(func() {
 			if p < 2 {
