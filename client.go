@@ -62,6 +62,7 @@ func AtMost(d time.Duration) rlock.Option { return rlock.AtMost(d) }
 type Client struct {
 	services *core.Services
 	owned    redis.UniversalClient // closed by Close; nil if the caller owns the go-redis client
+	server   string                // see Location
 
 	flights flights
 	results result.Watches
@@ -115,7 +116,9 @@ func New(rdb redis.UniversalClient, opts ...Option) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	return newClient(rdb, nil, set), nil
+	c := newClient(rdb, nil, set)
+	c.server = serverOfClient(rdb)
+	return c, nil
 }
 
 func newClient(rdb, owned redis.UniversalClient, set settings) *Client {

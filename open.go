@@ -53,6 +53,10 @@ func Open(url string, opts ...Option) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
+	u, err := redisurl.Parse(url)
+	if err != nil {
+		return nil, err
+	}
 	rdb, err := dial(url, set.connDefaults())
 	if err != nil {
 		return nil, err
@@ -60,7 +64,9 @@ func Open(url string, opts ...Option) (*Client, error) {
 	if err := set.checkReplicas(rdb); err != nil {
 		return nil, errors.Join(err, rdb.Close())
 	}
-	return newClient(rdb, rdb, set), nil
+	c := newClient(rdb, rdb, set)
+	c.server = serverOfURL(u)
+	return c, nil
 }
 
 // Dial returns a go-redis client for a URL of the form that [Open] accepts. It doesn't contact Redis. Use it if you

@@ -5,20 +5,22 @@ import (
 	"slices"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/inspect"
 )
 
-// The picture has processes in the left column and names in the right one. Sizes are in pixels.
+// A figure is one column of nodes, narrow enough for a phone. Sizes are in pixels.
 const (
-	graphWidth  = 900
-	nodeWidth   = 250
-	nodeHeight  = 34
-	rowHeight   = 50
-	arrowOffset = 7 // separates the arrows that leave a node from those that reach it
-	maxRows     = 20
-	maxCaption  = 30 // characters
+	figureWidth = 330
+	nodeWidth   = 290
+	nodeHeight  = 30
+	rowHeight   = 62
+	maxCaption  = 36 // characters
+	maxNodes    = 8
+	maxCycles   = 3
+	maxChains   = 3
 )
 
-// severity is the CSS class of a node or an arrow.
+// severity is the CSS class of a figure and its arrows.
 type severity string
 
 const (
@@ -27,94 +29,128 @@ const (
 	deadlocked severity = "deadlock"
 )
 
-// graph is the wait-for graph, laid out.
-type graph struct {
-	Processes, Names []node
-	Arrows           []arrow
-	Incomplete       bool
+// figure is a cycle or a chain of waits, from top to bottom.
+type figure struct {
+	Title string
+	Class severity
+	Nodes []node
+
+	isCycle bool
 }
 
+// node is a process or a name.
 type node struct {
-	Title string // the label or the name
-	X, Y  int
-	Class severity
+	Title  string
+	IsName bool
+	Y      int
 
-	id string
+	verb string // labels the arrow to the next node
 }
 
 // arrow leads from a process to a name that it waits for, or from a name to a process that holds it.
 type arrow struct {
 	Path  string
-	Title string
+	Label string
+	Y     int // of the label
 	Waits bool
-	Class severity
 }
 
-// newGraph adds the deadlocks first, so that they are at the top and never left out.
-func newGraph(all holdfast.Waits) (g graph) {
-	for _, d := range all.Deadlocks {
-		class := deadlocked
-		if d.Possible {
-			class = possible
+// newFigures returns the first cycles, and the chains that the most calls wait in.
+func newFigures(deadlocks []holdfast.Deadlock, s *summary) (figures []figure) {
+	inCycle := make(map[string]bool)
+	for i, d := range deadlocks {
+		if i < maxCycles {
+			figures = append(figures, newCycle(d))
 		}
 		for _, w := range d.Steps {
-			g.addWait(w, class)
+			inCycle[w.Key] = true
 		}
 	}
-	for _, w := range all.Waits {
-		if !w.Expected {
-			g.addWait(w, ordinary)
+	chains := 0
+	for _, b := range s.Bottlenecks {
+		if !inCycle[b.Key] && chains < maxChains {
+			figures, chains = append(figures, newChain(b, s)), chains+1
 		}
 	}
-	slices.Reverse(g.Arrows) // the red ones are drawn on top
-	return g
+	return figures
 }
 
-func (g *graph) addWait(w holdfast.SlowWait, class severity) {
-	if len(g.Processes) >= maxRows || len(g.Names) >= maxRows {
-		g.Incomplete = true
-		return
+func newCycle(d holdfast.Deadlock) figure {
+	f := figure{Title: "Deadlock", Class: deadlocked, isCycle: true}
+	if d.Possible {
+		f.Title, f.Class = "Possible deadlock", possible
 	}
-	const left, right = 1, graphWidth - nodeWidth - 1
-	name := place(&g.Names, node{id: w.Key, Title: w.Name, X: right, Class: class})
-	waiter := place(&g.Processes, node{id: w.Client, Title: w.Label(), X: left, Class: class})
-	g.addArrow(arrow{
-		Path:  curve(left+nodeWidth, waiter-arrowOffset, right, name-arrowOffset),
-		Title: fmt.Sprintf("%s has waited %s at %s", w.Label(), age(w.Age), w.Where),
-		Waits: true,
-		Class: class,
-	})
-	for _, h := range w.BlockedBy {
-		holder := place(&g.Processes, node{id: h.Client, Title: h.Label(), X: left, Class: class})
-		g.addArrow(arrow{Path: curve(right, name+arrowOffset, left+nodeWidth, holder+arrowOffset), Title: "held by " + h.String(), Class: class})
+	for _, w := range d.Steps {
+		name := node{Title: w.Name, IsName: true, verb: "held by"}
+		if len(w.BlockedBy) == 0 {
+			name.verb = "goes first to"
+		}
+		f.Nodes = append(f.Nodes, node{Title: w.Label(), verb: "waits for"}, name)
 	}
+	return f.layOut()
 }
 
-// place adds n to a column unless it is there, and returns the height of its middle.
-func place(column *[]node, n node) int {
-	row := slices.IndexFunc(*column, func(other node) bool { return other.id == n.id })
-	if row < 0 {
-		row = len(*column)
-		n.Y = row*rowHeight + 1
-		*column = append(*column, n)
+// newChain returns the path to end that has the most calls.
+func newChain(end inspect.Bottleneck, s *summary) figure {
+	path := []inspect.Bottleneck{end}
+	for b := end; len(b.Behind) > 0; {
+		b = b.Behind[0]
+		path = append(path, b)
 	}
-	return (*column)[row].Y + nodeHeight/2
+	slices.Reverse(path)
+	f := figure{Title: count(end.Calls, "call"), Class: ordinary}
+	if len(end.Behind) > 1 {
+		f.Title += fmt.Sprintf("; the worst of %d chains", len(end.Behind))
+	}
+	f.Nodes = []node{{Title: count(path[0].Direct, "call") + " in " + s.waiters(path[0].Key), verb: "waiting for"}}
+	for _, b := range path {
+		f.Nodes = append(f.Nodes, node{Title: b.Name, IsName: true, verb: "held by"})
+		holder := node{Title: s.holders(b.Key), verb: "waiting for"}
+		if b.Inferred {
+			holder.verb = "probably waiting for"
+		}
+		if holder.Title == "" && hasHolders(b.Kind) {
+			holder.Title = s.byKey[b.Key][0].Holder()
+		}
+		if holder.Title != "" {
+			f.Nodes = append(f.Nodes, holder)
+		}
+	}
+	return f.layOut()
 }
 
-func (g *graph) addArrow(a arrow) {
-	if !slices.ContainsFunc(g.Arrows, func(other arrow) bool { return other.Path == a.Path }) {
-		g.Arrows = append(g.Arrows, a)
+// layOut leaves out the middle of a long figure, and places the nodes.
+func (f figure) layOut() figure {
+	if n := len(f.Nodes); n > maxNodes {
+		const head = 2
+		tail := n - (maxNodes - head - 2) + n%2 // a process
+		gap := node{Title: "… " + count((tail-head)/2, "more name") + " …", verb: "held by"}
+		f.Nodes = slices.Concat(f.Nodes[:head], []node{gap}, f.Nodes[tail:])
 	}
+	for i := range f.Nodes {
+		f.Nodes[i].Y = i*rowHeight + 1
+	}
+	return f
 }
 
-func curve(x1, y1, x2, y2 int) string {
-	middle := (x1 + x2) / 2
-	return fmt.Sprintf("M%d %d C%d %d %d %d %d %d", x1, y1, middle, y1, middle, y2, x2, y2)
+// Arrows returns an arrow from each node to the next. In a cycle, the last one leads back along the right side.
+func (f figure) Arrows() (arrows []arrow) {
+	const x, right = 40, nodeWidth + 1
+	last := f.Nodes[len(f.Nodes)-1]
+	for _, n := range f.Nodes[:len(f.Nodes)-1] {
+		path := fmt.Sprintf("M%d %d V%d", x, n.Y+nodeHeight, n.Y+rowHeight)
+		arrows = append(arrows, arrow{Path: path, Label: n.verb, Y: n.Y + nodeHeight + 20, Waits: !n.IsName})
+	}
+	if f.isCycle {
+		path := fmt.Sprintf("M%d %d H%d V%d H%d", right, last.Y+nodeHeight/2, figureWidth-4, 1+nodeHeight/2, right)
+		arrows = append(arrows, arrow{Path: path})
+	}
+	return arrows
 }
 
 // ViewBox returns the SVG attribute of that name.
-func (g graph) ViewBox() string {
-	return fmt.Sprintf("0 0 %d %d", graphWidth, (max(len(g.Processes), len(g.Names))-1)*rowHeight+nodeHeight+2)
+func (f figure) ViewBox() string {
+	return fmt.Sprintf("0 0 %d %d", figureWidth, (len(f.Nodes)-1)*rowHeight+nodeHeight+2)
 }
 
 // Size returns the width and the height of a node.

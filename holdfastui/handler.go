@@ -4,7 +4,6 @@ package holdfastui
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"embed"
 	"errors"
@@ -13,46 +12,66 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 	"unicode/utf8"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/inspect"
 )
 
 //go:embed page.html page.css page.js
 var files embed.FS
 
-var pages = template.Must(template.New("").Funcs(template.FuncMap{"text": text, "age": age}).ParseFS(files, "page.html"))
+var pages = template.Must(template.New("").Funcs(template.FuncMap{
+	"text": text, "age": age, "number": number, "count": count, "abbreviate": abbreviate, "linkName": linkName,
+	"stalledAfter": func() time.Duration { return inspect.StalledAfter },
+}).ParseFS(files, "page.html"))
 
 // policy lets the page load only its own style and script.
 const policy = "default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'; img-src data:; " +
 	"form-action 'self'; base-uri 'none'; frame-ancestors 'self'"
 
-// Handler returns the page for the names of client, with its prefix or name mapper. It has a table of locks that
-// updates itself, a page for each lock, and a picture of who waits for whom. It only reads.
+// Handler returns the page for the names of client, with its prefix or name mapper. It shows deadlocks and stuck names
+// first, then what most calls wait for, and then a table of all names, each with its own page. It updates itself, and only
+// reads.
 //
-// The handler has no login, and shows lock names, labels and file names. Mount it behind your own authentication, at any
-// path: its links change only the query.
+// The handler has no login. It shows lock names, labels, file names, the server's address and the prefixes of other
+// clients. Mount it behind your own authentication, at any path: its links change only the query.
 //
-// While a browser shows the page, the handler reads the reports every two seconds and scans for locks. A scan stops after a
-// second or 500 names. It is shared by all browsers, and repeated so rarely that it takes a tenth of the time at most.
+// While a browser shows the page, the handler reads the reports every two seconds and scans for locks. A scan stops after
+// 3 s or 20,000 names, and the page then says so. It is shared by all browsers, and repeated so rarely that it takes a tenth
+// of the time at most. Up to 20 names that the reports suggest a problem with are read separately.
 // If Redis is unavailable, the page says so with status 503, and keeps trying.
-func Handler(client *holdfast.Client) http.Handler { return &handler{client: client} }
+func Handler(client *holdfast.Client) http.Handler {
+	return &handler{client: client, location: sync.OnceValue(client.Location), maxScanTime: maxScanTime, maxNames: maxNames}
+}
 
 type handler struct {
-	client *holdfast.Client
-	scans  scanCache
+	client      *holdfast.Client
+	location    func() holdfast.Location
+	maxScanTime time.Duration
+	maxNames    int
+
+	scans    cache[*scan] // by pattern
+	prefixes cache[prefixSearch]
 }
 
 // page is the data of page.html.
 type page struct {
-	Pattern string
-	Err     error
-	Waits   holdfast.Waits // for the page of a lock, only what concerns it
-	Graph   graph
-	Scan    *scan          // nil for the page of a lock
-	Lock    *holdfast.Info // nil for the overview
+	Location holdfast.Location
+	Filter   string
+	Err      error
+	Hint     *hint
+	Waits    holdfast.Waits // for the page of a lock, only what concerns it
+	Summary  *summary
+	Figures  []figure
+	List     *list // nil for the page of a lock
+	Lock     *row  // nil for the overview
 }
+
+// IsBrowsing reports whether the reader has filtered or turned the page, and so wants the table first.
+func (p page) IsBrowsing() bool { return p.List != nil && (p.Filter != "" || p.List.Page > 1) }
 
 // ServeHTTP implements http.Handler.
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -69,9 +88,10 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case asset == "page.css" || asset == "page.js":
 		serveAsset(w, r, asset)
 	case query.Has("lock"):
-		render(w, h.lockPage(r.Context(), query.Get("lock")))
+		h.render(w, h.lockPage(r.Context(), query.Get("lock")))
 	default:
-		render(w, h.overview(r.Context(), query.Get("pattern")))
+		n, _ := strconv.Atoi(query.Get("page")) // anything but a number is the first page
+		h.render(w, h.overview(r.Context(), query.Get("pattern"), n))
 	}
 }
 
@@ -84,24 +104,37 @@ func serveAsset(w http.ResponseWriter, r *http.Request, name string) {
 	http.ServeContent(w, r, name, time.Time{}, bytes.NewReader(content))
 }
 
-func (h *handler) overview(ctx context.Context, pattern string) page {
-	p := page{Pattern: pattern}
-	if p.Waits, p.Err = h.client.Waits(ctx); p.Err == nil {
-		p.Scan = h.scans.get(ctx, h.client, cmp.Or(pattern, "*"))
+func (h *handler) overview(ctx context.Context, filter string, pageNumber int) page {
+	p := page{Filter: strings.TrimSpace(filter)}
+	if p.Waits, p.Err = h.client.Waits(ctx); p.Err != nil {
+		return p
+	}
+	p.List = h.list(ctx, p.Filter, pageNumber, p.Waits)
+	if p.List.Total == 0 {
+		p.Hint = h.hint(ctx, p.Filter)
+	} else if len(p.Waits.Waits)+len(p.Waits.Holds) == 0 { // the names may be those of clients with a longer prefix
+		p.Hint = h.hint(ctx, "")
 	}
 	return p
 }
 
 func (h *handler) lockPage(ctx context.Context, name string) page {
-	info, err := h.client.Inspect(ctx, name)
+	info, err := h.find(ctx, name)
 	if err != nil {
 		return page{Err: err}
 	}
-	return page{Lock: &info, Waits: holdfast.Waits{At: info.At, Waits: info.SlowWaits, Deadlocks: info.Deadlocks}}
+	p := page{Lock: new(newRow(&info)), Waits: holdfast.Waits{At: info.At, Waits: info.SlowWaits, Deadlocks: info.Deadlocks}}
+	if info.Kind == holdfast.KindFree {
+		p.Hint = h.hint(ctx, name)
+	} else if info.IsAgeUnknown() {
+		p.Hint = h.hint(ctx, "")
+	}
+	return p
 }
 
-func render(w http.ResponseWriter, p page) {
-	p.Graph = newGraph(p.Waits)
+func (h *handler) render(w http.ResponseWriter, p page) {
+	p.Location, p.Summary = h.location(), newSummary(p.Waits)
+	p.Figures = newFigures(p.Waits.Deadlocks, p.Summary)
 	var html bytes.Buffer
 	if err := pages.ExecuteTemplate(&html, "page.html", p); err != nil {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
@@ -136,10 +169,28 @@ func age(d time.Duration) string {
 	return d.Round(time.Second).String()
 }
 
+// number formats n, which isn't negative, with thousands separators.
+func number(n int) string {
+	if n < 1000 {
+		return strconv.Itoa(n)
+	}
+	return fmt.Sprintf("%s,%03d", number(n/1000), n%1000)
+}
+
+// count formats a number of things, such as "1 call" or "2,000 names".
+func count(n int, thing string) string {
+	if n != 1 {
+		thing += "s"
+	}
+	return number(n) + " " + thing
+}
+
 func statusOf(err error) int {
 	switch {
 	case err == nil:
 		return http.StatusOK
+	case errors.Is(err, errNotFound):
+		return http.StatusNotFound
 	case errors.Is(err, holdfast.ErrInvalid):
 		return http.StatusBadRequest
 	}

@@ -48,19 +48,6 @@ func TestRefusals(t *testing.T) {
 	require.NotContains(t, denied.Body.String(), "pa55word")
 }
 
-func TestLongListIsCutAndSaysSo(t *testing.T) {
-	t.Parallel()
-	c := connect(t, redistest.For(t).URL())
-	for i := range maxNames + 1 {
-		_, err := c.Lock(fmt.Sprint(i)).Lock(t.Context())
-		require.NoError(t, err)
-	}
-	h := Handler(c)
-	require.Contains(t, request(h, http.MethodGet, "/").Body.String(), "The search stopped early")
-	page := request(h, http.MethodGet, `/?pattern="><b>`).Body.String()
-	require.NotContains(t, page, "<b>")
-}
-
 func TestPagesShowQueuedClients(t *testing.T) {
 	t.Parallel()
 	c := connect(t, redistest.For(t).URL())
@@ -76,7 +63,7 @@ func TestPagesShowQueuedClients(t *testing.T) {
 	redistest.Eventually(t, time.Minute, func() bool {
 		return strings.Contains(request(h, http.MethodGet, "/?lock=n").Body.String(), "2 clients queued")
 	}, "the lock's page shows the queue")
-	require.Regexp(t, `(?s)>Queued clients<.*<td class="number">2<td class="number">2<`, request(h, http.MethodGet, "/").Body.String())
+	require.Regexp(t, `(?s)>Queued clients<.*"Queued clients">2</td><td[^>]*"Waiting">2<`, request(h, http.MethodGet, "/").Body.String())
 }
 
 func TestPagesShowQuotas(t *testing.T) {
@@ -87,24 +74,31 @@ func TestPagesShowQuotas(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, q.Pause(t.Context(), time.Hour))
 	h := Handler(c)
-	require.Regexp(t, `<td>quota\s+<td>paused for \S+, tokens: 40 used`, request(h, http.MethodGet, "/").Body.String())
-	require.Regexp(t, `<td>tokens<td class="number">40.0<td>[^<]+<td class="number">(40|39)h`, request(h, http.MethodGet, "/?lock=api").Body.String())
+	require.Regexp(t, `<td>quota</td>\s+<td>paused for \S+, tokens: 40 used`, request(h, http.MethodGet, "/").Body.String())
+	require.Regexp(t, `<td>tokens<td[^>]*>40.0<td[^>]*>[^<]+<td[^>]*>(40|39)h`, request(h, http.MethodGet, "/?lock=api").Body.String())
 }
 
-func TestGraphKeepsDeadlocksWhenItIsFull(t *testing.T) {
+func TestPictureHasCyclesAndTheWorstChains(t *testing.T) {
 	wait := func(client, key, holder string) (w holdfast.SlowWait) {
 		w.Client, w.Key, w.Name, w.BlockedBy = client, key, key, make([]holdfast.LongHold, 1)
-		w.BlockedBy[0].Client = holder
+		w.Count, w.BlockedBy[0].Client = len(key), holder
 		return w
 	}
 	all := holdfast.Waits{Deadlocks: []holdfast.Deadlock{{Steps: []holdfast.SlowWait{wait("a", "x", "b"), wait("b", "y", "a")}}}}
 	for i := range 100 {
 		all.Waits = append(all.Waits, wait("c", strings.Repeat("k", i+1), "a"))
 	}
-	g := newGraph(all)
-	require.True(t, g.Incomplete)
-	require.Len(t, g.Names, maxRows)
-	require.Equal(t, []severity{deadlocked, deadlocked, ordinary}, []severity{g.Names[0].Class, g.Names[1].Class, g.Names[2].Class})
+	s := newSummary(all)
+	var titles []string
+	for _, f := range newFigures(all.Deadlocks, s) {
+		titles = append(titles, f.Title)
+	}
+	require.Equal(t, []string{"Deadlock", "100 calls", "99 calls", "98 calls"}, titles)
+	require.Equal(t, 100, len(s.Queues)+s.MoreQueues)
+
+	long := newCycle(holdfast.Deadlock{Steps: all.Waits[:10]})
+	require.Len(t, long.Nodes, 7)
+	require.Equal(t, "… 7 more names …", long.Nodes[2].Title)
 }
 
 // The page goes behind the application's own login, at any path.

@@ -3,79 +3,57 @@ package holdfastui
 import (
 	"cmp"
 	"context"
-	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
-
-	"golang.org/x/sync/singleflight"
 
 	"github.com/holdfast-go/holdfast"
 )
 
 const (
-	maxScanTime = time.Second
-	maxNames    = 500
-	// restFactor is how many times its own duration a scan is reused.
-	restFactor = 9
+	maxScanTime = 3 * time.Second
+	maxNames    = 20_000
 )
 
-// scan is the result of one search for locks.
+// scan is the result of one search for locks. It is shared, and never changes.
 type scan struct {
-	Locks      []holdfast.Info // those that need attention first
+	Locks      []holdfast.Info
 	Incomplete bool
 	Err        error // the first one
-
-	pattern    string
-	validUntil time.Time
+	Began      time.Time
 }
 
-// scanCache keeps open pages from loading Redis.
-type scanCache struct {
-	running singleflight.Group
-	last    atomic.Pointer[scan]
-}
-
-func (c *scanCache) get(ctx context.Context, client *holdfast.Client, pattern string) *scan {
-	if last := c.last.Load(); last != nil && last.pattern == pattern && time.Now().Before(last.validUntil) {
-		return last
-	}
-	result, _, _ := c.running.Do(pattern, func() (any, error) { // the scan has its own errors
-		s := runScan(context.WithoutCancel(ctx), client, pattern)
-		c.last.Store(s)
-		return s, nil
-	})
-	return result.(*scan)
-}
-
-func runScan(ctx context.Context, client *holdfast.Client, pattern string) *scan {
-	start, s := time.Now(), &scan{pattern: pattern}
-	ctx, cancel := context.WithTimeout(ctx, maxScanTime)
-	defer cancel()
-	for info, err := range client.Locks(ctx, pattern) {
-		if s.Incomplete = ctx.Err() != nil || len(s.Locks) == maxNames; s.Incomplete {
-			break
+// scan returns a recent search for a glob pattern.
+func (h *handler) scan(ctx context.Context, pattern string) *scan {
+	return h.scans.get(pattern, func() *scan {
+		s := &scan{Began: time.Now()}
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), h.maxScanTime)
+		defer cancel()
+		for info, err := range h.client.Locks(ctx, pattern) {
+			if s.Incomplete = ctx.Err() != nil || len(s.Locks) == h.maxNames; s.Incomplete {
+				break
+			}
+			isFreeToken := info.Kind == holdfast.KindFencedLock && !info.Held() && info.Waiting() == 0
+			if s.Err = cmp.Or(s.Err, err); err == nil && !isFreeToken {
+				s.Locks = append(s.Locks, info)
+			}
 		}
-		isFreeToken := info.Kind == holdfast.KindFencedLock && !info.Held() && info.Waiting() == 0
-		if s.Err = cmp.Or(s.Err, err); err == nil && !isFreeToken {
-			s.Locks = append(s.Locks, info)
-		}
-	}
-	slices.SortFunc(s.Locks, func(a, b holdfast.Info) int {
-		return cmp.Or(cmp.Compare(urgency(b), urgency(a)), strings.Compare(a.Name, b.Name))
+		return s
 	})
-	s.validUntil = time.Now().Add(restFactor * time.Since(start))
-	return s
 }
 
-func urgency(i holdfast.Info) int {
+// isGlob reports whether a filter is a pattern. Any other filter matches as a substring.
+func isGlob(filter string) bool { return strings.ContainsAny(filter, "*?[") }
+
+// patternOf returns the glob pattern for a filter.
+func patternOf(filter string) string {
 	switch {
-	case i.IsDeadlocked():
-		return 3
-	case i.IsStuck():
-		return 2
-	case i.Held():
-		return 1
+	case filter == "":
+		return "*"
+	case isGlob(filter):
+		return filter
 	}
-	return 0
+	return "*" + literal(filter) + "*"
 }
+
+// literal returns a pattern that matches only its argument.
+var literal = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`, `]`, `\]`).Replace

@@ -20,7 +20,7 @@ type uiCmd struct {
 
 // Help returns the text that kong prints below the summary.
 func (uiCmd) Help() string {
-	return `Serves a page with a live table of locks, a page per lock, and the wait-for graph, until Ctrl-C. It changes nothing in Redis. Pass --prefix if the service uses WithPrefix.
+	return `Serves a page with deadlocks, stuck names, what most calls wait for, a live table of names and a page for each, until Ctrl-C. It changes nothing in Redis. Pass --prefix if the service uses WithPrefix.
 
 The page has no login. By default only this machine can reach it. To share it, mount holdfastui.Handler behind your own login.
 

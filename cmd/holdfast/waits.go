@@ -18,6 +18,8 @@ type waitsCmd struct {
 func (waitsCmd) Help() string {
 	return `Shows the calls that have been waiting for more than a second, the oldest first: the process, its line of code, the locks that it is inside, and who blocks it. It changes nothing. Pass --prefix if the service uses WithPrefix.
 
+MOST WAITED FOR is the name that the most calls wait for, directly or through a name whose holders wait for it. It may be a rate limiter or a quota, and need not be a problem.
+
 A DEADLOCK is a cycle of calls, each inside a hold that the previous one waits for. A POSSIBLE DEADLOCK is a cycle of processes: each holds what the previous one waits for, but no context shows that the holders are the ones who wait.
 
 The data comes from reports that clients update every second. Redisson publishes none. The report of a killed process disappears after 20s.
@@ -40,7 +42,7 @@ func (c *waitsCmd) Run(p *program) error {
 		if c.JSON {
 			err = writeJSON(p.stdout, all)
 		} else {
-			err = errors.Join(writeDeadlocks(p.stdout, all.Deadlocks, "", "\n"), waitsTable(p.stdout, all.Waits).flush())
+			err = errors.Join(writeDeadlocks(p.stdout, all.Deadlocks, "", "\n"), writeBottleneck(p.stdout, all), waitsTable(p.stdout, all.Waits).flush())
 			p.explainWaits(all)
 		}
 		if len(all.Waits) == 0 || p.prefix == "" && !c.JSON {
@@ -79,6 +81,19 @@ func writeDeadlocks(w io.Writer, deadlocks []holdfast.Deadlock, before, after st
 	return err
 }
 
+// writeBottleneck writes a paragraph about what most calls wait for, if any call waits.
+func writeBottleneck(w io.Writer, all holdfast.Waits) error {
+	bottlenecks, calls := all.Bottlenecks(), 0
+	if len(bottlenecks) == 0 {
+		return nil
+	}
+	for _, b := range bottlenecks {
+		calls += b.Calls
+	}
+	_, err := fmt.Fprintf(w, "MOST WAITED FOR (%d waiting in all)\n  %v\n\n", calls, bottlenecks[0])
+	return err
+}
+
 func waitsTable(out io.Writer, waits []holdfast.SlowWait) *table {
 	t := newTable(out, "WAITER", "CALLS", "WAITING", "FOR", "KIND", "AT", "INSIDE", "HELD BY")
 	for _, w := range waits {
@@ -92,7 +107,7 @@ func waitsTable(out io.Writer, waits []holdfast.SlowWait) *table {
 		kind := escape(w.Kind)
 		if w.Quorum {
 			kind += " (quorum)"
-		} else if w.Expected {
+		} else if w.Expected && w.Kind != "limiter" && w.Kind != "quota" { // those may be the bottleneck
 			kind += " (expected)"
 		}
 		t.row(escape(w.Label())+w.Staleness(), strconv.Itoa(w.Count), formatAge(w.Age), escape(w.Name), kind, escape(w.Where), strings.Join(inside, ","), w.Holder())

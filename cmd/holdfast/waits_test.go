@@ -65,6 +65,7 @@ func TestCommandsShowAnIncident(t *testing.T) {
 	}
 	out, _ := run("waits", "--prefix", "app:")
 	require.Regexp(t, `DEADLOCK\n(  [ab] waits at `+line+` for "(x|y\\x1b)", held by [ab] for \S+ at `+line+`\n){2}`, out)
+	require.Contains(t, out, "MOST WAITED FOR (52 waiting in all)\n  \"order\" (lock): 50 calls\n\nWAITER")
 	require.Regexp(t, `\na +50 +\S+ +order +lock +`+line+` +- +hung for \S+ at `+line, out)
 
 	out, _ = run("waits", "--prefix", "app:", "--json")

@@ -51,7 +51,7 @@ func startBrowser(t *testing.T, bin string) *browser {
 	b := &browser{t: t, commands: commands, pipe: replies, replies: bufio.NewReader(replies)}
 	tab := call[struct{ TargetID string }](b, "Target.createTarget", `{"url": "about:blank"}`)
 	b.session = call[struct{ SessionID string }](b, "Target.attachToTarget", `{"targetId": %q, "flatten": true}`, tab.TargetID).SessionID
-	call[struct{}](b, "Emulation.setDeviceMetricsOverride", `{"width": 1200, "height": 860, "deviceScaleFactor": 1, "mobile": false}`)
+	b.resize(desktopWidth)
 	return b
 }
 
@@ -99,6 +99,12 @@ func (b *browser) await(expression string) {
 	}, "never true: %s", expression)
 }
 
+const desktopWidth, phoneWidth = 1200, 375
+
+func (b *browser) resize(width int) {
+	call[struct{}](b, "Emulation.setDeviceMetricsOverride", `{"width": %d, "height": 960, "deviceScaleFactor": 1, "mobile": false}`, width)
+}
+
 func (b *browser) prefer(scheme string) {
 	call[struct{}](b, "Emulation.setEmulatedMedia", `{"features": [{"name": "prefers-color-scheme", "value": %q}]}`, scheme)
 }
@@ -106,7 +112,11 @@ func (b *browser) prefer(scheme string) {
 // screenshot saves a picture in the directory $HOLDFAST_SCREENSHOTS, if that is set.
 func (b *browser) screenshot(name string) {
 	if dir := os.Getenv("HOLDFAST_SCREENSHOTS"); dir != "" {
-		png := call[struct{ Data []byte }](b, "Page.captureScreenshot", `{}`).Data
+		size := call[struct {
+			CSSContentSize struct{ Width, Height float64 }
+		}](b, "Page.getLayoutMetrics", `{}`).CSSContentSize
+		png := call[struct{ Data []byte }](b, "Page.captureScreenshot",
+			`{"captureBeyondViewport": true, "clip": {"x": 0, "y": 0, "width": %f, "height": %f, "scale": 1}}`, size.Width, min(size.Height, 1900)).Data
 		require.NoError(b.t, os.MkdirAll(dir, 0o755))
 		require.NoError(b.t, os.WriteFile(filepath.Join(dir, name+".png"), png, 0o644))
 	}

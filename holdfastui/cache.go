@@ -1,0 +1,57 @@
+package holdfastui
+
+import (
+	"maps"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/singleflight"
+)
+
+// restFactor is how many times its own duration a search is reused.
+const restFactor = 9
+
+// cache shares the results of searches among all browsers, and so keeps open pages from loading Redis.
+type cache[T any] struct {
+	running singleflight.Group
+
+	mu      sync.Mutex
+	results map[string]cached[T]
+}
+
+type cached[T any] struct {
+	value      T
+	validUntil time.Time
+}
+
+// get returns the recent result for key, or else blocks until search has returned one.
+func (c *cache[T]) get(key string, search func() T) T {
+	result, _, _ := c.running.Do(key, func() (any, error) { // a T has its own errors
+		if value, ok := c.load(key); ok {
+			return value, nil
+		}
+		start := time.Now()
+		value := search()
+		c.store(key, cached[T]{value, time.Now().Add(restFactor * time.Since(start))})
+		return value, nil
+	})
+	return result.(T)
+}
+
+func (c *cache[T]) load(key string) (T, bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	now := time.Now()
+	maps.DeleteFunc(c.results, func(_ string, r cached[T]) bool { return now.After(r.validUntil) })
+	r, ok := c.results[key]
+	return r.value, ok
+}
+
+func (c *cache[T]) store(key string, r cached[T]) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.results == nil {
+		c.results = make(map[string]cached[T])
+	}
+	c.results[key] = r
+}

@@ -1,0 +1,187 @@
+package holdfastui
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/inspect"
+)
+
+const (
+	pageSize = 100
+	// maxSuspects is how many names one request inspects in addition to the scan.
+	maxSuspects = 20
+	// staleAfter is the age from which a scan may lack a problem, or show one that has ended.
+	staleAfter = 2 * time.Second
+)
+
+// status orders names by how much attention they need.
+type status int
+
+const (
+	statusIdle status = iota
+	statusHeld
+	statusWaitedFor
+	statusPossibleDeadlock
+	statusStuck
+	statusDeadlocked
+)
+
+// row is a name with its status.
+type row struct {
+	*holdfast.Info
+	status status
+}
+
+func newRow(i *holdfast.Info) row {
+	switch {
+	case i.IsDeadlocked():
+		return row{i, statusDeadlocked}
+	case len(i.Deadlocks) > 0:
+		return row{i, statusPossibleDeadlock}
+	case i.IsStalled(inspect.StalledAfter):
+		return row{i, statusStuck}
+	case i.Waiting() > 0:
+		return row{i, statusWaitedFor}
+	case i.Held():
+		return row{i, statusHeld}
+	}
+	return row{i, statusIdle}
+}
+
+// Problem returns the text of the name's tag, or "" if it needs no attention.
+func (r row) Problem() string {
+	switch r.status {
+	case statusDeadlocked:
+		return "deadlock"
+	case statusStuck:
+		return "stuck"
+	case statusPossibleDeadlock:
+		return "possible deadlock"
+	}
+	return ""
+}
+
+// list is one page of the table of names, with the totals of all pages.
+type list struct {
+	Rows       []row
+	Stuck      []row // of all pages, and also names that the filter excludes
+	Incomplete bool
+	Err        error
+	Age        time.Duration // of the scan, if it is stale
+
+	Total, Deadlocked, Stalled, Held, WaitedFor, UnknownAges int
+	Page, Pages                                              int
+}
+
+// list returns the given page of the names that match filter, the problems first.
+func (h *handler) list(ctx context.Context, filter string, page int, all holdfast.Waits) *list {
+	s := h.scan(ctx, patternOf(filter))
+	l := &list{Incomplete: s.Incomplete, Err: s.Err}
+	if age := time.Since(s.Began); age > staleAfter {
+		l.Age = age
+	}
+	byKey := make(map[string]row, len(s.Locks))
+	for i := range s.Locks {
+		byKey[s.Locks[i].Key] = newRow(&s.Locks[i])
+	}
+	if l.Incomplete || l.Age > 0 || filter != "" {
+		h.addSuspects(ctx, l, byKey, filter, all)
+	}
+	rows := slices.SortedFunc(maps.Values(byKey), func(a, b row) int {
+		return cmp.Or(cmp.Compare(b.status, a.status), strings.Compare(a.Name, b.Name))
+	})
+	for _, r := range rows {
+		l.count(r)
+	}
+	l.Pages = max((len(rows)+pageSize-1)/pageSize, 1)
+	l.Page = min(max(page, 1), l.Pages)
+	l.Rows = rows[(l.Page-1)*pageSize : min(l.Page*pageSize, len(rows))]
+	return l
+}
+
+// addSuspects inspects the names that may have a problem, so that the page doesn't depend on the scan for them.
+func (h *handler) addSuspects(ctx context.Context, l *list, byKey map[string]row, filter string, all holdfast.Waits) {
+	for _, name := range suspects(all, byKey) {
+		info, err := h.find(ctx, name)
+		if errors.Is(err, errNotFound) {
+			continue
+		} else if err != nil {
+			l.Err = cmp.Or(l.Err, err)
+			return
+		}
+		_, isListed := byKey[info.Key]
+		switch r := newRow(&info); {
+		case info.Kind == holdfast.KindFree:
+			delete(byKey, info.Key)
+		case isListed || !isGlob(filter) && strings.Contains(info.Name, filter):
+			byKey[info.Key] = r
+		case r.status == statusStuck:
+			l.Stuck = append(l.Stuck, r)
+		}
+	}
+}
+
+// suspects returns the names that are in a cycle, are waited for behind an old hold, or had a problem in the scan.
+func suspects(all holdfast.Waits, scanned map[string]row) (names []string) {
+	add := func(name string) {
+		if len(names) < maxSuspects && !slices.Contains(names, name) {
+			names = append(names, name)
+		}
+	}
+	for _, d := range all.Deadlocks {
+		for _, w := range d.Steps {
+			add(w.Name)
+		}
+	}
+	isOld := func(c inspect.Call) bool { return !c.Expected && c.Age > inspect.StalledAfter }
+	for _, w := range all.Waits {
+		if isOld(w.Call) || len(w.BlockedBy) > 0 && isOld(w.BlockedBy[0].Call) {
+			add(w.Name)
+		}
+	}
+	for _, r := range scanned {
+		if r.Problem() != "" {
+			add(abbreviate(r.Name))
+		}
+	}
+	return names
+}
+
+// count adds r to the totals.
+func (l *list) count(r row) {
+	l.Total++
+	switch r.status {
+	case statusDeadlocked:
+		l.Deadlocked++
+	case statusStuck:
+		l.Stalled++
+		l.Stuck = append(l.Stuck, r)
+	}
+	if r.Held() {
+		l.Held++
+	}
+	if r.Waiting() > 0 {
+		l.WaitedFor++
+	}
+	if r.IsAgeUnknown() {
+		l.UnknownAges++
+	}
+}
+
+// Previous returns the number of the previous page, or 0.
+func (l *list) Previous() int { return l.Page - 1 }
+
+// Next returns the number of the next page, or 0.
+func (l *list) Next() int {
+	if l.Page == l.Pages {
+		return 0
+	}
+	return l.Page + 1
+}

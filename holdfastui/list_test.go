@@ -1,0 +1,164 @@
+package holdfastui
+
+import (
+	"fmt"
+	"html"
+	"net/http"
+	"net/url"
+	"regexp"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
+)
+
+// patientHandler returns a handler whose scans finish on a stalled machine too.
+func patientHandler(c *holdfast.Client) *handler {
+	h := Handler(c).(*handler)
+	h.maxScanTime = time.Minute
+	return h
+}
+
+func get(h http.Handler, target string) string {
+	return request(h, http.MethodGet, target).Body.String()
+}
+
+// await blocks until a page matches pattern, and returns the match and its groups.
+func await(t *testing.T, h http.Handler, target, pattern string) (match []string) {
+	t.Helper()
+	re := regexp.MustCompile(pattern)
+	redistest.Eventually(t, time.Minute, func() bool {
+		match = re.FindStringSubmatch(get(h, target))
+		return match != nil
+	}, "%s never matches %s", target, pattern)
+	return match
+}
+
+func lock(t *testing.T, c *holdfast.Client, name string) *holdfast.Hold {
+	h, err := c.Lock(name).Lock(t.Context())
+	require.NoError(t, err)
+	return h
+}
+
+// listed returns the names in the table of names.
+func listed(page string) (names []string) {
+	_, table, _ := strings.Cut(page, `<table id="locks">`)
+	table, _, _ = strings.Cut(table, "</table>")
+	for _, m := range regexp.MustCompile(`<tr><td><a [^>]*>([^<]*)`).FindAllStringSubmatch(table, -1) {
+		names = append(names, html.UnescapeString(m[1]))
+	}
+	return names
+}
+
+func TestProblemsComeFirstHoweverManyNames(t *testing.T) {
+	redistest.Long(t)
+	t.Parallel()
+	a, b := connect(t, redistest.For(t).URL()), connect(t, redistest.For(t).URL())
+	for i := range 600 {
+		lock(t, a, fmt.Sprintf("n%03d", i))
+	}
+	x, y := lock(t, a, "x"), lock(t, b, "y")
+	var calls sync.WaitGroup
+	t.Cleanup(calls.Wait)
+	calls.Go(func() { _, _ = a.Lock("y").Lock(x.Context()) }) // until the test ends
+	calls.Go(func() { _, _ = b.Lock("x").Lock(y.Context()) })
+
+	h := patientHandler(a)
+	await(t, h, "/?lock=x", "<h2>Deadlock")
+	page := await(t, h, "/", `(?s).*602 names: 2 deadlocked, 0 stuck, 2 waited for, 602 held.\s+The age of \d+ names is unknown.*`)[0]
+	require.Equal(t, []string{"x", "y", "n000"}, listed(page)[:3])
+	require.Contains(t, page, `page=2">Next`)
+	require.Equal(t, "n098", listed(get(h, "/?page=2"))[0])
+	require.Equal(t, []string{"n598", "n599"}, listed(get(h, "/?page=99")))
+	require.Equal(t, "x", listed(get(h, "/?page=-1"))[0])
+
+	h = patientHandler(a)
+	h.maxNames = 3
+	page = await(t, h, "/", `(?s).*The search stopped early.*At least \d names: 2 deadlocked.*`)[0]
+	require.Equal(t, []string{"x", "y"}, listed(page)[:2])
+}
+
+func TestFilterMatchesSubstringsAndPatterns(t *testing.T) {
+	t.Parallel()
+	c := connect(t, redistest.For(t).URL())
+	for _, name := range []string{"order:1001", "reorder", `a\b`} {
+		lock(t, c, name)
+	}
+	h := patientHandler(c)
+	for filter, want := range map[string][]string{
+		"order": {"order:1001", "reorder"}, " 100 ": {"order:1001"}, "order*": {"order:1001"}, `\`: {`a\b`}, `"><b>`: nil,
+	} {
+		page := get(h, "/?pattern="+url.QueryEscape(filter))
+		require.Equal(t, want, listed(page), filter)
+		require.NotContains(t, page, "Nothing is held")
+		require.NotContains(t, page, "<b>")
+	}
+	require.Contains(t, get(h, "/?pattern="+t.Name()+":order"), `Try <a href="?pattern=order">`)
+}
+
+func TestEmptyPagesSuggestAPrefix(t *testing.T) {
+	redistest.Long(t)
+	t.Parallel()
+	srv := redistest.Start(t)
+	open := func(opts ...holdfast.Option) *holdfast.Client {
+		c, err := holdfast.Open(srv.URL(), opts...)
+		require.NoError(t, err)
+		t.Cleanup(func() { require.NoError(t, c.Close()) })
+		return c
+	}
+	service := open(holdfast.WithPrefix("<shop>:"))
+	lock(t, service, "order:1001")
+	const suggestion = `--prefix '&lt;shop&gt;:'`
+
+	none := patientHandler(open())
+	link := await(t, none, "/?lock=order:1001", `(?s)no prefix.*`+suggestion+`.*Or open <a href="([^"]*)`)[1]
+	require.Contains(t, get(none, "/"+html.UnescapeString(link)), "held by")
+	await(t, none, "/", suggestion)
+	await(t, patientHandler(open(holdfast.WithPrefix("shop"))), "/", `(?s)`+suggestion+`.*Nothing is held`)
+
+	page := get(patientHandler(service), "/?lock=other")
+	require.NotContains(t, page, "--prefix")
+	require.Contains(t, page, srv.Addr()+" · prefix <code>&lt;shop&gt;:</code>")
+}
+
+func TestLinksOfLongNamesOpenTheirLocks(t *testing.T) {
+	redistest.Long(t)
+	t.Parallel()
+	for kind, name := range map[string]string{
+		"plain":    strings.Repeat("n*", 150),
+		"hash tag": "{" + strings.Repeat("n", 3000) + "}",
+		"binary":   strings.Repeat("n\xff", 150),
+	} {
+		t.Run(kind, func(t *testing.T) {
+			t.Parallel()
+			c := connect(t, redistest.For(t).URL())
+			lock(t, c, name+"other")
+			lock(t, c, name)
+			var calls sync.WaitGroup
+			t.Cleanup(calls.Wait)
+			calls.Go(func() { _, _ = c.Lock(name).Lock(t.Context()) }) // until the test ends
+			h := patientHandler(c)
+			link := await(t, h, "/", `(?s)<table id="waits">.*?href="([^"]*)`)[1]
+			page := get(h, "/"+html.UnescapeString(link))
+			require.Contains(t, page, "<h1>"+text(name)+" ")
+			require.Contains(t, page, "held by")
+
+			gone := request(h, http.MethodGet, "/?lock="+url.QueryEscape(abbreviate(name+"gone")))
+			require.Equal(t, http.StatusNotFound, gone.Code)
+		})
+	}
+}
+
+func TestLinksOfMappedKeysOpenTheirLocks(t *testing.T) {
+	t.Parallel()
+	c, err := holdfast.Open(redistest.For(t).URL(), holdfast.WithNameMapper(func(name string) string { return fmt.Sprintf("%x", name) }))
+	require.NoError(t, err)
+	defer c.Close()
+	lock(t, c, "mapped")
+	require.Regexp(t, `(?s)with a name mapper.*held by`, get(patientHandler(c), fmt.Sprintf("/?lock=%x", "mapped")))
+}

@@ -1,0 +1,103 @@
+package holdfastui
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/inspect"
+)
+
+// maxQueues is the number of rows in the overview's table of waits.
+const maxQueues = 20
+
+// summary is the reported waits, by name.
+type summary struct {
+	Bottlenecks []inspect.Bottleneck
+	Queues      []queue // each bottleneck, followed by the names behind it
+	MoreQueues  int
+	Calls       int // without Candidates
+	Candidates  int // of elections
+
+	byKey map[string][]holdfast.SlowWait // the oldest first
+}
+
+// queue is the calls that wait for one name.
+type queue struct {
+	inspect.Bottleneck
+	Oldest  holdfast.SlowWait
+	Waiters string
+	Next    string // the name that its holders wait for, or ""
+}
+
+func newSummary(all holdfast.Waits) *summary {
+	s := &summary{Bottlenecks: all.Bottlenecks(), byKey: make(map[string][]holdfast.SlowWait)}
+	for _, w := range all.Waits {
+		s.byKey[w.Key] = append(s.byKey[w.Key], w)
+		s.Candidates += w.Count
+	}
+	for _, b := range s.Bottlenecks {
+		s.Calls += b.Calls
+		s.add(b, "")
+	}
+	s.Candidates -= s.Calls
+	return s
+}
+
+func (s *summary) add(b inspect.Bottleneck, next string) {
+	if len(s.Queues) < maxQueues {
+		s.Queues = append(s.Queues, queue{Bottleneck: b, Oldest: s.byKey[b.Key][0], Waiters: s.waiters(b.Key), Next: next})
+	} else {
+		s.MoreQueues++
+	}
+	for _, other := range b.Behind {
+		s.add(other, b.Name)
+	}
+}
+
+// waiters returns the label of the process that waits for key, or the number of processes if there are several.
+func (s *summary) waiters(key string) string {
+	var calls []inspect.Call
+	for _, w := range s.byKey[key] {
+		calls = append(calls, w.Call)
+	}
+	return processes(calls)
+}
+
+// holders is like waiters for those who keep them waiting. It returns "" if none is reported.
+func (s *summary) holders(key string) string {
+	var calls []inspect.Call
+	for _, w := range s.byKey[key] {
+		for _, h := range w.BlockedBy {
+			calls = append(calls, h.Call)
+		}
+	}
+	return processes(calls)
+}
+
+func processes(calls []inspect.Call) string {
+	clients := make(map[string]bool)
+	for _, c := range calls {
+		clients[c.Client] = true
+	}
+	switch len(clients) {
+	case 0:
+		return ""
+	case 1:
+		return calls[0].Label()
+	}
+	return fmt.Sprintf("%d processes", len(clients))
+}
+
+// Through returns the number of calls that wait for the name only through other names.
+func (q queue) Through() int { return q.Calls - q.Direct }
+
+// IsProbable reports whether part of Through is inferred.
+func (q queue) IsProbable() bool {
+	return slices.ContainsFunc(q.Behind, func(b inspect.Bottleneck) bool { return b.Inferred })
+}
+
+// HasHolders reports whether the name is of a kind that is held.
+func (q queue) HasHolders() bool { return hasHolders(q.Kind) }
+
+func hasHolders(kind string) bool { return kind != "limiter" && kind != "quota" && kind != "latch" }
