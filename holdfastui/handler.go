@@ -126,7 +126,7 @@ func (h *handler) lockPage(ctx context.Context, name string) page {
 	p := page{Lock: new(newRow(&info)), Waits: holdfast.Waits{At: info.At, Waits: info.SlowWaits, Deadlocks: info.Deadlocks}}
 	if info.Kind == holdfast.KindFree {
 		p.Hint = h.hint(ctx, name)
-	} else if info.IsAgeUnknown() {
+	} else if info.AgeUnknown() {
 		p.Hint = h.hint(ctx, "")
 	}
 	return p

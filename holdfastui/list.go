@@ -170,7 +170,7 @@ func (l *list) count(r row) {
 	if r.Waiting() > 0 {
 		l.WaitedFor++
 	}
-	if r.IsAgeUnknown() {
+	if r.AgeUnknown() {
 		l.UnknownAges++
 	}
 }

@@ -4,13 +4,7 @@ import (
 	"context"
 	"slices"
 	"strings"
-	"sync"
 	"time"
-
-	"github.com/redis/go-redis/v9"
-
-	"github.com/holdfast-go/holdfast"
-	"github.com/holdfast-go/holdfast/inspect"
 )
 
 // withoutPrefix returns a name from the command line as the client takes it. A full key works with --prefix too.
@@ -29,7 +23,7 @@ func (p *program) suggestPrefix(s *session) {
 			return
 		}
 	}
-	prefixes, err := p.reportedPrefixes(ctx)
+	prefixes, err := s.client.ReportedPrefixes(ctx)
 	prefixes = slices.DeleteFunc(prefixes, func(prefix string) bool { return prefix == p.prefix })
 	for _, prefix := range prefixes[:min(len(prefixes), 10)] {
 		p.warnf("clients with another prefix report slow waits or long holds; to see them, pass --prefix '%s'", escape(prefix))
@@ -37,30 +31,4 @@ func (p *program) suggestPrefix(s *session) {
 	if err != nil && len(prefixes) == 0 && p.prefix == "" && s.ctx.Err() == nil {
 		p.warnf("if your service uses WithPrefix, add --prefix; the search for prefixes didn't finish")
 	}
-}
-
-// reportedPrefixes returns the prefixes under which there are reports.
-func (p *program) reportedPrefixes(ctx context.Context) (prefixes []string, err error) {
-	rdb, err := holdfast.Dial(p.redisURL())
-	if err != nil {
-		return nil, err
-	}
-	defer rdb.Close()
-	var mu sync.Mutex
-	scan := func(ctx context.Context, node redis.Cmdable) error {
-		keys := node.Scan(ctx, 0, "*"+inspect.ReportsName, 1000).Iterator()
-		for keys.Next(ctx) {
-			mu.Lock()
-			prefixes = append(prefixes, strings.TrimSuffix(keys.Val(), inspect.ReportsName))
-			mu.Unlock()
-		}
-		return keys.Err()
-	}
-	if cluster, ok := rdb.(*redis.ClusterClient); ok {
-		err = cluster.ForEachMaster(ctx, func(ctx context.Context, node *redis.Client) error { return scan(ctx, node) })
-	} else {
-		err = scan(ctx, rdb)
-	}
-	slices.Sort(prefixes)
-	return slices.Compact(prefixes), err
 }
