@@ -51,7 +51,7 @@ type node struct {
 type arrow struct {
 	Path  string
 	Label string
-	Y     int // of the label
+	X, Y  int // of the label
 	Waits bool
 }
 
@@ -139,11 +139,11 @@ func (f figure) Arrows() (arrows []arrow) {
 	last := f.Nodes[len(f.Nodes)-1]
 	for _, n := range f.Nodes[:len(f.Nodes)-1] {
 		path := fmt.Sprintf("M%d %d V%d", x, n.Y+nodeHeight, n.Y+rowHeight)
-		arrows = append(arrows, arrow{Path: path, Label: n.verb, Y: n.Y + nodeHeight + 20, Waits: !n.IsName})
+		arrows = append(arrows, arrow{Path: path, Label: n.verb, X: x + 14, Y: n.Y + nodeHeight + 20, Waits: !n.IsName})
 	}
 	if f.isCycle {
 		path := fmt.Sprintf("M%d %d H%d V%d H%d", right, last.Y+nodeHeight/2, figureWidth-4, 1+nodeHeight/2, right)
-		arrows = append(arrows, arrow{Path: path})
+		arrows = append(arrows, arrow{Path: path, Label: last.verb, X: figureWidth - 12 - 7*len(last.verb), Y: last.Y - 12})
 	}
 	return arrows
 }

@@ -25,7 +25,7 @@ var files embed.FS
 
 var pages = template.Must(template.New("").Funcs(template.FuncMap{
 	"text": text, "age": age, "number": number, "count": count, "abbreviate": abbreviate, "linkName": linkName,
-	"stalledAfter": func() time.Duration { return inspect.StalledAfter },
+	"kindOf": kindOf, "stalledAfter": func() time.Duration { return inspect.StalledAfter },
 }).ParseFS(files, "page.html"))
 
 // policy lets the page load only its own style and script.

@@ -70,7 +70,7 @@ func TestProblemsComeFirstHoweverManyNames(t *testing.T) {
 
 	h := patientHandler(a)
 	await(t, h, "/?lock=x", "<h2>Deadlock")
-	page := await(t, h, "/", `(?s).*602 names: 2 deadlocked, 0 stuck, 2 waited for, 602 held.\s+The age of \d+ names is unknown.*`)[0]
+	page := await(t, h, "/", `(?s).*602 names: 2 deadlocked, 0 stuck, 2 waited for, 602 held.\s+The age of a hold is unknown for \d+ names.*`)[0]
 	require.Equal(t, []string{"x", "y", "n000"}, listed(page)[:3])
 	require.Contains(t, page, `page=2">Next`)
 	require.Equal(t, "n098", listed(get(h, "/?page=2"))[0])

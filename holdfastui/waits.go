@@ -38,10 +38,20 @@ func newSummary(all holdfast.Waits) *summary {
 	}
 	for _, b := range s.Bottlenecks {
 		s.Calls += b.Calls
-		s.add(b, "")
+		s.add(b, nextInCycle(all.Waits, b.Key))
 	}
 	s.Candidates -= s.Calls
 	return s
+}
+
+// nextInCycle returns what the holder of a bottleneck waits for, or "". That is how a cycle closes.
+func nextInCycle(waits []holdfast.SlowWait, key string) string {
+	for _, w := range waits {
+		if slices.ContainsFunc(w.Inside, func(h holdfast.LongHold) bool { return h.Key == key }) {
+			return w.Name
+		}
+	}
+	return ""
 }
 
 func (s *summary) add(b inspect.Bottleneck, next string) {
@@ -101,3 +111,16 @@ func (q queue) IsProbable() bool {
 func (q queue) HasHolders() bool { return hasHolders(q.Kind) }
 
 func hasHolders(kind string) bool { return kind != "limiter" && kind != "quota" && kind != "latch" }
+
+// kindOf describes the Kind of a call as the table of names would.
+func kindOf(kind string) string {
+	switch kind {
+	case "spin", "fair", "fenced", "read", "write":
+		return kind + " lock"
+	case "permit":
+		return "expirable semaphore"
+	case "limiter":
+		return "rate limiter"
+	}
+	return text(kind)
+}
