@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/lock"
 	"github.com/holdfast-go/holdfast/internal/object"
 	"github.com/holdfast-go/holdfast/internal/owner"
+	"github.com/holdfast-go/holdfast/internal/report"
 	"github.com/holdfast-go/holdfast/internal/wait"
 	"github.com/holdfast-go/holdfast/rlock"
 )
@@ -44,6 +45,7 @@ import (
 //   - The error of load.
 //   - The error of create, or [ErrLost] if the hold ends first. Only the caller whose function ran gets that, or its panic.
 //   - [ErrNotAcquired] or [ErrUnavailable] if Wait has passed.
+//   - [ErrDeadlock] if the wait is the victim of a deadlock; see [WithDeadlockBreaking].
 //   - [ErrInvalid] for a nil argument or the option AtLeast.
 //   - The other errors of Lock.
 func Ensure[T any](ctx context.Context, c *Client, name string,
@@ -91,16 +93,20 @@ type ensurer[T any] struct {
 	load    func(context.Context) (T, bool, error)
 	create  func(context.Context) (T, error)
 	options hold.Options
-	waitEnd time.Time // zero unless the option Wait is set
+	waitEnd time.Time   // zero unless the option Wait is set
+	hasLeft atomic.Bool // the call has returned
 }
 
 // await makes an attempt now and after each release of the lock, until one ends the call.
 func (e *ensurer[T]) await(ctx context.Context) (T, error) {
+	defer e.hasLeft.Store(true)
+	waitCtx, breakWait := context.WithCancelCause(ctx) // the user's functions don't get it
+	defer breakWait(nil)
 	var last attempt[T]
 	hasWaited := false
 	try := func(_ context.Context, deadline time.Time) (wait.Outcome, error) { // the deadline must not cancel create
 		var err error
-		if last, err = e.share(ctx, deadline, hasWaited); err != nil {
+		if last, err = e.share(ctx, waitCtx, deadline, hasWaited); err != nil {
 			return wait.Outcome{}, err
 		}
 		hasWaited = true
@@ -112,10 +118,19 @@ func (e *ensurer[T]) await(ctx context.Context) (T, error) {
 		}
 		return wait.Outcome{}, last.err
 	}
-	err := e.lock.Object().Await(ctx, "ensure", object.Caller{Kind: "ensure", Site: e.options.CallSite},
+	caller := object.Caller{
+		Kind:     report.KindEnsure,
+		Site:     e.options.CallSite,
+		Reenters: e.lock.EnclosingID(owner.ScopeOf(withOwnOwner(ctx))),
+		Fail:     breakWait,
+	}
+	err := e.lock.Object().Await(waitCtx, "ensure", caller,
 		wait.Spec{Channel: e.lock.Channel(), Blocking: !e.options.WaitSet, Wait: e.options.Wait, Try: try})
 	if last.panicked {
 		panic(last.err)
+	}
+	if deadlock := context.Cause(waitCtx); err != nil && deadlock != nil && ctx.Err() == nil {
+		err = deadlock
 	}
 	if err = cmp.Or(err, last.err); err != nil {
 		var none T
@@ -126,7 +141,8 @@ func (e *ensurer[T]) await(ctx context.Context) (T, error) {
 
 // share begins or joins attempts until one has a result that is valid for this caller. If Wait is set, it leaves
 // the attempt of another caller: when Wait has passed if that holds the lock, and at the deadline in any case.
-func (e *ensurer[T]) share(ctx context.Context, deadline time.Time, loadFirst bool) (attempt[T], error) {
+// Attempts get ctx, and waitCtx ends the wait.
+func (e *ensurer[T]) share(ctx, waitCtx context.Context, deadline time.Time, loadFirst bool) (attempt[T], error) {
 	flights, waits := &e.client.flights, e.client.services.Waits
 	key := fmt.Sprintf("%p %s", reflect.TypeFor[T](), e.lock.Name())
 	if e.lock.Encloses(owner.ScopeOf(withOwnOwner(ctx))) { // it must not wait for the attempt of which it is a part
@@ -152,10 +168,10 @@ func (e *ensurer[T]) share(ctx context.Context, deadline time.Time, loadFirst bo
 				if !isOwn.Load() {
 					return e.timedOut(), nil
 				}
-			case <-ctx.Done():
+			case <-waitCtx.Done():
 			case <-waits.Closed:
 			}
-			if err := waits.CheckCanceled(ctx, e.lock.Name()); err != nil {
+			if err := waits.CheckCanceled(waitCtx, e.lock.Name()); err != nil {
 				return attempt[T]{}, err
 			}
 		}

@@ -34,8 +34,9 @@ type attempt[T any] struct {
 }
 
 // withOwnOwner returns a context with a new owner, so that callers that share an explicit owner exclude each other.
+// The waits of a creation don't count as those of its caller, who may leave. The caller's own wait links the two.
 func withOwnOwner(ctx context.Context) context.Context {
-	return owner.WithInner(ctx, owner.NewInternal())
+	return owner.WithInner(ctx, owner.NewDetached())
 }
 
 // attempt loads or creates the value, unless the lock is busy, and sends the result. If the hold ends early, it first
@@ -57,7 +58,7 @@ func (e *ensurer[T]) attempt(ctx context.Context, loadFirst bool, seal func(), r
 		results <- attempt[T]{by: e, state: attemptCallerFailed, err: err}
 	})
 	defer func() {
-		isAwaited := stop() && ctx.Err() == nil
+		isAwaited := stop() && ctx.Err() == nil && !e.hasLeft.Load()
 		if a.err != nil && !isAwaited && !errors.Is(a.err, context.Canceled) {
 			e.client.services.Log.Warn("holdfast: Ensure failed after its caller had left", "name", e.lock.Name(), "cause", a.err)
 		}

@@ -47,7 +47,10 @@ func WithoutReports() Option {
 // deadlock is only logged, and emitted as [DeadlockFound].
 //
 // Of the waits in a cycle whose clients have this option, the one that began last fails, 2 to 5 s after it began. So do
-// other calls that wait at the same line inside the same hold. No lock is taken away: the deadlock ends when the caller
+// other calls that wait at the same line inside the same hold. A writer that a reader in the cycle is queued behind
+// fails only if no other call can, and no other writer waits.
+//
+// No lock is taken away: the deadlock ends when the caller
 // releases its holds, as it does after any error. With spin locks, pause for longer than the maximum backoff before a
 // retry. Otherwise the same cycle forms again.
 //

@@ -51,7 +51,7 @@ func newWaits(v report.View) Waits {
 	}
 	slices.SortStableFunc(all.Holds, func(a, b LongHold) int { return cmp.Compare(b.Age, a.Age) })
 	slices.SortStableFunc(all.Waits, func(a, b SlowWait) int { return cmp.Compare(b.Age, a.Age) })
-	certain, _ := v.Deadlocks()
+	certain := v.Deadlocks()
 	for i, c := range slices.Concat(certain, v.PossibleDeadlocks(certain, StalledAfter)) {
 		all.Deadlocks = append(all.Deadlocks, Deadlock{Possible: i >= len(certain), Steps: newSteps(c, v.Now)})
 	}

@@ -55,7 +55,7 @@ func (l *QuorumLock) reportWait(c *compositeCall) (end func()) {
 	for _, m := range l.members {
 		if core := m.core(); core != nil && c.waits {
 			item := report.LocalItem{Name: core.Name(), Key: m.site.Key, Kind: m.site.Kind, Role: hold.QuorumMember, Site: c.opts.CallSite}
-			ends = append(ends, core.Object().Svc.Reports.BeginWait(c.ctx, item))
+			ends = append(ends, core.Object().Svc.Reports.BeginWait(c.ctx, report.LocalWait{LocalItem: item}))
 		}
 	}
 	return func() {

@@ -24,10 +24,16 @@ func (e *entry) enclosing(scope *owner.Scope) *grant {
 }
 
 // Encloses reports whether a call from scope has a live hold of the lock, in either mode. It doesn't call Redis.
-func (l *Lock) Encloses(scope *owner.Scope) bool {
+func (l *Lock) Encloses(scope *owner.Scope) bool { return l.EnclosingID(scope) != 0 }
+
+// EnclosingID returns the ID that reports have for the hold that a call from scope re-enters, or 0 if there is none.
+func (l *Lock) EnclosingID(scope *owner.Scope) uint64 {
 	e := l.ref()
 	defer e.unref()
 	e.lock()
 	defer e.unlock()
-	return e.liveEnclosingLocked(scope) != nil
+	if g := e.liveEnclosingLocked(scope); g != nil {
+		return g.seq
+	}
+	return 0
 }

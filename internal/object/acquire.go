@@ -21,6 +21,9 @@ type Caller struct {
 	Kind string
 	Role hold.Role
 	Site hold.CallSite
+	// Reenters and Fail are those of report.LocalWait, for a call that waits for a lock.
+	Reenters uint64
+	Fail     func(error)
 }
 
 // BeginWait makes a call visible to reports if it waits, until end is called.
@@ -28,7 +31,8 @@ func (o *Object) BeginWait(ctx context.Context, c Caller, waits bool) (end func(
 	if !waits {
 		return func() {}
 	}
-	return o.Svc.Reports.BeginWait(ctx, report.LocalItem{Name: o.name, Key: o.key, Kind: c.Kind, Role: c.Role, Site: c.Site})
+	item := report.LocalItem{Name: o.name, Key: o.key, Kind: c.Kind, Role: c.Role, Site: c.Site}
+	return o.Svc.Reports.BeginWait(ctx, report.LocalWait{LocalItem: item, Reenters: c.Reenters, Fail: c.Fail})
 }
 
 // Await runs the wait loop for the object, and sets spec.Name. Errors are those of ValidateOpen and

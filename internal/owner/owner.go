@@ -21,6 +21,7 @@ const maxID = 1024
 type Owner struct {
 	id       string
 	internal bool // see NewInternal
+	detached bool // see NewDetached
 }
 
 // process is random, so that the owner IDs of two processes differ even if they use the same client ID.
@@ -34,6 +35,13 @@ func New() *Owner { return &Owner{id: process + "-" + strconv.FormatUint(lastID.
 
 // NewInternal returns a unique owner for this module's own use. No context of the user's carries it.
 func NewInternal() *Owner { return &Owner{id: New().id, internal: true} }
+
+// NewDetached is like NewInternal, for a goroutine that may outlive the call that started it. It can re-enter the holds
+// around that call, but they don't wait for it.
+func NewDetached() *Owner { return &Owner{id: New().id, internal: true, detached: true} }
+
+// IsDetached reports whether NewDetached created the owner. o may be nil.
+func (o *Owner) IsDetached() bool { return o != nil && o.detached }
 
 // IsInternal reports whether NewInternal created the owner.
 func (o *Owner) IsInternal() bool { return o.internal }

@@ -9,21 +9,21 @@ import (
 	"github.com/holdfast-go/holdfast/internal/owner"
 )
 
-// calls is the Source for the calls that wait for permits, latches and quorums.
+// calls is the Source for the calls that wait for permits, latches, quorums and the creations of Ensure.
 type calls struct {
 	mu      sync.Mutex
 	waiting list.List // of *LocalWait, oldest first
 }
 
-// BeginWait records a call that may block, until end is called. It sets the ID and Since of item. r may be nil.
-func (r *Reporter) BeginWait(ctx context.Context, item LocalItem) (end func()) {
+// BeginWait records a call that may block, until end is called. It sets the ID, Since and Scope of w. r may be nil.
+func (r *Reporter) BeginWait(ctx context.Context, w LocalWait) (end func()) {
 	if r == nil {
 		return func() {}
 	}
-	item.ID, item.Since = r.lastWaitID.Add(1), time.Now()
-	w, c := &LocalWait{LocalItem: item, Scope: owner.ScopeOf(ctx)}, &r.calls
+	w.ID, w.Since, w.Scope = r.lastWaitID.Add(1), time.Now(), owner.ScopeOf(ctx)
+	c := &r.calls
 	c.mu.Lock()
-	element := c.waiting.PushBack(w)
+	element := c.waiting.PushBack(&w)
 	c.mu.Unlock()
 	r.Wake()
 	return func() {

@@ -12,19 +12,44 @@ type suspect struct {
 	seenAt   int64     // by the server's clock, for the first time
 	lastSeen time.Time // by this client's
 	reported bool
+	victim   string            // see Cycle.victim
 	seqs     map[string]uint64 // by client, of the reports in which it was first seen
 }
 
-// key is equal for cycles of the same waits and holds.
+// key is equal for cycles of the same waits and holds, whichever writers their readers are queued behind.
 func (c Cycle) key() string {
-	var b strings.Builder
-	for _, s := range c {
-		fmt.Fprintf(&b, "%s %d ", s.Waiter.Client, s.Waiter.ID)
-		if s.Blocker.Hold != nil {
-			fmt.Fprintf(&b, "%d ", s.Blocker.ID)
+	var parts []string
+	for i, s := range c {
+		if !c.isQueuedWriter(i) {
+			parts = append(parts, s.Waiter.key())
+		}
+		if h := s.Blocker; h.Hold != nil {
+			parts = append(parts, fmt.Sprintf("%s hold %d", h.Client, h.ID))
 		}
 	}
-	return b.String()
+	slices.Sort(parts)
+	return strings.Join(parts, " ")
+}
+
+func (w Waiter) key() string { return fmt.Sprintf("%s wait %d", w.Client, w.ID) }
+
+// victim identifies the wait that must fail, or is "" if none can.
+func (c Cycle) victim() string {
+	if !c[0].Waiter.Breakable {
+		return ""
+	}
+	return c[0].Waiter.key()
+}
+
+// isConfirmedBy reports whether all other clients in c have taken their snapshots after the cycle was first seen.
+func (s *suspect) isConfirmedBy(c Cycle, own *Report) bool {
+	for i, step := range c {
+		// The time alone isn't enough if the server's clock was set back.
+		if w := step.Waiter; w.Report != own && (c.takenAt(i) <= s.seenAt || w.Seq <= s.seqs[w.Client]) {
+			return false
+		}
+	}
+	return true
 }
 
 // detect finds this client's cycles in view, and acts on those that an earlier tick saw and newer reports confirm.
@@ -40,17 +65,16 @@ func (r *Reporter) detect(s *Snapshot, view View, own *Report) {
 			continue
 		}
 		found, isKnown := suspects[c.key()]
-		isOld := func(step Step) bool { // the time alone isn't enough if the server's clock was set back
-			w := step.Waiter
-			return w.Report != own && (w.TakenAt <= found.seenAt || w.Seq <= found.seqs[w.Client])
-		}
 		switch {
+		case c.victim() != "" && c.victim() != found.victim: // a new victim needs its own confirmation
+			found.victim, found.reported = c.victim(), false
+			fallthrough
 		case !isKnown, view.Now > 0 && view.Now < found.seenAt: // or the server's clock was set back
 			found.seenAt, found.seqs = view.Now, make(map[string]uint64)
 			for _, step := range c {
 				found.seqs[step.Waiter.Client] = step.Waiter.Seq
 			}
-		case !found.reported && !slices.ContainsFunc(c, isOld):
+		case !found.reported && found.isConfirmedBy(c, own):
 			found.reported = true
 			r.onDeadlock(s, c, own, view.Now)
 		}

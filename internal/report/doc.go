@@ -8,16 +8,21 @@
 //
 // A report has two parts of bounded size, which are read separately. The waits, with the holds that enclose them,
 // are all that deadlock detection needs. The other holds are read only to name a blocker.
+// The hash has room for a bounded number of each part. Waits that can be part of a cycle displace those that can't.
 //
 // # Deadlocks
 //
-// A wait depends on another wait if that one runs inside a hold that blocks it. A reader also depends on the writers
-// that wait for its lock, because they go first. A cycle in these dependencies is a deadlock if all its parts existed
-// at one moment, which reports from different times don't prove. So a client first records when it saw the cycle, and
+// A wait depends on another wait if that one runs inside a hold that blocks it. A reader also depends on what the writers
+// of its lock wait for, because they go first. A creation of Ensure is outside the holds of its callers, each of which
+// has a wait of its own for the creation's hold.
+//
+// A cycle in these dependencies is a deadlock if all its parts existed at one moment,
+// which reports from different times don't prove. So a client first records when it saw the cycle, and
 // confirms it once every participant has shown the same holds and waits in a snapshot that was taken later.
 //
 // Waits are ordered by when they began, and the last one to join a cycle is its victim. Every client computes that
-// from the same values, and waits that begin later don't change it.
+// from the same values, and waits that begin later don't change it. A writer that only keeps a reader out is the victim
+// only if no other wait can be, and no other writer waits.
 //
 // # Files
 //
@@ -27,7 +32,9 @@
 //	calls.go     the waits of primitives that have no list of their own
 //	reporter.go  the timer, and when a report is written
 //	store.go     writing and reading in Redis
+//	room.go      whose waits are stored when many clients report
 //	slow.go      the log line for a slow wait
 //	graph.go     finding cycles
+//	writers.go   the writers that a reader in a cycle is queued behind
 //	detect.go    confirming and breaking them
 package report

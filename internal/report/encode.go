@@ -2,6 +2,7 @@ package report
 
 import (
 	"encoding/json"
+	"slices"
 
 	"github.com/holdfast-go/holdfast/internal/hold"
 )
@@ -79,20 +80,43 @@ func (s *Snapshot) waitRecord(g *waitGroup, breakable bool) Wait {
 		Item:      s.item(&g.LocalItem),
 		Began:     g.Since.UnixMicro(),
 		Reenters:  g.Reenters,
-		Breakable: breakable && len(g.fails) > 0 && g.Role == hold.Ordinary,
+		Breakable: breakable && len(g.fails) == g.count && g.Role == hold.Ordinary,
 		Blocker:   Shorten(g.Blocker),
+		Detached:  g.detached,
+		IsEnsure:  g.Kind == KindEnsure,
 	}
 }
 
 func sizeOf(p part) int { return len(p.value()) }
 
+func (p *part) isEmpty() bool { return len(p.Waits)+len(p.Holds)+p.Omitted == 0 }
+
 // value returns the part as it is stored, or "" if it is empty.
 func (p *part) value() string {
-	if len(p.Waits)+len(p.Holds)+p.Omitted == 0 {
+	if p.isEmpty() {
 		return ""
 	}
-	text, _ := json.Marshal(p) // it has only numbers and strings, so this can't fail
+	stored := *p
+	stored.Waits = slices.Clone(p.Waits)
+	stored.setKindOfEnsure(kindPlain)
+	text, _ := json.Marshal(stored) // it has only numbers and strings, so this can't fail
 	return string(text)
+}
+
+// setKindOfEnsure converts between the stored kind of a call of Ensure and its real one.
+func (p *part) setKindOfEnsure(kind string) {
+	for i := range p.Waits {
+		if p.Waits[i].IsEnsure {
+			p.Waits[i].Kind = kind
+		}
+	}
+}
+
+// merged returns the two parts of a report as one.
+func merged(waits, holds part) (p part) {
+	p.merge(waits)
+	p.merge(holds)
+	return p
 }
 
 // merge adds the other part of the same report.

@@ -51,13 +51,14 @@ func (v View) Blockers(w Waiter) (holders []Holder) {
 
 // canDeadlock reports whether w is a slow wait for a lock, and another wait can depend on it.
 func (w *Wait) canDeadlock() bool {
-	return w.isLock() && w.Role != hold.QuorumMember && w.Age >= Slow.Milliseconds() && (len(w.Inside) > 0 || w.Kind == kindWrite)
+	isForLock := w.isLock() || w.IsEnsure
+	return isForLock && w.Role != hold.QuorumMember && w.Age >= Slow.Milliseconds() && (len(w.Inside) > 0 || w.Kind == kindWrite)
 }
 
 // edge leads to the node with the index to.
 type edge struct {
-	to   int
-	step Step
+	to    int
+	steps []Step // two if a reader is queued behind a writer, and otherwise one
 }
 
 // cycles returns the cycles that the contexts show. Each begins with its victim, if it has a breakable wait.
@@ -74,28 +75,34 @@ func (v View) cycles() []Cycle {
 		return cmp.Or(trueFirst(!a.Breakable, !b.Breakable), cmp.Compare(a.Began, b.Began),
 			strings.Compare(a.Client, b.Client), cmp.Compare(a.ID, b.ID))
 	})
-	behind := make(map[Text][]edge) // by key: the waits inside its holds, and its waiting writers
+	type enclosed struct {
+		node int
+		by   Holder
+	}
+	inside := make(map[Text][]enclosed) // by the key of the hold
 	for i, n := range nodes {
 		for _, id := range n.Inside {
 			if h := n.Report.Hold(id); h != nil && h.Role != hold.QuorumMember {
-				behind[h.Key] = append(behind[h.Key], edge{i, Step{Blocker: Holder{n.Report, h}}})
+				inside[h.Key] = append(inside[h.Key], enclosed{i, Holder{n.Report, h}})
 			}
 		}
-		if n.Kind == kindWrite {
-			behind[n.Key] = append(behind[n.Key], edge{to: i})
-		}
 	}
-	return findCycles(len(nodes), func(i int) (edges []edge) {
+	writers := v.writers()
+	cycles := findCycles(len(nodes), func(i int) (edges []edge) {
 		w := nodes[i]
-		for _, e := range behind[w.Key] {
-			h := e.step.Blocker
-			isQueuedBehind := h.Hold == nil && w.Kind == kindRead && w.Reenters == 0
-			if isQueuedBehind || h.Hold != nil && w.IsBlockedBy(h.Hold, h.Report == w.Report) {
-				edges = append(edges, edge{e.to, Step{w, h}})
+		for _, next := range inside[w.Key] {
+			if h := next.by; w.IsBlockedBy(h.Hold, h.Report == w.Report) {
+				edges = append(edges, edge{next.node, []Step{{w, h}}})
+			} else if writer, ok := writers.between(w, h, v.Now); ok {
+				edges = append(edges, edge{next.node, []Step{{Waiter: w}, {writer, h}}})
 			}
 		}
 		return edges
 	})
+	for i, c := range cycles {
+		cycles[i] = writers.chooseVictim(c)
+	}
+	return cycles
 }
 
 // findCycles adds the nodes to a graph one by one. A node that would close a cycle is left out, and the shortest such
@@ -124,63 +131,37 @@ func findCycles(nodes int, edgesOf func(int) []edge) (cycles []Cycle) {
 
 // shortestCycle searches breadth first for a way from start back to it, through nodes that are added.
 func shortestCycle(edges [][]edge, added []bool, start int) Cycle {
-	back := map[int]edge{} // for each node that was reached: the node before it, and the step from there
+	back := map[int]edge{} // for each node that was reached: the node before it, and the steps from there
 	for queue := []int{start}; len(queue) > 0; queue = queue[1:] {
 		for _, e := range edges[queue[0]] {
 			if e.to == start {
-				c := Cycle{e.step}
+				c := Cycle(e.steps)
 				for at := queue[0]; at != start; at = back[at].to {
-					c = append(c, back[at].step)
+					c = slices.Concat(back[at].steps, c)
 				}
-				slices.Reverse(c)
 				return c
 			}
 			if _, reached := back[e.to]; added[e.to] && !reached {
-				back[e.to], queue = edge{queue[0], e.step}, append(queue, e.to)
+				back[e.to], queue = edge{queue[0], e.steps}, append(queue, e.to)
 			}
 		}
 	}
 	return nil
 }
 
-// Deadlocks returns the cycles whose parts certainly existed at one moment. possible are the cycles between clients
-// that no context shows: each client holds something that the previous one waits for.
-func (v View) Deadlocks() (certain, possible []Cycle) {
-	explained := make(map[Text]bool)
-	for _, c := range v.cycles() {
-		if c.isSimultaneous() {
-			certain = append(certain, c)
-			for _, s := range c {
-				explained[s.Waiter.Key] = true
-			}
-		}
-	}
-	index := make(map[*Report]int)
-	for i, r := range v.Reports {
-		index[r] = i
-	}
-	return certain, findCycles(len(v.Reports), func(i int) (edges []edge) {
-		r := v.Reports[i]
-		for j := range r.Waits {
-			w := Waiter{r, &r.Waits[j]}
-			if !r.isCurrent(v.Now) || w.Role == hold.Standing || w.Age < Slow.Milliseconds() || explained[w.Key] {
-				continue
-			}
-			for _, h := range v.Blockers(w) {
-				if h.Report != r && h.Role != hold.Standing {
-					edges = append(edges, edge{index[h.Report], Step{w, h}})
-				}
-			}
-		}
-		return edges
-	})
+// Deadlocks returns the cycles whose parts certainly existed at one moment.
+func (v View) Deadlocks() []Cycle {
+	return slices.DeleteFunc(v.cycles(), func(c Cycle) bool { return !c.isSimultaneous() })
 }
 
 // isSimultaneous reports whether the last part of c began before the first of its snapshots was taken.
 func (c Cycle) isSimultaneous() bool {
-	began, taken := int64(0), c[0].Waiter.TakenAt
-	for _, s := range c {
-		began, taken = max(began, s.Waiter.WrittenAt-s.Waiter.Age), min(taken, s.Waiter.TakenAt)
+	began, taken := int64(0), c.takenAt(0)
+	for i, s := range c {
+		taken = min(taken, c.takenAt(i))
+		if !c.isQueuedWriter(i) { // it may have replaced another
+			began = max(began, s.Waiter.WrittenAt-s.Waiter.Age)
+		}
 		if h := s.Blocker; h.Hold != nil {
 			began = max(began, h.WrittenAt-h.Age)
 		}

@@ -24,7 +24,6 @@ func (v View) PossibleDeadlocks(certain []Cycle, stalledAfter time.Duration) (po
 	}
 	edges := v.suspectEdges(shown, stalledAfter)
 	for _, c := range findCycles(len(edges), func(i int) []edge { return edges[i] }) {
-		c = slices.DeleteFunc(c, func(s Step) bool { return s.Waiter.Wait == nil })
 		if c.isSimultaneous() && slices.ContainsFunc(c, func(s Step) bool { return !shown[s.Waiter.Key] }) {
 			possible = append(possible, c)
 			show(c)
@@ -34,7 +33,7 @@ func (v View) PossibleDeadlocks(certain []Cycle, stalledAfter time.Duration) (po
 }
 
 // suspectEdges returns a graph whose nodes are the holds, and then the waits. A wait leads to the holds of other clients
-// that block it. A hold leads, with an empty step, to the waits that its holder may be in.
+// that block it. A hold leads, without a step, to the waits that its holder may be in.
 func (v View) suspectEdges(explained map[Text]bool, stalledAfter time.Duration) [][]edge {
 	var holds []Holder
 	var waits []Waiter
@@ -71,7 +70,7 @@ func (v View) suspectEdges(explained map[Text]bool, stalledAfter time.Duration) 
 			h := holds[i]
 			isSettled := h.isLock() && h.Kind != kindRead || w.Age > stalledAfter.Milliseconds()
 			if h.Report != w.Report && isSettled && len(edges[i]) > 0 && w.IsBlockedBy(h.Hold, false) {
-				edges[len(holds)+j] = append(edges[len(holds)+j], edge{i, Step{w, h}})
+				edges[len(holds)+j] = append(edges[len(holds)+j], edge{i, []Step{{w, h}}})
 			}
 		}
 	}
@@ -89,7 +88,8 @@ func (h Holder) mayBeChangingHands(now int64, d time.Duration) bool {
 }
 
 // mayBeHolderOf reports whether one of the calls of w may have been made by the holder of h, which is from the same
-// report. A call at the holder's own line is another goroutine on its way to the same work. So is one that began earlier.
+// report. A call at the holder's own line is another goroutine on its way to the same work. So is one that began earlier,
+// or that runs in a creation of Ensure.
 func (w *Wait) mayBeHolderOf(h *Hold) bool {
-	return w.Where != h.Where && (w.Age <= h.Age || w.Count > 1)
+	return !w.Detached && w.Where != h.Where && (w.Age <= h.Age || w.Count > 1)
 }

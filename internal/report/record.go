@@ -70,17 +70,26 @@ type Wait struct {
 	Reenters  uint64   `json:"reenters,omitempty"` // the client's holds of this lock up to this one don't block it
 	Breakable bool     `json:"breakable,omitempty"`
 	Blocker   Text     `json:"blocker,omitempty"` // the holder ID in the last busy reply
+	// Detached means that it runs in a creation of Ensure, which the client's other holds don't wait for.
+	Detached bool `json:"detached,omitempty"`
+	// IsEnsure marks a call of Ensure, whose kind is stored as "lock" so that earlier releases find the same cycles.
+	// Their own waits of KindEnsure lack Reenters, and so can't count toward a cycle.
+	IsEnsure bool `json:"ensure,omitempty"`
 }
 
-// Kinds that aren't exclusive locks.
+// KindEnsure is the kind of a call of Ensure that waits for a creation.
+const KindEnsure = "ensure"
+
+// Kinds of locks.
 const (
+	kindPlain = "lock"
 	kindRead  = "read"
 	kindWrite = "write"
 )
 
 // isLock reports whether the item is about a lock, as opposed to permits or a latch.
 func (i *Item) isLock() bool {
-	return slices.Contains([]string{"lock", "spin", "fair", "fenced", kindRead, kindWrite}, i.Kind)
+	return slices.Contains([]string{kindPlain, "spin", "fair", "fenced", kindRead, kindWrite}, i.Kind)
 }
 
 // IsBlockedBy reports whether h, a hold of the same key, keeps w waiting. sameClient is whether one client has both.

@@ -54,6 +54,7 @@ type Reporter struct {
 	last           []summary // of the last report that was sent
 	sentAt         time.Time
 	writes, reads  backoff
+	room           room
 	wantedByOthers []Text
 	slow           slowLog
 	suspects       map[string]suspect // by Cycle.key
@@ -72,9 +73,9 @@ type backoff struct {
 }
 
 // refused starts or doubles the pause, and reports whether this is the first refusal in a row.
-func (b *backoff) refused(now time.Time) (first bool) {
+func (b *backoff) refused(now time.Time, limit time.Duration) (first bool) {
 	first = b.pause == 0
-	b.pause = min(max(2*b.pause, firstBackoff), maxBackoff)
+	b.pause = min(max(2*b.pause, firstBackoff), limit)
 	b.until = now.Add(b.pause)
 	return first
 }
@@ -107,22 +108,34 @@ func (r *Reporter) tick() {
 	waits := s.encodeWaits(r.cfg.Break)
 	holds := s.encodeHolds(&waits)
 	waits.TakenAt, holds.TakenAt = takenAt, takenAt
-	own := &Report{Client: r.cfg.Client, Seq: r.lastSeq.Add(1)}
-	own.merge(waits)
-	own.merge(holds)
+	own := &Report{Client: r.cfg.Client, Seq: r.lastSeq.Add(1), part: merged(waits, holds)}
 	toLog := r.slow.due(s.Now, own)
 
+	priority := s.priority(waits.Waits)
+	if len(waits.Waits) > 0 && !r.room.admitsWaits(s.Now, priority) {
+		waits, holds = part{}, s.encodeHolds(&part{}) // with those that enclose the waits
+		holds.TakenAt = takenAt
+	}
+	if !r.room.admitsHolds(s.Now) {
+		holds = part{}
+	}
 	var view View
-	if r.isDue(s, own, toLog) {
-		req := request{key: key, seq: own.Seq, waits: waits.value(), holds: holds.value()}
-		req.fetch, req.first = r.toFetch(s.Now, own, toLog)
+	if sent := merged(waits, holds); r.isDue(s, &sent, toLog) {
+		req := request{key: key, seq: own.Seq, waits: waits.value(), holds: holds.value(), priority: priority}
+		req.fetch, req.first = r.toFetch(s.Now, &sent, toLog)
 		if err == nil {
 			if req.waits+req.holds != "" {
 				r.stored.Store(true)
 			}
 			view, err = r.exchange(r.cfg.Tasks.Context(), req)
 		}
-		r.onExchanged(own, req, view, err)
+		if view.waitsLeftOut {
+			waits = part{}
+		}
+		if view.holdsLeftOut {
+			holds = part{}
+		}
+		r.onExchanged(merged(waits, holds), req, view, err)
 	}
 	own.WrittenAt = view.Now
 	view.Reports = append(view.Reports, own)
@@ -141,7 +154,7 @@ func (r *Reporter) tick() {
 	}
 }
 
-func summarize(r *Report) (all []summary) {
+func summarize(r *part) (all []summary) {
 	for _, w := range r.Waits {
 		all = append(all, summary{w.ID, w.Count})
 	}
@@ -153,11 +166,11 @@ func summarize(r *Report) (all []summary) {
 
 // isDue reports whether own must be written. A client that can be part of a deadlock writes at every tick, because
 // detection needs newer reports. One that omits something does so too, to learn what others wait for.
-func (r *Reporter) isDue(s *Snapshot, own *Report, toLog []*Wait) bool {
+func (r *Reporter) isDue(s *Snapshot, own *part, toLog []*Wait) bool {
 	switch {
 	case s.Now.Before(r.writes.until):
 		return false
-	case own.Omitted > 0, len(toLog) > 0, s.blocksWhileWaiting(own):
+	case own.Omitted > 0, len(own.Waits) > 0 && (len(toLog) > 0 || s.blocksWhileWaiting(own)):
 		return true
 	}
 	return !slices.Equal(summarize(own), r.last) || len(r.last) > 0 && s.Now.Sub(r.sentAt) >= refreshInterval
@@ -165,7 +178,7 @@ func (r *Reporter) isDue(s *Snapshot, own *Report, toLog []*Wait) bool {
 
 // blocksWhileWaiting reports whether the client waits, and others may wait for it: it has a hold, or it is the first of
 // the writers that readers are queued behind.
-func (s *Snapshot) blocksWhileWaiting(own *Report) bool {
+func (s *Snapshot) blocksWhileWaiting(own *part) bool {
 	holds := slices.ContainsFunc(own.Holds, func(h Hold) bool { return h.Role != hold.Standing })
 	return slices.ContainsFunc(s.waits, func(g *waitGroup) bool {
 		return len(g.inside) > 0 || g.Role != hold.Standing && (holds || g.Kind == kindWrite && !g.Behind)
@@ -173,22 +186,24 @@ func (s *Snapshot) blocksWhileWaiting(own *Report) bool {
 }
 
 // toFetch returns which parts of the other reports this tick needs, and the client whose parts matter most.
-func (r *Reporter) toFetch(now time.Time, own *Report, toLog []*Wait) (_ fetch, first string) {
+func (r *Reporter) toFetch(now time.Time, own *part, toLog []*Wait) (_ fetch, first string) {
 	switch {
 	case now.Before(r.reads.until):
 	case len(toLog) > 0:
 		return fetchAll, ClientOf(string(toLog[0].Blocker))
-	case own.Omitted > 0, slices.ContainsFunc(own.Waits, func(w Wait) bool { return w.canDeadlock() }):
+	case own.Omitted > 0:
+		return fetchQueued, ""
+	case slices.ContainsFunc(own.Waits, func(w Wait) bool { return w.canDeadlock() }):
 		return fetchWaits, ""
 	}
 	return fetchNone, ""
 }
 
-// onExchanged records the outcome of a write.
-func (r *Reporter) onExchanged(own *Report, req request, view View, err error) {
+// onExchanged records the outcome of a write. stored is what Redis had room for.
+func (r *Reporter) onExchanged(stored part, req request, view View, err error) {
 	now := time.Now()
 	if !script.Temporary(err) {
-		r.stored.Store(err == nil && req.waits+req.holds != "")
+		r.stored.Store(err == nil && !stored.isEmpty())
 	}
 	switch {
 	case err == nil:
@@ -196,13 +211,16 @@ func (r *Reporter) onExchanged(own *Report, req request, view View, err error) {
 		r.last = []summary{{}} // differs from every report, so the next tick retries
 		return
 	default:
-		if r.writes.refused(now) {
-			r.cfg.Log.Warn("holdfast: could not publish slow waits and long holds; locks are not affected", "key", req.key, "cause", err)
+		if r.writes.refused(now, maxBackoff) {
+			r.warnUnpublished(req.key, err)
 		}
 		return
 	}
-	r.last, r.sentAt, r.writes = summarize(own), now, backoff{}
-	if view.readDenied && r.reads.refused(now) {
+	r.last, r.sentAt, r.writes = summarize(&stored), now, backoff{}
+	if r.room.record(now, req, view) {
+		r.warnUnpublished(req.key, errFull)
+	}
+	if view.readDenied && r.reads.refused(now, maxBackoff) {
 		r.cfg.Log.Warn("holdfast: may not read the reports of other clients, so deadlocks between clients go unnoticed; grant HMGET",
 			"key", req.key)
 	} else if !view.readDenied && req.fetch != fetchNone {
@@ -214,6 +232,10 @@ func (r *Reporter) onExchanged(own *Report, req request, view View, err error) {
 			r.wantedByOthers = append(r.wantedByOthers, w.Key)
 		}
 	}
+}
+
+func (r *Reporter) warnUnpublished(key string, cause error) {
+	r.cfg.Log.Warn("holdfast: could not publish slow waits and long holds; locks are not affected", "key", key, "cause", cause)
 }
 
 // Close stops the snapshots. Unless ctx has ended, it waits a few round trips for the removal of the client's report,

@@ -86,8 +86,9 @@ type Snapshot struct {
 // waitGroup is the calls that wait for the same name at the same line, inside the same holds. Its LocalWait is the oldest.
 type waitGroup struct {
 	LocalWait
-	fails  []func(error)
-	inside []LocalHold
+	fails    []func(error)
+	inside   []LocalHold
+	detached bool // see Wait.Detached
 }
 
 type groupKey struct {
@@ -130,7 +131,7 @@ func (s *Snapshot) AddWait(w LocalWait) {
 	}
 }
 
-// findEnclosing records the holds from which the contexts of the waits derive.
+// findEnclosing records the holds from which the contexts of the waits derive, up to that of a detached owner.
 func (s *Snapshot) findEnclosing() {
 	for _, g := range s.waits {
 		s.wanted[Shorten(g.Key)] = true
@@ -140,7 +141,12 @@ func (s *Snapshot) findEnclosing() {
 				owners, s.byOwner[o.ID()] = append(owners, o.ID()), append(s.byOwner[o.ID()], g)
 			}
 			for _, h := range queue[0].Holds {
-				queue, n = append(queue, h.Scope()), n+1
+				n++
+				if outer := h.Scope(); outer.Owner.IsDetached() {
+					g.detached = true
+				} else {
+					queue = append(queue, outer)
+				}
 				if enclosing, ok := h.(Enclosing); ok {
 					if local, ok := enclosing.ReportTo(s.reporter); ok {
 						s.enclose(g, local)

@@ -24,18 +24,23 @@ var (
 // maxFetched bounds the bytes that a client reads with each write.
 const maxFetched = 256 << 10
 
-// codeFull is the reply of report.lua if there is no room for the report.
-const codeFull = 2
+// The flags in the reply of report.lua.
+const (
+	flagMayRead = 1 << iota
+	flagWaitsLeftOut
+	flagHoldsLeftOut
+)
 
-var errFull = errors.New("too many clients are reporting")
+var errFull = errors.New("too many clients are reporting waits inside holds, so a deadlock of this one may go unnoticed")
 
 // fetch selects the parts of other reports that a write returns.
 type fetch string
 
 const (
-	fetchNone  fetch = ""
-	fetchWaits fetch = "waits"
-	fetchAll   fetch = "all"
+	fetchNone   fetch = ""
+	fetchWaits  fetch = "waits"
+	fetchQueued fetch = "queued" // and the waits
+	fetchAll    fetch = "all"
 )
 
 // request is the arguments of report.lua.
@@ -45,6 +50,7 @@ type request struct {
 	waits, holds string
 	fetch        fetch
 	first        string
+	priority     priority
 }
 
 // View is the reports that one command returned.
@@ -53,11 +59,13 @@ type View struct {
 	Reports    []*Report // ordered by client
 	Unreadable int       // fields that are no part of a report
 	readDenied bool
+
+	waitsLeftOut, holdsLeftOut bool // of the report that was sent, for lack of room
 }
 
 func (req request) call(client string) script.Call {
 	return script.NewCall(writeScript, []string{req.key},
-		client, req.seq, lifetime.Milliseconds(), req.waits, req.holds, string(req.fetch), req.first, maxFetched)
+		client, req.seq, lifetime.Milliseconds(), req.waits, req.holds, string(req.fetch), req.first, maxFetched, int(req.priority))
 }
 
 // exchange makes one attempt to replace the client's report, and returns those of others.
@@ -65,9 +73,6 @@ func (r *Reporter) exchange(ctx context.Context, req request) (View, error) {
 	reply := r.cfg.Runner.Once(ctx, req.call(r.cfg.Client))
 	if reply.Err != nil {
 		return View{}, reply.Err
-	}
-	if values, _ := reply.Val.([]any); len(values) == 2 && values[1] == int64(codeFull) {
-		return View{}, errFull
 	}
 	view := Parse(reply)
 	r.cfg.Runner.Clocks.Observe(req.key, view.Now, reply.SentAt, time.Now())
@@ -84,7 +89,8 @@ func Parse(reply script.Reply) (v View) {
 		return View{Unreadable: 1}
 	}
 	v.Now, _ = values[0].(int64)
-	v.readDenied = values[1] != int64(1)
+	flags, _ := values[1].(int64)
+	v.readDenied, v.waitsLeftOut, v.holdsLeftOut = flags&flagMayRead == 0, flags&flagWaitsLeftOut != 0, flags&flagHoldsLeftOut != 0
 	byClient := make(map[string]*Report)
 	for rest := values[2:]; len(rest) >= 2; rest = rest[2:] {
 		field, _ := rest[0].(string)
@@ -102,6 +108,9 @@ func Parse(reply script.Reply) (v View) {
 		default:
 			byClient[r.Client], v.Reports = &r, append(v.Reports, &r)
 		}
+	}
+	for _, r := range v.Reports {
+		r.setKindOfEnsure(KindEnsure)
 	}
 	slices.SortFunc(v.Reports, func(a, b *Report) int { return strings.Compare(a.Client, b.Client) })
 	return v

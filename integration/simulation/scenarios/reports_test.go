@@ -263,6 +263,6 @@ func TestNumberOfReportsIsBounded(t *testing.T) {
 		all := s.waits(s.client("reader"))
 		require.Len(s, all.Waits, 100)
 		require.Len(s, all.Holds, 1)
-		require.Len(s, s.logged("too many clients"), 4)
+		require.Empty(s, s.logged("too many clients"), "these waits can be in no cycle")
 	})
 }
