@@ -1,0 +1,146 @@
+package scenarios
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/holdfast-go/holdfast"
+)
+
+var linkDelays = []time.Duration{time.Millisecond, 20 * time.Millisecond, 100 * time.Millisecond}
+
+// distantClient starts a process that breaks deadlocks, and whose commands take the given round trip.
+func (s *scene) distantClient(label string, delay time.Duration) *holdfast.Client {
+	c := s.client(label, holdfast.WithDeadlockBreaking())
+	s.Link(c).RoundTrip = delay
+	return c
+}
+
+// repeat runs each call in a loop of its own, until stop is called.
+func (s *scene) repeat(calls ...func(context.Context)) (stop func()) {
+	ctx, cancel := context.WithCancel(s.ctx)
+	var loops sync.WaitGroup
+	for _, call := range calls {
+		loops.Go(func() {
+			for ctx.Err() == nil {
+				call(ctx)
+			}
+		})
+	}
+	return func() { cancel(); loops.Wait() }
+}
+
+// Callers nest locks of all kinds and creations in one order, and often give up.
+func TestOrderedCallersOnSlowLinksAreNoVictims(t *testing.T) {
+	type step func(context.Context, *holdfast.Client, func(context.Context) error) error
+	locking := func(of func(*holdfast.Client, string) holdfast.Locker, name string) step {
+		return func(ctx context.Context, c *holdfast.Client, f func(context.Context) error) error {
+			return of(c, name).Do(ctx, f)
+		}
+	}
+	reader := func(c *holdfast.Client, name string) holdfast.Locker { return c.RWLock(name).Read() }
+	ensure := func(ctx context.Context, c *holdfast.Client, f func(context.Context) error) error {
+		return ensureMissing(ctx, c, "entry", f)
+	}
+	levels := [][]step{
+		{locking(reader, "a"), locking(reader, "a"), locking(lockKinds["write"], "a")},
+		{ensure},
+		{locking(plain, "b")},
+		{locking(reader, "c"), locking(lockKinds["write"], "c")},
+		{locking(lockKinds["fair"], "d")},
+	}
+	play(t, func(s *scene) {
+		var completed atomic.Int64
+		var callers []func(context.Context)
+		for p := range 6 {
+			c := s.distantClient(fmt.Sprint("p", p), linkDelays[p%len(linkDelays)])
+			for i := range 3 {
+				random := rand.New(rand.NewPCG(uint64(p), uint64(i)))
+				callers = append(callers, func(ctx context.Context) {
+					work := time.Duration(random.IntN(2500)) * time.Millisecond
+					f := func(context.Context) error { time.Sleep(work); completed.Add(1); return nil }
+					for n := len(levels) - 1; n >= 0; n-- {
+						if take, inner := levels[n][random.IntN(len(levels[n]))], f; random.IntN(2) == 0 {
+							f = func(ctx context.Context) error { return take(ctx, c, inner) }
+						}
+					}
+					ctx, cancel := context.WithTimeout(ctx, time.Duration(1+random.IntN(15))*time.Second)
+					defer cancel()
+					assert.NotErrorIs(s, f(ctx), holdfast.ErrDeadlock)
+				})
+			}
+		}
+		onCall, stop := s.client("on-call"), s.repeat(callers...)
+		defer time.Sleep(time.Minute) // the creations end
+		defer stop()
+		for range 20 {
+			time.Sleep(3100 * time.Millisecond)
+			require.Empty(s, s.waits(onCall).Deadlocks)
+		}
+		require.Empty(s, s.found())
+		require.Greater(s, completed.Load(), int64(20))
+	})
+}
+
+func TestReaderBehindWritersOnSlowLinks(t *testing.T) {
+	for _, delay := range linkDelays {
+		for _, processes := range []int{1, 10} {
+			for _, deadline := range []time.Duration{1300 * time.Millisecond, 5 * time.Second} {
+				t.Run(fmt.Sprintf("%v/%d processes/%v", delay, processes, deadline), func(t *testing.T) {
+					play(t, func(s *scene) {
+						var writers *arrivingWriters
+						tangle := s.readerBehindWriters(s.distantClient("a", delay), s.distantClient("b", 100*time.Millisecond), func() {
+							writers = s.arrivingWriters(processes, deadline)
+							time.Sleep(time.Second)
+						})
+						defer writers.stop()
+						first, took := <-tangle.results, time.Since(tangle.closedAt)
+						second := <-tangle.results
+						require.Less(s, took, 5*time.Second+delay)
+						require.ErrorIs(s, errors.Join(first, second), holdfast.ErrDeadlock)
+						require.True(s, first == nil || second == nil, "one victim ends the cycle")
+						require.Zero(s, writers.victims.Load())
+					})
+				})
+			}
+		}
+	}
+}
+
+func TestHungHolderIsStalledWhileCallersGiveUp(t *testing.T) {
+	for kind, of := range lockKinds {
+		t.Run(kind, func(t *testing.T) {
+			play(t, func(s *scene) {
+				onCall := s.client("on-call")
+				s.must(of(s.distantClient("hung", 100*time.Millisecond), "x").Lock(s.ctx))
+				time.Sleep(pastStalled)
+				var callers []func(context.Context)
+				for p, delay := range linkDelays {
+					l := of(s.distantClient(fmt.Sprint("p", p), delay), "x")
+					callers = append(callers, func(ctx context.Context) {
+						ctx, cancel := context.WithTimeout(ctx, 5*time.Second+10*delay)
+						defer cancel()
+						assert.Error(s, l.Do(ctx, noWork))
+					})
+				}
+				defer s.repeat(callers...)()
+				time.Sleep(3 * time.Second)
+				verdicts := make(map[string]int)
+				for range 30 {
+					time.Sleep(370 * time.Millisecond)
+					verdicts[s.verdict(onCall, "x")]++
+				}
+				require.Equal(s, map[string]int{"stalled": 30}, verdicts)
+			})
+		})
+	}
+}
