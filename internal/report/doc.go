@@ -22,7 +22,7 @@
 //
 // Waits are ordered by when they began, and the last one to join a cycle is its victim. Every client computes that
 // from the same values, and waits that begin later don't change it. A writer that only keeps a reader out is the victim
-// only if no other wait can be, and no other writer waits.
+// only if no other wait can be, and no other writer waits. A call of Ensure fails in place of a wait in the creation.
 //
 // # Files
 //

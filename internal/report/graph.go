@@ -100,9 +100,20 @@ func (v View) cycles() []Cycle {
 		return edges
 	})
 	for i, c := range cycles {
-		cycles[i] = writers.chooseVictim(c)
+		cycles[i] = writers.chooseVictim(c.spareCreation())
 	}
 	return cycles
+}
+
+// spareCreation returns c, beginning with the call of Ensure that waits for the creation in which its first wait runs, if
+// there is a breakable one. The failure of a creation doesn't end the cycle, because another caller begins the next.
+func (c Cycle) spareCreation() Cycle {
+	for i := len(c) - 1; i > 0 && c[(i+1)%len(c)].Waiter.Detached; i-- {
+		if w := c[i].Waiter; w.IsEnsure && !w.Detached && w.Breakable {
+			return slices.Concat(c[i:], c[:i])
+		}
+	}
+	return c
 }
 
 // findCycles adds the nodes to a graph one by one. A node that would close a cycle is left out, and the shortest such

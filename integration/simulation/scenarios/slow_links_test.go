@@ -144,3 +144,40 @@ func TestHungHolderIsStalledWhileCallersGiveUp(t *testing.T) {
 		})
 	}
 }
+
+// The holder of x waits for an entry whose creation needs y, and the holder of y waits for x. If a creation fails,
+// another caller begins the next.
+func TestCycleThroughAPopularEntryIsBroken(t *testing.T) {
+	for _, delay := range linkDelays {
+		t.Run(delay.String(), func(t *testing.T) {
+			play(t, func(s *scene) {
+				a, b, api := s.distantClient("a", delay), s.distantClient("b", delay), s.distantClient("api", time.Millisecond)
+				needY := func(c *holdfast.Client) func(context.Context) error {
+					return func(ctx context.Context) error {
+						time.Sleep(1500 * time.Millisecond) // so that this wait closes the cycle
+						return c.Lock("y").Do(ctx, noWork)
+					}
+				}
+				x, y := s.must(a.Lock("x").Lock(s.ctx)), s.must(b.Lock("y").Lock(s.ctx))
+				tangle := &tangle{results: make(chan error, 2)}
+				go func() { tangle.results <- errors.Join(b.Lock("x").Do(y.Context(), noWork), y.Unlock(s.ctx)) }()
+				var victims atomic.Int64
+				request := func(ctx context.Context) {
+					if errors.Is(ensureMissing(ctx, api, "entry", needY(api)), holdfast.ErrDeadlock) {
+						victims.Add(1)
+					}
+					time.Sleep(time.Second)
+				}
+				stop := s.repeat(request, request, request)
+				defer stop()
+				time.Sleep(time.Second)
+				go func() {
+					tangle.results <- errors.Join(ensureMissing(x.Context(), a, "entry", needY(a)), x.Unlock(s.ctx))
+				}()
+				time.Sleep(30 * time.Second)
+				assert.Len(s, tangle.results, 2)
+				assert.Zero(s, victims.Load())
+			})
+		})
+	}
+}
