@@ -72,8 +72,9 @@ func serverOfURL(u *redisurl.URL) string {
 func describeServer(kind string, addrs []string, db int) string {
 	var parts []string
 	for _, addr := range addrs {
-		addr = addr[strings.LastIndexByte(addr, '@')+1:] // a custom dialer may take a URL with credentials
-		addr, _, _ = strings.Cut(addr, "?")
+		if strings.ContainsAny(addr, "@?") { // a custom dialer may take a URL with credentials
+			addr = "a custom address"
+		}
 		parts = append(parts, addr)
 	}
 	s := strings.TrimSpace(kind + " " + strings.Join(parts, ", "))

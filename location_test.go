@@ -29,7 +29,7 @@ func TestLocationHasNoSecrets(t *testing.T) {
 	c, err := holdfast.New(rdb, holdfast.WithNameMapper(strings.ToUpper))
 	require.NoError(t, err)
 	defer c.Close()
-	require.Equal(t, holdfast.Location{Server: "127.0.0.1:1", Mapped: true}, c.Location())
+	require.Equal(t, holdfast.Location{Server: "a custom address", Mapped: true}, c.Location())
 }
 
 func ExampleLocation() {

@@ -28,6 +28,7 @@ const (
 	statusIdle status = iota
 	statusHeld
 	statusWaitedFor
+	statusMayBeStuck // it has waiters, and its holds have no known age
 	statusPossibleDeadlock
 	statusStuck
 	statusDeadlocked
@@ -43,10 +44,12 @@ func newRow(i *holdfast.Info) row {
 	switch {
 	case i.IsDeadlocked():
 		return row{i, statusDeadlocked}
-	case len(i.Deadlocks) > 0:
-		return row{i, statusPossibleDeadlock}
 	case i.IsStalled(inspect.StalledAfter):
 		return row{i, statusStuck}
+	case len(i.Deadlocks) > 0:
+		return row{i, statusPossibleDeadlock}
+	case i.MayBeStalled(inspect.StalledAfter):
+		return row{i, statusMayBeStuck}
 	case i.Waiting() > 0:
 		return row{i, statusWaitedFor}
 	case i.Held():
@@ -76,8 +79,8 @@ type list struct {
 	Err        error
 	Age        time.Duration // of the scan, if it is stale
 
-	Total, Deadlocked, Stalled, Held, WaitedFor, UnknownAges int
-	Page, Pages                                              int
+	Total, Deadlocked, StuckCount, Held, WaitedFor, UnknownAges int
+	Page, Pages                                                 int
 }
 
 // list returns the given page of the names that match filter, the problems first.
@@ -142,7 +145,12 @@ func suspects(all holdfast.Waits, scanned map[string]row) (names []string) {
 	}
 	isOld := func(c inspect.Call) bool { return !c.Expected && c.Age > inspect.StalledAfter }
 	for _, w := range all.Waits {
-		if isOld(w.Call) || len(w.BlockedBy) > 0 && isOld(w.BlockedBy[0].Call) {
+		if len(w.BlockedBy) > 0 && isOld(w.BlockedBy[0].Call) {
+			add(w.Name)
+		}
+	}
+	for _, w := range all.Waits { // after those, because a long queue may be moving
+		if isOld(w.Call) {
 			add(w.Name)
 		}
 	}
@@ -161,7 +169,7 @@ func (l *list) count(r row) {
 	case statusDeadlocked:
 		l.Deadlocked++
 	case statusStuck:
-		l.Stalled++
+		l.StuckCount++
 		l.Stuck = append(l.Stuck, r)
 	}
 	if r.Held() {

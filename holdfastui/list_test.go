@@ -113,7 +113,7 @@ func TestEmptyPagesSuggestAPrefix(t *testing.T) {
 	}
 	service := open(holdfast.WithPrefix("<shop>:"))
 	lock(t, service, "order:1001")
-	const suggestion = `--prefix '&lt;shop&gt;:'`
+	const suggestion = `<code>&lt;shop&gt;:</code> as <code>--prefix`
 
 	none := patientHandler(open())
 	link := await(t, none, "/?lock=order:1001", `(?s)no prefix.*`+suggestion+`.*Or open <a href="([^"]*)`)[1]

@@ -96,8 +96,10 @@ type Info struct {
 	// ReportsErr is why the reports couldn't be read, or nil.
 	ReportsErr error
 
-	watchers  int64 // how many of the Listeners only watch
-	holdEnded bool  // the reports have a hold that Redis no longer has
+	// Watchers is how many of the Listeners only watch.
+	Watchers int64
+	// HoldEnded means that the reports have a hold that Redis no longer has.
+	HoldEnded bool
 }
 
 // Limit is the maximum length of each list in an Info.

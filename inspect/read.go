@@ -107,7 +107,7 @@ func readInfo(name, key string, val any) Info {
 		Token:         a.number("token"),
 		QueueLen:      int(a.number("waiting")),
 		QueuedClients: int(a.number("queued")),
-		watchers:      a.watchers(),
+		Watchers:      a.watchers(),
 	}
 	for n := range a.list("listening") {
 		i.Listeners = max(i.Listeners, a.listening(n)) // not the sum: a watcher subscribes to all channels

@@ -16,7 +16,8 @@ const StalledAfter = 30 * time.Second
 // long its queue is. A watcher doesn't count as a waiter, and the leader of an election may stay for any time.
 //
 // That no hold has ended is inferred from the reports: the exclusive holder, or else every reader or permit, is older than
-// d. So is a reader that has kept a writer waiting for d. If ages are missing, the result is false; see [Info.MayBeStalled].
+// d. A name is also stalled if one reader has kept a writer waiting for d. If ages are missing, the result is false;
+// see [Info.MayBeStalled].
 func (i Info) IsStalled(d time.Duration) bool {
 	return i.IsDeadlocked() || i.NeverExpires() || i.hasWaiters() && i.turnover(d) == turnoverStopped
 }
@@ -52,7 +53,7 @@ func (i Info) reportedCounts() map[report.Text]int64 {
 // hasWaiters reports whether a live client waits. Unlike Waiting, it includes those that only listen, such as Redisson.
 func (i Info) hasWaiters() bool {
 	isAlive := func(w Waiter) bool { return w.Alive }
-	return i.QueuedClients > 0 || i.Listeners > i.watchers || i.QueueLen > len(i.Queue) ||
+	return i.QueuedClients > 0 || i.Listeners > i.Watchers || i.QueueLen > len(i.Queue) ||
 		slices.ContainsFunc(slices.Concat(i.Queue, i.Writers, i.Readers), isAlive) ||
 		slices.ContainsFunc(i.SlowWaits, func(w SlowWait) bool { return w.ReportAge < staleAfter })
 }
@@ -76,9 +77,11 @@ func (i Info) turnover(d time.Duration) turnover {
 	switch {
 	case i.HeldLongerThan(d) && (!isShared || i.Mode == read && hasOldWait):
 		return turnoverStopped // the waiter needs the oldest hold to end, whatever younger ones do
-	case isShared && i.holdEnded, slices.ContainsFunc(i.LongHolds, func(h LongHold) bool { return h.Expected || h.hasMemberWithin(d) }):
+	case isShared && i.HoldEnded, slices.ContainsFunc(i.LongHolds, func(h LongHold) bool { return h.Expected || h.hasMemberWithin(d) }):
 		return turnoverNormal
 	case i.AgeUnknown():
+		return turnoverUnknown
+	case i.Kind == Semaphore && i.Value <= 0 && hasOldWait: // nothing records its holders
 		return turnoverUnknown
 	case len(i.LongHolds) == 0:
 		return turnoverNormal
@@ -90,7 +93,7 @@ func (i Info) turnover(d time.Duration) turnover {
 
 // hasMemberWithin reports whether one of the holds that h stands for is known to be no older than d.
 func (h LongHold) hasMemberWithin(d time.Duration) bool {
-	return h.Age <= d || h.hasYoungest && h.youngest <= d
+	return h.Age <= d || h.HasYoungest && h.Youngest <= d
 }
 
 // hasReaderOfUnknownAge reports whether a client has more read holds than its report gives ages for. All readers of a
@@ -98,5 +101,5 @@ func (h LongHold) hasMemberWithin(d time.Duration) bool {
 func (i Info) hasReaderOfUnknownAge() bool {
 	reported := i.reportedCounts()
 	return slices.ContainsFunc(i.Holders, func(h Holder) bool { return h.isActive() && h.Count > reported[report.Shorten(h.Owner)] }) ||
-		slices.ContainsFunc(i.LongHolds, func(h LongHold) bool { return h.Count > 1 && !h.hasYoungest })
+		slices.ContainsFunc(i.LongHolds, func(h LongHold) bool { return h.Count > 1 && !h.HasYoungest })
 }

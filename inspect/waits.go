@@ -26,6 +26,8 @@ type Waits struct {
 	// Omitted is the number of waits and holds that didn't fit into their reports. A report has room for about 100 waits
 	// and 150 holds. It prefers what others wait for, and then the oldest.
 	Omitted int
+	// Full means that 100 clients report waits, which is the most that Redis keeps. Those of other clients may be missing.
+	Full bool
 	// Unreadable is the number of stored values that are no reports.
 	Unreadable int
 }
@@ -63,9 +65,9 @@ type LongHold struct {
 	// Owner is the holder ID, or the ID of a permit.
 	Owner string
 
-	// youngest is the age of the last hold that its client has added. Reports of earlier releases lack it.
-	youngest    time.Duration
-	hasYoungest bool
+	// Youngest is the age of the last hold that its client has added, if HasYoungest is set. Earlier releases omit it.
+	Youngest    time.Duration
+	HasYoungest bool
 }
 
 // String returns a short description, such as: orders-1 for 5m2s at shop/pay.go:42.

@@ -41,6 +41,7 @@ type (
 		Waits      []SlowWait `json:"waits"`
 		Holds      []LongHold `json:"holds"`
 		Omitted    int        `json:"omitted,omitempty"`
+		Full       bool       `json:"full,omitempty"`
 		Unreadable int        `json:"unreadable,omitempty"`
 	}
 )
@@ -72,5 +73,5 @@ func (d Deadlock) MarshalJSON() ([]byte, error) {
 
 // MarshalJSON encodes w as an object. Names that aren't valid UTF-8 are escaped as in Go.
 func (w Waits) MarshalJSON() ([]byte, error) {
-	return json.Marshal(jsonWaits{w.At.UTC(), notNil(w.Deadlocks), notNil(w.Waits), notNil(w.Holds), w.Omitted, w.Unreadable})
+	return json.Marshal(jsonWaits{w.At.UTC(), notNil(w.Deadlocks), notNil(w.Waits), notNil(w.Holds), w.Omitted, w.Full, w.Unreadable})
 }

@@ -37,7 +37,7 @@ func ReadWaits(ctx context.Context, s *core.Services) (Waits, error) {
 }
 
 func newWaits(v report.View) Waits {
-	all := Waits{At: time.UnixMilli(v.Now), Unreadable: v.Unreadable}
+	all := Waits{At: time.UnixMilli(v.Now), Unreadable: v.Unreadable, Full: v.IsFull()}
 	for _, r := range v.Reports {
 		all.Omitted += r.Omitted
 		for i := range r.Holds {
@@ -78,7 +78,7 @@ func newCall(r *report.Report, i *report.Item, now int64) Call {
 func newLongHold(h report.Holder, now int64) LongHold {
 	long := LongHold{Call: newCall(h.Report, &h.Item, now), Owner: string(h.Owner)}
 	if h.Youngest != nil {
-		long.youngest, long.hasYoungest = time.Duration(*h.Youngest)*time.Millisecond+long.ReportAge, true
+		long.Youngest, long.HasYoungest = time.Duration(*h.Youngest)*time.Millisecond+long.ReportAge, true
 	}
 	return long
 }
@@ -203,7 +203,7 @@ func (i *Info) addHolds(holds []LongHold) {
 		if current[h.Owner] {
 			i.LongHolds = append(i.LongHolds, h)
 		} else if i.HolderCount == len(i.Holders) && i.PermitCount == len(i.Permits) {
-			i.holdEnded = true
+			i.HoldEnded = true
 		}
 	}
 }

@@ -76,8 +76,8 @@ func same(a, b Info) bool {
 	normalize := func(i Info) Info {
 		i.At = time.Time{}
 		i.TTL = min(max(i.TTL, -1), 1)
-		i.Listeners, i.watchers, i.QueuedClients = 0, 0, 0
-		i.LongHolds, i.SlowWaits, i.Deadlocks, i.ReportsErr, i.holdEnded = nil, nil, nil, nil, false
+		i.Listeners, i.Watchers, i.QueuedClients = 0, 0, 0
+		i.LongHolds, i.SlowWaits, i.Deadlocks, i.ReportsErr, i.HoldEnded = nil, nil, nil, nil, false
 		i.Holders = cloned(i.Holders, func(h *Holder) { h.TTL = min(max(h.TTL, -1), 1) })
 		i.Queue = cloned(i.Queue, func(w *Waiter) { w.Until = time.Time{} })
 		i.Writers = cloned(i.Writers, func(w *Waiter) { w.Until = time.Time{} })

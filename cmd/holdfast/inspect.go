@@ -42,7 +42,7 @@ func (c *inspectCmd) Run(p *program) error {
 		if err != nil {
 			return err
 		}
-		if isAbsent(info) {
+		if isAbsent(info) && !c.JSON { // a script may poll, and the search scans the database
 			defer p.suggestPrefix(s)
 		}
 		if c.JSON {

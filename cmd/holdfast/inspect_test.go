@@ -84,7 +84,7 @@ func TestFreeNameSuggestsThePrefix(t *testing.T) {
 	}, "the hold is not reported")
 	const hint = "pass --prefix 'app:'"
 
-	for _, args := range [][]string{{"inspect", "order"}, {"inspect", "--json", "order"}, {"inspect", "--prefix", "ap:", "order"}, {"ls", "order"}} {
+	for _, args := range [][]string{{"inspect", "order"}, {"inspect", "--prefix", "ap:", "order"}, {"ls", "order"}} {
 		code, _, stderr := holdfastRun(t, args...)
 		require.Zero(t, code, stderr)
 		require.Contains(t, stderr, hint, args)

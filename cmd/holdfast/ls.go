@@ -159,7 +159,7 @@ func (c *lsCmd) explainUnknownAges(n int) string {
 	} else if c.Longer == 0 {
 		effect = "sorted as young"
 	}
-	return fmt.Sprintf("unknown age for %s %s, %s; reports lack holds younger than 2s, those beyond about 150 per client, and Redisson's",
+	return fmt.Sprintf("unknown age for %s %s, %s; reports lack holds younger than 2s, those beyond about 150 per client, Redisson's, and a plain semaphore's",
 		countNames(n), which, effect)
 }
 

@@ -26,7 +26,8 @@ func (p *program) suggestPrefix(s *session) {
 	prefixes, err := s.client.ReportedPrefixes(ctx)
 	prefixes = slices.DeleteFunc(prefixes, func(prefix string) bool { return prefix == p.prefix })
 	for _, prefix := range prefixes[:min(len(prefixes), 10)] {
-		p.warnf("clients with another prefix report slow waits or long holds; to see them, pass --prefix '%s'", escape(prefix))
+		p.warnf("clients with another prefix report slow waits or long holds; to see them, pass --prefix '%s'",
+			strings.ReplaceAll(escape(prefix), "'", `'\''`))
 	}
 	if err != nil && len(prefixes) == 0 && p.prefix == "" && s.ctx.Err() == nil {
 		p.warnf("if your service uses WithPrefix, add --prefix; the search for prefixes didn't finish")

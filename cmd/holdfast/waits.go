@@ -59,6 +59,9 @@ func (p *program) explainWaits(all holdfast.Waits) {
 	} else if len(all.Waits) == 0 {
 		p.warnf("no slow waits are reported")
 	}
+	if all.Full {
+		p.warnf("the reports are full, so the waits of some clients may be missing")
+	}
 	if all.Omitted > 0 {
 		p.warnf("%d more waits and holds didn't fit into the reports", all.Omitted)
 	}

@@ -75,7 +75,7 @@ func (r *Reporter) detect(s *Snapshot, view View, own *Report) {
 				found.seqs[step.Waiter.Client] = step.Waiter.Seq
 			}
 		case !found.reported && found.isConfirmedBy(c, own):
-			found.reported = true
+			found.reported, found.victim = true, c.victim() // if there is none now, a later one still counts as new
 			r.onDeadlock(s, c, own, view.Now)
 		}
 		found.lastSeen = s.Now

@@ -13,13 +13,22 @@ import (
 type priority int
 
 const (
-	priorityStanding    priority = 0   // it is expected to last, as that of an election's candidate is
+	priorityStanding    priority = 0   // it is that of an election's candidate
 	priorityBehind      priority = 20  // a client that is ahead in the queue shows that the lock is wanted
 	priorityOrdinary    priority = 40  // it may show that a holder hangs
 	priorityWriter      priority = 60  // a reader in a cycle may be queued behind it
 	priorityFirstWriter priority = 80  // the same, and it reports at every tick
 	priorityInsideHold  priority = 100 // it can be part of a cycle
 )
+
+// IsFull reports whether the hash has no room for the waits of another client.
+func (v View) IsFull() bool {
+	waiting := 0
+	for _, r := range v.Reports {
+		waiting += min(len(r.Waits), 1)
+	}
+	return waiting >= int(priorityInsideHold)
+}
 
 // maxRoomBackoff bounds the time for which a client leaves out a part that had no room.
 const maxRoomBackoff = time.Minute
@@ -40,9 +49,9 @@ func (w *Wait) priority(isBehind bool) priority {
 		return priorityFirstWriter
 	case w.canDeadlock():
 		return priorityWriter
-	case w.Role == hold.Standing && len(w.Inside) == 0:
+	case w.Role == hold.Standing && len(w.Inside) == 0 && w.isLock():
 		return priorityStanding
-	case isBehind:
+	case isBehind, w.Role == hold.Standing && len(w.Inside) == 0: // a limiter may be the bottleneck
 		return priorityBehind
 	}
 	return priorityOrdinary
@@ -62,7 +71,7 @@ func (r *room) admitsWaits(now time.Time, p priority) bool {
 func (r *room) admitsHolds(now time.Time) bool { return !now.Before(r.holds.until) }
 
 // record notes the outcome of a write. It reports whether waits that can be part of a cycle have begun to be left out.
-func (r *room) record(now time.Time, req request, view View) (blind bool) {
+func (r *room) record(now time.Time, req request, view View) (isFirstRefusal bool) {
 	if view.holdsLeftOut {
 		r.holds.refused(now, maxRoomBackoff)
 	} else if req.holds != "" {

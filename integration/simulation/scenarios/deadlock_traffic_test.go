@@ -161,6 +161,9 @@ func TestDeadlockIsFoundInALargeFleet(t *testing.T) {
 				fields, err := s.Servers[0].DB().HKeys(inspect.ReportsName)
 				require.NoError(s, err)
 				require.LessOrEqual(s, len(fields), 103, "100 with waits, and the holds of three clients")
+				all, err := clients[0].Waits(s.ctx)
+				require.NoError(s, err)
+				require.True(s, all.Full)
 			})
 		})
 	}
