@@ -85,7 +85,7 @@ func (i Info) turnover(d time.Duration) turnover {
 		return turnoverUnknown
 	case len(i.LongHolds) == 0:
 		return turnoverNormal
-	case i.hasReaderOfUnknownAge(), i.Value > 0 && !hasOldWait: // a free permit may be on its way to a waiter
+	case i.hasReaderOfUnknownAge(), i.Value > 0: // a free permit may be on its way to a waiter
 		return turnoverUnknown
 	}
 	return turnoverStopped

@@ -181,3 +181,29 @@ func TestCycleThroughAPopularEntryIsBroken(t *testing.T) {
 		})
 	}
 }
+
+// One permit is held for long. The other changes hands too fast to be reported, and is free while a reply travels.
+func TestSemaphoreWithALongQueueIsNotStalled(t *testing.T) {
+	play(t, func(s *scene) {
+		onCall := s.client("on-call")
+		_, err := onCall.ExpirableSemaphore("pool").WithDefault(2).Acquire(s.ctx)
+		require.NoError(s, err)
+		var jobs []func(context.Context)
+		for p := range 3 {
+			pool := s.distantClient(fmt.Sprint("p", p), 100*time.Millisecond).ExpirableSemaphore("pool").WithDefault(2)
+			for range 30 {
+				jobs = append(jobs, func(ctx context.Context) { // an error means that ctx has ended
+					_ = pool.Do(ctx, func(context.Context) error { time.Sleep(500 * time.Millisecond); return nil })
+				})
+			}
+		}
+		defer s.repeat(jobs...)()
+		time.Sleep(pastStalled)
+		verdicts := make(map[string]int)
+		for range 60 {
+			time.Sleep(130 * time.Millisecond)
+			verdicts[s.verdict(onCall, "pool")]++
+		}
+		require.Zero(s, verdicts["stalled"], verdicts)
+	})
+}
