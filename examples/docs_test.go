@@ -6,6 +6,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -14,7 +15,7 @@ import (
 
 // imports lists the packages that a snippet in the documentation may use without importing them.
 var imports = []string{
-	"context", "database/sql", "errors", "fmt", "log", "strings", "time",
+	"context", "database/sql", "errors", "fmt", "log", "log/slog", "os", "strings", "time",
 	"github.com/go-co-op/gocron/v2", "github.com/robfig/cron/v3", "golang.org/x/sync/errgroup",
 	"github.com/holdfast-go/holdfast", "github.com/holdfast-go/holdfast/fence", "github.com/holdfast-go/holdfast/relection", "github.com/holdfast-go/holdfast/rlock", "github.com/holdfast-go/holdfast/schedule",
 	"github.com/holdfast-go/holdfast/holdfastotel", "github.com/redis/go-redis/v9",
@@ -28,12 +29,15 @@ const declarations = `package docs
 import (
 	"context"
 	"database/sql"
+	"net/http"
+	"testing"
 	"time"
 )
 
 type (
 	Order   struct{ ID string }
 	Receipt struct{}
+	Token   struct{}
 )
 
 var (
@@ -42,8 +46,19 @@ var (
 	db      *sql.DB
 	ErrBusy error
 
-	id       string
-	estimate int64
+	id, tenant      string
+	estimate        int64
+	t               *testing.T
+	feeds           []string
+	store           interface{ Get(context.Context, string) (Token, bool, error) }
+	refreshAndStore func(context.Context, string) (Token, error)
+	follow          func(context.Context, string, int64) error
+	migrate         func(context.Context) error
+	mux             http.ServeMux
+	placeOrder      http.Handler
+
+	accountOf, planOf   func(*http.Request) string
+	authenticate, limit func(http.Handler) http.Handler
 )
 
 func inTx(context.Context, *sql.DB, func(*sql.Tx) (Receipt, error)) (r Receipt, err error) { return }
@@ -74,41 +89,24 @@ func _(ctx context.Context, client *holdfast.Client) (err error) {
 }
 `
 
-// patternsContext declares the names that the snippets of patterns.md use.
-const patternsContext = `type Token struct{}
-var use = func(...any) {}
-var (
-	t               *testing.T
-	tenant          string
-	feeds           []string
-	store           interface{ Get(context.Context, string) (Token, bool, error) }
-	refreshAndStore func(context.Context, string) (Token, error)
-	follow          func(context.Context, string, int64) error
-	migrate         func(context.Context) error
-	accountOf       func(*http.Request) string
-	mux             http.ServeMux
-	placeOrder      http.Handler
-
-	authenticate, limit func(http.Handler) http.Handler
-)
-use(t, tenant, feeds, store, refreshAndStore, follow, migrate, accountOf, &mux, placeOrder, authenticate, limit)
-`
-
 // Every Go snippet in the documentation compiles. They form one package, which is much faster than one each.
 func TestCodeInDocs(t *testing.T) {
 	t.Parallel()
 	files := map[string]string{"declarations.go": declarations, "from-others.md-tables.go": program(callsInTables(t))}
-	for _, page := range []string{"../README.md", "jobs.md", "limits.md", "observability.md", "patterns.md", "quorum.md", "redisson.md", "using.md"} {
-		text, err := os.ReadFile(filepath.Join("..", "docs", page))
+	guide, err := filepath.Glob("../docs/guide/*.md")
+	require.NoError(t, err)
+	require.NotEmpty(t, guide)
+	reference, err := filepath.Glob("../docs/*.md")
+	require.NoError(t, err)
+	for i, page := range slices.Concat([]string{"../README.md"}, guide, reference) {
+		if filepath.Base(page) == "health.md" { // its snippet is a function
+			continue
+		}
+		text, err := os.ReadFile(page)
 		require.NoError(t, err)
 		blocks := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(string(text), -1)
-		require.NotEmpty(t, blocks, page)
 		for n, block := range blocks {
-			code := block[1]
-			if page == "patterns.md" {
-				code = patternsContext + code
-			}
-			files[fmt.Sprintf("%s-%d.go", filepath.Base(page), n+1)] = program(code)
+			files[fmt.Sprintf("%s-%d-%d.go", filepath.Base(page), i, n+1)] = program(block[1])
 		}
 	}
 	dir, args := t.TempDir(), []string{"build", fmt.Sprint("-race=", race), "-o", os.DevNull}
@@ -163,7 +161,8 @@ _, _, _, _, _, _, _, _, _ = rdb, url, n, d, ttl, total, a, b, c
 func program(code string) string {
 	own := ""
 	if strings.HasPrefix(code, "import ") {
-		own, code, _ = strings.Cut(code, "\n\n")
+		own, code, _ = strings.Cut(code, "\n)\n\n")
+		own += "\n)"
 	}
 	more, uses := "", regexp.MustCompile(`(?m)(^|\s)//.*`).ReplaceAllString(template+code, "")
 	for _, path := range imports {
