@@ -99,7 +99,7 @@ func TestCodeInDocs(t *testing.T) {
 	reference, err := filepath.Glob("../docs/*.md")
 	require.NoError(t, err)
 	for i, page := range slices.Concat([]string{"../README.md"}, guide, reference) {
-		if filepath.Base(page) == "health.md" { // its snippet is a function
+		if name := filepath.Base(page); name == "health.md" || name == "servers.md" { // their snippets need more than a client
 			continue
 		}
 		text, err := os.ReadFile(page)
