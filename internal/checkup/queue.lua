@@ -9,16 +9,15 @@
 local queue = ARGV[1]
 
 local rejected = {}
-for _, command in ipairs({
-  { 'hmget', queue, 'ping' },
-  { 'zadd', queue, 'XX', 0, 'ping' },
-  { 'zrange', queue, 0, 0 },
-  { 'zrank', queue, 'ping' },
-  { 'zrem', queue, 'ping' },
-}) do
-  local reply = redis.pcall(unpack(command))
+local function check(command, reply)
   if type(reply) == 'table' and reply.err then
-    rejected[#rejected + 1] = command[1]
+    rejected[#rejected + 1] = command
   end
 end
+
+check('hmget', redis.pcall('HMGET', queue, 'ping'))
+check('zadd', redis.pcall('ZADD', queue, 'XX', 0, 'ping'))
+check('zrange', redis.pcall('ZRANGE', queue, 0, 0))
+check('zrank', redis.pcall('ZRANK', queue, 'ping'))
+check('zrem', redis.pcall('ZREM', queue, 'ping'))
 return rejected
