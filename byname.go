@@ -3,8 +3,8 @@ package holdfast
 import (
 	"context"
 	"errors"
-	"sync"
 
+	"github.com/holdfast-go/holdfast/internal/byname"
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/owner"
@@ -24,43 +24,28 @@ func (c *Client) ByName() *NamedLocks { return &c.byName }
 // later caller.
 type NamedLocks struct {
 	client *Client
-
-	mu    sync.Mutex
-	taken map[string]*namedHolds
-}
-
-// access is one side of a read-write lock.
-type access int
-
-const (
-	exclusive access = iota
-	shared
-)
-
-// namedHolds are the holds of one name that haven't been unlocked.
-type namedHolds struct {
-	access access
-	holds  []*Hold       // oldest first; never empty
-	freed  chan struct{} // closed when the last one is unlocked
+	taken  byname.Table
 }
 
 // Lock blocks until it acquires the name exclusively or ctx is done. It returns the errors of Locker.Lock.
 func (n *NamedLocks) Lock(ctx context.Context, name string) error {
-	return n.lock(ctx, name, exclusive)
+	return n.lock(ctx, name, byname.Exclusive)
 }
 
 // RLock is like Lock, but shares the name with other readers.
-func (n *NamedLocks) RLock(ctx context.Context, name string) error { return n.lock(ctx, name, shared) }
+func (n *NamedLocks) RLock(ctx context.Context, name string) error {
+	return n.lock(ctx, name, byname.Shared)
+}
 
 // TryLock makes one attempt to acquire the name exclusively, and reports whether it did. A busy name is not an error.
 // It returns the other errors of Locker.TryLock.
 func (n *NamedLocks) TryLock(ctx context.Context, name string) (bool, error) {
-	return n.tryLock(ctx, name, exclusive)
+	return n.tryLock(ctx, name, byname.Exclusive)
 }
 
 // TryRLock is like TryLock, but shares the name with other readers.
 func (n *NamedLocks) TryRLock(ctx context.Context, name string) (bool, error) {
-	return n.tryLock(ctx, name, shared)
+	return n.tryLock(ctx, name, byname.Shared)
 }
 
 // Unlock releases a name that Lock or TryLock has acquired, even if ctx is done. Whatever it returns, the name is no
@@ -72,15 +57,15 @@ func (n *NamedLocks) TryRLock(ctx context.Context, name string) (bool, error) {
 //   - [ErrLost] and [ErrNotHeld] if the lock was lost, so the work under it was not protected to its end.
 //   - The other errors of Hold.Unlock.
 func (n *NamedLocks) Unlock(ctx context.Context, name string) error {
-	return n.unlock(ctx, name, exclusive)
+	return n.unlock(ctx, name, byname.Exclusive)
 }
 
 // RUnlock is like Unlock, and undoes one call of RLock or TryRLock.
 func (n *NamedLocks) RUnlock(ctx context.Context, name string) error {
-	return n.unlock(ctx, name, shared)
+	return n.unlock(ctx, name, byname.Shared)
 }
 
-func (n *NamedLocks) lock(ctx context.Context, name string, a access) error {
+func (n *NamedLocks) lock(ctx context.Context, name string, a byname.Access) error {
 	site, waits := hold.CallSiteAt(2), n.client.services.Waits
 	for {
 		freed, err := n.acquire(ctx, name, a, site.AddTo(nil))
@@ -95,7 +80,7 @@ func (n *NamedLocks) lock(ctx context.Context, name string, a access) error {
 	}
 }
 
-func (n *NamedLocks) tryLock(ctx context.Context, name string, a access) (bool, error) {
+func (n *NamedLocks) tryLock(ctx context.Context, name string, a byname.Access) (bool, error) {
 	freed, err := n.acquire(ctx, name, a, hold.CallSiteAt(2).AddTo([]rlock.Option{Wait(0)}))
 	if errors.Is(err, ErrNotAcquired) {
 		return false, nil
@@ -107,60 +92,29 @@ func (n *NamedLocks) tryLock(ctx context.Context, name string, a access) (bool, 
 // new one and returns a channel that is closed when that changes.
 //
 // Redis comes first so that waiters use the lock's own queue, and appear in reports.
-func (n *NamedLocks) acquire(ctx context.Context, name string, a access, opts []rlock.Option) (freed <-chan struct{}, err error) {
+func (n *NamedLocks) acquire(ctx context.Context, name string, a byname.Access, opts []rlock.Option) (freed <-chan struct{}, err error) {
 	if err := checkContext(ctx, "ByName"); err != nil {
 		return nil, err
 	}
 	rw := n.client.RWLock(name)
 	side := rw.Write
-	if a == shared {
+	if a == byname.Shared {
 		side = rw.Read
 	}
 	h, err := side().Lock(owner.With(ctx, nil), opts...) // without the holds of ctx, which it would re-enter
 	if err != nil {
 		return nil, err
 	}
-	if freed = n.record(name, a, h); freed != nil {
-		releaseOrLog(ctx, n.client.services, h)
+	if freed = n.taken.Add(name, a, h); freed != nil {
+		n.client.services.ReleaseOrLog(ctx, h)
 	}
 	return freed, nil
 }
 
-// record adds a hold and returns nil, unless earlier holds exclude it.
-func (n *NamedLocks) record(name string, a access, h *Hold) (freed <-chan struct{}) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	switch taken := n.taken[name]; {
-	case taken == nil:
-		n.taken[name] = &namedHolds{access: a, holds: []*Hold{h}, freed: make(chan struct{})}
-	case a == shared && taken.access == shared && !taken.holds[0].ExpiresAt().IsZero():
-		taken.holds = append(taken.holds, h)
-	default:
-		return taken.freed
-	}
-	return nil
-}
-
-func (n *NamedLocks) unlock(ctx context.Context, name string, a access) error {
-	h := n.remove(name, a)
+func (n *NamedLocks) unlock(ctx context.Context, name string, a byname.Access) error {
+	h := n.taken.Remove(name, a)
 	if h == nil {
 		return &errs.NotHeldError{Name: name, Reason: errs.NeverHeld}
 	}
 	return h.Unlock(ctx)
-}
-
-// remove removes and returns the oldest hold of a name, or nil if it has none with that access.
-func (n *NamedLocks) remove(name string, a access) *Hold {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	taken := n.taken[name]
-	if taken == nil || taken.access != a {
-		return nil
-	}
-	h := taken.holds[0]
-	if taken.holds = taken.holds[1:]; len(taken.holds) == 0 {
-		delete(n.taken, name)
-		close(taken.freed)
-	}
-	return h
 }

@@ -11,6 +11,8 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast/internal/core"
+	"github.com/holdfast-go/holdfast/internal/dial"
+	"github.com/holdfast-go/holdfast/internal/ensure"
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/numbered"
@@ -64,7 +66,7 @@ type Client struct {
 	owned    redis.UniversalClient // closed by Close; nil if the caller owns the go-redis client
 	server   string                // see Location
 
-	flights flights
+	flights ensure.Flights
 	results result.Watches
 	byName  NamedLocks
 
@@ -117,7 +119,7 @@ func New(rdb redis.UniversalClient, opts ...Option) (*Client, error) {
 		return nil, err
 	}
 	c := newClient(rdb, nil, set)
-	c.server = serverOfClient(rdb)
+	c.server = dial.DescribeClient(rdb)
 	return c, nil
 }
 
@@ -133,7 +135,7 @@ func newClient(rdb, owned redis.UniversalClient, set settings) *Client {
 		Tasks:          s.Tasks,
 		Sharding:       set.sharding,
 		Replicas:       set.replicas,
-		ReadTimeout:    set.connDefaults().read,
+		ReadTimeout:    set.connDefaults().ReadTimeout,
 		ReplicaTimeout: s.CommandTimeout,
 		CheckRole:      true,
 		Recovered:      func(disconnected bool) { hub.Doubt(disconnected) },
@@ -181,7 +183,7 @@ func newClient(rdb, owned redis.UniversalClient, set settings) *Client {
 	s.Watchdog = watchdog.New(cfg)
 	s.Reports = set.newReporter()
 	c := &Client{services: s, owned: owned, stopAcquiring: sync.OnceFunc(func() { close(closing) })}
-	c.byName = NamedLocks{client: c, taken: make(map[string]*namedHolds)}
+	c.byName = NamedLocks{client: c}
 	return c
 }
 

@@ -2,14 +2,9 @@ package holdfast
 
 import (
 	"context"
-	"fmt"
 	"strings"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/holdfast-go/holdfast/inspect"
-	"github.com/holdfast-go/holdfast/internal/redisurl"
-	"github.com/holdfast-go/holdfast/internal/script"
 )
 
 // Location says where a client keeps its names. It has no credentials.
@@ -41,45 +36,4 @@ func (c *Client) Location() Location {
 // and the context's error.
 func (c *Client) ReportedPrefixes(ctx context.Context) ([]string, error) {
 	return inspect.ReportedPrefixes(ctx, c.services)
-}
-
-// serverOfClient returns Location.Server for a go-redis client.
-func serverOfClient(rdb redis.UniversalClient) string {
-	switch c := script.Unwrap(rdb).(type) {
-	case *redis.Client:
-		if script.IsFailover(c) { // it doesn't reveal its sentinels
-			return describeServer("a master found through Sentinel", nil, c.Options().DB)
-		}
-		return describeServer("", []string{c.Options().Addr}, c.Options().DB)
-	case *redis.ClusterClient:
-		return describeServer("cluster", c.Options().Addrs, 0)
-	}
-	return fmt.Sprintf("the server of a %T", rdb)
-}
-
-// serverOfURL returns Location.Server for a URL.
-func serverOfURL(u *redisurl.URL) string {
-	kind := ""
-	switch u.Topology {
-	case redisurl.Sentinel:
-		kind = "master " + u.Options.MasterName + " of the sentinels"
-	case redisurl.Cluster:
-		kind = "cluster"
-	}
-	return describeServer(kind, u.Options.Addrs, u.Options.DB)
-}
-
-func describeServer(kind string, addrs []string, db int) string {
-	var parts []string
-	for _, addr := range addrs {
-		if strings.ContainsAny(addr, "@?") { // a custom dialer may take a URL with credentials
-			addr = "a custom address"
-		}
-		parts = append(parts, addr)
-	}
-	s := strings.TrimSpace(kind + " " + strings.Join(parts, ", "))
-	if db != 0 {
-		s += fmt.Sprintf(", database %d", db)
-	}
-	return s
 }

@@ -1,16 +1,13 @@
 package holdfast
 
 import (
-	"cmp"
-	"context"
 	"errors"
 	"time"
 
 	"github.com/redis/go-redis/v9"
-	"github.com/redis/go-redis/v9/maintnotifications"
 
+	"github.com/holdfast-go/holdfast/internal/dial"
 	"github.com/holdfast-go/holdfast/internal/redisurl"
-	"github.com/holdfast-go/holdfast/internal/script"
 )
 
 // Open returns a Client with its own go-redis client, which [Client.Close] closes. It doesn't contact Redis.
@@ -57,7 +54,7 @@ func Open(url string, opts ...Option) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	rdb, err := dial(url, set.connDefaults())
+	rdb, err := dial.NewClient(url, set.connDefaults())
 	if err != nil {
 		return nil, err
 	}
@@ -65,7 +62,7 @@ func Open(url string, opts ...Option) (*Client, error) {
 		return nil, errors.Join(err, rdb.Close())
 	}
 	c := newClient(rdb, rdb, set)
-	c.server = serverOfURL(u)
+	c.server = dial.DescribeURL(u)
 	return c, nil
 }
 
@@ -80,78 +77,16 @@ func Open(url string, opts ...Option) (*Client, error) {
 // blocking command returns and its connection is closed. The command may still run on the server.
 //
 // Dial returns [ErrInvalid] if the URL is invalid.
-func Dial(url string) (redis.UniversalClient, error) { return dial(url, connDefaults{}) }
-
-// connDefaults holds the defaults for settings that the URL omits. A zero timeout means the default of go-redis.
-type connDefaults struct {
-	dial, read time.Duration
-	name       string // shown by CLIENT LIST
-	private    bool   // only holdfast uses the client
-}
-
-// setName sets the name of a new connection. It ignores a rejection, because the name is optional.
-func (c connDefaults) setName(ctx context.Context, conn *redis.Conn) error {
-	if c.name == "" {
-		return nil
-	}
-	err := conn.ClientSetName(ctx, c.name).Err()
-	if _, rejected := errors.AsType[redis.Error](err); rejected {
-		return nil
-	}
-	return err // a delayed reply could be mistaken for that of the next command
-}
+func Dial(url string) (redis.UniversalClient, error) { return dial.NewClient(url, dial.Defaults{}) }
 
 // minReadTimeout keeps a short command timeout from closing connections to a busy server.
 const minReadTimeout = 500 * time.Millisecond
 
 // connDefaults returns the connection defaults for these settings.
-func (s *settings) connDefaults() connDefaults {
+func (s *settings) connDefaults() dial.Defaults {
 	read := max(s.svc.CommandTimeout/2, minReadTimeout)
 	if s.replicas.N > 0 { // WAIT may block for its whole timeout
 		read = max(read, s.replicas.Timeout+minReadTimeout)
 	}
-	return connDefaults{dial: s.svc.CommandTimeout, read: read, name: s.label, private: true}
-}
-
-// dial is Dial with the given defaults.
-func dial(url string, c connDefaults) (redis.UniversalClient, error) {
-	u, err := redisurl.Parse(url)
-	if err != nil {
-		return nil, err
-	}
-	d, err := newDialer(u)
-	if err != nil {
-		return nil, err
-	}
-	o := &u.Options
-	if o.ClientName != "" { // go-redis sets that name itself
-		c.name = ""
-	}
-	o.Dialer, o.TLSConfig = d.dial, d.tls
-	// Dial once per command. The runner retries commands itself, and the five attempts of go-redis would outlast
-	// any caller.
-	o.DialerRetries = cmp.Or(o.DialerRetries, 1)
-	o.DialTimeout = cmp.Or(o.DialTimeout, c.dial)
-	o.ReadTimeout = cmp.Or(o.ReadTimeout, c.read)
-	o.ContextTimeoutEnabled = true
-	o.OnConnect = c.setName
-	if c.private {
-		o.ReadOnly, o.RouteByLatency, o.RouteRandomly = false, false, false
-		o.MaintNotificationsConfig = &maintnotifications.Config{Mode: maintnotifications.ModeDisabled}
-	}
-	switch u.Topology {
-	case redisurl.Sentinel:
-		rdb := redis.NewFailoverClient(o.Failover())
-		rdb.AddHook(script.MasterNameHook(o.MasterName))
-		rdb.AddHook(script.SentinelTimeoutHook{})
-		return rdb, nil
-	case redisurl.Cluster:
-		cluster := o.Cluster()
-		cluster.NewClient = func(node *redis.Options) *redis.Client {
-			node.DB = o.DB // ClusterOptions has no such field
-			return redis.NewClient(node)
-		}
-		return redis.NewClusterClient(cluster), nil
-	}
-	return redis.NewClient(o.Simple()), nil // go-redis takes an address that starts with / for a socket
+	return dial.Defaults{DialTimeout: s.svc.CommandTimeout, ReadTimeout: read, Name: s.label, Private: true}
 }

@@ -4,10 +4,11 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"log"
 	"net"
+	"net/http/httptest"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -137,34 +138,34 @@ func TestOpenUsesTLSByScheme(t *testing.T) {
 	}
 }
 
-// Closing a connection resets it instead of flushing it, so a command whose packets were lost can't arrive later.
-func TestClosedConnectionsSendNoMore(t *testing.T) {
-	redistest.Long(t)
+// If only one side uses TLS, Ping and Lock fail instead of waiting, and name the other scheme.
+func TestWrongSchemeIsExplained(t *testing.T) {
 	t.Parallel()
-	for _, url := range []string{
-		"redis://%s?", "rediss://%s?", "redis+cluster://%s?", "redis+sentinel://%s?master=m&",
+	secured := httptest.NewUnstartedServer(nil) // only its handshake matters
+	secured.Config.ErrorLog = log.New(io.Discard, "", 0)
+	secured.StartTLS()
+	t.Cleanup(secured.Close)
+	for desc, c := range map[string]struct{ scheme, addr, want string }{
+		"plain port":    {"rediss", redistest.For(t).Addr(), "doesn't use TLS: write redis://"},
+		"with password": {"rediss", redistest.Start(t, "--requirepass", password).Addr(), "doesn't use TLS: write redis://"},
+		"TLS port":      {"redis", secured.Listener.Addr().String(), "requires TLS: write rediss://"},
 	} {
-		t.Run(url, func(t *testing.T) {
-			t.Parallel()
-			l, err := net.Listen("tcp4", "127.0.0.1:0")
-			require.NoError(t, err)
-			defer l.Close()
-			end := make(chan error, 1)
-			go func() {
-				conn, err := l.Accept()
-				if err == nil {
-					_, err = io.Copy(io.Discard, conn) // until it is closed
-					conn.Close()
+		for _, form := range []string{"%s://%s", "%s+cluster://%s", "%s+sentinel://%s?master=m"} {
+			t.Run(desc+" "+fmt.Sprintf(form, c.scheme, "host"), func(t *testing.T) {
+				t.Parallel()
+				client, err := holdfast.Open(fmt.Sprintf(form, c.scheme, c.addr))
+				require.NoError(t, err)
+				defer client.Close()
+				ctx, cancel := context.WithTimeout(t.Context(), 4*prompt)
+				defer cancel()
+				_, lockErr := client.Lock("a").Lock(ctx)
+				for _, err := range []error{lockErr, client.Ping(ctx)} {
+					require.ErrorIs(t, err, holdfast.ErrDenied)
+					require.NotErrorIs(t, err, holdfast.ErrUncertain)
+					require.ErrorContains(t, err, c.want)
 				}
-				l.Close()
-				end <- err
-			}()
-			rdb, err := holdfast.Dial(fmt.Sprintf(url, l.Addr()) + "read_timeout=100ms&dial_timeout=100ms")
-			require.NoError(t, err)
-			require.Error(t, rdb.Ping(t.Context()).Err())
-			require.NoError(t, rdb.Close())
-			require.ErrorIs(t, <-end, syscall.ECONNRESET)
-		})
+			})
+		}
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
+	"github.com/holdfast-go/holdfast/rlock"
 )
 
 // Crowds, kills and outages are tested in fake time, in integration/simulation/scenarios.
@@ -78,6 +79,21 @@ func TestIdempotentStoresOnlyASuccess(t *testing.T) {
 	require.NoError(t, err)
 	require.True(t, result.Replayed)
 	require.Empty(t, result.Value)
+}
+
+func TestPatternsNameTheLineOfTheirCaller(t *testing.T) {
+	t.Parallel()
+	c, ctx := connect(t), t.Context()
+	where := func(context.Context) ([]byte, error) { return []byte(c.Holds()[0].Where), nil }
+	missing := func(context.Context) ([]byte, bool, error) { return nil, false, nil }
+	for _, opts := range [][]rlock.Option{nil, {holdfast.Wait(never)}} {
+		result, err := c.Idempotent(ctx, rand.Text(), time.Hour, where, opts...)
+		require.NoError(t, err)
+		require.Contains(t, string(result.Value), "/patterns_test.go:")
+		value, err := holdfast.Ensure(ctx, c, rand.Text(), missing, where, opts...)
+		require.NoError(t, err)
+		require.Contains(t, string(value), "/patterns_test.go:")
+	}
 }
 
 // Users' tests share one client, and check each test for leaks.

@@ -1,4 +1,5 @@
-// Package result stores the result of an idempotent operation beside the operation's lock.
+// Package result implements Client.Idempotent: it runs an operation under its lock, and stores the result beside
+// that lock.
 package result
 
 import (

@@ -1,4 +1,4 @@
-package holdfast
+package ensure
 
 import (
 	"context"
@@ -26,7 +26,7 @@ const (
 // attempt is the result of one pass through load, lock, load and create.
 type attempt[T any] struct {
 	by       *ensurer[T]
-	number   uint64 // the value of flights.begun
+	number   uint64 // the value of Flights.begun
 	state    attemptState
 	value    T
 	err      error
@@ -42,7 +42,7 @@ func withOwnOwner(ctx context.Context) context.Context {
 // attempt loads or creates the value, unless the lock is busy, and sends the result. If the hold ends early, it first
 // sends a failure, because create may hang. It calls seal when later callers must no longer join.
 func (e *ensurer[T]) attempt(ctx context.Context, loadFirst bool, seal func(), results chan<- attempt[T]) {
-	a := attempt[T]{by: e, number: e.client.flights.begun.Add(1)}
+	a := attempt[T]{by: e, number: e.flights.begun.Add(1)}
 	defer func() { results <- a }()
 	if loadFirst && e.loadInto(ctx, &a) {
 		return
@@ -58,12 +58,13 @@ func (e *ensurer[T]) attempt(ctx context.Context, loadFirst bool, seal func(), r
 		results <- attempt[T]{by: e, state: attemptCallerFailed, err: err}
 	})
 	defer func() {
+		svc := e.lock.Object().Svc
 		isAwaited := stop() && ctx.Err() == nil && !e.hasLeft.Load()
 		if a.err != nil && !isAwaited && !errors.Is(a.err, context.Canceled) {
-			e.client.services.Log.Warn("holdfast: Ensure failed after its caller had left", "name", e.lock.Name(), "cause", a.err)
+			svc.Log.Warn("holdfast: Ensure failed after its caller had left", "name", e.lock.Name(), "cause", a.err)
 		}
 		seal()
-		releaseOrLog(context.WithoutCancel(ctx), e.client.services, h)
+		svc.ReleaseOrLog(context.WithoutCancel(ctx), h)
 	}()
 	if !e.loadInto(h.Context(), &a) {
 		e.createInto(h.Context(), &a)

@@ -1,0 +1,79 @@
+// Package dial builds the go-redis clients of holdfast.Open and holdfast.Dial, opens their connections, and describes
+// the server of a client.
+package dial
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+	"github.com/redis/go-redis/v9/maintnotifications"
+
+	"github.com/holdfast-go/holdfast/internal/redisurl"
+	"github.com/holdfast-go/holdfast/internal/script"
+)
+
+// Defaults holds the defaults for settings that the URL omits. A zero timeout means the default of go-redis.
+type Defaults struct {
+	DialTimeout, ReadTimeout time.Duration
+	Name                     string // shown by CLIENT LIST
+	Private                  bool   // only holdfast uses the client
+}
+
+// setName sets the name of a new connection. It ignores a rejection, because the name is optional.
+func (c Defaults) setName(ctx context.Context, conn *redis.Conn) error {
+	if c.Name == "" {
+		return nil
+	}
+	err := conn.ClientSetName(ctx, c.Name).Err()
+	if _, rejected := errors.AsType[redis.Error](err); rejected {
+		return nil
+	}
+	return err // a delayed reply could be mistaken for that of the next command
+}
+
+// NewClient returns a go-redis client for a URL. It doesn't contact Redis. It returns ErrInvalid if the URL or a
+// certificate file that it names is invalid.
+func NewClient(url string, c Defaults) (redis.UniversalClient, error) {
+	u, err := redisurl.Parse(url)
+	if err != nil {
+		return nil, err
+	}
+	d, err := newDialer(u)
+	if err != nil {
+		return nil, err
+	}
+	o := &u.Options
+	if o.ClientName != "" { // go-redis sets that name itself
+		c.Name = ""
+	}
+	o.Dialer, o.TLSConfig = d.dial, d.tls
+	// Dial once per command. The runner retries commands itself, and the five attempts of go-redis would outlast
+	// any caller.
+	o.DialerRetries = cmp.Or(o.DialerRetries, 1)
+	o.DialTimeout = cmp.Or(o.DialTimeout, c.DialTimeout)
+	o.ReadTimeout = cmp.Or(o.ReadTimeout, c.ReadTimeout)
+	o.ContextTimeoutEnabled = true
+	o.OnConnect = c.setName
+	if c.Private {
+		o.ReadOnly, o.RouteByLatency, o.RouteRandomly = false, false, false
+		o.MaintNotificationsConfig = &maintnotifications.Config{Mode: maintnotifications.ModeDisabled}
+	}
+	switch u.Topology {
+	case redisurl.Sentinel:
+		rdb := redis.NewFailoverClient(o.Failover())
+		rdb.AddHook(script.MasterNameHook(o.MasterName))
+		rdb.AddHook(script.SentinelTimeoutHook{})
+		return rdb, nil
+	case redisurl.Cluster:
+		cluster := o.Cluster()
+		cluster.NewClient = func(node *redis.Options) *redis.Client {
+			node.DB = o.DB // ClusterOptions has no such field
+			return redis.NewClient(node)
+		}
+		return redis.NewClusterClient(cluster), nil
+	}
+	return redis.NewClient(o.Simple()), nil // go-redis takes an address that starts with / for a socket
+}

@@ -1,0 +1,136 @@
+package result
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/hold"
+	"github.com/holdfast-go/holdfast/internal/lock"
+	"github.com/holdfast-go/holdfast/internal/owner"
+	"github.com/holdfast-go/holdfast/internal/task"
+)
+
+// Outcome is what Do returns. It has the fields of holdfast.Result.
+type Outcome struct {
+	Value    []byte
+	Replayed bool // Value comes from an earlier call
+}
+
+// Do returns the stored result of the operation that l guards. If there is none, it calls fn under l and stores its
+// result for the duration keep. Client.Idempotent documents blocking, cancellation and the errors.
+func Do(ctx context.Context, l *lock.Lock, watches *Watches, keep time.Duration,
+	fn func(context.Context) ([]byte, error), site hold.CallSite, opts []hold.Option,
+) (Outcome, error) {
+	if value, found, err := Load(ctx, l.Object(), ""); found || err != nil {
+		return Outcome{Value: value, Replayed: found}, err
+	}
+	ctx = WithOwner(ctx, l.Name())
+	if l.Encloses(owner.ScopeOf(ctx)) { // re-entering would run fn twice
+		return Outcome{}, &errs.NotAcquiredError{Name: l.Name(), Remaining: -1}
+	}
+	options, err := hold.ParseOptions(opts)
+	if err != nil {
+		return Outcome{}, err
+	}
+	c := call{lock: l, watches: watches, fn: fn, keep: keep}
+	if options.Waits(false) {
+		return c.awaitAndRun(ctx, site, opts)
+	}
+	if c.hold, err = l.TryLock(ctx, site, opts...); err != nil {
+		return Outcome{}, err
+	}
+	return c.run(context.WithoutCancel(ctx))
+}
+
+// call is a call of Do that has found no result.
+type call struct {
+	lock    *lock.Lock
+	watches *Watches
+	fn      func(context.Context) ([]byte, error)
+	keep    time.Duration
+	hold    hold.Impl // set once the lock is acquired
+}
+
+// awaitAndRun blocks until another call has stored the result, or until this one has the lock and has run.
+func (c call) awaitAndRun(ctx context.Context, site hold.CallSite, opts []hold.Option) (Outcome, error) {
+	lockCtx, cancel := context.WithCancel(ctx)
+	defer cancel() // not earlier: the context of fn derives from it
+	watch, leave := c.watches.Join(c.lock.Object(), c.lock.Channel())
+	stop := watch.AfterStored(cancel)
+	h, err := c.lock.TryLock(lockCtx, site, opts...)
+	isStored := !stop()
+	leave()
+	switch {
+	case isStored:
+		if err == nil {
+			c.lock.Object().Svc.ReleaseOrLog(context.WithoutCancel(ctx), h)
+		}
+		return Outcome{Value: watch.Value(), Replayed: true}, nil
+	case errors.Is(err, errs.ErrNotAcquired) && ctx.Err() == nil: // the result may have been stored without a release that was seen
+		if value, found, loadErr := Load(ctx, c.lock.Object(), ""); found || loadErr != nil {
+			return Outcome{Value: value, Replayed: found}, loadErr
+		}
+		return Outcome{}, err
+	case err != nil:
+		return Outcome{}, err
+	}
+	c.hold = h
+	return c.run(context.WithoutCancel(ctx))
+}
+
+// storeBackoff is the delay between attempts to store a result in the background.
+const storeBackoff = 200 * time.Millisecond
+
+// run calls fn, stores its result and releases the lock. ctx is never canceled.
+func (c call) run(ctx context.Context) (Outcome, error) {
+	obj, isRetrying := c.lock.Object(), false
+	defer func() {
+		if !isRetrying {
+			obj.Svc.ReleaseOrLog(ctx, c.hold)
+		}
+	}()
+	value, found, err := Load(c.hold.Context(), obj, c.hold.Owner())
+	if err != nil {
+		return Outcome{}, err
+	}
+	if found {
+		c.watches.Announce(obj, value)
+		return Outcome{Value: value, Replayed: true}, nil
+	}
+	if value, err = c.fn(c.hold.Context()); err != nil {
+		return Outcome{}, err
+	}
+	if err = c.store(ctx, value); err != nil && !errors.Is(err, errs.ErrNotHeld) {
+		// Releasing now would let the next call run fn again.
+		own := append([]byte(nil), value...)
+		isRetrying = obj.Svc.Tasks.Go(func() { c.retryStore(ctx, own) })
+	}
+	return Outcome{Value: value}, err
+}
+
+// store stores the result, and passes it to the calls of this client that wait for it.
+func (c call) store(ctx context.Context, value []byte) error {
+	err := Store(ctx, c.lock.Object(), c.hold, value, c.keep)
+	if err == nil {
+		c.watches.Announce(c.lock.Object(), value)
+	}
+	return err
+}
+
+// retryStore tries to store the result for one lease, and then releases the lock.
+func (c call) retryStore(ctx context.Context, value []byte) {
+	svc := c.lock.Object().Svc
+	err := errs.ErrClosed
+	for end := time.Now().Add(svc.Lease); task.Sleep(storeBackoff, svc.Tasks.Done()); {
+		err = c.store(ctx, value)
+		if err == nil || errors.Is(err, errs.ErrNotHeld) || time.Now().After(end) {
+			break
+		}
+	}
+	if err != nil {
+		svc.Log.Error("holdfast: the result of an idempotent call was not stored; a retry will run it again", "name", c.lock.Name(), "cause", err)
+	}
+	svc.ReleaseOrLog(ctx, c.hold)
+}
