@@ -71,7 +71,7 @@ linters:
             - {pkg: go.uber.org/goleak, desc: only in tests}
             - {pkg: github.com/holdfast-go/holdfast/internal/testkit/, desc: only in tests}
 
-        # The layers, from the bottom. Tests of these three keep to them, too;
+        # The layers of ARCHITECTURE.md, from the bottom. Tests of these three keep to them, too;
         # tests of the primitives may go through the client (the root).
         layer-internal:
           list-mode: strict
@@ -140,7 +140,7 @@ linters:
         layer-built-on-locks:
           list-mode: strict
           files:
-            - ${config-path}/rrwlock/**
+            - ${config-path}/{relection,rrwlock}/**
             - "!$test"
           allow:
             - $gostd
