@@ -116,14 +116,6 @@ func happens(t *testing.T, c <-chan struct{}, what string) {
 
 func channelOf(name string) string { return "redisson_lock__channel:{" + name + "}" }
 
-// listeners returns how many connections are subscribed to a lock's channel.
-func listeners(t *testing.T, rdb *redis.Client, name string) int {
-	t.Helper()
-	n, err := rdb.PubSubNumSub(context.Background(), channelOf(name)).Result()
-	require.NoError(t, err)
-	return int(n[channelOf(name)])
-}
-
 // replyHook is a hook that sees the replies to scripts before their callers do.
 type replyHook struct {
 	mu sync.Mutex

@@ -40,7 +40,7 @@ func TestOldHoldIsStalledOnceSomebodyWaits(t *testing.T) {
 				hung, api := s.client("hung"), s.client("api")
 				h := s.must(of(hung, "x").Lock(s.ctx))
 				go func() {
-					for range api.Watch(s.ctx, "x") { // until the client is closed
+					for range api.Watch(s.ctx, "x") { //nolint:errcheck // only its subscription matters, until the client is closed
 					}
 				}()
 				time.Sleep(pastStalled)
