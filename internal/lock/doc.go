@@ -41,6 +41,7 @@
 //	hold.go        the caller's Hold; blocking for a confirmation
 //	detach.go      Detach; blocking for a transfer
 //	query.go       IsLocked, HoldCount, TTL and other queries
+//	gate.go        the queries of a quorum that waits for one member
 //	force.go       ForceUnlock and other commands that bypass the sender
 //	errors.go      error values and their texts
 //
@@ -74,6 +75,7 @@
 //	margin.go      expired grants, until their safety margin has passed
 //	limit.go       grants that reach their maximum hold time
 //	reentry.go     who may re-enter; which hold an Unlock(ctx) means
+//	lapsed_reentry.go  re-entries that end before the hold around them
 //	enclosing.go   the hold from which a context derives
 //	handoff.go     passing the claim to the next local caller
 //	readers.go     one acquire for all readers; joining in memory
