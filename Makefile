@@ -59,7 +59,7 @@ bench-fleet: ## compare 10, 100 and 500 clients on one name (4 minutes); writes 
 	@go run ./test/bench/peers -fleet $(if $(RUN),-run '$(RUN)') $(if $(CLIENTS),-clients '$(CLIENTS)') $(if $(WINDOW),-time '$(WINDOW)') \
 		$(if $(RUN)$(CLIENTS)$(WINDOW),,-out docs)
 
-chaos: ## run processes under injected faults, 30 s per topology; see scripts/chaos.sh for SEEDS, TOPOLOGIES, DURATION and more
+chaos: ## run processes under injected faults, 20 s per topology; see scripts/chaos.sh for SEEDS, TOPOLOGIES, DURATION and more
 	@scripts/chaos.sh
 
 chaos-long: ## run chaos for 10 minutes per topology with each of five seeds (2.5 hours)
