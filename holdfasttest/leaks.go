@@ -8,6 +8,8 @@ import "go.uber.org/goleak"
 //	defer goleak.VerifyNone(t, holdfasttest.LeakOptions()...)
 //
 // The goroutines of a client from [Server.Client] end by themselves when it holds nothing and has no waiter.
+// Give any other client holdfast.WithPubSubIdleTimeout(time.Millisecond), or it keeps its pub/sub
+// connection for 30 s after a wait.
 func LeakOptions() []goleak.Option {
 	const servePeer = "github.com/alicebob/miniredis/v2/server.(*Server).servePeer"
 	return []goleak.Option{goleak.IgnoreCurrent(), goleak.IgnoreAnyFunction(servePeer), goleak.IgnoreAnyFunction(servePeer + ".func2")}

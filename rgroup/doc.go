@@ -10,6 +10,9 @@
 // process holds that lock, and the lock is released only after the function has returned. So a shard never has two live
 // contexts, whatever the members believe. A function that ignores its context keeps its shard from moving.
 //
+// If Redis loses its data, a shard can run twice until its holder's next renewal, as with any lock. Where that does
+// harm, check [Shard.Token] at each write, and set holdfast.WithClockTokens.
+//
 // # Who should try
 //
 // Redis stores the members, the shards that each of them lists, and one plan that assigns each shard to a member. When
@@ -43,7 +46,7 @@
 //
 // Each member sends a heartbeat every fifth of its lease, or at its poll interval if that is shorter. The locks are
 // renewed in batches. The fencing token and the recent terms of each shard stay in Redis, as those of any election do.
-// With holdfast.WithTokenTTL they expire.
+// With holdfast.WithTokenTTL they expire. Without it, hash short-lived names into a fixed list of shards.
 //
 // A change costs each member a heartbeat or two, whose replies have only its own shards. A member reacts to changes at
 // most once per pause, and plans are a pause apart. The pause is 2 ms for each member, and at most 500 ms.

@@ -28,7 +28,8 @@ type State struct {
 }
 
 // Allow charges a call if all limits have room for it now. A limit that costs doesn't name costs 1. Allow sends one
-// command and never waits for room. A refusal costs nothing, and is not an error.
+// command and never waits for room. A refusal costs nothing, and is not an error. To read the usage, pass a cost
+// of 0 for each limit.
 //
 // Errors:
 //   - ErrInvalid: the name, a limit or a cost is invalid, a cost can never fit, or the key holds something else

@@ -13,7 +13,7 @@
 // was used still counts. Processes may disagree during a deploy: each applies its own limits to the shared usage.
 // If they disagree on the period of a [Window], the shorter one resets the count; give the new one another name.
 // A quota needs no set-up. It is one small key, which expires when all buckets are full, and all windows and any
-// pause have ended.
+// pause have ended. Delete that key to forget the usage or to end a pause.
 //
 // # Waiting
 //

@@ -27,7 +27,11 @@ import (
 // That happens when the semaphore is idle enough for n permits to be free.
 //
 // Use the same n in every process. Do not combine it with AddPermits: releases discard what was
-// added above n, and a data loss forgets the change. Redisson has no equivalent.
+// added above n, and a data loss forgets the change. A larger n takes effect only after Delete,
+// and a smaller one gradually, as the ceiling discards permits.
+//
+// The default repairs a missing key, not a stale one: a semaphore that is restored from an old
+// snapshot can have too few permits. Redisson has no equivalent.
 func (s *Semaphore) WithDefault(n int64) *Semaphore {
 	bounded := NewSemaphore(s.obj.Svc, s.Name())
 	bounded.setDefault(n)

@@ -113,9 +113,9 @@ func TestHelpHasExamples(t *testing.T) {
 	}
 }
 
-// The table at the end of docs/jobs.md matches the exit codes in the help of run.
+// The table at the end of docs/command.md matches the exit codes in the help of run.
 func TestExitCodesInDocsMatchHelp(t *testing.T) {
-	page, err := os.ReadFile("../../docs/jobs.md")
+	page, err := os.ReadFile("../../docs/command.md")
 	require.NoError(t, err)
 	tables := strings.Split(string(page), "|---|---|\n")
 	table := tables[len(tables)-1]

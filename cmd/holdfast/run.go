@@ -56,7 +56,7 @@ The exit code is that of COMMAND, or one of those below. When holdfast itself ca
 ` + runExits
 }
 
-// runExits lists the exit codes of run. docs/jobs.md has the same table.
+// runExits lists the exit codes of run. docs/command.md has the same table.
 const runExits = `  64     usage error
   69     Redis did not reply (within about 3 s, or by the end of --wait)
   70     internal error
