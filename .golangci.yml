@@ -232,10 +232,9 @@ linters:
   exclusions:
     generated: strict
     rules:
-      # Functions that are exported only for the root package have comments that begin with "Internal:".
-      - linters: [revive]
-        text: should be of the form
-        source: "^// Internal: "
+      # Functions that are exported only for other packages of this module are deprecated, so that pkgsite folds them.
+      - linters: [staticcheck]
+        text: "SA1019: .* is deprecated: For this module only"
       # `defer hold.Unlock(ctx)` is the usual way to release a hold, as the README shows.
       # In tests and programs, errors from closing on exit are not worth checking.
       - path: (_test\.go|internal/testkit/.*|^(cmd|examples|integration|holdfasttest|test/bench/peers)/.*)$

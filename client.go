@@ -37,14 +37,16 @@ import (
 type (
 	// Locker is the interface that every kind of lock implements. See [rlock.Locker].
 	Locker = rlock.Locker
-	// Hold is one acquisition of a lock. See [rlock.Hold].
+	// Hold is one acquisition of a lock. Work under the lock uses [rlock.Hold.Context], and ends with
+	// [rlock.Hold.Unlock]. See [rlock.Hold] for its other methods.
 	Hold = rlock.Hold
 )
 
 // Wait limits how long an acquisition waits. See [rlock.Wait].
 func Wait(d time.Duration) rlock.Option { return rlock.Wait(d) }
 
-// Lease gives a hold a fixed lease instead of automatic renewal. See [rlock.Lease].
+// Lease gives one hold a fixed lease that is never renewed, whereas [WithLease] sets the lease that a client keeps
+// renewing. The hold expires after d even if its holder is still working. See [rlock.Lease].
 func Lease(d time.Duration) rlock.Option { return rlock.Lease(d) }
 
 // AtLeast sets a minimum hold time: the lock stays reserved for d even if it is released earlier.

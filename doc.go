@@ -1,7 +1,21 @@
 // Package holdfast provides distributed locks, semaphores, latches, rate limiters and leader election on Redis
 // and Valkey. It uses the same keys and channels as Redisson, so Go and Java services can share their locks.
 //
+// # Open a client
+//
+// Create one [Client] per process: with [Open] from a URL, or with [New] from a go-redis client.
+//
 //	client, err := holdfast.Open("redis://localhost:6379")
+//	if err != nil {
+//		return err
+//	}
+//	defer client.Shutdown(context.Background()) // releases what is still held
+//
+// # Take a lock
+//
+// [Client.Lock] returns the lock with a name. Its Lock method blocks until the lock is acquired or ctx ends, and
+// the option [Wait] limits that time.
+//
 //	hold, err := client.Lock("order:42").Lock(ctx)
 //	if err != nil {
 //		return err
@@ -9,12 +23,31 @@
 //	defer hold.Unlock(ctx)
 //	return ship(hold.Context(), order)
 //
-// A hold is one acquisition of a lock. Its lease, the expiry in Redis, is renewed automatically until it is released.
-// Code that locks "order:42" with the context from Hold.Context re-enters the lock. Every other caller waits.
+// # Work under the hold
 //
-// If the lease can't be renewed, that context is canceled before anyone else can acquire the lock. If Redis
-// itself loses the lock, for example in a failover, the context is canceled at the next renewal. See
-// docs/reliability.md for what is and isn't guaranteed.
+// A [Hold] is one acquisition of a lock. Its lease, the expiry in Redis, is renewed until it is released.
+// Do the work with hold.Context(). Code that locks "order:42" with that context re-enters the lock, and every other
+// caller waits.
 //
-// [Ensure], [Client.Group], [Client.Idempotent], [Client.ByName] and package holdfasthttp are patterns built on the locks.
+// If the lease can't be renewed, the context is canceled before anyone else can acquire the lock. If Redis
+// itself loses the lock, for example in a failover, the context is canceled at the next renewal.
+//
+// # Where to go next
+//
+// The [guide] has one page for each task, and [reliability] says what is and isn't guaranteed.
+//
+//   - Other locks: [Client.RWLock], [Client.FairLock], [Client.FencedLock], [Client.MultiLock]. Package [rlock]
+//     has the methods and options of all locks.
+//   - Counting: [Client.Semaphore], [Client.ExpirableSemaphore], [Client.Latch].
+//   - Rate limits: [Client.Quota], [Client.RateLimiter].
+//   - Leaders and jobs: [Client.Election], [Client.Group], and module [schedule].
+//   - Patterns: [Ensure], [Guard], [Client.Idempotent], [Client.ByName], and package [holdfasthttp].
+//   - Tests without Redis: module [holdfasttest].
+//   - Production: [Client.Ping], [Client.Inspect], [Client.Waits], [WithLogger], [WithObserver].
+//
+// [guide]: https://github.com/holdfast-go/holdfast/tree/main/docs/guide
+// [reliability]: https://github.com/holdfast-go/holdfast/blob/main/docs/reliability.md
+// [schedule]: https://pkg.go.dev/github.com/holdfast-go/holdfast/schedule
+// [holdfasthttp]: https://pkg.go.dev/github.com/holdfast-go/holdfast/holdfasthttp
+// [holdfasttest]: https://pkg.go.dev/github.com/holdfast-go/holdfast/holdfasttest
 package holdfast

@@ -62,7 +62,8 @@ var (
 //	Free      int64          number of permits that were free; 0 for a lock
 //	Unset     bool           the semaphore was never set, or has expired or been deleted
 //
-// For permits, Remaining is the time until enough of them may have expired.
+// For permits, Remaining is the time until enough of them may have expired. Holder has the prefix "done." while a
+// released lock stays reserved for its minimum hold time.
 type NotAcquiredError = errs.NotAcquiredError
 
 // NotReplicatedError describes an acquisition that too few replicas acknowledged. It matches [ErrNotReplicated].
@@ -82,15 +83,15 @@ type NotReplicatedError = errs.NotReplicatedError
 //	Ago    time.Duration  how long ago that lease expired
 type NotHeldError = errs.NotHeldError
 
-// Reason is the reason of a [NotHeldError]. Its String method returns a short description.
+// Reason is the reason of a [NotHeldError]. It is an integer type, and its String method returns a short description.
 type Reason = errs.Reason
 
 // Values of [Reason].
 const (
 	// NeverHeld means that the client has no record that this owner held it.
-	NeverHeld = errs.NeverHeld
+	NeverHeld Reason = errs.NeverHeld
 	// Lost means that the hold expired or was removed by someone else.
-	Lost = errs.Lost
+	Lost Reason = errs.Lost
 	// GivenBack means that the hold was already released.
-	GivenBack = errs.GivenBack
+	GivenBack Reason = errs.GivenBack
 )

@@ -29,18 +29,18 @@ type (
 // Values of [Kind]. Primitives that look the same in Redis share a value. KindLock covers plain, non-reentrant and
 // spin locks, and fair locks without waiters.
 const (
-	KindFree        = inspect.Free
-	KindLock        = inspect.Lock
-	KindFairLock    = inspect.FairLock
-	KindFencedLock  = inspect.FencedLock
-	KindRWLock      = inspect.RWLock
-	KindSemaphore   = inspect.Semaphore
-	KindExpirable   = inspect.ExpirableSemaphore
-	KindLatch       = inspect.Latch
-	KindCounter     = inspect.Counter // a semaphore, a latch, or an unrelated integer
-	KindRateLimiter = inspect.RateLimiter
-	KindQuota       = inspect.Quota
-	KindUnknown     = inspect.Unknown
+	KindFree        Kind = inspect.Free
+	KindLock        Kind = inspect.Lock
+	KindFairLock    Kind = inspect.FairLock
+	KindFencedLock  Kind = inspect.FencedLock
+	KindRWLock      Kind = inspect.RWLock
+	KindSemaphore   Kind = inspect.Semaphore
+	KindExpirable   Kind = inspect.ExpirableSemaphore
+	KindLatch       Kind = inspect.Latch
+	KindCounter     Kind = inspect.Counter // a semaphore, a latch, or an unrelated integer
+	KindRateLimiter Kind = inspect.RateLimiter
+	KindQuota       Kind = inspect.Quota
+	KindUnknown     Kind = inspect.Unknown
 )
 
 // Inspect returns a snapshot of the primitive with the given name: its kind, holders, waiters and remaining lease.

@@ -7,56 +7,62 @@ import (
 
 // Events that an observer receives. See [WithObserver].
 type (
-	// Event is one of Wanted, Acquired, Refused, Released, HoldLost, Renewed, RenewalFailed and DeadlockFound.
-	// Its About method returns its Subject.
+	// Event is one of [Wanted], [Acquired], [Refused], [Released], [HoldLost], [Renewed], [RenewalFailed] and
+	// [DeadlockFound]. It is an interface with one method, which returns the event's [Subject]:
+	//
+	//	About() Subject
 	Event = hold.Event
 
 	// Subject identifies the hold or the permits that an event is about. Every event embeds one. Its fields are:
 	//
-	//	Name    string           name of the primitive
-	//	Kind    string           "lock", "fenced", "limiter", "quota", …
-	//	Owner   string           holder ID, or the ID of a permit; empty if there is none
-	//	Permits int64            number of permits; 1 for a lock
-	//	Context context.Context  context of the call, for tracing; it may be canceled
+	//	Name     string           name of the primitive, without the client's prefix or name mapping
+	//	Kind     string           "lock", "fenced", "limiter", "quota", …
+	//	Owner    string           holder ID, or the ID of a permit; empty if there is none
+	//	Permits  int64            number of permits; 1 for a lock
+	//	Election bool             the lock is that of an election, or of a group's shard
+	//	Context  context.Context  context of the call, for tracing; it may be canceled
+	//
+	// The waits and holds of an election are meant to last. Only Wanted, Acquired, Refused, Released and HoldLost
+	// set Election.
 	//
 	// A holder ID identifies the holder in Redis. It has the form <client ID>:<owner ID>:<sequence number>.
 	// Redisson's holder IDs have the form <client ID>:<thread ID>.
 	Subject = hold.Subject
 
 	// Wanted reports that a call has started to acquire a hold or permits, and may wait. It is followed by
-	// Acquired or Refused.
+	// Acquired or Refused. It has only the fields of [Subject].
 	Wanted = hold.Wanted
 
-	// Acquired reports that a hold or permit was granted. Besides Subject it has:
+	// Acquired reports that a hold or permit was granted. Besides [Subject] it has:
 	//
 	//	Waited time.Duration  time from the call to the grant
 	Acquired = hold.Acquired
 
-	// Refused reports that an acquisition failed. Besides Subject it has:
+	// Refused reports that an acquisition failed. Besides [Subject] it has:
 	//
 	//	Waited time.Duration  duration of the call
 	//	Err    error          the error that the call returns
 	Refused = hold.Refused
 
-	// Released reports that a hold or permit was released or detached. Besides Subject it has:
+	// Released reports that a hold or permit was released or detached. Besides [Subject] it has:
 	//
 	//	Held time.Duration  time since the grant
 	//	Err  error          why the release is unconfirmed; nil if Redis confirmed it
 	Released = hold.Released
 
-	// HoldLost reports that a hold or permit ended although its holder didn't release it. Besides Subject it has:
+	// HoldLost reports that a hold or permit ended although its holder didn't release it. Besides [Subject] it has:
 	//
 	//	Held  time.Duration  time since the grant
 	//	Cause error          ErrLost, or ErrClosed if Close left it to expire; also the cause of Hold.Context
 	HoldLost = hold.HoldLost
 
-	// Renewed reports that a lease was renewed. Besides Subject it has:
+	// Renewed reports that a lease was renewed. Besides [Subject] it has:
 	//
 	//	Until time.Time  when the lease expires unless it is renewed again
 	Renewed = hold.Renewed
 
 	// RenewalFailed reports that a renewal timed out, was rejected, or wasn't acknowledged by enough replicas.
-	// The client keeps retrying. Besides Subject it has:
+	// The client keeps retrying. Besides [Subject] it has:
 	//
 	//	Err   error      why the renewal failed
 	//	Until time.Time  when the hold is lost unless a retry succeeds
@@ -79,7 +85,7 @@ type (
 //	case holdfast.RenewalFailed: // e.Err, e.Until
 //	case holdfast.DeadlockFound: // e.Deadlock, e.Victim
 //	}
-//	e.About() // Name, Kind, Owner, Permits, Context
+//	e.About() // Name, Kind, Owner, Permits, Election, Context
 //
 // For a gauge of the locks and permits that callers are waiting for, add Permits on Wanted and subtract it on
 // Acquired and Refused.

@@ -76,8 +76,9 @@ func parseOptions(opts []Option) (settings, error) {
 	return s, nil
 }
 
-// WithLease sets the lease of automatically renewed holds. This is how long a lock stays held after its holder's
-// process dies. The client renews the lease every d/3.
+// WithLease sets the lease that a client keeps renewing, whereas [Lease] gives one hold a fixed lease that is never
+// renewed. So d doesn't limit a hold: it is how long a lock stays held after its holder's process dies. The client
+// renews the lease every d/3.
 //
 // The default is 30 s, like Redisson's lockWatchdogTimeout. The minimum is 30 ms, and values above a century are
 // capped.
@@ -234,17 +235,17 @@ func (s *settings) checkReplicas(rdb redis.UniversalClient) error {
 	return nil
 }
 
-// ShardedPubSub is a mode of [WithShardedPubSub].
+// ShardedPubSub is a mode of [WithShardedPubSub]. It is an integer type.
 type ShardedPubSub = script.Sharding
 
 // Modes of [WithShardedPubSub].
 const (
 	// Auto selects On for a cluster that supports sharded pub/sub (Redis 7 or later, Valkey), and Off otherwise.
-	Auto = script.Auto
+	Auto ShardedPubSub = script.Auto
 	// On uses SPUBLISH and SSUBSCRIBE, so a release notification stays within its shard.
-	On = script.On
+	On ShardedPubSub = script.On
 	// Off uses PUBLISH and SUBSCRIBE, so every node of a cluster receives every release notification.
-	Off = script.Off
+	Off ShardedPubSub = script.Off
 )
 
 // WithShardedPubSub sets how waiters are notified of releases. The default is [Auto], which checks one node of the

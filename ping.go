@@ -78,11 +78,11 @@ type CheckStatus = checkup.Status
 // Values of [CheckStatus].
 const (
 	// CheckOK means that nothing is wrong.
-	CheckOK = checkup.OK
+	CheckOK CheckStatus = checkup.OK
 	// CheckSkipped means that the server doesn't tell, or that another failure prevented the check.
-	CheckSkipped = checkup.Skipped
+	CheckSkipped CheckStatus = checkup.Skipped
 	// CheckWarning means that locks work, with a risk or a limitation.
-	CheckWarning = checkup.Warning
+	CheckWarning CheckStatus = checkup.Warning
 	// CheckFailed means that locks won't work.
-	CheckFailed = checkup.Failed
+	CheckFailed CheckStatus = checkup.Failed
 )

@@ -16,7 +16,9 @@ var inspectSrc string
 
 var inspectScript = script.New("inspect.lua", inspectSrc)
 
-// Internal: One implements holdfast.Client.Inspect. Only the root package can call it.
+// One returns a snapshot of one primitive.
+//
+// Deprecated: For this module only. Use holdfast.Client.Inspect.
 func One(ctx context.Context, s *core.Services, name string) (Info, error) {
 	info, err := one(ctx, s, name)
 	if err == nil {

@@ -12,7 +12,9 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
-// Internal: ReportedPrefixes implements holdfast.Client.ReportedPrefixes. Only the root package can call it.
+// ReportedPrefixes returns the prefixes under which clients have stored reports.
+//
+// Deprecated: For this module only. Use holdfast.Client.ReportedPrefixes.
 func ReportedPrefixes(ctx context.Context, s *core.Services) ([]string, error) {
 	if ctx == nil {
 		return nil, core.ErrNilContext("read", ReportsName)

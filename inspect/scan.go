@@ -24,7 +24,9 @@ const (
 	pageSize = 200
 )
 
-// Internal: All implements holdfast.Client.Locks. Only the root package can call it.
+// All yields a snapshot of each primitive whose name matches pattern.
+//
+// Deprecated: For this module only. Use holdfast.Client.Locks.
 func All(ctx context.Context, s *core.Services, pattern string) iter.Seq2[Info, error] {
 	return func(yield func(Info, error) bool) {
 		w := &walk{svc: s, ctx: ctx, mapper: newMapper(s.MapName), seen: make(map[string]bool), yield: yield}

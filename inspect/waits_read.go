@@ -17,7 +17,9 @@ import (
 // maxBlockers bounds SlowWait.BlockedBy: a semaphore can have thousands of holders.
 const maxBlockers = 16
 
-// Internal: ReadWaits implements holdfast.Client.Waits. Only the root package can call it.
+// ReadWaits returns what all clients have reported.
+//
+// Deprecated: For this module only. Use holdfast.Client.Waits.
 func ReadWaits(ctx context.Context, s *core.Services) (Waits, error) {
 	if ctx == nil {
 		return Waits{}, core.ErrNilContext("read", ReportsName)
@@ -106,8 +108,9 @@ func newSteps(c report.Cycle, now int64) []SlowWait {
 	return steps
 }
 
-// Internal: Announce logs and emits a deadlock that the client is part of, and returns the error for its victim. Only
-// the root package can call it.
+// Announce logs and emits a deadlock that the client is part of, and returns the error for its victim.
+//
+// Deprecated: For this module only. Use holdfast.WithObserver to receive [DeadlockFound].
 func Announce(s *core.Services, c report.Cycle, now int64) error {
 	d := Deadlock{Steps: newSteps(c, now)}
 	own := slices.IndexFunc(d.Steps, func(w SlowWait) bool { return w.Client == s.ClientID })

@@ -17,7 +17,9 @@ import (
 // watchEvery is the poll interval. Renewals, expiry and new waiters publish no notification.
 const watchEvery = time.Second
 
-// Internal: Watch implements holdfast.Client.Watch. Only the root package can call it.
+// Watch yields snapshots of a primitive as it changes.
+//
+// Deprecated: For this module only. Use holdfast.Client.Watch.
 func Watch(ctx context.Context, s *core.Services, name string) iter.Seq2[Info, error] {
 	return func(yield func(Info, error) bool) {
 		if ctx == nil {

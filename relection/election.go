@@ -33,9 +33,11 @@ type Election struct {
 	svc  *core.Services
 }
 
-// Internal: New implements holdfast.Client.Election. Only the root package can call it.
+// New creates an Election.
+//
+// Deprecated: For this module only. Use holdfast.Client.Election.
 func New(s *core.Services, name string) *Election {
-	return &Election{lock: lock.New(s, rlock.ElectionKind(s, changesLabel).ReleasedByHolder(), name, true), svc: s}
+	return &Election{lock: lock.New(s, rlock.FencedKind(s, changesLabel).ReleasedByHolder(), name, true), svc: s}
 }
 
 // Name returns the name of the election.

@@ -13,7 +13,9 @@ import (
 // are equivalent. It is safe for concurrent use.
 type Group struct{ obj *object.Object }
 
-// Internal: New implements holdfast.Client.Group. Only the root package can call it.
+// New creates a Group.
+//
+// Deprecated: For this module only. Use holdfast.Client.Group.
 func New(s *core.Services, name string) *Group { return &Group{object.New(s, name)} }
 
 // Name returns the name of the group.

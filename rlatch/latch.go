@@ -34,7 +34,9 @@ type Latch struct {
 	openedKey string // stores when the latch last opened
 }
 
-// Internal: NewLatch takes an internal type, so only package holdfast can call it. Use Client.Latch.
+// NewLatch creates a Latch.
+//
+// Deprecated: For this module only. Use holdfast.Client.Latch.
 func NewLatch(s *core.Services, name string) *Latch {
 	o := object.New(s, name)
 	key := o.RedisKey()

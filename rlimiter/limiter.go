@@ -55,8 +55,9 @@ func Default(k Kind, n int64, per time.Duration, opts ...RateOption) LimiterOpti
 	}
 }
 
-// Internal: NewLimiter takes an internal type, so only package holdfast can call it.
-// Use Client.RateLimiter.
+// NewLimiter creates a Limiter.
+//
+// Deprecated: For this module only. Use holdfast.Client.RateLimiter.
 func NewLimiter(s *core.Services, name string, opts ...LimiterOption) *Limiter {
 	o := object.New(s, name)
 	key := o.RedisKey()

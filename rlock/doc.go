@@ -1,7 +1,22 @@
 // Package rlock implements exclusive locks on Redis. Get a lock from a holdfast.Client:
 //
-//	lock := client.Lock("order:42")
-//	hold, err := lock.Lock(ctx)
+//	hold, err := client.Lock("order:42").Lock(ctx, rlock.Wait(5*time.Second))
+//	if err != nil {
+//		return err
+//	}
+//	defer hold.Unlock(ctx)
+//	return ship(hold.Context(), order)
+//
+// The client has a method for each kind of lock, with the name of its type:
+//
+//   - [Lock] is the usual choice.
+//   - [FairLock] serves waiters in order of arrival.
+//   - [FencedLock] gives each hold a fencing token.
+//   - [SpinLock] polls instead of using pub/sub.
+//   - [MultiLock] acquires all of several locks, or none.
+//
+// [Quorum] combines locks on independent servers. [Wait], [Lease], [AtLeast], [AtMost] and [MayStay]
+// are the options of an acquisition.
 //
 // # Locks and holds
 //

@@ -37,7 +37,9 @@ import (
 // starve if several of its members are fair locks that always have waiters.
 type FairLock struct{ single }
 
-// Internal: NewFairLock creates a FairLock. Only package holdfast can call it; use Client.FairLock.
+// NewFairLock creates a FairLock.
+//
+// Deprecated: For this module only. Use holdfast.Client.FairLock.
 func NewFairLock(s *core.Services, name string, opts ...LockOption) *FairLock {
 	return &FairLock{newSingle(s, fairKind(s.FairTimeout), name, opts)}
 }

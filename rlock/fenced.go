@@ -30,9 +30,11 @@ import (
 // or if the token key holds another kind of value.
 type FencedLock struct{ single }
 
-// Internal: NewFencedLock creates a FencedLock. Only package holdfast can call it; use Client.FencedLock.
+// NewFencedLock creates a FencedLock.
+//
+// Deprecated: For this module only. Use holdfast.Client.FencedLock.
 func NewFencedLock(s *core.Services, name string, opts ...LockOption) *FencedLock {
-	return &FencedLock{newSingle(s, FencedKind(s), name, opts)}
+	return &FencedLock{newSingle(s, FencedKind(s, ""), name, opts)}
 }
 
 // fencedKind describes a FencedLock.
@@ -59,13 +61,11 @@ func acquireFenced(source any) func(lock.Args) script.Call {
 	}
 }
 
-// Internal: FencedKind returns the kind of fenced lock that a client's options select. Only this
-// module can call it; use Client.FencedLock.
-func FencedKind(s *core.Services) *lock.Kind { return ElectionKind(s, "") }
-
-// Internal: ElectionKind is like FencedKind. changes is the label of a private key that expires with
-// the token. Only package relection can call it; use Client.Election.
-func ElectionKind(s *core.Services, changes string) *lock.Kind {
+// FencedKind returns the kind of fenced lock that a client's options select. changes is the label of an election's
+// private key, which expires with the token. It is empty for a FencedLock.
+//
+// Deprecated: For this module only. Use holdfast.Client.FencedLock.
+func FencedKind(s *core.Services, changes string) *lock.Kind {
 	switch {
 	case s.TokenTTL > 0:
 		return tokenExpiry{s.TokenTTL, changes}.kind()

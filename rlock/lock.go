@@ -20,12 +20,16 @@ import (
 // A Lock is safe for concurrent use. All Lock values with the same name refer to the same lock.
 type Lock struct{ single }
 
-// Internal: NewLock creates a Lock. Only package holdfast can call it; use Client.Lock.
+// NewLock creates a Lock.
+//
+// Deprecated: For this module only. Use holdfast.Client.Lock.
 func NewLock(s *core.Services, name string, opts ...LockOption) *Lock {
 	return &Lock{newSingle(s, plainKind, name, opts)}
 }
 
-// Internal: PlainLock returns a lock for the patterns of package holdfast. Shutdown waits for its holder.
+// PlainLock returns a lock for the patterns of package holdfast. Shutdown waits for its holder.
+//
+// Deprecated: For this module only. Use holdfast.Client.Lock.
 func PlainLock(s *core.Services, name string) *lock.Lock {
 	return lock.New(s, plainKind.ReleasedByHolder(), name, false)
 }
@@ -79,8 +83,9 @@ var (
 // channel returns the channel on which releases are published. Redisson uses the same one.
 func channel(key string) string { return keys.Prefixed("redisson_lock__channel", key) }
 
-// Internal: OfKind creates one side of a read-write lock. Only package rrwlock can call it; use
-// Client.RWLock.
+// OfKind creates one side of a read-write lock.
+//
+// Deprecated: For this module only. Use holdfast.Client.RWLock.
 func OfKind(s *core.Services, kind *lock.Kind, name string) *Lock {
 	return &Lock{newSingle(s, kind, name, nil)}
 }

@@ -57,7 +57,9 @@ type MultiLock struct {
 
 var _ Locker = (*MultiLock)(nil)
 
-// NewMultiLock creates a MultiLock. Use Client.MultiLock instead, which passes Client.Resume as resume.
+// NewMultiLock creates a MultiLock. resume is the client's Resume method.
+//
+// Deprecated: For this module only. Use holdfast.Client.MultiLock.
 func NewMultiLock(resume func(ctx context.Context, handle string, opts ...Option) (*Hold, error), locks ...Locker) *MultiLock {
 	l := &MultiLock{composite{resume: resume}}
 	l.setMembers(locks)

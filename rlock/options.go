@@ -29,9 +29,9 @@ type Option = hold.Option
 //     Otherwise it may return a few round trips after d.
 func Wait(d time.Duration) Option { return hold.Wait(d) }
 
-// Lease gives the hold a fixed lease: it is not renewed, and expires after d even if its holder is
-// still working. Without this option, the hold has the client's lease (30 s by default, see
-// holdfast.WithLease), which is renewed until Unlock.
+// Lease gives one hold a fixed lease that is never renewed, whereas holdfast.WithLease sets the lease that a client
+// keeps renewing. The hold expires after d even if its holder is still working. Without this option, the hold has the
+// client's lease (30 s by default), which is renewed until Unlock.
 //
 // The lease is rounded up to a whole millisecond. If d is less than a millisecond, the call returns
 // ErrInvalid.

@@ -20,15 +20,17 @@ var kinds = map[string]*lock.Kind{
 	"fair":        fairKind(5 * time.Minute), // the timeout is unused: Resume doesn't queue
 }
 
-// Internal: Kind maps the kind ID in a handle to a kind of lock, or to nil if this package doesn't
-// define it. Only package holdfast can use the result.
+// Kind maps the kind ID in a handle to a kind of lock, or to nil if this package doesn't define it.
+//
+// Deprecated: For this module only. Use holdfast.Client.Resume.
 func Kind(id string) *lock.Kind { return kinds[id] }
 
-// Internal: Resume resumes a detached hold of a single lock. Only package holdfast can call it; use
-// Client.Resume.
+// Resume resumes a detached hold of a single lock.
+//
+// Deprecated: For this module only. Use holdfast.Client.Resume.
 func Resume(ctx context.Context, s *core.Services, kind *lock.Kind, h hold.Handle, opts ...Option) (*Hold, error) {
 	if kind == fencedKind {
-		kind = FencedKind(s)
+		kind = FencedKind(s, "")
 	}
 	return asHold(lock.New(s, kind, string(h.Name), false).Resume(ctx, h, opts...))
 }
@@ -36,8 +38,9 @@ func Resume(ctx context.Context, s *core.Services, kind *lock.Kind, h hold.Handl
 // resumeFunc is the type of Client.Resume.
 type resumeFunc = func(ctx context.Context, handle string, opts ...Option) (*Hold, error)
 
-// Internal: ResumeMulti resumes the detached hold of a MultiLock by calling resume for each member. Only
-// package holdfast can call it; use Client.Resume.
+// ResumeMulti resumes the detached hold of a MultiLock by calling resume for each member.
+//
+// Deprecated: For this module only. Use holdfast.Client.Resume.
 func ResumeMulti(ctx context.Context, svc *core.Services, handle string, resume resumeFunc, opts ...Option) (*Hold, error) {
 	parsed, err := hold.ParseHandle(handle)
 	if err != nil {

@@ -24,7 +24,9 @@ import (
 // would have expired, or at its next poll (see holdfast.WithPollFallback).
 type SpinLock struct{ single }
 
-// Internal: NewSpinLock creates a SpinLock. Only package holdfast can call it; use Client.SpinLock.
+// NewSpinLock creates a SpinLock.
+//
+// Deprecated: For this module only. Use holdfast.Client.SpinLock.
 func NewSpinLock(s *core.Services, name string, b Backoff, opts ...LockOption) *SpinLock {
 	if errs.IsNil(b) {
 		b = ExponentialBackoff{}

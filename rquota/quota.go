@@ -39,7 +39,9 @@ type Quota struct {
 	limits []Limit
 }
 
-// Internal: New takes an internal type, so only package holdfast can call it. Use Client.Quota.
+// New creates a Quota.
+//
+// Deprecated: For this module only. Use holdfast.Client.Quota.
 func New(s *core.Services, name string, limits ...Limit) *Quota {
 	q := &Quota{object.New(s, name), slices.Clone(limits)}
 	q.obj.SetInvalid(validateLimits(name, limits))

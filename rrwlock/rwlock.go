@@ -28,14 +28,17 @@ type (
 // Wait limits how long an acquisition blocks. See [rlock.Wait].
 func Wait(d time.Duration) Option { return rlock.Wait(d) }
 
-// Lease gives the hold a fixed lease, which is not renewed. See [rlock.Lease].
+// Lease gives one hold a fixed lease that is never renewed, whereas holdfast.WithLease sets the lease that a client
+// keeps renewing. See [rlock.Lease].
 func Lease(d time.Duration) Option { return rlock.Lease(d) }
 
 // RWLock is a distributed read-write lock. It uses the same keys as Redisson's RReadWriteLock.
 // All RWLock values with the same name refer to the same lock. Its methods are safe for concurrent use.
 type RWLock struct{ read, write Locker }
 
-// Internal: New takes an internal type, so only package holdfast can call it. Use Client.RWLock.
+// New creates an RWLock.
+//
+// Deprecated: For this module only. Use holdfast.Client.RWLock.
 func New(s *core.Services, name string) *RWLock {
 	return &RWLock{rlock.OfKind(s, readKind, name), rlock.OfKind(s, writeKind, name)}
 }
@@ -62,8 +65,9 @@ func (l *RWLock) Read() Locker { return l.read }
 // including its read holds. TTL applies to the whole lock. See [Locker] for errors.
 func (l *RWLock) Write() Locker { return l.write }
 
-// Internal: Kind returns an internal type, which only package holdfast can use. It returns the side of
-// the lock that has the given kind in a handle, or nil if there is none.
+// Kind returns the side of the lock that has the given kind in a handle, or nil if there is none.
+//
+// Deprecated: For this module only. Use holdfast.Client.Resume.
 func Kind(id string) *lock.Kind { return kinds[id] }
 
 const (

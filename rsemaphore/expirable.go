@@ -49,8 +49,9 @@ type Expirable struct {
 	registry *registry
 }
 
-// Internal: NewExpirable takes an internal type, so only package holdfast can call it.
-// Use Client.ExpirableSemaphore.
+// NewExpirable creates an Expirable.
+//
+// Deprecated: For this module only. Use holdfast.Client.ExpirableSemaphore.
 func NewExpirable(s *core.Services, name string) *Expirable {
 	o := object.New(s, name)
 	// The queue key differs from that of a plain Semaphore with the same name, because the two

@@ -20,8 +20,10 @@ type Option = hold.Option
 // Without Wait, TryAcquire makes a single attempt, and Acquire blocks until its context is done.
 func Wait(d time.Duration) Option { return hold.Wait(d) }
 
-// Lease gives a permit of an [Expirable] a fixed lease of d, which is not renewed. d is rounded up to
-// whole milliseconds and capped at a century. If d is not positive, the call returns ErrInvalid.
+// Lease gives a permit of an [Expirable] a fixed lease that is never renewed, whereas holdfast.WithLease sets the
+// lease that a client keeps renewing. The permit expires after d even if its holder is still working.
+//
+// d is rounded up to whole milliseconds and capped at a century. If d is not positive, the call returns ErrInvalid.
 func Lease(d time.Duration) Option { return hold.Lease(d) }
 
 var semaphoreScript = newCounterScript("semaphore", "acquire.lua", "drain.lua", "default.lua")
@@ -48,8 +50,9 @@ const (
 // earlier commands, so the call may have taken effect.
 type Semaphore struct{ counter }
 
-// Internal: NewSemaphore takes an internal type, so only package holdfast can call it.
-// Use Client.Semaphore.
+// NewSemaphore creates a Semaphore.
+//
+// Deprecated: For this module only. Use holdfast.Client.Semaphore.
 func NewSemaphore(s *core.Services, name string) *Semaphore {
 	o := object.New(s, name)
 	return &Semaphore{newCounter(o, o.RedisKey(), semaphoreScript)}

@@ -116,14 +116,14 @@ func (w *writer) typ(p *doc.Package, t *doc.Type) error {
 	return w.aliased(spec)
 }
 
-// funcs writes functions or methods. It only names those already listed for another type, and omits those meant for
-// other packages of this module.
+// funcs writes functions or methods. It only names those already listed for another type, and omits deprecated
+// ones, which include those meant for other packages of this module.
 func (w *writer) funcs(p *doc.Package, funcs []*doc.Func) {
 	var again []string
 	for _, f := range funcs {
 		signature := f.Name + w.print(f.Decl.Type)
 		switch {
-		case inner.MatchString(signature):
+		case strings.Contains(f.Doc, "\n\nDeprecated: "):
 		case f.Recv != "" && w.listed[signature]:
 			again = append(again, f.Name)
 		default:
@@ -208,7 +208,6 @@ func (w *writer) say(p *doc.Package, code, text string) {
 }
 
 var (
-	inner    = regexp.MustCompile(`\*(hold\.Services|lock\.Kind)`) // types that users can't obtain
 	comments = regexp.MustCompile(`\s*//[^\n]*`)
 	spaces   = regexp.MustCompile(`\n\s*`)
 )
