@@ -27,6 +27,8 @@ import (
 // While Redis is unavailable, a value that exists is returned as usual. Nothing is created: Ensure keeps retrying as
 // Lock does.
 //
+// A creation that takes over a second is reported as a slow wait, also for the caller that began it. See [Client.Waits].
+//
 // Errors:
 //
 //   - The error of load.

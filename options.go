@@ -184,6 +184,8 @@ func WithReplicas(n int, timeout time.Duration) Option {
 //
 // Tokens have 16 digits, so store them in 64 bits. They stay that large if the option is removed,
 // and reach the limit of 2^52 - 1 in the year 2112. An ACL user needs the SET command.
+//
+// Check every column and variable that stores a token before you set the option. Tokens are exact as JSON numbers.
 func WithClockTokens() Option {
 	return validOption(func(s *settings) { s.svc.ClockTokens = true })
 }
@@ -208,6 +210,10 @@ func WithClockTokens() Option {
 // re-enters another kind of lock, the key can expire during the hold. Later tokens are still larger.
 //
 // An ACL user needs the SET command.
+//
+// Choose a d that is longer than the deploy that adds the option. An acquisition by a client with only WithClockTokens
+// removes the expiry until a client with this option acquires. For an old name that is never used again, call
+// FencedLock.DeleteToken.
 func WithTokenTTL(d time.Duration) Option {
 	if d < time.Second {
 		return invalidOption("WithTokenTTL(%v): the TTL must be at least 1s, and more than the server's clock can go back; omit the option to keep tokens forever", d)

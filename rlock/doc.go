@@ -39,6 +39,12 @@
 // deadlock if the call runs inside the nested hold. The client logs a warning after such a call
 // has waited for one second, at most once an hour for each name.
 //
+// The warning and the call's error name the line that acquired the latest hold. A call with a
+// context from before the first hold deadlocks too, and gets the same warning.
+//
+// To take another lock inside a hold, pass it [Hold.Context] as well. The inner hold's context is
+// then canceled if either lock is lost.
+//
 // Code that relies on thread-based ownership can set an explicit owner with holdfast.WithOwner.
 //
 // # Losing a hold

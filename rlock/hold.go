@@ -18,6 +18,9 @@ import (
 // after the first renewal (a third of the lease, 10 s by default) and a garbage collection.
 //
 // The zero Hold is always held and has no name. A mock of [Locker] may return it; see also [NewFakeHold].
+//
+// A leak is not logged for a hold with a fixed lease, which expires, or of an explicit owner, which
+// can still unlock it. Nor is it for a MultiLock or QuorumLock that is still referenced.
 type Hold struct{ impl hold.Impl }
 
 // FromContext returns the innermost hold from whose Context ctx derives, and reports whether there
@@ -70,6 +73,9 @@ func (h *Hold) ExpiresAt() time.Time { return h.state().ExpiresAt() }
 // Unlock releases this hold and no other, and waits for Redis to confirm it. It sends the release
 // even if ctx is already done. In that case it waits for 100 ms or four round trips, whichever is
 // longer.
+//
+// An unconfirmed release is retried only until the client is closed. The lock then expires with
+// its lease, so call Client.Shutdown before the process exits.
 //
 // Errors:
 //   - ErrNotHeld if the hold has already ended. If it was lost, the error also matches ErrLost.
