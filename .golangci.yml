@@ -53,6 +53,7 @@ linters:
             - github.com/redis/go-redis/v9
             - github.com/stretchr/testify
             - go.uber.org/goleak
+            - go/ # part of $gostd, but depguard compares these paths only with the entry above
             - golang.org/x/sync
 
         # Production code must not import test helpers.

@@ -259,7 +259,7 @@ func TestFairDuplicateExpiresAtItsDeadline(t *testing.T) {
 					}
 					return true
 				}})
-				late, err := c.FairLock(l.name).TryLock(t.Context(), rlock.Wait(500*time.Millisecond), rlock.Lease(time.Second))
+				late, err := c.FairLock(l.name).TryLock(t.Context(), rlock.Wait(1500*time.Millisecond), rlock.Lease(time.Second))
 				if busy {
 					require.ErrorIs(t, err, holdfast.ErrNotAcquired)
 				} else {

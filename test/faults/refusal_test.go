@@ -199,8 +199,9 @@ func TestReplicaGrantsNothing(t *testing.T) {
 			return newClient(t, replica.Client(t), holdfast.WithCommandTimeout(300*time.Millisecond))
 		}
 		afterQuery := open()
-		_, err := afterQuery.Inspect(ctx, t.Name())
-		require.NoError(t, err)
+		require.NoError(t, redistest.Retry(ctx, func() error { // the first query may outlast the short timeout
+			return errOf(afterQuery.Inspect(ctx, t.Name()))
+		}))
 		for _, err := range []error{
 			errOf(afterQuery.Lock(t.Name()).Lock(ctx)),
 			errOf(open().Lock(t.Name()).Lock(ctx)),

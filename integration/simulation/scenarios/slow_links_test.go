@@ -126,9 +126,11 @@ func TestHungHolderIsStalledWhileCallersGiveUp(t *testing.T) {
 				var callers []func(context.Context)
 				for p, delay := range linkDelays {
 					l := of(s.distantClient(fmt.Sprint("p", p), delay), "x")
+					timeout := time.Duration(p+1) * 2 * time.Second // they give up in turn: only reports show a spin lock's waiters
 					callers = append(callers, func(ctx context.Context) {
-						ctx, cancel := context.WithTimeout(ctx, 5*time.Second+10*delay)
+						ctx, cancel := context.WithTimeout(ctx, timeout)
 						defer cancel()
+						timeout = 6 * time.Second
 						assert.Error(s, l.Do(ctx, noWork))
 					})
 				}
