@@ -46,9 +46,10 @@ type Reporter struct {
 	awake      atomic.Bool // Wake was called since the last snapshot began
 	stored     atomic.Bool // Redis may have a report that isn't empty
 
-	mu     sync.Mutex
-	timer  *time.Timer // nil unless a tick is due or running
-	closed bool
+	mu      sync.Mutex
+	timer   *time.Timer // nil unless a tick is due or running
+	closed  bool
+	written chan struct{} // closed when the last write has ended; nil before the first
 
 	// Used only by tick.
 	last           []summary // of the last report that was sent
@@ -124,10 +125,12 @@ func (r *Reporter) tick() {
 		req := request{key: key, seq: own.Seq, waits: waits.value(), holds: holds.value(), priority: priority}
 		req.fetch, req.first = r.toFetch(s.Now, &sent, toLog)
 		if err == nil {
-			if req.waits+req.holds != "" {
-				r.stored.Store(true)
+			written := r.beginWrite(req)
+			if written == nil {
+				return
 			}
 			view, err = r.exchange(r.cfg.Tasks.Context(), req)
+			close(written)
 		}
 		if view.waitsLeftOut {
 			waits = part{}
@@ -152,6 +155,21 @@ func (r *Reporter) tick() {
 	} else {
 		r.timer.Reset(Interval - time.Since(s.Now))
 	}
+}
+
+// beginWrite records that req may be stored, so that Close removes it. The caller closes the result after the write.
+// It is nil if Close has come first.
+func (r *Reporter) beginWrite(req request) chan struct{} {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.closed {
+		return nil
+	}
+	if req.waits+req.holds != "" {
+		r.stored.Store(true)
+	}
+	r.written = make(chan struct{})
+	return r.written
 }
 
 func summarize(r *part) (all []summary) {
@@ -249,6 +267,7 @@ func (r *Reporter) Close(ctx context.Context) {
 	if r.timer != nil {
 		r.timer.Stop()
 	}
+	written := r.written
 	r.mu.Unlock()
 	key, err := r.cfg.Key()
 	if err != nil || !r.stored.Load() || ctx.Err() != nil {
@@ -256,6 +275,12 @@ func (r *Reporter) Close(ctx context.Context) {
 	}
 	grace, stop := r.cfg.Runner.Grace()
 	defer stop()
+	if written != nil {
+		select {
+		case <-written: // or the removal could overtake it
+		case <-grace.Done():
+		}
+	}
 	err, _ = task.RunDetachable(r.cfg.Tasks, grace.Done(), func() error {
 		_, err := r.exchange(grace, request{key: key, seq: r.lastSeq.Add(1)})
 		return err
