@@ -175,7 +175,7 @@ func TestLocksFindsAllWhenFilteringFails(t *testing.T) {
 			t.Run(command+"/"+name, func(t *testing.T) {
 				proxy := faultproxy.New(t, srv.Addr())
 				fault := proxy.Add(faultproxy.Rule{Match: faultproxy.Cmd(command), Do: action})
-				if command == "strlen" || command == "get" { // they stand in for GETRANGE
+				if command == "strlen" || command == "get" { // they are the fallback for GETRANGE
 					proxy.Add(faultproxy.Rule{Match: faultproxy.Cmd("getrange"), Do: faultproxy.Refusal("NOPERM this user has no permissions to run the command")})
 				}
 				rdb := srv.Client(t, func(o *redis.Options) { o.Addr, o.MaxRetries = proxy.Addr(), -1 })

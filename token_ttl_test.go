@@ -22,8 +22,10 @@ func ExampleWithTokenTTL() {
 
 	hold, _ := client.FencedLock("order:1042").Lock(ctx)
 	fmt.Println(hold.Token() > 1e15) // the server's time in microseconds
-	_ = hold.Unlock(ctx)             // an hour later nothing is left in Redis
-	// Output: true
+	fmt.Println(hold.Unlock(ctx))    // an hour later nothing is left in Redis
+	// Output:
+	// true
+	// <nil>
 }
 
 // requireKeyTTL checks that a key was given the TTL want within the last minutes.

@@ -27,7 +27,7 @@ type habit struct {
 
 var habits = []habit{
 	{"loop", 0},
-	{"pausing", 0.5},    // half of the clients wait, and each call subscribes anew
+	{"pausing", 0.5},    // half of the clients wait, and each call subscribes again
 	{"occasional", 1.1}, // the queue is short, and often empty
 }
 
