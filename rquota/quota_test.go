@@ -116,7 +116,7 @@ func TestSettleTakesEffectOnce(t *testing.T) {
 	}
 }
 
-func TestUnconfirmedChargeIsNotRefunded(t *testing.T) {
+func TestSettleThatTimesOutIsStillDelivered(t *testing.T) {
 	t.Parallel()
 	p := faultproxy.New(t, redistest.For(t).Addr())
 	q := connect(t, "redis://"+p.Addr(), holdfast.WithCommandTimeout(time.Second)).Quota("q", rquota.Rate("a", 100, decade))
@@ -132,7 +132,7 @@ func TestUnconfirmedChargeIsNotRefunded(t *testing.T) {
 	p.Cut()
 	p.Blackhole(false)
 	require.NoError(t, grant.Settle(t.Context(), rquota.Cost("a", 10)))
-	require.LessOrEqual(t, remaining(t, direct, "a")[0], int64(40))
+	require.Equal(t, []int64{40}, remaining(t, direct, "a"))
 }
 
 func TestQuotaIsOneSmallKeyThatExpires(t *testing.T) {
