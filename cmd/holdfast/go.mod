@@ -7,6 +7,7 @@ require (
 	github.com/alicebob/miniredis/v2 v2.41.0
 	github.com/fatih/color v1.19.0
 	github.com/holdfast-go/holdfast v0.0.0-20261227070114-f0d3db524f43
+	github.com/holdfast-go/holdfast/holdfasttest v0.0.0-20261227070114-f0d3db524f43
 	github.com/mattn/go-isatty v0.0.20
 	github.com/redis/go-redis/v9 v9.23.0
 	github.com/stretchr/testify v1.12.1
