@@ -50,6 +50,14 @@ const (
 	podDone     = "done"
 )
 
+// The locks for which pods wait.
+const (
+	lockStock    = "stock"
+	lockChecking = "checking"
+	lockSavings  = "savings"
+	lockLeader   = "leader"
+)
+
 // How long the pods' work takes.
 const (
 	demoReport  = 300 * time.Millisecond
@@ -176,7 +184,7 @@ func (d *demoPodRun) sell(ctx context.Context, one func(context.Context) (bool, 
 
 // underLock lets one pod sell at a time.
 func (d *demoPodRun) underLock(ctx context.Context) (sold bool, err error) {
-	err = d.client.Lock("stock").Do(ctx, func(ctx context.Context) error {
+	err = d.client.Lock(lockStock).Do(ctx, func(ctx context.Context) error {
 		sold, err = d.sellOne(ctx, func(ctx context.Context) error { return sleep(ctx, demoPayment) })
 		return err
 	})
@@ -217,7 +225,7 @@ func (d *demoPodRun) sellOne(ctx context.Context, takeMoney func(context.Context
 
 // transfer locks two accounts, in an order that depends on the pod. If it is the victim of the deadlock, it retries.
 func (d *demoPodRun) transfer(ctx context.Context) error {
-	from, to := "checking", "savings"
+	from, to := lockChecking, lockSavings
 	if d.Number == 2 {
 		from, to = to, from
 	}
@@ -249,7 +257,7 @@ func (d *demoPodRun) transfer(ctx context.Context) error {
 // lead waits for the lock and holds it until the next order. It reports when it has outlasted its lease.
 func (d *demoPodRun) lead(ctx context.Context) error {
 	d.emit(podWaiting, "wants to lead")
-	hold, err := d.client.Lock("leader").Lock(ctx)
+	hold, err := d.client.Lock(lockLeader).Lock(ctx)
 	if err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast/inspect"
+	"github.com/holdfast-go/holdfast/internal/sched"
 )
 
 // scenarios runs the demo's scenarios in order and checks their results.
@@ -291,11 +292,17 @@ func (s *scenarios) await(n int, name string) error {
 	return nil
 }
 
-// cleanUp deletes the counter, and the report of the pod that was killed. The locks expire on their own.
+// cleanUp deletes the counter, the report of the pod that was killed, and the queues, which outlast their last client.
+// It names the keys, because a scan of a large Redis takes long.
 func (s *scenarios) cleanUp() {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.ctx), demoSlack)
 	defer cancel()
-	for _, name := range []string{demoCounter, inspect.ReportsName} {
-		_ = s.rdb.Del(ctx, s.prefix+name).Err() // it also has a TTL
+	keys := []string{s.prefix + demoCounter, s.prefix + inspect.ReportsName}
+	for _, name := range []string{lockStock, lockChecking, lockSavings, lockLeader} {
+		queue := sched.QueueKey(s.prefix + name)
+		keys = append(keys, queue, queue+":tickets")
+	}
+	for _, key := range keys { // one at a time, because they are in different slots
+		_ = s.rdb.Del(ctx, key).Err() // it also has a TTL
 	}
 }
