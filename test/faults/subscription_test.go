@@ -206,6 +206,15 @@ func TestOneConnectionForAllWaiters(t *testing.T) {
 // A delayed subscription uses up the wait, but must not make a free lock appear busy.
 func TestDelayedSubscriptionEndsWithAFinalAttempt(t *testing.T) {
 	redistest.Long(t)
+	for _, callers := range []int{1, 4} {
+		t.Run(fmt.Sprint(callers, " callers"), func(t *testing.T) {
+			t.Parallel()
+			testDelayedSubscription(t, callers)
+		})
+	}
+}
+
+func testDelayedSubscription(t *testing.T, callers int) {
 	const wait = 3 * time.Second
 	p := faultproxy.New(t, redistest.For(t).Addr())
 	p1 := newParty(t, redistest.For(t).Client(t), holdfast.WithLease(never))
@@ -216,7 +225,7 @@ func TestDelayedSubscriptionEndsWithAFinalAttempt(t *testing.T) {
 	defer close(gate)
 	fault := p.Add(faultproxy.Rule{Match: faultproxy.Cmd("subscribe"), Do: faultproxy.HoldRequest(gate)})
 	var waiters []<-chan outcome
-	for range 4 {
+	for range callers {
 		waiters = append(waiters, begin(func() (*rlock.Hold, error) {
 			return p2.Lock(t.Name()).TryLock(t.Context(), rlock.Wait(wait))
 		}))
@@ -226,7 +235,10 @@ func TestDelayedSubscriptionEndsWithAFinalAttempt(t *testing.T) {
 	var got []*rlock.Hold
 	for _, w := range waiters {
 		v := ended(t, w, wait+prompt)
-		require.GreaterOrEqual(t, v.took, wait)
+		// For later callers, the ticket is refreshed just before the first wait ends. That attempt may get the lock.
+		if v.err != nil || callers == 1 {
+			require.GreaterOrEqual(t, v.took, wait)
+		}
 		if v.err == nil {
 			got = append(got, v.hold)
 		} else {
