@@ -30,7 +30,9 @@ func TestMiddlewareUnderLoad(t *testing.T) {
 				primitive{
 					demand: func(s scenario) demand {
 						if s.shape == overload {
-							return overloaded(time.Millisecond, 0, capacity, 0.9)
+							// A process has one command in flight, so a permit that returns can stay unused for a round trip.
+							usable := per.Seconds() / (per + s.roundTrip).Seconds()
+							return overloaded(time.Millisecond, 0, capacity, min(0.9, 0.95*usable))
 						}
 						return served(time.Millisecond, 0, capacity/2)
 					},
