@@ -4,10 +4,9 @@ go 1.26.0
 
 require (
 	github.com/alecthomas/kong v1.17.0
-	github.com/alicebob/miniredis/v2 v2.41.0
 	github.com/fatih/color v1.19.0
-	github.com/holdfast-go/holdfast v0.0.0-20261227070114-f0d3db524f43
-	github.com/holdfast-go/holdfast/holdfasttest v0.0.0-20261227070114-f0d3db524f43
+	github.com/holdfast-go/holdfast v0.0.0-20261227085403-1197649f5466
+	github.com/holdfast-go/holdfast/holdfasttest v0.0.0-20261227085403-1197649f5466
 	github.com/mattn/go-isatty v0.0.20
 	github.com/redis/go-redis/v9 v9.23.0
 	github.com/stretchr/testify v1.12.1
@@ -15,6 +14,7 @@ require (
 )
 
 require (
+	github.com/alicebob/miniredis/v2 v2.41.0 // indirect
 	github.com/cespare/xxhash/v2 v2.3.0 // indirect
 	github.com/google/uuid v1.6.0 // indirect
 	github.com/mattn/go-colorable v0.1.14 // indirect
