@@ -43,7 +43,7 @@ for dir in "${nested[@]}"; do
 done
 
 GOBIN="$work/bin" go install "$module/cmd/holdfast@$version" ||
-  { echo "FAIL: the command doesn't install. If it needs newer code of the root module, run make pin" >&2; exit 1; }
+  { echo "FAIL: the command doesn't install. If it needs newer code of another module, run make pin" >&2; exit 1; }
 "$work/bin/holdfast" version
 "$work/bin/holdfast" demo
 

@@ -8,7 +8,6 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast/inspect"
-	"github.com/holdfast-go/holdfast/internal/sched"
 )
 
 // scenarios runs the demo's scenarios in order and checks their results.
@@ -299,7 +298,7 @@ func (s *scenarios) cleanUp() {
 	defer cancel()
 	keys := []string{s.prefix + demoCounter, s.prefix + inspect.ReportsName}
 	for _, name := range []string{lockStock, lockChecking, lockSavings, lockLeader} {
-		queue := sched.QueueKey(s.prefix + name)
+		queue := fmt.Sprintf("%[1]s:holdfast:{%[1]s}:queue", s.prefix+name) // see docs/keys.md
 		keys = append(keys, queue, queue+":tickets")
 	}
 	for _, key := range keys { // one at a time, because they are in different slots
