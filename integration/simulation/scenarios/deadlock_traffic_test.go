@@ -123,7 +123,7 @@ func TestArrivingWritersAreNoVictims(t *testing.T) {
 
 func TestDeadlockIsFoundInALargeFleet(t *testing.T) {
 	redistest.Long(t)
-	const fleet = 500
+	fleet := sized(500, 150)
 	for name, wait := range map[string]func(ctx context.Context, c *holdfast.Client) error{
 		"candidates": func(ctx context.Context, c *holdfast.Client) error {
 			return c.Election("busy").Run(ctx, func(ctx context.Context, _ relection.Term) error { <-ctx.Done(); return nil })

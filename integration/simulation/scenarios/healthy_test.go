@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
-	"runtime/debug"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -172,10 +171,7 @@ func (w *workload) look(c *holdfast.Client) (all holdfast.Waits, stalled []strin
 }
 
 func TestHealthyWorkloadShowsOnlyRealProblems(t *testing.T) {
-	healthyFor := 10 * time.Minute
-	if info, ok := debug.ReadBuildInfo(); ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
-		healthyFor = time.Minute // CI also runs this package without the race detector
-	}
+	healthyFor := sized(10*time.Minute, time.Minute)
 	playOn(t, 3, func(s *scene) {
 		w, onCall := s.startWorkload(), s.client("on-call")
 		defer w.stop()

@@ -6,6 +6,8 @@ import (
 	"log/slog"
 	"os"
 	"runtime"
+	"runtime/debug"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -130,4 +132,12 @@ var lockKinds = map[string]func(c *holdfast.Client, name string) holdfast.Locker
 	"fair":   func(c *holdfast.Client, name string) holdfast.Locker { return c.FairLock(name) },
 	"fenced": func(c *holdfast.Client, name string) holdfast.Locker { return c.FencedLock(name) },
 	"write":  func(c *holdfast.Client, name string) holdfast.Locker { return c.RWLock(name).Write() },
+}
+
+// sized returns the size of a scenario, which is smaller with the race detector. CI also runs this package without it.
+func sized[T int | time.Duration](full, withRace T) T {
+	if info, ok := debug.ReadBuildInfo(); ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
+		return withRace
+	}
+	return full
 }

@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"runtime/debug"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -93,10 +91,7 @@ func TestFastCallsSendNoReport(t *testing.T) {
 }
 
 func TestReportIsBounded(t *testing.T) {
-	n := 5000
-	if info, ok := debug.ReadBuildInfo(); ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
-		n = 500 // CI also runs this package without the race detector
-	}
+	n := sized(5000, 500)
 	play(t, func(s *scene) {
 		reports := s.countReports()
 		c, other := s.client("c"), s.client("other", holdfast.WithoutReports())
