@@ -107,7 +107,7 @@ func lockServedUnderOverload(t *testing.T, servers, clients int, lock func(proce
 		}
 		plan := load.Plan{
 			Seed: 1, Rate: overloadFactor * perSecond(work), Work: work, Limit: load.Deadline, Holders: 1,
-			Warmup: 2 * load.Timeout, Window: 5 * time.Second,
+			Warmup: 2 * load.Timeout, Window: 30 * time.Second, // over 5 s, the share of a multi lock varies by a tenth
 		}
 		result, err := load.Run(t.Context(), plan, func(ctx context.Context, r load.Request) error {
 			return unexpected(ctx, locks[r.Index%clients].Do(ctx, r.Work))

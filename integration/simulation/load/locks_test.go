@@ -45,7 +45,11 @@ func spinDemand(s scenario) demand {
 	if s.shape != overload && s.clients > 1 {
 		return serialDemand(2)(s)
 	}
-	return slicedDemand(s)
+	d := slicedDemand(s)
+	if s.clients > 1 && s.roundTrip == referenceTrip && s.limit == load.Deadline {
+		d.window = 3 * time.Second // to average over the random backoff, which is a large part of a deadline
+	}
+	return d
 }
 
 // serialDemand is for a lock that needs some round trips between two holders.
