@@ -55,7 +55,14 @@ func (g *Grant) Settle(ctx context.Context, costs ...Amount) error {
 	}
 	obj := *g.quota.obj // few quotas are settled, so only this copy gets the operations
 	obj.SetOperations(settleScript, badValueText)
-	reply, err := obj.Mutate(ctx, opSettle, numbered.Operation{Verb: "settle", Args: args, OnCancel: numbered.Deliver})
+	reply, err := obj.Mutate(ctx, opSettle, numbered.Operation{
+		Verb: "settle", Args: args, OnCancel: numbered.Deliver,
+		OnLateResult: func(late numbered.Reply) {
+			if late.Err != nil {
+				g.undo(changes, late.MaybeRan)
+			}
+		},
+	})
 	if err != nil && !reply.Canceled { // otherwise it is still being sent
 		g.undo(changes, reply.MaybeRan)
 	}

@@ -17,7 +17,7 @@ func (o *Object) SetOperations(s *script.Script, badValueText string, extraKeys 
 }
 
 // Mutate runs an operation at most once, and blocks until its reply, the command timeout or the cancellation of
-// ctx. It sets Target, Deadline and OnLateResult of operation. With OnCancel set to Deliver, the operation is sent
+// ctx. It sets Target and Deadline of operation. With OnCancel set to Deliver, the operation is sent
 // even if ctx is already canceled.
 //
 // Errors:
@@ -39,6 +39,9 @@ func (o *Object) Mutate(ctx context.Context, op string, operation numbered.Opera
 	waitCtx, stop := o.Svc.Runner.WithGrace(ctx)
 	defer stop()
 	reply := o.send(waitCtx, operation, func(reply numbered.Reply) {
+		if operation.OnLateResult != nil {
+			operation.OnLateResult(reply)
+		}
 		if operation.OnCancel == numbered.Deliver {
 			o.logUndelivered(op, reply.Err)
 		}
