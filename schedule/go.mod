@@ -5,8 +5,8 @@ go 1.26.0
 require (
 	github.com/go-co-op/gocron/v2 v2.23.2
 	github.com/google/uuid v1.6.0
-	github.com/holdfast-go/holdfast v0.0.0-20261227085403-1197649f5466
-	github.com/holdfast-go/holdfast/holdfasttest v0.0.0-20261227085403-1197649f5466
+	github.com/holdfast-go/holdfast v0.0.0-20261227094108-bd201fd5cc55
+	github.com/holdfast-go/holdfast/holdfasttest v0.0.0-20261227094108-bd201fd5cc55
 	github.com/redis/go-redis/v9 v9.23.0
 	github.com/robfig/cron/v3 v3.0.1
 	github.com/stretchr/testify v1.12.1
