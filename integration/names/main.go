@@ -56,8 +56,9 @@ func run(ctx context.Context, cfg config, out io.Writer) error {
 	defer admin.Close()
 	var clients [2]*holdfast.Client
 	for i := range clients {
-		// The warm-up fills a small pool, so that the buffers of later connections don't count as growth.
-		if clients[i], err = holdfast.Open(srv.URL()+"?pool_size=4", holdfast.WithTokenTTL(time.Hour)); err != nil {
+		// The warm-up fills one small pool, so that the buffers of later connections don't count as growth. The separate
+		// pool for pipelines would add 256 KiB for each connection that a burst opens.
+		if clients[i], err = holdfast.Open(srv.URL()+"?pool_size=4&pipeline_pool_size=-1", holdfast.WithTokenTTL(time.Hour)); err != nil {
 			return err
 		}
 		defer clients[i].Close()
