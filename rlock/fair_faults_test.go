@@ -283,7 +283,8 @@ func TestFairDuplicateExpiresAtItsDeadline(t *testing.T) {
 					require.NoError(t, h.Unlock(t.Context()))
 				} else if now, ttl := l.rdb.Time(t.Context()).Val(), l.rdb.PTTL(t.Context(), l.name).Val(); ttl > 0 {
 					require.False(t, expired, "it took the lock")
-					require.False(t, now.Add(ttl).After(deadline.Add(time.Millisecond)), "the key outlives the deadline")
+					const slack = 100 * time.Millisecond // PEXPIRE reads the clock again, and Redis may be preempted after TIME
+					require.Less(t, now.Add(ttl).Sub(deadline), slack, "the key outlives the deadline")
 				}
 				h = held(t, other.FairLock(l.name))
 				require.NoError(t, h.Unlock(t.Context()))
