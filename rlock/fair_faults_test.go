@@ -269,9 +269,11 @@ func TestFairDuplicateExpiresAtItsDeadline(t *testing.T) {
 				<-stuck.Done()
 				redistest.Eventually(t, prompt, l.gone, "the ticket is removed")
 				deadline := <-deadlines
-				if expired {
-					redistest.Eventually(t, prompt, func() bool { return l.rdb.Time(t.Context()).Val().After(deadline) }, "the deadline passes")
+				arriveAt := deadline
+				if !expired {
+					arriveAt = deadline.Add(-500 * time.Millisecond) // a whole lease would end well after the deadline
 				}
+				redistest.Eventually(t, prompt, func() bool { return l.rdb.Time(t.Context()).Val().After(arriveAt) }, "the time passes")
 				before := scriptCalls(t, l.rdb)
 				close(arrives)
 				redistest.Eventually(t, prompt, func() bool { return scriptCalls(t, l.rdb) > before }, "the duplicate runs")
