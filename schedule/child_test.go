@@ -73,11 +73,12 @@ func emitAttempt(ctx context.Context, from time.Time, err error) {
 	emit(r)
 }
 
-func emitRelease(err error) {
+func emitRelease(ctx context.Context, err error) {
 	r := report{Kind: released, To: time.Now()}
 	switch {
 	case errors.Is(err, holdfast.ErrLost):
 		r.Err = lost
+	case ctx.Err() != nil && errors.Is(err, holdfast.ErrUncertain): // at shutdown, a release waits only briefly for its reply
 	case err != nil:
 		r.Err = err.Error()
 	}
@@ -168,7 +169,7 @@ type reportingLock struct{ gocron.Lock }
 
 func (l reportingLock) Unlock(ctx context.Context) error {
 	err := l.Lock.Unlock(ctx)
-	emitRelease(err)
+	emitRelease(ctx, err)
 	return err
 }
 
@@ -183,7 +184,7 @@ func reportingOnce(client *holdfast.Client, job func(context.Context) error, opt
 		}, schedule.AtLeast(atLeast), opt)(ctx)
 		switch {
 		case ran:
-			emitRelease(err)
+			emitRelease(ctx, err)
 		case err == nil:
 			emitAttempt(ctx, from, holdfast.ErrNotAcquired)
 		default:
