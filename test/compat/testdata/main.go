@@ -79,6 +79,7 @@ func main() {
 	if failed.Load() {
 		os.Exit(1)
 	}
+	os.Exit(0) // without canceling ctx, which would make the writer leave its group
 }
 
 // connect returns a client whose leases don't expire during the check, and whose polling can't hide a missed notification.
