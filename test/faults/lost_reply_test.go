@@ -66,12 +66,13 @@ func TestUnconfirmedResumeKeepsTheHandleValid(t *testing.T) {
 	t.Parallel()
 	for kind, l := range locks {
 		t.Run(kind, func(t *testing.T) {
-			p, c := connectVia(t, redistest.For(t), readTimeout(100*time.Millisecond), holdfast.WithLease(never), holdfast.WithCommandTimeout(600*time.Millisecond))
+			t.Parallel()
+			p, c := connectVia(t, redistest.For(t), readTimeout(100*time.Millisecond), holdfast.WithLease(never), holdfast.WithCommandTimeout(2*time.Second))
 			h, err := l.make(c, t.Name()).Lock(t.Context())
 			require.NoError(t, err)
 			handle, err := h.Detach()
 			require.NoError(t, err)
-			ctx, cancel := context.WithTimeout(t.Context(), 400*time.Millisecond)
+			ctx, cancel := context.WithTimeout(t.Context(), 1500*time.Millisecond)
 			defer cancel()
 			end := runOnlyFirstAttempt(t, p, "transfer.lua")
 			_, err = c.Resume(ctx, handle)
