@@ -78,7 +78,7 @@ linters:
           list-mode: strict
           files:
             - ${config-path}/internal/**
-            - "!${config-path}/internal/testkit/locktest/**" # tests the public lock types
+            - "!${config-path}/internal/testkit/{clienttest,locktest}/**" # they use the public types
           allow:
             - $gostd
             - github.com/google/uuid

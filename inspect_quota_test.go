@@ -55,7 +55,7 @@ func TestInspectShowsAQuotaWithItsPauseAndWaiters(t *testing.T) {
 	var waiter sync.WaitGroup
 	t.Cleanup(waiter.Wait)
 	waiter.Go(func() { _, _ = q.Acquire(ctx) }) // until the test ends
-	redistest.Eventually(t, time.Minute, func() bool {
+	redistest.Eventually(t, func() bool {
 		i, err = c.Inspect(ctx, "api")
 		return err == nil && i.Waiting() == 1
 	}, "the waiter is reported")

@@ -51,5 +51,5 @@ const (
 // eventually polls until cond is true.
 func eventually(t testing.TB, desc string, cond func() bool) {
 	t.Helper()
-	redistest.Eventually(t, prompt, cond, "%s", desc)
+	redistest.Eventually(t, cond, "%s", desc)
 }

@@ -60,7 +60,7 @@ func TestPagesShowQueuedClients(t *testing.T) {
 		calls.Go(func() { _, _ = l.Lock(t.Context()) }) // until the test ends
 	}
 	h := Handler(c)
-	redistest.Eventually(t, time.Minute, func() bool {
+	redistest.Eventually(t, func() bool {
 		return strings.Contains(request(h, http.MethodGet, "/?lock=n").Body.String(), "2 clients queued")
 	}, "the lock's page shows the queue")
 	require.Regexp(t, `(?s)>Queued clients<.*"Queued clients">2</td><td[^>]*"Waiting">2<`, request(h, http.MethodGet, "/").Body.String())

@@ -32,7 +32,7 @@ func get(h http.Handler, target string) string {
 func await(t *testing.T, h http.Handler, target, pattern string) (match []string) {
 	t.Helper()
 	re := regexp.MustCompile(pattern)
-	redistest.Eventually(t, time.Minute, func() bool {
+	redistest.Eventually(t, func() bool {
 		match = re.FindStringSubmatch(get(h, target))
 		return match != nil
 	}, "%s never matches %s", target, pattern)

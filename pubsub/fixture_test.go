@@ -109,7 +109,7 @@ func (b *fixture) caughtUp() {
 // handled blocks until the link's goroutine has received its pending wake-up.
 func (b *fixture) handled() {
 	b.t.Helper()
-	redistest.Eventually(b.t, prompt, func() bool { return len(b.plain.wake) == 0 }, "the hub didn't wake")
+	redistest.Eventually(b.t, func() bool { return len(b.plain.wake) == 0 }, "the hub didn't wake")
 }
 
 func has(c <-chan struct{}) bool {
@@ -146,12 +146,12 @@ func (b *fixture) calls(command string) (calls, rejected int) {
 // nothingLeft waits until neither the server nor the hub has a channel.
 func (b *fixture) nothingLeft() {
 	b.t.Helper()
-	redistest.Eventually(b.t, cleanupTimeout, func() bool {
+	redistest.Eventually(b.t, func() bool {
 		names, err := b.admin.PubSubChannels(context.Background(), b.t.Name()+"*").Result()
 		require.NoError(b.t, err)
 		return len(names) == 0
 	}, "channels are left on the server")
-	redistest.Eventually(b.t, cleanupTimeout, func() bool { return b.channels() == 0 }, "channels are left in the hub")
+	redistest.Eventually(b.t, func() bool { return b.channels() == 0 }, "channels are left in the hub")
 }
 
 // logBuffer collects the hub's log.

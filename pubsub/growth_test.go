@@ -32,7 +32,7 @@ func BenchmarkShardedChannels(b *testing.B) {
 				for _, s := range subs {
 					s.Close()
 				}
-				redistest.Eventually(b, time.Minute, func() bool { return hub.channels() == 0 }, "channels are left in the hub")
+				redistest.Eventually(b, func() bool { return hub.channels() == 0 }, "channels are left in the hub")
 			}
 			b.ReportMetric(float64(b.Elapsed().Microseconds())/float64(b.N*n), "µs/channel")
 		})

@@ -151,7 +151,7 @@ func TestUnsubscribesAfterLastWaiter(t *testing.T) {
 	stays, leaves, other := b.ready(b.channel(1)), b.ready(b.channel(1)), b.ready(b.channel(2))
 	leaves.Close()
 	other.Close()
-	redistest.Eventually(t, cleanupTimeout, func() bool { return !b.subscribed(b.channel(2)) }, "still subscribed")
+	redistest.Eventually(t, func() bool { return !b.subscribed(b.channel(2)) }, "still subscribed")
 	b.publish(b.channel(1))
 	b.await(stays.Wake(), "message to the one who stayed")
 	stays.Close()
@@ -194,7 +194,7 @@ func TestChannelOutlivesItsWaiterForAMoment(t *testing.T) {
 
 	// Once a later channel is unsubscribed, the first one's linger time has passed too.
 	b.ready(b.channel(2)).Close()
-	redistest.Eventually(t, cleanupTimeout, func() bool { return !b.subscribed(b.channel(2)) }, "still subscribed")
+	redistest.Eventually(t, func() bool { return !b.subscribed(b.channel(2)) }, "still subscribed")
 	b.publish(b.channel(1))
 	b.await(s.Wake(), "message")
 	s.Close()
@@ -277,7 +277,7 @@ func TestRejectedChannelsAreRetried(t *testing.T) {
 	admin := srv.Client(t)
 	b := newFixture(t, srv, nil, user(t, admin))
 	s := b.Subscribe(b.channel(1))
-	redistest.Eventually(t, prompt, func() bool { return b.log.count(refusedText) > 0 }, "the rejection wasn't logged")
+	redistest.Eventually(t, func() bool { return b.log.count(refusedText) > 0 }, "the rejection wasn't logged")
 	require.Contains(t, b.log.String(), "NOPERM")
 	require.Contains(t, b.log.String(), b.channel(1))
 	require.False(t, has(s.Ready()))
@@ -311,7 +311,7 @@ func TestRejectedChannelsDontAffectOthers(t *testing.T) {
 	for _, s := range append(good, first) {
 		b.await(s.Ready(), "confirmation of a channel that is allowed")
 	}
-	redistest.Eventually(t, prompt, func() bool { return b.log.count(refusedText) >= len(bad) }, "a rejection wasn't logged")
+	redistest.Eventually(t, func() bool { return b.log.count(refusedText) >= len(bad) }, "a rejection wasn't logged")
 	for _, s := range bad {
 		require.False(t, has(s.Ready()))
 	}
@@ -325,7 +325,7 @@ func TestRejectedChannelsDontAffectOthers(t *testing.T) {
 	for _, s := range append(append(good, first), bad...) {
 		s.Close()
 	}
-	redistest.Eventually(t, cleanupTimeout, func() bool { return b.channels() == 0 }, "channels are left")
+	redistest.Eventually(t, func() bool { return b.channels() == 0 }, "channels are left")
 }
 
 // Many waiters use a few channels while the connection is killed repeatedly. Every ready waiter is woken, and nothing

@@ -72,7 +72,7 @@ func TestResubscribesAfterServerRestart(t *testing.T) {
 	s := b.ready(b.channel(1))
 	srv.Kill()
 	fresh := b.Subscribe(b.channel(2))
-	redistest.Eventually(t, prompt, func() bool { return b.log.count(lostText) >= 3 }, "no attempt to connect")
+	redistest.Eventually(t, func() bool { return b.log.count(lostText) >= 3 }, "no attempt to connect")
 	require.False(t, has(fresh.Ready()))
 	srv.Restart()
 	b.await(s.Wake(), "wake-up by the reconnect")
@@ -100,7 +100,7 @@ func TestReconnectIsNoBusyLoop(t *testing.T) {
 	})
 	began := time.Now()
 	s := b.Subscribe(b.channel(1))
-	redistest.Eventually(t, 4*prompt, func() bool { return dials.Load() >= 12 }, "no attempts to connect")
+	redistest.Eventually(t, func() bool { return dials.Load() >= 12 }, "no attempts to connect")
 	require.Greater(t, time.Since(began), time.Second)
 	up.Store(true)
 	b.await(s.Ready(), "confirmation")
@@ -114,12 +114,12 @@ func TestBlackHoleIsNoticed(t *testing.T) {
 	s := b.ready(b.channel(1))
 	p.Blackhole(true)
 	began := time.Now()
-	redistest.Eventually(t, 2*pingAfter+2*prompt, func() bool { return b.log.count(lostText) > 0 }, "the link is dead and nobody notices")
+	redistest.Eventually(t, func() bool { return b.log.count(lostText) > 0 }, "the link is dead and nobody notices")
 	require.Greater(t, time.Since(began), pingAfter, "too hasty")
 	require.Contains(t, b.log.String(), errDead.Error())
 	p.Blackhole(false)
 	b.awaitFor(3*prompt, s.Wake(), "wake-up by the reconnect")
-	redistest.Eventually(t, prompt, func() bool { return b.subscribed(b.channel(1)) }, "subscribed other than once")
+	redistest.Eventually(t, func() bool { return b.subscribed(b.channel(1)) }, "subscribed other than once")
 	b.publish(b.channel(1))
 	b.await(s.Wake(), "message on the new connection")
 }
@@ -132,7 +132,7 @@ func TestIdleConnectionIsKept(t *testing.T) {
 	b := newFixture(t, redistest.For(t), p)
 	pings := p.Add(faultproxy.Rule{Match: faultproxy.Cmd("ping")})
 	s := b.ready(b.channel(1))
-	redistest.Eventually(t, 2*pingAfter+2*prompt, func() bool { return pings.Hits() >= 2 }, "no pings")
+	redistest.Eventually(t, func() bool { return pings.Hits() >= 2 }, "no pings")
 	require.Empty(t, b.log.String())
 	b.publish(b.channel(1))
 	b.await(s.Wake(), "message")
@@ -185,7 +185,7 @@ func TestConnectionWithoutChannelsIsClosed(t *testing.T) {
 	b.plain.lastDrop = time.Now().Add(-idleAfter) // as if it had long had no channels
 	b.mu.Unlock()
 	task.Wake(b.plain.wake)
-	redistest.Eventually(t, prompt, func() bool { return p.Conns() == 0 }, "the connection is kept")
+	redistest.Eventually(t, func() bool { return p.Conns() == 0 }, "the connection is kept")
 	require.Empty(t, b.log.String())
 
 	s := b.ready(b.channel(1))
@@ -231,12 +231,12 @@ func TestCloseLeavesNothing(t *testing.T) {
 		"connecting": func(b *fixture, p *faultproxy.Proxy) {
 			p.Blackhole(true)
 			b.Subscribe(b.channel(1))
-			redistest.Eventually(b.t, prompt, func() bool { return p.Conns() > 0 }, "no connection")
+			redistest.Eventually(b.t, func() bool { return p.Conns() > 0 }, "no connection")
 		},
 		"between attempts": func(b *fixture, p *faultproxy.Proxy) {
 			p.Refuse(true)
 			b.Subscribe(b.channel(1))
-			redistest.Eventually(b.t, 2*prompt, func() bool { return b.log.count(lostText) > 0 }, "no attempt")
+			redistest.Eventually(b.t, func() bool { return b.log.count(lostText) > 0 }, "no attempt")
 		},
 	} {
 		t.Run(desc, func(t *testing.T) {
@@ -255,7 +255,7 @@ func TestCloseLeavesNothing(t *testing.T) {
 			p.Blackhole(false)
 			p.Cut() // the proxy's own goroutines
 			require.NoError(t, goleak.Find(before))
-			redistest.Eventually(t, cleanupTimeout, func() bool { return b.pubsubConns() == 0 }, "a connection is left")
+			redistest.Eventually(t, func() bool { return b.pubsubConns() == 0 }, "a connection is left")
 
 			s := b.Subscribe(b.channel(3))
 			require.False(t, has(s.Ready()))
@@ -282,10 +282,10 @@ func TestCloseEndsSessionWithoutCommands(t *testing.T) {
 		require.NoError(t, srv.Client(t).Do(t.Context(), "acl", "setuser", "default", "resetchannels").Err())
 		b := newFixture(t, srv, p)
 		b.Subscribe(b.channel(1))
-		redistest.Eventually(t, prompt, func() bool { return b.log.count(refusedText) > 0 }, "the rejection wasn't logged")
+		redistest.Eventually(t, func() bool { return b.log.count(refusedText) > 0 }, "the rejection wasn't logged")
 		p.Cut()
-		redistest.Eventually(t, prompt, func() bool { return b.log.count(lostText) > 0 }, "the disconnect wasn't logged")
-		redistest.Eventually(t, prompt, func() bool { // it is asleep in a session
+		redistest.Eventually(t, func() bool { return b.log.count(lostText) > 0 }, "the disconnect wasn't logged")
+		redistest.Eventually(t, func() bool { // it is asleep in a session
 			b.mu.Lock()
 			defer b.mu.Unlock()
 			return b.plain.conn != nil && time.Since(b.plain.conn.lastRead) > 10*minReconnect
@@ -333,7 +333,7 @@ func TestCloseDuringSubscribeLeavesNoConnection(t *testing.T) {
 	b.await(ended, "SUBSCRIBE")
 	b.close()
 	require.False(t, has(s.Ready()))
-	redistest.Eventually(t, prompt, func() bool { return p.Conns() == 0 }, "the connection is left")
+	redistest.Eventually(t, func() bool { return p.Conns() == 0 }, "the connection is left")
 }
 
 // The test drives link.next with chosen times.
@@ -421,7 +421,7 @@ func TestDoubtReplacesUnresponsiveConnection(t *testing.T) {
 	p.Blackhole(true)
 	began := time.Now()
 	b.Doubt(false)
-	redistest.Eventually(t, pingAfter, func() bool { return b.log.count(lostText) > 0 }, "it is kept")
+	redistest.Eventually(t, func() bool { return b.log.count(lostText) > 0 }, "it is kept")
 	require.GreaterOrEqual(t, time.Since(began), probeTimeout, "too hasty")
 	p.Blackhole(false)
 	b.awaitFor(3*prompt, s.Wake(), "wake-up by the reconnect")

@@ -81,8 +81,8 @@ func TestShardsHaveOneConnectionEach(t *testing.T) {
 		b.await(s.Wake(), "message")
 		s.Close()
 	}
-	redistest.Eventually(t, prompt, func() bool { _, channels := b.on(); return sum(channels) == 0 }, "channels are left")
-	redistest.Eventually(t, cleanupTimeout, func() bool { return b.channels() == 0 }, "channels are left in the hub")
+	redistest.Eventually(t, func() bool { _, channels := b.on(); return sum(channels) == 0 }, "channels are left")
+	redistest.Eventually(t, func() bool { return b.channels() == 0 }, "channels are left in the hub")
 	require.Zero(t, b.log.count(lostText), b.log)
 }
 
@@ -116,7 +116,7 @@ func TestSubscriptionFollowsItsSlot(t *testing.T) {
 	for _, s := range []*Subscription{s, other, fresh} {
 		s.Close()
 	}
-	redistest.Eventually(t, prompt, func() bool { _, channels := b.on(); return sum(channels) == 0 }, "channels are left")
+	redistest.Eventually(t, func() bool { _, channels := b.on(); return sum(channels) == 0 }, "channels are left")
 }
 
 // The channels of a failed node wait for the slot's next master. Other channels are unaffected.
@@ -135,7 +135,7 @@ func TestFailedShardAffectsOnlyItsChannels(t *testing.T) {
 	}
 	require.NotEmpty(t, here)
 	dead.Kill()
-	redistest.Eventually(t, prompt, func() bool { return b.log.count(lostText) >= 2 }, "no attempt to connect")
+	redistest.Eventually(t, func() bool { return b.log.count(lostText) >= 2 }, "no attempt to connect")
 	dead.Restart()
 	for _, s := range here {
 		b.awaitFor(4*prompt, s.Wake(), "wake-up by the reconnect")
@@ -179,7 +179,7 @@ func TestShardingModeIsQueriedUntilKnown(t *testing.T) {
 			for _, s := range subs {
 				s.Close()
 			}
-			redistest.Eventually(t, cleanupTimeout, func() bool { return b.channels() == 0 }, "channels are left in the hub")
+			redistest.Eventually(t, func() bool { return b.channels() == 0 }, "channels are left in the hub")
 		})
 	}
 }

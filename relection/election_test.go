@@ -229,10 +229,10 @@ func TestIdleCandidateIsQuiet(t *testing.T) {
 	go func() {
 		over <- c.Election(t.Name()).Run(ctx, func(context.Context, relection.Term) error { return nil })
 	}()
-	redistest.Eventually(t, prompt, func() bool { return commands.Count("evalsha") >= 2 }, "it asks when it listens")
+	redistest.Eventually(t, func() bool { return commands.Count("evalsha") >= 2 }, "it asks when it listens")
 	began := time.Now()
 	commands.Reset()
-	redistest.Eventually(t, prompt, func() bool { return commands.Total() >= 6 }, "it polls")
+	redistest.Eventually(t, func() bool { return commands.Total() >= 6 }, "it polls")
 	require.GreaterOrEqual(t, time.Since(began), 3*200*time.Millisecond, "the first three may come at once")
 	require.Equal(t, commands.Total(), commands.Count("evalsha")+commands.Count("eval"))
 	stop()
@@ -253,7 +253,7 @@ func TestIdleWatcherIsQuiet(t *testing.T) {
 	go states(t, c.Election(t.Name()), seen)
 	require.Equal(t, "nobody", <-seen)
 	began := time.Now()
-	redistest.Eventually(t, prompt, func() bool { return time.Since(began) > 500*time.Millisecond }, "some polls")
+	redistest.Eventually(t, func() bool { return time.Since(began) > 500*time.Millisecond }, "some polls")
 	require.Less(t, commands.Total(), 3+int64(2*time.Since(began)/(100*time.Millisecond)))
 }
 
@@ -288,7 +288,7 @@ func TestWatchReportsLeaderAfterDataLoss(t *testing.T) {
 		require.ErrorIs(t, connect(t, holdfast.WithLabel(label)).Election(t.Name()).Run(t.Context(), func(ctx context.Context, term relection.Term) error {
 			require.EqualValues(t, 1, term.Token())
 			require.NoError(t, term.Proclaim(ctx, value))
-			redistest.Eventually(t, prompt, func() bool {
+			redistest.Eventually(t, func() bool {
 				select {
 				case s := <-seen:
 					return s == label+" "+value

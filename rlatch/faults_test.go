@@ -47,7 +47,7 @@ func TestCountDownSentTwiceCountsOnce(t *testing.T) {
 	set(t, l, 5) // a new round, which the delayed duplicate must not change
 	before := rlatch.Scripts(t)
 	close(free)
-	redistest.Eventually(t, prompt, func() bool { return rlatch.Scripts(t) > before }, "the late copy didn't run")
+	redistest.Eventually(t, func() bool { return rlatch.Scripts(t) > before }, "the late copy didn't run")
 	require.Equal(t, 1, late.Hits())
 	require.EqualValues(t, 5, count(t, l))
 }
@@ -62,7 +62,7 @@ func TestCountDownContinuesInTheBackground(t *testing.T) {
 	over, cancel := context.WithCancel(t.Context())
 	cancel()
 	locktest.RequireReleaseSent(t, c.Latch(name(t)).CountDown(over))
-	redistest.Eventually(t, prompt, func() bool { return count(t, other) == 1 }, "it counts despite the canceled context")
+	redistest.Eventually(t, func() bool { return count(t, other) == 1 }, "it counts despite the canceled context")
 
 	proxy.Blackhole(true)
 	soon, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
@@ -72,7 +72,7 @@ func TestCountDownContinuesInTheBackground(t *testing.T) {
 	require.ErrorIs(t, err, context.DeadlineExceeded)
 	require.EqualValues(t, 1, count(t, other))
 	proxy.Blackhole(false)
-	redistest.Eventually(t, prompt, func() bool { return count(t, other) == 0 }, "the count-down was lost")
+	redistest.Eventually(t, func() bool { return count(t, other) == 0 }, "the count-down was lost")
 }
 
 // A missing reply is reported as neither open nor closed.
@@ -105,7 +105,7 @@ func TestOpeningDuringResubscribeIsNoticed(t *testing.T) {
 	done := make(chan error, 1)
 	go func() { done <- l.Await(t.Context()) }()
 	rdb := redistest.For(t).Client(t)
-	redistest.Eventually(t, prompt, func() bool { return subscribed(t, rdb, name(t)) == 1 }, "nobody waits")
+	redistest.Eventually(t, func() bool { return subscribed(t, rdb, name(t)) == 1 }, "nobody waits")
 	proxy.Refuse(true)
 	proxy.Cut()
 	require.NoError(t, other.CountDown(t.Context()))
@@ -124,7 +124,7 @@ func TestCountDownSucceedsWithoutPublish(t *testing.T) {
 	set(t, mute.Latch("x"), 1)
 	done := make(chan error, 1)
 	go func() { done <- waits.Latch("x").Await(t.Context()) }()
-	redistest.Eventually(t, prompt, func() bool { return subscribed(t, admin, "x") == 1 }, "nobody waits")
+	redistest.Eventually(t, func() bool { return subscribed(t, admin, "x") == 1 }, "nobody waits")
 	require.NoError(t, mute.Latch("x").CountDown(t.Context()))
 	allReturn(t, done, 1)
 	set(t, mute.Latch("x"), 1)
@@ -151,16 +151,16 @@ func TestDuplicatesFromBeforeAnOutageChangeNothing(t *testing.T) {
 	never := proxy.Add(faultproxy.Rule{Match: anyScript, Do: faultproxy.HoldRequest(arrives)})
 	_, err := l.Delete(t.Context())
 	require.ErrorIs(t, err, holdfast.ErrUncertain)
-	redistest.Eventually(t, prompt, func() bool { return never.Hits() > 1 }, "nothing was sent again")
+	redistest.Eventually(t, func() bool { return never.Hits() > 1 }, "nothing was sent again")
 	never.Remove()
 
 	over := time.Now().Add(timeout)
-	redistest.Eventually(t, prompt, func() bool { return time.Now().After(over) }, "the time stands still")
+	redistest.Eventually(t, func() bool { return time.Now().After(over) }, "the time stands still")
 	kept, err := rdb.Keys(t.Context(), "*"+name(t)+"*holdfast*").Result()
 	require.NoError(t, err)
 	require.NoError(t, rdb.Del(t.Context(), append(kept, "none")...).Err())
 	before := rlatch.Scripts(t)
 	close(arrives)
-	redistest.Eventually(t, prompt, func() bool { return rlatch.Scripts(t) >= before+late.Hits()+never.Hits() }, "the delayed duplicates did not run")
+	redistest.Eventually(t, func() bool { return rlatch.Scripts(t) >= before+late.Hits()+never.Hits() }, "the delayed duplicates did not run")
 	require.EqualValues(t, 7, count(t, l))
 }

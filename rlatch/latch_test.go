@@ -84,7 +84,7 @@ func (p *peer) await(t testing.TB, n int, latches ...*rlatch.Latch) <-chan error
 		l := latches[i%len(latches)]
 		go func() { done <- l.Await(t.Context()) }()
 	}
-	redistest.Eventually(t, prompt, func() bool { return p.sent.Count("evalsha") >= before+2*int64(n) }, "not all waiters are parked")
+	redistest.Eventually(t, func() bool { return p.sent.Count("evalsha") >= before+2*int64(n) }, "not all waiters are parked")
 	return done
 }
 
@@ -126,7 +126,7 @@ func TestAllWaitersAreWoken(t *testing.T) {
 	require.NoError(t, one.CountDown(t.Context()))
 	allReturn(t, first, 10)
 	allReturn(t, second, 10)
-	redistest.Eventually(t, prompt, func() bool {
+	redistest.Eventually(t, func() bool {
 		return subscribed(t, redistest.For(t).Client(t), n) == 0
 	}, "the channel still has a subscriber")
 }
@@ -196,7 +196,7 @@ func TestDeleteWakesWaiters(t *testing.T) {
 	polling := make(chan error, 1)
 	go func() { polling <- b.Latch(name(t)).Await(t.Context()) }()
 	rdb := redistest.For(t).Client(t)
-	redistest.Eventually(t, prompt, func() bool { return subscribed(t, rdb, name(t)) == 1 }, "nobody waits")
+	redistest.Eventually(t, func() bool { return subscribed(t, rdb, name(t)) == 1 }, "nobody waits")
 	require.NoError(t, rdb.Del(t.Context(), name(t)).Err())
 	allReturn(t, polling, 1)
 }
@@ -341,7 +341,7 @@ func TestWaitersReturnOnCancelOrClose(t *testing.T) {
 	require.NoError(t, a.Close())
 	require.ErrorIs(t, <-stay, holdfast.ErrClosed)
 	rdb := redistest.For(t).Client(t)
-	redistest.Eventually(t, prompt, func() bool { return subscribed(t, rdb, name(t)) == 0 }, "still subscribed")
+	redistest.Eventually(t, func() bool { return subscribed(t, rdb, name(t)) == 0 }, "still subscribed")
 	require.Equal(t, "1", rdb.Get(t.Context(), name(t)).Val())
 }
 

@@ -55,7 +55,7 @@ func TestAcquireSentTwiceCountsOnce(t *testing.T) {
 	}
 	before := rlimiter.Scripts(t)
 	close(free)
-	redistest.Eventually(t, prompt, func() bool { return rlimiter.Scripts(t) >= before+2 }, "the delayed duplicates did not run")
+	redistest.Eventually(t, func() bool { return rlimiter.Scripts(t) >= before+2 }, "the delayed duplicates did not run")
 	require.EqualValues(t, left, available(t, watch))
 }
 
@@ -77,7 +77,7 @@ func TestCanceledAcquireIsUndone(t *testing.T) {
 		cancel()
 		require.ErrorIs(t, <-got, context.Canceled)
 		close(free)
-		redistest.Eventually(t, prompt, func() bool { return available(t, watch) == 9 }, "the grant stays with nobody")
+		redistest.Eventually(t, func() bool { return available(t, watch) == 9 }, "the grant stays with nobody")
 		require.NoError(t, c.Close()) // waits for the background undo
 		require.EqualValues(t, 9, available(t, watch))
 		require.Len(t, rlimiter.Grants(t, n), 1)
@@ -113,7 +113,7 @@ func TestRandomlyCanceledAcquiresLeakNoPermit(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	redistest.Eventually(t, 2*prompt, func() bool { return available(t, watch) == 100000-got }, "grants stay with nobody, or are gone")
+	redistest.Eventually(t, func() bool { return available(t, watch) == 100000-got }, "grants stay with nobody, or are gone")
 	require.Len(t, rlimiter.Grants(t, name(t)), int(got))
 }
 
@@ -167,11 +167,11 @@ func TestDuplicatesFromBeforeAnOutageChangeNothing(t *testing.T) {
 			late.Remove()
 			never := proxy.Add(faultproxy.Rule{Match: anyScript, Do: faultproxy.HoldRequest(arrives)})
 			require.ErrorIs(t, call(ctx, l), holdfast.ErrUncertain)
-			redistest.Eventually(t, prompt, func() bool { return never.Hits() > 1 }, "nothing was sent again")
+			redistest.Eventually(t, func() bool { return never.Hits() > 1 }, "nothing was sent again")
 			never.Remove()
 
 			over := time.Now().Add(timeout)
-			redistest.Eventually(t, prompt, func() bool { return time.Now().After(over) }, "the time stands still")
+			redistest.Eventually(t, func() bool { return time.Now().After(over) }, "the time stands still")
 			rdb := redistest.For(t).Client(t)
 			records, err := rdb.Keys(ctx, name(t)+":holdfast:*").Result()
 			require.NoError(t, err)
@@ -179,7 +179,7 @@ func TestDuplicatesFromBeforeAnOutageChangeNothing(t *testing.T) {
 			require.NoError(t, rdb.Del(ctx, records...).Err())
 			before := rlimiter.Scripts(t)
 			close(arrives)
-			redistest.Eventually(t, prompt, func() bool { return rlimiter.Scripts(t) >= before+late.Hits()+never.Hits() }, "the delayed duplicates did not run")
+			redistest.Eventually(t, func() bool { return rlimiter.Scripts(t) >= before+late.Hits()+never.Hits() }, "the delayed duplicates did not run")
 			require.EqualValues(t, 5, available(t, watch))
 		})
 	}
@@ -200,5 +200,5 @@ func TestRequestsLeaveNothing(t *testing.T) {
 	keys := func() int { return len(rdb.Keys(ctx, "*"+name(t)+"*").Val()) }
 	require.NoError(t, l.Acquire(ctx, 1))
 	require.LessOrEqual(t, keys(), 4)
-	redistest.Eventually(t, prompt, func() bool { return keys() == 3 }, "the record stays")
+	redistest.Eventually(t, func() bool { return keys() == 3 }, "the record stays")
 }

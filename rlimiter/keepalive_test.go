@@ -73,7 +73,7 @@ func TestKeepAliveOfOneIntervalOutlastsWaiters(t *testing.T) {
 	}
 	require.NoError(t, <-done)
 	require.NoError(t, <-done)
-	redistest.Eventually(t, prompt, func() bool {
+	redistest.Eventually(t, func() bool {
 		there, err := a.Exists(t.Context())
 		return err == nil && !there
 	}, "it stays although nobody uses it")

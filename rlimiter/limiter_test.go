@@ -107,7 +107,7 @@ func TestNoDriftAfterIdle(t *testing.T) {
 	set(t, l, 5, interval)
 	for range 3 {
 		require.NoError(t, l.Acquire(t.Context(), 5))
-		redistest.Eventually(t, prompt, func() bool { return available(t, l) == 5 }, "the window doesn't empty")
+		redistest.Eventually(t, func() bool { return available(t, l) == 5 }, "the window doesn't empty")
 		require.NoError(t, l.SetRate(t.Context(), rlimiter.Overall, 5, time.Hour))
 		require.NoError(t, l.TryAcquire(t.Context(), 5))
 		require.ErrorIs(t, l.TryAcquire(t.Context(), 1), holdfast.ErrNotAcquired)
@@ -128,7 +128,7 @@ func TestLocalWaitersAreServedInOrder(t *testing.T) {
 	many := make(chan error, 1)
 	go func() { many <- l.Acquire(ctx, 8) }()
 	mine := int64(0) // sent by the test
-	redistest.Eventually(t, prompt, func() bool {
+	redistest.Eventually(t, func() bool {
 		mine++
 		// A queued waiter retries; one that is about to join the queue does not.
 		require.NoError(t, l.UpdateRate(ctx, rlimiter.Overall, 10, time.Hour))
@@ -207,7 +207,7 @@ func TestWaitersFailOnDeleteOrClose(t *testing.T) {
 		before := p.sent.Count("evalsha")
 		done := make(chan error, 1)
 		go func() { done <- l.Acquire(ctx, 1) }()
-		redistest.Eventually(t, prompt, func() bool { return p.sent.Count("evalsha") > before }, "it doesn't ask")
+		redistest.Eventually(t, func() bool { return p.sent.Count("evalsha") > before }, "it doesn't ask")
 		return done
 	}
 	done := waits(ctx)

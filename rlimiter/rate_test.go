@@ -129,7 +129,7 @@ func TestRateSetAgainKeepsLaterGrants(t *testing.T) {
 	require.NoError(t, l.Acquire(ctx, 1))
 	_, err := l.Expire(ctx, time.Millisecond)
 	require.NoError(t, err)
-	redistest.Eventually(t, prompt, func() bool {
+	redistest.Eventually(t, func() bool {
 		there, err := l.Exists(ctx)
 		return err == nil && !there
 	}, "the limiter goes")

@@ -156,7 +156,7 @@ func TestDuplicateAfterTheIntervalAcquiresNothing(t *testing.T) {
 	b := newBench(t)
 	b.run(b.setRate("try", Config{Rate: 3, Interval: 50 * time.Millisecond}))
 	require.EqualValues(t, granted, b.acquire(3))
-	redistest.Eventually(t, 10*time.Second, func() bool { return b.free() == 3 }, "the window doesn't empty")
+	redistest.Eventually(t, func() bool { return b.free() == 3 }, "the window doesn't empty")
 	b.run(operation("delete")) // also replays every earlier request
 	require.Zero(t, b.total(1))
 }

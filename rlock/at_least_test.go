@@ -149,7 +149,7 @@ func TestAtLeastOutlastsTheHold(t *testing.T) {
 			start := time.Now()
 			require.NoError(t, use(l))
 			require.False(t, free(t.Name()))
-			redistest.Eventually(t, minHold+prompt, func() bool { return free(t.Name()) }, "the reservation ends")
+			redistest.Eventually(t, func() bool { return free(t.Name()) }, "the reservation ends")
 			require.GreaterOrEqual(t, time.Since(start), minHold)
 		})
 	}

@@ -54,7 +54,7 @@ func startCrowd(t *testing.T, l *fairQueue, url string) *exec.Cmd {
 		_ = cmd.Process.Kill() // the test has already killed it, unless it failed
 		_ = cmd.Wait()
 	})
-	redistest.Eventually(t, time.Minute, func() bool { return len(l.owners()) >= crowd }, "the crowd waits")
+	redistest.Eventually(t, func() bool { return len(l.owners()) >= crowd }, "the crowd waits")
 	return cmd
 }
 

@@ -85,7 +85,7 @@ func TestFairCancelledLeavesNothing(t *testing.T) {
 				require.Error(t, ctx.Err())
 				require.ErrorIs(t, err, ctx.Err())
 				close(reply)
-				redistest.Eventually(t, prompt, func() bool {
+				redistest.Eventually(t, func() bool {
 					return l.gone() && (busy || l.rdb.Exists(t.Context(), l.name).Val() == 0)
 				}, "nothing is left")
 				if busy {
@@ -121,7 +121,7 @@ func TestFairCancelBeforeReplyLeavesNoSubscription(t *testing.T) {
 	// Subscriptions are made in order, so once b is subscribed, a leaked one would be visible too.
 	o := order{test: t}
 	o.wait("b", c.FairLock(l.name), nil)
-	redistest.Eventually(t, prompt, func() bool {
+	redistest.Eventually(t, func() bool {
 		channels, err := redistest.Channels(t.Context(), l.rdb, l.name)
 		return err == nil && len(channels) == 1 && strings.Contains(channels[0], ":b:")
 	}, "only b is subscribed")
@@ -143,7 +143,7 @@ func TestFairDelayedRequestLeavesNoTicket(t *testing.T) {
 	other := held(t, connect(t).FairLock(l.name)) // otherwise the delayed request would acquire the lock
 	close(hold)
 	l.await(1)
-	redistest.Eventually(t, prompt, l.gone, "its ticket is removed")
+	redistest.Eventually(t, l.gone, "its ticket is removed")
 	require.NoError(t, other.Unlock(t.Context()))
 }
 
@@ -207,7 +207,7 @@ func TestFairRetriesTakeEffectOnce(t *testing.T) {
 			o.wg.Wait()
 			require.Equal(t, []string{"b", "c"}, o.got)
 			require.ErrorIs(t, h.Unlock(t.Context()), holdfast.ErrNotHeld)
-			redistest.Eventually(t, prompt, l.gone, "nothing is left")
+			redistest.Eventually(t, l.gone, "nothing is left")
 		})
 	}
 }
@@ -267,16 +267,16 @@ func TestFairDuplicateExpiresAtItsDeadline(t *testing.T) {
 					require.NoError(t, late.Unlock(t.Context()))
 				}
 				<-stuck.Done()
-				redistest.Eventually(t, prompt, l.gone, "the ticket is removed")
+				redistest.Eventually(t, l.gone, "the ticket is removed")
 				deadline := <-deadlines
 				arriveAt := deadline
 				if !expired {
 					arriveAt = deadline.Add(-500 * time.Millisecond) // a whole lease would end well after the deadline
 				}
-				redistest.Eventually(t, prompt, func() bool { return l.rdb.Time(t.Context()).Val().After(arriveAt) }, "the time passes")
+				redistest.Eventually(t, func() bool { return l.rdb.Time(t.Context()).Val().After(arriveAt) }, "the time passes")
 				before := scriptCalls(t, l.rdb)
 				close(arrives)
-				redistest.Eventually(t, prompt, func() bool { return scriptCalls(t, l.rdb) > before }, "the duplicate runs")
+				redistest.Eventually(t, func() bool { return scriptCalls(t, l.rdb) > before }, "the duplicate runs")
 				p.Cut()
 				if expired {
 					require.True(t, l.gone())

@@ -63,7 +63,7 @@ func (l *fairQueue) owners() []string {
 // await blocks until the queue has n waiters.
 func (l *fairQueue) await(n int) {
 	l.t.Helper()
-	redistest.Eventually(l.t, prompt, func() bool { return len(l.owners()) == n }, "%d in the queue", n)
+	redistest.Eventually(l.t, func() bool { return len(l.owners()) == n }, "%d in the queue", n)
 }
 
 // gone reports whether all keys of the queue have been deleted.
@@ -233,7 +233,7 @@ func TestTimeoutAndCancelLeaveNoTicket(t *testing.T) {
 	cancel()
 	require.ErrorIs(t, <-gone, context.Canceled)
 	wg.Wait()
-	redistest.Eventually(t, prompt, l.gone, "all tickets are removed")
+	redistest.Eventually(t, l.gone, "all tickets are removed")
 	require.NoError(t, h.Unlock(t.Context()))
 	h, err := c.FairLock(l.name).TryLock(t.Context())
 	require.NoError(t, err)
@@ -263,7 +263,7 @@ func TestTimeoutDuringTryLockLeavesNoTicket(t *testing.T) {
 		default:
 		}
 	}
-	redistest.Eventually(t, prompt, l.gone, "its ticket is removed")
+	redistest.Eventually(t, l.gone, "its ticket is removed")
 	require.NoError(t, h.Unlock(t.Context()))
 }
 
@@ -295,7 +295,7 @@ func TestCanceledHeadNotifiesTheNextWaiter(t *testing.T) {
 		start := time.Now()
 		o.wg.Wait()
 		require.Less(t, time.Since(start), 4*time.Second, "the waiter needed a poll")
-		redistest.Eventually(t, prompt, l.gone, "nothing is left")
+		redistest.Eventually(t, l.gone, "nothing is left")
 	}
 }
 
@@ -348,7 +348,7 @@ func TestTicketExpiryDoesNotDrift(t *testing.T) {
 	}
 	close(stop)
 	loops.Wait()
-	redistest.Eventually(t, prompt, func() bool { return len(l.owners()) == 1 }, "the others have gone")
+	redistest.Eventually(t, func() bool { return len(l.owners()) == 1 }, "the others have gone")
 	require.NoError(t, h.Unlock(t.Context()))
 	wg.Wait()
 	require.True(t, l.gone())

@@ -251,7 +251,7 @@ func TestSelfDeadlockIsLogged(t *testing.T) {
 	inner, callSite := lockHere(t, l, outer.Context())
 	waits := make(chan error, 1)
 	go func() { waits <- (&service{outer.Context(), l}).save(rlock.Wait(prompt)) }()
-	redistest.Eventually(t, prompt, func() bool {
+	redistest.Eventually(t, func() bool {
 		return logged(log, "level=WARN", "waiting for itself", callSite)
 	}, "it is logged")
 	require.NoError(t, inner.Unlock(t.Context()))
@@ -285,12 +285,12 @@ func TestLeakedHoldsAreLoggedAndRenewed(t *testing.T) {
 	for kind, lock := range kinds(c) {
 		name := t.Name() + kind
 		callSite := leak(t, lock(name))
-		redistest.Eventually(t, prompt, func() bool {
+		redistest.Eventually(t, func() bool {
 			runtime.GC()
 			return logged(log, "level=ERROR", "dropped without Unlock", name, callSite)
 		}, "%s: it is logged", kind)
 		last := rdb.PTTL(t.Context(), name).Val()
-		redistest.Eventually(t, prompt, func() bool {
+		redistest.Eventually(t, func() bool {
 			ttl := rdb.PTTL(t.Context(), name).Val()
 			grown := ttl > last
 			last = ttl

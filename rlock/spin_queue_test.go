@@ -34,7 +34,7 @@ func TestSpinWaiterKeepsItsBackoffAfterAPlainWaiterHasLeft(t *testing.T) {
 		_, err := client.Lock("name").Lock(plainCtx)
 		plain <- err
 	}()
-	redistest.Eventually(t, time.Minute, func() bool {
+	redistest.Eventually(t, func() bool {
 		ticket := admin.HGet(ctx, sched.QueueKey("name")+":tickets", client.ID()).Val()
 		return strings.HasSuffix(ticket, ",1,0,0") || plainCtx.Err() != nil
 	}, "the plain waiter has subscribed, and made its last attempt")

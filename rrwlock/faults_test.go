@@ -92,7 +92,7 @@ func TestReleaseDuringAttemptCausesRetry(t *testing.T) {
 		}
 		mark <- err
 	}()
-	redistest.Eventually(t, prompt, func() bool { return listeners(t, "*"+t.Name()+"-mark*") == 1 }, "the mark has a waiter")
+	redistest.Eventually(t, func() bool { return listeners(t, "*"+t.Name()+"-mark*") == 1 }, "the mark has a waiter")
 
 	sendReply := make(chan struct{})
 	first := p.Add(faultproxy.Rule{Match: sending(t, "acquire.lua"), Times: 1})
@@ -188,7 +188,7 @@ func TestCrashedReaderExpiresWithItsLease(t *testing.T) {
 	h := mustLock(t, rw.Read(), as(t, "live"))
 	require.NoError(t, dead.Close()) // held locks are left to expire
 	key := "{" + t.Name() + "}:" + crashed.Owner() + ":rwlock_timeout:1"
-	redistest.Eventually(t, prompt, func() bool { return rdb.Exists(t.Context(), key).Val() == 0 }, "its own lease ends")
+	redistest.Eventually(t, func() bool { return rdb.Exists(t.Context(), key).Val() == 0 }, "its own lease ends")
 	requireBusy(t, connect(t).RWLock(t.Name()).Write(), as(t, "w"))
 	require.NoError(t, h.Context().Err())
 	unlock(t, h)

@@ -70,7 +70,7 @@ func TestLastLiveReaderBlocksWriters(t *testing.T) {
 	addReaders(b, 2, 500, time.Millisecond)
 	addReaders(b, 1, 1, time.Minute)
 	last := keys.Suffixed(b.Key, "client500:x:1:rwlock_timeout:1")
-	redistest.Eventually(t, 10*time.Second, func() bool { return b.Redis.Exists(t.Context(), last).Val() == 0 }, "they die")
+	redistest.Eventually(t, func() bool { return b.Redis.Exists(t.Context(), last).Val() == 0 }, "they die")
 	writer := holding("new:x:1", 0, 0, 1, s60)
 	require.EqualValues(t, scripttest.Taken, b.Run(writeKind.Acquire, writer, time.Minute)[0])
 	require.EqualValues(t, scripttest.Done, b.Run(readKind.Release, holding("client1:x:1", 0, 0, 0, 0), time.Minute)[0])

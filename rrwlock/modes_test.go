@@ -65,7 +65,7 @@ func awaitHoldWithin(t testing.TB, d time.Duration, c <-chan result, desc string
 // waiting waits until n callers wait for name in a mode ("readers", "writers").
 func waiting(t testing.TB, rdb *redis.Client, name, mode string, n int64) {
 	t.Helper()
-	redistest.Eventually(t, prompt, func() bool {
+	redistest.Eventually(t, func() bool {
 		return rdb.ZCard(t.Context(), "{"+name+"}:holdfast:"+mode).Val() == n
 	}, "%d %s wait", n, mode)
 }
@@ -105,7 +105,7 @@ func unlock(t testing.TB, h *rrwlock.Hold) {
 // nothingLeft asserts that a lock has no keys left, apart from short-lived bookkeeping.
 func nothingLeft(t testing.TB, rdb *redis.Client, name string) {
 	t.Helper()
-	redistest.Eventually(t, prompt, func() bool {
+	redistest.Eventually(t, func() bool {
 		all, err := rdb.Keys(t.Context(), "*"+name+"*").Result()
 		for _, key := range all {
 			if !strings.Contains(key, ":last:") { // of a client's last numbered command

@@ -45,7 +45,7 @@ func TestHandleTransfersPermitOnce(t *testing.T) {
 	require.ErrorIs(t, err, holdfast.ErrLost)
 	require.ErrorIs(t, p3.ExpirableSemaphore(t.Name()).Release(ctx, p.ID()), holdfast.ErrNotHeld, "the old id is no good")
 	was := got.ExpiresAt()
-	redistest.Eventually(t, shortLease+prompt, func() bool { return got.ExpiresAt().Sub(was) > shortLease }, "it is renewed there")
+	redistest.Eventually(t, func() bool { return got.ExpiresAt().Sub(was) > shortLease }, "it is renewed there")
 	require.EqualValues(t, 1, acquired(t, p3.ExpirableSemaphore(t.Name())))
 
 	// Resume by ID, while another client still renews the permit.

@@ -123,7 +123,7 @@ func TestExpirableReleaseSucceedsWithCanceledContext(t *testing.T) {
 	require.EqualValues(t, 2, acquired(t, e), "the end of the context gives nothing back")
 	locktest.RequireReleaseSent(t, ps[0].Release(ctx))
 	locktest.RequireReleaseSent(t, e.Release(ctx, ps[1].ID()))
-	redistest.Eventually(t, prompt, func() bool { return available(t, e) == 2 }, "both are released")
+	redistest.Eventually(t, func() bool { return available(t, e) == 2 }, "both are released")
 }
 
 // Shutdown releases permits. Close leaves them to expire.
@@ -174,12 +174,12 @@ func TestLeakedPermitStaysAcquired(t *testing.T) {
 		require.NoError(t, ps[2].Release(ctx))
 		return ps[0].Context()
 	}()
-	redistest.Eventually(t, prompt, func() bool {
+	redistest.Eventually(t, func() bool {
 		runtime.GC()
 		return log.has(dropped)
 	}, "it is logged")
 	last := shortLease
-	redistest.Eventually(t, shortLease+prompt, func() bool {
+	redistest.Eventually(t, func() bool {
 		left, err := e.LeaseOf(ctx, dropped)
 		require.NoError(t, err)
 		renewed := left > last
@@ -254,7 +254,7 @@ func TestReleaseWakesLocalWaitersWithoutPublish(t *testing.T) {
 		_, err := e.Acquire(t.Context(), rsemaphore.Wait(20*time.Second))
 		got <- err
 	}()
-	redistest.Eventually(t, 10*time.Second, func() bool { return sent.Count("evalsha") > 0 }, "nobody asked")
+	redistest.Eventually(t, func() bool { return sent.Count("evalsha") > 0 }, "nobody asked")
 	began := time.Now()
 	require.NoError(t, p.Release(t.Context()))
 	require.NoError(t, <-got)

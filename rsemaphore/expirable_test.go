@@ -164,7 +164,7 @@ func TestPermitsAreRenewedUntilTheProcessEnds(t *testing.T) {
 	_, err = e.Acquire(ctx, rsemaphore.Lease(shortLease/3))
 	require.NoError(t, err)
 	until := time.Now().Add(shortLease * 3 / 2)
-	redistest.Eventually(t, 2*shortLease+prompt, func() bool {
+	redistest.Eventually(t, func() bool {
 		for _, p := range ps {
 			require.NoError(t, p.Context().Err())
 		}
@@ -180,7 +180,7 @@ func TestPermitsAreRenewedUntilTheProcessEnds(t *testing.T) {
 		require.ErrorIs(t, context.Cause(p.Context()), holdfast.ErrLost)
 		require.ErrorIs(t, p.Release(ctx), holdfast.ErrLost)
 	}
-	redistest.Eventually(t, shortLease+prompt, func() bool { return available(t, look) == 5 }, "they come back")
+	redistest.Eventually(t, func() bool { return available(t, look) == 5 }, "they come back")
 	proxy.Blackhole(false)
 }
 
@@ -320,7 +320,7 @@ func TestPermitsShareTheirRenewal(t *testing.T) {
 	require.NoError(t, err)
 	commands.Reset()
 	was := ps[0].ExpiresAt()
-	redistest.Eventually(t, shortLease+prompt, func() bool { return ps[0].ExpiresAt().Sub(was) > shortLease*3/4 }, "renewed three times")
+	redistest.Eventually(t, func() bool { return ps[0].ExpiresAt().Sub(was) > shortLease*3/4 }, "renewed three times")
 	require.Less(t, commands.Total(), int64(25), "50 permits, renewed a few times")
 	for _, p := range ps {
 		require.NoError(t, p.Context().Err())

@@ -123,7 +123,7 @@ func TestLimitLeavesNothingAfterADeadHolder(t *testing.T) {
 		_, err := e.Acquire(t.Context(), rsemaphore.Lease(300*time.Millisecond))
 		require.NoError(t, err)
 	}
-	redistest.Eventually(t, time.Minute, func() bool {
+	redistest.Eventually(t, func() bool {
 		found, err := redistest.Keys(t.Context(), rdb, t.Name())
 		return err == nil && len(found) == 0
 	}, "keys remain")

@@ -155,7 +155,7 @@ func TestReleaseSucceedsWithCanceledContext(t *testing.T) {
 	require.NoError(t, s.Acquire(ctx, 1))
 	cancel()
 	locktest.RequireReleaseSent(t, s.Release(ctx, 1))
-	redistest.Eventually(t, prompt, func() bool { return available(t, s) == 1 }, "it is released")
+	redistest.Eventually(t, func() bool { return available(t, s) == 1 }, "it is released")
 	require.ErrorIs(t, s.Acquire(ctx, 1), context.Canceled)
 	require.ErrorIs(t, s.AddPermits(ctx, 1), context.Canceled)
 	require.EqualValues(t, 1, available(t, s))

@@ -48,7 +48,7 @@ func connectViaProxy(t testing.TB, opts ...holdfast.Option) (*holdfast.Client, *
 
 func eventually(t testing.TB, desc string, cond func() bool) {
 	t.Helper()
-	redistest.Eventually(t, prompt, cond, "%s", desc)
+	redistest.Eventually(t, cond, "%s", desc)
 }
 
 // available returns the number of free permits of either kind of semaphore.

@@ -207,7 +207,7 @@ func TestElectionAsElector(t *testing.T) {
 	for i, e := range elections {
 		require.ErrorIs(t, e.Run(t.Context(), func(context.Context, relection.Term) error {
 			before := runs[1-i].Load()
-			redistest.Eventually(t, 10*time.Second, func() bool { return runs[i].Load() >= 10 }, "the leader runs the job")
+			redistest.Eventually(t, func() bool { return runs[i].Load() >= 10 }, "the leader runs the job")
 			require.LessOrEqual(t, runs[1-i].Load(), before+1, "one run may have begun in the term before")
 			return enough
 		}), enough)

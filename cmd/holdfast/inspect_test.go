@@ -78,7 +78,7 @@ func TestFreeNameSuggestsThePrefix(t *testing.T) {
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	_, err = c.Lock("order").Lock(t.Context())
 	require.NoError(t, err)
-	redistest.Eventually(t, testTimeout, func() bool {
+	redistest.Eventually(t, func() bool {
 		all, err := c.Waits(t.Context())
 		return err == nil && len(all.Holds) == 1
 	}, "the hold is not reported")

@@ -162,7 +162,7 @@ func TestLsCountsNamesOfUnknownAge(t *testing.T) {
 		_, err := c.Lock(fmt.Sprint(lockName(t), i)).Lock(t.Context())
 		require.NoError(t, err)
 	}
-	redistest.Eventually(t, testTimeout, func() bool {
+	redistest.Eventually(t, func() bool {
 		all, err := c.Waits(t.Context())
 		return err == nil && len(all.Holds)+all.Omitted == locks
 	}, "the holds are not reported")

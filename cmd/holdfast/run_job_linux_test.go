@@ -47,7 +47,7 @@ func numberAfter(t *testing.T, label, output string) int {
 
 func awaitExit(t *testing.T, pid int) {
 	t.Helper()
-	redistest.Eventually(t, testTimeout, func() bool { return syscall.Kill(pid, 0) != nil }, "process %d is still running", pid)
+	redistest.Eventually(t, func() bool { return syscall.Kill(pid, 0) != nil }, "process %d is still running", pid)
 }
 
 // requireNextRunIsRefused takes longer than a release that follows the command's exit.
@@ -133,7 +133,7 @@ func TestJobThatExitsNormallyKeepsItsBackgroundProcesses(t *testing.T) {
 	defer job.finish()
 	require.Equal(t, "ready", c.line())
 	c.signal(syscall.SIGUSR1)
-	redistest.Eventually(t, testTimeout, func() bool { return hasExited(c.cmd.Process.Pid) }, "holdfast is still running")
+	redistest.Eventually(t, func() bool { return hasExited(c.cmd.Process.Pid) }, "holdfast is still running")
 	requireFree(t, lockName(t))
 	job.finish()
 	require.Equal(t, "survived", c.line())
@@ -152,7 +152,7 @@ func TestJobWithOnlyZombiesIsGone(t *testing.T) {
 	require.NoError(t, cmd.Start())
 	require.True(t, groupIsRunning(cmd.Process.Pid))
 	require.NoError(t, cmd.Process.Kill())
-	redistest.Eventually(t, testTimeout, func() bool { return !groupIsRunning(cmd.Process.Pid) }, "a zombie counts as running")
+	redistest.Eventually(t, func() bool { return !groupIsRunning(cmd.Process.Pid) }, "a zombie counts as running")
 	require.Error(t, cmd.Wait())
 }
 

@@ -175,7 +175,7 @@ func awaitWaiter(t *testing.T, name string) {
 	t.Helper()
 	channel := "redisson_lock__channel:{" + name + "}"
 	r := rdb(t)
-	redistest.Eventually(t, testTimeout, func() bool {
+	redistest.Eventually(t, func() bool {
 		n, err := r.PubSubNumSub(t.Context(), channel).Result()
 		return err == nil && n[channel] > 0
 	}, "nobody waits on %s", channel)
@@ -235,7 +235,7 @@ func TestReleaseOutlastsARefusal(t *testing.T) {
 	require.Equal(t, "started", c.line())
 	require.NoError(t, admin.Do(ctx, "acl", "setuser", "default", "-evalsha").Err())
 	require.NoError(t, c.stdin.Close())
-	redistest.Eventually(t, testTimeout, func() bool { return len(admin.ACLLog(ctx, 1).Val()) > 0 }, "no release was refused")
+	redistest.Eventually(t, func() bool { return len(admin.ACLLog(ctx, 1).Val()) > 0 }, "no release was refused")
 	require.NoError(t, admin.Do(ctx, "acl", "setuser", "default", "+evalsha").Err())
 	code, _, stderr := c.wait()
 	require.Zero(t, code, stderr)

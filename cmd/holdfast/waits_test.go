@@ -46,7 +46,7 @@ func TestCommandsShowAnIncident(t *testing.T) {
 	for range 50 {
 		calls.Go(func() { _, _ = a.Lock("order").Lock(ctx) })
 	}
-	redistest.Eventually(t, testTimeout, func() bool {
+	redistest.Eventually(t, func() bool {
 		all, err := a.Waits(ctx)
 		return err == nil && len(all.Deadlocks) == 1 && !all.Deadlocks[0].Possible &&
 			len(all.Waits) == 3 && len(all.Holds) == 5 && all.Holds[4].Age.Seconds() > 2

@@ -30,8 +30,7 @@ type server struct {
 // run starts a container on the host network, so that clients can reach the addresses that servers announce.
 func run(t *testing.T, args ...string) *server {
 	t.Helper()
-	port, err := redistest.FreePort()
-	require.NoError(t, err)
+	port := redistest.ReservePort(t)
 	s := &server{port: port}
 	cmd := append([]string{"redis-server", "--port", strconv.Itoa(port), "--bind", "127.0.0.1", "--save", "", "--repl-diskless-sync-delay", "0"}, args...)
 	s.Container, err = testcontainers.Run(t.Context(), image,
@@ -59,7 +58,7 @@ func (s *server) addr() string { return net.JoinHostPort("127.0.0.1", strconv.It
 // await waits until the server replies.
 func (s *server) await(t *testing.T) {
 	t.Helper()
-	redistest.Eventually(t, time.Minute, func() bool { return s.admin.Ping(t.Context()).Err() == nil }, "%s doesn't reply", s.addr())
+	redistest.Eventually(t, func() bool { return s.admin.Ping(t.Context()).Err() == nil }, "%s doesn't reply", s.addr())
 }
 
 func (s *server) kill(t *testing.T) {
@@ -92,8 +91,7 @@ func replicated(t *testing.T) (servers []*server, e topology.Endpoint) {
 	follow(t, servers, master)
 	e = topology.Endpoint{Kind: topology.Sentinel, MasterName: name}
 	for range 3 {
-		port, err := redistest.FreePort()
-		require.NoError(t, err)
+		port := redistest.ReservePort(t)
 		conf := strings.Join([]string{
 			"port " + strconv.Itoa(port),
 			"bind 127.0.0.1",
@@ -118,7 +116,7 @@ func replicated(t *testing.T) (servers []*server, e topology.Endpoint) {
 	for _, addr := range e.Addrs {
 		sentinel := redis.NewSentinelClient(&redis.Options{Addr: addr})
 		t.Cleanup(func() { require.NoError(t, sentinel.Close()) })
-		redistest.Eventually(t, time.Minute, func() bool {
+		redistest.Eventually(t, func() bool {
 			m, err := sentinel.Master(t.Context(), name).Result()
 			return err == nil && m["num-slaves"] == "2" && m["num-other-sentinels"] == "2" && m["flags"] == "master"
 		}, "a sentinel doesn't see the others")
@@ -129,7 +127,7 @@ func replicated(t *testing.T) (servers []*server, e topology.Endpoint) {
 // follow waits until all others are replicas of the master.
 func follow(t *testing.T, servers []*server, master *server) {
 	t.Helper()
-	redistest.Eventually(t, time.Minute, func() bool {
+	redistest.Eventually(t, func() bool {
 		info, err := master.admin.Info(t.Context(), "replication").Result()
 		return err == nil && strings.Count(info, "state=online") == len(servers)-1
 	}, "replicas don't follow")

@@ -78,13 +78,13 @@ func restarted(t *testing.T, s *server) {
 			}
 			got <- err
 		}()
-		redistest.Eventually(t, time.Minute, func() bool {
+		redistest.Eventually(t, func() bool {
 			channels, err := redistest.Channels(t.Context(), s.admin, what)
 			return err == nil && len(channels) == 1
 		}, "nobody waits")
 		down()
 		// A container that was killed may not be known as down yet.
-		redistest.Eventually(t, time.Minute, func() bool {
+		redistest.Eventually(t, func() bool {
 			state, err := s.State(t.Context())
 			return err == nil && !state.Running
 		}, "it runs on")
@@ -118,7 +118,7 @@ func TestSentinel(t *testing.T) {
 		got <- err
 	}()
 	servers[0].kill(t)
-	redistest.Eventually(t, time.Minute, func() bool {
+	redistest.Eventually(t, func() bool {
 		for _, s := range servers[1:] {
 			if info, err := s.admin.InfoMap(t.Context(), "replication").Result(); err == nil && info["Replication"]["role"] == "master" {
 				return true

@@ -125,7 +125,7 @@ func (d database) start(t *testing.T, home string) *sql.DB {
 	db, err := sql.Open(d.driver, fmt.Sprintf(d.dsn, dir))
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, db.Close()) })
-	redistest.Eventually(t, ready, func() bool {
+	redistest.Eventually(t, func() bool {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		return db.PingContext(ctx) == nil

@@ -95,7 +95,7 @@ const settleTimeout = 15 * time.Second
 func eventually(t *testing.T, what string, cond func(*redis.Client) (bool, error)) {
 	t.Helper()
 	look := redistest.For(t).Client(t)
-	redistest.Eventually(t, settleTimeout, func() bool {
+	redistest.Eventually(t, func() bool {
 		ok, err := cond(look)
 		return err == nil && ok
 	}, "%s", what)

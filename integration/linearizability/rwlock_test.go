@@ -16,7 +16,7 @@ func TestRWLock(t *testing.T) {
 	requireMeaningful(t, h, history.Acquire)
 	requireMeaningful(t, h, history.Read)
 	nothingHeld(t)
-	redistest.Eventually(t, settleTimeout/5, func() bool { // they would also expire, but later
+	redistest.Eventually(t, func() bool { // they would also expire, but later
 		left, err := redistest.For(t).Client(t).Keys(t.Context(), "{"+t.Name()+"-*").Result()
 		return err == nil && len(left) == 0
 	}, "no tickets remain")

@@ -42,7 +42,7 @@ func startBrowser(t *testing.T, bin string) *browser {
 	t.Cleanup(func() {
 		commands.Close()
 		replies.Close()
-		redistest.Eventually(t, patience, func() bool { return os.RemoveAll(profile) == nil }, "its helpers keep writing to the profile")
+		redistest.Eventually(t, func() bool { return os.RemoveAll(profile) == nil }, "its helpers keep writing to the profile")
 	})
 	start(t, cmd)
 	theirCommands.Close()
@@ -92,7 +92,7 @@ func (b *browser) await(expression string) {
 	b.t.Helper()
 	quoted, err := json.Marshal("!!(" + expression + ")")
 	require.NoError(b.t, err)
-	redistest.Eventually(b.t, patience, func() bool {
+	redistest.Eventually(b.t, func() bool {
 		var reply struct{ Result struct{ Value bool } }
 		text, err := b.send("Runtime.evaluate", fmt.Sprintf(`{"expression": %s}`, quoted))
 		return err == nil && json.Unmarshal(text, &reply) == nil && reply.Result.Value

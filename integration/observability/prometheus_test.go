@@ -75,8 +75,7 @@ rule_files: [%q]
 scrape_configs: [{job_name: shop, static_configs: [{targets: [%q]}]}]
 `, rules, target)
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "prometheus.yml"), []byte(config), 0o600))
-	port, err := redistest.FreePort()
-	require.NoError(t, err)
+	port := redistest.ReservePort(t)
 	address := fmt.Sprint("127.0.0.1:", port)
 	cmd := exec.Command(bin, "--config.file", filepath.Join(dir, "prometheus.yml"), "--storage.tsdb.path", dir,
 		"--web.listen-address", address, "--log.level", "warn")

@@ -28,10 +28,10 @@ func TestUnreachableSentinelIsReplaced(t *testing.T) {
 		_, err := c.Lock(t.Name()).IsLocked(ctx)
 		return err == nil
 	}
-	redistest.Eventually(t, patience, works, "the client connects")
+	redistest.Eventually(t, works, "the client connects")
 
 	var chosen *topology.Node
-	redistest.Eventually(t, patience, func() bool {
+	redistest.Eventually(t, func() bool {
 		for _, s := range top.Sentinels() {
 			if list, err := s.Admin().ClientList(ctx).Result(); err == nil && strings.Contains(list, "flags=P") {
 				chosen = s
@@ -44,6 +44,6 @@ func TestUnreachableSentinelIsReplaced(t *testing.T) {
 	defer func() { require.NoError(t, mend()) }()
 	require.NoError(t, top.Nodes()[0].Admin().ClientKillByFilter(ctx, "type", "normal").Err())
 	dropped := time.Now()
-	redistest.Eventually(t, patience, works, "the client asks another sentinel")
+	redistest.Eventually(t, works, "the client asks another sentinel")
 	t.Logf("calls work again after %v", time.Since(dropped))
 }

@@ -28,7 +28,7 @@ func TestCluster(t *testing.T) {
 			rdb := nodes.Client(t)
 			hears := func(t *testing.T, channel string, n int64) {
 				t.Helper()
-				redistest.Eventually(t, prompt, func() bool {
+				redistest.Eventually(t, func() bool {
 					var sum atomic.Int64 // a node reports only its own subscribers
 					err := rdb.ForEachMaster(context.Background(), func(ctx context.Context, node *redis.Client) error {
 						all, err := node.PubSubShardNumSub(ctx, channel).Result()

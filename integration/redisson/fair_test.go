@@ -53,7 +53,7 @@ func TestFairQueueOfBothSides(t *testing.T) {
 					}
 				})
 			}
-			redistest.Eventually(t, prompt, func() bool {
+			redistest.Eventually(t, func() bool {
 				return rdb.LLen(t.Context(), "redisson_lock_queue:{"+name+"}").Val() == int64(i+1)
 			}, "waiter %d is in the queue", i)
 		}
@@ -66,7 +66,7 @@ func TestFairQueueOfBothSides(t *testing.T) {
 				require.Fail(t, "the queue does not advance", "waiter %d", i)
 			}
 		}
-		redistest.Eventually(t, prompt, func() bool { return rdb.Exists(t.Context(), name).Val() == 0 }, "all gave it back")
+		redistest.Eventually(t, func() bool { return rdb.Exists(t.Context(), name).Val() == 0 }, "all gave it back")
 	})
 }
 
@@ -82,11 +82,11 @@ func TestFairQueuePassesADeadJVM(t *testing.T) {
 			require.NoError(t, err)
 			const wait = 3 * time.Second // its ticket lasts as long
 			victim.Owner(t, "a").Object("FairLock", t.Name()).Call("tryLock", wait.Milliseconds(), watched.Milliseconds(), redisson.Millis)
-			redistest.Eventually(t, prompt, func() bool {
+			redistest.Eventually(t, func() bool {
 				return rdb.LLen(t.Context(), "redisson_lock_queue:{"+t.Name()+"}").Val() == 1
 			}, "Java is in the queue")
 			got := async(func() (*holdfast.Hold, error) { return c.FairLock(t.Name()).Lock(t.Context()) })
-			redistest.Eventually(t, prompt, func() bool {
+			redistest.Eventually(t, func() bool {
 				return rdb.LLen(t.Context(), "redisson_lock_queue:{"+t.Name()+"}").Val() == 2
 			}, "Go is queued behind it")
 			victim.Kill()

@@ -200,7 +200,7 @@ func (p *table) goWaits(t *testing.T) <-chan error {
 	t.Helper()
 	before := scripts(t, p.rdb)
 	got, began := start(p.mine.ask), time.Now()
-	redistest.Eventually(t, prompt, func() bool {
+	redistest.Eventually(t, func() bool {
 		attempts := scripts(t, p.rdb) - before
 		return p.listened(t) && (attempts >= 2 || attempts == 1 && time.Since(began) > 200*time.Millisecond)
 	}, "the Go waiter listens")
@@ -216,7 +216,7 @@ func (p *table) javaWaits(t *testing.T) <-chan error {
 	if p.listens {
 		sleeps = func() bool { return p.listened(t) && scripts(t, p.rdb) >= before+2 }
 	}
-	redistest.Eventually(t, prompt, sleeps, "the Java waiter waits")
+	redistest.Eventually(t, sleeps, "the Java waiter waits")
 	return got
 }
 
@@ -357,7 +357,7 @@ func TestUnpublishedReleaseIsFoundAfterTheTTL(t *testing.T) {
 				got := waiting(t, rdb, strings.ReplaceAll(silently.channel, "%", name), 0, func() (*holdfast.Hold, error) {
 					return silently.wants(c, name).Lock(t.Context())
 				})
-				redistest.Eventually(t, prompt, func() bool { return sent.Count("evalsha", "eval") >= 2 }, "it has tried twice")
+				redistest.Eventually(t, func() bool { return sent.Count("evalsha", "eval") >= 2 }, "it has tried twice")
 				silently.give(o, name)
 				r := receive(t, got, "what is free")
 				t.Logf("acquired %s after the request, in %d attempts", r.at.Sub(asked), sent.Count("evalsha", "eval"))
@@ -377,7 +377,7 @@ func TestUnpublishedReleaseIsFoundAfterTheTTL(t *testing.T) {
 			spins := j.Owner(t, "a").Object("SpinLock", t.Name())
 			before := scripts(t, rdb)
 			waits := spins.Call("lock", fixed.Milliseconds(), redisson.Millis)
-			redistest.Eventually(t, prompt, func() bool { return scripts(t, rdb) >= before+5 }, "it polls")
+			redistest.Eventually(t, func() bool { return scripts(t, rdb) >= before+5 }, "it polls")
 			require.Zero(t, listeners(t, rdb, "redisson_lock__channel:{"+t.Name()+"}"))
 			require.NoError(t, h.Unlock(t.Context()))
 			waits.OK()

@@ -282,7 +282,7 @@ func TestLimiterRelease(t *testing.T) {
 		now, err := rdb.Time(t.Context()).Result()
 		require.NoError(t, err)
 		half := now.Add(per / 2)
-		redistest.Eventually(t, prompt, func() bool { return rdb.Time(t.Context()).Val().After(half) }, "half an interval")
+		redistest.Eventually(t, func() bool { return rdb.Time(t.Context()).Val().After(half) }, "half an interval")
 		require.NoError(t, try(), "what was released is free")
 		require.NoError(t, acquire())
 		grants := end()
@@ -344,7 +344,7 @@ func TestLimiterReleaseOfBothSides(t *testing.T) {
 	require.NoError(t, mine.SetRate(t.Context(), rlimiter.Overall, rate, time.Hour))
 	require.NoError(t, mine.TryAcquire(t.Context(), 4))
 	granted := time.Now().UnixMilli()
-	redistest.Eventually(t, prompt, func() bool { return time.Now().UnixMilli() > granted }, "the next grant is newer")
+	redistest.Eventually(t, func() bool { return time.Now().UnixMilli() > granted }, "the next grant is newer")
 	require.True(t, redisson.Get[bool](javas.Call("tryAcquire", 6)))
 	require.Equal(t, []int{4, 6}, window())
 

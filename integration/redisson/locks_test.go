@@ -75,7 +75,7 @@ func (k kind) waitWithOthers(others int, t *testing.T, c *holdfast.Client, name 
 	rdb := server.Client(t)
 	if k.channel == "" {
 		got := async(lock)
-		redistest.Eventually(t, prompt, func() bool {
+		redistest.Eventually(t, func() bool {
 			n, err := rdb.PubSubChannels(context.Background(), "redisson_lock__channel:{"+name+"}:"+c.ID()+":*").Result()
 			return err == nil && len(n) == 1
 		}, "the Go waiter listens")

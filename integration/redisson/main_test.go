@@ -144,13 +144,13 @@ func waiting(t *testing.T, rdb *redis.Client, channel string, others int, lock f
 // listening waits for a number of subscribers.
 func listening(t *testing.T, rdb *redis.Client, channel string, n int) {
 	t.Helper()
-	redistest.Eventually(t, prompt, func() bool { return listeners(t, rdb, channel) == int64(n) }, "%d listen on %s", n, channel)
+	redistest.Eventually(t, func() bool { return listeners(t, rdb, channel) == int64(n) }, "%d listen on %s", n, channel)
 }
 
 // awaitParked waits until a Java thread is parked in a call, so that a release will wake it.
 func awaitParked(t *testing.T, o *redisson.Owner) {
 	t.Helper()
-	redistest.Eventually(t, prompt, o.Parked, "the Java waiter sleeps")
+	redistest.Eventually(t, o.Parked, "the Java waiter sleeps")
 }
 
 // soon waits for a Java call that a message must wake.

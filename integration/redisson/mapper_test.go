@@ -366,7 +366,7 @@ func (p pair) round(t *testing.T, has, wants side) {
 	channel := strings.ReplaceAll(p.channel, "%", p.key)
 	heard := func(n int) {
 		t.Helper()
-		redistest.Eventually(t, prompt, func() bool {
+		redistest.Eventually(t, func() bool {
 			on, err := p.rdb.PubSubChannels(t.Context(), channel).Result()
 			return err == nil && len(on) == n
 		}, "%d channels are listened to: %s", n, channel)
@@ -375,7 +375,7 @@ func (p pair) round(t *testing.T, has, wants side) {
 	got := wants.wait()
 	heard(1)
 	if wants.parked != nil {
-		redistest.Eventually(t, prompt, wants.parked, "the Java waiter waits")
+		redistest.Eventually(t, wants.parked, "the Java waiter waits")
 	}
 	p.find(t, func(pattern string) *redis.StringSliceCmd { return p.rdb.Keys(t.Context(), pattern) })
 	p.find(t, func(pattern string) *redis.StringSliceCmd { return p.rdb.PubSubChannels(t.Context(), pattern) })

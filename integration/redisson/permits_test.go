@@ -145,7 +145,7 @@ func TestLatchOfBothSides(t *testing.T) {
 		javaWaits := j.Owner(t, "waiter").Object("CountDownLatch", t.Name()).Call("await")
 		goWaits := make(chan error, 1)
 		go func() { goWaits <- l.Await(context.Background()) }()
-		redistest.Eventually(t, prompt, func() bool {
+		redistest.Eventually(t, func() bool {
 			return listeners(t, rdb, "redisson_countdownlatch__channel__{"+t.Name()+"}") == 2
 		}, "both listen")
 		theirs.Call("countDown").OK()
@@ -166,7 +166,7 @@ func TestLatchOfBothSides(t *testing.T) {
 		require.NoError(t, err)
 		require.True(t, set)
 		go func() { goWaits <- l.Await(context.Background()) }()
-		redistest.Eventually(t, prompt, func() bool {
+		redistest.Eventually(t, func() bool {
 			return listeners(t, rdb, "redisson_countdownlatch__channel__{"+t.Name()+"}") == 1
 		}, "Go listens")
 		theirs.Call("countDown").OK()

@@ -101,7 +101,7 @@ var sections = map[string]func(*java){
 	},
 	"FairLock": func(s *java) {
 		queued := func(n int64) {
-			redistest.Eventually(s, prompt, func() bool {
+			redistest.Eventually(s, func() bool {
 				return s.Redis.LLen(s.Context(), "redisson_lock_queue:{n}").Val() == n
 			}, "%d stand in line", n)
 		}

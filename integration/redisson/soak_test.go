@@ -561,7 +561,7 @@ func TestSoak(t *testing.T) {
 	} else { // each of them may or may not have taken effect
 		require.GreaterOrEqual(t, free, int64(permits-lost))
 	}
-	redistest.Eventually(t, 30*time.Second, func() bool { // the longest lease
+	redistest.Eventually(t, func() bool { // the longest lease
 		free, err := c.ExpirableSemaphore(base + "permits").Available(t.Context())
 		return err == nil && free == permits
 	}, "permits are missing")
@@ -569,7 +569,7 @@ func TestSoak(t *testing.T) {
 	require.NoError(t, err)
 	// Count the windows that started, plus the one already in progress.
 	require.LessOrEqual(t, granted, int64(soakRate)*int64(time.Since(began)/time.Second+2))
-	redistest.Eventually(t, 30*time.Second, func() bool { // the longest lease
+	redistest.Eventually(t, func() bool { // the longest lease
 		n, err := rdb.Exists(t.Context(), base+"lock", base+"fair", base+"fenced", base+"rw", base+"m1", base+"m2").Result()
 		return err == nil && n == 0
 	}, "something is left locked")

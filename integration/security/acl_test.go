@@ -144,7 +144,7 @@ func TestACLReports(t *testing.T) {
 	_, err := p.a.ExpirableSemaphore("n").WithDefault(1).Acquire(ctx)
 	require.NoError(t, err)
 	go func() { _, _ = p.b.ExpirableSemaphore("n").Acquire(ctx) }() // until the client is closed
-	redistest.Eventually(t, 4*prompt, func() bool { return strings.Contains(p.log.String(), "blocker="+p.a.ID()) }, "no slow wait names its blocker")
+	redistest.Eventually(t, func() bool { return strings.Contains(p.log.String(), "blocker="+p.a.ID()) }, "no slow wait names its blocker")
 	require.NotContains(t, p.closeAndReadLog(), "refused")
 }
 
@@ -167,7 +167,7 @@ func TestACLPartialAcquireIsUndone(t *testing.T) {
 			require.ErrorIs(t, err, holdfast.ErrDenied)
 			require.ErrorContains(t, err, "PEXPIRE")
 			rdb := redistest.For(t).Client(t)
-			redistest.Eventually(t, prompt, func() bool {
+			redistest.Eventually(t, func() bool {
 				n, err := rdb.Exists(t.Context(), p.prefix+"n", p.prefix+"m").Result()
 				return err == nil && n == 0
 			}, "it is undone")

@@ -124,7 +124,7 @@ func (f *fleet) contend(t *testing.T, use user, blocked func() bool) {
 				return err
 			})
 		}
-		redistest.Eventually(t, 2*prompt, blocked, "the clients are blocked")
+		redistest.Eventually(t, blocked, "the clients are blocked")
 	}))
 	require.NoError(t, calls.Wait())
 	for c := range f.logs {

@@ -87,7 +87,7 @@ func TestTLS(t *testing.T) {
 		s := startTLS(t, ca, cert, "--requirepass", password, "--cluster-enabled", "yes", "--tls-cluster", "yes", "--cluster-announce-ip", "127.0.0.1")
 		rdb := s.Client(t)
 		require.NoError(t, rdb.ClusterAddSlotsRange(t.Context(), 0, 16383).Err())
-		redistest.Eventually(t, prompt, func() bool {
+		redistest.Eventually(t, func() bool {
 			info, err := rdb.ClusterInfo(t.Context()).Result()
 			return err == nil && strings.Contains(info, "cluster_state:ok")
 		}, "the cluster is up")

@@ -498,12 +498,12 @@ func (p *pair) inspect(ctx context.Context) error {
 		return err
 	}
 	rdb := redistest.For(p.t).Client(p.t)
-	redistest.Eventually(p.t, prompt, func() bool {
+	redistest.Eventually(p.t, func() bool {
 		n, err := rdb.Exists(ctx, "redisson_lock_queue:{"+p.prefix+"fair}", "{"+p.prefix+"read}:holdfast:writers", "{"+p.prefix+"write}:holdfast:readers").Result()
 		return err == nil && n == 3
 	}, "the waiters are queued")
 
-	redistest.Eventually(p.t, prompt, func() bool { // Inspect would load the script that the user is to load
+	redistest.Eventually(p.t, func() bool { // Inspect would load the script that the user is to load
 		return rdb.ZCard(ctx, p.prefix+"read:holdfast:{"+p.prefix+"read}:queue").Val() == 1
 	}, "the writer's client is queued")
 

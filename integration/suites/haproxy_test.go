@@ -75,7 +75,7 @@ func TestHAProxy(t *testing.T) {
 		got := make(chan error, 1)
 		go func() { got <- waiter.Lock(name).Do(ctx, func(context.Context) error { return nil }) }()
 		const channel = "redisson_lock__channel:{" + name + "}"
-		redistest.Eventually(t, patience, func() bool {
+		redistest.Eventually(t, func() bool {
 			return old.PubSubNumSub(ctx, channel).Val()[channel] == 1 && promoted.Exists(ctx, name).Val() == 1
 		}, "the waiter has subscribed, and the replica has the lock")
 
@@ -84,12 +84,12 @@ func TestHAProxy(t *testing.T) {
 		require.NoError(t, old.Do(ctx, "replicaof", host, port).Err())
 		require.NoError(t, promoted.Do(ctx, "replicaof", "no", "one").Err())
 		last := promoted.PTTL(ctx, name).Val()
-		redistest.Eventually(t, patience, func() bool {
+		redistest.Eventually(t, func() bool {
 			before := last
 			last = promoted.PTTL(ctx, name).Val()
 			return last > before
 		}, "the hold is renewed on the new primary")
-		redistest.Eventually(t, patience, func() bool {
+		redistest.Eventually(t, func() bool {
 			return promoted.PubSubNumSub(ctx, channel).Val()[channel] == 1
 		}, "the waiter has subscribed on the new primary")
 		require.Empty(t, got, "the waiter didn't wait")

@@ -182,7 +182,7 @@ func noCallFails(t *testing.T, top *topology.Topology, opts ...holdfast.Option) 
 		err = migrate(working, top)
 		for i := range rounds { // every worker completes a round on the new node
 			target := rounds[i].Load() + 2
-			redistest.Eventually(t, patience, func() bool { return rounds[i].Load() >= target || working.Err() != nil }, "worker %d hangs", i)
+			redistest.Eventually(t, func() bool { return rounds[i].Load() >= target || working.Err() != nil }, "worker %d hangs", i)
 		}
 	}
 	done.Store(true)

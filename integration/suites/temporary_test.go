@@ -116,7 +116,7 @@ func temporarily(t *testing.T, p scenario.Place, text string) {
 		}
 		return n
 	}
-	redistest.Eventually(t, time.Minute, func() bool { return hits() >= len(calls) }, "the fault isn't made")
+	redistest.Eventually(t, func() bool { return hits() >= len(calls) }, "the fault isn't made")
 	<-time.After(lasts) // a renewal falls into it
 	select {
 	case err := <-results:
@@ -163,7 +163,7 @@ func TestServersThatAreBusyOrReadOnly(t *testing.T) {
 	endless := p.Redis(t, func(o *topology.ClientOptions) { o.ReadTimeout, o.MaxRetries = time.Minute, -1 })
 	ended := make(chan error, 1)
 	go func() { ended <- endless.Eval(t.Context(), "while true do end", nil).Err() }()
-	redistest.Eventually(t, time.Minute, func() bool {
+	redistest.Eventually(t, func() bool {
 		err := admin.Ping(t.Context()).Err()
 		return err != nil && strings.HasPrefix(err.Error(), "BUSY")
 	}, "it isn't busy")
@@ -216,7 +216,7 @@ func TestClusterThatWasDown(t *testing.T) {
 			killed = append(killed, m)
 		}
 	}
-	redistest.Eventually(t, time.Minute, func() bool {
+	redistest.Eventually(t, func() bool {
 		info, err := owner.Admin().ClusterInfo(t.Context()).Result()
 		return err == nil && strings.Contains(info, "cluster_state:fail")
 	}, "the cluster isn't down")

@@ -128,5 +128,5 @@ func printTable(rows [][]string) {
 
 func eventually(tb testing.TB, within time.Duration, what string, cond func() bool) {
 	tb.Helper()
-	redistest.Eventually(tb, within, cond, "%s", what)
+	redistest.Eventually(tb, cond, "%s", what)
 }

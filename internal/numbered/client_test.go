@@ -103,7 +103,7 @@ func TestDelayedDuplicatesDoNothing(t *testing.T) {
 	held.Remove()
 	before := calls(t, n.direct)
 	close(arrives) // all of them, after the last deadline
-	redistest.Eventually(t, prompt, func() bool { return calls(t, n.direct) >= before+1+held.Hits() }, "the delayed duplicates didn't arrive")
+	redistest.Eventually(t, func() bool { return calls(t, n.direct) >= before+1+held.Hits() }, "the delayed duplicates didn't arrive")
 	require.EqualValues(t, 3, n.value())
 }
 
@@ -129,7 +129,7 @@ func TestQueuedOperationsShareOneCommand(t *testing.T) {
 	for i := range results {
 		wg.Go(func() { results[i] = n.add(t.Context(), Drop, 1).N })
 	}
-	redistest.Eventually(t, prompt, func() bool { return n.queued() == 50 }, "they don't wait")
+	redistest.Eventually(t, func() bool { return n.queued() == 50 }, "they don't wait")
 	sent := n.proxy.Add(faultproxy.Rule{Match: scripts, Do: faultproxy.Pass})
 	close(arrives)
 	wg.Wait()
@@ -174,7 +174,7 @@ func TestCanceledOperationFollowsOnCancel(t *testing.T) {
 			if c.sent {
 				<-held.Done()
 			} else {
-				redistest.Eventually(t, prompt, func() bool { return n.queued() == 1 }, "it doesn't wait")
+				redistest.Eventually(t, func() bool { return n.queued() == 1 }, "it doesn't wait")
 			}
 			cancel()
 			reply := <-returned
@@ -314,12 +314,12 @@ func TestRecordsAreRemoved(t *testing.T) {
 	n := newCounter(t, time.Second)
 	record := n.recordKey(n.key)
 	require.EqualValues(t, 1, n.direct.Exists(t.Context(), record).Val())
-	redistest.Eventually(t, prompt, func() bool { return n.direct.Exists(t.Context(), record).Val() == 0 }, "the record wasn't deleted")
-	redistest.Eventually(t, prompt, func() bool { n.mu.Lock(); defer n.mu.Unlock(); return len(n.queues) == 0 }, "the queue wasn't removed")
+	redistest.Eventually(t, func() bool { return n.direct.Exists(t.Context(), record).Val() == 0 }, "the record wasn't deleted")
+	redistest.Eventually(t, func() bool { n.mu.Lock(); defer n.mu.Unlock(); return len(n.queues) == 0 }, "the queue wasn't removed")
 
 	n.proxy.Add(faultproxy.Rule{Match: scripts, Times: 1, Do: faultproxy.DropReply})
 	require.NoError(t, n.add(t.Context(), Drop, 1).Err)
-	redistest.Eventually(t, prompt, func() bool { n.mu.Lock(); defer n.mu.Unlock(); return !n.queues[n.key].running }, "the queue is still running")
+	redistest.Eventually(t, func() bool { n.mu.Lock(); defer n.mu.Unlock(); return !n.queues[n.key].running }, "the queue is still running")
 	n.mu.Lock()
 	q := n.queues[n.key]
 	q.keepUntil = q.keepUntil.Add(-recordTTL / 2) // as if minutes had passed
@@ -342,7 +342,7 @@ func TestCloseEndsAllOperations(t *testing.T) {
 	}
 	returned := make(chan Reply, 1)
 	go func() { returned <- n.add(t.Context(), Drop, 1) }()
-	redistest.Eventually(t, prompt, func() bool { return n.queued() > 0 }, "nobody waits")
+	redistest.Eventually(t, func() bool { return n.queued() > 0 }, "nobody waits")
 	n.cfg.Tasks.Stop()
 	require.True(t, (<-returned).Canceled)
 	for range 2 {

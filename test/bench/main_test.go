@@ -118,5 +118,5 @@ func serverCalls(b testing.TB, rdb *redis.Client, name string) (n int64) {
 
 func eventually(b testing.TB, within time.Duration, what string, cond func() bool) {
 	b.Helper()
-	redistest.Eventually(b, within, cond, "%s", what)
+	redistest.Eventually(b, cond, "%s", what)
 }

@@ -87,7 +87,7 @@ func TestOnlyTheCallersReadsGoToReplicas(t *testing.T) {
 			continue
 		}
 		require.NoError(t, replica.ConfigResetStat(ctx).Err())
-		redistest.Eventually(t, time.Minute, func() bool {
+		redistest.Eventually(t, func() bool {
 			rdb.(*redis.ClusterClient).ReloadState(ctx) // a new replica is listed only after a while
 			require.NoError(t, rdb.StrLen(ctx, "own").Err())
 			return replicaRan("strlen")
@@ -102,7 +102,7 @@ func TestOnlyTheCallersReadsGoToReplicas(t *testing.T) {
 	// The former primary would answer this client instead of redirecting it.
 	require.NoError(t, replica.ClusterFailover(ctx).Err())
 	demoted := primary.Client(t)
-	redistest.Eventually(t, time.Minute, func() bool { return strings.Contains(demoted.Info(ctx, "replication").Val(), "role:slave") }, "the failover ends")
+	redistest.Eventually(t, func() bool { return strings.Contains(demoted.Info(ctx, "replication").Val(), "role:slave") }, "the failover ends")
 	bound, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	require.NoError(t, redistest.Retry(bound, func() error {

@@ -59,7 +59,7 @@ func TestShardedPubSubOnACluster(t *testing.T) {
 				require.NoError(t, err)
 				before := p2.replies.count()
 				b := begin(func() (*rlock.Hold, error) { return p2.Lock(name).Lock(t.Context()) })
-				redistest.Eventually(t, prompt, func() bool { return p2.replies.count() >= before+2 }, "no try after the confirmation")
+				redistest.Eventually(t, func() bool { return p2.replies.count() >= before+2 }, "no try after the confirmation")
 				require.NoError(t, a.Unlock(t.Context()))
 				v := granted(t, b, prompt)
 				require.NoError(t, v.hold.Unlock(t.Context()))
@@ -80,7 +80,7 @@ func TestShardedPubSubOnASingleServer(t *testing.T) {
 		a, err := p1.Lock("n").Lock(t.Context())
 		require.NoError(t, err)
 		b := begin(func() (*rlock.Hold, error) { return p2.Lock("n").Lock(t.Context()) })
-		redistest.Eventually(t, prompt, func() bool { return p2.replies.count() >= 2 }, "no try after the confirmation")
+		redistest.Eventually(t, func() bool { return p2.replies.count() >= 2 }, "no try after the confirmation")
 		require.NoError(t, a.Unlock(t.Context()))
 		v := granted(t, b, prompt)
 		require.NoError(t, v.hold.Unlock(t.Context()))
@@ -108,7 +108,7 @@ func TestWaiterSurvivesSlotMigration(t *testing.T) {
 				require.NoError(t, err)
 				before := p2.replies.count()
 				b := begin(func() (*rlock.Hold, error) { return p2.Lock(name).Lock(t.Context()) })
-				redistest.Eventually(t, prompt, func() bool { return p2.replies.count() >= before+2 }, "no try after the confirmation")
+				redistest.Eventually(t, func() bool { return p2.replies.count() >= before+2 }, "no try after the confirmation")
 				to := cluster.Nodes()[(i+1)%3]
 				if cluster.Owner(t, slot) == to {
 					to = cluster.Nodes()[(i+2)%3]
@@ -117,7 +117,7 @@ func TestWaiterSurvivesSlotMigration(t *testing.T) {
 				waits(t, b)
 				if mode == holdfast.On { // the waiter follows the slot
 					rdb := to.Client(t)
-					redistest.Eventually(t, prompt, func() bool {
+					redistest.Eventually(t, func() bool {
 						channels, err := rdb.PubSubShardChannels(t.Context(), "*:{n}").Result()
 						require.NoError(t, err)
 						return len(channels) == 1
@@ -130,7 +130,7 @@ func TestWaiterSurvivesSlotMigration(t *testing.T) {
 			}
 			for _, s := range cluster.Nodes() {
 				rdb := s.Client(t)
-				redistest.Eventually(t, unsubscribeTime, func() bool {
+				redistest.Eventually(t, func() bool {
 					sharded, err := rdb.PubSubShardChannels(t.Context(), "*").Result()
 					require.NoError(t, err)
 					plain, err := rdb.PubSubChannels(t.Context(), "*").Result()
@@ -239,7 +239,7 @@ func TestDeadNodeReloadsTheSlotMap(t *testing.T) {
 	_, err = other.Lock(name).TryLock(t.Context(), holdfast.Wait(prompt))
 	require.ErrorIs(t, err, holdfast.ErrNotAcquired)
 	ends := held.ExpiresAt()
-	redistest.Eventually(t, 2*prompt, func() bool { return held.ExpiresAt().After(ends) }, "no renewal")
+	redistest.Eventually(t, func() bool { return held.ExpiresAt().After(ends) }, "no renewal")
 	require.NoError(t, held.Unlock(t.Context()))
 
 	nodes[0].Restart() // or go-redis keeps dialing it for a second after Close

@@ -416,7 +416,7 @@ func TestUnreachableServerIsLoggedOnce(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	waiter := begin(func() (*rlock.Hold, error) { return p.Lock("n").Lock(ctx) })
 	warnings := func() int { return p.log.count("no reply, retrying") }
-	redistest.Eventually(t, 4*prompt, func() bool { return warnings() > 0 }, "the retry is logged")
+	redistest.Eventually(t, func() bool { return warnings() > 0 }, "the retry is logged")
 	cancel()
 	v := <-waiter
 	require.ErrorIs(t, v.err, context.Canceled)

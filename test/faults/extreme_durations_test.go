@@ -275,7 +275,7 @@ func FuzzSequences(f *testing.F) {
 				id, _ := holdfast.OwnerID(ctx[m.holder])
 				want[c[m.holder/2].ID()+":"+id] = strconv.Itoa(m.count)
 			}
-			redistest.Eventually(t, prompt, func() bool { // a re-entry reaches Redis a moment later
+			redistest.Eventually(t, func() bool { // a re-entry reaches Redis a moment later
 				got := map[string]string{} // without the sequence number of each holder ID
 				for holder, n := range rdb.HGetAll(t.Context(), name).Val() {
 					got[holder[:strings.LastIndexByte(holder, ':')]] = n

@@ -110,8 +110,7 @@ func TestUnknownMasterIsRetriedWhileASentinelIsDown(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()
 	sentinel := redistest.StartSentinel(t)
-	port, err := redistest.FreePort()
-	require.NoError(t, err)
+	port := redistest.ReservePort(t)
 	url := "redis+sentinel://" + sentinel.SentinelAddr() + ",127.0.0.1:" + strconv.Itoa(port) + "?master=mian&max_retries=-1"
 	c, err := holdfast.Open(url)
 	require.NoError(t, err)

@@ -56,7 +56,7 @@ func TestLoneCallerSendsInline(t *testing.T) {
 		}
 	}
 	h, l := quickServer(t, func(*redis.Options) {})
-	redistest.Eventually(t, time.Minute, func() bool { // a slow reply, as on a busy machine, turns it off for a while
+	redistest.Eventually(t, func() bool { // a slow reply, as on a busy machine, turns it off for a while
 		h.own.Store(0)
 		h.others.Store(0)
 		pairs(l)

@@ -66,7 +66,7 @@ func logging(t testing.TB) (*logged, *holdfast.Client) {
 // collected runs the garbage collector until cond is true, which may take up to a lease.
 func collected(t testing.TB, what string, cond func() bool) {
 	t.Helper()
-	redistest.Eventually(t, safeLease+prompt, func() bool {
+	redistest.Eventually(t, func() bool {
 		runtime.GC()
 		return cond()
 	}, "%s", what)

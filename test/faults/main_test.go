@@ -61,7 +61,7 @@ const (
 // eventually polls until cond is true, and fails the test after prompt.
 func eventually(t testing.TB, what string, cond func() bool) {
 	t.Helper()
-	redistest.Eventually(t, prompt, cond, "%s", what)
+	redistest.Eventually(t, cond, "%s", what)
 }
 
 // connectVia returns a client that reaches srv through its own proxy. It loads the scripts first. Otherwise the

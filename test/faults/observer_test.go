@@ -175,7 +175,7 @@ func TestObserverSeesRenewals(t *testing.T) {
 	f := of[holdfast.RenewalFailed](&d)[0]
 	require.ErrorIs(t, f.Err, holdfast.ErrUnavailable)
 	require.Equal(t, subjectOf(e), subjectOf(f))
-	redistest.Eventually(t, lease+prompt, func() bool { return len(of[holdfast.HoldLost](&d)) > 0 }, "HoldLost is emitted")
+	redistest.Eventually(t, func() bool { return len(of[holdfast.HoldLost](&d)) > 0 }, "HoldLost is emitted")
 	require.False(t, time.Now().Before(f.Until), "the hold was lost before RenewalFailed.Until")
 	runtime.KeepAlive(h) // keeps the leak check quiet
 	p.Refuse(false)

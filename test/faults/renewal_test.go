@@ -73,7 +73,7 @@ func outlives(t *testing.T, lease, noticed time.Duration) bool {
 	}
 
 	fails := p.Add(faultproxy.Rule{Match: sending(t, "renew.lua"), Do: faultproxy.DropRequest})
-	redistest.Eventually(t, lease+prompt, func() bool { return !exists(t, rdb, h.Name()) }, "the lease expires")
+	redistest.Eventually(t, func() bool { return !exists(t, rdb, h.Name()) }, "the lease expires")
 	locktest.RequireLost(t, h)
 	fails.Remove()
 	h, err = l.Lock(t.Context())

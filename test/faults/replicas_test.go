@@ -168,7 +168,7 @@ func TestUnreplicatedRenewal(t *testing.T) {
 	first := h.ExpiresAt()
 	replica.Pause()
 	before := sent.Count("wait")
-	redistest.Eventually(t, lease, func() bool { return sent.Count("wait") >= before+2 }, "a renewal is tried again")
+	redistest.Eventually(t, func() bool { return sent.Count("wait") >= before+2 }, "a renewal is tried again")
 	require.Equal(t, first, h.ExpiresAt(), "it counted a renewal that no replica has")
 	replica.Resume()
 	eventually(t, "it is renewed again", func() bool { return h.ExpiresAt().After(first) })

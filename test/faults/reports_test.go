@@ -65,7 +65,7 @@ func TestLocksWorkIfReportsAreRefused(t *testing.T) {
 			h, err := newClient(t, srv.Client(t)).Lock("a").Lock(t.Context())
 			require.NoError(t, err)
 			waiting := async(func() (*holdfast.Hold, error) { return limited.Lock("a").Lock(t.Context()) })
-			redistest.Eventually(t, 4*prompt, func() bool {
+			redistest.Eventually(t, func() bool {
 				return strings.Contains(log.String(), "slow wait") && strings.Contains(log.String(), c.warning)
 			}, "the log has no slow wait, or no warning")
 			_, err = limited.Waits(t.Context())

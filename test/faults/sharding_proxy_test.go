@@ -107,7 +107,7 @@ func TestRenewalBehindAShardingProxy(t *testing.T) {
 
 	locktest.RequireLost(t, gone)
 	require.ErrorContains(t, context.Cause(gone.Context()), "the key is gone")
-	redistest.Eventually(t, 3*lease, proxy.misroutedTwice, "a second renewal with keys of both servers")
+	redistest.Eventually(t, proxy.misroutedTwice, "a second renewal with keys of both servers")
 	for name, ctx := range held {
 		require.NoError(t, context.Cause(ctx), name)
 	}

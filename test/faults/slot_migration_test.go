@@ -36,7 +36,7 @@ func duringMigration(t *testing.T, cluster *redistest.Cluster, name string, f fu
 			require.NoError(t, nodes[0].Migrate(ctx, host, port, key, 0, prompt).Err())
 		}
 		go func() { result <- f() }()
-		redistest.Eventually(t, prompt, func() bool {
+		redistest.Eventually(t, func() bool {
 			return len(result) > 0 || slices.ContainsFunc(nodes, func(node *redis.Client) bool {
 				return strings.Contains(node.Info(ctx, "errorstats").Val(), "errorstat_TRYAGAIN")
 			})

@@ -123,9 +123,9 @@ func TestNothingStaysSubscribed(t *testing.T) {
 			}
 		}
 	}
-	redistest.Eventually(t, unsubscribeTime, func() bool { return channels(t, admin) == 0 }, "channels stay subscribed")
+	redistest.Eventually(t, func() bool { return channels(t, admin) == 0 }, "channels stay subscribed")
 	require.Equal(t, idle, subscribers(t, admin))
-	redistest.Eventually(t, unsubscribeTime, func() bool { return runtime.NumGoroutine() <= goroutines+5 }, "goroutines are left")
+	redistest.Eventually(t, func() bool { return runtime.NumGoroutine() <= goroutines+5 }, "goroutines are left")
 
 	require.ErrorIs(t, locktest.Answered(func() error {
 		_, err := p2.Lock("first").TryLock(t.Context(), rlock.Wait(50*time.Millisecond))
@@ -155,12 +155,12 @@ func TestTimedOutSubscriptionPoisonsNothing(t *testing.T) {
 	// From here on the link works.
 	before := p2.replies.count()
 	c := begin(func() (*rlock.Hold, error) { return p2.Lock("n").Lock(t.Context()) })
-	redistest.Eventually(t, 4*prompt, func() bool { return p2.replies.count() >= before+2 }, "not confirmed")
+	redistest.Eventually(t, func() bool { return p2.replies.count() >= before+2 }, "not confirmed")
 	waits(t, c)
 	require.NoError(t, a.Unlock(t.Context()))
 	v := granted(t, c, prompt)
 	require.NoError(t, v.hold.Unlock(t.Context()))
-	redistest.Eventually(t, unsubscribeTime, func() bool { return channels(t, admin) == 0 }, "channels stay subscribed")
+	redistest.Eventually(t, func() bool { return channels(t, admin) == 0 }, "channels stay subscribed")
 }
 
 func TestOneConnectionForAllWaiters(t *testing.T) {
@@ -200,7 +200,7 @@ func TestOneConnectionForAllWaiters(t *testing.T) {
 	// size depends on the machine.
 	require.LessOrEqual(t, calls, names/4)
 	require.LessOrEqual(t, p2.scripts(), 2*names+2*names*each+names*each/2)
-	redistest.Eventually(t, unsubscribeTime, func() bool { return channels(t, admin) == 0 }, "channels stay subscribed")
+	redistest.Eventually(t, func() bool { return channels(t, admin) == 0 }, "channels stay subscribed")
 }
 
 // A delayed subscription uses up the wait, but must not make a free lock appear busy.

@@ -56,7 +56,7 @@ func (s *stage) waiter(l rlock.Locker, thread int, opts ...rlock.Option) <-chan 
 // queued waits until n waiters are queued.
 func (s *stage) queued(n int64) {
 	s.Helper()
-	redistest.Eventually(s, prompt, func() bool {
+	redistest.Eventually(s, func() bool {
 		have, err := s.Redis.LLen(s.Context(), "redisson_lock_queue:{n}").Result()
 		return err == nil && have == n
 	}, "%d stand in line", n)

@@ -7,7 +7,6 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -57,7 +56,7 @@ func (s *stage) yes(did bool, err error) {
 func (s *stage) counted(holds string) {
 	s.Helper()
 	rdb := redistest.For(s).Client(s)
-	redistest.Eventually(s, 5*time.Second, func() bool {
+	redistest.Eventually(s, func() bool {
 		counts, err := rdb.HVals(s.Context(), "n").Result()
 		s.ok(err)
 		return slices.Equal(counts, []string{holds})

@@ -81,7 +81,7 @@ func plainLock(s *stage) {
 // refuse makes second try to acquire a lock while first holds it. It is for locks whose waiters write no key.
 func (s *stage) refuse(first, second holdfast.Locker) {
 	s.ok(first.Do(s.Context(), func(context.Context) error {
-		redistest.Eventually(s.T, time.Minute, func() bool {
+		redistest.Eventually(s.T, func() bool {
 			_, err := second.TryLock(s.Context(), holdfast.Wait(200*time.Millisecond))
 			return errors.Is(err, holdfast.ErrNotAcquired)
 		}, "a refusal")

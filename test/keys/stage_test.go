@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
@@ -65,7 +64,7 @@ func (s *stage) clientOf(srv *redistest.Server, opts ...holdfast.Option) *holdfa
 // awaitKey blocks until a key with the given suffix has existed.
 func (s *stage) awaitKey(suffix string) {
 	s.Helper()
-	redistest.Eventually(s.T, time.Minute, func() bool {
+	redistest.Eventually(s.T, func() bool {
 		keys := slices.Collect(maps.Keys(s.recorder.sightings()))
 		return slices.ContainsFunc(keys, func(key string) bool { return strings.HasSuffix(key, suffix) })
 	}, "a key that ends in %s", suffix)

@@ -199,7 +199,7 @@ func SlotMovesWhileSomeoneWaits(t *testing.T, top *topology.Topology, mode holdf
 			}
 			got <- err
 		}()
-		redistest.Eventually(t, prompt, func() bool { return p2.Sent.Count("evalsha", "eval") >= 2 }, "no try after the confirmation")
+		redistest.Eventually(t, func() bool { return p2.Sent.Count("evalsha", "eval") >= 2 }, "no try after the confirmation")
 		from, err := top.OwnerOf(t.Context(), slot)
 		require.NoError(t, err)
 		masters, err := top.Masters(t.Context())
@@ -215,7 +215,7 @@ func SlotMovesWhileSomeoneWaits(t *testing.T, top *topology.Topology, mode holdf
 		default:
 		}
 		if mode == holdfast.On { // the waiter follows the slot
-			redistest.Eventually(t, prompt, func() bool {
+			redistest.Eventually(t, func() bool {
 				channels, err := to.Admin().PubSubShardChannels(t.Context(), "*").Result()
 				return err == nil && strings.Contains(strings.Join(channels, " "), name)
 			}, "the waiter doesn't listen at the new owner")
@@ -229,7 +229,7 @@ func SlotMovesWhileSomeoneWaits(t *testing.T, top *topology.Topology, mode holdf
 			t.Fatal("the waiter slept through the release")
 		}
 	}
-	redistest.Eventually(t, prompt, func() bool {
+	redistest.Eventually(t, func() bool {
 		left, err := redistest.Channels(t.Context(), rdb, name)
 		return err == nil && len(left) == 0
 	}, "subscriptions are left")

@@ -44,7 +44,7 @@ func (p Place) Evicted(t *testing.T) {
 		require.NoError(t, err)
 		all = append(all, held{l.Name, h.ExpiresAt, h.Context(), h.Unlock})
 	}
-	redistest.Eventually(t, prompt, func() bool {
+	redistest.Eventually(t, func() bool {
 		configure("maxmemory", "1")
 		keys, err := redistest.Keys(t.Context(), rdb, t.Name())
 		n := 0

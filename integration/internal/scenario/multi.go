@@ -38,7 +38,7 @@ func (p Place) MultiInterruptedHalfWay(t *testing.T) {
 		}
 		requireFree := func() {
 			t.Helper()
-			redistest.Eventually(t, prompt, func() bool {
+			redistest.Eventually(t, func() bool {
 				left, err := redistest.Keys(t.Context(), rdb, n)
 				return err == nil && len(left) == 0
 			}, "%s: members are held", way)

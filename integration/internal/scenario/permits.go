@@ -111,7 +111,7 @@ func (p Place) CancelledAcquiresEatNoPermit(t *testing.T) {
 		}
 		wg.Wait()
 		require.NotZero(t, cancelled.Load(), kind)
-		redistest.Eventually(t, 2*prompt, func() bool {
+		redistest.Eventually(t, func() bool {
 			n, err := s.left(t.Context())
 			if s.keep {
 				n += int64(got.Load())

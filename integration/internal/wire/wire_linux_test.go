@@ -41,8 +41,8 @@ func TestDelayedCommandsRunAfterTheOutage(t *testing.T) {
 	require.ErrorIs(t, look.Get(ctx, "n").Err(), redis.Nil)
 
 	require.NoError(t, l.Mend())
-	redistest.Eventually(t, 10*time.Second, func() bool { return look.Get(ctx, "n").Val() == "1" }, "the command runs late")
-	redistest.Eventually(t, 10*time.Second, func() bool {
+	redistest.Eventually(t, func() bool { return look.Get(ctx, "n").Val() == "1" }, "the command runs late")
+	redistest.Eventually(t, func() bool {
 		left, err := l.Unsent()
 		return err == nil && left == 0
 	}, "the kernel has nothing left to send")

@@ -38,6 +38,12 @@ func (c *conn) Close() error {
 	return nil
 }
 
+// CloseWrite tells the server that nothing more is sent. Its replies still arrive.
+func (c *conn) CloseWrite() error {
+	c.up.send(packet{end: io.EOF}, 0)
+	return nil
+}
+
 // cut ends the connection on both sides. What is on its way to the server arrives or
 // not, also if the client has closed the connection before.
 func (c *conn) cut(arrives bool) {

@@ -83,15 +83,15 @@ func (s *Server) hook(c *mini.Peer, cmd string, args ...string) bool {
 	call := func(args []string) (any, error) { return s.inner.run(s.mini.Server(), args) }
 	switch {
 	case cmd == "EVAL" && len(args) > 1:
-		sha := hash(args[0])
-		s.learn(sha, args[0])
-		eval(c, args[0], sha, args[1:], call)
+		eval(c, args[0], s.Load(args[0]), args[1:], call)
 	case cmd == "EVALSHA" && len(args) > 1:
 		if script := s.script(args[0]); script != "" {
 			eval(c, script, args[0], args[1:], call)
 		} else {
 			c.WriteError("NOSCRIPT No matching script. Please use EVAL.")
 		}
+	case cmd == "SCRIPT" && len(args) == 2 && strings.EqualFold(args[0], "LOAD"):
+		c.WriteBulk(s.Load(args[1]))
 	case cmd == "SCRIPT":
 		s.forget()
 		c.WriteOK()
@@ -182,10 +182,13 @@ func hash(script string) string {
 	return hex.EncodeToString(sum[:])
 }
 
-func (s *Server) learn(sha, script string) {
+// Load is SCRIPT LOAD. It returns the script's hash.
+func (s *Server) Load(script string) (sha string) {
+	sha = hash(script)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.scripts[sha] = script
+	return sha
 }
 
 func (s *Server) forget() {

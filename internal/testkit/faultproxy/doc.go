@@ -1,5 +1,5 @@
-// Package faultproxy is a TCP proxy that injects faults between a Redis client and a real server: lost replies,
-// delayed requests and closed connections. Only tests import it.
+// Package faultproxy is a proxy that injects faults between a Redis client and a server: lost replies, delayed
+// requests and closed connections. It works over TCP, or in memory and in fake time. Only tests import it.
 //
 // # Protocol support
 //

@@ -178,7 +178,7 @@ func TestHoldRequestArrivesAfterNewerCommands(t *testing.T) {
 
 	f.Remove() // doesn't affect a held request
 	close(let)
-	redistest.Eventually(t, patience, func() bool { return direct.Get(ctx, "k").Val() == "old" }, "the delayed duplicate did not arrive")
+	redistest.Eventually(t, func() bool { return direct.Get(ctx, "k").Val() == "old" }, "the delayed duplicate did not arrive")
 }
 
 func TestHoldRequestOutlivesCut(t *testing.T) {
@@ -192,7 +192,7 @@ func TestHoldRequestOutlivesCut(t *testing.T) {
 	require.Error(t, <-failed)
 	require.EqualValues(t, 1, via.Incr(ctx, "n").Val())
 	close(let)
-	redistest.Eventually(t, patience, func() bool { return direct.Get(ctx, "n").Val() == "2" }, "the delayed duplicate did not arrive")
+	redistest.Eventually(t, func() bool { return direct.Get(ctx, "n").Val() == "2" }, "the delayed duplicate did not arrive")
 	awaitServerConns(ctx, t, direct, 2) // direct and via; the duplicate's connection is closed
 }
 
@@ -284,7 +284,7 @@ func TestServerThatIsGoneClosesTheClient(t *testing.T) {
 
 func awaitConns(t *testing.T, p *Proxy, n int) {
 	t.Helper()
-	redistest.Eventually(t, patience, func() bool { return p.Conns() == n }, "want %d connections", n)
+	redistest.Eventually(t, func() bool { return p.Conns() == n }, "want %d connections", n)
 }
 
 // awaitServerConns waits until the server has the given number of connections.
@@ -301,7 +301,7 @@ func awaitServerConns(ctx context.Context, t *testing.T, rdb *redis.Client, n in
 		}
 		return lines
 	}
-	redistest.Eventually(t, patience, func() bool { return count() == n }, "the server has %d connections, want %d", count(), n)
+	redistest.Eventually(t, func() bool { return count() == n }, "the server has %d connections, want %d", count(), n)
 }
 
 func TestRefusalReplacesTheReply(t *testing.T) {

@@ -91,8 +91,7 @@ func (l *link) dial() (net.Conn, error) {
 	if waited && isClosed(l.clientGone) {
 		return nil, net.ErrClosed
 	}
-	d := net.Dialer{Timeout: dialTimeout}
-	backend, err := d.DialContext(l.ctx, "tcp", l.p.backend)
+	backend, err := l.p.dial(l.ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -169,8 +168,8 @@ func (l *link) writeBackend(backend net.Conn) {
 			return
 		}
 	}
-	if tcp, ok := backend.(*net.TCPConn); ok {
-		_ = tcp.CloseWrite() // fails only if the connection is gone
+	if half, ok := backend.(interface{ CloseWrite() error }); ok {
+		_ = half.CloseWrite() // fails only if the connection is gone
 	}
 }
 
@@ -355,7 +354,7 @@ func (l *link) deliver(r reply, out *bufio.Writer) bool {
 // broken ends the link after a read error other than a closed connection.
 func (l *link) broken(what string, err error) {
 	if errors.Is(err, errProtocol) {
-		l.p.report("%s on link to %s: %v", what, l.p.backend, err)
+		l.p.report("%s on link from %s: %v", what, l.client.RemoteAddr(), err)
 		l.kill()
 	}
 }

@@ -33,7 +33,7 @@ func TestBlackholeForwardsNothingAndThenWhatWasQueued(t *testing.T) {
 	p.Blackhole(false)
 	p.Blackhole(false)
 	c.want("+OK~", "$1~b~")
-	redistest.Eventually(t, patience, func() bool { return direct.Get(ctx, "n").Val() == "1" }, "what was queued did not arrive")
+	redistest.Eventually(t, func() bool { return direct.Get(ctx, "n").Val() == "1" }, "what was queued did not arrive")
 	require.NoError(t, via.Ping(ctx).Err())
 	require.Zero(t, direct.Exists(ctx, "m").Val())
 	awaitServerConns(ctx, t, direct, 3) // direct, via and c
@@ -43,7 +43,7 @@ func TestBlackholeStopsReplies(t *testing.T) {
 	p, _, direct, ctx := setup(t)
 	c := dialRaw(t, p)
 	c.send("BLPOP list 0")
-	redistest.Eventually(t, patience, func() bool { return blocked(t, direct) == 1 }, "BLPOP did not arrive")
+	redistest.Eventually(t, func() bool { return blocked(t, direct) == 1 }, "BLPOP did not arrive")
 	p.Blackhole(true)
 	require.NoError(t, direct.RPush(ctx, "list", "x").Err())
 	c.silence()
@@ -102,7 +102,7 @@ func TestCutClosesWhatIsOpen(t *testing.T) {
 	require.NoError(t, via.Ping(ctx).Err())
 	c := dialRaw(t, p)
 	c.send("BLPOP list 0")
-	redistest.Eventually(t, patience, func() bool { return blocked(t, direct) == 1 }, "BLPOP did not arrive")
+	redistest.Eventually(t, func() bool { return blocked(t, direct) == 1 }, "BLPOP did not arrive")
 	require.Equal(t, 2, p.Conns())
 
 	p.Cut()
@@ -174,7 +174,7 @@ func TestRequestOfADisconnectedClientIsDelivered(t *testing.T) {
 	c := dialRaw(t, p)
 	c.send("INCR n")
 	require.NoError(t, c.c.Close())
-	redistest.Eventually(t, patience, func() bool { return direct.Get(ctx, "n").Val() == "1" }, "not delivered")
+	redistest.Eventually(t, func() bool { return direct.Get(ctx, "n").Val() == "1" }, "not delivered")
 	awaitServerConns(ctx, t, direct, 1)
 	awaitConns(t, p, 0)
 
@@ -188,11 +188,11 @@ func TestRequestOfADisconnectedClientIsDelivered(t *testing.T) {
 
 func TestUnreadableBytesAreReported(t *testing.T) {
 	reports := make(chan string, 1)
-	p, err := newProxy(srv.Addr(), func(format string, args ...any) { reports <- fmt.Sprintf(format, args...) })
-	require.NoError(t, err)
+	p := newProxy(dialTCP(srv.Addr()), func(format string, args ...any) { reports <- fmt.Sprintf(format, args...) })
+	require.NoError(t, p.listen())
 	defer p.Close()
 	c := dialRaw(t, p)
-	_, err = io.WriteString(c.c, "PING\r\n")
+	_, err := io.WriteString(c.c, "PING\r\n")
 	require.NoError(t, err)
 	c.closed()
 	require.Contains(t, <-reports, "protocol error")

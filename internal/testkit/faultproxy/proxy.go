@@ -1,6 +1,7 @@
 package faultproxy
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -12,11 +13,11 @@ import (
 	"time"
 )
 
-// Proxy forwards connections on 127.0.0.1 to one server. Its methods are safe for concurrent use. A change affects
-// only later traffic.
+// Proxy forwards connections to one server. Its methods are safe for concurrent use. A change affects only later
+// traffic.
 type Proxy struct {
-	backend  string
-	listener net.Listener
+	dial     func(context.Context) (net.Conn, error) // connects to the server
+	listener net.Listener                            // nil for a proxy of InMemory
 	report   func(format string, args ...any)
 
 	rules   ruleSet
@@ -32,14 +33,21 @@ type Proxy struct {
 	links  map[*link]bool
 }
 
-// New starts a proxy for the server at backend (host:port). It is closed when the test ends. Invalid RESP fails the
-// test, and so does an unused rule; see Rule.Optional.
+// New starts a proxy on 127.0.0.1 for the server at backend (host:port). It is closed when the test ends. Invalid RESP
+// fails the test, and so does an unused rule; see Rule.Optional.
 func New(tb testing.TB, backend string) *Proxy {
 	tb.Helper()
-	p, err := newProxy(backend, func(format string, args ...any) { tb.Errorf("faultproxy: "+format, args...) })
-	if err != nil {
+	p := InMemory(tb, dialTCP(backend))
+	if err := p.listen(); err != nil {
 		tb.Fatal(err)
 	}
+	return p
+}
+
+// InMemory is like New for a testing/synctest bubble. The proxy has no address: it gets its connections through Serve,
+// and connects to the server with dial.
+func InMemory(tb testing.TB, dial func(context.Context) (net.Conn, error)) *Proxy {
+	p := newProxy(dial, func(format string, args ...any) { tb.Errorf("faultproxy: "+format, args...) })
 	tb.Cleanup(func() {
 		p.Close()
 		if unused := p.rules.unused(); len(unused) > 0 && !tb.Failed() {
@@ -52,19 +60,30 @@ func New(tb testing.TB, backend string) *Proxy {
 // NewFor is like New for a proxy that several tests share. The caller must close it. Invalid RESP is reported on
 // standard error.
 func NewFor(backend string) (*Proxy, error) {
-	return newProxy(backend, func(format string, args ...any) {
+	p := newProxy(dialTCP(backend), func(format string, args ...any) {
 		fmt.Fprintf(os.Stderr, "faultproxy: "+format+"\n", args...)
 	})
+	if err := p.listen(); err != nil {
+		return nil, err
+	}
+	return p, nil
 }
 
-func newProxy(backend string, report func(string, ...any)) (*Proxy, error) {
-	l, err := net.Listen("tcp4", "127.0.0.1:0")
-	if err != nil {
-		return nil, fmt.Errorf("faultproxy: %w", err)
+func newProxy(dial func(context.Context) (net.Conn, error), report func(string, ...any)) *Proxy {
+	return &Proxy{dial: dial, report: report, links: make(map[*link]bool)}
+}
+
+func dialTCP(addr string) func(context.Context) (net.Conn, error) {
+	d := net.Dialer{Timeout: dialTimeout}
+	return func(ctx context.Context) (net.Conn, error) { return d.DialContext(ctx, "tcp", addr) }
+}
+
+func (p *Proxy) listen() (err error) {
+	if p.listener, err = net.Listen("tcp4", "127.0.0.1:0"); err != nil {
+		return fmt.Errorf("faultproxy: %w", err)
 	}
-	p := &Proxy{backend: backend, listener: l, report: report, links: make(map[*link]bool)}
-	p.wg.Go(p.serve)
-	return p, nil
+	p.wg.Go(p.accept)
+	return nil
 }
 
 // Addr is the host:port for clients to connect to.
@@ -76,15 +95,17 @@ func (p *Proxy) Close() {
 	p.mu.Lock()
 	p.closed = true
 	p.mu.Unlock() // from here on no link is added
-	p.listener.Close()
+	if p.listener != nil {
+		p.listener.Close()
+	}
 	for _, l := range p.current() {
 		l.kill()
 	}
 	p.wg.Wait()
 }
 
-// serve accepts connections until Close.
-func (p *Proxy) serve() {
+// accept accepts connections until Close.
+func (p *Proxy) accept() {
 	for {
 		conn, err := p.listener.Accept()
 		if err != nil {
@@ -93,9 +114,14 @@ func (p *Proxy) serve() {
 			}
 			return
 		}
-		if p.refuse.Load() || !p.adopt(conn) {
-			conn.Close()
-		}
+		p.Serve(conn)
+	}
+}
+
+// Serve takes the proxy's end of a client's connection. It doesn't block.
+func (p *Proxy) Serve(conn net.Conn) {
+	if p.refuse.Load() || !p.adopt(conn) {
+		conn.Close()
 	}
 }
 

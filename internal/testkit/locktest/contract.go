@@ -500,7 +500,7 @@ func exclusionUnderLoad(t *testing.T, k Kind) {
 	} else {
 		require.Equal(t, 160, done)
 	}
-	redistest.Eventually(t, 2*time.Second, func() bool {
+	redistest.Eventually(t, func() bool {
 		left, err := redistest.Channels(t.Context(), k.Redis, n)
 		return err == nil && len(left) == 0
 	}, "all subscriptions end")

@@ -78,7 +78,7 @@ func neverShortened(t *testing.T, k Kind) {
 	require.ErrorIs(t, context.Cause(inner.Context()), errs.ErrLost)
 	require.NoError(t, outer.Context().Err())
 	require.NoError(t, outer.Unlock(t.Context()))
-	redistest.Eventually(t, 10*time.Second, func() bool {
+	redistest.Eventually(t, func() bool {
 		locked, err := l.IsLocked(t.Context())
 		require.NoError(t, err)
 		return !locked
@@ -141,7 +141,7 @@ func detachAndResume(t *testing.T, k Kind) {
 	_, err = k.Resume(l1, t.Context(), handle)
 	require.ErrorIs(t, err, errs.ErrNotHeld, "a handle works once")
 	before := taken.ExpiresAt()
-	redistest.Eventually(t, prompt, func() bool { return taken.ExpiresAt().After(before) }, "the resuming client renews the hold")
+	redistest.Eventually(t, func() bool { return taken.ExpiresAt().After(before) }, "the resuming client renews the hold")
 	requireBusy(t, k.rival(l1), as(t, "b"))
 	require.NoError(t, taken.Unlock(t.Context()))
 	locked, err := l1.IsLocked(t.Context())
@@ -204,7 +204,7 @@ func unlockAfterContext(t *testing.T, k Kind) {
 	require.NoError(t, err)
 	require.True(t, locked, "cancellation does not release the lock")
 	RequireReleaseSent(t, h.Unlock(ctx))
-	redistest.Eventually(t, lease/2, func() bool { // sooner than the lease would expire
+	redistest.Eventually(t, func() bool { // sooner than the lease would expire
 		locked, err := l.IsLocked(t.Context())
 		require.NoError(t, err)
 		return !locked

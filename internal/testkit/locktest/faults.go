@@ -96,7 +96,7 @@ func (fs faults) remove() {
 
 func (fs faults) await(t *testing.T) {
 	t.Helper()
-	redistest.Eventually(t, prompt, func() bool { return fs.hits() > 0 }, "the fault is injected")
+	redistest.Eventually(t, func() bool { return fs.hits() > 0 }, "the fault is injected")
 }
 
 var anyScript = faultproxy.Cmd("evalsha", "eval")
@@ -125,7 +125,7 @@ func (p Place) guard(t *testing.T, party Party) func() {
 func (p Place) requireNothing(t *testing.T, part string) {
 	t.Helper()
 	var left []string
-	redistest.Eventually(t, prompt, func() bool {
+	redistest.Eventually(t, func() bool {
 		ks, err := redistest.Keys(t.Context(), p.Redis, part)
 		if err != nil {
 			return false
@@ -373,7 +373,7 @@ func unlockSentTwice(t *testing.T, p Place) {
 			}
 			theirs := p.rival(other.Lock(n))
 			waiter := async(func() (*rlock.Hold, error) { return theirs.Lock(t.Context()) })
-			redistest.Eventually(t, prompt, func() bool {
+			redistest.Eventually(t, func() bool {
 				// The waiter has made an attempt, subscribed, and retried.
 				channels, err := redistest.Channels(t.Context(), p.Redis, n)
 				return err == nil && len(channels) > 0 && other.Sent.Count("evalsha", "eval") >= 2

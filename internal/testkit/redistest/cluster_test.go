@@ -60,7 +60,7 @@ func TestClusterNodeComesBackWithItsSlots(t *testing.T) {
 	node.Kill()
 	require.Error(t, rdb.Get(ctx, "k").Err())
 	node.Restart()
-	Eventually(t, startTimeout, func() bool { return errors.Is(rdb.Get(ctx, "k").Err(), redis.Nil) }, "slot not served again")
+	Eventually(t, func() bool { return errors.Is(rdb.Get(ctx, "k").Err(), redis.Nil) }, "slot not served again")
 }
 
 func TestClusterNeedsANode(t *testing.T) {

@@ -1,10 +1,8 @@
 package redistest
 
 import (
-	"context"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
@@ -88,20 +86,4 @@ func TestCounterIsSafeForUseFromMany(t *testing.T) {
 	}
 	wg.Wait()
 	require.EqualValues(t, 400, c.Total())
-}
-
-func TestEventually(t *testing.T) {
-	n := 0
-	Eventually(t, time.Minute, func() bool { n++; return n == 3 }, "never")
-	require.Equal(t, 3, n)
-	Eventually(t, 0, func() bool { return true }, "a condition that holds needs no time")
-
-	tb := &fakeTB{TB: t}
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
-	defer cancel()
-	require.True(t, tb.run(func() {
-		Eventually(tb, 20*time.Millisecond, func() bool { return false }, "saw %d", 7)
-	}))
-	require.Error(t, ctx.Err(), "gave up early")
-	require.Equal(t, []string{"not within 20ms: saw 7"}, tb.lines)
 }

@@ -7,7 +7,6 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -33,7 +32,7 @@ func TestKilledTestBinaryLeavesNoServer(t *testing.T) {
 
 	require.NoError(t, cmd.Process.Kill())
 	require.Error(t, cmd.Wait())
-	Eventually(t, 5*time.Second, func() bool {
+	Eventually(t, func() bool {
 		conn, err := net.Dial("tcp4", addr)
 		if err == nil {
 			conn.Close()

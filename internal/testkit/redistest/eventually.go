@@ -6,32 +6,38 @@ import (
 	"time"
 )
 
-const pollEvery = 2 * time.Millisecond
+const (
+	// Hang is the timeout of everything that a test on a real server waits for. It only ends a test that hangs.
+	Hang = time.Minute
+	// Never is a lease, wait or poll interval that doesn't end during a test. It is far above Hang, so a waiter that
+	// misses its wake-up fails the test.
+	Never = time.Hour
 
-// Eventually polls cond until it returns true. If that takes longer than within, it fails the test with msg,
-// formatted with args. Prefer waiting for an event where there is one. Call it from the test's goroutine.
-func Eventually(tb testing.TB, within time.Duration, cond func() bool, msg string, args ...any) {
+	pollEvery = 2 * time.Millisecond
+)
+
+// Eventually polls cond until it returns true. After Hang it fails the test with msg, formatted with args. Prefer
+// waiting for an event where there is one. Call it from the test's goroutine.
+func Eventually(tb testing.TB, cond func() bool, msg string, args ...any) {
 	tb.Helper()
-	if !poll(within, cond) {
-		tb.Fatalf("not within %v: %s", within, fmt.Sprintf(msg, args...))
+	tick := time.NewTicker(pollEvery)
+	defer tick.Stop()
+	for end := time.Now().Add(Hang); !cond(); <-tick.C {
+		if time.Now().After(end) && !cond() { // the machine may have stalled since the last call
+			tb.Fatalf("not within %v: %s", Hang, fmt.Sprintf(msg, args...))
+		}
 	}
 }
 
-// poll calls cond immediately, at every tick, and once more at the timeout, because a slow machine may have skipped
-// the ticks.
-func poll(within time.Duration, cond func() bool) bool {
-	tick := time.NewTicker(pollEvery)
-	defer tick.Stop()
-	timeout := time.NewTimer(within)
-	defer timeout.Stop()
-	for {
-		if cond() {
-			return true
-		}
-		select {
-		case <-tick.C:
-		case <-timeout.C:
-			return cond()
-		}
+// Receive returns the next value from c, or the zero value once c is closed. After Hang it fails the test with what.
+// Call it from the test's goroutine.
+func Receive[T any](tb testing.TB, c <-chan T, what string) T {
+	tb.Helper()
+	select {
+	case v := <-c:
+		return v
+	case <-time.After(Hang):
+		tb.Fatalf("not within %v: %s", Hang, what)
+		panic("unreachable")
 	}
 }

@@ -4,24 +4,15 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"math/rand/v2"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"runtime"
-	"strconv"
 	"sync/atomic"
 )
 
 const (
 	binaryEnv = "HOLDFAST_REDIS_SERVER"
-
-	// These ports are below the ephemeral ranges, so that no outgoing connection takes the port of a server that is
-	// briefly down. A cluster node also binds its port + 10000.
-	portMin, portMax = 10240, 22240
-	busOffset        = 10000
-
 	tailBytes = 4096
 )
 
@@ -56,26 +47,6 @@ func findBinary() (string, error) {
 	}
 	return "", fmt.Errorf("redistest: neither redis-server nor valkey-server is in PATH: install one "+
 		"(Debian and Ubuntu: apt-get install redis-server; macOS: brew install redis) or name one in %s", binaryEnv)
-}
-
-// FreePort returns a port on 127.0.0.1 that is currently unused.
-func FreePort() (int, error) {
-	var err error
-	for range 200 {
-		port := portMin + rand.IntN(portMax-portMin)
-		if err = errors.Join(tryListen(port), tryListen(port+busOffset)); err == nil {
-			return port, nil
-		}
-	}
-	return 0, fmt.Errorf("redistest: no free port: %w", err)
-}
-
-func tryListen(port int) error {
-	l, err := net.Listen("tcp4", net.JoinHostPort("127.0.0.1", strconv.Itoa(port)))
-	if err != nil {
-		return err
-	}
-	return l.Close()
 }
 
 // startProcess runs bin and appends its output to the file log.

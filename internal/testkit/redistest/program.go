@@ -3,15 +3,9 @@ package redistest
 import (
 	"context"
 	"errors"
-	"net"
 	"path/filepath"
-	"strconv"
 	"testing"
-	"time"
 )
-
-// programTimeout is how long a program may take to start. One that opens a database is slower than Redis.
-const programTimeout = time.Minute
 
 // StartProgram starts a program that speaks the Redis protocol but doesn't take Redis' arguments, such as a proxy.
 // It returns the program's address once a PING there gets a reply. The program is killed when the test ends.
@@ -22,15 +16,12 @@ func StartProgram(tb testing.TB, bin string, args func(dir string, port int) []s
 	tb.Helper()
 	dir := tempDir(tb)
 	for range portAttempts {
-		port, err := FreePort()
-		if err != nil {
-			tb.Fatal(err)
-		}
+		port := ReservePort(tb)
 		p, err := startProcess(bin, args(dir, port), filepath.Join(dir, "program.log"))
 		if err != nil {
 			tb.Fatal("redistest: ", err)
 		}
-		addr = net.JoinHostPort("127.0.0.1", strconv.Itoa(port))
+		addr = loopback(port)
 		if err := awaitReply(p, addr); err != nil {
 			p.kill()
 			if p.portTaken() {
@@ -52,7 +43,7 @@ func StartProgram(tb testing.TB, bin string, args func(dir string, port int) []s
 // awaitReply blocks until something responds at addr, p exits, or the start times out. Unlike awaitReady, it
 // accepts any process ID, because a proxy passes on that of its server.
 func awaitReply(p *process, addr string) error {
-	ctx, cancel := context.WithTimeout(context.Background(), programTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
 	defer cancel()
 	return Retry(ctx, func() error {
 		_, err := probe(addr, "")

@@ -3,7 +3,6 @@ package redistest
 import (
 	"errors"
 	"fmt"
-	"net"
 	"net/url"
 	"os"
 	"strconv"
@@ -16,19 +15,19 @@ import (
 )
 
 const (
-	startTimeout = 10 * time.Second
+	startTimeout = Hang
 	portAttempts = 20
 )
 
-// Server is one server process. Its address stays the same across Kill and Restart. Its methods are safe for
-// concurrent use.
+// Server is one server process. Its address stays the same across Kill and Restart, and no other test gets it in
+// between. Its methods are safe for concurrent use.
 type Server struct {
 	tb       testing.TB // nil for a server of StartMain
 	bin      string
 	dir      string
 	args     []string
 	password string
-	port     int
+	reservation
 
 	life sync.Mutex // one Kill or Restart at a time
 	proc atomic.Pointer[process]
@@ -129,7 +128,7 @@ func plainArgs(extra []string) []string {
 	return append([]string{"--save", "", "--appendonly", "no", "--daemonize", "no"}, extra...)
 }
 
-// start runs a server in dir on a free port. If another process takes the port before the server binds it, start
+// start runs a server in dir on a free port. If a program other than a test takes the port before the server binds it, start
 // tries another. An empty bin means the result of findBinary.
 func start(bin, dir string, args []string) (*Server, error) {
 	if bin == "" {
@@ -141,17 +140,18 @@ func start(bin, dir string, args []string) (*Server, error) {
 	var err error
 	s := &Server{bin: bin, dir: dir, args: args, password: argValue(args, "--requirepass")}
 	for range portAttempts {
-		if s.port, err = FreePort(); err != nil {
+		if s.reservation, err = reserveAny(); err != nil {
 			return nil, err
 		}
-		if err = s.launch(time.Now().Add(startTimeout)); !errors.Is(err, errPortTaken) {
+		if err = s.launch(time.Now().Add(startTimeout)); err == nil {
+			return s, nil
+		}
+		s.release()
+		if !errors.Is(err, errPortTaken) {
 			break
 		}
 	}
-	if err != nil {
-		return nil, fmt.Errorf("redistest: start %s %q: %w\n%s", bin, args, err, s.logTail())
-	}
-	return s, nil
+	return nil, fmt.Errorf("redistest: start %s %q: %w\n%s", bin, args, err, s.logTail())
 }
 
 // launch starts the process on s.port and waits until it responds.
@@ -174,14 +174,12 @@ func (s *Server) launch(deadline time.Time) error {
 func (s *Server) stop() (died bool) {
 	s.life.Lock()
 	defer s.life.Unlock()
-	p := s.proc.Load()
-	return p.kill()
+	defer s.release()
+	return s.proc.Load().kill()
 }
 
 // Addr is the server's host:port.
-func (s *Server) Addr() string {
-	return net.JoinHostPort("127.0.0.1", strconv.Itoa(s.port))
-}
+func (s *Server) Addr() string { return loopback(s.port) }
 
 // URL is the server's redis:// URL, for redis.ParseURL.
 func (s *Server) URL() string {
@@ -245,7 +243,7 @@ func (s *Server) TryRestart() error {
 	defer s.life.Unlock()
 	s.proc.Load().kill()
 
-	// The port is fixed now, so wait if another process has taken it.
+	// The port is fixed now, so wait if a program other than a test has taken it.
 	tick := time.NewTicker(probeEvery)
 	defer tick.Stop()
 	deadline := time.Now().Add(startTimeout)

@@ -1,7 +1,6 @@
 package redistest
 
 import (
-	"errors"
 	"net"
 	"os"
 	"strconv"
@@ -95,7 +94,7 @@ func TestBadArgumentFailsWithTheServersMessage(t *testing.T) {
 func TestTakenPortIsNoticed(t *testing.T) {
 	other := Start(t)
 	// Another server on the port replies to PING, and must not be mistaken for ours.
-	s := &Server{bin: other.bin, dir: t.TempDir(), args: plainArgs(nil), port: other.port}
+	s := &Server{bin: other.bin, dir: t.TempDir(), args: plainArgs(nil), reservation: reservation{port: other.port}}
 	require.ErrorIs(t, s.launch(time.Now().Add(startTimeout)), errPortTaken)
 	require.NotZero(t, other.Pid())
 
@@ -148,18 +147,12 @@ func TestRestartWaitsForItsPort(t *testing.T) {
 		}
 	})
 	// The port comes free once the new server has failed on it.
-	freed := make(chan error, 1)
-	go func() {
-		failed := poll(startTimeout, func() bool { return strings.Contains(srv.logTail(), "Address already in use") })
-		err := l.Close()
-		if !failed {
-			err = errors.New("the new server did not try the port")
-		}
-		accepting.Wait()
-		freed <- err
-	}()
-	srv.Restart()
-	require.NoError(t, <-freed)
+	restarted := make(chan error, 1)
+	go func() { restarted <- srv.TryRestart() }()
+	Eventually(t, func() bool { return strings.Contains(srv.logTail(), "Address already in use") }, "the new server tries the port")
+	require.NoError(t, l.Close())
+	accepting.Wait()
+	require.NoError(t, <-restarted)
 	require.NoError(t, srv.Client(t).Ping(testContext(t)).Err())
 }
 
@@ -179,7 +172,7 @@ func TestPauseWithholdsRepliesUntilResume(t *testing.T) {
 
 	srv.Resume()
 	// Commands sent during the pause run now.
-	Eventually(t, 5*time.Second, func() bool { return rdb.Get(ctx, "n").Val() == "1" }, "INCR was not carried out")
+	Eventually(t, func() bool { return rdb.Get(ctx, "n").Val() == "1" }, "INCR was not carried out")
 
 	srv.Pause()
 	srv.Kill() // a frozen server can be killed

@@ -47,7 +47,7 @@ func TestEverySubjectServesExceptInABlip(t *testing.T) {
 					served := isServed(t, target, 50*time.Millisecond)
 					require.False(t, served && time.Since(start) < blipLength, "served during the blip")
 				}))
-				redistest.Eventually(t, time.Minute, func() bool { return isServed(t, target, time.Second) }, "served after the blip")
+				redistest.Eventually(t, func() bool { return isServed(t, target, time.Second) }, "served after the blip")
 			})
 		}
 	}
