@@ -4,7 +4,6 @@ package faults
 
 import (
 	"context"
-	"errors"
 	"runtime"
 	"strconv"
 	"strings"
@@ -17,8 +16,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast/internal/lock"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
-	"github.com/holdfast-go/holdfast/internal/testkit/locktest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/internal/testkit/scripttest"
 )
@@ -28,19 +27,16 @@ func TestMain(m *testing.M) {
 	redistest.Main(m, nil)
 }
 
-// newClient returns a client on rdb that is closed when the test ends.
+// newClient returns a client on rdb whose lease, poll interval and command timeout don't end during a test.
 func newClient(t testing.TB, rdb redis.UniversalClient, opts ...holdfast.Option) *holdfast.Client {
 	t.Helper()
-	c, err := holdfast.New(rdb, opts...)
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, c.Close()) })
-	return c
+	return clienttest.New(t, rdb, opts...)
 }
 
 // connect returns a client on the test's server.
 func connect(t testing.TB, opts ...holdfast.Option) *holdfast.Client {
 	t.Helper()
-	return newClient(t, redistest.For(t).Client(t), opts...)
+	return clienttest.Connect(t, opts...)
 }
 
 // exists reports whether a key exists.
@@ -52,13 +48,11 @@ func exists(t testing.TB, rdb *redis.Client, key string) bool {
 }
 
 const (
-	// prompt is how long something immediate may take on a busy machine.
-	prompt = 5 * time.Second
-	// never is a lease that doesn't expire during a test.
-	never = 10 * time.Minute
+	prompt = redistest.Hang
+	never  = redistest.Never
 )
 
-// eventually polls until cond is true, and fails the test after prompt.
+// eventually polls until cond is true, and fails the test after redistest.Hang.
 func eventually(t testing.TB, what string, cond func() bool) {
 	t.Helper()
 	redistest.Eventually(t, cond, "%s", what)
@@ -134,22 +128,11 @@ func goroutines(t testing.TB, makers ...func(name string) holdfast.Locker) int {
 	t.Helper()
 	for i, lock := range makers {
 		l := lock("warm-" + t.Name() + strconv.Itoa(i))
-		locktest.Patiently(t, 0, func(time.Duration) bool { // with whatever lease the client has
-			h, err := l.Lock(t.Context())
-			require.NoError(t, err)
-			theirs, err := l.TryLock(t.Context(), holdfast.Wait(20*time.Millisecond))
-			if err == nil {
-				require.Error(t, h.Context().Err(), "two hold it")
-				require.NoError(t, theirs.Unlock(t.Context()))
-				return false
-			}
-			err = h.Unlock(t.Context()) // the other attempt was busy or timed out
-			if errors.Is(err, holdfast.ErrLost) {
-				return false
-			}
-			require.NoError(t, err)
-			return true
-		})
+		h, err := l.Lock(t.Context())
+		require.NoError(t, err)
+		_, err = l.TryLock(t.Context(), holdfast.Wait(20*time.Millisecond))
+		require.Error(t, err)
+		require.NoError(t, h.Unlock(t.Context()))
 	}
 	return settled()
 }
