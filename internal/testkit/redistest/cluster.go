@@ -12,10 +12,7 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-const (
-	clusterSlots   = 16384
-	clusterTimeout = 30 * time.Second
-)
+const clusterSlots = 16384
 
 // Cluster is a Redis cluster of masters without replicas.
 type Cluster struct {
@@ -23,18 +20,19 @@ type Cluster struct {
 }
 
 // StartCluster starts n masters with equal slot ranges and the given extra arguments. It returns once every node
-// knows all the others and reports a healthy cluster.
+// knows all the others and reports a healthy cluster. The node timeout is Hang, so a slow node doesn't take the cluster
+// down. A test of failure detection passes its own --cluster-node-timeout.
 func StartCluster(tb testing.TB, n int, args ...string) *Cluster {
 	tb.Helper()
 	if n < 1 {
 		tb.Fatalf("redistest: a cluster of %d nodes", n)
 	}
 	c := &Cluster{}
-	args = append(NodeArgs(2*time.Second), args...)
+	args = append(NodeArgs(Hang), args...)
 	for range n {
 		c.nodes = append(c.nodes, Start(tb, args...))
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), clusterTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), Hang)
 	defer cancel()
 	if err := FormCluster(ctx, c.nodes); err != nil {
 		tb.Fatal("redistest: form cluster: ", err)
@@ -42,8 +40,7 @@ func StartCluster(tb testing.TB, n int, args ...string) *Cluster {
 	return c
 }
 
-// NodeArgs returns the arguments that make a server a cluster node with the given node timeout. The default of 15s
-// is too long for a test.
+// NodeArgs returns the arguments that make a server a cluster node with the given node timeout.
 func NodeArgs(timeout time.Duration) []string {
 	return []string{
 		"--cluster-enabled", "yes",
@@ -257,7 +254,7 @@ func moveKeys(ctx context.Context, slot int, src *redis.Client, to *Server) erro
 		if err != nil || len(names) == 0 {
 			return err
 		}
-		args := []any{"migrate", host, port, "", 0, 5000}
+		args := []any{"migrate", host, port, "", 0, Hang.Milliseconds()}
 		if to.password != "" {
 			args = append(args, "auth", to.password)
 		}

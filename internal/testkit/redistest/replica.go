@@ -12,14 +12,11 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// replicaTimeout limits how long a replica may take to catch up with its master.
-const replicaTimeout = 20 * time.Second
-
 // StartReplica starts a replica of s with the given extra arguments, and returns once it is in sync. Pause stops
 // its acknowledgments but keeps its connection open; Kill terminates it.
 func (s *Server) StartReplica(tb testing.TB, args ...string) *Server {
 	tb.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), replicaTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), Hang)
 	defer cancel()
 	master := redis.NewClient(s.Options())
 	defer master.Close()
@@ -58,7 +55,7 @@ func (s *Server) follows(ctx context.Context, master *redis.Client) error {
 func (c *Cluster) StartReplica(tb testing.TB, master *Server) *Server {
 	tb.Helper()
 	r := Start(tb, master.args[len(plainArgs(nil)):]...)
-	ctx, cancel := context.WithTimeout(context.Background(), clusterTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), Hang)
 	defer cancel()
 	theirs, ours := redis.NewClient(master.Options()), redis.NewClient(r.Options())
 	defer theirs.Close()

@@ -21,12 +21,12 @@ type Sentinel struct {
 }
 
 // StartSentinel starts a master with the given extra arguments, and a sentinel that monitors it. There is no
-// replica, so no failover is possible.
+// replica, so no failover is possible. The master counts as down only after Hang.
 func StartSentinel(tb testing.TB, args ...string) *Sentinel {
 	tb.Helper()
 	master := Start(tb, args...)
 	dir := tempDir(tb)
-	argv, err := sentinelArgs(dir, Watch{Master: master, Quorum: 1, DownAfter: time.Second})
+	argv, err := sentinelArgs(dir, Watch{Master: master, Quorum: 1, DownAfter: Hang})
 	if err != nil {
 		tb.Fatal(err)
 	}
