@@ -2,7 +2,6 @@ package outages
 
 import (
 	"context"
-	"errors"
 	"net/netip"
 	"slices"
 	"strings"
@@ -15,12 +14,11 @@ import (
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/integration/internal/topology"
 	"github.com/holdfast-go/holdfast/integration/internal/wire"
-	"github.com/holdfast-go/holdfast/internal/testkit/locktest"
 )
 
 const (
-	// partitionLease is the lease of the first attempt. Servers detect a failure after half a lease.
-	partitionLease = 6 * time.Second
+	// partitionLease is the lease of both sides. Servers detect a failure after half a lease.
+	partitionLease = 12 * time.Second
 	// partitionTag puts a name into a slot of a cluster's first master.
 	partitionTag = "{b}"
 	// recovery is how long a failover, or the end of a partition, may take on a busy machine.
@@ -83,20 +81,13 @@ func TestPartitions(t *testing.T) {
 	var running sync.WaitGroup // the cases mostly wait, so -parallel shouldn't limit them
 	for _, c := range partitionCases {
 		running.Go(func() {
-			t.Run(string(c.kind)+"/"+c.name, func(t *testing.T) {
-				locktest.Patiently(t, partitionLease, func(lease time.Duration) (ok bool) {
-					ok = true // if the attempt fails the test
-					t.Run(lease.String(), func(t *testing.T) { ok = c.run(t, lease) })
-					return ok
-				})
-			})
+			t.Run(string(c.kind)+"/"+c.name, func(t *testing.T) { c.run(t, partitionLease) })
 		})
 	}
 	running.Wait()
 }
 
-// run reports false if a stalled machine cost a hold or caused a failover, so that the attempt proves nothing.
-func (c partitionCase) run(t *testing.T, lease time.Duration) bool {
+func (c partitionCase) run(t *testing.T, lease time.Duration) {
 	ctx, cancel := context.WithTimeout(t.Context(), 4*lease+2*recovery)
 	defer cancel()
 	top, network := c.start(ctx, t, lease)
@@ -105,21 +96,19 @@ func (c partitionCase) run(t *testing.T, lease time.Duration) bool {
 	var contests []*contest
 	for kind, lock := range contestedLocks {
 		h, err := lock(minority, partitionTag+kind).Lock(ctx)
-		if errors.Is(err, holdfast.ErrNotReplicated) {
-			return false
-		}
 		require.NoError(t, err)
 		contests = append(contests, newContest(ctx, t, h, lock(majority, h.Name())))
 	}
 	require.NoError(t, top.Await(ctx)) // the replicas have the locks
 	old := top.Nodes()[0]
-	if owner, err := top.Owner(ctx, partitionTag); err != nil || owner != old || anyEnded(contests) {
-		return false
-	}
+	owner, err := top.Owner(ctx, partitionTag)
+	require.NoError(t, err)
+	require.Same(t, old, owner, "a failover came before the partition")
+	require.False(t, anyEnded(contests), "a hold ended before the partition")
 
 	require.NoError(t, network.Split())
 	split := time.Now()
-	_, err := top.AwaitMaster(ctx, partitionTag, old)
+	_, err = top.AwaitMaster(ctx, partitionTag, old)
 	require.NoError(t, err)
 	promoted := time.Now()
 	for _, x := range contests {
@@ -137,8 +126,8 @@ func (c partitionCase) run(t *testing.T, lease time.Duration) bool {
 	// Both sides ask for a name that nobody holds.
 	late, err := acquireRetrying(ctx, minority.FencedLock(partitionTag+"late"), c.minorityErr)
 	require.ErrorIs(t, err, c.minorityErr, "on the minority's side")
-	if c.minorityErr == nil && anyEnded(contests) {
-		return false
+	if c.minorityErr == nil {
+		require.False(t, anyEnded(contests), "the minority lost a hold")
 	}
 	rival, err := acquireRetrying(ctx, majority.FencedLock(partitionTag+"late"), c.majorityErr)
 	require.ErrorIs(t, err, c.majorityErr, "on the majority's side")
@@ -170,18 +159,11 @@ func (c partitionCase) run(t *testing.T, lease time.Duration) bool {
 	for _, x := range contests {
 		lock := contestedLocks[strings.TrimPrefix(x.first.Name(), partitionTag)](minority, x.first.Name())
 		_, err := acquireRetrying(ctx, lock, holdfast.ErrNotAcquired)
-		if x.second.Context().Err() != nil {
-			return false
-		}
 		require.ErrorIs(t, err, holdfast.ErrNotAcquired)
-		if err = x.second.Unlock(ctx); errors.Is(err, holdfast.ErrUncertain) || errors.Is(err, holdfast.ErrLost) {
-			return false
-		}
-		require.NoError(t, err)
+		require.NoError(t, x.second.Unlock(ctx))
 		_, err = acquireRetrying(ctx, lock, nil)
 		require.NoError(t, err)
 	}
-	return true
 }
 
 // start starts the servers, each on its side of a network that isn't split yet.

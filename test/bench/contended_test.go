@@ -93,12 +93,12 @@ func BenchmarkWaiters1000(b *testing.B) {
 				}
 			})
 		}
-		eventually(b, 20*time.Second, "all subscribed", func() bool {
+		eventually(b, "all subscribed", func() bool {
 			chans, err := look.PubSubChannels(ctx, "*waiters-*").Result()
 			return err == nil && len(chans) == names
 		})
 		// Each waiter retries once after its subscription is confirmed.
-		eventually(b, 20*time.Second, "all parked", func() bool {
+		eventually(b, "all parked", func() bool {
 			return waiter.commands.Count("evalsha") >= 2*names
 		})
 		list, err := look.Do(ctx, "client", "list", "type", "pubsub").Text()

@@ -149,7 +149,7 @@ func handOff(b *testing.B, waiters int) (commands, inAll, inside float64) {
 		startFair(b, srv, name, waiters/4)
 	}
 	var queue []string
-	eventually(b, time.Minute, "all wait, and listen", func() bool {
+	eventually(b, "all wait, and listen", func() bool {
 		queue = look.LRange(ctx, "redisson_lock_queue:{"+name+"}", 0, -1).Val()
 		chans := look.PubSubChannels(ctx, "*"+name+"*").Val()
 		return len(queue) == waiters && len(chans) == 4 // the first waiter of each process subscribes
@@ -157,8 +157,8 @@ func handOff(b *testing.B, waiters int) (commands, inAll, inside float64) {
 	scripts, calledInside := calls(b, look)
 	require.NoError(b, h.Unlock(ctx))
 	log := name + ":log"
-	eventually(b, time.Minute, "all served", func() bool { return look.LLen(ctx, log).Val() == int64(waiters) })
-	eventually(b, time.Minute, "the last waiter has released it", func() bool { return look.Exists(ctx, name).Val() == 0 })
+	eventually(b, "all served", func() bool { return look.LLen(ctx, log).Val() == int64(waiters) })
+	eventually(b, "the last waiter has released it", func() bool { return look.Exists(ctx, name).Val() == 0 })
 	after, insideAfter := calls(b, look)
 	require.Equal(b, owners(queue), owners(look.LRange(ctx, log, 0, -1).Val()), "not in the order of arrival")
 	n := float64(waiters)
@@ -196,7 +196,7 @@ func BenchmarkFairDead200(b *testing.B) {
 		inLine := func(n int64) func() bool {
 			return func() bool { return look.LLen(ctx, "redisson_lock_queue:{"+name+"}").Val() == n }
 		}
-		eventually(b, time.Minute, "they wait", inLine(waiters))
+		eventually(b, "they wait", inLine(waiters))
 		got := make(chan time.Time, 1)
 		go func() {
 			h, err := s.FairLock(name).Lock(ctx)
@@ -209,7 +209,7 @@ func BenchmarkFairDead200(b *testing.B) {
 			}
 			got <- at
 		}()
-		eventually(b, time.Minute, "the living one waits", inLine(waiters+1))
+		eventually(b, "the living one waits", inLine(waiters+1))
 		require.NoError(b, child.Process.Kill())
 		released := time.Now()
 		require.NoError(b, h.Unlock(ctx))

@@ -318,7 +318,7 @@ func BenchmarkStopped30(b *testing.B) {
 			require.Equal(b, "held\n", line)
 			require.NoError(b, cmd.Process.Signal(syscall.SIGSTOP))
 			look := server.Client(b)
-			eventually(b, 10*time.Second, "the lease ran out", func() bool {
+			eventually(b, "the lease ran out", func() bool {
 				n, err := look.Exists(context.Background(), fmt.Sprint("stopped-", i)).Result()
 				return err == nil && n == 0
 			})

@@ -61,7 +61,7 @@ func BenchmarkHandOver(b *testing.B) {
 	handOver := func(way string, release func() error) float64 {
 		callsBefore := serverCalls(b, f.rdb, "evalsha")
 		require.NoError(b, f.rdb.RPush(ctx, "hand-over:way", way).Err())
-		eventually(b, 20*time.Second, "it waits", func() bool { return serverCalls(b, f.rdb, "evalsha") >= callsBefore+2 })
+		eventually(b, "it waits", func() bool { return serverCalls(b, f.rdb, "evalsha") >= callsBefore+2 })
 		released, granted := time.Now(), time.Time{}
 		require.NoError(b, release())
 		require.NoError(b, grants.Decode(&granted))

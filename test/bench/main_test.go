@@ -16,7 +16,6 @@ import (
 	"runtime"
 	"slices"
 	"testing"
-	"time"
 
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
@@ -116,7 +115,7 @@ func serverCalls(b testing.TB, rdb *redis.Client, name string) (n int64) {
 	return n
 }
 
-func eventually(b testing.TB, within time.Duration, what string, cond func() bool) {
+func eventually(b testing.TB, what string, cond func() bool) {
 	b.Helper()
 	redistest.Eventually(b, cond, "%s", what)
 }

@@ -89,7 +89,7 @@ func BenchmarkScalingReaders(b *testing.B) {
 			require.NoError(b, err)
 			return cpuOf(b, func() {
 				readTogether(b, l, n, func(started *atomic.Int64) {
-					eventually(b, time.Minute, "the readers wait", func() bool {
+					eventually(b, "the readers wait", func() bool {
 						if started.Load() < int64(n) {
 							return false
 						}

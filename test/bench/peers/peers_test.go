@@ -9,6 +9,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -56,8 +57,10 @@ func TestTwoHoldersAreSeen(t *testing.T) {
 		return func(context.Context) error { return nil }, ctx.Err() // excludes nobody
 	}
 	for _, w := range workloads[3:5] {
-		_, err := w.run(t.Context(), w, []lockFunc{open, open}, "", time.Second)
-		require.ErrorIs(t, err, errTogether, w.title)
+		synctest.Test(t, func(t *testing.T) {
+			_, err := w.run(t.Context(), w, []lockFunc{open, open}, "", time.Second)
+			require.ErrorIs(t, err, errTogether, w.title)
+		})
 	}
 }
 
