@@ -23,7 +23,6 @@ func ExampleNewLocker() {
 	server, _ := holdfasttest.Start()
 	defer server.Close()
 
-	tonight := time.Now().Add(100 * time.Millisecond)
 	turns := make(chan string)
 	for range 2 { // each iteration simulates a process
 		client := server.Client()
@@ -32,7 +31,7 @@ func ExampleNewLocker() {
 		))
 		defer scheduler.Shutdown()
 		_, _ = scheduler.NewJob(
-			gocron.OneTimeJob(gocron.OneTimeJobStartDateTime(tonight)), // or gocron.CronJob("0 3 * * *", false)
+			gocron.OneTimeJob(gocron.OneTimeJobStartImmediately()), // or gocron.CronJob("0 3 * * *", false)
 			gocron.NewTask(func() { turns <- "makes the report" }),
 			gocron.WithName("report"),
 			gocron.WithEventListeners(gocron.AfterLockError(func(_ uuid.UUID, _ string, err error) {
@@ -103,7 +102,7 @@ func Example_election() {
 	_, _ = scheduler.NewJob(gocron.CronJob("* * * * * *", true), gocron.NewTask(func() {
 		fmt.Println("the leader makes the report")
 		stop()
-	}))
+	}), gocron.WithLimitedRuns(1))
 	err := server.Client().Election("scheduler").Run(ctx, func(ctx context.Context, _ relection.Term) error {
 		scheduler.Start()
 		<-ctx.Done()

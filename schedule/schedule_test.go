@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/go-co-op/gocron/v2"
@@ -14,18 +15,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/holdfasttest"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/relection"
 	"github.com/holdfast-go/holdfast/schedule"
 )
-
-func connect(t *testing.T, s *redistest.Server, opts ...holdfast.Option) *holdfast.Client {
-	t.Helper()
-	c, err := holdfast.New(s.Client(t), opts...)
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, c.Close()) })
-	return c
-}
 
 // logTo returns an option that logs to b.
 func logTo(b *strings.Builder) schedule.Option {
@@ -34,47 +29,54 @@ func logTo(b *strings.Builder) schedule.Option {
 
 func TestJobThatHangsIsStoppedAndReleased(t *testing.T) {
 	t.Parallel()
-	var log strings.Builder
-	c := connect(t, redistest.For(t))
-	err := schedule.Once(c, t.Name(), func(ctx context.Context) error {
-		<-ctx.Done()
-		return nil
-	}, schedule.AtLeast(0), schedule.AtMost(10*time.Millisecond), logTo(&log))(t.Context())
-	require.ErrorIs(t, err, holdfast.ErrHeldTooLong)
-	require.Contains(t, log.String(), "maximum hold time")
-	locked, err := c.Lock(t.Name()).IsLocked(t.Context())
-	require.NoError(t, err)
-	require.False(t, locked)
+	synctest.Test(t, func(t *testing.T) {
+		var log strings.Builder
+		c, began := holdfasttest.New(t), time.Now()
+		err := schedule.Once(c, t.Name(), func(ctx context.Context) error {
+			<-ctx.Done()
+			return nil
+		}, schedule.AtLeast(0), schedule.AtMost(time.Minute), logTo(&log))(t.Context())
+		require.ErrorIs(t, err, holdfast.ErrHeldTooLong)
+		require.Equal(t, time.Minute, time.Since(began))
+		synctest.Wait()
+		require.Contains(t, log.String(), "maximum hold time")
+		locked, err := c.Lock(t.Name()).IsLocked(t.Context())
+		require.NoError(t, err)
+		require.False(t, locked)
+	})
 }
 
 // A short job keeps its lock reserved. Skipping a job that ran elsewhere is silent.
 // Skipping one that is due again too early logs a warning.
 func TestShortJobStaysReserved(t *testing.T) {
 	t.Parallel()
-	var log strings.Builder
-	locker := schedule.NewLocker(connect(t, redistest.For(t)), logTo(&log))
-	other := schedule.NewLocker(connect(t, redistest.For(t)), logTo(&log), nil)
-	lock, err := locker.Lock(t.Context(), t.Name())
-	require.NoError(t, err)
-	_, err = other.Lock(t.Context(), t.Name())
-	require.ErrorIs(t, err, holdfast.ErrNotAcquired, "it runs")
-	require.NoError(t, lock.Unlock(t.Context()))
+	synctest.Test(t, func(t *testing.T) {
+		var log strings.Builder
+		server := holdfasttest.NewServer(t)
+		locker := schedule.NewLocker(server.Client(), logTo(&log))
+		other := schedule.NewLocker(server.Client(), logTo(&log), nil)
+		lock, err := locker.Lock(t.Context(), t.Name())
+		require.NoError(t, err)
+		_, err = other.Lock(t.Context(), t.Name())
+		require.ErrorIs(t, err, holdfast.ErrNotAcquired, "it runs")
+		require.NoError(t, lock.Unlock(t.Context()))
 
-	_, err = other.Lock(t.Context(), t.Name())
-	var taken *holdfast.NotAcquiredError
-	require.ErrorAs(t, err, &taken, "a late clock would run it again")
-	require.Greater(t, taken.Remaining, 5*time.Second)
-	require.Empty(t, log.String())
-	_, err = locker.Lock(t.Context(), t.Name())
-	require.ErrorIs(t, err, holdfast.ErrNotAcquired)
-	require.Contains(t, log.String(), "set a shorter schedule.AtLeast")
+		_, err = other.Lock(t.Context(), t.Name())
+		var taken *holdfast.NotAcquiredError
+		require.ErrorAs(t, err, &taken, "a late clock would run it again")
+		require.Equal(t, 9*time.Second, taken.Remaining)
+		require.Empty(t, log.String())
+		_, err = locker.Lock(t.Context(), t.Name())
+		require.ErrorIs(t, err, holdfast.ErrNotAcquired)
+		require.Contains(t, log.String(), "set a shorter schedule.AtLeast")
+	})
 }
 
 // During an outage a job is skipped or runs without a lock. The outage is never reported as a busy lock.
 func TestOutageSkipsJobOrRunsItUnlocked(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
-	client := connect(t, s, holdfast.WithCommandTimeout(200*time.Millisecond))
+	client := clienttest.New(t, s.Client(t), holdfast.WithCommandTimeout(20*time.Millisecond))
 	s.Pause()
 	defer s.Resume()
 	runs := 0
@@ -116,7 +118,7 @@ func TestOutageSkipsJobOrRunsItUnlocked(t *testing.T) {
 func TestRunAnywayDoesNotRunAfterMisuse(t *testing.T) {
 	t.Parallel()
 	var log strings.Builder
-	client := connect(t, redistest.For(t))
+	client := clienttest.Connect(t)
 	_, err := schedule.NewLocker(client, logTo(&log), schedule.RunAnyway(), schedule.AtLeast(-1)).Lock(t.Context(), t.Name())
 	require.ErrorIs(t, err, holdfast.ErrInvalid)
 	require.NoError(t, client.Close())
@@ -128,7 +130,7 @@ func TestRunAnywayDoesNotRunAfterMisuse(t *testing.T) {
 // Two runs with the same owner in their contexts exclude each other, and a job that calls itself is skipped.
 func TestSameOwnerCannotReenter(t *testing.T) {
 	t.Parallel()
-	client := connect(t, redistest.For(t))
+	client := clienttest.Connect(t)
 	ctx, runs := holdfast.WithOwner(t.Context()), 0
 	var once func(context.Context) error
 	once = schedule.Once(client, t.Name(), func(inside context.Context) error {
@@ -143,7 +145,7 @@ func TestSameOwnerCannotReenter(t *testing.T) {
 func TestAtLeastZeroAllowsImmediateRerun(t *testing.T) {
 	t.Parallel()
 	runs := 0
-	once := schedule.Once(connect(t, redistest.For(t)), t.Name(), func(context.Context) error {
+	once := schedule.Once(clienttest.Connect(t), t.Name(), func(context.Context) error {
 		runs++
 		return nil
 	}, schedule.AtLeast(0))
@@ -155,7 +157,7 @@ func TestAtLeastZeroAllowsImmediateRerun(t *testing.T) {
 // A job's error is returned, and its lock is released, even after a panic.
 func TestFailedJobReleasesItsLock(t *testing.T) {
 	t.Parallel()
-	client, broken := connect(t, redistest.For(t)), errors.New("broken")
+	client, broken := clienttest.Connect(t), errors.New("broken")
 	require.ErrorIs(t, schedule.Once(client, t.Name(), func(context.Context) error { return broken })(t.Context()), broken)
 	require.Panics(t, func() {
 		_ = schedule.Once(client, t.Name()+" 2", func(context.Context) error { panic(broken) })(t.Context())
@@ -167,11 +169,11 @@ func TestFailedJobReleasesItsLock(t *testing.T) {
 func TestDeadlineDuringOutageIsLogged(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
-	client := connect(t, s)
+	client := clienttest.New(t, s.Client(t))
 	s.Pause()
 	defer s.Resume()
 	var log strings.Builder
-	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 	defer cancel()
 	err := schedule.Once(client, t.Name(), func(context.Context) error { return nil }, logTo(&log), schedule.RunAnyway())(ctx)
 	require.ErrorIs(t, err, context.DeadlineExceeded)
@@ -183,7 +185,7 @@ func TestWrongTypeKeyIsNotABusyLock(t *testing.T) {
 	t.Parallel()
 	require.NoError(t, redistest.For(t).Client(t).HSet(t.Context(), t.Name(), "total", 17).Err())
 	var log strings.Builder
-	err := schedule.Once(connect(t, redistest.For(t)), t.Name(), func(context.Context) error { return nil }, logTo(&log))(t.Context())
+	err := schedule.Once(clienttest.Connect(t), t.Name(), func(context.Context) error { return nil }, logTo(&log))(t.Context())
 	require.ErrorIs(t, err, holdfast.ErrInvalid)
 	require.Contains(t, log.String(), "a job was skipped")
 }
@@ -191,25 +193,27 @@ func TestWrongTypeKeyIsNotABusyLock(t *testing.T) {
 // Both schedulers run all the time. Only the leader runs jobs, and they move when the leader changes.
 func TestElectionAsElector(t *testing.T) {
 	t.Parallel()
-	var elections [2]*relection.Election
-	var runs [2]atomic.Int64
-	for i := range elections {
-		elections[i] = connect(t, redistest.For(t)).Election(t.Name())
-		s, err := gocron.NewScheduler(gocron.WithDistributedElector(elections[i]))
-		require.NoError(t, err)
-		defer func() { require.NoError(t, s.Shutdown()) }()
-		_, err = s.NewJob(gocron.DurationJob(20*time.Millisecond), gocron.NewTask(func() { runs[i].Add(1) }),
-			gocron.WithSingletonMode(gocron.LimitModeReschedule))
-		require.NoError(t, err)
-		s.Start()
-	}
-	enough := errors.New("enough")
-	for i, e := range elections {
-		require.ErrorIs(t, e.Run(t.Context(), func(context.Context, relection.Term) error {
-			before := runs[1-i].Load()
-			redistest.Eventually(t, func() bool { return runs[i].Load() >= 10 }, "the leader runs the job")
-			require.LessOrEqual(t, runs[1-i].Load(), before+1, "one run may have begun in the term before")
-			return enough
-		}), enough)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		server := holdfasttest.NewServer(t)
+		var elections [2]*relection.Election
+		var runs [2]atomic.Int64
+		for i := range elections {
+			elections[i] = server.Client().Election("scheduler")
+			s, err := gocron.NewScheduler(gocron.WithDistributedElector(elections[i]))
+			require.NoError(t, err)
+			defer func() { require.NoError(t, s.Shutdown()) }()
+			_, err = s.NewJob(gocron.DurationJob(time.Second), gocron.NewTask(func() { runs[i].Add(1) }))
+			require.NoError(t, err)
+			s.Start()
+		}
+		time.Sleep(2500 * time.Millisecond) // nobody leads, and terms begin between two ticks
+		enough := errors.New("enough")
+		for i, e := range elections {
+			require.ErrorIs(t, e.Run(t.Context(), func(context.Context, relection.Term) error {
+				time.Sleep(10 * time.Second)
+				return enough
+			}), enough)
+			require.Equal(t, [][2]int64{{10, 0}, {10, 10}}[i], [2]int64{runs[0].Load(), runs[1].Load()})
+		}
+	})
 }
