@@ -21,6 +21,7 @@ import (
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/holdfastotel"
 	"github.com/holdfast-go/holdfast/holdfasttest"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/relection"
 	"github.com/holdfast-go/holdfast/rlock"
 	"github.com/holdfast-go/holdfast/rquota"
@@ -64,7 +65,8 @@ func (f *fixture) metrics(t *testing.T) map[string]int64 {
 
 func TestWorkNestsInTheHold(t *testing.T) {
 	f := newFixture()
-	a, b := holdfasttest.New(t, f.option), holdfasttest.New(t, f.option)
+	opts := clienttest.Options(f.option)
+	a, b := holdfasttest.New(t, opts...), holdfasttest.New(t, opts...)
 	pool := a.ExpirableSemaphore("pool").WithDefault(2)
 	for kind, do := range map[string]func(context.Context, func(context.Context) error, ...rlock.Option) error{
 		"lock":   a.Lock("n").Do,
@@ -89,113 +91,114 @@ func TestWorkNestsInTheHold(t *testing.T) {
 }
 
 func TestWaitNamesItsBlockerAndNoLock(t *testing.T) {
-	f, server := newFixture(), holdfasttest.NewServer(t)
-	client := server.Client(f.option)
-	h, err := server.Client().Lock("secret").Lock(t.Context())
-	require.NoError(t, err)
-	_, err = client.Lock("secret").TryLock(t.Context())
-	require.ErrorIs(t, err, holdfast.ErrNotAcquired)
+	synctest.Test(t, func(t *testing.T) {
+		f, server := newFixture(), holdfasttest.NewServer(t)
+		client := server.Client(f.option)
+		h, err := server.Client().Lock("secret").Lock(t.Context())
+		require.NoError(t, err)
+		_, err = client.Lock("secret").TryLock(t.Context())
+		require.ErrorIs(t, err, holdfast.ErrNotAcquired)
 
-	done := make(chan error)
-	go func() { done <- client.Lock("secret").Do(t.Context(), func(context.Context) error { return nil }) }()
-	require.Eventually(t, func() bool {
-		info, err := client.Inspect(t.Context(), "secret")
-		return err == nil && info.Listeners == 1
-	}, time.Minute, time.Millisecond)
-	require.Equal(t, int64(1), f.metrics(t)["holdfast.wait.active holdfast.kind=lock"])
-	require.NoError(t, h.Unlock(t.Context()))
-	require.NoError(t, <-done)
+		done := make(chan error)
+		go func() { done <- client.Lock("secret").Do(t.Context(), func(context.Context) error { return nil }) }()
+		synctest.Wait()
+		require.Equal(t, int64(1), f.metrics(t)["holdfast.wait.active holdfast.kind=lock"])
+		require.NoError(t, h.Unlock(t.Context()))
+		require.NoError(t, <-done)
 
-	spans := f.spans.Ended()
-	require.Len(t, spans, 3)
-	for _, s := range spans[:2] {
-		require.Contains(t, s.Attributes(), attribute.String("holdfast.blocker", h.Owner()))
-		require.Equal(t, codes.Unset, s.Status().Code)
-	}
-	require.NotContains(t, fmt.Sprint(tracetest.SpanStubsFromReadOnlySpans(spans), f.metrics(t)), "secret")
+		spans := f.spans.Ended()
+		require.Len(t, spans, 3)
+		for _, s := range spans[:2] {
+			require.Contains(t, s.Attributes(), attribute.String("holdfast.blocker", h.Owner()))
+			require.Equal(t, codes.Unset, s.Status().Code)
+		}
+		require.NotContains(t, fmt.Sprint(tracetest.SpanStubsFromReadOnlySpans(spans), f.metrics(t)), "secret")
+	})
 }
 
 func TestMetricsOfALostHold(t *testing.T) {
-	f, server := newFixture(holdfastotel.WithNameAttributes(family)), holdfasttest.NewServer(t)
-	renewed := make(chan struct{}, 1)
-	client := server.Client(f.option, holdfast.WithLease(3*time.Second), holdfast.WithObserver(func(e holdfast.Event) {
-		if _, ok := e.(holdfast.Renewed); ok && len(renewed) == 0 {
-			renewed <- struct{}{}
-		}
-	}))
-	_, err := client.Lock("order:1").Lock(t.Context())
-	require.NoError(t, err)
-	<-renewed
-	_, err = server.Lose(t.Context(), "order:1")
-	require.NoError(t, err)
-	require.NoError(t, client.Close()) // delivers the queued events
-	require.Equal(t, map[string]int64{
-		"holdfast.wait.active holdfast.kind=lock,lock=order":                   0,
-		"holdfast.wait.duration holdfast.kind=lock,lock=order":                 1,
-		"holdfast.hold.active holdfast.kind=lock,lock=order":                   0,
-		"holdfast.hold.duration error.type=lost,holdfast.kind=lock,lock=order": 1,
-		"holdfast.hold.losses error.type=lost,holdfast.kind=lock,lock=order":   1,
-	}, f.metrics(t))
-	require.Len(t, f.spans.Ended(), 2, "a renewal makes no span")
-	require.Equal(t, codes.Error, f.spans.Ended()[1].Status().Code)
+	synctest.Test(t, func(t *testing.T) {
+		f, server := newFixture(holdfastotel.WithNameAttributes(family)), holdfasttest.NewServer(t)
+		client := server.Client(f.option)
+		_, err := client.Lock("order:1").Lock(t.Context())
+		require.NoError(t, err)
+		time.Sleep(11 * time.Second)
+		require.Equal(t, 29*time.Second, server.Redis().PTTL(t.Context(), "order:1").Val(), "it was renewed")
+		_, err = server.Lose(t.Context(), "order:1")
+		require.NoError(t, err)
+		require.NoError(t, client.Close()) // delivers the queued events
+		require.Equal(t, map[string]int64{
+			"holdfast.wait.active holdfast.kind=lock,lock=order":                   0,
+			"holdfast.wait.duration holdfast.kind=lock,lock=order":                 1,
+			"holdfast.hold.active holdfast.kind=lock,lock=order":                   0,
+			"holdfast.hold.duration error.type=lost,holdfast.kind=lock,lock=order": 1,
+			"holdfast.hold.losses error.type=lost,holdfast.kind=lock,lock=order":   1,
+		}, f.metrics(t))
+		require.Len(t, f.spans.Ended(), 2, "a renewal makes no span")
+		require.Equal(t, codes.Error, f.spans.Ended()[1].Status().Code)
+	})
 }
 
 func TestMetricsOfAQuota(t *testing.T) {
-	f := newFixture()
-	q := holdfasttest.New(t, f.option).Quota("api", rquota.Rate("day", 1, 24*time.Hour))
-	_, err := q.Acquire(t.Context())
-	require.NoError(t, err)
-	_, err = q.Allow(t.Context())
-	require.NoError(t, err)
-	ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
-	defer cancel()
-	_, err = q.Acquire(ctx)
-	require.ErrorIs(t, err, holdfast.ErrNotAcquired)
-	require.Equal(t, map[string]int64{
-		"holdfast.wait.active holdfast.kind=quota":                           0,
-		"holdfast.wait.duration holdfast.kind=quota":                         1,
-		"holdfast.wait.duration error.type=not_acquired,holdfast.kind=quota": 2,
-	}, f.metrics(t))
-	for _, s := range f.spans.Ended() {
-		require.Equal(t, codes.Unset, s.Status().Code)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture()
+		q := holdfasttest.New(t, f.option).Quota("api", rquota.Rate("day", 1, 24*time.Hour))
+		_, err := q.Acquire(t.Context())
+		require.NoError(t, err)
+		_, err = q.Allow(t.Context())
+		require.NoError(t, err)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		_, err = q.Acquire(ctx)
+		require.ErrorIs(t, err, holdfast.ErrNotAcquired)
+		require.Equal(t, map[string]int64{
+			"holdfast.wait.active holdfast.kind=quota":                           0,
+			"holdfast.wait.duration holdfast.kind=quota":                         1,
+			"holdfast.wait.duration error.type=not_acquired,holdfast.kind=quota": 2,
+		}, f.metrics(t))
+		for _, s := range f.spans.Ended() {
+			require.Equal(t, codes.Unset, s.Status().Code)
+		}
+	})
 }
 
-func TestOnlyFailuresMarkASpan(t *testing.T) { synctest.Test(t, onlyFailuresMarkASpan) }
+func TestOnlyFailuresMarkASpan(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, server := newFixture(), holdfasttest.NewServer(t)
+		lock := server.Client(f.option).Lock("n")
+		_, err := server.Client().Lock("n").Lock(t.Context())
+		require.NoError(t, err)
+		canceled, cancel := context.WithCancel(t.Context())
+		defer time.AfterFunc(100*time.Millisecond, cancel).Stop()
+		_, err = lock.Lock(canceled)
+		require.ErrorIs(t, err, context.Canceled)
+		_, err = lock.TryLock(t.Context())
+		require.ErrorIs(t, err, holdfast.ErrNotAcquired)
+		late, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+		defer cancel()
+		_, err = lock.Lock(late)
+		require.ErrorIs(t, err, context.DeadlineExceeded)
 
-func onlyFailuresMarkASpan(t *testing.T) {
-	f, server := newFixture(), holdfasttest.NewServer(t)
-	lock := server.Client(f.option).Lock("n")
-	_, err := server.Client().Lock("n").Lock(t.Context())
-	require.NoError(t, err)
-	canceled, cancel := context.WithCancel(t.Context())
-	defer time.AfterFunc(100*time.Millisecond, cancel).Stop()
-	_, err = lock.Lock(canceled)
-	require.ErrorIs(t, err, context.Canceled)
-	_, err = lock.TryLock(t.Context())
-	require.ErrorIs(t, err, holdfast.ErrNotAcquired)
-	late, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
-	defer cancel()
-	_, err = lock.Lock(late)
-	require.ErrorIs(t, err, context.DeadlineExceeded)
-
-	for i, errType := range []string{"canceled", "not_acquired", "timeout"} {
-		span := f.spans.Ended()[i]
-		attrs := attribute.NewSet(span.Attributes()...)
-		require.Equal(t, errType == "timeout", attrs.HasValue("error.type"), errType)
-		require.Equal(t, errType == "timeout", span.Status().Code == codes.Error, errType)
-		require.Contains(t, f.metrics(t), "holdfast.wait.duration error.type="+errType+",holdfast.kind=lock")
-	}
+		for i, errType := range []string{"canceled", "not_acquired", "timeout"} {
+			span := f.spans.Ended()[i]
+			attrs := attribute.NewSet(span.Attributes()...)
+			require.Equal(t, errType == "timeout", attrs.HasValue("error.type"), errType)
+			require.Equal(t, errType == "timeout", span.Status().Code == codes.Error, errType)
+			require.Contains(t, f.metrics(t), "holdfast.wait.duration error.type="+errType+",holdfast.kind=lock")
+		}
+	})
 }
 
 func TestCandidatesHaveTheirOwnSeries(t *testing.T) {
-	f := newFixture()
-	over := errors.New("the term is over")
-	require.ErrorIs(t, holdfasttest.New(t, f.option).Election("e").Run(t.Context(), func(context.Context, relection.Term) error { return over }), over)
-	require.Len(t, f.metrics(t), 4)
-	for series := range f.metrics(t) {
-		require.Contains(t, series, "holdfast.election=true")
-	}
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture()
+		over := errors.New("the term is over")
+		require.ErrorIs(t, holdfasttest.New(t, f.option).Election("e").Run(t.Context(), func(context.Context, relection.Term) error { return over }), over)
+		require.Len(t, f.metrics(t), 4)
+		for series := range f.metrics(t) {
+			require.Contains(t, series, "holdfast.election=true")
+		}
+	})
 }
 
 func family(name string) []attribute.KeyValue {

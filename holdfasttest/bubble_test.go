@@ -19,13 +19,13 @@ import (
 func TestLeaseExpiresInFakeTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		server, ctx, began := holdfasttest.NewServer(t), t.Context(), time.Now()
-		first, err := server.Client().Lock("a").Lock(ctx, holdfast.Lease(10*time.Minute))
+		first, err := server.Client().Lock("a").Lock(ctx, holdfast.Lease(time.Minute))
 		require.NoError(t, err)
 
 		_, err = server.Client().Lock("a").Lock(ctx)
 
 		require.NoError(t, err)
-		require.InDelta(t, 10*time.Minute, time.Since(began), float64(time.Second))
+		require.Equal(t, time.Minute, time.Since(began))
 		require.ErrorIs(t, context.Cause(first.Context()), holdfast.ErrLost)
 		require.Empty(t, server.URL())
 	})
@@ -69,7 +69,7 @@ func TestContentionAndPipelinesInABubble(t *testing.T) {
 			}
 		}
 		wg.Wait()
-		require.InDelta(t, 20*time.Second, time.Since(began), float64(time.Second), "releases wake the waiters")
+		require.Equal(t, 20*time.Second, time.Since(began), "releases wake the waiters")
 
 		_, err := server.Redis().Pipelined(ctx, func(p redis.Pipeliner) error {
 			for i := range 3000 {

@@ -8,12 +8,13 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/holdfasttest"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 )
 
 // The in-memory server has its own Lua interpreter, which must keep 16-digit tokens exact too.
 func TestClockTokensInMemory(t *testing.T) {
 	ctx := t.Context()
-	lock := holdfasttest.New(t, holdfast.WithClockTokens()).FencedLock("n")
+	lock := holdfasttest.New(t, clienttest.Options(holdfast.WithClockTokens())...).FencedLock("n")
 	for _, least := range []int64{1e15, 1<<52 - 3} {
 		h, err := lock.Lock(ctx)
 		require.NoError(t, err)
@@ -27,7 +28,7 @@ func TestClockTokensInMemory(t *testing.T) {
 }
 
 func TestSemaphoreDefaultsInMemory(t *testing.T) {
-	ctx, c := t.Context(), holdfasttest.New(t)
+	ctx, c := t.Context(), holdfasttest.New(t, clienttest.Options()...)
 	s, e := c.Semaphore("s").WithDefault(2), c.ExpirableSemaphore("e").WithDefault(2)
 	require.NoError(t, s.Acquire(ctx, 1))
 	require.NoError(t, s.Release(ctx, 5))

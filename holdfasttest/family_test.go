@@ -7,11 +7,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
 func TestMultiLock(t *testing.T) {
-	a, b := New(t), New(t)
+	a, b := New(t, clienttest.Options()...), New(t, clienttest.Options()...)
 	l := a.MultiLock(a.Lock("x"), a.Lock("y"), a.FairLock("z"), b.Lock("x"))
 	h, err := l.Lock(t.Context())
 	require.NoError(t, err)
@@ -27,7 +28,7 @@ func TestMultiLock(t *testing.T) {
 }
 
 func TestQuorum(t *testing.T) {
-	clients := []*holdfast.Client{New(t), New(t), New(t)}
+	clients := []*holdfast.Client{New(t, clienttest.Options()...), New(t, clienttest.Options()...), New(t, clienttest.Options()...)}
 	var members []rlock.Locker
 	for _, c := range clients {
 		members = append(members, c.Lock("q"))
@@ -40,7 +41,7 @@ func TestQuorum(t *testing.T) {
 }
 
 func TestInspectAndLocks(t *testing.T) {
-	c := New(t)
+	c := New(t, clienttest.Options()...)
 	h, err := c.Lock("x").Lock(t.Context())
 	require.NoError(t, err)
 	_, err = c.Semaphore("s").TrySetPermits(t.Context(), 2)

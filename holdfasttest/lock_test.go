@@ -3,20 +3,19 @@ package holdfasttest
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
+	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
-
-// within bounds operations that should finish much sooner. It is below the poll fallback,
-// so a lost wake-up fails the test.
-const within = 4 * time.Second
 
 func TestExcludesOtherClients(t *testing.T) {
 	s := NewServer(t)
-	a, b := s.Client(), s.Client()
+	a, b := s.Client(clienttest.Options()...), s.Client(clienttest.Options()...)
 
 	hold, err := a.Lock("order").Lock(t.Context())
 	require.NoError(t, err)
@@ -36,7 +35,7 @@ func TestExcludesOtherClients(t *testing.T) {
 
 func TestWaiterIsWokenByRelease(t *testing.T) {
 	s := NewServer(t)
-	a, b := s.Client(), s.Client(holdfast.WithPollFallback(time.Hour))
+	a, b := s.Client(clienttest.Options()...), s.Client(clienttest.Options()...)
 	hold, err := a.Lock("order").Lock(t.Context())
 	require.NoError(t, err)
 
@@ -50,16 +49,11 @@ func TestWaiterIsWokenByRelease(t *testing.T) {
 	}()
 	awaitSubscriber(t, s)
 	require.NoError(t, hold.Unlock(t.Context()))
-	select {
-	case err := <-got:
-		require.NoError(t, err)
-	case <-time.After(within):
-		t.Fatal("the waiter wasn't woken")
-	}
+	require.NoError(t, redistest.Receive(t, got, "the waiter is woken"))
 }
 
 func TestReentry(t *testing.T) {
-	c := New(t)
+	c := New(t, clienttest.Options()...)
 	lock := c.Lock("order")
 	ctx := holdfast.WithOwner(t.Context())
 
@@ -82,88 +76,77 @@ func TestReentry(t *testing.T) {
 
 func TestFixedLeaseExpiresInRealTime(t *testing.T) {
 	s := NewServer(t)
-	a, b := s.Client(), s.Client()
-	const lease = 200 * time.Millisecond
-
-	from := time.Now()
-	hold, err := a.Lock("order").Lock(t.Context(), holdfast.Lease(lease))
+	hold, err := s.Client(clienttest.Options()...).Lock("order").Lock(t.Context(), holdfast.Lease(50*time.Millisecond))
 	require.NoError(t, err)
-	next, err := b.Lock("order").Lock(t.Context())
+	next, err := s.Client(clienttest.Options()...).Lock("order").TryLock(t.Context(), holdfast.Wait(redistest.Hang))
 	require.NoError(t, err)
-	require.GreaterOrEqual(t, time.Since(from), lease, "the lease ended early")
 
-	require.ErrorIs(t, context.Cause(hold.Context()), holdfast.ErrLost, "the holder learns before the next one gets in")
+	redistest.Receive(t, hold.Context().Done(), "the holder is notified")
 	require.ErrorIs(t, hold.Unlock(t.Context()), holdfast.ErrLost)
 	require.NoError(t, next.Unlock(t.Context()))
 }
 
 func TestWatchdogKeepsHoldOverItsLease(t *testing.T) {
-	t.Parallel()
-	s := NewServer(t)
-	a, b := s.Client(holdfast.WithLease(2*time.Second)), s.Client()
-	hold, err := a.Lock("order").Lock(t.Context())
-	require.NoError(t, err)
+	synctest.Test(t, func(t *testing.T) {
+		s := NewServer(t)
+		a, b := s.Client(holdfast.WithLease(2*time.Second)), s.Client()
+		hold, err := a.Lock("order").Lock(t.Context())
+		require.NoError(t, err)
 
-	_, err = b.Lock("order").TryLock(t.Context(), holdfast.Wait(3*time.Second))
-	require.ErrorIs(t, err, holdfast.ErrNotAcquired, "kept over more than its lease")
-	require.NoError(t, hold.Context().Err())
-	require.NoError(t, hold.Unlock(t.Context()))
+		_, err = b.Lock("order").TryLock(t.Context(), holdfast.Wait(3*time.Second))
+		require.ErrorIs(t, err, holdfast.ErrNotAcquired, "kept over more than its lease")
+		require.NoError(t, hold.Context().Err())
+		require.NoError(t, hold.Unlock(t.Context()))
+	})
 }
 
 func TestDeletedKeyIsALostHold(t *testing.T) {
-	s := NewServer(t)
-	hold, err := s.Client(holdfast.WithLease(300 * time.Millisecond)).Lock("order").Lock(t.Context())
-	require.NoError(t, err)
+	synctest.Test(t, func(t *testing.T) {
+		s, began := NewServer(t), time.Now()
+		hold, err := s.Client().Lock("order").Lock(t.Context())
+		require.NoError(t, err)
 
-	require.NoError(t, s.Redis().Del(t.Context(), "order").Err())
-	select {
-	case <-hold.Context().Done():
+		require.NoError(t, s.Redis().Del(t.Context(), "order").Err())
+		<-hold.Context().Done()
 		require.ErrorIs(t, context.Cause(hold.Context()), holdfast.ErrLost)
-	case <-time.After(within):
-		t.Fatal("the holder wasn't notified")
-	}
+		require.Equal(t, 10*time.Second, time.Since(began), "at the first renewal")
+	})
 }
 
 // TestEveryScriptRuns covers the scripts that the other tests don't run.
 func TestEveryScriptRuns(t *testing.T) {
-	s := NewServer(t)
-	a, b := s.Client(), s.Client()
-	ctx := t.Context()
+	synctest.Test(t, func(t *testing.T) {
+		s := NewServer(t)
+		a, b := s.Client(), s.Client()
+		ctx := t.Context()
 
-	hold, err := a.Lock("moving").Lock(ctx)
-	require.NoError(t, err)
-	require.NoError(t, hold.Extend(ctx, time.Minute))
-	ttl, err := b.Lock("moving").TTL(ctx)
-	require.NoError(t, err)
-	require.Greater(t, ttl, 50*time.Second)
+		hold, err := a.Lock("moving").Lock(ctx)
+		require.NoError(t, err)
+		require.NoError(t, hold.Extend(ctx, time.Minute))
+		ttl, err := b.Lock("moving").TTL(ctx)
+		require.NoError(t, err)
+		require.Equal(t, time.Minute, ttl)
 
-	handle, err := hold.Detach()
-	require.NoError(t, err)
-	hold, err = b.Resume(ctx, handle)
-	require.NoError(t, err)
-	_, err = a.Lock("moving").TryLock(ctx)
-	require.ErrorIs(t, err, holdfast.ErrNotAcquired)
+		handle, err := hold.Detach()
+		require.NoError(t, err)
+		hold, err = b.Resume(ctx, handle)
+		require.NoError(t, err)
+		_, err = a.Lock("moving").TryLock(ctx)
+		require.ErrorIs(t, err, holdfast.ErrNotAcquired)
 
-	opened, err := a.Lock("moving").ForceUnlock(ctx)
-	require.NoError(t, err)
-	require.True(t, opened)
-	require.ErrorIs(t, hold.Unlock(ctx), holdfast.ErrLost)
+		opened, err := a.Lock("moving").ForceUnlock(ctx)
+		require.NoError(t, err)
+		require.True(t, opened)
+		require.ErrorIs(t, hold.Unlock(ctx), holdfast.ErrLost)
 
-	require.NoError(t, a.Lock("moving").Do(ctx, func(ctx context.Context) error {
-		return a.Lock("moving").Do(ctx, func(context.Context) error { return nil })
-	}))
+		require.NoError(t, a.Lock("moving").Do(ctx, func(ctx context.Context) error {
+			return a.Lock("moving").Do(ctx, func(context.Context) error { return nil })
+		}))
+	})
 }
 
 // awaitSubscriber blocks until a client has subscribed to a channel.
 func awaitSubscriber(t *testing.T, s *Server) {
 	t.Helper()
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
-	for range tick.C {
-		channels, err := s.Redis().PubSubChannels(t.Context(), "*").Result()
-		require.NoError(t, err)
-		if len(channels) > 0 {
-			return
-		}
-	}
+	redistest.Eventually(t, func() bool { return len(s.mini.PubSubChannels("*")) > 0 }, "a client subscribes")
 }

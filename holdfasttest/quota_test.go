@@ -8,13 +8,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/rquota"
 )
 
 func TestQuotaInFakeTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, ctx, midnight := NewServer(t), t.Context(), time.Now()
-		limits := []rquota.Limit{rquota.Rate("tokens", 600, time.Minute), rquota.Window("hour", 4, time.Hour)}
+		limits := []rquota.Limit{rquota.Rate("tokens", 600, time.Minute), rquota.Window("calls", 4, 3*time.Minute)}
 		client := s.Client()
 		a, b := client.Quota("api", limits...), s.Client().Quota("api", limits...)
 		acquire := func(q *rquota.Quota, tokens int64, want time.Duration) *rquota.Grant {
@@ -31,11 +32,11 @@ func TestQuotaInFakeTime(t *testing.T) {
 		require.NoError(t, a.Pause(ctx, 2*time.Minute))
 		info, err := client.Inspect(ctx, "api")
 		require.NoError(t, err)
-		require.Equal(t, "paused for 2m0s, hour: 3 used, tokens: 600 used", info.Details()[0])
+		require.Equal(t, "paused for 2m0s, calls: 3 used, tokens: 600 used", info.Details()[0])
 		acquire(b, 1, 150*time.Second)
-		acquire(a, 1, time.Hour)
+		acquire(a, 1, 3*time.Minute)
 
-		time.Sleep(time.Hour + time.Second)
+		time.Sleep(3*time.Minute + time.Second)
 		info, err = client.Inspect(ctx, "api")
 		require.NoError(t, err)
 		require.Equal(t, holdfast.KindFree, info.Kind)
@@ -44,7 +45,7 @@ func TestQuotaInFakeTime(t *testing.T) {
 
 func TestFastForwardRefillsAQuota(t *testing.T) {
 	s := NewServer(t)
-	client := s.Client()
+	client := s.Client(clienttest.Options()...)
 	q := client.Quota("api", rquota.Rate("day", 1, 24*time.Hour))
 	for range 2 {
 		for _, want := range []bool{true, false} {

@@ -6,71 +6,75 @@ import (
 	"runtime"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
 func TestServersShareNothing(t *testing.T) {
 	for range 2 {
-		_, err := New(t).Lock("order").TryLock(t.Context())
+		_, err := New(t, clienttest.Options()...).Lock("order").TryLock(t.Context())
 		require.NoError(t, err)
 	}
 }
 
 func TestFastForwardExpiresLeases(t *testing.T) {
-	s := NewServer(t)
-	a, b := s.Client(), s.Client(holdfast.WithPollFallback(time.Hour))
-	_, err := a.Lock("order").Lock(t.Context()) // for 30 s
-	require.NoError(t, err)
-
-	got := make(chan error, 1)
-	go func() {
-		_, err := b.Lock("order").Lock(t.Context())
-		got <- err
-	}()
-	awaitSubscriber(t, s)
-
-	s.FastForward(-time.Hour)
-	s.FastForward(25 * time.Second)
-	ttl, err := a.Lock("order").TTL(t.Context())
-	require.NoError(t, err)
-	require.InDelta(t, 5*time.Second, ttl, float64(4*time.Second))
-	require.Empty(t, got, "there were 5 s left")
-
-	s.FastForward(6 * time.Second)
-	select {
-	case err := <-got:
+	synctest.Test(t, func(t *testing.T) {
+		s := NewServer(t)
+		a, b := s.Client(), s.Client()
+		_, err := a.Lock("order").Lock(t.Context()) // for 30 s
 		require.NoError(t, err)
-	case <-time.After(within):
-		t.Fatal("the waiter wasn't woken")
-	}
+
+		got := make(chan error, 1)
+		go func() {
+			_, err := b.Lock("order").Lock(t.Context())
+			got <- err
+		}()
+		synctest.Wait()
+
+		s.FastForward(-time.Hour)
+		s.FastForward(30*time.Second - time.Millisecond)
+		ttl, err := a.Lock("order").TTL(t.Context())
+		require.NoError(t, err)
+		require.Equal(t, time.Millisecond, ttl)
+		synctest.Wait()
+		require.Empty(t, got, "the lease has not expired")
+
+		s.FastForward(time.Millisecond)
+		synctest.Wait()
+		require.Len(t, got, 1, "the waiter wasn't woken")
+		require.NoError(t, <-got)
+	})
 }
 
 func TestFastForwardMovesTime(t *testing.T) {
-	s := NewServer(t)
-	s.FastForward(time.Hour)
-	want := time.Now().Add(time.Hour)
+	synctest.Test(t, func(t *testing.T) {
+		s := NewServer(t)
+		s.FastForward(time.Hour)
+		want := time.Now().Add(time.Hour)
 
-	now, err := s.Redis().Time(t.Context()).Result()
-	require.NoError(t, err)
-	require.WithinDuration(t, want, now, within)
+		now, err := s.Redis().Time(t.Context()).Result()
+		require.NoError(t, err)
+		require.Zero(t, now.Sub(want))
 
-	script := redis.NewScript(`return redis.call('TIME')[1]`)
-	sec, err := script.Run(t.Context(), s.Redis(), nil).Int64()
-	require.NoError(t, err)
-	require.WithinDuration(t, want, time.Unix(sec, 0), within+time.Second)
+		script := redis.NewScript(`return redis.call('TIME')[1]`)
+		sec, err := script.Run(t.Context(), s.Redis(), nil).Int64()
+		require.NoError(t, err)
+		require.Equal(t, want.Unix(), sec)
+	})
 }
 
 func TestAddresses(t *testing.T) {
 	s := NewServer(t)
 	require.Equal(t, "redis://"+s.Addr()+"/0", s.URL())
 	require.NoError(t, s.Redis().Ping(t.Context()).Err())
-	c, err := holdfast.Open(s.URL())
+	c, err := holdfast.Open(s.URL(), clienttest.Options()...)
 	require.NoError(t, err)
 	defer c.Close()
 	_, err = c.Lock("order").TryLock(t.Context())
@@ -145,7 +149,7 @@ func record(t *testing.T, f func(testing.TB)) *recorder {
 // The error is the same as with a real server.
 func TestWrongTypeKeyIsReported(t *testing.T) {
 	s := NewServer(t)
-	c := s.Client()
+	c := s.Client(clienttest.Options()...)
 	_, err := c.Semaphore("n").TrySetPermits(t.Context(), 3)
 	require.NoError(t, err)
 	_, err = c.Lock("n").TryLock(t.Context())
@@ -164,11 +168,11 @@ func TestAddressOutlivesTheServer(t *testing.T) {
 // Holds survive an outage between Down and Up.
 func TestDownAndUp(t *testing.T) {
 	s := NewServer(t)
-	c := s.Client(holdfast.WithCommandTimeout(100 * time.Millisecond))
+	c := s.Client(clienttest.Options()...)
 	h, err := c.Lock("a").Lock(t.Context())
 	require.NoError(t, err)
 	s.Down()
-	_, err = c.Lock("b").TryLock(t.Context())
+	_, err = s.Client(holdfast.WithCommandTimeout(50 * time.Millisecond)).Lock("c").TryLock(t.Context())
 	require.ErrorIs(t, err, holdfast.ErrUnavailable)
 	require.NoError(t, s.Up())
 	other, err := c.Lock("b").Lock(t.Context())
@@ -179,28 +183,30 @@ func TestDownAndUp(t *testing.T) {
 
 // Lose notifies holders immediately, for every client and kind of lock.
 func TestLose(t *testing.T) {
-	s := NewServer(t)
-	first, second := s.Client(), s.Client()
-	for _, l := range []rlock.Locker{first.Lock("a"), second.FairLock("b"), second.FencedLock("c"), first.RWLock("d").Read(), second.RWLock("e").Write()} {
-		h, err := l.Lock(t.Context())
+	synctest.Test(t, func(t *testing.T) {
+		s := NewServer(t)
+		first, second := s.Client(), s.Client()
+		for _, l := range []rlock.Locker{first.Lock("a"), second.FairLock("b"), second.FencedLock("c"), first.RWLock("d").Read(), second.RWLock("e").Write()} {
+			h, err := l.Lock(t.Context())
+			require.NoError(t, err)
+			lost, err := s.Lose(t.Context(), l.Name())
+			require.NoError(t, err)
+			require.True(t, lost)
+			require.ErrorIs(t, context.Cause(h.Context()), holdfast.ErrLost)
+		}
+		foreign, err := holdfast.New(s.Redis())
 		require.NoError(t, err)
-		lost, err := s.Lose(t.Context(), l.Name())
+		defer foreign.Close()
+		h, err := foreign.Lock("f").Lock(t.Context())
+		require.NoError(t, err)
+		lost, err := s.Lose(t.Context(), "f")
 		require.NoError(t, err)
 		require.True(t, lost)
-		require.ErrorIs(t, context.Cause(h.Context()), holdfast.ErrLost)
-	}
-	foreign, err := holdfast.Open(s.URL(), holdfast.WithLease(300*time.Millisecond))
-	require.NoError(t, err)
-	defer foreign.Close()
-	h, err := foreign.Lock("f").Lock(t.Context())
-	require.NoError(t, err)
-	lost, err := s.Lose(t.Context(), "f")
-	require.NoError(t, err)
-	require.True(t, lost)
-	<-h.Context().Done() // at its next renewal
-	require.ErrorIs(t, h.Unlock(t.Context()), holdfast.ErrLost)
+		<-h.Context().Done() // at its next renewal
+		require.ErrorIs(t, h.Unlock(t.Context()), holdfast.ErrLost)
 
-	lost, err = s.Lose(t.Context(), "nobody's")
-	require.NoError(t, err)
-	require.False(t, lost)
+		lost, err = s.Lose(t.Context(), "nobody's")
+		require.NoError(t, err)
+		require.False(t, lost)
+	})
 }
