@@ -4,17 +4,16 @@ import (
 	"context"
 	"database/sql"
 	"errors"
-	"math/rand/v2"
+	"fmt"
 	"path/filepath"
-	"sync"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 	_ "modernc.org/sqlite"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/fence"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
@@ -207,68 +206,40 @@ func (s *spy) ExecContext(_ context.Context, query string, args ...any) (sql.Res
 	return nil, errSpy
 }
 
-// Holders that keep writing after losing the lock can't overwrite a newer holder's data:
-// the tokens of successful writes never decrease.
+// Holders that write after losing the lock can't overwrite a newer holder's data, in whatever order the writes arrive.
 func TestLateHoldersOverwriteNothing(t *testing.T) {
 	t.Parallel()
+	ctx, rdb := t.Context(), redistest.For(t).Client(t)
 	db, table := accounts(t)
-	db.SetMaxOpenConns(1) // SQLite has one writer
-	rdb := redistest.For(t).Client(t)
 	values, err := fence.NewValues(rdb)
 	require.NoError(t, err)
-	c, err := holdfast.New(redistest.For(t).Client(t))
-	require.NoError(t, err)
-	defer c.Close()
-	require.NoError(t, table.Put(t.Context(), db, 1, "a", fence.Set("balance", 0)))
-	l := c.FencedLock(t.Name())
+	lock := clienttest.Connect(t).FencedLock("a")
+	var tokens []int64
+	for range 6 {
+		h, err := lock.TryLock(ctx)
+		require.NoError(t, err)
+		tokens = append(tokens, h.Token())
+		_, err = lock.ForceUnlock(ctx) // as if the lease had expired
+		require.NoError(t, err)
+	}
+	require.NoError(t, table.Put(ctx, db, tokens[0], "a", fence.Set("balance", 0)))
 
-	var mu sync.Mutex
-	var sqlFences, redisFences []int64 // in the order of the writes
-	stale := 0
-	sawStale := func() bool {
-		mu.Lock()
-		defer mu.Unlock()
-		return stale > 0
-	}
-	var wg sync.WaitGroup
-	for range 8 {
-		wg.Go(func() {
-			for round := 0; round < 12 || !sawStale() && round < 1000; round++ { // a loaded machine may need more
-				h, err := l.Lock(t.Context(), holdfast.Lease(4*time.Millisecond))
-				if err != nil {
-					t.Error(err)
-					return
-				}
-				<-time.After(rand.N(12 * time.Millisecond)) // often longer than the lease
-				mu.Lock()                                   // records the order; writers still arrive in any order
-				err1 := table.Update(t.Context(), db, h.Token(), "a", fence.Set("balance", h.Token()))
-				if err1 == nil {
-					sqlFences = append(sqlFences, h.Token())
-				}
-				err2 := values.Set(t.Context(), t.Name()+":value", h.Token(), []byte("v"), 0)
-				if err2 == nil {
-					redisFences = append(redisFences, h.Token())
-				}
-				for _, err := range []error{err1, err2} {
-					if errors.Is(err, fence.ErrStale) {
-						stale++
-					} else if err != nil {
-						t.Error(err)
-					}
-				}
-				mu.Unlock()
-				if err := h.Unlock(t.Context()); err != nil && !errors.Is(err, holdfast.ErrNotHeld) {
-					t.Error(err)
-				}
+	newest := 0
+	for _, holder := range []int{1, 0, 4, 2, 4, 3, 5, 0} {
+		token := tokens[holder]
+		newest = max(newest, holder)
+		for _, err := range []error{
+			table.Update(ctx, db, token, "a", fence.Set("balance", holder)),
+			values.Set(ctx, "value", token, fmt.Append(nil, holder), 0),
+		} {
+			if holder == newest {
+				require.NoError(t, err)
+			} else {
+				requireStale(t, err, token, tokens[newest])
 			}
-		})
+		}
+		balance, _, _ := row(t, db, "a")
+		require.EqualValues(t, newest, balance)
+		require.Equal(t, fmt.Sprint(newest), rdb.Get(ctx, "value").Val())
 	}
-	wg.Wait()
-	for _, fences := range [][]int64{sqlFences, redisFences} {
-		require.IsNonDecreasing(t, fences)
-	}
-	balance, _, seen := row(t, db, "a")
-	require.Equal(t, balance, seen.Int64)
-	require.Positive(t, stale, "no holder was late: the test has tested nothing")
-	t.Logf("%d writes, %d refused", len(sqlFences)+len(redisFences), stale)
 }
