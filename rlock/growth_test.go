@@ -8,7 +8,6 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/internal/testkit/scripttest"
 )
 
@@ -30,9 +29,10 @@ return 0`)
 // Releasing a fair lock or joining its queue is fast however long the queue is. Acquiring it or leaving the
 // queue moves up all later tickets, as Redisson does, and so takes linear time (docs/reliability.md).
 func TestLongFairQueueKeepsScriptsFast(t *testing.T) {
-	const waiters, limit, each = 2000, 2 * time.Millisecond, 25 * time.Microsecond
+	const waiters, limit, each = 2000, 200, 10
 	const wait = 5 * time.Minute
 	b := newFairBench(t)
+	meter := scripttest.NewMeter(b.Redis)
 	holder, next := as("holder:x:1", 1, time.Minute), queueArgs("client000001:x:1", 2, time.Minute, wait)
 	held := func() {
 		b.Clear()
@@ -44,7 +44,7 @@ func TestLongFairQueueKeepsScriptsFast(t *testing.T) {
 	free := func() { require.EqualValues(t, scripttest.Done, b.Run(b.kind.Release, holder, time.Minute)[0]) }
 	for name, c := range map[string]struct {
 		prepare, call func()
-		limit         time.Duration
+		limit         int
 	}{
 		"the holder releases": {held, free, limit},
 		"another one waits": {held, func() {
@@ -58,9 +58,8 @@ func TestLongFairQueueKeepsScriptsFast(t *testing.T) {
 		}, waiters * each},
 	} {
 		t.Run(name, func(t *testing.T) {
-			took := redistest.For(t).Busiest(t, c.limit, c.prepare, c.call)
-			t.Log(took)
-			require.Less(t, took, c.limit)
+			c.prepare()
+			require.Less(t, meter.MostWork(t, c.call), c.limit)
 		})
 	}
 }
