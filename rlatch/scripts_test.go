@@ -73,6 +73,7 @@ func (b *bench) state() string {
 
 // Duplicates of a request do not change the count, whenever they arrive.
 func TestDuplicateRequestsChangeNothing(t *testing.T) {
+	t.Parallel()
 	b := newBench(t, t.Name())
 	for _, s := range []struct {
 		name      string
@@ -154,6 +155,8 @@ func TestWireLayout(t *testing.T) {
 		require.NoError(t, err)
 		heard := func(want string) {
 			t.Helper()
+			ctx, cancel := context.WithTimeout(ctx, redistest.Hang)
+			defer cancel()
 			m, err := sub.ReceiveMessage(ctx)
 			require.NoError(t, err)
 			require.Equal(t, want, m.Payload)

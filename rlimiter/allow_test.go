@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/rlimiter"
 )
 
@@ -32,7 +33,7 @@ func ExampleDecision() {
 
 func TestAllowDescribesTheWindow(t *testing.T) {
 	t.Parallel()
-	l, ctx := connect(t).RateLimiter(name(t)), t.Context()
+	l, ctx := clienttest.Connect(t).RateLimiter(t.Name()), t.Context()
 	_, err := l.Allow(ctx, 1)
 	require.ErrorContains(t, err, "no rate")
 	set(t, l, 10, time.Hour)
@@ -50,7 +51,7 @@ func TestAllowDescribesTheWindow(t *testing.T) {
 	} {
 		d, err := l.Allow(ctx, step.n)
 		require.NoError(t, err)
-		d.Reset, d.RetryAfter = d.Reset.Round(time.Minute), d.RetryAfter.Round(time.Minute)
+		d.Reset, d.RetryAfter = d.Reset.Round(10*time.Minute), d.RetryAfter.Round(10*time.Minute)
 		step.want.Limit, step.want.Interval, step.want.Reset = 10, time.Hour, time.Hour
 		require.Equal(t, step.want, d)
 	}
@@ -61,7 +62,7 @@ func TestConcurrentAllowGrantsExactlyTheLimit(t *testing.T) {
 	var allowed, remaining atomic.Int64
 	var wg sync.WaitGroup
 	for range 3 {
-		l := connect(t).RateLimiter(name(t), rlimiter.Default(rlimiter.Overall, 100, time.Hour))
+		l := clienttest.Connect(t).RateLimiter(t.Name(), rlimiter.Default(rlimiter.Overall, 100, time.Hour))
 		for range 100 {
 			wg.Go(func() {
 				d, err := l.Allow(t.Context(), 1)

@@ -9,11 +9,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/rlimiter"
 )
 
-// setBack moves the grants d into the future, as if the server's clock had been set back.
+// setBack moves the grants d into the future, as if the server's clock had been set back. A negative d ages them.
 func setBack(t testing.TB, name string, d time.Duration) {
 	t.Helper()
 	rdb := redistest.For(t).Client(t)
@@ -29,24 +30,23 @@ func setBack(t testing.TB, name string, d time.Duration) {
 // After the server's clock is set back, grants appear to be in the future. They must not stay in the
 // window for that much longer.
 func TestGrantsExpireAfterClockIsSetBack(t *testing.T) {
-	redistest.Long(t)
 	t.Parallel()
+	redistest.For(t)
 	for _, grants := range []int64{3, 2000} {
 		for _, each := range []int64{1, 4} {
 			t.Run(fmt.Sprint(grants, " grants of ", each), func(t *testing.T) {
-				l := connect(t).RateLimiter(name(t))
+				l := clienttest.Connect(t).RateLimiter(t.Name())
 				ctx := t.Context()
-				const interval = 2 * time.Second
+				const interval = time.Hour
 				set(t, l, grants*each, interval)
-				fill(t, name(t), grants, each, 0)
+				fill(t, t.Name(), grants, each, 0)
 				require.ErrorIs(t, l.TryAcquire(ctx, 1), holdfast.ErrNotAcquired)
-				setBack(t, name(t), 24*time.Hour)
+				setBack(t, t.Name(), 24*time.Hour)
 				due := remaining(t, l.TryAcquire(ctx, 1))
 				require.LessOrEqual(t, due, interval+time.Millisecond)
 				require.Zero(t, available(t, l), "what was granted still counts")
-				begin := time.Now()
-				require.NoError(t, l.TryAcquire(ctx, grants*each, rlimiter.Wait(time.Hour)))
-				require.Less(t, time.Since(begin), interval+prompt)
+				setBack(t, t.Name(), -interval-time.Millisecond)
+				require.NoError(t, l.TryAcquire(ctx, grants*each))
 			})
 		}
 	}
@@ -56,12 +56,12 @@ func TestGrantsExpireAfterClockIsSetBack(t *testing.T) {
 // because by that clock they leave the window on time.
 func TestSmallClockSkewIsTolerated(t *testing.T) {
 	t.Parallel()
-	l := connect(t).RateLimiter(name(t))
+	l := clienttest.Connect(t).RateLimiter(t.Name())
 	const interval = time.Hour
 	set(t, l, 1, interval)
 	require.NoError(t, l.Acquire(t.Context(), 1))
-	setBack(t, name(t), 900*time.Millisecond)
-	before := rlimiter.Grants(t, name(t))
+	setBack(t, t.Name(), 900*time.Millisecond)
+	before := rlimiter.Grants(t, t.Name())
 	require.ErrorIs(t, l.TryAcquire(t.Context(), 1), holdfast.ErrNotAcquired)
-	require.Equal(t, before, rlimiter.Grants(t, name(t)))
+	require.Equal(t, before, rlimiter.Grants(t, t.Name()))
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/rlimiter"
 )
@@ -40,7 +41,7 @@ func TestStoredRateThatDiffersFromTheDefaultIsLogged(t *testing.T) {
 			"kind":       {rlimiter.Default(rlimiter.PerClient, 3, time.Hour), 1, nil, "3 per 1h0m0s, PerClient"},
 		} {
 			var log redistest.Diary
-			client, key := connect(t, holdfast.WithLogger(slog.New(slog.NewTextHandler(&log, nil)))), name(t)+method+what
+			client, key := clienttest.Connect(t, holdfast.WithLogger(slog.New(slog.NewTextHandler(&log, nil)))), t.Name()+method+what
 			set(t, client.RateLimiter(key), 3, time.Hour)
 			for range 2 {
 				require.ErrorIs(t, call(client.RateLimiter(key, c.option), c.n), c.wantErr, key)

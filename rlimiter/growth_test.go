@@ -1,7 +1,6 @@
 package rlimiter_test
 
 import (
-	"context"
 	"fmt"
 	"sync/atomic"
 	"testing"
@@ -10,7 +9,9 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
+	"github.com/holdfast-go/holdfast/internal/testkit/scripttest"
 	"github.com/holdfast-go/holdfast/rlimiter"
 )
 
@@ -30,21 +31,20 @@ var fills atomic.Int64
 // fill adds grants of each permits to a limiter's window, dated ago in the past.
 func fill(t testing.TB, name string, grants, each int64, ago time.Duration) {
 	t.Helper()
-	rdb := redistest.For(t).Client(t)
+	rdb := redistest.For(t).Client(t, noRetries)
 	keys := []string{"{" + name + "}:permits", "{" + name + "}:value", name}
-	const atOnce = 5000 // or a slow server is busy for seconds
-	for ; grants > 0; grants -= atOnce {
-		id := fmt.Sprintf("%09d", fills.Add(1))
-		require.NoError(t, fillScript.Run(context.Background(), rdb, keys, min(grants, atOnce), each, ago.Milliseconds(), id).Err())
-	}
+	id := fmt.Sprintf("%09d", fills.Add(1))
+	require.NoError(t, fillScript.Run(t.Context(), rdb, keys, grants, each, ago.Milliseconds(), id).Err())
 }
 
-// A window has 20,000 grants, of which all, nearly all or none have just left it. No call blocks Redis
+// A window has 4,000 grants, of which all, nearly all or none have just left it. No call blocks Redis
 // for long, and each has the same effect as on a small window.
 func TestLargeWindow(t *testing.T) {
-	redistest.Long(t)
-	const grants, interval, limit = 20000, time.Hour, 2 * time.Millisecond
-	l := connect(t).RateLimiter(name(t))
+	t.Parallel()
+	const grants, interval, limit = 4000, time.Hour, 1500
+	rdb := redistest.For(t).Client(t)
+	meter := scripttest.NewMeter(rdb)
+	l := clienttest.New(t, rdb).RateLimiter(t.Name())
 	ctx := t.Context()
 	for _, each := range []int64{1, 3} {
 		const rate = 10 * grants
@@ -52,8 +52,8 @@ func TestLargeWindow(t *testing.T) {
 		window := func(left, live int64) func() {
 			return func() {
 				require.NoError(t, l.SetRate(ctx, rlimiter.Overall, rate, interval))
-				fill(t, name(t), left, each, interval+time.Second)
-				fill(t, name(t), live, each, interval/2)
+				fill(t, l.Name(), left, each, interval+time.Second)
+				fill(t, l.Name(), live, each, interval/2)
 			}
 		}
 		acquire := func(n int64) func() { return func() { require.NoError(t, l.TryAcquire(ctx, n)) } }
@@ -73,12 +73,11 @@ func TestLargeWindow(t *testing.T) {
 			"change the rate":                 {window(0, grants), func() { require.NoError(t, l.UpdateRate(ctx, rlimiter.Overall, 2*rate, interval)) }, 2*rate - grants*each},
 			"set again":                       {window(0, grants), func() { require.NoError(t, l.SetRate(ctx, rlimiter.Overall, 5, interval)) }, 5},
 			"busy, many have to leave":        {window(0, grants), func() { require.Greater(t, remaining(t, l.TryAcquire(ctx, rate)), interval/3) }, rate - grants*each},
-			"the server's clock was set back": {func() { window(0, grants)(); setBack(t, name(t), 24*time.Hour) }, func() { available(t, l) }, rate - grants*each},
+			"the server's clock was set back": {func() { window(0, grants)(); setBack(t, l.Name(), 24*time.Hour) }, func() { available(t, l) }, rate - grants*each},
 		} {
 			t.Run(fmt.Sprint(desc, ", grants of ", each), func(t *testing.T) {
-				took := redistest.For(t).Busiest(t, limit, c.prepare, c.call)
-				t.Log(took)
-				require.Less(t, took, limit)
+				c.prepare()
+				require.Less(t, meter.MostWork(t, c.call), limit)
 				require.Equal(t, c.free, available(t, l))
 			})
 		}

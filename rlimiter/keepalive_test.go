@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/rlimiter"
 )
@@ -24,71 +25,44 @@ func setByOthers(t testing.TB, name string, rate int, interval, keepAlive time.D
 // once it was set again.
 func TestShortKeepAliveCannotExceedTheRate(t *testing.T) {
 	t.Parallel()
-	l, rdb := connect(t).RateLimiter(name(t)), redistest.For(t).Client(t)
+	l, rdb := clienttest.Connect(t).RateLimiter(t.Name()), redistest.For(t).Client(t)
 	ctx := t.Context()
-	const interval, short = time.Hour, time.Minute
+	const interval, short = time.Hour, 10 * time.Minute
 
 	opt := rlimiter.KeepAlive(short)
 	_, err := l.TrySetRate(ctx, rlimiter.Overall, 2, interval, opt)
 	for _, err := range []error{err, l.SetRate(ctx, rlimiter.Overall, 2, interval, opt), l.UpdateRate(ctx, rlimiter.Overall, 2, interval, opt)} {
 		require.ErrorIs(t, err, holdfast.ErrInvalid)
-		require.ErrorContains(t, err, "keep alive 1m0s is shorter than the interval 1h0m0s")
+		require.ErrorContains(t, err, "keep alive 10m0s is shorter than the interval 1h0m0s")
 	}
 
-	setByOthers(t, name(t), 2, interval, short)
+	setByOthers(t, t.Name(), 2, interval, short)
 	require.NoError(t, l.Acquire(ctx, 1))
-	keys := []string{name(t), "{" + name(t) + "}:value", "{" + name(t) + "}:permits"}
+	keys := []string{t.Name(), "{" + t.Name() + "}:value", "{" + t.Name() + "}:permits"}
 	for _, key := range keys {
-		require.GreaterOrEqual(t, rdb.PTTL(ctx, key).Val(), interval-prompt, "%s expires before its grants have left the window", key)
+		require.GreaterOrEqual(t, rdb.PTTL(ctx, key).Val(), interval-redistest.Hang, "%s expires before its grants have left the window", key)
 	}
 	// Other clients can still give it a short TTL, and set it again after it expires.
-	require.NoError(t, rdb.PExpire(ctx, name(t), short).Err())
+	require.NoError(t, rdb.PExpire(ctx, t.Name(), short).Err())
 	require.NoError(t, l.TryAcquire(ctx, 1))
-	require.NoError(t, rdb.Del(ctx, name(t)).Err())
-	setByOthers(t, name(t), 2, interval, short)
+	require.NoError(t, rdb.Del(ctx, t.Name()).Err())
+	setByOthers(t, t.Name(), 2, interval, short)
 	require.ErrorIs(t, l.TryAcquire(ctx, 1), holdfast.ErrNotAcquired)
-	require.NoError(t, rdb.Del(ctx, name(t)).Err())
+	require.NoError(t, rdb.Del(ctx, t.Name()).Err())
 	set(t, l, 3, interval)
 	require.EqualValues(t, 1, available(t, l), "what was granted counts")
-}
-
-// A limiter whose keep-alive equals its interval does not expire while callers wait for the next permit.
-func TestKeepAliveOfOneIntervalOutlastsWaiters(t *testing.T) {
-	redistest.Long(t)
-	t.Parallel()
-	a, b := connect(t).RateLimiter(name(t)), connect(t).RateLimiter(name(t))
-	const interval = 50 * time.Millisecond
-	set(t, a, 1, interval, rlimiter.KeepAlive(interval))
-	done := make(chan error)
-	for _, l := range []*rlimiter.Limiter{a, b} {
-		go func() {
-			for range 10 {
-				if err := l.Acquire(t.Context(), 1); err != nil {
-					done <- err
-					return
-				}
-			}
-			done <- nil
-		}()
-	}
-	require.NoError(t, <-done)
-	require.NoError(t, <-done)
-	redistest.Eventually(t, func() bool {
-		there, err := a.Exists(t.Context())
-		return err == nil && !there
-	}, "it stays although nobody uses it")
 }
 
 // An unsuccessful attempt also refreshes the expiry.
 func TestBusyAttemptRefreshesKeepAlive(t *testing.T) {
 	t.Parallel()
-	l, rdb := connect(t).RateLimiter(name(t)), redistest.For(t).Client(t)
+	l, rdb := clienttest.Connect(t).RateLimiter(t.Name()), redistest.For(t).Client(t)
 	ctx := t.Context()
-	set(t, l, 1, time.Minute, rlimiter.KeepAlive(time.Hour))
+	set(t, l, 1, 10*time.Minute, rlimiter.KeepAlive(time.Hour))
 	require.NoError(t, l.Acquire(ctx, 1))
-	keys := []string{name(t), "{" + name(t) + "}:value", "{" + name(t) + "}:permits"}
+	keys := []string{t.Name(), "{" + t.Name() + "}:value", "{" + t.Name() + "}:permits"}
 	for _, key := range keys {
-		require.NoError(t, rdb.PExpire(ctx, key, time.Minute).Err())
+		require.NoError(t, rdb.PExpire(ctx, key, 10*time.Minute).Err())
 	}
 	require.ErrorIs(t, l.TryAcquire(ctx, 1), holdfast.ErrNotAcquired)
 	for _, key := range keys {
@@ -98,17 +72,17 @@ func TestBusyAttemptRefreshesKeepAlive(t *testing.T) {
 
 func TestWindowOfAClientExpiresAfterItsGrants(t *testing.T) {
 	t.Parallel()
-	ctx, c, rdb := t.Context(), connect(t), redistest.For(t).Client(t)
-	l := c.RateLimiter(name(t))
+	ctx, c, rdb := t.Context(), clienttest.Connect(t), redistest.For(t).Client(t)
+	l := c.RateLimiter(t.Name())
 	requireTTL := func(after string, err error, interval time.Duration) {
 		t.Helper()
 		require.NoError(t, err, after)
 		for _, label := range []string{"value", "permits"} {
-			ttl := rdb.PTTL(ctx, "{"+name(t)+"}:"+label+":"+c.ID()).Val()
+			ttl := rdb.PTTL(ctx, "{"+t.Name()+"}:"+label+":"+c.ID()).Val()
 			require.Greater(t, ttl, interval, "%s after %s", label, after)
 			require.LessOrEqual(t, ttl, interval+time.Minute, "%s after %s", label, after)
 		}
-		require.Negative(t, rdb.PTTL(ctx, name(t)).Val(), "the rate stays")
+		require.Negative(t, rdb.PTTL(ctx, t.Name()).Val(), "the rate stays")
 	}
 	require.NoError(t, l.SetRate(ctx, rlimiter.PerClient, 3, time.Hour))
 	requireTTL("Acquire", l.Acquire(ctx, 3), time.Hour)

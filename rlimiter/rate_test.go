@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/rlimiter"
 )
@@ -14,7 +15,7 @@ import (
 // Calls report a missing rate, and only the first TrySetRate sets one.
 func TestRateIsSetOnce(t *testing.T) {
 	t.Parallel()
-	a, b := connect(t).RateLimiter(name(t)), connect(t).RateLimiter(name(t))
+	a, b := clienttest.Connect(t).RateLimiter(t.Name()), clienttest.Connect(t).RateLimiter(t.Name())
 	ctx := t.Context()
 	for _, err := range []error{
 		a.Acquire(ctx, 1), a.TryAcquire(ctx, 1), a.Release(ctx, 1), a.UpdateRate(ctx, rlimiter.Overall, 1, time.Second),
@@ -38,7 +39,7 @@ func TestRateIsSetOnce(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, rlimiter.Config{Kind: rlimiter.Overall, Rate: 3, Interval: 2 * time.Millisecond, KeepAlive: time.Hour}, c)
 	require.EqualValues(t, 3, available(t, b))
-	there, err = a.Expire(ctx, time.Minute)
+	there, err = a.Expire(ctx, time.Hour)
 	require.NoError(t, err)
 	require.True(t, there)
 
@@ -53,7 +54,7 @@ func TestRateIsSetOnce(t *testing.T) {
 // A client that changes the rate can adjust only its own window, but the others follow the new rate too.
 func TestRateOfEachClientIsChangedByAnother(t *testing.T) {
 	t.Parallel()
-	a, b := connect(t).RateLimiter(name(t)), connect(t).RateLimiter(name(t))
+	a, b := clienttest.Connect(t).RateLimiter(t.Name()), clienttest.Connect(t).RateLimiter(t.Name())
 	ctx := t.Context()
 	require.NoError(t, a.SetRate(ctx, rlimiter.PerClient, 10, time.Hour))
 	require.NoError(t, b.Acquire(ctx, 3))
@@ -72,7 +73,7 @@ func TestRateOfEachClientIsChangedByAnother(t *testing.T) {
 // Earlier grants count against a lowered rate.
 func TestUpdateKeepsTheWindow(t *testing.T) {
 	t.Parallel()
-	l := connect(t).RateLimiter(name(t))
+	l := clienttest.Connect(t).RateLimiter(t.Name())
 	ctx := t.Context()
 	set(t, l, 5, time.Hour)
 	require.NoError(t, l.Acquire(ctx, 4))
@@ -90,7 +91,7 @@ func TestUpdateKeepsTheWindow(t *testing.T) {
 // The new rate applies immediately, and earlier grants still count.
 func TestEnsureRateKeepsTheWindow(t *testing.T) {
 	t.Parallel()
-	l := connect(t).RateLimiter(name(t))
+	l := clienttest.Connect(t).RateLimiter(t.Name())
 	require.NoError(t, l.EnsureRate(t.Context(), rlimiter.Overall, 2, time.Hour))
 	require.NoError(t, l.Acquire(t.Context(), 2))
 	require.NoError(t, l.EnsureRate(t.Context(), rlimiter.Overall, 5, time.Hour))
@@ -103,12 +104,12 @@ func TestEnsureRateKeepsTheWindow(t *testing.T) {
 // A limiter with a default needs neither TrySetRate nor an extra command.
 func TestDefaultRateNeedsNoSetup(t *testing.T) {
 	t.Parallel()
-	c := connect(t)
-	l := c.RateLimiter(name(t), rlimiter.Default(rlimiter.Overall, 2, time.Hour, rlimiter.KeepAlive(2*time.Hour)))
+	c, sent := counted(t)
+	l := c.RateLimiter(t.Name(), rlimiter.Default(rlimiter.Overall, 2, time.Hour, rlimiter.KeepAlive(2*time.Hour)))
 	require.NoError(t, l.Acquire(t.Context(), 1))
-	c.sent.Reset()
+	sent.Reset()
 	require.NoError(t, l.Acquire(t.Context(), 1))
-	require.EqualValues(t, 1, c.sent.Total())
+	require.EqualValues(t, 1, sent.Total())
 	require.ErrorIs(t, l.TryAcquire(t.Context(), 1), holdfast.ErrNotAcquired)
 	config, err := l.Config(t.Context())
 	require.NoError(t, err)
@@ -116,15 +117,15 @@ func TestDefaultRateNeedsNoSetup(t *testing.T) {
 
 	require.NoError(t, l.EnsureRate(t.Context(), rlimiter.Overall, 3, time.Hour))
 	require.NoError(t, l.TryAcquire(t.Context(), 1), "what was set stays")
-	require.ErrorIs(t, c.RateLimiter(name(t)+"bad", rlimiter.Default(rlimiter.Overall, 0, time.Hour)).Acquire(t.Context(), 1), holdfast.ErrInvalid)
+	require.ErrorIs(t, c.RateLimiter(t.Name()+"bad", rlimiter.Default(rlimiter.Overall, 0, time.Hour)).Acquire(t.Context(), 1), holdfast.ErrInvalid)
 }
 
 // A limiter expires, and its rate is set again while the window still exists. The window's old expiry
 // must not remove the later grants.
 func TestRateSetAgainKeepsLaterGrants(t *testing.T) {
 	t.Parallel()
-	const interval = 2 * time.Second
-	l, ctx := connect(t).RateLimiter(name(t)), t.Context()
+	const interval = time.Hour
+	l, ctx := clienttest.Connect(t).RateLimiter(t.Name()), t.Context()
 	set(t, l, 10, interval)
 	require.NoError(t, l.Acquire(ctx, 1))
 	_, err := l.Expire(ctx, time.Millisecond)
@@ -135,5 +136,15 @@ func TestRateSetAgainKeepsLaterGrants(t *testing.T) {
 	}, "the limiter goes")
 	set(t, l, 10, interval)
 	require.NoError(t, l.Acquire(ctx, 1))
-	require.Equal(t, time.Duration(-1), redistest.For(t).Client(t).PTTL(ctx, "{"+name(t)+"}:permits").Val())
+	require.Equal(t, time.Duration(-1), redistest.For(t).Client(t).PTTL(ctx, "{"+t.Name()+"}:permits").Val())
+}
+
+func TestConfigOfAnotherValueIsInvalid(t *testing.T) {
+	t.Parallel()
+	c, rdb := clienttest.Connect(t), redistest.For(t).Client(t)
+	for _, put := range [][]any{{"set", "text", "x"}, {"hset", "lock", "owner", 1}, {"hset", "hash", "rate", "many", "interval", "long"}} {
+		require.NoError(t, rdb.Do(t.Context(), put...).Err())
+		_, err := c.RateLimiter(put[1].(string)).Config(t.Context())
+		require.ErrorIs(t, err, holdfast.ErrInvalid, put)
+	}
 }

@@ -13,12 +13,13 @@ import (
 // Each command of Release must still make progress.
 func TestReleaseProgressesPastManyExpiredGrants(t *testing.T) {
 	t.Parallel()
-	l := connect(t).RateLimiter(name(t))
+	c, sent := counted(t)
+	l := c.RateLimiter(t.Name())
 	require.NoError(t, l.SetRate(t.Context(), rlimiter.Overall, 10_000, time.Hour))
-	fill(t, name(t), 300, 2, time.Hour+time.Second)
-	fill(t, name(t), 200, 2, 30*time.Minute)
-	before := rlimiter.Scripts(t)
+	fill(t, t.Name(), 300, 2, time.Hour+time.Second)
+	fill(t, t.Name(), 200, 2, 30*time.Minute)
+	sent.Reset()
 	require.NoError(t, l.Release(t.Context(), 1))
-	require.Less(t, rlimiter.Scripts(t)-before, 10)
+	require.Less(t, sent.Total(), int64(10))
 	require.EqualValues(t, 10_000-399, available(t, l))
 }

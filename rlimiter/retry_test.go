@@ -7,12 +7,15 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
+	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/rlimiter"
 )
 
 // The window is full. It has ten groups of grants of 2 permits, which leave after 1 to 10 hours.
 func TestReportedWaitIsEnoughForALargeRequest(t *testing.T) {
 	t.Parallel()
+	redistest.For(t)
 	for _, c := range []struct {
 		group, wanted int64
 		least, most   int64 // hours
@@ -26,10 +29,10 @@ func TestReportedWaitIsEnoughForALargeRequest(t *testing.T) {
 		{500, 6001, 7, 8},
 	} {
 		t.Run(fmt.Sprint(c.wanted, " of ", 20*c.group), func(t *testing.T) {
-			l := connect(t).RateLimiter(name(t))
+			l := clienttest.Connect(t).RateLimiter(t.Name())
 			set(t, l, 20*c.group, 10*time.Hour)
 			for i := range 10 {
-				fill(t, name(t), c.group, 2, time.Duration(i)*time.Hour)
+				fill(t, t.Name(), c.group, 2, time.Duration(i)*time.Hour)
 			}
 			d, err := l.Allow(t.Context(), c.wanted)
 			require.NoError(t, err)

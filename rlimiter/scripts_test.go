@@ -29,7 +29,7 @@ type bench struct {
 func newBench(t *testing.T) *bench {
 	b := &bench{t: t, rdb: redistest.For(t).Client(t)}
 	runner := script.NewRunner(b.rdb, script.Config{})
-	name := fmt.Sprint("scripts:", t.Name(), time.Now().UnixNano())
+	name := t.Name()
 	b.Limiter = NewLimiter(&core.Services{
 		ClientID: "client-1",
 		Runner:   runner,
@@ -84,7 +84,7 @@ func (b *bench) total(i int) (n int64) {
 	return n
 }
 
-// state describes everything that a duplicate could change: the rate, its TTL in tens of seconds, and
+// state describes everything that a duplicate could change: the rate, its TTL in tens of minutes, and
 // for each window its value, number of grants and permits granted.
 func (b *bench) state() string {
 	b.t.Helper()
@@ -92,7 +92,7 @@ func (b *bench) state() string {
 	conf := b.rdb.HMGet(ctx, b.obj.RedisKey(), "rate", "type").Val()
 	ttl := b.rdb.PTTL(ctx, b.obj.RedisKey()).Val()
 	var s strings.Builder
-	s.WriteString(fmt.Sprint(conf, ttl.Round(10*time.Second)))
+	s.WriteString(fmt.Sprint(conf, ttl.Round(10*time.Minute)))
 	for i := 0; i < 4; i += 2 {
 		s.WriteString(fmt.Sprintf(" [%s %d %d]", b.rdb.Get(ctx, b.windowKeys[i]).Val(), b.rdb.ZCard(ctx, b.windowKeys[i+1]).Val(), b.total(i+1)))
 	}
@@ -102,6 +102,7 @@ func (b *bench) state() string {
 // Duplicates of a request do not change the window, whenever they arrive.
 func TestDuplicateRequestsChangeNothing(t *testing.T) {
 	redistest.Long(t)
+	t.Parallel()
 	b := newBench(t)
 	rate := func(mode string, k Kind, n int64, keep time.Duration) numbered.Operation {
 		return b.setRate(mode, Config{Kind: k, Rate: n, Interval: time.Hour, KeepAlive: keep})
@@ -133,8 +134,8 @@ func TestDuplicateRequestsChangeNothing(t *testing.T) {
 		{"take 1 after lowering", take(1), busy, "[4 0] 3h0m0s [-1 1 5] [ 0 0]"},
 		{"per client", rate("set", PerClient, 3, 0), 1, "[3 1] 0s [-1 1 5] [ 0 0]"},
 		{"take 1 per client", take(1), granted, "[3 1] 0s [-1 1 5] [2 1 1]"},
-		{"expire", operation("expire", 60_000), 1, "[3 1] 1m0s [-1 1 5] [2 1 1]"},
-		{"clear", rate("set", PerClient, 2, 0), 1, "[2 1] 1m0s [-1 1 5] [ 0 0]"},
+		{"expire", operation("expire", 3_600_000), 1, "[3 1] 1h0m0s [-1 1 5] [2 1 1]"},
+		{"clear", rate("set", PerClient, 2, 0), 1, "[2 1] 1h0m0s [-1 1 5] [ 0 0]"},
 		{"delete", operation("delete"), 1, "[<nil> <nil>] 0s [ 0 0] [ 0 0]"},
 		{"delete nothing", operation("delete"), 0, "[<nil> <nil>] 0s [ 0 0] [ 0 0]"},
 		{"set again", rate("try", Overall, 2, 0), 1, "[2 0] 0s [ 0 0] [ 0 0]"},
@@ -164,6 +165,7 @@ func TestDuplicateAfterTheIntervalAcquiresNothing(t *testing.T) {
 // An undo removes its own grant and nothing else, even if the rate has changed or the grant was never made.
 func TestUndoRemovesOnlyItsOwnGrant(t *testing.T) {
 	t.Parallel()
+	redistest.For(t)
 	for _, ran := range []bool{false, true} {
 		for _, kind := range []Kind{Overall, PerClient} {
 			t.Run(fmt.Sprint("ran=", ran, "/", kind), func(t *testing.T) {
@@ -213,14 +215,14 @@ func TestWireLayout(t *testing.T) {
 	require.Equal(t, time.Duration(-1), b.rdb.PTTL(ctx, b.windowKeys[0]).Val())
 	require.Equal(t, time.Duration(-1), b.rdb.PTTL(ctx, b.windowKeys[1]).Val())
 
-	b.run(b.setRate("set", Config{Kind: PerClient, Rate: 3, Interval: 10 * time.Second, KeepAlive: time.Minute}))
+	b.run(b.setRate("set", Config{Kind: PerClient, Rate: 3, Interval: 10 * time.Second, KeepAlive: time.Hour}))
 	require.EqualValues(t, 1, b.rdb.Exists(ctx, b.windowKeys[1]).Val(), "the window of the other kind stays")
-	require.InDelta(t, time.Minute, b.rdb.PTTL(ctx, key).Val(), float64(20*time.Second))
-	require.NoError(t, b.rdb.PExpire(ctx, key, time.Second).Err())
+	require.InDelta(t, time.Hour, b.rdb.PTTL(ctx, key).Val(), float64(redistest.Hang))
+	require.NoError(t, b.rdb.PExpire(ctx, key, 10*time.Minute).Err())
 	require.EqualValues(t, granted, b.acquire(1))
 	require.Equal(t, "2", b.rdb.Get(ctx, b.windowKeys[2]).Val())
 	for _, k := range []string{key, b.windowKeys[2], b.windowKeys[3]} {
-		require.InDelta(t, time.Minute, b.rdb.PTTL(ctx, k).Val(), float64(20*time.Second), "used: it lives on")
+		require.InDelta(t, time.Hour, b.rdb.PTTL(ctx, k).Val(), float64(redistest.Hang), "used: it lives on")
 	}
 }
 
@@ -265,7 +267,7 @@ func TestOneOperationGrantsAndUndoesSeveralRequests(t *testing.T) {
 	a, err := b.parseAnswer(numbered.Reply{Result: numbered.Result{Detail: detail}})
 	require.NoError(t, err)
 	require.Equal(t, 3, a.granted)
-	require.Equal(t, time.Hour, b.result(a, 3).Busy.TTL.Round(time.Minute))
+	require.Equal(t, time.Hour, b.result(a, 3).Busy.TTL.Round(10*time.Minute))
 	require.Len(t, Grants(t, b.Name()), 3)
 	require.EqualValues(t, 1, b.free())
 

@@ -6,6 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
@@ -18,7 +19,7 @@ func TestMain(m *testing.M) {
 
 func connect(t *testing.T, url string, opts ...holdfast.Option) *holdfast.Client {
 	t.Helper()
-	c, err := holdfast.Open(url, opts...)
+	c, err := holdfast.Open(url, clienttest.Options(opts...)...)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	return c

@@ -3,7 +3,6 @@ package rquota_test
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"strings"
 	"testing"
 	"time"
@@ -73,13 +72,13 @@ func TestWaiterForADistantWindowDoesntBlockARaisedLimit(t *testing.T) {
 		_, err := q.Acquire(t.Context())
 		ended <- err
 	}()
-	<-sent.Done()
+	redistest.Receive(t, sent.Done(), "the waiter makes an attempt")
 	for range 3 {
 		_, err = c.Quota("q", rquota.Window("a", 4, decade)).Acquire(t.Context())
 		require.NoError(t, err)
 	}
 	require.NoError(t, c.Shutdown(t.Context()))
-	require.ErrorIs(t, <-ended, holdfast.ErrClosed)
+	require.ErrorIs(t, redistest.Receive(t, ended, "the wait ends"), holdfast.ErrClosed)
 }
 
 func TestCallThatWouldBeLateFailsAtOnceAndCostsNothing(t *testing.T) {
@@ -115,63 +114,6 @@ func TestSettleTakesEffectOnce(t *testing.T) {
 		require.NoError(t, grant.Settle(t.Context(), rquota.Cost("a", 20), rquota.Cost("b", 10)))
 		require.Equal(t, []int64{50, 60}, remaining(t, q, "a", "b"))
 	}
-}
-
-func TestSettleThatTimesOutIsStillDelivered(t *testing.T) {
-	t.Parallel()
-	p := faultproxy.New(t, redistest.For(t).Addr())
-	q := connect(t, "redis://"+p.Addr(), holdfast.WithCommandTimeout(time.Second)).Quota("q", rquota.Rate("a", 100, decade))
-	direct := connect(t, redistest.For(t).URL()).Quota("q", rquota.Rate("a", 100, decade))
-	_, err := direct.Acquire(t.Context(), rquota.Cost("a", 50))
-	require.NoError(t, err)
-	grant, err := q.Acquire(t.Context(), rquota.Cost("a", 10))
-	require.NoError(t, err)
-	require.NoError(t, grant.Settle(t.Context(), rquota.Cost("a", 11)))
-
-	p.Blackhole(true)
-	require.ErrorIs(t, grant.Settle(t.Context(), rquota.Cost("a", 40)), holdfast.ErrUncertain)
-	p.Cut()
-	p.Blackhole(false)
-	require.NoError(t, grant.Settle(t.Context(), rquota.Cost("a", 10)))
-	require.Equal(t, []int64{40}, remaining(t, direct, "a"))
-}
-
-// logLines is a log destination that passes on each line.
-type logLines chan string
-
-func (l logLines) Write(line []byte) (int, error) {
-	l <- string(line)
-	return len(line), nil
-}
-
-func TestSettleDoesNotRefundAChargeThatWasNeverDelivered(t *testing.T) {
-	t.Parallel()
-	srv := redistest.Start(t)
-	p, admin, failures := faultproxy.New(t, srv.Addr()), srv.Client(t), make(logLines, 100)
-	log := slog.New(slog.NewTextHandler(failures, &slog.HandlerOptions{Level: slog.LevelError}))
-	q := connect(t, "redis://"+p.Addr(), holdfast.WithCommandTimeout(time.Second), holdfast.WithLogger(log)).
-		Quota("q", rquota.Rate("a", 100, decade))
-	direct := connect(t, srv.URL()).Quota("q", rquota.Rate("a", 100, decade))
-	_, err := direct.Acquire(t.Context(), rquota.Cost("a", 50))
-	require.NoError(t, err)
-	grant, err := q.Acquire(t.Context(), rquota.Cost("a", 10))
-	require.NoError(t, err)
-
-	p.Blackhole(true)
-	require.ErrorIs(t, grant.Settle(t.Context(), rquota.Cost("a", 40)), holdfast.ErrUncertain)
-	require.NoError(t, admin.Do(t.Context(), "acl", "setuser", "default", "-@scripting").Err())
-	p.Cut()
-	p.Blackhole(false)
-	select {
-	case line := <-failures:
-		require.Contains(t, line, "may not have arrived")
-	case <-time.After(time.Minute):
-		t.Fatal("the delivery wasn't abandoned")
-	}
-	require.NoError(t, admin.Do(t.Context(), "acl", "setuser", "default", "+@scripting").Err())
-
-	require.NoError(t, grant.Settle(t.Context(), rquota.Cost("a", 20)))
-	require.Equal(t, []int64{30}, remaining(t, direct, "a"))
 }
 
 func TestQuotaIsOneSmallKeyThatExpires(t *testing.T) {

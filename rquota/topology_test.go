@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/rquota"
 )
@@ -16,9 +17,7 @@ import (
 func TestEveryCallWorksOnACluster(t *testing.T) {
 	t.Parallel()
 	redistest.Long(t)
-	c, err := holdfast.New(redistest.StartCluster(t, 3).Client(t))
-	require.NoError(t, err)
-	defer c.Close()
+	c := clienttest.New(t, redistest.StartCluster(t, 3).Client(t))
 	for i := range 10 {
 		q := c.Quota(fmt.Sprint("key:", i), rquota.Rate("a", 10, decade), rquota.Window("b", 10, decade))
 		grant, err := q.Acquire(t.Context(), rquota.Cost("a", 8))
@@ -33,7 +32,7 @@ func TestAcquireGivesUpOnAWrongAddress(t *testing.T) {
 	t.Parallel()
 	redistest.Long(t)
 	replica := redistest.Start(t).StartReplica(t)
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), redistest.Hang)
 	defer cancel()
 	_, err := connect(t, replica.URL(), holdfast.WithCommandTimeout(time.Second)).Quota("q", rquota.Rate("a", 1, decade)).Acquire(ctx)
 	require.ErrorContains(t, err, "the server is a replica")
@@ -56,7 +55,7 @@ func TestReplicaHasTheChargeOfAGrant(t *testing.T) {
 	redistest.Long(t)
 	primary := redistest.Start(t)
 	replica := primary.StartReplica(t).Client(t)
-	q := connect(t, primary.URL(), holdfast.WithReplicas(1, 2*time.Second)).Quota("q", rquota.Rate("a", 10, decade))
+	q := connect(t, primary.URL(), holdfast.WithReplicas(1, redistest.Hang/3)).Quota("q", rquota.Rate("a", 10, decade))
 	_, err := q.Acquire(t.Context(), rquota.Cost("a", 3))
 	require.NoError(t, err)
 	require.Contains(t, replica.Get(t.Context(), "q").Val(), " a 3.0")

@@ -7,12 +7,12 @@ import (
 	"math"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/rsemaphore"
@@ -22,7 +22,7 @@ func TestDefaultSurvivesDataLoss(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
 	rdb := redistest.Start(t).Client(t)
-	c := newClient(t, rdb)
+	c := clienttest.New(t, rdb)
 	s, e := c.Semaphore("plain").WithDefault(50), c.ExpirableSemaphore("expirable").WithDefault(50)
 	require.NoError(t, s.Acquire(ctx, 2))
 	permit, err := e.Acquire(ctx)
@@ -44,7 +44,7 @@ func TestDefaultSurvivesDataLoss(t *testing.T) {
 func TestWithDefaultLeavesTheReceiverUnchanged(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
-	c := connect(t)
+	c := clienttest.Connect(t)
 	s, e := c.Semaphore(t.Name()), c.ExpirableSemaphore(t.Name()+"e")
 	require.EqualValues(t, 3, available(t, s.WithDefault(3)))
 	require.EqualValues(t, 3, available(t, e.WithDefault(3)))
@@ -63,7 +63,7 @@ func TestWithDefaultLeavesTheReceiverUnchanged(t *testing.T) {
 func TestInvalidDefaultFailsEveryCall(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
-	c := connect(t)
+	c := clienttest.Connect(t)
 	errOf := func(_ any, err error) error { return err }
 	for _, n := range []int64{0, -1, 1 << 53, math.MaxInt64, math.MinInt64} {
 		s, e := c.Semaphore(t.Name()).WithDefault(n), c.ExpirableSemaphore(t.Name()).WithDefault(n)
@@ -84,7 +84,7 @@ func TestInvalidDefaultFailsEveryCall(t *testing.T) {
 func TestDefaultLeavesOtherValuesAlone(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
-	c, rdb := connect(t), redistest.For(t).Client(t)
+	c, rdb := clienttest.Connect(t), redistest.For(t).Client(t)
 	require.NoError(t, rdb.Set(ctx, t.Name(), "", 0).Err())
 	s, e := c.Semaphore(t.Name()).WithDefault(3), c.ExpirableSemaphore(t.Name()).WithDefault(3)
 	require.ErrorIs(t, s.Release(ctx, 1), holdfast.ErrInvalid)
@@ -98,14 +98,14 @@ func TestDefaultLeavesOtherValuesAlone(t *testing.T) {
 // A waiter without a default must not block one that has a default, and is woken when the key is set.
 func TestDefaultWakesWaitersOnAMissingKey(t *testing.T) {
 	t.Parallel()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), redistest.Hang)
 	defer cancel()
-	c := connect(t, holdfast.WithPollFallback(time.Hour))
+	c := clienttest.Connect(t)
 	s, e := c.Semaphore(t.Name()+"-plain"), c.ExpirableSemaphore(t.Name()+"-expirable")
 	done := make(chan error, 2)
 	go func() { done <- s.Acquire(ctx, 1) }()
 	go func() { done <- e.Do(ctx, func(context.Context) error { return nil }) }()
-	eventually(t, "both wait", func() bool { return subscribed(t, s.Name()) && subscribed(t, e.Name()) })
+	redistest.Eventually(t, func() bool { return subscribed(t, s.Name()) && subscribed(t, e.Name()) }, "both wait")
 
 	require.NoError(t, s.WithDefault(2).Acquire(ctx, 1))
 	permit, err := e.WithDefault(2).Acquire(ctx)
@@ -127,12 +127,12 @@ func TestUndoOfCanceledAcquireRespectsTheCeiling(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- s.Acquire(ctx, 3) }()
-	eventually(t, "the acquire has run", func() bool { return rdb.Get(t.Context(), t.Name()).Val() == "1" })
+	redistest.Eventually(t, func() bool { return rdb.Get(t.Context(), t.Name()).Val() == "1" }, "the acquire has run")
 	cancel()
-	require.ErrorIs(t, <-done, context.Canceled)
+	require.ErrorIs(t, redistest.Receive(t, done, "it gives up"), context.Canceled)
 	require.NoError(t, rdb.Set(t.Context(), t.Name(), 4, 0).Err()) // lost, and initialized by another client
 	close(deliver)
-	eventually(t, "the acquire is undone", func() bool { return rdb.Get(t.Context(), t.Name()).Val() != "4" })
+	redistest.Eventually(t, func() bool { return rdb.Get(t.Context(), t.Name()).Val() != "4" }, "the acquire is undone")
 	require.EqualValues(t, 5, available(t, s))
 }
 
@@ -141,7 +141,7 @@ func TestExpiredPermitsDoNotExceedTheDefault(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
 	rdb := redistest.For(t).Client(t)
-	e := connect(t).ExpirableSemaphore(t.Name()).WithDefault(3)
+	e := clienttest.Connect(t).ExpirableSemaphore(t.Name()).WithDefault(3)
 	expired := make([]redis.Z, 2500)
 	for i := range expired {
 		expired[i] = redis.Z{Score: 1, Member: fmt.Sprintf("%016d", i)}
@@ -151,7 +151,7 @@ func TestExpiredPermitsDoNotExceedTheDefault(t *testing.T) {
 	require.EqualValues(t, 3, available(t, e))
 
 	for range 3 {
-		_, err := e.TryAcquire(ctx, rsemaphore.Lease(time.Minute))
+		_, err := e.TryAcquire(ctx, rsemaphore.Lease(redistest.Never))
 		require.NoError(t, err)
 	}
 	_, err := e.TryAcquire(ctx)
@@ -170,7 +170,7 @@ func TestStoredNumberThatDiffersFromTheDefaultIsLogged(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
 	var log redistest.Diary
-	c := connect(t, holdfast.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
+	c := clienttest.Connect(t, holdfast.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
 	e, s := c.ExpirableSemaphore(t.Name()), c.Semaphore(t.Name()+"-plain")
 	take(t, e.WithDefault(3), 1)
 	take(t, e.WithDefault(3), 1)

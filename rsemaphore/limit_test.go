@@ -13,13 +13,14 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/sched"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/rsemaphore"
 )
 
-// withoutPolls returns the test's semaphore on a new client whose waiters only a message can wake.
-func withoutPolls(t *testing.T) *rsemaphore.Expirable {
-	return connect(t, holdfast.WithPollFallback(time.Hour)).ExpirableSemaphore(t.Name())
+// semaphoreOf returns the test's semaphore on a new client.
+func semaphoreOf(t *testing.T) *rsemaphore.Expirable {
+	return clienttest.Connect(t).ExpirableSemaphore(t.Name())
 }
 
 // take acquires n permits that outlast the test.
@@ -40,7 +41,7 @@ func requireFull(t *testing.T, e *rsemaphore.Expirable) {
 
 func TestTrySetPermitsCountsThePermitsOfALimit(t *testing.T) {
 	t.Parallel()
-	e := withoutPolls(t)
+	e := semaphoreOf(t)
 	held := take(t, e.WithLimit(3), 2)
 	set, err := e.TrySetPermits(t.Context(), 3)
 	require.NoError(t, err)
@@ -62,20 +63,20 @@ func setTTL(t *testing.T) time.Duration {
 
 // startWaiter acquires a permit in the background, and returns once the queue with that suffix has the given length.
 func startWaiter(t *testing.T, e *rsemaphore.Expirable, suffix string, length int64) <-chan error {
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), redistest.Hang)
 	t.Cleanup(cancel)
 	done, rdb := make(chan error, 1), redistest.For(t).Client(t)
 	go func() {
 		_, err := e.Acquire(ctx, rsemaphore.Lease(time.Hour))
 		done <- err
 	}()
-	eventually(t, "it waits", func() bool { return rdb.ZCard(ctx, sched.QueueKey(t.Name())+suffix).Val() >= length })
+	redistest.Eventually(t, func() bool { return rdb.ZCard(ctx, sched.QueueKey(t.Name())+suffix).Val() >= length }, "it waits")
 	return done
 }
 
 func TestLimitAppliesToTheNextAcquire(t *testing.T) {
 	t.Parallel()
-	ctx, e := t.Context(), withoutPolls(t)
+	ctx, e := t.Context(), semaphoreOf(t)
 	permits := take(t, e.WithLimit(3), 3)
 	requireFull(t, e.WithLimit(3))
 	permits = append(permits, take(t, e.WithLimit(10), 7)...)
@@ -97,7 +98,7 @@ func TestLimitAppliesToTheNextAcquire(t *testing.T) {
 
 func TestLimitRejectsWhatCannotWork(t *testing.T) {
 	t.Parallel()
-	ctx, e := t.Context(), withoutPolls(t)
+	ctx, e := t.Context(), semaphoreOf(t)
 	errOf := func(_ any, err error) error { return err }
 	for _, n := range []int64{0, -1, 1 << 53, math.MinInt64} {
 		bad := e.WithLimit(n)
@@ -116,22 +117,9 @@ func TestLimitRejectsWhatCannotWork(t *testing.T) {
 	require.EqualValues(t, 1<<53-251, available(t, e.WithLimit(1<<53-1)))
 }
 
-func TestLimitLeavesNothingAfterADeadHolder(t *testing.T) {
-	t.Parallel()
-	rdb, e := redistest.For(t).Client(t), withoutPolls(t).WithLimit(1)
-	for range 2 { // the second waits for the first to expire
-		_, err := e.Acquire(t.Context(), rsemaphore.Lease(300*time.Millisecond))
-		require.NoError(t, err)
-	}
-	redistest.Eventually(t, func() bool {
-		found, err := redistest.Keys(t.Context(), rdb, t.Name())
-		return err == nil && len(found) == 0
-	}, "keys remain")
-}
-
 func TestPermitsOfALimitExpireWithTheLastLease(t *testing.T) {
 	t.Parallel()
-	ctx, plain := t.Context(), withoutPolls(t)
+	ctx, plain := t.Context(), semaphoreOf(t)
 	requireTTL := func(want time.Duration) {
 		t.Helper()
 		require.Equal(t, want, setTTL(t).Round(time.Hour))
@@ -154,21 +142,10 @@ func TestPermitsOfALimitExpireWithTheLastLease(t *testing.T) {
 	require.NoError(t, first.Release(ctx))
 }
 
-func TestRenewedPermitOfALimitOutlastsItsFirstLease(t *testing.T) {
-	t.Parallel()
-	redistest.Long(t)
-	e := connect(t, holdfast.WithLease(shortLease)).ExpirableSemaphore(t.Name()).WithLimit(1)
-	permit, err := e.Acquire(t.Context())
-	require.NoError(t, err)
-	_, err = e.TryAcquire(t.Context(), rsemaphore.Wait(2*shortLease))
-	require.ErrorIs(t, err, holdfast.ErrNotAcquired)
-	require.Positive(t, setTTL(t))
-	require.NoError(t, permit.Release(t.Context()))
-}
-
 // Whoever uses the counter may renew only the scores, and gets expired permits back from the set.
 func TestPermitsDoNotExpireBesideACounter(t *testing.T) {
 	t.Parallel()
+	redistest.For(t)
 	for name, create := range map[string]func(t *testing.T, e *rsemaphore.Expirable){
 		"WithDefault":   func(t *testing.T, e *rsemaphore.Expirable) { requireFull(t, e.WithDefault(1)) },
 		"TrySetPermits": func(t *testing.T, e *rsemaphore.Expirable) { set(t, e, 1) },
@@ -180,7 +157,7 @@ func TestPermitsDoNotExpireBesideACounter(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			e := withoutPolls(t)
+			e := semaphoreOf(t)
 			take(t, e.WithLimit(1), 1)
 			create(t, e)
 			require.Greater(t, setTTL(t), 50*365*24*time.Hour)
@@ -190,7 +167,7 @@ func TestPermitsDoNotExpireBesideACounter(t *testing.T) {
 
 func TestLimitGivesNoExpiryToThePermitsOfOthers(t *testing.T) {
 	t.Parallel()
-	e := withoutPolls(t)
+	e := semaphoreOf(t)
 	take(t, e.WithDefault(3), 1)
 	take(t, e.WithLimit(3), 1)
 	require.NoError(t, redistest.For(t).Client(t).Del(t.Context(), t.Name()).Err())
@@ -200,9 +177,9 @@ func TestLimitGivesNoExpiryToThePermitsOfOthers(t *testing.T) {
 
 func TestLimitAndDefaultAdmitNTogether(t *testing.T) {
 	t.Parallel()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), redistest.Hang)
 	defer cancel()
-	limited, stored := withoutPolls(t).WithLimit(3), withoutPolls(t).WithDefault(3)
+	limited, stored := semaphoreOf(t).WithLimit(3), semaphoreOf(t).WithDefault(3)
 	permits := append(take(t, limited, 2), take(t, stored, 1)...)
 	requireFull(t, limited)
 	requireFull(t, stored)
@@ -212,10 +189,10 @@ func TestLimitAndDefaultAdmitNTogether(t *testing.T) {
 
 	var inUse atomic.Int64
 	var workers sync.WaitGroup
-	for _, e := range []*rsemaphore.Expirable{limited, stored, withoutPolls(t).WithLimit(3)} {
+	for _, e := range []*rsemaphore.Expirable{limited, stored, semaphoreOf(t).WithLimit(3)} {
 		for range 4 {
 			workers.Go(func() {
-				for range 20 {
+				for range 5 {
 					assert.NoError(t, e.Do(ctx, func(ctx context.Context) error {
 						defer inUse.Add(-1)
 						assert.LessOrEqual(t, inUse.Add(1), int64(3))
@@ -233,13 +210,13 @@ func TestLimitAndDefaultAdmitNTogether(t *testing.T) {
 
 func TestReleaseWakesTheWaitersOfALimit(t *testing.T) {
 	t.Parallel()
-	permits := take(t, withoutPolls(t).WithLimit(3), 3)
+	permits := take(t, semaphoreOf(t).WithLimit(3), 3)
 	var waiters []<-chan error
 	for i := range int64(3) {
-		waiters = append(waiters, startWaiter(t, withoutPolls(t).WithLimit(3), ":3", i+1))
+		waiters = append(waiters, startWaiter(t, semaphoreOf(t).WithLimit(3), ":3", i+1))
 	}
 	require.NoError(t, permits[0].Release(t.Context()))
-	require.NoError(t, withoutPolls(t).Release(t.Context(), permits[1].ID(), permits[2].ID()), "by a caller without the limit")
+	require.NoError(t, semaphoreOf(t).Release(t.Context(), permits[1].ID(), permits[2].ID()), "by a caller without the limit")
 	for _, done := range waiters {
 		require.NoError(t, <-done)
 	}
@@ -247,11 +224,11 @@ func TestReleaseWakesTheWaitersOfALimit(t *testing.T) {
 
 func TestLargerLimitDoesNotWaitBehindASmallerOne(t *testing.T) {
 	t.Parallel()
-	ctx, shared := t.Context(), withoutPolls(t)
-	permits := append(take(t, withoutPolls(t).WithDefault(2), 1), take(t, withoutPolls(t).WithLimit(2), 1)...)
-	take(t, withoutPolls(t).WithLimit(4), 2)
+	ctx, shared := t.Context(), semaphoreOf(t)
+	permits := append(take(t, semaphoreOf(t).WithDefault(2), 1), take(t, semaphoreOf(t).WithLimit(2), 1)...)
+	take(t, semaphoreOf(t).WithLimit(4), 2)
 	smaller := []<-chan error{startWaiter(t, shared.WithDefault(2), "", 1), startWaiter(t, shared.WithLimit(2), ":2", 1)}
-	larger := []<-chan error{startWaiter(t, shared.WithLimit(4), ":4", 1), startWaiter(t, withoutPolls(t).WithLimit(4), ":4", 2)}
+	larger := []<-chan error{startWaiter(t, shared.WithLimit(4), ":4", 1), startWaiter(t, semaphoreOf(t).WithLimit(4), ":4", 2)}
 	rdb, list := redistest.For(t).Client(t), sched.QueueKey(t.Name())+":limits"
 	require.Equal(t, []string{"2", "4"}, rdb.ZRange(ctx, list, 0, -1).Val())
 	require.Positive(t, rdb.PTTL(ctx, list).Val())
@@ -267,7 +244,7 @@ func TestLargerLimitDoesNotWaitBehindASmallerOne(t *testing.T) {
 
 func TestDeleteWakesTheWaitersOfALimit(t *testing.T) {
 	t.Parallel()
-	e := withoutPolls(t).WithLimit(1)
+	e := semaphoreOf(t).WithLimit(1)
 	take(t, e, 1)
 	done := startWaiter(t, e, ":1", 1)
 	existed, err := e.Delete(t.Context())

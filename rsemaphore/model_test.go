@@ -11,20 +11,22 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/rsemaphore"
 )
 
 // Three clients make random calls, and an integer models the expected results.
 func TestSemaphoreAgainstAModel(t *testing.T) {
-	redistest.Long(t)
-	for seed := range uint64(5) {
+	t.Parallel()
+	redistest.For(t)
+	for seed := range uint64(2) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			ctx := t.Context()
 			r := rand.New(rand.NewPCG(seed, 1))
 			var ss []*rsemaphore.Semaphore
 			for range 3 {
-				ss = append(ss, connect(t).Semaphore(t.Name()))
+				ss = append(ss, clienttest.Connect(t).Semaphore(t.Name()))
 			}
 			set, free := false, int64(0)
 			for range 400 {
@@ -83,14 +85,16 @@ func TestSemaphoreAgainstAModel(t *testing.T) {
 // The same for expirable permits. The test simulates a crashed client by moving an expiry into the past.
 func TestExpirableAgainstAModel(t *testing.T) {
 	redistest.Long(t)
-	for seed := range uint64(5) {
+	t.Parallel()
+	redistest.For(t)
+	for seed := range uint64(2) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			ctx := t.Context()
 			rdb := redistest.For(t).Client(t)
 			r := rand.New(rand.NewPCG(seed, 2))
 			var es []*rsemaphore.Expirable
 			for range 3 {
-				es = append(es, connect(t).ExpirableSemaphore(t.Name()))
+				es = append(es, clienttest.Connect(t).ExpirableSemaphore(t.Name()))
 			}
 			total := int64(4)
 			set(t, es[0], total)

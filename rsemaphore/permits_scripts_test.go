@@ -20,7 +20,7 @@ import (
 // letter returns an ID that is easy to read.
 func letter(c byte) string { return strings.Repeat(string(c), 16) }
 
-// used describes the permits in use: the letter of each ID with its TTL in tens of seconds, and "!"
+// used describes the permits in use: the letter of each ID with its TTL in minutes, rounded to tens, and "!"
 // after those that have expired.
 func (b *bench) used() string {
 	b.t.Helper()
@@ -31,7 +31,7 @@ func (b *bench) used() string {
 	var out []string
 	for _, z := range zs {
 		left := time.UnixMilli(int64(z.Score)).Sub(now)
-		text := fmt.Sprintf("%c%d", z.Member.(string)[0], left.Round(10*time.Second)/time.Second)
+		text := fmt.Sprintf("%c%d", z.Member.(string)[0], left.Round(10*time.Minute)/time.Minute)
 		if left <= 0 {
 			text = fmt.Sprintf("%c!", z.Member.(string)[0])
 		}
@@ -43,9 +43,9 @@ func (b *bench) used() string {
 
 // Duplicates of a request do not change the permits, whenever they arrive.
 func TestDuplicatePermitRequestsChangeNothing(t *testing.T) {
-	redistest.Long(t)
+	t.Parallel()
 	a, b, c, d, e := letter('a'), letter('b'), letter('c'), letter('d'), letter('e')
-	const s30, s60, s90 = 30000, 60000, 90000
+	const m30, m60, m90 = 30 * minute, 60 * minute, 90 * minute
 	bench := newBench(t, permitsScript, (*bench).used)
 	for _, s := range []struct {
 		name      string
@@ -54,30 +54,30 @@ func TestDuplicatePermitRequestsChangeNothing(t *testing.T) {
 		wantReply string // "" for a busy reply, which contains a time
 		state     string
 	}{
-		{"a asks for nothing", "acquire", []any{1, s30, channel, a}, "2", "none []"},
+		{"a asks for nothing", "acquire", []any{1, m30, channel, a}, "2", "none []"},
 		{"set", "set", []any{3, channel, 0}, "1", "3 []"},
-		{"a enters", "acquire", []any{1, s30, channel, a}, "1", "2 [a30]"},
-		{"b and c enter", "acquire", []any{2, s60, channel, b, c}, "1", "0 [a30 b60 c60]"},
-		{"d is refused", "acquire", []any{1, s60, channel, d}, "", "0 [a30 b60 c60]"},
+		{"a enters", "acquire", []any{1, m30, channel, a}, "1", "2 [a30]"},
+		{"b and c enter", "acquire", []any{2, m60, channel, b, c}, "1", "0 [a30 b60 c60]"},
+		{"d is refused", "acquire", []any{1, m60, channel, d}, "", "0 [a30 b60 c60]"},
 		{"d and a unknown one can't leave", "release", []any{channel, 1, a, d}, "-2", "0 [a30 b60 c60]"},
 		{"those leave who are there", "release", []any{channel, 0, b, d}, "2", "1 [a30 c60]"},
 		{"b is missing", "missing", []any{a, b, c}, "2", "1 [a30 c60]"},
 		{"a and c are there", "missing", []any{a, c}, "0", "1 [a30 c60]"},
-		{"d enters as the first of two", "acquire", []any{2, s60, channel, d}, "", "1 [a30 c60]"},
-		{"a extends", "extend", []any{a, s90, channel}, "1", "1 [a90 c60]"},
-		{"a doesn't shorten", "extend", []any{a, s30, channel}, "1", "1 [a90 c60]"},
-		{"b extends what it hasn't", "extend", []any{b, s30, channel}, "0", "1 [a90 c60]"},
+		{"d enters as the first of two", "acquire", []any{2, m60, channel, d}, "", "1 [a30 c60]"},
+		{"a extends", "extend", []any{a, m90, channel}, "1", "1 [a90 c60]"},
+		{"a doesn't shorten", "extend", []any{a, m30, channel}, "1", "1 [a90 c60]"},
+		{"b extends what it hasn't", "extend", []any{b, m30, channel}, "0", "1 [a90 c60]"},
 		{"five in all", "total", []any{5, channel}, "1", "3 [a90 c60]"},
 		{"one in all", "total", []any{1, channel}, "1", "-1 [a90 c60]"},
 		{"three more", "add", []any{3, channel, 0}, "1", "2 [a90 c60]"},
-		{"d enters, and e is to follow", "acquire", []any{2, s30, channel, d}, "1", "1 [a90 c60 d30]"},
-		{"e follows", "acquire", []any{1, s30, channel, e}, "1", "0 [a90 c60 d30 e30]"},
-		{"c passes it to b", "resume", []any{c, letter('B'), s30}, "1", "0 [B60 a90 d30 e30]"},
-		{"c can't pass it twice", "resume", []any{c, letter('C'), s30}, "0", "0 [B60 a90 d30 e30]"},
+		{"d enters, and e is to follow", "acquire", []any{2, m30, channel, d}, "1", "1 [a90 c60 d30]"},
+		{"e follows", "acquire", []any{1, m30, channel, e}, "1", "0 [a90 c60 d30 e30]"},
+		{"c passes it to b", "resume", []any{c, letter('B'), m30}, "1", "0 [B60 a90 d30 e30]"},
+		{"c can't pass it twice", "resume", []any{c, letter('C'), m30}, "0", "0 [B60 a90 d30 e30]"},
 		{"d leaves", "release", []any{channel, 1, d}, "2", "1 [B60 a90 e30]"},
-		{"it all goes in a minute", "expire", []any{60000}, "1", "1 1m0s [B60 a90 e30]"},
-		{"a, b and e leave", "release", []any{channel, 1, a, letter('B'), e}, "6", "4 1m0s []"},
-		{"f enters", "acquire", []any{1, s90, channel, letter('f')}, "1", "3 1m0s [f90]"},
+		{"it all goes in an hour", "expire", []any{60 * minute}, "1", "1 1h0m0s [B60 a90 e30]"},
+		{"a, b and e leave", "release", []any{channel, 1, a, letter('B'), e}, "6", "4 1h0m0s []"},
+		{"f enters", "acquire", []any{1, m90, channel, letter('f')}, "1", "3 1h0m0s [f90]"},
 		{"deleted", "delete", nil, "1", "none []"},
 		{"f leaves nothing", "release", []any{channel, 1, letter('f')}, "-1", "none []"},
 	} {
@@ -92,6 +92,7 @@ func TestDuplicatePermitRequestsChangeNothing(t *testing.T) {
 // The first operation after an expiry frees the permit, once, and publishes that.
 func TestFirstOperationCollectsExpiredPermits(t *testing.T) {
 	t.Parallel()
+	redistest.For(t)
 	for _, c := range []struct {
 		name      string
 		do        string
@@ -100,13 +101,13 @@ func TestFirstOperationCollectsExpiredPermits(t *testing.T) {
 		state     string
 		published string
 	}{
-		{"acquire", "acquire", []any{2, 30000, "CH", letter('x'), letter('y')}, "1", "1 [c60 x30 y30]", "1"},
-		{"acquire of all", "acquire", []any{3, 30000, "CH", letter('x'), letter('y'), letter('z')}, "1", "0 [c60 x30 y30 z30]", ""},
-		{"refused acquire", "acquire", []any{4, 30000, "CH", letter('w'), letter('x'), letter('y'), letter('z')}, "", "3 [c60]", "3"},
+		{"acquire", "acquire", []any{2, 30 * minute, "CH", letter('x'), letter('y')}, "1", "1 [c60 x30 y30]", "1"},
+		{"acquire of all", "acquire", []any{3, 30 * minute, "CH", letter('x'), letter('y'), letter('z')}, "1", "0 [c60 x30 y30 z30]", ""},
+		{"refused acquire", "acquire", []any{4, 30 * minute, "CH", letter('w'), letter('x'), letter('y'), letter('z')}, "", "3 [c60]", "3"},
 		{"release", "release", []any{"CH", 1, letter('c')}, "2", "4 []", "4"},
 		{"release of an expired one", "release", []any{"CH", 1, letter('a')}, "-1", "3 [c60]", "3"},
-		{"extend", "extend", []any{letter('c'), 90000, "CH"}, "1", "3 [c90]", "3"},
-		{"extend of an expired one", "extend", []any{letter('a'), 90000, "CH"}, "0", "3 [c60]", "3"},
+		{"extend", "extend", []any{letter('c'), 90 * minute, "CH"}, "1", "3 [c90]", "3"},
+		{"extend of an expired one", "extend", []any{letter('a'), 90 * minute, "CH"}, "0", "3 [c60]", "3"},
 		{"set", "total", []any{4, "CH"}, "1", "3 [c60]", "4"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -123,7 +124,7 @@ func TestFirstOperationCollectsExpiredPermits(t *testing.T) {
 			require.NoError(t, err)
 			now := b.rdb.Time(ctx).Val().UnixMilli()
 			require.NoError(t, b.rdb.Set(ctx, b.key, 1, 0).Err())
-			for who, at := range map[byte]int64{'a': now - 1, 'b': now, 'c': now + 60000} {
+			for who, at := range map[byte]int64{'a': now - 1, 'b': now, 'c': now + 60*minute} {
 				require.NoError(t, b.rdb.Do(ctx, "ZADD", permitsKey(b.key), at, letter(who)).Err())
 			}
 
@@ -133,7 +134,7 @@ func TestFirstOperationCollectsExpiredPermits(t *testing.T) {
 			}
 			require.Equal(t, c.state, b.used())
 			if c.published != "" {
-				ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+				ctx, cancel := context.WithTimeout(ctx, redistest.Hang)
 				defer cancel()
 				m, err := sub.ReceiveMessage(ctx)
 				require.NoError(t, err)
@@ -155,7 +156,7 @@ func TestManyExpiredPermitsAreCollectedInChunks(t *testing.T) {
 	_, err := pipe.Exec(t.Context())
 	require.NoError(t, err)
 	for i, want := range []string{"999 1501", "1998 502", "2497 3", "2496 4"} { // free and in the set, the expired included
-		require.Equal(t, "1", b.Run("acquire", 2499-i, 60000, b.channel, letter('a'+byte(i))))
+		require.Equal(t, "1", b.Run("acquire", 2499-i, 60*minute, b.channel, letter('a'+byte(i))))
 		require.Equal(t, want, fmt.Sprint(b.state(), " ", b.rdb.ZCard(t.Context(), permitsKey(b.key)).Val()))
 	}
 }
@@ -165,10 +166,10 @@ func TestBusyReplyReportsWhenEnoughExpire(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, permitsScript, (*bench).used)
 	require.NoError(t, b.rdb.Set(t.Context(), b.key, 4, 0).Err())
-	for i, lease := range []int{50000, 20000, 80000} {
+	for i, lease := range []int{50 * minute, 20 * minute, 80 * minute} {
 		require.Equal(t, "1", b.Run("acquire", 1, lease, channel, letter('a'+byte(i))))
 	}
-	for n, want := range map[int]time.Duration{2: 20 * time.Second, 3: 50 * time.Second, 4: 80 * time.Second, 5: -1} {
+	for n, want := range map[int]time.Duration{2: 20 * time.Minute, 3: 50 * time.Minute, 4: 80 * time.Minute, 5: -1} {
 		code, err := strconv.ParseInt(b.Run("acquire", n, 1000, channel, letter('p')), 10, 64)
 		require.NoError(t, err)
 		out := parsePermitsBusy(code).Busy
@@ -177,12 +178,12 @@ func TestBusyReplyReportsWhenEnoughExpire(t *testing.T) {
 		if want < 0 {
 			require.Negative(t, out.TTL)
 		} else {
-			require.Equal(t, want, out.TTL.Round(10*time.Second))
+			require.Equal(t, want, out.TTL.Round(10*time.Minute))
 		}
 	}
 }
 
-// A renewal changes only unexpired permits, and never shortens a lease.
+// A renewal changes only unexpired permits, and never shortens a lease. It succeeds at maxmemory.
 func TestRenewTouchesOnlyLivePermits(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
@@ -191,12 +192,14 @@ func TestRenewTouchesOnlyLivePermits(t *testing.T) {
 	key, list := b.key, b.key+":list"
 	require.NoError(t, b.rdb.Del(ctx, permitsKey(key), permitsKey(list)).Err())
 	require.NoError(t, b.rdb.RPush(ctx, permitsKey(list), "x").Err())
-	for c, at := range map[byte]int64{'a': now + 10000, 'b': now + 90000, 'c': now - 1, 'n': 922337203685477} {
+	for c, at := range map[byte]int64{'a': now + 10*minute, 'b': now + 90*minute, 'c': now - 1, 'n': 922337203685477} {
 		require.NoError(t, b.rdb.Do(ctx, "ZADD", permitsKey(key), at, letter(c)).Err())
 	}
+	require.NoError(t, b.rdb.ConfigSet(ctx, "maxmemory", "1").Err())
+	require.ErrorContains(t, b.rdb.Incr(ctx, "other").Err(), "OOM")
 	hex := func(c byte) string { return id(letter(c)).String() }
 	for range 2 {
-		call := renewal.Call([]string{key, key, key, key, key, list}, []string{hex('a'), hex('b'), hex('c'), hex('n'), hex('x'), hex('a')}, 30*time.Second)
+		call := renewal.Call([]string{key, key, key, key, key, list}, []string{hex('a'), hex('b'), hex('c'), hex('n'), hex('x'), hex('a')}, 30*time.Minute)
 		r := script.NewRunner(b.rdb, script.Config{}).Once(ctx, call)
 		require.NoError(t, r.Err)
 		require.Equal(t, []any{int64(1), int64(1), int64(0), int64(1), int64(0), int64(0)}, r.Val)
@@ -209,7 +212,7 @@ func TestOneOperationGrantsTheRequestsThatFit(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, permitsScript, (*bench).used)
 	require.NoError(t, b.rdb.Set(t.Context(), b.key, 5, 0).Err())
-	args := []any{2, 60000, channel}
+	args := []any{2, 60 * minute, channel}
 	for _, c := range []byte("abcdef") {
 		args = append(args, letter(c))
 	}
@@ -218,5 +221,5 @@ func TestOneOperationGrantsTheRequestsThatFit(t *testing.T) {
 	require.Equal(t, "1 [a60 b60 c60 d60]", b.used())
 	code, err := strconv.ParseInt(refusal, 10, 64)
 	require.NoError(t, err)
-	require.Equal(t, wait.Outcome{TTL: time.Minute, Free: 1}, parsePermitsBusy(code).Busy)
+	require.Equal(t, wait.Outcome{TTL: time.Hour, Free: 1}, parsePermitsBusy(code).Busy)
 }

@@ -35,7 +35,7 @@ func newBench(t *testing.T, ops *script.Script, state func(*bench) string) *benc
 	return b
 }
 
-// state is the number of free permits, and the time to live in tens of seconds.
+// state is the number of free permits, and the time to live in minutes, rounded to tens.
 func (b *bench) state() string {
 	b.t.Helper()
 	ctx := context.Background()
@@ -45,12 +45,15 @@ func (b *bench) state() string {
 	}
 	require.NoError(b.t, err)
 	if ttl := b.rdb.PTTL(ctx, b.key).Val(); ttl > 0 {
-		v += " " + ttl.Round(10*time.Second).String()
+		v += " " + ttl.Round(10*time.Minute).String()
 	}
 	return v
 }
 
-const channel = "redisson_sc:{scripts}"
+const (
+	channel = "redisson_sc:{scripts}"
+	minute  = 60_000 // ms
+)
 
 // lifecycle is a sequence of operations on one semaphore.
 var lifecycle = []struct {
@@ -74,32 +77,32 @@ var lifecycle = []struct {
 	{"acquire below 0", "acquire", []any{1}, "-4", "-4"},
 	{"release 2", "add", []any{2, channel, 1}, "1", "-2"},
 	{"drain below 0", "drain", nil, "-2", "0"},
-	{"expire", "expire", []any{60000}, "1", "0 1m0s"},
-	{"add 7", "add", []any{7, channel, 0}, "1", "7 1m0s"},
-	{"drain", "drain", nil, "7", "0 1m0s"},
-	{"drain nothing", "drain", nil, "0", "0 1m0s"},
-	{"too many", "add", []any{int64(maxPermits) + 1, channel, 0}, "3", "0 1m0s"},
+	{"expire", "expire", []any{60 * minute}, "1", "0 1h0m0s"},
+	{"add 7", "add", []any{7, channel, 0}, "1", "7 1h0m0s"},
+	{"drain", "drain", nil, "7", "0 1h0m0s"},
+	{"drain nothing", "drain", nil, "0", "0 1h0m0s"},
+	{"too many", "add", []any{int64(maxPermits) + 1, channel, 0}, "3", "0 1h0m0s"},
 	{"delete", "delete", nil, "1", "none"},
 	{"delete nothing", "delete", nil, "0", "none"},
-	{"expire nothing", "expire", []any{60000}, "0", "none"},
-	{"set for a while", "set", []any{2, channel, 30000}, "1", "2 30s"},
-	{"acquire 2 of them", "acquire", []any{2}, "1", "0 30s"},
-	{"release 2 of them", "add", []any{2, channel, 0}, "1", "2 30s"},
-	{"nearly all that fit", "add", []any{int64(maxPermits) - 3, channel, 0}, "1", "9007199254740990 30s"},
-	{"the last that fits", "add", []any{1, channel, 0}, "1", "9007199254740991 30s"},
-	{"one too many", "add", []any{1, channel, 0}, "3", "9007199254740991 30s"},
-	{"acquire all but one", "acquire", []any{int64(maxPermits) - 1}, "1", "1 30s"},
-	{"give them back", "add", []any{int64(maxPermits) - 1, channel, 0}, "1", "9007199254740991 30s"},
-	{"drain them all", "drain", nil, "9007199254740991", "0 30s"},
-	{"add 11", "add", []any{11, channel, 0}, "1", "11 30s"},
-	{"two requests for 2", "acquire", []any{2, 2}, "1", "7 30s"},
-	{"two of five requests for 3", "acquire", []any{3, 5}, "2/11", "1 30s"},
-	{"none of five requests for 3", "acquire", []any{3, 5}, "11", "1 30s"},
+	{"expire nothing", "expire", []any{60 * minute}, "0", "none"},
+	{"set for a while", "set", []any{2, channel, 30 * minute}, "1", "2 30m0s"},
+	{"acquire 2 of them", "acquire", []any{2}, "1", "0 30m0s"},
+	{"release 2 of them", "add", []any{2, channel, 0}, "1", "2 30m0s"},
+	{"nearly all that fit", "add", []any{int64(maxPermits) - 3, channel, 0}, "1", "9007199254740990 30m0s"},
+	{"the last that fits", "add", []any{1, channel, 0}, "1", "9007199254740991 30m0s"},
+	{"one too many", "add", []any{1, channel, 0}, "3", "9007199254740991 30m0s"},
+	{"acquire all but one", "acquire", []any{int64(maxPermits) - 1}, "1", "1 30m0s"},
+	{"give them back", "add", []any{int64(maxPermits) - 1, channel, 0}, "1", "9007199254740991 30m0s"},
+	{"drain them all", "drain", nil, "9007199254740991", "0 30m0s"},
+	{"add 11", "add", []any{11, channel, 0}, "1", "11 30m0s"},
+	{"two requests for 2", "acquire", []any{2, 2}, "1", "7 30m0s"},
+	{"two of five requests for 3", "acquire", []any{3, 5}, "2/11", "1 30m0s"},
+	{"none of five requests for 3", "acquire", []any{3, 5}, "11", "1 30m0s"},
 }
 
 // Duplicates of a request do not change the number of permits, whenever they arrive.
 func TestDuplicateRequestsChangeNothing(t *testing.T) {
-	redistest.Long(t)
+	t.Parallel()
 	b := newBench(t, semaphoreScript, (*bench).state)
 	for _, s := range lifecycle {
 		require.Equal(t, s.wantReply, b.Run(s.do, s.argv...), s.name)
@@ -109,7 +112,6 @@ func TestDuplicateRequestsChangeNothing(t *testing.T) {
 
 // Every operation rejects a value that is not a number of permits, and leaves it unchanged.
 func TestOtherValuesAreLeftAlone(t *testing.T) {
-	redistest.Long(t)
 	t.Parallel()
 	dump := func(b *bench) string { return b.rdb.Dump(context.Background(), b.key).Val() }
 	refuses := func(code string, put func(*bench) error) {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
+	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
 // batch returns a batch that adds each number, and the channel for its replies.
@@ -28,28 +29,28 @@ func (n *counter) batch(numbers ...int64) (Batch, <-chan []Reply) {
 
 func TestBatchJoinsTheCommandThatSubmitsItAndRunsOnce(t *testing.T) {
 	t.Parallel()
-	n := newCounter(t, prompt)
+	n := newCounter(t)
 	b, replies := n.batch(10, 100)
 	op := n.operation(Drop, 1)
 	op.OnSend = func() { n.Submit(b) }
-	n.proxy.Add(faultproxy.Rule{Match: scripts, Times: 1, Do: faultproxy.DropReply})
+	n.proxy.Add(faultproxy.Rule{Match: scripts, Times: 1, Do: faultproxy.CloseAfterForward})
 	own := n.Do(t.Context(), op)
 	require.EqualValues(t, 1, own.N)
 	require.Equal(t, []Reply{
 		{Result: Result{N: 11}, SentAt: own.SentAt},
 		{Result: Result{N: 111}, SentAt: own.SentAt},
-	}, <-replies)
+	}, redistest.Receive(t, replies, "the replies"))
 	require.EqualValues(t, 111, n.value())
 }
 
 // Its owner builds a new one, for those who wait by then.
 func TestBatchThatDidNotRunIsHandedBack(t *testing.T) {
 	t.Parallel()
-	n := newCounter(t, prompt)
+	n := newCounter(t)
 	n.proxy.Add(faultproxy.Rule{Match: scripts, Do: faultproxy.Refusal("LOADING Redis is loading the dataset in memory")})
 	b, replies := n.batch(1)
 	require.True(t, n.Submit(b))
-	reply := (<-replies)[0]
+	reply := redistest.Receive(t, replies, "the replies")[0]
 	require.True(t, reply.Retry)
 	require.False(t, reply.MaybeRan)
 	require.ErrorIs(t, n.LastError(n.target), errs.ErrUnavailable)

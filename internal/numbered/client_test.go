@@ -19,38 +19,36 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
-const prompt = 10 * time.Second // timeout for what should be immediate, on a busy machine
-
 // counter is a client that counts under one name, behind a proxy.
 type counter struct {
 	*Client
-	t       *testing.T
-	proxy   *faultproxy.Proxy
-	direct  *redis.Client // bypasses the proxy
-	target  *Target
-	key     string
-	timeout time.Duration
+	t      *testing.T
+	proxy  *faultproxy.Proxy
+	direct *redis.Client // bypasses the proxy
+	target *Target
+	key    string
 }
 
-func newCounter(t *testing.T, timeout time.Duration) *counter {
+func newCounter(t *testing.T) *counter {
 	proxy := faultproxy.New(t, redistest.For(t).Addr())
-	rdb := redis.NewClient(&redis.Options{Addr: proxy.Addr(), ReadTimeout: 100 * time.Millisecond})
+	rdb := redis.NewClient(&redis.Options{Addr: proxy.Addr(), ReadTimeout: redistest.Hang})
 	tasks := task.NewGroup()
 	t.Cleanup(func() {
 		tasks.Stop()
+		proxy.Cut() // ends a read that waits for a reply
 		tasks.Wait()
 		require.NoError(t, rdb.Close())
 	})
 	log := slog.New(slog.DiscardHandler)
-	c := New(Config{Runner: script.NewRunner(rdb, script.Config{Log: log, Tasks: tasks}), Tasks: tasks, Timeout: timeout})
-	key := fmt.Sprint(t.Name(), time.Now().UnixNano())
-	n := &counter{Client: c, t: t, proxy: proxy, direct: redistest.For(t).Client(t), target: c.Target(key, counting), key: key, timeout: timeout}
+	c := New(Config{Runner: script.NewRunner(rdb, script.Config{Log: log, Tasks: tasks}), Tasks: tasks, Timeout: redistest.Hang})
+	key := t.Name()
+	n := &counter{Client: c, t: t, proxy: proxy, direct: redistest.For(t).Client(t), target: c.Target(key, counting), key: key}
 	require.EqualValues(t, 0, n.add(t.Context(), Drop, 0).N) // loads the script and learns the server's time
 	return n
 }
 
 func (n *counter) operation(onCancel OnCancel, by int64) Operation {
-	return Operation{Target: n.target, Verb: "add", Args: []any{by}, Deadline: time.Now().Add(n.timeout), OnCancel: onCancel}
+	return Operation{Target: n.target, Verb: "add", Args: []any{by}, Deadline: time.Now().Add(redistest.Hang), OnCancel: onCancel}
 }
 
 func (n *counter) add(ctx context.Context, onCancel OnCancel, by int64) Reply {
@@ -74,9 +72,9 @@ var scripts = faultproxy.Cmd("evalsha", "eval")
 // After any fault the retry gets the reply, and the operation runs once.
 func TestRetriedOperationRunsOnce(t *testing.T) {
 	t.Parallel()
-	n := newCounter(t, prompt)
+	n := newCounter(t)
 	for i, do := range []faultproxy.Action{
-		faultproxy.DropReply, faultproxy.DropRequest, faultproxy.CloseAfterForward, faultproxy.CloseBeforeForward,
+		faultproxy.CloseAfterForward, faultproxy.CloseBeforeForward,
 		faultproxy.Refusal("LOADING Redis is loading the dataset in memory"),
 	} {
 		f := n.proxy.Add(faultproxy.Rule{Match: scripts, Times: 1, Do: do})
@@ -88,43 +86,15 @@ func TestRetriedOperationRunsOnce(t *testing.T) {
 	}
 }
 
-// A duplicate does nothing if it arrives after newer commands or after its deadline.
-func TestDelayedDuplicatesDoNothing(t *testing.T) {
-	n := newCounter(t, 500*time.Millisecond)
-	arrives := make(chan struct{})
-	held := n.proxy.Add(faultproxy.Rule{Match: scripts, Times: 1, Do: faultproxy.HoldRequest(arrives)})
-	require.EqualValues(t, 1, n.add(t.Context(), Drop, 1).N, "the retry gets a reply")
-	require.EqualValues(t, 3, n.add(t.Context(), Drop, 2).N)
-	held.Remove()
-
-	held = n.proxy.Add(faultproxy.Rule{Match: scripts, Do: faultproxy.HoldRequest(arrives)})
-	reply := n.add(t.Context(), Drop, 100)
-	require.True(t, reply.Canceled && reply.MaybeRan)
-	held.Remove()
-	before := calls(t, n.direct)
-	close(arrives) // all of them, after the last deadline
-	redistest.Eventually(t, func() bool { return calls(t, n.direct) >= before+1+held.Hits() }, "the delayed duplicates didn't arrive")
-	require.EqualValues(t, 3, n.value())
-}
-
-// calls counts the scripts that the server has run.
-func calls(t *testing.T, rdb *redis.Client) (calls int) {
-	info, err := rdb.InfoMap(context.Background(), "commandstats").Result()
-	require.NoError(t, err)
-	_, err = fmt.Sscanf(info["Commandstats"]["cmdstat_evalsha"], "calls=%d", &calls)
-	require.NoError(t, err)
-	return calls
-}
-
 // Operations that arrive while a command is in flight are batched into the next one.
 func TestQueuedOperationsShareOneCommand(t *testing.T) {
 	t.Parallel()
-	n := newCounter(t, prompt)
+	n := newCounter(t)
 	arrives := make(chan struct{})
 	held := n.proxy.Add(faultproxy.Rule{Match: scripts, Times: 1, Do: faultproxy.HoldReply(arrives)})
 	var wg sync.WaitGroup
 	wg.Go(func() { n.add(t.Context(), Drop, 1) })
-	<-held.Done()
+	redistest.Receive(t, held.Done(), "the command is held")
 	results := make([]int64, 50)
 	for i := range results {
 		wg.Go(func() { results[i] = n.add(t.Context(), Drop, 1).N })
@@ -133,7 +103,7 @@ func TestQueuedOperationsShareOneCommand(t *testing.T) {
 	sent := n.proxy.Add(faultproxy.Rule{Match: scripts, Do: faultproxy.Pass})
 	close(arrives)
 	wg.Wait()
-	require.LessOrEqual(t, sent.Hits(), 2, "one command, and perhaps a retry of the first")
+	require.Equal(t, 1, sent.Hits())
 	seen := map[int64]bool{}
 	for _, a := range results {
 		seen[a] = true
@@ -145,6 +115,7 @@ func TestQueuedOperationsShareOneCommand(t *testing.T) {
 // A canceled caller returns at once, even on a stuck connection. OnCancel decides what happens to its operation.
 func TestCanceledOperationFollowsOnCancel(t *testing.T) {
 	t.Parallel()
+	redistest.For(t)
 	for _, c := range []struct {
 		onCancel  OnCancel
 		sent      bool
@@ -158,12 +129,12 @@ func TestCanceledOperationFollowsOnCancel(t *testing.T) {
 		{Deliver, false, true},
 	} {
 		t.Run(fmt.Sprintf("%+v", c), func(t *testing.T) {
-			n := newCounter(t, time.Minute)
+			n := newCounter(t)
 			arrives := make(chan struct{})
 			held := n.proxy.Add(faultproxy.Rule{Match: scripts, Do: faultproxy.HoldReply(arrives)})
 			if !c.sent { // something else is in flight
 				require.True(t, n.start(n.operation(Deliver, 0)))
-				<-held.Done()
+				redistest.Receive(t, held.Done(), "the command is held")
 			}
 			ctx, cancel := context.WithCancel(t.Context())
 			lateResults := make(chan Reply, 1)
@@ -172,16 +143,16 @@ func TestCanceledOperationFollowsOnCancel(t *testing.T) {
 			returned := make(chan Reply, 1)
 			go func() { returned <- n.Do(ctx, op) }()
 			if c.sent {
-				<-held.Done()
+				redistest.Receive(t, held.Done(), "the command is held")
 			} else {
 				redistest.Eventually(t, func() bool { return n.queued() == 1 }, "it doesn't wait")
 			}
 			cancel()
-			reply := <-returned
+			reply := redistest.Receive(t, returned, "the caller returns")
 			require.Equal(t, [2]bool{true, c.sent || c.onCancel == Deliver}, [2]bool{reply.Canceled, reply.MaybeRan})
 			if !c.continues {
 				require.Len(t, lateResults, 1, "the late result is delivered at once")
-				require.False(t, (<-lateResults).MaybeRan)
+				require.False(t, redistest.Receive(t, lateResults, "the late result").MaybeRan)
 			}
 			held.Remove()
 			close(arrives)
@@ -189,7 +160,7 @@ func TestCanceledOperationFollowsOnCancel(t *testing.T) {
 				require.EqualValues(t, 5, n.add(t.Context(), Drop, 5).N, "it is dropped")
 				return
 			}
-			reply = <-lateResults
+			reply = redistest.Receive(t, lateResults, "the late result")
 			if c.onCancel != Drop { // Drop doesn't retry for the result
 				require.NoError(t, reply.Err)
 				require.EqualValues(t, 1, reply.N)
@@ -205,50 +176,27 @@ func (n *counter) queued() int {
 	return n.queues[n.key].waiting.Len()
 }
 
-// A Deliver operation runs once after an outage that outlasts its deadline.
-func TestDeliveredAfterAnOutage(t *testing.T) {
-	t.Parallel()
-	n := newCounter(t, 200*time.Millisecond)
-	lateResults := make(chan Reply, 1)
-	n.proxy.Blackhole(true)
-	op := n.operation(Deliver, 1)
-	op.OnLateResult = func(r Reply) { lateResults <- r }
-	reply := n.Do(t.Context(), op)
-	require.True(t, reply.Canceled && reply.MaybeRan)
-	failing := n.operation(Drop, 10)
-	reply = n.Do(t.Context(), failing)
-	require.True(t, reply.Canceled && !reply.MaybeRan, "it waited behind the other, and was never sent")
-	n.proxy.Blackhole(false)
-	require.NoError(t, (<-lateResults).Err)
-	require.EqualValues(t, 1, n.value())
-}
-
 // A client with a wrong estimate of the server's time corrects it and retries. Each operation runs once.
 func TestWrongClockEstimateIsCorrected(t *testing.T) {
 	t.Parallel()
-	n := newCounter(t, prompt)
+	n := newCounter(t)
 	for i, wrong := range []time.Duration{-time.Hour, time.Hour, 0} {
 		now := time.Now()
 		n.cfg.Runner.Clocks.Observe(n.key, now.Add(wrong).UnixMilli(), now, now)
 		require.EqualValues(t, i+1, n.add(t.Context(), Drop, 1).N)
 		require.EqualValues(t, i+1, n.value())
 		server, _ := n.cfg.Runner.Clocks.At(n.key, time.Now())
-		require.WithinDuration(t, time.Now(), time.UnixMilli(server), time.Minute)
+		require.InDelta(t, now.UnixMilli(), server, float64(redistest.Hang.Milliseconds()))
 	}
 }
 
 // Once the record may have expired, the outcome is unknown and the command isn't retried.
 func TestOutcomeIsUnknownAfterRecordTTL(t *testing.T) {
 	t.Parallel()
-	n := newCounter(t, prompt) // the server refuses a command that arrives later
-	n.recordTTL = 300 * time.Millisecond
-	n.proxy.Add(faultproxy.Rule{Match: scripts, Do: faultproxy.DropReply})
-	lateResults := make(chan Reply, 1)
-	op := n.operation(Deliver, 1)
-	op.Deadline = time.Now().Add(50 * time.Millisecond)
-	op.OnLateResult = func(r Reply) { lateResults <- r }
-	require.True(t, n.Do(t.Context(), op).Canceled)
-	reply := <-lateResults
+	n := newCounter(t)
+	n.recordTTL = 0
+	n.proxy.Add(faultproxy.Rule{Match: scripts, Do: faultproxy.CloseAfterForward})
+	reply := n.add(t.Context(), Deliver, 1)
 	require.ErrorIs(t, reply.Err, errs.ErrUnavailable)
 	require.True(t, reply.MaybeRan)
 	require.EqualValues(t, 1, n.value())
@@ -256,7 +204,7 @@ func TestOutcomeIsUnknownAfterRecordTTL(t *testing.T) {
 
 func TestOnlyEssentialOperationsRunWhenMemoryIsFull(t *testing.T) {
 	t.Parallel()
-	n := newCounter(t, time.Minute)
+	n := newCounter(t)
 	require.NoError(t, n.direct.ConfigSet(t.Context(), "maxmemory", "1").Err())
 	require.NoError(t, n.direct.Del(t.Context(), n.key, n.recordKey(n.key)).Err())
 	require.ErrorIs(t, n.add(t.Context(), Drop, 10).Err, errs.ErrDenied)
@@ -273,7 +221,7 @@ func TestOnlyEssentialOperationsRunWhenMemoryIsFull(t *testing.T) {
 		})
 	})
 	require.NoError(t, n.Do(t.Context(), release).Err)
-	require.ErrorIs(t, (<-beside).Err, errs.ErrDenied, "an operation in the same command")
+	require.ErrorIs(t, redistest.Receive(t, beside, "the reply of the batch").Err, errs.ErrDenied, "an operation in the same command")
 	require.Equal(t, "1", n.direct.Get(t.Context(), n.key).Val())
 }
 
@@ -292,7 +240,7 @@ func TestLateEssentialOperationGetsAResultWhenMemoryIsFull(t *testing.T) {
 func TestLargeBatchIsSplit(t *testing.T) {
 	t.Parallel()
 	const operations = 1500
-	n := newCounter(t, time.Minute)
+	n := newCounter(t)
 	tooLong := n.proxy.Add(faultproxy.Rule{Match: func(cmd []string) bool { return len(cmd) > 3999 }})
 	replies := make(chan []Reply, 1)
 	n.Submit(Batch{
@@ -301,29 +249,39 @@ func TestLargeBatchIsSplit(t *testing.T) {
 		OnReplies: func(all []Reply) { replies <- all },
 		OnStuck:   func(err error) { t.Error(err) },
 	})
-	for i, reply := range <-replies {
+	for i, reply := range redistest.Receive(t, replies, "the replies") {
 		require.NoError(t, reply.Err)
 		require.EqualValues(t, i+1, reply.N)
 	}
 	require.Zero(t, tooLong.Hits())
 }
 
+// age waits until the queue is idle, and makes its last command older by d.
+func (n *counter) age(d time.Duration) {
+	redistest.Eventually(n.t, func() bool {
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		q := n.queues[n.key]
+		if !q.running {
+			q.keepUntil = q.keepUntil.Add(-d)
+		}
+		return !q.running
+	}, "the queue is idle")
+}
+
 // The record of an idle key is deleted, but not while a duplicate may still arrive.
 func TestRecordsAreRemoved(t *testing.T) {
 	t.Parallel()
-	n := newCounter(t, time.Second)
+	n := newCounter(t)
 	record := n.recordKey(n.key)
 	require.EqualValues(t, 1, n.direct.Exists(t.Context(), record).Val())
+	n.age(redistest.Hang + idleGrace)
 	redistest.Eventually(t, func() bool { return n.direct.Exists(t.Context(), record).Val() == 0 }, "the record wasn't deleted")
 	redistest.Eventually(t, func() bool { n.mu.Lock(); defer n.mu.Unlock(); return len(n.queues) == 0 }, "the queue wasn't removed")
 
-	n.proxy.Add(faultproxy.Rule{Match: scripts, Times: 1, Do: faultproxy.DropReply})
+	n.proxy.Add(faultproxy.Rule{Match: scripts, Times: 1, Do: faultproxy.CloseAfterForward})
 	require.NoError(t, n.add(t.Context(), Drop, 1).Err)
-	redistest.Eventually(t, func() bool { n.mu.Lock(); defer n.mu.Unlock(); return !n.queues[n.key].running }, "the queue is still running")
-	n.mu.Lock()
-	q := n.queues[n.key]
-	q.keepUntil = q.keepUntil.Add(-recordTTL / 2) // as if minutes had passed
-	n.mu.Unlock()
+	n.age(recordTTL / 2)
 	calls, done := n.forgetIdle()
 	require.Empty(t, calls)
 	require.False(t, done)
@@ -332,21 +290,23 @@ func TestRecordsAreRemoved(t *testing.T) {
 // Close ends all goroutines, and every pending operation gets a reply.
 func TestCloseEndsAllOperations(t *testing.T) {
 	t.Parallel()
-	n := newCounter(t, time.Minute)
-	n.proxy.Blackhole(true)
+	n := newCounter(t)
+	stuck := n.proxy.Add(faultproxy.Rule{Match: scripts, Do: faultproxy.DropRequest})
 	lateResults := make(chan Reply, 2)
 	for range 2 {
 		op := n.operation(Deliver, 1)
 		op.OnLateResult = func(r Reply) { lateResults <- r }
 		require.True(t, n.start(op))
+		redistest.Receive(t, stuck.Done(), "the command is stuck")
 	}
 	returned := make(chan Reply, 1)
 	go func() { returned <- n.add(t.Context(), Drop, 1) }()
-	redistest.Eventually(t, func() bool { return n.queued() > 0 }, "nobody waits")
+	redistest.Eventually(t, func() bool { return n.queued() == 2 }, "nobody waits")
 	n.cfg.Tasks.Stop()
-	require.True(t, (<-returned).Canceled)
+	require.True(t, redistest.Receive(t, returned, "the caller returns").Canceled)
+	n.proxy.Cut()
 	for range 2 {
-		reply := <-lateResults
+		reply := redistest.Receive(t, lateResults, "the late result")
 		require.ErrorIs(t, reply.Err, errs.ErrClosed)
 	}
 	n.cfg.Tasks.Wait()

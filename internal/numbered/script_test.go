@@ -2,7 +2,6 @@ package numbered
 
 import (
 	"context"
-	"fmt"
 	"testing"
 	"time"
 
@@ -41,10 +40,13 @@ type fixture struct {
 
 func newFixture(t *testing.T) *fixture {
 	rdb := redistest.For(t).Client(t)
-	return &fixture{t: t, rdb: rdb, key: fmt.Sprint(t.Name(), time.Now().UnixNano()), runner: script.NewRunner(rdb, script.Config{})}
+	return &fixture{t: t, rdb: rdb, key: t.Name(), runner: script.NewRunner(rdb, script.Config{})}
 }
 
-const recordTTLMillis = 60_000
+const (
+	recordTTLMillis = 3_600_000
+	inTime          = 600_000 // ms until a deadline that no test reaches
+)
 
 // command builds a call whose operations have their deadline in endsIn ms.
 func (b *fixture) command(number int, endsIn int64, operations ...[]any) script.Call {
@@ -58,11 +60,12 @@ func (b *fixture) command(number int, endsIn int64, operations ...[]any) script.
 
 func (b *fixture) run(c script.Call) (number int64, results string) {
 	b.t.Helper()
+	before := b.rdb.Time(b.t.Context()).Val().UnixMilli()
 	reply := b.runner.Once(context.Background(), c)
 	require.NoError(b.t, reply.Err)
 	parts := reply.Val.([]any)
-	now := b.rdb.Time(b.t.Context()).Val()
-	require.WithinDuration(b.t, now, time.UnixMilli(parts[0].(int64)), 10*time.Second)
+	require.GreaterOrEqual(b.t, parts[0], before)
+	require.LessOrEqual(b.t, parts[0], b.rdb.Time(b.t.Context()).Val().UnixMilli())
 	return parts[1].(int64), parts[2].(string)
 }
 
@@ -81,10 +84,10 @@ func TestDuplicatesDoNotRunAgain(t *testing.T) {
 		answers    string
 		value      string
 	}{
-		{"one operation", 10_000, [][]any{{"add", 1}}, "1", "1"},
-		{"several", 10_000, [][]any{{"add", 10}, {"sum", 1, 2, 3}, {"add", -1}}, "11 6 10", "10"},
+		{"one operation", inTime, [][]any{{"add", 1}}, "1", "1"},
+		{"several", inTime, [][]any{{"add", 10}, {"sum", 1, 2, 3}, {"add", -1}}, "11 6 10", "10"},
 		{"too late", -1, [][]any{{"add", 100}}, "late", "10"},
-		{"in time again", 10_000, [][]any{{"add", 9007199254740000}}, "9007199254740010", "9007199254740010"},
+		{"in time again", inTime, [][]any{{"add", 9007199254740000}}, "9007199254740010", "9007199254740010"},
 	} {
 		sent = append(sent, b.command(i+1, c.endsIn, c.operations...))
 		for j := len(sent) - 1; j >= 0; j-- { // newest first
@@ -104,7 +107,7 @@ func TestDuplicatesDoNotRunAgain(t *testing.T) {
 func TestLateIsRecorded(t *testing.T) {
 	t.Parallel()
 	b := newFixture(t)
-	late, same := b.command(1, -1, []any{"add", 1}), b.command(1, 60_000, []any{"add", 1})
+	late, same := b.command(1, -1, []any{"add", 1}), b.command(1, inTime, []any{"add", 1})
 	for _, c := range []script.Call{late, same} {
 		number, results := b.run(c)
 		require.EqualValues(t, 1, number)
@@ -128,7 +131,7 @@ func TestWrongTypeAndValueAreRecorded(t *testing.T) {
 	t.Parallel()
 	b := newFixture(t)
 	require.NoError(t, b.rdb.Set(t.Context(), b.key, "x", 0).Err())
-	c := b.command(1, 10_000, []any{"add", 1})
+	c := b.command(1, inTime, []any{"add", 1})
 	_, results := b.run(c)
 	require.Equal(t, Result{Word: OtherValue}, parseResult(results))
 	require.NoError(t, b.rdb.Del(t.Context(), b.key).Err())
@@ -136,7 +139,7 @@ func TestWrongTypeAndValueAreRecorded(t *testing.T) {
 	require.Empty(t, b.value())
 
 	require.NoError(t, b.rdb.RPush(t.Context(), b.key, "x").Err())
-	_, results = b.run(b.command(2, 10_000, []any{"add", 1}))
+	_, results = b.run(b.command(2, inTime, []any{"add", 1}))
 	require.Equal(t, Result{Word: OtherType}, parseResult(results))
 }
 
@@ -144,7 +147,7 @@ func TestWrongTypeAndValueAreRecorded(t *testing.T) {
 func TestForgetDeletesOnlyTheLastCommandsRecord(t *testing.T) {
 	t.Parallel()
 	b := newFixture(t)
-	b.run(b.command(7, 10_000, []any{"add", 1}))
+	b.run(b.command(7, inTime, []any{"add", 1}))
 	for _, c := range []struct{ number, removed int }{{6, 0}, {70, 0}, {7, 1}, {7, 0}} {
 		reply := b.runner.Once(t.Context(), script.NewCall(forgetScript, []string{b.key + ":record"}, c.number))
 		require.NoError(t, reply.Err)

@@ -3,6 +3,7 @@ package sched
 import (
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -33,7 +34,8 @@ func TestOffersAreFollowedUpOnceWhenTheyLapse(t *testing.T) {
 				f.FollowUp(name.Queue(), offered, offer)
 				pass(10 * ms)
 				f.FollowUp(Queue{key: c.key}, c.later, offer)
-				pass(time.Minute)
+				time.Sleep(time.Minute)
+				synctest.Wait()
 				require.Equal(t, c.want, time.Duration(after.Load()))
 				require.LessOrEqual(t, calls.Load(), int64(1))
 			})

@@ -4,6 +4,7 @@ import (
 	"context"
 	"math"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -184,6 +185,7 @@ func TestListenersEndWithTheClient(t *testing.T) {
 	inBubble(t, func(t *testing.T, f *fixture) {
 		start := time.Now()
 		f.refuse(Status{Place: Front, ListenIn: grace}, -1)
+		synctest.Wait() // the listeners have begun
 		f.close()
 		require.Empty(t, f.channels())
 		require.Zero(t, time.Since(start))

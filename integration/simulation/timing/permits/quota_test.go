@@ -1,0 +1,62 @@
+package permits
+
+import (
+	"log/slog"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
+	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
+	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
+	"github.com/holdfast-go/holdfast/rquota"
+)
+
+// uncertainSettle charges 50 and then 10 of 100, and corrects the latter to 40 during an outage. It returns the grant
+// and a function that reads what remains.
+func uncertainSettle(s *bubble.Scene, p *faultproxy.Proxy, c *holdfast.Client) (*rquota.Grant, func() int64) {
+	limit := rquota.Rate("a", 100, 3650*24*time.Hour)
+	direct := s.Connect().Quota(name, limit)
+	require.NoError(s, errOf(direct.Acquire(s.Ctx, rquota.Cost("a", 50))))
+	grant, err := c.Quota(name, limit).Acquire(s.Ctx, rquota.Cost("a", 9))
+	require.NoError(s, err)
+	require.NoError(s, grant.Settle(s.Ctx, rquota.Cost("a", 10)))
+
+	outage := p.Add(faultproxy.Rule{Match: scripts, Do: faultproxy.DropRequest})
+	defer outage.Remove()
+	start := time.Now()
+	require.ErrorIs(s, grant.Settle(s.Ctx, rquota.Cost("a", 40)), holdfast.ErrUncertain)
+	s.RequireElapsed(start, commandTimeout, 0, "Settle gave up")
+	return grant, func() int64 {
+		d, err := direct.Allow(s.Ctx, rquota.Cost("a", 0))
+		require.NoError(s, err)
+		return d.Limits[0].Remaining
+	}
+}
+
+func TestSettleThatTimesOutIsStillDelivered(t *testing.T) {
+	play(t, func(s *bubble.Scene) {
+		p, c := s.ConnectVia()
+		grant, remaining := uncertainSettle(s, p, c)
+		time.Sleep(time.Minute)
+		require.EqualValues(s, 10, remaining())
+		require.NoError(s, grant.Settle(s.Ctx, rquota.Cost("a", 10)))
+		require.EqualValues(s, 40, remaining())
+	})
+}
+
+func TestSettleDoesNotRefundAChargeThatWasNeverDelivered(t *testing.T) {
+	play(t, func(s *bubble.Scene) {
+		var log redistest.Diary
+		p, c := s.ConnectVia(holdfast.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
+		grant, remaining := uncertainSettle(s, p, c)
+		denied := p.Add(faultproxy.Rule{Match: scripts, Do: faultproxy.Refusal("NOPERM this user has no permissions to run the 'evalsha' command")})
+		time.Sleep(time.Minute)
+		require.Contains(s, log.String(), "may not have arrived")
+		denied.Remove()
+		require.NoError(s, grant.Settle(s.Ctx, rquota.Cost("a", 20)))
+		require.EqualValues(s, 30, remaining())
+	})
+}
