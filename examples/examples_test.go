@@ -4,13 +4,11 @@ package examples
 import (
 	"bytes"
 	"context"
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -37,36 +35,46 @@ var programs = map[string]struct{ lastLine, without, failure string }{
 
 func TestMain(m *testing.M) { redistest.Main(m, nil) }
 
+// Each program runs as the README says, on its in-memory server.
 func TestExamples(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()
 	bin := build(t)
+	succeeds := func(t *testing.T, url, name string) {
+		code, out, errs := run(t, url, bin, name)
+		require.Zero(t, code, "%s%s", out, errs)
+		lines := strings.Split(strings.TrimSpace(out), "\n")
+		require.Equal(t, programs[name].lastLine, strings.TrimSpace(lines[len(lines)-1]), out)
+		require.Empty(t, errs)
+	}
 	for name, p := range programs {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			program, server := filepath.Join(bin, name), redistest.Start(t)
-			code, out, errs := run(t, server.URL(), program)
-			require.Zero(t, code, "%s%s", out, errs)
-			lines := strings.Split(strings.TrimSpace(out), "\n")
-			require.Equal(t, p.lastLine, strings.TrimSpace(lines[len(lines)-1]), out)
-			require.Empty(t, errs)
-			keys, err := server.Client(t).Keys(t.Context(), "*").Result()
-			require.NoError(t, err)
-			require.Empty(t, keys, "keys were left behind")
-
-			code, out, errs = run(t, "", program)
-			require.Zero(t, code, "on a server of its own: %s%s", out, errs)
-			require.Contains(t, out, p.lastLine)
-
+			succeeds(t, "", name)
 			if p.without != "" {
-				code, out, errs = run(t, server.URL(), program, "-without-"+p.without)
+				code, out, errs := run(t, "", bin, name, "-without-"+p.without)
 				require.Equal(t, 1, code, out)
 				require.Contains(t, errs, p.failure)
 			}
 		})
 	}
+	// All programs get their server from package stage. These also create keys through asynq, child processes and most
+	// of the primitives.
+	for _, name := range []string{"periodic", "schedule", "shop"} {
+		t.Run(name+" on Redis", func(t *testing.T) {
+			t.Parallel()
+			server := redistest.Start(t)
+			succeeds(t, server.URL(), name)
+			keys, err := server.Client(t).Keys(t.Context(), "*").Result()
+			require.NoError(t, err)
+			require.Empty(t, keys, "keys were left behind")
+		})
+	}
 	t.Run("without Redis", func(t *testing.T) { // the same for all
-		code, _, errs := run(t, "redis://127.0.0.1:1", filepath.Join(bin, "orders"))
+		t.Parallel()
+		server := redistest.Start(t)
+		server.Kill()
+		code, _, errs := run(t, server.URL(), bin, "orders")
 		require.Equal(t, 1, code)
 		require.Contains(t, errs, "ping Redis")
 	})
@@ -86,24 +94,14 @@ func TestEachExampleIsKnown(t *testing.T) {
 	require.Len(t, found, len(programs))
 }
 
-// build builds all programs, with the race detector if this test has it.
-func build(t *testing.T) (dir string) {
+// run runs an example against the Redis at url. If url is empty, the example starts its own.
+func run(t *testing.T, url, bin, name string, args ...string) (code int, stdout, stderr string) {
 	t.Helper()
-	dir = t.TempDir()
-	out, err := exec.CommandContext(t.Context(), "go", "build", fmt.Sprint("-race=", race), "-o", dir+string(filepath.Separator), "./...").CombinedOutput()
-	require.NoError(t, err, "%s", out)
-	return dir
-}
-
-// run runs a program against the Redis at url. If url is empty, the program starts its own.
-func run(t *testing.T, url string, program string, args ...string) (code int, stdout, stderr string) {
-	t.Helper()
-	const limit = time.Minute // for a busy machine
-	ctx, cancel := context.WithTimeout(t.Context(), limit)
+	ctx, cancel := context.WithTimeout(t.Context(), redistest.Hang)
 	defer cancel()
 	var out, errs bytes.Buffer
-	cmd := exec.CommandContext(ctx, program, args...)
-	cmd.Env = append(os.Environ(), "HOLDFAST_REDIS_URL="+url, "GORACE=atexit_sleep_ms=0")
+	cmd := exec.CommandContext(ctx, bin, args...)
+	cmd.Env = append(os.Environ(), exampleVariable+"="+name, "HOLDFAST_REDIS_URL="+url, "GORACE=atexit_sleep_ms=0")
 	cmd.Stdout, cmd.Stderr = &out, &errs
 	err := cmd.Run()
 	require.NoError(t, ctx.Err(), "the program did not exit:\n%s%s", &out, &errs)

@@ -58,7 +58,7 @@ func (b *batch) pod(ctx context.Context, client *holdfast.Client, number int) er
 	if err := stage.Work(ctx, time.Duration(number)*100*time.Millisecond); err != nil { // loads its data
 		return err
 	}
-	b.ready.Add(1)
+	ready := b.ready.Add(1)
 	stage.Say(who, "is ready")
 
 	if !*withoutLatch {
@@ -68,8 +68,8 @@ func (b *batch) pod(ctx context.Context, client *holdfast.Client, number int) er
 		if err := allReady.Await(ctx); err != nil {
 			return err
 		}
+		ready = b.ready.Load()
 	}
-	ready := b.ready.Load()
 	stage.Say(who, "starts")
 	if ready != pods {
 		return fmt.Errorf("%s started when %d of %d were ready", who, ready, pods)

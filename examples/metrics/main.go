@@ -44,9 +44,14 @@ func run(ctx context.Context, s *stage.Stage) error {
 		return err
 	}
 	meters := sdkmetric.NewMeterProvider(sdkmetric.WithReader(reader))
-	client, err := s.Pod(
+	opts := []holdfast.Option{
 		holdfastotel.Instrument(holdfastotel.WithMeterProvider(meters), holdfastotel.WithNameAttributes(family)),
-		holdfast.WithDeadlockBreaking(), holdfast.WithLease(2*time.Second))
+		holdfast.WithDeadlockBreaking(),
+	}
+	if *listen != "" {
+		opts = append(opts, holdfast.WithLease(2*time.Second)) // so that the dashboard has renewals to show
+	}
+	client, err := s.Pod(opts...)
 	if err != nil {
 		return err
 	}
@@ -79,15 +84,21 @@ func trouble(ctx context.Context, client *holdfast.Client) {
 	var calls sync.WaitGroup
 	locked := func(who, name string, work func(context.Context) error) {
 		calls.Go(func() {
-			if err := client.Lock(name).Do(ctx, work, holdfast.AtMost(10*time.Second)); err != nil && ctx.Err() == nil {
+			if err := client.Lock(name).Do(ctx, work, holdfast.AtMost(time.Minute)); err != nil && ctx.Err() == nil {
 				stage.Say(who, "%v", err)
 			}
 		})
 	}
 	brief := func(ctx context.Context) error { return stage.Work(ctx, time.Millisecond) }
-	for _, accounts := range [][2]string{{"account:1", "account:2"}, {"account:2", "account:1"}} {
+	holding := [2]chan struct{}{make(chan struct{}), make(chan struct{})}
+	for i, accounts := range [][2]string{{"account:1", "account:2"}, {"account:2", "account:1"}} {
 		locked("transfer", accounts[0], func(ctx context.Context) error {
-			return errors.Join(stage.Work(ctx, 500*time.Millisecond), client.Lock(accounts[1]).Do(ctx, brief))
+			close(holding[i])
+			select {
+			case <-holding[1-i]: // the other transfer has its first account too
+			case <-ctx.Done():
+			}
+			return client.Lock(accounts[1]).Do(ctx, brief)
 		})
 	}
 	if _, err := client.Lock("order:42").Lock(ctx, holdfast.AtMost(2*time.Second)); err != nil && ctx.Err() == nil { // never unlocked

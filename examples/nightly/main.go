@@ -33,6 +33,9 @@ func run(ctx context.Context, s *stage.Stage) error {
 	}
 	defer stop()
 	job := &job{Stage: s}
+	if *withoutLock {
+		stage.Overlap(len(pods))
+	}
 
 	var midnight errgroup.Group
 	for i, pod := range pods {

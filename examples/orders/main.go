@@ -40,6 +40,9 @@ func run(ctx context.Context, s *stage.Stage) error {
 	if err := s.DB.Set(ctx, shop.stock(), tickets, 0).Err(); err != nil {
 		return err
 	}
+	if *withoutLock {
+		stage.Overlap(customers)
+	}
 
 	var all errgroup.Group
 	for customer := range customers {

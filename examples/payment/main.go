@@ -38,6 +38,9 @@ func run(ctx context.Context, s *stage.Stage) error {
 		return err
 	}
 	defer stop()
+	if *withoutLock {
+		stage.Overlap(len(pods))
+	}
 
 	paid := callback{Key: "pay_7f3a", Amount: 25}
 	receipts := make([]string, len(pods))

@@ -11,6 +11,7 @@ import (
 	"flag"
 	"fmt"
 	"sync/atomic"
+	"time"
 
 	"github.com/hibiken/asynq"
 	"golang.org/x/sync/errgroup"
@@ -39,6 +40,9 @@ func run(ctx context.Context, s *stage.Stage) error {
 	}
 	service := &service{redis: redis, queue: s.Prefix + "mail"}
 	defer func() { _ = asynq.NewInspectorFromRedisClient(s.DB).DeleteQueue(service.queue, true) }()
+	if *withoutElection {
+		stage.Overlap(len(pods))
+	}
 
 	var all errgroup.Group
 	for i, pod := range pods {
@@ -98,7 +102,8 @@ func (s *service) schedule(ctx context.Context, enqueued func(*asynq.TaskInfo, e
 		s.clash.Store(true)
 	}
 	<-ctx.Done()
+	err := stage.Work(context.WithoutCancel(ctx), time.Millisecond) // the pod finishes its requests
 	scheduler.Shutdown()
 	s.running.Add(-1)
-	return nil
+	return err
 }

@@ -32,17 +32,25 @@ func main() {
 }
 
 func run(ctx context.Context, s *stage.Stage) error {
-	pods, stop, err := s.Pods(3, holdfast.WithLease(3*time.Second))
+	pods, stop, err := s.Pods(2)
 	if err != nil {
 		return err
 	}
 	defer stop()
 	db := &database{}
+	if *withoutPermits {
+		stage.Overlap(queries)
+	}
 
-	if _, err := pool(pods[2]).Acquire(ctx); err != nil {
+	dying, err := s.Pod(holdfast.WithLease(time.Second))
+	if err != nil {
 		return err
 	}
-	if err := pods[2].Close(); err != nil { // nothing is released, as in a crash
+	defer dying.Close()
+	if _, err := pool(dying).Acquire(ctx); err != nil {
+		return err
+	}
+	if err := dying.Close(); err != nil { // nothing is released, as in a crash
 		return err
 	}
 	stage.Say("pod 3", "acquires a permit and dies")
@@ -91,9 +99,10 @@ func (db *database) query(ctx context.Context, pod *holdfast.Client, who string,
 	}
 	open := db.open.Add(1)
 	defer db.open.Add(-1)
+	stage.Say(who, "query %d, %d open", n, open)
+	err := stage.Work(ctx, 100*time.Millisecond)
 	if open > connections {
 		return fmt.Errorf("too many connections: %d are open, %d are allowed", open, connections)
 	}
-	stage.Say(who, "query %d, %d open", n, open)
-	return stage.Work(ctx, 100*time.Millisecond)
+	return err
 }

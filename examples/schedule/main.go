@@ -59,9 +59,12 @@ func pod(ctx context.Context, s *stage.Stage) error {
 	}
 	defer scheduler.Shutdown()
 
-	over, night := make(chan error, 1), time.Now().Add(time.Second+*late)
+	if err := stage.Work(ctx, *late); err != nil {
+		return err
+	}
+	over := make(chan error, 1)
 	_, err = scheduler.NewJob(
-		gocron.OneTimeJob(gocron.OneTimeJobStartDateTime(night)), // in a real service: gocron.CronJob("0 3 * * *", false)
+		gocron.OneTimeJob(gocron.OneTimeJobStartImmediately()), // in a real service: gocron.CronJob("0 3 * * *", false)
 		gocron.NewTask(func() {
 			stage.Say(*label, "makes the report")
 			over <- s.DB.Incr(ctx, *prefix+"reports").Err()

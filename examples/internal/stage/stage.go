@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/signal"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -16,6 +17,9 @@ import (
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/holdfasttest"
 )
+
+// timeout is the timeout of the examples' commands, so that they also work on a busy machine.
+const timeout = 30 * time.Second
 
 // Stage is one run of an example.
 type Stage struct {
@@ -67,7 +71,7 @@ func setUpAndRun(ctx context.Context, run func(context.Context, *Stage) error) (
 // Pod returns a client that simulates one process of a service. Clients in the same
 // process behave like clients in different processes.
 func (s *Stage) Pod(opts ...holdfast.Option) (*holdfast.Client, error) {
-	return holdfast.Open(s.URL, append([]holdfast.Option{holdfast.WithPrefix(s.Prefix)}, opts...)...)
+	return holdfast.Open(s.URL, append([]holdfast.Option{holdfast.WithPrefix(s.Prefix), holdfast.WithCommandTimeout(timeout)}, opts...)...)
 }
 
 // Pods returns n such clients, and a function that closes them.
@@ -90,7 +94,7 @@ func (s *Stage) Pods(n int, opts ...holdfast.Option) (pods []*holdfast.Client, s
 
 // cleanUp removes all keys of this run.
 func (s *Stage) cleanUp(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	remove := func(ctx context.Context, node redis.Cmdable) error {
 		keys := node.Scan(ctx, 0, "*"+s.Prefix+"*", 1000).Iterator()
@@ -107,8 +111,30 @@ func (s *Stage) cleanUp(ctx context.Context) error {
 	return remove(ctx, s.DB)
 }
 
+// meeting is the state of Overlap.
+var meeting struct {
+	missing  atomic.Int64
+	complete chan struct{}
+}
+
+// Overlap makes the next n calls of [Work] wait for each other, so that a likely race happens in every run. Call it
+// once, before any of them.
+func Overlap(n int) {
+	meeting.complete = make(chan struct{})
+	meeting.missing.Store(int64(n))
+}
+
 // Work simulates work that takes d, and stops when ctx is canceled.
 func Work(ctx context.Context, d time.Duration) error {
+	if missing := meeting.missing.Add(-1); missing == 0 {
+		close(meeting.complete)
+	} else if missing > 0 {
+		select {
+		case <-meeting.complete:
+		case <-ctx.Done():
+		case <-time.After(timeout): // another call has failed before its work
+		}
+	}
 	t := time.NewTimer(d)
 	defer t.Stop()
 	select {
