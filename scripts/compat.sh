@@ -6,9 +6,10 @@
 #                      and it reads what this tree stores
 #   every release      this tree reads what it stores, and both use the same names at once
 #
-# The program that writes and reads is in test/compat/testdata.
+# The program that writes and reads is in test/compat/testdata. Its folder fleet has the tests of turns, in fake time.
 #
 #   HOLDFAST_REDIS_SERVER   server to use instead of redis-server or valkey-server from PATH
+#   VERBOSE=1               print the shares of turns
 set -euo pipefail
 
 # Oldest first: the last release of each storage format. Full hashes, so that they can be fetched.
@@ -16,6 +17,7 @@ releases=(
   9a3b61f5684640434cc1888b9d2939a2b45095fa
   f454777ca136fe82e95c5c15b5ab2f06fe5e0882
   bdda5fd5cf384eafb3f924fdf993d91212b6c32d
+  67c073e044420f976af76990b32c4ba50148439a
 )
 apidiff=golang.org/x/exp/cmd/apidiff@v0.0.0-20261211212107-2c960c75c82f
 
@@ -197,6 +199,21 @@ mixed() {
   return "$rc"
 }
 
+# fleet runs clients of a release and of this tree in one process, in fake time. For that the release's library gets
+# the module path "release".
+fleet() {
+  local dir=$tmp/$1.fleet
+  cp -r "$1" "$dir"
+  cd "$dir"
+  find . -name '*.go' -exec sed -i.bak 's|"github.com/holdfast-go/holdfast|"release|' {} +
+  head -n 1 "$root/go.work" | sed '1i\
+module release' >go.mod
+  sed -E "s#(^[[:space:]]|=> )\.#\1$root/.#" "$root/go.work" >go.work
+  go work use .
+  cp -r "$root/test/compat/testdata/fleet" .
+  compile go test -race=false -count=1 ./fleet -release "$1" ${VERBOSE:+-v}
+}
+
 cd "$tmp"
 echo "--- build"
 for release in "${releases[@]}"; do
@@ -218,5 +235,6 @@ check stored new "$last"
 for release in "${releases[@]}"; do
   check stored "${release:0:7}" new
   check mixed "${release:0:7}"
+  check fleet "${release:0:7}"
 done
 finished=1

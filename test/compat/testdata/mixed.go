@@ -39,7 +39,6 @@ func mixed(p pair) {
 	}
 	p.meet("start")
 	sharePrimitives(p)
-	shareTurns(p)
 	together("share", sharings, func(name string, share func(string, pair)) {
 		if must(rdb.SIsMember(ctx, "sharings:"+p.other, name).Result()) {
 			share("shared:"+name, p)

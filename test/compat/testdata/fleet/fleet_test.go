@@ -1,0 +1,192 @@
+// Package fleet tests who gets a name when clients of a release and of this tree wait for it, in fake time.
+// scripts/compat.sh builds it with the release as the module "release".
+package fleet
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
+
+	old "release"
+)
+
+var release = flag.String("release", "", "the short hash of the release")
+
+// queues reports whether the release has the queue of clients. Earlier ones are outsiders, and share one ticket.
+func queues() bool { return !slices.Contains([]string{"9a3b61f", "f454777", "bdda5fd"}, *release) }
+
+const (
+	name = "n"
+	work = 3 * time.Millisecond
+	// oneTurn is a time slice of 20 round trips, the last caller's work, the grace of the outsiders, and a handover.
+	oneTurn = 20*bubble.RoundTrip + work + (3*time.Millisecond + 2*bubble.RoundTrip) + 2*bubble.RoundTrip
+)
+
+var kinds = []string{"plain", "fenced", "write", "semaphore", "permits"}
+
+// A doer runs f while it holds the name.
+type doer func(ctx context.Context, f func(context.Context) error) error
+
+type semaphore interface {
+	TrySetPermits(ctx context.Context, n int64) (bool, error)
+	Acquire(ctx context.Context, n int64) error
+	Release(ctx context.Context, n int64) error
+}
+
+func withPermit(ctx context.Context, s semaphore, f func(context.Context) error) error {
+	if err := s.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	if err := f(ctx); err != nil {
+		return err
+	}
+	return s.Release(ctx, 1)
+}
+
+func newClient(s *bubble.Scene, kind string) doer {
+	c := s.Connect()
+	return func(ctx context.Context, f func(context.Context) error) error {
+		switch kind {
+		case "plain":
+			return c.Lock(name).Do(ctx, f)
+		case "fenced":
+			return c.FencedLock(name).Do(ctx, f)
+		case "write":
+			return c.RWLock(name).Write().Do(ctx, f)
+		case "permits":
+			return c.ExpirableSemaphore(name).Do(ctx, f)
+		}
+		return withPermit(ctx, c.Semaphore(name), f)
+	}
+}
+
+func oldClient(s *bubble.Scene, kind string) doer {
+	c, err := old.New(s.Dial(0, bubble.RoundTrip))
+	require.NoError(s, err)
+	s.Cleanup(func() { assert.NoError(s, c.Close()) })
+	return func(ctx context.Context, f func(context.Context) error) error {
+		switch kind {
+		case "plain":
+			return c.Lock(name).Do(ctx, f)
+		case "fenced":
+			return c.FencedLock(name).Do(ctx, f)
+		case "write":
+			return c.RWLock(name).Write().Do(ctx, f)
+		case "permits":
+			p, err := c.ExpirableSemaphore(name).Acquire(ctx)
+			if err != nil {
+				return err
+			}
+			if err := f(ctx); err != nil {
+				return err
+			}
+			return p.Release(ctx)
+		}
+		return withPermit(ctx, c.Semaphore(name), f)
+	}
+}
+
+// play runs f in a bubble, where a semaphore has one permit.
+func play(t *testing.T, title, kind string, f func(s *bubble.Scene)) {
+	t.Run(title, func(t *testing.T) {
+		t.Parallel()
+		bubble.Play(t, func(s *bubble.Scene) {
+			if kind == "semaphore" || kind == "permits" {
+				require.NoError(s, s.Admin.Set(s.Ctx, name, 1, 0).Err())
+			}
+			f(s)
+		})
+	})
+}
+
+func TestMain(m *testing.M) {
+	bubble.SilenceRedis()
+	m.Run()
+}
+
+// One client of the release and some of this tree acquire the name in a loop. The release's client waits for one round,
+// and one turn more if its subscription was too late for a release.
+func TestBothVersionsGetTurns(t *testing.T) {
+	const allTurns = 600
+	for _, kind := range kinds {
+		for _, rivals := range []int{1, 3} {
+			for _, callers := range []int{1, 4} {
+				play(t, fmt.Sprintf("%s/rivals=%d/callers=%d", kind, rivals, callers), kind, func(s *bubble.Scene) {
+					clients := []doer{oldClient(s, kind)}
+					for range rivals {
+						clients = append(clients, newClient(s, kind))
+					}
+					turns := make([]int, len(clients))
+					lastTurn, longestWait := time.Now(), time.Duration(0) // of the release's client
+					var all atomic.Int64
+					var wg sync.WaitGroup
+					for i := range len(clients) * callers {
+						c := i % len(clients)
+						wg.Go(func() {
+							for all.Load() < allTurns && !s.Failed() {
+								assert.NoError(s, clients[c](s.Ctx, func(context.Context) error {
+									all.Add(1)
+									if turns[c]++; c == 0 {
+										lastTurn, longestWait = time.Now(), max(longestWait, time.Since(lastTurn))
+									}
+									time.Sleep(work)
+									return nil
+								}))
+							}
+						})
+					}
+					wg.Wait()
+
+					s.Logf("turns: %v; the release waited at most %v", turns, longestWait)
+					assert.LessOrEqual(s, longestWait, time.Duration(len(clients)+1)*oneTurn, "longest wait of the release's client")
+					equal := allTurns / len(clients)
+					if queues() {
+						assert.GreaterOrEqual(s, slices.Min(turns), equal*9/10, "turns: %v", turns)
+					} else { // an outsider also races for every release
+						assert.GreaterOrEqual(s, slices.Min(turns[1:]), equal/4, "turns: %v", turns)
+					}
+				})
+			}
+		}
+	}
+}
+
+// Clients of both versions begin to wait alternately. Each handover takes a message and a command, not a poll.
+func TestWaitersOfBothVersionsAreServedWithoutDelay(t *testing.T) {
+	const waiters = 6
+	for _, kind := range kinds {
+		play(t, kind, kind, func(s *bubble.Scene) {
+			var wg sync.WaitGroup
+			var order []int
+			require.NoError(s, newClient(s, kind)(s.Ctx, func(context.Context) error {
+				for i := range waiters {
+					do := []func(*bubble.Scene, string) doer{oldClient, newClient}[i%2](s, kind)
+					wg.Go(func() {
+						assert.NoError(s, do(s.Ctx, func(context.Context) error { order = append(order, i); return nil }))
+					})
+					time.Sleep(100 * time.Millisecond)
+				}
+				return nil
+			}))
+			start := time.Now()
+			wg.Wait()
+			s.Logf("served in %v: %v", time.Since(start), order)
+			if queues() {
+				require.True(s, slices.IsSorted(order), "order of service: %v", order)
+				s.RequireElapsed(start, 0, 3*waiters, "all were served")
+			} else { // an outsider's release makes no offer, so the front may have to subscribe first
+				require.Less(s, time.Since(start), waiters*50*time.Millisecond)
+			}
+		})
+	}
+}
