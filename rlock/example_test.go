@@ -35,7 +35,7 @@ func ExampleLocker() {
 		return l.Do(context.Background(), func(ctx context.Context) error {
 			fmt.Println("running under", l.Name())
 			return ctx.Err()
-		}, rlock.Wait(time.Second))
+		}, rlock.Wait(time.Minute))
 	}
 	fmt.Println(nightly(client.Lock("rlock-example:nightly")))
 	// Output:
@@ -48,10 +48,11 @@ func ExampleHold_Extend() {
 	defer client.Close()
 	ctx := context.Background()
 
-	hold, _ := client.Lock("rlock-example:extend").Lock(ctx, rlock.Lease(time.Second))
+	hold, _ := client.Lock("rlock-example:extend").Lock(ctx, rlock.Lease(time.Minute))
 	defer hold.Unlock(ctx)
-	err := hold.Extend(ctx, time.Minute)
-	fmt.Println(err, time.Until(hold.ExpiresAt()) > 50*time.Second)
+	before := hold.ExpiresAt()
+	err := hold.Extend(ctx, time.Hour)
+	fmt.Println(err, hold.ExpiresAt().After(before))
 	// Output:
 	// <nil> true
 }
@@ -61,7 +62,7 @@ func ExampleOption() {
 	defer client.Close()
 	ctx := context.Background()
 
-	opts := []rlock.Option{rlock.Wait(5 * time.Second), rlock.Lease(30 * time.Second)}
+	opts := []rlock.Option{rlock.Wait(time.Minute), rlock.Lease(5 * time.Minute)}
 	hold, err := client.Lock("rlock-example:options").TryLock(ctx, opts...)
 	fmt.Println(err, hold.Unlock(ctx))
 	// Output:
@@ -130,7 +131,7 @@ func ExampleSpinLock() {
 	ctx := context.Background()
 
 	lock := client.SpinLock("rlock-example:spin", nil) // the default backoff doubles from 1 ms to 128 ms
-	hold, err := lock.TryLock(ctx, rlock.Wait(time.Second))
+	hold, err := lock.TryLock(ctx, rlock.Wait(time.Minute))
 	fmt.Println(err, hold.Unlock(ctx))
 	// Output:
 	// <nil> <nil>

@@ -5,7 +5,6 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
@@ -13,15 +12,6 @@ import (
 func URL() string { return server.URL() }
 
 // Redis returns a go-redis client of the test's server. It is closed when the test ends.
-func Redis(t testing.TB, mod ...func(*redis.Options)) *redis.Client {
-	return redistest.For(t).Client(t, mod...)
-}
-
-// FairScripts returns the sources of the fair lock's scripts, by file name.
-func FairScripts() map[string]string {
-	texts := make(map[string]string)
-	for _, s := range []*script.Script{acquireFairScript, releaseFairScript, forceFairScript, dequeueScript} {
-		texts[s.Name()] = s.Source()
-	}
-	return texts
+func Redis(t testing.TB) *redis.Client {
+	return redistest.For(t).Client(t)
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast/internal/lock"
@@ -14,9 +15,9 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/scripttest"
 )
 
-// sec is the time unit of these tests. Results are rounded to 10 units, so a slow machine may take
-// up to 5 without changing them.
-const sec = 10 * time.Second
+// unit is the time unit of these tests. Results are rounded to 10 units, so a test may take up to 5 without
+// changing them.
+const unit = time.Minute
 
 // fairBench is a test bench for a lock with a queue.
 type fairBench struct {
@@ -33,7 +34,7 @@ func newFairBench(t testing.TB) *fairBench {
 	return b
 }
 
-// describe returns the holder and its TTL, followed by the tickets and their expiry in units of sec,
+// describe returns the holder and its TTL, followed by the tickets and their expiry in units of unit,
 // rounded to 10. It checks that the list, the sorted set and the heartbeats have the same tickets.
 // Redisson's waiters have no heartbeats.
 func (b *fairBench) describe() string {
@@ -41,7 +42,7 @@ func (b *fairBench) describe() string {
 	ctx := b.T.Context()
 	state, now := free, b.Now()
 	for holder, count := range b.Redis.HGetAll(ctx, b.Key).Val() { // one
-		state = fmt.Sprintf("%s#%s=%v", holder, count, roundedTTL(b.Redis, b.Key))
+		state = fmt.Sprintf("%s#%s=%v", holder, count, b.TTL(b.Key))
 	}
 	line := []string{state, "|"}
 	owners := b.Redis.LRange(ctx, b.queue, 0, -1).Val()
@@ -49,7 +50,7 @@ func (b *fairBench) describe() string {
 	require.Len(b.T, kept, len(owners))
 	for i, z := range kept {
 		require.Equal(b.T, owners[i], z.Member)
-		line = append(line, fmt.Sprintf("%s+%d", z.Member, time.UnixMilli(int64(z.Score)).Sub(now).Round(10*sec)/sec))
+		line = append(line, fmt.Sprintf("%s+%d", z.Member, time.UnixMilli(int64(z.Score)).Sub(now).Round(10*unit)/unit))
 	}
 	ours := slices.DeleteFunc(slices.Clone(owners), func(o string) bool { return strings.HasPrefix(o, "java") })
 	live := b.Redis.ZRange(ctx, b.alive, 0, -1).Val()
@@ -64,7 +65,7 @@ func (b *fairBench) describe() string {
 // queueArgs returns the arguments of a queued waiter's acquire. seq must be larger than all earlier ones.
 func queueArgs(ticket string, seq int, lease, wait time.Duration) lock.Args {
 	own := lock.Ticket{ID: ticket, Timeout: wait}
-	return lock.Args{HolderID: renumbered(ticket, seq), Ticket: own, Batch: lock.TicketBatch{Join: []lock.Ticket{own}}, Lease: lease, HeartbeatTimeout: 60 * sec}
+	return lock.Args{HolderID: renumbered(ticket, seq), Ticket: own, Batch: lock.TicketBatch{Join: []lock.Ticket{own}}, Lease: lease, HeartbeatTimeout: 60 * unit}
 }
 
 // dequeueArgs returns the arguments that remove a waiter's ticket.
@@ -79,30 +80,31 @@ func renumbered(holder string, seq int) string {
 // Clients a to d use one fair lock. Delayed duplicates of their acquires can change only the queue.
 func TestDelayedFairScriptsKeepTheHolder(t *testing.T) {
 	redistest.Long(t)
+	t.Parallel()
 	const gone, done, taken, old = scripttest.Gone, scripttest.Done, scripttest.Taken, scripttest.Old
 	b := newFairBench(t)
 	k := b.kind
-	const m5, m15, m50 = 5 * time.Minute, 15 * time.Minute, 50 * time.Minute
-	b.Takes("a acquires", k.Acquire, queueArgs("a:x:1", 2, m5, m50), done, old, "a:x:2#1=5m0s |")
-	b.Takes("b waits", k.Acquire, queueArgs("b:x:1", 2, m5, m50), taken, taken, "a:x:2#1=5m0s | b:x:1+330")
-	b.Takes("c waits", k.Acquire, queueArgs("c:x:1", 2, m5, 20*sec), taken, taken, "a:x:2#1=5m0s | b:x:1+330 c:x:1+350")
-	beside := queueArgs("a:y:3", 4, m5, 10*sec)
+	const m300 = 300 * unit
+	b.Takes("a acquires", k.Acquire, queueArgs("a:x:1", 2, m30, m300), done, old, "a:x:2#1=30m0s |")
+	b.Takes("b waits", k.Acquire, queueArgs("b:x:1", 2, m30, m300), taken, taken, "a:x:2#1=30m0s | b:x:1+330")
+	b.Takes("c waits", k.Acquire, queueArgs("c:x:1", 2, m30, 20*unit), taken, taken, "a:x:2#1=30m0s | b:x:1+330 c:x:1+350")
+	beside := queueArgs("a:y:3", 4, m30, 10*unit)
 	beside.CurrentHolderID = "a:x:2"
-	b.Takes("another caller of a waits", k.Acquire, beside, taken, taken, "a:x:2#1=5m0s | b:x:1+330 c:x:1+350 a:y:3+360")
-	b.Takes("d tries without waiting", k.Acquire, as("d:x:1", 1, m15), taken, taken, "a:x:2#1=5m0s | b:x:1+330 c:x:1+350 a:y:3+360")
-	b.Does("d dequeues without a ticket", k.Queue.Dequeue, dequeueArgs("d:x:2", 3, m5), gone, gone, "a:x:2#1=5m0s | b:x:1+330 c:x:1+350 a:y:3+360")
-	b.Does("c dequeues", k.Queue.Dequeue, dequeueArgs("c:x:1", 3, 20*sec), done, gone, "a:x:2#1=5m0s | b:x:1+330 a:y:3+340")
-	b.Does("a re-enters", k.Update, as("a:x:2", 2, m15), done, done, "a:x:2#2=15m0s | b:x:1+330 a:y:3+340")
+	b.Takes("another caller of a waits", k.Acquire, beside, taken, taken, "a:x:2#1=30m0s | b:x:1+330 c:x:1+350 a:y:3+360")
+	b.Takes("d tries without waiting", k.Acquire, as("d:x:1", 1, m90), taken, taken, "a:x:2#1=30m0s | b:x:1+330 c:x:1+350 a:y:3+360")
+	b.Does("d dequeues without a ticket", k.Queue.Dequeue, dequeueArgs("d:x:2", 3, m30), gone, gone, "a:x:2#1=30m0s | b:x:1+330 c:x:1+350 a:y:3+360")
+	b.Does("c dequeues", k.Queue.Dequeue, dequeueArgs("c:x:1", 3, 20*unit), done, gone, "a:x:2#1=30m0s | b:x:1+330 a:y:3+340")
+	b.Does("a re-enters", k.Update, as("a:x:2", 2, m90), done, done, "a:x:2#2=1h30m0s | b:x:1+330 a:y:3+340")
 	b.Does("a releases", k.Release, as("a:x:2", 0, 0), done, gone, "free | b:x:1+330 a:y:3+340")
-	b.Takes("a is too early", k.Acquire, queueArgs("a:y:3", 5, m5, 10*sec), taken, taken, "free | b:x:1+330 a:y:3+340")
-	b.Takes("b gets it", k.Acquire, queueArgs("b:x:1", 3, m5, m50), done, old, "b:x:3#1=5m0s | a:y:3+40")
+	b.Takes("a is too early", k.Acquire, queueArgs("a:y:3", 5, m30, 10*unit), taken, taken, "free | b:x:1+330 a:y:3+340")
+	b.Takes("b gets it", k.Acquire, queueArgs("b:x:1", 3, m30, m300), done, old, "b:x:3#1=30m0s | a:y:3+40")
 	b.Does("b is forced out", k.ForceRelease, force("b:x:3"), done, gone, "free | a:y:3+40")
-	b.Takes("a gets it", k.Acquire, queueArgs("a:y:3", 6, m5, 10*sec), done, old, "a:y:6#1=5m0s |")
-	b.Takes("a retries after a lost reply", k.Acquire, queueArgs("a:y:3", 7, m15, 10*sec), done, old, "a:y:7#1=15m0s |")
-	b.Does("a detaches", k.Transfer, transfer("a:y:7", "h:detached:0", m5), done, done, "h:detached:0#1=15m0s |")
-	b.Does("c resumes", k.Transfer, resume("h:detached:0", "c:x:4", m5), done, done, "c:x:4#1=15m0s |")
+	b.Takes("a gets it", k.Acquire, queueArgs("a:y:3", 6, m30, 10*unit), done, old, "a:y:6#1=30m0s |")
+	b.Takes("a retries after a lost reply", k.Acquire, queueArgs("a:y:3", 7, m90, 10*unit), done, old, "a:y:7#1=1h30m0s |")
+	b.Does("a detaches", k.Transfer, transfer("a:y:7", "h:detached:0", m30), done, done, "h:detached:0#1=1h30m0s |")
+	b.Does("c resumes", k.Transfer, resume("h:detached:0", "c:x:4", m30), done, done, "c:x:4#1=1h30m0s |")
 	b.Does("c releases", k.Release, as("c:x:4", 0, 0), done, gone, "free |")
-	b.Takes("a acquires last", k.Acquire, as("a:x:8", 1, m5), done, old, "a:x:8#1=5m0s |")
+	b.Takes("a acquires last", k.Acquire, as("a:x:8", 1, m30), done, old, "a:x:8#1=30m0s |")
 }
 
 func TestFairAcquireAppliesItsBatch(t *testing.T) {
@@ -110,14 +112,14 @@ func TestFairAcquireAppliesItsBatch(t *testing.T) {
 	b := newFairBench(t)
 	tickets := func(seqs ...int) (list []lock.Ticket) {
 		for _, seq := range seqs {
-			list = append(list, lock.Ticket{ID: fmt.Sprint("a:x:", seq), Timeout: 100 * sec})
+			list = append(list, lock.Ticket{ID: fmt.Sprint("a:x:", seq), Timeout: 100 * unit})
 		}
 		return list
 	}
 	seq := 100
 	attempt := func(first int, batch lock.TicketBatch) []any {
 		seq++
-		a := lock.Args{HolderID: fmt.Sprint("a:x:", seq), Ticket: tickets(first)[0], Batch: batch, Lease: 30 * sec, HeartbeatTimeout: 60 * sec}
+		a := lock.Args{HolderID: fmt.Sprint("a:x:", seq), Ticket: tickets(first)[0], Batch: batch, Lease: 30 * unit, HeartbeatTimeout: 60 * unit}
 		reply := b.Send(b.kind.Acquire, a, time.Hour).([]any)
 		return slices.Concat(reply[:1], reply[4:]) // the code, the head and the missing tickets
 	}
@@ -125,41 +127,81 @@ func TestFairAcquireAppliesItsBatch(t *testing.T) {
 		return []any{int64(scripttest.Taken), head, append([]any{}, missing...)}
 	}
 
-	b.Run(b.kind.Acquire, as("h:x:1", 1, 30*sec), time.Hour)
+	b.Run(b.kind.Acquire, as("h:x:1", 1, 30*unit), time.Hour)
 	require.Equal(t, busy(""), attempt(1, lock.TicketBatch{Join: tickets(1, 2, 3)}))
-	b.Run(b.kind.Acquire, queueArgs("b:x:1", 2, 30*sec, 20*sec), time.Hour)
+	b.Run(b.kind.Acquire, queueArgs("b:x:1", 2, 30*unit, 20*unit), time.Hour)
 	require.Equal(t, busy(""), attempt(1, lock.TicketBatch{Join: tickets(3, 4, 5)}), "3 keeps its position")
-	require.Equal(t, "h:x:1#1=5m0s | a:x:1+130 a:x:2+230 a:x:3+330 b:x:1+350 a:x:4+450 a:x:5+550", b.Look())
+	require.Equal(t, "h:x:1#1=30m0s | a:x:1+130 a:x:2+230 a:x:3+330 b:x:1+350 a:x:4+450 a:x:5+550", b.Look())
 
 	require.Equal(t, busy("", "a:x:9"), attempt(2, lock.TicketBatch{Remove: tickets(1), Refresh: tickets(3, 9), Leave: tickets(4)}))
-	require.Equal(t, "h:x:1#1=5m0s | a:x:2+130 a:x:3+230 b:x:1+250 a:x:5+350", b.Look())
+	require.Equal(t, "h:x:1#1=30m0s | a:x:2+130 a:x:3+230 b:x:1+250 a:x:5+350", b.Look())
 
 	b.Run(b.kind.Release, as("h:x:1", 0, 0), time.Hour)
 	require.Equal(t, busy("a:x:2"), attempt(5, lock.TicketBatch{}))
 	require.Equal(t, busy("a:x:2", "a:x:1"), attempt(1, lock.TicketBatch{}), "only Join adds a ticket")
 	granted := attempt(2, lock.TicketBatch{Join: tickets(6), Leave: tickets(2, 3)})
 	require.EqualValues(t, scripttest.Done, granted[0], "a ticket that leaves gets its last attempt")
-	require.Equal(t, "a:x:106#1=5m0s | b:x:1+50 a:x:5+150 a:x:6+250", b.Look())
+	require.Equal(t, "a:x:106#1=30m0s | b:x:1+50 a:x:5+150 a:x:6+250", b.Look())
 
 	b.Run(b.kind.Queue.Dequeue, lock.Args{HolderID: "a:x:200", CurrentHolderID: "a:x:106", Batch: lock.TicketBatch{Remove: tickets(5, 6)}}, time.Hour)
-	require.Equal(t, "a:x:106#1=5m0s | b:x:1+50", b.Look())
+	require.Equal(t, "a:x:106#1=30m0s | b:x:1+50", b.Look())
 }
 
 func TestFairAcquireRequeuesItsTicket(t *testing.T) {
 	t.Parallel()
 	b := newFairBench(t)
 	requeue := func(ticket string, seq int, wait time.Duration) string {
-		a := queueArgs(ticket, seq, 30*sec, wait)
+		a := queueArgs(ticket, seq, 30*unit, wait)
 		a.Batch = lock.TicketBatch{Requeue: true}
 		b.Run(b.kind.Acquire, a, time.Hour)
 		return b.Look()
 	}
-	b.Run(b.kind.Acquire, as("h:x:1", 1, 30*sec), time.Hour)
-	b.Run(b.kind.Acquire, queueArgs("a:x:1", 2, 30*sec, 100*sec), time.Hour)
-	b.Run(b.kind.Acquire, queueArgs("b:x:1", 2, 30*sec, 20*sec), time.Hour)
-	require.Equal(t, "h:x:1#1=5m0s | b:x:1+50 a:x:1+150", requeue("a:x:1", 3, 100*sec))
-	require.Equal(t, "h:x:1#1=5m0s | b:x:1+50 a:x:1+150", requeue("a:x:1", 3, 100*sec), "a duplicate")
-	require.Equal(t, "h:x:1#1=5m0s | b:x:1+50 a:x:1+150", requeue("c:x:1", 2, 100*sec), "only Join adds a ticket")
+	b.Run(b.kind.Acquire, as("h:x:1", 1, 30*unit), time.Hour)
+	b.Run(b.kind.Acquire, queueArgs("a:x:1", 2, 30*unit, 100*unit), time.Hour)
+	b.Run(b.kind.Acquire, queueArgs("b:x:1", 2, 30*unit, 20*unit), time.Hour)
+	require.Equal(t, "h:x:1#1=30m0s | b:x:1+50 a:x:1+150", requeue("a:x:1", 3, 100*unit))
+	require.Equal(t, "h:x:1#1=30m0s | b:x:1+50 a:x:1+150", requeue("a:x:1", 3, 100*unit), "a duplicate")
+	require.Equal(t, "h:x:1#1=30m0s | b:x:1+50 a:x:1+150", requeue("c:x:1", 2, 100*unit), "only Join adds a ticket")
 	b.Run(b.kind.Release, as("h:x:1", 0, 0), time.Hour)
-	require.Equal(t, "b:x:3#1=5m0s | a:x:1+130", requeue("b:x:1", 3, 20*sec), "the attempt comes first")
+	require.Equal(t, "b:x:3#1=30m0s | a:x:1+130", requeue("b:x:1", 3, 20*unit), "the attempt comes first")
+}
+
+// The first attempt after their heartbeats have expired removes all dead waiters, and the tickets behind them move up.
+func TestFairAcquireRemovesDeadWaitersTogether(t *testing.T) {
+	t.Parallel()
+	b := newFairBench(t)
+	b.Run(b.kind.Acquire, as("h:x:1", 1, 30*unit), time.Hour)
+	for _, ticket := range []string{"dead:x:1", "a:x:1", "dead:x:2", "dead:x:3", "b:x:1"} {
+		b.Run(b.kind.Acquire, queueArgs(ticket, 9, 30*unit, 100*unit), time.Hour)
+	}
+	for _, ticket := range []string{"dead:x:1", "dead:x:2", "dead:x:3"} {
+		require.NoError(t, b.Redis.ZAdd(t.Context(), b.alive, redis.Z{Score: 1, Member: ticket}).Err())
+	}
+	b.Run(b.kind.Acquire, queueArgs("b:x:1", 10, 30*unit, 100*unit), time.Hour)
+	require.Equal(t, "h:x:1#1=30m0s | a:x:1+130 b:x:1+230", b.Look())
+}
+
+// Redisson would remove a ticket that has expired, so the heartbeat of a live waiter postpones it and all later ones.
+func TestFairAcquireExtendsATicketThatExpiresSoon(t *testing.T) {
+	t.Parallel()
+	b := newFairBench(t)
+	b.Run(b.kind.Acquire, as("h:x:1", 1, 30*unit), time.Hour)
+	for i, ticket := range []string{"a:x:1", "b:x:1"} {
+		b.Run(b.kind.Acquire, queueArgs(ticket, 2, 30*unit, 100*unit), time.Hour)
+		expiry := b.Now().Add(time.Duration(10+100*i) * unit)
+		require.NoError(t, b.Redis.ZAdd(t.Context(), b.timeout, redis.Z{Score: float64(expiry.UnixMilli()), Member: ticket}).Err())
+	}
+	b.Run(b.kind.Acquire, queueArgs("a:x:1", 3, 30*unit, 100*unit), time.Hour)
+	require.Equal(t, "h:x:1#1=30m0s | a:x:1+130 b:x:1+230", b.Look())
+}
+
+// A delayed acquire holds a free lock only until its deadline, and writes nothing after it.
+func TestDelayedFairAcquireExpiresAtItsDeadline(t *testing.T) {
+	t.Parallel()
+	b := newFairBench(t)
+	require.EqualValues(t, scripttest.Late, b.Run(b.kind.Acquire, queueArgs("a:x:1", 2, m120, m60), 0)[0])
+	require.Equal(t, "free |", b.Look())
+	require.EqualValues(t, scripttest.Done, b.Run(b.kind.Acquire, queueArgs("a:x:1", 2, m120, m60), m30)[0])
+	require.EqualValues(t, scripttest.Late, b.Run(b.kind.Acquire, queueArgs("b:x:1", 2, m120, m60), 0)[0])
+	require.Equal(t, "a:x:2#1=30m0s |", b.Look())
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
+	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
 const roundTrip = 60 * time.Millisecond // to a distant server
@@ -60,6 +61,8 @@ func (h *distantHold) Unlock(context.Context) error {
 // Two multi locks that keep taking each other's members soon make progress, even if a round trip takes
 // longer than the backoff that suits a nearby server.
 func TestMultiLocksDontLivelockOnADistantServer(t *testing.T) {
+	redistest.Long(t)
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		members := make([]Locker, 2)
 		for i, name := range []string{"a", "b"} {

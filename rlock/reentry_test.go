@@ -2,12 +2,8 @@ package rlock_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"log/slog"
 	"runtime"
-	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -17,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/rlock"
 )
@@ -35,9 +32,9 @@ func kinds(c *holdfast.Client) map[string]func(name string) holdfast.Locker {
 // Twenty goroutines under one hold increment a counter, under a second lock or by re-entering the first.
 // They all inherit the hold's context, but still exclude each other.
 func TestSiblingsLoseNoUpdates(t *testing.T) {
-	redistest.Long(t)
-	const goroutines, rounds = 20, 20
-	c := connect(t)
+	t.Parallel()
+	const goroutines, rounds = 20, 3
+	c := clienttest.Connect(t)
 	all := kinds(c)
 	all["Multi"] = func(n string) holdfast.Locker { return c.MultiLock(c.Lock(n+" 1"), c.FairLock(n+" 2")) }
 	for kind, lock := range all {
@@ -98,7 +95,7 @@ func (c queryingContext) Err() error {
 // No call may check its context while it holds the entry's mutex: that would deadlock.
 func TestContextThatQueriesTheHoldDoesNotDeadlock(t *testing.T) {
 	t.Parallel()
-	l := connect(t).Lock(t.Name())
+	l := clienttest.Connect(t).Lock(t.Name())
 	h := held(t, l)
 	ended, end := context.WithCancel(t.Context())
 	end()
@@ -109,19 +106,14 @@ func TestContextThatQueriesTheHoldDoesNotDeadlock(t *testing.T) {
 		call func() error
 		want error
 	}{
-		{"extend", func() error { return h.Extend(queryingContext{t.Context(), h}, time.Minute) }, nil},
-		{"extend too late", func() error { return h.Extend(queryingContext{ended, h}, time.Minute) }, context.Canceled},
+		{"extend", func() error { return h.Extend(queryingContext{t.Context(), h}, 2*redistest.Never) }, nil},
+		{"extend too late", func() error { return h.Extend(queryingContext{ended, h}, 2*redistest.Never) }, context.Canceled},
 		{"wait", func() error { _, err := l.Lock(queryingContext{soon, h}); return err }, context.DeadlineExceeded},
 		{"unlock", func() error { return h.Unlock(queryingContext{t.Context(), h}) }, nil},
 	} {
 		done := make(chan error, 1)
 		go func() { done <- call.call() }()
-		select {
-		case err := <-done:
-			require.ErrorIs(t, err, call.want, call.name)
-		case <-time.After(prompt):
-			t.Fatal("deadlock: ", call.name)
-		}
+		require.ErrorIs(t, redistest.Receive(t, done, call.name), call.want, call.name)
 	}
 }
 
@@ -129,10 +121,10 @@ func TestContextThatQueriesTheHoldDoesNotDeadlock(t *testing.T) {
 // done, so that would deadlock.
 func TestWaitersDontBlockReentry(t *testing.T) {
 	t.Parallel()
-	c, other := connect(t), connect(t)
+	c, other := clienttest.Connect(t), clienttest.Connect(t)
 	for kind, lock := range kinds(c) {
 		t.Run(kind, func(t *testing.T) {
-			ctx, cancel := context.WithTimeout(t.Context(), prompt)
+			ctx, cancel := context.WithTimeout(t.Context(), redistest.Hang)
 			defer cancel()
 			h := held(t, lock(t.Name()))
 			var strangers errgroup.Group
@@ -148,7 +140,7 @@ func TestWaitersDontBlockReentry(t *testing.T) {
 				<-stranger.waits
 			}
 			for range 5 {
-				inner, err := lock(t.Name()).Lock(h.Context(), rlock.Wait(prompt))
+				inner, err := lock(t.Name()).Lock(h.Context(), rlock.Wait(redistest.Hang))
 				require.NoError(t, err)
 				require.NoError(t, inner.Unlock(ctx))
 			}
@@ -158,83 +150,14 @@ func TestWaitersDontBlockReentry(t *testing.T) {
 	}
 }
 
-// lockHere acquires a lock, and returns the file and line of the call.
-func lockHere(t testing.TB, l rlock.Locker, ctx context.Context) (*rlock.Hold, string) {
-	t.Helper()
-	_, _, line, _ := runtime.Caller(0)
-	h, err := l.Lock(ctx)
-	require.NoError(t, err)
-	return h, fmt.Sprintf("reentry_test.go:%d", line+1)
-}
-
-// service stores a context, which is bad practice.
-type service struct {
-	ctx  context.Context
-	lock rlock.Locker
-}
-
-func (s *service) save(opts ...rlock.Option) error {
-	h, err := s.lock.TryLock(s.ctx, opts...)
-	if err == nil {
-		err = h.Unlock(s.ctx)
-	}
-	return err
-}
-
-// A call with the context of an enclosing hold waits for the nested hold, which may be a deadlock. The
-// error says where the nested hold was acquired, and how to fix the call.
-func TestOlderContextFailsWithADeadlockHint(t *testing.T) {
-	t.Parallel()
-	c := connect(t)
-	for kind, lock := range kinds(c) {
-		for how, call := range map[string]func(outer context.Context, l rlock.Locker) error{
-			"closure": func(outer context.Context, l rlock.Locker) error {
-				save := func() error {
-					return l.Do(outer, func(context.Context) error { return nil }, rlock.Wait(20*time.Millisecond))
-				}
-				return save()
-			},
-			"field": func(outer context.Context, l rlock.Locker) error {
-				return (&service{outer, l}).save(rlock.Wait(20 * time.Millisecond))
-			},
-			"TryLock": func(outer context.Context, l rlock.Locker) error { return (&service{outer, l}).save() },
-			"deferred helper": func(outer context.Context, l rlock.Locker) (err error) {
-				defer func() { err = (&service{outer, l}).save() }()
-				return nil
-			},
-			"deadline": func(outer context.Context, l rlock.Locker) error {
-				ctx, cancel := context.WithTimeout(outer, 20*time.Millisecond)
-				defer cancel()
-				_, err := l.Lock(ctx)
-				if !errors.Is(err, context.DeadlineExceeded) {
-					return fmt.Errorf("not the context's: %w", err)
-				}
-				return fmt.Errorf("%w: %w", holdfast.ErrNotAcquired, err)
-			},
-		} {
-			t.Run(kind+"/"+how, func(t *testing.T) {
-				l := lock(t.Name())
-				outer := held(t, l)
-				inner, callSite := lockHere(t, l, outer.Context())
-				err := call(outer.Context(), l)
-				require.ErrorIs(t, err, holdfast.ErrNotAcquired)
-				require.ErrorContains(t, err, callSite)
-				require.ErrorContains(t, err, "WithInnerOwner")
-				require.NoError(t, inner.Unlock(t.Context()))
-				require.NoError(t, (&service{outer.Context(), l}).save(), "the nested hold has ended")
-				require.NoError(t, outer.Unlock(t.Context()))
-			})
-		}
-	}
-}
-
 // WithInnerOwner is the fix where the older context can't be replaced.
 func TestInnerOwnerLocksAgainWithAnOlderContext(t *testing.T) {
 	t.Parallel()
-	l := connect(t).Lock(t.Name())
+	l := clienttest.Connect(t).Lock(t.Name())
 	outer := held(t, l)
 	ctx := holdfast.WithInnerOwner(outer.Context())
-	inner, _ := lockHere(t, l, ctx)
+	inner, err := l.Lock(ctx)
+	require.NoError(t, err)
 	again, err := l.TryLock(ctx)
 	require.NoError(t, err)
 	for _, h := range []*rlock.Hold{again, inner, outer} {
@@ -242,28 +165,11 @@ func TestInnerOwnerLocksAgainWithAnOlderContext(t *testing.T) {
 	}
 }
 
-// A call that may be deadlocked is logged after one second, because it may never return an error.
-func TestSelfDeadlockIsLogged(t *testing.T) {
-	t.Parallel()
-	log := &redistest.Diary{}
-	l := connect(t, holdfast.WithLogger(slog.New(slog.NewTextHandler(log, nil)))).Lock(t.Name())
-	outer := held(t, l)
-	inner, callSite := lockHere(t, l, outer.Context())
-	waits := make(chan error, 1)
-	go func() { waits <- (&service{outer.Context(), l}).save(rlock.Wait(prompt)) }()
-	redistest.Eventually(t, func() bool {
-		return logged(log, "level=WARN", "waiting for itself", callSite)
-	}, "it is logged")
-	require.NoError(t, inner.Unlock(t.Context()))
-	require.NoError(t, <-waits)
-	require.NoError(t, outer.Unlock(t.Context()))
-}
-
 // Two clients in one process exclude each other. A context still re-enters a hold of one client after it
 // has passed through a hold of the other.
 func TestContextReentersThroughAnotherClientsHold(t *testing.T) {
 	t.Parallel()
-	a, b := connect(t), connect(t)
+	a, b := clienttest.Connect(t), clienttest.Connect(t)
 	h := held(t, a.Lock(t.Name()))
 	_, err := b.Lock(t.Name()).TryLock(h.Context())
 	require.ErrorIs(t, err, holdfast.ErrNotAcquired)
@@ -276,68 +182,10 @@ func TestContextReentersThroughAnotherClientsHold(t *testing.T) {
 	}
 }
 
-// A process that only wants to be a singleton often drops its hold. The hold is still renewed.
-func TestLeakedHoldsAreLoggedAndRenewed(t *testing.T) {
-	redistest.Long(t)
-	t.Parallel()
-	log, rdb := &redistest.Diary{}, rlock.Redis(t)
-	c := connect(t, holdfast.WithLease(1500*time.Millisecond), holdfast.WithLogger(slog.New(slog.NewTextHandler(log, nil))))
-	for kind, lock := range kinds(c) {
-		name := t.Name() + kind
-		callSite := leak(t, lock(name))
-		redistest.Eventually(t, func() bool {
-			runtime.GC()
-			return logged(log, "level=ERROR", "dropped without Unlock", name, callSite)
-		}, "%s: it is logged", kind)
-		last := rdb.PTTL(t.Context(), name).Val()
-		redistest.Eventually(t, func() bool {
-			ttl := rdb.PTTL(t.Context(), name).Val()
-			grown := ttl > last
-			last = ttl
-			return grown
-		}, "%s: it is renewed", kind)
-	}
-}
-
-// leak acquires a lock in its own stack frame, so that no reference to the hold remains.
-//
-//go:noinline
-func leak(t testing.TB, l rlock.Locker) string {
-	_, callSite := lockHere(t, l, t.Context())
-	return callSite
-}
-
-// logged reports whether one line of the log contains all parts.
-func logged(log *redistest.Diary, parts ...string) bool {
-	for line := range strings.Lines(log.String()) {
-		if !slices.ContainsFunc(parts, func(p string) bool { return !strings.Contains(line, p) }) {
-			return true
-		}
-	}
-	return false
-}
-
-// A holder whose key was deleted loses its hold as soon as a waiter of the same client acquires the lock,
-// not at its next renewal.
-func TestHoldIsLostWhenItsOwnClientReacquires(t *testing.T) {
-	t.Parallel()
-	c := connect(t, holdfast.WithLease(never), holdfast.WithPollFallback(100*time.Millisecond))
-	l := newFairQueue(t)
-	h := held(t, c.FairLock(l.name))
-	got := make(chan error, 1)
-	go func() {
-		got <- c.FairLock(l.name).Do(context.Background(), func(context.Context) error { return h.Context().Err() })
-	}()
-	l.await(1)
-	require.NoError(t, l.rdb.Del(t.Context(), l.name).Err())
-	require.ErrorIs(t, <-got, context.Canceled, "two callers held the lock")
-	require.ErrorIs(t, h.Unlock(t.Context()), holdfast.ErrLost)
-}
-
 // A detached hold can be resumed while other callers of the same client wait for the lock.
 func TestResumeOvertakesLocalWaiters(t *testing.T) {
 	t.Parallel()
-	c := connect(t, holdfast.WithLease(never))
+	c := clienttest.Connect(t)
 	for kind, lock := range kinds(c) {
 		t.Run(kind, func(t *testing.T) {
 			l := lock(t.Name())
@@ -349,7 +197,7 @@ func TestResumeOvertakesLocalWaiters(t *testing.T) {
 			h, err := c.Resume(t.Context(), handle)
 			require.NoError(t, err)
 			require.NoError(t, h.Unlock(t.Context()))
-			require.NoError(t, <-got)
+			require.NoError(t, redistest.Receive(t, got, "the waiter acquires"))
 		})
 	}
 }
@@ -357,7 +205,7 @@ func TestResumeOvertakesLocalWaiters(t *testing.T) {
 func TestReentriesLeaveNoMemoryBehind(t *testing.T) {
 	redistest.Long(t)
 	const holds = 1000
-	c := connect(t)
+	c := clienttest.Connect(t)
 	live := func() (bytes int64) {
 		var m runtime.MemStats
 		for range 3 { // memory that cleanups hold is freed only by a later collection

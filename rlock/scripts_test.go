@@ -1,13 +1,11 @@
 package rlock
 
 import (
-	"context"
 	"fmt"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast/internal/lock"
@@ -18,26 +16,28 @@ import (
 
 // The leases differ by more than a test takes, so a TTL shows which command set it.
 const (
-	s30, s60, s90, s120 = 30 * time.Second, time.Minute, 90 * time.Second, 2 * time.Minute
+	m30, m60, m90, m120 = 30 * time.Minute, time.Hour, 90 * time.Minute, 2 * time.Hour
 
 	free = scripttest.Free
 )
-
-// roundedTTL returns a key's TTL, rounded so that the result is stable while a test runs.
-func roundedTTL(rdb *redis.Client, key string) time.Duration {
-	return rdb.PTTL(context.Background(), key).Val().Round(10 * time.Second)
-}
 
 // newBench returns a test bench for the scripts of exclusive locks.
 func newBench(t *testing.T) *scripttest.Scripts {
 	b := scripttest.NewScripts(t, redistest.For(t).Client(t))
 	b.Look = func() string {
 		for holder, count := range b.Redis.HGetAll(t.Context(), b.Key).Val() { // one
-			return fmt.Sprintf("%s#%s=%v", holder, count, roundedTTL(b.Redis, b.Key))
+			return fmt.Sprintf("%s#%s=%v", holder, count, b.TTL(b.Key))
 		}
 		return free
 	}
 	return b
+}
+
+// requireServerTime requires that got lies between before and the server's current time, all in Unix milliseconds.
+func requireServerTime(b *scripttest.Scripts, before, got int64) {
+	b.T.Helper()
+	require.GreaterOrEqual(b.T, got, before)
+	require.LessOrEqual(b.T, got, b.Now().UnixMilli())
 }
 
 // as returns the arguments with which a client acquires, updates or releases a lock.
@@ -61,28 +61,29 @@ func force(holders ...string) lock.Args { return lock.Args{Holders: holders} }
 // its lease.
 func TestDelayedScriptsKeepTheHolder(t *testing.T) {
 	redistest.Long(t)
+	t.Parallel()
 	const gone, done, taken, old = scripttest.Gone, scripttest.Done, scripttest.Taken, scripttest.Old
 	k := plainKind
 	b := newBench(t)
-	b.Takes("a acquires", k.Acquire, as("a:x:1", 1, s30), done, done, "a:x:1#1=30s")
-	b.Takes("b finds it busy", k.Acquire, as("b:y:1", 1, s120), taken, taken, "a:x:1#1=30s")
-	b.Does("b releases without holding", k.Release, as("b:y:1", 0, 0), gone, gone, "a:x:1#1=30s")
-	b.Does("b updates without holding", k.Update, as("b:y:1", 1, s120), gone, gone, "a:x:1#1=30s")
-	b.Does("a re-enters", k.Update, as("a:x:1", 2, s60), done, done, "a:x:1#2=1m0s")
-	b.Does("a releases one", k.Update, as("a:x:1", 1, s30), done, done, "a:x:1#1=1m0s")
-	b.Takes("a acquires with a new ID", k.Acquire, as("a:z:2", 1, s90), done, done, "a:z:2#1=1m30s")
+	b.Takes("a acquires", k.Acquire, as("a:x:1", 1, m30), done, done, "a:x:1#1=30m0s")
+	b.Takes("b finds it busy", k.Acquire, as("b:y:1", 1, m120), taken, taken, "a:x:1#1=30m0s")
+	b.Does("b releases without holding", k.Release, as("b:y:1", 0, 0), gone, gone, "a:x:1#1=30m0s")
+	b.Does("b updates without holding", k.Update, as("b:y:1", 1, m120), gone, gone, "a:x:1#1=30m0s")
+	b.Does("a re-enters", k.Update, as("a:x:1", 2, m60), done, done, "a:x:1#2=1h0m0s")
+	b.Does("a releases one", k.Update, as("a:x:1", 1, m30), done, done, "a:x:1#1=1h0m0s")
+	b.Takes("a acquires with a new ID", k.Acquire, as("a:z:2", 1, m90), done, done, "a:z:2#1=1h30m0s")
 	b.Does("a releases", k.Release, as("a:z:2", 0, 0), done, gone, free)
-	b.Takes("b acquires", k.Acquire, as("b:y:2", 1, s60), done, done, "b:y:2#1=1m0s")
-	b.Does("b detaches", k.Transfer, transfer("b:y:2", "h:detached:0", s90), done, done, "h:detached:0#1=1m30s")
-	b.Does("a resumes", k.Transfer, resume("h:detached:0", "a:x:3", s30), done, done, "a:x:3#1=1m30s")
-	b.Does("b can't resume", k.Transfer, resume("h:detached:0", "b:y:3", s120), gone, gone, "a:x:3#1=1m30s")
-	again := resume("h:detached:0", "a:x:4", s30)
+	b.Takes("b acquires", k.Acquire, as("b:y:2", 1, m60), done, done, "b:y:2#1=1h0m0s")
+	b.Does("b detaches", k.Transfer, transfer("b:y:2", "h:detached:0", m90), done, done, "h:detached:0#1=1h30m0s")
+	b.Does("a resumes", k.Transfer, resume("h:detached:0", "a:x:3", m30), done, done, "a:x:3#1=1h30m0s")
+	b.Does("b can't resume", k.Transfer, resume("h:detached:0", "b:y:3", m120), gone, gone, "a:x:3#1=1h30m0s")
+	again := resume("h:detached:0", "a:x:4", m30)
 	again.FirstSeq = 4
-	b.Does("a can't resume twice, though it holds the lock", k.Transfer, again, gone, gone, "a:x:3#1=1m30s")
+	b.Does("a can't resume twice, though it holds the lock", k.Transfer, again, gone, gone, "a:x:3#1=1h30m0s")
 	b.Does("b forces a out", k.ForceRelease, force("a:x:3"), done, gone, free)
-	b.Takes("a acquires again", k.Acquire, as("a:x:5", 1, s120), done, done, "a:x:5#1=2m0s")
+	b.Takes("a acquires again", k.Acquire, as("a:x:5", 1, m120), done, done, "a:x:5#1=2h0m0s")
 	b.Does("a releases an earlier ID", k.Release, as("a:x:6", 0, 0), done, gone, free)
-	b.Takes("a acquires last", k.Acquire, as("a:x:7", 1, s30), done, done, "a:x:7#1=30s")
+	b.Takes("a acquires last", k.Acquire, as("a:x:7", 1, m30), done, done, "a:x:7#1=30m0s")
 }
 
 // A delayed acquire may find the lock free. It then holds the lock only until its deadline, however long
@@ -90,15 +91,16 @@ func TestDelayedScriptsKeepTheHolder(t *testing.T) {
 func TestDelayedAcquireExpiresAtItsDeadline(t *testing.T) {
 	t.Parallel()
 	for name, next := range map[string]func(b *scripttest.Scripts) []int64{
-		"acquire": func(b *scripttest.Scripts) []int64 { return b.Run(plainKind.Acquire, as("a:z:2", 1, s30), s60) },
-		"release": func(b *scripttest.Scripts) []int64 { return b.Run(plainKind.Release, as("a:z:2", 0, 0), s60) },
+		"acquire": func(b *scripttest.Scripts) []int64 { return b.Run(plainKind.Acquire, as("a:z:2", 1, m30), m60) },
+		"release": func(b *scripttest.Scripts) []int64 { return b.Run(plainKind.Release, as("a:z:2", 0, 0), m60) },
 	} {
 		b := newBench(t)
-		reply := b.Run(plainKind.Acquire, as("a:x:1", 1, s120), s30)
+		before := b.Now().UnixMilli()
+		reply := b.Run(plainKind.Acquire, as("a:x:1", 1, m120), m30)
 		require.EqualValues(t, scripttest.Done, reply[0])
-		require.WithinDuration(t, b.Now(), time.UnixMilli(reply[1]), 10*time.Second, "the reply has the server time")
-		require.Equal(t, "a:x:1#1=30s", b.Look())
-		require.EqualValues(t, scripttest.Taken, b.Run(plainKind.Acquire, as("b:y:1", 1, s30), s60)[0])
+		requireServerTime(b, before, reply[1])
+		require.Equal(t, "a:x:1#1=30m0s", b.Look())
+		require.EqualValues(t, scripttest.Taken, b.Run(plainKind.Acquire, as("b:y:1", 1, m30), m60)[0])
 		require.EqualValues(t, scripttest.Done, next(b)[0], name)
 		require.NotContains(t, b.Look(), "a:x:1", name)
 	}
@@ -112,13 +114,13 @@ func TestExpiredRequestsReturnTheServerTime(t *testing.T) {
 		"acquire_fenced": fencedKind.Acquire, "raise_token": raiseToken(5), "delete_token": deleteToken,
 	} {
 		b := newBench(t)
-		b.Run(plainKind.Acquire, as("a:x:1", 1, s30), s60)
-		before, state := b.Now(), as("a:x:1", 7, s90)
+		b.Run(plainKind.Acquire, as("a:x:1", 1, m30), m60)
+		before, state := b.Now().UnixMilli(), as("a:x:1", 7, m90)
 		state.ToHolderID, state.Holders = "a:x:2", []string{"a:x:1"}
-		reply := b.Run(make, state, -time.Since(time.Time{})/2) // long ago
+		reply := b.Run(make, state, -100*365*24*time.Hour)
 		require.EqualValues(t, scripttest.Late, reply[0], name)
-		require.WithinRange(t, time.UnixMilli(reply[1]), before.Truncate(time.Millisecond), b.Now())
-		require.Equal(t, "a:x:1#1=30s", b.Look(), name)
+		requireServerTime(b, before, reply[1])
+		require.Equal(t, "a:x:1#1=30m0s", b.Look(), name)
 	}
 }
 
@@ -135,9 +137,9 @@ func TestForeignHashesAreLeftAlone(t *testing.T) {
 		"release": {plainKind.Release, scripttest.Gone}, "update": {plainKind.Update, scripttest.Gone},
 		"transfer": {plainKind.Transfer, scripttest.Gone}, "force": {plainKind.ForceRelease, scripttest.Gone},
 	} {
-		state := as("a:x:2", 2, s30)
+		state := as("a:x:2", 2, m30)
 		state.ToHolderID, state.Holders = "a:x:3", []string{"a:x:1"}
-		require.Equal(t, c.code, b.Run(c.make, state, s60)[0], name)
+		require.Equal(t, c.code, b.Run(c.make, state, m60)[0], name)
 		require.Equal(t, map[string]string{"a:x:1": "1", "mode": "read"}, b.Redis.HGetAll(t.Context(), b.Key).Val(), name)
 		require.Equal(t, time.Duration(-1), b.Redis.PTTL(t.Context(), b.Key).Val(), name)
 	}
@@ -150,10 +152,10 @@ func TestRedissonHoldersCountAsOtherClients(t *testing.T) {
 	for _, java := range []string{"java:57", "a1:57"} {
 		b.Clear()
 		require.NoError(t, b.Redis.HSet(t.Context(), b.Key, java, 1).Err())
-		reply := b.Run(plainKind.Acquire, as("a:x:99", 1, s30), s60)
+		reply := b.Run(plainKind.Acquire, as("a:x:99", 1, m30), m60)
 		require.Equal(t, []int64{scripttest.Taken, -1}, []int64{reply[0], reply[2]}, "it has no expiry")
-		require.EqualValues(t, scripttest.Gone, b.Run(plainKind.Release, as("a:x:99", 0, 0), s60)[0])
-		require.EqualValues(t, scripttest.Done, b.Run(plainKind.ForceRelease, force(java), s60)[0])
+		require.EqualValues(t, scripttest.Gone, b.Run(plainKind.Release, as("a:x:99", 0, 0), m60)[0])
+		require.EqualValues(t, scripttest.Done, b.Run(plainKind.ForceRelease, force(java), m60)[0])
 		require.Equal(t, free, b.Look())
 	}
 }
@@ -168,18 +170,18 @@ func TestRenewTouchesOnlyTheHolders(t *testing.T) {
 		require.NoError(t, b.Redis.HSet(ctx, key, holder, 2).Err())
 		require.NoError(t, b.Redis.PExpire(ctx, key, ttl).Err())
 	}
-	hset(short, "a:x:1", s30)
-	hset(long, "a:x:1", time.Hour)
-	hset(foreign, "a:x:2", s30)
+	hset(short, "a:x:1", m30)
+	hset(long, "a:x:1", 2*m120)
+	hset(foreign, "a:x:2", m30)
 	require.NoError(t, b.Redis.RPush(ctx, list, "x").Err())
 	for range 2 {
 		holders := []string{"a:x:1", "a:x:1", "a:x:1", "a:x:1", "a:x:1"}
-		reply := script.NewRunner(b.Redis, script.Config{}).Once(ctx, plainKind.Renewal.Call([]string{short, long, foreign, list, none}, holders, s90))
+		reply := script.NewRunner(b.Redis, script.Config{}).Once(ctx, plainKind.Renewal.Call([]string{short, long, foreign, list, none}, holders, m90))
 		require.NoError(t, reply.Err)
 		require.Equal(t, []any{int64(1), int64(1), int64(0), int64(0), int64(0)}, reply.Val)
-		require.Greater(t, b.Redis.PTTL(ctx, short).Val(), s60)
-		require.Greater(t, b.Redis.PTTL(ctx, long).Val(), s120, "a renewal never shortens")
-		require.LessOrEqual(t, b.Redis.PTTL(ctx, foreign).Val(), s30)
+		require.Greater(t, b.Redis.PTTL(ctx, short).Val(), m60)
+		require.Greater(t, b.Redis.PTTL(ctx, long).Val(), m120, "a renewal never shortens")
+		require.LessOrEqual(t, b.Redis.PTTL(ctx, foreign).Val(), m30)
 		require.Equal(t, time.Duration(-1), b.Redis.PTTL(ctx, list).Val())
 		require.Zero(t, b.Redis.Exists(ctx, none).Val())
 	}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log"
-	"time"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/rrwlock"
@@ -34,7 +33,7 @@ func ExampleRWLock() {
 		defer hold.Unlock(ctx)
 		fmt.Println("reading")
 	}
-	_, err := catalogue.Write().TryLock(ctx, holdfast.Wait(10*time.Millisecond))
+	_, err := catalogue.Write().TryLock(ctx)
 	fmt.Println("write:", errors.Is(err, holdfast.ErrNotAcquired))
 	// Output:
 	// reading

@@ -37,28 +37,27 @@ func addReaders(b *scripttest.Scripts, first, last int, ttl time.Duration) {
 
 // However many clients read, no call blocks Redis for long.
 func TestCrowdOfReadersCostsNothing(t *testing.T) {
-	const readers, limit = 4000, 2 * time.Millisecond
+	const readers, limit = 4000, 1000
 	b := newBench(t)
-	one := holding("client500:x:1", 1, s60, 0, 0)
-	detached := lock.Args{HolderID: one.HolderID, ToHolderID: "h:detached:0", Reads: 1, ReadLease: s60}
+	meter := scripttest.NewMeter(b.Redis)
+	one := holding("client500:x:1", 1, m60, 0, 0)
+	detached := lock.Args{HolderID: one.HolderID, ToHolderID: "h:detached:0", Reads: 1, ReadLease: m60}
 	for desc, c := range map[string]struct {
 		make   func(lock.Args) script.Call
 		state  lock.Args
 		answer int64
 	}{
 		"one leaves":       {readKind.Release, one, scripttest.Done},
-		"one enters":       {readKind.Acquire, holding("new:x:1", 1, s60, 0, 0), scripttest.Done},
+		"one enters":       {readKind.Acquire, holding("new:x:1", 1, m60, 0, 0), scripttest.Done},
 		"one enters again": {readKind.Update, withSeq(2, one), scripttest.Done},
 		"one detaches":     {readKind.Transfer, detached, scripttest.Done},
-		"one can't write":  {writeKind.Acquire, holding("new:x:1", 0, 0, 1, s60), scripttest.Taken},
+		"one can't write":  {writeKind.Acquire, holding("new:x:1", 0, 0, 1, m60), scripttest.Taken},
 	} {
 		t.Run(desc, func(t *testing.T) {
-			took := redistest.For(t).Busiest(t, limit, func() {
-				b.Clear()
-				addReaders(b, 1, readers, time.Minute)
-			}, func() { require.Equal(t, c.answer, b.Run(c.make, c.state, time.Minute)[0]) })
-			t.Log(took)
-			require.Less(t, took, limit)
+			b.Clear()
+			addReaders(b, 1, readers, time.Minute)
+			work := meter.MostWork(t, func() { require.Equal(t, c.answer, b.Run(c.make, c.state, time.Minute)[0]) })
+			require.Less(t, work, limit)
 		})
 	}
 }
@@ -71,7 +70,7 @@ func TestLastLiveReaderBlocksWriters(t *testing.T) {
 	addReaders(b, 1, 1, time.Minute)
 	last := keys.Suffixed(b.Key, "client500:x:1:rwlock_timeout:1")
 	redistest.Eventually(t, func() bool { return b.Redis.Exists(t.Context(), last).Val() == 0 }, "they die")
-	writer := holding("new:x:1", 0, 0, 1, s60)
+	writer := holding("new:x:1", 0, 0, 1, m60)
 	require.EqualValues(t, scripttest.Taken, b.Run(writeKind.Acquire, writer, time.Minute)[0])
 	require.EqualValues(t, scripttest.Done, b.Run(readKind.Release, holding("client1:x:1", 0, 0, 0, 0), time.Minute)[0])
 	require.Equal(t, "free | |", b.Look())

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/rrwlock"
 )
@@ -57,11 +58,20 @@ type modelHold struct {
 	alive bool
 }
 
+// requireHeldOrLost checks the result of a call on a hold that may have been lost.
+func requireHeldOrLost(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		require.ErrorIs(t, err, holdfast.ErrLost)
+	}
+}
+
 // Three owners in three clients make random calls, and occasionally a lease expires or the lock is
 // force-unlocked. Every grant, busy reply, hold and loss must match the model.
 func TestAgainstModel(t *testing.T) {
 	redistest.Long(t)
-	rdb := plainClient(t)
+	t.Parallel()
+	rdb := redistest.For(t).Client(t)
 	for round := range 12 {
 		seed := rand.Uint64()
 		t.Run(fmt.Sprint(round), func(t *testing.T) {
@@ -72,12 +82,12 @@ func TestAgainstModel(t *testing.T) {
 			owners := []string{"a", "b", "c"}
 			locks, holds := make(map[string]*rrwlock.RWLock), make(map[string][]*modelHold)
 			for _, o := range owners {
-				locks[o] = connect(t, holdfast.WithLease(never)).RWLock(name)
+				locks[o] = clienttest.Connect(t).RWLock(name)
 			}
 			end := func(match func(owner, mode string) bool) {
 				for _, o := range owners { // they learn of it with their next command
 					for _, h := range holds[o] {
-						_ = h.Extend(t.Context(), time.Second) // most are lost
+						requireHeldOrLost(t, h.Extend(t.Context(), time.Second))
 					}
 				}
 				for _, o := range owners {
@@ -169,7 +179,7 @@ func TestAgainstModel(t *testing.T) {
 			}
 			for _, o := range owners {
 				for _, h := range holds[o] {
-					_ = h.Unlock(t.Context()) // some are lost
+					requireHeldOrLost(t, h.Unlock(t.Context()))
 				}
 			}
 			// Dead readers whose keys were deleted may remain. They block nobody.

@@ -20,7 +20,7 @@ import (
 
 // The leases differ by more than a test's duration, so that a TTL shows which request set it.
 const (
-	s30, s60, s90, s120 = 30 * time.Second, time.Minute, 90 * time.Second, 2 * time.Minute
+	m30, m60, m90, m120 = 30 * time.Minute, time.Hour, 90 * time.Minute, 2 * time.Hour
 )
 
 // newBench returns a bench whose state shows the mode, the holders with the TTL of their read holds,
@@ -39,7 +39,7 @@ func newBench(t testing.TB) *scripttest.Scripts {
 				} else if all[field+":write"] != "" {
 					continue // a writer's read holds do not matter
 				}
-				ttl := b.Redis.PTTL(t.Context(), leaseKey).Val().Round(10 * time.Second)
+				ttl := b.TTL(leaseKey)
 				state = append(state, fmt.Sprintf("%s#%s=%v", field, count, ttl))
 			}
 		}
@@ -83,67 +83,97 @@ func withTicket(ticket string, s lock.Args) lock.Args {
 // the lock and its lease, and nobody acquires it alongside a writer.
 func TestDelayedDuplicatesDoNotAffectHolders(t *testing.T) {
 	redistest.Long(t)
+	t.Parallel()
 	const gone, done, taken, old = scripttest.Gone, scripttest.Done, scripttest.Taken, scripttest.Old
 	r, w := readKind, writeKind
 	b := newBench(t)
-	b.Takes("a reads", r.Acquire, holding("a:x:1", 1, s30, 0, 0), done, old, "read a:x:1#1=30s | |")
-	b.Does("a reads again", r.Update, withSeq(2, holding("a:x:1", 2, s120, 0, 0)), done, old, "read a:x:1#2=2m0s | |")
-	b.Does("a releases the longer one", r.Update, withSeq(3, holding("a:x:1", 1, s60, 0, 0)), done, old, "read a:x:1#1=1m0s | |")
-	b.Takes("b reads", r.Acquire, holding("b:x:1", 1, s90, 0, 0), done, old, "read a:x:1#1=1m0s b:x:1#1=1m30s | |")
-	b.Takes("c can't write", w.Acquire, holding("c:x:1", 0, 0, 1, s120), taken, taken, "read a:x:1#1=1m0s b:x:1#1=1m30s | |")
-	b.Does("c frees what it hasn't", w.Release, holding("c:x:1", 0, 0, 0, 0), gone, gone, "read a:x:1#1=1m0s b:x:1#1=1m30s | |")
-	b.Does("b frees it", r.Release, holding("b:x:1", 0, 0, 0, 0), done, gone, "read a:x:1#1=1m0s | |")
+	b.Takes("a reads", r.Acquire, holding("a:x:1", 1, m30, 0, 0), done, old, "read a:x:1#1=30m0s | |")
+	b.Does("a reads again", r.Update, withSeq(2, holding("a:x:1", 2, m120, 0, 0)), done, old, "read a:x:1#2=2h0m0s | |")
+	b.Does("a releases the longer one", r.Update, withSeq(3, holding("a:x:1", 1, m60, 0, 0)), done, old, "read a:x:1#1=1h0m0s | |")
+	b.Takes("b reads", r.Acquire, holding("b:x:1", 1, m90, 0, 0), done, old, "read a:x:1#1=1h0m0s b:x:1#1=1h30m0s | |")
+	b.Takes("c can't write", w.Acquire, holding("c:x:1", 0, 0, 1, m120), taken, taken, "read a:x:1#1=1h0m0s b:x:1#1=1h30m0s | |")
+	b.Does("c frees what it hasn't", w.Release, holding("c:x:1", 0, 0, 0, 0), gone, gone, "read a:x:1#1=1h0m0s b:x:1#1=1h30m0s | |")
+	b.Does("b frees it", r.Release, holding("b:x:1", 0, 0, 0, 0), done, gone, "read a:x:1#1=1h0m0s | |")
 	b.Does("a frees it", r.Release, holding("a:x:1", 0, 0, 0, 0), done, gone, "free | |")
-	b.Takes("a writes", w.Acquire, holding("a:x:2", 0, 0, 1, s60), done, old, "write a:x:2:write#1+0=1m0s | |")
-	b.Takes("b can't read", r.Acquire, holding("b:x:2", 1, s120, 0, 0), taken, taken, "write a:x:2:write#1+0=1m0s | |")
-	b.Does("the writer reads", r.Update, withSeq(3, holding("a:x:2", 1, s30, 1, s60)), done, old, "write a:x:2:write#1+1=1m0s | |")
-	b.Does("it goes on reading", w.Update, withSeq(4, holding("a:x:2", 1, s30, 0, 0)), done, old, "read a:x:2#1=30s | |")
-	b.Takes("b reads beside it", r.Acquire, holding("b:x:3", 1, s60, 0, 0), done, old, "read a:x:2#1=30s b:x:3#1=1m0s | |")
-	b.Takes("another of b reads, too", r.Acquire, withCurrent("b:x:3", holding("b:y:4", 2, s90, 0, 0)), done, old, "read a:x:2#1=30s b:x:3#2=1m30s | |")
-	b.Takes("c waits to write", w.Acquire, withTicket("c:x:2", holding("c:x:3", 0, 0, 1, s30)), taken, taken, "read a:x:2#1=30s b:x:3#2=1m30s | c:x:2 |")
-	b.Takes("d lets it go first", r.Acquire, withTicket("d:x:1", holding("d:x:2", 1, s30, 0, 0)), taken, taken, "read a:x:2#1=30s b:x:3#2=1m30s | c:x:2 | d:x:1")
-	b.Does("b frees it", r.Release, holding("b:x:3", 0, 0, 0, 0), done, gone, "read a:x:2#1=30s | c:x:2 | d:x:1")
+	b.Takes("a writes", w.Acquire, holding("a:x:2", 0, 0, 1, m60), done, old, "write a:x:2:write#1+0=1h0m0s | |")
+	b.Takes("b can't read", r.Acquire, holding("b:x:2", 1, m120, 0, 0), taken, taken, "write a:x:2:write#1+0=1h0m0s | |")
+	b.Does("the writer reads", r.Update, withSeq(3, holding("a:x:2", 1, m30, 1, m60)), done, old, "write a:x:2:write#1+1=1h0m0s | |")
+	b.Does("it goes on reading", w.Update, withSeq(4, holding("a:x:2", 1, m30, 0, 0)), done, old, "read a:x:2#1=30m0s | |")
+	b.Takes("b reads beside it", r.Acquire, holding("b:x:3", 1, m60, 0, 0), done, old, "read a:x:2#1=30m0s b:x:3#1=1h0m0s | |")
+	b.Takes("another of b reads, too", r.Acquire, withCurrent("b:x:3", holding("b:y:4", 2, m90, 0, 0)), done, old, "read a:x:2#1=30m0s b:x:3#2=1h30m0s | |")
+	b.Takes("c waits to write", w.Acquire, withTicket("c:x:2", holding("c:x:3", 0, 0, 1, m30)), taken, taken, "read a:x:2#1=30m0s b:x:3#2=1h30m0s | c:x:2 |")
+	b.Takes("d lets it go first", r.Acquire, withTicket("d:x:1", holding("d:x:2", 1, m30, 0, 0)), taken, taken, "read a:x:2#1=30m0s b:x:3#2=1h30m0s | c:x:2 | d:x:1")
+	b.Does("b frees it", r.Release, holding("b:x:3", 0, 0, 0, 0), done, gone, "read a:x:2#1=30m0s | c:x:2 | d:x:1")
 	b.Does("a is forced out", r.ForceRelease, lock.Args{Holders: []string{"a:x:2"}}, done, gone, "free | c:x:2 | d:x:1")
-	b.Takes("c writes", w.Acquire, withTicket("c:x:2", holding("c:x:4", 0, 0, 1, s60)), done, old, "write c:x:4:write#1+0=1m0s | | d:x:1")
-	b.Takes("c retries: the reply was lost", w.Acquire, withTicket("c:x:2", holding("c:x:5", 0, 0, 1, s30)), done, old, "write c:x:5:write#1+0=30s | | d:x:1")
-	b.Does("c detaches", w.Transfer, lock.Args{HolderID: "c:x:5", ToHolderID: "h:detached:0", Writes: 1, WriteLease: s90}, done, done, "write h:detached:0:write#1+0=1m30s | | d:x:1")
-	b.Does("a takes it up", w.Transfer, lock.Args{HolderID: "h:detached:0", ToHolderID: "a:x:3", Writes: 1, WriteLease: s60}, done, done, "write a:x:3:write#1+0=1m30s | | d:x:1")
-	b.Does("d leaves", r.Queue.Dequeue, lock.Args{HolderID: "d:x:3", Batch: lock.TicketBatch{Remove: []lock.Ticket{{ID: "d:x:1"}}}}, done, gone, "write a:x:3:write#1+0=1m30s | |")
+	b.Takes("c writes", w.Acquire, withTicket("c:x:2", holding("c:x:4", 0, 0, 1, m60)), done, old, "write c:x:4:write#1+0=1h0m0s | | d:x:1")
+	b.Takes("c retries: the reply was lost", w.Acquire, withTicket("c:x:2", holding("c:x:5", 0, 0, 1, m30)), done, old, "write c:x:5:write#1+0=30m0s | | d:x:1")
+	b.Does("c detaches", w.Transfer, lock.Args{HolderID: "c:x:5", ToHolderID: "h:detached:0", Writes: 1, WriteLease: m90}, done, done, "write h:detached:0:write#1+0=1h30m0s | | d:x:1")
+	b.Does("a takes it up", w.Transfer, lock.Args{HolderID: "h:detached:0", ToHolderID: "a:x:3", Writes: 1, WriteLease: m60}, done, done, "write a:x:3:write#1+0=1h30m0s | | d:x:1")
+	b.Does("d leaves", r.Queue.Dequeue, lock.Args{HolderID: "d:x:3", Batch: lock.TicketBatch{Remove: []lock.Ticket{{ID: "d:x:1"}}}}, done, gone, "write a:x:3:write#1+0=1h30m0s | |")
 	b.Does("a frees it", w.Release, holding("a:x:3", 0, 0, 0, 0), done, gone, "free | |")
-	b.Takes("a has the last word", r.Acquire, holding("a:x:4", 1, s30, 0, 0), done, old, "read a:x:4#1=30s | |")
+	b.Takes("a has the last word", r.Acquire, holding("a:x:4", 1, m30, 0, 0), done, old, "read a:x:4#1=30m0s | |")
 }
 
 // A delayed request arrives shortly before its deadline. Meanwhile a renewal has extended the lease,
 // and the client relies on that.
 func TestLateRequestDoesNotShortenAReadLease(t *testing.T) {
 	t.Parallel()
+	redistest.For(t) // one server for all subtests
 	r, w := readKind, writeKind
-	reader := holding("a:x:1", 1, s60, 0, 0)
-	resume := lock.Args{HolderID: "h:detached:0", ToHolderID: "a:x:1", Reads: 2, ReadLease: s30, FirstSeq: 2}
+	reader := holding("a:x:1", 1, m60, 0, 0)
+	resume := lock.Args{HolderID: "h:detached:0", ToHolderID: "a:x:1", Reads: 2, ReadLease: m30, FirstSeq: 2}
 	for name, tc := range map[string]struct {
 		take, late   func(lock.Args) script.Call
 		held, asked  lock.Args
 		beside, want string // beside: another reader
 	}{
-		"keep": {take: r.Acquire, held: reader, late: r.Update, asked: withSeq(2, holding("a:x:1", 2, s60, 0, 0)), want: "read a:x:1#2=1m0s | |"},
-		"take": {take: r.Acquire, held: reader, late: r.Acquire, asked: withCurrent("a:x:1", holding("a:y:2", 2, s60, 0, 0)), want: "read a:x:1#2=1m0s | |"},
+		"keep": {take: r.Acquire, held: reader, late: r.Update, asked: withSeq(2, holding("a:x:1", 2, m60, 0, 0)), want: "read a:x:1#2=1h0m0s | |"},
+		"take": {take: r.Acquire, held: reader, late: r.Acquire, asked: withCurrent("a:x:1", holding("a:y:2", 2, m60, 0, 0)), want: "read a:x:1#2=1h0m0s | |"},
 		// A transfer has no sequence number, so it may be older than the request that set the longer lease.
-		"pass": {take: r.Acquire, held: reader, beside: "h:detached:0", late: r.Transfer, asked: resume, want: "read a:x:1#2=1m0s | |"},
+		"pass": {take: r.Acquire, held: reader, beside: "h:detached:0", late: r.Transfer, asked: resume, want: "read a:x:1#2=1h0m0s | |"},
 		// The reader relies on the expiry of the whole lock: its own key is gone.
-		"downgrade": {take: w.Acquire, held: holding("a:x:1", 0, 0, 1, s60), late: w.Update, asked: withSeq(2, reader), want: "read a:x:1#1=1m0s | |"},
+		"downgrade": {take: w.Acquire, held: holding("a:x:1", 0, 0, 1, m60), late: w.Update, asked: withSeq(2, reader), want: "read a:x:1#1=1h0m0s | |"},
 		"release of a longer hold": {
-			take: r.Acquire, held: holding("a:x:1", 2, s120, 0, 0), late: r.Update, asked: withSeq(2, reader), want: "read a:x:1#1=1m0s | |",
+			take: r.Acquire, held: holding("a:x:1", 2, m120, 0, 0), late: r.Update, asked: withSeq(2, reader), want: "read a:x:1#1=1h0m0s | |",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newBench(t)
-			require.EqualValues(t, scripttest.Done, b.Run(tc.take, tc.held, time.Hour)[0])
+			require.EqualValues(t, scripttest.Done, b.Run(tc.take, tc.held, 24*time.Hour)[0])
 			if tc.beside != "" {
-				require.EqualValues(t, scripttest.Done, b.Run(r.Acquire, holding(tc.beside, 1, s30, 0, 0), time.Hour)[0])
+				require.EqualValues(t, scripttest.Done, b.Run(r.Acquire, holding(tc.beside, 1, m30, 0, 0), 24*time.Hour)[0])
 			}
-			require.EqualValues(t, scripttest.Done, b.Run(tc.late, tc.asked, 20*time.Second)[0])
+			require.EqualValues(t, scripttest.Done, b.Run(tc.late, tc.asked, 20*time.Minute)[0])
 			require.Equal(t, tc.want, b.Look())
-			require.Greater(t, b.Redis.PTTL(t.Context(), b.Key).Val(), 50*time.Second, "expiry of the lock")
+			require.Greater(t, b.Redis.PTTL(t.Context(), b.Key).Val(), 50*time.Minute, "expiry of the lock")
 		})
 	}
+}
+
+// A renewal extends only the holds of the given holder ID, and shortens none.
+func TestRenewTouchesOnlyTheHolder(t *testing.T) {
+	t.Parallel()
+	b := newBench(t)
+	renew := func(holder string, lease time.Duration, held int64, leaves string) {
+		t.Helper()
+		for range 2 {
+			reply := script.NewRunner(b.Redis, script.Config{}).Once(t.Context(), renewal.Call([]string{b.Key}, []string{holder}, lease))
+			require.NoError(t, reply.Err)
+			require.Equal(t, []any{held}, reply.Val)
+			require.Equal(t, leaves, b.Look())
+		}
+	}
+	renew("a:x:1", m90, 0, "free | |")
+	b.Run(writeKind.Acquire, holding("a:x:1", 0, 0, 1, m30), m120)
+	renew("b:x:1", m90, 0, "write a:x:1:write#1+0=30m0s | |")
+	renew("a:x:1", m90, 1, "write a:x:1:write#1+0=1h30m0s | |")
+
+	b.Clear()
+	b.Run(readKind.Acquire, holding("a:x:2", 1, m30, 0, 0), m120)
+	b.Run(readKind.Acquire, holding("b:x:1", 1, m30, 0, 0), m120)
+	renew("a:x:2", m90, 1, "read a:x:2#1=1h30m0s b:x:1#1=30m0s | |")
+	renew("a:x:2", m60, 1, "read a:x:2#1=1h30m0s b:x:1#1=30m0s | |")
+	require.NoError(t, b.Redis.Del(t.Context(), keys.Suffixed(b.Key, "b:x:1:rwlock_timeout:1")).Err())
+	renew("b:x:1", m120, 0, "read a:x:2#1=1h30m0s b:x:1#1=0s | |")
+	require.Equal(t, m90, b.TTL(b.Key))
 }

@@ -3,9 +3,9 @@ package faults
 import (
 	"context"
 	"testing"
-	"time"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/locktest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/rlock"
@@ -33,8 +33,9 @@ func TestContract(t *testing.T) {
 				locktest.Run(t, locktest.Kind{
 					Redis:        redistest.For(t).Client(t),
 					NonReentrant: opts != nil,
-					New: func(t *testing.T, lease time.Duration) func(string) rlock.Locker {
-						c := connect(t, holdfast.WithLease(lease))
+					Polls:        name == "SpinLock",
+					New: func(t *testing.T) func(string) rlock.Locker {
+						c := clienttest.Connect(t)
 						return func(name string) rlock.Locker {
 							l := lock(c, name, opts...)
 							clients[l] = c

@@ -3,11 +3,9 @@ package faults
 import (
 	"context"
 	"testing"
-	"time"
-
-	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/locktest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/rlock"
@@ -34,8 +32,8 @@ func TestContractMultiLock(t *testing.T) {
 			clients := make(map[rlock.Locker]*holdfast.Client)
 			locktest.Run(t, locktest.Kind{
 				Redis: redistest.For(t).Client(t),
-				New: func(t *testing.T, lease time.Duration) func(string) rlock.Locker {
-					c := connect(t, holdfast.WithLease(lease))
+				New: func(t *testing.T) func(string) rlock.Locker {
+					c := clienttest.Connect(t)
 					return func(name string) rlock.Locker {
 						l := c.MultiLock(members(c, name)...)
 						clients[l] = c
@@ -48,24 +46,4 @@ func TestContractMultiLock(t *testing.T) {
 			})
 		})
 	}
-}
-
-func TestContractQuorum(t *testing.T) {
-	redistest.Long(t)
-	servers := []*redistest.Server{redistest.For(t), redistest.Start(t), redistest.Start(t)}
-	locktest.Run(t, locktest.Kind{
-		Redis:      redistest.For(t).Client(t),
-		More:       []redis.UniversalClient{servers[1].Client(t), servers[2].Client(t)},
-		Splits:     true,
-		NoHandOver: true,
-		New: func(t *testing.T, lease time.Duration) func(string) rlock.Locker {
-			var cs []*holdfast.Client
-			for _, s := range servers {
-				cs = append(cs, newClient(t, s.Client(t), holdfast.WithLease(lease)))
-			}
-			return func(name string) rlock.Locker {
-				return rlock.Quorum(cs[0].Lock(name), cs[1].Lock(name), cs[2].Lock(name))
-			}
-		},
-	})
 }

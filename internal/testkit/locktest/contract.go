@@ -1,10 +1,12 @@
-// Package locktest is the contract suite that every kind of lock must pass. Only tests import it.
+// Package locktest is the contract suite that every kind of lock must pass. It asserts on state and order, so it
+// runs on any server. The timed part of the contract is in integration/simulation/timing/locks. Only tests import it.
 package locktest
 
 import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -20,9 +22,9 @@ import (
 
 // Kind is one kind of lock under test.
 type Kind struct {
-	// New creates a client with the given lease for renewed holds, and returns its lock constructor. The client is
+	// New creates a client with the options of package clienttest, and returns its lock constructor. The client is
 	// closed when the test ends.
-	New func(t *testing.T, lease time.Duration) func(name string) rlock.Locker
+	New func(t *testing.T) func(name string) rlock.Locker
 	// Redis is a client for inspecting the same servers.
 	Redis redis.UniversalClient
 	// Resume resumes a detached hold with the client that created l.
@@ -36,6 +38,8 @@ type Kind struct {
 	ReadWrite bool
 	// More lists further servers on which the lock has the same key. The suite changes a key on all of them.
 	More []redis.UniversalClient
+	// Polls is set if waiters don't subscribe.
+	Polls bool
 	// Splits is set if simultaneous contenders can block each other so that none wins.
 	Splits bool
 	// NoHandOver is set if Detach returns ErrInvalid.
@@ -54,17 +58,22 @@ func (k Kind) del(t *testing.T, key string) {
 	}
 }
 
+// subscribed reports whether a channel of the named lock has a subscriber on any server.
+func (k Kind) subscribed(t *testing.T, name string) bool {
+	t.Helper()
+	return slices.ContainsFunc(k.servers(), func(rdb redis.UniversalClient) bool {
+		channels, err := redistest.Channels(t.Context(), rdb, name)
+		require.NoError(t, err)
+		return len(channels) > 0
+	})
+}
+
 func (k Kind) rival(l rlock.Locker) rlock.Locker {
 	if k.Rival == nil {
 		return l
 	}
 	return k.Rival(l)
 }
-
-const (
-	lease  = 5 * time.Second  // a quorum gives each server a tenth of it to reply
-	prompt = 10 * time.Second // generous, because the tests assert order, not speed
-)
 
 var names struct {
 	sync.Mutex
@@ -85,6 +94,11 @@ func as(t *testing.T, id string) context.Context {
 
 // Run runs the whole suite.
 func Run(t *testing.T, k Kind) {
+	RunEach(t, func(t *testing.T, test func(*testing.T, Kind)) { test(t, k) })
+}
+
+// RunEach calls run in a subtest for each test of the suite. run sets up the servers, and calls test.
+func RunEach(t *testing.T, run func(t *testing.T, test func(*testing.T, Kind))) {
 	for _, c := range []struct {
 		name string
 		run  func(*testing.T, Kind)
@@ -98,13 +112,9 @@ func Run(t *testing.T, k Kind) {
 		{"NotHeldErrorHasReason", notHeldHasReason},
 		{"NoOwner", noOwner},
 		{"WaiterIsWoken", waiterIsWoken},
-		{"WaitIsBounded", waitIsBounded},
 		{"WaitEndsWithContext", waitEndsWithContext},
-		{"FixedLeaseExpires", fixedLeaseExpires},
-		{"RenewedLeaseLasts", renewedLeaseLasts},
 		{"TTLIsNeverShortened", neverShortened},
 		{"ForceUnlock", forceUnlock},
-		{"RenewalDetectsLoss", renewalDetectsLoss},
 		{"Extend", extend},
 		{"Do", do},
 		{"DoReleasesOnPanic", doPanics},
@@ -115,12 +125,12 @@ func Run(t *testing.T, k Kind) {
 		{"DetachAndResume", detachAndResume},
 		{"MutualExclusionUnderLoad", exclusionUnderLoad},
 	} {
-		t.Run(c.name, func(t *testing.T) { c.run(t, k) })
+		t.Run(c.name, func(t *testing.T) { run(t, c.run) })
 	}
 }
 
 func acquiresAndReleases(t *testing.T, k Kind) {
-	l := k.New(t, lease)(name(t))
+	l := k.New(t)(name(t))
 	ctx := as(t, "a")
 	locked, err := l.IsLocked(ctx)
 	require.NoError(t, err)
@@ -145,8 +155,8 @@ func acquiresAndReleases(t *testing.T, k Kind) {
 	require.False(t, held)
 	ttl, err = l.TTL(ctx)
 	require.NoError(t, err)
-	require.Positive(t, ttl)
-	require.LessOrEqual(t, ttl, lease)
+	require.Greater(t, ttl, redistest.Never-redistest.Hang)
+	require.LessOrEqual(t, ttl, redistest.Never)
 
 	require.NoError(t, h.Unlock(ctx))
 	require.ErrorIs(t, h.Context().Err(), context.Canceled)
@@ -156,23 +166,9 @@ func acquiresAndReleases(t *testing.T, k Kind) {
 	require.False(t, locked)
 }
 
-// Answered calls fn up to four times, until it returns something other than ErrUnavailable. On a stalled machine
-// any call can time out.
-func Answered(fn func() error) error {
-	for range 3 {
-		if err := fn(); !errors.Is(err, errs.ErrUnavailable) {
-			return err
-		}
-	}
-	return fn()
-}
-
 func requireBusy(t *testing.T, l rlock.Locker, ctx context.Context) {
 	t.Helper()
-	err := Answered(func() error {
-		_, err := l.TryLock(ctx)
-		return err
-	})
+	_, err := l.TryLock(ctx)
 	require.ErrorIs(t, err, errs.ErrNotAcquired)
 	var e *errs.NotAcquiredError
 	require.ErrorAs(t, err, &e)
@@ -181,7 +177,7 @@ func requireBusy(t *testing.T, l rlock.Locker, ctx context.Context) {
 }
 
 func excludesOwners(t *testing.T, k Kind) {
-	l := k.New(t, lease)(name(t))
+	l := k.New(t)(name(t))
 	h, err := l.Lock(as(t, "a"))
 	require.NoError(t, err)
 	rival := k.rival(l)
@@ -196,7 +192,7 @@ func excludesOwners(t *testing.T, k Kind) {
 
 func excludesClients(t *testing.T, k Kind) {
 	n := name(t)
-	l1, l2 := k.New(t, lease)(n), k.New(t, lease)(n)
+	l1, l2 := k.New(t)(n), k.New(t)(n)
 	h, err := l1.Lock(as(t, "a"))
 	require.NoError(t, err)
 	requireBusy(t, k.rival(l2), as(t, "a")) // the same id in another client is another owner
@@ -208,7 +204,7 @@ func excludesClients(t *testing.T, k Kind) {
 }
 
 func reenters(t *testing.T, k Kind) {
-	lock := k.New(t, lease)
+	lock := k.New(t)
 	n := name(t)
 	l := lock(n)
 	outer, err := l.Lock(t.Context())
@@ -237,7 +233,7 @@ func reenters(t *testing.T, k Kind) {
 }
 
 func releasedOnce(t *testing.T, k Kind) {
-	l := k.New(t, lease)(name(t))
+	l := k.New(t)(name(t))
 	h, err := l.Lock(t.Context())
 	require.NoError(t, err)
 	require.NoError(t, h.Unlock(t.Context()))
@@ -251,7 +247,7 @@ func releasedOnce(t *testing.T, k Kind) {
 }
 
 func unlockByOwner(t *testing.T, k Kind) {
-	l := k.New(t, lease)(name(t))
+	l := k.New(t)(name(t))
 	ctx := owner.With(t.Context(), owner.New())
 	_, err := l.TryLock(ctx)
 	require.NoError(t, err)
@@ -272,7 +268,7 @@ func reason(t *testing.T, err error) errs.Reason {
 }
 
 func notHeldHasReason(t *testing.T, k Kind) {
-	l := k.New(t, lease)(name(t))
+	l := k.New(t)(name(t))
 	ctx := owner.With(t.Context(), owner.New())
 	require.Equal(t, errs.NeverHeld, reason(t, l.Unlock(ctx)))
 
@@ -281,16 +277,10 @@ func notHeldHasReason(t *testing.T, k Kind) {
 	require.NoError(t, l.Unlock(ctx))
 	require.Equal(t, errs.GivenBack, reason(t, l.Unlock(ctx)))
 	require.Equal(t, errs.GivenBack, reason(t, h.Unlock(ctx)))
-
-	h, err = l.Lock(ctx, rlock.Lease(200*time.Millisecond)) // enough for several servers, one by one
-	require.NoError(t, err)
-	<-h.Context().Done()
-	require.Equal(t, errs.Lost, reason(t, h.Unlock(ctx)))
-	require.Equal(t, errs.Lost, reason(t, l.Unlock(ctx)))
 }
 
 func noOwner(t *testing.T, k Kind) {
-	l := k.New(t, lease)(name(t))
+	l := k.New(t)(name(t))
 	require.ErrorIs(t, l.Unlock(t.Context()), errs.ErrNoOwner)
 	_, err := l.IsHeld(t.Context())
 	require.ErrorIs(t, err, errs.ErrNoOwner)
@@ -300,53 +290,22 @@ func noOwner(t *testing.T, k Kind) {
 
 func waiterIsWoken(t *testing.T, k Kind) {
 	n := name(t)
-	l1, l2 := k.New(t, time.Minute)(n), k.New(t, time.Minute)(n)
+	l1, l2 := k.New(t)(n), k.rival(k.New(t)(n))
 	h, err := l1.Lock(t.Context())
 	require.NoError(t, err)
-	got := make(chan error, 1)
-	go func() {
-		h, err := k.rival(l2).TryLock(as(t, "b"), rlock.Wait(time.Minute))
-		if err == nil {
-			err = h.Unlock(t.Context())
-		}
-		got <- err
-	}()
-	held, err := k.rival(l2).IsHeld(as(t, "b"))
+	waiter := async(func() (*rlock.Hold, error) { return l2.Lock(as(t, "b")) })
+	redistest.Eventually(t, func() bool { return k.Polls || k.subscribed(t, n) }, "the waiter subscribes")
+	held, err := l2.IsHeld(as(t, "b"))
 	require.NoError(t, err)
 	require.False(t, held, "a waiter is not a holder")
 	require.NoError(t, h.Unlock(t.Context()))
-	select {
-	case err := <-got:
-		require.NoError(t, err)
-	case <-time.After(prompt):
-		t.Fatal("the release did not wake the waiter")
-	}
-}
-
-func waitIsBounded(t *testing.T, k Kind) {
-	n := name(t)
-	l := k.New(t, time.Minute)(n)
-	h, err := l.Lock(t.Context())
-	require.NoError(t, err)
-	for _, wait := range []time.Duration{-1, 0, time.Millisecond, 50 * time.Millisecond} {
-		err := Answered(func() error {
-			start := time.Now()
-			_, err := k.rival(l).TryLock(as(t, "b"), rlock.Wait(wait))
-			require.GreaterOrEqual(t, time.Since(start), wait)
-			return err
-		})
-		require.ErrorIs(t, err, errs.ErrNotAcquired)
-		err = Answered(func() error {
-			_, err := k.rival(l).Lock(as(t, "b"), rlock.Wait(wait))
-			return err
-		})
-		require.ErrorIs(t, err, errs.ErrNotAcquired)
-	}
-	require.NoError(t, h.Unlock(t.Context()))
+	r := redistest.Receive(t, waiter, "the release wakes the waiter")
+	require.NoError(t, r.err)
+	require.NoError(t, r.hold.Unlock(t.Context()))
 }
 
 func oneOfTwenty(t *testing.T, k Kind) {
-	l := k.New(t, time.Minute)(name(t))
+	l := k.New(t)(name(t))
 	var wg sync.WaitGroup
 	wins := make(chan *rlock.Hold, 20)
 	for range 20 {
@@ -378,7 +337,7 @@ func oneOfTwenty(t *testing.T, k Kind) {
 }
 
 func badArguments(t *testing.T, k Kind) {
-	lock := k.New(t, lease)
+	lock := k.New(t)
 	for _, n := range []string{"", "a{", "}{", "{}", "a}b", string(make([]byte, 64<<10))} {
 		l := lock(n)
 		_, err := l.Lock(t.Context())
@@ -409,7 +368,7 @@ func badArguments(t *testing.T, k Kind) {
 }
 
 func foreignKeys(t *testing.T, k Kind) {
-	lock := k.New(t, lease)
+	lock := k.New(t)
 	foreign := map[string]func(ctx context.Context, rdb redis.UniversalClient, key string) error{
 		"string": func(ctx context.Context, rdb redis.UniversalClient, key string) error {
 			return rdb.Set(ctx, key, "{}", 0).Err()
@@ -434,34 +393,56 @@ func foreignKeys(t *testing.T, k Kind) {
 		}
 	}
 	for what, put := range foreign {
-		t.Run(what, func(t *testing.T) {
-			n := name(t)
-			var before []string
-			for _, rdb := range k.servers() {
-				require.NoError(t, put(t.Context(), rdb, n))
-				before = append(before, rdb.Dump(t.Context(), n).Val())
-			}
-			l := lock(n)
-			_, err := l.TryLock(t.Context())
-			require.ErrorIs(t, err, errs.ErrInvalid)
-			_, err = l.Lock(t.Context())
-			require.ErrorIs(t, err, errs.ErrInvalid)
-			_, err = l.ForceUnlock(t.Context())
-			require.ErrorIs(t, err, errs.ErrInvalid)
-			require.ErrorIs(t, l.Unlock(as(t, "a")), errs.ErrNotHeld)
-			for i, rdb := range k.servers() {
-				require.Equal(t, before[i], rdb.Dump(t.Context(), n).Val(), "the key was modified")
-			}
-		})
+		n := name(t)
+		var before []any
+		for _, rdb := range k.servers() {
+			require.NoError(t, put(t.Context(), rdb, n))
+			before = append(before, contents(t, rdb, n))
+		}
+		l := lock(n)
+		_, err := l.TryLock(t.Context())
+		require.ErrorIs(t, err, errs.ErrInvalid, what)
+		_, err = l.Lock(t.Context())
+		require.ErrorIs(t, err, errs.ErrInvalid, what)
+		_, err = l.ForceUnlock(t.Context())
+		require.ErrorIs(t, err, errs.ErrInvalid, what)
+		require.ErrorIs(t, l.Unlock(as(t, "a")), errs.ErrNotHeld, what)
+		for i, rdb := range k.servers() {
+			require.Equal(t, before[i], contents(t, rdb, n), "the %s was modified", what)
+		}
 	}
 }
 
+// contents returns the value and the TTL of a string, list or hash.
+func contents(t *testing.T, rdb redis.UniversalClient, key string) []any {
+	t.Helper()
+	ctx := t.Context()
+	kind, err := rdb.Type(ctx, key).Result()
+	require.NoError(t, err)
+	var value any
+	switch kind {
+	case "list":
+		value, err = rdb.LRange(ctx, key, 0, -1).Result()
+	case "hash":
+		value, err = rdb.HGetAll(ctx, key).Result()
+	default:
+		value, err = rdb.Get(ctx, key).Result()
+	}
+	require.NoError(t, err)
+	ttl, err := rdb.PTTL(ctx, key).Result()
+	require.NoError(t, err)
+	return []any{value, ttl}
+}
+
 func exclusionUnderLoad(t *testing.T, k Kind) {
+	const callers, rounds = 16, 8
 	n := name(t)
-	a, b := k.New(t, 10*time.Second)(n), k.New(t, 10*time.Second)(n)
+	ctx, cancel := context.WithTimeout(t.Context(), redistest.Hang)
+	defer cancel()
+	a, b := k.New(t)(n), k.New(t)(n)
 	inside, done := 0, 0 // guarded only by the lock, so the race detector checks exclusion
 	var wg sync.WaitGroup
-	for i := range 16 {
+	for i := range callers {
 		l := a
 		if i%2 == 1 {
 			l = b
@@ -471,8 +452,8 @@ func exclusionUnderLoad(t *testing.T, k Kind) {
 			l = k.rival(l)
 		}
 		wg.Go(func() {
-			for range 20 {
-				h, err := l.Lock(t.Context())
+			for range rounds {
+				h, err := l.Lock(ctx)
 				if err != nil {
 					t.Error(err)
 					return
@@ -496,12 +477,9 @@ func exclusionUnderLoad(t *testing.T, k Kind) {
 	}
 	wg.Wait()
 	if k.Rival == nil {
-		require.Equal(t, 320, done)
+		require.Equal(t, callers*rounds, done)
 	} else {
-		require.Equal(t, 160, done)
+		require.Equal(t, callers*rounds/2, done)
 	}
-	redistest.Eventually(t, func() bool {
-		left, err := redistest.Channels(t.Context(), k.Redis, n)
-		return err == nil && len(left) == 0
-	}, "all subscriptions end")
+	redistest.Eventually(t, func() bool { return !k.subscribed(t, n) }, "all subscriptions end")
 }

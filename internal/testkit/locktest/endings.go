@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -13,113 +12,47 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-func fixedLeaseExpires(t *testing.T, k Kind) {
-	n := name(t)
-	l := k.New(t, time.Minute)(n)
-	h, err := l.Lock(t.Context(), rlock.Lease(100*time.Millisecond))
-	require.NoError(t, err)
-	other, err := k.rival(l).Lock(as(t, "b"))
-	require.NoError(t, err, "a waiter acquires an expired lock")
-	require.ErrorIs(t, h.Context().Err(), context.Canceled)
-	require.ErrorIs(t, context.Cause(h.Context()), errs.ErrLost)
-	require.ErrorIs(t, h.Unlock(t.Context()), errs.ErrLost)
-	require.NoError(t, other.Unlock(t.Context()))
-}
-
-// Patiently calls try with lease, and doubles the lease and retries while try reports a lost hold, up to four
-// attempts. A machine that stalls for two thirds of a lease legitimately loses the hold, whereas broken renewal
-// loses it with any lease.
-func Patiently(t testing.TB, lease time.Duration, try func(lease time.Duration) (kept bool)) {
-	t.Helper()
-	for range 4 {
-		if try(lease) {
-			return
-		}
-		lease *= 2
-	}
-	t.Fatal("the hold is lost, however long its lease is")
-}
-
-func renewedLeaseLasts(t *testing.T, k Kind) {
-	Patiently(t, lease/10, func(lease time.Duration) bool {
-		l := k.New(t, lease)(name(t))
-		h, err := l.Lock(t.Context())
-		require.NoError(t, err)
-		theirs, err := k.rival(l).TryLock(as(t, "b"), rlock.Wait(3*lease))
-		if h.Context().Err() != nil || errors.Is(err, errs.ErrUnavailable) { // the machine stalled
-			if err == nil {
-				_ = theirs.Unlock(t.Context()) // may time out too
-			}
-			return false
-		}
-		require.ErrorIs(t, err, errs.ErrNotAcquired)
-		err = h.Unlock(t.Context())
-		if errors.Is(err, errs.ErrUncertain) || errors.Is(err, errs.ErrLost) { // the machine stalled
-			return false
-		}
-		require.NoError(t, err)
-		return true
-	})
-}
-
 func neverShortened(t *testing.T, k Kind) {
 	if k.NonReentrant {
 		return // there is no inner hold
 	}
-	l := k.New(t, time.Minute)(name(t))
+	l := k.New(t)(name(t))
 	outer, err := l.Lock(t.Context())
 	require.NoError(t, err)
-	inner, err := l.Lock(outer.Context(), rlock.Lease(500*time.Millisecond))
+	inner, err := l.Lock(outer.Context(), rlock.Lease(redistest.Never/2))
 	require.NoError(t, err)
 	ttl, err := l.TTL(t.Context())
 	require.NoError(t, err)
-	require.Greater(t, ttl, 30*time.Second)
-	<-inner.Context().Done() // each hold has its own deadline
-	require.ErrorIs(t, context.Cause(inner.Context()), errs.ErrLost)
-	require.NoError(t, outer.Context().Err())
+	require.Greater(t, ttl, redistest.Never-redistest.Hang)
+	require.NoError(t, inner.Unlock(t.Context()))
 	require.NoError(t, outer.Unlock(t.Context()))
-	redistest.Eventually(t, func() bool {
-		locked, err := l.IsLocked(t.Context())
-		require.NoError(t, err)
-		return !locked
-	}, "the lock is free once the safety margin of the inner hold has passed")
-}
-
-func renewalDetectsLoss(t *testing.T, k Kind) {
-	n := name(t)
-	l := k.New(t, lease/5)(n) // short, so that the loss is detected soon
-	h, err := l.Lock(t.Context())
-	require.NoError(t, err)
-	k.del(t, n)
-	<-h.Context().Done()
-	require.ErrorIs(t, context.Cause(h.Context()), errs.ErrLost)
-	require.Equal(t, errs.Lost, reason(t, h.Unlock(t.Context())))
 }
 
 func extend(t *testing.T, k Kind) {
 	n := name(t)
-	l := k.New(t, lease)(n)
-	h, err := l.Lock(t.Context(), rlock.Lease(5*time.Second))
+	l := k.New(t)(n)
+	h, err := l.Lock(t.Context(), rlock.Lease(redistest.Never/2))
 	require.NoError(t, err)
-	require.NoError(t, h.Extend(t.Context(), time.Minute))
-	require.Greater(t, time.Until(h.ExpiresAt()), 50*time.Second)
+	before := h.ExpiresAt()
+	require.NoError(t, h.Extend(t.Context(), redistest.Never))
+	require.GreaterOrEqual(t, h.ExpiresAt().Sub(before), redistest.Never/3)
 	ttl, err := l.TTL(t.Context())
 	require.NoError(t, err)
-	require.Greater(t, ttl, 50*time.Second)
-	require.NoError(t, h.Extend(t.Context(), time.Second))
+	require.Greater(t, ttl, redistest.Never-redistest.Hang)
+	require.NoError(t, h.Extend(t.Context(), redistest.Never/2))
 	ttl, err = l.TTL(t.Context())
 	require.NoError(t, err)
-	require.Greater(t, ttl, 50*time.Second, "never shortened")
+	require.Greater(t, ttl, redistest.Never-redistest.Hang, "never shortened")
 	require.ErrorIs(t, h.Extend(t.Context(), 0), errs.ErrInvalid)
 	k.del(t, n)
-	require.ErrorIs(t, h.Extend(t.Context(), time.Second), errs.ErrLost)
+	require.ErrorIs(t, h.Extend(t.Context(), redistest.Never/2), errs.ErrLost)
 	require.ErrorIs(t, context.Cause(h.Context()), errs.ErrLost)
-	require.ErrorIs(t, h.Extend(t.Context(), time.Second), errs.ErrNotHeld)
+	require.ErrorIs(t, h.Extend(t.Context(), redistest.Never/2), errs.ErrNotHeld)
 }
 
 func detachAndResume(t *testing.T, k Kind) {
 	n := name(t)
-	l1, l2 := k.New(t, lease)(n), k.New(t, lease)(n)
+	l1, l2 := k.New(t)(n), k.New(t)(n)
 	h, err := l1.Lock(t.Context())
 	require.NoError(t, err)
 	handle, err := h.Detach()
@@ -140,8 +73,6 @@ func detachAndResume(t *testing.T, k Kind) {
 	require.NoError(t, err)
 	_, err = k.Resume(l1, t.Context(), handle)
 	require.ErrorIs(t, err, errs.ErrNotHeld, "a handle works once")
-	before := taken.ExpiresAt()
-	redistest.Eventually(t, func() bool { return taken.ExpiresAt().After(before) }, "the resuming client renews the hold")
 	requireBusy(t, k.rival(l1), as(t, "b"))
 	require.NoError(t, taken.Unlock(t.Context()))
 	locked, err := l1.IsLocked(t.Context())
@@ -165,7 +96,7 @@ func detachAndResume(t *testing.T, k Kind) {
 
 func forceUnlock(t *testing.T, k Kind) {
 	n := name(t)
-	l1, l2 := k.New(t, lease/2)(n), k.New(t, lease)(n) // the first waits for a renewal
+	l1, l2 := k.New(t)(n), k.New(t)(n)
 	opened, err := l2.ForceUnlock(t.Context())
 	require.NoError(t, err)
 	require.False(t, opened)
@@ -177,7 +108,7 @@ func forceUnlock(t *testing.T, k Kind) {
 	require.True(t, opened)
 	other, err := k.rival(l2).TryLock(as(t, "b"))
 	require.NoError(t, err)
-	<-h.Context().Done() // at the next renewal
+	require.ErrorIs(t, h.Extend(t.Context(), redistest.Never), errs.ErrLost)
 	require.ErrorIs(t, context.Cause(h.Context()), errs.ErrLost)
 	require.ErrorIs(t, h.Unlock(t.Context()), errs.ErrLost)
 	held, err := k.rival(l2).IsHeld(as(t, "b"))
@@ -194,7 +125,7 @@ func forceUnlock(t *testing.T, k Kind) {
 }
 
 func unlockAfterContext(t *testing.T, k Kind) {
-	l := k.New(t, lease)(name(t))
+	l := k.New(t)(name(t))
 	ctx, cancel := context.WithCancel(t.Context())
 	h, err := l.Lock(ctx)
 	require.NoError(t, err)
@@ -204,7 +135,7 @@ func unlockAfterContext(t *testing.T, k Kind) {
 	require.NoError(t, err)
 	require.True(t, locked, "cancellation does not release the lock")
 	RequireReleaseSent(t, h.Unlock(ctx))
-	redistest.Eventually(t, func() bool { // sooner than the lease would expire
+	redistest.Eventually(t, func() bool {
 		locked, err := l.IsLocked(t.Context())
 		require.NoError(t, err)
 		return !locked
@@ -221,7 +152,7 @@ func RequireReleaseSent(t testing.TB, err error) {
 }
 
 func waitEndsWithContext(t *testing.T, k Kind) {
-	l := k.New(t, time.Minute)(name(t))
+	l := k.New(t)(name(t))
 	h, err := l.Lock(t.Context())
 	require.NoError(t, err)
 	cause := errors.New("request canceled")
@@ -232,20 +163,15 @@ func waitEndsWithContext(t *testing.T, k Kind) {
 		got <- err
 	}()
 	cancel(cause)
-	err = <-got
+	err = redistest.Receive(t, got, "the wait ends")
 	require.ErrorIs(t, err, context.Canceled)
 	require.ErrorIs(t, err, cause)
 	require.NotErrorIs(t, err, errs.ErrNotAcquired)
-
-	ctx, cancelTimeout := context.WithTimeout(as(t, "b"), 20*time.Millisecond)
-	defer cancelTimeout()
-	_, err = k.rival(l).Lock(ctx)
-	require.ErrorIs(t, err, context.DeadlineExceeded)
 	require.NoError(t, h.Unlock(t.Context()))
 }
 
 func doPanics(t *testing.T, k Kind) {
-	l := k.New(t, lease)(name(t))
+	l := k.New(t)(name(t))
 	require.PanicsWithValue(t, "boom", func() {
 		_ = l.Do(t.Context(), func(context.Context) error { panic("boom") })
 	})
@@ -255,7 +181,7 @@ func doPanics(t *testing.T, k Kind) {
 }
 
 func do(t *testing.T, k Kind) {
-	l := k.New(t, lease)(name(t))
+	l := k.New(t)(name(t))
 	cause := errors.New("fn failed")
 	err := l.Do(t.Context(), func(ctx context.Context) error {
 		held, err := l.IsHeld(ctx)
@@ -270,18 +196,10 @@ func do(t *testing.T, k Kind) {
 
 	h, err := l.Lock(t.Context())
 	require.NoError(t, err)
-	err = Answered(func() error {
-		return k.rival(l).Do(t.Context(), func(context.Context) error {
-			t.Error("ran without the lock")
-			return nil
-		}, rlock.Wait(time.Millisecond))
-	})
+	err = k.rival(l).Do(t.Context(), func(context.Context) error {
+		t.Error("ran without the lock")
+		return nil
+	}, rlock.Wait(0))
 	require.ErrorIs(t, err, errs.ErrNotAcquired)
 	require.NoError(t, h.Unlock(t.Context()))
-
-	err = l.Do(t.Context(), func(ctx context.Context) error {
-		<-ctx.Done()
-		return nil
-	}, rlock.Lease(20*time.Millisecond))
-	require.ErrorIs(t, err, errs.ErrLost, "success is not reported for work that outlived its lock")
 }

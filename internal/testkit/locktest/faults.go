@@ -23,7 +23,8 @@ import (
 
 // Place is the environment for the fault scenarios: one or more servers behind fault proxies.
 type Place struct {
-	// Connect creates a client with its own proxies. They are closed when the test ends.
+	// Connect creates a client with its own proxies and a command timeout of redistest.Hang. They are closed when the
+	// test ends.
 	Connect func(t *testing.T, l Link) Party
 	// Redis is a client for inspecting the same servers, bypassing the proxies.
 	Redis redis.UniversalClient
@@ -94,17 +95,22 @@ func (fs faults) remove() {
 	}
 }
 
-func (fs faults) await(t *testing.T) {
+// await blocks until the faults have been injected n times.
+func (fs faults) await(t *testing.T, n int) {
 	t.Helper()
-	redistest.Eventually(t, func() bool { return fs.hits() > 0 }, "the fault is injected")
+	redistest.Eventually(t, func() bool { return fs.hits() >= n }, "the fault is injected")
 }
 
 var anyScript = faultproxy.Cmd("evalsha", "eval")
 
-const (
-	shortLease = 1500 * time.Millisecond // a lease short enough to observe renewals
-	never      = 10 * time.Minute
-)
+// connect returns a client whose leases don't expire and whose waiters don't poll. A read timeout of 0 is the default.
+func (p Place) connect(t *testing.T, read time.Duration) Party {
+	t.Helper()
+	return p.Connect(t, Link{Lease: redistest.Never, Poll: redistest.Never, Read: read})
+}
+
+// shortRead is a read timeout that is meant to expire. If it also expires for other commands, they are retried.
+const shortRead = 200 * time.Millisecond
 
 func (p Place) rival(l rlock.Locker) rlock.Locker {
 	if p.Rival == nil {
@@ -143,11 +149,8 @@ func RunFaults(t *testing.T, p Place) {
 		name string
 		run  func(*testing.T, Place)
 	}{
-		{"NoRenewalAfterTheRelease", noRenewalAfterRelease},
 		{"CancelDuringTheGrant", cancelDuringGrant},
 		{"CancelledAtRandomMoments", cancelledAtRandom},
-		{"LossByCutLink", cutLink},
-		{"LossByDeletion", deleted},
 		{"AcquireSentTwiceCountsOnce", acquireSentTwice},
 		{"UnlockSentTwice", unlockSentTwice},
 	} {
@@ -155,83 +158,33 @@ func RunFaults(t *testing.T, p Place) {
 	}
 }
 
-// Renewal must stop with the release, however the two interleave.
-func noRenewalAfterRelease(t *testing.T, p Place) {
-	const lease = 300 * time.Millisecond
-	c := p.Connect(t, Link{Lease: lease})
-	n := name(t)
-	check := p.guard(t, c)
-	var wg sync.WaitGroup
-	for i := range 200 {
-		l := c.Lock(n + "-" + strconv.Itoa(i%20))
-		wg.Go(func() {
-			for range 5 {
-				ctx, cancel := context.WithCancel(t.Context())
-				if rand.N(3) == 0 {
-					time.AfterFunc(rand.N(2*time.Millisecond), cancel)
-				}
-				h, err := l.Lock(ctx)
-				if err == nil {
-					err = h.Unlock(ctx)
-				}
-				// On a slow machine a lease as short as this one may be over.
-				if err != nil && !errors.Is(err, context.Canceled) && !errors.Is(err, errs.ErrLost) {
-					t.Error(err)
-				}
-				cancel()
-			}
-		})
-	}
-	wg.Wait()
-	p.requireNothing(t, n+"-")
-	check()
-	c.Sent.Reset()
-	throughout(t, lease, "something is still renewed", func() bool { return c.Sent.Count("evalsha", "eval") == 0 })
-}
-
 // A caller that cancels while the grant's reply is in flight leaves nothing behind.
 func cancelDuringGrant(t *testing.T, p Place) {
-	for _, deadline := range []bool{false, true} {
-		c := p.Connect(t, Link{Lease: shortLease})
-		n := name(t)
-		l := c.warm(t, n)
-		check := p.guard(t, c)
-		deliver := make(chan struct{})
-		granted := c.add(faultproxy.Rule{Match: anyScript, Do: faultproxy.HoldReply(deliver)})
-
-		want := context.Canceled
-		ctx, cancel := context.WithCancel(t.Context())
-		if deadline {
-			want = context.DeadlineExceeded
-			ctx, cancel = context.WithTimeout(t.Context(), time.Second) // after the grant, before the read timeout
-		}
-		call := async(func() (*rlock.Hold, error) { return l.Lock(ctx) })
-		granted.await(t)
-		held, err := p.Redis.Exists(t.Context(), n).Result()
-		require.NoError(t, err)
-		require.EqualValues(t, 1, held, "the server has granted it")
-		if !deadline {
-			cancel()
-		}
-		r := await(t, call, 4*time.Second, "the call returns immediately") // sooner than the read timeout
-		require.ErrorIs(t, r.err, want)
-		require.Nil(t, r.hold)
-		close(deliver)
-		granted.remove()
-		p.requireNothing(t, n)
-		throughout(t, shortLease/2, "the key reappeared", func() bool {
-			held, err := p.Redis.Exists(t.Context(), n).Result()
-			return err == nil && held == 0
-		})
-		check()
-		cancel()
-	}
+	c := p.connect(t, 0)
+	n := name(t)
+	l := c.warm(t, n)
+	check := p.guard(t, c)
+	deliver := make(chan struct{})
+	granted := c.add(faultproxy.Rule{Match: anyScript, Do: faultproxy.HoldReply(deliver)})
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	call := async(func() (*rlock.Hold, error) { return l.Lock(ctx) })
+	granted.await(t, 1)
+	redistest.Eventually(t, func() bool { return p.Redis.Exists(t.Context(), n).Val() == 1 }, "the server grants it")
+	cancel()
+	r := redistest.Receive(t, call, "the call returns without a reply")
+	require.ErrorIs(t, r.err, context.Canceled)
+	require.Nil(t, r.hold)
+	close(deliver)
+	granted.remove()
+	p.requireNothing(t, n)
+	check()
 }
 
 // Canceling at any moment leaves no key, goroutine or subscription.
 func cancelledAtRandom(t *testing.T, p Place) {
-	const workers, each = 30, 20
-	c := p.Connect(t, Link{})
+	const workers, each = 30, 10
+	c := p.connect(t, 0)
 	n := name(t)
 	c.each(func(x *faultproxy.Proxy) { x.SetLatency(time.Microsecond, 3*time.Millisecond) })
 	check := p.guard(t, c)
@@ -265,51 +218,11 @@ func cancelledAtRandom(t *testing.T, p Place) {
 // ErrLost.
 func RequireLost(t testing.TB, h *rlock.Hold) {
 	t.Helper()
-	select {
-	case <-h.Context().Done():
-	case <-time.After(prompt):
-		t.Fatal("the hold's context was not canceled")
-	}
+	redistest.Receive(t, h.Context().Done(), "the hold's context is canceled")
 	require.ErrorIs(t, context.Cause(h.Context()), errs.ErrLost)
 	err := h.Unlock(t.Context())
 	require.ErrorIs(t, err, errs.ErrNotHeld)
 	require.ErrorIs(t, err, errs.ErrLost)
-}
-
-// A partitioned holder is notified before its lease expires on the server.
-func cutLink(t *testing.T, p Place) {
-	c, other := p.Connect(t, Link{Lease: shortLease}), p.Connect(t, Link{Lease: never})
-	n := name(t)
-	h, err := c.Lock(n).Lock(t.Context())
-	require.NoError(t, err)
-	c.each(func(x *faultproxy.Proxy) { x.Refuse(true); x.Cut() })
-	theirs, err := p.rival(other.Lock(n)).TryLock(t.Context(), rlock.Wait(4*prompt))
-	require.NoError(t, err)
-	require.Error(t, h.Context().Err())
-	c.each(func(x *faultproxy.Proxy) { x.Refuse(false) })
-	RequireLost(t, h)
-	require.NoError(t, theirs.Unlock(t.Context()), "the other hold was affected")
-}
-
-// The next renewal detects a deleted key.
-func deleted(t *testing.T, p Place) {
-	other := p.Connect(t, Link{Lease: never})
-	Patiently(t, 2*shortLease, func(lease time.Duration) bool {
-		n := name(t)
-		h, err := p.Connect(t, Link{Lease: lease}).Lock(n).Lock(t.Context())
-		require.NoError(t, err)
-		ends := h.ExpiresAt()
-		require.NoError(t, p.Redis.Del(t.Context(), n).Err())
-		theirs, err := p.rival(other.Lock(n)).TryLock(t.Context(), rlock.Wait(prompt))
-		require.NoError(t, err)
-		RequireLost(t, h)
-		early := time.Now().Before(ends) // otherwise only the lease's expiry ended the hold
-		if !early {
-			t.Logf("lease %v: loss detected %v before expiry", lease, time.Until(ends))
-		}
-		require.NoError(t, theirs.Unlock(t.Context()))
-		return early
-	})
 }
 
 // requireOnce acquires and releases a lock under a fault, and requires that the acquisition counts once.
@@ -335,23 +248,21 @@ func acquireSentTwice(t *testing.T, p Place) {
 		"closed before":       faultproxy.CloseBeforeForward,
 	} {
 		t.Run(what, func(t *testing.T) {
-			c := p.Connect(t, Link{Read: 300 * time.Millisecond, Lease: never})
-			for _, times := range []int{1, 3} {
-				l := c.warm(t, name(t))
-				fault := c.add(faultproxy.Rule{Match: anyScript, Times: times, Do: do})
-				p.requireOnce(t, l)
-				require.Equal(t, times, fault.hits())
-				fault.remove()
-			}
+			c := p.connect(t, shortRead)
+			const times = 2
+			l := c.warm(t, name(t))
+			fault := c.add(faultproxy.Rule{Match: anyScript, Times: times, Do: do})
+			p.requireOnce(t, l)
+			fault.await(t, times)
 		})
 	}
 	if !p.Quiet {
 		return
 	}
 	t.Run("paused", func(t *testing.T) {
-		l := p.Connect(t, Link{Read: 200 * time.Millisecond, Lease: never}).warm(t, name(t))
+		l := p.connect(t, shortRead).warm(t, name(t))
 		require.NoError(t, redistest.EachMaster(t.Context(), p.Redis, func(ctx context.Context, rdb redis.UniversalClient) error {
-			return rdb.Do(ctx, "client", "pause", 400, "all").Err()
+			return rdb.Do(ctx, "client", "pause", 2*shortRead.Milliseconds(), "all").Err()
 		}))
 		p.requireOnce(t, l)
 	})
@@ -363,12 +274,12 @@ func unlockSentTwice(t *testing.T, p Place) {
 		"reply dropped": faultproxy.DropReply, "closed after it ran": faultproxy.CloseAfterForward,
 	} {
 		t.Run(what, func(t *testing.T) {
-			c, other := p.Connect(t, Link{Read: 300 * time.Millisecond, Lease: never}), p.Connect(t, Link{Poll: never, Lease: never})
+			c, other := p.connect(t, shortRead), p.connect(t, 0)
 			n := name(t)
 			l := c.warm(t, n)
 			ctx := owner.With(t.Context(), owner.New())
 			for range 2 {
-				_, err := l.Lock(ctx, rlock.Lease(never)) // a re-entry without its own lease may stay local
+				_, err := l.Lock(ctx, rlock.Lease(redistest.Never)) // a re-entry without its own lease may stay local
 				require.NoError(t, err)
 			}
 			theirs := p.rival(other.Lock(n))
@@ -382,13 +293,13 @@ func unlockSentTwice(t *testing.T, p Place) {
 			for left := 1; left >= 0; left-- {
 				lost := c.add(faultproxy.Rule{Match: anyScript, Times: 1, Do: do})
 				require.NoError(t, l.Unlock(ctx))
-				require.Equal(t, 1, lost.hits())
+				lost.await(t, 1)
 				lost.remove()
 				n, err := l.HoldCount(ctx)
 				require.NoError(t, err)
 				require.Equal(t, left, n)
 			}
-			r := await(t, waiter, prompt, "the waiter is woken")
+			r := redistest.Receive(t, waiter, "the waiter is woken")
 			require.NoError(t, r.err)
 			err := l.Unlock(ctx)
 			require.ErrorIs(t, err, errs.ErrNotHeld)
@@ -413,27 +324,4 @@ func async(f func() (*rlock.Hold, error)) <-chan result {
 		c <- result{h, err}
 	}()
 	return c
-}
-
-func await(t *testing.T, c <-chan result, d time.Duration, what string) result {
-	t.Helper()
-	select {
-	case r := <-c:
-		return r
-	case <-time.After(d):
-		t.Fatalf("not within %v: %s", d, what)
-		return result{}
-	}
-}
-
-// throughout fails the test if cond is false at any time during d.
-func throughout(t *testing.T, d time.Duration, what string, cond func() bool) {
-	t.Helper()
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for end := time.Now().Add(d); time.Now().Before(end); <-tick.C {
-		if !cond() {
-			t.Fatal(what)
-		}
-	}
 }

@@ -35,7 +35,7 @@ type Scripts struct {
 	T     testing.TB
 	Redis *redis.Client
 	Key   string
-	// Look describes the state in Redis: Free, or each holder with its count and remaining lease, as in "a#2=30s".
+	// Look describes the state in Redis: Free, or each holder with its count and remaining lease, as in "a#2=30m0s".
 	// A shared lock has the prefix "read". Text after " | ", such as the last token or the waiters, may change
 	// after a delayed duplicate of an acquire.
 	Look func() string
@@ -53,16 +53,7 @@ func NewScripts(t testing.TB, rdb *redis.Client) *Scripts {
 // Clear deletes every key whose name contains the lock's key.
 func (s *Scripts) Clear() {
 	s.T.Helper()
-	if found := s.keys(); len(found) > 0 {
-		require.NoError(s.T, s.Redis.Del(context.Background(), found...).Err())
-	}
-}
-
-func (s *Scripts) keys() []string {
-	s.T.Helper()
-	found, err := redistest.Keys(context.Background(), s.Redis, s.Key)
-	require.NoError(s.T, err)
-	return found
+	s.restore(nil)
 }
 
 // Now returns the server's time.
@@ -71,6 +62,17 @@ func (s *Scripts) Now() time.Time {
 	now, err := s.Redis.Time(context.Background()).Result()
 	require.NoError(s.T, err)
 	return now
+}
+
+// precision is what TTL rounds to.
+const precision = 10 * redistest.Hang
+
+// TTL returns the TTL of a key, rounded to 10 minutes, so that the time that a test takes doesn't change it.
+func (s *Scripts) TTL(key string) time.Duration {
+	s.T.Helper()
+	ttl, err := s.Redis.PTTL(context.Background(), key).Result()
+	require.NoError(s.T, err)
+	return ttl.Round(precision)
 }
 
 // Run sends a request whose deadline is d from now. It returns the reply code, the server's time, and any further
@@ -108,7 +110,7 @@ type request struct {
 }
 
 // farDeadline is the deadline of a request that is meant to arrive in time.
-const farDeadline = time.Hour
+const farDeadline = 24 * time.Hour
 
 // Takes is like Does for a request that may acquire the lock.
 func (s *Scripts) Takes(what string, make func(lock.Args) script.Call, state lock.Args, code, again int64, leaves string) {
@@ -135,7 +137,7 @@ func (s *Scripts) play(r request, code, again int64, leaves string) {
 	s.restore(saved)
 	s.sent = append(s.sent, r)
 	for _, old := range s.sent {
-		for _, left := range []time.Duration{farDeadline, 5 * time.Second, 0} {
+		for _, left := range []time.Duration{farDeadline, precision / 3, 0} {
 			code := s.Run(old.make, old.state, left)[0]
 			s.compare(leaves, old, code, left, fmt.Sprintf("after %q a copy of %q with %v left (answer %d)", r.what, old.what, left, code))
 			s.restore(saved)
@@ -168,7 +170,7 @@ func (s *Scripts) compare(before string, old request, code int64, left time.Dura
 		if _, life, ok := strings.Cut(h, "="); ok {
 			d, err := time.ParseDuration(life)
 			require.NoError(s.T, err)
-			require.LessOrEqual(s.T, d, left.Round(10*time.Second), what)
+			require.LessOrEqual(s.T, d, left.Round(precision), what)
 		}
 	}
 }
@@ -180,30 +182,43 @@ const Free = "free"
 // because no decision depends on them.
 var counts = regexp.MustCompile(`#[\d+]+`)
 
-type savedKey struct {
-	key, dump string
-	ttl       time.Duration
-}
+const (
+	// saveScript returns the name, TTL and value of each key whose name contains ARGV[1].
+	saveScript = `
+local saved = {}
+for _, key in ipairs(redis.call('KEYS', '*')) do
+  if string.find(key, ARGV[1], 1, true) then
+    table.insert(saved, key)
+    table.insert(saved, math.max(redis.call('PTTL', key), 0))
+    table.insert(saved, redis.call('DUMP', key))
+  end
+end
+return saved`
+	// restoreScript replaces those keys with a result of saveScript, which follows ARGV[1].
+	restoreScript = `
+for _, key in ipairs(redis.call('KEYS', '*')) do
+  if string.find(key, ARGV[1], 1, true) then
+    redis.call('DEL', key)
+  end
+end
+for i = 2, #ARGV, 3 do
+  redis.call('RESTORE', ARGV[i], ARGV[i + 1], ARGV[i + 2])
+end
+return 0`
+)
 
 // save takes a snapshot of all keys.
-func (s *Scripts) save() (saved []savedKey) {
+func (s *Scripts) save() []any {
 	s.T.Helper()
-	ctx := context.Background()
-	for _, key := range s.keys() {
-		dump, err := s.Redis.Dump(ctx, key).Result()
-		require.NoError(s.T, err)
-		saved = append(saved, savedKey{key, dump, max(s.Redis.PTTL(ctx, key).Val(), 0)})
-	}
+	saved, err := s.Redis.Eval(context.Background(), saveScript, nil, s.Key).Slice()
+	require.NoError(s.T, err)
 	return saved
 }
 
 // restore restores a snapshot from save.
-func (s *Scripts) restore(saved []savedKey) {
+func (s *Scripts) restore(saved []any) {
 	s.T.Helper()
-	s.Clear()
-	for _, k := range saved {
-		require.NoError(s.T, s.Redis.Restore(context.Background(), k.key, k.ttl, k.dump).Err())
-	}
+	require.NoError(s.T, s.Redis.Eval(context.Background(), restoreScript, nil, append([]any{s.Key}, saved...)...).Err())
 }
 
 // Texts returns the source, as sent to Redis, of the scripts called name, or of all scripts if name is empty.

@@ -1,0 +1,89 @@
+package locks
+
+import (
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+	"github.com/stretchr/testify/require"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
+	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
+	"github.com/holdfast-go/holdfast/rlock"
+)
+
+// losses are the ways in which a command gets no reply.
+var losses = map[string]faultproxy.Action{
+	"reply lost": faultproxy.DropReply, "request lost": faultproxy.DropRequest,
+	"closed": faultproxy.CloseAfterForward, "closed before": faultproxy.CloseBeforeForward,
+}
+
+var anyScript = faultproxy.Cmd("evalsha", "eval")
+
+// A caller whose context ends while its grant is in flight returns at once, and leaves nothing behind.
+func TestCancelDuringTheGrantLeavesNothing(t *testing.T) {
+	t.Parallel()
+	for _, kind := range []string{"Lock", "Fenced", "Fair", "Write", "ReadThenWrite", "Multi"} {
+		for _, how := range []string{"cancel", "deadline"} {
+			play(t, kind+"/"+how, func(s *bubble.Scene) {
+				p, c := connectVia(s)
+				reply := make(chan struct{})
+				p.Add(faultproxy.Rule{Match: anyScript, Do: faultproxy.HoldReply(reply)})
+				leave := giveUps[how].queue(s, c, kinds[kind].lock(process{c}, name))
+				require.EqualValues(s, 1, s.Admin.Exists(s.Ctx, name).Val(), "the server has granted it")
+				s.RequireElapsed(leave(), 0, 0, "the call returned")
+				close(reply)
+				time.Sleep(settle)
+				requireNothingLeft(s)
+			})
+		}
+	}
+}
+
+// An acquisition or release takes effect once, even if its first command gets no reply.
+func TestLostCommandsCountOnce(t *testing.T) {
+	t.Parallel()
+	for _, kind := range []string{"Lock", "Fenced", "Fair", "Write", "ReadThenWrite"} {
+		for subtest, fault := range losses {
+			play(t, kind+"/"+subtest, func(s *bubble.Scene) {
+				p, c := connectVia(s)
+				l, owner := kinds[kind].lock(process{c}, name), as(s, "a")
+				for i, want := range []int{1, 2, 1, 0} {
+					lost := p.Add(faultproxy.Rule{Match: anyScript, Times: 1, Do: fault})
+					if i < 2 {
+						take(s, owner, l, rlock.Lease(time.Duration(want)*time.Hour))
+					} else {
+						require.NoError(s, l.Unlock(owner))
+					}
+					count, err := l.HoldCount(owner)
+					require.NoError(s, err)
+					require.Equal(s, want, count)
+					require.Equal(s, 1, lost.Hits())
+				}
+				require.ErrorIs(s, l.Unlock(owner), holdfast.ErrNotHeld)
+				requireNothingLeft(s)
+			})
+		}
+	}
+}
+
+// A waiter that is notified of a release while its attempt is in flight retries at once, because the reply is older
+// than the notification.
+func TestReleaseDuringAnAttemptCausesARetry(t *testing.T) {
+	t.Parallel()
+	bubble.Play(t, func(s *bubble.Scene) {
+		h := take(s, s.Ctx, s.Connect().RWLock(name).Write())
+		p, rdb := s.DialVia(0, bubble.RoundTrip, func(o *redis.Options) { o.ContextTimeoutEnabled = false })
+		reply := make(chan struct{})
+		once(s, p, "acquire.lua", faultproxy.Pass)
+		once(s, p, "acquire.lua", faultproxy.HoldReply(reply)) // sent once the subscription is confirmed
+		w := queue(s, s.Ctx, s.Client(rdb).RWLock(name).Read())
+		unlock(s, h)
+		time.Sleep(settle)
+		replied := time.Now()
+		close(reply)
+		w.granted()
+		s.RequireElapsed(replied, bubble.RoundTrip, 1, "the waiter acquired")
+	})
+}
