@@ -31,9 +31,9 @@ func TestACLCluster(t *testing.T) {
 				r.make(t, node.Client(t), name, p.prefix)
 			}
 			url := "redis+cluster://" + name + ":" + escaped + "@" + strings.Join(cluster.Addrs(), ",")
-			opts := []holdfast.Option{holdfast.WithPrefix(p.prefix), holdfast.WithLease(lease), holdfast.WithPollFallback(50 * time.Millisecond), p.log.option()}
+			opts := []holdfast.Option{holdfast.WithPrefix(p.prefix), holdfast.WithLease(lease), holdfast.WithPollFallback(50 * time.Millisecond), holdfast.WithObserver(p.observe), p.log.option()}
 			p.a, p.b = open(t, url, opts...), open(t, url, opts...)
-			err := p.lock(within(t, 2*prompt), func(c *holdfast.Client) rlock.Locker { return c.Lock("n") })
+			err := p.lock(bounded(t), func(c *holdfast.Client) rlock.Locker { return c.Lock("n") })
 			switch lacks {
 			case "cluster|slots":
 				require.ErrorIs(t, err, holdfast.ErrDenied)
@@ -56,7 +56,7 @@ func TestACLReplicas(t *testing.T) {
 			r := rows["Lock"]
 			r.commands = append(without(r.commands, "-"), without(besides.commands, c)...)
 			p := newPair(t, r, holdfast.WithReplicas(1, 50*time.Millisecond))
-			_, err := p.a.Lock("n").TryLock(within(t, prompt))
+			_, err := p.a.Lock("n").TryLock(bounded(t))
 			if c == "" { // there are no replicas
 				require.ErrorIs(t, err, holdfast.ErrNotReplicated)
 				return
@@ -77,7 +77,7 @@ func TestACLDatabase(t *testing.T) {
 		}
 		name := map[bool]string{true: "selects", false: "selects-not"}[selects]
 		url := strings.Replace(r.user(t, name, name+":"), "/0?", "/3?", 1)
-		err := open(t, url, holdfast.WithPrefix(name+":")).Lock("n").Do(within(t, prompt), func(context.Context) error { return nil })
+		err := open(t, url, holdfast.WithPrefix(name+":")).Lock("n").Do(bounded(t), func(context.Context) error { return nil })
 		if selects {
 			require.NoError(t, err)
 		} else {

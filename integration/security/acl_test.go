@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -17,8 +18,14 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// lease is short, so that an exercise lasts through some renewals.
-const lease = 2 * time.Second
+const (
+	// lease is short enough for an exercise to wait for a renewal.
+	lease = 12 * time.Second
+	// moment is a wait or an interval that is meant to end.
+	moment = 500 * time.Millisecond
+	// longest ends an exercise that hangs. It has many steps.
+	longest = 3 * redistest.Hang
+)
 
 // exercises maps each primitive to a function that uses all its features, as two clients of one user.
 var exercises = map[string]func(context.Context, *pair) error{
@@ -60,8 +67,8 @@ func TestACLDocumentedPermissionsSuffice(t *testing.T) {
 	for what, exercise := range exercises {
 		t.Run(what, func(t *testing.T) {
 			t.Parallel()
-			p := newPair(t, rows[what], holdfast.WithPollFallback(never))
-			require.NoError(t, exercise(within(t, 4*prompt), p))
+			p := newPair(t, rows[what])
+			require.NoError(t, exercise(within(t, longest), p))
 			require.NoError(t, errors.Join(p.failures()...), "in the background")
 			log := p.closeAndReadLog()
 			require.NotContains(t, log, "refused")
@@ -114,7 +121,7 @@ func TestACLErrorNamesTheMissingPermission(t *testing.T) {
 // or the queue of clients need the permission, the exercise must succeed.
 func runWithoutPermission(t *testing.T, what string, r permissions, lacks string) {
 	p := newPair(t, r, holdfast.WithPollFallback(50*time.Millisecond))
-	err := errors.Join(exercises[what](within(t, 4*prompt), p), errors.Join(p.failures()...))
+	err := errors.Join(exercises[what](within(t, longest), p), errors.Join(p.failures()...))
 	switch lacks {
 	case "", "publish", "subscribe", "unsubscribe", "ping", "pubsub|numsub", "getrange":
 		require.NoError(t, err)
@@ -140,7 +147,7 @@ func TestACLReports(t *testing.T) {
 	r := rows["ExpirableSemaphore"]
 	r.commands = slices.Concat(r.commands, rows["for reports, which are optional"].commands)
 	p := newPair(t, r)
-	ctx := within(t, 4*prompt)
+	ctx := bounded(t)
 	_, err := p.a.ExpirableSemaphore("n").WithDefault(1).Acquire(ctx)
 	require.NoError(t, err)
 	go func() { _, _ = p.b.ExpirableSemaphore("n").Acquire(ctx) }() // until the client is closed
@@ -163,7 +170,7 @@ func TestACLPartialAcquireIsUndone(t *testing.T) {
 			less := all[what]
 			less.commands = without(less.commands, "pexpire")
 			p := newPair(t, less)
-			_, err := take(p).Lock(within(t, prompt))
+			_, err := take(p).Lock(bounded(t))
 			require.ErrorIs(t, err, holdfast.ErrDenied)
 			require.ErrorContains(t, err, "PEXPIRE")
 			rdb := redistest.For(t).Client(t)
@@ -182,6 +189,9 @@ type pair struct {
 	url    string
 	a, b   *holdfast.Client
 	log    logBuffer
+
+	renewals atomic.Int64 // successful or not
+
 	mu     sync.Mutex
 	failed []error // renewals
 }
@@ -193,16 +203,20 @@ func newPair(t *testing.T, r permissions, opts ...holdfast.Option) *pair {
 	if !slices.Contains(r.commands, "hmget") || !slices.Contains(r.commands, "hkeys") { // reports are optional, and have their own row
 		opts = append(opts, holdfast.WithoutReports())
 	}
-	opts = append(opts, holdfast.WithPrefix(p.prefix), holdfast.WithLease(lease), holdfast.WithFairTimeout(2*lease), holdfast.WithObserver(p.observe), p.log.option())
+	opts = append(opts, holdfast.WithPrefix(p.prefix), holdfast.WithLease(lease), holdfast.WithObserver(p.observe), p.log.option())
 	p.a, p.b = open(t, p.url, opts...), open(t, p.url, opts...)
 	return p
 }
 
 func (p *pair) observe(e holdfast.Event) {
-	if e, ok := e.(holdfast.RenewalFailed); ok {
+	switch e := e.(type) {
+	case holdfast.Renewed:
+		p.renewals.Add(1)
+	case holdfast.RenewalFailed:
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		p.failed = append(p.failed, e.Err)
+		p.renewals.Add(1)
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
@@ -24,23 +25,19 @@ func TestMain(m *testing.M) {
 	redistest.Main(m, nil)
 }
 
-const (
-	// prompt is how long an immediate event may take on a busy machine.
-	prompt = 10 * time.Second
-	// never is a duration that outlasts any test.
-	never = 10 * time.Minute
-)
-
-// open opens a client, closed with the test.
+// open opens a client with [clienttest.Options], closed with the test.
 func open(t testing.TB, url string, opts ...holdfast.Option) *holdfast.Client {
 	t.Helper()
-	c, err := holdfast.Open(url, opts...)
+	c, err := holdfast.Open(url, clienttest.Options(opts...)...)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	return c
 }
 
-// within returns a context with a timeout, so that a hanging call fails.
+// bounded returns a context with a timeout, so that a hanging call fails.
+func bounded(t testing.TB) context.Context { return within(t, redistest.Hang) }
+
+// within returns a context with a timeout.
 func within(t testing.TB, d time.Duration) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), d)
 	t.Cleanup(cancel)

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/rlimiter"
 	"github.com/holdfast-go/holdfast/rlock"
@@ -34,11 +35,11 @@ func FuzzNames(f *testing.F) {
 	srv := redistest.Start(f)
 	rdb := srv.Client(f)
 	f.Fuzz(func(t *testing.T, name string) {
-		ctx := within(t, 6*prompt)
+		ctx := bounded(t)
 		require.NoError(t, rdb.FlushDB(ctx).Err())
 		require.NoError(t, rdb.Set(ctx, "bystander", "untouched", 0).Err())
 		for _, work := range works {
-			c, err := holdfast.Open(srv.URL(), holdfast.WithLease(never), holdfast.WithoutReports()) // the last one believes that it holds the name
+			c, err := holdfast.Open(srv.URL(), clienttest.Options(holdfast.WithoutReports())...) // the last one believes that it holds the name
 			require.NoError(t, err)
 			if err = work(ctx, c, name); err != nil {
 				require.ErrorIs(t, err, holdfast.ErrInvalid)
@@ -141,15 +142,15 @@ func hold(ctx context.Context, l rlock.Locker) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(inner.Extend(ctx, 2*never), inner.Unlock(ctx))
+	return errors.Join(inner.Extend(ctx, 2*redistest.Never), inner.Unlock(ctx))
 }
 
 // An owner's ID is also treated as data.
 func TestOwnersAreData(t *testing.T) {
-	c := open(t, redistest.For(t).URL(), holdfast.WithLease(never))
+	c := open(t, redistest.For(t).URL())
 	rdb := redistest.For(t).Client(t)
 	for _, id := range odd {
-		ctx := holdfast.WithOwnerID(within(t, prompt), id)
+		ctx := holdfast.WithOwnerID(bounded(t), id)
 		h, err := c.Lock("owned").Lock(ctx)
 		if err != nil {
 			require.ErrorIs(t, err, holdfast.ErrInvalid)

@@ -45,12 +45,14 @@ func urls(t *testing.T) (refused, dead, bad map[string]string) {
 		"sentinel's own": "redis+sentinel://" + who + sentinel.SentinelAddr() + "?master=" + sentinel.MasterName() +
 			"&sentinel_username=x&sentinel_password=" + escaped,
 	}
+	gone := redistest.Start(t)
+	gone.Kill()
 	dead = make(map[string]string)
 	for _, scheme := range []string{"redis", "rediss", "redis+cluster", "rediss+cluster"} {
-		dead[scheme] = scheme + "://" + who + "127.0.0.1:1"
+		dead[scheme] = scheme + "://" + who + gone.Addr()
 	}
 	for _, scheme := range []string{"redis+sentinel", "rediss+sentinel"} {
-		dead[scheme] = scheme + "://" + who + "127.0.0.1:1?master=m&sentinel_password=" + escaped
+		dead[scheme] = scheme + "://" + who + gone.Addr() + "?master=m&sentinel_password=" + escaped
 	}
 	dead["unix"] = "unix://" + who + socket + ".not"
 	dead["host"] = "redis://" + who + "no-such-host.invalid:6379"
@@ -75,7 +77,7 @@ func TestPasswordsAreNotRevealed(t *testing.T) {
 	require.NoError(t, err, "%s", out)
 	run := func(t *testing.T, url string) {
 		for _, args := range [][]string{{"inspect", "--redis", url, "n"}, {"run", "--wait", "1s", "--redis", url, "n", "--", "true"}, {"ls", "--json", "--redis", url}} {
-			out, err := exec.CommandContext(within(t, 6*prompt), tool, args...).CombinedOutput()
+			out, err := exec.CommandContext(bounded(t), tool, args...).CombinedOutput()
 			require.Error(t, err, "%v", args)
 			require.NotEmpty(t, out)
 			requireNoPassword(t, string(out))
@@ -86,7 +88,7 @@ func TestPasswordsAreNotRevealed(t *testing.T) {
 		var events []string
 		c := open(t, url, log.option(), holdfast.WithCommandTimeout(timeout),
 			holdfast.WithObserver(func(e holdfast.Event) { events = append(events, fmt.Sprintf("%+v", e)) }))
-		_, err1 := c.Lock("n").TryLock(within(t, 3*prompt))
+		_, err1 := c.Lock("n").TryLock(bounded(t))
 		if want != nil {
 			require.ErrorIs(t, err1, want)
 		}
@@ -106,11 +108,11 @@ func TestPasswordsAreNotRevealed(t *testing.T) {
 	for what, url := range refused {
 		t.Run("refused/"+what, func(t *testing.T) {
 			t.Parallel()
-			want := holdfast.ErrDenied
+			want, timeout := holdfast.ErrDenied, redistest.Hang
 			if strings.Contains(url, "sentinel_password") {
-				want = nil // go-redis reports a sentinel that denies access as unreachable
+				want, timeout = nil, time.Second // go-redis reports a sentinel that denies access as unreachable
 			}
-			use(t, url, 2*prompt, want)
+			use(t, url, timeout, want)
 		})
 	}
 	for what, url := range dead {
@@ -125,7 +127,7 @@ func TestPasswordsAreNotRevealed(t *testing.T) {
 			_, err := holdfast.Open(url)
 			require.ErrorIs(t, err, holdfast.ErrInvalid)
 			requireNoPassword(t, err.Error())
-			out, err := exec.CommandContext(within(t, 6*prompt), tool, "inspect", "--redis", url, "n").CombinedOutput()
+			out, err := exec.CommandContext(bounded(t), tool, "inspect", "--redis", url, "n").CombinedOutput()
 			require.Error(t, err)
 			requireNoPassword(t, string(out))
 		})
@@ -134,16 +136,16 @@ func TestPasswordsAreNotRevealed(t *testing.T) {
 		srv := redistest.Start(t, "--requirepass", password)
 		var log logBuffer
 		c := open(t, "redis://:"+escaped+"@"+srv.Addr(), log.option())
-		_, err := c.Lock("n").Lock(within(t, prompt))
+		_, err := c.Lock("n").Lock(bounded(t))
 		require.NoError(t, err)
-		info, err := c.Inspect(within(t, prompt), "n")
+		info, err := c.Inspect(bounded(t), "n")
 		require.NoError(t, err)
 		asJSON, err := json.Marshal(info)
 		require.NoError(t, err)
 		require.NoError(t, srv.Client(t).ClientKillByFilter(t.Context(), "skipme", "yes").Err())
-		_, err = c.Lock("n").TryLock(within(t, prompt))
+		_, err = c.Lock("n").TryLock(bounded(t))
 		require.ErrorIs(t, err, holdfast.ErrNotAcquired)
-		out, err := exec.CommandContext(within(t, prompt), tool, "inspect", "--redis", "redis://:"+escaped+"@"+srv.Addr(), "n").CombinedOutput()
+		out, err := exec.CommandContext(bounded(t), tool, "inspect", "--redis", "redis://:"+escaped+"@"+srv.Addr(), "n").CombinedOutput()
 		require.NoError(t, err)
 		require.NoError(t, c.Close()) // flushes the queued log records
 		requireNoPassword(t, info.String(), string(asJSON), fmt.Sprintf("%+v", info), log.String(), string(out))
@@ -161,10 +163,10 @@ func TestEchoedPasswordIsNotRevealed(t *testing.T) {
 		p.Add(faultproxy.Rule{Match: faultproxy.Cmd(command), Do: faultproxy.Refusal(refusal)})
 	}
 	var log logBuffer
-	c := open(t, "redis://u:"+secret+"@"+p.Addr(), log.option(), holdfast.WithCommandTimeout(200*time.Millisecond))
-	_, lockErr := c.Lock("n").TryLock(within(t, prompt))
-	_, inspectErr := c.Inspect(within(t, prompt), "n")
-	for _, err := range []error{lockErr, inspectErr, c.Ping(within(t, prompt))} {
+	c := open(t, "redis://u:"+secret+"@"+p.Addr(), log.option())
+	_, lockErr := c.Lock("n").TryLock(bounded(t))
+	_, inspectErr := c.Inspect(bounded(t), "n")
+	for _, err := range []error{lockErr, inspectErr, c.Ping(bounded(t))} {
 		require.ErrorContains(t, err, "unknown command")
 		require.NotContains(t, fmt.Sprintf("%+v %#v", err, err), secret)
 	}

@@ -24,7 +24,7 @@ func combined(t *testing.T, row, addition string) permissions {
 func TestACLGroup(t *testing.T) {
 	t.Parallel()
 	p, done := newPair(t, combined(t, "Election", "for a Group, with the Election row")), errors.New("done")
-	err := p.a.Group("g").Run(within(t, 4*prompt), []string{"s"}, func(ctx context.Context, _ rgroup.Shard) error {
+	err := p.a.Group("g").Run(bounded(t), []string{"s"}, func(ctx context.Context, _ rgroup.Shard) error {
 		if _, err := p.b.Group("g").Members(ctx); err != nil {
 			return err
 		}

@@ -19,7 +19,7 @@ func TestACLPingNeedsTheLockRow(t *testing.T) {
 			less := all
 			less.commands = without(all.commands, lacks)
 			p := newPair(t, less)
-			err := p.a.Ping(within(t, 4*prompt))
+			err := p.a.Ping(bounded(t))
 			switch {
 			case lacks == "nothing", lacks == "unsubscribe", onlyQueueNeeds(t, "Lock", lacks):
 				require.NoError(t, err)
@@ -47,7 +47,7 @@ func TestACLPingOnACluster(t *testing.T) {
 		r.make(t, node.Client(t), "app", "app:")
 	}
 	c := open(t, "redis+cluster://app:"+escaped+"@"+strings.Join(cluster.Addrs(), ","), holdfast.WithPrefix("app:"))
-	require.NoError(t, c.Ping(within(t, 4*prompt)))
+	require.NoError(t, c.Ping(bounded(t)))
 }
 
 func TestDiagnoseReportsTLS(t *testing.T) {
@@ -61,7 +61,7 @@ func TestDiagnoseReportsTLS(t *testing.T) {
 		holdfast.CheckWarning: unverified,
 		holdfast.CheckFailed:  trusting(newAuthority(t, "other"), cert),
 	} {
-		checks, err := open(t, s.url("rediss", s.addr, parameters)).Diagnose(within(t, 4*prompt))
+		checks, err := open(t, s.url("rediss", s.addr, parameters)).Diagnose(bounded(t))
 		require.NoError(t, err)
 		tls := checks[slices.IndexFunc(checks, func(c holdfast.Check) bool { return c.Name == "tls" })]
 		require.Equal(t, want, tls.Status, "%v", checks)

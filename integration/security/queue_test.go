@@ -108,7 +108,7 @@ func newFleet(t *testing.T, r permissions) *fleet {
 // contend has every client use the name several times. They start while the admin has it, which it keeps until
 // blocked is true.
 func (f *fleet) contend(t *testing.T, use user, blocked func() bool) {
-	ctx := within(t, 6*prompt)
+	ctx := bounded(t)
 	var calls errgroup.Group
 	var inside atomic.Int32
 	require.NoError(t, use(ctx, f.admin, func() {
@@ -185,8 +185,8 @@ func TestACLRowsBeforeTheQueueSuffice(t *testing.T) {
 		}
 		t.Run(row, func(t *testing.T) {
 			t.Parallel()
-			p := newPair(t, beforeQueue(t)[row], holdfast.WithPollFallback(never))
-			require.NoError(t, exercise(within(t, 4*prompt), p))
+			p := newPair(t, beforeQueue(t)[row])
+			require.NoError(t, exercise(bounded(t), p))
 			require.NoError(t, errors.Join(p.failures()...), "in the background")
 			log := p.closeAndReadLog()
 			require.NotContains(t, log, "SUBSCRIBE was refused")
@@ -199,8 +199,8 @@ func TestACLRowsBeforeTheQueueSuffice(t *testing.T) {
 func TestACLDiagnoseNamesWhatTheQueueLacks(t *testing.T) {
 	rights := func(t *testing.T, r permissions) holdfast.Check {
 		c := newPair(t, r).a
-		require.NoError(t, c.Ping(within(t, 4*prompt)))
-		checks, err := c.Diagnose(within(t, 4*prompt))
+		require.NoError(t, c.Ping(bounded(t)))
+		checks, err := c.Diagnose(bounded(t))
 		require.NoError(t, err)
 		return checks[slices.IndexFunc(checks, func(c holdfast.Check) bool { return c.Name == "rights" })]
 	}

@@ -26,7 +26,7 @@ func TestTLSRootsAreReadByOpen(t *testing.T) {
 	t.Setenv("SSL_CERT_FILE", ca.file)
 	c := open(t, s.url("rediss", s.addr, p))
 	require.NoError(t, os.Remove(ca.file))
-	h, err := c.Lock("n").Lock(within(t, prompt))
+	h, err := c.Lock("n").Lock(bounded(t))
 	require.NoError(t, err)
-	require.NoError(t, h.Unlock(within(t, prompt)))
+	require.NoError(t, h.Unlock(bounded(t)))
 }

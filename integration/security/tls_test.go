@@ -11,7 +11,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
@@ -60,9 +59,9 @@ func trusting(ca *authority, client certFiles) map[string]string {
 func requireWorks(t *testing.T, url string) {
 	t.Helper()
 	p := &pair{t: t}
-	p.a = open(t, url, holdfast.WithLease(lease), holdfast.WithPollFallback(never))
-	p.b = open(t, url, holdfast.WithLease(lease), holdfast.WithPollFallback(never))
-	require.NoError(t, p.lock(within(t, 3*prompt), func(c *holdfast.Client) rlock.Locker { return c.Lock("n") }))
+	p.a = open(t, url, holdfast.WithLease(lease), holdfast.WithObserver(p.observe))
+	p.b = open(t, url, holdfast.WithLease(lease), holdfast.WithObserver(p.observe))
+	require.NoError(t, p.lock(bounded(t), func(c *holdfast.Client) rlock.Locker { return c.Lock("n") }))
 }
 
 // A private authority and a client certificate work on all kinds of deployments.
@@ -103,8 +102,10 @@ func TestTLS(t *testing.T) {
 	t.Run("cluster", func(t *testing.T) {
 		t.Parallel()
 		s, port := startCluster(t, cert)
+		gone := redistest.Start(t)
+		gone.Kill()
 		// The second host is an alias of the first.
-		requireWorks(t, s.url("rediss+cluster", "localhost:1,127.0.0.1:"+port, parameters))
+		requireWorks(t, s.url("rediss+cluster", strings.Replace(gone.Addr(), "127.0.0.1", "localhost", 1)+",127.0.0.1:"+port, parameters))
 	})
 	t.Run("sentinel", func(t *testing.T) {
 		t.Parallel()
@@ -160,7 +161,7 @@ func terminate(t *testing.T, ca *authority, cert certFiles, to string) (addr str
 	return l.Addr().String()
 }
 
-// If either side distrusts the other, the call fails quickly and the error says why.
+// If either side distrusts the other, the call fails and the error says why.
 func TestTLSIsRefused(t *testing.T) {
 	ca, stranger := newAuthority(t, "authority"), newAuthority(t, "stranger")
 	cert, client := ca.issue(t, "server", true, tomorrow()), ca.issue(t, "client", false, tomorrow())
@@ -189,12 +190,16 @@ func TestTLSIsRefused(t *testing.T) {
 		t.Run(what, func(t *testing.T) {
 			t.Parallel()
 			var log logBuffer
-			client := open(t, c.url, holdfast.WithCommandTimeout(2*time.Second), log.option())
-			_, err := client.Lock("n").TryLock(within(t, prompt))
+			url := c.url
+			if what == "TLS to a port without" { // the server doesn't reply to the handshake
+				url += "&dial_timeout=2s"
+			}
+			client := open(t, url, log.option())
+			_, err := client.Lock("n").TryLock(bounded(t))
 			require.ErrorIs(t, err, c.want)
 			require.ErrorContains(t, err, c.says)
 			require.NotErrorIs(t, err, holdfast.ErrNotAcquired)
-			_, err = client.Lock("n").Lock(within(t, 5*time.Second)) // it waits while the server is unavailable
+			_, err = client.Lock("n").Lock(bounded(t))
 			require.ErrorIs(t, err, c.want)
 			require.NoError(t, client.Close()) // flushes the queued log records
 			requireNoPassword(t, err.Error(), log.String())
@@ -206,16 +211,17 @@ func TestTLSIsRefused(t *testing.T) {
 func TestTLSClientCertificateIsRenewed(t *testing.T) {
 	ca := newAuthority(t, "authority")
 	s := startTLS(t, ca, ca.issue(t, "server", true, tomorrow()), "--requirepass", password)
-	files := ca.issue(t, "client", false, time.Now().Add(3*time.Second))
+	files := ca.issue(t, "client", false, tomorrow())
 	c := open(t, s.url("rediss", s.addr, trusting(ca, files)))
-	h, err := c.Lock("n").Lock(within(t, prompt))
+	h, err := c.Lock("n").Lock(bounded(t))
 	require.NoError(t, err)
-	renewed := ca.issue(t, "renewed", false, tomorrow())
+	successor := newAuthority(t, "successor")
+	renewed := successor.issue(t, "renewed", false, tomorrow())
 	require.NoError(t, os.Rename(renewed.cert, files.cert))
 	require.NoError(t, os.Rename(renewed.key, files.key))
-	<-time.After(4 * time.Second) // the first one has expired
+	require.NoError(t, s.Client(t).ConfigSet(t.Context(), "tls-ca-cert-file", successor.file).Err()) // rejects the first one
 	require.NoError(t, s.Client(t).ClientKillByFilter(t.Context(), "skipme", "yes").Err())
-	require.NoError(t, h.Unlock(within(t, prompt)))
+	require.NoError(t, h.Unlock(bounded(t)))
 }
 
 // Open rejects invalid TLS parameters.

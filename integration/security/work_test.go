@@ -1,6 +1,7 @@
 package security
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,8 +9,8 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
-	"github.com/holdfast-go/holdfast/internal/testkit/locktest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/relection"
 	"github.com/holdfast-go/holdfast/rlimiter"
@@ -17,21 +18,36 @@ import (
 	"github.com/holdfast-go/holdfast/rquota"
 )
 
-// handOver has b wait while a holds for longer than its lease, and then releases. It returns b's error.
-func (p *pair) handOver(ctx context.Context, take func(context.Context) error, give func() error) error {
+// handOver has b wait until ready is true, and then has a release. It returns the errors of both.
+func (p *pair) handOver(ctx context.Context, ready func() bool, take func(context.Context) error, give func() error) error {
+	ctx, cancel := context.WithCancel(ctx)
+	p.t.Cleanup(cancel) // not before, because it ends the context of b's hold
 	done := make(chan error, 1)
 	go func() { done <- take(ctx) }()
-	rest := time.NewTimer(lease * 5 / 4)
-	defer rest.Stop()
-	select {
-	case <-rest.C:
-	case err := <-done:
-		if err == nil {
-			err = errors.New("it acquired alongside the holder")
-		}
-		return err
+	redistest.Eventually(p.t, func() bool { return len(done) > 0 || ready() }, "the handoff can begin")
+	if len(done) > 0 {
+		return cmp.Or(<-done, errors.New("it acquired alongside the holder"))
 	}
-	return errors.Join(give(), <-done)
+	err := give()
+	if err != nil {
+		cancel()
+	}
+	return errors.Join(err, <-done)
+}
+
+// renewed returns a condition: n more renewals have succeeded or failed.
+func (p *pair) renewed(n int64) func() bool {
+	n += p.renewals.Load()
+	return func() bool { return p.renewals.Load() >= n }
+}
+
+// listens returns a condition: a waiter has subscribed for the name, or isn't allowed to.
+func (p *pair) listens(name string) func() bool {
+	rdb := redistest.For(p.t).Client(p.t)
+	return func() bool {
+		channels, err := rdb.PubSubChannels(p.t.Context(), "*{"+p.prefix+name+"}*").Result()
+		return err == nil && len(channels) > 0 || strings.Contains(p.log.String(), "SUBSCRIBE was refused")
+	}
 }
 
 // lock exercises every method of a Locker.
@@ -55,15 +71,12 @@ func (p *pair) lock(ctx context.Context, of func(*holdfast.Client) rlock.Locker)
 	if _, err := other.TryLock(ctx); !errors.Is(err, holdfast.ErrNotAcquired) {
 		return step("try", err)
 	}
-	err = locktest.Answered(func() error {
-		_, err := other.TryLock(ctx, rlock.Wait(20*time.Millisecond))
-		return err
-	})
-	if !errors.Is(err, holdfast.ErrNotAcquired) {
+	_, err = other.TryLock(ctx, rlock.Wait(20*time.Millisecond))
+	if !errors.Is(err, holdfast.ErrNotAcquired) && !errors.Is(err, holdfast.ErrUnavailable) { // the wait may end before a reply
 		return step("try for a while", err)
 	}
 	var there *rlock.Hold
-	err = p.handOver(ctx, func(ctx context.Context) (err error) { there, err = other.Lock(ctx); return err }, func() error {
+	err = p.handOver(ctx, p.renewed(1), func(ctx context.Context) (err error) { there, err = other.Lock(ctx); return err }, func() error {
 		if err := context.Cause(h.Context()); err != nil {
 			return err
 		}
@@ -76,16 +89,16 @@ func (p *pair) lock(ctx context.Context, of func(*holdfast.Client) rlock.Locker)
 		return step("unlock", err)
 	}
 
-	h, err = l.Lock(ctx, rlock.Lease(time.Minute))
+	h, err = l.Lock(ctx, rlock.Lease(redistest.Never))
 	if err != nil {
 		return step("lock with a lease", err)
 	}
-	if err := h.Extend(ctx, 2*time.Minute); err != nil {
+	if err := h.Extend(ctx, 2*redistest.Never); err != nil {
 		return step("extend", err)
 	}
 	handle, err := h.Detach()
 	if err == nil {
-		h, err = p.b.Resume(ctx, handle, rlock.Lease(time.Minute))
+		h, err = p.b.Resume(ctx, handle, rlock.Lease(redistest.Never))
 	}
 	if err != nil {
 		return step("pass on", err)
@@ -99,7 +112,7 @@ func (p *pair) lock(ctx context.Context, of func(*holdfast.Client) rlock.Locker)
 	return p.cohort(ctx, l, other)
 }
 
-// election has one client lead for longer than a lease, followed by the waiting one.
+// election has one client lead until a renewal, followed by the waiting one.
 func (p *pair) election(ctx context.Context) error {
 	over := errors.New("the term has ended")
 	leads := make(chan struct{})
@@ -127,14 +140,10 @@ func (p *pair) election(ctx context.Context) error {
 				break
 			}
 		}
-		rest := time.NewTimer(lease * 5 / 4)
-		defer rest.Stop()
-		select {
-		case <-rest.C:
-			return over
-		case <-ctx.Done():
-			return context.Cause(ctx)
+		for tick := time.Tick(10 * time.Millisecond); p.renewals.Load() == 0 && ctx.Err() == nil; {
+			<-tick // not Eventually, which needs the test's goroutine
 		}
+		return cmp.Or(context.Cause(ctx), over)
 	})
 	select {
 	case <-leads:
@@ -187,7 +196,7 @@ func (p *pair) fenced(ctx context.Context) error {
 func (p *pair) queue(ctx context.Context) error {
 	key := p.prefix + "q"
 	rdb := redistest.For(p.t).Client(p.t)
-	h, err := p.a.FairLock("q").Lock(ctx, rlock.Lease(time.Minute))
+	h, err := p.a.FairLock("q").Lock(ctx, rlock.Lease(redistest.Never))
 	if err != nil {
 		return step("lock", err)
 	}
@@ -201,7 +210,7 @@ func (p *pair) queue(ctx context.Context) error {
 			return err
 		}
 	}
-	err = p.handOver(ctx, func(ctx context.Context) error {
+	err = p.handOver(ctx, p.listens("q"), func(ctx context.Context) error {
 		return p.b.FairLock("q").Do(ctx, func(context.Context) error { return nil })
 	}, func() error { return h.Unlock(ctx) })
 	return step("pass over the dead", err)
@@ -214,11 +223,11 @@ func (p *pair) readers(ctx context.Context) error {
 		return err
 	}
 	l, w := read(p.a), p.a.RWLock("r").Write()
-	first, err := l.Lock(ctx, rlock.Lease(time.Minute))
+	first, err := l.Lock(ctx, rlock.Lease(redistest.Never))
 	if err != nil {
 		return step("read", err)
 	}
-	second, err := l.Lock(first.Context(), rlock.Lease(2*time.Minute))
+	second, err := l.Lock(first.Context(), rlock.Lease(2*redistest.Never))
 	if err != nil {
 		return step("read twice", err)
 	}
@@ -227,7 +236,7 @@ func (p *pair) readers(ctx context.Context) error {
 		return step("read for a moment", err)
 	}
 	<-brief.Context().Done()
-	err = errors.Join(first.Extend(ctx, 3*time.Minute), first.Unlock(ctx))
+	err = errors.Join(first.Extend(ctx, 3*redistest.Never), first.Unlock(ctx))
 	if err != nil {
 		return step("out of order", err)
 	}
@@ -260,15 +269,17 @@ func (p *pair) readAndWrite(ctx context.Context) error {
 		return step("read as the writer", err)
 	}
 	var reads *rlock.Hold
-	err = p.handOver(ctx, func(ctx context.Context) (err error) { reads, err = other.Read().Lock(ctx); return err },
+	err = p.handOver(ctx, p.renewed(2), func(ctx context.Context) (err error) { reads, err = other.Read().Lock(ctx); return err },
 		func() error { return h.Unlock(ctx) })
 	if err != nil {
 		return step("wait to read", err)
 	}
-	err = p.handOver(ctx, func(ctx context.Context) error {
+	rdb := redistest.For(p.t).Client(p.t)
+	writerWaits := func() bool { return rdb.Exists(ctx, "{"+p.prefix+"r}:holdfast:writers").Val() == 1 }
+	err = p.handOver(ctx, writerWaits, func(ctx context.Context) error {
 		return other.Write().Do(ctx, func(ctx context.Context) error {
 			// Others come while it writes: their turn is next.
-			go func() { _, _ = rw.Read().TryLock(holdfast.WithOwner(ctx), rlock.Wait(lease)) }()
+			go func() { _, _ = rw.Read().TryLock(holdfast.WithOwner(ctx), rlock.Wait(moment)) }()
 			return nil
 		})
 	}, func() error {
@@ -284,12 +295,12 @@ func (p *pair) readAndWrite(ctx context.Context) error {
 	if err != nil {
 		return step("write again", err)
 	}
-	leaves, cancel := context.WithTimeout(ctx, lease/4)
+	leaves, cancel := context.WithTimeout(ctx, moment)
 	defer cancel()
 	if _, err := other.Write().Lock(leaves); !errors.Is(err, context.DeadlineExceeded) {
 		return step("wait to write for a moment", err)
 	}
-	leaves, cancel = context.WithTimeout(ctx, lease/4)
+	leaves, cancel = context.WithTimeout(ctx, moment)
 	defer cancel()
 	if _, err := other.Read().Lock(leaves); !errors.Is(err, context.DeadlineExceeded) {
 		return step("wait to read for a moment", err)
@@ -307,7 +318,7 @@ func (p *pair) semaphore(ctx context.Context) error {
 	if err := other.TryAcquire(ctx, 1); !errors.Is(err, holdfast.ErrNotAcquired) {
 		return step("try", err)
 	}
-	err := p.handOver(ctx, func(ctx context.Context) error { return other.Acquire(ctx, 1) }, func() error { return s.Release(ctx, 1) })
+	err := p.handOver(ctx, p.listens("s"), func(ctx context.Context) error { return other.Acquire(ctx, 1) }, func() error { return s.Release(ctx, 1) })
 	if err != nil {
 		return step("wait", err)
 	}
@@ -346,7 +357,7 @@ func (p *pair) expirable(ctx context.Context) error {
 	for _, q := range permits {
 		mine = append(mine, q.ID())
 	}
-	err = p.handOver(ctx, func(ctx context.Context) error {
+	err = p.handOver(ctx, p.renewed(1), func(ctx context.Context) error {
 		q, err := other.Acquire(ctx)
 		if err == nil {
 			err = q.Release(ctx)
@@ -383,7 +394,7 @@ func (p *pair) latch(ctx context.Context) error {
 	if err = errors.Join(err, l.CountDown(ctx)); err != nil {
 		return step("set and count", err)
 	}
-	if err := p.handOver(ctx, other.Await, func() error { return l.CountDown(ctx) }); err != nil {
+	if err := p.handOver(ctx, p.listens("l"), other.Await, func() error { return l.CountDown(ctx) }); err != nil {
 		return step("wait", err)
 	}
 	_, err1 := l.TrySetCount(ctx, 1)
@@ -391,13 +402,13 @@ func (p *pair) latch(ctx context.Context) error {
 	if err := errors.Join(err1, err2); err != nil {
 		return step("set again", err)
 	}
-	return step("delete", p.handOver(ctx, other.Await, func() error { _, err := l.Delete(ctx); return err }))
+	return step("delete", p.handOver(ctx, p.listens("l"), other.Await, func() error { _, err := l.Delete(ctx); return err }))
 }
 
 func (p *pair) limiter(ctx context.Context) error {
 	for _, kind := range []rlimiter.Kind{rlimiter.Overall, rlimiter.PerClient} {
 		l := p.a.RateLimiter(fmt.Sprint("r", kind))
-		_, err := l.TrySetRate(ctx, kind, 2, lease/2, rlimiter.KeepAlive(time.Hour))
+		_, err := l.TrySetRate(ctx, kind, 2, moment, rlimiter.KeepAlive(time.Hour))
 		if err != nil {
 			return step("set", err)
 		}
@@ -439,12 +450,12 @@ func (p *pair) limiter(ctx context.Context) error {
 }
 
 func (p *pair) quota(ctx context.Context) error {
-	limits := []rquota.Limit{rquota.Rate("rate", 10, lease/2), rquota.Window("day", 1000, 24*time.Hour)}
+	limits := []rquota.Limit{rquota.Rate("rate", 10, moment), rquota.Window("day", 1000, 24*time.Hour)}
 	q := p.a.Quota("q", limits...)
 	if _, err := q.Allow(ctx, rquota.Cost("rate", 10)); err != nil {
 		return step("allow", err)
 	}
-	if err := q.Pause(ctx, lease/10); err != nil {
+	if err := q.Pause(ctx, moment); err != nil {
 		return step("pause", err)
 	}
 	addr := redistest.For(p.t).Addr()
@@ -463,7 +474,7 @@ func (p *pair) quota(ctx context.Context) error {
 
 // inspect inspects everything that the server's default user has set up.
 func (p *pair) inspect(ctx context.Context) error {
-	all, err := holdfast.Open(redistest.For(p.t).URL(), holdfast.WithPrefix(p.prefix))
+	all, err := holdfast.Open(redistest.For(p.t).URL(), clienttest.Options(holdfast.WithPrefix(p.prefix))...)
 	if err != nil {
 		return err
 	}
