@@ -56,7 +56,6 @@ func startPostgres(t *testing.T) *pgx.ConnConfig {
 	require.NoError(t, err)
 	db := stdlib.OpenDB(*config)
 	defer db.Close()
-	replies := func() bool { return db.PingContext(t.Context()) == nil }
-	require.Eventually(t, replies, time.Minute, 50*time.Millisecond, "Postgres doesn't reply") // real time: only ends a hang
+	require.Eventually(t, func() bool { return db.PingContext(t.Context()) == nil }, time.Minute, 50*time.Millisecond, "Postgres doesn't reply") // real time: only ends a hang
 	return config
 }
