@@ -9,11 +9,13 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/locktest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
@@ -55,12 +57,15 @@ func (c *child) line(t *testing.T) string {
 	return c.Lines.Text()
 }
 
-// stopped is the jump in a child's clock from which it concludes that it was stopped. It is longer than the lease.
-const stopped = 2 * shortLease
+const (
+	childLease = 600 * time.Millisecond
+	// stopped is the jump in a child's clock from which it concludes that it was stopped.
+	stopped = 2 * childLease
+)
 
 // holderChild is stopped for longer than the lease of its hold.
 func holderChild(rdb *redis.Client, name string) error {
-	c, err := holdfast.New(rdb, holdfast.WithLease(shortLease))
+	c, err := holdfast.New(rdb, clienttest.Options(holdfast.WithLease(childLease))...)
 	if err != nil {
 		return err
 	}
@@ -72,7 +77,7 @@ const crowd = 2000
 
 // crowdChild tries one lock with many owners at once, keeps the holds that it gets, and prints their number.
 func crowdChild(rdb *redis.Client, name string) error {
-	c, err := holdfast.New(rdb, holdfast.WithLease(never))
+	c, err := holdfast.New(rdb, clienttest.Options()...)
 	if err != nil {
 		return err
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/keys"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
@@ -24,9 +25,9 @@ func TestClusterThatIsDownButReadableIsAnOutage(t *testing.T) {
 	cluster := redistest.StartCluster(t, 1, "--cluster-allow-reads-when-down", "yes")
 	admin := cluster.Nodes()[0].Client(t)
 	var log redistest.Diary
-	patient := newClient(t, cluster.Client(t), holdfast.WithCommandTimeout(time.Minute),
+	patient := newClient(t, cluster.Client(t),
 		holdfast.WithLogger(slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug}))))
-	hasty := newClient(t, cluster.Client(t), holdfast.WithCommandTimeout(time.Second))
+	hasty := newClient(t, cluster.Client(t), holdfast.WithCommandTimeout(500*time.Millisecond))
 	held, err := patient.Lock("held").Lock(ctx)
 	require.NoError(t, err)
 
@@ -42,7 +43,7 @@ func TestClusterThatIsDownButReadableIsAnOutage(t *testing.T) {
 	waiter := async(func() (*holdfast.Hold, error) { return patient.Lock("wanted").Lock(ctx) })
 	eventually(t, "the waiter is refused", func() bool { return strings.Contains(log.String(), "the cluster is down") })
 	require.NoError(t, admin.ClusterAddSlots(ctx, spare).Err())
-	got := await(t, waiter, time.Minute, "the waiter gets the lock")
+	got := redistest.Receive(t, waiter, "the waiter gets the lock")
 	require.NoError(t, got.err)
 	require.NoError(t, errors.Join(got.hold.Unlock(ctx), held.Unlock(ctx)))
 }
@@ -72,7 +73,7 @@ func TestOnlyTheCallersReadsGoToReplicas(t *testing.T) {
 	}
 	var last *holdfast.Client
 	for _, query := range []string{"route_by_latency=true&route_by_latency_tolerance=1s", "route_randomly=true", "read_only=true"} {
-		opened, err := holdfast.Open(url + query)
+		opened, err := holdfast.Open(url+query, clienttest.Options()...)
 		require.NoError(t, err)
 		use(opened)
 		require.NoError(t, opened.Close())
@@ -100,10 +101,10 @@ func TestOnlyTheCallersReadsGoToReplicas(t *testing.T) {
 	}
 
 	// The former primary would answer this client instead of redirecting it.
-	require.NoError(t, replica.ClusterFailover(ctx).Err())
+	require.NoError(t, replica.Do(ctx, "cluster", "failover", "takeover").Err()) // a plain failover has a time limit
 	demoted := primary.Client(t)
 	redistest.Eventually(t, func() bool { return strings.Contains(demoted.Info(ctx, "replication").Val(), "role:slave") }, "the failover ends")
-	bound, cancel := context.WithTimeout(ctx, time.Minute)
+	bound, cancel := context.WithTimeout(ctx, redistest.Hang)
 	defer cancel()
 	require.NoError(t, redistest.Retry(bound, func() error {
 		_, err := last.Lock("name").IsLocked(ctx)

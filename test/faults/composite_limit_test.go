@@ -1,13 +1,14 @@
 package faults
 
 import (
+	"context"
 	"fmt"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/rlock"
@@ -41,19 +42,20 @@ func TestCompositeRejectsTooManyMembers(t *testing.T) {
 	require.NoError(t, h.Unlock(t.Context()))
 }
 
-// A stored handle may have more members than a multi lock accepts.
+// A stored handle may have more members than a multi lock accepts. One hold stands in for all of them, which saves
+// tens of thousands of commands.
 func TestMultiLockHandleIsResumedWhateverItsSize(t *testing.T) {
-	c := connect(t, holdfast.WithLease(never), holdfast.WithCommandTimeout(time.Minute))
-	stored := hold.Handle{Kind: hold.MultiKind, Name: []byte(t.Name())}
-	for _, l := range manyLocks(c, t.Name(), maxMembers+1) {
-		h, err := l.Lock(t.Context())
-		require.NoError(t, err)
-		handle, err := h.Detach()
-		require.NoError(t, err)
-		stored.Members = append(stored.Members, handle)
-	}
-	h, err := c.Resume(t.Context(), stored.String())
+	t.Parallel()
+	member, err := connect(t).Lock(t.Name()).Lock(t.Context())
 	require.NoError(t, err)
-	require.NoError(t, h.Unlock(t.Context()))
-	require.Empty(t, remainingKeys(t, redistest.For(t).Client(t), t.Name()))
+	stored := hold.Handle{Kind: hold.MultiKind, Name: []byte(t.Name()), Members: make([]string, maxMembers+1)}
+	resumed := 0
+	resume := func(context.Context, string, ...rlock.Option) (*rlock.Hold, error) {
+		resumed++
+		return member, nil
+	}
+	h, err := rlock.ResumeMulti(t.Context(), &core.Services{CommandTimeout: redistest.Hang}, stored.String(), resume)
+	require.NoError(t, err)
+	require.Equal(t, maxMembers+1, resumed)
+	require.NoError(t, h.Context().Err())
 }

@@ -14,25 +14,23 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/keys"
-	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
 const century = 100 * 365 * 24 * time.Hour
 
-// Extreme durations neither overflow nor round to zero.
+// Extreme leases are invalid or capped, and overflow nowhere on their way to the key.
 func TestExtremeLeases(t *testing.T) {
 	t.Parallel()
 	c, rdb := connect(t), redistest.For(t).Client(t)
 	for d, want := range map[time.Duration]time.Duration{ // 0 means invalid
 		math.MinInt64: 0, -time.Hour: 0, -1: 0, 0: 0,
-		30: 0, 999 * time.Microsecond: 0, time.Millisecond: time.Millisecond, // a unit is missing
-		1500 * time.Microsecond: 2 * time.Millisecond, 24 * time.Hour: 24 * time.Hour,
+		30: 0, 999 * time.Microsecond: 0, // a unit is missing
+		24 * time.Hour:             24 * time.Hour,
 		200 * 365 * 24 * time.Hour: century, math.MaxInt64: century,
 	} {
 		t.Run(d.String(), func(t *testing.T) {
-			before := time.Now()
 			h, err := c.Lock(t.Name()).TryLock(t.Context(), holdfast.Lease(d))
 			if want == 0 {
 				require.ErrorIs(t, err, holdfast.ErrInvalid)
@@ -40,18 +38,9 @@ func TestExtremeLeases(t *testing.T) {
 				return
 			}
 			require.NoError(t, err)
-			if until := h.ExpiresAt(); want >= time.Second || !until.IsZero() { // a lease of milliseconds may have expired by now
-				require.WithinRange(t, until, before.Add(want-lease.Margin(want)), time.Now().Add(want))
-			}
-			if want < time.Second {
-				<-h.Context().Done()
-				eventually(t, "it ends", func() bool { return !exists(t, rdb, t.Name()) })
-				require.ErrorIs(t, h.Unlock(t.Context()), holdfast.ErrLost)
-				return
-			}
 			ttl, err := c.Lock(t.Name()).TTL(t.Context())
 			require.NoError(t, err)
-			require.InDelta(t, want, ttl, float64(time.Minute))
+			require.InDelta(t, want, ttl, float64(redistest.Hang))
 			require.NoError(t, h.Context().Err())
 			require.NoError(t, h.Extend(t.Context(), d))
 			require.NoError(t, h.Unlock(t.Context()))
@@ -61,49 +50,8 @@ func TestExtremeLeases(t *testing.T) {
 			require.NoError(t, h.Extend(t.Context(), d))
 			ttl, err = c.Lock(t.Name()).TTL(t.Context())
 			require.NoError(t, err)
-			require.InDelta(t, want, ttl, float64(time.Minute))
+			require.InDelta(t, want, ttl, float64(redistest.Hang))
 			require.NoError(t, h.Unlock(t.Context()))
-		})
-	}
-}
-
-// A wait of zero or less is a single attempt. A wait of any length ends with a release and doesn't spin.
-func TestExtremeWaits(t *testing.T) {
-	t.Parallel()
-	sent, c := counting(t, holdfast.WithLease(never))
-	keeper, rdb := connect(t, holdfast.WithLease(never)), redistest.For(t).Client(t)
-	for _, d := range []time.Duration{
-		math.MinInt64, -1, 0, 1, 999 * time.Microsecond, time.Millisecond, 1500 * time.Microsecond,
-		24 * time.Hour, 200 * 365 * 24 * time.Hour, math.MaxInt64,
-	} {
-		t.Run(d.String(), func(t *testing.T) {
-			l := c.Lock(t.Name())
-			h, err := l.TryLock(t.Context(), holdfast.Wait(d))
-			require.NoError(t, err, "free")
-			require.NoError(t, h.Unlock(t.Context()))
-
-			h, err = keeper.Lock(t.Name()).Lock(t.Context())
-			require.NoError(t, err)
-			sent.Reset()
-			if d < time.Hour {
-				for _, f := range []func() (*holdfast.Hold, error){
-					func() (*holdfast.Hold, error) { return l.TryLock(t.Context(), holdfast.Wait(d)) },
-					func() (*holdfast.Hold, error) { return l.Lock(t.Context(), holdfast.Wait(d)) },
-				} {
-					_, err = f()
-					require.ErrorIs(t, err, holdfast.ErrNotAcquired)
-				}
-				require.Less(t, sent.Total(), int64(10))
-				require.NoError(t, h.Unlock(t.Context()))
-				return
-			}
-			waiter := async(func() (*holdfast.Hold, error) { return l.TryLock(t.Context(), holdfast.Wait(d)) })
-			awaitWaiter(t, rdb, t.Name())
-			throughout(t, 100*time.Millisecond, "it spins", func() bool { return sent.Total() < 10 })
-			require.NoError(t, h.Unlock(t.Context()))
-			r := await(t, waiter, prompt, "it is woken")
-			require.NoError(t, r.err)
-			require.NoError(t, r.hold.Unlock(t.Context()))
 		})
 	}
 }
@@ -116,16 +64,11 @@ func TestExtremeWatchdogs(t *testing.T) {
 		require.ErrorIs(t, err, holdfast.ErrInvalid, d)
 	}
 	rdb := redistest.For(t).Client(t)
-	sent, c := counting(t, holdfast.WithLease(30*time.Millisecond)) // the shortest
-	h, err := c.Lock(t.Name()).Lock(t.Context())
-	require.NoError(t, err)
-	eventually(t, "it is renewed", func() bool { return sent.Total() > 3 || h.Context().Err() != nil })
-	_ = h.Unlock(t.Context()) // lost, on a busy machine
 	for _, d := range []time.Duration{200 * 365 * 24 * time.Hour, math.MaxInt64} {
 		c := connect(t, holdfast.WithLease(d))
 		h, err := c.Lock(t.Name()).Lock(t.Context())
 		require.NoError(t, err)
-		require.InDelta(t, century, rdb.PTTL(t.Context(), t.Name()).Val(), float64(time.Minute))
+		require.InDelta(t, century, rdb.PTTL(t.Context(), t.Name()).Val(), float64(redistest.Hang))
 		require.NoError(t, h.Unlock(t.Context()))
 	}
 }
@@ -134,7 +77,7 @@ func TestExtremeWatchdogs(t *testing.T) {
 func FuzzNames(f *testing.F) {
 	node := redistest.StartCluster(f, 1).Nodes()[0] // it rejects scripts that span slots
 	rdb := node.Client(f)
-	c := newClient(f, node.Client(f), holdfast.WithLease(time.Minute))
+	c := newClient(f, node.Client(f))
 	for _, name := range []string{
 		"a", "{a}", "x{a}y", "{a}{b}", "}{", "{}", "a{", "a}", "{a", "a}{b}", "{}{a}", "{{a}}", "{a}}", "{ }", "",
 		" ", "\x00", "\xff\xfe", "{\xff}", "ключ", "a:b", "a b\r\n", strings.Repeat("x", 10<<10), strings.Repeat("x", 32<<10+1),
@@ -225,7 +168,7 @@ var sequences atomic.Int64
 
 // Any sequence of calls by three owners in two clients does what the model does.
 func FuzzSequences(f *testing.F) {
-	c := []*holdfast.Client{connect(f, holdfast.WithLease(never)), connect(f, holdfast.WithLease(never))}
+	c := []*holdfast.Client{connect(f), connect(f)}
 	rdb := redistest.For(f).Client(f)
 	f.Add([]byte{0, 3, 0})
 	f.Add([]byte{0, 0, 0, 3, 3, 3, 3})

@@ -5,18 +5,18 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"log/slog"
 	"strconv"
+	"strings"
 	"testing"
-	"time"
 
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/relection"
-	"github.com/holdfast-go/holdfast/rlimiter"
 	"github.com/holdfast-go/holdfast/rsemaphore"
 )
 
@@ -88,13 +88,13 @@ func callEverything(ctx context.Context, c *holdfast.Client) map[string]error {
 func TestUnknownMasterIsAnErrorOfEveryCall(t *testing.T) {
 	t.Parallel()
 	sentinel := redistest.StartSentinel(t)
-	opened, err := holdfast.Open("redis+sentinel://" + sentinel.SentinelAddr() + "?master=mian")
+	opened, err := holdfast.Open("redis+sentinel://"+sentinel.SentinelAddr()+"?master=mian", clienttest.Options()...)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, opened.Close()) })
 	own := sentinel.Client(t, func(o *redis.FailoverOptions) { o.MasterName, o.DialerRetries = "mian", 1 })
 
 	for want, c := range map[string]*holdfast.Client{`"mian"`: opened, "MasterName": newClient(t, own)} {
-		ctx, cancel := context.WithTimeout(t.Context(), 6*prompt)
+		ctx, cancel := context.WithTimeout(t.Context(), redistest.Hang)
 		for call, err := range callEverything(ctx, c) {
 			require.ErrorIs(t, err, holdfast.ErrDenied, call)
 			require.ErrorContains(t, err, want, call)
@@ -107,98 +107,22 @@ func TestUnknownMasterIsAnErrorOfEveryCall(t *testing.T) {
 
 // The sentinel that is down may be the one that knows the master.
 func TestUnknownMasterIsRetriedWhileASentinelIsDown(t *testing.T) {
-	redistest.Long(t)
 	t.Parallel()
 	sentinel := redistest.StartSentinel(t)
 	port := redistest.ReservePort(t)
 	url := "redis+sentinel://" + sentinel.SentinelAddr() + ",127.0.0.1:" + strconv.Itoa(port) + "?master=mian&max_retries=-1"
-	c, err := holdfast.Open(url)
+	var log redistest.Diary
+	debug := slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug}))
+	c, err := holdfast.Open(url, clienttest.Options(holdfast.WithLogger(debug))...)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 
-	_, err = c.Lock("x").TryLock(t.Context())
-	require.ErrorIs(t, err, holdfast.ErrUnavailable)
-	require.ErrorContains(t, err, `"mian"`)
-}
-
-// The busy reply that a blocked caller got before the server died must not be reported to later callers.
-func TestOutageBehindAWaiterIsNotReportedAsBusy(t *testing.T) {
-	redistest.Long(t)
-	t.Parallel()
-	srv := redistest.Start(t)
-	ctx := t.Context()
-	c := newClient(t, srv.Client(t, func(o *redis.Options) { o.DialerRetries = 1 }))
-	semaphore, expirable, latch, limiter := c.Semaphore("s"), c.ExpirableSemaphore("e"), c.Latch("l"), c.RateLimiter("r")
-	require.NoError(t, errors.Join(
-		errOf(latch.TrySetCount(ctx, 1)),
-		limiter.SetRate(ctx, rlimiter.Overall, 1, never/2), // a shorter wait would fail at once
-		limiter.Acquire(ctx, 1),
-	))
-	tries := map[string]func(time.Duration) error{
-		"semaphore": func(d time.Duration) error { return semaphore.TryAcquire(ctx, 1, holdfast.Wait(d)) },
-		"expirable": func(d time.Duration) error { return errOf(expirable.TryAcquire(ctx, holdfast.Wait(d))) },
-		"latch":     func(d time.Duration) error { return latch.TryAwait(ctx, holdfast.Wait(d)) },
-		"limiter":   func(d time.Duration) error { return limiter.TryAcquire(ctx, 1, holdfast.Wait(d)) },
-	}
-	for kind, l := range lockers(newClient(t, srv.Client(t)), "") {
-		if kind != "read" {
-			require.NoError(t, errOf(l.Lock(ctx, holdfast.Lease(never))))
-			tries[kind] = func(d time.Duration) error { return errOf(lockers(c, "")[kind].TryLock(ctx, holdfast.Wait(d))) }
-		}
-	}
-	var waiters errgroup.Group
-	for kind, try := range tries {
-		waiters.Go(func() error { return try(never) })
-		eventually(t, kind+" is busy", func() bool { return errors.Is(try(50*time.Millisecond), holdfast.ErrNotAcquired) })
-	}
-
-	srv.Kill()
-	for kind, try := range tries {
-		err := try(50 * time.Millisecond)
-		require.ErrorIs(t, err, holdfast.ErrUnavailable, kind)
-		require.NotErrorIs(t, err, holdfast.ErrNotAcquired, kind)
-	}
-	require.NoError(t, c.Close())
-	require.ErrorIs(t, waiters.Wait(), holdfast.ErrClosed)
-}
-
-// A wait may time out just as the local holder releases.
-func TestShortWaitOnAHealthyServerIsNeverUnavailable(t *testing.T) {
-	redistest.Long(t)
-	c := connect(t)
-	ctx := t.Context()
-	semaphore := c.Semaphore(t.Name() + "semaphore")
-	require.NoError(t, errOf(semaphore.TrySetPermits(ctx, 1)))
-	work := func() { <-time.After(time.Millisecond) }
-	turns := map[string]func() error{"semaphore": func() error {
-		if err := semaphore.TryAcquire(ctx, 1, holdfast.Wait(time.Millisecond)); err != nil {
-			return err
-		}
-		work()
-		return semaphore.Release(ctx, 1)
-	}}
-	for kind, l := range lockers(c, t.Name()) {
-		turns[kind] = func() error {
-			return l.Do(ctx, func(context.Context) error { work(); return nil }, holdfast.Wait(time.Millisecond))
-		}
-	}
-	for kind, turn := range turns {
-		var callers errgroup.Group
-		for range 2 {
-			callers.Go(func() error {
-				for range 200 {
-					start := time.Now()
-					err := turn()
-					stalled := time.Since(start) > 200*time.Millisecond // the machine, so Redis was indeed unresponsive
-					if err != nil && !errors.Is(err, holdfast.ErrNotAcquired) && !stalled {
-						return err
-					}
-				}
-				return nil
-			})
-		}
-		require.NoError(t, callers.Wait(), kind)
-	}
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	call := async(func() (*holdfast.Hold, error) { return c.Lock("x").TryLock(ctx) })
+	eventually(t, "the call is retried, and the cause names the master", func() bool { return strings.Count(log.String(), `\"mian\"`) > 1 })
+	cancel()
+	requireError(t, redistest.Receive(t, call, "the call returns").err, context.Canceled, holdfast.ErrUnavailable)
 }
 
 // The release that cleans up after the first call is rejected, too.
@@ -210,7 +134,7 @@ func TestMissingPermissionFailsEveryCall(t *testing.T) {
 	for kind, l := range lockers(c, "") {
 		for range 3 {
 			require.ErrorIs(t, errOf(l.TryLock(t.Context())), holdfast.ErrDenied, kind)
-			ctx, cancel := context.WithTimeout(t.Context(), prompt)
+			ctx, cancel := context.WithTimeout(t.Context(), redistest.Hang)
 			require.ErrorIs(t, errOf(l.Lock(ctx)), holdfast.ErrDenied, kind)
 			require.NoError(t, ctx.Err(), kind)
 			cancel()

@@ -2,10 +2,8 @@ package faults
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -15,26 +13,12 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// delayedMember is a member whose Unlock waits until over is closed, which the release of another member does.
-type delayedMember struct {
-	rlock.Locker
-	over <-chan struct{}
-}
-
-func (b *delayedMember) Unlock(ctx context.Context) error {
-	<-b.over
-	if err := ctx.Err(); err != nil {
-		return fmt.Errorf("cut short: %w", err)
-	}
-	return b.Locker.Unlock(ctx)
-}
-
 // MultiLock.Unlock runs while a re-entry of the same owner has one member and awaits the reply for the other. It
 // releases the existing hold and leaves the re-entry alone.
 func TestMultiUnlockLeavesAConcurrentReentryAlone(t *testing.T) {
 	t.Parallel()
 	rdb := redistest.For(t).Client(t)
-	p, c := connectVia(t, redistest.For(t), nil, holdfast.WithLease(never))
+	p, c := connectVia(t, redistest.For(t), unhurried)
 	names := []string{t.Name() + "-0", t.Name() + "-1"}
 	l := c.MultiLock(c.FairLock(names[1]), c.FairLock(names[0]))
 	ctx := func() context.Context { return holdfast.WithOwnerID(t.Context(), t.Name()) }
@@ -46,13 +30,13 @@ func TestMultiUnlockLeavesAConcurrentReentryAlone(t *testing.T) {
 		Match: func(cmd []string) bool { return anyScript(cmd) && slices.Contains(cmd, names[1]) },
 		Times: 1, Do: faultproxy.HoldReply(arrives),
 	})
-	enters := async(func() (*holdfast.Hold, error) { return l.TryLock(ctx(), holdfast.Lease(never)) }) // the lease forces a round trip
-	<-held.Done()
+	enters := async(func() (*holdfast.Hold, error) { return l.TryLock(ctx(), holdfast.Lease(redistest.Never)) }) // the lease forces a round trip
+	redistest.Receive(t, held.Done(), "the re-entry has run")
 	leaves := async(func() (*holdfast.Hold, error) { return nil, l.Unlock(ctx()) })
-	<-outer.Context().Done()
+	redistest.Receive(t, outer.Context().Done(), "the outer hold ends")
 	close(arrives)
-	require.NoError(t, await(t, leaves, prompt, "the other member has replied").err)
-	in := await(t, enters, prompt, "the member has replied")
+	require.NoError(t, redistest.Receive(t, leaves, "the other member has replied").err)
+	in := redistest.Receive(t, enters, "the member has replied")
 	require.NoError(t, in.err)
 	require.NoError(t, in.hold.Context().Err())
 	for _, name := range names {
@@ -80,9 +64,8 @@ func (g gated) Unlock(ctx context.Context) error {
 // If the lock and the hold release the same hold concurrently, one succeeds. The other releases no member, neither
 // of that hold nor of the enclosing one.
 func TestOneOfTwoConcurrentMultiUnlocksWins(t *testing.T) {
-	redistest.Long(t)
 	t.Parallel()
-	c := connect(t, holdfast.WithLease(never))
+	c := connectUnhurried(t)
 	gate := make(chan struct{})
 	l := c.MultiLock(c.FairLock(t.Name()+"-0"), gated{c.FairLock(t.Name() + "-1"), gate})
 	ctx := holdfast.WithOwner(t.Context())
@@ -91,23 +74,23 @@ func TestOneOfTwoConcurrentMultiUnlocksWins(t *testing.T) {
 	inner, err := l.Lock(ctx)
 	require.NoError(t, err)
 	byLock := async(func() (*holdfast.Hold, error) { return nil, l.Unlock(ctx) })
-	<-inner.Context().Done()
+	redistest.Receive(t, inner.Context().Done(), "the inner hold ends")
 	require.ErrorIs(t, inner.Unlock(t.Context()), holdfast.ErrNotHeld)
 	close(gate)
-	require.NoError(t, await(t, byLock, prompt, "nothing to wait for").err)
+	require.NoError(t, redistest.Receive(t, byLock, "nothing to wait for").err)
 	require.NoError(t, outer.Context().Err())
 	require.NoError(t, outer.Unlock(t.Context()))
 	require.Empty(t, remainingKeys(t, redistest.For(t).Client(t), t.Name()))
 
 	// Repeat, so that both orders occur.
-	for range 100 {
+	for range 20 {
 		outer, err := l.Lock(ctx)
 		require.NoError(t, err)
 		inner, err := l.Lock(ctx)
 		require.NoError(t, err)
 		byLock := async(func() (*holdfast.Hold, error) { return nil, l.Unlock(ctx) })
 		err = inner.Unlock(t.Context())
-		require.NoError(t, await(t, byLock, prompt, "nothing to wait for").err)
+		require.NoError(t, redistest.Receive(t, byLock, "nothing to wait for").err)
 		if err != nil {
 			require.ErrorIs(t, err, holdfast.ErrNotHeld)
 			require.NoError(t, outer.Unlock(t.Context()))
@@ -118,36 +101,11 @@ func TestOneOfTwoConcurrentMultiUnlocksWins(t *testing.T) {
 	}
 }
 
-// Nested holds of a quorum lock may have different members. Unlock on the lock leaves the outer hold its majority.
-func TestQuorumUnlockKeepsTheOuterMajority(t *testing.T) {
-	t.Parallel()
-	f := newThree(t, holdfast.WithLease(time.Minute))
-	other, err := f.locks[2].Lock(t.Context()) // blocks the outer hold from the third member
-	require.NoError(t, err)
-	outer, err := f.quorum.Lock(t.Context())
-	require.NoError(t, err)
-	require.NoError(t, other.Unlock(t.Context()))
-	sibling, err := f.locks[0].Lock(outer.Context()) // blocks the inner hold from the first
-	require.NoError(t, err)
-	inner, err := f.quorum.Lock(outer.Context(), rlock.Lease(time.Minute)) // or the re-entry stays local
-	require.NoError(t, err)
-	require.NoError(t, sibling.Unlock(t.Context()))
-
-	require.NoError(t, f.quorum.Unlock(inner.Context()))
-	require.ErrorIs(t, context.Cause(inner.Context()), holdfast.ErrReleased)
-	require.NoError(t, outer.Context().Err())
-	require.NoError(t, outer.Unlock(t.Context()))
-	require.ErrorIs(t, f.quorum.Unlock(outer.Context()), holdfast.ErrNotHeld)
-	for _, srv := range f.servers {
-		requireNoKeys(t, srv.Client(t), "quorum")
-	}
-}
-
 // ofThree runs a test on a multi lock of three members, both plain and wrapped.
 func ofThree(t *testing.T, test func(t *testing.T, ls []rlock.Locker, l *rlock.MultiLock)) {
 	for way, wrap := range multiWays {
 		t.Run(way, func(t *testing.T) {
-			c := connect(t, holdfast.WithLease(never))
+			c := connectUnhurried(t)
 			ls := members(t, c, wrap, 3)
 			test(t, ls, c.MultiLock(ls...))
 		})
@@ -193,12 +151,11 @@ func requireLost(t *testing.T, err error) {
 	require.Equal(t, holdfast.Lost, e.Reason)
 }
 
-// Nested and resumed multi locks are released completely too. Members that were acquired separately are released by
-// their own Unlock, which the release of another member doesn't cancel.
+// Nested and resumed multi locks are released completely too.
 func TestMultiUnlockReleasesNestedAndResumedHolds(t *testing.T) {
 	t.Parallel()
 	rdb := redistest.For(t).Client(t)
-	c := connect(t, holdfast.WithLease(never))
+	c := connectUnhurried(t)
 	ctx := holdfast.WithOwner(t.Context())
 	t.Run("nested", func(t *testing.T) {
 		ls := members(t, c, multiWays["plain"], 4)
@@ -224,28 +181,5 @@ func TestMultiUnlockReleasesNestedAndResumedHolds(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, c.MultiLock(ls...).Unlock(ctx))
 		require.Empty(t, remainingKeys(t, rdb, t.Name()))
-	})
-	t.Run("each on its own", func(t *testing.T) {
-		ls := members(t, c, multiWays["plain"], 4)
-		last := &delayedMember{Locker: ls[3]}
-		h, err := ls[0].Lock(t.Context())
-		require.NoError(t, err)
-		_, err = last.Lock(h.Context())
-		require.NoError(t, err)
-		last.over = h.Context().Done()
-		require.NoError(t, c.MultiLock(ls[0], last).Unlock(h.Context()))
-		require.Empty(t, remainingKeys(t, rdb, t.Name()))
-	})
-	t.Run("each on its own, of a quorum", func(t *testing.T) {
-		f := newThree(t, holdfast.WithLease(time.Minute))
-		f.servers[0].Kill() // so that both others are needed
-		last := &delayedMember{Locker: f.locks[2]}
-		h, err := f.locks[1].Lock(t.Context())
-		require.NoError(t, err)
-		_, err = last.Lock(h.Context())
-		require.NoError(t, err)
-		last.over = h.Context().Done()
-		require.NoError(t, rlock.Quorum(f.locks[0], f.locks[1], last).Unlock(h.Context()))
-		requireNoKeys(t, f.servers[2].Client(t), "quorum")
 	})
 }

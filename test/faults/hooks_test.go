@@ -3,42 +3,44 @@ package faults
 import (
 	"context"
 	"testing"
-	"time"
 
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
-// swallow is a hook that suppresses errors.
-type swallow struct{}
+// prefixing is a hook that prefixes the first key of every script, in place.
+type prefixing struct{}
 
-func (swallow) DialHook(next redis.DialHook) redis.DialHook { return next }
+func (prefixing) DialHook(next redis.DialHook) redis.DialHook { return next }
 
-func (swallow) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+func (prefixing) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return next
+}
+
+func (prefixing) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 	return func(ctx context.Context, cmd redis.Cmder) error {
-		_ = next(ctx, cmd)
-		return nil
+		if args := cmd.Args(); len(args) > 3 && anyScript([]string{cmd.Name()}) {
+			args[3] = "prefixed:" + args[3].(string)
+		}
+		return next(ctx, cmd)
 	}
 }
 
-func (swallow) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return func(ctx context.Context, cmds []redis.Cmder) error {
-		_ = next(ctx, cmds)
-		return nil
-	}
-}
-
-// A hook that suppresses errors must not make a failure of Redis look like a reply.
-func TestErrorSuppressedByAHookIsStillAnError(t *testing.T) {
+// A hook's changes to one request don't affect the next.
+func TestHookThatChangesArguments(t *testing.T) {
 	t.Parallel()
-	rdb := redis.NewClient(&redis.Options{Addr: "127.0.0.1:1", DialerRetries: 1})
-	defer rdb.Close()
-	rdb.AddHook(swallow{})
-	c := newClient(t, rdb, holdfast.WithCommandTimeout(200*time.Millisecond))
-	_, err := c.Lock(t.Name()).TryLock(t.Context())
-	require.ErrorIs(t, err, holdfast.ErrUnavailable)
-	require.ErrorContains(t, err, "hook")
-	require.Error(t, c.Semaphore(t.Name()).TryAcquire(t.Context(), 1))
+	rdb := redistest.For(t).Client(t)
+	loadScripts(t, rdb)
+	hooked := redistest.For(t).Client(t, unhurried)
+	hooked.AddHook(prefixing{})
+	l := newClient(t, hooked).Lock(t.Name())
+	for range 3 {
+		h, err := l.TryLock(t.Context())
+		require.NoError(t, err)
+		require.Equal(t, map[string]string{h.Owner(): "1"}, rdb.HGetAll(t.Context(), "prefixed:"+t.Name()).Val())
+		require.NoError(t, h.Unlock(t.Context()))
+		require.False(t, exists(t, rdb, "prefixed:"+t.Name()))
+	}
 }

@@ -1,6 +1,7 @@
 package faults
 
 import (
+	"bytes"
 	"context"
 	"net"
 	"sync/atomic"
@@ -16,8 +17,8 @@ import (
 
 // nat dials connections that it can drop silently, after which writes go nowhere.
 type nat struct {
-	epoch atomic.Int64
-	hit   atomic.Int64 // how many dropped connections were written to
+	epoch atomic.Int64 // an increment drops all connections
+	lost  atomic.Int64 // scripts that were written to dropped connections
 }
 
 func (n *nat) dial(ctx context.Context, network, addr string) (net.Conn, error) {
@@ -28,27 +29,32 @@ func (n *nat) dial(ctx context.Context, network, addr string) (net.Conn, error) 
 	return &natConn{Conn: conn, nat: n, made: n.epoch.Load()}, nil
 }
 
-func (n *nat) dropAll() {
-	n.hit.Store(0)
-	n.epoch.Add(1)
-}
-
 type natConn struct {
 	net.Conn
 	nat  *nat
 	made int64
-	hit  atomic.Bool
 }
 
 func (c *natConn) Write(b []byte) (int, error) {
 	if c.nat.epoch.Load() == c.made {
 		return c.Conn.Write(b)
 	}
-	if !c.hit.Swap(true) {
-		c.nat.hit.Add(1)
+	if bytes.Contains(b, []byte("eval")) {
+		c.nat.lost.Add(1)
 	}
 	return len(b), nil
 }
+
+// SetReadDeadline applies only to a connection that was dropped, so that no reply is too slow.
+func (c *natConn) SetReadDeadline(t time.Time) error {
+	if c.nat.epoch.Load() == c.made {
+		return nil
+	}
+	return c.Conn.SetReadDeadline(t)
+}
+
+// SetWriteDeadline does nothing, for the same reason.
+func (*natConn) SetWriteDeadline(time.Time) error { return nil }
 
 // fillPools leaves several idle connections in both pools of a client, as a busy time does.
 func fillPools(t *testing.T, rdb *redis.Client) {
@@ -69,55 +75,25 @@ func fillPools(t *testing.T, rdb *redis.Client) {
 	})
 	require.NoError(t, admin.RPush(ctx, "gate", make([]any, 2*idle)...).Err())
 	for range 2 * idle {
-		require.NoError(t, <-done)
+		require.NoError(t, redistest.Receive(t, done, "a blocked command returns"))
 	}
 }
 
-// Each dead connection costs half of the command timeout, so a call must not try a second one.
-func TestOneTimeoutDiscardsDeadIdleConnections(t *testing.T) {
+// Each dead connection costs a read timeout, so a call must not try a second one.
+func TestOneTimeoutDiscardsDeadIdleConnectionsOfANode(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()
-	const commandTimeout = 6 * time.Second
-	servers := map[string]func(*testing.T, *nat) (redis.UniversalClient, *redis.Client){
-		"single": func(t *testing.T, n *nat) (redis.UniversalClient, *redis.Client) {
-			rdb := redistest.For(t).Client(t, func(o *redis.Options) { o.Dialer, o.ReadTimeout = n.dial, commandTimeout/2 })
-			return rdb, rdb
-		},
-		"cluster": func(t *testing.T, n *nat) (redis.UniversalClient, *redis.Client) {
-			rdb := redistest.StartCluster(t, 1).Client(t, func(o *redis.ClusterOptions) {
-				o.Dialer, o.ReadTimeout, o.PoolSize = n.dial, commandTimeout/2, 20
-			})
-			node, err := rdb.MasterForKey(t.Context(), "name")
-			require.NoError(t, err)
-			return rdb, node
-		},
-	}
-	calls := map[string]func(context.Context, *holdfast.Client) error{
-		"lock": func(ctx context.Context, c *holdfast.Client) error {
-			h, err := c.Lock("name").TryLock(ctx)
-			if err != nil {
-				return err
-			}
-			return h.Unlock(ctx)
-		},
-		"query": func(ctx context.Context, c *holdfast.Client) error {
-			_, err := c.Lock("name").IsLocked(ctx)
-			return err
-		},
-	}
-	for topology, start := range servers {
-		for name, call := range calls {
-			t.Run(topology+"/"+name, func(t *testing.T) {
-				t.Parallel()
-				n := new(nat)
-				rdb, node := start(t, n)
-				c := newClient(t, rdb, holdfast.WithCommandTimeout(commandTimeout))
-				require.NoError(t, call(t.Context(), c))
-				fillPools(t, node)
-				n.dropAll()
-				require.NoError(t, call(t.Context(), c))
-				require.Less(t, n.hit.Load(), int64(4), "dead connections were tried; background commands may account for two")
-			})
-		}
-	}
+	n := new(nat)
+	rdb := redistest.StartCluster(t, 1).Client(t, func(o *redis.ClusterOptions) {
+		o.Dialer, o.ReadTimeout, o.Protocol, o.PoolSize = n.dial, 300*time.Millisecond, 2, 20
+	})
+	node, err := rdb.MasterForKey(t.Context(), "n")
+	require.NoError(t, err)
+	l := newClient(t, rdb, holdfast.WithoutReports()).Lock("n")
+	nothing := func(context.Context) error { return nil }
+	require.NoError(t, l.Do(t.Context(), nothing))
+	fillPools(t, node)
+	n.epoch.Add(1)
+	require.NoError(t, l.Do(t.Context(), nothing, holdfast.Wait(redistest.Hang)))
+	require.EqualValues(t, 1, n.lost.Load())
 }

@@ -73,7 +73,7 @@ var kinds = map[string]func(t *testing.T, a, b *holdfast.Client, name string) er
 	},
 	"rate limiter": func(t *testing.T, a, b *holdfast.Client, name string) error {
 		ctx := t.Context()
-		if _, err := a.RateLimiter(name).TrySetRate(ctx, rlimiter.Overall, 2, 50*time.Millisecond); err != nil {
+		if _, err := a.RateLimiter(name).TrySetRate(ctx, rlimiter.Overall, 2, 10*time.Millisecond); err != nil {
 			return err
 		}
 		for range 2 {

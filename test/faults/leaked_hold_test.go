@@ -9,13 +9,11 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/google/uuid"
-	"github.com/holdfast-go/holdfast"
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfast-go/holdfast/internal/testkit/locktest"
+	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/relection"
 	"github.com/holdfast-go/holdfast/rlock"
@@ -54,16 +52,13 @@ func (l *logged) about(parts ...string) int {
 	return n
 }
 
-// safeLease is a lease long enough to survive garbage collections and short stalls of the machine.
-const safeLease = 3 * time.Second
-
 // logging returns a client on the test's server, and its log.
 func logging(t testing.TB) (*logged, *holdfast.Client) {
 	l := &logged{}
-	return l, connect(t, holdfast.WithLease(safeLease), holdfast.WithLogger(l.logger()))
+	return l, connect(t, holdfast.WithLogger(l.logger()))
 }
 
-// collected runs the garbage collector until cond is true, which may take up to a lease.
+// collected runs the garbage collector until cond is true.
 func collected(t testing.TB, what string, cond func() bool) {
 	t.Helper()
 	redistest.Eventually(t, func() bool {
@@ -72,24 +67,30 @@ func collected(t testing.TB, what string, cond func() bool) {
 	}, "%s", what)
 }
 
-// acquireAndDrop takes the lock in a frame of its own, so that nothing of the
-// hold is left on the caller's stack.
+// acquireAndDrop takes the lock in a frame of its own, so that nothing of the hold is left on the caller's stack. It
+// extends the hold, which starts the leak check as a renewal does.
 //
 //go:noinline
-func acquireAndDrop(t testing.TB, ctx context.Context, l *rlock.Lock, times int) {
+func acquireAndDrop(t testing.TB, ctx context.Context, l rlock.Locker) {
 	t.Helper()
-	for range times {
-		h, err := l.TryLock(ctx)
-		require.NoError(t, err)
-		ctx = h.Context() // the next hold is nested in this one
-	}
+	h, err := l.Lock(ctx)
+	require.NoError(t, err)
+	require.NoError(t, h.Extend(t.Context(), redistest.Never))
 }
 
 // A leaked hold stays held, which is a common way to run a single instance. The log names its call site.
 func TestLeakedHoldStaysHeld(t *testing.T) {
+	redistest.Long(t)
 	t.Parallel()
-	log, c := logging(t)
-	acquireAndDrop(t, t.Context(), c.Lock(t.Name()), 1)
+	log, renewed := &logged{}, make(chan struct{})
+	report := sync.OnceFunc(func() { close(renewed) })
+	c := connect(t, holdfast.WithLease(safeLease), holdfast.WithLogger(log.logger()), holdfast.WithObserver(func(e holdfast.Event) {
+		if _, ok := e.(holdfast.Renewed); ok {
+			report()
+		}
+	}))
+	require.NoError(t, errOf(c.Lock(t.Name()).Lock(t.Context())))
+	redistest.Receive(t, renewed, "a renewal starts the leak check")
 	collected(t, "it is logged", func() bool { return log.about("dropped without Unlock", t.Name(), "leaked_hold_test.go:") > 0 })
 	_, err := connect(t).Lock(t.Name()).TryLock(t.Context())
 	require.ErrorIs(t, err, holdfast.ErrNotAcquired)
@@ -105,27 +106,12 @@ func TestLeakedReaderIsLoggedWhileAnotherExtends(t *testing.T) {
 	t.Parallel()
 	log, c := logging(t)
 	l := c.RWLock(t.Name()).Read()
-	_, err := l.Lock(t.Context())
-	require.NoError(t, err)
+	require.NoError(t, errOf(l.Lock(t.Context())))
 	h, err := l.Lock(t.Context())
 	require.NoError(t, err)
-	collected(t, "it is logged", func() bool {
-		require.NoError(t, h.Extend(t.Context(), safeLease))
-		return log.about("dropped without Unlock", t.Name()) > 0
-	})
+	require.NoError(t, h.Extend(t.Context(), redistest.Never))
+	collected(t, "it is logged", func() bool { return log.about("dropped without Unlock", t.Name()) > 0 })
 	require.NoError(t, h.Unlock(t.Context()))
-}
-
-// A loss is logged.
-func TestLossIsLogged(t *testing.T) {
-	t.Parallel()
-	log, c := logging(t)
-	rdb := redistest.For(t).Client(t)
-	h, err := c.Lock(t.Name()).Lock(t.Context())
-	require.NoError(t, err)
-	require.NoError(t, rdb.Del(t.Context(), t.Name()).Err())
-	locktest.RequireLost(t, h)
-	eventually(t, "the loss is logged", func() bool { return log.about("hold lost", "level=ERROR", t.Name()) == 1 })
 }
 
 // collectDropped returns once all unreachable holds have been reported. It leaks two holds in turn and waits until
@@ -134,7 +120,7 @@ func collectDropped(t testing.TB, log *logged, c *holdfast.Client) {
 	t.Helper()
 	for range 2 {
 		name := uuid.NewString()
-		acquireAndDrop(t, t.Context(), c.Lock(name), 1)
+		acquireAndDrop(t, t.Context(), c.Lock(name))
 		collected(t, "a dropped hold is logged", func() bool { return log.about("dropped without Unlock", name) > 0 })
 	}
 }
@@ -144,7 +130,7 @@ func TestHoldOfAnOwnerIsNotDropped(t *testing.T) {
 	t.Parallel()
 	log, c := logging(t)
 	ctx, l := holdfast.WithOwner(t.Context()), c.Lock(t.Name())
-	acquireAndDrop(t, ctx, l, 1)
+	acquireAndDrop(t, ctx, l)
 	collectDropped(t, log, c)
 	require.NoError(t, l.Unlock(ctx))
 	require.Zero(t, log.about("dropped", t.Name()))
@@ -163,12 +149,11 @@ func (c errHookContext) Err() error {
 
 // Unlock is the last use of a hold, and the collector may run in the middle of it.
 func TestHoldIsNotDroppedInItsUnlock(t *testing.T) {
-	redistest.Long(t)
 	t.Parallel()
 	log, c := logging(t)
 	h, err := c.Lock(t.Name()).Lock(t.Context())
 	require.NoError(t, err)
-	collectDropped(t, log, c) // by now the leak check has started
+	require.NoError(t, h.Extend(t.Context(), redistest.Never)) // starts the leak check
 	require.NoError(t, h.Unlock(errHookContext{t.Context(), func() { collectDropped(t, log, c) }}))
 	require.Zero(t, log.about("dropped", t.Name()))
 }
@@ -179,13 +164,10 @@ func TestLeakedQuorumIsLogged(t *testing.T) {
 	log := &logged{}
 	var members []rlock.Locker
 	for range 3 {
-		c, err := holdfast.Open(redistest.Start(t).URL(), holdfast.WithLease(safeLease), holdfast.WithLogger(log.logger()))
-		require.NoError(t, err)
-		t.Cleanup(func() { require.NoError(t, c.Close()) })
+		c := newClient(t, redistest.Start(t).Client(t), holdfast.WithLogger(log.logger()))
 		members = append(members, c.Lock(t.Name()))
 	}
-	_, err := rlock.Quorum(members...).Lock(context.Background())
-	require.NoError(t, err)
+	acquireAndDrop(t, context.Background(), rlock.Quorum(members...))
 	collected(t, "it is logged", func() bool { return log.about("dropped without Unlock", t.Name()) > 0 })
 }
 
@@ -193,8 +175,8 @@ func TestLeakedQuorumIsLogged(t *testing.T) {
 func TestJSONLogHasTheCallSite(t *testing.T) {
 	t.Parallel()
 	log := &logged{}
-	c := connect(t, holdfast.WithLease(safeLease), holdfast.WithLogger(slog.New(slog.NewJSONHandler(log, nil))))
-	acquireAndDrop(t, t.Context(), c.Lock(t.Name()), 1)
+	c := connect(t, holdfast.WithLogger(slog.New(slog.NewJSONHandler(log, nil))))
+	acquireAndDrop(t, t.Context(), c.Lock(t.Name()))
 	collected(t, "it is logged", func() bool { return log.about("dropped without Unlock") > 0 })
 	require.Equal(t, 1, log.about(`"taken":"faults/leaked_hold_test.go:`))
 	require.NoError(t, c.Shutdown(t.Context()))
@@ -219,11 +201,11 @@ func TestHoldsReportTheUsersCallSite(t *testing.T) {
 			return c.MultiLock(c.FairLock(name)).Do(ctx, f)
 		},
 		"quorum": func(ctx context.Context, c *holdfast.Client, name string, f work) error {
-			return rlock.Quorum(c.Lock(name)).Do(ctx, f, holdfast.Wait(prompt))
+			return rlock.Quorum(c.Lock(name)).Do(ctx, f, holdfast.Wait(redistest.Hang))
 		},
 		"guard of a quorum in a multi lock": func(ctx context.Context, c *holdfast.Client, name string, f work) error {
 			lock := func(name string) rlock.Locker { return c.MultiLock(rlock.Quorum(c.Lock(name))) }
-			_, err := holdfast.GuardWith(lock, func(ctx context.Context, _ string) (int, error) { return 0, f(ctx) }, holdfast.Wait(prompt))(ctx, name)
+			_, err := holdfast.GuardWith(lock, func(ctx context.Context, _ string) (int, error) { return 0, f(ctx) }, holdfast.Wait(redistest.Hang))(ctx, name)
 			return err
 		},
 		"resumed multi lock": func(ctx context.Context, c *holdfast.Client, name string, f work) error {

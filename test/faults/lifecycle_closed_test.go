@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
@@ -14,7 +15,7 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// Every call on a closed client returns ErrClosed immediately.
+// Every call on a closed client returns ErrClosed.
 func TestEveryCallAfterClose(t *testing.T) {
 	t.Parallel()
 	c := connect(t)
@@ -24,14 +25,24 @@ func TestEveryCallAfterClose(t *testing.T) {
 	require.True(t, p)
 	permit, err := c.ExpirableSemaphore(t.Name() + "-p").Acquire(ctx)
 	require.NoError(t, err)
-	require.NoError(t, c.Close())
-	calls := make(map[string]func() error)
+	h, err := c.Lock("held").Lock(ctx)
+	require.NoError(t, err)
+	var closing errgroup.Group
+	for range 3 { // concurrent calls too
+		closing.Go(c.Close)
+	}
+	require.NoError(t, closing.Wait())
+	calls := map[string]func() error{
+		"Hold.Unlock": func() error { return h.Unlock(ctx) },
+		"Hold.Extend": func() error { return h.Extend(ctx, time.Minute) },
+		"Hold.Detach": func() error { return errOf(h.Detach()) },
+	}
 	for what, l := range map[string]rlock.Locker{
 		"Lock": c.Lock("n"), "FairLock": c.FairLock("n"), "FencedLock": c.FencedLock("n"), "SpinLock": c.SpinLock("n", nil),
 		"MultiLock": c.MultiLock(c.Lock("n"), c.Lock("m")), "Read": c.RWLock("n").Read(), "Write": c.RWLock("n").Write(),
 	} {
 		calls[what+".Lock"] = func() error { _, err := l.Lock(ctx); return err }
-		calls[what+".TryLock"] = func() error { _, err := l.TryLock(ctx, rlock.Wait(time.Minute)); return err }
+		calls[what+".TryLock"] = func() error { _, err := l.TryLock(ctx, rlock.Wait(redistest.Never)); return err }
 		calls[what+".Unlock"] = func() error { return l.Unlock(ctx) }
 		calls[what+".ForceUnlock"] = func() error { _, err := l.ForceUnlock(ctx); return err }
 		calls[what+".IsLocked"] = func() error { _, err := l.IsLocked(ctx); return err }
@@ -47,7 +58,7 @@ func TestEveryCallAfterClose(t *testing.T) {
 		"DeleteToken":     func() error { _, err := f.DeleteToken(ctx); return err },
 		"TrySetPermits":   func() error { _, err := s.TrySetPermits(ctx, 1); return err },
 		"Acquire":         func() error { return s.Acquire(ctx, 1) },
-		"TryAcquire":      func() error { return s.TryAcquire(ctx, 1, rlock.Wait(time.Minute)) },
+		"TryAcquire":      func() error { return s.TryAcquire(ctx, 1, rlock.Wait(redistest.Never)) },
 		"Release":         func() error { return s.Release(ctx, 1) },
 		"ReleaseIfExists": func() error { _, err := s.ReleaseIfExists(ctx, 1); return err },
 		"AddPermits":      func() error { return s.AddPermits(ctx, 1) }, "Available": func() error { _, err := s.Available(ctx); return err },
@@ -63,7 +74,6 @@ func TestEveryCallAfterClose(t *testing.T) {
 		"r.SetRate": func() error { return r.SetRate(ctx, rlimiter.Overall, 1, time.Second) }, "r.Config": func() error { _, err := r.Config(ctx); return err },
 		"r.Available": func() error { _, err := r.Available(ctx); return err }, "Inspect": func() error { _, err := c.Inspect(ctx, "n"); return err },
 	})
-	start := time.Now()
 	for what, call := range calls {
 		require.ErrorIs(t, call(), holdfast.ErrClosed, what)
 	}
@@ -73,7 +83,6 @@ func TestEveryCallAfterClose(t *testing.T) {
 	for _, err := range c.Watch(ctx, "n") {
 		require.ErrorIs(t, err, holdfast.ErrClosed)
 	}
-	require.Less(t, time.Since(start), prompt)
-	require.NoError(t, c.Close())
-	require.NoError(t, redistest.For(t).Client(t).Del(t.Context(), t.Name()+"-p", "{"+t.Name()+"-p}:timeout").Err())
+	require.NoError(t, c.Close(), "a second Close does nothing")
+	require.NoError(t, c.Shutdown(ctx))
 }

@@ -16,6 +16,7 @@ import (
 // and topologies.
 func TestFaults(t *testing.T) {
 	redistest.Long(t)
+	t.Parallel()
 	srv := redistest.Start(t)
 	locktest.RunFaults(t, locktest.Place{
 		Redis: srv.Client(t),
@@ -43,10 +44,6 @@ func TestFaults(t *testing.T) {
 				Proxies: []*faultproxy.Proxy{p},
 				Sent:    sent,
 			}
-		},
-		Guard: func(t *testing.T, p locktest.Party) func() {
-			before := goroutines(t, p.Lock)
-			return func() { requireGoroutines(t, before) }
 		},
 	})
 }

@@ -1,20 +1,17 @@
-// Package faults tests complete clients under production faults: lost replies, cut connections, unresponsive
-// servers, data loss, stopped processes and competing owners.
+// Package faults tests complete clients on real servers: cut connections, data loss, stopped processes, clusters and
+// competing owners. Tests that depend on time are in integration/simulation/timing.
 package faults
 
 import (
 	"context"
-	"runtime"
-	"strconv"
-	"strings"
-	"sync/atomic"
+	"fmt"
 	"testing"
 	"time"
 
-	"github.com/holdfast-go/holdfast"
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
+	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/lock"
 	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
@@ -47,11 +44,6 @@ func exists(t testing.TB, rdb *redis.Client, key string) bool {
 	return n == 1
 }
 
-const (
-	prompt = redistest.Hang
-	never  = redistest.Never
-)
-
 // eventually polls until cond is true, and fails the test after redistest.Hang.
 func eventually(t testing.TB, what string, cond func() bool) {
 	t.Helper()
@@ -75,9 +67,26 @@ func connectVia(t testing.TB, srv *redistest.Server, mod func(*redis.Options), o
 	return p, c
 }
 
-// readTimeout is an option for connectVia that sets how soon a lost reply is noticed.
-func readTimeout(d time.Duration) func(*redis.Options) {
-	return func(o *redis.Options) { o.ReadTimeout = d }
+// unhurried is an option for a go-redis client that never repeats a command because its reply is slow. A retry may
+// skip a fencing token, and can't tell a lost hold from one that its first attempt has released.
+func unhurried(o *redis.Options) { o.ReadTimeout, o.ContextTimeoutEnabled = redistest.Hang, false }
+
+// connectUnhurried is connect with that option.
+func connectUnhurried(t testing.TB) *holdfast.Client {
+	t.Helper()
+	return newClient(t, redistest.For(t).Client(t, unhurried))
+}
+
+// safeLease is for a test that needs a renewal by a real server. It is renewed after 3 s, and then outlasts a stall of 5 s.
+const safeLease = 9 * time.Second
+
+// requireRenewal waits until a hold's deadline has moved past the given one.
+func requireRenewal(t testing.TB, h *holdfast.Hold, deadline time.Time) {
+	t.Helper()
+	eventually(t, "the hold is renewed", func() bool {
+		require.NoError(t, context.Cause(h.Context()))
+		return h.ExpiresAt().After(deadline)
+	})
 }
 
 // sending matches the commands that send one of the lock's scripts.
@@ -85,9 +94,11 @@ func sending(t testing.TB, file string) faultproxy.Match { return scripttest.Sen
 
 func loadScripts(t testing.TB, rdb *redis.Client) {
 	t.Helper()
+	pipe := rdb.Pipeline()
 	for _, text := range scripttest.Texts("") {
-		require.NoError(t, rdb.ScriptLoad(context.Background(), text).Err())
+		pipe.ScriptLoad(t.Context(), text)
 	}
+	require.NoError(t, errOf(pipe.Exec(t.Context())))
 }
 
 // anyScript matches every script.
@@ -107,96 +118,10 @@ func requireNoKeys(t testing.TB, rdb *redis.Client, part string) {
 	eventually(t, "all keys are deleted", func() bool { return len(remainingKeys(t, rdb, part)) == 0 })
 }
 
-// requireNoChannels waits until no channel whose name contains part has subscribers.
-func requireNoChannels(t testing.TB, rdb *redis.Client, part string) {
-	t.Helper()
-	eventually(t, "all subscriptions end", func() bool {
-		channels, err := rdb.PubSubChannels(t.Context(), "*").Result()
-		require.NoError(t, err)
-		for _, c := range channels {
-			if strings.Contains(c, part) {
-				return false
-			}
-		}
-		return true
-	})
-}
-
-// goroutines returns the number of goroutines after each client has waited for a lock once, so that the goroutines
-// it keeps until Close are included.
-func goroutines(t testing.TB, makers ...func(name string) holdfast.Locker) int {
-	t.Helper()
-	for i, lock := range makers {
-		l := lock("warm-" + t.Name() + strconv.Itoa(i))
-		h, err := l.Lock(t.Context())
-		require.NoError(t, err)
-		_, err = l.TryLock(t.Context(), holdfast.Wait(20*time.Millisecond))
-		require.Error(t, err)
-		require.NoError(t, h.Unlock(t.Context()))
-	}
-	return settled()
-}
-
-// running returns the number and the stacks of all goroutines except those of the proxy.
-func running() (n int, stacks string) {
-	buf := make([]byte, 4<<20)
-	for s := range strings.SplitSeq(string(buf[:runtime.Stack(buf, true)]), "\n\n") {
-		if !strings.Contains(s, "internal/testkit/faultproxy") {
-			n++
-			stacks += s + "\n\n"
-		}
-	}
-	return n, stacks
-}
-
-// settled returns the number of goroutines once it has stopped falling.
-func settled() int {
-	least, _ := running()
-	for calm := 0; calm < 20; calm++ {
-		<-time.After(5 * time.Millisecond)
-		if n, _ := running(); n < least {
-			least, calm = n, 0
-		}
-	}
-	return least
-}
-
-// requireGoroutines waits until there are at most before goroutines.
-func requireGoroutines(t testing.TB, before int) {
-	t.Helper()
-	if !within(prompt, func() bool { n, _ := running(); return n <= before }) {
-		n, stacks := running()
-		t.Fatalf("%d goroutines, %d before:\n%s", n, before, stacks)
-	}
-}
-
-// within reports whether cond becomes true within d.
-func within(d time.Duration, cond func() bool) bool {
-	for end := time.Now().Add(d); ; <-time.After(2 * time.Millisecond) {
-		if cond() {
-			return true
-		}
-		if time.Now().After(end) {
-			return cond()
-		}
-	}
-}
-
-// throughout fails the test if cond is false at any time during d.
-func throughout(t testing.TB, d time.Duration, what string, cond func() bool) {
-	t.Helper()
-	for end := time.Now().Add(d); time.Now().Before(end); <-time.After(2 * time.Millisecond) {
-		if !cond() {
-			t.Fatal(what)
-		}
-	}
-}
-
-// result is the result of a call on another goroutine, and when it returned.
+// result is the result of a call on another goroutine.
 type result struct {
 	hold *holdfast.Hold
 	err  error
-	at   time.Time
 }
 
 // async runs an acquisition on a goroutine of its own.
@@ -204,33 +129,24 @@ func async(f func() (*holdfast.Hold, error)) <-chan result {
 	c := make(chan result, 1)
 	go func() {
 		h, err := f()
-		c <- result{h, err, time.Now()}
+		c <- result{h, err}
 	}()
 	return c
 }
 
-// await returns an acquisition's result, and fails the test after d.
-func await(t testing.TB, c <-chan result, d time.Duration, what string) result {
+// scripts returns how many scripts a server has run.
+func scripts(t testing.TB, rdb *redis.Client) int {
 	t.Helper()
-	select {
-	case r := <-c:
-		return r
-	case <-time.After(d):
-		t.Fatalf("not within %v: %s", d, what)
-		return result{}
-	}
-}
-
-// longest tracks the maximum of many durations.
-type longest struct{ atomic.Int64 }
-
-func (l *longest) note(d time.Duration) {
-	for {
-		old := l.Load()
-		if int64(d) <= old || l.CompareAndSwap(old, int64(d)) {
-			return
+	info, err := rdb.InfoMap(t.Context(), "commandstats").Result()
+	require.NoError(t, err)
+	n := 0
+	for name, stats := range info["Commandstats"] {
+		var calls int
+		if name == "cmdstat_evalsha" || name == "cmdstat_eval" {
+			_, err := fmt.Sscanf(stats, "calls=%d", &calls)
+			require.NoError(t, err)
+			n += calls
 		}
 	}
+	return n
 }
-
-func (l *longest) value() time.Duration { return time.Duration(l.Load()) }

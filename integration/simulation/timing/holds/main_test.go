@@ -1,0 +1,208 @@
+package holds
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+	"github.com/stretchr/testify/require"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
+	"github.com/holdfast-go/holdfast/internal/lock"
+	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
+	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
+	"github.com/holdfast-go/holdfast/internal/testkit/scripttest"
+)
+
+func TestMain(m *testing.M) {
+	bubble.SilenceRedis()
+	lock.EnableInvariantChecks()
+	os.Exit(m.Run())
+}
+
+// The defaults of a client.
+const (
+	defaultLease   = 30 * time.Second
+	renewEvery     = defaultLease / 3
+	margin         = defaultLease / 100
+	commandTimeout = 3 * time.Second
+	poll           = 5 * time.Second
+)
+
+const (
+	// readTimeout leaves time for two retries within the command timeout.
+	readTimeout = 1200 * time.Millisecond
+	// moment is enough for a few commands, and is shorter than any timeout.
+	moment = 15 * bubble.RoundTrip
+)
+
+// longLease keeps renewals and expiry out of a test.
+var longLease = holdfast.WithLease(time.Hour)
+
+type scene struct{ *bubble.Scene }
+
+// play runs f in a bubble, in parallel with other tests.
+func play(t *testing.T, f func(s scene)) {
+	t.Helper()
+	t.Parallel()
+	bubble.Play(t, func(s *bubble.Scene) { f(scene{s}) })
+}
+
+// playEach plays each case as a subtest.
+func playEach[K comparable, V any](t *testing.T, cases map[K]V, f func(s scene, c V)) {
+	t.Helper()
+	t.Parallel()
+	for name, c := range cases {
+		t.Run(fmt.Sprint(name), func(t *testing.T) { play(t, func(s scene) { f(s, c) }) })
+	}
+}
+
+// via returns a client with a proxy of its own, which notices a lost reply after readTimeout.
+func (s scene) via(opts ...holdfast.Option) (*faultproxy.Proxy, *holdfast.Client) {
+	p, rdb := s.DialVia(0, bubble.RoundTrip, func(o *redis.Options) { o.ReadTimeout = readTimeout })
+	return p, s.Client(rdb, opts...)
+}
+
+// disconnect breaks the connections of a client, and refuses new ones.
+func (s scene) disconnect(c *holdfast.Client) {
+	s.Link(c).Refuse(true)
+	s.Link(c).Cut(false)
+}
+
+// must returns a hold, or fails the test.
+func (s scene) must(h *holdfast.Hold, err error) *holdfast.Hold {
+	s.Helper()
+	require.NoError(s, err)
+	return h
+}
+
+func (s scene) unlock(holds ...*holdfast.Hold) {
+	s.Helper()
+	for _, h := range holds {
+		require.NoError(s, h.Unlock(s.Ctx))
+	}
+}
+
+// ended blocks until a context of a hold or permit is done, and returns the cause.
+func (s scene) ended(ctx context.Context) error {
+	s.Helper()
+	redistest.Receive(s, ctx.Done(), "the context ends")
+	return context.Cause(ctx)
+}
+
+// detach acquires l and returns a handle of the hold.
+func (s scene) detach(l holdfast.Locker) string {
+	s.Helper()
+	handle, err := s.must(l.Lock(s.Ctx)).Detach()
+	require.NoError(s, err)
+	return handle
+}
+
+// timeout returns a context that expires after d.
+func (s scene) timeout(d time.Duration) context.Context {
+	ctx, cancel := context.WithTimeout(s.Ctx, d)
+	s.Cleanup(cancel)
+	return ctx
+}
+
+// holders returns the fields of a lock's key.
+func (s scene) holders(name string) map[string]string {
+	s.Helper()
+	fields, err := s.Admin.HGetAll(s.Ctx, name).Result()
+	require.NoError(s, err)
+	return fields
+}
+
+// keys returns all keys, except for the bookkeeping that expires on its own.
+func (s scene) keys() []string {
+	s.Helper()
+	left, err := redistest.Keys(s.Ctx, s.Admin, "")
+	require.NoError(s, err)
+	return left
+}
+
+// deliver lets the requests run that the proxy holds until arrives is closed.
+func (s scene) deliver(arrives chan struct{}) {
+	s.Helper()
+	var ran atomic.Bool
+	s.Servers[0].AfterCommand(func(cmd []string) { ran.CompareAndSwap(false, anyScript(cmd)) })
+	close(arrives)
+	time.Sleep(moment)
+	require.True(s, ran.Load(), "the delayed command has run")
+}
+
+// sending matches the commands that send one of the library's scripts.
+func (s scene) sending(file string) faultproxy.Match { return scripttest.Sends(s, file) }
+
+// anyScript matches every script.
+var anyScript = faultproxy.Cmd("evalsha", "eval")
+
+// naming matches the commands that have key as an argument.
+func naming(key string) faultproxy.Match {
+	return func(cmd []string) bool { return slices.Contains(cmd, key) }
+}
+
+// result is the result of a call on another goroutine.
+type result struct {
+	hold *holdfast.Hold
+	err  error
+}
+
+// async runs an acquisition on a goroutine of its own.
+func async(f func() (*holdfast.Hold, error)) <-chan result {
+	c := make(chan result, 1)
+	go func() {
+		h, err := f()
+		c <- result{h, err}
+	}()
+	return c
+}
+
+// asyncErr is async for a call that returns no hold.
+func asyncErr(f func() error) <-chan result {
+	return async(func() (*holdfast.Hold, error) { return nil, f() })
+}
+
+// blocked is async for a call that is still blocked after a moment.
+func (s scene) blocked(f func() (*holdfast.Hold, error)) <-chan result {
+	s.Helper()
+	c := async(f)
+	time.Sleep(moment)
+	require.Empty(s, c, "the call blocks")
+	return c
+}
+
+// soon returns the result of a call, which must end within a moment.
+func (s scene) soon(c <-chan result) (*holdfast.Hold, error) {
+	s.Helper()
+	select {
+	case r := <-c:
+		return r.hold, r.err
+	case <-time.After(moment):
+		s.Fatal("the call is still blocked")
+		return nil, nil
+	}
+}
+
+// errOf returns the error of a call whose result doesn't matter.
+func errOf[T any](_ T, err error) error { return err }
+
+// kinds return a lock of each kind.
+var kinds = map[string]func(c *holdfast.Client) holdfast.Locker{
+	"plain":  func(c *holdfast.Client) holdfast.Locker { return c.Lock("n") },
+	"fair":   func(c *holdfast.Client) holdfast.Locker { return c.FairLock("n") },
+	"fenced": func(c *holdfast.Client) holdfast.Locker { return c.FencedLock("n") },
+	"spin":   func(c *holdfast.Client) holdfast.Locker { return c.SpinLock("n", nil) },
+	"read":   func(c *holdfast.Client) holdfast.Locker { return c.RWLock("n").Read() },
+	"write":  func(c *holdfast.Client) holdfast.Locker { return c.RWLock("n").Write() },
+	"multi":  func(c *holdfast.Client) holdfast.Locker { return c.MultiLock(c.Lock("n"), c.Lock("o")) },
+}
+
+// opaque hides all methods of a lock except those of Locker.
+type opaque struct{ holdfast.Locker }
