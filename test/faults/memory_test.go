@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-go/holdfast"
 	"github.com/stretchr/testify/require"
 
+	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/rlimiter"
 	"github.com/holdfast-go/holdfast/rlock"
@@ -19,12 +19,12 @@ func TestReleasesWhileMemoryIsFull(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
 	rdb, ctx := srv.Client(t), t.Context()
-	c := newClient(t, srv.Client(t), holdfast.WithLease(never))
+	c := newClient(t, srv.Client(t))
 	enterTwice := func(first, second rlock.Locker) (outer, inner *rlock.Hold) {
 		t.Helper()
 		outer, err := first.Lock(ctx)
 		require.NoError(t, err)
-		inner, err = second.Lock(outer.Context(), holdfast.Lease(never)) // the lease forces a round trip
+		inner, err = second.Lock(outer.Context(), holdfast.Lease(redistest.Never)) // the lease forces a round trip
 		require.NoError(t, err)
 		return outer, inner
 	}
@@ -38,7 +38,7 @@ func TestReleasesWhileMemoryIsFull(t *testing.T) {
 	}
 	var staying []*rlock.Hold
 	for _, l := range []rlock.Locker{c.Lock("stays plain"), c.FairLock("stays fair"), c.RWLock("stays write").Write()} {
-		h, err := l.Lock(ctx, holdfast.AtLeast(time.Minute))
+		h, err := l.Lock(ctx, holdfast.AtLeast(redistest.Never))
 		require.NoError(t, err)
 		staying = append(staying, h)
 	}

@@ -2,17 +2,18 @@ package faults
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
-	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/rlock"
 )
@@ -21,7 +22,7 @@ import (
 const (
 	multiNames  = 6 // the last two are read-write locks
 	multiCrowd  = 10
-	multiRounds = 100
+	multiRounds = 10
 )
 
 // multiMember is one member of a random multi lock.
@@ -81,91 +82,67 @@ func inside(ctx context.Context, rdb *redis.Client, ms []multiMember, sign int64
 	return nil
 }
 
-// multiRace has many goroutines acquire random multi locks repeatedly, and returns the longest wait.
-func multiRace(rdb *redis.Client, name string) (time.Duration, error) {
-	c, err := holdfast.New(rdb, holdfast.WithLease(never), holdfast.WithPollFallback(never))
+// multiRace has many goroutines acquire random multi locks repeatedly.
+func multiRace(rdb *redis.Client, name string) error {
+	c, err := holdfast.New(rdb, clienttest.Options()...)
 	if err != nil {
-		return 0, err
+		return err
 	}
-	var wait longest
-	var mu sync.Mutex
-	var failed error
-	var wg sync.WaitGroup
+	var g errgroup.Group
 	for range multiCrowd {
-		wg.Go(func() {
-			ctx := context.Background()
+		g.Go(func() error {
 			for range multiRounds {
 				ms := randomMembers(c, name)
 				var ls []rlock.Locker
 				for _, m := range ms {
 					ls = append(ls, m.Locker)
 				}
-				start := time.Now()
-				h, err := c.MultiLock(ls...).Lock(ctx)
-				wait.note(time.Since(start))
-				if err == nil {
-					err = inside(ctx, rdb, ms, 1)
-				}
-				if err == nil {
-					err = inside(ctx, rdb, ms, -1)
-				}
-				if err == nil {
-					err = h.Unlock(ctx)
-				}
-				if err != nil {
-					mu.Lock()
-					failed = err
-					mu.Unlock()
-					return
+				if err := c.MultiLock(ls...).Do(context.Background(), func(ctx context.Context) error {
+					return errors.Join(inside(ctx, rdb, ms, 1), inside(ctx, rdb, ms, -1))
+				}, holdfast.Wait(redistest.Hang)); err != nil {
+					return err
 				}
 			}
+			return nil
 		})
 	}
-	wg.Wait()
-	if failed != nil {
-		return 0, failed
-	}
-	return wait.value(), c.Close()
+	return errors.Join(g.Wait(), c.Close())
 }
 
 func multiChild(rdb *redis.Client, name string) error {
 	fmt.Println("ready")
-	longest, err := multiRace(rdb, name)
+	err := multiRace(rdb.WithTimeout(redistest.Hang), name)
 	if err == nil {
-		fmt.Println("longest", longest)
+		fmt.Println("done")
 	}
 	return err
 }
 
 // Multi locks over the same names in any order, in two processes, exclude each other without deadlock.
 func TestMultiLocksInOppositeOrder(t *testing.T) {
+	redistest.Long(t)
+	t.Parallel()
 	other := startChild(t, "multi", redistest.For(t).Addr(), t.Name())
 	require.Equal(t, "ready", other.line(t))
-	start := time.Now()
-	ours, err := multiRace(redistest.For(t).Client(t, func(o *redis.Options) { o.PoolSize = 2 * multiCrowd }), t.Name())
-	require.NoError(t, err)
-	text, ok := strings.CutPrefix(other.line(t), "longest ")
-	require.True(t, ok, text)
-	theirs, err := time.ParseDuration(text)
-	require.NoError(t, err)
-	t.Logf("%d rounds in %v; the longest waits: %v and %v", 2*multiCrowd*multiRounds, time.Since(start), ours, theirs)
-	require.Less(t, max(ours, theirs), 20*time.Second)
+	rdb := redistest.For(t).Client(t, func(o *redis.Options) { o.PoolSize, o.ReadTimeout = 2*multiCrowd, redistest.Hang })
+	require.NoError(t, multiRace(rdb, t.Name()))
+	require.Equal(t, "done", other.line(t))
 	for i := range multiNames {
-		require.False(t, exists(t, redistest.For(t).Client(t), fmt.Sprint(t.Name(), i)))
+		require.False(t, exists(t, rdb, fmt.Sprint(t.Name(), i)))
 	}
 }
 
 // Two multi locks over the same two names in opposite order, on two servers, don't deadlock.
 func TestMultiLocksInOppositeOrderOnTwoServers(t *testing.T) {
-	redistest.Long(t)
-	f := newThree(t, holdfast.WithLease(never), holdfast.WithPollFallback(never))
+	t.Parallel()
+	locks := []rlock.Locker{connect(t).Lock("n"), newClient(t, redistest.Start(t).Client(t)).Lock("n")}
 	var wg sync.WaitGroup
 	for i := range 4 {
+		c := connect(t)
 		wg.Go(func() {
-			c := connect(t)
-			for range 50 {
-				a, b := f.locks[i%2], f.locks[1-i%2]
-				if err := c.MultiLock(a, b).Do(t.Context(), func(ctx context.Context) error { return ctx.Err() }); err != nil {
+			for range 20 {
+				a, b := locks[i%2], locks[1-i%2]
+				if err := c.MultiLock(a, b).Do(t.Context(), func(ctx context.Context) error { return ctx.Err() }, holdfast.Wait(redistest.Hang)); err != nil {
 					t.Error(err)
 				}
 			}

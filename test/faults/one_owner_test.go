@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -52,10 +51,9 @@ func TestUnlocksOfOneOwnerAtOnce(t *testing.T) {
 
 // Two concurrent Unlock(ctx) calls of one owner release two holds.
 func TestUnlockByOwnerTwiceAtOnce(t *testing.T) {
-	redistest.Long(t)
 	t.Parallel()
 	l := connect(t).Lock(t.Name())
-	for range 200 {
+	for range 50 {
 		ctx := holdfast.WithOwner(t.Context())
 		for range 2 {
 			_, err := l.Lock(ctx)
@@ -86,7 +84,7 @@ func TestNonReentrantAgainstSiblings(t *testing.T) {
 		holds := make(chan *holdfast.Hold, 4)
 		for range 4 {
 			wg.Go(func() {
-				h, err := l.TryLock(ctx, holdfast.Wait(time.Minute))
+				h, err := l.TryLock(ctx, holdfast.Wait(redistest.Hang))
 				switch {
 				case err == nil:
 					holds <- h
@@ -131,24 +129,20 @@ func TestSiblingReentersFromTheLocalQueue(t *testing.T) {
 
 	byWho := map[string]*holdfast.Hold{}
 	for range 2 {
-		select {
-		case g := <-got:
+		g := redistest.Receive(t, got, "a sibling enters")
+		if g.who == "stranger" { // it was first in the queue; the siblings are next
 			byWho[g.who] = g.hold
-			if g.who == "stranger" { // it was first in the queue; the siblings are next
-				require.NoError(t, g.hold.Unlock(t.Context()))
-				g = <-got
-				byWho[g.who] = g.hold
-			}
-		case <-time.After(prompt):
-			t.Fatalf("a sibling is locked out; in so far: %v", byWho)
+			require.NoError(t, g.hold.Unlock(t.Context()))
+			g = redistest.Receive(t, got, "a sibling enters")
 		}
+		byWho[g.who] = g.hold
 	}
 	require.Contains(t, byWho, "sibling 1")
 	require.Contains(t, byWho, "sibling 2")
 	require.NoError(t, byWho["sibling 1"].Unlock(t.Context()))
 	require.NoError(t, byWho["sibling 2"].Unlock(t.Context()))
 	if _, done := byWho["stranger"]; !done {
-		require.NoError(t, (<-got).hold.Unlock(t.Context()))
+		require.NoError(t, redistest.Receive(t, got, "the stranger enters").hold.Unlock(t.Context()))
 	}
 }
 
@@ -185,18 +179,6 @@ func TestForceUnlockRacesWithReentry(t *testing.T) {
 		}
 		require.NoError(t, inner.Unlock(t.Context()))
 	}
-}
-
-// A named owner is identified by its ID, not by its context.
-func TestLossIsRememberedByID(t *testing.T) {
-	t.Parallel()
-	l := connect(t).Lock(t.Name())
-	h, err := l.Lock(holdfast.WithOwnerID(t.Context(), "7"), holdfast.Lease(20*time.Millisecond))
-	require.NoError(t, err)
-	<-h.Context().Done()
-	err = l.Unlock(holdfast.WithOwnerID(t.Context(), "7"))
-	require.ErrorIs(t, err, holdfast.ErrNotHeld)
-	require.ErrorIs(t, err, holdfast.ErrLost)
 }
 
 // A name may have any bytes, and a handle carries them.

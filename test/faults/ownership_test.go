@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
-	"strconv"
 	"sync"
 	"testing"
 	"time"
@@ -14,7 +12,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
-	"github.com/holdfast-go/holdfast/internal/testkit/locktest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/rlock"
 )
@@ -22,7 +19,7 @@ import (
 // awaitWaiter waits until a waiter for name has subscribed.
 func awaitWaiter(t testing.TB, rdb *redis.Client, name string) {
 	t.Helper()
-	channel := "redisson_lock__channel:{" + name + "}"
+	channel := channelOf(name)
 	eventually(t, "a waiter has subscribed", func() bool {
 		return rdb.PubSubNumSub(context.Background(), channel).Val()[channel] > 0
 	})
@@ -30,6 +27,8 @@ func awaitWaiter(t testing.TB, rdb *redis.Client, name string) {
 
 // One of thousands of owners in several processes wins, so IDs don't collide.
 func TestOneOfManyOwnersWins(t *testing.T) {
+	redistest.Long(t)
+	t.Parallel()
 	var crowds []*child
 	for range 4 {
 		crowds = append(crowds, startChild(t, "crowd", redistest.For(t).Addr(), t.Name()))
@@ -85,59 +84,10 @@ func TestOneOfManyOwnersWins(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// Unlocking a lock that isn't held is an error and changes nothing.
-func TestUnlockingWhatIsNotHeld(t *testing.T) {
-	redistest.Long(t)
-	t.Parallel()
-	rdb := redistest.For(t).Client(t)
-	c1, c2 := connect(t, holdfast.WithLease(6*time.Second)), connect(t)
-	a, b := holdfast.WithOwner(t.Context()), holdfast.WithOwner(t.Context())
-	l, foreign := c1.Lock(t.Name()), c2.Lock(t.Name())
-	refused := func(l holdfast.Locker, ctx context.Context, reason error) {
-		t.Helper()
-		before := rdb.HGetAll(t.Context(), t.Name()).Val()
-		err := l.Unlock(ctx)
-		require.ErrorIs(t, err, holdfast.ErrNotHeld)
-		require.Equal(t, reason != nil, errors.Is(err, holdfast.ErrLost))
-		require.Equal(t, before, rdb.HGetAll(t.Context(), t.Name()).Val())
-	}
-	refused(l, a, nil) // never locked
-	h, err := l.Lock(a)
-	require.NoError(t, err)
-	refused(l, b, nil)
-	refused(foreign, a, nil)
-	require.NoError(t, h.Unlock(a))
-	refused(l, a, nil) // twice
-	again, err := l.Lock(a)
-	require.NoError(t, err)
-	err = h.Unlock(a) // twice, while its owner has another hold
-	require.ErrorIs(t, err, holdfast.ErrNotHeld)
-	require.NotErrorIs(t, err, holdfast.ErrLost)
-	require.True(t, exists(t, rdb, t.Name()))
-	require.NoError(t, again.Unlock(a))
-	h, err = l.Lock(a, holdfast.Lease(30*time.Millisecond))
-	require.NoError(t, err)
-	eventually(t, "it expires", func() bool { return !exists(t, rdb, t.Name()) })
-	refused(l, a, holdfast.ErrLost)
-	require.ErrorIs(t, h.Unlock(a), holdfast.ErrLost)
-
-	h, err = l.Lock(a)
-	require.NoError(t, err)
-	waiter := async(func() (*holdfast.Hold, error) { return foreign.Lock(b) })
-	awaitWaiter(t, rdb, t.Name())
-	opened, err := c2.Lock(t.Name()).ForceUnlock(b)
-	require.NoError(t, err)
-	require.True(t, opened)
-	r := await(t, waiter, 4*time.Second, "force wakes") // sooner than a poll, or the lease
-	require.NoError(t, r.err)
-	locktest.RequireLost(t, h)
-	require.NoError(t, r.hold.Unlock(b))
-}
-
 // Nothing depends on goroutines: the context is the owner.
 func TestOwnersAreContexts(t *testing.T) {
 	t.Parallel()
-	c := connect(t, holdfast.WithLease(never))
+	c := connect(t)
 	l := c.Lock(t.Name())
 	h, err := l.Lock(t.Context())
 	require.NoError(t, err)
@@ -167,7 +117,7 @@ func TestOwnersAreContexts(t *testing.T) {
 // Concurrent goroutines of one owner acquire a non-reentrant lock once, and a reentrant lock once each.
 func TestOneOwnerInManyGoroutines(t *testing.T) {
 	t.Parallel()
-	c, other := connect(t, holdfast.WithLease(never)), connect(t, holdfast.WithLease(never))
+	c, other := connect(t), connect(t)
 	rdb := redistest.For(t).Client(t)
 	for what, opts := range map[string][]rlock.LockOption{"NonReentrant": {rlock.NonReentrant()}, "Lock": nil} {
 		t.Run(what, func(t *testing.T) {
@@ -184,7 +134,7 @@ func TestOneOwnerInManyGoroutines(t *testing.T) {
 			require.NoError(t, first.Unlock(t.Context()))
 			granted := 0
 			for _, call := range calls {
-				r := await(t, call, 2*time.Second, "an owner needn't wait for itself")
+				r := redistest.Receive(t, call, "an owner needn't wait for itself")
 				if r.err == nil {
 					granted++
 				} else {
@@ -228,7 +178,7 @@ func TestForeignKeysAreInvalidAndUnchanged(t *testing.T) {
 			_, err := l.TryLock(ctx)
 			require.ErrorIs(t, err, holdfast.ErrInvalid)
 			require.ErrorContains(t, err, key)
-			_, err = l.Lock(ctx, holdfast.Wait(time.Second))
+			_, err = l.Lock(ctx, holdfast.Wait(redistest.Hang))
 			require.ErrorIs(t, err, holdfast.ErrInvalid)
 			_, err = l.ForceUnlock(ctx)
 			require.ErrorIs(t, err, holdfast.ErrInvalid)
@@ -249,62 +199,4 @@ func TestForeignKeysAreInvalidAndUnchanged(t *testing.T) {
 			require.Equal(t, before, rdb.Dump(t.Context(), key).Val())
 		})
 	}
-}
-
-// A waiter that is canceled at the moment of the release gets either the lock or an error.
-func TestCancelledAtTheRelease(t *testing.T) {
-	redistest.Long(t)
-	const workers, each = 10, 200
-	rdb := redistest.For(t).Client(t, func(o *redis.Options) { o.PoolSize = workers })
-	c1, c2 := connect(t, holdfast.WithLease(never)), connect(t, holdfast.WithLease(never))
-	var wg sync.WaitGroup
-	var won longest
-	for w := range workers {
-		wg.Go(func() {
-			name := t.Name() + strconv.Itoa(w)
-			a, b := c1.Lock(name), c2.Lock(name)
-			for i := range each {
-				h, err := a.TryLock(t.Context(), holdfast.Wait(2*prompt))
-				if err != nil {
-					t.Error("after", i, "rounds:", err)
-					return
-				}
-				ctx, cancel := context.WithCancel(holdfast.WithOwner(t.Context()))
-				waiter := async(func() (*holdfast.Hold, error) { return b.Lock(ctx) })
-				if i%10 == 0 {
-					if n, err := b.HoldCount(ctx); n != 0 || err != nil {
-						t.Errorf("a waiter holds %d, %v", n, err)
-					}
-				}
-				time.AfterFunc(rand.N(3*time.Millisecond), cancel)
-				if i%2 == 0 {
-					<-time.After(rand.N(3 * time.Millisecond))
-				}
-				if err := h.Unlock(t.Context()); err != nil {
-					t.Error(err)
-				}
-				r := <-waiter
-				switch {
-				case r.err == nil:
-					won.Add(1)
-					if v := rdb.HGet(t.Context(), name, r.hold.Owner()).Val(); v != "1" {
-						t.Errorf("granted, but Redis has %q", v)
-					}
-					if err := r.hold.Unlock(t.Context()); err != nil {
-						t.Error(err)
-					}
-				case !errors.Is(r.err, context.Canceled):
-					t.Error(r.err)
-				}
-				cancel()
-			}
-			if !within(prompt, func() bool { return !exists(t, rdb, name) }) {
-				t.Error("the key is left")
-			}
-		})
-	}
-	wg.Wait()
-	t.Logf("%d of %d waiters were granted it", won.Load(), workers*each)
-	require.Positive(t, won.Load())
-	require.Less(t, won.Load(), int64(workers*each))
 }

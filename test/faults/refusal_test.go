@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"strconv"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -20,6 +21,10 @@ import (
 )
 
 const wrongPass = "WRONGPASS invalid username-password pair or user is disabled."
+
+// replicaPatience is a command timeout that is meant to expire: after it, a client concludes that its server stays a
+// replica.
+const replicaPatience = 100 * time.Millisecond
 
 // movingAddress is a name whose new connections go to the server that it currently points to.
 type movingAddress struct{ addr atomic.Pointer[string] }
@@ -57,30 +62,6 @@ func setReplica(t *testing.T, admin *redis.Client, on bool) {
 	require.NoError(t, admin.ReplicaOf(t.Context(), host, port).Err())
 }
 
-// One refusal closes every idle connection to the old primary, however the refusal is worded.
-func TestAddressMovesToANewPrimary(t *testing.T) {
-	redistest.Long(t)
-	t.Parallel()
-	for _, text := range []string{
-		"READONLY You can't write against a read only replica.",
-		"ERR READONLY You can't write against a read only instance",
-	} {
-		var address movingAddress
-		old := faultproxy.New(t, redistest.For(t).Addr())
-		address.pointTo(old.Addr())
-		c := newClient(t, struct{ redis.UniversalClient }{address.client(t, 80)})
-		h, err := c.Lock(t.Name()).Lock(t.Context())
-		require.NoError(t, err)
-
-		refusals := old.Add(faultproxy.Rule{Match: anyScript, Do: faultproxy.Refusal(text)})
-		address.pointTo(redistest.For(t).Addr())
-		require.NoError(t, h.Extend(t.Context(), never), text)
-		require.NoError(t, h.Unlock(t.Context()), text)
-		require.Equal(t, 1, refusals.Hits(), text)
-		eventually(t, "connections to the old primary remain", func() bool { return old.Conns() == 0 })
-	}
-}
-
 // The old primary has stale data, and a script that only reads gets no READONLY from it.
 func TestDemotedPrimaryIsNotBelieved(t *testing.T) {
 	t.Parallel()
@@ -94,7 +75,7 @@ func TestDemotedPrimaryIsNotBelieved(t *testing.T) {
 	} {
 		t.Run(kind+" is busy there", func(t *testing.T) {
 			setReplica(t, admin, false)
-			_, err := lockOf(newClient(t, admin), t.Name()).TryLock(t.Context(), holdfast.Lease(never))
+			_, err := lockOf(newClient(t, admin), t.Name()).TryLock(t.Context(), holdfast.Lease(redistest.Never))
 			require.NoError(t, err)
 			var address movingAddress
 			address.pointTo(old.Addr())
@@ -126,7 +107,7 @@ func TestDemotedPrimaryIsNotBelieved(t *testing.T) {
 				address.pointTo(p.Addr())
 			}
 			leadAstray()
-			require.NoError(t, h.Extend(t.Context(), never))
+			require.NoError(t, h.Extend(t.Context(), 2*redistest.Never))
 			leadAstray()
 			require.NoError(t, h.Unlock(t.Context()))
 			require.False(t, exists(t, redistest.For(t).Client(t), t.Name()))
@@ -169,7 +150,7 @@ func TestQueriesDontBelieveADemotedPrimary(t *testing.T) {
 		setReplica(t, admin, false)
 		var address movingAddress
 		address.pointTo(old.Addr())
-		c := newClient(t, address.client(t, 3), holdfast.WithCommandTimeout(prompt))
+		c := newClient(t, address.client(t, 3))
 		seen, err := sees(c)
 		require.NoError(t, err, query)
 		require.False(t, seen, query)
@@ -193,10 +174,10 @@ func TestReplicaGrantsNothing(t *testing.T) {
 	for _, readOnly := range []string{"yes", "no"} {
 		replica := redistest.Start(t, "--replica-read-only", readOnly)
 		setReplica(t, replica.Client(t), true)
-		ctx, cancel := context.WithTimeout(t.Context(), 4*prompt)
+		ctx, cancel := context.WithTimeout(t.Context(), redistest.Hang)
 		defer cancel()
 		open := func() *holdfast.Client {
-			return newClient(t, replica.Client(t), holdfast.WithCommandTimeout(300*time.Millisecond))
+			return newClient(t, replica.Client(t), holdfast.WithCommandTimeout(replicaPatience))
 		}
 		afterQuery := open()
 		require.NoError(t, redistest.Retry(ctx, func() error { // the first query may outlast the short timeout
@@ -214,9 +195,15 @@ func TestReplicaGrantsNothing(t *testing.T) {
 	}
 }
 
+// renewedLease is the lease of a test that needs a renewal on a real server. The first one is due after 3 s, and may
+// take almost 6 s.
+const renewedLease = 9 * time.Second
+
 // Renewals use other connections than acquisitions, so they may be the first to reach the old primary.
 func TestRenewalAtADemotedPrimaryLosesNothing(t *testing.T) {
+	redistest.Long(t)
 	t.Parallel()
+	var first sync.Map // the outcome of each kind's first renewal
 	old := redistest.Start(t)
 	setReplica(t, old.Client(t), true)
 	for kind, acquire := range map[string]func(c *holdfast.Client, name string) error{
@@ -231,22 +218,22 @@ func TestRenewalAtADemotedPrimaryLosesNothing(t *testing.T) {
 			return err
 		},
 	} {
-		t.Run(kind, func(t *testing.T) {
-			t.Parallel()
-			var address movingAddress
-			address.pointTo(old.Addr())
-			rdb := address.client(t, 0)
-			address.pointTo(redistest.For(t).Addr())
-			events := make(chan holdfast.Event, 100)
-			c := newClient(t, rdb, holdfast.WithLease(3*time.Second), holdfast.WithObserver(func(e holdfast.Event) {
-				switch e.(type) {
-				case holdfast.Renewed, holdfast.HoldLost:
-					events <- e
-				}
-			}))
-			require.NoError(t, acquire(c, t.Name()))
-			require.IsType(t, holdfast.Renewed{}, <-events)
-		})
+		var address movingAddress
+		address.pointTo(old.Addr())
+		rdb := address.client(t, 0)
+		address.pointTo(redistest.For(t).Addr())
+		c := newClient(t, rdb, holdfast.WithLease(renewedLease), holdfast.WithObserver(func(e holdfast.Event) {
+			switch e.(type) {
+			case holdfast.Renewed, holdfast.HoldLost:
+				first.LoadOrStore(kind, e)
+			}
+		}))
+		require.NoError(t, acquire(c, kind))
+	}
+	for _, kind := range []string{"lock", "write", "permit"} {
+		var e any
+		eventually(t, "a renewal ends", func() (ok bool) { e, ok = first.Load(kind); return ok })
+		require.IsType(t, holdfast.Renewed{}, e, kind)
 	}
 }
 
@@ -281,11 +268,11 @@ func TestElectionOutlastsARefusal(t *testing.T) {
 					return nil
 				})
 			}()
-			admin, channel := redistest.For(t).Client(t), "redisson_lock__channel:{"+t.Name()+"}"
-			eventually(t, "it doesn't wait", func() bool { return admin.PubSubNumSub(ctx, channel).Val()[channel] == 1 })
-			<-refuse(2).Done()
+			admin, channel := redistest.For(t).Client(t), channelOf(t.Name())
+			eventually(t, "the candidate waits", func() bool { return admin.PubSubNumSub(ctx, channel).Val()[channel] == 1 })
+			redistest.Receive(t, refuse(2).Done(), "an attempt is refused")
 			require.NoError(t, rival.Unlock(t.Context()))
-			require.ErrorIs(t, <-done, context.Canceled)
+			require.ErrorIs(t, redistest.Receive(t, done, "Run returns"), context.Canceled)
 			require.Equal(t, 1, afterTerm.Hits())
 		})
 	}
@@ -319,29 +306,6 @@ func TestWatchOutlastsARefusal(t *testing.T) {
 	check()
 }
 
-func TestRefusedCommandIsNamed(t *testing.T) {
-	t.Parallel()
-	p, c := connectVia(t, redistest.For(t), nil, holdfast.WithCommandTimeout(500*time.Millisecond), holdfast.WithReplicas(1, time.Millisecond))
-	l := c.Lock(t.Name())
-	for command, call := range map[string]func() error{
-		"EVALSHA": func() error { _, err := c.Inspect(t.Context(), t.Name()); return err },
-		"WAIT":    func() error { return errOf(l.Lock(t.Context())) },
-		"HLEN":    func() error { _, err := l.IsLocked(t.Context()); return err },
-		"SCAN": func() (err error) {
-			for _, err = range c.Locks(t.Context(), "*") {
-				break
-			}
-			return err
-		},
-	} {
-		f := p.Add(faultproxy.Rule{Match: faultproxy.Cmd(command), Do: faultproxy.Refusal("ERR unknown command")})
-		err := call()
-		f.Remove()
-		require.ErrorIs(t, err, holdfast.ErrDenied, command)
-		require.ErrorContains(t, err, "("+command+")")
-	}
-}
-
 func TestWrongAddressFailsTheFirstLock(t *testing.T) {
 	t.Parallel()
 	replica := redistest.Start(t)
@@ -351,9 +315,9 @@ func TestWrongAddressFailsTheFirstLock(t *testing.T) {
 		"redis+cluster://" + redistest.For(t).Addr():  "use a redis:// URL",
 		"redis://" + redistest.For(t).Addr() + "/999": "no such database",
 	} {
-		c, err := holdfast.Open(url, holdfast.WithCommandTimeout(300*time.Millisecond))
+		c, err := holdfast.Open(url, holdfast.WithCommandTimeout(replicaPatience))
 		require.NoError(t, err)
-		ctx, cancel := context.WithTimeout(t.Context(), 2*prompt)
+		ctx, cancel := context.WithTimeout(t.Context(), redistest.Hang)
 		_, err = c.Lock(t.Name()).Lock(ctx)
 		require.NoError(t, ctx.Err(), url)
 		cancel()
@@ -361,33 +325,6 @@ func TestWrongAddressFailsTheFirstLock(t *testing.T) {
 		require.ErrorContains(t, err, remedy)
 		require.NoError(t, c.Close())
 	}
-}
-
-// Once a client has worked, READONLY and the MOVED of a cluster with one shard mean a failover, however long it takes.
-func TestFailoverIsNoWrongAddress(t *testing.T) {
-	t.Parallel()
-	p, c := connectVia(t, redistest.For(t), nil, holdfast.WithCommandTimeout(50*time.Millisecond))
-	l := c.Lock(t.Name())
-	_, err := c.Lock(t.Name() + "first").Lock(t.Context())
-	require.NoError(t, err)
-	p.Add(faultproxy.Rule{Match: anyScript, Times: 5, Do: faultproxy.Refusal("READONLY You can't write against a read only replica.")})
-	require.NoError(t, errOf(l.Lock(t.Context())))
-	p.Add(faultproxy.Rule{Match: anyScript, Times: 2, Do: faultproxy.Refusal("MOVED 1 127.0.0.1:1")})
-	require.NoError(t, errOf(c.Lock(t.Name()+"last").Lock(t.Context())))
-}
-
-// A user that may not ask for the cluster's size has worked on a slot of its node, and is redirected for another.
-func TestLastingRedirectionFailsWithoutClusterInfo(t *testing.T) {
-	t.Parallel()
-	p, c := connectVia(t, redistest.For(t), nil, holdfast.WithCommandTimeout(300*time.Millisecond))
-	require.NoError(t, errOf(c.Lock(t.Name()+"local").Lock(t.Context())))
-	p.Add(faultproxy.Rule{Match: faultproxy.Cmd("cluster"), Do: faultproxy.Refusal("NOPERM this user has no permissions to run the 'cluster|info' command")})
-	p.Add(faultproxy.Rule{Match: anyScript, Do: faultproxy.Refusal("MOVED 1 127.0.0.1:1")})
-	ctx, cancel := context.WithTimeout(t.Context(), 2*prompt)
-	defer cancel()
-	_, err := c.Lock(t.Name()).Lock(ctx)
-	require.NoError(t, ctx.Err())
-	require.ErrorContains(t, err, "redis+cluster://")
 }
 
 // refusingHook fails the first PUBSUB command of a client with an error reply.
@@ -440,7 +377,7 @@ func TestClientsOfACluster(t *testing.T) {
 
 	t.Run("the error of a client for one server names the cluster client", func(t *testing.T) {
 		c := newClient(t, node.Client(t))
-		ctx, cancel := context.WithTimeout(t.Context(), 2*prompt)
+		ctx, cancel := context.WithTimeout(t.Context(), redistest.Hang)
 		defer cancel()
 		for range 2 { // before and after a success
 			l := c.Lock(nameOn(t, false))

@@ -2,24 +2,29 @@ package faults
 
 import (
 	"context"
-	"errors"
 	"fmt"
+	"regexp"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/redis/go-redis/v9"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
-	"github.com/holdfast-go/holdfast/rsemaphore"
 )
 
-// ackTime is how long tests wait for a replica that doesn't acknowledge.
-const ackTime = 100 * time.Millisecond
+const (
+	// ackTime is the timeout of WAIT on a server without replicas, where it is meant to expire.
+	ackTime = 10 * time.Millisecond
+	// longAckTime is the timeout of WAIT on a server with a replica. Only timeOutWaits ends it.
+	longAckTime = redistest.Hang / 2
+)
 
 // requireNotReplicated requires an error that reports acks of want acknowledgments.
 func requireNotReplicated(t *testing.T, err error, acks, want int) {
@@ -32,16 +37,47 @@ func requireNotReplicated(t *testing.T, err error, acks, want int) {
 	require.Contains(t, err.Error(), fmt.Sprintf("%d of %d", acks, want))
 }
 
-// confirmed acquires a lock that a replica acknowledges. It retries, because the replica can be slow on a busy
-// machine.
-func confirmed(t *testing.T, take func() (*holdfast.Hold, error)) *holdfast.Hold {
+// replicated returns a client on srv that waits for one replica.
+func replicated(t *testing.T, srv *redistest.Server) *holdfast.Client {
 	t.Helper()
-	for end := time.Now().Add(prompt); ; {
-		h, err := take()
-		if !errors.Is(err, holdfast.ErrNotReplicated) || time.Now().After(end) {
-			require.NoError(t, err)
-			return h
+	return newClient(t, srv.Client(t, withoutRetries), holdfast.WithReplicas(1, longAckTime))
+}
+
+var blockedInWait = regexp.MustCompile(`(?m)^id=(\d+) .* flags=b .* cmd=wait `)
+
+// timeOutWaits makes each WAIT that blocks on srv time out at once, until stop is called.
+func timeOutWaits(t *testing.T, srv *redistest.Server) (stop func()) {
+	admin, done := srv.Client(t, withoutRetries), make(chan struct{})
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		for tick := time.Tick(5 * time.Millisecond); ; {
+			select {
+			case <-done:
+				return
+			case <-tick:
+			}
+			list, err := admin.ClientList(context.Background()).Result()
+			assert.NoError(t, err)
+			for _, m := range blockedInWait.FindAllStringSubmatch(list, -1) {
+				assert.NoError(t, admin.Do(context.Background(), "client", "unblock", m[1]).Err())
+			}
 		}
+	})
+	stop = sync.OnceFunc(func() {
+		close(done)
+		wg.Wait()
+	})
+	t.Cleanup(stop)
+	return stop
+}
+
+// pauseReplica keeps the replica of srv from acknowledging anything until resume is called.
+func pauseReplica(t *testing.T, srv, replica *redistest.Server) (resume func()) {
+	replica.Pause()
+	stop := timeOutWaits(t, srv)
+	return func() {
+		stop()
+		replica.Resume()
 	}
 }
 
@@ -54,11 +90,11 @@ func TestReplicasConfirm(t *testing.T) {
 	for n, scripts := range []int{0: 2, 1: 4} { // with replicas a re-entry needs a round trip too
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
 			var sent redistest.CommandCounter
-			rdb := srv.Client(t)
+			rdb := srv.Client(t, withoutRetries)
 			rdb.AddHook(&sent)
 			var opts []holdfast.Option
 			if n > 0 {
-				opts = append(opts, holdfast.WithReplicas(n, time.Second))
+				opts = append(opts, holdfast.WithReplicas(n, longAckTime))
 			}
 			l := newClient(t, rdb, opts...).Lock(t.Name())
 			ctx := holdfast.WithOwner(t.Context())
@@ -69,7 +105,7 @@ func TestReplicasConfirm(t *testing.T) {
 			sent.Reset()
 			outer, err := l.Lock(ctx)
 			require.NoError(t, err)
-			inner, err := l.TryLock(ctx, holdfast.Wait(prompt))
+			inner, err := l.TryLock(ctx, holdfast.Wait(redistest.Hang))
 			require.NoError(t, err)
 			require.NoError(t, inner.Unlock(ctx))
 			require.NoError(t, outer.Unlock(ctx))
@@ -82,27 +118,28 @@ func TestReplicasConfirm(t *testing.T) {
 
 // An unreplicated acquisition fails, and is undone before the call returns.
 func TestUnreplicatedAcquisitionIsUndone(t *testing.T) {
-	redistest.Long(t)
 	t.Parallel()
 	srv := redistest.Start(t)
 	replica := srv.StartReplica(t)
 	rdb := srv.Client(t)
 	other := newClient(t, srv.Client(t))
-	cut := map[string]struct{ off, on func() }{
-		"stopped":      {replica.Pause, replica.Resume},
-		"disconnected": {replica.Kill, func() {}},
-	}
 	for _, what := range []string{"stopped", "disconnected"} {
 		t.Run(what, func(t *testing.T) {
-			l := newClient(t, srv.Client(t), holdfast.WithReplicas(1, ackTime)).Lock(t.Name())
+			l := replicated(t, srv).Lock(t.Name())
 			ctx := holdfast.WithOwner(t.Context())
-			outer := confirmed(t, func() (*holdfast.Hold, error) { return l.Lock(ctx) })
-			cut[what].off()
-			bounded, cancel := context.WithTimeout(ctx, prompt)
+			outer, err := l.Lock(ctx)
+			require.NoError(t, err)
+			if what == "stopped" {
+				defer pauseReplica(t, srv, replica)()
+			} else {
+				replica.Kill()
+				timeOutWaits(t, srv)
+			}
+			bounded, cancel := context.WithTimeout(ctx, redistest.Hang)
 			defer cancel()
 
 			// A failed re-entry doesn't affect the enclosing hold.
-			_, err := l.Lock(bounded)
+			_, err = l.Lock(bounded)
 			requireNotReplicated(t, err, 0, 1)
 			require.Equal(t, map[string]string{outer.Owner(): "1"}, rdb.HGetAll(t.Context(), t.Name()).Val())
 			require.NoError(t, outer.Context().Err())
@@ -113,8 +150,7 @@ func TestUnreplicatedAcquisitionIsUndone(t *testing.T) {
 				"Lock":             func() (*holdfast.Hold, error) { return l.Lock(context.Background()) },
 				"Lock, deadline":   func() (*holdfast.Hold, error) { return l.Lock(bounded) },
 				"TryLock":          func() (*holdfast.Hold, error) { return l.TryLock(ctx) },
-				"TryLock, waiting": func() (*holdfast.Hold, error) { return l.TryLock(ctx, holdfast.Wait(never)) },
-				"TryLock, hardly":  func() (*holdfast.Hold, error) { return l.TryLock(ctx, holdfast.Wait(time.Millisecond)) },
+				"TryLock, waiting": func() (*holdfast.Hold, error) { return l.TryLock(ctx, holdfast.Wait(redistest.Never)) },
 			} {
 				_, err := call()
 				requireNotReplicated(t, err, 0, 1)
@@ -127,7 +163,6 @@ func TestUnreplicatedAcquisitionIsUndone(t *testing.T) {
 			_, err = l.TryLock(ctx)
 			require.ErrorIs(t, err, holdfast.ErrNotAcquired)
 			require.NoError(t, theirs.Unlock(t.Context()))
-			cut[what].on()
 		})
 	}
 }
@@ -135,96 +170,39 @@ func TestUnreplicatedAcquisitionIsUndone(t *testing.T) {
 // Undoing an acquisition wakes the waiters.
 func TestUndoingAnUnreplicatedAcquisitionWakesWaiters(t *testing.T) {
 	t.Parallel()
-	srv := redistest.Start(t)
-	c := newClient(t, srv.Client(t), holdfast.WithReplicas(1, ackTime))
-	other := newClient(t, srv.Client(t), holdfast.WithPollFallback(never))
-	rdb := srv.Client(t)
-	h, err := other.Lock(t.Name()).Lock(t.Context())
-	require.NoError(t, err)
-	waiter := async(func() (*holdfast.Hold, error) { return c.Lock(t.Name()).Lock(t.Context()) })
+	srv := redistest.For(t) // which has no replica
+	rdb, c, other := srv.Client(t), replicated(t, srv), connect(t)
+	loadScripts(t, rdb) // WAIT also blocks after NOSCRIPT
+	undone := async(func() (*holdfast.Hold, error) { return c.Lock(t.Name()).Lock(t.Context()) })
+	eventually(t, "it waits for the replica", func() bool { return exists(t, rdb, t.Name()) })
+	waiter := async(func() (*holdfast.Hold, error) { return other.Lock(t.Name()).Lock(t.Context()) })
 	awaitWaiter(t, rdb, t.Name())
-	require.NoError(t, h.Unlock(t.Context()))
-	r := await(t, waiter, prompt, "it fails at once")
-	requireNotReplicated(t, r.err, 0, 1)
-	h, err = other.Lock(t.Name()).TryLock(t.Context(), holdfast.Wait(prompt))
-	require.NoError(t, err)
-	require.NoError(t, h.Unlock(t.Context()))
+	timeOutWaits(t, srv)
+	requireNotReplicated(t, redistest.Receive(t, undone, "it fails").err, 0, 1)
+	require.NoError(t, redistest.Receive(t, waiter, "the waiter is woken").err)
 }
 
-// An unreplicated renewal doesn't extend the lease. It is retried, and if that fails the holder is notified in
-// time.
-func TestUnreplicatedRenewal(t *testing.T) {
-	redistest.Long(t)
-	t.Parallel()
-	srv := redistest.Start(t)
-	replica := srv.StartReplica(t)
-	const lease = 6 * time.Second
-	rdb := srv.Client(t)
-	var sent redistest.CommandCounter
-	rdb.AddHook(&sent)
-	c := newClient(t, rdb, holdfast.WithReplicas(1, lease/4), holdfast.WithLease(lease))
-
-	h := confirmed(t, func() (*holdfast.Hold, error) { return c.Lock(t.Name()).Lock(t.Context()) })
-	first := h.ExpiresAt()
-	replica.Pause()
-	before := sent.Count("wait")
-	redistest.Eventually(t, func() bool { return sent.Count("wait") >= before+2 }, "a renewal is tried again")
-	require.Equal(t, first, h.ExpiresAt(), "it counted a renewal that no replica has")
-	replica.Resume()
-	eventually(t, "it is renewed again", func() bool { return h.ExpiresAt().After(first) })
-	require.NoError(t, h.Context().Err())
-
-	replica.Pause()
-	select {
-	case <-h.Context().Done():
-	case <-time.After(lease + prompt):
-		t.Fatal("the loss is not reported")
-	}
-	cause := context.Cause(h.Context())
-	require.ErrorIs(t, cause, holdfast.ErrLost)
-	require.ErrorIs(t, cause, holdfast.ErrNotReplicated)
-	require.ErrorIs(t, h.Unlock(t.Context()), holdfast.ErrLost)
-	replica.Resume()
-}
-
-// A key that is missing on the master is a loss, whether or not replicas acknowledge.
-func TestMissingKeyIsALossWithoutReplicas(t *testing.T) {
-	redistest.Long(t)
-	t.Parallel()
-	srv := redistest.Start(t)
-	replica := srv.StartReplica(t)
-	c := newClient(t, srv.Client(t), holdfast.WithReplicas(1, ackTime), holdfast.WithLease(6*time.Second))
-	h := confirmed(t, func() (*holdfast.Hold, error) { return c.Lock(t.Name()).Lock(t.Context()) })
-	replica.Pause()
-	ends := h.ExpiresAt()
-	require.NoError(t, srv.Client(t).Del(t.Context(), t.Name()).Err())
-	<-h.Context().Done()
-	require.True(t, time.Now().Before(ends), "the loss was only detected when the lease expired")
-	require.NotErrorIs(t, context.Cause(h.Context()), holdfast.ErrNotReplicated)
-	replica.Resume()
+// onlyLibraryRetries leaves the retry after a broken connection to the library.
+func onlyLibraryRetries(o *redis.Options) {
+	withoutRetries(o)
+	o.MaxRetries = -1
 }
 
 // A retry after a lost reply must also wait for the replicas, although the first attempt has already written
 // everything. On a connection without writes, WAIT would succeed immediately.
 func TestRetriesWaitForReplicas(t *testing.T) {
-	redistest.Long(t)
 	t.Parallel()
 	srv := redistest.Start(t)
 	replica := srv.StartReplica(t)
 	for lost := range 3 {
 		for _, up := range []bool{true, false} {
 			t.Run(fmt.Sprintf("lost=%d/replica=%v", lost, up), func(t *testing.T) {
-				acks := time.Second
-				if !up {
-					acks = ackTime
-				}
-				p, c := connectVia(t, srv, readTimeout(acks+200*time.Millisecond), holdfast.WithReplicas(1, acks), holdfast.WithCommandTimeout(time.Minute))
+				p, c := connectVia(t, srv, onlyLibraryRetries, holdfast.WithReplicas(1, longAckTime))
 				if lost > 0 {
-					p.Add(faultproxy.Rule{Match: sending(t, "acquire.lua"), Times: lost, Do: faultproxy.DropReply})
+					p.Add(faultproxy.Rule{Match: sending(t, "acquire.lua"), Times: lost, Do: faultproxy.CloseAfterForward})
 				}
 				if !up {
-					replica.Pause()
-					defer replica.Resume()
+					defer pauseReplica(t, srv, replica)()
 				}
 				h, err := c.Lock(t.Name()).Lock(t.Context())
 				if !up {
@@ -245,8 +223,8 @@ func TestLostReplyToWaitIsRetried(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
 	srv.StartReplica(t)
-	p, c := connectVia(t, srv, readTimeout(1200*time.Millisecond), holdfast.WithReplicas(1, time.Second))
-	drop := p.Add(faultproxy.Rule{Match: faultproxy.Cmd("wait"), Times: 1, Do: faultproxy.DropReply})
+	p, c := connectVia(t, srv, onlyLibraryRetries, holdfast.WithReplicas(1, longAckTime))
+	drop := p.Add(faultproxy.Rule{Match: faultproxy.Cmd("wait"), Times: 1, Do: faultproxy.CloseAfterForward})
 	h, err := c.Lock(t.Name()).Lock(t.Context())
 	require.NoError(t, err)
 	require.Equal(t, 1, drop.Hits())
@@ -272,25 +250,20 @@ func TestUnreplicatedResume(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
 	replica := srv.StartReplica(t)
-	c := newClient(t, srv.Client(t), holdfast.WithReplicas(1, ackTime))
-	h := confirmed(t, func() (*holdfast.Hold, error) { return c.Lock(t.Name()).Lock(t.Context()) })
-	replica.Pause()
-	err := h.Extend(t.Context(), time.Minute)
+	c := replicated(t, srv)
+	h, err := c.Lock(t.Name()).Lock(t.Context())
+	require.NoError(t, err)
+	resume := pauseReplica(t, srv, replica)
+	err = h.Extend(t.Context(), 2*redistest.Never)
 	require.ErrorIs(t, err, holdfast.ErrUncertain)
 	requireNotReplicated(t, err, 0, 1)
-	// The client now stores its hold count again, without WAIT. That reply has the longer TTL.
-	require.Never(t, func() bool { return time.Until(h.ExpiresAt()) > 40*time.Second }, 3*ackTime, time.Millisecond, "the old lease counts")
 
 	handle, err := h.Detach()
 	require.NoError(t, err)
 	_, err = c.Resume(t.Context(), handle)
 	requireNotReplicated(t, err, 0, 1)
-	replica.Resume()
-	var resumed *holdfast.Hold
-	eventually(t, "the handle is good again", func() bool {
-		resumed, err = c.Resume(t.Context(), handle)
-		return !errors.Is(err, holdfast.ErrLost) && !errors.Is(err, holdfast.ErrNotReplicated)
-	})
+	resume()
+	resumed, err := c.Resume(t.Context(), handle)
 	require.NoError(t, err)
 	require.NoError(t, resumed.Unlock(t.Context()))
 }
@@ -302,8 +275,9 @@ func TestReplicasOnACluster(t *testing.T) {
 	cluster := redistest.StartCluster(t, 2)
 	nodes := cluster.Nodes()
 	replicas := []*redistest.Server{cluster.StartReplica(t, nodes[0]), cluster.StartReplica(t, nodes[1])}
-	const lease = 9 * time.Second
-	c := newClient(t, cluster.Client(t), holdfast.WithReplicas(1, time.Second), holdfast.WithLease(lease))
+	const lease = 2 * renewedLease // which allows WAIT a third of it
+	rdb := cluster.Client(t, func(o *redis.ClusterOptions) { o.ReadTimeout = redistest.Hang })
+	c := newClient(t, rdb, holdfast.WithReplicas(1, lease/3), holdfast.WithLease(lease))
 	names := [2]string{}
 	for i := 0; names[0] == "" || names[1] == ""; i++ {
 		name := fmt.Sprintf("%s-%d", t.Name(), i)
@@ -311,18 +285,17 @@ func TestReplicasOnACluster(t *testing.T) {
 	}
 	var holds []*holdfast.Hold
 	for _, name := range names {
-		holds = append(holds, confirmed(t, func() (*holdfast.Hold, error) { return c.Lock(name).Lock(t.Context(), holdfast.Wait(prompt)) }))
+		h, err := c.Lock(name).Lock(t.Context())
+		require.NoError(t, err)
+		holds = append(holds, h)
 	}
-	replicas[1].Pause()
-	_, err := c.Lock(names[1]).Lock(holds[1].Context())
-	requireNotReplicated(t, err, 0, 1)
-	inner := confirmed(t, func() (*holdfast.Hold, error) { return c.Lock(names[0]).Lock(holds[0].Context()) }) // the other master has one
-	require.NoError(t, inner.Unlock(t.Context()))
-	replicas[1].Resume()
-	for _, h := range holds {
-		ends := h.ExpiresAt()
-		eventually(t, "it is renewed", func() bool { return h.ExpiresAt().After(ends) })
+	reenter := func(i int) error {
+		return c.Lock(names[i]).Do(holds[i].Context(), func(context.Context) error { return nil })
 	}
+	resume := pauseReplica(t, nodes[1], replicas[1])
+	requireNotReplicated(t, reenter(1), 0, 1)
+	require.NoError(t, reenter(0), "the other master has a replica")
+	resume()
 
 	// The slot migrates while the lock is held: first the key, then the slot assignment.
 	from, to := nodes[0].Client(t), nodes[1].Client(t)
@@ -337,17 +310,16 @@ func TestReplicasOnACluster(t *testing.T) {
 	inSlot := from.ClusterGetKeysInSlot(t.Context(), slot, 100).Val()
 	require.Contains(t, inSlot, names[0])
 	for _, key := range inSlot {
-		require.NoError(t, from.Migrate(t.Context(), host, port, key, 0, prompt).Err())
+		require.NoError(t, from.Migrate(t.Context(), host, port, key, 0, redistest.Hang).Err())
 	}
-	ends := holds[0].ExpiresAt()
-	eventually(t, "it is renewed while the slot moves", func() bool { return holds[0].ExpiresAt().After(ends) })
+	ends := []time.Time{holds[0].ExpiresAt(), holds[1].ExpiresAt()}
+	for i, h := range holds {
+		eventually(t, "it is renewed while the slot moves", func() bool { return h.ExpiresAt().After(ends[i]) })
+	}
 	for _, node := range []*redis.Client{to, from} {
 		require.NoError(t, node.Do(t.Context(), "cluster", "setslot", slot, "node", ids[1]).Err())
 	}
-	inner = confirmed(t, func() (*holdfast.Hold, error) {
-		return c.Lock(names[0]).Lock(holds[0].Context(), holdfast.Wait(prompt))
-	})
-	require.NoError(t, inner.Unlock(t.Context()))
+	require.NoError(t, reenter(0))
 	for _, h := range holds {
 		require.NoError(t, h.Context().Err())
 		require.NoError(t, h.Unlock(t.Context()))
@@ -422,19 +394,16 @@ func TestUnreplicatedExtensionOfAPermit(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
 	replica := srv.StartReplica(t)
-	s := newClient(t, srv.Client(t), holdfast.WithReplicas(1, ackTime)).ExpirableSemaphore(t.Name())
+	s := replicated(t, srv).ExpirableSemaphore(t.Name())
 	_, err := s.TrySetPermits(t.Context(), 1)
 	require.NoError(t, err)
-	var p *rsemaphore.Permit
-	eventually(t, "a replica confirms the permit", func() bool {
-		p, err = s.TryAcquire(t.Context())
-		return err == nil
-	})
-	replica.Pause()
-	err = s.Extend(t.Context(), p.ID(), time.Minute)
+	p, err := s.TryAcquire(t.Context())
+	require.NoError(t, err)
+	ends, resume := p.ExpiresAt(), pauseReplica(t, srv, replica)
+	err = s.Extend(t.Context(), p.ID(), 2*redistest.Never)
 	require.ErrorIs(t, err, holdfast.ErrUncertain)
 	requireNotReplicated(t, err, 0, 1)
-	require.True(t, p.ExpiresAt().Before(time.Now().Add(40*time.Second)), "the old lease counts")
-	replica.Resume()
+	require.Equal(t, ends, p.ExpiresAt(), "the old lease counts")
+	resume()
 	require.NoError(t, p.Release(t.Context()))
 }

@@ -31,7 +31,7 @@ func TestDeadlockAcrossAClusterIsBroken(t *testing.T) {
 		require.NoError(t, err)
 		go func() {
 			<-start
-			inner, err := locks[(i+1)%len(locks)](c).TryLock(h.Context(), holdfast.Wait(10*prompt))
+			inner, err := locks[(i+1)%len(locks)](c).TryLock(h.Context(), holdfast.Wait(redistest.Hang))
 			if err == nil {
 				err = inner.Unlock(t.Context())
 			}
@@ -46,6 +46,7 @@ func TestDeadlockAcrossAClusterIsBroken(t *testing.T) {
 }
 
 func TestLocksWorkIfReportsAreRefused(t *testing.T) {
+	redistest.Long(t)
 	t.Parallel()
 	for _, c := range []struct{ rule, warning string }{
 		{"~a", "could not publish"},
@@ -72,7 +73,7 @@ func TestLocksWorkIfReportsAreRefused(t *testing.T) {
 			require.ErrorIs(t, err, holdfast.ErrDenied)
 
 			require.NoError(t, h.Unlock(t.Context()))
-			require.NoError(t, await(t, waiting, prompt, "the lock").err)
+			require.NoError(t, redistest.Receive(t, waiting, "the lock").err)
 		})
 	}
 }

@@ -7,10 +7,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-go/holdfast"
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
+	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/rlimiter"
@@ -33,7 +33,7 @@ func duringMigration(t *testing.T, cluster *redistest.Cluster, name string, f fu
 	cluster.MoveSlot(t, slot, to, func() {
 		host, port, _ := strings.Cut(to.Addr(), ":")
 		for _, key := range moved {
-			require.NoError(t, nodes[0].Migrate(ctx, host, port, key, 0, prompt).Err())
+			require.NoError(t, nodes[0].Migrate(ctx, host, port, key, 0, redistest.Hang).Err())
 		}
 		go func() { result <- f() }()
 		redistest.Eventually(t, func() bool {
@@ -42,14 +42,14 @@ func duringMigration(t *testing.T, cluster *redistest.Cluster, name string, f fu
 			})
 		}, "the call reaches a node")
 	})
-	return <-result
+	return redistest.Receive(t, result, "the call returns")
 }
 
 // addFakeWaiters writes a fake waiter to some helper keys of a lock, because Redis runs a script in a migrating slot only
 // if all its keys are on one node.
 func addFakeWaiters(t *testing.T, rdb redis.Cmdable, name string, helpers ...string) (made []string) {
 	t.Helper()
-	waiter := redis.Z{Score: float64(time.Now().Add(time.Minute).UnixMilli()), Member: "other:go:1"}
+	waiter := redis.Z{Score: float64(time.Now().Add(redistest.Never).UnixMilli()), Member: "other:go:1"}
 	for _, helper := range helpers {
 		key := keys.Prefixed(helper, name)
 		if strings.HasPrefix(helper, "holdfast:") {
@@ -89,7 +89,7 @@ func TestNoLockOpensWhileItsSlotMoves(t *testing.T) {
 		// Each function returns the call to make during the migration.
 		for what, prepare := range map[string]func(*testing.T, *holdfast.Client, *holdfast.Hold) func() error{
 			"unlock with a minimum time": func(t *testing.T, _ *holdfast.Client, h *holdfast.Hold) func() error {
-				require.NoError(t, h.AtLeast(20*time.Second))
+				require.NoError(t, h.AtLeast(redistest.Never))
 				return func() error { return h.Unlock(t.Context()) }
 			},
 			"detach": func(_ *testing.T, _ *holdfast.Client, h *holdfast.Hold) func() error {
@@ -139,6 +139,7 @@ func TestNoLockOpensWhileItsSlotMoves(t *testing.T) {
 // To remove a dead waiter, a script empties the queue and restores the others. It must not be aborted in between;
 // see keys.WithMigrationGuard.
 func TestNoWaiterLosesItsTicketWhileItsSlotMoves(t *testing.T) {
+	redistest.Long(t)
 	t.Parallel()
 	cluster, ctx := redistest.StartCluster(t, 2), t.Context()
 	rdb := cluster.Client(t)
@@ -171,7 +172,7 @@ func TestReadWriteLockWhileItsSlotMoves(t *testing.T) {
 
 	t.Run("nor does its renewal", func(t *testing.T) {
 		events := make(chan holdfast.Event, 1)
-		c := newClient(t, rdb, holdfast.WithLease(safeLease), holdfast.WithObserver(func(e holdfast.Event) {
+		c := newClient(t, rdb, holdfast.WithLease(renewedLease), holdfast.WithObserver(func(e holdfast.Event) {
 			switch e.(type) {
 			case holdfast.RenewalFailed, holdfast.HoldLost:
 				select {
@@ -213,7 +214,7 @@ func TestLimiterGrantsNoMoreWhileItsSlotMoves(t *testing.T) {
 	cluster, ctx := redistest.StartCluster(t, 2), t.Context()
 	l := newClient(t, cluster.Client(t)).RateLimiter(t.Name())
 	for _, kind := range []rlimiter.Kind{rlimiter.PerClient, rlimiter.Overall} { // so that all its keys exist
-		require.NoError(t, l.SetRate(ctx, kind, 10, time.Minute))
+		require.NoError(t, l.SetRate(ctx, kind, 10, redistest.Never))
 		require.NoError(t, l.Acquire(ctx, 10))
 	}
 	err := duringMigration(t, cluster, t.Name(), func() error { return l.Release(ctx, 1) })

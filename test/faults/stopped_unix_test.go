@@ -17,6 +17,7 @@ import (
 
 // A process that was stopped for longer than its lease sees the loss the first time it checks its context.
 func TestProcessStoppedForLongerThanItsLease(t *testing.T) {
+	redistest.Long(t)
 	t.Parallel()
 	other := connect(t)
 	var wg sync.WaitGroup
@@ -25,15 +26,14 @@ func TestProcessStoppedForLongerThanItsLease(t *testing.T) {
 		p := startChild(t, "holder", redistest.For(t).Addr(), name)
 		require.Equal(t, "held", p.line(t))
 		require.NoError(t, p.Cmd.Process.Signal(syscall.SIGSTOP))
-		at := time.Now()
 		wg.Go(func() {
 			l := other.Lock(name)
-			h, err := l.TryLock(t.Context(), holdfast.Wait(prompt))
+			h, err := l.TryLock(t.Context(), holdfast.Wait(redistest.Hang))
 			if err != nil {
 				t.Error("the lease of a stopped process doesn't expire:", err)
 				return
 			}
-			<-time.After(time.Until(at.Add(stopped + 200*time.Millisecond)))
+			time.Sleep(stopped) // real time: the process detects the stop by the jump of its clock
 			if err := p.Cmd.Process.Signal(syscall.SIGCONT); err != nil {
 				t.Error(err)
 			}

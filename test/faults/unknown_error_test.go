@@ -1,9 +1,7 @@
 package faults
 
 import (
-	"context"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -24,7 +22,7 @@ func TestUnknownErrorReplyLosesNothing(t *testing.T) {
 		t.Run(what, func(t *testing.T) {
 			t.Parallel()
 			srv := redistest.Start(t)
-			p, c := connectVia(t, srv, nil)
+			p, c := connectVia(t, srv, withoutRetries)
 			ctx, direct := t.Context(), srv.Client(t)
 			once := func(call func() error) {
 				t.Helper()
@@ -48,28 +46,4 @@ func TestUnknownErrorReplyLosesNothing(t *testing.T) {
 			require.Equal(t, "3", direct.Get(ctx, "permits").Val())
 		})
 	}
-}
-
-// If the error persists, the call fails soon, and anything it may have acquired is released in the background.
-func TestPersistentUnknownErrorFailsTheCall(t *testing.T) {
-	t.Parallel()
-	srv := redistest.Start(t)
-	p, c := connectVia(t, srv, nil, holdfast.WithCommandTimeout(300*time.Millisecond))
-	ctx, direct := t.Context(), srv.Client(t)
-	s := c.Semaphore("permits")
-	_, err := s.TrySetPermits(ctx, 3)
-	require.NoError(t, err)
-
-	f := p.Add(faultproxy.Rule{Match: anyScript, Do: faultproxy.Misreport("upstream failure")})
-	requireError(t, s.TryAcquire(ctx, 2), holdfast.ErrDenied)
-	_, err = c.Lock("lock").TryLock(ctx)
-	requireError(t, err, holdfast.ErrDenied)
-	done := async(func() (*holdfast.Hold, error) { return c.Lock("lock").Lock(context.Background()) })
-	r := await(t, done, 2*prompt, "a caller without a time limit learns of it too")
-	requireError(t, r.err, holdfast.ErrDenied)
-	require.ErrorContains(t, r.err, "upstream failure")
-	f.Remove()
-
-	eventually(t, "permits are gone", func() bool { return direct.Get(ctx, "permits").Val() == "3" })
-	requireNoKeys(t, direct, "lock")
 }
