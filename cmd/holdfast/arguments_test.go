@@ -6,13 +6,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
 func TestBytesPassUnchanged(t *testing.T) {
 	t.Parallel()
 	name := lockName(t) + "\xfd"
-	hold, err := client(t).Lock(name).Lock(t.Context())
+	hold, err := clienttest.Connect(t).Lock(name).Lock(t.Context())
 	require.NoError(t, err)
 	code, _, stderr := holdfastRun(t, "run", name, "--", "true")
 	require.Equal(t, exitBusy, code, stderr)

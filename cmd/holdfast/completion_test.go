@@ -7,8 +7,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
 // completions returns the candidates for the end of line.
@@ -48,17 +46,18 @@ func TestCompletion(t *testing.T) {
 }
 
 func TestCompletionHasEveryCommandAndFlag(t *testing.T) {
-	redistest.Long(t)
 	t.Parallel()
 	parser, err := (&program{}).newParser(&grammar{})
 	require.NoError(t, err)
+	commands := completions(t, "")
 	for _, command := range parser.Model.Children {
 		if command.Hidden {
 			continue
 		}
-		require.Contains(t, completions(t, ""), command.Name)
+		require.Contains(t, commands, command.Name)
+		flags := completions(t, command.Name+" -")
 		for _, f := range append(command.Flags, parser.Model.Flags...) {
-			require.Contains(t, completions(t, command.Name+" -"), "--"+f.Name)
+			require.Contains(t, flags, "--"+f.Name)
 		}
 	}
 }

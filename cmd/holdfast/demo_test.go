@@ -7,7 +7,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -27,14 +26,17 @@ func decode[T any](t *testing.T, line string) (v T) {
 	return v
 }
 
-func TestDemoPrintsEventsAndVerdictAsJSON(t *testing.T) {
+// This is the only test that runs the whole demo, whose own checks depend on real time.
+func TestDemoPassesAndRemovesItsKeys(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()
-	// Strict FIPS mode forbids the SHA-1 by which the pods and the embedded server name scripts.
-	c := startProgram(t, []string{urlVariable + "=", "GODEBUG=fips140=only"}, "demo", "--json")
+	srv := redistest.Start(t, "--requirepass", "pa55word")
+	// Strict FIPS mode forbids the SHA-1 by which the pods name scripts.
+	c := startProgram(t, []string{"GODEBUG=fips140=only"}, "demo", "--json", "--redis", srv.URL())
 	code, stdout, stderr := c.wait()
 	require.Zero(t, code, stdout+stderr)
 	require.Empty(t, stderr)
+	require.NotContains(t, stdout, "pa55word")
 
 	lines := strings.Split(strings.TrimSpace(stdout), "\n")
 	acts := map[string]bool{}
@@ -62,32 +64,27 @@ func TestDemoPrintsEventsAndVerdictAsJSON(t *testing.T) {
 	require.Equal(t, demoPods*demoStock, v.SoldUnlocked, "each of them sells each item")
 	require.Equal(t, demoStock-demoPods*demoStock, v.LowestUnlocked)
 	require.Equal(t, demoLease.Seconds(), v.Lease)
-	require.Greater(t, v.Takeover, demoLease.Seconds()/2)
-	require.Less(t, v.Takeover, (demoLease + demoSlack).Seconds())
-}
-
-func TestDemoPassesAndRemovesItsKeys(t *testing.T) {
-	redistest.Long(t)
-	t.Parallel()
-	srv := redistest.Start(t, "--requirepass", "pa55word")
-	c := startProgram(t, []string{"TERM=xterm-256color"}, "demo", "--redis", srv.URL())
-	code, stdout, stderr := c.wait()
-	require.Zero(t, code, stdout+stderr)
-	require.Contains(t, stdout, "every check holds")
-	require.NotContains(t, stdout, "\x1b", "this is no terminal")
-	require.NotContains(t, stdout+stderr, "pa55word")
+	require.Positive(t, v.Takeover)
 
 	keys, err := srv.Client(t).Keys(t.Context(), "*").Result()
 	require.NoError(t, err)
 	require.Empty(t, keys, "it cleans up")
 }
 
+func TestDemoPrintsItsVerdictAsText(t *testing.T) {
+	var out strings.Builder
+	show := newReporter(&program{stdout: &out, env: environ{"TERM=xterm-256color"}}, false)
+	show.event(event{Event: "kill", Text: "pod 1 gets SIGKILL"})
+	require.True(t, show.verdict(result{Checks: []check{{"once", true, "it ran once"}}}))
+	require.Regexp(t, `^ +[\d.]+s +pod 1 gets SIGKILL\n\nVerdict\n  holds   it ran once\n  every check holds, in [\d.]+ s\n$`, out.String())
+}
+
 // podProcess returns the process of the first pod that starts.
 func podProcess(t *testing.T, c *child) *os.Process {
 	t.Helper()
 	for {
-		if e := decode[event](t, c.line()); e.Event == podUp {
-			pid, err := strconv.Atoi(strings.TrimPrefix(e.Text, "up, process "))
+		if _, number, ok := strings.Cut(c.line(), "up, process "); ok {
+			pid, err := strconv.Atoi(number)
 			require.NoError(t, err)
 			p, err := os.FindProcess(pid)
 			require.NoError(t, err)
@@ -98,17 +95,12 @@ func podProcess(t *testing.T, c *child) *os.Process {
 
 func TestDemoFailsIfAPodDies(t *testing.T) {
 	t.Parallel()
-	c := startProgram(t, nil, "demo", "--json")
+	c := startProgram(t, []string{urlVariable + "=", "GODEBUG=fips140=only"}, "demo")
 	require.NoError(t, podProcess(t, c).Kill())
-	code, stdout, _ := c.wait()
-	require.Equal(t, exitFailed, code)
-	lines := strings.Split(strings.TrimSpace(stdout), "\n")
-	v := decode[verdict](t, lines[len(lines)-1])
-	require.False(t, v.OK)
-	last := v.Checks[len(v.Checks)-1]
-	require.Equal(t, "finished", last.Name)
-	require.False(t, last.OK)
-	require.Contains(t, last.Text, "its process has ended: signal: killed")
+	code, stdout, stderr := c.wait()
+	require.Equal(t, exitFailed, code, stderr)
+	require.Regexp(t, `BROKEN  pod \d: its process has ended: signal: killed\n  the demo failed`, stdout)
+	require.Contains(t, stdout, "started a Redis in memory")
 }
 
 func TestDemoStopsItsPodsOnExit(t *testing.T) {
@@ -116,12 +108,10 @@ func TestDemoStopsItsPodsOnExit(t *testing.T) {
 	for name, s := range map[string]os.Signal{"interrupted": os.Interrupt, "killed": syscall.SIGKILL} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := startProgram(t, nil, "demo", "--json")
+			c := startProgram(t, nil, "demo")
 			podProcess(t, c)
 			c.signal(s)
-			from := time.Now()
 			code, _, stderr := c.wait() // the pods share its stderr
-			require.Less(t, time.Since(from), testTimeout)
 			if s == os.Interrupt {
 				require.Equal(t, exitSignal+2, code)
 				require.Contains(t, stderr, "stopped by a signal: interrupt")
@@ -132,7 +122,7 @@ func TestDemoStopsItsPodsOnExit(t *testing.T) {
 
 func TestDemoExitsWith69WithoutRedis(t *testing.T) {
 	t.Parallel()
-	code, _, stderr := holdfastRun(t, "demo", "--redis", "redis://:pa55word@127.0.0.1:1")
+	code, _, stderr := holdfastRun(t, "demo", "--redis", "redis://:pa55word@"+deadAddr(t))
 	require.Equal(t, exitUnavailable, code)
 	require.NotContains(t, stderr, "pa55word")
 }

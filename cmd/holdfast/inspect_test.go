@@ -9,21 +9,21 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/rquota"
 )
 
 func TestInspect(t *testing.T) {
-	redistest.Long(t)
 	t.Parallel()
 	r := rdb(t)
 	require.NoError(t, r.HSet(t.Context(), lockName(t), "mode", "read", "c:1", 2, "c:2", 1).Err())
-	code, stdout, stderr := holdfastRun(t, "inspect", lockName(t))
+	code, stdout, stderr := holdfastCall(t, "inspect", lockName(t))
 	require.Zero(t, code, stderr)
 	for _, want := range []string{`kind +read-write lock, 2 readers, without expiry`, `mode +read`, `HOLDER +HOLDS +MODE +AGE +TAKEN AT +LEASE LEFT`, `c:1 +2 +read +- +- +over`} {
 		require.Regexp(t, want, stdout)
 	}
-	code, stdout, _ = holdfastRun(t, "inspect", lockName(t), "--json")
+	code, stdout, _ = holdfastCall(t, "inspect", lockName(t), "--json")
 	require.Zero(t, code)
 	var one struct {
 		Mode    string
@@ -33,39 +33,34 @@ func TestInspect(t *testing.T) {
 	require.Equal(t, "read", one.Mode)
 	require.Len(t, one.Holders, 2)
 
-	labelled, err := holdfast.Open(redistest.For(t).URL(), holdfast.WithLabel("orders-7f9c"))
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, labelled.Close()) })
+	labelled := clienttest.Connect(t, holdfast.WithLabel("orders-7f9c"))
 	hold, err := labelled.Lock(lockName(t) + ":labelled").Lock(t.Context())
 	require.NoError(t, err)
-	_, stdout, _ = holdfastRun(t, "inspect", hold.Name())
+	_, stdout, _ = holdfastCall(t, "inspect", hold.Name())
 	require.Regexp(t, `HOLDER +HOLDS +MODE +AGE +TAKEN AT +LEASE LEFT +ID\norders-7f9c +1 .+s +`+hold.Owner()+`\n`, stdout)
-	_, stdout, _ = holdfastRun(t, "inspect", "--json", hold.Name())
+	_, stdout, _ = holdfastCall(t, "inspect", "--json", hold.Name())
 	require.Contains(t, stdout, `"owner":"`+hold.Owner()+`","label":"orders-7f9c"`)
 	require.NoError(t, hold.Unlock(t.Context()))
 
-	code, stdout, _ = holdfastRun(t, "inspect", lockName(t)+":free")
+	code, stdout, _ = holdfastCall(t, "inspect", lockName(t)+":free")
 	require.Zero(t, code)
 	require.Regexp(t, `kind +free\n`, stdout)
 }
 
 func TestCommandsKnowQuotas(t *testing.T) {
-	redistest.Long(t)
 	t.Parallel()
-	c, err := holdfast.Open(redistest.For(t).URL())
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, c.Close()) })
+	c := clienttest.Connect(t)
 	q := c.Quota(lockName(t), rquota.Rate("tokens", 100, 100*time.Hour))
-	_, err = q.Allow(t.Context(), rquota.Cost("tokens", 40))
+	_, err := q.Allow(t.Context(), rquota.Cost("tokens", 40))
 	require.NoError(t, err)
 	require.NoError(t, q.Pause(t.Context(), time.Hour))
 
-	code, stdout, stderr := holdfastRun(t, "inspect", q.Name())
+	code, stdout, stderr := holdfastCall(t, "inspect", q.Name())
 	require.Zero(t, code, stderr)
 	require.Regexp(t, `LIMIT +USED +AS OF +RESETS IN\ntokens +40 +\S+ ago +(40|39)h`, stdout)
-	_, stdout, _ = holdfastRun(t, "ls", q.Name())
+	_, stdout, _ = holdfastCall(t, "ls", q.Name())
 	require.Regexp(t, ` quota +paused for \S+, tokens: 40 used`, stdout)
-	code, _, stderr = holdfastRun(t, "unlock", "--force", q.Name())
+	code, _, stderr = holdfastCall(t, "unlock", "--force", q.Name())
 	require.Equal(t, 64, code)
 	require.Contains(t, stderr, "is not a lock (quota")
 }
@@ -73,10 +68,8 @@ func TestCommandsKnowQuotas(t *testing.T) {
 func TestFreeNameSuggestsThePrefix(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()
-	c, err := holdfast.Open(redistest.For(t).URL(), holdfast.WithPrefix("app:"))
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, c.Close()) })
-	_, err = c.Lock("order").Lock(t.Context())
+	c := clienttest.Connect(t, holdfast.WithPrefix("app:"))
+	_, err := c.Lock("order").Lock(t.Context())
 	require.NoError(t, err)
 	redistest.Eventually(t, func() bool {
 		all, err := c.Waits(t.Context())
@@ -85,16 +78,16 @@ func TestFreeNameSuggestsThePrefix(t *testing.T) {
 	const hint = "pass --prefix 'app:'"
 
 	for _, args := range [][]string{{"inspect", "order"}, {"inspect", "--prefix", "ap:", "order"}, {"ls", "order"}} {
-		code, _, stderr := holdfastRun(t, args...)
+		code, _, stderr := holdfastCall(t, args...)
 		require.Zero(t, code, stderr)
 		require.Contains(t, stderr, hint, args)
 	}
-	_, _, stderr := holdfastRun(t, "inspect", "--prefix", "app:", "other")
+	_, _, stderr := holdfastCall(t, "inspect", "--prefix", "app:", "other")
 	require.Empty(t, stderr)
 
 	w := startProgram(t, nil, "watch", "order")
 	require.Regexp(t, `free$`, w.line())
-	_, err = client(t).Lock("order").Lock(t.Context())
+	_, err = clienttest.Connect(t).Lock("order").Lock(t.Context())
 	require.NoError(t, err)
 	require.Contains(t, w.line(), "held by") // so the hint has been printed
 	w.signal(os.Interrupt)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
@@ -17,13 +18,13 @@ func TestLs(t *testing.T) {
 	t.Parallel()
 	r := rdb(t)
 	binary := lockName(t) + ":\xff\n\x1b"
-	hold, err := client(t).Lock(lockName(t) + ":held").Lock(t.Context())
+	hold, err := clienttest.Connect(t).Lock(lockName(t) + ":held").Lock(t.Context())
 	require.NoError(t, err)
 	require.NoError(t, r.HSet(t.Context(), binary, "c:1", 1).Err())
 	require.NoError(t, r.Set(t.Context(), "redisson_lock_token:{"+lockName(t)+":fenced}", 7, 0).Err())
 	require.NoError(t, r.Set(t.Context(), lockName(t)+":cache", "hello", 0).Err())
 
-	code, stdout, stderr := holdfastRun(t, "ls", lockName(t)+":*")
+	code, stdout, stderr := holdfastCall(t, "ls", lockName(t)+":*")
 	require.Zero(t, code, stderr)
 	require.Empty(t, stderr)
 	lines := strings.Split(strings.TrimSuffix(stdout, "\n"), "\n")
@@ -34,7 +35,7 @@ func TestLs(t *testing.T) {
 	require.Contains(t, stdout, lockName(t)+`:\xff\n\x1b`)
 	require.NotContains(t, stdout, "\x1b")
 
-	code, stdout, _ = holdfastRun(t, "ls", lockName(t)+":*", "--json", "--all")
+	code, stdout, _ = holdfastCall(t, "ls", lockName(t)+":*", "--json", "--all")
 	require.Zero(t, code)
 	kinds := make(map[string]string)
 	for line := range strings.Lines(stdout) {
@@ -52,13 +53,12 @@ func TestLs(t *testing.T) {
 	require.Equal(t, map[string]string{lockName(t) + ":held": "lock", binary: "lock", lockName(t) + ":fenced": "fenced lock"}, kinds)
 	require.NoError(t, hold.Unlock(t.Context()))
 
-	code, stdout, _ = holdfastRun(t, "ls", "no-such-name-*")
+	code, stdout, _ = holdfastCall(t, "ls", "no-such-name-*")
 	require.Zero(t, code)
 	require.Empty(t, stdout)
 }
 
 func TestLsFiltersAndSorts(t *testing.T) {
-	redistest.Long(t)
 	t.Parallel()
 	r := rdb(t)
 	prefix := lockName(t) + ":"
@@ -86,7 +86,7 @@ func TestLsFiltersAndSorts(t *testing.T) {
 		"--json --stuck":      "c-forever",
 		"--json --held --all": "", // unsorted: only the number of lines is checked
 	} {
-		code, stdout, stderr := holdfastRun(t, append(strings.Fields("ls "+flags), prefix+"*")...)
+		code, stdout, stderr := holdfastCall(t, append(strings.Fields("ls "+flags), prefix+"*")...)
 		require.Zero(t, code, stderr)
 		if strings.Contains(flags, "--stuck") {
 			require.Contains(t, stderr, "unknown age for 1 name with waiters", "b-long has no report")
@@ -110,7 +110,6 @@ func TestLsFiltersAndSorts(t *testing.T) {
 
 // An empty list is explained on stderr, with a hint if only a * is missing. With --json, nothing is printed.
 func TestLsExplainsAnEmptyList(t *testing.T) {
-	redistest.Long(t)
 	t.Parallel()
 	r := rdb(t)
 	name := lockName(t)
@@ -125,7 +124,7 @@ func TestLsExplainsAnEmptyList(t *testing.T) {
 		name + ":semaphore --stuck": "holdfast: 1 name found, none stuck\n",
 		name + " --json":            "",
 	} {
-		code, stdout, stderr := holdfastRun(t, append([]string{"ls"}, strings.Fields(args)...)...)
+		code, stdout, stderr := holdfastCall(t, append([]string{"ls"}, strings.Fields(args)...)...)
 		require.Zero(t, code, args)
 		require.Empty(t, stdout, args)
 		require.Equal(t, want, stderr, args)
@@ -135,7 +134,7 @@ func TestLsExplainsAnEmptyList(t *testing.T) {
 // Keys that the user may not read are summarized in one line.
 func TestLsSummarizesUnreadableKeys(t *testing.T) {
 	t.Parallel()
-	srv := redistest.Start(t)
+	srv := redistest.For(t)
 	r := srv.Client(t)
 	for _, key := range []string{"app:a", "other:a", "other:b", "other:c"} {
 		require.NoError(t, r.HSet(t.Context(), key, "c:1", 1).Err())
@@ -143,12 +142,12 @@ func TestLsSummarizesUnreadableKeys(t *testing.T) {
 	require.NoError(t, r.Do(t.Context(), "acl", "setuser", "app", "on", ">pa55word", "resetchannels", "+@all",
 		"~app:*", "~{app:*}:*", "~redisson_lock_token:{app:*}", "~redisson_lock_queue:{app:*}", "~redisson_lock_timeout:{app:*}").Err())
 	url := "redis://app:pa55word@" + srv.Addr()
-	code, stdout, stderr := holdfastRun(t, "ls", "--redis", url)
+	code, stdout, stderr := holdfastCall(t, "ls", "--redis", url)
 	require.Equal(t, exitDenied, code, stderr)
 	require.Contains(t, stdout, "app:a")
 	require.NotContains(t, stdout, "other:")
 	require.Regexp(t, `^holdfast: cannot read 3 names; first error: .+\n$`, stderr)
-	code, _, stderr = holdfastRun(t, "ls", "app:*", "--redis", url)
+	code, _, stderr = holdfastCall(t, "ls", "app:*", "--redis", url)
 	require.Zero(t, code, stderr)
 }
 
@@ -156,15 +155,15 @@ func TestLsSummarizesUnreadableKeys(t *testing.T) {
 func TestLsCountsNamesOfUnknownAge(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()
-	const locks = 400
-	c := client(t)
+	const locks = 100
+	c := clienttest.Connect(t)
 	for i := range locks {
-		_, err := c.Lock(fmt.Sprint(lockName(t), i)).Lock(t.Context())
+		_, err := c.Lock(fmt.Sprint(i, strings.Repeat("x", 250))).Lock(t.Context())
 		require.NoError(t, err)
 	}
 	redistest.Eventually(t, func() bool {
 		all, err := c.Waits(t.Context())
-		return err == nil && len(all.Holds)+all.Omitted == locks
+		return err == nil && all.Omitted > 0 && len(all.Holds)+all.Omitted == locks
 	}, "the holds are not reported")
 
 	code, stdout, stderr := holdfastRun(t, "ls", "--json", "--longer-than", "500ms")
@@ -172,11 +171,11 @@ func TestLsCountsNamesOfUnknownAge(t *testing.T) {
 	unknown := fmt.Sprintf("unknown age for %d names held", locks-strings.Count(stdout, "\n"))
 	require.Contains(t, stderr, unknown+", left out")
 	_, _, stderr = holdfastRun(t, "ls", "--longer-than", "1h")
-	require.Contains(t, stderr, "400 names found, none known to be held for that long")
+	require.Contains(t, stderr, "100 names found, none known to be held for that long")
 	_, stdout, stderr = holdfastRun(t, "ls", "--json", "--sort", "age")
 	require.Contains(t, stderr, fmt.Sprintf("unknown age for %d names held, sorted as young", strings.Count(stdout, `"ageUnknown":true`)))
 	_, _, stderr = holdfastRun(t, "ls", "--stuck")
-	require.Equal(t, "holdfast: 400 names found, none stuck\n", stderr, "nobody waits")
+	require.Equal(t, "holdfast: 100 names found, none stuck\n", stderr, "nobody waits")
 	code, _, stderr = holdfastRun(t, "ls", "--stuck-after=-1s")
 	require.Equal(t, 64, code, stderr)
 }

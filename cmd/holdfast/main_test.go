@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"os/signal"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -15,7 +16,6 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
@@ -23,8 +23,8 @@ import (
 // The program under test and its demo pods then have the race detector.
 const asProgram = "HOLDFAST_TEST_AS_PROGRAM"
 
-// testTimeout bounds operations that should finish much sooner.
-const testTimeout = 20 * time.Second
+// shortLease is the --watchdog of tests that wait for a renewal, which comes after 3 s. It leaves 6 s for a stall.
+const shortLease = 9 * time.Second
 
 func TestMain(m *testing.M) {
 	if os.Getenv(asProgram) != "" {
@@ -47,6 +47,8 @@ type child struct {
 	lines  chan string // lines of stdout; closed at EOF
 	all    bytes.Buffer
 	stderr bytes.Buffer
+	// exited starts to wait for the program. Its channel is closed when no process has stderr open.
+	exited func() <-chan struct{}
 }
 
 // startProgram starts the program with the test's server's URL and env in its environment.
@@ -60,7 +62,8 @@ func startProgramOn(t *testing.T, terminal *os.File, env []string, args ...strin
 	t.Helper()
 	self, err := os.Executable()
 	require.NoError(t, err)
-	ctx, cancel := context.WithTimeout(context.Background(), 2*testTimeout)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*redistest.Hang)
+	t.Cleanup(cancel)
 	c := &child{t: t, cmd: exec.CommandContext(ctx, self, args...), lines: make(chan string, 1000)}
 	c.cmd.Env = environ(os.Environ()).with(map[string]string{
 		asProgram: "1", urlVariable: redistest.For(t).URL(), "GORACE": "atexit_sleep_ms=0",
@@ -82,11 +85,16 @@ func startProgramOn(t *testing.T, terminal *os.File, env []string, args ...strin
 		defer close(c.lines)
 		_, _ = io.Copy(io.MultiWriter(&c.all, &splitter{to: c.lines}), out)
 	}()
-	t.Cleanup(func() {
-		cancel()
-		<-read
-		_ = c.cmd.Wait() // in case the test didn't wait
+	c.exited = sync.OnceValue(func() <-chan struct{} {
+		done := make(chan struct{})
+		go func() {
+			defer close(done)
+			<-read // Wait closes stdout
+			_ = c.cmd.Wait() // its error is the exit code
+		}()
+		return done
 	})
+	t.Cleanup(func() { c.wait() })
 	return c
 }
 
@@ -114,11 +122,11 @@ func (c *child) line() string {
 	select {
 	case l, ok := <-c.lines:
 		if !ok {
-			_ = c.cmd.Wait() // so that stderr is complete
-			c.t.Fatalf("the output ended; stderr: %s", c.stderr.String())
+			_, _, stderr := c.wait()
+			c.t.Fatalf("the output ended; stderr: %s", stderr)
 		}
 		return l
-	case <-time.After(testTimeout):
+	case <-time.After(redistest.Hang):
 		c.t.Fatal("no output")
 	}
 	return ""
@@ -129,21 +137,10 @@ func (c *child) signal(s os.Signal) {
 	require.NoError(c.t, c.cmd.Process.Signal(s))
 }
 
-// wait waits until the program and all its descendants have closed stdout, and returns its exit code and output.
+// wait waits until the program and all its descendants have closed stdout and stderr, and returns its exit code and output.
 func (c *child) wait() (code int, stdout, stderr string) {
 	c.t.Helper()
-	for {
-		select {
-		case _, ok := <-c.lines:
-			if ok {
-				continue
-			}
-		case <-time.After(testTimeout):
-			c.t.Fatal("the program did not exit")
-		}
-		break
-	}
-	_ = c.cmd.Wait() // its error is the exit code
+	redistest.Receive(c.t, c.exited(), "the program and its descendants exit")
 	return c.cmd.ProcessState.ExitCode(), c.all.String(), c.stderr.String()
 }
 
@@ -155,13 +152,18 @@ func holdfastRun(t *testing.T, args ...string) (code int, stdout, stderr string)
 	return c.wait()
 }
 
-// client returns a library client for the test's server.
-func client(t *testing.T) *holdfast.Client {
+// holdfastCall is like holdfastRun in this process, which is faster. Use it for commands that start no child.
+func holdfastCall(t *testing.T, args ...string) (code int, stdout, stderr string) {
 	t.Helper()
-	c, err := holdfast.Open(redistest.For(t).URL())
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, c.Close()) })
-	return c
+	return inProcess([]string{urlVariable + "=" + redistest.For(t).URL()}, args...)
+}
+
+// deadAddr returns the address of a server that is down.
+func deadAddr(t *testing.T) string {
+	t.Helper()
+	srv := redistest.Start(t)
+	srv.Kill()
+	return srv.Addr()
 }
 
 // lockName returns a name that is unique to the test.

@@ -64,11 +64,10 @@ func TestJobKeepsTheLockUntilItsWorkerIsGone(t *testing.T) {
 		stop  func(c *child, shell int)
 		code  int
 	}{
-		"TERM":    {"", func(c *child, _ int) { c.signal(syscall.SIGTERM) }, exitSignal + 15},
-		"HUP":     {"", func(c *child, _ int) { c.signal(syscall.SIGHUP) }, exitSignal + 1},
-		"killed":  {"", func(c *child, shell int) { require.NoError(c.t, syscall.Kill(shell, syscall.SIGKILL)) }, exitSignal + 9},
-		"at-most": {"--at-most 5s", func(*child, int) {}, exitLost},
-		"lost":    {"--watchdog 6s", func(c *child, _ int) { lose(c.t) }, exitLost},
+		"TERM":   {"", func(c *child, _ int) { c.signal(syscall.SIGTERM) }, exitSignal + 15},
+		"HUP":    {"", func(c *child, _ int) { c.signal(syscall.SIGHUP) }, exitSignal + 1},
+		"killed": {"", func(c *child, shell int) { require.NoError(c.t, syscall.Kill(shell, syscall.SIGKILL)) }, exitSignal + 9},
+		"lost":   {"--watchdog " + shortLease.String(), func(c *child, _ int) { lose(c.t) }, exitLost},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if tc.flags != "" {
@@ -99,7 +98,7 @@ func TestJobGetsItsGraceOnlyAfterTheCommandExits(t *testing.T) {
 	t.Parallel()
 	job := newWorkerJob(t)
 	c := startProgram(t, job.env(), "run", lockName(t), "--grace", "1ms", "--", "sh", "-c",
-		`trap '' TERM; sleep 60 & trap - TERM; eval "$WORKER"`)
+		`trap '' TERM; sleep 600 & trap - TERM; eval "$WORKER"`)
 	c.line()
 	c.signal(syscall.SIGTERM)
 	require.Equal(t, "cleaning", c.line())
@@ -147,7 +146,7 @@ func hasExited(pid int) bool {
 
 func TestJobWithOnlyZombiesIsGone(t *testing.T) {
 	t.Parallel()
-	cmd := exec.Command("sleep", "60")
+	cmd := exec.Command("sleep", "600")
 	cmd.SysProcAttr = ownGroup()
 	require.NoError(t, cmd.Start())
 	require.True(t, groupIsRunning(cmd.Process.Pid))
@@ -163,7 +162,7 @@ func login(t *testing.T, env []string, script string) *terminal {
 	self, err := os.Executable()
 	require.NoError(t, err)
 	screen := newTerminal(t)
-	ctx, cancel := context.WithTimeout(context.Background(), 2*testTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), 2*redistest.Hang)
 	sh := exec.CommandContext(ctx, "sh", "-c", `trap : INT; run() { "$SELF" run "$NAME" --grace 1h -- "$@"; }`+"\n"+script)
 	sh.Env = append(environ(os.Environ()).with(map[string]string{
 		asProgram: "1", urlVariable: redistest.For(t).URL(), "GORACE": "atexit_sleep_ms=0", "SELF": self, "NAME": lockName(t),
@@ -190,8 +189,8 @@ const (
 	ctrlC = "\x03"
 	ctrlZ = "\x1a"
 
-	// prompt reads two lines from the terminal. Once the first is shown, the command has the foreground.
-	prompt = `PROMPT=echo "holdfast $PPID."; read a </dev/tty; echo "got $a"; read b </dev/tty; echo "got $b"`
+	// twoPrompts reads two lines from the terminal. Once the first is shown, the command has the foreground.
+	twoPrompts = `PROMPT=echo "holdfast $PPID."; read a </dev/tty; echo "got $a"; read b </dev/tty; echo "got $b"`
 	// afterwards shows the exit code, and that the script has the terminal again.
 	afterwards = `; echo "code $?."; read c; echo "script got $c"`
 )
@@ -206,7 +205,7 @@ func TestRedirectedCommandCanUseTheTerminal(t *testing.T) {
 	}{
 		"input":    {`run sh -c "$PROMPT"`, answer, 0},
 		"settings": {`run sh -c "stty -echo </dev/tty; $PROMPT"`, answer, 0},
-		"timeout":  {`run timeout 60 sh -c "$PROMPT"`, answer, 0},
+		"timeout":  {`run timeout 600 sh -c "$PROMPT"`, answer, 0},
 		"ignored":  {`trap '' TSTP TTIN TTOU; run sh -c "$PROMPT"`, answer, 0},
 		"nested":   {`run "$SELF" run "$NAME:inner" -- sh -c "$PROMPT"`, answer, 0},
 		"Ctrl-Z":   {`run sh -c "$PROMPT"`, func(s *terminal) { s.press(ctrlZ); s.await("^Z"); answer(s) }, 0},
@@ -217,7 +216,7 @@ func TestRedirectedCommandCanUseTheTerminal(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			screen := login(t, []string{prompt}, tc.command+" </dev/null"+afterwards)
+			screen := login(t, []string{twoPrompts}, tc.command+" </dev/null"+afterwards)
 			screen.press("one\n")
 			screen.await("got one")
 			tc.then(screen)
@@ -233,14 +232,14 @@ func TestRedirectedCommandInTheBackgroundWaitsForTheTerminal(t *testing.T) {
 	t.Parallel()
 	const background = `set -m; "$SELF" run "$NAME" -- sh -c "$PROMPT" </dev/null & read go; `
 	t.Run("fg", func(t *testing.T) {
-		screen := login(t, []string{prompt}, background+"fg"+afterwards)
+		screen := login(t, []string{twoPrompts}, background+"fg"+afterwards)
 		screen.await("bring this job to the foreground")
 		screen.press("\none\ntwo\n")
 		screen.await("got two")
 		screen.await("code 0.")
 	})
 	t.Run("TERM", func(t *testing.T) {
-		screen := login(t, []string{prompt}, background+"kill $!; wait $!"+afterwards)
+		screen := login(t, []string{twoPrompts}, background+"kill $!; wait $!"+afterwards)
 		screen.await("bring this job to the foreground")
 		screen.press("\n")
 		screen.await("code 143.")
@@ -251,7 +250,7 @@ func TestRedirectedCommandInTheBackgroundWaitsForTheTerminal(t *testing.T) {
 // A process can stop after its group was continued.
 func TestRedirectedCommandThatStopsItselfAfterCtrlZContinues(t *testing.T) {
 	t.Parallel()
-	screen := login(t, []string{prompt}, `run sh -c "$PROMPT"'; kill -STOP $$; echo resumed' </dev/null`+afterwards)
+	screen := login(t, []string{twoPrompts}, `run sh -c "$PROMPT"'; kill -STOP $$; echo resumed' </dev/null`+afterwards)
 	screen.press("one\n")
 	screen.await("got one")
 	screen.press(ctrlZ + "two\n")

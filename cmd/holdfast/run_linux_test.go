@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/holdfast-go/holdfast"
-	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 )
 
 func TestCommandDiesWithHoldfast(t *testing.T) {
@@ -62,9 +62,7 @@ func (s *terminal) await(text string) {
 // The status line shows the holder and the start of the wait. It is erased before the command starts.
 func TestTerminalShowsWhoHasTheLock(t *testing.T) {
 	t.Parallel()
-	holder, err := holdfast.Open(redistest.For(t).URL(), holdfast.WithLabel("report@web-1"))
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, holder.Close()) })
+	holder := clienttest.Connect(t, holdfast.WithLabel("report@web-1"))
 	lock := holder.Lock(lockName(t))
 	hold, err := lock.Lock(t.Context(), holdfast.AtLeast(time.Hour))
 	require.NoError(t, err)

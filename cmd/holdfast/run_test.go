@@ -1,14 +1,20 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/holdfasttest"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
@@ -56,28 +62,68 @@ func TestCommandGetsStreamsAndEnvironment(t *testing.T) {
 
 func TestBusyLockExitsWith75(t *testing.T) {
 	t.Parallel()
-	hold, err := client(t).Lock(lockName(t)).Lock(t.Context())
+	_, err := clienttest.Connect(t).Lock(lockName(t)).Lock(t.Context())
 	require.NoError(t, err)
-	for _, args := range [][]string{{"run", lockName(t)}, {"run", lockName(t), "--wait", "100ms"}} {
-		var code int
-		var stdout, stderr string
-		for range 4 { // on a busy machine, Redis may not reply within the wait
-			if code, stdout, stderr = holdfastRun(t, append(args, "--", "echo", "ran")...); code != exitUnavailable {
-				break
-			}
-		}
-		require.Equal(t, exitBusy, code, stderr)
-		require.Empty(t, stdout)
-		require.Contains(t, stderr, lockName(t))
-		require.Regexp(t, `for up to \d+\.\d+s`, stderr)
+	code, stdout, stderr := holdfastRun(t, "run", lockName(t), "--", "echo", "ran")
+	require.Equal(t, exitBusy, code, stderr)
+	require.Empty(t, stdout)
+	require.Contains(t, stderr, lockName(t))
+	require.Regexp(t, `for up to (59m|1h)`, stderr)
+}
+
+// acquireWith acquires the lock "x" as holdfast run does with the given flags.
+func acquireWith(t *testing.T, client *holdfast.Client, flags string) (*holdfast.Hold, error) {
+	t.Helper()
+	var g grammar
+	p := &program{}
+	parser, err := p.newParser(&g)
+	require.NoError(t, err)
+	_, err = parser.Parse(strings.Fields("run x " + flags + " -- true"))
+	require.NoError(t, err)
+	return g.Run.acquire(p, client, nil)
+}
+
+func TestWaitEndsAtItsLimit(t *testing.T) {
+	t.Parallel()
+	for flags, want := range map[string]time.Duration{"": 0, "--wait 7s": 7 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			server, began := holdfasttest.NewServer(t), time.Now()
+			_, err := server.Client().Lock("x").Lock(t.Context())
+			require.NoError(t, err)
+			_, err = acquireWith(t, server.Client(), flags)
+			require.Equal(t, exitBusy, codeOf(err), err)
+			require.Equal(t, want, time.Since(began))
+		})
 	}
-	require.NoError(t, hold.Unlock(t.Context()))
+}
+
+func TestFixedLeaseIsNotRenewed(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		server := holdfasttest.NewServer(t)
+		_, err := acquireWith(t, server.Client(), "--lease 7s")
+		require.NoError(t, err)
+		time.Sleep(6 * time.Second)
+		require.Equal(t, time.Second, server.Redis().PTTL(t.Context(), "x").Val())
+	})
+}
+
+// After --at-most, the lock stays held while the job is being stopped: for --grace, and 5 s more.
+func TestAtMostLeavesTimeToStopTheJob(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		hold, err := acquireWith(t, holdfasttest.New(t), "--at-most 7s --grace 2s")
+		require.NoError(t, err)
+		<-hold.Context().Done()
+		require.ErrorIs(t, context.Cause(hold.Context()), holdfast.ErrHeldTooLong)
+		require.Equal(t, 14*time.Second, time.Since(began))
+	})
 }
 
 // A job that several machines schedule runs once, even if it finishes before the next machine tries.
 // With --quiet, cron has no output to mail.
 func TestShortJobRunsOnce(t *testing.T) {
-	redistest.Long(t)
 	t.Parallel()
 	run := func(flags ...string) (code int, stdout, stderr string) {
 		return holdfastRun(t, append(append([]string{"run", lockName(t), "--at-least", "1h"}, flags...), "--", "echo", "ran")...)
@@ -93,11 +139,11 @@ func TestShortJobRunsOnce(t *testing.T) {
 	require.Empty(t, stdout)
 	require.Regexp(t, `^holdfast: .*stays reserved for another 59m`, stderr)
 
-	_, stdout, _ = holdfastRun(t, "ls", lockName(t))
+	_, stdout, _ = holdfastCall(t, "ls", lockName(t))
 	require.Regexp(t, `released by \S+@\S+, stays taken, expires in 59m`, stdout)
-	_, stdout, _ = holdfastRun(t, "inspect", lockName(t))
+	_, stdout, _ = holdfastCall(t, "inspect", lockName(t))
 	require.Regexp(t, `(?m)^\S+@\S+ +released +- +- +59m`, stdout)
-	code, stdout, stderr = holdfastRun(t, "unlock", "--force", lockName(t))
+	code, stdout, stderr = holdfastCall(t, "unlock", "--force", lockName(t))
 	require.Zero(t, code, stderr)
 	require.Contains(t, stdout, "removed reservation")
 	requireFree(t, lockName(t))
@@ -117,12 +163,8 @@ func TestFailedStartLeavesNoReservation(t *testing.T) {
 
 // --quiet suppresses only the message about a busy lock.
 func TestQuietStillReportsErrors(t *testing.T) {
-	redistest.Long(t)
 	t.Parallel()
-	code, _, stderr := holdfastRun(t, "run", "-q", "x", "--redis", "redis://127.0.0.1:1", "--", "true")
-	require.Equal(t, exitUnavailable, code)
-	require.Contains(t, stderr, "127.0.0.1:1")
-	code, _, stderr = holdfastRun(t, "run", "-q", lockName(t), "--", "no-such-command-anywhere")
+	code, _, stderr := holdfastRun(t, "run", "-q", lockName(t), "--", "no-such-command-anywhere")
 	require.Equal(t, exitNotFound, code)
 	require.Contains(t, stderr, "no-such-command-anywhere")
 	code, _, _ = holdfastRun(t, "run", "-q", lockName(t), "--", "false")
@@ -131,7 +173,6 @@ func TestQuietStillReportsErrors(t *testing.T) {
 
 // A nested run of the same name gets a warning. A run that only inherited a stale environment doesn't.
 func TestNestedRunOfSameNameWarns(t *testing.T) {
-	redistest.Long(t)
 	t.Parallel()
 	self, err := os.Executable()
 	require.NoError(t, err)
@@ -145,7 +186,7 @@ func TestNestedRunOfSameNameWarns(t *testing.T) {
 	require.Zero(t, code)
 	require.Empty(t, stderr)
 
-	hold, err := client(t).Lock(lockName(t)).Lock(t.Context())
+	hold, err := clienttest.Connect(t).Lock(lockName(t)).Lock(t.Context())
 	require.NoError(t, err)
 	c := startProgram(t, []string{"HOLDFAST_NAME=" + lockName(t), "HOLDFAST_OWNER=gone"}, "run", lockName(t), "--", "true")
 	code, _, stderr = c.wait()
@@ -156,9 +197,9 @@ func TestNestedRunOfSameNameWarns(t *testing.T) {
 
 func TestWaitsUntilItIsFree(t *testing.T) {
 	t.Parallel()
-	for _, wait := range []string{"30s", "forever"} {
+	for _, wait := range []string{"1h", "forever"} {
 		t.Run(wait, func(t *testing.T) {
-			hold, err := client(t).Lock(lockName(t)).Lock(t.Context())
+			hold, err := clienttest.Connect(t).Lock(lockName(t)).Lock(t.Context())
 			require.NoError(t, err)
 			c := startProgram(t, nil, "run", lockName(t), "--wait", wait, "echo", "ran")
 			awaitWaiter(t, lockName(t))
@@ -206,27 +247,6 @@ func TestUnrunnableCommandExitsWith126Or127(t *testing.T) {
 	}
 }
 
-func TestUnreachableRedisExitsWith69(t *testing.T) {
-	redistest.Long(t)
-	t.Parallel()
-	code, stdout, stderr := holdfastRun(t, "run", "x", "--redis", "redis://:pa55word@127.0.0.1:1", "--", "echo", "ran")
-	require.Equal(t, exitUnavailable, code)
-	require.Empty(t, stdout)
-	require.Contains(t, stderr, "127.0.0.1:1")
-	require.NotContains(t, stderr, "pa55word")
-}
-
-func TestWrongPasswordExitsWith77(t *testing.T) {
-	t.Parallel()
-	srv := redistest.Start(t, "--requirepass", "right")
-	for _, args := range [][]string{{"run", "x", "--", "echo", "ran"}, {"demo"}} {
-		code, stdout, stderr := holdfastRun(t, append(args[:1:1], append([]string{"--redis", "redis://:pa55word@" + srv.Addr()}, args[1:]...)...)...)
-		require.Equal(t, exitDenied, code, stderr)
-		require.NotContains(t, stdout, "ran")
-		require.NotContains(t, stdout+stderr, "pa55word")
-	}
-}
-
 func TestReleaseOutlastsARefusal(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
@@ -242,20 +262,9 @@ func TestReleaseOutlastsARefusal(t *testing.T) {
 	require.Zero(t, admin.Exists(ctx, "x").Val(), "the lock is still held")
 }
 
-// The command runs longer than the lease.
-func TestLeaseIsRenewed(t *testing.T) {
-	redistest.Long(t)
-	t.Parallel()
-	code, _, stderr := holdfastRun(t, "run", lockName(t), "--watchdog", "3s", "--", "sleep", "4")
-	require.Zero(t, code, stderr)
-	requireFree(t, lockName(t))
-}
-
 func TestFixedLeaseEndsTheCommand(t *testing.T) {
 	t.Parallel()
-	from := time.Now()
-	code, _, stderr := holdfastRun(t, "run", lockName(t), "--lease", "300ms", "--", "sleep", "60")
+	code, _, stderr := holdfastRun(t, "run", lockName(t), "--lease", "100ms", "--", "sleep", "600")
 	require.Equal(t, exitLost, code)
-	require.Less(t, time.Since(from), testTimeout)
-	require.Contains(t, stderr, "its lease expired; sending SIGTERM to the command")
+	require.Contains(t, stderr, "its lease expired; sending SIGTERM to the command, then SIGKILL after 10s")
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
@@ -31,15 +32,16 @@ func lose(t *testing.T) {
 }
 
 func TestLostHoldTerminatesTheCommand(t *testing.T) {
+	redistest.Long(t)
 	t.Parallel()
-	c := startProgram(t, nil, append([]string{"run", lockName(t), "--watchdog", "3s"}, script(`trap 'echo bye; exit 0' TERM`)...)...)
+	c := startProgram(t, nil, append([]string{"run", lockName(t), "--watchdog", shortLease.String(), "--grace", "1h"}, script(`trap 'echo bye; exit 0' TERM`)...)...)
 	require.Equal(t, "ready", c.line())
 	lose(t)
 	require.Equal(t, "bye", c.line())
 	code, _, stderr := c.wait()
 	require.Equal(t, exitLost, code, "whatever the command's own code is")
 	require.Contains(t, stderr, "hold lost")
-	require.Contains(t, stderr, "sending SIGTERM to the command, then SIGKILL after 10s")
+	require.Contains(t, stderr, "sending SIGTERM to the command, then SIGKILL after 1h0m0s")
 	require.NotContains(t, stderr, "sending SIGKILL")
 }
 
@@ -47,19 +49,19 @@ func TestLostHoldKillsAfterGrace(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()
 	// Both the command and its child survive SIGTERM.
-	c := startProgram(t, nil, append([]string{"run", lockName(t), "--watchdog", "3s", "--grace", "3s"},
-		script(`trap 'echo no' TERM; (trap "" TERM; exec sleep 600) &`)...)...)
+	c := startProgram(t, nil, append([]string{"run", lockName(t), "--watchdog", shortLease.String(), "--grace", "10ms"},
+		script(`trap '' TERM; sleep 600 &`)...)...)
 	require.Equal(t, "ready", c.line())
 	lose(t)
-	require.Equal(t, "no", c.line())
 	code, _, stderr := c.wait() // waits for both, because they share stdout
 	require.Equal(t, exitLost, code)
-	require.Contains(t, stderr, "did not exit within 3s; sending SIGKILL")
+	require.Contains(t, stderr, "did not exit within 10ms; sending SIGKILL")
 }
 
 func TestLostHoldKillsAtOnceWithoutGrace(t *testing.T) {
+	redistest.Long(t)
 	t.Parallel()
-	c := startProgram(t, nil, append([]string{"run", lockName(t), "--watchdog", "3s", "--grace", "0s"}, script(`trap 'echo no' TERM`)...)...)
+	c := startProgram(t, nil, append([]string{"run", lockName(t), "--watchdog", shortLease.String(), "--grace", "0s"}, script(`trap 'echo no' TERM`)...)...)
 	require.Equal(t, "ready", c.line())
 	lose(t)
 	code, stdout, _ := c.wait()
@@ -70,7 +72,7 @@ func TestLostHoldKillsAtOnceWithoutGrace(t *testing.T) {
 // No renewal notices the loss before the command exits, so the release has to report it.
 func TestLossIsReportedAfterTheCommandExits(t *testing.T) {
 	t.Parallel()
-	c := startProgram(t, nil, "run", lockName(t), "--", "sh", "-c", "echo ready; read line")
+	c := startProgram(t, nil, "run", lockName(t), "--watchdog", "1h", "--", "sh", "-c", "echo ready; read line")
 	require.Equal(t, "ready", c.line())
 	lose(t)
 	require.NoError(t, c.stdin.Close())
@@ -98,7 +100,7 @@ func TestSignalsAreForwarded(t *testing.T) {
 
 func TestSignaledCommandExitsWith128PlusSignal(t *testing.T) {
 	t.Parallel()
-	c := startProgram(t, nil, "run", lockName(t), "--", "sh", "-c", "echo ready; exec sleep 60")
+	c := startProgram(t, nil, "run", lockName(t), "--", "sh", "-c", "echo ready; exec sleep 600")
 	require.Equal(t, "ready", c.line())
 	c.signal(syscall.SIGINT)
 	code, _, _ := c.wait()
@@ -106,23 +108,32 @@ func TestSignaledCommandExitsWith128PlusSignal(t *testing.T) {
 	requireFree(t, lockName(t))
 }
 
-// The command is in its own process group, so it would keep running without renewals.
+// The lease is renewed, even after Ctrl-Z: the command is in its own process group, so it keeps running.
 func TestCtrlZDoesNotStopRenewal(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()
-	c := startProgram(t, nil, "run", lockName(t), "--watchdog", "3s", "--", "sh", "-c", "echo ready; sleep 4; echo done")
+	c := startProgram(t, nil, "run", lockName(t), "--watchdog", shortLease.String(), "--", "sh", "-c", "echo ready; cat")
 	require.Equal(t, "ready", c.line())
 	c.signal(syscall.SIGTSTP)
-	require.Equal(t, "done", c.line())
+	admin := rdb(t)
+	left := shortLease
+	redistest.Eventually(t, func() bool {
+		before := left
+		left = admin.PTTL(t.Context(), lockName(t)).Val()
+		require.LessOrEqual(t, left, shortLease)
+		return left > before
+	}, "the lease is renewed")
+	require.NoError(t, c.stdin.Close())
 	code, _, stderr := c.wait()
 	require.Zero(t, code, stderr)
+	requireFree(t, lockName(t))
 }
 
 func TestSignalEndsTheWait(t *testing.T) {
 	t.Parallel()
 	for _, s := range []syscall.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP} {
 		t.Run(s.String(), func(t *testing.T) {
-			hold, err := client(t).Lock(lockName(t)).Lock(t.Context())
+			hold, err := clienttest.Connect(t).Lock(lockName(t)).Lock(t.Context())
 			require.NoError(t, err)
 			c := startProgram(t, nil, "run", lockName(t), "--wait", "forever", "--", "echo", "ran")
 			awaitWaiter(t, lockName(t))
@@ -144,12 +155,13 @@ func TestLossStopsCommandDespiteBlockedStderr(t *testing.T) {
 	t.Parallel()
 	for how, first := range map[string]string{"full": "cat /dev/zero >&2 &", "closed": ""} {
 		t.Run(how, func(t *testing.T) {
+			t.Parallel()
 			r, w, err := os.Pipe()
 			require.NoError(t, err)
 			defer r.Close()
 			defer w.Close()
 			job := script(first + "\nexec 2>/dev/null; trap 'echo stopped; exit' TERM")
-			c := startProgramOn(t, w, nil, append([]string{"run", lockName(t), "--watchdog", "3s"}, job...)...)
+			c := startProgramOn(t, w, nil, append([]string{"run", lockName(t), "--watchdog", shortLease.String(), "--grace", "1h"}, job...)...)
 			require.Equal(t, "ready", c.line())
 			if how == "closed" {
 				require.NoError(t, r.Close())
@@ -163,13 +175,12 @@ func TestLossStopsCommandDespiteBlockedStderr(t *testing.T) {
 // The command's descendants must not keep running alongside the next holder.
 func TestKillingRunKillsTheProcessGroup(t *testing.T) {
 	t.Parallel()
-	c := startProgram(t, nil, "run", lockName(t), "--", "sh", "-c", "trap 'echo watched' USR1; (trap '' USR1; echo ready; sleep 10; echo survived) & wait; wait")
+	c := startProgram(t, nil, "run", lockName(t), "--", "sh", "-c", "trap 'echo watched' USR1; (trap '' USR1; echo ready; exec sleep 600) & wait; wait")
 	require.Equal(t, "ready", c.line())
 	c.signal(syscall.SIGUSR1) // forwarded only after holdfast has finished starting the command
 	require.Equal(t, "watched", c.line())
 	c.signal(syscall.SIGKILL)
-	_, stdout, _ := c.wait()
-	require.NotContains(t, stdout, "survived")
+	c.wait() // sleep has stdout open
 }
 
 // The acquisition itself sets the minimum hold time, because the machine may die before it sends another command.

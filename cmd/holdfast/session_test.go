@@ -9,20 +9,30 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
-func TestCommandsReportUnavailableAndDenied(t *testing.T) {
+func TestUnreachableRedisExitsWith69(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()
-	for _, command := range []string{"ls", "inspect x", "unlock --force x"} {
-		args := append(strings.Fields(command), "--redis", "redis://:pa55word@127.0.0.1:1")
-		code, stdout, stderr := holdfastRun(t, args...)
-		require.Equal(t, exitUnavailable, code, stderr)
-		require.Empty(t, stdout)
-		require.NotContains(t, stderr, "pa55word")
+	addr := deadAddr(t)
+	children := make(map[string]*child) // all at once, because each waits for the command timeout
+	for _, command := range []string{"ls", "inspect x", "unlock --force x", "run --quiet x -- echo ran"} {
+		children[command] = startProgram(t, []string{urlVariable + "=redis://:pa55word@" + addr}, strings.Fields(command)...)
 	}
-	srv := redistest.Start(t, "--requirepass", "right")
-	for _, command := range []string{"ls", "inspect x", "unlock --force x", "watch x"} {
-		args := append(strings.Fields(command), "--redis", "redis://:pa55word@"+srv.Addr())
-		code, _, stderr := holdfastRun(t, args...)
-		require.Equal(t, exitDenied, code, stderr)
+	for command, c := range children {
+		code, stdout, stderr := c.wait()
+		require.Equal(t, exitUnavailable, code, "%s: %s", command, stderr)
+		require.Empty(t, stdout, command)
+		require.Contains(t, stderr, addr, command)
+		require.NotContains(t, stderr, "pa55word", command)
+	}
+}
+
+func TestWrongPasswordExitsWith77(t *testing.T) {
+	t.Parallel()
+	url := "--redis=redis://:pa55word@" + redistest.Start(t, "--requirepass", "right").Addr()
+	for _, command := range []string{"ls", "inspect x", "unlock --force x", "watch x", "run x -- echo ran", "demo"} {
+		code, stdout, stderr := holdfastRun(t, append([]string{url}, strings.Fields(command)...)...)
+		require.Equal(t, exitDenied, code, "%s: %s", command, stderr)
+		require.NotContains(t, stdout, "ran", command)
+		require.NotContains(t, stdout+stderr, "pa55word", command)
 	}
 }

@@ -6,13 +6,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
 func TestUnlockReleasesEveryKindOfLock(t *testing.T) {
-	redistest.Long(t)
 	t.Parallel()
-	c := client(t)
+	c := clienttest.Connect(t)
 	for kind, take := range map[string]func(name string) (*holdfast.Hold, error){
 		"lock":   func(n string) (*holdfast.Hold, error) { return c.Lock(n).Lock(t.Context()) },
 		"fair":   func(n string) (*holdfast.Hold, error) { return c.FairLock(n).Lock(t.Context()) },
@@ -23,20 +23,20 @@ func TestUnlockReleasesEveryKindOfLock(t *testing.T) {
 		t.Run(kind, func(t *testing.T) {
 			hold, err := take(lockName(t))
 			require.NoError(t, err)
-			code, stdout, stderr := holdfastRun(t, "unlock", "--force", lockName(t))
+			code, stdout, stderr := holdfastCall(t, "unlock", "--force", lockName(t))
 			require.Zero(t, code, stderr)
 			require.Contains(t, stdout, hold.Owner())
 			requireFree(t, lockName(t))
-			code, _, stderr = holdfastRun(t, "unlock", "--force", lockName(t))
+			code, _, stderr = holdfastCall(t, "unlock", "--force", lockName(t))
 			require.Equal(t, exitFailed, code)
 			require.Contains(t, stderr, "is free")
-			code, stdout, _ = holdfastRun(t, "unlock", "--force", "--json", lockName(t))
+			code, stdout, _ = holdfastCall(t, "unlock", "--force", "--json", lockName(t))
 			require.Equal(t, exitFailed, code)
 			require.Contains(t, stdout, `"opened":false`)
 		})
 	}
 	require.NoError(t, rdb(t).Set(t.Context(), lockName(t)+":semaphore", 5, 0).Err())
-	code, _, stderr := holdfastRun(t, "unlock", "--force", lockName(t)+":semaphore")
+	code, _, stderr := holdfastCall(t, "unlock", "--force", lockName(t)+":semaphore")
 	require.Equal(t, exitUsage, code)
 	require.Contains(t, stderr, "not a lock")
 	require.Equal(t, "5", rdb(t).Get(t.Context(), lockName(t)+":semaphore").Val())
@@ -44,12 +44,8 @@ func TestUnlockReleasesEveryKindOfLock(t *testing.T) {
 
 // The ACL permissions for one kind of lock are enough to release it.
 func TestUnlockWorksWithoutPermissionToInspect(t *testing.T) {
-	redistest.Long(t)
 	t.Parallel()
-	srv := redistest.Start(t)
-	c, err := holdfast.Open(srv.URL())
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, c.Close()) })
+	srv, c := redistest.For(t), clienttest.Connect(t)
 	common := []string{"~app:*", "+eval", "+evalsha", "+exists", "+get", "+set", "+del", "+hlen", "+hkeys", "+hdel", "+hexists", "+time", "+pexpire", "+publish"}
 	users := map[string][]string{
 		"locks": append([]string{"&redisson_lock__channel:{app:*}"}, common...),
@@ -79,20 +75,20 @@ func TestUnlockWorksWithoutPermissionToInspect(t *testing.T) {
 			_, err := tt.lock.Lock(t.Context())
 			require.NoError(t, err)
 			args := []string{"unlock", "--force", tt.lock.Name(), "--redis"}
-			code, stdout, stderr := holdfastRun(t, append(args, "redis://nobody:pa55word@"+srv.Addr())...)
+			code, stdout, stderr := holdfastCall(t, append(args, "redis://nobody:pa55word@"+srv.Addr())...)
 			require.Equal(t, exitDenied, code, stderr)
 			require.Empty(t, stdout)
 			args = append(args, "redis://"+tt.user+":pa55word@"+srv.Addr())
-			code, stdout, stderr = holdfastRun(t, args...)
+			code, stdout, stderr = holdfastCall(t, args...)
 			require.Zero(t, code, stderr)
 			require.Contains(t, stdout, "removed holder: unknown, no permission to inspect the lock")
 			locked, err := tt.lock.IsLocked(t.Context())
 			require.NoError(t, err)
 			require.False(t, locked)
-			code, _, stderr = holdfastRun(t, args...)
+			code, _, stderr = holdfastCall(t, args...)
 			require.Equal(t, exitFailed, code)
 			require.Contains(t, stderr, "is free")
-			code, stdout, _ = holdfastRun(t, append(args, "--json")...)
+			code, stdout, _ = holdfastCall(t, append(args, "--json")...)
 			require.Equal(t, exitFailed, code)
 			require.JSONEq(t, `{"opened":false,"before":null}`, stdout)
 		})

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
@@ -19,16 +20,12 @@ import (
 func TestCommandsShowAnIncident(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()
-	srv := redistest.Start(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	var calls sync.WaitGroup
 	defer calls.Wait()
 	defer cancel()
 	open := func(label string) *holdfast.Client {
-		c, err := holdfast.Open(srv.URL(), holdfast.WithLabel(label), holdfast.WithPrefix("app:"))
-		require.NoError(t, err)
-		t.Cleanup(func() { require.NoError(t, c.Close()) })
-		return c
+		return clienttest.Connect(t, holdfast.WithLabel(label), holdfast.WithPrefix("app:"))
 	}
 	lock := func(c *holdfast.Client, name string) *holdfast.Hold {
 		h, err := c.Lock(name).Lock(ctx)
@@ -52,7 +49,7 @@ func TestCommandsShowAnIncident(t *testing.T) {
 			len(all.Waits) == 3 && len(all.Holds) == 5 && all.Holds[4].Age.Seconds() > 2
 	}, "the incident is not reported")
 	run := func(args ...string) (stdout, stderr string) {
-		code, stdout, stderr := holdfastRun(t, append(args, "--redis", srv.URL())...)
+		code, stdout, stderr := holdfastRun(t, args...)
 		require.Zero(t, code, stderr)
 		require.NotContains(t, stdout, "\x1b")
 		return stdout, stderr

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 )
 
 // label returns the label of a hold's client.
@@ -21,7 +22,7 @@ func TestWatchPrintsALinePerChange(t *testing.T) {
 	t.Parallel()
 	w := startProgram(t, nil, "watch", lockName(t))
 	require.Regexp(t, `free$`, w.line())
-	hold, err := client(t).Lock(lockName(t)).Lock(t.Context())
+	hold, err := clienttest.Connect(t).Lock(lockName(t)).Lock(t.Context())
 	require.NoError(t, err)
 	require.Contains(t, w.line(), "lock, held by "+label(hold))
 	require.NoError(t, hold.Unlock(t.Context()))
