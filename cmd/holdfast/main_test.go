@@ -89,7 +89,7 @@ func startProgramOn(t *testing.T, terminal *os.File, env []string, args ...strin
 		done := make(chan struct{})
 		go func() {
 			defer close(done)
-			<-read // Wait closes stdout
+			<-read           // Wait closes stdout
 			_ = c.cmd.Wait() // its error is the exit code
 		}()
 		return done
