@@ -11,12 +11,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/relection"
 )
 
 func ExampleWithClockTokens() {
-	client, _ := holdfast.Open(server.URL(), holdfast.WithClockTokens())
+	client := exampleClient(holdfast.WithClockTokens())
 	defer client.Close()
 	ctx := context.Background()
 
@@ -48,7 +49,7 @@ func nextToken(t *testing.T, c *holdfast.Client) int64 {
 func TestClockTokensGrowAcrossDataLoss(t *testing.T) {
 	t.Parallel()
 	ctx, rdb := t.Context(), redistest.For(t).Client(t)
-	clock, counting := connect(t, holdfast.WithClockTokens()), connect(t)
+	clock, counting := clienttest.Connect(t, holdfast.WithClockTokens()), clienttest.Connect(t)
 	require.EqualValues(t, 1, nextToken(t, counting), "the default")
 
 	start := rdb.Time(ctx).Val().UnixMicro()
@@ -69,7 +70,7 @@ func TestClockTokensAreExactUpToTheLimit(t *testing.T) {
 	t.Parallel()
 	const largest = int64(1<<52 - 1)
 	ctx := t.Context()
-	c := connect(t, holdfast.WithClockTokens())
+	c := clienttest.Connect(t, holdfast.WithClockTokens())
 	lock := c.FencedLock(t.Name())
 	require.NoError(t, lock.RaiseToken(ctx, largest-2))
 	require.Equal(t, largest-1, nextToken(t, c))
@@ -93,7 +94,7 @@ func TestClockTokensAreExactUpToTheLimit(t *testing.T) {
 
 	handle, err := h.Detach()
 	require.NoError(t, err)
-	h, err = connect(t, holdfast.WithClockTokens()).Resume(ctx, handle)
+	h, err = clienttest.Connect(t, holdfast.WithClockTokens()).Resume(ctx, handle)
 	require.NoError(t, err)
 	require.Equal(t, largest, h.Token())
 	require.NoError(t, h.Unlock(ctx))
@@ -107,7 +108,7 @@ func TestClockTokensLeaveOtherValuesAlone(t *testing.T) {
 	t.Parallel()
 	ctx, rdb := t.Context(), redistest.For(t).Client(t)
 	require.NoError(t, rdb.Set(ctx, tokenKeyOf(t.Name()), "1.7e+15", 0).Err())
-	_, err := connect(t, holdfast.WithClockTokens()).FencedLock(t.Name()).TryLock(ctx)
+	_, err := clienttest.Connect(t, holdfast.WithClockTokens()).FencedLock(t.Name()).TryLock(ctx)
 	require.ErrorIs(t, err, holdfast.ErrInvalid)
 	require.Equal(t, "1.7e+15", rdb.Get(ctx, tokenKeyOf(t.Name())).Val())
 }
@@ -116,7 +117,7 @@ func TestClockTokensOfTermsGrowAcrossDataLoss(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	c, observer := connect(t, holdfast.WithClockTokens()), connect(t)
+	c, observer := clienttest.Connect(t, holdfast.WithClockTokens()), clienttest.Connect(t)
 	stepDown := errors.New("step down")
 	var last int64
 	for range 3 {

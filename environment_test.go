@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
@@ -30,9 +31,7 @@ func TestOpenRequestsNoMaintenanceNotifications(t *testing.T) {
 	t.Parallel()
 	p := faultproxy.New(t, redistest.For(t).Addr())
 	requests := p.Add(faultproxy.Rule{Match: func(cmd []string) bool { return len(cmd) > 1 && cmd[1] == "maint_notifications" }})
-	c, err := holdfast.Open("redis://" + p.Addr())
-	require.NoError(t, err)
-	defer c.Close()
+	c := open(t, "redis://"+p.Addr())
 	require.NoError(t, c.Ping(t.Context()))
 	require.Zero(t, requests.Hits())
 
@@ -49,15 +48,13 @@ func TestSentinelsRefusalNamesItsOwnPassword(t *testing.T) {
 	require.NoError(t, s.Server().Client(t).Do(t.Context(), "acl", "setuser", "default", ">"+password).Err())
 	url := "redis+sentinel://" + s.SentinelAddr() + "?master=" + s.MasterName()
 	for _, query := range []string{"", "&sentinel_password=wrong"} {
-		c, err := holdfast.Open(url + query)
-		require.NoError(t, err)
+		c := open(t, url+query)
 		_, lockErr := c.Lock("name").TryLock(t.Context())
 		for _, err := range []error{lockErr, c.Ping(t.Context())} {
 			require.ErrorIs(t, err, holdfast.ErrDenied)
 			require.ErrorContains(t, err, "sentinel_password")
 			require.NotContains(t, err.Error(), "user:password@host")
 		}
-		require.NoError(t, c.Close())
 	}
 }
 
@@ -68,11 +65,9 @@ func TestHoldSurvivesRotatedCredentials(t *testing.T) {
 	var token atomic.Int64
 	current := func() string { return "token" + strconv.FormatInt(token.Load(), 10) }
 	require.NoError(t, admin.Do(ctx, "acl", "setuser", "app", "on", ">"+current(), "~*", "&*", "+@all").Err())
-	c, err := holdfast.New(redistest.For(t).Client(t, func(o *redis.Options) {
+	c := clienttest.New(t, redistest.For(t).Client(t, func(o *redis.Options) {
 		o.CredentialsProviderContext = func(context.Context) (string, string, error) { return "app", current(), nil }
 	}))
-	require.NoError(t, err)
-	defer c.Close()
 	h, err := c.Lock("name").Lock(ctx)
 	require.NoError(t, err)
 
@@ -87,9 +82,7 @@ func TestDiagnoseSaysWhatACrashCanLose(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t, "--appendonly", "yes")
 	admin := srv.Client(t)
-	c, err := holdfast.New(srv.Client(t))
-	require.NoError(t, err)
-	defer c.Close()
+	c := clienttest.New(t, srv.Client(t))
 	for _, step := range []struct {
 		command []any
 		status  holdfast.CheckStatus

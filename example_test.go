@@ -13,11 +13,12 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// In these examples, the URL is that of a running server, such as redis://127.0.0.1:6379.
+// In these examples, the URL is that of a running server, such as redis://127.0.0.1:6379. exampleClient calls
+// holdfast.Open with it.
 
 func ExampleClient() {
 	url := server.URL()
-	client, err := holdfast.Open(url)
+	client, err := holdfast.Open(url, holdfast.WithCommandTimeout(time.Minute))
 	if err != nil {
 		fmt.Println(err)
 		return
@@ -40,7 +41,7 @@ func ExampleClient() {
 
 func ExampleNew() {
 	rdb := redis.NewClient(server.Options()) // you own it: close it after the holdfast client
-	client, err := holdfast.New(rdb, holdfast.WithPrefix("shop:"), holdfast.WithLease(10*time.Second))
+	client, err := holdfast.New(rdb, holdfast.WithPrefix("shop:"), holdfast.WithCommandTimeout(time.Minute))
 	if err != nil {
 		fmt.Println(err)
 		return
@@ -57,23 +58,23 @@ func ExampleNew() {
 
 // The error reports who holds the lock, and for how long.
 func ExampleNotAcquiredError() {
-	client, _ := holdfast.Open(server.URL())
+	client := exampleClient()
 	defer client.Close()
 	ctx := context.Background()
-	hold, _ := client.Lock("example:taken").Lock(ctx, holdfast.Lease(time.Minute))
+	hold, _ := client.Lock("example:taken").Lock(ctx, holdfast.Lease(time.Hour))
 	defer hold.Unlock(ctx)
 
-	_, err := client.Lock("example:taken").TryLock(ctx, holdfast.Wait(10*time.Millisecond))
+	_, err := client.Lock("example:taken").TryLock(ctx)
 	var taken *holdfast.NotAcquiredError
 	if errors.As(err, &taken) {
-		fmt.Println(taken.Name, "is free in a minute at the latest:", taken.Remaining <= time.Minute)
+		fmt.Println(taken.Name, "is free in an hour at the latest:", taken.Remaining <= time.Hour)
 	}
 	// Output:
-	// example:taken is free in a minute at the latest: true
+	// example:taken is free in an hour at the latest: true
 }
 
 func ExampleNotHeldError() {
-	client, _ := holdfast.Open(server.URL())
+	client := exampleClient()
 	defer client.Close()
 	ctx := holdfast.WithOwner(context.Background())
 	lock := client.Lock("example:not-held")
@@ -87,8 +88,8 @@ func ExampleNotHeldError() {
 	_, _ = lock.TryLock(ctx) // an error would show in the output
 	_ = lock.Unlock(ctx)     // likewise
 	fmt.Println(reason())
-	hold, _ := lock.TryLock(ctx, holdfast.Lease(10*time.Millisecond))
-	<-hold.Context().Done()
+	_, _ = lock.TryLock(ctx)
+	_, _ = lock.ForceUnlock(ctx)
 	fmt.Println(reason())
 	// Output:
 	// never held by this owner
@@ -98,12 +99,12 @@ func ExampleNotHeldError() {
 
 // With an explicit owner, the context that acquired a lock can also release it.
 func ExampleWithOwner() {
-	client, _ := holdfast.Open(server.URL())
+	client := exampleClient()
 	defer client.Close()
 	lock := client.Lock("example:owner")
 
 	ctx := holdfast.WithOwner(context.Background())
-	if _, err := lock.TryLock(ctx, rlock.Wait(5*time.Second), rlock.Lease(30*time.Second)); err != nil {
+	if _, err := lock.TryLock(ctx, rlock.Wait(time.Minute), rlock.Lease(time.Hour)); err != nil {
 		fmt.Println(err)
 		return
 	}
@@ -119,7 +120,7 @@ func ExampleWithOwner() {
 }
 
 func ExampleWithOwnerID() {
-	client, _ := holdfast.Open(server.URL())
+	client := exampleClient()
 	defer client.Close()
 	ctx := holdfast.WithOwnerID(context.Background(), "17") // like Redisson's thread ID
 	hold, _ := client.Lock("example:owner-id").Lock(ctx)
@@ -131,15 +132,13 @@ func ExampleWithOwnerID() {
 
 // Code that runs under a lock uses the hold's context, and stops when that is canceled.
 func ExampleHold() {
-	client, _ := holdfast.Open(server.URL(), holdfast.WithLease(300*time.Millisecond))
+	client := exampleClient()
 	defer client.Close()
 	ctx := context.Background()
 	lock := client.Lock("example:lost")
 	hold, _ := lock.Lock(ctx)
 
-	other, _ := holdfast.Open(server.URL())
-	defer other.Close()
-	_, _ = other.Lock("example:lost").ForceUnlock(ctx) // an operator
+	_, _ = lock.ForceUnlock(ctx) // as an operator would
 
 	<-hold.Context().Done()
 	fmt.Println("lost:", errors.Is(context.Cause(hold.Context()), holdfast.ErrLost))
@@ -152,8 +151,8 @@ func ExampleHold() {
 // A handle transfers a hold to another process. It is a short string and can be resumed once.
 func ExampleClient_Resume() {
 	ctx := context.Background()
-	web, _ := holdfast.Open(server.URL())
-	worker, _ := holdfast.Open(server.URL())
+	web := exampleClient()
+	worker := exampleClient()
 	defer web.Close()
 	defer worker.Close()
 
@@ -180,7 +179,7 @@ type payment struct {
 
 // Calls for the same order run one at a time, across all processes.
 func ExampleGuard() {
-	client, _ := holdfast.Open(server.URL())
+	client := exampleClient()
 	defer client.Close()
 
 	charge := holdfast.Guard(client,
@@ -188,7 +187,7 @@ func ExampleGuard() {
 		func(ctx context.Context, p payment) (string, error) {
 			return fmt.Sprintf("charged %d for %s", p.Amount, p.Order), nil
 		},
-		holdfast.Wait(5*time.Second))
+		holdfast.Wait(time.Minute))
 
 	fmt.Println(charge(context.Background(), payment{Order: "42", Amount: 7}))
 	// Output:
@@ -198,14 +197,14 @@ func ExampleGuard() {
 // An observer can track the number of waiters and holds, and their durations.
 func ExampleWithObserver() {
 	waiting, held := int64(0), 0 // in a program: gauges, and histograms for Waited and Held
-	client, _ := holdfast.Open(server.URL(), holdfast.WithObserver(func(e holdfast.Event) {
+	client := exampleClient(holdfast.WithObserver(func(e holdfast.Event) {
 		switch e := e.(type) {
 		case holdfast.Wanted:
 			waiting += e.Permits
 		case holdfast.Acquired:
 			waiting -= e.Permits
 			held++ // valid for locks and expirable permits; other permits have no holder, and e.Owner is empty
-			fmt.Println("acquired", e.Kind, e.Name, e.Waited < time.Minute)
+			fmt.Println("acquired", e.Kind, e.Name, e.Waited < time.Hour)
 		case holdfast.Refused:
 			waiting -= e.Permits
 			fmt.Println("refused", e.Name, e.Err)

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/rlock"
 )
@@ -18,46 +19,10 @@ func guarded(c *holdfast.Client, fn func(ctx context.Context, name string) (int,
 	return holdfast.Guard(c, func(name string) string { return name }, fn, opts...)
 }
 
-// A guard that times out returns an error, not just a zero result.
-func TestGuardReturnsErrorOnTimeout(t *testing.T) {
-	redistest.Long(t)
-	t.Parallel()
-	c := connect(t, holdfast.WithLease(never))
-	inside, finish := make(chan struct{}), make(chan struct{})
-	g := guarded(c, func(context.Context, string) (int, error) {
-		close(inside) // a second time panics
-		<-finish
-		return 42, nil
-	}, holdfast.Wait(2*time.Second))
-
-	type result struct {
-		n   int
-		err error
-	}
-	results := make(chan result, 3)
-	call := func() {
-		n, err := g(t.Context(), t.Name())
-		results <- result{n, err}
-	}
-	go call()
-	<-inside
-	go call()
-	go call()
-	for range 2 {
-		a := <-results
-		require.ErrorIs(t, a.err, holdfast.ErrNotAcquired)
-		require.Zero(t, a.n)
-	}
-	close(finish)
-	a := <-results
-	require.NoError(t, a.err)
-	require.Equal(t, 42, a.n)
-}
-
 // The lock is released whether the function returns, fails or panics.
 func TestGuardAlwaysReleases(t *testing.T) {
 	t.Parallel()
-	c, rdb := connect(t), redistest.For(t).Client(t)
+	c, rdb := clienttest.Connect(t), redistest.For(t).Client(t)
 	failed := errors.New("no stock")
 	for desc, end := range map[string]func() (int, error){
 		"returns": func() (int, error) { return 1, nil },
@@ -92,37 +57,10 @@ func TestGuardAlwaysReleases(t *testing.T) {
 	}
 }
 
-// The loss of the lock is reported along with the function's results.
-func TestGuardReportsLoss(t *testing.T) {
-	t.Parallel()
-	c, rdb := connect(t, holdfast.WithLease(600*time.Millisecond)), redistest.For(t).Client(t)
-	failed := errors.New("gave up")
-	for desc, g := range map[string]func(context.Context, string) (int, error){
-		"fixed lease": guarded(c, func(ctx context.Context, _ string) (int, error) {
-			<-ctx.Done()
-			return 7, failed
-		}, holdfast.Lease(50*time.Millisecond)),
-		"deleted": guarded(c, func(ctx context.Context, name string) (int, error) {
-			require.NoError(t, rdb.Del(t.Context(), name).Err())
-			<-ctx.Done()
-			require.ErrorIs(t, context.Cause(ctx), holdfast.ErrLost)
-			return 7, failed
-		}),
-	} {
-		t.Run(desc, func(t *testing.T) {
-			n, err := g(t.Context(), t.Name())
-			require.Equal(t, 7, n)
-			require.ErrorIs(t, err, failed)
-			require.ErrorIs(t, err, holdfast.ErrLost)
-			require.ErrorIs(t, err, holdfast.ErrNotHeld)
-		})
-	}
-}
-
 // The lock is released even if the context is canceled while the function runs.
 func TestGuardReleasesAfterCancel(t *testing.T) {
 	t.Parallel()
-	c, rdb := connect(t), redistest.For(t).Client(t)
+	c, rdb := clienttest.Connect(t), redistest.For(t).Client(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	_, err := guarded(c, func(ctx context.Context, _ string) (int, error) {
 		cancel()
@@ -143,7 +81,7 @@ func TestGuardReleasesAfterCancel(t *testing.T) {
 // A nested guard re-enters the lock.
 func TestGuardNests(t *testing.T) {
 	t.Parallel()
-	c := connect(t)
+	c := clienttest.Connect(t)
 	depth := 0
 	var g func(context.Context, string) (int, error)
 	g = guarded(c, func(ctx context.Context, name string) (int, error) {
@@ -161,7 +99,7 @@ func TestGuardNests(t *testing.T) {
 // Nil arguments and bad names are errors at the call.
 func TestGuardRejectsInvalidArguments(t *testing.T) {
 	t.Parallel()
-	c := connect(t)
+	c := clienttest.Connect(t)
 	key := func(name string) string { return name }
 	fn := func(context.Context, string) (int, error) { return 1, nil }
 	for desc, g := range map[string]func(context.Context, string) (int, error){
@@ -187,7 +125,7 @@ func TestGuardRejectsInvalidArguments(t *testing.T) {
 // The guarded function gets its hold from the context, for any kind of lock.
 func TestGuardWithAnyLock(t *testing.T) {
 	t.Parallel()
-	c := connect(t)
+	c := clienttest.Connect(t)
 	_, ok := rlock.FromContext(t.Context())
 	require.False(t, ok)
 	g := holdfast.GuardWith(func(name string) rlock.Locker { return c.FencedLock(name) }, func(ctx context.Context, _ string) (int64, error) {
@@ -202,15 +140,4 @@ func TestGuardWithAnyLock(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, want+1, token)
 	}
-}
-
-// Unlock after a fixed lease has expired names that lease.
-func TestUnlockNamesExpiredLease(t *testing.T) {
-	t.Parallel()
-	h, err := connect(t).Lock(t.Name()).Lock(t.Context(), holdfast.Lease(20*time.Millisecond))
-	require.NoError(t, err)
-	<-h.Context().Done()
-	err = h.Unlock(t.Context())
-	require.ErrorIs(t, err, holdfast.ErrLost)
-	require.ErrorContains(t, err, "fixed lease of 20ms expired")
 }

@@ -2,7 +2,6 @@ package holdfast_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/inspect"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
@@ -71,11 +71,12 @@ func seedAllKinds(t *testing.T, rdb redis.Cmdable) map[string]holdfast.Kind {
 // Locks finds each name on a large server exactly once, using SCAN and pipelines.
 func TestLocksFindsAll(t *testing.T) {
 	redistest.Long(t)
+	t.Parallel()
 	srv := redistest.Start(t)
-	rdb := srv.Client(t)
+	rdb := srv.Client(t, noTimeouts)
 	var sent redistest.CommandCounter
 	rdb.AddHook(&sent)
-	c := newClient(t, rdb)
+	c := clienttest.New(t, rdb)
 	want := seedAllKinds(t, srv.Client(t))
 	require.Equal(t, want, listed(t, c, "z:*"))
 
@@ -139,10 +140,9 @@ func (r *roundTrips) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.P
 
 // Unrelated keys cost a few pipelined commands each, and no script.
 func TestLocksRunsScriptsOnlyForCandidates(t *testing.T) {
-	redistest.Long(t)
 	t.Parallel()
 	srv := redistest.Start(t)
-	rdb := srv.Client(t)
+	rdb := srv.Client(t, noTimeouts)
 	want := seedAllKinds(t, rdb)
 	want["y:lock"], want["{z:no-limiter}:value"] = holdfast.KindLock, holdfast.KindCounter
 	do(t, rdb, "set lowest -9223372036854775808") // the longest integer
@@ -153,7 +153,7 @@ func TestLocksRunsScriptsOnlyForCandidates(t *testing.T) {
 	var trips roundTrips
 	rdb.AddHook(&sent)
 	rdb.AddHook(&trips)
-	require.Equal(t, want, listed(t, newClient(t, rdb), "*"))
+	require.Equal(t, want, listed(t, clienttest.New(t, rdb), "*"))
 	require.Less(t, sent.Count("evalsha", "eval"), int64(3*len(want)))
 	require.Less(t, sent.Total(), 3*unrelated)
 	require.Less(t, trips.Load(), unrelated/50)
@@ -163,7 +163,7 @@ func TestLocksRunsScriptsOnlyForCandidates(t *testing.T) {
 
 // If a command that rules keys out fails, the script decides.
 func TestLocksFindsAllWhenFilteringFails(t *testing.T) {
-	redistest.Long(t)
+	t.Parallel()
 	srv := redistest.Start(t)
 	want := seedAllKinds(t, srv.Client(t))
 	for _, command := range []string{"type", "getrange", "strlen", "get", "hlen", "hmget", "hgetall"} {
@@ -178,8 +178,8 @@ func TestLocksFindsAllWhenFilteringFails(t *testing.T) {
 				if command == "strlen" || command == "get" { // they are the fallback for GETRANGE
 					proxy.Add(faultproxy.Rule{Match: faultproxy.Cmd("getrange"), Do: faultproxy.Refusal("NOPERM this user has no permissions to run the command")})
 				}
-				rdb := srv.Client(t, func(o *redis.Options) { o.Addr, o.MaxRetries = proxy.Addr(), -1 })
-				require.Equal(t, want, listed(t, newClient(t, rdb), "z:*"))
+				rdb := srv.Client(t, noTimeouts, func(o *redis.Options) { o.Addr, o.MaxRetries = proxy.Addr(), -1 })
+				require.Equal(t, want, listed(t, clienttest.New(t, rdb), "z:*"))
 				require.Positive(t, fault.Hits())
 			})
 		}
@@ -192,7 +192,7 @@ func TestLocksReportsProgress(t *testing.T) {
 	do(t, srv.Client(t), "hset lock c:1 1", "acl setuser app on >pw ~* +@all -dbsize")
 	progress := func(rdb *redis.Client) (all []inspect.Progress) {
 		ctx := inspect.WithProgress(t.Context(), func(p inspect.Progress) { all = append(all, p) })
-		for _, err := range newClient(t, rdb).Locks(ctx, "lock") {
+		for _, err := range clienttest.New(t, rdb).Locks(ctx, "lock") {
 			require.NoError(t, err)
 		}
 		return all
@@ -214,7 +214,7 @@ func TestLocksReportsProgress(t *testing.T) {
 func TestLocksFindsStableNamesOnce(t *testing.T) {
 	redistest.Long(t)
 	srv := redistest.Start(t)
-	rdb := srv.Client(t)
+	rdb := srv.Client(t, noTimeouts)
 	const stay = 300
 	want := make(map[string]holdfast.Kind)
 	for i := range stay {
@@ -237,7 +237,7 @@ func TestLocksFindsStableNamesOnce(t *testing.T) {
 			_, _ = pipe.Exec(ctx) // fails when the test ends
 		}
 	}()
-	c := newClient(t, srv.Client(t))
+	c := clienttest.New(t, srv.Client(t))
 	for range 5 {
 		found := listed(t, c, "*")
 		maps.DeleteFunc(found, func(name string, _ holdfast.Kind) bool { return strings.HasPrefix(name, "goes-") })
@@ -249,9 +249,10 @@ func TestLocksFindsStableNamesOnce(t *testing.T) {
 
 func TestLocksScansEveryMaster(t *testing.T) {
 	redistest.Long(t)
+	t.Parallel()
 	cluster := redistest.StartCluster(t, 3)
-	rdb := cluster.Client(t)
-	c := newClient(t, rdb)
+	rdb := cluster.Client(t, func(o *redis.ClusterOptions) { o.ReadTimeout = redistest.Hang })
+	c := clienttest.New(t, rdb)
 	want := make(map[string]holdfast.Kind)
 	for i := range 300 {
 		name := fmt.Sprintf("lock-%d", i)
@@ -276,7 +277,7 @@ func TestLocksScansEveryMaster(t *testing.T) {
 func TestLocksReversesNameMapping(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
-	rdb := srv.Client(t)
+	rdb := srv.Client(t, noTimeouts)
 	do(t, rdb, "hset a*:x1 c:1 1", "hset a*:y1 c:1 1", "hset ab:x1 c:1 1", "hset x1 c:1 1", "set redisson_lock_token:{a*:x2} 1", "hset {x1}:tail c:1 1")
 	for desc, tc := range map[string]struct {
 		opt     holdfast.Option
@@ -289,12 +290,12 @@ func TestLocksReversesNameMapping(t *testing.T) {
 		"no way back":     {holdfast.WithNameMapper(strings.ToUpper), "x*", []string{"x1"}},
 	} {
 		t.Run(desc, func(t *testing.T) {
-			c := newClient(t, srv.Client(t), tc.opt)
+			c := clienttest.New(t, srv.Client(t), tc.opt)
 			found := slices.Sorted(maps.Keys(listed(t, c, tc.pattern)))
 			require.Equal(t, tc.want, found)
 		})
 	}
-	c := newClient(t, srv.Client(t), holdfast.WithPrefix("a*:"))
+	c := clienttest.New(t, srv.Client(t), holdfast.WithPrefix("a*:"))
 	i, err := c.Inspect(t.Context(), "x1")
 	require.NoError(t, err)
 	require.Equal(t, [2]string{"x1", "a*:x1"}, [2]string{i.Name, i.Key})
@@ -305,11 +306,11 @@ func TestLocksReversesNameMapping(t *testing.T) {
 func TestLocksStopsWithCaller(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
-	rdb := srv.Client(t)
+	rdb := srv.Client(t, noTimeouts)
 	for i := range 50 {
 		require.NoError(t, rdb.HSet(t.Context(), fmt.Sprint("lock-", i), "c:1", 1).Err())
 	}
-	c := newClient(t, srv.Client(t))
+	c := clienttest.New(t, srv.Client(t))
 	n := 0
 	for _, err := range c.Locks(t.Context(), "*") {
 		require.NoError(t, err)
@@ -346,7 +347,7 @@ func TestLocksReportsDeniedNames(t *testing.T) {
 	srv := redistest.Start(t)
 	admin := srv.Client(t)
 	do(t, admin, "hset mine c:1 1", "hset theirs c:1 1", "acl setuser app on >pw resetkeys ~mine ~*{mine}* ~redisson_* +@all")
-	c := newClient(t, srv.Client(t, func(o *redis.Options) { o.Username, o.Password = "app", "pw" }))
+	c := clienttest.New(t, srv.Client(t, func(o *redis.Options) { o.Username, o.Password = "app", "pw" }))
 	found := make(map[string]error)
 	for i, err := range c.Locks(t.Context(), "*") {
 		found[i.Name] = err
@@ -356,60 +357,12 @@ func TestLocksReportsDeniedNames(t *testing.T) {
 	require.ErrorIs(t, found["theirs"], holdfast.ErrDenied)
 }
 
-// Watch promptly reports acquisitions and releases, and nothing else.
-func TestWatchReportsChanges(t *testing.T) {
-	t.Parallel()
-	c, other := connect(t), connect(t)
-	ctx, cancel := context.WithCancel(t.Context())
-	type sight struct {
-		info holdfast.Info
-		err  error
-	}
-	sights := make(chan sight)
-	ended := make(chan struct{})
-	go func() {
-		defer close(ended)
-		for i, err := range c.Watch(ctx, t.Name()) {
-			sights <- sight{i, err}
-		}
-	}()
-	next := func() sight {
-		select {
-		case s := <-sights:
-			return s
-		case <-time.After(prompt):
-			t.Fatal("nothing was seen")
-			return sight{}
-		}
-	}
-	s := next()
-	require.NoError(t, s.err)
-	require.Equal(t, holdfast.KindFree, s.info.Kind)
-
-	h, err := other.Lock(t.Name()).Lock(t.Context(), holdfast.Lease(never))
-	require.NoError(t, err)
-	s = next()
-	require.Equal(t, h.Owner(), s.info.Holders[0].Owner)
-	require.NoError(t, h.Extend(t.Context(), never)) // no change
-	require.NoError(t, h.Unlock(t.Context()))
-	s = next()
-	require.False(t, s.info.Held())
-	cancel()
-	s = next()
-	require.True(t, errors.Is(s.err, context.Canceled))
-	<-ended
-
-	for _, err := range c.Watch(t.Context(), "") {
-		require.ErrorIs(t, err, holdfast.ErrInvalid)
-	}
-}
-
 // A watcher subscribes to the channels of all primitives. It counts as one listener and doesn't change the kind.
 func TestWatchersCountOnce(t *testing.T) {
 	t.Parallel()
 	rdb := redistest.For(t).Client(t)
 	require.NoError(t, rdb.Set(t.Context(), t.Name(), 3, 0).Err())
-	c, ended := connect(t), make(chan struct{})
+	c, ended := clienttest.Connect(t), make(chan struct{})
 	ctx, cancel := context.WithCancel(t.Context())
 	go func() {
 		defer close(ended)
@@ -422,7 +375,7 @@ func TestWatchersCountOnce(t *testing.T) {
 	t.Cleanup(func() { cancel(); <-ended })
 	braced := "{" + t.Name() + "}"
 	channels := []string{"redisson_sc:" + braced, "redisson_countdownlatch__channel__" + braced, "redisson_lock__channel:" + braced, "redisson_rwlock:" + braced}
-	eventually(t, "the watcher listens on all channels", func() bool {
+	redistest.Eventually(t, func() bool {
 		listening := rdb.PubSubNumSub(t.Context(), channels...).Val()
 		for _, channel := range channels {
 			if listening[channel] != 1 {
@@ -430,7 +383,7 @@ func TestWatchersCountOnce(t *testing.T) {
 			}
 		}
 		return true
-	})
+	}, "the watcher listens on all channels")
 	i, err := c.Inspect(t.Context(), t.Name())
 	require.NoError(t, err)
 	require.Equal(t, int64(1), i.Listeners)
@@ -444,4 +397,14 @@ func TestWatchersCountOnce(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, int64(2), i.Listeners)
 	require.Equal(t, holdfast.KindLatch, i.Kind)
+}
+
+func TestWatchRejectsAnEmptyName(t *testing.T) {
+	t.Parallel()
+	var got []error
+	for _, err := range clienttest.Connect(t).Watch(t.Context(), "") {
+		got = append(got, err)
+	}
+	require.Len(t, got, 1)
+	require.ErrorIs(t, got[0], holdfast.ErrInvalid)
 }

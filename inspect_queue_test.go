@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/inspect"
 	"github.com/holdfast-go/holdfast/internal/keys"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/rlimiter"
 )
@@ -44,14 +45,14 @@ func TestInspectCountsQueuedClients(t *testing.T) {
 	} {
 		t.Run(string(kind), func(t *testing.T) {
 			t.Parallel()
-			c, name := connect(t), t.Name()
+			c, name := clienttest.Connect(t), t.Name()
 			require.NoError(t, take(t.Context(), c, name))
 			ctx, cancel := context.WithCancel(t.Context())
 			var calls sync.WaitGroup
 			defer calls.Wait()
 			defer cancel()
 			for range 3 {
-				waiter := connect(t)
+				waiter := clienttest.Connect(t)
 				for range 2 {
 					calls.Go(func() { _ = take(ctx, waiter, name) }) // it is canceled
 				}
@@ -62,7 +63,7 @@ func TestInspectCountsQueuedClients(t *testing.T) {
 					return err == nil && i.QueuedClients == n
 				}
 			}
-			eventually(t, "three clients are queued", queued(3))
+			redistest.Eventually(t, queued(3), "three clients are queued")
 
 			var listed []holdfast.Info
 			for i, err := range c.Locks(t.Context(), "*"+name+"*") {
@@ -78,14 +79,14 @@ func TestInspectCountsQueuedClients(t *testing.T) {
 			require.Contains(t, string(encoded), `"queuedClients":3`)
 
 			cancel()
-			eventually(t, "the clients have left", queued(0))
+			redistest.Eventually(t, queued(0), "the clients have left")
 		})
 	}
 }
 
 func TestInspectCountsTheQueuedClientsOfEveryLimit(t *testing.T) {
 	t.Parallel()
-	c := connect(t)
+	c := clienttest.Connect(t)
 	_, err := c.ExpirableSemaphore(t.Name()).WithLimit(2).AcquireN(t.Context(), 2)
 	require.NoError(t, err)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -93,13 +94,13 @@ func TestInspectCountsTheQueuedClientsOfEveryLimit(t *testing.T) {
 	defer calls.Wait()
 	defer cancel()
 	for _, n := range []int64{1, 2, 2} {
-		e := connect(t).ExpirableSemaphore(t.Name()).WithLimit(n)
+		e := clienttest.Connect(t).ExpirableSemaphore(t.Name()).WithLimit(n)
 		calls.Go(func() { _, _ = e.Acquire(ctx) }) // it is canceled
 	}
-	eventually(t, "three clients are queued", func() bool {
+	redistest.Eventually(t, func() bool {
 		i, err := c.Inspect(ctx, t.Name())
 		return err == nil && i.QueuedClients == 3
-	})
+	}, "three clients are queued")
 	for i, err := range c.Locks(ctx, "*"+t.Name()+"*") {
 		require.NoError(t, err)
 		require.Equal(t, t.Name(), i.Name)
@@ -108,7 +109,7 @@ func TestInspectCountsTheQueuedClientsOfEveryLimit(t *testing.T) {
 
 func TestInspectCountsOnlyLiveTicketsOfClients(t *testing.T) {
 	t.Parallel()
-	rdb, c := redistest.For(t).Client(t), connect(t)
+	rdb, c := redistest.For(t).Client(t), clienttest.Connect(t)
 	ticket := func(in time.Duration) string {
 		return fmt.Sprintf("1,1,0,%d,50,0,0,0,0", time.Now().Add(in).UnixMilli())
 	}
@@ -140,7 +141,7 @@ func TestInspectCountsOnlyLiveTicketsOfClients(t *testing.T) {
 		require.Equal(t, tc.want, i.QueuedClients, what)
 		require.Regexp(t, fmt.Sprintf(`: free, %d clients? queued$`, tc.want), i.String())
 
-		require.NoError(t, rdb.Set(t.Context(), queue+":tickets", 1, time.Minute).Err())
+		require.NoError(t, rdb.Set(t.Context(), queue+":tickets", 1, redistest.Never).Err())
 		i, err = c.Inspect(t.Context(), name)
 		require.NoError(t, err, "a key of another type")
 		require.Zero(t, i.QueuedClients)

@@ -14,12 +14,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/rquota"
 )
 
 func ExampleQuotaUsage() {
-	client, _ := holdfast.Open(server.URL())
+	client := exampleClient()
 	defer client.Close()
 	ctx, name := context.Background(), "example:llm:"+client.ID()
 	api := client.Quota(name, rquota.Rate("requests", 60, 24*time.Hour), rquota.Rate("tokens", 40_000, 24*time.Hour))
@@ -37,7 +38,7 @@ func ExampleQuotaUsage() {
 func TestInspectShowsAQuotaWithItsPauseAndWaiters(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()
-	c, ctx := connect(t, holdfast.WithPrefix(t.Name()+":")), t.Context()
+	c, ctx := clienttest.Connect(t, holdfast.WithPrefix(t.Name()+":")), t.Context()
 	q := c.Quota("api", rquota.Rate("tokens", 100, 100*time.Hour), rquota.Window("all", 5, 3650*24*time.Hour))
 	_, err := q.Allow(ctx, rquota.Cost("tokens", 40))
 	require.NoError(t, err)
@@ -46,7 +47,7 @@ func TestInspectShowsAQuotaWithItsPauseAndWaiters(t *testing.T) {
 	i, err := c.Inspect(ctx, "api")
 	require.NoError(t, err)
 	require.Regexp(t, `^"api": quota, paused for (1h|59m)\S+, all: 1 used, tokens: 40 used, expires in`, i.String())
-	require.WithinDuration(t, i.At.Add(time.Hour), i.PausedUntil, time.Minute)
+	require.InDelta(t, time.Hour, i.PausedUntil.Sub(i.At), float64(redistest.Hang))
 	require.False(t, i.Held() || i.IsStuck())
 	text, err := json.Marshal(i)
 	require.NoError(t, err)
@@ -68,7 +69,7 @@ func TestInspectShowsAQuotaWithItsPauseAndWaiters(t *testing.T) {
 func TestInspectReadsTheLargestQuota(t *testing.T) {
 	t.Parallel()
 	const most = 999_999_999_999_999
-	c := connect(t, holdfast.WithPrefix(t.Name()+":"))
+	c := clienttest.Connect(t, holdfast.WithPrefix(t.Name()+":"))
 	var limits []rquota.Limit
 	var costs []rquota.Amount
 	for n := range 16 {
@@ -86,7 +87,7 @@ func TestInspectReadsTheLargestQuota(t *testing.T) {
 func TestInspectOmitsWhatHasEndedOfAQuota(t *testing.T) {
 	t.Parallel()
 	require.NoError(t, redistest.For(t).Client(t).Set(t.Context(), t.Name(), "quota 5 day 3.000000 1 2", 0).Err())
-	i, err := connect(t).Inspect(t.Context(), t.Name())
+	i, err := clienttest.Connect(t).Inspect(t.Context(), t.Name())
 	require.NoError(t, err)
 	require.Equal(t, []string{"unused"}, i.Details())
 }
@@ -98,7 +99,7 @@ func TestSemaphoreWithoutACounterIsFoundAndHasNoCount(t *testing.T) {
 	for _, set := range []string{"{a:x}", "a:{t}:x", "{t}:x"} {
 		do(t, rdb, "zadd "+set+":timeout 1 "+strings.Repeat("a", 16)+" 922337203685477 "+strings.Repeat("b", 16))
 	}
-	c := newClient(t, rdb)
+	c := clienttest.New(t, rdb)
 	for pattern, want := range map[string][]string{
 		"*": {"a:x", "a:{t}:x", "{t}:x"}, "*x": {"a:x", "a:{t}:x", "{t}:x"}, "a:*": {"a:x", "a:{t}:x"}, "a:x": {"a:x"},
 		"a:{t}:x": {"a:{t}:x"}, "{t}:*": {"{t}:x"}, "*timeout": nil, "a:{t}:x:*": nil,

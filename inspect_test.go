@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
@@ -44,7 +45,7 @@ func do(t testing.TB, rdb redis.Cmdable, commands ...string) {
 func TestInspectReadsRedisson(t *testing.T) {
 	t.Parallel()
 	rdb := redistest.For(t).Client(t)
-	c := connect(t)
+	c := clienttest.Connect(t)
 	now, err := rdb.Time(t.Context()).Result()
 	require.NoError(t, err)
 	in := func(d time.Duration) string { return strconv.FormatInt(now.Add(d).UnixMilli(), 10) }
@@ -64,11 +65,11 @@ func TestInspectReadsRedisson(t *testing.T) {
 			require.Zero(t, i.TTL)
 		}},
 		"lock": {
-			keys: []string{"hset @ " + java1 + " 2", "pexpire @ 30000"},
-			kind: holdfast.KindLock, summary: "lock, held by " + java1 + " (2 times), expires in 30s",
+			keys: []string{"hset @ " + java1 + " 2", "pexpire @ 7200000"},
+			kind: holdfast.KindLock, summary: "lock, held by " + java1 + " (2 times), expires in 2h0m0s",
 			check: func(i holdfast.Info) {
 				require.Equal(t, []holdfast.Holder{{Owner: java1, Count: 2, TTL: i.TTL}}, i.Holders)
-				require.InDelta(t, 30*time.Second, i.TTL, float64(10*time.Second))
+				require.InDelta(t, 2*time.Hour, i.TTL, float64(redistest.Hang))
 			},
 		},
 		"lock without expiry": {
@@ -77,8 +78,8 @@ func TestInspectReadsRedisson(t *testing.T) {
 			check: func(i holdfast.Info) { require.Equal(t, time.Duration(-1), i.TTL) },
 		},
 		"fenced lock": {
-			keys: []string{"hset @ " + java1 + " 1", "pexpire @ 30000", "set redisson_lock_token:{@} 7"},
-			kind: holdfast.KindFencedLock, summary: "fenced lock, held by " + java1 + ", token 7, expires in 30s",
+			keys: []string{"hset @ " + java1 + " 1", "pexpire @ 7200000", "set redisson_lock_token:{@} 7"},
+			kind: holdfast.KindFencedLock, summary: "fenced lock, held by " + java1 + ", token 7, expires in 2h0m0s",
 			check: func(i holdfast.Info) { require.Equal(t, int64(7), i.Token) },
 		},
 		"fenced lock, free": {
@@ -88,12 +89,12 @@ func TestInspectReadsRedisson(t *testing.T) {
 		},
 		"fair lock": {
 			keys: []string{
-				"hset @ " + java1 + " 1", "pexpire @ 30000",
+				"hset @ " + java1 + " 1", "pexpire @ 7200000",
 				"rpush redisson_lock_queue:{@} " + java62 + " " + java63 + " go:1 go:2",
 				"zadd redisson_lock_timeout:{@} " + in(5*time.Minute) + " " + java62 + " " + in(-time.Minute) + " " + java63 + " " + in(time.Hour) + " go:1",
-				"zadd {@}:holdfast:alive " + in(time.Minute) + " go:1 " + in(-time.Second) + " go:2",
+				"zadd {@}:holdfast:alive " + in(time.Hour) + " go:1 " + in(-time.Second) + " go:2",
 			},
-			kind: holdfast.KindFairLock, summary: "fair lock, held by " + java1 + ", 4 waiting, expires in 30s",
+			kind: holdfast.KindFairLock, summary: "fair lock, held by " + java1 + ", 4 waiting, expires in 2h0m0s",
 			check: func(i holdfast.Info) {
 				require.Equal(t, 4, i.QueueLen)
 				require.Equal(t, []holdfast.Waiter{
@@ -110,18 +111,18 @@ func TestInspectReadsRedisson(t *testing.T) {
 		},
 		"readers": {
 			keys: []string{
-				"hset @ mode read " + java1 + " 2 " + java62 + " 1 " + java63 + " 1", "pexpire @ 30000",
-				"set {@}:" + java1 + ":rwlock_timeout:1 1 px 30000", "set {@}:" + java1 + ":rwlock_timeout:2 1 px 90000",
-				"set {@}:" + java62 + ":rwlock_timeout:1 1 px 12000",
-				"zadd {@}:holdfast:writers " + in(time.Minute) + " go:1", "zadd {@}:holdfast:readers " + in(time.Minute) + " go:2",
+				"hset @ mode read " + java1 + " 2 " + java62 + " 1 " + java63 + " 1", "pexpire @ 7200000",
+				"set {@}:" + java1 + ":rwlock_timeout:1 1 px 7200000", "set {@}:" + java1 + ":rwlock_timeout:2 1 px 21600000",
+				"set {@}:" + java62 + ":rwlock_timeout:1 1 px 3600000",
+				"zadd {@}:holdfast:writers " + in(time.Hour) + " go:1", "zadd {@}:holdfast:readers " + in(time.Hour) + " go:2",
 			},
-			kind: holdfast.KindRWLock, summary: "read-write lock, 3 readers, 2 waiting, expires in 30s",
+			kind: holdfast.KindRWLock, summary: "read-write lock, 3 readers, 2 waiting, expires in 2h0m0s",
 			check: func(i holdfast.Info) {
 				require.Equal(t, "read", i.Mode)
 				require.Equal(t, 3, i.HolderCount)
 				require.Equal(t, holdfast.Holder{Owner: java1, Count: 2, Mode: "read", TTL: i.Holders[0].TTL}, i.Holders[0])
-				require.Greater(t, i.Holders[0].TTL, 60*time.Second, "the longest of its holds counts")
-				require.Less(t, i.Holders[1].TTL, 13*time.Second)
+				require.Greater(t, i.Holders[0].TTL, 4*time.Hour, "the longest of its holds counts")
+				require.InDelta(t, time.Hour, i.Holders[1].TTL, float64(redistest.Hang))
 				require.Zero(t, i.Holders[2].TTL, "its time is over")
 				require.Equal(t, "go:1", i.Writers[0].Owner)
 				require.True(t, i.Writers[0].Alive)
@@ -129,8 +130,8 @@ func TestInspectReadsRedisson(t *testing.T) {
 			},
 		},
 		"writer that reads": {
-			keys: []string{"hset @ mode write " + java1 + " 1 " + java1 + ":write 2", "pexpire @ 60000", "set {@}:" + java1 + ":rwlock_timeout:1 1 px 30000"},
-			kind: holdfast.KindRWLock, summary: "read-write lock, written by " + java1 + " (2 times), who reads too, expires in 1m0s",
+			keys: []string{"hset @ mode write " + java1 + " 1 " + java1 + ":write 2", "pexpire @ 14400000", "set {@}:" + java1 + ":rwlock_timeout:1 1 px 7200000"},
+			kind: holdfast.KindRWLock, summary: "read-write lock, written by " + java1 + " (2 times), who reads too, expires in 4h0m0s",
 			check: func(i holdfast.Info) {
 				require.Equal(t, []string{"write", "read"}, []string{i.Holders[0].Mode, i.Holders[1].Mode})
 				require.Equal(t, java1, i.Holders[0].Owner)
@@ -142,19 +143,19 @@ func TestInspectReadsRedisson(t *testing.T) {
 		"latch that was open": {keys: []string{"set @ 2", "set @:holdfast:{@}:opened 1"}, kind: holdfast.KindLatch, summary: "latch, 2"},
 		"expirable semaphore": {
 			keys: []string{"set @ 2"}, zkey: "{@}:timeout",
-			zset: map[string]float64{id('a'): 922337203685477, id('b'): float64(now.Add(time.Minute).UnixMilli()), id('c'): float64(now.Add(-time.Minute).UnixMilli())},
+			zset: map[string]float64{id('a'): 922337203685477, id('b'): float64(now.Add(time.Hour).UnixMilli()), id('c'): float64(now.Add(-time.Minute).UnixMilli())},
 			kind: holdfast.KindExpirable, summary: "expirable semaphore, 3 free, 2 permits out",
 			check: func(i holdfast.Info) {
-				require.Equal(t, []holdfast.HeldPermit{{ID: hex('b'), Expires: time.UnixMilli(now.Add(time.Minute).UnixMilli())}, {ID: hex('a')}}, i.Permits)
+				require.Equal(t, []holdfast.HeldPermit{{ID: hex('b'), Expires: time.UnixMilli(now.Add(time.Hour).UnixMilli())}, {ID: hex('a')}}, i.Permits)
 				require.True(t, i.Held())
 			},
 		},
 		"rate limiter": {
-			keys: []string{"hset @ rate 5 interval 10000 keepAliveTime 0 type 0", "set {@}:value 1"}, zkey: "{@}:permits",
+			keys: []string{"hset @ rate 5 interval 1800000 keepAliveTime 0 type 0", "set {@}:value 1"}, zkey: "{@}:permits",
 			zset: map[string]float64{grant('a', 2): float64(now.UnixMilli()), grant('b', 1): float64(now.Add(-time.Hour).UnixMilli())},
-			kind: holdfast.KindRateLimiter, summary: "rate limiter, 5 per 10s, 2 left",
+			kind: holdfast.KindRateLimiter, summary: "rate limiter, 5 per 30m0s, 2 left",
 			check: func(i holdfast.Info) {
-				require.Equal(t, &holdfast.Rate{Permits: 5, Interval: 10 * time.Second, Available: 2}, i.Rate)
+				require.Equal(t, &holdfast.Rate{Permits: 5, Interval: 30 * time.Minute, Available: 2}, i.Rate)
 			},
 		},
 		"rate limiter, unused":     {keys: []string{"hset @ rate 5 interval 10000 keepAliveTime 0 type 0"}, kind: holdfast.KindRateLimiter, summary: "rate limiter, 5 per 10s, 5 left"},
@@ -189,7 +190,7 @@ func TestInspectReadsRedisson(t *testing.T) {
 			require.Equal(t, tc.kind, i.Kind)
 			require.Equal(t, key, i.Name)
 			require.Equal(t, fmt.Sprintf("%q: %s", key, tc.summary), roundTTL(i).String())
-			require.WithinDuration(t, now, i.At, time.Minute)
+			require.False(t, i.At.Before(now.Truncate(time.Millisecond)) || i.At.After(rdb.Time(t.Context()).Val()), "read at %v", i.At)
 			if tc.check != nil {
 				tc.check(i)
 			}
@@ -205,7 +206,7 @@ func TestInspectReadsRedisson(t *testing.T) {
 // roundTTL rounds away the time that the test has taken.
 func roundTTL(i holdfast.Info) holdfast.Info {
 	if i.TTL > 0 {
-		i.TTL = i.TTL.Round(30 * time.Second)
+		i.TTL = i.TTL.Round(time.Hour)
 	}
 	return i
 }
@@ -213,21 +214,21 @@ func roundTTL(i holdfast.Info) holdfast.Info {
 // Inspect reports holdfast's own locks in one round trip.
 func TestInspectReadsOwnLocks(t *testing.T) {
 	t.Parallel()
-	rdb := redistest.For(t).Client(t)
+	rdb := redistest.For(t).Client(t, noTimeouts)
 	var sent redistest.CommandCounter
 	rdb.AddHook(&sent)
-	c := newClient(t, rdb)
+	c := clienttest.New(t, rdb)
 	h, err := c.Lock(t.Name()).Lock(t.Context())
 	require.NoError(t, err)
 	_, err = c.Inspect(t.Context(), t.Name()) // loads the script
 	require.NoError(t, err)
 	waiter := make(chan error, 1)
-	theirs := connect(t).Lock(t.Name())
+	theirs := clienttest.Connect(t).Lock(t.Name())
 	go func() { waiter <- theirs.Do(t.Context(), func(context.Context) error { return nil }) }()
-	eventually(t, "somebody waits", func() bool {
+	redistest.Eventually(t, func() bool {
 		channel := "redisson_lock__channel:{" + t.Name() + "}"
 		return rdb.PubSubNumSub(t.Context(), channel).Val()[channel] > 0
-	})
+	}, "somebody waits")
 
 	sent.Reset()
 	i, err := c.Inspect(t.Context(), t.Name())
@@ -237,12 +238,7 @@ func TestInspectReadsOwnLocks(t *testing.T) {
 	require.Equal(t, []holdfast.Holder{{Owner: h.Owner(), Count: 1, TTL: i.TTL}}, i.Holders)
 	require.Equal(t, int64(1), i.Listeners)
 	require.NoError(t, h.Unlock(t.Context()))
-	select {
-	case err := <-waiter:
-		require.NoError(t, err)
-	case <-time.After(prompt):
-		t.Fatal("the waiter doesn't get it")
-	}
+	require.NoError(t, redistest.Receive(t, waiter, "the waiter gets the lock"))
 
 	// A waiter distinguishes a latch from a semaphore.
 	latch := c.Latch(t.Name() + "-latch")
@@ -253,18 +249,18 @@ func TestInspectReadsOwnLocks(t *testing.T) {
 	require.Equal(t, holdfast.KindCounter, i.Kind)
 	opened := make(chan error, 1)
 	go func() { opened <- latch.Await(t.Context()) }()
-	eventually(t, "it is reported as a latch", func() bool {
+	redistest.Eventually(t, func() bool {
 		i, err := c.Inspect(t.Context(), latch.Name())
 		return err == nil && i.Kind == holdfast.KindLatch && i.Value == 2
-	})
+	}, "it is reported as a latch")
 	require.NoError(t, latch.CountDown(t.Context()))
 	require.NoError(t, latch.CountDown(t.Context()))
-	require.NoError(t, <-opened)
+	require.NoError(t, redistest.Receive(t, opened, "the latch opens"))
 }
 
 func TestInspectRejectsBadCalls(t *testing.T) {
 	t.Parallel()
-	c := connect(t)
+	c := clienttest.Connect(t)
 	for _, name := range []string{"", "a}", "{", strings.Repeat("x", 1<<20)} {
 		_, err := c.Inspect(t.Context(), name)
 		require.ErrorIs(t, err, holdfast.ErrInvalid)
@@ -288,8 +284,7 @@ func TestInspectRejectsBadCalls(t *testing.T) {
 func TestInspectSkipsHugeValues(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()
-	// Otherwise go-redis may time out on a busy machine and send everything again.
-	rdb := redistest.For(t).Client(t, func(o *redis.Options) { o.ReadTimeout, o.WriteTimeout = time.Minute, time.Minute })
+	rdb := redistest.For(t).Client(t, noTimeouts)
 	pipe := rdb.Pipeline()
 	for i := range 30_000 {
 		pipe.HSet(t.Context(), t.Name(), "field-"+strconv.Itoa(i), 1)
@@ -300,7 +295,7 @@ func TestInspectSkipsHugeValues(t *testing.T) {
 	pipe.HSet(t.Context(), t.Name()+"-fair", java1, 1)
 	_, err := pipe.Exec(t.Context())
 	require.NoError(t, err)
-	c := connect(t)
+	c := clienttest.Connect(t)
 	i, err := c.Inspect(t.Context(), t.Name())
 	require.NoError(t, err)
 	require.Equal(t, holdfast.KindUnknown, i.Kind)
@@ -318,7 +313,7 @@ func TestInspectSkipsHugeValues(t *testing.T) {
 func TestInspectEscapesBinaryNames(t *testing.T) {
 	t.Parallel()
 	rdb := redistest.For(t).Client(t)
-	c := connect(t)
+	c := clienttest.Connect(t)
 	name := t.Name() + "\x00\xff\n\x1b[31m\""
 	owner := "c:\xfe\n1"
 	require.NoError(t, rdb.HSet(t.Context(), name, owner, 1).Err())

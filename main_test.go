@@ -3,12 +3,13 @@ package holdfast_test
 import (
 	"context"
 	"testing"
-	"time"
 
-	"github.com/holdfast-go/holdfast"
-	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
+	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
 // server is for the examples.
@@ -16,21 +17,6 @@ var server *redistest.Server
 
 func TestMain(m *testing.M) {
 	redistest.Main(m, func(s *redistest.Server) { server = s })
-}
-
-// newClient returns a client on rdb that is closed when the test ends.
-func newClient(t testing.TB, rdb redis.UniversalClient, opts ...holdfast.Option) *holdfast.Client {
-	t.Helper()
-	c, err := holdfast.New(rdb, opts...)
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, c.Close()) })
-	return c
-}
-
-// connect returns a client of the test's server.
-func connect(t testing.TB, opts ...holdfast.Option) *holdfast.Client {
-	t.Helper()
-	return newClient(t, redistest.For(t).Client(t), opts...)
 }
 
 // exists reports whether a key exists.
@@ -41,15 +27,14 @@ func exists(t testing.TB, rdb *redis.Client, key string) bool {
 	return n == 1
 }
 
-const (
-	// prompt is how long an immediate event may take on a busy machine.
-	prompt = 5 * time.Second
-	// never is a lease that outlasts any test.
-	never = 10 * time.Minute
-)
-
-// eventually polls until cond is true.
-func eventually(t testing.TB, desc string, cond func() bool) {
+// open returns a client for a URL with clienttest.Options. It is closed when the test ends.
+func open(t testing.TB, url string, opts ...holdfast.Option) *holdfast.Client {
 	t.Helper()
-	redistest.Eventually(t, cond, "%s", desc)
+	c, err := holdfast.Open(url, clienttest.Options(opts...)...)
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, c.Close()) })
+	return c
 }
+
+// noTimeouts keeps go-redis from failing or repeating a command whose reply is slow.
+func noTimeouts(o *redis.Options) { o.ReadTimeout, o.WriteTimeout = redistest.Hang, redistest.Hang }

@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
@@ -35,7 +34,7 @@ func TestOpenAcceptsAllURLForms(t *testing.T) {
 	rdb := plain.Client(t)
 	require.NoError(t, rdb.Do(t.Context(), "acl", "setuser", "app", "on", ">"+password, "~*", "&*", "+@all").Err())
 
-	hosts := strings.Join(cluster.Addrs(), ",")
+	hosts, dead := strings.Join(cluster.Addrs(), ","), fmt.Sprint("127.0.0.1:", redistest.ReservePort(t))
 	for desc, url := range map[string]string{
 		"password":          "redis://:" + escaped + "@" + plain.Addr(),
 		"user":              "redis://app:" + escaped + "@" + plain.Addr() + "/3",
@@ -46,30 +45,19 @@ func TestOpenAcceptsAllURLForms(t *testing.T) {
 		"cluster":           "redis+cluster://" + hosts,
 		"cluster, one seed": "redis+cluster://" + cluster.Addrs()[0] + "?read_timeout=2s",
 		"from a file":       "\uFEFF\"VALKEY://app:" + escaped + "@" + plain.Addr() + "/3\"\r\n",
-		"spaces in a list":  "redis+sentinel://127.0.0.1:1, " + sentinel.SentinelAddr() + "?master=" + sentinel.MasterName(),
-		"dead seed":         "redis+cluster://127.0.0.1:1," + hosts,
+		"spaces in a list":  "redis+sentinel://" + dead + ", " + sentinel.SentinelAddr() + "?master=" + sentinel.MasterName(),
+		"dead seed":         "redis+cluster://" + dead + "," + hosts,
 	} {
 		t.Run(desc, func(t *testing.T) {
-			open := func() *holdfast.Client {
-				c, err := holdfast.Open(url, holdfast.WithPrefix("app:"), holdfast.WithPollFallback(never))
-				require.NoError(t, err)
-				t.Cleanup(func() { require.NoError(t, c.Close()) })
-				return c
-			}
-			a, b := open(), open()
-			h, err := a.Lock(desc).Lock(t.Context(), holdfast.Wait(2*prompt))
+			a, b := open(t, url, holdfast.WithPrefix("app:")), open(t, url, holdfast.WithPrefix("app:"))
+			h, err := a.Lock(desc).Lock(t.Context(), holdfast.Wait(redistest.Hang))
 			require.NoError(t, err)
 			_, err = b.Lock(desc).TryLock(t.Context())
 			require.ErrorIs(t, err, holdfast.ErrNotAcquired)
 			waiter := make(chan error, 1)
 			go func() { waiter <- b.Lock(desc).Do(t.Context(), func(context.Context) error { return nil }) }()
 			require.NoError(t, h.Unlock(t.Context()))
-			select {
-			case err := <-waiter:
-				require.NoError(t, err)
-			case <-time.After(2 * prompt):
-				t.Fatal("the waiter isn't woken")
-			}
+			require.NoError(t, redistest.Receive(t, waiter, "the waiter is woken"))
 		})
 	}
 }
@@ -78,8 +66,7 @@ func TestOpenAcceptsAllURLForms(t *testing.T) {
 func TestOpenUsesDatabaseOfURL(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
-	c, err := holdfast.Open(srv.URL()[:len(srv.URL())-1]+"5", holdfast.WithPrefix("app:"))
-	require.NoError(t, err)
+	c := open(t, srv.URL()[:len(srv.URL())-1]+"5", holdfast.WithPrefix("app:"))
 	h, err := c.Lock("a").Lock(t.Context())
 	require.NoError(t, err)
 	require.Equal(t, "a", h.Name())
@@ -91,14 +78,13 @@ func TestOpenUsesDatabaseOfURL(t *testing.T) {
 
 // Every node of a cluster gets the URL's database. A cluster that has only database 0 rejects the call.
 func TestOpenDoesNotDropDatabaseOfCluster(t *testing.T) {
+	redistest.Long(t)
 	t.Parallel()
 	cluster := redistest.StartCluster(t, 1)
-	c, err := holdfast.Open("redis+cluster://" + cluster.Addrs()[0] + "/3")
-	require.NoError(t, err)
-	defer c.Close()
-	ctx, cancel := context.WithTimeout(t.Context(), 2*prompt)
+	c := open(t, "redis+cluster://"+cluster.Addrs()[0]+"/3")
+	ctx, cancel := context.WithTimeout(t.Context(), redistest.Hang)
 	defer cancel()
-	_, err = c.Lock("a").Lock(ctx)
+	_, err := c.Lock("a").Lock(ctx)
 	require.ErrorIs(t, err, holdfast.ErrDenied)
 	require.Regexp(t, "SELECT is not allowed|DB index is out of range", err.Error())
 	require.False(t, exists(t, cluster.Nodes()[0].Client(t), "a"))
@@ -106,7 +92,6 @@ func TestOpenDoesNotDropDatabaseOfCluster(t *testing.T) {
 
 // TLS is used exactly when the scheme asks for it.
 func TestOpenUsesTLSByScheme(t *testing.T) {
-	redistest.Long(t)
 	t.Parallel()
 	for _, form := range []string{"%s://%s", "%s+cluster://%s", "%s+sentinel://%s?master=m&dialer_retries=1"} {
 		for _, scheme := range []string{"redis", "rediss"} {
@@ -118,21 +103,24 @@ func TestOpenUsesTLSByScheme(t *testing.T) {
 				defer l.Close()
 				first := make(chan byte, 1)
 				go func() {
-					var b [1]byte
-					if conn, err := l.Accept(); err == nil {
-						_, _ = conn.Read(b[:]) // b stays zero on failure
+					for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
+						var b [1]byte
+						if _, err := conn.Read(b[:]); err == nil && len(first) == 0 {
+							first <- b[0]
+						}
 						conn.Close()
 					}
-					l.Close()
-					first <- b[0]
 				}()
-				c, err := holdfast.Open(fmt.Sprintf(url, l.Addr()), holdfast.WithCommandTimeout(time.Second))
-				require.NoError(t, err)
-				_, err = c.Lock(t.Name()).TryLock(t.Context())
-				require.ErrorIs(t, err, holdfast.ErrUnavailable)
-				require.NoError(t, c.Close())
+				c := open(t, fmt.Sprintf(url, l.Addr()))
+				ctx, cancel := context.WithCancel(t.Context())
+				defer cancel()
+				pinged := make(chan error, 1)
+				go func() { pinged <- c.Ping(ctx) }()
 				const handshake = 22 // of a TLS record; a Redis request begins with '*'
-				require.Equal(t, scheme == "rediss", <-first == handshake)
+				require.Equal(t, scheme == "rediss", redistest.Receive(t, first, "the client connects") == handshake)
+				cancel()
+				require.Error(t, redistest.Receive(t, pinged, "Ping returns"))
+				require.NoError(t, c.Close())
 			})
 		}
 	}
@@ -153,10 +141,8 @@ func TestWrongSchemeIsExplained(t *testing.T) {
 		for _, form := range []string{"%s://%s", "%s+cluster://%s", "%s+sentinel://%s?master=m"} {
 			t.Run(desc+" "+fmt.Sprintf(form, c.scheme, "host"), func(t *testing.T) {
 				t.Parallel()
-				client, err := holdfast.Open(fmt.Sprintf(form, c.scheme, c.addr))
-				require.NoError(t, err)
-				defer client.Close()
-				ctx, cancel := context.WithTimeout(t.Context(), 4*prompt)
+				client := open(t, fmt.Sprintf(form, c.scheme, c.addr))
+				ctx, cancel := context.WithTimeout(t.Context(), redistest.Hang)
 				defer cancel()
 				_, lockErr := client.Lock("a").Lock(ctx)
 				for _, err := range []error{lockErr, client.Ping(ctx)} {
@@ -274,9 +260,7 @@ func FuzzOpen(f *testing.F) {
 
 func TestLabelNamesTheConnections(t *testing.T) {
 	t.Parallel()
-	c, err := holdfast.Open(redistest.For(t).URL(), holdfast.WithLabel("orders-7f9c"))
-	require.NoError(t, err)
-	defer c.Close()
+	c := open(t, redistest.For(t).URL(), holdfast.WithLabel("orders-7f9c"))
 	require.NoError(t, c.Ping(t.Context()))
 	require.Contains(t, redistest.For(t).Client(t).ClientList(t.Context()).Val(), " name=orders-7f9c ")
 	for _, bad := range []string{"", "a:b", "a/b", "a b", "done.a", strings.Repeat("a", 101)} {

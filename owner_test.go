@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
@@ -30,7 +31,7 @@ func TestWithOwnerIsAlwaysFresh(t *testing.T) {
 // Derived contexts keep the owner, whose ID appears in Redis after the client ID.
 func TestOwnerIDIsStoredInRedis(t *testing.T) {
 	t.Parallel()
-	c, rdb := connect(t), redistest.For(t).Client(t)
+	c, rdb := clienttest.Connect(t), redistest.For(t).Client(t)
 	ctx := holdfast.WithOwnerID(t.Context(), "7")
 	derived, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
@@ -58,7 +59,7 @@ func TestOwnerIDIsStoredInRedis(t *testing.T) {
 // A caller without an owner gets one, which only Hold.Context carries.
 func TestOwnerIsGenerated(t *testing.T) {
 	t.Parallel()
-	c := connect(t)
+	c := clienttest.Connect(t)
 	l := c.Lock(t.Name())
 	h, err := l.Lock(t.Context())
 	require.NoError(t, err)
@@ -75,7 +76,7 @@ func TestOwnerIsGenerated(t *testing.T) {
 // A hold keeps the owner that acquired it.
 func TestHoldKeepsItsOwner(t *testing.T) {
 	t.Parallel()
-	c := connect(t)
+	c := clienttest.Connect(t)
 	l := c.Lock(t.Name())
 	h, err := l.Lock(holdfast.WithOwnerID(t.Context(), "a"))
 	require.NoError(t, err)
@@ -89,7 +90,7 @@ func TestHoldKeepsItsOwner(t *testing.T) {
 // Owner IDs that would be ambiguous in Redis are rejected.
 func TestOwnerIDIsChecked(t *testing.T) {
 	t.Parallel()
-	c, rdb := connect(t), redistest.For(t).Client(t)
+	c, rdb := clienttest.Connect(t), redistest.For(t).Client(t)
 	l := c.Lock(t.Name())
 	for _, id := range []string{"", "x:write", ":write", strings.Repeat("x", 1025)} {
 		ctx := holdfast.WithOwnerID(t.Context(), id)
@@ -114,7 +115,7 @@ func TestOwnerIDIsChecked(t *testing.T) {
 // A generated ID identifies the same owner when it is passed to WithOwnerID, for example through a message.
 func TestGeneratedIDNamesSameOwner(t *testing.T) {
 	t.Parallel()
-	c := connect(t)
+	c := clienttest.Connect(t)
 	l := c.Lock(t.Name())
 	first := holdfast.WithOwner(t.Context())
 	id, _ := holdfast.OwnerID(first)

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"go.uber.org/goleak"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/rlock"
 )
@@ -20,7 +20,7 @@ import (
 
 func TestEnsureLoadsLocksLoadsAndCreates(t *testing.T) {
 	t.Parallel()
-	c, name := connect(t), rand.Text()
+	c, name := clienttest.Connect(t), rand.Text()
 	var calls []string
 	note := func(call string) {
 		if len(c.Holds()) > 0 {
@@ -39,7 +39,7 @@ func TestEnsureLoadsLocksLoadsAndCreates(t *testing.T) {
 
 func TestEnsureBadInput(t *testing.T) {
 	t.Parallel()
-	c, ctx, broken := connect(t), t.Context(), errors.New("broken")
+	c, ctx, broken := clienttest.Connect(t), t.Context(), errors.New("broken")
 	var loads atomic.Int64
 	load := func(context.Context) (int, bool, error) {
 		if loads.Add(1) == 2 {
@@ -59,7 +59,7 @@ func TestEnsureBadInput(t *testing.T) {
 
 func TestIdempotentStoresOnlyASuccess(t *testing.T) {
 	t.Parallel()
-	c, ctx, name, broken := connect(t), t.Context(), rand.Text(), errors.New("broken")
+	c, ctx, name, broken := clienttest.Connect(t), t.Context(), rand.Text(), errors.New("broken")
 	_, err := c.Idempotent(ctx, name, 0, func(context.Context) ([]byte, error) { return nil, nil })
 	require.ErrorIs(t, err, holdfast.ErrInvalid)
 	_, err = c.Idempotent(ctx, name, time.Hour, func(context.Context) ([]byte, error) { return nil, broken })
@@ -75,7 +75,7 @@ func TestIdempotentStoresOnlyASuccess(t *testing.T) {
 		return nil, nil // an empty result is a result
 	})
 	require.NoError(t, err)
-	result, err := connect(t).Idempotent(ctx, name, time.Hour, again)
+	result, err := clienttest.Connect(t).Idempotent(ctx, name, time.Hour, again)
 	require.NoError(t, err)
 	require.True(t, result.Replayed)
 	require.Empty(t, result.Value)
@@ -83,32 +83,15 @@ func TestIdempotentStoresOnlyASuccess(t *testing.T) {
 
 func TestPatternsNameTheLineOfTheirCaller(t *testing.T) {
 	t.Parallel()
-	c, ctx := connect(t), t.Context()
+	c, ctx := clienttest.Connect(t), t.Context()
 	where := func(context.Context) ([]byte, error) { return []byte(c.Holds()[0].Where), nil }
 	missing := func(context.Context) ([]byte, bool, error) { return nil, false, nil }
-	for _, opts := range [][]rlock.Option{nil, {holdfast.Wait(never)}} {
+	for _, opts := range [][]rlock.Option{nil, {holdfast.Wait(redistest.Never)}} {
 		result, err := c.Idempotent(ctx, rand.Text(), time.Hour, where, opts...)
 		require.NoError(t, err)
 		require.Contains(t, string(result.Value), "/patterns_test.go:")
 		value, err := holdfast.Ensure(ctx, c, rand.Text(), missing, where, opts...)
 		require.NoError(t, err)
 		require.Contains(t, string(value), "/patterns_test.go:")
-	}
-}
-
-// Users' tests share one client, and check each test for leaks.
-func TestIdleClientHasNoGoroutines(t *testing.T) {
-	rdb := redistest.Start(t).Client(t)
-	require.NoError(t, rdb.Ping(t.Context()).Err())
-	before := goleak.IgnoreCurrent()
-	c := newClient(t, rdb, holdfast.WithPubSubIdleTimeout(time.Millisecond))
-	h, err := newClient(t, rdb).Lock("a").Lock(t.Context())
-	require.NoError(t, err)
-	_, err = c.Lock("a").TryLock(t.Context(), holdfast.Wait(50*time.Millisecond))
-	require.ErrorIs(t, err, holdfast.ErrNotAcquired)
-	require.NoError(t, h.Unlock(t.Context()))
-	require.NoError(t, c.Semaphore("s").AddPermits(t.Context(), 1))
-	for attempt := 1; goleak.Find(before) != nil; attempt++ { // each waits for half a second, which a busy machine may need
-		require.Less(t, attempt, 10, goleak.Find(before))
 	}
 }

@@ -12,11 +12,7 @@ import (
 
 // A readiness probe fails only if locks won't work.
 func ExampleClient_Ping() {
-	client, err := holdfast.Open(server.URL())
-	if err != nil {
-		fmt.Println(err)
-		return
-	}
+	client := exampleClient()
 	defer client.Close()
 
 	ready := func(w http.ResponseWriter, r *http.Request) {
@@ -33,11 +29,7 @@ func ExampleClient_Ping() {
 }
 
 func ExampleCheck() {
-	client, err := holdfast.Open(server.URL())
-	if err != nil {
-		fmt.Println(err)
-		return
-	}
+	client := exampleClient()
 	defer client.Close()
 
 	checks, err := client.Diagnose(context.Background())

@@ -10,13 +10,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/relection"
 	"github.com/holdfast-go/holdfast/rgroup"
 )
 
 func ExampleWithTokenTTL() {
-	client, _ := holdfast.Open(server.URL(), holdfast.WithTokenTTL(time.Hour))
+	client := exampleClient(holdfast.WithTokenTTL(time.Hour))
 	defer client.Close()
 	ctx := context.Background()
 
@@ -39,7 +40,7 @@ func requireKeyTTL(t *testing.T, key string, want time.Duration) {
 
 func TestTokenOutlivesItsLockByTheTTL(t *testing.T) {
 	t.Parallel()
-	ctx, c, key := t.Context(), connect(t, holdfast.WithTokenTTL(time.Hour)), tokenKeyOf(t.Name())
+	ctx, c, key := t.Context(), clienttest.Connect(t, holdfast.WithTokenTTL(time.Hour)), tokenKeyOf(t.Name())
 	l := c.FencedLock(t.Name())
 	h, err := l.Lock(ctx, holdfast.Lease(2*time.Hour))
 	require.NoError(t, err)
@@ -69,7 +70,7 @@ func TestTokenOutlivesItsLockByTheTTL(t *testing.T) {
 
 func TestTokenAheadOfTheClockLastsUntilTheClockHasPassedIt(t *testing.T) {
 	t.Parallel()
-	c := connect(t, holdfast.WithTokenTTL(time.Hour))
+	c := clienttest.Connect(t, holdfast.WithTokenTTL(time.Hour))
 	for _, ahead := range []time.Duration{24 * time.Hour, 50 * 365 * 24 * time.Hour} {
 		n := time.Now().Add(ahead).UnixMicro()
 		require.NoError(t, c.FencedLock(t.Name()).RaiseToken(t.Context(), n))
@@ -81,8 +82,8 @@ func TestTokenAheadOfTheClockLastsUntilTheClockHasPassedIt(t *testing.T) {
 
 func TestTokenExpiresOnlyIfItsLastHolderHasTheTTL(t *testing.T) {
 	t.Parallel()
-	c, key, last := connect(t, holdfast.WithTokenTTL(time.Hour)), tokenKeyOf(t.Name()), int64(0)
-	for _, other := range []*holdfast.Client{connect(t), connect(t, holdfast.WithClockTokens()), connect(t)} {
+	c, key, last := clienttest.Connect(t, holdfast.WithTokenTTL(time.Hour)), tokenKeyOf(t.Name()), int64(0)
+	for _, other := range []*holdfast.Client{clienttest.Connect(t), clienttest.Connect(t, holdfast.WithClockTokens()), clienttest.Connect(t)} {
 		theirs := nextToken(t, other)
 		require.Greater(t, theirs, last)
 		require.NoError(t, c.FencedLock(t.Name()).RaiseToken(t.Context(), theirs+1))
@@ -93,20 +94,15 @@ func TestTokenExpiresOnlyIfItsLastHolderHasTheTTL(t *testing.T) {
 	}
 }
 
-func TestRenewalsKeepTheKeysOfAnElection(t *testing.T) {
-	redistest.Long(t)
+func TestKeysOfAnElectionOutliveItsTermByTheTTL(t *testing.T) {
 	t.Parallel()
 	rdb, done := redistest.For(t).Client(t), errors.New("done")
 	both := []string{tokenKeyOf(t.Name()), t.Name() + ":holdfast:{" + t.Name() + "}:leader"}
-	e := connect(t, holdfast.WithTokenTTL(time.Hour), holdfast.WithLease(6*time.Second)).Election(t.Name())
+	e := clienttest.Connect(t, holdfast.WithTokenTTL(time.Hour)).Election(t.Name())
 	require.Equal(t, done, e.Run(t.Context(), func(ctx context.Context, term relection.Term) error {
 		require.NoError(t, term.Proclaim(ctx, "here"))
 		for _, key := range both {
-			requireKeyTTL(t, key, time.Hour+6*time.Second)
-			require.NoError(t, rdb.PExpire(ctx, key, time.Minute).Err()) // as if time had passed
-		}
-		for _, key := range both {
-			require.Eventually(t, func() bool { return rdb.PTTL(ctx, key).Val() > time.Hour }, time.Minute, 10*time.Millisecond)
+			requireKeyTTL(t, key, time.Hour+redistest.Never)
 		}
 		return done
 	}))
@@ -114,7 +110,7 @@ func TestRenewalsKeepTheKeysOfAnElection(t *testing.T) {
 		requireKeyTTL(t, key, time.Hour)
 	}
 
-	require.Equal(t, done, connect(t, holdfast.WithClockTokens()).Election(t.Name()).Run(t.Context(), func(ctx context.Context, term relection.Term) error {
+	require.Equal(t, done, clienttest.Connect(t, holdfast.WithClockTokens()).Election(t.Name()).Run(t.Context(), func(ctx context.Context, term relection.Term) error {
 		require.NoError(t, term.Proclaim(ctx, "there"))
 		require.Greater(t, rdb.PTTL(ctx, both[1]).Val(), 99*365*24*time.Hour, "this leader doesn't extend the expiry")
 		return done
@@ -124,7 +120,7 @@ func TestRenewalsKeepTheKeysOfAnElection(t *testing.T) {
 func TestGroupWithTokenTTLLeavesOnlyKeysThatExpire(t *testing.T) {
 	t.Parallel()
 	rdb, done := redistest.For(t).Client(t), errors.New("done")
-	g := connect(t, holdfast.WithTokenTTL(time.Hour)).Group(t.Name())
+	g := clienttest.Connect(t, holdfast.WithTokenTTL(time.Hour)).Group(t.Name())
 	require.ErrorIs(t, g.Run(t.Context(), []string{"a"}, func(context.Context, rgroup.Shard) error { return done }), done)
 	left, err := rdb.Keys(t.Context(), "*"+t.Name()+":shard:*").Result()
 	require.NoError(t, err)

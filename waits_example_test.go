@@ -9,8 +9,9 @@ import (
 	"github.com/holdfast-go/holdfast"
 )
 
+// exampleClient opens a client whose commands don't time out on a slow machine.
 func exampleClient(opts ...holdfast.Option) *holdfast.Client {
-	client, err := holdfast.Open(server.URL(), opts...)
+	client, err := holdfast.Open(server.URL(), append(opts, holdfast.WithCommandTimeout(time.Minute))...)
 	if err != nil {
 		panic(err)
 	}

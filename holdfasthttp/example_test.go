@@ -16,7 +16,7 @@ func ExampleRateLimitConfig() {
 	defer client.Close()
 
 	limit, _ := holdfasthttp.RateLimit(client, holdfasthttp.RateLimitConfig{
-		Limit: 1, Per: time.Minute, Timeout: 5 * time.Second,
+		Limit: 1, Per: time.Hour, Timeout: time.Minute,
 		Key: func(r *http.Request) string { return r.Header.Get("Authorization") },
 	})
 	handler := limit(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
@@ -27,8 +27,8 @@ func ExampleRateLimitConfig() {
 		fmt.Println(w.Code, w.Header().Get("RateLimit-Policy"))
 	}
 	// Output:
-	// 200 "default";q=1;w=60
-	// 429 "default";q=1;w=60
+	// 200 "default";q=1;w=3600
+	// 429 "default";q=1;w=3600
 }
 
 func ExampleRateLimitConfig_plans() {
@@ -36,14 +36,14 @@ func ExampleRateLimitConfig_plans() {
 	defer client.Close()
 
 	plans := map[string][]rquota.Limit{
-		"free": {rquota.Rate("minute", 1, time.Minute)},
-		"paid": {rquota.Rate("minute", 600, time.Minute), rquota.Window("day", 100_000, 24*time.Hour)},
+		"free": {rquota.Rate("hour", 1, time.Hour)},
+		"paid": {rquota.Rate("hour", 6000, time.Hour), rquota.Window("day", 100_000, 24*time.Hour)},
 	}
 	plan := "free" // stands for the plan of the authenticated account
 	limit, _ := holdfasthttp.RateLimit(client, holdfasthttp.RateLimitConfig{
 		Key:     func(r *http.Request) string { return r.Header.Get("Authorization") },
 		Limits:  func(*http.Request) []rquota.Limit { return plans[plan] },
-		Timeout: 5 * time.Second,
+		Timeout: time.Minute,
 	})
 	handler := limit(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 
@@ -53,9 +53,9 @@ func ExampleRateLimitConfig_plans() {
 		fmt.Println(w.Code, w.Header().Get("RateLimit-Policy"))
 	}
 	// Output:
-	// 200 "minute";q=1;w=60
-	// 429 "minute";q=1;w=60
-	// 200 "minute";q=600;w=60, "day";q=100000;w=86400
+	// 200 "hour";q=1;w=3600
+	// 429 "hour";q=1;w=3600
+	// 200 "hour";q=6000;w=3600, "day";q=100000;w=86400
 }
 
 func ExampleIdempotencyConfig() {

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
@@ -20,16 +21,16 @@ var server *redistest.Server
 func TestMain(m *testing.M) { redistest.Main(m, func(s *redistest.Server) { server = s }) }
 
 // open returns a client with a new prefix.
-func open(url string, opts ...holdfast.Option) *holdfast.Client {
-	c, err := holdfast.Open(url, append(opts, holdfast.WithPrefix(rand.Text()+":"))...)
+func open(url string) *holdfast.Client {
+	c, err := holdfast.Open(url, clienttest.Options(holdfast.WithPrefix(rand.Text()+":"))...)
 	if err != nil {
 		panic(err)
 	}
 	return c
 }
 
-func connect(t *testing.T, url string, opts ...holdfast.Option) *holdfast.Client {
-	c := open(url, opts...)
+func connect(t *testing.T, url string) *holdfast.Client {
+	c := open(url)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	return c
 }

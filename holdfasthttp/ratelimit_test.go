@@ -1,6 +1,7 @@
 package holdfasthttp_test
 
 import (
+	"fmt"
 	"log/slog"
 	"net/http"
 	"strings"
@@ -20,7 +21,7 @@ var ok = http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
 func TestRateLimitPerKey(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
-	limit, err := holdfasthttp.RateLimit(connect(t, srv.URL()), holdfasthttp.RateLimitConfig{Limit: 2, Per: time.Hour, Key: user, Timeout: time.Minute})
+	limit, err := holdfasthttp.RateLimit(connect(t, srv.URL()), holdfasthttp.RateLimitConfig{Limit: 2, Per: time.Hour, Key: user, Timeout: redistest.Hang})
 	require.NoError(t, err)
 	send := serve(t, limit(ok))
 
@@ -48,7 +49,7 @@ func TestRateLimitWithoutRedis(t *testing.T) {
 	t.Parallel()
 	for failClosed, want := range map[bool]int{false: http.StatusOK, true: http.StatusServiceUnavailable} {
 		var log redistest.Diary
-		limit, err := holdfasthttp.RateLimit(connect(t, "redis://127.0.0.1:1"), holdfasthttp.RateLimitConfig{
+		limit, err := holdfasthttp.RateLimit(connect(t, fmt.Sprint("redis://127.0.0.1:", redistest.ReservePort(t))), holdfasthttp.RateLimitConfig{
 			Limit: 1, Per: time.Hour, Key: user, Timeout: 10 * time.Millisecond, FailClosed: failClosed, Log: slog.New(slog.NewTextHandler(&log, nil)),
 		})
 		require.NoError(t, err)

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -20,7 +19,7 @@ import (
 // patientHandler returns a handler whose scans finish on a stalled machine too.
 func patientHandler(c *holdfast.Client) *handler {
 	h := Handler(c).(*handler)
-	h.maxScanTime = time.Minute
+	h.maxScanTime = redistest.Hang
 	return h
 }
 
@@ -105,21 +104,15 @@ func TestEmptyPagesSuggestAPrefix(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()
 	srv := redistest.Start(t)
-	open := func(opts ...holdfast.Option) *holdfast.Client {
-		c, err := holdfast.Open(srv.URL(), opts...)
-		require.NoError(t, err)
-		t.Cleanup(func() { require.NoError(t, c.Close()) })
-		return c
-	}
-	service := open(holdfast.WithPrefix("<shop>:"))
+	service := open(t, srv.URL(), holdfast.WithPrefix("<shop>:"))
 	lock(t, service, "order:1001")
 	const suggestion = `<code>&lt;shop&gt;:</code> as <code>--prefix`
 
-	none := patientHandler(open())
+	none := patientHandler(open(t, srv.URL()))
 	link := await(t, none, "/?lock=order:1001", `(?s)no prefix.*`+suggestion+`.*Or open <a href="([^"]*)`)[1]
 	require.Contains(t, get(none, "/"+html.UnescapeString(link)), "held by")
 	await(t, none, "/", suggestion)
-	await(t, patientHandler(open(holdfast.WithPrefix("shop"))), "/", `(?s)`+suggestion+`.*Nothing is held`)
+	await(t, patientHandler(open(t, srv.URL(), holdfast.WithPrefix("shop"))), "/", `(?s)`+suggestion+`.*Nothing is held`)
 
 	page := get(patientHandler(service), "/?lock=other")
 	require.NotContains(t, page, "--prefix")
@@ -156,9 +149,7 @@ func TestLinksOfLongNamesOpenTheirLocks(t *testing.T) {
 
 func TestLinksOfMappedKeysOpenTheirLocks(t *testing.T) {
 	t.Parallel()
-	c, err := holdfast.Open(redistest.For(t).URL(), holdfast.WithNameMapper(func(name string) string { return fmt.Sprintf("%x", name) }))
-	require.NoError(t, err)
-	defer c.Close()
+	c := open(t, redistest.For(t).URL(), holdfast.WithNameMapper(func(name string) string { return fmt.Sprintf("%x", name) }))
 	lock(t, c, "mapped")
 	require.Regexp(t, `(?s)with a name mapper.*held by`, get(patientHandler(c), fmt.Sprintf("/?lock=%x", "mapped")))
 }

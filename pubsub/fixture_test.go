@@ -2,11 +2,10 @@ package pubsub
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
-	"regexp"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -20,12 +19,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
-const (
-	// prompt is how long an immediate event may take on a busy machine.
-	prompt = 5 * time.Second
-	// cleanupTimeout is how long an unused channel may stay subscribed: the guaranteed second, plus slack.
-	cleanupTimeout = 2 * time.Second
-)
+// The timers of a hub are tested in fake time, in integration/simulation/timing/client.
 
 // fixture is a hub, with a separate connection through which the test inspects the server.
 type fixture struct {
@@ -40,6 +34,7 @@ type fixture struct {
 func newFixture(t testing.TB, srv *redistest.Server, proxy *faultproxy.Proxy, mod ...func(*redis.Options)) *fixture {
 	t.Helper()
 	mod = append(mod, func(o *redis.Options) {
+		o.ReadTimeout = cmp.Or(o.ReadTimeout, redistest.Hang)
 		if proxy != nil {
 			o.Addr = proxy.Addr()
 		}
@@ -59,13 +54,6 @@ func (b *fixture) close() {
 // channel returns a channel name that no other test uses.
 func (b *fixture) channel(i int) string { return fmt.Sprintf("%s:%d", b.t.Name(), i) }
 
-func (b *fixture) subscribed(channel string) bool {
-	b.t.Helper()
-	n, err := b.admin.PubSubNumSub(context.Background(), channel).Result()
-	require.NoError(b.t, err)
-	return n[channel] == 1
-}
-
 func (b *fixture) publish(channel string) {
 	b.t.Helper()
 	n, err := b.admin.Publish(context.Background(), channel, "0").Result()
@@ -83,17 +71,12 @@ func (b *fixture) ready(channel string) *Subscription {
 
 func (b *fixture) await(c <-chan struct{}, desc string) {
 	b.t.Helper()
-	b.awaitFor(prompt, c, desc)
-}
-
-func (b *fixture) awaitFor(d time.Duration, c <-chan struct{}, desc string) {
-	b.t.Helper()
-	timer := time.NewTimer(d)
+	timer := time.NewTimer(redistest.Hang)
 	defer timer.Stop()
 	select {
 	case <-c:
 	case <-timer.C:
-		b.t.Fatalf("no %s within %v; log:\n%s", desc, d, b.log)
+		b.t.Fatalf("no %s within %v; log:\n%s", desc, redistest.Hang, b.log)
 	}
 }
 
@@ -129,18 +112,14 @@ func (b *fixture) pubsubConns() int {
 	return strings.Count(list, "\n")
 }
 
-// calls returns how often the server ran a command, and how often it rejected it.
-func (b *fixture) calls(command string) (calls, rejected int) {
+// subscribes returns how often the server ran SUBSCRIBE.
+func (b *fixture) subscribes() (calls int) {
 	b.t.Helper()
-	info, err := b.admin.Info(context.Background(), "commandstats").Result()
+	info, err := b.admin.InfoMap(context.Background(), "commandstats").Result()
 	require.NoError(b.t, err)
-	m := regexp.MustCompile(`cmdstat_` + command + `:calls=(\d+),.*rejected_calls=(\d+)`).FindStringSubmatch(info)
-	if m == nil {
-		return 0, 0
-	}
-	calls, _ = strconv.Atoi(m[1])
-	rejected, _ = strconv.Atoi(m[2])
-	return calls, rejected
+	_, err = fmt.Sscanf(info["Commandstats"]["cmdstat_subscribe"], "calls=%d", &calls)
+	require.NoError(b.t, err)
+	return calls
 }
 
 // nothingLeft waits until neither the server nor the hub has a channel.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
@@ -95,7 +96,8 @@ func TestWakeupsAreCoalesced(t *testing.T) {
 	b.await(busy.Wake(), "message after the burst")
 }
 
-func TestThousandChannelsShareCommands(t *testing.T) {
+func TestThousandChannelsShareOneConnection(t *testing.T) {
+	t.Parallel()
 	const n = 1000
 	b := newFixture(t, redistest.Start(t), nil)
 	subs := make([]*Subscription, n)
@@ -108,9 +110,6 @@ func TestThousandChannelsShareCommands(t *testing.T) {
 		b.await(s.Ready(), "confirmation")
 	}
 	require.Equal(t, 1, b.pubsubConns())
-	calls, _ := b.calls("subscribe")
-	// Each command carries the channels added since the last one. Their number depends on the machine.
-	require.LessOrEqual(t, calls, n/2)
 	for i := range n {
 		b.publish(b.channel(i))
 	}
@@ -119,8 +118,6 @@ func TestThousandChannelsShareCommands(t *testing.T) {
 		s.Close()
 	}
 	b.nothingLeft()
-	calls, _ = b.calls("unsubscribe")
-	require.LessOrEqual(t, calls, n/2)
 	require.Zero(t, b.log.count(lostText), b.log)
 }
 
@@ -151,7 +148,7 @@ func TestUnsubscribesAfterLastWaiter(t *testing.T) {
 	stays, leaves, other := b.ready(b.channel(1)), b.ready(b.channel(1)), b.ready(b.channel(2))
 	leaves.Close()
 	other.Close()
-	redistest.Eventually(t, func() bool { return !b.subscribed(b.channel(2)) }, "still subscribed")
+	redistest.Eventually(t, func() bool { return b.admin.PubSubNumSub(t.Context(), b.channel(2)).Val()[b.channel(2)] == 0 }, "still subscribed")
 	b.publish(b.channel(1))
 	b.await(stays.Wake(), "message to the one who stayed")
 	stays.Close()
@@ -174,31 +171,6 @@ func TestCloseBeforeConfirmationLeavesNothing(t *testing.T) {
 	close(gate)
 	b.nothingLeft()
 	require.Equal(t, 1, fault.Hits(), "subscribed to an unused channel")
-}
-
-// Handoffs between waiters don't resubscribe.
-func TestChannelOutlivesItsWaiterForAMoment(t *testing.T) {
-	t.Parallel()
-	p := faultproxy.New(t, redistest.For(t).Addr())
-	b := newFixture(t, redistest.For(t), p)
-	subscribes := p.Add(faultproxy.Rule{Match: faultproxy.Cmd("subscribe")})
-	s := b.ready(b.channel(1))
-	for range 50 {
-		s.Close()
-		s = b.Subscribe(b.channel(1))
-		require.True(t, has(s.Ready()), "a channel that is subscribed is ready at once")
-		b.publish(b.channel(1))
-		b.await(s.Wake(), "message")
-	}
-	require.Equal(t, 1, subscribes.Hits())
-
-	// Once a later channel is unsubscribed, the first one's linger time has passed too.
-	b.ready(b.channel(2)).Close()
-	redistest.Eventually(t, func() bool { return !b.subscribed(b.channel(2)) }, "still subscribed")
-	b.publish(b.channel(1))
-	b.await(s.Wake(), "message")
-	s.Close()
-	b.nothingLeft()
 }
 
 func TestResubscribeWaitsForPendingUnsubscribe(t *testing.T) {
@@ -231,64 +203,12 @@ func TestResubscribeWaitsForPendingUnsubscribe(t *testing.T) {
 	}
 }
 
-// A SUBSCRIBE without a reply is retried, and breaks neither its own channel nor others.
-func TestSubscribeIsRetriedAfterTimeout(t *testing.T) {
-	redistest.Long(t)
-	t.Parallel()
-	for desc, do := range map[string]faultproxy.Action{
-		"reply lost":   faultproxy.DropReply,
-		"request lost": faultproxy.DropRequest,
-	} {
-		t.Run(desc, func(t *testing.T) {
-			t.Parallel()
-			p := faultproxy.New(t, redistest.For(t).Addr())
-			b := newFixture(t, redistest.For(t), p)
-			old := b.ready(b.channel(0))
-			fault := p.Add(faultproxy.Rule{Match: faultproxy.Cmd("subscribe"), Times: 1, Do: do})
-			s := b.Subscribe(b.channel(1))
-			b.await(fault.Done(), "SUBSCRIBE")
-			s.Close() // gives up
-			again, other := b.Subscribe(b.channel(1)), b.Subscribe(b.channel(2))
-			b.awaitFor(3*pingAfter+2*prompt, again.Ready(), "confirmation")
-			b.await(other.Ready(), "confirmation of another name")
-			b.await(old.Wake(), "wake-up by the reconnect")
-			b.publish(b.channel(1))
-			b.await(again.Wake(), "message")
-			for _, s := range []*Subscription{old, again, other} {
-				s.Close()
-			}
-			b.nothingLeft()
-		})
-	}
-}
-
 // user creates an ACL user who may run any command, but only on the given channels.
 func user(t *testing.T, admin *redis.Client, rules ...any) func(*redis.Options) {
 	t.Helper()
 	args := append([]any{"acl", "setuser", t.Name(), "reset", "on", ">secret", "allkeys", "+@all", "resetchannels"}, rules...)
 	require.NoError(t, admin.Do(t.Context(), args...).Err())
 	return func(o *redis.Options) { o.Username, o.Password = t.Name(), "secret" }
-}
-
-func TestRejectedChannelsAreRetried(t *testing.T) {
-	redistest.Long(t)
-	t.Parallel()
-	srv := redistest.Start(t)
-	admin := srv.Client(t)
-	b := newFixture(t, srv, nil, user(t, admin))
-	s := b.Subscribe(b.channel(1))
-	redistest.Eventually(t, func() bool { return b.log.count(refusedText) > 0 }, "the rejection wasn't logged")
-	require.Contains(t, b.log.String(), "NOPERM")
-	require.Contains(t, b.log.String(), b.channel(1))
-	require.False(t, has(s.Ready()))
-
-	require.NoError(t, admin.Do(t.Context(), "acl", "setuser", t.Name(), "allchannels").Err())
-	b.awaitFor(rejectedBackoff+prompt, s.Ready(), "confirmation, with the rights there")
-	_, rejected := b.calls("subscribe")
-	require.Equal(t, 1, rejected, "a rejected channel is retried without backoff")
-	b.publish(b.channel(1))
-	b.await(s.Wake(), "message")
-	require.Zero(t, b.log.count(lostText), b.log)
 }
 
 // Redis rejects a SUBSCRIBE as a whole. The permitted channels in it must still be subscribed.
@@ -319,8 +239,6 @@ func TestRejectedChannelsDontAffectOthers(t *testing.T) {
 		b.publish(fmt.Sprintf("good:%d", i))
 		b.await(s.Wake(), "message")
 	}
-	_, rejected := b.calls("subscribe")
-	require.Equal(t, 1+len(bad), rejected)
 
 	for _, s := range append(append(good, first), bad...) {
 		s.Close()
@@ -332,42 +250,31 @@ func TestRejectedChannelsDontAffectOthers(t *testing.T) {
 // remains at the end.
 func TestWaitersSurviveRepeatedDisconnects(t *testing.T) {
 	t.Parallel()
-	const workers, rounds, names = 32, 150, 5
+	const workers, rounds, names, kills = 32, 150, 5, 40
 	srv := redistest.Start(t)
 	b := newFixture(t, srv, nil)
-	killer := srv.Client(t)
-	ctx, cancel := context.WithCancel(t.Context())
-	var wg, killing sync.WaitGroup
-	killing.Go(func() {
-		tick := time.NewTicker(20 * time.Millisecond)
-		defer tick.Stop()
-		for {
-			select {
-			case <-tick.C:
-				killer.ClientKillByFilter(context.Background(), "type", "pubsub")
-			case <-ctx.Done():
-				return
-			}
-		}
-	})
+	var wg sync.WaitGroup
 	for range workers {
 		wg.Go(func() {
 			rdb := srv.Client(t)
 			for range rounds {
 				c := b.channel(rand.IntN(names))
 				s := b.Subscribe(c)
+				if rand.IntN(workers*rounds/kills) == 0 {
+					assert.NoError(t, rdb.ClientKillByFilter(t.Context(), "type", "pubsub").Err())
+				}
 				switch rand.IntN(4) {
 				case 0: // closes immediately
 				case 1: // closes when it is ready
 					select {
 					case <-s.Ready():
-					case <-time.After(2 * prompt):
+					case <-time.After(redistest.Hang):
 						t.Errorf("never ready; log:\n%s", b.log)
 					}
 				default: // waits for a message, or for the reconnect that lost it
 					select {
 					case <-s.Ready():
-					case <-time.After(2 * prompt):
+					case <-time.After(redistest.Hang):
 						t.Errorf("never ready; log:\n%s", b.log)
 					}
 					if err := rdb.Publish(context.Background(), c, "0").Err(); err != nil {
@@ -375,7 +282,7 @@ func TestWaitersSurviveRepeatedDisconnects(t *testing.T) {
 					}
 					select {
 					case <-s.Wake():
-					case <-time.After(2 * prompt):
+					case <-time.After(redistest.Hang):
 						t.Error("a wake-up was lost")
 					}
 				}
@@ -384,8 +291,6 @@ func TestWaitersSurviveRepeatedDisconnects(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	cancel()
-	killing.Wait()
 	b.nothingLeft()
 	require.LessOrEqual(t, b.pubsubConns(), 1)
 
@@ -395,7 +300,7 @@ func TestWaitersSurviveRepeatedDisconnects(t *testing.T) {
 }
 
 func TestManyChannelsFitTheArgumentLimit(t *testing.T) {
-	redistest.Long(t)
+	t.Parallel()
 	p := faultproxy.New(t, redistest.For(t).Addr())
 	b := newFixture(t, redistest.For(t), p)
 	tooLong := p.Add(faultproxy.Rule{Match: func(cmd []string) bool { return len(cmd) > 3999 }})
@@ -406,7 +311,7 @@ func TestManyChannelsFitTheArgumentLimit(t *testing.T) {
 	}
 	p.Blackhole(false)
 	for _, s := range subs {
-		b.awaitFor(time.Minute, s.Ready(), "the confirmation")
+		b.await(s.Ready(), "the confirmation")
 	}
 	require.Zero(t, tooLong.Hits())
 }

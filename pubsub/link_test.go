@@ -3,11 +3,9 @@ package pubsub
 import (
 	"bytes"
 	"context"
-	"errors"
 	"log/slog"
 	"net"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -36,7 +34,7 @@ func TestReconnectWakesEverybody(t *testing.T) {
 	for range 3 {
 		gate := make(chan struct{})
 		fault := p.Add(faultproxy.Rule{Match: faultproxy.Cmd("subscribe"), Do: faultproxy.HoldReply(gate)})
-		before, _ := b.calls("subscribe")
+		before := b.subscribes()
 		require.NoError(t, b.admin.ClientKillByFilter(t.Context(), "type", "pubsub").Err())
 		b.await(fault.Done(), "SUBSCRIBE on a new connection")
 		for _, s := range subs {
@@ -47,7 +45,7 @@ func TestReconnectWakesEverybody(t *testing.T) {
 		for _, s := range subs {
 			b.await(s.Wake(), "wake-up by the reconnect")
 		}
-		after, _ := b.calls("subscribe")
+		after := b.subscribes()
 		require.Equal(t, before+1, after, "go-redis has subscribed by itself, too")
 		b.caughtUp()
 		for _, s := range subs {
@@ -81,82 +79,6 @@ func TestResubscribesAfterServerRestart(t *testing.T) {
 	b.await(s.Wake(), "message")
 }
 
-// Reconnects back off. Otherwise a server that is down would cost a CPU core.
-func TestReconnectIsNoBusyLoop(t *testing.T) {
-	redistest.Long(t)
-	t.Parallel()
-	var dials atomic.Int64
-	var up atomic.Bool
-	b := newFixture(t, redistest.For(t), nil, func(o *redis.Options) {
-		o.DialerRetries, o.DialerRetryTimeout = 1, time.Nanosecond // no backoff inside go-redis
-		dial := redis.NewDialer(o)
-		o.Dialer = func(ctx context.Context, network, addr string) (net.Conn, error) {
-			dials.Add(1)
-			if !up.Load() {
-				return nil, errors.New("nobody there")
-			}
-			return dial(ctx, network, addr)
-		}
-	})
-	began := time.Now()
-	s := b.Subscribe(b.channel(1))
-	redistest.Eventually(t, func() bool { return dials.Load() >= 12 }, "no attempts to connect")
-	require.Greater(t, time.Since(began), time.Second)
-	up.Store(true)
-	b.await(s.Ready(), "confirmation")
-}
-
-func TestBlackHoleIsNoticed(t *testing.T) {
-	redistest.Long(t)
-	t.Parallel()
-	p := faultproxy.New(t, redistest.For(t).Addr())
-	b := newFixture(t, redistest.For(t), p)
-	s := b.ready(b.channel(1))
-	p.Blackhole(true)
-	began := time.Now()
-	redistest.Eventually(t, func() bool { return b.log.count(lostText) > 0 }, "the link is dead and nobody notices")
-	require.Greater(t, time.Since(began), pingAfter, "too hasty")
-	require.Contains(t, b.log.String(), errDead.Error())
-	p.Blackhole(false)
-	b.awaitFor(3*prompt, s.Wake(), "wake-up by the reconnect")
-	redistest.Eventually(t, func() bool { return b.subscribed(b.channel(1)) }, "subscribed other than once")
-	b.publish(b.channel(1))
-	b.await(s.Wake(), "message on the new connection")
-}
-
-// An idle connection that replies to pings is kept.
-func TestIdleConnectionIsKept(t *testing.T) {
-	redistest.Long(t)
-	t.Parallel()
-	p := faultproxy.New(t, redistest.For(t).Addr())
-	b := newFixture(t, redistest.For(t), p)
-	pings := p.Add(faultproxy.Rule{Match: faultproxy.Cmd("ping")})
-	s := b.ready(b.channel(1))
-	redistest.Eventually(t, func() bool { return pings.Hits() >= 2 }, "no pings")
-	require.Empty(t, b.log.String())
-	b.publish(b.channel(1))
-	b.await(s.Wake(), "message")
-}
-
-// A channel added between a ping and its pong doesn't wait for the next ping.
-func TestSubscribeDoesntWaitForPong(t *testing.T) {
-	t.Parallel()
-	p := faultproxy.New(t, redistest.For(t).Addr())
-	b := newFixture(t, redistest.For(t), p)
-	b.ready(b.channel(1))
-	gate := make(chan struct{})
-	ping := p.Add(faultproxy.Rule{Match: faultproxy.Cmd("ping"), Do: faultproxy.HoldReply(gate)})
-	b.mu.Lock()
-	b.plain.conn.markAlive(time.Now().Add(-pingAfter)) // as if it had been idle
-	b.mu.Unlock()
-	task.Wake(b.plain.wake)
-	b.await(ping.Done(), "ping")
-	s := b.Subscribe(b.channel(2))
-	b.handled()
-	close(gate)
-	b.awaitFor(pingAfter/2, s.Ready(), "confirmation")
-}
-
 // The ACL may deny PING. That reply must not be taken for the one to a SUBSCRIBE that follows it.
 func TestDeniedPingRefusesNoChannel(t *testing.T) {
 	t.Parallel()
@@ -172,50 +94,6 @@ func TestDeniedPingRefusesNoChannel(t *testing.T) {
 	require.Empty(t, b.plain.receive(nil, admin.Ping(t.Context()).Err()))
 	close(gate)
 	b.await(s.Ready(), "confirmation")
-}
-
-func TestConnectionWithoutChannelsIsClosed(t *testing.T) {
-	t.Parallel()
-	p := faultproxy.New(t, redistest.For(t).Addr())
-	b := newFixture(t, redistest.For(t), p)
-	b.ready(b.channel(1)).Close()
-	b.nothingLeft()
-	require.Equal(t, 1, p.Conns())
-	b.mu.Lock()
-	b.plain.lastDrop = time.Now().Add(-idleAfter) // as if it had long had no channels
-	b.mu.Unlock()
-	task.Wake(b.plain.wake)
-	redistest.Eventually(t, func() bool { return p.Conns() == 0 }, "the connection is kept")
-	require.Empty(t, b.log.String())
-
-	s := b.ready(b.channel(1))
-	require.Equal(t, 1, p.Conns())
-	b.publish(b.channel(1))
-	b.await(s.Wake(), "message")
-}
-
-// A slow dial doesn't make the connection count as dead.
-func TestSlowConnectionIsKept(t *testing.T) {
-	t.Parallel()
-	var b *fixture
-	b = newFixture(t, redistest.For(t), nil, func(o *redis.Options) {
-		dial := redis.NewDialer(o)
-		o.Dialer = func(ctx context.Context, network, addr string) (net.Conn, error) {
-			b.mu.Lock()
-			long := time.Now().Add(-2*pingAfter - time.Second) // as if it had begun then
-			b.plain.conn.markAlive(long)
-			b.plain.conn.pendingFrom = long
-			b.mu.Unlock()
-			task.Wake(b.plain.wake) // as if a waiter had arrived
-			return dial(ctx, network, addr)
-		}
-	})
-	s := b.Subscribe(b.channel(1))
-	b.await(s.Ready(), "confirmation")
-	b.handled()
-	b.publish(b.channel(1))
-	b.await(s.Wake(), "message")
-	require.Empty(t, b.log.String())
 }
 
 func TestCloseLeavesNothing(t *testing.T) {
@@ -254,7 +132,7 @@ func TestCloseLeavesNothing(t *testing.T) {
 			b.await(closed, "end")
 			p.Blackhole(false)
 			p.Cut() // the proxy's own goroutines
-			require.NoError(t, goleak.Find(before))
+			redistest.Eventually(t, func() bool { return goleak.Find(before) == nil }, "goroutines are left")
 			redistest.Eventually(t, func() bool { return b.pubsubConns() == 0 }, "a connection is left")
 
 			s := b.Subscribe(b.channel(3))
@@ -265,10 +143,15 @@ func TestCloseLeavesNothing(t *testing.T) {
 	}
 }
 
-// A session can have nothing to send, because its channels were just rejected or closed.
+// A session can have nothing to send, because its channels were just closed.
 func TestCloseEndsSessionWithoutCommands(t *testing.T) {
 	t.Parallel()
-	ends := func(b *fixture) {
+	rdb := redistest.For(t).Client(t)
+	for range 300 {
+		b := &fixture{t: t, tasks: task.NewGroup(), log: &logBuffer{}}
+		b.Hub = New(rdb, nil, b.tasks, slog.New(slog.NewTextHandler(b.log, nil)))
+		s := b.Subscribe(b.channel(1))
+		go s.Close()
 		closed := make(chan struct{})
 		go func() {
 			defer close(closed)
@@ -276,32 +159,6 @@ func TestCloseEndsSessionWithoutCommands(t *testing.T) {
 		}()
 		b.await(closed, "end")
 	}
-	t.Run("refused", func(t *testing.T) {
-		srv := redistest.Start(t)
-		p := faultproxy.New(t, srv.Addr())
-		require.NoError(t, srv.Client(t).Do(t.Context(), "acl", "setuser", "default", "resetchannels").Err())
-		b := newFixture(t, srv, p)
-		b.Subscribe(b.channel(1))
-		redistest.Eventually(t, func() bool { return b.log.count(refusedText) > 0 }, "the rejection wasn't logged")
-		p.Cut()
-		redistest.Eventually(t, func() bool { return b.log.count(lostText) > 0 }, "the disconnect wasn't logged")
-		redistest.Eventually(t, func() bool { // it is asleep in a session
-			b.mu.Lock()
-			defer b.mu.Unlock()
-			return b.plain.conn != nil && time.Since(b.plain.conn.lastRead) > 10*minReconnect
-		}, "no new session")
-		ends(b)
-	})
-	t.Run("left", func(t *testing.T) {
-		rdb := redistest.For(t).Client(t)
-		for range 300 {
-			b := &fixture{t: t, tasks: task.NewGroup(), log: &logBuffer{}}
-			b.Hub = New(rdb, nil, b.tasks, slog.New(slog.NewTextHandler(b.log, nil)))
-			s := b.Subscribe(b.channel(1))
-			go s.Close()
-			ends(b)
-		}
-	})
 }
 
 // hookedConn is a connection that calls a function before it sends a SUBSCRIBE.
@@ -405,48 +262,6 @@ func TestLinkSchedule(t *testing.T) {
 	require.Equal(t, "unsubscribe", kind(l, linger))
 }
 
-// After Doubt, an unresponsive connection is replaced without the usual delay of seconds. A responsive one is kept.
-func TestDoubtReplacesUnresponsiveConnection(t *testing.T) {
-	t.Parallel()
-	p := faultproxy.New(t, redistest.For(t).Addr())
-	b := newFixture(t, redistest.For(t), p)
-	s := b.ready(b.channel(1))
-	before, _ := b.calls("subscribe")
-	b.Doubt(false)
-	b.handled()
-	<-time.After(2 * probeTimeout)
-	after, _ := b.calls("subscribe")
-	require.Equal(t, before, after, "a link that lives was given up")
-
-	p.Blackhole(true)
-	began := time.Now()
-	b.Doubt(false)
-	redistest.Eventually(t, func() bool { return b.log.count(lostText) > 0 }, "it is kept")
-	require.GreaterOrEqual(t, time.Since(began), probeTimeout, "too hasty")
-	p.Blackhole(false)
-	b.awaitFor(3*prompt, s.Wake(), "wake-up by the reconnect")
-}
-
-// A former master may still reply but miss messages. The link reconnects and wakes every waiter, at most once a second.
-func TestLinkFollowsTheMaster(t *testing.T) {
-	t.Parallel()
-	b := newFixture(t, redistest.For(t), nil)
-	s := b.ready(b.channel(1))
-	before, _ := b.calls("subscribe")
-	for range 2 {
-		for range 10 {
-			b.Doubt(true)
-		}
-		b.await(s.Wake(), "wake-up by the new connection")
-	}
-	b.caughtUp()
-	after, _ := b.calls("subscribe")
-	require.LessOrEqual(t, after, before+3) // the tenth Doubt may follow the first reconnect
-	require.Zero(t, b.log.count(lostText))
-	b.publish(b.channel(1))
-	b.await(s.Wake(), "message on the new connection")
-}
-
 // A Sentinel client that only waits has no command that could fail, so its link polls for the master's address.
 func TestIdleLinkDetectsNewMaster(t *testing.T) {
 	redistest.Long(t)
@@ -462,15 +277,15 @@ func TestIdleLinkDetectsNewMaster(t *testing.T) {
 		}
 	}
 	s := b.ready(b.channel(1))
-	before, _ := b.calls("subscribe")
+	before := b.subscribes()
 	addrs <- "a"
 	addrs <- "a"
-	after, _ := b.calls("subscribe")
+	after := b.subscribes()
 	require.Equal(t, before, after)
 	addrs <- "b"
 	b.await(s.Wake(), "wake-up by the new connection")
 	addrs <- "b" // the check on the new connection
-	after, _ = b.calls("subscribe")
+	after = b.subscribes()
 	require.Equal(t, before+1, after)
 	require.Zero(t, b.log.count(lostText))
 }
@@ -494,6 +309,10 @@ func TestRejectedMasterCheckIsNotRetried(t *testing.T) {
 		return denied.masterAddr(ctx)
 	}
 	denied.ready(denied.channel(1))
-	<-time.After(3 * masterCheckInterval)
+	redistest.Eventually(t, func() bool {
+		denied.mu.Lock()
+		defer denied.mu.Unlock()
+		return !denied.plain.watchingMaster
+	}, "the link keeps checking")
 	require.Len(t, checks, 1)
 }

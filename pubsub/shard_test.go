@@ -63,6 +63,7 @@ func sum(ns []int) (n int) {
 }
 
 func TestShardsHaveOneConnectionEach(t *testing.T) {
+	redistest.Long(t)
 	t.Parallel()
 	const n = 60
 	b := newShardFixture(t, 3)
@@ -121,6 +122,7 @@ func TestSubscriptionFollowsItsSlot(t *testing.T) {
 
 // The channels of a failed node wait for the slot's next master. Other channels are unaffected.
 func TestFailedShardAffectsOnlyItsChannels(t *testing.T) {
+	redistest.Long(t)
 	t.Parallel()
 	b := newShardFixture(t, 3)
 	dead := b.cluster.Nodes()[1]
@@ -138,7 +140,7 @@ func TestFailedShardAffectsOnlyItsChannels(t *testing.T) {
 	redistest.Eventually(t, func() bool { return b.log.count(lostText) >= 2 }, "no attempt to connect")
 	dead.Restart()
 	for _, s := range here {
-		b.awaitFor(4*prompt, s.Wake(), "wake-up by the reconnect")
+		b.await(s.Wake(), "wake-up by the reconnect")
 	}
 	for _, s := range there {
 		require.False(t, has(s.Wake()), "woken by another shard's trouble")
@@ -233,7 +235,7 @@ func TestShardedOnAWrappedClient(t *testing.T) {
 	}()
 	s := h.Subscribe(t.Name())
 	defer s.Close()
-	<-s.Ready()
+	redistest.Receive(t, s.Ready(), "the confirmation")
 	require.NoError(t, rdb.SPublish(t.Context(), t.Name(), "0").Err())
-	<-s.Wake()
+	redistest.Receive(t, s.Wake(), "the message")
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/relection"
@@ -11,7 +12,7 @@ import (
 
 // Only one of the processes that run this code schedules at a time.
 func ExampleElection() {
-	client, _ := holdfast.Open(relection.Server().URL(), holdfast.WithLabel("pod-1"))
+	client, _ := holdfast.Open(relection.Server().URL(), holdfast.WithLabel("pod-1"), holdfast.WithCommandTimeout(time.Minute))
 	defer client.Close()
 	ctx, cancel := context.WithCancel(context.Background()) // cancel it when the process stops
 	defer cancel()
@@ -34,7 +35,7 @@ func ExampleElection() {
 }
 
 func ExampleTerm() {
-	client, _ := holdfast.Open(relection.Server().URL())
+	client, _ := holdfast.Open(relection.Server().URL(), holdfast.WithCommandTimeout(time.Minute))
 	defer client.Close()
 	enough := errors.New("enough")
 	err := client.Election("relection-example-term").Run(context.Background(), func(ctx context.Context, t relection.Term) error {
@@ -48,7 +49,7 @@ func ExampleTerm() {
 }
 
 func ExampleLeader() {
-	client, _ := holdfast.Open(relection.Server().URL())
+	client, _ := holdfast.Open(relection.Server().URL(), holdfast.WithCommandTimeout(time.Minute))
 	defer client.Close()
 	ctx := context.Background()
 	for leader, err := range client.Election("relection-example-leader").Watch(ctx) { // until ctx is canceled

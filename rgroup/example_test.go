@@ -3,6 +3,7 @@ package rgroup_test
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/rgroup"
@@ -10,7 +11,7 @@ import (
 
 // Every process runs this. Each feed is followed by one of them.
 func ExampleGroup() {
-	client, _ := holdfast.Open(server.URL())
+	client, _ := holdfast.Open(server.URL(), holdfast.WithCommandTimeout(time.Minute))
 	defer client.Close()
 	ctx, stop := context.WithCancel(context.Background())
 	defer stop()
@@ -25,7 +26,7 @@ func ExampleGroup() {
 }
 
 func ExampleShard() {
-	client, _ := holdfast.Open(server.URL())
+	client, _ := holdfast.Open(server.URL(), holdfast.WithCommandTimeout(time.Minute))
 	defer client.Close()
 
 	err := client.Group("example:tenants").Run(context.Background(), []string{"acme"}, func(_ context.Context, s rgroup.Shard) error {
@@ -36,7 +37,7 @@ func ExampleShard() {
 }
 
 func ExampleMember() {
-	client, _ := holdfast.Open(server.URL(), holdfast.WithLabel("pod-1"))
+	client, _ := holdfast.Open(server.URL(), holdfast.WithLabel("pod-1"), holdfast.WithCommandTimeout(time.Minute))
 	defer client.Close()
 	ctx, stop := context.WithCancel(context.Background())
 	defer stop()

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/rgroup"
 )
@@ -31,27 +32,27 @@ func start(ctx context.Context, g *rgroup.Group, shards ...string) (started <-ch
 
 func TestShutdownPassesTheShardsOn(t *testing.T) {
 	t.Parallel()
-	name, a, b := rand.Text(), connect(t, holdfast.WithLabel("a")), connect(t, holdfast.WithLabel("b"))
+	name, a, b := rand.Text(), clienttest.Connect(t, holdfast.WithLabel("a")), clienttest.Connect(t, holdfast.WithLabel("b"))
 	startedA, resultA := start(t.Context(), a.Group(name), "x", "y", "x")
-	require.ElementsMatch(t, []string{"x", "y"}, []string{<-startedA, <-startedA})
+	require.ElementsMatch(t, []string{"x", "y"}, []string{redistest.Receive(t, startedA, "a shard starts"), redistest.Receive(t, startedA, "a shard starts")})
 	ctx, stop := context.WithCancel(t.Context())
 	startedB, resultB := start(ctx, b.Group(name), "y", "x")
-	require.Equal(t, "y", <-startedB)
+	require.Equal(t, "y", redistest.Receive(t, startedB, "a shard starts"))
 	members, err := b.Group(name).Members(ctx)
 	require.NoError(t, err)
 	require.Equal(t, []rgroup.Member{{"a", a.ID(), []string{"x"}}, {"b", b.ID(), []string{"y"}}}, members)
 
 	require.NoError(t, a.Shutdown(ctx))
-	require.ErrorIs(t, <-resultA, holdfast.ErrClosed)
-	require.Equal(t, "x", <-startedB)
+	require.ErrorIs(t, redistest.Receive(t, resultA, "Run returns"), holdfast.ErrClosed)
+	require.Equal(t, "x", redistest.Receive(t, startedB, "a shard starts"))
 	stop()
-	require.ErrorIs(t, <-resultB, context.Canceled)
+	require.ErrorIs(t, redistest.Receive(t, resultB, "Run returns"), context.Canceled)
 	require.Empty(t, b.Holds())
 }
 
 func TestErrorOfOneShardEndsRun(t *testing.T) {
 	t.Parallel()
-	c, broken, calls := connect(t), errors.New("broken"), 0
+	c, broken, calls := clienttest.Connect(t), errors.New("broken"), 0
 	g := c.Group(rand.Text())
 	err := g.Run(t.Context(), []string{"good", "bad"}, func(ctx context.Context, s rgroup.Shard) error {
 		if s.Name == "good" {
@@ -71,7 +72,7 @@ func TestErrorOfOneShardEndsRun(t *testing.T) {
 
 func TestBadInput(t *testing.T) {
 	t.Parallel()
-	c, ctx, idle := connect(t), t.Context(), func(context.Context, rgroup.Shard) error { return nil }
+	c, ctx, idle := clienttest.Connect(t), t.Context(), func(context.Context, rgroup.Shard) error { return nil }
 	g := c.Group(rand.Text())
 	tooMany := make([]string, 10_001)
 	for i := range tooMany {
@@ -86,10 +87,10 @@ func TestBadInput(t *testing.T) {
 
 	running, stop := context.WithCancel(ctx)
 	started, result := start(running, g, "a")
-	<-started
+	redistest.Receive(t, started, "a shard starts")
 	require.ErrorContains(t, c.Group(g.Name()).Run(ctx, nil, idle), "already a member")
 	stop()
-	require.ErrorIs(t, <-result, context.Canceled)
+	require.ErrorIs(t, redistest.Receive(t, result, "Run returns"), context.Canceled)
 
 	require.NoError(t, redistest.For(t).Client(t).Set(ctx, "taken:holdfast:{taken}:group", "other data", 0).Err())
 	require.ErrorIs(t, c.Group("taken").Run(ctx, nil, idle), holdfast.ErrInvalid)

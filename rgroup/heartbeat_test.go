@@ -16,7 +16,7 @@ func TestHeartbeatIsSafeToRepeat(t *testing.T) {
 	rdb := redistest.Start(t).Client(t)
 	heartbeat := redis.NewScript(script.Read(lua, "roster.lua", "admission.lua", "heartbeat.lua"))
 	run := func(client string, seq int, list, shards, basis, plan string) *redis.Cmd {
-		return heartbeat.Run(t.Context(), rdb, []string{"g"}, "", client, seq, 60_000, list, shards, basis, "", "id of "+plan, plan, "g", `"`+client+`"`)
+		return heartbeat.Run(t.Context(), rdb, []string{"g"}, "", client, seq, redistest.Never.Milliseconds(), list, shards, basis, "", "id of "+plan, plan, "g", `"`+client+`"`)
 	}
 	members := redis.NewScript(script.Read(lua, "roster.lua", "members.lua"))
 	for _, step := range []struct {
@@ -50,7 +50,7 @@ func TestHeartbeatReturnsOnlyTheCallersShare(t *testing.T) {
 		quoted, err := json.Marshal(client)
 		require.NoError(t, err)
 		require.NoError(t, rdb.HSet(t.Context(), "g", "plan_id", "id", "plan", stored).Err())
-		fields, err := heartbeat.Run(t.Context(), rdb, []string{"g"}, "", client, 1, 60_000, "x", "[]", "", "", "", "", "g", quoted).Slice()
+		fields, err := heartbeat.Run(t.Context(), rdb, []string{"g"}, "", client, 1, redistest.Never.Milliseconds(), "x", "[]", "", "", "", "", "g", quoted).Slice()
 		require.NoError(t, err)
 		share, err := parsePlan(reply(fields).text(3))
 		require.NoError(t, err)

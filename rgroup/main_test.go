@@ -3,9 +3,6 @@ package rgroup_test
 import (
 	"testing"
 
-	"github.com/stretchr/testify/require"
-
-	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
@@ -13,11 +10,3 @@ import (
 var server *redistest.Server
 
 func TestMain(m *testing.M) { redistest.Main(m, func(s *redistest.Server) { server = s }) }
-
-func connect(t *testing.T, opts ...holdfast.Option) *holdfast.Client {
-	t.Helper()
-	c, err := holdfast.New(redistest.For(t).Client(t), opts...)
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, c.Close()) })
-	return c
-}
