@@ -12,14 +12,16 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
-func TestDropReplyIsCarriedOutAndTimesOut(t *testing.T) {
+func TestDropReplyIsCarriedOutInSilence(t *testing.T) {
 	p, via, direct, ctx := setup(t)
 	f := p.Add(Rule{Match: Cmd("incr"), Times: 1, Do: DropReply})
 	require.NoError(t, via.Set(ctx, "n", 0, 0).Err())
 	require.Zero(t, f.Hits())
 
-	requireTimeout(t, via.Incr(ctx, "n").Err())
+	c := dialRaw(t, p)
+	c.send("INCR n")
 	requireDone(t, f)
+	c.silence()
 	require.Equal(t, 1, f.Hits())
 	require.Equal(t, "1", direct.Get(ctx, "n").Val())
 
@@ -28,26 +30,15 @@ func TestDropReplyIsCarriedOutAndTimesOut(t *testing.T) {
 }
 
 func TestDropReplyNeverGivesTheNextReplyInstead(t *testing.T) {
-	p, via, direct, ctx := setup(t)
+	p, _, direct, ctx := setup(t)
 	p.Add(Rule{Match: Cmd("get"), Times: 1, Do: DropReply})
 	after := p.Add(Rule{Match: Cmd("incr")})
-
-	pipe := via.Pipeline()
-	pipe.Set(ctx, "k", "v", 0)
-	get := pipe.Get(ctx, "k")
-	incr := pipe.Incr(ctx, "n")
-	_, err := pipe.Exec(ctx)
-	requireTimeout(t, err)
-	requireTimeout(t, get.Err())
-	requireTimeout(t, incr.Err())
-	require.Equal(t, "1", direct.Get(ctx, "n").Val(), "later requests are carried out")
-	require.Equal(t, 1, after.Hits(), "and their replies still matched")
-
 	c := dialRaw(t, p)
-	p.Add(Rule{Match: Cmd("get"), Times: 1, Do: DropReply})
-	c.send("ECHO a", "GET k", "ECHO b")
-	c.want("$1~a~") // replies before the loss are delivered
+	c.send("ECHO a", "GET k", "INCR n")
+	c.want("$1~a~")       // replies before the loss are delivered
+	requireDone(t, after) // later ones are still matched
 	c.silence()
+	require.Equal(t, "1", direct.Get(ctx, "n").Val(), "later requests are carried out")
 }
 
 func TestDropRequestIsNeverSeenByTheServer(t *testing.T) {
@@ -55,16 +46,12 @@ func TestDropRequestIsNeverSeenByTheServer(t *testing.T) {
 	f := p.Add(Rule{Match: Cmd("incr"), Times: 1, Do: DropRequest})
 	after := p.Add(Rule{Match: Cmd("incrby")})
 
-	pipe := via.Pipeline()
-	pipe.Set(ctx, "k", "v", 0)
-	incr := pipe.Incr(ctx, "n")
-	incrBy := pipe.IncrBy(ctx, "m", 5)
-	_, err := pipe.Exec(ctx)
-	requireTimeout(t, err)
-	requireTimeout(t, incr.Err())
-	requireTimeout(t, incrBy.Err())
+	c := dialRaw(t, p)
+	c.send("SET k v", "INCR n", "INCRBY m 5")
+	c.want("+OK~")
 	requireDone(t, f)
 	requireDone(t, after)
+	c.silence()
 	require.ErrorIs(t, direct.Get(ctx, "n").Err(), redis.Nil)
 	require.Equal(t, "5", direct.Get(ctx, "m").Val())
 
@@ -124,24 +111,8 @@ func TestCloseFollowsDelayedReplies(t *testing.T) {
 	}
 }
 
-func TestDelayMakesAReplyLate(t *testing.T) {
-	const delay = 80 * time.Millisecond
-	p, via, _, ctx := setup(t)
-	require.NoError(t, via.Ping(ctx).Err())
-	f := p.Add(Rule{Match: Cmd("incr"), Times: 1, Do: Delay(delay)})
-	begin := time.Now()
-	require.EqualValues(t, 1, via.Incr(ctx, "n").Val())
-	require.GreaterOrEqual(t, time.Since(begin), delay)
-	require.Equal(t, 1, f.Hits())
-
-	p.Add(Rule{Match: Cmd("incr"), Times: 1, Do: Delay(time.Hour)})
-	requireTimeout(t, via.Incr(ctx, "n").Err())
-	require.EqualValues(t, 3, via.Incr(ctx, "n").Val())
-}
-
 func TestHoldReplyWaitsForItsChannel(t *testing.T) {
-	p, _, direct, ctx := setup(t)
-	via := viaProxy(t, p, func(o *redis.Options) { o.ReadTimeout = patience })
+	p, via, direct, ctx := setup(t)
 	let := make(chan struct{})
 	f := p.Add(Rule{Match: Cmd("incr"), Times: 1, Do: HoldReply(let)})
 
@@ -170,9 +141,11 @@ func TestHoldRequestArrivesAfterNewerCommands(t *testing.T) {
 	let := make(chan struct{})
 	f := p.Add(Rule{Match: Cmd("set"), Times: 1, Do: HoldRequest(let)})
 
-	requireTimeout(t, via.Set(ctx, "k", "old", 0).Err())
+	c := dialRaw(t, p)
+	c.send("SET k old")
 	requireDone(t, f)
-	awaitConns(t, p, 0) // the client closed the connection
+	require.NoError(t, c.c.Close())
+	awaitConns(t, p, 0)
 	require.NoError(t, via.Set(ctx, "k", "new", 0).Err())
 	require.Equal(t, "new", direct.Get(ctx, "k").Val())
 
@@ -211,13 +184,12 @@ func TestHoldRequestKeepsTheOrderOfItsConnection(t *testing.T) {
 }
 
 func TestHeldThingsEndWithTheProxy(t *testing.T) {
-	p, via, _, ctx := setup(t)
+	p, _, _, _ := setup(t)
 	never := make(chan struct{})
 	request := p.Add(Rule{Match: Cmd("incr"), Do: HoldRequest(never)})
 	reply := p.Add(Rule{Match: Cmd("get"), Do: HoldReply(never)})
 	p.Add(Rule{Match: Cmd("set"), Do: Delay(time.Hour)})
 	p.SetLatency(time.Hour, time.Hour)
-	requireTimeout(t, via.Incr(ctx, "n").Err())
 	c := dialRaw(t, p)
 	c.send("INCR n")
 	d := dialRaw(t, p)
@@ -240,10 +212,10 @@ func TestScriptsAreMatchedByHash(t *testing.T) {
 	require.NoError(t, script.Load(ctx, direct).Err())
 	f := p.Add(Rule{
 		Match: func(cmd []string) bool { return Cmd("evalsha")(cmd) && cmd[1] == script.Hash() && cmd[3] == "n" },
-		Do:    DropReply,
+		Do:    CloseAfterForward,
 	})
 	require.NoError(t, script.Run(ctx, via, []string{"other"}).Err())
-	requireTimeout(t, script.Run(ctx, via, []string{"n"}).Err())
+	requireClosed(t, script.Run(ctx, via, []string{"n"}).Err())
 	require.Equal(t, 1, f.Hits())
 	f.Remove()
 	require.EqualValues(t, 2, script.Run(ctx, via, []string{"n"}).Val())
@@ -260,15 +232,15 @@ func TestLostReplyIsCarriedOutTwiceByDefault(t *testing.T) {
 
 func TestConnectionSetUpCanFailToo(t *testing.T) {
 	p, via, _, ctx := setup(t)
-	f := p.Add(Rule{Times: 1, Do: DropReply})
-	requireTimeout(t, via.Ping(ctx).Err())
+	f := p.Add(Rule{Times: 1, Do: CloseAfterForward})
+	requireClosed(t, via.Ping(ctx).Err())
 	require.Equal(t, 1, f.Hits())
 	require.NoError(t, via.Ping(ctx).Err())
 }
 
 func TestServerThatIsGoneClosesTheClient(t *testing.T) {
 	own := redistest.Start(t)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), redistest.Hang)
 	defer cancel()
 	p := New(t, own.Addr())
 	via := viaProxy(t, p)

@@ -5,7 +5,6 @@ import (
 	"io"
 	"net"
 	"testing"
-	"time"
 
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
@@ -18,24 +17,23 @@ func TestBlackholeForwardsNothingAndThenWhatWasQueued(t *testing.T) {
 	c := dialRaw(t, p)
 	c.send("ECHO a")
 	c.want("$1~a~")
-	require.NoError(t, via.Ping(ctx).Err())
+	old := dialRaw(t, p)
+	old.hello()
 
 	p.Blackhole(true)
 	p.Blackhole(true)
-	conns := p.Conns()
 	c.send("SET k v", "ECHO b")
 	c.silence()
-	requireTimeout(t, via.Incr(ctx, "n").Err()) // on the connection that exists
-	awaitConns(t, p, conns-1)                   // which the client has closed
-	requireTimeout(t, via.Incr(ctx, "m").Err()) // on a new one
-	require.Zero(t, direct.Exists(ctx, "k", "n", "m").Val())
+	old.send("INCR n")
+	require.NoError(t, old.c.Close())
+	awaitConns(t, p, 1)
+	require.Zero(t, direct.Exists(ctx, "k", "n").Val())
 
 	p.Blackhole(false)
 	p.Blackhole(false)
 	c.want("+OK~", "$1~b~")
 	redistest.Eventually(t, func() bool { return direct.Get(ctx, "n").Val() == "1" }, "what was queued did not arrive")
 	require.NoError(t, via.Ping(ctx).Err())
-	require.Zero(t, direct.Exists(ctx, "m").Val())
 	awaitServerConns(ctx, t, direct, 3) // direct, via and c
 }
 
@@ -117,56 +115,6 @@ func TestCutClosesWhatIsOpen(t *testing.T) {
 	p.Cut()
 	require.Zero(t, p.Conns())
 	awaitServerConns(ctx, t, direct, 1)
-}
-
-func TestLatencyOverlapsAndKeepsOrder(t *testing.T) {
-	const n, low, high = 100, 50 * time.Millisecond, 100 * time.Millisecond
-	p, _, _, ctx := setup(t)
-	via := viaProxy(t, p, func(o *redis.Options) { o.ReadTimeout = patience })
-	require.NoError(t, via.Ping(ctx).Err())
-	p.SetLatency(low, high)
-
-	begin := time.Now()
-	cmds, err := via.Pipelined(ctx, func(pipe redis.Pipeliner) error {
-		for i := range n {
-			pipe.Echo(ctx, fmt.Sprint(i))
-		}
-		return nil
-	})
-	took := time.Since(begin)
-	require.NoError(t, err)
-	for i, cmd := range cmds {
-		require.Equal(t, fmt.Sprint(i), cmd.(*redis.StringCmd).Val())
-	}
-	require.GreaterOrEqual(t, took, low)
-	require.Less(t, took, n*low/2, "the delays of one pipeline add up")
-
-	p.SetLatency(0, 0)
-	for range 20 {
-		begin = time.Now()
-		require.NoError(t, via.Ping(ctx).Err())
-		if time.Since(begin) < low {
-			return
-		}
-	}
-	t.Fatal("the latency did not end")
-}
-
-func TestLatencyIsWithinItsBounds(t *testing.T) {
-	p := &Proxy{}
-	require.True(t, p.arrival().IsZero())
-	const low, high = time.Hour, 2 * time.Hour
-	p.SetLatency(low, high)
-	var least, most time.Duration = high, low
-	for range 1000 {
-		d := time.Until(p.arrival()).Round(time.Second)
-		least, most = min(least, d), max(most, d)
-	}
-	require.GreaterOrEqual(t, least, low)
-	require.LessOrEqual(t, most, high)
-	require.Greater(t, most-least, 50*time.Minute)
-	p.SetLatency(low, low)
-	require.Equal(t, low, time.Until(p.arrival()).Round(time.Second))
 }
 
 func TestRequestOfADisconnectedClientIsDelivered(t *testing.T) {

@@ -2,6 +2,8 @@ package faultproxy
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -21,8 +23,7 @@ func TestHundredConnectionsGetTheirOwnReplies(t *testing.T) {
 	p, _, direct, ctx := setup(t)
 	via := viaProxy(t, p, func(o *redis.Options) {
 		o.PoolSize = conns
-		o.PoolTimeout = time.Minute
-		o.ReadTimeout = time.Minute
+		o.PoolTimeout = redistest.Hang
 		// In its automatic mode go-redis 9.23 has a data race between the first
 		// uses of two redis.Conn, on servers that don't know the command.
 		o.MaintNotificationsConfig = &maintnotifications.Config{Mode: maintnotifications.ModeDisabled}
@@ -84,17 +85,23 @@ func TestRandomFaultsNeverGiveAWrongReply(t *testing.T) {
 	}
 	pass := p.Add(Rule{Match: work})
 
-	via := viaProxy(t, p, func(o *redis.Options) { o.ReadTimeout = 50 * time.Millisecond; o.PoolSize = workers })
-	var answered atomic.Int64
+	via := viaProxy(t, p, func(o *redis.Options) { o.PoolSize = workers })
+	allHit := func() bool {
+		return !slices.ContainsFunc(slices.Collect(maps.Values(faults)), func(f *Fault) bool { return f.Hits() == 0 })
+	}
+	var sent, answered atomic.Int64
 	stop := make(chan struct{})
 	var cuts, wg sync.WaitGroup
-	cuts.Go(func() {
-		tick := time.NewTicker(100 * time.Millisecond)
+	cuts.Go(func() { // frees the workers whose connections have gone silent
+		tick := time.NewTicker(20 * time.Millisecond)
 		defer tick.Stop()
-		for {
+		for freed := 0; ; {
 			select {
 			case <-tick.C:
-				p.Cut()
+				if silent := faults["drop reply"].Hits() + faults["drop request"].Hits() + faults["hold"].Hits(); silent > freed {
+					freed = silent
+					p.Cut()
+				}
 				p.Conns()
 			case <-stop:
 				return
@@ -103,7 +110,9 @@ func TestRandomFaultsNeverGiveAWrongReply(t *testing.T) {
 	})
 	for i := range workers {
 		wg.Go(func() {
-			for j := range rounds {
+			// A cut may end a round before it meets a fault.
+			for j := 0; ctx.Err() == nil && (j < rounds || answered.Load() == 0 || !allHit()); j++ {
+				sent.Add(1)
 				want := fmt.Sprintf("%d-%d", i, j)
 				pipe := via.Pipeline()
 				first := pipe.Echo(ctx, want)
@@ -128,8 +137,8 @@ func TestRandomFaultsNeverGiveAWrongReply(t *testing.T) {
 	n, err := direct.Get(ctx, "n").Int64()
 	require.NoError(t, err)
 	require.GreaterOrEqual(t, n, answered.Load())
-	require.LessOrEqual(t, n, int64(workers*rounds-faults["drop request"].Hits()-faults["close before"].Hits()))
-	t.Logf("%d of %d answered, %d carried out, %d untouched", answered.Load(), workers*rounds, n, pass.Hits())
+	require.LessOrEqual(t, n, sent.Load()-int64(faults["drop request"].Hits()+faults["close before"].Hits()))
+	t.Logf("%d of %d answered, %d carried out, %d untouched", answered.Load(), sent.Load(), n, pass.Hits())
 	for name, f := range faults {
 		require.NotZero(t, f.Hits(), name)
 	}

@@ -42,18 +42,13 @@ func (s stopAfter) Run() int {
 	return s.m.Run()
 }
 
-const (
-	readTimeout = time.Second
-	patience    = 10 * time.Second
-)
-
 // setup flushes the server and returns a proxy for it, a client through the proxy that doesn't retry, and a direct
 // client.
 func setup(t *testing.T) (p *Proxy, via, direct *redis.Client, ctx context.Context) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), redistest.Hang)
 	t.Cleanup(cancel)
-	direct = srv.Client(t)
+	direct = srv.Client(t, func(o *redis.Options) { o.ReadTimeout = redistest.Hang })
 	require.NoError(t, direct.FlushAll(ctx).Err())
 	p = New(t, srv.Addr())
 	return p, viaProxy(t, p), direct, ctx
@@ -64,15 +59,8 @@ func viaProxy(t *testing.T, p *Proxy, mod ...func(*redis.Options)) *redis.Client
 	return srv.Client(t, append([]func(*redis.Options){func(o *redis.Options) {
 		o.Addr = p.Addr()
 		o.MaxRetries = -1
-		o.ReadTimeout = readTimeout
+		o.ReadTimeout = redistest.Hang
 	}}, mod...)...)
-}
-
-func requireTimeout(t *testing.T, err error) {
-	t.Helper()
-	var ne net.Error
-	require.ErrorAs(t, err, &ne)
-	require.True(t, ne.Timeout(), "%v", err)
 }
 
 // requireClosed requires the error of a connection that the peer closed.
@@ -85,16 +73,7 @@ func requireClosed(t *testing.T, err error) {
 
 func requireDone(t *testing.T, f *Fault) {
 	t.Helper()
-	requireClosedChan(t, f.Done(), "the fault did not happen")
-}
-
-func requireClosedChan(t *testing.T, ch <-chan struct{}, msg string) {
-	t.Helper()
-	select {
-	case <-ch:
-	case <-time.After(patience):
-		t.Fatal(msg)
-	}
+	redistest.Receive(t, f.Done(), "the fault happens")
 }
 
 // raw is a connection that speaks RESP by hand, for what go-redis hides.
@@ -109,7 +88,7 @@ func dialRaw(t *testing.T, p *Proxy) *raw {
 	c, err := net.Dial("tcp4", p.Addr())
 	require.NoError(t, err)
 	t.Cleanup(func() { c.Close() })
-	require.NoError(t, c.SetDeadline(time.Now().Add(patience)))
+	require.NoError(t, c.SetDeadline(time.Now().Add(redistest.Hang)))
 	return &raw{t, c, bufio.NewReader(c)}
 }
 
@@ -157,7 +136,7 @@ func (r *raw) silence() {
 	require.NoError(r.t, r.c.SetReadDeadline(time.Now().Add(50*time.Millisecond)))
 	_, err := r.in.ReadByte()
 	require.ErrorIs(r.t, err, os.ErrDeadlineExceeded)
-	require.NoError(r.t, r.c.SetReadDeadline(time.Now().Add(patience)))
+	require.NoError(r.t, r.c.SetReadDeadline(time.Now().Add(redistest.Hang)))
 }
 
 // closed requires that the peer has closed the connection.

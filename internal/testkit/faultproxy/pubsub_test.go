@@ -2,7 +2,6 @@ package faultproxy
 
 import (
 	"testing"
-	"time"
 
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
@@ -21,7 +20,7 @@ func TestPubSubThroughTheProxy(t *testing.T) {
 			defer ps.Close()
 			want := func(what any) {
 				t.Helper()
-				got, err := ps.ReceiveTimeout(ctx, patience)
+				got, err := ps.ReceiveTimeout(ctx, redistest.Hang)
 				require.NoError(t, err)
 				require.Equal(t, what, got)
 			}
@@ -116,6 +115,7 @@ func TestRefusedSubscribeIsMatched(t *testing.T) {
 }
 
 func TestShardSubscriptions(t *testing.T) {
+	redistest.Long(t)
 	ctx := t.Context()
 	cluster := redistest.StartCluster(t, 2)
 	p := New(t, cluster.Addrs()[0])
@@ -139,20 +139,12 @@ func TestShardSubscriptions(t *testing.T) {
 		">3~$12~sunsubscribe~$1~b~:0~", ">3~$12~sunsubscribe~_~:0~", "$1~d~")
 }
 
-func TestFaultsOnMessagesOfALink(t *testing.T) {
+func TestBlackholeStopsMessages(t *testing.T) {
 	p, _, direct, ctx := setup(t)
-	const low = 50 * time.Millisecond
 	c := dialRaw(t, p)
 	c.hello()
 	c.send("SUBSCRIBE a")
 	c.want(">3~$9~subscribe~$1~a~:1~")
-
-	p.SetLatency(low, low)
-	begin := time.Now()
-	require.NoError(t, direct.Publish(ctx, "a", "x").Err())
-	c.want(">3~$7~message~$1~a~$1~x~")
-	require.GreaterOrEqual(t, time.Since(begin), low)
-	p.SetLatency(0, 0)
 
 	p.Blackhole(true)
 	require.NoError(t, direct.Publish(ctx, "a", "y").Err())

@@ -29,6 +29,9 @@ func TestArrivalsFollowRateAndSeed(t *testing.T) {
 	require.InEpsilon(t, p.Rate, first.Offered, 0.03)
 	require.Equal(t, Result{Offered: first.Offered, Served: first.Offered, Work: p.Work}, first)
 
+	p.Warmup, p.Window = 0, time.Second
+	first, err = runInBubble(t, p, unlimited)
+	require.NoError(t, err)
 	again, err := runInBubble(t, p, unlimited)
 	require.NoError(t, err)
 	require.Equal(t, first, again)

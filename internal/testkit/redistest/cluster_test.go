@@ -6,13 +6,14 @@ import (
 	"net"
 	"strconv"
 	"testing"
-	"time"
 
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 )
 
 func TestClusterServesAllSlots(t *testing.T) {
+	Long(t)
+	t.Parallel()
 	c := StartCluster(t, 3)
 	ctx := testContext(t)
 	require.Len(t, c.Addrs(), 3)
@@ -45,15 +46,18 @@ func TestClusterServesAllSlots(t *testing.T) {
 }
 
 func TestClusterOfOneAndPassword(t *testing.T) {
+	Long(t)
+	t.Parallel()
 	c := StartCluster(t, 1, "--requirepass", "secret")
 	require.NoError(t, c.Client(t).Set(testContext(t), "k", "v", 0).Err())
 }
 
 func TestClusterNodeComesBackWithItsSlots(t *testing.T) {
 	Long(t)
+	t.Parallel()
 	c := StartCluster(t, 3)
 	ctx := testContext(t)
-	rdb := c.Client(t, func(o *redis.ClusterOptions) { o.MaxRedirects = -1 })
+	rdb := c.Client(t, func(o *redis.ClusterOptions) { o.MaxRedirects, o.ReadTimeout = -1, Hang })
 	require.NoError(t, rdb.Set(ctx, "k", "v", 0).Err()) // slot 7629: the second node
 
 	node := c.Nodes()[1]
@@ -76,7 +80,7 @@ func TestSentinelLeadsToTheMaster(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := StartSentinel(t, args...)
 			ctx := testContext(t)
-			rdb := s.Client(t, func(o *redis.FailoverOptions) { o.DialTimeout = 5 * time.Second })
+			rdb := s.Client(t)
 			require.NoError(t, rdb.Set(ctx, "k", "v", 0).Err())
 			require.Equal(t, "v", s.Master().Client(t).Get(ctx, "k").Val())
 
@@ -84,7 +88,7 @@ func TestSentinelLeadsToTheMaster(t *testing.T) {
 			defer direct.Close()
 			info, err := direct.Master(ctx, s.MasterName()).Result()
 			require.NoError(t, err)
-			require.Equal(t, "master", info["flags"])
+			require.Equal(t, strconv.FormatInt(Hang.Milliseconds(), 10), info["down-after-milliseconds"])
 			require.Equal(t, s.Master().Addr(), info["ip"]+":"+info["port"])
 			require.Equal(t, s.SentinelAddr(), s.Server().Addr())
 

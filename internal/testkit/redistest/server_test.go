@@ -1,6 +1,7 @@
 package redistest
 
 import (
+	"io"
 	"net"
 	"os"
 	"strconv"
@@ -159,16 +160,17 @@ func TestRestartWaitsForItsPort(t *testing.T) {
 func TestPauseWithholdsRepliesUntilResume(t *testing.T) {
 	srv := Start(t)
 	ctx := testContext(t)
-	rdb := srv.Client(t, func(o *redis.Options) {
-		o.MaxRetries = -1
-		o.ReadTimeout = 100 * time.Millisecond
-	})
-	require.NoError(t, rdb.Ping(ctx).Err())
+	rdb := srv.Client(t)
 
 	srv.Pause()
-	var timeout net.Error
-	require.ErrorAs(t, rdb.Incr(ctx, "n").Err(), &timeout)
-	require.True(t, timeout.Timeout())
+	conn, err := net.Dial("tcp4", srv.Addr())
+	require.NoError(t, err)
+	defer conn.Close()
+	_, err = io.WriteString(conn, "INCR n\r\n")
+	require.NoError(t, err)
+	require.NoError(t, conn.SetReadDeadline(time.Now().Add(100*time.Millisecond)))
+	_, err = conn.Read(make([]byte, 1))
+	require.ErrorIs(t, err, os.ErrDeadlineExceeded)
 
 	srv.Resume()
 	// Commands sent during the pause run now.
