@@ -2,7 +2,9 @@ package watchdog
 
 import (
 	"log/slog"
+	"strconv"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -11,30 +13,27 @@ import (
 	"github.com/holdfast-go/holdfast/internal/task"
 )
 
-// The cost of one renewal doesn't grow with the number of leases. If each batch scanned all of them, renewing 100,000
-// would take longer than they last.
-func TestRenewalCostsTheSameAmongMany(t *testing.T) {
-	const few, many, most = 1_000, 100_000, 5 // the factor allows for cache misses
-	each := func(n int) (best time.Duration) {
-		best = time.Hour
-		for range many / n {
-			best = min(best, renewAll(t, n)/time.Duration(n))
-		}
-		return best
+// One scan finds all leases that are due. If each batch needed another, renewing 100,000 would take longer than they
+// last.
+func TestOneScanRenewsAllBatches(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) { renewAll(t, 10_000) })
+}
+
+// The cost of one renewal doesn't grow with the number of leases.
+func BenchmarkRenewalAmongMany(b *testing.B) {
+	for _, n := range []int{1_000, 100_000} {
+		b.Run(strconv.Itoa(n), func(b *testing.B) {
+			var took time.Duration
+			for b.Loop() {
+				took += renewAll(b, n)
+			}
+			b.ReportMetric(float64(took)/float64(b.N*n), "ns/renewal")
+		})
 	}
-	var alone, crowded time.Duration
-	for range 10 { // retry, because the machine may be busy
-		alone, crowded = each(few), each(many)
-		if crowded <= most*alone {
-			break
-		}
-	}
-	t.Log(alone, crowded)
-	require.LessOrEqual(t, crowded, most*alone, "for one of %d, and for one of %d", many, few)
 }
 
 // renewAll returns how long a watchdog needs for n leases that are all due.
-func renewAll(t *testing.T, n int) time.Duration {
+func renewAll(t testing.TB, n int) time.Duration {
 	tasks := task.NewGroup()
 	defer tasks.Wait()
 	defer tasks.Stop()
@@ -51,10 +50,12 @@ func renewAll(t *testing.T, n int) time.Duration {
 	}
 	began := time.Now()
 	batches := w.scan(began)
+	w.lastScan = time.Time{}
 	for _, b := range batches {
 		w.renew(b) // also sends the following batches
 	}
 	took := time.Since(began)
+	require.Zero(t, w.lastScan, "a batch has scanned the leases")
 	for _, l := range all {
 		if l.Deadline().Before(began.Add(leaseTime / 2)) {
 			t.Fatal("one wasn't renewed")

@@ -81,7 +81,7 @@ func brokenLinks(t *testing.T, tree fs.FS) (broken []string, checked int) {
 		if err != nil {
 			return err
 		}
-		base, targets := ".", docsPath.FindAllString(string(text), -1)
+		base, targets := ".", docsPaths(string(text))
 		if path.Ext(name) == ".md" {
 			base, targets = path.Dir(name), links(string(text))
 		}
@@ -95,6 +95,16 @@ func brokenLinks(t *testing.T, tree fs.FS) (broken []string, checked int) {
 	})
 	require.NoError(t, err)
 	return broken, checked
+}
+
+// docsPaths returns the paths of pages that a source file names.
+func docsPaths(text string) (paths []string) {
+	for line := range strings.Lines(text) {
+		if strings.Contains(line, "docs/") { // the expression is slow with the race detector
+			paths = append(paths, docsPath.FindAllString(line, -1)...)
+		}
+	}
+	return paths
 }
 
 // links returns the targets of the links in a Markdown page.

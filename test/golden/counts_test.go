@@ -41,7 +41,7 @@ func expirable(s *stage) {
 	s.ok(err)
 	s.Answer("permit id length %d", len(first.ID()))
 	s.Look("acquire, no lease")
-	second, err := sem.Acquire(ctx, rsemaphore.Lease(2*time.Second))
+	second, err := sem.Acquire(ctx, rsemaphore.Lease(2*time.Second+padding))
 	s.ok(err)
 	s.Look("acquire, lease 2 s")
 	s.ok(sem.Extend(ctx, second.ID(), 30*time.Second))

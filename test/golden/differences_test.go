@@ -58,8 +58,8 @@ var differences = []record.Difference{
 			"key redisson_lock_timeout:{n} | zset | no ttl | <client>:<62> <now+329s> <client>:<63> <now+349s> <client>:<64> <now+350s>",
 		},
 		Ours: []string{
-			"key redisson_lock_queue:{n} | list | ttl 86750s | <client>:<62> <client>:<63> <client>:<64>",
-			"key redisson_lock_timeout:{n} | zset | ttl 86750s | <client>:<62> <now+329s> <client>:<63> <now+349s> <client>:<64> <now+350s>",
+			"key redisson_lock_queue:{n} | list | ttl 86770s | <client>:<62> <client>:<63> <client>:<64>",
+			"key redisson_lock_timeout:{n} | zset | ttl 86770s | <client>:<62> <now+329s> <client>:<63> <now+349s> <client>:<64> <now+370s>",
 		},
 		Why: queueEnds,
 	},
@@ -70,8 +70,8 @@ var differences = []record.Difference{
 			"key redisson_lock_timeout:{n} | zset | no ttl | <client>:<62> <now+328s> <client>:<63> <now+348s>",
 		},
 		Ours: []string{
-			"key redisson_lock_queue:{n} | list | ttl 86748s | <client>:<62> <client>:<63>",
-			"key redisson_lock_timeout:{n} | zset | ttl 86748s | <client>:<62> <now+328s> <client>:<63> <now+348s>",
+			"key redisson_lock_queue:{n} | list | ttl 86770s | <client>:<62> <client>:<63>",
+			"key redisson_lock_timeout:{n} | zset | ttl 86770s | <client>:<62> <now+328s> <client>:<63> <now+348s>",
 		},
 		Why: queueEnds,
 	},
@@ -82,8 +82,8 @@ var differences = []record.Difference{
 			"key redisson_lock_timeout:{n} | zset | no ttl | <client>:<63> <now+48s>",
 		},
 		Ours: []string{
-			"key redisson_lock_queue:{n} | list | ttl 86750s | <client>:<63>",
-			"key redisson_lock_timeout:{n} | zset | ttl 86750s | <client>:<63> <now+48s>",
+			"key redisson_lock_queue:{n} | list | ttl 86770s | <client>:<63>",
+			"key redisson_lock_timeout:{n} | zset | ttl 86770s | <client>:<63> <now+48s>",
 		},
 		Why: queueEnds,
 	},
@@ -137,7 +137,7 @@ var differences = []record.Difference{
 	{
 		Section: "PermitExpirableSemaphore", Step: "acquire, lease 2 s",
 		Theirs: []string{"key {n}:timeout | zset | no ttl | <id 2> <now+2s> <id 1> 922337203685477"},
-		Ours:   []string{"key {n}:timeout | zset | no ttl | <id 2> <now+2s> <id 1> <now+30s>"},
+		Ours:   []string{"key {n}:timeout | zset | no ttl | <id 2> <now+22s> <id 1> <now+30s>"},
 		Why:    renewedPermit,
 	},
 	{

@@ -1,6 +1,7 @@
 package golden
 
 import (
+	"context"
 	"errors"
 	"time"
 
@@ -9,44 +10,44 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// prompt is how long something immediate may take on a busy machine.
-const prompt = 20 * time.Second
-
 func fairLock(s *stage) {
 	l := s.client.FairLock("n")
 	s.lock(l, 1)
 	s.Look("lock")
 
-	first := s.waiter(l, 62)
+	first := s.waiter(s.as(62), l)
 	s.queued(1)
 	s.Look("first waiter, no limit")
-	second := s.waiter(l, 63, holdfast.Wait(20*time.Second), holdfast.Lease(9*time.Second))
+	second := s.waiter(s.as(63), l, holdfast.Wait(20*time.Second), holdfast.Lease(9*time.Second))
 	s.queued(2)
 	s.Look("second waiter, tryLock(20 s, lease 9 s)")
-	third := s.waiter(l, 64, holdfast.Wait(time.Second))
+	ctx, giveUp := context.WithCancel(s.as(64))
+	defer giveUp()
+	third := s.waiter(ctx, l, holdfast.Wait(time.Second+padding))
 	s.queued(3)
 	s.Look("third waiter, tryLock(1 s)")
-	s.Answer("w3 got %v", <-third)
+	giveUp()
+	s.Answer("w3 got %v", redistest.Receive(s, third, "the third waiter gives up"))
 	s.queued(2)
 	s.Look("third gave up")
 
 	s.ok(l.Unlock(s.as(1)))
-	<-first
+	redistest.Receive(s, first, "the first waiter gets the lock")
 	s.Look("unlock: first waiter has it")
 	s.ok(l.Unlock(s.as(62)))
-	s.Answer("w2 got %v", <-second)
+	s.Answer("w2 got %v", redistest.Receive(s, second, "the second waiter gets the lock"))
 	s.Look("second has it")
 	s.ok(l.Unlock(s.as(63)))
 	s.Look("all done")
 }
 
 // waiter acquires l on a new goroutine, and reports whether it succeeded.
-func (s *stage) waiter(l rlock.Locker, thread int, opts ...rlock.Option) <-chan bool {
+func (s *stage) waiter(ctx context.Context, l rlock.Locker, opts ...rlock.Option) <-chan bool {
 	got := make(chan bool, 1)
 	go func() {
-		_, err := l.Lock(s.as(thread), opts...)
-		if err != nil && !errors.Is(err, holdfast.ErrNotAcquired) {
-			s.Errorf("waiter %d: %v", thread, err)
+		_, err := l.Lock(ctx, opts...)
+		if err != nil && !errors.Is(err, context.Canceled) {
+			s.Errorf("waiter: %v", err)
 		}
 		got <- err == nil
 	}()

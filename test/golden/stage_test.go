@@ -7,13 +7,19 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest/record"
 )
+
+// padding is added to the shortest times of the recordings, so that they don't end between two steps. The affected
+// lines in differences include it. More would exceed the lease to which a permit is extended.
+const padding = 20 * time.Second
 
 // stage runs one section with holdfast.
 type stage struct {
@@ -26,10 +32,8 @@ func play(t *testing.T, name string, calls func(*stage)) record.Section {
 	t.Helper()
 	s := &stage{Scene: record.NewScene(t, redistest.For(t).Client(t))}
 	s.Anonymous = s.anonymous
-	client, err := holdfast.New(redistest.For(t).Client(t), holdfast.WithoutReports()) // a slow run must leave the same keys
-	require.NoError(t, err)
-	s.client = client
-	t.Cleanup(func() { s.ok(client.Close()) })
+	// The recordings have the default lease. Without reports, a slow run leaves the same keys.
+	s.client = clienttest.Connect(t, holdfast.WithLease(30*time.Second), holdfast.WithoutReports())
 	calls(s)
 	return s.Section(name)
 }

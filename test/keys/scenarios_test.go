@@ -67,7 +67,7 @@ func plainLock(s *stage) {
 	c, ctx := s.client(), s.Context()
 	h, err := c.Lock(name).Lock(ctx)
 	s.ok(err)
-	s.ok(c.Lock(name).Do(h.Context(), nothing, holdfast.Lease(time.Minute)))
+	s.ok(c.Lock(name).Do(h.Context(), nothing, holdfast.Lease(redistest.Never)))
 	handle, err := h.Detach()
 	s.ok(err)
 	h, err = s.client().Resume(ctx, handle)
@@ -78,20 +78,9 @@ func plainLock(s *stage) {
 	s.ok(err)
 }
 
-// refuse makes second try to acquire a lock while first holds it. It is for locks whose waiters write no key.
-func (s *stage) refuse(first, second holdfast.Locker) {
-	s.ok(first.Do(s.Context(), func(context.Context) error {
-		redistest.Eventually(s.T, func() bool {
-			_, err := second.TryLock(s.Context(), holdfast.Wait(200*time.Millisecond))
-			return errors.Is(err, holdfast.ErrNotAcquired)
-		}, "a refusal")
-		return nil
-	}))
-}
-
 func spinLock(s *stage) {
 	backoff := rlock.ConstantBackoff(10 * time.Millisecond)
-	s.refuse(s.client().SpinLock(name, backoff), s.client().SpinLock(name, backoff))
+	s.between(func(c *holdfast.Client) section { return locked(c.SpinLock(name, backoff)) }, reported)
 }
 
 func multiLock(s *stage) {
@@ -143,7 +132,7 @@ func expirable(limited func(*rsemaphore.Expirable, int64) *rsemaphore.Expirable)
 			return func(ctx context.Context, fn func(context.Context) error) error { return of(c).Do(ctx, fn) }
 		}, queued)
 		sem, ctx := of(s.client()), s.Context()
-		p, err := sem.Acquire(ctx, holdfast.Lease(time.Minute))
+		p, err := sem.Acquire(ctx, holdfast.Lease(redistest.Never))
 		s.ok(err)
 		s.ok(sem.Extend(ctx, p.ID(), time.Hour))
 		handle, err := p.Detach()
@@ -271,7 +260,7 @@ func guard(s *stage) {
 	}, queued)
 }
 
-// Waiters of Ensure and Idempotent watch the lock, and may not queue. So these scenarios wait for their reports.
+// reported ends the key of reports. Waiters of a spin lock, Ensure and Idempotent may write no other key.
 const reported = "holdfast:waits"
 
 func ensure(s *stage) {
@@ -288,7 +277,7 @@ func ensure(s *stage) {
 func idempotent(s *stage) {
 	s.between(func(c *holdfast.Client) section {
 		return func(ctx context.Context, fn func(context.Context) error) error {
-			_, err := c.Idempotent(ctx, name, time.Hour, func(ctx context.Context) ([]byte, error) { return nil, fn(ctx) }, holdfast.Wait(time.Minute))
+			_, err := c.Idempotent(ctx, name, time.Hour, func(ctx context.Context) ([]byte, error) { return nil, fn(ctx) }, holdfast.Wait(redistest.Never))
 			return err
 		}
 	}, reported)
@@ -315,7 +304,7 @@ func idempotency(s *stage) {
 }
 
 func rateLimit(cfg holdfasthttp.RateLimitConfig) func(*stage) {
-	cfg.Key, cfg.Timeout = caller, time.Minute
+	cfg.Key, cfg.Timeout = caller, redistest.Hang
 	return func(s *stage) {
 		limit, err := holdfasthttp.RateLimit(s.client(), cfg)
 		s.ok(err)

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
@@ -54,9 +55,7 @@ func (s *stage) client(opts ...holdfast.Option) *holdfast.Client {
 func (s *stage) clientOf(srv *redistest.Server, opts ...holdfast.Option) *holdfast.Client {
 	admin, rdb := srv.Client(s.T), srv.Client(s.T)
 	rdb.AddHook(hook{s.recorder, admin})
-	c, err := holdfast.New(rdb, opts...)
-	s.ok(err)
-	s.Cleanup(func() { s.ok(c.Close()) })
+	c := clienttest.New(s.T, rdb, opts...)
 	s.clients = append(s.clients, c)
 	return c
 }
@@ -113,7 +112,7 @@ func (s *stage) block(call func(context.Context) error, suffix string) {
 	go func() { done <- call(ctx) }()
 	s.awaitKey(suffix)
 	cancel()
-	require.ErrorIs(s, <-done, context.Canceled)
+	require.ErrorIs(s, redistest.Receive(s.T, done, "the call returns"), context.Canceled)
 }
 
 func nothing(context.Context) error { return nil }
