@@ -8,11 +8,9 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/integration/internal/programs"
 	"github.com/holdfast-go/holdfast/integration/internal/scenario"
 	"github.com/holdfast-go/holdfast/internal/testkit/locktest"
@@ -60,18 +58,20 @@ func TestHAProxy(t *testing.T) {
 		require.NoError(t, p.Connect(t).Ping(t.Context()))
 	})
 
-	// The address stays the same and the server behind it changes. A hold survives, it is renewed on the new primary,
-	// and its release wakes a waiter that had subscribed on the old one.
+	// The address stays the same and the server behind it changes. Holds survive and are renewed on the new primary,
+	// and a release wakes a waiter that had subscribed on the old one.
 	t.Run("Failover", func(t *testing.T) {
 		t.Parallel()
-		const name, patience = "order", 30 * time.Second
-		ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
+		const name = "order"
+		ctx, cancel := context.WithTimeout(t.Context(), 2*redistest.Hang)
 		defer cancel()
 		p, primary, replica := behindHAProxy(t, bin)
 		old, promoted := primary.Client(t), replica.Client(t)
-		h, err := p.With(t, locktest.Link{Lease: 9 * time.Second}).Lock(name).Lock(ctx)
+		renewed, err := p.With(t, locktest.Link{Lease: scenario.RenewedLease}).Lock("renewed").Lock(ctx)
 		require.NoError(t, err)
-		waiter := p.Connect(t, holdfast.WithPollFallback(time.Hour))
+		h, err := p.Connect(t).Lock(name).Lock(ctx)
+		require.NoError(t, err)
+		waiter := p.Connect(t)
 		got := make(chan error, 1)
 		go func() { got <- waiter.Lock(name).Do(ctx, func(context.Context) error { return nil }) }()
 		const channel = "redisson_lock__channel:{" + name + "}"
@@ -83,10 +83,10 @@ func TestHAProxy(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, old.Do(ctx, "replicaof", host, port).Err())
 		require.NoError(t, promoted.Do(ctx, "replicaof", "no", "one").Err())
-		last := promoted.PTTL(ctx, name).Val()
+		last := promoted.PTTL(ctx, renewed.Name()).Val()
 		redistest.Eventually(t, func() bool {
 			before := last
-			last = promoted.PTTL(ctx, name).Val()
+			last = promoted.PTTL(ctx, renewed.Name()).Val()
 			return last > before
 		}, "the hold is renewed on the new primary")
 		redistest.Eventually(t, func() bool {
@@ -95,5 +95,6 @@ func TestHAProxy(t *testing.T) {
 		require.Empty(t, got, "the waiter didn't wait")
 		require.NoError(t, h.Unlock(ctx))
 		require.NoError(t, <-got)
+		require.NoError(t, renewed.Unlock(ctx))
 	})
 }

@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
+	"slices"
 	"strconv"
 	"sync/atomic"
 	"testing"
@@ -27,8 +29,6 @@ const (
 	movedSlots = 2000
 	// migrations is how often they migrate: there and back.
 	migrations = 2
-	// patience is the limit of a step whose duration doesn't matter.
-	patience = time.Minute
 )
 
 // valkey9 returns a server that has CLUSTER MIGRATESLOTS.
@@ -63,17 +63,15 @@ func TestAtomicSlotMigration(t *testing.T) {
 			t.Run("plain", func(t *testing.T) { scenario.SlotMovesWhileSomeoneWaits(t, top, holdfast.Off) })
 			t.Run("sharded", func(t *testing.T) { scenario.SlotMovesWhileSomeoneWaits(t, top, holdfast.On) })
 		},
-		"HoldsAreRenewed": func(t *testing.T, top *topology.Topology) {
-			locktest.Patiently(t, 3*time.Second, func(lease time.Duration) bool { return holdsAreRenewed(t, top, lease) })
-		},
+		"HoldsAreRenewed": holdsAreRenewed,
 		"NoCallFails": func(t *testing.T, top *topology.Topology) {
 			t.Run("default", func(t *testing.T) { noCallFails(t, top) })
-			t.Run("WithReplicas", func(t *testing.T) { noCallFails(t, top, holdfast.WithReplicas(1, 4*time.Second)) })
+			t.Run("WithReplicas", func(t *testing.T) { noCallFails(t, top, holdfast.WithReplicas(1, redistest.Hang/3)) })
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			test(t, topology.Run(t, topology.Cluster, topology.Options{Binary: binary, DownAfter: 3 * quiet, AtomicMigration: true}))
+			test(t, topology.Run(t, topology.Cluster, topology.Options{Binary: binary, DownAfter: quiet, AtomicMigration: true}))
 		})
 	}
 }
@@ -100,16 +98,16 @@ func migrate(ctx context.Context, top *topology.Topology) error {
 	return top.MoveSlots(ctx, 0, movedSlots-1, to, nil)
 }
 
-// holdsAreRenewed checks that holds of every kind outlast their lease after a migration, and still exclude others.
-func holdsAreRenewed(t *testing.T, top *topology.Topology, lease time.Duration) (kept bool) {
-	ctx, cancel := context.WithTimeout(t.Context(), patience+lease)
+// holdsAreRenewed checks that holds of every kind are renewed after a migration, and still exclude others.
+func holdsAreRenewed(t *testing.T, top *topology.Topology) {
+	ctx, cancel := context.WithTimeout(t.Context(), redistest.Hang)
 	defer cancel()
 	p := scenario.On(top)
-	holder := p.With(t, locktest.Link{Lease: lease}, holdfast.WithCommandTimeout(patience))
-	other := p.Connect(t, holdfast.WithCommandTimeout(patience))
+	holder := p.With(t, locktest.Link{Lease: scenario.RenewedLease})
+	other := p.Connect(t)
 	holds := map[*holdfast.Hold]holdfast.Locker{} // and the lock that each blocks
 	for _, l := range scenario.Locks() {
-		name := "{" + movedName(l.Name+lease.String()) + "}"
+		name := "{" + movedName(l.Name) + "}"
 		h, err := l.Make(holder, name).Lock(ctx)
 		require.NoError(t, err)
 		holds[h] = l.Make(other, name)
@@ -118,25 +116,20 @@ func holdsAreRenewed(t *testing.T, top *topology.Topology, lease time.Duration) 
 		}
 	}
 	require.NoError(t, migrate(ctx, top))
-	<-time.After(lease)
+	scenario.AwaitRenewal(t, slices.Collect(maps.Keys(holds))...)
 	for h, rival := range holds {
 		_, err := rival.TryLock(ctx)
-		if h.Context().Err() != nil {
-			return false
-		}
 		require.ErrorIs(t, err, holdfast.ErrNotAcquired, h.Name())
 		require.NoError(t, h.Unlock(ctx), h.Name())
 	}
-	return true
 }
 
 // noCallFails migrates the slots repeatedly while two clients use every primitive in them. A fenced lock must have one
 // holder at a time and growing tokens, and each release of a permit must count once.
 func noCallFails(t *testing.T, top *topology.Topology, opts ...holdfast.Option) {
-	ctx, cancel := context.WithTimeout(t.Context(), 3*patience)
+	ctx, cancel := context.WithTimeout(t.Context(), 3*redistest.Hang)
 	defer cancel()
 	p := scenario.On(top)
-	opts = append(opts, holdfast.WithCommandTimeout(patience))
 	a, b := p.Connect(t, opts...), p.Connect(t, opts...)
 
 	var steps []func() error

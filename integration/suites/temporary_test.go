@@ -3,8 +3,10 @@ package suites
 import (
 	"context"
 	"errors"
+	"net"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -68,14 +70,14 @@ func TestRedirections(t *testing.T) {
 	}
 }
 
-// temporarily makes the servers fail every script for a while, during which a hold needs renewal and others try to
-// acquire.
+// temporarily makes the servers fail every script until a renewal has failed, while others try to acquire.
 func temporarily(t *testing.T, p scenario.Place, text string) {
-	const (
-		lease = 5 * time.Second
-		lasts = 2 * time.Second // longer than the renewal interval, shorter than the command timeout
-	)
-	c := p.Via(t, locktest.Link{Lease: lease})
+	var renewalFailed atomic.Bool
+	c := p.Via(t, locktest.Link{Lease: scenario.RenewedLease}, holdfast.WithObserver(func(e holdfast.Event) {
+		if _, ok := e.(holdfast.RenewalFailed); ok {
+			renewalFailed.Store(true)
+		}
+	}))
 	name := keyOf(t)
 	held, err := c.Lock("{" + name + "}held").Lock(t.Context())
 	require.NoError(t, err)
@@ -97,7 +99,7 @@ func temporarily(t *testing.T, p scenario.Place, text string) {
 			return h.Unlock(ctx)
 		},
 		func(ctx context.Context) error {
-			h, err := c.Lock("{"+name+"}other").TryLock(ctx, holdfast.Wait(time.Minute))
+			h, err := c.Lock("{"+name+"}other").TryLock(ctx, holdfast.Wait(redistest.Never))
 			if err != nil {
 				return err
 			}
@@ -110,32 +112,15 @@ func temporarily(t *testing.T, p scenario.Place, text string) {
 	for _, call := range calls {
 		go func() { results <- call(t.Context()) }()
 	}
-	hits := func() (n int) {
-		for _, f := range faults {
-			n += f.Hits()
-		}
-		return n
-	}
-	redistest.Eventually(t, func() bool { return hits() >= len(calls) }, "the fault isn't made")
-	<-time.After(lasts) // a renewal falls into it
-	select {
-	case err := <-results:
-		t.Fatal("a call has ended: ", err)
-	default:
-	}
+	redistest.Eventually(t, renewalFailed.Load, "a renewal fails")
+	require.Empty(t, results, "a call has ended")
 	for _, f := range faults {
 		f.Remove()
 	}
+	scenario.AwaitRenewal(t, held)
 	for range calls {
-		select {
-		case err := <-results:
-			require.NoError(t, err)
-		case <-time.After(time.Minute):
-			t.Fatal("a call doesn't end")
-		}
+		require.NoError(t, redistest.Receive(t, results, "a call ends"))
 	}
-	<-time.After(lease - lasts) // the lease would have expired by now
-	require.NoError(t, held.Context().Err(), "the hold wasn't renewed")
 	require.NoError(t, held.Unlock(t.Context()))
 	n, err := sem.Available(t.Context())
 	require.NoError(t, err)
@@ -151,47 +136,50 @@ func TestServersThatAreBusyOrReadOnly(t *testing.T) {
 	top := topology.Run(t, topology.Single, topology.Options{Args: []string{"--lua-time-limit", "50"}})
 	p := scenario.On(top)
 	admin := top.Nodes()[0].Admin()
-	c := p.With(t, locktest.Link{Lease: 5 * time.Second})
+	c := p.Via(t, locktest.Link{})
 	held, err := c.Lock("held").Lock(t.Context())
 	require.NoError(t, err)
-	grant := func() <-chan error {
+	// grant starts a call, and returns once that has been refused and retried.
+	grant := func(ctx context.Context) <-chan error {
 		got := make(chan error, 1)
-		go func() { got <- c.Lock("new").Do(t.Context(), func(context.Context) error { return nil }) }()
+		c.Sent.Reset()
+		go func() { got <- c.Lock("new").Do(ctx, func(context.Context) error { return nil }) }()
+		redistest.Eventually(t, func() bool { return c.Sent.Count("evalsha") > 2 || len(got) > 0 }, "the call is retried")
+		require.Empty(t, got, "the call has ended")
 		return got
 	}
+	silent, err := net.Listen("tcp", "127.0.0.1:0") // a master that never replies
+	require.NoError(t, err)
+	defer silent.Close()
+	host, port, err := net.SplitHostPort(silent.Addr().String())
+	require.NoError(t, err)
 
-	endless := p.Redis(t, func(o *topology.ClientOptions) { o.ReadTimeout, o.MaxRetries = time.Minute, -1 })
+	endless := p.Redis(t, func(o *topology.ClientOptions) { o.ReadTimeout, o.MaxRetries = redistest.Never, -1 })
 	ended := make(chan error, 1)
 	go func() { ended <- endless.Eval(t.Context(), "while true do end", nil).Err() }()
 	redistest.Eventually(t, func() bool {
 		err := admin.Ping(t.Context()).Err()
 		return err != nil && strings.HasPrefix(err.Error(), "BUSY")
 	}, "it isn't busy")
-	got := grant()
-	<-time.After(500 * time.Millisecond)
+	got := grant(t.Context())
 	require.NoError(t, admin.ScriptKill(t.Context()).Err())
 	require.Error(t, <-ended)
-	require.NoError(t, <-got)
+	require.NoError(t, redistest.Receive(t, got, "the call ends"))
 
-	require.NoError(t, admin.Do(t.Context(), "replicaof", "127.0.0.1", "1").Err())
-	got = grant()
-	<-time.After(500 * time.Millisecond)
-	select {
-	case err := <-got:
-		t.Fatal("it has ended: ", err)
-	default:
-	}
+	require.NoError(t, admin.Do(t.Context(), "replicaof", host, port).Err())
+	got = grant(t.Context())
 	require.NoError(t, admin.Do(t.Context(), "replicaof", "no", "one").Err())
-	require.NoError(t, <-got)
+	require.NoError(t, redistest.Receive(t, got, "the call ends"))
 	require.NoError(t, held.Context().Err())
 	require.NoError(t, held.Unlock(t.Context()))
 
-	// A caller that can't wait gets the server's error.
-	require.NoError(t, admin.Do(t.Context(), "replicaof", "127.0.0.1", "1").Err())
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
-	defer cancel()
-	_, err = c.Lock("new").Lock(ctx)
-	require.ErrorIs(t, err, context.DeadlineExceeded)
+	// A caller that stops waiting gets the server's error.
+	require.NoError(t, admin.Do(t.Context(), "replicaof", host, port).Err())
+	ctx, cancel := context.WithCancel(t.Context())
+	got = grant(ctx)
+	cancel()
+	err = redistest.Receive(t, got, "the call ends")
+	require.ErrorIs(t, err, context.Canceled)
 	require.ErrorIs(t, err, holdfast.ErrUnavailable)
 	require.False(t, errors.Is(err, holdfast.ErrNotAcquired))
 	require.NoError(t, admin.Do(t.Context(), "replicaof", "no", "one").Err())
@@ -202,7 +190,7 @@ func TestClusterThatWasDown(t *testing.T) {
 	t.Parallel()
 	top := topology.Run(t, topology.Cluster, topology.Options{DownAfter: time.Second, Durable: true})
 	p := scenario.On(top)
-	c := p.With(t, locktest.Link{Lease: time.Minute})
+	c := p.Via(t, locktest.Link{})
 	masters, err := top.Masters(t.Context())
 	require.NoError(t, err)
 	held, err := c.Lock("held").Lock(t.Context())
@@ -220,21 +208,17 @@ func TestClusterThatWasDown(t *testing.T) {
 		info, err := owner.Admin().ClusterInfo(t.Context()).Result()
 		return err == nil && strings.Contains(info, "cluster_state:fail")
 	}, "the cluster isn't down")
+	c.Sent.Reset()
 	got := make(chan error, 1)
-	go func() { got <- held.Extend(t.Context(), 2*time.Minute) }()
+	go func() { got <- held.Extend(t.Context(), 2*redistest.Never) }()
 	acquired := make(chan error, 1)
 	go func() { acquired <- c.Lock("{held}2").Do(t.Context(), func(context.Context) error { return nil }) }()
-	<-time.After(500 * time.Millisecond)
+	redistest.Eventually(t, func() bool { return c.Sent.Count("evalsha") > 4 }, "the calls are retried")
 	for _, m := range killed {
 		require.NoError(t, m.Restart())
 	}
 	for _, result := range []chan error{got, acquired} {
-		select {
-		case err := <-result:
-			require.NoError(t, err)
-		case <-time.After(time.Minute):
-			t.Fatal("a call doesn't end")
-		}
+		require.NoError(t, redistest.Receive(t, result, "a call ends"))
 	}
 	require.NoError(t, held.Context().Err())
 	require.NoError(t, held.Unlock(t.Context()))

@@ -11,11 +11,12 @@ import (
 	"github.com/holdfast-go/holdfast/integration/internal/scenario"
 	"github.com/holdfast-go/holdfast/integration/internal/topology"
 	"github.com/holdfast-go/holdfast/internal/testkit/locktest"
+	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
 // quiet is a failure detection timeout that is long enough for a busy machine, for tests in which no server dies.
-const quiet = 5 * time.Second
+const quiet = 15 * time.Second
 
 func start(t *testing.T, kind topology.Kind) (*topology.Topology, scenario.Place) {
 	t.Helper()
@@ -50,6 +51,7 @@ func TestTopologies(t *testing.T) {
 						t.Run("Faults"+l.Name, func(t *testing.T) { t.Parallel(); p.Faults(t, l) })
 					}
 				}
+				t.Run("MultiInterruptedHalfWay", func(t *testing.T) { t.Parallel(); p.MultiInterruptedHalfWay(t) })
 				t.Run("Smoke", func(t *testing.T) { t.Parallel(); p.Smoke(t) })
 				t.Run("ProcessStopped", func(t *testing.T) { t.Parallel(); p.Stopped(t) })
 				t.Run("PermitsCountOnce", func(t *testing.T) { t.Parallel(); p.PermitsCountOnce(t) })
@@ -70,17 +72,6 @@ func TestTopologies(t *testing.T) {
 	}
 }
 
-// This scenario allows 300 ms per reply, which may not be enough while the contract tests keep the CPUs busy.
-func TestMultiInterruptedHalfWay(t *testing.T) {
-	for _, kind := range topology.Kinds() {
-		t.Run(string(kind), func(t *testing.T) {
-			t.Parallel()
-			_, p := start(t, kind)
-			p.MultiInterruptedHalfWay(t)
-		})
-	}
-}
-
 // The quorum's servers have different topologies. Each gets only a part of the lease to reply, so this test runs
 // alone.
 func TestContractQuorum(t *testing.T) {
@@ -94,10 +85,10 @@ func TestContractQuorum(t *testing.T) {
 	locktest.Run(t, locktest.Kind{
 		Redis: rdbs[0], More: rdbs[1:],
 		Splits: true, NoHandOver: true,
-		New: func(t *testing.T, lease time.Duration) func(string) rlock.Locker {
+		New: func(t *testing.T) func(string) rlock.Locker {
 			var cs []*holdfast.Client
 			for _, p := range ps {
-				cs = append(cs, p.With(t, locktest.Link{Lease: lease}))
+				cs = append(cs, p.With(t, locktest.Link{Lease: redistest.Never, Poll: redistest.Never}, holdfast.WithCommandTimeout(redistest.Hang)))
 			}
 			return func(name string) rlock.Locker {
 				return rlock.Quorum(cs[0].Lock(name), cs[1].Lock(name), cs[2].Lock(name))

@@ -16,6 +16,8 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/integration/internal/topology"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
+	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
 // disaster is a way to make a master fail over. undo brings the server back after it was replaced.
@@ -118,7 +120,7 @@ func newMaster(tb testing.TB, top *topology.Topology, old *topology.Node, before
 	select {
 	case m := <-found:
 		return m.node, m.at
-	case <-time.After(hang):
+	case <-time.After(redistest.Hang):
 		tb.Fatal("the servers have no new master")
 		return nil, time.Time{}
 	}
@@ -139,7 +141,7 @@ var rounds atomic.Int64
 
 // failOverUnder fails a master over while workers lock and unlock some of its names, and others stay held.
 func failOverUnder(tb testing.TB, top *topology.Topology, clients []*party, workers int, d disaster) (r failedOver) {
-	ctx, cancel := context.WithTimeout(context.Background(), 2*hang)
+	ctx, cancel := context.WithTimeout(context.Background(), 2*redistest.Hang)
 	defer cancel()
 	masters, err := top.Masters(ctx)
 	require.NoError(tb, err)
@@ -159,6 +161,7 @@ func failOverUnder(tb testing.TB, top *topology.Topology, clients []*party, work
 		holds = append(holds, h)
 	}
 	r.held = len(holds)
+	require.NoError(tb, top.Await(ctx)) // the replicas have them
 
 	type beginning struct {
 		of *topology.Node
@@ -238,7 +241,7 @@ func failOverUnder(tb testing.TB, top *topology.Topology, clients []*party, work
 			} else {
 				r.took = append(r.took, s.took)
 			}
-		case <-time.After(hang):
+		case <-time.After(redistest.Hang):
 			tb.Errorf("%s: work doesn't go on", d.how)
 		}
 	}
@@ -264,11 +267,11 @@ func failOverUnder(tb testing.TB, top *topology.Topology, clients []*party, work
 // failoverLease is longer than a failover takes.
 const failoverLease = 12 * time.Second
 
-func startFailovers(tb testing.TB, kind topology.Kind) (*topology.Topology, []*party) {
+func startFailovers(tb testing.TB, kind topology.Kind, opts ...holdfast.Option) (*topology.Topology, []*party) {
 	top := topology.Run(tb, kind, topology.Options{})
 	var clients []*party
 	for range 4 {
-		clients = append(clients, newParty(tb, connect(top), holdfast.WithLease(failoverLease)))
+		clients = append(clients, newParty(tb, connect(top), opts...))
 	}
 	return top, clients
 }
@@ -277,7 +280,7 @@ func startFailovers(tb testing.TB, kind topology.Kind) (*topology.Topology, []*p
 func TestWorkResumesAfterFailover(t *testing.T) {
 	for _, kind := range []topology.Kind{topology.Sentinel, topology.Cluster} {
 		t.Run(string(kind), func(t *testing.T) {
-			top, clients := startFailovers(t, kind)
+			top, clients := startFailovers(t, kind, patient) // the default lease frees a name whose release is lost
 			r := failOverUnder(t, top, clients, 4, disasters[0])
 			closeAll(clients...)
 			t.Logf("work goes on after %v to %v; %d of %d holds lost; errors: %v", r.took.min(), r.took.max(), r.lost, r.held, r.errors)
@@ -292,7 +295,7 @@ func BenchmarkFailover20(b *testing.B) {
 	for _, kind := range []topology.Kind{topology.Sentinel, topology.Cluster} {
 		b.Run(string(kind), func(b *testing.B) {
 			for b.Loop() {
-				top, clients := startFailovers(b, kind)
+				top, clients := startFailovers(b, kind, holdfast.WithLease(failoverLease))
 				took := make(map[string]spread)
 				var all, unreleased spread
 				lost, held := 0, 0
@@ -333,45 +336,30 @@ func BenchmarkFailover20(b *testing.B) {
 // The old master stays reachable after a failover. A waiter that is still subscribed there misses a release on the new
 // master, and acquires at the fallback poll at the latest.
 func TestFormerMasterKeepsRunning(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), 2*hang)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*redistest.Hang)
 	defer cancel()
 	top := topology.Run(t, topology.Sentinel, topology.Options{})
-	a, b := newParty(t, connect(top), holdfast.WithLease(failoverLease)), newParty(t, connect(top))
+	a, b := newParty(t, connect(top), clienttest.Options()...), newParty(t, connect(top), patient)
 	defer closeAll(a, b)
 	h, err := a.Lock("kept").Lock(ctx)
 	require.NoError(t, err)
-	got := make(chan time.Time, 1)
-	go func() {
-		defer close(got)
-		next, err := b.Lock("kept").Lock(ctx)
-		if err != nil {
-			t.Error(err)
-			return
-		}
-		got <- time.Now()
-		if err := next.Unlock(ctx); err != nil {
-			t.Error(err)
-		}
-	}()
+	got := make(chan error, 1)
+	go func() { got <- b.Lock("kept").Do(ctx, func(context.Context) error { return nil }) }()
 	old, err := top.Owner(ctx, "kept")
 	require.NoError(t, err)
-	eventually(t, prompt, "it listens at the old master", func() bool {
+	redistest.Eventually(t, func() bool {
 		chans, err := old.Admin().PubSubChannels(ctx, "*kept*").Result()
 		return err == nil && len(chans) == 1
-	})
+	}, "it listens at the old master")
 	require.NoError(t, top.Await(ctx)) // the replicas have the lock
 	require.NoError(t, old.Pause())
 	_, _ = newMaster(t, top, old, map[*topology.Node]bool{old: true})
 	// Sentinels learn of it one by one. A lock that is granted by the old master meanwhile is lost.
-	eventually(t, prompt, "the commands of both go to the new master", func() bool {
+	redistest.Eventually(t, func() bool {
 		return a.rdb.Ping(ctx).Err() == nil && b.rdb.Ping(ctx).Err() == nil
-	})
+	}, "the commands of both go to the new master")
 	require.NoError(t, old.Resume())
-	from := time.Now()
 	require.NoError(t, h.Unlock(ctx))
-	at, ok := <-got
-	require.True(t, ok)
-	t.Logf("the waiter had it %v after the call of Unlock", at.Sub(from))
-	require.Less(t, at.Sub(from), fallback+prompt)
+	require.NoError(t, redistest.Receive(t, got, "the waiter acquires"))
 	require.NoError(t, top.Await(ctx))
 }

@@ -13,7 +13,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/integration/internal/scenario"
 	"github.com/holdfast-go/holdfast/integration/internal/topology"
+	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
 // pipelines counts the pipelines, pipelined commands and single commands that the clients of a cluster's nodes send.
@@ -44,10 +46,10 @@ type held struct {
 	nearest           time.Duration
 }
 
-// holdMany holds names all over a cluster, over links with a delay, for a while.
-func holdMany(tb testing.TB, names int, lease, delay, during time.Duration) (r held) {
+// holdMany holds names all over a cluster, over links with a delay, for a while and until each has been renewed.
+func holdMany(tb testing.TB, names int, lease, delay, during time.Duration, opts ...holdfast.Option) (r held) {
 	ctx := context.Background()
-	top := topology.Run(tb, topology.Cluster, topology.Options{})
+	top := topology.Run(tb, topology.Cluster, quiet)
 	proxies, err := top.Proxies()
 	require.NoError(tb, err)
 	defer proxies.Close()
@@ -67,7 +69,7 @@ func holdMany(tb testing.TB, names int, lease, delay, during time.Duration) (r h
 			return d.DialContext(ctx, network, e.Via[addr])
 		},
 	})
-	c := newParty(tb, rdb, holdfast.WithLease(lease))
+	c := newParty(tb, rdb, append(opts, holdfast.WithLease(lease))...)
 	defer c.close()
 
 	holds := make([]*holdfast.Hold, names)
@@ -92,6 +94,7 @@ func holdMany(tb testing.TB, names int, lease, delay, during time.Duration) (r h
 	count.commands.Store(0)
 	count.alone.Store(0)
 	r.nearest = lease
+	began := time.Now()
 	over := time.After(during)
 	tick := time.NewTicker(lease / 12)
 	defer tick.Stop()
@@ -102,12 +105,13 @@ func holdMany(tb testing.TB, names int, lease, delay, during time.Duration) (r h
 		case <-tick.C:
 			for _, h := range holds {
 				if h.Context().Err() == nil {
-					r.nearest = min(r.nearest, time.Until(h.ExpiresAt()))
+					r.nearest = min(r.nearest, time.Until(h.ExpiresAt())) // real time: only reported
 				}
 			}
 		}
 	}
-	s := during.Seconds()
+	awaitRenewals(tb, holds, began.Add(lease))
+	s := time.Since(began).Seconds() // real time: only reported
 	r.pipelines = float64(count.sent.Load()) / s
 	r.within = float64(count.commands.Load()) / float64(max(count.sent.Load(), 1))
 	r.alone = float64(count.alone.Load()) / s
@@ -130,9 +134,16 @@ func holdMany(tb testing.TB, names int, lease, delay, during time.Duration) (r h
 	return r
 }
 
+// awaitRenewals waits until each hold is lost or lasts beyond end.
+func awaitRenewals(tb testing.TB, holds []*holdfast.Hold, end time.Time) {
+	for _, h := range holds {
+		redistest.Eventually(tb, func() bool { return h.Context().Err() != nil || h.ExpiresAt().After(end) }, "the hold is renewed or lost")
+	}
+}
+
 // Holds on a cluster are renewed together, node by node.
 func TestHoldsOnASlowCluster(t *testing.T) {
-	r := holdMany(t, 1000, 6*time.Second, 5*time.Millisecond, 5*time.Second)
+	r := holdMany(t, 1000, scenario.RenewedLease, 5*time.Millisecond, 0, patient)
 	t.Logf("%d lost; %.0f pipelines a second with %.0f commands each, %.1f commands a second beside; the nearest end of a lease was %v away",
 		r.lost, r.pipelines, r.within, r.alone, r.nearest)
 	require.Zero(t, r.lost)

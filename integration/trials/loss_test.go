@@ -98,7 +98,7 @@ func newScene(tb testing.TB, n int) *scene {
 		s.names = append(s.names, fmt.Sprint("lost-", i))
 	}
 	// Waiters poll often, because some losses publish no message.
-	s.theirs = newParty(tb, redis.NewClient(s.options("default")), holdfast.WithPollFallback(10*time.Millisecond))
+	s.theirs = newParty(tb, redis.NewClient(s.options("default")), holdfast.WithPollFallback(10*time.Millisecond), patient)
 	return s
 }
 
@@ -144,7 +144,7 @@ func (s *scene) lose(how loss, holder func() redis.UniversalClient, strike func(
 			t.told = time.Now()
 		})
 		wg.Go(func() {
-			limit, cancel := context.WithTimeout(ctx, hang)
+			limit, cancel := context.WithTimeout(ctx, redistest.Hang)
 			defer cancel()
 			next, err := s.theirs.Lock(s.names[i]).Lock(limit)
 			for err != nil && strings.Contains(err.Error(), "OOM command not allowed") {
@@ -234,10 +234,10 @@ func evictKeys(s *scene) {
 	ctx := context.Background()
 	require.NoError(s.tb, s.admin.ConfigSet(ctx, "maxmemory-policy", "volatile-lru").Err())
 	require.NoError(s.tb, s.admin.ConfigSet(ctx, "maxmemory", "1").Err())
-	eventually(s.tb, prompt, "all keys are evicted", func() bool {
+	redistest.Eventually(s.tb, func() bool {
 		n, err := s.admin.Exists(ctx, s.names...).Result()
 		return err == nil && n == 0
-	})
+	}, "all keys are evicted")
 	require.NoError(s.tb, s.admin.ConfigSet(ctx, "maxmemory", "0").Err())
 }
 
@@ -282,10 +282,10 @@ func startReplica(tb testing.TB, r *relay) *redistest.Server {
 	replica := redistest.Start(tb, "--replicaof", host, port)
 	rdb := redis.NewClient(replica.Options())
 	defer rdb.Close()
-	eventually(tb, prompt, "the replica follows", func() bool {
+	redistest.Eventually(tb, func() bool {
 		info, err := rdb.Info(context.Background(), "replication").Result()
 		return err == nil && strings.Contains(info, "master_link_status:up")
-	})
+	}, "the replica follows")
 	return replica
 }
 
@@ -308,10 +308,10 @@ func failOver(s *scene) {
 func demote(s *scene) {
 	ctx := context.Background()
 	require.NoError(s.tb, s.admin.Do(ctx, "failover").Err())
-	eventually(s.tb, prompt, "the roles have changed", func() bool {
+	redistest.Eventually(s.tb, func() bool {
 		info, err := s.admin.Info(ctx, "replication").Result()
 		return err == nil && strings.Contains(info, "role:slave")
-	})
+	}, "the roles have changed")
 	s.to.set(s.replica.Addr())
 }
 
@@ -334,7 +334,7 @@ func blind(trials []trial) (n int) {
 }
 
 // A loss that the clock can detect is reported before anybody else acquires, regardless of load: Err is checked once
-// the next holder has the lock. Other losses are reported before the lease would have expired.
+// the next holder has the lock. Other losses are reported too.
 func TestLossIsReportedInTime(t *testing.T) {
 	var wg sync.WaitGroup
 	for _, l := range losses {

@@ -22,6 +22,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/integration/internal/topology"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
@@ -40,12 +41,11 @@ type silent struct{}
 
 func (silent) Printf(context.Context, string, ...any) {}
 
-const (
-	// prompt is how long an immediate event may take on a busy machine.
-	prompt = 10 * time.Second
-	// hang is the timeout of a call whose duration doesn't matter.
-	hang = 30 * time.Second
-)
+// quiet is the topology option of trials in which no server dies.
+var quiet = topology.Options{DownAfter: 15 * time.Second}
+
+// patient keeps a client's calls from timing out.
+var patient = holdfast.WithCommandTimeout(redistest.Hang)
 
 // party is a holdfast client with its own go-redis client. A trial's clients are closed before the next trial's
 // servers start.
@@ -124,9 +124,4 @@ func printTable(rows [][]string) {
 		}
 	}
 	fmt.Println()
-}
-
-func eventually(tb testing.TB, within time.Duration, what string, cond func() bool) {
-	tb.Helper()
-	redistest.Eventually(tb, cond, "%s", what)
 }

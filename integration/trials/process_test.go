@@ -57,7 +57,7 @@ func asClient(url, name string, role func(c *holdfast.Client, name string, order
 		for in := bufio.NewScanner(os.Stdin); in.Scan(); {
 			orders <- in.Text()
 		}
-		time.AfterFunc(hang, func() { os.Exit(1) }) // nobody may be there to end it
+		time.AfterFunc(redistest.Hang, func() { os.Exit(1) }) // nobody may be there to end it
 	}()
 	err = role(c, name, orders)
 	if err = errors.Join(err, c.Close()); err != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
@@ -19,9 +20,9 @@ const fallback = 5 * time.Second
 
 // handOffs has two clients hand several locks back and forth, and returns the time of each handoff, from the call of
 // Unlock to the other's grant.
-func handOffs(tb testing.TB, srv *redistest.Server, names, each int) (all spread) {
+func handOffs(tb testing.TB, srv *redistest.Server, names, each int, opts ...holdfast.Option) (all spread) {
 	ctx := context.Background()
-	clients := []*party{newParty(tb, srv.Client(tb)), newParty(tb, srv.Client(tb))}
+	clients := []*party{newParty(tb, srv.Client(tb), opts...), newParty(tb, srv.Client(tb), opts...)}
 	defer closeAll(clients...)
 	var mu sync.Mutex
 	var wg sync.WaitGroup
@@ -41,7 +42,7 @@ func handOffs(tb testing.TB, srv *redistest.Server, names, each int) (all spread
 				}
 				granted := make(chan grant, 1)
 				go func() {
-					limit, cancel := context.WithTimeout(ctx, hang)
+					limit, cancel := context.WithTimeout(ctx, redistest.Hang)
 					defer cancel()
 					h, err := next.Lock(limit)
 					if err != nil {
@@ -98,11 +99,11 @@ func killPubSub(tb testing.TB, srv *redistest.Server, every time.Duration) (stop
 	return func() int64 { close(over); <-done; return killed }
 }
 
-// Every waiter acquires, however often the pub/sub connections die.
+// Every waiter acquires without polling, however often the pub/sub connections die.
 func TestHandOffsWhilePubSubDies(t *testing.T) {
 	srv := redistest.Start(t)
 	stop := killPubSub(t, srv, 100*time.Millisecond)
-	took := handOffs(t, srv, 4, 25)
+	took := handOffs(t, srv, 4, 25, clienttest.Options()...)
 	t.Logf("%d connections killed; hand-offs: median %v, longest %v", stop(), took.median(), took.max())
 	require.Len(t, took, 100)
 }

@@ -28,6 +28,9 @@ type promotion struct {
 	confirm int
 	// clockTokens: both clients use WithClockTokens.
 	clockTokens bool
+	// certain adds a hold that doesn't depend on speed: one that the replicas have confirmed, or without confirm, one
+	// that the stopped link has missed.
+	certain bool
 }
 
 func (p promotion) link() string {
@@ -84,17 +87,31 @@ func (p promotion) run(tb testing.TB) (r promoted) {
 		}
 		return newParty(tb, redis.NewClient(&redis.Options{Addr: master.Addr(), Dialer: to.dial, ReadTimeout: time.Second}), opts...)
 	}
-	before, after := client(opts...), client()
+	before, after := client(opts...), client(patient)
 	defer closeAll(before, after)
 	if p.confirm > 0 { // until the master counts both
-		eventually(tb, prompt, "replicas confirm", func() bool {
+		redistest.Eventually(tb, func() bool {
 			h, err := before.Lock("first").TryLock(ctx)
 			return err == nil && h.Unlock(ctx) == nil
-		})
+		}, "replicas confirm")
 	}
 
 	var mu sync.Mutex
 	var holds []*holdfast.Hold
+	acquireOne := func() {
+		redistest.Eventually(tb, func() bool {
+			h, err := before.FencedLock("certain").TryLock(ctx)
+			if err == nil {
+				mu.Lock()
+				defer mu.Unlock()
+				holds = append(holds, h)
+			}
+			return err == nil
+		}, "the old master grants a lock")
+	}
+	if p.certain && p.confirm > 0 {
+		acquireOne()
+	}
 	var wg sync.WaitGroup
 	over := make(chan struct{})
 	for g := range 4 {
@@ -122,6 +139,9 @@ func (p promotion) run(tb testing.TB) (r promoted) {
 	if p.lag {
 		relays[0].stop()
 		pause(rand.N(20 * time.Millisecond))
+	}
+	if p.certain && p.confirm == 0 {
+		acquireOne()
 	}
 	close(over)
 	if p.confirm == 0 {
@@ -205,8 +225,8 @@ func (g *guarded) write(h *holdfast.Hold) bool {
 // A hold that all replicas acknowledged has one holder after a failover. One that none acknowledged has two, which
 // shows that the trial can detect that.
 func TestFailoverRightAfterAcquisition(t *testing.T) {
-	all := promotion{lag: true, confirm: 2}.run(t)
-	none := promotion{lag: true}.run(t)
+	all := promotion{lag: true, confirm: 2, certain: true}.run(t)
+	none := promotion{lag: true, certain: true}.run(t)
 	t.Logf("confirmed by all: %+v; by none: %+v", all, none)
 	require.NotZero(t, all.granted)
 	require.Zero(t, all.doubled, "two hold what all replicas had")
@@ -216,10 +236,7 @@ func TestFailoverRightAfterAcquisition(t *testing.T) {
 
 // Clock tokens don't prevent two holders, but the later one always has the larger token.
 func TestClockTokensGrowAcrossFailover(t *testing.T) {
-	r := promotion{lag: true, clockTokens: true}.run(t)
-	for try := 1; r.doubled == 0 && try < 10; try++ { // the link may have stopped after the last grant
-		r = promotion{lag: true, clockTokens: true}.run(t)
-	}
+	r := promotion{lag: true, clockTokens: true, certain: true}.run(t)
 	require.NotZero(t, r.doubled, "the replica didn't lag")
 	require.Zero(t, r.lateByToken, "a late write went through")
 	require.Zero(t, r.raised, "a new holder was refused")

@@ -10,8 +10,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/integration/internal/scenario"
 	"github.com/holdfast-go/holdfast/integration/internal/topology"
 	"github.com/holdfast-go/holdfast/internal/keys"
+	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
 // reshardLease is short, so that several renewals fall into the move.
@@ -40,12 +42,12 @@ type resharded struct {
 
 // reshard migrates slots whose names one client holds and another waits for, leaving each slot migrating for a while.
 // It then releases all names and waits for the waiters.
-func reshard(tb testing.TB, slots, each int, open time.Duration) (r resharded) {
-	ctx, cancel := context.WithTimeout(context.Background(), 4*hang)
+func reshard(tb testing.TB, slots, each int, open, lease time.Duration, opts ...holdfast.Option) (r resharded) {
+	ctx, cancel := context.WithTimeout(context.Background(), 4*redistest.Hang)
 	defer cancel()
-	top := topology.Run(tb, topology.Cluster, topology.Options{})
-	holder := newParty(tb, connect(top), holdfast.WithLease(reshardLease))
-	waiter := newParty(tb, connect(top))
+	top := topology.Run(tb, topology.Cluster, quiet)
+	holder := newParty(tb, connect(top), append(opts, holdfast.WithLease(lease))...)
+	waiter := newParty(tb, connect(top), opts...)
 	defer closeAll(holder, waiter)
 	masters, err := top.Masters(ctx)
 	require.NoError(tb, err)
@@ -70,26 +72,23 @@ func reshard(tb testing.TB, slots, each int, open time.Duration) (r resharded) {
 				tb.Errorf("a waiter failed: %v", err)
 				return
 			}
-			took[i] = time.Since(given[i])
+			took[i] = time.Since(given[i]) // real time: for the benchmark
 			if err := h.Unlock(ctx); err != nil {
 				tb.Errorf("a new hold was lost: %v", err)
 			}
 		})
 	}
-	eventually(tb, prompt, "all wait", func() bool {
+	redistest.Eventually(tb, func() bool {
 		shards, err := from.Admin().PubSubShardChannels(ctx, "*moved-*").Result()
 		return err == nil && len(shards) == len(names)
-	})
+	}, "all wait")
 	begin := time.Now()
 	require.NoError(tb, top.MoveSlots(ctx, 0, slots-1, to, func() { pause(open) }))
-	r.moving = time.Since(begin)
+	r.moving = time.Since(begin) // real time: for the benchmark
 
-	// Renewals from now on go to the new node. The old node may have replied to one just before.
-	moved := time.Now()
+	// Renewals from now on go to the new node.
+	awaitRenewals(tb, holds, time.Now().Add(lease))
 	for _, h := range holds {
-		eventually(tb, 2*reshardLease, "the hold is renewed or lost", func() bool {
-			return h.Context().Err() != nil || h.ExpiresAt().After(moved.Add(reshardLease+reshardLease/3))
-		})
 		if h.Context().Err() == nil {
 			r.renewed++
 		}
@@ -108,7 +107,7 @@ func reshard(tb testing.TB, slots, each int, open time.Duration) (r resharded) {
 
 // Locks, waiters and renewals follow a migrating slot.
 func TestReshardWhileWaiting(t *testing.T) {
-	r := reshard(t, 10, 5, 50*time.Millisecond)
+	r := reshard(t, 10, 5, 50*time.Millisecond, scenario.RenewedLease, patient)
 	t.Logf("moved in %v; hand-offs: median %v, longest %v", r.moving, r.took.median(), r.took.max())
 	require.Equal(t, 50, r.renewed)
 }
@@ -118,7 +117,7 @@ func TestReshardWhileWaiting(t *testing.T) {
 func BenchmarkReshard100(b *testing.B) {
 	const slots, each = 100, 5
 	for b.Loop() {
-		r := reshard(b, slots, each, 100*time.Millisecond)
+		r := reshard(b, slots, each, 100*time.Millisecond, reshardLease)
 		b.ReportMetric(ms(r.moving), "ms_moving")
 		b.ReportMetric(float64(r.renewed), "holds_renewed")
 		b.ReportMetric(float64(r.lost), "lost")

@@ -10,6 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/integration/internal/scenario"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
@@ -30,7 +32,7 @@ type restarted struct {
 // waits until all waiters have acquired and all old holders are notified.
 func restart(tb testing.TB, srv *redistest.Server, clients []*party, names int, down time.Duration) (r restarted) {
 	ctx := context.Background()
-	waiting, cancel := context.WithTimeout(ctx, hang)
+	waiting, cancel := context.WithTimeout(ctx, redistest.Hang)
 	defer cancel()
 	var old []*holdfast.Hold
 	type event struct {
@@ -64,10 +66,10 @@ func restart(tb testing.TB, srv *redistest.Server, clients []*party, names int, 
 		}
 	}
 	admin := srv.Client(tb)
-	eventually(tb, prompt, "all wait", func() bool {
+	redistest.Eventually(tb, func() bool {
 		chans, err := admin.PubSubChannels(ctx, "*:{restarted-?}").Result()
 		return err == nil && len(chans) == names
-	})
+	}, "all wait")
 	require.NoError(tb, admin.Close())
 	srv.Kill()
 	pause(down)
@@ -95,7 +97,7 @@ func TestServerRestartedEmpty(t *testing.T) {
 	srv := redistest.Start(t)
 	var clients []*party
 	for range 4 {
-		clients = append(clients, newParty(t, srv.Client(t), holdfast.WithLease(restartLease)))
+		clients = append(clients, newParty(t, srv.Client(t), clienttest.Options(holdfast.WithLease(scenario.RenewedLease))...))
 	}
 	defer closeAll(clients...)
 	for range 2 {

@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
@@ -28,7 +29,7 @@ const pauseThreshold = lossLease
 func hold(addr, name string) error {
 	runtime.GOMAXPROCS(1)
 	rdb := redis.NewClient(&redis.Options{Addr: addr})
-	c, err := holdfast.New(rdb, holdfast.WithLease(lossLease))
+	c, err := holdfast.New(rdb, holdfast.WithLease(lossLease), patient)
 	if err != nil {
 		return err
 	}
@@ -78,7 +79,7 @@ type verdict struct {
 // stopProcesses pauses n processes, each holding a lock, until somebody else has acquired it, and then resumes them.
 func stopProcesses(tb testing.TB, n int) []verdict {
 	ctx := context.Background()
-	others := newParty(tb, server.Client(tb))
+	others := newParty(tb, server.Client(tb), patient)
 	defer others.close()
 	verdicts := make([]verdict, n)
 	var wg sync.WaitGroup
@@ -87,16 +88,15 @@ func stopProcesses(tb testing.TB, n int) []verdict {
 		p := startHolder(tb, server.Addr(), name)
 		pause(time.Duration(i) * time.Millisecond) // anywhere
 		require.NoError(tb, p.Cmd.Process.Signal(syscall.SIGSTOP))
-		stopped := time.Now()
 		v := &verdicts[i]
 		wg.Go(func() {
-			h, err := others.Lock(name).TryLock(ctx, rlock.Wait(hang))
+			h, err := others.Lock(name).TryLock(ctx, rlock.Wait(redistest.Hang))
 			if err != nil {
 				tb.Error("the lease of a stopped process doesn't end: ", err)
 				return
 			}
 			v.taken = time.Now()
-			pause(time.Until(stopped.Add(pauseThreshold + 200*time.Millisecond)))
+			pause(pauseThreshold) // the process recognizes the pause by its length
 			if err := p.Cmd.Process.Signal(syscall.SIGCONT); err != nil {
 				tb.Error(err)
 			}

@@ -31,14 +31,9 @@ func (d *logBuffer) logger() *slog.Logger { return slog.New(slog.NewTextHandler(
 // ThousandsOfHolds renews n holds in batches per node, over a link with 5 ms of delay. A hold that cannot be renewed
 // does not affect the others.
 func (p Place) ThousandsOfHolds(t *testing.T, n int) {
-	locktest.Patiently(t, 3*time.Second, func(lease time.Duration) bool { return p.thousands(t, n, lease) })
-}
-
-func (p Place) thousands(t *testing.T, n int, lease time.Duration) (kept bool) {
 	rdb := p.Redis(t)
-	// This tests renewals. On a busy machine, releasing thousands of holds at once may take more than 3 s.
-	c := p.Via(t, locktest.Link{Lease: lease}, holdfast.WithCommandTimeout(30*time.Second))
-	name := t.Name() + lease.String() + "-"
+	c := p.Via(t, locktest.Link{Lease: RenewedLease})
+	name := t.Name() + "-"
 	hs := make([]*holdfast.Hold, n)
 	var g errgroup.Group
 	g.SetLimit(30)
@@ -55,30 +50,28 @@ func (p Place) thousands(t *testing.T, n int, lease time.Duration) (kept bool) {
 	odd := hs[7]
 	require.NoError(t, rdb.Del(t.Context(), odd.Name()).Err())
 	require.NoError(t, rdb.LPush(t.Context(), odd.Name(), "somebody's list").Err())
-	<-time.After(2 * lease)
-	lost := 0
-	for _, h := range hs {
-		if h.Context().Err() != nil {
-			lost++
-		}
-	}
+	AwaitRenewal(t, slices.Delete(hs, 7, 8)...)
+	redistest.Receive(t, odd.Context().Done(), "the hold that can't be renewed ends")
 	require.ErrorIs(t, context.Cause(odd.Context()), holdfast.ErrLost)
 	left, err := redistest.Keys(t.Context(), rdb, name)
 	require.NoError(t, err)
+	require.Len(t, left, n)
 	require.NoError(t, c.Shutdown(t.Context()))
 	require.NoError(t, rdb.Del(t.Context(), odd.Name()).Err())
-	return lost == 1 && len(left) == n
 }
 
 // ScriptsAreFlushed checks that no call fails while servers keep flushing their scripts and slots migrate.
 func ScriptsAreFlushed(t *testing.T, top *topology.Topology) {
-	const lease = 5 * time.Second // among fifty goroutines
+	const lease = RenewedLease
 	p := On(top)
 	rdb := p.Redis(t)
 	log := &logBuffer{}
 	a, b := p.With(t, locktest.Link{Lease: lease}, holdfast.WithLogger(log.logger())), p.With(t, locktest.Link{Lease: lease})
 	flushing, stop := context.WithCancel(t.Context())
 	var faults, wg sync.WaitGroup
+	defer faults.Wait()
+	defer wg.Wait()
+	defer stop()
 	faults.Go(func() {
 		for tick := time.NewTicker(50 * time.Millisecond); flushing.Err() == nil; <-tick.C {
 			err := redistest.EachMaster(t.Context(), rdb, func(ctx context.Context, m redis.UniversalClient) error { return m.ScriptFlush(ctx).Err() })
@@ -115,7 +108,6 @@ func ScriptsAreFlushed(t *testing.T, top *topology.Topology) {
 		})
 	}
 	var pairs atomic.Int32
-	end := time.Now().Add(lease) // by then each was renewed twice
 	for i := range 50 {
 		c := a
 		if i%2 == 1 {
@@ -123,7 +115,7 @@ func ScriptsAreFlushed(t *testing.T, top *topology.Topology) {
 		}
 		l := c.Lock("busy" + strconv.Itoa(i%20))
 		wg.Go(func() {
-			for time.Now().Before(end) {
+			for flushing.Err() == nil {
 				h, err := l.Lock(t.Context())
 				if err == nil {
 					_, err = l.HoldCount(h.Context())
@@ -139,15 +131,16 @@ func ScriptsAreFlushed(t *testing.T, top *topology.Topology) {
 			}
 		})
 	}
-	wg.Wait()
+	AwaitRenewal(t, kept...)
+	redistest.Eventually(t, func() bool { return pairs.Load() >= 50 }, "the workers make progress")
 	stop()
+	wg.Wait()
 	faults.Wait()
 	for _, h := range kept {
 		require.NoError(t, h.Context().Err())
 		require.NoError(t, h.Unlock(t.Context()))
 	}
-	require.NoError(t, <-parked, "the parked waiter gets it")
-	require.NotZero(t, pairs.Load())
+	require.NoError(t, redistest.Receive(t, parked, "the parked waiter acquires"))
 	require.NoError(t, a.Close()) // flushes the queued log records
 	require.NotContains(t, log.String(), "NOSCRIPT", "a renewal logged it")
 }
@@ -183,8 +176,8 @@ func (p Place) NamesOfAllKinds(t *testing.T) {
 func SlotMovesWhileSomeoneWaits(t *testing.T, top *topology.Topology, mode holdfast.ShardedPubSub) {
 	p := On(top)
 	rdb := p.Redis(t)
-	p1 := p.With(t, locktest.Link{Lease: 5 * time.Second}, holdfast.WithShardedPubSub(mode))
-	p2 := p.Via(t, locktest.Link{Lease: 5 * time.Second, Poll: never}, holdfast.WithShardedPubSub(mode))
+	p1 := p.Connect(t, holdfast.WithShardedPubSub(mode))
+	p2 := p.Via(t, locktest.Link{}, holdfast.WithShardedPubSub(mode))
 	name := t.Name()
 	slot := keys.Slot(name)
 	for i := range 3 {
@@ -199,7 +192,10 @@ func SlotMovesWhileSomeoneWaits(t *testing.T, top *topology.Topology, mode holdf
 			}
 			got <- err
 		}()
-		redistest.Eventually(t, func() bool { return p2.Sent.Count("evalsha", "eval") >= 2 }, "no try after the confirmation")
+		redistest.Eventually(t, func() bool {
+			channels, err := redistest.Channels(t.Context(), rdb, name)
+			return err == nil && len(channels) > 0 && p2.Sent.Count("evalsha", "eval") > 0
+		}, "the waiter has tried and listens")
 		from, err := top.OwnerOf(t.Context(), slot)
 		require.NoError(t, err)
 		masters, err := top.Masters(t.Context())
@@ -222,12 +218,7 @@ func SlotMovesWhileSomeoneWaits(t *testing.T, top *topology.Topology, mode holdf
 		}
 		require.NoError(t, a.Context().Err(), "the hold was lost in the move")
 		require.NoError(t, a.Unlock(t.Context()))
-		select {
-		case err := <-got:
-			require.NoError(t, err)
-		case <-time.After(prompt):
-			t.Fatal("the waiter slept through the release")
-		}
+		require.NoError(t, redistest.Receive(t, got, "the release wakes the waiter"))
 	}
 	redistest.Eventually(t, func() bool {
 		left, err := redistest.Channels(t.Context(), rdb, name)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/testkit/locktest"
@@ -76,9 +75,10 @@ func (p Place) Contract(t *testing.T, l Lock) {
 		Redis:        p.Redis(t),
 		NonReentrant: l.NonReentrant,
 		ReadWrite:    l.ReadWrite,
+		Polls:        l.Name == "SpinLock",
 		Rival:        l.rival(m),
-		New: func(t *testing.T, lease time.Duration) func(string) rlock.Locker {
-			c := p.With(t, locktest.Link{Lease: lease})
+		New: func(t *testing.T) func(string) rlock.Locker {
+			c := p.Connect(t)
 			return func(name string) rlock.Locker { return m.note(l.Make(c, name), c) }
 		},
 		Resume: func(x rlock.Locker, ctx context.Context, handle string) (*rlock.Hold, error) {
@@ -95,6 +95,9 @@ func (p Place) Faults(t *testing.T, l Lock) {
 		Quiet: p.Quiet,
 		Rival: l.rival(m),
 		Connect: func(t *testing.T, link locktest.Link) locktest.Party {
+			if link.Read > 0 {
+				link.Read = max(link.Read, shortRead)
+			}
 			c := p.Via(t, link)
 			return locktest.Party{
 				Lock:    func(name string) rlock.Locker { return m.note(l.Make(c.Client, name), c.Client) },

@@ -2,9 +2,7 @@ package scenario
 
 import (
 	"context"
-	"sync"
 	"testing"
-	"time"
 
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
@@ -14,15 +12,9 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
-const (
-	prompt = 10 * time.Second // generous, because the tests assert order and not speed
-	never  = 10 * time.Minute
-)
-
 // Evicted makes a server evict all holds, and checks that their holders are notified by the next renewal. It needs
 // dedicated servers.
 func (p Place) Evicted(t *testing.T) {
-	const lease = 3 * time.Second
 	rdb := p.Redis(t)
 	configure := func(key, value string) {
 		t.Helper()
@@ -31,18 +23,12 @@ func (p Place) Evicted(t *testing.T) {
 		}))
 	}
 	configure("maxmemory-policy", "volatile-lru")
-	c := p.With(t, locktest.Link{Lease: lease})
-	type held struct {
-		kind string
-		ends func() time.Time
-		ctx  context.Context
-		over func(context.Context) error
-	}
-	var all []held
+	c := p.With(t, locktest.Link{Lease: RenewedLease})
+	var all []*holdfast.Hold
 	for _, l := range Locks() {
 		h, err := l.Make(c, t.Name()+l.Name).Lock(t.Context())
 		require.NoError(t, err)
-		all = append(all, held{l.Name, h.ExpiresAt, h.Context(), h.Unlock})
+		all = append(all, h)
 	}
 	redistest.Eventually(t, func() bool {
 		configure("maxmemory", "1")
@@ -56,19 +42,9 @@ func (p Place) Evicted(t *testing.T) {
 		return err == nil && n == 0
 	}, "keys are not evicted")
 	configure("maxmemory", "0")
-	var wg sync.WaitGroup
 	for _, h := range all {
-		wg.Go(func() {
-			select {
-			case <-h.ctx.Done():
-			case <-time.After(prompt):
-				t.Errorf("the holder of %s wasn't notified", h.kind)
-			}
-		})
-	}
-	wg.Wait()
-	for _, h := range all {
-		require.ErrorIs(t, context.Cause(h.ctx), holdfast.ErrLost, h.kind)
-		require.ErrorIs(t, h.over(t.Context()), holdfast.ErrLost, h.kind)
+		redistest.Receive(t, h.Context().Done(), "the holder of "+h.Name()+" is notified")
+		require.ErrorIs(t, context.Cause(h.Context()), holdfast.ErrLost, h.Name())
+		require.ErrorIs(t, h.Unlock(t.Context()), holdfast.ErrLost, h.Name())
 	}
 }

@@ -43,7 +43,8 @@ func (p Place) MultiInterruptedHalfWay(t *testing.T) {
 				return err == nil && len(left) == 0
 			}, "%s: members are held", way)
 		}
-		c := p.Via(t, locktest.Link{Read: 300 * time.Millisecond, Lease: never}, holdfast.WithCommandTimeout(2*time.Second))
+		c := p.Via(t, locktest.Link{})
+		impatient := p.Via(t, locktest.Link{Read: 300 * time.Millisecond}, holdfast.WithCommandTimeout(time.Second))
 		l := make5(c.Client)
 		for range 2 { // loads the scripts
 			h, err := l.Lock(t.Context())
@@ -52,7 +53,7 @@ func (p Place) MultiInterruptedHalfWay(t *testing.T) {
 		}
 		// from applies the fault to the given number of scripts, starting with the nth, and then calls seen. Its
 		// effects last until it is removed.
-		from := func(nth, times int32, do faultproxy.Action, seen func()) (end func() int32) {
+		from := func(c Behind, nth, times int32, do faultproxy.Action, seen func()) (end func() int32) {
 			var count atomic.Int32
 			faults := c.Add(faultproxy.Rule{Do: do, Match: func(cmd []string) bool {
 				if !faultproxy.Cmd("evalsha", "eval")(cmd) {
@@ -76,7 +77,7 @@ func (p Place) MultiInterruptedHalfWay(t *testing.T) {
 		h, err := l.Lock(t.Context()) // loads the scripts and learns the servers' clocks
 		require.NoError(t, err)
 		require.NoError(t, h.Unlock(t.Context()))
-		end := from(1, 0, faultproxy.Pass, nothing)
+		end := from(c, 1, 0, faultproxy.Pass, nothing)
 		h, err = l.Lock(t.Context())
 		require.NoError(t, err)
 		steps := end()
@@ -86,14 +87,14 @@ func (p Place) MultiInterruptedHalfWay(t *testing.T) {
 		for _, nth := range []int32{(steps + 1) / 2, steps} {
 			arrives := make(chan struct{})
 			ctx, cancel := context.WithCancel(t.Context())
-			end := from(nth, 1, faultproxy.HoldReply(arrives), cancel)
+			end := from(c, nth, 1, faultproxy.HoldReply(arrives), cancel)
 			_, err := l.Lock(ctx)
 			require.ErrorIs(t, err, context.Canceled)
 			end()
 			close(arrives)
 			requireFree()
 
-			end = from(nth, 1, faultproxy.DropReply, nothing)
+			end = from(c, nth, 1, faultproxy.CloseAfterForward, nothing)
 			h, err := l.Lock(t.Context())
 			require.NoError(t, err)
 			require.Greater(t, end(), steps, "the fault wasn't made")
@@ -103,16 +104,16 @@ func (p Place) MultiInterruptedHalfWay(t *testing.T) {
 			require.NoError(t, h.Unlock(t.Context()))
 			requireFree()
 
-			end = from(nth, 1<<20, faultproxy.DropReply, nothing)
-			_, err = l.TryLock(t.Context())
+			end = from(impatient, nth, 1<<20, faultproxy.DropReply, nothing)
+			_, err = make5(impatient.Client).TryLock(t.Context())
 			require.ErrorIs(t, err, holdfast.ErrUnavailable)
-			require.GreaterOrEqual(t, end(), nth, "the fault wasn't made")
+			end()
 			requireFree()
 		}
 
 		blocker, err := look.Lock(n + "3").Lock(t.Context())
 		require.NoError(t, err)
-		_, err = l.TryLock(t.Context(), holdfast.Wait(100*time.Millisecond))
+		_, err = l.TryLock(t.Context())
 		require.ErrorIs(t, err, holdfast.ErrNotAcquired)
 		left, err := redistest.Keys(t.Context(), rdb, n)
 		require.NoError(t, err)

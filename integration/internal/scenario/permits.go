@@ -123,7 +123,7 @@ func (p Place) CancelledAcquiresEatNoPermit(t *testing.T) {
 
 // PermitsCountOnce drops replies and checks that a retried acquire or release takes effect once.
 func (p Place) PermitsCountOnce(t *testing.T) {
-	c := p.Via(t, locktest.Link{Read: 200 * time.Millisecond})
+	c := p.Via(t, locktest.Link{Read: shortRead})
 	for kind, s := range supplies(t, c.Client, p.Connect(t), t.Name()) {
 		for range 2 { // the first round loads the scripts
 			giveBack, err := s.take(t.Context())

@@ -1,6 +1,8 @@
 package scenario
 
 import (
+	"cmp"
+	"context"
 	"testing"
 	"time"
 
@@ -9,8 +11,33 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/integration/internal/topology"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/locktest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
+)
+
+// RenewedLease is the lease of a hold whose renewal a test waits for. The renewal is due after a third of it, and may
+// take the other two thirds.
+const RenewedLease = 15 * time.Second
+
+// AwaitRenewal waits for the next renewal of each hold.
+func AwaitRenewal(t testing.TB, holds ...*holdfast.Hold) {
+	t.Helper()
+	ends := make([]time.Time, len(holds))
+	for i, h := range holds {
+		ends[i] = h.ExpiresAt()
+	}
+	for i, h := range holds {
+		redistest.Eventually(t, func() bool { return h.ExpiresAt().After(ends[i]) || h.Context().Err() != nil }, "%s is renewed", h.Name())
+		require.NoError(t, context.Cause(h.Context()), h.Name())
+	}
+}
+
+const (
+	// readTimeout leaves time for a retry within the command timeout.
+	readTimeout = redistest.Hang / 2
+	// shortRead is a read timeout that is meant to expire. It also applies to each step of reconnecting to a topology.
+	shortRead = time.Second
 )
 
 // Place is the deployment that scenarios run on.
@@ -37,12 +64,13 @@ func On(top *topology.Topology) Place {
 // Redis returns a go-redis client for inspecting the servers. It is closed with the test.
 func (p Place) Redis(t testing.TB, mods ...func(*topology.ClientOptions)) redis.UniversalClient {
 	t.Helper()
-	rdb := p.Endpoint.Client(mods...)
+	patient := func(o *topology.ClientOptions) { o.ReadTimeout = readTimeout }
+	rdb := p.Endpoint.Client(append([]func(*topology.ClientOptions){patient}, mods...)...)
 	t.Cleanup(func() { require.NoError(t, rdb.Close()) })
 	return rdb
 }
 
-// Connect makes a client with default leases, closed with the test.
+// Connect makes a client with [clienttest.Options], closed with the test.
 func (p Place) Connect(t testing.TB, opts ...holdfast.Option) *holdfast.Client {
 	t.Helper()
 	return p.client(t, p.Redis(t), locktest.Link{}, opts...)
@@ -56,13 +84,10 @@ func (p Place) client(t testing.TB, rdb redis.UniversalClient, l locktest.Link, 
 	if l.Poll > 0 {
 		opts = append(opts, holdfast.WithPollFallback(l.Poll))
 	}
-	if p.Replicas > 0 && l.Read == 0 && (l.Lease == 0 || l.Lease >= 10*time.Second) {
-		opts = append(opts, holdfast.WithReplicas(p.Replicas, 3*time.Second))
+	if p.Replicas > 0 && l.Read == 0 && (l.Lease == 0 || l.Lease >= redistest.Hang) {
+		opts = append(opts, holdfast.WithReplicas(p.Replicas, redistest.Hang/3))
 	}
-	c, err := holdfast.New(rdb, opts...)
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, c.Close()) })
-	return c
+	return clienttest.New(t, rdb, opts...)
 }
 
 // With makes a client that is closed with the test. It applies all of l except Read.
@@ -85,7 +110,7 @@ func (p Place) Via(t testing.TB, l locktest.Link, opts ...holdfast.Option) Behin
 	require.NoError(t, err)
 	t.Cleanup(proxies.Close)
 	rdb := proxies.Endpoint().Client(func(o *topology.ClientOptions) {
-		o.ReadTimeout = l.Read
+		o.ReadTimeout = cmp.Or(l.Read, readTimeout)
 		o.PoolSize = 30
 	})
 	t.Cleanup(func() { require.NoError(t, rdb.Close()) })

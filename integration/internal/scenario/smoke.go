@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
-	"github.com/holdfast-go/holdfast/internal/testkit/locktest"
+	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/rlimiter"
 	"github.com/holdfast-go/holdfast/rlock"
 )
@@ -43,9 +43,9 @@ func Trials() map[string]Trial {
 
 // Smoke runs all trials with polling disabled, so every waiter must be woken by a notification.
 func (p Place) Smoke(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), redistest.Hang)
 	defer cancel()
-	a, b := p.With(t, locktest.Link{Poll: never}), p.With(t, locktest.Link{Poll: never})
+	a, b := p.Connect(t), p.Connect(t)
 	for kind, try := range Trials() {
 		require.NoError(t, try(ctx, a, b, t.Name()+kind), kind)
 	}

@@ -18,7 +18,9 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/integration/internal/topology"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/locktest"
+	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
 // childEnv makes the test binary a holder to be paused. Its value is the name of the lock and the endpoint as JSON.
@@ -48,7 +50,7 @@ func hold(name, endpoint string) error {
 	if err := json.Unmarshal([]byte(endpoint), &e); err != nil {
 		return err
 	}
-	c, err := holdfast.New(e.Client(), holdfast.WithLease(stoppedLease))
+	c, err := holdfast.New(e.Client(), clienttest.Options(holdfast.WithLease(stoppedLease))...)
 	if err != nil {
 		return err
 	}
@@ -82,10 +84,9 @@ func (p Place) Stopped(t *testing.T) {
 	}
 	says("held")
 	require.NoError(t, cmd.Process.Signal(syscall.SIGSTOP))
-	at := time.Now()
-	h, err := p.Connect(t).Lock(name).TryLock(t.Context(), holdfast.Wait(2*prompt))
+	h, err := p.Connect(t).Lock(name).TryLock(t.Context(), holdfast.Wait(redistest.Hang))
 	require.NoError(t, err, "the lease of a stopped process doesn't end")
-	<-time.After(time.Until(at.Add(stoppedFor + 200*time.Millisecond)))
+	time.Sleep(stoppedFor) // real time: the child recognizes the pause by its length
 	require.NoError(t, cmd.Process.Signal(syscall.SIGCONT))
 	says("true true") // the first check of the context
 	says("true true") // the unlock
