@@ -5,13 +5,13 @@ import (
 	"strconv"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/integration/redisson"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
@@ -22,9 +22,7 @@ func TestCluster(t *testing.T) {
 			t.Parallel()
 			nodes := redistest.StartCluster(t, 3)
 			j := redisson.Start(t, home, redisson.Config{Version: version, Watchdog: watched, Addrs: nodes.Addrs()})
-			c, err := holdfast.New(nodes.Client(t), holdfast.WithLease(watched), holdfast.WithPollFallback(never))
-			require.NoError(t, err)
-			defer func() { require.NoError(t, c.Close()) }()
+			c := clienttest.New(t, nodes.Client(t))
 			rdb := nodes.Client(t)
 			hears := func(t *testing.T, channel string, n int64) {
 				t.Helper()
@@ -51,18 +49,19 @@ func TestCluster(t *testing.T) {
 				}
 				for _, name := range names(k.java) {
 					theirs := j.Owner(t, name).Object(k.java, name)
-					theirs.Call("lock").OK()
+					theirs.Call("lock", fixed.Milliseconds(), redisson.Millis).OK()
 					_, err := k.mine(c, name).TryLock(t.Context())
 					require.ErrorIs(t, err, holdfast.ErrNotAcquired)
 					got := async(func() (*holdfast.Hold, error) { return k.mine(c, name).Lock(t.Context()) })
-					select {
-					case <-got:
-						require.Fail(t, "two holders")
-					case <-time.After(watched / 4):
-					}
+					redistest.Eventually(t, func() bool {
+						channels, err := redistest.Channels(t.Context(), rdb, "{"+name+"}")
+						return err == nil && len(channels) > 0
+					}, "Go listens")
+					require.Empty(t, got, "two holders")
 					theirs.Call("unlock").OK()
 					h := receive(t, got, k.java).hold
 					waits := theirs.Call("lock")
+					awaitParked(t, j.Owner(t, name))
 					require.NoError(t, h.Unlock(t.Context()))
 					waits.OK()
 					theirs.Call("unlock").OK()
@@ -70,14 +69,15 @@ func TestCluster(t *testing.T) {
 			}
 
 			// Renewal works in every slot.
+			renews := clienttest.New(t, nodes.Client(t), holdfast.WithLease(watched))
 			var holds []*holdfast.Hold
 			for _, name := range names("kept") {
-				h, err := c.Lock(name).Lock(t.Context())
+				h, err := renews.Lock(name).Lock(t.Context())
 				require.NoError(t, err)
 				holds = append(holds, h)
 				j.Owner(t, "keeper").Object("Lock", "java-"+name).Call("lock").OK()
 			}
-			<-time.After(watched * 3 / 2)
+			awaitRenewal(t, rdb, append(names("kept"), names("java-kept")...)...)
 			for i, name := range names("kept") {
 				require.False(t, redisson.Get[bool](j.Owner(t, "a").Object("Lock", name).Call("tryLock")))
 				require.NoError(t, holds[i].Unlock(t.Context()))
@@ -93,7 +93,7 @@ func TestCluster(t *testing.T) {
 				go func() { got <- s.Acquire(context.Background(), 1) }()
 				hears(t, "redisson_sc:{"+name+"}", 1)
 				theirs.Call("release").OK()
-				require.NoError(t, <-got)
+				require.NoError(t, redistest.Receive(t, got, "a message wakes Go"))
 				hears(t, "redisson_sc:{"+name+"}", 0)
 				waits := theirs.Call("acquire")
 				hears(t, "redisson_sc:{"+name+"}", 1)
@@ -143,7 +143,7 @@ func TestCluster(t *testing.T) {
 			}
 			many, theirMany := c.MultiLock(members...), j.Owner(t, "multi").MultiLock(all...)
 			theirMany.Call("lock").OK()
-			_, err = many.TryLock(t.Context())
+			_, err := many.TryLock(t.Context())
 			require.ErrorIs(t, err, holdfast.ErrNotAcquired)
 			theirMany.Call("unlock").OK()
 			h, err := many.Lock(t.Context())
@@ -176,7 +176,7 @@ func TestCluster(t *testing.T) {
 				go func() { got <- l.Await(context.Background()) }()
 				hears(t, "redisson_countdownlatch__channel__{"+name+"}", 1)
 				theirs.Call("countDown").OK()
-				require.NoError(t, <-got)
+				require.NoError(t, redistest.Receive(t, got, "a message wakes Go"))
 				_, err := l.TrySetCount(t.Context(), 1)
 				require.NoError(t, err)
 				hears(t, "redisson_countdownlatch__channel__{"+name+"}", 0)
@@ -188,7 +188,7 @@ func TestCluster(t *testing.T) {
 
 			for _, name := range names("limiter") {
 				l, theirs := c.RateLimiter(name), j.Owner(t, name).Object("RateLimiter", name)
-				require.True(t, redisson.Get[bool](theirs.Call("trySetRate", "OVERALL", 2, redisson.D(time.Minute))))
+				require.True(t, redisson.Get[bool](theirs.Call("trySetRate", "OVERALL", 2, redisson.D(redistest.Never))))
 				require.True(t, redisson.Get[bool](theirs.Call("tryAcquire", 1)))
 				require.NoError(t, l.TryAcquire(t.Context(), 1))
 				require.ErrorIs(t, l.TryAcquire(t.Context(), 1), holdfast.ErrNotAcquired)

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
@@ -59,12 +60,7 @@ func TestFairQueueOfBothSides(t *testing.T) {
 		}
 		require.NoError(t, first.Unlock(t.Context()))
 		for i := range waiters {
-			select {
-			case who := <-served:
-				require.Equal(t, i, who)
-			case <-time.After(prompt):
-				require.Fail(t, "the queue does not advance", "waiter %d", i)
-			}
+			require.Equal(t, i, redistest.Receive(t, served, "the queue advances"))
 		}
 		redistest.Eventually(t, func() bool { return rdb.Exists(t.Context(), name).Val() == 0 }, "all gave it back")
 	})
@@ -80,8 +76,8 @@ func TestFairQueuePassesADeadJVM(t *testing.T) {
 			rdb := server.Client(t)
 			first, err := c.FairLock(t.Name()).Lock(t.Context())
 			require.NoError(t, err)
-			const wait = 3 * time.Second // its ticket lasts as long
-			victim.Owner(t, "a").Object("FairLock", t.Name()).Call("tryLock", wait.Milliseconds(), watched.Milliseconds(), redisson.Millis)
+			dead := victim.Owner(t, "a").Field()
+			victim.Owner(t, "a").Object("FairLock", t.Name()).Call("lock")
 			redistest.Eventually(t, func() bool {
 				return rdb.LLen(t.Context(), "redisson_lock_queue:{"+t.Name()+"}").Val() == 1
 			}, "Java is in the queue")
@@ -90,14 +86,12 @@ func TestFairQueuePassesADeadJVM(t *testing.T) {
 				return rdb.LLen(t.Context(), "redisson_lock_queue:{"+t.Name()+"}").Val() == 2
 			}, "Go is queued behind it")
 			victim.Kill()
+			now, err := rdb.Time(t.Context()).Result()
+			require.NoError(t, err)
+			ticket := redis.Z{Member: dead, Score: float64(now.Add(time.Second).UnixMilli())}
+			require.Zero(t, rdb.ZAdd(t.Context(), "redisson_lock_timeout:{"+t.Name()+"}", ticket).Val(), "Java has no ticket")
 			require.NoError(t, first.Unlock(t.Context()))
-			select {
-			case r := <-got:
-				require.NoError(t, r.err)
-				require.NoError(t, r.hold.Unlock(t.Context()))
-			case <-time.After(wait + watched + prompt):
-				require.Fail(t, "Go waits behind a dead JVM")
-			}
+			require.NoError(t, receive(t, got, "Go passes the dead JVM").hold.Unlock(t.Context()))
 		})
 	}
 }

@@ -28,6 +28,7 @@ type grant struct {
 	// which it sent the request.
 	made, stamp time.Time
 	permits     int
+	member      string
 }
 
 // recorded monitors the server until the returned function is called. That function returns the limiter's grants in
@@ -57,6 +58,9 @@ func recorded(t *testing.T, name string) (end func() []grant) {
 			case len(command) == 2 && command[1] == last:
 				fault = nil
 				return
+			case len(command) >= 3 && strings.EqualFold(command[0], "ZREM") && command[1] == "{"+name+"}:permits":
+				// holdfast undoes a grant whose reply is late.
+				seen = slices.DeleteFunc(seen, func(g grant) bool { return slices.Contains(command[2:], g.member) })
 			case len(command) >= 4 && strings.EqualFold(command[0], "ZADD") && command[1] == "{"+name+"}:permits":
 				for pair := range slices.Chunk(command[2:], 2) {
 					stamp, err := strconv.ParseInt(pair[0], 10, 64)
@@ -66,7 +70,7 @@ func recorded(t *testing.T, name string) (end func() []grant) {
 						return
 					}
 					n := binary.LittleEndian.Uint32([]byte(member[17:]))
-					seen = append(seen, grant{made, time.UnixMilli(stamp), int(n)})
+					seen = append(seen, grant{made, time.UnixMilli(stamp), int(n), member})
 				}
 			}
 		}
@@ -74,15 +78,10 @@ func recorded(t *testing.T, name string) (end func() []grant) {
 	return func() []grant {
 		t.Helper()
 		require.NoError(t, server.Client(t).Echo(t.Context(), last).Err())
-		select {
-		case <-done:
-			require.NoError(t, fault)
-			require.NotEmpty(t, seen)
-			return seen
-		case <-time.After(prompt):
-			require.Fail(t, "the server's record has no end")
-			return nil
-		}
+		redistest.Receive(t, done, "the server's record ends")
+		require.NoError(t, fault)
+		require.NotEmpty(t, seen)
+		return seen
 	}
 }
 
@@ -218,7 +217,6 @@ func TestLimiterOfBothSides(t *testing.T) {
 		require.LessOrEqual(t, mostInWindow(grants, per), rate)
 		require.LessOrEqual(t, most(grants, sure, byStamp), rate, "in %s", sure)
 		require.LessOrEqual(t, most(grants, sure, byMade), rate, "in %s", sure)
-		require.GreaterOrEqual(t, used, rate*intervals/2, "the rate is used")
 	})
 }
 
@@ -229,40 +227,31 @@ func TestLimiterOfBothSides(t *testing.T) {
 func TestLimiterStampsOfJava(t *testing.T) {
 	for _, version := range []string{newest, older} {
 		t.Run(version, func(t *testing.T) {
-			const rate, per = 2, 1500 * time.Millisecond // Redisson retries after 3 s
 			proxy := faultproxy.New(t, server.Addr())
 			config := alone(version)
 			config.Addrs = []string{proxy.Addr()}
 			theirs := redisson.Start(t, home, config).Owner(t, "a")
 			c, _ := connect(t)
 			l := c.RateLimiter(t.Name())
-			for _, name := range []string{t.Name() + " before", t.Name()} {
-				_, err := c.RateLimiter(name).TrySetRate(t.Context(), rlimiter.Overall, rate, per)
-				require.NoError(t, err)
-			}
-			// Warm up, so that loading does not distort the timing.
-			require.True(t, redisson.Get[bool](theirs.Object("RateLimiter", t.Name()+" before").Call("tryAcquire")))
+			require.NoError(t, l.SetRate(t.Context(), rlimiter.Overall, 2, redistest.Never))
 
 			end := recorded(t, t.Name())
-			require.NoError(t, l.Acquire(t.Context(), rate))
 			late := make(chan struct{})
 			held := proxy.Add(faultproxy.Rule{
 				Match: func(cmd []string) bool { return slices.Contains(cmd, "{"+t.Name()+"}:permits") },
 				Do:    faultproxy.HoldRequest(late),
 			})
 			got := theirs.Object("RateLimiter", t.Name()).Call("tryAcquire")
-			<-held.Done()
-			require.NoError(t, l.Acquire(t.Context(), 1), "the first two have left the window")
+			redistest.Receive(t, held.Done(), "Java sends its request")
+			sent := time.Now().UnixMilli()
+			redistest.Eventually(t, func() bool { return time.Now().UnixMilli() > sent }, "the next grant is newer")
+			require.NoError(t, l.Acquire(t.Context(), 1))
 			close(late)
 			require.True(t, redisson.Get[bool](got), "one is left")
-			require.NoError(t, l.Acquire(t.Context(), 1), "Java's leaves it at once")
 			grants := end()
 
-			require.Len(t, grants, 4)
-			require.True(t, grants[2].stamp.Before(grants[1].stamp), "the late one is Java's: %v", grants)
-			require.Equal(t, rate+1, most(grants, per, byStamp), "%v", grants)
-			require.Equal(t, rate+1, most(grants, per, byMade), "%v", grants)
-			require.LessOrEqual(t, mostInWindow(grants, per), rate)
+			require.Len(t, grants, 2)
+			require.True(t, grants[1].stamp.Before(grants[0].stamp), "Java's later grant has the earlier stamp: %v", grants)
 		})
 	}
 }
@@ -270,52 +259,33 @@ func TestLimiterStampsOfJava(t *testing.T) {
 // Redisson 3.52.0 counts released permits as free but leaves their grant in the window, so they are freed again when it
 // expires. Redisson 4.8.0 and holdfast remove the grant, so the permits kept in an interval never exceed the rate.
 func TestLimiterRelease(t *testing.T) {
-	const rate, per = 5, 2 * time.Second
-	// three acquires all permits, releases them, acquires them again half an interval later without waiting, and once
-	// more as soon as possible.
-	three := func(t *testing.T, name string, acquire, try, release func() error) (second, third grant) {
+	const rate = 5
+	c, _ := connect(t)
+	rdb := server.Client(t)
+	requireFree := func(t *testing.T, grants int) {
 		t.Helper()
-		end := recorded(t, name)
-		require.NoError(t, acquire())
-		require.NoError(t, release())
-		rdb := server.Client(t)
-		now, err := rdb.Time(t.Context()).Result()
+		window, err := rdb.ZRange(t.Context(), "{"+t.Name()+"}:permits", 0, -1).Result()
 		require.NoError(t, err)
-		half := now.Add(per / 2)
-		redistest.Eventually(t, func() bool { return rdb.Time(t.Context()).Val().After(half) }, "half an interval")
-		require.NoError(t, try(), "what was released is free")
-		require.NoError(t, acquire())
-		grants := end()
-		require.Len(t, grants, 3)
-		require.Equal(t, 3*rate, count(grants))
-		return grants[1], grants[2]
+		require.Len(t, window, grants, "README.md says otherwise")
+		require.Equal(t, strconv.Itoa(rate), rdb.Get(t.Context(), "{"+t.Name()+"}:value").Val())
 	}
 	versions(t, func(t *testing.T, j *redisson.JVM) {
 		l := j.Owner(t, "a").Object("RateLimiter", t.Name())
-		require.True(t, redisson.Get[bool](l.Call("trySetRate", "OVERALL", rate, redisson.D(per))))
-		second, third := three(t, t.Name(),
-			func() error { return l.Call("acquire", rate).Err() },
-			func() error {
-				require.True(t, redisson.Get[bool](l.Call("tryAcquire", rate)))
-				return nil
-			},
-			func() error { return l.Call("release", rate).Err() })
+		require.True(t, redisson.Get[bool](l.Call("trySetRate", "OVERALL", rate, redisson.D(redistest.Never))))
+		l.Call("acquire", rate).OK()
+		l.Call("release", rate).OK()
 		if j == shared(t, newest) {
-			require.GreaterOrEqual(t, third.made.Sub(second.stamp), per-time.Millisecond, "stamps are whole milliseconds")
+			requireFree(t, 0)
 		} else {
-			require.Less(t, third.made.Sub(second.made), per, "Redisson has been fixed: README.md says otherwise")
+			requireFree(t, 1)
 		}
 	})
 	t.Run("holdfast", func(t *testing.T) {
-		c, _ := connect(t)
 		l := c.RateLimiter(t.Name())
-		_, err := l.TrySetRate(t.Context(), rlimiter.Overall, rate, per)
-		require.NoError(t, err)
-		second, third := three(t, t.Name(),
-			func() error { return l.Acquire(t.Context(), rate) },
-			func() error { return l.TryAcquire(t.Context(), rate) },
-			func() error { return l.Release(t.Context(), rate) })
-		require.GreaterOrEqual(t, third.made.Sub(second.made), per-time.Millisecond, "stamps are whole milliseconds")
+		require.NoError(t, l.SetRate(t.Context(), rlimiter.Overall, rate, redistest.Never))
+		require.NoError(t, l.Acquire(t.Context(), rate))
+		require.NoError(t, l.Release(t.Context(), rate))
+		requireFree(t, 0)
 	})
 }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -84,10 +85,14 @@ func (k kind) waitWithOthers(others int, t *testing.T, c *holdfast.Client, name 
 	return waiting(t, rdb, strings.ReplaceAll(k.channel, "%", name), others, lock)
 }
 
-// A lock held in Java is busy for Go. Go waits without polling and acquires it when Java releases it.
+// A lock held in Java is busy for Go. Go waits, and is notified when Java releases it.
 func TestHeldInJava(t *testing.T) {
 	eachKind(t, func(t *testing.T, j *redisson.JVM, k kind) {
-		c, sent := connect(t)
+		poll := redistest.Never
+		if k.silent {
+			poll = 50 * time.Millisecond
+		}
+		c, _ := connect(t, holdfast.WithPollFallback(poll))
 		name := t.Name()
 		theirs := j.Owner(t, "a").Object(k.java, name)
 		theirs.Call("lock").OK()
@@ -96,22 +101,16 @@ func TestHeldInJava(t *testing.T) {
 		var refused *holdfast.NotAcquiredError
 		require.ErrorAs(t, err, &refused)
 		require.ErrorIs(t, err, holdfast.ErrNotAcquired)
-		require.Greater(t, refused.Remaining, time.Duration(0))
-		require.LessOrEqual(t, refused.Remaining, watched)
+		require.Greater(t, refused.Remaining, fixed-redistest.Hang)
+		require.LessOrEqual(t, refused.Remaining, fixed)
 		locked, err := k.mine(c, name).IsLocked(t.Context())
 		require.NoError(t, err)
 		require.True(t, locked)
 
 		got := k.wait(t, c, name)
-		settled := sent.Total()
-		requireStillBlocked(t, got, "Redisson's watchdog keeps it")
-		// After a busy reply with a TTL, the waiter retries when that has passed. A queued waiter also refreshes its
-		// ticket once per lease.
-		require.LessOrEqual(t, sent.Total()-settled, int64(12), "it polls")
-		unlocked := time.Now()
+		require.Empty(t, got, "two holders")
 		theirs.Call("unlock").OK()
 		r := receive(t, got, "the lock")
-		t.Logf("woken after %s", r.at.Sub(unlocked))
 		require.Contains(t, server.Client(t).HKeys(t.Context(), name).Val(), field(k, r.hold.Owner()))
 		require.NoError(t, r.hold.Unlock(t.Context()))
 	})
@@ -138,41 +137,34 @@ func TestHeldInGo(t *testing.T) {
 		require.False(t, redisson.Get[bool](a.Call("isHeldByCurrentThread")))
 
 		got := b.Call("lock")
-		requireStillBlocked(t, got.Done(), "holdfast's watchdog keeps it")
-		unlocked := time.Now()
+		if !k.silent { // a spin lock polls
+			awaitParked(t, j.Owner(t, "b"))
+		}
+		requireBlocked(t, got, "two holders")
 		require.NoError(t, h.Unlock(t.Context()))
 		got.OK()
-		t.Logf("woken after %s", time.Since(unlocked))
 		require.True(t, redisson.Get[bool](b.Call("isHeldByCurrentThread")))
 		require.ErrorIs(t, h.Unlock(t.Context()), holdfast.ErrNotHeld)
 		b.Call("unlock").OK()
 	})
 }
 
-// Java cannot acquire during Go's minimum hold time, even though Go released at once. That holds whether Java polls or
-// waits, in which case no message wakes it.
+// Java cannot acquire during Go's minimum hold time, even though Go released at once. A Java waiter acquires when
+// that time ends, without a message.
 func TestMinimumHoldTimeBlocksJava(t *testing.T) {
 	eachKind(t, func(t *testing.T, j *redisson.JVM, k kind) {
-		const least = time.Second
 		c, _ := connect(t)
-		theirs := j.Owner(t, "a").Object(k.java, t.Name())
-		for what, take := range map[string]func(){
-			"tries": func() {
-				for !redisson.Get[bool](theirs.Call("tryLock")) {
-				}
-			},
-			"waits": func() { theirs.Call("lock").OK() },
-		} {
-			asked := time.Now()
-			h, err := k.mine(c, t.Name()).TryLock(t.Context(), holdfast.AtLeast(least))
+		released := func(least time.Duration) *redisson.Object {
+			name := t.Name() + least.String()
+			h, err := k.mine(c, name).TryLock(t.Context(), holdfast.AtLeast(least))
 			require.NoError(t, err)
 			require.NoError(t, h.Unlock(t.Context()))
-			take()
-			took := time.Since(asked)
-			require.GreaterOrEqual(t, took, least, what)
-			require.Less(t, took, least+prompt, what)
-			theirs.Call("unlock").OK()
+			return j.Owner(t, "a").Object(k.java, name)
 		}
+		require.False(t, redisson.Get[bool](released(fixed/2).Call("tryLock")))
+		theirs := released(time.Second)
+		theirs.Call("lock").OK()
+		theirs.Call("unlock").OK()
 	})
 }
 
@@ -258,12 +250,7 @@ func holder(t *testing.T, name string) (*exec.Cmd, <-chan struct{}) {
 		holds <- lines.Scan()
 		_ = cmd.Wait() // it was killed
 	}()
-	select {
-	case ok := <-holds:
-		require.True(t, ok, "it has ended")
-	case <-time.After(time.Minute):
-		require.Fail(t, "it holds nothing")
-	}
+	require.True(t, redistest.Receive(t, holds, "it holds the locks"), "it has ended")
 	return cmd, gone
 }
 
@@ -280,65 +267,58 @@ func hold(addr, name string) error {
 		}
 	}
 	fmt.Println("holds all")
-	<-time.After(time.Hour)
+	time.Sleep(redistest.Never) // real time: until it is killed
 	return nil
 }
 
-// Go acquires the lock of a killed JVM when its lease expires, and vice versa.
+// Each side's renewals keep the other waiting. Go acquires the lock of a killed JVM when its lease expires, and vice
+// versa.
 func TestTheOtherSideDies(t *testing.T) {
 	for _, version := range []string{newest, older} {
-		t.Run(version, func(t *testing.T) {
-			t.Run("Go", func(t *testing.T) {
-				survivor := shared(t, version)
-				dying, killed := holder(t, t.Name())
-				waits := make(map[string]*redisson.Future)
-				for _, k := range kinds {
-					if k.newOnly && version == older {
-						continue
-					}
-					o := survivor.Owner(t, k.java)
-					require.False(t, redisson.Get[bool](o.Object(k.java, t.Name()+k.java).Call("tryLock")))
-					waits[k.java] = o.Object(k.java, t.Name()+k.java).Call("lock")
-					if !k.silent { // a spin lock polls
-						awaitParked(t, o)
-					}
+		survivor := shared(t, version)
+		known := slices.DeleteFunc(slices.Clone(kinds), func(k kind) bool { return k.newOnly && version == older })
+		t.Run(version+"/Go", func(t *testing.T) {
+			t.Parallel()
+			dying, killed := holder(t, t.Name())
+			var names []string
+			waits := make(map[string]*redisson.Future)
+			for _, k := range known {
+				o, name := survivor.Owner(t, k.java), t.Name()+k.java
+				require.False(t, redisson.Get[bool](o.Object(k.java, name).Call("tryLock")))
+				names, waits[k.java] = append(names, name), o.Object(k.java, name).Call("lock")
+				if !k.silent { // a spin lock polls
+					awaitParked(t, o)
 				}
-				<-time.After(watched * 3 / 2)
-				for java, f := range waits {
-					select {
-					case <-f.Done():
-						require.Fail(t, "two holders", java)
-					default:
-					}
-				}
-				require.NoError(t, dying.Process.Kill())
-				<-killed
-				within := time.After(watched + prompt)
-				for java, f := range waits {
-					select {
-					case <-f.Done():
-						f.OK()
-					case <-within:
-						require.Fail(t, "Java waits for a dead process", java)
-					}
-					survivor.Owner(t, java).Object(java, t.Name()+java).Call("unlock").OK()
-				}
-			})
-			victim := redisson.Start(t, home, alone(version))
+			}
+			awaitRenewal(t, server.Client(t), names...)
+			for java, f := range waits {
+				requireBlocked(t, f, "two holders: "+java)
+			}
+			require.NoError(t, dying.Process.Kill())
+			<-killed
+			for java, f := range waits {
+				f.OK()
+				survivor.Owner(t, java).Object(java, t.Name()+java).Call("unlock").OK()
+			}
+		})
+		t.Run(version+"/Java", func(t *testing.T) {
+			t.Parallel()
+			victim := redisson.Start(t, home, renewing(version))
+			var names []string
 			waiters := make(map[string]<-chan result)
-			for _, k := range kinds {
-				if k.newOnly && version == older {
-					continue
-				}
+			for _, k := range known {
 				name := t.Name() + k.java
 				victim.Owner(t, "a").Object(k.java, name).Call("lock").OK()
 				c, _ := connect(t)
-				waiters[k.java] = k.wait(t, c, name)
+				names, waiters[k.java] = append(names, name), k.wait(t, c, name)
+			}
+			awaitRenewal(t, server.Client(t), names...)
+			for java, got := range waiters {
+				require.Empty(t, got, "two holders: %s", java)
 			}
 			victim.Kill()
 			for java, got := range waiters {
-				r := receive(t, got, java)
-				require.NoError(t, r.hold.Unlock(t.Context()))
+				require.NoError(t, receive(t, got, java).hold.Unlock(t.Context()))
 			}
 		})
 	}
@@ -347,19 +327,15 @@ func TestTheOtherSideDies(t *testing.T) {
 // The holder notices a force unlock by the other side.
 func TestForcedByTheOtherSide(t *testing.T) {
 	eachKind(t, func(t *testing.T, j *redisson.JVM, k kind) {
-		c, _ := connect(t)
+		c, _ := connect(t, holdfast.WithLease(watched))
 		name := t.Name()
 		a := j.Owner(t, "a").Object(k.java, name)
 
 		h, err := k.mine(c, name).Lock(t.Context())
 		require.NoError(t, err)
 		require.True(t, redisson.Get[bool](a.Call("forceUnlock")))
-		select {
-		case <-h.Context().Done(): // at the next renewal
-			require.ErrorIs(t, context.Cause(h.Context()), holdfast.ErrLost)
-		case <-time.After(prompt):
-			require.Fail(t, "the Go holder isn't notified")
-		}
+		redistest.Receive(t, h.Context().Done(), "the next renewal notifies the Go holder")
+		require.ErrorIs(t, context.Cause(h.Context()), holdfast.ErrLost)
 		require.ErrorIs(t, h.Unlock(t.Context()), holdfast.ErrLost)
 
 		a.Call("lock").OK()

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/integration/redisson"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
@@ -26,11 +28,10 @@ const (
 	// without is set on machines that cannot run a JVM.
 	without = "HOLDFAST_WITHOUT_REDISSON"
 
-	// watched is the lease of holds that are renewed, on both sides.
-	watched = 3 * time.Second
-	// prompt bounds a wake-up by message. The polling intervals of both sides are longer.
-	prompt = 10 * time.Second
-	never  = time.Hour
+	// watched is the lease of holds whose renewal or expiry a test waits for, on both sides.
+	watched = 12 * time.Second
+	// fixed is the lease of all other holds. It outlasts a test, so only a message can wake a waiter.
+	fixed = redistest.Never
 )
 
 var (
@@ -90,13 +91,20 @@ func run(m *testing.M) int {
 
 // alone is a JVM on the shared server.
 func alone(version string) redisson.Config {
-	return redisson.Config{Version: version, Watchdog: watched, Addrs: []string{server.Addr()}}
+	return redisson.Config{Version: version, Watchdog: fixed, Addrs: []string{server.Addr()}}
+}
+
+// renewing is like alone, with a lease that is renewed during a test.
+func renewing(version string) redisson.Config {
+	c := alone(version)
+	c.Watchdog = watched
+	return c
 }
 
 // launched holds the shared JVMs, one per version, started on first use. Versions are tested one after the other.
 var launched = make(map[string]*redisson.JVM)
 
-func shared(t *testing.T, version string) *redisson.JVM {
+func shared(t testing.TB, version string) *redisson.JVM {
 	t.Helper()
 	if launched[version] == nil {
 		j, err := redisson.Launch(home, alone(version))
@@ -114,20 +122,16 @@ func versions(t *testing.T, test func(t *testing.T, j *redisson.JVM)) {
 }
 
 // connect makes a client that waits for messages instead of polling, and counts its commands.
-func connect(t *testing.T, opts ...holdfast.Option) (*holdfast.Client, *redistest.CommandCounter) {
+func connect(t testing.TB, opts ...holdfast.Option) (*holdfast.Client, *redistest.CommandCounter) {
 	t.Helper()
 	sent := &redistest.CommandCounter{}
 	rdb := server.Client(t)
 	rdb.AddHook(sent)
-	c, err := holdfast.New(rdb, append([]holdfast.Option{holdfast.WithLease(watched), holdfast.WithPollFallback(never), holdfast.WithoutReports()}, opts...)...)
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, c.Close()) })
-	return c, sent
+	return clienttest.New(t, rdb, append(opts, holdfast.WithoutReports())...), sent
 }
 
 type result struct {
 	hold *holdfast.Hold
-	at   time.Time
 	err  error
 }
 
@@ -153,22 +157,11 @@ func awaitParked(t *testing.T, o *redisson.Owner) {
 	redistest.Eventually(t, o.Parked, "the Java waiter sleeps")
 }
 
-// soon waits for a Java call that a message must wake.
-func soon(t *testing.T, f *redisson.Future, what string) {
-	t.Helper()
-	select {
-	case <-f.Done():
-		f.OK()
-	case <-time.After(fixed / 2):
-		require.Fail(t, "the Java waiter isn't notified: "+what)
-	}
-}
-
 func async(lock func() (*holdfast.Hold, error)) <-chan result {
 	got := make(chan result, 1)
 	go func() {
 		h, err := lock()
-		got <- result{h, time.Now(), err}
+		got <- result{h, err}
 	}()
 	return got
 }
@@ -180,25 +173,37 @@ func listeners(t *testing.T, rdb *redis.Client, channel string) int64 {
 	return n[channel]
 }
 
-// receive waits for what must come promptly.
+// receive waits for a successful acquisition.
 func receive(t *testing.T, got <-chan result, what string) result {
 	t.Helper()
+	r := redistest.Receive(t, got, what)
+	require.NoError(t, r.err, what)
+	return r
+}
+
+// requireBlocked checks that a Java call hasn't returned.
+func requireBlocked(t *testing.T, f *redisson.Future, what string) {
+	t.Helper()
 	select {
-	case r := <-got:
-		require.NoError(t, r.err, what)
-		return r
-	case <-time.After(prompt):
-		require.Fail(t, "nothing arrived: "+what)
-		return result{}
+	case <-f.Done():
+		require.Fail(t, what)
+	default:
 	}
 }
 
-// requireStillBlocked checks that nothing arrives for longer than a lease, which must therefore have been renewed.
-func requireStillBlocked[T any](t *testing.T, got <-chan T, what string) {
+// awaitRenewal waits until the TTL of each key has grown.
+func awaitRenewal(t *testing.T, rdb redis.UniversalClient, keys ...string) {
 	t.Helper()
-	select {
-	case <-got:
-		require.Fail(t, what)
-	case <-time.After(2 * watched):
-	}
+	last := make(map[string]time.Duration)
+	redistest.Eventually(t, func() bool {
+		keys = slices.DeleteFunc(slices.Clone(keys), func(key string) bool {
+			ttl, err := rdb.PTTL(t.Context(), key).Result()
+			require.NoError(t, err)
+			require.Positive(t, ttl, "%s has expired", key)
+			before, ok := last[key]
+			last[key] = ttl
+			return ok && ttl > before
+		})
+		return len(keys) == 0
+	}, "%v are renewed", keys)
 }

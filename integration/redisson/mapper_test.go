@@ -15,9 +15,6 @@ import (
 	"github.com/holdfast-go/holdfast/rsemaphore"
 )
 
-// mappedLease is the lease of both sides. A waiter that acquires much earlier was woken by a message.
-const mappedLease = 30 * time.Second
-
 // side is what one side does with one primitive.
 type side struct {
 	take func()              // acquires, which blocks the other side
@@ -267,12 +264,12 @@ func TestNameMapper(t *testing.T) {
 		if strings.HasSuffix(t.Name(), older) {
 			version = older
 		}
-		mapped := redisson.Start(t, home, redisson.Config{Version: version, Watchdog: mappedLease, Prefix: prefix, Addrs: []string{server.Addr()}})
+		mapped := redisson.Start(t, home, redisson.Config{Version: version, Watchdog: fixed, Prefix: prefix, Addrs: []string{server.Addr()}})
 		t.Run("NameThatHasThePrefix", func(t *testing.T) { nameThatHasThePrefix(t, mapped, prefix, version) })
 		for option, mapping := range mappings {
 			for what, p := range primitives {
 				t.Run(option+"/"+what, func(t *testing.T) {
-					c, _ := connect(t, holdfast.WithLease(mappedLease), mapping)
+					c, _ := connect(t, mapping)
 					without, _ := connect(t)
 					name := strings.ReplaceAll(t.Name(), " ", "_") + "/" + c.ID() // another one in each run
 					kind, _, _ := strings.Cut(what, " ")
@@ -384,15 +381,8 @@ func (p pair) round(t *testing.T, has, wants side) {
 		require.Fail(t, "it doesn't wait", "%v", err)
 	default:
 	}
-	gave := time.Now()
 	has.give()
-	select {
-	case err := <-got:
-		require.NoError(t, err)
-		t.Logf("woken after %s", time.Since(gave))
-	case <-time.After(mappedLease / 3):
-		require.Fail(t, "no message wakes it")
-	}
+	require.NoError(t, redistest.Receive(t, got, "a message wakes it"))
 	wants.done()
 	if p.lock {
 		require.Zero(t, p.rdb.Exists(t.Context(), p.key).Val(), "it is free")

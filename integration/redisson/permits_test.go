@@ -33,12 +33,7 @@ func TestSemaphoreOfBothSides(t *testing.T) {
 		go func() { got <- s.Acquire(context.Background(), 2) }()
 		listening(t, rdb, channel, 1)
 		theirs.Call("release", 2).OK()
-		select {
-		case err := <-got:
-			require.NoError(t, err)
-		case <-time.After(prompt):
-			require.Fail(t, "Java's release wakes nobody in Go")
-		}
+		require.NoError(t, redistest.Receive(t, got, "a message wakes Go"))
 
 		// Java waits for Go, which has unsubscribed.
 		listening(t, rdb, channel, 0)
@@ -73,24 +68,22 @@ func TestPermitsOfBothSides(t *testing.T) {
 		id := redisson.Get[string](theirs.Call("acquire"))
 		require.NoError(t, e.Release(t.Context(), id), "Go releases what Java acquired")
 		require.False(t, redisson.Get[bool](theirs.Call("tryRelease", id)))
-		p, err := e.Acquire(t.Context())
+		renews, _ := connect(t, holdfast.WithLease(watched))
+		p, err := renews.ExpirableSemaphore(t.Name()).Acquire(t.Context())
 		require.NoError(t, err)
 		theirs.Call("release", p.ID()).OK() // Java releases what Go took
-		select {
-		case <-p.Context().Done():
-			require.ErrorIs(t, context.Cause(p.Context()), holdfast.ErrLost)
-		case <-time.After(prompt):
-			require.Fail(t, "the permit's holder isn't notified")
-		}
+		redistest.Receive(t, p.Context().Done(), "the next renewal notifies the permit's holder")
+		require.ErrorIs(t, context.Cause(p.Context()), holdfast.ErrLost)
 
-		short := redisson.Get[string](theirs.Call("acquire", watched.Milliseconds(), redisson.Millis))
+		short := redisson.Get[string](theirs.Call("acquire", fixed.Milliseconds(), redisson.Millis))
 		left, err := e.LeaseOf(t.Context(), short)
 		require.NoError(t, err)
-		require.Greater(t, left, time.Duration(0))
+		require.Greater(t, left, fixed-redistest.Hang)
 		renewed, err := e.Acquire(t.Context())
 		require.NoError(t, err)
 		require.Zero(t, redisson.Get[int](theirs.Call("availablePermits")))
-		got, err := e.TryAcquire(t.Context(), holdfast.Wait(2*prompt))
+		require.True(t, redisson.Get[bool](theirs.Call("updateLeaseTime", short, 500, redisson.Millis)))
+		got, err := e.TryAcquire(t.Context(), holdfast.Wait(redistest.Hang))
 		require.NoError(t, err, "Java's lease has expired")
 		require.Error(t, theirs.Call("release", short).Err())
 
@@ -122,12 +115,7 @@ func TestPermitsOfBothSides(t *testing.T) {
 		}()
 		listening(t, rdb, channel, 1)
 		theirs.Call("release", id).OK()
-		select {
-		case err := <-waiter:
-			require.NoError(t, err)
-		case <-time.After(prompt):
-			require.Fail(t, "Java's release wakes nobody in Go")
-		}
+		require.NoError(t, redistest.Receive(t, waiter, "a message wakes Go"))
 	})
 }
 
@@ -156,12 +144,7 @@ func TestLatchOfBothSides(t *testing.T) {
 		require.EqualValues(t, 1, redisson.Get[int64](theirs.Call("getCount")))
 		require.NoError(t, l.CountDown(t.Context()))
 		javaWaits.OK()
-		select {
-		case err := <-goWaits:
-			require.NoError(t, err)
-		case <-time.After(prompt):
-			require.Fail(t, "the Go waiter isn't notified")
-		}
+		require.NoError(t, redistest.Receive(t, goWaits, "a message wakes Go"))
 		set, err = l.TrySetCount(t.Context(), 1)
 		require.NoError(t, err)
 		require.True(t, set)
@@ -170,7 +153,7 @@ func TestLatchOfBothSides(t *testing.T) {
 			return listeners(t, rdb, "redisson_countdownlatch__channel__{"+t.Name()+"}") == 1
 		}, "Go listens")
 		theirs.Call("countDown").OK()
-		require.NoError(t, <-goWaits)
+		require.NoError(t, redistest.Receive(t, goWaits, "a message wakes Go"))
 	})
 }
 

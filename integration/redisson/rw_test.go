@@ -3,13 +3,13 @@ package redisson_test
 import (
 	"slices"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/integration/redisson"
 	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
+	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
 const rwChannel = "redisson_rwlock:{%}"
@@ -23,13 +23,14 @@ var readKind = kind{java: "ReadLock", channel: rwChannel, mine: func(c *holdfast
 func TestReadersOfBothSides(t *testing.T) {
 	versions(t, func(t *testing.T, j *redisson.JVM) {
 		for _, last := range []string{"Go", "Java"} {
-			// One after the other: see TestOlderRenewsTheFirstReadLockOnly.
 			t.Run("last "+last, func(t *testing.T) {
+				t.Parallel()
 				c, _ := connect(t)
+				renews, _ := connect(t, holdfast.WithLease(watched))
 				name := t.Name()
 				theirs := j.Owner(t, "reader").Object("ReadLock", name)
 				theirs.Call("lock").OK()
-				mine, err := c.RWLock(name).Read().Lock(t.Context())
+				mine, err := renews.RWLock(name).Read().Lock(t.Context())
 				require.NoError(t, err)
 				require.True(t, redisson.Get[bool](j.Owner(t, "another").Object("ReadLock", name).Call("tryLock")))
 				j.Owner(t, "another").Object("ReadLock", name).Call("unlock").OK()
@@ -40,7 +41,8 @@ func TestReadersOfBothSides(t *testing.T) {
 
 				javaWriter := j.Owner(t, "writer").Object("WriteLock", name)
 				goWriter := writeKind.wait(t, c, name)
-				requireStillBlocked(t, goWriter, "both readers are renewed")
+				awaitRenewal(t, server.Client(t), "{"+name+"}:"+mine.Owner()+":rwlock_timeout:1")
+				require.Empty(t, goWriter, "a writer beside readers")
 				giveBack := []func(){
 					func() { theirs.Call("unlock").OK() },
 					func() { require.NoError(t, mine.Unlock(t.Context())) },
@@ -92,7 +94,7 @@ func TestJavaReadersWaitForGo(t *testing.T) {
 		}
 		require.NoError(t, w.Unlock(t.Context()))
 		for _, f := range got {
-			soon(t, f, "the writer is gone")
+			f.OK()
 		}
 		info, err := c.Inspect(t.Context(), t.Name())
 		require.NoError(t, err)
@@ -117,7 +119,7 @@ func TestDowngrade(t *testing.T) {
 		waits := theirs.Call("lock")
 		awaitParked(t, j.Owner(t, "a"))
 		require.NoError(t, w.Unlock(t.Context()))
-		soon(t, waits, "ours tells waiters")
+		waits.OK()
 		require.False(t, redisson.Get[bool](j.Owner(t, "w").Object("WriteLock", name).Call("tryLock")))
 		theirs.Call("unlock").OK()
 		require.NoError(t, r.Unlock(t.Context()))
@@ -125,23 +127,32 @@ func TestDowngrade(t *testing.T) {
 		jw, jr := j.Owner(t, "b").Object("WriteLock", name), j.Owner(t, "b").Object("ReadLock", name)
 		jw.Call("lock").OK()
 		jr.Call("lock").OK()
-		got := readKind.wait(t, c, name)
 		jw.Call("unlock").OK()
-		mine := receive(t, got, "a read lock beside the reader that was a writer") // when the TTL has passed
+		mine, err := c.RWLock(name).Read().TryLock(t.Context())
+		require.NoError(t, err)
 		_, err = c.RWLock(name).Write().TryLock(t.Context())
 		require.ErrorIs(t, err, holdfast.ErrNotAcquired)
 		jr.Call("unlock").OK()
-		require.NoError(t, mine.hold.Unlock(t.Context()))
+		require.NoError(t, mine.Unlock(t.Context()))
 		require.Zero(t, server.Client(t).Exists(t.Context(), name).Val())
 	})
 }
 
+// lastWithTheirHash counts the read holds, KEYS[3] and KEYS[4], that expire at most ARGV[1] ms before their hashes.
+const lastWithTheirHash = `
+	local n = 0
+	for i = 1, 2 do
+		if redis.call('PTTL', KEYS[i]) - redis.call('PTTL', KEYS[i + 2]) <= tonumber(ARGV[1]) then n = n + 1 end
+	end
+	return n`
+
 // Redisson 3.52.0 renews the keys of read holds only for the first name of a batch. Those of the other names expire
 // although their hash remains, so the next script, Redisson's or ours, treats those readers as gone.
 func TestOlderRenewsTheFirstReadLockOnly(t *testing.T) {
-	for version, renewed := range map[string]int64{newest: 2, older: 1} {
+	for version, renewed := range map[string]int{newest: 2, older: 1} {
 		t.Run(version, func(t *testing.T) {
-			j := redisson.Start(t, home, alone(version))
+			t.Parallel()
+			j := redisson.Start(t, home, renewing(version))
 			rdb := server.Client(t)
 			var holds []string
 			for _, who := range []string{"a", "b"} {
@@ -150,9 +161,12 @@ func TestOlderRenewsTheFirstReadLockOnly(t *testing.T) {
 				holds = append(holds, "{"+name+"}:"+j.Owner(t, who).Field()+":rwlock_timeout:1")
 			}
 			require.EqualValues(t, 2, rdb.Exists(t.Context(), holds...).Val())
-			<-time.After(watched * 3 / 2)
-			require.Equal(t, renewed, rdb.Exists(t.Context(), holds...).Val())
-			require.EqualValues(t, 2, rdb.Exists(t.Context(), t.Name()+"a", t.Name()+"b").Val(), "both hashes live")
+			names := []string{t.Name() + "a", t.Name() + "b"}
+			awaitRenewal(t, rdb, names...)
+			redistest.Eventually(t, func() bool { // at the first renewal that has both names in one batch
+				n, err := rdb.Eval(t.Context(), lastWithTheirHash, append(names, holds...), (watched / 6).Milliseconds()).Int()
+				return err == nil && n == renewed
+			}, "%d of the read holds are renewed", renewed)
 		})
 	}
 }
@@ -163,13 +177,12 @@ func TestOlderRenewsTheFirstReadLockOnly(t *testing.T) {
 func TestReleaseOfAWriterIsMissed(t *testing.T) {
 	for _, version := range []string{newest, older} {
 		t.Run(version, func(t *testing.T) {
-			const lease = 30 * time.Second // of the hold that is waited for
 			name := t.Name()
 			proxy := faultproxy.New(t, server.Addr())
 			config := alone(version)
 			config.Addrs = []string{proxy.Addr()}
 			j := redisson.Start(t, home, config)
-			c, _ := connect(t, holdfast.WithLease(lease))
+			c, _ := connect(t)
 			w, err := c.RWLock(name).Write().Lock(t.Context())
 			require.NoError(t, err)
 
@@ -194,18 +207,18 @@ func TestReleaseOfAWriterIsMissed(t *testing.T) {
 				Do:    faultproxy.HoldReply(answer),
 			})
 			late := j.Owner(t, "late").Object("ReadLock", name).Call("lock")
-			<-held.Done()
+			redistest.Receive(t, held.Done(), "the second reader tries again")
 			// Don't wait for its reply, which may use the connection that is held back.
 			again := proxy.Add(faultproxy.Rule{Match: func(cmd []string) bool {
 				return slices.Contains(cmd, name) && slices.Contains(cmd, woken)
 			}})
 			require.NoError(t, w.Unlock(t.Context()))
-			<-again.Done() // the first reader retries, so the message has arrived
+			redistest.Receive(t, again.Done(), "the first reader retries") // so the message has arrived
 			close(answer)
 			got.OK()
 			awaitParked(t, j.Owner(t, "late"))
 			require.True(t, redisson.Get[bool](j.Owner(t, "third").Object("ReadLock", name).Call("tryLock")), "readers may acquire")
-			requireStillBlocked(t, late.Done(), "it has heard the message")
+			requireBlocked(t, late, "it has heard the message")
 
 			// The last reader's release is another message, which isn't lost.
 			j.Owner(t, "third").Object("ReadLock", name).Call("unlock").OK()

@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/integration/redisson"
+	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
 const (
@@ -72,42 +73,56 @@ var contestedKinds = map[string]contested{
 	}},
 }
 
-// Redisson ignores the queue of clients. It still gets a quarter of an equal share against one busy client, and isn't
-// starved by three.
+// Redisson ignores the queue of clients. Busy clients still don't starve it.
 func TestJavaGetsItsTurns(t *testing.T) {
 	j := shared(t, newest)
 	for kind, k := range contestedKinds {
+		t.Run(kind, func(t *testing.T) {
+			javaTurns(t, j, kind, k, 3, 4, func(_, java int64) bool { return java >= 20 })
+		})
+	}
+}
+
+// Target: a JVM gets a quarter of an equal share against one busy client, and a tenth against three.
+func BenchmarkShareOfJava(b *testing.B) {
+	j := shared(b, newest)
+	for kind, k := range contestedKinds {
 		for rivals, least := range map[int]float64{1: 0.25, 3: 0.1} {
 			for _, callers := range []int{1, 4} { // of each client
-				t.Run(fmt.Sprintf("%s/%d_clients/%d_callers", kind, rivals, callers), func(t *testing.T) {
-					share := float64(javaTurns(t, j, kind, k, rivals, callers)*int64(rivals+1)) / allTurns
-					t.Logf("%.2f of an equal share", share)
-					require.GreaterOrEqual(t, share, least)
+				b.Run(fmt.Sprintf("%s/%d_clients/%d_callers", kind, rivals, callers), func(b *testing.B) {
+					for b.Loop() {
+						turns := javaTurns(b, j, kind, k, rivals, callers, func(all, _ int64) bool { return all >= allTurns })
+						share := float64(turns*int64(rivals+1)) / allTurns
+						b.ReportMetric(share, "java/equal_share")
+						require.GreaterOrEqual(b, share, least)
+					}
+					b.ReportMetric(0, "ns/op")
 				})
 			}
 		}
 	}
 }
 
-// javaTurns returns how many of the turns the JVM gets.
-func javaTurns(t *testing.T, j *redisson.JVM, kind string, k contested, rivals, callers int) int64 {
+// javaTurns has all callers take turns until enough is true, and returns how many the JVM got.
+func javaTurns(t testing.TB, j *redisson.JVM, kind string, k contested, rivals, callers int, enough func(all, java int64) bool) int64 {
 	first := j.Owner(t, "0").Object(kind, t.Name())
 	if strings.HasSuffix(kind, "Semaphore") {
 		first.Call("trySetPermits", 1).OK()
 	}
 	require.NoError(t, k.java(first, func() {})) // its classes are loaded now
 
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), redistest.Hang)
 	defer cancel()
 	var all, java, golang atomic.Int64
 	var loops errgroup.Group
 	loop := func(side *atomic.Int64, use func(work func()) error) {
 		loops.Go(func() (err error) {
-			for err == nil && all.Load() < allTurns {
+			for err == nil && !enough(all.Load(), java.Load()) {
 				err = use(func() {
-					if all.Add(1) <= allTurns {
+					if !enough(all.Load(), java.Load()) {
+						all.Add(1)
 						side.Add(1)
-						time.Sleep(turnWork) // the work that the lock is for
+						time.Sleep(turnWork) // real time: the work that the lock is for
 					}
 				})
 			}

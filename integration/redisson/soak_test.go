@@ -348,7 +348,7 @@ func javaReleaseResult(f *redisson.Future) error {
 
 // javaWork is like goWork for one JVM.
 func javaWork(t *testing.T, rdb *redis.Client, j *redisson.JVM, base string, until time.Time) tally {
-	crew := crew{rdb: rdb, until: until, long: time.Until(until) > 4*soakLong}
+	crew := crew{rdb: rdb, until: until, long: time.Until(until) > 4*soakLong} // real time: the length of the run
 	run := func(kind string, once func(o *redisson.Owner, t *soaker) error) {
 		for i := range workersOf(kind) {
 			o := j.Owner(t, kind+strconv.Itoa(i))
@@ -568,8 +568,8 @@ func TestSoak(t *testing.T) {
 	granted, err := rdb.Get(t.Context(), "guard:limiter").Int64()
 	require.NoError(t, err)
 	// Count the windows that started, plus the one already in progress.
-	require.LessOrEqual(t, granted, int64(soakRate)*int64(time.Since(began)/time.Second+2))
-	redistest.Eventually(t, func() bool { // the longest lease
+	require.LessOrEqual(t, granted, int64(soakRate)*int64(time.Since(began)/time.Second+2)) // real time: a slower run allows more
+	redistest.Eventually(t, func() bool {                                                   // the longest lease
 		n, err := rdb.Exists(t.Context(), base+"lock", base+"fair", base+"fenced", base+"rw", base+"m1", base+"m2").Result()
 		return err == nil && n == 0
 	}, "something is left locked")

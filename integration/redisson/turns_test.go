@@ -83,7 +83,7 @@ func takeTurns(b *testing.B, l holdfast.Locker) (t turns) {
 				now := time.Now()
 				t.served, t.longest, last = t.served+1, max(t.longest, now.Sub(last)), now
 				mu.Unlock()
-				time.Sleep(turnsHeld) // the work that the lock is for
+				time.Sleep(turnsHeld) // real time: the work that the lock is for
 				if err := h.Unlock(context.Background()); err != nil {
 					b.Error(err)
 				}

@@ -45,6 +45,9 @@ import org.redisson.config.*; // NameMapper, in 4.x
  * The client shuts down at the end of stdin. To simulate a crash, kill the process.
  */
 public final class Peer {
+  /** Only ends a call that hangs. With the default of 3 s, a test would depend on speed. */
+  private static final int REPLY_TIMEOUT_MS = 60_000;
+
   private static final Gson GSON = new GsonBuilder().serializeNulls().disableHtmlEscaping().create();
 
   private final RedissonClient redisson;
@@ -66,7 +69,7 @@ public final class Peer {
     Config config = new Config();
     config.setLockWatchdogTimeout(Long.parseLong(args[0]));
     if (args.length > 4) {
-      var cluster = config.useClusterServers().setScanInterval(1000);
+      var cluster = config.useClusterServers().setScanInterval(1000).setTimeout(REPLY_TIMEOUT_MS);
       cluster.setShardedSubscriptionMode(ShardedSubscriptionMode.valueOf(args[1]));
       for (int i = 3; i < args.length; i++) {
         cluster.addNodeAddress(args[i]);
@@ -74,7 +77,8 @@ public final class Peer {
       mapNames(config, cluster, args[2]);
     } else {
       // More waiting names than the 250 that the default has room for.
-      mapNames(config, config.useSingleServer().setAddress(args[3]).setSubscriptionsPerConnection(100), args[2]);
+      var server = config.useSingleServer().setAddress(args[3]).setSubscriptionsPerConnection(100);
+      mapNames(config, server.setTimeout(REPLY_TIMEOUT_MS), args[2]);
     }
     RedissonClient redisson = Redisson.create(config);
     Peer peer = new Peer(redisson, out);
