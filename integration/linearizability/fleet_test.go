@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/integration/internal/history"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
@@ -39,7 +40,8 @@ func fleet(t *testing.T, seed uint64) (all []*holdfast.Client) {
 		proxy.Add(faultproxy.Rule{Match: faultproxy.All(scripts, faultproxy.Prob(0.02, seed+2*i+1)), Do: faultproxy.CloseAfterForward})
 		rdb := redis.NewClient(&redis.Options{Addr: proxy.Addr(), ReadTimeout: 200 * time.Millisecond})
 		// The command timeout is below the read timeout, so that a lost reply leaves a non-waiting call open.
-		c, err := holdfast.New(rdb, holdfast.WithCommandTimeout(100*time.Millisecond))
+		// The lease is long, so that expiry can't hide a leaked hold.
+		c, err := holdfast.New(rdb, holdfast.WithCommandTimeout(100*time.Millisecond), holdfast.WithLease(redistest.Never))
 		require.NoError(t, err)
 		t.Cleanup(func() {
 			require.NoError(t, c.Close())
@@ -82,14 +84,8 @@ func run(t *testing.T, k history.Kind, does func(*worker)) *record {
 func connect(t *testing.T) *holdfast.Client {
 	t.Helper()
 	require.NoError(t, redistest.For(t).Client(t).FlushAll(t.Context()).Err())
-	c, err := holdfast.Open(redistest.For(t).URL())
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, c.Close()) })
-	return c
+	return clienttest.Connect(t)
 }
-
-// settleTimeout is how long background work may take. It is shorter than a lease, so that expiry can't hide a leaked hold.
-const settleTimeout = 15 * time.Second
 
 // eventually waits for background work.
 func eventually(t *testing.T, what string, cond func(*redis.Client) (bool, error)) {
@@ -128,7 +124,7 @@ func (w *worker) upTo(d time.Duration) time.Duration { return time.Duration(w.In
 
 // pause is the work under a lock.
 func (w *worker) pause() {
-	<-time.After(w.upTo(2 * time.Millisecond))
+	time.Sleep(w.upTo(2 * time.Millisecond)) // real time: varies the interleaving
 }
 
 // begin describes a call that is about to be made.

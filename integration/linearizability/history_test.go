@@ -61,9 +61,9 @@ func (h *record) model(t *testing.T) porcupine.Model {
 // check searches for an order that explains the history.
 func (h *record) check(t *testing.T) {
 	t.Helper()
-	began, m := time.Now(), h.model(t)
+	m := h.model(t)
 	result, info := porcupine.CheckOperationsVerbose(m, history.Exact(h.ops), searchLimit)
-	t.Logf("%d calls, searched for %v: %s", len(h.ops), time.Since(began).Round(time.Millisecond), result)
+	t.Logf("%d calls: %s", len(h.ops), result)
 	if result == porcupine.Ok {
 		return
 	}

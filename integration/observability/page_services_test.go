@@ -40,7 +40,7 @@ func startService(t *testing.T) *service {
 func (s *service) url() string { return s.site.URL + "/admin/locks" }
 
 func (s *service) open(label string) *holdfast.Client {
-	c, err := holdfast.Open(s.redis.URL(), holdfast.WithLabel(label), holdfast.WithPrefix("shop:"))
+	c, err := holdfast.Open(s.redis.URL(), holdfast.WithLabel(label), holdfast.WithPrefix("shop:"), holdfast.WithCommandTimeout(redistest.Hang))
 	require.NoError(s.t, err)
 	s.t.Cleanup(func() { require.NoError(s.t, c.Close()) })
 	return c

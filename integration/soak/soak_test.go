@@ -14,7 +14,7 @@ import (
 func TestShortSoak(t *testing.T) {
 	cfg := config{
 		duration: 6 * time.Second, every: 100 * time.Millisecond, clients: 2, workers: 12, pace: 20 * time.Millisecond,
-		lease: 5 * time.Second, seed: 1,
+		lease: 9 * time.Second, seed: 1,
 	}
 	var out bytes.Buffer
 	svg := filepath.Join(t.TempDir(), "soak.svg")

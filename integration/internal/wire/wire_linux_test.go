@@ -29,11 +29,11 @@ func TestDelayedCommandsRunAfterTheOutage(t *testing.T) {
 
 	look := redis.NewClient(&redis.Options{Addr: n.Steady().Addr()})
 	defer look.Close()
-	rdb := redis.NewClient(&redis.Options{Addr: l.Addr(), ReadTimeout: time.Second, MaxRetries: -1})
+	rdb := redis.NewClient(&redis.Options{Addr: l.Addr(), ReadTimeout: redistest.Hang, MaxRetries: -1})
 	require.NoError(t, rdb.Ping(ctx).Err()) // establishes one connection
 
 	require.NoError(t, l.Break())
-	require.Error(t, rdb.Incr(ctx, "n").Err())
+	require.Error(t, rdb.WithTimeout(time.Second).Incr(ctx, "n").Err())
 	require.NoError(t, rdb.Close())
 	left, err := l.Unsent()
 	require.NoError(t, err)
@@ -59,13 +59,13 @@ func TestCommandRunsWhenItsReplyIsDropped(t *testing.T) {
 
 	look := redis.NewClient(&redis.Options{Addr: n.Steady().Addr()})
 	defer look.Close()
-	rdb := redis.NewClient(&redis.Options{Addr: l.Addr(), ReadTimeout: time.Second, MaxRetries: -1})
+	rdb := redis.NewClient(&redis.Options{Addr: l.Addr(), ReadTimeout: redistest.Hang, MaxRetries: -1})
 	defer rdb.Close()
 	require.NoError(t, rdb.Ping(ctx).Err())
 
 	require.NoError(t, l.LoseAnswers())
-	require.Error(t, rdb.Incr(ctx, "n").Err())
-	require.Equal(t, "1", look.Get(ctx, "n").Val())
+	require.Error(t, rdb.WithTimeout(time.Second).Incr(ctx, "n").Err())
+	redistest.Eventually(t, func() bool { return look.Get(ctx, "n").Val() == "1" }, "the command runs")
 }
 
 func TestTableOfConnections(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"syscall"
 	"testing"
 	"time"
@@ -46,6 +47,7 @@ func begin(t *testing.T, n int) *party {
 			Process: i + 1, Seed: 1, Goroutines: 8, Addrs: []string{redistest.For(t).Addr()}, Epoch: epoch,
 			History: filepath.Join(p.dir, fmt.Sprintf("%d.jsonl", i+1)),
 			Lease:   time.Second, Generation: time.Second, Register: guarded.Addr(),
+			CommandTimeout: redistest.Hang, ReadTimeout: redistest.Hang / 2,
 		}
 		cmd := &client{Cmd: exec.CommandContext(t.Context(), os.Args[0])}
 		cmd.Env = append(os.Environ(), asWorker+"=1")
@@ -63,6 +65,25 @@ func begin(t *testing.T, n int) *party {
 func (p *party) end(c *client) {
 	p.Helper()
 	require.NoError(p, c.Wait(), c.says.String())
+}
+
+// await waits until the calls that the processes have recorded satisfy cond.
+func (p *party) await(what string, cond func([]history.Op) bool) {
+	p.Helper()
+	redistest.Eventually(p, func() bool {
+		h, err := history.Load(p.paths...)
+		return err == nil && cond(h.Ops)
+	}, "%s", what)
+}
+
+// awaitCalls waits until a process has completed 100 calls that began after since.
+func (p *party) awaitCalls(process int, since int64) {
+	p.Helper()
+	p.await("the process makes calls", func(ops []history.Op) bool {
+		return len(slices.DeleteFunc(ops, func(op history.Op) bool {
+			return op.Process != process || op.Start < since || op.Outcome != history.Done
+		})) >= 100
+	})
 }
 
 // history returns the records of all processes, with the final permit counts.
@@ -95,7 +116,17 @@ func check(t *testing.T, h *history.History) history.Verdict {
 // a signal.
 func TestTwoProcesses(t *testing.T) {
 	p := begin(t, 2)
-	<-time.After(2 * time.Second)
+	p.await("both processes work, all kinds are used, and a waiter of a fair lock is seen in its queue", func(ops []history.Op) bool {
+		processes, kinds, queued := make(map[int]bool), make(map[history.Kind]bool), false
+		for _, op := range ops {
+			queued = queued || op.Queue != 0
+			if op.Outcome == history.Done {
+				processes[op.Process], kinds[op.Kind] = true, true
+			}
+		}
+		isUnused := func(k history.Kind) bool { return !kinds[k] }
+		return len(processes) == 2 && queued && kinds[history.Register] && !slices.ContainsFunc(All, isUnused)
+	})
 	require.NoError(t, p.all[0].in.Close())
 	require.NoError(t, p.all[1].Process.Signal(syscall.SIGTERM))
 	p.end(p.all[0])
@@ -105,27 +136,13 @@ func TestTwoProcesses(t *testing.T) {
 	v := check(t, h)
 	require.Zero(t, v.Open)
 	require.Len(t, h.Reports, 2)
-	done, queued := make(map[history.Kind]int), 0
-	for _, op := range h.Ops {
-		if op.Queue != 0 {
-			queued++
-		}
-		if op.Outcome == history.Done && op.Process != history.Judge {
-			done[op.Kind]++
-		}
-	}
-	t.Log(done, queued)
-	require.NotZero(t, queued, "waiters of fair locks were seen in their queues")
-	for _, k := range append([]history.Kind{history.Register}, All...) {
-		require.NotZero(t, done[k], k)
-	}
 }
 
 // A killed process leaves open calls and leaks its plain permits. Everything else that it held expires.
 func TestKilledProcess(t *testing.T) {
 	p := begin(t, 2)
-	<-time.After(time.Second)
 	victim := 1
+	p.awaitCalls(victim, 0)
 	path := filepath.Join(p.dir, "nemesis.jsonl")
 	w, err := history.Create(path, history.Judge)
 	require.NoError(t, err)
@@ -133,7 +150,7 @@ func TestKilledProcess(t *testing.T) {
 	require.NoError(t, w.Close())
 	require.NoError(t, p.all[0].Process.Kill())
 	require.Error(t, p.all[0].Wait())
-	<-time.After(time.Second)
+	p.awaitCalls(2, history.Now())
 	require.NoError(t, p.all[1].in.Close())
 	p.end(p.all[1])
 
