@@ -33,6 +33,7 @@ func run(t *testing.T, args ...string) *server {
 	port := redistest.ReservePort(t)
 	s := &server{port: port}
 	cmd := append([]string{"redis-server", "--port", strconv.Itoa(port), "--bind", "127.0.0.1", "--save", "", "--repl-diskless-sync-delay", "0"}, args...)
+	var err error
 	s.Container, err = testcontainers.Run(t.Context(), image,
 		testcontainers.WithCmd(cmd...),
 		testcontainers.WithHostConfigModifier(func(c *container.HostConfig) { c.NetworkMode = "host" }))
