@@ -19,20 +19,22 @@ import (
 
 // A blip stops the server itself. Overload is three times the rate limit. Each request has its own idempotency key.
 func TestMiddlewareUnderLoad(t *testing.T) {
-	const limit, per = 60, 100 * time.Millisecond
-	capacity := limit * perSecond(per)
+	const capacity = 600 // a second
 	for _, s := range scenarios() {
 		if s.limit != load.Deadline || s.clients == 1 && s.roundTrip != referenceTrip { // a request has no Wait
 			continue
 		}
+		// A permit that returns can stay unused for a round trip, so the interval is long against that.
+		per := max(100*time.Millisecond, 25*s.roundTrip)
+		limit := int64(capacity * per.Seconds())
 		t.Run(fmt.Sprintf("%s/rtt=%dms/clients=%d", s.shape, s.roundTrip.Milliseconds(), s.clients), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				primitive{
 					demand: func(s scenario) demand {
 						if s.shape == overload {
-							// A process has one command in flight, so a permit that returns can stay unused for a round trip.
-							usable := per.Seconds() / (per + s.roundTrip).Seconds()
-							return overloaded(time.Millisecond, 0, capacity, min(0.9, 0.95*usable))
+							d := overloaded(time.Millisecond, 0, capacity, 0.9)
+							d.window = 5 * per
+							return d
 						}
 						return served(time.Millisecond, 0, capacity/2)
 					},

@@ -24,6 +24,7 @@ func (s *scene) requireEndsAtLimit(ctx context.Context, granted time.Time) {
 }
 
 func TestHungHolderIsReleasedAfterTheMargin(t *testing.T) {
+	t.Parallel()
 	kinds := map[string]func(c []*holdfast.Client) holdfast.Locker{
 		"multi": func(c []*holdfast.Client) holdfast.Locker { return c[0].MultiLock(c[0].Lock("a"), c[1].FairLock("b")) },
 		"quorum": func(c []*holdfast.Client) holdfast.Locker {
@@ -67,6 +68,7 @@ func TestHungHolderIsReleasedAfterTheMargin(t *testing.T) {
 }
 
 func TestLimitLeavesOtherHoldsAlone(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		c := s.client("c")
 		reader := s.must(c.RWLock("rw").Read().Lock(s.ctx))
@@ -94,6 +96,7 @@ func TestLimitLeavesOtherHoldsAlone(t *testing.T) {
 }
 
 func TestUnlockInTheMarginReleasesAtOnce(t *testing.T) {
+	t.Parallel()
 	for name, of := range lockKinds {
 		t.Run(name, func(t *testing.T) {
 			play(t, func(s *scene) {
@@ -109,6 +112,7 @@ func TestUnlockInTheMarginReleasesAtOnce(t *testing.T) {
 }
 
 func TestMinimumHoldTimeOutlastsTheLimit(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		s.must(s.client("c").Lock("a").Lock(s.ctx, holdfast.AtMost(time.Second), holdfast.AtLeast(time.Minute)))
 		granted := time.Now()
@@ -118,6 +122,7 @@ func TestMinimumHoldTimeOutlastsTheLimit(t *testing.T) {
 }
 
 func TestPermitIsReleasedAfterItsLimit(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		sem := s.client("c").ExpirableSemaphore("s")
 		require.NoError(s, sem.SetPermits(s.ctx, 1))
@@ -143,6 +148,7 @@ func TestPermitIsReleasedAfterItsLimit(t *testing.T) {
 }
 
 func TestInvalidLimit(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		c := s.client("c")
 		_, err := c.Lock("a").Lock(s.ctx, holdfast.AtMost(30))
@@ -152,6 +158,7 @@ func TestInvalidLimit(t *testing.T) {
 }
 
 func TestUnlockOfALostReentryLeavesTheOuterHold(t *testing.T) {
+	t.Parallel()
 	for name, limit := range map[string]rlock.Option{"AtMost": holdfast.AtMost(time.Second), "Lease": holdfast.Lease(time.Second)} {
 		for _, style := range []string{"inner context", "outer context", "explicit owner"} {
 			t.Run(name+"/"+style, func(t *testing.T) {
@@ -180,6 +187,7 @@ func TestUnlockOfALostReentryLeavesTheOuterHold(t *testing.T) {
 }
 
 func TestReentryKeepsTheLimitOfAReleasedHold(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		l := s.client("c").Lock("a")
 		outer := s.must(l.Lock(s.ctx, holdfast.AtMost(2*time.Second)))
@@ -190,6 +198,7 @@ func TestReentryKeepsTheLimitOfAReleasedHold(t *testing.T) {
 }
 
 func TestOverduePermitIsReleasedAfterAnOutage(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		c := s.client("c")
 		require.NoError(s, c.ExpirableSemaphore("s").SetPermits(s.ctx, 1))
@@ -205,6 +214,7 @@ func TestOverduePermitIsReleasedAfterAnOutage(t *testing.T) {
 }
 
 func TestMarginOutlastsCloseAndDetach(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		c, other := s.client("c"), s.client("other")
 		require.NoError(s, c.ExpirableSemaphore("s").SetPermits(s.ctx, 1))

@@ -19,6 +19,7 @@ func (s *scene) requireTry(want bool, try func(context.Context, string) (bool, e
 }
 
 func TestNamedLocksExcludeAndAreNotReentrant(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		c := s.client("c")
 		own, other := c.ByName(), s.client("other").ByName()
@@ -47,6 +48,7 @@ func TestNamedLocksExcludeAndAreNotReentrant(t *testing.T) {
 }
 
 func TestLostNameStaysTakenUntilItIsUnlocked(t *testing.T) {
+	t.Parallel()
 	for _, isRead := range []bool{false, true} {
 		play(t, func(s *scene) {
 			n := s.client("c").ByName()

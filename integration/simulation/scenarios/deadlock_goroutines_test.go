@@ -26,6 +26,7 @@ func ensureMissing(ctx context.Context, c *holdfast.Client, name string, create 
 
 // The holder of x makes a call that needs y, gives up, and carries on. The holder of y then waits for x.
 func TestAbandonedCallIsNoWaitOfItsHolder(t *testing.T) {
+	t.Parallel()
 	for name, call := range map[string]func(ctx context.Context, c []*holdfast.Client, needY func(context.Context) error) error{
 		"Ensure": func(ctx context.Context, c []*holdfast.Client, needY func(context.Context) error) error {
 			return ensureMissing(ctx, c[0], "entry", needY)
@@ -81,6 +82,7 @@ func TestAbandonedCallIsNoWaitOfItsHolder(t *testing.T) {
 }
 
 func TestCreationCountsForEveryCallerThatWaitsForIt(t *testing.T) {
+	t.Parallel()
 	for _, caller := range []string{"creator", "same process", "other process"} {
 		t.Run(caller, func(t *testing.T) {
 			play(t, func(s *scene) {
@@ -111,6 +113,7 @@ func TestCreationCountsForEveryCallerThatWaitsForIt(t *testing.T) {
 }
 
 func TestCreationsThatWaitForEachOtherAreBroken(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct {
 		oneProcess bool
 		patience   time.Duration
@@ -162,6 +165,7 @@ func TestCreationsThatWaitForEachOtherAreBroken(t *testing.T) {
 }
 
 func TestSlowCreationInsideItsOwnLockIsNoDeadlock(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		c := s.client("c", holdfast.WithDeadlockBreaking())
 		slow := func(context.Context) error { time.Sleep(10 * time.Second); return nil }

@@ -75,6 +75,7 @@ func ring(n int, client func(i int) *holdfast.Client, of func(*holdfast.Client, 
 var plain = lockKinds["plain"]
 
 func TestOneWaiterOfACycleFails(t *testing.T) {
+	t.Parallel()
 	for kind, of := range lockKinds {
 		for n := 2; n <= 5; n++ {
 			for _, processes := range []int{1, n} {
@@ -109,10 +110,11 @@ func TestOneWaiterOfACycleFails(t *testing.T) {
 // Each client takes a snapshot once a second, counted from its first hold. Detection is slowest if the waits begin
 // just after a snapshot, and the clients take theirs less than a round trip apart.
 func TestDeadlockIsBrokenInTimeAtEveryPhase(t *testing.T) {
+	t.Parallel()
 	const ms = time.Millisecond
 	phases := []time.Duration{0, ms / 10, ms, 2 * ms, 3 * ms, 500 * ms, 997 * ms, 998 * ms, 999 * ms}
 	var slowest time.Duration
-	for _, betweenClients := range phases {
+	for _, betweenClients := range sized(phases, phases[:1]) {
 		for _, beforeWaits := range phases {
 			play(t, func(s *scene) {
 				a, b := s.client("a", holdfast.WithDeadlockBreaking()), s.client("b")
@@ -145,6 +147,7 @@ func TestDeadlockIsBrokenInTimeAtEveryPhase(t *testing.T) {
 }
 
 func TestDeadlockIsReportedOnceAndNotBrokenByDefault(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		tangle := s.tangle((*holdfast.Hold).Context, ring(3, func(i int) *holdfast.Client { return s.client(fmt.Sprint("p", i)) }, plain)...)
 		time.Sleep(5*time.Second - time.Millisecond)
@@ -165,6 +168,7 @@ func TestDeadlockIsReportedOnceAndNotBrokenByDefault(t *testing.T) {
 }
 
 func TestVictimIsAClientThatAllowsIt(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		clients := []*holdfast.Client{s.client("willing", holdfast.WithDeadlockBreaking()), s.client("unwilling")}
 		victims := s.tangle((*holdfast.Hold).Context, ring(2, func(i int) *holdfast.Client { return clients[i] }, plain)...).victims()
@@ -174,6 +178,7 @@ func TestVictimIsAClientThatAllowsIt(t *testing.T) {
 }
 
 func TestReadersInACycle(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		a, b := s.client("a", holdfast.WithDeadlockBreaking()), s.client("b", holdfast.WithDeadlockBreaking())
 		tangle := s.tangle((*holdfast.Hold).Context, pair{a.RWLock("x").Read(), a.RWLock("y").Write()}, pair{b.RWLock("y").Read(), b.RWLock("x").Write()})
@@ -183,6 +188,7 @@ func TestReadersInACycle(t *testing.T) {
 
 // b could share x with a, but a writer that waits for x goes first.
 func TestReaderBehindAWaitingWriter(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		a, b, w := s.client("a"), s.client("b"), s.client("w", holdfast.WithDeadlockBreaking())
 		tangle := s.tangle((*holdfast.Hold).Context,
@@ -197,7 +203,8 @@ func TestReaderBehindAWaitingWriter(t *testing.T) {
 
 // Of the writers that hold nothing, only the first reports every second. That must be enough.
 func TestReaderBehindAQueueOfWriters(t *testing.T) {
-	for wait := 6 * time.Second; wait < 12*time.Second; wait += 700 * time.Millisecond {
+	t.Parallel()
+	for wait := 6 * time.Second; wait < 12*time.Second; wait += sized(700*time.Millisecond, 2100*time.Millisecond) {
 		play(t, func(s *scene) {
 			a, b := s.client("a"), s.client("b", holdfast.WithDeadlockBreaking())
 			x, y := s.must(a.RWLock("x").Read().Lock(s.ctx)), s.must(b.Lock("y").Lock(s.ctx))
@@ -221,6 +228,7 @@ func TestReaderBehindAQueueOfWriters(t *testing.T) {
 }
 
 func TestExplicitOwnersShowTheCycle(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		results := make(chan error)
 		for _, names := range [][2]string{{"x", "y"}, {"y", "x"}} {
@@ -239,6 +247,7 @@ func TestExplicitOwnersShowTheCycle(t *testing.T) {
 }
 
 func TestCycleThatNoContextShowsIsOnlyPossible(t *testing.T) {
+	t.Parallel()
 	for name, pairs := range map[string]func(s *scene, a, b []*holdfast.Client) *tangle{
 		"wrong context": func(s *scene, a, b []*holdfast.Client) *tangle {
 			return s.tangle(func(*holdfast.Hold) context.Context { return s.ctx }, pair{a[0].Lock("x"), a[0].Lock("y")}, pair{b[0].Lock("y"), b[0].Lock("x")})
@@ -268,6 +277,7 @@ func TestCycleThatNoContextShowsIsOnlyPossible(t *testing.T) {
 
 // The report of a lists a wait that has since ended. It forms a cycle with b's, and no newer one arrives.
 func TestOutdatedReportConfirmsNothing(t *testing.T) {
+	t.Parallel()
 	for _, jump := range []time.Duration{0, -5 * time.Second} {
 		requireOutdatedReportConfirmsNothing(t, jump)
 	}
@@ -295,6 +305,7 @@ func requireOutdatedReportConfirmsNothing(t *testing.T, clockJump time.Duration)
 }
 
 func TestSlowWaitsInAFixedOrderAreNoDeadlock(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		var callers sync.WaitGroup
 		for i := range 4 {
@@ -326,6 +337,7 @@ func TestSlowWaitsInAFixedOrderAreNoDeadlock(t *testing.T) {
 }
 
 func TestCycleIsFoundAmongManyOlderWaits(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		other, clients := s.client("other"), []*holdfast.Client{s.client("a"), s.client("b")}
 		for i := range 170 {

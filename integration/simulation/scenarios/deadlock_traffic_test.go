@@ -66,12 +66,13 @@ func (s *scene) readerBehindWriters(a, b *holdfast.Client, startWriters func()) 
 }
 
 func TestReaderBehindArrivingWriters(t *testing.T) {
+	t.Parallel()
 	for name, deadlines := range map[string][]time.Duration{
 		"equal": {5 * time.Second},
 		"short": {2 * time.Second},
 		"mixed": {time.Second, 3 * time.Second, 8 * time.Second, 15 * time.Second},
 	} {
-		for _, processes := range []int{1, 3, 30} {
+		for _, processes := range sized([]int{1, 3, 30}, []int{3}) {
 			// Without a head start, the writers begin after the other waits.
 			for _, headStart := range []time.Duration{moment, 6300 * time.Millisecond} {
 				t.Run(fmt.Sprintf("%s deadlines/%d processes/%v", name, processes, headStart), func(t *testing.T) {
@@ -97,6 +98,7 @@ func TestReaderBehindArrivingWriters(t *testing.T) {
 }
 
 func TestArrivingWritersAreNoVictims(t *testing.T) {
+	t.Parallel()
 	for _, processes := range []int{1, 30} {
 		play(t, func(s *scene) {
 			var writers *arrivingWriters
@@ -122,9 +124,10 @@ func TestArrivingWritersAreNoVictims(t *testing.T) {
 }
 
 func TestDeadlockIsFoundInALargeFleet(t *testing.T) {
+	t.Parallel()
 	redistest.Long(t)
-	fleet := sized(500, 150)
-	for name, wait := range map[string]func(ctx context.Context, c *holdfast.Client) error{
+	fleet := sized(500, 110)
+	waits := map[string]func(ctx context.Context, c *holdfast.Client) error{
 		"candidates": func(ctx context.Context, c *holdfast.Client) error {
 			return c.Election("busy").Run(ctx, func(ctx context.Context, _ relection.Term) error { <-ctx.Done(); return nil })
 		},
@@ -134,7 +137,8 @@ func TestDeadlockIsFoundInALargeFleet(t *testing.T) {
 		"writers": func(ctx context.Context, c *holdfast.Client) error {
 			return c.RWLock("busy").Write().Do(ctx, func(ctx context.Context) error { <-ctx.Done(); return nil })
 		},
-	} {
+	}
+	for _, name := range sized([]string{"candidates", "waiters", "writers"}, []string{"waiters"}) {
 		t.Run(name, func(t *testing.T) {
 			play(t, func(s *scene) {
 				reports := s.countReports()
@@ -142,7 +146,7 @@ func TestDeadlockIsFoundInALargeFleet(t *testing.T) {
 				for i := range fleet {
 					c := s.client(fmt.Sprint("p", i), holdfast.WithDeadlockBreaking())
 					clients = append(clients, c)
-					go func() { _ = wait(s.ctx, c) }() // until the client is closed
+					go func() { _ = waits[name](s.ctx, c) }() // until the client is closed
 					time.Sleep(time.Millisecond)
 				}
 				time.Sleep(3 * time.Second)
@@ -171,6 +175,7 @@ func TestDeadlockIsFoundInALargeFleet(t *testing.T) {
 
 // Earlier releases detect cycles in the part "waits", and write theirs only while there are fewer than 100 of those.
 func TestIdleCandidatesLeaveRoomForOthers(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		for i := range 110 {
 			c := s.client(fmt.Sprint("p", i))
@@ -198,6 +203,7 @@ func TestIdleCandidatesLeaveRoomForOthers(t *testing.T) {
 }
 
 func TestDeadlockIsFoundWhenHoldsHaveNoRoom(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		for i := range 300 {
 			s.Servers[0].DB().HSet(inspect.ReportsName, fmt.Sprintf("report holds %d 1 2 p%d", time.Now().UnixMilli(), i), "{}")
@@ -215,6 +221,7 @@ func TestDeadlockIsFoundWhenHoldsHaveNoRoom(t *testing.T) {
 }
 
 func TestWaitInsideAHoldWithoutRoomIsLogged(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		for i := range 100 {
 			s.Servers[0].DB().HSet(inspect.ReportsName, fmt.Sprintf("report waits %d 1 2 p%d", time.Now().UnixMilli(), i), "{}")

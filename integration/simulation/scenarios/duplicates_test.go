@@ -20,6 +20,7 @@ import (
 )
 
 func TestWaitingDuplicatesGetTheResultAtOnce(t *testing.T) {
+	t.Parallel()
 	const trip = 10 * time.Millisecond
 	for _, c := range []struct {
 		processes, failures int
@@ -64,6 +65,7 @@ func TestWaitingDuplicatesGetTheResultAtOnce(t *testing.T) {
 }
 
 func TestDuplicateTakesOverAfterGoexit(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		c := s.client("a")
 		go func() {
@@ -82,6 +84,7 @@ func TestDuplicateTakesOverAfterGoexit(t *testing.T) {
 }
 
 func TestResponseOutlivesThatOfAnotherResourceWithItsKey(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		once, err := holdfasthttp.Idempotency(s.client("a"), holdfasthttp.IdempotencyConfig{
 			Caller: func(*http.Request) string { return "alice" }, Keep: time.Minute,

@@ -80,6 +80,7 @@ func (s *scene) crowd(e *cache) (results map[string]int, took time.Duration) {
 }
 
 func TestCrowdCreatesOnce(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		var e cache
 		results, took := s.crowd(&e)
@@ -91,6 +92,7 @@ func TestCrowdCreatesOnce(t *testing.T) {
 }
 
 func TestOneWaiterTakesOverFromAKilledCreator(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		e := cache{during: func(_ context.Context, c *holdfast.Client, n int64) error {
 			if n == 1 {
@@ -106,6 +108,7 @@ func TestOneWaiterTakesOverFromAKilledCreator(t *testing.T) {
 }
 
 func TestOnlyTheCreatorGetsItsError(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		e := cache{during: func(_ context.Context, _ *holdfast.Client, n int64) error {
 			if n <= 2 {
@@ -120,6 +123,7 @@ func TestOnlyTheCreatorGetsItsError(t *testing.T) {
 }
 
 func TestCallerThatGivesUpLeavesTheCreationRunning(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		var e cache
 		ctx, cancel := context.WithTimeout(s.ctx, creationTime/2)
@@ -140,6 +144,7 @@ func TestCallerThatGivesUpLeavesTheCreationRunning(t *testing.T) {
 }
 
 func TestPanicOfACreatorReachesOnlyItsCaller(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		c := s.client("c")
 		e := cache{during: func(_ context.Context, _ *holdfast.Client, n int64) error {
@@ -159,6 +164,7 @@ func TestPanicOfACreatorReachesOnlyItsCaller(t *testing.T) {
 }
 
 func TestHungCreatorIsReplacedAtItsLimit(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		c := s.client("c")
 		e := cache{during: func(_ context.Context, _ *holdfast.Client, n int64) error {
@@ -183,6 +189,7 @@ func TestHungCreatorIsReplacedAtItsLimit(t *testing.T) {
 }
 
 func TestEnsureWithoutRedis(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		var e cache
 		c := s.client("c")
@@ -203,6 +210,7 @@ func TestEnsureWithoutRedis(t *testing.T) {
 }
 
 func TestEnsureInsideItsOwnLock(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		var inner cache
 		outer := cache{during: func(ctx context.Context, c *holdfast.Client, _ int64) error {
@@ -215,6 +223,7 @@ func TestEnsureInsideItsOwnLock(t *testing.T) {
 }
 
 func TestCallersWithOneOwnerCreateOnce(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		var e cache
 		var wg sync.WaitGroup

@@ -86,8 +86,9 @@ func (l *permitLedger) add(permits []*rsemaphore.Permit) (granted int) {
 }
 
 func TestWithLimitNeverAdmitsMore(t *testing.T) {
+	t.Parallel()
 	const stored, duration = 3, 30 * time.Second
-	for seed := range *nameSeeds {
+	for seed := range sized(*nameSeeds, min(*nameSeeds, 2)) {
 		besideDefault, limits := seed%2 == 1, [][]int64{{stored}, {1, stored, 5}, {2, stored}}[seed/2%3]
 		t.Run(fmt.Sprintf("%d/default %v/limits %v", seed, besideDefault, limits), func(t *testing.T) {
 			play(t, func(s *scene) {
@@ -160,8 +161,9 @@ func TestWithLimitNeverAdmitsMore(t *testing.T) {
 }
 
 func TestTokensGrowAlthoughTheirKeyExpires(t *testing.T) {
+	t.Parallel()
 	const ttl = time.Second
-	for seed := range *nameSeeds {
+	for seed := range sized(*nameSeeds, min(*nameSeeds, 2)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			play(t, func(s *scene) {
 				d := newDice(seed)

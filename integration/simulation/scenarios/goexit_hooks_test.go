@@ -13,6 +13,7 @@ import (
 )
 
 func TestGoexitOfTheObserverLeavesNoLockHeld(t *testing.T) {
+	t.Parallel()
 	for kind, newLock := range lockKinds {
 		t.Run(kind, func(t *testing.T) {
 			play(t, func(s *scene) {
@@ -24,6 +25,7 @@ func TestGoexitOfTheObserverLeavesNoLockHeld(t *testing.T) {
 }
 
 func TestGoexitOfTheHoldHookLeavesNoLockHeld(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		c := s.client("c", holdfast.WithInstrumentation(holdfast.Instrumentation{
 			Hold: func(holdfast.Subject) (context.Context, func(holdfast.Event)) { runtime.Goexit(); return nil, nil },
@@ -34,6 +36,7 @@ func TestGoexitOfTheHoldHookLeavesNoLockHeld(t *testing.T) {
 }
 
 func TestGoexitOfTheObserverLeavesNoMemberHeld(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		c := exitingAt[holdfast.Acquired](s, 2)
 		onOwnGoroutine(func() { _, _ = c.MultiLock(c.Lock("x"), c.Lock("y")).Lock(s.ctx) })
@@ -42,6 +45,7 @@ func TestGoexitOfTheObserverLeavesNoMemberHeld(t *testing.T) {
 }
 
 func TestGoexitOfTheObserverDoesNotBlockAQuorum(t *testing.T) {
+	t.Parallel()
 	playOn(t, 3, func(s *scene) {
 		exiting, others := exitingAt[holdfast.Acquired](s, 1), s.clients("c")
 		start := time.Now()
@@ -53,6 +57,7 @@ func TestGoexitOfTheObserverDoesNotBlockAQuorum(t *testing.T) {
 }
 
 func TestGoexitOfTheObserverLeavesNoPermitHeld(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		other := s.client("other")
 		_, err := other.Semaphore("plain").TrySetPermits(s.ctx, 1)
@@ -73,6 +78,7 @@ type exitingBackoff struct{}
 func (exitingBackoff) Delay(int) time.Duration { runtime.Goexit(); return 0 }
 
 func TestGoexitOfABackoffFailsOnlyItsCall(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		c, h := s.client("c"), s.must(s.client("other").Lock("x").Lock(s.ctx))
 		var err error

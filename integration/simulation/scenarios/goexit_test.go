@@ -30,6 +30,7 @@ func onOwnGoroutine(f func()) {
 func loadNothing(context.Context) (int, bool, error) { return 0, false, nil }
 
 func TestGoexitOfAFunctionReleasesItsLock(t *testing.T) {
+	t.Parallel()
 	create := func(ctx context.Context) (int, error) { return 0, goexit(ctx) }
 	for name, call := range map[string]func(ctx context.Context, c *holdfast.Client){
 		"Do": func(ctx context.Context, c *holdfast.Client) { _ = c.Lock("x").Do(ctx, goexit) },
@@ -77,6 +78,7 @@ func exitingAt[E holdfast.Event](s *scene, n int64) *holdfast.Client {
 }
 
 func TestGoexitOfTheObserverIsNoValueOfEnsure(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		_, err := holdfast.Ensure(s.ctx, exitingAt[holdfast.Wanted](s, 1), "x", loadNothing, func(context.Context) (int, error) { return 1, nil })
 		require.ErrorContains(s, err, "runtime.Goexit")
@@ -84,6 +86,7 @@ func TestGoexitOfTheObserverIsNoValueOfEnsure(t *testing.T) {
 }
 
 func TestGoexitOfTheNameMapperDoesNotEndTheReporter(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		c := s.client("c", holdfast.WithNameMapper(func(name string) string {
 			if name != "x" {

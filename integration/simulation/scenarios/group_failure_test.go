@@ -17,6 +17,7 @@ import (
 )
 
 func TestServeRetriesOnlyTheFailingShard(t *testing.T) {
+	t.Parallel()
 	for cause, fail := range map[string]func() error{
 		"bad record":     func() error { return errors.New("bad record") },
 		"panic: bug":     func() error { panic("bug") },
@@ -64,6 +65,7 @@ func TestServeRetriesOnlyTheFailingShard(t *testing.T) {
 }
 
 func TestServeOutlastsAShardWhoseKeyHoldsOtherData(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		require.NoError(s, s.Servers[0].DB().Set("g:shard:s0", "other data"))
 		f := s.fleet(30 * time.Second)
@@ -76,6 +78,7 @@ func TestServeOutlastsAShardWhoseKeyHoldsOtherData(t *testing.T) {
 }
 
 func TestGoexitOfAShardEndsRun(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		c := s.client("c")
 		ctx, cancel := context.WithTimeout(s.ctx, time.Minute)
@@ -87,6 +90,7 @@ func TestGoexitOfAShardEndsRun(t *testing.T) {
 }
 
 func TestCrashLoopTakesNothingFromHealthyMembers(t *testing.T) {
+	t.Parallel()
 	for _, period := range []time.Duration{5 * time.Second, 25 * time.Second} {
 		t.Run(fmt.Sprint(period), func(t *testing.T) {
 			play(t, func(s *scene) {
@@ -117,6 +121,7 @@ func TestCrashLoopTakesNothingFromHealthyMembers(t *testing.T) {
 }
 
 func TestNewMemberDoesNotWaitForADeadOneToRunFreeShards(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		f := s.fleet(30 * time.Second)
 		a, dead := f.join(shardNames(0, 4)), f.join(shardNames(0, 4))

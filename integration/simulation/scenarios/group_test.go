@@ -141,6 +141,7 @@ func (f *fleet) requireBalanced(d time.Duration, n int, members ...*groupMember)
 // Also covers two faults of hand-made versions: the first process keeps nearly everything, and rounding leaves a shard
 // without an owner.
 func TestEachJoinMovesOnlyTheNewcomersShare(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		f := s.fleet(30 * time.Second)
 		var members []*groupMember
@@ -160,7 +161,8 @@ func TestEachJoinMovesOnlyTheNewcomersShare(t *testing.T) {
 }
 
 func TestRandomChangesOfAGroup(t *testing.T) {
-	for seed := range *groupSeeds {
+	t.Parallel()
+	for seed := range sized(*groupSeeds, 1) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			play(t, func(s *scene) { s.fleet(6 * time.Second).changeAtRandom(rand.New(rand.NewPCG(seed, 0))) })
 		})
@@ -203,6 +205,7 @@ func (f *fleet) changeAtRandom(r *rand.Rand) {
 }
 
 func TestMembersDisagreeOnTheShardsDuringADeploy(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		f := s.fleet(30 * time.Second)
 		before, after := shardNames(0, 12), shardNames(3, 18)
@@ -221,6 +224,7 @@ func TestMembersDisagreeOnTheShardsDuringADeploy(t *testing.T) {
 }
 
 func TestGroupRecoversFromAnOutageAndALossOfData(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		f := s.fleet(6 * time.Second)
 		members := []*groupMember{f.join(shardNames(0, 8)), f.join(shardNames(0, 8))}
@@ -242,6 +246,7 @@ func TestGroupRecoversFromAnOutageAndALossOfData(t *testing.T) {
 }
 
 func TestWatchSeesMembersComeAndGo(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		f := s.fleet(6 * time.Second)
 		var first *groupMember
@@ -271,6 +276,7 @@ func TestWatchSeesMembersComeAndGo(t *testing.T) {
 }
 
 func TestErrorOfALostShardDoesNotEndRun(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		g, calls := s.client("c").Group("g"), 0
 		ctx, cancel := context.WithTimeout(s.ctx, time.Minute)
@@ -289,6 +295,7 @@ func TestErrorOfALostShardDoesNotEndRun(t *testing.T) {
 }
 
 func TestShardIsDroppedWhileRedisIsDown(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		f := s.fleet(30 * time.Second)
 		m := f.join(shardNames(0, 4))

@@ -15,6 +15,7 @@ import (
 var groupSize = flag.Int("group-size", 32, "number of members that join a group at once")
 
 func TestTrafficOfJoinsIsAboutLinear(t *testing.T) {
+	t.Parallel()
 	traffic := func(n int) int64 {
 		var received atomic.Int64
 		play(t, func(s *scene) {

@@ -171,6 +171,7 @@ func (w *workload) look(c *holdfast.Client) (all holdfast.Waits, stalled []strin
 }
 
 func TestHealthyWorkloadShowsOnlyRealProblems(t *testing.T) {
+	t.Parallel()
 	healthyFor := sized(10*time.Minute, time.Minute)
 	playOn(t, 3, func(s *scene) {
 		w, onCall := s.startWorkload(), s.client("on-call")

@@ -55,6 +55,7 @@ func (s *scene) post(c *holdfast.Client, o *orders) func() *httptest.ResponseRec
 }
 
 func TestHundredCopiesOfARequestRunOnce(t *testing.T) {
+	t.Parallel()
 	for seed := range uint64(20) {
 		play(t, func(s *scene) {
 			var mu sync.Mutex
@@ -86,6 +87,7 @@ func TestHundredCopiesOfARequestRunOnce(t *testing.T) {
 }
 
 func TestResponseIsStoredAfterAnOutage(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		c := s.client("a")
 		o := orders{during: func() {
@@ -108,6 +110,7 @@ func TestResponseIsStoredAfterAnOutage(t *testing.T) {
 }
 
 func TestHolderThatLostItsLockStoresNothing(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		a, b := s.client("a"), s.client("b")
 		result, err := a.Idempotent(s.ctx, "job", time.Hour, func(context.Context) ([]byte, error) {
@@ -123,6 +126,7 @@ func TestHolderThatLostItsLockStoresNothing(t *testing.T) {
 }
 
 func TestShutdownWaitsForARunningHandler(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		c, o := s.client("a"), orders{during: func() { time.Sleep(time.Second) }}
 		other := s.post(s.client("b"), &o)

@@ -37,6 +37,7 @@ var lengthenings = map[string]func(s *scene, l rlock.Locker) *rlock.Hold{
 }
 
 func TestNextHolderDoesNotInheritALongerLease(t *testing.T) {
+	t.Parallel()
 	const lease = 10 * time.Second
 	for kind, lock := range map[string]func(*holdfast.Client) rlock.Locker{
 		"plain":  func(c *holdfast.Client) rlock.Locker { return c.Lock("n") },
@@ -80,6 +81,7 @@ func TestNextHolderDoesNotInheritALongerLease(t *testing.T) {
 }
 
 func TestReaderKeepsItsOwnExtension(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		c, other := s.client("c"), s.client("other")
 		l := c.RWLock("n").Read()
@@ -94,6 +96,7 @@ func TestReaderKeepsItsOwnExtension(t *testing.T) {
 }
 
 func TestReaderDoesNotInheritAnExtensionThatWasNeverSent(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		const lease = 10 * time.Second
 		slow := limiterLink{lateBy: 100 * time.Millisecond}

@@ -135,7 +135,7 @@ var lockKinds = map[string]func(c *holdfast.Client, name string) holdfast.Locker
 }
 
 // sized returns the size of a scenario, which is smaller with the race detector. CI also runs this package without it.
-func sized[T int | time.Duration](full, withRace T) T {
+func sized[T any](full, withRace T) T {
 	if info, ok := debug.ReadBuildInfo(); ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
 		return withRace
 	}

@@ -202,6 +202,7 @@ func (m *quotaModel) pause(now int64) {
 }
 
 func TestQuotaAgreesWithAnExactModel(t *testing.T) {
+	t.Parallel()
 	for seed := range *quotaSeeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			play(t, func(s *scene) {
@@ -243,6 +244,7 @@ func TestQuotaAgreesWithAnExactModel(t *testing.T) {
 }
 
 func TestSlowRateRefillsBetweenFrequentFreeCalls(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		q := s.client("a").Quota("q", rquota.Rate("exports", 1, 24*time.Hour))
 		d, err := q.Allow(s.ctx)
@@ -257,6 +259,7 @@ func TestSlowRateRefillsBetweenFrequentFreeCalls(t *testing.T) {
 }
 
 func TestBriefStallDoesntCostAWaiterALongPeriod(t *testing.T) {
+	t.Parallel()
 	for _, limit := range []rquota.Limit{rquota.Rate("a", 1, time.Hour), rquota.Window("a", 1, time.Hour)} {
 		play(t, func(s *scene) {
 			c, start := s.client("a"), time.Now()
@@ -272,6 +275,7 @@ func TestBriefStallDoesntCostAWaiterALongPeriod(t *testing.T) {
 }
 
 func TestQuotaServesADistantClient(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		q, start := s.Process(600 * time.Millisecond)[0].Quota("q", rquota.Rate("a", 1, time.Second)), time.Now()
 		for range 20 {
@@ -283,6 +287,7 @@ func TestQuotaServesADistantClient(t *testing.T) {
 }
 
 func TestSettleRunsOnceDespiteFaults(t *testing.T) {
+	t.Parallel()
 	for seed := range uint64(5) {
 		play(t, func(s *scene) {
 			var mu sync.Mutex

@@ -57,6 +57,7 @@ func (l *limiterLink) fate(command []byte) link.Fate {
 }
 
 func TestRateLimitHoldsInAFlood(t *testing.T) {
+	t.Parallel()
 	for _, limit := range []int64{10, 3500} {
 		play(t, func(s *scene) {
 			var l limiterLink
@@ -88,6 +89,7 @@ func TestRateLimitHoldsInAFlood(t *testing.T) {
 
 // The queue takes longer than the command timeout, but Redis keeps replying.
 func TestRateLimitHoldsBeyondTheCommandTimeout(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		c := s.Process(200*time.Millisecond, holdfast.WithCommandTimeout(300*time.Millisecond))[0]
 		send := s.limited(c, 2, time.Minute)
@@ -102,6 +104,7 @@ func TestRateLimitHoldsBeyondTheCommandTimeout(t *testing.T) {
 }
 
 func TestRefusedKeyCostsFewCommandsAndStaysRefusedInAnOutage(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		l := limiterLink{lateBy: time.Hour}
 		s.Fate = l.fate
@@ -127,6 +130,7 @@ func TestRefusedKeyCostsFewCommandsAndStaysRefusedInAnOutage(t *testing.T) {
 
 // The reply that grants a whole second's permits arrives after 900 ms. They must not be used just before the next 100.
 func TestLateGrantIsRequestedAgain(t *testing.T) {
+	t.Parallel()
 	for desc, acquire := range map[string]func(context.Context, *rlimiter.Limiter) bool{
 		"Acquire":    func(ctx context.Context, l *rlimiter.Limiter) bool { return l.Acquire(ctx, 100) == nil },
 		"TryAcquire": func(ctx context.Context, l *rlimiter.Limiter) bool { return l.TryAcquire(ctx, 100) == nil },
@@ -152,6 +156,7 @@ func TestLateGrantIsRequestedAgain(t *testing.T) {
 }
 
 func TestLimiterGrantsWhenTheRoundTripExceedsTheInterval(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		l := s.Process(300 * time.Millisecond)[0].RateLimiter("api", rlimiter.Default(rlimiter.Overall, 2, 10*time.Millisecond))
 		require.NoError(s, l.Acquire(s.ctx, 1))
@@ -164,6 +169,7 @@ func TestLimiterGrantsWhenTheRoundTripExceedsTheInterval(t *testing.T) {
 }
 
 func TestLimiterReleaseLeavesNewerGrants(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		a, b := s.client("a").RateLimiter("api"), s.client("b").RateLimiter("api")
 		require.NoError(s, a.SetRate(s.ctx, rlimiter.Overall, 40_000, time.Minute))
@@ -179,6 +185,7 @@ func TestLimiterReleaseLeavesNewerGrants(t *testing.T) {
 }
 
 func TestWaitingForRetryAfterIsEnough(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		send := s.limited(s.Process(100 * time.Microsecond)[0], 1, time.Second)
 		require.Equal(s, http.StatusOK, send("a").Code)
@@ -193,6 +200,7 @@ func TestWaitingForRetryAfterIsEnough(t *testing.T) {
 }
 
 func TestRateLimitFieldsStateTheRealRate(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		c := s.client("a")
 		for per, want := range map[time.Duration][2]string{
@@ -209,6 +217,7 @@ func TestRateLimitFieldsStateTheRealRate(t *testing.T) {
 }
 
 func TestAllowCallersThatShareACommandLeaveOnTheirOwn(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		l := limiterLink{lateBy: time.Hour}
 		s.Fate = l.fate
@@ -247,6 +256,7 @@ func TestAllowCallersThatShareACommandLeaveOnTheirOwn(t *testing.T) {
 
 // Grants that are stale when they arrive are requested again. Those replies show that Redis works.
 func TestSlowRepliesDoNotOpenTheLimit(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		l := limiterLink{lateBy: 130 * time.Millisecond}
 		s.Fate = l.fate

@@ -32,6 +32,7 @@ func (s *scene) countReports() *atomic.Int64 {
 }
 
 func TestHungHolderWithRequestsBehindIt(t *testing.T) {
+	t.Parallel()
 	for kind, of := range lockKinds {
 		t.Run(kind, func(t *testing.T) {
 			play(t, func(s *scene) {
@@ -79,6 +80,7 @@ func TestHungHolderWithRequestsBehindIt(t *testing.T) {
 }
 
 func TestFastCallsSendNoReport(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		reports := s.countReports()
 		c, silent := s.client("c"), s.client("silent", holdfast.WithoutReports())
@@ -91,6 +93,7 @@ func TestFastCallsSendNoReport(t *testing.T) {
 }
 
 func TestReportIsBounded(t *testing.T) {
+	t.Parallel()
 	n := sized(5000, 500)
 	play(t, func(s *scene) {
 		reports := s.countReports()
@@ -133,6 +136,7 @@ func TestReportIsBounded(t *testing.T) {
 }
 
 func TestReportEndsWithItsClient(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		killed, closed, alive := s.client("killed"), s.client("closed"), s.client("alive")
 		for i, c := range []*holdfast.Client{killed, closed, alive} {
@@ -152,6 +156,7 @@ func TestReportEndsWithItsClient(t *testing.T) {
 }
 
 func TestOtherPrimitivesAreShown(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		a, b := s.client("a"), s.client("b")
 		require.NoError(s, a.ExpirableSemaphore("pool").SetPermits(s.ctx, 1))
@@ -189,6 +194,7 @@ func TestOtherPrimitivesAreShown(t *testing.T) {
 }
 
 func TestOtherDataAtTheNameIsLeftAlone(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		reports := s.countReports()
 		db := s.Servers[0].DB()
@@ -206,6 +212,7 @@ func TestOtherDataAtTheNameIsLeftAlone(t *testing.T) {
 }
 
 func TestKilledProcessVanishesAfterTheClockWasSetBack(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		killed, alive := s.client("killed"), s.client("alive")
 		s.must(killed.Lock("x").Lock(s.ctx))
@@ -221,6 +228,7 @@ func TestKilledProcessVanishesAfterTheClockWasSetBack(t *testing.T) {
 }
 
 func TestCloseDuringTheFirstWriteRemovesTheReport(t *testing.T) {
+	t.Parallel()
 	for at := 2000 * time.Millisecond; at < 2200*time.Millisecond; at += 20 * time.Millisecond {
 		play(t, func(s *scene) {
 			c := s.Process(50 * time.Millisecond)[0]
@@ -235,6 +243,7 @@ func TestCloseDuringTheFirstWriteRemovesTheReport(t *testing.T) {
 }
 
 func TestMapperThatPanicsOnTheNameOfReports(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		c := s.client("c", holdfast.WithNameMapper(func(name string) string { return strings.Split(name, "/")[1] }))
 		h := s.must(c.Lock("tenant/a").Lock(s.ctx))
@@ -248,6 +257,7 @@ func TestMapperThatPanicsOnTheNameOfReports(t *testing.T) {
 
 // Each write reads the list of all reports, so their number must have a limit.
 func TestNumberOfReportsIsBounded(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		s.must(s.client("holder").Lock("a").Lock(s.ctx))
 		for i := range 104 {

@@ -41,6 +41,7 @@ func (s *scene) repeat(calls ...func(context.Context)) (stop func()) {
 
 // Callers nest locks of all kinds and creations in one order, and often give up.
 func TestOrderedCallersOnSlowLinksAreNoVictims(t *testing.T) {
+	t.Parallel()
 	type step func(context.Context, *holdfast.Client, func(context.Context) error) error
 	locking := func(of func(*holdfast.Client, string) holdfast.Locker, name string) step {
 		return func(ctx context.Context, c *holdfast.Client, f func(context.Context) error) error {
@@ -92,8 +93,9 @@ func TestOrderedCallersOnSlowLinksAreNoVictims(t *testing.T) {
 }
 
 func TestReaderBehindWritersOnSlowLinks(t *testing.T) {
+	t.Parallel()
 	for _, delay := range linkDelays {
-		for _, processes := range []int{1, 10} {
+		for _, processes := range sized([]int{1, 10}, []int{1}) {
 			for _, deadline := range []time.Duration{1300 * time.Millisecond, 5 * time.Second} {
 				t.Run(fmt.Sprintf("%v/%d processes/%v", delay, processes, deadline), func(t *testing.T) {
 					play(t, func(s *scene) {
@@ -117,6 +119,7 @@ func TestReaderBehindWritersOnSlowLinks(t *testing.T) {
 }
 
 func TestHungHolderIsStalledWhileCallersGiveUp(t *testing.T) {
+	t.Parallel()
 	for kind, of := range lockKinds {
 		t.Run(kind, func(t *testing.T) {
 			play(t, func(s *scene) {
@@ -150,6 +153,7 @@ func TestHungHolderIsStalledWhileCallersGiveUp(t *testing.T) {
 // The holder of x waits for an entry whose creation needs y, and the holder of y waits for x. If a creation fails,
 // another caller begins the next.
 func TestCycleThroughAPopularEntryIsBroken(t *testing.T) {
+	t.Parallel()
 	for _, delay := range linkDelays {
 		t.Run(delay.String(), func(t *testing.T) {
 			play(t, func(s *scene) {
@@ -186,6 +190,7 @@ func TestCycleThroughAPopularEntryIsBroken(t *testing.T) {
 
 // One permit is held for long. The other changes hands too fast to be reported, and is free while a reply travels.
 func TestSemaphoreWithALongQueueIsNotStalled(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		onCall := s.client("on-call")
 		_, err := onCall.ExpirableSemaphore("pool").WithDefault(2).Acquire(s.ctx)

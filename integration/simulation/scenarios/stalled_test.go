@@ -34,6 +34,7 @@ func (s *scene) verdict(c *holdfast.Client, name string) string {
 func (s *scene) waitFor(l holdfast.Locker) { go func() { _, _ = l.Lock(s.ctx) }() }
 
 func TestOldHoldIsStalledOnceSomebodyWaits(t *testing.T) {
+	t.Parallel()
 	for kind, of := range lockKinds {
 		t.Run(kind, func(t *testing.T) {
 			play(t, func(s *scene) {
@@ -59,6 +60,7 @@ func TestOldHoldIsStalledOnceSomebodyWaits(t *testing.T) {
 }
 
 func TestListenerThatDoesNotQueueIsAWaiter(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		c := s.client("c")
 		s.must(c.Lock("x").Lock(s.ctx))
@@ -70,6 +72,7 @@ func TestListenerThatDoesNotQueueIsAWaiter(t *testing.T) {
 }
 
 func TestHolderWithoutAReportHasAnUnknownAge(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		silent, api := s.client("silent", holdfast.WithoutReports()), s.client("api")
 		s.must(silent.Lock("x").Lock(s.ctx))
@@ -81,6 +84,7 @@ func TestHolderWithoutAReportHasAnUnknownAge(t *testing.T) {
 }
 
 func TestSemaphoreIsStalledOnlyIfNoPermitChangesHands(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		old, api := s.client("old"), s.client("api")
 		pool := api.ExpirableSemaphore("pool").WithDefault(2)
@@ -110,6 +114,7 @@ func TestSemaphoreIsStalledOnlyIfNoPermitChangesHands(t *testing.T) {
 
 // The readers of one client and one line are reported as one, with the age of the oldest.
 func TestReadersAreStalledOnlyIfAllAreOld(t *testing.T) {
+	t.Parallel()
 	youngest := regexp.MustCompile(`,"youngestMs":\d+`)
 	for release, want := range map[string]string{"current": "fine", "earlier": "unknown"} {
 		t.Run(release, func(t *testing.T) {
@@ -141,6 +146,7 @@ func TestReadersAreStalledOnlyIfAllAreOld(t *testing.T) {
 
 // Two processes each hold one lock and wait for the other's, and no context connects the calls.
 func TestWhichCyclesArePossibleDeadlocks(t *testing.T) {
+	t.Parallel()
 	for what, tc := range map[string]struct {
 		isSameLine, waitsFirst bool
 		after                  time.Duration
@@ -176,6 +182,7 @@ func TestWhichCyclesArePossibleDeadlocks(t *testing.T) {
 }
 
 func TestCycleThroughASemaphoreIsPossibleOnlyWithoutTurnover(t *testing.T) {
+	t.Parallel()
 	play(t, func(s *scene) {
 		a, b, other := s.client("a"), s.client("b"), s.client("other")
 		pool := func(c *holdfast.Client) *rsemaphore.Expirable { return c.ExpirableSemaphore("pool").WithDefault(2) }
