@@ -251,7 +251,7 @@ func TestLocksScansEveryMaster(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()
 	cluster := redistest.StartCluster(t, 3)
-	rdb := cluster.Client(t, func(o *redis.ClusterOptions) { o.ReadTimeout = redistest.Hang })
+	rdb := cluster.Client(t)
 	c := clienttest.New(t, rdb)
 	want := make(map[string]holdfast.Kind)
 	for i := range 300 {

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest/copies"
+	"github.com/holdfast-go/holdfast/internal/testkit/redistest/runner"
 	"github.com/holdfast-go/holdfast/internal/wait"
 )
 
@@ -27,10 +28,10 @@ type bench struct {
 
 func newBench(t *testing.T, name string) *bench {
 	b := &bench{t: t, rdb: redistest.For(t).Client(t)}
-	runner := script.NewRunner(b.rdb, script.Config{})
+	scripts := runner.New(b.rdb)
 	b.Latch = NewLatch(&core.Services{
-		Runner:   runner,
-		Numbered: numbered.New(numbered.Config{Runner: runner}),
+		Runner:   scripts,
+		Numbered: numbered.New(numbered.Config{Runner: scripts}),
 		Waits:    &wait.Loop{},
 		MapName:  func(n string) string { return n },
 	}, name)

@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest/copies"
+	"github.com/holdfast-go/holdfast/internal/testkit/redistest/runner"
 )
 
 // bench runs operations on a limiter, each with its duplicates.
@@ -28,12 +29,12 @@ type bench struct {
 
 func newBench(t *testing.T) *bench {
 	b := &bench{t: t, rdb: redistest.For(t).Client(t)}
-	runner := script.NewRunner(b.rdb, script.Config{})
+	scripts := runner.New(b.rdb)
 	name := t.Name()
 	b.Limiter = NewLimiter(&core.Services{
 		ClientID: "client-1",
-		Runner:   runner,
-		Numbered: numbered.New(numbered.Config{Runner: runner}),
+		Runner:   scripts,
+		Numbered: numbered.New(numbered.Config{Runner: scripts}),
 		MapName:  func(n string) string { return n },
 	}, name)
 	b.Bench = copies.New(t, b.rdb, b.state, limiterScript, name, b.windowKeys...)

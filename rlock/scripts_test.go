@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/lock"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
+	"github.com/holdfast-go/holdfast/internal/testkit/redistest/runner"
 	"github.com/holdfast-go/holdfast/internal/testkit/scripttest"
 )
 
@@ -176,7 +177,7 @@ func TestRenewTouchesOnlyTheHolders(t *testing.T) {
 	require.NoError(t, b.Redis.RPush(ctx, list, "x").Err())
 	for range 2 {
 		holders := []string{"a:x:1", "a:x:1", "a:x:1", "a:x:1", "a:x:1"}
-		reply := script.NewRunner(b.Redis, script.Config{}).Once(ctx, plainKind.Renewal.Call([]string{short, long, foreign, list, none}, holders, m90))
+		reply := runner.New(b.Redis).Once(ctx, plainKind.Renewal.Call([]string{short, long, foreign, list, none}, holders, m90))
 		require.NoError(t, reply.Err)
 		require.Equal(t, []any{int64(1), int64(1), int64(0), int64(0), int64(0)}, reply.Val)
 		require.Greater(t, b.Redis.PTTL(ctx, short).Val(), m60)

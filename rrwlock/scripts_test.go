@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/lock"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
+	"github.com/holdfast-go/holdfast/internal/testkit/redistest/runner"
 	"github.com/holdfast-go/holdfast/internal/testkit/scripttest"
 )
 
@@ -157,7 +158,7 @@ func TestRenewTouchesOnlyTheHolder(t *testing.T) {
 	renew := func(holder string, lease time.Duration, held int64, leaves string) {
 		t.Helper()
 		for range 2 {
-			reply := script.NewRunner(b.Redis, script.Config{}).Once(t.Context(), renewal.Call([]string{b.Key}, []string{holder}, lease))
+			reply := runner.New(b.Redis).Once(t.Context(), renewal.Call([]string{b.Key}, []string{holder}, lease))
 			require.NoError(t, reply.Err)
 			require.Equal(t, []any{held}, reply.Val)
 			require.Equal(t, leaves, b.Look())

@@ -12,8 +12,8 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
+	"github.com/holdfast-go/holdfast/internal/testkit/redistest/runner"
 	"github.com/holdfast-go/holdfast/internal/wait"
 )
 
@@ -200,7 +200,7 @@ func TestRenewTouchesOnlyLivePermits(t *testing.T) {
 	hex := func(c byte) string { return id(letter(c)).String() }
 	for range 2 {
 		call := renewal.Call([]string{key, key, key, key, key, list}, []string{hex('a'), hex('b'), hex('c'), hex('n'), hex('x'), hex('a')}, 30*time.Minute)
-		r := script.NewRunner(b.rdb, script.Config{}).Once(ctx, call)
+		r := runner.New(b.rdb).Once(ctx, call)
 		require.NoError(t, r.Err)
 		require.Equal(t, []any{int64(1), int64(1), int64(0), int64(1), int64(0), int64(0)}, r.Val)
 		require.Contains(t, b.used(), "[a30 b90 c! n")

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/task"
 	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
+	"github.com/holdfast-go/holdfast/internal/testkit/redistest/runner"
 )
 
 // counter is a client that counts under one name, behind a proxy.
@@ -40,7 +41,7 @@ func newCounter(t *testing.T) *counter {
 		require.NoError(t, rdb.Close())
 	})
 	log := slog.New(slog.DiscardHandler)
-	c := New(Config{Runner: script.NewRunner(rdb, script.Config{Log: log, Tasks: tasks}), Tasks: tasks, Timeout: redistest.Hang})
+	c := New(Config{Runner: script.NewRunner(rdb, script.Config{Log: log, Tasks: tasks, ReadTimeout: redistest.Hang}), Tasks: tasks, Timeout: redistest.Hang})
 	key := t.Name()
 	n := &counter{Client: c, t: t, proxy: proxy, direct: redistest.For(t).Client(t), target: c.Target(key, counting), key: key}
 	require.EqualValues(t, 0, n.add(t.Context(), Drop, 0).N) // loads the script and learns the server's time
@@ -232,7 +233,7 @@ func TestLateEssentialOperationGetsAResultWhenMemoryIsFull(t *testing.T) {
 	require.NoError(t, rdb.ConfigSet(t.Context(), "maxmemory", "1").Err())
 	const seq, deadline = 1, 1
 	call := script.NewCall(counting, []string{"{n}", "{n}:record"}, seq, recordTTLMillis, deadline, 2, "essential", "add", 1)
-	reply := script.NewRunner(rdb, script.Config{}).Once(t.Context(), call)
+	reply := runner.New(rdb).Once(t.Context(), call)
 	require.NoError(t, reply.Err)
 	require.Contains(t, reply.Val, late)
 }

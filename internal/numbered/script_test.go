@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
+	"github.com/holdfast-go/holdfast/internal/testkit/redistest/runner"
 )
 
 // counting is a minimal numbered script.
@@ -40,7 +41,7 @@ type fixture struct {
 
 func newFixture(t *testing.T) *fixture {
 	rdb := redistest.For(t).Client(t)
-	return &fixture{t: t, rdb: rdb, key: t.Name(), runner: script.NewRunner(rdb, script.Config{})}
+	return &fixture{t: t, rdb: rdb, key: t.Name(), runner: runner.New(rdb)}
 }
 
 const (

@@ -198,7 +198,7 @@ func TestHungNodeLosesOnlyItsOwnHolds(t *testing.T) {
 	t.Parallel()
 	cluster := redistest.StartCluster(t, 3)
 	hangs := cluster.Nodes()[0]
-	rdb := cluster.Client(t, func(o *redis.ClusterOptions) { o.ReadTimeout = redistest.Hang })
+	rdb := cluster.Client(t)
 	c := newClient(t, rdb, holdfast.WithLease(safeLease), holdfast.WithRenewBatch(1)) // more batches than may be in flight
 	var lost, kept []*holdfast.Hold
 	for i := range 90 {

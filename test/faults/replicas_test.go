@@ -276,7 +276,7 @@ func TestReplicasOnACluster(t *testing.T) {
 	nodes := cluster.Nodes()
 	replicas := []*redistest.Server{cluster.StartReplica(t, nodes[0]), cluster.StartReplica(t, nodes[1])}
 	const lease = 2 * renewedLease // which allows WAIT a third of it
-	rdb := cluster.Client(t, func(o *redis.ClusterOptions) { o.ReadTimeout = redistest.Hang })
+	rdb := cluster.Client(t)
 	c := newClient(t, rdb, holdfast.WithReplicas(1, lease/3), holdfast.WithLease(lease))
 	names := [2]string{}
 	for i := 0; names[0] == "" || names[1] == ""; i++ {

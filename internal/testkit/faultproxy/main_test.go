@@ -48,7 +48,7 @@ func setup(t *testing.T) (p *Proxy, via, direct *redis.Client, ctx context.Conte
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), redistest.Hang)
 	t.Cleanup(cancel)
-	direct = srv.Client(t, func(o *redis.Options) { o.ReadTimeout = redistest.Hang })
+	direct = srv.Client(t)
 	require.NoError(t, direct.FlushAll(ctx).Err())
 	p = New(t, srv.Addr())
 	return p, viaProxy(t, p), direct, ctx

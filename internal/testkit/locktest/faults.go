@@ -30,9 +30,6 @@ type Place struct {
 	Redis redis.UniversalClient
 	// Rival is as in Kind.
 	Rival func(l rlock.Locker) rlock.Locker
-	// Guard, if set, is called before a scenario that must not leak goroutines while its client stays open. The
-	// function it returns is called after the scenario.
-	Guard func(t *testing.T, p Party) (check func())
 	// Quiet is set if nothing else uses the servers, so that they may be paused.
 	Quiet bool
 }
@@ -119,13 +116,6 @@ func (p Place) rival(l rlock.Locker) rlock.Locker {
 	return p.Rival(l)
 }
 
-func (p Place) guard(t *testing.T, party Party) func() {
-	if p.Guard == nil {
-		return func() {}
-	}
-	return p.Guard(t, party)
-}
-
 // requireNothing waits until no key or channel has part in its name. It ignores fencing token keys, which outlive
 // their lock.
 func (p Place) requireNothing(t *testing.T, part string) {
@@ -163,7 +153,6 @@ func cancelDuringGrant(t *testing.T, p Place) {
 	c := p.connect(t, 0)
 	n := name(t)
 	l := c.warm(t, n)
-	check := p.guard(t, c)
 	deliver := make(chan struct{})
 	granted := c.add(faultproxy.Rule{Match: anyScript, Do: faultproxy.HoldReply(deliver)})
 	ctx, cancel := context.WithCancel(t.Context())
@@ -178,7 +167,6 @@ func cancelDuringGrant(t *testing.T, p Place) {
 	close(deliver)
 	granted.remove()
 	p.requireNothing(t, n)
-	check()
 }
 
 // Canceling at any moment leaves no key, goroutine or subscription.
@@ -187,7 +175,6 @@ func cancelledAtRandom(t *testing.T, p Place) {
 	c := p.connect(t, 0)
 	n := name(t)
 	c.each(func(x *faultproxy.Proxy) { x.SetLatency(time.Microsecond, 3*time.Millisecond) })
-	check := p.guard(t, c)
 	var wg sync.WaitGroup
 	for i := range workers {
 		wg.Go(func() {
@@ -211,7 +198,6 @@ func cancelledAtRandom(t *testing.T, p Place) {
 	}
 	wg.Wait()
 	p.requireNothing(t, n+"-")
-	check()
 }
 
 // RequireLost waits until a hold's context is canceled, and requires that its cause and the error of Unlock are

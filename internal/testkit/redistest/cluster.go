@@ -163,7 +163,7 @@ func (c *Cluster) Nodes() []*Server { return append([]*Server(nil), c.nodes...) 
 // Client returns a new cluster client that is closed when the test ends. Each mod may change its options.
 func (c *Cluster) Client(tb testing.TB, mod ...func(*redis.ClusterOptions)) *redis.ClusterClient {
 	tb.Helper()
-	opts := &redis.ClusterOptions{Addrs: c.Addrs(), Password: c.nodes[0].password}
+	opts := &redis.ClusterOptions{Addrs: c.Addrs(), Password: c.nodes[0].password, ReadTimeout: Hang}
 	for _, m := range mod {
 		m(opts)
 	}

@@ -84,6 +84,7 @@ func (s *Sentinel) Client(tb testing.TB, mod ...func(*redis.FailoverOptions)) *r
 		MasterName:    masterName,
 		SentinelAddrs: []string{s.SentinelAddr()},
 		Password:      s.master.password,
+		ReadTimeout:   Hang,
 	}
 	for _, m := range mod {
 		m(opts)

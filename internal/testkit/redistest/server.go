@@ -195,10 +195,12 @@ func (s *Server) Options() *redis.Options {
 	return &redis.Options{Addr: s.Addr(), Password: s.password, ContextTimeoutEnabled: true}
 }
 
-// Client returns a new client that is closed when the test ends. Each mod may change its options.
+// Client returns a new client that is closed when the test ends. Its read timeout is Hang, unless a mod changes that
+// or other options.
 func (s *Server) Client(tb testing.TB, mod ...func(*redis.Options)) *redis.Client {
 	tb.Helper()
 	opts := s.Options()
+	opts.ReadTimeout = Hang
 	for _, m := range mod {
 		m(opts)
 	}

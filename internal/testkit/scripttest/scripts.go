@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/lock"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
+	"github.com/holdfast-go/holdfast/internal/testkit/redistest/runner"
 )
 
 // Reply codes of the lock scripts, as defined in internal/lock.
@@ -96,7 +97,7 @@ func (s *Scripts) Run(make func(lock.Args) script.Call, state lock.Args, d time.
 func (s *Scripts) Send(make func(lock.Args) script.Call, state lock.Args, d time.Duration) any {
 	s.T.Helper()
 	state.Key, state.Channel, state.Deadline = s.Key, "channel", s.Now().Add(d).UnixMilli()
-	reply := script.NewRunner(s.Redis, script.Config{}).Once(context.Background(), make(state))
+	reply := runner.New(s.Redis).Once(context.Background(), make(state))
 	require.NoError(s.T, reply.Err)
 	return reply.Val
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/testkit/redistest/runner"
 )
 
 // Bench runs the operations of a script, each as a separate command.
@@ -56,7 +57,7 @@ func (b *Bench) Run(do string, args ...any) (result string) {
 // once sends c once and returns the result stored in the command record.
 func (b *Bench) once(c script.Call) string {
 	b.tb.Helper()
-	reply := script.NewRunner(b.rdb, script.Config{}).Once(context.Background(), c)
+	reply := runner.New(b.rdb).Once(context.Background(), c)
 	if reply.Err != nil {
 		b.tb.Fatal(reply.Err)
 	}

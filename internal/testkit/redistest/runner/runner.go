@@ -1,0 +1,15 @@
+// Package runner runs single scripts on a real server. Only tests import it.
+package runner
+
+import (
+	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/task"
+	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
+)
+
+// New returns a runner for Once and Batch whose attempts time out only if they hang.
+func New(rdb redis.UniversalClient) *script.Runner {
+	return script.NewRunner(rdb, script.Config{ReadTimeout: redistest.Hang, Tasks: task.NewGroup()})
+}
