@@ -13,7 +13,7 @@ test: ## run the tests with the race detector (installs redis-server if possible
 	@scripts/test.sh
 
 integration: ## test against Sentinel, Cluster, other servers and Redisson, and check the benchmarks (installs servers, a JDK and Maven if possible)
-	@PKGS="./integration/... ./integration/simulation/... ./test/bench/... ./test/bench/peers/..." scripts/test.sh
+	@PKGS="./integration/... ./integration/simulation ./test/bench/... ./test/bench/peers/..." scripts/test.sh
 
 compat: ## check compatibility with earlier releases: API, flags, JSON, stored data, mixed versions
 	@scripts/test.sh --setup
@@ -23,7 +23,7 @@ simulate: ## run short random histories in fake time until interrupted; KIND=loc
 	@cd integration/simulation && go test -count=1 -v -timeout 0 -run '^TestHistories$$' . \
 		$(if $(SEED),-seed $(SEED),-for 0 -first $$(date +%s)000) $(if $(KIND),-kind $(KIND))
 
-simulate-faults: ## check that the simulation detects known bugs, one patch at a time; FOR=1m is the time limit for each
+simulate-faults: ## check that the tests and the simulation detect known bugs, one patch at a time; FOR=1m limits the histories for each
 	@scripts/faults.sh
 
 load: ## test every primitive under steady load, a blip and overload, in fake time; RUN=fair/overload selects

@@ -1,42 +1,69 @@
 #!/usr/bin/env bash
-# Checks that the simulation detects known bugs. Applies each patch in integration/simulation/testdata/faults
-# to a copy of the tree, and runs histories until one fails. A line "Kind: NAME" in a patch limits them to that kind.
+# Checks that the tests detect known bugs. Each patch in integration/simulation/testdata/faults plants one, in an overlay
+# that leaves the tree unchanged. A line in the patch says what must find it:
+#
+#   Tests: PACKAGE…   a test of one of these packages, which scripts/test.sh runs. They are tried in order
+#   Kind: NAME        the random histories of that kind; without either line, those of any kind
 #
 #   scripts/faults.sh [name…]   e.g. scripts/faults.sh update-creates-key; default: all
 #
-#   FOR   time limit for each patch (1m)
+#   FOR   time limit for the histories of each patch (1m)
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
+scripts/test.sh --setup >/dev/null
+source scripts/goflags.sh
+export GOWORK="$PWD/go.work" GOFLAGS="$GOFLAGS -race=false"
 
-faults=integration/simulation/testdata/faults
+faults=$PWD/integration/simulation/testdata/faults
 if [ $# = 0 ]; then
   set -- "$faults"/*.patch
   set -- "${@##*/}"
 fi
 
-copy=$(mktemp -d)
-trap 'rm -rf "$copy"' EXIT
+tmp=$(mktemp -d)
+trap 'rm -rf "$tmp"' EXIT
 trap 'exit 130' INT
 trap 'exit 143' TERM
-git ls-files -z | tar -c --null -T - | tar -x -C "$copy"
-cd "$copy"
-export GOWORK="$copy/go.work"
+
+# plant writes the files that a patch changes, and the overlay that puts them in place of the tree's.
+plant() {
+  local file entries=
+  for file in $(git apply --numstat "$1" | cut -f 3); do
+    mkdir -p "$tmp/tree/$(dirname "$file")"
+    cp "$file" "$tmp/tree/$file"
+    entries+="${entries:+,}\"$PWD/$file\":\"$tmp/tree/$file\""
+  done
+  git -C "$tmp/tree" apply "$1"
+  echo "{\"Replace\":{$entries}}" >"$tmp/overlay.json"
+}
+
+# fails runs tests with the overlay, and reports whether one failed. Any other error, such as a build's, ends the script.
+fails() {
+  go test -overlay "$tmp/overlay.json" -count=1 -failfast "$@" >"$tmp/log" 2>&1 && return 1
+  grep -qE -- '--- FAIL|VIOLATION:' "$tmp/log" || { cat "$tmp/log"; exit 1; }
+}
+
+# found reports whether the tests that a patch names detect its bug.
+found() {
+  local package packages
+  packages=$(sed -n 's/^Tests: //p' "$1")
+  for package in $packages; do
+    if fails "$package"; then return; fi
+  done
+  [ -z "$packages" ] && fails -timeout 0 -run '^TestHistories$' ./integration/simulation \
+    -kind "$(sed -n 's/^Kind: //p' "$1")" -for "${FOR:-1m}" -first "${FIRST:-1}" -enough 1
+}
 
 unseen=()
 for name in "${@%.patch}"; do
-  git apply "$faults/$name.patch"
-  go test -c -o simulation.test ./integration/simulation
-  kind=$(sed -n 's/^Kind: //p' "$faults/$name.patch")
+  plant "$faults/$name.patch"
   from=$SECONDS
-  if ./simulation.test -test.run '^TestHistories$' -kind "$kind" -for "${FOR:-1m}" -first "${FIRST:-1}" -enough 1 >log 2>&1; then
-    unseen+=("$name")
-    echo "NOT FOUND: $name: $(grep '^simulation:' log | tail -n 1)"
-  elif ! grep -q VIOLATION: log; then
-    cat log
-    exit 1
+  if found "$faults/$name.patch"; then
+    how=$(grep -m 1 -o 'VIOLATION: .*' "$tmp/log" || grep -m 1 -o -- '--- FAIL: [^ ]*' "$tmp/log")
+    echo "found: $name, after $((SECONDS - from)) s: ${how:0:200}"
   else
-    echo "found: $name, after $((SECONDS - from)) s: $(grep -m 1 -o 'VIOLATION: .*' log | cut -c 1-200)"
+    unseen+=("$name")
+    echo "NOT FOUND: $name"
   fi
-  git apply -R "$faults/$name.patch"
 done
 [ ${#unseen[@]} = 0 ]

@@ -117,7 +117,8 @@ check "gofumpt" formatted
 check "go vet" go vet work
 check "go fix" go fix -diff work
 check "lua" scripts_ok
-check "faults that the simulation must find" git apply --check integration/simulation/testdata/faults/*.patch
+check "real time in tests" scripts/realtime.sh
+check "faults that the tests must find" git apply --check integration/simulation/testdata/faults/*.patch
 check "golangci config" "$tools/golangci-lint" config verify
 check "golangci-lint" golangci
 check "examples/migrations" outside_workspace

@@ -6,8 +6,8 @@
 #   scripts/test.sh [go test flags]   e.g. scripts/test.sh -run TestFair -v
 #   scripts/test.sh --setup           only install what is missing
 #
-#   PKGS                    packages to test (all but ./integration/... and the
-#                           benchmarks in ./test/bench/...)
+#   PKGS                    packages to test (all but ./integration/... and ./test/bench/...;
+#                           of the simulation, its scenarios and tests of time)
 #   P                       test binaries at a time (three for two processors:
 #                           most tests wait more than they compute)
 #   TIMEOUT                 limit for one package (20m)
@@ -121,10 +121,11 @@ setup
 export GOWORK="$PWD/go.work"
 if [ -z "${PKGS:-}" ]; then
   PKGS=$(go list work | grep -vE '/holdfast/(integration|test/bench)' | tr '\n' ' ')
+  PKGS+=$(go list ./integration/simulation/... | grep -vE "/(simulation|load)$" | tr '\n' ' ')
 fi
 read -ra pkgs <<<"$PKGS"
-integration=
-case $PKGS in
+integration= # the simulation is a module of its own, and needs no other programs
+case ${PKGS//integration\/simulation/} in
   *integration* | work) integration=1 ;;
 esac
 
@@ -159,8 +160,8 @@ source scripts/goflags.sh
 echo "build and test with the race detector"
 # Start the slowest packages first, so that they do not finish long after the rest.
 # go test starts packages in the order of its arguments.
-longest='/(test/faults|integration/suites)$'
-long='/(examples|schedule|rlock|rrwlock|rsemaphore|integration/(redisson|trials))$'
+longest='/(test/faults|integration/(suites|simulation|simulation/scenarios))$'
+long='/(examples|cmd/holdfast|integration/(redisson|trials))$'
 all=$(go list "${pkgs[@]}")
 # The load tests are too slow with the race detector, so a pattern doesn't select them. See make load.
 if [[ $PKGS != *simulation/load* ]]; then

@@ -1,0 +1,24 @@
+#!/usr/bin/env bash
+# Finds tests that sleep or measure time outside a testing/synctest bubble; see "Tests" in CONTRIBUTING.md.
+# A file that uses synctest is trusted. Elsewhere, a line that needs real time ends with "// real time: REASON".
+#
+#   scripts/realtime.sh [path…]   default: the whole tree
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+
+tests='_test\.go$|^internal/testkit/(clienttest|locktest|scripttest)/|^integration/internal/scenario/'
+# All tests of the first group run in a bubble. The subject of the second is real time.
+exempt='^(integration/simulation|internal/lock|internal/wait)/'
+exempt+='|^(integration/(chaos|outages|containers)|test/bench)/'
+timed='time\.(Sleep|Since|Until)\(|^[[:space:]]*<-time\.After\(|; <-time\.After\(|(require|assert)\.(Never|WithinDuration|WithinRange|Eventually)\('
+
+found=$(git ls-files --cached --others --exclude-standard -- "$@" | grep -E "$tests" | grep -vE "$exempt" |
+  while IFS= read -r file; do
+    if [ -f "$file" ] && ! grep -q '"testing/synctest"' "$file"; then
+      grep -HnE "$timed" "$file" | grep -v '// real time: ' || true
+    fi
+  done)
+if [ -n "$found" ]; then
+  printf '%s\n' "$found" "These lines depend on real time. Wait for an event, or move the test into a bubble."
+  exit 1
+fi
