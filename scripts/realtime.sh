@@ -6,15 +6,15 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-tests='_test\.go$|^internal/testkit/(clienttest|locktest|scripttest)/|^integration/internal/scenario/'
+tests='_test\.go$|^internal/testkit/(clienttest|locktest|permittest|scripttest)/|^integration/internal/scenario/'
 # All tests of the first group run in a bubble. The subject of the second is real time.
-exempt='^(integration/simulation|internal/lock|internal/wait)/'
+exempt='^(integration/simulation|internal/lock|internal/wait|test/compat/testdata/fleet)/'
 exempt+='|^(integration/(chaos|outages|containers)|test/bench)/'
-timed='time\.(Sleep|Since|Until)\(|^[[:space:]]*<-time\.After\(|; <-time\.After\(|(require|assert)\.(Never|WithinDuration|WithinRange|Eventually)\('
+timed='time\.(Sleep|Since|Until)\(|time\.Now\(\)\.Sub\(|^[[:space:]]*<-time\.After\(|; <-time\.After\(|(require|assert)\.(Never|WithinDuration|WithinRange|Eventually)\('
 
-found=$(git ls-files --cached --others --exclude-standard -- "$@" | grep -E "$tests" | grep -vE "$exempt" |
+found=$(git ls-files --cached --others --exclude-standard --error-unmatch -- "${@:-.}" |
   while IFS= read -r file; do
-    if [ -f "$file" ] && ! grep -q '"testing/synctest"' "$file"; then
+    if [[ $file =~ $tests && ! $file =~ $exempt && -f $file ]] && ! grep -q '"testing/synctest"' "$file"; then
       grep -HnE "$timed" "$file" | grep -v '// real time: ' || true
     fi
   done)
