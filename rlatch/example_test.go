@@ -13,7 +13,7 @@ import (
 
 // Three workers count down. Waiters in any process continue after the last one.
 func ExampleLatch() {
-	client, _ := holdfast.Open(rlatch.Server().URL())
+	client, _ := holdfast.Open(rlatch.Server().URL(), holdfast.WithCommandTimeout(time.Minute))
 	defer client.Close()
 	ctx := context.Background()
 
@@ -36,14 +36,18 @@ func ExampleLatch() {
 }
 
 func ExampleOption() {
-	client, _ := holdfast.Open(rlatch.Server().URL())
+	client, _ := holdfast.Open(rlatch.Server().URL(), holdfast.WithCommandTimeout(time.Minute))
 	defer client.Close()
 	ctx := context.Background()
 
 	done := client.Latch("rlatch-example:bounded")
 	_, _ = done.TrySetCount(ctx, 1)
-	err := done.TryAwait(ctx, holdfast.Wait(20*time.Millisecond))
-	fmt.Println(errors.Is(err, holdfast.ErrNotAcquired))
+	fmt.Println(errors.Is(done.TryAwait(ctx), holdfast.ErrNotAcquired)) // without Wait, it checks once
+	var worker sync.WaitGroup
+	defer worker.Wait()
+	worker.Go(func() { _ = done.CountDown(ctx) })
+	fmt.Println(done.TryAwait(ctx, holdfast.Wait(time.Minute)))
 	// Output:
 	// true
+	// <nil>
 }

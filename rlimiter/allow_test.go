@@ -17,7 +17,7 @@ import (
 )
 
 func ExampleDecision() {
-	client, _ := holdfast.Open(rlimiter.Server().URL())
+	client, _ := holdfast.Open(rlimiter.Server().URL(), holdfast.WithCommandTimeout(time.Minute))
 	defer client.Close()
 
 	logins := client.RateLimiter("rlimiter-example:logins:"+client.ID(), rlimiter.Default(rlimiter.Overall, 2, time.Hour))

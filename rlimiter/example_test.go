@@ -12,15 +12,15 @@ import (
 
 // Allow two calls a minute across all processes.
 func ExampleLimiter() {
-	client, _ := holdfast.Open(rlimiter.Server().URL())
+	client, _ := holdfast.Open(rlimiter.Server().URL(), holdfast.WithCommandTimeout(time.Minute))
 	defer client.Close()
 	ctx := context.Background()
 
 	calls := client.RateLimiter("rlimiter-example:api")
-	set, err := calls.TrySetRate(ctx, rlimiter.Overall, 2, time.Minute)
+	set, err := calls.TrySetRate(ctx, rlimiter.Overall, 2, time.Hour)
 	fmt.Println("set:", set, err)
 	fmt.Println(calls.Acquire(ctx, 1), calls.Acquire(ctx, 1))
-	err = calls.TryAcquire(ctx, 1, rlimiter.Wait(time.Second)) // fails immediately, since a second is too short
+	err = calls.TryAcquire(ctx, 1, rlimiter.Wait(time.Minute)) // fails immediately, since a minute is too short
 	fmt.Println("limited:", errors.Is(err, holdfast.ErrNotAcquired))
 	// Output:
 	// set: true <nil>
@@ -29,7 +29,7 @@ func ExampleLimiter() {
 }
 
 func ExampleConfig() {
-	client, _ := holdfast.Open(rlimiter.Server().URL())
+	client, _ := holdfast.Open(rlimiter.Server().URL(), holdfast.WithCommandTimeout(time.Minute))
 	defer client.Close()
 	ctx := context.Background()
 
@@ -47,7 +47,7 @@ func ExampleKind() {
 
 // An option that is used in several places.
 func ExampleRateOption() {
-	client, _ := holdfast.Open(rlimiter.Server().URL())
+	client, _ := holdfast.Open(rlimiter.Server().URL(), holdfast.WithCommandTimeout(time.Minute))
 	defer client.Close()
 
 	forgotten := rlimiter.KeepAlive(24 * time.Hour)
@@ -58,22 +58,22 @@ func ExampleRateOption() {
 
 // The error says when to retry.
 func ExampleOption() {
-	client, _ := holdfast.Open(rlimiter.Server().URL())
+	client, _ := holdfast.Open(rlimiter.Server().URL(), holdfast.WithCommandTimeout(time.Minute))
 	defer client.Close()
 	ctx := context.Background()
 
 	calls := client.RateLimiter("rlimiter-example:refused")
-	_ = calls.SetRate(ctx, rlimiter.Overall, 1, time.Minute)
+	_ = calls.SetRate(ctx, rlimiter.Overall, 1, time.Hour)
 	_ = calls.Acquire(ctx, 1)
-	err := calls.TryAcquire(ctx, 1, rlimiter.Wait(time.Second))
+	err := calls.TryAcquire(ctx, 1, rlimiter.Wait(time.Minute))
 	var refused *holdfast.NotAcquiredError
-	fmt.Println(errors.As(err, &refused), refused.Remaining > 50*time.Second)
+	fmt.Println(errors.As(err, &refused), refused.Remaining > 50*time.Minute)
 	// Output: true true
 }
 
 // One limiter per customer. It needs no setup, and expires when it is idle.
 func ExampleLimiterOption() {
-	client, _ := holdfast.Open(rlimiter.Server().URL())
+	client, _ := holdfast.Open(rlimiter.Server().URL(), holdfast.WithCommandTimeout(time.Minute))
 	defer client.Close()
 
 	perCustomer := rlimiter.Default(rlimiter.Overall, 100, time.Minute, rlimiter.KeepAlive(time.Hour))

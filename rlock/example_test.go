@@ -11,7 +11,7 @@ import (
 )
 
 func ExampleLock() {
-	client, _ := holdfast.Open(rlock.URL())
+	client, _ := holdfast.Open(rlock.URL(), holdfast.WithCommandTimeout(time.Minute))
 	defer client.Close()
 	ctx := context.Background()
 
@@ -28,7 +28,7 @@ func ExampleLock() {
 
 // Code that takes a Locker works with every kind of lock.
 func ExampleLocker() {
-	client, _ := holdfast.Open(rlock.URL())
+	client, _ := holdfast.Open(rlock.URL(), holdfast.WithCommandTimeout(time.Minute))
 	defer client.Close()
 
 	nightly := func(l rlock.Locker) error {
@@ -44,7 +44,7 @@ func ExampleLocker() {
 }
 
 func ExampleHold_Extend() {
-	client, _ := holdfast.Open(rlock.URL())
+	client, _ := holdfast.Open(rlock.URL(), holdfast.WithCommandTimeout(time.Minute))
 	defer client.Close()
 	ctx := context.Background()
 
@@ -58,7 +58,7 @@ func ExampleHold_Extend() {
 }
 
 func ExampleOption() {
-	client, _ := holdfast.Open(rlock.URL())
+	client, _ := holdfast.Open(rlock.URL(), holdfast.WithCommandTimeout(time.Minute))
 	defer client.Close()
 	ctx := context.Background()
 
@@ -70,7 +70,7 @@ func ExampleOption() {
 }
 
 func ExampleLockOption() {
-	client, _ := holdfast.Open(rlock.URL())
+	client, _ := holdfast.Open(rlock.URL(), holdfast.WithCommandTimeout(time.Minute))
 	defer client.Close()
 	ctx := context.Background()
 
@@ -85,7 +85,7 @@ func ExampleLockOption() {
 
 // Send the token with each write to the resource that the lock protects. See module fence.
 func ExampleFencedLock() {
-	client, _ := holdfast.Open(rlock.URL())
+	client, _ := holdfast.Open(rlock.URL(), holdfast.WithCommandTimeout(time.Minute))
 	defer client.Close()
 	ctx := context.Background()
 
@@ -107,7 +107,7 @@ func ExampleFencedLock() {
 
 // After Redis has lost its data, continue from the largest token that the database has seen.
 func ExampleFencedLock_RaiseToken() {
-	client, _ := holdfast.Open(rlock.URL())
+	client, _ := holdfast.Open(rlock.URL(), holdfast.WithCommandTimeout(time.Minute))
 	defer client.Close()
 	ctx := context.Background()
 
@@ -126,7 +126,7 @@ func ExampleFencedLock_RaiseToken() {
 }
 
 func ExampleSpinLock() {
-	client, _ := holdfast.Open(rlock.URL())
+	client, _ := holdfast.Open(rlock.URL(), holdfast.WithCommandTimeout(time.Minute))
 	defer client.Close()
 	ctx := context.Background()
 
@@ -138,7 +138,7 @@ func ExampleSpinLock() {
 }
 
 func ExampleBackoff() {
-	client, _ := holdfast.Open(rlock.URL())
+	client, _ := holdfast.Open(rlock.URL(), holdfast.WithCommandTimeout(time.Minute))
 	defer client.Close()
 	ctx := context.Background()
 
@@ -169,7 +169,7 @@ func ExampleExponentialBackoff() {
 
 // Waiters acquire the lock in the order in which they arrive, across all processes.
 func ExampleFairLock() {
-	client, _ := holdfast.Open(rlock.URL())
+	client, _ := holdfast.Open(rlock.URL(), holdfast.WithCommandTimeout(time.Minute))
 	defer client.Close()
 	ctx := context.Background()
 
@@ -192,7 +192,7 @@ func ExampleFairLock() {
 
 // The lock stays reserved only if the job has started.
 func ExampleMayStay() {
-	client, _ := holdfast.Open(rlock.URL())
+	client, _ := holdfast.Open(rlock.URL(), holdfast.WithCommandTimeout(time.Minute))
 	defer client.Close()
 	ctx := context.Background()
 

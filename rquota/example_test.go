@@ -12,7 +12,7 @@ import (
 
 // Stay within the limits of an outside API, across all processes.
 func ExampleQuota() {
-	client, _ := holdfast.Open(server.URL())
+	client, _ := holdfast.Open(server.URL(), holdfast.WithCommandTimeout(time.Minute))
 	defer client.Close()
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
@@ -31,7 +31,7 @@ func ExampleQuota() {
 
 // Amount an estimate, and correct it when the cost is known.
 func ExampleGrant() {
-	client, _ := holdfast.Open(server.URL())
+	client, _ := holdfast.Open(server.URL(), holdfast.WithCommandTimeout(time.Minute))
 	defer client.Close()
 	ctx := context.Background()
 
@@ -45,7 +45,7 @@ func ExampleGrant() {
 
 // Limits are arguments, so a new plan applies to the next call.
 func ExampleLimit() {
-	client, _ := holdfast.Open(server.URL())
+	client, _ := holdfast.Open(server.URL(), holdfast.WithCommandTimeout(time.Minute))
 	defer client.Close()
 	ctx := context.Background()
 
@@ -61,7 +61,7 @@ func ExampleLimit() {
 }
 
 func ExampleDecision() {
-	client, _ := holdfast.Open(server.URL())
+	client, _ := holdfast.Open(server.URL(), holdfast.WithCommandTimeout(time.Minute))
 	defer client.Close()
 
 	logins := client.Quota("login:ada", rquota.Rate("attempts", 1, time.Hour))
@@ -75,7 +75,7 @@ func ExampleDecision() {
 }
 
 func ExampleState() {
-	client, _ := holdfast.Open(server.URL())
+	client, _ := holdfast.Open(server.URL(), holdfast.WithCommandTimeout(time.Minute))
 	defer client.Close()
 
 	d, _ := client.Quota("key:42", rquota.Rate("second", 10, time.Second).Burst(50), rquota.Window("day", 100_000, 24*time.Hour)).
@@ -90,7 +90,7 @@ func ExampleState() {
 
 // One upload costs its size under one limit, and 1 under the other.
 func ExampleAmount() {
-	client, _ := holdfast.Open(server.URL())
+	client, _ := holdfast.Open(server.URL(), holdfast.WithCommandTimeout(time.Minute))
 	defer client.Close()
 
 	uploads := client.Quota("uploads:7", rquota.Window("files", 100, time.Hour), rquota.Window("bytes", 1_000_000, time.Hour))

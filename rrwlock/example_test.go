@@ -5,13 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"log"
+	"time"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/rrwlock"
 )
 
 func exampleClient() *holdfast.Client {
-	c, err := holdfast.Open(rrwlock.URL())
+	c, err := holdfast.Open(rrwlock.URL(), holdfast.WithCommandTimeout(time.Minute))
 	if err != nil {
 		log.Fatal(err)
 	}

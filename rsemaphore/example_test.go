@@ -12,7 +12,7 @@ import (
 
 // Each tenant runs as many jobs at once as its plan allows.
 func ExampleExpirable_WithLimit() {
-	client, _ := holdfast.Open(rsemaphore.Server().URL())
+	client, _ := holdfast.Open(rsemaphore.Server().URL(), holdfast.WithCommandTimeout(time.Minute))
 	defer client.Close()
 	ctx := context.Background()
 
@@ -31,7 +31,7 @@ func ExampleExpirable_WithLimit() {
 }
 
 func ExampleSemaphore() {
-	client, _ := holdfast.Open(rsemaphore.Server().URL())
+	client, _ := holdfast.Open(rsemaphore.Server().URL(), holdfast.WithCommandTimeout(time.Minute))
 	defer client.Close()
 	ctx := context.Background()
 
@@ -51,20 +51,20 @@ func ExampleSemaphore() {
 }
 
 func ExampleOption() {
-	client, _ := holdfast.Open(rsemaphore.Server().URL())
+	client, _ := holdfast.Open(rsemaphore.Server().URL(), holdfast.WithCommandTimeout(time.Minute))
 	defer client.Close()
 	ctx := context.Background()
 
 	s := client.Semaphore("rsemaphore-example:options")
 	_, _ = s.TrySetPermits(ctx, 1)
-	fmt.Println(s.TryAcquire(ctx, 1, rsemaphore.Wait(5*time.Second)))
+	fmt.Println(s.TryAcquire(ctx, 1, rsemaphore.Wait(time.Minute)))
 	// Output:
 	// <nil>
 }
 
 // The permits of a process that dies become free when their leases expire.
 func ExampleExpirable() {
-	client, _ := holdfast.Open(rsemaphore.Server().URL())
+	client, _ := holdfast.Open(rsemaphore.Server().URL(), holdfast.WithCommandTimeout(time.Minute))
 	defer client.Close()
 	ctx := context.Background()
 
@@ -83,7 +83,7 @@ func ExampleExpirable() {
 }
 
 func ExamplePermit() {
-	client, _ := holdfast.Open(rsemaphore.Server().URL())
+	client, _ := holdfast.Open(rsemaphore.Server().URL(), holdfast.WithCommandTimeout(time.Minute))
 	defer client.Close()
 	ctx := context.Background()
 
@@ -103,7 +103,7 @@ func ExamplePermit() {
 
 // A handle transfers a permit to another process. It works once.
 func ExamplePermit_Detach() {
-	client, _ := holdfast.Open(rsemaphore.Server().URL())
+	client, _ := holdfast.Open(rsemaphore.Server().URL(), holdfast.WithCommandTimeout(time.Minute))
 	defer client.Close()
 	ctx := context.Background()
 
@@ -119,7 +119,7 @@ func ExamplePermit_Detach() {
 
 // A semaphore with a default needs no TrySetPermits, and recovers when Redis loses its key.
 func ExampleSemaphore_WithDefault() {
-	client, _ := holdfast.Open(rsemaphore.Server().URL())
+	client, _ := holdfast.Open(rsemaphore.Server().URL(), holdfast.WithCommandTimeout(time.Minute))
 	defer client.Close()
 	ctx := context.Background()
 
@@ -136,7 +136,7 @@ func ExampleSemaphore_WithDefault() {
 
 // A default stores the number of permits, for a name that Java clients share.
 func ExampleExpirable_WithDefault() {
-	client, _ := holdfast.Open(rsemaphore.Server().URL())
+	client, _ := holdfast.Open(rsemaphore.Server().URL(), holdfast.WithCommandTimeout(time.Minute))
 	defer client.Close()
 	ctx := context.Background()
 
