@@ -31,7 +31,7 @@ func TestBytesPassUnchanged(t *testing.T) {
 func TestMisplacedURLIsNotPrinted(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()
-	env := []string{urlVariable + "=" + redistest.For(t).URL()}
+	env := []string{urlVariable + "=" + redistest.For(t).URL() + unhurried}
 	for _, url := range []string{
 		"redis://:SECRET@127.0.0.1:1",
 		"'REDISS://u:SECRET=\"/ @\xffSECRET@127.0.0.1:1'",

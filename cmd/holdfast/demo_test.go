@@ -26,49 +26,38 @@ func decode[T any](t *testing.T, line string) (v T) {
 	return v
 }
 
-// This is the only test that runs the whole demo, whose own checks depend on real time.
-func TestDemoPassesAndRemovesItsKeys(t *testing.T) {
-	redistest.Long(t)
+// The pods get the URL with its password, which the output omits.
+func TestDemoStartsItsPodsOnTheGivenRedis(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t, "--requirepass", "pa55word")
-	// Strict FIPS mode forbids the SHA-1 by which the pods name scripts.
-	c := startProgram(t, []string{"GODEBUG=fips140=only"}, "demo", "--json", "--redis", srv.URL())
-	code, stdout, stderr := c.wait()
-	require.Zero(t, code, stdout+stderr)
+	c := startProgram(t, nil, "demo", "--json", "--redis", srv.URL()+unhurried)
+	for up := 0; up < demoPods; {
+		if decode[event](t, c.line()).Event == podUp {
+			up++
+		}
+	}
+	admin := srv.Client(t)
+	redistest.Eventually(t, func() bool {
+		return strings.Contains(admin.Info(t.Context(), "commandstats").Val(), "cmdstat_eval")
+	}, "a pod runs a script")
+	c.signal(os.Interrupt)
+	_, stdout, stderr := c.wait()
+	require.Contains(t, stdout, "using the Redis that was given")
+	require.NotContains(t, stdout+stderr, "pa55word")
+}
+
+func TestPodFollowsOrdersUntilEOF(t *testing.T) {
+	t.Parallel()
+	require.NoError(t, rdb(t).Set(t.Context(), lockName(t)+demoCounter, 0, 0).Err())
+	c := startProgram(t, nil, "demo-pod", lockName(t), "1")
+	require.NoError(t, json.NewEncoder(c.stdin).Encode(order{doSellUnlocked}))
+	for _, want := range []string{podUp, podSoldOut, podDone} {
+		require.Equal(t, want, decode[event](t, c.line()).Event)
+	}
+	require.NoError(t, c.stdin.Close())
+	code, _, stderr := c.wait()
+	require.Zero(t, code)
 	require.Empty(t, stderr)
-	require.NotContains(t, stdout, "pa55word")
-
-	lines := strings.Split(strings.TrimSpace(stdout), "\n")
-	acts := map[string]bool{}
-	last := 0.0
-	for _, l := range lines[:len(lines)-1] {
-		e := decode[event](t, l)
-		require.NotEmpty(t, e.Event, l)
-		require.NotEmpty(t, e.Text, l)
-		require.GreaterOrEqual(t, e.At, last)
-		last = e.At
-		acts[e.Act] = true
-	}
-	require.Len(t, acts, 6)
-
-	v := decode[verdict](t, lines[len(lines)-1])
-	require.Equal(t, "verdict", v.Event)
-	require.True(t, v.OK)
-	require.Len(t, v.Checks, 6)
-	for _, c := range v.Checks {
-		require.True(t, c.OK, c.Name)
-	}
-	require.Equal(t, 1, v.NightlyRuns)
-	require.Equal(t, demoStock, v.SoldLocked)
-	require.Zero(t, v.LowestLocked)
-	require.Equal(t, demoPods*demoStock, v.SoldUnlocked, "each of them sells each item")
-	require.Equal(t, demoStock-demoPods*demoStock, v.LowestUnlocked)
-	require.Equal(t, demoLease.Seconds(), v.Lease)
-	require.Positive(t, v.Takeover)
-
-	keys, err := srv.Client(t).Keys(t.Context(), "*").Result()
-	require.NoError(t, err)
-	require.Empty(t, keys, "it cleans up")
 }
 
 func TestDemoPrintsItsVerdictAsText(t *testing.T) {

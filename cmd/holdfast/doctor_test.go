@@ -13,7 +13,7 @@ import (
 
 func TestDoctorPrintsOneLinePerCheck(t *testing.T) {
 	t.Parallel()
-	code, stdout, stderr := inProcess(nil, "doctor", "--redis", redistest.For(t).URL())
+	code, stdout, stderr := inProcess(nil, "doctor", "--redis", redistest.For(t).URL()+unhurried)
 	require.Zero(t, code, stdout+stderr)
 	require.Empty(t, stderr)
 	lines := strings.Split(stdout, "\n")
@@ -23,10 +23,10 @@ func TestDoctorPrintsOneLinePerCheck(t *testing.T) {
 	require.Regexp(t, `\nCHECK +WHAT TO DO\npersistence +set appendonly yes`, stdout)
 	require.True(t, strings.HasSuffix(stdout, "\nLocks will work.\n"), stdout)
 
-	code, _, _ = inProcess(nil, "doctor", "--strict", "--redis", redistest.For(t).URL())
+	code, _, _ = inProcess(nil, "doctor", "--strict", "--redis", redistest.For(t).URL()+unhurried)
 	require.Equal(t, exitFailed, code, "the test server has no persistence")
 	for _, flag := range []string{"--replicas=-1", "--prefix={"} {
-		code, _, _ = inProcess(nil, "doctor", flag, "--redis", redistest.For(t).URL())
+		code, _, _ = inProcess(nil, "doctor", flag, "--redis", redistest.For(t).URL()+unhurried)
 		require.Equal(t, exitUsage, code, flag)
 	}
 }
@@ -37,7 +37,7 @@ func TestDoctorExitCodeAndJSON(t *testing.T) {
 	const secret = "pa55word"
 	srv := redistest.Start(t)
 	require.NoError(t, srv.Client(t).Do(t.Context(), "acl", "setuser", "app", "on", ">"+secret, "~app:*", "&*", "+@all").Err())
-	url := "--redis=redis://app:" + secret + "@" + srv.Addr()
+	url := "--redis=redis://app:" + secret + "@" + srv.Addr() + unhurried
 	replica := srv.StartReplica(t, "--replica-read-only", "no")
 	for name, tc := range map[string]struct {
 		args   []string
@@ -48,7 +48,7 @@ func TestDoctorExitCodeAndJSON(t *testing.T) {
 		"other prefix":   {[]string{url}, exitDenied, "rights"},
 		"wrong password": {[]string{strings.Replace(url, secret, secret+"x", 1)}, exitDenied, "connection"},
 		"few replicas":   {[]string{url, "--prefix=app:", "--replicas=2"}, exitFailed, "replicas"},
-		"a replica":      {[]string{"--redis=" + replica.URL()}, exitUnavailable, "topology"},
+		"a replica":      {[]string{"--redis=" + replica.URL() + unhurried}, exitUnavailable, "topology"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			code, stdout, stderr := inProcess(nil, append([]string{"doctor", "--json"}, tc.args...)...)

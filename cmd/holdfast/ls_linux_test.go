@@ -17,7 +17,7 @@ func TestLsShowsTheTotalOnATerminal(t *testing.T) {
 	require.NoError(t, rdb(t).HSet(t.Context(), lockName(t)+":held", "c:1", 1).Err())
 	require.NoError(t, rdb(t).Set(t.Context(), lockName(t)+":counter", 3, 0).Err())
 	screen := newTerminal(t)
-	code := Main([]string{"ls", lockName(t) + ":*"}, strings.NewReader(""), screen.side, io.Discard, []string{urlVariable + "=" + redistest.For(t).URL()})
+	code := Main([]string{"ls", lockName(t) + ":*"}, strings.NewReader(""), screen.side, io.Discard, []string{urlVariable + "=" + redistest.For(t).URL() + unhurried})
 	require.Zero(t, code)
 	require.NoError(t, screen.side.Close())
 	screen.await("")
@@ -36,7 +36,7 @@ func TestLsShowsProgressOnlyOnATerminal(t *testing.T) {
 	_, err := pipe.Exec(t.Context())
 	require.NoError(t, err)
 	ls := func(stdout, stderr io.Writer, term string, args ...string) {
-		env := []string{urlVariable + "=" + srv.URL(), "TERM=" + term}
+		env := []string{urlVariable + "=" + srv.URL() + unhurried, "TERM=" + term}
 		require.Zero(t, Main(append([]string{"ls"}, args...), strings.NewReader(""), stdout, stderr, env))
 	}
 	shown := func(run func(terminal io.Writer)) string {

@@ -141,7 +141,7 @@ func TestLsSummarizesUnreadableKeys(t *testing.T) {
 	}
 	require.NoError(t, r.Do(t.Context(), "acl", "setuser", "app", "on", ">pa55word", "resetchannels", "+@all",
 		"~app:*", "~{app:*}:*", "~redisson_lock_token:{app:*}", "~redisson_lock_queue:{app:*}", "~redisson_lock_timeout:{app:*}").Err())
-	url := "redis://app:pa55word@" + srv.Addr()
+	url := "redis://app:pa55word@" + srv.Addr() + unhurried
 	code, stdout, stderr := holdfastCall(t, "ls", "--redis", url)
 	require.Equal(t, exitDenied, code, stderr)
 	require.Contains(t, stdout, "app:a")

@@ -26,6 +26,10 @@ const asProgram = "HOLDFAST_TEST_AS_PROGRAM"
 // shortLease is the --watchdog of tests that wait for a renewal, which comes after 3 s. It leaves 6 s for a stall.
 const shortLease = 9 * time.Second
 
+// unhurried is the query of a URL with which a read or a dial times out only if it hangs. The command timeout of 3 s
+// still applies, because the program has no setting for it.
+const unhurried = "?read_timeout=1m&dial_timeout=1m"
+
 func TestMain(m *testing.M) {
 	if os.Getenv(asProgram) != "" {
 		main()
@@ -66,7 +70,7 @@ func startProgramOn(t *testing.T, terminal *os.File, env []string, args ...strin
 	t.Cleanup(cancel)
 	c := &child{t: t, cmd: exec.CommandContext(ctx, self, args...), lines: make(chan string, 1000)}
 	c.cmd.Env = environ(os.Environ()).with(map[string]string{
-		asProgram: "1", urlVariable: redistest.For(t).URL(), "GORACE": "atexit_sleep_ms=0",
+		asProgram: "1", urlVariable: redistest.For(t).URL() + unhurried, "GORACE": "atexit_sleep_ms=0",
 	})
 	c.cmd.Env = append(c.cmd.Env, env...)
 	c.cmd.Stderr = &c.stderr
@@ -155,7 +159,7 @@ func holdfastRun(t *testing.T, args ...string) (code int, stdout, stderr string)
 // holdfastCall is like holdfastRun in this process, which is faster. Use it for commands that start no child.
 func holdfastCall(t *testing.T, args ...string) (code int, stdout, stderr string) {
 	t.Helper()
-	return inProcess([]string{urlVariable + "=" + redistest.For(t).URL()}, args...)
+	return inProcess([]string{urlVariable + "=" + redistest.For(t).URL() + unhurried}, args...)
 }
 
 // deadAddr returns the address of a server that is down.

@@ -165,7 +165,7 @@ func login(t *testing.T, env []string, script string) *terminal {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*redistest.Hang)
 	sh := exec.CommandContext(ctx, "sh", "-c", `trap : INT; run() { "$SELF" run "$NAME" --grace 1h -- "$@"; }`+"\n"+script)
 	sh.Env = append(environ(os.Environ()).with(map[string]string{
-		asProgram: "1", urlVariable: redistest.For(t).URL(), "GORACE": "atexit_sleep_ms=0", "SELF": self, "NAME": lockName(t),
+		asProgram: "1", urlVariable: redistest.For(t).URL() + unhurried, "GORACE": "atexit_sleep_ms=0", "SELF": self, "NAME": lockName(t),
 	}), env...)
 	sh.Stdin, sh.Stdout, sh.Stderr = screen.side, screen.side, screen.side
 	sh.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}

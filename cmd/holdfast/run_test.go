@@ -39,7 +39,7 @@ func TestCommandGetsStreamsAndEnvironment(t *testing.T) {
 	t.Parallel()
 	// As in a nested run, the outer run's variables must be replaced.
 	c := startProgram(t, []string{"HOLDFAST_NAME=outer", "HOLDFAST_OWNER=outer", "HOLDFAST_TOKEN=7", urlVariable + "="},
-		"run", lockName(t), "--redis", redistest.For(t).URL(), "--", "sh", "-c",
+		"run", lockName(t), "--redis", redistest.For(t).URL()+unhurried, "--", "sh", "-c",
 		`echo "$HOLDFAST_NAME"; echo "$HOLDFAST_OWNER"; echo "${HOLDFAST_TOKEN-unset}"; echo "$HOLDFAST_REDIS_URL"; echo oops >&2; cat`)
 	require.Equal(t, lockName(t), c.line())
 	owner := c.line()
@@ -69,6 +69,14 @@ func TestBusyLockExitsWith75(t *testing.T) {
 	require.Empty(t, stdout)
 	require.Contains(t, stderr, lockName(t))
 	require.Regexp(t, `for up to (59m|1h)`, stderr)
+}
+
+// Strict FIPS mode forbids the SHA-1 by which scripts are named.
+func TestRunWorksInStrictFIPSMode(t *testing.T) {
+	t.Parallel()
+	code, _, stderr := startProgram(t, []string{"GODEBUG=fips140=only"}, "run", lockName(t), "--", "true").wait()
+	require.Zero(t, code, stderr)
+	requireFree(t, lockName(t))
 }
 
 // acquireWith acquires the lock "x" as holdfast run does with the given flags.
@@ -251,7 +259,7 @@ func TestReleaseOutlastsARefusal(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
 	admin, ctx := srv.Client(t), t.Context()
-	c := startProgram(t, nil, "run", "x", "--redis", srv.URL(), "--", "sh", "-c", "echo started; cat")
+	c := startProgram(t, nil, "run", "x", "--redis", srv.URL()+unhurried, "--", "sh", "-c", "echo started; cat")
 	require.Equal(t, "started", c.line())
 	require.NoError(t, admin.Do(ctx, "acl", "setuser", "default", "-evalsha").Err())
 	require.NoError(t, c.stdin.Close())

@@ -193,7 +193,7 @@ func TestMinimumTimeNeedsNoSecondCommand(t *testing.T) {
 		Match: func([]string) bool { return admin.Exists(t.Context(), lockName(t)).Val() == 1 },
 		Do:    faultproxy.HoldRequest(never),
 	})
-	c := startProgram(t, nil, append([]string{"run", lockName(t), "--redis", "redis://" + p.Addr(), "--at-least", "1h"}, script("")...)...)
+	c := startProgram(t, nil, append([]string{"run", lockName(t), "--redis", "redis://" + p.Addr() + unhurried, "--at-least", "1h"}, script("")...)...)
 	require.Equal(t, "ready", c.line())
 	require.Greater(t, admin.PTTL(t.Context(), lockName(t)).Val(), 59*time.Minute)
 }

@@ -28,7 +28,7 @@ func TestUnreachableRedisExitsWith69(t *testing.T) {
 
 func TestWrongPasswordExitsWith77(t *testing.T) {
 	t.Parallel()
-	url := "--redis=redis://:pa55word@" + redistest.Start(t, "--requirepass", "right").Addr()
+	url := "--redis=redis://:pa55word@" + redistest.Start(t, "--requirepass", "right").Addr() + unhurried
 	for _, command := range []string{"ls", "inspect x", "unlock --force x", "watch x", "run x -- echo ran", "demo"} {
 		code, stdout, stderr := holdfastRun(t, append([]string{url}, strings.Fields(command)...)...)
 		require.Equal(t, exitDenied, code, "%s: %s", command, stderr)

@@ -75,10 +75,10 @@ func TestUnlockWorksWithoutPermissionToInspect(t *testing.T) {
 			_, err := tt.lock.Lock(t.Context())
 			require.NoError(t, err)
 			args := []string{"unlock", "--force", tt.lock.Name(), "--redis"}
-			code, stdout, stderr := holdfastCall(t, append(args, "redis://nobody:pa55word@"+srv.Addr())...)
+			code, stdout, stderr := holdfastCall(t, append(args, "redis://nobody:pa55word@"+srv.Addr()+unhurried)...)
 			require.Equal(t, exitDenied, code, stderr)
 			require.Empty(t, stdout)
-			args = append(args, "redis://"+tt.user+":pa55word@"+srv.Addr())
+			args = append(args, "redis://"+tt.user+":pa55word@"+srv.Addr()+unhurried)
 			code, stdout, stderr = holdfastCall(t, args...)
 			require.Zero(t, code, stderr)
 			require.Contains(t, stdout, "removed holder: unknown, no permission to inspect the lock")
