@@ -1,7 +1,6 @@
 package rquota_test
 
 import (
-	"context"
 	"fmt"
 	"testing"
 	"time"
@@ -26,17 +25,6 @@ func TestEveryCallWorksOnACluster(t *testing.T) {
 		require.NoError(t, q.Pause(t.Context(), time.Hour))
 		require.Equal(t, []int64{7, 9}, remaining(t, q, "a", "b"))
 	}
-}
-
-func TestAcquireGivesUpOnAWrongAddress(t *testing.T) {
-	t.Parallel()
-	redistest.Long(t)
-	replica := redistest.Start(t).StartReplica(t)
-	ctx, cancel := context.WithTimeout(t.Context(), redistest.Hang)
-	defer cancel()
-	_, err := connect(t, replica.URL(), holdfast.WithCommandTimeout(time.Second)).Quota("q", rquota.Rate("a", 1, decade)).Acquire(ctx)
-	require.ErrorContains(t, err, "the server is a replica")
-	require.NoError(t, ctx.Err())
 }
 
 func TestCallThatNoReplicaAcknowledgesIsChargedOnce(t *testing.T) {

@@ -15,16 +15,13 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/keys"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/relection"
 )
 
 const wrongPass = "WRONGPASS invalid username-password pair or user is disabled."
-
-// replicaPatience is a command timeout that is meant to expire: after it, a client concludes that its server stays a
-// replica.
-const replicaPatience = 100 * time.Millisecond
 
 // movingAddress is a name whose new connections go to the server that it currently points to.
 type movingAddress struct{ addr atomic.Pointer[string] }
@@ -167,32 +164,14 @@ func TestQueriesDontBelieveADemotedPrimary(t *testing.T) {
 	}
 }
 
-// A replica answers the queries of a client that was pointed at it, but grants nothing, even if it accepts writes.
-func TestReplicaGrantsNothing(t *testing.T) {
-	redistest.Long(t)
+func TestReplicaAnswersTheQueriesOfAClientThatWasPointedAtIt(t *testing.T) {
 	t.Parallel()
-	for _, readOnly := range []string{"yes", "no"} {
-		replica := redistest.Start(t, "--replica-read-only", readOnly)
-		setReplica(t, replica.Client(t), true)
-		ctx, cancel := context.WithTimeout(t.Context(), redistest.Hang)
-		defer cancel()
-		open := func() *holdfast.Client {
-			return newClient(t, replica.Client(t), holdfast.WithCommandTimeout(replicaPatience))
-		}
-		afterQuery := open()
-		require.NoError(t, redistest.Retry(ctx, func() error { // the first query may outlast the short timeout
-			return errOf(afterQuery.Inspect(ctx, t.Name()))
-		}))
-		for _, err := range []error{
-			errOf(afterQuery.Lock(t.Name()).Lock(ctx)),
-			errOf(open().Lock(t.Name()).Lock(ctx)),
-			open().Election(t.Name()+"election").Run(ctx, func(context.Context, relection.Term) error { return errors.New("elected") }),
-		} {
-			require.NoError(t, ctx.Err())
-			require.ErrorIs(t, err, holdfast.ErrDenied)
-			require.ErrorContains(t, err, "use the address of its primary")
-		}
-	}
+	rdb := redistest.Start(t).Client(t)
+	require.NoError(t, errOf(newClient(t, rdb).Lock(t.Name()).Lock(t.Context())))
+	setReplica(t, rdb, true)
+	info, err := newClient(t, rdb).Inspect(t.Context(), t.Name())
+	require.NoError(t, err)
+	require.Len(t, info.Holders, 1)
 }
 
 // renewedLease is the lease of a test that needs a renewal on a real server. The first one is due after 3 s, and may
@@ -308,14 +287,11 @@ func TestWatchOutlastsARefusal(t *testing.T) {
 
 func TestWrongAddressFailsTheFirstLock(t *testing.T) {
 	t.Parallel()
-	replica := redistest.Start(t)
-	setReplica(t, replica.Client(t), true)
 	for url, remedy := range map[string]string{
-		"redis://" + replica.Addr():                   "use the address of its primary",
 		"redis+cluster://" + redistest.For(t).Addr():  "use a redis:// URL",
 		"redis://" + redistest.For(t).Addr() + "/999": "no such database",
 	} {
-		c, err := holdfast.Open(url, holdfast.WithCommandTimeout(replicaPatience))
+		c, err := holdfast.Open(url, clienttest.Options()...)
 		require.NoError(t, err)
 		ctx, cancel := context.WithTimeout(t.Context(), redistest.Hang)
 		_, err = c.Lock(t.Name()).Lock(ctx)

@@ -17,7 +17,10 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
+	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
+	"github.com/holdfast-go/holdfast/internal/testkit/scripttest"
+	"github.com/holdfast-go/holdfast/relection"
 )
 
 // Unlock after a fixed lease has expired names that lease.
@@ -87,18 +90,58 @@ func (c replicaConn) Read(p []byte) (int, error) {
 	return copy(p, bytes.Replace(p[:n], []byte("$6\r\nmaster"), []byte("$7\r\nreplica"), 1)), err
 }
 
+// toReplica makes all connections of a client replicaConns.
+func toReplica(protocol int) func(*redis.Options) {
+	return func(o *redis.Options) {
+		dial := o.Dialer
+		o.Protocol, o.Dialer = protocol, func(ctx context.Context, network, addr string) (net.Conn, error) {
+			conn, err := dial(ctx, network, addr)
+			return replicaConn{conn, protocol}, err
+		}
+	}
+}
+
+// A replica grants nothing, even if it accepts writes. After the command timeout, a client concludes that it stays one.
+func TestReplicaGrantsNothing(t *testing.T) {
+	t.Parallel()
+	const commandTimeout = 3 * time.Second
+	lock := func(s *bubble.Scene, c *holdfast.Client) error { return bubble.ErrOf(c.Lock(name).Lock(s.Ctx)) }
+	for what, call := range map[string]func(*bubble.Scene, *holdfast.Client) error{
+		"Lock": lock,
+		"Lock after a query": func(s *bubble.Scene, c *holdfast.Client) error {
+			require.NoError(s, bubble.ErrOf(c.Inspect(s.Ctx, name)))
+			return lock(s, c)
+		},
+		"Run": func(s *bubble.Scene, c *holdfast.Client) error {
+			return c.Election(name).Run(s.Ctx, func(context.Context, relection.Term) error { return errDone })
+		},
+	} {
+		for _, readOnly := range []bool{true, false} {
+			t.Run(fmt.Sprint(what, ", read-only ", readOnly), func(t *testing.T) {
+				bubble.Play(t, func(s *bubble.Scene) {
+					p, rdb := s.DialVia(0, bubble.RoundTrip, toReplica(2))
+					if readOnly {
+						refusal := faultproxy.Refusal("READONLY You can't write against a read only replica.")
+						p.Add(faultproxy.Rule{Match: scripttest.Sends(s, "acquire.lua"), Do: refusal})
+						p.Add(faultproxy.Rule{Match: scripttest.Sends(s, "acquire_fenced.lua"), Do: refusal})
+					}
+					start := time.Now()
+					err := call(s, s.Client(rdb))
+					require.ErrorIs(s, err, holdfast.ErrDenied)
+					require.ErrorContains(s, err, "use the address of its primary")
+					require.WithinRange(s, time.Now(), start.Add(commandTimeout), start.Add(commandTimeout+script.MaxBackoff+bubble.Moment))
+				})
+			})
+		}
+	}
+}
+
 // A writable replica would grant a lock that is held on its primary. If INFO doesn't tell the role, HELLO does.
 func TestPingRejectsAWritableReplica(t *testing.T) {
 	t.Parallel()
 	for _, protocol := range []int{2, 3} {
 		bubble.Play(t, func(s *bubble.Scene) {
-			c := s.Client(s.Dial(0, bubble.RoundTrip, func(o *redis.Options) {
-				dial := o.Dialer
-				o.Protocol, o.Dialer = protocol, func(ctx context.Context, network, addr string) (net.Conn, error) {
-					conn, err := dial(ctx, network, addr)
-					return replicaConn{conn, protocol}, err
-				}
-			}))
+			c := s.Client(s.Dial(0, bubble.RoundTrip, toReplica(protocol)))
 			err := c.Ping(s.Ctx)
 			require.ErrorIs(s, err, holdfast.ErrUnavailable)
 			require.ErrorContains(s, err, "is a replica")

@@ -107,7 +107,7 @@ func TestWatchNoticesTheEndOfALease(t *testing.T) {
 			require.Equal(s, "dies", l.Label)
 
 			s.Kill(dies)
-			start, left := time.Now(), s.Admin.PTTL(s.Ctx, name).Val()
+			start, left := time.Now(), bubble.Val(s, s.Admin.PTTL(s.Ctx, name))
 			l, err = next()
 			require.NoError(s, err)
 			require.False(s, l.Exists())
@@ -163,7 +163,7 @@ func TestSteppingDownDoesntWaitForAProclamation(t *testing.T) {
 			ended = time.Now()
 		})
 		s.RequireElapsed(ended, grace, 4, "it stepped down")
-		require.Zero(s, s.Admin.Exists(s.Ctx, name).Val())
+		require.Zero(s, bubble.Val(s, s.Admin.Exists(s.Ctx, name)))
 	})
 }
 
@@ -265,9 +265,9 @@ func TestRenewalsKeepTheKeysOfAnElection(t *testing.T) {
 		lead(s, s.Connect(holdfast.WithTokenTTL(tokenTTL)), func(ctx context.Context, term relection.Term) {
 			require.NoError(s, term.Proclaim(ctx, "here"))
 			time.Sleep(2 * lease)
-			left := s.Admin.PTTL(ctx, name).Val()
+			left := bubble.Val(s, s.Admin.PTTL(ctx, name))
 			for _, key := range []string{keys.Prefixed("redisson_lock_token", name), keys.Private(name, "leader")} {
-				require.InDelta(s, left+tokenTTL, s.Admin.PTTL(ctx, key).Val(), float64(bubble.RoundTrip), key)
+				require.InDelta(s, left+tokenTTL, bubble.Val(s, s.Admin.PTTL(ctx, key)), float64(bubble.RoundTrip), key)
 			}
 		})
 	})

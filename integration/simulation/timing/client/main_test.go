@@ -4,12 +4,10 @@ import (
 	"context"
 	"errors"
 	"iter"
-	"os"
 	"testing"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
-	"github.com/holdfast-go/holdfast/internal/lock"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
@@ -21,11 +19,7 @@ var (
 	errDone = errors.New("done")
 )
 
-func TestMain(m *testing.M) {
-	bubble.SilenceRedis()
-	lock.EnableInvariantChecks()
-	os.Exit(m.Run())
-}
+func TestMain(m *testing.M) { bubble.Main(m) }
 
 // sight is one result of a Watch.
 type sight[T any] struct {

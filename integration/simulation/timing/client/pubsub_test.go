@@ -74,7 +74,7 @@ func (h *hub) ready(channel string) *pubsub.Subscription {
 func (h *hub) requireDelivers(channel string, s *pubsub.Subscription) {
 	h.Helper()
 	start := time.Now()
-	require.EqualValues(h, 1, h.Admin.Publish(h.Ctx, channel, "0").Val())
+	require.EqualValues(h, 1, bubble.Val(h, h.Admin.Publish(h.Ctx, channel, "0")))
 	redistest.Receive(h, s.Wake(), "the message")
 	h.RequireElapsed(start, 0, 1, "the message arrived")
 }
@@ -258,7 +258,7 @@ func TestChannelOutlivesItsWaiterForAMoment(t *testing.T) {
 		h.RequireElapsed(start, linger, 1, "UNSUBSCRIBE")
 		time.Sleep(linger)
 		require.Equal(h, 1, sent.Hits())
-		require.Empty(h, h.Admin.PubSubChannels(h.Ctx, "*").Val())
+		require.Empty(h, bubble.Val(h, h.Admin.PubSubChannels(h.Ctx, "*")))
 	})
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
 	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
@@ -60,7 +61,7 @@ func TestBlockedCallbacksDelayNoLoss(t *testing.T) {
 		defer callbacks.unblock()
 		c := s.Connect(callbacks.options()...)
 		expirable := c.ExpirableSemaphore("permits")
-		require.NoError(s, errOf(expirable.TrySetPermits(s.Ctx, n)))
+		require.NoError(s, bubble.ErrOf(expirable.TrySetPermits(s.Ctx, n)))
 		var contexts []context.Context
 		for i := range n {
 			p, err := expirable.Acquire(s.Ctx)
@@ -73,7 +74,7 @@ func TestBlockedCallbacksDelayNoLoss(t *testing.T) {
 		for _, ctx := range contexts {
 			require.ErrorIs(s, s.ended(ctx), holdfast.ErrLost)
 		}
-		require.Less(s, time.Since(start), renewEvery+scanGap+moment)
+		require.Less(s, time.Since(start), renewEvery+scanGap+bubble.Moment)
 
 		callbacks.unblock()
 		require.NoError(s, c.Close()) // delivers what is queued
@@ -93,7 +94,7 @@ func TestBlockedCallbacksDelayNoExpiry(t *testing.T) {
 		for range 10 {
 			holds = append(holds, s.must(c.RWLock("n").Read().Lock(s.Ctx)))
 		}
-		time.Sleep(moment)
+		time.Sleep(bubble.Moment)
 		s.Link(c).Silence()
 		deadline := holds[len(holds)-1].ExpiresAt()
 		for _, h := range holds {
@@ -141,7 +142,7 @@ func TestPanicOfTheLoggerLosesOneRecord(t *testing.T) {
 		c := s.Connect(holdfast.WithLogger(slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{ReplaceAttr: panicOnce}))))
 		for range 2 {
 			s.must(c.Lock("n").Lock(s.Ctx))
-			require.NoError(s, errOf(c.Lock("n").ForceUnlock(s.Ctx)))
+			require.NoError(s, bubble.ErrOf(c.Lock("n").ForceUnlock(s.Ctx)))
 		}
 		require.NoError(s, c.Close())
 		require.Equal(s, 1, strings.Count(log.String(), `msg="holdfast: hold lost"`))

@@ -25,7 +25,7 @@ func TestSecondWriterWithAShortWaitIsBusy(t *testing.T) {
 		w := s.Connect().RWLock("n").Write()
 		first := s.blocked(func() (*holdfast.Hold, error) { return w.Lock(s.Ctx) })
 		start := time.Now()
-		requireError(s, errOf(w.TryLock(s.Ctx, holdfast.Wait(wait))), holdfast.ErrNotAcquired)
+		requireError(s, bubble.ErrOf(w.TryLock(s.Ctx, holdfast.Wait(wait))), holdfast.ErrNotAcquired)
 		s.RequireElapsed(start, wait, 1, "TryLock returned")
 		require.Empty(s, first)
 	})
@@ -38,13 +38,13 @@ func TestReadersBusyReplyDoesNotFailAWriter(t *testing.T) {
 		rw := s.Connect().RWLock("n")
 		dead := redis.Z{Score: float64(time.Now().Add(time.Minute).UnixMilli()), Member: "dead:go:1"}
 		require.NoError(s, s.Admin.ZAdd(s.Ctx, "{n}:holdfast:writers", dead).Err())
-		var all []<-chan result
+		var all []<-chan bubble.Result
 		for _, l := range []holdfast.Locker{rw.Read(), rw.Read(), rw.Write()} { // the first is sent; the others wait for its reply
-			all = append(all, async(func() (*holdfast.Hold, error) { return l.TryLock(s.Ctx) }))
+			all = append(all, bubble.Async(func() (*holdfast.Hold, error) { return l.TryLock(s.Ctx) }))
 			synctest.Wait()
 		}
-		require.ErrorIs(s, errOf(s.soon(all[0])), holdfast.ErrNotAcquired)
-		require.ErrorIs(s, errOf(s.soon(all[1])), holdfast.ErrNotAcquired)
+		require.ErrorIs(s, bubble.ErrOf(s.soon(all[0])), holdfast.ErrNotAcquired)
+		require.ErrorIs(s, bubble.ErrOf(s.soon(all[1])), holdfast.ErrNotAcquired)
 		s.unlock(s.must(s.soon(all[2])))
 	})
 }
@@ -69,10 +69,10 @@ func TestReadersBehindWritersWithAMinimumTime(t *testing.T) {
 				}
 			})
 		}
-		time.Sleep(moment)
+		time.Sleep(bubble.Moment)
 		start := time.Now()
 		s.unlock(s.must(s.Connect().RWLock("n").Read().Lock(s.Ctx)))
-		require.Less(s, time.Since(start), writers*minimum+moment, "each writer has had at most one turn")
+		require.Less(s, time.Since(start), writers*minimum+bubble.Moment, "each writer has had at most one turn")
 	})
 }
 
@@ -83,11 +83,11 @@ func TestTryLockIsNotStarvedByQueuedWaiters(t *testing.T) {
 		l := s.Connect().FairLock("n")
 		s.blocked(func() (*holdfast.Hold, error) { return l.Lock(s.Ctx) })
 		for range 200 {
-			async(func() (*holdfast.Hold, error) { return l.Lock(s.Ctx) })
+			bubble.Async(func() (*holdfast.Hold, error) { return l.Lock(s.Ctx) })
 		}
 		synctest.Wait()
 		start := time.Now()
-		require.ErrorIs(s, errOf(l.TryLock(s.Ctx)), holdfast.ErrNotAcquired)
+		require.ErrorIs(s, bubble.ErrOf(l.TryLock(s.Ctx)), holdfast.ErrNotAcquired)
 		s.RequireElapsed(start, 0, 2, "TryLock returned")
 	})
 }
@@ -109,8 +109,8 @@ func TestShortWaitOnAHealthyServerIsNeverUnavailable(t *testing.T) {
 		for _, roundTrip := range []time.Duration{bubble.RoundTrip, 300 * time.Millisecond} {
 			c := s.Client(s.Dial(0, roundTrip))
 			for range 3 { // the client learns the round trip
-				require.NoError(s, errOf(c.Lock("other").TryLock(s.Ctx)))
-				require.NoError(s, errOf(c.Lock("other").ForceUnlock(s.Ctx)))
+				require.NoError(s, bubble.ErrOf(c.Lock("other").TryLock(s.Ctx)))
+				require.NoError(s, bubble.ErrOf(c.Lock("other").ForceUnlock(s.Ctx)))
 			}
 			work := 2 * roundTrip
 			for wait := work - roundTrip/2; wait <= work+3*roundTrip; wait += roundTrip / 2 {
@@ -126,7 +126,7 @@ func TestShortWaitOnAHealthyServerIsNeverUnavailable(t *testing.T) {
 					require.ErrorIs(s, err, holdfast.ErrNotAcquired, "round trip %v, wait %v", roundTrip, wait)
 					require.NotErrorIs(s, err, holdfast.ErrUnavailable)
 				}
-				require.NoError(s, (<-released).err)
+				require.NoError(s, (<-released).Err)
 			}
 			time.Sleep(4 * roundTrip) // for a release in the background
 		}

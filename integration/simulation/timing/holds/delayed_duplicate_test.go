@@ -151,12 +151,12 @@ func TestDelayedDuplicatesChangeNoHold(t *testing.T) {
 					arrives := make(chan struct{})
 					p.Add(faultproxy.Rule{Match: s.sending(c.file), Times: 1, Do: faultproxy.HoldRequest(arrives)})
 					c.late(stage)
-					time.Sleep(readTimeout + moment) // a command in the background is retried too
+					time.Sleep(readTimeout + bubble.Moment) // a command in the background is retried too
 					for _, step := range steps {
 						step(stage)
 					}
-					time.Sleep(moment)
-					state, ends := s.holders("n"), s.Admin.PExpireTime(s.Ctx, "n").Val()
+					time.Sleep(bubble.Moment)
+					state, ends := s.holders("n"), bubble.Val(s, s.Admin.PExpireTime(s.Ctx, "n"))
 					s.deliver(arrives)
 					if len(state) == 0 && c.file == "acquire.lua" {
 						stage.lock()
@@ -164,10 +164,10 @@ func TestDelayedDuplicatesChangeNoHold(t *testing.T) {
 					}
 					if c.file == "update.lua" { // it may write an older count for the same holder
 						require.ElementsMatch(s, slices.Collect(maps.Keys(state)), slices.Collect(maps.Keys(s.holders("n"))))
-						require.GreaterOrEqual(s, s.Admin.PExpireTime(s.Ctx, "n").Val(), ends-time.Millisecond) // this server rounds
+						require.GreaterOrEqual(s, bubble.Val(s, s.Admin.PExpireTime(s.Ctx, "n")), ends-time.Millisecond) // this server rounds
 					} else {
 						require.Equal(s, state, s.holders("n"))
-						require.Equal(s, ends, s.Admin.PExpireTime(s.Ctx, "n").Val())
+						require.Equal(s, ends, bubble.Val(s, s.Admin.PExpireTime(s.Ctx, "n")))
 					}
 					for range stage.holds {
 						require.NoError(s, stage.holds[len(stage.holds)-1].Context().Err())
@@ -269,8 +269,8 @@ func TestDelayedForceUnlockReleasesNothing(t *testing.T) {
 		for _, file := range []string{"force.lua", "force_fair.lua"} {
 			p.Add(faultproxy.Rule{Match: s.sending(file), Do: faultproxy.HoldRequest(arrives)})
 		}
-		require.ErrorIs(s, errOf(kind(c).ForceUnlock(s.Ctx)), holdfast.ErrUncertain)
-		time.Sleep(moment)
+		require.ErrorIs(s, bubble.ErrOf(kind(c).ForceUnlock(s.Ctx)), holdfast.ErrUncertain)
+		time.Sleep(bubble.Moment)
 		s.deliver(arrives)
 		s.unlock(h)
 	})

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
 	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
 )
 
@@ -36,7 +37,7 @@ func TestPartlyResumedMultiLockIsReleased(t *testing.T) {
 		_, err := c.Resume(s.Ctx, handle)
 		require.ErrorIs(s, err, holdfast.ErrUnavailable)
 		require.ErrorIs(s, err, holdfast.ErrLost)
-		time.Sleep(readTimeout + moment) // a release may share its connection with a retry that is dropped
+		time.Sleep(readTimeout + bubble.Moment) // a release may share its connection with a retry that is dropped
 		require.Equal(s, []string{"c"}, s.keys(), "only the last member is left to its lease")
 	})
 }
@@ -51,8 +52,8 @@ func TestResumedMemberThatCannotBeRestoredIsReleased(t *testing.T) {
 		ctx := holdfast.WithOwnerID(s.Ctx, "owner")
 		call := s.blocked(func() (*holdfast.Hold, error) { return c.Resume(ctx, handle) })
 		in := s.must(c.Lock("a").Lock(ctx))
-		require.ErrorIs(s, (<-call).err, holdfast.ErrUnavailable)
-		time.Sleep(readTimeout + moment)
+		require.ErrorIs(s, (<-call).Err, holdfast.ErrUnavailable)
+		time.Sleep(readTimeout + bubble.Moment)
 		n, err := c.Lock("a").HoldCount(ctx)
 		require.NoError(s, err)
 		require.Equal(s, 1, n, "the resumed hold is released")
@@ -67,10 +68,10 @@ func TestDetachOfAMultiLockFailsHalfWay(t *testing.T) {
 		p, c := s.via(longLease)
 		h := s.must(multi(c).Lock(s.Ctx))
 		lost := p.Add(faultproxy.Rule{Match: faultproxy.All(anyScript, naming("b")), Do: faultproxy.DropReply})
-		require.ErrorIs(s, errOf(h.Detach()), holdfast.ErrUncertain)
+		require.ErrorIs(s, bubble.ErrOf(h.Detach()), holdfast.ErrUncertain)
 		require.Error(s, h.Context().Err())
 		lost.Remove()
-		time.Sleep(readTimeout + moment)
+		time.Sleep(readTimeout + bubble.Moment)
 		require.Empty(s, s.keys())
 		require.ErrorIs(s, h.Unlock(s.Ctx), holdfast.ErrNotHeld)
 	})
@@ -88,16 +89,16 @@ func TestCanceledResumeCanBeRetried(t *testing.T) {
 		ctx, cancel := context.WithCancel(s.Ctx)
 		call := s.blocked(func() (*holdfast.Hold, error) { return c.Resume(ctx, handle) })
 		cancel()
-		require.ErrorIs(s, errOf(s.soon(call)), context.Canceled)
+		require.ErrorIs(s, bubble.ErrOf(s.soon(call)), context.Canceled)
 
-		_, err := c.Resume(s.timeout(moment), handle)
+		_, err := c.Resume(s.timeout(bubble.Moment), handle)
 		require.ErrorIs(s, err, context.DeadlineExceeded)
 		require.NotErrorIs(s, err, holdfast.ErrLost)
 
 		again := s.blocked(func() (*holdfast.Hold, error) { return c.Resume(s.Ctx, handle) })
 		close(arrives)
 		h := s.must(s.soon(again))
-		require.ErrorIs(s, errOf(c.Resume(s.Ctx, handle)), holdfast.ErrLost, "it works once")
+		require.ErrorIs(s, bubble.ErrOf(c.Resume(s.Ctx, handle)), holdfast.ErrLost, "it works once")
 		s.unlock(h)
 
 		start := time.Now()
@@ -112,11 +113,11 @@ func TestOneOfTwoConcurrentResumesWins(t *testing.T) {
 		c := s.Connect()
 		handle := s.detach(c.Lock("n"))
 		resume := func() (*holdfast.Hold, error) { return c.Resume(s.Ctx, handle) }
-		first := async(resume)
+		first := bubble.Async(resume)
 		synctest.Wait()
-		second := async(resume)
+		second := bubble.Async(resume)
 		h := s.must(s.soon(first))
-		require.ErrorIs(s, errOf(s.soon(second)), holdfast.ErrLost)
+		require.ErrorIs(s, bubble.ErrOf(s.soon(second)), holdfast.ErrLost)
 		s.unlock(h)
 	})
 }
@@ -126,7 +127,7 @@ func TestDetachWhileTheHoldIsRenewed(t *testing.T) {
 	play(t, func(s scene) {
 		p, c := s.via()
 		h := s.must(c.Lock("n").Lock(s.Ctx))
-		time.Sleep(renewEvery - moment)
+		time.Sleep(renewEvery - bubble.Moment)
 		p.Add(faultproxy.Rule{Match: s.sending("transfer.lua"), Do: faultproxy.Delay(time.Second)})
 		renewal := p.Add(faultproxy.Rule{Match: s.sending("renew.lua")})
 		handle, err := h.Detach()
@@ -143,8 +144,8 @@ func TestDetachOfAMultiLockThatLostAMember(t *testing.T) {
 		h := s.must(multi(s.Connect()).Lock(s.Ctx))
 		require.NoError(s, s.Admin.Del(s.Ctx, "b").Err())
 		require.ErrorIs(s, s.ended(h.Context()), holdfast.ErrLost)
-		require.ErrorIs(s, errOf(h.Detach()), holdfast.ErrLost)
-		time.Sleep(moment)
+		require.ErrorIs(s, bubble.ErrOf(h.Detach()), holdfast.ErrLost)
+		time.Sleep(bubble.Moment)
 		require.Empty(s, s.keys())
 		require.ErrorIs(s, h.Unlock(s.Ctx), holdfast.ErrLost)
 	})

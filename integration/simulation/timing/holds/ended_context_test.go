@@ -52,7 +52,7 @@ func TestNestedDoReturnsWhenItsContextEnds(t *testing.T) {
 		require.ErrorIs(s, err, holdfast.ErrUncertain)
 		require.ErrorIs(s, err, context.Canceled)
 		resume()
-		time.Sleep(moment)
+		time.Sleep(bubble.Moment)
 		for _, l := range []holdfast.Locker{outer, inner} {
 			locked, err := l.IsLocked(s.Ctx)
 			require.NoError(s, err)
@@ -79,8 +79,8 @@ func TestReleasesReturnWhenTheirContextHasEnded(t *testing.T) {
 		ctx := s.Ctx
 		semaphore, expirable, latch, limiter := c.Semaphore("s"), c.ExpirableSemaphore("e"), c.Latch("l"), c.RateLimiter("r")
 		require.NoError(s, errors.Join(
-			errOf(expirable.TrySetPermits(ctx, 2)),
-			errOf(latch.TrySetCount(ctx, 1)),
+			bubble.ErrOf(expirable.TrySetPermits(ctx, 2)),
+			bubble.ErrOf(latch.TrySetCount(ctx, 1)),
 			limiter.SetRate(ctx, rlimiter.Overall, 1, time.Hour),
 			limiter.Acquire(ctx, 1),
 		))
@@ -102,7 +102,7 @@ func TestReleasesReturnWhenTheirContextHasEnded(t *testing.T) {
 		}
 		s.RequireElapsed(start, grace, 0, "all calls returned")
 		resume()
-		time.Sleep(moment)
+		time.Sleep(bubble.Moment)
 		is := func(want int64, read func(context.Context) (int64, error)) {
 			s.Helper()
 			n, err := read(ctx)
@@ -158,7 +158,7 @@ func TestCanceledCallsLeaveNothingBehind(t *testing.T) {
 				if err := kinds[name](c).Do(ctx, func(context.Context) error { return nil }); err != nil {
 					require.ErrorIs(s, err, context.DeadlineExceeded)
 				}
-				time.Sleep(moment)
+				time.Sleep(bubble.Moment)
 				require.Empty(s, s.holders("n"))
 			}
 		}
@@ -175,7 +175,7 @@ func TestUnlockWithAnEndedContext(t *testing.T) {
 			ctx, cancel := context.WithCancel(holdfast.WithOwner(s.timeout(time.Second)))
 			s.Cleanup(cancel)
 			if errors.Is(reason, context.Canceled) {
-				time.AfterFunc(moment, cancel)
+				time.AfterFunc(bubble.Moment, cancel)
 			}
 			return ctx
 		}
@@ -184,7 +184,7 @@ func TestUnlockWithAnEndedContext(t *testing.T) {
 			h := s.must(l.Lock(ctx))
 			<-h.Context().Done()
 			require.Equal(s, reason, h.Context().Err())
-			time.Sleep(moment)
+			time.Sleep(bubble.Moment)
 			require.NotEmpty(s, s.keys(), "cancellation does not release the lock")
 			unlock := h.Unlock
 			if byOwner {

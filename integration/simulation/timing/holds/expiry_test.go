@@ -23,9 +23,9 @@ func TestLeaseIsRenewedOnTime(t *testing.T) {
 			due := before.Add(margin - defaultLease + renewEvery)
 			time.Sleep(time.Until(due))
 			require.Equal(s, before, h.ExpiresAt())
-			time.Sleep(moment)
+			time.Sleep(bubble.Moment)
 			require.WithinDuration(s, before.Add(renewEvery), h.ExpiresAt(), time.Millisecond)
-			require.GreaterOrEqual(s, s.Admin.PTTL(s.Ctx, "n").Val(), defaultLease-moment)
+			require.GreaterOrEqual(s, bubble.Val(s, s.Admin.PTTL(s.Ctx, "n")), defaultLease-bubble.Moment)
 		}
 		s.unlock(h)
 	})
@@ -80,7 +80,7 @@ func TestGrantOlderThanItsLeaseIsRetried(t *testing.T) {
 	const lease = 2 * time.Second
 	playEach(t, map[string][]rlock.Option{"renewed": nil, "fixed": {holdfast.Lease(lease)}}, func(s scene, opts []rlock.Option) {
 		p, rdb := s.DialVia(0, bubble.RoundTrip, func(o *redis.Options) { o.ContextTimeoutEnabled = false }) // no early retry
-		p.Add(faultproxy.Rule{Match: s.sending("acquire.lua"), Times: 1, Do: faultproxy.Delay(lease + moment)})
+		p.Add(faultproxy.Rule{Match: s.sending("acquire.lua"), Times: 1, Do: faultproxy.Delay(lease + bubble.Moment)})
 		start := time.Now()
 		h := s.must(s.Client(rdb, holdfast.WithLease(lease)).Lock("n").Lock(s.Ctx, opts...))
 		require.Greater(s, time.Since(start), lease)
@@ -94,7 +94,7 @@ func TestGrantOlderThanItsLeaseIsRetried(t *testing.T) {
 func TestPartitionedHolderIsNotifiedBeforeTheKeyExpires(t *testing.T) {
 	const quarter = bubble.RoundTrip / 4
 	playEach(t, map[string]time.Duration{
-		"before": renewEvery / 2, "request": renewEvery + quarter, "reply": renewEvery + 3*quarter, "after": renewEvery + moment,
+		"before": renewEvery / 2, "request": renewEvery + quarter, "reply": renewEvery + 3*quarter, "after": renewEvery + bubble.Moment,
 	}, func(s scene, cut time.Duration) {
 		c, start := s.Connect(), time.Now()
 		h := s.must(c.Lock("n").Lock(s.Ctx))
@@ -103,7 +103,7 @@ func TestPartitionedHolderIsNotifiedBeforeTheKeyExpires(t *testing.T) {
 		deadline := h.ExpiresAt()
 		require.ErrorIs(s, s.ended(h.Context()), holdfast.ErrLost)
 		s.RequireElapsed(deadline, 0, 0, "the hold ended")
-		require.GreaterOrEqual(s, s.Admin.PTTL(s.Ctx, "n").Val(), margin-time.Millisecond)
+		require.GreaterOrEqual(s, bubble.Val(s, s.Admin.PTTL(s.Ctx, "n")), margin-time.Millisecond)
 	})
 }
 
@@ -113,8 +113,8 @@ func TestFairWaitersFollowExpiredHoldersInOrder(t *testing.T) {
 	play(t, func(s scene) {
 		const lease = 2 * time.Second
 		s.must(s.Connect().FairLock("n").Lock(s.Ctx, holdfast.Lease(lease)))
-		expires := func() time.Time { return time.Now().Add(s.Admin.PTTL(s.Ctx, "n").Val()) }
-		var calls []<-chan result
+		expires := func() time.Time { return time.Now().Add(bubble.Val(s, s.Admin.PTTL(s.Ctx, "n"))) }
+		var calls []<-chan bubble.Result
 		for range 3 {
 			l := s.Connect().FairLock("n")
 			calls = append(calls, s.blocked(func() (*holdfast.Hold, error) {
@@ -124,9 +124,9 @@ func TestFairWaitersFollowExpiredHoldersInOrder(t *testing.T) {
 		for _, call := range calls {
 			free := expires()
 			r := <-call
-			require.NoError(s, r.err)
+			require.NoError(s, r.Err)
 			s.RequireElapsed(free, 0, 3, "the next waiter acquired the lock")
-			require.Equal(s, map[string]string{r.hold.Owner(): "1"}, s.holders("n"))
+			require.Equal(s, map[string]string{r.Hold.Owner(): "1"}, s.holders("n"))
 		}
 		time.Sleep(lease)
 		require.Empty(s, s.keys())
@@ -139,7 +139,7 @@ func TestAllReadersFollowAnExpiredWriter(t *testing.T) {
 		const lease = time.Second
 		s.must(s.Connect().RWLock("n").Write().Lock(s.Ctx, holdfast.Lease(lease)))
 		start := time.Now()
-		var calls []<-chan result
+		var calls []<-chan bubble.Result
 		for range 2 {
 			l := s.Connect().RWLock("n").Read()
 			for range 3 {
@@ -149,7 +149,7 @@ func TestAllReadersFollowAnExpiredWriter(t *testing.T) {
 		var holds []*holdfast.Hold
 		for _, call := range calls {
 			r := <-call
-			holds = append(holds, s.must(r.hold, r.err))
+			holds = append(holds, s.must(r.Hold, r.Err))
 			s.RequireElapsed(start, lease, 3, "a reader acquired the lock")
 		}
 		s.unlock(holds...)

@@ -63,7 +63,7 @@ func TestExtremeWaits(t *testing.T) {
 		if d < time.Hour {
 			for _, try := range []func(context.Context, ...rlock.Option) (*holdfast.Hold, error){l.TryLock, l.Lock} {
 				start := time.Now()
-				require.ErrorIs(s, errOf(try(ctx, holdfast.Wait(d))), holdfast.ErrNotAcquired)
+				require.ErrorIs(s, bubble.ErrOf(try(ctx, holdfast.Wait(d))), holdfast.ErrNotAcquired)
 				s.RequireElapsed(start, 0, 2, "the call returned")
 			}
 			if d <= 0 {

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
 	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
 	"github.com/holdfast-go/holdfast/rlock"
 )
@@ -159,9 +160,9 @@ func TestCancelDuringAFencedGrantLeavesNoHold(t *testing.T) {
 		ctx, cancel := context.WithCancel(s.Ctx)
 		call := s.blocked(func() (*holdfast.Hold, error) { return c.FencedLock("n").Lock(ctx) })
 		cancel()
-		require.ErrorIs(s, errOf(s.soon(call)), context.Canceled)
+		require.ErrorIs(s, bubble.ErrOf(s.soon(call)), context.Canceled)
 		close(arrives)
-		time.Sleep(moment)
+		time.Sleep(bubble.Moment)
 		require.Equal(s, []string{tokenKey}, s.keys())
 		require.EqualValues(s, 2, s.must(c.FencedLock("n").Lock(s.Ctx)).Token())
 	})
@@ -191,7 +192,7 @@ func TestDelayedFencedAcquireChangesNoHolder(t *testing.T) {
 		}},
 		"unlock, force, inside a plain hold": {true, func(s scene, _, other *rlock.FencedLock, h *holdfast.Hold) {
 			s.unlock(h)
-			require.NoError(s, errOf(other.ForceUnlock(s.Ctx)))
+			require.NoError(s, bubble.ErrOf(other.ForceUnlock(s.Ctx)))
 		}},
 	}, func(s scene, later later) {
 		p, c := s.via(longLease)
@@ -202,12 +203,16 @@ func TestDelayedFencedAcquireChangesNoHolder(t *testing.T) {
 		arrives := make(chan struct{})
 		p.Add(faultproxy.Rule{Match: s.sending("acquire_fenced.lua"), Times: 1, Do: faultproxy.HoldRequest(arrives)})
 		later.then(s, c.FencedLock("n"), s.Connect().FencedLock("n"), s.must(c.FencedLock("n").TryLock(ctx)))
-		state, token := s.holders("n"), s.Admin.Get(s.Ctx, tokenKey).Val()
+		storedToken := func() string {
+			token, _ := bubble.Val(s, s.Admin.MGet(s.Ctx, tokenKey))[0].(string) // empty if it was removed
+			return token
+		}
+		state, token := s.holders("n"), storedToken()
 		s.deliver(arrives)
 		if len(state) > 0 { // otherwise it may acquire the free lock until its deadline
 			require.ElementsMatch(s, slices.Collect(maps.Keys(state)), slices.Collect(maps.Keys(s.holders("n"))))
 		}
-		require.GreaterOrEqual(s, s.Admin.Get(s.Ctx, tokenKey).Val(), token)
+		require.GreaterOrEqual(s, storedToken(), token)
 	})
 }
 

@@ -34,7 +34,7 @@ func playOnThree(t *testing.T, f func(s scene, clients []*holdfast.Client, locks
 	bubble.PlayOn(t, 3, func(s *bubble.Scene) {
 		clients := s.Process(bubble.RoundTrip)
 		f(scene{s}, clients, []holdfast.Locker{clients[0].Lock("n"), clients[1].Lock("n"), clients[2].Lock("n")})
-		time.Sleep(moment)
+		time.Sleep(bubble.Moment)
 		for _, srv := range s.Servers {
 			require.False(s, srv.DB().Exists("n"))
 		}

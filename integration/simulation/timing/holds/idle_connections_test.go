@@ -46,10 +46,10 @@ func TestOneTimeoutDiscardsDeadIdleConnections(t *testing.T) {
 		inline bool
 		run    func(context.Context, holdfast.Locker) error
 	}
-	try := func(ctx context.Context, l holdfast.Locker) error { return errOf(l.TryLock(ctx)) }
+	try := func(ctx context.Context, l holdfast.Locker) error { return bubble.ErrOf(l.TryLock(ctx)) }
 	playEach(t, map[string]call{
 		"lock": {false, try}, "inline lock": {true, try},
-		"query": {false, func(ctx context.Context, l holdfast.Locker) error { return errOf(l.IsLocked(ctx)) }},
+		"query": {false, func(ctx context.Context, l holdfast.Locker) error { return bubble.ErrOf(l.IsLocked(ctx)) }},
 	}, func(s scene, call call) {
 		const timeout = commandTimeout / 2 // as Open sets it
 		var epoch, lost atomic.Int32
@@ -68,7 +68,7 @@ func TestOneTimeoutDiscardsDeadIdleConnections(t *testing.T) {
 		for range 6 {
 			busy.Go(func() { assert.NoError(s, rdb.Ping(s.Ctx).Err()) })
 			busy.Go(func() {
-				assert.NoError(s, errOf(rdb.Pipelined(s.Ctx, func(pipe redis.Pipeliner) error { return pipe.Ping(s.Ctx).Err() })))
+				assert.NoError(s, bubble.ErrOf(rdb.Pipelined(s.Ctx, func(pipe redis.Pipeliner) error { return pipe.Ping(s.Ctx).Err() })))
 			})
 		}
 		busy.Wait()

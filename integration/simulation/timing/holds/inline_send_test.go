@@ -99,8 +99,8 @@ func TestLoneCallerCanCancelOnAnUnresponsiveServer(t *testing.T) {
 		require.ErrorIs(s, h.Unlock(context.Background()), holdfast.ErrUncertain)
 		require.WithinRange(s, time.Now(), start.Add(commandTimeout), start.Add(commandTimeout+inlineTimeout))
 		start = time.Now()
-		require.ErrorIs(s, errOf(c.Lock("other").Lock(s.timeout(moment))), context.DeadlineExceeded)
-		s.RequireElapsed(start, moment, 0, "Lock returned")
+		require.ErrorIs(s, bubble.ErrOf(c.Lock("other").Lock(s.timeout(bubble.Moment))), context.DeadlineExceeded)
+		s.RequireElapsed(start, bubble.Moment, 0, "Lock returned")
 	})
 }
 
@@ -111,12 +111,12 @@ func TestInlineGrantIsReleasedByClose(t *testing.T) {
 		p, c := s.via()
 		l := c.Lock("n")
 		s.pairs(l, 2)
-		time.Sleep(moment)
-		granted := p.Add(faultproxy.Rule{Match: s.sending("acquire.lua"), Times: 1, Do: faultproxy.Delay(moment)})
-		call := async(func() (*holdfast.Hold, error) { return l.TryLock(s.Context()) })
+		time.Sleep(bubble.Moment)
+		granted := p.Add(faultproxy.Rule{Match: s.sending("acquire.lua"), Times: 1, Do: faultproxy.Delay(bubble.Moment)})
+		call := bubble.Async(func() (*holdfast.Hold, error) { return l.TryLock(s.Context()) })
 		<-granted.Done()
 		require.NoError(s, c.Close())
 		require.Empty(s, s.keys())
-		require.ErrorIs(s, errOf(s.soon(call)), holdfast.ErrClosed)
+		require.ErrorIs(s, bubble.ErrOf(s.soon(call)), holdfast.ErrClosed)
 	})
 }

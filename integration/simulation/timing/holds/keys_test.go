@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
 	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
 )
 
@@ -21,13 +22,13 @@ func TestPlainLockIsOneKey(t *testing.T) {
 		}, Times: math.MaxInt})
 		l := c.Lock("n")
 		h := s.must(l.Lock(s.Ctx))
-		time.Sleep(renewEvery + moment)
+		time.Sleep(renewEvery + bubble.Moment)
 		s.unlock(s.must(l.Lock(h.Context(), holdfast.Lease(time.Minute))))
 		require.NoError(s, h.Extend(s.Ctx, time.Minute))
 		handle, err := h.Detach()
 		require.NoError(s, err)
 		s.unlock(s.must(c.Resume(s.Ctx, handle)))
 		s.must(l.Lock(s.Ctx))
-		require.NoError(s, errOf(l.ForceUnlock(s.Ctx)))
+		require.NoError(s, bubble.ErrOf(l.ForceUnlock(s.Ctx)))
 	})
 }

@@ -21,20 +21,20 @@ func TestClose(t *testing.T) {
 		s.must(s.Connect().Lock("taken").Lock(s.Ctx))
 		c := s.Connect()
 		holds := []*holdfast.Hold{s.must(c.Lock("renewed").Lock(s.Ctx)), s.must(c.Lock("fixed").Lock(s.Ctx, holdfast.Lease(time.Hour)))}
-		var waiters []<-chan result
+		var waiters []<-chan bubble.Result
 		for _, ctx := range []context.Context{s.Ctx, context.Background(), s.Ctx} {
 			waiters = append(waiters, s.blocked(func() (*holdfast.Hold, error) { return c.Lock("taken").Lock(ctx) }))
 		}
-		require.NoError(s, errOf(s.soon(asyncErr(c.Close))))
+		require.NoError(s, bubble.ErrOf(s.soon(asyncErr(c.Close))))
 		for _, w := range waiters {
-			require.ErrorIs(s, errOf(s.soon(w)), holdfast.ErrClosed)
+			require.ErrorIs(s, bubble.ErrOf(s.soon(w)), holdfast.ErrClosed)
 		}
 		for _, h := range holds {
 			require.ErrorIs(s, h.Context().Err(), context.Canceled)
 			require.ErrorIs(s, context.Cause(h.Context()), holdfast.ErrClosed)
 		}
-		time.Sleep(moment)
-		require.Empty(s, s.Admin.PubSubChannels(s.Ctx, "*").Val())
+		time.Sleep(bubble.Moment)
+		require.Empty(s, bubble.Val(s, s.Admin.PubSubChannels(s.Ctx, "*")))
 		require.ElementsMatch(s, []string{"taken", "renewed", "fixed"}, s.keys())
 		time.Sleep(defaultLease)
 		require.ElementsMatch(s, []string{"taken", "fixed"}, s.keys())
@@ -50,7 +50,7 @@ func TestShutdownReleasesConcurrently(t *testing.T) {
 			contexts = append(contexts, s.must(c.RWLock("n").Read().Lock(s.Ctx)).Context())
 		}
 		expirable := c.ExpirableSemaphore("permits")
-		require.NoError(s, errOf(expirable.TrySetPermits(s.Ctx, 1)))
+		require.NoError(s, bubble.ErrOf(expirable.TrySetPermits(s.Ctx, 1)))
 		permit, err := expirable.Acquire(s.Ctx)
 		require.NoError(s, err)
 
@@ -60,7 +60,7 @@ func TestShutdownReleasesConcurrently(t *testing.T) {
 			require.Error(s, ctx.Err())
 		}
 		resume()
-		require.NoError(s, errOf(s.soon(done)))
+		require.NoError(s, bubble.ErrOf(s.soon(done)))
 	})
 }
 
@@ -110,7 +110,7 @@ func TestShutdownWithoutServer(t *testing.T) {
 		deadline := time.Now().Add(time.Second)
 		require.ErrorIs(s, c.Shutdown(s.timeout(time.Second)), holdfast.ErrUncertain)
 		require.WithinRange(s, time.Now(), deadline, deadline.Add(200*time.Millisecond))
-		require.ErrorIs(s, errOf(c.Lock("n").Lock(s.Ctx)), holdfast.ErrClosed)
+		require.ErrorIs(s, bubble.ErrOf(c.Lock("n").Lock(s.Ctx)), holdfast.ErrClosed)
 	})
 }
 
@@ -126,10 +126,10 @@ func TestGoRedisClosedFirst(t *testing.T) {
 		_, err := c.Lock("n").TryLock(s.Ctx)
 		require.ErrorIs(s, err, holdfast.ErrClosed)
 		require.ErrorContains(s, err, "go-redis")
-		require.ErrorIs(s, errOf(c.Lock("n").Lock(s.Ctx)), holdfast.ErrClosed)
+		require.ErrorIs(s, bubble.ErrOf(c.Lock("n").Lock(s.Ctx)), holdfast.ErrClosed)
 		deadline := h.ExpiresAt()
 		time.Sleep(poll)
-		require.ErrorIs(s, errOf(s.soon(waiter)), holdfast.ErrClosed, "at its next attempt")
+		require.ErrorIs(s, bubble.ErrOf(s.soon(waiter)), holdfast.ErrClosed, "at its next attempt")
 		require.ErrorIs(s, s.ended(h.Context()), holdfast.ErrLost)
 		s.RequireElapsed(deadline, 0, 0, "the hold ended")
 	})

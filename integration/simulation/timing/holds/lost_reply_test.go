@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
 	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
 )
 
@@ -43,7 +44,7 @@ func TestUnconfirmedFirstAttemptIsReleased(t *testing.T) {
 		end, start := runOnlyFirstAttempt(s, p, a.script), time.Now()
 		call := s.blocked(func() (*holdfast.Hold, error) { return a.lock(c).TryLock(s.Ctx) })
 		require.NotEmpty(s, s.holders("n"), "the first attempt has run")
-		require.ErrorIs(s, (<-call).err, holdfast.ErrUnavailable)
+		require.ErrorIs(s, (<-call).Err, holdfast.ErrUnavailable)
 		s.RequireElapsed(start, commandTimeout, 0, "TryLock returned")
 		end()
 		time.Sleep(readTimeout) // the last attempt times out
@@ -60,7 +61,7 @@ func TestUnconfirmedResumeKeepsTheHandleValid(t *testing.T) {
 		handle := s.detach(a.lock(c))
 		detached := s.holders("n")
 		end, start := runOnlyFirstAttempt(s, p, "transfer.lua"), time.Now()
-		require.ErrorIs(s, errOf(c.Resume(s.timeout(limit), handle)), context.DeadlineExceeded)
+		require.ErrorIs(s, bubble.ErrOf(c.Resume(s.timeout(limit), handle)), context.DeadlineExceeded)
 		s.RequireElapsed(start, limit, 0, "Resume returned")
 		end()
 		require.NotEqual(s, detached, s.holders("n"), "the first attempt has run")
@@ -83,10 +84,10 @@ func TestRestoringAHandleIsRetried(t *testing.T) {
 		ctx, cancel := context.WithCancel(s.Ctx)
 		call := s.blocked(func() (*holdfast.Hold, error) { return c.Resume(ctx, handle) })
 		cancel()
-		require.ErrorIs(s, errOf(s.soon(call)), context.Canceled)
+		require.ErrorIs(s, bubble.ErrOf(s.soon(call)), context.Canceled)
 		close(arrives)
 		<-back.Done()
-		time.Sleep(readTimeout + moment)
+		time.Sleep(readTimeout + bubble.Moment)
 		s.unlock(s.must(s.Connect().Resume(s.Ctx, handle)))
 	})
 }
@@ -100,7 +101,7 @@ func TestUnconfirmedGrantSurvivesAnotherWaitersDequeue(t *testing.T) {
 		held := s.must(s.Connect().FairLock("n").Lock(s.Ctx))
 		ctx, leave := context.WithCancel(s.Ctx)
 		defer leave()
-		queue := func(ctx context.Context, c *holdfast.Client) <-chan result {
+		queue := func(ctx context.Context, c *holdfast.Client) <-chan bubble.Result {
 			return s.blocked(func() (*holdfast.Hold, error) { return c.FairLock("n").Lock(ctx) })
 		}
 		first, second, behind := queue(s.Ctx, c), queue(ctx, c), queue(s.Ctx, s.Connect())
@@ -110,12 +111,12 @@ func TestUnconfirmedGrantSurvivesAnotherWaitersDequeue(t *testing.T) {
 		<-lost.Done()
 		if cutOff {
 			s.disconnect(c)
-			require.ErrorIs(s, errOf(c.FairLock("n").TryLock(s.Ctx)), holdfast.ErrUnavailable) // the first waiter's retry has failed too
+			require.ErrorIs(s, bubble.ErrOf(c.FairLock("n").TryLock(s.Ctx)), holdfast.ErrUnavailable) // the first waiter's retry has failed too
 		}
 		leave()
-		require.ErrorIs(s, errOf(s.soon(second)), context.Canceled)
+		require.ErrorIs(s, bubble.ErrOf(s.soon(second)), context.Canceled)
 		s.Link(c).Refuse(false)
-		time.Sleep(readTimeout + moment)
+		time.Sleep(readTimeout + bubble.Moment)
 		require.Empty(s, behind)
 		s.unlock(s.must(s.soon(first)))
 		s.unlock(s.must(s.soon(behind)))

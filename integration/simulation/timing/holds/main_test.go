@@ -3,7 +3,6 @@ package holds
 import (
 	"context"
 	"fmt"
-	"os"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -14,17 +13,12 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
-	"github.com/holdfast-go/holdfast/internal/lock"
 	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/internal/testkit/scripttest"
 )
 
-func TestMain(m *testing.M) {
-	bubble.SilenceRedis()
-	lock.EnableInvariantChecks()
-	os.Exit(m.Run())
-}
+func TestMain(m *testing.M) { bubble.Main(m) }
 
 // The defaults of a client.
 const (
@@ -35,12 +29,8 @@ const (
 	poll           = 5 * time.Second
 )
 
-const (
-	// readTimeout leaves time for two retries within the command timeout.
-	readTimeout = 1200 * time.Millisecond
-	// moment is enough for a few commands, and is shorter than any timeout.
-	moment = 15 * bubble.RoundTrip
-)
+// readTimeout leaves time for two retries within the command timeout.
+const readTimeout = 1200 * time.Millisecond
 
 // longLease keeps renewals and expiry out of a test.
 var longLease = holdfast.WithLease(time.Hour)
@@ -133,7 +123,7 @@ func (s scene) deliver(arrives chan struct{}) {
 	var ran atomic.Bool
 	s.Servers[0].AfterCommand(func(cmd []string) { ran.CompareAndSwap(false, anyScript(cmd)) })
 	close(arrives)
-	time.Sleep(moment)
+	time.Sleep(bubble.Moment)
 	require.True(s, ran.Load(), "the delayed command has run")
 }
 
@@ -148,50 +138,31 @@ func naming(key string) faultproxy.Match {
 	return func(cmd []string) bool { return slices.Contains(cmd, key) }
 }
 
-// result is the result of a call on another goroutine.
-type result struct {
-	hold *holdfast.Hold
-	err  error
+// asyncErr is bubble.Async for a call that returns no hold.
+func asyncErr(f func() error) <-chan bubble.Result {
+	return bubble.Async(func() (*holdfast.Hold, error) { return nil, f() })
 }
 
-// async runs an acquisition on a goroutine of its own.
-func async(f func() (*holdfast.Hold, error)) <-chan result {
-	c := make(chan result, 1)
-	go func() {
-		h, err := f()
-		c <- result{h, err}
-	}()
-	return c
-}
-
-// asyncErr is async for a call that returns no hold.
-func asyncErr(f func() error) <-chan result {
-	return async(func() (*holdfast.Hold, error) { return nil, f() })
-}
-
-// blocked is async for a call that is still blocked after a moment.
-func (s scene) blocked(f func() (*holdfast.Hold, error)) <-chan result {
+// blocked is bubble.Async for a call that is still blocked after a moment.
+func (s scene) blocked(f func() (*holdfast.Hold, error)) <-chan bubble.Result {
 	s.Helper()
-	c := async(f)
-	time.Sleep(moment)
+	c := bubble.Async(f)
+	time.Sleep(bubble.Moment)
 	require.Empty(s, c, "the call blocks")
 	return c
 }
 
 // soon returns the result of a call, which must end within a moment.
-func (s scene) soon(c <-chan result) (*holdfast.Hold, error) {
+func (s scene) soon(c <-chan bubble.Result) (*holdfast.Hold, error) {
 	s.Helper()
 	select {
 	case r := <-c:
-		return r.hold, r.err
-	case <-time.After(moment):
+		return r.Hold, r.Err
+	case <-time.After(bubble.Moment):
 		s.Fatal("the call is still blocked")
 		return nil, nil
 	}
 }
-
-// errOf returns the error of a call whose result doesn't matter.
-func errOf[T any](_ T, err error) error { return err }
 
 // kinds return a lock of each kind.
 var kinds = map[string]func(c *holdfast.Client) holdfast.Locker{

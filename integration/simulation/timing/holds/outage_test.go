@@ -38,7 +38,7 @@ func TestErrorsOfABusyLock(t *testing.T) {
 	play(t, func(s scene) {
 		l := s.Connect().Lock("n")
 		h := s.must(l.Lock(s.Ctx))
-		for _, opts := range [][]rlock.Option{nil, {holdfast.Wait(moment)}} {
+		for _, opts := range [][]rlock.Option{nil, {holdfast.Wait(bubble.Moment)}} {
 			_, err := l.TryLock(s.Ctx, opts...)
 			requireError(s, err, holdfast.ErrNotAcquired)
 			var taken *holdfast.NotAcquiredError
@@ -50,8 +50,8 @@ func TestErrorsOfABusyLock(t *testing.T) {
 		require.ErrorContains(s, err, "for up to")
 		gone, cancel := context.WithCancel(s.Ctx)
 		cancel()
-		requireError(s, errOf(l.Lock(gone)), context.Canceled)
-		requireError(s, errOf(l.TryLock(gone)), context.Canceled)
+		requireError(s, bubble.ErrOf(l.Lock(gone)), context.Canceled)
+		requireError(s, bubble.ErrOf(l.TryLock(gone)), context.Canceled)
 		requireError(s, l.Unlock(holdfast.WithOwner(s.Ctx)), holdfast.ErrNotHeld)
 		s.unlock(h)
 		requireError(s, h.Extend(s.Ctx, time.Second), holdfast.ErrNotHeld)
@@ -64,15 +64,15 @@ func TestErrorsOfAnUnreachableServer(t *testing.T) {
 		first, second := s.must(c.Lock("first").Lock(s.Ctx)), s.must(c.Lock("second").Lock(s.Ctx))
 		s.disconnect(c)
 		l := c.Lock("n")
-		requireError(s, errOf(l.TryLock(s.Ctx)), holdfast.ErrUnavailable)
-		requireError(s, errOf(l.TryLock(s.Ctx, holdfast.Wait(time.Second))), holdfast.ErrUnavailable)
-		requireError(s, errOf(l.IsLocked(s.Ctx)), holdfast.ErrUnavailable)
+		requireError(s, bubble.ErrOf(l.TryLock(s.Ctx)), holdfast.ErrUnavailable)
+		requireError(s, bubble.ErrOf(l.TryLock(s.Ctx, holdfast.Wait(time.Second))), holdfast.ErrUnavailable)
+		requireError(s, bubble.ErrOf(l.IsLocked(s.Ctx)), holdfast.ErrUnavailable)
 		require.ErrorIs(s, first.Extend(s.Ctx, time.Second), holdfast.ErrUnavailable)
 		requireError(s, first.Unlock(s.Ctx), holdfast.ErrUncertain, holdfast.ErrUnavailable)
 
 		ahead := s.blocked(func() (*holdfast.Hold, error) { return l.Lock(s.timeout(2 * time.Second)) })
-		requireError(s, errOf(l.Lock(s.timeout(time.Second))), context.DeadlineExceeded, holdfast.ErrUnavailable)
-		requireError(s, (<-ahead).err, context.DeadlineExceeded, holdfast.ErrUnavailable)
+		requireError(s, bubble.ErrOf(l.Lock(s.timeout(time.Second))), context.DeadlineExceeded, holdfast.ErrUnavailable)
+		requireError(s, (<-ahead).Err, context.DeadlineExceeded, holdfast.ErrUnavailable)
 		requireError(s, second.Unlock(s.timeout(time.Second)), holdfast.ErrUncertain, holdfast.ErrUnavailable, context.DeadlineExceeded)
 	})
 }
@@ -118,18 +118,18 @@ func TestTimeoutsHoldWithoutAServer(t *testing.T) {
 			})
 		}
 		try := func(name string, opts ...rlock.Option) func() error {
-			return func() error { return errOf(c.Lock(name).TryLock(s.Ctx, opts...)) }
+			return func() error { return bubble.ErrOf(c.Lock(name).TryLock(s.Ctx, opts...)) }
 		}
 		fails("try", commandTimeout, 0, try("b"), holdfast.ErrUnavailable)
 		fails("wait", time.Second, overtime, try("c", holdfast.Wait(time.Second)), holdfast.ErrUnavailable)
 		fails("second in the queue", time.Second, overtime, try("a", holdfast.Wait(time.Second)), holdfast.ErrUnavailable)
-		fails("deadline", time.Second, 0, func() error { return errOf(c.Lock("d").Lock(s.timeout(time.Second))) }, context.DeadlineExceeded)
+		fails("deadline", time.Second, 0, func() error { return bubble.ErrOf(c.Lock("d").Lock(s.timeout(time.Second))) }, context.DeadlineExceeded)
 		fails("unlock", commandTimeout, 0, func() error { return h.Unlock(s.Ctx) }, holdfast.ErrUncertain, holdfast.ErrUnavailable)
 		calls.Wait()
 		time.Sleep(2 * time.Second)
 		require.Empty(s, background, "a call without a limit has ended")
 		end()
-		time.Sleep(readTimeout + moment)
+		time.Sleep(readTimeout + bubble.Moment)
 		s.unlock(s.must(s.soon(background)))
 		for _, name := range []string{"b", "c", "d", "held"} { // no failed call has left the lock blocked
 			s.unlock(s.must(c.Lock(name).TryLock(s.Ctx)))
@@ -143,14 +143,14 @@ func TestUnreachableServerIsLoggedOnce(t *testing.T) {
 		var log redistest.Diary
 		c := s.Client(s.Dial(0, bubble.RoundTrip, failFast), holdfast.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
 		s.disconnect(c)
-		waiter := async(func() (*holdfast.Hold, error) { return c.Lock("n").Lock(s.Ctx) })
+		waiter := bubble.Async(func() (*holdfast.Hold, error) { return c.Lock("n").Lock(s.Ctx) })
 		warningsAfter := func(d time.Duration) int {
 			time.Sleep(d)
 			synctest.Wait()
 			return strings.Count(log.String(), "no reply, retrying")
 		}
 		require.Zero(s, warningsAfter(time.Second))
-		require.Equal(s, 1, warningsAfter(500*time.Millisecond+moment), "at the next retry")
+		require.Equal(s, 1, warningsAfter(500*time.Millisecond+bubble.Moment), "at the next retry")
 		require.Equal(s, 1, warningsAfter(time.Minute))
 		require.Empty(s, waiter)
 	})
@@ -164,10 +164,10 @@ func TestOutageBehindAWaiterIsNotReportedAsBusy(t *testing.T) {
 			return func(wait rlock.Option) error { return c.Semaphore("n").TryAcquire(s.Ctx, 1, wait) }
 		},
 		"expirable": func(s scene, c *holdfast.Client) func(rlock.Option) error {
-			return func(wait rlock.Option) error { return errOf(c.ExpirableSemaphore("n").TryAcquire(s.Ctx, wait)) }
+			return func(wait rlock.Option) error { return bubble.ErrOf(c.ExpirableSemaphore("n").TryAcquire(s.Ctx, wait)) }
 		},
 		"latch": func(s scene, c *holdfast.Client) func(rlock.Option) error {
-			require.NoError(s, errOf(c.Latch("n").TrySetCount(s.Ctx, 1)))
+			require.NoError(s, bubble.ErrOf(c.Latch("n").TrySetCount(s.Ctx, 1)))
 			return func(wait rlock.Option) error { return c.Latch("n").TryAwait(s.Ctx, wait) }
 		},
 		"limiter": func(s scene, c *holdfast.Client) func(rlock.Option) error {
@@ -183,20 +183,20 @@ func TestOutageBehindAWaiterIsNotReportedAsBusy(t *testing.T) {
 				rival = kinds["write"]
 			}
 			s.must(rival(s.Connect()).Lock(s.Ctx))
-			return func(wait rlock.Option) error { return errOf(kind(c).TryLock(s.Ctx, wait)) }
+			return func(wait rlock.Option) error { return bubble.ErrOf(kind(c).TryLock(s.Ctx, wait)) }
 		}
 	}
 	playEach(t, cases, func(s scene, busy primitive) {
 		c := s.Connect()
 		try := busy(s, c)
 		waiter := s.blocked(func() (*holdfast.Hold, error) { return nil, try(holdfast.Wait(time.Hour)) })
-		require.ErrorIs(s, try(holdfast.Wait(moment)), holdfast.ErrNotAcquired)
+		require.ErrorIs(s, try(holdfast.Wait(bubble.Moment)), holdfast.ErrNotAcquired)
 		s.disconnect(c)
-		err := try(holdfast.Wait(moment))
+		err := try(holdfast.Wait(bubble.Moment))
 		require.ErrorIs(s, err, holdfast.ErrUnavailable)
 		require.NotErrorIs(s, err, holdfast.ErrNotAcquired)
 		require.NoError(s, c.Close())
-		require.ErrorIs(s, errOf(s.soon(waiter)), holdfast.ErrClosed)
+		require.ErrorIs(s, bubble.ErrOf(s.soon(waiter)), holdfast.ErrClosed)
 	})
 }
 

@@ -15,6 +15,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
+	"github.com/holdfast-go/holdfast/internal/sched"
 	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/locktest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
@@ -332,7 +333,7 @@ func TestLeakedHoldIsLoggedAndRenewed(t *testing.T) {
 			}, "%s is logged", n)
 		}
 		time.Sleep(2 * lease)
-		require.EqualValues(s, len(names), s.Admin.Exists(s.Ctx, names...).Val())
+		require.EqualValues(s, len(names), bubble.Val(s, s.Admin.Exists(s.Ctx, names...)))
 	})
 }
 
@@ -342,4 +343,30 @@ func TestLeakedHoldIsLoggedAndRenewed(t *testing.T) {
 func leak(s *bubble.Scene, l rlock.Locker) (site string) {
 	_, site = lockHere(s, s.Ctx, l)
 	return site
+}
+
+// A ticket that stays would delay the clients behind it. The client has one ticket for all its callers.
+func TestClientLeavesTheQueueWhenItsLastCallerGivesUp(t *testing.T) {
+	t.Parallel()
+	for _, kind := range []string{"Lock", "Fenced", "Write"} {
+		for how, g := range giveUps {
+			play(t, kind+"/"+how, func(s *bubble.Scene) {
+				tickets := func() int64 {
+					time.Sleep(bubble.Moment)
+					return bubble.Val(s, s.Admin.ZCard(s.Ctx, sched.QueueKey(name)))
+				}
+				h, c := take(s, s.Ctx, kinds[kind].lock(process{s.Connect()}, name)), s.Connect()
+				l := kinds[kind].lock(process{c}, name)
+				ctx, cancel := context.WithCancel(s.Ctx)
+				first := queue(s, ctx, l)
+				leave := g.queue(s, c, l)
+				cancel()
+				require.ErrorIs(s, first.result(), context.Canceled)
+				require.EqualValues(s, 1, tickets(), "a caller still waits")
+				leave()
+				require.Zero(s, tickets())
+				unlock(s, h)
+			})
+		}
+	}
 }

@@ -109,7 +109,7 @@ func TestFairDuplicateExpiresAtItsDeadline(t *testing.T) {
 		deadline, arrive := delayAcquire(s)
 		time.Sleep(time.Until(deadline) - early)
 		arrive()
-		require.InDelta(s, early, s.Admin.PTTL(s.Ctx, name).Val(), float64(time.Millisecond))
+		require.InDelta(s, early, bubble.Val(s, s.Admin.PTTL(s.Ctx, name)), float64(time.Millisecond))
 		time.Sleep(early)
 		requireNothingLeft(s)
 	})
@@ -130,10 +130,10 @@ func TestFairDuplicateExpiresAtItsDeadline(t *testing.T) {
 				take(s, s.Ctx, s.Connect().FairLock(name))
 			}
 			time.Sleep(time.Until(deadline))
-			attempts, before := record(s, "acquire_fair.lua"), s.Admin.HGetAll(s.Ctx, name).Val()
+			attempts, before := record(s, "acquire_fair.lua"), bubble.Val(s, s.Admin.HGetAll(s.Ctx, name))
 			arrive()
 			require.Len(s, attempts(), 1)
-			require.Equal(s, before, s.Admin.HGetAll(s.Ctx, name).Val())
+			require.Equal(s, before, bubble.Val(s, s.Admin.HGetAll(s.Ctx, name)))
 			require.Empty(s, tickets(s))
 		})
 	}

@@ -31,7 +31,7 @@ func TestCancelDuringTheGrantLeavesNothing(t *testing.T) {
 				reply := make(chan struct{})
 				p.Add(faultproxy.Rule{Match: anyScript, Do: faultproxy.HoldReply(reply)})
 				leave := giveUps[how].queue(s, c, kinds[kind].lock(process{c}, name))
-				require.EqualValues(s, 1, s.Admin.Exists(s.Ctx, name).Val(), "the server has granted it")
+				require.EqualValues(s, 1, bubble.Val(s, s.Admin.Exists(s.Ctx, name)), "the server has granted it")
 				s.RequireElapsed(leave(), 0, 0, "the call returned")
 				close(reply)
 				time.Sleep(settle)

@@ -3,7 +3,6 @@ package locks
 import (
 	"context"
 	"errors"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -14,7 +13,6 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
-	"github.com/holdfast-go/holdfast/internal/lock"
 	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/internal/testkit/scripttest"
@@ -34,11 +32,7 @@ const (
 	noWait = time.Hour
 )
 
-func TestMain(m *testing.M) {
-	bubble.SilenceRedis()
-	lock.EnableInvariantChecks()
-	os.Exit(m.Run())
-}
+func TestMain(m *testing.M) { bubble.Main(m) }
 
 // play runs f in a bubble, in a parallel subtest.
 func play(t *testing.T, subtest string, f func(s *bubble.Scene)) {

@@ -289,7 +289,7 @@ func TestOvertakenCommandKeepsTheRenewedLease(t *testing.T) {
 			require.NoError(s, <-done)
 			require.NoError(s, stays.Context().Err())
 			for _, key := range []string{name, leaseKey(stays)} {
-				require.Greater(s, s.Admin.PTTL(s.Ctx, key).Val(), time.Until(stays.ExpiresAt()), "%s expires before the hold", key)
+				require.Greater(s, bubble.Val(s, s.Admin.PTTL(s.Ctx, key)), time.Until(stays.ExpiresAt()), "%s expires before the hold", key)
 			}
 		})
 	}

@@ -35,7 +35,7 @@ func TestRetriedCallCountsOnce(t *testing.T) {
 			}
 		}
 		close(deliver)
-		time.Sleep(moment)
+		time.Sleep(settle)
 		require.Equal(s, taken, g.Count(s))
 	})
 }
@@ -53,10 +53,10 @@ func TestDuplicatesFromBeforeAnOutageChangeNothing(t *testing.T) {
 		s.RequireElapsed(start, commandTimeout, 0, "Delete gave up")
 		outage.Remove()
 
-		time.Sleep(moment)
+		time.Sleep(settle)
 		require.NoError(s, s.Admin.Del(s.Ctx, records(s)...).Err())
 		close(deliver)
-		time.Sleep(moment)
+		time.Sleep(settle)
 		require.Positive(s, outage.Hits())
 		require.Equal(s, 2, g.Count(s))
 	})
@@ -70,7 +70,7 @@ func TestOnlyAReleaseIsSentWithACanceledContext(t *testing.T) {
 		require.NoError(s, g.Release(ctx))
 		require.ErrorIs(s, g.Wait(ctx), context.Canceled)
 		require.ErrorIs(s, g.Delete(ctx), context.Canceled)
-		time.Sleep(moment)
+		time.Sleep(settle)
 		require.Equal(s, 1, g.Count(s))
 	})
 }
@@ -131,11 +131,11 @@ func TestStuckRequestBlocksNoCaller(t *testing.T) {
 			start := time.Now()
 			var callers []<-chan error
 			for range 3 {
-				callers = append(callers, permittest.Start(within(s, moment), g.Wait))
+				callers = append(callers, permittest.Start(within(s, settle), g.Wait))
 			}
 			for _, done := range callers {
 				require.ErrorIs(s, <-done, context.DeadlineExceeded)
-				s.RequireElapsed(start, moment, 0, "a caller returned")
+				s.RequireElapsed(start, settle, 0, "a caller returned")
 			}
 			stuck.Remove()
 			close(deliver)

@@ -14,12 +14,12 @@ import (
 func TestWaitersOfThePreviousRoundReturn(t *testing.T) {
 	play(t, func(s *bubble.Scene) {
 		near, far := s.Connect().Latch(name), s.Client(s.Dial(0, 10*bubble.RoundTrip)).Latch(name)
-		require.NoError(s, errOf(near.TrySetCount(s.Ctx, 1)))
+		require.NoError(s, bubble.ErrOf(near.TrySetCount(s.Ctx, 1)))
 		for range 3 {
 			first, second := blocked(s.Ctx, s, far.Await), blocked(s.Ctx, s, far.Await)
 			start := time.Now()
 			require.NoError(s, near.CountDown(s.Ctx))
-			require.NoError(s, errOf(near.TrySetCount(s.Ctx, 1)))
+			require.NoError(s, bubble.ErrOf(near.TrySetCount(s.Ctx, 1)))
 			require.Empty(s, first, "the next round has begun before its check")
 			require.NoError(s, <-first)
 			require.NoError(s, <-second)
@@ -32,15 +32,15 @@ func TestWaitersOfThePreviousRoundReturn(t *testing.T) {
 func TestDeletedLatchOpens(t *testing.T) {
 	play(t, func(s *bubble.Scene) {
 		l, other := s.Connect().Latch(name), s.Connect().Latch(name)
-		require.NoError(s, errOf(other.TrySetCount(s.Ctx, 7)))
+		require.NoError(s, bubble.ErrOf(other.TrySetCount(s.Ctx, 7)))
 		done := blocked(s.Ctx, s, l.Await)
 		start := time.Now()
-		require.NoError(s, errOf(other.Delete(s.Ctx)))
+		require.NoError(s, bubble.ErrOf(other.Delete(s.Ctx)))
 		require.NoError(s, <-done)
 		s.RequireElapsed(start, 0, 2, "Delete woke the waiter")
 
-		require.NoError(s, errOf(other.TrySetCount(s.Ctx, 7)))
-		time.Sleep(moment)
+		require.NoError(s, bubble.ErrOf(other.TrySetCount(s.Ctx, 7)))
+		time.Sleep(settle)
 		start = time.Now()
 		done = blocked(s.Ctx, s, l.Await)
 		require.NoError(s, s.Admin.Del(s.Ctx, name).Err())

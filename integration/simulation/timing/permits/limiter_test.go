@@ -52,7 +52,7 @@ func TestLimiterWaiterWakesWhenTheWindowHasRoom(t *testing.T) {
 		}
 		s.RequireElapsed(start, 0, 5, "the short waits failed")
 
-		time.Sleep(moment)
+		time.Sleep(settle)
 		sent := p.Add(faultproxy.Rule{Match: scripts})
 		require.NoError(s, l.TryAcquire(s.Ctx, 1, rlimiter.Wait(time.Minute)))
 		s.RequireElapsed(start, interval, 4, "the waiter passed")
@@ -75,14 +75,14 @@ func TestChangeOfALimiterWakesItsClientAndOthersPoll(t *testing.T) {
 		"EnsureRate": {do: func(ctx context.Context, l *rlimiter.Limiter) error {
 			return l.EnsureRate(ctx, rlimiter.Overall, 3, time.Hour)
 		}},
-		"Delete": {func(ctx context.Context, l *rlimiter.Limiter) error { return errOf(l.Delete(ctx)) }, holdfast.ErrInvalid},
+		"Delete": {func(ctx context.Context, l *rlimiter.Limiter) error { return bubble.ErrOf(l.Delete(ctx)) }, holdfast.ErrInvalid},
 	} {
 		for _, local := range []bool{true, false} {
 			t.Run(fmt.Sprint(change, " local=", local), func(t *testing.T) {
 				play(t, func(s *bubble.Scene) {
 					l := setRate(s, s.Connect(), 1, time.Hour)
 					require.NoError(s, l.Acquire(s.Ctx, 1))
-					waiter, want, roundTrips := l, moment, 2
+					waiter, want, roundTrips := l, settle, 2
 					if !local {
 						waiter, want, roundTrips = s.Connect().RateLimiter(name), poll, 2*connecting+4
 					}
@@ -112,7 +112,7 @@ func TestLimiterServesLocalWaitersInOrder(t *testing.T) {
 		requireServed := func(err error, large, small int) {
 			s.Helper()
 			require.NoError(s, err)
-			time.Sleep(moment)
+			time.Sleep(settle)
 			require.Equal(s, [2]int{large, small}, [2]int{len(many), len(ones)})
 		}
 		requireServed(nil, 0, 0)

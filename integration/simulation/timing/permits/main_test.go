@@ -3,7 +3,6 @@ package permits
 
 import (
 	"context"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -12,7 +11,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
-	"github.com/holdfast-go/holdfast/internal/lock"
 	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/testkit/permittest"
 )
@@ -29,19 +27,15 @@ const (
 const (
 	// name is the name of a test's primitive.
 	name = "n"
-	// moment is enough for callers to begin waiting, and far below any timer of a client.
-	moment = 200 * time.Millisecond
+	// settle is enough for callers to begin waiting, and far below any timer of a client.
+	settle = 200 * time.Millisecond
 	// connecting is how many round trips a new connection takes before its first command.
 	connecting = 2
 )
 
 var scripts = faultproxy.Cmd("evalsha", "eval")
 
-func TestMain(m *testing.M) {
-	bubble.SilenceRedis()
-	lock.EnableInvariantChecks()
-	os.Exit(m.Run())
-}
+func TestMain(m *testing.M) { bubble.Main(m) }
 
 // play runs a parallel test in a bubble.
 func play(t *testing.T, test func(s *bubble.Scene)) {
@@ -62,11 +56,11 @@ func each(t *testing.T, kinds []permittest.Kind, test func(s *bubble.Scene, k pe
 	}
 }
 
-// blocked starts a call, and requires that it still blocks a moment later.
+// blocked starts a call, and requires that it still blocks once it has settled.
 func blocked(ctx context.Context, s *bubble.Scene, call permittest.Call) <-chan error {
 	s.Helper()
 	done := permittest.Start(ctx, call)
-	time.Sleep(moment)
+	time.Sleep(settle)
 	require.Empty(s, done, "the call doesn't block")
 	return done
 }
@@ -90,5 +84,3 @@ func number(s *bubble.Scene, query func(context.Context) (int64, error)) int {
 func records(s *bubble.Scene) []string {
 	return slices.DeleteFunc(s.Servers[0].DB().Keys(), func(key string) bool { return !strings.Contains(key, "last:") })
 }
-
-func errOf[T any](_ T, err error) error { return err }

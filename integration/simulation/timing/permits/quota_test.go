@@ -2,6 +2,7 @@ package permits
 
 import (
 	"log/slog"
+	"strings"
 	"testing"
 	"time"
 
@@ -9,6 +10,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
+	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/rquota"
@@ -19,7 +21,7 @@ import (
 func uncertainSettle(s *bubble.Scene, p *faultproxy.Proxy, c *holdfast.Client) (*rquota.Grant, func() int64) {
 	limit := rquota.Rate("a", 100, 3650*24*time.Hour)
 	direct := s.Connect().Quota(name, limit)
-	require.NoError(s, errOf(direct.Acquire(s.Ctx, rquota.Cost("a", 50))))
+	require.NoError(s, bubble.ErrOf(direct.Acquire(s.Ctx, rquota.Cost("a", 50))))
 	grant, err := c.Quota(name, limit).Acquire(s.Ctx, rquota.Cost("a", 9))
 	require.NoError(s, err)
 	require.NoError(s, grant.Settle(s.Ctx, rquota.Cost("a", 10)))
@@ -58,5 +60,18 @@ func TestSettleDoesNotRefundAChargeThatWasNeverDelivered(t *testing.T) {
 		denied.Remove()
 		require.NoError(s, grant.Settle(s.Ctx, rquota.Cost("a", 20)))
 		require.EqualValues(s, 30, remaining())
+	})
+}
+
+func TestQuotaGivesUpOnAReplica(t *testing.T) {
+	play(t, func(s *bubble.Scene) {
+		p, c := s.ConnectVia()
+		withReports := func(cmd []string) bool { return strings.HasPrefix(cmd[0], "eval") }
+		p.Add(faultproxy.Rule{Match: withReports, Do: faultproxy.Refusal("READONLY You can't write against a read only replica.")})
+		start := time.Now()
+		_, err := c.Quota(name, rquota.Rate("a", 1, time.Hour)).Acquire(s.Ctx)
+		require.ErrorIs(s, err, holdfast.ErrDenied)
+		require.ErrorContains(s, err, "the server is a replica")
+		require.WithinRange(s, time.Now(), start.Add(commandTimeout), start.Add(commandTimeout+script.MaxBackoff+bubble.Moment))
 	})
 }

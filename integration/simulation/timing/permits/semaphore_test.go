@@ -37,7 +37,7 @@ func take(s *bubble.Scene, e *rsemaphore.Expirable, n int, opts ...rsemaphore.Op
 }
 
 func taking(e *rsemaphore.Expirable, n int) permittest.Call {
-	return func(ctx context.Context) error { return errOf(e.AcquireN(ctx, n)) }
+	return func(ctx context.Context) error { return bubble.ErrOf(e.AcquireN(ctx, n)) }
 }
 
 // requireLostAtRenewal requires that the next renewal finds the permit missing.
@@ -53,7 +53,7 @@ func TestMorePermitsWakeWaitersAtOnce(t *testing.T) {
 	t.Parallel()
 	for change, do := range map[string]func(context.Context, *holdfast.Client) error{
 		"plain TrySetPermits": func(ctx context.Context, c *holdfast.Client) error {
-			return errOf(c.Semaphore(name).TrySetPermits(ctx, 2))
+			return bubble.ErrOf(c.Semaphore(name).TrySetPermits(ctx, 2))
 		},
 		"plain AddPermits": func(ctx context.Context, c *holdfast.Client) error { return c.Semaphore(name).AddPermits(ctx, 2) },
 		"plain Release":    func(ctx context.Context, c *holdfast.Client) error { return c.Semaphore(name).Release(ctx, 2) },
@@ -61,7 +61,7 @@ func TestMorePermitsWakeWaitersAtOnce(t *testing.T) {
 			return c.Semaphore(name).WithDefault(2).Release(ctx, 1)
 		},
 		"expirable TrySetPermits": func(ctx context.Context, c *holdfast.Client) error {
-			return errOf(c.ExpirableSemaphore(name).TrySetPermits(ctx, 2))
+			return bubble.ErrOf(c.ExpirableSemaphore(name).TrySetPermits(ctx, 2))
 		},
 		"expirable AddPermits": func(ctx context.Context, c *holdfast.Client) error {
 			return c.ExpirableSemaphore(name).AddPermits(ctx, 2)
@@ -80,12 +80,12 @@ func TestMorePermitsWakeWaitersAtOnce(t *testing.T) {
 				for range cap(done) {
 					go func() { done <- acquire(s.Ctx) }()
 				}
-				time.Sleep(moment)
+				time.Sleep(settle)
 				require.NoError(s, do(s.Ctx, s.Connect()))
 				start := time.Now()
 				require.NoError(s, errors.Join(<-done, <-done))
 				s.RequireElapsed(start, 0, 2, "two waiters passed")
-				time.Sleep(moment)
+				time.Sleep(settle)
 				require.Empty(s, done)
 			})
 		})
@@ -100,7 +100,7 @@ func TestUnsetSemaphoreIsReportedAfterAWait(t *testing.T) {
 			var refused *holdfast.NotAcquiredError
 			require.ErrorAs(s, sem.TryAcquire(s.Ctx, 1, holdfast.Wait(time.Second)), &refused)
 			require.Equal(s, unset, refused.Unset)
-			require.NoError(s, errOf(sem.TrySetPermits(s.Ctx, 0)))
+			require.NoError(s, bubble.ErrOf(sem.TrySetPermits(s.Ctx, 0)))
 		}
 	})
 }
@@ -168,7 +168,7 @@ func TestPermitsAreRenewedUntilTheProcessEnds(t *testing.T) {
 func TestHolderLearnsOfADeletedSemaphoreAtItsRenewal(t *testing.T) {
 	play(t, func(s *bubble.Scene) {
 		p := take(s, setPermits(s, s.Connect(), 1), 1)[0]
-		require.NoError(s, errOf(s.Connect().ExpirableSemaphore(name).Delete(s.Ctx)))
+		require.NoError(s, bubble.ErrOf(s.Connect().ExpirableSemaphore(name).Delete(s.Ctx)))
 		requireLostAtRenewal(s, p)
 	})
 }
@@ -191,10 +191,10 @@ func TestPermitsAreObserved(t *testing.T) {
 		}))
 		e := setPermits(s, c, 6)
 		ps := take(s, e, 6)
-		require.ErrorIs(s, errOf(e.TryAcquire(s.Ctx)), holdfast.ErrNotAcquired)
+		require.ErrorIs(s, bubble.ErrOf(e.TryAcquire(s.Ctx)), holdfast.ErrNotAcquired)
 		require.NoError(s, ps[0].Release(s.Ctx))
 		require.NoError(s, e.Release(s.Ctx, ps[1].ID()))
-		require.NoError(s, errOf(ps[2].Detach()))
+		require.NoError(s, bubble.ErrOf(ps[2].Detach()))
 		require.NoError(s, s.Connect().ExpirableSemaphore(name).Release(s.Ctx, ps[3].ID(), ps[4].ID()))
 		require.ErrorIs(s, ps[3].Release(s.Ctx), holdfast.ErrLost)
 		requireLostAtRenewal(s, ps[4])
@@ -213,7 +213,9 @@ func TestPermitsAreObserved(t *testing.T) {
 func TestContextEndsOnTimeDuringDetachOrRelease(t *testing.T) {
 	t.Parallel()
 	for desc, do := range map[string]func(context.Context, *rsemaphore.Expirable, *rsemaphore.Permit) error{
-		"detach": func(_ context.Context, _ *rsemaphore.Expirable, p *rsemaphore.Permit) error { return errOf(p.Detach()) },
+		"detach": func(_ context.Context, _ *rsemaphore.Expirable, p *rsemaphore.Permit) error {
+			return bubble.ErrOf(p.Detach())
+		},
 		"release, with one that is unknown": func(ctx context.Context, e *rsemaphore.Expirable, p *rsemaphore.Permit) error {
 			return e.Release(ctx, p.ID(), unknownID)
 		},
@@ -243,7 +245,7 @@ func TestAcquireNFailsIfLeaseExpiresMidway(t *testing.T) {
 		proxy, c := s.ConnectVia()
 		e := setPermits(s, c, many)
 		proxy.SetLatency(100*time.Millisecond, 100*time.Millisecond)
-		require.ErrorIs(s, errOf(e.AcquireN(s.Ctx, many, rsemaphore.Lease(200*time.Millisecond))), holdfast.ErrLost)
+		require.ErrorIs(s, bubble.ErrOf(e.AcquireN(s.Ctx, many, rsemaphore.Lease(200*time.Millisecond))), holdfast.ErrLost)
 		require.Zero(s, number(s, e.Acquired))
 	})
 }
@@ -294,7 +296,7 @@ func TestUnresponsiveServerBlocksNoCaller(t *testing.T) {
 		require.ErrorIs(s, e.Release(within(s, time.Second), ids[1:]...), holdfast.ErrUncertain)
 		s.RequireElapsed(start, time.Second, 0, "Release returned")
 		start = time.Now()
-		require.Error(s, errOf(e.Resume(s.Ctx, ids[0], rsemaphore.Wait(time.Second))))
+		require.Error(s, bubble.ErrOf(e.Resume(s.Ctx, ids[0], rsemaphore.Wait(time.Second))))
 		s.RequireElapsed(start, time.Second, 0, "Resume returned")
 		start = time.Now()
 		require.ErrorIs(s, c.Shutdown(within(s, time.Second)), holdfast.ErrUncertain)
@@ -324,7 +326,7 @@ func TestResumingOwnPermitIsNotALoss(t *testing.T) {
 		ctx, deliver := p.Context(), make(chan struct{})
 		proxy.Add(faultproxy.Rule{Match: func(cmd []string) bool { return slices.Contains(cmd, "resume") }, Do: faultproxy.HoldReply(deliver)})
 		renewed := proxy.Add(faultproxy.Rule{Match: scripts})
-		time.AfterFunc(time.Second+moment, func() { close(deliver) })
+		time.AfterFunc(time.Second+settle, func() { close(deliver) })
 		resumed, err := e.Resume(s.Ctx, p.ID())
 		require.NoError(s, err)
 		require.Positive(s, renewed.Hits())
@@ -346,7 +348,7 @@ func TestCanceledResumeCanBeRetried(t *testing.T) {
 		deliver := make(chan struct{})
 		proxy.Add(faultproxy.Rule{Match: scripts, Do: faultproxy.HoldReply(deliver)})
 		for _, text := range []string{handle, handle, p.ID()} {
-			require.ErrorIs(s, errOf(e.Resume(within(s, moment), text)), context.DeadlineExceeded)
+			require.ErrorIs(s, bubble.ErrOf(e.Resume(within(s, settle), text)), context.DeadlineExceeded)
 		}
 		done := blocked(s.Ctx, s, func(ctx context.Context) (err error) {
 			p, err = e.Resume(ctx, handle)
@@ -354,7 +356,7 @@ func TestCanceledResumeCanBeRetried(t *testing.T) {
 		})
 		close(deliver)
 		require.NoError(s, <-done)
-		require.ErrorIs(s, errOf(e.Resume(s.Ctx, handle)), holdfast.ErrLost, "it works once")
+		require.ErrorIs(s, bubble.ErrOf(e.Resume(s.Ctx, handle)), holdfast.ErrLost, "it works once")
 		require.NoError(s, p.Release(s.Ctx))
 		start := time.Now()
 		require.NoError(s, c.Shutdown(s.Ctx))

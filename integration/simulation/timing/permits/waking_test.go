@@ -80,7 +80,7 @@ func TestWaitEndsOnTime(t *testing.T) {
 		require.ErrorIs(s, g.Wait(within(s, time.Second)), context.DeadlineExceeded)
 		s.RequireElapsed(start, time.Second, 0, "the deadline ended the wait")
 
-		time.Sleep(moment)
+		time.Sleep(settle)
 		start, want := time.Now(), time.Second
 		if k.Name == "limiter" { // it knows that the wait is too short
 			want = 0
@@ -101,7 +101,7 @@ func TestTicketIsRemovedWhenTheLastCallerGivesUp(t *testing.T) {
 				cancel()
 				require.ErrorIs(s, <-done, context.Canceled)
 				time.Sleep(bubble.RoundTrip)
-				return s.Admin.ZCard(s.Ctx, sched.QueueKey(name)).Val()
+				return bubble.Val(s, s.Admin.ZCard(s.Ctx, sched.QueueKey(name)))
 			}
 		}
 		first, last := giveUp(), giveUp()
@@ -119,7 +119,7 @@ func TestUncontendedCallIsOneCommand(t *testing.T) {
 			require.NoError(s, g.Release(s.Ctx))
 			require.NoError(s, g.Wait(s.Ctx))
 		}
-		time.Sleep(moment)
+		time.Sleep(settle)
 		require.Equal(s, 10, sent.Hits())
 	})
 }

@@ -3,7 +3,6 @@ package waits
 import (
 	"context"
 	"log/slog"
-	"os"
 	"runtime"
 	"strings"
 	"testing"
@@ -15,7 +14,6 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
-	"github.com/holdfast-go/holdfast/internal/lock"
 	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/internal/testkit/scripttest"
@@ -33,19 +31,11 @@ const (
 	commandTimeout = 3 * time.Second
 )
 
-const (
-	// moment is enough for a few commands.
-	moment = 30 * time.Millisecond
-	// brief is a wait that ends before its client reports it. A report may occupy the idle connection, and cost the next
-	// attempt two more round trips.
-	brief = 700 * time.Millisecond
-)
+// brief is a wait that ends before its client reports it. A report may occupy the idle connection, and cost the next
+// attempt two more round trips.
+const brief = 700 * time.Millisecond
 
-func TestMain(m *testing.M) {
-	bubble.SilenceRedis()
-	lock.EnableInvariantChecks()
-	os.Exit(m.Run())
-}
+func TestMain(m *testing.M) { bubble.Main(m) }
 
 // scene adds this package's helpers to a bubble.Scene.
 type scene struct{ *bubble.Scene }
@@ -87,7 +77,7 @@ func (s scene) partyOn(server int, opts ...holdfast.Option) *party {
 	proxy, rdb := s.DialVia(server, bubble.RoundTrip, func(o *redis.Options) { o.ReadTimeout = commandTimeout / 2 })
 	require.NoError(s, rdb.Ping(s.Ctx).Err())
 	// Pipelines have their own connections.
-	require.NoError(s, errOf(rdb.Pipelined(s.Ctx, func(pipe redis.Pipeliner) error { return pipe.Ping(s.Ctx).Err() })))
+	require.NoError(s, bubble.ErrOf(rdb.Pipelined(s.Ctx, func(pipe redis.Pipeliner) error { return pipe.Ping(s.Ctx).Err() })))
 	p := &party{proxy: proxy}
 	rdb.AddHook(&p.sent)
 	p.Client = s.Client(rdb, append(opts, holdfast.WithLogger(slog.New(slog.NewTextHandler(&p.log, nil))))...)
@@ -137,42 +127,24 @@ func (s scene) unlock(h *holdfast.Hold) {
 	require.NoError(s, h.Unlock(s.Ctx))
 }
 
-// result is the result of an acquisition.
-type result struct {
-	hold *holdfast.Hold
-	err  error
-}
-
-// async runs an acquisition on a goroutine of its own.
-func async(f func() (*holdfast.Hold, error)) <-chan result {
-	c := make(chan result, 1)
-	go func() {
-		h, err := f()
-		c <- result{h, err}
-	}()
-	return c
-}
-
 // waiter calls l.Lock on a goroutine of its own.
-func (s scene) waiter(l holdfast.Locker, opts ...rlock.Option) <-chan result {
-	return async(func() (*holdfast.Hold, error) { return l.Lock(s.Ctx, opts...) })
+func (s scene) waiter(l holdfast.Locker, opts ...rlock.Option) <-chan bubble.Result {
+	return bubble.Async(func() (*holdfast.Hold, error) { return l.Lock(s.Ctx, opts...) })
 }
 
 // passer is like waiter, but releases the lock at once.
-func (s scene) passer(l holdfast.Locker) <-chan result {
-	return async(func() (*holdfast.Hold, error) { return nil, l.Do(s.Ctx, nothing) })
+func (s scene) passer(l holdfast.Locker) <-chan bubble.Result {
+	return bubble.Async(func() (*holdfast.Hold, error) { return nil, l.Do(s.Ctx, nothing) })
 }
-
-func errOf[T any](_ T, err error) error { return err }
 
 func nothing(context.Context) error { return nil }
 
 // granted waits for an acquisition that must succeed.
-func (s scene) granted(c <-chan result) *holdfast.Hold {
+func (s scene) granted(c <-chan bubble.Result) *holdfast.Hold {
 	s.Helper()
 	r := <-c
-	require.NoError(s, r.err)
-	return r.hold
+	require.NoError(s, r.Err)
+	return r.Hold
 }
 
 // requireLost waits for the end of a hold, which must be a loss.

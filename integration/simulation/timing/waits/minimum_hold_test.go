@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
 	"github.com/holdfast-go/holdfast/rlock"
@@ -59,7 +60,7 @@ func TestMinimumTimeEndsWithForce(t *testing.T) {
 		h := s.lock(c.Lock("n"), rlock.AtLeast(time.Hour))
 		next := s.waiter(c.Lock("n"), holdfast.Wait(poll))
 		s.unlock(h)
-		time.Sleep(moment)
+		time.Sleep(bubble.Moment)
 		require.Empty(s, next)
 		c.proxy.Add(faultproxy.Rule{Match: s.acquiring("n"), Times: 1, Do: faultproxy.DropReply})
 		opened, err := s.Connect().Lock("n").ForceUnlock(s.Ctx)
@@ -79,9 +80,9 @@ func TestMinimumTimeSurvivesADelayedAcquire(t *testing.T) {
 		c.proxy.Add(faultproxy.Rule{Match: s.acquiring("b"), Do: faultproxy.HoldRequest(arrives)})
 		time.AfterFunc(late, func() { close(arrives) })
 		s.lock(c.MultiLock(c.Lock("a"), c.Lock("b")), rlock.AtLeast(least))
-		time.Sleep(moment)
+		time.Sleep(bubble.Moment)
 		for _, name := range []string{"a", "b"} {
-			require.GreaterOrEqual(s, s.Admin.PTTL(s.Ctx, name).Val(), least-2*moment, name)
+			require.GreaterOrEqual(s, bubble.Val(s, s.Admin.PTTL(s.Ctx, name)), least-2*bubble.Moment, name)
 		}
 	})
 }
@@ -96,11 +97,11 @@ func TestMinimumTimeSurvivesAnUnconfirmedDetach(t *testing.T) {
 		_, err := h.Detach()
 		require.ErrorIs(s, err, holdfast.ErrUncertain)
 		lost.Remove()
-		time.Sleep(script.MaxBackoff + moment)
-		holders := s.Admin.HKeys(s.Ctx, "n").Val()
+		time.Sleep(script.MaxBackoff + bubble.Moment)
+		holders := bubble.Val(s, s.Admin.HKeys(s.Ctx, "n"))
 		require.Len(s, holders, 1)
 		require.Regexp(s, `^done\.`, holders[0])
-		require.Greater(s, s.Admin.PTTL(s.Ctx, "n").Val(), time.Hour-2*commandTimeout)
+		require.Greater(s, bubble.Val(s, s.Admin.PTTL(s.Ctx, "n")), time.Hour-2*commandTimeout)
 	})
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
 	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
 	"github.com/holdfast-go/holdfast/rlock"
 )
@@ -100,7 +101,7 @@ func TestMultiCanceledHalfWay(t *testing.T) {
 		l, arrives := s.spread(wrap), make(chan struct{})
 		end := l.inject(3, 3, faultproxy.HoldReply(arrives))
 		ctx, cancel := context.WithCancel(holdfast.WithOwner(s.Ctx))
-		time.AfterFunc(moment, cancel)
+		time.AfterFunc(bubble.Moment, cancel)
 		_, err := l.Lock(ctx)
 		require.ErrorIs(s, err, context.Canceled)
 		require.Equal(s, 1, end())
@@ -144,11 +145,11 @@ func TestMultiHoldsNothingWhileItWaits(t *testing.T) {
 		require.Equal(s, []string{"m-1"}, s.keys("m-"))
 
 		ctx, cancel := context.WithCancel(s.Ctx)
-		call := async(func() (*holdfast.Hold, error) { return l.Lock(ctx) })
-		time.Sleep(2 * moment)
+		call := bubble.Async(func() (*holdfast.Hold, error) { return l.Lock(ctx) })
+		time.Sleep(2 * bubble.Moment)
 		require.Empty(s, s.keysOn(0, "m-"))
 		cancel()
-		require.ErrorIs(s, (<-call).err, context.Canceled)
+		require.ErrorIs(s, (<-call).Err, context.Canceled)
 		s.unlock(blocker)
 		s.requireFree()
 	})
@@ -183,7 +184,7 @@ func TestMultiFailsIfALeaseExpiresDuringAcquisition(t *testing.T) {
 		l := c.MultiLock((&party{Client: c}).members(wrapped, 5)...)
 		s.unlock(s.lock(l)) // connects
 		for _, wait := range []time.Duration{0, time.Minute} {
-			_, err := l.TryLock(s.Ctx, holdfast.Wait(wait), holdfast.Lease(3*delay-moment))
+			_, err := l.TryLock(s.Ctx, holdfast.Wait(wait), holdfast.Lease(3*delay-bubble.Moment))
 			require.ErrorIs(s, err, holdfast.ErrLost)
 			require.Empty(s, s.keys("m-"))
 		}

@@ -127,13 +127,15 @@ func TestObserverSeesLosses(t *testing.T) {
 	playEach(t, 1, map[string]func(s scene, l holdfast.Locker, h *holdfast.Hold){
 		"at a renewal": func(s scene, _ holdfast.Locker, _ *holdfast.Hold) {
 			s.del("n")
-			time.Sleep(renewal + moment)
+			time.Sleep(renewal + bubble.Moment)
 		},
 		"at the unlock": func(s scene, _ holdfast.Locker, h *holdfast.Hold) {
 			s.del("n")
 			require.ErrorIs(s, h.Unlock(s.Ctx), holdfast.ErrLost)
 		},
-		"by force": func(s scene, l holdfast.Locker, _ *holdfast.Hold) { require.NoError(s, errOf(l.ForceUnlock(s.Ctx))) },
+		"by force": func(s scene, l holdfast.Locker, _ *holdfast.Hold) {
+			require.NoError(s, bubble.ErrOf(l.ForceUnlock(s.Ctx)))
+		},
 	}, func(s scene, lose func(scene, holdfast.Locker, *holdfast.Hold)) {
 		var d eventRecorder
 		c := s.party(holdfast.WithObserver(d.note))
@@ -153,7 +155,7 @@ func TestObserverSeesRenewals(t *testing.T) {
 		c := s.party(holdfast.WithObserver(d.note))
 		h := s.lock(c.Lock("n"))
 		about := holdfast.Subject{Name: "n", Kind: "lock", Owner: h.Owner(), Permits: 1}
-		time.Sleep(renewal + moment)
+		time.Sleep(renewal + bubble.Moment)
 		renewed := of[holdfast.Renewed](&d)
 		require.Len(s, renewed, 1)
 		require.Equal(s, about, subjectOf(renewed[0]))
@@ -223,7 +225,7 @@ func TestObserverSeesOneEndOfADetachedHold(t *testing.T) {
 		require.NoError(s, err)
 		deliver := make(chan struct{})
 		detaching := c.proxy.Add(faultproxy.Rule{Match: s.sending("transfer.lua"), Times: 1, Do: faultproxy.HoldReply(deliver)})
-		detached := async(func() (*holdfast.Hold, error) {
+		detached := bubble.Async(func() (*holdfast.Hold, error) {
 			_, err := h.Detach()
 			return nil, err
 		})
@@ -233,7 +235,7 @@ func TestObserverSeesOneEndOfADetachedHold(t *testing.T) {
 		synctest.Wait()
 		close(deliver)
 		require.NoError(s, <-down)
-		require.NoError(s, (<-detached).err)
+		require.NoError(s, (<-detached).Err)
 		require.Equal(s, 1, len(of[holdfast.Released](&d))+len(of[holdfast.HoldLost](&d)), d.kinds())
 	})
 }
@@ -243,7 +245,7 @@ func TestObserverPanicIsHarmless(t *testing.T) {
 	play(t, func(s scene) {
 		c := s.party(holdfast.WithObserver(func(holdfast.Event) { panic("no metrics today") }))
 		h := s.lock(c.Lock("n"))
-		time.Sleep(2*renewal + moment)
+		time.Sleep(2*renewal + bubble.Moment)
 		s.requireRenewed("n")
 		s.del("n")
 		s.requireLost(h)
@@ -299,7 +301,7 @@ func TestObserverCanCountWaiters(t *testing.T) {
 			leaving, leave := context.WithCancel(ctx)
 			left := make(chan error)
 			go func() { left <- acquire(leaving, 2) }()
-			time.Sleep(moment)
+			time.Sleep(bubble.Moment)
 			require.Positive(s, wanted(), kind)
 			leave()
 			require.ErrorIs(s, <-left, context.Canceled, kind)
@@ -343,7 +345,7 @@ func TestObserverSeesPermitsAndMultiLocks(t *testing.T) {
 		require.NoError(s, err)
 		_, err = permits.TryAcquire(s.Ctx)
 		require.ErrorIs(s, err, holdfast.ErrNotAcquired)
-		time.Sleep(renewal + renewalSlack + moment)
+		time.Sleep(renewal + renewalSlack + bubble.Moment)
 		renewed := of[holdfast.Renewed](&d)
 		require.Len(s, renewed, 1)
 		require.Equal(s, "permit", renewed[0].Kind)

@@ -19,11 +19,11 @@ func TestUnlockingWhatIsNotHeld(t *testing.T) {
 		l, foreign := s.Connect().Lock("n"), s.Connect().Lock("n")
 		refused := func(ctx context.Context, unlock func(context.Context) error, lost bool) {
 			s.Helper()
-			before := s.Admin.HGetAll(s.Ctx, "n").Val()
+			before := bubble.Val(s, s.Admin.HGetAll(s.Ctx, "n"))
 			err := unlock(ctx)
 			require.ErrorIs(s, err, holdfast.ErrNotHeld)
 			require.Equal(s, lost, errors.Is(err, holdfast.ErrLost))
-			require.Equal(s, before, s.Admin.HGetAll(s.Ctx, "n").Val())
+			require.Equal(s, before, bubble.Val(s, s.Admin.HGetAll(s.Ctx, "n")))
 		}
 		refused(a, l.Unlock, false) // never locked
 		h, err := l.Lock(a)
@@ -85,22 +85,22 @@ func TestCanceledAtTheRelease(t *testing.T) {
 		for after := time.Duration(0); after < 3*bubble.RoundTrip; after += bubble.RoundTrip / 8 {
 			h := s.lock(a)
 			ctx, cancel := context.WithCancel(holdfast.WithOwner(s.Ctx))
-			waiter := async(func() (*holdfast.Hold, error) { return b.Lock(ctx) })
-			time.Sleep(moment)
+			waiter := bubble.Async(func() (*holdfast.Hold, error) { return b.Lock(ctx) })
+			time.Sleep(bubble.Moment)
 			n, err := b.HoldCount(ctx)
 			require.NoError(s, err)
 			require.Zero(s, n)
 			time.AfterFunc(after, cancel)
 			s.unlock(h)
-			if r := <-waiter; r.err != nil {
+			if r := <-waiter; r.Err != nil {
 				canceled++
-				require.ErrorIs(s, r.err, context.Canceled)
+				require.ErrorIs(s, r.Err, context.Canceled)
 			} else {
 				won++
-				require.Equal(s, "1", s.Admin.HGet(s.Ctx, "n", r.hold.Owner()).Val())
-				s.unlock(r.hold)
+				require.Equal(s, "1", bubble.Val(s, s.Admin.HGet(s.Ctx, "n", r.Hold.Owner())))
+				s.unlock(r.Hold)
 			}
-			time.Sleep(moment)
+			time.Sleep(bubble.Moment)
 			require.False(s, s.Servers[0].DB().Exists("n"), "canceled after %v", after)
 		}
 		require.Positive(s, won)

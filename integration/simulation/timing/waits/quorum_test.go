@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
@@ -33,7 +34,7 @@ func (s scene) quorum(opts ...holdfast.Option) (q quorum) {
 func (s scene) lockAll(q quorum) *holdfast.Hold {
 	s.Helper()
 	h := s.lock(q)
-	time.Sleep(moment)
+	time.Sleep(bubble.Moment)
 	require.Len(s, s.keys("quorum"), len(q.locks))
 	return h
 }
@@ -86,7 +87,7 @@ func TestQuorumWithoutOneServer(t *testing.T) {
 			require.NoError(s, err)
 			require.True(s, held)
 			s.unlock(h)
-			require.LessOrEqual(s, time.Since(start), memberTimeout+2*moment)
+			require.LessOrEqual(s, time.Since(start), memberTimeout+2*bubble.Moment)
 		}
 		outage(q.parties[1], false)
 		time.Sleep(commandTimeout)
@@ -133,7 +134,7 @@ func TestQuorumIsLostWithItsMajority(t *testing.T) {
 		<-h.Context().Done()
 		s.RequireElapsed(start, lease+renewal, 8, "lost at the next renewal")
 		s.requireLost(h)
-		time.Sleep(moment)
+		time.Sleep(bubble.Moment)
 		require.Empty(s, s.keys("quorum"))
 	})
 }

@@ -43,7 +43,7 @@ func TestAddressMovesToANewPrimary(t *testing.T) {
 		for _, conn := range conns {
 			require.NoError(s, conn.Close())
 		}
-		require.NoError(s, errOf(rdb.Pipelined(s.Ctx, func(pipe redis.Pipeliner) error { return pipe.Ping(s.Ctx).Err() })))
+		require.NoError(s, bubble.ErrOf(rdb.Pipelined(s.Ctx, func(pipe redis.Pipeliner) error { return pipe.Ping(s.Ctx).Err() })))
 		c, err := holdfast.New(struct{ redis.UniversalClient }{rdb})
 		require.NoError(s, err)
 		defer func() { require.NoError(s, c.Close()) }()
@@ -54,7 +54,7 @@ func TestAddressMovesToANewPrimary(t *testing.T) {
 		require.NoError(s, h.Extend(s.Ctx, time.Hour))
 		s.unlock(h)
 		require.Equal(s, 1, refusals.Hits())
-		time.Sleep(moment)
+		time.Sleep(bubble.Moment)
 		require.Zero(s, old.Conns())
 	})
 }
@@ -79,16 +79,16 @@ func TestLastingRedirectionFailsWithoutClusterInfo(t *testing.T) {
 		c.proxy.Add(faultproxy.Rule{Match: faultproxy.Cmd("cluster"), Do: faultproxy.Refusal("NOPERM this user has no permissions to run the 'cluster|info' command")})
 		c.proxy.Add(faultproxy.Rule{Match: anyScript, Do: faultproxy.Refusal("MOVED 1 127.0.0.1:1")})
 		start := time.Now()
-		require.ErrorContains(s, errOf(c.Lock("n").Lock(s.Ctx)), "redis+cluster://")
-		require.WithinRange(s, time.Now(), start.Add(commandTimeout), start.Add(commandTimeout+script.MaxBackoff+moment))
+		require.ErrorContains(s, bubble.ErrOf(c.Lock("n").Lock(s.Ctx)), "redis+cluster://")
+		require.WithinRange(s, time.Now(), start.Add(commandTimeout), start.Add(commandTimeout+script.MaxBackoff+bubble.Moment))
 	})
 }
 
 func TestRefusedCommandIsNamed(t *testing.T) {
 	playEach(t, 1, map[string]func(context.Context, *party) error{
-		"EVALSHA": func(ctx context.Context, c *party) error { return errOf(c.Inspect(ctx, "n")) },
-		"WAIT":    func(ctx context.Context, c *party) error { return errOf(c.Lock("n").Lock(ctx)) },
-		"HLEN":    func(ctx context.Context, c *party) error { return errOf(c.Lock("n").IsLocked(ctx)) },
+		"EVALSHA": func(ctx context.Context, c *party) error { return bubble.ErrOf(c.Inspect(ctx, "n")) },
+		"WAIT":    func(ctx context.Context, c *party) error { return bubble.ErrOf(c.Lock("n").Lock(ctx)) },
+		"HLEN":    func(ctx context.Context, c *party) error { return bubble.ErrOf(c.Lock("n").IsLocked(ctx)) },
 		"SCAN": func(ctx context.Context, c *party) error {
 			for _, err := range c.Locks(ctx, "*") {
 				return err
@@ -109,12 +109,12 @@ func TestPersistentUnknownErrorFailsTheCall(t *testing.T) {
 	play(t, func(s scene) {
 		c := s.party()
 		permits := c.Semaphore("permits")
-		require.NoError(s, errOf(permits.TrySetPermits(s.Ctx, 3)))
+		require.NoError(s, bubble.ErrOf(permits.TrySetPermits(s.Ctx, 3)))
 		failure := c.proxy.Add(faultproxy.Rule{Match: anyScript, Do: faultproxy.Misreport("upstream failure")})
 		for _, call := range []func() error{
 			func() error { return permits.TryAcquire(s.Ctx, 2) },
-			func() error { return errOf(c.Lock("lock").TryLock(s.Ctx)) },
-			func() error { return errOf(c.Lock("lock").Lock(s.Ctx)) },
+			func() error { return bubble.ErrOf(c.Lock("lock").TryLock(s.Ctx)) },
+			func() error { return bubble.ErrOf(c.Lock("lock").Lock(s.Ctx)) },
 		} {
 			start := time.Now()
 			err := call()
@@ -127,7 +127,7 @@ func TestPersistentUnknownErrorFailsTheCall(t *testing.T) {
 		}
 		failure.Remove()
 		time.Sleep(commandTimeout)
-		require.Equal(s, "3", s.Admin.Get(s.Ctx, "permits").Val())
+		require.Equal(s, "3", bubble.Val(s, s.Admin.Get(s.Ctx, "permits")))
 		require.Empty(s, s.keys("lock"))
 	})
 }

@@ -19,7 +19,7 @@ import (
 // requireRenewed requires that a key has just got a full lease.
 func (s scene) requireRenewed(key string) {
 	s.Helper()
-	require.InDelta(s, lease, s.Admin.PTTL(s.Ctx, key).Val(), float64(2*moment), key)
+	require.InDelta(s, lease, bubble.Val(s, s.Admin.PTTL(s.Ctx, key)), float64(2*bubble.Moment), key)
 }
 
 func TestLeaseIsRenewedAfterEachThird(t *testing.T) {
@@ -34,7 +34,7 @@ func TestLeaseIsRenewedAfterEachThird(t *testing.T) {
 			}
 			s.RequireElapsed(start, renewal-bubble.RoundTrip, 3, "renewed")
 			start = time.Now()
-			time.Sleep(moment)
+			time.Sleep(bubble.Moment)
 			s.requireRenewed("n")
 			require.WithinDuration(s, start.Add(lease-margin), h.ExpiresAt(), bubble.RoundTrip)
 		}
@@ -56,7 +56,7 @@ func TestRenewalOutlivesFailures(t *testing.T) {
 		require.Equal(s, []string{"n"}, s.keys("n"))
 
 		fails := p.Add(faultproxy.Rule{Match: s.sending("renew.lua"), Do: faultproxy.DropRequest})
-		time.Sleep(lease + moment)
+		time.Sleep(lease + bubble.Moment)
 		require.Empty(s, s.keys("n"))
 		require.Error(s, h.Context().Err())
 		s.requireLost(h)
@@ -80,7 +80,7 @@ func TestRenewalEndsWithAFailedUnlock(t *testing.T) {
 		s.RequireElapsed(unlocking, commandTimeout, 1, "Unlock failed")
 		if returns {
 			fails.Remove()
-			s.lock(other.Lock("n"), holdfast.Wait(script.MaxBackoff+moment))
+			s.lock(other.Lock("n"), holdfast.Wait(script.MaxBackoff+bubble.Moment))
 			return
 		}
 		s.lock(other.Lock("n"))
@@ -98,7 +98,7 @@ func TestRenewalAfterReentry(t *testing.T) {
 		_, err := l.Lock(ctx)
 		require.NoError(s, err)
 		time.Sleep(2 * lease)
-		require.Greater(s, s.Admin.PTTL(s.Ctx, "n").Val(), lease-renewal-renewalSlack)
+		require.Greater(s, bubble.Val(s, s.Admin.PTTL(s.Ctx, "n")), lease-renewal-renewalSlack)
 		require.NoError(s, l.Unlock(ctx))
 
 		for range 20 {
@@ -119,7 +119,7 @@ func TestRenewalLeavesAForeignHoldAlone(t *testing.T) {
 		theirs := s.lock(b.Lock("n"), holdfast.Lease(fixed))
 		s.requireLost(h)
 		s.RequireElapsed(start, renewal, 4, "lost")
-		time.Sleep(time.Until(start.Add(fixed + moment)))
+		time.Sleep(time.Until(start.Add(fixed + bubble.Moment)))
 		require.Empty(s, s.keys("n"))
 		s.requireLost(theirs)
 	})
@@ -137,7 +137,7 @@ func TestManyHoldsAreRenewedInBatches(t *testing.T) {
 		s.del("n7")
 		require.NoError(s, s.Admin.LPush(s.Ctx, "n7", "a list").Err())
 		p.sent.Reset()
-		time.Sleep(rounds*renewal + moment)
+		time.Sleep(rounds*renewal + bubble.Moment)
 		require.LessOrEqual(s, p.scripts(), rounds*(holds/batch+1)+2)
 		s.requireLost(all[7])
 		for _, h := range slices.Delete(all, 7, 8) {

@@ -112,7 +112,7 @@ func TestWaitShorterThanTheReplicaTimeoutIsUndone(t *testing.T) {
 		p, c := s.replicated()
 		s.stopReplica()
 		p.Add(faultproxy.Rule{Match: faultproxy.Cmd("exists"), Times: 1, Do: faultproxy.Delay(ackTime)})
-		require.ErrorIs(s, errOf(c.Lock("n").TryLock(s.Ctx, holdfast.Wait(time.Millisecond))), holdfast.ErrNotReplicated)
+		require.ErrorIs(s, bubble.ErrOf(c.Lock("n").TryLock(s.Ctx, holdfast.Wait(time.Millisecond))), holdfast.ErrNotReplicated)
 		require.False(s, s.Servers[0].DB().Exists("n"))
 	})
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
@@ -20,7 +21,7 @@ func TestSpinIsNoBusyLoop(t *testing.T) {
 		const longest = 128 * time.Millisecond // of the default backoff, which has a jitter of 50% to 100%
 		const idle = 16 * longest
 		h, b := s.lock(s.Connect().SpinLock("n", nil)), s.party()
-		var waiters []<-chan result
+		var waiters []<-chan bubble.Result
 		for range 20 {
 			waiters = append(waiters, s.passer(b.SpinLock("n", nil)))
 		}
@@ -45,7 +46,7 @@ func TestSpinNeighborIsWoken(t *testing.T) {
 		c := s.Connect()
 		h := s.lock(c.SpinLock("n", hourly))
 		waiter := s.waiter(next(c))
-		time.Sleep(moment)
+		time.Sleep(bubble.Moment)
 		start := time.Now()
 		s.unlock(h)
 		s.granted(waiter)
@@ -73,7 +74,7 @@ func TestSpinBackoffEndsEarly(t *testing.T) {
 
 		start = time.Now()
 		waiter := s.waiter(l, holdfast.Wait(brief))
-		time.Sleep(moment)
+		time.Sleep(bubble.Moment)
 		s.unlock(h)
 		h = s.granted(waiter)
 		s.RequireElapsed(start, brief, 1, "granted at the final attempt")

@@ -20,7 +20,7 @@ import (
 )
 
 // unsubscribeTime is how soon a channel without waiters is unsubscribed.
-const unsubscribeTime = time.Second + moment
+const unsubscribeTime = time.Second + bubble.Moment
 
 // libraryGoroutines returns how many goroutines of the caller's bubble were started by the library.
 func libraryGoroutines() (n int) {
@@ -39,11 +39,11 @@ func libraryGoroutines() (n int) {
 
 // Waits end by a grant, a timeout, a cancellation and an error.
 func TestNothingStaysSubscribed(t *testing.T) {
-	playEach(t, 1, map[string]time.Duration{"subscribed": moment, "subscribing": bubble.RoundTrip}, func(s scene, pause time.Duration) {
+	playEach(t, 1, map[string]time.Duration{"subscribed": bubble.Moment, "subscribing": bubble.RoundTrip}, func(s scene, pause time.Duration) {
 		const rounds = 8
 		a, b := s.party(), s.party()
 		s.lock(a.Lock("first"))
-		_, err := b.Lock("first").TryLock(s.Ctx, holdfast.Wait(moment)) // starts the goroutines that stay
+		_, err := b.Lock("first").TryLock(s.Ctx, holdfast.Wait(bubble.Moment)) // starts the goroutines that stay
 		require.ErrorIs(s, err, holdfast.ErrNotAcquired)
 		time.Sleep(unsubscribeTime)
 		before := libraryGoroutines()
@@ -56,17 +56,17 @@ func TestNothingStaysSubscribed(t *testing.T) {
 			}
 			ctx, cancel := context.WithCancel(s.Ctx)
 			granted, invalid := s.passer(b.Lock(name("granted"))), s.waiter(b.Lock(name("invalid")))
-			timeout := s.waiter(b.Lock(name("timeout")), holdfast.Wait(2*moment))
-			canceled := async(func() (*holdfast.Hold, error) { return b.Lock(name("canceled")).Lock(ctx) })
+			timeout := s.waiter(b.Lock(name("timeout")), holdfast.Wait(2*bubble.Moment))
+			canceled := bubble.Async(func() (*holdfast.Hold, error) { return b.Lock(name("canceled")).Lock(ctx) })
 			time.Sleep(pause)
 			cancel()
 			require.NoError(s, s.Admin.Set(s.Ctx, name("invalid"), "x", 0).Err())
 			s.unlock(h)
 			s.publish(name("invalid"), 1)
 			s.granted(granted)
-			require.ErrorIs(s, (<-timeout).err, holdfast.ErrNotAcquired)
-			require.ErrorIs(s, (<-canceled).err, context.Canceled)
-			require.ErrorIs(s, (<-invalid).err, holdfast.ErrInvalid)
+			require.ErrorIs(s, (<-timeout).Err, holdfast.ErrNotAcquired)
+			require.ErrorIs(s, (<-canceled).Err, context.Canceled)
+			require.ErrorIs(s, (<-invalid).Err, holdfast.ErrInvalid)
 		}
 		time.Sleep(unsubscribeTime)
 		require.Empty(s, s.channels())
@@ -106,11 +106,11 @@ func TestWaitersShareSubscriptionsAndAttempts(t *testing.T) {
 		for i := range names {
 			holds = append(holds, s.lock(a.Lock(fmt.Sprint(i))))
 		}
-		var waiters []<-chan result
+		var waiters []<-chan bubble.Result
 		for i := range names * each {
 			waiters = append(waiters, s.passer(b.Lock(fmt.Sprint(i%names))))
 		}
-		time.Sleep(moment)
+		time.Sleep(bubble.Moment)
 		require.Len(s, s.channels(), names)
 		require.LessOrEqual(s, subscribes.Hits(), names/4)
 		require.Equal(s, 2*names, b.scripts())
@@ -131,7 +131,7 @@ func TestDelayedSubscriptionEndsWithAFinalAttempt(t *testing.T) {
 		h, b := s.lock(s.Connect().Lock("n")), s.party()
 		late := b.proxy.Add(faultproxy.Rule{Match: faultproxy.Cmd("subscribe"), Do: faultproxy.DropRequest})
 		start := time.Now()
-		var waiters []<-chan result
+		var waiters []<-chan bubble.Result
 		for range callers {
 			waiters = append(waiters, s.waiter(b.Lock("n"), holdfast.Wait(wait)))
 		}
@@ -139,7 +139,7 @@ func TestDelayedSubscriptionEndsWithAFinalAttempt(t *testing.T) {
 		s.unlock(h)
 		granted := 0
 		for _, w := range waiters {
-			if err := (<-w).err; err != nil {
+			if err := (<-w).Err; err != nil {
 				require.ErrorIs(s, err, holdfast.ErrNotAcquired)
 			} else {
 				granted++
@@ -171,10 +171,10 @@ func TestWaitersDontStampede(t *testing.T) {
 	play(t, func(s scene) {
 		const waiters = 50
 		h, parties := s.lock(s.Connect().Lock("n")), []*party{s.party(), s.party()}
-		var all []<-chan result
+		var all []<-chan bubble.Result
 		var inside atomic.Int32
 		for i := range waiters {
-			all = append(all, async(func() (*holdfast.Hold, error) {
+			all = append(all, bubble.Async(func() (*holdfast.Hold, error) {
 				return nil, parties[min(i%5, 1)].Lock("n").Do(s.Ctx, func(context.Context) error {
 					assert.EqualValues(s, 1, inside.Add(1))
 					time.Sleep(time.Millisecond)

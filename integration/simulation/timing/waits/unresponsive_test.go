@@ -28,9 +28,9 @@ func TestUnresponsiveServerBlocksNoCall(t *testing.T) {
 		p.Blackhole(true)
 
 		for what, call := range map[string]func() error{
-			"TryLock":     func() error { return errOf(c.Lock("other").TryLock(s.Ctx)) },
-			"IsLocked":    func() error { return errOf(c.Lock("other").IsLocked(s.Ctx)) },
-			"ForceUnlock": func() error { return errOf(c.Lock("other").ForceUnlock(s.Ctx)) },
+			"TryLock":     func() error { return bubble.ErrOf(c.Lock("other").TryLock(s.Ctx)) },
+			"IsLocked":    func() error { return bubble.ErrOf(c.Lock("other").IsLocked(s.Ctx)) },
+			"ForceUnlock": func() error { return bubble.ErrOf(c.Lock("other").ForceUnlock(s.Ctx)) },
 			"Extend":      func() error { return h.Extend(s.Ctx, time.Minute) },
 		} {
 			start := time.Now()
@@ -52,6 +52,6 @@ func TestUnresponsiveServerBlocksNoCall(t *testing.T) {
 		}
 		synctest.Wait()
 		require.Len(s, waiter, 1, "a call outlives its client")
-		require.ErrorIs(s, (<-waiter).err, holdfast.ErrClosed)
+		require.ErrorIs(s, (<-waiter).Err, holdfast.ErrClosed)
 	})
 }

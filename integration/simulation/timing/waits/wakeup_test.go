@@ -73,11 +73,11 @@ func TestMessagesLostDuringReconnect(t *testing.T) {
 	play(t, func(s scene) {
 		a, b := s.Connect(), s.party(holdfast.WithPollFallback(time.Hour))
 		var holds []*holdfast.Hold
-		var waiters []<-chan result
+		var waiters []<-chan bubble.Result
 		for _, name := range []string{"a", "b", "c"} {
 			holds, waiters = append(holds, s.lock(a.Lock(name))), append(waiters, s.waiter(b.Lock(name)))
 		}
-		time.Sleep(moment)
+		time.Sleep(bubble.Moment)
 		b.sent.Reset()
 		b.disconnect()
 		for _, h := range holds {
@@ -143,8 +143,8 @@ func TestDeletedKeyIsSeenAtTheNextPoll(t *testing.T) {
 		s.lock(s.Connect().Lock("n"), holdfast.Lease(time.Minute))
 		b, c := s.party(opts...), s.party(opts...)
 		start := time.Now()
-		waiters := []<-chan result{s.passer(b.Lock("n")), s.passer(b.Lock("n")), s.passer(c.Lock("n"))}
-		time.Sleep(moment)
+		waiters := []<-chan bubble.Result{s.passer(b.Lock("n")), s.passer(b.Lock("n")), s.passer(c.Lock("n"))}
+		time.Sleep(bubble.Moment)
 		s.del("n")
 		for _, w := range waiters {
 			s.granted(w)
@@ -214,7 +214,7 @@ func (s scene) publish(name string, n int) {
 	}
 	_, err := pipe.Exec(s.Ctx)
 	require.NoError(s, err)
-	time.Sleep(moment)
+	time.Sleep(bubble.Moment)
 }
 
 func TestSlowReceiverBlocksNoOtherWaiter(t *testing.T) {
@@ -224,7 +224,7 @@ func TestSlowReceiverBlocksNoOtherWaiter(t *testing.T) {
 		s.Redis(b.Client).AddHook(stop)
 		slowHold, otherHold := s.lock(a.Lock("slow")), s.lock(a.Lock("other"))
 		slow, other := s.waiter(b.Lock("slow")), s.waiter(b.Lock("other"))
-		time.Sleep(moment)
+		time.Sleep(bubble.Moment)
 		stop.armed.Store(true)
 		s.publish("slow", 1)
 		s.publish("slow", 500)
@@ -236,7 +236,7 @@ func TestSlowReceiverBlocksNoOtherWaiter(t *testing.T) {
 
 		b.sent.Reset()
 		close(stop.gate)
-		time.Sleep(moment)
+		time.Sleep(bubble.Moment)
 		require.LessOrEqual(s, b.scripts(), 2, "the burst counts as one message")
 		s.unlock(slowHold)
 		s.granted(slow)
