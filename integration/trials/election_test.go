@@ -180,7 +180,7 @@ func (r *race) end(how string) (took time.Duration, hit bool) {
 		delete(r.candidates, old.by)
 		r.join()
 	case isStopped:
-		pause(time.Duration(history.After(from, pauseThreshold+200*time.Millisecond) - history.Now()))
+		pause(time.Duration(history.After(from, lossLease+200*time.Millisecond) - history.Now()))
 		require.NoError(r, old.by.Cmd.Process.Signal(syscall.SIGCONT))
 	}
 	select {

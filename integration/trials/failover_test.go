@@ -189,10 +189,11 @@ func failOverUnder(tb testing.TB, top *topology.Topology, clients []*party, work
 		took time.Duration
 	}
 	went := make(chan step, 2*workers)
+	atWork := make(chan struct{}, 2*workers)
 	for i := range 2 * workers { // two for each name, of different clients
 		l := clients[i%len(clients)].Lock(names[i/2])
 		wg.Go(func() {
-			counted := false
+			counted, begin := false, sync.OnceFunc(func() { atWork <- struct{}{} })
 			for working.Err() == nil {
 				h, err := l.Lock(working)
 				if err != nil {
@@ -201,6 +202,7 @@ func failOverUnder(tb testing.TB, top *topology.Topology, clients []*party, work
 					}
 					continue
 				}
+				begin()
 				if b := since.Load(); b != nil && !counted {
 					// The old master may serve a little longer, which doesn't count as recovery.
 					at := time.Now()
@@ -217,7 +219,9 @@ func failOverUnder(tb testing.TB, top *topology.Topology, clients []*party, work
 			}
 		})
 	}
-	pause(200 * time.Millisecond) // all are at work
+	for range 2 * workers {
+		redistest.Receive(tb, atWork, "each worker acquires")
+	}
 	struck := make(chan error, 1)
 	go func() { struck <- d.strike(ctx, top, old) }()
 	next, at := newMaster(tb, top, old, before)

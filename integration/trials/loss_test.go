@@ -20,7 +20,8 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// lossLease is the lease of the holds that are lost. They are renewed after each third of it.
+// lossLease is the lease of the holds that are lost. They are renewed after each third of it. It is meant to
+// expire, so no test may require that it lasts.
 const lossLease = 1500 * time.Millisecond
 
 // loss is a way to lose a hold.
@@ -126,7 +127,7 @@ func (s *scene) lose(how loss, holder func() redis.UniversalClient, strike func(
 		opts = append(opts, holdfast.Lease(lossLease))
 	}
 	for _, name := range s.names {
-		p := newParty(tb, holder(), holdfast.WithLease(lossLease))
+		p := newParty(tb, holder(), holdfast.WithLease(lossLease), patient)
 		h, err := p.Lock(name).Lock(ctx, opts...)
 		require.NoError(tb, err)
 		parties, holds = append(parties, p), append(holds, h)

@@ -20,12 +20,9 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// pauseThreshold is the clock gap from which a process infers that it was paused.
-const pauseThreshold = lossLease
-
-// hold holds a lock. After a pause it prints its context's error at the first check, since when that has been the
-// error, what woke first, and the result of its unlock. It spins on a single thread, so that the client cannot run
-// between the pause and that check.
+// hold holds a lock until its context ends. It then prints whether the cause is a loss, whether its unlock is refused,
+// when the lease ended, and when it last saw the context live. It spins on a single thread, so that the client cannot
+// run between a pause and the next check.
 func hold(addr, name string) error {
 	runtime.GOMAXPROCS(1)
 	rdb := redis.NewClient(&redis.Options{Addr: addr})
@@ -42,21 +39,17 @@ func hold(addr, name string) error {
 		os.Exit(1)
 	}()
 	ends := h.ExpiresAt()
-	last := time.Now() // before notifying the parent, which may pause this process at once
+	live := time.Now()
 	fmt.Println("held")
-	for {
-		now := time.Now()
-		if now.Sub(last) > pauseThreshold {
-			break
-		}
-		last = now
+	for now := live; h.Context().Err() == nil; now = time.Now() {
+		live = now
 		if e := h.ExpiresAt(); !e.IsZero() { // the stop may have come right before this
 			ends = e
 		}
 	}
-	at, cause := h.Context().Err(), context.Cause(h.Context())
+	lost := errors.Is(context.Cause(h.Context()), holdfast.ErrLost)
 	err = h.Unlock(context.Background())
-	fmt.Println(at != nil && errors.Is(cause, holdfast.ErrLost), errors.Is(err, holdfast.ErrNotHeld) && errors.Is(err, holdfast.ErrLost), ends.UnixNano())
+	fmt.Println(lost, errors.Is(err, holdfast.ErrNotHeld) && errors.Is(err, holdfast.ErrLost), ends.UnixNano(), live.UnixNano())
 	return c.Close()
 }
 
@@ -96,18 +89,18 @@ func stopProcesses(tb testing.TB, n int) []verdict {
 				return
 			}
 			v.taken = time.Now()
-			pause(pauseThreshold) // the process recognizes the pause by its length
 			if err := p.Cmd.Process.Signal(syscall.SIGCONT); err != nil {
 				tb.Error(err)
 			}
-			var since int64
+			var since, live int64
 			if !p.Lines.Scan() {
 				tb.Error("the process has ended without a word")
 				return
 			}
-			if _, err := fmt.Sscan(p.Lines.Text(), &v.told, &v.refused, &since); err != nil {
+			if _, err := fmt.Sscan(p.Lines.Text(), &v.told, &v.refused, &since, &live); err != nil {
 				tb.Errorf("%v: %q", err, p.Lines.Text())
 			}
+			v.told = v.told && time.Unix(0, live).Before(v.taken)
 			v.since = time.Unix(0, since)
 			v.kept = h.Context().Err() == nil && h.Unlock(ctx) == nil
 		})

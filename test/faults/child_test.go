@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
+	"runtime"
 	"strings"
 	"sync"
 	"testing"
@@ -16,7 +18,6 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
-	"github.com/holdfast-go/holdfast/internal/testkit/locktest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
@@ -57,19 +58,32 @@ func (c *child) line(t *testing.T) string {
 	return c.Lines.Text()
 }
 
-const (
-	childLease = 600 * time.Millisecond
-	// stopped is the jump in a child's clock from which it concludes that it was stopped.
-	stopped = 2 * childLease
-)
-
-// holderChild is stopped for longer than the lease of its hold.
+// holderChild holds a lock until its context ends, and prints when it last saw the context live, whether the cause is
+// a loss, and whether its unlock is refused. Its lease is meant to expire, and may do so at any time. It spins on a
+// single thread, so that no timer fires between a stop and the next check.
 func holderChild(rdb *redis.Client, name string) error {
-	c, err := holdfast.New(rdb, clienttest.Options(holdfast.WithLease(childLease))...)
+	runtime.GOMAXPROCS(1)
+	c, err := holdfast.New(rdb, clienttest.Options(holdfast.WithLease(600*time.Millisecond))...)
 	if err != nil {
 		return err
 	}
-	return errors.Join(locktest.HoldThroughStop(c.Lock(name), stopped), c.Close())
+	h, err := c.Lock(name).Lock(context.Background())
+	if err != nil {
+		return err
+	}
+	go func() {
+		_, _ = io.Copy(io.Discard, os.Stdin) // returns when the parent exits
+		os.Exit(1)
+	}()
+	live := time.Now()
+	fmt.Println("held")
+	for now := live; h.Context().Err() == nil; now = time.Now() {
+		live = now
+	}
+	lost := errors.Is(context.Cause(h.Context()), holdfast.ErrLost)
+	err = h.Unlock(context.Background())
+	fmt.Println(live.UnixNano(), lost, errors.Is(err, holdfast.ErrNotHeld) && errors.Is(err, holdfast.ErrLost))
+	return c.Close()
 }
 
 // crowd is the number of owners in each process of a crowd.

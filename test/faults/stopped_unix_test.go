@@ -3,8 +3,8 @@
 package faults
 
 import (
+	"fmt"
 	"strconv"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -20,32 +20,23 @@ func TestProcessStoppedForLongerThanItsLease(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()
 	other := connect(t)
-	var wg sync.WaitGroup
 	for i := range 3 {
 		name := t.Name() + strconv.Itoa(i)
 		p := startChild(t, "holder", redistest.For(t).Addr(), name)
 		require.Equal(t, "held", p.line(t))
 		require.NoError(t, p.Cmd.Process.Signal(syscall.SIGSTOP))
-		wg.Go(func() {
-			l := other.Lock(name)
-			h, err := l.TryLock(t.Context(), holdfast.Wait(redistest.Hang))
-			if err != nil {
-				t.Error("the lease of a stopped process doesn't expire:", err)
-				return
-			}
-			time.Sleep(stopped) // real time: the process detects the stop by the jump of its clock
-			if err := p.Cmd.Process.Signal(syscall.SIGCONT); err != nil {
-				t.Error(err)
-			}
-			for _, what := range []string{"the first check of the context", "the unlock"} {
-				if !p.Lines.Scan() || p.Lines.Text() != "true true" {
-					t.Errorf("%s printed %q", what, p.Lines.Text())
-				}
-			}
-			if err := h.Unlock(t.Context()); err != nil {
-				t.Error("the other's hold was touched:", err)
-			}
-		})
+		h, err := other.Lock(name).TryLock(t.Context(), holdfast.Wait(redistest.Hang))
+		require.NoError(t, err, "the lease of a stopped process expires")
+		taken := time.Now()
+		require.NoError(t, p.Cmd.Process.Signal(syscall.SIGCONT))
+
+		var live int64
+		var lost, refused bool
+		_, err = fmt.Sscan(p.line(t), &live, &lost, &refused)
+		require.NoError(t, err)
+		require.Less(t, live, taken.UnixNano(), "the context was live while another had the lock")
+		require.True(t, lost, "the cause is a loss")
+		require.True(t, refused, "the unlock is refused")
+		require.NoError(t, h.Unlock(t.Context()), "the other's hold is untouched")
 	}
-	wg.Wait()
 }
