@@ -188,6 +188,19 @@ func TestRenewTouchesOnlyTheHolders(t *testing.T) {
 	}
 }
 
+func TestRenewSucceedsAtMaxmemory(t *testing.T) {
+	t.Parallel()
+	b := newBench(t)
+	b.Run(plainKind.Acquire, as("a:x:1", 1, m30), m120)
+	require.NoError(t, b.Redis.ConfigSet(t.Context(), "maxmemory", "1").Err())
+	require.ErrorContains(t, b.Redis.Incr(t.Context(), "other").Err(), "OOM")
+	call := plainKind.Renewal.Call([]string{b.Key + "lost", b.Key}, []string{"a:x:1", "a:x:1"}, m90)
+	reply := runner.New(b.Redis).Once(t.Context(), call)
+	require.NoError(t, reply.Err)
+	require.Equal(t, []any{int64(0), int64(1)}, reply.Val)
+	require.Equal(t, "a:x:1#1=1h30m0s", b.Look())
+}
+
 // The names are those that Redisson 4.7.0 and 3.52.0 use.
 func TestChannelAndTokenKeyMatchRedisson(t *testing.T) {
 	for name, want := range map[string]string{

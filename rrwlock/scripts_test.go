@@ -178,3 +178,24 @@ func TestRenewTouchesOnlyTheHolder(t *testing.T) {
 	renew("b:x:1", m120, 0, "read a:x:2#1=1h30m0s b:x:1#1=0s | |")
 	require.Equal(t, m90, b.TTL(b.Key))
 }
+
+func TestRenewSucceedsAtMaxmemory(t *testing.T) {
+	t.Parallel()
+	for want, acquire := range map[string]func(b *scripttest.Scripts){
+		"read a:x:1#1=1h30m0s | |":          func(b *scripttest.Scripts) { b.Run(readKind.Acquire, holding("a:x:1", 1, m30, 0, 0), m120) },
+		"write a:x:1:write#1+0=1h30m0s | |": func(b *scripttest.Scripts) { b.Run(writeKind.Acquire, holding("a:x:1", 0, 0, 1, m30), m120) },
+	} {
+		b := newBench(t)
+		acquire(b)
+		require.NoError(t, b.Redis.ConfigSet(t.Context(), "maxmemory", "1").Err())
+		require.ErrorContains(t, b.Redis.Incr(t.Context(), "other").Err(), "OOM")
+		call := renewal.Call([]string{b.Key + "lost", b.Key}, []string{"a:x:1", "a:x:1"}, m90)
+		reply := runner.New(b.Redis).Once(t.Context(), call)
+		require.NoError(t, reply.Err)
+		require.Equal(t, []any{int64(0), int64(1)}, reply.Val)
+		require.Equal(t, want, b.Look())
+		require.Equal(t, m90, b.TTL(b.Key))
+		require.NoError(t, b.Redis.ConfigSet(t.Context(), "maxmemory", "0").Err())
+		b.Clear()
+	}
+}

@@ -177,6 +177,34 @@ func (n *counter) queued() int {
 	return n.queues[n.key].waiting.Len()
 }
 
+// A Deliver operation runs once after an outage that outlasts its deadline. One that waits behind it is never sent.
+func TestDeliveredAfterAnOutage(t *testing.T) {
+	t.Parallel()
+	n := newCounter(t)
+	n.proxy.Blackhole(true)
+	sent, lateResults := make(chan struct{}), make(chan Reply, 1)
+	op := n.operation(Deliver, 1)
+	op.OnSend = sync.OnceFunc(func() { close(sent) })
+	op.OnLateResult = func(r Reply) { lateResults <- r }
+	require.True(t, n.start(op), "its deadline passes")
+	redistest.Receive(t, sent, "the operation is sent")
+
+	behind := n.operation(Drop, 10)
+	behind.Deadline = time.Now()
+	reply := n.Do(t.Context(), behind)
+	require.True(t, reply.Canceled)
+	require.False(t, reply.MaybeRan)
+	require.Zero(t, n.value())
+	require.Empty(t, lateResults)
+
+	n.proxy.Cut() // the command is lost, or runs as a delayed duplicate
+	n.proxy.Blackhole(false)
+	reply = redistest.Receive(t, lateResults, "the late result")
+	require.NoError(t, reply.Err)
+	require.EqualValues(t, 1, reply.N)
+	require.EqualValues(t, 1, n.add(t.Context(), Drop, 0).N)
+}
+
 // A client with a wrong estimate of the server's time corrects it and retries. Each operation runs once.
 func TestWrongClockEstimateIsCorrected(t *testing.T) {
 	t.Parallel()
