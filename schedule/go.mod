@@ -5,9 +5,8 @@ go 1.26.0
 require (
 	github.com/go-co-op/gocron/v2 v2.23.2
 	github.com/google/uuid v1.6.0
-	github.com/holdfast-go/holdfast v0.0.0-20261227094108-bd201fd5cc55
-	github.com/holdfast-go/holdfast/holdfasttest v0.0.0-20261227094108-bd201fd5cc55
-	github.com/redis/go-redis/v9 v9.23.0
+	github.com/holdfast-go/holdfast v0.0.0-20261227141414-3597685ab124
+	github.com/holdfast-go/holdfast/holdfasttest v0.0.0-20261227141414-3597685ab124
 	github.com/robfig/cron/v3 v3.0.1
 	github.com/stretchr/testify v1.12.1
 )
@@ -16,6 +15,7 @@ require (
 	github.com/alicebob/miniredis/v2 v2.41.0 // indirect
 	github.com/cespare/xxhash/v2 v2.3.0 // indirect
 	github.com/jonboulle/clockwork v0.5.0 // indirect
+	github.com/redis/go-redis/v9 v9.23.0 // indirect
 	github.com/yuin/gopher-lua v1.1.1 // indirect
 	go.uber.org/atomic v1.12.0 // indirect
 	go.uber.org/goleak v1.3.0 // indirect
