@@ -78,7 +78,7 @@ linters:
           list-mode: strict
           files:
             - ${config-path}/internal/**
-            - "!${config-path}/internal/testkit/{clienttest,locktest}/**" # they use the public types
+            - "!${config-path}/internal/testkit/{clienttest,locktest,permittest}/**" # they use the public types
           allow:
             - $gostd
             - github.com/google/uuid

@@ -20,9 +20,6 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
-// ready is how long a database may take to start on a busy machine.
-const ready = time.Minute
-
 // database is a program that scripts/programs.sh has fetched.
 type database struct {
 	name    string // of its folder

@@ -4,7 +4,6 @@ package faults
 
 import (
 	"context"
-	"fmt"
 	"testing"
 	"time"
 
@@ -132,21 +131,4 @@ func async(f func() (*holdfast.Hold, error)) <-chan result {
 		c <- result{h, err}
 	}()
 	return c
-}
-
-// scripts returns how many scripts a server has run.
-func scripts(t testing.TB, rdb *redis.Client) int {
-	t.Helper()
-	info, err := rdb.InfoMap(t.Context(), "commandstats").Result()
-	require.NoError(t, err)
-	n := 0
-	for name, stats := range info["Commandstats"] {
-		var calls int
-		if name == "cmdstat_evalsha" || name == "cmdstat_eval" {
-			_, err := fmt.Sscanf(stats, "calls=%d", &calls)
-			require.NoError(t, err)
-			n += calls
-		}
-	}
-	return n
 }

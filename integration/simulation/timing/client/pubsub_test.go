@@ -90,7 +90,7 @@ func (h *hub) requireLostAfter(d time.Duration) {
 	time.Sleep(d - 1)
 	synctest.Wait()
 	require.Empty(h, h.log.String())
-	time.Sleep(1)
+	time.Sleep(time.Nanosecond)
 	synctest.Wait()
 	require.Contains(h, h.log.String(), "pub/sub connection is unresponsive")
 }

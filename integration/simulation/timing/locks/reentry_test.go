@@ -76,7 +76,7 @@ func TestSelfDeadlockIsLogged(t *testing.T) {
 		w := start(s, outer.Context(), l)
 		time.Sleep(time.Second - 1)
 		require.False(s, logged(log, "waiting for itself"))
-		time.Sleep(2)
+		time.Sleep(2 * time.Nanosecond)
 		require.True(s, logged(log, "level=WARN", "waiting for itself", site))
 		unlock(s, inner)
 		w.granted()
