@@ -3,6 +3,8 @@ package holdfast_test
 import (
 	"context"
 	"errors"
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -100,6 +102,35 @@ func TestPingLimitationsHideNoFailure(t *testing.T) {
 
 	require.NoError(t, s.Client(t).ConfigSet(t.Context(), "maxmemory", "1").Err())
 	requireFails(t, c, "eviction", holdfast.ErrDenied, "OOM")
+}
+
+// uncounted hides the subscribers from the reply of the script that publishes on a channel, as a proxy may.
+type uncounted struct{}
+
+func (uncounted) DialHook(next redis.DialHook) redis.DialHook { return next }
+
+func (uncounted) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return next
+}
+
+func (uncounted) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+	return func(ctx context.Context, cmd redis.Cmder) error {
+		if args := cmd.Args(); cmd.Name() == "eval" {
+			args[1] = strings.ReplaceAll(fmt.Sprint(args[1]), "and subscribers or", "and 0 or")
+		}
+		return next(ctx, cmd)
+	}
+}
+
+func TestDiagnoseWarnsIfPublishCountsNoSubscribers(t *testing.T) {
+	t.Parallel()
+	rdb := redistest.Start(t).Client(t)
+	rdb.AddHook(uncounted{})
+	c := clienttest.New(t, rdb)
+	got := diagnose(t, c)["pubsub"]
+	require.Equal(t, holdfast.CheckWarning, got.Status, got.Detail)
+	require.Contains(t, got.Detail, "counted no subscriber")
+	require.NoError(t, c.Ping(t.Context()), "waiters are notified")
 }
 
 func TestPingWaitsForReplicas(t *testing.T) {

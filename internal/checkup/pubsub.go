@@ -13,6 +13,9 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
+// errUncounted means that the message arrived, although the reply to PUBLISH was 0.
+var errUncounted = errors.New("PUBLISH counted no subscriber")
+
 // checkPubSub checks that the release of a lock at key would wake a waiter. A failure is only a warning, because
 // waiters then poll.
 func (c checkup) checkPubSub(ctx context.Context, key string) Check {
@@ -32,6 +35,9 @@ func (c checkup) checkPubSub(ctx context.Context, key string) Check {
 		return outcome{sharded, err}, nil
 	})
 	switch err = errors.Join(err, got.err); {
+	case errors.Is(err, errUncounted):
+		return advised(PubSub, "a notification arrived, but PUBLISH counted no subscriber; waiting clients are taken for dead, so each release wakes them all",
+			"connect without the proxy, or keep the number of clients that wait for one name small")
 	case errors.Is(err, errs.ErrDenied):
 		return problem(PubSub, Warning, fmt.Errorf("%w: %w", errs.ErrNoPubSub, err),
 			"grant the channels and pub/sub commands that docs/acl.md lists, or shorten WithPollFallback")
@@ -52,9 +58,10 @@ func (c checkup) notifySelf(ctx context.Context, key string, sharded bool) error
 	if sharded {
 		subscribe, publishCommand = rdb.SSubscribe, "SPUBLISH"
 	}
+	var subscribers int64
 	publish := func() error {
 		reply := c.svc.Send(ctx, script.NewCall(publishScript, []string{key}, channel))
-		if reply.Err == nil && reply.Int() == 0 {
+		if subscribers = reply.Int(); reply.Err == nil && subscribers < 0 {
 			return fmt.Errorf("%w: this user may not %s on %s", errs.ErrDenied, publishCommand, channel)
 		}
 		return reply.Err
@@ -77,8 +84,12 @@ func (c checkup) notifySelf(ctx context.Context, key string, sharded bool) error
 		if err != nil {
 			return fmt.Errorf("receive on %s: %w", channel, script.WrapError(err))
 		}
-		if _, ok := received.(*redis.Message); ok {
-			return nil
+		if _, ok := received.(*redis.Message); !ok {
+			continue
 		}
+		if subscribers == 0 && c.svc.Runner.CountsSubscribers() {
+			return errUncounted
+		}
+		return nil
 	}
 }
