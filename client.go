@@ -155,6 +155,7 @@ func newClient(rdb, owned redis.UniversalClient, set settings) *Client {
 	subscribe := func(channel string) sched.Subscription { return hub.Subscribe(channel) }
 	s.Scheduler = &sched.Scheduler{
 		ClientID:          s.ClientID,
+		Cluster:           s.Runner.Cluster(),
 		Poll:              set.poll,
 		Subscribe:         subscribe,
 		RoundTrip:         s.Runner.RoundTrip,
@@ -334,7 +335,8 @@ func (c *Client) Shutdown(ctx context.Context) error {
 // Waiters get [ErrClosed], and the contexts of holds are canceled with that cause. If the client was created by
 // [Open], Close also closes its go-redis client. Further calls do nothing.
 //
-// Close blocks until the client's goroutines have exited, for at most 2.1 s. If no sentinel is reachable, it can
+// Close gives up the client's places in queues, and makes sure that what it has released reaches a live waiter.
+// It blocks until the client's goroutines have exited, for at most 2.1 s in all. If no sentinel is reachable, it can
 // take as long as the dial timeout instead. Goroutines outlive Close in two cases:
 //
 //   - The client was created by [New] and Redis is unresponsive. Commands in flight can't be interrupted. They
@@ -355,6 +357,7 @@ func (c *Client) close(ctx context.Context) error {
 		}
 		c.stopAcquiring()
 		c.services.Abandon()
+		c.services.LeaveQueues(ctx, start.Add(core.LeaveTimeout))
 		c.services.Reports.Close(ctx)
 		tasks.Stop()
 		if c.owned != nil {

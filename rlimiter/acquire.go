@@ -12,10 +12,8 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
-	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/numbered"
 	"github.com/holdfast-go/holdfast/internal/object"
-	"github.com/holdfast-go/holdfast/internal/sched"
 	"github.com/holdfast-go/holdfast/internal/wait"
 )
 
@@ -28,7 +26,7 @@ func Wait(d time.Duration) Option { return hold.Wait(d) }
 const opAcquire = "acquire permits of limiter"
 
 // Acquire acquires n permits atomically. It blocks until they are available or ctx is done, and keeps
-// retrying while Redis is unavailable. It sends one command, and one more after each wait.
+// retrying while Redis is unavailable. It sends one command, and a few more if it waits.
 //
 // After an error no permits are used up. Any that Redis may have granted are released in the background.
 //
@@ -70,7 +68,7 @@ func (l *Limiter) acquire(ctx context.Context, n int64, request wait.Request) er
 	// Callers that want one permit must not starve one that wants many. Those that don't wait bypass them.
 	if request.Blocking || request.Wait > 0 {
 		request.Order = wait.Strict
-		request.Clients = sched.Name{Key: key, Channel: keys.Prefixed("holdfast_limiter", key), Silent: true}
+		request.Clients = l.clients()
 	} else {
 		request.Variant = "try"
 	}
@@ -94,7 +92,6 @@ func (l *Limiter) acquire(ctx context.Context, n int64, request wait.Request) er
 		NewAttempt:       func(count int, follows bool) object.Attempt { return l.newAttempt(n, count, follows) },
 		UndoIsIdempotent: true,
 		OnBusy:           func(code int64) wait.Result { return l.parseBusy(code, n) },
-		OnUndone:         func(int64) { l.wakeLocalWaiters() },
 	})
 	if busy, ok := errors.AsType[*errs.NotAcquiredError](err); ok {
 		err = busyError{busy}
@@ -114,7 +111,7 @@ func (l *Limiter) newAttempt(n int64, count int, follows bool) object.Attempt {
 		op.Verb = "acquire_next"
 	}
 	return object.Attempt{Operation: op, Undo: func(from, to int) numbered.Operation {
-		return numbered.Operation{Verb: "undo", Args: []any{strings.Join(members[from:to], "")}}
+		return l.passOn(numbered.Operation{Verb: "undo", Args: []any{strings.Join(members[from:to], "")}})
 	}}
 }
 
@@ -124,6 +121,7 @@ func (l *Limiter) result(a answer, n int64) (r wait.Result) {
 		r = l.parseBusy(a.refusal, n)
 	}
 	r.Granted, r.Enough = a.granted, a.enough
+	r.Busy.LeftToOthers = a.refusal >= codeBusyBase && a.enough == 0
 	return r
 }
 

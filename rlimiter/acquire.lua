@@ -17,7 +17,7 @@
 --            10 + n  busy: there are too few permits for n ms more. After enough ms there are
 --               enough, unless others acquire them first. The two times are equal, except
 --               when too many grants must leave to count them all. If the permits are left to
---               other clients, both are the time until the next grant leaves the window
+--               other clients, n is the time until the next grant leaves the window, and enough is 0
 --          If the stored rate differs from the one in ARGV, ';rate,interval,kind' ends the details, also those of 3
 -- Writes   value, permits; with keepAliveTime also their expiry and the limiter's, even
 --          if busy; the queue of clients      Publishes  see clients.lua
@@ -104,11 +104,8 @@ local function grant(wanted, members)
 
   local granted = math.min(#members / member_size, math.floor((basis and w.free or share(w.free, rate)) / wanted))
   if granted <= 0 then -- the free permits are left to other clients
-    if w.live > 0 then
-      return busy(w.expired, w.expired)
-    end
     keep_alive()
-    return 0, 10, 0
+    return 0, 10 + (w.live > 0 and time_left(w, w.expired) or interval), 0
   end
   local args, score = {}, format_int(w.now)
   for i = 1, granted do

@@ -22,7 +22,7 @@
 // # Waiting
 //
 // When there are too few permits, Redis replies with the time until there will be enough, and the client
-// retries then, or after the interval of WithPollFallback if that is sooner.
+// retries then, or within the interval of WithPollFallback if that is sooner.
 //
 // A client's goroutines that wait for the same limiter form one queue, however many permits each wants.
 // One command asks for all of them that can be served, and stops at the first request that does not fit.
@@ -30,15 +30,15 @@
 //
 // Waiting clients form a queue in Redis, with one ticket for each. A client gets only the permits that those ahead
 // of it do not wait for, so small requests cannot starve a large one of another client either. The first client
-// retries when there will be enough permits. The others subscribe, and are notified when they are next. A client that
-// is served goes to the back.
+// retries when there will be enough permits, and the second a little later. The others are notified when they move up.
+// A client that is served goes to the back. One that is killed holds the others back for at most a poll interval.
 //
 // The order between clients is not strict. Redisson and a TryAcquire that does not wait take whatever is available,
 // and a client loses its place when its last waiter leaves. If the ACL denies the queue, permits go to whoever asks
 // first. A [PerClient] limiter needs no such queue.
 //
-// Release and a rate change wake the waiters of the same client immediately. Other clients notice when
-// their sleep ends, or at their next poll.
+// Release and a rate change wake the waiters of all clients. Those of other clients notice Delete, or a change by
+// Redisson, at their next poll.
 //
 // # Overload
 //

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/numbered"
 	"github.com/holdfast-go/holdfast/internal/object"
+	"github.com/holdfast-go/holdfast/internal/sched"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/wait"
 )
@@ -105,8 +106,17 @@ func (l *Limiter) subject(ctx context.Context, n int64) hold.Subject {
 	return hold.Subject{Name: l.Name(), Kind: "limiter", Permits: n, Context: ctx}
 }
 
-// wakeLocalWaiters makes this client's waiters retry now.
-func (l *Limiter) wakeLocalWaiters() { l.obj.Svc.Waits.WakeAll(l.obj.RedisKey()) }
+// clients names the queue of clients.
+func (l *Limiter) clients() sched.Name {
+	key := l.obj.RedisKey()
+	return sched.Name{Key: key, Channel: keys.Prefixed("holdfast_limiter", key), Timed: true}
+}
+
+// passOn returns op, which can free permits, such that its command passes them on to whoever waits.
+func (l *Limiter) passOn(op numbered.Operation) numbered.Operation {
+	op.OnSend = func() { l.obj.Releasing(l.obj.RedisKey(), l.clients()) }
+	return op
+}
 
 // Available returns the number of permits that could be granted now. With [PerClient], that is the number
 // for this client.
@@ -163,6 +173,6 @@ func (l *Limiter) Expire(ctx context.Context, d time.Duration) (bool, error) {
 // It returns the errors of [Limiter.TrySetRate].
 func (l *Limiter) Delete(ctx context.Context) (bool, error) {
 	reply, err := l.obj.Mutate(ctx, "delete limiter", numbered.Operation{Verb: "delete", Essential: true})
-	l.wakeLocalWaiters() // also after an error, because the command may have run
+	l.obj.Svc.Waits.WakeAll(l.obj.RedisKey()) // also after an error, because the command may have run
 	return reply.N == 1, err
 }

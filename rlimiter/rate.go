@@ -158,8 +158,7 @@ func (l *Limiter) configure(ctx context.Context, mode string, k Kind, n int64, p
 	if err != nil {
 		return false, err
 	}
-	reply, err := l.obj.Mutate(ctx, opSetRate, numbered.Operation{Verb: "rate", Args: append([]any{mode}, args...)})
-	l.wakeLocalWaiters() // also after an error, because the command may have run
+	reply, err := l.obj.Mutate(ctx, opSetRate, l.passOn(numbered.Operation{Verb: "rate", Args: append([]any{mode}, args...)}))
 	return reply.N == 1, err
 }
 

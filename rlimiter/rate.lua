@@ -13,7 +13,7 @@
 -- Returns  1  set
 --          0  try: a rate is set already; update: none is. Nothing was written
 -- Writes   KEYS[1]; value and permits of the new kind's window
---          Publishes  nothing
+--          Publishes  see clients.lua
 -- Repeat   see record.lua
 function operations.rate(mode, new, per, kind, keep_alive_ms)
   if bad_key then

@@ -37,7 +37,7 @@ func (l *Limiter) Release(ctx context.Context, n int64) error {
 	subject := l.subject(ctx, n)
 	for {
 		op := numbered.Operation{Verb: "release", Args: []any{n}, OnCancel: numbered.Deliver}
-		reply, err := l.obj.Mutate(ctx, opName, op)
+		reply, err := l.obj.Mutate(ctx, opName, l.passOn(op))
 		switch {
 		case errors.Is(err, errs.ErrUncertain), errors.Is(err, errs.ErrUnavailable):
 			l.obj.Svc.Emit(hold.Released{Subject: subject, Err: err})
@@ -47,7 +47,6 @@ func (l *Limiter) Release(ctx context.Context, n int64) error {
 		case reply.N == codeNoRate:
 			return l.noRateError(opName)
 		}
-		l.wakeLocalWaiters()
 		if reply.N <= codeRemainingBase {
 			l.obj.Svc.Emit(hold.Released{Subject: subject})
 			return nil

@@ -8,7 +8,7 @@
 --          2  no rate is set
 --          10 + m  m permits remain to be released, because one command can remove only a
 --             limited number of grants
--- Writes   value, permits      Publishes  nothing
+-- Writes   value, permits      Publishes  see clients.lua
 -- Repeat   see record.lua
 function operations.release(n)
   n = tonumber(n)

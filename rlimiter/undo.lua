@@ -5,7 +5,7 @@
 --
 -- Returns  1  removed at least one
 --          0  found none: they were never granted, have left the window, or were released
--- Writes   value and permits, of the shared window or this client's      Publishes  nothing
+-- Writes   value and permits, of the shared window or this client's      Publishes  see clients.lua
 -- Repeat   see record.lua
 function operations.undo(members)
   if bad_key then

@@ -120,6 +120,11 @@ func (s *Services) Send(ctx context.Context, c script.Call) script.Reply {
 	return s.Runner.Do(ctx, time.Now().Add(s.CommandTimeout), c)
 }
 
+// Postpone is script.Runner.Postpone for the command timeout.
+func (s *Services) Postpone(key string, deadline time.Time) time.Time {
+	return s.Runner.Postpone(key, deadline, s.CommandTimeout)
+}
+
 // CanceledError returns the error of a call that was canceled before it got a reply. last is the error of
 // the last attempt, or nil.
 func (s *Services) CanceledError(ctx context.Context, op, name string, last error) error {

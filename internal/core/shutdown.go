@@ -104,3 +104,24 @@ func (s *Services) Abandon() {
 		registry.(Registry).Abandon()
 	}
 }
+
+// LeaveTimeout is how long a client that closes spends on the queues of the names that it has used.
+const LeaveTimeout = time.Second
+
+// LeaveQueues blocks until the tickets of canceled waiters are removed and all offers are followed up, because other
+// clients rely on both. It gives up when ctx is canceled, at the deadline, or if a reply takes more than a few round trips.
+func (s *Services) LeaveQueues(ctx context.Context, deadline time.Time) {
+	ctx, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+	for ctx.Err() == nil {
+		s.WaitIdle(ctx, s.Runner.GraceTime())
+		finished := s.Scheduler.FollowingUp()
+		if finished == nil {
+			return
+		}
+		select {
+		case <-finished:
+		case <-ctx.Done():
+		}
+	}
+}

@@ -71,7 +71,11 @@ func (e *entry) onGrantedLocked(now time.Time, c *command, sentAt time.Time, res
 		if sharedID && c.args.CurrentHolderID != "" {
 			holderID = c.args.CurrentHolderID
 		}
-		e.claim.acquired(now, req, holderID, max(c.args.Lease, res.ttl), e.active.contention.slice(now, e.svc.Runner.RoundTrip()))
+		slice := e.active.contention.slice(now, e.svc.Runner.RoundTrip())
+		if c.line.id == lineExclusive && !req.blocks && c.args.Clients.Mode != sched.Wait { // it wasn't this client's turn
+			slice = 0
+		}
+		e.claim.acquired(now, req, holderID, max(c.args.Lease, res.ttl), slice)
 	}
 	e.claim.setSynced(c.args.counts())
 	e.active.contention.onGranted()

@@ -64,7 +64,7 @@ func (e *entry) queueAttemptLocked(now time.Time, c *command) {
 	if e.claim.owned || c.args.Channel == "" || l.blocking == 0 && !l.client.isQueued() {
 		return
 	}
-	if l.blocking < l.len {
+	if l.blocking == 0 {
 		mode = sched.Take
 	}
 	l.client.name = c.args.name()

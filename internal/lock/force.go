@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/sched"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
 )
@@ -57,6 +58,9 @@ func (l *Lock) applyForce(holders []string, reply script.Reply) bool {
 		return false
 	}
 	l.MarkLost(holders, "was forced open")
+	if key := l.obj.RedisKey(); l.kind.Channel(key) != "" { // only the front listens there, and it may have failed
+		followUp(l.svc, sched.Name{Key: key, Channel: l.kind.Channel(key)}, sched.Unoffered)
+	}
 	return true
 }
 

@@ -187,7 +187,11 @@ func (e *entry) waitForGrant(ctx context.Context, w *waiter) (*grant, error) {
 			return nil, e.cancelWaiter(ctx, w)
 		case <-e.svc.Waits.Closed:
 			return nil, e.cancelWaiter(ctx, w)
-		case <-timeout:
+		case now := <-timeout:
+			if left := time.Until(e.svc.Postpone(e.id.key, now)); left > 0 && !w.req.blocks {
+				timeout = time.After(left)
+				continue
+			}
 			extra, err := e.timeOutWaiter(w)
 			if err != nil {
 				return nil, err

@@ -59,9 +59,6 @@ func (e *entry) grantsToDrain() (grants []*grant) {
 	return grants
 }
 
-// dequeueGrace is how long Abandon waits for the tickets of canceled waiters to be removed.
-const dequeueGrace = time.Second
-
 // Abandon implements core.Registry. It ends all holds locally and leaves their keys to expire.
 func (t *table) Abandon() {
 	anyTickets := false
@@ -71,7 +68,7 @@ func (t *table) Abandon() {
 		}
 	}
 	if anyTickets {
-		t.svc.WaitIdle(context.Background(), dequeueGrace)
+		t.svc.WaitIdle(context.Background(), core.LeaveTimeout)
 	}
 }
 

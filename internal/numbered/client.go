@@ -64,7 +64,7 @@ type Operation struct {
 	Verb string
 	Args []any
 	// Deadline limits how long the caller waits. The operation doesn't run after it, unless OnCancel is Deliver.
-	// If it is zero, the caller waits until its context is canceled.
+	// If it is zero, the caller waits until its context is canceled. See also script.Runner.Postpone.
 	Deadline time.Time
 	// Priority puts the operation at the front of the queue. An undo sets it, because it frees permits for the
 	// operations behind it.
@@ -124,16 +124,21 @@ func (c *Client) Do(ctx context.Context, op Operation) Reply {
 	if q == nil {
 		return Reply{Err: errs.ErrClosed}
 	}
-	var timeout <-chan time.Time
-	if !op.Deadline.IsZero() {
-		timeout = time.After(time.Until(op.Deadline))
-	}
-	select {
-	case reply := <-p.reply:
-		return reply
-	case <-timeout:
-	case <-ctx.Done():
-	case <-c.cfg.Tasks.Done():
+	for waits := true; waits; {
+		var timeout <-chan time.Time
+		if !op.Deadline.IsZero() {
+			timeout = time.After(time.Until(q.deadline(p)))
+		}
+		select {
+		case reply := <-p.reply:
+			return reply
+		case <-timeout:
+			waits = time.Now().Before(q.deadline(p))
+		case <-ctx.Done():
+			waits = false
+		case <-c.cfg.Tasks.Done():
+			waits = false
+		}
 	}
 	if q.cancel(p) {
 		q.finish(Reply{Err: script.ErrNoReply}, p)

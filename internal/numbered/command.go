@@ -29,9 +29,13 @@ type command struct {
 // batches are those that some of ops belong to.
 func (q *queue) send(ops []*pendingOp, batches []Batch) bool {
 	c := &command{queue: q, ops: ops, seq: q.client.lastSeq.Add(1)}
-	c.buildCall()
-	for {
+	for isBuilt := false; ; isBuilt = true {
+		admitted := q.client.cfg.Runner.Admit(q.key)
+		if !isBuilt {
+			c.buildCall()
+		}
 		reply := q.client.cfg.Runner.Once(context.Background(), c.call)
+		admitted.Done(reply)
 		received := time.Now()
 		if !c.maybeRan {
 			c.sentAt = reply.SentAt
@@ -94,7 +98,7 @@ func (c *command) buildCall() {
 		if known {
 			timeout := c.queue.client.cfg.Timeout
 			if !p.Deadline.IsZero() && p.OnCancel != Deliver {
-				timeout = min(timeout, p.Deadline.Sub(now))
+				timeout = min(timeout, c.queue.deadline(p).Sub(now))
 			}
 			deadline = server + timeout.Milliseconds()
 		}
@@ -145,7 +149,7 @@ func (c *command) deliverResults(rec record, err error, roundTrip time.Duration)
 			c.queue.finish(Reply{Err: script.ErrNoReply, MaybeRan: true}, p)
 		case result.Word == full:
 			c.queue.finish(Reply{Err: errMemoryFull}, p)
-		case p.OnCancel != Deliver && !p.Deadline.IsZero() && time.Until(p.Deadline) <= roundTrip:
+		case p.OnCancel != Deliver && !p.Deadline.IsZero() && time.Until(c.queue.deadline(p)) <= roundTrip:
 			c.queue.finish(Reply{Err: script.ErrNoReply}, p)
 		default: // the estimate of the server's time was wrong, or the caller is still waiting
 			retry = append(retry, p)

@@ -205,6 +205,11 @@ func (q *queue) cancel(p *pendingOp) (removed bool) {
 	return removed
 }
 
+// deadline returns Operation.Deadline, which must not be zero, as the client's backlog has postponed it.
+func (q *queue) deadline(p *pendingOp) time.Time {
+	return q.client.cfg.Runner.Postpone(q.key, p.Deadline, q.client.cfg.Timeout)
+}
+
 func (q *queue) setLastErr(err error) {
 	q.client.mu.Lock()
 	defer q.client.mu.Unlock()

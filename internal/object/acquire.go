@@ -117,6 +117,10 @@ type sender struct{ obj *Object }
 func (s sender) LastError() error         { return s.obj.Svc.Numbered.LastError(s.obj.target) }
 func (s sender) RoundTrip() time.Duration { return s.obj.Svc.Runner.RoundTrip() }
 
+func (s sender) Postpone(deadline time.Time) time.Time {
+	return s.obj.Svc.Postpone(s.obj.key, deadline)
+}
+
 // Submit also makes Shutdown wait for the batch.
 func (s sender) Submit(b numbered.Batch) bool {
 	svc, onReplies := s.obj.Svc, b.OnReplies

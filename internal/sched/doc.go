@@ -16,27 +16,35 @@
 //	offer      free permits that are left to one ticket. Its client is notified on a channel of its own.
 //	grace      how long an offer lasts. A ticket whose offer lapses is removed.
 //	front      the first ticket. Only its client listens on the shared channel, where Redisson announces releases.
+//	second     the ticket behind the front of a limiter. No release moves that queue, so it steps in if the front doesn't.
 //	outsiders  subscribers of the shared channel that have no ticket: Redisson, earlier releases, clients with
 //	           another limit or without permission for the queue. They share one ticket, which has a short grace.
 //
 // Every script that touches the queue walks it from the front. It removes dead tickets, moves those whose callers are
 // all near their deadline behind the others, makes offers for what is free, and notifies a new front. So a grant
-// costs the same number of commands however many clients wait.
+// costs the same number of commands however many clients wait. A walk has at most 100 steps, which bounds the work of
+// a script but not the rate: each client that takes an offer walks on. In a queue that stands still, each client also
+// removes the expired tickets right behind its own.
 //
 // # Failures
 //
 //   - A client is killed. Nobody receives its offer, so the same walk goes on to the next ticket.
-//   - A client is frozen. The client whose command made the offer follows it up after the grace.
-//   - A holder dies. The front makes an attempt when the lease expires, and the others a little later.
-//     After a lease that is shorter than the poll interval, that can be one lease for each dead client ahead.
+//   - A client is frozen. The client whose command made the offer follows it up after the grace, also if it is closing.
+//   - A holder dies, or a limiter's permits return. The front makes an attempt at that time, and the others a little
+//     later: at most a grace for each client ahead.
+//   - The ticket of a failed client holds a limiter's permits back. It expires within a poll interval, and those that
+//     it holds back know when.
 //   - Anything else, such as a deleted queue or a lost message: every client makes an attempt at its poll interval.
 //   - The queue is denied, or its slot is migrating. Clients listen on the shared channel and race.
+//
+// Package integration/simulation/liveness checks the resulting bounds over random workloads.
 //
 // # Files
 //
 //	deadline.go   when a caller is passed over
 //	slice.go      time slices
-//	scheduler.go  what a client shares among its names; following up offers
+//	scheduler.go  what a client shares among its names
+//	followup.go   following up offers
 //	ticket.go     what a client listens to, and when it makes its next attempt
 //	listener.go   a subscription that wakes a ticket's owner
 //	request.go    the arguments of queue.lua

@@ -4,7 +4,7 @@
 -- KEYS     none. Both keys are in the name's slot, and errors are caught, so that everything works where they are
 --          denied, and while the slot migrates:
 --          key          sorted set: ticket ID -> place
---          key:tickets  hash: ticket ID -> ticket, see parse; '' -> header, see begin
+--          key:tickets  hash: ticket ID -> ticket, see parse; '' and '+' -> header, see begin
 -- ARGV     three arguments that the script passes to open_queue; see Request in request.go
 --
 -- Returns  nothing by itself. For the result of settle, see Status in status.go
@@ -14,7 +14,6 @@
 local function open_queue(key, channel, request, now)
   local tickets, outsiders = key .. ':tickets', '*'
   local max_steps = 100 -- of one walk; they take Redis a third of a millisecond
-  local max_offers = 16 -- at a time, because every walk passes them. Each client that takes one makes the next
   local max_grace = 3000
   local max_life = 345600000 -- 4 days: longer than any ticket lasts; see Attempt in ticket.go
   local huge = 1125899906842624 -- 2^50: above every time and every regular place
@@ -37,7 +36,7 @@ local function open_queue(key, channel, request, now)
     }
   end
 
-  local mode, gap, pause, fields, own_id = string.match(request, '^(%a+) (%d+) (%d+) (%S+) (.*)$')
+  local mode, gap, pause, clustered, fields, own_id = string.match(request, '^(%a+) (%d+) (%d+) ([01]) (%S+) (.*)$')
   local me = parse(own_id, fields)
   me.useful, me.expires = now + me.useful, now + me.expires
 
@@ -45,7 +44,16 @@ local function open_queue(key, channel, request, now)
   local is_mine = false -- me has replaced stored
   local subscribers     -- that a release in this command has reached, if the count can be trusted
   local wrote, failure = false, nil
-  local offer_ends, check_at = nil, now -- the end of the first offer, and of the last that this command made
+  local offer_ends, check_at = nil, now -- see Status: the end of the first offer, and of the last that this command made
+
+  -- is_temporary reports whether an error passes by itself, unlike a missing permission.
+  local function is_temporary(err)
+    for _, word in ipairs({ 'OOM', 'READONLY', 'MISCONF', 'NOREPLICAS', 'luster', 'slot' }) do
+      if string.find(err, word, 1, true) then
+        return true
+      end
+    end
+  end
 
   -- begin reads the header:
   --
@@ -54,8 +62,15 @@ local function open_queue(key, channel, request, now)
   --   outsiders_at  the outsiders get no ticket before then
   --   expires       of the ticket that lasts longest
   --   front         the ticket that was last told that it is the front
+  --   second        likewise for the one behind it, in the queue of a limiter
+  --
+  -- It fails while the slot migrates, unless both keys are on this node: a copy on the target would abort the migration.
   local function begin()
-    local values = redis.call('HMGET', tickets, '', own_id)
+    local both = clustered == '1' and redis.pcall('EXISTS', key, tickets)
+    if type(both) == 'table' and is_temporary(both.err) then
+      error(both)
+    end
+    local values = redis.call('HMGET', tickets, '', own_id, '+')
     local last, moving_until, outsiders_at, expires, front = string.match(values[1] or '', '^(%d+),(%d+),(%d+),(%d+),(.*)$')
     local function soon(time) -- the clock may have been set back
       time = tonumber(time) or 0
@@ -64,7 +79,7 @@ local function open_queue(key, channel, request, now)
     stored = redis.call('ZRANK', key, own_id) and parse(own_id, values[2])
     head = {
       last = tonumber(last) or 0, moving_until = soon(moving_until), outsiders_at = soon(outsiders_at),
-      expires = math.min(tonumber(expires) or 0, now + max_life), front = front or '',
+      expires = math.min(tonumber(expires) or 0, now + max_life), front = front or '', second = values[3] or '',
     }
   end
 
@@ -95,14 +110,21 @@ local function open_queue(key, channel, request, now)
     end
   end
 
-  -- pass_over moves a ticket behind all useful ones, where the one with the most time left is first. A walk may never
-  -- get that far, so it also removes the last ticket if that is dead.
-  local function pass_over(t)
-    local last_id = redis.call('ZRANGE', key, -1, -1)[1]
-    local last = last_id ~= t.id and load(last_id)
-    if last and last ~= me and last.expires <= now then
-      drop(last_id)
+  -- sweep removes the ticket at a rank for as long as it has expired. It is for those that no walk reaches.
+  local function sweep(rank)
+    for _ = 1, max_steps do
+      local id = redis.call('ZRANGE', key, rank, rank)[1]
+      local t = id and load(id)
+      if not t or t == me or t.expires > now then
+        return
+      end
+      drop(id)
     end
+  end
+
+  -- pass_over moves a ticket behind all useful ones, where the one with the most time left is first.
+  local function pass_over(t)
+    sweep(-1)
     t.useful = 0
     store(t)
     redis.call('ZADD', key, string.format('%.0f', huge - t.expires), t.id)
@@ -153,7 +175,7 @@ local function open_queue(key, channel, request, now)
 
   -- visit handles one ticket of a walk, and returns whether it stays where it is. The last step takes every client for
   -- alive: on a server that miscounts subscribers, clients would otherwise keep removing each other.
-  local function visit(id, t, free, is_front, is_last_step)
+  local function visit(id, t, free, has_moved_up, is_last_step)
     local fits = t and t.offer == 0 and t.want <= free
     if not t or is_dead(t) then
       if id == outsiders then
@@ -162,7 +184,7 @@ local function open_queue(key, channel, request, now)
     elseif t.offer == 0 and t.useful > 0 and t.useful <= now then
       pass_over(t)
       return false
-    elseif not (fits or is_front and id ~= head.front) or notify(t) or is_last_step then
+    elseif not (fits or has_moved_up and t.offer == 0) or notify(t) or is_last_step then
       if fits and t ~= me then
         make_offer(t, free)
       end
@@ -172,35 +194,39 @@ local function open_queue(key, channel, request, now)
     return false
   end
 
-  -- walk offers free permits to the tickets in order, and notifies a new front. If capacity is given, it stops at a
-  -- ticket that doesn't fit but could. It returns the permits that are left, at this client's ticket if to_me is set.
+  -- walk offers free permits to the tickets in order, and notifies a new front. It returns the permits that are left, at
+  -- this client's ticket if to_me is set.
+  --
+  -- A limiter gives its capacity. A ticket that doesn't fit but could then holds back those behind it. And since no
+  -- release will move its queue, a new second is notified too: it steps in if the front doesn't.
   local function walk(free, capacity, to_me)
-    local at, front, offers = 0, nil, 0
+    local at, roles = 0, { 'front', capacity and 'second' or nil } -- that no ticket has yet
     offer_ends = nil
     for step = 1, max_steps do
       local id = redis.call('ZRANGE', key, at, at)[1]
       if not id then
-        if not front then
+        if roles[1] == 'front' then
           head.expires, head.front = 0, ''
         end
+        head.second = roles[1] and '' or head.second
         return free
       end
-      local t, is_front = load(id), not front and id ~= outsiders
-      if visit(id, t, free, is_front, step == max_steps) then
+      local t, role = load(id), id ~= outsiders and roles[1]
+      if visit(id, t, free, role and id ~= head[role], step == max_steps) then
         at = at + 1
-        if is_front then
-          front, head.front = t, id
+        if role then
+          head[table.remove(roles, 1)] = id
         end
         if t == me and to_me then
           return free
         elseif t.offer > 0 then
-          free, offer_ends, offers = free - t.offer, math.min(offer_ends or huge, t.offer_end), offers + 1
+          free, offer_ends = free - t.offer, math.min(offer_ends or huge, t.offer_end)
         elseif t.want <= free then -- this client, which needs no offer
           free, offer_ends = free - t.demand, now
-        elseif capacity and t.want <= capacity then
-          free = 0
+        elseif capacity and t.want <= capacity and free > 0 then
+          free, offer_ends = 0, t ~= me and math.min(offer_ends or huge, t.expires) or offer_ends
         end
-        if front and (free <= 0 or offers >= max_offers) then
+        if free <= 0 and not roles[1] then
           return 0
         end
       end
@@ -257,7 +283,8 @@ local function open_queue(key, channel, request, now)
     local ttl = string.format('%.0f', math.max(head.expires, head.moving_until, head.outsiders_at, now) - now)
     redis.call('PEXPIRE', key, ttl)
     redis.call('HSET', tickets, '',
-      string.format('%.0f,%.0f,%.0f,%.0f,', head.last, head.moving_until, head.outsiders_at, head.expires) .. head.front)
+      string.format('%.0f,%.0f,%.0f,%.0f,', head.last, head.moving_until, head.outsiders_at, head.expires) .. head.front,
+      '+', head.second)
     redis.call('PEXPIRE', tickets, ttl)
   end
 
@@ -307,6 +334,9 @@ local function open_queue(key, channel, request, now)
       local rank = 0
       if is_mine then
         rank = head.front == own_id and 1 or math.max(redis.call('ZRANK', key, own_id), 1) + 1
+        if head.moving_until <= now then -- in a queue that stands still, each client looks after those behind it
+          sweep(rank)
+        end
       end
       save()
       return string.format('%.0f,%.0f,%.0f,%.0f', rank, offer_ends and math.max(offer_ends - now, 1) or 0,
@@ -317,12 +347,7 @@ local function open_queue(key, channel, request, now)
     elseif wrote then
       pcall(save)
     end
-    for _, passing in ipairs({ 'OOM', 'READONLY', 'MISCONF', 'NOREPLICAS', 'luster', 'slot' }) do
-      if string.find(failure, passing, 1, true) then
-        return '0,0,0,0'
-      end
-    end
-    return '-1,0,0,0'
+    return is_temporary(failure) and '0,0,0,0' or '-1,0,0,0'
   end
 
   return queue

@@ -161,6 +161,7 @@ func (q *queueTest) look() string {
 	tickets, err := q.admin.HGetAll(q.t.Context(), q.ticketsKey).Result()
 	require.NoError(q.t, err)
 	delete(tickets, "")
+	delete(tickets, "+")
 	for i, id := range ids {
 		if fields := strings.Split(tickets[id], ","); len(fields) == 9 && fields[7] != "0" {
 			ids[i] += "+" + fields[7]

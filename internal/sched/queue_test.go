@@ -100,8 +100,15 @@ func TestQueueOffersOnlyWhatFits(t *testing.T) {
 		},
 		"a limiter saves up for a large request": {
 			{by: "a", want: 3, capacity: 5, queue: "a"},
-			{by: "b", free: 2, want: 1, capacity: 5, queue: "a b"},
+			{by: "b", free: 2, want: 1, capacity: 5, queue: "a b", status: &Status{Place: 2, OfferEnds: 10 * time.Second}},
 			{by: "b", free: 4, want: 1, capacity: 5, taken: 1, queue: "a+3", notified: "a"},
+		},
+		"a limiter tells its second that it is next": {
+			{by: "a", want: 1, capacity: 5, queue: "a"},
+			{by: "b", want: 1, capacity: 5, queue: "a b"},
+			{by: "c", want: 1, capacity: 5, queue: "a b c"},
+			{by: "d", want: 1, capacity: 5, queue: "a b c d"},
+			{by: "a", free: 1, want: 1, capacity: 5, taken: 1, queue: "b c d", notified: "b c"},
 		},
 		"a limiter skips a request above its rate": {
 			{by: "a", want: 6, capacity: 6, queue: "a"},
@@ -158,6 +165,12 @@ func TestQueueMovesPastClientsThatCannotUseAnOffer(t *testing.T) {
 			joins("b", "a b"),
 			{at: time.Second - ms, by: "d", queue: "a b"},
 			{at: time.Second, by: "d", free: 1, queue: "b+1", notified: "b"},
+		},
+		"expired tickets behind a live front are removed at its poll": {
+			joins("a", "a"),
+			{by: "x", want: 1, expires: time.Second, queue: "a x"},
+			{by: "y", want: 1, expires: time.Second, queue: "a x y"},
+			{at: time.Second, by: "a", want: 1, queue: "a"},
 		},
 		"a ticket near its deadline gets only what nobody else wants": {
 			{by: "a", want: 1, useful: time.Second, queue: "a"},
@@ -216,6 +229,17 @@ func TestQueueGivesOutsidersATicket(t *testing.T) {
 			{by: "a", free: 1, released: true, subscribers: 1, cannotCount: true},
 		},
 	})
+}
+
+func TestQueueOffersToEveryClientThatFits(t *testing.T) {
+	t.Parallel()
+	const clients = 60
+	q := newQueueTest(t)
+	for i := range clients {
+		q.run(step{by: "x" + strconv.Itoa(i), want: 1, subscribing: true})
+	}
+	q.run(step{by: "d", free: clients})
+	require.Equal(t, clients, strings.Count(q.look(), "+1"))
 }
 
 func TestQueueRemovesDeadTicketsInBoundedBatches(t *testing.T) {

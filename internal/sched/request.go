@@ -26,7 +26,7 @@ const (
 	Wait Mode = "wait"
 	// Keep also takes what the same command has released. It is for a client in its time slice.
 	Keep Mode = "keep"
-	// Take takes whatever is free. It is for a call that doesn't wait.
+	// Take takes whatever is free. It is for a call that doesn't wait, while no caller of its client does.
 	Take Mode = "take"
 	// Offer is no attempt: it only offers what is free to the queue.
 	Offer Mode = "offer"
@@ -40,9 +40,10 @@ type Request struct {
 	// Pause is the least time between two offers to the outsiders.
 	Pause time.Duration
 
-	name     Name
-	clientID string
-	gap      time.Duration // the grace of the outsiders; 0 if subscribers can't be counted
+	name      Name
+	clientID  string
+	clustered bool
+	gap       time.Duration // the grace of the outsiders; 0 if subscribers can't be counted
 	// The rest of the ticket; see parse in queue.lua. Times count from when the script runs.
 	demand                 int64
 	useful, expires, grace time.Duration
@@ -58,6 +59,7 @@ func (r *Request) Append(argv ...any) []any {
 	add := func(n int64, separator byte) { text = append(strconv.AppendInt(text, max(n, 0), 10), separator) }
 	add(r.gap.Milliseconds(), ' ')
 	add(r.Pause.Milliseconds(), ' ')
+	add(bit(r.clustered), ' ')
 	for _, n := range [...]int64{
 		1, r.demand, r.useful.Milliseconds(), r.expires.Milliseconds(), r.grace.Milliseconds(), bit(r.own), bit(r.shared),
 	} {

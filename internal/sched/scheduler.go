@@ -19,8 +19,9 @@ type Name struct {
 	Key string
 	// Channel is the shared channel. Those of the clients begin with it.
 	Channel string
-	// Silent means that nothing is published on Channel itself.
-	Silent bool
+	// Timed means that permits return with time, as a limiter's do. Nothing is published on Channel itself, and a ticket
+	// that doesn't fit holds back those behind it.
+	Timed bool
 	// Variant is appended to the ticket ID. It is for a client that needs a second ticket for one key.
 	Variant string
 	// Limit, if not 0, is the number of permits as the callers see it. Callers that disagree on it disagree on what is
@@ -40,6 +41,7 @@ func (n Name) Queue() Queue { return Queue{n.Key, n.Limit} }
 // Scheduler is what the tickets of one client share. It is safe for concurrent use.
 type Scheduler struct {
 	ClientID string
+	Cluster  bool
 	// Poll is the longest time between two attempts.
 	Poll      time.Duration
 	Subscribe func(channel string) Subscription
@@ -55,21 +57,17 @@ type Scheduler struct {
 
 	denied sync.Once
 
-	mu        sync.RWMutex
-	followUps map[Queue]followUp
-	listening map[string]int // by shared channel, the subscriptions that the server counts
-}
-
-// followUp is a pending check on the offers of one queue.
-type followUp struct {
-	timer *time.Timer
-	at    time.Time
+	mu         sync.RWMutex
+	followUps  map[Queue]followUp
+	unfinished int            // follow-ups that are pending or running
+	finished   chan struct{}  // closed when that reaches 0
+	listening  map[string]int // by shared channel, the subscriptions that the server counts
 }
 
 // Request returns the arguments of a command that makes no attempt. mode is Offer or Leave.
 func (s *Scheduler) Request(name Name, mode Mode) Request {
 	roundTrip := s.RoundTrip()
-	r := Request{Mode: mode, Pause: Slice(roundTrip), name: name, clientID: s.ClientID, grace: s.grace()}
+	r := Request{Mode: mode, Pause: Slice(roundTrip), name: name, clientID: s.ClientID, clustered: s.Cluster, grace: s.grace()}
 	if s.CountsSubscribers() {
 		r.gap = Gap(roundTrip)
 	}
@@ -83,44 +81,6 @@ func (s *Scheduler) Request(name Name, mode Mode) Request {
 func Gap(roundTrip time.Duration) time.Duration { return minGap + 2*roundTrip }
 
 func (s *Scheduler) grace() time.Duration { return minGrace + 2*s.RoundTrip() }
-
-// FollowUp must be called with every status. If its command made offers, it calls offer on a new goroutine when they
-// have lapsed, unless a later status shows that they are gone. offer must send a command in mode Offer. Otherwise a
-// frozen client would stall the queue until the next poll.
-func (s *Scheduler) FollowUp(queue Queue, status Status, offer func()) {
-	if status == (Status{}) {
-		return
-	}
-	if status.Place == Denied {
-		s.denied.Do(func() { s.OnDenied(queue.key) })
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	at := time.Now().Add(status.CheckIn + rounding)
-	if earlier, ok := s.followUps[queue]; ok {
-		if status.OfferEnds > 0 && (status.CheckIn == 0 || earlier.at.After(at)) {
-			return // it covers this command's offers too
-		}
-		earlier.timer.Stop()
-		delete(s.followUps, queue)
-	}
-	if status.CheckIn == 0 {
-		return
-	}
-	if s.followUps == nil {
-		s.followUps = make(map[Queue]followUp)
-	}
-	var timer *time.Timer
-	timer = time.AfterFunc(status.CheckIn+rounding, func() {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		if s.followUps[queue].timer == timer {
-			delete(s.followUps, queue)
-			s.Go(offer)
-		}
-	})
-	s.followUps[queue] = followUp{timer, at}
-}
 
 // countListener adds n to the subscriptions to a shared channel.
 func (s *Scheduler) countListener(channel string, n int) {

@@ -23,13 +23,17 @@ const (
 // script that didn't use the queue.
 type Status struct {
 	Place Place
-	// OfferEnds is when the first offer lapses, or 0 if there is none.
+	// OfferEnds is when the first offer lapses, or a ticket that holds back free permits expires. It is 0 if there is
+	// neither.
 	OfferEnds time.Duration
 	// CheckIn is when the offers that this command made have lapsed, or 0 if it made none.
 	CheckIn time.Duration
 	// ListenIn is how much longer the queue counts as moving. Until then every release is likely to make an offer.
 	ListenIn time.Duration
 }
+
+// Unoffered is the status of a command that has freed a name without using the queue. It is followed up at once.
+var Unoffered = Status{CheckIn: time.Nanosecond}
 
 // ParseStatus parses a status. It returns the zero value if text isn't one.
 func ParseStatus(text string) Status {

@@ -57,13 +57,24 @@ func firstOf(a, b time.Time) time.Time {
 // Attempt returns the arguments of an attempt that is sent now. demand is how many permits all callers want.
 func (t *Ticket) Attempt(now time.Time, name Name, mode Mode, demand int64) Request {
 	s := t.scheduler
-	life := 3*min(s.Poll, 24*time.Hour) + time.Second
+	_, life := s.pace(name)
 	r := s.Request(name, mode)
 	r.demand = demand
 	r.useful, r.expires = min(t.usefulUntil.Sub(now), life), min(t.waitsUntil.Sub(now), life)
 	r.own = t.own.isConfirmed() && s.CountsSubscribers()
 	t.sentUntil = t.usefulUntil
 	return r
+}
+
+// pace returns the longest time between two attempts, and how long a ticket lasts without one. A ticket that can hold
+// others back is refreshed sooner, so that one of a failed client is gone within the poll interval.
+func (s *Scheduler) pace(name Name) (poll, life time.Duration) {
+	const slack, longest = time.Second, 24 * time.Hour
+	if name.Timed {
+		poll = min(s.Poll-s.Poll/5, longest)
+		return poll, poll + slack
+	}
+	return s.Poll, 3*min(s.Poll, longest) + slack
 }
 
 // Leave returns the arguments of a command that removes the ticket. It must be sent if the ticket is queued when
@@ -80,42 +91,51 @@ func (t *Ticket) OnReply(status Status) { t.place = status.Place }
 // long to wait for a message before the next attempt. ttl is when the name becomes available without a release, or
 // negative if that isn't known.
 func (t *Ticket) Await(now time.Time, name Name, status Status, ttl time.Duration) time.Duration {
-	t.subscribe(now, name, status)
 	s, previous := t.scheduler, t.repliedAt
 	t.repliedAt = now
 	if status.OfferEnds > 0 && (ttl < 0 || status.OfferEnds < ttl) {
 		ttl = status.OfferEnds
 	}
-	if ttl < 0 || ttl >= s.Poll {
-		return s.Poll
+	t.subscribe(now, name, status, ttl)
+	poll := s.Poll
+	if t.IsQueued() {
+		poll, _ = s.pace(name)
 	}
-	// Behind the front, this attempt is only for the case that the clients ahead are gone. It must be rare while they
-	// are not, so it allows each of them its round trips, and a whole ttl unless the last attempt was long ago.
-	each := Gap(s.RoundTrip())
+	if ttl < 0 || ttl >= poll {
+		return poll
+	}
+	wait := max(ttl, time.Millisecond) + rounding
+	if !t.IsBehind() {
+		return min(wait, poll)
+	}
+	// Behind the front, this attempt is only for the case that the clients ahead have failed, so it allows each of them
+	// its round trips. It must be rare while they are served: then each but the first also gets a ttl, up to a grace.
+	gap := Gap(s.RoundTrip())
+	each := gap
 	if now.Sub(previous) < s.Poll/2 || previous.IsZero() {
-		each += ttl
+		each = min(gap+ttl, s.grace())
 	}
-	ahead := time.Duration(max(t.place-Front, 0))
-	return min(max(ttl, time.Millisecond)+rounding+min(ahead, s.Poll/each+1)*each, s.Poll)
+	return min(wait+gap+min(time.Duration(t.place-Front-1), poll/each+1)*each, poll)
 }
 
 // subscribe listens on the shared channel if the client is the front or has no ticket. While the queue moves, the
 // front delays that, because it would cost three commands for each grant. The client's own channel is for offers, and
-// for becoming the front.
-func (t *Ticket) subscribe(now time.Time, name Name, status Status) {
+// for moving up. The front of a limiter needs it for permits that are given back, unless its own are due soon.
+func (t *Ticket) subscribe(now time.Time, name Name, status Status, ttl time.Duration) {
 	s, startAt := t.scheduler, now.Add(status.ListenIn)
 	isDelayed := t.shared != nil && t.shared.startAt.After(now)
 	if t.place > Front || isDelayed {
 		t.shared.stop()
 		t.shared = nil
 	}
-	if t.shared == nil && t.place <= Front && !name.Silent && name.Channel != "" {
+	if t.shared == nil && t.place <= Front && !name.Timed && name.Channel != "" {
 		t.shared = s.listen(name.Channel, startAt, t.wake, func() func() {
 			s.countListener(name.Channel, 1)
 			return func() { time.AfterFunc(Linger, func() { s.countListener(name.Channel, -1) }) }
 		})
 	}
-	if t.own == nil && (t.place > Front || t.shared != nil && t.shared.startAt.After(now)) {
+	waitsLong := name.Timed && t.place == Front && ttl > minGrace
+	if t.own == nil && (t.place > Front || waitsLong || t.shared != nil && t.shared.startAt.After(now)) {
 		t.own = s.listen(name.Channel+":holdfast:{"+s.ClientID+name.Variant+"}", now, t.wake, nil)
 	}
 }

@@ -28,8 +28,8 @@ func TestTicketListensWhereItsPlaceCallsFor(t *testing.T) {
 		"behind the front":        {name, Status{Place: 2}, []string{ownChannel}},
 		"unqueued":                {name, Status{}, []string{sharedChannel}},
 		"denied":                  {name, Status{Place: Denied}, []string{sharedChannel}},
-		"silent and denied":       {Name{Channel: sharedChannel, Silent: true}, Status{Place: Denied}, nil},
-		"silent behind the front": {Name{Channel: sharedChannel, Silent: true}, Status{Place: 2}, []string{ownChannel}},
+		"timed and denied":        {Name{Channel: sharedChannel, Timed: true}, Status{Place: Denied}, nil},
+		"timed behind the front":  {Name{Channel: sharedChannel, Timed: true}, Status{Place: 2}, []string{ownChannel}},
 		"variant":                 {Name{Channel: sharedChannel, Variant: ":v"}, Status{Place: 2}, []string{"channel:holdfast:{me:v}"}},
 		"no channel":              {Name{}, Status{}, nil},
 	} {
@@ -102,15 +102,16 @@ func TestNextAttemptIsDueWhenNoMessageWouldCome(t *testing.T) {
 		status    Status
 		ttl, want time.Duration
 	}{
-		"no TTL":                      {Status{Place: Front}, -1, poll},
-		"a TTL beyond the poll":       {Status{Place: Front}, time.Hour, poll},
-		"the front, at the TTL":       {Status{Place: Front}, second, second + rounding},
-		"a TTL of zero":               {Status{Place: Front}, 0, ms + rounding},
-		"denied":                      {Status{Place: Denied}, second, second + rounding},
-		"an offer that lapses":        {Status{Place: Front, OfferEnds: 3 * ms}, -1, 3*ms + rounding},
-		"a TTL before the lapse":      {Status{Place: Front, OfferEnds: 30 * ms}, 3 * ms, 3*ms + rounding},
-		"a TTL for each client ahead": {Status{Place: 3}, second, second + rounding + 2*(second+Gap(roundTrip))},
-		"far behind":                  {Status{Place: math.MaxInt32}, second, poll},
+		"no TTL":                       {Status{Place: Front}, -1, poll},
+		"a TTL beyond the poll":        {Status{Place: Front}, time.Hour, poll},
+		"the front, at the TTL":        {Status{Place: Front}, second, second + rounding},
+		"a TTL of zero":                {Status{Place: Front}, 0, ms + rounding},
+		"denied":                       {Status{Place: Denied}, second, second + rounding},
+		"an offer that lapses":         {Status{Place: Front, OfferEnds: 3 * ms}, -1, 3*ms + rounding},
+		"a TTL before the lapse":       {Status{Place: Front, OfferEnds: 30 * ms}, 3 * ms, 3*ms + rounding},
+		"the second, a gap later":      {Status{Place: 2}, second, second + rounding + Gap(roundTrip)},
+		"a grace for each further one": {Status{Place: 4}, second, second + rounding + Gap(roundTrip) + 2*grace},
+		"far behind":                   {Status{Place: math.MaxInt32}, second, poll},
 	} {
 		t.Run(title, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, f *fixture) { require.Equal(t, c.want, f.refuse(c.status, c.ttl)) })

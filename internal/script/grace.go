@@ -20,6 +20,9 @@ func (r *Runner) RoundTrip() time.Duration { return time.Duration(r.roundTrip.Lo
 // ReplyTime returns how long a command may take to get its reply from a healthy server: a few round trips.
 func (r *Runner) ReplyTime() time.Duration { return graceRoundTrips * r.RoundTrip() }
 
+// GraceTime is ReplyTime, but no less than a busy machine needs.
+func (r *Runner) GraceTime() time.Duration { return max(r.ReplyTime(), graceJitter) }
+
 // WithGrace returns a context that ends when a release should stop waiting for its reply. That is ctx itself
 // while it is live. If ctx has already ended, it is a context that lasts a few round trips. The caller
 // reports the error of ctx, not that of the returned context, and calls stop.
@@ -36,9 +39,8 @@ func (r *Runner) Grace() (_ context.Context, stop func()) {
 	if r.stalled.Load() {
 		return task.CanceledContext, func() {}
 	}
-	d := max(r.ReplyTime(), graceJitter)
 	ctx, cancel := context.WithCancel(context.Background())
-	timer := time.AfterFunc(d, func() {
+	timer := time.AfterFunc(r.GraceTime(), func() {
 		r.stalled.Store(true)
 		cancel()
 	})

@@ -71,6 +71,8 @@ type Runner struct {
 	workedSinceProbe atomic.Bool                // a script has succeeded since the query of Sharded was last refused
 	refusedProbes    atomic.Int32               // how often that query was refused after such a success
 
+	backlogs sync.Map // Server -> *Backlog
+
 	mu           sync.Mutex
 	lanes        map[string]*lane   // by Server; "" on a single server
 	inlineCtx    context.Context    //nolint:containedctx // see inlineContext

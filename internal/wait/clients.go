@@ -27,7 +27,7 @@ func (q *queue) clientsRequestLocked(now time.Time) sched.Request {
 	switch {
 	case q.name.Channel == "", q.singleAttempts == q.length() && !q.ticket.IsQueued():
 		return sched.Request{}
-	case q.singleAttempts > 0:
+	case q.singleAttempts == q.length():
 		mode = sched.Take
 	case now.Before(q.sliceEnd):
 		mode = sched.Keep

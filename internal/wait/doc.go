@@ -29,7 +29,8 @@
 //
 // A queue has one ticket in the queue of clients, which package sched describes. When its client releases permits, a
 // blocked queue asks in the same command. During the client's time slice that ask keeps the released permits.
-// Afterwards it gets only what the tickets ahead of it can't use.
+// Afterwards it gets only what the tickets ahead of it can't use. An ask takes whatever is free only if none of its
+// callers waits.
 //
 // # Files
 //

@@ -52,7 +52,9 @@ func (l *Loop) Enqueue(ctx context.Context, r Request) (Grant, error) {
 	case r.Blocking:
 		l.block(ctx, w, nil)
 	case r.isSingleAttempt():
-		l.block(ctx, w, time.After(l.CommandTimeout))
+		for end := start.Add(l.CommandTimeout); time.Now().Before(end) && !l.block(ctx, w, time.After(time.Until(end))); {
+			end = r.Sender.Postpone(end)
+		}
 	case !l.block(ctx, w, time.After(r.Wait)):
 		replyBy := l.timeOut(w)
 		l.block(ctx, w, time.After(max(time.Until(replyBy), MinFirstAttempt-time.Since(start))))

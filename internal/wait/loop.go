@@ -36,6 +36,8 @@ type Outcome struct {
 	Free int64
 	// Unset reports that the number of permits is not set.
 	Unset bool
+	// LeftToOthers reports that there are enough permits, but other clients are ahead. They may leave them before TTL.
+	LeftToOthers bool
 }
 
 // busyError returns the error of a caller that wanted a number of permits and got this outcome.

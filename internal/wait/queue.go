@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/numbered"
 	"github.com/holdfast-go/holdfast/internal/sched"
+	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 // askState is how far a queue's current ask has come.
@@ -118,7 +119,7 @@ func (q *queue) advanceLocked() {
 	if at := q.ticket.RefreshAt(); q.state == idle && q.last.err == nil && !at.IsZero() && at.Before(q.timerAt) {
 		q.wakeAtLocked(at)
 	}
-	if q.state == idle && (q.due || q.last.err == nil && q.mayFitLocked()) {
+	if q.state == idle && !task.IsClosed(q.loop.Closed) && (q.due || q.last.err == nil && q.mayFitLocked()) {
 		a := &ask{queue: q}
 		q.state, q.submittedAt = submitted, time.Now()
 		// Submit fails only after Loop.Closed has ended all waits.

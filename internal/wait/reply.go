@@ -90,13 +90,10 @@ func (r *run) review(reply numbered.Reply, result Result) Result {
 
 // skip finishes an ask that contained nothing.
 func (q *queue) skip() {
-	closed := task.IsClosed(q.loop.Closed)
 	q.loop.mu.Lock()
 	defer q.loop.mu.Unlock()
-	if !closed { // else it stays in flight, so that there are no more
-		q.state = idle
-		q.advanceLocked()
-	}
+	q.state = idle
+	q.advanceLocked()
 }
 
 // record stores the result of a run. After the last one it ends the waits that are decided, and returns the
@@ -122,14 +119,13 @@ func (a *ask) record(r *run, sentAt time.Time, result Result) (undos []func()) {
 			undos = append(undos, func() { r.attempt.Undo(used, r.result.Granted) })
 		}
 	}
-	if task.IsClosed(q.loop.Closed) { // the others end with ErrClosed, and the ask stays in flight
-		return undos
-	}
-	if v, decided := a.judgeLocked(now); decided {
-		q.last = v
-		q.applyVerdictLocked(now, status)
-	} else {
-		q.due = true
+	if !task.IsClosed(q.loop.Closed) { // else the others end with ErrClosed
+		if v, decided := a.judgeLocked(now); decided {
+			q.last = v
+			q.applyVerdictLocked(now, status)
+		} else {
+			q.due = true
+		}
 	}
 	q.state = idle
 	q.advanceLocked()
@@ -206,7 +202,7 @@ func (q *queue) applyVerdictLocked(now time.Time, status sched.Status) {
 			q.endLocked(w, q.last.busyError(w))
 		}
 	}
-	if q.order == Strict && q.last.isBlocked() {
+	if q.order == Strict && q.last.isBlocked() && !q.last.busy.LeftToOthers {
 		q.failEarlyLocked(now)
 	}
 	switch {

@@ -14,8 +14,8 @@ const (
 	// FirstFit skips it, so a large request doesn't block small ones.
 	FirstFit Order = iota
 	// Strict stops at it, so small requests don't starve a large one. The script must refuse an attempt that
-	// follows a refused one. Outcome.TTL is taken as the earliest time of a grant, so the first waiter fails at once
-	// if its Wait is shorter.
+	// follows a refused one. Unless the permits are left to others, Outcome.TTL is taken as the earliest time of a grant,
+	// so the first waiter fails at once if its Wait is shorter.
 	Strict
 )
 
@@ -66,6 +66,8 @@ type Sender interface {
 	Submit(numbered.Batch) bool
 	// LastError is numbered.Client.LastError.
 	LastError() error
+	// Postpone is script.Runner.Postpone for the command timeout.
+	Postpone(deadline time.Time) time.Time
 	// RoundTrip returns how long recent commands took.
 	RoundTrip() time.Duration
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/keys"
+	"github.com/holdfast-go/holdfast/internal/sched"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/rlimiter"
 )
@@ -154,6 +155,43 @@ func TestNoWaiterLosesItsTicketWhileItsSlotMoves(t *testing.T) {
 	require.ErrorIs(t, err, holdfast.ErrNotAcquired)
 }
 
+// The lock has moved and its queue has not. A second queue on the target would make MIGRATE fail with BUSYKEY.
+func TestWaiterDoesNotAbortTheMigrationOfItsSlot(t *testing.T) {
+	redistest.Long(t)
+	t.Parallel()
+	cluster, ctx := redistest.StartCluster(t, 2), t.Context()
+	rdb, nodes := cluster.Client(t), []*redis.Client{cluster.Nodes()[0].Client(t), cluster.Nodes()[1].Client(t)}
+	for kind, lock := range map[string]func(*holdfast.Client, string) holdfast.Locker{
+		"plain":  func(c *holdfast.Client, name string) holdfast.Locker { return c.Lock(name) },
+		"fenced": func(c *holdfast.Client, name string) holdfast.Locker { return c.FencedLock(name) },
+	} {
+		t.Run(kind, func(t *testing.T) {
+			name, done := t.Name(), make(chan error, 2)
+			h, err := lock(newClient(t, rdb), name).Lock(ctx)
+			require.NoError(t, err)
+			wait := func(c *holdfast.Client) {
+				go func() { done <- lock(c, name).Do(ctx, func(context.Context) error { return nil }) }()
+			}
+			wait(newClient(t, rdb))
+			redistest.Eventually(t, func() bool { return rdb.ZCard(ctx, sched.QueueKey(name)).Val() == 1 }, "the first is queued")
+
+			moved := []string{name}
+			if kind == "fenced" {
+				moved = append(moved, keys.Prefixed("redisson_lock_token", name))
+			}
+			require.NoError(t, duringMigration(t, cluster, name, func() error {
+				wait(newClient(t, rdb))
+				redistest.Eventually(t, func() bool { return listeners(t, nodes, name) == 2 }, "the second is refused")
+				return nil
+			}, moved...))
+			require.NoError(t, h.Unlock(ctx))
+			for range 2 {
+				require.NoError(t, redistest.Receive(t, done, "a waiter is served"))
+			}
+		})
+	}
+}
+
 // The keys of a read-write lock migrate one by one. A node that has only some of them makes no decision.
 func TestReadWriteLockWhileItsSlotMoves(t *testing.T) {
 	redistest.Long(t)
@@ -222,4 +260,14 @@ func TestLimiterGrantsNoMoreWhileItsSlotMoves(t *testing.T) {
 	require.NoError(t, lookErr)
 	require.EqualValues(t, 1, free)
 	require.NoError(t, err)
+}
+
+// listeners counts the subscribers of a lock's shared channel. Before Redis 7 it isn't sharded.
+func listeners(t *testing.T, nodes []*redis.Client, name string) (n int64) {
+	t.Helper()
+	channel := keys.Prefixed("redisson_lock__channel", name)
+	for _, node := range nodes {
+		n += node.PubSubNumSub(t.Context(), channel).Val()[channel] + node.PubSubShardNumSub(t.Context(), channel).Val()[channel]
+	}
+	return n
 }

@@ -74,14 +74,10 @@ var scripts = faultproxy.Cmd("evalsha", "eval")
 func TestReleasesWakeWaiters(t *testing.T) {
 	each(t, permittest.Kinds, func(f *fixture) {
 		const size = 3
-		c := clienttest.Connect(f)
-		holder := f.Full(f, c, f.name, size)
+		holder := f.Full(f, clienttest.Connect(f), f.name, size)
 		done := make(chan error, size)
 		for range size {
-			if f.Publishes {
-				c = clienttest.Connect(f)
-			}
-			waiter := f.New(c, f.name, size)
+			waiter := f.New(clienttest.Connect(f), f.name, size)
 			go func() { done <- waiter.Wait(f.Context()) }()
 		}
 		redistest.Eventually(f, f.isWaitedFor, "they wait")

@@ -47,8 +47,6 @@ type Kind struct {
 	New func(c *holdfast.Client, name string, size int64) Gate
 	// HasPermits is set if a caller that passes takes a permit, and waiting clients form a queue.
 	HasPermits bool
-	// Publishes is set if a release notifies other clients. Otherwise it wakes only the waiters of its own.
-	Publishes bool
 	// HasLeases is set if Try accepts a lease.
 	HasLeases bool
 	// BadValue is how errors describe a key of the right type with the wrong content.
@@ -57,10 +55,10 @@ type Kind struct {
 
 // Kinds are all kinds.
 var Kinds = []Kind{
-	{Name: "latch", New: latch, Publishes: true, BadValue: "a string that is not a count"},
+	{Name: "latch", New: latch, BadValue: "a string that is not a count"},
 	{Name: "limiter", New: limiter, HasPermits: true, BadValue: "a hash that is not a rate limiter"},
-	{Name: "semaphore", New: semaphore, HasPermits: true, Publishes: true, BadValue: "a string that is not a number"},
-	{Name: "expirable", New: expirable, HasPermits: true, Publishes: true, HasLeases: true, BadValue: "a string that is not a number"},
+	{Name: "semaphore", New: semaphore, HasPermits: true, BadValue: "a string that is not a number"},
+	{Name: "expirable", New: expirable, HasPermits: true, HasLeases: true, BadValue: "a string that is not a number"},
 }
 
 // WithPermits are the kinds that have permits.

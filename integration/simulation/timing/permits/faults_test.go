@@ -148,8 +148,8 @@ func TestStuckRequestBlocksNoCaller(t *testing.T) {
 // Three clients acquire and release on slow links. Callers give up at any moment, and a tenth of the replies are lost.
 func TestTotalsAreExactUnderCancellationsAndLostReplies(t *testing.T) {
 	each(t, permittest.WithPermits, func(s *bubble.Scene, k permittest.Kind) {
-		size := int64(3)
-		if !k.Publishes { // a limiter keeps its grants, because a release may remove one that is being undone
+		size, releases := int64(3), k.Name != "limiter" // whose release may remove a grant that is being undone
+		if !releases {
 			size = 1000
 		}
 		watcher := k.New(s.Connect(), name, size)
@@ -175,7 +175,7 @@ func TestTotalsAreExactUnderCancellationsAndLostReplies(t *testing.T) {
 						}
 						granted.Add(1)
 						assert.LessOrEqual(s, inUse.Add(1), size)
-						if k.Publishes {
+						if releases {
 							time.Sleep(bubble.RoundTrip)
 							inUse.Add(-1)
 							assert.NoError(s, g.Release(s.Ctx))

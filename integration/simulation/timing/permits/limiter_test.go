@@ -60,7 +60,7 @@ func TestLimiterWaiterWakesWhenTheWindowHasRoom(t *testing.T) {
 	})
 }
 
-func TestChangeOfALimiterWakesItsClientAndOthersPoll(t *testing.T) {
+func TestChangeOfALimiterWakesItsWaiters(t *testing.T) {
 	t.Parallel()
 	for change, c := range map[string]struct {
 		do   func(context.Context, *rlimiter.Limiter) error
@@ -84,7 +84,10 @@ func TestChangeOfALimiterWakesItsClientAndOthersPoll(t *testing.T) {
 					require.NoError(s, l.Acquire(s.Ctx, 1))
 					waiter, want, roundTrips := l, settle, 2
 					if !local {
-						waiter, want, roundTrips = s.Connect().RateLimiter(name), poll, 2*connecting+4
+						waiter = s.Connect().RateLimiter(name)
+					}
+					if !local && change == "Delete" { // it frees nothing, so only the error is late
+						want, roundTrips = limiterPoll, 2*connecting+4
 					}
 					start := time.Now()
 					done := blocked(s.Ctx, s, acquiring(waiter, 1))
@@ -188,5 +191,23 @@ func TestWindowAgainstAModel(t *testing.T) {
 			}
 		}
 		require.Greater(s, refused, 30)
+	})
+}
+
+func TestUndoneGrantGoesToAnotherClientAtOnce(t *testing.T) {
+	play(t, func(s *bubble.Scene) {
+		p, c := s.ConnectVia()
+		l := setRate(s, c, 1, time.Hour)
+		reply := make(chan struct{})
+		p.Add(faultproxy.Rule{Match: scripts, Times: 1, Do: faultproxy.HoldReply(reply)})
+		ctx, cancel := context.WithCancel(s.Ctx)
+		canceled := blocked(ctx, s, acquiring(l, 1))
+		other := blocked(s.Ctx, s, acquiring(s.Connect().RateLimiter(name), 1))
+		cancel()
+		require.Error(s, <-canceled)
+		start := time.Now()
+		close(reply)
+		require.NoError(s, <-other)
+		s.RequireElapsed(start, 0, 3+connecting, "the other client passed")
 	})
 }

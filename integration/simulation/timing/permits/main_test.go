@@ -21,6 +21,7 @@ const (
 	margin         = lease / 100
 	renewal        = lease / 3
 	poll           = 5 * time.Second
+	limiterPoll    = poll * 4 / 5
 	commandTimeout = 3 * time.Second
 )
 

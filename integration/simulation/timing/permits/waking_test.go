@@ -2,7 +2,6 @@ package permits
 
 import (
 	"context"
-	"slices"
 	"testing"
 	"time"
 
@@ -15,20 +14,11 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/permittest"
 )
 
-// rival returns a client whose waiters the releases of c wake.
-func rival(s *bubble.Scene, k permittest.Kind, c *holdfast.Client) *holdfast.Client {
-	if k.Publishes {
-		return s.Connect()
-	}
-	return c
-}
-
 // The first waiter listens on the shared channel, and the one behind it on its own.
 func TestReleaseWakesAWaiterAtOnce(t *testing.T) {
 	each(t, permittest.Kinds, func(s *bubble.Scene, k permittest.Kind) {
-		c := s.Connect()
-		holder := k.Full(s, c, name, 1)
-		first, second := k.New(rival(s, k, c), name, 1), k.New(rival(s, k, c), name, 1)
+		holder := k.Full(s, s.Connect(), name, 1)
+		first, second := k.New(s.Connect(), name, 1), k.New(s.Connect(), name, 1)
 		firstDone, secondDone := blocked(s.Ctx, s, first.Wait), blocked(s.Ctx, s, second.Wait)
 		start := time.Now()
 		require.NoError(s, holder.Release(s.Ctx))
@@ -53,13 +43,16 @@ func TestWaiterPollsIfNoMessageComes(t *testing.T) {
 		done := blocked(s.Ctx, s, k.New(c, name, 1).Wait)
 		require.NoError(s, holder.Release(s.Ctx))
 		require.NoError(s, <-done)
-		s.RequireElapsed(start, poll, connecting+4, "the waiter passed")
+		want := poll
+		if k.Name == "limiter" {
+			want = limiterPoll
+		}
+		s.RequireElapsed(start, want, connecting+4, "the waiter passed")
 	})
 }
 
 func TestReleaseDuringAReconnectIsNoticed(t *testing.T) {
-	publishing := slices.DeleteFunc(slices.Clone(permittest.Kinds), func(k permittest.Kind) bool { return !k.Publishes })
-	each(t, publishing, func(s *bubble.Scene, k permittest.Kind) {
+	each(t, permittest.Kinds, func(s *bubble.Scene, k permittest.Kind) {
 		holder := k.Full(s, s.Connect(), name, 1)
 		p, c := s.ConnectVia(holdfast.WithPollFallback(time.Hour))
 		done := blocked(s.Ctx, s, k.New(c, name, 1).Wait)

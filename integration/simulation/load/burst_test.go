@@ -1,0 +1,67 @@
+package load
+
+import (
+	"bytes"
+	"context"
+	"strconv"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
+	"github.com/holdfast-go/holdfast/integration/simulation/link"
+)
+
+// busyServer returns the fate of commands on a server that runs one script at a time, each for cost.
+func busyServer(cost time.Duration) func([]byte) link.Fate {
+	var mu sync.Mutex
+	var idleAt time.Time
+	return func(commands []byte) link.Fate {
+		mu.Lock()
+		defer mu.Unlock()
+		if now := time.Now(); idleAt.Before(now) {
+			idleAt = now
+		}
+		idleAt = idleAt.Add(cost * time.Duration(bytes.Count(commands, []byte("evalsha"))))
+		return link.Fate{Late: time.Until(idleAt)}
+	}
+}
+
+// The server needs longer than the command timeout for all calls, but it keeps replying.
+func TestNoCallOfABurstFails(t *testing.T) {
+	const names, cost = 4000, time.Millisecond
+	type release = func(context.Context) error
+	for kind, try := range map[string]func(context.Context, *holdfast.Client, string) (release, error){
+		"lock": func(ctx context.Context, c *holdfast.Client, name string) (release, error) {
+			h, err := c.Lock(name).TryLock(ctx)
+			return h.Unlock, err
+		},
+		"semaphore": func(ctx context.Context, c *holdfast.Client, name string) (release, error) {
+			s := c.Semaphore(name).WithDefault(1)
+			return func(ctx context.Context) error { return s.Release(ctx, 1) }, s.TryAcquire(ctx, 1)
+		},
+	} {
+		t.Run(kind, func(t *testing.T) {
+			bubble.Play(t, func(s *bubble.Scene) {
+				s.Fate = busyServer(cost)
+				c, releases := s.Connect(holdfast.WithoutReports()), make([]release, names)
+				var calls errgroup.Group
+				for i := range releases {
+					calls.Go(func() (err error) {
+						releases[i], err = try(s.Ctx, c, strconv.Itoa(i))
+						return err
+					})
+				}
+				require.NoError(s, calls.Wait())
+				for _, release := range releases {
+					calls.Go(func() error { return release(s.Ctx) })
+				}
+				require.NoError(s, calls.Wait())
+			})
+		})
+	}
+}
