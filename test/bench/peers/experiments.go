@@ -63,6 +63,11 @@ var experiments = []experiment{
 		subjects: append(semaphoreSubjects(1000), readSubject),
 		rates:    []float64{500, 1500, 3000}, clients: 1, work: time.Millisecond, blip: shortBlip,
 	},
+	{
+		Title:    "WithLimit(500), 100 clients, after a blip",
+		subjects: []subject{limitSubject(500)},
+		rates:    []float64{500, 1000, 2000}, clients: 100, work: time.Millisecond, blip: shortBlip,
+	},
 }
 
 func experimentCalled(title string) (experiment, error) {

@@ -53,7 +53,7 @@ var fleetGroups = []fleetGroup{
 // fleetRecovery shows whether a fleet serves its requests again after a blip. The flag -run matches it as "recovery".
 var fleetRecovery = experiment{
 	Title:    "Recovery of 200 clients",
-	subjects: semaphoreSubjects(5),
+	subjects: append(semaphoreSubjects(5), limitSubject(5)),
 	rates:    []float64{300}, clients: 200, work: 5 * time.Millisecond, holders: 5,
 	blip: blip{start: time.Second, length: time.Second}, // every client has connected by then
 }

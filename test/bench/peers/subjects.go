@@ -173,6 +173,27 @@ func semaphoreSubjects(n int64) []subject {
 	return []subject{plain, expirable}
 }
 
+// limitSubject returns an expirable semaphore whose callers bring the limit n. A blip takes all permits.
+func limitSubject(n int64) subject {
+	return holdfastSubject("WithLimit", func(c *holdfast.Client) acquireFunc {
+		sem := c.ExpirableSemaphore(loadName).WithLimit(n)
+		return func(ctx context.Context) (func(context.Context) error, error) {
+			permit, err := sem.Acquire(ctx)
+			if err != nil {
+				return nil, err
+			}
+			return permit.Release, nil
+		}
+	}, func(ctx context.Context, c *holdfast.Client, wait func()) error {
+		// With twice the limit they fit beside those in use.
+		if _, err := c.ExpirableSemaphore(loadName).WithLimit(2*n).AcquireN(ctx, int(n)); err != nil {
+			return err
+		}
+		wait()
+		return c.Shutdown(ctx)
+	})
+}
+
 // limiterSubjects returns the limiters of holdfast and redis_rate. A blip uses up the permits of one interval.
 func limiterSubjects(n int64, per time.Duration) []subject {
 	ours := holdfastSubject("holdfast", func(c *holdfast.Client) acquireFunc {
