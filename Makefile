@@ -1,6 +1,6 @@
 SHELL := bash
 .DEFAULT_GOAL := help
-.PHONY: help test integration compat simulate simulate-faults load topologies bench bench-peers bench-load bench-fleet demo-svg screenshots llms chaos chaos-long outages redisson redisson-bench redisson-soak trials soak names lint fmt pin install-check tidy
+.PHONY: help test integration compat simulate liveness simulate-faults load topologies bench bench-peers bench-load bench-fleet demo-svg screenshots llms chaos chaos-long outages redisson redisson-bench redisson-soak trials soak names lint fmt pin install-check tidy
 
 BENCH ?= .
 BENCHTIME ?= 1x
@@ -19,9 +19,14 @@ compat: ## check compatibility with earlier releases: API, flags, JSON, stored d
 	@scripts/test.sh --setup
 	@scripts/compat.sh
 
-simulate: ## run short random histories in fake time until interrupted; KIND=lock selects a kind, SEED=42 replays one
+simulate: ## run 2,000 liveness workloads, then short random histories until interrupted; KIND=lock selects a kind of history, SEED=42 replays one
+	@$(if $(SEED)$(KIND),,$(MAKE) --no-print-directory liveness WORKLOADS=2000 FIRST=$$(date +%s)000)
 	@cd integration/simulation && go test -count=1 -v -timeout 0 -run '^TestHistories$$' . \
 		$(if $(SEED),-seed $(SEED),-for 0 -first $$(date +%s)000) $(if $(KIND),-kind $(KIND))
+
+liveness: ## check over 5,000 random WORKLOADS from seed FIRST that nothing stands idle while a caller waits; KIND=limiter selects a kind, SEED=42 replays one
+	@cd integration/simulation && go test -count=1 -v -timeout 0 -run '^TestWorkloads$$' ./liveness \
+		$(if $(SEED),-seed $(SEED),-workloads $(or $(WORKLOADS),5000) -first $(or $(FIRST),1)) $(if $(KIND),-kind $(KIND))
 
 simulate-faults: ## check that the tests and the simulation detect known bugs, one patch at a time; FOR=1m limits the histories for each
 	@scripts/faults.sh

@@ -2,7 +2,7 @@
 # Checks that the tests detect known bugs. Each patch in integration/simulation/testdata/faults plants one, in an overlay
 # that leaves the tree unchanged. A line in the patch says what must find it:
 #
-#   Tests: PACKAGE…   a test of one of these packages, which scripts/test.sh runs. They are tried in order
+#   Tests: PACKAGE…   a test of one of these packages. They are tried in order
 #   Kind: NAME        the random histories of that kind; without either line, those of any kind
 #
 #   scripts/faults.sh [name…]   e.g. scripts/faults.sh update-creates-key; default: all

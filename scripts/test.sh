@@ -121,7 +121,7 @@ setup
 export GOWORK="$PWD/go.work"
 if [ -z "${PKGS:-}" ]; then
   PKGS=$(go list work | grep -vE '/holdfast/(integration|test/bench)' | tr '\n' ' ')
-  PKGS+=$(go list ./integration/simulation/... | grep -vE "/(simulation|load)$" | tr '\n' ' ')
+  PKGS+=$(go list ./integration/simulation/... | grep -vE "/(simulation|liveness|load)$" | tr '\n' ' ')
 fi
 read -ra pkgs <<<"$PKGS"
 integration= # the simulation is a module of its own, and needs no other programs
@@ -163,10 +163,12 @@ echo "build and test with the race detector"
 longest='/(test/faults|integration/(suites|simulation|simulation/scenarios))$'
 long='/(examples|cmd/holdfast|integration/(redisson|trials))$'
 all=$(go list "${pkgs[@]}")
-# The load tests are too slow with the race detector, so a pattern doesn't select them. See make load.
-if [[ $PKGS != *simulation/load* ]]; then
-  all=$(grep -v '/integration/simulation/load$' <<<"$all")
-fi
+# These are too slow with the race detector, so a pattern doesn't select them. See make load and make liveness.
+for slow in simulation/load simulation/liveness; do
+  if [[ $PKGS != *$slow* ]]; then
+    all=$(grep -v "/$slow\$" <<<"$all")
+  fi
+done
 read -ra pkgs <<<"$({
   grep -E "$longest" <<<"$all" || true
   grep -E "$long" <<<"$all" || true

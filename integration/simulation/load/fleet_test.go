@@ -110,40 +110,6 @@ func TestFleetIsServedInOrderOfArrival(t *testing.T) {
 	}
 }
 
-func TestFleetSharesEqually(t *testing.T) {
-	const rounds = 3
-	clients := 100
-	if *largeFleets {
-		clients = 500
-	}
-	for _, kind := range costly(queuedKinds) {
-		inBubble(t, kind.name, func(t *testing.T) {
-			work := 50 * time.Millisecond
-			if kind.family == lockFamily {
-				work = 10 * time.Millisecond
-			}
-			f := newClientFleet(t, kind, clients, 10, work)
-			start := time.Now()
-			for member := range clients {
-				f.loop(member)
-			}
-			f.awaitGrants(rounds * clients)
-			share := float64(rounds*clients) * f.grantInterval().Seconds() / time.Since(start).Seconds()
-			turns := make([]int, clients)
-			for _, member := range f.grants()[:rounds*clients] {
-				turns[member]++
-			}
-			t.Logf("%d to %d turns each, where %d is an equal share; %.2f of what the work allows",
-				slices.Min(turns), slices.Max(turns), rounds, share)
-			assert.Less(t, slices.Max(turns), 2*rounds)
-			assert.Positive(t, slices.Min(turns))
-			if kind.family != lockFamily {
-				assert.GreaterOrEqual(t, share, 0.9)
-			}
-		})
-	}
-}
-
 func TestFleetRecoversFromABlip(t *testing.T) {
 	const clients, length = 200, time.Second
 	for _, kind := range costly(queuedOf(lockFamily, semaphoreFamily)) {
@@ -174,44 +140,6 @@ func TestFleetRecoversFromABlip(t *testing.T) {
 			assert.LessOrEqual(t, cost, 10.0, "commands a call")
 		})
 	}
-}
-
-func TestFleetUnderOverloadServesAsMuchAsOneClient(t *testing.T) {
-	for _, kind := range costly(queuedKinds) {
-		var alone float64
-		inBubble(t, kind.name+"/clients=1", func(t *testing.T) {
-			alone = fleetGoodput(t, kind, 1)
-			t.Logf("served %.1f a second", alone)
-		})
-		for _, clients := range []int{20, 200} {
-			inBubble(t, fmt.Sprintf("%s/clients=%d", kind.name, clients), func(t *testing.T) {
-				served := fleetGoodput(t, kind, clients)
-				t.Logf("served %.1f a second, and one client %.1f", served, alone)
-				assert.GreaterOrEqual(t, served, 0.75*alone)
-				assert.Positive(t, served)
-			})
-		}
-	}
-}
-
-// fleetGoodput spreads calls with deadlines over the clients, and returns how many a second finish in time.
-func fleetGoodput(t *testing.T, kind queued, clients int) float64 {
-	const deadline, warmup, window = 300 * time.Millisecond, time.Second, 2 * time.Second
-	f := newClientFleet(t, kind, clients, 2, 50*time.Millisecond)
-	random := rand.New(rand.NewPCG(1, 2))
-	var served atomic.Int64
-	for start := time.Now(); time.Since(start) < warmup+window; {
-		time.Sleep(time.Duration(random.ExpFloat64() * float64(f.grantInterval()) / overloadFactor))
-		member := random.IntN(clients)
-		f.callers.Go(func() {
-			ctx, cancel := context.WithTimeout(f.ctx, deadline)
-			defer cancel()
-			if f.call(ctx, member) && time.Since(start) > warmup {
-				served.Add(1)
-			}
-		})
-	}
-	return float64(served.Load()) / window.Seconds()
 }
 
 func TestFleetLimiterServesALargeRequest(t *testing.T) {
@@ -422,32 +350,4 @@ func TestFleetOutlivesItsHolderAndItsFront(t *testing.T) {
 			})
 		}
 	}
-}
-
-func TestFleetKeepsPermitsInUseWithMixedSizes(t *testing.T) {
-	const clients, permits, work = 20, 10, 20 * time.Millisecond
-	inBubble(t, "semaphore", func(t *testing.T) {
-		f := newClientFleet(t, queuedOf(semaphoreFamily)[0], clients, permits, work)
-		var used atomic.Int64
-		for member, p := range f.members {
-			sem, n := p[0].Semaphore("load"), int64(1+member%4)
-			f.callers.Go(func() {
-				for sem.Acquire(f.ctx, n) == nil {
-					f.record(0, member)
-					used.Add(n)
-					time.Sleep(work)
-					assert.NoError(t, sem.Release(context.WithoutCancel(f.ctx), n))
-				}
-			})
-		}
-		time.Sleep(time.Second)
-		u, share := f.usage(), float64(used.Load())*work.Seconds()/permits
-		turns := make([]int, 4)
-		for _, member := range f.grants() {
-			turns[member%4]++
-		}
-		t.Logf("%.2f of the permits in use; %.1f commands a grant; turns by size: %v", share, u.commands/u.grants, turns)
-		assert.GreaterOrEqual(t, share, 0.8)
-		assert.LessOrEqual(t, u.commands/u.grants, 10.0)
-	})
 }

@@ -1,0 +1,13 @@
+// Package liveness checks, over random workloads in fake time, that waiting wastes nothing. It uses only what the
+// callers of the public API observe. R is the longest round trip of a workload, and a failed client is one that is
+// killed, frozen, or closed without Shutdown.
+//
+//	idle   No live caller waits while enough has been free for it for longer than 50 ms + 4 R, plus 50 ms + 2 R for
+//	       each failed client. idle_test.go has the exemptions.
+//	rate   After the last event, at least 0.8 of what an ideal queue in memory serves.
+//	share  A client that waits continuously gets at least a quarter of its share.
+//
+// A failing workload is shrunk before it is printed. To repeat one:
+//
+//	make liveness SEED=42
+package liveness
