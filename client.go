@@ -310,8 +310,8 @@ func (c *Client) Resume(ctx context.Context, handle string, opts ...rlock.Option
 // exception: they get the command timeout to finish. See [relection.Election.Run].
 //
 // Shutdown blocks in two stages: first for the releases, then for requests that are still in flight. Each stage
-// waits at most the command timeout, even if ctx allows more. (A client that holds more than 1,000 names releases
-// 1,000 at a time, and the timeout applies to each release.) Canceling ctx ends the wait early. In either case
+// waits at most the command timeout, even if ctx allows more. (With more than 1,000 names or requests, the timeout
+// starts again as long as Redis replies.) Canceling ctx ends the wait early. In either case
 // Shutdown then closes the client as [Client.Close] does, but returns at most 200 ms after ctx has ended.
 //
 // Locks and expirable permits that were not released by then are left to expire, and the error names them.
@@ -335,7 +335,8 @@ func (c *Client) Shutdown(ctx context.Context) error {
 // Waiters get [ErrClosed], and the contexts of holds are canceled with that cause. If the client was created by
 // [Open], Close also closes its go-redis client. Further calls do nothing.
 //
-// Close gives up the client's places in queues, and makes sure that what it has released reaches a live waiter.
+// Close gives up the client's places in queues, and for up to a second passes what it has released on to a live waiter.
+// The permits of a plain semaphore are lost if their acquisition or release is still in flight after that.
 // It blocks until the client's goroutines have exited, for at most 2.1 s in all. If no sentinel is reachable, it can
 // take as long as the dial timeout instead. Goroutines outlive Close in two cases:
 //

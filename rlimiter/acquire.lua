@@ -161,6 +161,10 @@ end
 
 count_free = function()
   if rate and not bad_key and not basis then -- a limiter per client has no queue
-    return read_window().free, rate
+    local w = read_window()
+    return w.free, rate, function(place, want) -- each client ahead takes over one grant
+      local leaving = place - math.floor(math.max(w.free, 0) / want)
+      return leaving >= 1 and leaving <= w.live and math.min(time_left(w, w.expired + leaving - 1), 2 ^ 30) or 0
+    end
   end
 end

@@ -69,10 +69,12 @@ func (s *Services) Drain(ctx context.Context) error {
 		registries = append(registries, registry.(Registry))
 	}
 	failures := task.Each(len(registries), len(registries), func(i int) error { return registries[i].Drain(ctx) })
-	if !s.WaitIdle(ctx, s.CommandTimeout) {
-		failures = append(failures, fmt.Errorf(
-			"%w: a request has no reply yet, or a leader is still running; what it holds is left to expire",
-			errs.ErrUncertain))
+	for start := time.Now(); !s.WaitIdle(ctx, s.CommandTimeout); start = time.Now() {
+		if ctx.Err() != nil || !s.Runner.BacklogMovedSince(start) {
+			return errors.Join(append(failures, fmt.Errorf(
+				"%w: a request has no reply yet, or a leader is still running; what it holds is left to expire",
+				errs.ErrUncertain))...)
+		}
 	}
 	return errors.Join(failures...)
 }

@@ -187,11 +187,7 @@ func (e *entry) waitForGrant(ctx context.Context, w *waiter) (*grant, error) {
 			return nil, e.cancelWaiter(ctx, w)
 		case <-e.svc.Waits.Closed:
 			return nil, e.cancelWaiter(ctx, w)
-		case now := <-timeout:
-			if left := time.Until(e.svc.Postpone(e.id.key, now)); left > 0 && !w.req.blocks {
-				timeout = time.After(left)
-				continue
-			}
+		case <-timeout:
 			extra, err := e.timeOutWaiter(w)
 			if err != nil {
 				return nil, err
@@ -219,6 +215,9 @@ func (e *entry) timeOutWaiter(w *waiter) (extra time.Duration, err error) {
 	}
 	now := time.Now()
 	if extra := e.beginFinalTryLocked(now, w); extra > 0 {
+		return extra, nil
+	}
+	if extra := e.svc.Postpone(e.id.key, now).Sub(now); extra > 0 && w.failsIfBusy() && !e.blockedLocallyLocked(w) {
 		return extra, nil
 	}
 	return 0, e.cancelWaiterLocked(now, w, nil)

@@ -19,7 +19,7 @@ const (
 	Front Place = 1
 )
 
-// Status is the reply of queue.lua, whose text is the four fields, separated by commas. The zero value stands for a
+// Status is the reply of queue.lua, whose text is the fields, separated by commas. The zero value stands for a
 // script that didn't use the queue.
 type Status struct {
 	Place Place
@@ -30,6 +30,8 @@ type Status struct {
 	CheckIn time.Duration
 	// ListenIn is how much longer the queue counts as moving. Until then every release is likely to make an offer.
 	ListenIn time.Duration
+	// DueIn estimates when the permits of a limiter reach this place. It is 0 or absent if that isn't known.
+	DueIn time.Duration
 }
 
 // Unoffered is the status of a command that has freed a name without using the queue. It is followed up at once.
@@ -40,8 +42,8 @@ func ParseStatus(text string) Status {
 	if text == "" {
 		return Status{}
 	}
-	var n [4]int64
-	for i := range n {
+	var n [5]int64
+	for i := 0; i < len(n)-1 || i < len(n) && text != ""; i++ {
 		field, rest, _ := strings.Cut(text, ",")
 		value, err := strconv.ParseInt(field, 10, 32)
 		if err != nil {
@@ -50,5 +52,5 @@ func ParseStatus(text string) Status {
 		n[i], text = value, rest
 	}
 	const ms = time.Millisecond
-	return Status{Place(n[0]), time.Duration(n[1]) * ms, time.Duration(n[2]) * ms, time.Duration(n[3]) * ms}
+	return Status{Place(n[0]), time.Duration(n[1]) * ms, time.Duration(n[2]) * ms, time.Duration(n[3]) * ms, time.Duration(n[4]) * ms}
 }

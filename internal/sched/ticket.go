@@ -101,6 +101,9 @@ func (t *Ticket) Await(now time.Time, name Name, status Status, ttl time.Duratio
 	if t.IsQueued() {
 		poll, _ = s.pace(name)
 	}
+	if status.DueIn > 0 { // an offer takes a round trip, and a limiter never makes up for the time that a permit is idle
+		poll = min(poll, status.DueIn+rounding)
+	}
 	if ttl < 0 || ttl >= poll {
 		return poll
 	}

@@ -60,3 +60,13 @@ func (r *Runner) Postpone(key string, deadline time.Time, timeout time.Duration)
 	}
 	return deadline
 }
+
+// BacklogMovedSince reports whether the backlog of any server has moved since t.
+func (r *Runner) BacklogMovedSince(t time.Time) bool {
+	for _, b := range r.backlogs.Range {
+		if at := b.(*Backlog).movedAt.Load(); at != nil && at.After(t) {
+			return true
+		}
+	}
+	return false
+}

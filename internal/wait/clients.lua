@@ -9,8 +9,9 @@
 -- Writes   the queue, and what the acquisition writes      Publishes  likewise
 -- Repeat   see record.lua and queue.lua
 
--- The primitive sets this to a function that returns how many permits are free, and for a limiter its rate. Its
--- argument is the key of the queue. It returns nil if the primitive has no queue.
+-- The primitive sets this to a function that returns how many permits are free, and for a limiter its rate and
+-- a function that estimates DueIn for a place and a request; see Status in package sched. Its argument is the key of the queue.
+-- It returns nil if the primitive has no queue.
 local count_free
 local freed, subscribers = 0, nil -- of the releases in this command: their permits, and whom the last one reached
 local ask                         -- from queued until settle
@@ -58,9 +59,11 @@ function operations.settle(key, channel, request)
   if not queue then
     return 0
   end
-  local free, capacity = count_free(a.key)
+  local free, capacity, due_in = count_free(a.key)
   if not free then -- the client leaves
     free, a.want = 0, nil
   end
-  return '0:' .. queue.settle(free, capacity, a.taken, a.want)
+  local status = queue.settle(free, capacity, a.taken, a.want)
+  local place = due_in and tonumber(string.match(status, '^%d+')) or 0
+  return '0:' .. status .. (place > 1 and string.format(',%.0f', due_in(place, a.want)) or '')
 end

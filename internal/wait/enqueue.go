@@ -52,12 +52,10 @@ func (l *Loop) Enqueue(ctx context.Context, r Request) (Grant, error) {
 	case r.Blocking:
 		l.block(ctx, w, nil)
 	case r.isSingleAttempt():
-		for end := start.Add(l.CommandTimeout); time.Now().Before(end) && !l.block(ctx, w, time.After(time.Until(end))); {
-			end = r.Sender.Postpone(end)
-		}
+		l.awaitReply(ctx, w, start.Add(l.CommandTimeout))
 	case !l.block(ctx, w, time.After(r.Wait)):
 		replyBy := l.timeOut(w)
-		l.block(ctx, w, time.After(max(time.Until(replyBy), MinFirstAttempt-time.Since(start))))
+		l.awaitReply(ctx, w, time.Now().Add(max(time.Until(replyBy), MinFirstAttempt-time.Since(start))))
 	}
 	select {
 	case <-w.done:
@@ -77,6 +75,15 @@ func (l *Loop) block(ctx context.Context, w *waiter, timeout <-chan time.Time) b
 		return false
 	}
 	return true
+}
+
+// awaitReply is block for a waiter that ends with the next reply, which is overdue at the given time.
+func (l *Loop) awaitReply(ctx context.Context, w *waiter, overdue time.Time) {
+	for !l.block(ctx, w, time.After(time.Until(overdue))) {
+		if overdue = w.Sender.Postpone(overdue); !overdue.After(time.Now()) {
+			return
+		}
+	}
 }
 
 // join appends a waiter to its queue.

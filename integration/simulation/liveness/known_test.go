@@ -133,3 +133,21 @@ func TestCallsThatDoNotWaitGiveTheirClientNoMoreTurns(t *testing.T) {
 		})
 	}
 }
+
+// A permit that waits for an offer to arrive would cost a sixth of this rate.
+func TestDistantClientsUseALimiterFully(t *testing.T) {
+	w := workload{kind: kindNamed(t, "limiter"), capacity: 200, work: 200 * ms, lease: 30 * time.Second, length: 3 * time.Second}
+	w.clients = slices.Repeat([]client{looping(40 * ms)}, 100)
+	var grants []time.Duration
+	for _, c := range run(t, &w).calls {
+		if c.granted() && c.end < w.length {
+			grants = append(grants, c.end)
+		}
+	}
+	slices.Sort(grants)
+	const from, to = 400, 2400 // whole windows
+	require.Greater(t, len(grants), to)
+	rate := (to - from) / (grants[to] - grants[from]).Seconds()
+	t.Logf("%.0f a second", rate)
+	require.GreaterOrEqual(t, rate, 970.0)
+}

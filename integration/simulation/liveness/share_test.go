@@ -43,13 +43,18 @@ func (h *history) checkShareIn(calls []*call, client int, from, to time.Duration
 	return cmp.Or(h.checkShareIn(calls, client, from, middle), h.checkShareIn(calls, client, middle, to))
 }
 
-// busy returns the periods in which a client always has a call that waits or works.
+// busy returns the periods in which a client always has a call that waits or works. A client loses its place when its
+// last caller gives up, even if the next one comes at once.
 func (h *history) busy(calls []*call, client int) (periods [][2]time.Duration) {
 	for _, c := range calls {
 		if c.client != client {
 			continue
 		}
-		if end, last := max(c.end, c.released), len(periods)-1; last >= 0 && c.start <= periods[last][1] {
+		end := max(c.end, c.released)
+		if !c.granted() {
+			end--
+		}
+		if last := len(periods) - 1; last >= 0 && c.start <= periods[last][1] {
 			periods[last][1] = max(periods[last][1], end)
 		} else {
 			periods = append(periods, [2]time.Duration{c.start, end})

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -35,14 +36,14 @@ func busyServer(cost time.Duration) func([]byte) link.Fate {
 func TestNoCallOfABurstFails(t *testing.T) {
 	const names, cost = 4000, time.Millisecond
 	type release = func(context.Context) error
-	for kind, try := range map[string]func(context.Context, *holdfast.Client, string) (release, error){
-		"lock": func(ctx context.Context, c *holdfast.Client, name string) (release, error) {
-			h, err := c.Lock(name).TryLock(ctx)
+	for kind, try := range map[string]func(context.Context, *holdfast.Client, string, time.Duration) (release, error){
+		"lock": func(ctx context.Context, c *holdfast.Client, name string, wait time.Duration) (release, error) {
+			h, err := c.Lock(name).TryLock(ctx, holdfast.Wait(wait))
 			return h.Unlock, err
 		},
-		"semaphore": func(ctx context.Context, c *holdfast.Client, name string) (release, error) {
+		"semaphore": func(ctx context.Context, c *holdfast.Client, name string, wait time.Duration) (release, error) {
 			s := c.Semaphore(name).WithDefault(1)
-			return func(ctx context.Context) error { return s.Release(ctx, 1) }, s.TryAcquire(ctx, 1)
+			return func(ctx context.Context) error { return s.Release(ctx, 1) }, s.TryAcquire(ctx, 1, holdfast.Wait(wait))
 		},
 	} {
 		t.Run(kind, func(t *testing.T) {
@@ -52,7 +53,7 @@ func TestNoCallOfABurstFails(t *testing.T) {
 				var calls errgroup.Group
 				for i := range releases {
 					calls.Go(func() (err error) {
-						releases[i], err = try(s.Ctx, c, strconv.Itoa(i))
+						releases[i], err = try(s.Ctx, c, strconv.Itoa(i), time.Duration(i%2)*time.Second)
 						return err
 					})
 				}
@@ -60,6 +61,8 @@ func TestNoCallOfABurstFails(t *testing.T) {
 				for _, release := range releases {
 					calls.Go(func() error { return release(s.Ctx) })
 				}
+				synctest.Wait()
+				require.NoError(s, c.Shutdown(s.Ctx))
 				require.NoError(s, calls.Wait())
 			})
 		})
