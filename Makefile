@@ -1,6 +1,6 @@
 SHELL := bash
 .DEFAULT_GOAL := help
-.PHONY: help test integration compat simulate liveness simulate-faults load topologies bench bench-peers bench-load bench-fleet demo-svg screenshots llms chaos chaos-long outages redisson redisson-bench redisson-soak trials soak names lint fmt pin install-check tidy
+.PHONY: help test integration compat simulate liveness simulate-faults load topologies bench bench-peers bench-load bench-fleet bench-cost demo-svg screenshots llms chaos chaos-long outages redisson redisson-bench redisson-soak trials soak names lint fmt pin install-check tidy
 
 BENCH ?= .
 BENCHTIME ?= 1x
@@ -63,6 +63,10 @@ bench-fleet: ## compare 10, 100 and 500 clients on one name (4 minutes); writes 
 	@scripts/test.sh --setup
 	@go run ./test/bench/peers -fleet $(if $(RUN),-run '$(RUN)') $(if $(CLIENTS),-clients '$(CLIENTS)') $(if $(WINDOW),-time '$(WINDOW)') \
 		$(if $(RUN)$(CLIENTS)$(WINDOW),,-out docs)
+
+bench-cost: ## count what a free name costs Redis and the client (1 minute; needs valgrind); writes its section of docs/benchmarks.md; RUN=write prints a part instead
+	@scripts/test.sh --setup
+	@go run ./test/bench/peers -cost $(if $(RUN),-run '$(RUN)',-out docs)
 
 chaos: ## run processes under injected faults, 20 s per topology; see scripts/chaos.sh for SEEDS, TOPOLOGIES, DURATION and more
 	@scripts/chaos.sh

@@ -19,6 +19,7 @@ type section string
 const (
 	loadSection  section = "load"
 	fleetSection section = "fleet"
+	costSection  section = "cost"
 )
 
 // afterSections is the heading that follows the sections.
@@ -36,7 +37,7 @@ func writePage(dir string, text, chart []byte) error {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	for _, s := range []section{loadSection, fleetSection} {
+	for _, s := range []section{loadSection, fleetSection, costSection} {
 		if kept := s.pattern().FindSubmatch(old); kept != nil {
 			if text, err = s.replace(text, kept[1]); err != nil {
 				return err
@@ -46,7 +47,7 @@ func writePage(dir string, text, chart []byte) error {
 	return errors.Join(os.WriteFile(path, text, 0o644), os.WriteFile(filepath.Join(dir, "benchmarks.svg"), chart, 0o644))
 }
 
-// write replaces the section of the page in dir, and writes its chart.
+// write replaces the section of the page in dir, and writes its chart, unless that is nil.
 func (s section) write(dir string, body, chart []byte) error {
 	path := filepath.Join(dir, pageFile)
 	text, err := os.ReadFile(path)
@@ -56,7 +57,10 @@ func (s section) write(dir string, body, chart []byte) error {
 	if text, err = s.replace(text, body); err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
-	return errors.Join(os.WriteFile(path, text, 0o644), os.WriteFile(filepath.Join(dir, "benchmarks-"+string(s)+".svg"), chart, 0o644))
+	if err := os.WriteFile(path, text, 0o644); err != nil || chart == nil {
+		return err
+	}
+	return os.WriteFile(filepath.Join(dir, "benchmarks-"+string(s)+".svg"), chart, 0o644)
 }
 
 // replace returns the page text with body as its section. It adds the section if it is missing.

@@ -6,6 +6,7 @@
 //	go run ./test/bench/peers -load -out docs         writes the page's section on load, and benchmarks-load.svg
 //	go run ./test/bench/peers -fleet -out docs        writes the page's section on fleets, and benchmarks-fleet.svg
 //	go run ./test/bench/peers -fleet -run lock/ -clients 100 -time 1s   prints a part of that section
+//	go run ./test/bench/peers -cost -out docs         writes the page's section on what a free name costs; needs valgrind
 //
 // The libraries alternate, so that other load on the machine slows all of them alike. Each run is a separate
 // process on a flushed server; see job.
@@ -33,11 +34,12 @@ func main() {
 	t := flag.Duration("time", 0, "how long it works each time (default 2s; 1s with -load; with -fleet it grows with the clients)")
 	underLoad := flag.Bool("load", false, "measure served against offered rate through a delaying link, in one round")
 	fleets := flag.Bool("fleet", false, "measure many clients that wait for one name, in one round")
+	cost := flag.Bool("cost", false, "count the instructions of Redis and the allocations of the client for a free name")
 	run := flag.String("run", "", "a regular expression that selects among WORK/LIBRARY; with -fleet, among lock/LIBRARY, write, fair, semaphore, limiter and recovery")
 	clients := flag.String("clients", "10,100,500", "with -fleet, the numbers of clients; recovery always has 200")
 	out := flag.String("out", "", "folder to write into (default: print the page)")
 	flag.Parse()
-	if flag.NArg() > 0 || *rounds < 1 || *t < 0 || *underLoad && *fleets || *run != "" && !*fleets && (*underLoad || *out != "") {
+	if flag.NArg() > 0 || *rounds < 1 || *t < 0 || *underLoad && *fleets || *cost && (*underLoad || *fleets) || *run != "" && !*fleets && (*underLoad || *out != "") {
 		flag.Usage()
 		os.Exit(2)
 	}
@@ -49,6 +51,9 @@ func main() {
 			exit(err)
 		}
 		exit(compareFleets(ctx, plan, *out))
+	}
+	if *cost {
+		exit(compareCosts(ctx, *run, *out))
 	}
 	if *underLoad {
 		exit(compareUnderLoad(ctx, experiments, cmp.Or(*t, time.Second), *out))
