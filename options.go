@@ -116,7 +116,7 @@ func WithFairTimeout(d time.Duration) Option {
 // reply. The default is 3 s. d must be between 1 ms and 1 minute.
 //
 // A command is retried when its connection breaks or the ReadTimeout of the go-redis client expires. It never
-// takes effect twice, however long a duplicate is delayed. In a burst of thousands of calls, the time that one
+// takes effect twice, however long a duplicate is delayed. In a burst of thousands of acquisitions or releases, the time that one
 // spends behind others that get their replies doesn't count.
 //
 // Set ReadTimeout to at most d/2 to leave time for a retry. [Open] does that for you. The default of go-redis is 5 s.

@@ -42,8 +42,8 @@ func (l *Limiter) Acquire(ctx context.Context, n int64) error {
 // TryAcquire acquires n permits if they are available now, or become available within [Wait].
 //
 // If Redis reports that they will not be available in time, it fails immediately instead of waiting.
-// A call that is queued behind other waiters of this client does not fail before they have left.
-// A call without a wait bypasses that queue.
+// Behind waiters of any client, it can wait until Wait ends. A call without a wait bypasses them, so it can
+// succeed where one with a wait fails.
 //
 // It returns the errors of [Limiter.Acquire], and:
 //   - ErrNotAcquired: too few permits were available. The *NotAcquiredError has the time until there

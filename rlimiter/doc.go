@@ -31,14 +31,15 @@
 // Waiting clients form a queue in Redis, with one ticket for each. A client gets only the permits that those ahead
 // of it do not wait for, so small requests cannot starve a large one of another client either. The first client
 // retries when there will be enough permits, and the second a little later. The others are notified when they move up.
-// A client that is served goes to the back. One that is killed holds the others back for at most a poll interval.
+// A client that is served goes to the back. One that fails while permits are saved up for it holds the others back for about
+// a poll interval.
 //
-// The order between clients is not strict. Redisson and a TryAcquire that does not wait take whatever is available,
+// The order between clients is not strict. Redisson, Allow and a TryAcquire that does not wait take whatever is available,
 // and a client loses its place when its last waiter leaves. If the ACL denies the queue, permits go to whoever asks
 // first. A [PerClient] limiter needs no such queue.
 //
-// Release and a rate change wake the waiters of all clients. Those of other clients notice Delete, or a change by
-// Redisson, at their next poll.
+// Permits that Release or a rate change makes available go to the waiters of all clients at once. Other clients notice
+// a shorter interval, Delete, or a change by Redisson at their next poll.
 //
 // # Overload
 //

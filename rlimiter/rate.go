@@ -123,8 +123,7 @@ func (l *Limiter) TrySetRate(ctx context.Context, k Kind, n int64, per time.Dura
 }
 
 // SetRate sets the rate, replacing any existing one, and clears the window, so that all permits are
-// available. With [PerClient], it clears only this client's window. This client's waiters retry
-// immediately, and those of other clients when their current sleep ends.
+// available. With [PerClient], it clears only this client's window.
 //
 // It returns the errors of [Limiter.TrySetRate].
 func (l *Limiter) SetRate(ctx context.Context, k Kind, n int64, per time.Duration, opts ...RateOption) error {

@@ -28,8 +28,8 @@
 // does not grow with the number of clients. A client that is served goes to the back. For 20 round trips after that
 // (10 to 200 ms), it passes the permits that it releases to its own waiters.
 //
-// The order between clients is not strict. Redisson and a TryAcquire that does not wait take whatever is free, and a
-// client loses its place when its last waiter leaves. Clients with different limits wait in different queues, whose
+// The order between clients is not strict. Redisson takes whatever is free, and so does a TryAcquire that does not wait,
+// unless callers of its client do. A client loses its place when its last waiter leaves. Clients with different limits wait in different queues, whose
 // first clients race. If the ACL denies the queue, all clients race for each release.
 //
 // # Overload

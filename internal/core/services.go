@@ -121,8 +121,8 @@ func (s *Services) Send(ctx context.Context, c script.Call) script.Reply {
 }
 
 // Postpone is script.Runner.Postpone for the command timeout.
-func (s *Services) Postpone(key string, deadline time.Time) time.Time {
-	return s.Runner.Postpone(key, deadline, s.CommandTimeout)
+func (s *Services) Postpone(key string, deadline time.Time, lastErr error) time.Time {
+	return s.Runner.Postpone(key, deadline, s.CommandTimeout, lastErr)
 }
 
 // CanceledError returns the error of a call that was canceled before it got a reply. last is the error of

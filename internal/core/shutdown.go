@@ -111,15 +111,18 @@ func (s *Services) Abandon() {
 const LeaveTimeout = time.Second
 
 // LeaveQueues blocks until the tickets of canceled waiters are removed and all offers are followed up, because other
-// clients rely on both. It gives up when ctx is canceled, at the deadline, or if a reply takes more than a few round trips.
+// clients rely on both. It gives up when ctx is canceled or at the deadline, and waits only a few round trips for a reply.
 func (s *Services) LeaveQueues(ctx context.Context, deadline time.Time) {
 	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
 	for ctx.Err() == nil {
+		wasFollowingUp := s.Scheduler.FollowingUp() != nil
 		s.WaitIdle(ctx, s.Runner.GraceTime())
 		finished := s.Scheduler.FollowingUp()
-		if finished == nil {
+		if finished == nil && !wasFollowingUp {
 			return
+		} else if finished == nil { // its command may have been submitted only now
+			continue
 		}
 		select {
 		case <-finished:

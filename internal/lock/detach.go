@@ -78,13 +78,16 @@ func (h *Hold) transferTo(holderID string) (serverMillis, error) {
 // returns ErrUncertain.
 func (e *entry) waitForDetach(t *transfer) error {
 	const op = "detach"
-	for end := time.Now().Add(e.svc.CommandTimeout); time.Now().Before(end); end = e.svc.Postpone(e.id.key, end) {
+	for end := time.Now().Add(e.svc.CommandTimeout); time.Now().Before(end); {
 		select {
 		case err := <-t.done:
 			return e.wrapError(op, err)
 		case <-e.svc.Tasks.Done():
 			return e.svc.CanceledError(context.Background(), op, e.name, nil)
 		case <-time.After(time.Until(end)):
+			e.lock()
+			end = e.postponeLocked(end)
+			e.unlock()
 		}
 	}
 	e.lock()

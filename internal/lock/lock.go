@@ -217,7 +217,7 @@ func (e *entry) timeOutWaiter(w *waiter) (extra time.Duration, err error) {
 	if extra := e.beginFinalTryLocked(now, w); extra > 0 {
 		return extra, nil
 	}
-	if extra := e.svc.Postpone(e.id.key, now).Sub(now); extra > 0 && w.failsIfBusy() && !e.blockedLocallyLocked(w) {
+	if extra := e.postponeLocked(now).Sub(now); extra > 0 && w.failsIfBusy() && !e.blockedLocallyLocked(w) {
 		return extra, nil
 	}
 	return 0, e.cancelWaiterLocked(now, w, nil)

@@ -49,3 +49,9 @@ func (r *retryState) onNewWaiter() {
 		r.at = time.Time{}
 	}
 }
+
+// postponeLocked returns the end of a command timeout, which is later if the entry's commands only wait for their turn.
+func (e *entry) postponeLocked(deadline time.Time) time.Time {
+	e.ensureActiveLocked()
+	return e.svc.Postpone(e.id.key, deadline, e.active.retry.lastErr)
+}

@@ -207,7 +207,9 @@ func (q *queue) cancel(p *pendingOp) (removed bool) {
 
 // deadline returns Operation.Deadline, which must not be zero, as the client's backlog has postponed it.
 func (q *queue) deadline(p *pendingOp) time.Time {
-	return q.client.cfg.Runner.Postpone(q.key, p.Deadline, q.client.cfg.Timeout)
+	q.client.mu.Lock()
+	defer q.client.mu.Unlock()
+	return q.client.cfg.Runner.Postpone(q.key, p.Deadline, q.client.cfg.Timeout, q.lastErr)
 }
 
 func (q *queue) setLastErr(err error) {

@@ -118,7 +118,7 @@ func (s sender) LastError() error         { return s.obj.Svc.Numbered.LastError(
 func (s sender) RoundTrip() time.Duration { return s.obj.Svc.Runner.RoundTrip() }
 
 func (s sender) Postpone(deadline time.Time) time.Time {
-	return s.obj.Svc.Postpone(s.obj.key, deadline)
+	return s.obj.Svc.Postpone(s.obj.key, deadline, s.LastError())
 }
 
 // Submit also makes Shutdown wait for the batch.

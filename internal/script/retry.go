@@ -16,7 +16,7 @@ import (
 )
 
 // Do runs a call and retries until it gets a reply, ctx is canceled, the deadline passes or the client is closed.
-// It returns promptly even if a connection is stuck, so an attempt in flight may still run.
+// A moving Backlog postpones the deadline. Do returns promptly even if a connection is stuck, so an attempt in flight may still run.
 //
 // Errors:
 //   - ErrUnavailable, with its cause, if there was no reply.
@@ -24,6 +24,13 @@ import (
 //   - ErrClosed if the client was closed.
 //   - The context's error, with that of the last attempt.
 func (r *Runner) Do(ctx context.Context, deadline time.Time, c Call) Reply {
+	admitted, deadline := r.admitBy(ctx, c.keys[0], deadline)
+	reply := r.retry(ctx, deadline, c)
+	admitted.Done(reply)
+	return reply
+}
+
+func (r *Runner) retry(ctx context.Context, deadline time.Time, c Call) Reply {
 	bound, cancel := context.WithDeadlineCause(ctx, deadline, ErrCommandTimeout)
 	defer cancel()
 	var backoff Backoff

@@ -3,6 +3,7 @@ package load
 import (
 	"bytes"
 	"context"
+	"slices"
 	"strconv"
 	"sync"
 	"testing"
@@ -15,6 +16,8 @@ import (
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
 	"github.com/holdfast-go/holdfast/integration/simulation/link"
+	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
+	"github.com/holdfast-go/holdfast/rquota"
 )
 
 // busyServer returns the fate of commands on a server that runs one script at a time, each for cost.
@@ -45,6 +48,10 @@ func TestNoCallOfABurstFails(t *testing.T) {
 			s := c.Semaphore(name).WithDefault(1)
 			return func(ctx context.Context) error { return s.Release(ctx, 1) }, s.TryAcquire(ctx, 1, holdfast.Wait(wait))
 		},
+		"quota": func(ctx context.Context, c *holdfast.Client, name string, _ time.Duration) (release, error) {
+			_, err := c.Quota(name, rquota.Rate("r", 1, time.Hour)).Allow(ctx)
+			return func(context.Context) error { return nil }, err
+		},
 	} {
 		t.Run(kind, func(t *testing.T) {
 			bubble.Play(t, func(s *bubble.Scene) {
@@ -67,4 +74,28 @@ func TestNoCallOfABurstFails(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestCallThatKeepsFailingTimesOutInABurst(t *testing.T) {
+	bubble.Play(t, func(s *bubble.Scene) {
+		s.Fate = busyServer(time.Millisecond / 4)
+		p, c := s.ConnectVia(holdfast.WithoutReports())
+		isBad := func(cmd []string) bool { return slices.Contains(cmd, "bad") }
+		p.Add(faultproxy.Rule{Match: isBad, Do: faultproxy.Refusal("TRYAGAIN Multiple keys request during rehashing of slot")})
+		ctx, cancel := context.WithTimeout(s.Ctx, 8*time.Second)
+		var others sync.WaitGroup
+		defer others.Wait()
+		defer cancel()
+		for i := range 1100 {
+			others.Go(func() {
+				for c.Lock(strconv.Itoa(i)).Do(ctx, func(context.Context) error { return nil }) == nil {
+					continue
+				}
+			})
+		}
+		start := time.Now()
+		_, err := c.Lock("bad").TryLock(ctx)
+		require.ErrorIs(s, err, holdfast.ErrUnavailable)
+		s.RequireElapsed(start, 3*time.Second, 0, "the call ended")
+	})
 }
