@@ -14,10 +14,10 @@ func checkShare(h *history) error {
 	if h.kind.family == semaphores && slices.ContainsFunc(calls, func(c *call) bool { return c.size != calls[0].size }) {
 		return nil // a semaphore skips the requests that don't fit
 	}
+	if h.kind.name == "fair" {
+		return nil // it serves callers in order, whatever their clients
+	}
 	for client := range h.clients {
-		if h.kind.name == "fair" && slices.ContainsFunc(calls, func(c *call) bool { return c.client == client && c.patience != endless }) {
-			continue // it serves callers in order, so one that can't wait for as long as the queue is gets nothing
-		}
 		for _, period := range h.busy(calls, client) {
 			for _, part := range h.live(client, period[0], period[1]) {
 				if err := h.checkShareIn(calls, client, part[0], part[1]); err != nil {

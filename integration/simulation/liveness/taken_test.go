@@ -43,7 +43,7 @@ func (h *history) taken() (spans []span) {
 	}
 	for _, f := range h.events {
 		for i, s := range spans {
-			if e, ok := h.fate(s.client); f.what == force && ok && e.isFailure() && e.at+r < f.at && s.from < f.at && f.at < s.to {
+			if e, ok := h.fate(s.client); f.what == force && ok && e.isFailure() && e.at+r < f.at && f.at < h.recovered(e) && s.from < f.at && f.at < s.to {
 				spans[i].to, spans[i].forced = f.at+r, true
 			}
 		}
