@@ -152,12 +152,11 @@ func newClient(rdb, owned redis.UniversalClient, set settings) *Client {
 	}
 	s.Numbered = numbered.New(numbered.Config{Runner: s.Runner, Tasks: s.Tasks, Timeout: s.CommandTimeout})
 	closing := make(chan struct{})
-	subscribe := func(channel string) sched.Subscription { return hub.Subscribe(channel) }
 	s.Scheduler = &sched.Scheduler{
 		ClientID:          s.ClientID,
 		Cluster:           s.Runner.Cluster(),
 		Poll:              set.poll,
-		Subscribe:         subscribe,
+		Subscribe:         func(channel string) sched.Subscription { return hub.Subscribe(channel) },
 		RoundTrip:         s.Runner.RoundTrip,
 		CountsSubscribers: s.Runner.CountsSubscribers,
 		Go:                s.Tasks.Go,
@@ -165,7 +164,7 @@ func newClient(rdb, owned redis.UniversalClient, set settings) *Client {
 		OnDenied:          s.WarnQueueDenied,
 	}
 	s.Waits = &wait.Loop{
-		Subscribe:      subscribe,
+		Log:            s.Log,
 		Scheduler:      s.Scheduler,
 		Poll:           set.poll,
 		CommandTimeout: s.CommandTimeout,

@@ -2,16 +2,15 @@ package inspect
 
 import (
 	"context"
-	"fmt"
 	"iter"
 	"reflect"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/core"
-	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/keys"
+	"github.com/holdfast-go/holdfast/internal/object"
+	"github.com/holdfast-go/holdfast/internal/sched"
 	"github.com/holdfast-go/holdfast/internal/script"
-	"github.com/holdfast-go/holdfast/internal/wait"
 )
 
 // watchEvery is the poll interval. Renewals, expiry and new waiters publish no notification.
@@ -21,56 +20,49 @@ const watchEvery = time.Second
 //
 // Deprecated: For this module only. Use holdfast.Client.Watch.
 func Watch(ctx context.Context, s *core.Services, name string) iter.Seq2[Info, error] {
+	o := object.New(s, name)
 	return func(yield func(Info, error) bool) {
-		if ctx == nil {
-			yield(Info{}, core.ErrNilContext("watch", name))
-			return
-		}
-		key, err := s.Key(name)
-		if err != nil {
-			yield(Info{}, err)
-			return
-		}
-		listener := s.Waits.Listen(channels(key)...)
-		next := &head{}
-		defer listener.Close()
-		tick := time.NewTicker(watchEvery)
-		defer tick.Stop()
-		var shown Info
-		reports := &reportCache{svc: s}
-		failed, hasWorked := false, false
-		for first := true; ; first = false {
-			info, err := one(ctx, s, name)
-			switch {
-			case err != nil && (ctx.Err() != nil || !script.MayPass(err, hasWorked)):
-				yield(Info{}, err)
-				return
-			case err != nil:
-				// Redis may come back. Report the outage only once.
-				if !failed && !yield(Info{Name: name, Key: key, Kind: Unknown}, err) {
-					return
-				}
-				failed = true
-			case first || failed || !same(shown, info):
-				if reports.complete(ctx, &info); !yield(info, nil) {
-					return
-				}
-				shown, failed, hasWorked = info, false, true
+		newView := func() object.View[Info] { return &view{obj: o, began: time.Now(), reports: &reportCache{svc: s}} }
+		for info, err := range object.Watch(ctx, o, newView) {
+			if err != nil && o.Validate(ctx, "watch") == nil && ctx.Err() == nil && script.MayPass(err, true) {
+				info = Info{Name: name, Key: o.RedisKey(), Kind: Unknown}
 			}
-			next.follow(listener, info, key)
-			select {
-			case <-listener.Wake:
-			case <-tick.C:
-			case <-s.Waits.Closed:
-				yield(Info{}, fmt.Errorf("%w: watching %s", errs.ErrClosed, errs.Quote(name)))
-				return
-			case <-ctx.Done():
-				yield(Info{}, fmt.Errorf("holdfast: watch %s: %w", errs.Quote(name), script.ContextError(ctx)))
+			if !yield(info, err) {
 				return
 			}
 		}
 	}
 }
+
+// view implements object.View.
+type view struct {
+	obj       *object.Object
+	began     time.Time
+	reports   *reportCache
+	shown     Info
+	isCurrent bool // shown is from the last poll, or the same as that
+}
+
+func (v *view) Poll(ctx context.Context) (states []Info, ttl time.Duration, err error) {
+	info, err := one(ctx, v.obj.Svc, v.obj.Name())
+	if err == nil && (!v.isCurrent || !same(v.shown, info)) {
+		v.reports.complete(ctx, &info)
+		states, v.shown = []Info{info}, info
+	}
+	v.isCurrent = err == nil
+	return states, watchEvery - sched.Rounding - time.Since(v.began)%watchEvery, err
+}
+
+// Channels includes that of the first waiter of a fair lock, where its releases are published.
+func (v *view) Channels() []string {
+	key := v.obj.RedisKey()
+	if len(v.shown.Queue) == 0 {
+		return channels(key)
+	}
+	return append(channels(key), keys.Prefixed("redisson_lock__channel", key)+":"+v.shown.Queue[0].Owner)
+}
+
+func (v *view) Last() Info { return v.shown }
 
 // same reports whether a and b are equal apart from times, reports and the numbers of listeners and queued clients.
 // Leases and tickets run down and are renewed without counting as a change.
@@ -97,28 +89,4 @@ func cloned[T any](list []T, change func(*T)) []T {
 		out = append(out, v)
 	}
 	return out
-}
-
-// head tracks the first waiter in the queue of a fair lock. Releases are published on that waiter's channel.
-type head struct {
-	owner       string
-	unsubscribe func() // nil if the queue is empty
-}
-
-// follow subscribes to the channel of the first waiter in i.Queue, instead of the previous one's.
-func (h *head) follow(listener *wait.Listener, i Info, key string) {
-	owner := ""
-	if len(i.Queue) > 0 {
-		owner = i.Queue[0].Owner
-	}
-	if owner == h.owner {
-		return
-	}
-	if h.unsubscribe != nil {
-		h.unsubscribe()
-	}
-	h.owner, h.unsubscribe = owner, nil
-	if owner != "" {
-		h.unsubscribe = listener.Add(keys.Prefixed("redisson_lock__channel", key) + ":" + owner)
-	}
 }

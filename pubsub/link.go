@@ -3,7 +3,6 @@ package pubsub
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -152,8 +151,8 @@ func (l *link) reconnectLoop() {
 
 // backOff sleeps for up to backoff, or until the hub stops. It returns the next backoff.
 func (h *Hub) backOff(backoff time.Duration) time.Duration {
-	task.Sleep(backoff/2+rand.N(backoff/2), h.tasks.Context().Done())
-	return min(2*backoff, maxReconnect)
+	task.Sleep(task.Jitter(backoff), h.tasks.Context().Done())
+	return task.Backoff{First: minReconnect, Max: maxReconnect}.After(backoff)
 }
 
 // keepsRunning reports whether the link has a channel and the hub hasn't stopped. Otherwise the link's goroutine must

@@ -65,7 +65,7 @@ func (l Leader) Exists() bool { return l.Token > 0 }
 // ErrDenied at the first read, ErrInvalid, ErrClosed and the context's error end the iteration.
 func (e *Election) Watch(ctx context.Context) iter.Seq2[Leader, error] {
 	newView := func() object.View[Leader] { return &view{election: e} }
-	return object.Watch(ctx, e.lock.Object(), newView, e.changesKey(), e.lock.Channel())
+	return object.Watch(ctx, e.lock.Object(), newView)
 }
 
 // view is what one observer has seen of an election. It implements object.View.
@@ -79,6 +79,10 @@ type view struct {
 
 // change identifies an element of the list of changes that leader.lua returns.
 type change struct{ holder, token, step string }
+
+func (v *view) Channels() []string {
+	return []string{v.election.changesKey(), v.election.lock.Channel()}
+}
 
 func (v *view) Last() Leader { return v.last }
 

@@ -3,9 +3,10 @@ package rgroup
 import (
 	"context"
 	"fmt"
-	"math/rand/v2"
 	"runtime/debug"
 	"time"
+
+	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 // failurePolicy is what a member does when the function of a shard fails.
@@ -44,6 +45,6 @@ func (b *backoff) next(lasted time.Duration) time.Duration {
 	if lasted >= stableAfter {
 		b.limit = 0
 	}
-	b.limit = min(max(2*b.limit, firstBackoff), maxBackoff)
-	return b.limit - rand.N(b.limit/2)
+	b.limit = task.Backoff{First: firstBackoff, Max: maxBackoff}.After(b.limit)
+	return task.Jitter(b.limit)
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/sched"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
 )
@@ -60,8 +61,8 @@ func (m *member) run(ctx context.Context) error {
 // ctx with fail.
 func (m *member) follow(ctx context.Context, fail context.CancelCauseFunc) error {
 	svc := m.group.obj.Svc
-	listener := svc.Waits.Listen(m.group.key())
-	defer listener.Close()
+	watcher := svc.Waits.Watch(m.group.key())
+	defer watcher.Close()
 	hasWorked, isFailing := false, false
 	for {
 		if failure, ok := errors.AsType[*workerError](context.Cause(ctx)); ok && failure.from == m.workers {
@@ -77,7 +78,7 @@ func (m *member) follow(ctx context.Context, fail context.CancelCauseFunc) error
 		case ctx.Err() != nil:
 			continue
 		case err == nil:
-			delay = min(next.latest+time.Millisecond, svc.Lease/5, svc.Waits.Poll)
+			delay = min(next.latest+sched.Rounding, svc.Lease/5, svc.Waits.Poll)
 			if m.known.id != "" { // after a loss of data, the shards keep running until there is a plan
 				m.workers.assign(ctx, m.assigned(), fail)
 			}
@@ -87,7 +88,7 @@ func (m *member) follow(ctx context.Context, fail context.CancelCauseFunc) error
 			svc.Log.Warn("holdfast: the heartbeat of a group member failed, retrying", "name", m.group.Name(), "cause", err)
 		}
 		hasWorked, isFailing = hasWorked || err == nil, err != nil
-		m.awaitChange(ctx, listener.Wake, min(next.earliest, delay), delay)
+		m.awaitChange(ctx, watcher.Wake, min(next.earliest, delay), delay)
 	}
 }
 

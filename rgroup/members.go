@@ -42,7 +42,7 @@ func (g *Group) Members(ctx context.Context) ([]Member, error) {
 // members, even if they are unchanged. It treats ErrDenied in the same way, except at the first read.
 // ErrDenied at the first read, ErrInvalid, ErrClosed and the context's error end the iteration.
 func (g *Group) Watch(ctx context.Context) iter.Seq2[[]Member, error] {
-	return object.Watch(ctx, g.obj, func() object.View[[]Member] { return &view{group: g} }, g.key())
+	return object.Watch(ctx, g.obj, func() object.View[[]Member] { return &view{group: g} })
 }
 
 // view is what one watcher has seen of a group. It implements object.View.
@@ -71,6 +71,8 @@ func (v *view) Poll(ctx context.Context) (states [][]Member, ttl time.Duration, 
 	v.hasRead = true
 	return states, r.duration(0, g.obj.Svc.Waits.Poll), nil
 }
+
+func (v *view) Channels() []string { return []string{v.group.key()} }
 
 func (v *view) Last() (members []Member) {
 	for _, client := range slices.Sorted(maps.Keys(v.roster.lists())) {

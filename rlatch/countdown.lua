@@ -9,7 +9,7 @@
 --          0  it was open; nothing was written
 -- Writes   KEYS[1]; at zero also KEYS[3], if there are waiters      Publishes  '0' at zero
 -- Repeat   see record.lua
-function operations.countdown(channel)
+function operations.countdown(_, channel)
   local n = count()
   if not n then
     return 0

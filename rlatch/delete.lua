@@ -8,7 +8,7 @@
 --          0  it did not exist
 -- Writes   KEYS[1]; KEYS[3], if there are waiters      Publishes  '1' if it existed
 -- Repeat   see record.lua
-function operations.delete(channel)
+function operations.delete(_, channel)
   local n = count()
   if not n then
     return 0

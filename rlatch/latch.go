@@ -58,7 +58,7 @@ var lua embed.FS
 
 var (
 	awaitScript = script.Load(lua, "await.lua")
-	latchScript = numbered.NewScript("count.lua", script.Read(lua, "count.lua", "countdown.lua", "delete.lua", "set.lua"))
+	latchScript = numbered.NewScript("count.lua", script.Read(lua, "count.lua", "countdown.lua", "delete.lua", "set.lua"), "")
 )
 
 // Replies of the scripts.

@@ -8,7 +8,7 @@
 --          0  the latch already has a count; nothing was written
 -- Writes   KEYS[1]      Publishes  '1' if there is a count now
 -- Repeat   see record.lua
-function operations.set(new, channel)
+function operations.set(_, new, channel)
   local n = count()
   if n and type(n) ~= 'number' then
     return n

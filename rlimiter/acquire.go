@@ -72,27 +72,8 @@ func (l *Limiter) acquire(ctx context.Context, n int64, request wait.Request) er
 	} else {
 		request.Variant = "try"
 	}
-	if l.defaultRate != nil {
-		request.OnDetail = l.warnOfStoredRate
-	}
-	fresh := freshness{runner: l.obj.Svc.Runner}
-	request.Review = func(reply numbered.Reply) (wait.Result, bool) {
-		a, err := l.parseAnswer(reply)
-		switch {
-		case err != nil:
-			return wait.Result{Err: err}, true
-		case fresh.rejects(a):
-			return wait.Result{Retry: true}, true
-		}
-		return l.result(a, n), false
-	}
-	_, err := l.obj.Acquire(ctx, request, object.AcquireSpec{
-		What:             opAcquire,
-		Caller:           object.Caller{Kind: "limiter", Role: hold.Standing, Site: hold.CallSiteAt(2)},
-		NewAttempt:       func(count int, follows bool) object.Attempt { return l.newAttempt(n, count, follows) },
-		UndoIsIdempotent: true,
-		OnBusy:           func(code int64) wait.Result { return l.parseBusy(code, n) },
-	})
+	request.What, request.Acquirer = opAcquire, l.newAcquirer()
+	_, err := l.obj.Acquire(ctx, object.Caller{Kind: "limiter", Role: hold.Standing, Site: hold.CallSiteAt(2)}, request)
 	if busy, ok := errors.AsType[*errs.NotAcquiredError](err); ok {
 		err = busyError{busy}
 	}
@@ -100,19 +81,45 @@ func (l *Limiter) acquire(ctx context.Context, n int64, request wait.Request) er
 	return err
 }
 
-// newAttempt returns an attempt for count requests of n permits each.
-func (l *Limiter) newAttempt(n int64, count int, follows bool) object.Attempt {
-	members := make([]string, count)
-	for i := range members {
-		members[i] = newMember(n)
+// acquirer implements wait.Acquirer with acquire.lua. The IDs of an attempt are its members of the window.
+type acquirer struct {
+	limiter *Limiter
+	fresh   freshness
+}
+
+func (l *Limiter) newAcquirer() *acquirer { return &acquirer{l, freshness{runner: l.obj.Svc.Runner}} }
+
+func (q *acquirer) Acquire(a *wait.Attempt) numbered.Operation {
+	a.IDs = make([]wait.ID, a.Count)
+	for i := range a.IDs {
+		a.IDs[i] = wait.ID(newMember(a.Wanted))
 	}
-	op := l.acquireOp(n, strings.Join(members, ""))
-	if follows {
+	op := q.limiter.acquireOp(a.Wanted, concat(a.IDs))
+	if a.Follows {
 		op.Verb = "acquire_next"
 	}
-	return object.Attempt{Operation: op, Undo: func(from, to int) numbered.Operation {
-		return l.passOn(numbered.Operation{Verb: "undo", Args: []any{strings.Join(members[from:to], "")}})
-	}}
+	return op
+}
+
+func (q *acquirer) Decode(a *wait.Attempt, reply numbered.Reply) wait.Result {
+	q.limiter.warnOfStoredRate(reply.Detail)
+	answer, err := q.limiter.parseAnswer(reply)
+	if err != nil || q.fresh.rejects(answer) {
+		return wait.Result{Err: err, Retry: err == nil, Unusable: a.Count}
+	}
+	return q.limiter.result(answer, a.Wanted)
+}
+
+func (q *acquirer) Undo(a *wait.Attempt, from, to int) numbered.Operation {
+	return q.limiter.passOn(numbered.Operation{Verb: "undo", Args: []any{concat(a.IDs[from:to])}})
+}
+
+func concat(members []wait.ID) string {
+	var all strings.Builder
+	for _, member := range members {
+		all.WriteString(string(member))
+	}
+	return all.String()
 }
 
 // result returns what an answer means for requests of n permits each.

@@ -61,7 +61,7 @@ end
 
 -- grant adds the first members that fit, and returns their number. If that is 0, it also returns
 -- refusal and, if busy, enough.
-local function grant(wanted, members)
+local function grant(cmd, wanted, members)
   local w = read_window()
 
   -- busy refuses a caller that must wait until a grant between these ranks has left.
@@ -102,7 +102,7 @@ local function grant(wanted, members)
     w.total, w.free = w.old + freed, rate - freed
   end
 
-  local granted = math.min(#members / member_size, math.floor((basis and w.free or share(w.free, rate)) / wanted))
+  local granted = math.min(#members / member_size, math.floor((basis and w.free or share(cmd, w.free, rate)) / wanted))
   if granted <= 0 then -- the free permits are left to other clients
     keep_alive()
     return 0, 10 + (w.live > 0 and time_left(w, w.expired) or interval), 0
@@ -117,10 +117,10 @@ local function grant(wanted, members)
   return granted
 end
 
-local function acquire(wanted, members, ...)
+local function acquire(cmd, wanted, members, ...)
   wanted = tonumber(wanted)
   if not bad_key and not rate and ... then
-    operations.rate('try', ...)
+    cmd:run('rate', 'try', ...)
   end
   if bad_key or not rate then
     return bad_key or 2
@@ -132,11 +132,11 @@ local function acquire(wanted, members, ...)
   droppable = droppable + count - 1 -- or the set would grow faster than it is pruned
   while granted < count and not refusal do
     local more
-    more, refusal, enough = grant(wanted, string.sub(members, granted * member_size + 1))
+    more, refusal, enough = grant(cmd, wanted, string.sub(members, granted * member_size + 1))
     granted = granted + more
   end
   local needs_ticket = refusal and not must_wait and not basis -- a ticket names the first request that waits
-  note(granted * wanted, needs_ticket and wanted)
+  note(cmd, granted * wanted, needs_ticket and wanted)
   must_wait = refusal ~= nil
   return string.format('%.0f:%.0f,%.0f,%.0f,%.0f', granted > 0 and 1 or refusal, granted, refusal or 0, enough or 0, interval)
 end
@@ -150,21 +150,26 @@ local function with_stored_rate(reply, _, _, new, per, kind)
   return (reply == 3 and '3:' or reply) .. string.format(';%.0f,%.0f,', rate, interval) .. stored_kind
 end
 
-function operations.acquire_next(...)
-  return with_stored_rate(acquire(...), ...)
+function operations.acquire_next(cmd, ...)
+  return with_stored_rate(acquire(cmd, ...), ...)
 end
 
-function operations.acquire(...)
+function operations.acquire(cmd, ...)
   must_wait = false
-  return operations.acquire_next(...)
+  return operations.acquire_next(cmd, ...)
 end
 
-count_free = function()
-  if rate and not bad_key and not basis then -- a limiter per client has no queue
-    local w = read_window()
-    return w.free, rate, function(place, want) -- each client ahead takes over one grant
-      local leaving = place - math.floor(math.max(w.free, 0) / want)
-      return leaving >= 1 and leaving <= w.live and math.min(time_left(w, w.expired + leaving - 1), 2 ^ 30) or 0
-    end
+-- settle is described in clients.lua. Its status ends with DueIn, for which each client ahead takes over one grant.
+function operations.settle(cmd, key, request)
+  local queue, taken, want = finish_ask(cmd, key, request)
+  if not queue then
+    return 0
   end
+  local w = rate and not bad_key and not basis and read_window() -- a limiter per client has no queue
+  local status, place = queue:settle(w and w.free, rate, taken, want)
+  local leaving = place > 1 and place - math.floor(math.max(w.free, 0) / want) or 0
+  if leaving >= 1 and leaving <= w.live then
+    status = status .. ',' .. format_int(math.min(time_left(w, w.expired + leaving - 1), 2 ^ 30))
+  end
+  return '0:' .. status
 end

@@ -8,6 +8,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/numbered"
 	"github.com/holdfast-go/holdfast/internal/task"
+	"github.com/holdfast-go/holdfast/internal/wait"
 )
 
 // Decision is the result of [Limiter.Allow].
@@ -69,11 +70,12 @@ func (a allowance) isRefusal() bool { return a.refusal >= codeBusyBase }
 
 // allow runs allow.lua for count requests of n permits each, until it grants or refuses at least one.
 func (l *Limiter) allow(ctx context.Context, n int64, count int) (allowance, error) {
-	fresh := freshness{runner: l.obj.Svc.Runner}
+	q := l.newAcquirer()
 	for {
-		attempt := l.newAttempt(n, count, false)
-		attempt.Operation.Verb, attempt.Operation.Grants = "allow", true
-		reply, err := l.obj.Mutate(ctx, opAcquire, attempt.Operation)
+		attempt := &wait.Attempt{Class: wait.Class{Wanted: n}, Count: count}
+		op := q.Acquire(attempt)
+		op.Verb, op.Grants = "allow", true
+		reply, err := l.obj.Mutate(ctx, opAcquire, op)
 		if err != nil {
 			return allowance{}, err
 		}
@@ -82,10 +84,10 @@ func (l *Limiter) allow(ctx context.Context, n int64, count int) (allowance, err
 		if err = cmp.Or(err, l.result(answer, n).Err); err != nil {
 			return allowance{}, err
 		}
-		if fresh.rejects(answer) {
+		if q.fresh.rejects(answer) {
 			progress := task.Progress(ctx) // the caller must not take these round trips for silence
 			progress()
-			undo := attempt.Undo(0, answer.granted)
+			undo := q.Undo(attempt, 0, answer.granted)
 			undo.OnCancel = numbered.Deliver
 			if _, err := l.obj.Mutate(ctx, opAcquire, undo); err != nil {
 				return allowance{}, err

@@ -8,10 +8,10 @@
 --          oldest grant leaves the window. A stored rate that differs comes last
 -- Writes   what acquire.lua writes      Publishes  nothing
 -- Repeat   see record.lua
-function operations.allow(...)
+function operations.allow(cmd, ...)
   droppable = droppable + 1 -- a command may have many of these, and each adds a grant
   must_wait = false
-  local reply = acquire(...)
+  local reply = acquire(cmd, ...)
   if bad_key or type(reply) == 'number' then
     return with_stored_rate(reply, ...)
   end

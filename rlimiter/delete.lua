@@ -7,7 +7,7 @@
 --          0  no rate was set
 -- Writes   KEYS[1], and KEYS[3] to KEYS[7]      Publishes  nothing
 -- Repeat   see record.lua
-function operations.delete()
+function operations.delete(_)
   if bad_key then
     return bad_key
   end

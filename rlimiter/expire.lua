@@ -7,7 +7,7 @@
 --          0  no rate is set; nothing was written
 -- Writes   the expiry of KEYS[1], value, permits      Publishes  nothing
 -- Repeat   see record.lua
-function operations.expire(ttl)
+function operations.expire(_, ttl)
   if bad_key or not rate then
     return bad_key or 0
   end

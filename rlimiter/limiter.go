@@ -22,8 +22,8 @@ import (
 var lua embed.FS
 
 var (
-	limiterScript = numbered.NewScript("limiter.lua", wait.Script+script.Read(lua,
-		"window.lua", "acquire.lua", "allow.lua", "undo.lua", "release.lua", "rate.lua", "expire.lua", "delete.lua"))
+	limiterScript = numbered.NewScript("limiter.lua", wait.Script+script.Read(lua, "window.lua", "acquire.lua", "allow.lua"),
+		script.Read(lua, "undo.lua", "release.lua", "rate.lua", "expire.lua", "delete.lua"))
 	availableScript = script.Load(lua, "window.lua", "available.lua")
 )
 

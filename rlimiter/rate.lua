@@ -15,7 +15,7 @@
 -- Writes   KEYS[1]; value and permits of the new kind's window
 --          Publishes  see clients.lua
 -- Repeat   see record.lua
-function operations.rate(mode, new, per, kind, keep_alive_ms)
+function operations.rate(_, mode, new, per, kind, keep_alive_ms)
   if bad_key then
     return bad_key
   end

@@ -10,7 +10,7 @@
 --             limited number of grants
 -- Writes   value, permits      Publishes  see clients.lua
 -- Repeat   see record.lua
-function operations.release(n)
+function operations.release(_, n)
   n = tonumber(n)
   if bad_key or not rate then
     return bad_key or 2

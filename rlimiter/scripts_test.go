@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest/copies"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest/runner"
+	"github.com/holdfast-go/holdfast/internal/wait"
 )
 
 // bench runs operations on a limiter, each with its duplicates.
@@ -263,8 +264,9 @@ func TestOneOperationGrantsAndUndoesSeveralRequests(t *testing.T) {
 	t.Parallel()
 	b := newBench(t)
 	b.run(b.setRate("try", Config{Rate: 10, Interval: time.Hour}))
-	attempt := b.newAttempt(3, 5, false)
-	_, detail, _ := strings.Cut(b.Run(attempt.Operation.Verb, attempt.Operation.Args...), ":")
+	q, attempt := b.newAcquirer(), &wait.Attempt{Class: wait.Class{Wanted: 3}, Count: 5}
+	op := q.Acquire(attempt)
+	_, detail, _ := strings.Cut(b.Run(op.Verb, op.Args...), ":")
 	a, err := b.parseAnswer(numbered.Reply{Result: numbered.Result{Detail: detail}})
 	require.NoError(t, err)
 	require.Equal(t, 3, a.granted)
@@ -272,7 +274,7 @@ func TestOneOperationGrantsAndUndoesSeveralRequests(t *testing.T) {
 	require.Len(t, Grants(t, b.Name()), 3)
 	require.EqualValues(t, 1, b.free())
 
-	require.EqualValues(t, 1, b.run(attempt.Undo(1, 5)), "two of these were granted")
+	require.EqualValues(t, 1, b.run(q.Undo(attempt, 1, 5)), "two of these were granted")
 	require.Len(t, Grants(t, b.Name()), 1)
 	require.EqualValues(t, 7, b.free())
 }

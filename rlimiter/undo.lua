@@ -7,7 +7,7 @@
 --          0  found none: they were never granted, have left the window, or were released
 -- Writes   value and permits, of the shared window or this client's      Publishes  see clients.lua
 -- Repeat   see record.lua
-function operations.undo(members)
+function operations.undo(_, members)
   if bad_key then
     return bad_key
   end

@@ -7,7 +7,7 @@
 -- ARGV[2]  deadline  server time in ms at which this request expires
 -- ARGV[3]  lease     integer > 0, milliseconds
 -- ARGV[4]  count     the number of holds to store
--- ARGV[5 to 7]       for the queue of clients, see queue.lua; absent if no caller waits
+-- ARGV[5 and 6]      for the queue of clients, see queue.lua; absent if no caller waits
 --
 -- Returns  now       acquired, for the lease or until the deadline, whichever ends first
 --          {2, now, ttl, holder, status}
@@ -31,7 +31,7 @@ if deadline - now < tonumber(lease) then
   end
 end
 local holders = redis.call('HLEN', lock)
-local queue = (holders == 1 or has_tickets(ARGV[5])) and open_lock_queue(5, now)
+local queue = open_queue(5, holders == 1, now)
 if holders > 1 then
   return { 5, now }
 elseif holders == 1 then
@@ -39,7 +39,7 @@ elseif holders == 1 then
   local client, own_seq = string.match(holder, '^([^:]*):.*:(%d+)$')
   local current_client, seq = string.match(current, '^([^:]*):.*:(%d+)$')
   if current_client ~= client then
-    local status = queue and queue.settle(0, nil, 0, 1)
+    local status = queue and queue:settle(0, nil, 0, 1)
     local probe = redis.pcall('HDEL', lock, 'holdfast:none') -- see require_primary in lib_holder.lua
     if type(probe) == 'table' and (string.find(probe.err, 'READONLY') or string.find(probe.err, 'cluster is down')) then
       redis.call('HDEL', lock, 'holdfast:none')
@@ -55,12 +55,12 @@ elseif holders == 1 then
     redis.call('HSET', lock, holder, count)
     redis.call('HDEL', lock, current)
   end
-elseif queue and queue.share(1) == 0 then
-  return { 2, now, 0, '', queue.settle(1, nil, 0, 1) }
+elseif queue and queue:share(1) == 0 then
+  return { 2, now, 0, '', (queue:settle(1, nil, 0, 1)) }
 end
 redis.call('HSET', lock, holder, count)
 redis.call('PEXPIRE', lock, lease)
 if queue then
-  queue.settle(0, nil, 1)
+  queue:settle(0, nil, 1)
 end
 return now

@@ -7,7 +7,7 @@
 --                  integer > 0: like 'clock', and KEYS[2] expires that many ms after the lock; see token_ttl
 -- ARGV[6]  held    '1': the client holds the lock under this holder ID, and wants another token, for a
 --                  re-entry or for its next caller
--- ARGV[7 to 9]     for the queue of clients, see queue.lua; absent if no caller waits
+-- ARGV[7 and 8]    for the queue of clients, see queue.lua; absent if no caller waits
 --
 -- Returns  {1, now, ttl, token}  acquired; token is larger than all earlier ones
 --          {0, now}              held is set, but the lock has been lost; nothing was written
@@ -37,14 +37,14 @@ if ttl <= 0 then
   return { 3, now }
 end
 local holders = redis.call('HLEN', lock)
-local queue = (holders == 1 or has_tickets(ARGV[7])) and open_lock_queue(7, now)
+local queue = open_queue(7, holders == 1, now)
 if holders > 1 then
   return { 5, now }
 elseif holders == 1 then
   local current, current_ttl = redis.call('HKEYS', lock)[1], redis.call('PTTL', lock)
   local seq, own_seq = seq_of(current, client_of(holder)), seq_of(holder, client_of(holder))
   if not seq then
-    local status = queue and queue.settle(0, nil, 0, 1)
+    local status = queue and queue:settle(0, nil, 0, 1)
     require_primary(lock)
     return { 2, now, current_ttl, current, status }
   elseif seq > own_seq then
@@ -53,14 +53,14 @@ elseif holders == 1 then
     ttl = math.max(ttl, current_ttl)
   end
   replace_holder(lock, current, holder, count, ttl)
-elseif queue and queue.share(1) == 0 then
-  return { 2, now, 0, '', queue.settle(1, nil, 0, 1) }
+elseif queue and queue:share(1) == 0 then
+  return { 2, now, 0, '', (queue:settle(1, nil, 0, 1)) }
 else
   redis.call('HSET', lock, holder, count)
   redis.call('PEXPIRE', lock, ttl)
 end
 if queue then
-  queue.settle(0, nil, 1)
+  queue:settle(0, nil, 1)
 end
 if not by_clock then
   -- INCR would keep an expiry, which this client doesn't extend. Only a token from the clock has one. pcall: an

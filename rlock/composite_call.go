@@ -5,7 +5,7 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
-	"sync/atomic"
+	"slices"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
@@ -73,8 +73,7 @@ type patience struct {
 	wait time.Duration // for the member
 	// tryFirst makes one attempt before the wait. A waiter respects the member's queue, which an attempt doesn't.
 	tryFirst bool
-	// useBy, unless it is zero, replaces the context's deadline in the member's queue. See withQueueDeadline.
-	useBy time.Time
+	useBy    time.Time // see hold.UseBy; may be zero
 	// onBusy, unless it is nil, is called if the single or first attempt finds the member busy.
 	onBusy func(*errs.NotAcquiredError)
 }
@@ -93,9 +92,7 @@ func (c *compositeCall) tryMember(ctx context.Context, m member, p patience) (*H
 			return h, err
 		}
 	}
-	ctx, restore := withQueueDeadline(ctx, p.useBy)
-	defer restore()
-	limited := *c
+	limited := c.usedBy(p.useBy)
 	limited.deadline = time.Time{}
 	if p.wait != untilCanceled {
 		limited.deadline = time.Now().Add(p.wait)
@@ -103,31 +100,11 @@ func (c *compositeCall) tryMember(ctx context.Context, m member, p patience) (*H
 	return limited.acquireMember(ctx, m, true)
 }
 
-// withQueueDeadline returns a context that reports at as its deadline until restore is called, but doesn't end then.
-// A lock passes over waiters whose deadline is near. This tells it when a grant stops being of use to a composite, which
-// has more to do afterwards. restore must precede any use of the hold, whose context has the true deadline.
-//
-// If at is zero, it returns ctx.
-func withQueueDeadline(ctx context.Context, at time.Time) (_ context.Context, restore func()) {
-	if at.IsZero() {
-		return ctx, func() {}
-	}
-	queued := &queuedContext{Context: ctx, at: at}
-	return queued, func() { queued.restored.Store(true) }
-}
-
-type queuedContext struct {
-	context.Context //nolint:containedctx // it is a context
-	at              time.Time
-	restored        atomic.Bool
-}
-
-// Deadline implements context.Context.
-func (c *queuedContext) Deadline() (time.Time, bool) {
-	if c.restored.Load() {
-		return c.Context.Deadline()
-	}
-	return c.at, true
+// usedBy returns a copy of the call that passes hold.UseBy to its members.
+func (c *compositeCall) usedBy(t time.Time) *compositeCall {
+	hurried := *c
+	hurried.memberOpts = slices.Clip(append(c.memberOpts, hold.UseBy(t)))
+	return &hurried
 }
 
 // undoGrace is how long a call whose context is done waits for its releases to be sent.

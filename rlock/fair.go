@@ -98,7 +98,7 @@ func fairKind(timeout time.Duration) *lock.Kind {
 }
 
 // appendTickets appends lists of tickets to the arguments of a script; see read_tickets in lib_tickets.lua.
-func appendTickets(argv []any, lists ...[]lock.Ticket) []any {
+func appendTickets(argv []any, lists ...[]lock.TicketArgs) []any {
 	for _, tickets := range lists {
 		argv = append(argv, len(tickets))
 		for _, t := range tickets {

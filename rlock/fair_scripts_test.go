@@ -64,13 +64,13 @@ func (b *fairBench) describe() string {
 
 // queueArgs returns the arguments of a queued waiter's acquire. seq must be larger than all earlier ones.
 func queueArgs(ticket string, seq int, lease, wait time.Duration) lock.Args {
-	own := lock.Ticket{ID: ticket, Timeout: wait}
-	return lock.Args{HolderID: renumbered(ticket, seq), Ticket: own, Batch: lock.TicketBatch{Join: []lock.Ticket{own}}, Lease: lease, HeartbeatTimeout: 60 * unit}
+	own := lock.TicketArgs{ID: ticket, Timeout: wait}
+	return lock.Args{HolderID: renumbered(ticket, seq), Ticket: own, Batch: lock.TicketBatch{Join: []lock.TicketArgs{own}}, Lease: lease, HeartbeatTimeout: 60 * unit}
 }
 
 // dequeueArgs returns the arguments that remove a waiter's ticket.
 func dequeueArgs(ticket string, seq int, wait time.Duration) lock.Args {
-	return lock.Args{HolderID: renumbered(ticket, seq), Batch: lock.TicketBatch{Remove: []lock.Ticket{{ID: ticket, Timeout: wait}}}}
+	return lock.Args{HolderID: renumbered(ticket, seq), Batch: lock.TicketBatch{Remove: []lock.TicketArgs{{ID: ticket, Timeout: wait}}}}
 }
 
 func renumbered(holder string, seq int) string {
@@ -110,9 +110,9 @@ func TestDelayedFairScriptsKeepTheHolder(t *testing.T) {
 func TestFairAcquireAppliesItsBatch(t *testing.T) {
 	t.Parallel()
 	b := newFairBench(t)
-	tickets := func(seqs ...int) (list []lock.Ticket) {
+	tickets := func(seqs ...int) (list []lock.TicketArgs) {
 		for _, seq := range seqs {
-			list = append(list, lock.Ticket{ID: fmt.Sprint("a:x:", seq), Timeout: 100 * unit})
+			list = append(list, lock.TicketArgs{ID: fmt.Sprint("a:x:", seq), Timeout: 100 * unit})
 		}
 		return list
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/owner"
 	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 // MultiLock acquires several locks together: either all of them or none. It corresponds to Redisson's
@@ -165,6 +166,7 @@ func (l *MultiLock) acquire(ctx context.Context, opts []Option, blocking bool) (
 	}
 	l.releaseExpired(ctx)
 	expiredRounds, failed := 0, l.firstToAwait(&c)
+	var delay time.Duration
 	for round := 0; ; round++ {
 		a := &multiAttempt{call: c, members: l.members, holds: make([]*Hold, len(l.members))}
 		failed, err = a.round(failed)
@@ -188,7 +190,8 @@ func (l *MultiLock) acquire(ctx context.Context, opts []Option, blocking bool) (
 			return nil, l.wrapError(ctx, failed, err)
 		}
 		if round > 0 {
-			c.backOff(a.maxBackoff(round))
+			delay = a.backoff().After(delay)
+			c.backOff(delay)
 		}
 	}
 }
@@ -252,18 +255,15 @@ func (a *multiAttempt) acquireMembers(first int) (failed int, err error) {
 
 // await waits for member i, the first of the round, for as long as the call may.
 func (a *multiAttempt) await(i int) error {
-	ctx, restore := withQueueDeadline(a.call.ctx, a.useBy(i))
-	h, err := a.call.acquireMember(ctx, a.members[i], true)
-	restore()
+	h, err := a.call.usedBy(a.useBy(i)).acquireMember(a.call.ctx, a.members[i], true)
 	return a.add(i, h, err)
 }
 
 // useBy returns when a grant of member first stops being of use: each other member takes a round trip before the
-// context's deadline. At least half of the time is left for waiting. The result is zero if there is no deadline,
-// or if the member is no lock of this module and might rely on the true one.
+// context's deadline. At least half of the time is left for waiting. The result is zero if there is no deadline.
 func (a *multiAttempt) useBy(first int) time.Time {
 	deadline, ok := a.call.ctx.Deadline()
-	if !ok || a.members[first].core() == nil {
+	if !ok {
 		return time.Time{}
 	}
 	var rest time.Duration
@@ -349,16 +349,16 @@ func (l *MultiLock) wrapError(ctx context.Context, failed int, err error) error 
 
 // Bounds for the backoff between the rounds of a multi lock.
 const (
-	minMultiBackoff = 2 * time.Millisecond
+	minMultiBackoff = 2 * time.Millisecond // about what a timer can measure
 	maxMultiBackoff = time.Second
 )
 
-// maxBackoff returns the upper limit of the random backoff after a failed round. It is a multiple of
-// the time for which this round blocked other callers by holding members.
-func (a *multiAttempt) maxBackoff(round int) time.Duration {
-	d := minMultiBackoff
+// backoff returns the limits of the random delay after a failed round. They are multiples of the time for which this
+// round blocked other callers by holding members.
+func (a *multiAttempt) backoff() task.Backoff {
+	held := minMultiBackoff
 	if a.last != nil {
-		d = max(d, time.Since(a.since))
+		held = max(held, time.Since(a.since))
 	}
-	return min(d<<min(round, 3), maxMultiBackoff)
+	return task.Backoff{First: 2 * held, Max: min(8*held, maxMultiBackoff)}
 }

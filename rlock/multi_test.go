@@ -120,8 +120,8 @@ func TestMultiLockBackoffGrowsWithTimeHeld(t *testing.T) {
 	nothing := &multiAttempt{}
 	some := &multiAttempt{last: &Hold{}, since: time.Now().Add(-roundTrip)}
 	hour := &multiAttempt{last: &Hold{}, since: time.Now().Add(-time.Hour)}
-	require.Equal(t, 2*minMultiBackoff, nothing.maxBackoff(1))
-	require.Equal(t, 8*minMultiBackoff, nothing.maxBackoff(1000))
-	require.GreaterOrEqual(t, some.maxBackoff(1), 2*roundTrip)
-	require.Equal(t, maxMultiBackoff, hour.maxBackoff(1000))
+	require.Equal(t, 2*minMultiBackoff, nothing.backoff().First)
+	require.Equal(t, 8*minMultiBackoff, nothing.backoff().Max)
+	require.GreaterOrEqual(t, some.backoff().First, 2*roundTrip)
+	require.Equal(t, maxMultiBackoff, hour.backoff().Max)
 }

@@ -193,6 +193,7 @@ func memberTimeoutFor(d time.Duration) time.Duration {
 
 // Bounds for the random backoff between the rounds of a quorum. It separates the callers of a split vote.
 const (
+	// A backoff must outlast the round of the rival that split the vote, and stay too short for a person to notice.
 	minQuorumBackoff = 10 * time.Millisecond
 	maxQuorumBackoff = 200 * time.Millisecond
 )
@@ -242,6 +243,7 @@ func (l *QuorumLock) acquire(ctx context.Context, opts []Option, blocking bool) 
 	timeout := c.memberTimeout
 	expiredRounds := 0
 	var lastErr error // from the latest round that wasn't cut short, or else from the first
+	var backoff time.Duration
 	for n, waits := 0, c.waits; ; n++ {
 		if waits {
 			if h, err := c.wait(); h != nil || err != nil {
@@ -290,7 +292,7 @@ func (l *QuorumLock) acquire(ctx context.Context, opts []Option, blocking bool) 
 		}
 
 		gated := c.reportVote(r, latency, result, err)
-		backoff := min(max(minQuorumBackoff, 2*time.Since(start))<<min(n, 5), max(maxQuorumBackoff, 4*latency))
+		backoff = task.Backoff{First: max(minQuorumBackoff, 2*time.Since(start)), Max: max(maxQuorumBackoff, 4*latency)}.After(backoff)
 		if c.waits && !c.deadlinePassed() {
 			if !gated {
 				c.backOff(backoff)

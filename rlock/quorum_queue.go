@@ -1,7 +1,6 @@
 package rlock
 
 import (
-	"container/list"
 	"context"
 	"sync"
 	"time"
@@ -21,12 +20,11 @@ type quorumQueue struct {
 
 	// Guarded by queues.mu.
 
-	callers   int           // calls that use the queue
-	waiting   list.List     // of *queuedCaller, in order of arrival
-	passed    list.List     // of *queuedCaller, those whose deadline is near, in the order in which they were passed over
-	turn      *queuedCaller // nil if nobody has it
-	holder    *queuedCaller // the latest winner, until it releases
-	refusal   error         // why the lock was last unavailable; nil if that isn't known
+	callers   int                       // calls that use the queue
+	line      sched.Line[*queuedCaller] // the callers without the turn
+	turn      *queuedCaller             // nil if nobody has it
+	holder    *queuedCaller             // the latest winner, until it releases
+	refusal   error                     // why the lock was last unavailable; nil if that isn't known
 	refusedAt time.Time
 	route     route
 	timer     *time.Timer // calls updateLocked when the route ends
@@ -46,14 +44,12 @@ var queues = struct {
 
 // queuedCaller is one call in a quorumQueue.
 type queuedCaller struct {
-	queue    *quorumQueue
-	deadline sched.Deadline
-	wake     chan struct{} // signals that it has got or lost the turn
+	queue *quorumQueue
+	wake  chan struct{} // signals that it has got or lost the turn
 
 	// Guarded by queues.mu.
 
-	list        *list.List // the list that it is in, or nil
-	element     *list.Element
+	sched.Caller
 	replaceable bool      // it has the turn, but should pass it to a caller with more time
 	left        bool      // the call no longer uses the queue
 	wonAt       time.Time // when it acquired the lock
@@ -61,7 +57,7 @@ type queuedCaller struct {
 
 // joinQueue adds a call to the queue for key. roundTrip is the current estimate for a majority.
 func joinQueue(ctx context.Context, key queueKey, roundTrip time.Duration) *queuedCaller {
-	c := &queuedCaller{deadline: sched.DeadlineOf(ctx, time.Now()), wake: make(chan struct{}, 1)}
+	c := &queuedCaller{Caller: sched.Caller{Deadline: sched.DeadlineOf(ctx, time.Now(), time.Time{})}, wake: make(chan struct{}, 1)}
 	queues.mu.Lock()
 	defer queues.mu.Unlock()
 	q := queues.byKey[key]
@@ -74,19 +70,9 @@ func joinQueue(ctx context.Context, key queueKey, roundTrip time.Duration) *queu
 	c.queue = q
 	q.callers++
 	q.route.estimate = roundTrip
-	c.moveLocked(&q.waiting)
+	q.line.Join(c)
 	q.updateLocked()
 	return c
-}
-
-// moveLocked moves c to the end of a list, or out of its list if to is nil.
-func (c *queuedCaller) moveLocked(to *list.List) {
-	if c.list != nil {
-		c.list.Remove(c.element)
-	}
-	if c.list = to; to != nil {
-		c.element = to.PushBack(c)
-	}
 }
 
 // update runs f with the mutex held, and then acts on the new state.
@@ -134,17 +120,14 @@ func (q *quorumQueue) setTimerLocked(d time.Duration) {
 }
 
 // passTurnLocked gives the turn to the first caller whose deadline isn't near. If there is none, a free turn goes
-// to the caller that was passed over last, which tends to have the most time.
+// to one that was passed over.
 func (q *quorumQueue) passTurnLocked(now time.Time) {
 	if q.turn != nil && !q.turn.replaceable {
 		return
 	}
-	next := q.waiting.Front()
-	for ; next != nil && next.Value.(*queuedCaller).deadline.IsNear(now, q.route.need()); next = q.waiting.Front() {
-		next.Value.(*queuedCaller).moveLocked(&q.passed)
-	}
-	if next == nil && q.turn == nil {
-		next = q.passed.Back()
+	next := q.line.FirstInTime(now, q.route.need())
+	if q.turn == nil {
+		next = q.line.Any()
 	}
 	if next == nil {
 		return
@@ -152,9 +135,9 @@ func (q *quorumQueue) passTurnLocked(now time.Time) {
 	if q.turn != nil {
 		task.Wake(q.turn.wake)
 	}
-	q.turn = next.Value.(*queuedCaller)
+	q.turn = next
 	q.turn.replaceable = false
-	q.turn.moveLocked(nil)
+	q.line.Leave(next)
 	task.Wake(q.turn.wake)
 }
 
@@ -166,17 +149,17 @@ func (c *queuedCaller) takeTurn() (plan, bool) {
 	switch {
 	case q.turn == c && q.awaitsReleaseLocked(): // a caller that it replaced has won
 		q.turn = nil
-		c.list, c.element = &q.waiting, q.waiting.PushFront(c)
-	case q.turn != c && c.list == nil: // it was replaced
-		c.moveLocked(&q.passed)
+		q.line.JoinFront(c)
+	case q.turn != c && !c.IsInLine(): // it was replaced
+		q.line.PassOver(c)
 	}
 	q.updateLocked()
 	if q.turn != c {
 		return plan{}, false
 	}
 	c.replaceable = false
-	p := q.route.plan(c.deadline)
-	p.hasSuccessor = q.waiting.Len() > 0 && !c.deadline.IsNear(time.Now(), q.route.need())
+	p := q.route.plan(c.Deadline)
+	p.hasSuccessor = q.line.First() != nil && !c.Deadline.IsNear(time.Now(), q.route.need())
 	return p, true
 }
 
@@ -244,7 +227,7 @@ func (c *queuedCaller) reportGate(result gateResult, replies []memberReply) {
 func (c *queuedCaller) reportCheck(check gateCheck, contended bool) (p plan, waits bool) {
 	c.queue.update(func(now time.Time) {
 		waits = c.queue.route.onCheck(now, check, contended)
-		p = c.queue.route.plan(c.deadline)
+		p = c.queue.route.plan(c.Deadline)
 	})
 	return p, waits
 }
@@ -284,7 +267,7 @@ func (c *queuedCaller) leave() {
 			c.left = true
 			q.callers--
 		}
-		c.moveLocked(nil)
+		q.line.Leave(c)
 		if q.turn == c {
 			q.turn = nil
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/owner"
 	"github.com/holdfast-go/holdfast/internal/report"
+	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 // This file is the part of a quorum's call that waits: for its turn in the queue, and then at the gate.
@@ -122,7 +123,7 @@ func (c *quorumCall) awaitTurn() (plan, bool) {
 				c.leaveQueue()
 				return plan{}, false
 			}
-			recheck, interval = nil, min(2*interval, maxQuorumBackoff)
+			recheck, interval = nil, task.Backoff{Max: maxQuorumBackoff}.After(interval)
 		case <-elapsed:
 			return plan{}, false
 		case <-c.ctx.Done():

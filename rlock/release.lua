@@ -5,7 +5,7 @@
 -- ARGV[2]  channel         where to publish the release; '': don't publish
 -- ARGV[3]  reserved_until  server time in ms until which the lock stays reserved, under the holder ID
 --                          done.<holder>; 0: free it now
--- ARGV[4 to 6]             for the queue of clients; see queue.lua
+-- ARGV[4 and 5]            for the queue of clients; see queue.lua
 --
 -- Returns  subscribers  released; -1: PUBLISH was rejected
 --          {1, 0, subscribers, '', status}  the same, if the queue was used
@@ -43,9 +43,9 @@ end
 -- pcall: a user without ACL permissions for the channel must still be able to unlock.
 local subscribers = redis.pcall('PUBLISH', channel, '0')
 subscribers = type(subscribers) == 'number' and subscribers or -1
-local queue = (subscribers > 0 or has_tickets(ARGV[4])) and open_lock_queue(4)
+local queue = open_queue(4, subscribers > 0)
 if not queue then
   return subscribers
 end
-queue.released(subscribers)
-return { 1, 0, subscribers, '', queue.settle(ttl > 0 and 0 or 1) }
+queue:released(subscribers)
+return { 1, 0, subscribers, '', (queue:settle(ttl > 0 and 0 or 1)) }

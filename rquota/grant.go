@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
-var settleScript = numbered.NewScript("settle.lua", script.Read(lua, "state.lua", "settle.lua"))
+var settleScript = numbered.NewScript("settle.lua", script.Read(lua, "state.lua", "settle.lua"), "")
 
 // Grant is a call that [Quota.Acquire] has charged. It needs no release. Its methods are safe for concurrent use.
 type Grant struct {

@@ -6,7 +6,7 @@
 -- Returns  1
 -- Writes   KEYS[1]      Publishes  nothing
 -- Repeat   see record.lua
-function operations.settle(charged_at, ...)
+function operations.settle(_, charged_at, ...)
   local now_us, value = clock[1] * 1000000 + clock[2], text(KEYS[1])
   if value == other_type then
     return other_type

@@ -11,7 +11,7 @@
 -- ARGV[8]  write lease        for all of them, in ms
 -- ARGV[9]  heartbeat timeout  how long the ticket is valid, in ms; 0 if no caller waits
 -- ARGV[10] ticket             shared by the client's waiters of this mode; '' if there are none
--- ARGV[11 to 13]              for the queue of clients, see queue.lua; absent unless writers wait
+-- ARGV[11 and 12]             for the queue of clients, see queue.lua; absent unless writers wait
 --
 -- Returns  {0, now}       current does not hold the lock; nothing was written
 --          {1, now, ttl, 0, writer}   granted for ttl ms; writer is 1 if a writer waits
@@ -37,30 +37,32 @@ local current_mode = mode_of(lock)
 if current_mode == 'foreign' then
   return { 5, now }
 end
-local longest, has_writer, foreign, superseded = -2, false, false, false
-if current_mode ~= 'free' then
-  longest, has_writer, foreign, superseded = scan_holders(lock, current, holder)
+local is_new = current_mode == 'free'
+local holders = (not is_new or current ~= '' or reads > 0) and load_holders()
+local longest, has_writer, foreign, superseded, ttl = -2, false, false, false, -2
+if not is_new then
+  longest, has_writer, foreign, superseded = holders.scan(lock, current, holder)
+  ttl = redis.call('PTTL', lock)
 end
 if foreign then
   return { 5, now }
 end
-local seq = seq_of(holder, client_of(holder))
-if superseded or current ~= '' and latest_seq(lock, current) >= seq then
+local seq = holders and holders.seq_of(holder, holders.client_of(holder))
+if superseded or current ~= '' and holders.latest_seq(lock, current) >= seq then
   return { 4, now }
 end
 if current ~= '' and redis.call('HEXISTS', lock, current) + redis.call('HEXISTS', lock, current .. ':write') == 0 then
   require_primary(lock)
   return { 0, now }
 end
-local ttl = redis.call('PTTL', lock)
 
 local queue -- of clients; nil until it is needed
 
 -- busy refuses the request. queue is set only if the lock is free, but offered to another client.
 local function busy(key, retry_after, ms)
   local free = queue and 1 or 0
-  queue = queue or open_lock_queue(11, now)
-  local status = queue and queue.settle(free, nil, 0, 1)
+  queue = queue or open_queue(11, true, now)
+  local status = queue and queue:settle(free, nil, 0, 1)
   if heartbeat_timeout > 0 then
     enqueue(key, ticket, now, ms or heartbeat_timeout)
   else
@@ -69,14 +71,7 @@ local function busy(key, retry_after, ms)
   return { 2, now, retry_after, 0, status }
 end
 
--- create must precede the removal of tickets. Redis checks its memory limit only at the first write of a script.
--- store_holds replaces what it writes. If the ACL denies a command before that, a release removes it.
-local function create()
-  if current_mode == 'free' then
-    redis.call('HSET', lock, 'mode', 'read', holder, 1)
-  end
-end
-
+local phase_end, has_phase = read_phase_end(readers, now)
 if mode == 'write' then
   if has_writer then
     return busy(writers, ttl)
@@ -84,20 +79,14 @@ if mode == 'write' then
   if longest ~= -2 or current ~= '' then
     return busy(writers, longest == forever and -1 or math.max(longest, ttl))
   end
-  local phase_end = read_phase_end(readers, now)
   -- The count includes the phase marker ''.
   if phase_end > 0 and redis.call('ZCOUNT', readers, '(' .. now, '+inf') > 1 then
     return busy(writers, phase_end - now)
   end
-  queue = has_tickets(ARGV[11]) and open_lock_queue(11, now)
-  if queue and queue.share(1) == 0 then
+  queue = open_queue(11, false, now)
+  if queue and queue:share(1) == 0 then
     return busy(writers, 0)
   end
-  create()
-  if redis.call('ZSCORE', readers, '') then
-    redis.call('DEL', readers) -- the read phase is over; live readers enqueue again
-  end
-  redis.call('ZREM', writers, ticket)
 else
   if has_writer or current ~= '' and redis.call('HEXISTS', lock, current .. ':write') == 1 then
     -- The ticket barely outlives the lock, so that a reader that dies together with the writer
@@ -105,7 +94,7 @@ else
     return busy(readers, ttl, ttl < 0 and heartbeat_timeout or math.min(heartbeat_timeout, ttl + 1000))
   end
   local top = redis.call('ZREVRANGE', writers, 0, 0, 'WITHSCORES')
-  local last, phase_end = tonumber(top[2] or 0), read_phase_end(readers, now)
+  local last = tonumber(top[2] or 0)
   if last > now and (phase_end == 0 or not redis.call('ZSCORE', readers, ticket)) then
     if phase_end > 0 then
       require_primary(lock)
@@ -113,17 +102,21 @@ else
     end
     return busy(readers, last - now)
   end
-  create()
-  if redis.call('ZREM', readers, ticket) == 1 and redis.call('ZCARD', readers) == 1 then
-    redis.call('ZREM', readers, '') -- this was the last reader of the phase
-  end
 end
 
 local grantee = current ~= '' and current or holder
-local read_lease = read_lease_for(lock, grantee, tonumber(ARGV[6]), deadline - now)
+local read_lease = holders and holders.read_lease_for(lock, grantee, tonumber(ARGV[6]), deadline - now) or 0
 local write_lease = math.min(tonumber(ARGV[8]), deadline - now)
-store_holds(lock, grantee, seq, reads, read_lease, writes, write_lease, longest)
+store_holds(lock, grantee, seq, reads, read_lease, writes, write_lease, longest, is_new)
+if mode == 'write' then
+  if has_phase then
+    redis.call('DEL', readers) -- the read phase is over; live readers enqueue again
+  end
+  redis.call('ZREM', writers, ticket)
+elseif redis.call('ZREM', readers, ticket) == 1 and redis.call('ZCARD', readers) == 1 then
+  redis.call('ZREM', readers, '') -- this was the last reader of the phase
+end
 if queue then
-  queue.settle(0, nil, 1)
+  queue:settle(0, nil, 1)
 end
 return { 1, now, math.max(read_lease, write_lease), 0, writes == 0 and writer_waits(writers, now) or 0 }

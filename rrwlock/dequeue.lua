@@ -14,10 +14,10 @@
 -- Repeat   safe: ticket IDs are never reused, and later holders have larger sequence numbers
 local lock, writers, readers, channel, ticket = KEYS[1], KEYS[2], KEYS[3], ARGV[2], ARGV[4]
 
-local now = clock()
+local now, holders = clock(), load_holders()
 local mode, longest, has_writer, dropped, _ = mode_of(lock), -2, false, nil, nil
 if mode == 'read' or mode == 'write' then
-  longest, has_writer, _, _, dropped = scan_holders(lock, ARGV[5], ARGV[1])
+  longest, has_writer, _, _, dropped = holders.scan(lock, ARGV[5], ARGV[1])
 end
 if dropped == 'write' then
   if longest ~= -2 and not has_writer then

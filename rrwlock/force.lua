@@ -15,7 +15,7 @@
 --          how late a duplicate can run
 local lock, readers, channel = KEYS[1], KEYS[3], ARGV[2]
 
-local now = clock()
+local now, holders = clock(), load_holders()
 if tonumber(ARGV[1]) <= now then
   return { 3, now }
 end
@@ -23,7 +23,7 @@ local mode = mode_of(lock)
 if mode == 'foreign' then
   return { 5, now }
 end
-local _, _, foreign = scan_holders(lock, '')
+local _, _, foreign = holders.scan(lock, '')
 if foreign then
   return { 5, now }
 end
@@ -41,7 +41,7 @@ end
 if not released then
   return { 0, now }
 end
-local longest, has_writer = scan_holders(lock, '')
+local longest, has_writer = holders.scan(lock, '')
 if longest == -2 and not has_writer then
   redis.call('DEL', lock)
 end

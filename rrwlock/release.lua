@@ -5,7 +5,7 @@
 -- ARGV[2]  channel         notified when others can retry
 -- ARGV[3]  read phase      how long waiting readers have priority after a writer, in ms
 -- ARGV[4]  reserved until  the end of the minimum hold time, in ms of the server's clock; 0 if none
--- ARGV[5 to 7]             for the queue of clients; see queue.lua
+-- ARGV[5 and 6]            for the queue of clients; see queue.lua
 --
 -- Returns  {1, now, subscribers, '', status}  released; subscribers is -1 if Redis rejected PUBLISH. status is
 --                                 that of the queue, if it was used
@@ -17,19 +17,22 @@
 local lock, readers, holder, channel = KEYS[1], KEYS[3], ARGV[1], ARGV[2]
 
 local now = clock()
-local mode = mode_of(lock)
+local mode, fields = mode_of(lock)
 if mode == 'free' or mode == 'foreign' then
   require_primary(lock)
   return { 0, now }
 end
-local read = redis.call('DEL', key_of(lock, holder, 1)) == 1
-local had_field = redis.call('HDEL', lock, holder) == 1
 local wrote = redis.call('HDEL', lock, holder .. ':write') == 1
+local others = fields - (wrote and 2 or 1) -- the fields besides the mode
+local read = others > 0 and redis.call('DEL', key_of(lock, holder, 1)) == 1
+local had_field = others > 0 and redis.call('HDEL', lock, holder) == 1
 if not had_field and not wrote then
   return { 0, now }
 end
-local longest, _, foreign = scan_holders(lock, holder)
-local listeners = 0
+local longest, foreign, is_free, listeners, _ = -2, false, false, 0, nil
+if others > (had_field and 1 or 0) then
+  longest, _, foreign = load_holders().scan(lock, holder)
+end
 if longest ~= -2 or foreign then
   if mode == 'write' and wrote then
     redis.call('HSET', lock, 'mode', 'read')
@@ -39,6 +42,7 @@ if longest ~= -2 or foreign then
   end
 elseif mode == 'read' or wrote then
   redis.call('DEL', lock)
+  is_free = true
   if mode == 'read' then
     listeners = publish(channel, '0')
   end
@@ -53,10 +57,9 @@ if wrote then
   listeners = publish(channel, '1')
 end
 local status
-local is_free = redis.call('EXISTS', lock) == 0
-local queue = is_free and (wrote and listeners > 0 or has_tickets(ARGV[5])) and open_lock_queue(5, now)
+local queue = is_free and reserved_for <= 0 and open_queue(5, wrote and listeners > 0, now)
 if queue and read_phase_end(readers, now) == 0 then -- otherwise the last reader of the phase makes the offer
-  queue.released(wrote and listeners or -1) -- after readers, the subscribers are readers that wait for a writer
-  status = queue.settle(1)
+  queue:released(wrote and listeners or -1) -- after readers, the subscribers are readers that wait for a writer
+  status = queue:settle(1)
 end
 return { (wrote or read) and 1 or 0, now, listeners, '', status }

@@ -84,15 +84,21 @@ const (
 var lua embed.FS
 
 var (
-	acquireScript  = lock.LoadQueued(lua, "lib_rwlock.lua", "acquire.lua")
-	updateScript   = script.Load(lua, "lib_rwlock.lua", "update.lua")
-	releaseScript  = lock.LoadQueued(lua, "lib_rwlock.lua", "release.lua")
-	forceScript    = script.Load(lua, "lib_rwlock.lua", "force.lua")
-	transferScript = script.Load(lua, "lib_rwlock.lua", "transfer.lua")
-	dequeueScript  = script.Load(lua, "lib_rwlock.lua", "dequeue.lua")
-	renewScript    = script.Load(lua, "lib_rwlock.lua", "renew.lua")
-	holdersScript  = script.Load(lua, "lib_rwlock.lua", "holders.lua")
+	acquireScript  = newScript(lock.QueueScript, "acquire.lua")
+	updateScript   = newScript("", "update.lua")
+	releaseScript  = newScript(lock.QueueScript, "release.lua")
+	forceScript    = newScript("", "force.lua")
+	transferScript = newScript("", "transfer.lua")
+	dequeueScript  = newScript("", "dequeue.lua")
+	renewScript    = newScript("", "renew.lua")
+	holdersScript  = newScript("", "holders.lua")
 )
+
+// newScript returns the script of a file, which follows prefix and this package's shared functions.
+func newScript(prefix, file string) *script.Script {
+	shared := script.Read(lua, "lib_rwlock.lua") + script.Module("holders", script.Read(lua, "lib_holders.lua"))
+	return script.New(file, prefix+shared+script.Read(lua, file))
+}
 
 var (
 	readKind  = newKind("read", lock.Read, readerHeartbeatTimeout)
@@ -166,7 +172,8 @@ func channel(key string) string { return keys.Prefixed("redisson_rwlock", key) }
 
 // allKeys returns the KEYS of the scripts: lock, writers, readers, and the guard of keys.WithMigrationGuard.
 func allKeys(key string) []string {
-	return keys.WithMigrationGuard(key, keys.Suffixed(key, "holdfast:writers"), keys.Suffixed(key, "holdfast:readers"))
+	all := append(make([]string, 0, 4), key, keys.Suffixed(key, "holdfast:writers"), keys.Suffixed(key, "holdfast:readers"))
+	return keys.WithMigrationGuard(all...)
 }
 
 // renewal is shared by readers and writers.

@@ -110,7 +110,7 @@ func TestDelayedDuplicatesDoNotAffectHolders(t *testing.T) {
 	b.Takes("c retries: the reply was lost", w.Acquire, withTicket("c:x:2", holding("c:x:5", 0, 0, 1, m30)), done, old, "write c:x:5:write#1+0=30m0s | | d:x:1")
 	b.Does("c detaches", w.Transfer, lock.Args{HolderID: "c:x:5", ToHolderID: "h:detached:0", Writes: 1, WriteLease: m90}, done, done, "write h:detached:0:write#1+0=1h30m0s | | d:x:1")
 	b.Does("a takes it up", w.Transfer, lock.Args{HolderID: "h:detached:0", ToHolderID: "a:x:3", Writes: 1, WriteLease: m60}, done, done, "write a:x:3:write#1+0=1h30m0s | | d:x:1")
-	b.Does("d leaves", r.Queue.Dequeue, lock.Args{HolderID: "d:x:3", Batch: lock.TicketBatch{Remove: []lock.Ticket{{ID: "d:x:1"}}}}, done, gone, "write a:x:3:write#1+0=1h30m0s | |")
+	b.Does("d leaves", r.Queue.Dequeue, lock.Args{HolderID: "d:x:3", Batch: lock.TicketBatch{Remove: []lock.TicketArgs{{ID: "d:x:1"}}}}, done, gone, "write a:x:3:write#1+0=1h30m0s | |")
 	b.Does("a frees it", w.Release, holding("a:x:3", 0, 0, 0, 0), done, gone, "free | |")
 	b.Takes("a has the last word", r.Acquire, holding("a:x:4", 1, m30, 0, 0), done, old, "read a:x:4#1=30m0s | |")
 }

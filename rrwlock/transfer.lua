@@ -21,7 +21,7 @@
 local lock, from, to, deadline = KEYS[1], ARGV[1], ARGV[2], tonumber(ARGV[3])
 local reads, writes, first_seq = tonumber(ARGV[4]), tonumber(ARGV[6]), tonumber(ARGV[8])
 
-local now = clock()
+local now, holders = clock(), load_holders()
 if deadline <= now then
   return { 3, now }
 end
@@ -36,14 +36,14 @@ end
 local found = holds(from) and from or holds(to) and to
 if not found and first_seq > 0 then
   local own = string.find(from, ':detached:0$') and to or from -- the other ID is the handle's
-  local client, all = client_of(own), redis.call('HGETALL', lock)
+  local client, all = holders.client_of(own), redis.call('HGETALL', lock)
   for i = 1, #all, 2 do
     local holder = string.sub(all[i], -6) == ':write' and string.sub(all[i], 1, -7) or all[i]
-    if (seq_of(holder, client) or -1) >= first_seq and holds(holder) then
+    if (holders.seq_of(holder, client) or -1) >= first_seq and holds(holder) then
       found = holder
     end
   end
-  if found and reads <= 1 and seq_of(found, client) > seq_of(own, client) then
+  if found and reads <= 1 and holders.seq_of(found, client) > holders.seq_of(own, client) then
     return { 4, now }
   end
 end
@@ -60,8 +60,8 @@ if found ~= to then
   redis.call('HDEL', lock, found, found .. ':write')
   redis.call('DEL', key_of(lock, found, 1))
 end
-local longest = scan_holders(lock, to)
+local longest = holders.scan(lock, to)
 local read_lease = math.max(ttl, math.min(tonumber(ARGV[5]), deadline - now))
 local write_lease = math.max(ttl, math.min(tonumber(ARGV[7]), deadline - now))
-store_holds(lock, to, math.max(latest_seq(lock, to), seq_of(to, client_of(to))), reads, read_lease, writes, write_lease, longest)
+store_holds(lock, to, math.max(holders.latest_seq(lock, to), holders.seq_of(to, holders.client_of(to))), reads, read_lease, writes, write_lease, longest)
 return { 1, now, math.max(read_lease, write_lease) }

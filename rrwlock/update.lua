@@ -23,7 +23,7 @@ local lock, readers = KEYS[1], KEYS[3]
 local holder, deadline = ARGV[1], tonumber(ARGV[2])
 local reads, writes = tonumber(ARGV[3]), tonumber(ARGV[5])
 
-local now = clock()
+local now, holders = clock(), load_holders()
 if deadline <= now then
   return { 3, now }
 end
@@ -34,11 +34,11 @@ if not wrote and (not read or writes > 0) then
   return { 0, now }
 end
 local seq = tonumber(ARGV[9])
-if latest_seq(lock, holder) >= seq then
+if holders.latest_seq(lock, holder) >= seq then
   return { 4, now }
 end
-local longest = scan_holders(lock, holder)
-local read_lease = read_lease_for(lock, holder, tonumber(ARGV[4]), deadline - now)
+local longest = holders.scan(lock, holder)
+local read_lease = holders.read_lease_for(lock, holder, tonumber(ARGV[4]), deadline - now)
 local write_lease = math.min(tonumber(ARGV[6]), deadline - now)
 redis.call('HDEL', lock, '') -- a no-op write, after which Redis accepts the others even at maxmemory
 store_holds(lock, holder, seq, reads, read_lease, writes, write_lease, longest)

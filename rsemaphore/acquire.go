@@ -179,7 +179,7 @@ func (a *acquisition) acquireAll(ctx context.Context, request wait.Request) erro
 		for err == nil && len(a.ids) < a.wanted {
 			err = a.acquireBatch(ctx, wait.Request{}) // one attempt, which bypasses the queue
 		}
-		if err == nil && a.leaseExpired(a.sentAt) {
+		if err == nil && leaseExpired(a.lease, a.sentAt) {
 			err = fmt.Errorf(
 				"%w: acquire of %s: the lease of %v expired before the last of %d permits was acquired; use a longer Lease",
 				errs.ErrLost, errs.Quote(a.sem.Name()), a.lease, a.wanted)
@@ -210,67 +210,61 @@ func (a *acquisition) acquireBatch(ctx context.Context, request wait.Request) er
 	if wanted > maxPerCommand {
 		request.Cost = wait.MaxCost // it must be alone in its operation; see permits_acquire.lua
 	}
-	if a.sem.defaultPermits != 0 {
-		request.OnDetail = a.sem.warnOfStored
-	}
-	grant, err := a.sem.obj.Acquire(ctx, request, object.AcquireSpec{
-		What:             opAcquire,
-		Caller:           object.Caller{Kind: HandleKind, Site: a.options.CallSite},
-		NewAttempt:       func(count int, _ bool) object.Attempt { return a.newAttempt(wanted, count) },
-		UndoIsIdempotent: true,
-		OnBusy:           parsePermitsBusy,
-		CheckGrant: func(sentAt time.Time) error {
-			if a.leaseExpired(sentAt) {
-				return fmt.Errorf("%w: acquire of %s: the reply arrived after the lease expired",
-					errs.ErrUnavailable, errs.Quote(a.sem.Name()))
-			}
-			return nil
-		},
-		OnUndone: func(code int64) { a.sem.handleReleaseReply(code) },
-	})
+	request.What, request.Acquirer = opAcquire, permitAcquirer{a.sem}
+	grant, err := a.sem.obj.Acquire(ctx, object.Caller{Kind: HandleKind, Site: a.options.CallSite}, request)
 	if len(a.ids) == 0 {
 		a.sentAt = grant.SentAt
 	}
-	for _, i := range grant.IDs {
-		a.ids = append(a.ids, id(i))
-	}
+	a.ids = append(a.ids, grant.IDs...)
 	return err
 }
 
-// newAttempt returns an attempt for count requests that each want the same number of permits.
-// It uses new IDs, so that undoing one attempt cannot affect another.
-func (a *acquisition) newAttempt(wanted, count int) object.Attempt {
-	each := min(wanted, maxPerCommand)
-	ids := newIDs(count * each)
-	op := numbered.Operation{Verb: "acquire", Args: withIDs(ids, wanted, a.lease.Milliseconds(), a.sem.channel)}
-	attempt := object.Attempt{
-		Operation: a.sem.applyLimit(a.sem.applyDefault(op)),
-		IDs:       make([]string, len(ids)),
-		Undo:      func(from, to int) numbered.Operation { return a.sem.releaseOp(false, ids[from*each:to*each]) },
-	}
-	for i := range ids {
-		attempt.IDs[i] = string(ids[i])
-	}
-	return attempt
+// permitAcquirer implements wait.Acquirer with permits_acquire.lua.
+type permitAcquirer struct{ sem *Expirable }
+
+// Acquire uses new IDs, so that undoing one attempt cannot affect another.
+func (p permitAcquirer) Acquire(a *wait.Attempt) numbered.Operation {
+	a.IDs = newIDs(a.Count * int(min(a.Wanted, maxPerCommand)))
+	args := withIDs(a.IDs, p.sem.limit, a.Wanted, a.Lease.Milliseconds(), p.sem.channel)
+	return p.sem.applyDefault(numbered.Operation{Verb: "acquire", Args: args})
 }
 
-// minRetryableLease is the shortest lease for which a grant that arrives expired is retried.
-// With a lease shorter than a slow round trip, no retry would arrive in time.
-const minRetryableLease = 100 * time.Millisecond
-
-// leaseExpired reports whether permits that were requested at sentAt have expired and are worth a retry.
-func (a *acquisition) leaseExpired(sentAt time.Time) bool {
-	return a.lease >= minRetryableLease && time.Since(sentAt) >= a.lease-lease.Margin(a.lease)
+func (p permitAcquirer) Decode(a *wait.Attempt, reply numbered.Reply) wait.Result {
+	if reply.Detail != "" {
+		p.sem.warnOfStored(reply.Detail)
+	}
+	granted := reply.Granted(a.Count)
+	if granted > 0 && leaseExpired(a.Lease, reply.SentAt) {
+		err := fmt.Errorf("%w: acquire of %s: the reply arrived after the lease expired", errs.ErrUnavailable, errs.Quote(p.sem.Name()))
+		return wait.Result{Err: err, Unusable: granted}
+	}
+	result := parsePermitsBusy(reply.N)
+	result.Granted = granted
+	return result
 }
 
 // parsePermitsBusy decodes a reply of permits_acquire.lua that is not a grant.
 func parsePermitsBusy(code int64) wait.Result {
 	const busyBase, freeLimit = 16, 1 << 14
 	out := wait.Outcome{TTL: -1, Unset: code == codeUnset}
-	code -= busyBase
-	if code >= 0 {
-		out.Free = code % freeLimit
-		out.TTL = max(-1, time.Duration(code/freeLimit-1)*time.Millisecond)
+	if code -= busyBase; code >= 0 {
+		out.Free, out.TTL = code%freeLimit, max(-1, time.Duration(code/freeLimit-1)*time.Millisecond)
 	}
 	return wait.Result{Busy: out}
+}
+
+func (p permitAcquirer) Undo(a *wait.Attempt, from, to int) numbered.Operation {
+	each := len(a.IDs) / a.Count
+	op := p.sem.releaseOp(false, a.IDs[from*each:to*each])
+	op.OnLateResult = func(reply numbered.Reply) { p.sem.handleReleaseReply(reply.N) }
+	return op
+}
+
+// minRetryableLease is the shortest lease for which a grant that arrives expired is retried.
+// With a lease shorter than a slow round trip, no retry would arrive in time.
+const minRetryableLease = 100 * time.Millisecond
+
+// leaseExpired reports whether permits with the lease d that were requested at sentAt have expired and are worth a retry.
+func leaseExpired(d time.Duration, sentAt time.Time) bool {
+	return d >= minRetryableLease && time.Since(sentAt) >= d-lease.Margin(d)
 }

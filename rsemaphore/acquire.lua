@@ -10,19 +10,19 @@
 --          m < 0   busy: the number of free permits is negative
 -- Writes   KEYS[1] if any was granted; the queue of clients      Publishes  see clients.lua
 -- Repeat   see record.lua
-function operations.acquire(n, count)
+function operations.acquire(cmd, n, count)
   local free, set = read_free()
   if not free then
     return set
   end
   n, count = tonumber(n), tonumber(count or 1)
   if not set then
-    note(0, n)
+    note(cmd, 0, n)
     return 2
   end
-  free = share(free)
+  free = share(cmd, free)
   local granted = math.max(0, math.min(count, math.floor(free / n)))
-  note(granted * n, granted < count and n)
+  note(cmd, granted * n, granted < count and n)
   if granted > 0 then
     redis.call('DECRBY', KEYS[1], string.format('%.0f', granted * n))
     free = free - granted * n
@@ -30,6 +30,10 @@ function operations.acquire(n, count)
   return granted == count and 1 or partial(granted, free < 0 and free or 10 + free)
 end
 
-count_free = function()
-  return (read_free())
+operations.add, operations.set = add_free, set_free
+
+-- settle is described in clients.lua.
+function operations.settle(cmd, key, request)
+  local queue, taken, want = finish_ask(cmd, key, request)
+  return queue and '0:' .. queue:settle(read_free(), nil, taken, want) or 0
 end

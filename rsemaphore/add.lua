@@ -11,7 +11,7 @@
 --          3  the number would overflow 53 bits; nothing was written
 -- Writes   KEYS[1], keeping its expiry      Publishes  the new number
 -- Repeat   see record.lua
-function operations.add(n, channel, if_exists)
+local function add_free(cmd, n, channel, if_exists)
   local free, set = read_free()
   if not free then
     return set
@@ -24,6 +24,6 @@ function operations.add(n, channel, if_exists)
     return 3
   end
   redis.call('INCRBY', KEYS[1], n)
-  freed = freed + math.max(tonumber(n), 0)
-  return publish(channel, new) and 1 or 2
+  cmd.freed = (cmd.freed or 0) + math.max(tonumber(n), 0)
+  return publish(cmd, channel, new) and 1 or 2
 end

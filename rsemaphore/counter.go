@@ -20,12 +20,6 @@ import (
 //go:embed *.lua
 var lua embed.FS
 
-// newCounterScript returns a script with the operations that both semaphores share, and those in files.
-func newCounterScript(name string, files ...string) *script.Script {
-	shared := wait.Script + script.Read(lua, "number.lua", "add.lua", "set.lua", "expire.lua", "delete.lua")
-	return numbered.NewScript(name, shared+script.Read(lua, files...))
-}
-
 // Replies of the operations that change the number of permits.
 const (
 	codeMissing       = 0

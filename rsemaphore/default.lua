@@ -12,7 +12,7 @@
 -- Publishes  the default if it was set; then what the operation publishes
 -- Repeat   see record.lua. If the record was lost with the data, a repeated release still
 --          cannot exceed the ceiling
-function operations.with_default(default, channel, name, ...)
+function operations.with_default(cmd, default, channel, name, ...)
   local free, set = read_free()
   if not free then
     return set
@@ -24,13 +24,13 @@ function operations.with_default(default, channel, name, ...)
       return 3
     end
     redis.call('SET', KEYS[1], default)
-    publish(channel, free)
+    publish(cmd, channel, free)
   end
   if name == 'release' then -- never lowers a number that is already above the ceiling
     local accepted = math.max(0, math.min(tonumber(n), tonumber(default) - free))
-    return operations.add(string.format('%.0f', accepted), channel, if_exists)
+    return operations.add(cmd, string.format('%.0f', accepted), channel, if_exists)
   end
-  local reply = operations[name](...)
+  local reply = cmd:run(name, ...)
   if name == 'acquire' and type(reply) == 'number' and free > tonumber(default) then
     return string.format('%.0f:%.0f', reply, free)
   end

@@ -54,13 +54,13 @@ func TestPermitsDefaultScriptCountsOnce(t *testing.T) {
 		reply, state string
 	}{
 		{"unknown permit", "none", false, []any{"release", channel, 1, a}, "-1", "3 []"},
-		{"acquire sets the default", "none", false, []any{"acquire", 2, 30 * minute, channel, a, b}, "1", "1 [a30 b30]"},
-		{"only live permits are subtracted", "none", true, []any{"acquire", 1, 30 * minute, channel, c}, "1", "0 [a30 b30 c30]"},
+		{"acquire sets the default", "none", false, []any{"acquire", 0, 2, 30 * minute, channel, a, b}, "1", "1 [a30 b30]"},
+		{"only live permits are subtracted", "none", true, []any{"acquire", 0, 1, 30 * minute, channel, c}, "1", "0 [a30 b30 c30]"},
 		{"release sets the default", "none", true, []any{"release", channel, 1, c}, "2", "1 [a30 b30]"},
 		{"expired permit above the ceiling", "1", true, []any{"extend", a, 60 * minute, channel}, "1", "1 [a60 b30]"},
 		{"expired permit below the ceiling", "0", true, []any{"extend", a, 60 * minute, channel}, "1", "1 [a60 b30]"},
 		{"one of two is discarded", "2", false, []any{"release", channel, 0, a, b}, "4", "3 []"},
-		{"acquire above the ceiling", "9", false, []any{"acquire", 1, 30 * minute, channel, a}, "1:9", "8 [a30]"},
+		{"acquire above the ceiling", "9", false, []any{"acquire", 0, 1, 30 * minute, channel, a}, "1:9", "8 [a30]"},
 		{"release above the ceiling", "", true, []any{"release", channel, 1, a}, "2", "8 []"},
 		{"add overflows", "none", false, []any{"add", int64(maxPermits), channel, 0}, "3", "none []"},
 		{"add starts from the default", "none", false, []any{"add", -1, channel, 0}, "1", "2 []"},

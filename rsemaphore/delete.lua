@@ -8,7 +8,7 @@
 --          0  it did not exist
 -- Writes   KEYS[1], KEYS[3]      Publishes  nothing
 -- Repeat   see record.lua
-function operations.delete()
+function operations.delete(_)
   local free, set = read_free()
   if not free then
     return set

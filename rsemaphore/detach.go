@@ -2,6 +2,7 @@ package rsemaphore
 
 import (
 	"context"
+	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
@@ -57,35 +58,46 @@ func (e *Expirable) Resume(ctx context.Context, handle string, opts ...Option) (
 	}
 	options.CallSite = hold.CallSiteAt(1)
 	a := e.newAcquisition(opResume, 1, options)
-	to := newIDs(1)[0]
-	transferOp := func(from, to id) numbered.Operation {
-		args := []any{string(from), string(to), a.lease.Milliseconds()}
-		return numbered.Operation{Verb: "resume", Args: args, OnCancel: numbered.Deliver}
-	}
+	r := resumer{name: e.Name(), from: from, to: newIDs(1)[0], lease: a.lease}
 	acquire := func() error {
 		finish := e.markReleasing(ctx, from) // the ID may be that of a permit this client holds
-		request := wait.Request{Class: wait.Class{Wanted: 1}, Wait: options.Wait}
-		grant, err := e.obj.Acquire(ctx, request, object.AcquireSpec{
-			What: opResume,
-			NewAttempt: func(int, bool) object.Attempt {
-				undo := func(int, int) numbered.Operation { return transferOp(to, from) }
-				return object.Attempt{Operation: transferOp(from, to), Undo: undo}
-			},
-			UndoIsIdempotent: true,
-			OnBusy: func(int64) wait.Result {
-				return wait.Result{Err: &errs.NotHeldError{Name: e.Name(), Reason: errs.Lost}}
-			},
-		})
-		a.ids, a.sentAt = []id{to}, grant.SentAt
+		request := wait.Request{What: opResume, Class: wait.Class{Wanted: 1}, Wait: options.Wait, Acquirer: r}
+		grant, err := e.obj.Acquire(ctx, object.Caller{}, request)
+		a.ids, a.sentAt = []id{r.to}, grant.SentAt
 		finish(err == nil, err)
 		return err
 	}
 	undo := func() error { // restore the handle, so that it can be resumed elsewhere
-		_, err := e.obj.Mutate(ctx, opResume, transferOp(to, from))
+		_, err := e.obj.Mutate(ctx, opResume, r.transfer(r.to, r.from))
 		return err
 	}
 	return firstPermit(a.run(ctx, acquire, undo))
 }
+
+// resumer implements wait.Acquirer with permits_resume.lua.
+type resumer struct {
+	name     string
+	from, to id
+	lease    time.Duration
+}
+
+func (r resumer) transfer(from, to id) numbered.Operation {
+	return numbered.Operation{Verb: "resume", Args: []any{string(from), string(to), r.lease.Milliseconds()}, OnCancel: numbered.Deliver}
+}
+
+func (r resumer) Acquire(a *wait.Attempt) numbered.Operation {
+	a.IDs = []id{r.to}
+	return r.transfer(r.from, r.to)
+}
+
+func (r resumer) Decode(_ *wait.Attempt, reply numbered.Reply) wait.Result {
+	if reply.N != numbered.Granted {
+		return wait.Result{Err: &errs.NotHeldError{Name: r.name, Reason: errs.Lost}}
+	}
+	return wait.Result{Granted: 1}
+}
+
+func (r resumer) Undo(*wait.Attempt, int, int) numbered.Operation { return r.transfer(r.to, r.from) }
 
 // parseHandle returns the permit ID in text, which is a handle or an ID.
 func (e *Expirable) parseHandle(text string) (id, error) {

@@ -6,7 +6,7 @@
 -- Returns  the previous number of free permits, which may be negative
 -- Writes   KEYS[1], to 0 if it exists, keeping its expiry      Publishes  nothing
 -- Repeat   see record.lua
-function operations.drain()
+function operations.drain(_)
   local free, set = read_free()
   if not free then
     return set

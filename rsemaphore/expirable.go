@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/numbered"
 	"github.com/holdfast-go/holdfast/internal/object"
 	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/wait"
 )
 
 const (
@@ -24,10 +25,10 @@ const (
 )
 
 var (
-	permitsScript = newCounterScript(
-		"permits", "permits_expiry.lua", "expired.lua", "permits_acquire.lua", "permits_release.lua", "permits_missing.lua",
-		"permits_extend.lua", "permits_resume.lua", "permits_set.lua", "permits_default.lua", "permits_queues.lua",
-	)
+	permitsScript = numbered.NewScript("permits",
+		wait.Script+script.Read(lua, "number.lua", "permits_expiry.lua", "expired.lua", "permits_acquire.lua", "permits_release.lua", "permits_settle.lua"),
+		script.Read(lua, "add.lua", "set.lua", "permits_counter.lua", "expire.lua", "delete.lua", "permits_default.lua",
+			"permits_missing.lua", "permits_extend.lua", "permits_resume.lua", "permits_set.lua"))
 	renewScript  = script.Load(lua, "permits_expiry.lua", "permits_renew.lua")
 	countsScript = script.Load(lua, "permits_look.lua")
 )

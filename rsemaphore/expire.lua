@@ -8,7 +8,7 @@
 --          0  KEYS[1] doesn't exist; nothing was written
 -- Writes   the expiry of KEYS[1] and KEYS[3]      Publishes  nothing
 -- Repeat   see record.lua
-function operations.expire(ttl)
+function operations.expire(_, ttl)
   local free, set = read_free()
   if not free then
     return set

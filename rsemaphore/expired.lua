@@ -12,18 +12,15 @@
 -- Repeat   see record.lua
 local permits, never = KEYS[3], 922337203685477
 
-local function format_int(n)
-  return string.format('%.0f', n)
-end
-
 -- read_state returns the number of free permits, whether it is set, and how many expired permits
 -- are still in the sorted set. If the key holds another kind of value, it fails like read_free.
-local function read_state()
+-- is_empty means that the sorted set is known to be.
+local function read_state(is_empty)
   local free, set = read_free()
   if not free then
     return nil, set
   end
-  local expired = redis.call('ZCOUNT', permits, '-inf', format_int(now))
+  local expired = is_empty and 0 or redis.call('ZCOUNT', permits, '-inf', format_int(now))
   return set and free + expired or 0, set, expired
 end
 
@@ -45,21 +42,5 @@ local function expiry_of(id)
   local score = tonumber(redis.call('ZSCORE', permits, id) or '')
   if score and score > now then
     return score
-  end
-end
-
--- These operations can create the counter.
-for _, name in ipairs({ 'set', 'add' }) do
-  local operation = operations[name]
-  operations[name] = function(...)
-    local is_limited = name == 'set' and redis.call('PTTL', permits) >= 0 -- without a counter, a limit has set that
-    local reply = operation(...)
-    if is_limited and (reply == 1 or reply == 2) then -- collect_expired returns those that have expired
-      redis.call('DECRBY', KEYS[1], redis.call('ZCARD', permits))
-    end
-    if type(reply) == 'number' then
-      sync_expiry(KEYS[1], permits, now)
-    end
-    return reply
   end
 end

@@ -7,15 +7,13 @@ import (
 	"slices"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/wait"
 )
 
 // id is the 16 random bytes that identify a permit in Redis.
-type id string
+type id = wait.ID
 
 const idSize = 16
-
-// String returns the ID as users see it: 32 hex digits.
-func (i id) String() string { return hex.EncodeToString([]byte(i)) }
 
 func newIDs(n int) []id {
 	ids := make([]id, n)

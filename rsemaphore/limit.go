@@ -1,7 +1,5 @@
 package rsemaphore
 
-import "github.com/holdfast-go/holdfast/internal/numbered"
-
 // WithLimit returns a semaphore of the same name that grants a permit only while fewer than n are in use. It sends
 // no command and leaves e unchanged. If n is below 1 or above 2^53 - 1, every call on the result returns ErrInvalid.
 //
@@ -25,14 +23,6 @@ func (e *Expirable) WithLimit(n int64) *Expirable {
 	limited.obj.SetInvalid(limited.validateCount("WithLimit on", n, 1))
 	limited.limit = n
 	return limited
-}
-
-// applyLimit turns an acquire into an acquire_within of permits_acquire.lua, if the semaphore has a limit.
-func (s counter) applyLimit(op numbered.Operation) numbered.Operation {
-	if s.limit != 0 {
-		op.Verb, op.Args = "acquire_within", append([]any{s.limit}, op.Args...)
-	}
-	return op
 }
 
 // validateStored returns ErrInvalid if the semaphore has a limit, which a stored number would not affect.

@@ -24,9 +24,9 @@ local function read_free()
 end
 
 -- publish notifies waiters and reports whether Redis accepted the command. A user without ACL
--- permission for the channel must still be able to release permits. It sets subscribers; see clients.lua.
-local function publish(channel, n)
-  local reply = redis.pcall('PUBLISH', channel, string.format('%.0f', n))
-  subscribers = type(reply) == 'number' and reply or nil
-  return subscribers ~= nil
+-- permission for the channel must still be able to release permits. For cmd, see clients.lua.
+local function publish(cmd, channel, n)
+  local reply = redis.pcall('PUBLISH', channel, format_int(n))
+  cmd.subscribers = type(reply) == 'number' and reply or nil
+  return cmd.subscribers ~= nil
 end

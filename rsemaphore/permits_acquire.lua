@@ -1,7 +1,7 @@
 -- permits_acquire.lua: acquire expirable permits, for as many whole requests as fit.
 --
 -- KEYS     see expired.lua
--- ARGV     limit, only for acquire_within: how many permits may be in use, whatever the counter says. The counter
+-- ARGV     limit: 0, or how many permits may be in use, whatever the counter says. The counter
 --            isn't created, but one that exists is kept in step
 --          wanted: how many permits must be free for each request, an integer > 0
 --          lease: an integer > 0, milliseconds
@@ -16,20 +16,22 @@
 -- Writes   KEYS[1] unless it is absent, KEYS[3] and its expiry; the queue of clients
 -- Publishes  the number of free permits, if some had expired; see also clients.lua
 -- Repeat   see record.lua
-function operations.acquire_within(limit, wanted, lease, channel, ...)
-  local free, set, expired = read_state()
+function operations.acquire(cmd, limit, wanted, lease, channel, ...)
+  limit = limit ~= '0' and limit
+  local stored = limit and redis.call('ZCARD', permits)
+  local free, set, expired = read_state(stored == 0)
   if not free then
     return set
   end
-  local used = limit and redis.call('ZCARD', permits) - expired
+  local used = limit and stored - expired
   free = limit and limit - used or free
   wanted = tonumber(wanted)
   local ids, reply = { ... }, 1
   local each = math.min(wanted, #ids)
   local count = #ids / each
-  local usable = share(free)
+  local usable = share(cmd, free)
   local granted = math.max(0, math.min(count, math.floor(usable / wanted)))
-  note(granted * each, granted < count and wanted)
+  note(cmd, granted * each, granted < count and wanted)
   local ttl = -1
   if granted > 0 then
     if set then
@@ -55,21 +57,13 @@ function operations.acquire_within(limit, wanted, lease, channel, ...)
   collect_expired(expired, set)
   if ttl >= 0 then
     redis.call('PEXPIRE', permits, ttl)
+  elseif not set and granted > 0 and used == 0 then -- these are its only permits; see permits_expiry.lua
+    redis.call('PEXPIRE', permits, lease)
   else
-    sync_expiry(KEYS[1], permits, now, not set and granted > 0 and used == 0)
+    sync_expiry(KEYS[1], permits, now)
   end
   if expired > 0 and free > 0 then
-    publish(channel, free)
+    publish(cmd, channel, free)
   end
   return reply
-end
-
-function operations.acquire(...)
-  return operations.acquire_within(nil, ...)
-end
-
-count_free = function(queue_key)
-  local free, _, expired = read_state()
-  local limit = string.match(queue_key, ':(%d+)$') -- see QueueKey in package sched
-  return free and limit and limit - redis.call('ZCARD', permits) + expired or free
 end

@@ -13,7 +13,7 @@
 -- Publishes  the number of free permits if the default was set; then what the operation
 --          publishes, which for a release includes the permits that are then discarded
 -- Repeat   see record.lua
-function operations.with_default(default, channel, name, ...)
+function operations.with_default(cmd, default, channel, name, ...)
   local free, set, expired = read_state()
   if not free then
     return set
@@ -36,11 +36,11 @@ function operations.with_default(default, channel, name, ...)
     end
     redis.call('SET', KEYS[1], format_int(default - used - expired)) -- collect() adds the expired ones
     if default > used then
-      publish(channel, default - used)
+      publish(cmd, channel, default - used)
     end
   end
   discard(expired)
-  local reply = operations[name](...)
+  local reply = cmd:run(name, ...)
   if name == 'release' then
     discard(math.floor(reply / 2))
   elseif name == 'acquire' and type(reply) == 'number' and set and free + used ~= default then

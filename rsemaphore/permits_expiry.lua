@@ -11,11 +11,11 @@
 -- Writes   through sync_expiry: the expiry of the set      Publishes  nothing
 -- Repeat   safe: the expiry follows from what is stored
 
--- sync_expiry updates the expiry of a set that has one. With is_new, it gives one to any set.
-local function sync_expiry(counter, set, now, is_new)
+-- sync_expiry updates the expiry of a set that has one.
+local function sync_expiry(counter, set, now)
   local century = 3153600000000 -- stands for no expiry, because PERSIST would need another permission
   local old = redis.call('PTTL', set)
-  if not is_new and (old < 0 or old > century / 2) then
+  if old < 0 or old > century / 2 then
     return
   end
   local ttl = redis.pcall('PTTL', counter) -- a renewal doesn't declare this key, and runs while the slot migrates

@@ -10,7 +10,7 @@
 -- Writes   KEYS[3] and its expiry, and KEYS[1] if some have expired; a lease is never shortened
 -- Publishes  the number of free permits, if some had expired
 -- Repeat   see record.lua
-function operations.extend(id, lease, channel)
+function operations.extend(cmd, id, lease, channel)
   local free, set, expired = read_state()
   if not free then
     return set
@@ -22,7 +22,7 @@ function operations.extend(id, lease, channel)
   end
   sync_expiry(KEYS[1], permits, now)
   if set and expired > 0 then
-    publish(channel, free)
+    publish(cmd, channel, free)
   end
   return expires_at and 1 or 0
 end

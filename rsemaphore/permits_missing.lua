@@ -7,7 +7,7 @@
 --          i  the i-th is unknown or has expired
 -- Writes   nothing      Publishes  nothing
 -- Repeat   see record.lua
-function operations.missing(...)
+function operations.missing(_, ...)
   for i, id in ipairs({ ... }) do
     if not expiry_of(id) then
       return i

@@ -11,7 +11,7 @@
 -- Writes   KEYS[1] unless it is absent, KEYS[3] and its expiry
 -- Publishes  the number of free permits if it changed; without a counter, the number released
 -- Repeat   see record.lua
-function operations.release(channel, all, ...)
+function operations.release(cmd, channel, all, ...)
   local free, set, expired = read_state()
   if not free then
     return set
@@ -38,11 +38,11 @@ function operations.release(channel, all, ...)
   if set and released > 0 then
     redis.call('INCRBY', KEYS[1], released)
   end
-  freed = freed + released
+  cmd.freed = (cmd.freed or 0) + released
   sync_expiry(KEYS[1], permits, now)
   local published = true
   if released + expired > 0 then
-    published = publish(channel, free + released)
+    published = publish(cmd, channel, free + released)
   end
   return unknown and -unknown or 2 * released + (published and 0 or 1)
 end

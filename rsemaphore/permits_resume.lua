@@ -10,7 +10,7 @@
 -- Writes   KEYS[3] and its expiry; a lease is never shortened, except that an unlimited one becomes lease
 -- Publishes  nothing
 -- Repeat   see record.lua
-function operations.resume(from, to, lease)
+function operations.resume(_, from, to, lease)
   local expires_at = expiry_of(from)
   if not expires_at then
     return 0

@@ -54,30 +54,30 @@ func TestDuplicatePermitRequestsChangeNothing(t *testing.T) {
 		wantReply string // "" for a busy reply, which contains a time
 		state     string
 	}{
-		{"a asks for nothing", "acquire", []any{1, m30, channel, a}, "2", "none []"},
+		{"a asks for nothing", "acquire", []any{0, 1, m30, channel, a}, "2", "none []"},
 		{"set", "set", []any{3, channel, 0}, "1", "3 []"},
-		{"a enters", "acquire", []any{1, m30, channel, a}, "1", "2 [a30]"},
-		{"b and c enter", "acquire", []any{2, m60, channel, b, c}, "1", "0 [a30 b60 c60]"},
-		{"d is refused", "acquire", []any{1, m60, channel, d}, "", "0 [a30 b60 c60]"},
+		{"a enters", "acquire", []any{0, 1, m30, channel, a}, "1", "2 [a30]"},
+		{"b and c enter", "acquire", []any{0, 2, m60, channel, b, c}, "1", "0 [a30 b60 c60]"},
+		{"d is refused", "acquire", []any{0, 1, m60, channel, d}, "", "0 [a30 b60 c60]"},
 		{"d and a unknown one can't leave", "release", []any{channel, 1, a, d}, "-2", "0 [a30 b60 c60]"},
 		{"those leave who are there", "release", []any{channel, 0, b, d}, "2", "1 [a30 c60]"},
 		{"b is missing", "missing", []any{a, b, c}, "2", "1 [a30 c60]"},
 		{"a and c are there", "missing", []any{a, c}, "0", "1 [a30 c60]"},
-		{"d enters as the first of two", "acquire", []any{2, m60, channel, d}, "", "1 [a30 c60]"},
+		{"d enters as the first of two", "acquire", []any{0, 2, m60, channel, d}, "", "1 [a30 c60]"},
 		{"a extends", "extend", []any{a, m90, channel}, "1", "1 [a90 c60]"},
 		{"a doesn't shorten", "extend", []any{a, m30, channel}, "1", "1 [a90 c60]"},
 		{"b extends what it hasn't", "extend", []any{b, m30, channel}, "0", "1 [a90 c60]"},
 		{"five in all", "total", []any{5, channel}, "1", "3 [a90 c60]"},
 		{"one in all", "total", []any{1, channel}, "1", "-1 [a90 c60]"},
 		{"three more", "add", []any{3, channel, 0}, "1", "2 [a90 c60]"},
-		{"d enters, and e is to follow", "acquire", []any{2, m30, channel, d}, "1", "1 [a90 c60 d30]"},
-		{"e follows", "acquire", []any{1, m30, channel, e}, "1", "0 [a90 c60 d30 e30]"},
+		{"d enters, and e is to follow", "acquire", []any{0, 2, m30, channel, d}, "1", "1 [a90 c60 d30]"},
+		{"e follows", "acquire", []any{0, 1, m30, channel, e}, "1", "0 [a90 c60 d30 e30]"},
 		{"c passes it to b", "resume", []any{c, letter('B'), m30}, "1", "0 [B60 a90 d30 e30]"},
 		{"c can't pass it twice", "resume", []any{c, letter('C'), m30}, "0", "0 [B60 a90 d30 e30]"},
 		{"d leaves", "release", []any{channel, 1, d}, "2", "1 [B60 a90 e30]"},
 		{"it all goes in an hour", "expire", []any{60 * minute}, "1", "1 1h0m0s [B60 a90 e30]"},
 		{"a, b and e leave", "release", []any{channel, 1, a, letter('B'), e}, "6", "4 1h0m0s []"},
-		{"f enters", "acquire", []any{1, m90, channel, letter('f')}, "1", "3 1h0m0s [f90]"},
+		{"f enters", "acquire", []any{0, 1, m90, channel, letter('f')}, "1", "3 1h0m0s [f90]"},
 		{"deleted", "delete", nil, "1", "none []"},
 		{"f leaves nothing", "release", []any{channel, 1, letter('f')}, "-1", "none []"},
 	} {
@@ -101,9 +101,9 @@ func TestFirstOperationCollectsExpiredPermits(t *testing.T) {
 		state     string
 		published string
 	}{
-		{"acquire", "acquire", []any{2, 30 * minute, "CH", letter('x'), letter('y')}, "1", "1 [c60 x30 y30]", "1"},
-		{"acquire of all", "acquire", []any{3, 30 * minute, "CH", letter('x'), letter('y'), letter('z')}, "1", "0 [c60 x30 y30 z30]", ""},
-		{"refused acquire", "acquire", []any{4, 30 * minute, "CH", letter('w'), letter('x'), letter('y'), letter('z')}, "", "3 [c60]", "3"},
+		{"acquire", "acquire", []any{0, 2, 30 * minute, "CH", letter('x'), letter('y')}, "1", "1 [c60 x30 y30]", "1"},
+		{"acquire of all", "acquire", []any{0, 3, 30 * minute, "CH", letter('x'), letter('y'), letter('z')}, "1", "0 [c60 x30 y30 z30]", ""},
+		{"refused acquire", "acquire", []any{0, 4, 30 * minute, "CH", letter('w'), letter('x'), letter('y'), letter('z')}, "", "3 [c60]", "3"},
 		{"release", "release", []any{"CH", 1, letter('c')}, "2", "4 []", "4"},
 		{"release of an expired one", "release", []any{"CH", 1, letter('a')}, "-1", "3 [c60]", "3"},
 		{"extend", "extend", []any{letter('c'), 90 * minute, "CH"}, "1", "3 [c90]", "3"},
@@ -156,7 +156,7 @@ func TestManyExpiredPermitsAreCollectedInChunks(t *testing.T) {
 	_, err := pipe.Exec(t.Context())
 	require.NoError(t, err)
 	for i, want := range []string{"999 1501", "1998 502", "2497 3", "2496 4"} { // free and in the set, the expired included
-		require.Equal(t, "1", b.Run("acquire", 2499-i, 60*minute, b.channel, letter('a'+byte(i))))
+		require.Equal(t, "1", b.Run("acquire", 0, 2499-i, 60*minute, b.channel, letter('a'+byte(i))))
 		require.Equal(t, want, fmt.Sprint(b.state(), " ", b.rdb.ZCard(t.Context(), permitsKey(b.key)).Val()))
 	}
 }
@@ -167,10 +167,10 @@ func TestBusyReplyReportsWhenEnoughExpire(t *testing.T) {
 	b := newBench(t, permitsScript, (*bench).used)
 	require.NoError(t, b.rdb.Set(t.Context(), b.key, 4, 0).Err())
 	for i, lease := range []int{50 * minute, 20 * minute, 80 * minute} {
-		require.Equal(t, "1", b.Run("acquire", 1, lease, channel, letter('a'+byte(i))))
+		require.Equal(t, "1", b.Run("acquire", 0, 1, lease, channel, letter('a'+byte(i))))
 	}
 	for n, want := range map[int]time.Duration{2: 20 * time.Minute, 3: 50 * time.Minute, 4: 80 * time.Minute, 5: -1} {
-		code, err := strconv.ParseInt(b.Run("acquire", n, 1000, channel, letter('p')), 10, 64)
+		code, err := strconv.ParseInt(b.Run("acquire", 0, n, 1000, channel, letter('p')), 10, 64)
 		require.NoError(t, err)
 		out := parsePermitsBusy(code).Busy
 		require.False(t, out.Granted)
@@ -216,7 +216,7 @@ func TestOneOperationGrantsTheRequestsThatFit(t *testing.T) {
 	for _, c := range []byte("abcdef") {
 		args = append(args, letter(c))
 	}
-	granted, refusal, _ := strings.Cut(b.Run("acquire", args...), "/")
+	granted, refusal, _ := strings.Cut(b.Run("acquire", append([]any{0}, args...)...), "/")
 	require.Equal(t, "2", granted)
 	require.Equal(t, "1 [a60 b60 c60 d60]", b.used())
 	code, err := strconv.ParseInt(refusal, 10, 64)

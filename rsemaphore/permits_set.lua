@@ -9,7 +9,7 @@
 -- Writes   KEYS[1], which keeps its expiry and may become negative; removes expired permits
 --          from KEYS[3]      Publishes  n, if anything changed
 -- Repeat   see record.lua
-function operations.total(n, channel)
+function operations.total(cmd, n, channel)
   local free, set, expired = read_state()
   if not free then
     return set
@@ -22,5 +22,5 @@ function operations.total(n, channel)
   end
   redis.call('INCRBY', KEYS[1], format_int(delta))
   sync_expiry(KEYS[1], permits, now)
-  return publish(channel, tonumber(n)) and 1 or 2
+  return publish(cmd, channel, tonumber(n)) and 1 or 2
 end

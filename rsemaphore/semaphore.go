@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/numbered"
 	"github.com/holdfast-go/holdfast/internal/object"
+	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/wait"
 )
 
@@ -26,7 +27,9 @@ func Wait(d time.Duration) Option { return hold.Wait(d) }
 // d is rounded up to whole milliseconds and capped at a century. If d is not positive, the call returns ErrInvalid.
 func Lease(d time.Duration) Option { return hold.Lease(d) }
 
-var semaphoreScript = newCounterScript("semaphore", "acquire.lua", "drain.lua", "default.lua")
+var semaphoreScript = numbered.NewScript("semaphore",
+	wait.Script+script.Read(lua, "number.lua", "add.lua", "set.lua", "acquire.lua", "default.lua"),
+	script.Read(lua, "drain.lua", "expire.lua", "delete.lua"))
 
 // Replies of acquire.lua other than a grant.
 const (
@@ -111,21 +114,8 @@ func (s *Semaphore) acquire(ctx context.Context, n int64, opts []Option, blockin
 	}
 	finish := s.obj.Svc.BeginAcquire(s.subject(ctx, n))
 	request := s.request(n, options, blocking)
-	if s.defaultPermits != 0 {
-		request.OnDetail = s.warnOfStored
-	}
-	_, err := s.obj.Acquire(ctx, request, object.AcquireSpec{
-		What:   opAcquire,
-		Caller: object.Caller{Kind: "semaphore", Site: hold.CallSiteAt(2)},
-		NewAttempt: func(count int, _ bool) object.Attempt {
-			return object.Attempt{
-				Operation: s.applyDefault(numbered.Operation{Verb: "acquire", Args: []any{n, count}}),
-				Undo:      func(from, to int) numbered.Operation { return s.releaseOp(n*int64(to-from), true) },
-			}
-		},
-		OnBusy:   parseBusy,
-		OnUndone: func(code int64) { s.wakeLocalWaiters(code == codePublishDenied) },
-	})
+	request.What, request.Acquirer = opAcquire, countAcquirer{s}
+	_, err := s.obj.Acquire(ctx, object.Caller{Kind: "semaphore", Site: hold.CallSiteAt(2)}, request)
 	isReported := false
 	defer func() {
 		if err == nil && !isReported { // the observer has called runtime.Goexit, so nobody would release them
@@ -142,12 +132,28 @@ func (s *Semaphore) subject(ctx context.Context, n int64) hold.Subject {
 	return hold.Subject{Name: s.Name(), Kind: "semaphore", Permits: n, Context: ctx}
 }
 
-// parseBusy decodes a reply of acquire.lua that is not a grant.
-func parseBusy(code int64) wait.Result {
-	if code >= codeFreeBase {
-		return wait.Result{Busy: wait.Outcome{TTL: -1, Free: code - codeFreeBase}}
+// countAcquirer implements wait.Acquirer with acquire.lua.
+type countAcquirer struct{ sem *Semaphore }
+
+func (c countAcquirer) Acquire(a *wait.Attempt) numbered.Operation {
+	return c.sem.applyDefault(numbered.Operation{Verb: "acquire", Args: []any{a.Wanted, a.Count}})
+}
+
+func (c countAcquirer) Decode(a *wait.Attempt, reply numbered.Reply) wait.Result {
+	if reply.Detail != "" {
+		c.sem.warnOfStored(reply.Detail)
 	}
-	return wait.Result{Busy: wait.Outcome{TTL: -1, Free: min(code, 0), Unset: code == codeUnset}}
+	busy := wait.Outcome{TTL: -1, Free: min(reply.N, 0), Unset: reply.N == codeUnset}
+	if reply.N >= codeFreeBase {
+		busy.Free = reply.N - codeFreeBase
+	}
+	return wait.Result{Granted: reply.Granted(a.Count), Busy: busy}
+}
+
+func (c countAcquirer) Undo(a *wait.Attempt, from, to int) numbered.Operation {
+	op := c.sem.releaseOp(a.Wanted*int64(to-from), true)
+	op.OnLateResult = func(reply numbered.Reply) { c.sem.wakeLocalWaiters(reply.N == codePublishDenied) }
+	return op
 }
 
 // Release adds n free permits. It does not check that the caller acquired them.

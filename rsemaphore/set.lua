@@ -10,7 +10,7 @@
 --          0  it was already set; nothing was written
 -- Writes   KEYS[1]      Publishes  the number
 -- Repeat   see record.lua
-function operations.set(n, channel, ttl)
+local function set_free(cmd, n, channel, ttl)
   local free, set = read_free()
   if not free then
     return set
@@ -23,5 +23,5 @@ function operations.set(n, channel, ttl)
   else
     redis.call('SET', KEYS[1], n, 'PX', ttl)
   end
-  return publish(channel, tonumber(n)) and 1 or 2
+  return publish(cmd, channel, tonumber(n)) and 1 or 2
 end

@@ -19,6 +19,7 @@ type Options struct {
 	MinHold         time.Duration
 	MinHoldDeferred bool          // Unlock ignores MinHold unless Impl.ReserveFor was called; see rlock.MayStay
 	MaxHold         time.Duration // 0: no limit
+	UseBy           time.Time     // see the option
 	Role            Role
 	CallSite        CallSite // 0 if the user called the lock directly
 }
@@ -33,7 +34,7 @@ func (o *Options) Waits(blocking bool) bool {
 
 // ForMember returns the options that a multi lock or quorum passes to each of its members.
 //
-// Wait is omitted, because the group decides how long to wait for each member. The minimum hold time is
+// Wait and UseBy are omitted, because the group decides how long to wait for each member. The minimum hold time is
 // deferred and the maximum omitted, because both start only when the whole group is acquired. The result has no
 // spare capacity, so members can append to it concurrently.
 func (o *Options) ForMember() []Option {
@@ -76,6 +77,12 @@ func AtMost(d time.Duration) Option {
 // MayStay implements rlock.MayStay.
 func MayStay(d time.Duration) Option {
 	return func(o *Options) { o.MinHold, o.MinHoldDeferred = d, true }
+}
+
+// UseBy tells a lock when a grant stops being of use to a multi lock or quorum, which has more to do afterwards. The lock
+// passes the waiter over as if that were its deadline, but the call doesn't end then.
+func UseBy(t time.Time) Option {
+	return func(o *Options) { o.UseBy = t }
 }
 
 // Apply applies the options that aren't nil to target, and returns target.

@@ -20,6 +20,7 @@ func TestForMemberHandlesEveryField(t *testing.T) {
 		MaxHold:         time.Hour,
 		Role:            Standing,
 		CallSite:        1,
+		UseBy:           time.Now(),
 	}
 	member := Options{
 		Lease:           time.Minute,

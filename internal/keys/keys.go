@@ -12,17 +12,19 @@ import (
 const MaxName = 32 << 10
 
 // Prefixed returns label:{name}, or label:name if name has its own hash tag.
-func Prefixed(label, name string) string { return tagged(label+":", name, "") }
+func Prefixed(label, name string) string {
+	if strings.Contains(name, "{") {
+		return label + ":" + name
+	}
+	return label + ":{" + name + "}"
+}
 
 // Suffixed returns {name}:label, or name:label if name has its own hash tag.
-func Suffixed(name, label string) string { return tagged("", name, ":"+label) }
-
-// tagged returns name between before and after. It wraps name in braces unless it has its own hash tag.
-func tagged(before, name, after string) string {
+func Suffixed(name, label string) string {
 	if strings.Contains(name, "{") {
-		return before + name + after
+		return name + ":" + label
 	}
-	return before + "{" + name + "}" + after
+	return "{" + name + "}:" + label
 }
 
 // Private returns a key that Redisson doesn't use: name:holdfast:{name}:label, or name:holdfast:label if name has

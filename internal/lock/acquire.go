@@ -25,7 +25,7 @@ func (e *entry) onAcquireReplyLocked(now time.Time, c *command, reply script.Rep
 		defer e.settleFairLineLocked(c, res.head)
 	}
 	if c.args.Clients.Mode != "" && (res.code == codeOK || res.code == codeBusy) {
-		c.line.client.OnReply(res.clients)
+		c.line.contender.OnReply(res.clients)
 	}
 	if res.code == codeOK || res.code == codeNotHeld {
 		e.completeReleasesLocked(now, c.ops, res.code == codeOK) // see handoffCommandLocked
@@ -100,7 +100,7 @@ func (e *entry) onGrantedLocked(now time.Time, c *command, sentAt time.Time, res
 // exclusive lock goes to the waiter that is next now.
 func (e *entry) granteesLocked(now time.Time, c *command) []*waiter {
 	if c.line.id == lineExclusive && !e.isHeldLocked() {
-		if w := c.line.next(now, e.needLocked()); w != nil && c.waiter.req.hasSameTerms(&w.req) {
+		if w := c.line.Next(now, e.needLocked()); w != nil && c.waiter.req.hasSameTerms(&w.req) {
 			return []*waiter{w}
 		}
 	}
@@ -179,7 +179,7 @@ func (e *entry) onBusyLocked(now time.Time, c *command, res result) {
 		if res.clients.OfferEnds > 0 && ttl == 0 { // the lock is free, but offered to another client
 			ttl = -1
 		}
-		interval, ttl = l.client.Await(now, c.args.name(), res.clients, ttl), -1
+		interval, ttl = l.contender.Await(now, c.args.name(), res.clients, ttl), -1
 	}
 	if l.ticket != nil && res.clients.Place <= sched.Front { // the first writer's ticket keeps readers out for all
 		interval = min(interval, e.heartbeatInterval(kind.Queue))

@@ -13,7 +13,7 @@ func (e *entry) nextAttemptLocked(now time.Time, reentrant *waiter) (*command, t
 		return c, time.Time{}
 	}
 	tickets := &e.active.tickets
-	if l := e.lineLocked(lineFair); l != nil && l.waiters.isEmpty() && (closing || !e.rejoinLastLocked(l)) {
+	if l := e.lineLocked(lineFair); l != nil && l.First() == nil && (closing || !e.rejoinLastLocked(l)) {
 		tickets.dequeueAll()
 	}
 	switch {
@@ -22,7 +22,7 @@ func (e *entry) nextAttemptLocked(now time.Time, reentrant *waiter) (*command, t
 	case closing:
 		return nil, time.Time{}
 	case !e.lineLocked(lineResume).isEmpty(): // nobody else can acquire while the handle holds the lock
-		return e.acquireCommandLocked(now, e.lineLocked(lineResume).waiters.first()), time.Time{}
+		return e.acquireCommandLocked(now, e.lineLocked(lineResume).First()), time.Time{}
 	case reentrant != nil:
 		return e.acquireCommandLocked(now, reentrant), time.Time{}
 	}
@@ -44,9 +44,9 @@ func (e *entry) nextAttemptLocked(now time.Time, reentrant *waiter) (*command, t
 	case due.id == lineFair:
 		return e.fairCommandLocked(now, due), time.Time{}
 	case due.id == lineReaders:
-		return e.acquireCommandLocked(now, due.waiters.first()), time.Time{}
+		return e.acquireCommandLocked(now, due.First()), time.Time{}
 	}
-	return e.acquireCommandLocked(now, due.next(now, e.needBeforeAcquireLocked())), time.Time{}
+	return e.acquireCommandLocked(now, due.Next(now, e.needBeforeAcquireLocked())), time.Time{}
 }
 
 // attemptDueLocked returns when l makes its next attempt, and false if it makes none.
@@ -70,15 +70,15 @@ func (e *entry) attemptDueLocked(now time.Time, l *line) (at time.Time, ok bool)
 
 // blockingDueLocked is attemptDueLocked for the exclusive line or the readers, if all their calls wait.
 func (e *entry) blockingDueLocked(l *line) (at time.Time, ok bool) {
-	kind := l.anyWaiter().req.kind
+	kind := l.Any().req.kind
 	if kind.Queue == nil || l.ticket != nil {
 		at = l.nextAttempt
 	}
 	if e.holdsBlockLocked(l.mode()) { // the release of the local hold wakes the sender
 		return at, kind.Queue != nil
 	}
-	if l.client != nil && !at.IsZero() {
-		at = earliest(at, l.client.RefreshAt())
+	if l.contender != nil && !at.IsZero() {
+		at = earliest(at, l.contender.RefreshAt())
 	}
 	return at, true
 }
@@ -101,15 +101,15 @@ func (e *entry) acquireCommandLocked(now time.Time, w *waiter) *command {
 	case lineReaders:
 		e.gatherReadersLocked(c)
 	case lineExclusive:
-		if l.client.isQueued() { // a spin lock has no channel, but must refresh the ticket that a plain waiter got
-			c.args.Channel = l.client.name.Channel
+		if l.contender.IsQueued() { // a spin lock has no channel, but must refresh the ticket that a plain waiter got
+			c.args.Channel = l.contender.Name().Channel
 		}
 		e.queueAttemptLocked(now, c)
 	case lineResume, lineFair:
 	}
 	if l.ticket != nil {
 		c.tickets.join = []*ticket{l.ticket}
-		c.args.Ticket, c.args.HeartbeatTimeout = l.ticket.Ticket, req.kind.Queue.HeartbeatTimeout
+		c.args.Ticket, c.args.HeartbeatTimeout = l.ticket.TicketArgs, req.kind.Queue.HeartbeatTimeout
 	}
 	e.claim.leaseRequested(c.args.Lease)
 	switch {

@@ -16,9 +16,12 @@ import (
 //go:embed *.lua
 var lua embed.FS
 
-// LoadQueued is script.Load for a script whose arguments end with those of Args.Clients.
+// QueueScript must precede a script whose arguments end with those of Args.Clients.
+var QueueScript = sched.Script + script.Read(lua, "lib_clients.lua")
+
+// LoadQueued is script.Load for such a script.
 func LoadQueued(files embed.FS, names ...string) *script.Script {
-	return script.New(names[len(names)-1], sched.Script+script.Read(lua, "lib_clients.lua")+script.Read(files, names...))
+	return script.New(names[len(names)-1], QueueScript+script.Read(files, names...))
 }
 
 var offerScript = LoadQueued(lua, "offer.lua")
@@ -30,45 +33,25 @@ func offerCall(a Args) script.Call {
 // name returns the lock of a command, as package sched identifies it.
 func (a *Args) name() sched.Name { return sched.Name{Key: a.Key, Channel: a.Channel} }
 
-// clientTicket is the ticket of the exclusive line.
-type clientTicket struct {
-	sched.Ticket
-	name     sched.Name // as of the last attempt
-	notified bool       // the sender has yet to handle a wakeup
-}
-
-// addCallerLocked makes the ticket cover w, which waits in the exclusive line.
+// addCallerLocked makes the ticket of the exclusive line cover w.
 func (e *entry) addCallerLocked(w *waiter) {
 	l := w.line
-	if l.client == nil {
-		l.client = &clientTicket{Ticket: e.svc.Scheduler.NewTicket(func() { e.onClientNotified(l) })}
+	if l.contender == nil {
+		l.contender = new(e.svc.Scheduler.NewContender(func() { e.onNotified(l) }))
 	}
-	l.client.AddCaller(w.req.deadline, e.needBeforeAcquireLocked(), w.req.waitEnd())
+	l.contender.AddCaller(w.Deadline, e.needBeforeAcquireLocked(), w.req.waitEnd())
 }
-
-func (e *entry) onClientNotified(l *line) {
-	e.lock()
-	defer e.unlock()
-	if l.blocking > 0 {
-		l.client.notified = true
-		e.wakeSenderLocked()
-	}
-}
-
-// isQueued reports whether Redis has the ticket. t may be nil.
-func (t *clientTicket) isQueued() bool { return t != nil && t.IsQueued() }
 
 // queueAttemptLocked makes c, an acquire of the exclusive line, use the queue if anybody waits.
 func (e *entry) queueAttemptLocked(now time.Time, c *command) {
 	l, mode := c.line, sched.Wait
-	if e.claim.owned || c.args.Channel == "" || l.blocking == 0 && !l.client.isQueued() {
+	if e.claim.owned || c.args.Channel == "" || l.blocking == 0 && !l.contender.IsQueued() {
 		return
 	}
 	if l.blocking == 0 {
 		mode = sched.Take
 	}
-	l.client.name = c.args.name()
-	c.args.Clients = l.client.Attempt(now, l.client.name, mode, 1)
+	c.args.Clients = l.contender.Attempt(now, c.args.name(), mode, 1)
 }
 
 // queueReleaseLocked makes c, a release, offer the lock to the queue. The outsiders get a turn after each time slice.
@@ -84,11 +67,11 @@ func (e *entry) queueReleaseLocked(c *command) {
 // isn't retried: a ticket that stays costs the other clients one grace at most.
 func (e *entry) leaveCommandLocked() *command {
 	l := e.lineLocked(lineExclusive)
-	if l == nil || l.blocking > 0 || !l.client.isQueued() {
+	if l == nil || l.blocking > 0 || !l.contender.IsQueued() {
 		return nil
 	}
-	name := l.client.name
-	return &command{kind: cmdLeave, build: offerCall, args: Args{Key: name.Key, Channel: name.Channel, Clients: l.client.Leave(name)}}
+	name := l.contender.Name()
+	return &command{kind: cmdLeave, build: offerCall, args: Args{Key: name.Key, Channel: name.Channel, Clients: l.contender.Leave(name)}}
 }
 
 // followUp checks on the offers that a command has made. It needs no entry.

@@ -5,7 +5,7 @@
 //
 //   - An entry is this client's state for one lock. The table maps keys to entries.
 //   - A waiter is one call of Lock, TryLock or Resume that can't be granted in memory at once.
-//   - A line is a local queue of waiters that share their attempts: exclusive, readers, fair, or resume.
+//   - A line is a sched.Line of waiters that share their attempts: exclusive, readers, fair, or resume.
 //   - A grant is one hold, as the entry knows it. The caller gets a Hold that points to it.
 //   - The claim is what Redis holds for this client. All grants of an entry share it.
 //   - A pending operation is a change to the grants that Redis has yet to confirm.
@@ -67,7 +67,7 @@
 //	request.go     what a caller asked for
 //	waiter.go      enqueueing, timing out and canceling waiters
 //	admit.go       what needs no reply: limits, re-entries, tries that must fail
-//	line.go        a line: who is next, its schedule and its subscription
+//	line.go        a line: its schedule and its subscription
 //	acquire.go     replies to acquire: granted, busy, failed
 //	grant.go       adding and ending a grant; its lease and minimum hold time
 //	pending.go     pending operations; replies to update and release

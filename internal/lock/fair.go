@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/holdfast-go/holdfast/internal/sched"
 )
 
 // Each waiter of a fair lock has a ticket, and the local line has the same order as the queue in Redis. So only the
@@ -36,13 +38,13 @@ func (e *entry) takeTicketLocked(w *waiter) {
 		e.active.fair = &fairQueue{}
 	}
 	w.ticket = newTicket(w)
-	w.line.waiters.push(w)
+	w.line.Join(w)
 	e.active.fair.joining.push(w.ticket)
 }
 
 // fairDueLocked returns when the fair line l makes its next attempt, and false if it makes none.
 func (e *entry) fairDueLocked(now time.Time, l *line) (time.Time, bool) {
-	first := l.waiters.first()
+	first := l.First()
 	if first == nil {
 		return now, !l.tries.isEmpty()
 	}
@@ -55,8 +57,8 @@ func (e *entry) fairDueLocked(now time.Time, l *line) (time.Time, bool) {
 		return now, true
 	}
 	at := earliest(l.nextAttempt, q.heartbeatAt)
-	if first != l.waiters.last() || !first.ticket.requeued {
-		at = earliest(at, first.req.deadline.NearAt(e.lastAttemptNeedLocked()))
+	if first != l.Last() || !first.ticket.requeued {
+		at = earliest(at, first.Deadline.NearAt(e.lastAttemptNeedLocked()))
 	}
 	return at, true
 }
@@ -71,7 +73,7 @@ func (e *entry) lastAttemptNeedLocked() time.Duration {
 // scripts, any other attempt of this client would mean that nobody wants that grant.
 func (e *entry) maybeGrantedLocked() *waiter {
 	if l := e.lineLocked(lineFair); l != nil {
-		if w := l.waiters.first(); w != nil && w.ticket.maybeGranted {
+		if w := l.First(); w != nil && w.ticket.maybeGranted {
 			return w
 		}
 	}
@@ -80,38 +82,38 @@ func (e *entry) maybeGrantedLocked() *waiter {
 
 // fairCommandLocked makes the next attempt of the fair line l.
 func (e *entry) fairCommandLocked(now time.Time, l *line) *command {
-	if l.waiters.isEmpty() {
+	if l.First() == nil {
 		return e.acquireCommandLocked(now, l.tries.first())
 	}
-	w := l.waiters.first()
-	for !w.ticket.maybeGranted && w != l.waiters.last() && w.req.deadline.IsNear(now, e.needBeforeAcquireLocked()) {
+	w := l.First()
+	for !w.ticket.maybeGranted && w != l.Last() && w.Deadline.IsNear(now, e.needBeforeAcquireLocked()) {
 		e.active.tickets.leave(w.ticket) // a grant would come too late
-		l.passOverFirst()
-		w = l.waiters.first()
+		l.PassOver(w)
+		w = l.First()
 	}
 	sent := e.fairBatchLocked(now, l)
 	c := e.newAcquireLocked(now, w)
 	c.tickets = sent
 	c.args.HolderID = e.table.newHolderID(w.req.scope.Owner) // later than the IDs of the tickets
-	c.args.Ticket, c.args.HeartbeatTimeout = w.ticket.Ticket, w.req.kind.Queue.HeartbeatTimeout
+	c.args.Ticket, c.args.HeartbeatTimeout = w.ticket.TicketArgs, w.req.kind.Queue.HeartbeatTimeout
 	c.args.Batch = TicketBatch{
 		Remove:  ticketArgs(sent.remove),
 		Refresh: ticketArgs(sent.refresh),
 		Join:    ticketArgs(sent.join),
 		Leave:   ticketArgs(sent.leave),
-		Requeue: w == l.waiters.last() && !w.ticket.requeued && w.req.deadline.IsNear(now, e.lastAttemptNeedLocked()),
+		Requeue: w == l.Last() && !w.ticket.requeued && w.Deadline.IsNear(now, e.lastAttemptNeedLocked()),
 	}
 	return c
 }
 
 // fairBatchLocked chooses the tickets of an attempt for the first waiter of l.
 func (e *entry) fairBatchLocked(now time.Time, l *line) sentTickets {
-	q, first, last := e.active.fair, l.waiters.first(), l.waiters.last()
+	q, first, last := e.active.fair, l.First(), l.Last()
 	sent := sentTickets{attempt: first.ticket, remove: firstBatch(e.active.tickets.withAcquire)}
 
 	if len(q.toRefresh) == 0 && !now.Before(q.heartbeatAt) {
 		q.heartbeatAt = now.Add(first.req.kind.Queue.HeartbeatTimeout / heartbeatsPerTimeout)
-		for w := range l.waiters.all() {
+		for w := range l.waiting() {
 			if w.ticket.state == ticketQueued {
 				q.toRefresh = append(q.toRefresh, w.ticket)
 			}
@@ -129,8 +131,8 @@ func (e *entry) fairBatchLocked(now time.Time, l *line) sentTickets {
 	}
 
 	need := e.lastAttemptNeedLocked()
-	for w := range l.waiters.all() {
-		if w == last || !w.req.deadline.IsNear(now, need) || w.ticket.ID == "" || len(sent.leave) == maxTicketsPerCommand {
+	for w := range l.waiting() {
+		if w == last || !w.Deadline.IsNear(now, need) || w.ticket.ID == "" || len(sent.leave) == maxTicketsPerCommand {
 			break
 		}
 		if !w.failsIfBusy() {
@@ -170,29 +172,28 @@ func (e *entry) onFairBatchLocked(now time.Time, c *command, res result) {
 	e.rejoinLocked(l, res.missing)
 }
 
-// settleFairLineLocked moves the waiters whose tickets have left with an attempt aside, and prepares the next
+// settleFairLineLocked passes over the waiters whose tickets have left with an attempt, and prepares the next
 // attempt. head is the first ticket in Redis if the lock is free.
 func (e *entry) settleFairLineLocked(c *command, head string) {
 	l := c.line
-	if len(c.tickets.leave) > 0 {
-		l.waiters.remove(func(w *waiter) bool {
-			if !w.ticket.isWanted() {
-				l.aside.push(w)
-			}
-			return !w.ticket.isWanted()
-		})
+	for _, t := range c.tickets.leave {
+		if w := t.waiter; w.ticket == t && !t.isWanted() && w.IsInLine() && !w.IsPassedOver() {
+			l.PassOver(w)
+		}
 	}
 	if !strings.HasPrefix(head, e.svc.ClientID+":") {
 		return
 	}
-	w := l.waiters.find(func(w *waiter) bool { return w.ticket.ID == head })
-	if w == nil {
+	for w := range l.waiting() {
+		if w.ticket.ID != head {
+			continue
+		}
+		if w != l.First() { // after a retry, Redis may have another order
+			l.JoinFront(w)
+		}
+		l.attemptNow()
 		return
 	}
-	if w != l.waiters.first() { // after a retry, Redis may have another order
-		l.waiters.pushFront(w)
-	}
-	l.attemptNow()
 }
 
 // rejoinLocked moves the waiters whose tickets Redis no longer has to the end of the line, with new tickets. That
@@ -205,17 +206,11 @@ func (e *entry) rejoinLocked(l *line, missing []string) {
 	for _, id := range missing {
 		isMissing[id] = true
 	}
-	var lost []*waiter
-	l.waiters.remove(func(w *waiter) bool {
-		isLost := isMissing[w.ticket.ID] && w.ticket.isWanted()
-		if isLost {
-			lost = append(lost, w)
+	for _, w := range slices.Collect(l.waiting()) {
+		if isMissing[w.ticket.ID] && w.ticket.isWanted() {
+			w.ticket.state = ticketGone
+			e.takeTicketLocked(w)
 		}
-		return isLost
-	})
-	for _, w := range lost {
-		w.ticket.state = ticketGone
-		e.takeTicketLocked(w)
 	}
 	e.active.fair.heartbeatAt = time.Time{} // the other tickets may be missing too
 }
@@ -223,7 +218,6 @@ func (e *entry) rejoinLocked(l *line, missing []string) {
 // rejoinIfWaitingLocked gives w a new ticket if it couldn't use the grant for which Redis took its old one.
 func (e *entry) rejoinIfWaitingLocked(w *waiter) {
 	if w.state == waiterWaiting {
-		w.line.waiters.remove(func(other *waiter) bool { return other == w })
 		e.takeTicketLocked(w)
 	}
 }
@@ -231,17 +225,12 @@ func (e *entry) rejoinIfWaitingLocked(w *waiter) {
 // rejoinLastLocked gives the last waiter that gave up its ticket a new one, because nobody else in l has one. It
 // reports whether there was such a waiter.
 func (e *entry) rejoinLastLocked(l *line) bool {
-	var last *waiter
-	for w := range l.aside.backward() {
+	for w := range l.PassedOver(sched.AnySize) {
 		if !w.failsIfBusy() {
-			last = w
-			break
+			e.takeTicketLocked(w)
+			w.ticket.requeued = true
+			return true
 		}
 	}
-	if last != nil {
-		l.aside.remove(func(w *waiter) bool { return w == last })
-		e.takeTicketLocked(last)
-		last.ticket.requeued = true
-	}
-	return last != nil
+	return false
 }

@@ -13,8 +13,6 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfast-go/holdfast/internal/sched"
-	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
@@ -321,7 +319,7 @@ func runOnRedis(t *testing.T, rdb *redis.Client, c scriptCase) (reply any, key s
 		require.NoError(t, rdb.HSet(ctx, a.Key, c.current, 1).Err())
 		require.NoError(t, rdb.PExpire(ctx, a.Key, scriptCaseTTL).Err())
 	}
-	source := []byte(sched.Script + script.Read(lua, "lib_clients.lua"))
+	source := []byte(QueueScript)
 	for _, name := range []string{"lib_holder", "lib_token", c.script} {
 		text, err := os.ReadFile(filepath.Join("..", "..", "rlock", name+".lua"))
 		require.NoError(t, err)

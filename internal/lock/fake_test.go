@@ -63,7 +63,6 @@ func runInBubble(t *testing.T, test func(t *testing.T, s *fakeRedis)) {
 			Runner:   script.NewRunner(rdb, script.Config{Log: log, Tasks: tasks}),
 			Tasks:    tasks,
 			Waits: &wait.Loop{
-				Subscribe:      func(string) sched.Subscription { return newConfirmedSubscription() },
 				Poll:           time.Minute,
 				CommandTimeout: 3 * time.Second,
 				Closed:         closed,
@@ -77,7 +76,7 @@ func runInBubble(t *testing.T, test func(t *testing.T, s *fakeRedis)) {
 		s.Scheduler = &sched.Scheduler{
 			ClientID:          s.ClientID,
 			Poll:              s.Waits.Poll,
-			Subscribe:         func(channel string) sched.Subscription { return s.Waits.Subscribe(channel) },
+			Subscribe:         func(string) sched.Subscription { return newConfirmedSubscription() },
 			RoundTrip:         s.Runner.RoundTrip,
 			CountsSubscribers: s.Runner.CountsSubscribers,
 			Go:                tasks.Go,

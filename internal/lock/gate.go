@@ -21,5 +21,5 @@ func (l *Lock) IsQueuedBehind() bool {
 	e.lock()
 	defer e.unlock()
 	line := e.lineLocked(lineExclusive)
-	return line != nil && line.client != nil && line.client.IsBehind()
+	return line != nil && line.contender.IsBehind()
 }

@@ -10,7 +10,6 @@ import (
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/owner"
-	"github.com/holdfast-go/holdfast/internal/sched"
 	"github.com/holdfast-go/holdfast/watchdog"
 )
 
@@ -38,7 +37,6 @@ type grant struct {
 	holderID string
 	token    int64
 	since    time.Time
-	deadline sched.Deadline // of the call that acquired it
 	callSite hold.CallSite
 	tracker  *core.Tracker // nil if there is no observer
 	role     hold.Role
@@ -82,7 +80,6 @@ func (e *entry) addGrantLocked(now time.Time, req *request, parent *grant, token
 		holderID: e.claim.holderID,
 		token:    token,
 		since:    now,
-		deadline: req.deadline,
 		callSite: req.callSite,
 		role:     req.role,
 		state:    state,

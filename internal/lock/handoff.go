@@ -14,20 +14,11 @@ func (e *entry) needBeforeAcquireLocked() time.Duration {
 	return e.needLocked() + e.svc.Runner.RoundTrip()
 }
 
-// lateHoldFactor is how many times the current need a hold counts as if it outlasted its caller's deadline. The
-// margin then grows with the delays of a busy machine, although deadlines cut such holds short.
-const lateHoldFactor = 4
-
 // observeHoldLocked adds a hold that has just been released to the recent hold time.
 func (e *entry) observeHoldLocked(now time.Time, g *grant) {
-	if e.active == nil || g.root != g || g.kind.Mode != Write {
-		return
+	if e.active != nil && g.root == g && g.kind.Mode == Write {
+		e.active.holdTime.Observe(now.Sub(g.since))
 	}
-	d := now.Sub(g.since)
-	if g.deadline.IsNear(now, 0) {
-		d = max(d, g.deadline.Limit(lateHoldFactor*e.needLocked()))
-	}
-	e.active.holdTime.Observe(d)
 }
 
 // successorLocked returns the waiter that may take over the claim after its last grant, or nil.
@@ -40,10 +31,12 @@ func (e *entry) successorLocked(now time.Time, need func() time.Duration) *waite
 	case !e.lineLocked(lineFair).isEmpty() || !e.lineLocked(lineResume).isEmpty(): // they need a release
 		return nil
 	case e.claim.isSharedAt(now) && e.lineLocked(lineExclusive).isEmpty():
-		return e.lineLocked(lineReaders).anyWaiter()
+		return e.lineLocked(lineReaders).Any()
+	case e.lineLocked(lineExclusive).isEmpty():
+		return nil
 	}
-	w := e.lineLocked(lineExclusive).next(now, need())
-	if w == nil || !e.claim.passable || w.req.scope.Owner != nil { // an owner needs its own holder ID
+	w := e.lineLocked(lineExclusive).Next(now, need())
+	if !e.claim.passable || w.req.scope.Owner != nil { // an owner needs its own holder ID
 		return nil
 	}
 	if !w.req.autoRenew || w.req.minHold > 0 || e.claim.maxLease > e.svc.Lease { // the key has another TTL than it needs

@@ -1,11 +1,7 @@
 package lock
 
 import (
-	"context"
 	"testing"
-	"time"
-
-	"github.com/stretchr/testify/require"
 )
 
 func TestGrantGoesToAWaiterThatCanUseIt(t *testing.T) {
@@ -90,24 +86,5 @@ func TestFencedLockPassesWithOneAcquire(t *testing.T) {
 			given: given + "; sleep 11ms",
 			steps: []step{{"unlock a", "release #1", "claim=uncertain waiters=[write:blocking:waiting] pending=[release]", ""}},
 		},
-	})
-}
-
-func TestHoldThatOutlastsItsDeadlineWidensTheMargin(t *testing.T) {
-	runInBubble(t, func(t *testing.T, s *fakeRedis) {
-		e := s.entry(t)
-		need := func(timeout time.Duration) time.Duration {
-			ctx, cancel := context.WithTimeout(t.Context(), timeout)
-			defer cancel()
-			s.holdElsewhere(199 * time.Millisecond) // so the hold begins after 200 ms
-			h := s.mustLock(t, ctx)
-			time.Sleep(time.Millisecond)
-			require.NoError(t, h.Unlock(t.Context()))
-			e.lock()
-			defer e.unlock()
-			return e.needLocked()
-		}
-		require.Equal(t, 2*time.Millisecond, need(time.Second))
-		require.Greater(t, need(200500*time.Microsecond), 4*time.Millisecond)
 	})
 }

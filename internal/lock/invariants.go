@@ -74,7 +74,7 @@ func (e *entry) checkWaitersLocked() error {
 		return errors.New("the waiters are miscounted")
 	}
 	if l := e.lineLocked(lineFair); l != nil {
-		for w := range l.waiters.all() {
+		for w := range l.waiting() {
 			if !w.ticket.isWanted() {
 				return errors.New("a waiter in the fair line has no ticket")
 			}

@@ -38,7 +38,7 @@ func TestCheckInvariantsDetectsEachViolation(t *testing.T) {
 		{"ended grant is counted", func(e *entry) { e.grants.last().state = grantEnded }, "grants are miscounted"},
 		{"live grant on a stopped lease", func(e *entry) { e.grants.last().lease.stopped = true }, "a lease that doesn't count it"},
 		{"lapsed grant is live", func(e *entry) { e.lapsed.first().state = grantActive }, "listed as lapsed"},
-		{"done waiter is counted", func(e *entry) { e.active.waiters.anyWaiter().state = waiterDone }, "waiters are miscounted"},
+		{"waiter outside its line is counted", func(e *entry) { w := e.active.waiters.anyWaiter(); w.line.Leave(w) }, "waiters are miscounted"},
 		{"fair waiter's ticket is gone", func(e *entry) { e.active.waiters.anyWaiter().ticket.state = ticketGone }, "has no ticket"},
 		{"re-entry's waiter is undoing", func(e *entry) { e.pending[0].waiter.state = waiterUndoing }, "reenter is undoing"},
 		{"rollback's waiter is canceled", func(e *entry) { e.pending[1].waiter.state = waiterCanceled }, "rollback is canceled"},

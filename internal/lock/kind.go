@@ -85,8 +85,8 @@ type Queue struct {
 	Dequeue func(Args) script.Call
 }
 
-// Ticket is a position in a Queue.
-type Ticket struct {
+// TicketArgs describe a ticket to a script.
+type TicketArgs struct {
 	// ID has the form of a holder ID, but never becomes one.
 	ID string
 	// Timeout comes from Queue.TicketTimeout.
@@ -96,13 +96,13 @@ type Ticket struct {
 // TicketBatch is the changes to a client's tickets that one command makes, in this order.
 type TicketBatch struct {
 	// Remove are removed before the attempt.
-	Remove []Ticket
+	Remove []TicketArgs
 	// Refresh get a heartbeat if they are in the queue.
-	Refresh []Ticket
+	Refresh []TicketArgs
 	// Join are added to the end of the queue, or refreshed if they are in it.
-	Join []Ticket
+	Join []TicketArgs
 	// Leave are removed after the attempt.
-	Leave []Ticket
+	Leave []TicketArgs
 	// Requeue moves the ticket of the attempt to the end of the queue, unless the attempt succeeds.
 	Requeue bool
 }
@@ -128,7 +128,7 @@ type Args struct {
 	ReadLease, WriteLease time.Duration
 
 	// Ticket is the one that an acquire is for. It and HeartbeatTimeout are zero if the caller doesn't queue.
-	Ticket           Ticket
+	Ticket           TicketArgs
 	HeartbeatTimeout time.Duration
 	Batch            TicketBatch
 	// Clients is for the queue of clients. It is zero except in a release, a leave, and an acquire of the exclusive line.

@@ -1,12 +1,11 @@
 package lock
 
 import (
-	"cmp"
+	"iter"
 	"slices"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/sched"
-	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 // lineID selects one of an entry's lines.
@@ -33,62 +32,39 @@ func (r *request) line() lineID {
 	return lineExclusive
 }
 
-// line is a local queue of waiters that share their attempts: a busy reply applies to all of them.
+// line is callers that share their attempts: a busy reply applies to all of them.
 type line struct {
+	sched.Line[*waiter] // in lineFair, those that wait have a ticket, and those that are passed over have none
+
 	id       lineID
-	waiters  roster[*waiter] // in order of arrival; in lineFair only those with a ticket
-	aside    roster[*waiter] // passed over because their deadline is near; in lineFair those without a ticket
-	tries    roster[*waiter] // those among both that fail if the lock is busy
-	len      int             // of waiters and aside
-	blocking int             // how many of them are calls that wait
+	tries    roster[*waiter] // those that fail if the lock is busy
+	blocking int             // how many are calls that wait
 
 	nextAttempt time.Time // zero: at once
 	lastSent    uint64    // number of its latest attempt
 	lastReplied uint64    // number of its latest attempt that got a reply
 	ticket      *ticket   // that all its waiters share; see Queue.PerClient
 
-	client *clientTicket // of lineExclusive, once a caller has waited in it; it has that line's subscriptions
-
-	// The subscription of lineReaders or lineFair.
-	sub        sched.Subscription // nil until an attempt is busy
-	channel    string             // of sub
-	subscribed bool               // Redis has confirmed sub
+	contender *sched.Contender // of lineExclusive, once a caller has waited in it; it has that line's subscriptions
+	listener  *sched.Listener  // of lineReaders or lineFair; nil until an attempt is busy
+	notified  bool             // the sender has yet to handle a wakeup from either
 }
 
 // isEmpty reports whether the line has no waiters. l may be nil.
-func (l *line) isEmpty() bool { return l == nil || (l.waiters.isEmpty() && l.aside.isEmpty()) }
+func (l *line) isEmpty() bool { return l == nil || l.Len() == 0 }
 
-// list returns a copy of its waiters. l may be nil.
+// list returns a copy of its waiters, the oldest first. l may be nil.
 func (l *line) list() []*waiter {
 	if l == nil {
 		return nil
 	}
-	return slices.Concat(l.aside.list(), l.waiters.list())
+	all := slices.Collect(l.PassedOver(sched.AnySize))
+	slices.Reverse(all)
+	return slices.AppendSeq(all, l.waiting())
 }
 
-// anyWaiter returns its first waiter, or else one that was passed over, or nil.
-func (l *line) anyWaiter() *waiter { return cmp.Or(l.waiters.first(), l.aside.first()) }
-
-// next returns the waiter that gets the lock next, or nil: the first one that has at least need left until its
-// deadline. If nobody has, it is the last one that was passed over. l may be nil.
-func (l *line) next(now time.Time, need time.Duration) *waiter {
-	if l == nil {
-		return nil
-	}
-	for w := l.waiters.first(); w != nil; w = l.waiters.first() {
-		if !w.req.deadline.IsNear(now, need) {
-			return w
-		}
-		l.passOverFirst()
-	}
-	return l.aside.last()
-}
-
-// passOverFirst moves the first waiter aside.
-func (l *line) passOverFirst() {
-	l.aside.push(l.waiters.first())
-	l.waiters.dropFirst()
-}
+// waiting yields those that aren't passed over.
+func (l *line) waiting() iter.Seq[*waiter] { return l.Waiting(sched.AnySize) }
 
 func (l *line) attemptNow() { l.nextAttempt = time.Time{} }
 
@@ -96,65 +72,43 @@ func (l *line) attemptNow() { l.nextAttempt = time.Time{} }
 // is earlier. An expiry publishes nothing.
 func (l *line) attemptAfter(now time.Time, interval, ttl time.Duration) {
 	if ttl >= 0 {
-		interval = min(interval, ttl+time.Millisecond)
+		interval = min(interval, ttl+sched.Rounding)
 	}
-	l.nextAttempt = now.Add(max(interval, time.Millisecond))
-}
-
-// signals returns the channels of its subscription that call for an attempt. Either may be nil, and so may l.
-func (l *line) signals() (subscribed, notified <-chan struct{}) {
-	switch {
-	case l == nil || l.sub == nil:
-		return nil, nil
-	case l.subscribed:
-		return nil, l.sub.Wake()
-	}
-	return l.sub.Ready(), l.sub.Wake()
+	l.nextAttempt = now.Add(max(interval, sched.Rounding))
 }
 
 // subscribeLocked makes l listen to channel, and to no other.
 func (e *entry) subscribeLocked(l *line, channel string) {
-	if l.sub == nil || l.channel != channel {
-		e.unsubscribeLocked(l)
-		l.sub, l.channel = e.svc.Waits.Subscribe(channel), channel
+	if !l.listener.ListensTo(channel) {
+		l.listener.Stop()
+		l.listener = e.svc.Scheduler.Listen(channel, func() { e.onNotified(l) })
 	}
 }
 
-func (e *entry) unsubscribeLocked(l *line) {
-	if l.sub == nil {
-		return
+func (e *entry) onNotified(l *line) {
+	e.lock()
+	defer e.unlock()
+	if l.blocking > 0 {
+		l.notified = true
+		e.wakeSenderLocked()
 	}
-	e.afterUnlockLocked(l.sub.Close)
-	l.sub, l.subscribed = nil, false
 }
 
-// refreshLinesLocked handles the signals that have arrived, and cleans up after the lines in which nobody waits.
+// refreshLinesLocked handles the wakeups that have arrived, and cleans up after the lines in which nobody waits.
 // The sender calls it between commands, so a notification is never older than the last reply.
 func (e *entry) refreshLinesLocked() {
 	for l := range e.active.waiters.allLines() {
 		if l.blocking == 0 {
-			e.unsubscribeLocked(l)
+			l.listener.Stop()
 			e.active.tickets.leave(l.ticket)
-			l.ticket = nil
-			l.attemptNow()
+			l.listener, l.ticket = nil, nil
 		}
-		if t := l.client; t != nil && l.blocking == 0 {
-			t.Close()
-		} else if t != nil && t.notified {
-			t.notified = false
-			l.attemptNow()
+		if l.blocking == 0 && l.contender != nil {
+			l.contender.Close()
 		}
-		subscribed, notified := l.signals()
-		if task.IsClosed(subscribed) {
-			l.subscribed = true
-			if !e.holdsBlockLocked(l.mode()) { // a release may have been missed until now
-				l.attemptNow()
-			}
-		}
-		select {
-		case <-notified:
+		if l.blocking == 0 || l.notified {
+			l.notified = false
 			l.attemptNow()
-		default:
 		}
 	}
 }

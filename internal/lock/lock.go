@@ -90,7 +90,7 @@ func (l *Lock) newRequest(ctx context.Context, site hold.CallSite, opts []hold.O
 		nonReentrant:    l.nonReentrant,
 		blocks:          o.Waits(blocking),
 		start:           now,
-		deadline:        sched.DeadlineOf(ctx, now),
+		deadline:        sched.DeadlineOf(ctx, now, o.UseBy),
 		role:            o.Role,
 		callSite:        cmp.Or(o.CallSite, site),
 	}, scope.Owner.Check()

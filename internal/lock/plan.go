@@ -131,10 +131,13 @@ func (e *entry) takeoverLocked(now time.Time) *waiter {
 	case e.reservedUntilLocked(now) > 0: // only a release stores the reservation
 		return nil
 	case !e.lineLocked(lineResume).isEmpty():
-		return e.lineLocked(lineResume).waiters.first()
+		return e.lineLocked(lineResume).First()
 	}
-	w := e.lineLocked(lineExclusive).next(now, e.needBeforeAcquireLocked())
-	if w == nil || w.req.kind.Queue != nil { // taking over would pass the queue
+	if e.lineLocked(lineExclusive).isEmpty() {
+		return nil
+	}
+	w := e.lineLocked(lineExclusive).Next(now, e.needBeforeAcquireLocked())
+	if w.req.kind.Queue != nil { // taking over would pass the queue
 		return nil
 	}
 	return w

@@ -1,6 +1,7 @@
 package lock
 
 import (
+	"slices"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/sched"
@@ -12,7 +13,7 @@ import (
 
 // gatherReadersLocked makes c, an acquire for the first reader, ask for all readers.
 func (e *entry) gatherReadersLocked(c *command) {
-	c.readers = c.line.waiters.list()
+	c.readers = slices.Collect(c.line.waiting())
 	for _, w := range c.readers[1:] {
 		c.args.add(Read, 1, w.req.keyTTL())
 	}

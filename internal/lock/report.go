@@ -41,7 +41,7 @@ func (e *entry) reportWaits(s *report.Snapshot) {
 			},
 			Scope:   &w.req.scope,
 			Blocker: e.blockerForLocked(&w.req),
-			Behind:  w.line != nil && w.line.client != nil && w.line.client.IsBehind(),
+			Behind:  w.line != nil && w.line.contender.IsBehind(),
 			Fail:    func(err error) { e.breakWait(w, err) },
 		}
 		if parent := e.liveEnclosingLocked(&w.req.scope); parent != nil {

@@ -26,12 +26,6 @@ func (r *roster[T]) push(m T) {
 	r.members = append(r.members, m)
 }
 
-// pushFront inserts m before all others, in linear time. m may have been a member before.
-func (r *roster[T]) pushFront(m T) {
-	r.remove(func(other T) bool { return other == m })
-	r.members = slices.Insert(r.members, 0, m)
-}
-
 // remove drops the members that match, in linear time.
 func (r *roster[T]) remove(match func(T) bool) {
 	r.members = slices.DeleteFunc(r.members, func(m T) bool { return !m.isListed() || match(m) })
@@ -95,16 +89,6 @@ func (r *roster[T]) backward() iter.Seq[T] {
 			}
 		}
 	}
-}
-
-// find returns the oldest member that matches, or the zero value.
-func (r *roster[T]) find(match func(T) bool) (none T) {
-	for m := range r.all() {
-		if match(m) {
-			return m
-		}
-	}
-	return none
 }
 
 // list returns a copy of the members, oldest first.

@@ -139,7 +139,7 @@ func newScenarioRun(t *testing.T, s *fakeRedis) *scenarioRun {
 			r.report("loss logged")
 		}
 	}))
-	s.Waits.Subscribe = func(channel string) sched.Subscription {
+	s.Scheduler.Subscribe = func(channel string) sched.Subscription {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		r.subs[channel] = newSubscription()
@@ -345,7 +345,7 @@ func formatCommand(c *command) string {
 // shortID abbreviates a holder ID to its sequence number.
 func shortID(holderID string) string { return fmt.Sprintf("#%d", seqOf(holderID)) }
 
-func shortIDs(tickets []Ticket) string {
+func shortIDs(tickets []TicketArgs) string {
 	var ids []string
 	for _, t := range tickets {
 		ids = append(ids, shortID(t.ID))

@@ -50,8 +50,9 @@ func (e *entry) runSender(c *command) {
 			e.stopSenderAndUnlock()
 			return
 		}
+		wake := e.active.wake
 		e.unlock()
-		if c == nil && !e.waitForWork(wakeAt) {
+		if c == nil && !e.waitForWork(wake, wakeAt) {
 			e.lock()
 			e.sending = false
 			e.unlock()
@@ -60,33 +61,13 @@ func (e *entry) runSender(c *command) {
 	}
 }
 
-// waitForWork blocks until the desired state changes, a subscription signals, or wakeAt. It returns false if
-// the client is closed. The subscriptions of the exclusive line signal through wakeSenderLocked.
-func (e *entry) waitForWork(wakeAt time.Time) bool {
-	e.lock()
-	wake, lines := e.active.wake, e.active.waiters.lines
-	var subscribed, notified [lineCount]<-chan struct{}
-	for id, l := range lines {
-		subscribed[id], notified[id] = l.signals()
-	}
-	e.unlock()
-	var notifiedLine *line
+// waitForWork blocks until the sender is woken, or wakeAt. It returns false if the client is closed.
+func (e *entry) waitForWork(wake <-chan struct{}, wakeAt time.Time) bool {
 	select {
 	case <-e.svc.Tasks.Done():
 		return false
 	case <-wake:
 	case <-time.After(time.Until(wakeAt)):
-	case <-subscribed[lineReaders]:
-	case <-subscribed[lineFair]:
-	case <-notified[lineReaders]:
-		notifiedLine = lines[lineReaders]
-	case <-notified[lineFair]:
-		notifiedLine = lines[lineFair]
-	}
-	if notifiedLine != nil {
-		e.lock()
-		defer e.unlock()
-		notifiedLine.attemptNow()
 	}
 	return true
 }

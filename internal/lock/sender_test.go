@@ -17,7 +17,7 @@ import (
 func TestSubscriptionClosesAfterAHandoffFromANestedHold(t *testing.T) {
 	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		var subs []*fakeSubscription
-		s.Waits.Subscribe = func(string) sched.Subscription {
+		s.Scheduler.Subscribe = func(string) sched.Subscription {
 			subs = append(subs, newConfirmedSubscription())
 			return subs[len(subs)-1]
 		}

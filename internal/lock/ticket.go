@@ -31,9 +31,9 @@ const (
 // ticket is a position in a queue in Redis. It belongs to one waiter of a fair lock, or to all readers or all
 // writers of a client. It is kept even while a local hold blocks them.
 type ticket struct {
-	Ticket         // the ID is empty until it is first sent
-	waiter *waiter // that it was created for
-	state  ticketState
+	TicketArgs         // the ID is empty until it is first sent
+	waiter     *waiter // that it was created for
+	state      ticketState
 
 	requeued         bool      // it has gone to the end of a fair lock's queue because its waiter's deadline is near
 	maybeGranted     bool      // the reply to a fair lock's attempt for it was lost or stale
@@ -42,7 +42,7 @@ type ticket struct {
 }
 
 func newTicket(w *waiter) *ticket {
-	return &ticket{Ticket: Ticket{Timeout: w.req.kind.Queue.TicketTimeout(w.req.maxWait)}, waiter: w}
+	return &ticket{TicketArgs: TicketArgs{Timeout: w.req.kind.Queue.TicketTimeout(w.req.maxWait)}, waiter: w}
 }
 
 func (t *ticket) String() string { return t.waiter.String() }
@@ -61,10 +61,10 @@ func (e *entry) nameTicketLocked(t *ticket) {
 }
 
 // ticketArgs returns the tickets as arguments of a script.
-func ticketArgs(tickets []*ticket) []Ticket {
-	args := make([]Ticket, len(tickets))
+func ticketArgs(tickets []*ticket) []TicketArgs {
+	args := make([]TicketArgs, len(tickets))
 	for i, t := range tickets {
-		args[i] = t.Ticket
+		args[i] = t.TicketArgs
 	}
 	return args
 }
@@ -85,7 +85,7 @@ func (e *entry) hasTicketsLocked() bool {
 		return false
 	}
 	for l := range e.active.waiters.allLines() {
-		if l.ticket != nil || l.client.isQueued() || (l.id == lineFair && !l.waiters.isEmpty()) {
+		if l.ticket != nil || l.contender.IsQueued() || (l.id == lineFair && l.First() != nil) {
 			return true
 		}
 	}

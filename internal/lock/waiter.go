@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/sched"
 	"github.com/holdfast-go/holdfast/internal/wait"
 )
 
@@ -46,6 +47,8 @@ func (s waiterState) String() string {
 // waiter is a call of Lock, TryLock or Resume that couldn't be granted in memory. The entry's mutex guards its
 // fields, except req and done, until done is closed.
 type waiter struct {
+	sched.Caller
+
 	req    request
 	line   *line
 	ticket *ticket // nil unless it waits for a fair lock
@@ -81,10 +84,10 @@ func (e *entry) enqueueLocked(now time.Time, req *request) *waiter {
 	e.ensureActiveLocked()
 	e.active.retry.onNewWaiter()
 	l := e.active.waiters.line(req.line())
-	if l.isEmpty() && !l.subscribed { // nothing has kept the last busy reply current
+	if l.isEmpty() && !l.listener.IsConfirmed() { // nothing has kept the last busy reply current
 		l.attemptNow()
 	}
-	w := &waiter{req: *req, line: l, mode: waitTryOnce, firstAttempt: e.active.attempts + 1, done: make(chan struct{})}
+	w := &waiter{Caller: sched.Caller{Deadline: req.deadline}, req: *req, line: l, mode: waitTryOnce, firstAttempt: e.active.attempts + 1, done: make(chan struct{})}
 	if req.blocks {
 		w.mode, w.blocker = waitBlocking, e.blockerForLocked(req)
 	}
@@ -114,10 +117,10 @@ func (e *entry) moveWaiterLocked(w *waiter, to waiterState) {
 // requeueLocked puts a waiter whose pending grant was lost back into its line: at the front, unless it needs a
 // new ticket.
 func (e *entry) requeueLocked(w *waiter) {
-	w.line.forget(w)
+	w.line.tries.remove(func(other *waiter) bool { return other == w }) // its old entry would count again
 	e.listWaiterLocked(w)
 	if w.line.id != lineFair {
-		w.line.waiters.pushFront(w)
+		w.line.JoinFront(w)
 	}
 	w.line.attemptNow()
 }

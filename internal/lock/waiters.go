@@ -58,7 +58,7 @@ func (s *waiterSet) list() (waiters []*waiter) {
 // anyWaiter returns a waiter from the front of some line, or nil.
 func (s *waiterSet) anyWaiter() *waiter {
 	for l := range s.allLines() {
-		if w := l.anyWaiter(); w != nil {
+		if w := l.Any(); w != nil {
 			return w
 		}
 	}
@@ -70,7 +70,6 @@ func (e *entry) listWaiterLocked(w *waiter) {
 	s, l := &e.active.waiters, w.line
 	w.state = waiterWaiting
 	s.len++
-	l.len++
 	if w.req.blocks {
 		l.blocking++
 	}
@@ -79,11 +78,11 @@ func (e *entry) listWaiterLocked(w *waiter) {
 	}
 	switch {
 	case l.id != lineFair:
-		l.waiters.push(w)
+		l.Join(w)
 	case w.req.blocks:
 		e.takeTicketLocked(w)
 	default:
-		l.aside.push(w)
+		l.PassOver(w)
 	}
 	if w.failsIfBusy() {
 		l.tries.push(w)
@@ -98,19 +97,12 @@ func (e *entry) listWaiterLocked(w *waiter) {
 // unlist updates the counts after w has left the state waiterWaiting.
 func (s *waiterSet) unlist(w *waiter) {
 	s.len--
-	w.line.len--
+	w.line.Leave(w)
 	if w.req.blocks {
 		w.line.blocking--
 	}
 	if o := w.req.scope.Owner; o != nil {
 		s.byOwner.prune(o.ID())
-	}
-}
-
-// forget removes what the rosters of its line still have of w, which isn't waiting but is about to wait again.
-func (l *line) forget(w *waiter) {
-	for _, r := range []*roster[*waiter]{&l.waiters, &l.aside, &l.tries} {
-		r.remove(func(other *waiter) bool { return other == w })
 	}
 }
 

@@ -51,7 +51,7 @@ type Target struct {
 
 // Target returns a Target. The script's KEYS are key, the record, extraKeys and a migration guard.
 func (c *Client) Target(key string, s *script.Script, extraKeys ...string) *Target {
-	return &Target{key, s, keys.WithMigrationGuard(append([]string{key, c.recordKey(key)}, extraKeys...)...)}
+	return &Target{key, s, keys.WithMigrationGuard(append(append(make([]string, 0, 3+len(extraKeys)), key, c.recordKey(key)), extraKeys...)...)}
 }
 
 // recordKey returns the key of the record of this client's last command on key.

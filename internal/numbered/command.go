@@ -91,7 +91,11 @@ func (q *queue) send(ops []*pendingOp, batches []Batch) bool {
 func (c *command) buildCall() {
 	now := time.Now()
 	server, known := c.queue.client.cfg.Runner.Clocks.At(c.queue.key, now)
-	argv := make([]any, 2, 2+4*len(c.ops))
+	words := commandWords
+	for _, p := range c.ops {
+		words += operationWords + len(p.Args)
+	}
+	argv := make([]any, 2, words)
 	argv[0], argv[1] = c.seq, (c.queue.client.recordTTL + c.queue.client.cfg.Timeout).Milliseconds()
 	for _, p := range c.ops {
 		deadline := int64(0)

@@ -3,7 +3,8 @@
 --
 -- KEYS     see record.lua
 -- ARGV[3…] for each operation: its deadline, in ms of the server's clock; the number of
---          its arguments; its name; its arguments
+--          its arguments; 'essential' if it runs even when Redis is out of memory, which counts
+--          as an argument; its name; its arguments
 --
 -- Returns  {now, seq, results}: one result per operation, separated by spaces. A result
 --          is an integer, optionally with a colon and details;
@@ -12,6 +13,16 @@
 --          is full and no operation is essential, the script fails without a write
 -- Writes   KEYS[2], and what the operations write      Publishes  what they publish
 -- Repeat   see record.lua
+
+-- cmd is the first argument of every operation. In it, they can leave something for the later operations of the command.
+local cmd = {
+  run = function(self, name, ...)
+    if not operations[name] then
+      load_rare_operations()
+    end
+    return operations[name](self, ...)
+  end,
+}
 local results, at = {}, 3
 while ARGV[at] do
   local last = at + 2 + ARGV[at + 1]
@@ -25,9 +36,9 @@ while ARGV[at] do
   if memory_is_full and not is_essential then
     result = 'full'
   elseif now < tonumber(ARGV[at]) then
-    result = operations[ARGV[at + 2]](unpack(ARGV, at + 3, last))
+    result = cmd:run(unpack(ARGV, at + (is_essential and 3 or 2), last))
     if type(result) == 'number' then
-      result = string.format('%.0f', result)
+      result = format_int(result)
     end
   end
   results[#results + 1] = result

@@ -23,6 +23,8 @@ const (
 
 	// maxWords is the largest number of arguments that ElastiCache Serverless accepts.
 	maxWords = 3999
+	// commandWords and operationWords are how many each has besides keys and arguments; see buildCall.
+	commandWords, operationWords = 5, 4
 )
 
 // operationLimit returns how many queued operations fit into one command.
@@ -117,7 +119,6 @@ func (q *queue) run() {
 
 // fitting returns how many of ops, but at least one, fit into a command of maxWords.
 func fitting(ops []*pendingOp) int {
-	const commandWords, operationWords = 5, 4 // besides keys and arguments; see buildCall
 	words := commandWords + len(ops[0].Target.keys)
 	for i, p := range ops {
 		if words += operationWords + len(p.Args); words > maxWords && i > 0 {

@@ -1,6 +1,6 @@
 -- record.lua: the start of every script whose operations run at most once, however many
 -- duplicates arrive and however late. The operations follow it, as functions in the
--- table operations. perform.lua comes last.
+-- table operations. perform.lua comes last. They may read now and clock, which never change.
 --
 -- KEYS[1]  key      the key that the operations change
 -- KEYS[2]  record   string: the sequence number of this client's last command on
@@ -44,9 +44,9 @@ end
 local other_type, other_value = 'type', 'value'
 local operations = {}
 
--- essential marks an operation that runs even if Redis is out of memory; see perform.lua.
-function operations.essential(name, ...)
-  return operations[name](...)
+-- format_int formats an integer without an exponent. '%d' is faster, but may have only 32 bits.
+local function format_int(n)
+  return string.format(n < 2147483648 and n > -2147483648 and '%d' or '%.0f', n)
 end
 
 -- partial returns the result of an operation that granted only some of its requests. refusal is

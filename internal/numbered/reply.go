@@ -17,6 +17,14 @@ type Result struct {
 	Word string
 }
 
+// Granted returns how many of count requests an operation that grants something has granted.
+func (r Result) Granted(count int) int {
+	if r.N == Granted {
+		return count
+	}
+	return r.Partial
+}
+
 // grants reports whether an operation that grants something has done so.
 func (r Result) grants() bool { return r.N == Granted || r.Partial > 0 }
 
@@ -49,6 +57,7 @@ func parseRecord(val any) (r record, ok bool) {
 	now, okNow := parts[0].(int64)
 	seq, okSeq := parts[1].(int64)
 	results, okResults := parts[2].(string)
+	r.results = make([]Result, 0, strings.Count(results, " ")+1)
 	for text := range strings.FieldsSeq(results) {
 		r.results = append(r.results, parseResult(text))
 	}

@@ -15,7 +15,7 @@ import (
 
 // counting is a minimal numbered script.
 var counting = NewScript("counting", `
-function operations.add(n)
+function operations.add(_, n)
   local value = text(KEYS[1])
   if value == other_type then
     return other_type
@@ -25,8 +25,8 @@ function operations.add(n)
   end
   return redis.call('INCRBY', KEYS[1], n)
 end
-
-function operations.sum(a, b, c)
+`, `
+function operations.sum(_, a, b, c)
   return a + b + c
 end
 `)

@@ -1,27 +1,31 @@
 package object
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"iter"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/sched"
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
 // View is what one watcher has seen of an object.
 type View[T any] interface {
 	// Poll returns the states since the last poll, or the current state on the first call. ttl is how long the state
-	// lasts unless a message announces a change.
+	// lasts unless a message announces a change. With an error it may be 0, which means the poll interval.
 	Poll(ctx context.Context) (states []T, ttl time.Duration, err error)
+	// Channels returns where changes of the last state are announced.
+	Channels() []string
 	// Last returns the state that Poll has returned last.
 	Last() T
 }
 
-// Watch yields the states of a new view. It polls after each message on the channels. It yields an error that may pass
+// Watch yields the states of a new view. It polls after each message on its channels. It yields an error that may pass
 // once, and the current state when it has passed. Any other error ends the iteration.
-func Watch[T any](ctx context.Context, o *Object, newView func() View[T], channels ...string) iter.Seq2[T, error] {
+func Watch[T any](ctx context.Context, o *Object, newView func() View[T]) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		var none T
 		if err := o.Validate(ctx, "watch"); err != nil {
@@ -29,8 +33,8 @@ func Watch[T any](ctx context.Context, o *Object, newView func() View[T], channe
 			return
 		}
 		waits, view := o.Svc.Waits, newView()
-		listener := waits.Listen(channels...)
-		defer listener.Close()
+		watcher := waits.Watch(view.Channels()...)
+		defer watcher.Close()
 		hasWorked, isFailing := false, false
 		for {
 			states, ttl, err := view.Poll(ctx)
@@ -41,7 +45,7 @@ func Watch[T any](ctx context.Context, o *Object, newView func() View[T], channe
 			case err != nil && !isFailing && !yield(none, err):
 				return
 			case err != nil:
-				ttl = waits.Poll
+				ttl = cmp.Or(ttl, waits.Poll)
 			case isFailing && len(states) == 0:
 				states = append(states, view.Last())
 			}
@@ -51,9 +55,10 @@ func Watch[T any](ctx context.Context, o *Object, newView func() View[T], channe
 					return
 				}
 			}
+			watcher.Listen(view.Channels()...)
 			select {
-			case <-listener.Wake:
-			case <-time.After(min(ttl+time.Millisecond, waits.Poll)):
+			case <-watcher.Wake:
+			case <-time.After(min(ttl+sched.Rounding, waits.Poll)):
 			case <-ctx.Done(): // the next poll returns the error
 			case <-waits.Closed:
 				yield(none, fmt.Errorf("%w: watching %s", errs.ErrClosed, errs.Quote(o.name)))

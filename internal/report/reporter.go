@@ -76,7 +76,7 @@ type backoff struct {
 // refused starts or doubles the pause, and reports whether this is the first refusal in a row.
 func (b *backoff) refused(now time.Time, limit time.Duration) (first bool) {
 	first = b.pause == 0
-	b.pause = min(max(2*b.pause, firstBackoff), limit)
+	b.pause = task.Backoff{First: firstBackoff, Max: limit}.After(b.pause)
 	b.until = now.Add(b.pause)
 	return first
 }

@@ -71,11 +71,11 @@ func (ws *Watches) poll(ctx context.Context, lock *object.Object, channel string
 	if !task.Sleep(2*lock.Svc.Runner.RoundTrip()+minPollDelay, ctx.Done()) {
 		return
 	}
-	listener := waits.Listen(channel)
-	defer listener.Close()
+	watcher := waits.Watch(channel)
+	defer watcher.Close()
 	for {
 		select {
-		case <-listener.Wake:
+		case <-watcher.Wake:
 		case <-time.After(waits.Poll):
 		case <-ctx.Done():
 			return

@@ -14,17 +14,17 @@ type Deadline struct {
 	quarter time.Duration // of the time that the waiter came with
 }
 
-// DeadlineOf returns the Deadline of a waiter that arrives at now.
-func DeadlineOf(ctx context.Context, now time.Time) Deadline {
+// DeadlineOf returns the Deadline of a waiter that arrives at now. useBy, unless it is zero, replaces that of ctx.
+func DeadlineOf(ctx context.Context, now, useBy time.Time) Deadline {
 	at, ok := ctx.Deadline()
+	if !useBy.IsZero() {
+		at, ok = useBy, true
+	}
 	if !ok {
 		return Deadline{}
 	}
 	return Deadline{at: at, quarter: at.Sub(now) / 4}
 }
-
-// Limit returns need, but at most a quarter of the time that the waiter came with.
-func (d Deadline) Limit(need time.Duration) time.Duration { return min(need, d.quarter) }
 
 // NearAt returns when less than need remains, but no earlier than the last quarter of the waiter's time. It
 // returns the zero time if there is no deadline.
@@ -32,7 +32,7 @@ func (d Deadline) NearAt(need time.Duration) time.Time {
 	if d.at.IsZero() {
 		return time.Time{}
 	}
-	return d.at.Add(-d.Limit(need))
+	return d.at.Add(-min(need, d.quarter))
 }
 
 // IsNear reports whether NearAt(need) has come.
@@ -48,7 +48,8 @@ func (h *HoldTime) Observe(d time.Duration) {
 	if h.average == 0 {
 		h.average = max(d, 1)
 	}
-	h.average += (d - h.average) / 4
+	const holds = 4 // that the average mostly consists of: one slow hold shouldn't reorder a line
+	h.average += (d - h.average) / holds
 }
 
 // unknownNeed is the need of a caller if no hold has been seen. Deadline reduces it to a quarter of the caller's time.

@@ -13,13 +13,13 @@ func TestDeadlineIsNearOnlyInItsLastQuarter(t *testing.T) {
 	start := time.Now()
 	ctx, cancel := context.WithDeadline(t.Context(), start.Add(200*ms))
 	defer cancel()
-	d := DeadlineOf(ctx, start)
+	d := DeadlineOf(ctx, start, time.Time{})
 
 	require.False(t, d.IsNear(start.Add(189*ms), 10*ms))
 	require.True(t, d.IsNear(start.Add(190*ms), 10*ms))
 	require.False(t, d.IsNear(start.Add(149*ms), time.Hour))
 	require.True(t, d.IsNear(start.Add(150*ms), time.Hour))
-	require.False(t, DeadlineOf(t.Context(), start).IsNear(start.Add(time.Hour), time.Hour), "no deadline")
+	require.False(t, DeadlineOf(t.Context(), start, time.Time{}).IsNear(start.Add(time.Hour), time.Hour), "no deadline")
 }
 
 func TestNeedGrowsWhileDeadlinesCutHoldsShort(t *testing.T) {

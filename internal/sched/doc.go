@@ -3,7 +3,7 @@
 //
 // # Within a client
 //
-// Callers are served in order of arrival. One whose [Deadline] is near is passed over while others wait. For a time
+// The callers of every primitive form a [Line]. They are served in order of arrival, and one whose [Deadline] is near is passed over while others wait. For a time
 // [Slice] after a grant, a client passes what it releases to its own callers.
 //
 // # Between clients
@@ -26,6 +26,21 @@
 // a script but not the rate: each client that takes an offer walks on. In a queue that stands still, each client also
 // removes the expired tickets right behind its own.
 //
+// # An example
+//
+// Client a holds a lock. b+1 means that the ticket of b has an offer of one permit. TestFourClientsTakeTurns plays this.
+//
+//	time   command                    queue    notified  because
+//	 0 ms  b is refused               b                  it is the front, so it listens on the shared channel
+//	 1 ms  c is refused               b c                it listens on its own channel
+//	 2 ms  d is refused               b c d
+//	10 ms  a releases                 b+1 c d  b         a will follow the offer up after the grace
+//	11 ms  a tries again, is refused  b+1 c d a          the lock is free, but left to b
+//	12 ms  b acquires                 c d a    c         c is the new front; it is frozen
+//	20 ms  b releases                 c+1 d a  c
+//	70 ms  b follows up               d+1 a    d         the offer to c has lapsed
+//	71 ms  d acquires                 a        a
+//
 // # Failures
 //
 //   - A client is killed. Nobody receives its offer, so the same walk goes on to the next ticket.
@@ -41,12 +56,20 @@
 //
 // # Files
 //
+//	line.go       who is next among the callers of a client; slots.go stores them
 //	deadline.go   when a caller is passed over
 //	slice.go      time slices
 //	scheduler.go  what a client shares among its names
 //	followup.go   following up offers
-//	ticket.go     what a client listens to, and when it makes its next attempt
-//	listener.go   a subscription that wakes a ticket's owner
+//	contender.go  what a waiting client listens to, and when it makes its next attempt
+//	listener.go   a subscription that wakes its owner
 //	request.go    the arguments of queue.lua
 //	status.go     its reply
+//
+// Each Lua file uses only those before it:
+//
+//	ticket.lua    a ticket and its text
+//	store.lua     the two keys
+//	walk.lua      who gets an offer
+//	queue.lua     what scripts call
 package sched

@@ -28,7 +28,7 @@ var name = Name{Key: "key", Channel: sharedChannel}
 type fixture struct {
 	*Scheduler
 	tasks       *task.Group
-	ticket      Ticket
+	ticket      Contender
 	cannotCount bool
 	wakes       atomic.Int64
 
@@ -67,7 +67,7 @@ func inBubble(t *testing.T, test func(t *testing.T, f *fixture)) {
 			Go:                f.tasks.Go,
 			Done:              f.tasks.Done(),
 		}
-		f.ticket = f.NewTicket(func() { f.wakes.Add(1) })
+		f.ticket = f.NewContender(func() { f.wakes.Add(1) })
 		test(t, f)
 
 		f.ticket.Close()

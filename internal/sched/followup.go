@@ -20,7 +20,7 @@ func (s *Scheduler) FollowUp(queue Queue, status Status, offer func()) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	at := time.Now().Add(status.CheckIn + rounding)
+	at := time.Now().Add(status.CheckIn + Rounding)
 	if earlier, ok := s.followUps[queue]; ok {
 		if status.OfferEnds > 0 && (status.CheckIn == 0 || earlier.at.After(at)) {
 			return // it covers this command's offers too
@@ -39,7 +39,7 @@ func (s *Scheduler) FollowUp(queue Queue, status Status, offer func()) {
 		s.finished = make(chan struct{})
 	}
 	var timer *time.Timer
-	timer = time.AfterFunc(status.CheckIn+rounding, func() {
+	timer = time.AfterFunc(status.CheckIn+Rounding, func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if s.followUps[queue].timer != timer {

@@ -17,16 +17,23 @@ type Subscription interface {
 	Close()
 }
 
-// listener is a goroutine that subscribes to a channel at some time, and then wakes the owner of a ticket.
-type listener struct {
+// Listener is a goroutine that subscribes to a channel, and wakes its owner.
+type Listener struct {
+	channel   string
 	startAt   time.Time
 	stopped   chan struct{}
 	confirmed atomic.Bool
 }
 
-// listen starts a listener. onConfirmed, if not nil, is called at the confirmation, and its result at the end.
-func (s *Scheduler) listen(channel string, startAt time.Time, wake func(), onConfirmed func() (onClosed func())) *listener {
-	l := &listener{startAt: startAt, stopped: make(chan struct{})}
+// Listen subscribes to a channel until Stop is called or the client is closed. It calls wake when the subscription is
+// confirmed, and after messages: on another goroutine, and possibly even after Stop.
+func (s *Scheduler) Listen(channel string, wake func()) *Listener {
+	return s.listenAt(channel, time.Time{}, wake, nil)
+}
+
+// listenAt is Listen from some time on. onConfirmed, if not nil, is called at the confirmation, and its result at the end.
+func (s *Scheduler) listenAt(channel string, startAt time.Time, wake func(), onConfirmed func() (onClosed func())) *Listener {
+	l := &Listener{channel: channel, startAt: startAt, stopped: make(chan struct{})}
 	s.Go(func() {
 		if !l.awaitStart(s.Done) {
 			return
@@ -53,7 +60,7 @@ func (s *Scheduler) listen(channel string, startAt time.Time, wake func(), onCon
 }
 
 // awaitStart blocks until it is time to subscribe. It returns false if the listener is stopped first.
-func (l *listener) awaitStart(done <-chan struct{}) bool {
+func (l *Listener) awaitStart(done <-chan struct{}) bool {
 	delay := time.Until(l.startAt)
 	if delay <= 0 {
 		return true
@@ -67,11 +74,14 @@ func (l *listener) awaitStart(done <-chan struct{}) bool {
 	return false
 }
 
-// isConfirmed reports whether Redis has confirmed the subscription. l may be nil.
-func (l *listener) isConfirmed() bool { return l != nil && l.confirmed.Load() }
+// IsConfirmed reports whether Redis has confirmed the subscription. l may be nil.
+func (l *Listener) IsConfirmed() bool { return l != nil && l.confirmed.Load() }
 
-// stop ends the subscription without waiting for that. l may be nil.
-func (l *listener) stop() {
+// ListensTo reports whether l is for a channel. l may be nil.
+func (l *Listener) ListensTo(channel string) bool { return l != nil && l.channel == channel }
+
+// Stop ends the subscription without waiting for that. l may be nil.
+func (l *Listener) Stop() {
 	if l != nil {
 		close(l.stopped)
 	}

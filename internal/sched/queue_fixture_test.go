@@ -19,15 +19,15 @@ const ms = time.Millisecond
 var driver = redis.NewScript(Script + `
 local now, free, want, taken = tonumber(ARGV[1]), tonumber(ARGV[2]), tonumber(ARGV[3]), tonumber(ARGV[4])
 local wants_more, capacity, subscribers = ARGV[5] == '1', ARGV[6] ~= '0' and tonumber(ARGV[6]), tonumber(ARGV[7])
-local queue = open_queue(ARGV[8], ARGV[9], ARGV[10], now)
+local queue = load_queue().open(ARGV[8], ARGV[9], now)
 if subscribers >= 0 then
-  queue.released(subscribers)
+  queue:released(subscribers)
 end
-if want > 0 and taken == 0 and queue.share(free, capacity) >= want then
+if want > 0 and taken == 0 and queue:share(free, capacity) >= want then
   redis.call('SET', KEYS[1], 'taken')
   taken = want
 end
-local status = queue.settle(free - taken, capacity, want > 0 and taken, want > 0 and (taken == 0 or wants_more) and want)
+local status = queue:settle(free - taken, capacity, want > 0 and taken, want > 0 and (taken == 0 or wants_more) and want)
 local reply = { taken, status }
 for _, key in ipairs({ ARGV[8], ARGV[8] .. ':tickets' }) do
   reply[#reply + 1] = redis.call('PTTL', key)

@@ -21,6 +21,22 @@ func playAll(t *testing.T, histories map[string][]step) {
 	}
 }
 
+// The example in doc.go.
+func TestFourClientsTakeTurns(t *testing.T) {
+	t.Parallel()
+	newQueueTest(t).play(
+		step{by: "b", want: 1, queue: "b"},
+		step{at: ms, by: "c", want: 1, queue: "b c"},
+		step{at: 2 * ms, by: "d", want: 1, queue: "b c d"},
+		step{at: 10 * ms, by: "a", free: 1, queue: "b+1 c d", notified: "b"},
+		step{at: 11 * ms, by: "a", free: 1, want: 1, queue: "b+1 c d a"},
+		step{at: 12 * ms, by: "b", free: 1, want: 1, taken: 1, queue: "c d a", notified: "c"},
+		step{at: 20 * ms, by: "b", free: 1, queue: "c+1 d a", notified: "c"},
+		step{at: 70 * ms, by: "b", free: 1, queue: "d+1 a", notified: "d"},
+		step{at: 71 * ms, by: "d", free: 1, want: 1, taken: 1, queue: "a", notified: "a"},
+	)
+}
+
 func TestQueueServesClientsInOrder(t *testing.T) {
 	t.Parallel()
 	playAll(t, map[string][]step{

@@ -1,17 +1,19 @@
 package sched
 
 import (
-	_ "embed"
+	"embed"
 	"strconv"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/keys"
+	"github.com/holdfast-go/holdfast/internal/script"
 )
 
-// Script defines open_queue. It must precede every script that takes a Request.
-//
-//go:embed queue.lua
-var Script string
+//go:embed *.lua
+var lua embed.FS
+
+// Script defines load_queue. It must precede every script that takes a Request.
+var Script = script.Module("queue", script.Read(lua, "ticket.lua", "store.lua", "walk.lua", "queue.lua"))
 
 // QueueKey returns the key of the queue of the clients that wait for key. The queue for a Name.Limit has that
 // key, a colon and the limit.
@@ -44,33 +46,35 @@ type Request struct {
 	clientID  string
 	clustered bool
 	gap       time.Duration // the grace of the outsiders; 0 if subscribers can't be counted
-	// The rest of the ticket; see parse in queue.lua. Times count from when the script runs.
+	// The rest of the ticket; see ticket.lua. Times count from when the script runs.
 	demand                 int64
 	useful, expires, grace time.Duration
 	own, shared            bool
 }
 
-// Append appends the three arguments of r to argv, unless r is zero.
+// Append appends the two arguments of r to argv, unless r is zero: the key of the queue, and a text for open in queue.lua.
 func (r *Request) Append(argv ...any) []any {
 	if r.Mode == "" {
 		return argv
 	}
-	text := append(append(make([]byte, 0, 160), r.Mode...), ' ')
-	add := func(n int64, separator byte) { text = append(strconv.AppendInt(text, max(n, 0), 10), separator) }
-	add(r.gap.Milliseconds(), ' ')
-	add(r.Pause.Milliseconds(), ' ')
-	add(bit(r.clustered), ' ')
+	text := append(append(make([]byte, 0, 256), r.Mode...), ' ')
+	for _, n := range [...]int64{r.gap.Milliseconds(), r.Pause.Milliseconds(), bit(r.clustered), r.name.Limit} {
+		text = append(strconv.AppendInt(text, n, 10), ' ')
+	}
 	for _, n := range [...]int64{
 		1, r.demand, r.useful.Milliseconds(), r.expires.Milliseconds(), r.grace.Milliseconds(), bit(r.own), bit(r.shared),
 	} {
-		add(n, ',')
+		text = append(strconv.AppendInt(text, max(n, 0), 10), ',')
 	}
-	text = append(append(append(text, "0,0 "...), r.clientID...), r.name.Variant...)
-	key := QueueKey(r.name.Key)
+	text = strconv.AppendInt(append(text, "0,0 "...), int64(len(r.clientID)+len(r.name.Variant)), 10)
+	for _, part := range [...]string{" ", r.clientID, r.name.Variant, r.name.Channel} {
+		text = append(text, part...)
+	}
+	suffix := "queue"
 	if r.name.Limit != 0 {
-		key += ":" + strconv.FormatInt(r.name.Limit, 10)
+		suffix += ":" + strconv.FormatInt(r.name.Limit, 10)
 	}
-	return append(argv, key, r.name.Channel, string(text))
+	return append(argv, keys.Private(r.name.Key, suffix), string(text))
 }
 
 func bit(b bool) int64 {

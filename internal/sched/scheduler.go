@@ -10,8 +10,8 @@ const (
 	minGrace = 50 * time.Millisecond
 	// minGap is the same for the outsiders. It is short, because a subscriber may want nothing.
 	minGap = 3 * time.Millisecond
-	// rounding is added to a time from Redis, which counts in whole milliseconds.
-	rounding = time.Millisecond
+	// Rounding is added to a time from Redis, which counts in whole milliseconds.
+	Rounding = time.Millisecond
 )
 
 // Name identifies what clients wait for.
@@ -38,7 +38,7 @@ type Queue struct {
 // Queue returns the queue that the tickets of n are in.
 func (n Name) Queue() Queue { return Queue{n.Key, n.Limit} }
 
-// Scheduler is what the tickets of one client share. It is safe for concurrent use.
+// Scheduler is what the contenders of one client share. It is safe for concurrent use.
 type Scheduler struct {
 	ClientID string
 	Cluster  bool

@@ -16,12 +16,12 @@ func TestOffersAreFollowedUpOnceWhenTheyLapse(t *testing.T) {
 		later Status        // 10 ms after the offer
 		want  time.Duration // zero means never
 	}{
-		"a later command didn't use the queue": {name.Key, Status{}, grace + rounding},
-		"the offer is still there":             {name.Key, Status{Place: 2, OfferEnds: grace - 10*ms}, grace + rounding},
+		"a later command didn't use the queue": {name.Key, Status{}, grace + Rounding},
+		"the offer is still there":             {name.Key, Status{Place: 2, OfferEnds: grace - 10*ms}, grace + Rounding},
 		"the offer is gone":                    {name.Key, Status{Place: 2}, 0},
-		"another key has no offer":             {"other", Status{Place: 2}, grace + rounding},
-		"a later offer lapses first":           {name.Key, Status{OfferEnds: ms, CheckIn: ms}, grace + rounding},
-		"a later command made another offer":   {name.Key, offered, 10*ms + grace + rounding},
+		"another key has no offer":             {"other", Status{Place: 2}, grace + Rounding},
+		"a later offer lapses first":           {name.Key, Status{OfferEnds: ms, CheckIn: ms}, grace + Rounding},
+		"a later command made another offer":   {name.Key, offered, 10*ms + grace + Rounding},
 	} {
 		t.Run(title, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, f *fixture) {
@@ -53,7 +53,7 @@ func TestFollowUpContinuesPastSeveralFrozenClients(t *testing.T) {
 			}
 		}
 		offer()
-		pass(3 * (grace + rounding))
+		pass(3 * (grace + Rounding))
 		require.EqualValues(t, 4, offers.Load())
 	})
 }

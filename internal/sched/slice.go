@@ -4,7 +4,8 @@ import "time"
 
 const (
 	// sliceRoundTrips makes a time slice long against the two round trips that lie between two slices.
-	sliceRoundTrips    = 20
+	sliceRoundTrips = 20
+	// A slice is long enough to be measured on a busy machine, and too short for a person to notice.
 	minSlice, maxSlice = 10 * time.Millisecond, 200 * time.Millisecond
 )
 

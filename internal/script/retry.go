@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"math/rand/v2"
 	"syscall"
 	"time"
 
@@ -101,13 +100,12 @@ type Backoff time.Duration
 // at sentAt and failed with err. The time that it took counts toward the delay.
 func (b *Backoff) Next(sentAt time.Time, err error) time.Duration {
 	d := time.Duration(*b)
-	longer := 2 * d
-	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) {
+	*b = Backoff(task.Backoff{First: firstBackoff, Max: MaxBackoff}.After(d))
+	if d > 0 && (errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)) {
 		// The pool may hold a hundred more broken connections, and each retry discards only one.
-		longer = d + time.Millisecond
+		*b = Backoff(min(d+time.Millisecond, MaxBackoff))
 	}
-	*b = Backoff(min(max(longer, firstBackoff), MaxBackoff))
-	d = d/2 + rand.N(d/2+1)
+	d = task.Jitter(d)
 	return max(d-time.Since(sentAt), min(d, firstBackoff))
 }
 

@@ -26,7 +26,10 @@ type Script struct {
 }
 
 // text is the source of a script and its hash for EVALSHA.
-type text struct{ src, sha string }
+type text struct {
+	src string
+	sha any // a string, converted once for the arguments of go-redis
+}
 
 func newText(src string) text {
 	// Redis names scripts by their SHA-1. The hash protects nothing, so it is exempt from GODEBUG=fips140=only.
@@ -62,6 +65,10 @@ func Read(files embed.FS, names ...string) (src string) {
 	}
 	return src
 }
+
+// Module returns the definition of a Lua function load_<name>, which runs src and returns its result. Redis creates a
+// script's functions anew at every call, so those that most calls don't need belong in a module.
+func Module(name, src string) string { return "local function load_" + name + "()\n" + src + "end\n" }
 
 // All lists the scripts of the program, so that tests can recognize them on the wire. It is filled at program start.
 var All []*Script

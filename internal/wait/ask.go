@@ -1,6 +1,7 @@
 package wait
 
 import (
+	"iter"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/numbered"
@@ -15,27 +16,20 @@ const blockedCost = 16
 // ask is the requests of a queue in one command.
 type ask struct {
 	queue     *queue
-	runs      []*run
+	attempts  []*Attempt
 	clients   sched.Request
 	status    *sched.Status // nil unless the queue of clients has replied
-	undecoded int           // runs without a result; guarded by Loop.mu
+	undecoded int           // attempts without a result; guarded by Loop.mu
 }
 
-// run is consecutive requests of one class.
-type run struct {
-	waiters []*waiter // those it was built for; its grants may go to others
-	attempt Attempt
-	sentAt  time.Time
-	result  Result
-}
-
-// build chooses the requests, and returns at most limit operations: one for each run, and one for the queue of clients.
+// build chooses the requests, and returns at most limit operations: the attempts, and one for the queue of clients.
 func (a *ask) build(limit int) []numbered.Operation {
 	a.choose(limit - 1)
-	ops := make([]numbered.Operation, len(a.runs), len(a.runs)+1)
-	for i, r := range a.runs {
-		r.attempt = r.waiters[0].NewAttempt(len(r.waiters), i > 0 && a.queue.order == Strict)
-		ops[i] = r.attempt.Operation
+	ops := make([]numbered.Operation, len(a.attempts), len(a.attempts)+1)
+	for i, at := range a.attempts {
+		at.Count, at.Follows = len(at.waiters), i > 0 && a.queue.order == Strict
+		ops[i] = at.waiters[0].Acquirer.Acquire(at)
+		ops[i].Grants = true
 	}
 	if a.clients.Mode == "" {
 		return ops
@@ -43,7 +37,7 @@ func (a *ask) build(limit int) []numbered.Operation {
 	return withClients(ops, &a.clients)
 }
 
-// choose sets the runs, and how they use the queue of clients.
+// choose sets the attempts, and how they use the queue of clients.
 func (a *ask) choose(limit int) {
 	q := a.queue
 	q.loop.mu.Lock()
@@ -54,74 +48,66 @@ func (a *ask) choose(limit int) {
 		return
 	}
 	q.due, q.askedSeq = false, q.lastSeq
-	waitingLimit := limit
-	if q.order == FirstFit && q.passed.smallestSize() < q.waiting.smallestSize() {
+	now, waitingLimit := time.Now(), limit
+	smallest, smallestPassed := q.line.Smallest()
+	if q.order == FirstFit && smallestPassed < smallest {
 		waitingLimit = (limit + 1) / 2
 	}
-	if complete := a.addLineLocked(&q.waiting, anySize, waitingLimit); complete {
-		a.addLineLocked(&q.passed, anySize, limit)
-	} else if q.order == FirstFit { // smaller requests can use permits that the first line can't
-		a.addLineLocked(&q.passed, q.waiting.smallestSize()-1, limit)
+	inTime := func(size int64) iter.Seq[*waiter] { return q.line.InTime(now, q.needLocked(), size) }
+	complete := a.addFittingLocked(inTime, sched.AnySize, smallest, waitingLimit)
+	if smallest, smallestPassed = q.line.Smallest(); complete {
+		a.addFittingLocked(q.line.PassedOver, sched.AnySize, smallestPassed, limit)
+	} else if q.order == FirstFit { // smaller requests can use permits that the waiting ones can't
+		a.addFittingLocked(q.line.PassedOver, smallest-1, smallestPassed, limit)
 	}
-	if a.undecoded = len(a.runs); len(a.runs) > 0 {
-		a.clients = q.clientsRequestLocked(time.Now())
+	if a.undecoded = len(a.attempts); len(a.attempts) > 0 {
+		a.clients = q.clientsRequestLocked(now)
 	}
 }
 
-// addLineLocked adds the first waiters of a line that want at most size permits, and reports whether that was all
-// of them. If they may be too large, it also adds the next ones that are not.
-func (a *ask) addLineLocked(l *line, size int64, limit int) (complete bool) {
+// addFittingLocked adds the first waiters that upTo yields for a size, and reports whether that was all of them. If they
+// may be too large, it also adds the next ones that are not. smallest is the least size among them.
+func (a *ask) addFittingLocked(upTo func(size int64) iter.Seq[*waiter], size, smallest int64, limit int) (complete bool) {
 	q := a.queue
+	if smallest > size {
+		return true
+	}
 	if q.order == Strict || !q.last.isBlocked() {
-		return a.addLocked(l, 0, size, limit) == nil
+		return a.addLocked(upTo(size), limit)
 	}
-	next := a.addLocked(l, 0, size, (len(a.runs)+limit)/2)
-	if next != nil {
-		a.addLocked(l, next.slot, min(max(q.last.busy.Free, l.smallestSize()), size), limit)
+	if complete = a.addLocked(upTo(size), (len(a.attempts)+limit)/2); !complete {
+		a.addLocked(upTo(min(max(q.last.busy.Free, smallest), size)), limit)
 	}
-	return next == nil
+	return complete
 }
 
-// addLocked adds the waiters from a slot on that want at most size permits, until their cost is reached or the ask
-// has limit runs. It returns the first of them that it left out, or nil.
-func (a *ask) addLocked(l *line, slot int, size int64, limit int) *waiter {
-	q, now := a.queue, time.Now()
+// addLocked adds waiters until their cost is reached or the ask has limit attempts, and reports whether it added all.
+func (a *ask) addLocked(waiters iter.Seq[*waiter], limit int) (complete bool) {
 	budget := MaxCost
-	if q.last.isBlocked() {
-		budget = min(max(2*q.last.grantedCost, blockedCost), MaxCost)
+	if last := &a.queue.last; last.isBlocked() {
+		budget = min(max(2*last.grantedCost, blockedCost), MaxCost)
 	}
-	var r *run
-	for w := l.find(slot, size); w != nil; w = l.find(slot, size) {
-		slot = w.slot + 1
-		if q.passOverLocked(w, now) {
+	var at *Attempt
+	for w := range waiters {
+		if w.askedIn == a {
 			continue
 		}
-		extends := r != nil && r.waiters[0].Class == w.Class
-		if budget <= 0 || !extends && len(a.runs) >= limit {
-			return w
+		extends := at != nil && at.Class == w.Class
+		if budget <= 0 || !extends && len(a.attempts) >= limit {
+			return false
 		}
 		if !extends {
-			r = &run{}
-			a.runs = append(a.runs, r)
+			at = &Attempt{Class: w.Class}
+			a.attempts = append(a.attempts, at)
 		}
-		r.waiters = append(r.waiters, w)
+		at.waiters, w.askedIn = append(at.waiters, w), a
 		budget -= w.cost()
 	}
-	return nil
+	return true
 }
 
 func (w *waiter) cost() int { return max(w.Cost, 1) }
 
 // needLocked returns how much time a waiter must have left for a grant to be of use to it. A plain semaphore and a
-// limiter see no holds. Too long a guess wastes no permits, because they go to another waiter or to the second line.
+// limiter see no holds. Too long a guess wastes no permits, because they go to another waiter or to one that is passed over.
 func (q *queue) needLocked() time.Duration { return q.holdTime.Need(q.sender.RoundTrip()) }
-
-// passOverLocked moves a waiter to the second line if its deadline is near, and reports whether it did.
-func (q *queue) passOverLocked(w *waiter, now time.Time) bool {
-	if w.line != &q.waiting || !w.deadline.IsNear(now, q.needLocked()) {
-		return false
-	}
-	q.waiting.remove(w)
-	q.passed.push(w)
-	return true
-}

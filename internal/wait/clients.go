@@ -14,7 +14,7 @@ import (
 var clientsScript string
 
 // Script must precede the operations in the script of a primitive that has queues. Its acquisitions call share and
-// note, and it sets count_free.
+// note, and it defines the operation settle.
 var Script = sched.Script + clientsScript
 
 // maxDemand limits what one request adds to the demand of a ticket, so that the sum can't overflow.
@@ -25,15 +25,15 @@ const maxDemand = 1 << 32
 func (q *queue) clientsRequestLocked(now time.Time) sched.Request {
 	mode := sched.Wait
 	switch {
-	case q.name.Channel == "", q.singleAttempts == q.length() && !q.ticket.IsQueued():
+	case q.name.Channel == "", q.singleAttempts == q.line.Len() && !q.contender.IsQueued():
 		return sched.Request{}
-	case q.singleAttempts == q.length():
+	case q.singleAttempts == q.line.Len():
 		mode = sched.Take
 	case now.Before(q.sliceEnd):
 		mode = sched.Keep
 	}
 	delete(q.loop.offers, q.name.Queue()) // the ask offers what it leaves
-	return q.ticket.Attempt(now, q.name, mode, q.demand)
+	return q.contender.Attempt(now, q.name, mode, q.demand)
 }
 
 // withClients returns the operations of an ask, such that they use the queue of clients.
@@ -83,7 +83,7 @@ func (l *Loop) Releasing(key string, sender Sender, name sched.Name) {
 	for _, q := range l.queues[key] {
 		if q.last.isBlocked() {
 			// Unless Redis keeps the turns of all others, an ask in every release would starve them.
-			q.yields = !time.Now().Before(q.sliceEnd) && (!q.ticket.IsQueued() || !l.Scheduler.CountsSubscribers())
+			q.yields = !time.Now().Before(q.sliceEnd) && (!q.contender.IsQueued() || !l.Scheduler.CountsSubscribers())
 			q.wakeLocked()
 		}
 	}
@@ -105,9 +105,9 @@ func (l *Loop) Releasing(key string, sender Sender, name sched.Name) {
 
 // leaveLocked removes the ticket of a queue that has become empty, unless a new queue has taken it over by then.
 func (q *queue) leaveLocked() {
-	r := q.ticket.Leave(q.name)
+	r := q.contender.Leave(q.name)
 	q.loop.settle(q.sender, q.name, func() sched.Request {
-		if next := q.loop.findQueueLocked(q.key, q.variant); next != nil && next.length() > next.singleAttempts {
+		if next := q.loop.findQueueLocked(q.key, q.variant); next != nil && next.line.Len() > next.singleAttempts {
 			return sched.Request{}
 		}
 		return r

@@ -4,7 +4,7 @@
 // when a message arrives, the TTL from Redis passes or the poll interval passes. A message only causes an attempt:
 // Redis decides each time.
 //
-// A caller of [Loop.Acquire] makes its own attempts. That suits a latch, which admits all waiters or none.
+// A caller of [Loop.Acquire] makes its own attempts. That suits a latch and Ensure, which admit all waiters or none.
 //
 // # Queues
 //
@@ -13,14 +13,14 @@
 //
 //	ask      the requests in one command. They are chosen when the command is built.
 //	class    requests that are interchangeable: a grant for one of them can go to any other
-//	run      consecutive requests of one class in an ask. A run is one operation of the script.
+//	attempt  consecutive requests of one class in an ask. It is one operation of the script.
 //	blocked  the last ask was refused, at least in part
 //
 // A grant belongs to the queue. It goes to the first waiter of its class that was in the queue when the ask was built,
 // and is undone only if there is none. A later caller doesn't get it, because Redis may have granted it before that
 // call began.
 //
-// A waiter whose [sched.Deadline] is near moves to a second line, which gets only what the first cannot use.
+// The waiters form a [sched.Line], so one whose deadline is near gets only what the others cannot use.
 //
 // While a queue is blocked, its asks are short, and a newcomer causes none unless it wants less than was refused or
 // doesn't wait. So the work per event doesn't grow with the number of waiters.
@@ -34,13 +34,17 @@
 //
 // # Files
 //
-//	loop.go      Loop; callers that make their own attempts
-//	listener.go  the wakeups of several channels, merged
-//	request.go   what a primitive supplies
+//	loop.go      Loop, which a client's waits share
+//	retry.go     callers that make their own attempts
+//	watcher.go   the wakeups of several channels, merged
+//	request.go   what a call wants
+//
+// A request then passes through the other files in this order:
+//
 //	enqueue.go   the caller's side: joining, timing out, leaving
 //	queue.go     the state of a queue, and when it asks
 //	ask.go       which requests an ask contains
-//	reply.go     who gets the grants and the refusals
 //	clients.go   the queue of clients
-//	line.go      waiters in order, searchable by size and class
+//	attempt.go   what a primitive supplies; the result of an attempt
+//	reply.go     who gets the grants and the refusals
 package wait

@@ -16,14 +16,13 @@ const recentRefusal = 20 * time.Millisecond
 // waiter is a request in a queue. Loop.mu guards the fields that change.
 type waiter struct {
 	Request
-	queue    *queue
-	seq      uint64 // order of arrival in the queue
-	deadline sched.Deadline
-	waitEnd  time.Time // zero if it is blocking
+	sched.Caller // it is in the line until it has ended
 
-	line     *line // nil once it has ended
-	slot     int
-	inClass  *list.Element
+	queue   *queue
+	seq     uint64    // order of arrival in the queue
+	waitEnd time.Time // zero if it is blocking
+
+	askedIn  *ask          // the last one
 	timedOut *list.Element // in queue.timedOut, once its Wait has passed
 
 	done  chan struct{} // closed when grant and err are set
@@ -43,7 +42,8 @@ func (l *Loop) Enqueue(ctx context.Context, r Request) (Grant, error) {
 		return Grant{}, err
 	}
 	start := time.Now()
-	w := &waiter{Request: r, deadline: sched.DeadlineOf(ctx, start), done: make(chan struct{})}
+	w := &waiter{Request: r, done: make(chan struct{})}
+	w.Deadline, w.Size = sched.DeadlineOf(ctx, start, time.Time{}), r.Wanted
 	if !r.Blocking {
 		w.waitEnd = start.Add(max(r.Wait, 0))
 	}
@@ -93,13 +93,13 @@ func (l *Loop) join(w *waiter) {
 	q := l.queueLocked(&w.Request)
 	q.lastSeq++
 	w.queue, w.seq = q, q.lastSeq
-	q.waiting.push(w)
+	q.line.Join(w)
 	q.demand += min(w.Wanted, maxDemand)
 	if w.isSingleAttempt() {
 		q.singleAttempts++
 		q.awaitFinalReplyLocked(w)
 	} else {
-		q.ticket.AddCaller(w.deadline, q.needLocked(), w.waitEnd)
+		q.contender.AddCaller(w.Deadline, q.needLocked(), w.waitEnd)
 	}
 	q.advanceLocked()
 }
@@ -110,7 +110,7 @@ func (l *Loop) timeOut(w *waiter) (replyBy time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	q := w.queue
-	if w.line == nil {
+	if !w.IsInLine() {
 		return time.Time{}
 	}
 	answered := w.seq <= q.last.lastSeq
@@ -133,7 +133,7 @@ func (l *Loop) leave(w *waiter, cancelErr error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	q := w.queue
-	if w.line == nil {
+	if !w.IsInLine() {
 		return
 	}
 	switch {

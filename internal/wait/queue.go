@@ -28,9 +28,8 @@ type queue struct {
 	name         sched.Name // of the queue of clients; zero if it uses none
 	sender       Sender
 
-	waiting        line
-	passed         line      // waiters whose deadline is near
-	timedOut       list.List // of *waiter in either line that end at the next refusal
+	line           sched.Line[*waiter]
+	timedOut       list.List // of *waiter that end at the next refusal
 	singleAttempts int       // how many of those never waited
 	lastSeq        uint64    // of the newest waiter
 	demand         int64     // the permits that all waiters want
@@ -41,9 +40,9 @@ type queue struct {
 	submittedAt time.Time
 	askedSeq    uint64 // lastSeq when the last ask was built
 
-	ticket   sched.Ticket
-	sliceEnd time.Time // until then an ask keeps the permits that its command releases
-	yields   bool      // the command that is being built gets no ask; see Loop.Releasing
+	contender sched.Contender
+	sliceEnd  time.Time // until then an ask keeps the permits that its command releases
+	yields    bool      // the command that is being built gets no ask; see Loop.Releasing
 
 	last    verdict
 	backoff time.Duration // after an ask that failed
@@ -67,7 +66,7 @@ func (l *Loop) queueLocked(r *Request) *queue {
 		return q
 	}
 	q := &queue{loop: l, key: r.Key, variant: r.Variant, order: r.Order, name: r.Clients, sender: r.Sender}
-	q.ticket = l.Scheduler.NewTicket(q.wake)
+	q.contender = l.Scheduler.NewContender(q.wake)
 	if r.Key != "" {
 		if l.queues == nil {
 			l.queues = make(map[string][]*queue)
@@ -94,8 +93,6 @@ func (l *Loop) ObserveHold(key string, d time.Duration) {
 	l.forQueues(key, func(q *queue) { q.holdTime.Observe(d) })
 }
 
-func (q *queue) length() int { return q.waiting.length + q.passed.length }
-
 func (q *queue) wake() {
 	q.loop.mu.Lock()
 	defer q.loop.mu.Unlock()
@@ -110,13 +107,13 @@ func (q *queue) wakeLocked() {
 // advanceLocked asks if that is due, or leaves the queue of clients if nobody waits. It must follow every change of
 // the queue.
 func (q *queue) advanceLocked() {
-	if q.length() == 0 {
-		if q.state == idle && q.ticket.IsQueued() {
+	if q.line.Len() == 0 {
+		if q.state == idle && q.contender.IsQueued() {
 			q.leaveLocked()
 		}
 		return
 	}
-	if at := q.ticket.RefreshAt(); q.state == idle && q.last.err == nil && !at.IsZero() && at.Before(q.timerAt) {
+	if at := q.contender.RefreshAt(); q.state == idle && q.last.err == nil && !at.IsZero() && at.Before(q.timerAt) {
 		q.wakeAtLocked(at)
 	}
 	if q.state == idle && !task.IsClosed(q.loop.Closed) && (q.due || q.last.err == nil && q.mayFitLocked()) {
@@ -134,17 +131,10 @@ func (q *queue) mayFitLocked() bool {
 	case !q.last.isBlocked():
 		return true
 	case q.order == Strict:
-		return q.firstLocked().Wanted < q.last.refused
+		return q.line.Any().Wanted < q.last.refused
 	}
-	return min(q.waiting.smallestSize(), q.passed.smallestSize()) < q.last.refused
-}
-
-// firstLocked returns the waiter that is next in order, or nil.
-func (q *queue) firstLocked() *waiter {
-	if q.waiting.length > 0 {
-		return q.waiting.find(0, anySize)
-	}
-	return q.passed.find(0, anySize)
+	waiting, passedOver := q.line.Smallest()
+	return min(waiting, passedOver) < q.last.refused
 }
 
 // wakeAtLocked schedules the next ask.
@@ -165,7 +155,7 @@ func (q *queue) awaitFinalReplyLocked(w *waiter) {
 // endLocked ends a wait with err, or with w.grant if err is nil. The last one removes the queue. An ask in flight
 // then finds no waiters, and undoes its grants.
 func (q *queue) endLocked(w *waiter, err error) {
-	w.line.remove(w)
+	q.line.Leave(w)
 	q.demand -= min(w.Wanted, maxDemand)
 	if w.timedOut != nil {
 		q.timedOut.Remove(w.timedOut)
@@ -175,7 +165,7 @@ func (q *queue) endLocked(w *waiter, err error) {
 	}
 	w.err = err
 	close(w.done)
-	if q.length() > 0 {
+	if q.line.Len() > 0 {
 		return
 	}
 	if others := slices.DeleteFunc(q.loop.queues[q.key], func(o *queue) bool { return o == q }); len(others) > 0 {
@@ -186,5 +176,5 @@ func (q *queue) endLocked(w *waiter, err error) {
 	if q.timer != nil {
 		q.timer.Stop()
 	}
-	q.ticket.Close()
+	q.contender.Close()
 }

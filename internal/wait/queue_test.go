@@ -160,10 +160,10 @@ func TestWaiterNearItsDeadlineIsPassedOver(t *testing.T) {
 		s.add(1)
 		require.Equal(t, []int{0, 3}, granted(calls...))
 		s.add(1)
-		require.Equal(t, []int{0, 1, 3}, granted(calls...), "it gets what nobody else wants")
+		require.Equal(t, []int{0, 2, 3}, granted(calls...), "the latest gets what nobody else wants")
 		pass(time.Second)
-		require.ErrorIs(t, calls[2].err, context.DeadlineExceeded)
-		require.Equal(t, 4*time.Second, calls[2].at)
+		require.ErrorIs(t, calls[1].err, context.DeadlineExceeded)
+		require.Equal(t, 4*time.Second, calls[1].at)
 	})
 }
 
@@ -202,7 +202,7 @@ func TestQueueAsksAgainAtConfirmationTTLPollAndWakeAll(t *testing.T) {
 	}{
 		"confirmation": {-1, (*stock).confirm, time.Second + roundTrip},
 		"WakeAll":      {-1, func(s *stock) { s.WakeAll(name) }, time.Second + roundTrip},
-		"TTL":          {3 * time.Second, func(*stock) {}, 3*time.Second + ttlRounding + roundTrip},
+		"TTL":          {3 * time.Second, func(*stock) {}, 3*time.Second + sched.Rounding + roundTrip},
 		"poll":         {time.Hour, func(s *stock) { s.WakeAll("another") }, poll + roundTrip},
 	} {
 		t.Run(title, func(t *testing.T) {
@@ -292,7 +292,7 @@ func TestFailedAsksAreRetriedWithBackoff(t *testing.T) {
 		require.ErrorIs(t, waiting.err, errs.ErrUnavailable)
 		require.Equal(t, time.Second, waiting.at)
 		s.with(func() { s.fail, s.free = nil, 1 })
-		pass(maxBackoff)
+		pass(backoff.Max)
 		require.Len(t, granted(blocking), 1)
 	})
 }

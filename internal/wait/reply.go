@@ -1,6 +1,7 @@
 package wait
 
 import (
+	"errors"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
@@ -27,21 +28,21 @@ type verdict struct {
 
 func (v *verdict) isBlocked() bool { return v.refused > 0 }
 
-// refuse records that a run was busy.
-func (v *verdict) refuse(r *run) {
-	size, ttl := r.waiters[0].Wanted, r.result.Busy.TTL
+// refuse records that an attempt was busy.
+func (v *verdict) refuse(at *Attempt) {
+	size, ttl := at.Wanted, at.result.Busy.TTL
 	if !v.isBlocked() {
-		v.bySize, v.sentAt, v.ttl = make(map[int64]Outcome), r.sentAt, ttl
+		v.bySize, v.sentAt, v.ttl = make(map[int64]Outcome), at.sentAt, ttl
 	}
 	if !v.isBlocked() || size <= v.refused {
-		v.refused, v.busy = size, r.result.Busy
+		v.refused, v.busy = size, at.result.Busy
 	}
 	if v.ttl < 0 || ttl >= 0 && ttl < v.ttl {
 		v.ttl = ttl
 	}
-	reported := r.result.Busy
-	if r.result.Enough > 0 {
-		reported.TTL = r.result.Enough
+	reported := at.result.Busy
+	if at.result.Enough > 0 {
+		reported.TTL = at.result.Enough
 	}
 	v.bySize[size] = reported
 }
@@ -57,35 +58,32 @@ func (v *verdict) busyError(w *waiter) error {
 
 // decode interprets the replies. The last result to arrive finishes the ask.
 func (a *ask) decode(replies []numbered.Reply) {
-	if len(a.runs) == 0 {
-		a.queue.skip()
+	q, n := a.queue, len(a.attempts)
+	if n == 0 {
+		q.skip()
 	}
-	if q := a.queue; len(replies) > len(a.runs) && replies[len(a.runs)].Err == nil {
-		a.status = new(q.loop.followUp(q.sender, q.name, replies[len(a.runs)]))
+	if len(replies) > n && replies[n].Err == nil {
+		a.status = new(q.loop.followUp(q.sender, q.name, replies[n]))
 	}
-	for i, r := range a.runs {
-		if onDetail := r.waiters[0].OnDetail; onDetail != nil && replies[i].Detail != "" {
-			onDetail(replies[i].Detail)
+	for i, at := range a.attempts {
+		at.sentAt, at.result = replies[i].SentAt, at.decode(replies[i])
+		switch unusable := at.result.Unusable; {
+		case unusable == 0:
+			a.onResult()
+		case errors.Is(at.result.Err, errs.ErrNotReplicated): // Redis is reachable, so undo before callers return
+			at.undo(0, unusable, a.onResult)
+		default:
+			at.undo(0, unusable, func() {})
+			a.onResult()
 		}
-		r.attempt.Decode(replies[i], func(result Result) {
-			for _, undo := range a.record(r, replies[i].SentAt, r.review(replies[i], result)) {
-				undo()
-			}
-		})
 	}
 }
 
-// review applies Request.Review to the result of a run.
-func (r *run) review(reply numbered.Reply, result Result) Result {
-	review := r.waiters[0].Review
-	if review == nil || result.Err != nil || reply.Err != nil {
-		return result
+// onResult counts the result of an attempt. After the last one it undoes the grants that nobody can use.
+func (a *ask) onResult() {
+	for _, undo := range a.record() {
+		undo()
 	}
-	result, discard := review(reply)
-	if discard {
-		r.attempt.Undo(0, len(r.waiters))
-	}
-	return result
 }
 
 // skip finishes an ask that contained nothing.
@@ -96,27 +94,25 @@ func (q *queue) skip() {
 	q.advanceLocked()
 }
 
-// record stores the result of a run. After the last one it ends the waits that are decided, and returns the
-// functions that undo the grants that nobody can use.
-func (a *ask) record(r *run, sentAt time.Time, result Result) (undos []func()) {
+// record is onResult under the mutex. It ends the waits that are decided, and returns the undos.
+func (a *ask) record() (undos []func()) {
 	q := a.queue
 	q.loop.mu.Lock()
 	defer q.loop.mu.Unlock()
-	r.sentAt, r.result = sentAt, result
 	if a.undecoded--; a.undecoded > 0 {
 		return nil
 	}
 	now, status := time.Now(), sched.Status{}
 	if a.status != nil {
 		status = *a.status
-		q.ticket.OnReply(status)
+		q.contender.OnReply(status)
 	}
-	for _, r := range a.runs {
-		if r.result.Granted > 0 && a.clients.Mode == sched.Wait {
+	for _, at := range a.attempts {
+		if at.result.Granted > 0 && a.clients.Mode == sched.Wait {
 			q.sliceEnd = now.Add(sched.Slice(q.sender.RoundTrip()))
 		}
-		if used := q.distributeLocked(r, now); used < r.result.Granted {
-			undos = append(undos, func() { r.attempt.Undo(used, r.result.Granted) })
+		if used := q.distributeLocked(at, now); used < at.result.Granted {
+			undos = append(undos, func() { at.undo(used, at.result.Granted, func() {}) })
 		}
 	}
 	if !task.IsClosed(q.loop.Closed) { // else the others end with ErrClosed
@@ -132,15 +128,15 @@ func (a *ask) record(r *run, sentAt time.Time, result Result) (undos []func()) {
 	return undos
 }
 
-// distributeLocked gives the grants of a run to waiters, and returns how many it could.
-func (q *queue) distributeLocked(r *run, now time.Time) (used int) {
-	idsEach := len(r.attempt.IDs) / len(r.waiters)
-	for ; used < r.result.Granted; used++ {
-		w := q.recipientLocked(r.waiters[0].Class, now)
+// distributeLocked gives the grants of an attempt to waiters, and returns how many it could.
+func (q *queue) distributeLocked(at *Attempt, now time.Time) (used int) {
+	idsEach := len(at.IDs) / len(at.waiters)
+	for ; used < at.result.Granted; used++ {
+		w := q.recipientLocked(at.Class, now)
 		if w == nil {
 			break
 		}
-		w.grant = Grant{IDs: r.attempt.IDs[used*idsEach : (used+1)*idsEach], SentAt: r.sentAt}
+		w.grant = Grant{IDs: at.IDs[used*idsEach : (used+1)*idsEach], SentAt: at.sentAt}
 		q.endLocked(w, nil)
 	}
 	return used
@@ -148,28 +144,35 @@ func (q *queue) distributeLocked(r *run, now time.Time) (used int) {
 
 // recipientLocked returns the waiter that gets the next grant of a class, or nil.
 func (q *queue) recipientLocked(c Class, now time.Time) *waiter {
-	for w := q.waiting.firstOf(c); w != nil && w.seq <= q.askedSeq; w = q.waiting.firstOf(c) {
-		if !q.passOverLocked(w, now) {
+	for w := range q.line.InTime(now, q.needLocked(), c.Wanted) {
+		if w.seq > q.askedSeq {
+			break
+		} else if w.Class == c {
 			return w
 		}
 	}
-	return q.passed.firstOf(c)
+	for w := range q.line.PassedOver(c.Wanted) {
+		if w.seq <= q.askedSeq && w.Class == c {
+			return w
+		}
+	}
+	return nil
 }
 
-// judgeLocked returns the verdict of the ask, and ends the waits of runs that failed for good. decided is false if
+// judgeLocked returns the verdict of the ask, and ends the waits of attempts that failed for good. decided is false if
 // the ask must be repeated.
 func (a *ask) judgeLocked(now time.Time) (v verdict, decided bool) {
 	q := a.queue
 	v = verdict{at: now, lastSeq: q.askedSeq}
-	for _, r := range a.runs {
-		v.grantedCost += r.result.Granted * r.waiters[0].cost()
-		switch result := r.result; {
-		case result.Granted == len(r.waiters):
+	for _, at := range a.attempts {
+		v.grantedCost += at.result.Granted * at.waiters[0].cost()
+		switch result := at.result; {
+		case result.Granted == len(at.waiters):
 		case result.Err != nil && script.Temporary(result.Err):
 			v.err = result.Err
 		case result.Err != nil:
-			for _, w := range r.waiters {
-				if w.line != nil {
+			for _, w := range at.waiters {
+				if w.IsInLine() {
 					q.endLocked(w, result.Err)
 				}
 			}
@@ -177,7 +180,7 @@ func (a *ask) judgeLocked(now time.Time) (v verdict, decided bool) {
 		case result.Retry:
 			return v, false
 		default:
-			v.refuse(r)
+			v.refuse(at)
 		}
 	}
 	return v, true
@@ -206,24 +209,24 @@ func (q *queue) applyVerdictLocked(now time.Time, status sched.Status) {
 		q.failEarlyLocked(now)
 	}
 	switch {
-	case q.length() == 0:
+	case q.line.Len() == 0:
 	case q.last.err != nil:
-		q.backoff = nextBackoff(q.backoff)
+		q.backoff = backoff.After(q.backoff)
 		q.wakeAtLocked(now.Add(q.backoff))
-	case q.length() == q.timedOut.Len(): // they have made another ask due
+	case q.line.Len() == q.timedOut.Len(): // they have made another ask due
 	default: // it is timed from when this ask was sent, so that it reaches Redis on time, whatever the distance
-		q.wakeAtLocked(q.last.sentAt.Add(q.ticket.Await(now, q.name, status, q.last.ttl)))
+		q.wakeAtLocked(q.last.sentAt.Add(q.contender.Await(now, q.name, status, q.last.ttl)))
 	}
 }
 
 // refusesLocked reports whether the last refusal also applies to a waiter.
 func (q *queue) refusesLocked(w *waiter) bool {
-	return q.last.isBlocked() && (q.order == Strict || w.Wanted >= q.last.refused || w.line == &q.passed)
+	return q.last.isBlocked() && (q.order == Strict || w.Wanted >= q.last.refused || w.IsPassedOver())
 }
 
 // failEarlyLocked ends the first waits as long as they would time out before there are enough permits.
 func (q *queue) failEarlyLocked(now time.Time) {
-	for w := q.firstLocked(); w != nil; w = q.firstLocked() {
+	for w := q.line.Any(); w != nil; w = q.line.Any() {
 		if w.Blocking || w.seq > q.last.lastSeq || w.Wanted < q.last.refused || w.waitEnd.Sub(now) >= q.last.busy.TTL {
 			return
 		}
@@ -235,7 +238,7 @@ func (q *queue) failEarlyLocked(now time.Time) {
 func (q *queue) failAll(err error) {
 	q.loop.mu.Lock()
 	defer q.loop.mu.Unlock()
-	for w := q.firstLocked(); w != nil; w = q.firstLocked() {
+	for w := q.line.Any(); w != nil; w = q.line.Any() {
 		q.endLocked(w, errs.Failed("waiting for", w.Name, err, false))
 	}
 }

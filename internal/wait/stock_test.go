@@ -113,7 +113,7 @@ func (s *stock) perform(ops []numbered.Operation) (replies []numbered.Reply) {
 			reply := numbered.Reply{SentAt: sentAt}
 			if op.Verb == "settle" {
 				reply.Detail = s.status
-				s.modes, replies = append(s.modes, strings.Fields(op.Args[2].(string))[0]), append(replies, reply)
+				s.modes, replies = append(s.modes, strings.Fields(op.Args[1].(string))[0]), append(replies, reply)
 				continue
 			}
 			args := op.Args[len(op.Args)-3:]
@@ -140,24 +140,31 @@ func (s *stock) perform(ops []numbered.Operation) (replies []numbered.Reply) {
 
 // request returns a blocking request for n permits.
 func (s *stock) request(n int64) Request {
-	r := Request{Name: name, Key: name, Order: s.order, Clients: clients, Class: Class{Wanted: n}, Blocking: true, Sender: s}
-	r.NewAttempt = func(count int, follows bool) Attempt {
-		return Attempt{
-			Operation: numbered.Operation{Verb: "acquire", Args: []any{n, count, follows}},
-			Decode: func(reply numbered.Reply, done func(Result)) {
-				result := Result{Granted: reply.Partial, Err: reply.Err, Busy: Outcome{Free: reply.N}}
-				s.with(func() { result.Busy.TTL = s.ttl })
-				done(result)
-			},
-			Undo: func(from, to int) {
-				s.with(func() {
-					s.free += n * int64(to-from)
-					s.undone += n * int64(to-from)
-				})
-			},
-		}
-	}
-	return r
+	return Request{Name: name, Key: name, Order: s.order, Clients: clients, Class: Class{Wanted: n}, Blocking: true, Sender: s, Acquirer: acquirer{s}}
+}
+
+type acquirer struct{ stock *stock }
+
+func (acquirer) Acquire(a *Attempt) numbered.Operation {
+	return numbered.Operation{Verb: "acquire", Args: []any{a.Wanted, a.Count, a.Follows}}
+}
+
+func (q acquirer) Decode(_ *Attempt, reply numbered.Reply) Result {
+	result := Result{Granted: reply.Partial, Busy: Outcome{Free: reply.N}}
+	q.stock.with(func() { result.Busy.TTL = q.stock.ttl })
+	return result
+}
+
+func (acquirer) Undo(a *Attempt, from, to int) numbered.Operation {
+	return numbered.Operation{Args: []any{a.Wanted * int64(to-from)}}
+}
+
+func (s *stock) Undo(_ string, op numbered.Operation, then func()) {
+	s.with(func() {
+		s.free += op.Args[0].(int64)
+		s.undone += op.Args[0].(int64)
+	})
+	then()
 }
 
 func (s *stock) enqueue(ctx context.Context, r Request) *call {

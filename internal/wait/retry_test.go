@@ -94,14 +94,14 @@ func TestTTLSchedulesTheNextAttempt(t *testing.T) {
 				})
 				b.unconfirmed = true
 				c := b.start(t.Context(), b.blocking("a"))
-				time.Sleep(3*(ttl+ttlRounding) - time.Nanosecond)
+				time.Sleep(3*(ttl+sched.Rounding) - time.Nanosecond)
 				synctest.Wait()
 				require.False(t, c.done())
 				time.Sleep(time.Nanosecond)
 				synctest.Wait()
 				require.True(t, c.done())
 				require.NoError(t, c.err)
-				require.Equal(t, []time.Duration{0, ttl + ttlRounding, 2 * (ttl + ttlRounding), 3 * (ttl + ttlRounding)}, times(b.attempts()))
+				require.Equal(t, []time.Duration{0, ttl + sched.Rounding, 2 * (ttl + sched.Rounding), 3 * (ttl + sched.Rounding)}, times(b.attempts()))
 				b.requireIdle(t)
 			})
 		})
@@ -142,7 +142,7 @@ func TestTemporaryErrorsAreRetriedWithBackoff(t *testing.T) {
 		// A reply resets the backoff.
 		b.mu.Lock()
 		failing := b.handler
-		b.handler = replies(Outcome{TTL: time.Second - ttlRounding}, nil)
+		b.handler = replies(Outcome{TTL: time.Second - sched.Rounding}, nil)
 		b.mu.Unlock()
 		time.Sleep(time.Second)
 		synctest.Wait()
@@ -450,7 +450,7 @@ func TestReleaseIsSeenIfSubscribedAtTheDeadline(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			l := heldLock()
 			b := newFixture(l.try)
-			b.Loop.Subscribe = func(channel string) sched.Subscription {
+			b.Scheduler.Subscribe = func(channel string) sched.Subscription {
 				time.Sleep(time.Second) // so that the confirmation and the timeout are both ready
 				return b.subscribe(channel)
 			}
@@ -516,6 +516,7 @@ func TestMessagesCoalesceDuringAnAttempt(t *testing.T) {
 		for range 1000 {
 			b.publish()
 		}
+		synctest.Wait()
 		close(gate)
 		synctest.Wait()
 		require.Len(t, b.attempts(), 2)
@@ -540,7 +541,7 @@ func TestWithoutChannelTTLAndPollScheduleAttempts(t *testing.T) {
 		synctest.Wait()
 		require.True(t, c.done())
 		require.NoError(t, c.err)
-		at := poll + 30*time.Millisecond + ttlRounding
+		at := poll + 30*time.Millisecond + sched.Rounding
 		require.Equal(t, []time.Duration{0, poll, at, at + poll}, times(b.attempts()))
 		_, made := b.subscriptions()
 		require.Zero(t, made)

@@ -14,7 +14,7 @@ import (
 func deadlineIn(t *testing.T, d time.Duration) Deadline {
 	ctx, cancel := context.WithTimeout(t.Context(), d)
 	defer cancel()
-	return DeadlineOf(ctx, time.Now())
+	return DeadlineOf(ctx, time.Now(), time.Time{})
 }
 
 func TestTicketListensWhereItsPlaceCallsFor(t *testing.T) {
@@ -104,13 +104,13 @@ func TestNextAttemptIsDueWhenNoMessageWouldCome(t *testing.T) {
 	}{
 		"no TTL":                       {Status{Place: Front}, -1, poll},
 		"a TTL beyond the poll":        {Status{Place: Front}, time.Hour, poll},
-		"the front, at the TTL":        {Status{Place: Front}, second, second + rounding},
-		"a TTL of zero":                {Status{Place: Front}, 0, ms + rounding},
-		"denied":                       {Status{Place: Denied}, second, second + rounding},
-		"an offer that lapses":         {Status{Place: Front, OfferEnds: 3 * ms}, -1, 3*ms + rounding},
-		"a TTL before the lapse":       {Status{Place: Front, OfferEnds: 30 * ms}, 3 * ms, 3*ms + rounding},
-		"the second, a gap later":      {Status{Place: 2}, second, second + rounding + Gap(roundTrip)},
-		"a grace for each further one": {Status{Place: 4}, second, second + rounding + Gap(roundTrip) + 2*grace},
+		"the front, at the TTL":        {Status{Place: Front}, second, second + Rounding},
+		"a TTL of zero":                {Status{Place: Front}, 0, ms + Rounding},
+		"denied":                       {Status{Place: Denied}, second, second + Rounding},
+		"an offer that lapses":         {Status{Place: Front, OfferEnds: 3 * ms}, -1, 3*ms + Rounding},
+		"a TTL before the lapse":       {Status{Place: Front, OfferEnds: 30 * ms}, 3 * ms, 3*ms + Rounding},
+		"the second, a gap later":      {Status{Place: 2}, second, second + Rounding + Gap(roundTrip)},
+		"a grace for each further one": {Status{Place: 4}, second, second + Rounding + Gap(roundTrip) + 2*grace},
 		"far behind":                   {Status{Place: math.MaxInt32}, second, poll},
 	} {
 		t.Run(title, func(t *testing.T) {
@@ -122,7 +122,7 @@ func TestNextAttemptIsDueWhenNoMessageWouldCome(t *testing.T) {
 func TestClientsAheadGetOnlyTheirRoundTripsAfterALongWait(t *testing.T) {
 	inBubble(t, func(t *testing.T, f *fixture) {
 		pass(f.refuse(Status{Place: 3}, time.Hour))
-		require.Equal(t, time.Second+rounding+2*Gap(roundTrip), f.refuse(Status{Place: 3}, time.Second))
+		require.Equal(t, time.Second+Rounding+2*Gap(roundTrip), f.refuse(Status{Place: 3}, time.Second))
 	})
 }
 

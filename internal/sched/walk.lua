@@ -1,0 +1,91 @@
+-- walk.lua: who in the queue of clients gets an offer. It follows store.lua. For q, see open in queue.lua.
+--
+-- KEYS     see store.lua
+-- ARGV     none
+--
+-- Returns  nothing: this file only defines functions
+-- Writes   the queue      Publishes  on the channels of tickets
+-- Repeat   see queue.lua
+local function publish_to(q, id)
+  return redis.call('PUBLISH', q.channel .. ':holdfast:{' .. id .. '}', '0')
+end
+
+-- notify wakes the client of a ticket, and returns false if it is certainly gone.
+local function notify(q, t)
+  return t == q.me or t.id == outsiders or publish_to(q, t.id) > 0 or t.own == 0 and (t.shared == 0 or q.subscribers ~= 0)
+end
+
+local function make_offer(q, t, free)
+  t.offer, t.offer_end = math.min(t.demand, free), q.now + t.grace
+  if t.id == outsiders then -- the front is notified again, because an outsider's release makes no offer
+    t.offer = t.demand
+    q.head.outsiders_at, q.head.moving_until, q.head.front = q.now + q.pause, t.offer_end + q.me.grace, ''
+  end
+  write_ticket(q, t)
+  q.check_at = math.max(q.check_at, t.offer_end)
+end
+
+-- visit handles one ticket of a walk, and returns whether it stays where it is. The last step takes every client for
+-- alive: on a server that miscounts subscribers, clients would otherwise keep removing each other.
+local function visit(q, id, t, free, has_moved_up, is_last_step)
+  local fits = t and t.offer == 0 and t.want <= free
+  if not t or t ~= q.me and is_dead(t, q.now) then
+    if id == outsiders then
+      q.head.moving_until = 0
+    end
+  elseif t.offer == 0 and t.useful > 0 and t.useful <= q.now then
+    pass_over(q, t)
+    return false
+  elseif not (fits or has_moved_up and t.offer == 0) or notify(q, t) or is_last_step then
+    if fits and t ~= q.me then
+      make_offer(q, t, free)
+    end
+    return true
+  end
+  drop(q, id)
+  return false
+end
+
+-- walk offers free permits to the tickets in order, and notifies a new front. It returns the permits that are left, at
+-- this client's ticket if to_me is set.
+--
+-- A limiter gives its capacity. A ticket that doesn't fit but could then holds back those behind it. And since no
+-- release will move its queue, a new second is notified too: it steps in if the front doesn't.
+local function walk(q, free, capacity, to_me)
+  local head, me = q.head, q.me
+  local at, roles = 0, { 'front', capacity and 'second' or nil } -- that no ticket has yet
+  q.offer_ends = nil
+  for step = 1, max_steps do
+    local id = id_at(q, at)
+    if not id then
+      if roles[1] == 'front' then
+        head.expires, head.front = 0, ''
+      end
+      head.second = roles[1] and '' or head.second
+      return free
+    end
+    local t, role = read_ticket(q, id), id ~= outsiders and roles[1]
+    if visit(q, id, t, free, role and id ~= head[role], step == max_steps) then
+      at = at + 1
+      if role then
+        head[table.remove(roles, 1)] = id
+      end
+      if t == me and to_me then
+        return free
+      elseif t.offer > 0 then
+        free, q.offer_ends = free - t.offer, math.min(q.offer_ends or huge, t.offer_end)
+      elseif t.want <= free then -- this client, which needs no offer
+        free, q.offer_ends = free - t.demand, q.now
+      elseif capacity and t.want <= capacity and free > 0 then
+        free, q.offer_ends = 0, t ~= me and math.min(q.offer_ends or huge, t.expires) or q.offer_ends
+      end
+      if free <= 0 and not roles[1] then
+        return 0
+      end
+    end
+  end
+  if at < max_steps then -- the follow-up continues to remove dead tickets
+    q.check_at = math.max(q.check_at, q.now + 1)
+  end
+  return free
+end
