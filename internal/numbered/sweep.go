@@ -2,17 +2,17 @@ package numbered
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 const (
 	// idleGrace is how long a key must be idle, after its last command's deadline, before its record is deleted.
 	idleGrace = time.Second / 4
-	// sweepBatchSize is how many records are deleted in one pipeline.
-	sweepBatchSize = 500
+	// sweepConcurrency is how many records are deleted at a time.
+	sweepConcurrency = 500
 )
 
 // scheduleSweep makes a sweep follow after idleGrace. No goroutine runs until then.
@@ -23,18 +23,20 @@ func (c *Client) scheduleSweep() {
 // sweep deletes the records of idle keys. Otherwise a million names that were used once would fill the server's
 // memory. It is repeated until no queue remains or the client is closed. Any remaining records expire.
 func (c *Client) sweep() {
-	calls, done := c.forgetIdle()
-	for chunk := range slices.Chunk(calls, sweepBatchSize) {
-		c.cfg.Runner.Batch(context.Background(), chunk) // a record that isn't deleted expires
-	}
+	idle, done := c.forgetIdle()
+	task.Each(len(idle), sweepConcurrency, func(i int) error {
+		q := idle[i]
+		admitted := c.cfg.Runner.Admit(q.key) // otherwise the sweep after one burst would make the next one time out
+		admitted.Done(c.cfg.Runner.Once(context.Background(), script.NewCall(forgetScript, []string{c.recordKey(q.key)}, q.seq)))
+		return nil // a record that isn't deleted expires
+	})
 	if !done {
 		c.scheduleSweep()
 	}
 }
 
-// forgetIdle removes the idle queues, and returns the calls that delete their records. done reports that no queue
-// remains.
-func (c *Client) forgetIdle() (calls []script.Call, done bool) {
+// forgetIdle removes the idle queues, and returns those that have a record. done reports that no queue remains.
+func (c *Client) forgetIdle() (idle []*queue, done bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := time.Now()
@@ -44,11 +46,11 @@ func (c *Client) forgetIdle() (calls []script.Call, done bool) {
 		}
 		delete(c.queues, key)
 		if q.seq > 0 {
-			calls = append(calls, script.NewCall(forgetScript, []string{c.recordKey(key)}, q.seq))
+			idle = append(idle, q)
 		}
 	}
 	if len(c.queues) == 0 {
 		c.queues = make(map[string]*queue) // a map keeps its largest size
 	}
-	return calls, len(c.queues) == 0
+	return idle, len(c.queues) == 0
 }
