@@ -46,24 +46,24 @@ func TestInspectShowsAQuotaWithItsPauseAndWaiters(t *testing.T) {
 
 	i, err := c.Inspect(ctx, "api")
 	require.NoError(t, err)
-	require.Regexp(t, `^"api": quota, paused for (1h|59m)\S+, all: 1 used, tokens: 40 used, expires in`, i.String())
+	require.Regexp(t, `^"api": quota, paused for (1h|59m)\S+; all: 1 of 5, resets in \d+ days; tokens: 40 of 100, resets in (40h|39h)\S+, expires in`, i.String())
 	require.InDelta(t, time.Hour, i.PausedUntil.Sub(i.At), float64(redistest.Hang))
 	require.False(t, i.Held() || i.IsStuck())
 	text, err := json.Marshal(i)
 	require.NoError(t, err)
-	require.Regexp(t, `"kind":"quota".*\{"limit":"tokens","used":40,"at":"[^"]+Z","resets":"[^"]+Z"\}\],"pausedUntil":"`, string(text))
+	require.Regexp(t, `"kind":"quota".*\{"limit":"tokens","used":40,"at":"[^"]+Z","resets":"[^"]+Z","capacity":100\}\],"pausedUntil":"`, string(text))
 
 	var waiter sync.WaitGroup
 	t.Cleanup(waiter.Wait)
 	waiter.Go(func() { _, _ = q.Acquire(ctx) }) // until the test ends
 	redistest.Eventually(t, func() bool {
 		i, err = c.Inspect(ctx, "api")
-		return err == nil && i.Waiting() == 1
+		return err == nil && len(i.SlowWaits) == 1
 	}, "the waiter is reported")
 	require.Equal(t, "quota", i.SlowWaits[0].Kind)
 	require.Contains(t, i.SlowWaits[0].Where, "inspect_quota_test.go")
 	require.True(t, i.SlowWaits[0].Expected)
-	require.Equal(t, i.PausedUntil, i.Usage[0].At, "it has reserved the end of the pause")
+	require.Equal(t, 1, i.QueuedClients)
 }
 
 func TestInspectReadsTheLargestQuota(t *testing.T) {

@@ -42,6 +42,12 @@ type RateLimitConfig struct {
 	Limits func(*http.Request) []rquota.Limit
 }
 
+// QuotaName returns the name of the quota that counts the requests of a key under Limits. Pass it to Client.Quota, with
+// the key's limits, to read or reset its usage. It has a digest of the key, which may be a secret.
+func (cfg RateLimitConfig) QuotaName(key string) string {
+	return "ratelimit:" + cmp.Or(cfg.Name, "default") + ":quota:" + digest(key)
+}
+
 const (
 	defaultRateTimeout = 250 * time.Millisecond
 	// maxLimit is the largest integer of a structured field.
@@ -59,6 +65,7 @@ var policyName = regexp.MustCompile(`^[\w.-]{1,64}$`)
 // They say that the quota is 100 requests in 60 seconds, and that 42 are available for the next 17 seconds.
 //
 // The fields count in whole seconds, so 10 requests in 100 ms are announced as q=100;w=1, and 9 available ones as a=90.
+// For the same reason, a Rate whose burst is less than a second's worth announces what can pass at an even pace.
 //
 // Limit and Per are an exact sliding window, as in package rlimiter. Concurrent requests of a key share a command, and a
 // new Limit or Per starts with a new count. Limits is a quota, as in package rquota, and the fields list all its limits.
@@ -130,8 +137,8 @@ func (l *rateLimit) admit(w http.ResponseWriter, r *http.Request) bool {
 		}
 		return true
 	}
-	d = c.prepareReply(d)
-	announce(w.Header(), d.Limits)
+	d, available := c.prepareReply(d)
+	announce(w.Header(), d.Limits, available)
 	if !d.Allowed {
 		refuseFor(w, http.StatusTooManyRequests, d.RetryAfter, "The rate limit is exceeded. Retry after the time in Retry-After.")
 	}

@@ -19,8 +19,9 @@ type counter interface {
 	id() string
 	// allow asks Redis.
 	allow(ctx context.Context) (rquota.Decision, error)
-	// prepareReply returns d with the times that the response announces. It doesn't modify d.Limits, which is shared.
-	prepareReply(d rquota.Decision) rquota.Decision
+	// prepareReply returns d with the times that the response announces, and what is available of each limit. It
+	// doesn't modify d.Limits, which is shared.
+	prepareReply(d rquota.Decision) (rquota.Decision, []int64)
 }
 
 // windowCounter is the sliding window of Limit and Per.
@@ -47,7 +48,7 @@ func (c windowCounter) allow(ctx context.Context) (rquota.Decision, error) {
 	return rquota.Decision{Allowed: d.Allowed, RetryAfter: d.RetryAfter, Limits: []rquota.State{state}}, err
 }
 
-func (windowCounter) prepareReply(d rquota.Decision) rquota.Decision {
+func (windowCounter) prepareReply(d rquota.Decision) (rquota.Decision, []int64) {
 	s := d.Limits[0]
 	// A permit returns up to a millisecond after the interval. That must not round up to another second, so the
 	// response waits for it.
@@ -56,7 +57,7 @@ func (windowCounter) prepareReply(d rquota.Decision) rquota.Decision {
 	}
 	s.Reset = min(s.Reset, s.Period)
 	d.RetryAfter, d.Limits = min(d.RetryAfter, s.Period), []rquota.State{s}
-	return d
+	return d, []int64{available(s)}
 }
 
 // maxQuotaCommands is how many requests of one key may await Redis. A quota doesn't combine calls as a limiter does, so
@@ -70,10 +71,9 @@ type quotaCounter struct {
 }
 
 func quotaCounters(client *holdfast.Client, cfg RateLimitConfig) func(*http.Request) (counter, error) {
-	prefix := "ratelimit:" + cfg.Name + ":quota:"
 	return func(r *http.Request) (counter, error) {
 		limits := cfg.Limits(r)
-		quota := client.Quota(prefix+digest(cfg.Key(r)), limits...)
+		quota := client.Quota(cfg.QuotaName(cfg.Key(r)), limits...)
 		// An empty pause only validates. The ErrInvalid of Allow may also be about the server, which FailClosed decides.
 		if err := quota.Pause(r.Context(), 0); errors.Is(err, holdfast.ErrInvalid) {
 			return nil, err
@@ -87,10 +87,15 @@ func (c quotaCounter) id() string { return c.quota.Name() + fmt.Sprint(c.limits)
 func (c quotaCounter) allow(ctx context.Context) (rquota.Decision, error) { return c.quota.Allow(ctx) }
 
 // prepareReply announces when an empty bucket has its next token. Clients would otherwise wait until it is full.
-func (c quotaCounter) prepareReply(d rquota.Decision) rquota.Decision {
+func (c quotaCounter) prepareReply(d rquota.Decision) (rquota.Decision, []int64) {
 	d.Limits = slices.Clone(d.Limits)
+	amounts := make([]int64, len(d.Limits))
 	for i, s := range d.Limits {
-		isBucket := c.limits[i] != rquota.Window(s.Name, s.Limit, s.Period)
+		amounts[i] = available(s)
+		isBucket := c.limits[i].Burst(1) == rquota.Rate(s.Name, s.Limit, s.Period).Burst(1)
+		if isBucket {
+			amounts[i] = max(amounts[i], paced(s))
+		}
 		if isBucket && s.Remaining == 0 {
 			next := d.RetryAfter
 			if d.Allowed {
@@ -100,5 +105,5 @@ func (c quotaCounter) prepareReply(d rquota.Decision) rquota.Decision {
 		}
 		d.Limits[i].Reset = max(s.Reset, time.Millisecond)
 	}
-	return d
+	return d, amounts
 }

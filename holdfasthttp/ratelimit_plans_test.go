@@ -97,3 +97,13 @@ func TestLimitsWithoutRedis(t *testing.T) {
 		require.Contains(t, log.String(), "could not be checked")
 	}
 }
+
+func TestUsageOfAKeyIsFoundByItsQuotaName(t *testing.T) {
+	t.Parallel()
+	c, cfg := connect(t, redistest.For(t).URL()), holdfasthttp.RateLimitConfig{Name: "api", Timeout: redistest.Hang}
+	plan := rquota.Window("all", 2, decade)
+	planned(t, c, cfg)(plan)
+	d, err := c.Quota(cfg.QuotaName("secret"), plan).Usage(t.Context())
+	require.NoError(t, err)
+	require.EqualValues(t, 1, d.Limits[0].Used)
+}

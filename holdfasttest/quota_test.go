@@ -32,7 +32,7 @@ func TestQuotaInFakeTime(t *testing.T) {
 		require.NoError(t, a.Pause(ctx, 2*time.Minute))
 		info, err := client.Inspect(ctx, "api")
 		require.NoError(t, err)
-		require.Equal(t, "paused for 2m0s, calls: 3 used, tokens: 600 used", info.Details()[0])
+		require.Equal(t, "paused for 2m0s; calls: 3 of 4, resets in 2m30s; tokens: 600 of 600, resets in 1m0s", info.Details()[0])
 		acquire(b, 1, 150*time.Second)
 		acquire(a, 1, 3*time.Minute)
 

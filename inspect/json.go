@@ -69,10 +69,11 @@ type (
 		Label   string     `json:"label,omitempty"`
 	}
 	jsonUsage struct {
-		Limit  string    `json:"limit"`
-		Used   float64   `json:"used"`
-		At     time.Time `json:"at"`
-		Resets time.Time `json:"resets"`
+		Limit    string    `json:"limit"`
+		Used     float64   `json:"used"`
+		At       time.Time `json:"at"`
+		Resets   time.Time `json:"resets"`
+		Capacity int64     `json:"capacity,omitempty"`
 	}
 	jsonRate struct {
 		Permits   int64  `json:"permits"`
@@ -138,7 +139,7 @@ func (i Info) MarshalJSON() ([]byte, error) {
 		j.Value = &i.Value
 	}
 	for _, u := range i.Usage {
-		j.Usage = append(j.Usage, jsonUsage{u.Limit, u.Used, u.At.UTC(), u.Resets.UTC()})
+		j.Usage = append(j.Usage, jsonUsage{u.Limit, u.Used, u.At.UTC(), u.Resets.UTC(), u.Capacity})
 	}
 	for _, p := range i.Permits {
 		long, _ := i.HoldOf(p.ID)

@@ -14,23 +14,30 @@ import (
 const (
 	// quotaPrefix begins the string of a quota. rquota/state.lua defines its format.
 	quotaPrefix = "quota "
-	// longestQuota is the length up to which a string may be a quota: twice that of the most and longest limits.
+	// longestQuota is the length up to which a string may be a quota. The most and longest limits fit.
 	longestQuota = 4096
 )
 
-var quotaFormat = regexp.MustCompile(`^quota \d+( [\w.-]+ \d+\.\d+ \d+ \d+)*$`)
+var (
+	quotaFormat = regexp.MustCompile(`^quota \d+( [\w.-]+ \d+\.\d+ \d+ \d+)*$`)
+	limitSpec   = regexp.MustCompile(`^([rwc])\d+\.\d+\.(\d+)$`)
+)
 
-// Usage is what is used of one limit of a quota. Redis doesn't store the limit itself.
+// Usage is what is used of one limit of a quota.
 type Usage struct {
 	// Limit is the name of the limit.
 	Limit string
-	// Used is the amount as of At, including reservations. That of a Window stays until Resets, and that of a Rate
-	// falls evenly until then.
+	// Used is the amount as of At. That of a Rate falls evenly until Resets, and that of other limits stays until then.
 	Used float64
-	// At is the time of the last charge. It is in the future while waiters have reserved.
+	// At is the time of the last charge.
 	At time.Time
 	// Resets is when nothing is used any more.
 	Resets time.Time
+	// Capacity is how much fitted at once at the last charge: the burst of a Rate, and n of other limits. It is 0 if an
+	// earlier release made that charge.
+	Capacity int64
+
+	isRate bool
 }
 
 // readQuota reads a string that matches quotaFormat. It omits a pause and usages that have ended.
@@ -40,10 +47,15 @@ func (i *Info) readQuota(value string) {
 	if until := time.UnixMicro(parseInt(fields[1])); until.After(i.At) {
 		i.PausedUntil = until
 	}
+	isListed := false // the previous entry is the last of i.Usage
 	for f := range slices.Chunk(fields[2:], 4) {
+		if spec := limitSpec.FindStringSubmatch(f[0]); isListed && f[3] == "0" && spec != nil {
+			last := &i.Usage[len(i.Usage)-1]
+			last.isRate, last.Capacity = spec[1] == "r", parseInt(spec[2])
+		}
 		used, err := strconv.ParseFloat(f[1], 64)
 		u := Usage{Limit: f[0], Used: used, At: time.UnixMicro(parseInt(f[2])), Resets: time.UnixMicro(parseInt(f[3]))}
-		if err == nil && u.Resets.After(i.At) {
+		if isListed = err == nil && u.Resets.After(i.At); isListed {
 			i.Usage = append(i.Usage, u)
 		}
 	}
@@ -57,7 +69,24 @@ func (i Info) quotaSummary() string {
 		parts = append(parts, fmt.Sprintf("paused for %v", roundAge(i.PausedUntil.Sub(i.At))))
 	}
 	for _, u := range i.Usage {
-		parts = append(parts, fmt.Sprintf("%s: %.0f used", text(u.Limit), math.Ceil(u.Used)))
+		used, left := u.Used, u.Resets.Sub(i.At)
+		if u.isRate {
+			used *= min(left.Seconds()/u.Resets.Sub(u.At).Seconds(), 1)
+		}
+		amount := fmt.Sprintf("%.0f used", math.Ceil(used))
+		if u.Capacity > 0 {
+			amount = fmt.Sprintf("%.0f of %d", math.Ceil(used), u.Capacity)
+		}
+		parts = append(parts, fmt.Sprintf("%s: %s, resets in %s", text(u.Limit), amount, roundDays(left)))
 	}
-	return cmp.Or(strings.Join(parts, ", "), "unused")
+	return cmp.Or(strings.Join(parts, "; "), "unused")
+}
+
+// roundDays formats a duration that may be weeks.
+func roundDays(d time.Duration) string {
+	const day = 24 * time.Hour
+	if d >= 2*day {
+		return fmt.Sprintf("%d days", d.Round(day)/day)
+	}
+	return roundAge(d).String()
 }

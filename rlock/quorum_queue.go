@@ -56,8 +56,8 @@ type queuedCaller struct {
 }
 
 // joinQueue adds a call to the queue for key. roundTrip is the current estimate for a majority.
-func joinQueue(ctx context.Context, key queueKey, roundTrip time.Duration) *queuedCaller {
-	c := &queuedCaller{Caller: sched.Caller{Deadline: sched.DeadlineOf(ctx, time.Now(), time.Time{})}, wake: make(chan struct{}, 1)}
+func joinQueue(ctx context.Context, key queueKey, roundTrip time.Duration, useBy time.Time) *queuedCaller {
+	c := &queuedCaller{Caller: sched.Caller{Deadline: sched.DeadlineOf(ctx, time.Now(), useBy)}, wake: make(chan struct{}, 1)}
 	queues.mu.Lock()
 	defer queues.mu.Unlock()
 	q := queues.byKey[key]

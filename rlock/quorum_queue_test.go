@@ -15,10 +15,10 @@ func TestQuorumQueuePassesOverNearDeadlines(t *testing.T) {
 		join := func(timeout time.Duration) *queuedCaller {
 			ctx, cancel := context.WithTimeout(t.Context(), timeout)
 			defer cancel()
-			return joinQueue(ctx, key, 5*time.Millisecond)
+			return joinQueue(ctx, key, 5*time.Millisecond, time.Time{})
 		}
 		first, hurried, lessHurried := join(time.Hour), join(100*time.Millisecond), join(101*time.Millisecond)
-		patient := joinQueue(t.Context(), key, 5*time.Millisecond)
+		patient := joinQueue(t.Context(), key, 5*time.Millisecond, time.Time{})
 		time.Sleep(90 * time.Millisecond)
 		order := []*queuedCaller{first, patient, lessHurried, hurried}
 		for i, next := range order {
@@ -37,7 +37,7 @@ func TestQuorumQueueIsRemovedAfterAHoldWithoutUnlock(t *testing.T) {
 			defer queues.mu.Unlock()
 			return queues.byKey[key] != nil
 		}
-		winner := joinQueue(t.Context(), key, time.Millisecond)
+		winner := joinQueue(t.Context(), key, time.Millisecond, time.Time{})
 		winner.reportHold(nil)
 		winner.reportVote(vote{won: true, replies: []memberReply{{index: 0}}})
 		winner.leave()

@@ -47,7 +47,7 @@ func (l *QuorumLock) enqueue(ctx context.Context, c *compositeCall) *queuedCalle
 		trips[i] = m.roundTrip()
 	}
 	slices.Sort(trips)
-	return joinQueue(ctx, l.queueKey, trips[l.need-1])
+	return joinQueue(ctx, l.queueKey, trips[l.need-1], c.opts.UseBy)
 }
 
 // reportWait makes a call that waits visible in the reports of each member's client, until end is called.

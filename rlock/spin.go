@@ -2,12 +2,12 @@ package rlock
 
 import (
 	"math"
-	"math/rand/v2"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/lock"
+	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 // SpinLock is a reentrant lock that polls instead of using pub/sub. It is compatible with Redisson's
@@ -84,7 +84,7 @@ func (b ExponentialBackoff) Delay(attempt int) time.Duration {
 	if f := float64(b.Initial) * math.Pow(b.Multiplier, float64(max(attempt, 1)-1)); f < float64(b.Max) {
 		d = time.Duration(f)
 	}
-	return d - rand.N(d/2+1)
+	return task.Jitter(d)
 }
 
 func (b ExponentialBackoff) check() error {

@@ -2,12 +2,17 @@ package rquota
 
 import (
 	"context"
+	"fmt"
+	"slices"
 	"time"
+
+	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/script"
 )
 
-// Decision is the result of [Quota.Allow].
+// Decision is the result of [Quota.Allow] or [Quota.Usage].
 type Decision struct {
-	// Allowed reports whether the call was charged and may proceed.
+	// Allowed reports whether the call was charged and may proceed. For Usage, it reports whether one would be.
 	Allowed bool
 	// RetryAfter is the time until all limits have room for the call, unless others take it first. It is 0 if Allowed.
 	RetryAfter time.Duration
@@ -17,19 +22,21 @@ type Decision struct {
 
 // State is the state of one limit.
 type State struct {
-	// Name, Limit and Period are the arguments of [Rate] or [Window].
+	// Name, Limit and Period are the arguments of the limit. For a [Day] or [Month], Period is the length of the current one.
 	Name   string
 	Limit  int64
 	Period time.Duration
-	// Remaining is how much more fits at once, after all reservations. A pause or a waiter can refuse a call all the same.
+	// Remaining is how much more fits at once. A pause or a waiter can refuse a call all the same.
 	Remaining int64
-	// Reset is the time until a Rate is full again, or until a Window ends.
+	// Reset is the time until a Rate is full again, or until another limit starts again.
 	Reset time.Duration
+	// Used is how much is used, rounded up. After an extra charge or under a lowered limit it can exceed what fits.
+	Used int64
 }
 
 // Allow charges a call if all limits have room for it now. A limit that costs doesn't name costs 1. Allow sends one
-// command and never waits for room. A refusal costs nothing, and is not an error. To read the usage, pass a cost
-// of 0 for each limit.
+// command and never waits for room. A refusal costs nothing, and is not an error. It doesn't overtake a call that
+// waits under the same limits.
 //
 // Errors:
 //   - ErrInvalid: the name, a limit or a cost is invalid, a cost can never fit, or the key holds something else
@@ -46,19 +53,75 @@ func (q *Quota) Allow(ctx context.Context, costs ...Amount) (Decision, error) {
 		return Decision{}, err
 	}
 	finish := q.obj.Svc.BeginAcquire(q.subject(ctx))
-	a, err := q.charge(ctx, amounts, 0, 0, 0)
-	if err != nil {
+	d, err := q.decide(amounts, q.set(), func(call script.Call) (script.Reply, error) {
+		call = call.Replicated(isCharged)
+		call.Charges = true
+		return q.obj.Send(ctx, opAcquire, call)
+	})
+	if err == nil && !d.Allowed {
+		finish("", q.exhausted(d.RetryAfter))
+	} else {
 		finish("", err)
+	}
+	return d, err
+}
+
+// Usage returns the state of every limit, and what [Quota.Allow] would decide for a call that costs 1. It blocks for one
+// command, which writes nothing, so it also works while Redis is out of memory.
+//
+// It can return ErrInvalid, ErrUnavailable, ErrDenied, ErrClosed or the context's error.
+func (q *Quota) Usage(ctx context.Context) (Decision, error) {
+	if err := q.obj.ValidateOpen(ctx, opRead); err != nil {
 		return Decision{}, err
 	}
-	d := Decision{Allowed: a.outcome == charged, RetryAfter: a.wait, Limits: make([]State, len(q.limits))}
-	for i, l := range q.limits {
-		d.Limits[i] = State{l.name, l.n, l.period, number(a.states[2*i]), duration(a.states[2*i+1])}
-	}
-	if d.Allowed {
-		finish("", nil)
-	} else {
-		finish("", q.exhausted(a.wait))
-	}
-	return d, nil
+	return q.decide(slices.Repeat([]int64{1}, len(q.limits)), -q.set(), func(call script.Call) (script.Reply, error) {
+		return q.obj.ReadScript(ctx, opRead, time.Now().Add(q.obj.Svc.CommandTimeout), call.ReadOnly())
+	})
 }
+
+// header is how many numbers precede those of the limits in a reply of allow.lua.
+const header = 2
+
+// decide runs allow.lua with send. It does so again if the server's clock is too far off for a calendar.
+func (q *Quota) decide(costs []int64, set int64, send func(script.Call) (script.Reply, error)) (Decision, error) {
+	for now := q.serverTime(); ; {
+		argv := q.appendLimits(append(make([]any, 0, 1+len(costs)), set), costs, now)
+		reply, err := send(script.NewCall(allowScript, []string{q.obj.RedisKey()}, argv...))
+		if err != nil {
+			return Decision{}, err
+		}
+		fields, _ := reply.Val.([]any)
+		if len(fields) != 1 && len(fields) != header+2*len(costs) {
+			return Decision{}, errs.Failed(opAcquire, q.Name(), fmt.Errorf("unexpected reply from allow.lua: %v", reply.Val), true)
+		}
+		if now = time.UnixMicro(number(fields[0])); len(fields) > 1 {
+			return q.decision(fields, now), nil
+		}
+		q.obj.Svc.Runner.Clocks.Observe(q.obj.RedisKey(), now.UnixMilli(), reply.SentAt, time.Now())
+	}
+}
+
+func (q *Quota) decision(fields []any, now time.Time) Decision {
+	d := Decision{Allowed: number(fields[1]) == 0, RetryAfter: duration(fields[1]), Limits: make([]State, len(q.limits))}
+	for i, l := range q.limits {
+		used, period := number(fields[header+2*i]), l.period
+		if l.isCalendar() {
+			starts := l.starts(now)
+			period = starts[2].Sub(starts[1])
+		}
+		d.Limits[i] = State{l.name, l.n, period, max(l.burst-used, 0), duration(fields[header+2*i+1]), used}
+	}
+	return d
+}
+
+func isCharged(val any) bool {
+	fields, _ := val.([]any)
+	return len(fields) > header && number(fields[1]) == 0
+}
+
+func number(field any) int64 {
+	n, _ := field.(int64)
+	return n
+}
+
+func duration(field any) time.Duration { return time.Duration(number(field)) * time.Microsecond }

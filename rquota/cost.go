@@ -21,7 +21,7 @@ func (q *Quota) setCosts(op string, costs []int64, amounts []Amount) error {
 		at := indexOf(q.limits, c.limit)
 		switch {
 		case at < 0:
-			return q.obj.Invalid(op, "it has no limit %s; pass Cost the name of a Rate or Window", errs.Quote(c.limit))
+			return q.obj.Invalid(op, "it has no limit %s; pass Cost the name of one of its limits", errs.Quote(c.limit))
 		case c.n < 0 || c.n > maxAmount:
 			return q.obj.Invalid(op, "the cost of %s is %d; it must be between 0 and %d", errs.Quote(c.limit), c.n, int64(maxAmount))
 		case slices.ContainsFunc(amounts[:i], func(earlier Amount) bool { return earlier.limit == c.limit }):

@@ -7,26 +7,38 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/numbered"
-	"github.com/holdfast-go/holdfast/internal/script"
 )
-
-var settleScript = numbered.NewScript("settle.lua", script.Read(lua, "state.lua", "settle.lua"), "")
 
 // Grant is a call that [Quota.Acquire] has charged. It needs no release. Its methods are safe for concurrent use.
 type Grant struct {
 	quota *Quota
-	at    serverTime
 
-	mu    sync.Mutex
-	costs []int64 // what has been charged so far, by limit
+	mu      sync.Mutex
+	charges []*charge // those of Acquire, and then the extra ones
+}
+
+// charge is an amount that one command has charged to one limit, less its refunds.
+type charge struct {
+	limit  int // its index
+	amount int64
+	mark
+}
+
+// mark is the epoch and the count of a limit after a charge; see state.lua. Redis needs it for a refund.
+type mark struct{ epoch, count int64 }
+
+// correction is a change to a charge.
+type correction struct {
+	charge *charge
+	change int64
+	mark   // of the charge, when the correction was made
 }
 
 // Settle sets what the call has really cost, and refunds or charges the difference. A limit that costs doesn't name
 // stays as it is. A further Settle corrects the last one, so repeating it is harmless.
 //
-// A refund fills a [Rate] at most to its burst, as of the last reservation. A [Window] gets it only if it is the window
-// that was charged, and no later one is reserved. An extra charge may exceed the limit, and delays the calls that
-// haven't reserved yet.
+// A [Rate] gets a refund only as far as its usage exceeds what was charged after this call, so settle soon. Other limits
+// get it only in the period that was charged. An extra charge may exceed the limit, and delays later calls.
 //
 // Settle blocks for one command. It is sent even if ctx has ended, and continues in the background until the client
 // is closed.
@@ -40,57 +52,70 @@ func (g *Grant) Settle(ctx context.Context, costs ...Amount) error {
 	if g == nil || g.quota == nil {
 		return errs.Invalid("Settle needs a grant that Acquire has returned without an error")
 	}
-	changes, err := g.replaceCosts(costs)
-	if err != nil {
-		return err
-	}
-	args := []any{int64(g.at)}
-	for i, change := range changes {
-		if change != 0 {
-			args = g.quota.limits[i].appendArgs(args, change)
+	for {
+		corrections, err := g.replaceCosts(costs)
+		if err != nil || len(corrections) == 0 {
+			return err
+		}
+		op := g.quota.correctOp(corrections)
+		op.OnLateResult = func(late numbered.Reply) { g.record(corrections, late) }
+		reply, err := g.quota.withOperations().Mutate(ctx, opSettle, op)
+		if !reply.Canceled { // otherwise it is still being sent
+			g.record(corrections, reply)
+		}
+		if err != nil || reply.N != codeRetry {
+			return err
 		}
 	}
-	if len(args) == 1 {
-		return nil
-	}
-	obj := *g.quota.obj // few quotas are settled, so only this copy gets the operations
-	obj.SetOperations(settleScript, badValueText)
-	reply, err := obj.Mutate(ctx, opSettle, numbered.Operation{
-		Verb: "settle", Args: args, OnCancel: numbered.Deliver,
-		OnLateResult: func(late numbered.Reply) {
-			if late.Err != nil {
-				g.undo(changes, late.MaybeRan)
-			}
-		},
-	})
-	if err != nil && !reply.Canceled { // otherwise it is still being sent
-		g.undo(changes, reply.MaybeRan)
-	}
-	return err
 }
 
-// replaceCosts records new costs, and returns how each has changed.
-func (g *Grant) replaceCosts(amounts []Amount) (changes []int64, err error) {
+// replaceCosts records new costs, and returns the corrections that Redis needs. A refund takes back the latest charges first.
+func (g *Grant) replaceCosts(amounts []Amount) (corrections []correction, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	changes = slices.Clone(g.costs)
-	if err := g.quota.setCosts(opSettle, changes, amounts); err != nil {
+	charged := make([]int64, len(g.quota.limits))
+	for _, c := range g.charges {
+		charged[c.limit] += c.amount
+	}
+	costs := slices.Clone(charged)
+	if err := g.quota.setCosts(opSettle, costs, amounts); err != nil {
 		return nil, err
 	}
-	for i, cost := range changes {
-		g.costs[i], changes[i] = cost, cost-g.costs[i]
-	}
-	return changes, nil
-}
-
-// undo takes back changes that Redis hasn't confirmed. A refund that may have run stays, so that no later Settle can
-// refund more than was charged.
-func (g *Grant) undo(changes []int64, maybeRan bool) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	for i, change := range changes {
-		if change > 0 || !maybeRan {
-			g.costs[i] -= change
+	for _, c := range slices.Backward(g.charges) {
+		change := max(costs[c.limit]-charged[c.limit], -max(c.amount, 0))
+		if change > 0 { // until the reply arrives, the earlier mark errs toward no refund
+			c = &charge{limit: c.limit, mark: c.mark}
+			g.charges = append(g.charges, c)
+		}
+		if change != 0 {
+			c.amount, charged[c.limit] = c.amount+change, charged[c.limit]+change
+			corrections = append(corrections, correction{c, change, c.mark})
 		}
 	}
+	return corrections, nil
+}
+
+// record stores the marks of extra charges, or takes back corrections that Redis hasn't confirmed. A refund that may have
+// run stays, so that no later Settle can refund more than was charged.
+func (g *Grant) record(corrections []correction, reply numbered.Reply) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	marks := parseNumbers(reply.Detail)
+	for i, c := range corrections {
+		switch hasRun := len(marks) == 2*len(corrections); {
+		case hasRun && c.change > 0:
+			c.charge.mark = mark{marks[2*i], marks[2*i+1]}
+		case !hasRun && (c.change > 0 || !reply.MaybeRan):
+			c.charge.amount -= c.change
+		}
+	}
+}
+
+// correctOp returns the operation correct of correct.lua.
+func (q *Quota) correctOp(corrections []correction) numbered.Operation {
+	op, now := numbered.Operation{Verb: "correct", OnCancel: numbered.Deliver}, q.serverTime()
+	for _, c := range corrections {
+		op.Args = append(op.Args, c.epoch, c.count, q.limits[c.charge.limit].argument(c.change, now))
+	}
+	return q.passOn(op)
 }

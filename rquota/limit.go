@@ -3,6 +3,7 @@ package rquota
 import (
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -22,7 +23,8 @@ type limitKind uint8
 const (
 	bucket limitKind = iota
 	window
-	windowWithBurst // invalid
+	day
+	month
 )
 
 // Limit is one limit of a quota. Limits can be compared with ==.
@@ -30,7 +32,11 @@ type Limit struct {
 	name     string
 	kind     limitKind
 	n, burst int64
-	period   time.Duration
+	period   time.Duration // of a calendar, the longest
+
+	loc    *time.Location // of a calendar
+	from   time.Duration  // of a month: from its first midnight to the start of a period, on the wall clock
+	misuse string         // what is wrong with a call of Burst or From
 }
 
 // Rate returns a token bucket that is refilled evenly with n per period, as in golang.org/x/time/rate. It starts full
@@ -43,16 +49,16 @@ func Rate(name string, n int64, period time.Duration) Limit {
 }
 
 // Window returns a limit of n in each fixed window of the length period. Windows count from the Unix epoch: those of
-// 24 hours begin at midnight UTC, and those of a week on Thursday. The arguments are as for [Rate].
+// 24 hours begin at midnight UTC, and those of a week on Thursday; see also [Day] and [Month]. The arguments are as for [Rate].
 func Window(name string, n int64, period time.Duration) Limit {
 	return Limit{name: name, kind: window, n: n, burst: n, period: period}
 }
 
 // Burst returns a [Rate] whose bucket holds n, which is the most that can pass at once. n is at least 1. It isn't
-// valid for a [Window].
+// valid for other limits.
 func (l Limit) Burst(n int64) Limit {
-	if l.burst = n; l.kind == window {
-		l.kind = windowWithBurst
+	if l.burst = n; l.kind != bucket {
+		l.misuse = "a Window, Day or Month has no burst; use Rate"
 	}
 	return l
 }
@@ -64,8 +70,10 @@ func (l Limit) problem() string {
 		return "its name must have 1 to 64 letters, digits or any of -_."
 	case l.n < 1 || l.n > maxAmount:
 		return fmt.Sprintf("it allows %d; that must be between 1 and %d", l.n, int64(maxAmount))
-	case l.kind == windowWithBurst:
-		return "a Window has no burst; use Rate"
+	case l.misuse != "":
+		return l.misuse
+	case l.isCalendar() && l.loc == nil:
+		return "its location is nil; pass time.UTC, or check the error of time.LoadLocation"
 	case l.burst < 1 || l.burst > maxAmount:
 		return fmt.Sprintf("its burst is %d; that must be between 1 and %d", l.burst, int64(maxAmount))
 	case l.period < time.Millisecond || l.period > maxPeriod:
@@ -81,7 +89,7 @@ func isInvalidInName(r rune) bool {
 
 func validateLimits(quota string, limits []Limit) error {
 	if len(limits) == 0 || len(limits) > maxLimits {
-		return errs.Invalid("quota %s has %d limits; pass 1 to %d, from rquota.Rate or rquota.Window", errs.Quote(quota), len(limits), maxLimits)
+		return errs.Invalid("quota %s has %d limits; pass 1 to %d, from rquota.Rate, Window, Day or Month", errs.Quote(quota), len(limits), maxLimits)
 	}
 	for i, l := range limits {
 		problem := l.problem()
@@ -99,11 +107,21 @@ func indexOf(limits []Limit, name string) int {
 	return slices.IndexFunc(limits, func(l Limit) bool { return l.name == name })
 }
 
-// appendArgs appends the arguments of read_limits in state.lua.
-func (l Limit) appendArgs(argv []any, cost int64) []any {
-	burst := l.burst
-	if l.kind == window {
-		burst = 0
+// appendSpec appends the name and the spec, as read_limit in limit.lua takes them.
+func (l Limit) appendSpec(text []byte) []byte {
+	text = append(append(text, l.name...), ' ', [...]byte{bucket: 'r', window: 'w', day: 'c', month: 'c'}[l.kind])
+	text = append(strconv.AppendInt(text, l.n, 10), '.')
+	text = append(strconv.AppendInt(text, l.period.Microseconds(), 10), '.')
+	return append(strconv.AppendInt(text, l.burst, 10), ' ')
+}
+
+// argument returns the text for read_limit in limit.lua. now is an estimate of the server's time.
+func (l Limit) argument(cost int64, now time.Time) string {
+	text := strconv.AppendInt(l.appendSpec(make([]byte, 0, 192)), cost, 10)
+	if l.isCalendar() {
+		for _, start := range l.starts(now) {
+			text = strconv.AppendInt(append(text, ' '), start.UnixMicro(), 10)
+		}
 	}
-	return append(argv, l.name, l.n, l.period.Microseconds(), burst, cost)
+	return string(text)
 }

@@ -6,11 +6,10 @@
 -- Returns  1
 -- Writes   KEYS[1]; a pause is never shortened      Publishes  nothing
 -- Repeat   safe: a duplicate only pauses for longer, so less passes
-local clock = redis.call('TIME')
-local now = clock[1] * 1000000 + clock[2]
-local paused_until, usages = parse(redis.call('GET', KEYS[1]), now)
-if not paused_until then
-  return redis.error_reply(not_a_quota)
+local quota = parse(redis.call('GET', KEYS[1]), redis.call('TIME'))
+if not quota then
+  return redis.error_reply('WRONGTYPE holdfast: a string that is not a quota')
 end
-store(math.max(paused_until, now + ARGV[1]), usages, now)
+quota.paused_until = math.max(quota.paused_until, quota.now + ARGV[1])
+store(quota)
 return 1

@@ -3,25 +3,39 @@ package rquota
 import (
 	"context"
 	"embed"
+	"fmt"
+	"hash/crc32"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/hold"
+	"github.com/holdfast-go/holdfast/internal/keys"
+	"github.com/holdfast-go/holdfast/internal/numbered"
 	"github.com/holdfast-go/holdfast/internal/object"
+	"github.com/holdfast-go/holdfast/internal/sched"
 	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/wait"
 )
 
 //go:embed *.lua
 var lua embed.FS
 
-var pauseScript = script.Load(lua, "state.lua", "pause.lua")
+var (
+	allowScript = script.Load(lua, "state.lua", "limit.lua", "allow.lua")
+	pauseScript = script.Load(lua, "state.lua", "pause.lua")
+	quotaScript = numbered.NewScript("quota", wait.Script+script.Read(lua, "state.lua", "limit.lua", "acquire.lua"), script.Read(lua, "correct.lua"))
+)
 
 // Operation names for error texts.
 const (
 	opAcquire = "charge quota"
 	opSettle  = "settle a grant of quota"
 	opPause   = "pause quota"
+	opRead    = "read quota"
+	opReset   = "reset quota"
 )
 
 const (
@@ -53,7 +67,7 @@ func (q *Quota) Name() string { return q.obj.Name() }
 
 // Pause lets no call pass for d, in any process. Use it when an outside API replies with 429 and Retry-After. It
 // never shortens an earlier pause, and only validates the quota if d isn't positive.
-// It blocks for one command.
+// It blocks for one command. Calls that were already charged still pass, for up to 10 ms and three round trips.
 //
 // Errors:
 //   - ErrUncertain, together with another error: no reply arrived, and the pause may have begun
@@ -68,6 +82,70 @@ func (q *Quota) Pause(ctx context.Context, d time.Duration) error {
 	}
 	_, err := q.obj.Send(ctx, opPause, script.NewCall(pauseScript, []string{q.obj.RedisKey()}, d.Microseconds()))
 	return err
+}
+
+// Reset forgets the usage of all limits, also of those that q doesn't have, and ends a pause. Waiters are then served, and
+// earlier grants get no refund. It blocks for one command, which takes effect at most once.
+//
+// Errors:
+//   - ErrUncertain, together with another error: no reply arrived, and the quota may have been reset
+//   - ErrInvalid, ErrUnavailable, ErrDenied, ErrClosed, or the context's error, as for [Quota.Allow]
+func (q *Quota) Reset(ctx context.Context) error {
+	_, err := q.withOperations().Mutate(ctx, opReset, q.passOn(numbered.Operation{Verb: "reset", Essential: true}))
+	return err
+}
+
+// withOperations returns a copy of the object that runs numbered operations. Allow, the usual call, needs none.
+func (q *Quota) withOperations() *object.Object {
+	obj := *q.obj
+	obj.SetOperations(quotaScript, badValueText)
+	return &obj
+}
+
+// passOn returns op, which can make room, such that its command wakes the first waiter.
+func (q *Quota) passOn(op numbered.Operation) numbered.Operation {
+	op.OnSend = func() { q.withOperations().Releasing(q.obj.RedisKey(), q.clients()) }
+	return op
+}
+
+// clients names the queue of clients. Each set of limits has its own, so that a raised plan doesn't wait behind the old one.
+func (q *Quota) clients() sched.Name {
+	key := q.obj.RedisKey()
+	return sched.Name{Key: key, Channel: keys.Prefixed("holdfast_quota", key), Timed: true, Limit: q.set(), Variant: ":" + strconv.FormatInt(q.set(), 10)}
+}
+
+// describe returns a text that is equal for equal limits, in every process.
+func (q *Quota) describe() string {
+	texts := make([]string, len(q.limits))
+	for i, l := range q.limits {
+		text := l.appendSpec(make([]byte, 0, 128))
+		if l.isCalendar() {
+			_, offset := time.Unix(0, 0).In(l.loc).Zone() // fixed zones may share a name
+			text = fmt.Append(text, l.loc, offset, l.from)
+		}
+		texts[i] = string(text)
+	}
+	return strings.Join(texts, ",")
+}
+
+// set returns a positive number that identifies the limits in Redis.
+func (q *Quota) set() int64 { return int64(crc32.ChecksumIEEE([]byte(q.describe()))) + 1 }
+
+// serverTime estimates the server's time. A calendar allows for an error of one period, and the scripts report a larger one.
+func (q *Quota) serverTime() time.Time {
+	now := time.Now()
+	if ms, known := q.obj.Svc.Runner.Clocks.At(q.obj.RedisKey(), now); known {
+		return time.UnixMilli(ms)
+	}
+	return now
+}
+
+// appendLimits appends the argument of each limit, with its cost.
+func (q *Quota) appendLimits(argv []any, costs []int64, now time.Time) []any {
+	for i, l := range q.limits {
+		argv = append(argv, l.argument(costs[i], now))
+	}
+	return argv
 }
 
 // subject returns the subject of the events about one call.

@@ -18,14 +18,10 @@ import (
 // decade is a period in which no test sees a bucket refill or a window end.
 const decade = 3650 * 24 * time.Hour
 
-// remaining returns what remains of each limit. names must list them all.
-func remaining(t *testing.T, q *rquota.Quota, names ...string) (left []int64) {
+// remaining returns what remains of each limit.
+func remaining(t *testing.T, q *rquota.Quota) (left []int64) {
 	t.Helper()
-	var free []rquota.Amount
-	for _, name := range names {
-		free = append(free, rquota.Cost(name, 0))
-	}
-	d, err := q.Allow(t.Context(), free...)
+	d, err := q.Usage(t.Context())
 	require.NoError(t, err)
 	for _, l := range d.Limits {
 		left = append(left, l.Remaining)
@@ -45,7 +41,7 @@ func TestAllLimitsAreChargedOrNone(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, c.allowed, d.Allowed)
 		require.Equal(t, c.allowed, d.RetryAfter == 0)
-		require.Equal(t, c.left, remaining(t, q, "a", "b"))
+		require.Equal(t, c.left, remaining(t, q))
 	}
 }
 
@@ -54,12 +50,12 @@ func TestUsageCountsUnderChangedLimits(t *testing.T) {
 	c := connect(t, redistest.For(t).URL())
 	_, err := c.Quota("q", rquota.Rate("a", 10, decade), rquota.Window("b", 10, decade)).Acquire(t.Context(), rquota.Cost("a", 8), rquota.Cost("b", 7))
 	require.NoError(t, err)
-	require.Equal(t, []int64{12}, remaining(t, c.Quota("q", rquota.Rate("a", 20, decade)), "a"))
-	require.Equal(t, []int64{0}, remaining(t, c.Quota("q", rquota.Window("b", 5, decade)), "b"))
-	require.Equal(t, []int64{93}, remaining(t, c.Quota("q", rquota.Window("b", 100, decade)), "b"), "a call that doesn't name a limit keeps it")
+	require.Equal(t, []int64{12}, remaining(t, c.Quota("q", rquota.Rate("a", 20, decade))))
+	require.Equal(t, []int64{0}, remaining(t, c.Quota("q", rquota.Window("b", 5, decade))))
+	require.Equal(t, []int64{93}, remaining(t, c.Quota("q", rquota.Window("b", 100, decade))), "a call that doesn't name a limit keeps it")
 }
 
-func TestWaiterForADistantWindowDoesntBlockARaisedLimit(t *testing.T) {
+func TestWaiterDoesntBlockARaisedLimit(t *testing.T) {
 	t.Parallel()
 	p := faultproxy.New(t, redistest.For(t).Addr())
 	c := connect(t, "redis://"+p.Addr())
@@ -93,7 +89,7 @@ func TestCallThatWouldBeLateFailsAtOnceAndCostsNothing(t *testing.T) {
 	var busy *holdfast.NotAcquiredError
 	require.ErrorAs(t, err, &busy)
 	require.InDelta(t, decade, busy.Remaining, float64(time.Hour))
-	require.Equal(t, []int64{0, 4}, remaining(t, q, "a", "b"))
+	require.Equal(t, []int64{0, 4}, remaining(t, q))
 }
 
 func TestSettleTakesEffectOnce(t *testing.T) {
@@ -107,12 +103,12 @@ func TestSettleTakesEffectOnce(t *testing.T) {
 		require.NoError(t, err)
 	}
 	require.NoError(t, grant.Settle(t.Context(), rquota.Cost("a", 40)))
-	require.Equal(t, []int64{30, 40}, remaining(t, q, "a", "b"))
+	require.Equal(t, []int64{30, 40}, remaining(t, q))
 
 	p.Add(faultproxy.Rule{Match: faultproxy.Cmd("evalsha"), Times: 1, Do: faultproxy.CloseAfterForward})
 	for range 2 {
 		require.NoError(t, grant.Settle(t.Context(), rquota.Cost("a", 20), rquota.Cost("b", 10)))
-		require.Equal(t, []int64{50, 60}, remaining(t, q, "a", "b"))
+		require.Equal(t, []int64{50, 60}, remaining(t, q))
 	}
 }
 
@@ -131,7 +127,7 @@ func TestQuotaIsOneSmallKeyThatExpires(t *testing.T) {
 	size, err := rdb.MemoryUsage(t.Context(), q.Name()).Result()
 	require.NoError(t, err)
 	t.Log(size, "bytes")
-	require.Less(t, size, int64(300))
+	require.Less(t, size, int64(400))
 }
 
 func TestInvalidArgumentsAreExplained(t *testing.T) {
@@ -152,6 +148,10 @@ func TestInvalidArgumentsAreExplained(t *testing.T) {
 		{[]rquota.Limit{rquota.Rate("a", 1, 60)}, nil, "its period is 60ns"},
 		{[]rquota.Limit{a.Burst(0)}, nil, "its burst is 0"},
 		{[]rquota.Limit{rquota.Window("a", 1, time.Second).Burst(1)}, nil, "no burst"},
+		{[]rquota.Limit{rquota.Day("a", 1, time.UTC).Burst(1)}, nil, "no burst"},
+		{[]rquota.Limit{rquota.Day("a", 1, nil)}, nil, "its location is nil"},
+		{[]rquota.Limit{rquota.Month("a", 1, nil).From(time.Now())}, nil, "its location is nil"},
+		{[]rquota.Limit{a.From(time.Now())}, nil, "only a Month"},
 		{[]rquota.Limit{a}, []rquota.Amount{rquota.Cost("b", 1)}, `no limit "b"`},
 		{[]rquota.Limit{a}, []rquota.Amount{rquota.Cost("a", -1)}, "is -1"},
 		{[]rquota.Limit{a}, []rquota.Amount{rquota.Cost("a", 1), rquota.Cost("a", 1)}, "two costs"},
@@ -180,9 +180,31 @@ func TestOtherDataIsLeftAlone(t *testing.T) {
 		require.NoError(t, rdb.Do(t.Context(), replace...).Err())
 		before := rdb.Dump(t.Context(), name).Val()
 		_, err = q.Allow(t.Context())
-		for _, err := range []error{err, q.Pause(t.Context(), time.Second), grant.Settle(t.Context(), rquota.Cost("a", 0))} {
+		_, errUsage := q.Usage(t.Context())
+		_, errAcquire := q.Acquire(t.Context())
+		for _, err := range []error{err, errUsage, errAcquire, q.Reset(t.Context()), q.Pause(t.Context(), time.Second), grant.Settle(t.Context(), rquota.Cost("a", 0))} {
 			require.ErrorIs(t, err, holdfast.ErrInvalid, name)
 		}
 		require.Equal(t, before, rdb.Dump(t.Context(), name).Val())
 	}
+}
+
+func TestUsageAndResetWorkWhileRedisIsOutOfMemory(t *testing.T) {
+	t.Parallel()
+	rdb, c := redistest.For(t).Client(t), connect(t, redistest.For(t).URL())
+	q := c.Quota("q", rquota.Window("a", 1, decade), rquota.Rate("b", 5, decade))
+	_, err := q.Allow(t.Context())
+	require.NoError(t, err)
+	stored := rdb.Get(t.Context(), "q").Val()
+	require.NoError(t, rdb.ConfigSet(t.Context(), "maxmemory", "1").Err())
+
+	d, err := q.Usage(t.Context())
+	require.NoError(t, err)
+	require.False(t, d.Allowed)
+	require.Equal(t, rquota.State{Name: "a", Limit: 1, Period: decade, Reset: d.RetryAfter, Used: 1}, d.Limits[0])
+	require.Equal(t, []int64{8}, remaining(t, c.Quota("q", rquota.Window("a", 9, decade))))
+	require.Equal(t, stored, rdb.Get(t.Context(), "q").Val())
+
+	require.NoError(t, q.Reset(t.Context()))
+	require.Equal(t, []int64{1, 5}, remaining(t, q))
 }

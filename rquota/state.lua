@@ -1,82 +1,82 @@
 -- state.lua: how the scripts of a quota read and write it. All times are microseconds of the server's clock.
 --
--- KEYS[1]  quota   string: 'quota', the end of its pause or 0, and for each limit its name, what is used of it, as of
---                  when, and when that usage is gone; all separated by spaces
--- ARGV     five for each limit, where the script says; see read_limits
+-- KEYS[1]  quota   string: 'quota', the end of its pause or 0, and entries of four fields; all separated by spaces
+--
+--          name     used     at     ends  the usage of a limit, as of when, and when it is gone
+--          spec     count    epoch  0     follows a usage: the limit of its last charge, and the sum of the charges
+--                                         since epoch. See read_limit in limit.lua
+--          now      0.0      time   0     of the last write
+--          nSET.ID  expires  due    0     a note: the first waiter under the limits SET, of client ID, is due then
+--
+--          Earlier releases know only usages. They take the others for ones that have ended, and drop them
+-- ARGV     none
 --
 -- Returns  nothing: this file only defines functions
 -- Writes   through store: KEYS[1], which expires with its last usage or pause      Publishes  nothing
 -- Repeat   see the script that follows
-local not_a_quota = 'WRONGTYPE holdfast: a string that is not a quota'
-local century = 3155760000000000 -- no time is further ahead, so that all are exact
 
--- parse returns the end of the pause, and by name the usages that still count. It returns nil for another value.
-local function parse(value, now)
-  local paused_until, rest = string.match(value or 'quota 0', '^quota (%d+)(.*)$')
-  local usages = {}
-  for name, used, at, ends in string.gmatch(rest or '', ' (%S+) (%d+%.%d+) (%d+) (%d+)') do
-    ends = tonumber(ends)
-    if ends > now then
-      usages[name] = { used = tonumber(used), at = tonumber(at), ends = ends }
+-- kept_until returns when a usage is forgotten. That of a calendar may still be in the current period of another zone.
+local function kept_until(usage)
+  return usage.kind == 'c' and math.max(usage.ends, usage.at + usage.period) or usage.ends
+end
+
+-- parse returns the quota in a value, or nil if it is something else. clock is the reply of TIME.
+--
+-- If the last write is in the future, the clock has been set back. The charges and the pause then move back with it, and
+-- has_moved is set. The end of a window stays, or its budget would pass twice.
+local function parse(value, clock)
+  local quota = { now = clock[1] * 1e6 + clock[2], stamp = clock[1] .. string.sub('00000' .. clock[2], -6), paused_until = 0, usages = {} }
+  if not value then
+    return quota
+  end
+  local paused_until, entries = string.match(value, '^quota (%d+)(.*)$')
+  if not paused_until then
+    return nil
+  end
+  local step, usage = 0, nil
+  for name, amount, time, ends in string.gmatch(entries, ' (%S+) (%d+%.%d+) (%d+) (%d+)') do
+    if ends ~= '0' then
+      usage = { used = tonumber(amount), at = time - step, ends = tonumber(ends) }
+      quota.usages[name] = usage
+    elseif name == 'now' then
+      step = math.max(time - quota.now, 0)
+    elseif string.sub(name, 1, 1) ~= 'n' and usage then
+      local kind, period = string.match(name, '^(%a)%d+%.(%d+)')
+      usage.spec, usage.kind, usage.period, usage.count, usage.epoch = name, kind, tonumber(period), tonumber(amount), tonumber(time)
+    elseif step == 0 and tonumber(amount) > quota.now then
+      local set, client = string.match(name, '^n(%d+)%.(.*)$')
+      quota.notes = quota.notes or {}
+      quota.notes[set or ''] = set and { client = client, expires = tonumber(amount), due = tonumber(time) }
     end
   end
-  return paused_until and tonumber(paused_until), usages
-end
-
-local function window_end(limit, time)
-  return time - math.fmod(time, limit.period) + limit.period
-end
-
--- end_of returns when the usage of a limit is gone.
-local function end_of(limit)
-  if limit.is_window and limit.used > 0 then
-    return window_end(limit, limit.at)
-  end
-  return limit.at + math.ceil(limit.used * limit.period / limit.n)
-end
-
--- read_limits returns the caller's limits, with their usages. From args[first] on, each has a name, n, a period, a
--- burst that is 0 for a window, and a cost. A usage ends when this limit or the one that stored it says so.
-local function read_limits(args, first, usages, now)
-  local limits = {}
-  for i = first, #args, 5 do
-    local n, is_window, usage = tonumber(args[i + 1]), args[i + 3] == '0', usages[args[i]]
-    local limit = {
-      name = args[i], n = n, period = tonumber(args[i + 2]), is_window = is_window,
-      capacity = is_window and n or tonumber(args[i + 3]), cost = tonumber(args[i + 4]), used = 0, at = now, ends = now,
-    }
-    if usage then
-      limit.used, limit.at = usage.used, usage.at
-      limit.ends = math.min(usage.ends, end_of(limit))
+  for name, kept in pairs(quota.usages) do
+    if kept_until(kept) <= quota.now then
+      quota.usages[name] = nil
     end
-    limits[#limits + 1] = limit
   end
-  return limits
+  quota.paused_until, quota.has_moved = paused_until - step, step > 0
+  return quota
 end
 
--- used_at returns what is used of a limit at a time that isn't before limit.at.
-local function used_at(limit, time)
-  if time >= limit.ends then
-    return 0
-  elseif limit.is_window then
-    return limit.used
+local function store(quota)
+  local now, stamp = quota.now, quota.stamp
+  local ends = math.max(quota.paused_until, now)
+  local value = (ends > now and string.format('quota %.0f', ends) or 'quota 0') .. ' now 0.0 ' .. stamp .. ' 0'
+  for name, usage in pairs(quota.usages) do
+    local at = usage.at == now and stamp or string.format('%.0f', usage.at)
+    local used = string.format(usage.used < 2 ^ 31 and usage.used % 1 == 0 and '%d.0' or '%.12f', usage.used)
+    value = value .. string.format(' %s %s %s %.0f', name, used, at, usage.ends)
+    if usage.spec then
+      value = value .. ' ' .. usage.spec .. ' ' .. (usage.count == usage.used and used or string.format('%.1f', usage.count))
+        .. ' ' .. (usage.epoch == usage.at and at or string.format('%.0f', usage.epoch)) .. ' 0'
+    end
+    ends = math.max(ends, kept_until(usage))
   end
-  return math.max(limit.used - (time - limit.at) * limit.n / limit.period, 0)
-end
-
--- charge moves a limit on to time, and adds its cost, which may be negative.
-local function charge(limit, time, usages, now)
-  limit.used, limit.at = math.max(used_at(limit, time) + limit.cost, 0), time
-  limit.ends = math.min(end_of(limit), now + century)
-  usages[limit.name] = limit
-end
-
-local function store(paused_until, usages, now)
-  local ends = math.max(paused_until, now)
-  local value = paused_until > now and string.format('quota %.0f', paused_until) or 'quota 0'
-  for name, usage in pairs(usages) do
-    value = value .. string.format(' %s %.12f %.0f %.0f', name, usage.used, usage.at, usage.ends)
-    ends = math.max(ends, usage.ends)
+  if quota.notes then
+    for set, note in pairs(quota.notes) do
+      value = value .. string.format(' n%s.%s %.1f %.0f 0', set, note.client, note.expires, note.due)
+    end
   end
-  redis.call('SET', KEYS[1], value, 'PX', string.format('%.0f', math.ceil((ends - now) / 1000) + 1))
+  local ttl = math.ceil((ends - now) / 1000) + 1
+  redis.call('SET', KEYS[1], value, 'PX', string.format(ttl < 2 ^ 31 and '%d' or '%.0f', ttl))
 end

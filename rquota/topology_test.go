@@ -23,11 +23,11 @@ func TestEveryCallWorksOnACluster(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, grant.Settle(t.Context(), rquota.Cost("a", 3)))
 		require.NoError(t, q.Pause(t.Context(), time.Hour))
-		require.Equal(t, []int64{7, 9}, remaining(t, q, "a", "b"))
+		require.Equal(t, []int64{7, 9}, remaining(t, q))
 	}
 }
 
-func TestCallThatNoReplicaAcknowledgesIsChargedOnce(t *testing.T) {
+func TestCallThatNoReplicaAcknowledgesFails(t *testing.T) {
 	t.Parallel()
 	url, limit := redistest.For(t).URL(), rquota.Rate("a", 10, decade)
 	q := connect(t, url, holdfast.WithReplicas(1, 10*time.Millisecond)).Quota("q", limit)
@@ -35,7 +35,7 @@ func TestCallThatNoReplicaAcknowledgesIsChargedOnce(t *testing.T) {
 	require.ErrorIs(t, err, holdfast.ErrNotReplicated)
 	_, err = q.Acquire(t.Context())
 	require.ErrorIs(t, err, holdfast.ErrNotReplicated)
-	require.Equal(t, []int64{8}, remaining(t, connect(t, url).Quota("q", limit), "a"))
+	require.Equal(t, []int64{9}, remaining(t, connect(t, url).Quota("q", limit)), "only Acquire is undone")
 }
 
 func TestReplicaHasTheChargeOfAGrant(t *testing.T) {

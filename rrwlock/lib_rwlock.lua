@@ -50,8 +50,8 @@ end
 -- holder writes, the lock's TTL is never shortened. read_lease replaces the current one: see
 -- read_lease_for. longest is the longest TTL of the other readers.
 --
--- Redis checks its memory limit only at the first write of a script. Deletions come first, so a lock that exists can
--- change at maxmemory. With is_new there are none. If the ACL denies a later command, a release removes the hash.
+-- Redis checks its memory limit only at the first write of a script. Deletions come first, so that holds can end
+-- at maxmemory. With is_new there are none. If the ACL denies a later command, a release removes the hash.
 local function store_holds(lock, holder, seq, reads, read_lease, writes, write_lease, longest, is_new)
   if not is_new then
     if writes == 0 then

@@ -23,14 +23,14 @@ if mode == 'free' or mode == 'foreign' then
   return { 0, now }
 end
 local wrote = redis.call('HDEL', lock, holder .. ':write') == 1
-local others = fields - (wrote and 2 or 1) -- the fields besides the mode
-local read = others > 0 and redis.call('DEL', key_of(lock, holder, 1)) == 1
-local had_field = others > 0 and redis.call('HDEL', lock, holder) == 1
+local left = fields - (wrote and 2 or 1) -- the fields besides the mode, including this holder's read field
+local read = left > 0 and redis.call('DEL', key_of(lock, holder, 1)) == 1
+local had_field = left > 0 and redis.call('HDEL', lock, holder) == 1
 if not had_field and not wrote then
   return { 0, now }
 end
 local longest, foreign, is_free, listeners, _ = -2, false, false, 0, nil
-if others > (had_field and 1 or 0) then
+if left > (had_field and 1 or 0) then
   longest, _, foreign = load_holders().scan(lock, holder)
 end
 if longest ~= -2 or foreign then

@@ -4,7 +4,7 @@ package rsemaphore
 // no command and leaves e unchanged. If n is below 1 or above 2^53 - 1, every call on the result returns ErrInvalid.
 //
 // n is an argument of each acquire, and is not stored. So the semaphore needs no TrySetPermits, a new n applies to
-// the next acquire, and nothing stays in Redis after the last permit is released or has expired. A lower n takes no
+// the next acquire, and nothing stays in Redis for long after the last permit is released or has expired. A lower n takes no
 // permit away. Callers may disagree on n: each is held to its own, and only those with the same n wait in order.
 // So a waiter can starve while callers with a higher n keep coming. WithLimit and WithDefault replace each other.
 //

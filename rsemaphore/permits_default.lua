@@ -34,7 +34,7 @@ function operations.with_default(cmd, default, channel, name, ...)
     if name == 'add' and default - used - expired + tonumber((...)) > max_permits then
       return 3
     end
-    redis.call('SET', KEYS[1], format_int(default - used - expired)) -- collect() adds the expired ones
+    redis.call('SET', KEYS[1], format_int(default - used - expired)) -- collect_expired adds the expired ones
     if default > used then
       publish(cmd, channel, default - used)
     end

@@ -40,7 +40,7 @@ func TestMisplacedURLIsNotPrinted(t *testing.T) {
 	} {
 		for _, line := range []string{
 			"URL", "help URL", "ls URL", "ls a URL", "ls --sort URL", "ls --json=URL", "ls --URL", "ls -URL", "ls --url=URL",
-			"inspect URL", "watch URL", "unlock --force URL", "demo URL", "completion URL",
+			"inspect URL", "watch URL", "unlock --force URL", "reset URL", "demo URL", "completion URL",
 			"run URL -- true", "run x URL true", "run x --wait URL -- true", "run x --lease=URL -- true",
 		} {
 			args := strings.Fields(line)

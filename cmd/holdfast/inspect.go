@@ -12,6 +12,7 @@ import (
 )
 
 type inspectCmd struct {
+	Key  bool   `help:"NAME is a key of the rate limit middleware, such as a customer's ID. Show its count under each policy."`
 	JSON bool   `name:"json" help:"Print one JSON object. Times are RFC 3339; durations are in milliseconds."`
 	Name string `arg:"" type:"name" help:"Name of a lock or other primitive."`
 }
@@ -24,31 +25,39 @@ Holders are shown by label, which is usually <program>.<process id>@<host>. The 
 
 AGE, TAKEN AT and the table of waiting calls come from the reports that clients publish about waits and holds that are older than a second. Pass --prefix if the service uses WithPrefix. LEASE LEFT is not an age: it goes back up with each renewal.
 
-Redis stores what is used of a quota, but not its limits. USED is the amount at the last charge or reservation: that of a window stays until it resets, and that of a rate falls evenly.
+For a quota, USED is the amount at the last charge, of what fitted under the limits of that charge. That of a window or calendar stays until it resets, and that of a rate falls evenly. The rate limit middleware names its counts by a digest of their key; --key scans for them.
 
-Exit codes: 0 on success, even if NAME does not exist; 64 for a usage error; 69 if Redis did not reply; 77 if ` + deniedHelp + `.
+Exit codes: 0 on success, even if NAME does not exist; 1 if --key finds nothing; 64 for a usage error; 69 if Redis did not reply; 77 if ` + deniedHelp + `.
 
 Examples:
 
   holdfast inspect app:order:42
+  holdfast inspect --key carol
   holdfast inspect --json app:order:42 | jq '.holders[].label'`
 }
 
 // Run implements the command.
 func (c *inspectCmd) Run(p *program) error {
-	c.Name = p.withoutPrefix(c.Name)
 	return p.withClient(func(s *session) error {
-		info, err := s.client.Inspect(s.ctx, c.Name)
+		found, err := p.lookUp(s, c.Name, c.Key)
 		if err != nil {
 			return err
 		}
-		if isAbsent(info) && !c.JSON { // a script may poll, and the search scans the database
+		if isAbsent(found[0]) && !c.JSON { // a script may poll, and the searches scan the database
 			defer p.suggestPrefix(s)
+			defer p.suggestKey(s, c.Name)
 		}
-		if c.JSON {
-			return writeJSON(p.stdout, info)
+		for n, info := range found {
+			if c.JSON {
+				err = errors.Join(err, writeJSON(p.stdout, info))
+				continue
+			}
+			if n > 0 {
+				fmt.Fprintln(p.stdout)
+			}
+			err = errors.Join(err, writeInfo(p.stdout, info))
 		}
-		return writeInfo(p.stdout, info)
+		return err
 	})
 }
 
@@ -104,11 +113,11 @@ func writeInfo(w io.Writer, i holdfast.Info) error {
 	}
 	limits := newTable(w, "LIMIT", "USED", "AS OF", "RESETS IN")
 	for _, u := range i.Usage {
-		asOf := formatAge(i.At.Sub(u.At).Abs()) + " ago"
-		if ahead := u.At.Sub(i.At); ahead >= time.Millisecond { // the precision of i.At
-			asOf = "in " + formatAge(ahead)
+		used := strconv.FormatFloat(math.Ceil(u.Used), 'f', 0, 64)
+		if u.Capacity > 0 {
+			used += " of " + strconv.FormatInt(u.Capacity, 10)
 		}
-		limits.row(escape(u.Limit), strconv.FormatFloat(math.Ceil(u.Used), 'f', 0, 64), asOf, formatAge(u.Resets.Sub(i.At)))
+		limits.row(escape(u.Limit), used, formatAge(max(i.At.Sub(u.At), 0))+" ago", formatAge(u.Resets.Sub(i.At)))
 	}
 	return errors.Join(err, limits.flushSection(), holders.flushSection(), waitsTable(w, i.SlowWaits).flushSection(),
 		queue.flushSection(), waiting.flushSection(), permits.flushSection())

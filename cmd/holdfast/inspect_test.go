@@ -3,12 +3,14 @@ package main
 import (
 	"encoding/json"
 	"os"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/holdfasthttp"
 	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/rquota"
@@ -57,12 +59,46 @@ func TestCommandsKnowQuotas(t *testing.T) {
 
 	code, stdout, stderr := holdfastCall(t, "inspect", q.Name())
 	require.Zero(t, code, stderr)
-	require.Regexp(t, `LIMIT +USED +AS OF +RESETS IN\ntokens +40 +\S+ ago +(40|39)h`, stdout)
+	require.Regexp(t, `LIMIT +USED +AS OF +RESETS IN\ntokens +40 of 100 +\S+ ago +(40|39)h`, stdout)
 	_, stdout, _ = holdfastCall(t, "ls", q.Name())
-	require.Regexp(t, ` quota +paused for \S+, tokens: 40 used`, stdout)
+	require.Regexp(t, ` quota +paused for \S+; tokens: 40 of 100, resets in`, stdout)
 	code, _, stderr = holdfastCall(t, "unlock", "--force", q.Name())
 	require.Equal(t, 64, code)
 	require.Contains(t, stderr, "is not a lock (quota")
+}
+
+func TestSupportFindsAndResetsTheQuotaOfAKey(t *testing.T) {
+	t.Parallel()
+	c := clienttest.Connect(t, holdfast.WithPrefix("app:"))
+	q := c.Quota(holdfasthttp.RateLimitConfig{Name: "api"}.QuotaName("carol"), rquota.Window("plan", 1, 3650*24*time.Hour))
+	_, err := q.Allow(t.Context())
+	require.NoError(t, err)
+	_, err = c.Lock("lock").Lock(t.Context())
+	require.NoError(t, err)
+
+	for _, step := range []struct {
+		args string
+		code int
+		want string
+	}{
+		{"inspect carol", 0, "add --key"},
+		{"inspect --key carol", 0, `plan: 1 of 1, resets in \d+ days`},
+		{"inspect --json --prefix app: --key carol", 0, `^\{"name":"ratelimit:api:quota:.*"capacity":1`},
+		{"reset carol", 1, "pass --key"},
+		{"reset app:lock", 64, "is not a quota"},
+		{"reset --key carol", 0, `reset "app:ratelimit:api:quota:\w+"\nit was: .*1 of 1`},
+		{"reset --key carol", 1, "nothing is counted"},
+	} {
+		code, stdout, stderr := holdfastCall(t, strings.Fields(step.args)...)
+		require.Equal(t, step.code, code, step.args)
+		require.Regexp(t, step.want, stdout+stderr, step.args)
+		if strings.Contains(step.args, "--key") {
+			require.NotContains(t, stdout+stderr, "carol")
+		}
+	}
+	d, err := q.Allow(t.Context())
+	require.NoError(t, err)
+	require.True(t, d.Allowed)
 }
 
 func TestFreeNameSuggestsThePrefix(t *testing.T) {

@@ -6,6 +6,7 @@
 //	holdfast inspect order:42
 //	holdfast watch order:42
 //	holdfast unlock --force order:42
+//	holdfast reset --key carol
 //	holdfast completion bash                     # or zsh, or fish
 //	holdfast doctor                              # will locks work on this Redis?
 //	holdfast demo                                # three processes, one Redis

@@ -14,7 +14,7 @@ func TestUnreachableRedisExitsWith69(t *testing.T) {
 	t.Parallel()
 	addr := deadAddr(t)
 	children := make(map[string]*child) // all at once, because each waits for the command timeout
-	for _, command := range []string{"ls", "inspect x", "unlock --force x", "run --quiet x -- echo ran"} {
+	for _, command := range []string{"ls", "inspect x", "unlock --force x", "reset x", "run --quiet x -- echo ran"} {
 		children[command] = startProgram(t, []string{urlVariable + "=redis://:pa55word@" + addr}, strings.Fields(command)...)
 	}
 	for command, c := range children {
@@ -29,7 +29,7 @@ func TestUnreachableRedisExitsWith69(t *testing.T) {
 func TestWrongPasswordExitsWith77(t *testing.T) {
 	t.Parallel()
 	url := "--redis=redis://:pa55word@" + redistest.Start(t, "--requirepass", "right").Addr() + unhurried
-	for _, command := range []string{"ls", "inspect x", "unlock --force x", "watch x", "run x -- echo ran", "demo"} {
+	for _, command := range []string{"ls", "inspect x", "unlock --force x", "reset x", "watch x", "run x -- echo ran", "demo"} {
 		code, stdout, stderr := holdfastRun(t, append([]string{url}, strings.Fields(command)...)...)
 		require.Equal(t, exitDenied, code, "%s: %s", command, stderr)
 		require.NotContains(t, stdout, "ran", command)

@@ -14,10 +14,16 @@ import (
 
 // This file has all of the shop's locking code.
 
+var plans = holdfasthttp.RateLimitConfig{Key: customer, Timeout: 3 * time.Second, Limits: func(r *http.Request) []rquota.Limit { return planOf(r).requests }}
+
+// usage returns what the customer has used of its plan.
+func (p *pod) usage(r *http.Request) (rquota.Decision, error) {
+	return p.client.Quota(plans.QuotaName(customer(r)), plans.Limits(r)...).Usage(r.Context())
+}
+
 // protect limits each customer to the requests of its plan, and places an order once however often it is sent.
 func (p *pod) protect(api http.Handler) (http.Handler, error) {
-	limits := func(r *http.Request) []rquota.Limit { return planOf(r).requests }
-	limited, errLimit := holdfasthttp.RateLimit(p.client, holdfasthttp.RateLimitConfig{Limits: limits, Key: customer, Timeout: 3 * time.Second})
+	limited, errLimit := holdfasthttp.RateLimit(p.client, plans)
 	once, errOnce := holdfasthttp.Idempotency(p.client, holdfasthttp.IdempotencyConfig{Caller: customer, Required: true})
 	if err := errors.Join(errLimit, errOnce); err != nil {
 		return nil, err

@@ -15,8 +15,8 @@ type plan struct {
 }
 
 var (
-	free = plan{[]rquota.Limit{rquota.Rate("rate", 1, time.Minute).Burst(5), rquota.Window("day", 100, 24*time.Hour)}, 3}
-	pro  = plan{[]rquota.Limit{rquota.Rate("rate", 10, time.Second).Burst(50), rquota.Window("day", 100_000, 24*time.Hour)}, 10}
+	free = plan{[]rquota.Limit{rquota.Rate("rate", 1, time.Minute).Burst(5), rquota.Month("month", 100, time.UTC)}, 3}
+	pro  = plan{[]rquota.Limit{rquota.Rate("rate", 10, time.Second).Burst(50), rquota.Month("month", 100_000, time.UTC)}, 10}
 )
 
 // planOf returns the plan of a request's customer. A real shop would look it up.

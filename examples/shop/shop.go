@@ -42,6 +42,10 @@ func (p *pod) api() http.Handler {
 		order, err := p.sell(r.Context(), r.PathValue("item"))
 		p.reply(w, fmt.Sprint("order ", order), err)
 	})
+	mux.HandleFunc("GET /usage", func(w http.ResponseWriter, r *http.Request) {
+		usage, err := p.usage(r)
+		p.reply(w, fmt.Sprintf("%+v", usage.Limits), err)
+	})
 	mux.HandleFunc("POST /notes/{order}", p.postNote)
 	return mux
 }

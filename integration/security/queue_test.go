@@ -20,13 +20,18 @@ import (
 	"github.com/holdfast-go/holdfast/relection"
 	"github.com/holdfast-go/holdfast/rlimiter"
 	"github.com/holdfast-go/holdfast/rlock"
+	"github.com/holdfast-go/holdfast/rquota"
 )
 
 // queueWarning is part of what a client logs if the queue of clients is denied.
 const queueWarning = "the queue of waiting clients is denied"
 
-// beforeQueue returns the rows of the last release that had no queue of clients.
-func beforeQueue(t *testing.T) map[string]permissions { return readRows(t, "testdata/acl_bdda5fd.md") }
+// beforeQueue returns each row as of the last release in which it had no queue of clients.
+func beforeQueue(t *testing.T) map[string]permissions {
+	rows := readRows(t, "testdata/acl_bdda5fd.md")
+	maps.Copy(rows, readRows(t, "testdata/acl_67c073e.md"))
+	return rows
+}
 
 // onlyQueueNeeds reports whether a command is in a row only for the queue of clients.
 func onlyQueueNeeds(t *testing.T, row, command string) bool {
@@ -82,6 +87,17 @@ var queueUsers = map[string]user{
 		}
 		work()
 		return l.Release(ctx, 1)
+	},
+	"Quota": func(ctx context.Context, c *holdfast.Client, work func()) error {
+		patient, cancel := context.WithCancel(context.WithoutCancel(ctx)) // a deadline would fail the call at once
+		defer cancel()
+		defer context.AfterFunc(ctx, cancel)()
+		grant, err := c.Quota("n", rquota.Window("calls", 1, 3650*24*time.Hour)).Acquire(patient)
+		if err != nil {
+			return err
+		}
+		work()
+		return grant.Settle(ctx, rquota.Cost("calls", 0))
 	},
 }
 
@@ -180,9 +196,6 @@ func TestACLRowsBeforeTheQueueStillWork(t *testing.T) {
 // Every method still works, and waiters are notified.
 func TestACLRowsBeforeTheQueueSuffice(t *testing.T) {
 	for row, exercise := range exercises {
-		if row == "Quota" { // that release had none
-			continue
-		}
 		t.Run(row, func(t *testing.T) {
 			t.Parallel()
 			p := newPair(t, beforeQueue(t)[row])

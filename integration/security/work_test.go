@@ -469,7 +469,13 @@ func (p *pair) quota(ctx context.Context) error {
 		return step("settle", err)
 	}
 	proxy.Add(faultproxy.Rule{Match: faultproxy.Cmd("evalsha"), Times: 1, Do: faultproxy.CloseAfterForward})
-	return step("settle with a lost reply", grant.Settle(ctx, rquota.Cost("rate", 1)))
+	if err := grant.Settle(ctx, rquota.Cost("rate", 1)); err != nil {
+		return step("settle with a lost reply", err)
+	}
+	if _, err := q.Usage(ctx); err != nil {
+		return step("usage", err)
+	}
+	return step("reset", q.Reset(ctx))
 }
 
 // inspect inspects everything that the server's default user has set up.

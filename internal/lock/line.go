@@ -88,8 +88,7 @@ func (e *entry) subscribeLocked(l *line, channel string) {
 func (e *entry) onNotified(l *line) {
 	e.lock()
 	defer e.unlock()
-	if l.blocking > 0 {
-		l.notified = true
+	if l.notified = true; l.blocking > 0 { // also for a caller that joins before the sender has seen the line empty
 		e.wakeSenderLocked()
 	}
 }

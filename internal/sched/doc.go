@@ -3,19 +3,21 @@
 //
 // # Within a client
 //
-// The callers of every primitive form a [Line]. They are served in order of arrival, and one whose [Deadline] is near is passed over while others wait. For a time
+// The callers that compete for a name form a [Line]. They are served in order of arrival, and one whose [Deadline] is near is passed over while others wait. For a time
 // [Slice] after a grant, a client passes what it releases to its own callers.
 //
 // # Between clients
 //
-// Plain, fenced and write locks, semaphores and limiters have one queue of clients in Redis (queue.lua). A lock counts
-// as one permit. A semaphore whose callers bring their own limit has one for each limit.
+// Plain, fenced and write locks, semaphores, limiters and quotas have one queue of clients in Redis (queue.lua). A lock counts
+// as one permit. A semaphore whose callers bring their own limit has one for each limit, and a quota for each
+// set of limits. What is said of limiters also holds for quotas.
 //
 //	ticket     a client's place in the queue, however many of its callers wait. A refused attempt adds it, and
 //	           every attempt refreshes it. A client that is served goes to the back, or leaves.
 //	offer      free permits that are left to one ticket. Its client is notified on a channel of its own.
-//	grace      how long an offer lasts. A ticket whose offer lapses is removed.
-//	front      the first ticket. Only its client listens on the shared channel, where Redisson announces releases.
+//	grace      how long an offer lasts: 50 ms and two round trips. A ticket whose offer lapses is removed.
+//	front      the first ticket. Only its client listens on the shared channel, where every release is announced.
+//	           While the queue moves, it listens on its own channel instead.
 //	second     the ticket behind the front of a limiter. No release moves that queue, so it steps in if the front doesn't.
 //	outsiders  subscribers of the shared channel that have no ticket: Redisson, earlier releases, clients with
 //	           another limit or without permission for the queue. They share one ticket, which has a short grace.
@@ -34,7 +36,7 @@
 //	 0 ms  b is refused               b                  it is the front, so it listens on the shared channel
 //	 1 ms  c is refused               b c                it listens on its own channel
 //	 2 ms  d is refused               b c d
-//	10 ms  a releases                 b+1 c d  b         a will follow the offer up after the grace
+//	10 ms  a releases                 b+1 c d  b         b also sees the release on the shared channel
 //	11 ms  a tries again, is refused  b+1 c d a          the lock is free, but left to b
 //	12 ms  b acquires                 c d a    c         c is the new front; it is frozen
 //	20 ms  b releases                 c+1 d a  c

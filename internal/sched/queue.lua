@@ -127,6 +127,9 @@ local function settle(q, free, capacity, taken, want)
     return string.format('%.0f,%.0f,%.0f,%.0f', place, q.offer_ends and math.max(q.offer_ends - q.now, 1) or 0,
       q.check_at - q.now, math.max(q.head.moving_until - q.now, 0))
   end)
+  if status and q.limit then
+    pcall(list_queue, q)
+  end
   if status then
     return status, place
   elseif q.wrote then
@@ -143,6 +146,8 @@ end
 --   offer_ends    the end of the first offer; check_at is that of the last that this command made. See Status
 --   wrote         a ticket was written
 --   failure       the first error
+--
+-- The script may set wakes_front, so that the front is notified although nothing is offered to it.
 local function open(key, request, now)
   local mode, gap, pause, clustered, limit, ticket, id_length, names =
     string.match(request, '^(%a+) (%d+) (%d+) ([01]) (%d+) (%S+) (%d+) (.*)$')

@@ -24,7 +24,8 @@ type Name struct {
 	Timed bool
 	// Variant is appended to the ticket ID. It is for a client that needs a second ticket for one key.
 	Variant string
-	// Limit, if not 0, is the number of permits as the callers see it. Callers that disagree on it disagree on what is
+	// Limit, if not 0, is the number of permits as the callers see it, or stands for the limits of a quota.
+	// Callers that disagree on it disagree on what is
 	// free, so each limit has a queue of its own, and the clients in the others are its outsiders.
 	Limit int64
 }

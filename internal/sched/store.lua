@@ -1,12 +1,13 @@
 -- store.lua: how the queue of clients is stored. It follows ticket.lua. For q, see open in queue.lua.
 --
--- KEYS     none. Both keys are in the name's slot:
---          q.key      sorted set: ticket ID -> place
+-- KEYS     none: the first key is an argument, so that a denied or migrating queue fails no script. All are in the name's slot:
+--          q.key      sorted set: ticket ID -> its time of arrival
 --          q.tickets  hash: ticket ID -> ticket; '' and '+' -> header, see read_header
+--          queue:limits  sorted set: each limit n for which queue:n exists
 -- ARGV     none
 --
 -- Returns  nothing: this file only defines functions
--- Writes   both keys, which expire with their last ticket      Publishes  nothing
+-- Writes   these keys, which expire with their last ticket      Publishes  nothing
 -- Repeat   see queue.lua
 local max_steps = 100      -- of one loop over tickets; they take Redis a third of a millisecond
 local max_life = 345600000 -- 4 days: longer than any ticket lasts; see pace in contender.go
@@ -22,7 +23,7 @@ end
 
 -- read_header sets q.stored to this client's ticket in Redis, and q.head to the header:
 --
---   last          the latest place
+--   last          the highest regular score
 --   moving_until  until then the queue counts as moving, so the front needn't listen on the shared channel
 --   outsiders_at  the outsiders get no ticket before then
 --   expires       of the ticket that lasts longest
@@ -44,7 +45,7 @@ local function read_header(q)
   q.stored = redis.call('ZRANK', q.key, q.me.id) and parse_ticket(q.me.id, values[2])
   q.head = {
     last = tonumber(last) or 0, moving_until = soon(moving_until), outsiders_at = soon(outsiders_at),
-    expires = math.min(tonumber(expires) or 0, q.now + max_life), front = front or '', second = values[3] or '',
+    expires = math.min(tonumber(expires) or 0, q.now + max_life), front = not q.wakes_front and front or '', second = values[3] or '',
   }
 end
 
@@ -56,6 +57,19 @@ local function write_header(q)
     string.format('%.0f,%.0f,%.0f,%.0f,', head.last, head.moving_until, head.outsiders_at, head.expires) .. head.front,
     '+', head.second)
   redis.call('PEXPIRE', q.tickets, ttl)
+end
+
+-- list_queue keeps a queue that has a limit in the list of those, where package inspect finds it.
+local function list_queue(q)
+  local list, ttl = string.sub(q.key, 1, -#q.limit - 1) .. 'limits', redis.call('PTTL', q.key)
+  if ttl <= 0 then
+    redis.call('ZREM', list, q.limit)
+    return
+  end
+  redis.call('ZADD', list, 0, q.limit)
+  if redis.call('PTTL', list) < ttl then
+    redis.call('PEXPIRE', list, ttl)
+  end
 end
 
 local function id_at(q, rank)

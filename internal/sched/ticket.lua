@@ -7,7 +7,7 @@
 -- Repeat   see queue.lua
 local outsiders = '*'         -- the ID of their ticket
 local max_grace = 3000        -- so that one client with a stalled link can't hold the others up for longer
-local huge = 1125899906842624 -- 2^50: above every time and every regular place
+local huge = 1125899906842624 -- 2^50: above every time and every regular score
 
 -- parse_ticket returns a ticket, or nil. Times are in ms.
 --

@@ -37,6 +37,8 @@ type Attempt struct {
 	// IDs identify the grants, if they have IDs. Each request has the same number of them, in order. An undo that names
 	// IDs does nothing if they don't exist, so it is also sent if the outcome of the attempt is unknown.
 	IDs []ID
+	// Detail is that of the reply, once there is one.
+	Detail string
 
 	waiters []*waiter // those it was built for; its grants may go to others
 	sentAt  time.Time
@@ -62,6 +64,9 @@ type Result struct {
 // Grant is what a request was granted.
 type Grant struct {
 	IDs []ID
+	// Detail is that of the attempt, and Index says which of its grants this is.
+	Detail string
+	Index  int
 	// SentAt is when the command was sent. It is after the request joined its queue.
 	SentAt time.Time
 }
@@ -75,6 +80,7 @@ func (*ForeignKeyError) Error() string { return "the key holds another kind of v
 // decode returns the result of the attempt.
 func (a *Attempt) decode(reply numbered.Reply) Result {
 	w, unusable := a.waiters[0], 0
+	a.Detail = reply.Detail
 	switch {
 	case reply.Retry:
 		return Result{Retry: true}

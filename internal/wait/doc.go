@@ -1,7 +1,7 @@
 // Package wait blocks the callers of all primitives except locks, which have their own loop in package lock.
 //
-// An attempt that finds the primitive busy is followed by a subscription and another attempt. The next one is due
-// when a message arrives, the TTL from Redis passes or the poll interval passes. A message only causes an attempt:
+// A command that finds the primitive busy is followed by a subscription and another command. The next one is due
+// when a message arrives, the TTL from Redis passes or the poll interval passes. A message only causes a command:
 // Redis decides each time.
 //
 // A caller of [Loop.Acquire] makes its own attempts. That suits a latch and Ensure, which admit all waiters or none.
@@ -23,11 +23,12 @@
 // The waiters form a [sched.Line], so one whose deadline is near gets only what the others cannot use.
 //
 // While a queue is blocked, its asks are short, and a newcomer causes none unless it wants less than was refused or
-// doesn't wait. So the work per event doesn't grow with the number of waiters.
+// doesn't wait. So the work per event doesn't grow with the number of waiters, except that a grant whose caller has left
+// may search those of other classes.
 //
 // # Other clients
 //
-// A queue has one ticket in the queue of clients, which package sched describes. When its client releases permits, a
+// A local queue has one ticket in the queue of clients in Redis, which package sched describes. When its client releases permits, a
 // blocked queue asks in the same command. During the client's time slice that ask keeps the released permits.
 // Afterwards it gets only what the tickets ahead of it can't use. An ask takes whatever is free only if none of its
 // callers waits.
@@ -47,4 +48,5 @@
 //	clients.go   the queue of clients
 //	attempt.go   what a primitive supplies; the result of an attempt
 //	reply.go     who gets the grants and the refusals
+//	charge.go    the deadlines of a quota's callers
 package wait

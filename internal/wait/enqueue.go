@@ -100,6 +100,7 @@ func (l *Loop) join(w *waiter) {
 		q.awaitFinalReplyLocked(w)
 	} else {
 		q.contender.AddCaller(w.Deadline, q.needLocked(), w.waitEnd)
+		q.checkNewChargeLocked(w, time.Now())
 	}
 	q.advanceLocked()
 }
@@ -143,6 +144,8 @@ func (l *Loop) leave(w *waiter, cancelErr error) {
 		q.endLocked(w, noReplyError(w.Name))
 	case lastErr != nil:
 		q.endLocked(w, errs.WithLastError(cancelErr, lastErr))
+	case q.isTooLateLocked(w, time.Now()):
+		q.endLocked(w, q.last.tooLateError(w, time.Now()))
 	case q.last.isBlocked():
 		q.endLocked(w, errs.WithLastError(cancelErr, q.last.busyError(w)))
 	default:

@@ -130,8 +130,9 @@ func (q *queue) mayFitLocked() bool {
 	switch {
 	case !q.last.isBlocked():
 		return true
-	case q.order == Strict:
-		return q.line.Any().Wanted < q.last.refused
+	case q.order == Strict: // the size of a charge doesn't say which limit it needs
+		first := q.line.Any()
+		return first.Wanted < q.last.refused || first.IsCharge && first.Class != q.last.class
 	}
 	waiting, passedOver := q.line.Smallest()
 	return min(waiting, passedOver) < q.last.refused

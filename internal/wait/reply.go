@@ -22,6 +22,7 @@ type verdict struct {
 	refused int64             // the smallest size that was refused
 	busy    Outcome           // for that size
 	bySize  map[int64]Outcome // for each size that was refused
+	class   Class             // of the first request that was refused
 	sentAt  time.Time
 	ttl     time.Duration // the shortest Outcome.TTL, or negative
 }
@@ -32,7 +33,7 @@ func (v *verdict) isBlocked() bool { return v.refused > 0 }
 func (v *verdict) refuse(at *Attempt) {
 	size, ttl := at.Wanted, at.result.Busy.TTL
 	if !v.isBlocked() {
-		v.bySize, v.sentAt, v.ttl = make(map[int64]Outcome), at.sentAt, ttl
+		v.bySize, v.class, v.sentAt, v.ttl = make(map[int64]Outcome), at.Class, at.sentAt, ttl
 	}
 	if !v.isBlocked() || size <= v.refused {
 		v.refused, v.busy = size, at.result.Busy
@@ -136,7 +137,7 @@ func (q *queue) distributeLocked(at *Attempt, now time.Time) (used int) {
 		if w == nil {
 			break
 		}
-		w.grant = Grant{IDs: at.IDs[used*idsEach : (used+1)*idsEach], SentAt: at.sentAt}
+		w.grant = Grant{IDs: at.IDs[used*idsEach : (used+1)*idsEach], Detail: at.Detail, Index: used, SentAt: at.sentAt}
 		q.endLocked(w, nil)
 	}
 	return used
@@ -168,7 +169,7 @@ func (a *ask) judgeLocked(now time.Time) (v verdict, decided bool) {
 		v.grantedCost += at.result.Granted * at.waiters[0].cost()
 		switch result := at.result; {
 		case result.Granted == len(at.waiters):
-		case result.Err != nil && script.Temporary(result.Err):
+		case script.Temporary(result.Err) && (!at.waiters[0].IsCharge || !errors.Is(result.Err, errs.ErrNotReplicated)):
 			v.err = result.Err
 		case result.Err != nil:
 			for _, w := range at.waiters {
@@ -207,6 +208,7 @@ func (q *queue) applyVerdictLocked(now time.Time, status sched.Status) {
 	}
 	if q.order == Strict && q.last.isBlocked() && !q.last.busy.LeftToOthers {
 		q.failEarlyLocked(now)
+		q.failLateChargesLocked(now)
 	}
 	switch {
 	case q.line.Len() == 0:

@@ -47,6 +47,9 @@ type Request struct {
 	// Blocking waits until the context is canceled. Otherwise the limit is Wait, and zero means a single attempt.
 	Blocking bool
 	Wait     time.Duration
+	// IsCharge is for a Strict, Blocking request whose undo may not refund it. Its deadline ends it as a Wait would: with a
+	// *NotAcquiredError, and at once if the first waiter isn't due before it. ErrNotReplicated ends it too.
+	IsCharge bool
 	Sender   Sender
 	Acquirer Acquirer
 }

@@ -177,9 +177,11 @@ func quota(s *stage) {
 	grant, err := q.Acquire(ctx)
 	s.ok(err)
 	s.ok(grant.Settle(ctx, rquota.Cost("second", 3)))
-	_, err = s.client().Quota(name, limits...).Acquire(ctx) // reserves a time
-	s.ok(err)
 	s.ok(q.Pause(ctx, time.Minute))
+	s.block(func(ctx context.Context) error {
+		_, err := q.Acquire(ctx)
+		return err
+	}, ":limits")
 	_, err = q.Allow(ctx)
 	s.ok(err)
 }

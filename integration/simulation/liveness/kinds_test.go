@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/rlimiter"
+	"github.com/holdfast-go/holdfast/rquota"
 	"github.com/holdfast-go/holdfast/rsemaphore"
 )
 
@@ -46,6 +47,7 @@ var kinds = []kind{
 	{"expirable", semaphores, true, expirable((*rsemaphore.Expirable).WithDefault)},
 	{"limit", semaphores, true, expirable((*rsemaphore.Expirable).WithLimit)},
 	{"limiter", limiters, false, limiter},
+	{"quota", limiters, false, quota},
 }
 
 func lock(get func(*holdfast.Client, string) holdfast.Locker) func(*holdfast.Client, string, int64, time.Duration) primitive {
@@ -103,6 +105,22 @@ func limiter(c *holdfast.Client, name string, capacity int64, interval time.Dura
 			return nil, l.Acquire(ctx, size)
 		}
 		return nil, l.TryAcquire(ctx, size, holdfast.Wait(wait))
+	}}
+}
+
+// quota is a rate. It has room whenever a sliding window has, so the checks of a limiter apply.
+func quota(c *holdfast.Client, name string, capacity int64, interval time.Duration) primitive {
+	q := c.Quota(name, rquota.Rate("rate", capacity, interval))
+	return primitive{acquire: func(ctx context.Context, size int64, wait time.Duration) (func() error, error) {
+		if wait == blocking {
+			_, err := q.Acquire(ctx, rquota.Cost("rate", size))
+			return nil, err
+		}
+		d, err := q.Allow(ctx, rquota.Cost("rate", size))
+		if err == nil && !d.Allowed {
+			err = holdfast.ErrNotAcquired
+		}
+		return nil, err
 	}}
 }
 

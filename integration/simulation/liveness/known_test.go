@@ -73,12 +73,12 @@ var known = map[string]struct {
 		capacity: 1, work: time.Second, length: time.Second, clients: inLine(1, 1, 1),
 		events: []event{{what: kill, who: firstWaiter, at: 400 * ms}, {what: kill, who: holder, at: 401 * ms}, {what: force, at: 700 * ms}},
 	}},
-	"a large request is killed":   {[]string{"limiter"}, largeRequest(kill)},
-	"a large request is frozen":   {[]string{"limiter"}, largeRequest(freeze)},
-	"a large request is closed":   {[]string{"limiter"}, largeRequest(closeOnly)},
-	"a large request shuts down":  {[]string{"limiter"}, largeRequest(shutdown)},
-	"the first in line is killed": {[]string{"limiter"}, firstInLine(kill)},
-	"the first in line is frozen": {[]string{"limiter"}, firstInLine(freeze)},
+	"a large request is killed":   {[]string{"limiter", "quota"}, largeRequest(kill)},
+	"a large request is frozen":   {[]string{"limiter", "quota"}, largeRequest(freeze)},
+	"a large request is closed":   {[]string{"limiter", "quota"}, largeRequest(closeOnly)},
+	"a large request shuts down":  {[]string{"limiter", "quota"}, largeRequest(shutdown)},
+	"the first in line is killed": {[]string{"limiter", "quota"}, firstInLine(kill)},
+	"the first in line is frozen": {[]string{"limiter", "quota"}, firstInLine(freeze)},
 }
 
 func merged(a, b client) client {

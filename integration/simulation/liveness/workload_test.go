@@ -149,6 +149,9 @@ func draw(seed uint64, k kind) *workload {
 		if d.oneIn(5) {
 			base = d.patience(turn)
 		}
+		if k.name == "quota" && base.patience == waits && base.limit > 0 { // it has no Wait
+			base.patience = deadline
+		}
 		base.at = 3 * roundTrip // so that a request at time 0 is the first
 		c.requests = d.arrivals(w.length, perClient, base, size)
 		if i == 0 && tries {

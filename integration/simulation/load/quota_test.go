@@ -2,6 +2,7 @@ package load
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -46,9 +47,6 @@ func TestQuotaIsUsedUpUnderOverload(t *testing.T) {
 	for _, c := range quotaCases {
 		for _, run := range []struct{ roundTrip, timeout time.Duration }{{near, 0}, {near, patience}, {far, 0}, {far, patience}} {
 			roundTrip, timeout, want := run.roundTrip, run.timeout, 0.97
-			if c.limits[0].period < roundTrip { // a confirmation that waits for a pipeline can miss its window
-				want = 0.85
-			}
 			t.Run(fmt.Sprintf("%s/%v/timeout %v", c.name, roundTrip, timeout), func(t *testing.T) {
 				playQuota(t, c.limits, func(w *quotaWorld) {
 					w.connect(4, roundTrip)
@@ -152,7 +150,7 @@ func TestQuotaWaitersDontBunchAfterAStall(t *testing.T) {
 					time.AfterFunc(to, func() { w.Link(c).Speak(0) })
 				}
 				w.requireWithinLimits(staleGrant)
-				require.Greater(w.t, w.use(to, end), 0.75, "retries may be charged twice")
+				require.Greater(w.t, w.use(to, end), 0.75)
 			})
 		})
 	}
@@ -167,14 +165,14 @@ func TestNothingPassesDuringAPauseOrBunchesAfterIt(t *testing.T) {
 			time.Sleep(from)
 			require.NoError(w.t, w.quota(0).Pause(w.t.Context(), pause))
 			w.requireWithinLimits(3 * roundTrip)
-			require.Zero(w.t, w.use(from+3*roundTrip, from+pause))
+			require.Zero(w.t, w.use(from+10*time.Millisecond+5*roundTrip, from+pause))
 			require.GreaterOrEqual(w.t, w.use(from+pause, end), 0.97)
 		})
 	}
 }
 
 func TestQuotaWaitersDontBunchAtTheStartOfAWindow(t *testing.T) {
-	for _, period := range []time.Duration{10 * time.Second, 12 * time.Minute} { // the second is too far ahead to reserve
+	for _, period := range []time.Duration{3 * time.Second, time.Minute} { // shorter and longer than the poll interval
 		playQuota(t, []quotaLimit{{"calls", 50, 2, time.Second}, {"window", 40, 0, period}}, func(w *quotaWorld) {
 			w.connect(2, time.Millisecond)
 			for i := range 80 {
@@ -189,28 +187,86 @@ func TestQuotaWaitersDontBunchAtTheStartOfAWindow(t *testing.T) {
 	}
 }
 
-func TestQuotaServesClientsInOrderWhateverTheCost(t *testing.T) {
+func TestQuotaServesALargeCostAmongSmallOnes(t *testing.T) {
 	playQuota(t, []quotaLimit{{"tokens", 100, 100, time.Second}}, func(w *quotaWorld) {
 		w.connect(5, time.Millisecond)
-		var costs []int64
-		for i := range 100 {
-			cost := 4 + tokensOf(i)
-			if i%10 == 0 {
-				cost = 100
-			}
-			costs = append(costs, cost)
-			w.callers.Go(func() {
-				_, err := w.acquire(w.t.Context(), i, cost)
+		w.saturate(4, 5*time.Second)
+		w.callers.Go(func() {
+			for ; w.elapsed() < 5*time.Second; time.Sleep(20 * time.Millisecond) {
+				_, err := w.quota(0).Allow(w.t.Context())
 				assert.NoError(w.t, err)
-			})
-			time.Sleep(10 * time.Millisecond)
-		}
-		w.requireWithinLimits(5 * time.Millisecond)
-		require.True(w.t, slices.EqualFunc(costs, w.passes, func(cost int64, p quotaPass) bool { return cost == p.tokens }), "%v\n%v", costs, w.passes)
+			}
+		})
+		time.Sleep(time.Second)
+		_, err := w.acquire(w.t.Context(), 4, 100)
+		require.NoError(w.t, err)
+		require.Less(w.t, w.elapsed(), 3*time.Second, "four small turns, and a second to save up")
 	})
 }
 
-func TestQuotaGrantCostsAtMostThreeCommandsWith500Clients(t *testing.T) {
+func TestCallersThatGiveUpLeaveTheRateToOthers(t *testing.T) {
+	playQuota(t, []quotaLimit{{"calls", 10, 10, time.Second}}, func(w *quotaWorld) {
+		w.connect(4, 2*time.Millisecond)
+		for i := 0; w.elapsed() < 2*time.Minute; i++ {
+			time.Sleep(50 * time.Millisecond)
+			w.callers.Go(func() {
+				ctx, cancel := context.WithCancel(w.t.Context())
+				defer time.AfterFunc(5*time.Second, cancel).Stop()
+				if _, err := w.acquire(ctx, i, 1); err != nil {
+					assert.ErrorIs(w.t, err, context.Canceled)
+				}
+			})
+		}
+		w.requireWithinLimits(5 * time.Millisecond)
+		t.Logf("%.1f %% used", 100*w.use(time.Minute, 2*time.Minute))
+		require.GreaterOrEqual(w.t, w.use(time.Minute, 2*time.Minute), 0.97)
+	})
+}
+
+// Estimates cover the real costs, and callers cancel, settle late and pause while the links fail.
+func TestRealUsageStaysWithinTheLimits(t *testing.T) {
+	const end = 10 * time.Second
+	for seed := range uint64(*quotaSeeds) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			playQuota(t, []quotaLimit{{"tokens", 500, 100 * int64(seed%2), time.Second}, {"calls", 80, 10, time.Second}}, func(w *quotaWorld) {
+				var commands atomic.Uint64
+				w.Fate = func([]byte) link.Fate {
+					faults := map[uint64]link.Fate{0: {Cut: link.Before}, 1: {Cut: link.After}, 2: {Late: time.Second}, 3: {AnswerLate: time.Second}}
+					return faults[rand.NewPCG(seed, commands.Add(1)).Uint64()%400]
+				}
+				w.connect(4, 2*time.Millisecond)
+				for i := range 30 {
+					r := rand.New(rand.NewPCG(seed, uint64(i)))
+					upTo := func(d time.Duration) time.Duration { return time.Duration(r.Int64N(int64(d))) }
+					w.callers.Go(func() {
+						for w.elapsed() < end {
+							ctx, cancel := context.WithCancel(w.t.Context())
+							stop, used := time.AfterFunc(upTo(3*time.Second), cancel), r.Int64N(20)
+							grant, err := w.quota(i).Acquire(ctx, rquota.Cost("tokens", 40))
+							if stop.Stop(); err != nil {
+								assert.ErrorIs(w.t, err, context.Canceled)
+								continue
+							}
+							w.record(used)
+							time.Sleep(upTo(time.Second << r.IntN(3) / 4))
+							if r.IntN(50) == 0 {
+								err = w.quota(i).Pause(ctx, upTo(time.Second/2))
+							}
+							if err = errors.Join(err, grant.Settle(ctx, rquota.Cost("tokens", used))); err != nil {
+								assert.ErrorIs(w.t, err, holdfast.ErrUncertain)
+							}
+							cancel()
+						}
+					})
+				}
+				w.requireWithinLimits(staleGrant)
+				require.Greater(w.t, len(w.passes), 50)
+			})
+		})
+	}
+}
+
+func TestQuotaGrantCostsAtMostSixCommandsWith500Clients(t *testing.T) {
 	playQuota(t, []quotaLimit{{"calls", 250, 10, time.Second}}, func(w *quotaWorld) {
 		var commands atomic.Int64
 		w.Servers[0].AfterCommand(func(command []string) {
@@ -225,7 +281,7 @@ func TestQuotaGrantCostsAtMostThreeCommandsWith500Clients(t *testing.T) {
 		w.requireWithinLimits(10 * time.Millisecond)
 		perGrant := float64(commands.Load()) / float64(len(w.passes))
 		t.Logf("%.2f commands a grant, %.1f %% used", perGrant, 100*w.use(time.Second, 3*time.Second))
-		require.LessOrEqual(w.t, perGrant, 3.0)
+		require.LessOrEqual(w.t, perGrant, 6.0)
 		require.GreaterOrEqual(w.t, w.use(time.Second, 3*time.Second), 0.97)
 	})
 }

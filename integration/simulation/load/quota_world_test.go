@@ -88,11 +88,15 @@ func (w *quotaWorld) acquire(ctx context.Context, caller int, tokens int64) (*rq
 	}
 	grant, err := w.quota(caller).Acquire(ctx, costs...)
 	if err == nil {
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		w.passes = append(w.passes, quotaPass{w.elapsed(), tokens})
+		w.record(tokens)
 	}
 	return grant, err
+}
+
+func (w *quotaWorld) record(tokens int64) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.passes = append(w.passes, quotaPass{w.elapsed(), tokens})
 }
 
 // saturate starts callers that acquire again and again, without a deadline. They begin no call after the time until.

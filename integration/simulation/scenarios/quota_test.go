@@ -11,7 +11,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
@@ -27,8 +26,9 @@ type modelLimit struct {
 	isWindow         bool
 	n, burst, period int64
 
-	used, at int64
-	storedN  int64 // n of the last charge
+	used, at     int64
+	storedN      int64 // n of the last charge
+	epoch, count int64 // the charges since the usage began
 }
 
 func (l *modelLimit) limit() rquota.Limit {
@@ -55,18 +55,29 @@ func (l *modelLimit) usedAt(t int64) int64 {
 	return max(l.used-(t-l.at)*l.n, 0)
 }
 
-func (l *modelLimit) add(t, cost int64) {
+func (l *modelLimit) isGone(now, t int64) bool {
+	if l.isWindow {
+		return l.usedAt(t) == 0
+	}
+	return l.used <= (now-l.at)*l.storedN
+}
+
+func (l *modelLimit) add(now, t, cost int64) {
+	if l.epoch == 0 || l.isGone(now, t) {
+		l.epoch, l.count = t, 0
+	}
+	l.count += max(cost, 0)
 	l.used, l.at, l.storedN = max(l.usedAt(t)+cost*l.period, 0), t, l.n
 }
 
 // modelGrant is a call of Acquire that the model has charged.
 type modelGrant struct {
-	at     int64
-	costs  []int64
-	limits []modelLimit // the arguments of its quota
-	cancel context.CancelFunc
-	grant  chan *rquota.Grant // receives nil after a cancellation
+	*rquota.Grant
+	limits  []modelLimit    // the arguments of its quota
+	charges [][]modelCharge // by limit
 }
+
+type modelCharge struct{ amount, epoch, count int64 }
 
 // quotaModel makes random calls on a quota, and compares each result with its own.
 type quotaModel struct {
@@ -76,7 +87,6 @@ type quotaModel struct {
 	limits      []*modelLimit
 	pausedUntil int64
 	grants      []*modelGrant
-	waiters     sync.WaitGroup
 }
 
 // rounding is by how many microseconds the times of the scripts, which use floating point, may differ.
@@ -111,9 +121,9 @@ func (m *quotaModel) firstFit(now int64, costs []int64) int64 {
 	}))
 }
 
-func (m *quotaModel) charge(t int64, costs []int64) {
+func (m *quotaModel) charge(now, t int64, costs []int64) {
 	for i, l := range m.limits {
-		l.add(t, costs[i])
+		l.add(now, t, costs[i])
 	}
 }
 
@@ -125,7 +135,7 @@ func (m *quotaModel) allow(now int64) {
 	require.Equal(m, at == now, d.Allowed)
 	require.InDelta(m, at-now, d.RetryAfter.Microseconds(), rounding)
 	if d.Allowed {
-		m.charge(now, costs)
+		m.charge(now, now, costs)
 	}
 	for i, l := range m.limits {
 		room := l.burst*l.period - l.usedAt(max(now, l.at))
@@ -133,35 +143,37 @@ func (m *quotaModel) allow(now int64) {
 	}
 }
 
+// acquire makes a call that passes, fails at once, or is canceled while it waits. Only the first costs anything.
 func (m *quotaModel) acquire(now int64) {
+	const lead = 10_000
 	costs, charges := m.drawCosts()
-	q, at, maxWait := m.quota(), m.firstFit(now, costs), m.rand.Int64N(3e6)
-	ctx, cancel := context.WithTimeout(m.ctx, time.Duration(maxWait)*time.Microsecond+10*time.Millisecond)
-	if at-now > maxWait {
-		defer cancel()
-		_, err := q.Acquire(ctx, charges...)
+	q, at, patience := m.quota(), m.firstFit(now, costs), 2*lead+m.rand.Int64N(3e6)
+	ctx, cancel := context.WithTimeout(m.ctx, time.Duration(patience)*time.Microsecond)
+	defer cancel()
+	isCanceled := at-now > 2*lead && at-now < patience && m.rand.IntN(3) == 0
+	if isCanceled {
+		time.AfterFunc(time.Duration(m.rand.Int64N(at-now-lead))*time.Microsecond, cancel)
+	}
+	grant, err := q.Acquire(ctx, charges...)
+	defer time.Sleep(time.Microsecond) // the client leaves the queue
+	switch {
+	case isCanceled:
+		require.ErrorIs(m, err, context.Canceled)
+	case at-now >= patience:
 		var refusal *holdfast.NotAcquiredError
 		require.ErrorAs(m, err, &refusal)
 		require.InDelta(m, at-now, refusal.Remaining.Microseconds(), rounding)
 		require.Equal(m, now, time.Now().UnixMicro())
-		return
-	}
-	m.charge(at, costs)
-	g := &modelGrant{at: at, costs: costs, cancel: cancel, grant: make(chan *rquota.Grant, 1)}
-	for _, l := range m.limits {
-		g.limits = append(g.limits, *l)
-	}
-	m.grants = append(m.grants, g)
-	m.waiters.Go(func() {
-		defer cancel()
-		grant, err := q.Acquire(ctx, charges...)
-		if err == nil {
-			assert.InDelta(m, at, time.Now().UnixMicro(), rounding)
-		} else {
-			assert.ErrorIs(m, err, context.Canceled)
+	default:
+		require.NoError(m, err)
+		require.InDelta(m, at, time.Now().UnixMicro(), rounding)
+		m.charge(max(now, at-lead/5), at, costs) // a waiter asks about 2 ms early
+		g := &modelGrant{Grant: grant}
+		for i, l := range m.limits {
+			g.limits, g.charges = append(g.limits, *l), append(g.charges, []modelCharge{{costs[i], l.epoch, l.count}})
 		}
-		g.grant <- grant
-	})
+		m.grants = append(m.grants, g)
+	}
 }
 
 func (m *quotaModel) settle(now int64) {
@@ -169,36 +181,37 @@ func (m *quotaModel) settle(now int64) {
 		return
 	}
 	g, i := m.grants[max(len(m.grants)-1-m.rand.IntN(6), 0)], m.rand.IntN(len(m.limits))
-	if len(g.grant) == 0 {
-		return
+	var charged int64
+	for _, c := range g.charges[i] {
+		charged += c.amount
 	}
-	grant := <-g.grant
-	if grant == nil {
-		return
+	l, cost := m.limits[i], m.rand.Int64N(charged*3/2+2)
+	require.NoError(m, g.Settle(m.ctx, rquota.Cost(l.name, cost)))
+	n := l.n
+	defer func() { l.n = n }()
+	l.n = g.limits[i].n
+	if cost > charged {
+		l.add(now, now, cost-charged)
+		g.charges[i] = append(g.charges[i], modelCharge{cost - charged, l.epoch, l.count})
 	}
-	g.grant <- grant
-	l, cost := m.limits[i], m.rand.Int64N(g.costs[i]*3/2+2)
-	require.NoError(m, grant.Settle(m.ctx, rquota.Cost(l.name, cost)))
-	change, t := cost-g.costs[i], max(now, l.at)
-	if change > 0 || change < 0 && (!l.isWindow || t/l.period == g.at/l.period) {
-		n := l.n
-		l.n = g.limits[i].n
-		l.add(t, change)
-		l.n = n
+	for j := len(g.charges[i]) - 1; cost < charged; j-- {
+		c := &g.charges[i][j]
+		amount := min(c.amount, charged-cost)
+		c.amount, charged = c.amount-amount, charged-amount
+		refundable := l.usedAt(now)
+		if !l.isWindow {
+			refundable -= (l.count - c.count) * l.period
+		}
+		if refund := min(amount*l.period, refundable); refund > 0 && c.epoch == l.epoch {
+			l.used, l.at, l.storedN = l.usedAt(now)-refund, now, l.n
+		}
 	}
-	g.costs[i] = cost
 }
 
-// pause also cancels the waiters that it delays, because those with equal times would reserve again in any order.
 func (m *quotaModel) pause(now int64) {
 	d := m.rand.Int64N(1e6)
 	require.NoError(m, m.quota().Pause(m.ctx, time.Duration(d)*time.Microsecond))
 	m.pausedUntil = max(m.pausedUntil, now+d)
-	for _, g := range m.grants {
-		if g.at < m.pausedUntil {
-			g.cancel()
-		}
-	}
 }
 
 func TestQuotaAgreesWithAnExactModel(t *testing.T) {
@@ -209,7 +222,6 @@ func TestQuotaAgreesWithAnExactModel(t *testing.T) {
 				const instant = 2 * time.Nanosecond // a call ends in the microsecond in which it begins
 				r := rand.New(rand.NewPCG(seed, 0))
 				m := &quotaModel{scene: s, rand: r, clients: append(s.Process(instant), s.Process(instant)...)}
-				defer m.waiters.Wait()
 				for i := range 1 + r.IntN(3) {
 					l := &modelLimit{name: fmt.Sprint("l", i), isWindow: r.IntN(3) == 0, period: 1e5 + r.Int64N(2e6), at: time.Now().UnixMicro()}
 					l.resize(r)
@@ -231,7 +243,6 @@ func TestQuotaAgreesWithAnExactModel(t *testing.T) {
 						m.limits[r.IntN(len(m.limits))].resize(r)
 					}
 				}
-				m.waiters.Wait()
 				for _, l := range m.limits {
 					l.n, l.burst = max(l.storedN, 1), 0
 				}
@@ -325,7 +336,7 @@ func TestSettleRunsOnceDespiteFaults(t *testing.T) {
 			setFaults()
 			time.Sleep(2 * time.Minute)
 			synctest.Wait()
-			d, err := q.Allow(s.ctx, rquota.Cost("a", 0))
+			d, err := q.Usage(s.ctx)
 			require.NoError(s, err)
 			require.EqualValues(s, total-30*calls, d.Limits[0].Remaining)
 		})

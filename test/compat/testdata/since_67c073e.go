@@ -17,6 +17,7 @@ import (
 func init() {
 	states["quota"] = state{writeQuota, readQuota}
 	states["paused-quota"] = state{writePausedQuota, readPausedQuota}
+	states["awaited-quota"] = state{writeAwaitedQuota, readAwaitedQuota}
 	states["request-quota"] = state{writeRequestQuota, readRequestQuota}
 	states["expiring-token"] = state{writeExpiringToken, readExpiringToken}
 	states["expiring-election"] = state{writeExpiringElection, readExpiringElection}
@@ -63,6 +64,25 @@ func readPausedQuota(n string) {
 	d := must(quota(n).Allow(ctx))
 	equal("allowed", d.Allowed, false)
 	equal("retry after", d.RetryAfter.Round(time.Hour), 10*time.Hour)
+}
+
+// writeAwaitedQuota leaves a waiter behind, whose reservation or note changes the key.
+func writeAwaitedQuota(n string) {
+	must(quota(n).Acquire(ctx, rquota.Cost("bucket", 60)))
+	before := must(rdb.Get(ctx, n).Result())
+	go try("wait for "+n, func() {
+		must(connect().Quota(n, rquota.Rate("bucket", 100, decade)).Acquire(ctx, rquota.Cost("bucket", 90)))
+	})
+	for must(rdb.Get(ctx, n).Result()) == before {
+		time.Sleep(time.Millisecond)
+	}
+}
+
+func readAwaitedQuota(n string) {
+	equal("kind", string(must(client.Inspect(ctx, n)).Kind), "quota")
+	d := must(quota(n).Allow(ctx, rquota.Cost("bucket", 41)))
+	equal("allowed", d.Allowed, false)
+	equal("remaining of the window", d.Limits[1].Remaining, 999)
 }
 
 // request returns the status of a request by a customer whose plan allows two.

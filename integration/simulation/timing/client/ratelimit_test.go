@@ -1,6 +1,7 @@
 package client
 
 import (
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"sync"
@@ -42,6 +43,31 @@ func TestAnnouncedTimesEndAtTheNextToken(t *testing.T) {
 			require.Equal(s, step.announced, w.Header().Get("RateLimit"), i)
 			require.Equal(s, step.retryAfter, w.Header().Get("Retry-After"), i)
 		}
+	})
+}
+
+func TestClientThatObeysTheFieldGetsTheRateOfASmallBucket(t *testing.T) {
+	t.Parallel()
+	bubble.Play(t, func(s *bubble.Scene) {
+		limit, err := holdfasthttp.RateLimit(s.Client(s.Dial(0, bubble.Instant)), holdfasthttp.RateLimitConfig{
+			Key: func(*http.Request) string { return name },
+			Limits: func(*http.Request) []rquota.Limit {
+				return []rquota.Limit{rquota.Rate("rate", 100, time.Second).Burst(1), rquota.Month("month", 1000, time.UTC)}
+			},
+		})
+		require.NoError(s, err)
+		served := 0
+		for start := time.Now(); time.Since(start) < time.Second; served++ {
+			w := httptest.NewRecorder()
+			limit(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})).ServeHTTP(w, httptest.NewRequestWithContext(s.Ctx, http.MethodGet, "/", nil))
+			require.Equal(s, http.StatusOK, w.Code)
+			require.Equal(s, `"rate";q=100;w=1, "month";q=1000;w=2678400`, w.Header().Get("RateLimit-Policy"), "January has 31 days")
+			var available, window time.Duration
+			_, err := fmt.Sscanf(w.Header().Get("RateLimit"), `"rate";a=%d;w=%d`, &available, &window)
+			require.NoError(s, err)
+			time.Sleep(window * time.Second / max(available, 1))
+		}
+		require.GreaterOrEqual(s, served, 99)
 	})
 }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -293,4 +294,33 @@ func TestOvertakenCommandKeepsTheRenewedLease(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestReaderThatReplacesTheLastOneMissesNoRelease(t *testing.T) {
+	t.Parallel()
+	bubble.Play(t, func(s *bubble.Scene) {
+		writer, err := s.Connect().RWLock("it").Write().Lock(s.Ctx)
+		require.NoError(s, err)
+		p, c := s.ConnectVia(holdfast.WithoutReports())
+		read := func(ctx context.Context) <-chan error {
+			done := make(chan error, 1)
+			go func() { done <- bubble.ErrOf(c.RWLock("it").Read().Lock(ctx)) }()
+			return done
+		}
+		ctx, cancel := context.WithCancel(s.Ctx)
+		first := read(ctx)
+		time.Sleep(time.Second)
+		reply := make(chan struct{})
+		<-p.Add(faultproxy.Rule{Match: scripttest.Sends(s, "acquire.lua"), Times: 1, Do: faultproxy.HoldReply(reply)}).Done()
+		cancel()
+		require.ErrorIs(s, <-first, context.Canceled)
+		require.NoError(s, writer.Unlock(s.Ctx))
+		time.Sleep(2 * bubble.RoundTrip)
+		second := read(s.Ctx)
+		synctest.Wait()
+		start := time.Now()
+		close(reply)
+		require.NoError(s, <-second)
+		s.RequireElapsed(start, 0, 3, "the reader entered")
+	})
 }

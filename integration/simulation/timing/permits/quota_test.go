@@ -32,7 +32,7 @@ func uncertainSettle(s *bubble.Scene, p *faultproxy.Proxy, c *holdfast.Client) (
 	require.ErrorIs(s, grant.Settle(s.Ctx, rquota.Cost("a", 40)), holdfast.ErrUncertain)
 	s.RequireElapsed(start, commandTimeout, 0, "Settle gave up")
 	return grant, func() int64 {
-		d, err := direct.Allow(s.Ctx, rquota.Cost("a", 0))
+		d, err := direct.Usage(s.Ctx)
 		require.NoError(s, err)
 		return d.Limits[0].Remaining
 	}

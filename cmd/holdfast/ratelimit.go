@@ -1,0 +1,45 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"strings"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/holdfasthttp"
+)
+
+// lookUp returns the state of a name. With isKey it returns the counts of that key of the rate limit middleware instead,
+// of which there is at least one. It never prints the key, which may be a secret.
+func (p *program) lookUp(s *session, name string, isKey bool) ([]holdfast.Info, error) {
+	if !isKey {
+		info, err := s.client.Inspect(s.ctx, p.withoutPrefix(name))
+		return []holdfast.Info{info}, err
+	}
+	found, err := findRateLimits(s.ctx, s.client, name)
+	if err == nil && len(found) == 0 {
+		err = exitError{exitFailed, errors.New("nothing is counted for this key: it has made no recent request, or is spelled differently")}
+	}
+	return found, err
+}
+
+// findRateLimits scans for the counts of a key under every policy and prefix. Their names end with its digest.
+func findRateLimits(ctx context.Context, c *holdfast.Client, key string) (found []holdfast.Info, err error) {
+	name := holdfasthttp.RateLimitConfig{}.QuotaName(key)
+	for info, err := range c.Locks(ctx, "*ratelimit:*"+name[strings.LastIndexByte(name, ':'):]) {
+		if err != nil {
+			return nil, err
+		}
+		found = append(found, info)
+	}
+	return found, nil
+}
+
+// suggestKey says so if an absent name is a key of the rate limit middleware. A search that fails has nothing to add.
+func (p *program) suggestKey(s *session, name string) {
+	ctx, cancel := context.WithTimeout(s.ctx, prefixSearchTime)
+	defer cancel()
+	if found, err := findRateLimits(ctx, s.client, name); err == nil && len(found) > 0 {
+		p.warnf("this is a key of the rate limit middleware; to see what it has used, add --key")
+	}
+}

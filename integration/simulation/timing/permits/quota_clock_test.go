@@ -1,0 +1,89 @@
+package permits
+
+import (
+	"testing"
+	"time"
+	_ "time/tzdata"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
+	"github.com/holdfast-go/holdfast/rquota"
+)
+
+// A bubble begins on the first of January 2000, at midnight UTC.
+
+func TestQuotaServesAfterItsClockIsSetBack(t *testing.T) {
+	play(t, func(s *bubble.Scene) {
+		c := s.Connect()
+		rate, window := c.Quota("rate", rquota.Rate("a", 5, time.Hour)), c.Quota("window", rquota.Window("a", 5, time.Minute))
+		time.Sleep(2 * time.Minute)
+		for _, q := range []*rquota.Quota{rate, window} {
+			require.NoError(s, bubble.ErrOf(q.Acquire(s.Ctx, rquota.Cost("a", 2))))
+		}
+		s.Servers[0].MoveClock(-time.Minute)
+		require.Equal(s, 3, useUp(s, rate))
+		require.Equal(s, 3, useUp(s, window))
+		time.Sleep(time.Minute + time.Second)
+		require.Zero(s, useUp(s, window), "this is the window that was used")
+		time.Sleep(time.Minute)
+		require.Equal(s, 5, useUp(s, window))
+	})
+}
+
+func TestCalendarsStartAgainAtTheirBoundariesForYears(t *testing.T) {
+	playLong(t, func(s *bubble.Scene) {
+		s.Ctx = s.Context()
+		c, berlin := s.Connect(), must(time.LoadLocation("Europe/Berlin"))
+		day := c.Quota("day", rquota.Day("a", 2, berlin))
+		month := c.Quota("month", rquota.Month("a", 2, berlin).From(time.Date(1999, 12, 31, 0, 0, 0, 0, berlin)))
+		for _, step := range []struct {
+			q      *rquota.Quota
+			start  time.Time
+			period time.Duration
+		}{
+			{month, time.Date(2000, 2, 29, 0, 0, 0, 0, berlin), 31*24*time.Hour - time.Hour},
+			{day, time.Date(2000, 10, 29, 0, 0, 0, 0, berlin), 25 * time.Hour},
+			{day, time.Date(2001, 3, 25, 0, 0, 0, 0, berlin), 23 * time.Hour},
+			{month, time.Date(2003, 1, 31, 0, 0, 0, 0, berlin), 28 * 24 * time.Hour},
+		} {
+			time.Sleep(time.Until(step.start) - time.Second)
+			require.Equal(s, 2, useUp(s, step.q))
+			require.NoError(s, bubble.ErrOf(step.q.Acquire(s.Ctx)))
+			s.RequireElapsed(step.start, 0, 1, "the next period began")
+			state := must(step.q.Usage(s.Ctx)).Limits[0]
+			require.Equal(s, step.period, state.Period)
+			require.InDelta(s, step.period, state.Reset, float64(settle))
+			require.Equal(s, 1, useUp(s, step.q))
+		}
+	})
+}
+
+func TestServersClockDecidesTheDay(t *testing.T) {
+	play(t, func(s *bubble.Scene) {
+		s.Servers[0].MoveClock(100*24*time.Hour - time.Second)
+		limit := rquota.Day("a", 2, time.UTC)
+		require.Equal(s, 2, useUp(s, s.Connect().Quota(name, limit)))
+		start := time.Now()
+		require.NoError(s, bubble.ErrOf(s.Connect().Quota(name, limit).Acquire(s.Ctx)))
+		require.InDelta(s, time.Second, time.Since(start), float64(settle))
+	})
+}
+
+func TestChangingZonesGivesOneBudgetADay(t *testing.T) {
+	playLong(t, func(s *bubble.Scene) {
+		s.Ctx = s.Context()
+		c, last := s.Connect(), time.Time{}
+		time.Sleep(8 * time.Hour) // a day begins in the first zone
+		for range 4 * 24 {
+			for _, hours := range []int{-8, 0, 9} {
+				if useUp(s, c.Quota(name, rquota.Day("a", 1, time.FixedZone("", hours*3600)))) > 0 {
+					require.GreaterOrEqual(s, time.Since(last), 23*time.Hour)
+					last = time.Now()
+				}
+			}
+			time.Sleep(time.Hour)
+		}
+		require.Less(s, time.Since(last), 2*24*time.Hour)
+	})
+}

@@ -1,0 +1,35 @@
+-- allow.lua: charge a call to all limits of a quota if they have room now, or only read them.
+--
+-- KEYS[1]  quota  see state.lua
+-- ARGV[1]  set    identifies the limits. A minus sign before it means that nothing is written
+-- ARGV[2…]        the limits, whose costs fit; see limit.lua
+--
+-- Returns  {now, wait}, and for each limit what is used of it and the time until it is reset. wait is 0 if there is room,
+--          and otherwise the time until there is, after the first waiter
+--          {now}  the periods of a calendar don't include now; nothing was written
+-- Writes   KEYS[1] if the call is charged, or the clock has been set back      Publishes  nothing
+-- Repeat   safe: a duplicate only charges again, so less passes
+local quota = parse(redis.call('GET', KEYS[1]), redis.call('TIME'))
+if not quota then
+  return redis.error_reply('WRONGTYPE holdfast: a string that is not a quota')
+end
+local now, limits, only_reads = quota.now, read_limits(quota, ARGV, 2), string.byte(ARGV[1]) == 45
+if not limits then
+  return { math.floor(now) }
+end
+
+local note = quota.notes and quota.notes[string.sub(ARGV[1], only_reads and 2 or 1)]
+local time = math.max(first_fit(quota, limits), note and note.due or now)
+local reply = { math.floor(now), math.floor(time - now) }
+for i, limit in ipairs(limits) do
+  if time == now and not only_reads then
+    charge(quota, limit, now, limit.cost)
+  end
+  local latest = math.max(now, limit.at)
+  local ends = limit.kind ~= 'r' and limit.ends <= latest and end_of(limit, 0, latest) or limit.ends
+  reply[2 * i + 1], reply[2 * i + 2] = math.ceil(used_at(limit, latest)), math.floor(math.max(ends - now, 0))
+end
+if (time == now or quota.has_moved) and not only_reads then
+  store(quota)
+end
+return reply

@@ -1,0 +1,105 @@
+-- limit.lua: the arithmetic of one limit. It follows state.lua.
+--
+-- KEYS     see state.lua
+-- ARGV     one for each limit, where the script says; see read_limit
+--
+-- Returns  nothing: this file only defines functions, which don't call Redis
+-- Repeat   see the script that follows
+
+-- end_of returns when a usage as of a time is gone.
+local function end_of(limit, used, time)
+  if limit.kind == 'r' then
+    return math.min(time + math.ceil(used * limit.period / limit.n), time + 3155760000000000) -- a century keeps it exact
+  elseif limit.kind == 'w' then
+    return time - math.fmod(time, limit.period) + limit.period
+  end
+  for _, start in ipairs(limit.starts) do
+    if start > time then
+      return start
+    end
+  end
+  return time + limit.period
+end
+
+-- read_limit returns a limit with its usage, or nil if the periods in the text don't include the server's time.
+--
+-- The text is a name, a spec and a cost. The spec is kind, n, period and capacity, as in r10.1000000.50. The kinds are r for
+-- a rate, w for a window and c for a calendar, whose period is its longest. Four consecutive starts of its periods follow.
+-- The numbers become floats, because the integers of Lua 5.4 wrap around.
+local function read_limit(quota, text)
+  local name, spec, kind, n, period, capacity, cost, rest = string.match(text, '^(%S+) ((%a)(%d+)%.(%d+)%.(%d+)) (%S+)(.*)$')
+  local now, usage = quota.now, quota.usages[name]
+  local limit = {
+    name = name, spec = spec, kind = kind, n = n + 0.0, period = period + 0.0, capacity = capacity + 0.0, cost = cost + 0.0,
+    used = 0, at = now, ends = now, count = 0, epoch = false,
+  }
+  if kind == 'c' then
+    local a, b, c, d = string.match(rest, '^ (%d+) (%d+) (%d+) (%d+)$')
+    limit.starts = { a + 0.0, b + 0.0, c + 0.0, d + 0.0 }
+    if now < limit.starts[1] or now >= limit.starts[3] then
+      return nil
+    end
+  end
+  if not usage then
+    return limit
+  end
+  -- A usage ends when this limit or the one that stored it says so. If a calendar has only moved, both must.
+  local own = end_of(limit, usage.used, usage.at)
+  limit.used, limit.at, limit.ends = usage.used, usage.at, math.min(own, usage.ends)
+  if kind == 'w' and usage.kind == 'w' and usage.period == limit.period then
+    limit.ends = usage.ends
+  elseif (kind == 'c' or usage.kind == 'c') and kind ~= 'r' and usage.kind ~= 'r' and usage.ends - usage.at < 1.1 * limit.period then
+    limit.ends = math.max(own, usage.ends)
+  end
+  limit.count, limit.epoch = usage.count or 0, usage.epoch or kind == 'w' and own - limit.period
+  return limit
+end
+
+-- read_limits is read_limit for the texts from an index on.
+local function read_limits(quota, texts, first)
+  local limits = {}
+  for i = first, #texts do
+    limits[i - first + 1] = read_limit(quota, texts[i])
+    if not limits[i - first + 1] then
+      return nil
+    end
+  end
+  return limits
+end
+
+-- used_at returns what is used of a limit at a time that isn't before limit.at.
+local function used_at(limit, time)
+  if time >= limit.ends then
+    return 0
+  elseif limit.kind ~= 'r' then
+    return limit.used
+  end
+  return math.max(limit.used - (time - limit.at) * limit.n / limit.period, 0)
+end
+
+-- first_fit returns the first time at which all limits have room for their costs.
+local function first_fit(quota, limits)
+  local time = math.max(quota.now, quota.paused_until)
+  for _, limit in ipairs(limits) do
+    local excess, fits_at = limit.used + limit.cost - limit.capacity, limit.at
+    if excess > 0 then
+      fits_at = limit.kind == 'r' and math.min(end_of(limit, excess, limit.at), limit.ends) or limit.ends
+    end
+    time = math.max(time, fits_at)
+  end
+  return time
+end
+
+-- charge moves a limit on to a time, and adds an amount, which may be negative.
+local function charge(quota, limit, time, amount)
+  if not limit.epoch or limit.kind ~= 'r' and time >= limit.ends or limit.count > 2 ^ 52 then
+    limit.count, limit.epoch = 0, time
+  end
+  local used = math.max(used_at(limit, time) + amount, 0)
+  local ends = end_of(limit, used, time)
+  if limit.kind ~= 'r' then
+    ends = (used > 0 or limit.kind == 'c') and math.max(ends, limit.ends) or time
+  end
+  limit.used, limit.at, limit.ends, limit.count = used, time, ends, limit.count + math.max(amount, 0)
+  quota.usages[limit.name] = limit
+end
