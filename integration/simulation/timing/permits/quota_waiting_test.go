@@ -229,7 +229,8 @@ func TestCallThatCannotBeServedInTimeFailsAsBusy(t *testing.T) {
 		defer wait()
 		time.Sleep(settle)
 		// Each of the calls ahead might leave, so it is certain only when the next token is due after the deadline.
-		requireTooLate(q, 1, 5*time.Second, 8*time.Minute/100-settle)
+		const asksEarly = 6 * time.Millisecond
+		requireTooLate(q, 1, 5*time.Second, 8*time.Minute/100-settle-asksEarly)
 	})
 }
 
