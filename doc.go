@@ -41,7 +41,7 @@
 //   - Counting: [Client.Semaphore], [Client.ExpirableSemaphore], [Client.Latch].
 //   - Rate limits: [Client.Quota], [Client.RateLimiter].
 //   - Leaders and jobs: [Client.Election], [Client.Group], and module [schedule].
-//   - Patterns: [Ensure], [Guard], [Client.Idempotent], [Client.ByName], and package [holdfasthttp].
+//   - Patterns: [Ensure], [Guard], [Client.Idempotent], [Client.RunJob], [Client.ByName], and package [holdfasthttp].
 //   - Tests without Redis: module [holdfasttest].
 //   - Production: [Client.Ping], [Client.Inspect], [Client.Waits], [WithLogger], [WithObserver].
 //

@@ -56,6 +56,28 @@ func ExampleResult() {
 	// receipt 17 true <nil>
 }
 
+// The job is due at every full 10 ms. Module schedule has cron expressions.
+func ExampleJob() {
+	client := exampleClient()
+	defer client.Close()
+
+	const interval = 10 * time.Millisecond
+	ctx, stop := context.WithCancel(context.Background())
+	defer stop()
+	err := client.RunJob(ctx, "example:job", holdfast.Job{
+		Next: func(after time.Time) time.Time { return after.Truncate(interval).Add(interval) },
+		Func: func(context.Context, time.Time) error {
+			fmt.Println("running")
+			stop()
+			return nil
+		},
+	})
+	fmt.Println(err)
+	// Output:
+	// running
+	// holdfast: run "example:job": context canceled
+}
+
 func ExampleNamedLocks() {
 	client := exampleClient()
 	defer client.Close()

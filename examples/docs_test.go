@@ -67,6 +67,7 @@ func callAPI(context.Context) (used int64, retryAfter time.Duration) { return }
 
 func ship(context.Context, any) error   { return nil }
 func report(context.Context) error      { return nil }
+func reportFor(context.Context, time.Time) error { return nil }
 func importUntil(context.Context) error { return nil }
 `
 

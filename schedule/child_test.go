@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"time"
 
 	"github.com/go-co-op/gocron/v2"
 
@@ -21,7 +22,7 @@ import (
 // If urlEnv is set, the test binary runs as a child process with a scheduler.
 const (
 	urlEnv  = "SCHEDULE_TEST_REDIS"
-	modeEnv = "SCHEDULE_TEST_MODE" // "locker" or "once"
+	modeEnv = "SCHEDULE_TEST_MODE" // "locker", "once" or "run"
 )
 
 // A child reads one order per line.
@@ -59,6 +60,9 @@ func runScheduler(url, mode string) error {
 	}
 	defer client.Close()
 
+	if mode == "run" {
+		return runEverySecond(client)
+	}
 	finished := make(chan struct{})
 	job := func() {
 		fmt.Println(began)
@@ -93,6 +97,24 @@ func runScheduler(url, mode string) error {
 		}
 	}
 	return s.Shutdown()
+}
+
+// runEverySecond calls Run until EOF on stdin. Each run prints its due time, and lasts until the next order.
+func runEverySecond(client *holdfast.Client) error {
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	orders := bufio.NewScanner(os.Stdin)
+	err := schedule.Run(ctx, client, "job", "@every 1s", func(_ context.Context, due time.Time) error {
+		fmt.Println(due.Unix())
+		if !orders.Scan() {
+			cancel()
+		}
+		return nil
+	})
+	if errors.Is(err, context.Canceled) {
+		return nil
+	}
+	return err
 }
 
 // report prints outcome, or what err means.

@@ -1,15 +1,18 @@
 // Package schedule runs a scheduled job in only one of the processes that have it in their schedule.
-// It works with gocron, robfig/cron and plain functions.
+// [Run] also makes up for runs that fail, are interrupted or are missed.
 //
 // # Which one to use
 //
 //	you have                                               use
+//	a function and a cron expression                       [Run]
 //	gocron, and short jobs                                 [NewLocker]
 //	gocron, and jobs that must stop if the lock is lost    [Once]
 //	gocron, and one process that runs all jobs             holdfast.Client.Election
 //	robfig/cron                                            [JobWrapper]
 //	a scheduler that must run in one process, like asynq's holdfast.Client.Election, with Run
 //	anything else that calls a function                    [Once]
+//
+// The rest of this comment is about the ways other than [Run], which only keep a job from running twice.
 //
 // With locks, the processes share the work: any of them may get each run. If one dies, only the job
 // that it was running is blocked until its lease expires (30 s by default, see holdfast.WithLease).
@@ -31,6 +34,11 @@
 //
 // gocron's DurationJob and robfig's @every count from the start of each process, so the processes run the
 // job at different times. Use a cron expression, or give all the same start time with gocron.WithStartAt.
+//
+// # Time zones
+//
+// gocron and robfig/cron use the machine's zone by default. Machines in different zones then each run the job. When the clocks
+// change, a local time that is skipped doesn't run, and one that is repeated runs twice. Start the expression with CRON_TZ=UTC.
 //
 // # Queued jobs
 //

@@ -18,6 +18,24 @@ import (
 	"github.com/holdfast-go/holdfast/schedule"
 )
 
+// Every process calls Run. A service would use an expression like "CRON_TZ=Europe/Berlin 0 3 * * *".
+func ExampleRun() {
+	server, _ := holdfasttest.Start()
+	defer server.Close()
+
+	ctx, stop := context.WithCancel(context.Background())
+	defer stop()
+	err := schedule.Run(ctx, server.Client(), "report", "@every 1s", func(_ context.Context, due time.Time) error {
+		fmt.Println("the report is due in", due.Location())
+		stop()
+		return nil
+	}, schedule.AtMost(time.Hour), schedule.StartWithin(6*time.Hour))
+	fmt.Println(errors.Is(err, context.Canceled))
+	// Output:
+	// the report is due in UTC
+	// true
+}
+
 // Two processes have the same job in their schedule. One of them runs it.
 func ExampleNewLocker() {
 	server, _ := holdfasttest.Start()

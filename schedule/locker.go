@@ -18,7 +18,7 @@ const prefix = "gocron:"
 
 // NewLocker returns a locker for gocron.WithDistributedLocker. Each run of a job then happens in only
 // one scheduler. The lock's name is "gocron:" followed by the job's name, so name each job with
-// gocron.WithName.
+// gocron.WithName. Give its expression a time zone; see the package comment.
 //
 // Don't combine it with gocron.LimitModeWait unless [AtLeast] exceeds the longest wait in the queue. gocron takes the
 // lock only when it dequeues a job, which then runs a second time. Use gocron.LimitModeReschedule.

@@ -12,6 +12,7 @@ import (
 // Once returns a function that runs job while holding the named lock. If another process is running
 // the job or ran it recently (see [AtLeast]), the function returns nil without waiting or running job.
 // Pass it to gocron.NewTask, or call it directly. A job that uses Once doesn't need [NewLocker] too.
+// A run that fails or is missed isn't made up for, and the scheduler's time zone is a trap; see the package comment and [Run].
 //
 // The job's context is canceled with the caller's, and also when the lock is lost. In that case
 // context.Cause is holdfast.ErrLost, and the job must stop because another process may run it.
@@ -52,7 +53,7 @@ func Once(client *holdfast.Client, name string, job func(ctx context.Context) er
 }
 
 // JobWrapper returns a cron.JobWrapper. Of all processes that wrap a job with this name, one runs it
-// each time. Errors are logged.
+// each time. Errors are logged. Give the expression a time zone; see the package comment.
 //
 // A robfig/cron job has no context, so it can't notice that its lock was lost. If it must stop in that
 // case, call the result of [Once] from a cron.FuncJob.

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Option configures how jobs are locked. See [AtLeast], [AtMost], [RunAnyway] and [LogTo].
+// Option configures how jobs are locked. See [AtLeast], [AtMost], [StartWithin], [RunAnyway] and [LogTo].
 type Option func(*runner)
 
 // defaultAtLeast exceeds the skew of synchronized clocks. It is below 10 s because a job that
@@ -23,17 +23,23 @@ const defaultAtLeast = 9 * time.Second
 //     second time.
 //   - If d is too long, the next run finds the lock reserved and is skipped. The process that last ran
 //     the job logs a warning.
-func AtLeast(d time.Duration) Option { return func(r *runner) { r.atLeast = d } }
+func AtLeast(d time.Duration) Option {
+	return func(r *runner) { r.atLeast, r.notForRun = d, "AtLeast" }
+}
 
 // AtMost releases a job's lock if the job still runs after d, so that a job that hangs doesn't block all later
-// runs. The context that [Once] passes to the job is canceled first, with the cause holdfast.ErrHeldTooLong. A job
+// runs. The context that [Run] or [Once] passes to the job is canceled first, with the cause holdfast.ErrHeldTooLong. A job
 // without that context isn't told, and may overlap with the next run. By default, or with 0, there is no limit.
 func AtMost(d time.Duration) Option { return func(r *runner) { r.atMost = d } }
 
+// StartWithin makes [Run] skip a run or a retry that would start more than d after its due time, and log that.
+// By default, or with 0, there is no limit. It applies only to Run.
+func StartWithin(d time.Duration) Option { return func(r *runner) { r.startWithin = d } }
+
 // RunAnyway runs the job without a lock if Redis is unavailable, rejects the command, or fails to
 // replicate it. Every process may then run the job. By default the job is skipped. Both cases are logged.
-func RunAnyway() Option { return func(r *runner) { r.runAnyway = true } }
+func RunAnyway() Option { return func(r *runner) { r.runAnyway, r.notForRun = true, "RunAnyway" } }
 
-// LogTo sets the logger. It reports jobs that were skipped or ran without a lock because Redis failed,
+// LogTo sets the logger. It reports jobs that failed under [Run], were skipped or ran without a lock,
 // and locks that were lost while a job ran. By default, or if log is nil, slog.Default() is used.
 func LogTo(log *slog.Logger) Option { return func(r *runner) { r.log = log } }

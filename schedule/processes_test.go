@@ -59,6 +59,29 @@ func TestThreeProcesses(t *testing.T) {
 	}
 }
 
+// The test expires the lock of the killed process, and announces that in place of the lease's timer.
+func TestRunIsTakenOverAfterSIGKILL(t *testing.T) {
+	t.Parallel()
+	server := redistest.For(t)
+	rdb := server.Client(t)
+	killed := startProcess(t, "run")
+	interrupted := killed.reply()
+	survivor := startProcess(t, "run")
+	const channel = "redisson_lock__channel:{job}"
+	redistest.Eventually(t, func() bool { return rdb.PubSubNumSub(t.Context(), channel).Val()[channel] == 1 }, "the survivor stands by")
+	require.NoError(t, killed.cmd.Process.Kill())
+	require.Error(t, killed.wait())
+	require.Empty(t, survivor.replies, "the lease has not expired")
+
+	require.EqualValues(t, 1, rdb.Del(t.Context(), "job").Val())
+	require.NoError(t, rdb.Publish(t.Context(), channel, 0).Err())
+	takenOver := survivor.reply()
+	require.GreaterOrEqual(t, takenOver, interrupted, "it runs the same due time, or one that has replaced it")
+	require.Greater(t, survivor.finish(), takenOver)
+	require.NoError(t, survivor.stdin.Close())
+	require.NoError(t, survivor.wait())
+}
+
 // tick makes the job due in all processes at once, and returns those that run it.
 func tick(t *testing.T, processes []*process) (running []*process) {
 	t.Helper()

@@ -3,6 +3,7 @@ package schedule
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"strings"
 	"time"
@@ -18,6 +19,9 @@ type runner struct {
 	atMost    time.Duration
 	runAnyway bool
 	log       *slog.Logger
+
+	startWithin time.Duration
+	notForRun   string // the name of an option that was set, and that Run rejects
 }
 
 func newRunner(client *holdfast.Client, opts []Option) *runner {
@@ -33,6 +37,11 @@ func newRunner(client *holdfast.Client, opts []Option) *runner {
 // lock acquires the lock for one run. A nil error means that the job should run.
 // hold is nil if it runs without a lock.
 func (r *runner) lock(ctx context.Context, name string) (hold *rlock.Hold, err error) {
+	if r.startWithin != 0 {
+		err = fmt.Errorf("%w: job %q: schedule.StartWithin applies only to Run; remove it", holdfast.ErrInvalid, name)
+		r.logger().Error("schedule: a job was skipped: its options are invalid", "name", name, "cause", err)
+		return nil, err
+	}
 	// Without NonReentrant, two runs whose contexts have the same explicit owner could overlap.
 	hold, err = r.client.Lock(name, rlock.NonReentrant()).TryLock(ctx, holdfast.AtLeast(r.atLeast), holdfast.AtMost(r.atMost))
 	switch {

@@ -1,5 +1,5 @@
-// Nightly runs a job once, although three pods have it in their schedule. The pod that acquires the
-// lock runs it, and the others skip it. A pod with a slow clock finds the lock free, but the job marked done.
+// Nightly runs a scheduled job on three pods. The pod that runs it is stopped halfway, as in a deploy, and another one
+// takes over. The report is stored under its due time, so a repeated run would be harmless.
 //
 //	go run ./examples/nightly
 //	go run ./examples/nightly -without-lock   runs it more than once and fails
@@ -15,9 +15,12 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/examples/internal/stage"
+	"github.com/holdfast-go/holdfast/schedule"
 )
+
+// expression would be "CRON_TZ=Europe/Berlin 0 3 * * *" in a service.
+const expression = "@every 1s"
 
 var withoutLock = flag.Bool("without-lock", false, "run without the lock to show the failure")
 
@@ -32,65 +35,61 @@ func run(ctx context.Context, s *stage.Stage) error {
 		return err
 	}
 	defer stop()
-	job := &job{Stage: s}
 	if *withoutLock {
 		stage.Overlap(len(pods))
 	}
 
-	var midnight errgroup.Group
+	ctx, stopAll := context.WithCancel(ctx)
+	defer stopAll()
+	fleet, ctx := errgroup.WithContext(ctx)
+	var runs, reports atomic.Int64
 	for i, pod := range pods {
-		midnight.Go(func() error { return job.due(ctx, pod, fmt.Sprint("pod ", i+1)) })
+		fleet.Go(func() error {
+			who := fmt.Sprint("pod ", i+1)
+			ctx, stopPod := context.WithCancel(ctx)
+			defer stopPod()
+			job := func(ctx context.Context, due time.Time) error {
+				stage.Say(who, "begins the report")
+				if runs.Add(1) == 1 && !*withoutLock {
+					stage.Say(who, "is stopped by a deploy")
+					stopPod()
+					return ctx.Err()
+				}
+				if err := report(ctx, s, due); err != nil {
+					return err
+				}
+				stage.Say(who, "has made the report")
+				reports.Add(1)
+				stopAll() // one night is enough
+				return nil
+			}
+			if *withoutLock { // as with a scheduler in each pod
+				return job(context.WithoutCancel(ctx), time.Unix(0, 0))
+			}
+			if err := schedule.Run(ctx, pod, "nightly", expression, job); !errors.Is(err, context.Canceled) {
+				return err
+			}
+			return nil
+		})
 	}
-	if err := midnight.Wait(); err != nil {
+	if err := fleet.Wait(); err != nil {
 		return err
 	}
-	if err := job.due(ctx, pods[2], "late pod"); err != nil {
-		return err
-	}
-
-	if runs := job.runs.Load(); runs != 1 {
-		return fmt.Errorf("the report was made %d times", runs)
+	if n := reports.Load(); n != 1 {
+		return fmt.Errorf("the report was made %d times", n)
 	}
 	stage.Say("", "one report was made")
 	return nil
 }
 
-type job struct {
-	*stage.Stage
-	runs atomic.Int64
-}
-
-// due is called by each pod's scheduler.
-func (j *job) due(ctx context.Context, pod *holdfast.Client, who string) error {
-	if *withoutLock {
-		return j.make(ctx, who)
-	}
-	hold, err := pod.Lock("nightly-report").TryLock(ctx)
-	if errors.Is(err, holdfast.ErrNotAcquired) { // never returned for a Redis failure
-		stage.Say(who, "skips the job: %v", err)
-		return nil
-	}
-	if err != nil {
+// report makes the report for a due time, unless it exists. That is so if a pod died before its success was recorded.
+func report(ctx context.Context, s *stage.Stage, due time.Time) error {
+	key := s.Prefix + "report:" + due.Format(time.RFC3339)
+	if n, err := s.DB.Exists(ctx, key).Result(); err != nil || n == 1 {
 		return err
 	}
-	defer hold.Unlock(ctx)
-	return j.make(hold.Context(), who)
-}
-
-// make makes the report, unless it is marked done.
-func (j *job) make(ctx context.Context, who string) error {
-	done := j.Prefix + "report-of-30-nov"
-	switch n, err := j.DB.Exists(ctx, done).Result(); {
-	case err != nil:
-		return err
-	case n == 1:
-		stage.Say(who, "finds it done")
-		return nil
-	}
-	stage.Say(who, "makes the report")
 	if err := stage.Work(ctx, 300*time.Millisecond); err != nil {
 		return err
 	}
-	j.runs.Add(1)
-	return j.DB.Set(ctx, done, who, 0).Err()
+	return s.DB.Set(ctx, key, "the report", 0).Err()
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/rgroup"
 )
 
@@ -32,6 +33,17 @@ func TestACLGroup(t *testing.T) {
 	})
 	require.ErrorIs(t, err, done)
 	require.NotContains(t, p.closeAndReadLog(), "refused")
+}
+
+func TestACLRunJob(t *testing.T) {
+	t.Parallel()
+	p := newPair(t, combined(t, "Lock", "for Idempotent, with the Lock row"))
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	require.ErrorIs(t, p.a.RunJob(ctx, "n", holdfast.Job{
+		Next: func(after time.Time) time.Time { return after.Truncate(time.Millisecond).Add(time.Millisecond) },
+		Func: func(context.Context, time.Time) error { stop(); return nil },
+	}), context.Canceled)
 }
 
 func TestACLIdempotent(t *testing.T) {

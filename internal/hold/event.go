@@ -22,8 +22,8 @@ type Subject struct {
 	Owner string
 	// Permits is the number of permits. It is 1 for a lock.
 	Permits int64
-	// Election reports that the lock is that of an election, or of a group's shard, so its waits and holds are meant
-	// to last. Only Wanted, Acquired, Refused, Released and HoldLost set it.
+	// Election reports that the lock is that of an election, a group's shard or a job of RunJob, so its waits and holds
+	// are meant to last. Only Wanted, Acquired, Refused, Released and HoldLost set it.
 	Election bool
 	// Context is the context of the call that caused the event, for tracing. It may already be canceled.
 	// It is context.Background if no call caused the event.

@@ -56,6 +56,7 @@ var scenarios = []scenario{
 	{"Guard", name, guard},
 	{"Ensure", name, ensure},
 	{"Idempotent", name, idempotent},
+	{"RunJob", name, runJob},
 	{"Idempotency", `idempotency:[\w:-]+`, idempotency},
 	{"RateLimit with Limit", `ratelimit:[\w:-]+`, rateLimit(holdfasthttp.RateLimitConfig{Limit: 1, Per: time.Hour})},
 	{"RateLimit with Limits", `ratelimit:[\w:-]+`, rateLimit(holdfasthttp.RateLimitConfig{Limits: planLimits})},
@@ -280,6 +281,27 @@ func idempotent(s *stage) {
 	s.between(func(c *holdfast.Client) section {
 		return func(ctx context.Context, fn func(context.Context) error) error {
 			_, err := c.Idempotent(ctx, name, time.Hour, func(ctx context.Context) ([]byte, error) { return nil, fn(ctx) }, holdfast.Wait(redistest.Never))
+			return err
+		}
+	}, reported)
+}
+
+func runJob(s *stage) {
+	s.between(func(c *holdfast.Client) section {
+		return func(ctx context.Context, fn func(context.Context) error) (result error) {
+			ctx, cancel := context.WithCancel(ctx)
+			defer cancel()
+			err := c.RunJob(ctx, name, holdfast.Job{
+				Next: func(after time.Time) time.Time { return after.Truncate(time.Millisecond).Add(time.Millisecond) },
+				Func: func(ctx context.Context, _ time.Time) error {
+					defer cancel()
+					result = fn(ctx)
+					return nil
+				},
+			})
+			if errors.Is(err, context.Canceled) {
+				return result
+			}
 			return err
 		}
 	}, reported)

@@ -1,0 +1,2 @@
+// Package jobs tests schedule.Run in fake time.
+package jobs

@@ -1,0 +1,119 @@
+package jobs
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
+	"github.com/holdfast-go/holdfast/schedule"
+)
+
+const (
+	name   = "job"
+	hourly = "@hourly"
+	day    = 24 * time.Hour
+	lease  = 30 * time.Second
+	setUp  = 12 // round trips from a due time to its run: connecting, two reads and the lock, behind two other processes
+)
+
+var errFailed = errors.New("failed")
+
+func TestMain(m *testing.M) { bubble.Main(m) }
+
+type work = func(ctx context.Context, due time.Time) error
+
+func succeed(context.Context, time.Time) error { return nil }
+
+func fail(context.Context, time.Time) error { return errFailed }
+
+func untilCanceled(ctx context.Context, _ time.Time) error {
+	<-ctx.Done()
+	return ctx.Err()
+}
+
+// fleet is the processes of a test. A bubble begins on the first of January 2000, at midnight UTC.
+type fleet struct {
+	*bubble.Scene
+	begin time.Time
+	runs  chan run
+
+	mu  sync.Mutex
+	log strings.Builder // of level Warn and above
+}
+
+// run is the start of a run.
+type run struct {
+	by      *process
+	at, due time.Time
+}
+
+type process struct {
+	*holdfast.Client
+	stop func() // cancels Run, and waits for it
+}
+
+func play(t *testing.T, f func(*fleet)) {
+	t.Helper()
+	t.Parallel()
+	bubble.Play(t, func(s *bubble.Scene) { f(&fleet{Scene: s, begin: time.Now(), runs: make(chan run, 1000)}) })
+}
+
+func (f *fleet) Write(p []byte) (int, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.log.Write(p)
+}
+
+func (f *fleet) logged() string {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.log.String()
+}
+
+func (f *fleet) start(expression string, job work, opts ...schedule.Option) *process {
+	log := slog.New(slog.NewTextHandler(f, &slog.HandlerOptions{Level: slog.LevelWarn}))
+	ctx, cancel := context.WithCancel(f.Context())
+	returned := make(chan struct{})
+	p := &process{Client: f.Connect(holdfast.WithLogger(log)), stop: func() { cancel(); <-returned }}
+	go func() {
+		defer close(returned)
+		err := schedule.Run(ctx, p.Client, name, expression, func(ctx context.Context, due time.Time) error {
+			f.runs <- run{p, time.Now(), due}
+			return job(ctx, due)
+		}, append(opts, schedule.LogTo(log))...)
+		assert.True(f, errors.Is(err, context.Canceled) || errors.Is(err, holdfast.ErrClosed), "Run returned %v", err)
+	}()
+	f.Cleanup(p.stop)
+	return p
+}
+
+func (f *fleet) startThree(job work, opts ...schedule.Option) []*process {
+	return []*process{f.start(hourly, job, opts...), f.start(hourly, job, opts...), f.start(hourly, job, opts...)}
+}
+
+// requireRun requires that the next run is for due, and starts at the given time. Both count from the beginning.
+func (f *fleet) requireRun(due, at time.Duration) run {
+	f.Helper()
+	select {
+	case r := <-f.runs:
+		if late := r.at.Sub(f.begin) - at; r.due.Sub(f.begin) != due || late < 0 || late > setUp*bubble.RoundTrip {
+			f.Fatalf("a run for %v at %v, want one for %v at %v", r.due.Sub(f.begin), r.at.Sub(f.begin), due, at)
+		}
+		return r
+	case <-time.After(2 * day):
+		f.Fatalf("no run for %v", due)
+		return run{}
+	}
+}
+
+func (f *fleet) sleepUntil(d time.Duration) { time.Sleep(time.Until(f.begin.Add(d))) }
+
+func (f *fleet) now() time.Duration { return time.Since(f.begin) }

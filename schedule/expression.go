@@ -1,0 +1,115 @@
+package schedule
+
+import (
+	"errors"
+	"fmt"
+	"math/bits"
+	"strings"
+	"time"
+
+	"github.com/robfig/cron/v3"
+)
+
+var parser = cron.NewParser(cron.SecondOptional | cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow | cron.Descriptor)
+
+var (
+	errEmpty    = errors.New(`it has no fields; write one like "0 3 * * *"`)
+	errNever    = errors.New("it is never due; check its days and months")
+	errInterval = errors.New("@every needs a duration of at least 1s, such as 90s or 1h30m")
+	errZone     = errors.New("the zone must be the same on every machine; name one like Europe/Berlin")
+)
+
+// parse returns the function that finds the next due time of an expression.
+func parse(expression string) (next func(after time.Time) time.Time, err error) {
+	fields, zone := strings.Fields(expression), time.UTC
+	if len(fields) > 0 {
+		if key, name, _ := strings.Cut(fields[0], "="); key == "CRON_TZ" || key == "TZ" {
+			if zone, err = loadZone(name); err != nil {
+				return nil, err
+			}
+			fields = fields[1:]
+		}
+	}
+	switch {
+	case len(fields) == 0:
+		return nil, errEmpty
+	case fields[0] == "@every":
+		interval, err := time.ParseDuration(strings.Join(fields[1:], " "))
+		if err != nil || interval < time.Second {
+			return nil, errInterval
+		}
+		return func(after time.Time) time.Time {
+			return after.Add(interval - time.Duration(after.UnixNano())%interval).Round(0).In(zone)
+		}, nil
+	}
+	parsed, err := parser.Parse("CRON_TZ=UTC " + strings.Join(fields, " "))
+	if err != nil {
+		return nil, err
+	}
+	spec, ok := parsed.(*cron.SpecSchedule)
+	if !ok || min(spec.Second, spec.Minute, spec.Hour) == 0 || spec.Next(time.Unix(0, 0)).IsZero() {
+		return nil, errNever
+	}
+	return calendar{spec, zone}.next, nil
+}
+
+func loadZone(name string) (*time.Location, error) {
+	if name == "" || name == "Local" {
+		return nil, errZone
+	}
+	zone, err := time.LoadLocation(name)
+	if err != nil {
+		return nil, fmt.Errorf("%w; check its spelling, or import time/tzdata if the machine has no zones", err)
+	}
+	return zone, nil
+}
+
+// calendar is a cron expression in a zone. spec knows only UTC, in which it matches readings of the zone's clocks.
+type calendar struct {
+	spec *cron.SpecSchedule
+	zone *time.Location
+}
+
+func (c calendar) runsEveryHour() bool { return c.spec.Hour&(1<<24-1) == 1<<24-1 }
+
+// keepsPace reports whether a local time that is repeated is due again.
+func (c calendar) keepsPace() bool {
+	return c.runsEveryHour() || bits.OnesCount64(c.spec.Minute&(1<<60-1)) > 2
+}
+
+// next searches one period of a constant offset after the other.
+func (c calendar) next(after time.Time) time.Time {
+	for t := after.In(c.zone); ; {
+		start, end := t.ZoneBounds()
+		if !end.IsZero() && !end.After(t) { // package time ends a leap year a day early, if it derives the periods from a rule
+			end = end.Add(24 * time.Hour)
+		}
+		offset, from := offsetAt(t), after.UTC().Add(offsetAt(t))
+		if !start.IsZero() {
+			justBefore := start.Add(-time.Nanosecond)
+			first := offset
+			if !c.keepsPace() {
+				first = max(offset, offsetAt(justBefore))
+			}
+			if floor := justBefore.UTC().Add(first); floor.After(from) {
+				from = floor
+			}
+		}
+		reading := c.spec.Next(from)
+		due := reading.Add(-offset)
+		switch {
+		case reading.IsZero():
+			return time.Time{}
+		case end.IsZero(), due.Before(end):
+			return due.In(c.zone)
+		case !c.runsEveryHour() && reading.Before(end.Add(offsetAt(end))): // the change skips it
+			return end
+		}
+		t = end
+	}
+}
+
+func offsetAt(t time.Time) time.Duration {
+	_, seconds := t.Zone()
+	return time.Duration(seconds) * time.Second
+}
