@@ -90,9 +90,10 @@ func (c quotaCounter) allow(ctx context.Context) (rquota.Decision, error) { retu
 func (c quotaCounter) prepareReply(d rquota.Decision) (rquota.Decision, []int64) {
 	d.Limits = slices.Clone(d.Limits)
 	amounts := make([]int64, len(d.Limits))
+	isPaused := !d.Allowed && !slices.ContainsFunc(d.Limits, func(s rquota.State) bool { return s.Remaining == 0 }) // or others wait
 	for i, s := range d.Limits {
 		amounts[i] = available(s)
-		isBucket := c.limits[i].Burst(1) == rquota.Rate(s.Name, s.Limit, s.Period).Burst(1)
+		isBucket := isRate(c.limits[i], s)
 		if isBucket {
 			amounts[i] = max(amounts[i], paced(s))
 		}
@@ -103,7 +104,15 @@ func (c quotaCounter) prepareReply(d rquota.Decision) (rquota.Decision, []int64)
 			}
 			s.Reset = min(s.Reset, next)
 		}
+		if isPaused {
+			amounts[i], s.Reset = 0, d.RetryAfter
+		}
 		d.Limits[i].Reset = max(s.Reset, time.Millisecond)
 	}
 	return d, amounts
+}
+
+// isRate reports whether l, whose state is s, is a Rate with any burst.
+func isRate(l rquota.Limit, s rquota.State) bool {
+	return l.Burst(1) == rquota.Rate(s.Name, s.Limit, s.Period).Burst(1)
 }

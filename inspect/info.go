@@ -256,6 +256,7 @@ func (i Info) Details() []string {
 		add("possible deadlock")
 	}
 	switch {
+	case i.Kind == Quota: // its key expires with the last usage, which says nothing about a limit
 	case i.TTL > 0:
 		add("expires in %v", i.TTL.Round(100*time.Millisecond))
 	case i.TTL < 0 && i.IsLock():

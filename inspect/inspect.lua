@@ -12,7 +12,7 @@
 -- KEYS[10]  grants    sorted set: grant in that window -> its time in ms
 -- KEYS[11]  opened    string: when a latch with this name was last opened
 -- KEYS[12]  clients   sorted set: the queue of clients, by ticket ID; '*' is not a client.
---                     The keys of a limit's queue derive from it; see store.lua in rsemaphore
+--                     The keys of a limit's queue derive from it; see store.lua in internal/sched
 -- KEYS[13]  tickets   hash: ticket ID -> integers and commas; the fourth is the ticket's expiry in ms
 -- ARGV[1]   prefix    of the keys of read holds
 -- ARGV[2]   limit     integer: maximum length of a list; the total sizes are returned too

@@ -30,7 +30,8 @@ const (
 )
 
 // Acquire blocks until all limits have room for a call, and charges it. A limit that costs doesn't name costs 1.
-// The callers of a client are served in order, and clients in turn. Acquire keeps retrying while Redis is unavailable.
+// The callers of a client are served in order, and clients in turn; a distant client has longer turns.
+// Acquire keeps retrying while Redis is unavailable.
 //
 // Waiting costs nothing: a call is charged when it passes. It fails at once if it, or the waiter that blocks it, isn't
 // due before the deadline of ctx. In the last quarter of its time it is passed over while others wait.
@@ -172,7 +173,7 @@ func (q *acquirer) Undo(a *wait.Attempt, from, to int) numbered.Operation {
 			if latest[limit] == nil || latest[limit].epoch != c.epoch {
 				latest[limit], refunds = c, append(refunds, correction{charge: c})
 			} else {
-				latest[limit].amount += c.amount
+				latest[limit].amount, latest[limit].at = latest[limit].amount+c.amount, c.at
 			}
 		}
 	}
@@ -223,7 +224,9 @@ func (a answer) grant(index int, costs []int64) (passesIn time.Duration, charges
 			continue
 		}
 		for i, cost := range costs {
-			charges = append(charges, &charge{limit: i, amount: cost, mark: mark{group[2+2*i], group[3+2*i] - later*cost}})
+			c := &charge{limit: i, amount: cost, mark: markAt(group[2:], i)}
+			c.count -= later * cost
+			charges = append(charges, c)
 		}
 		return time.Duration(group[1]) * time.Microsecond, charges
 	}

@@ -9,7 +9,7 @@
 -- Returns  acquire: 2  retry: the periods of a calendar don't include now, or it follows calls that have to wait
 --            'code:due;group;group…'  code is 1 if any call is charged, and otherwise 0. The next call is due after
 --            due; 0 means at once, and -1 that it is left to other clients. A group is calls that pass at the same
---            time: their number, the time until then, and for each limit its epoch and count afterwards
+--            time: their number, the time until then, and for each limit its epoch, count and time afterwards
 --          settle: see clients.lua
 -- Writes   KEYS[1]; the queue of clients      Publishes  see clients.lua
 -- Repeat   see record.lua
@@ -25,15 +25,24 @@ local function read_quota()
   return parse(value, clock), other_value
 end
 
--- fitting returns how many calls can be charged from a time at which one fits until a later one.
+-- fitting returns how many calls can be charged from a time at which one fits until a later one, and the size of the
+-- largest call that fits whatever its costs.
 local function fitting(limits, time, by)
-  local calls = 2 ^ 30
+  local calls, largest = 2 ^ 30, 2 ^ 30
   for _, limit in ipairs(limits) do
     local periods = limit.kind == 'r' and (by - time) / limit.period or math.floor(by / limit.period) - math.floor(time / limit.period)
     local room = limit.capacity - used_at(limit, time) + (limit.kind == 'c' and 0 or periods * limit.n)
     calls = limit.cost > 0 and math.min(calls, math.floor(room / limit.cost)) or calls
+    largest = math.min(largest, math.ceil(whole * room / limit.capacity))
   end
-  return math.max(calls, 1)
+  return math.max(calls, 1), largest
+end
+
+-- free_for returns what is free in the units of the queue. A small caller must see that a large front has room, or it
+-- wouldn't pass over a dead one.
+local function free_for(size, limits, time, by)
+  local calls, largest = fitting(limits, time, by)
+  return math.max(size * calls, largest)
 end
 
 function operations.acquire(cmd, set, lead, size, count, follows, life, ...)
@@ -48,14 +57,14 @@ function operations.acquire(cmd, set, lead, size, count, follows, life, ...)
   end
   size, count = tonumber(size), tonumber(count)
   local by, time = quota.now + lead, first_fit(quota, limits)
-  local allowed = time <= by and math.min(count, math.floor(share(cmd, size * fitting(limits, time, by), whole) / size)) or 0
+  local allowed = time <= by and math.min(count, math.floor(share(cmd, free_for(size, limits, time, by), whole) / size)) or 0
   local granted, groups = 0, {}
   while granted < allowed and time <= by and #groups < max_groups do
-    local calls = math.min(allowed - granted, fitting(limits, time, time))
+    local calls = math.min(allowed - granted, (fitting(limits, time, time)))
     local group = string.format(';%.0f,%.0f', calls, time - quota.now)
     for _, limit in ipairs(limits) do
       charge(quota, limit, time, calls * limit.cost)
-      group = group .. string.format(',%.0f,%.0f', limit.epoch, limit.count)
+      group = group .. string.format(',%.0f,%.0f,%.0f', limit.epoch, limit.count, limit.at)
     end
     granted, groups[#groups + 1], time = granted + calls, group, first_fit(quota, limits)
   end
@@ -69,7 +78,7 @@ function operations.acquire(cmd, set, lead, size, count, follows, life, ...)
     due = math.max(due, first.due - quota.now)
   end
   note(cmd, granted * size, is_refused and size)
-  cmd.must_wait, cmd.free = is_refused, time <= by and size * fitting(limits, time, by) or 0
+  cmd.must_wait, cmd.free = is_refused, time <= by and free_for(size, limits, time, by) or 0
   cmd.note = is_refused and time > by and { due = time, expires = math.min(time, quota.now + life) }
   return string.format('%.0f:%.0f', math.min(granted, 1), due) .. table.concat(groups)
 end

@@ -13,7 +13,8 @@ const (
 // Day returns a limit of n for each calendar day in loc, which must not be nil. It starts again at local midnight, so a
 // day can have 23 or 25 hours. The other arguments are as for [Rate].
 //
-// After a change of loc or [Limit.From], what was used counts until both the old and the new period have ended.
+// After a change of loc or [Limit.From], what was used counts until both the old and the new period have ended. A call
+// in a new period that begins before the old one has ended keeps it for that period too. Use [Quota.Reset] to start afresh.
 func Day(name string, n int64, loc *time.Location) Limit {
 	return Limit{name: name, kind: day, n: n, burst: n, period: longestDay, loc: loc}
 }
@@ -26,9 +27,12 @@ func Month(name string, n int64, loc *time.Location) Limit {
 
 // From returns a [Month] whose periods begin on the day of the month and at the time of day that start has in the
 // limit's location, to the second. In a month without that day, a period begins on its last. It isn't valid for other limits.
+// A new start doesn't forget what was used; see [Day].
 func (l Limit) From(start time.Time) Limit {
 	if l.kind != month {
 		l.misuse = "only a Month has From"
+	} else if start.IsZero() {
+		l.misuse = "its start is the zero time; for calendar months, omit From"
 	} else if l.loc != nil {
 		start = start.In(l.loc)
 		l.from = time.Date(2000, time.January, start.Day(), start.Hour(), start.Minute(), start.Second(), 0, time.UTC).

@@ -24,8 +24,16 @@ type charge struct {
 	mark
 }
 
-// mark is the epoch and the count of a limit after a charge; see state.lua. Redis needs it for a refund.
-type mark struct{ epoch, count int64 }
+// mark is the epoch, the count and the time of a limit after a charge; see state.lua. Redis needs it for a refund.
+type mark struct{ epoch, count, at int64 }
+
+// markLen is how many numbers a mark has in a reply.
+const markLen = 3
+
+// markAt returns the mark with an index.
+func markAt(numbers []int64, i int) mark {
+	return mark{numbers[markLen*i], numbers[markLen*i+1], numbers[markLen*i+2]}
+}
 
 // correction is a change to a charge.
 type correction struct {
@@ -37,7 +45,7 @@ type correction struct {
 // Settle sets what the call has really cost, and refunds or charges the difference. A limit that costs doesn't name
 // stays as it is. A further Settle corrects the last one, so repeating it is harmless.
 //
-// A [Rate] gets a refund only as far as its usage exceeds what was charged after this call, so settle soon. Other limits
+// The refund of a busy [Rate] shrinks by what it has refilled since the call, so settle soon. Other limits
 // get it only in the period that was charged. An extra charge may exceed the limit, and delays later calls.
 //
 // Settle blocks for one command. It is sent even if ctx has ended, and continues in the background until the client
@@ -102,9 +110,9 @@ func (g *Grant) record(corrections []correction, reply numbered.Reply) {
 	defer g.mu.Unlock()
 	marks := parseNumbers(reply.Detail)
 	for i, c := range corrections {
-		switch hasRun := len(marks) == 2*len(corrections); {
+		switch hasRun := len(marks) == markLen*len(corrections); {
 		case hasRun && c.change > 0:
-			c.charge.mark = mark{marks[2*i], marks[2*i+1]}
+			c.charge.mark = markAt(marks, i)
 		case !hasRun && (c.change > 0 || !reply.MaybeRan):
 			c.charge.amount -= c.change
 		}
@@ -115,7 +123,7 @@ func (g *Grant) record(corrections []correction, reply numbered.Reply) {
 func (q *Quota) correctOp(corrections []correction) numbered.Operation {
 	op, now := numbered.Operation{Verb: "correct", OnCancel: numbered.Deliver}, q.serverTime()
 	for _, c := range corrections {
-		op.Args = append(op.Args, c.epoch, c.count, q.limits[c.charge.limit].argument(c.change, now))
+		op.Args = append(op.Args, c.epoch, c.count, c.at, q.limits[c.charge.limit].argument(c.change, now))
 	}
 	return q.passOn(op)
 }

@@ -63,6 +63,23 @@ func (l Limit) Burst(n int64) Limit {
 	return l
 }
 
+// String describes the limit. Limits that mean the same have the same text, in every process.
+func (l Limit) String() string {
+	switch {
+	case l.kind == bucket:
+		return fmt.Sprintf("%s: %d per %v, burst %d", l.name, l.n, l.period, l.burst)
+	case l.kind == window:
+		return fmt.Sprintf("%s: %d per window of %v", l.name, l.n, l.period)
+	case l.loc == nil:
+		return fmt.Sprintf("%s: %d, without a location", l.name, l.n)
+	}
+	zone := l.loc.String() + time.Unix(0, 0).In(l.loc).Format(" (-07:00 in 1970)") // fixed zones may share a name
+	if l.kind == day {
+		return fmt.Sprintf("%s: %d per day in %s", l.name, l.n, zone)
+	}
+	return fmt.Sprintf("%s: %d per month in %s, from %v", l.name, l.n, zone, l.from)
+}
+
 // problem says what is wrong with l and how to fix it. It returns "" for a valid limit.
 func (l Limit) problem() string {
 	switch {

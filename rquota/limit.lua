@@ -36,7 +36,7 @@ local function read_limit(quota, text)
   if kind == 'c' then
     local a, b, c, d = string.match(rest, '^ (%d+) (%d+) (%d+) (%d+)$')
     limit.starts = { a + 0.0, b + 0.0, c + 0.0, d + 0.0 }
-    if now < limit.starts[1] or now >= limit.starts[3] then
+    if now < limit.starts[1] or now >= limit.starts[4] - 60e6 then -- a call may be charged a little ahead
       return nil
     end
   end
@@ -67,7 +67,7 @@ local function read_limits(quota, texts, first)
   return limits
 end
 
--- used_at returns what is used of a limit at a time that isn't before limit.at.
+-- used_at returns what is used of a limit at a time that first_fit allows. What was charged ahead of it counts.
 local function used_at(limit, time)
   if time >= limit.ends then
     return 0
@@ -84,6 +84,8 @@ local function first_fit(quota, limits)
     local excess, fits_at = limit.used + limit.cost - limit.capacity, limit.at
     if excess > 0 then
       fits_at = limit.kind == 'r' and math.min(end_of(limit, excess, limit.at), limit.ends) or limit.ends
+    elseif fits_at > time then -- it was charged ahead, perhaps under a smaller limit. Of windows, only that one is known
+      fits_at = limit.kind == 'r' and end_of(limit, excess, fits_at) or end_of(limit, 0, time) > fits_at and time or fits_at
     end
     time = math.max(time, fits_at)
   end
@@ -92,6 +94,7 @@ end
 
 -- charge moves a limit on to a time, and adds an amount, which may be negative.
 local function charge(quota, limit, time, amount)
+  time = time > limit.at and time or limit.at
   if not limit.epoch or limit.kind ~= 'r' and time >= limit.ends or limit.count > 2 ^ 52 then
     limit.count, limit.epoch = 0, time
   end

@@ -3,7 +3,6 @@ package rquota
 import (
 	"context"
 	"embed"
-	"fmt"
 	"hash/crc32"
 	"slices"
 	"strconv"
@@ -118,12 +117,11 @@ func (q *Quota) clients() sched.Name {
 func (q *Quota) describe() string {
 	texts := make([]string, len(q.limits))
 	for i, l := range q.limits {
-		text := l.appendSpec(make([]byte, 0, 128))
 		if l.isCalendar() {
-			_, offset := time.Unix(0, 0).In(l.loc).Zone() // fixed zones may share a name
-			text = fmt.Append(text, l.loc, offset, l.from)
+			texts[i] = l.String()
+		} else {
+			texts[i] = string(l.appendSpec(make([]byte, 0, 128))) // faster, and Allow needs it for every call
 		}
-		texts[i] = string(text)
 	}
 	return strings.Join(texts, ",")
 }

@@ -75,6 +75,8 @@ func TestSupportFindsAndResetsTheQuotaOfAKey(t *testing.T) {
 	require.NoError(t, err)
 	_, err = c.Lock("lock").Lock(t.Context())
 	require.NoError(t, err)
+	_, err = c.Quota("other:"+q.Name(), rquota.Rate("plan", 1, 24*time.Hour)).Allow(t.Context())
+	require.NoError(t, err)
 
 	for _, step := range []struct {
 		args string
@@ -83,6 +85,8 @@ func TestSupportFindsAndResetsTheQuotaOfAKey(t *testing.T) {
 	}{
 		{"inspect carol", 0, "add --key"},
 		{"inspect --key carol", 0, `plan: 1 of 1, resets in \d+ days`},
+		{"reset --key carol", 64, `under the prefixes \["app:" "app:other:"\]`},
+		{"reset --prefix app:other: --key carol", 0, "reset"},
 		{"inspect --json --prefix app: --key carol", 0, `^\{"name":"ratelimit:api:quota:.*"capacity":1`},
 		{"reset carol", 1, "pass --key"},
 		{"reset app:lock", 64, "is not a quota"},

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 
 	"github.com/holdfast-go/holdfast"
@@ -18,7 +19,7 @@ func (p *program) lookUp(s *session, name string, isKey bool) ([]holdfast.Info, 
 	}
 	found, err := findRateLimits(s.ctx, s.client, name)
 	if err == nil && len(found) == 0 {
-		err = exitError{exitFailed, errors.New("nothing is counted for this key: it has made no recent request, or is spelled differently")}
+		err = exitError{exitFailed, errors.New("nothing is counted for this key: its limits have reset, or its spelling or the prefix differs")}
 	}
 	return found, err
 }
@@ -33,6 +34,20 @@ func findRateLimits(ctx context.Context, c *holdfast.Client, key string) (found 
 		found = append(found, info)
 	}
 	return found, nil
+}
+
+// requireOnePrefix returns an error if the counts of a key belong to services with different prefixes.
+func requireOnePrefix(found []holdfast.Info) error {
+	var prefixes []string
+	for _, info := range found {
+		prefix, _, _ := strings.Cut(info.Key, "ratelimit:")
+		prefixes = append(prefixes, prefix)
+	}
+	slices.Sort(prefixes)
+	if prefixes = slices.Compact(prefixes); len(prefixes) > 1 {
+		return usage("the key is counted under the prefixes %q; nothing was changed. Pass --prefix, or a name that inspect --key shows", prefixes)
+	}
+	return nil
 }
 
 // suggestKey says so if an absent name is a key of the rate limit middleware. A search that fails has nothing to add.

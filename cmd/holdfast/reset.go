@@ -9,7 +9,7 @@ import (
 )
 
 type resetCmd struct {
-	Key  bool   `help:"NAME is a key of the rate limit middleware, such as a customer's ID. Reset all its quotas."`
+	Key  bool   `help:"NAME is a key of the rate limit middleware, such as a customer's ID. Reset its quota under every policy."`
 	JSON bool   `name:"json" help:"Print the previous state of each quota, as inspect does."`
 	Name string `arg:"" type:"name" help:"Name of the quota."`
 }
@@ -33,6 +33,9 @@ func (c *resetCmd) Run(p *program) error {
 		if err != nil {
 			return err
 		}
+		if err := requireOnePrefix(found); err != nil {
+			return err
+		}
 		var other *holdfast.Info
 		hasReset := false
 		for _, before := range found {
@@ -46,6 +49,9 @@ func (c *resetCmd) Run(p *program) error {
 			}
 		}
 		switch {
+		case hasReset && other != nil:
+			p.warnf("%q is not a quota, and was left as it is", other.Name)
+			return nil
 		case hasReset:
 			return nil
 		case other != nil:

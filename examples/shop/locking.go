@@ -28,7 +28,10 @@ func (p *pod) protect(api http.Handler) (http.Handler, error) {
 	if err := errors.Join(errLimit, errOnce); err != nil {
 		return nil, err
 	}
-	return limited(once(api)), nil
+	mux := http.NewServeMux()
+	mux.Handle("GET /usage", api) // costs nothing, and works at the limit
+	mux.Handle("/", limited(once(api)))
+	return mux, nil
 }
 
 // catalog returns the catalog. If it isn't cached, one pod builds it.

@@ -40,7 +40,7 @@ func (p *pod) callModel(ctx context.Context) (answer, error) {
 		stage.Say(p.name, "gets a 429 from the model, so all pods pause")
 		return answer{retryAfter: 200 * time.Millisecond}, nil
 	}
-	stage.Say(p.name, "uses 300 of the %d tokens that it has reserved", noteTokens)
+	stage.Say(p.name, "uses 300 of the %d tokens that it has estimated", noteTokens)
 	return answer{text: "Happy birthday", tokens: 300}, stage.Work(ctx, 50*time.Millisecond)
 }
 

@@ -1,4 +1,4 @@
--- clients.lua: how the operations of semaphores and limiters reach the queue of clients. It follows record.lua and
+-- clients.lua: how the operations of semaphores, limiters and quotas reach the queue of clients. It follows record.lua and
 -- queue.lua. The operations of an ask begin with queued and end with settle, which the primitive defines with finish_ask.
 --
 -- KEYS     none of its own

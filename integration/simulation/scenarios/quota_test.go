@@ -77,7 +77,7 @@ type modelGrant struct {
 	charges [][]modelCharge // by limit
 }
 
-type modelCharge struct{ amount, epoch, count int64 }
+type modelCharge struct{ amount, epoch, count, at int64 }
 
 // quotaModel makes random calls on a quota, and compares each result with its own.
 type quotaModel struct {
@@ -170,7 +170,7 @@ func (m *quotaModel) acquire(now int64) {
 		m.charge(max(now, at-lead/5), at, costs) // a waiter asks about 2 ms early
 		g := &modelGrant{Grant: grant}
 		for i, l := range m.limits {
-			g.limits, g.charges = append(g.limits, *l), append(g.charges, []modelCharge{{costs[i], l.epoch, l.count}})
+			g.limits, g.charges = append(g.limits, *l), append(g.charges, []modelCharge{{costs[i], l.epoch, l.count, l.at}})
 		}
 		m.grants = append(m.grants, g)
 	}
@@ -189,10 +189,12 @@ func (m *quotaModel) settle(now int64) {
 	require.NoError(m, g.Settle(m.ctx, rquota.Cost(l.name, cost)))
 	n := l.n
 	defer func() { l.n = n }()
-	l.n = g.limits[i].n
+	if l.n = l.storedN; l.isGone(now, now) {
+		l.n = g.limits[i].n
+	}
 	if cost > charged {
 		l.add(now, now, cost-charged)
-		g.charges[i] = append(g.charges[i], modelCharge{cost - charged, l.epoch, l.count})
+		g.charges[i] = append(g.charges[i], modelCharge{cost - charged, l.epoch, l.count, l.at})
 	}
 	for j := len(g.charges[i]) - 1; cost < charged; j-- {
 		c := &g.charges[i][j]
@@ -200,7 +202,7 @@ func (m *quotaModel) settle(now int64) {
 		c.amount, charged = c.amount-amount, charged-amount
 		refundable := l.usedAt(now)
 		if !l.isWindow {
-			refundable -= (l.count - c.count) * l.period
+			refundable = max(refundable-(l.count-c.count)*l.period, min(amount*l.period-(now-c.at)*l.n, refundable))
 		}
 		if refund := min(amount*l.period, refundable); refund > 0 && c.epoch == l.epoch {
 			l.used, l.at, l.storedN = l.usedAt(now)-refund, now, l.n

@@ -71,7 +71,7 @@ func writeAwaitedQuota(n string) {
 	must(quota(n).Acquire(ctx, rquota.Cost("bucket", 60)))
 	before := must(rdb.Get(ctx, n).Result())
 	go try("wait for "+n, func() {
-		must(connect().Quota(n, rquota.Rate("bucket", 100, decade)).Acquire(ctx, rquota.Cost("bucket", 90)))
+		must(connect().Quota(n, rquota.Rate("bucket", 100, decade)).Acquire(context.Background(), rquota.Cost("bucket", 90)))
 	})
 	for must(rdb.Get(ctx, n).Result()) == before {
 		time.Sleep(time.Millisecond)

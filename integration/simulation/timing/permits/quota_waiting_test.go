@@ -264,3 +264,39 @@ func TestDelayedDuplicateOfAResetErasesNothing(t *testing.T) {
 		require.Zero(s, useUp(s, q))
 	})
 }
+
+func TestCallsThatAreChargedAheadDoNotBlockARaisedPlan(t *testing.T) {
+	play(t, func(s *bubble.Scene) {
+		_, wait := crowd(within(s, time.Second), s.Connect().Quota(name, rquota.Rate("a", 200, time.Second).Burst(5)), 300, noWork)
+		defer wait()
+		raised := s.Connect().Quota(name, rquota.Rate("a", 100_000, time.Second))
+		for range 20 {
+			time.Sleep(37 * time.Millisecond)
+			require.True(s, must(raised.Allow(s.Ctx)).Allowed)
+		}
+	})
+}
+
+func TestRefundsOfARateNeedNoOrder(t *testing.T) {
+	play(t, func(s *bubble.Scene) {
+		q := s.Connect().Quota(name, rquota.Rate("tokens", 100, 24*time.Hour))
+		first, second := must(q.Acquire(s.Ctx, tokens(50))), must(q.Acquire(s.Ctx, tokens(50)))
+		require.NoError(s, second.Settle(s.Ctx, tokens(0)))
+		require.NoError(s, first.Settle(s.Ctx, tokens(0)))
+		time.Sleep(time.Second)
+		require.Zero(s, must(q.Usage(s.Ctx)).Limits[0].Used)
+	})
+}
+
+func TestSettlementUnderAnOldPlanKeepsTheUsageOfTheNewOne(t *testing.T) {
+	play(t, func(s *bubble.Scene) {
+		c := s.Connect()
+		grant := must(c.Quota(name, rquota.Window("tokens", 100, time.Minute)).Acquire(s.Ctx, tokens(10)))
+		monthly := c.Quota(name, rquota.Month("tokens", 1000, time.UTC))
+		require.True(s, must(monthly.Allow(s.Ctx, tokens(500))).Allowed)
+		time.Sleep(2 * time.Minute)
+		require.NoError(s, grant.Settle(s.Ctx, tokens(11)))
+		time.Sleep(2 * time.Minute)
+		require.EqualValues(s, 511, must(monthly.Usage(s.Ctx)).Limits[0].Used)
+	})
+}
