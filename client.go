@@ -305,8 +305,8 @@ func (c *Client) Resume(ctx context.Context, handle string, opts ...rlock.Option
 // in a rolling deploy, after the work under its locks has finished.
 //
 // Work that is still running is no longer protected. Its hold's context is canceled with the cause [ErrReleased],
-// and its Unlock returns [ErrNotHeld]. The functions of an election, a group, [Ensure] and [Client.Idempotent] are an
-// exception: they get the command timeout to finish. See [relection.Election.Run].
+// and its Unlock returns [ErrNotHeld]. The functions of an election, a group, a [Job], [Ensure] and [Client.Idempotent] are
+// an exception: they get the command timeout to finish. See [relection.Election.Run].
 //
 // Shutdown blocks in two stages: first for the releases, then for requests that are still in flight. Each stage
 // waits at most the command timeout, even if ctx allows more. (With more than 1,000 names or requests, the timeout

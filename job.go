@@ -12,7 +12,7 @@ import (
 
 // Job is a function and its schedule, for [Client.RunJob].
 type Job struct {
-	// Next returns the first due time after the given one. Its result must depend on nothing else.
+	// Next returns the first due time after the given one. There must always be one, and it must depend on nothing else.
 	Next func(after time.Time) time.Time
 	// Func does the work for one due time.
 	Func func(ctx context.Context, due time.Time) error
@@ -26,7 +26,7 @@ type Job struct {
 }
 
 // RunJob runs a scheduled job in one of the processes that call it with the same name. It blocks until ctx is canceled
-// and its run has returned. For a cron expression, use Run of module schedule, which calls it.
+// and its run has returned or reached AtMost, and never returns nil. For a cron expression, use Run of module schedule, which calls it.
 //
 // Each due time is run under the lock with the given name until one run returns nil. The server's clock decides what is due.
 //
@@ -37,6 +37,7 @@ type Job struct {
 //
 // The context of Func is canceled with ctx, by Shutdown, and if the lock is lost. Func must then return an error,
 // unless its work is done. A run is repeated if its process dies or loses the lock before the success is recorded.
+// Shutdown waits for a run only for the command timeout. To give it longer, cancel ctx and wait for RunJob first.
 //
 // RunJob keeps retrying while Redis is unavailable. Errors:
 //

@@ -44,7 +44,7 @@ func parse(expression string) (next func(after time.Time) time.Time, err error) 
 	}
 	parsed, err := parser.Parse("CRON_TZ=UTC " + strings.Join(fields, " "))
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("%w; the fields are [second] minute hour day month weekday, and Sunday is 0", err)
 	}
 	spec, ok := parsed.(*cron.SpecSchedule)
 	if !ok || min(spec.Second, spec.Minute, spec.Hour) == 0 || spec.Next(time.Unix(0, 0)).IsZero() {
@@ -74,7 +74,7 @@ func (c calendar) runsEveryHour() bool { return c.spec.Hour&(1<<24-1) == 1<<24-1
 
 // keepsPace reports whether a local time that is repeated is due again.
 func (c calendar) keepsPace() bool {
-	return c.runsEveryHour() || bits.OnesCount64(c.spec.Minute&(1<<60-1)) > 2
+	return c.runsEveryHour() || bits.OnesCount64(c.spec.Minute&(1<<60-1))*bits.OnesCount64(c.spec.Second&(1<<60-1)) > 2
 }
 
 // next searches one period of a constant offset after the other.

@@ -40,6 +40,7 @@ func TestDueTimes(t *testing.T) {
 		"pace in autumn": {"CRON_TZ=Europe/Berlin */20 0-5 * * *", []string{
 			"2027-10-31 02:40:00 +0200", "2027-10-31 02:00:00 +0100", "2027-10-31 02:20:00 +0100",
 		}},
+		"seconds in autumn": {"CRON_TZ=Europe/Berlin */20 30 2 * * *", []string{"2027-10-31 02:30:40 +0200", "2027-10-31 02:30:00 +0100"}},
 		"hourly in autumn": {"CRON_TZ=Europe/Berlin @hourly", []string{
 			"2027-10-31 02:00:00 +0200", "2027-10-31 02:00:00 +0100", "2027-10-31 03:00:00 +0100",
 		}},

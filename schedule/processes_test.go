@@ -64,6 +64,7 @@ func TestRunIsTakenOverAfterSIGKILL(t *testing.T) {
 	t.Parallel()
 	server := redistest.For(t)
 	rdb := server.Client(t)
+	require.NoError(t, rdb.Set(t.Context(), "job:holdfast:{job}:job", "0 1 0 0 0", 0).Err(), "the job is overdue")
 	killed := startProcess(t, "run")
 	interrupted := killed.reply()
 	survivor := startProcess(t, "run")
@@ -75,9 +76,7 @@ func TestRunIsTakenOverAfterSIGKILL(t *testing.T) {
 
 	require.EqualValues(t, 1, rdb.Del(t.Context(), "job").Val())
 	require.NoError(t, rdb.Publish(t.Context(), channel, 0).Err())
-	takenOver := survivor.reply()
-	require.GreaterOrEqual(t, takenOver, interrupted, "it runs the same due time, or one that has replaced it")
-	require.Greater(t, survivor.finish(), takenOver)
+	require.Equal(t, interrupted, survivor.reply(), "it runs the same due time")
 	require.NoError(t, survivor.stdin.Close())
 	require.NoError(t, survivor.wait())
 }

@@ -9,9 +9,10 @@ import (
 )
 
 // Run runs job at the times of a cron expression, in one of the processes that call it with the same name. It blocks
-// until ctx is canceled. A run that fails, is interrupted or is missed is made up for; [holdfast.Client.RunJob] has
+// until ctx is canceled, and then returns its error. A run that fails, is interrupted or is missed is made up for; [holdfast.Client.RunJob] has
 // the rules and the errors.
 //
+// If its context is canceled before the work is done, job must return an error: nil counts as success.
 // A run is repeated if its process dies after the work and before that is recorded. due is the same in every run for
 // one due time, so store it with the work, and do nothing if it is already there.
 //
@@ -22,7 +23,7 @@ import (
 //	@every 90s                        the multiples of 90 s since 1970
 //
 // A local time that a change of clocks skips is due right after the change, and one that it repeats is due once. A job that
-// runs in every hour, or more than twice within one, keeps its pace instead.
+// runs in every hour ignores both rules, and one that runs more than twice within an hour the second. Sunday is day 0.
 //
 // [AtMost], [StartWithin] and [LogTo] apply. Any other option, a bad expression or zone, and an expression that is never
 // due are holdfast.ErrInvalid.

@@ -24,6 +24,8 @@ import (
 const (
 	// redisRetry is the delay before a step that Redis failed is repeated.
 	redisRetry = time.Second
+	// failuresPerError is how many failures in a row are worth an error in the log. They take five minutes or more.
+	failuresPerError = 300
 	// longestSleep limits the harm of a clock that jumps, or that stops while the machine is suspended.
 	longestSleep = time.Hour
 	// earlyShare is the part of a long sleep by which it ends early. That covers the drift of clocks, and restores a
@@ -46,8 +48,8 @@ type process struct {
 	lock *lock.Lock
 	site hold.CallSite
 
-	awaited   time.Time // what it last slept for
-	succeeded time.Time // the due time of its last successful run, which may be unrecorded
+	awaited     time.Time // the due time that it last slept for
+	lastSuccess time.Time // the due time of its last successful run, which may be unrecorded
 }
 
 // Run takes part in running a job until ctx ends. Client.RunJob documents it.
@@ -63,21 +65,18 @@ func Run(ctx context.Context, l *lock.Lock, job Job, site hold.CallSite) error {
 	}
 	job.Logger = cmp.Or(job.Logger, obj.Svc.Log).With("name", l.Name())
 	p := &process{Job: job, lock: l, site: site}
-	var lastErr error
-	for hasWorked := false; ; {
+	for hasWorked, failures := false, 0; ; {
 		delay, err := p.step(ctx)
 		switch {
 		case err == nil:
-			hasWorked = true
+			hasWorked, failures = true, 0
 		case ctx.Err() != nil: // reported below
 		case script.MayPass(err, hasWorked), errors.Is(err, errs.ErrNotHeld), errors.Is(err, errs.ErrNotReplicated):
-			if delay = redisRetry; lastErr == nil {
-				p.Logger.Warn("holdfast: a job waits for Redis", "cause", err)
-			}
+			p.logRetry(failures, err)
+			delay, failures = redisRetry, failures+1
 		default:
 			return err
 		}
-		lastErr = err
 		select {
 		case <-time.After(delay):
 		case <-ctx.Done():
@@ -89,6 +88,15 @@ func Run(ctx context.Context, l *lock.Lock, job Job, site hold.CallSite) error {
 		if task.IsClosed(obj.Svc.Waits.Closed) {
 			return fmt.Errorf("%w: run %s", errs.ErrClosed, errs.Quote(l.Name()))
 		}
+	}
+}
+
+// logRetry reports a failed command, given how many have failed in a row before it.
+func (p *process) logRetry(failures int, err error) {
+	if failures == 0 {
+		p.Logger.Warn("holdfast: a job waits for Redis", "cause", err)
+	} else if failures%failuresPerError == 0 {
+		p.Logger.Error("holdfast: a job still waits for Redis, and can't run", "cause", err)
 	}
 }
 
@@ -133,7 +141,11 @@ func (p *process) look(ctx context.Context, holder string) (state, error) {
 	}
 	s := state{schedule(p.Next).plan(r, now), r, now, time.Now()}
 	if s.action == sleep {
-		p.awaited = s.at
+		p.awaited = p.Next(now)
+	}
+	if r.succeeded.After(now.Add(longestSleep)) {
+		p.Logger.Error("holdfast: a job has succeeded for a time in the future, and won't run before it; check the server's clock, then delete the record",
+			"due", r.succeeded, "record", recordKey(p.lock.Object()))
 	}
 	return s, nil
 }
@@ -156,7 +168,7 @@ func (p *process) register(h hold.Impl, s state) error {
 			p.Logger.Error("holdfast: Redis has lost the record of a job, so its last due time may not have run", "due", p.awaited)
 		}
 	}
-	r.next, r.backoff = s.at, 0
+	r.earliest, r.backoff = s.at, 0
 	return p.write(h, s, r)
 }
 

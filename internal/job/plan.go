@@ -23,14 +23,14 @@ type schedule func(after time.Time) time.Time
 // plan returns what a process with this schedule does about a record at the server's time now.
 func (next schedule) plan(r record, now time.Time) plan {
 	upcoming := next(later(now, r.succeeded))
-	if !r.exists() || upcoming.Before(r.next) {
+	if !r.exists() || upcoming.Before(r.earliest) {
 		return plan{register, upcoming}
 	}
-	due, isDue := next.latest(r.next, now)
+	due, isDue := next.latest(r.earliest, now)
 	if !isDue {
 		return plan{sleep, upcoming}
 	}
-	if retryAt := r.writtenAt.Add(r.backoff); due.Equal(r.next) && r.backoff > 0 && now.Before(retryAt) {
+	if retryAt := r.writtenAt.Add(r.backoff); due.Equal(r.earliest) && r.backoff > 0 && now.Before(retryAt) {
 		return plan{sleep, earlier(retryAt, upcoming)}
 	}
 	return plan{run, due}

@@ -27,9 +27,9 @@ type record struct {
 	version   int64
 	// succeeded is the last due time that succeeded. No time up to it is due again, even if the server's clock is set back.
 	succeeded time.Time
-	// next is the earliest time that may still be run. It keeps a new schedule from making up for times before it existed.
-	next time.Time
-	// backoff is the delay after the failed run of next, or 0 if that hasn't failed.
+	// earliest is the first time that may still be run. It keeps a new schedule from making up for times before it existed.
+	earliest time.Time
+	// backoff is the delay after the failed run of earliest, or 0 if that hasn't failed.
 	backoff time.Duration
 }
 
@@ -59,11 +59,11 @@ func read(ctx context.Context, lock *object.Object, holder string) (record, time
 		return record{}, time.UnixMicro(micros), nil
 	}
 	var r record
-	var writtenAt, succeeded, next int64
-	if _, err := fmt.Sscan(text, &writtenAt, &r.version, &succeeded, &next, &r.backoff); err != nil {
+	var writtenAt, succeeded, earliest int64
+	if _, err := fmt.Sscan(text, &writtenAt, &r.version, &succeeded, &earliest, &r.backoff); err != nil {
 		return record{}, time.Time{}, lock.Invalid("run", "the key %s isn't the record of a job; delete it, or use another name", errs.Quote(recordKey(lock)))
 	}
-	r.writtenAt, r.succeeded, r.next = time.UnixMicro(writtenAt), time.Unix(0, succeeded), time.Unix(0, next)
+	r.writtenAt, r.succeeded, r.earliest = time.UnixMicro(writtenAt), time.Unix(0, succeeded), time.Unix(0, earliest)
 	return r, time.UnixMicro(micros), nil
 }
 
@@ -73,7 +73,7 @@ func write(ctx context.Context, lock *object.Object, h hold.Impl, r record, keep
 	if err := h.EndedError(); err != nil { // its holder ID may have passed to another caller of this client
 		return err
 	}
-	fields := fmt.Sprint(r.succeeded.UnixNano(), r.next.UnixNano(), int64(r.backoff))
+	fields := fmt.Sprint(r.succeeded.UnixNano(), r.earliest.UnixNano(), int64(r.backoff))
 	call := script.NewCall(writeScript, scriptKeys(lock), h.Owner(), r.version+1, fields, keep.Milliseconds())
 	reply := lock.Svc.Send(ctx, call.Replicated(func(val any) bool { return val == int64(1) }))
 	switch {

@@ -20,36 +20,36 @@ var errGoexit = errors.New("the job called runtime.Goexit")
 // run calls the job for a due time, and records the outcome. An interrupted run leaves the record as it is.
 func (p *process) run(h hold.Impl, s state) {
 	due, r := s.at, s.record
-	if r.backoff > 0 && due.After(r.next) {
-		p.Logger.Error("holdfast: a job never succeeded for a due time, and the next one replaces it", "due", r.next.In(due.Location()), "next", due)
+	if r.backoff > 0 && due.After(r.earliest) {
+		p.Logger.Error("holdfast: a job never succeeded for a due time, and the next one replaces it", "due", r.earliest.In(due.Location()), "next", due)
 		r.backoff = 0
 	}
-	if late := s.now.Sub(due); p.StartWithin > 0 && late > p.StartWithin && !due.Equal(p.succeeded) {
+	if late := s.now.Sub(due); p.StartWithin > 0 && late > p.StartWithin && !due.Equal(p.lastSuccess) {
 		p.Logger.Error("holdfast: a job is skipped, because it is too late to start", "due", due, "late", late)
-		r.next, r.backoff = p.Next(due), 0
-		p.record(h, s, r)
+		r.earliest, r.backoff = p.Next(due), 0
+		p.storeOutcome(h, s, r)
 		return
 	}
 	var err error
-	if !due.Equal(p.succeeded) { // otherwise only the record is missing
+	if !due.Equal(p.lastSuccess) { // otherwise only the record is missing
 		var awaitReturn func()
 		awaitReturn, err = p.call(h.Context(), due)
 		defer awaitReturn()
 	}
 	switch {
 	case err == nil:
-		p.succeeded = due
-		r.succeeded, r.next, r.backoff = due, p.Next(due), 0
+		p.lastSuccess = due
+		r.succeeded, r.earliest, r.backoff = due, p.Next(due), 0
 	case errors.Is(context.Cause(h.Context()), errs.ErrLost):
 		p.Logger.Error("holdfast: a job lost its lock while it ran, and will run again", "due", due, "cause", context.Cause(h.Context()))
 		return
 	case h.Context().Err() != nil: // this process is stopping
 		return
 	default:
-		r.next, r.backoff = due, retries.After(r.backoff)
-		p.Logger.Warn("holdfast: a job failed", "due", due, "retry in", r.backoff, "cause", err)
+		r.earliest, r.backoff = due, retries.After(r.backoff)
+		p.Logger.Warn("holdfast: a job failed", "due", due, "retry_in", r.backoff, "cause", err)
 	}
-	p.record(h, s, r)
+	p.storeOutcome(h, s, r)
 }
 
 // call calls the job, and blocks until it returns or reaches AtMost. In the latter case, awaitReturn gives it the
@@ -82,9 +82,9 @@ func (p *process) call(ctx context.Context, due time.Time) (awaitReturn func(), 
 	}
 }
 
-// record writes the outcome of a run. It retries until the hold's context ends, because a release would let the job run again.
-func (p *process) record(h hold.Impl, s state, r record) {
-	for isFirst := true; ; isFirst = false {
+// storeOutcome writes the outcome of a run. It retries until the hold's context ends, because a release would let the job run again.
+func (p *process) storeOutcome(h hold.Impl, s state, r record) {
+	for failures := 0; ; failures++ {
 		err := p.write(h, s, r)
 		if err == nil {
 			return
@@ -93,9 +93,7 @@ func (p *process) record(h hold.Impl, s state, r record) {
 			p.Logger.Error("holdfast: the outcome of a job was not recorded, so it may run again", "due", s.at, "cause", err)
 			return
 		}
-		if isFirst {
-			p.Logger.Warn("holdfast: a job waits for Redis", "cause", err)
-		}
+		p.logRetry(failures, err)
 		task.Sleep(redisRetry, h.Context().Done())
 	}
 }

@@ -2,6 +2,7 @@ package jobs
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -90,7 +91,7 @@ func TestRunThatHangsIsRetriedAfterAtMost(t *testing.T) {
 
 func TestLongRunIsHealthyAndFollowedByTheLatestDueTime(t *testing.T) {
 	play(t, func(f *fleet) {
-		const duration = 11 * time.Minute
+		const duration = 61 * time.Minute
 		job := func(ctx context.Context, _ time.Time) error {
 			select {
 			case <-time.After(duration):
@@ -102,14 +103,14 @@ func TestLongRunIsHealthyAndFollowedByTheLatestDueTime(t *testing.T) {
 			f.start("*/5 * * * *", job, schedule.StartWithin(2*time.Minute))
 		}
 		r := f.requireRun(5*time.Minute, 5*time.Minute)
-		time.Sleep(10 * time.Minute)
+		time.Sleep(time.Hour)
 		waits, err := r.by.Waits(f.Ctx)
 		require.NoError(f, err)
 		require.Len(f, waits.Waits, 2)
 		for _, w := range waits.Waits {
 			require.True(f, w.Expected)
 		}
-		f.requireRun(15*time.Minute, r.at.Sub(f.begin)+duration)
+		f.requireRun(65*time.Minute, r.at.Sub(f.begin)+duration)
 		require.Empty(f, f.logged())
 	})
 }
@@ -204,5 +205,29 @@ func TestForeignValueInPlaceOfTheRecordIsInvalid(t *testing.T) {
 		err := schedule.Run(f.Ctx, f.Connect(), name, hourly, succeed)
 		require.ErrorIs(f, err, holdfast.ErrInvalid)
 		require.ErrorContains(f, err, recordKey)
+	})
+}
+
+func TestLongOutageIsLoggedAsAnError(t *testing.T) {
+	play(t, func(f *fleet) {
+		p := f.start(hourly, succeed)
+		f.sleepUntil(time.Minute)
+		f.Link(p.Client).Refuse(true)
+		f.Link(p.Client).Cut(false)
+		f.sleepUntil(time.Hour)
+		require.NotContains(f, f.logged(), "level=ERROR")
+		f.sleepUntil(90 * time.Minute)
+		require.Contains(f, f.logged(), `level=ERROR msg="holdfast: a job still waits for Redis`)
+	})
+}
+
+func TestRecordFromTheFutureIsLogged(t *testing.T) {
+	play(t, func(f *fleet) {
+		future := f.begin.Add(365 * day).UnixNano()
+		require.NoError(f, f.Admin.Set(f.Ctx, recordKey, fmt.Sprint(0, 1, future, future, 0), 0).Err())
+		f.start(hourly, fail)
+		f.sleepUntil(2 * time.Hour)
+		require.Empty(f, f.runs)
+		require.Contains(f, f.logged(), "record="+recordKey)
 	})
 }
