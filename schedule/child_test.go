@@ -104,7 +104,7 @@ func runEverySecond(client *holdfast.Client) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	orders := bufio.NewScanner(os.Stdin)
-	err := schedule.Run(ctx, client, "job", "@every 876000h", func(_ context.Context, due time.Time) error {
+	err := schedule.Run(ctx, client, "job", "@every 87600h", func(_ context.Context, due time.Time) error {
 		fmt.Println(due.Unix())
 		if !orders.Scan() {
 			cancel()
