@@ -81,7 +81,8 @@ type Client struct {
 // after closing the Client.
 //
 // rdb can be a *redis.Client, a failover client or a *redis.ClusterClient. A *redis.Ring is not supported: when a
-// shard fails, it moves keys to another shard, where a held lock appears to be free.
+// shard fails, it moves keys to another shard, where a held lock appears to be free. A *redis.MultiDBClient is
+// unsafe for the same reason. New accepts it, but logs an error, and [Client.Diagnose] reports it.
 //
 // rdb can also be a wrapper that embeds one of these clients, or returns it from a method
 // Unwrap() redis.UniversalClient. Commands go through the wrapper, except those for a particular node of a cluster.
@@ -122,6 +123,9 @@ func New(rdb redis.UniversalClient, opts ...Option) (*Client, error) {
 	}
 	c := newClient(rdb, nil, set)
 	c.server = dial.DescribeClient(rdb)
+	if script.IsMultiDB(rdb) {
+		c.services.Log.Error("holdfast: " + script.MultiDBProblem + "; " + script.MultiDBAdvice)
+	}
 	return c, nil
 }
 

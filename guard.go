@@ -20,6 +20,7 @@ import (
 //
 //   - [ErrLost] if the lock was lost before fn returned.
 //   - [ErrUncertain] if the release got no reply.
+//   - [ErrReleaseFailed] too, if fn has succeeded under the lock. Its result is then valid.
 func Guard[Req, Resp any](c *Client, key func(Req) string, fn func(context.Context, Req) (Resp, error), opts ...rlock.Option) func(context.Context, Req) (Resp, error) {
 	if c == nil || key == nil {
 		return GuardWith[Req, Resp](nil, fn, opts...)

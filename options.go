@@ -191,6 +191,17 @@ func WithClockTokens() Option {
 	return validOption(func(s *settings) { s.svc.ClockTokens = true })
 }
 
+// WithStringLocks lets the client share lock names with redsync, or with code that uses SET NX, during a rollout.
+// [Client.Lock], and multi locks and quorums of such locks, then treat a string that has a TTL as a busy lock. IsLocked
+// and TTL report it, and ForceUnlock leaves it and returns false. A string without a TTL is still [ErrInvalid], and so is any
+// string for the other kinds of lock.
+//
+// Such holders announce no release, so waiters poll quickly while one has the name. And the lock is freed after every
+// hold, so that they get turns. Both cost commands, so remove the option after the rollout. An ACL user needs TYPE.
+func WithStringLocks() Option {
+	return validOption(func(s *settings) { s.svc.StringLocks = true })
+}
+
 // WithTokenTTL makes fenced locks, elections and the shards of groups leave nothing in Redis. The key of a name's last
 // token, and an election's list of changes, expire after d without a holder. By default they never expire.
 // d must be at least 1 s, and values above a century are capped.

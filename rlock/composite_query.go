@@ -6,7 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
@@ -36,7 +36,8 @@ func (l *composite) IsLocked(ctx context.Context) (bool, error) {
 // IsHeld reports whether the caller, identified by ctx, holds all members of a MultiLock or a majority
 // of a QuorumLock.
 //
-// Errors are those of IsLocked, and ErrNoOwner if ctx derives from no hold and has no explicit owner.
+// Errors are those of IsLocked, and ErrNoOwner if ctx derives from no hold and has no explicit owner. For a member
+// that doesn't answer, it uses what the client knows, as [Locker.IsHeld] does.
 func (l *composite) IsHeld(ctx context.Context) (bool, error) {
 	n, err := l.HoldCount(ctx)
 	return n > 0, err
@@ -68,24 +69,19 @@ func nthLargest[T int | time.Duration](need int, values []T) T {
 	return values[need-1]
 }
 
-// queryMembers runs query on all members concurrently, and returns the successful results. If there are
-// too few, it also returns the members' errors, as ErrUnavailable if members didn't reply.
+// queryMembers runs query on all members concurrently, and returns their results, also those that came with an error. If
+// too few succeed, it also returns the members' errors, as ErrUnavailable if members didn't reply.
 func queryMembers[T any](
 	ctx context.Context, l *composite, op string, query func(Locker, context.Context) (T, error),
-) (results []T, err error) {
+) ([]T, error) {
 	if err := l.check(ctx, op); err != nil {
 		return nil, err
 	}
-	if ctx.Err() != nil {
-		return nil, l.errCanceled(ctx, op, nil)
-	}
-	var mu sync.Mutex
-	err = quorumError(l.need, forEachDetached(ctx, l.memberTimeout, len(l.members), func(ctx context.Context, i int) error {
-		result, err := query(l.members[i].lock, ctx)
-		if err == nil {
-			mu.Lock()
-			defer mu.Unlock()
-			results = append(results, result)
+	results := make([]T, len(l.members))
+	var replies atomic.Int32
+	err := quorumError(l.need, forEachDetached(ctx, l.memberTimeout, len(l.members), func(ctx context.Context, i int) (err error) {
+		if results[i], err = query(l.members[i].lock, ctx); err == nil {
+			replies.Add(1)
 		}
 		return err
 	}))
@@ -94,7 +90,7 @@ func queryMembers[T any](
 		err = l.errCanceled(ctx, op, nil)
 	case errors.Is(err, context.DeadlineExceeded), script.Temporary(err):
 		err = fmt.Errorf("%w: %s %s: %d of its %d members replied: %w",
-			errs.ErrUnavailable, op, errs.Quote(l.name), len(results), len(l.members), err)
+			errs.ErrUnavailable, op, errs.Quote(l.name), replies.Load(), len(l.members), err)
 	}
 	return results, err
 }

@@ -24,47 +24,53 @@ type Lock struct{ single }
 //
 // Deprecated: For this module only. Use holdfast.Client.Lock.
 func NewLock(s *core.Services, name string, opts ...LockOption) *Lock {
-	return &Lock{newSingle(s, plainKind, name, opts)}
+	return &Lock{newSingle(s, plainKindFor(s), name, opts)}
 }
 
 // PlainLock returns a lock for the patterns of package holdfast. Shutdown waits for its holder.
 //
 // Deprecated: For this module only. Use holdfast.Client.Lock.
 func PlainLock(s *core.Services, name string) *lock.Lock {
-	return lock.New(s, plainKind.ReleasedByHolder(), name, false)
+	return lock.New(s, plainKindFor(s).ReleasedByHolder(), name, false)
 }
 
 // plainKind describes a Lock. The other kinds of this package are modified copies of it.
-var plainKind = &lock.Kind{
-	ID:      "lock",
-	Mode:    lock.Write,
-	Channel: channel,
-	Acquire: func(a lock.Args) script.Call {
-		return script.NewCall(acquireScript, []string{a.Key},
-			a.Clients.Append(a.HolderID, a.Deadline, a.Lease.Milliseconds(), a.Writes)...)
-	},
-	Update: func(a lock.Args) script.Call {
-		return script.NewCall(updateScript, []string{a.Key}, a.HolderID, a.Deadline, a.Lease.Milliseconds(), a.Writes)
-	},
-	Release: func(a lock.Args) script.Call {
-		return script.NewCall(releaseScript, []string{a.Key}, a.Clients.Append(a.HolderID, a.Channel, a.ReservedUntil)...)
-	},
-	ForceRelease: func(a lock.Args) script.Call {
-		return script.NewCall(forceScript, []string{a.Key}, a.Holders[0], a.Channel, a.Deadline)
-	},
-	Transfer: func(a lock.Args) script.Call {
-		return script.NewCall(transferScript, []string{a.Key},
-			a.HolderID, a.ToHolderID, a.Deadline, a.Lease.Milliseconds(), a.FirstSeq)
-	},
-	Holders: func(key string) script.Call { return script.NewCall(holdersScript, []string{key}) },
-	Renewal: lease.RenewBy(renewScript),
-	IsHeld: func(ctx context.Context, r *script.Runner, key, holder string) (bool, error) {
-		if holder != "" {
-			return script.Get(ctx, r, redis.NewBoolCmd(ctx, "hexists", key, holder))
-		}
-		n, err := script.Get(ctx, r, redis.NewIntCmd(ctx, "hlen", key))
-		return n > 0, err
-	},
+var plainKind = plainKindOf(plainScripts{acquireScript, updateScript, releaseScript, forceScript, transferScript, holdersScript})
+
+type plainScripts struct{ acquire, update, release, force, transfer, holders *script.Script }
+
+func plainKindOf(s plainScripts) *lock.Kind {
+	return &lock.Kind{
+		ID:      "lock",
+		Mode:    lock.Write,
+		Channel: channel,
+		Acquire: func(a lock.Args) script.Call {
+			return script.NewCall(s.acquire, []string{a.Key},
+				a.Clients.Append(a.HolderID, a.Deadline, a.Lease.Milliseconds(), a.Writes)...)
+		},
+		Update: func(a lock.Args) script.Call {
+			return script.NewCall(s.update, []string{a.Key}, a.HolderID, a.Deadline, a.Lease.Milliseconds(), a.Writes)
+		},
+		Release: func(a lock.Args) script.Call {
+			return script.NewCall(s.release, []string{a.Key}, a.Clients.Append(a.HolderID, a.Channel, a.ReservedUntil)...)
+		},
+		ForceRelease: func(a lock.Args) script.Call {
+			return script.NewCall(s.force, []string{a.Key}, a.Holders[0], a.Channel, a.Deadline)
+		},
+		Transfer: func(a lock.Args) script.Call {
+			return script.NewCall(s.transfer, []string{a.Key},
+				a.HolderID, a.ToHolderID, a.Deadline, a.Lease.Milliseconds(), a.FirstSeq)
+		},
+		Holders: func(key string) script.Call { return script.NewCall(s.holders, []string{key}) },
+		Renewal: lease.RenewBy(renewScript),
+		IsHeld: func(ctx context.Context, r *script.Runner, key, holder string) (bool, error) {
+			if holder != "" {
+				return script.Get(ctx, r, redis.NewBoolCmd(ctx, "hexists", key, holder))
+			}
+			n, err := script.Get(ctx, r, redis.NewIntCmd(ctx, "hlen", key))
+			return n > 0, err
+		},
+	}
 }
 
 //go:embed *.lua
@@ -128,11 +134,11 @@ func (l *single) ForceUnlock(ctx context.Context) (bool, error) { return l.lock.
 func (l *single) IsLocked(ctx context.Context) (bool, error) { return l.lock.IsLocked(ctx) }
 
 // IsHeld reports whether ctx derives from a hold of the lock, or has an explicit owner that holds it.
-// See [Locker.IsHeld] for the errors.
+// Together with an error it returns what the client knows; see [Locker.IsHeld].
 func (l *single) IsHeld(ctx context.Context) (bool, error) { return l.lock.IsHeld(ctx) }
 
 // HoldCount returns the number of holds, including re-entries, if IsHeld would report true. Otherwise
-// it returns 0. See [Locker.HoldCount] for the errors.
+// it returns 0. Together with an error it returns what the client knows; see [Locker.IsHeld].
 func (l *single) HoldCount(ctx context.Context) (int, error) { return l.lock.HoldCount(ctx) }
 
 // TTL returns the time until the lock expires unless it is renewed. The result is 0 if the lock is

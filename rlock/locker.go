@@ -2,7 +2,6 @@ package rlock
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
@@ -78,11 +77,15 @@ type Locker interface {
 
 	// IsHeld reports whether ctx derives from a hold of the lock, or has an explicit owner that holds it.
 	//
+	// An answer from Redis wins. Without one, as in an outage or if ctx is done, IsHeld returns an error
+	// together with what the client knows: true until the lease ends. So a caller that ignores the error
+	// still unlocks.
+	//
 	// Errors are those of IsLocked, and ErrNoOwner if ctx derives from no hold and has no explicit owner.
 	IsHeld(ctx context.Context) (bool, error)
 
 	// HoldCount returns the number of holds, including re-entries, if IsHeld would report true.
-	// Otherwise it returns 0. Errors are those of IsHeld.
+	// Otherwise it returns 0. Errors are those of IsHeld, and likewise come with what the client knows.
 	HoldCount(ctx context.Context) (int, error)
 
 	// TTL returns the time until the lock expires unless it is renewed. The result is 0 if the lock
@@ -97,11 +100,13 @@ type Locker interface {
 	//   - Those of Lock. In that case fn is not called.
 	//   - The error from fn, joined with the error from Unlock. The result matches ErrLost if the
 	//     hold was lost before fn returned.
+	//   - ErrReleaseFailed, together with the error from Unlock, if fn has succeeded under the lock
+	//     and only the release failed. Don't repeat the work.
 	Do(ctx context.Context, fn func(ctx context.Context) error, opts ...Option) error
 }
 
 // do implements Do for any Locker. A Do method must call it directly, or the call site is wrong.
-func do(ctx context.Context, l Locker, fn func(ctx context.Context) error, opts []Option) (err error) {
+func do(ctx context.Context, l Locker, fn func(ctx context.Context) error, opts []Option) error {
 	if fn == nil {
 		return errs.Invalid("run under lock %s: the function is nil", errs.Quote(l.Name()))
 	}
@@ -109,10 +114,5 @@ func do(ctx context.Context, l Locker, fn func(ctx context.Context) error, opts 
 	if err != nil {
 		return err
 	}
-	defer func() {
-		if uerr := h.Unlock(ctx); uerr != nil {
-			err = errors.Join(err, uerr)
-		}
-	}()
-	return fn(h.Context())
+	return hold.Do(h.Context(), fn, func() error { return h.Unlock(ctx) })
 }

@@ -137,7 +137,7 @@ func (l *MultiLock) TryLock(ctx context.Context, opts ...Option) (*Hold, error) 
 
 // Do acquires all members as Lock does, calls fn with the hold's Context, and releases them, even if
 // fn panics. If Lock fails, Do returns its error and doesn't call fn. Otherwise it returns the error
-// from fn, joined with the error from Unlock.
+// from fn, joined with the error from Unlock. That matches ErrReleaseFailed if only the release failed.
 func (l *MultiLock) Do(ctx context.Context, fn func(ctx context.Context) error, opts ...Option) error {
 	return do(ctx, l, fn, opts)
 }

@@ -29,8 +29,11 @@ func Kind(id string) *lock.Kind { return kinds[id] }
 //
 // Deprecated: For this module only. Use holdfast.Client.Resume.
 func Resume(ctx context.Context, s *core.Services, kind *lock.Kind, h hold.Handle, opts ...Option) (*Hold, error) {
-	if kind == fencedKind {
+	switch kind {
+	case fencedKind:
 		kind = FencedKind(s, "")
+	case plainKind:
+		kind = plainKindFor(s)
 	}
 	return asHold(lock.New(s, kind, string(h.Name), false).Resume(ctx, h, opts...))
 }

@@ -60,8 +60,8 @@ func (e *Expirable) TryAcquire(ctx context.Context, opts ...Option) (*Permit, er
 //
 // If [Expirable.Acquire] fails, Do returns its error without calling fn. Otherwise it returns fn's error
 // joined with the error of the release, which is ErrLost if the permit was lost before fn returned.
-// If fn is nil, Do returns ErrInvalid.
-func (e *Expirable) Do(ctx context.Context, fn func(ctx context.Context) error, opts ...Option) (err error) {
+// If fn has succeeded and only the release failed, that matches ErrReleaseFailed. If fn is nil, Do returns ErrInvalid.
+func (e *Expirable) Do(ctx context.Context, fn func(ctx context.Context) error, opts ...Option) error {
 	if fn == nil {
 		return errs.Invalid("run with a permit of %s: the function is nil: pass the work to do", errs.Quote(e.Name()))
 	}
@@ -69,8 +69,7 @@ func (e *Expirable) Do(ctx context.Context, fn func(ctx context.Context) error, 
 	if err != nil {
 		return err
 	}
-	defer func() { err = joinErrors(err, p.Release(ctx)) }()
-	return fn(p.Context())
+	return hold.Do(p.Context(), fn, func() error { return p.Release(ctx) })
 }
 
 // joinErrors is like errors.Join, but does not wrap a single error.

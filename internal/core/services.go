@@ -43,6 +43,8 @@ type Services struct {
 	ClockTokens bool
 	// TokenTTL is how long the key of a fencing token outlives its lock; 0 means forever. It implies ClockTokens.
 	TokenTTL time.Duration
+	// StringLocks makes plain locks treat a string with a TTL as a busy lock.
+	StringLocks bool
 	// MapName maps a name to its key.
 	MapName func(string) string
 	Log     *slog.Logger

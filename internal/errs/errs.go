@@ -16,6 +16,7 @@ var (
 	ErrNotHeld       = errors.New("holdfast: not held")
 	ErrLost          = errors.New("holdfast: hold lost")
 	ErrReleased      = errors.New("holdfast: hold released")
+	ErrReleaseFailed = errors.New("holdfast: the work is done, and only the release failed")
 	ErrNoOwner       = errors.New("holdfast: context carries no owner")
 	ErrReentry       = errors.New("holdfast: owner holds it already")
 	ErrUpgrade       = errors.New("holdfast: a reader can't become the writer")

@@ -8,6 +8,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/sched"
 	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 // onAcquireReplyLocked handles the outcome of an acquire.
@@ -73,6 +74,9 @@ func (e *entry) onGrantedLocked(now time.Time, c *command, sentAt time.Time, res
 		}
 		slice := e.active.contention.slice(now, e.svc.Runner.RoundTrip())
 		if c.line.id == lineExclusive && !req.blocks && c.args.Clients.Mode != sched.Wait { // it wasn't this client's turn
+			slice = 0
+		}
+		if req.kind.SharesWithStrings { // those who poll for a string need to find the lock free
 			slice = 0
 		}
 		e.claim.acquired(now, req, holderID, max(c.args.Lease, res.ttl), slice)
@@ -180,11 +184,23 @@ func (e *entry) onBusyLocked(now time.Time, c *command, res result) {
 			ttl = -1
 		}
 		interval, ttl = l.contender.Await(now, c.args.name(), res.clients, ttl), -1
+		if res.isString {
+			interval = min(interval, stringPoll(res.clients.Place))
+		}
 	}
 	if l.ticket != nil && res.clients.Place <= sched.Front { // the first writer's ticket keeps readers out for all
 		interval = min(interval, e.heartbeatInterval(kind.Queue))
 	}
 	l.attemptAfter(now, interval, ttl)
+}
+
+// stringPoll returns the delay before the next attempt while another library holds the lock. Clients behind the front
+// poll only in case it has failed.
+func stringPoll(place sched.Place) time.Duration {
+	if place > sched.Front {
+		return task.Jitter(time.Second)
+	}
+	return task.Jitter(20 * time.Millisecond)
 }
 
 // onAcquireErrorLocked handles an acquire that got no reply, or an error reply.

@@ -24,7 +24,7 @@ type DirectCall func(key string, deadline int64) script.Call
 // remove the next holder.
 func (l *Lock) ForceUnlock(ctx context.Context) (bool, error) {
 	const op = "force unlock"
-	holders, err := l.holders(ctx, op)
+	holders, _, err := l.holders(ctx, op)
 	if err != nil || len(holders) == 0 {
 		return false, err
 	}
@@ -64,14 +64,14 @@ func (l *Lock) applyForce(holders []string, reply script.Reply) bool {
 	return true
 }
 
-// holders returns the holder IDs in Redis.
-func (l *Lock) holders(ctx context.Context, op string) (holders []string, err error) {
+// holders returns the holder IDs in Redis, or reports that another library holds the lock.
+func (l *Lock) holders(ctx context.Context, op string) (holders []string, isString bool, err error) {
 	reply, err := l.obj.ReadScript(ctx, op, time.Now().Add(l.svc.CommandTimeout), l.kind.Holders(l.obj.RedisKey()).ReadOnly())
 	if err != nil {
-		return nil, err
+		return nil, false, err
 	}
 	if parseDirect(reply).code == codeWrongLayout {
-		return nil, l.obj.WrongTypeError(ctx, nil)
+		return nil, false, l.obj.WrongTypeError(ctx, nil)
 	}
 	list, _ := reply.Val.([]any)
 	for _, element := range list {
@@ -80,11 +80,11 @@ func (l *Lock) holders(ctx context.Context, op string) (holders []string, err er
 			continue
 		}
 		if !isHolderID(field) {
-			return nil, l.obj.WrongTypeError(ctx, nil)
+			return nil, false, l.obj.WrongTypeError(ctx, nil)
 		}
 		holders = append(holders, field)
 	}
-	return holders, nil
+	return holders, parseDirect(reply).isString, nil
 }
 
 // MarkLost ends this client's holds if its holder ID is among holders, which are gone from Redis. how follows

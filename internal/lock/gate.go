@@ -7,7 +7,10 @@ import "context"
 // Holder returns a holder ID that the lock has in Redis, or "" if it is free. It changes nothing, so it doesn't
 // disturb the clients that wait.
 func (l *Lock) Holder(ctx context.Context) (string, error) {
-	holders, err := l.holders(ctx, "query")
+	holders, isString, err := l.holders(ctx, "query")
+	if isString {
+		return "another library", nil
+	}
 	if len(holders) == 0 {
 		return "", err
 	}

@@ -47,6 +47,7 @@ type Kind struct {
 	// Holders lists the holder IDs in Redis: {codeOK, server time, holder ID, …}.
 	Holders func(key string) script.Call
 	// IsHeld reports whether holderID holds the lock in this mode. An empty holderID matches any holder.
+	// It is nil with SharesWithStrings.
 	IsHeld func(ctx context.Context, r *script.Runner, key, holderID string) (bool, error)
 
 	// ExtraKeys returns the other keys that the scripts use, for error texts. It may be nil.
@@ -58,6 +59,8 @@ type Kind struct {
 	TokenKey func(key string) string
 	// HolderReleases means that a holder always releases after its context ends, so Shutdown only cancels it.
 	HolderReleases bool
+	// SharesWithStrings means that the scripts may reply codeString.
+	SharesWithStrings bool
 	// Queue is set if waiters queue in Redis.
 	Queue *Queue
 }

@@ -2,6 +2,7 @@ package lock
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast/internal/core"
+	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/object"
 	"github.com/holdfast-go/holdfast/internal/owner"
 	"github.com/holdfast-go/holdfast/internal/script"
@@ -19,6 +21,10 @@ func (l *Lock) IsLocked(ctx context.Context) (bool, error) { return l.isHeldBy(c
 
 // isHeldBy reports whether holderID holds the lock in Redis. An empty holderID matches any holder.
 func (l *Lock) isHeldBy(ctx context.Context, holderID string) (bool, error) {
+	if l.kind.SharesWithStrings {
+		holders, isString, err := l.holders(ctx, "query")
+		return slices.Contains(holders, holderID) || holderID == "" && (isString || len(holders) > 0), err
+	}
 	return object.Read(ctx, l.obj, "query", func(ctx context.Context) (bool, error) {
 		return l.kind.IsHeld(ctx, l.svc.Runner, l.obj.RedisKey(), holderID)
 	})
@@ -31,25 +37,35 @@ func (l *Lock) IsHeld(ctx context.Context) (bool, error) {
 }
 
 // HoldCount returns the number of nested holds that ctx belongs to. It counts them in memory, and checks in
-// Redis that the lock is still held.
+// Redis that the lock is still held. Without an answer, it returns the count together with the error.
 func (l *Lock) HoldCount(ctx context.Context) (int, error) {
 	scope, err := l.scopeOf(ctx, "query")
 	if err != nil {
 		return 0, err
 	}
-	e := l.ref()
-	defer e.unref()
-	e.lock()
-	e.expireLocked(time.Now())
-	count, holderID := e.holdCountLocked(scope, l.kind.Mode), e.claim.holderID
-	e.unlock()
+	count, holderID := l.localCount(scope)
 	if count == 0 {
 		return 0, l.obj.ValidateOpen(ctx, "query")
 	}
-	if held, err := l.isHeldBy(ctx, holderID); err != nil || !held {
+	switch held, err := l.isHeldBy(ctx, holderID); {
+	case held:
+		return count, nil
+	case err == nil, errors.Is(err, errs.ErrInvalid): // the key has another type
 		return 0, err
+	default:
+		count, _ = l.localCount(scope) // the lease may have ended meanwhile
+		return count, err
 	}
-	return count, nil
+}
+
+// localCount returns how many live holds scope belongs to, and their holder ID.
+func (l *Lock) localCount(scope *owner.Scope) (count int, holderID string) {
+	e := l.ref()
+	defer e.unref()
+	e.lock()
+	defer e.unlock()
+	e.expireLocked(time.Now())
+	return e.holdCountLocked(scope, l.kind.Mode), e.claim.holderID
 }
 
 // TTL returns the key's time to live: 0 if it doesn't exist, negative if it has no expiry.

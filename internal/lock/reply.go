@@ -21,6 +21,7 @@ const (
 	codeSuperseded     replyCode = 4 // a later command of this client has run already
 	codeWrongLayout    replyCode = 5 // the key is a hash, but not of this kind of lock
 	codeBadToken       replyCode = 6 // the token key holds no token that can grow
+	codeString         replyCode = 7 // another library holds it; parseList replaces this code
 )
 
 // result is a parsed reply.
@@ -31,6 +32,7 @@ type result struct {
 	subscribers int           // that a release notified; negative if PUBLISH was denied
 	token       int64
 	holderID    string // of a busy lock, if the script knows it
+	isString    bool   // another library holds the lock, and won't announce its release
 
 	// The fifth element is one of these, if the reply has no sixth.
 	writerWaits bool         // after a read-write lock's grant or update
@@ -87,6 +89,11 @@ func parseList(reply script.Reply, kind commandKind) result {
 			text, _ := id.(string)
 			res.missing = append(res.missing, text)
 		}
+	}
+	if res.isString = res.code == codeString; res.isString && kind == cmdAcquire {
+		res.code = codeBusy
+	} else if res.isString {
+		res.code = codeNotHeld
 	}
 	if res.holderID != "" && !isHolderID(res.holderID) {
 		res.code = codeWrongLayout

@@ -155,7 +155,10 @@ func (r *Runner) sendAlone(ctx context.Context, c *Call, cmd command) error {
 		defer cancel()
 		ctx = bound
 	}
-	return r.rdb.Process(ctx, cmd)
+	if c.Inline { // it fails quickly, and looking at the pool would slow the fast path
+		return r.rdb.Process(ctx, cmd)
+	}
+	return r.process(ctx, c.keys[0], cmd)
 }
 
 // errEmptyReply means that a go-redis hook or a proxy suppressed an error. No script of this module returns nil.

@@ -89,7 +89,7 @@ func (r *Runner) refuseReplica(ctx context.Context) error {
 		ctx, cancel := r.sendContext(context.WithoutCancel(ctx))
 		defer cancel()
 		hello := command{redis.NewCmd(ctx, "hello")}
-		hello.SetErr(r.rdb.Process(ctx, hello))
+		hello.SetErr(r.process(ctx, "", hello))
 		r.recordRole(roleOf(hello))
 		if r.knownRole() == roleReplica {
 			return nil, errWritableReplica
@@ -160,7 +160,7 @@ func (r *Runner) read(ctx context.Context, key string, cmd redis.Cmder) error {
 	case r.readsFromReplicas():
 		return r.readFromShardPrimary(ctx, key, cmd)
 	case r.knownRole() == roleHidden:
-		return r.rdb.Process(ctx, cmd)
+		return r.process(ctx, key, cmd)
 	}
 	sentAt := time.Now()
 	got := readWithRole(ctx, r.rdb.Pipeline(), cmd)

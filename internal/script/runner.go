@@ -51,6 +51,7 @@ type Runner struct {
 	sharding      atomic.Int32 // a Sharding; Auto until the cluster has been queried
 	failures      atomic.Int32 // failure bits of all commands since the last reply
 	lastWasFast   atomic.Bool  // the last command got its reply within fastReply
+	poolWasBusy   atomic.Bool  // at the last command that was sent alone
 	stalled       atomic.Bool  // a grace period has expired since the last reply
 	roundTrip     atomic.Int64 // a time.Duration; see observeRoundTrip
 	lastRoundTrip atomic.Int64 // a time.Duration: that of the last successful command

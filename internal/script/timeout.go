@@ -23,7 +23,7 @@ func (r *Runner) canBound() bool { return r.bounded && r.cfg.Replicas.N == 0 }
 func (r *Runner) CanSendInline() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.lastWasFast.Load() && r.canBound() && len(r.laneLocked("").inFlight) == 0
+	return r.lastWasFast.Load() && !r.poolWasBusy.Load() && r.canBound() && len(r.laneLocked("").inFlight) == 0
 }
 
 // hasOwnTimeout reports whether the call has a short timeout. Such a call never waits for a batch.

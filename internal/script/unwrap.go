@@ -1,6 +1,7 @@
 package script
 
 import (
+	"fmt"
 	"reflect"
 	"strings"
 
@@ -17,6 +18,9 @@ const maxWrappers = 16
 // fields and the method Unwrap() redis.UniversalClient. If they lead to no go-redis client, it returns rdb.
 func Unwrap(rdb redis.UniversalClient) redis.UniversalClient {
 	for inner, depth := rdb, 0; !errs.IsNil(inner) && depth < maxWrappers; depth++ {
+		if isMultiDB(inner) {
+			return inner
+		}
 		switch c := inner.(type) {
 		case *redis.Client, *redis.ClusterClient, *redis.Ring, *redis.AutoPipeliner:
 			return inner
@@ -72,4 +76,18 @@ func HidesShards(rdb redis.UniversalClient) (hides bool) {
 func IsFailover(rdb redis.UniversalClient) bool {
 	c, ok := Unwrap(rdb).(*redis.Client)
 	return ok && c.Options().Addr == "FailoverClient" // the placeholder that go-redis uses
+}
+
+// The problem with a MultiDBClient, and its remedy.
+const (
+	MultiDBProblem = "a *redis.MultiDBClient fails over between separate databases, so two processes can hold the same lock"
+	MultiDBAdvice  = "give holdfast its own client for one of the databases"
+)
+
+// IsMultiDB reports whether rdb is or wraps a MultiDBClient.
+func IsMultiDB(rdb redis.UniversalClient) bool { return isMultiDB(Unwrap(rdb)) }
+
+// isMultiDB compares the name, because the type is newer than the go-redis that this module requires.
+func isMultiDB(rdb redis.UniversalClient) bool {
+	return fmt.Sprintf("%T", rdb) == "*redis.MultiDBClient"
 }

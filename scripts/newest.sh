@@ -1,0 +1,15 @@
+#!/usr/bin/env bash
+# Runs the tests of the root module on the newest go-redis, including those with the build tag "newest". go.mod names
+# the oldest supported version, and stays as it is.
+#
+#   scripts/newest.sh [go test flags]
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+
+tmp=$(mktemp -d)
+trap 'rm -rf "$tmp"' EXIT
+cp go.mod go.sum "$tmp"
+export GOWORK=off
+go get -modfile "$tmp/go.mod" github.com/redis/go-redis/v9@latest
+go list -modfile "$tmp/go.mod" -m github.com/redis/go-redis/v9
+go test -modfile "$tmp/go.mod" -tags newest -race=false -count=1 -timeout 10m "$@" ./...
