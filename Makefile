@@ -31,7 +31,7 @@ liveness: ## check over 5,000 random WORKLOADS from seed FIRST that nothing stan
 simulate-faults: ## check that the tests and the simulation detect known bugs, one patch at a time; FOR=1m limits the histories for each
 	@scripts/faults.sh
 
-load: ## test every primitive under steady load, a blip and overload, in fake time; RUN=fair/overload selects
+load: ## test locks, semaphores, limiters and quotas under steady load, a blip and overload, in fake time; RUN=fair/overload selects
 	@go test -count=1 -v -run '^TestLoad$$/$(RUN)' ./integration/simulation/load
 
 topologies: ## run the contract and fault tests of every lock kind on every topology; CI covers only a cluster

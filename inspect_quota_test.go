@@ -46,7 +46,7 @@ func TestInspectShowsAQuotaWithItsPauseAndWaiters(t *testing.T) {
 
 	i, err := c.Inspect(ctx, "api")
 	require.NoError(t, err)
-	require.Regexp(t, `^"api": quota, paused for (1h|59m)\S+; all: 1 of 5, resets in \d+ days; tokens: 40 of 100, resets in (40h|39h)\S+, expires in`, i.String())
+	require.Regexp(t, `^"api": quota, paused for (1h|59m)\S+; all: 1 of 5, resets in \d+ days; tokens: 40 of 100, resets in (40h|39h)[^,]+$`, i.String())
 	require.InDelta(t, time.Hour, i.PausedUntil.Sub(i.At), float64(redistest.Hang))
 	require.False(t, i.Held() || i.IsStuck())
 	text, err := json.Marshal(i)
@@ -108,7 +108,7 @@ func TestSemaphoreWithoutACounterIsFoundAndHasNoCount(t *testing.T) {
 	}
 	i, err := c.Inspect(t.Context(), "a:x")
 	require.NoError(t, err)
-	require.Equal(t, `"a:x": expirable semaphore, 1 permits out`, i.String())
+	require.Equal(t, `"a:x": expirable semaphore, 1 permit in use`, i.String())
 	require.Zero(t, i.Value)
 	text, err := json.Marshal(i)
 	require.NoError(t, err)

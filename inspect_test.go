@@ -144,7 +144,7 @@ func TestInspectReadsRedisson(t *testing.T) {
 		"expirable semaphore": {
 			keys: []string{"set @ 2"}, zkey: "{@}:timeout",
 			zset: map[string]float64{id('a'): 922337203685477, id('b'): float64(now.Add(time.Hour).UnixMilli()), id('c'): float64(now.Add(-time.Minute).UnixMilli())},
-			kind: holdfast.KindExpirable, summary: "expirable semaphore, 3 free, 2 permits out",
+			kind: holdfast.KindExpirable, summary: "expirable semaphore, 3 free, 2 permits in use",
 			check: func(i holdfast.Info) {
 				require.Equal(t, []holdfast.HeldPermit{{ID: hex('b'), Expires: time.UnixMilli(now.Add(time.Hour).UnixMilli())}, {ID: hex('a')}}, i.Permits)
 				require.True(t, i.Held())

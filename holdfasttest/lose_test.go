@@ -61,7 +61,7 @@ func TestSemaphoreWithALimitIsListedAndCanBeLost(t *testing.T) {
 			}
 			return all
 		}
-		require.Equal(t, []string{`"e": expirable semaphore, 1 permits out`}, listed())
+		require.Equal(t, []string{`"e": expirable semaphore, 1 permit in use`}, listed())
 
 		lost, err := s.Lose(ctx, "e")
 		require.NoError(t, err)

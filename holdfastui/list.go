@@ -74,7 +74,8 @@ func (r row) Problem() string {
 // list is one page of the table of names, with the totals of all pages.
 type list struct {
 	Rows       []row
-	Stuck      []row // of all pages, and also names that the filter excludes
+	Stuck      []row          // of all pages, and also names that the filter excludes
+	Oldest     *holdfast.Info // the name with the oldest hold, other than that of a leader or a job; nil if no age is known
 	Incomplete bool
 	Err        error
 	Age        time.Duration // of the scan, if it is stale
@@ -171,6 +172,9 @@ func (l *list) count(r row) {
 	case statusStuck:
 		l.StuckCount++
 		l.Stuck = append(l.Stuck, r)
+	}
+	if len(r.LongHolds) > 0 && !r.LongHolds[0].Expected && (l.Oldest == nil || r.Age() > l.Oldest.Age()) {
+		l.Oldest = r.Info
 	}
 	if r.Held() {
 		l.Held++

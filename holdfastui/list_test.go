@@ -1,6 +1,7 @@
 package holdfastui
 
 import (
+	"context"
 	"fmt"
 	"html"
 	"net/http"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
+	"github.com/holdfast-go/holdfast/relection"
 )
 
 // patientHandler returns a handler whose scans finish on a stalled machine too.
@@ -152,4 +154,31 @@ func TestLinksOfMappedKeysOpenTheirLocks(t *testing.T) {
 	c := open(t, redistest.For(t).URL(), holdfast.WithNameMapper(func(name string) string { return fmt.Sprintf("%x", name) }))
 	lock(t, c, "mapped")
 	require.Regexp(t, `(?s)with a name mapper.*held by`, get(patientHandler(c), fmt.Sprintf("/?lock=%x", "mapped")))
+}
+
+func TestSummaryNamesTheOldestHoldButNoLeader(t *testing.T) {
+	t.Parallel()
+	c := connect(t, redistest.For(t).URL())
+	var calls sync.WaitGroup
+	t.Cleanup(calls.Wait)
+	calls.Go(func() { // until the test ends
+		_ = c.Election("importer").Run(t.Context(), func(ctx context.Context, _ relection.Term) error { <-ctx.Done(); return nil })
+	})
+	h := patientHandler(c)
+	await(t, h, "/", "<td>election</td>")
+	_, err := c.ExpirableSemaphore("tenant").WithLimit(1).Acquire(t.Context())
+	require.NoError(t, err)
+	page := await(t, h, "/", `(?s).*The oldest hold is of <a [^>]*>tenant</a>, by .*`)[0]
+	require.Contains(t, page, "Calls that don't wait")
+	require.NotContains(t, page, "Who waits for whom")
+}
+
+func TestCallThatWaitsForItsOwnHoldIsShown(t *testing.T) {
+	t.Parallel()
+	c := connect(t, redistest.For(t).URL())
+	lock(t, c, "n")
+	var calls sync.WaitGroup
+	t.Cleanup(calls.Wait)
+	calls.Go(func() { _, _ = c.Lock("n").Lock(t.Context()) }) // until the test ends
+	await(t, patientHandler(c), "/?lock=n", `(?s), may be waiting for itself.*in the same process`)
 }

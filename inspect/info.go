@@ -7,6 +7,7 @@ package inspect
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -67,7 +68,7 @@ type Info struct {
 	QueueLen int
 	// QueuedClients is the number of clients that are queued for a plain, fenced or write lock, a semaphore or a rate
 	// limiter, however many calls wait in each. A client that has died counts for up to three of its poll intervals.
-	// Redisson, releases up to bdda5fd, and clients without the queue's ACL permissions show only in Listeners.
+	// Redisson, releases without the queue, and clients without the queue's ACL permissions show only in Listeners.
 	QueuedClients int
 	// Writers and Readers list who waits for a read-write lock, with one element for all such callers of a client.
 	// Redisson's waiters are not included.
@@ -100,6 +101,8 @@ type Info struct {
 	Watchers int64
 	// HoldEnded means that the reports have a hold that Redis no longer has.
 	HoldEnded bool
+
+	isElection bool
 }
 
 // Limit is the maximum length of each list in an Info.
@@ -171,6 +174,14 @@ type Rate struct {
 // counts as held (see Holder.Done).
 func (i Info) Held() bool { return i.HolderCount > 0 || i.PermitCount > 0 }
 
+// KindName returns the kind for people to read. It calls an election an election, although its Kind is FencedLock.
+func (i Info) KindName() string {
+	if i.isElection && i.Kind == FencedLock {
+		return "election"
+	}
+	return string(i.Kind)
+}
+
 // IsLock reports whether i describes a lock of any kind.
 func (i Info) IsLock() bool {
 	switch i.Kind {
@@ -191,7 +202,7 @@ func (i Info) hasCount() bool {
 
 // String returns a one-line summary.
 func (i Info) String() string {
-	return fmt.Sprintf("%s: %s", errs.Quote(i.Name), strings.Join(append([]string{string(i.Kind)}, i.Details()...), ", "))
+	return fmt.Sprintf("%s: %s", errs.Quote(i.Name), strings.Join(append([]string{i.KindName()}, i.Details()...), ", "))
 }
 
 // Details returns the parts of the summary that follow the kind in [Info.String].
@@ -230,8 +241,10 @@ func (i Info) Details() []string {
 			add("%d %sers", i.HolderCount, strings.TrimSuffix(i.Mode, "e"))
 		}
 	}
-	if i.PermitCount > 0 {
-		add("%d permits out", i.PermitCount)
+	if i.PermitCount == 1 {
+		add("1 permit in use")
+	} else if i.PermitCount > 1 {
+		add("%d permits in use", i.PermitCount)
 	}
 	if len(i.LongHolds) > 0 && i.HolderCount == 1 {
 		add("age %v", roundAge(i.Age()))
@@ -254,6 +267,8 @@ func (i Info) Details() []string {
 		add("DEADLOCK")
 	} else if len(i.Deadlocks) > 0 {
 		add("possible deadlock")
+	} else if slices.ContainsFunc(i.SlowWaits, SlowWait.mayWaitForItself) {
+		add("may be waiting for itself")
 	}
 	switch {
 	case i.Kind == Quota: // its key expires with the last usage, which says nothing about a limit

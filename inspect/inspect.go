@@ -62,6 +62,7 @@ func call(key string) script.Call {
 			keys.Private(key, "opened"),
 			queue,
 			queue + ":tickets",
+			keys.Private(key, "leader"),
 		},
 		suffixedPrefix(key), Limit, chans[0], chans[1], chans[2], chans[3],
 	)

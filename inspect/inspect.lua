@@ -14,6 +14,7 @@
 -- KEYS[12]  clients   sorted set: the queue of clients, by ticket ID; '*' is not a client.
 --                     The keys of a limit's queue derive from it; see store.lua in internal/sched
 -- KEYS[13]  tickets   hash: ticket ID -> integers and commas; the fourth is the ticket's expiry in ms
+-- KEYS[14]  changes   list: the last changes of an election's leader
 -- ARGV[1]   prefix    of the keys of read holds
 -- ARGV[2]   limit     integer: maximum length of a list; the total sizes are returned too
 -- ARGV[3]   channel   of a semaphore
@@ -25,7 +26,7 @@
 --          lives (ttl in ms of each reader, in the order of fields; -2: expired), token, queue (waiter,
 --          timeout and alive, '' if missing), waiting (their number), writers and readers (waiter, ms),
 --          leases (permit, ms), leased and expired (their numbers), left (available permits of a limiter),
---          opened, queued (clients with a ticket), listening (subscribers of each channel)
+--          election, opened, queued (clients with a ticket), listening (subscribers of each channel)
 -- Writes   nothing      Publishes  nothing
 -- Repeat   safe: it only reads. The keys of read holds derive from the fields of the hash, so they
 --          can't be passed in KEYS. They are in the same slot as KEYS[1]
@@ -164,6 +165,9 @@ if kind == 'hash' or kind == 'none' then
   local token = text(KEYS[2])
   if token then
     put('token', token)
+    if typeOf(KEYS[14]) == 'list' then
+      put('election', 1)
+    end
   end
   if typeOf(KEYS[3]) == 'list' then
     local kept, alive = typeOf(KEYS[4]) == 'zset', typeOf(KEYS[5]) == 'zset'

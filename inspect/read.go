@@ -108,6 +108,7 @@ func readInfo(name, key string, val any) Info {
 		QueueLen:      int(a.number("waiting")),
 		QueuedClients: int(a.number("queued")),
 		Watchers:      a.watchers(),
+		isElection:    a.has("election"),
 	}
 	for n := range a.list("listening") {
 		i.Listeners = max(i.Listeners, a.listening(n)) // not the sum: a watcher subscribes to all channels

@@ -109,6 +109,8 @@ type SlowWait struct {
 // Holder describes who keeps w waiting, as far as that is known.
 func (w SlowWait) Holder() string {
 	switch {
+	case w.mayWaitForItself():
+		return w.BlockedBy[0].String() + ", in the same process: it may be waiting for itself"
 	case len(w.BlockedBy) > 1:
 		return fmt.Sprintf("%v, and others", w.BlockedBy[0])
 	case len(w.BlockedBy) == 1:
@@ -117,6 +119,16 @@ func (w SlowWait) Holder() string {
 		return text(cmp.Or(label(strings.TrimPrefix(w.Blocker, "done.")), w.Blocker)) + " (no report)"
 	}
 	return "unknown"
+}
+
+// mayWaitForItself reports whether one hold of the same client, from another line, has blocked w for its whole wait.
+// That is how a call looks that didn't get the context of its own hold. Contention between goroutines keeps moving.
+func (w SlowWait) mayWaitForItself() bool {
+	if len(w.BlockedBy) != 1 || w.Expected {
+		return false
+	}
+	h := w.BlockedBy[0]
+	return h.Client == w.Client && h.Where != w.Where && h.Age >= w.Age
 }
 
 // Deadlock is a cycle of waits.

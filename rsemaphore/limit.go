@@ -14,7 +14,7 @@ package rsemaphore
 // Permits that were acquired without WithLimit count too, and a stored number is kept in step. So a deploy from
 // [Expirable.WithDefault] or TrySetPermits admits no more than the larger of the two numbers. Afterwards remove the
 // stored number with the Redis command DEL; Delete and Expire would also remove the permits in use. Redisson and
-// releases up to bdda5fd can miscount a name that WithLimit used first, so use WithDefault while they share it.
+// releases without WithLimit can miscount a name that WithLimit used first, so use WithDefault while they share it.
 //
 // If Redis loses its data, more than n can be in use until the lost permits end: at their next renewal, or with
 // their fixed lease. Redisson has no equivalent.

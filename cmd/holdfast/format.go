@@ -16,7 +16,7 @@ import (
 
 // summary returns the kind and details of i on one line.
 func summary(i holdfast.Info) string {
-	return strings.Join(append([]string{string(i.Kind)}, i.Details()...), ", ")
+	return strings.Join(append([]string{i.KindName()}, i.Details()...), ", ")
 }
 
 // nameAndID returns the first and last columns of a holder's or waiter's row: its label and its ID in Redis.
@@ -60,7 +60,7 @@ func formatUntil(t, now time.Time, zero string) string {
 	if t.IsZero() {
 		return zero
 	}
-	return "for " + t.Sub(now).Round(100*time.Millisecond).String()
+	return t.Sub(now).Round(100 * time.Millisecond).String()
 }
 
 // escape escapes s so that it prints on one line, without control characters.

@@ -94,7 +94,7 @@ func writeInfo(w io.Writer, i holdfast.Info) error {
 		_, age, where := reportedHold(i, h.Owner)
 		holders.row(name, holds, h.Mode, age, where, formatTTL(h.TTL, true), id)
 	}
-	queue := newTable(w, "IN LINE", "ALIVE", "PLACE KEPT", "ID")
+	queue := newTable(w, "IN LINE", "ALIVE", "PLACE KEPT FOR", "ID")
 	for n, q := range i.Queue {
 		name, id := nameAndID(q.Label(), q.Owner)
 		queue.row(fmt.Sprintf("%d. %s", n+1, name), yesNo(q.Alive), formatUntil(q.Until, i.At, "-"), id)
@@ -106,12 +106,12 @@ func writeInfo(w io.Writer, i holdfast.Info) error {
 			waiting.row(name, mode, yesNo(q.Alive), id)
 		}
 	}
-	permits := newTable(w, "PERMIT", "HOLDER", "AGE", "TAKEN AT", "EXPIRES")
+	permits := newTable(w, "PERMIT", "HOLDER", "AGE", "TAKEN AT", "LEASE LEFT")
 	for _, h := range i.Permits {
 		label, age, where := reportedHold(i, h.ID)
-		permits.row(h.ID, label, age, where, formatUntil(h.Expires, i.At, "never"))
+		permits.row(h.ID, label, age, where, formatUntil(h.Expires, i.At, "without expiry"))
 	}
-	limits := newTable(w, "LIMIT", "USED", "AS OF", "RESETS IN")
+	limits := newTable(w, "LIMIT", "USED", "LAST CHARGE", "RESETS IN")
 	for _, u := range i.Usage {
 		used := strconv.FormatFloat(math.Ceil(u.Used), 'f', 0, 64)
 		if u.Capacity > 0 {

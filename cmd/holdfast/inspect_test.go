@@ -59,7 +59,7 @@ func TestCommandsKnowQuotas(t *testing.T) {
 
 	code, stdout, stderr := holdfastCall(t, "inspect", q.Name())
 	require.Zero(t, code, stderr)
-	require.Regexp(t, `LIMIT +USED +AS OF +RESETS IN\ntokens +40 of 100 +\S+ ago +(40|39)h`, stdout)
+	require.Regexp(t, `LIMIT +USED +LAST CHARGE +RESETS IN\ntokens +40 of 100 +\S+ ago +(40|39)h`, stdout)
 	_, stdout, _ = holdfastCall(t, "ls", q.Name())
 	require.Regexp(t, ` quota +paused for \S+; tokens: 40 of 100, resets in`, stdout)
 	code, _, stderr = holdfastCall(t, "unlock", "--force", q.Name())

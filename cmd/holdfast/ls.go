@@ -174,7 +174,7 @@ func (c *lsCmd) write(p *program, shown []holdfast.Info) error {
 			}
 			continue
 		}
-		table.row(escape(i.Name), string(i.Kind), state(i))
+		table.row(escape(i.Name), i.KindName(), state(i))
 		if i.Held() {
 			held++
 		}

@@ -1,4 +1,5 @@
-// Package wait blocks the callers of all primitives except locks, which have their own loop in package lock.
+// Package wait blocks the callers of semaphores, limiters, quotas, latches and Ensure. Locks, stored results and
+// watches have loops of their own, which share its settings and subscriptions.
 //
 // A command that finds the primitive busy is followed by a subscription and another command. The next one is due
 // when a message arrives, the TTL from Redis passes or the poll interval passes. A message only causes a command:
