@@ -68,7 +68,8 @@ func callAPI(context.Context) (used int64, retryAfter time.Duration) { return }
 func ship(context.Context, any) error   { return nil }
 func report(context.Context) error      { return nil }
 func reportFor(context.Context, time.Time) error { return nil }
-func importUntil(context.Context, int64) error { return nil }
+func importUntil(context.Context) error { return nil }
+func importAs(context.Context, int64) error { return nil }
 func requeue(context.Context, any) error { return nil }
 `
 
