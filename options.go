@@ -194,7 +194,7 @@ func WithClockTokens() Option {
 // WithStringLocks lets the client share lock names with redsync, or with code that uses SET NX, during a rollout.
 // [Client.Lock], and multi locks and quorums of such locks, then treat a string that has a TTL as a busy lock. IsLocked
 // and TTL report it, and ForceUnlock leaves it and returns false. A string without a TTL is still [ErrInvalid], and so is any
-// string for the other kinds of lock.
+// string for the other kinds of lock. The patterns that use a plain lock, such as [Client.Idempotent], behave like it.
 //
 // Such holders announce no release, so waiters poll quickly while one has the name. And the lock is freed after every
 // hold, so that they get turns. Both cost commands, so remove the option after the rollout. An ACL user needs TYPE.

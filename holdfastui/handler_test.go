@@ -80,7 +80,7 @@ func TestPagesShowQuotas(t *testing.T) {
 	require.NoError(t, q.Pause(t.Context(), time.Hour))
 	h := patientHandler(c)
 	require.Regexp(t, `<td>quota</td>\s+<td>paused for \S+; tokens: 40 of 100, resets in (40|39)h`, request(h, http.MethodGet, "/").Body.String())
-	require.Regexp(t, `<td>tokens<td[^>]*>40.0<td[^>]*>[^<]+<td[^>]*>(40|39)h`, request(h, http.MethodGet, "/?lock=api").Body.String())
+	require.Regexp(t, `<td>tokens<td[^>]*>40 of 100<td[^>]*>[^<]+<td[^>]*>(40|39)h`, request(h, http.MethodGet, "/?lock=api").Body.String())
 }
 
 func TestPictureHasCyclesAndTheWorstChains(t *testing.T) {

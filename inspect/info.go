@@ -260,7 +260,9 @@ func (i Info) Details() []string {
 	} else if i.QueuedClients > 1 {
 		add("%d clients queued", i.QueuedClients)
 	}
-	if n := i.waitingCalls(); n > 0 {
+	if n := i.waitingCalls(); n > 0 && i.isElection {
+		add("%d campaigning", n)
+	} else if n > 0 {
 		add("%d waiting", n)
 	}
 	if i.IsDeadlocked() {

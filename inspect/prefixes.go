@@ -36,7 +36,7 @@ func appendPrefixes(ctx context.Context, s *core.Services, node redis.Cmdable, p
 	var cursor uint64
 	for {
 		reply, err := core.Query(ctx, s, func(ctx context.Context) (*redis.ScanCmd, error) {
-			cmd := node.Scan(ctx, cursor, "*"+ReportsName, scanCount)
+			cmd := script.Send(ctx, node, func(to redis.Cmdable) *redis.ScanCmd { return to.Scan(ctx, cursor, "*"+ReportsName, scanCount) })
 			return cmd, script.Named("scan", cmd.Err())
 		})
 		if err != nil {

@@ -107,7 +107,7 @@ func (w *walk) scan(node redis.Cmdable, p pass) error {
 	var cursor uint64
 	for {
 		got, err := core.Query(w.ctx, w.svc, func(ctx context.Context) (page, error) {
-			found, next, err := node.Scan(ctx, cursor, p.pattern, scanCount).Result()
+			found, next, err := script.Send(ctx, node, func(to redis.Cmdable) *redis.ScanCmd { return to.Scan(ctx, cursor, p.pattern, scanCount) }).Result()
 			return page{found, next}, script.Named("scan", err)
 		})
 		if err != nil {

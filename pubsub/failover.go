@@ -70,7 +70,7 @@ var errNoLocalAddr = errors.New("CLIENT INFO has no laddr field")
 
 // masterAddr returns the address of the server that commands go to, as that server reports it.
 func (h *Hub) masterAddr(ctx context.Context) (addr string, err error) {
-	info, err := h.rdb.Do(ctx, "client", "info").Text()
+	info, err := script.SendArgs(ctx, h.rdb, "client", "info").Text()
 	if err != nil {
 		return "", err
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -47,8 +48,23 @@ func (l *composite) IsHeld(ctx context.Context) (bool, error) {
 // is the lowest count among the members. For a QuorumLock, it is the highest count that a majority
 // reaches. Errors are those of IsHeld.
 func (l *composite) HoldCount(ctx context.Context) (int, error) {
-	counts, err := queryMembers(ctx, l, "query", Locker.HoldCount)
-	return nthLargest(l.need, counts), err
+	var mu sync.Mutex
+	var confirmed []int
+	var failure error
+	known, err := queryMembers(ctx, l, "query", func(member Locker, ctx context.Context) (int, error) {
+		n, err := member.HoldCount(ctx)
+		mu.Lock()
+		defer mu.Unlock()
+		if failure = cmp.Or(failure, err); err == nil {
+			confirmed = append(confirmed, n)
+		}
+		return n, err
+	})
+	count := nthLargest(l.need, known)
+	if err == nil && count != nthLargest(l.need, confirmed) {
+		err = fmt.Errorf("%w: query %s: it depends on a member that didn't reply: %w", errs.ErrUnavailable, errs.Quote(l.name), failure)
+	}
+	return count, err
 }
 
 // TTL returns how long all members of a MultiLock, or a majority of a QuorumLock, stay held unless they

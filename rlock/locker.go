@@ -79,7 +79,7 @@ type Locker interface {
 	//
 	// An answer from Redis wins. Without one, as in an outage or if ctx is done, IsHeld returns an error
 	// together with what the client knows: true until the lease ends. So a caller that ignores the error
-	// still unlocks.
+	// still unlocks. The client learns of a loss from its renewals, not from earlier queries.
 	//
 	// Errors are those of IsLocked, and ErrNoOwner if ctx derives from no hold and has no explicit owner.
 	IsHeld(ctx context.Context) (bool, error)

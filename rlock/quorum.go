@@ -35,8 +35,7 @@ import (
 //
 // A failed attempt releases all members. A call that waits then blocks on one member, the gate, as a
 // caller of that lock does. The gate's queue serves the waiting processes in order. Once the call has
-// the gate, it asks the other members. The first process in that queue checks the gate at least every
-// 700 ms, and the others less often. If the gate doesn't answer, or keeps a holder that has no majority,
+// the gate, it asks the other members. If the gate doesn't answer, or keeps a holder that has no majority,
 // the call repeats the attempt on all members.
 //
 // Callers of one process that wait for the same members form a queue, whether or not they share a

@@ -1,5 +1,5 @@
--- string_holder.lua: recognize the lock of another library. With WithStringLocks it precedes the other scripts of a
--- plain lock than acquire.lua.
+-- string_holder.lua: recognize the lock of another library. With WithStringLocks it precedes every script of a
+-- plain lock except acquire.lua and renew.lua.
 --
 -- KEYS[1]  lock  a string with a TTL is the lock of redsync, or of SET NX
 -- ARGV     those of the script that follows

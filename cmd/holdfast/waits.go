@@ -108,12 +108,19 @@ func waitsTable(out io.Writer, waits []holdfast.SlowWait) *table {
 			inside = append(inside, escape(h.Name))
 		}
 		kind := escape(w.Kind)
+		if w.Kind == "fenced" && w.Expected {
+			kind = "election"
+		}
 		if w.Quorum {
 			kind += " (quorum)"
 		} else if w.Expected && w.Kind != "limiter" && w.Kind != "quota" { // those may be the bottleneck
 			kind += " (expected)"
 		}
-		t.row(escape(w.Label())+w.Staleness(), strconv.Itoa(w.Count), formatAge(w.Age), escape(w.Name), kind, escape(w.Where), strings.Join(inside, ","), w.Holder())
+		holder := w.Holder()
+		if w.Kind == "limiter" || w.Kind == "quota" || w.Kind == "latch" {
+			holder = "-"
+		}
+		t.row(escape(w.Label())+w.Staleness(), strconv.Itoa(w.Count), formatAge(w.Age), escape(w.Name), kind, escape(w.Where), strings.Join(inside, ","), holder)
 	}
 	return t
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast/internal/core"
+	"github.com/holdfast-go/holdfast/internal/script"
 )
 
 const (
@@ -23,7 +24,7 @@ func (c checkup) checkPersistence(ctx context.Context, node redis.UniversalClien
 	}
 	// INFO doesn't report these settings. If CONFIG is refused, as is common, the result says that they are unknown.
 	config, _ := core.Query(ctx, c.svc, func(ctx context.Context) (map[string]string, error) {
-		return node.ConfigGet(ctx, "*appendfsync*").Result()
+		return script.Send(ctx, node, func(to redis.Cmdable) *redis.MapStringStringCmd { return to.ConfigGet(ctx, "*appendfsync*") }).Result()
 	})
 	return judgeFsync(config["appendfsync"], config["no-appendfsync-on-rewrite"] == "yes")
 }

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/keys"
@@ -33,7 +35,9 @@ func (c checkup) tryLock(ctx context.Context, key string) error {
 		return err
 	}
 	_, err := core.Query(ctx, c.svc, func(ctx context.Context) (int, error) {
-		return c.svc.Runner.Redis().Eval(ctx, evalScript.Source(), []string{key}).Int()
+		return script.Send(ctx, c.svc.Runner.Redis(), func(to redis.Cmdable) *redis.Cmd {
+			return to.Eval(ctx, evalScript.Source(), []string{key})
+		}).Int()
 	})
 	if err != nil {
 		return err

@@ -24,11 +24,13 @@ type server struct {
 
 // describe asks a server about itself. Locks need neither command, so their errors fail no check.
 func (c checkup) describe(ctx context.Context, node redis.UniversalClient) server {
-	text, err := core.Query(ctx, c.svc, func(ctx context.Context) (string, error) { return node.Info(ctx).Result() })
+	text, err := core.Query(ctx, c.svc, func(ctx context.Context) (string, error) {
+		return script.Send(ctx, node, func(to redis.Cmdable) *redis.StringCmd { return to.Info(ctx) }).Result()
+	})
 	srv := server{info: parseInfo(text), infoErr: err}
 	if srv.mode() == "" { // every ACL user may send HELLO
 		srv.hello, _ = core.Query(ctx, c.svc, func(ctx context.Context) (map[string]string, error) {
-			reply, err := node.Do(ctx, "hello").Result()
+			reply, err := script.SendArgs(ctx, node, "hello").Result()
 			return script.ParseHello(reply), err
 		})
 	}
@@ -62,7 +64,7 @@ func (s server) unknown(name Name, byHand string) Check {
 }
 
 func (s server) checkVersion() Check {
-	// The redis_version of other servers is only a claim of compatibility, and may be far too low.
+	// The redis_version of other servers is only a claim of compatibility, and may be far too low: Kvrocks says 4.0.0.
 	for _, product := range []string{"Valkey", "Kvrocks", "Dragonfly"} {
 		if version := s.info[strings.ToLower(product)+"_version"]; version != "" {
 			return passed(Version, product+" "+version)

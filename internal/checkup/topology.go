@@ -161,7 +161,7 @@ func (c checkup) checkTopology(ctx context.Context, srv server) Check {
 		return problem(Topology, Failed, err, "use a redis+sentinel:// URL or a failover client")
 	case srv.isReplica(): // even if it accepts writes: the clients of its primary don't see its locks
 		return problem(Topology, Failed, fmt.Errorf("%w: the server is a replica", errs.ErrUnavailable), usePrimary)
-	case script.IsMultiDB(c.svc.Runner.Bare()):
+	case script.IsMultiDB(c.svc.Runner.Bare()): // its databases may be clusters, so it isn't checked as a lone node
 		return advised(Topology, script.MultiDBProblem, script.MultiDBAdvice)
 	case c.svc.Runner.Cluster():
 		return passed(Topology, "a cluster; every primary that can get a lock was checked")

@@ -47,7 +47,11 @@ func (s *Services) InvalidKey(ctx context.Context, name, key, found string) erro
 	if found == "" {
 		found = "a " + cmp.Or(s.TypeOf(ctx, key), "value of another type")
 	}
+	otherLibrary := ""
+	if found == "a string" {
+		otherLibrary = ". If it is another library's lock, it needs a TTL, and this client WithStringLocks"
+	}
 	return errs.Invalid("name %s: the key %s holds %s; it was left untouched. "+
-		"Use one kind per name: holdfast inspect %[2]s shows its kind and holders",
+		"Use one kind per name: holdfast inspect %[2]s shows its kind and holders"+otherLibrary,
 		errs.Quote(name), errs.Quote(key), found)
 }

@@ -33,7 +33,7 @@ func Do(ctx context.Context, fn func(context.Context) error, release func() erro
 // that its cause matches, except that.
 type innerError struct{ cause error }
 
-func (e innerError) Error() string { return e.cause.Error() }
+func (e innerError) Error() string { return "in a nested call: " + e.cause.Error() }
 
 func (e innerError) Is(target error) bool {
 	return target != errs.ErrReleaseFailed && errors.Is(e.cause, target) //nolint:errorlint,err113 // target is a sentinel

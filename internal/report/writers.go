@@ -7,6 +7,7 @@ import (
 
 // A reader can't join the readers that hold a lock while any writer waits for them. Which writer that is doesn't matter:
 // under traffic they come and go, and the reader stays blocked. So a cycle names one writer only as evidence.
+// Writers that each wait for two seconds are found; those that give up within one never get into a report.
 
 // writers is the reported waits for write locks, by key. Those of the newest reports come first.
 type writers map[Text][]Waiter

@@ -138,11 +138,10 @@ func (r *Runner) exec(ctx context.Context, pipe redis.Pipeliner, cmds ...redis.C
 	_ = pipe.BatchProcess(ctx, cmds...) // only queues them
 	_, err := pipe.Exec(ctx)
 	for _, cmd := range cmds {
-		switch cmd, ok := cmd.(command); {
-		case !ok:
-		case cmd.Err() == nil && cmd.Val() == nil:
+		switch script, ok := cmd.(command); {
+		case !ok && len(cmds) == 1 && cmd.Err() == nil, ok && cmd.Err() == nil && script.Val() == nil:
 			cmd.SetErr(err)
-		case cmd.Val() != nil && errors.Is(mapConnectTimeout(cmd.Err()), errNoConnection):
+		case ok && script.Val() != nil && errors.Is(mapConnectTimeout(cmd.Err()), errNoConnection):
 			cmd.SetErr(nil)
 		}
 	}

@@ -43,6 +43,7 @@ func TestRedsyncSharesNames(t *testing.T) {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
 			var faulty []string
+			var faults []*faultproxy.Fault
 			var pools []redsyncredis.Pool
 			for i := range c.servers {
 				addr := redistest.Start(t).Addr()
@@ -50,7 +51,7 @@ func TestRedsyncSharesNames(t *testing.T) {
 				slow.SetLatency(0, time.Millisecond)
 				lossy.SetLatency(0, time.Millisecond)
 				for j, action := range []faultproxy.Action{faultproxy.CloseBeforeForward, faultproxy.CloseAfterForward, faultproxy.Delay(20 * time.Millisecond)} {
-					lossy.Add(faultproxy.Rule{Match: faultproxy.All(faultproxy.Cmd("evalsha"), faultproxy.Prob(0.03, uint64(3*i+j))), Do: action})
+					faults = append(faults, lossy.Add(faultproxy.Rule{Match: faultproxy.All(faultproxy.Cmd("evalsha"), faultproxy.Prob(0.03, uint64(3*i+j))), Do: action}))
 				}
 				rdb := redis.NewClient(&redis.Options{Addr: slow.Addr(), ReadTimeout: redistest.Hang})
 				t.Cleanup(func() { require.NoError(t, rdb.Close()) })
@@ -61,7 +62,17 @@ func TestRedsyncSharesNames(t *testing.T) {
 			defer cancel()
 			group, ctx := errgroup.WithContext(ctx)
 			var holders, unserved atomic.Int32
-			unserved.Store(2 * processes)
+			unserved.Store(2*processes + 1) // the test also lasts until every fault has struck
+			group.Go(func() error {
+				for _, fault := range faults {
+					select {
+					case <-fault.Done():
+					case <-ctx.Done():
+					}
+				}
+				unserved.Add(-1)
+				return nil
+			})
 			contend := func(do func(work func(context.Context) error) error) {
 				var had atomic.Int32
 				work := func(context.Context) error {

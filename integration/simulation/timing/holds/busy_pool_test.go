@@ -34,6 +34,13 @@ func TestBusyPoolStopsNeitherRenewalsNorCalls(t *testing.T) {
 		s.RequireElapsed(start, 0, 20, "ten pairs")
 		require.NoError(s, bubble.ErrOf(c.Semaphore("permits").TrySetPermits(s.Ctx, 1)))
 		require.NoError(s, bubble.ErrOf(c.Lock("held").IsLocked(s.Ctx)))
+		start = time.Now()
+		require.NoError(s, c.Ping(s.Ctx))
+		for info, err := range c.Locks(s.Ctx, "held") {
+			require.NoError(s, err)
+			require.True(s, info.Held())
+		}
+		require.Less(s, time.Since(start), time.Second, "no command has waited for a connection")
 		require.NoError(s, h.Unlock(s.Ctx))
 	})
 }

@@ -71,6 +71,21 @@ func TestHoldCountInAnOutageLastsUntilTheLeaseEnds(t *testing.T) {
 	})
 }
 
+func TestQuorumSaysWhenIsHeldDependsOnASilentMember(t *testing.T) {
+	playKinds(t, []string{"Quorum"}, func(s *bubble.Scene, k kind, connect func(...holdfast.Option) process) {
+		p := connect()
+		l := k.lock(p, "n")
+		h := must(l.Lock(s.Ctx))
+		time.Sleep(time.Second) // for the last member
+		cutOff(s, p[2:])
+		require.True(s, must(l.IsHeld(h.Context())))
+		require.NoError(s, s.Admin.Del(s.Ctx, "n").Err())
+		held, err := l.IsHeld(h.Context())
+		require.ErrorIs(s, err, holdfast.ErrUnavailable)
+		require.True(s, held)
+	})
+}
+
 func TestDoTellsThatOnlyTheReleaseFailed(t *testing.T) {
 	errWork := errors.New("the work failed")
 	playKinds(t, nil, func(s *bubble.Scene, k kind, connect func(...holdfast.Option) process) {
