@@ -151,6 +151,9 @@ func TestParametersMatchGoRedis(t *testing.T) {
 	compared := make(map[string]bool)
 	for name := range new(URL).parameters() {
 		for _, value := range []string{"0", "1", "2", "-1", "1500ms"} {
+			if name == "dialer_retry_timeout" && value == "0" { // the default here, but no delay in go-redis 9.24
+				continue
+			}
 			query := "h:1?" + name + "=" + value
 			if name == "conn_max_lifetime_jitter" {
 				query += "&conn_max_lifetime=1"

@@ -34,11 +34,14 @@ func (h *history) taken() (spans []span) {
 			spans = append(spans, s)
 		}
 	}
-	free := h.freeOver(seen)
+	free, lead := h.freeOver(seen), time.Duration(0)
+	if h.kind.name == "quota" { // it charges a call that much before it passes
+		lead = 10*time.Millisecond + 3*r
+	}
 	for _, c := range h.calls {
 		e, ok := h.fate(c.client)
-		if ok && e.isFailure() && c.start <= e.at && c.end >= e.at-2*r && free.most(max(c.start, e.at-3*r), e.at+r) >= c.size {
-			spans = append(spans, span{from: e.at - 2*r, to: h.lost(e) + r, size: c.size, client: c.client})
+		if ok && e.isFailure() && c.start <= e.at && c.end >= e.at-2*r && free.most(max(c.start, e.at-3*r), e.at+r+lead) >= c.size {
+			spans = append(spans, span{from: e.at - 2*r, to: h.lost(e) + r + lead, size: c.size, client: c.client})
 		}
 	}
 	for _, f := range h.events {
