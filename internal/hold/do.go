@@ -36,7 +36,7 @@ type innerError struct{ cause error }
 func (e innerError) Error() string { return "in a nested call: " + e.cause.Error() }
 
 func (e innerError) Is(target error) bool {
-	return target != errs.ErrReleaseFailed && errors.Is(e.cause, target) //nolint:errorlint,err113 // target is a sentinel
+	return target != errs.ErrReleaseFailed && errors.Is(e.cause, target) //nolint:err113 // target is a sentinel
 }
 
 func (e innerError) As(target any) bool { return errors.As(e.cause, target) }

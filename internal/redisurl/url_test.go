@@ -151,7 +151,8 @@ func TestParametersMatchGoRedis(t *testing.T) {
 	compared := make(map[string]bool)
 	for name := range new(URL).parameters() {
 		for _, value := range []string{"0", "1", "2", "-1", "1500ms"} {
-			if name == "dialer_retry_timeout" && value == "0" { // the default here, but no delay in go-redis 9.24
+			// Since 9.24 go-redis parses these too. Here the first means the default delay, and the second is always on.
+			if name == "dialer_retry_timeout" && value == "0" || name == "context_timeout_enabled" {
 				continue
 			}
 			query := "h:1?" + name + "=" + value
