@@ -107,6 +107,15 @@ local function share(q, free, capacity)
   end) or free
 end
 
+-- has_many_offers reports whether more offers can wait until some are taken. If every command of a burst walked past all
+-- of them, Redis would fall behind, and they would lapse.
+local function has_many_offers(q, free)
+  local many = 16
+  local id = free > many and id_at(q, many)
+  local t = id and id ~= outsiders and read_ticket(q, id)
+  return t and t ~= q.me and t.offer > 0 and t.offer_end > q.now
+end
+
 -- settle ends every use of the queue, and returns the status and the client's place. free is what is free now, or nil
 -- if there is nothing to wait for. After an attempt, taken is what it got, and want is the size of the request that still
 -- waits, or nil.
@@ -116,7 +125,7 @@ local function settle(q, free, capacity, taken, want)
     if taken or q.mode == 'leave' then
       record_outcome(q, taken or 0, free and want)
     end
-    walk(q, free or 0, capacity, false)
+    walk(q, free and not has_many_offers(q, free) and free or 0, capacity, false)
     if q.is_refreshed then
       place = q.head.front == q.me.id and 1 or math.max(redis.call('ZRANK', q.key, q.me.id), 1) + 1
       if q.head.moving_until <= q.now then -- in a queue that stands still, each client looks after those behind it
