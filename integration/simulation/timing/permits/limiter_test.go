@@ -211,3 +211,23 @@ func TestUndoneGrantGoesToAnotherClientAtOnce(t *testing.T) {
 		s.RequireElapsed(start, 0, 3+connecting, "the other client passed")
 	})
 }
+
+// The next permit is due after the Wait, but the one that is offered to a frozen client comes back sooner.
+func TestWaitIsNotRefusedEarlyWhileAPermitIsOnlyOffered(t *testing.T) {
+	play(t, func(s *bubble.Scene) {
+		const interval = 12 * time.Second
+		l, frozen := setRate(s, s.Connect(), 1, interval), s.Connect()
+		require.NoError(s, l.Acquire(s.Ctx, 1))
+		due := time.Now().Add(interval)
+		ctx, cancel := context.WithCancel(s.Ctx)
+		first := blocked(ctx, s, acquiring(frozen.RateLimiter(name), 1))
+		time.Sleep(time.Until(due) - time.Second)
+		s.Link(frozen).Freeze()
+		time.Sleep(time.Until(due) + 5*time.Millisecond)
+		require.NoError(s, l.TryAcquire(s.Ctx, 1, holdfast.Wait(time.Second)))
+		require.Less(s, time.Since(due), 100*time.Millisecond)
+		cancel()
+		s.Link(frozen).Speak(0)
+		require.Error(s, <-first)
+	})
+}
