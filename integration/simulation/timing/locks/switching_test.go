@@ -175,10 +175,11 @@ func TestStringWithATTLIsABusyLock(t *testing.T) {
 				require.True(s, must(l.IsLocked(s.Ctx)))
 				require.Greater(s, must(p[0].Lock("n").TTL(s.Ctx)), 59*time.Minute)
 
+				const held = 62 * time.Second // it ends between two fallback polls
 				start := time.Now()
-				time.AfterFunc(time.Minute, func() { send("del", "n") })
+				time.AfterFunc(held, func() { send("del", "n") })
 				h := must(l.Lock(s.Ctx))
-				require.WithinRange(s, time.Now(), start.Add(time.Minute), start.Add(time.Minute+20*time.Millisecond+k.backoff+10*bubble.RoundTrip))
+				require.WithinRange(s, time.Now(), start.Add(held), start.Add(held+20*time.Millisecond+k.backoff+10*bubble.RoundTrip))
 				require.True(s, must(l.IsHeld(h.Context())))
 
 				send("set", "n", "token", "px", time.Hour.Milliseconds()) // as after an expiry
