@@ -24,8 +24,7 @@ func TestBusyPoolStopsNeitherRenewalsNorCalls(t *testing.T) {
 			defer conn.Close()
 			require.NoError(s, conn.Ping(s.Ctx).Err())
 		}
-		s.pairs(c.Lock("n"), 1)
-		time.Sleep(time.Minute)
+		time.Sleep(time.Minute) // before any call: an inline one would wait for a connection, with a timer that bubbles share
 		require.NoError(s, h.Context().Err())
 
 		s.pairs(c.Lock("n"), 1)
