@@ -32,6 +32,7 @@ type Server struct {
 	current atomic.Pointer[mini.Peer] // whose command runs
 	inner   *inner                    // for the commands of scripts
 	after   func(command []string)    // see AfterCommand
+	replica *Replica                  // nil if it has none
 
 	mu      sync.Mutex
 	off     time.Duration     // of its clock
@@ -77,10 +78,17 @@ func (s *Server) hook(c *mini.Peer, cmd string, args ...string) bool {
 	if c == s.inner.peer || c == s.current.Load() {
 		return false // it is done as usual
 	}
+	if cmd == "WAIT" && len(args) == 2 {
+		s.wait(c, args)
+		return true
+	}
 	s.busy.Lock()
 	defer s.busy.Unlock()
 	s.setClock()
 	call := func(args []string) (any, error) { return s.inner.run(s.mini.Server(), args) }
+	if s.replica != nil {
+		call = s.replica.recordLocked(c, call)
+	}
 	switch {
 	case cmd == "EVAL" && len(args) > 1:
 		eval(c, args[0], s.Load(args[0]), args[1:], call)
