@@ -134,8 +134,8 @@ func (h *Hold) AtLeast(d time.Duration) error {
 //     belong to several clients, as those of a QuorumLock do, or if the hold has the option [AtMost].
 //   - ErrNotHeld if the hold has ended.
 //   - ErrDenied, ErrUnavailable, ErrClosed. Detach leaves the hold as it was.
-//   - ErrUncertain if Redis doesn't reply within the command timeout. The hold has ended, and the
-//     lock is released in the background.
+//   - ErrUncertain if Redis doesn't reply within the command timeout, or together with ErrNotReplicated if too
+//     few replicas acknowledge the handle in that time. The hold has ended, and the lock is released in the background.
 //
 // A MultiLock detaches each member separately. If that fails for any member, the hold ends and
 // all members are released.

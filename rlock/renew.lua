@@ -19,9 +19,14 @@ for i, lock in ipairs(KEYS) do
 end
 for i, lock in ipairs(KEYS) do
   local ttl = held[i]
-  if ttl and ttl >= 0 and ttl <= lease then -- <=: replicas can only acknowledge a renewal that writes
-    redis.call('PEXPIRE', lock, ARGV[1])
-  elseif not ttl then
+  -- Write even if the key lasts long enough: replicas may lack that expiry, and WAIT covers only its connection's writes.
+  if ttl == -1 then
+    redis.call('HDEL', lock, 'holdfast:none') -- first, so that HSET succeeds at maxmemory
+    redis.call('HSET', lock, 'holdfast:none', 0)
+    redis.call('HDEL', lock, 'holdfast:none')
+  elseif ttl then
+    redis.call('PEXPIRE', lock, ttl > lease and ttl or ARGV[1])
+  else
     local probe = redis.pcall('HDEL', lock, 'holdfast:none') -- see require_primary in lib_holder.lua
     if type(probe) == 'table' and (string.find(probe.err, 'READONLY') or string.find(probe.err, 'cluster is down')) then
       redis.call('HDEL', lock, 'holdfast:none')

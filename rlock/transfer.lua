@@ -40,7 +40,8 @@ if current ~= from and current ~= to then
 end
 ttl = math.max(ttl, redis.call('PTTL', lock))
 if current == to then
-  return { 1, now, redis.call('PTTL', lock) }
+  redis.call('PEXPIRE', lock, ttl) -- a write, so that WAIT covers the earlier one
+  return { 1, now, ttl }
 end
 replace_holder(lock, current, to, 1, ttl)
 return { 1, now, ttl }

@@ -11,11 +11,10 @@
 -- Repeat   safe: a duplicate can only renew again, and finds nothing after a release
 local lease = tonumber(ARGV[1])
 
+-- extend writes even if the key lasts long enough: replicas may lack that expiry, and WAIT covers only its
+-- connection's writes. Like update.lua, it gives a key without expiry a century.
 local function extend(key)
-  local ttl = redis.call('PTTL', key)
-  if ttl >= 0 and ttl <= lease then -- <=, because replicas can only acknowledge a write
-    redis.call('PEXPIRE', key, lease)
-  end
+  redis.call('PEXPIRE', key, math.max(ttl_of(key), lease))
 end
 
 local held = {}

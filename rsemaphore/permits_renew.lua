@@ -29,10 +29,12 @@ for i, permits in ipairs(KEYS) do
 end
 local renewed = {} -- set -> its counter
 for i, permits in ipairs(KEYS) do
-  if results[i] and results[i] < now + lease then
-    redis.call('ZADD', permits, string.format('%.0f', now + lease), ARGV[i + 1])
-  end
   if results[i] then
+    if results[i] >= now + lease then
+      -- Replicas may lack that expiry, and WAIT covers only its connection's writes. Storing the same score is no write.
+      redis.call('ZADD', permits, 0, ARGV[i + 1])
+    end
+    redis.call('ZADD', permits, string.format('%.0f', math.max(results[i], now + lease)), ARGV[i + 1])
     renewed[permits] = ARGV[#KEYS + i + 1]
   end
   results[i] = results[i] and 1 or 0

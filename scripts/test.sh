@@ -7,7 +7,7 @@
 #   scripts/test.sh --setup           only install what is missing
 #
 #   PKGS                    packages to test (all but ./integration/... and ./test/bench/...;
-#                           of the simulation, its scenarios and tests of time)
+#                           of the simulation, its scenarios, tests of time and fixed histories)
 #   P                       test binaries at a time (three for two processors:
 #                           most tests wait more than they compute)
 #   TIMEOUT                 limit for one package (20m)
@@ -119,7 +119,9 @@ HELP
 
 setup
 export GOWORK="$PWD/go.work"
+histories=
 if [ -z "${PKGS:-}" ]; then
+  histories=1
   PKGS=$(go list work | grep -vE '/holdfast/(integration|test/bench)' | tr '\n' ' ')
   PKGS+=$(go list ./integration/simulation/... | grep -vE "/(simulation|liveness|load)$" | tr '\n' ' ')
 fi
@@ -178,6 +180,9 @@ if [ "$P" -lt "$cpus" ]; then # -p slows compiling down, too
   go list -export -test "${pkgs[@]}" >/dev/null
 fi
 go test -count=1 -timeout "${TIMEOUT:-20m}" -p "$P" "${pkgs[@]}" "$@"
+if [ -n "$histories" ]; then
+  go test -count=1 -timeout "${TIMEOUT:-20m}" ./integration/simulation -run '^TestFixedHistories$' "$@"
+fi
 if [ "${CI:-}" = true ]; then
   : # CI has separate steps for the rest
 elif [ -z "$integration" ]; then

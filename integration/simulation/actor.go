@@ -80,7 +80,7 @@ func outcome(err error) history.Outcome {
 	case errors.Is(err, holdfast.ErrInvalid):
 		return history.Failed
 	case errors.Is(err, holdfast.ErrUncertain), errors.Is(err, holdfast.ErrUnavailable), errors.Is(err, holdfast.ErrClosed),
-		errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
+		errors.Is(err, holdfast.ErrNotReplicated), errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
 		return history.Unknown
 	case errors.Is(err, holdfast.ErrNotHeld), errors.Is(err, holdfast.ErrLost):
 		return history.Lost

@@ -15,7 +15,9 @@ type kind struct {
 	polls bool         // waiters poll
 	// numbered means that commands have sequence numbers, and Redis keeps a record of the last one for a while.
 	numbered bool
-	queues   bool // waiting clients take tickets in the queue of clients
+	queues   bool // faults damage its queue of clients
+	// replicated means that the server has a replica, for which the clients wait.
+	replicated bool
 }
 
 var kinds = []kind{
@@ -30,6 +32,11 @@ var kinds = []kind{
 	{name: "expirable", is: history.Expirable, names: 1, use: (*actor).useExpirable, numbered: true, queues: true},
 	{name: "latch", is: history.Latch, names: 1, use: (*actor).useLatch, numbered: true},
 	{name: "limiter", is: history.Limiter, names: 1, use: (*actor).useLimiter, numbered: true, queues: true},
+	{name: "replicated-lock", is: history.Lock, names: 1, use: (*actor).useLock, replicated: true},
+	{name: "replicated-fair", is: history.Fair, names: 1, use: (*actor).useFairLock, replicated: true},
+	{name: "replicated-fenced", is: history.Fenced, names: 1, use: (*actor).useFencedLock, replicated: true},
+	{name: "replicated-rw", is: history.RW, names: 1, use: (*actor).useRWLock, replicated: true},
+	{name: "replicated-expirable", is: history.Expirable, names: 1, use: (*actor).useExpirable, numbered: true, replicated: true},
 }
 
 // hasLeases reports whether clients renew what they acquire.

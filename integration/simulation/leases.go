@@ -7,6 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/alicebob/miniredis/v2"
+
 	"github.com/holdfast-go/holdfast/integration/internal/history"
 	"github.com/holdfast-go/holdfast/integration/simulation/server"
 	"github.com/holdfast-go/holdfast/rlock"
@@ -116,9 +118,17 @@ func (w *world) mayPredateLoss(deadline time.Time) bool {
 	return ok && deadline.Before(lost.Add(w.lease+10*w.pace+w.back))
 }
 
+// reliedOn returns the data that must cover every lease: the replica's, if there is one, because it may be promoted at any time.
+func (w *world) reliedOn() *miniredis.RedisDB {
+	if w.replica != nil {
+		return w.replica.DB()
+	}
+	return w.server.DB()
+}
+
 // holdTTL returns how long Redis keeps a client's hold on a lock, or 0 if it has none.
 func (w *world) holdTTL(name, client string, reads, detaching bool) time.Duration {
-	db := w.server.DB()
+	db := w.reliedOn()
 	fields, err := db.HKeys(name)
 	if err != nil { // the key is gone
 		return 0
@@ -153,7 +163,7 @@ func (w *world) permitTTL(name, id string) time.Duration {
 	if err != nil { // Redis can't have it
 		return 0
 	}
-	expiries, err := w.server.DB().SortedSet("{" + name + "}:timeout")
+	expiries, err := w.reliedOn().SortedSet("{" + name + "}:timeout")
 	if err != nil { // the key is gone
 		return 0
 	}

@@ -94,6 +94,17 @@ func (r *record) duplicateRan(args []string) {
 	}
 }
 
+// ticketsLost records that every waiter of a fair lock may have lost its ticket.
+func (r *record) ticketsLost() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for i := range r.Ops {
+		if op := &r.Ops[i]; op.End == 0 {
+			op.Queue = 0
+		}
+	}
+}
+
 // blockedByDuplicate records that a delayed duplicate acquired a name that nobody wanted any longer.
 func (r *record) blockedByDuplicate(d time.Duration) {
 	r.fault(history.Event{What: "a late copy has it", End: r.now() + int64(d)})

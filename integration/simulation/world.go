@@ -27,6 +27,7 @@ type world struct {
 	plan
 	record  *record
 	server  *server.Server
+	replica *server.Replica // nil unless the kind is replicated
 	leases  leases
 	clients []*client
 	copying sync.Mutex // serializes duplicates, so that it is clear which one created a key
@@ -61,6 +62,9 @@ func newWorld(p plan) (*world, error) {
 	}
 	w := &world{plan: p, record: newRecord(), server: s}
 	s.AfterCommand(w.checkLeasesAfter)
+	if p.kind.replicated {
+		w.replica = s.AddReplica(replicaLag)
+	}
 	var ids []string
 	for i := range p.clients {
 		c, err := w.newClient(i + 1)
@@ -94,12 +98,18 @@ func (w *world) newClient(process int) (c *client, err error) {
 		DisableIdentity:          true, // saves two commands per connection
 		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
 	})
-	c.Client, err = holdfast.New(c.rdb, holdfast.WithLease(w.lease), holdfast.WithCommandTimeout(w.timeout), holdfast.WithFairTimeout(heartbeatTimeout),
+	opts := []holdfast.Option{
+		holdfast.WithLease(w.lease), holdfast.WithCommandTimeout(w.timeout), holdfast.WithFairTimeout(heartbeatTimeout),
 		holdfast.WithObserver(func(e holdfast.Event) {
 			if found, ok := e.(holdfast.DeadlockFound); ok { // the actors take their locks in one order
 				w.record.report(process, fmt.Errorf("a deadlock was reported: %v", found.Deadlock))
 			}
-		}))
+		}),
+	}
+	if w.kind.replicated {
+		opts = append(opts, holdfast.WithReplicas(1, replicaTimeout))
+	}
+	c.Client, err = holdfast.New(c.rdb, opts...)
 	return c, err
 }
 

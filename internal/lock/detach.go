@@ -17,7 +17,7 @@ func (h *Hold) Detach() (handle string, err error) {
 		return "", limit.ErrDetach(h.Name())
 	}
 	holderID := uuid.NewString() + ":detached:0"
-	reservedUntil, err := h.transferTo(holderID)
+	reservedUntil, err := h.transferTo(&transfer{toHolderID: holderID, isNewHandle: true})
 	if err != nil {
 		return "", err
 	}
@@ -36,7 +36,7 @@ func (h *Hold) RestoreHandle(handle string) error {
 	if err != nil {
 		return err
 	}
-	_, err = h.transferTo(parsed.HolderID)
+	_, err = h.transferTo(&transfer{toHolderID: parsed.HolderID})
 	return err
 }
 
@@ -53,8 +53,8 @@ func (h *Hold) CheckDetach() error {
 	return e.checkDetachLocked(now, h.grant)
 }
 
-// transferTo moves the hold to another holder ID, and returns the end of its minimum hold time.
-func (h *Hold) transferTo(holderID string) (serverMillis, error) {
+// transferTo moves the hold to the holder ID of t, and returns the end of its minimum hold time.
+func (h *Hold) transferTo(t *transfer) (serverMillis, error) {
 	g, e := h.grant, h.grant.entry
 	e.lock()
 	now := time.Now()
@@ -64,7 +64,7 @@ func (h *Hold) transferTo(holderID string) (serverMillis, error) {
 		return 0, err
 	}
 	reservedUntil := e.reservedUntilLocked(now)
-	t := e.beginDetachLocked(g, holderID)
+	e.beginDetachLocked(g, t)
 	e.unlock()
 
 	err := e.waitForDetach(t)

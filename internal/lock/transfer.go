@@ -20,8 +20,9 @@ type transfer struct {
 	deferredLoss error
 
 	// Of a detach.
-	grant *grant
-	done  chan error // one slot
+	grant       *grant
+	done        chan error // one slot
+	isNewHandle bool       // the caller will rely on it, so replicas must acknowledge it
 
 	// Of a restore.
 	failedWaiter *waiter
@@ -64,11 +65,11 @@ func (e *entry) checkDetachLocked(now time.Time, g *grant) error {
 	return nil
 }
 
-// beginDetachLocked starts to move g to another holder ID.
-func (e *entry) beginDetachLocked(g *grant, toHolderID string) *transfer {
-	e.transfer = &transfer{toHolderID: toHolderID, grant: g, done: make(chan error, 1)}
+// beginDetachLocked starts to move g to the holder ID of t.
+func (e *entry) beginDetachLocked(g *grant, t *transfer) {
+	t.grant, t.done = g, make(chan error, 1)
+	e.transfer = t
 	e.wakeSenderLocked()
-	return e.transfer
 }
 
 // restoreHandleLocked undoes the Resume of w. If err isn't nil, w fails with it afterwards. If this client has other
@@ -106,7 +107,7 @@ func (e *entry) transferCommandLocked(now time.Time) *command {
 		args.Writes, args.WriteLease = 1, args.Lease
 	}
 	e.claim.leaseRequested(args.Lease)
-	return &command{kind: cmdTransfer, build: kind.Transfer, args: args}
+	return &command{kind: cmdTransfer, grantsLease: e.transfer.isNewHandle, build: kind.Transfer, args: args}
 }
 
 // onTransferReplyLocked handles the outcome of a transfer.

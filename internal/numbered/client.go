@@ -69,6 +69,9 @@ type Operation struct {
 	// Priority puts the operation at the front of the queue. An undo sets it, because it frees permits for the
 	// operations behind it.
 	Priority bool
+	// Undoes is Reply.Unreplicated of the grant that the operation undoes. It then does nothing on a server that lacks
+	// that grant. It must have Priority and be enqueued by the function that gets the reply, so that it is in the next command.
+	Undoes uint64
 	// Grants means that replicas must acknowledge the result Granted, if the client requires replicas.
 	Grants bool
 	// Essential means that it runs even if Redis is out of memory. That is for renewals and for what frees memory.
@@ -108,6 +111,8 @@ type Reply struct {
 	Err error
 	// MaybeRan reports that the operation may have run or may still run, although it didn't succeed.
 	MaybeRan bool
+	// Unreplicated is the sequence number of a grant that too few replicas acknowledged, and otherwise 0.
+	Unreplicated uint64
 	// Retry reports that the operation didn't run, and would have been sent again if a caller were waiting for it.
 	// A new one can be submitted at once, because the client backs off by itself.
 	Retry bool
@@ -119,6 +124,9 @@ type Reply struct {
 // Do runs an operation. It blocks until the reply arrives, op.Deadline passes, ctx is canceled or the client
 // is closed.
 func (c *Client) Do(ctx context.Context, op Operation) Reply {
+	if op.Undoes > 0 {
+		op.Verb, op.Args = "undo_if_recorded", append([]any{op.Undoes, op.Verb}, op.Args...)
+	}
 	p := &pendingOp{Operation: op, reply: make(chan Reply, 1)}
 	q := c.enqueue(p)
 	if q == nil {

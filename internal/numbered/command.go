@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -99,7 +100,9 @@ func (c *command) buildCall() {
 	argv[0], argv[1] = c.seq, (c.queue.client.recordTTL + c.queue.client.cfg.Timeout).Milliseconds()
 	for _, p := range c.ops {
 		deadline := int64(0)
-		if known {
+		if known && p.Undoes > 0 { // if it were late, the next command would find a newer record
+			deadline = math.MaxInt64
+		} else if known {
 			timeout := c.queue.client.cfg.Timeout
 			if !p.Deadline.IsZero() && p.OnCancel != Deliver {
 				timeout = min(timeout, c.queue.deadline(p).Sub(now))
@@ -145,8 +148,8 @@ func (c *command) deliverResults(rec record, err error, roundTrip time.Duration)
 	var retry []*pendingOp
 	for i, p := range c.ops {
 		switch result := rec.results[i]; {
-		case p.Grants && result.grants():
-			c.queue.finish(Reply{Result: result, SentAt: c.sentAt, Err: err, MaybeRan: err != nil}, p)
+		case err != nil && p.Grants && result.grants():
+			c.queue.finish(Reply{Result: result, SentAt: c.sentAt, Err: err, MaybeRan: true, Unreplicated: c.seq}, p)
 		case result.Word != late && result.Word != full:
 			c.queue.finish(Reply{Result: result, SentAt: c.sentAt}, p)
 		case c.maybeRan && passed(c.sentAt, c.queue.client.recordTTL): // an earlier attempt's record may have expired

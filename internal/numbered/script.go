@@ -15,5 +15,6 @@ var forgetScript = script.Load(lua, "forget.lua")
 // empty, and is run only by commands that need one of its operations. Operations that can be pending on one key at the
 // same time belong in one script, so that they can share a command.
 func NewScript(name, src, rare string) *script.Script {
+	rare += script.Read(lua, "undo.lua")
 	return script.New(name, script.Read(lua, "record.lua")+src+script.Module("rare_operations", rare)+script.Read(lua, "perform.lua"))
 }

@@ -40,9 +40,10 @@ type Attempt struct {
 	// Detail is that of the reply, once there is one.
 	Detail string
 
-	waiters []*waiter // those it was built for; its grants may go to others
-	sentAt  time.Time
-	result  Result
+	waiters      []*waiter // those it was built for; its grants may go to others
+	sentAt       time.Time
+	result       Result
+	unreplicated uint64 // see numbered.Reply
 }
 
 // Result is the result of an Attempt.
@@ -80,7 +81,7 @@ func (*ForeignKeyError) Error() string { return "the key holds another kind of v
 // decode returns the result of the attempt.
 func (a *Attempt) decode(reply numbered.Reply) Result {
 	w, unusable := a.waiters[0], 0
-	a.Detail = reply.Detail
+	a.Detail, a.unreplicated = reply.Detail, reply.Unreplicated
 	switch {
 	case reply.Retry:
 		return Result{Retry: true}
@@ -110,5 +111,9 @@ func (a *Attempt) decode(reply numbered.Reply) Result {
 // undo gives back the grants with the indexes from to to-1 in the background, and then calls then.
 func (a *Attempt) undo(from, to int, then func()) {
 	w := a.waiters[0]
-	w.Sender.Undo(w.What, w.Acquirer.Undo(a, from, to), then)
+	op := w.Acquirer.Undo(a, from, to)
+	if a.IDs == nil { // after a failover that lost the grant, the undo would create permits
+		op.Undoes = a.unreplicated
+	}
+	w.Sender.Undo(w.What, op, then)
 }

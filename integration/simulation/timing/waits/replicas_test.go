@@ -2,9 +2,6 @@ package waits
 
 import (
 	"context"
-	"fmt"
-	"net"
-	"regexp"
 	"testing"
 	"time"
 
@@ -13,64 +10,38 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
+	"github.com/holdfast-go/holdfast/integration/simulation/server"
 	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
+	"github.com/holdfast-go/holdfast/rlock"
 )
 
-const (
-	// ackTime is the timeout of WAIT.
-	ackTime = 100 * time.Millisecond
-	// replicaKey exists while the simulated replica acknowledges writes.
-	replicaKey = "replica"
-)
+// ackTime is the timeout of WAIT.
+const ackTime = 100 * time.Millisecond
 
-var waitCommand = regexp.MustCompile(`\*3\r\n\$4\r\nwait\r\n\$1\r\n1\r\n\$\d+\r\n\d+\r\n`)
-
-// replicatedConn simulates one replica, which the server lacks. It replaces WAIT with a command that replies 1 if
-// replicaKey exists, and 0 otherwise.
-type replicatedConn struct{ net.Conn }
-
-func (c replicatedConn) Write(p []byte) (int, error) {
-	exists := fmt.Appendf(nil, "*2\r\n$6\r\nexists\r\n$%d\r\n%s\r\n", len(replicaKey), replicaKey)
-	if _, err := c.Conn.Write(waitCommand.ReplaceAllLiteral(p, exists)); err != nil {
-		return 0, err
-	}
-	return len(p), nil
+// replicated gives the server a replica, and returns a client that waits for it. Commands that are a second apart use
+// different connections, as they do in a busy client.
+func (s scene) replicated() (*server.Replica, *faultproxy.Proxy, *holdfast.Client) {
+	p, rdb := s.DialVia(0, bubble.RoundTrip, func(o *redis.Options) { o.ConnMaxIdleTime = time.Second })
+	return s.Servers[0].AddReplica(bubble.Instant), p, s.Client(rdb, holdfast.WithReplicas(1, ackTime))
 }
-
-// replicated returns a client that waits for one replica, which is up.
-func (s scene) replicated() (*faultproxy.Proxy, *holdfast.Client) {
-	s.startReplica()
-	p, rdb := s.DialVia(0, bubble.RoundTrip, func(o *redis.Options) {
-		dial := o.Dialer
-		o.Dialer = func(ctx context.Context, network, addr string) (net.Conn, error) {
-			conn, err := dial(ctx, network, addr)
-			return replicatedConn{conn}, err
-		}
-	})
-	return p, s.Client(rdb, holdfast.WithReplicas(1, ackTime))
-}
-
-func (s scene) startReplica() { require.NoError(s, s.Admin.Set(s.Ctx, replicaKey, 1, 0).Err()) }
-
-func (s scene) stopReplica() { s.del(replicaKey) }
 
 // An unreplicated renewal doesn't extend the lease. It is retried, and if that fails the holder is notified in
 // time.
 func TestUnreplicatedRenewal(t *testing.T) {
 	play(t, func(s scene) {
-		p, c := s.replicated()
+		replica, p, c := s.replicated()
 		h := s.lock(c.Lock("n"))
 		first, renewals := h.ExpiresAt(), p.Add(faultproxy.Rule{Match: s.sending("renew.lua")})
-		s.stopReplica()
+		replica.CutOff()
 		time.Sleep(2 * renewal)
 		require.Greater(s, renewals.Hits(), 2)
 		require.Equal(s, first, h.ExpiresAt())
-		s.startReplica()
+		replica.Reconnect()
 		time.Sleep(renewal / 2)
 		ends := h.ExpiresAt()
 		require.True(s, ends.After(first))
 
-		s.stopReplica()
+		replica.CutOff()
 		<-h.Context().Done()
 		s.RequireElapsed(ends, 0, 0, "lost")
 		require.ErrorIs(s, context.Cause(h.Context()), holdfast.ErrNotReplicated)
@@ -81,10 +52,10 @@ func TestUnreplicatedRenewal(t *testing.T) {
 // A key that is missing on the master is a loss, whether or not replicas acknowledge.
 func TestMissingKeyIsALossWithoutReplicas(t *testing.T) {
 	play(t, func(s scene) {
-		_, c := s.replicated()
+		replica, _, c := s.replicated()
 		start := time.Now()
 		h := s.lock(c.Lock("n"))
-		s.stopReplica()
+		replica.CutOff()
 		s.del("n")
 		s.requireLost(h)
 		s.RequireElapsed(start, renewal, 5, "lost")
@@ -95,10 +66,10 @@ func TestMissingKeyIsALossWithoutReplicas(t *testing.T) {
 // After the failure, the client stores its hold count again, without WAIT. That reply has the longer TTL.
 func TestUnreplicatedExtensionDoesNotCount(t *testing.T) {
 	play(t, func(s scene) {
-		_, c := s.replicated()
+		replica, _, c := s.replicated()
 		h := s.lock(c.Lock("n"))
 		ends := h.ExpiresAt()
-		s.stopReplica()
+		replica.CutOff()
 		err := h.Extend(s.Ctx, time.Hour)
 		require.ErrorIs(s, err, holdfast.ErrUncertain)
 		require.ErrorIs(s, err, holdfast.ErrNotReplicated)
@@ -109,10 +80,99 @@ func TestUnreplicatedExtensionDoesNotCount(t *testing.T) {
 
 func TestWaitShorterThanTheReplicaTimeoutIsUndone(t *testing.T) {
 	play(t, func(s scene) {
-		p, c := s.replicated()
-		s.stopReplica()
-		p.Add(faultproxy.Rule{Match: faultproxy.Cmd("exists"), Times: 1, Do: faultproxy.Delay(ackTime)})
+		replica, _, c := s.replicated()
+		replica.CutOff()
 		require.ErrorIs(s, bubble.ErrOf(c.Lock("n").TryLock(s.Ctx, holdfast.Wait(time.Millisecond))), holdfast.ErrNotReplicated)
 		require.False(s, s.Servers[0].DB().Exists("n"))
+	})
+}
+
+// leased is a hold or a permit.
+type leased interface {
+	Context() context.Context
+	ExpiresAt() time.Time
+}
+
+// The primary has a longer lease than the replica, so a renewal has nothing to change. It must write all the same,
+// or WAIT would succeed.
+func TestRenewalOfAnUnreplicatedLeaseDoesNotCount(t *testing.T) {
+	// acquisition returns what it holds, and a function that lengthens its lease on the primary.
+	type acquisition func(s scene, c *holdfast.Client) (leased, func())
+	cases := map[string]acquisition{"permit": func(s scene, c *holdfast.Client) (leased, func()) {
+		sem := c.ExpirableSemaphore("n")
+		require.NoError(s, bubble.ErrOf(sem.TrySetPermits(s.Ctx, 1)))
+		p, err := sem.Acquire(s.Ctx)
+		require.NoError(s, err)
+		return p, func() { require.ErrorIs(s, sem.Extend(s.Ctx, p.ID(), time.Hour), holdfast.ErrNotReplicated) }
+	}}
+	for kind, locker := range replicatedLocks {
+		for how, lengthen := range map[string]func(s scene, l rlock.Locker, h *holdfast.Hold){
+			"Extend": func(s scene, _ rlock.Locker, h *holdfast.Hold) {
+				require.ErrorIs(s, h.Extend(s.Ctx, time.Hour), holdfast.ErrNotReplicated)
+			},
+			"nested Lease": func(s scene, l rlock.Locker, h *holdfast.Hold) {
+				require.ErrorIs(s, bubble.ErrOf(l.Lock(h.Context(), holdfast.Lease(time.Hour))), holdfast.ErrNotReplicated)
+			},
+			"PERSIST": func(s scene, _ rlock.Locker, _ *holdfast.Hold) {
+				require.NoError(s, s.Admin.Persist(s.Ctx, "n").Err())
+			},
+		} {
+			cases[kind+", "+how] = func(s scene, c *holdfast.Client) (leased, func()) {
+				h := s.lock(locker(c))
+				return h, func() { lengthen(s, locker(c), h) }
+			}
+		}
+	}
+	playEach(t, 1, cases, func(s scene, acquire acquisition) {
+		replica, _, c := s.replicated()
+		held, lengthen := acquire(s, c)
+		ends := held.ExpiresAt()
+		replica.CutOff()
+		lengthen()
+		time.Sleep(time.Until(ends) + time.Nanosecond)
+		require.ErrorIs(s, context.Cause(held.Context()), holdfast.ErrLost)
+	})
+}
+
+var replicatedLocks = map[string]func(*holdfast.Client) rlock.Locker{
+	"plain":  func(c *holdfast.Client) rlock.Locker { return c.Lock("n") },
+	"fair":   func(c *holdfast.Client) rlock.Locker { return c.FairLock("n") },
+	"fenced": func(c *holdfast.Client) rlock.Locker { return c.FencedLock("n") },
+	"read":   func(c *holdfast.Client) rlock.Locker { return c.RWLock("n").Read() },
+	"write":  func(c *holdfast.Client) rlock.Locker { return c.RWLock("n").Write() },
+}
+
+// The first reply is lost, so the retry uses a new connection, and finds the lock already transferred.
+func TestUnreplicatedDetachReturnsNoHandle(t *testing.T) {
+	playEach(t, 1, replicatedLocks, func(s scene, locker func(*holdfast.Client) rlock.Locker) {
+		replica, _, c := s.replicated()
+		h := s.lock(locker(c))
+		replica.CutOff()
+		time.AfterFunc(ackTime/2, func() { s.Link(c).Cut(true) })
+		require.ErrorIs(s, bubble.ErrOf(h.Detach()), holdfast.ErrNotReplicated)
+		time.Sleep(time.Second)
+		require.False(s, s.Servers[0].DB().Exists("n"))
+	})
+}
+
+// The undo of an unreplicated grant arrives after an outage, at a server that may or may not have the grant.
+func TestUndoOfAnUnreplicatedGrantKeepsTheNumberOfPermits(t *testing.T) {
+	playEach(t, 1, map[string]func(*server.Replica){
+		"promoted":    (*server.Replica).Promote,
+		"reconnected": (*server.Replica).Reconnect,
+	}, func(s scene, endPartition func(*server.Replica)) {
+		replica, p, c := s.replicated()
+		sem := c.Semaphore("n")
+		require.NoError(s, bubble.ErrOf(sem.TrySetPermits(s.Ctx, 3)))
+		replica.CutOff()
+		done := make(chan error, 1)
+		go func() { done <- sem.Acquire(s.Ctx, 2) }()
+		time.Sleep(ackTime / 2)
+		outage := p.Add(faultproxy.Rule{Match: anyScript, Do: faultproxy.Refusal("upstream failure")})
+		time.Sleep(2 * commandTimeout)
+		endPartition(replica)
+		outage.Remove()
+		require.ErrorIs(s, <-done, holdfast.ErrNotReplicated)
+		require.Equal(s, "3", bubble.Val(s, s.Admin.Get(s.Ctx, "n")))
 	})
 }
