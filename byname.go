@@ -3,6 +3,7 @@ package holdfast
 import (
 	"context"
 	"errors"
+	"strings"
 
 	"github.com/holdfast-go/holdfast/internal/byname"
 	"github.com/holdfast-go/holdfast/internal/errs"
@@ -105,7 +106,7 @@ func (n *NamedLocks) acquire(ctx context.Context, name string, a byname.Access, 
 	if err != nil {
 		return nil, err
 	}
-	if freed = n.taken.Add(name, a, h); freed != nil {
+	if freed = n.taken.Add(rw.Name(), a, h); freed != nil {
 		n.client.services.ReleaseOrLog(ctx, h)
 	}
 	return freed, nil
@@ -114,7 +115,7 @@ func (n *NamedLocks) acquire(ctx context.Context, name string, a byname.Access, 
 func (n *NamedLocks) unlock(ctx context.Context, name string, a byname.Access) error {
 	h := n.taken.Remove(name, a)
 	if h == nil {
-		return &errs.NotHeldError{Name: name, Reason: errs.NeverHeld}
+		return &errs.NotHeldError{Name: strings.Clone(name), Reason: errs.NeverHeld}
 	}
 	return h.Unlock(ctx)
 }

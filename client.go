@@ -63,6 +63,9 @@ func AtMost(d time.Duration) rlock.Option { return rlock.AtMost(d) }
 //
 // The methods that return a primitive, such as Lock and Semaphore, don't contact Redis and never fail. If an
 // argument is invalid, the first call on the primitive returns [ErrInvalid].
+//
+// Names, IDs and other strings are copied if they outlive a call. So their bytes may be reused afterwards, as fasthttp
+// and fiber do.
 type Client struct {
 	services *core.Services
 	owned    redis.UniversalClient // closed by Close; nil if the caller owns the go-redis client

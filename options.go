@@ -281,6 +281,7 @@ func WithShardedPubSub(mode ShardedPubSub) Option {
 // WithPrefix adds a prefix to every name to form its Redis key. Use a different prefix for each application that
 // shares a server. The equivalent in Redisson is a NameMapper.
 func WithPrefix(prefix string) Option {
+	prefix = strings.Clone(prefix)
 	return WithNameMapper(func(name string) string { return prefix + name })
 }
 
@@ -306,6 +307,7 @@ func WithLabel(label string) Option {
 	if label == "" || len(label) > maxLabel || cleanLabel(label) != label {
 		return invalidOption("WithLabel(%s): a label must have 1 to %d letters, digits or any of -_.@+= and must not begin with \"done.\"", errs.Quote(label), maxLabel)
 	}
+	label = strings.Clone(label)
 	return validOption(func(s *settings) { s.label = label })
 }
 

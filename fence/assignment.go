@@ -1,5 +1,7 @@
 package fence
 
+import "strings"
+
 // Assignment is a column and its new value. [Set] and [Expr] create one.
 type Assignment struct {
 	column     string
@@ -11,7 +13,9 @@ type Assignment struct {
 
 // Set assigns a value to a column. The value is sent as a parameter.
 // The column name is validated when the assignment is used.
-func Set(column string, value any) Assignment { return Assignment{column: column, value: value} }
+func Set(column string, value any) Assignment {
+	return Assignment{column: strings.Clone(column), value: cloneIfString(value)}
+}
 
 // Expr assigns the result of an SQL expression to a column. In every dialect, each ? is a placeholder
 // for the next of args, even inside a string literal:
@@ -26,5 +30,17 @@ func Set(column string, value any) Assignment { return Assignment{column: column
 // If Postgres can't infer an argument's type, write CAST(? AS integer). In MySQL, an expression sees the
 // new values of columns that are assigned earlier in the same call. Other databases see the old values.
 func Expr(column, expression string, args ...any) Assignment {
-	return Assignment{column: column, computed: true, expression: expression, args: args}
+	a := Assignment{column: strings.Clone(column), computed: true, expression: strings.Clone(expression)}
+	for _, arg := range args {
+		a.args = append(a.args, cloneIfString(arg))
+	}
+	return a
+}
+
+// cloneIfString copies a string, whose bytes the caller may reuse. It returns other values as they are.
+func cloneIfString(value any) any {
+	if s, ok := value.(string); ok {
+		return strings.Clone(s)
+	}
+	return value
 }

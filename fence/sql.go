@@ -65,7 +65,7 @@ func NewTable(d Dialect, n Names) (*Table, error) {
 			return nil, err
 		}
 		parts = append(parts, q)
-		t.schema, t.name = t.name, part
+		t.schema, t.name = t.name, strings.Clone(part)
 	}
 	t.table = strings.Join(parts, ".")
 	var err error
@@ -98,7 +98,7 @@ func NewTable(d Dialect, n Names) (*Table, error) {
 // every write returns holdfast.ErrInvalid.
 func (t *Table) By(holder string) *Table {
 	by := *t
-	by.by = holder
+	by.by = strings.Clone(holder)
 	return &by
 }
 

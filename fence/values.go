@@ -79,7 +79,7 @@ func NewValues(rdb redis.Scripter, opts ...ValuesOption) (*Values, error) {
 // Either all writers of a key should use By, or none.
 func (v *Values) By(holder string) *Values {
 	by := *v
-	by.holder = holder
+	by.holder = strings.Clone(holder)
 	return &by
 }
 

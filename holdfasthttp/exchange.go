@@ -91,7 +91,7 @@ func (x *exchange) serve(ctx context.Context) {
 	case x.rec != nil:
 		if err != nil && !errors.Is(err, errRetryable) {
 			x.failures.logger().Error("holdfast: storing an idempotent response failed; a retry may run the handler again",
-				"method", x.r.Method, "path", x.r.URL.EscapedPath(), "name", name, "cause", err)
+				"method", strings.Clone(x.r.Method), "path", strings.Clone(x.r.URL.EscapedPath()), "name", name, "cause", err)
 		}
 		x.rec.send()
 	case errors.Is(err, holdfast.ErrNotAcquired), errors.Is(err, errOtherName):

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net/http"
 	"regexp"
+	"strings"
 	"time"
 
 	"github.com/holdfast-go/holdfast"
@@ -75,7 +76,7 @@ var policyName = regexp.MustCompile(`^[\w.-]{1,64}$`)
 //
 // RateLimit returns ErrInvalid if client is nil or the configuration is invalid.
 func RateLimit(client *holdfast.Client, cfg RateLimitConfig) (Middleware, error) {
-	cfg.Name, cfg.Timeout = cmp.Or(cfg.Name, "default"), cmp.Or(cfg.Timeout, defaultRateTimeout)
+	cfg.Name, cfg.Timeout = cmp.Or(strings.Clone(cfg.Name), "default"), cmp.Or(cfg.Timeout, defaultRateTimeout)
 	switch {
 	case client == nil || cfg.Key == nil:
 		return nil, errs.Invalid("RateLimit needs a client and a Key function")

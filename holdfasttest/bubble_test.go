@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/holdfasttest"
+	"github.com/holdfast-go/holdfast/rlock"
 )
 
 func TestLeaseExpiresInFakeTime(t *testing.T) {
@@ -78,5 +79,35 @@ func TestContentionAndPipelinesInABubble(t *testing.T) {
 			return nil
 		})
 		require.NoError(t, err)
+	})
+}
+
+func TestServersInABubbleAreIndependent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, b, c, ctx := holdfasttest.NewServer(t), holdfasttest.NewServer(t), holdfasttest.NewServer(t), t.Context()
+		quorum := func(x, y, z *holdfasttest.Server) rlock.Locker {
+			return rlock.Quorum(x.Client().Lock("n"), y.Client().Lock("n"), z.Client().Lock("n"))
+		}
+		_, err := quorum(a, a, b).TryLock(ctx)
+		require.ErrorIs(t, err, holdfast.ErrInvalid, "two members share a server")
+
+		h, err := a.Client().MultiLock(a.Client().Lock("m"), b.Client().Lock("m")).TryLock(ctx)
+		require.NoError(t, err)
+		require.NoError(t, h.Unlock(ctx))
+
+		h, err = quorum(a, b, c).Lock(ctx)
+		require.NoError(t, err)
+		_, err = quorum(a, b, c).TryLock(ctx)
+		require.ErrorIs(t, err, holdfast.ErrNotAcquired)
+		require.NoError(t, h.Unlock(ctx))
+
+		a.Down()
+		h, err = quorum(a, b, c).Lock(ctx)
+		require.NoError(t, err)
+		time.Sleep(time.Minute)
+		require.NoError(t, h.Context().Err())
+		b.Down()
+		time.Sleep(time.Minute)
+		require.ErrorIs(t, context.Cause(h.Context()), holdfast.ErrLost)
 	})
 }

@@ -2,6 +2,7 @@ package holdfastui
 
 import (
 	"maps"
+	"strings"
 	"sync"
 	"time"
 
@@ -53,5 +54,5 @@ func (c *cache[T]) store(key string, r cached[T]) {
 	if c.results == nil {
 		c.results = make(map[string]cached[T])
 	}
-	c.results[key] = r
+	c.results[strings.Clone(key)] = r // the server may reuse the bytes of a request
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	_ "embed"
 	"fmt"
+	"strings"
 
 	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
@@ -20,7 +21,7 @@ var inspectScript = script.New("inspect.lua", inspectSrc)
 //
 // Deprecated: For this module only. Use holdfast.Client.Inspect.
 func One(ctx context.Context, s *core.Services, name string) (Info, error) {
-	info, err := one(ctx, s, name)
+	info, err := one(ctx, s, strings.Clone(name))
 	if err == nil {
 		(&reportCache{svc: s}).complete(ctx, &info)
 	}

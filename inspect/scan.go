@@ -28,6 +28,7 @@ const (
 //
 // Deprecated: For this module only. Use holdfast.Client.Locks.
 func All(ctx context.Context, s *core.Services, pattern string) iter.Seq2[Info, error] {
+	pattern = strings.Clone(pattern)
 	return func(yield func(Info, error) bool) {
 		w := &walk{svc: s, ctx: ctx, mapper: newMapper(s.MapName), seen: make(map[string]bool), yield: yield}
 		w.reports.svc = s

@@ -25,7 +25,7 @@ func Watch(ctx context.Context, s *core.Services, name string) iter.Seq2[Info, e
 		newView := func() object.View[Info] { return &view{obj: o, began: time.Now(), reports: &reportCache{svc: s}} }
 		for info, err := range object.Watch(ctx, o, newView) {
 			if err != nil && o.Validate(ctx, "watch") == nil && ctx.Err() == nil && script.MayPass(err, true) {
-				info = Info{Name: name, Key: o.RedisKey(), Kind: Unknown}
+				info = Info{Name: o.Name(), Key: o.RedisKey(), Kind: Unknown}
 			}
 			if !yield(info, err) {
 				return

@@ -2,6 +2,7 @@ package relection
 
 import (
 	"context"
+	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -42,7 +43,7 @@ func (t Term) Proclaim(ctx context.Context, value string) error {
 	if len(value) > maxValue {
 		return errs.Invalid("proclaim a value of %d bytes for %s: choose at most %d", len(value), errs.Quote(t.election.Name()), maxValue)
 	}
-	return t.proclaim(ctx, 1+t.values.Add(1), value) // step 1 announces the term's start
+	return t.proclaim(ctx, 1+t.values.Add(1), strings.Clone(value)) // step 1 announces the term's start
 }
 
 func (t *term) proclaim(ctx context.Context, step int64, value string) error {

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strings"
 	"unicode/utf8"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
@@ -28,13 +29,14 @@ type list struct {
 func (g *Group) newList(op string, shards []string) (*list, error) {
 	l := &list{shards: slices.Compact(slices.Sorted(slices.Values(shards)))}
 	size := 0
-	for _, shard := range l.shards {
+	for i, shard := range l.shards {
 		if shard == "" || !utf8.ValidString(shard) {
 			return nil, g.obj.Invalid(op, "the name of shard %s must be UTF-8 and not empty", errs.Quote(shard))
 		}
 		if _, err := g.obj.Svc.Key(g.electionName(shard)); err != nil {
 			return nil, err
 		}
+		l.shards[i] = strings.Clone(shard)
 		size += len(shard)
 	}
 	if len(l.shards) > maxShards || size > maxListBytes {

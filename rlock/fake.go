@@ -3,6 +3,7 @@ package rlock
 import (
 	"cmp"
 	"context"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -15,7 +16,7 @@ import (
 // [FromContext] finds the hold in it. It lasts until Unlock, or until lose is called, which ends it with ErrLost.
 // It can't be detached.
 func NewFakeHold(ctx context.Context, name string, token int64) (h *Hold, lose func()) {
-	f := &fakeHold{name: name, token: token}
+	f := &fakeHold{name: strings.Clone(name), token: token}
 	f.ctx, f.cancel = context.WithCancelCause(context.WithValue(cmp.Or(ctx, context.Background()), lease.HolderKey{}, f))
 	return &Hold{f}, func() { f.end(errs.ErrLost) }
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/core"
@@ -55,6 +56,7 @@ func ResumeMulti(ctx context.Context, svc *core.Services, handle string, resume 
 		return nil, err
 	}
 	opts = o.ForMember()
+	handle = strings.Clone(handle) // the undo outlives the call
 	unlockHandle, err := svc.LockHandle(ctx, "resume", name, handle)
 	if err != nil {
 		return nil, err

@@ -1,6 +1,7 @@
 package rquota
 
 import (
+	"strings"
 	"time"
 )
 
@@ -16,13 +17,13 @@ const (
 // After a change of loc or [Limit.From], what was used counts until both the old and the new period have ended. A call
 // in a new period that begins before the old one has ended keeps it for that period too. Use [Quota.Reset] to start afresh.
 func Day(name string, n int64, loc *time.Location) Limit {
-	return Limit{name: name, kind: day, n: n, burst: n, period: longestDay, loc: loc}
+	return Limit{name: strings.Clone(name), kind: day, n: n, burst: n, period: longestDay, loc: loc}
 }
 
 // Month returns a limit of n for each calendar month in loc. See [Day] for the arguments, and [Limit.From] for billing
 // periods.
 func Month(name string, n int64, loc *time.Location) Limit {
-	return Limit{name: name, kind: month, n: n, burst: n, period: longestMonth, loc: loc}
+	return Limit{name: strings.Clone(name), kind: month, n: n, burst: n, period: longestMonth, loc: loc}
 }
 
 // From returns a [Month] whose periods begin on the day of the month and at the time of day that start has in the

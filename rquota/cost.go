@@ -2,6 +2,7 @@ package rquota
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 )
@@ -13,7 +14,7 @@ type Amount struct {
 }
 
 // Cost says that a call costs n under the limit with the given name. n may be 0, but not negative.
-func Cost(limit string, n int64) Amount { return Amount{limit, n} }
+func Cost(limit string, n int64) Amount { return Amount{strings.Clone(limit), n} }
 
 // setCosts stores the amounts in costs, which has one element for each limit.
 func (q *Quota) setCosts(op string, costs []int64, amounts []Amount) error {

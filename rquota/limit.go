@@ -45,13 +45,13 @@ type Limit struct {
 // name has 1 to 64 letters, digits or any of -_. and is unique within the quota. n is at least 1 and below 10^15, and
 // period is between a millisecond and ten years. Otherwise every call on the quota returns ErrInvalid.
 func Rate(name string, n int64, period time.Duration) Limit {
-	return Limit{name: name, kind: bucket, n: n, burst: n, period: period}
+	return Limit{name: strings.Clone(name), kind: bucket, n: n, burst: n, period: period}
 }
 
 // Window returns a limit of n in each fixed window of the length period. Windows count from the Unix epoch: those of
 // 24 hours begin at midnight UTC, and those of a week on Thursday; see also [Day] and [Month]. The arguments are as for [Rate].
 func Window(name string, n int64, period time.Duration) Limit {
-	return Limit{name: name, kind: window, n: n, burst: n, period: period}
+	return Limit{name: strings.Clone(name), kind: window, n: n, burst: n, period: period}
 }
 
 // Burst returns a [Rate] whose bucket holds n, which is the most that can pass at once. n is at least 1. It isn't

@@ -3,6 +3,7 @@ package schedule
 import (
 	"context"
 	"errors"
+	"strings"
 
 	"github.com/robfig/cron/v3"
 
@@ -28,6 +29,7 @@ import (
 //
 // Errors are also logged, except for the job's own and the caller's cancellation.
 func Once(client *holdfast.Client, name string, job func(ctx context.Context) error, opts ...Option) func(ctx context.Context) error {
+	name = strings.Clone(name)
 	r := newRunner(client, opts)
 	return func(ctx context.Context) (err error) {
 		hold, err := r.lock(ctx, name)
@@ -61,6 +63,7 @@ func Once(client *holdfast.Client, name string, job func(ctx context.Context) er
 // Create one wrapper per job, each with its own name. With cron.WithChain, all jobs would share one
 // lock and block each other.
 func JobWrapper(client *holdfast.Client, name string, opts ...Option) cron.JobWrapper {
+	name = strings.Clone(name)
 	return func(job cron.Job) cron.Job {
 		once := Once(client, name, func(context.Context) error {
 			job.Run()

@@ -3,6 +3,7 @@ package schedule
 import (
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/holdfast-go/holdfast"
@@ -37,7 +38,7 @@ func Run(ctx context.Context, client *holdfast.Client, name, expression string,
 	if client == nil {
 		return fmt.Errorf("%w: job %q: the client is nil", holdfast.ErrInvalid, name)
 	}
-	next, err := parse(expression)
+	next, err := parse(strings.Clone(expression)) // due times keep the name of its time zone
 	if err != nil {
 		return fmt.Errorf("%w: job %q: expression %q: %w", holdfast.ErrInvalid, name, expression, err)
 	}

@@ -23,8 +23,10 @@ type Object struct {
 	badValueText string
 }
 
-// New returns an object. It sends nothing.
+// New returns an object. It sends nothing. It copies name, whose bytes the user may reuse, so a primitive must keep
+// only Name and RedisKey.
 func New(s *core.Services, name string) *Object {
+	name = strings.Clone(name)
 	key, err := s.Key(name)
 	return &Object{Svc: s, name: name, key: key, err: err}
 }

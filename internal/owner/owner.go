@@ -46,8 +46,8 @@ func (o *Owner) IsDetached() bool { return o != nil && o.detached }
 // IsInternal reports whether NewInternal created the owner.
 func (o *Owner) IsInternal() bool { return o.internal }
 
-// Named returns an owner with the caller's ID. The first call that uses the owner validates the ID.
-func Named(id string) *Owner { return &Owner{id: id} }
+// Named returns an owner with a copy of the caller's ID. The first call that uses the owner validates the ID.
+func Named(id string) *Owner { return &Owner{id: strings.Clone(id)} }
 
 // ID returns the owner's ID.
 func (o *Owner) ID() string { return o.id }

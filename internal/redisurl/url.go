@@ -58,6 +58,7 @@ func invalid(format string, args ...any) error { return errs.Invalid("Redis URL 
 
 // Parse parses a Redis URL. Its errors match errs.ErrInvalid.
 func Parse(text string) (*URL, error) {
+	text = strings.Clone(text) // the URL keeps parts of it
 	scheme, rest, ok := strings.Cut(trim(text), "://")
 	if !ok {
 		return nil, invalid("has no scheme: %s", forms)

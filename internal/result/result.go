@@ -50,7 +50,7 @@ func Store(ctx context.Context, lock *object.Object, h hold.Impl, value []byte, 
 	if err := h.EndedError(); err != nil { // its holder ID may have passed to another caller of this client
 		return err
 	}
-	call := script.NewCall(storeScript, scriptKeys(lock), h.Owner(), value, keep.Milliseconds())
+	call := script.NewCall(storeScript, scriptKeys(lock), h.Owner(), string(value), keep.Milliseconds()) // a copy: the command may outlive the call
 	reply := lock.Svc.Send(ctx, call.Replicated(func(val any) bool { return val == int64(1) }))
 	switch {
 	case reply.Err != nil:
