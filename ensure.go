@@ -58,11 +58,12 @@ func Ensure[T any](ctx context.Context, c *Client, name string,
 	}
 	value, found, err := load(ctx)
 	if err != nil {
-		return none, err
+		return none, errs.NotDone(err)
 	}
 	if found {
 		return value, nil
 	}
 	options.CallSite = hold.CallSiteAt(1)
-	return ensure.Await(ctx, &c.flights, l, options, load, create)
+	value, err = ensure.Await(ctx, &c.flights, l, options, load, create)
+	return value, errs.NotDone(err)
 }

@@ -16,7 +16,7 @@ var (
 	ErrHeldTooLong = errs.ErrHeldTooLong
 	// ErrReleased is the cause with which Hold.Context is canceled when the hold is released.
 	ErrReleased = errs.ErrReleased
-	// ErrReleaseFailed means that the function of a Do or [Guard] has succeeded while its hold lasted, and only the release
+	// ErrReleaseFailed means that the function of a Do, [Guard] or schedule.Once has succeeded while its hold lasted, and only the release
 	// failed. Don't repeat the work. The error also matches its cause, such as [ErrUnavailable], so test for this one first.
 	ErrReleaseFailed = errs.ErrReleaseFailed
 	// ErrNoOwner means that the call needs a context with an owner, and the context has none.

@@ -56,5 +56,5 @@ func (c *Client) Idempotent(ctx context.Context, name string, keep time.Duration
 	}
 	l := rlock.PlainLock(c.services, name)
 	out, err := result.Do(ctx, l, &c.results, lease.Round(keep), fn, hold.CallSiteAt(1), opts)
-	return Result(out), err
+	return Result(out), errs.NotDone(err)
 }

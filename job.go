@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/job"
 	"github.com/holdfast-go/holdfast/rlock"
@@ -45,5 +46,5 @@ type Job struct {
 //   - [ErrDenied] if Redis rejects it from the start.
 //   - [ErrClosed], or the context's error.
 func (c *Client) RunJob(ctx context.Context, name string, j Job) error {
-	return job.Run(ctx, rlock.PlainLock(c.services, name), job.Job(j), hold.CallSiteAt(1))
+	return errs.NotDone(job.Run(ctx, rlock.PlainLock(c.services, name), job.Job(j), hold.CallSiteAt(1)))
 }

@@ -81,7 +81,8 @@ const proclaimGrace = 500 * time.Millisecond
 //   - ErrReentry if ctx derives from a term of this election.
 //   - ErrDenied if Redis rejects the campaign from the start.
 //   - ErrClosed, or the context's error.
-func (e *Election) Run(ctx context.Context, lead func(ctx context.Context, t Term) error) error {
+func (e *Election) Run(ctx context.Context, lead func(ctx context.Context, t Term) error) (err error) {
+	defer func() { err = errs.NotDone(err) }()
 	if lead == nil {
 		return errs.Invalid("run for %s: the function is nil", errs.Quote(e.Name()))
 	}

@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/holdfast-go/holdfast/internal/core"
+	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/object"
 	"github.com/holdfast-go/holdfast/relection"
 )
@@ -92,7 +93,7 @@ func (g *Group) join(ctx context.Context, op string, shards []string, fn func(co
 		return g.obj.Invalid(op, "this client is already a member; call SetShards to change its shards")
 	}
 	defer running.Delete(g.memberKey())
-	return m.run(ctx)
+	return errs.NotDone(m.run(ctx))
 }
 
 // SetShards replaces the shards that this client's Serve or Run lists. It doesn't block. A shard that is in both lists keeps

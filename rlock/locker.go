@@ -112,7 +112,7 @@ func do(ctx context.Context, l Locker, fn func(ctx context.Context) error, opts 
 	}
 	h, err := l.Lock(ctx, hold.CallSiteAt(2).AddTo(opts)...)
 	if err != nil {
-		return err
+		return errs.NotDone(err)
 	}
 	return hold.Do(h.Context(), fn, func() error { return h.Unlock(ctx) })
 }

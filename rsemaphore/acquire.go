@@ -67,7 +67,7 @@ func (e *Expirable) Do(ctx context.Context, fn func(ctx context.Context) error, 
 	}
 	p, err := e.Acquire(ctx, hold.CallSiteAt(1).AddTo(opts)...)
 	if err != nil {
-		return err
+		return errs.NotDone(err)
 	}
 	return hold.Do(p.Context(), fn, func() error { return p.Release(ctx) })
 }

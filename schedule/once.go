@@ -2,7 +2,6 @@ package schedule
 
 import (
 	"context"
-	"errors"
 	"strings"
 
 	"github.com/robfig/cron/v3"
@@ -21,6 +20,7 @@ import (
 // If job ran, the function returns its error, joined with:
 //   - holdfast.ErrLost if the lock was lost while job ran.
 //   - holdfast.ErrUncertain if Redis didn't reply to the release.
+//   - holdfast.ErrReleaseFailed too, if job has succeeded under the lock. That of a nested call doesn't match.
 //
 // If job could not run, the function returns:
 //   - holdfast.ErrUnavailable if Redis didn't reply within the command timeout (3 s by default,
@@ -37,18 +37,17 @@ func Once(client *holdfast.Client, name string, job func(ctx context.Context) er
 		case isBusy(err):
 			return nil
 		case err != nil:
-			return err
+			return notDone(err)
 		case hold == nil && r.atMost > 0:
 			limited, cancel := context.WithTimeoutCause(ctx, r.atMost, holdfast.ErrHeldTooLong)
 			defer cancel()
-			return job(limited)
+			return notDone(job(limited))
 		case hold == nil:
-			return job(ctx)
+			return notDone(job(ctx))
 		}
 		defer func() {
-			if uerr := r.unlock(ctx, hold); uerr != nil {
-				err = errors.Join(err, uerr)
-			}
+			hadEnded := hold.Context().Err() != nil
+			err = outcome(err, r.unlock(ctx, hold), hadEnded)
 		}()
 		return job(hold.Context())
 	}
