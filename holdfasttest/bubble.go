@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"context"
 	"crypto/fips140"
+	"fmt"
 	"net"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -21,11 +23,21 @@ func inBubble() bool {
 // bubbleGrace is how much fake time the goroutines of a closed go-redis client need to exit.
 const bubbleGrace = 2 * time.Second
 
+// bubbleServers counts the servers that were started in bubbles.
+var bubbleServers atomic.Uint32
+
+// newBubbleAddr returns a loopback address that no other server has, because multi locks and quorums tell servers apart
+// by their addresses. It is never dialed.
+func newBubbleAddr() string {
+	n := bubbleServers.Add(1)
+	return fmt.Sprintf("127.%d.%d.%d:0", n>>16&0xff, n>>8&0xff, n&0xff)
+}
+
 // newBubbleClient returns a go-redis client whose connections are in memory. A goroutine that reads from a socket
 // would keep the bubble's clock from advancing.
 func (s *Server) newBubbleClient() *redis.Client {
 	return redis.NewClient(&redis.Options{
-		Addr:                     "127.0.0.1:0", // never dialed
+		Addr:                     s.bubbleAddr,
 		Dialer:                   s.dial,
 		DialerRetries:            1,
 		ContextTimeoutEnabled:    true,

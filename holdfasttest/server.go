@@ -30,6 +30,8 @@ type Server struct {
 	addr string // remains available after Close; empty in a bubble
 	rdb  *redis.Client
 
+	bubbleAddr string // see newBubbleAddr
+
 	clock *clock
 
 	mu      sync.Mutex
@@ -70,6 +72,7 @@ func Start() (*Server, error) {
 	if s.addr = s.mini.Addr(); s.hasSocket() {
 		s.rdb = redis.NewClient(&redis.Options{Addr: s.addr})
 	} else {
+		s.bubbleAddr = newBubbleAddr()
 		s.rdb = s.newBubbleClient()
 	}
 	s.rdbs = append(s.rdbs, s.rdb)
