@@ -73,7 +73,7 @@ func (e *ensurer[T]) await(ctx context.Context) (T, error) {
 			return wait.Outcome{Granted: true}, nil
 		}
 		if busy, ok := errors.AsType[*errs.NotAcquiredError](last.err); ok {
-			return wait.Outcome{TTL: busy.Remaining}, nil
+			return e.busyOutcome(busy), nil
 		}
 		return wait.Outcome{}, last.err
 	}
@@ -96,6 +96,19 @@ func (e *ensurer[T]) await(ctx context.Context) (T, error) {
 		return none, err
 	}
 	return last.value, nil
+}
+
+// stringPoll is the poll interval while another library holds the lock. It is longer than that of a lock's waiter,
+// because each attempt calls load.
+const stringPoll = 100 * time.Millisecond
+
+// busyOutcome returns the outcome of an attempt that found the lock held.
+func (e *ensurer[T]) busyOutcome(busy *errs.NotAcquiredError) wait.Outcome {
+	out := wait.Outcome{TTL: busy.Remaining}
+	if e.lock.Object().Svc.StringLocks && busy.Holder == "" && busy.Remaining > 0 { // a string has no holder ID
+		out.Poll = stringPoll
+	}
+	return out
 }
 
 // share begins or joins attempts until one has a result that is valid for this caller. If Wait is set, it leaves

@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/keys"
+	"github.com/holdfast-go/holdfast/internal/lock"
 	"github.com/holdfast-go/holdfast/internal/object"
 	"github.com/holdfast-go/holdfast/internal/script"
 )
@@ -17,8 +18,8 @@ import (
 var lua embed.FS
 
 var (
-	readScript  = script.Load(lua, "read.lua")
-	writeScript = script.Load(lua, "write.lua")
+	readScript  = lock.LoadForHolder(lua, "read.lua")
+	writeScript = lock.LoadForHolder(lua, "write.lua")
 )
 
 // record is what Redis stores about a job. The zero value means that it was never seen.

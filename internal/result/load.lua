@@ -12,4 +12,4 @@
 -- Repeat   safe: it only reads
 local lock, result, holder = KEYS[1], KEYS[2], ARGV[1]
 
-return redis.call('GET', result) or redis.call('HEXISTS', lock, holder)
+return redis.call('GET', result) or holder ~= '' and redis.call('HEXISTS', lock, holder) or 0

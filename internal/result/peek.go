@@ -34,7 +34,7 @@ type Status struct {
 // Peek returns the status of the operation with the given name, without locking it. Errors are those of Object.ReadScript.
 func Peek(ctx context.Context, svc *core.Services, name string) (Status, error) {
 	lock := object.New(svc, name)
-	call := script.NewCall(peekScript, scriptKeys(lock)).ReadOnly()
+	call := script.NewCall(peekScript, scriptKeys(lock), svc.StringLocks).ReadOnly()
 	reply, err := lock.ReadScript(ctx, "read the result of", time.Now().Add(svc.CommandTimeout), call)
 	if err != nil {
 		return Status{}, err

@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/keys"
+	"github.com/holdfast-go/holdfast/internal/lock"
 	"github.com/holdfast-go/holdfast/internal/object"
 	"github.com/holdfast-go/holdfast/internal/script"
 )
@@ -18,9 +19,9 @@ import (
 var lua embed.FS
 
 var (
-	loadScript  = script.Load(lua, "load.lua")
+	loadScript  = lock.LoadForHolder(lua, "load.lua")
 	peekScript  = script.Load(lua, "peek.lua")
-	storeScript = script.Load(lua, "store.lua")
+	storeScript = lock.LoadForHolder(lua, "store.lua")
 )
 
 func scriptKeys(lock *object.Object) []string {

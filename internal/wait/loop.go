@@ -30,6 +30,8 @@ type Outcome struct {
 	Granted bool
 	// TTL is the longest time to wait before the next attempt. It is negative if Redis knows no such time.
 	TTL time.Duration
+	// Poll, if positive, shortens the poll interval of Loop.Acquire, for a holder that announces no release.
+	Poll time.Duration
 	// Free is the number of available permits.
 	Free int64
 	// Unset reports that the number of permits is not set.

@@ -140,13 +140,17 @@ func (c *caller) finalTry() error {
 
 // sleepTime returns how long to wait for a message before the next attempt.
 func (c *caller) sleepTime() time.Duration {
+	poll := c.loop.Poll
+	if c.out.Poll > 0 {
+		poll = min(poll, c.out.Poll)
+	}
 	switch {
 	case c.err != nil:
 		return c.backoff
 	case c.out.TTL < 0:
-		return c.loop.Poll
+		return poll
 	}
-	return min(max(c.out.TTL, time.Millisecond)+sched.Rounding, c.loop.Poll)
+	return min(max(c.out.TTL, time.Millisecond)+sched.Rounding, poll)
 }
 
 // finalError returns the result of a wait that has ended: nil if the last attempt was granted.
