@@ -42,6 +42,7 @@
 //	detach.go      Detach; blocking for a transfer
 //	query.go       IsLocked, HoldCount, TTL and other queries
 //	gate.go        the queries of a quorum that waits for one member
+//	replaced.go    the prefix of scripts that store data beside a plain lock
 //	force.go       ForceUnlock and other commands that bypass the sender
 //	errors.go      error values and their texts
 //

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
 	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
+	"github.com/holdfast-go/holdfast/internal/testkit/reused"
 )
 
 // multiLocks return multi locks of the names a, b and c.
@@ -87,7 +88,9 @@ func TestCanceledResumeCanBeRetried(t *testing.T) {
 		arrives := make(chan struct{})
 		p.Add(faultproxy.Rule{Match: faultproxy.All(s.sending("transfer.lua"), naming("c")), Do: faultproxy.HoldReply(arrives)})
 		ctx, cancel := context.WithCancel(s.Ctx)
-		call := s.blocked(func() (*holdfast.Hold, error) { return c.Resume(ctx, handle) })
+		call := s.blocked(func() (*holdfast.Hold, error) {
+			return nil, reused.Pass(handle, func(handle string) error { return bubble.ErrOf(c.Resume(ctx, handle)) })
+		})
 		cancel()
 		require.ErrorIs(s, bubble.ErrOf(s.soon(call)), context.Canceled)
 
