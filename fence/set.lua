@@ -21,6 +21,9 @@ local value, fence, token, fence_ttl, holder = KEYS[1], KEYS[2], ARGV[1], ARGV[2
 local new, ttl = ARGV[4], ARGV[5]
 
 local seen, seen_holder = redis.pcall('GET', fence), '' -- pcall: the key may have another type
+if type(seen) == 'table' and not string.find(seen.err, 'WRONGTYPE') then
+  redis.call('GET', fence) -- raises any other error, such as a missing ACL permission
+end
 if seen == false then
   seen = '0'
 elseif type(seen) ~= 'string' then

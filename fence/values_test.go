@@ -117,3 +117,14 @@ func TestUnknownMasterIsNotANilReply(t *testing.T) {
 		require.ErrorContains(t, err, "master name")
 	}
 }
+
+func TestDeniedReadIsNotABadFence(t *testing.T) {
+	t.Parallel()
+	rdb := redistest.Start(t).Client(t)
+	require.NoError(t, rdb.Do(t.Context(), "acl", "setuser", "default", "-get").Err())
+	values, err := fence.NewValues(rdb)
+	require.NoError(t, err)
+	err = values.Claim(t.Context(), "value", 1)
+	require.NotErrorIs(t, err, holdfast.ErrInvalid)
+	require.Regexp(t, "can't run this command|no permissions", err)
+}

@@ -15,6 +15,9 @@ local held = {}
 for i, lock in ipairs(KEYS) do
   -- pcall: a key of another type means that one hold is lost. It must not fail the other renewals.
   local exists = redis.pcall('HEXISTS', lock, ARGV[i + 1])
+  if type(exists) == 'table' and not string.find(exists.err, 'WRONGTYPE') then
+    redis.call('HEXISTS', lock, ARGV[i + 1]) -- raises any other error, such as a missing ACL permission
+  end
   held[i] = exists == 1 and redis.call('PTTL', lock) or false
 end
 for i, lock in ipairs(KEYS) do

@@ -21,7 +21,11 @@ local held = {}
 for i, lock in ipairs(KEYS) do
   local holder = ARGV[i + 1]
   -- pcall: a key of another type is a lost hold, not a failure of the others.
-  local writes = redis.pcall('HEXISTS', lock, holder .. ':write') == 1
+  local exists = redis.pcall('HEXISTS', lock, holder .. ':write')
+  if type(exists) == 'table' and not string.find(exists.err, 'WRONGTYPE') then
+    redis.call('HEXISTS', lock, holder) -- raises any other error, such as a missing ACL permission
+  end
+  local writes = exists == 1
   -- Both keys in one command, which Redis rejects if only one of them has migrated to another node.
   local reads = redis.pcall('HEXISTS', lock, holder) == 1 and redis.call('EXISTS', lock, key_of(lock, holder, 1)) == 2
   held[i] = (writes or reads) and 1 or 0

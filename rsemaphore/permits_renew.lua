@@ -24,6 +24,9 @@ local results = {} -- first each permit's expiry, or false; then the reply
 for i, permits in ipairs(KEYS) do
   -- pcall: a key of another type is a lost permit, not a failure of the others.
   local score = redis.pcall('ZSCORE', permits, ARGV[i + 1])
+  if type(score) == 'table' and not string.find(score.err, 'WRONGTYPE') then
+    redis.call('ZSCORE', permits, ARGV[i + 1]) -- raises any other error, such as a missing ACL permission
+  end
   score = type(score) ~= 'table' and score and tonumber(score)
   results[i] = score and score > now and score
 end
