@@ -87,6 +87,21 @@ func TestDelayedScriptsKeepTheHolder(t *testing.T) {
 	b.Takes("a acquires last", k.Acquire, as("a:x:7", 1, m30), done, done, "a:x:7#1=30m0s")
 }
 
+// As strings, 9 would come after 10.
+func TestSequenceNumbersAreComparedAsNumbers(t *testing.T) {
+	t.Parallel()
+	for name, k := range map[string]*lock.Kind{"plain": plainKind, "fenced": fencedKind, "fair": fairKind(time.Minute)} {
+		b := newBench(t)
+		b.Run(k.Acquire, as("a:x:9", 1, m30), m120)
+		b.Run(k.Acquire, as("a:x:10", 1, m60), m120)
+		require.Equal(t, "a:x:10#1=1h0m0s", b.Look(), "%s: after a later acquire", name)
+		b.Run(k.Acquire, as("a:x:9", 1, m30), m120)
+		require.Equal(t, "a:x:10#1=1h0m0s", b.Look(), "%s: after an earlier acquire", name)
+		b.Run(k.Release, as("a:x:9", 0, 0), m120)
+		require.Equal(t, "a:x:10#1=1h0m0s", b.Look(), "%s: after an earlier release", name)
+	}
+}
+
 // A delayed acquire may find the lock free. It then holds the lock only until its deadline, however long
 // the lease is. The client's next command replaces or releases it.
 func TestDelayedAcquireExpiresAtItsDeadline(t *testing.T) {

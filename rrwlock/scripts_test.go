@@ -115,6 +115,38 @@ func TestDelayedDuplicatesDoNotAffectHolders(t *testing.T) {
 	b.Takes("a has the last word", r.Acquire, holding("a:x:4", 1, m30, 0, 0), done, old, "read a:x:4#1=30m0s | |")
 }
 
+// As strings, 9 would come after 10, and 99 after 100.
+func TestSequenceNumbersAreComparedAsNumbers(t *testing.T) {
+	t.Parallel()
+	const done, gone, old = scripttest.Done, scripttest.Gone, scripttest.Old
+	r, b := readKind, newBench(t)
+	b.Takes("a reads", r.Acquire, holding("a:x:9", 1, m30, 0, 0), done, old, "read a:x:9#1=30m0s | |")
+	b.Takes("a retries", r.Acquire, holding("a:x:10", 1, m60, 0, 0), done, old, "read a:x:10#1=1h0m0s | |")
+	b.Does("an earlier release arrives", r.Release, holding("a:x:9", 0, 0, 0, 0), gone, gone, "read a:x:10#1=1h0m0s | |")
+	b.Does("a reads again", r.Update, withSeq(99, holding("a:x:10", 2, m90, 0, 0)), done, old, "read a:x:10#2=1h30m0s | |")
+	b.Does("and again", r.Update, withSeq(100, holding("a:x:10", 3, m120, 0, 0)), done, old, "read a:x:10#3=2h0m0s | |")
+}
+
+func TestShortReadLeaseKeepsTheLocksTTL(t *testing.T) {
+	t.Parallel()
+	b := newBench(t)
+	run := func(what string, call func(lock.Args) script.Call, args lock.Args) {
+		t.Helper()
+		require.EqualValues(t, scripttest.Done, b.Run(call, args, m120)[0], what)
+		require.Equal(t, m90, b.TTL(b.Key), what)
+	}
+	run("a reads", readKind.Acquire, holding("a:x:1", 1, m90, 0, 0))
+	run("b reads", readKind.Acquire, holding("b:x:1", 1, m30, 0, 0))
+	run("b reads again", readKind.Update, withSeq(2, holding("b:x:1", 2, m30, 0, 0)))
+	run("c reads", readKind.Acquire, holding("c:x:1", 1, m30, 0, 0))
+	run("c detaches", readKind.Transfer, lock.Args{HolderID: "c:x:1", ToHolderID: "h:detached:0", Reads: 1, ReadLease: m30})
+	run("b releases", readKind.Release, holding("b:x:1", 0, 0, 0, 0))
+
+	b.Clear()
+	run("a writes", writeKind.Acquire, holding("a:x:2", 0, 0, 1, m90))
+	run("the writer reads", readKind.Update, withSeq(3, holding("a:x:2", 1, m30, 1, m60)))
+}
+
 // A delayed request arrives shortly before its deadline. Meanwhile a renewal has extended the lease,
 // and the client relies on that.
 func TestLateRequestDoesNotShortenAReadLease(t *testing.T) {

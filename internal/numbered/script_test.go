@@ -155,3 +155,13 @@ func TestForgetDeletesOnlyTheLastCommandsRecord(t *testing.T) {
 		require.EqualValues(t, c.removed, reply.Int(), c.number)
 	}
 }
+
+// As strings, 9 would come after 10.
+func TestSequenceNumbersAreComparedAsNumbers(t *testing.T) {
+	t.Parallel()
+	b := newFixture(t)
+	for _, step := range []struct{ sent, recorded int }{{9, 9}, {10, 10}, {9, 10}} {
+		number, _ := b.run(b.command(step.sent, inTime, []any{"sum", 1, 2, 3}))
+		require.EqualValues(t, step.recorded, number, "after command %d", step.sent)
+	}
+}

@@ -258,6 +258,22 @@ func TestQueueOffersToEveryClientThatFits(t *testing.T) {
 	require.Equal(t, clients, strings.Count(q.look(), "+1"))
 }
 
+// In a burst, every command would otherwise read all tickets that have an offer.
+func TestQueueDefersOffersWhileManyAreOpen(t *testing.T) {
+	t.Parallel()
+	const many = 16
+	q := newQueueTest(t)
+	for i := range 2 * many {
+		q.run(step{by: "x" + strconv.Itoa(i), want: 1, subscribing: true})
+	}
+	q.run(step{by: "d", free: many + 1})
+	q.run(step{by: "d", free: 2 * many})
+	require.Equal(t, many+1, strings.Count(q.look(), "+1"), "offers after the second release")
+
+	require.EqualValues(t, 1, q.run(step{by: "x0", want: 1, free: 2 * many}).taken)
+	require.Equal(t, 2*many-1, strings.Count(q.look(), "+1"), "offers once one is taken")
+}
+
 func TestQueueRemovesDeadTicketsInBoundedBatches(t *testing.T) {
 	t.Parallel()
 	q := newQueueTest(t)

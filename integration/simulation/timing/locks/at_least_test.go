@@ -2,6 +2,7 @@ package locks
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -55,6 +56,36 @@ func TestAtLeastOutlastsTheHold(t *testing.T) {
 			began := time.Now()
 			use(s, l)
 			queue(s, s.Ctx, s.Connect().Lock(name)).granted()
+			s.RequireElapsed(began, minHold, 5, "the next process acquired")
+		})
+	}
+}
+
+// The waiter arrives and the holder unlocks within one time slice, so only AtLeast prevents a local handoff.
+func TestLocalHandoffRespectsAtLeast(t *testing.T) {
+	t.Parallel()
+	const minHold = time.Second
+	for _, kind := range []string{"Lock", "Fenced", "Write"} {
+		play(t, kind+"/of the holder", func(s *bubble.Scene) {
+			l := kinds[kind].lock(process{s.Connect()}, name)
+			unlock(s, take(s, s.Ctx, l))
+			began := time.Now()
+			h := take(s, s.Ctx, l, rlock.AtLeast(minHold))
+			w := start(s, s.Ctx, l)
+			synctest.Wait()
+			unlock(s, h)
+			w.granted()
+			s.RequireElapsed(began, minHold, 5, "the local waiter acquired")
+		})
+		play(t, kind+"/of the waiter", func(s *bubble.Scene) {
+			l := kinds[kind].lock(process{s.Connect()}, name)
+			h := take(s, s.Ctx, l)
+			w := start(s, s.Ctx, l, rlock.AtLeast(minHold))
+			synctest.Wait()
+			began := time.Now()
+			unlock(s, h)
+			unlock(s, w.granted())
+			queue(s, s.Ctx, kinds[kind].lock(process{s.Connect()}, name)).granted()
 			s.RequireElapsed(began, minHold, 5, "the next process acquired")
 		})
 	}

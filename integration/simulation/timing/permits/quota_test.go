@@ -63,6 +63,27 @@ func TestSettleDoesNotRefundAChargeThatWasNeverDelivered(t *testing.T) {
 	})
 }
 
+// The refund runs, but its reply is lost and the retry is refused.
+func TestUncertainRefundIsNotRepeated(t *testing.T) {
+	play(t, func(s *bubble.Scene) {
+		p, c := s.ConnectVia()
+		q := c.Quota(name, rquota.Window("a", 100, 24*time.Hour))
+		require.NoError(s, bubble.ErrOf(q.Acquire(s.Ctx, rquota.Cost("a", 50))))
+		grant, err := q.Acquire(s.Ctx, rquota.Cost("a", 40))
+		require.NoError(s, err)
+
+		p.Add(faultproxy.Rule{Match: scripts, Times: 1, Do: faultproxy.CloseAfterForward})
+		denied := p.Add(faultproxy.Rule{Match: scripts, Do: faultproxy.Refusal("NOPERM this user has no permissions to run the 'evalsha' command")})
+		require.ErrorIs(s, grant.Settle(s.Ctx, rquota.Cost("a", 10)), holdfast.ErrUncertain)
+		denied.Remove()
+
+		require.NoError(s, grant.Settle(s.Ctx, rquota.Cost("a", 10)))
+		d, err := q.Usage(s.Ctx)
+		require.NoError(s, err)
+		require.EqualValues(s, 40, d.Limits[0].Remaining)
+	})
+}
+
 func TestQuotaGivesUpOnAReplica(t *testing.T) {
 	play(t, func(s *bubble.Scene) {
 		p, c := s.ConnectVia()

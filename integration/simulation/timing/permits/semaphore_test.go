@@ -250,6 +250,44 @@ func TestAcquireNFailsIfLeaseExpiresMidway(t *testing.T) {
 	})
 }
 
+func TestCanceledAcquireUndoesAllItsPermits(t *testing.T) {
+	t.Parallel()
+	type query = func(context.Context) (int64, error)
+	expirable := func(sem *rsemaphore.Expirable) (permittest.Call, query) {
+		return func(ctx context.Context) error { return bubble.ErrOf(sem.AcquireN(ctx, 3)) }, sem.Available
+	}
+	for kind, open := range map[string]func(c *holdfast.Client) (permittest.Call, query){
+		"expirable": func(c *holdfast.Client) (permittest.Call, query) {
+			return expirable(c.ExpirableSemaphore(name).WithDefault(7))
+		},
+		"limit": func(c *holdfast.Client) (permittest.Call, query) {
+			return expirable(c.ExpirableSemaphore(name).WithLimit(7))
+		},
+		"semaphore": func(c *holdfast.Client) (permittest.Call, query) {
+			sem := c.Semaphore(name).WithDefault(7)
+			return func(ctx context.Context) error { return sem.Acquire(ctx, 3) }, sem.Available
+		},
+	} {
+		t.Run(kind, func(t *testing.T) {
+			play(t, func(s *bubble.Scene) {
+				p, c := s.ConnectVia()
+				acquireThree, _ := open(c)
+				_, available := open(s.Connect())
+				require.NoError(s, acquireThree(s.Ctx))
+
+				p.Add(faultproxy.Rule{Match: scripts, Times: 1, Do: faultproxy.Delay(2 * settle)})
+				ctx, cancel := context.WithCancel(s.Ctx)
+				done := blocked(ctx, s, acquireThree)
+				cancel()
+				require.ErrorIs(s, <-done, context.Canceled)
+				require.Equal(s, 1, number(s, available), "before the reply")
+				time.Sleep(2 * settle)
+				require.Equal(s, 4, number(s, available), "after the reply")
+			})
+		})
+	}
+}
+
 // An outage begins when only some of many permits are acquired. The call blocks until its context is done or Redis
 // replies.
 func TestAcquireNWaitsThroughAnOutage(t *testing.T) {

@@ -103,6 +103,22 @@ func TestTicketIsRemovedWhenTheLastCallerGivesUp(t *testing.T) {
 	})
 }
 
+// The client learns that it has a ticket only after its caller has left.
+func TestShutdownRemovesTheTicketOfAnAskInFlight(t *testing.T) {
+	each(t, permittest.WithPermits, func(s *bubble.Scene, k permittest.Kind) {
+		k.Full(s, s.Connect(), name, 1)
+		p, c := s.ConnectVia()
+		k.Full(s, c, "warm", 1) // the client learns the server's time
+		p.Add(faultproxy.Rule{Match: scripts, Times: 1, Do: faultproxy.Delay(2 * settle)})
+		done := blocked(s.Ctx, s, k.New(c, name, 1).Wait)
+		require.EqualValues(s, 1, bubble.Val(s, s.Admin.ZCard(s.Ctx, sched.QueueKey(name))))
+
+		require.NoError(s, c.Shutdown(s.Ctx))
+		require.ErrorIs(s, <-done, holdfast.ErrClosed)
+		require.Zero(s, bubble.Val(s, s.Admin.ZCard(s.Ctx, sched.QueueKey(name))))
+	})
+}
+
 func TestUncontendedCallIsOneCommand(t *testing.T) {
 	each(t, permittest.Kinds, func(s *bubble.Scene, k permittest.Kind) {
 		p, c := s.ConnectVia(holdfast.WithoutReports())
