@@ -28,8 +28,8 @@ liveness: ## check over 5,000 random WORKLOADS from seed FIRST that nothing stan
 	@cd integration/simulation && go test -count=1 -v -timeout 0 -run '^TestWorkloads$$' ./liveness \
 		$(if $(SEED),-seed $(SEED),-workloads $(or $(WORKLOADS),5000) -first $(or $(FIRST),1)) $(if $(KIND),-kind $(KIND))
 
-simulate-faults: ## check that the tests and the simulation detect known bugs, one patch at a time; FOR=1m limits the histories for each
-	@scripts/faults.sh
+simulate-faults: ## check that the tests and the simulation detect known bugs, one patch at a time; FAULTS="NAME…" selects
+	@scripts/faults.sh $(FAULTS)
 
 load: ## test locks, semaphores, limiters and quotas under steady load, a blip and overload, in fake time; RUN=fair/overload selects
 	@go test -count=1 -v -run '^TestLoad$$/$(RUN)' ./integration/simulation/load

@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
 # Checks that the tests detect known bugs. Each patch in integration/simulation/testdata/faults plants one, in an overlay
-# that leaves the tree unchanged. A line in the patch says what must find it:
+# that leaves the tree unchanged. A line in the patch says what must pass without the bug, and fail with it:
 #
-#   Tests: PACKAGE…   a test of one of these packages. They are tried in order
-#   Kind: NAME        the random histories of that kind; without either line, those of any kind
+#   Test: PACKAGE PATTERN   the tests that go test -run PATTERN selects
+#   Histories: KIND COUNT   the random histories of that kind, with the seeds 1 to COUNT
+#
+# A timeout in real time doesn't count as a failure, because a slow machine can cause one without the bug.
 #
 #   scripts/faults.sh [name…]   e.g. scripts/faults.sh update-creates-key; default: all
-#
-#   FOR   time limit for the histories of each patch (1m)
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 scripts/test.sh --setup >/dev/null
@@ -37,33 +37,69 @@ plant() {
   echo "{\"Replace\":{$entries}}" >"$tmp/overlay.json"
 }
 
-# fails runs tests with the overlay, and reports whether one failed. Any other error, such as a build's, ends the script.
-fails() {
-  go test -overlay "$tmp/overlay.json" -count=1 -failfast "$@" >"$tmp/log" 2>&1 && return 1
-  grep -qE -- '--- FAIL|VIOLATION:' "$tmp/log" || { cat "$tmp/log"; exit 1; }
-}
-
-# found reports whether the tests that a patch names detect its bug.
-found() {
-  local package packages
-  packages=$(sed -n 's/^Tests: //p' "$1")
-  for package in $packages; do
-    if fails "$package"; then return; fi
-  done
-  [ -z "$packages" ] && fails -timeout 0 -run '^TestHistories$' ./integration/simulation \
-    -kind "$(sed -n 's/^Kind: //p' "$1")" -for "${FOR:-1m}" -first "${FIRST:-1}" -enough 1
-}
-
-unseen=()
-for name in "${@%.patch}"; do
-  plant "$faults/$name.patch"
-  from=$SECONDS
-  if found "$faults/$name.patch"; then
-    how=$(grep -m 1 -o 'VIOLATION: .*' "$tmp/log" || grep -m 1 -o -- '--- FAIL: [^ ]*' "$tmp/log")
-    echo "found: $name, after $((SECONDS - from)) s: ${how:0:200}"
+# select_tests sets package and flags to the tests that a patch names.
+select_tests() {
+  local label subject selection
+  read -r label subject selection <<<"$(grep -E '^(Test|Histories): ' "$1")"
+  if [ -z "$selection" ]; then
+    echo "$1 names no test: add a line 'Test: PACKAGE PATTERN' or 'Histories: KIND COUNT'" >&2
+    exit 1
+  elif [ "$label" = Test: ]; then
+    package=$subject flags=(-test.run "$selection")
   else
-    unseen+=("$name")
-    echo "NOT FOUND: $name"
+    package=./integration/simulation flags=(-test.run '^TestHistories$' -kind "$subject" -histories "$selection" -for 0 -enough 1)
   fi
+  case $package in
+    ./integration/simulation*) flags+=(-test.timeout 10m) ;;
+    *) flags+=(-test.timeout 55s) ;; # before redistest.Hang can make a hang look like any other failure
+  esac
+}
+
+# outcome runs the selected tests of a test binary, and prints how they ended.
+outcome() {
+  if (cd "$package" && "$1" -test.failfast "${flags[@]}") >"$tmp/log" 2>&1; then
+    if grep -q 'no tests to run' "$tmp/log"; then echo "don't exist"; else echo pass; fi
+  elif grep -qE '^panic: test timed out|no end after .* of real time' "$tmp/log"; then
+    echo "time out"
+  elif grep -q -- '--- FAIL' "$tmp/log"; then
+    echo fail
+  else
+    echo crash
+  fi
+}
+
+# miss records that the current bug wasn't found, and prints the reason.
+miss() {
+  missed+=("$name")
+  echo "NOT FOUND: $name: $1"
+  head -n 20 "$tmp/log" | sed 's/^/    /'
+}
+
+missed=()
+for name in "${@%.patch}"; do
+  from=$SECONDS
+  plant "$faults/$name.patch"
+  select_tests "$faults/$name.patch"
+
+  clean=$tmp/clean${package//\//-}.test
+  [ -f "$clean" ] || go test -c -o "$clean" "$package"
+  result=$(outcome "$clean")
+  if [ "$result" != pass ]; then
+    miss "without the bug, its tests $result"
+    continue
+  fi
+
+  go test -c -o "$tmp/faulty.test" -overlay "$tmp/overlay.json" "$package"
+  result=$(outcome "$tmp/faulty.test")
+  if [ "$result" != fail ]; then
+    miss "with the bug, its tests $result"
+    continue
+  fi
+  how=$(grep -m 3 -oE -- '--- FAIL: [^ ]*|seed [0-9]+:|VIOLATION: .*' "$tmp/log" | sed 's/^--- FAIL: //' | paste -s -d ' ' -)
+  echo "found: $name, after $((SECONDS - from)) s: ${how:0:200}"
 done
-[ ${#unseen[@]} = 0 ]
+if [ ${#missed[@]} != 0 ]; then
+  echo "FAIL: faults: ${#missed[@]} of $# not found: ${missed[*]} (after $SECONDS s)"
+  exit 1
+fi
+echo "PASS: faults, $# found in $SECONDS s"
