@@ -47,6 +47,13 @@ func (f fixture) now() time.Time {
 	return now
 }
 
+// requireServerTime requires that micros is what the server's clock showed at some point since before.
+func (f fixture) requireServerTime(before time.Time, micros int64) {
+	f.t.Helper()
+	require.GreaterOrEqual(f.t, micros, before.UnixMicro())
+	require.LessOrEqual(f.t, micros, f.now().UnixMicro())
+}
+
 // record returns the record and its TTL in whole hours, or zero values if there is none.
 func (f fixture) record() (string, time.Duration) {
 	f.t.Helper()
@@ -97,7 +104,7 @@ func TestOnlyTheHolderWritesAndOnlyALaterVersion(t *testing.T) {
 			require.Equal(t, strconv.Itoa(c.version)+" new", rest)
 			micros, err := strconv.ParseInt(stamp, 10, 64)
 			require.NoError(t, err)
-			require.WithinRange(t, time.UnixMicro(micros), before, f.now())
+			f.requireServerTime(before, micros)
 		})
 	}
 }
@@ -125,7 +132,7 @@ func TestReadRefusesOnlyAHolderThatLostTheLock(t *testing.T) {
 					continue
 				}
 				require.Len(t, parts, 2)
-				require.WithinRange(t, time.UnixMicro(parts[0].(int64)), before, f.now())
+				f.requireServerTime(before, parts[0].(int64))
 				require.Equal(t, c.stored, parts[1])
 			}
 		})
