@@ -40,8 +40,10 @@ if current ~= from and current ~= to then
 end
 ttl = math.max(ttl, redis.call('PTTL', lock))
 if current == to then
-  redis.call('PEXPIRE', lock, ttl) -- a write, so that WAIT covers the earlier one
-  return { 1, now, ttl }
+  redis.call('HDEL', lock, 'holdfast:none') -- first, so that HSET succeeds at maxmemory
+  redis.call('HSET', lock, 'holdfast:none', 0) -- a write, so that WAIT covers the earlier one
+  redis.call('HDEL', lock, 'holdfast:none')
+  return { 1, now, redis.call('PTTL', lock) }
 end
 replace_holder(lock, current, to, 1, ttl)
 return { 1, now, ttl }

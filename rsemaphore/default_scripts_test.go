@@ -25,7 +25,7 @@ func TestDefaultScriptCountsOnce(t *testing.T) {
 		{"release across the ceiling", keep, []any{"release", 3, channel, 1}, "1", "5"},
 		{"largest release", keep, []any{"release", int64(maxPermits), channel, 0}, "1", "5"},
 		{"refused acquire sets the default", lose, []any{"acquire", 6}, "15", "5"},
-		{"drain takes the default", lose, []any{"drain"}, "5", "0"},
+		{"drain takes the default", lose, []any{"drain"}, "1:5", "0"},
 		{"zero is not missing", keep, []any{"acquire", 1}, "10", "0"},
 		{"add overflows", lose, []any{"add", int64(maxPermits), channel, 0}, "3", "none"},
 		{"add starts from the default", lose, []any{"add", 2, channel, 0}, "1", "7"},

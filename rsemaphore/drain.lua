@@ -3,7 +3,8 @@
 -- KEYS     see number.lua
 -- ARGV     none
 --
--- Returns  the previous number of free permits, which may be negative
+-- Returns  '1:n'  granted: n > 0 permits were free
+--          n      the number of free permits was n <= 0
 -- Writes   KEYS[1], to 0 if it exists, keeping its expiry      Publishes  nothing
 -- Repeat   see record.lua
 function operations.drain(_)
@@ -14,5 +15,5 @@ function operations.drain(_)
   if free ~= 0 then
     redis.call('INCRBY', KEYS[1], string.format('%.0f', -free))
   end
-  return free
+  return free > 0 and '1:' .. format_int(free) or free
 end

@@ -3,6 +3,7 @@ package rsemaphore
 import (
 	"context"
 	"errors"
+	"strconv"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/core"
@@ -215,10 +216,29 @@ func (s *Semaphore) Available(ctx context.Context) (int64, error) {
 // Drain acquires all free permits and returns their number. If that number is negative, Drain returns
 // it and resets it to 0.
 //
-// It returns the errors of TrySetPermits. After ErrUncertain the permits may have been acquired.
+// It returns the errors of TrySetPermits. After ErrUncertain the permits may have been acquired. If the error also
+// matches ErrNotReplicated, they are released in the background.
 //
 // Redisson: drainPermits.
 func (s *Semaphore) Drain(ctx context.Context) (int64, error) {
-	reply, err := s.obj.Mutate(ctx, "drain", s.applyDefault(numbered.Operation{Verb: "drain"}))
-	return reply.N, err
+	const what = "drain"
+	op := s.applyDefault(numbered.Operation{Verb: what})
+	op.Grants, op.OnUnreplicated = true, func(reply numbered.Reply) {
+		undo := s.releaseOp(drained(reply), true)
+		undo.Undoes = reply.Unreplicated
+		s.obj.Undo(what, undo, func() {})
+	}
+	reply, err := s.obj.Mutate(ctx, what, op)
+	if err != nil {
+		return 0, err
+	}
+	return drained(reply), nil
+}
+
+// drained returns the number of permits in a reply of drain.lua.
+func drained(reply numbered.Reply) int64 {
+	if n, err := strconv.ParseInt(reply.Detail, 10, 64); err == nil {
+		return n
+	}
+	return reply.N
 }

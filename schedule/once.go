@@ -20,7 +20,8 @@ import (
 // If job ran, the function returns its error, joined with:
 //   - holdfast.ErrLost if the lock was lost while job ran.
 //   - holdfast.ErrUncertain if Redis didn't reply to the release.
-//   - holdfast.ErrReleaseFailed too, if job has succeeded under the lock. That of a nested call doesn't match.
+//   - holdfast.ErrReleaseFailed too, if job has succeeded under the lock. If job returns the ErrReleaseFailed of a
+//     nested call, the result doesn't match ErrReleaseFailed.
 //
 // If job could not run, the function returns:
 //   - holdfast.ErrUnavailable if Redis didn't reply within the command timeout (3 s by default,

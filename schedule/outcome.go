@@ -7,6 +7,8 @@ import (
 	"github.com/holdfast-go/holdfast"
 )
 
+// This module can't import the library's internal packages, so this file repeats the rules of its hold.Do and errs.NotDone.
+
 // outcome combines the errors of a job and of its release as Locker.Do does. hadEnded reports that the hold's context
 // had ended before the release.
 func outcome(jobErr, releaseErr error, hadEnded bool) error {

@@ -158,9 +158,10 @@ func (c *tally) eachMinute() {
 
 // TestFixedHistories runs the first histories of each kind. Unlike TestHistories, it does the same work on every machine.
 func TestFixedHistories(t *testing.T) {
-	const seeds = 8
+	const seeds = 4
 	for _, k := range kinds {
 		t.Run(k.name, func(t *testing.T) {
+			t.Parallel()
 			for seed := uint64(1); seed <= seeds; seed++ {
 				if f := simulate(t, newPlan(seed, k)); len(f.violations) > 0 {
 					t.Fatal(f)

@@ -22,6 +22,7 @@ type transfer struct {
 	// Of a detach.
 	grant       *grant
 	done        chan error // one slot
+	maybeMoved  bool       // an attempt that failed may have run
 	isNewHandle bool       // the caller will rely on it, so replicas must acknowledge it
 
 	// Of a restore.
@@ -120,10 +121,14 @@ func (e *entry) onTransferReplyLocked(now time.Time, reply script.Reply, res res
 	case reply.Err == nil:
 		e.onTransferredLocked(now, res.code == codeOK)
 	case reply.ShouldRetry(): // a detach is retried until its caller aborts it
+		t.maybeMoved = t.maybeMoved || reply.MaybeRan
 		if !t.isDetach() && !now.Before(t.giveUpAt) {
 			e.claim.transferTimedOut()
 			e.finishTransferLocked(nil)
 		}
+	case t.isDetach() && (t.maybeMoved || reply.PartiallyRan):
+		e.abortDetachLocked(now)
+		t.done <- fmt.Errorf("%w: %w", errs.ErrUncertain, reply.Err)
 	case t.deferredLoss != nil:
 		e.loseClaimLocked(now, t.deferredLoss)
 	default: // rejected; the hold continues

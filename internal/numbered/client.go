@@ -82,6 +82,8 @@ type Operation struct {
 	// OnSend, if set, is called when the operation is put into a command. A Batch that it submits joins that
 	// command. It must not block.
 	OnSend func()
+	// OnUnreplicated, if set, gets a grant that too few replicas acknowledged, in time to enqueue its undo. It must not block.
+	OnUnreplicated func(Reply)
 	// OnLateResult, if set, is called once with the final result if the caller has stopped waiting
 	// (Reply.Canceled). It must not block on Redis.
 	OnLateResult func(Reply)

@@ -149,7 +149,11 @@ func (c *command) deliverResults(rec record, err error, roundTrip time.Duration)
 	for i, p := range c.ops {
 		switch result := rec.results[i]; {
 		case err != nil && p.Grants && result.grants():
-			c.queue.finish(Reply{Result: result, SentAt: c.sentAt, Err: err, MaybeRan: true, Unreplicated: c.seq}, p)
+			reply := Reply{Result: result, SentAt: c.sentAt, Err: err, MaybeRan: true, Unreplicated: c.seq}
+			if p.OnUnreplicated != nil {
+				p.OnUnreplicated(reply)
+			}
+			c.queue.finish(reply, p)
 		case result.Word != late && result.Word != full:
 			c.queue.finish(Reply{Result: result, SentAt: c.sentAt}, p)
 		case c.maybeRan && passed(c.sentAt, c.queue.client.recordTTL): // an earlier attempt's record may have expired

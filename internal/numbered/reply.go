@@ -35,6 +35,8 @@ const (
 	OtherType = "type"
 	// OtherValue means that a key has the right type but an unusable value.
 	OtherValue = "value"
+	// Unrecorded means that an undo did nothing, because the server has no record of its grant. See Operation.Undoes.
+	Unrecorded = "unrecorded"
 	// late means that the operation arrived after its deadline. Callers never see it.
 	late = "late"
 	// full means that Redis was out of memory. Callers get an error instead.

@@ -98,16 +98,22 @@ func (s sender) Submit(b numbered.Batch) bool {
 	return submitted
 }
 
-func (s sender) Undo(what string, op numbered.Operation, then func()) {
+func (s sender) Undo(what string, op numbered.Operation, then func()) { s.obj.Undo(what, op, then) }
+
+// Undo is wait.Sender.Undo for the object.
+func (o *Object) Undo(what string, op numbered.Operation, then func()) {
 	op.Priority, op.OnCancel = true, numbered.Deliver
 	onResult := func(reply numbered.Reply) {
-		s.obj.logUndelivered(what, reply.Err)
+		o.logUndelivered(what, reply.Err)
+		if reply.Word == numbered.Unrecorded {
+			o.Svc.Log.Warn("holdfast: an unreplicated grant was not undone, because Redis has no record of it", "request", what, "name", o.name)
+		}
 		if op.OnLateResult != nil {
 			op.OnLateResult(reply)
 		}
 		then()
 	}
-	if reply := s.obj.send(task.CanceledContext, op, onResult); !reply.Canceled {
+	if reply := o.send(task.CanceledContext, op, onResult); !reply.Canceled {
 		onResult(reply)
 	}
 }

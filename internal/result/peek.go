@@ -40,7 +40,14 @@ func Peek(ctx context.Context, svc *core.Services, name string) (Status, error) 
 		return Status{}, err
 	}
 	if text, ok := reply.Val.(string); ok {
-		return Status{State: Stored, Value: []byte(text)}, nil
+		value, found := []byte(text), true
+		if svc.Runner.WaitsForReplicas() { // Load makes sure that they have it
+			value, found, err = Load(ctx, lock, "")
+		}
+		if !found {
+			return Status{}, err
+		}
+		return Status{State: Stored, Value: value}, nil
 	}
 	if holders, _ := reply.Val.([]any); len(holders) > 0 {
 		holder, _ := holders[0].(string)

@@ -176,3 +176,47 @@ func TestUndoOfAnUnreplicatedGrantKeepsTheNumberOfPermits(t *testing.T) {
 		require.Equal(s, "3", bubble.Val(s, s.Admin.Get(s.Ctx, "n")))
 	})
 }
+
+func TestUnreplicatedDrainIsUndone(t *testing.T) {
+	play(t, func(s scene) {
+		replica, _, c := s.replicated()
+		sem := c.Semaphore("n")
+		require.NoError(s, bubble.ErrOf(sem.TrySetPermits(s.Ctx, 3)))
+		replica.CutOff()
+		require.ErrorIs(s, bubble.ErrOf(sem.Drain(s.Ctx)), holdfast.ErrNotReplicated)
+		replica.Reconnect()
+		n, err := sem.Drain(s.Ctx)
+		require.NoError(s, err)
+		require.EqualValues(s, 3, n)
+	})
+}
+
+func TestUnreplicatedResultIsNotReplayed(t *testing.T) {
+	play(t, func(s scene) {
+		replica, _, c := s.replicated()
+		other := s.Connect(holdfast.WithReplicas(1, ackTime))
+		run := func(context.Context) ([]byte, error) {
+			replica.CutOff()
+			return []byte("paid"), nil
+		}
+		require.ErrorIs(s, bubble.ErrOf(c.Idempotent(s.Ctx, "n", time.Hour, run)), holdfast.ErrNotReplicated)
+		require.ErrorIs(s, bubble.ErrOf(other.Idempotent(s.Ctx, "n", time.Hour, run)), holdfast.ErrNotReplicated)
+		replica.Reconnect()
+		result, err := other.Idempotent(s.Ctx, "n", time.Hour, run)
+		require.NoError(s, err)
+		require.True(s, result.Replayed)
+	})
+}
+
+// The lock has moved to a handle that nobody gets, so the hold can't continue.
+func TestDetachWhoseWaitIsRejectedReleasesTheLock(t *testing.T) {
+	play(t, func(s scene) {
+		_, p, c := s.replicated()
+		h := s.lock(c.Lock("n"))
+		p.Add(faultproxy.Rule{Match: faultproxy.Cmd("wait"), Do: faultproxy.Refusal("NOPERM no permission for 'wait'")})
+		require.ErrorIs(s, bubble.ErrOf(h.Detach()), holdfast.ErrUncertain)
+		require.Error(s, h.Context().Err())
+		time.Sleep(time.Second)
+		require.False(s, s.Servers[0].DB().Exists("n"))
+	})
+}
