@@ -188,7 +188,7 @@ func (l *link) handleReplyLocked(verb, channel string) {
 		return
 	case verb == l.verbs.subscribe:
 		t.confirmed = true
-		t.alone = false
+		t.alone, t.routeDelay = false, 0
 		c.healthy = true
 		if task.IsClosed(t.ready) {
 			t.wakeAll() // messages may have been lost since the last confirmation

@@ -34,7 +34,8 @@
 //     of [Hub.Doubt].
 //   - A failover leaves the connection at the former master. The hub reconnects to the new one. A client that only
 //     waits has no command that could fail and reveal the failover. So with Sentinel, the hub sends CLIENT INFO twice
-//     a second while it has waiters and receives nothing.
+//     a second while it has waiters and receives nothing. With sharded pub/sub, it checks the slot map of go-redis as
+//     often, which needs no command.
 //   - SUBSCRIBE is rejected, because the ACL user lacks the channel or the server has no pub/sub. Ready stays open
 //     and waiters fall back to polling. The hub retries every few seconds.
 //
@@ -45,7 +46,7 @@
 //
 // The node of a channel can be unknown, as when its slot has moved or the node has failed. Such channels belong to a
 // link without a connection, whose goroutine finds their node and moves them to its link. Their waiters are woken
-// when the channel is confirmed again.
+// when the channel is confirmed again. Each channel has its own backoff, so a failed node delays no channel of another.
 //
 // An SSUBSCRIBE can only carry channels of one slot. So the hub sends one command per slot, and all of them are in
 // flight at the same time.

@@ -22,10 +22,10 @@ func (h *Hub) Doubt(moved bool) {
 	h.mu.Lock()
 	links := maps.Clone(h.links)
 	h.mu.Unlock()
-	for addr, l := range links {
+	for _, l := range links {
 		reconnect := moved
 		if h.cluster != nil {
-			reconnect = l.sharded() && l.hasOtherMaster(addr)
+			reconnect = l.sharded() && l.hasOtherMaster()
 		}
 		h.mu.Lock()
 		l.requestProbeLocked(reconnect)
@@ -33,20 +33,37 @@ func (h *Hub) Doubt(moved bool) {
 	}
 }
 
-// hasOtherMaster reports whether the node at addr is no longer the master of the link's channels. It checks only one
-// channel, because the server itself reports a single slot that moves.
-func (l *link) hasOtherMaster(addr string) bool {
-	var sample *topic
+// hasOtherMaster reports whether the slot map of go-redis has another master for the link's channels. It checks only a
+// few channels, and all of them must have moved, because the server itself reports a single slot that moves.
+func (l *link) hasOtherMaster() bool {
+	const sampleSize = 8
+	var sample []string
 	l.hub.mu.Lock()
-	for _, sample = range l.topics {
-		break
+	for channel := range l.topics {
+		if sample = append(sample, channel); len(sample) == sampleSize {
+			break
+		}
 	}
 	l.hub.mu.Unlock()
-	if sample == nil {
-		return false
+	for _, channel := range sample {
+		if node, err := l.hub.cluster.MasterForKey(l.hub.tasks.Context(), channel); err != nil || node.Options().Addr == l.name {
+			return false
+		}
 	}
-	node, err := l.hub.cluster.MasterForKey(l.hub.tasks.Context(), sample.channel)
-	return err == nil && node.Options().Addr != addr
+	return len(sample) > 0
+}
+
+// checkShard is checkMaster for the link of a cluster node. A demoted node accepts SSUBSCRIBE and forwards messages, but
+// its master doesn't count those subscribers. No command fails in a planned failover, so only the slot map shows it.
+func (l *link) checkShard(context.Context) bool {
+	moved := l.hasOtherMaster()
+	l.hub.mu.Lock()
+	defer l.hub.mu.Unlock()
+	if moved {
+		l.requestProbeLocked(true)
+	}
+	l.watchingMaster = l.conn != nil
+	return l.watchingMaster
 }
 
 // requestProbeLocked makes the link ping its connection. If moved is set, the link also reconnects.
@@ -63,7 +80,7 @@ func (l *link) requestProbeLocked(moved bool) {
 // receive nothing until the old master becomes a replica, about two seconds later. So an idle link checks which
 // server commands go to.
 
-// masterCheckInterval is how often an idle link checks for a new master.
+// masterCheckInterval is how often a link checks for a new master.
 const masterCheckInterval = 500 * time.Millisecond
 
 var errNoLocalAddr = errors.New("CLIENT INFO has no laddr field")
@@ -82,11 +99,14 @@ func (h *Hub) masterAddr(ctx context.Context) (addr string, err error) {
 	return "", errNoLocalAddr // before Redis 6.2
 }
 
-// watchMaster calls checkMaster until the link has no connection or CLIENT INFO proves unsupported. Only one runs
+// watchMaster calls checkMaster or checkShard until the link has no connection or CLIENT INFO proves unsupported. Only one runs
 // per link, because a check can block for the read timeout and outlast several sessions.
 func (l *link) watchMaster() {
-	ctx := l.hub.tasks.Context()
-	for tick := time.Tick(masterCheckInterval); l.checkMaster(ctx); {
+	ctx, check := l.hub.tasks.Context(), l.checkMaster
+	if l.isOfShard() {
+		check = l.checkShard
+	}
+	for tick := time.Tick(masterCheckInterval); check(ctx); {
 		select {
 		case <-tick:
 		case <-ctx.Done():

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
-	"maps"
-	"slices"
 	"sync"
 	"time"
 
@@ -31,9 +29,9 @@ type Hub struct {
 	tasks   Tasks
 	log     *slog.Logger
 
-	// Only route uses these. They outlast its goroutine, which ends whenever all channels are routed.
-	routeBackoff  time.Duration
-	routeFailedAt time.Time
+	// routeBackoff delays a channel that has failed before it is routed again. Its jitter is drawn once, so that the
+	// channels of one node stay together while clients drift apart.
+	routeBackoff task.Backoff
 
 	// mu guards all links, connections and topics, so that a channel can move between links. No other mutex is
 	// taken under it, and Redis, the logger and waiters are never called under it.
@@ -63,7 +61,8 @@ func New(rdb redis.UniversalClient, sharded func(context.Context) (bool, error),
 		log:     cmp.Or(log, slog.New(slog.DiscardHandler)),
 		links:   make(map[string]*link),
 
-		idleTimeout: idleAfter,
+		routeBackoff: task.Backoff{First: task.Jitter(minReconnect), Max: task.Jitter(maxReconnect)},
+		idleTimeout:  idleAfter,
 	}
 	h.cluster, _ = script.Unwrap(rdb).(*redis.ClusterClient)
 	h.unrouted = h.linkLocked("unrouted", verbs{})
@@ -137,6 +136,9 @@ type topic struct {
 	alone bool
 	// retryAt is the earliest time for another SUBSCRIBE after a rejection.
 	retryAt time.Time
+	// routeAt is the earliest time to look up the channel's node again, and routeDelay is the backoff that led to it.
+	routeAt    time.Time
+	routeDelay time.Duration
 	// idleSince is when the last subscription was closed.
 	idleSince time.Time
 }
@@ -172,64 +174,4 @@ func (s *Subscription) Close() {
 		t.idleSince = time.Now()
 		t.link.markUnsettledLocked(t)
 	}
-}
-
-// route is the goroutine of the unrouted link. It moves each of that link's channels to the link that serves it.
-func (h *Hub) route() {
-	ctx := h.tasks.Context()
-	for h.unrouted.keepsRunning() {
-		if time.Since(h.routeFailedAt) > 2*maxReconnect { // keep backing off if a channel bounces back because no node serves it
-			h.routeBackoff = minReconnect
-		}
-		h.mu.Lock()
-		stale := h.stale
-		h.stale = false
-		h.mu.Unlock()
-		if !stale {
-			err := h.assignLinks(ctx)
-			if err == nil {
-				continue
-			}
-			h.log.Warn("holdfast: no shard for a channel, retrying", "cause", script.Redact(err))
-		}
-		if h.cluster != nil {
-			h.cluster.ReloadState(ctx) // asynchronous; the backoff gives it time
-		}
-		h.routeBackoff = h.backOff(h.routeBackoff)
-		h.routeFailedAt = time.Now()
-	}
-}
-
-// assignLinks moves the unrouted channels to their links. Only route removes channels from the unrouted link, so they
-// stay there while it looks up their nodes without the mutex.
-func (h *Hub) assignLinks(ctx context.Context) error {
-	sharded, err := h.sharded(ctx)
-	if err != nil {
-		return err
-	}
-	h.mu.Lock()
-	topics := slices.Collect(maps.Values(h.unrouted.topics))
-	if !sharded && h.plain == nil {
-		h.usePlainLocked()
-	}
-	h.mu.Unlock()
-	for _, t := range topics {
-		addr, node := "", h.rdb // the only shard, if it isn't a cluster
-		if sharded && h.cluster != nil {
-			master, err := h.cluster.MasterForKey(ctx, t.channel)
-			if err != nil {
-				return err
-			}
-			addr, node = master.Options().Addr, master
-		}
-		h.mu.Lock()
-		l := h.plain
-		if sharded {
-			l = h.linkLocked(addr, shardedVerbs)
-			l.node = node // go-redis replaces a node's client when the node rejoins
-		}
-		l.addLocked(t)
-		h.mu.Unlock()
-	}
-	return nil
 }

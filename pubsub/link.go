@@ -42,6 +42,7 @@ var noReconnect = task.CanceledContext
 // A second one (read) receives, and blocks on nothing else.
 type link struct {
 	hub   *Hub
+	name  string // see Hub.links
 	verbs verbs
 	run   func()        // the link's goroutine, started when it gets a channel
 	wake  chan struct{} // wakes run; buffers one signal
@@ -56,8 +57,7 @@ type link struct {
 	unsettled map[string]*topic
 	lastDrop  time.Time // when a topic was last removed from the link
 
-	// masterAddr returns the server that commands go to. It is nil if that can't change without breaking the
-	// connection. See watchMaster.
+	// masterAddr returns the server that commands go to. It is nil without Sentinel. See checkMaster.
 	masterAddr     func(context.Context) (string, error)
 	server         string // the last result of masterAddr
 	watchingMaster bool   // watchMaster is running
@@ -69,6 +69,7 @@ func (h *Hub) linkLocked(name string, v verbs) *link {
 	if l == nil {
 		l = &link{
 			hub:       h,
+			name:      name,
 			verbs:     v,
 			node:      h.rdb,
 			wake:      make(chan struct{}, 1),
@@ -82,6 +83,9 @@ func (h *Hub) linkLocked(name string, v verbs) *link {
 }
 
 func (l *link) sharded() bool { return l.verbs == shardedVerbs }
+
+// isOfShard reports whether the link belongs to one node of a cluster.
+func (l *link) isOfShard() bool { return l.sharded() && l.hub.cluster != nil }
 
 // addLocked makes this link subscribe to t, which may be new, belong to another link, or already belong to this one.
 func (l *link) addLocked(t *topic) {
@@ -105,12 +109,11 @@ func (l *link) markUnsettledLocked(t *topic) {
 // retryLocked resubscribes to a topic that the server has dropped. A sharded topic is routed again, because its slot
 // may have moved.
 func (l *link) retryLocked(t *topic) {
-	to := l
 	if l.sharded() {
-		to = l.hub.unrouted
-		l.hub.stale = true
+		l.hub.rerouteLocked(t)
+	} else {
+		l.addLocked(t)
 	}
-	to.addLocked(t)
 }
 
 // dropLocked removes t from this link.
@@ -219,7 +222,7 @@ func (l *link) begin() redis.UniversalClient {
 	defer l.hub.mu.Unlock()
 	l.conn = &connection{begun: time.Now(), pending: make(map[string]bool)}
 	l.conn.markAlive(l.conn.begun)
-	if l.masterAddr != nil && !l.watchingMaster {
+	if (l.masterAddr != nil || l.isOfShard()) && !l.watchingMaster {
 		l.watchingMaster = l.hub.tasks.Go(l.watchMaster)
 	}
 	return l.node
