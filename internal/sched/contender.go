@@ -13,6 +13,7 @@ type Contender struct {
 
 	name      Name // as of the last attempt
 	place     Place
+	recovery  recovery
 	repliedAt time.Time // of the last refusal
 
 	// Of the callers since the last Close.
@@ -65,6 +66,12 @@ func (c *Contender) Attempt(now time.Time, name Name, mode Mode, demand int64) R
 	r.demand = demand
 	r.useful, r.expires = min(c.usefulUntil.Sub(now), life), min(c.waitsUntil.Sub(now), life)
 	r.own = c.own.IsConfirmed() && s.CountsSubscribers()
+	if c.sentUntil.After(now) { // else the ticket may have been passed over, or have expired
+		r.arrival = c.recovery.arrival
+	}
+	if c.recovery.restores > 0 { // see refresh in queue.lua
+		r.own, r.shared = false, false
+	}
 	c.name, c.sentUntil = name, c.usefulUntil
 	return r
 }
@@ -87,12 +94,15 @@ func (s *Scheduler) pace(name Name) (poll, life time.Duration) {
 // Leave returns the arguments of a command that removes the ticket. It must be sent if the ticket is queued when
 // its last caller has left, so that the next client becomes the front.
 func (c *Contender) Leave(name Name) Request {
-	c.place = Unqueued
+	c.place, c.recovery = Unqueued, recovery{}
 	return c.scheduler.Request(name, Leave)
 }
 
 // OnReply records the status of an attempt.
-func (c *Contender) OnReply(status Status) { c.place = status.Place }
+func (c *Contender) OnReply(status Status) {
+	c.place = status.Place
+	c.recovery.record(status)
+}
 
 // Await is called after OnReply if the attempt was refused and callers still wait. It subscribes, and returns how
 // long to wait for a message before the next attempt. ttl is when the name becomes available without a release, or
@@ -107,6 +117,7 @@ func (c *Contender) Await(now time.Time, name Name, status Status, ttl time.Dura
 	poll := s.Poll
 	if c.IsQueued() {
 		poll, _ = s.pace(name)
+		poll = c.recovery.pollInterval(now, c.place, poll)
 	}
 	if status.DueIn > 0 { // an offer takes a round trip, and a limiter never makes up for the time that a permit is idle
 		poll = min(poll, status.DueIn+Rounding)

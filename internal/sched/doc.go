@@ -48,6 +48,8 @@
 //
 //   - A client is killed. Nobody receives its offer, so the same walk goes on to the next ticket.
 //   - A client is frozen. The client whose command made the offer follows it up after the grace, also if it is closing.
+//   - A live client is taken for dead, because its messages are lost, late or uncounted. Its next attempt restores its
+//     ticket at the same place, and the client then polls for its offer.
 //   - A holder dies, or a limiter's permits return. The front makes an attempt at that time, and the others a little
 //     later: at most a grace for each client ahead.
 //   - The ticket of a failed client holds a limiter's permits back. It expires within a poll interval, and those that
@@ -65,6 +67,7 @@
 //	scheduler.go  what a client shares among its names
 //	followup.go   following up offers
 //	contender.go  what a waiting client listens to, and when it makes its next attempt
+//	recovery.go   how a client recovers after its ticket was removed
 //	listener.go   a subscription that wakes its owner
 //	request.go    the arguments of queue.lua
 //	status.go     its reply

@@ -12,9 +12,16 @@
 
 -- refresh stores this client's ticket, and adds it to the queue if necessary. Its first write needs memory: after one
 -- that doesn't, Redis would let the acquire that follows run at maxmemory.
+--
+-- A ticket that was removed while its client waited gets its place back. It then claims no subscription, so that no
+-- count of subscribers removes it again.
 local function refresh(q)
   local me, stored = q.me, q.stored
   local keeps_place = stored and (stored.useful > 0 or me.useful <= q.now)
+  local is_restored = not stored and q.arrival > 0
+  if is_restored then
+    me.own, me.shared = 0, 0
+  end
   if not stored then
     publish_to(q, '') -- fails before any write if nobody could be notified
   else
@@ -25,7 +32,9 @@ local function refresh(q)
   end
   q.head.expires = math.max(q.head.expires, me.expires)
   write_ticket(q, me)
-  if not keeps_place then
+  if is_restored then
+    insert(q, me, q.arrival)
+  elseif not keeps_place then
     move_to_back(q, me)
   end
   q.is_refreshed = true
@@ -133,7 +142,8 @@ local function settle(q, free, capacity, taken, want)
       end
     end
     write_header(q)
-    return string.format('%.0f,%.0f,%.0f,%.0f', place, q.offer_ends and math.max(q.offer_ends - q.now, 1) or 0,
+    local arrival = place > 0 and q.me.arrival and '@' .. q.me.arrival or ''
+    return string.format('%.0f%s,%.0f,%.0f,%.0f', place, arrival, q.offer_ends and math.max(q.offer_ends - q.now, 1) or 0,
       q.check_at - q.now, math.max(q.head.moving_until - q.now, 0))
   end)
   if status and q.limit then
@@ -151,6 +161,7 @@ end
 --
 --   head, stored  see read_header
 --   is_refreshed  me has replaced stored
+--   me.arrival    the score that this command has given to me, if any
 --   subscribers   that a release in this command has reached, if the count can be trusted
 --   offer_ends    the end of the first offer; check_at is that of the last that this command made. See Status
 --   wrote         a ticket was written
@@ -158,14 +169,15 @@ end
 --
 -- The script may set wakes_front, so that the front is notified although nothing is offered to it.
 local function open(key, request, now)
-  local mode, gap, pause, clustered, limit, ticket, id_length, names =
-    string.match(request, '^(%a+) (%d+) (%d+) ([01]) (%d+) (%S+) (%d+) (.*)$')
+  local mode, gap, pause, clustered, limit, arrival, ticket, id_length, names =
+    string.match(request, '^(%a+) (%d+) (%d+) ([01]) (%d+) (%d+) (%S+) (%d+) (.*)$')
   local me = parse_ticket(string.sub(names, 1, tonumber(id_length)), ticket)
   me.useful, me.expires = now + me.useful, now + me.expires
   return {
     released = released, share = share, settle = settle,
     key = key, tickets = key .. ':tickets', channel = string.sub(names, #me.id + 1), limit = limit ~= '0' and limit,
     mode = mode, gap = gap, pause = pause, clustered = clustered == '1', me = me, now = now, check_at = now,
+    arrival = tonumber(arrival),
   }
 end
 

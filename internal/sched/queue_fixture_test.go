@@ -54,6 +54,7 @@ type step struct {
 	subscribing     bool          // its own subscription isn't confirmed
 	shared          bool
 	cannotCount     bool
+	arrival         int64 // that the client remembers
 
 	taken    int64
 	queue    string  // the tickets in order, as in "a+2 b", where a has an offer of 2
@@ -103,7 +104,7 @@ type outcome struct {
 func (q *queueTest) send(s step, taken int64) (outcome, error) {
 	r := Request{
 		Mode: s.mode, Pause: 10 * ms, name: q.name, clientID: s.by, demand: cmp.Or(s.demand, s.want), grace: 50 * ms,
-		useful: cmp.Or(s.useful, 10*time.Second), expires: cmp.Or(s.expires, 10*time.Second), shared: s.shared,
+		useful: cmp.Or(s.useful, 10*time.Second), expires: cmp.Or(s.expires, 10*time.Second), shared: s.shared, arrival: s.arrival,
 	}
 	if r.Mode == "" && s.want > 0 {
 		r.Mode = Wait
@@ -140,6 +141,7 @@ func (q *queueTest) play(steps ...step) {
 		require.Equal(q.t, s.notified, q.notified(), "step %d: notified", i)
 		require.NotContains(q.t, out.ttls, int64(-1), "step %d: a key has no expiry", i)
 		if s.status != nil {
+			out.status.Arrival = 0 // see recovery_test.go
 			require.Equal(q.t, *s.status, out.status, "step %d: status", i)
 		}
 

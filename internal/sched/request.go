@@ -46,6 +46,7 @@ type Request struct {
 	clientID  string
 	clustered bool
 	gap       time.Duration // the grace of the outsiders; 0 if subscribers can't be counted
+	arrival   int64         // the Status.Arrival at which a missing ticket is restored; 0 sends it to the back
 	// The rest of the ticket; see ticket.lua. Times count from when the script runs.
 	demand                 int64
 	useful, expires, grace time.Duration
@@ -58,7 +59,7 @@ func (r *Request) Append(argv ...any) []any {
 		return argv
 	}
 	text := append(append(make([]byte, 0, 256), r.Mode...), ' ')
-	for _, n := range [...]int64{r.gap.Milliseconds(), r.Pause.Milliseconds(), bit(r.clustered), r.name.Limit} {
+	for _, n := range [...]int64{r.gap.Milliseconds(), r.Pause.Milliseconds(), bit(r.clustered), r.name.Limit, r.arrival} {
 		text = append(strconv.AppendInt(text, n, 10), ' ')
 	}
 	for _, n := range [...]int64{

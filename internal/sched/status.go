@@ -19,10 +19,12 @@ const (
 	Front Place = 1
 )
 
-// Status is the reply of queue.lua, whose text is the fields, separated by commas. The zero value stands for a
-// script that didn't use the queue.
+// Status is the reply of queue.lua, whose text is the fields, separated by commas. Arrival follows Place after an @.
+// The zero value stands for a script that didn't use the queue.
 type Status struct {
 	Place Place
+	// Arrival orders the tickets. It is 0 or absent unless this command has added the ticket or moved it to the back.
+	Arrival int64
 	// OfferEnds is when the first offer lapses, or a ticket that holds back free permits expires. It is 0 if there is
 	// neither.
 	OfferEnds time.Duration
@@ -43,8 +45,16 @@ func ParseStatus(text string) Status {
 		return Status{}
 	}
 	var n [5]int64
+	var arrival int64
 	for i := 0; i < len(n)-1 || i < len(n) && text != ""; i++ {
 		field, rest, _ := strings.Cut(text, ",")
+		if place, at, ok := strings.Cut(field, "@"); ok && i == 0 {
+			value, err := strconv.ParseInt(at, 10, 64)
+			if err != nil {
+				return Status{}
+			}
+			field, arrival = place, value
+		}
 		value, err := strconv.ParseInt(field, 10, 32)
 		if err != nil {
 			return Status{}
@@ -52,5 +62,5 @@ func ParseStatus(text string) Status {
 		n[i], text = value, rest
 	}
 	const ms = time.Millisecond
-	return Status{Place(n[0]), time.Duration(n[1]) * ms, time.Duration(n[2]) * ms, time.Duration(n[3]) * ms, time.Duration(n[4]) * ms}
+	return Status{Place(n[0]), arrival, time.Duration(n[1]) * ms, time.Duration(n[2]) * ms, time.Duration(n[3]) * ms, time.Duration(n[4]) * ms}
 }

@@ -93,13 +93,18 @@ local function drop(q, id)
   redis.call('HDEL', q.tickets, id)
 end
 
-local function move_to_back(q, t)
-  q.head.last = math.max(q.head.last + 1, q.now)
-  redis.call('ZADD', q.key, string.format('%.0f', q.head.last), t.id)
+-- insert gives a ticket the place of a time of arrival.
+local function insert(q, t, arrival)
+  q.head.last, t.arrival = math.max(q.head.last, arrival), string.format('%.0f', arrival)
+  redis.call('ZADD', q.key, t.arrival, t.id)
   if q.head.front == '' then -- the keys may be new, and the script may fail before write_header
     redis.call('PEXPIRE', q.key, max_grace)
     redis.call('PEXPIRE', q.tickets, max_grace)
   end
+end
+
+local function move_to_back(q, t)
+  insert(q, t, math.max(q.head.last + 1, q.now))
 end
 
 -- sweep removes the ticket at a rank for as long as it has expired. It is for those that no walk reaches.
