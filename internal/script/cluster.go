@@ -25,6 +25,10 @@ func (r *Runner) Server(key string) any {
 	return node.Options().Addr
 }
 
+// skipCommandInfo keeps a cluster client from sending COMMAND to a random node before cmd, and waiting for that node
+// while it is frozen. go-redis only wants the distance between the keys of cmd, which are all in one slot.
+func skipCommandInfo(cmd redis.Cmder) { cmd.SetStepCount(1) }
+
 // markMaybeRan changes the errors of redirected or undialed commands so that they classify as maybeRan. go-redis
 // resends such commands in a second pipeline, and keeps the first error if that pipeline breaks.
 func markMaybeRan(cmds []redis.Cmder) {
@@ -59,14 +63,20 @@ func (r *Runner) setSharding(mode Sharding) {
 
 // Sharded reports whether SPUBLISH is used. In mode Auto it queries the cluster, as Redisson does, so that both
 // decide alike. An error is the unwrapped one of go-redis, and leaves the mode undecided.
-func (r *Runner) Sharded(ctx context.Context) (bool, error) {
+func (r *Runner) Sharded(ctx context.Context) (bool, error) { return r.shardedAt(ctx, "") }
+
+// shardedAt implements Sharded. It queries the node of key, since another may be frozen, or any node if key is empty.
+func (r *Runner) shardedAt(ctx context.Context, key string) (bool, error) {
 	if mode := Sharding(r.sharding.Load()); mode != Auto {
 		return mode == On, nil
 	}
 	ctx, cancel := r.sendContext(ctx)
 	defer cancel()
 	mode := On
-	err := mapConnectTimeout(r.cluster.PubSubShardNumSub(ctx).Err())
+	probe := redis.NewCmd(ctx, "pubsub", "shardnumsub", key)
+	probe.SetFirstKeyPos(2)
+	skipCommandInfo(probe)
+	err := mapConnectTimeout(r.cluster.Process(ctx, probe))
 	if Unsupported(err, "pubsub") || r.isProbeAlwaysRefused(err) {
 		mode = Off
 	} else if err != nil {
@@ -91,12 +101,17 @@ func (r *Runner) isProbeAlwaysRefused(err error) bool {
 	return mayConcernCommand(err) && r.workedSinceProbe.Swap(false) && r.refusedProbes.Add(1) >= maxRefusedProbes
 }
 
-// textOf returns the variant of a script that this client sends: plain or sharded.
-func (r *Runner) textOf(ctx context.Context, s *Script) (text, error) {
+// textOf returns the variant of a call's script that this client sends: plain or sharded. A new cluster client first
+// loads the slot map.
+func (r *Runner) textOf(ctx context.Context, c *Call) (text, error) {
+	s := c.script
+	if err := r.awaitSlotMap(ctx); err != nil {
+		return s.plain, err
+	}
 	if s.plain.sha == s.sharded.sha { // it publishes nothing
 		return s.plain, nil
 	}
-	switch sharded, err := r.Sharded(ctx); {
+	switch sharded, err := r.shardedAt(ctx, c.keys[0]); {
 	case mayConcernCommand(err): // the script may work all the same; waiters may have to poll
 		return s.plain, nil
 	case !sharded:

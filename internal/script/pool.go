@@ -15,6 +15,7 @@ func (r *Runner) process(ctx context.Context, key string, cmd redis.Cmder) error
 	node := r.bare
 	if r.cluster != nil {
 		node, _ = r.cluster.MasterForKey(task.CanceledContext, key) // nil if the node is unknown
+		skipCommandInfo(cmd)
 	}
 	isBusy := isPoolBusy(node)
 	r.poolWasBusy.Store(isBusy)

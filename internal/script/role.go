@@ -156,6 +156,9 @@ func (r *Runner) CheckPrimary(ctx context.Context) error {
 
 // read sends a command that only reads key, and refuses the answer of a demoted primary.
 func (r *Runner) read(ctx context.Context, key string, cmd redis.Cmder) error {
+	if err := r.awaitSlotMap(ctx); err != nil {
+		return err
+	}
 	switch {
 	case r.readsFromReplicas():
 		return r.readFromShardPrimary(ctx, key, cmd)

@@ -72,6 +72,9 @@ type Runner struct {
 	workedSinceProbe atomic.Bool                // a script has succeeded since the query of Sharded was last refused
 	refusedProbes    atomic.Int32               // how often that query was refused after such a success
 
+	hasSlotMap   atomic.Bool // see slotmap.go
+	loadingSlots singleflight.Group
+
 	backlogs sync.Map // Server -> *Backlog
 
 	mu           sync.Mutex
@@ -131,7 +134,7 @@ func (r *Runner) Once(ctx context.Context, c Call) Reply { return r.once(ctx, &c
 // once implements Once. With load it sends the source, because the server doesn't have the script.
 func (r *Runner) once(ctx context.Context, c *Call, load bool) Reply {
 	sentAt := time.Now()
-	text, err := r.textOf(ctx, c.script)
+	text, err := r.textOf(ctx, c)
 	if err != nil {
 		return Reply{SentAt: sentAt, Err: WrapError(err)}
 	}
@@ -196,7 +199,7 @@ func (r *Runner) Batch(ctx context.Context, calls []Call) []Reply {
 	}
 	sentAt, cmds := time.Now(), make([]redis.Cmder, len(calls))
 	for i, c := range calls {
-		text, _ := r.textOf(ctx, c.script) // on error this is plain PUBLISH, and waiters may have to poll
+		text, _ := r.textOf(ctx, &c) // on error this is plain PUBLISH, and waiters may have to poll
 		cmds[i] = c.command(ctx, text, false)
 	}
 	r.exec(ctx, r.rdb.Pipeline(), cmds...)

@@ -1,0 +1,53 @@
+package script
+
+import (
+	"context"
+	"time"
+)
+
+// A new cluster client of go-redis asks its addresses for the slot map one after another, in random order, so a frozen
+// node can use up the time of a command for a healthy node. The order can't be chosen, but each concurrent load draws
+// its own.
+const (
+	// slotLoadDelay is how long the loads in flight may take before another starts.
+	slotLoadDelay = 75 * time.Millisecond
+	maxSlotLoads  = 16
+)
+
+// awaitSlotMap blocks until a cluster client has its first slot map. It returns an error only if no node replied in
+// time. The command that follows meets any other failure again, and diagnoses it.
+func (r *Runner) awaitSlotMap(ctx context.Context) error {
+	if r.cluster == nil || r.hasSlotMap.Load() || r.cfg.Tasks == nil {
+		return nil
+	}
+	if o := r.cluster.Options(); len(o.Addrs) < 2 || o.ClusterSlots != nil {
+		return nil
+	}
+	_, err, _ := r.loadingSlots.Do("", func() (any, error) { return nil, r.loadSlotMap(context.WithoutCancel(ctx)) })
+	return err
+}
+
+// loadSlotMap starts loads until one of them returns.
+func (r *Runner) loadSlotMap(ctx context.Context) error {
+	ctx, cancel := r.sendContext(ctx)
+	defer cancel()
+	returned := make(chan struct{}, maxSlotLoads)
+	load := func() {
+		if _, err := r.cluster.MasterForKey(ctx, ""); err == nil {
+			r.hasSlotMap.Store(true)
+		}
+		returned <- struct{}{}
+	}
+	for loads := 0; ; loads++ {
+		if loads < maxSlotLoads && !r.cfg.Tasks.Go(load) {
+			return nil // the client is closed
+		}
+		select {
+		case <-returned:
+			return nil
+		case <-ctx.Done():
+			return errNoConnection
+		case <-time.After(slotLoadDelay):
+		}
+	}
+}
