@@ -78,6 +78,7 @@ func TestHAProxy(t *testing.T) {
 		redistest.Eventually(t, func() bool {
 			return old.PubSubNumSub(ctx, channel).Val()[channel] == 1 && promoted.Exists(ctx, name).Val() == 1
 		}, "the waiter has subscribed, and the replica has the lock")
+		crowd := p.Crowd(t, "busy")
 
 		host, port, err := net.SplitHostPort(replica.Addr())
 		require.NoError(t, err)
@@ -96,5 +97,6 @@ func TestHAProxy(t *testing.T) {
 		require.NoError(t, h.Unlock(ctx))
 		require.NoError(t, <-got)
 		require.NoError(t, renewed.Unlock(ctx))
+		crowd.RequireServed(t)
 	})
 }

@@ -62,6 +62,7 @@ func TestAtomicSlotMigration(t *testing.T) {
 		"WaiterFollows": func(t *testing.T, top *topology.Topology) {
 			t.Run("plain", func(t *testing.T) { scenario.SlotMovesWhileSomeoneWaits(t, top, holdfast.Off) })
 			t.Run("sharded", func(t *testing.T) { scenario.SlotMovesWhileSomeoneWaits(t, top, holdfast.On) })
+			t.Run("crowd", func(t *testing.T) { scenario.SlotMovesUnderACrowd(t, top) })
 		},
 		"HoldsAreRenewed": holdsAreRenewed,
 		"NoCallFails": func(t *testing.T, top *topology.Topology) {

@@ -66,6 +66,7 @@ func TestTopologies(t *testing.T) {
 				t.Run("ThousandsOfHolds", func(t *testing.T) { p.ThousandsOfHolds(t, 2000) })
 				t.Run("ScriptsAreFlushed", func(t *testing.T) { scenario.ScriptsAreFlushed(t, top) })
 				t.Run("NamesOfAllKinds", func(t *testing.T) { p.NamesOfAllKinds(t) })
+				t.Run("SlotMovesUnderACrowd", func(t *testing.T) { scenario.SlotMovesUnderACrowd(t, top) })
 			}
 			t.Run("Evicted", func(t *testing.T) { p.Evicted(t) })
 		})

@@ -63,7 +63,11 @@ func TestVersions(t *testing.T) {
 				t.Run("Smoke", func(t *testing.T) { t.Parallel(); p.Smoke(t) })
 				t.Run("PermitsCountOnce", func(t *testing.T) { t.Parallel(); p.PermitsCountOnce(t) })
 				if kind == topology.Cluster {
-					t.Run("SlotMoves", func(t *testing.T) { t.Parallel(); scenario.SlotMovesWhileSomeoneWaits(t, top, holdfast.Auto) })
+					t.Run("SlotMoves", func(t *testing.T) {
+						t.Parallel()
+						scenario.SlotMovesWhileSomeoneWaits(t, top, holdfast.Auto)
+						scenario.SlotMovesUnderACrowd(t, top)
+					})
 				}
 			})
 		}

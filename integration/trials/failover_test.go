@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -15,8 +16,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/integration/internal/scenario"
 	"github.com/holdfast-go/holdfast/integration/internal/topology"
 	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
+	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
@@ -57,6 +60,14 @@ func connect(top *topology.Topology) redis.UniversalClient {
 		return redis.NewClusterClient(&redis.ClusterOptions{Addrs: e.Addrs, ReadTimeout: timeout})
 	}
 	return e.Client(func(o *topology.ClientOptions) { o.ReadTimeout = timeout })
+}
+
+// connectMany returns n clients that are closed with the test.
+func connectMany(tb testing.TB, top *topology.Topology, n int) (clients []*holdfast.Client) {
+	for range n {
+		clients = append(clients, newParty(tb, connect(top), patient).Client)
+	}
+	return clients
 }
 
 // namesOf returns n names that a master serves.
@@ -289,6 +300,46 @@ func TestWorkResumesAfterFailover(t *testing.T) {
 			closeAll(clients...)
 			t.Logf("work goes on after %v to %v; %d of %d holds lost; errors: %v", r.took.min(), r.took.max(), r.lost, r.held, r.errors)
 			require.Zero(t, r.lost, "holds that the replica had were lost")
+		})
+	}
+}
+
+// Six clients keep names busy through a failover of each kind. Some learn the new slot map late, and so subscribe again
+// at the demoted node.
+func TestEveryClientIsServedAfterFailover(t *testing.T) {
+	t.Parallel()
+	const tag, slowSlots = "busy", 100 * time.Millisecond
+	for _, kind := range []topology.Kind{topology.Sentinel, topology.Cluster} {
+		t.Run(string(kind), func(t *testing.T) {
+			t.Parallel()
+			ctx, cancel := context.WithTimeout(t.Context(), 4*redistest.Hang)
+			defer cancel()
+			top := topology.Run(t, kind, topology.Options{})
+			proxies, err := top.Proxies()
+			require.NoError(t, err)
+			t.Cleanup(proxies.Close)
+			proxies.Add(faultproxy.Rule{Match: faultproxy.Cmd("cluster"), Do: faultproxy.Delay(slowSlots)})
+			clients := connectMany(t, top, 3)
+			for range 3 {
+				rdb := proxies.Endpoint().Client(func(o *topology.ClientOptions) { o.ReadTimeout = time.Second })
+				clients = append(clients, newParty(t, rdb, patient).Client)
+			}
+			crowd := scenario.StartCrowd(t, tag, clients...)
+			for _, d := range slices.Backward(disasters) {
+				t.Log("failover:", d.how)
+				old, err := top.Owner(ctx, tag)
+				require.NoError(t, err)
+				require.NoError(t, d.strike(ctx, top, old))
+				_, err = top.AwaitMaster(ctx, tag, old)
+				require.NoError(t, err)
+				crowd.RequireServed(t)
+				require.NoError(t, d.undo(old))
+				require.NoError(t, top.Await(ctx))
+				if kind == topology.Cluster {
+					scenario.RequireNoShardChannels(t, old)
+				}
+				crowd.RequireServed(t)
+			}
 		})
 	}
 }

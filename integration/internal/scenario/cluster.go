@@ -172,6 +172,21 @@ func (p Place) NamesOfAllKinds(t *testing.T) {
 	}
 }
 
+// SlotMovesUnderACrowd checks that every waiting client is served after its slot has moved away, and after it has moved back.
+func SlotMovesUnderACrowd(t *testing.T, top *topology.Topology) {
+	slot := keys.Slot(t.Name())
+	from, err := top.OwnerOf(t.Context(), slot)
+	require.NoError(t, err)
+	masters, err := top.Masters(t.Context())
+	require.NoError(t, err)
+	other := masters[(slices.Index(masters, from)+1)%len(masters)]
+	crowd := On(top).Crowd(t, t.Name())
+	for _, to := range []*topology.Node{other, from} {
+		require.NoError(t, top.MoveSlots(t.Context(), slot, slot, to, nil))
+		crowd.RequireServed(t)
+	}
+}
+
 // SlotMovesWhileSomeoneWaits checks that a waiter follows a migrating slot and is woken by a release on the new node.
 func SlotMovesWhileSomeoneWaits(t *testing.T, top *topology.Topology, mode holdfast.ShardedPubSub) {
 	p := On(top)
