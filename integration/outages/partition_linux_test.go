@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/integration/internal/topology"
 	"github.com/holdfast-go/holdfast/integration/internal/wire"
+	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
 const (
@@ -108,7 +109,7 @@ func (c partitionCase) run(t *testing.T, lease time.Duration) {
 
 	require.NoError(t, network.Split())
 	split := time.Now()
-	_, err = top.AwaitMaster(ctx, partitionTag, old)
+	master, err := top.AwaitMaster(ctx, partitionTag, old)
 	require.NoError(t, err)
 	promoted := time.Now()
 	for _, x := range contests {
@@ -142,6 +143,7 @@ func (c partitionCase) run(t *testing.T, lease time.Duration) {
 
 	require.NoError(t, network.Heal())
 	healed := time.Now()
+	c.reattachReplicas(ctx, t, top, master)
 	for _, x := range contests {
 		await(ctx, t, x.granted, "the majority acquires "+x.first.Name())
 		await(ctx, t, x.ended, "the minority loses "+x.first.Name())
@@ -192,6 +194,21 @@ func (c partitionCase) start(ctx context.Context, t *testing.T, lease time.Durat
 		require.NoError(t, top.Await(ctx))
 	}
 	return top, network
+}
+
+// reattachReplicas makes the minority's replicas in a cluster follow the new master. Redis 8.8 can leave them following
+// the demoted master, and WAIT doesn't count the replicas of a replica.
+func (c partitionCase) reattachReplicas(ctx context.Context, t *testing.T, top *topology.Topology, master *topology.Node) {
+	if c.kind != topology.Cluster {
+		return
+	}
+	id, err := master.Admin().Do(ctx, "cluster", "myid").Text()
+	require.NoError(t, err)
+	for _, n := range top.Nodes()[1:] {
+		if slices.Contains(c.minority, n.Name()) { // it refuses until it has learned of the promotion
+			require.NoError(t, redistest.Retry(ctx, func() error { return n.Admin().ClusterReplicate(ctx, id).Err() }))
+		}
+	}
 }
 
 // connect makes a client on one side, with timeouts in the proportions of Open. It is closed with the test. Under
