@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
+	"strings"
 	"sync"
 	"time"
 
@@ -119,7 +120,7 @@ func (h *Hub) topicLocked(channel string) *topic {
 			return t
 		}
 	}
-	t := &topic{channel: channel, ready: make(chan struct{}), subs: make(map[*Subscription]bool)}
+	t := &topic{channel: strings.Clone(channel), ready: make(chan struct{}), subs: make(map[*Subscription]bool)}
 	cmp.Or(h.plain, h.unrouted).addLocked(t)
 	return t
 }
