@@ -83,7 +83,7 @@ func (l *Link) Dial(ctx context.Context, _, _ string) (net.Conn, error) {
 			if err := sleep(ctx, delay); err != nil {
 				return nil, err
 			}
-			if down {
+			if down || l.isRefusing() { // or it would survive a Cut that came meanwhile
 				return nil, &net.OpError{Op: "dial", Net: "simulated", Err: syscall.ECONNREFUSED}
 			}
 			return l.connect(), nil
@@ -106,6 +106,24 @@ func (l *Link) connect() net.Conn {
 	l.mu.Unlock()
 	l.serve((*serverEnd)(c))
 	return c
+}
+
+// SetRoundTrip changes RoundTrip for all that is sent from now on.
+func (l *Link) SetRoundTrip(d time.Duration) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.RoundTrip = d
+	for _, c := range l.conns {
+		c.up.setRoundTrip(d)
+		c.down.setRoundTrip(d)
+	}
+}
+
+// Connections returns how many connections have been opened.
+func (l *Link) Connections() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.conns)
 }
 
 // Silence has nothing arrive any more, on either side, until Speak. Nobody is told.
@@ -172,6 +190,12 @@ func (l *Link) Refuse(down bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.down = down
+}
+
+func (l *Link) isRefusing() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.down
 }
 
 func (l *Link) delayLocked() time.Duration { return delay(l.rand, l.RoundTrip) }

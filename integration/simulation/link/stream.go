@@ -38,6 +38,12 @@ func (s *stream) init(r *rand.Rand, roundTrip time.Duration, held bool) {
 	s.rand, s.roundTrip, s.held, s.ready = r, roundTrip, held, make(chan struct{}, 1)
 }
 
+func (s *stream) setRoundTrip(d time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.roundTrip = d
+}
+
 // send puts a packet on its way, behind those before it.
 func (s *stream) send(p packet, late time.Duration) {
 	s.mu.Lock()

@@ -37,6 +37,10 @@ type Server struct {
 	mu      sync.Mutex
 	off     time.Duration     // of its clock
 	scripts map[string]string // by hash
+
+	// See speed.go.
+	scriptTime     time.Duration
+	idleAt, agedAt time.Time
 }
 
 // New starts a server, without a port.
@@ -55,7 +59,9 @@ func New() (*Server, error) {
 func (s *Server) Close() { s.mini.Close() }
 
 // Serve takes the server's end of a connection.
-func (s *Server) Serve(c net.Conn) { s.mini.Server().ServeConn(countingConn{c, &s.messages}) }
+func (s *Server) Serve(c net.Conn) {
+	s.mini.Server().ServeConn(countingConn{&bookingConn{Conn: c, server: s}, &s.messages})
+}
 
 // Messages returns the number of pub/sub messages that the server has sent: one for each subscriber of each PUBLISH.
 func (s *Server) Messages() int64 { return s.messages.Load() }
@@ -85,6 +91,7 @@ func (s *Server) hook(c *mini.Peer, cmd string, args ...string) bool {
 	s.busy.Lock()
 	defer s.busy.Unlock()
 	s.setClock()
+	s.ageKeysLocked()
 	call := func(args []string) (any, error) { return s.inner.run(s.mini.Server(), args) }
 	if s.replica != nil {
 		call = s.replica.recordLocked(c, call)
