@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -230,7 +231,9 @@ func TestWatchCatchesUpAfterOutage(t *testing.T) {
 	for meanwhile, want := range map[string]string{"nothing": "second", "a new value": "third", "a value is lost": "first"} {
 		t.Run(meanwhile, func(t *testing.T) {
 			bubble.Play(t, func(s *bubble.Scene) {
-				p, c := s.ConnectVia()
+				// go-redis would sleep between its retries of a handshake, which adds a random time to the backoff.
+				p, rdb := s.DialVia(0, bubble.RoundTrip, func(o *redis.Options) { o.MaxRetries = -1 })
+				c := s.Client(rdb)
 				lead(s, s.Connect(), func(ctx context.Context, term relection.Term) {
 					require.NoError(s, errors.Join(term.Proclaim(ctx, "first"), term.Proclaim(ctx, "second")))
 					next := watch(s, c.Election(name).Watch(s.Ctx))
