@@ -24,9 +24,9 @@ simulate: ## run 2,000 liveness workloads, then short random histories until int
 	@cd integration/simulation && go test -count=1 -v -timeout 0 -run '^TestHistories$$' . \
 		$(if $(SEED),-seed $(SEED),-for 0 -first $$(date +%s)000) $(if $(KIND),-kind $(KIND))
 
-liveness: ## check over 5,000 random WORKLOADS from seed FIRST that nothing stands idle while a caller waits; KIND=limiter selects a kind, SEED=42 replays one
-	@cd integration/simulation && go test -count=1 -v -timeout 0 -run '^TestWorkloads$$' ./liveness \
-		$(if $(SEED),-seed $(SEED),-workloads $(or $(WORKLOADS),5000) -first $(or $(FIRST),1)) $(if $(KIND),-kind $(KIND))
+liveness: ## check over 5,000 random WORKLOADS from seed FIRST that nothing stands idle while a caller waits, and over 200 STREAMS of new names that a busy server keeps serving; KIND=limiter selects a kind, SEED=42 replays one
+	@cd integration/simulation && go test -count=1 -v -timeout 0 -run '^TestWorkloads' ./liveness \
+		$(if $(SEED),-seed $(SEED),-workloads $(or $(WORKLOADS),5000) -streams $(or $(STREAMS),200) -first $(or $(FIRST),1)) $(if $(KIND),-kind $(KIND))
 
 simulate-faults: ## check that the tests and the simulation detect known bugs, one patch at a time; FAULTS="NAME…" selects
 	@scripts/faults.sh $(FAULTS)
@@ -55,9 +55,10 @@ bench-peers: ## compare with other libraries (5 minutes); writes docs/benchmarks
 	@scripts/test.sh --setup
 	@go run ./test/bench/peers -rounds $(or $(ROUNDS),3) $(if $(RUN),-run '$(RUN)',-out docs)
 
-bench-load: ## compare served against offered rate through a 2 ms link (3 minutes); writes its section of docs/benchmarks.md and a chart
+bench-load: ## compare latency and served against offered rate through a 2 ms link (5 minutes); writes its sections of docs/benchmarks.md and a chart; RUN=names/2ms, WINDOW=5s or PROFILE=folder prints rows instead
 	@scripts/test.sh --setup
-	@go run ./test/bench/peers -load -out docs
+	@go run ./test/bench/peers -load $(if $(RUN),-run '$(RUN)') $(if $(WINDOW),-time '$(WINDOW)') $(if $(PROFILE),-profile '$(PROFILE)') \
+		$(if $(RUN)$(WINDOW)$(PROFILE),,-out docs)
 
 bench-fleet: ## compare 10, 100 and 500 clients on one name (4 minutes); writes its section of docs/benchmarks.md and a chart; RUN=lock/, CLIENTS=10,100 or WINDOW=1s prints a part instead
 	@scripts/test.sh --setup

@@ -43,6 +43,7 @@ type Result struct {
 //   - [ErrNotAcquired] if another call is running.
 //   - The error of fn.
 //   - [ErrLost], [ErrUncertain] or another error together with the Value of fn, if storing it failed.
+//   - [ErrNotReplicated] if too few replicas confirm a stored result within the command timeout. It isn't replayed then.
 //   - [ErrInvalid] if fn is nil, or keep is less than a millisecond.
 //   - The other errors of TryLock.
 func (c *Client) Idempotent(ctx context.Context, name string, keep time.Duration,

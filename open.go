@@ -31,6 +31,8 @@ import (
 // leaves time for a retry. context_timeout_enabled is always on. A cluster URL may have read_only, route_by_latency
 // and route_randomly. They matter only to [Dial], because holdfast sends its commands to primaries.
 //
+// Unless the URL sets pipeline_pool_size, max_active_conns limits all connections to a server except the one for pub/sub.
+//
 // The maintenance notifications of go-redis are off, because they would raise the read timeout to 10 s.
 //
 // Closing a connection discards its unsent data, so a command whose packets were lost can't run later.

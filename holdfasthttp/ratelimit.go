@@ -27,7 +27,8 @@ type RateLimitConfig struct {
 	// With Limits, it only names the counts in Redis. It has up to 64 letters, digits and any of -_. The default is "default".
 	Name string
 	// Timeout is how long Redis may leave all requests of a key without a reply before it counts as failed. Time in
-	// which this process is too busy to read a reply doesn't count. The first request needs about six round trips, to
+	// which this process is too busy to read a reply doesn't count, and neither does time in which the client holds
+	// the request back while Redis replies to others. The first request needs about six round trips, to
 	// connect and to load a script. The default is 250 ms.
 	Timeout time.Duration
 	// FailClosed refuses requests with 503 while Redis fails or is out of memory. By default they are served without a limit.

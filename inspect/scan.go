@@ -144,7 +144,7 @@ func (w *walk) read(node redis.Cmdable, found []string) error {
 			calls[i] = call(key)
 		}
 		replies, err := core.Query(w.ctx, w.svc, func(ctx context.Context) ([]script.Reply, error) {
-			return w.svc.Runner.Batch(ctx, calls), nil
+			return w.svc.Runner.Batch(ctx, calls, 0), nil
 		})
 		if err != nil {
 			return err

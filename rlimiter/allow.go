@@ -85,14 +85,13 @@ func (l *Limiter) allow(ctx context.Context, n int64, count int) (allowance, err
 			return allowance{}, err
 		}
 		if q.fresh.rejects(answer) {
-			progress := task.Progress(ctx) // the caller must not take these round trips for silence
-			progress()
+			task.ReportProgress(ctx) // the caller must not take these round trips for silence
 			undo := q.Undo(attempt, 0, answer.granted)
 			undo.OnCancel = numbered.Deliver
 			if _, err := l.obj.Mutate(ctx, opAcquire, undo); err != nil {
 				return allowance{}, err
 			}
-			progress()
+			task.ReportProgress(ctx)
 		} else if a := (allowance{answer, n}); a.granted > 0 || a.isRefusal() {
 			return a, nil
 		}

@@ -89,15 +89,17 @@ func (s *allowQueues) decide(ctx context.Context, l *Limiter, n int64) (Decision
 		}
 		return a.decision(0), nil
 	}
-	for left := svc.CommandTimeout; left > 0 && ctx.Err() == nil; left = svc.CommandTimeout - s.silence(q) {
+	var cause error
+	for left := svc.CommandTimeout; left > 0 && ctx.Err() == nil; {
 		select {
 		case <-call.done:
 			return call.decision, call.err
 		case <-ctx.Done():
 		case <-time.After(left):
 		}
+		cause = svc.Numbered.LastError(svc.Numbered.Target(class.key, limiterScript))
+		left = time.Until(svc.Postpone(class.key, s.lastReply(q).Add(svc.CommandTimeout), cause))
 	}
-	cause := svc.Numbered.LastError(svc.Numbered.Target(class.key, limiterScript))
 	left, wasAsked := s.leave(q, call)
 	if !left {
 		return call.decision, call.err
@@ -140,11 +142,10 @@ func (s *allowQueues) leave(q *allowQueue, call *allowCall) (left, wasAsked bool
 	return true, call.isAsked
 }
 
-// silence returns the time since the last reply.
-func (s *allowQueues) silence(q *allowQueue) time.Duration {
+func (s *allowQueues) lastReply(q *allowQueue) time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return time.Since(q.repliedAt)
+	return q.repliedAt
 }
 
 func (s *allowQueues) removeIfEmpty(class allowClass) bool {

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
+	"github.com/holdfast-go/holdfast/internal/wait"
 )
 
 // compositeCall is one call of Lock or TryLock.
@@ -31,6 +32,9 @@ const maxExpiredRounds = 3
 func (l *composite) newCall(ctx context.Context, opts []Option, blocking bool) (compositeCall, error) {
 	o, err := hold.ParseOptions(opts)
 	o.CallSite = cmp.Or(o.CallSite, hold.CallSiteAt(3)) // skip acquire and Lock
+	if ctx != nil && o.CallEnd.IsZero() {
+		o.CallEnd = wait.WorkOf(ctx, time.Now(), o.Wait).Until
+	}
 	c := compositeCall{opts: o, ctx: ctx, memberOpts: o.ForMember(), waits: o.Waits(blocking)}
 	if o.Wait > 0 {
 		c.deadline = time.Now().Add(o.Wait)

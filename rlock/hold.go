@@ -97,7 +97,8 @@ func (h *Hold) Unlock(ctx context.Context) error { return h.state().Unlock(ctx) 
 //   - ErrUncertain if Redis doesn't reply within the command timeout, or if ctx is done first. The
 //     previous lease still applies.
 //   - The context's error if ctx was done before the call. Nothing is sent.
-//   - ErrUnavailable, ErrNotReplicated, ErrDenied, ErrClosed.
+//   - ErrNotReplicated, together with ErrUncertain. The previous lease still applies.
+//   - ErrUnavailable, ErrDenied, ErrClosed.
 func (h *Hold) Extend(ctx context.Context, d time.Duration) error {
 	if ctx == nil {
 		return core.ErrNilContext("extend", h.Name())

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/owner"
 	"github.com/holdfast-go/holdfast/internal/script"
@@ -287,7 +288,11 @@ func (a *multiAttempt) try(i int, inOrder bool) error {
 	if a.call.waits && inOrder && a.last != nil && m.core() != nil {
 		p.wait = max(briefWaitRoundTrips*m.roundTrip(), minMultiBackoff)
 	}
-	h, err := a.call.tryMember(nestedContext(a.call.ctx, a.last), m, p)
+	call := a.call
+	if a.last != nil {
+		call.memberOpts = slices.Clip(append(call.memberOpts, hold.Continues))
+	}
+	h, err := call.tryMember(nestedContext(a.call.ctx, a.last), m, p)
 	return a.add(i, h, err)
 }
 

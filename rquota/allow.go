@@ -55,7 +55,7 @@ func (q *Quota) Allow(ctx context.Context, costs ...Amount) (Decision, error) {
 	finish := q.obj.Svc.BeginAcquire(q.subject(ctx))
 	d, err := q.decide(amounts, q.set(), func(call script.Call) (script.Reply, error) {
 		call = call.Replicated(isCharged)
-		call.Charges = true
+		call.Charges, call.IsNew = true, true
 		return q.obj.Send(ctx, opAcquire, call)
 	})
 	if err == nil && !d.Allowed {

@@ -20,7 +20,7 @@ const HandleKind = "permit"
 //
 // If the permit has already ended, Detach returns ErrNotHeld, which also matches ErrLost if it was lost.
 // It returns ErrInvalid if the permit has the option holdfast.AtMost.
-// After ErrUncertain, ErrUnavailable, ErrDenied or ErrClosed, the permit is held as before.
+// After ErrUncertain, ErrNotReplicated, ErrUnavailable, ErrDenied or ErrClosed, the permit is held as before.
 func (p *Permit) Detach() (handle string, err error) {
 	g := p.grant
 	if g.checkEnded() != nil {

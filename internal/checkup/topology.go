@@ -184,7 +184,7 @@ func (c checkup) checkLoneNode(ctx context.Context) Check {
 		calls[i] = script.NewCall(commandsScript, []string{key})
 	}
 	replies, err := core.Query(ctx, c.svc, func(ctx context.Context) ([]script.Reply, error) {
-		return c.svc.Runner.Batch(ctx, calls), nil
+		return c.svc.Runner.Batch(ctx, calls, 0), nil
 	})
 	if err != nil {
 		return blame(err)

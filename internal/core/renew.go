@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
@@ -54,7 +55,7 @@ func (s *Services) renew(
 		// Replicas must acknowledge every renewal. Otherwise a partitioned old master would keep renewing.
 		calls[i] = call.Replicated(func(any) bool { return true })
 	}
-	for i, reply := range s.Runner.Batch(ctx, calls) {
+	for i, reply := range s.Runner.Batch(ctx, calls, s.renewalTimeout(leases)) {
 		group := groups[i]
 		found, _ := reply.Val.([]any)
 		if reply.Err == nil && len(found) != len(group) {
@@ -76,6 +77,16 @@ func (s *Services) renew(
 		}
 	}
 	return retryAlone
+}
+
+// renewalTimeout returns how long a renewal may take: half of what is left of the shortest lease. The other half is for
+// replacing dead connections. The watchdog starts further attempts meanwhile.
+func (s *Services) renewalTimeout(leases []*watchdog.Lease) time.Duration {
+	left, now := s.Lease, time.Now()
+	for _, l := range leases {
+		left = min(left, l.Left(now))
+	}
+	return left / 2
 }
 
 // mayBeBehindShardingProxy reports whether the keys of one renewal may be on different servers. On a cluster they

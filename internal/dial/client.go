@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"runtime"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -60,6 +61,12 @@ func NewClient(url string, c Defaults) (redis.UniversalClient, error) {
 	if c.Private {
 		o.ReadOnly, o.RouteByLatency, o.RouteRandomly = false, false, false
 		o.MaintNotificationsConfig = &maintnotifications.Config{Mode: maintnotifications.ModeDisabled}
+	}
+	if c.Private && o.MaxActiveConns > 0 {
+		// The pipeline pool would open connections beyond the limit. A main pool that is larger than the limit would
+		// refuse commands instead of making them wait.
+		o.PipelinePoolSize = cmp.Or(o.PipelinePoolSize, -1)
+		o.PoolSize = min(cmp.Or(o.PoolSize, 10*runtime.GOMAXPROCS(0)), o.MaxActiveConns)
 	}
 	switch u.Topology {
 	case redisurl.Sentinel:

@@ -20,6 +20,8 @@ type Options struct {
 	MinHoldDeferred bool          // Unlock ignores MinHold unless Impl.ReserveFor was called; see rlock.MayStay
 	MaxHold         time.Duration // 0: no limit
 	UseBy           time.Time     // see the option
+	CallEnd         time.Time     // of a member: when the whole call gives up; see script.Work
+	Continues       bool          // see the option
 	Role            Role
 	CallSite        CallSite // 0 if the user called the lock directly
 }
@@ -44,6 +46,9 @@ func (o *Options) ForMember() []Option {
 	}
 	if o.MinHold > 0 {
 		opts = append(opts, MayStay(o.MinHold))
+	}
+	if end := o.CallEnd; !end.IsZero() {
+		opts = append(opts, func(o *Options) { o.CallEnd = end })
 	}
 	if o.Role != Ordinary {
 		opts = append(opts, As(o.Role))
@@ -84,6 +89,10 @@ func MayStay(d time.Duration) Option {
 func UseBy(t time.Time) Option {
 	return func(o *Options) { o.UseBy = t }
 }
+
+// Continues tells a lock that its caller was admitted already, as with the first member of a multi lock. Its attempt
+// then isn't held back as new work.
+func Continues(o *Options) { o.Continues = true }
 
 // Apply applies the options that aren't nil to target, and returns target.
 func Apply[T any, O ~func(*T)](target *T, opts []O) *T {

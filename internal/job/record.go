@@ -46,6 +46,7 @@ func scriptKeys(lock *object.Object) []string {
 // Object.ReadScript, and ErrLost if the holder doesn't hold the lock.
 func read(ctx context.Context, lock *object.Object, holder string) (record, time.Time, error) {
 	call := script.NewCall(readScript, scriptKeys(lock), holder).ReadOnly()
+	call.IsNew = holder == ""
 	reply, err := lock.ReadScript(ctx, "read the record of", time.Now().Add(lock.Svc.CommandTimeout), call)
 	if err != nil {
 		return record{}, time.Time{}, err

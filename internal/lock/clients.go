@@ -80,9 +80,7 @@ func followUp(svc *core.Services, name sched.Name, status sched.Status) {
 		return
 	}
 	svc.Scheduler.FollowUp(name.Queue(), status, func() {
-		admitted := svc.Runner.Admit(name.Key)
 		reply := svc.Runner.Once(context.Background(), offerCall(Args{Key: name.Key, Clients: svc.Scheduler.Request(name, sched.Offer)}))
-		admitted.Done(reply)
 		text, _ := reply.Val.(string) // after an error, the polls of the waiters move the queue on
 		followUp(svc, name, sched.ParseStatus(text))
 	})

@@ -40,6 +40,7 @@ type line struct {
 	tries    roster[*waiter] // those that fail if the lock is busy
 	blocking int             // how many are calls that wait
 
+	wantedUntil time.Time // when the last of its callers gives up
 	nextAttempt time.Time // zero: at once
 	lastSent    uint64    // number of its latest attempt
 	lastReplied uint64    // number of its latest attempt that got a reply

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/owner"
 	"github.com/holdfast-go/holdfast/internal/sched"
 	"github.com/holdfast-go/holdfast/internal/task"
+	"github.com/holdfast-go/holdfast/internal/wait"
 )
 
 // Lock is a lock of one kind on one name. It has no state of its own: that is in the client's table.
@@ -91,6 +92,8 @@ func (l *Lock) newRequest(ctx context.Context, site hold.CallSite, opts []hold.O
 		blocks:          o.Waits(blocking),
 		start:           now,
 		deadline:        sched.DeadlineOf(ctx, now, o.UseBy),
+		givesUpAt:       earliest(wait.WorkOf(ctx, now, o.Wait).Until, o.CallEnd),
+		continues:       o.Continues,
 		role:            o.Role,
 		callSite:        cmp.Or(o.CallSite, site),
 	}, scope.Owner.Check()
@@ -217,7 +220,7 @@ func (e *entry) timeOutWaiter(w *waiter) (extra time.Duration, err error) {
 	if extra := e.beginFinalTryLocked(now, w); extra > 0 {
 		return extra, nil
 	}
-	if extra := e.postponeLocked(now).Sub(now); extra > 0 && w.failsIfBusy() && !e.blockedLocallyLocked(w) {
+	if extra := e.postponeLocked(now).Sub(now); extra > 0 && w.mode == waitTryOnce && now.Before(w.req.givesUpAt) && !e.blockedLocallyLocked(w) {
 		return extra, nil
 	}
 	return 0, e.cancelWaiterLocked(now, w, nil)

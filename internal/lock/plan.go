@@ -74,7 +74,11 @@ func (c *command) waiters() []*waiter {
 // nextCommandLocked decides what the sender does next. It returns a command to send, or else a time at which to
 // decide again. If both results are zero, there is nothing to do.
 func (e *entry) nextCommandLocked(now time.Time) (*command, time.Time) {
+	e.active.wantsTurn = false
 	c, wakeAt := e.planLocked(now)
+	if !e.active.wantsTurn {
+		e.active.turn.Cancel()
+	}
 	e.active.awaitsReply = c != nil
 	return c, wakeAt
 }
@@ -110,6 +114,9 @@ func (e *entry) planLocked(now time.Time) (*command, time.Time) {
 		return e.updateCommandLocked(now), time.Time{}
 	case state == claimUncertain:
 		if w := e.takeoverLocked(now); w != nil {
+			if !w.req.isResume() && !e.isAdmittedLocked(w.line) {
+				return nil, now.Add(e.svc.Waits.Poll)
+			}
 			return e.acquireCommandLocked(now, w), time.Time{}
 		}
 		return e.releaseCommandLocked(now), time.Time{}

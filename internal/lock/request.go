@@ -23,6 +23,8 @@ type request struct {
 	blocks          bool // it waits if the lock is busy
 	start           time.Time
 	deadline        sched.Deadline // of its context
+	givesUpAt       time.Time      // even without a reply; see script.Work
+	continues       bool           // see hold.Continues
 	callSite        hold.CallSite
 	resume          resumeState // zero unless the call is Resume
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
 )
 
@@ -127,10 +126,6 @@ func (e *entry) finishInline() {
 // roundTrip sends a command once and handles the reply. inline means that it runs on a caller's goroutine.
 func (e *entry) roundTrip(c *command, inline bool) {
 	runner := e.svc.Runner
-	var admitted *script.Backlog
-	if !inline { // a caller sends inline only while nothing is in flight
-		admitted = runner.Admit(e.id.key)
-	}
 	start := time.Now()
 	if c.args.Lease > 0 {
 		c.args.Deadline = int64(e.serverTime(start.Add(commandLifetime(c.args.Lease))))
@@ -144,7 +139,6 @@ func (e *entry) roundTrip(c *command, inline bool) {
 		call = runner.WithShortTimeout(call, start.Sub(c.waiter.req.start))
 	}
 	reply := runner.Once(context.Background(), call)
-	admitted.Done(reply)
 
 	res := c.parseReply(reply)
 	if res.serverTime > 0 {

@@ -87,6 +87,9 @@ func (e *entry) enqueueLocked(now time.Time, req *request) *waiter {
 	if l.isEmpty() && !l.listener.IsConfirmed() { // nothing has kept the last busy reply current
 		l.attemptNow()
 	}
+	if l.isEmpty() || req.givesUpAt.After(l.wantedUntil) {
+		l.wantedUntil = req.givesUpAt
+	}
 	w := &waiter{Caller: sched.Caller{Deadline: req.deadline}, req: *req, line: l, mode: waitTryOnce, firstAttempt: e.active.attempts + 1, done: make(chan struct{})}
 	if req.blocks {
 		w.mode, w.blocker = waitBlocking, e.blockerForLocked(req)

@@ -9,6 +9,8 @@ import (
 // and must not block on Redis.
 type Batch struct {
 	Target *Target
+	// Work, unless it is nil, returns what the batch would ask for now, if that is new work. See Client.WorkChanged.
+	Work func() script.Work
 	// Build returns at most limit operations, possibly none. Only their Verb, Args and Grants are used.
 	Build func(limit int) []Operation
 	// OnReplies is called once, with a reply for each operation.

@@ -130,6 +130,9 @@ func (c *Client) Do(ctx context.Context, op Operation) Reply {
 		op.Verb, op.Args = "undo_if_recorded", append([]any{op.Undoes, op.Verb}, op.Args...)
 	}
 	p := &pendingOp{Operation: op, reply: make(chan Reply, 1)}
+	if op.isNew() {
+		p.work = script.WorkOf(ctx, time.Time{})
+	}
 	q := c.enqueue(p)
 	if q == nil {
 		return Reply{Err: errs.ErrClosed}

@@ -28,15 +28,12 @@ type command struct {
 // send sends ops as one command, and retries until the outcome is known or nobody needs it. Operations that
 // certainly didn't run are requeued. It returns false if the command failed and the client is closed.
 // batches are those that some of ops belong to.
-func (q *queue) send(ops []*pendingOp, batches []Batch) bool {
+func (q *queue) send(turn *script.Turn, ops []*pendingOp, batches []Batch) bool {
 	c := &command{queue: q, ops: ops, seq: q.client.lastSeq.Add(1)}
-	for isBuilt := false; ; isBuilt = true {
-		admitted := q.client.cfg.Runner.Admit(q.key)
-		if !isBuilt {
-			c.buildCall()
-		}
+	c.buildCall()
+	for {
 		reply := q.client.cfg.Runner.Once(context.Background(), c.call)
-		admitted.Done(reply)
+		turn.Done(reply)
 		received := time.Now()
 		if !c.maybeRan {
 			c.sentAt = reply.SentAt

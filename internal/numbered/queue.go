@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 // Limits of one command, during which Redis does nothing else. One command is in flight at a time, so they also
@@ -35,6 +36,7 @@ func operationLimit(roundTrip time.Duration) int {
 // pendingOp is an operation that is queued or in flight.
 type pendingOp struct {
 	Operation
+	work     script.Work   // zero unless it is new work
 	reply    chan Reply    // capacity 1; gets the caller's only reply, under Client.mu
 	canceled bool          // that reply has Canceled set, or the operation belongs to a Batch and has no caller
 	queued   *list.Element // in queue.waiting; nil while it is in flight
@@ -44,12 +46,15 @@ type pendingOp struct {
 type queue struct {
 	client *Client
 	key    string
+	wake   chan struct{} // one slot; what is pending has changed, or is admitted
 
 	// Guarded by Client.mu.
-	running bool
-	waiting list.List // of *pendingOp that are not in flight
-	batches []Batch   // not built yet
-	lastErr error     // of the last attempt; only the sending goroutine writes it
+	running    bool
+	waiting    list.List   // of *pendingOp that are not in flight
+	work       script.Work // of those that are new work
+	continuing int         // how many of them are not
+	batches    []Batch     // not built yet
+	lastErr    error       // of the last attempt; only the sending goroutine writes it
 
 	// Owned by the sending goroutine, or by the sweeper while there is none.
 	backoff      script.Backoff // before the next attempt
@@ -66,13 +71,14 @@ func (c *Client) startLocked(key string) *queue {
 	}
 	q := c.queues[key]
 	if q == nil {
-		q = &queue{client: c, key: key}
+		q = &queue{client: c, key: key, wake: make(chan struct{}, 1)}
 		c.queues[key] = q
 	}
 	if !q.running && !c.cfg.Tasks.Go(q.run) {
 		return nil
 	}
 	q.running = true
+	task.Wake(q.wake)
 	return q
 }
 
@@ -84,16 +90,19 @@ func (c *Client) enqueue(p *pendingOp) *queue {
 	switch {
 	case q == nil:
 	case p.Priority:
-		p.queued = q.waiting.PushFront(p)
+		q.addedLocked(p, q.waiting.PushFront(p))
 	default:
-		p.queued = q.waiting.PushBack(p)
+		q.addedLocked(p, q.waiting.PushBack(p))
 	}
 	return q
 }
 
 // run sends commands until the queue is empty.
 func (q *queue) run() {
-	for open := true; ; {
+	var turn script.Turn
+	defer turn.Cancel()
+	for open := true; ; turn.Cancel() { // unless a command has used it
+		q.awaitTurn(&turn)
 		limit := operationLimit(q.client.cfg.Runner.RoundTrip())
 		ops, s := q.next(limit)
 		if s == nil {
@@ -108,7 +117,7 @@ func (q *queue) run() {
 		for ops = append(ops, batchOps...); len(ops) > 0; {
 			n := fitting(ops)
 			if open {
-				open = q.send(ops[:n], batches)
+				open = q.send(&turn, ops[:n], batches)
 			} else {
 				q.finish(Reply{Err: errs.ErrClosed}, ops[:n]...)
 			}
@@ -153,9 +162,24 @@ func (q *queue) next(limit int) (ops []*pendingOp, s *script.Script) {
 	return ops, s
 }
 
+// addedLocked records that p has been put into waiting.
+func (q *queue) addedLocked(p *pendingOp, item *list.Element) {
+	p.queued = item
+	if q.work.Add(p.work); !p.work.IsNew() {
+		q.continuing++
+	}
+}
+
 func (q *queue) removeLocked(p *pendingOp) {
 	q.waiting.Remove(p.queued)
 	p.queued = nil
+	if !p.work.IsNew() {
+		q.continuing--
+	}
+	if q.waiting.Len() == 0 {
+		q.work = script.Work{}
+		task.Wake(q.wake)
+	}
 }
 
 // requeue returns operations that certainly didn't run to the front of the queue. It fails the canceled ones
@@ -167,7 +191,7 @@ func (q *queue) requeue(ops []*pendingOp) {
 		if p.canceled && p.OnCancel != Deliver {
 			unwanted = append(unwanted, p)
 		} else {
-			p.queued = q.waiting.PushFront(p)
+			q.addedLocked(p, q.waiting.PushFront(p))
 		}
 	}
 	q.client.mu.Unlock()
@@ -206,7 +230,7 @@ func (q *queue) cancel(p *pendingOp) (removed bool) {
 	return removed
 }
 
-// deadline returns Operation.Deadline, which must not be zero, as the client's backlog has postponed it.
+// deadline returns Operation.Deadline, which must not be zero, as script.Runner.Postpone has postponed it.
 func (q *queue) deadline(p *pendingOp) time.Time {
 	q.client.mu.Lock()
 	defer q.client.mu.Unlock()

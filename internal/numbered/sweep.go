@@ -11,8 +11,10 @@ import (
 const (
 	// idleGrace is how long a key must be idle, after its last command's deadline, before its record is deleted.
 	idleGrace = time.Second / 4
-	// sweepConcurrency is how many records are deleted at a time.
-	sweepConcurrency = 500
+	// sweepRounds is over how many round trips a sweep spreads its deletions. In one burst they would delay the callers.
+	sweepRounds = 64
+	// maxSweepConcurrency is the most records that are deleted at a time.
+	maxSweepConcurrency = 500
 )
 
 // scheduleSweep makes a sweep follow after idleGrace. No goroutine runs until then.
@@ -24,10 +26,12 @@ func (c *Client) scheduleSweep() {
 // memory. It is repeated until no queue remains or the client is closed. Any remaining records expire.
 func (c *Client) sweep() {
 	idle, done := c.forgetIdle()
-	task.Each(len(idle), sweepConcurrency, func(i int) error {
+	task.Each(len(idle), min(1+len(idle)/sweepRounds, maxSweepConcurrency), func(i int) error {
 		q := idle[i]
-		admitted := c.cfg.Runner.Admit(q.key) // otherwise the sweep after one burst would make the next one time out
-		admitted.Done(c.cfg.Runner.Once(context.Background(), script.NewCall(forgetScript, []string{c.recordKey(q.key)}, q.seq)))
+		var turn script.Turn // otherwise the sweep after one burst would make the next one time out
+		if c.cfg.Runner.AwaitTurn(context.Background(), &turn, q.key) {
+			turn.Done(c.cfg.Runner.Once(context.Background(), script.NewCall(forgetScript, []string{c.recordKey(q.key)}, q.seq)))
+		}
 		return nil // a record that isn't deleted expires
 	})
 	if !done {

@@ -75,6 +75,7 @@ func (o *Object) Releasing(queueKey string, name sched.Name) {
 // sender implements wait.Sender.
 type sender struct{ obj *Object }
 
+func (s sender) WorkChanged()             { s.obj.Svc.Numbered.WorkChanged(s.obj.target) }
 func (s sender) LastError() error         { return s.obj.Svc.Numbered.LastError(s.obj.target) }
 func (s sender) RoundTrip() time.Duration { return s.obj.Svc.Runner.RoundTrip() }
 

@@ -3,12 +3,14 @@ package result
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/lock"
 	"github.com/holdfast-go/holdfast/internal/owner"
+	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
 )
 
@@ -23,17 +25,18 @@ type Outcome struct {
 func Do(ctx context.Context, l *lock.Lock, watches *Watches, keep time.Duration,
 	fn func(context.Context) ([]byte, error), site hold.CallSite, opts []hold.Option,
 ) (Outcome, error) {
-	if value, found, err := Load(ctx, l.Object(), ""); found || err != nil {
+	options, err := hold.ParseOptions(opts)
+	if value, found, err := loadInTime(ctx, l, options.Wait > 0); found || err != nil {
 		return Outcome{Value: value, Replayed: found}, err
 	}
 	ctx = WithOwner(ctx, l.Name())
 	if l.Encloses(owner.ScopeOf(ctx)) { // re-entering would run fn twice
 		return Outcome{}, &errs.NotAcquiredError{Name: l.Name(), Remaining: -1}
 	}
-	options, err := hold.ParseOptions(opts)
 	if err != nil {
 		return Outcome{}, err
 	}
+	opts = append(slices.Clip(opts), hold.Continues) // the call was admitted with its first read
 	c := call{lock: l, watches: watches, fn: fn, keep: keep}
 	if options.Waits(false) {
 		return c.awaitAndRun(ctx, site, opts)
@@ -42,6 +45,16 @@ func Do(ctx context.Context, l *lock.Lock, watches *Watches, keep time.Duration,
 		return Outcome{}, err
 	}
 	return c.run(context.WithoutCancel(ctx))
+}
+
+// loadInTime is Load for a caller without the lock. If that caller has a Wait, a burst doesn't postpone its timeout.
+func loadInTime(ctx context.Context, l *lock.Lock, hasWait bool) (value []byte, found bool, err error) {
+	if hasWait && ctx != nil {
+		bound, cancel := context.WithTimeoutCause(ctx, l.Object().Svc.CommandTimeout, script.ErrCommandTimeout)
+		defer cancel()
+		ctx = bound
+	}
+	return Load(ctx, l.Object(), "")
 }
 
 // call is a call of Do that has found no result.
@@ -69,7 +82,7 @@ func (c call) awaitAndRun(ctx context.Context, site hold.CallSite, opts []hold.O
 		}
 		return Outcome{Value: watch.Value(), Replayed: true}, nil
 	case errors.Is(err, errs.ErrNotAcquired) && ctx.Err() == nil: // the result may have been stored without a release that was seen
-		if value, found, loadErr := Load(ctx, c.lock.Object(), ""); found || loadErr != nil {
+		if value, found, loadErr := loadInTime(ctx, c.lock, true); found || loadErr != nil {
 			return Outcome{Value: value, Replayed: found}, loadErr
 		}
 		return Outcome{}, err

@@ -38,6 +38,7 @@ func Load(ctx context.Context, lock *object.Object, holder string) (value []byte
 	} else {
 		call = call.ReadOnly()
 	}
+	call.IsNew = holder == ""
 	reply, err := lock.ReadScript(ctx, "read the result of", time.Now().Add(lock.Svc.CommandTimeout), call)
 	if err != nil {
 		return nil, false, err

@@ -3,11 +3,23 @@ package script
 import (
 	"context"
 	"fmt"
+	"sync/atomic"
 
 	"github.com/redis/go-redis/v9"
+	"golang.org/x/sync/singleflight"
 
 	"github.com/holdfast-go/holdfast/internal/task"
 )
+
+// clusterState is what a runner has learned about its cluster.
+type clusterState struct {
+	hasSlotMap   atomic.Bool // see slotmap.go
+	loadingSlots singleflight.Group
+
+	sharding         atomic.Int32 // a Sharding; Auto until the cluster has been queried
+	workedSinceProbe atomic.Bool  // a script has succeeded since the query of Sharded was last refused
+	refusedProbes    atomic.Int32 // how often that query was refused after such a success
+}
 
 // Cluster reports whether the client is a cluster client.
 func (r *Runner) Cluster() bool { return r.cluster != nil }

@@ -7,8 +7,7 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
-
-	"github.com/holdfast-go/holdfast/internal/task"
+	"golang.org/x/sync/singleflight"
 )
 
 // When an address moves to a new primary, as a DNS name or a proxy does in a failover, open connections stay with the
@@ -72,21 +71,23 @@ func (r *Runner) AvoidDeadConns(ctx context.Context, key string, read func(conte
 // It does nothing if they were closed since then. If another goroutine is closing them it waits, so that the caller's
 // retry doesn't get one of them.
 func (r *Runner) discardIdleConns(key string, sentAt time.Time) {
-	node, server := r.bare, ""
-	if r.cluster != nil {
-		master, err := r.cluster.MasterForKey(task.CanceledContext, key)
-		if err != nil {
-			return // the node is unknown, so the retry loads the topology first
-		}
-		node, server = master, master.Options().Addr
+	s := r.serverOf(key)
+	if s.node == nil {
+		return // the node is unknown, so the retry loads the topology first
 	}
-	_, _, _ = r.discarding.Do(server, func() (any, error) { // has no result
-		if last, ok := r.discardedAt.Load(server); !ok || !last.(time.Time).After(sentAt) {
-			discardPools(node)
-			r.discardedAt.Store(server, time.Now())
+	_, _, _ = s.discards.running.Do("", func() (any, error) { // has no result
+		if !s.discards.last.After(sentAt) {
+			discardPools(s.node)
+			s.discards.last = time.Now()
 		}
 		return nil, nil
 	})
+}
+
+// discards is when the idle connections of a server were closed.
+type discards struct {
+	running singleflight.Group
+	last    time.Time // only the running function uses it
 }
 
 // discardPools closes the idle connections of a node's main pool and of its pipeline pool.

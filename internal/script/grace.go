@@ -50,12 +50,11 @@ func (r *Runner) Grace() (_ context.Context, stop func()) {
 	}
 }
 
-// observeRoundTrip updates the estimate of the round trip. It falls at once, but at most doubles with each
+// nextRoundTrip returns the estimate of a round trip after a sample. It falls at once, but at most doubles with each
 // sample: one slow reply often precedes an outage.
-func (r *Runner) observeRoundTrip(sample time.Duration) {
-	limit := 2 * time.Duration(r.roundTrip.Load())
-	if limit == 0 {
-		limit = graceJitter // the first sample includes connecting
+func nextRoundTrip(estimate, sample time.Duration) time.Duration {
+	if estimate == 0 {
+		return min(sample, graceJitter) // the first sample includes connecting
 	}
-	r.roundTrip.Store(int64(min(sample, limit)))
+	return min(sample, 2*estimate)
 }

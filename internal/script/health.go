@@ -4,11 +4,23 @@ import (
 	"context"
 	"errors"
 	"net"
+	"sync/atomic"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 )
 
-// The bits of Runner.failures: what failed commands indicate about the connection to the server.
+// health is what recent commands have shown about the connection to Redis.
+type health struct {
+	failures      atomic.Int32 // failure bits of all commands since the last reply
+	stalled       atomic.Bool  // a grace period has expired since the last reply
+	roundTrip     atomic.Int64 // a time.Duration; see nextRoundTrip
+	lastRoundTrip atomic.Int64 // a time.Duration: that of the last successful command
+	createdAt     time.Time
+	lastAnswered  atomic.Int64 // a time.Duration since createdAt: when the last successful command was sent
+}
+
+// The bits of health.failures: what failed commands indicate about the connection to the server.
 const (
 	failNone int32 = iota
 	// failTimeout means that a reply didn't arrive in time.

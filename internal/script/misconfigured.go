@@ -5,13 +5,26 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"sync/atomic"
 	"time"
+
+	"golang.org/x/sync/singleflight"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 )
 
 // A redirection or READONLY passes if a failover caused it, and never passes if the client has the wrong address.
 // The reply is the same in both cases, so the runner also considers what it has seen before.
+
+// evidence is what tells a wrong setting from a passing error.
+type evidence struct {
+	hasSucceeded   atomic.Bool  // a script has succeeded
+	role           atomic.Int32 // a role
+	askingRole     singleflight.Group
+	firstReadOnly  atomic.Pointer[time.Time]    // when the first READONLY arrived, or nil
+	redirections   atomic.Pointer[redirections] // the latest series; nil before the first
+	lastShardCheck atomic.Pointer[shardCheck]   // nil before the first redirection
+}
 
 // misconfiguredError is a reply that would be temporary, but that retries won't change for this client.
 type misconfiguredError struct {

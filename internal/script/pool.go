@@ -3,30 +3,46 @@ package script
 import (
 	"cmp"
 	"context"
+	"math"
 
 	"github.com/redis/go-redis/v9"
-
-	"github.com/holdfast-go/holdfast/internal/task"
 )
 
-// process sends one command to the server of key. If the application keeps the main pool busy, as with BLPOP, it uses a
-// pipeline, for which go-redis has separate connections.
-func (r *Runner) process(ctx context.Context, key string, cmd redis.Cmder) error {
-	node := r.bare
-	if r.cluster != nil {
-		node, _ = r.cluster.MasterForKey(task.CanceledContext, key) // nil if the node is unknown
-		skipCommandInfo(cmd)
+// go-redis has two pools for a server. Single commands use the main pool, which the application may fill. Pipelines have
+// their own pool, and use the main pool when theirs is full.
+
+// pools is how many connections go-redis opens to a server.
+type pools struct {
+	addr             string // as go-redis names it
+	pipelines, total int
+}
+
+func poolsOf(rdb redis.UniversalClient) pools {
+	node, _ := rdb.(*redis.Client)
+	if node == nil {
+		return pools{pipelines: math.MaxInt, total: math.MaxInt}
 	}
-	isBusy := isPoolBusy(node)
-	r.poolWasBusy.Store(isBusy)
-	if !isBusy {
-		return r.rdb.Process(ctx, cmd)
+	o := node.Options()
+	pipelines := max(cmp.Or(o.PipelinePoolSize, redis.DefaultPipelinePoolSize), 0)
+	return pools{addr: o.Addr, pipelines: pipelines, total: max(pipelines+mainPoolSize(o), 1)}
+}
+
+func mainPoolSize(o *redis.Options) int { return min(o.PoolSize, cmp.Or(o.MaxActiveConns, o.PoolSize)) }
+
+// hasConnLocked reports whether b would get a connection without waiting, and without taking one that others need.
+func (s *server) hasConnLocked(b *batch) bool {
+	inFlight, ofClass := s.batches.inFlight(), s.batches.byClass[b.class].inFlight
+	switch {
+	case inFlight >= s.pools.total:
+		return false
+	case ofClass == 0:
+		return true
+	case b.class == replicated && ofClass >= s.pools.total-1: // the last one is for releases
+		return false
+	case b.class == replicated && ofClass >= s.pools.pipelines-1:
+		return !isPoolBusy(s.node)
 	}
-	r.exec(ctx, r.rdb.Pipeline(), cmd)
-	if r.cluster != nil {
-		markMaybeRan([]redis.Cmder{cmd})
-	}
-	return cmd.Err()
+	return b.isUrgent || inFlight < s.pools.pipelines-1 || !isPoolBusy(s.node)
 }
 
 // Send sends the command that add makes to a server, like process. It is for the commands that need no Runner.
@@ -58,7 +74,16 @@ func isPoolBusy(rdb redis.UniversalClient) bool {
 	if node == nil {
 		return false
 	}
-	stats, o := node.PoolStats(), node.Options()
-	size := min(o.PoolSize, cmp.Or(o.MaxActiveConns, o.PoolSize))
-	return stats.IdleConns == 0 && int(stats.TotalConns) >= size && stats.PipelineStats != nil
+	stats := node.PoolStats()
+	return stats.IdleConns == 0 && int(stats.TotalConns) >= mainPoolSize(node.Options()) && stats.PipelineStats != nil
+}
+
+// isOnlyMainPoolIdle reports whether a single command would find an idle connection, while a pipeline would have to dial.
+func isOnlyMainPoolIdle(rdb redis.UniversalClient) bool {
+	node, _ := rdb.(*redis.Client)
+	if node == nil {
+		return false
+	}
+	stats := node.PoolStats()
+	return stats.IdleConns > 0 && stats.PipelineStats != nil && stats.PipelineStats.IdleConns == 0
 }

@@ -2,8 +2,6 @@ package script
 
 import (
 	"context"
-	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -16,8 +14,10 @@ type Replicas struct {
 	Timeout time.Duration
 }
 
-// replicatedConcurrency is how many calls of a batch wait for replicas concurrently. Each occupies a connection.
-const replicatedConcurrency = 8
+// waitCommand returns the WAIT that ends a batch. It covers all earlier writes of its connection.
+func (r Replicas) waitCommand(ctx context.Context) *redis.IntCmd {
+	return redis.NewIntCmd(ctx, "wait", r.N, max(r.Timeout.Milliseconds(), 1)) // 0 would wait forever
+}
 
 // Replicated returns c followed by WAIT on the same connection. It has no effect if the client requires no replicas.
 //
@@ -30,58 +30,13 @@ func (c Call) Replicated(granted func(val any) bool) Call {
 	return c
 }
 
-// needsReplicas reports whether c is followed by WAIT.
-func (r *Runner) needsReplicas(c *Call) bool { return c.granted != nil && r.cfg.Replicas.N > 0 }
-
-// sendReplicated is like send, but pipelines WAIT after the command. It picks the key's node itself, because a
-// cluster client would send the keyless WAIT to any node. If both val and err are set, WAIT failed.
-func (r *Runner) sendReplicated(ctx context.Context, c *Call, t text, load bool) (val any, acks int64, err error) {
-	sendTo := func(pipe redis.Pipeliner) {
-		cmd := c.command(ctx, t, load)
-		timeout := max(r.cfg.Replicas.Timeout, time.Millisecond) // 0 would wait forever
-		waitCmd := redis.NewIntCmd(ctx, "wait", r.cfg.Replicas.N, timeout.Milliseconds())
-		r.exec(ctx, pipe, cmd, waitCmd)
-		val, err = result(cmd, cmd.Err())
-		if err == nil {
-			acks, err = waitCmd.Val(), Named("wait", mapConnectTimeout(waitCmd.Err()))
-		}
+// classOf returns the class of the batches that c may join.
+func (r *Runner) classOf(c *Call) class {
+	if c.granted != nil && r.WaitsForReplicas() {
+		return replicated
 	}
-	node := r.rdb
-	if r.cluster != nil {
-		node, err = r.cluster.MasterForKey(ctx, c.keys[0])
-		if err != nil {
-			return nil, 0, err
-		}
-	}
-	sendTo(node.Pipeline())
-	if pipe := r.redirected(ctx, err); pipe != nil {
-		sendTo(pipe)
-	}
-	return val, acks, err
+	return plain
 }
 
-// redirected returns a pipeline to the node that a MOVED or ASK error names. It returns nil for other errors and
-// unknown nodes. It is for commands to a chosen node: everywhere else go-redis follows redirections.
-func (r *Runner) redirected(ctx context.Context, err error) redis.Pipeliner {
-	words := strings.Fields(replyText(err))
-	isRedirection := len(words) == 3 && (words[0] == "MOVED" || words[0] == "ASK")
-	if r.cluster == nil || !isRedirection {
-		return nil
-	}
-	var found atomic.Pointer[redis.Client]
-	// An error means that the topology is unknown, and then no node is found.
-	_ = r.cluster.ForEachMaster(ctx, func(_ context.Context, node *redis.Client) error {
-		if node.Options().Addr == words[2] {
-			found.Store(node)
-		}
-		return nil
-	})
-	if found.Load() == nil {
-		return nil
-	}
-	pipe := found.Load().Pipeline()
-	if words[0] == "ASK" { // the slot is migrating to that node
-		pipe.Do(ctx, "asking")
-	}
-	return pipe
-}
+// WaitsForReplicas reports whether replicas must acknowledge acquisitions and renewals.
+func (r *Runner) WaitsForReplicas() bool { return r.cfg.Replicas.N > 0 }

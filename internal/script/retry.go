@@ -15,7 +15,7 @@ import (
 )
 
 // Do runs a call and retries until it gets a reply, ctx is canceled, the deadline passes or the client is closed.
-// A moving Backlog postpones the deadline. Do returns promptly even if a connection is stuck, so an attempt in flight may still run.
+// See Postpone for when the deadline moves. Do returns promptly even if a connection is stuck, so an attempt in flight may still run.
 //
 // Errors:
 //   - ErrUnavailable, with its cause, if there was no reply.
@@ -23,39 +23,42 @@ import (
 //   - ErrClosed if the client was closed.
 //   - The context's error, with that of the last attempt.
 func (r *Runner) Do(ctx context.Context, deadline time.Time, c Call) Reply {
-	admitted, deadline := r.admitBy(ctx, c.keys[0], deadline)
-	reply := r.retry(ctx, deadline, c)
-	admitted.Done(reply)
-	return reply
-}
-
-func (r *Runner) retry(ctx context.Context, deadline time.Time, c Call) Reply {
-	bound, cancel := context.WithDeadlineCause(ctx, deadline, ErrCommandTimeout)
-	defer cancel()
+	bound, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	timeout := r.startTimeout(c.keys[0], deadline, cancel)
+	defer timeout.stop()
 	var backoff Backoff
-	outcome := Reply{SentAt: time.Now()} // the combined outcome of the attempts so far
+	combined := Reply{SentAt: time.Now()} // the outcome of the attempts so far
 	for bound.Err() == nil && r.cfg.Tasks.Context().Err() == nil {
-		if !outcome.MaybeRan {
-			outcome.SentAt = time.Now()
+		var turn Turn
+		if c.IsNew && !r.AwaitTurn(bound, &turn, c.keys[0]) {
+			break
 		}
-		attempt := func() Reply { return r.Once(context.WithoutCancel(ctx), c) }
-		reply, finished := task.RunDetachable(r.cfg.Tasks, bound.Done(), attempt, nil)
+		if !combined.MaybeRan {
+			combined.SentAt = time.Now()
+		}
+		reply, finished := task.RunDetachable(r.cfg.Tasks, bound.Done(), func() Reply {
+			reply := r.Once(context.WithoutCancel(ctx), c)
+			turn.Done(reply)
+			return reply
+		}, nil)
 		if !finished {
-			outcome.MaybeRan = true
+			combined.MaybeRan = true
 			break
 		}
 		if !reply.ShouldRetry() || c.Charges && errors.Is(reply.Err, errs.ErrNotReplicated) {
-			reply.SentAt = outcome.SentAt
-			reply.Resent = outcome.MaybeRan
-			reply.MaybeRan = outcome.MaybeRan && reply.Err != nil
+			reply.SentAt = combined.SentAt
+			reply.Resent = combined.MaybeRan
+			reply.MaybeRan = combined.MaybeRan && reply.Err != nil
 			return reply
 		}
-		outcome.MaybeRan = outcome.MaybeRan || reply.MaybeRan
-		outcome.Err = reply.Err
+		combined.MaybeRan = combined.MaybeRan || reply.MaybeRan
+		combined.Err = reply.Err
+		timeout.setLastErr(reply.Err)
 		r.SleepBackoff(&backoff, reply.SentAt, reply.Err, c.keys[0], bound.Done())
 	}
-	outcome.Err = r.CanceledError(bound, outcome.Err)
-	return outcome
+	combined.Err = r.CanceledError(bound, combined.Err)
+	return combined
 }
 
 // CanceledError returns the error of a call that stopped waiting because ctx ended or the client was closed.

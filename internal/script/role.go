@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -89,7 +90,7 @@ func (r *Runner) refuseReplica(ctx context.Context) error {
 		ctx, cancel := r.sendContext(context.WithoutCancel(ctx))
 		defer cancel()
 		hello := command{redis.NewCmd(ctx, "hello")}
-		hello.SetErr(r.process(ctx, "", hello))
+		hello.SetErr(r.process(ctx, r.fallback, hello))
 		r.recordRole(roleOf(hello))
 		if r.knownRole() == roleReplica {
 			return nil, errWritableReplica
@@ -100,31 +101,28 @@ func (r *Runner) refuseReplica(ctx context.Context) error {
 }
 
 // sendToPrimary is like send, but fails if the server has only ever been a replica.
-func (r *Runner) sendToPrimary(ctx context.Context, c *Call, t text, load bool) (val any, acks int64, err error) {
+func (r *Runner) sendToPrimary(ctx context.Context, c *Call, t text, load bool) outcome {
 	if c.readOnly && (r.knownRole() != roleHidden || r.readsFromReplicas()) {
 		ctx, cancel := r.sendContext(ctx)
 		defer cancel()
 		cmd := c.command(ctx, t, load)
-		val, err = result(cmd, r.read(ctx, c.keys[0], cmd))
-		return val, 0, err
+		return result(cmd, r.read(ctx, c.keys[0], cmd))
 	}
 	if r.knownRole() == roleReplica {
 		if err := r.refuseReplica(ctx); err != nil {
-			return nil, 0, err
+			return outcome{err: err}
 		}
 	}
-	val, acks, err = r.send(ctx, c, t, load)
-	if err == nil && r.knownRole() == roleUnknown {
-		if err := r.refuseReplica(ctx); err != nil {
-			return val, 0, err // the script ran, possibly on a primary, so the caller must undo it
-		}
+	got := r.send(ctx, c, t, load)
+	if got.err == nil && r.knownRole() == roleUnknown {
+		got.err = r.refuseReplica(ctx) // the script ran, possibly on a primary, so after an error the caller must undo it
 	}
-	return val, acks, err
+	return got
 }
 
-// ReadOnly returns c marked as a query. Like Get, it doesn't accept the answer of a demoted primary.
+// ReadOnly returns c marked as a query, which is new work. Like Get, it doesn't accept the answer of a demoted primary.
 func (c Call) ReadOnly() Call {
-	c.readOnly = true
+	c.readOnly, c.IsNew = true, true
 	return c
 }
 
@@ -163,13 +161,13 @@ func (r *Runner) read(ctx context.Context, key string, cmd redis.Cmder) error {
 	case r.readsFromReplicas():
 		return r.readFromShardPrimary(ctx, key, cmd)
 	case r.knownRole() == roleHidden:
-		return r.process(ctx, key, cmd)
+		return r.process(ctx, r.serverOf(key), cmd)
 	}
 	sentAt := time.Now()
-	got := readWithRole(ctx, r.rdb.Pipeline(), cmd)
+	got := r.query(ctx, cmd)
 	if got == roleReplica && r.knownRole() != roleReplica {
 		r.discardIdleConns(key, sentAt)
-		got = readWithRole(ctx, r.rdb.Pipeline(), cmd)
+		got = r.query(ctx, cmd)
 	}
 	r.recordRole(got)
 	if got == roleReplica && r.knownRole() == rolePrimary {
@@ -191,7 +189,9 @@ func (r *Runner) readFromShardPrimary(ctx context.Context, key string, cmd redis
 			return err
 		}
 		got := readWithRole(ctx, node.Pipeline(), cmd)
-		if pipe := r.redirected(ctx, cmd.Err()); pipe != nil {
+		if node, first := r.redirection(ctx, cmd.Err()); node != nil {
+			pipe := node.Pipeline()
+			_ = pipe.BatchProcess(ctx, first...) // only queues them
 			got = readWithRole(ctx, pipe, cmd)
 		}
 		err = cmd.Err()
@@ -209,12 +209,28 @@ func (r *Runner) readFromShardPrimary(ctx context.Context, key string, cmd redis
 	}
 }
 
-// readWithRole sends cmd and HELLO on one connection.
-func readWithRole(ctx context.Context, pipe redis.Pipeliner, cmd redis.Cmder) role {
+// query is readWithRole on a single server. Scripts share batches. Other commands keep their own context, and the retries of go-redis.
+func (r *Runner) query(ctx context.Context, cmd redis.Cmder) role {
+	if _, isScript := cmd.(command); !isScript {
+		return readWithRole(ctx, r.rdb.Pipeline(), cmd)
+	}
+	return r.fallback.send(ctx, &batch{class: query, cmds: []redis.Cmder{cmd}}, func(ctx context.Context, b *batch) {
+		ctx, cancel := r.sendContext(ctx)
+		defer cancel()
+		b.role = readWithRole(ctx, r.rdb.Pipeline(), b.cmds...)
+	}).role
+}
+
+// readWithRole sends cmds and HELLO on one connection.
+func readWithRole(ctx context.Context, pipe redis.Pipeliner, cmds ...redis.Cmder) role {
 	hello := redis.NewCmd(ctx, "hello")
-	_ = pipe.BatchProcess(ctx, cmd, hello) // only queues them
-	if _, err := pipe.Exec(ctx); err != nil && cmd.Err() == nil && hello.Err() == nil {
-		cmd.SetErr(err) // a hook has blocked both
+	all := append(slices.Clip(cmds), hello)
+	_ = pipe.BatchProcess(ctx, all...) // only queues them
+	hasFailed := func(cmd redis.Cmder) bool { return cmd.Err() != nil }
+	if _, err := pipe.Exec(ctx); err != nil && !slices.ContainsFunc(all, hasFailed) { // a hook has blocked them
+		for _, cmd := range all {
+			cmd.SetErr(err)
+		}
 		return roleUnknown
 	}
 	return roleOf(command{hello})

@@ -1,8 +1,3 @@
-// Package script runs the module's Lua scripts and classifies their failures.
-//
-// After a lost reply go-redis would retry a script without telling its caller that it may already have run.
-// So commands are sent with NoRetry, and this package or its caller retries them. [Reply] says whether an
-// attempt may have run.
 package script
 
 import (
@@ -86,6 +81,8 @@ type Call struct {
 	Inline bool
 	// Charges marks a call whose every run has a cost. Do doesn't retry it if too few replicas acknowledge it.
 	Charges bool
+	// IsNew marks a call as new work, for which Do waits for admission.
+	IsNew bool
 
 	script   *Script
 	keys     []string
@@ -141,6 +138,8 @@ type Reply struct {
 	// Err is why the call failed. It is a *NotReplicatedError, and Val is set, if too few replicas acknowledged
 	// a grant. See Call.Replicated.
 	Err error
+
+	class class // of its command, if it succeeded
 }
 
 // ShouldRetry reports whether a retry may succeed: there was no reply, the error is temporary, or replicas

@@ -17,14 +17,18 @@ const (
 // awaitSlotMap blocks until a cluster client has its first slot map. It returns an error only if no node replied in
 // time. The command that follows meets any other failure again, and diagnoses it.
 func (r *Runner) awaitSlotMap(ctx context.Context) error {
-	if r.cluster == nil || r.hasSlotMap.Load() || r.cfg.Tasks == nil {
+	if r.cluster == nil || r.hasSlotMap.Load() {
 		return nil
 	}
 	if o := r.cluster.Options(); len(o.Addrs) < 2 || o.ClusterSlots != nil {
 		return nil
 	}
-	_, err, _ := r.loadingSlots.Do("", func() (any, error) { return nil, r.loadSlotMap(context.WithoutCancel(ctx)) })
-	return err
+	select {
+	case loaded := <-r.loadingSlots.DoChan("", func() (any, error) { return nil, r.loadSlotMap(context.WithoutCancel(ctx)) }):
+		return loaded.Err
+	case <-ctx.Done():
+		return errNoConnection
+	}
 }
 
 // loadSlotMap starts loads until one of them returns.

@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -21,23 +23,31 @@ func (r *Runner) canBound() bool { return r.bounded && r.cfg.Replicas.N == 0 }
 // CanSendInline reports whether the next command is likely to get a prompt reply: the last one did, and none is
 // in flight. The caller may then set Call.Inline and send on its own goroutine.
 func (r *Runner) CanSendInline() bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.lastWasFast.Load() && !r.poolWasBusy.Load() && r.canBound() && len(r.laneLocked("").inFlight) == 0
+	return r.inline.lastWasFast.Load() && !r.inline.poolWasBusy.Load() && r.canBound() && r.fallback.isIdle()
 }
 
-// hasOwnTimeout reports whether the call has a short timeout. Such a call never waits for a batch.
+// inlineState is what inline commands share.
+type inlineState struct {
+	lastWasFast atomic.Bool // the last command got its reply within fastReply
+	poolWasBusy atomic.Bool // at the last command that was sent alone
+
+	mu     sync.Mutex
+	ctx    context.Context    //nolint:containedctx // see context
+	cancel context.CancelFunc // never called: the deadline cancels ctx
+}
+
+// hasOwnTimeout reports whether the call has a short timeout. Such a call is sent alone, as soon as there is a connection.
 func (c *Call) hasOwnTimeout() bool { return c.Inline || c.timeout > 0 }
 
-// inlineContext returns a context that expires in 40 to 50 ms. Commands in quick succession share one, because a
+// context returns a context that expires in 40 to 50 ms. Commands in quick succession share one, because a
 // timer per command would add 5% to an uncontended lock on loopback.
-func (r *Runner) inlineContext() context.Context {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if end, _ := r.inlineCtx.Deadline(); time.Until(end) < inlineTimeout*4/5 {
-		r.inlineCtx, r.cancelInline = context.WithTimeout(context.Background(), inlineTimeout)
+func (s *inlineState) context() context.Context {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if end, _ := s.ctx.Deadline(); time.Until(end) < inlineTimeout*4/5 {
+		s.ctx, s.cancel = context.WithTimeout(context.Background(), inlineTimeout)
 	}
-	return r.inlineCtx
+	return s.ctx
 }
 
 // WithShortTimeout returns c with a short timeout, for a caller that prefers a retry to a long wait. The timeout is
@@ -59,9 +69,15 @@ const connectTimeout = 1500 * time.Millisecond
 // After connectTimeout it is also canceled, which interrupts connecting but not reading. A longer read timeout, which
 // a distant server needs for the handshake, postpones that until the client is closed.
 func (r *Runner) sendContext(ctx context.Context) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithTimeout(ctx, max(r.cfg.ReadTimeout, connectTimeout)+r.cfg.Replicas.Timeout)
+	return r.attemptContext(ctx, 0)
+}
+
+// attemptContext is sendContext with a read timeout that is no shorter than least.
+func (r *Runner) attemptContext(ctx context.Context, least time.Duration) (context.Context, context.CancelFunc) {
+	timeout := max(least, r.cfg.ReadTimeout, connectTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timeout+r.cfg.Replicas.Timeout)
 	timer := time.AfterFunc(connectTimeout, func() {
-		if r.cfg.ReadTimeout > connectTimeout {
+		if timeout > connectTimeout {
 			select {
 			case <-ctx.Done():
 			case <-r.cfg.Tasks.Done():

@@ -24,10 +24,10 @@ func TestNoInlineSendWhileCommandsHang(t *testing.T) {
 		call()
 		require.True(t, r.CanSendInline())
 		var calls sync.WaitGroup
-		for range maxUnbatched + 1 {
+		for range maxUnspaced + 1 {
 			calls.Go(call)
 		}
-		time.Sleep(2 * maxBatchWait)
+		time.Sleep(time.Second)
 		assert.False(t, r.CanSendInline())
 		close(s.release)
 		calls.Wait()

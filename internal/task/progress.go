@@ -9,10 +9,15 @@ func WithProgress(ctx context.Context, f func()) context.Context {
 	return context.WithValue(ctx, progressKey{}, f)
 }
 
-// Progress returns the function that WithProgress has set, or one that does nothing.
+// Progress returns the function that WithProgress has set, or nil.
 func Progress(ctx context.Context) func() {
-	if f, ok := ctx.Value(progressKey{}).(func()); ok {
-		return f
+	f, _ := ctx.Value(progressKey{}).(func())
+	return f
+}
+
+// ReportProgress calls the function that WithProgress has set, if there is one.
+func ReportProgress(ctx context.Context) {
+	if f := Progress(ctx); f != nil {
+		f()
 	}
-	return func() {}
 }

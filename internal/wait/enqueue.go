@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/sched"
+	"github.com/holdfast-go/holdfast/internal/script"
 )
 
 // recentRefusal is how long after a refusal a waiter that times out makes no final attempt. It limits the commands
@@ -47,7 +48,7 @@ func (l *Loop) Enqueue(ctx context.Context, r Request) (Grant, error) {
 	if !r.Blocking {
 		w.waitEnd = start.Add(max(r.Wait, 0))
 	}
-	l.join(w)
+	l.join(w, WorkOf(ctx, start, r.Wait))
 	switch {
 	case r.Blocking:
 		l.block(ctx, w, nil)
@@ -55,7 +56,7 @@ func (l *Loop) Enqueue(ctx context.Context, r Request) (Grant, error) {
 		l.awaitReply(ctx, w, start.Add(l.CommandTimeout))
 	case !l.block(ctx, w, time.After(r.Wait)):
 		replyBy := l.timeOut(w)
-		l.awaitReply(ctx, w, time.Now().Add(max(time.Until(replyBy), MinFirstAttempt-time.Since(start))))
+		l.block(ctx, w, time.After(max(time.Until(replyBy), MinFirstAttempt-time.Since(start))))
 	}
 	select {
 	case <-w.done:
@@ -77,7 +78,7 @@ func (l *Loop) block(ctx context.Context, w *waiter, timeout <-chan time.Time) b
 	return true
 }
 
-// awaitReply is block for a waiter that ends with the next reply, which is overdue at the given time.
+// awaitReply is block for a single attempt, whose command timeout ends at the given time.
 func (l *Loop) awaitReply(ctx context.Context, w *waiter, overdue time.Time) {
 	for !l.block(ctx, w, time.After(time.Until(overdue))) {
 		if overdue = w.Sender.Postpone(overdue); !overdue.After(time.Now()) {
@@ -87,11 +88,12 @@ func (l *Loop) awaitReply(ctx context.Context, w *waiter, overdue time.Time) {
 }
 
 // join appends a waiter to its queue.
-func (l *Loop) join(w *waiter) {
+func (l *Loop) join(w *waiter, work script.Work) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	q := l.queueLocked(&w.Request)
 	q.lastSeq++
+	q.work.Add(work)
 	w.queue, w.seq = q, q.lastSeq
 	q.line.Join(w)
 	q.demand += min(w.Wanted, maxDemand)

@@ -22,6 +22,14 @@ const (
 	MinLaterAttempt = 250 * time.Millisecond
 )
 
+// WorkOf returns the new work of a caller that arrives at start. If it has a Wait, it gives up after its last attempt.
+func WorkOf(ctx context.Context, start time.Time, wait time.Duration) script.Work {
+	if wait <= 0 {
+		return script.WorkOf(ctx, time.Time{})
+	}
+	return script.WorkOf(ctx, start.Add(max(wait, MinFirstAttempt-MinLaterAttempt)).Add(MinLaterAttempt))
+}
+
 // backoff is the delay after an attempt without a reply. Its command has been retried already, so it starts higher.
 var backoff = task.Backoff{First: 50 * time.Millisecond, Max: time.Second}
 

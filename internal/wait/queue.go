@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/numbered"
 	"github.com/holdfast-go/holdfast/internal/sched"
+	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
 )
 
@@ -29,10 +30,11 @@ type queue struct {
 	sender       Sender
 
 	line           sched.Line[*waiter]
-	timedOut       list.List // of *waiter that end at the next refusal
-	singleAttempts int       // how many of those never waited
-	lastSeq        uint64    // of the newest waiter
-	demand         int64     // the permits that all waiters want
+	timedOut       list.List   // of *waiter that end at the next refusal
+	singleAttempts int         // how many of those never waited
+	lastSeq        uint64      // of the newest waiter
+	demand         int64       // the permits that all waiters want
+	work           script.Work // of all waiters
 	holdTime       sched.HoldTime
 
 	state       askState
@@ -107,6 +109,9 @@ func (q *queue) wakeLocked() {
 // advanceLocked asks if that is due, or leaves the queue of clients if nobody waits. It must follow every change of
 // the queue.
 func (q *queue) advanceLocked() {
+	if q.state == submitted {
+		q.sender.WorkChanged()
+	}
 	if q.line.Len() == 0 {
 		if q.state == idle && q.contender.IsQueued() {
 			q.leaveLocked()
@@ -120,8 +125,18 @@ func (q *queue) advanceLocked() {
 		a := &ask{queue: q}
 		q.state, q.submittedAt = submitted, time.Now()
 		// Submit fails only after Loop.Closed has ended all waits.
-		q.sender.Submit(numbered.Batch{Build: a.build, OnReplies: a.decode, OnStuck: q.failAll})
+		q.sender.Submit(numbered.Batch{Work: q.newWork, Build: a.build, OnReplies: a.decode, OnStuck: q.failAll})
 	}
+}
+
+// newWork implements numbered.Batch.Work. An ask is new work unless the client has a ticket, for which others would have to wait.
+func (q *queue) newWork() script.Work {
+	q.loop.mu.Lock()
+	defer q.loop.mu.Unlock()
+	if q.line.Len() == 0 || q.contender.IsQueued() {
+		return script.Work{}
+	}
+	return q.work
 }
 
 // mayFitLocked reports whether there is a waiter that can be served although the last ask was refused, or that no

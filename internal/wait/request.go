@@ -60,6 +60,8 @@ func (r *Request) isSingleAttempt() bool { return !r.Blocking && r.Wait <= 0 }
 type Sender interface {
 	// Submit is numbered.Client.Submit. It sets the batch's Target.
 	Submit(numbered.Batch) bool
+	// WorkChanged is numbered.Client.WorkChanged.
+	WorkChanged()
 	// Undo delivers an operation in the background, and calls then when that has succeeded or failed. It passes the reply
 	// to the operation's OnLateResult, if it has one.
 	Undo(what string, op numbered.Operation, then func())

@@ -68,6 +68,8 @@ func (s *stock) with(f func()) {
 
 func (*stock) RoundTrip() time.Duration { return roundTrip }
 
+func (*stock) WorkChanged() {}
+
 func (s *stock) Postpone(deadline time.Time) time.Time { return deadline }
 
 func (s *stock) LastError() (err error) {

@@ -7,7 +7,10 @@
 //	rate   After the last event, at least 0.8 of what an ideal queue in memory serves.
 //	share  A client that waits continuously gets at least a quarter of its share.
 //
-// A failing workload is shrunk before it is printed. To repeat one:
+// Further workloads have a new name for each request, on a server of finite speed (names_test.go). Every request is
+// served while the server has room, and at least 0.8 of its capacity in an overload. No renewed hold is lost.
+//
+// A failing workload on one name is shrunk before it is printed. To repeat one:
 //
 //	make liveness SEED=42
 package liveness

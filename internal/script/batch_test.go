@@ -87,32 +87,23 @@ func TestConcurrentCommandsArePipelined(t *testing.T) {
 		s.release <- struct{}{}
 		s.release <- struct{}{}
 		calls.Wait()
-		require.Empty(t, r.laneLocked("").inFlight)
+		require.True(t, r.fallback.isIdle())
 
-		call(2) // on connections that hang
+		call(maxUnspaced) // on connections that hang
 		s.arrived()
-		start := time.Now()
-		call(3)
-		for len(s.arrived()) == 5 {
-			time.Sleep(maxBatchWait / 10)
+		for range maxBatches {
+			call(3)
+			time.Sleep(firstRoundTrip)
 		}
-		require.Equal(t, []int{1, 1, 5, 1, 1, 3}, s.arrived())
-		require.LessOrEqual(t, time.Since(start), maxBatchWait)
-		call(1) // the next command gets a new lane
-		require.Equal(t, []int{1, 1, 5, 1, 1, 3, 1}, s.arrived())
-		for range 4 {
-			s.release <- struct{}{}
-		}
-		calls.Wait()
-		require.Empty(t, r.laneLocked("").inFlight)
-
-		call(2)
-		s.arrived()
-		call(2*maxBatchSize + 3) // larger batches would delay the server's other clients
-		require.Equal(t, []int{maxBatchSize, maxBatchSize}, s.arrived()[9:])
+		require.Len(t, s.arrived()[3:], maxBatches, "further batches wait for a reply")
+		call(2 * maxInFlight / maxBatches)
+		require.Len(t, s.arrived()[3:], maxBatches)
+		calls.Go(func() { r.Batch(t.Context(), slices.Repeat([]Call{NewCall(echo, []string{"key"}, "1")}, 7), 0) })
+		require.Equal(t, []int{7}, s.arrived()[3+maxBatches:], "a renewal doesn't")
 		close(s.release)
 		calls.Wait()
-		require.Empty(t, r.laneLocked("").inFlight)
+		require.Equal(t, maxInFlight/maxBatches, slices.Max(s.arrived()))
+		require.True(t, r.fallback.isIdle())
 	})
 }
 
@@ -134,7 +125,7 @@ func TestBlockedPipelineReturnsTheHookError(t *testing.T) {
 	defer rdb.Close()
 	open := errors.New("the circuit is open")
 	rdb.AddHook(blockingHook{open})
-	for _, reply := range NewRunner(rdb, Config{Log: slog.New(slog.DiscardHandler)}).Batch(t.Context(), []Call{NewCall(echo, []string{"key"}, "1"), NewCall(echo, []string{"key"}, "2")}) {
+	for _, reply := range NewRunner(rdb, Config{Log: slog.New(slog.DiscardHandler)}).Batch(t.Context(), []Call{NewCall(echo, []string{"key"}, "1"), NewCall(echo, []string{"key"}, "2")}, 0) {
 		require.ErrorIs(t, reply.Err, open)
 	}
 }
@@ -165,11 +156,11 @@ func TestBatchIsPipelinedAfterNoScript(t *testing.T) {
 		defer cancel()
 		var batch sync.WaitGroup
 		batch.Go(func() {
-			for _, reply := range NewRunner(rdb, Config{}).Batch(ctx, slices.Repeat([]Call{NewCall(echo, []string{"key"}, "1")}, 50)) {
+			for _, reply := range NewRunner(rdb, Config{}).Batch(ctx, slices.Repeat([]Call{NewCall(echo, []string{"key"}, "1")}, 50), 0) {
 				assert.NoError(t, reply.Err)
 			}
 		})
-		assert.Len(t, s.arrived(), maxUnbatched)
+		assert.Equal(t, []int{50}, s.arrived())
 		close(s.release)
 		batch.Wait()
 	})

@@ -1,0 +1,147 @@
+package liveness
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/holdfast-go/holdfast"
+)
+
+var streamsFlag = flag.Uint64("streams", 18, "how many workloads with many names to run")
+
+const (
+	// recoveryTime is how long after an overload, a stall or a change of the round trip service must be normal.
+	recoveryTime = time.Second
+	// settlingTime is how long clients may take to notice an overload, and the server to work off its queue.
+	settlingTime = 2 * time.Second
+)
+
+// served returns the times that the successful requests took which arrived between from and to.
+func (h *streamHistory) served(from, to time.Duration) (times []time.Duration) {
+	for _, v := range h.visits {
+		if v.arrived >= from && v.arrived < to && v.err == nil {
+			times = append(times, v.released-v.arrived)
+		}
+	}
+	return times
+}
+
+func (h *streamHistory) servedShare(from, to time.Duration) float64 {
+	return float64(len(h.served(from, to))) / (to - from).Seconds() / h.capacity()
+}
+
+func (h *streamHistory) median(from, to time.Duration) time.Duration {
+	times := append(h.served(from, to), 0) // so that there is one
+	slices.Sort(times)
+	return times[len(times)/2]
+}
+
+// checkVisit checks what holds for a request under any load.
+func (h *streamHistory) checkVisit(v *visit) error {
+	const longestWait = 500 * ms // see holdfast.Wait; permits also allow four round trips, which an overload lengthens
+	switch {
+	case v.releaseErr != nil:
+		return fmt.Errorf("its release failed: %w", v.releaseErr)
+	case h.kind.family == locks && v.wait > 0 && v.returned-v.arrived > longestWait:
+		return fmt.Errorf("its wait took %v", v.returned-v.arrived)
+	case errors.Is(v.err, holdfast.ErrNotAcquired):
+		return fmt.Errorf("a free name was reported as busy: %w", v.err)
+	case v.deadline > 0 && errors.Is(v.err, context.DeadlineExceeded), v.wait > 0 && errors.Is(v.err, holdfast.ErrUnavailable):
+		return nil
+	}
+	return v.err
+}
+
+// mustServe reports whether the server had room for v.
+func (h *streamHistory) mustServe(v *visit) bool {
+	isDisturbed := h.stall > 0 && v.arrived > h.eventAt()-usualDeadline && v.arrived < h.eventAt()+h.stall+recoveryTime
+	isOverloaded := h.load > 1 && v.arrived < h.loadEnd()+recoveryTime
+	return !isDisturbed && !isOverloaded && (v.deadline == 0 || v.deadline >= usualDeadline)
+}
+
+func (h *streamHistory) check() error {
+	if h.lost != nil {
+		return fmt.Errorf("a renewed hold ended: %w", h.lost)
+	}
+	for _, v := range h.visits {
+		if err := h.checkVisit(v); err != nil {
+			return fmt.Errorf("the request at %v: %w", v.arrived, err)
+		}
+		if v.err != nil && h.mustServe(v) {
+			return fmt.Errorf("the server had room for the request at %v: %w", v.arrived, v.err)
+		}
+	}
+	from := leadIn + settlingTime
+	if h.stall+h.newRoundTrip > 0 {
+		from = h.eventAt() + h.stall + recoveryTime
+	}
+	if share := h.servedShare(from, h.loadEnd()); h.load > 1 && share < 0.8 {
+		return fmt.Errorf("from %v on, %.0f %% of the capacity was served", from, 100*share)
+	}
+	return nil
+}
+
+func requireStream(t *testing.T, s stream) *streamHistory {
+	h := runStream(t, s)
+	t.Log(h)
+	if err := h.check(); err != nil {
+		t.Fatal("VIOLATION:", err)
+	}
+	return h
+}
+
+func TestWorkloadsWithManyNames(t *testing.T) {
+	first, count := *firstFlag, *streamsFlag
+	if *seedFlag != 0 {
+		first, count = *seedFlag, 1
+	}
+	for seed := first; seed < first+count; seed++ {
+		t.Run(fmt.Sprint("SEED=", seed), func(t *testing.T) {
+			t.Parallel()
+			requireStream(t, drawStream(seed, kindOf(t, seed)))
+		})
+	}
+}
+
+// steady returns a stream of locks that a fast server keeps up with.
+func steady(t *testing.T, rate float64, roundTrip time.Duration) stream {
+	s := stream{kind: kindNamed(t, "plain"), clients: 1, roundTrip: roundTrip, scriptTime: time.Microsecond, length: time.Second, limits: []limit{usualLimit}}
+	s.load = rate / s.capacity()
+	return s
+}
+
+func TestLockAndUnlockTakeTwoRoundTripsUnderLoad(t *testing.T) {
+	h := requireStream(t, steady(t, 4000, 2*ms))
+	t.Log("median:", h.median(leadIn, h.loadEnd()))
+	require.LessOrEqual(t, h.median(leadIn, h.loadEnd()), 22*h.roundTrip/10)
+}
+
+func TestReplicasNeedFewConnections(t *testing.T) {
+	for _, s := range []stream{steady(t, 8000, 2*ms), steady(t, 2500, 5*ms)} {
+		s.replicated = true
+		require.LessOrEqual(t, requireStream(t, s).connections, 20)
+	}
+}
+
+func TestHealthyServerThatMovesAwayIsNotThrottled(t *testing.T) {
+	for _, limits := range [][]limit{{usualLimit}, mixedLimits, {usualLimit, usualLimit, {deadline: 50 * ms}}} {
+		s := steady(t, 4000, ms)
+		s.newRoundTrip, s.limits, s.length = 70*ms, limits, 2*time.Second
+		requireStream(t, s)
+	}
+}
+
+func TestOverloadedServerServesItsCapacity(t *testing.T) {
+	for _, clients := range []int{1, 20} {
+		s := steady(t, 0, 2*ms)
+		s.clients, s.scriptTime, s.load, s.length = clients, slowScript, 2, 4*time.Second
+		requireStream(t, s)
+	}
+}

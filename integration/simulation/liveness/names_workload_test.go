@@ -1,0 +1,198 @@
+package liveness
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+	"github.com/stretchr/testify/require"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
+)
+
+const (
+	usualDeadline = 200 * ms
+	// A stream begins and ends with lightLoad of the server's capacity.
+	lightLoad        = 0.3
+	leadIn, leadOut  = 500 * ms, 1500 * ms
+	slowScript       = 500 * time.Microsecond
+	streamLease      = 6 * time.Second
+	streamAckTimeout = 500 * ms
+)
+
+// stream is a workload with a new name for each request, on a server of finite speed. Requests arrive at random.
+type stream struct {
+	seed       uint64
+	kind       kind
+	clients    int
+	replicated bool
+	roundTrip  time.Duration
+	scriptTime time.Duration
+	load       float64       // as a part of the server's capacity
+	length     time.Duration // of that load
+	limits     []limit       // each request draws one
+
+	// What happens in the middle of the load, unless it is zero.
+	stall, newRoundTrip time.Duration
+}
+
+// limit is when a request gives up. The zero value never does.
+type limit struct{ deadline, wait time.Duration }
+
+var (
+	usualLimit  = limit{deadline: usualDeadline}
+	mixedLimits = []limit{
+		usualLimit, usualLimit, usualLimit, usualLimit, usualLimit, usualLimit,
+		{},
+		{deadline: 3 * ms},
+		{deadline: time.Second},
+		{wait: 100 * ms},
+	}
+)
+
+func drawStream(seed uint64, k kind) stream {
+	d := dice{rand.New(rand.NewPCG(seed, 1))}
+	s := stream{
+		seed: seed, kind: k, scriptTime: slowScript, length: 4 * time.Second,
+		clients:    pick(d, 1, 1, 3, 20, 50),
+		replicated: d.IntN(3) == 0,
+		roundTrip:  pick(d, ms/5, ms, 2*ms, 5*ms, 20*ms),
+		load:       pick(d, 0.3, 0.7, 1.2, 2, 2, 3),
+		limits:     pick(d, []limit{usualLimit}, mixedLimits),
+	}
+	if s.clients > 20 { // every client has a request in flight, and the server must get through those well within a deadline
+		s.scriptTime /= 2
+	}
+	switch d.IntN(4) {
+	case 0:
+		s.stall, s.length = pick(d, 100*ms, 300*ms, time.Second), 7*time.Second
+	case 1:
+		s.newRoundTrip, s.length = pick(d, ms, 10*ms, 40*ms), 7*time.Second
+	}
+	return s
+}
+
+// capacity returns how many requests per second the server can serve.
+func (s *stream) capacity() float64 {
+	scripts := 2.0 // an acquire, and a release or the deletion of the command's record
+	if s.kind.family == semaphores {
+		scripts = 3 // both
+	}
+	return 1 / (scripts * s.scriptTime.Seconds())
+}
+
+func (s *stream) eventAt() time.Duration { return leadIn + s.length/2 }
+func (s *stream) loadEnd() time.Duration { return leadIn + s.length }
+
+func (s *stream) rateAt(at time.Duration) float64 {
+	if at < leadIn || at >= s.loadEnd() {
+		return min(min(lightLoad, s.load)*s.capacity(), 500)
+	}
+	return s.load * s.capacity()
+}
+
+// visit is one request of a stream. Its times count from the start of the stream.
+type visit struct {
+	limit
+	arrived, returned, released time.Duration
+	err, releaseErr             error
+}
+
+// streamHistory is what the callers of a stream observed.
+type streamHistory struct {
+	stream
+	visits      []*visit
+	lost        error // why a hold ended that a client kept throughout
+	connections int   // that the first client opened
+}
+
+func runStream(t *testing.T, w stream) *streamHistory {
+	h := &streamHistory{stream: w}
+	bubble.Play(t, func(s *bubble.Scene) {
+		s.Servers[0].SetScriptTime(w.scriptTime)
+		opts := []holdfast.Option{holdfast.WithLease(streamLease)}
+		if w.replicated {
+			s.Servers[0].AddReplica(min(w.roundTrip, 5*ms))
+			opts = append(opts, holdfast.WithReplicas(1, streamAckTimeout))
+		}
+		clients, kept := make([]*holdfast.Client, w.clients), make([]*holdfast.Hold, w.clients)
+		for i := range clients {
+			// The read timeout is that of holdfast.Open.
+			clients[i] = s.Client(s.Dial(0, w.roundTrip, func(o *redis.Options) { o.ReadTimeout = 1500 * ms }), opts...)
+			var err error
+			kept[i], err = clients[i].Lock(fmt.Sprint("kept-", i)).Lock(s.Ctx)
+			require.NoError(s, err)
+		}
+		time.AfterFunc(w.eventAt(), func() {
+			s.Servers[0].Stall(w.stall)
+			for _, c := range clients {
+				if w.newRoundTrip > 0 {
+					s.Link(c).SetRoundTrip(w.newRoundTrip)
+				}
+			}
+		})
+		h.offer(s.Ctx, clients)
+		for _, hold := range kept {
+			if cause := context.Cause(hold.Context()); cause != nil {
+				h.lost = cause
+			}
+		}
+		h.connections = s.Link(clients[0]).Connections()
+	})
+	return h
+}
+
+// offer makes the requests, and blocks until all have ended.
+func (h *streamHistory) offer(ctx context.Context, clients []*holdfast.Client) {
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx)) // without a deadline
+	defer time.AfterFunc(h.loadEnd()+30*time.Second, cancel).Stop()
+	defer cancel()
+	d, start := dice{rand.New(rand.NewPCG(h.seed, 2))}, time.Now()
+	var requests sync.WaitGroup
+	for at := time.Duration(0); at < h.loadEnd()+leadOut; at = time.Since(start) {
+		v := &visit{limit: pick(d, h.limits...), arrived: at}
+		p := h.kind.open(pick(d, clients...), strconv.Itoa(len(h.visits)), 1, time.Second)
+		if h.visits = append(h.visits, v); h.kind.name == "quota" { // it has no Wait
+			v.limit = limit{deadline: max(v.deadline, 2*v.wait)}
+		}
+		requests.Go(func() { v.run(ctx, p, start) })
+		time.Sleep(time.Duration(d.ExpFloat64() / h.rateAt(at) * float64(time.Second)))
+	}
+	requests.Wait()
+}
+
+func (v *visit) run(ctx context.Context, p primitive, start time.Time) {
+	wait := blocking
+	if v.wait > 0 {
+		wait = v.wait
+	} else if v.deadline > 0 {
+		bound, cancel := context.WithTimeout(ctx, v.deadline)
+		defer cancel()
+		ctx = bound
+	}
+	release, err := p.acquire(ctx, 1, wait)
+	if v.err, v.returned = err, time.Since(start); err == nil && release != nil {
+		v.releaseErr = release()
+	}
+	v.released = time.Since(start)
+}
+
+// String describes the stream, and what became of the requests of each quarter of a second.
+func (h *streamHistory) String() string {
+	const step = 250 * ms
+	var b strings.Builder
+	fmt.Fprintf(&b, "%s, %d clients, replicated %v, %v away, load %.2f, %d limits; at %v: stall %v, new round trip %v\n",
+		h.kind.name, h.clients, h.replicated, h.roundTrip, h.load, len(h.limits), h.eventAt(), h.stall, h.newRoundTrip)
+	b.WriteString("served, in % of the capacity / median time in ms:")
+	for at := time.Duration(0); at < h.loadEnd()+leadOut; at += step {
+		fmt.Fprintf(&b, " %.0f/%d", 100*h.servedShare(at, at+step), h.median(at, at+step).Milliseconds())
+	}
+	return b.String() + "\n"
+}

@@ -1,0 +1,56 @@
+package numbered
+
+import (
+	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/task"
+)
+
+// A command needs admission if all that is pending on its key is new work. Otherwise it is sent at once, and takes the
+// new work along, so the operations on one key keep their order.
+
+// isNew reports whether the operation starts something, as opposed to keeping it or giving it back.
+func (op *Operation) isNew() bool { return !op.Essential && op.OnCancel != Deliver }
+
+// WorkChanged must be called when the result of the Work of a submitted Batch changes. It doesn't block.
+func (c *Client) WorkChanged(t *Target) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if q := c.queues[t.key]; q != nil {
+		task.Wake(q.wake)
+	}
+}
+
+// awaitTurn blocks until the next command may be built.
+func (q *queue) awaitTurn(turn *script.Turn) {
+	for work := q.newWork(); work.IsNew(); work = q.newWork() {
+		if q.client.cfg.Runner.Admit(turn, q.key, work, q.wake) {
+			return
+		}
+		select {
+		case <-q.wake:
+		case <-q.client.cfg.Tasks.Done(): // Admit returns true from now on
+		}
+	}
+	turn.Cancel()
+}
+
+// newWork returns what is pending, if all of it is new work.
+func (q *queue) newWork() script.Work {
+	q.client.mu.Lock()
+	work, continuing, batches := q.work, q.continuing, q.batches // only this goroutine removes batches
+	q.client.mu.Unlock()
+	if continuing > 0 {
+		return script.Work{}
+	}
+	for _, b := range batches {
+		var more script.Work
+		if b.Work != nil {
+			more = b.Work()
+		}
+		if !more.IsNew() {
+			return script.Work{}
+		}
+		work.Add(more)
+	}
+	return work
+}

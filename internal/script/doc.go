@@ -1,0 +1,51 @@
+// Package script runs the module's Lua scripts: it decides what is sent to Redis and when, and classifies failures.
+//
+// After a lost reply go-redis would retry a script without telling its caller that it may already have run.
+// So commands are sent with NoRetry, and this package or its caller retries them. [Reply] says whether an
+// attempt may have run.
+//
+// # Terms
+//
+//   - A [Call] is a script with its arguments. A command is one attempt of a call.
+//   - A server is what the client knows about one Redis server or cluster node. It owns admission, batches and WAIT.
+//   - New work is a command that starts something, such as the first attempt to acquire a name. All other commands
+//     continue something: renewals, releases, updates, undos, and the attempts of a client that is in a queue.
+//   - A [Turn] is the place of new work in a server's admission.
+//   - A batch is the commands that are sent together on one connection. It is in flight until all have their replies.
+//
+// # The way of a command
+//
+//	new work ── admission ──┐
+//	other commands ─────────┴── next batch ──┬── go-redis ── Redis
+//	renewals ────────────────────────────────┘
+//
+// Admission (admission.go) limits the new work in flight. New work waits there before its command is decided, so a
+// caller that gives up costs Redis nothing. The limit (window.go) is 1,000 commands until callers miss their deadlines
+// because replies are slow, or replies take over 500 ms. It then follows the server's pace,
+// and callers that have waited long are passed over.
+//
+// A command is sent at once, and alone, while fewer than two batches are in flight. Further commands collect in
+// batches that are spread over the round trip (batch.go), so they don't wait for a reply. Commands that replicas must
+// acknowledge have batches of their own, each of which ends with one WAIT. So do queries, with one HELLO (role.go).
+// A batch leaves only when go-redis has a connection for it (pool.go), because its pools know nothing of priorities.
+//
+// The package starts no goroutine for any of this. The oldest caller of a batch sends it.
+//
+// # Failures
+//
+//	the server stalls       its batches stay in flight, and admission stops until one of them ends
+//	commands time out       batches get smaller, which limits the retries and releases in flight too
+//	one connection hangs    the other batches go on; see discard.go for idle connections
+//	a replica is down       WAITs block, but never on the last connection, which is for releases
+//	the process is slow     a renewal uses an idle connection, and has a longer timeout (Runner.Batch)
+//
+// # Files
+//
+//	script.go, runner.go        scripts, calls and replies; one attempt
+//	retry.go, timeout.go        retries, backoff, and the timeouts of an attempt
+//	send.go, replicas.go        from a call to go-redis, without and with WAIT
+//	server.go                   a server and its mutex
+//	classify.go, refusal.go     what an error says
+//	misconfigured.go, role.go   wrong addresses, and replicas in place of a primary
+//	cluster.go, sentinel.go     topologies
+package script

@@ -1,0 +1,42 @@
+package script
+
+import (
+	"context"
+	"strings"
+	"sync"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// redirection returns the node that a MOVED or ASK error names, and the commands that must precede the redirected
+// one. It returns nil for other errors and unknown nodes. It is for commands to a chosen node: everywhere else
+// go-redis follows redirections.
+func (r *Runner) redirection(ctx context.Context, err error) (node *redis.Client, first []redis.Cmder) {
+	if r.cluster == nil || err == nil {
+		return nil, nil
+	}
+	words := strings.Fields(replyText(err))
+	if len(words) != 3 || words[0] != "MOVED" && words[0] != "ASK" {
+		return nil, nil
+	}
+	if words[0] == "ASK" { // the slot is migrating to that node
+		first = []redis.Cmder{redis.NewCmd(ctx, "asking")}
+	}
+	return r.loadPrimaries(ctx)[words[2]], first
+}
+
+// loadPrimaries reloads the topology, and returns the primaries by address. The commands of a batch share one reload.
+func (r *Runner) loadPrimaries(ctx context.Context) map[string]*redis.Client {
+	// An error means that the topology is unknown, and then there are no nodes.
+	loaded, _, _ := r.loadingSlots.Do("primaries", func() (any, error) {
+		var mu sync.Mutex
+		nodes := make(map[string]*redis.Client)
+		return nodes, r.cluster.ForEachMaster(ctx, func(_ context.Context, node *redis.Client) error {
+			mu.Lock()
+			defer mu.Unlock()
+			nodes[node.Options().Addr] = node
+			return nil
+		})
+	})
+	return loaded.(map[string]*redis.Client)
+}

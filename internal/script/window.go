@@ -1,0 +1,222 @@
+package script
+
+import (
+	"cmp"
+	"slices"
+	"time"
+)
+
+const (
+	// maxInFlight is the most new work that a client has in flight to one server. Redis runs that many commands in
+	// about 100 ms. Without a limit, those at the end of a burst would time out on a healthy server.
+	maxInFlight = 1000
+	// maxLatency is the slowest usual reply that leaves a window open. Slower ones come close to the read timeout.
+	maxLatency = 500 * time.Millisecond
+	// queueTime is how long a paced window lets commands wait in a nearby server. It keeps the server busy through the
+	// pauses of a client, and is short compared with the deadline of a request.
+	queueTime = 20 * time.Millisecond
+	// roundTime is the least length of a round.
+	roundTime = 100 * time.Millisecond
+	// calmTime is how long after the last sign of an overload it counts as over.
+	calmTime = time.Second
+)
+
+// windowMode is how a window chooses its limit.
+type windowMode uint8
+
+const (
+	// open has the limit maxInFlight. A load that the server keeps up with never leaves this mode.
+	open windowMode = iota
+	// draining lowers the limit after callers have failed, until replies aren't slow.
+	draining
+	// paced has the limit at which commands wait in the server for about queueTime.
+	paced
+)
+
+// window is how much new work may be in flight to a server.
+//
+// The danger is to throttle a healthy server, because a slow reply doesn't say whether the server is busy or far away.
+// Three rules prevent that:
+//
+//   - The window is paced only after callers have missed their deadlines, or replies exceed maxLatency.
+//   - It shrinks only if most replies of a round were slow, which one stuck connection doesn't cause.
+//   - Latency that stays the same when the load is halved is taken for distance.
+//
+// The queue of other clients looks like distance too, and clients that each accepted the others' queue would lengthen
+// it without end. So a distance beyond a quarter of the callers' time needs more evidence, and a slow round revokes it.
+type window struct {
+	mode  windowMode
+	limit int
+	round round
+
+	idle     time.Duration // the latency without a queue; 0 before the first reply
+	distance time.Duration // a longer latency that less load didn't shorten, or 0
+	slow     sample        // the median reply of the first of the latest rounds that were equally slow, or zero
+	slowAt   time.Time     // the end of that round
+	failedAt time.Time     // the end of the last round in which callers failed
+	tooSlow  time.Duration // the latency that was too much for them
+	queuedAt time.Time     // the end of the last round in which commands waited in the server
+}
+
+// load is the state of a window just after it admitted a command.
+type load struct{ inFlight, limit int }
+
+// sample is the outcome of one admitted command.
+type sample struct {
+	load
+	latency  time.Duration
+	budget   time.Duration // that its caller came with
+	isMissed bool          // its caller's deadline has passed
+	timedOut bool
+	// isShortcut means that it didn't wait for replicas, as other commands do. It says nothing about their idle latency.
+	isShortcut bool
+}
+
+// round is the samples of at least roundTime.
+type round struct {
+	began   time.Time
+	samples []sample
+	late    int
+}
+
+func newWindow() window { return window{limit: maxInFlight} }
+
+// allowance returns how much longer than idle a reply may take.
+func (w *window) allowance() time.Duration { return queueTime + w.idle/4 }
+
+// isPrompt reports whether a reply hardly waited in the server.
+func (w *window) isPrompt(latency time.Duration) bool {
+	return latency <= max(w.idle+w.allowance()/2, w.distance+w.distance/4)
+}
+
+// isSlow reports whether a reply waited in the server for too long.
+func (w *window) isSlow(latency time.Duration) bool {
+	return !w.isPrompt(latency) && latency > w.idle+w.allowance()
+}
+
+// isFeasible reports whether a caller with this budget can be served at all.
+func (w *window) isFeasible(budget time.Duration) bool {
+	return budget > max(w.idle, w.distance, queueTime)
+}
+
+// canFinish reports whether a caller with so much time left can expect a reply, and then has time to use it.
+func (w *window) canFinish(left time.Duration) bool {
+	return w.mode == open || left > w.idle+2*w.allowance()
+}
+
+// reopenIfCalm ends the pacing after an overload. fullAt is when the window last held work back.
+func (w *window) reopenIfCalm(now, fullAt time.Time) {
+	if w.mode != open && now.Sub(later(fullAt, w.queuedAt)) > calmTime {
+		*w = window{limit: maxInFlight, idle: max(w.idle, w.distance)}
+	}
+}
+
+// observe records a sample. Each reply can raise the limit, but only the end of a round lowers it.
+func (w *window) observe(now time.Time, s sample) {
+	if s.isShortcut && !w.isSlow(s.latency) && now.Sub(w.queuedAt) < calmTime {
+		return // it would hide how the other commands react to less load
+	}
+	if !s.timedOut {
+		w.grow(s)
+	}
+	r := &w.round
+	if r.samples = append(r.samples, s); len(r.samples) == 1 {
+		r.began = now
+	}
+	if s.timedOut || s.isMissed && w.isFeasible(s.budget) {
+		r.late++
+	}
+	if now.Sub(r.began) >= roundTime {
+		w.endRound(now)
+		w.round = round{samples: r.samples[:0]}
+	}
+}
+
+// grow doubles the limit with each round trip while replies are prompt, and adds one while they aren't slow.
+func (w *window) grow(s sample) {
+	if w.idle == 0 {
+		w.idle = queueTime // the first reply includes connecting, and may come from a server that is busy already
+	}
+	if !s.isShortcut {
+		w.idle = min(w.idle, max(s.latency, 1))
+	}
+	if !s.isShortcut && s.latency < w.distance/2 {
+		w.distance = 0
+	}
+	switch {
+	case w.isPrompt(s.latency):
+		w.limit = max(w.limit, min(max(w.limit, s.inFlight)+1, 2*s.inFlight, maxInFlight))
+	case !w.isSlow(s.latency):
+		w.limit = max(w.limit, min(w.limit+1, s.inFlight+1, maxInFlight))
+	}
+}
+
+// median returns the sample with the median of one of its durations.
+func (r *round) median(of func(sample) time.Duration) sample {
+	slices.SortFunc(r.samples, func(a, b sample) int { return cmp.Compare(of(a), of(b)) })
+	return r.samples[(len(r.samples)-1)/2]
+}
+
+// isFailing reports whether a quarter of a round's callers were late, while a usual reply takes half the time of a
+// usual caller. That verdict stands for calmTime at such a latency, because a round may have only two samples.
+func (w *window) isFailing(now time.Time, latency, budget time.Duration) bool {
+	tooSlow := min(max(budget/2, queueTime), maxLatency)
+	if 4*w.round.late >= len(w.round.samples) && latency > tooSlow {
+		w.tooSlow, w.failedAt = tooSlow, now
+	}
+	return now.Sub(w.failedAt) < calmTime && latency > w.tooSlow
+}
+
+func (w *window) endRound(now time.Time) {
+	usual := w.round.median(func(s sample) time.Duration { return s.latency })
+	budget := w.round.median(func(s sample) time.Duration { return s.budget }).budget
+	isFailing, isSlow := w.isFailing(now, usual.latency, budget), w.isSlow(usual.latency)
+	if isFailing || !w.isPrompt(usual.latency) {
+		w.queuedAt = now
+	}
+	isDoubtful := isFailing || w.mode == paced && usual.latency > budget/4
+	switch {
+	case !isFailing && w.mode == open && (!isSlow || usual.latency <= maxLatency):
+		const rounds = 16 // that it takes to follow a longer round trip, so that an overload isn't mistaken for one
+		w.idle += (usual.latency - w.idle) / rounds
+	case !isFailing && !isSlow:
+		w.mode, w.slow = paced, sample{}
+	case w.showsDistance(now, usual, isDoubtful):
+		w.distance, w.slow, w.failedAt = usual.latency, sample{}, time.Time{}
+	case isFailing:
+		w.distance = 0
+		w.shrink(now, usual, queueTime/2) // the server's queue must empty, because idle may include some of it
+	default:
+		if w.distance > min(budget, maxLatency)/4 {
+			w.distance = 0
+		}
+		w.shrink(now, usual, max(w.idle+w.allowance(), w.distance, usual.latency/2))
+	}
+}
+
+// showsDistance reports whether less load has left the latency as it was. In doubt, the queues of other clients get
+// calmTime to empty.
+func (w *window) showsDistance(now time.Time, usual sample, isDoubtful bool) bool {
+	switch {
+	case !w.isAsSlowAsBefore(usual):
+		return false
+	case isDoubtful:
+		return w.slow.limit == 1 && now.Sub(w.slowAt) > calmTime
+	}
+	return w.slow.limit == 1 || 2*usual.inFlight <= w.slow.inFlight
+}
+
+func (w *window) isAsSlowAsBefore(s sample) bool {
+	return !s.timedOut && (s.latency-w.slow.latency).Abs() < w.slow.latency/8
+}
+
+// shrink lowers the limit to the load at which s would have had the wanted latency.
+func (w *window) shrink(now time.Time, s sample, want time.Duration) {
+	if !w.isAsSlowAsBefore(s) || s.limit == 1 && w.slow.limit > 1 {
+		w.slow, w.slowAt = s, now
+	}
+	if w.mode == open {
+		w.mode = draining
+	}
+	w.limit = min(w.limit, max(int(time.Duration(s.inFlight)*want/max(s.latency, want)), 1))
+}

@@ -1,0 +1,101 @@
+package script
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// windowRun drives a window with one round trip of commands after the other.
+type windowRun struct {
+	window
+	now time.Time
+}
+
+// offer sends as many of demand commands as the window allows, for d. Their latency depends on their number.
+func (r *windowRun) offer(d time.Duration, demand int, budget time.Duration, latencyOf func(inFlight int) time.Duration) {
+	for end := r.now.Add(d); r.now.Before(end); {
+		sent := load{inFlight: min(demand, r.limit), limit: r.limit}
+		latency := latencyOf(sent.inFlight)
+		for range sent.inFlight {
+			r.now = r.now.Add(latency / time.Duration(sent.inFlight))
+			r.observe(r.now, sample{load: sent, latency: latency, budget: budget, isMissed: latency > budget})
+		}
+	}
+}
+
+func away(d time.Duration) func(int) time.Duration { return func(int) time.Duration { return d } }
+
+func overloaded(inFlight int) time.Duration { return time.Duration(1+inFlight) * time.Millisecond }
+
+const usualBudget = 200 * time.Millisecond
+
+func newWindowRun() *windowRun {
+	r := &windowRun{newWindow(), time.Unix(0, 0)}
+	r.offer(time.Second, 1, usualBudget, away(time.Millisecond))
+	return r
+}
+
+func TestWindowStaysOpenWhileCallersAreServed(t *testing.T) {
+	r := newWindowRun()
+	r.offer(5*time.Second, 500, usualBudget, away(190*time.Millisecond))
+	require.Equal(t, open, r.mode)
+}
+
+func TestTinyDeadlinesLeaveTheWindowOpen(t *testing.T) {
+	r := newWindowRun()
+	r.offer(5*time.Second, 500, 5*time.Millisecond, away(70*time.Millisecond))
+	require.Equal(t, open, r.mode)
+}
+
+func TestWindowFollowsAnOverloadedServer(t *testing.T) {
+	r := newWindowRun()
+	r.offer(3*time.Second, maxInFlight, usualBudget, overloaded)
+	for range 600 { // it must not drift
+		r.offer(time.Second, maxInFlight, usualBudget, overloaded)
+		require.InDelta(t, queueTime, overloaded(r.limit), float64(queueTime/2))
+	}
+}
+
+func TestPacedWindowFindsThatTheServerIsOnlyFarAway(t *testing.T) {
+	for _, distance := range []time.Duration{70 * time.Millisecond, 150 * time.Millisecond, 700 * time.Millisecond} {
+		r := newWindowRun()
+		r.offer(3*time.Second, maxInFlight, usualBudget, overloaded)
+		r.offer(16*distance, 300, time.Hour, away(distance))
+		require.GreaterOrEqual(t, r.limit, 300, distance)
+	}
+}
+
+// Nobody has missed a deadline, so the window only tries whether half of the load is faster.
+func TestVerySlowRepliesHalveTheWindowOnce(t *testing.T) {
+	const distance = 700 * time.Millisecond
+	r := newWindowRun()
+	for range 10 {
+		r.offer(distance/2, 300, time.Hour, away(distance))
+		require.GreaterOrEqual(t, r.limit, 150)
+	}
+	require.GreaterOrEqual(t, r.limit, 300)
+}
+
+func TestCommandsWithoutWaitDoNotMakeTheOthersLookSlow(t *testing.T) {
+	const lag = 60 * time.Millisecond
+	r := newWindowRun()
+	r.offer(3*time.Second, maxInFlight, usualBudget, overloaded)
+	r.offer(2*roundTime, 300, usualBudget, away(lag))
+	for range 50 {
+		r.observe(r.now, sample{load: load{1, r.limit}, latency: time.Millisecond, budget: time.Hour, isShortcut: true})
+		r.offer(lag, 300, usualBudget, away(lag))
+	}
+	require.GreaterOrEqual(t, r.limit, 300)
+}
+
+// Callers fail while their connections are opened to a server that has moved away.
+func TestWindowRecoversSoonFromAFalseAlarm(t *testing.T) {
+	const distance = 70 * time.Millisecond
+	r := newWindowRun()
+	r.offer(distance, 300, usualBudget, away(4*distance))
+	require.Equal(t, draining, r.mode)
+	r.offer(calmTime, 300, usualBudget, away(distance))
+	require.GreaterOrEqual(t, r.limit, 300)
+}
