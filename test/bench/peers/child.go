@@ -36,6 +36,9 @@ func exitIfChild() {
 	if text := os.Getenv(loadJobEnv); text != "" {
 		exit(work(text, &loadJob{}))
 	}
+	if text := os.Getenv(namesJobEnv); text != "" {
+		exit(work(text, &namesJob{}))
+	}
 	if text := os.Getenv(fleetJobEnv); text != "" {
 		exit(work(text, &fleetJob{}))
 	}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -13,17 +14,20 @@ import (
 
 const pageFile = "benchmarks.md"
 
-// section is the name of a part of the page that has its own make target, template and chart.
+// section is the name of a part of the page that has its own template, and is written separately.
 type section string
 
 const (
+	namesSection section = "names"
 	loadSection  section = "load"
 	fleetSection section = "fleet"
 	costSection  section = "cost"
 )
 
-// afterSections is the heading that follows the sections.
-const afterSections = "## Other differences\n"
+const (
+	pageTitle     = "# Benchmarks\n\n"       // precedes namesSection
+	afterSections = "## Other differences\n" // follows the other sections
+)
 
 // pattern matches the section. The submatch is the text between its markers.
 func (s section) pattern() *regexp.Regexp {
@@ -37,7 +41,7 @@ func writePage(dir string, text, chart []byte) error {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	for _, s := range []section{loadSection, fleetSection, costSection} {
+	for _, s := range []section{namesSection, loadSection, fleetSection, costSection} {
 		if kept := s.pattern().FindSubmatch(old); kept != nil {
 			if text, err = s.replace(text, kept[1]); err != nil {
 				return err
@@ -63,15 +67,25 @@ func (s section) write(dir string, body, chart []byte) error {
 	return os.WriteFile(filepath.Join(dir, "benchmarks-"+string(s)+".svg"), chart, 0o644)
 }
 
+// printTables prints the tables of a section with their titles, and none of its prose.
+func printTables(out io.Writer, text []byte) error {
+	tables := regexp.MustCompile(`(?m)^(\*\*.*\n\n)?(\|.*\n)+\n?`).FindAll(text, -1)
+	_, err := out.Write(slices.Concat(tables...))
+	return err
+}
+
 // replace returns the page text with body as its section. It adds the section if it is missing.
 func (s section) replace(text, body []byte) ([]byte, error) {
 	if at := s.pattern().FindSubmatchIndex(text); at != nil {
 		return slices.Concat(text[:at[2]], body, text[at[3]:]), nil
 	}
-	at := bytes.Index(text, []byte(afterSections))
+	at, target := bytes.Index(text, []byte(afterSections)), s
+	if title := bytes.Index(text, []byte(pageTitle)); s == namesSection && title >= 0 {
+		at, target = title+len(pageTitle), loadSection
+	}
 	if at < 0 {
 		return nil, fmt.Errorf("the page has no markers for the section %q, and no place for them: run make bench-peers first", s)
 	}
-	added := fmt.Appendf(nil, "<!-- BEGIN %[1]s: written by `make bench-%[1]s` from test/bench/peers/%[1]s.md.tmpl -->\n%[2]s<!-- END %[1]s -->\n\n", s, body)
+	added := fmt.Appendf(nil, "<!-- BEGIN %[1]s: written by `make bench-%[3]s` from test/bench/peers/%[1]s.md.tmpl -->\n%[2]s<!-- END %[1]s -->\n\n", s, body, target)
 	return slices.Concat(text[:at], added, text[at:]), nil
 }

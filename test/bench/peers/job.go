@@ -71,12 +71,19 @@ func (j job) do() (figures, error) {
 	return f, err
 }
 
-// cpuUsed returns the microseconds of CPU time that this process and the server have used so far.
-func cpuUsed(ctx context.Context, server *redis.Client) (figures, error) {
+// cpuUsed returns the microseconds of CPU time that this process and the servers have used so far.
+func cpuUsed(ctx context.Context, servers ...*redis.Client) (figures, error) {
+	var seconds float64
+	for _, server := range servers {
+		u, err := readUsage(ctx, server, "")
+		if err != nil {
+			return nil, err
+		}
+		seconds += u.cpu
+	}
 	var own syscall.Rusage
-	u, err := readUsage(ctx, server, "")
-	err = errors.Join(err, syscall.Getrusage(syscall.RUSAGE_SELF, &own))
-	return figures{clientCPU: float64(own.Utime.Nano()+own.Stime.Nano()) / 1e3, redisCPU: u.cpu * 1e6}, err
+	err := syscall.Getrusage(syscall.RUSAGE_SELF, &own)
+	return figures{clientCPU: float64(own.Utime.Nano()+own.Stime.Nano()) / 1e3, redisCPU: seconds * 1e6}, err
 }
 
 // commandsSent returns how many commands clients have sent: scripts, subscriptions and the named command. The

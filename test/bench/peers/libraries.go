@@ -83,41 +83,53 @@ var contestants = []contestant{
 
 func openHoldfast(addr string) (lockFunc, io.Closer, error) {
 	client, err := holdfast.Open("redis://" + addr)
+	return holdfastLock(client), client, err
+}
+
+func holdfastLock(client *holdfast.Client) lockFunc {
 	return func(ctx context.Context, name string) (func(context.Context) error, error) {
 		hold, err := client.Lock(name).Lock(ctx)
 		if err != nil {
 			return nil, err
 		}
 		return hold.Unlock, nil
-	}, client, err
+	}
 }
 
 func openRedsync(options ...redsync.Option) func(string) (lockFunc, io.Closer, error) {
-	options = append(options, redsync.WithTries(math.MaxInt)) // the context ends the wait, as with the others
 	return func(addr string) (lockFunc, io.Closer, error) {
 		rdb := redis.NewClient(&redis.Options{Addr: addr})
-		client := redsync.New(goredis.NewPool(rdb))
-		return func(ctx context.Context, name string) (func(context.Context) error, error) {
-			mutex := client.NewMutex(name, options...)
-			return func(ctx context.Context) error {
-				held, err := mutex.UnlockContext(ctx)
-				if err == nil && !held {
-					err = errors.New("the lock was lost")
-				}
-				return err
-			}, mutex.LockContext(ctx)
-		}, rdb, nil
+		return redsyncLock(rdb, options...), rdb, nil
+	}
+}
+
+func redsyncLock(rdb redis.UniversalClient, options ...redsync.Option) lockFunc {
+	options = append(options, redsync.WithTries(math.MaxInt)) // the context ends the wait, as with the others
+	client := redsync.New(goredis.NewPool(rdb))
+	return func(ctx context.Context, name string) (func(context.Context) error, error) {
+		mutex := client.NewMutex(name, options...)
+		return func(ctx context.Context) error {
+			held, err := mutex.UnlockContext(ctx)
+			if err == nil && !held {
+				err = errors.New("the lock was lost")
+			}
+			return err
+		}, mutex.LockContext(ctx)
 	}
 }
 
 func openRedislock(pause time.Duration) func(string) (lockFunc, io.Closer, error) {
 	return func(addr string) (lockFunc, io.Closer, error) {
 		rdb := redis.NewClient(&redis.Options{Addr: addr})
-		client, options := redislock.New(rdb), &redislock.Options{RetryStrategy: redislock.LinearBackoff(pause)}
-		return func(ctx context.Context, name string) (func(context.Context) error, error) {
-			lock, err := client.Obtain(ctx, name, lease, options)
-			return lock.Release, err
-		}, rdb, nil
+		return redislockLock(rdb, pause), rdb, nil
+	}
+}
+
+func redislockLock(rdb redis.UniversalClient, pause time.Duration) lockFunc {
+	client, options := redislock.New(rdb), &redislock.Options{RetryStrategy: redislock.LinearBackoff(pause)}
+	return func(ctx context.Context, name string) (func(context.Context) error, error) {
+		lock, err := client.Obtain(ctx, name, lease, options)
+		return lock.Release, err
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"sync"
 	"time"
 
@@ -58,8 +59,7 @@ func compareUnderLoad(ctx context.Context, chosen []experiment, window time.Dura
 		return err
 	}
 	if out == "" {
-		_, err = os.Stdout.Write(text)
-		return err
+		return printTables(os.Stdout, text)
 	}
 	return loadSection.write(out, text, loadChart(p.Panels))
 }
@@ -84,7 +84,7 @@ func measurePanel(ctx context.Context, e experiment, j loadJob) (panel, error) {
 	p := panel{experiment: e, Curves: make([]curve, len(e.subjects))}
 	for _, rate := range e.rates {
 		for i, s := range e.subjects {
-			j.Experiment, j.Subject, j.Rate = e.Title, i, rate
+			j.Experiment, j.Subject, j.Rate = e.Title, s.name, rate
 			result, err := inChild[load.Result](ctx, loadJobEnv, j)
 			if err != nil {
 				return p, fmt.Errorf("%s, %s, %v a second: %w", e.Title, s.name, rate, err)
@@ -99,7 +99,7 @@ func measurePanel(ctx context.Context, e experiment, j loadJob) (panel, error) {
 // loadJob is what one process does: one subject of one experiment, at one rate.
 type loadJob struct {
 	Experiment   string // its title
-	Subject      int
+	Subject      string // its name
 	Rate         float64
 	Server, Link string // addresses; the link leads to the server
 	Window       time.Duration
@@ -117,7 +117,7 @@ func (j loadJob) do() (load.Result, error) {
 	if err := server.FlushAll(ctx).Err(); err != nil {
 		return load.Result{}, err
 	}
-	s := e.subjects[j.Subject]
+	s := e.subjects[slices.IndexFunc(e.subjects, func(s subject) bool { return s.name == j.Subject })]
 	targets, clients, err := s.openAll(j.Link, e.clients)
 	if err != nil {
 		return load.Result{}, err

@@ -3,7 +3,8 @@
 //	go run ./test/bench/peers -out docs               writes benchmarks.md and benchmarks.svg
 //	go run ./test/bench/peers -rounds 1 -time 200ms   prints the page, for a quick check
 //	go run ./test/bench/peers -run 'Allow|64 locks/rueidis'   prints those figures, with their CPU time
-//	go run ./test/bench/peers -load -out docs         writes the page's section on load, and benchmarks-load.svg
+//	go run ./test/bench/peers -load -out docs         writes the page's sections on new names and on load, and benchmarks-load.svg
+//	go run ./test/bench/peers -load -run names/2ms -profile prof   prints those rows, and writes their CPU profiles
 //	go run ./test/bench/peers -fleet -out docs        writes the page's section on fleets, and benchmarks-fleet.svg
 //	go run ./test/bench/peers -fleet -run lock/ -clients 100 -time 1s   prints a part of that section
 //	go run ./test/bench/peers -cost -out docs         writes the page's section on what a free name costs; needs valgrind
@@ -31,15 +32,16 @@ import (
 func main() {
 	exitIfChild()
 	rounds := flag.Int("rounds", 3, "how often each library does each workload; the page shows medians")
-	t := flag.Duration("time", 0, "how long it works each time (default 2s; 1s with -load; with -fleet it grows with the clients)")
+	t := flag.Duration("time", 0, "how long it works each time (default 2s; with -load 1.5s for new names and otherwise 1s; with -fleet it grows with the clients)")
 	underLoad := flag.Bool("load", false, "measure served against offered rate through a delaying link, in one round")
 	fleets := flag.Bool("fleet", false, "measure many clients that wait for one name, in one round")
 	cost := flag.Bool("cost", false, "count the instructions of Redis and the allocations of the client for a free name")
-	run := flag.String("run", "", "a regular expression that selects among WORK/LIBRARY; with -fleet, among lock/LIBRARY, write, fair, semaphore, limiter and recovery")
+	run := flag.String("run", "", "a regular expression that selects among WORK/LIBRARY; with -load, among names/SCENARIO/LIBRARY and TITLE/LIBRARY; with -fleet, among lock/LIBRARY, write, fair, semaphore, limiter and recovery")
 	clients := flag.String("clients", "10,100,500", "with -fleet, the numbers of clients; recovery always has 200")
 	out := flag.String("out", "", "folder to write into (default: print the page)")
+	profile := flag.String("profile", "", "with -load, a folder for the client's CPU profile of each row that begins with names/")
 	flag.Parse()
-	if flag.NArg() > 0 || *rounds < 1 || *t < 0 || *underLoad && *fleets || *cost && (*underLoad || *fleets) || *run != "" && !*fleets && (*underLoad || *out != "") {
+	if flag.NArg() > 0 || *rounds < 1 || *t < 0 || *underLoad && *fleets || *cost && (*underLoad || *fleets) || *run != "" && !*fleets && !*underLoad && *out != "" || *profile != "" && !*underLoad {
 		flag.Usage()
 		os.Exit(2)
 	}
@@ -56,7 +58,11 @@ func main() {
 		exit(compareCosts(ctx, *run, *out))
 	}
 	if *underLoad {
-		exit(compareUnderLoad(ctx, experiments, cmp.Or(*t, time.Second), *out))
+		plan, err := planLoad(*run, *t, *profile)
+		if err != nil {
+			exit(err)
+		}
+		exit(plan.compare(ctx, *out))
 	}
 	if *run != "" {
 		exit(compareSelected(ctx, os.Stdout, *run, *rounds, cmp.Or(*t, 2*time.Second)))

@@ -43,13 +43,17 @@ var errRefused = errors.New("a call within the limit was refused")
 
 func openQuota(addr string) (lockFunc, io.Closer, error) {
 	client, err := holdfast.Open("redis://" + addr)
+	return quotaAllow(client), client, err
+}
+
+func quotaAllow(client *holdfast.Client) lockFunc {
 	return func(ctx context.Context, name string) (func(context.Context) error, error) {
 		d, err := client.Quota(name, rquota.Rate("hour", perHour, time.Hour)).Allow(ctx)
 		if err == nil && !d.Allowed {
 			err = errRefused
 		}
 		return nil, err
-	}, client, err
+	}
 }
 
 func openRedisRate(addr string) (lockFunc, io.Closer, error) {

@@ -1,0 +1,74 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/testkit/load"
+)
+
+// loadPlan is what -load measures, in two sections of the page.
+type loadPlan struct {
+	names       []namesJob
+	experiments []experiment
+	window      time.Duration // of the experiments
+}
+
+// planLoad selects the rows that match run. A zero window means the defaults. Unless profiles is empty, planLoad
+// creates that folder, and each namesJob writes a CPU profile there.
+func planLoad(run string, window time.Duration, profiles string) (loadPlan, error) {
+	selects, err := regexp.Compile(run)
+	if err != nil {
+		return loadPlan{}, fmt.Errorf("-run: %w", err)
+	}
+	plan := loadPlan{window: cmp.Or(window, time.Second)}
+	for i, s := range scenarios {
+		for e := range s.entrants {
+			j := namesJob{Scenario: i, Entrant: e, Plan: load.Plan{Seed: 1, Rate: s.rate, Warmup: s.warmup(), Window: cmp.Or(window, 1500*time.Millisecond)}}
+			if profiles != "" {
+				j.Profile = filepath.Join(profiles, strings.NewReplacer("/", "-", " ", "-").Replace(j.id())+".pprof")
+			}
+			if selects.MatchString(j.id()) {
+				plan.names = append(plan.names, j)
+			}
+		}
+	}
+	for _, e := range experiments {
+		chosen := slices.DeleteFunc(slices.Clone(e.subjects), func(s subject) bool { return !selects.MatchString(e.Title + "/" + s.name) })
+		if len(chosen) > 0 {
+			e.rivals = e.rivals && len(chosen) > 1 && chosen[0].name == e.subjects[0].name
+			e.subjects = chosen
+			plan.experiments = append(plan.experiments, e)
+		}
+	}
+	switch {
+	case len(plan.names)+len(plan.experiments) == 0:
+		return plan, fmt.Errorf("%q selects nothing; match rows as in %q or %q", run, "names/2ms/holdfast", "four clients/redsync")
+	case profiles == "":
+		return plan, nil
+	case len(plan.names) == 0:
+		return plan, errors.New("-profile applies only to the rows that begin with names/; select one of them")
+	}
+	return plan, os.MkdirAll(profiles, 0o755)
+}
+
+// compare writes each section that has a selected row. If out is empty, it prints their tables instead.
+func (p loadPlan) compare(ctx context.Context, out string) error {
+	if len(p.names) > 0 {
+		if err := compareNames(ctx, p.names, out); err != nil {
+			return err
+		}
+	}
+	if len(p.experiments) == 0 {
+		return nil
+	}
+	return compareUnderLoad(ctx, p.experiments, p.window, out)
+}
