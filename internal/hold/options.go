@@ -36,7 +36,7 @@ func (o *Options) Waits(blocking bool) bool {
 
 // ForMember returns the options that a multi lock or quorum passes to each of its members.
 //
-// Wait and UseBy are omitted, because the group decides how long to wait for each member. The minimum hold time is
+// Wait, UseBy and Continues are omitted, because the group decides them for each member. The minimum hold time is
 // deferred and the maximum omitted, because both start only when the whole group is acquired. The result has no
 // spare capacity, so members can append to it concurrently.
 func (o *Options) ForMember() []Option {

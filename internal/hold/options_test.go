@@ -21,6 +21,8 @@ func TestForMemberHandlesEveryField(t *testing.T) {
 		Role:            Standing,
 		CallSite:        1,
 		UseBy:           time.Now(),
+		CallEnd:         time.Unix(1, 0),
+		Continues:       true,
 	}
 	member := Options{
 		Lease:           time.Minute,
@@ -29,6 +31,7 @@ func TestForMemberHandlesEveryField(t *testing.T) {
 		MinHoldDeferred: true,
 		Role:            Standing,
 		CallSite:        1,
+		CallEnd:         time.Unix(1, 0),
 	}
 	fields := reflect.ValueOf(group)
 	for _, f := range reflect.VisibleFields(fields.Type()) {

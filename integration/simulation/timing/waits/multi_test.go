@@ -9,7 +9,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
@@ -180,9 +182,15 @@ func TestMultiNeverWithoutOneMember(t *testing.T) {
 func TestMultiFailsIfALeaseExpiresDuringAcquisition(t *testing.T) {
 	play(t, func(s scene) {
 		const delay, jitter = 250 * time.Millisecond, 250 * time.Millisecond / 20
-		c := s.Client(s.Dial(0, delay))
+		rdb := s.Dial(0, delay, func(o *redis.Options) { o.PipelinePoolSize = -1 })
+		var connecting errgroup.Group // an extension that has to connect first gets a shorter lease
+		for range 8 {
+			connecting.Go(func() error { return rdb.Ping(s.Ctx).Err() })
+		}
+		require.NoError(s, connecting.Wait())
+		c := s.Client(rdb)
 		l := c.MultiLock((&party{Client: c}).members(wrapped, 5)...)
-		s.unlock(s.lock(l)) // connects
+		s.unlock(s.lock(l)) // learns the role and the clock of the server
 		for _, wait := range []time.Duration{0, time.Minute} {
 			_, err := l.TryLock(s.Ctx, holdfast.Wait(wait), holdfast.Lease(3*delay-bubble.Moment))
 			require.ErrorIs(s, err, holdfast.ErrLost)
