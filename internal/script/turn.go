@@ -65,7 +65,7 @@ type Turn struct {
 func (t *Turn) budget() time.Duration { return t.work.Until.Sub(t.since) }
 
 // Admit reports whether a command of new work on key may be sent now. It doesn't block. If it returns false, t keeps
-// its place, and the caller asks again after a signal on wake, or when the work changes. If it returns true, the
+// its place, and the caller retries after a signal on wake, or when the work changes. If it returns true, the
 // caller decides the command, makes one attempt and calls t.Done. A caller that sends nothing calls t.Cancel.
 func (r *Runner) Admit(t *Turn, key string, work Work, wake chan<- struct{}) bool {
 	isFirst := t.server == nil
