@@ -22,7 +22,29 @@ func (r *Runner) redirection(ctx context.Context, err error) (node *redis.Client
 	if words[0] == "ASK" { // the slot is migrating to that node
 		first = []redis.Cmder{redis.NewCmd(ctx, "asking")}
 	}
-	return r.loadPrimaries(ctx)[words[2]], first
+	// A reload asks a random node, which may be frozen. So the command waits for one only if its node is new.
+	if node = r.connectedNode(words[2]); node == nil {
+		return r.loadPrimaries(ctx)[words[2]], first
+	}
+	if words[0] == "MOVED" {
+		r.cluster.ReloadState(ctx) // in the background
+	}
+	return node, first
+}
+
+// connectedNode returns the client of the node at addr, or nil if it has no connection. go-redis closes the client of a
+// node that has left the cluster.
+func (r *Runner) connectedNode(addr string) *redis.Client {
+	r.nodesMu.Lock()
+	s := r.nodes[addr]
+	r.nodesMu.Unlock()
+	if s == nil {
+		return nil
+	}
+	if stats := s.node.PoolStats(); stats.TotalConns == 0 && (stats.PipelineStats == nil || stats.PipelineStats.TotalConns == 0) {
+		return nil
+	}
+	return s.node.(*redis.Client)
 }
 
 // loadPrimaries reloads the topology, and returns the primaries by address. The commands of a batch share one reload.
