@@ -18,6 +18,7 @@ type job struct {
 	Workload, Contestant int // which of workloads, and of its contestants
 	Addr                 string
 	Time                 time.Duration
+	Profile              string // the file for a CPU profile, or empty
 }
 
 // run runs the job in a new process.
@@ -52,7 +53,7 @@ func (j job) do() (figures, error) {
 	if err != nil {
 		return nil, err
 	}
-	f, err := w.run(ctx, w, locks, "peers", j.Time)
+	f, err := profiled(j.Profile, func() (figures, error) { return w.run(ctx, w, locks, "peers", j.Time) })
 	if err != nil {
 		return nil, err
 	}

@@ -5,11 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/testkit/load"
@@ -22,8 +19,8 @@ type loadPlan struct {
 	window      time.Duration // of the experiments
 }
 
-// planLoad selects the rows that match run. A zero window means the defaults. Unless profiles is empty, planLoad
-// creates that folder, and each namesJob writes a CPU profile there.
+// planLoad selects the rows that match run. A zero window means the defaults. Unless profiles is empty, each namesJob
+// writes a CPU profile into that folder.
 func planLoad(run string, window time.Duration, profiles string) (loadPlan, error) {
 	selects, err := regexp.Compile(run)
 	if err != nil {
@@ -33,9 +30,7 @@ func planLoad(run string, window time.Duration, profiles string) (loadPlan, erro
 	for i, s := range scenarios {
 		for e := range s.entrants {
 			j := namesJob{Scenario: i, Entrant: e, Plan: load.Plan{Seed: 1, Rate: s.rate, Warmup: s.warmup(), Window: cmp.Or(window, 1500*time.Millisecond)}}
-			if profiles != "" {
-				j.Profile = filepath.Join(profiles, strings.NewReplacer("/", "-", " ", "-").Replace(j.id())+".pprof")
-			}
+			j.Profile = profilePath(profiles, j.id())
 			if selects.MatchString(j.id()) {
 				plan.names = append(plan.names, j)
 			}
@@ -52,12 +47,10 @@ func planLoad(run string, window time.Duration, profiles string) (loadPlan, erro
 	switch {
 	case len(plan.names)+len(plan.experiments) == 0:
 		return plan, fmt.Errorf("%q selects nothing; match rows as in %q or %q", run, "names/2ms/holdfast", "four clients/redsync")
-	case profiles == "":
-		return plan, nil
-	case len(plan.names) == 0:
+	case profiles != "" && len(plan.names) == 0:
 		return plan, errors.New("-profile applies only to the rows that begin with names/; select one of them")
 	}
-	return plan, os.MkdirAll(profiles, 0o755)
+	return plan, nil
 }
 
 // compare writes each section that has a selected row. If out is empty, it prints their tables instead.

@@ -39,9 +39,9 @@ func main() {
 	run := flag.String("run", "", "a regular expression that selects among WORK/LIBRARY; with -load, among names/SCENARIO/LIBRARY and TITLE/LIBRARY; with -fleet, among lock/LIBRARY, write, fair, semaphore, limiter and recovery")
 	clients := flag.String("clients", "10,100,500", "with -fleet, the numbers of clients; recovery always has 200")
 	out := flag.String("out", "", "folder to write into (default: print the page)")
-	profile := flag.String("profile", "", "with -load, a folder for the client's CPU profile of each row that begins with names/")
+	profile := flag.String("profile", "", "a folder for the client's CPU profile of each row that -run selects; with -load, of each row that begins with names/")
 	flag.Parse()
-	if flag.NArg() > 0 || *rounds < 1 || *t < 0 || *underLoad && *fleets || *cost && (*underLoad || *fleets) || *run != "" && !*fleets && !*underLoad && *out != "" || *profile != "" && !*underLoad {
+	if flag.NArg() > 0 || *rounds < 1 || *t < 0 || *underLoad && *fleets || *cost && (*underLoad || *fleets) || *run != "" && !*fleets && !*underLoad && *out != "" || *profile != "" && !*underLoad && (*run == "" || *fleets || *cost) {
 		flag.Usage()
 		os.Exit(2)
 	}
@@ -65,7 +65,7 @@ func main() {
 		exit(plan.compare(ctx, *out))
 	}
 	if *run != "" {
-		exit(compareSelected(ctx, os.Stdout, *run, *rounds, cmp.Or(*t, 2*time.Second)))
+		exit(compareSelected(ctx, os.Stdout, *run, *profile, *rounds, cmp.Or(*t, 2*time.Second)))
 	}
 	exit(compare(ctx, *rounds, cmp.Or(*t, 2*time.Second), *out))
 }
@@ -85,7 +85,7 @@ func compare(ctx context.Context, rounds int, t time.Duration, out string) error
 		return err
 	}
 	defer stop()
-	all, err := measure(ctx, srv.Addr(), regexp.MustCompile(""), rounds, t)
+	all, err := measure(ctx, srv.Addr(), regexp.MustCompile(""), "", rounds, t)
 	if err != nil {
 		return err
 	}
@@ -109,7 +109,7 @@ func compare(ctx context.Context, rounds int, t time.Duration, out string) error
 }
 
 // compareSelected measures the pairs of workload and contestant that match pattern, and prints their figures.
-func compareSelected(ctx context.Context, out io.Writer, pattern string, rounds int, t time.Duration) error {
+func compareSelected(ctx context.Context, out io.Writer, pattern, profiles string, rounds int, t time.Duration) error {
 	selects, err := regexp.Compile(pattern)
 	if err != nil {
 		return err
@@ -119,7 +119,7 @@ func compareSelected(ctx context.Context, out io.Writer, pattern string, rounds 
 		return err
 	}
 	defer stop()
-	all, err := measure(ctx, srv.Addr(), selects, rounds, t)
+	all, err := measure(ctx, srv.Addr(), selects, profiles, rounds, t)
 	if err != nil {
 		return err
 	}
@@ -148,18 +148,19 @@ type pair struct{ workload, contestant int }
 // measurements are the figures of each round.
 type measurements map[pair][]figures
 
-// measure runs the pairs whose WORK/LIBRARY matches selects.
-func measure(ctx context.Context, addr string, selects *regexp.Regexp, rounds int, t time.Duration) (measurements, error) {
+// measure runs the pairs whose WORK/LIBRARY matches selects. profiles is the folder for CPU profiles, or empty.
+func measure(ctx context.Context, addr string, selects *regexp.Regexp, profiles string, rounds int, t time.Duration) (measurements, error) {
 	all := make(measurements)
 	for n := range rounds {
 		for w, load := range workloads {
 			rivals := load.contestants()
 			for i := range rivals {
 				c := (i + n) % len(rivals) // rotate the first contestant of each round
-				if !selects.MatchString(load.title + "/" + rivals[c].Name) {
+				id := load.title + "/" + rivals[c].Name
+				if !selects.MatchString(id) {
 					continue
 				}
-				f, err := job{Workload: w, Contestant: c, Addr: addr, Time: t}.run(ctx)
+				f, err := job{Workload: w, Contestant: c, Addr: addr, Time: t, Profile: profilePath(profiles, id)}.run(ctx)
 				if err != nil {
 					return nil, fmt.Errorf("%s, %s: %w", rivals[c].Name, load.title, err)
 				}

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"runtime/pprof"
 	"slices"
 	"strconv"
 	"sync"
@@ -59,24 +57,15 @@ func (j namesJob) do() (namesResult, error) {
 		}
 		run.locks = append(run.locks, lock)
 	}
-	if j.Profile != "" {
-		file, err := os.Create(j.Profile)
-		if err != nil {
-			return namesResult{}, err
-		}
-		defer file.Close()
-		if err := pprof.StartCPUProfile(file); err != nil {
-			return namesResult{}, err
-		}
-		defer pprof.StopCPUProfile()
-	}
 	var primaries []*redis.Client
 	for _, addr := range j.Primaries {
 		rdb := redis.NewClient(&redis.Options{Addr: addr})
 		defer rdb.Close()
 		primaries = append(primaries, rdb)
 	}
-	return run.measure(ctx, func() (figures, error) { return cpuUsed(ctx, primaries...) })
+	return profiled(j.Profile, func() (namesResult, error) {
+		return run.measure(ctx, func() (figures, error) { return cpuUsed(ctx, primaries...) })
+	})
 }
 
 // useName acquires and releases a name. It reports whether the grant came before the deadline and the release

@@ -46,10 +46,10 @@ func TestEveryLibraryWorks(t *testing.T) {
 
 func TestSelectedWorkloadsRunAlone(t *testing.T) {
 	var out strings.Builder
-	require.NoError(t, compareSelected(t.Context(), &out, "^Allow", 1, 300*time.Millisecond))
+	require.NoError(t, compareSelected(t.Context(), &out, "^Allow", "", 1, 300*time.Millisecond))
 	require.Regexp(t, `^Allow.*/rquota\n(.*\n){4}Allow.*/redis_rate\n(.*\n){4}$`, out.String())
 	require.Equal(t, 2, strings.Count(out.String(), " 1  "+commands), out.String())
-	require.ErrorContains(t, compareSelected(t.Context(), &out, "no such work", 1, time.Second), "selects nothing")
+	require.ErrorContains(t, compareSelected(t.Context(), &out, "no such work", "", 1, time.Second), "selects nothing")
 }
 
 func TestTwoHoldersAreSeen(t *testing.T) {
