@@ -65,6 +65,10 @@ type activity struct {
 	closedCheckAt time.Time // of the last checkClosed
 }
 
+// activities are unused and zero. A free lock needs one to acquire and one to release, which would be a sixth of the
+// memory that it allocates. Only a turn's server may point into an activity while the entry's mutex is free.
+var activities = sync.Pool{New: func() any { return &activity{} }}
+
 // effects are what must not run under the mutex. unlock runs them.
 type effects struct {
 	cancels   []func() // end the contexts of holds
@@ -95,7 +99,17 @@ func (e *entry) afterUnlockLocked(f func()) { e.effects.callbacks = append(e.eff
 // ensureActiveLocked creates the entry's activity if it has none.
 func (e *entry) ensureActiveLocked() {
 	if e.active == nil {
-		e.active = &activity{}
+		e.active = activities.Get().(*activity)
+	}
+}
+
+// dropActivityLocked gives up the entry's activity, if it has one. There must be no sender and no waiter.
+func (e *entry) dropActivityLocked() {
+	if e.active != nil {
+		e.active.turn.Cancel() // a sender that Close has ended may have left it
+		*e.active = activity{}
+		activities.Put(e.active)
+		e.active = nil
 	}
 }
 

@@ -67,7 +67,7 @@ func (e *entry) unref() {
 		return
 	}
 	if len(e.pending) == 0 && e.waiterCountLocked() == 0 { // otherwise the client was closed meanwhile
-		e.active = nil
+		e.dropActivityLocked()
 	}
 	if !e.isHeldLocked() && t.entries[e.id] == e {
 		e.stopTimerLocked()
