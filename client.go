@@ -365,7 +365,7 @@ func (c *Client) close(ctx context.Context) error {
 		c.stopAcquiring()
 		c.services.Abandon()
 		c.services.LeaveQueues(ctx, start.Add(core.LeaveTimeout))
-		c.services.Reports.Close(ctx)
+		c.services.Reports.Close(ctx, start.Add(closeGrace))
 		tasks.Stop()
 		if c.owned != nil {
 			// Give requests in flight time to undo themselves. Closing go-redis then interrupts blocked reads.

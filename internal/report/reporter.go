@@ -257,8 +257,8 @@ func (r *Reporter) warnUnpublished(key string, cause error) {
 }
 
 // Close stops the snapshots. Unless ctx has ended, it waits a few round trips for the removal of the client's report,
-// which otherwise expires. r may be nil.
-func (r *Reporter) Close(ctx context.Context) {
+// which otherwise expires. It returns by the deadline. r may be nil.
+func (r *Reporter) Close(ctx context.Context, deadline time.Time) {
 	if r == nil {
 		return
 	}
@@ -275,6 +275,8 @@ func (r *Reporter) Close(ctx context.Context) {
 	}
 	grace, stop := r.cfg.Runner.Grace()
 	defer stop()
+	grace, cancel := context.WithDeadline(grace, deadline)
+	defer cancel()
 	if written != nil {
 		select {
 		case <-written: // or the removal could overtake it

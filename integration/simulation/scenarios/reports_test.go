@@ -242,6 +242,28 @@ func TestCloseDuringTheFirstWriteRemovesTheReport(t *testing.T) {
 	}
 }
 
+func TestSlowRemovalOfTheReportDoesNotDelayClose(t *testing.T) {
+	t.Parallel()
+	play(t, func(s *scene) {
+		c := s.Process(time.Millisecond)[0]
+		s.must(c.Lock("x").Lock(s.ctx))
+		time.Sleep(5 * time.Second)
+		s.Link(c).SetRoundTrip(350 * time.Millisecond)
+		for range 10 { // until the client expects that round trip
+			require.NoError(s, s.must(c.Lock("y").Lock(s.ctx)).Unlock(s.ctx))
+		}
+		s.Servers[0].Stall(10 * time.Second)
+		defer time.Sleep(11 * time.Second) // the server must finish its commands before it is closed
+		ctx, cancel := context.WithTimeout(s.ctx, 10*time.Millisecond)
+		defer cancel()
+		_, err := c.Lock("y").Lock(ctx) // Close first waits for this command
+		require.ErrorIs(s, err, context.DeadlineExceeded)
+		start := time.Now()
+		require.NoError(s, c.Close())
+		require.LessOrEqual(s, time.Since(start), 2100*time.Millisecond)
+	})
+}
+
 func TestMapperThatPanicsOnTheNameOfReports(t *testing.T) {
 	t.Parallel()
 	play(t, func(s *scene) {
