@@ -65,6 +65,13 @@ func (r *Runner) sendTo(ctx context.Context, s *server, c *Call, cmds ...redis.C
 			ctx = bound
 		}
 		switch cmd := b.cmds[0]; {
+		case b.class == replicated && len(cmds) == 1 && b.ready != nil && b.sentAt.Sub(b.queuedAt) > stuckTime:
+			// Another node may have taken over meanwhile. A command that follows ASKING keeps its node.
+			owner := r.serverOf(c.keys[0])
+			if owner.node == nil {
+				owner = s
+			}
+			r.pipeline(ctx, owner, b)
 		case len(b.cmds) > 1 || b.class == replicated:
 			r.pipeline(ctx, s, b)
 		case c.Inline: // it fails quickly, and looking at the pool would slow the fast path
