@@ -20,12 +20,22 @@ func (c *Client) WorkChanged(t *Target) {
 	}
 }
 
+// IsHeld reports whether the next command on the target's key waits for admission.
+func (c *Client) IsHeld(t *Target) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	q := c.queues[t.key]
+	return q != nil && q.isHeld.Load()
+}
+
 // awaitTurn blocks until the next command may be built.
 func (q *queue) awaitTurn(turn *script.Turn) {
+	defer q.isHeld.Store(false)
 	for work := q.newWork(); work.IsNew(); work = q.newWork() {
 		if q.client.cfg.Runner.Admit(turn, q.key, work, q.wake) {
 			return
 		}
+		q.isHeld.Store(true)
 		select {
 		case <-q.wake:
 		case <-q.client.cfg.Tasks.Done(): // Admit returns true from now on

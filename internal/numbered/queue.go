@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"container/list"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
@@ -47,6 +48,7 @@ type queue struct {
 	client *Client
 	key    string
 	wake   chan struct{} // one slot; what is pending has changed, or is admitted
+	isHeld atomic.Bool   // the next command waits for admission
 
 	// Guarded by Client.mu.
 	running    bool

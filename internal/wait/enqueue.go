@@ -55,8 +55,7 @@ func (l *Loop) Enqueue(ctx context.Context, r Request) (Grant, error) {
 	case r.isSingleAttempt():
 		l.awaitReply(ctx, w, start.Add(l.CommandTimeout))
 	case !l.block(ctx, w, time.After(r.Wait)):
-		replyBy := l.timeOut(w)
-		l.block(ctx, w, time.After(max(time.Until(replyBy), MinFirstAttempt-time.Since(start))))
+		l.awaitLastAttempt(ctx, w, start, l.timeOut(w))
 	}
 	select {
 	case <-w.done:
@@ -84,6 +83,15 @@ func (l *Loop) awaitReply(ctx context.Context, w *waiter, overdue time.Time) {
 		if overdue = w.Sender.Postpone(overdue); !overdue.After(time.Now()) {
 			return
 		}
+	}
+}
+
+// awaitLastAttempt is block for a waiter whose Wait has passed. On a slow link replyBy allows several round trips.
+// An overload lengthens those to seconds, so a command that still waits for admission doesn't get them.
+func (l *Loop) awaitLastAttempt(ctx context.Context, w *waiter, start, replyBy time.Time) {
+	least := max(min(time.Until(replyBy), MinLaterAttempt), MinFirstAttempt-time.Since(start))
+	if !l.block(ctx, w, time.After(least)) && time.Now().Before(replyBy) && !w.Sender.IsHeld() {
+		l.block(ctx, w, time.After(time.Until(replyBy)))
 	}
 }
 

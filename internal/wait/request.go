@@ -62,6 +62,8 @@ type Sender interface {
 	Submit(numbered.Batch) bool
 	// WorkChanged is numbered.Client.WorkChanged.
 	WorkChanged()
+	// IsHeld is numbered.Client.IsHeld.
+	IsHeld() bool
 	// Undo delivers an operation in the background, and calls then when that has succeeded or failed. It passes the reply
 	// to the operation's OnLateResult, if it has one.
 	Undo(what string, op numbered.Operation, then func())

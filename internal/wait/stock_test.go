@@ -72,6 +72,8 @@ func (*stock) WorkChanged() {}
 
 func (s *stock) Postpone(deadline time.Time) time.Time { return deadline }
 
+func (s *stock) IsHeld() bool { return false }
+
 func (s *stock) LastError() (err error) {
 	s.with(func() { err = s.lastErr })
 	return err
