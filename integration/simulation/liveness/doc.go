@@ -8,7 +8,8 @@
 //	share  A client that waits continuously gets at least a quarter of its share.
 //
 // Further workloads have a new name for each request, on a server of finite speed (names_test.go). Every request is
-// served while the server has room, and at least 0.8 of its capacity in an overload. No renewed hold is lost.
+// served while the server has room, and at least 0.8 of its capacity in an overload. No renewed hold is lost, and
+// every Wait ends in time.
 //
 // A failing workload on one name is shrunk before it is printed. To repeat one:
 //

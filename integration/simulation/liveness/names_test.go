@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"slices"
+	"strconv"
 	"testing"
 	"time"
 
@@ -33,8 +34,31 @@ func (h *streamHistory) served(from, to time.Duration) (times []time.Duration) {
 	return times
 }
 
+// servedShare returns the served requests as a part of the capacity. It can exceed 1 while their cleanup is outstanding.
 func (h *streamHistory) servedShare(from, to time.Duration) float64 {
 	return float64(len(h.served(from, to))) / (to - from).Seconds() / h.capacity()
+}
+
+// usefulShare returns the part of the time between from and to that the server spent on the scripts that successful
+// requests need. Each script counts when it ran. Retries, undos and the cleanup of failed requests don't count.
+func (h *streamHistory) usefulShare(from, to time.Duration) float64 {
+	own, _ := h.scripts()
+	var useful time.Duration
+	for i, v := range h.visits {
+		if v.err != nil {
+			continue
+		}
+		ran := []time.Duration{v.returned, v.released}[:own]
+		if at, ok := h.cleanedUp[strconv.Itoa(i)]; ok {
+			ran = append(ran, at)
+		}
+		for _, at := range ran {
+			if at >= from && at < to {
+				useful += h.scriptTime
+			}
+		}
+	}
+	return float64(useful) / float64(to-from)
 }
 
 func (h *streamHistory) median(from, to time.Duration) time.Duration {
@@ -43,14 +67,23 @@ func (h *streamHistory) median(from, to time.Duration) time.Duration {
 	return times[len(times)/2]
 }
 
+// longestWait returns how long a request with Wait may take; see holdfast.Wait. A semaphore or limiter also waits for
+// the reply to a command that was admitted in time. That command may first wait for the reply to an earlier batch.
+func (h *streamHistory) longestWait(v *visit) time.Duration {
+	const firstAttempt = 500 * ms
+	if h.kind.family == locks {
+		return firstAttempt
+	}
+	return firstAttempt + 2*h.replies.slowest(h.start.Add(v.arrived+firstAttempt), h.start.Add(v.returned+settlingTime))
+}
+
 // checkVisit checks what holds for a request under any load.
 func (h *streamHistory) checkVisit(v *visit) error {
-	const longestWait = 500 * ms // see holdfast.Wait; permits also allow four round trips, which an overload lengthens
 	switch {
 	case v.releaseErr != nil:
 		return fmt.Errorf("its release failed: %w", v.releaseErr)
-	case h.kind.family == locks && v.wait > 0 && v.returned-v.arrived > longestWait:
-		return fmt.Errorf("its wait took %v", v.returned-v.arrived)
+	case v.wait > 0 && v.returned-v.arrived > h.longestWait(v):
+		return fmt.Errorf("its wait took %v, more than %v", v.returned-v.arrived, h.longestWait(v))
 	case errors.Is(v.err, holdfast.ErrNotAcquired):
 		return fmt.Errorf("a free name was reported as busy: %w", v.err)
 	case v.deadline > 0 && errors.Is(v.err, context.DeadlineExceeded), v.wait > 0 && errors.Is(v.err, holdfast.ErrUnavailable):
@@ -78,12 +111,30 @@ func (h *streamHistory) check() error {
 			return fmt.Errorf("the server had room for the request at %v: %w", v.arrived, v.err)
 		}
 	}
+	if h.load > 1 {
+		return h.checkOverload()
+	}
+	return nil
+}
+
+// checkOverload checks that the server's capacity is used. Neither share suffices alone: deferred cleanup inflates
+// servedShare, and a server that runs only cleanup has a full usefulShare.
+func (h *streamHistory) checkOverload() error {
 	from := leadIn + settlingTime
 	if h.stall+h.newRoundTrip > 0 {
 		from = h.eventAt() + h.stall + recoveryTime
 	}
-	if share := h.servedShare(from, h.loadEnd()); h.load > 1 && share < 0.8 {
+	if share := h.servedShare(from, h.loadEnd()); share < 0.8 {
 		return fmt.Errorf("from %v on, %.0f %% of the capacity was served", from, 100*share)
+	}
+	switch own, cleanup := h.scripts(); {
+	case h.load*float64(own) <= float64(own+cleanup): // the overload begins only with the cleanup
+		from = max(from, leadIn+cleanupDelay+settlingTime)
+	case cleanup > 0:
+		from = max(from, leadIn+cleanupDelay) // until then a part of the load is missing
+	}
+	if share := h.usefulShare(from, h.loadEnd()); share < 0.8 {
+		return fmt.Errorf("from %v on, %.0f %% of the server's time was useful", from, 100*share)
 	}
 	return nil
 }
@@ -144,4 +195,12 @@ func TestOverloadedServerServesItsCapacity(t *testing.T) {
 		s.clients, s.scriptTime, s.load, s.length = clients, slowScript, 2, 4*time.Second
 		requireStream(t, s)
 	}
+}
+
+// The first replies of a sudden overload take half a second, which must not be taken for a slow link.
+func TestWaitForPermitsEndsWhileItsCommandIsHeldBack(t *testing.T) {
+	s := steady(t, 0, 5*ms)
+	s.kind, s.limits = kindNamed(t, "expirable"), mixedLimits
+	s.scriptTime, s.load, s.length = slowScript, 3, 5*time.Second
+	requireStream(t, s)
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
+	"github.com/holdfast-go/holdfast/integration/simulation/server"
 )
 
 const (
@@ -25,6 +26,8 @@ const (
 	slowScript       = 500 * time.Microsecond
 	streamLease      = 6 * time.Second
 	streamAckTimeout = 500 * ms
+	// cleanupDelay is how long after its last command the record of a semaphore, limiter or quota is deleted.
+	cleanupDelay = 3500 * ms
 )
 
 // stream is a workload with a new name for each request, on a server of finite speed. Requests arrive at random.
@@ -67,7 +70,11 @@ func drawStream(seed uint64, k kind) stream {
 		load:       pick(d, 0.3, 0.7, 1.2, 2, 2, 3),
 		limits:     pick(d, []limit{usualLimit}, mixedLimits),
 	}
-	if s.clients > 20 { // every client has a request in flight, and the server must get through those well within a deadline
+	if k.family != locks {
+		s.length = 2 * cleanupDelay
+	}
+	// With one call in flight each, so many clients miss a few deadlines during the cleanup after the overload; see docs/load.md.
+	if k.family == limiters && s.clients > 20 && s.load > 2 {
 		s.scriptTime /= 2
 	}
 	switch d.IntN(4) {
@@ -79,13 +86,22 @@ func drawStream(seed uint64, k kind) stream {
 	return s
 }
 
-// capacity returns how many requests per second the server can serve.
-func (s *stream) capacity() float64 {
-	scripts := 2.0 // an acquire, and a release or the deletion of the command's record
-	if s.kind.family == semaphores {
-		scripts = 3 // both
+// scripts returns how many scripts a request needs while its caller waits, and how many after cleanupDelay.
+func (s *stream) scripts() (own, cleanup int) {
+	switch s.kind.family {
+	case locks:
+		return 2, 0
+	case semaphores:
+		return 2, 1
+	default:
+		return 1, 1
 	}
-	return 1 / (scripts * s.scriptTime.Seconds())
+}
+
+// capacity returns how many requests per second the server can serve in the long run.
+func (s *stream) capacity() float64 {
+	own, cleanup := s.scripts()
+	return 1 / (float64(own+cleanup) * s.scriptTime.Seconds())
 }
 
 func (s *stream) eventAt() time.Duration { return leadIn + s.length/2 }
@@ -108,13 +124,16 @@ type visit struct {
 // streamHistory is what the callers of a stream observed.
 type streamHistory struct {
 	stream
-	visits      []*visit
-	lost        error // why a hold ended that a client kept throughout
-	connections int   // that the first client opened
+	start       time.Time
+	visits      []*visit // the index of each is its name
+	replies     replyTimes
+	cleanedUp   map[string]time.Duration // when the record of a name was deleted
+	lost        error                    // why a hold ended that a client kept throughout
+	connections int                      // that the first client opened
 }
 
 func runStream(t *testing.T, w stream) *streamHistory {
-	h := &streamHistory{stream: w}
+	h := &streamHistory{stream: w, cleanedUp: make(map[string]time.Duration)}
 	bubble.Play(t, func(s *bubble.Scene) {
 		s.Servers[0].SetScriptTime(w.scriptTime)
 		opts := []holdfast.Option{holdfast.WithLease(streamLease)}
@@ -125,7 +144,9 @@ func runStream(t *testing.T, w stream) *streamHistory {
 		clients, kept := make([]*holdfast.Client, w.clients), make([]*holdfast.Hold, w.clients)
 		for i := range clients {
 			// The read timeout is that of holdfast.Open.
-			clients[i] = s.Client(s.Dial(0, w.roundTrip, func(o *redis.Options) { o.ReadTimeout = 1500 * ms }), opts...)
+			rdb := s.Dial(0, w.roundTrip, func(o *redis.Options) { o.ReadTimeout = 1500 * ms })
+			rdb.AddHook(&h.replies)
+			clients[i] = s.Client(rdb, opts...)
 			var err error
 			kept[i], err = clients[i].Lock(fmt.Sprint("kept-", i)).Lock(s.Ctx)
 			require.NoError(s, err)
@@ -138,6 +159,8 @@ func runStream(t *testing.T, w stream) *streamHistory {
 				}
 			}
 		})
+		h.start = time.Now()
+		h.recordCleanups(s.Servers[0])
 		h.offer(s.Ctx, clients)
 		for _, hold := range kept {
 			if cause := context.Cause(hold.Context()); cause != nil {
@@ -149,20 +172,32 @@ func runStream(t *testing.T, w stream) *streamHistory {
 	return h
 }
 
+// recordCleanups fills cleanedUp from now on.
+func (h *streamHistory) recordCleanups(srv *server.Server) {
+	srv.AfterCommand(func(command []string) {
+		const words = 5 // EVALSHA, the hash, 1, the record's key and a sequence number
+		if len(command) == words && strings.HasPrefix(server.Describe(command), "forget") {
+			_, tagged, _ := strings.Cut(command[3], "{")
+			name, _, _ := strings.Cut(tagged, "}")
+			h.cleanedUp[name] = time.Since(h.start)
+		}
+	})
+}
+
 // offer makes the requests, and blocks until all have ended.
 func (h *streamHistory) offer(ctx context.Context, clients []*holdfast.Client) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx)) // without a deadline
 	defer time.AfterFunc(h.loadEnd()+30*time.Second, cancel).Stop()
 	defer cancel()
-	d, start := dice{rand.New(rand.NewPCG(h.seed, 2))}, time.Now()
+	d := dice{rand.New(rand.NewPCG(h.seed, 2))}
 	var requests sync.WaitGroup
-	for at := time.Duration(0); at < h.loadEnd()+leadOut; at = time.Since(start) {
+	for at := time.Duration(0); at < h.loadEnd()+leadOut; at = time.Since(h.start) {
 		v := &visit{limit: pick(d, h.limits...), arrived: at}
 		p := h.kind.open(pick(d, clients...), strconv.Itoa(len(h.visits)), 1, time.Second)
 		if h.visits = append(h.visits, v); h.kind.name == "quota" { // it has no Wait
 			v.limit = limit{deadline: max(v.deadline, 2*v.wait)}
 		}
-		requests.Go(func() { v.run(ctx, p, start) })
+		requests.Go(func() { v.run(ctx, p, h.start) })
 		time.Sleep(time.Duration(d.ExpFloat64() / h.rateAt(at) * float64(time.Second)))
 	}
 	requests.Wait()
@@ -190,9 +225,9 @@ func (h *streamHistory) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s, %d clients, replicated %v, %v away, load %.2f, %d limits; at %v: stall %v, new round trip %v\n",
 		h.kind.name, h.clients, h.replicated, h.roundTrip, h.load, len(h.limits), h.eventAt(), h.stall, h.newRoundTrip)
-	b.WriteString("served, in % of the capacity / median time in ms:")
+	b.WriteString("served, in % of the capacity / useful time of the server, in % / median time in ms:")
 	for at := time.Duration(0); at < h.loadEnd()+leadOut; at += step {
-		fmt.Fprintf(&b, " %.0f/%d", 100*h.servedShare(at, at+step), h.median(at, at+step).Milliseconds())
+		fmt.Fprintf(&b, " %.0f/%.0f/%d", 100*h.servedShare(at, at+step), 100*h.usefulShare(at, at+step), h.median(at, at+step).Milliseconds())
 	}
 	return b.String() + "\n"
 }
