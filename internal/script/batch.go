@@ -14,8 +14,6 @@ const (
 	maxUnspaced = 2
 	// maxBatches is how many batches of a class are in flight. They leave that part of a round trip apart.
 	maxBatches = 8
-	// minSpacing is for a server that is very near. More and smaller batches would cost it more time than they save.
-	minSpacing = 250 * time.Microsecond
 	// firstRoundTrip is assumed until a batch has returned.
 	firstRoundTrip = 8 * time.Millisecond
 	// stuckTime is how long the batches in flight may be overdue before one more leaves, in case their connections are dead.
@@ -125,7 +123,7 @@ func (s *server) slots() int { return min(maxBatches, s.pools.total) }
 func (s *server) maxBatchSize() int { return maxInFlight / s.slots() }
 
 func (s *server) spacingLocked(c class) time.Duration {
-	return max(cmp.Or(s.batches.byClass[c].roundTrip, firstRoundTrip)/time.Duration(s.slots()), minSpacing)
+	return cmp.Or(s.batches.byClass[c].roundTrip, firstRoundTrip) / time.Duration(s.slots())
 }
 
 // dispatchLocked lets the waiting batches leave that are due: the urgent ones first, and then the oldest.
