@@ -151,7 +151,7 @@ func (s *server) batchSizeLocked(c *classState) int {
 	case s.isClosed():
 		return s.maxBatchSize()
 	case w.mode != open: // if one batch took the whole window, the server would be idle while that travels
-		const parts = 3
+		const parts = 5
 		return min(s.batches.size, max(w.limit, len(c.waiting))/parts+1)
 	}
 	return s.batches.size
@@ -179,7 +179,7 @@ func (s *server) mayLeaveLocked(now time.Time, b *batch) bool {
 	case b.isUrgent, c.spaced < maxUnspaced:
 	case c.spaced >= maxBatches:
 		pause = c.roundTrip + stuckTime
-	case len(c.waiting) < s.batchSizeLocked(c):
+	case len(c.waiting) < s.batchSizeLocked(c), s.admission.window.mode != open: // a bunch would use up the window
 		pause = s.spacingLocked(b.class)
 	}
 	if dueAt := c.sentAt.Add(pause); now.Before(dueAt) {

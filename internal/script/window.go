@@ -91,8 +91,11 @@ func (w *window) isPrompt(latency time.Duration) bool {
 
 // isSlow reports whether a reply waited in the server for too long.
 func (w *window) isSlow(latency time.Duration) bool {
-	return !w.isPrompt(latency) && latency > w.idle+w.allowance()
+	return !w.isPrompt(latency) && latency > w.target()
 }
+
+// target returns the latency that a paced window aims at.
+func (w *window) target() time.Duration { return max(w.idle, w.distance) + w.allowance() }
 
 // isFeasible reports whether a caller with this budget can be served at all.
 func (w *window) isFeasible(budget time.Duration) bool {
@@ -190,7 +193,7 @@ func (w *window) endRound(now time.Time) {
 		if w.distance > min(budget, maxLatency)/4 {
 			w.distance = 0
 		}
-		w.shrink(now, usual, max(w.idle+w.allowance(), w.distance, usual.latency/2))
+		w.shrink(now, usual, max(w.target(), usual.latency/2))
 	}
 }
 
