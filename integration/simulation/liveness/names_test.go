@@ -42,23 +42,22 @@ func (h *streamHistory) servedShare(from, to time.Duration) float64 {
 // usefulShare returns the part of the time between from and to that the server spent on the scripts that successful
 // requests need. Each script counts when it ran. Retries, undos and the cleanup of failed requests don't count.
 func (h *streamHistory) usefulShare(from, to time.Duration) float64 {
-	own, _ := h.scripts()
-	var useful time.Duration
+	own, cleanup := h.scripts()
+	var useful float64
 	for i, v := range h.visits {
 		if v.err != nil {
 			continue
 		}
-		ran := []time.Duration{v.returned, v.released}[:own]
-		if at, ok := h.cleanedUp[strconv.Itoa(i)]; ok {
-			ran = append(ran, at)
-		}
-		for _, at := range ran {
+		for _, at := range []time.Duration{v.returned, v.released}[:int(own)] {
 			if at >= from && at < to {
-				useful += h.scriptTime
+				useful++
 			}
 		}
+		if at, ok := h.cleanedUp[strconv.Itoa(i)]; ok && at >= from && at < to {
+			useful += cleanup
+		}
 	}
-	return float64(useful) / float64(to-from)
+	return useful * float64(h.scriptTime) / float64(to-from)
 }
 
 func (h *streamHistory) median(from, to time.Duration) time.Duration {
@@ -128,7 +127,7 @@ func (h *streamHistory) checkOverload() error {
 		return fmt.Errorf("from %v on, %.0f %% of the capacity was served", from, 100*share)
 	}
 	switch own, cleanup := h.scripts(); {
-	case h.load*float64(own) <= float64(own+cleanup): // the overload begins only with the cleanup
+	case h.load*own <= own+cleanup: // the overload begins only with the cleanup
 		from = max(from, leadIn+cleanupDelay+settlingTime)
 	case cleanup > 0:
 		from = max(from, leadIn+cleanupDelay) // until then a part of the load is missing

@@ -73,35 +73,34 @@ func drawStream(seed uint64, k kind) stream {
 	if k.family != locks {
 		s.length = 2 * cleanupDelay
 	}
-	// With one call in flight each, so many clients miss a few deadlines during the cleanup after the overload; see docs/load.md.
-	if k.family == limiters && s.clients > 20 && s.load > 2 {
-		s.scriptTime /= 2
-	}
 	switch d.IntN(4) {
 	case 0:
 		s.stall, s.length = pick(d, 100*ms, 300*ms, time.Second), 7*time.Second
 	case 1:
 		s.newRoundTrip, s.length = pick(d, ms, 10*ms, 40*ms), 7*time.Second
 	}
+	if k.family != locks && s.load > 1 && s.load < 2 { // the server's queue grows for seconds before callers fail
+		s.length = 3 * cleanupDelay
+	}
 	return s
 }
 
-// scripts returns how many scripts a request needs while its caller waits, and how many after cleanupDelay.
-func (s *stream) scripts() (own, cleanup int) {
+// scripts returns the server's time that a request needs, in scripts: while its caller waits, and after cleanupDelay.
+func (s *stream) scripts() (own, cleanup float64) {
 	switch s.kind.family {
 	case locks:
 		return 2, 0
 	case semaphores:
-		return 2, 1
+		return 2, server.CleanupCost
 	default:
-		return 1, 1
+		return 1, server.CleanupCost
 	}
 }
 
 // capacity returns how many requests per second the server can serve in the long run.
 func (s *stream) capacity() float64 {
 	own, cleanup := s.scripts()
-	return 1 / (float64(own+cleanup) * s.scriptTime.Seconds())
+	return 1 / ((own + cleanup) * s.scriptTime.Seconds())
 }
 
 func (s *stream) eventAt() time.Duration { return leadIn + s.length/2 }
