@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"log/slog"
 	"sync"
 	"time"
 
@@ -70,6 +71,7 @@ type Client struct {
 	services *core.Services
 	owned    redis.UniversalClient // closed by Close; nil if the caller owns the go-redis client
 	server   string                // see Location
+	logger   *slog.Logger          // see Logger
 
 	flights ensure.Flights
 	results result.Watches
@@ -193,12 +195,18 @@ func newClient(rdb, owned redis.UniversalClient, set settings) *Client {
 	s.Reports = set.newReporter()
 	c := &Client{services: s, owned: owned, stopAcquiring: sync.OnceFunc(func() { close(closing) })}
 	c.byName = NamedLocks{client: c}
+	if set.hasLogger {
+		c.logger = s.Log
+	}
 	return c
 }
 
 // ID returns the client ID, which is the client's label (see [WithLabel]), a slash and a UUID. Every holder ID
 // that this client stores in Redis begins with it.
 func (c *Client) ID() string { return c.services.ClientID }
+
+// Logger returns a logger that writes to that of [WithLogger] in the same way as the client, or nil without that option.
+func (c *Client) Logger() *slog.Logger { return c.logger }
 
 // Lock returns the reentrant lock with the given name. It is compatible with Redisson's RLock.
 func (c *Client) Lock(name string, opts ...rlock.LockOption) *rlock.Lock {

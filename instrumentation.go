@@ -3,7 +3,9 @@ package holdfast
 import (
 	"context"
 
+	"github.com/holdfast-go/holdfast/inspect"
 	"github.com/holdfast-go/holdfast/internal/core"
+	"github.com/holdfast-go/holdfast/internal/hold"
 )
 
 // Instrumentation is a set of hooks for a metrics or tracing library. Any of them may be nil. The rules of
@@ -21,14 +23,23 @@ type Instrumentation struct {
 	// from the Subject's, and from which Hold.Context or Permit.Context will derive. end is called once, with the
 	// [Released] or [HoldLost] event.
 	Hold func(Subject) (ctx context.Context, end func(Event))
+
+	// Job is called when [Client.RunJob] starts, and its result when that call returns. status returns what this process
+	// knows about the job, which can be half a lease old. It doesn't block, and may be called concurrently. With this
+	// hook, each process reads the job's record and lock twice per lease while the job runs.
+	Job func(about Subject, status func() inspect.Job) (end func())
 }
 
 // WithInstrumentation adds hooks to the client. Unlike [WithObserver], it can be given several times. Module
 // holdfastotel has the hooks for OpenTelemetry.
 func WithInstrumentation(in Instrumentation) Option {
-	return validOption(func(s *settings) {
-		s.svc.Instruments = append(s.svc.Instruments, core.Instrumentation{Observe: in.Observe, Wait: in.Wait, Hold: in.Hold})
-	})
+	hooks := core.Instrumentation{Observe: in.Observe, Wait: in.Wait, Hold: in.Hold}
+	if in.Job != nil {
+		hooks.Job = func(about Subject, status func() hold.JobStatus) func() {
+			return in.Job(about, func() inspect.Job { return inspect.Job(status()) })
+		}
+	}
+	return validOption(func(s *settings) { s.svc.Instruments = append(s.svc.Instruments, hooks) })
 }
 
 // combineObservers makes the client's observer call those of all instrumentations too.

@@ -18,7 +18,8 @@ type Job struct {
 	// Func does the work for one due time.
 	Func func(ctx context.Context, due time.Time) error
 	// AtMost is how long a run may take. Then its context is canceled with the cause [ErrHeldTooLong], and it counts as
-	// failed. A second later the lock is released, even if Func is still running. 0 means no limit.
+	// failed. Within a second the hold and the holds nested in it end with [HoldLost], even if Func is still running.
+	// If Func returns nil later, while RunJob still runs, no further retry starts. 0 means no limit.
 	AtMost time.Duration
 	// StartWithin is how long after its due time a run or a retry may start. 0 means no limit.
 	StartWithin time.Duration
@@ -31,7 +32,8 @@ type Job struct {
 //
 // Each due time is run under the lock with the given name until one run returns nil. The server's clock decides what is due.
 //
-//   - If the process stops or dies, another one takes over: at once, or when the lease expires.
+//   - If the process stops or dies, another one takes over: at once, or when the lease expires. From the second death
+//     in a row, a death counts as a failed run.
 //   - A run that returns an error or panics is retried after 1 s, doubling to 5 minutes, until the next due time replaces it.
 //   - Of the due times that pass during a run or an outage, the latest is run afterwards.
 //   - A job that Redis has never seen, or has forgotten, begins with its next due time.
@@ -40,11 +42,14 @@ type Job struct {
 // unless its work is done. A run is repeated if its process dies or loses the lock before the success is recorded.
 // Shutdown waits for a run only for the command timeout. To give it longer, cancel ctx and wait for RunJob first.
 //
+// [Client.Inspect] shows the last success, the next due time, and whether the job is failing or overdue.
+//
 // RunJob keeps retrying while Redis is unavailable. Errors:
 //
 //   - [ErrInvalid] if the name or the job is invalid, or Next has no further times.
 //   - [ErrDenied] if Redis rejects it from the start.
 //   - [ErrClosed], or the context's error.
 func (c *Client) RunJob(ctx context.Context, name string, j Job) error {
-	return errs.NotDone(job.Run(ctx, rlock.PlainLock(c.services, name), job.Job(j), hold.CallSiteAt(1)))
+	site := hold.CallSiteOutside("github.com/holdfast-go/holdfast/schedule.Run", 1)
+	return errs.NotDone(job.Run(ctx, rlock.PlainLock(c.services, name), job.Job(j), site))
 }

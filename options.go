@@ -44,6 +44,7 @@ type settings struct {
 	replicas script.Replicas
 	label    string
 
+	hasLogger      bool
 	withoutReports bool
 	breakDeadlocks bool
 }
@@ -345,7 +346,7 @@ func WithLogger(log *slog.Logger) Option {
 	if log == nil {
 		return invalidOption("WithLogger(nil): omit the option instead")
 	}
-	return validOption(func(s *settings) { s.svc.Log = log })
+	return validOption(func(s *settings) { s.svc.Log, s.hasLogger = log, true })
 }
 
 // RedisLogger returns an adapter that makes go-redis write its messages to log as warnings, instead of to stderr:

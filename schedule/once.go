@@ -26,6 +26,7 @@ import (
 // If job could not run, the function returns:
 //   - holdfast.ErrUnavailable if Redis didn't reply within the command timeout (3 s by default,
 //     see holdfast.WithCommandTimeout).
+//   - holdfast.ErrReentry if ctx derives from a hold of the same name, as inside [Run]. Call job directly there.
 //   - Any other error of rlock.Locker.TryLock.
 //
 // Errors are also logged, except for the job's own and the caller's cancellation.

@@ -41,5 +41,6 @@ func StartWithin(d time.Duration) Option { return func(r *runner) { r.startWithi
 func RunAnyway() Option { return func(r *runner) { r.runAnyway, r.notForRun = true, "RunAnyway" } }
 
 // LogTo sets the logger. It reports jobs that failed under [Run], were skipped or ran without a lock,
-// and locks that were lost while a job ran. By default, or if log is nil, slog.Default() is used.
+// and locks that were lost while a job ran. By default, or if log is nil, Run uses the logger of
+// holdfast.WithLogger if the client has one. Everything else uses slog.Default().
 func LogTo(log *slog.Logger) Option { return func(r *runner) { r.log = log } }

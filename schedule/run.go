@@ -1,6 +1,7 @@
 package schedule
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -38,6 +39,7 @@ func Run(ctx context.Context, client *holdfast.Client, name, expression string,
 	if client == nil {
 		return fmt.Errorf("%w: job %q: the client is nil", holdfast.ErrInvalid, name)
 	}
+	r.log = cmp.Or(r.log, client.Logger())
 	next, err := parse(strings.Clone(expression)) // due times keep the name of its time zone
 	if err != nil {
 		return fmt.Errorf("%w: job %q: expression %q: %w", holdfast.ErrInvalid, name, expression, err)

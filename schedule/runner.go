@@ -43,10 +43,18 @@ func (r *runner) lock(ctx context.Context, name string) (hold *rlock.Hold, err e
 		return nil, err
 	}
 	// Without NonReentrant, two runs whose contexts have the same explicit owner could overlap.
-	hold, err = r.client.Lock(name, rlock.NonReentrant()).TryLock(ctx, holdfast.AtLeast(r.atLeast), holdfast.AtMost(r.atMost))
+	lock, limits := r.client.Lock(name, rlock.NonReentrant()), []rlock.Option{holdfast.AtLeast(r.atLeast), holdfast.AtMost(r.atMost)}
+	if hold, err = lock.TryLock(ctx, limits...); errors.Is(err, holdfast.ErrReentry) {
+		// A new owner finds the lock busy if such a run holds it, and would re-enter it only if ctx derives from the hold.
+		hold, err = lock.TryLock(holdfast.WithInnerOwner(ctx), limits...)
+	}
 	switch {
 	case err == nil:
 		return hold, nil
+	case errors.Is(err, holdfast.ErrReentry):
+		err = fmt.Errorf("schedule: job %q is called under its own lock, as inside Run; call its function directly: %w", name, err)
+		r.logger().Error("schedule: a job was skipped: its caller holds its lock", "name", name, "cause", err)
+		return nil, err
 	case isBusy(err), errors.Is(ctx.Err(), context.Canceled):
 		r.warnTooOften(name, err)
 		return nil, err
@@ -68,9 +76,7 @@ func (r *runner) warnTooOften(name string, err error) {
 }
 
 // isBusy reports whether err means that the job is running or ran recently.
-func isBusy(err error) bool {
-	return errors.Is(err, holdfast.ErrNotAcquired) || errors.Is(err, holdfast.ErrReentry)
-}
+func isBusy(err error) bool { return errors.Is(err, holdfast.ErrNotAcquired) }
 
 // isRedisFailure reports whether Redis caused err, as opposed to an invalid option or a closed client.
 func isRedisFailure(err error) bool {

@@ -3,6 +3,7 @@ package core
 import (
 	"context"
 	"runtime/debug"
+	"slices"
 
 	"github.com/holdfast-go/holdfast/internal/hold"
 )
@@ -12,6 +13,7 @@ type Instrumentation struct {
 	Observe func(hold.Event)
 	Wait    func(hold.Subject) (end func(blocker string, err error))
 	Hold    func(hold.Subject) (ctx context.Context, end func(hold.Event))
+	Job     func(about hold.Subject, status func() hold.JobStatus) (end func())
 }
 
 // guard calls f, which runs a hook of the user's. A panic would otherwise end a process that holds locks.
@@ -45,6 +47,28 @@ func (s *Services) beginWait(about hold.Subject) (end func(blocker string, err e
 		for _, end := range ends {
 			if end != nil {
 				s.guard(about, func() { end(blocker, err) })
+			}
+		}
+	}
+}
+
+// WatchesJobs reports whether there is a Job hook.
+func (s *Services) WatchesJobs() bool {
+	return slices.ContainsFunc(s.Instruments, func(in Instrumentation) bool { return in.Job != nil })
+}
+
+// BeginJob calls the Job hooks, and returns a function that ends them.
+func (s *Services) BeginJob(about hold.Subject, status func() hold.JobStatus) (end func()) {
+	var ends []func()
+	for _, in := range s.Instruments {
+		if in.Job != nil {
+			s.guard(about, func() { ends = append(ends, in.Job(about, status)) })
+		}
+	}
+	return func() {
+		for _, end := range ends {
+			if end != nil {
+				s.guard(about, end)
 			}
 		}
 	}

@@ -20,6 +20,15 @@ func CallSiteAt(depth int) CallSite {
 	return CallSite(pc[0])
 }
 
+// CallSiteOutside is CallSiteAt, but one frame further up if that frame is of the function with the given full name.
+func CallSiteOutside(function string, depth int) CallSite {
+	site := CallSiteAt(depth + 1)
+	if f, _ := runtime.CallersFrames([]uintptr{uintptr(site)}).Next(); f.Function == function {
+		return CallSiteAt(depth + 2)
+	}
+	return site
+}
+
 // AddTo returns opts plus an option that sets the call site to c, unless one is already set. Everything that
 // acquires a lock on the user's behalf calls it: Do, Guard, Resume and the composite locks.
 func (c CallSite) AddTo(opts []Option) []Option {

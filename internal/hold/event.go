@@ -88,3 +88,6 @@ type RenewalFailed struct {
 	// Until is how long the renewal is retried. If it hasn't succeeded by then, the hold is lost.
 	Until time.Time
 }
+
+// JobStatus has the fields of inspect.Job, which documents them.
+type JobStatus struct{ LastSuccess, NextDue, FailingSince, OverdueSince time.Time }

@@ -3,6 +3,14 @@
 // Every process reads the record and the server's time, and makes a plan. If there is something to do, it waits for the
 // lock, and plans again. So whoever finds a job due stands by until its run is recorded, and takes over if it isn't.
 // Between due times a process only sleeps.
+//
+// A run is recorded before it starts, and again with its outcome. A holder that finds a run without an outcome knows
+// that its process has died or lost the lock.
+//
+//	record.go, store.go     the record and its transitions; the scripts
+//	plan.go, step.go        what to do next; doing it under the lock
+//	run.go, call.go         one run and its outcome; the call of the user's function
+//	status.go, monitor.go   what Inspect shows; what metrics show
 package job
 
 import (
@@ -11,12 +19,13 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"sync/atomic"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/lock"
-	"github.com/holdfast-go/holdfast/internal/owner"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
 )
@@ -26,11 +35,6 @@ const (
 	redisRetry = time.Second
 	// failuresPerError is how many failures in a row are worth an error in the log. They take five minutes or more.
 	failuresPerError = 300
-	// longestSleep limits the harm of a clock that jumps, or that stops while the machine is suspended.
-	longestSleep = time.Hour
-	// earlyShare is the part of a long sleep by which it ends early. That covers the drift of clocks, and restores a
-	// record that Redis has lost while there is still time.
-	earlyShare = 100
 )
 
 // Job has the fields of holdfast.Job, which documents them.
@@ -45,11 +49,14 @@ type Job struct {
 // process is one call of Run.
 type process struct {
 	Job
+	svc  *core.Services
 	lock *lock.Lock
 	site hold.CallSite
 
-	awaited     time.Time // the due time that it last slept for
-	lastSuccess time.Time // the due time of its last successful run, which may be unrecorded
+	awaited    time.Time // the first unfinished due time of the last record that it read
+	lastRunner string    // the holder ID of its last run
+	success    lastSuccess
+	latest     atomic.Pointer[view] // see status
 }
 
 // Run takes part in running a job until ctx ends. Client.RunJob documents it.
@@ -64,7 +71,11 @@ func Run(ctx context.Context, l *lock.Lock, job Job, site hold.CallSite) error {
 		return obj.Invalid("run", "AtMost and StartWithin must not be negative; 0 means no limit")
 	}
 	job.Logger = cmp.Or(job.Logger, obj.Svc.Log).With("name", l.Name())
-	p := &process{Job: job, lock: l, site: site}
+	p := &process{Job: job, svc: obj.Svc, lock: l, site: site, success: lastSuccess{changed: make(chan struct{}, 1)}}
+	if now := time.Now(); p.svc.WatchesJobs() {
+		p.latest.Store(&view{record: record{next: job.Next(now)}, at: now, readAt: now})
+		defer p.svc.BeginJob(hold.Subject{Name: l.Name(), Kind: "lock", Permits: 1, Election: true, Context: ctx}, p.status)()
+	}
 	for hasWorked, failures := false, 0; ; {
 		delay, err := p.step(ctx)
 		switch {
@@ -79,6 +90,7 @@ func Run(ctx context.Context, l *lock.Lock, job Job, site hold.CallSite) error {
 		}
 		select {
 		case <-time.After(delay):
+		case <-p.success.changed:
 		case <-ctx.Done():
 		case <-obj.Svc.Waits.Closed:
 		}
@@ -98,86 +110,4 @@ func (p *process) logRetry(failures int, err error) {
 	} else if failures%failuresPerError == 0 {
 		p.Logger.Error("holdfast: a job still waits for Redis, and can't run", "cause", err)
 	}
-}
-
-// step does what is due, and returns the delay before the next step.
-func (p *process) step(ctx context.Context) (time.Duration, error) {
-	s, err := p.look(ctx, "")
-	if err != nil || s.action == sleep {
-		return p.delay(s), err
-	}
-	// A new owner keeps the calls of one client apart.
-	h, err := p.lock.Lock(owner.WithInner(ctx, owner.NewInternal()), p.site, hold.As(hold.Standing))
-	if err != nil {
-		return 0, err
-	}
-	defer p.lock.Object().Svc.ReleaseOrLog(ctx, h)
-	if s, err = p.look(ctx, h.Owner()); err != nil || s.action == sleep {
-		return p.delay(s), err
-	}
-	if s.action == register {
-		return 0, p.register(h, s)
-	}
-	p.run(h, s)
-	return 0, nil
-}
-
-// state is a record, and the plan that follows from it.
-type state struct {
-	plan
-	record record
-	now    time.Time // the server's time of the read
-	readAt time.Time // this machine's
-}
-
-// look reads the record, and makes a plan. holder is as for read.
-func (p *process) look(ctx context.Context, holder string) (state, error) {
-	r, now, err := read(ctx, p.lock.Object(), holder)
-	if err != nil {
-		return state{}, err
-	}
-	if next := p.Next(now); !next.After(now) || !p.Next(next).After(next) {
-		return state{}, p.lock.Object().Invalid("run", "the schedule has no two due times after %v", now.UTC())
-	}
-	s := state{schedule(p.Next).plan(r, now), r, now, time.Now()}
-	if s.action == sleep {
-		p.awaited = p.Next(now)
-	}
-	if r.succeeded.After(now.Add(longestSleep)) {
-		p.Logger.Error("holdfast: a job has succeeded for a time in the future, and won't run before it; check the server's clock, then delete the record",
-			"due", r.succeeded, "record", recordKey(p.lock.Object()))
-	}
-	return s, nil
-}
-
-// delay returns how long to sleep on the way to the planned time.
-func (p *process) delay(s state) time.Duration {
-	d := s.at.Sub(s.now) - time.Since(s.readAt)
-	if d > 10*time.Second {
-		d -= d / earlyShare
-	}
-	return min(d, longestSleep)
-}
-
-// register records the next due time of a job that is new, or whose schedule has changed.
-func (p *process) register(h hold.Impl, s state) error {
-	r := s.record
-	if !r.exists() {
-		r.succeeded = time.Unix(0, 0)
-		if !p.awaited.IsZero() && !p.awaited.After(s.now) {
-			p.Logger.Error("holdfast: Redis has lost the record of a job, so its last due time may not have run", "due", p.awaited)
-		}
-	}
-	r.earliest, r.backoff = s.at, 0
-	return p.write(h, s, r)
-}
-
-// keptAfter is how long a record outlasts the second-next due time.
-const keptAfter = 7 * 24 * time.Hour
-
-// write stores the record that follows s, even if the hold's context has ended.
-func (p *process) write(h hold.Impl, s state, r record) error {
-	now := s.now.Add(time.Since(s.readAt))
-	keep := max(p.Next(p.Next(now)).Sub(now), 0) + keptAfter
-	return write(context.WithoutCancel(h.Context()), p.lock.Object(), h, r, keep)
 }

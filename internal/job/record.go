@@ -1,88 +1,121 @@
 package job
 
 import (
-	"context"
-	"embed"
+	"cmp"
 	"fmt"
+	"strings"
 	"time"
-
-	"github.com/holdfast-go/holdfast/internal/errs"
-	"github.com/holdfast-go/holdfast/internal/hold"
-	"github.com/holdfast-go/holdfast/internal/keys"
-	"github.com/holdfast-go/holdfast/internal/lock"
-	"github.com/holdfast-go/holdfast/internal/object"
-	"github.com/holdfast-go/holdfast/internal/script"
-)
-
-//go:embed *.lua
-var lua embed.FS
-
-var (
-	readScript  = lock.LoadForHolder(lua, "read.lua")
-	writeScript = lock.LoadForHolder(lua, "write.lua")
 )
 
 // record is what Redis stores about a job. The zero value means that it was never seen.
+//
+// Its text is the fields in this order, separated by spaces. c9a80e6 reads the first five, and drops the others when it writes.
 type record struct {
-	writtenAt time.Time
-	version   int64
+	// stamp is the server's time from which backoff counts. If it is zero, write.lua sets it.
+	stamp   time.Time
+	version int64
 	// succeeded is the last due time that succeeded. No time up to it is due again, even if the server's clock is set back.
 	succeeded time.Time
 	// earliest is the first time that may still be run. It keeps a new schedule from making up for times before it existed.
 	earliest time.Time
 	// backoff is the delay after the failed run of earliest, or 0 if that hasn't failed.
 	backoff time.Duration
+
+	// next is the first due time that still awaits a run, and afterNext is the due time after it. Like lease, they are
+	// those of the last writer, for readers that don't know the schedule. They don't decide what is run.
+	next, afterNext time.Time
+	lease           time.Duration
+	// failingSince is the first due time that has failed or was skipped since the last success, or zero.
+	failingSince time.Time
+	// deaths is how many runs in a row have ended without an outcome.
+	deaths int
+	// runner is the holder ID under which a run of earliest has started. It is empty once that run has an outcome.
+	runner string
 }
 
 func (r record) exists() bool { return r.version > 0 }
 
-func recordKey(lock *object.Object) string { return keys.Private(lock.RedisKey(), "job") }
-
-func scriptKeys(lock *object.Object) []string {
-	return keys.WithMigrationGuard(lock.RedisKey(), recordKey(lock))
+// fields returns the text that follows the stamp and the version.
+func (r record) fields() string {
+	return fmt.Sprintf("%d %d %d %d %d %d %d %d %q", nanos(r.succeeded), nanos(r.earliest), r.backoff,
+		nanos(r.next), nanos(r.afterNext), r.lease, nanos(r.failingSince), r.deaths, r.runner)
 }
 
-// read returns the record and the server's time. holder is the caller's holder ID, or empty. Errors are those of
-// Object.ReadScript, and ErrLost if the holder doesn't hold the lock.
-func read(ctx context.Context, lock *object.Object, holder string) (record, time.Time, error) {
-	call := script.NewCall(readScript, scriptKeys(lock), holder).ReadOnly()
-	call.IsNew = holder == ""
-	reply, err := lock.ReadScript(ctx, "read the record of", time.Now().Add(lock.Svc.CommandTimeout), call)
-	if err != nil {
-		return record{}, time.Time{}, err
-	}
-	parts, _ := reply.Val.([]any)
-	if len(parts) != 2 {
-		return record{}, time.Time{}, &errs.NotHeldError{Name: lock.Name(), Reason: errs.Lost}
-	}
-	micros, _ := parts[0].(int64)
-	text, _ := parts[1].(string)
-	if text == "" {
-		return record{}, time.UnixMicro(micros), nil
-	}
+// parseRecord returns the record in a text, or false if the text is something else.
+func parseRecord(text string) (record, bool) {
 	var r record
-	var writtenAt, succeeded, earliest int64
-	if _, err := fmt.Sscan(text, &writtenAt, &r.version, &succeeded, &earliest, &r.backoff); err != nil {
-		return record{}, time.Time{}, lock.Invalid("run", "the key %s isn't the record of a job; delete it, or use another name", errs.Quote(recordKey(lock)))
+	var stamp, succeeded, earliest, next, afterNext, failingSince int64
+	in := strings.NewReader(text)
+	if _, err := fmt.Fscan(in, &stamp, &r.version, &succeeded, &earliest, &r.backoff); err != nil {
+		return record{}, false
 	}
-	r.writtenAt, r.succeeded, r.earliest = time.UnixMicro(writtenAt), time.Unix(0, succeeded), time.Unix(0, earliest)
-	return r, time.UnixMicro(micros), nil
+	r.stamp, r.succeeded, r.earliest = time.UnixMicro(stamp), timeOf(succeeded), time.Unix(0, earliest)
+	if r.backoff > 0 {
+		r.failingSince = r.earliest // or earlier
+	}
+	full := r
+	if _, err := fmt.Fscanf(in, " %d %d %d %d %d %q", &next, &afterNext, &full.lease, &failingSince, &full.deaths, &full.runner); err != nil {
+		return r, true
+	}
+	full.next, full.afterNext, full.failingSince = timeOf(next), timeOf(afterNext), timeOf(failingSince)
+	return full, true
 }
 
-// write stores r as the next version for the duration keep, and retries for the command timeout. It returns ErrNotHeld
-// if h has ended or is gone from Redis. After any other error the caller may try again.
-func write(ctx context.Context, lock *object.Object, h hold.Impl, r record, keep time.Duration) error {
-	if err := h.EndedError(); err != nil { // its holder ID may have passed to another caller of this client
-		return err
+func nanos(t time.Time) int64 {
+	if t.IsZero() {
+		return 0
 	}
-	fields := fmt.Sprint(r.succeeded.UnixNano(), r.earliest.UnixNano(), int64(r.backoff))
-	call := script.NewCall(writeScript, scriptKeys(lock), h.Owner(), r.version+1, fields, keep.Milliseconds())
-	reply := lock.Svc.Send(ctx, call.Replicated(func(val any) bool { return val == int64(1) }))
+	return t.UnixNano()
+}
+
+func timeOf(nanos int64) time.Time {
+	if nanos == 0 {
+		return time.Time{}
+	}
+	return time.Unix(0, nanos)
+}
+
+// await makes due the next time to run.
+func (r *record) await(due time.Time) { r.earliest, r.next, r.backoff, r.runner = due, due, 0, "" }
+
+// start notes the start of a run. following is the due time after due.
+func (r *record) start(due, following time.Time, holder string) {
+	if due.After(r.earliest) {
+		r.backoff = 0
+	}
+	r.earliest, r.next, r.runner = due, following, holder
+}
+
+// interrupt notes that a run has ended without an outcome, so it is due again at once.
+func (r *record) interrupt() {
+	if r.runner = ""; r.backoff == 0 {
+		r.next = r.earliest
+	}
+}
+
+// fail notes that a run has failed now.
+func (r *record) fail() {
+	r.stamp, r.backoff, r.runner = time.Time{}, retries.After(r.backoff), ""
+	r.failingSince = cmp.Or(r.failingSince, r.earliest)
+}
+
+// skip gives up the due time whose run has started.
+func (r *record) skip() {
+	r.failingSince = cmp.Or(r.failingSince, r.earliest)
+	r.await(r.next)
+}
+
+// succeed notes a success. following is the due time after due. What belongs to a later due time stays.
+func (r *record) succeed(due, following time.Time) {
+	r.succeeded = due
 	switch {
-	case reply.Err != nil:
-		return errs.Failed("write the record of", lock.Name(), reply.Err, reply.MaybeRan)
-	case reply.Int() != 1:
-		return &errs.NotHeldError{Name: lock.Name(), Reason: errs.Lost}
+	case !due.Before(r.earliest):
+		r.await(following)
+		r.failingSince, r.deaths = time.Time{}, 0
+	case r.failingSince.IsZero(), r.failingSince.After(due):
+	case r.backoff > 0, r.earliest.After(following):
+		r.failingSince = earlier(following, r.earliest)
+	default:
+		r.failingSince = time.Time{}
 	}
-	return nil
 }

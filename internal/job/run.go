@@ -1,10 +1,9 @@
 package job
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"runtime/debug"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
@@ -15,83 +14,112 @@ import (
 // retries is the delay after a failed run.
 var retries = task.Backoff{First: time.Second, Max: 5 * time.Minute}
 
-var errGoexit = errors.New("the job called runtime.Goexit")
+// flushTime is how long a takeover waits for the log, because the run that follows may end this process too.
+const flushTime = time.Second
 
-// run calls the job for a due time, and records the outcome. An interrupted run leaves the record as it is.
-func (p *process) run(h hold.Impl, s state) {
-	due, r := s.at, s.record
-	if r.backoff > 0 && due.After(r.earliest) {
-		p.Logger.Error("holdfast: a job never succeeded for a due time, and the next one replaces it", "due", r.earliest.In(due.Location()), "next", due)
-		r.backoff = 0
+var errDeaths = errors.New("its process has died or lost the lock again; check whether the job runs out of memory")
+
+// takeOver ends the run that the record shows, whose holder is gone. It reports whether that counts as a failure.
+func (p *process) takeOver(s *state) (hasFailed bool) {
+	r := &s.record
+	if r.runner != p.lastRunner {
+		r.deaths++
+		p.Logger.Warn("holdfast: a job is taken over, because its process has died or lost the lock",
+			"due", s.local(r.earliest), "holder", r.runner, "times", r.deaths)
+		p.svc.Flush(time.Now().Add(flushTime))
+		if r.deaths > 1 {
+			p.fail(s, errDeaths)
+			return true
+		}
 	}
-	if late := s.now.Sub(due); p.StartWithin > 0 && late > p.StartWithin && !due.Equal(p.lastSuccess) {
+	r.interrupt()
+	return false
+}
+
+// run records the start of the planned run, calls the job, and records the outcome.
+func (p *process) run(h hold.Impl, s *state) {
+	due, r := s.plan.at, &s.record
+	p.logReplaced(s)
+	p.lastRunner = h.Owner()
+	r.start(due, p.Next(due), h.Owner())
+	err := cmp.Or(p.store(h, s), h.Context().Err())
+	if late := s.now().Sub(due); err == nil && p.StartWithin > 0 && late > p.StartWithin {
 		p.Logger.Error("holdfast: a job is skipped, because it is too late to start", "due", due, "late", late)
-		r.earliest, r.backoff = p.Next(due), 0
-		p.storeOutcome(h, s, r)
+		r.skip()
+		p.storeOutcome(h, s)
 		return
 	}
-	var err error
-	if !due.Equal(p.lastSuccess) { // otherwise only the record is missing
-		var awaitReturn func()
-		awaitReturn, err = p.call(h.Context(), due)
-		defer awaitReturn()
+	if err != nil { // the hold has ended, or this process is stopping
+		p.interrupt(h, s)
+		return
 	}
+	finish, err := p.call(h, s)
+	defer finish()
 	switch {
-	case err == nil:
-		p.lastSuccess = due
-		r.succeeded, r.earliest, r.backoff = due, p.Next(due), 0
+	case err == nil, p.success.take().Equal(due): // an earlier run may have succeeded late
+		r.succeed(due, r.next)
+		p.storeOutcome(h, s)
 	case errors.Is(context.Cause(h.Context()), errs.ErrLost):
 		p.Logger.Error("holdfast: a job lost its lock while it ran, and will run again", "due", due, "cause", context.Cause(h.Context()))
-		return
 	case h.Context().Err() != nil: // this process is stopping
-		return
+		p.interrupt(h, s)
 	default:
-		r.earliest, r.backoff = due, retries.After(r.backoff)
-		p.Logger.Warn("holdfast: a job failed", "due", due, "retry_in", r.backoff, "cause", err)
-	}
-	p.storeOutcome(h, s, r)
-}
-
-// call calls the job, and blocks until it returns or reaches AtMost. In the latter case, awaitReturn gives it the
-// shortest delay of a retry to return. A job that hangs is left behind.
-func (p *process) call(ctx context.Context, due time.Time) (awaitReturn func(), _ error) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	returned, err := make(chan struct{}), errGoexit
-	go func() {
-		defer close(returned)
-		defer func() {
-			if v := recover(); v != nil { // otherwise the job would crash every process in turn
-				err = fmt.Errorf("the job panicked: %v\n%s", v, debug.Stack())
-			}
-		}()
-		err = p.Func(ctx, due)
-	}()
-	awaitReturn = func() { task.Sleep(retries.First, returned) }
-	var limit <-chan time.Time
-	if p.AtMost > 0 {
-		limit = time.After(p.AtMost)
-	}
-	select {
-	case <-returned:
-		cancel(nil)
-		return awaitReturn, err
-	case <-limit:
-		tooLong := fmt.Errorf("%w: the job still runs after %v", errs.ErrHeldTooLong, p.AtMost)
-		cancel(tooLong)
-		return awaitReturn, tooLong
+		r.deaths = 0
+		p.fail(s, err)
+		p.storeOutcome(h, s)
 	}
 }
 
-// storeOutcome writes the outcome of a run. It retries until the hold's context ends, because a release would let the job run again.
-func (p *process) storeOutcome(h hold.Impl, s state, r record) {
+// logReplaced reports the earlier due times that the planned run replaces.
+func (p *process) logReplaced(s *state) {
+	due, r := s.plan.at, s.record
+	dropped := p.Next(r.earliest.Add(-time.Nanosecond))
+	if r.backoff > 0 && due.After(r.earliest) {
+		p.Logger.Error("holdfast: a job never succeeded for a due time, and the next one replaces it", "due", s.local(r.earliest), "next", due)
+		dropped = p.Next(r.earliest)
+	}
+	if dropped.Before(due) {
+		p.Logger.Warn("holdfast: a job has missed due times, and only the latest is run", "first_missed", dropped, "due", due)
+	}
+}
+
+// fail logs a failure, and notes it in the record.
+func (p *process) fail(s *state, cause error) {
+	r, before := &s.record, s.record.backoff
+	r.fail()
+	if r.backoff == retries.Max && before < retries.Max {
+		p.Logger.Error("holdfast: a job keeps failing", "due", s.local(r.earliest), "retry_in", r.backoff, "cause", cause)
+	} else {
+		p.Logger.Warn("holdfast: a job failed", "due", s.local(r.earliest), "retry_in", r.backoff, "cause", cause)
+	}
+}
+
+// interrupt tells the next process that this one hasn't died.
+func (p *process) interrupt(h hold.Impl, s *state) {
+	s.record.interrupt()
+	grace, stop := p.svc.Runner.Grace()
+	defer stop()
+	s.record.version++
+	if err := p.write(grace, h, s); err != nil {
+		p.Logger.Debug("holdfast: could not record that a job was interrupted", "cause", err)
+	}
+}
+
+// storeOutcome is store for the outcome of a run.
+func (p *process) storeOutcome(h hold.Impl, s *state) {
+	if err := p.store(h, s); err != nil {
+		p.Logger.Error("holdfast: the outcome of a job was not recorded, so it may run again", "due", s.plan.at, "cause", err)
+	}
+}
+
+// store writes the record as its next version. It retries until the hold's context ends, because a release would let the
+// job run again. It makes one attempt even if that context has ended.
+func (p *process) store(h hold.Impl, s *state) error {
+	s.record.version++
 	for failures := 0; ; failures++ {
-		err := p.write(h, s, r)
-		if err == nil {
-			return
-		}
-		if errors.Is(err, errs.ErrNotHeld) || h.Context().Err() != nil {
-			p.Logger.Error("holdfast: the outcome of a job was not recorded, so it may run again", "due", s.at, "cause", err)
-			return
+		err := p.write(context.WithoutCancel(h.Context()), h, s)
+		if err == nil || errors.Is(err, errs.ErrNotHeld) || h.Context().Err() != nil {
+			return err
 		}
 		p.logRetry(failures, err)
 		task.Sleep(redisRetry, h.Context().Done())

@@ -88,7 +88,7 @@ func TestOnlyTheHolderWritesAndOnlyALaterVersion(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f := newFixture(t, c.holder, c.stored)
 			write := func() string {
-				require.EqualValues(t, c.reply, f.run(writeScript, "me", c.version, "new", keep.Milliseconds()).Int())
+				require.EqualValues(t, c.reply, f.run(writeScript, "me", c.version, "new", keep.Milliseconds(), 0).Int())
 				text, ttl := f.record()
 				require.Equal(t, c.ttl, ttl)
 				return text

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -83,10 +84,19 @@ func (t *table) snapshot() []*entry {
 	return slices.Collect(maps.Values(t.entries))
 }
 
+// noOwner stands for the owner ID in the holder ID of a call without an explicit owner.
+const noOwner = "go"
+
+// HasOwner reports whether holderID is that of a live hold that a holdfast client acquired for an explicit owner.
+func HasOwner(holderID string) bool {
+	withoutNumber := strings.TrimRight(holderID, "0123456789")
+	return strings.Contains(holderID, "/") && !strings.HasPrefix(holderID, "done.") && !strings.HasSuffix(withoutNumber, ":"+noOwner+":")
+}
+
 // newHolderID returns a holder ID that was never used before, not even by the same explicit owner or by an
 // attempt that got no reply.
 func (t *table) newHolderID(o *owner.Owner) string {
-	id := "go"
+	id := noOwner
 	if o != nil {
 		id = o.ID()
 	}

@@ -7,9 +7,11 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
@@ -42,8 +44,9 @@ func untilCanceled(ctx context.Context, _ time.Time) error {
 // fleet is the processes of a test. A bubble begins on the first of January 2000, at midnight UTC.
 type fleet struct {
 	*bubble.Scene
-	begin time.Time
-	runs  chan run
+	begin   time.Time
+	runs    chan run
+	options []holdfast.Option // of each client
 
 	mu  sync.Mutex
 	log strings.Builder // of level Warn and above
@@ -72,7 +75,14 @@ func (f *fleet) Write(p []byte) (int, error) {
 	return f.log.Write(p)
 }
 
+// requireLogged requires that the log has a text n times.
+func (f *fleet) requireLogged(n int, text string) {
+	f.Helper()
+	require.Equal(f, n, strings.Count(f.logged(), text), "%q in\n%s", text, f.logged())
+}
+
 func (f *fleet) logged() string {
+	synctest.Wait() // a client logs in the background
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.log.String()
@@ -82,13 +92,13 @@ func (f *fleet) start(expression string, job work, opts ...schedule.Option) *pro
 	log := slog.New(slog.NewTextHandler(f, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	ctx, cancel := context.WithCancel(f.Context())
 	returned := make(chan struct{})
-	p := &process{Client: f.Connect(holdfast.WithLogger(log)), stop: func() { cancel(); <-returned }}
+	p := &process{Client: f.Connect(append(f.options, holdfast.WithLogger(log))...), stop: func() { cancel(); <-returned }}
 	go func() {
 		defer close(returned)
 		err := schedule.Run(ctx, p.Client, name, expression, func(ctx context.Context, due time.Time) error {
 			f.runs <- run{p, time.Now(), due}
 			return job(ctx, due)
-		}, append(opts, schedule.LogTo(log))...)
+		}, opts...)
 		assert.True(f, errors.Is(err, context.Canceled) || errors.Is(err, holdfast.ErrClosed), "Run returned %v", err)
 	}()
 	f.Cleanup(p.stop)

@@ -63,7 +63,8 @@ func TestFailuresBackOffAcrossProcesses(t *testing.T) {
 				for delay := time.Second; at < 2*time.Hour; delay = min(2*delay, 5*time.Minute) {
 					at = f.requireRun(time.Hour, at).at.Sub(f.begin) + delay
 				}
-				require.NotContains(f, f.logged(), "level=ERROR")
+				f.requireLogged(1, "level=ERROR")
+				f.requireLogged(1, `level=ERROR msg="holdfast: a job keeps failing`)
 				at = f.requireRun(2*time.Hour, 2*time.Hour).at.Sub(f.begin)
 				f.requireRun(2*time.Hour, at+time.Second)
 				require.Equal(f, 1, strings.Count(f.logged(), `level=ERROR msg="holdfast: a job never succeeded`))
@@ -89,7 +90,7 @@ func TestRunThatHangsIsRetriedAfterAtMost(t *testing.T) {
 	})
 }
 
-func TestLongRunIsHealthyAndFollowedByTheLatestDueTime(t *testing.T) {
+func TestLongRunIsLoggedAndFollowedByTheLatestDueTime(t *testing.T) {
 	play(t, func(f *fleet) {
 		const duration = 61 * time.Minute
 		job := func(ctx context.Context, _ time.Time) error {
@@ -111,7 +112,9 @@ func TestLongRunIsHealthyAndFollowedByTheLatestDueTime(t *testing.T) {
 			require.True(f, w.Expected)
 		}
 		f.requireRun(65*time.Minute, r.at.Sub(f.begin)+duration)
-		require.Empty(f, f.logged())
+		f.requireLogged(1, "still runs at its next due time")
+		f.requireLogged(1, "has missed due times")
+		f.requireLogged(2, "level=")
 	})
 }
 
@@ -131,6 +134,7 @@ func TestLatestMissedRunIsMadeUpFor(t *testing.T) {
 		f.sleepUntil(210 * time.Minute)
 		p = f.start(hourly, succeed)
 		f.requireRun(3*time.Hour, 210*time.Minute)
+		f.requireLogged(1, "first_missed=2000-01-01T02:00:00")
 		p.stop()
 
 		f.sleepUntil(270 * time.Minute)

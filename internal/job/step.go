@@ -1,0 +1,128 @@
+package job
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/hold"
+	"github.com/holdfast-go/holdfast/internal/owner"
+)
+
+const (
+	// longestSleep limits the harm of a clock that jumps, or that stops while the machine is suspended.
+	longestSleep = time.Hour
+	// earlyShare is the part of a long sleep by which it ends early. That covers the drift of clocks, and restores a
+	// record that Redis has lost while there is still time.
+	earlyShare = 100
+	// keptAfter is how long a record outlasts the second-next due time.
+	keptAfter = 7 * 24 * time.Hour
+)
+
+// state is a record, and the plan that follows from it.
+type state struct {
+	view
+	plan plan
+}
+
+// local returns t in the zone of the schedule.
+func (s *state) local(t time.Time) time.Time { return t.In(s.plan.upcoming.Location()) }
+
+// step does what is due, and returns the delay before the next step.
+func (p *process) step(ctx context.Context) (time.Duration, error) {
+	s, err := p.look(ctx, "")
+	if err != nil {
+		return 0, err
+	}
+	if s.plan.action == sleep {
+		return p.delay(s), nil
+	}
+	defer p.monitor(ctx)()
+	// A new owner keeps the calls of one client apart.
+	h, err := p.lock.Lock(owner.WithInner(ctx, owner.NewInternal()), p.site, hold.As(hold.Standing))
+	if err != nil {
+		return 0, err
+	}
+	defer p.svc.ReleaseOrLog(ctx, h)
+	if s, err = p.look(ctx, h.Owner()); err != nil {
+		return 0, err
+	}
+	return p.act(h, s)
+}
+
+// act carries out a plan under the lock, and returns the delay before the next step.
+func (p *process) act(h hold.Impl, s *state) (delay time.Duration, _ error) {
+	r := &s.record
+	if r.runner != "" && p.takeOver(s) {
+		p.storeOutcome(h, s)
+		return 0, nil
+	}
+	switch s.plan.action {
+	case sleep:
+		return p.delay(s), nil
+	case run:
+		p.run(h, s)
+		return 0, nil
+	case confirm:
+		r.succeed(s.plan.at, p.Next(s.plan.at))
+	case register:
+		if !r.exists() && p.awaited.After(p.success.take()) && !p.awaited.After(s.at) {
+			p.Logger.Error("holdfast: Redis has lost the record of a job, so its last due time may not have run", "due", p.awaited)
+		}
+		p.awaited = s.plan.at
+		r.await(s.plan.at)
+	case refresh: // it doesn't look again, or two schedules would keep refreshing the record in turn
+		r.next, delay = s.plan.upcoming, p.delay(s)
+	}
+	r.version++
+	return delay, p.write(context.WithoutCancel(h.Context()), h, s)
+}
+
+// look reads the record, and makes a plan. holder is as for read.
+func (p *process) look(ctx context.Context, holder string) (*state, error) {
+	r, now, err := read(ctx, p.lock.Object(), holder)
+	if err != nil {
+		return nil, err
+	}
+	if next := p.Next(now); !next.After(now) || !p.Next(next).After(next) {
+		return nil, p.lock.Object().Invalid("run", "the schedule has no two due times after %v", now.UTC())
+	}
+	s := &state{view{r, cmp.Or(holder, r.runner), now, time.Now()}, schedule(p.Next).plan(r, now, p.success.take())}
+	p.publish(s.view)
+	if r.exists() {
+		p.awaited = p.Next(r.earliest.Add(-time.Nanosecond))
+	}
+	if r.succeeded.After(now.Add(longestSleep)) {
+		p.Logger.Error("holdfast: a job has succeeded for a time in the future, and won't run before it; check the server's clock, then delete the record",
+			"due", r.succeeded, "record", recordKey(p.lock.Object()))
+	}
+	return s, nil
+}
+
+// delay returns how long to sleep on the way to the planned time.
+func (p *process) delay(s *state) time.Duration {
+	wakeAt := s.plan.at
+	// If another schedule is due first, its processes may be gone by then. The job must not appear overdue.
+	if check := s.record.earliest.Add(p.svc.Lease / 2); s.record.backoff == 0 && check.After(s.at) {
+		wakeAt = earlier(wakeAt, check)
+	}
+	d := wakeAt.Sub(s.now())
+	if d > 10*time.Second {
+		d -= d / earlyShare
+	}
+	return min(d, longestSleep)
+}
+
+// write stores the record of s, and retries for the command timeout.
+func (p *process) write(ctx context.Context, h hold.Impl, s *state) error {
+	r, now := &s.record, s.now()
+	if r.lease = p.svc.Lease; !r.next.IsZero() {
+		r.afterNext = p.Next(r.next)
+	}
+	keep := max(p.Next(p.Next(now)).Sub(now), 0) + keptAfter
+	err := write(ctx, p.lock.Object(), h, *r, keep)
+	if err == nil {
+		p.publish(view{*r, r.runner, now, time.Now()})
+	}
+	return err
+}
