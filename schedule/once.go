@@ -26,7 +26,7 @@ import (
 // If job could not run, the function returns:
 //   - holdfast.ErrUnavailable if Redis didn't reply within the command timeout (3 s by default,
 //     see holdfast.WithCommandTimeout).
-//   - holdfast.ErrReentry if ctx derives from a hold of the same name, as inside [Run]. Call job directly there.
+//   - holdfast.ErrInvalid if it is called inside [Run] or a Lock with the same name. Call job directly there.
 //   - Any other error of rlock.Locker.TryLock.
 //
 // Errors are also logged, except for the job's own and the caller's cancellation.
@@ -51,9 +51,12 @@ func Once(client *holdfast.Client, name string, job func(ctx context.Context) er
 			hadEnded := hold.Context().Err() != nil
 			err = outcome(err, r.unlock(ctx, hold), hadEnded)
 		}()
-		return job(hold.Context())
+		return job(context.WithValue(hold.Context(), runningOnce{name}, true))
 	}
 }
+
+// runningOnce is the key that marks the context of a job of Once. A call with that context finds the job running.
+type runningOnce struct{ name string }
 
 // JobWrapper returns a cron.JobWrapper. Of all processes that wrap a job with this name, one runs it
 // each time. Errors are logged. Give the expression a time zone; see the package comment.

@@ -51,8 +51,8 @@ func (r *runner) lock(ctx context.Context, name string) (hold *rlock.Hold, err e
 	switch {
 	case err == nil:
 		return hold, nil
-	case errors.Is(err, holdfast.ErrReentry):
-		err = fmt.Errorf("schedule: job %q is called under its own lock, as inside Run; call its function directly: %w", name, err)
+	case errors.Is(err, holdfast.ErrReentry) && ctx.Value(runningOnce{name}) == nil:
+		err = fmt.Errorf("%w: job %q is called under its own lock, as inside schedule.Run; call its function directly", holdfast.ErrInvalid, name)
 		r.logger().Error("schedule: a job was skipped: its caller holds its lock", "name", name, "cause", err)
 		return nil, err
 	case isBusy(err), errors.Is(ctx.Err(), context.Canceled):
@@ -76,7 +76,9 @@ func (r *runner) warnTooOften(name string, err error) {
 }
 
 // isBusy reports whether err means that the job is running or ran recently.
-func isBusy(err error) bool { return errors.Is(err, holdfast.ErrNotAcquired) }
+func isBusy(err error) bool {
+	return errors.Is(err, holdfast.ErrNotAcquired) || errors.Is(err, holdfast.ErrReentry)
+}
 
 // isRedisFailure reports whether Redis caused err, as opposed to an invalid option or a closed client.
 func isRedisFailure(err error) bool {

@@ -139,7 +139,7 @@ func TestOnceInsideRunFailsWithTheCause(t *testing.T) {
 			return untilCanceled(ctx, due)
 		})
 		err := schedule.Once(p.Client, name, func(context.Context) error { return nil }, schedule.LogTo(p.Logger()))(<-contexts)
-		require.ErrorIs(f, err, holdfast.ErrReentry)
+		require.ErrorIs(f, err, holdfast.ErrInvalid)
 		assert.ErrorContains(f, err, "call its function directly")
 	})
 }
