@@ -11,8 +11,13 @@
 //	holdfast.hold.losses       counter          holds that ended without a release, other than by Client.Close
 //	holdfast.renewal.failures  counter          renewals that failed, each of which is retried
 //	holdfast.deadlocks         counter          confirmed deadlocks; each client in a cycle counts it
+//	holdfast.job.overdue       gauge, s         since the due time that a scheduled job has missed, or 0
+//	holdfast.job.failing       gauge, s         since the due time from which it has been failing, or 0
 //
-// All have the attribute holdfast.kind, such as "lock", "permit" or "quota". A failure adds error.type, such as
+// Each process that has a job reports its gauges, also while Redis is down. They have only the attributes of
+// [WithNameAttributes], and show the worst of the jobs with the same attributes.
+//
+// All other metrics have the attribute holdfast.kind, such as "lock", "permit" or "quota". A failure adds error.type, such as
 // "not_acquired", "timeout" or "held_too_long". A call that a quota refuses is "not_acquired". The waits and holds of
 // elections and of the shards of groups have holdfast.election, which is true. Leave them out of alerts on waiting.
 //
@@ -39,6 +44,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/inspect"
 )
 
 // scope is the name of the instrumentation scope.
@@ -88,12 +94,14 @@ func Instrument(opts ...Option) holdfast.Option {
 	if c.tracers == nil {
 		c.tracers = otel.GetTracerProvider()
 	}
-	r := &recorder{instruments: newInstruments(c.meters.Meter(scope)), tracer: c.tracers.Tracer(scope), ofName: c.ofName}
-	return holdfast.WithInstrumentation(holdfast.Instrumentation{Wait: r.wait, Hold: r.hold, Observe: r.observe})
+	meter := c.meters.Meter(scope)
+	r := &recorder{instruments: newInstruments(meter), meter: meter, tracer: c.tracers.Tracer(scope), ofName: c.ofName}
+	return holdfast.WithInstrumentation(holdfast.Instrumentation{Wait: r.wait, Hold: r.hold, Job: r.job, Observe: r.observe})
 }
 
 type recorder struct {
 	instruments
+	meter  metric.Meter
 	tracer trace.Tracer
 	ofName func(string) []attribute.KeyValue
 }
@@ -169,6 +177,14 @@ func (r *recorder) hold(about holdfast.Subject) (context.Context, func(holdfast.
 			}
 		}
 	}
+}
+
+func (r *recorder) job(about holdfast.Subject, status func() inspect.Job) (end func()) {
+	var attrs []attribute.KeyValue
+	if r.ofName != nil {
+		attrs = append(attrs, r.ofName(about.Name)...) // a copy, because a set sorts its attributes
+	}
+	return jobGaugesOf(r.meter).watch(attrs, status)
 }
 
 func (r *recorder) observe(e holdfast.Event) {

@@ -43,7 +43,7 @@ func newFixture(opts ...holdfastotel.Option) *fixture {
 	return f
 }
 
-// metrics returns the value of each sum and the count of each histogram, by name and attributes.
+// metrics returns the value of each sum and gauge, and the count of each histogram, by name and attributes.
 func (f *fixture) metrics(t *testing.T) map[string]int64 {
 	var data metricdata.ResourceMetrics
 	require.NoError(t, f.reader.Collect(t.Context(), &data))
@@ -53,6 +53,10 @@ func (f *fixture) metrics(t *testing.T) map[string]int64 {
 		case metricdata.Sum[int64]:
 			for _, p := range data.DataPoints {
 				values[m.Name+" "+p.Attributes.Encoded(attribute.DefaultEncoder())] = p.Value
+			}
+		case metricdata.Gauge[float64]:
+			for _, p := range data.DataPoints {
+				values[m.Name+" "+p.Attributes.Encoded(attribute.DefaultEncoder())] = int64(p.Value)
 			}
 		case metricdata.Histogram[float64]:
 			for _, p := range data.DataPoints {

@@ -48,3 +48,21 @@ groups:
         annotations:
           summary: "1% of the calls of {{ $labels.job }} wait for over {{ $value | humanizeDuration }}"
           action: Run holdfast waits. If no holder hangs, a name is overloaded.
+
+      # To name the job in these alerts, add the attributes of WithNameAttributes to "by". A job that no process has
+      # reports nothing, so also alert on absent(holdfast_job_overdue_seconds{job="your-service"}).
+      - alert: HoldfastJobOverdue
+        expr: max by (job) (holdfast_job_overdue_seconds) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "A scheduled job of {{ $labels.job }} is overdue by {{ $value | humanizeDuration }}"
+          action: Run holdfast ls. If the job's lock is held, its holder hangs. Otherwise search the log for "waits for Redis".
+
+      - alert: HoldfastJobFailing
+        expr: max by (job) (holdfast_job_failing_seconds) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "A scheduled job of {{ $labels.job }} has been failing for {{ $value | humanizeDuration }}"
+          action: Run holdfast ls, and search the log for "a job failed".

@@ -66,6 +66,7 @@ func run(ctx context.Context, s *stage.Stage) error {
 		return err
 	}
 	fmt.Printf("http://%s/metrics\n", listener.Addr())
+	go brokenJob(ctx, client)
 	go func() {
 		for ctx.Err() == nil {
 			trouble(ctx, client)
@@ -77,6 +78,18 @@ func run(ctx context.Context, s *stage.Stage) error {
 		return err
 	}
 	return nil
+}
+
+// brokenJob is due every second, and hangs until AtMost each time. So it is both overdue and failing.
+func brokenJob(ctx context.Context, client *holdfast.Client) {
+	err := client.RunJob(ctx, "report:sales", holdfast.Job{
+		Next:   func(after time.Time) time.Time { return after.Truncate(time.Second).Add(time.Second) },
+		Func:   func(ctx context.Context, _ time.Time) error { return stage.Work(ctx, time.Hour) },
+		AtMost: 4 * time.Second,
+	})
+	if ctx.Err() == nil {
+		stage.Say("job", "%v", err)
+	}
 }
 
 // trouble runs for about two seconds.

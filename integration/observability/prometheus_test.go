@@ -131,7 +131,7 @@ func TestRulesAndDashboardOnPrometheus(t *testing.T) {
 		}
 		return err
 	}))
-	require.Len(t, wasActive, 5)
+	require.Len(t, wasActive, 7)
 
 	text, err := os.ReadFile(filepath.Join(example, "dashboard.json"))
 	require.NoError(t, err)

@@ -1,0 +1,100 @@
+package jobs
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/inspect"
+)
+
+// times is a status whose times count from the beginning. 0 means none.
+type times struct{ success, next, failing, overdue time.Duration }
+
+// watch starts a process, and returns a function that sleeps until a time, and then requires a status of its Job hook.
+func (f *fleet) watch(expression string, job work) (*process, func(at time.Duration, want times)) {
+	hooked := make(chan func() inspect.Job, 1)
+	f.options = []holdfast.Option{holdfast.WithInstrumentation(holdfast.Instrumentation{
+		Job: func(_ holdfast.Subject, status func() inspect.Job) func() { hooked <- status; return nil },
+	})}
+	p := f.start(expression, job)
+	status := <-hooked
+	f.options = nil
+	since := func(t time.Time) time.Duration { return max(t.Sub(f.begin), 0) }
+	return p, func(at time.Duration, want times) {
+		f.Helper()
+		f.sleepUntil(at)
+		s := status()
+		require.Equal(f, want, times{since(s.LastSuccess), since(s.NextDue), since(s.FailingSince), since(s.OverdueSince)})
+	}
+}
+
+func TestEveryProcessKnowsTheStatus(t *testing.T) {
+	play(t, func(f *fleet) {
+		const m = time.Minute
+		job := func(ctx context.Context, due time.Time) error {
+			if due.Sub(f.begin) == 10*m {
+				return f.ignoringContext(15*m)(ctx, due)
+			} else if f.now() < 32*m {
+				return errFailed
+			}
+			return nil
+		}
+		_, first := f.watch("*/10 * * * *", job)
+		_, second := f.watch("*/10 * * * *", job)
+		both := func(at time.Duration, want times) { f.Helper(); first(at, want); second(at, want) }
+		both(9*m, times{next: 10 * m})
+		both(19*m, times{next: 20 * m})
+		both(20*m+time.Second, times{next: 20 * m, overdue: 20 * m})
+		both(31*m, times{success: 10 * m, next: 40 * m, failing: 20 * m})
+		both(39*m, times{success: 30 * m, next: 40 * m})
+	})
+}
+
+func TestJobThatCannotStartIsOverdue(t *testing.T) {
+	for kind, prevent := range map[string]func(*fleet, *process){
+		"no Redis": func(f *fleet, p *process) { f.Link(p.Client).Refuse(true); f.Link(p.Client).Cut(false) },
+		"another holder": func(f *fleet, _ *process) {
+			_, err := f.Connect().Lock(name).Lock(f.Ctx, holdfast.Lease(day))
+			require.NoError(f, err)
+		},
+	} {
+		t.Run(kind, func(t *testing.T) {
+			play(t, func(f *fleet) {
+				p, requireStatus := f.watch(hourly, succeed)
+				time.Sleep(time.Minute)
+				prevent(f, p)
+				requireStatus(time.Hour+lease-time.Second, times{next: time.Hour})
+				requireStatus(time.Hour+lease+time.Second, times{next: time.Hour, overdue: time.Hour})
+			})
+		})
+	}
+}
+
+func TestRetiredScheduleLeavesNoOverdueTime(t *testing.T) {
+	play(t, func(f *fleet) {
+		old := f.start("* * * * *", succeed)
+		time.Sleep(time.Second)
+		_, requireStatus := f.watch(hourly, succeed)
+		f.sleepUntil(5*time.Minute + time.Second)
+		old.stop()
+		requireStatus(10*time.Minute, times{success: 5 * time.Minute, next: time.Hour})
+	})
+}
+
+// c9a80e6 writes five fields, and runs a job without recording the start.
+func TestRunOfAnEarlierReleaseIsNotOverdue(t *testing.T) {
+	play(t, func(f *fleet) {
+		require.NoError(f, f.Admin.Set(f.Ctx, recordKey, fmt.Sprint(1, 1, 0, f.begin.Add(time.Hour).UnixNano(), 0), 0).Err())
+		_, requireStatus := f.watch(hourly, succeed)
+		time.Sleep(time.Minute)
+		_, err := f.Connect().Lock(name).Lock(holdfast.WithOwner(f.Ctx), holdfast.Lease(day))
+		require.NoError(f, err)
+		requireStatus(119*time.Minute, times{next: time.Hour})
+		requireStatus(121*time.Minute, times{next: time.Hour, overdue: 2 * time.Hour})
+	})
+}
