@@ -48,7 +48,7 @@ const (
 // the ages, lines and deadlocks that [Client.Waits] has. If only that fails, the error is in Info.ReportsErr.
 //
 // If the name doesn't exist, the Kind is KindFree. If its key holds unrelated data, the Kind is KindUnknown.
-// Neither is an error.
+// Neither is an error. For the name of a job, the Kind is that of its lock, and Info.Job has its status.
 //
 // Errors:
 //
@@ -59,13 +59,16 @@ func (c *Client) Inspect(ctx context.Context, name string) (Info, error) {
 	return inspect.One(ctx, c.services, name)
 }
 
-// Locks iterates over the locks, semaphores, latches, rate limiters and quotas whose names match a Redis glob pattern,
-// such as h*llo, h?llo or h[ae]llo. It yields each name once.
+// Locks iterates over the locks, semaphores, latches, rate limiters, quotas and jobs whose names match a Redis glob
+// pattern, such as h*llo, h?llo or h[ae]llo. It yields each name once.
 //
 //	for info, err := range client.Locks(ctx, "order:*") { … }
 //
 // Free locks don't exist in Redis and are not listed, except for fenced locks, which keep their token. Unrelated
 // keys are skipped. An unrelated integer looks like a semaphore, however, and is listed as KindCounter.
+//
+// A job is listed for as long as its record exists, with Info.Job set. Between runs its Kind is KindFree, so use
+// Info.Held to find what is held.
 //
 // The pattern and the results use names without the client's prefix (see [WithPrefix]). The same applies to a name
 // mapper that only adds a prefix or a suffix. With any other mapper, the pattern matches Redis keys and Info.Name
@@ -86,8 +89,8 @@ func (c *Client) Locks(ctx context.Context, pattern string) iter.Seq2[Info, erro
 }
 
 // Watch yields the current state of the primitive with the given name, and then blocks and yields the state after
-// each change. A change is a new or departed holder or waiter, or a different count. A lease that runs down or is
-// renewed is not a change, and neither is a report.
+// each change. A change is a new or departed holder or waiter, a different count, or a different Info.Job. A lease that
+// runs down or is renewed is not a change, and neither is a report.
 //
 // Watch reads the state after each pub/sub notification and at least once a second. It misses states that begin
 // and end between two reads.
@@ -110,8 +113,7 @@ func (c *Client) Watch(ctx context.Context, name string) iter.Seq2[Info, error] 
 //	Since time.Time  when the hold was granted
 //	Where string     file and line of the call that acquired it
 //
-// Where is unknown if the call was itself a go statement. For a job of the schedule module, it is a line in that
-// module.
+// Where is unknown if the call was itself a go statement.
 type HeldLock = lock.HeldLock
 
 // Holds returns the locks that this client currently holds, oldest first. Use it to debug a call that blocks

@@ -28,10 +28,13 @@ func linkName(name string) string {
 	return name
 }
 
+// isUnused reports whether Redis has neither a primitive nor a job with the name.
+func isUnused(i holdfast.Info) bool { return i.Kind == holdfast.KindFree && i.Job == nil }
+
 // find inspects what a link refers to: a name, an abbreviated name, or the key of a name mapper that can't be reversed.
 func (h *handler) find(ctx context.Context, name string) (holdfast.Info, error) {
 	info, err := h.client.Inspect(ctx, name)
-	if err == nil && info.Kind != holdfast.KindFree || err != nil && !errors.Is(err, holdfast.ErrInvalid) {
+	if err == nil && !isUnused(info) || err != nil && !errors.Is(err, holdfast.ErrInvalid) {
 		return info, err
 	}
 	if short := abbreviation.FindStringSubmatch(name); short != nil {

@@ -25,16 +25,16 @@ var files embed.FS
 
 var pages = template.Must(template.New("").Funcs(template.FuncMap{
 	"text": text, "age": age, "number": number, "count": count, "abbreviate": abbreviate, "linkName": linkName,
-	"kindOf": kindOf, "stalledAfter": func() time.Duration { return inspect.StalledAfter },
+	"due": due, "kindOf": kindOf, "stalledAfter": func() time.Duration { return inspect.StalledAfter },
 }).ParseFS(files, "page.html"))
 
 // policy lets the page load only its own style and script.
 const policy = "default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'; img-src data:; " +
 	"form-action 'self'; base-uri 'none'; frame-ancestors 'self'"
 
-// Handler returns the page for the names of client, with its prefix or name mapper. It shows deadlocks and stuck names
-// first, then what most calls wait for, and then a table of all names, each with its own page. It updates itself, and only
-// reads.
+// Handler returns the page for the names of client, with its prefix or name mapper. It shows deadlocks, stuck names and
+// failing or overdue jobs first, then what most calls wait for, and then a table of all names, each with its own page. It
+// updates itself, and only reads.
 //
 // The handler has no login. It shows lock names, labels, file names, the server's address and the prefixes of other
 // clients. Mount it behind your own authentication, at any path: its links change only the query.
@@ -124,7 +124,7 @@ func (h *handler) lockPage(ctx context.Context, name string) page {
 		return page{Err: err}
 	}
 	p := page{Lock: new(newRow(&info)), Waits: holdfast.Waits{At: info.At, Waits: info.SlowWaits, Deadlocks: info.Deadlocks}}
-	if info.Kind == holdfast.KindFree {
+	if isUnused(info) {
 		p.Hint = h.hint(ctx, name)
 	} else if info.AgeUnknown() {
 		p.Hint = h.hint(ctx, "")
@@ -167,6 +167,15 @@ func age(d time.Duration) string {
 		return "never"
 	}
 	return d.Round(time.Second).String()
+}
+
+// due formats a due time and its distance from now. A line cannot break inside the distance.
+func due(t, now time.Time) string {
+	at := t.UTC().Format(time.DateTime)
+	if t.After(now) {
+		return fmt.Sprintf("%s UTC (in\u00a0%s)", at, age(t.Sub(now)))
+	}
+	return fmt.Sprintf("%s UTC (%s\u00a0ago)", at, age(now.Sub(t)))
 }
 
 // number formats n, which isn't negative, with thousands separators.

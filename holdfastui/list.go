@@ -29,6 +29,7 @@ const (
 	statusHeld
 	statusWaitedFor
 	statusMayBeStuck // it has waiters, and its holds have no known age
+	statusBrokenJob  // it is failing or overdue
 	statusPossibleDeadlock
 	statusStuck
 	statusDeadlocked
@@ -48,6 +49,8 @@ func newRow(i *holdfast.Info) row {
 		return row{i, statusStuck}
 	case len(i.Deadlocks) > 0:
 		return row{i, statusPossibleDeadlock}
+	case isBrokenJob(i):
+		return row{i, statusBrokenJob}
 	case i.MayBeStalled(inspect.StalledAfter):
 		return row{i, statusMayBeStuck}
 	case i.Waiting() > 0:
@@ -58,7 +61,18 @@ func newRow(i *holdfast.Info) row {
 	return row{i, statusIdle}
 }
 
-// Problem returns the text of the name's tag, or "" if it needs no attention.
+func isBrokenJob(i *holdfast.Info) bool {
+	return i.Job != nil && (!i.Job.FailingSince.IsZero() || !i.Job.OverdueSince.IsZero())
+}
+
+// Details omits the status of a job, which the page lays out itself.
+func (r row) Details() []string {
+	primitive := *r.Info
+	primitive.Job = nil
+	return primitive.Details()
+}
+
+// Problem returns the text of the tag for a problem with the name's holders, or "". A job has its own tags.
 func (r row) Problem() string {
 	switch r.status {
 	case statusDeadlocked:
@@ -75,6 +89,7 @@ func (r row) Problem() string {
 type list struct {
 	Rows       []row
 	Stuck      []row          // of all pages, and also names that the filter excludes
+	BrokenJobs []row          // of all pages
 	Oldest     *holdfast.Info // the name with the oldest hold, other than that of a leader or a job; nil if no age is known
 	Incomplete bool
 	Err        error
@@ -122,7 +137,7 @@ func (h *handler) addSuspects(ctx context.Context, l *list, byKey map[string]row
 		}
 		_, isListed := byKey[info.Key]
 		switch r := newRow(&info); {
-		case info.Kind == holdfast.KindFree:
+		case isUnused(info):
 			delete(byKey, info.Key)
 		case isListed || !isGlob(filter) && strings.Contains(info.Name, filter):
 			byKey[info.Key] = r
@@ -156,7 +171,7 @@ func suspects(all holdfast.Waits, scanned map[string]row) (names []string) {
 		}
 	}
 	for _, r := range scanned {
-		if r.Problem() != "" {
+		if r.status >= statusBrokenJob {
 			add(abbreviate(r.Name))
 		}
 	}
@@ -175,6 +190,9 @@ func (l *list) count(r row) {
 	}
 	if len(r.LongHolds) > 0 && !r.LongHolds[0].Expected && (l.Oldest == nil || r.Age() > l.Oldest.Age()) {
 		l.Oldest = r.Info
+	}
+	if isBrokenJob(r.Info) {
+		l.BrokenJobs = append(l.BrokenJobs, r)
 	}
 	if r.Held() {
 		l.Held++

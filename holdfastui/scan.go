@@ -32,7 +32,7 @@ func (h *handler) scan(ctx context.Context, pattern string) *scan {
 			if s.Incomplete = ctx.Err() != nil || len(s.Locks) == h.maxNames; s.Incomplete {
 				break
 			}
-			isFreeToken := info.Kind == holdfast.KindFencedLock && !info.Held() && info.Waiting() == 0
+			isFreeToken := info.Kind == holdfast.KindFencedLock && !info.Held() && info.Waiting() == 0 && info.Job == nil
 			if s.Err = cmp.Or(s.Err, err); err == nil && !isFreeToken {
 				s.Locks = append(s.Locks, info)
 			}

@@ -19,7 +19,7 @@ type Kind string
 
 // Values of [Kind]. Primitives that look the same in Redis share a value.
 const (
-	// Free means that the name doesn't exist, and no other key reveals its kind.
+	// Free means that the name doesn't exist, and no other key reveals its kind. A job between runs is Free too.
 	Free Kind = "free"
 	// Lock is a reentrant, non-reentrant or spin lock, or a fair lock without waiters.
 	Lock Kind = "lock"
@@ -84,6 +84,9 @@ type Info struct {
 	// Usage lists what is used of each limit of a quota, by name. PausedUntil is the end of its pause, or zero.
 	Usage       []Usage
 	PausedUntil time.Time
+	// Job is the status of the job with this name, whatever the Kind of its lock. It is nil if the name has no record of
+	// a job, or if the ACL user may not read the record.
+	Job *Job
 	// Listeners is the number of connections subscribed to the primitive's channel on the server that replied: those of
 	// clients that watch, or that wait without queuing, such as Redisson. Of the QueuedClients at most the first listens.
 	// Waiters for a fair lock are counted in Queue instead.
@@ -206,7 +209,9 @@ func (i Info) String() string {
 }
 
 // Details returns the parts of the summary that follow the kind in [Info.String].
-func (i Info) Details() []string {
+func (i Info) Details() []string { return append(i.primitiveDetails(), i.Job.details()...) }
+
+func (i Info) primitiveDetails() []string {
 	var d []string
 	add := func(format string, args ...any) { d = append(d, fmt.Sprintf(format, args...)) }
 	switch i.Kind {

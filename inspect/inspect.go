@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/job"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/script"
 )
@@ -41,7 +42,7 @@ func one(ctx context.Context, s *core.Services, name string) (Info, error) {
 	if reply.Err != nil {
 		return Info{}, fmt.Errorf("holdfast: inspect %s: %w", errs.Quote(name), reply.Err)
 	}
-	return readInfo(name, key, reply.Val), nil
+	return readInfo(name, key, reply.Val, s.Lease), nil
 }
 
 // call returns the script call that inspects key.
@@ -65,7 +66,7 @@ func call(key string) script.Call {
 			queue + ":tickets",
 			keys.Private(key, "leader"),
 		},
-		suffixedPrefix(key), Limit, chans[0], chans[1], chans[2], chans[3],
+		suffixedPrefix(key), Limit, job.RecordKey(key), chans[0], chans[1], chans[2], chans[3],
 	)
 }
 

@@ -17,21 +17,25 @@
 -- KEYS[14]  changes   list: the last changes of an election's leader
 -- ARGV[1]   prefix    of the keys of read holds
 -- ARGV[2]   limit     integer: maximum length of a list; the total sizes are returned too
--- ARGV[3]   channel   of a semaphore
--- ARGV[4]   channel   of a latch
--- ARGV[5..] channel   of other primitives
+-- ARGV[3]   record    the key of a job's record, in the slot of KEYS[1]. It isn't in KEYS, because the ACL
+--                     permission for it is optional
+-- ARGV[4]   channel   of a semaphore
+-- ARGV[5]   channel   of a latch
+-- ARGV[6..] channel   of other primitives
 --
 -- Returns  a flat list of labels and values; labels that don't apply are omitted:
 --          now, type, ttl (ms, -1: none), text, quota (the string of one), fields (a flat list), len (their number),
 --          lives (ttl in ms of each reader, in the order of fields; -2: expired), token, queue (waiter,
 --          timeout and alive, '' if missing), waiting (their number), writers and readers (waiter, ms),
 --          leases (permit, ms), leased and expired (their numbers), left (available permits of a limiter),
---          election, opened, queued (clients with a ticket), listening (subscribers of each channel)
+--          election, opened, queued (clients with a ticket), listening (subscribers of each channel),
+--          job (the text of its record)
 -- Writes   nothing      Publishes  nothing
 -- Repeat   safe: it only reads. The keys of read holds derive from the fields of the hash, so they
 --          can't be passed in KEYS. They are in the same slot as KEYS[1]
-local name, limit = KEYS[1], tonumber(ARGV[2])
+local name, limit, record = KEYS[1], tonumber(ARGV[2]), ARGV[3]
 local longest_quota = 4096 -- as in quota.go
+local longest_record = 65536 -- it contains a holder ID
 local time = redis.call('TIME')
 local now = time[1] * 1000 + math.floor(time[2] / 1000)
 
@@ -195,11 +199,20 @@ if clients > 0 then
   put('queued', clients)
 end
 
+-- Use pcall: the key may have another type, or be denied.
+local length = redis.pcall('STRLEN', record)
+if type(length) == 'number' and length > 0 and length <= longest_record then
+  local value = redis.pcall('GET', record)
+  if type(value) == 'string' then
+    put('job', value)
+  end
+end
+
 -- Use pcall: the ACL user may lack the permission, and an old server may lack the command.
 local listen = {}
 for _, numbers in ipairs({
-  redis.pcall('PUBSUB', 'NUMSUB', unpack(ARGV, 3)),
-  redis.pcall('PUBSUB', 'SHARDNUMSUB', unpack(ARGV, 3)),
+  redis.pcall('PUBSUB', 'NUMSUB', unpack(ARGV, 4)),
+  redis.pcall('PUBSUB', 'SHARDNUMSUB', unpack(ARGV, 4)),
 }) do
   for i = 2, numbers.err and 0 or #numbers, 2 do
     listen[i / 2] = (listen[i / 2] or 0) + tonumber(numbers[i])

@@ -1,6 +1,10 @@
 package inspect
 
-import "time"
+import (
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/job"
+)
 
 // Job is the status of a job of schedule.Run or holdfast.Client.RunJob. All its times are due times. A zero time means
 // none, or unknown: processes of release c9a80e6 record less.
@@ -13,4 +17,39 @@ type Job struct {
 	FailingSince time.Time
 	// OverdueSince is a due time that has passed by more than a lease with no run, or that an earlier run has outlasted.
 	OverdueSince time.Time
+}
+
+// readJob sets i.Job if record is the record of a job. The holders must have been read.
+func (i *Info) readJob(record string, lease time.Duration) {
+	if record == "" {
+		return
+	}
+	holder := ""
+	if len(i.Holders) > 0 && i.Holders[0].isActive() {
+		holder = i.Holders[0].Owner
+	}
+	if status, ok := job.StatusOf(record, i.At, holder, lease); ok {
+		i.Job = new(Job(status))
+	}
+}
+
+// details returns the job's part of [Info.Details], the problems first.
+func (j *Job) details() []string {
+	if j == nil {
+		return nil
+	}
+	d := []string{"job"}
+	add := func(label string, t time.Time) {
+		if !t.IsZero() {
+			d = append(d, label+" "+t.UTC().Format(time.RFC3339))
+		}
+	}
+	add("OVERDUE since", j.OverdueSince)
+	add("FAILING since", j.FailingSince)
+	add("last success", j.LastSuccess)
+	if j.LastSuccess.IsZero() {
+		d = append(d, "no success recorded")
+	}
+	add("next due", j.NextDue)
+	return d
 }

@@ -40,6 +40,7 @@ type (
 		Rate       *jsonRate    `json:"rate,omitempty"`
 		Usage      []jsonUsage  `json:"usage,omitempty"`
 		Paused     *time.Time   `json:"pausedUntil,omitempty"`
+		Job        *jsonJob     `json:"job,omitempty"`
 		Listeners  int64        `json:"listeners"`
 		LongHolds  []LongHold   `json:"longHolds,omitempty"`
 		SlowWaits  []SlowWait   `json:"slowWaits,omitempty"`
@@ -74,6 +75,12 @@ type (
 		At       time.Time `json:"at"`
 		Resets   time.Time `json:"resets"`
 		Capacity int64     `json:"capacity,omitempty"`
+	}
+	jsonJob struct {
+		LastSuccess  time.Time `json:"lastSuccess,omitzero"`
+		NextDue      time.Time `json:"nextDue,omitzero"`
+		FailingSince time.Time `json:"failingSince,omitzero"`
+		OverdueSince time.Time `json:"overdueSince,omitzero"`
 	}
 	jsonRate struct {
 		Permits   int64  `json:"permits"`
@@ -155,6 +162,9 @@ func (i Info) MarshalJSON() ([]byte, error) {
 		if r.Available >= 0 {
 			j.Rate.Available = &r.Available
 		}
+	}
+	if s := i.Job; s != nil {
+		j.Job = &jsonJob{s.LastSuccess.UTC(), s.NextDue.UTC(), s.FailingSince.UTC(), s.OverdueSince.UTC()}
 	}
 	return json.Marshal(j)
 }

@@ -3,6 +3,9 @@ package inspect
 import (
 	"regexp"
 	"strings"
+
+	"github.com/holdfast-go/holdfast/internal/job"
+	"github.com/holdfast-go/holdfast/internal/keys"
 )
 
 // A pass is one SCAN of a server.
@@ -10,10 +13,12 @@ type pass struct {
 	pattern string
 	// mappings each return the main key of the primitive that a matching key may belong to, or "".
 	mappings []func(key string) string
+	// jobs is the pattern for the main keys of the jobs whose records the pass finds, or "".
+	jobs string
 }
 
 func newPass(pattern string, mappings ...func(key string) string) pass {
-	return pass{pattern, mappings}
+	return pass{pattern: pattern, mappings: mappings}
 }
 
 func (p pass) mainKeys(found []string) (main []string) {
@@ -27,12 +32,48 @@ func (p pass) mainKeys(found []string) (main []string) {
 	return main
 }
 
+// jobKeys returns the main keys of the jobs whose records were found. It matches them itself, because a pattern such as
+// *job* matches the key of every record.
+func (p pass) jobKeys(found []string) (main []string) {
+	for _, key := range found {
+		if m := mainKeyOfRecord(key); m != "" && matchGlob(p.jobs, m) {
+			main = append(main, m)
+		}
+	}
+	return main
+}
+
+// mainKeyOfRecord reverses job.RecordKey. It returns "" for any other key.
+func mainKeyOfRecord(key string) string {
+	if !strings.HasSuffix(key, ":job") {
+		return ""
+	}
+	main, hasOwnTag := strings.CutSuffix(key, ":holdfast:job")
+	if !hasOwnTag {
+		main, _, _ = strings.Cut(key, ":holdfast:{")
+	}
+	if job.RecordKey(main) != key || keys.Check(main) != nil {
+		return ""
+	}
+	return main
+}
+
+// passesFor returns the passes that find the primitives and jobs whose main keys match p.
+func passesFor(p string) []pass {
+	passes := primitivePasses(p)
+	if strings.HasSuffix(p, "*") && !strings.HasSuffix(p, `\*`) { // a record's key begins with the main key
+		passes[0].jobs = p
+		return passes
+	}
+	return append(passes, pass{pattern: p + ":holdfast:*job", jobs: p})
+}
+
 // permitsSuffix ends the key of the permits of an expirable semaphore.
 const permitsSuffix = ":timeout"
 
-// passesFor returns the passes that find the primitives whose main keys match p. One without a main key, such as a free
-// fenced lock or a semaphore whose limit is an argument, is found through its helper keys.
-func passesFor(p string) []pass {
+// primitivePasses returns the passes that find the primitives whose main keys match p. One without a main key, such as a
+// free fenced lock or a semaphore whose limit is an argument, is found through its helper keys.
+func primitivePasses(p string) []pass {
 	passes := []pass{
 		newPass(p, skipHelper),
 		newPass(helperPattern+"{"+p+"}", mainKeyOfWrapped),
@@ -129,4 +170,4 @@ func skipHelper(key string) string {
 }
 
 // private matches the suffixed helper keys that no other program would create.
-var private = regexp.MustCompile(`(?s):holdfast:(\{.*\}:)?(alive|writers|readers|leader|opened|priority|queue(:\d+)?(:tickets)?|queue:limits|group|result|last:[\w-]+|rate:\S+)$|:rwlock_timeout:\d+$`)
+var private = regexp.MustCompile(`(?s):holdfast:(\{.*\}:)?(alive|writers|readers|leader|opened|priority|queue(:\d+)?(:tickets)?|queue:limits|group|job|result|last:[\w-]+|rate:\S+)$|:rwlock_timeout:\d+$`)

@@ -94,8 +94,8 @@ const (
 	write = "write"
 )
 
-// readInfo converts a reply of inspect.lua to an Info.
-func readInfo(name, key string, val any) Info {
+// readInfo converts a reply of inspect.lua to an Info. lease is that of the inspecting client.
+func readInfo(name, key string, val any, lease time.Duration) Info {
 	a := parseResult(val)
 	now := a.number("now")
 	i := Info{
@@ -129,6 +129,7 @@ func readInfo(name, key string, val any) Info {
 	default:
 		i.Kind = Unknown
 	}
+	i.readJob(a.text("job"), lease)
 	return i
 }
 

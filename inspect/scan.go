@@ -114,7 +114,7 @@ func (w *walk) scan(node redis.Cmdable, p pass) error {
 		if err != nil {
 			return err
 		}
-		if err := w.read(node, p.mainKeys(got.keys)); err != nil {
+		if err := w.read(node, p.mainKeys(got.keys), p.jobKeys(got.keys)); err != nil {
 			return err
 		}
 		w.meter.step(got.next != 0)
@@ -124,15 +124,16 @@ func (w *walk) scan(node redis.Cmdable, p pass) error {
 	}
 }
 
-// read inspects and yields the keys of one server that may be primitives and weren't seen before.
-func (w *walk) read(node redis.Cmdable, found []string) error {
+// read inspects and yields the keys of one server that may be primitives and weren't seen before. jobs are the
+// main keys of jobs, which are inspected whatever they hold: it may be another library's lock.
+func (w *walk) read(node redis.Cmdable, found, jobs []string) error {
 	found = slices.DeleteFunc(found, func(key string) bool { return key == "" || w.seen[key] || keys.Check(key) != nil })
 	found, err := candidates(w.ctx, w.svc, node, found)
 	if err != nil {
 		return err
 	}
 	var names []string
-	for _, key := range found {
+	for _, key := range slices.Concat(found, jobs) {
 		if !w.seen[key] {
 			w.seen[key] = true
 			names = append(names, key)
@@ -172,8 +173,8 @@ func (w *walk) show(key string, reply script.Reply) error {
 		err := fmt.Errorf("holdfast: inspect %s: %w", errs.Quote(name), reply.Err)
 		return stopUnless(w.yield(Info{Name: name, Key: key, Kind: Unknown}, err))
 	}
-	info := readInfo(name, key, reply.Val)
-	if info.Kind == Free || info.Kind == Unknown || hasOnlyOtherSet(info) {
+	info := readInfo(name, key, reply.Val, w.svc.Lease)
+	if info.Job == nil && (info.Kind == Free || info.Kind == Unknown || hasOnlyOtherSet(info)) {
 		return nil
 	}
 	if info.Kind == Counter || info.Kind == Semaphore {
@@ -219,7 +220,7 @@ func (w *walk) isLimiterValue(key string) (bool, error) {
 	if reply.Err != nil {
 		return false, reply.Err
 	}
-	return readInfo(limiter, limiter, reply.Val).Kind == RateLimiter, nil
+	return readInfo(limiter, limiter, reply.Val, w.svc.Lease).Kind == RateLimiter, nil
 }
 
 // checkPrimary leaves the connections to a demoted primary before the scan uses them.

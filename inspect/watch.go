@@ -65,7 +65,8 @@ func (v *view) Channels() []string {
 func (v *view) Last() Info { return v.shown }
 
 // same reports whether a and b are equal apart from times, reports and the numbers of listeners and queued clients.
-// Leases and tickets run down and are renewed without counting as a change.
+// Leases and tickets run down and are renewed without counting as a change. The times of a job do count: they are due
+// times, which don't move with the clock.
 func same(a, b Info) bool {
 	normalize := func(i Info) Info {
 		i.At = time.Time{}

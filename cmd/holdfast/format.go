@@ -63,6 +63,18 @@ func formatUntil(t, now time.Time, zero string) string {
 	return t.Sub(now).Round(100 * time.Millisecond).String()
 }
 
+// formatDue formats a due time and its distance from now. It returns zero for the zero time.
+func formatDue(t, now time.Time, zero string) string {
+	switch at := t.UTC().Format(time.RFC3339); {
+	case t.IsZero():
+		return zero
+	case t.After(now):
+		return at + ", in " + formatAge(t.Sub(now))
+	default:
+		return at + ", " + formatAge(now.Sub(t)) + " ago"
+	}
+}
+
 // escape escapes s so that it prints on one line, without control characters.
 func escape(s string) string {
 	q := strconv.Quote(s)

@@ -25,6 +25,8 @@ Holders are shown by label, which is usually <program>.<process id>@<host>. The 
 
 AGE, TAKEN AT and the table of waiting calls come from the reports that clients publish about waits and holds that are older than a second. Pass --prefix if the service uses WithPrefix. LEASE LEFT is not an age: it goes back up with each renewal.
 
+For a job of schedule.Run, it shows the last success, the next due time, and since when the job has been failing or overdue. All four are due times. The kind is that of the job's lock, which is free between runs.
+
 For a quota, USED is the amount at the last charge, of what fitted under the limits of that charge. That of a window or calendar stays until it resets, and that of a rate falls evenly. The rate limit middleware names its counts by a digest of their key; --key scans for them.
 
 Exit codes: 0 on success, even if NAME does not exist; 1 if --key finds nothing; 64 for a usage error; 69 if Redis did not reply; 77 if ` + deniedHelp + `.
@@ -61,14 +63,26 @@ func (c *inspectCmd) Run(p *program) error {
 	})
 }
 
-// isAbsent reports whether a name has no key and no holder. It may then be from the log of a service with a prefix.
-func isAbsent(i holdfast.Info) bool { return i.Type == "none" && !i.Held() }
+// isAbsent reports whether a name has no key, holder or job. It may then be from the log of a service with a prefix.
+func isAbsent(i holdfast.Info) bool { return i.Type == "none" && !i.Held() && i.Job == nil }
 
 // writeInfo writes the full state of a primitive as tables.
 func writeInfo(w io.Writer, i holdfast.Info) error {
 	facts := newTable(w)
 	facts.row("name", escape(i.Name))
-	facts.row("kind", summary(i))
+	primitive := i
+	primitive.Job = nil // it has its own rows
+	facts.row("kind", summary(primitive))
+	if j := i.Job; j != nil {
+		if !j.OverdueSince.IsZero() {
+			facts.row("OVERDUE since", formatDue(j.OverdueSince, i.At, ""))
+		}
+		if !j.FailingSince.IsZero() {
+			facts.row("FAILING since", formatDue(j.FailingSince, i.At, ""))
+		}
+		facts.row("last success", formatDue(j.LastSuccess, i.At, "none recorded"))
+		facts.row("next due", formatDue(j.NextDue, i.At, "unknown"))
+	}
 	if i.Mode != "" {
 		facts.row("mode", i.Mode)
 	}

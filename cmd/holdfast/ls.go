@@ -31,6 +31,8 @@ Names are full keys: a service that uses WithPrefix("app:") matches app:*. Unpri
 
 Some kinds look the same in Redis. A fair lock without waiters is listed as a lock. A counter may be a semaphore, a latch or another program's integer.
 
+A job of schedule.Run is listed between runs too, as free. Its state says whether it is FAILING or OVERDUE. --held and --stuck consider only its lock.
+
 "3 clients queued" means that three processes wait for their turn, and "5 waiting" counts calls. "2 listening" means that two processes are subscribed to the name's channel: those that watch, those that wait without queuing, such as Redisson, and the first of the queue. --held and --stuck omit plain semaphores, which do not record who holds their permits.
 
 "age" is how long a lock has been held, and "expires in" is its remaining lease. Ages, lines and deadlocks come from the reports of clients, so pass --prefix if they use WithPrefix. The leader of an election is never stuck, and neither is a name that keeps changing hands, however long its queue is.
@@ -130,7 +132,7 @@ func (c *lsCmd) selects(i holdfast.Info) bool {
 	case c.Held:
 		return i.Held()
 	}
-	return c.All || i.Kind != holdfast.KindFencedLock || i.Held() || i.Waiting() > 0
+	return c.All || i.Kind != holdfast.KindFencedLock || i.Held() || i.Waiting() > 0 || i.Job != nil
 }
 
 // stuckAfter returns the value of --stuck-after, or its default.
