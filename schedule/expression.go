@@ -2,114 +2,86 @@ package schedule
 
 import (
 	"errors"
-	"fmt"
-	"math/bits"
+	"regexp"
+	"slices"
 	"strings"
 	"time"
-
-	"github.com/robfig/cron/v3"
 )
-
-var parser = cron.NewParser(cron.SecondOptional | cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow | cron.Descriptor)
 
 var (
 	errEmpty    = errors.New(`it has no fields; write one like "0 3 * * *"`)
-	errNever    = errors.New("it is never due; check its days and months")
 	errInterval = errors.New("@every needs a duration of at least 1s, such as 90s or 1h30m")
-	errZone     = errors.New("the zone must be the same on every machine; name one like Europe/Berlin")
+	errComment  = errors.New("the comment looks like part of a weekday such as MON#1; remove the space before #, or add a space after it")
 )
 
-// parse returns the function that finds the next due time of an expression.
-func parse(expression string) (next func(after time.Time) time.Time, err error) {
-	fields, zone := strings.Fields(expression), time.UTC
-	if len(fields) > 0 {
-		if key, name, _ := strings.Cut(fields[0], "="); key == "CRON_TZ" || key == "TZ" {
-			if zone, err = loadZone(name); err != nil {
-				return nil, err
+var occurrence = regexp.MustCompile(`^#[1-5Ll]$`)
+
+// timetable is a parsed expression.
+type timetable struct {
+	next      func(after time.Time) time.Time
+	ambiguity ambiguity
+}
+
+// parse reads an expression with its optional quotes, zone and comment.
+func parse(expression string) (timetable, error) {
+	words := unquotedWords(expression)
+	if i := slices.IndexFunc(words, func(word string) bool { return word[0] == '#' }); i >= 0 {
+		if occurrence.MatchString(words[i]) {
+			return timetable{}, errComment
+		}
+		words = unquotedWords(strings.Join(words[:i], " "))
+	}
+	zone, zonePrefix := time.UTC, ""
+	if len(words) > 0 {
+		if key, name, _ := strings.Cut(words[0], "="); key == "CRON_TZ" || key == "TZ" {
+			var err error
+			if zone, err = loadZone(unquote(name)); err != nil {
+				return timetable{}, err
 			}
-			fields = fields[1:]
+			zonePrefix, words = words[0]+" ", unquotedWords(strings.Join(words[1:], " "))
 		}
 	}
 	switch {
-	case len(fields) == 0:
-		return nil, errEmpty
-	case fields[0] == "@every":
-		interval, err := time.ParseDuration(strings.Join(fields[1:], " "))
-		if err != nil || interval < time.Second {
-			return nil, errInterval
+	case len(words) == 0:
+		return timetable{}, errEmpty
+	case strings.EqualFold(words[0], "@every"):
+		return parseInterval(strings.Join(words[1:], " "), zone)
+	case words[0][0] == '@':
+		spec, err := compileDescriptor(strings.Join(words, " "))
+		if err != nil {
+			return timetable{}, err
 		}
-		return func(after time.Time) time.Time {
-			return after.Add(interval - time.Duration(after.UnixNano())%interval).Round(0).In(zone)
-		}, nil
+		return timetable{next: calendar{spec, zone}.next}, nil
 	}
-	parsed, err := parser.Parse("CRON_TZ=UTC " + strings.Join(fields, " "))
+	f, err := newFields(zonePrefix, words)
 	if err != nil {
-		return nil, fmt.Errorf("%w; the fields are [second] minute hour day month weekday, and Sunday is 0", err)
+		return timetable{}, err
 	}
-	spec, ok := parsed.(*cron.SpecSchedule)
-	if !ok || min(spec.Second, spec.Minute, spec.Hour) == 0 || spec.Next(time.Unix(0, 0)).IsZero() {
-		return nil, errNever
-	}
-	return calendar{spec, zone}.next, nil
-}
-
-func loadZone(name string) (*time.Location, error) {
-	if name == "" || name == "Local" {
-		return nil, errZone
-	}
-	zone, err := time.LoadLocation(name)
+	spec, err := f.compile()
 	if err != nil {
-		return nil, fmt.Errorf("%w; check its spelling, or import time/tzdata if the machine has no zones", err)
+		return timetable{}, f.withAWSHint(err)
 	}
-	return zone, nil
+	return timetable{next: calendar{spec, zone}.next, ambiguity: f.ambiguity(spec)}, nil
 }
 
-// calendar is a cron expression in a zone. spec knows only UTC, in which it matches readings of the zone's clocks.
-type calendar struct {
-	spec *cron.SpecSchedule
-	zone *time.Location
-}
-
-func (c calendar) runsEveryHour() bool { return c.spec.Hour&(1<<24-1) == 1<<24-1 }
-
-// keepsPace reports whether a local time that is repeated is due again.
-func (c calendar) keepsPace() bool {
-	return c.runsEveryHour() || bits.OnesCount64(c.spec.Minute&(1<<60-1))*bits.OnesCount64(c.spec.Second&(1<<60-1)) > 2
-}
-
-// next searches one period of a constant offset after the other.
-func (c calendar) next(after time.Time) time.Time {
-	for t := after.In(c.zone); ; {
-		start, end := t.ZoneBounds()
-		if !end.IsZero() && !end.After(t) { // package time ends a leap year a day early, if it derives the periods from a rule
-			end = end.Add(24 * time.Hour)
-		}
-		offset, from := offsetAt(t), after.UTC().Add(offsetAt(t))
-		if !start.IsZero() {
-			justBefore := start.Add(-time.Nanosecond)
-			first := offset
-			if !c.keepsPace() {
-				first = max(offset, offsetAt(justBefore))
-			}
-			if floor := justBefore.UTC().Add(first); floor.After(from) {
-				from = floor
-			}
-		}
-		reading := c.spec.Next(from)
-		due := reading.Add(-offset)
-		switch {
-		case reading.IsZero():
-			return time.Time{}
-		case end.IsZero(), due.Before(end):
-			return due.In(c.zone)
-		case !c.runsEveryHour() && reading.Before(end.Add(offsetAt(end))): // the change skips it
-			return end
-		}
-		t = end
+func parseInterval(duration string, zone *time.Location) (timetable, error) {
+	interval, err := time.ParseDuration(duration)
+	if err != nil || interval < time.Second {
+		return timetable{}, errInterval
 	}
+	return timetable{next: func(after time.Time) time.Time {
+		return after.Add(interval - time.Duration(after.UnixNano())%interval).Round(0).In(zone)
+	}}, nil
 }
 
-func offsetAt(t time.Time) time.Duration {
-	_, seconds := t.Zone()
-	return time.Duration(seconds) * time.Second
+func unquotedWords(s string) []string { return strings.Fields(unquote(strings.TrimSpace(s))) }
+
+// unquote removes a pair of quotes that encloses all of s.
+func unquote(s string) string {
+	for _, quote := range []string{`"`, `'`} {
+		if parts := strings.Split(s, quote); len(parts) == 3 && parts[0] == "" && parts[2] == "" {
+			return parts[1]
+		}
+	}
+	return s
 }

@@ -3,7 +3,6 @@ package schedule
 import (
 	"testing"
 	"time"
-	_ "time/tzdata"
 
 	"github.com/stretchr/testify/require"
 )
@@ -46,12 +45,12 @@ func TestDueTimes(t *testing.T) {
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			next, err := parse(c.expression)
+			times, err := parse(c.expression)
 			require.NoError(t, err)
 			for i, want := range c.times[1:] {
 				after, err := time.Parse(layout, c.times[i])
 				require.NoError(t, err)
-				require.Equal(t, want, next(after).Format(layout))
+				require.Equal(t, want, times.next(after).Format(layout))
 			}
 		})
 	}

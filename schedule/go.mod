@@ -7,6 +7,7 @@ require (
 	github.com/google/uuid v1.6.0
 	github.com/holdfast-go/holdfast v0.0.0-20261228115559-c8c5028bb450
 	github.com/holdfast-go/holdfast/holdfasttest v0.0.0-20261228115559-c8c5028bb450
+	github.com/netresearch/go-cron v0.19.0
 	github.com/robfig/cron/v3 v3.0.1
 	github.com/stretchr/testify v1.12.1
 )

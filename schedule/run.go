@@ -23,9 +23,15 @@ import (
 //	0 3 * * *                         03:00 UTC, whatever the machine's zone
 //	CRON_TZ=Europe/Berlin 0 3 * * *   03:00 in Berlin
 //	@every 90s                        the multiples of 90 s since 1970
+//	0 3 L * *                         the last day of the month
+//	0 3 * * MON#1                     the first Monday; FRIL is the last Friday
 //
-// A local time that a change of clocks skips is due right after the change, and one that it repeats is due once. A job that
-// runs in every hour ignores both rules, and one that runs more than twice within an hour the second. Sunday is day 0.
+// Sunday is 0 or 7. If both the day and the weekday are restricted, either is enough. For a form that cron, Spring, Quartz
+// or AWS is known to read differently, Run logs a warning when it starts. docs/expressions.md has the syntax.
+//
+// A local time that a change of clocks skips is due right after the change, and a repeated local time is due once.
+// A job that is due in every hour follows the clock: it misses a skipped hour and runs again in a repeated hour.
+// A job that is due more than twice in the repeated hour also runs again.
 //
 // [AtMost], [StartWithin] and [LogTo] apply. Any other option, a bad expression or zone, and an expression that is never
 // due are holdfast.ErrInvalid.
@@ -40,9 +46,10 @@ func Run(ctx context.Context, client *holdfast.Client, name, expression string,
 		return fmt.Errorf("%w: job %q: the client is nil", holdfast.ErrInvalid, name)
 	}
 	r.log = cmp.Or(r.log, client.Logger())
-	next, err := parse(strings.Clone(expression)) // due times keep the name of its time zone
+	times, err := parse(strings.Clone(expression)) // due times keep the name of its time zone
 	if err != nil {
 		return fmt.Errorf("%w: job %q: expression %q: %w", holdfast.ErrInvalid, name, expression, err)
 	}
-	return client.RunJob(ctx, name, holdfast.Job{Next: next, Func: job, AtMost: r.atMost, StartWithin: r.startWithin, Logger: r.logger()})
+	times.warnIfAmbiguous(ctx, r.logger(), name, expression)
+	return client.RunJob(ctx, name, holdfast.Job{Next: times.next, Func: job, AtMost: r.atMost, StartWithin: r.startWithin, Logger: r.logger()})
 }

@@ -2,6 +2,8 @@ package schedule_test
 
 import (
 	"context"
+	"log/slog"
+	"strings"
 	"testing"
 	"time"
 
@@ -22,20 +24,39 @@ func TestRunRejectsBadInputWithoutRedis(t *testing.T) {
 		t.Helper()
 		require.ErrorIs(t, err, holdfast.ErrInvalid)
 		require.ErrorContains(t, err, text)
+		require.NotContains(t, err.Error(), "strconv")
 	}
 	for expression, text := range map[string]string{
-		"":                             "no fields",
-		"CRON_TZ=UTC":                  "no fields",
-		"0 3 * *":                      "fields",
-		"0 24 * * *":                   "above maximum",
-		"0 3 30 2 *":                   "never due",
-		", 3 * * *":                    "never due",
-		"@every 0s":                    "at least 1s",
-		"@every":                       "at least 1s",
-		"@sometimes":                   "unrecognized",
-		"CRON_TZ=Europe/Berln @daily":  "check its spelling",
-		"CRON_TZ=Local @daily":         "the same on every machine",
-		"TZ=UTC CRON_TZ=UTC 0 3 * * *": "CRON_TZ=UTC",
+		"":                               "no fields",
+		"CRON_TZ=UTC":                    "no fields",
+		"0 3 * *":                        "fields",
+		"0 24 * * *":                     "above maximum",
+		"0 3 30 2 *":                     "never due",
+		", 3 * * *":                      "never due",
+		"@every 0s":                      "at least 1s",
+		"@every":                         "at least 1s",
+		"0 3 * * 6L":                     "day's name",
+		"0 3 * * 6#3":                    "day's name",
+		"0 0 3 ? * 7":                    "day's name",
+		"0 0 3 ? * 1-7":                  "day's name",
+		"0 0 3 ? * 6-2":                  "day's name",
+		"0 0 3 * * 2 *":                  "day's name",
+		"0 0 3 ? * L":                    "day's name",
+		"0 0 3 * * ? 2030":               "the year",
+		"0 9 ? * MON-FRI *":              `write "0 9 * * MON-FRI"`,
+		"0 3 * * MON #1":                 "remove the space",
+		"0 3 * * Monday":                 `"Monday" is not`,
+		"0 3 xW * *":                     `"X" is not`,
+		"*/99999999999999999999 * * * *": "is not",
+		"H 3 * * *":                      "choose a number",
+		"# 0 3 * * *":                    "no fields",
+		"@manual":                        "unrecognized",
+		"@every_start 1h":                "unrecognized",
+		"TZ=GMT+19 @daily":               "check its spelling",
+		"@sometimes":                     "unrecognized",
+		"CRON_TZ=Europe/Berln @daily":    "check its spelling",
+		"CRON_TZ=Local @daily":           "the same on every machine",
+		"TZ=UTC CRON_TZ=UTC 0 3 * * *":   "CRON_TZ=UTC",
 	} {
 		requireInvalid(schedule.Run(t.Context(), client, "job", expression, job), text)
 	}
@@ -48,4 +69,20 @@ func TestRunRejectsBadInputWithoutRedis(t *testing.T) {
 	requireInvalid(schedule.Run(t.Context(), nil, "job", "@daily", job), "nil")
 	requireInvalid(schedule.Run(t.Context(), client, "", "@daily", job), "name")
 	requireInvalid(schedule.Once(client, "job", nil, schedule.StartWithin(time.Hour))(t.Context()), "StartWithin")
+}
+
+func TestRunWarnsOnceOfAnAmbiguousExpression(t *testing.T) {
+	client := holdfasttest.NewServer(t).Client()
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	logOf := func(expression string) string {
+		var log strings.Builder
+		err := schedule.Run(ctx, client, "report", expression, func(context.Context, time.Time) error { return nil },
+			schedule.LogTo(slog.New(slog.NewTextHandler(&log, nil))))
+		require.ErrorIs(t, err, context.Canceled)
+		return log.String()
+	}
+	require.Empty(t, logOf("0 0 3 * * ?"))
+	require.Regexp(t, `^\S+ level=WARN .*=report .*cause=".*Quartz.*" next="(\w{3} \S+T09:00:00Z(, )?){3}" `+
+		`same_times="0 0 9 \? \* TUE-SAT" other_times="0 0 9 \? \* MON-FRI"\n$`, logOf("0 0 9 ? * 2-6"))
 }

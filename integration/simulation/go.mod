@@ -14,6 +14,7 @@ require (
 require (
 	github.com/go-co-op/gocron/v2 v2.23.2 // indirect
 	github.com/jonboulle/clockwork v0.5.0 // indirect
+	github.com/netresearch/go-cron v0.19.0 // indirect
 	github.com/robfig/cron/v3 v3.0.1 // indirect
 	go.uber.org/goleak v1.3.0 // indirect
 	go.yaml.in/yaml/v3 v3.0.6 // indirect
