@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/lock"
 	"github.com/holdfast-go/holdfast/internal/task"
 )
 
@@ -28,10 +29,13 @@ func (p *process) publish(v view) {
 // status returns the job's status as far as this process knows it. Without Redis, the job becomes overdue.
 func (p *process) status() Status {
 	v := *p.latest.Load()
+	now := v.now()
 	if time.Since(v.readAt) > p.svc.Lease {
 		v.holder = ""
+	} else if lock.HasOwner(v.holder) { // only another read can show that the run has lasted longer
+		now = v.at
 	}
-	return v.record.status(v.now(), v.holder, p.svc.Lease)
+	return v.record.status(now, v.holder, p.svc.Lease)
 }
 
 // monitor keeps the status current while the process waits for the lock or holds it, if a hook wants the status.
@@ -43,7 +47,7 @@ func (p *process) monitor(ctx context.Context) (stop func()) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		for task.Sleep(p.svc.Lease/2, ctx.Done()) {
+		for task.Sleep(p.pollDelay(), ctx.Done()) {
 			if err := p.poll(ctx); err != nil && ctx.Err() == nil {
 				p.Logger.Debug("holdfast: could not read the status of a job", "cause", err)
 			}
@@ -53,6 +57,15 @@ func (p *process) monitor(ctx context.Context) (stop func()) {
 		cancel()
 		<-done
 	}
+}
+
+// pollDelay is half a lease, or less to see whether a run outlasts the next due time.
+func (p *process) pollDelay() time.Duration {
+	v := p.latest.Load()
+	if untilNext := v.record.next.Sub(v.now()); untilNext > 0 {
+		return min(untilNext, p.svc.Lease/2)
+	}
+	return p.svc.Lease / 2
 }
 
 func (p *process) poll(ctx context.Context) error {

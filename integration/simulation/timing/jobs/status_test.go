@@ -15,12 +15,18 @@ import (
 // times is a status whose times count from the beginning. 0 means none.
 type times struct{ success, next, failing, overdue time.Duration }
 
-// watch starts a process, and returns a function that sleeps until a time, and then requires a status of its Job hook.
-func (f *fleet) watch(expression string, job work) (*process, func(at time.Duration, want times)) {
+// hookStatus makes the processes that start from now on send the status function of their Job hook.
+func (f *fleet) hookStatus() <-chan func() inspect.Job {
 	hooked := make(chan func() inspect.Job, 1)
 	f.options = []holdfast.Option{holdfast.WithInstrumentation(holdfast.Instrumentation{
 		Job: func(_ holdfast.Subject, status func() inspect.Job) func() { hooked <- status; return nil },
 	})}
+	return hooked
+}
+
+// watch starts a process, and returns a function that sleeps until a time, and then requires a status of its Job hook.
+func (f *fleet) watch(expression string, job work) (*process, func(at time.Duration, want times)) {
+	hooked := f.hookStatus()
 	p := f.start(expression, job)
 	status := <-hooked
 	f.options = nil
@@ -96,5 +102,26 @@ func TestRunOfAnEarlierReleaseIsNotOverdue(t *testing.T) {
 		require.NoError(f, err)
 		requireStatus(119*time.Minute, times{next: time.Hour})
 		requireStatus(121*time.Minute, times{next: time.Hour, overdue: 2 * time.Hour})
+	})
+}
+
+// A process can wait for the lock through several runs, so the run that it last saw may have ended.
+func TestPunctualJobIsNotOverdueInAProcessThatWaits(t *testing.T) {
+	play(t, func(f *fleet) {
+		const processes = 20
+		hooked := f.hookStatus()
+		var statuses []func() inspect.Job
+		for range processes {
+			p := f.start("*/10 * * * * *", f.ignoringContext(8*time.Second))
+			f.Link(p.Client).SetRoundTrip(80 * time.Millisecond)
+			statuses = append(statuses, <-hooked)
+		}
+		for f.now() < 65*time.Second {
+			time.Sleep(100 * time.Millisecond)
+			for _, status := range statuses {
+				require.Zero(f, status().OverdueSince, "at %v", f.now())
+			}
+		}
+		require.Len(f, f.runs, 6)
 	})
 }
