@@ -44,8 +44,13 @@ func (p *process) step(ctx context.Context) (time.Duration, error) {
 		return 0, err
 	}
 	defer p.svc.ReleaseOrLog(ctx, h)
+	backoff := s.record.backoff
 	if s, err = p.look(ctx, h.Owner()); err != nil {
 		return 0, err
+	}
+	// A run has failed during the wait. Its retry queues behind the other waiters, which may have a late success to record.
+	if r := s.record; s.plan.action == run && s.plan.at.Equal(r.earliest) && r.runner == "" && r.backoff > backoff {
+		return 0, nil
 	}
 	return p.act(h, s)
 }

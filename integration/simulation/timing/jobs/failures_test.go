@@ -86,6 +86,18 @@ func TestLateSuccessEndsTheRetries(t *testing.T) {
 	}
 }
 
+// The lock takes longer than the backoff to reach the process that has succeeded.
+func TestLateSuccessEndsTheRetriesOfManyDistantProcesses(t *testing.T) {
+	play(t, func(f *fleet) {
+		for range 20 {
+			p := f.start("*/10 * * * *", f.ignoringContext(50*time.Second), schedule.AtMost(30*time.Second))
+			f.Link(p.Client).SetRoundTrip(200 * time.Millisecond)
+		}
+		f.sleepUntil(19 * time.Minute)
+		require.Len(f, f.runs, 2, "the first retry starts before the success")
+	})
+}
+
 func TestLateSuccessLeavesTheRetriesOfALaterDueTime(t *testing.T) {
 	play(t, func(f *fleet) {
 		f.start(hourly, func(ctx context.Context, due time.Time) error {
