@@ -108,7 +108,11 @@ func (p *process) look(ctx context.Context, holder string) (*state, error) {
 func (p *process) delay(s *state) time.Duration {
 	wakeAt := s.plan.at
 	// If another schedule is due first, its processes may be gone by then. The job must not appear overdue.
-	if check := s.record.earliest.Add(p.svc.Lease / 2); s.record.backoff == 0 && check.After(s.at) {
+	first := s.record.earliest
+	if s.record.backoff > 0 {
+		first = s.record.stamp.Add(s.record.backoff)
+	}
+	if check := first.Add(p.svc.Lease / 2); check.After(s.at) {
 		wakeAt = earlier(wakeAt, check)
 	}
 	d := wakeAt.Sub(s.now())

@@ -125,3 +125,23 @@ func TestPunctualJobIsNotOverdueInAProcessThatWaits(t *testing.T) {
 		require.Len(f, f.runs, 6)
 	})
 }
+
+func TestScheduleThatRetiresAfterARetryLeavesNoOverdueTime(t *testing.T) {
+	play(t, func(f *fleet) {
+		old := f.start("*/10 * * * *", func(context.Context, time.Time) error {
+			if f.now() < 12*time.Minute {
+				return errFailed
+			}
+			return nil
+		})
+		f.sleepUntil(11 * time.Minute)
+		p := f.start(daily, succeed)
+		f.sleepUntil(15 * time.Minute)
+		old.stop()
+		f.sleepUntil(21 * time.Minute)
+		info, err := p.Inspect(f.Context(), name)
+		require.NoError(f, err)
+		require.Zero(f, info.Job.OverdueSince)
+		require.Equal(f, time.Hour, info.Job.NextDue.Sub(f.begin))
+	})
+}
