@@ -205,7 +205,8 @@ func newClient(rdb, owned redis.UniversalClient, set settings) *Client {
 // that this client stores in Redis begins with it.
 func (c *Client) ID() string { return c.services.ClientID }
 
-// Logger returns a logger that writes to that of [WithLogger] in the same way as the client, or nil without that option.
+// Logger returns the client's logger, or nil if the client has no [WithLogger]. It is for packages that build on a client,
+// such as schedule. Its records reach your handler on a background goroutine.
 func (c *Client) Logger() *slog.Logger { return c.logger }
 
 // Lock returns the reentrant lock with the given name. It is compatible with Redisson's RLock.

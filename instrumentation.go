@@ -25,7 +25,7 @@ type Instrumentation struct {
 	Hold func(Subject) (ctx context.Context, end func(Event))
 
 	// Job is called when [Client.RunJob] starts, and its result when that call returns. status returns what this process
-	// knows about the job, which can be half a lease old. It doesn't block, and may be called concurrently. With this
+	// last read: at the latest due time or retry, or within the last hour. It doesn't block, and may be called concurrently. With this
 	// hook, each process reads the job's record and lock twice per lease while the job runs.
 	Job func(about Subject, status func() inspect.Job) (end func())
 }

@@ -19,7 +19,7 @@ type Job struct {
 	Func func(ctx context.Context, due time.Time) error
 	// AtMost is how long a run may take. Then its context is canceled with the cause [ErrHeldTooLong], and it counts as
 	// failed. Within a second the hold and the holds nested in it end with [HoldLost], even if Func is still running.
-	// If Func returns nil later, while RunJob still runs, no further retry starts. 0 means no limit.
+	// If Func returns nil later, while RunJob still runs, the success is recorded and ends the retries. 0 means no limit.
 	AtMost time.Duration
 	// StartWithin is how long after its due time a run or a retry may start. 0 means no limit.
 	StartWithin time.Duration

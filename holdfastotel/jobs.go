@@ -16,6 +16,8 @@ import (
 type jobGauges struct {
 	overdue, failing metric.Float64ObservableGauge
 	jobs             sync.Map // its keys are *watchedJob
+	count            int      // of jobs; guarded by shared
+	callback         metric.Registration
 }
 
 type watchedJob struct {
@@ -23,11 +25,14 @@ type watchedJob struct {
 	status func() inspect.Job
 }
 
-// gaugesByMeter has the *jobGauges of each meter that has seen a job. Clients with the same provider must share
-// them, because the last value for a set of attributes replaces the others.
-var gaugesByMeter sync.Map
+// shared has the gauges of each meter that has a job. Clients with the same provider must share them, because the last
+// value for a set of attributes replaces the others.
+var shared = struct {
+	sync.Mutex
+	byMeter map[metric.Meter]*jobGauges
+}{byMeter: make(map[metric.Meter]*jobGauges)}
 
-func jobGaugesOf(m metric.Meter) *jobGauges {
+func newJobGauges(m metric.Meter) *jobGauges {
 	seconds := metric.WithUnit("s")
 	g := &jobGauges{
 		overdue: handled(m.Float64ObservableGauge("holdfast.job.overdue", seconds,
@@ -35,19 +40,36 @@ func jobGaugesOf(m metric.Meter) *jobGauges {
 		failing: handled(m.Float64ObservableGauge("holdfast.job.failing", seconds,
 			metric.WithDescription("Time since the due time from which a job has been failing, or 0."))),
 	}
-	if reflect.ValueOf(m).Comparable() {
-		if shared, exists := gaugesByMeter.LoadOrStore(m, g); exists {
-			return shared.(*jobGauges)
-		}
-	}
-	handled(m.RegisterCallback(g.observe, g.overdue, g.failing))
+	g.callback = handled(m.RegisterCallback(g.observe, g.overdue, g.failing))
 	return g
 }
 
-func (g *jobGauges) watch(attrs []attribute.KeyValue, status func() inspect.Job) (end func()) {
-	job := &watchedJob{attribute.NewSet(attrs...), status}
+// watchJob reports a job to a meter until end is called.
+func watchJob(m metric.Meter, job *watchedJob) (end func()) {
+	if !reflect.ValueOf(m).Comparable() { // it can't be the key of a map
+		m = &struct{ metric.Meter }{m}
+	}
+	shared.Lock()
+	defer shared.Unlock()
+	g := shared.byMeter[m]
+	if g == nil {
+		g = newJobGauges(m)
+		shared.byMeter[m] = g
+	}
+	g.count++
 	g.jobs.Store(job, nil)
-	return func() { g.jobs.Delete(job) }
+	return func() {
+		shared.Lock()
+		defer shared.Unlock()
+		g.jobs.Delete(job)
+		if g.count--; g.count > 0 {
+			return
+		}
+		delete(shared.byMeter, m)
+		if g.callback != nil {
+			handled(g, g.callback.Unregister())
+		}
+	}
 }
 
 // observe reports the worst of the jobs that have the same attributes.

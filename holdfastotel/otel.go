@@ -184,7 +184,7 @@ func (r *recorder) job(about holdfast.Subject, status func() inspect.Job) (end f
 	if r.ofName != nil {
 		attrs = append(attrs, r.ofName(about.Name)...) // a copy, because a set sorts its attributes
 	}
-	return jobGaugesOf(r.meter).watch(attrs, status)
+	return watchJob(r.meter, &watchedJob{attribute.NewSet(attrs...), status})
 }
 
 func (r *recorder) observe(e holdfast.Event) {

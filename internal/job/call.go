@@ -17,11 +17,11 @@ var errGoexit = errors.New("the job called runtime.Goexit")
 
 // call calls the job, and blocks until it returns or reaches AtMost. The caller records the outcome, and then calls finish.
 //
-// After AtMost, finish gives the job the shortest delay of a retry to return. It then ends the hold and those that are
+// After AtMost, finish gives the job the shortest delay of a retry to succeed. It then ends the hold and those that are
 // nested in it. The hold can't have that limit from the start, because the failure is recorded under it.
 func (p *process) call(h hold.Impl, s *state) (finish func(), _ error) {
 	ctx, cancel := context.WithCancelCause(h.Context())
-	due, limit := s.plan.at, hold.NewLimit(p.AtMost)
+	due, following, limit := s.plan.at, s.record.next, hold.NewLimit(p.AtMost)
 	returned, err := make(chan struct{}), errGoexit
 	go func() {
 		defer close(returned)
@@ -38,18 +38,21 @@ func (p *process) call(h hold.Impl, s *state) (finish func(), _ error) {
 	if limit.IsSet() {
 		atMost = time.After(p.AtMost)
 	}
-	for nextDue := time.After(s.record.next.Sub(s.now())); ; {
+	for nextDue := time.After(following.Sub(s.now())); ; {
 		select {
 		case <-returned:
 			cancel(nil)
 			return func() {}, err
 		case <-nextDue:
-			p.Logger.Warn("holdfast: a job still runs at its next due time", "due", due, "next", s.record.next)
+			p.Logger.Warn("holdfast: a job still runs at its next due time", "due", due, "next", following)
 		case <-atMost:
 			tooLong := fmt.Errorf("%w: the job still runs after %v", errs.ErrHeldTooLong, p.AtMost)
 			cancel(tooLong)
 			return func() {
-				task.Sleep(retries.First, returned)
+				if hasReturned := !task.Sleep(retries.First, returned); hasReturned && err == nil {
+					s.record.succeed(due, following)
+					p.storeOutcome(h, s)
+				}
 				h.SetLimit(limit)
 			}, tooLong
 		}

@@ -54,13 +54,14 @@ type process struct {
 	site hold.CallSite
 
 	awaited    time.Time // the first unfinished due time of the last record that it read
+	unrecorded time.Time // the last due time whose outcome it has logged as unrecorded
 	lastRunner string    // the holder ID of its last run
 	success    lastSuccess
 	latest     atomic.Pointer[view] // see status
 }
 
 // Run takes part in running a job until ctx ends. Client.RunJob documents it.
-func Run(ctx context.Context, l *lock.Lock, job Job, site hold.CallSite) error {
+func Run(ctx context.Context, l *lock.Lock, job Job, site hold.CallSite) (result error) {
 	obj := l.Object()
 	switch err := obj.ValidateOpen(ctx, "run"); {
 	case err != nil:
@@ -76,6 +77,7 @@ func Run(ctx context.Context, l *lock.Lock, job Job, site hold.CallSite) error {
 		p.latest.Store(&view{record: record{next: job.Next(now)}, at: now, readAt: now})
 		defer p.svc.BeginJob(hold.Subject{Name: l.Name(), Kind: "lock", Permits: 1, Election: true, Context: ctx}, p.status)()
 	}
+	defer func() { p.logDroppedSuccess(result) }()
 	for hasWorked, failures := false, 0; ; {
 		delay, err := p.step(ctx)
 		switch {

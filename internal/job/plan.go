@@ -36,6 +36,9 @@ func (next schedule) plan(r record, now, succeeded time.Time) plan {
 	wakeAt := upcoming
 	if due, isDue := next.latest(r.earliest, now); isDue {
 		retryAt := r.stamp.Add(r.backoff)
+		if r.keepsDying() && r.runner == "" && now.Before(retryAt) {
+			return plan{sleep, retryAt, upcoming}
+		}
 		if !due.Equal(r.earliest) || r.backoff == 0 || !now.Before(retryAt) {
 			return plan{run, due, upcoming}
 		}

@@ -35,6 +35,10 @@ type record struct {
 
 func (r record) exists() bool { return r.version > 0 }
 
+// keepsDying reports whether a death counts as a failure. A new due time then doesn't end the backoff, or a frequent job
+// would go on killing processes.
+func (r record) keepsDying() bool { return r.deaths > 1 }
+
 // fields returns the text that follows the stamp and the version.
 func (r record) fields() string {
 	return fmt.Sprintf("%d %d %d %d %d %d %d %d %q", nanos(r.succeeded), nanos(r.earliest), r.backoff,
@@ -80,7 +84,7 @@ func (r *record) await(due time.Time) { r.earliest, r.next, r.backoff, r.runner 
 
 // start notes the start of a run. following is the due time after due.
 func (r *record) start(due, following time.Time, holder string) {
-	if due.After(r.earliest) {
+	if due.After(r.earliest) && !r.keepsDying() {
 		r.backoff = 0
 	}
 	r.earliest, r.next, r.runner = due, following, holder

@@ -17,7 +17,7 @@ var retries = task.Backoff{First: time.Second, Max: 5 * time.Minute}
 // flushTime is how long a takeover waits for the log, because the run that follows may end this process too.
 const flushTime = time.Second
 
-var errDeaths = errors.New("its process has died or lost the lock again; check whether the job runs out of memory")
+var errDeaths = errors.New("its process has again died, closed its client or lost the lock during the run")
 
 // takeOver ends the run that the record shows, whose holder is gone. It reports whether that counts as a failure.
 func (p *process) takeOver(s *state) (hasFailed bool) {
@@ -27,7 +27,7 @@ func (p *process) takeOver(s *state) (hasFailed bool) {
 		p.Logger.Warn("holdfast: a job is taken over, because its process has died or lost the lock",
 			"due", s.local(r.earliest), "holder", r.runner, "times", r.deaths)
 		p.svc.Flush(time.Now().Add(flushTime))
-		if r.deaths > 1 {
+		if r.keepsDying() {
 			p.fail(s, errDeaths)
 			return true
 		}
@@ -108,7 +108,19 @@ func (p *process) interrupt(h hold.Impl, s *state) {
 // storeOutcome is store for the outcome of a run.
 func (p *process) storeOutcome(h hold.Impl, s *state) {
 	if err := p.store(h, s); err != nil {
-		p.Logger.Error("holdfast: the outcome of a job was not recorded, so it may run again", "due", s.plan.at, "cause", err)
+		p.logUnrecorded(s.plan.at, err)
+	}
+}
+
+func (p *process) logUnrecorded(due time.Time, cause error) {
+	p.unrecorded = due
+	p.Logger.Error("holdfast: the outcome of a job was not recorded, so it may run again", "due", due, "cause", cause)
+}
+
+// logDroppedSuccess reports a success that this process can no longer record, unless the log has it already.
+func (p *process) logDroppedSuccess(cause error) {
+	if due := p.success.take(); due.After(p.unrecorded) && due.After(p.latest.Load().record.succeeded) {
+		p.logUnrecorded(due, cause)
 	}
 }
 

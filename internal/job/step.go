@@ -62,6 +62,9 @@ func (p *process) act(h hold.Impl, s *state) (delay time.Duration, _ error) {
 		p.storeOutcome(h, s)
 		return 0, nil
 	}
+	if (s.plan.action == refresh || s.plan.action == register) && !r.next.IsZero() && r.next.Before(s.at) {
+		p.Logger.Warn("holdfast: a job's due time of another schedule is unfinished; only a process with that schedule runs it", "due", s.local(r.next))
+	}
 	switch s.plan.action {
 	case sleep:
 		return p.delay(s), nil
@@ -92,6 +95,9 @@ func (p *process) look(ctx context.Context, holder string) (*state, error) {
 	if next := p.Next(now); !next.After(now) || !p.Next(next).After(next) {
 		return nil, p.lock.Object().Invalid("run", "the schedule has no two due times after %v", now.UTC())
 	}
+	if r.exists() && r.afterNext.IsZero() { // c9a80e6 wrote it, and its run may hang
+		r.afterNext = p.Next(r.earliest)
+	}
 	s := &state{view{r, cmp.Or(holder, r.runner), now, time.Now()}, schedule(p.Next).plan(r, now, p.success.take())}
 	p.publish(s.view)
 	if r.exists() {
@@ -107,7 +113,8 @@ func (p *process) look(ctx context.Context, holder string) (*state, error) {
 // delay returns how long to sleep on the way to the planned time.
 func (p *process) delay(s *state) time.Duration {
 	wakeAt := s.plan.at
-	// If another schedule is due first, its processes may be gone by then. The job must not appear overdue.
+	// If another schedule is due first, look again soon after it. Its run may have recorded a later time than this
+	// schedule's. Or its processes may be gone, and then the job must not appear overdue.
 	first := s.record.earliest
 	if s.record.backoff > 0 {
 		first = s.record.stamp.Add(s.record.backoff)

@@ -27,12 +27,17 @@ func (f *fleet) ignoringContext(d time.Duration) work {
 }
 
 func TestJobThatKillsItsProcessBacksOff(t *testing.T) {
+	t.Run("daily", func(t *testing.T) { testDeaths(t, daily) })
+	t.Run("due more often than the backoff", func(t *testing.T) { testDeaths(t, "* 1,2 * * *") })
+}
+
+func testDeaths(t *testing.T, expression string) {
 	play(t, func(f *fleet) {
-		f.start(daily, untilCanceled)
+		f.start(expression, untilCanceled)
 		r, deaths := f.requireRun(time.Hour, time.Hour), 0
 		for backoff := time.Duration(0); f.now() < 2*time.Hour; backoff = min(max(2*backoff, time.Second), 5*time.Minute) {
 			f.Kill(r.by.Client)
-			f.start(daily, untilCanceled)
+			f.start(expression, untilCanceled)
 			next := <-f.runs
 			require.InDelta(f, lease+backoff, next.at.Sub(r.at), float64(setUp*bubble.RoundTrip))
 			deaths++
@@ -166,5 +171,39 @@ func TestRecordLastsUntilTheDueTimeOfARarerSchedule(t *testing.T) {
 		f.sleepUntil(9 * day)
 		f.requireRun(10*day, 10*day)
 		require.Empty(f, f.logged())
+	})
+}
+
+func TestRunThatADeployOfAnotherScheduleInterruptsIsLogged(t *testing.T) {
+	play(t, func(f *fleet) {
+		old := f.start(daily, untilCanceled)
+		f.requireRun(time.Hour, time.Hour)
+		f.start("0 5 * * *", succeed)
+		f.start("0 5 * * *", succeed)
+		time.Sleep(time.Minute)
+		old.stop()
+		f.requireRun(5*time.Hour, 5*time.Hour)
+		f.requireLogged(1, "of another schedule is unfinished")
+	})
+}
+
+func TestSuccessJustAfterAtMostIsNotRetried(t *testing.T) {
+	play(t, func(f *fleet) {
+		f.startThree(f.ignoringContext(time.Minute+999*time.Millisecond), schedule.AtMost(time.Minute))
+		f.requireRun(time.Hour, time.Hour)
+		f.requireRun(2*time.Hour, 2*time.Hour)
+	})
+}
+
+func TestLateSuccessThatADeployDropsIsLogged(t *testing.T) {
+	play(t, func(f *fleet) {
+		f.start(hourly, f.ignoringContext(70*time.Second), schedule.AtMost(time.Minute))
+		r := f.requireRun(time.Hour, time.Hour)
+		time.Sleep(30 * time.Second)
+		_, err := f.Connect().Lock(name).Lock(f.Context(), holdfast.Lease(day))
+		require.NoError(f, err)
+		time.Sleep(20 * time.Second)
+		r.by.stop()
+		f.requireLogged(1, "was not recorded")
 	})
 }

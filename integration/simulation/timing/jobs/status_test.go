@@ -145,3 +145,13 @@ func TestScheduleThatRetiresAfterARetryLeavesNoOverdueTime(t *testing.T) {
 		require.Equal(f, time.Hour, info.Job.NextDue.Sub(f.begin))
 	})
 }
+
+func TestHungRunOfAnEarlierReleaseIsOverdue(t *testing.T) {
+	play(t, func(f *fleet) {
+		require.NoError(f, f.Admin.Set(f.Ctx, recordKey, fmt.Sprint(1, 1, 0, f.begin.Add(time.Minute).UnixNano(), 0), 0).Err())
+		_, err := f.Connect().Lock(name).Lock(holdfast.WithOwner(f.Ctx), holdfast.Lease(day))
+		require.NoError(f, err)
+		_, requireStatus := f.watch("* * * * *", succeed)
+		requireStatus(3*time.Minute, times{next: time.Minute, overdue: 2 * time.Minute})
+	})
+}
