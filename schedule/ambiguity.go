@@ -15,7 +15,8 @@ import (
 const (
 	causeAWS    = "the first of six fields is the second here, but the minute in AWS"
 	causeQuartz = "weekday 1 is Monday here, but Sunday in Quartz and AWS"
-	causeSpring = "either the day or the weekday is enough here, but Spring requires both"
+	causeSpring = "either the day or the weekday is enough here, as in cron, but Spring requires both"
+	causeComma  = "a space beside a comma begins another field, so the first field is the second; remove that space"
 	causeCron   = "either the day or the weekday is enough here, but cron requires both if one starts with *"
 )
 
@@ -82,6 +83,9 @@ func (f fields) needsDayName() bool {
 }
 
 func (f fields) ambiguity(spec *cron.SpecSchedule) ambiguity {
+	if text := f.String(); f.second != "" && (strings.Contains(text, ", ") || strings.Contains(text, " ,")) {
+		return ambiguity{cause: causeComma}
+	}
 	if aws, ok := f.asAWS(); ok {
 		return ambiguity{causeAWS, f.withStars().suggestion(), aws.suggestion()}
 	}

@@ -23,6 +23,7 @@ func TestCommonExpressionsAreUnambiguous(t *testing.T) {
 
 func TestAmbiguousExpressionsGetSpellings(t *testing.T) {
 	for expression, want := range map[string]ambiguity{
+		"0 9, 17 * * *":          {causeComma, "", ""},
 		"0 0 12 1-7 * MON":       {causeSpring, "", "0 0 12 * * MON#1"},
 		"0 0 12 13 * FRI":        {causeSpring, "", ""},
 		"0 0 12 1-31 * FRI":      {causeSpring, "0 0 12 * * *", "0 0 12 * * FRI"},

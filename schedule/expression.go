@@ -10,11 +10,16 @@ import (
 
 var (
 	errEmpty    = errors.New(`it has no fields; write one like "0 3 * * *"`)
-	errInterval = errors.New("@every needs a duration of at least 1s, such as 90s or 1h30m")
+	errInterval = errors.New("@every needs a duration of at least 1s in the units s, m and h, such as 90s or 24h")
+	errWrapped  = errors.New("write the fields without the cron(…) of AWS, and @every 5m for its rate(5 minutes)")
+	errTrailing = errors.New("something follows the fields; omit the user and command of a crontab, and put a zone first, as in CRON_TZ=Europe/Berlin")
 	errComment  = errors.New("the comment looks like part of a weekday such as MON#1; remove the space before #, or add a space after it")
 )
 
-var occurrence = regexp.MustCompile(`^#[1-5Ll]$`)
+var (
+	occurrence = regexp.MustCompile(`^#[1-5Ll]$`)
+	pathOrZone = regexp.MustCompile(`/[A-Za-z]`) // a step is a number
+)
 
 // timetable is a parsed expression.
 type timetable struct {
@@ -46,6 +51,10 @@ func parse(expression string) (timetable, error) {
 		return timetable{}, errEmpty
 	case strings.EqualFold(words[0], "@every"):
 		return parseInterval(strings.Join(words[1:], " "), zone)
+	case strings.HasPrefix(words[0], "cron("), strings.HasPrefix(words[0], "rate("):
+		return timetable{}, errWrapped
+	case len(words) > 5 && slices.ContainsFunc(words[5:], pathOrZone.MatchString):
+		return timetable{}, errTrailing
 	case words[0][0] == '@':
 		spec, err := compileDescriptor(strings.Join(words, " "))
 		if err != nil {

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	fieldOrder = "the fields are [second] minute hour day month weekday"
+	fieldOrder = "the fields are [second] minute hour day month weekday [year]"
 	// searchYears is the longest gap between due times: that of a fifth Monday in February, around 2100.
 	searchYears = 40
 )

@@ -31,7 +31,7 @@ Names are full keys: a service that uses WithPrefix("app:") matches app:*. Unpri
 
 Some kinds look the same in Redis. A fair lock without waiters is listed as a lock. A counter may be a semaphore, a latch or another program's integer.
 
-A job of schedule.Run is listed between runs too, as free. Its state says whether it is FAILING or OVERDUE. --held and --stuck consider only its lock.
+A job of schedule.Run is listed between runs too, as free. Its state says whether it is FAILING or OVERDUE. --held considers only its lock. A run that hangs is never --stuck, but becomes OVERDUE.
 
 "3 clients queued" means that three processes wait for their turn, and "5 waiting" counts calls. "2 listening" means that two processes are subscribed to the name's channel: those that watch, those that wait without queuing, such as Redisson, and the first of the queue. --held and --stuck omit plain semaphores, which do not record who holds their permits.
 
