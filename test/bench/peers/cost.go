@@ -18,6 +18,8 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
+	"github.com/holdfast-go/holdfast/rlimiter"
+	"github.com/holdfast-go/holdfast/rlock"
 )
 
 // The difference between two runs of these lengths leaves out starting the server and loading scripts.
@@ -30,21 +32,48 @@ var costText string
 var costContestants = []contestant{
 	{Name: "redislock", open: openRedislock(time.Second)},
 	{Name: "plain lock", open: openHoldfast},
-	{Name: "write lock", open: openWith(func(ctx context.Context, c *holdfast.Client, name string) error {
-		hold, err := c.RWLock(name).Write().Lock(ctx)
-		if err != nil {
-			return err
-		}
-		return hold.Unlock(ctx)
-	})},
+	{Name: "write lock", open: openLocker(func(c *holdfast.Client, name string) rlock.Locker { return c.RWLock(name).Write() })},
+	{Name: "read lock", open: openLocker(func(c *holdfast.Client, name string) rlock.Locker { return c.RWLock(name).Read() })},
+	{Name: "fair lock", open: openLocker(func(c *holdfast.Client, name string) rlock.Locker { return c.FairLock(name) })},
 	{Name: "`WithLimit(3).Do`", open: openWith(func(ctx context.Context, c *holdfast.Client, name string) error {
 		return c.ExpirableSemaphore(name).WithLimit(3).Do(ctx, func(context.Context) error { return nil })
 	})},
 	{Name: "redis_rate's `Allow`", open: openRedisRate},
 	{Name: "a quota's `Allow`", open: openQuota},
+	{Name: "redis_rate's `Allow`, a name in use", open: onOneName(openRedisRate)},
+	{Name: "a quota's `Allow`, a name in use", open: onOneName(openQuota)},
+	{Name: "a limiter's `Allow`, a name in use", open: onOneName(openWith(func(ctx context.Context, c *holdfast.Client, name string) error {
+		d, err := c.RateLimiter(name, rlimiter.Default(rlimiter.Overall, perHour, time.Hour)).Allow(ctx, 1)
+		if err == nil && !d.Allowed {
+			err = errRefused
+		}
+		return err
+	}))},
 }
 
-func openWith(use func(context.Context, *holdfast.Client, string) error) func(string) (lockFunc, io.Closer, error) {
+type opener = func(addr string) (lockFunc, io.Closer, error)
+
+// onOneName makes all calls of a contestant use the same name.
+func onOneName(open opener) opener {
+	return func(addr string) (lockFunc, io.Closer, error) {
+		lock, client, err := open(addr)
+		return func(ctx context.Context, _ string) (func(context.Context) error, error) {
+			return lock(ctx, "customer:1")
+		}, client, err
+	}
+}
+
+func openLocker(locker func(*holdfast.Client, string) rlock.Locker) opener {
+	return openWith(func(ctx context.Context, c *holdfast.Client, name string) error {
+		hold, err := locker(c, name).Lock(ctx)
+		if err != nil {
+			return err
+		}
+		return hold.Unlock(ctx)
+	})
+}
+
+func openWith(use func(context.Context, *holdfast.Client, string) error) opener {
 	return func(addr string) (lockFunc, io.Closer, error) {
 		// The long timeout keeps the later deletion of a semaphore's records out of every run, however slow.
 		client, err := holdfast.Open("redis://"+addr, holdfast.WithCommandTimeout(time.Minute))

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"math/rand/v2"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -19,8 +18,8 @@ import (
 
 const (
 	quotaNames = 10_000
-	// perHour is the limit of each name. No run reaches it, and no key expires during one.
-	perHour = 1000
+	// perHour is the limit of each name. No run reaches it. A call keeps its key for 1.8 s.
+	perHour = 2000
 )
 
 // quotaContestants are the rate limiters. Their lockFunc is one call of Allow, and returns no unlock function.
@@ -28,13 +27,13 @@ var quotaContestants = []contestant{
 	{
 		Name:     "rquota",
 		Module:   "github.com/holdfast-go/holdfast",
-		Settings: "`Quota(name, Rate(\"hour\", 1000, time.Hour)).Allow`",
+		Settings: "`Quota(name, Rate(\"hour\", 2000, time.Hour)).Allow`",
 		open:     openQuota,
 	},
 	{
 		Name:     "redis_rate",
 		Module:   "github.com/go-redis/redis_rate/v10",
-		Settings: "`Allow(ctx, name, PerHour(1000))`, with a connection for each goroutine",
+		Settings: "`Allow(ctx, name, PerHour(2000))`, with a connection for each goroutine",
 		open:     openRedisRate,
 	},
 }
@@ -68,18 +67,18 @@ func openRedisRate(addr string) (lockFunc, io.Closer, error) {
 	}, rdb, nil
 }
 
-// allowMany has all goroutines call Allow on random names as often as they can.
-func allowMany(ctx context.Context, w workload, allow []lockFunc, name string, t time.Duration) (figures, error) {
+// allowMany has all goroutines call Allow on the names in turn, as often as they can. It uses every name at least
+// once, so after the warm-up all are in use.
+func allowMany(ctx context.Context, w workload, allow []lockFunc, _ string, t time.Duration) (figures, error) {
 	start := time.Now()
 	var calls atomic.Int64
 	var all errgroup.Group
 	for range w.goroutines {
 		all.Go(func() error {
-			for time.Since(start) < t {
-				if _, err := allow[0](ctx, name+strconv.Itoa(rand.N(quotaNames))); err != nil {
+			for time.Since(start) < t || calls.Load() < quotaNames {
+				if _, err := allow[0](ctx, "customer:"+strconv.FormatInt(calls.Add(1)%quotaNames, 10)); err != nil {
 					return err
 				}
-				calls.Add(1)
 			}
 			return nil
 		})

@@ -57,7 +57,7 @@ var workloads = []workload{
 	},
 	{title: "hand-over to a client that waits", clients: 2, run: handOver, shows: []string{delay}},
 	{
-		title: "Allow over 10,000 names, 64 goroutines", isQuota: true,
+		title: "Allow over 10,000 names in use, 64 goroutines", isQuota: true,
 		clients: 1, goroutines: 64, run: allowMany, shows: []string{rate, commands},
 	},
 }
