@@ -223,3 +223,34 @@ func TestOneOperationGrantsTheRequestsThatFit(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, wait.Outcome{TTL: time.Hour, Free: 1}, parsePermitsBusy(code).Busy)
 }
+
+// An expired permit cannot be released, even if there are too many to collect it first.
+func TestReleaseOfOnePermitAmongExpiredOnes(t *testing.T) {
+	t.Parallel()
+	redistest.For(t)
+	for _, c := range []struct {
+		name         string
+		expired, all int
+		permit       byte
+		reply, free  string
+	}{
+		{"live", 1000, 1, 'a', "2", "1001"},
+		{"live, beside an uncollected one", 1001, 1, 'a', "2", "1001"},
+		{"collected", 1000, 1, 'e', "-1", "1000"},
+		{"uncollected", 1001, 1, 'e', "-1", "1000"},
+		{"unknown", 1, 1, 'x', "-1", "1"},
+		{"unknown and skipped", 1, 0, 'x', "0", "1"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			b := newBench(t, permitsScript, (*bench).state)
+			permits := []redis.Z{{Score: 922337203685477, Member: letter('a')}, {Score: 2, Member: letter('e')}}
+			for _, i := range newIDs(c.expired - 1) {
+				permits = append(permits, redis.Z{Score: 1, Member: string(i)})
+			}
+			require.NoError(t, b.rdb.Set(t.Context(), b.key, 0, 0).Err())
+			require.NoError(t, b.rdb.ZAdd(t.Context(), permitsKey(b.key), permits...).Err())
+			require.Equal(t, c.reply, b.Run("release", channel, c.all, letter(c.permit)))
+			require.Equal(t, c.free, b.state())
+		})
+	}
+}
