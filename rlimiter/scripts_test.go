@@ -278,3 +278,49 @@ func TestOneOperationGrantsAndUndoesSeveralRequests(t *testing.T) {
 	require.Len(t, Grants(t, b.Name()), 1)
 	require.EqualValues(t, 7, b.free())
 }
+
+func TestAllowDescribesTheWindowAfterItsGrants(t *testing.T) {
+	t.Parallel()
+	redistest.For(t)
+	const rate = 2000
+	for _, c := range []struct {
+		name          string
+		expired, live int // earlier grants of two permits; the live ones are half an hour old
+		requests      int // of 500 permits
+		remaining     string
+		reset         time.Duration
+	}{
+		{"empty", 0, 0, 1, "1500", time.Hour},
+		{"all have left", 300, 0, 1, "1500", time.Hour},
+		{"some have left", 3, 2, 2, "996", 30 * time.Minute},
+		{"too many to drop", 300, 2, 1, "1496", 30 * time.Minute},
+		{"too many to count at once", 300, 250, 1, "901", 30 * time.Minute}, // 99 unread grants count as one permit each
+		{"partly granted", 3, 2, 4, "496", 30 * time.Minute},
+		{"refused", 3, 900, 1, "200", 30 * time.Minute},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			b, ctx := newBench(t), t.Context()
+			b.run(b.setRate("try", Config{Rate: rate, Interval: time.Hour}))
+			now, pipe := b.rdb.Time(ctx).Val(), b.rdb.Pipeline()
+			for age, n := range map[time.Duration]int{2 * time.Hour: c.expired, 30 * time.Minute: c.live} {
+				for range n {
+					pipe.ZAdd(ctx, b.windowKeys[1], redis.Z{Score: float64(now.Add(-age).UnixMilli()), Member: newMember(2)})
+				}
+			}
+			pipe.Set(ctx, b.windowKeys[0], rate-2*(c.expired+c.live), 0)
+			_, err := pipe.Exec(ctx)
+			require.NoError(t, err)
+			var members []byte
+			for range c.requests {
+				members = append(members, newMember(500)...)
+			}
+
+			details := strings.Split(b.Run("allow", 500, string(members)), ",")
+			require.Len(t, details, 7)
+			require.Equal(t, c.remaining, details[5])
+			reset, err := time.ParseDuration(details[6] + "ms")
+			require.NoError(t, err)
+			require.Equal(t, c.reset, reset.Round(10*time.Minute))
+		})
+	}
+}
