@@ -252,3 +252,18 @@ func TestDeleteWakesTheWaitersOfALimit(t *testing.T) {
 	require.True(t, existed)
 	require.NoError(t, <-done)
 }
+
+func TestLimitReplacesAnEarlierLimitOrDefault(t *testing.T) {
+	t.Parallel()
+	e := clienttest.Connect(t).ExpirableSemaphore(t.Name())
+	for _, earlier := range []*rsemaphore.Expirable{e, e.WithLimit(0), e.WithLimit(5), e.WithDefault(0), e.WithDefault(5)} {
+		limited := earlier.WithLimit(2)
+		n, err := limited.Permits(t.Context())
+		require.NoError(t, err)
+		require.EqualValues(t, 2, n)
+		require.NoError(t, limited.Do(t.Context(), func(context.Context) error { return nil }))
+		stored, err := e.Exists(t.Context())
+		require.NoError(t, err)
+		require.False(t, stored)
+	}
+}
