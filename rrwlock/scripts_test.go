@@ -231,3 +231,33 @@ func TestRenewSucceedsAtMaxmemory(t *testing.T) {
 		b.Clear()
 	}
 }
+
+// Either set of tickets counts by itself, whether the lock is held or free.
+func TestAcquireSeesEachSetOfTickets(t *testing.T) {
+	t.Parallel()
+	const gone, done, taken, old = scripttest.Gone, scripttest.Done, scripttest.Taken, scripttest.Old
+	r, w, b := readKind, writeKind, newBench(t)
+	for _, step := range []struct {
+		what        string
+		call        func(lock.Args) script.Call
+		args        lock.Args
+		code, again int64
+		leaves      string
+	}{
+		{"a reads", r.Acquire, holding("a:x:1", 1, m30, 0, 0), done, old, "read a:x:1#1=30m0s | |"},
+		{"b waits to write", w.Acquire, withTicket("b:x:1", holding("b:x:2", 0, 0, 1, m30)), taken, taken, "read a:x:1#1=30m0s | b:x:1 |"},
+		{"c can't join a", r.Acquire, holding("c:x:1", 1, m30, 0, 0), taken, taken, "read a:x:1#1=30m0s | b:x:1 |"},
+		{"a releases", r.Release, holding("a:x:1", 0, 0, 0, 0), done, gone, "free | b:x:1 |"},
+		{"c can't overtake b", r.Acquire, holding("c:x:2", 1, m30, 0, 0), taken, taken, "free | b:x:1 |"},
+		{"b writes", w.Acquire, withTicket("b:x:1", holding("b:x:3", 0, 0, 1, m30)), done, old, "write b:x:3:write#1+0=30m0s | |"},
+		{"c waits to read", r.Acquire, withTicket("c:x:3", holding("c:x:4", 1, m30, 0, 0)), taken, taken, "write b:x:3:write#1+0=30m0s | | c:x:3"},
+		// The second space precedes the marker of the read phase, which is an empty string.
+		{"b releases", w.Release, holding("b:x:3", 0, 0, 0, 0), done, gone, "free | |  c:x:3"},
+		{"c reads", r.Acquire, withTicket("c:x:3", holding("c:x:5", 1, m30, 0, 0)), done, old, "read c:x:5#1=30m0s | |"},
+	} {
+		for _, code := range []int64{step.code, step.again} {
+			require.Equal(t, code, b.Run(step.call, step.args, m120)[0], step.what)
+			require.Equal(t, step.leaves, b.Look(), step.what)
+		}
+	}
+}
