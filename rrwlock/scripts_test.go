@@ -261,3 +261,63 @@ func TestAcquireSeesEachSetOfTickets(t *testing.T) {
 		}
 	}
 }
+
+// The client computes its lease from the server's time, so the lock must last exactly as long as the client assumes.
+func TestAcquireOfAFreeLockReturnsTheTime(t *testing.T) {
+	t.Parallel()
+	b := newBench(t)
+	reader, writer := holding("a:x:1", 1, m60, 0, 0), holding("a:x:1", 0, 0, 1, m60)
+	for _, tc := range []struct {
+		kind     *lock.Kind
+		args     lock.Args
+		deadline time.Duration
+		leaves   string
+	}{
+		{readKind, reader, m120, "read a:x:1#1=1h0m0s | |"},
+		{readKind, reader, m30, "read a:x:1#1=30m0s | |"},
+		{writeKind, writer, m120, "write a:x:1:write#1+0=1h0m0s | |"},
+		{writeKind, writer, m30, "write a:x:1:write#1+0=30m0s | |"},
+	} {
+		b.Clear()
+		before := b.Now().UnixMilli()
+		reply := b.Send(tc.kind.Acquire, tc.args, tc.deadline)
+		require.GreaterOrEqual(t, reply, before, tc.leaves)
+		require.LessOrEqual(t, reply, b.Now().UnixMilli(), tc.leaves)
+		require.Equal(t, tc.leaves, b.Look())
+		require.EqualValues(t, scripttest.Old, b.Run(tc.kind.Acquire, tc.args, tc.deadline)[0], tc.leaves)
+		require.Equal(t, tc.leaves, b.Look(), "after a duplicate")
+	}
+}
+
+func TestReleaseReturnsANumberOnlyOnSuccess(t *testing.T) {
+	t.Parallel()
+	b := newBench(t)
+	const gone, zero = int64(scripttest.Gone), int64(0)
+	reader, writer := holding("a:x:1", 1, m60, 0, 0), holding("a:x:1", 0, 0, 1, m60)
+	for name, tc := range map[string]struct {
+		kind          *lock.Kind
+		held          lock.Args
+		reservedUntil int64
+		expired       bool
+		reply         any
+		leaves        string
+	}{
+		"reader":                 {kind: readKind, held: reader, reply: zero, leaves: "free | |"},
+		"writer":                 {kind: writeKind, held: writer, reply: zero, leaves: "free | |"},
+		"expired reader":         {kind: readKind, held: reader, expired: true, reply: []any{gone, zero, zero, ""}, leaves: "free | |"},
+		"after the minimum hold": {kind: writeKind, held: writer, reservedUntil: 1, reply: zero, leaves: "free | |"},
+		"within the minimum hold": {
+			kind: writeKind, held: writer, reservedUntil: b.Now().Add(m30).UnixMilli(), reply: zero, leaves: "write done.a:x:1:write#1+0=30m0s | |",
+		},
+	} {
+		b.Clear()
+		b.Run(tc.kind.Acquire, tc.held, m120)
+		if tc.expired {
+			require.NoError(t, b.Redis.Del(t.Context(), keys.Suffixed(b.Key, "a:x:1:rwlock_timeout:1")).Err())
+		}
+		for _, want := range []any{tc.reply, []any{gone, zero}} {
+			require.Equal(t, want, b.Send(tc.kind.Release, lock.Args{HolderID: "a:x:1", ReservedUntil: tc.reservedUntil}, m120), name)
+			require.Equal(t, tc.leaves, b.Look(), name)
+		}
+	}
+}

@@ -42,7 +42,7 @@ type result struct {
 	missing []string // the refreshed tickets that aren't in the queue
 }
 
-// parseReply parses the reply to c. On their fast paths two scripts return one number instead of a list, which
+// parseReply parses the reply to c. On their fast paths the scripts return one number instead of a list, which
 // saves Redis a tenth of their cost: an acquire returns the server time, a release the number of subscribers.
 func (c *command) parseReply(reply script.Reply) result {
 	number, isNumber := reply.Val.(int64)
