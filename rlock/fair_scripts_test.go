@@ -205,3 +205,56 @@ func TestDelayedFairAcquireExpiresAtItsDeadline(t *testing.T) {
 	require.EqualValues(t, scripttest.Late, b.Run(b.kind.Acquire, queueArgs("b:x:1", 2, m120, m60), 0)[0])
 	require.Equal(t, "a:x:2#1=30m0s |", b.Look())
 }
+
+// The short reply can't report missing tickets, and the early grant adds no tickets.
+func TestFairAcquireReturnsTheTimeOnlyWithoutAQueue(t *testing.T) {
+	t.Parallel()
+	b := newFairBench(t)
+	type list = []lock.TicketArgs
+	own, other := lock.TicketArgs{ID: "a:x:1", Timeout: 100 * unit}, lock.TicketArgs{ID: "a:y:2", Timeout: 100 * unit}
+	for name, tc := range map[string]struct {
+		ticket  lock.TicketArgs
+		batch   lock.TicketBatch
+		missing []any // nil: the reply is the time
+		queue   string
+	}{
+		"no ticket":            {},
+		"its ticket joins":     {ticket: own, batch: lock.TicketBatch{Join: list{own}}},
+		"another is removed":   {ticket: own, batch: lock.TicketBatch{Remove: list{other}}},
+		"another joins":        {ticket: own, batch: lock.TicketBatch{Join: list{other}}, missing: []any{}, queue: " a:y:2+130"},
+		"both join":            {ticket: own, batch: lock.TicketBatch{Join: list{own, other}}, missing: []any{}, queue: " a:y:2+130"},
+		"another is refreshed": {ticket: own, batch: lock.TicketBatch{Refresh: list{other}}, missing: []any{other.ID}},
+	} {
+		b.Clear()
+		a := lock.Args{HolderID: "a:x:3", Ticket: tc.ticket, Batch: tc.batch, Lease: m30, HeartbeatTimeout: m60}
+		before := b.Now().UnixMilli()
+		if reply := b.Send(b.kind.Acquire, a, m60); tc.missing == nil {
+			require.GreaterOrEqual(t, reply, before, name)
+			require.LessOrEqual(t, reply, b.Now().UnixMilli(), name)
+		} else {
+			require.IsType(t, []any{}, reply, name)
+			require.Equal(t, tc.missing, reply.([]any)[5], name)
+		}
+		require.Equal(t, "a:x:3#1=30m0s |"+tc.queue, b.Look(), name)
+		require.EqualValues(t, scripttest.Old, b.Run(b.kind.Acquire, a, m60)[0], name)
+		require.Equal(t, "a:x:3#1=30m0s |"+tc.queue, b.Look(), name)
+
+		require.Equal(t, int64(0), b.Send(b.kind.Release, a, m60), name)
+		require.EqualValues(t, scripttest.Gone, b.Run(b.kind.Release, a, m60)[0], name)
+	}
+}
+
+func TestFairAcquireRespectsAQueueThatLostAKey(t *testing.T) {
+	t.Parallel()
+	b := newFairBench(t)
+	for _, lost := range []string{b.queue, b.timeout} {
+		b.Clear()
+		b.Run(b.kind.Acquire, as("h:x:1", 1, m30), m60)
+		b.Run(b.kind.Acquire, queueArgs("a:x:1", 2, m30, m30), m60)
+		require.NoError(t, b.Redis.Del(t.Context(), b.Key, lost).Err())
+		for range 2 {
+			require.EqualValues(t, scripttest.Taken, b.Run(b.kind.Acquire, queueArgs("b:x:1", 2, m30, m30), m60)[0], lost)
+			require.Equal(t, "free | a:x:1+60 b:x:1+90", b.Look(), lost)
+		}
+	}
+}
