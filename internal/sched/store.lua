@@ -14,8 +14,9 @@ local max_life = 345600000 -- 4 days: longer than any ticket lasts; see pace in 
 
 -- is_temporary reports whether an error passes by itself, unlike a missing permission.
 local function is_temporary(err)
-  for _, word in ipairs({ 'OOM', 'READONLY', 'MISCONF', 'NOREPLICAS', 'luster', 'slot' }) do
-    if string.find(err, word, 1, true) then
+  local mentions_cluster = '[Cc]luster' -- a cluster's errors have no common code inside a script
+  for _, pattern in ipairs({ 'OOM', 'READONLY', 'MISCONF', 'NOREPLICAS', mentions_cluster, 'slot' }) do
+    if string.find(err, pattern) then
       return true
     end
   end

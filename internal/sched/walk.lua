@@ -28,22 +28,29 @@ end
 -- visit handles one ticket of a walk, and returns whether it stays where it is. The last step takes every client for
 -- alive: on a server that miscounts subscribers, clients would otherwise keep removing each other.
 local function visit(q, id, t, free, has_moved_up, is_last_step)
-  local fits = t and t.offer == 0 and t.want <= free
   if not t or t ~= q.me and is_dead(t, q.now) then
     if id == outsiders then
       q.head.moving_until = 0
     end
+    drop(q, id)
+    return false
   elseif t.offer == 0 and t.useful > 0 and t.useful <= q.now then
     pass_over(q, t)
     return false
-  elseif not (fits or has_moved_up and t.offer == 0) or notify(q, t) or is_last_step then
-    if fits and t ~= q.me then
-      make_offer(q, t, free)
-    end
-    return true
   end
-  drop(q, id)
-  return false
+  local fits = t.offer == 0 and t.want <= free
+  local needs_waking = fits or has_moved_up and t.offer == 0
+  if needs_waking then
+    local is_gone = not notify(q, t)
+    if is_gone and not is_last_step then
+      drop(q, id)
+      return false
+    end
+  end
+  if fits and t ~= q.me then
+    make_offer(q, t, free)
+  end
+  return true
 end
 
 -- walk offers free permits to the tickets in order, and notifies a new front. It returns the permits that are left, at
