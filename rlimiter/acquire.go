@@ -64,7 +64,7 @@ func (l *Limiter) acquire(ctx context.Context, n int64, request wait.Request) er
 	}
 	finish := l.obj.Svc.BeginAcquire(l.subject(ctx, n))
 	key := l.obj.RedisKey()
-	request.Key, request.Class = key, wait.Class{Wanted: n, Default: l.defaultText}
+	request.Key, request.Class = key, wait.Class{Wanted: n, Args: l.defaultText}
 	// Callers that want one permit must not starve one that wants many. Those that don't wait bypass them.
 	if request.Blocking || request.Wait > 0 {
 		request.Order = wait.Strict

@@ -16,6 +16,12 @@
 local whole = 1000000 -- the size of a call that needs all of a limit
 local max_groups = 100 -- of one operation; they take Redis about a millisecond
 
+-- this_client returns the random ID that ends the key of the client's record; see recordKey in package numbered.
+local function this_client()
+  local id_length = 15
+  return string.sub(KEYS[2], -id_length)
+end
+
 -- read_quota returns the quota, or nil and the reply that the operation must return.
 local function read_quota()
   local value = text(KEYS[1])
@@ -74,7 +80,7 @@ function operations.acquire(cmd, set, lead, size, count, follows, life, ...)
 
   local is_refused, due = granted < count, time > by and time - quota.now or #groups == max_groups and 0 or -1
   local first = quota.notes and quota.notes[set]
-  if due ~= 0 and first and first.client ~= string.sub(KEYS[2], -15) and first.due > by then
+  if due ~= 0 and first and first.client ~= this_client() and first.due > by then
     due = math.max(due, first.due - quota.now)
   end
   note(cmd, granted * size, is_refused and size)
@@ -92,7 +98,7 @@ function operations.settle(cmd, key, request)
   end
   queue.wakes_front = cmd.has_refunded
   local status, place = queue:settle(taken and cmd.free or 0, whole, taken, want)
-  local quota, client = (taken or queue.mode == 'leave') and read_quota(), string.sub(KEYS[2], -15)
+  local quota, client = (taken or queue.mode == 'leave') and read_quota(), this_client()
   local old, new = quota and quota.notes and quota.notes[queue.limit], place == 1 and cmd.note or nil
   if quota and new or old and old.client == client then
     quota.notes = quota.notes or {}

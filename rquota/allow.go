@@ -53,7 +53,7 @@ func (q *Quota) Allow(ctx context.Context, costs ...Amount) (Decision, error) {
 		return Decision{}, err
 	}
 	finish := q.obj.Svc.BeginAcquire(q.subject(ctx))
-	d, err := q.decide(amounts, q.set(), func(call script.Call) (script.Reply, error) {
+	d, err := q.decide(amounts, "charge", func(call script.Call) (script.Reply, error) {
 		call = call.Replicated(isCharged)
 		call.Charges, call.IsNew = true, true
 		return q.obj.Send(ctx, opAcquire, call)
@@ -74,7 +74,7 @@ func (q *Quota) Usage(ctx context.Context) (Decision, error) {
 	if err := q.obj.ValidateOpen(ctx, opRead); err != nil {
 		return Decision{}, err
 	}
-	return q.decide(slices.Repeat([]int64{1}, len(q.limits)), -q.set(), func(call script.Call) (script.Reply, error) {
+	return q.decide(slices.Repeat([]int64{1}, len(q.limits)), "read", func(call script.Call) (script.Reply, error) {
 		return q.obj.ReadScript(ctx, opRead, time.Now().Add(q.obj.Svc.CommandTimeout), call.ReadOnly())
 	})
 }
@@ -83,9 +83,9 @@ func (q *Quota) Usage(ctx context.Context) (Decision, error) {
 const header = 2
 
 // decide runs allow.lua with send. It does so again if the server's clock is too far off for a calendar.
-func (q *Quota) decide(costs []int64, set int64, send func(script.Call) (script.Reply, error)) (Decision, error) {
+func (q *Quota) decide(costs []int64, mode string, send func(script.Call) (script.Reply, error)) (Decision, error) {
 	for now := q.serverTime(); ; {
-		argv := q.appendLimits(append(make([]any, 0, 1+len(costs)), set), costs, now)
+		argv := q.appendLimits(append(make([]any, 0, 2+len(costs)), q.set(), mode), costs, now)
 		reply, err := send(script.NewCall(allowScript, []string{q.obj.RedisKey()}, argv...))
 		if err != nil {
 			return Decision{}, err

@@ -14,8 +14,9 @@ const (
 // Day returns a limit of n for each calendar day in loc, which must not be nil. It starts again at local midnight, so a
 // day can have 23 or 25 hours. The other arguments are as for [Rate].
 //
-// After a change of loc or [Limit.From], what was used counts until both the old and the new period have ended. A call
-// in a new period that begins before the old one has ended keeps it for that period too. Use [Quota.Reset] to start afresh.
+// Changing loc or [Limit.From] keeps the usage, and never brings its reset forward. The usage lasts until the period of its
+// first call has ended in both calendars, and [State.Reset] shows that time. The period that follows can be short, and has
+// a whole budget. So a customer who may choose the zone can get up to twice the limit. [Quota.Reset] clears the usage.
 func Day(name string, n int64, loc *time.Location) Limit {
 	return Limit{name: strings.Clone(name), kind: day, n: n, burst: n, period: longestDay, loc: loc}
 }

@@ -23,9 +23,10 @@ const (
 type Class struct {
 	// Wanted is the number of permits.
 	Wanted int64
-	// Lease and Default stand for the script's other arguments.
-	Lease   time.Duration
-	Default string
+	// Lease is that of the permits, if they have one.
+	Lease time.Duration
+	// Args is a text of the script's other arguments, such as a default limit or the costs of a quota.
+	Args string
 }
 
 // MaxCost is the total Request.Cost at which an attempt ends. Redis stores that many IDs in half a millisecond.

@@ -1,6 +1,7 @@
 package permits
 
 import (
+	"fmt"
 	"testing"
 	"time"
 	_ "time/tzdata"
@@ -85,5 +86,63 @@ func TestChangingZonesGivesOneBudgetADay(t *testing.T) {
 			time.Sleep(time.Hour)
 		}
 		require.Less(s, time.Since(last), 2*24*time.Hour)
+	})
+}
+
+func TestResetThatIsAnnouncedAfterAChangeOfCalendarHappens(t *testing.T) {
+	const oneDay = 24 * time.Hour
+	month := func(hours int) rquota.Limit { return rquota.Month("a", 130, time.FixedZone("", hours*3600)) }
+	from := func(day int) rquota.Limit { return month(0).From(time.Date(1999, 12, day, 0, 0, 0, 0, time.UTC)) }
+	for kind, changed := range map[string]rquota.Limit{"from the 25th": from(25), "from the 2nd": from(2), "east": month(1), "west": month(-1)} {
+		for _, changeAt := range []time.Duration{oneDay, 26 * oneDay} {
+			t.Run(fmt.Sprint(kind, " after ", changeAt), func(t *testing.T) {
+				playLong(t, func(s *bubble.Scene) {
+					s.Ctx = s.Context()
+					c, begin := s.Connect(), time.Now()
+					// call charges the quota, and sleeps until the next call. One of each day is between the zones' midnights.
+					call := func(limit rquota.Limit) (used int64, resetAt time.Time) {
+						d := must(c.Quota(name, limit).Allow(s.Ctx))
+						require.True(s, d.Allowed, "on %v", time.Now().UTC())
+						defer time.Sleep(6 * time.Hour)
+						return d.Limits[0].Used, time.Now().Add(d.Limits[0].Reset).Round(time.Minute)
+					}
+					time.Sleep(330 * time.Minute)
+					var before time.Time
+					for time.Since(begin) < changeAt {
+						_, before = call(month(0))
+					}
+					used, announced := call(changed)
+					require.False(s, announced.Before(before), "the reset was brought forward to %v", announced)
+					for time.Now().Before(announced) {
+						used++
+						gotUsed, gotReset := call(changed)
+						require.Equal(s, used, gotUsed)
+						require.WithinDuration(s, announced, gotReset, 0)
+					}
+					used, _ = call(changed)
+					require.EqualValues(s, 1, used)
+					for time.Since(begin) < 70*oneDay {
+						call(changed)
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestChoosingZonesAtMostDoublesTheBudget(t *testing.T) {
+	playLong(t, func(s *bubble.Scene) {
+		s.Ctx = s.Context()
+		const days = 5
+		c, passed := s.Connect(), 0
+		for range days * 24 {
+			for _, localHour := range []int{23, 0} { // the day is about to end, or has just begun
+				zone := time.FixedZone("", (localHour-time.Now().UTC().Hour())*3600)
+				passed += useUp(s, c.Quota(name, rquota.Day("a", 1, zone)))
+			}
+			time.Sleep(time.Hour)
+		}
+		require.GreaterOrEqual(s, passed, days)
+		require.LessOrEqual(s, passed, 2*days)
 	})
 }
