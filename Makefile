@@ -51,9 +51,9 @@ screenshots: ## take screenshots of the web page in Chromium, into .cache/screen
 llms: ## regenerate llms.txt, for coding assistants, from the code
 	@go run ./test/llms > .llms.new && mv .llms.new llms.txt
 
-bench-peers: ## compare with other libraries (5 minutes); writes docs/benchmarks.md and its chart; ROUNDS=1 is a short run; RUN=Allow prints a part instead
+bench-peers: ## compare with other libraries (6 minutes); writes docs/benchmarks.md and its chart; ROUNDS=1 is a short run; RUN=Allow prints a part instead
 	@scripts/test.sh --setup
-	@go run ./test/bench/peers -rounds $(or $(ROUNDS),3) $(if $(RUN),-run '$(RUN)',-out docs)
+	@go run ./test/bench/peers -rounds $(or $(ROUNDS),9) $(if $(RUN),-run '$(RUN)',-out docs)
 
 bench-load: ## compare latency and served against offered rate through a 2 ms link (5 minutes); writes its sections of docs/benchmarks.md and a chart; RUN=names/2ms, WINDOW=5s or PROFILE=folder prints rows instead
 	@scripts/test.sh --setup

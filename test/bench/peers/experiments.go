@@ -44,12 +44,12 @@ var experiments = []experiment{
 		rates:    []float64{500, 2000, 6000}, clients: 1, work: time.Millisecond,
 	},
 	{
-		Title: "Limiter, 2,000 a second", rivals: true,
+		Title: "Limiter, 2,000 per second", rivals: true,
 		subjects: limiterSubjects(200, 100*time.Millisecond),
 		rates:    []float64{500, 1500, 3000, 6000}, clients: 1,
 	},
 	{
-		Title: "Limiter, 5,000 a second, after a blip", rivals: true,
+		Title: "Limiter, 5,000 per second, after a blip", rivals: true,
 		subjects: limiterSubjects(2000, blipLength),
 		rates:    []float64{500, 1500, 3000}, clients: 1, blip: shortBlip,
 	},

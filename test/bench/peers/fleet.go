@@ -30,7 +30,7 @@ type fleetWorkload struct {
 	subject subject
 	work    time.Duration
 	holders int     // that may work at once; zero means any number
-	allowed float64 // the grants a second that the work or the limiter allows
+	allowed float64 // the grants per second that the work or the limiter allows
 }
 
 // fleetGroup is the workloads of one table.
@@ -176,7 +176,7 @@ func measureFleets(ctx context.Context, addr string, g fleetGroup, plan fleetPla
 			if err != nil {
 				return fleetTable{}, fmt.Errorf("%s, %d clients: %w", w.id, clients, err)
 			}
-			fmt.Fprintf(os.Stderr, "%s, %d clients, %v: share %.2f, %.1f commands a grant, largest share %.1f, Redis CPU %.0f %%\n",
+			fmt.Fprintf(os.Stderr, "%s, %d clients, %v: share %.2f, %.1f commands per grant, largest share %.1f, Redis CPU %.0f %%\n",
 				w.id, clients, j.Window, f[workShare], f[grantCommands], f[largestShare], f[serverCPU])
 			results[i] = append(results[i], f)
 		}

@@ -20,7 +20,7 @@ const fleetJobEnv = "HOLDFAST_PEERS_FLEET_JOB"
 // The names of a fleet's figures, as shown on the page. Higher is better only for workShare.
 const (
 	workShare     = "share of what the work allows"
-	grantCommands = "commands a grant"
+	grantCommands = "commands per grant"
 	largestShare  = "largest share of one client"
 	serverCPU     = "Redis CPU, %"
 )

@@ -63,5 +63,5 @@ func (t fleetTable) Ahead(r fleetRow) string {
 		best = slices.Max(others)
 		ratio = ours / best
 	}
-	return leader(ratio, t.Columns[1+slices.Index(others, best)])
+	return leader(ratio, singleRunLead, t.Columns[1+slices.Index(others, best)])
 }

@@ -130,7 +130,7 @@ func TestFleetSectionNamesTheLibraryAhead(t *testing.T) {
 	require.Contains(t, string(text), `| figure | clients | holdfast | redsync | redislock | rueidislock | ahead |
 |---|--:|--:|--:|--:|--:|---|
 | share of what the work allows | 500 | 0.3 | 0.6 | 0.9 | 0.1 | redislock: 3.0 times |
-| commands a grant | 500 | 4 | 75 | 50 | 500 | holdfast: 12.5 times |
+| commands per grant | 500 | 4 | 75 | 50 | 500 | holdfast: 12.5 times |
 | largest share of one client | 500 | 2 | 2.1 | 9 | 3 | none |
 | Redis CPU, % | 500 | 0 | 0 | 0 | 0 | none |
 `)
@@ -154,7 +154,7 @@ func TestFleetSectionIsAddedAndKept(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, compareFleets(t.Context(), plan, dir))
 	text := read(pageFile)
-	require.Contains(t, text, "| commands a grant | 3 |")
+	require.Contains(t, text, "| commands per grant | 3 |")
 	require.Contains(t, read("benchmarks-fleet.svg"), "3 clients")
 
 	require.NoError(t, fleetSection.write(dir, fleetSection.pattern().FindSubmatch([]byte(text))[1], nil))

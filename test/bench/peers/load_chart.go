@@ -62,8 +62,8 @@ func (p panel) draw(b *bytes.Buffer) {
 	}
 
 	fmt.Fprintf(b, `<text class="title" x="20" y="22">%s</text>`+"\n", html.EscapeString(p.Title))
-	text(20, 40, "start", "served a second")
-	text(x(xMax/2), y(0)+36, "middle", "offered a second")
+	text(20, 40, "start", "served per second")
+	text(x(xMax/2), y(0)+36, "middle", "offered per second")
 	for _, t := range yTicks {
 		line(x(0), y(t), x(xMax), y(t), `stroke="#8c959f" stroke-opacity="0.3"`)
 		text(x(0)-6, y(t)+5, "end", number(t))

@@ -69,7 +69,7 @@ func (p panel) Ahead() (cells []string) {
 				rival = c
 			}
 		}
-		cells = append(cells, leader(ours.Served/rival.Results[i].Served, rival.Name))
+		cells = append(cells, leader(ours.Served/rival.Results[i].Served, singleRunLead, rival.Name))
 	}
 	return cells
 }

@@ -68,7 +68,7 @@ func TestBothTargetsKeepEachOthersSection(t *testing.T) {
 	writePeers("first server")
 	require.NoError(t, loadSection.write(dir, []byte("outdated figures\n"), nil))
 
-	e, err := experimentCalled("Limiter, 2,000 a second")
+	e, err := experimentCalled("Limiter, 2,000 per second")
 	require.NoError(t, err)
 	e.rates = []float64{200}
 	require.NoError(t, compareUnderLoad(t.Context(), []experiment{e}, 100*time.Millisecond, dir))

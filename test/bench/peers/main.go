@@ -29,10 +29,13 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
+// roundTime is short, because the speed of a machine drifts: many short rounds compare better than a few long rounds.
+const roundTime = 800 * time.Millisecond
+
 func main() {
 	exitIfChild()
-	rounds := flag.Int("rounds", 3, "how often each library does each workload; the page shows medians")
-	t := flag.Duration("time", 0, "how long it works each time (default 2s; with -load 1.5s for new names and otherwise 1s; with -fleet it grows with the clients)")
+	rounds := flag.Int("rounds", 9, "how often each library does each workload; the page shows medians and spreads")
+	t := flag.Duration("time", 0, "how long it works each time (default 800ms; with -load 1.5s for new names and otherwise 1s; with -fleet it grows with the clients)")
 	underLoad := flag.Bool("load", false, "measure served against offered rate through a delaying link, in one round")
 	fleets := flag.Bool("fleet", false, "measure many clients that wait for one name, in one round")
 	cost := flag.Bool("cost", false, "count the instructions of Redis and the allocations of the client for a free name")
@@ -65,9 +68,9 @@ func main() {
 		exit(plan.compare(ctx, *out))
 	}
 	if *run != "" {
-		exit(compareSelected(ctx, os.Stdout, *run, *profile, *rounds, cmp.Or(*t, 2*time.Second)))
+		exit(compareSelected(ctx, os.Stdout, *run, *profile, *rounds, cmp.Or(*t, roundTime)))
 	}
-	exit(compare(ctx, *rounds, cmp.Or(*t, 2*time.Second), *out))
+	exit(compare(ctx, *rounds, cmp.Or(*t, roundTime), *out))
 }
 
 func exit(err error) {
@@ -134,7 +137,7 @@ func compareSelected(ctx context.Context, out io.Writer, pattern, profiles strin
 			}
 			text = fmt.Appendf(text, "%s/%s\n", load.title, contestant.Name)
 			for _, what := range slices.Concat(load.shows, []string{clientCPU, redisCPU}) {
-				text = fmt.Appendf(text, "%10s  %s\n", number(all.median(pair{w, c}, what)), what)
+				text = fmt.Appendf(text, "%26s  %s\n", all.series(pair{w, c}, what), what)
 			}
 		}
 	}
@@ -172,21 +175,20 @@ func measure(ctx context.Context, addr string, selects *regexp.Regexp, profiles 
 	return all, nil
 }
 
-func (all measurements) median(p pair, what string) float64 {
-	var values []float64
+func (all measurements) series(p pair, what string) (values series) {
 	for _, f := range all[p] {
 		values = append(values, f[what])
 	}
-	return median(values)
+	return values
 }
 
-// rows returns the rows of the page's two tables: medians of all rounds.
+// rows returns the rows of the page's two tables.
 func (all measurements) rows() (locks, quotas []row) {
 	for w, load := range workloads {
 		for _, what := range load.shows {
 			r := row{Work: load.title, Figure: what}
 			for c := range load.contestants() {
-				r.Values = append(r.Values, all.median(pair{w, c}, what))
+				r.Cells = append(r.Cells, all.series(pair{w, c}, what))
 			}
 			if load.isQuota {
 				quotas = append(quotas, r)

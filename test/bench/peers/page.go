@@ -69,55 +69,50 @@ func serverVersion(ctx context.Context, addr string) (string, error) {
 	return "Redis " + info["Server"]["redis_version"], err
 }
 
-// row is one figure of one workload, with a value for each contestant.
+// row is one figure of one workload, with a cell for each contestant.
 type row struct {
 	Work, Figure string
-	Values       []float64
+	Cells        []series
 }
 
 // better returns how many times better one contestant is than another.
 func (r row) better(one, other int) float64 {
 	if r.Figure == rate {
-		return r.Values[one] / r.Values[other]
+		return median(r.Cells[one]) / median(r.Cells[other])
 	}
-	return r.Values[other] / r.Values[one]
+	return median(r.Cells[other]) / median(r.Cells[one])
 }
 
 // Ahead reports whether holdfast or the best other library is ahead, and by what factor.
 func (r row) Ahead() string {
 	rival := 1
-	for i := range r.Values[:len(r.Values)-1] { // the last contestant is not a library
+	for i := range r.Cells[:len(r.Cells)-1] { // the last contestant is not a library
 		if i > 0 && r.better(i, rival) > 1 {
 			rival = i
 		}
 	}
-	return leader(r.better(0, rival), contestants[rival].Name)
+	return r.verdict(rival, contestants[rival].Name)
 }
 
 // QuotaAhead is Ahead for a row of quotaContestants.
-func (r row) QuotaAhead() string { return leader(r.better(0, 1), quotaContestants[1].Name) }
+func (r row) QuotaAhead() string { return r.verdict(1, quotaContestants[1].Name) }
 
-// leader names the library that is ahead by more than 10%, given how many times better holdfast is than its rival.
-func leader(ratio float64, rival string) string {
-	name := "holdfast"
-	if ratio < 1 {
-		name, ratio = rival, 1/ratio
-	}
+// verdict names holdfast or its rival if their spreads are apart, and the factor shows in one decimal.
+func (r row) verdict(rival int, name string) string {
 	switch {
-	case math.IsInf(ratio, 1):
-		return name
-	case ratio > 1.1:
-		return fmt.Sprintf("%s: %.1f times", name, ratio)
+	case len(r.Cells[0]) < leastRounds:
+		return "too few rounds"
+	case r.Cells[0].overlaps(r.Cells[rival]):
+		return "none"
 	}
-	return "none"
+	return leader(r.better(0, rival), 1.05, name)
 }
 
-// Cells are the values as text.
-func (r row) Cells() (cells []string) {
-	for _, v := range r.Values {
-		cells = append(cells, number(v))
+func (r row) medians() (values []float64) {
+	for _, cell := range r.Cells {
+		values = append(values, median(cell))
 	}
-	return cells
+	return values
 }
 
 // number formats f with three significant digits and thousands separators.
@@ -164,12 +159,12 @@ func picture(rows []row) []byte {
 		}
 		fmt.Fprintf(&b, `<g transform="translate(%d %d)">`+"\n", i%2*width+20, i/2*height+30)
 		fmt.Fprintf(&b, `<text class="title">%s</text><text y="18">%s: %s</text>`+"\n", r.Work, r.Figure, hint)
-		for c, v := range r.Values {
+		for c, v := range r.medians() {
 			class := ""
 			if c == 0 {
 				class = ` class="ours"`
 			}
-			y, long := 30+c*bar, math.Max(1, longest*v/slices.Max(r.Values))
+			y, long := 30+c*bar, math.Max(1, longest*v/slices.Max(r.medians()))
 			fmt.Fprintf(&b, `<text y="%d">%s</text><rect%s x="105" y="%d" width="%.1f" height="16"/><text x="%.1f" y="%d">%s</text>`+"\n",
 				y+13, contestants[c].Name, class, y, long, 111+long, y+13, number(v))
 		}

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -64,21 +65,41 @@ func TestTwoHoldersAreSeen(t *testing.T) {
 	}
 }
 
+// steady returns cells whose rounds are all alike.
+func steady(values ...float64) (cells []series) {
+	for _, v := range values {
+		cells = append(cells, slices.Repeat(series{v}, leastRounds))
+	}
+	return cells
+}
+
+func TestLeadMustExceedTheSpread(t *testing.T) {
+	ours := series{10, 125, 128, 130, 135, 140, 900}
+	require.Equal(t, "130 (125–140)", ours.String())
+	for want, cells := range map[string][]series{
+		"holdfast: 1.3 times": {ours, {90, 95, 98, 100, 110, 124, 500}},
+		"none":                {ours, {90, 95, 98, 100, 110, 126, 500}},
+		"too few rounds":      {{130}, {10}},
+	} {
+		require.Equal(t, want, row{Figure: rate, Cells: cells}.QuotaAhead())
+	}
+}
+
 func TestPageNamesTheFastestLibrary(t *testing.T) {
 	rows := []row{
-		{"a", rate, []float64{5000, 6170, 1, 1, 1, 1, 99960}},
-		{"b", rate, []float64{5000, 1, 2500, 1, 1, 1, 99960}},
-		{"c", delay, []float64{0.333, 95, 4, 50, 4.5, 9, 0.1}},
-		{"d", delay, []float64{1.05, 95, 4, 50, 1, 9, 0.1}},
+		{"a", rate, steady(5000, 6170, 1, 1, 1, 1, 99960)},
+		{"b", rate, steady(5000, 1, 2500, 1, 1, 1, 99960)},
+		{"c", delay, steady(0.333, 95, 4, 50, 4.5, 9, 0.1)},
+		{"d", delay, steady(1.04, 95, 4, 50, 1, 9, 0.1)},
 	}
-	quotas := []row{{"e", rate, []float64{300, 200}}}
+	quotas := []row{{"e", rate, steady(300, 200)}}
 	text, err := page{Rows: rows, Contestants: contestants, QuotaRows: quotas, QuotaContestants: quotaContestants}.markdown()
 	require.NoError(t, err)
 	for _, line := range []string{
 		"| a | " + rate + " | 5,000 | 6,170 | 1 | 1 | 1 | 1 | 100,000 | redsync: 1.2 times |\n",
 		"| b | " + rate + " | 5,000 | 1 | 2,500 | 1 | 1 | 1 | 100,000 | holdfast: 2.0 times |\n",
 		"| c | " + delay + " | 0.333 | 95 | 4 | 50 | 4.5 | 9 | 0.1 | holdfast: 12.0 times |\n",
-		"| d | " + delay + " | 1.05 | 95 | 4 | 50 | 1 | 9 | 0.1 | none |\n",
+		"| d | " + delay + " | 1.04 | 95 | 4 | 50 | 1 | 9 | 0.1 | none |\n",
 		"| e | " + rate + " | 300 | 200 | holdfast: 1.5 times |\n",
 	} {
 		require.Contains(t, string(text), line)

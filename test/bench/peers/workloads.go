@@ -18,7 +18,7 @@ type figures map[string]float64
 
 // The names of the figures, as shown on the page. Higher is better only for rate.
 const (
-	rate         = "acquisitions a second"
+	rate         = "acquisitions per second"
 	commands     = "commands per acquisition"
 	longest      = "longest wait, ms"
 	delay        = "release to next holder, ms"
