@@ -76,6 +76,9 @@ func (r *Runner) sendContext(ctx context.Context) (context.Context, context.Canc
 func (r *Runner) attemptContext(ctx context.Context, least time.Duration) (context.Context, context.CancelFunc) {
 	timeout := max(least, r.cfg.ReadTimeout, connectTimeout)
 	ctx, cancel := context.WithTimeout(ctx, timeout+r.cfg.Replicas.Timeout)
+	if timeout+r.cfg.Replicas.Timeout == connectTimeout { // the default of Open needs no second timer
+		return ctx, cancel
+	}
 	timer := time.AfterFunc(connectTimeout, func() {
 		if timeout > connectTimeout {
 			select {
