@@ -22,7 +22,7 @@ type Decision struct {
 
 // State is the state of one limit.
 type State struct {
-	// Name, Limit and Period are the arguments of the limit. For a [Day] or [Month], Period is the length of the current one.
+	// Name, Limit and Period are the arguments of the limit. For a [Day] or [Month], Period is the length of the calendar's current period.
 	Name   string
 	Limit  int64
 	Period time.Duration

@@ -14,9 +14,13 @@ const (
 // Day returns a limit of n for each calendar day in loc, which must not be nil. It starts again at local midnight, so a
 // day can have 23 or 25 hours. The other arguments are as for [Rate].
 //
-// Changing loc or [Limit.From] keeps the usage, and never brings its reset forward. The usage lasts until the period of its
-// first call has ended in both calendars, and [State.Reset] shows that time. The period that follows can be short, and has
-// a whole budget. So a customer who may choose the zone can get up to twice the limit. [Quota.Reset] clears the usage.
+// Changing loc or [Limit.From] keeps the usage. Its reset comes no earlier than the last granted call announced: the usage
+// lasts until the period of its first call has ended in both calendars. For example, a customer who is billed from the
+// 1st makes a first call on 10 March. After a change to the 20th the reset stays on 1 April, and the next is on 20 April.
+// After a change to the 5th it moves to 5 April, even if that change is made on 3 April before any further call.
+//
+// A short period has a whole budget, so a customer who may choose the zone or the billing date can average twice the
+// limit. [State.Reset] shows the time until the reset, and [Quota.Reset] clears the usage at once.
 func Day(name string, n int64, loc *time.Location) Limit {
 	return Limit{name: strings.Clone(name), kind: day, n: n, burst: n, period: longestDay, loc: loc}
 }

@@ -91,6 +91,11 @@ func (r row) Ahead() string {
 			rival = i
 		}
 	}
+	if others := r.Cells[1 : len(r.Cells)-1]; r.better(0, rival) > 1 { // a lead must be beyond the spread of every library
+		if i := slices.IndexFunc(others, r.Cells[0].overlaps); i >= 0 {
+			rival = 1 + i
+		}
+	}
 	return r.verdict(rival, contestants[rival].Name)
 }
 

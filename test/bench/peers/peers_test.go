@@ -83,6 +83,8 @@ func TestLeadMustExceedTheSpread(t *testing.T) {
 	} {
 		require.Equal(t, want, row{Figure: rate, Cells: cells}.QuotaAhead())
 	}
+	unsteady := series{1, 2, 3, 4, 5, 130, 130}
+	require.Equal(t, "none", row{Figure: rate, Cells: []series{ours, steady(100)[0], unsteady, ours}}.Ahead())
 }
 
 func TestPageNamesTheFastestLibrary(t *testing.T) {

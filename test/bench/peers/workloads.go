@@ -151,5 +151,6 @@ func handOver(ctx context.Context, _ workload, locks []lockFunc, name string, t 
 func ms(d time.Duration) float64 { return d.Seconds() * 1000 }
 
 func median(xs []float64) float64 {
-	return slices.Sorted(slices.Values(xs))[len(xs)/2]
+	sorted := slices.Sorted(slices.Values(xs))
+	return (sorted[(len(xs)-1)/2] + sorted[len(xs)/2]) / 2
 }
