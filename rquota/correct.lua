@@ -22,12 +22,12 @@ local function refundable(limit, time, epoch, count, charged_at)
   return limit.epoch == epoch and math.max(used - (limit.count - count), math.min(-limit.cost - refilled, used), 0) or 0
 end
 
--- as_stored returns the text of a limit with the spec of its current usage. A grant from before a change of plan could
--- otherwise end that usage early.
+-- as_stored returns the text of a limit with the spec and the end of its current usage. A grant from before a change of
+-- plan, zone or billing date could otherwise move that end.
 local function as_stored(quota, limit_text)
-  local name, spec, cost = string.match(limit_text, '^(%S+) (%S+) (%S+)')
+  local name, cost = string.match(limit_text, '^(%S+) %S+ (%S+)')
   local usage = quota.usages[name]
-  if not usage or not usage.spec or usage.spec == spec or usage.ends <= quota.now then
+  if not usage or not usage.spec or usage.ends <= quota.now then
     return limit_text
   end
   return string.format('%s %s %s 0 %.0f %.0f %.0f', name, usage.spec, cost, usage.ends, usage.ends + usage.period, usage.ends + 2 * usage.period)

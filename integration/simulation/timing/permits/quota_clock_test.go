@@ -146,3 +146,18 @@ func TestChoosingZonesAtMostDoublesTheBudget(t *testing.T) {
 		require.LessOrEqual(s, passed, 2*days)
 	})
 }
+
+func TestSettlingAGrantOfAnEarlierZoneKeepsTheReset(t *testing.T) {
+	playLong(t, func(s *bubble.Scene) {
+		s.Ctx = s.Context()
+		c := s.Connect()
+		grant := must(c.Quota(name, rquota.Day("a", 5, time.UTC)).Acquire(s.Ctx))
+		time.Sleep(25 * time.Hour)
+		moved := c.Quota(name, rquota.Day("a", 5, time.FixedZone("", 12*3600)))
+		announced := must(moved.Allow(s.Ctx)).Limits[0].Reset
+		require.NoError(s, grant.Settle(s.Ctx, rquota.Cost("a", 2)))
+		require.EqualValues(s, 2, must(moved.Usage(s.Ctx)).Limits[0].Used)
+		time.Sleep(announced)
+		require.Equal(s, 5, useUp(s, moved))
+	})
+}
