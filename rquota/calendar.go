@@ -14,7 +14,7 @@ const (
 // Day returns a limit of n for each calendar day in loc, which must not be nil. It starts again at local midnight, so a
 // day can have 23 or 25 hours. The other arguments are as for [Rate].
 //
-// Changing loc or [Limit.From] keeps the usage. Its reset comes no earlier than the last granted call announced: the usage
+// Changing loc or [Limit.From] keeps the usage. Its reset comes no earlier than the last Allow has announced: the usage
 // lasts until the period of its first call has ended in both calendars. For example, a customer who is billed from the
 // 1st makes a first call on 10 March. After a change to the 20th the reset stays on 1 April, and the next is on 20 April.
 // After a change to the 5th it moves to 5 April, even if that change is made on 3 April before any further call.

@@ -161,3 +161,15 @@ func TestSettlingAGrantOfAnEarlierZoneKeepsTheReset(t *testing.T) {
 		require.Equal(s, 5, useUp(s, moved))
 	})
 }
+
+func TestResetThatARefusalAnnouncesIsNotBroughtForward(t *testing.T) {
+	play(t, func(s *bubble.Scene) {
+		c := s.Connect()
+		s.Servers[0].MoveClock(12 * time.Hour)
+		utc, west := c.Quota(name, rquota.Day("a", 1, time.UTC)), c.Quota(name, rquota.Day("a", 1, time.FixedZone("", -3600)))
+		require.Equal(s, 1, useUp(s, utc))
+		for _, q := range []*rquota.Quota{west, utc} {
+			require.InDelta(s, 13*time.Hour, must(q.Allow(s.Ctx)).RetryAfter, float64(time.Second))
+		}
+	})
+}
