@@ -47,11 +47,20 @@ func writeJob(n string) {
 	})
 }
 
-// writeFailedJob records a failure, so its due time is still owed. The second run is interrupted, which isn't recorded.
+// oftenUntil is often up to a due time. The next one is years away.
+func oftenUntil(last, after time.Time) time.Time {
+	if after.Before(last) {
+		return often(after)
+	}
+	return after.Truncate(decade).Add(decade)
+}
+
+// writeFailedJob records a failure, and interrupts the retry. No later due time replaces it, so it is still owed.
 func writeFailedJob(n string) {
-	runs := 0
-	runJob(n, often, func(due time.Time, stop func()) error {
+	runs, owed := 0, time.Now().Add(decade)
+	runJob(n, func(after time.Time) time.Time { return oftenUntil(owed, after) }, func(due time.Time, stop func()) error {
 		if runs++; runs == 1 {
+			owed = due
 			noteOwed(n, due)
 		} else {
 			stop()
@@ -64,13 +73,7 @@ func writeFailedJob(n string) {
 func readJob(n string) {
 	owed := must(time.Parse(time.RFC3339Nano, noted(n)))
 	until(func() bool { return must(rdb.Time(ctx).Result()).After(owed) })
-	next := func(after time.Time) time.Time {
-		if after.Before(owed) {
-			return often(after)
-		}
-		return after.Truncate(decade).Add(decade)
-	}
-	runJob(n, next, func(due time.Time, stop func()) error {
+	runJob(n, func(after time.Time) time.Time { return oftenUntil(owed, after) }, func(due time.Time, stop func()) error {
 		defer stop()
 		equal("due time", due.UTC(), owed.UTC())
 		return nil
