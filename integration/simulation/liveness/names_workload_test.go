@@ -79,6 +79,9 @@ func drawStream(seed uint64, k kind) stream {
 	case 1:
 		s.newRoundTrip, s.length = pick(d, ms, 10*ms, 40*ms), 7*time.Second
 	}
+	if s.load > 1 { // a server that moves further away during an overload may be used to less than 80 %; see docs/load.md
+		s.newRoundTrip = min(s.newRoundTrip, 10*ms)
+	}
 	if k.family != locks && s.load > 1 && s.load < 2 { // the server's queue grows for seconds before callers fail
 		s.length = 3 * cleanupDelay
 	}
