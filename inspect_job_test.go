@@ -43,6 +43,7 @@ func TestInspectJobThatRuns(t *testing.T) {
 	t.Cleanup(runs.Wait)
 	for name, outcome := range map[string]error{t.Name() + ":good": nil, t.Name() + ":bad": errors.New("broken")} {
 		runs.Go(func() { // until the test ends
+			// It always ends with an error. If it ends early, the status below never appears.
 			_ = c.RunJob(t.Context(), name, holdfast.Job{
 				Next: func(at time.Time) time.Time { return at.Truncate(time.Second).Add(time.Second) },
 				Func: func(context.Context, time.Time) error { return outcome },
