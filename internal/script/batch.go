@@ -61,6 +61,7 @@ type batches struct {
 type classState struct {
 	waiting   []*batch // not urgent, in order of age
 	inFlight  int
+	callers   int       // of the batches in flight
 	spaced    int       // how many of those aren't urgent
 	sentAt    time.Time // of the last of those
 	roundTrip time.Duration
@@ -147,12 +148,11 @@ func (s *server) dispatchLocked(now time.Time) {
 
 // batchSizeLocked returns how many callers share the next batch of a class.
 func (s *server) batchSizeLocked(c *classState) int {
-	switch w := &s.admission.window; {
+	switch {
 	case s.isClosed():
 		return s.maxBatchSize()
-	case w.mode != open: // if one batch took the whole window, the server would be idle while that travels
-		const parts = 5
-		return min(s.batches.size, max(w.limit, len(c.waiting))/parts+1)
+	case s.admission.window.mode != open: // if one batch took all callers, the server would be idle while that travels
+		return min(s.batches.size, (c.callers+len(c.waiting))/s.slots()+1)
 	}
 	return s.batches.size
 }
@@ -203,6 +203,7 @@ func (s *server) isJammedLocked(now time.Time) bool {
 func (b *batches) start(now time.Time, sent *batch) {
 	c := &b.byClass[sent.class]
 	c.inFlight++
+	c.callers += len(sent.riders) + 1
 	if sent.sentAt = now; !sent.isUrgent {
 		c.spaced++
 		c.sentAt = now
@@ -216,6 +217,7 @@ func (b *batches) start(now time.Time, sent *batch) {
 func (s *server) finish(b *batch) {
 	s.mu.Lock()
 	now, c := time.Now(), &s.batches.byClass[b.class]
+	c.callers -= len(b.riders) + 1
 	if c.inFlight--; !b.isUrgent {
 		c.spaced--
 		s.resizeLocked(now, b)

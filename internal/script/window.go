@@ -43,10 +43,13 @@ const (
 //   - Latency that stays the same when the load is halved is taken for distance.
 //
 // The queue of other clients looks like distance too, and clients that each accepted the others' queue would lengthen
-// it without end. So a distance beyond a quarter of the callers' time needs more evidence, and a slow round revokes it.
+// it without end. So a slow round aims below the distance, and the distance follows if the latency does fall that far.
+// A distance beyond half of the callers' time also needs more evidence.
 type window struct {
 	mode  windowMode
 	limit int
+	spare time.Duration // by which replies stayed below the target, and that hasn't raised the limit yet
+	pace  float64       // the most replies per second that the server has recently sustained
 	round round
 
 	idle     time.Duration // the latency without a queue; 0 before the first reply
@@ -81,8 +84,11 @@ type round struct {
 
 func newWindow() window { return window{limit: maxInFlight} }
 
-// allowance returns how much longer than idle a reply may take.
-func (w *window) allowance() time.Duration { return queueTime + w.idle/4 }
+// base returns the latency that less load wouldn't shorten.
+func (w *window) base() time.Duration { return max(w.idle, w.distance) }
+
+// allowance returns how much longer than base a reply may take. That includes its wait for the next batch.
+func (w *window) allowance() time.Duration { return queueTime + w.base()/maxBatches }
 
 // isPrompt reports whether a reply hardly waited in the server.
 func (w *window) isPrompt(latency time.Duration) bool {
@@ -95,11 +101,11 @@ func (w *window) isSlow(latency time.Duration) bool {
 }
 
 // target returns the latency that a paced window aims at.
-func (w *window) target() time.Duration { return max(w.idle, w.distance) + w.allowance() }
+func (w *window) target() time.Duration { return w.base() + w.allowance() }
 
 // isFeasible reports whether a caller with this budget can be served at all.
 func (w *window) isFeasible(budget time.Duration) bool {
-	return budget > max(w.idle, w.distance, queueTime)
+	return budget > max(w.base(), queueTime)
 }
 
 // canFinish reports whether a caller with so much time left can expect a reply, and then has time to use it.
@@ -110,7 +116,7 @@ func (w *window) canFinish(left time.Duration) bool {
 // reopenIfCalm ends the pacing after an overload. fullAt is when the window last held work back.
 func (w *window) reopenIfCalm(now, fullAt time.Time) {
 	if w.mode != open && now.Sub(later(fullAt, w.queuedAt)) > calmTime {
-		*w = window{limit: maxInFlight, idle: max(w.idle, w.distance)}
+		*w = window{limit: maxInFlight, idle: w.base(), pace: w.pace}
 	}
 }
 
@@ -120,6 +126,7 @@ func (w *window) observe(now time.Time, s sample) {
 		return // it would hide how the other commands react to less load
 	}
 	if !s.timedOut {
+		w.lowerBase(s)
 		w.grow(s)
 	}
 	r := &w.round
@@ -135,22 +142,34 @@ func (w *window) observe(now time.Time, s sample) {
 	}
 }
 
-// grow doubles the limit with each round trip while replies are prompt, and adds one while they aren't slow.
-func (w *window) grow(s sample) {
+// lowerBase accounts for a reply that was faster than expected.
+func (w *window) lowerBase(s sample) {
 	if w.idle == 0 {
 		w.idle = queueTime // the first reply includes connecting, and may come from a server that is busy already
 	}
-	if !s.isShortcut {
-		w.idle = min(w.idle, max(s.latency, 1))
+	if s.isShortcut {
+		return
 	}
-	if !s.isShortcut && s.latency < w.distance/2 {
+	if w.idle = min(w.idle, max(s.latency, 1)); s.latency < w.distance/2 {
 		w.distance = 0
 	}
+}
+
+// grow doubles the limit with each round trip, up to what the server is known to sustain. Beyond that, a round trip
+// raises it by the share of the target that the replies left unused, and at least by one. A distant server needs that
+// caution: it shows a queue only two round trips later, when the releases have arrived too.
+func (w *window) grow(s sample) {
+	target := w.target()
 	switch {
-	case w.isPrompt(s.latency):
-		w.limit = max(w.limit, min(max(w.limit, s.inFlight)+1, 2*s.inFlight, maxInFlight))
-	case !w.isSlow(s.latency):
-		w.limit = max(w.limit, min(w.limit+1, s.inFlight+1, maxInFlight))
+	case s.limit > w.limit: // it was admitted before the limit fell
+	case w.limit >= min(2*s.inFlight, maxInFlight), w.isSlow(s.latency):
+	case w.isPrompt(s.latency) && float64(w.limit) < w.pace*w.base().Seconds():
+		w.limit++
+	default:
+		if w.spare += max(target-s.latency, target/time.Duration(w.limit)); w.spare >= target {
+			w.spare %= target
+			w.limit++
+		}
 	}
 }
 
@@ -176,24 +195,26 @@ func (w *window) endRound(now time.Time) {
 	isFailing, isSlow := w.isFailing(now, usual.latency, budget), w.isSlow(usual.latency)
 	if isFailing || !w.isPrompt(usual.latency) {
 		w.queuedAt = now
+		w.pace -= w.pace / 8 // only a busy server shows that it has become slower
 	}
-	isDoubtful := isFailing || w.mode == paced && usual.latency > budget/4
+	w.pace = max(w.pace, float64(usual.inFlight)/max(usual.latency, time.Microsecond).Seconds())
+	w.distance = min(w.distance, usual.latency)
+	isDoubtful := isFailing || w.mode == paced && usual.latency > budget/2
 	switch {
 	case !isFailing && w.mode == open && (!isSlow || usual.latency <= maxLatency):
 		const rounds = 16 // that it takes to follow a longer round trip, so that an overload isn't mistaken for one
 		w.idle += (usual.latency - w.idle) / rounds
-	case !isFailing && !isSlow:
-		w.mode, w.slow = paced, sample{}
 	case w.showsDistance(now, usual, isDoubtful):
 		w.distance, w.slow, w.failedAt = usual.latency, sample{}, time.Time{}
+	case !isFailing && !isSlow:
+		if w.mode = paced; w.isPrompt(usual.latency) { // a distance near the target makes only some rounds slow
+			w.slow = sample{}
+		}
 	case isFailing:
 		w.distance = 0
 		w.shrink(now, usual, queueTime/2) // the server's queue must empty, because idle may include some of it
 	default:
-		if w.distance > min(budget, maxLatency)/4 {
-			w.distance = 0
-		}
-		w.shrink(now, usual, max(w.target(), usual.latency/2))
+		w.shrink(now, usual, max(w.base()*3/4+queueTime, usual.latency/2))
 	}
 }
 

@@ -94,8 +94,26 @@ func TestCommandsWithoutWaitDoNotMakeTheOthersLookSlow(t *testing.T) {
 func TestWindowRecoversSoonFromAFalseAlarm(t *testing.T) {
 	const distance = 70 * time.Millisecond
 	r := newWindowRun()
-	r.offer(distance, 300, usualBudget, away(4*distance))
+	r.offer(distance, maxInFlight, usualBudget, away(4*distance)) // more calls are in flight the longer they take
 	require.Equal(t, draining, r.mode)
 	r.offer(calmTime, 300, usualBudget, away(distance))
 	require.GreaterOrEqual(t, r.limit, 300)
+}
+
+// overloadedAt returns the latency of a server at a distance that serves one command per millisecond.
+func overloadedAt(distance time.Duration) func(int) time.Duration {
+	return func(inFlight int) time.Duration { return max(distance, overloaded(inFlight)) }
+}
+
+func TestWindowKeepsAnOverloadedServerBusyThatMovesAway(t *testing.T) {
+	for distance := 15 * time.Millisecond; distance <= 80*time.Millisecond; distance += time.Millisecond {
+		r := newWindowRun()
+		r.offer(3*time.Second, maxInFlight, usualBudget, overloaded)
+		r.offer(calmTime, maxInFlight, usualBudget, overloadedAt(distance))
+		for range 100 {
+			r.offer(distance, maxInFlight, usualBudget, overloadedAt(distance))
+			require.Greater(t, overloaded(r.limit), distance*4/5, "the server is idle")
+			require.Less(t, overloaded(r.limit), usualBudget*3/4, "callers have no time left")
+		}
+	}
 }

@@ -1,6 +1,7 @@
 package liveness
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -119,7 +120,7 @@ func (h *streamHistory) check() error {
 // checkOverload checks that the server's capacity is used. Neither share suffices alone: deferred cleanup inflates
 // servedShare, and a server that runs only cleanup has a full usefulShare.
 func (h *streamHistory) checkOverload() error {
-	from := leadIn + settlingTime
+	from := leadIn + cmp.Or(h.settling, settlingTime)
 	if h.stall+h.newRoundTrip > 0 {
 		from = h.eventAt() + h.stall + recoveryTime
 	}
@@ -194,6 +195,14 @@ func TestOverloadedServerServesItsCapacity(t *testing.T) {
 		s.clients, s.scriptTime, s.load, s.length = clients, slowScript, 2, 4*time.Second
 		requireStream(t, s)
 	}
+}
+
+// Each client takes the queue of the others for distance. That must not lengthen the queue until commands time out.
+func TestFleetWithLongDeadlinesKeepsItsHoldsUnderOverload(t *testing.T) {
+	s := steady(t, 0, 2*ms)
+	s.clients, s.limits, s.settling = 50, []limit{{deadline: 3 * time.Second}}, 7*time.Second
+	s.scriptTime, s.load, s.length = slowScript, 2, 12*time.Second
+	requireStream(t, s)
 }
 
 // The first replies of a sudden overload take half a second, which must not be taken for a slow link.

@@ -41,6 +41,7 @@ type stream struct {
 	load       float64       // as a part of the server's capacity
 	length     time.Duration // of that load
 	limits     []limit       // each request draws one
+	settling   time.Duration // how long clients may take to notice an overload; settlingTime if it is zero
 
 	// What happens in the middle of the load, unless it is zero.
 	stall, newRoundTrip time.Duration
@@ -78,9 +79,6 @@ func drawStream(seed uint64, k kind) stream {
 		s.stall, s.length = pick(d, 100*ms, 300*ms, time.Second), 7*time.Second
 	case 1:
 		s.newRoundTrip, s.length = pick(d, ms, 10*ms, 40*ms), 7*time.Second
-	}
-	if s.load > 1 { // a server that moves further away during an overload may be used to less than 80 %; see docs/load.md
-		s.newRoundTrip = min(s.newRoundTrip, 10*ms)
 	}
 	if k.family != locks && s.load > 1 && s.load < 2 { // the server's queue grows for seconds before callers fail
 		s.length = 3 * cleanupDelay
