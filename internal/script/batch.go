@@ -61,9 +61,9 @@ type batches struct {
 type classState struct {
 	waiting   []*batch // not urgent, in order of age
 	inFlight  int
-	callers   int       // of the batches in flight
 	spaced    int       // how many of those aren't urgent
 	sentAt    time.Time // of the last of those
+	callers   int       // of the batches in flight
 	roundTrip time.Duration
 }
 
@@ -148,11 +148,11 @@ func (s *server) dispatchLocked(now time.Time) {
 
 // batchSizeLocked returns how many callers share the next batch of a class.
 func (s *server) batchSizeLocked(c *classState) int {
-	switch {
+	switch w := &s.admission.window; {
 	case s.isClosed():
 		return s.maxBatchSize()
-	case s.admission.window.mode != open: // if one batch took all callers, the server would be idle while that travels
-		return min(s.batches.size, (c.callers+len(c.waiting))/s.slots()+1)
+	case w.mode != open: // if one batch took all callers, the server would be idle while that travels
+		return min(s.batches.size, max(w.limit, c.callers+len(c.waiting))/s.slots()+1)
 	}
 	return s.batches.size
 }

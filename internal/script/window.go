@@ -43,14 +43,16 @@ const (
 //   - Latency that stays the same when the load is halved is taken for distance.
 //
 // The queue of other clients looks like distance too, and clients that each accepted the others' queue would lengthen
-// it without end. So a slow round aims below the distance, and the distance follows if the latency does fall that far.
-// A distance beyond half of the callers' time also needs more evidence.
+// it without end. So a slow round aims below a distance of over four times queueTime, and the distance follows if the
+// latency does fall that far. A distance beyond half of the callers' time also needs more evidence.
 type window struct {
 	mode  windowMode
 	limit int
 	spare time.Duration // by which replies stayed below the target, and that hasn't raised the limit yet
-	pace  float64       // the most replies per second that the server has recently sustained
 	round round
+
+	pace       float64 // the most replies per second that the server has recently sustained
+	queuedPace float64 // the pace at queuedAt
 
 	idle     time.Duration // the latency without a queue; 0 before the first reply
 	distance time.Duration // a longer latency that less load didn't shorten, or 0
@@ -110,7 +112,7 @@ func (w *window) isFeasible(budget time.Duration) bool {
 
 // canFinish reports whether a caller with so much time left can expect a reply, and then has time to use it.
 func (w *window) canFinish(left time.Duration) bool {
-	return w.mode == open || left > w.idle+2*w.allowance()
+	return w.mode == open || left > w.target()+w.allowance()
 }
 
 // reopenIfCalm ends the pacing after an overload. fullAt is when the window last held work back.
@@ -155,15 +157,14 @@ func (w *window) lowerBase(s sample) {
 	}
 }
 
-// grow doubles the limit with each round trip, up to what the server is known to sustain. Beyond that, a round trip
-// raises it by the share of the target that the replies left unused, and at least by one. A distant server needs that
-// caution: it shows a queue only two round trips later, when the releases have arrived too.
+// grow raises the limit for a reply. A round trip raises it by the share of the target that the replies left unused,
+// and at least by one. Where that is safe, a round trip of prompt replies doubles it.
 func (w *window) grow(s sample) {
 	target := w.target()
 	switch {
 	case s.limit > w.limit: // it was admitted before the limit fell
 	case w.limit >= min(2*s.inFlight, maxInFlight), w.isSlow(s.latency):
-	case w.isPrompt(s.latency) && float64(w.limit) < w.pace*w.base().Seconds():
+	case w.isPrompt(s.latency) && w.mayDouble():
 		w.limit++
 	default:
 		if w.spare += max(target-s.latency, target/time.Duration(w.limit)); w.spare >= target {
@@ -171,6 +172,13 @@ func (w *window) grow(s sample) {
 			w.limit++
 		}
 	}
+}
+
+// mayDouble reports whether the server is known to sustain more than the limit, or has become much faster since it
+// last had a queue. A distant server shows a queue only two round trips later, when the releases have arrived too.
+// By then a limit that doubles is four times too high.
+func (w *window) mayDouble() bool {
+	return float64(w.limit) < w.pace*w.base().Seconds() || w.pace > 2*w.queuedPace
 }
 
 // median returns the sample with the median of one of its durations.
@@ -193,12 +201,11 @@ func (w *window) endRound(now time.Time) {
 	usual := w.round.median(func(s sample) time.Duration { return s.latency })
 	budget := w.round.median(func(s sample) time.Duration { return s.budget }).budget
 	isFailing, isSlow := w.isFailing(now, usual.latency, budget), w.isSlow(usual.latency)
-	if isFailing || !w.isPrompt(usual.latency) {
-		w.queuedAt = now
+	isQueued := isFailing || !w.isPrompt(usual.latency)
+	if w.learnFrom(usual); isQueued {
+		w.queuedAt, w.queuedPace = now, w.pace
 		w.pace -= w.pace / 8 // only a busy server shows that it has become slower
 	}
-	w.pace = max(w.pace, float64(usual.inFlight)/max(usual.latency, time.Microsecond).Seconds())
-	w.distance = min(w.distance, usual.latency)
 	isDoubtful := isFailing || w.mode == paced && usual.latency > budget/2
 	switch {
 	case !isFailing && w.mode == open && (!isSlow || usual.latency <= maxLatency):
@@ -216,6 +223,15 @@ func (w *window) endRound(now time.Time) {
 	default:
 		w.shrink(now, usual, max(w.base()*3/4+queueTime, usual.latency/2))
 	}
+}
+
+// learnFrom updates the pace and the distance from the median reply of a round.
+func (w *window) learnFrom(usual sample) {
+	if usual.isShortcut || usual.timedOut {
+		return
+	}
+	w.pace = max(w.pace, float64(usual.inFlight)/max(usual.latency, time.Microsecond).Seconds())
+	w.distance = min(w.distance, usual.latency)
 }
 
 // showsDistance reports whether less load has left the latency as it was. In doubt, the queues of other clients get

@@ -94,7 +94,7 @@ func TestCommandsWithoutWaitDoNotMakeTheOthersLookSlow(t *testing.T) {
 func TestWindowRecoversSoonFromAFalseAlarm(t *testing.T) {
 	const distance = 70 * time.Millisecond
 	r := newWindowRun()
-	r.offer(distance, maxInFlight, usualBudget, away(4*distance)) // more calls are in flight the longer they take
+	r.offer(distance, 300, usualBudget, away(4*distance))
 	require.Equal(t, draining, r.mode)
 	r.offer(calmTime, 300, usualBudget, away(distance))
 	require.GreaterOrEqual(t, r.limit, 300)
@@ -106,7 +106,7 @@ func overloadedAt(distance time.Duration) func(int) time.Duration {
 }
 
 func TestWindowKeepsAnOverloadedServerBusyThatMovesAway(t *testing.T) {
-	for distance := 15 * time.Millisecond; distance <= 80*time.Millisecond; distance += time.Millisecond {
+	for distance := 15 * time.Millisecond; distance <= 90*time.Millisecond; distance += time.Millisecond {
 		r := newWindowRun()
 		r.offer(3*time.Second, maxInFlight, usualBudget, overloaded)
 		r.offer(calmTime, maxInFlight, usualBudget, overloadedAt(distance))
@@ -115,5 +115,23 @@ func TestWindowKeepsAnOverloadedServerBusyThatMovesAway(t *testing.T) {
 			require.Greater(t, overloaded(r.limit), distance*4/5, "the server is idle")
 			require.Less(t, overloaded(r.limit), usualBudget*3/4, "callers have no time left")
 		}
+	}
+}
+
+func TestWindowForgetsADistanceThatWasTheQueueOfOtherClients(t *testing.T) {
+	r := newWindowRun()
+	r.offer(3*time.Second, maxInFlight, usualBudget, overloaded)
+	r.offer(5*time.Second, 300, time.Hour, away(400*time.Millisecond))
+	r.offer(time.Minute, maxInFlight, time.Hour, overloaded) // this client has taken their place
+	require.Less(t, r.distance, 5*queueTime)
+}
+
+func TestPacedWindowOpensSoonForALoadThatItHasNeverSeen(t *testing.T) {
+	for _, distance := range []time.Duration{70 * time.Millisecond, 600 * time.Millisecond} {
+		r := newWindowRun()
+		r.offer(3*time.Second, maxInFlight, usualBudget, overloaded)
+		r.offer(30*distance, 1, time.Hour, away(distance))
+		r.offer(11*distance, 300, time.Hour, away(distance))
+		require.GreaterOrEqual(t, r.limit, 300, distance)
 	}
 }
