@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
@@ -24,14 +25,21 @@ func (l *composite) ForceUnlock(ctx context.Context) (bool, error) {
 // IsLocked reports whether so many members are held, by anyone, that the lock can't be acquired. For a
 // MultiLock, one held member is enough. For a QuorumLock, it means that no majority is free.
 //
-// It returns ErrUnavailable if too few members reply, and otherwise the members' errors.
+// It returns ErrUnavailable if too few members reply, and otherwise the members' errors. For a member that doesn't
+// answer, it uses what the client knows, as [Locker.IsLocked] does.
 func (l *composite) IsLocked(ctx context.Context) (bool, error) {
-	locked, err := queryMembers(ctx, l, "query", Locker.IsLocked)
-	held := len(slices.DeleteFunc(locked, func(l bool) bool { return !l }))
-	if held > 0 && held > len(l.members)-l.need {
+	enough := len(l.members) - l.need + 1
+	n, isConfirmed, err := l.countMembers(ctx, enough, func(member Locker, ctx context.Context) (int, error) {
+		locked, err := member.IsLocked(ctx)
+		if locked {
+			return 1, err
+		}
+		return 0, err
+	})
+	if n > 0 && isConfirmed {
 		return true, nil // the members that failed can't change the result
 	}
-	return false, err
+	return n > 0, err
 }
 
 // IsHeld reports whether the caller, identified by ctx, holds all members of a MultiLock or a majority
@@ -40,7 +48,7 @@ func (l *composite) IsLocked(ctx context.Context) (bool, error) {
 // Errors are those of IsLocked, and ErrNoOwner if ctx derives from no hold and has no explicit owner. For a member
 // that doesn't answer, it uses what the client knows, as [Locker.IsHeld] does.
 func (l *composite) IsHeld(ctx context.Context) (bool, error) {
-	n, err := l.HoldCount(ctx)
+	n, err := l.holdCount(ctx, hold.CallSiteAt(1))
 	return n > 0, err
 }
 
@@ -48,11 +56,29 @@ func (l *composite) IsHeld(ctx context.Context) (bool, error) {
 // is the lowest count among the members. For a QuorumLock, it is the highest count that a majority
 // reaches. Errors are those of IsHeld.
 func (l *composite) HoldCount(ctx context.Context) (int, error) {
+	return l.holdCount(ctx, hold.CallSiteAt(1))
+}
+
+func (l *composite) holdCount(ctx context.Context, site hold.CallSite) (int, error) {
+	n, _, err := l.countMembers(ctx, l.need, func(locker Locker, ctx context.Context) (int, error) {
+		if core := (member{lock: locker}).core(); core != nil {
+			return core.HoldCount(ctx, site)
+		}
+		return locker.HoldCount(ctx)
+	})
+	return n, err
+}
+
+// countMembers returns the largest result of query that at least need members reach. isConfirmed reports that the
+// members that replied give the same count. Otherwise the count relies on what a client knows, and there is an error.
+func (l *composite) countMembers(
+	ctx context.Context, need int, query func(Locker, context.Context) (int, error),
+) (count int, isConfirmed bool, err error) {
 	var mu sync.Mutex
 	var confirmed []int
 	var failure error
 	known, err := queryMembers(ctx, l, "query", func(member Locker, ctx context.Context) (int, error) {
-		n, err := member.HoldCount(ctx)
+		n, err := query(member, ctx)
 		mu.Lock()
 		defer mu.Unlock()
 		if failure = cmp.Or(failure, err); err == nil {
@@ -60,11 +86,11 @@ func (l *composite) HoldCount(ctx context.Context) (int, error) {
 		}
 		return n, err
 	})
-	count := nthLargest(l.need, known)
-	if err == nil && count != nthLargest(l.need, confirmed) {
+	count = nthLargest(need, known)
+	if isConfirmed = count == nthLargest(need, confirmed); err == nil && !isConfirmed {
 		err = fmt.Errorf("%w: query %s: it depends on a member that didn't reply: %w", errs.ErrUnavailable, errs.Quote(l.name), failure)
 	}
-	return count, err
+	return count, isConfirmed, err
 }
 
 // TTL returns how long all members of a MultiLock, or a majority of a QuorumLock, stay held unless they

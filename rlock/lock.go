@@ -130,16 +130,22 @@ func (l *single) Unlock(ctx context.Context) error { return l.lock.Unlock(ctx) }
 // reserved. See [Locker.ForceUnlock] for the errors.
 func (l *single) ForceUnlock(ctx context.Context) (bool, error) { return l.lock.ForceUnlock(ctx) }
 
-// IsLocked reports whether the lock is held or reserved. See [Locker.IsLocked] for the errors.
+// IsLocked reports whether the lock is held or reserved. Together with an error it returns what the client knows;
+// see [Locker.IsLocked].
 func (l *single) IsLocked(ctx context.Context) (bool, error) { return l.lock.IsLocked(ctx) }
 
 // IsHeld reports whether ctx derives from a hold of the lock, or has an explicit owner that holds it.
 // Together with an error it returns what the client knows; see [Locker.IsHeld].
-func (l *single) IsHeld(ctx context.Context) (bool, error) { return l.lock.IsHeld(ctx) }
+func (l *single) IsHeld(ctx context.Context) (bool, error) {
+	n, err := l.lock.HoldCount(ctx, hold.CallSiteAt(1))
+	return n > 0, err
+}
 
 // HoldCount returns the number of holds, including re-entries, if IsHeld would report true. Otherwise
 // it returns 0. Together with an error it returns what the client knows; see [Locker.IsHeld].
-func (l *single) HoldCount(ctx context.Context) (int, error) { return l.lock.HoldCount(ctx) }
+func (l *single) HoldCount(ctx context.Context) (int, error) {
+	return l.lock.HoldCount(ctx, hold.CallSiteAt(1))
+}
 
 // TTL returns the time until the lock expires unless it is renewed. The result is 0 if the lock is
 // free, and negative if it has no expiry. See [Locker.TTL] for the errors.

@@ -69,6 +69,9 @@ type Locker interface {
 
 	// IsLocked reports whether the lock is held or reserved (see AtLeast).
 	//
+	// Without an answer from Redis, as in an outage or if ctx is done, IsLocked returns an error together with
+	// what the client knows: true if this client has a hold whose lease hasn't ended.
+	//
 	// IsLocked, IsHeld, HoldCount and TTL all query Redis. If the go-redis client is configured to
 	// read from replicas, they query a replica.
 	//
@@ -76,6 +79,10 @@ type Locker interface {
 	IsLocked(ctx context.Context) (bool, error)
 
 	// IsHeld reports whether ctx derives from a hold of the lock, or has an explicit owner that holds it.
+	//
+	// Without an explicit owner, IsHeld is false for the context that was passed to Lock, because another
+	// goroutine may have locked with the same context. The client logs a warning about such a call, once
+	// for each line. Don't use IsHeld to decide whether to unlock: keep the Hold, and defer its Unlock.
 	//
 	// An answer from Redis wins. Without one, as in an outage or if ctx is done, IsHeld returns an error
 	// together with what the client knows: true until the lease ends. So a caller that ignores the error

@@ -3,6 +3,7 @@ package lock
 import (
 	"fmt"
 	"runtime"
+	"slices"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
@@ -63,6 +64,37 @@ func (e *entry) deadlockHintLocked(scope *owner.Scope) string {
 	}
 	return fmt.Sprintf("this call's context derives from the hold of %s taken at %s, not from the latest one, taken at %s: use that hold's Context(), or WithInnerOwner",
 		errs.Quote(e.name), g.callSite, e.grants.last().callSite)
+}
+
+// overlookedKey identifies the warning about one pair of lines, whatever the lock's name.
+type overlookedKey struct{ taken, asked hold.CallSite }
+
+// warnOverlookedHold logs that IsHeld is false for the context that a live hold was acquired with. That is the literal
+// port of Java's finally block, which then never unlocks. IsHeld can't be true, because a sibling goroutine with the
+// same context may have acquired the hold.
+func (l *Lock) warnOverlookedHold(scope *owner.Scope, asked hold.CallSite) {
+	g := l.acquiredWith(scope)
+	if g == nil || l.table.overlooked.swap(overlookedKey{g.callSite, asked}, true) {
+		return
+	}
+	l.svc.Log.Warn("holdfast: IsHeld is false for the context that acquired the hold, so the lock may leak: "+
+		"keep the hold, defer its Unlock, and pass on its Context()", "name", l.Name(), "taken", g.callSite, "asked", asked)
+}
+
+// acquiredWith returns a live grant that may have been acquired with a context of scope, or nil.
+func (l *Lock) acquiredWith(scope *owner.Scope) *grant {
+	e := l.ref()
+	defer e.unref()
+	e.lock()
+	defer e.unlock()
+	if g := e.latestWithinLocked(scope, l.kind.Mode); g != nil {
+		return g
+	}
+	// Nothing is within a scope without holds, and a quorum gives its members an owner of its own.
+	if g := e.grants.last(); g != nil && g.isReleasable(l.kind.Mode) && scope.Owner == nil && slices.Equal(g.scope.Holds, scope.Holds) {
+		return g
+	}
+	return nil
 }
 
 // leakCheck logs a hold that is garbage collected without Unlock. Such a hold is renewed until the client is

@@ -11,13 +11,37 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/object"
 	"github.com/holdfast-go/holdfast/internal/owner"
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
-// IsLocked reports whether anybody holds the lock.
-func (l *Lock) IsLocked(ctx context.Context) (bool, error) { return l.isHeldBy(ctx, "") }
+// IsLocked reports whether anybody holds the lock. Without an answer, it reports whether this client holds the lock,
+// together with the error.
+func (l *Lock) IsLocked(ctx context.Context) (bool, error) {
+	locked, err := l.isHeldBy(ctx, "")
+	if isUnanswered(err) {
+		return l.isLockedLocally(), err
+	}
+	return locked, err
+}
+
+// isUnanswered reports whether a query failed without showing anything about the lock. ErrInvalid shows that the key
+// has another type, or that the call was invalid.
+func isUnanswered(err error) bool { return err != nil && !errors.Is(err, errs.ErrInvalid) }
+
+// isLockedLocally reports whether the live holds of this client put the lock in the mode of l. As in Redis, a writer
+// that also reads leaves it in write mode.
+func (l *Lock) isLockedLocally() bool {
+	e := l.ref()
+	defer e.unref()
+	e.lock()
+	defer e.unlock()
+	e.expireLocked(time.Now())
+	live := e.grants.live
+	return live[l.kind.Mode] > 0 && (l.kind.Mode == Write || live[Write] == 0)
+}
 
 // isHeldBy reports whether holderID holds the lock in Redis. An empty holderID matches any holder.
 func (l *Lock) isHeldBy(ctx context.Context, holderID string) (bool, error) {
@@ -30,31 +54,30 @@ func (l *Lock) isHeldBy(ctx context.Context, holderID string) (bool, error) {
 	})
 }
 
-// IsHeld reports whether ctx derives from a hold of the lock, or its explicit owner has one.
-func (l *Lock) IsHeld(ctx context.Context) (bool, error) {
-	n, err := l.HoldCount(ctx)
-	return n > 0, err
-}
-
 // HoldCount returns the number of nested holds that ctx belongs to. It counts them in memory, and checks in
-// Redis that the lock is still held. Without an answer, it returns the count together with the error.
-func (l *Lock) HoldCount(ctx context.Context) (int, error) {
+// Redis that the lock is still held. Without an answer, it returns the count together with the error. site is the
+// user's line.
+func (l *Lock) HoldCount(ctx context.Context, site hold.CallSite) (int, error) {
 	scope, err := l.scopeOf(ctx, "query")
+	if errors.Is(err, errs.ErrNoOwner) {
+		l.warnOverlookedHold(owner.ScopeOf(ctx), site)
+	}
 	if err != nil {
 		return 0, err
 	}
 	count, holderID := l.localCount(scope)
 	if count == 0 {
+		l.warnOverlookedHold(scope, site)
 		return 0, l.obj.ValidateOpen(ctx, "query")
 	}
 	switch held, err := l.isHeldBy(ctx, holderID); {
 	case held:
 		return count, nil
-	case err == nil, errors.Is(err, errs.ErrInvalid): // the key has another type
-		return 0, err
-	default:
+	case isUnanswered(err):
 		count, _ = l.localCount(scope) // the lease may have ended meanwhile
 		return count, err
+	default:
+		return 0, err
 	}
 }
 
