@@ -44,7 +44,7 @@ func TestCluster(t *testing.T) {
 				return all
 			}
 			for _, k := range kinds {
-				if k.newOnly && version == older || k.silent {
+				if lacks(version, k.java) || k.silent {
 					continue
 				}
 				for _, name := range names(k.java) {

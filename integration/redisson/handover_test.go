@@ -26,8 +26,6 @@ type party struct {
 type exchange struct {
 	java func(o *redisson.Owner, name string) party
 	mine func(t *testing.T, c *holdfast.Client, name string) party
-	// newOnly marks primitives that 3.x lacks.
-	newOnly bool
 	// listens means that the Java waiter uses a listener instead of a parked thread.
 	listens bool
 }
@@ -67,12 +65,12 @@ var exchanges = map[string]exchange{
 	"Lock":       locks("Lock", plainLock),
 	"FencedLock": locks("FencedLock", func(c *holdfast.Client, n string) holdfast.Locker { return c.FencedLock(n) }),
 	"FairLock":   locks("FairLock", fairLock),
-	"NonReentrantLock": newer(locks("NonReentrantLock", func(c *holdfast.Client, n string) holdfast.Locker {
+	"NonReentrantLock": locks("NonReentrantLock", func(c *holdfast.Client, n string) holdfast.Locker {
 		return c.Lock(n, rlock.NonReentrant())
-	})),
-	"NonReentrantFairLock": newer(locks("NonReentrantFairLock", func(c *holdfast.Client, n string) holdfast.Locker {
+	}),
+	"NonReentrantFairLock": locks("NonReentrantFairLock", func(c *holdfast.Client, n string) holdfast.Locker {
 		return c.FairLock(n, rlock.NonReentrant())
-	})),
+	}),
 	"WriteLock":                locks("WriteLock", writeKind.mine),
 	"Java writes and Go reads": locks("WriteLock", readKind.mine),
 	"Java reads and Go writes": locks("ReadLock", writeKind.mine),
@@ -133,11 +131,6 @@ var exchanges = map[string]exchange{
 			}
 		},
 	},
-}
-
-func newer(e exchange) exchange {
-	e.newOnly = true
-	return e
 }
 
 // scripts is how many scripts the server has run for all clients.
@@ -211,7 +204,7 @@ func TestHandOver(t *testing.T) {
 		c, _ := connect(t)
 		rdb := server.Client(t)
 		for what, e := range exchanges {
-			if e.newOnly && strings.HasSuffix(t.Name(), older) {
+			if lacks(j.Version(), what) {
 				continue
 			}
 			t.Run(what, func(t *testing.T) {

@@ -24,10 +24,11 @@ const startTimeout = 90 * time.Second
 
 // JVM is a process with one Redisson client.
 type JVM struct {
-	id  string // Redisson's client id
-	cmd *exec.Cmd
-	in  io.WriteCloser
-	log *tail
+	version string
+	id      string // Redisson's client id
+	cmd     *exec.Cmd
+	in      io.WriteCloser
+	log     *tail
 
 	mu    sync.Mutex
 	next  int
@@ -89,7 +90,7 @@ func Launch(home string, c Config) (*JVM, error) {
 	for _, a := range c.Addrs {
 		args = append(args, "redis://"+a)
 	}
-	j := &JVM{cmd: exec.Command("java", args...), log: &tail{}, calls: make(map[int]*Future), ended: make(chan struct{})}
+	j := &JVM{version: c.Version, cmd: exec.Command("java", args...), log: &tail{}, calls: make(map[int]*Future), ended: make(chan struct{})}
 	j.cmd.Stderr = j.log
 	out, err := j.cmd.StdoutPipe()
 	if err == nil {
@@ -121,6 +122,9 @@ func Launch(home string, c Config) (*JVM, error) {
 
 // ID is Redisson's client id, the first half of its owners.
 func (j *JVM) ID() string { return j.id }
+
+// Version is the version of Redisson.
+func (j *JVM) Version() string { return j.version }
 
 // Kill kills the process, as in a crash, and waits for it.
 func (j *JVM) Kill() {
@@ -222,7 +226,7 @@ func (o *Owner) MultiLock(names ...string) *Object {
 	return &Object{owner: o, kind: "MultiLock", names: names}
 }
 
-// Millis is a TimeUnit argument, and D a Duration.
+// Millis is a TimeUnit or RateIntervalUnit argument, and D a Duration.
 const Millis = "ms"
 
 // D makes a java.time.Duration.

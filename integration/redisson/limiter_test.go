@@ -65,11 +65,11 @@ func recorded(t *testing.T, name string) (end func() []grant) {
 				for pair := range slices.Chunk(command[2:], 2) {
 					stamp, err := strconv.ParseInt(pair[0], 10, 64)
 					member := pair[len(pair)-1] // a length, an id of that length, the permits in 32 bits
-					if err != nil || len(member) != 21 || member[0] != 16 {
-						fault = fmt.Errorf("a grant that is none: %q", command)
+					if err != nil || member == "" || len(member) != 1+int(member[0])+4 {
+						fault = fmt.Errorf("malformed grant: %q", command)
 						return
 					}
-					n := binary.LittleEndian.Uint32([]byte(member[17:]))
+					n := binary.LittleEndian.Uint32([]byte(member[len(member)-4:]))
 					seen = append(seen, grant{made, time.UnixMilli(stamp), int(n), member})
 				}
 			}
@@ -166,7 +166,7 @@ func TestLimiterOfBothSides(t *testing.T) {
 		const rate, per, intervals = 20, time.Second, 6
 		c, _ := connect(t)
 		l, theirs := c.RateLimiter(t.Name()), j.Owner(t, "a").Object("RateLimiter", t.Name())
-		require.True(t, redisson.Get[bool](theirs.Call("trySetRate", "OVERALL", rate, redisson.D(per))))
+		require.True(t, redisson.Get[bool](theirs.Call("trySetRate", "OVERALL", rate, per.Milliseconds(), redisson.Millis)))
 		config, err := l.Config(t.Context())
 		require.NoError(t, err)
 		require.EqualValues(t, rate, config.Rate)
@@ -269,7 +269,7 @@ func TestLimiterRelease(t *testing.T) {
 		require.Len(t, window, grants, "README.md says otherwise")
 		require.Equal(t, strconv.Itoa(rate), rdb.Get(t.Context(), "{"+t.Name()+"}:value").Val())
 	}
-	versions(t, func(t *testing.T, j *redisson.JVM) {
+	recentVersions(t, func(t *testing.T, j *redisson.JVM) {
 		l := j.Owner(t, "a").Object("RateLimiter", t.Name())
 		require.True(t, redisson.Get[bool](l.Call("trySetRate", "OVERALL", rate, redisson.D(redistest.Never))))
 		l.Call("acquire", rate).OK()

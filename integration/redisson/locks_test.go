@@ -28,8 +28,6 @@ type kind struct {
 	channel string
 	// silent means that Redisson publishes nothing when it unlocks.
 	silent bool
-	// newOnly marks kinds that 3.x lacks.
-	newOnly bool
 	// once means that it isn't reentrant.
 	once bool
 }
@@ -40,7 +38,7 @@ var kinds = []kind{
 	{java: "Lock", channel: lockChannel, mine: func(c *holdfast.Client, n string) holdfast.Locker { return c.Lock(n) }},
 	{java: "FencedLock", channel: lockChannel, mine: func(c *holdfast.Client, n string) holdfast.Locker { return c.FencedLock(n) }},
 	{java: "SpinLock", channel: lockChannel, silent: true, mine: func(c *holdfast.Client, n string) holdfast.Locker { return c.Lock(n) }},
-	{java: "NonReentrantLock", channel: lockChannel, newOnly: true, once: true, mine: func(c *holdfast.Client, n string) holdfast.Locker {
+	{java: "NonReentrantLock", channel: lockChannel, once: true, mine: func(c *holdfast.Client, n string) holdfast.Locker {
 		return c.Lock(n, rlock.NonReentrant())
 	}},
 	// Each waiter of a fair lock has a channel of its own.
@@ -52,7 +50,7 @@ var kinds = []kind{
 func eachKind(t *testing.T, test func(t *testing.T, j *redisson.JVM, k kind)) {
 	versions(t, func(t *testing.T, j *redisson.JVM) {
 		for _, k := range kinds {
-			if k.newOnly && strings.HasSuffix(t.Name(), older) {
+			if lacks(j.Version(), k.java) {
 				continue
 			}
 			t.Run(k.java, func(t *testing.T) {
@@ -162,6 +160,9 @@ func TestMinimumHoldTimeBlocksJava(t *testing.T) {
 			return j.Owner(t, "a").Object(k.java, name)
 		}
 		require.False(t, redisson.Get[bool](released(fixed/2).Call("tryLock")))
+		if j.Version() == oldest && k.java == "FairLock" {
+			return // its waiter needs a message if it retries an instant before the key expires; see README.md
+		}
 		theirs := released(time.Second)
 		theirs.Call("lock").OK()
 		theirs.Call("unlock").OK()
@@ -276,7 +277,7 @@ func hold(addr, name string) error {
 func TestTheOtherSideDies(t *testing.T) {
 	for _, version := range []string{newest, older} {
 		survivor := shared(t, version)
-		known := slices.DeleteFunc(slices.Clone(kinds), func(k kind) bool { return k.newOnly && version == older })
+		known := slices.DeleteFunc(slices.Clone(kinds), func(k kind) bool { return lacks(version, k.java) })
 		t.Run(version+"/Go", func(t *testing.T) {
 			t.Parallel()
 			dying, killed := holder(t, t.Name())
@@ -352,7 +353,7 @@ func TestForcedByTheOtherSide(t *testing.T) {
 
 // Tokens increase across both sides, and a re-entry in Go keeps its token.
 func TestFencingTokensGrow(t *testing.T) {
-	versions(t, func(t *testing.T, j *redisson.JVM) {
+	recentVersions(t, func(t *testing.T, j *redisson.JVM) {
 		c, _ := connect(t)
 		last := int64(0)
 		a := j.Owner(t, "a").Object("FencedLock", t.Name())

@@ -24,6 +24,8 @@ import (
 const (
 	newest = "4.8.0"
 	older  = "3.52.0"
+	// oldest is tested for what docs/redisson.md says works with it.
+	oldest = "3.17.7"
 
 	// without is set on machines that cannot run a JVM.
 	without = "HOLDFAST_WITHOUT_REDISSON"
@@ -54,7 +56,7 @@ func TestMain(m *testing.M) {
 	if err := flag.Set("test.parallel", "16"); err != nil {
 		panic(err)
 	}
-	out, err := exec.Command("../../scripts/redisson.sh", newest, older).Output()
+	out, err := exec.Command("../../scripts/redisson.sh", newest, older, oldest).Output()
 	if err != nil {
 		fmt.Println("NOT RUN: SIDE BY SIDE WITH REDISSON: THE JAVA PEER CAN'T BE COMPILED HERE:", err)
 		if exit, ok := err.(*exec.ExitError); ok { //nolint:errorlint // straight from Output
@@ -114,9 +116,26 @@ func shared(t testing.TB, version string) *redisson.JVM {
 	return launched[version]
 }
 
+// lacking is the kinds of object that a version doesn't have.
+var lacking = map[string][]string{
+	older:  {"NonReentrantLock", "NonReentrantFairLock"},
+	oldest: {"NonReentrantLock", "NonReentrantFairLock", "FencedLock"},
+}
+
+func lacks(version, kind string) bool { return slices.Contains(lacking[version], kind) }
+
 // versions runs a test against each version. Its subtests may be parallel.
 func versions(t *testing.T, test func(t *testing.T, j *redisson.JVM)) {
-	for _, v := range []string{newest, older} {
+	withVersions(t, []string{newest, older, oldest}, test)
+}
+
+// recentVersions is like versions, for what the oldest version lacks.
+func recentVersions(t *testing.T, test func(t *testing.T, j *redisson.JVM)) {
+	withVersions(t, []string{newest, older}, test)
+}
+
+func withVersions(t *testing.T, all []string, test func(t *testing.T, j *redisson.JVM)) {
+	for _, v := range all {
 		t.Run(v, func(t *testing.T) { test(t, shared(t, v)) })
 	}
 }

@@ -259,11 +259,8 @@ func TestNameMapper(t *testing.T) {
 		"WithPrefix":     holdfast.WithPrefix(prefix),
 		"WithNameMapper": holdfast.WithNameMapper(likePrefixNameMapper(prefix)),
 	}
-	versions(t, func(t *testing.T, unmapped *redisson.JVM) {
-		version := newest
-		if strings.HasSuffix(t.Name(), older) {
-			version = older
-		}
+	recentVersions(t, func(t *testing.T, unmapped *redisson.JVM) {
+		version := unmapped.Version()
 		mapped := redisson.Start(t, home, redisson.Config{Version: version, Watchdog: fixed, Prefix: prefix, Addrs: []string{server.Addr()}})
 		t.Run("NameThatHasThePrefix", func(t *testing.T) { nameThatHasThePrefix(t, mapped, prefix, version) })
 		for option, mapping := range mappings {

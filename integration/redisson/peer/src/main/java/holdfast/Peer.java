@@ -34,7 +34,7 @@ import org.redisson.config.*; // NameMapper, in 4.x
  * calls of one owner run sequentially, and different owners run concurrently. kind is the factory
  * method of RedissonClient without its "get" ("Lock", "FairLock", "RateLimiter", ...), "ReadLock"
  * or "WriteLock". A multi lock has kind "MultiLock" and a list of names. call is a method of the
- * object. args are numbers, strings and lists; "ms" means TimeUnit.MILLISECONDS, and {"ms": n} a
+ * object. args are numbers, strings and lists; "ms" means the unit MILLISECONDS, and {"ms": n} a
  * Duration.
  *
  * <p>Some calls are special. "threadId" and "clientId" return those IDs. "parked" reports whether
@@ -70,7 +70,7 @@ public final class Peer {
     config.setLockWatchdogTimeout(Long.parseLong(args[0]));
     if (args.length > 4) {
       var cluster = config.useClusterServers().setScanInterval(1000).setTimeout(REPLY_TIMEOUT_MS);
-      cluster.setShardedSubscriptionMode(ShardedSubscriptionMode.valueOf(args[1]));
+      setSharding(cluster, args[1]);
       for (int i = 3; i < args.length; i++) {
         cluster.addNodeAddress(args[i]);
       }
@@ -93,6 +93,18 @@ public final class Peer {
     }
     redisson.shutdown(0, 2, TimeUnit.SECONDS);
     System.exit(0);
+  }
+
+  /** Old versions have no sharded pub/sub, which is what the mode OFF means. */
+  private static void setSharding(ClusterServersConfig cluster, String mode) throws ReflectiveOperationException {
+    try {
+      Class<?> type = Class.forName("org.redisson.config.ShardedSubscriptionMode");
+      cluster.getClass().getMethod("setShardedSubscriptionMode", type).invoke(cluster, type.getField(mode).get(null));
+    } catch (ClassNotFoundException e) {
+      if (!mode.equals("OFF")) {
+        throw e;
+      }
+    }
   }
 
   /** This setting is in the servers' configuration in 3.x, and in Config in 4.x. */
@@ -292,6 +304,9 @@ public final class Peer {
     String text = arg.getAsString();
     if (type == TimeUnit.class) {
       return text.equals("ms") ? TimeUnit.MILLISECONDS : null;
+    }
+    if (type == RateIntervalUnit.class) {
+      return text.equals("ms") ? RateIntervalUnit.MILLISECONDS : null;
     }
     if (type == RateType.class) {
       return text.equals("OVERALL") || text.equals("PER_CLIENT") ? RateType.valueOf(text) : null;
