@@ -28,7 +28,8 @@ type NamedLocks struct {
 	taken  byname.Table
 }
 
-// Lock blocks until it acquires the name exclusively or ctx is done. It returns the errors of Locker.Lock.
+// Lock blocks until it acquires the name exclusively or ctx is done. It returns the errors of Locker.Lock. Like that
+// method, it may still use ctx after it has returned.
 func (n *NamedLocks) Lock(ctx context.Context, name string) error {
 	return n.lock(ctx, name, byname.Exclusive)
 }

@@ -32,6 +32,18 @@
 // If the lease can't be renewed, the context is canceled before anyone else can acquire the lock. If Redis
 // itself loses the lock, for example in a failover, the context is canceled at the next renewal.
 //
+// # How long a context is used
+//
+// The context of a call may be used after the call has returned:
+//
+//   - The context of a hold or a permit derives from it, until the release.
+//   - The functions of [Ensure] keep running with its values after their caller has given up.
+//   - A command that a canceled call has left behind, and the cleanup after it, pass its values to go-redis hooks and
+//     to observers.
+//
+// So never pass a context that is reused for other requests, such as a *gin.Context or a fiber.Ctx. Pass
+// c.Request.Context() with gin, c.Context() with fiber 3, and c.UserContext() with fiber 2.
+//
 // # Where to go next
 //
 // The [guide] has one page for each task, and [reliability] says what is and isn't guaranteed.

@@ -23,7 +23,8 @@ import (
 // Canceling ctx ends the wait, but not the creation, because others may be waiting for it. The context of create has the
 // values of ctx and is canceled only when the hold ends. Limit it with the option [AtMost]. [Wait] limits the wait for
 // another caller's creation, and [Lease] sets a fixed lease. Since load and create may outlive the call, they must not
-// capture memory that is reused after it, such as the strings of a fiber request.
+// capture memory that is reused after it, such as the strings of a fiber request. For the same reason ctx must not be a
+// pooled context such as a *gin.Context, or they would read the values of a later request.
 //
 // While Redis is unavailable, a value that exists is returned as usual. Nothing is created: Ensure keeps retrying as
 // Lock does.

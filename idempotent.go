@@ -35,7 +35,8 @@ type Result struct {
 // With [Wait], all waiting calls return the result as soon as it is stored. If fn fails, one of them takes over.
 //
 // While Redis is unavailable, fn is not called. If Redis fails after fn has returned, the client keeps the lock and
-// retries the store in the background until the lock is lost, for at most a lease. Shutdown cancels the context of fn and waits for its result for the
+// retries the store in the background until the lock is lost, for at most a lease. The retries use the values of ctx,
+// so it must not be a pooled context such as a *gin.Context. Shutdown cancels the context of fn and waits for its result for the
 // command timeout. After that it leaves the lock to expire.
 //
 // Errors:

@@ -17,7 +17,7 @@ import (
 // so it can deadlock on a lock that the owner holds.
 //
 // The new owner inherits neither the owner nor the holds of ctx. So use WithOwner(ctx) in a goroutine that must wait
-// for its caller's locks instead of re-entering them.
+// for its caller's locks instead of re-entering them. context.WithoutCancel isn't enough, because it keeps the holds.
 func WithOwner(ctx context.Context) context.Context { return owner.With(ctx, owner.New()) }
 
 // WithOwnerID is like [WithOwner], but the caller chooses the owner ID, which corresponds to Redisson's thread ID.

@@ -26,6 +26,9 @@ type Locker interface {
 	// the lock is released in the background. If Redis stops responding just as ctx is done, Lock
 	// may return about 50 ms late.
 	//
+	// ctx is still used after Lock returns, by the hold and by that background release. It must not
+	// be a pooled context such as a *gin.Context.
+	//
 	// Errors:
 	//   - The context's error, together with the last error from Redis, if any.
 	//   - ErrInvalid for an invalid name or option, or if the key holds another kind of value.

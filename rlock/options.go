@@ -33,6 +33,8 @@ func Wait(d time.Duration) Option { return hold.Wait(d) }
 // keeps renewing. The hold expires after d even if its holder is still working. Without this option, the hold has the
 // client's lease (30 s by default), which is renewed until Unlock.
 //
+// Unlike in Redisson, a re-entry with Lease doesn't restart the lease of the outer hold. Use [Hold.Extend] for that.
+//
 // The lease is rounded up to a whole millisecond. If d is less than a millisecond, the call returns
 // ErrInvalid.
 func Lease(d time.Duration) Option { return hold.Lease(d) }

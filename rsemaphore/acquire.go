@@ -23,7 +23,9 @@ import (
 // The permit is renewed until it is released, unless [Lease] gives it a fixed lease. holdfast.AtMost limits
 // how long it can be held.
 //
-// After an error the caller holds no permit. One that Redis may have granted is released in the background.
+// After an error the caller holds no permit. A permit that Redis may have granted is released in the background.
+//
+// ctx is still used after Acquire returns, by the permit. It must not be a pooled context such as a *gin.Context.
 //
 // Errors:
 //   - the context's error, together with the last error from Redis

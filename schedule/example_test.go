@@ -91,6 +91,36 @@ func ExampleOnce() {
 	// lost: true
 }
 
+// A job that Java still runs with @SchedulerLock(name = "report", lockAtLeastFor = "10m", lockAtMostFor = "1h").
+// Each side skips the job if the other has just run it.
+func ExampleOnce_shedLock() {
+	server, _ := holdfasttest.Start()
+	defer server.Close()
+	ctx := context.Background()
+
+	const key = "job-lock:default:report" // ShedLock's key prefix, environment and name
+	report := schedule.Once(server.Client(holdfast.WithStringLocks()), key, func(context.Context) error {
+		fmt.Println("Go makes the report")
+		return nil
+	}, schedule.AtLeast(10*time.Minute), schedule.AtMost(time.Hour))
+
+	java := func() { // ShedLock's Redis providers acquire with SET NX
+		if server.Redis().SetNX(ctx, key, "ADDED:java", 10*time.Minute).Val() {
+			fmt.Println("Java makes the report")
+		}
+	}
+	java()
+	fmt.Println(report(ctx))
+	server.FastForward(24 * time.Hour)
+	fmt.Println(report(ctx))
+	java()
+	// Output:
+	// Java makes the report
+	// <nil>
+	// Go makes the report
+	// <nil>
+}
+
 // Two processes that use robfig/cron. One of them runs the job.
 func ExampleJobWrapper() {
 	server, _ := holdfasttest.Start()

@@ -18,6 +18,9 @@ import (
 // A run is repeated if its process dies after the work and before that is recorded. due is the same in every run for
 // one due time, so store it with the work, and do nothing if it is already there.
 //
+// While Java or another scheduler still runs the job under the same lock, use [Once]. Run doesn't know of their runs,
+// and would repeat each.
+//
 // The expression has five fields, or six with seconds first, or is a descriptor such as @daily:
 //
 //	0 3 * * *                         03:00 UTC, whatever the machine's zone

@@ -47,9 +47,9 @@ golangci() {
   "$tools/golangci-lint" run --config .golangci.yml --allow-parallel-runners "${packages[@]}"
 }
 
-# outside_workspace lints the module that isn't part of the workspace.
+# outside_workspace lints a module that isn't part of the workspace.
 outside_workspace() {
-  (cd examples/migrations && export GOWORK=off && go vet ./... &&
+  (cd "$1" && export GOWORK=off && go vet ./... &&
     "$tools/golangci-lint" run --config ../../.golangci.yml --allow-parallel-runners ./...)
 }
 
@@ -121,7 +121,8 @@ check "real time in tests" scripts/realtime.sh
 check "faults that the tests must find" git apply --check integration/simulation/testdata/faults/*.patch
 check "golangci config" "$tools/golangci-lint" config verify
 check "golangci-lint" golangci
-check "examples/migrations" outside_workspace
+check "examples/migrations" outside_workspace examples/migrations
+check "examples/frameworks" outside_workspace examples/frameworks
 check "govulncheck" known_faults
 
 [ ${#failed[@]} = 0 ]
