@@ -72,6 +72,12 @@ func (r row) Details() []string {
 	return primitive.Details()
 }
 
+// HasSeveralProcesses reports whether more than one process has reported a hold. A re-entry is a second hold of the
+// same process.
+func (r row) HasSeveralProcesses() bool {
+	return slices.ContainsFunc(r.LongHolds, func(h inspect.LongHold) bool { return h.Client != r.LongHolds[0].Client })
+}
+
 // Problem returns the text of the tag for a problem with the name's holders, or "". A job has its own tags.
 func (r row) Problem() string {
 	switch r.status {

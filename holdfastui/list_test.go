@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/inspect"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/relection"
 )
@@ -56,6 +57,13 @@ func listed(page string) (names []string) {
 	return names
 }
 
+// totals returns the text of the summary above the table of names.
+func totals(page string) string {
+	_, list, _ := strings.Cut(page, `<ul id="totals">`)
+	list, _, _ = strings.Cut(list, "</ul>")
+	return strings.Join(strings.Fields(regexp.MustCompile(`<[^>]*>`).ReplaceAllString(list, "")), " ")
+}
+
 func TestProblemsComeFirstHoweverManyNames(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()
@@ -71,7 +79,8 @@ func TestProblemsComeFirstHoweverManyNames(t *testing.T) {
 
 	h := patientHandler(a)
 	await(t, h, "/?lock=x", "<h2>Deadlock")
-	page := await(t, h, "/", `(?s).*602 names: 2 deadlocked, 0 stuck, 2 waited for, 602 held.\s+The age of a hold is unknown for \d+ names.*`)[0]
+	page := await(t, h, "/", `(?s).*<strong>2</strong> deadlocked.*<strong>2</strong> waited for.*The age of a hold is unknown for \d+ names.*`)[0]
+	require.Regexp(t, `^602 names 2 deadlocked 2 waited for 602 held \S+ oldest hold: \w+$`, totals(page))
 	require.Equal(t, []string{"x", "y", "n000"}, listed(page)[:3])
 	require.Contains(t, page, `page=2">Next`)
 	require.Equal(t, "n098", listed(get(h, "/?page=2"))[0])
@@ -80,7 +89,7 @@ func TestProblemsComeFirstHoweverManyNames(t *testing.T) {
 
 	h = patientHandler(a)
 	h.maxNames = 3
-	page = await(t, h, "/", `(?s).*The search stopped early.*At least \d names: 2 deadlocked.*`)[0]
+	page = await(t, h, "/", `(?s).*The search stopped early.*at least <strong>\d</strong> names.*<strong>2</strong> deadlocked.*`)[0]
 	require.Equal(t, []string{"x", "y"}, listed(page)[:2])
 }
 
@@ -168,7 +177,8 @@ func TestSummaryNamesTheOldestHoldButNoLeader(t *testing.T) {
 	await(t, h, "/", "<td>election</td>")
 	_, err := c.ExpirableSemaphore("tenant").WithLimit(1).Acquire(t.Context())
 	require.NoError(t, err)
-	page := await(t, h, "/", `(?s).*The oldest hold is of <a [^>]*>tenant</a>, by .*`)[0]
+	page := await(t, h, "/", `(?s).*oldest hold: <a [^>]*>tenant</a>.*`)[0]
+	require.Regexp(t, `^2 names 0 waited for 2 held \S+ oldest hold: tenant$`, totals(page))
 	require.Contains(t, page, "Calls that don't wait")
 	require.NotContains(t, page, "Who waits for whom")
 }
@@ -181,4 +191,16 @@ func TestCallThatWaitsForItsOwnHoldIsShown(t *testing.T) {
 	t.Cleanup(calls.Wait)
 	calls.Go(func() { _, _ = c.Lock("n").Lock(t.Context()) }) // until the test ends
 	await(t, patientHandler(c), "/?lock=n", `(?s), may be waiting for itself.*in the same process`)
+}
+
+func TestReentryIsNoOtherProcess(t *testing.T) {
+	t.Parallel()
+	for second, want := range map[string]bool{"worker/1": false, "worker/2": true} {
+		holds := []inspect.LongHold{{Call: inspect.Call{Client: "worker/1"}}, {Call: inspect.Call{Client: second}}}
+		var stuck strings.Builder
+		require.NoError(t, pages.ExecuteTemplate(&stuck, "stuck", []row{{Info: &holdfast.Info{Name: "n", LongHolds: holds}}}))
+		for _, text := range []string{stuck.String(), holdfast.SlowWait{BlockedBy: holds}.Holder()} {
+			require.Equal(t, want, strings.Contains(text, "and other"), text)
+		}
+	}
 }

@@ -3,6 +3,7 @@ package inspect
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -21,18 +22,20 @@ type Waits struct {
 	// Waits and Holds are ordered by age, the oldest first.
 	Waits []SlowWait
 	Holds []LongHold
-	// Deadlocks has the certain ones first.
+	// Deadlocks lists the certain deadlocks first, and then the possible deadlocks.
 	Deadlocks []Deadlock
 	// Omitted is the number of waits and holds that didn't fit into their reports. A report has room for about 100 waits
-	// and 150 holds. It prefers what others wait for, and then the oldest.
+	// and 150 holds. It prefers the holds that other calls wait for and the waits that can be part of a deadlock, and then
+	// the oldest entries.
 	Omitted int
-	// Full means that 100 clients report waits, which is the most that Redis keeps. Those of other clients may be missing.
+	// Full means that 100 clients report waits, which is the most that Redis keeps. The waits of further clients may be
+	// missing.
 	Full bool
-	// Unreadable is the number of stored values that are no reports.
+	// Unreadable is the number of stored values that could not be parsed as reports.
 	Unreadable int
 }
 
-// Call describes the calls of one client that wait for or hold one name, and were made at one line.
+// Call describes the calls of one client that wait for or hold one name, and were made at the same source line.
 type Call struct {
 	// Client is the client's ID.
 	Client string
@@ -42,17 +45,17 @@ type Call struct {
 	Kind string
 	// Count is the number of calls.
 	Count int
-	// Since is when the oldest began to wait or was granted, and Age is how long ago that is.
+	// Since is when the oldest of the calls began to wait or was granted, and Age is how long ago that is.
 	Since time.Time
 	Age   time.Duration
-	// ReportAge is how long ago the client wrote its report. A client that is alive does so at least every 5 s.
+	// ReportAge is how long ago the client wrote its report. A live client rewrites its report at least every 5 s.
 	ReportAge time.Duration
 	// Where is the file and line of the call.
 	Where string
 	// Quorum reports that the lock is a member of a quorum.
 	Quorum bool
-	// Expected reports that a long time is normal, as for the leader and the candidates of an election, and for the
-	// waiters of a latch, a rate limiter or a quota.
+	// Expected reports that a long wait or hold is normal. That is so for elections, the shards of groups and scheduled
+	// jobs, and for the waiters of a latch, a rate limiter or a quota.
 	Expected bool
 }
 
@@ -65,7 +68,8 @@ type LongHold struct {
 	// Owner is the holder ID, or the ID of a permit.
 	Owner string
 
-	// Youngest is the age of the last hold that its client has added, if HasYoungest is set. Earlier releases omit it.
+	// Youngest is the age of the client's newest hold of the name, including holds that are too young to be reported. It
+	// is valid only if HasYoungest is set: some versions of holdfast don't report it.
 	Youngest    time.Duration
 	HasYoungest bool
 }
@@ -94,11 +98,11 @@ func roundAge(d time.Duration) time.Duration {
 	return d.Round(time.Second)
 }
 
-// SlowWait describes calls that are blocked. It may be younger than a second if its client has a slow wait for the same
-// name, or a long hold of it.
+// SlowWait describes calls that are blocked. A wait is reported once it is older than a second, or earlier if its
+// client already has a slow wait for the same name or a long hold of that name.
 type SlowWait struct {
 	Call
-	// Inside lists the locks that the waiting context holds, up to 16.
+	// Inside lists the holds from which the context of the waiting call derives, up to 16.
 	Inside []LongHold
 	// BlockedBy lists the reported holds that it waits for, the oldest first, up to 16.
 	BlockedBy []LongHold
@@ -106,14 +110,14 @@ type SlowWait struct {
 	Blocker string
 }
 
-// Holder describes who keeps w waiting, as far as that is known.
+// Holder describes the holder that blocks w, as far as that is known.
 func (w SlowWait) Holder() string {
 	switch {
 	case w.mayWaitForItself():
 		return w.BlockedBy[0].String() + ", in the same process: it may be waiting for itself"
-	case len(w.BlockedBy) > 1:
-		return fmt.Sprintf("%v, and others", w.BlockedBy[0])
-	case len(w.BlockedBy) == 1:
+	case slices.ContainsFunc(w.BlockedBy, func(h LongHold) bool { return h.Client != w.BlockedBy[0].Client }):
+		return w.BlockedBy[0].String() + ", and other processes"
+	case len(w.BlockedBy) > 0:
 		return w.BlockedBy[0].String()
 	case w.Blocker != "":
 		return text(cmp.Or(label(strings.TrimPrefix(w.Blocker, "done.")), w.Blocker)) + " (no report)"
@@ -133,13 +137,17 @@ func (w SlowWait) mayWaitForItself() bool {
 
 // Deadlock is a cycle of waits.
 type Deadlock struct {
-	// Possible reports that the cycle shows only between processes: each holds something that the previous one waits for.
-	// It is a deadlock only if the holders themselves are waiting, which their contexts don't show. Unless a context shows
-	// it, a hold counts only after [StalledAfter], and calls at its own line don't. A semaphore counts once none of its
-	// permits has changed hands for that long.
+	// Possible reports that the cycle is only suspected. Each process in it holds something that the previous process
+	// waits for. That is a deadlock only if the waiting calls were made by the holders themselves, and their contexts
+	// don't show that.
+	//
+	// To limit false alarms, a hold that no context links to a wait counts only after [StalledAfter], and waits at the
+	// hold's own source line are ignored. A semaphore counts only when none of its permits has changed hands for
+	// StalledAfter.
 	Possible bool
-	// Steps are the waits. Each is blocked by the client of the next, and the last by that of the first. A step's
-	// BlockedBy is the one hold that is part of the cycle. It is empty for a reader that waits behind the next step's writer.
+	// Steps are the waits. Each step is blocked by the client of the next step, and the last step by the client of the
+	// first. A step's BlockedBy is the one hold that is part of the cycle. It is empty for a reader that waits behind the
+	// next step's writer.
 	Steps []SlowWait
 }
 

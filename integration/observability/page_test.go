@@ -62,7 +62,8 @@ func TestPage(t *testing.T) {
 	checkBothWidths(b, "healthy")
 
 	b.open(large.url())
-	b.await(`/^2,003 names: 2 deadlocked, 1 stuck.* The age of a hold is unknown for 1,\d+ names/.test(document.querySelector("#totals").innerText)`)
+	b.await(`/^2,003 names\s+2 deadlocked\s+1 stuck/.test(document.querySelector("#totals").innerText)`)
+	b.await(`/The age of a hold is unknown for 1,\d+ names/.test(document.querySelector("#limits").innerText)`)
 	b.await(`[...document.querySelectorAll("#locks a")].slice(0, 4).map(a => a.innerText).join() == "account:17,account:42,order:1001,cart:0000"`)
 	checkBothWidths(b, "large")
 	b.await(`(document.querySelector("a[rel=next]").click(), true)`)
