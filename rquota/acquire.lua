@@ -78,7 +78,12 @@ function operations.acquire(cmd, set, lead, size, count, follows, life, ...)
     store(quota)
   end
 
-  local is_refused, due = granted < count, time > by and time - quota.now or #groups == max_groups and 0 or -1
+  local is_refused, due = granted < count, -1 -- the next call is left to other clients
+  if time > by then
+    due = time - quota.now
+  elseif #groups == max_groups then -- it fits, but this operation is full
+    due = 0
+  end
   local first = quota.notes and quota.notes[set]
   if due ~= 0 and first and first.client ~= this_client() and first.due > by then
     due = math.max(due, first.due - quota.now)

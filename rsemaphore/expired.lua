@@ -14,7 +14,7 @@ local permits, never = KEYS[3], 922337203685477
 
 -- read_state returns the number of free permits, whether it is set, and how many expired permits
 -- are still in the sorted set. If the key holds another kind of value, it fails like read_free.
--- is_empty means that the sorted set is known to be.
+-- Pass is_empty if the sorted set is known to be empty; that saves a ZCOUNT.
 local function read_state(is_empty)
   local free, set = read_free()
   if not free then

@@ -129,8 +129,9 @@ func (c *Contender) Await(now time.Time, name Name, status Status, ttl time.Dura
 	if !c.IsBehind() {
 		return min(wait, poll)
 	}
-	// Behind the front, this attempt is only for the case that the clients ahead have failed, so it allows each of them
-	// its round trips. It must be rare while they are served: then each but the first also gets a ttl, up to a grace.
+	// A client behind the front makes this attempt only in case the clients ahead have failed, so it allows each of them
+	// time for its round trips. While those clients are being served, it also allows each but the first one more ttl, up
+	// to a grace, so that this fallback rarely fires.
 	gap := Gap(s.RoundTrip())
 	each := gap
 	if wasPoll := now.Sub(previous) >= s.Poll/2; !wasPoll || previous.IsZero() {

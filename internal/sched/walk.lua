@@ -12,7 +12,13 @@ end
 
 -- notify wakes the client of a ticket, and returns false if it is certainly gone.
 local function notify(q, t)
-  return t == q.me or t.id == outsiders or publish_to(q, t.id) > 0 or t.own == 0 and (t.shared == 0 or q.subscribers ~= 0)
+  if t == q.me or t.id == outsiders then
+    return true
+  end
+  local is_received = publish_to(q, t.id) > 0
+  local should_listen = t.own == 1 -- on its own channel
+  local has_left_shared = t.shared == 1 and q.subscribers == 0
+  return is_received or not (should_listen or has_left_shared)
 end
 
 local function make_offer(q, t, free)
