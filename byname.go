@@ -18,11 +18,12 @@ func (c *Client) ByName() *NamedLocks { return &c.byName }
 // NamedLocks locks and unlocks by name, for interfaces that have no place for a [Hold]. It implements the Locker and
 // TryLocker of certmagic. Prefer [Client.Lock] where you can: only a Hold tells running work that its lock is lost.
 //
-// Each name is the [Client.RWLock] of that name. As with a sync.RWMutex, the locks are not reentrant, and any goroutine
-// may unlock them. They are renewed until then; canceling the context of Lock doesn't release them.
+// Each name refers to the [Client.RWLock] of that name. As with a sync.RWMutex, the locks are not reentrant, and any
+// goroutine may unlock them. They are renewed until they are unlocked; canceling the context of Lock doesn't release
+// them.
 //
-// A name that was lost stays taken in this client until it is unlocked. So a late Unlock never releases the lock of a
-// later caller.
+// If a lock is lost, other callers of this client still can't lock its name until it is unlocked. So a late Unlock
+// never releases the lock of a later caller.
 type NamedLocks struct {
 	client *Client
 	taken  byname.Table
@@ -50,13 +51,13 @@ func (n *NamedLocks) TryRLock(ctx context.Context, name string) (bool, error) {
 	return n.tryLock(ctx, name, byname.Shared)
 }
 
-// Unlock releases a name that Lock or TryLock has acquired, even if ctx is done. Whatever it returns, the name is no
-// longer taken in this client.
+// Unlock releases a name that Lock or TryLock has acquired, even if ctx is done. Even after an error, this client no
+// longer counts the name as locked.
 //
 // Errors:
 //
 //   - [ErrNotHeld] if this client hasn't locked the name.
-//   - [ErrLost] and [ErrNotHeld] if the lock was lost, so the work under it was not protected to its end.
+//   - [ErrLost] and [ErrNotHeld] if the lock was lost, so part of the work under it may have been unprotected.
 //   - The other errors of Hold.Unlock.
 func (n *NamedLocks) Unlock(ctx context.Context, name string) error {
 	return n.unlock(ctx, name, byname.Exclusive)

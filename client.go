@@ -65,8 +65,8 @@ func AtMost(d time.Duration) rlock.Option { return rlock.AtMost(d) }
 // The methods that return a primitive, such as Lock and Semaphore, don't contact Redis and never fail. If an
 // argument is invalid, the first call on the primitive returns [ErrInvalid].
 //
-// Names, IDs and other strings are copied if they outlive a call. So their bytes may be reused afterwards, as fasthttp
-// and fiber do.
+// Names, IDs and other strings are copied if they outlive a call. So the caller may reuse their memory afterwards, as
+// fasthttp and fiber do.
 type Client struct {
 	services *core.Services
 	owned    redis.UniversalClient // closed by Close; nil if the caller owns the go-redis client
@@ -89,9 +89,9 @@ type Client struct {
 // shard fails, it moves keys to another shard, where a held lock appears to be free. A *redis.MultiDBClient is
 // unsafe for the same reason. New accepts it, but logs an error, and [Client.Diagnose] reports it.
 //
-// rdb can also be a wrapper that embeds one of these clients, or returns it from a method
-// Unwrap() redis.UniversalClient. Commands go through the wrapper, except those for a particular node of a cluster.
-// Any other wrapper must lead to a single server or a failover client.
+// rdb can also be a wrapper that embeds one of these clients, or that returns the client from a method with the
+// signature Unwrap() redis.UniversalClient. Commands go through the wrapper, except for commands to a particular node
+// of a cluster. Any other wrapper must wrap a single-server client or a failover client.
 //
 // Configure rdb as follows:
 //
@@ -101,8 +101,8 @@ type Client struct {
 //     in the background.
 //   - Make each hook wait for the next hook and return its result. A command that a hook abandons may still run.
 //
-// go-redis doesn't move subscriptions to the new master after a Sentinel failover. So while a failover client
-// has waiters and receives no messages, it sends CLIENT INFO twice a second to detect a new master.
+// go-redis doesn't move subscriptions to the new master after a Sentinel failover. So while a failover client has
+// waiters and receives no messages, it sends CLIENT INFO twice per second to detect a new master.
 //
 // New returns [ErrInvalid] if rdb is nil or unsupported, or if an option is invalid.
 func New(rdb redis.UniversalClient, opts ...Option) (*Client, error) {
@@ -205,7 +205,7 @@ func newClient(rdb, owned redis.UniversalClient, set settings) *Client {
 // that this client stores in Redis begins with it.
 func (c *Client) ID() string { return c.services.ClientID }
 
-// Logger returns the client's logger, or nil if the client has no [WithLogger]. It is for packages that build on a client,
+// Logger returns the client's logger, or nil if [WithLogger] wasn't given. It is for packages that build on a client,
 // such as schedule. Its records reach your handler on a background goroutine.
 func (c *Client) Logger() *slog.Logger { return c.logger }
 
@@ -250,8 +250,8 @@ func (c *Client) RateLimiter(name string, opts ...rlimiter.LimiterOption) *rlimi
 	return rlimiter.NewLimiter(c.services, name, opts...)
 }
 
-// Quota returns the quota with the given name and limits. It needs no set-up, and leaves nothing in Redis once it is
-// unused. Use it for limits per customer, and for outside APIs.
+// Quota returns the quota with the given name and limits. A quota needs no setup, and its key expires when it is no
+// longer used. Use it for limits per customer, and for calls to external APIs.
 func (c *Client) Quota(name string, limits ...rquota.Limit) *rquota.Quota {
 	return rquota.New(c.services, name, limits...)
 }
@@ -274,8 +274,8 @@ func (c *Client) Election(name string) *relection.Election { return relection.Ne
 // Group returns the group with the given name, which spreads shards over its members.
 func (c *Client) Group(name string) *rgroup.Group { return rgroup.New(c.services, name) }
 
-// Resume takes over a hold from a handle that Hold.Detach returned, in this process or another. A handle can be
-// resumed only once. Resume doesn't wait for the lock, but it retries for up to the command timeout if Redis
+// Resume takes over a detached hold, given the handle that Hold.Detach returned in this process or another. A handle
+// can be resumed only once. Resume doesn't wait for the lock, but it retries for up to the command timeout if Redis
 // doesn't reply.
 //
 // This client then renews the hold with its own lease, unless the [Lease] option sets a fixed one. The hold
@@ -284,10 +284,10 @@ func (c *Client) Group(name string) *rgroup.Group { return rgroup.New(c.services
 // The client must use the same server, prefix and name mapper as the client that detached the hold. Otherwise it
 // reads a different key and returns ErrNotHeld.
 //
-// If ctx is canceled during the call, the handle stays valid. It is restored in the background, and another
-// Resume of the same handle waits until that is done. In two cases the handle is used up all the same, and the
-// next Resume returns ErrNotHeld: the client has another read hold of the same lock, or the network delays the
-// canceled command until after the restore.
+// If ctx is canceled during the call, the handle stays valid. It is restored in the background, and another Resume of
+// the same handle waits until that is done. There are two exceptions, in which the handle becomes invalid and the next
+// Resume returns ErrNotHeld: the client has another read hold of the same lock, or the network delays the canceled
+// command until after the handle is restored.
 //
 // The handle of a multi lock is resumed member by member. If one member is lost, the others are released.
 //
@@ -320,23 +320,23 @@ func (c *Client) Resume(ctx context.Context, handle string, opts ...rlock.Option
 // Shutdown releases all holds and closes the client. Waiters get [ErrClosed]. Call it when the process stops, as
 // in a rolling deploy, after the work under its locks has finished.
 //
-// Work that is still running is no longer protected. Its hold's context is canceled with the cause [ErrReleased],
-// and its Unlock returns [ErrNotHeld]. The functions of an election, a group, a [Job], [Ensure] and [Client.Idempotent] are
-// an exception: they get the command timeout to finish. See [relection.Election.Run].
+// Work that is still running is no longer protected. Its hold's context is canceled with the cause [ErrReleased], and
+// its Unlock returns [ErrNotHeld]. The functions of an election, a group, a [Job], [Ensure] and [Client.Idempotent] are
+// an exception: their contexts are canceled with the cause ErrClosed, but they keep their locks, and Shutdown waits up
+// to the command timeout for them to return. See [relection.Election.Run].
 //
-// Shutdown blocks in two stages: first for the releases, then for requests that are still in flight. Each stage
-// waits at most the command timeout, even if ctx allows more. (With more than 1,000 names or requests, the timeout
-// starts again as long as Redis replies.) Canceling ctx ends the wait early. In either case
-// Shutdown then closes the client as [Client.Close] does, but returns at most 200 ms after ctx has ended.
+// Shutdown blocks in two stages: first for the releases, then for requests that are still in flight. Each stage waits
+// at most the command timeout, even if ctx allows more. (With more than 1,000 names or requests, the timeout restarts
+// as long as Redis keeps replying.) Canceling ctx ends the wait early. In either case Shutdown then closes the client
+// as [Client.Close] does, but returns at most 200 ms after ctx has ended.
 //
-// Locks and expirable permits that were not released by then are left to expire, and the error names them.
-// The permits of a plain semaphore have no lease. A release that is still unconfirmed is abandoned, and the
-// semaphore may be short of those permits from then on.
+// Locks and expirable permits that were not released by then are left to expire, and the error names them. The permits
+// of a plain semaphore have no lease. If their release is still unconfirmed, it is abandoned, and the permits may leak.
 //
 // The error joins the following:
 //
 //   - The errors of the releases.
-//   - [ErrUncertain] if a request in flight got no reply, or if a leader is still working.
+//   - [ErrUncertain] if a request in flight got no reply, or if one of the functions above hasn't returned.
 func (c *Client) Shutdown(ctx context.Context) error {
 	if err := checkContext(ctx, "Shutdown"); err != nil || task.IsClosed(c.services.Tasks.Done()) {
 		return errors.Join(err, c.Close())
@@ -350,9 +350,11 @@ func (c *Client) Shutdown(ctx context.Context) error {
 // Waiters get [ErrClosed], and the contexts of holds are canceled with that cause. If the client was created by
 // [Open], Close also closes its go-redis client. Further calls do nothing.
 //
-// Close gives up the client's places in queues, and for up to a second passes what it has released on to a live waiter.
-// The permits of a plain semaphore are lost if their acquisition or release is still in flight after that.
-// It blocks until the client's goroutines have exited, for at most 2.1 s in all. If no sentinel is reachable, it can
+// Close spends up to a second on the queues in Redis: it removes the client's waiters, and makes sure that the locks
+// and permits that it has just released reach a live waiter. The permits of a plain semaphore leak if their acquisition
+// or release is still in flight after that.
+//
+// Close blocks until the client's goroutines have exited, for at most 2.1 s in all. If no sentinel is reachable, it can
 // take as long as the dial timeout instead. Goroutines outlive Close in two cases:
 //
 //   - The client was created by [New] and Redis is unresponsive. Commands in flight can't be interrupted. They

@@ -13,8 +13,8 @@
 //
 // # Take a lock
 //
-// [Client.Lock] returns the lock with a name. Its Lock method blocks until the lock is acquired or ctx ends, and
-// the option [Wait] limits that time.
+// [Client.Lock] returns the lock with the given name. Its Lock method blocks until the lock is acquired or ctx ends,
+// and the option [Wait] limits that time.
 //
 //	hold, err := client.Lock("order:42").Lock(ctx)
 //	if err != nil {
@@ -36,10 +36,10 @@
 //
 // The context of a call may be used after the call has returned:
 //
-//   - The context of a hold or a permit derives from it, until the release.
+//   - The context of a hold or a permit derives from it, and is used until the release.
 //   - The functions of [Ensure] keep running with its values after their caller has given up.
-//   - A command that a canceled call has left behind, and the cleanup after it, pass its values to go-redis hooks and
-//     to observers.
+//   - A canceled call may leave a command in flight, which is undone in the background. Both pass the context's values
+//     to go-redis hooks and to observers.
 //
 // So never pass a context that is reused for other requests, such as a *gin.Context or a fiber.Ctx. Pass
 // c.Request.Context() with gin, c.Context() with fiber 3, and c.UserContext() with fiber 2.

@@ -9,33 +9,37 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// Ensure returns a value that only one of all callers in all processes should create, such as a cache entry or a
-// refreshed token. load returns the value and true if it exists. create makes the value and stores it where load
-// finds it.
+// Ensure loads a value, or creates it if it is missing, with only one caller across all processes creating it at a
+// time. Use it for values such as a cache entry or a refreshed token. load returns the value and true if it exists.
+// create makes the value and stores it where load finds it.
 //
 // Ensure calls load, and returns without contacting Redis if the value exists. Otherwise it acquires the lock with the
 // given name, calls load again, and then create. Meanwhile other callers block. When the lock is released, they all
-// load the value at once. If create fails or its process dies, one of them takes over.
+// load the value at once. If create fails or its process dies, one of the waiting callers takes over.
 //
-// Concurrent callers with the same client, name and type share the calls of one caller's functions, and get the same
-// value. So the name must identify the value, and callers must not modify it.
+// Concurrent calls with the same client, name and type are combined, as with singleflight: after its first load, a call
+// may use the load and create of another caller, and get the same value. So the name must identify the value, and
+// callers must not modify the value.
 //
-// Canceling ctx ends the wait, but not the creation, because others may be waiting for it. The context of create has the
-// values of ctx and is canceled only when the hold ends. Limit it with the option [AtMost]. [Wait] limits the wait for
-// another caller's creation, and [Lease] sets a fixed lease. Since load and create may outlive the call, they must not
-// capture memory that is reused after it, such as the strings of a fiber request. For the same reason ctx must not be a
-// pooled context such as a *gin.Context, or they would read the values of a later request.
+// Canceling ctx ends the wait, but not the creation, because others may be waiting for it. The context of create has
+// the values of ctx and is canceled only when the hold ends. Limit the time of a creation with the option [AtMost].
+// [Wait] limits the wait for another caller's creation, and [Lease] sets a fixed lease. Since load and create may
+// outlive the call, they must not capture memory that is reused after it, such as the strings of a fiber request. For
+// the same reason ctx must not be a pooled context such as a *gin.Context, or the functions would read the values of a
+// later request.
 //
 // While Redis is unavailable, a value that exists is returned as usual. Nothing is created: Ensure keeps retrying as
 // Lock does.
 //
-// A creation that takes over a second is reported as a slow wait, also for the caller that began it. See [Client.Waits].
+// A creation that takes over a second is reported as a slow wait, even for the caller that started it. See
+// [Client.Waits].
 //
 // Errors:
 //
 //   - The error of load.
-//   - The error of create, or [ErrLost] if the hold ends first. Only the caller whose function ran gets that, or its panic.
-//   - [ErrNotAcquired] or [ErrUnavailable] if Wait has passed.
+//   - The error of create, or [ErrLost] if the hold ends first. Only the caller whose create ran gets these errors. If
+//     create panics, Ensure panics in that caller.
+//   - [ErrNotAcquired] or [ErrUnavailable] if the time set by Wait has elapsed.
 //   - [ErrDeadlock] if the wait is the victim of a deadlock; see [WithDeadlockBreaking].
 //   - [ErrInvalid] for a nil argument or the option AtLeast.
 //   - The other errors of Lock.

@@ -4,8 +4,9 @@ import "github.com/holdfast-go/holdfast/internal/errs"
 
 // Sentinel errors. Test for them with errors.Is. All packages of this module return these same values.
 var (
-	// ErrNotAcquired means that someone else holds the lock, or that too few permits are free. It never means
-	// that Redis failed. See [NotAcquiredError] for the details.
+	// ErrNotAcquired means that someone else holds the lock, or that too few permits are free. It also means
+	// that a rate limiter or a quota has no room, or that a latch isn't open. It never means that Redis
+	// failed. See [NotAcquiredError] for the details.
 	ErrNotAcquired = errs.ErrNotAcquired
 	// ErrNotHeld means that there is no hold to release or extend. See [NotHeldError] for the reason.
 	ErrNotHeld = errs.ErrNotHeld
@@ -16,8 +17,9 @@ var (
 	ErrHeldTooLong = errs.ErrHeldTooLong
 	// ErrReleased is the cause with which Hold.Context is canceled when the hold is released.
 	ErrReleased = errs.ErrReleased
-	// ErrReleaseFailed means that the function of a Do, [Guard] or schedule.Once has succeeded while its hold lasted, and only the release
-	// failed. Don't repeat the work. The error also matches its cause, such as [ErrUnavailable], so test for this one first.
+	// ErrReleaseFailed means that the function passed to a Do method, [Guard] or schedule.Once succeeded under its hold,
+	// and only the release failed. Don't repeat the work. The error also matches its cause, such as [ErrUnavailable], so
+	// test for ErrReleaseFailed first.
 	ErrReleaseFailed = errs.ErrReleaseFailed
 	// ErrNoOwner means that the call needs a context with an owner, and the context has none.
 	ErrNoOwner = errs.ErrNoOwner
@@ -25,11 +27,12 @@ var (
 	ErrReentry = errs.ErrReentry
 	// ErrUpgrade means that the holder of a read lock requested the write lock, which would deadlock.
 	ErrUpgrade = errs.ErrUpgrade
-	// ErrDeadlock means that the call was chosen to fail so that a deadlock ends. The caller should release its holds,
+	// ErrDeadlock means that the call was chosen as the victim to break a deadlock. The caller should release its holds,
 	// and may then retry. See [WithDeadlockBreaking].
 	ErrDeadlock = errs.ErrDeadlock
-	// ErrNotReplicated means that too few replicas acknowledged a write. An acquisition is then undone.
-	// See [NotReplicatedError] and [WithReplicas].
+	// ErrNotReplicated means that too few replicas acknowledged a write. An acquisition is then undone,
+	// except that the Allow of a quota or a rate limiter stays charged. See [NotReplicatedError] and
+	// [WithReplicas].
 	ErrNotReplicated = errs.ErrNotReplicated
 	// ErrClosed means that the client was closed.
 	ErrClosed = errs.ErrClosed
@@ -42,7 +45,7 @@ var (
 	// ErrNoPubSub means that locks work, but waiters get no notifications and fall back to polling (see
 	// [WithPollFallback]). Only [Client.Ping] returns it. The error also matches its cause, usually [ErrDenied].
 	ErrNoPubSub = errs.ErrNoPubSub
-	// ErrUncertain means that no reply arrived, so the operation may or may not have taken effect.
+	// ErrUncertain means that the operation may or may not have taken effect, usually because no reply arrived.
 	ErrUncertain = errs.ErrUncertain
 	// ErrInvalid means that an argument or a call is invalid. The error text says how to fix it.
 	ErrInvalid = errs.ErrInvalid

@@ -20,7 +20,7 @@ import (
 //
 //   - [ErrLost] if the lock was lost before fn returned.
 //   - [ErrUncertain] if the release got no reply.
-//   - [ErrReleaseFailed] too, if fn has succeeded under the lock. Its result is then valid.
+//   - [ErrReleaseFailed] in addition, if fn succeeded and the lock wasn't lost. The result of fn is then valid.
 func Guard[Req, Resp any](c *Client, key func(Req) string, fn func(context.Context, Req) (Resp, error), opts ...rlock.Option) func(context.Context, Req) (Resp, error) {
 	if c == nil || key == nil {
 		return GuardWith[Req, Resp](nil, fn, opts...)
@@ -29,7 +29,7 @@ func Guard[Req, Resp any](c *Client, key func(Req) string, fn func(context.Conte
 }
 
 // GuardWith is like [Guard] but works with any kind of lock. It calls lock to get the lock for each request, and
-// returns [ErrInvalid] if that is nil. With a FencedLock, fn gets its hold and token from [rlock.FromContext].
+// returns [ErrInvalid] if the result is nil. With a FencedLock, fn gets its hold and token from [rlock.FromContext].
 //
 //	holdfast.GuardWith(func(r Transfer) rlock.Locker { return client.FencedLock("account:" + r.From) }, transfer)
 func GuardWith[Req, Resp any](lock func(Req) rlock.Locker, fn func(context.Context, Req) (Resp, error), opts ...rlock.Option) func(context.Context, Req) (Resp, error) {

@@ -24,27 +24,34 @@ type Result struct {
 	Replayed bool
 }
 
-// Idempotent calls fn unless an earlier call with the same name has stored its result, and returns that result. Use it
-// for messages and requests that may arrive more than once. Package holdfasthttp builds its Idempotency-Key middleware on it.
+// Idempotent calls fn and stores its result. If an earlier call with the same name has already stored a result,
+// Idempotent returns that result without calling fn. Use it for messages and requests that may arrive more than once.
+// Package holdfasthttp builds its Idempotency-Key middleware on it.
 //
 // fn runs under the lock with the given name, and gets the hold's context. Its result is stored for the duration keep
-// before the lock is released, and only if the lock is still held. If fn returns an error, panics or calls runtime.Goexit,
-// nothing is stored, and the next call runs fn again. So does the next call after a crash or a lost lock. All keys expire.
+// before the lock is released, and only if the lock is still held. If fn returns an error, panics or calls
+// runtime.Goexit, nothing is stored, and the next call runs fn again. The same is true after a crash or a lost lock.
+// All keys that Idempotent creates expire.
 //
-// By default Idempotent doesn't wait for a call that is still running. The options are those of Locker.TryLock.
-// With [Wait], all waiting calls return the result as soon as it is stored. If fn fails, one of them takes over.
+// By default Idempotent doesn't wait for a call that is still running. The options are those of Locker.TryLock. With
+// [Wait], all waiting calls return the result as soon as it is stored. If fn fails, one of the waiting calls takes
+// over.
 //
 // While Redis is unavailable, fn is not called. If Redis fails after fn has returned, the client keeps the lock and
-// retries the store in the background until the lock is lost, for at most a lease. The retries use the values of ctx,
-// so it must not be a pooled context such as a *gin.Context. Shutdown cancels the context of fn and waits for its result for the
-// command timeout. After that it leaves the lock to expire.
+// retries storing the result in the background, for up to one lease or until the lock is lost. The retries use the
+// values of ctx, so ctx must not be a pooled context such as a *gin.Context.
+//
+// [Client.Shutdown] cancels the context of fn, and waits up to the command timeout for its result. After that it leaves
+// the lock to expire.
 //
 // Errors:
 //
 //   - [ErrNotAcquired] if another call is running.
 //   - The error of fn.
-//   - [ErrLost], [ErrUncertain] or another error together with the Value of fn, if storing it failed.
-//   - [ErrNotReplicated] if too few replicas confirm a stored result within the command timeout. It isn't replayed then.
+//   - [ErrLost], [ErrUncertain] or another error if storing the result failed. Result.Value is then still the value
+//     that fn returned.
+//   - [ErrNotReplicated] if too few replicas acknowledge a stored result within the command timeout. The result is then
+//     not replayed.
 //   - [ErrInvalid] if fn is nil, or keep is less than a millisecond.
 //   - The other errors of TryLock.
 func (c *Client) Idempotent(ctx context.Context, name string, keep time.Duration,

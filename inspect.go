@@ -22,7 +22,7 @@ type (
 	HeldPermit = inspect.Permit
 	// Rate is the configuration of a rate limiter. See [inspect.Rate].
 	Rate = inspect.Rate
-	// QuotaUsage is what is used of one limit of a quota. See [inspect.Usage].
+	// QuotaUsage is the usage of one limit of a quota. See [inspect.Usage].
 	QuotaUsage = inspect.Usage
 )
 
@@ -43,9 +43,10 @@ const (
 	KindUnknown     Kind = inspect.Unknown
 )
 
-// Inspect returns a snapshot of the primitive with the given name: its kind, holders, waiters and remaining lease.
-// It reads them atomically in one round trip and changes nothing. If somebody holds or waits, a second round trip adds
-// the ages, lines and deadlocks that [Client.Waits] has. If only that fails, the error is in Info.ReportsErr.
+// Inspect returns a snapshot of the primitive with the given name: its kind, holders, waiters and remaining lease. It
+// reads them atomically in one round trip and changes nothing. If the primitive has holders or waiters, or is a rate
+// limiter or a quota, a second round trip adds the ages, source lines and deadlocks from [Client.Waits]. If only the
+// second read fails, Inspect succeeds and sets Info.ReportsErr.
 //
 // If the name doesn't exist, the Kind is KindFree. If its key holds unrelated data, the Kind is KindUnknown.
 // Neither is an error. For the name of a job, the Kind is that of its lock, and Info.Job has its status.
@@ -88,12 +89,13 @@ func (c *Client) Locks(ctx context.Context, pattern string) iter.Seq2[Info, erro
 	return inspect.All(ctx, c.services, pattern)
 }
 
-// Watch yields the current state of the primitive with the given name, and then blocks and yields the state after
-// each change. A change is a new or departed holder or waiter, a different count, or a different Info.Job. A lease that
-// runs down or is renewed is not a change, and neither is a report.
+// Watch yields the current state of the primitive with the given name, and then blocks and yields the state after each
+// change. A change is a new or departed holder, a new or departed waiter of a fair lock or a read-write lock, a
+// different count, or a different Info.Job. A lease that runs down or is renewed is not a change. Neither is a
+// difference in Info.QueuedClients, in Info.Listeners, or in the fields that come from [Client.Waits].
 //
-// Watch reads the state after each pub/sub notification and at least once a second. It misses states that begin
-// and end between two reads.
+// Watch reads the state after each pub/sub notification and at least once per second. It misses states that begin and
+// end between two reads.
 //
 // When Redis becomes unavailable, Watch yields [ErrUnavailable] once, with Info.Name set, and keeps retrying.
 // After its first successful read it treats [ErrDenied] in the same way. The following errors end the iteration:
@@ -113,7 +115,7 @@ func (c *Client) Watch(ctx context.Context, name string) iter.Seq2[Info, error] 
 //	Since time.Time  when the hold was granted
 //	Where string     file and line of the call that acquired it
 //
-// Where is unknown if the call was itself a go statement.
+// Where is "an unknown location" if the call was made directly by a go statement.
 type HeldLock = lock.HeldLock
 
 // Holds returns the locks that this client currently holds, oldest first. Use it to debug a call that blocks

@@ -9,24 +9,27 @@ import (
 )
 
 // Instrumentation is a set of hooks for a metrics or tracing library. Any of them may be nil. The rules of
-// [WithObserver] apply to all of them: they are called concurrently, must not use the client, and may panic.
+// [WithObserver] apply to all of them: they are called concurrently, they must not lock or unlock anything through the
+// client, and a panic is recovered and logged.
 type Instrumentation struct {
 	// Observe receives every [Event], in addition to the function of WithObserver.
 	Observe func(Event)
 
-	// Wait is called when a call starts to acquire a hold or permits, and its result when that call returns. blocker is
-	// the holder ID that made the call wait. It is empty if there was none, for permits, and if a read-write lock was
-	// held by another client.
+	// Wait is called when a call starts to acquire a hold or permits. The function that it returns, end, is called when
+	// that call returns. blocker is the ID of the holder that made the call wait. It is empty if the call didn't wait, if
+	// it acquires permits, or if it waited for a read-write lock that another client held.
 	Wait func(Subject) (end func(blocker string, err error))
 
-	// Hold is called for each hold and expirable permit before its caller gets it. It returns a context that derives
-	// from the Subject's, and from which Hold.Context or Permit.Context will derive. end is called once, with the
-	// [Released] or [HoldLost] event.
+	// Hold is called for each hold and expirable permit before its caller gets it. It returns a context derived from
+	// Subject.Context, which becomes the parent of Hold.Context or Permit.Context. end is called once, with the [Released]
+	// or [HoldLost] event.
 	Hold func(Subject) (ctx context.Context, end func(Event))
 
-	// Job is called when [Client.RunJob] starts, and its result when that call returns. status returns what this process
-	// last read: at the latest due time or retry, or within the last hour. It doesn't block, and may be called concurrently. With this
-	// hook, each process reads the job's record and lock twice per lease while the job runs.
+	// Job is called when [Client.RunJob] starts. The function that it returns, end, is called when RunJob returns.
+	//
+	// status returns the job's status as this process last read it. A process reads the status at each due time and retry,
+	// and at least once per hour. status doesn't block, and may be called concurrently. If this hook is set, each process
+	// also reads the job's record and lock twice per lease while the job runs.
 	Job func(about Subject, status func() inspect.Job) (end func())
 }
 

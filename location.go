@@ -7,9 +7,9 @@ import (
 	"github.com/holdfast-go/holdfast/inspect"
 )
 
-// Location says where a client keeps its names. It has no credentials.
+// Location describes the server and the key prefix that a client uses. It contains no credentials.
 type Location struct {
-	// Server describes the server for a reader, such as "redis:6379, database 2" or "cluster a:6379, b:6379".
+	// Server is a human-readable description of the server, such as "redis:6379, database 2" or "cluster a:6379, b:6379".
 	Server string
 	// Prefix is what the client puts before each name; see [WithPrefix].
 	Prefix string
@@ -29,8 +29,9 @@ func (c *Client) Location() Location {
 	return l
 }
 
-// ReportedPrefixes returns the prefixes under which any clients report slow waits or long holds now, in sorted order.
-// Use it when a name is unexpectedly free: its holder may have another prefix. It blocks while it scans all keys.
+// ReportedPrefixes returns the prefixes of all clients that currently report slow waits or long holds, in sorted order.
+// Use it when a lock is unexpectedly free: its holder may use a different prefix. ReportedPrefixes blocks while it
+// scans all keys.
 //
 // After an error it also returns what it has found so far. The errors are [ErrUnavailable], [ErrDenied], [ErrClosed],
 // and the context's error.

@@ -19,11 +19,11 @@ type (
 	//	Kind     string           "lock", "fenced", "limiter", "quota", …
 	//	Owner    string           holder ID, or the ID of a permit; empty if there is none
 	//	Permits  int64            number of permits; 1 for a lock
-	//	Election bool             the lock is that of an election, or of a group's shard
+	//	Election bool             the lock belongs to an election, a group's shard or a Job
 	//	Context  context.Context  context of the call, for tracing; it may be canceled
 	//
-	// The waits and holds of an election are meant to last. Only Wanted, Acquired, Refused, Released and HoldLost
-	// set Election.
+	// If Election is set, a long wait or hold is normal. Only Wanted, Acquired, Refused, Released and HoldLost set
+	// Election.
 	//
 	// A holder ID identifies the holder in Redis. It has the form <client ID>:<owner ID>:<sequence number>.
 	// Redisson's holder IDs have the form <client ID>:<thread ID>.
@@ -90,9 +90,9 @@ type (
 // For a gauge of the locks and permits that callers are waiting for, add Permits on Wanted and subtract it on
 // Acquired and Refused.
 //
-// Each Acquired is followed by exactly one Released or HoldLost, at the latest during Close. Each member of a
-// MultiLock and each expirable permit has its own events. The permits of a plain semaphore or a rate limiter are an
-// exception, because they have no holder. They may never be released, and Held is zero if they are.
+// Each Acquired is followed by exactly one Released or HoldLost, at the latest during Close. Each member of a MultiLock
+// and each expirable permit has its own events. Plain semaphores, rate limiters and quotas are an exception, because
+// their permits have no holder. No Released event needs to follow, and a Released event of theirs has a Held of zero.
 //
 // For OpenTelemetry, use module holdfastotel, which builds on [WithInstrumentation]. An event's Context is
 // context.Background for background events such as renewals, and for calls without a context such as Hold.Detach.

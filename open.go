@@ -23,8 +23,8 @@ import (
 // is localhost. On a cluster, a database other than 0 needs Valkey 9; other servers reject every call.
 //
 // The scheme may be in upper case, and may have valkey in place of redis. White space, quotes and a byte order mark
-// around the URL are ignored. Every other part takes effect or is an error. Percent-encode special characters of
-// the password, as [net/url.UserPassword] does.
+// around the URL are ignored. No other part of the URL is ignored: what Open doesn't support is an error.
+// Percent-encode special characters of the password, as [net/url.UserPassword] does.
 //
 // Every form accepts the URL parameters of go-redis, such as read_timeout and pool_size. dial_timeout defaults to
 // the command timeout (see [WithCommandTimeout]). read_timeout defaults to half of that (at least 500 ms), which
@@ -71,9 +71,9 @@ func Open(url string, opts ...Option) (*Client, error) {
 // Dial returns a go-redis client for a URL of the form that [Open] accepts. It doesn't contact Redis. Use it if you
 // also need Redis for your own commands: pass the result to [New], and close it after the holdfast client.
 //
-// Unlike in Open, dial_timeout and read_timeout have the defaults of go-redis, 5 s each, and so do maintenance
-// notifications. On a cluster, read_only, route_by_latency and route_randomly send your read-only commands to
-// replicas. Those of holdfast still go to primaries.
+// Unlike in Open, dial_timeout and read_timeout have the defaults of go-redis, 5 s each. Maintenance notifications have
+// the default of go-redis too. On a cluster, read_only, route_by_latency and route_randomly send your read-only
+// commands to replicas. The commands of holdfast still go to primaries.
 //
 // ContextTimeoutEnabled is set, and applies to your commands too. When the deadline of its context passes, even a
 // blocking command returns and its connection is closed. The command may still run on the server.

@@ -116,9 +116,12 @@ func WithFairTimeout(d time.Duration) Option {
 // WithCommandTimeout sets how long a call that doesn't wait for a lock or permit keeps retrying when Redis doesn't
 // reply. The default is 3 s. d must be between 1 ms and 1 minute.
 //
-// A command is retried when its connection breaks or the ReadTimeout of the go-redis client expires. It never
-// takes effect twice, however long a duplicate is delayed. In a burst of thousands of acquisitions or releases, the time that one
-// spends behind others that get their replies doesn't count.
+// A command is retried when its connection breaks or the ReadTimeout of the go-redis client expires. It never takes
+// effect twice, however long a duplicate is delayed. The exceptions are the Allow and Pause methods of a quota; see
+// package rquota.
+//
+// In a burst of thousands of acquisitions or releases, commands queue in the client. While Redis keeps replying to
+// earlier commands, the time in that queue doesn't count toward d.
 //
 // Set ReadTimeout to at most d/2 to leave time for a retry. [Open] does that for you. The default of go-redis is 5 s.
 func WithCommandTimeout(d time.Duration) Option {
@@ -154,8 +157,9 @@ func WithPubSubIdleTimeout(d time.Duration) Option {
 // its replicas can't renew leases either.
 //
 // If too few replicas acknowledge an acquisition in time, it is undone and the call returns a [NotReplicatedError].
-// Even a blocking call returns at once, so that the caller can decide whether to retry. A renewal with too few
-// acknowledgments is retried until the lease expires, and then the hold is lost.
+// Even a blocking call returns at once, so that the caller can decide whether to retry. (The Allow of a quota or a rate
+// limiter is not undone.) A renewal with too few acknowledgments is retried until the lease expires, and then the hold
+// is lost.
 //
 // n must be at least 1. timeout is rounded up to whole milliseconds and counts toward the [Wait] option. It must be:
 //
@@ -181,7 +185,8 @@ func WithReplicas(n int, timeout time.Duration) Option {
 // Two conditions apply:
 //
 //   - Every client that uses the name must set this option or [WithTokenTTL]. Other clients, including Redisson, only
-//     increment the counter. If one of them acquires first after a data loss, it continues from an old value or from 1.
+//     increment the counter. If such a client is the first to acquire the lock after a data loss, it continues from an
+//     old value or from 1.
 //   - The clock skew between the servers must be less than the duration of the failover or restart.
 //
 // Tokens have 16 digits, so store them in 64 bits. They stay that large if the option is removed,
@@ -194,39 +199,43 @@ func WithClockTokens() Option {
 
 // WithStringLocks lets the client share lock names with redsync, or with code that uses SET NX, during a rollout.
 // [Client.Lock], and multi locks and quorums of such locks, then treat a string that has a TTL as a busy lock. IsLocked
-// and TTL report it, and ForceUnlock leaves it and returns false. A string without a TTL is still [ErrInvalid], and so is any
-// string for the other kinds of lock. The patterns that use a plain lock, such as [Client.Idempotent], behave like it.
+// and TTL report such a string as a held lock. ForceUnlock leaves it in place and returns false. A string without a TTL
+// still causes [ErrInvalid], and so does any string for the other kinds of lock. The option also applies to the
+// patterns that use a plain lock, such as [Client.Idempotent].
 //
-// Such holders announce no release, so waiters poll quickly while one has the name. And the lock is freed after every
-// hold, so that they get turns. Both cost commands, so remove the option after the rollout. An ACL user needs TYPE.
+// Those libraries publish no notification when they release a lock, so waiters poll frequently while one of them holds
+// it. The client also releases the lock in Redis after every hold, instead of passing it to its next waiter, so that
+// the other libraries get a turn. Both cost extra commands, so remove the option after the rollout. An ACL user needs
+// the TYPE command.
 func WithStringLocks() Option {
 	return validOption(func(s *settings) { s.svc.StringLocks = true })
 }
 
-// WithTokenTTL makes fenced locks, elections and the shards of groups leave nothing in Redis. The key of a name's last
-// token, and an election's list of changes, expire after d without a holder. By default they never expire.
-// d must be at least 1 s, and values above a century are capped.
+// WithTokenTTL makes the keys of unused fenced locks, elections and shards of groups expire. The key that stores a
+// lock's last token, and an election's list of changes, expire after the lock has had no holder for d. By default they
+// never expire. d must be at least 1 s, and values above a century are capped.
 //
-// The option implies [WithClockTokens], so tokens keep growing after their key has expired. The key lasts while the
-// lock is held, detached or reserved. If the token is ahead of the server's clock, as after FencedLock.RaiseToken, the
-// key also lasts until d after the clock has passed it. A key without expiry gets one at the next acquisition.
-// Once the key has expired, FencedLock.CurrentToken returns 0 and [Client.Inspect] shows no token.
+// The option implies [WithClockTokens], so tokens keep growing after their key has expired. The key doesn't expire
+// while the lock is held, detached or reserved. If the token is larger than the server's time in microseconds, as it
+// can be after FencedLock.RaiseToken, the key also lasts until d after the clock has caught up with the token. An
+// existing key without an expiry gets its expiry at the next acquisition. Once the key has expired,
+// FencedLock.CurrentToken returns 0 and [Client.Inspect] shows no token.
 //
-// Tokens only grow on these conditions, in addition to those of WithClockTokens:
+// Tokens keep growing only under these conditions, in addition to the conditions of WithClockTokens:
 //
 //   - The server's clock never goes back by more than d, by a correction or by a failover to another server.
 //   - Every client that acquires the name has this option or WithClockTokens. Any other client, including Redisson,
 //     starts again from 1 if it finds the key expired. So keep WithClockTokens if you remove this option.
 //
-// Upgrade all candidates of an election before one of them sets this option. Only a client with it extends the expiry.
-// If another client resumes a detached hold, or a FencedLock
-// re-enters another kind of lock, the key can expire during the hold. Later tokens are still larger.
+// Upgrade all candidates of an election before one of them sets this option. Only a client with this option extends the
+// key's expiry. If a client without the option resumes a detached hold, or a FencedLock re-enters another kind of lock,
+// the key can expire during the hold. Later tokens are still larger.
 //
 // An ACL user needs the SET command.
 //
-// Choose a d that is longer than the deploy that adds the option. An acquisition by a client with only WithClockTokens
-// removes the expiry until a client with this option acquires. For an old name that is never used again, call
-// FencedLock.DeleteToken.
+// Choose a d that is longer than the deploy that adds the option. When a client that has only WithClockTokens acquires
+// the lock, it removes the expiry. The next acquisition by a client with this option sets the expiry again. For an old
+// name that is never used again, call FencedLock.DeleteToken.
 func WithTokenTTL(d time.Duration) Option {
 	if d < time.Second {
 		return invalidOption("WithTokenTTL(%v): the TTL must be at least 1s, and more than the server's clock can go back; omit the option to keep tokens forever", d)
@@ -289,7 +298,8 @@ func WithPrefix(prefix string) Option {
 // WithNameMapper sets the function that maps a name to its Redis key. It must be a pure function, and services that
 // share locks must use the same mapping. If both WithNameMapper and [WithPrefix] are given, the last one applies.
 //
-// It also gets the name "holdfast:waits", under which clients publish their reports. See [Client.Waits].
+// The function is also called with the name "holdfast:waits", under which clients publish their reports. See
+// [Client.Waits].
 func WithNameMapper(key func(name string) string) Option {
 	if key == nil {
 		return invalidOption("WithNameMapper(nil): omit the option instead")

@@ -31,13 +31,13 @@ func WithOwnerID(ctx context.Context, id string) context.Context {
 
 // WithInnerOwner is like [WithOwner], but the new owner can still re-enter the holds that ctx derives from.
 //
-// Use it in code that can't pass on the context of its latest hold. Call WithInnerOwner before acquiring that
-// hold, and use the returned context for it and for all later ones. An owner that is created after the hold
-// was acquired can't re-enter it, and would wait.
+// Use it in code that can't pass on the context of its latest hold. Call WithInnerOwner before acquiring that hold, and
+// use the returned context to acquire that hold and all later holds. An owner that is created after the hold was
+// acquired can't re-enter it, and would wait.
 func WithInnerOwner(ctx context.Context) context.Context { return owner.WithInner(ctx, owner.New()) }
 
-// OwnerID returns the ID of the explicit owner of ctx. If there is none but ctx derives from a hold, it returns the
-// part of that hold's holder ID that follows the client ID. The boolean reports whether it found either.
+// OwnerID returns the ID of the explicit owner of ctx. If ctx has no explicit owner but derives from a hold, it returns
+// the part of that hold's holder ID that follows the client ID. The boolean reports whether it found either.
 //
 // In Redis, the holder ID begins with [Client.ID], a colon and the returned ID.
 func OwnerID(ctx context.Context) (string, bool) {

@@ -9,10 +9,10 @@ import (
 
 // Ping checks that this client's locks will work. Use it at startup and in readiness probes.
 //
-// It sends the commands of a lock to every primary that can get one, with the client's prefix, and waits for the
-// replicas of [WithReplicas]. It needs the ACL permissions of [Client.Lock], acquires no lock and leaves no keys
-// behind. Ping blocks for a few round trips. It retries for the command timeout if Redis doesn't reply, and
-// returns early if ctx is canceled.
+// It sends the commands that a lock uses to every primary that can store one of the client's locks. It uses the
+// client's prefix, and waits for the replicas of [WithReplicas]. It needs the ACL permissions of [Client.Lock],
+// acquires no lock and leaves no keys behind. Ping blocks for a few round trips. It retries for the command timeout if
+// Redis doesn't reply, and returns early if ctx is canceled.
 //
 // The error text says what is wrong and how to fix it. These errors mean that locks won't work:
 //
@@ -40,8 +40,8 @@ func (c *Client) Ping(ctx context.Context) error {
 	return nil
 }
 
-// Diagnose runs the checks of [Client.Ping] and a few that only advise, and returns the result of each. It blocks
-// like Ping. The command holdfast doctor prints the same results.
+// Diagnose runs the checks of [Client.Ping] and a few advisory checks, and returns the result of each. It blocks like
+// Ping. The command holdfast doctor prints the same results.
 //
 // The checks are, in this order: connection, tls, version, topology, rights, eviction, persistence, replicas, pubsub
 // and round-trip. On a cluster each result is the worst of all primaries. Locks work unless a result is
@@ -66,7 +66,7 @@ func (c *Client) Diagnose(ctx context.Context) ([]Check, error) {
 //	Status CheckStatus  its outcome
 //	Detail string       what was found
 //	Advice string       what to do about it; empty if there is nothing to do
-//	Err    error        what Ping reports for it; nil if it passed or only advises
+//	Err    error        what Ping reports for it; nil if it passed or is advisory
 type Check = checkup.Check
 
 // CheckName is the name of a [Check], such as "eviction". It is a string type. [Client.Diagnose] lists its values.
@@ -79,7 +79,7 @@ type CheckStatus = checkup.Status
 const (
 	// CheckOK means that nothing is wrong.
 	CheckOK CheckStatus = checkup.OK
-	// CheckSkipped means that the server doesn't tell, or that another failure prevented the check.
+	// CheckSkipped means that the server doesn't provide the information, or that another failure prevented the check.
 	CheckSkipped CheckStatus = checkup.Skipped
 	// CheckWarning means that locks work, with a risk or a limitation.
 	CheckWarning CheckStatus = checkup.Warning

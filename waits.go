@@ -20,12 +20,13 @@ type (
 	Deadlock = inspect.Deadlock
 )
 
-// Waits returns who waits for whom, since when and at which line, and the deadlocks among them. It covers all clients
-// that have this client's prefix or name mapper. It takes one round trip and changes nothing.
+// Waits returns the calls that are blocked, the holds that block them, and the deadlocks among them. Each call and hold
+// comes with its age and source line. It covers all clients that have this client's prefix or name mapper. It takes one
+// round trip and changes nothing.
 //
-// The result comes from reports. A client publishes one while it has a wait or hold that is older than a second, and
-// updates it within a second of a change. The report of a killed process disappears after 20 s. Redisson and clients
-// with [WithoutReports] publish none.
+// The result comes from reports. A client publishes a report while it has a wait or hold that is older than a second,
+// and updates the report within a second of a change. The report of a killed process disappears after 20 s. Redisson
+// and clients with [WithoutReports] publish none.
 //
 // Errors:
 //
@@ -38,7 +39,8 @@ func (c *Client) Waits(ctx context.Context) (Waits, error) { return inspect.Read
 // log slow waits or detect deadlocks either. It can still read the reports of others.
 //
 // By default a client sends at most one command per second for its report, and none while all its waits and holds are
-// younger than a second. If Redis refuses that command, the client logs a warning and backs off. Locks never depend on it.
+// younger than a second. If Redis refuses that command, the client logs a warning and backs off. Locks never depend on
+// reports.
 func WithoutReports() Option {
 	return validOption(func(s *settings) { s.withoutReports = true })
 }
@@ -46,17 +48,18 @@ func WithoutReports() Option {
 // WithDeadlockBreaking lets a call of this client fail with [ErrDeadlock] if it is part of a deadlock. By default a
 // deadlock is only logged, and emitted as [DeadlockFound].
 //
-// Of the waits in a cycle whose clients have this option, the one that began last fails, 2 to 5 s after it began. So do
-// other calls that wait at the same line inside the same hold. A writer that a reader in the cycle is queued behind
-// fails only if no other call can, and no other writer waits.
+// The victim is the call that began to wait last, among the calls in the cycle whose clients have this option. It fails
+// 2 to 5 s after it began to wait, together with any other calls that wait at the same source line inside the same
+// hold. Sometimes a writer is part of a cycle only because a reader is queued behind it. Such a writer is the victim
+// only if no other call can be, and no other writer is waiting.
 //
-// No lock is taken away: the deadlock ends when the caller
-// releases its holds, as it does after any error. With spin locks, pause for longer than the maximum backoff before a
-// retry. Otherwise the same cycle forms again.
+// No lock is revoked: the deadlock ends when the victim's caller releases its holds, as it does after any error. With
+// spin locks, pause for longer than the maximum backoff before a retry. Otherwise the same cycle forms again.
 //
-// Only cycles that contexts show are broken, so pass Hold.Context to nested calls. Waits for semaphores, quorums and
-// elections never fail. A goroutine that uses a hold's context counts as part of that hold even if the holder doesn't
-// wait for it; give it its own [WithOwner] to prevent that. Likewise, goroutines that share an explicit owner count as one.
+// The client learns from a call's context which locks the caller holds, so pass Hold.Context to nested calls. Otherwise
+// a cycle is not broken. A wait for a semaphore, a quorum or an election is never the victim. A goroutine that uses a
+// hold's context counts as part of that hold even if the holder doesn't wait for it; give it its own [WithOwner] to
+// prevent that. Likewise, goroutines that share an explicit owner count as one caller.
 func WithDeadlockBreaking() Option {
 	return validOption(func(s *settings) { s.breakDeadlocks = true })
 }

@@ -20,7 +20,7 @@
 // A write succeeds if its token is at least the largest token seen. Its token then becomes the largest.
 // Because an equal token passes, a holder can write any number of times, and can retry a write whose
 // reply was lost (but see [Expr]). Writes with the same token are not ordered: a holder's delayed write
-// can overwrite its own later one.
+// can overwrite its own later write.
 //
 // A token protects a resource only after the resource has seen it. If a new holder reads and then
 // writes, a delayed write of the old holder can land in between. To prevent that, call Claim before
@@ -45,9 +45,9 @@
 //   - [Table.By] and [Values.By] store the holder with the token, and reject the same token from
 //     another holder. The rejected holder should raise the token and acquire the lock again.
 //
-// By helps only if a single acquisition was lost. If several were, as is likely for a busy lock, an old
-// holder may have a larger token than the new one. Only WithClockTokens, or WithReplicas with all replicas,
-// protects against that.
+// By helps only if a single acquisition was lost. If several were lost, as is likely for a busy lock, an
+// old holder may have a larger token than the new holder. Only WithClockTokens, or WithReplicas with all
+// replicas, protects against that.
 //
 // Don't combine By with Detach. A hold from Client.Resume keeps its token under a new owner,
 // which looks the same as a token that was issued twice.

@@ -22,11 +22,11 @@ type DB interface {
 // Table fences the rows of an SQL table. Each row stores the largest token that has written it
 // in a 64-bit integer column. NULL and 0 mean that no holder has written the row yet.
 //
-// A write relies on the number of changed rows that the database reports. Triggers and rules
-// may add to a write, but must not skip or redirect it. If no row changes for that reason,
-// the write is not retried and returns holdfast.ErrUncertain. A SQLite view is holdfast.ErrInvalid.
-// On MySQL, triggers run twice for a write that changes no value, unless the user has the
-// TRIGGER privilege, which makes them visible.
+// A write relies on the number of changed rows that the database reports. Triggers and rules may add
+// to a write, but must not skip or redirect it. If no row changes for that reason, the write is not
+// retried and returns holdfast.ErrUncertain. A write to a SQLite view returns holdfast.ErrInvalid. On
+// MySQL, triggers run twice for a write that changes no value, unless the database user has the
+// TRIGGER privilege, which lets Table see that the triggers exist.
 //
 // A Table is immutable and safe for concurrent use.
 type Table struct {
@@ -171,7 +171,8 @@ func (t *Table) update(ctx context.Context, db DB, token int64, key any, set []A
 // On MySQL, Put inserts the row and checks the token in separate statements. If a newer holder writes in
 // between, Put returns ErrStale, but the columns that the newer holder didn't write keep the inserted values.
 //
-// Put returns the same errors as [Table.Update], except for ErrNoRow. An [Expr] is holdfast.ErrInvalid.
+// Put returns the same errors as [Table.Update], except for ErrNoRow. It returns holdfast.ErrInvalid if set contains an
+// [Expr].
 func (t *Table) Put(ctx context.Context, db DB, token int64, key any, set ...Assignment) error {
 	columns, err := t.check(token, set)
 	if err != nil {

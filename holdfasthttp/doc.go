@@ -1,11 +1,11 @@
 // Package holdfasthttp provides net/http middleware whose state is in Redis, so it works across servers:
 //
-//   - [RateLimit] limits the requests per key. It sends the fields of draft-ietf-httpapi-ratelimit-headers.
+//   - [RateLimit] limits the requests per key. It sends the header fields of draft-ietf-httpapi-ratelimit-headers.
 //   - [Idempotency] runs a request once and replays its response, as draft-ietf-httpapi-idempotency-key-header describes.
 //
 // Put authentication outermost, then RateLimit, then Idempotency. Otherwise a 401 or 429 is stored and replayed.
 //
-// Refusals are problem details (RFC 9457). They never repeat text from the request or an error of Redis. Keys reach
+// Refusals are problem details (RFC 9457). They never contain text from the request or from a Redis error. Keys reach
 // Redis and the log only as digests, so they may be secrets.
 package holdfasthttp
 

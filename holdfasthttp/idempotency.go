@@ -15,8 +15,8 @@ import (
 
 // IdempotencyConfig configures [Idempotency]. Caller is required.
 type IdempotencyConfig struct {
-	// Caller returns who has sent an authenticated request, such as its account. Callers never see each other's responses.
-	// Return a constant only if all of them may.
+	// Caller identifies the sender of an authenticated request, for example by its account. Callers never see each other's
+	// responses. Return a constant only if all callers may see each other's responses.
 	Caller func(*http.Request) string
 	// Required refuses POST and PATCH requests without a key. By default they are served as usual.
 	Required bool
@@ -29,7 +29,8 @@ type IdempotencyConfig struct {
 	// Retryable reports whether a status means that the request had no effect. Such a response is not stored, so a retry
 	// runs the handler again. By default every response is stored, errors too.
 	Retryable func(status int) bool
-	// Log receives at most one failure of Redis per second, and each response that wasn't stored. The default is slog.Default.
+	// Log receives the failures to check a key, at most one per second, and every failure to store a response. The default
+	// is slog.Default.
 	Log *slog.Logger
 }
 
@@ -39,10 +40,10 @@ const (
 )
 
 // Idempotency returns middleware that runs the handler once for all requests with the same Idempotency-Key, caller,
-// method and resource. Later ones get the stored response, and the field Idempotent-Replayed: true.
-// The resource is the path that the client sent, also under [http.StripPrefix], and the host if the pattern of a
-// [http.ServeMux] names one. If hosts are told apart in another way, include the host in Caller.
-// GET, HEAD, OPTIONS and TRACE requests are served as usual.
+// method and resource. Later requests get the stored response, with the header field Idempotent-Replayed: true. The
+// resource is the path that the HTTP client sent, even under [http.StripPrefix]. It includes the host if the pattern of
+// a [http.ServeMux] names a host. If you distinguish hosts in another way, include the host in Caller. GET, HEAD,
+// OPTIONS and TRACE requests are served as usual.
 //
 // It refuses a request with:
 //
@@ -52,18 +53,20 @@ const (
 //   - 410 if the first response exceeded MaxResponseBytes. It was streamed to the first caller, and not stored.
 //   - 413 if the body exceeds MaxRequestBytes.
 //   - 422 if the first request has another query or body, even while it is running.
-//   - 500 if outer middleware has read the body, unless it has parsed a form without files. If it only may have, the
-//     first request runs and its repeats get 500. That is so for a body that is shorter than its Content-Length, or empty
-//     and of unknown length.
+//   - 500 if outer middleware has consumed the body, unless it did so by parsing a form without files. A body that is
+//     shorter than its Content-Length, or is empty and of unknown length, may have been consumed. Such a request runs
+//     the first time, and its retries get 500.
 //   - 503 while Redis fails. The handler is not called.
 //
-// The handler's context keeps its values and deadline, and is canceled if the lock is lost or the client shuts down. It is not canceled when the
-// client disconnects, because that client is about to retry. The response is buffered, and stored before it is sent, so
-// the handler can't stream: it can't flush, hijack or send a 1xx status. Fields that outer middleware has set are not stored.
+// The handler's context keeps the values and the deadline of the request. It is canceled if the lock is lost or the
+// holdfast client shuts down. It is not canceled when the HTTP client disconnects, because that client is about to
+// retry. The response is buffered, and stored before it is sent, so the handler can't stream: it can't flush, hijack or
+// send a 1xx status. Header fields that outer middleware has set are not stored.
 //
-// The handler runs again only if no response was stored: after a panic, a crash or a lost lock, if it returns without a
-// response after its context has ended, or if Redis has lost its data.
-// Where that is unacceptable, also record the key in the transaction that the handler commits.
+// The handler runs again only if no response is stored. That is the case after a panic, a crash or a lost lock, after a
+// Retryable status, and if the handler returned without a response after its context had ended. It is also the case
+// after Keep has passed or Redis has lost its data. Where that is unacceptable, also record the key in the transaction
+// that the handler commits.
 //
 // Idempotency returns ErrInvalid if client is nil or the configuration is invalid.
 func Idempotency(client *holdfast.Client, cfg IdempotencyConfig) (Middleware, error) {

@@ -21,31 +21,34 @@ type RateLimitConfig struct {
 	// Limit is the maximum number of requests per key in any period of the length Per. Per is at least a millisecond.
 	Limit int64
 	Per   time.Duration
-	// Key returns whom a request counts against, such as its account. Requests with an empty key share one limit.
+	// Key returns the key that a request counts against, such as its account. Requests with an empty key share one limit.
 	Key func(*http.Request) string
-	// Name names the policy in the response fields and in Redis. Limits with the same name and rate share their counts.
-	// With Limits, it only names the counts in Redis. It has up to 64 letters, digits and any of -_. The default is "default".
+	// Name is the name of the policy in the response's header fields, and is part of the keys in Redis. Middleware with
+	// the same Name, Limit and Per shares its counts. If Limits is set, Name is used only in Redis. It has up to 64
+	// letters, digits and any of -_. The default is "default".
 	Name string
-	// Timeout is how long Redis may leave all requests of a key without a reply before it counts as failed. Time in
-	// which this process is too busy to read a reply doesn't count, and neither does time in which the client holds
-	// the request back while Redis replies to others. The first request needs about six round trips, to
-	// connect and to load a script. The default is 250 ms.
+	// Timeout is how long the middleware waits for Redis before it treats Redis as failed. The timeout restarts whenever
+	// any request with the same key gets a reply. It excludes time in which this process is too busy to read a reply, and
+	// time in which the command is queued in the holdfast client while Redis replies to other commands. The first request
+	// needs about six round trips, to connect and to load a script. The default is 250 ms.
 	Timeout time.Duration
 	// FailClosed refuses requests with 503 while Redis fails or is out of memory. By default they are served without a limit.
 	FailClosed bool
-	// Log receives at most one failure of Redis, and one error in Limits, per second. The default is slog.Default.
+	// Log receives the failures of Redis and the invalid results of Limits, at most one of each per second. The default is
+	// slog.Default.
 	Log *slog.Logger
-	// Limits returns the limits of a request's key, such as those of its plan. The request costs 1 under each, and each is
-	// announced under its own name. A changed limit applies to the next request, and keeps the count that has its name.
-	// Limits is called concurrently.
+	// Limits returns the limits of a request's key, such as the limits of the account's plan. The request costs 1 under
+	// each limit, and the header fields list each limit under its own name. A changed limit applies to the next request,
+	// and keeps the count of the earlier limit with the same name. Limits is called concurrently.
 	//
-	// If it returns no limit or an invalid one, the request gets 500 and the cause is logged, also without FailClosed.
-	// To exempt a request, route it around the middleware.
+	// If Limits returns no limit or an invalid limit, the request gets 500 and the cause is logged, even without
+	// FailClosed. To exempt a request, route it around the middleware.
 	Limits func(*http.Request) []rquota.Limit
 }
 
 // QuotaName returns the name of the quota that counts the requests of a key under Limits. Pass it to Client.Quota, with
-// the key's limits, to read or reset its usage. It has a digest of the key, which may be a secret.
+// the key's limits, to read or reset its usage. The name contains only a digest of the key, because the key may be a
+// secret.
 func (cfg RateLimitConfig) QuotaName(key string) string {
 	return "ratelimit:" + cmp.Or(cfg.Name, "default") + ":quota:" + digest(key)
 }
@@ -58,22 +61,24 @@ const (
 
 var policyName = regexp.MustCompile(`^[\w.-]{1,64}$`)
 
-// RateLimit returns middleware that limits the rate of requests per key, with at most one command each. A request
-// beyond the limit gets 429 and Retry-After. Every response has these fields, unless Redis has failed:
+// RateLimit returns middleware that limits the rate of requests per key, with at most one Redis command per request. A
+// request beyond the limit gets 429 and Retry-After. Every response has these header fields, unless Redis has failed:
 //
 //	RateLimit-Policy: "default";q=100;w=60
 //	RateLimit: "default";a=42;w=17
 //
 // They say that the quota is 100 requests in 60 seconds, and that 42 are available for the next 17 seconds.
 //
-// The fields count in whole seconds, so 10 requests in 100 ms are announced as q=100;w=1, and 9 available ones as a=90.
-// For the same reason, a Rate whose burst is less than a second's worth announces what can pass at an even pace.
+// The fields use whole seconds, so shorter periods are scaled up. A limit of 10 requests per 100 ms is announced as
+// q=100;w=1, and 9 available requests as a=90. Likewise, if the burst of a Rate is less than it refills in one second,
+// the fields announce how many evenly spaced requests it admits in the next second.
 //
-// Limit and Per are an exact sliding window, as in package rlimiter. Concurrent requests of a key share a command, and a
-// new Limit or Per starts with a new count. Limits is a quota, as in package rquota, and the fields list all its limits.
+// Limit and Per are an exact sliding window, as in package rlimiter. Concurrent requests of a key share a command, and
+// changing Limit or Per starts a new count. Limits is a quota, as in package rquota, and the fields list all its
+// limits.
 //
-// While a key is over its limit, Redis is asked only every 100 ms. The requests in between are refused from memory, and
-// observers don't see them. The state of an idle key expires.
+// While a key is over its limit, the middleware checks Redis only every 100 ms. The requests in between are refused
+// from memory, and observers don't see them. The state of an idle key expires.
 //
 // RateLimit returns ErrInvalid if client is nil or the configuration is invalid.
 func RateLimit(client *holdfast.Client, cfg RateLimitConfig) (Middleware, error) {

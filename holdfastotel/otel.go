@@ -12,24 +12,26 @@
 //	holdfast.renewal.failures  counter          renewals that failed, each of which is retried
 //	holdfast.deadlocks         counter          confirmed deadlocks; each client in a cycle counts it
 //	holdfast.job.overdue       gauge, s         since the due time that a scheduled job has missed, or 0
-//	holdfast.job.failing       gauge, s         since the due time from which it has been failing, or 0
+//	holdfast.job.failing       gauge, s         since the due time from which a job has been failing, or 0
 //
-// Each process that has a job reports its gauges, also while Redis is down. They have only the attributes of
-// [WithNameAttributes], and show the worst of the jobs with the same attributes.
+// Each process that takes part in a job reports the job's gauges, even while Redis is down. The gauges have only the
+// attributes of [WithNameAttributes]. If several jobs have the same attributes, a gauge shows their largest value.
 //
-// All other metrics have the attribute holdfast.kind, such as "lock", "permit" or "quota". A failure adds error.type, such as
-// "not_acquired", "timeout" or "held_too_long". A call that a quota refuses is "not_acquired". The waits and holds of
-// elections and of the shards of groups have holdfast.election, which is true. Leave them out of alerts on waiting.
+// All other metrics have the attribute holdfast.kind, such as "lock", "permit" or "quota". A failure adds error.type,
+// such as "not_acquired", "timeout" or "held_too_long". A call that a quota refuses is "not_acquired". The waits and
+// holds of elections, of the shards of groups and of scheduled jobs have the attribute holdfast.election set to true.
+// Leave them out of alerts on waiting.
 //
 // # Spans
 //
-// Each call that acquires is a span "holdfast wait". If it had to wait, holdfast.blocker is the ID of the holder. Each hold
-// is a span "holdfast hold", and the hold's context carries it, so the work under the lock nests in it. Renewals make no
-// spans. A span that fails has the status Error and error.type. A busy lock, or a wait that its caller cancels, is not a
-// failure, so its span has neither.
+// Each call that acquires a lock or permits creates a span "holdfast wait". If the call had to wait for a lock, the
+// attribute holdfast.blocker is the ID of the holder, if that is known. Each hold creates a span "holdfast hold". The
+// hold's context carries that span, so the spans of the work under the lock are its children. Renewals create no spans.
+// A span that fails has the status Error and the attribute error.type. A busy lock, or a wait that its caller cancels,
+// is not a failure, so its span has neither.
 //
-// Lock names often contain IDs of users or orders. So neither they nor error texts, which quote them, are exported,
-// unless [WithNameAttributes] does it.
+// Lock names often contain IDs of users or orders. So names are not exported, and neither are error texts, which quote
+// them. Use [WithNameAttributes] to export attributes that you derive from a name.
 package holdfastotel
 
 import (
@@ -79,8 +81,8 @@ func WithNameAttributes(f func(name string) []attribute.KeyValue) Option {
 	return func(c *config) { c.ofName = f }
 }
 
-// Instrument returns the client option that records metrics and spans. It works beside holdfast.WithObserver. If an
-// instrument can't be created, the error goes to OpenTelemetry's error handler.
+// Instrument returns the client option that records metrics and spans. It can be combined with holdfast.WithObserver.
+// If an instrument can't be created, the error goes to OpenTelemetry's error handler.
 func Instrument(opts ...Option) holdfast.Option {
 	var c config
 	for _, set := range opts {

@@ -11,9 +11,9 @@
 // see [NewServer]. Servers share nothing, so tests may run in parallel. If a server has more than 100 keys, they may
 // expire late by 10 µs per key, and by 100 ms at most.
 //
-// A server that is started inside a [testing/synctest] bubble has no socket and follows the bubble's clock exactly. There
-// time.Sleep lets leases, timeouts, rate limits and quotas pass at once, for clients and server alike. A server or
-// client must not be used both inside and outside a bubble.
+// A server that is started inside a [testing/synctest] bubble has no socket and follows the bubble's clock exactly. In
+// a bubble, time.Sleep advances the time of the clients and the server without a real delay, so leases expire, timeouts
+// fire, and rate limits and quotas refill. A server or client must not be used both inside and outside a bubble.
 //
 // Use it to test how your code uses locks. It is a single server without replicas, ACL users or
 // persistence, and its Lua interpreter differs from that of Redis. Use a real Redis to test failovers

@@ -12,12 +12,12 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// Lose makes all holders of a lock, or of the permits of an expirable semaphore, lose them, and reports whether there
-// were any. When it returns, their contexts are canceled with the cause holdfast.ErrLost. The lock or the permits are
-// free again, and a semaphore keeps its size.
+// Lose simulates the loss of a lock, or of all acquired permits of an expirable semaphore, and reports whether there
+// were any holders. When it returns, the holders' contexts are canceled with the cause holdfast.ErrLost. The lock or
+// the permits are free again, and a semaphore keeps its size.
 //
-// Holders whose client was not created by [Server.Client] notice only at their next renewal.
-// For them, name must be the full key in Redis.
+// Holders whose client was not created by [Server.Client] notice only at their next renewal. For such holders, name
+// must be the full key in Redis.
 func (s *Server) Lose(ctx context.Context, name string) (bool, error) {
 	s.mu.Lock()
 	clients := slices.Clone(s.clients)

@@ -184,8 +184,9 @@ func (s *Server) URL() string {
 // a lock's key makes its holder lose the lock. The client is closed with the server.
 func (s *Server) Redis() *redis.Client { return s.rdb }
 
-// FastForward advances the server's clock by d. Leases with less time remaining expire, and waiters
-// retry immediately. It does nothing if d is not positive.
+// FastForward advances the server's clock by d. Leases with less time remaining expire, and the waiters for locks,
+// semaphores and latches retry immediately. The waiters for a spin lock, a rate limiter or a quota notice only at their
+// next poll. FastForward does nothing if d is not positive.
 //
 // Holders are not notified, just as when a real server's clock jumps. A renewed hold notices at its next
 // renewal, within a third of [holdfast.WithLease]. A hold with a fixed lease notices when that lease expires
@@ -201,7 +202,8 @@ func (s *Server) FastForward(d time.Duration) {
 }
 
 // Down simulates an outage until [Server.Up] is called. It closes all connections and refuses new ones,
-// but keeps the data. Calls fail with holdfast.ErrUnavailable, as in a real outage.
+// but keeps the data. As in a real outage, calls that block, such as Lock, keep retrying, and other
+// calls fail with holdfast.ErrUnavailable.
 func (s *Server) Down() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -11,27 +11,30 @@ import (
 	"github.com/holdfast-go/holdfast/internal/errs"
 )
 
-// Bottleneck is a name that calls wait for, with the names whose holders are among those calls.
+// Bottleneck is a lock or another primitive that calls are waiting for. It includes the calls that wait indirectly, for
+// a lock or permit whose holder is itself waiting for the bottleneck.
 type Bottleneck struct {
-	// Name, Key and Kind are those of its oldest wait; see [Call].
+	// Name, Key and Kind come from the oldest wait for the primitive; see [Call].
 	Name, Key, Kind string
 	// Direct is the number of calls that wait for the name itself, and Age is how long the oldest has waited.
 	Direct int
 	Age    time.Duration
 	// Calls is Direct plus the Calls of everything in Behind.
 	Calls int
-	// Behind lists the names whose holders wait for this one, those with the most Calls first.
+	// Behind lists the primitives whose holders are waiting for this primitive, in descending order of Calls.
 	Behind []Bottleneck
-	// Inferred reports, for an element of Behind, that no context shows its holders waiting. Most of its permits are held
-	// by processes that wait for the rate limiter or quota at another line.
+	// Inferred reports that an element of Behind was placed there by a heuristic, because contexts don't show who holds a
+	// permit. The element is an expirable semaphore, and most of its permits are held by processes that are also waiting
+	// for the rate limiter or quota.
 	Inferred bool
 }
 
-// Bottlenecks returns what the reported calls wait for in the end, the name with the most calls first. A call counts for
-// the name that it waits for, or, if a holder of that name is waiting too, for what that holder waits for. Each call
-// counts once. A cycle is listed under one of its names. The candidates of an election don't count.
+// Bottlenecks returns the primitives that the reported calls are ultimately waiting for, in descending order of Calls.
+// A call counts toward the primitive that it waits for. If a holder of that primitive is waiting too, the call counts
+// toward the primitive that the holder waits for, and so on. Each call counts once. A cycle is listed under one of its
+// primitives. The candidates of an election are left out.
 //
-// A plain semaphore doesn't record its holders, so its waiters always count for the semaphore itself.
+// A plain semaphore doesn't record its holders, so its waiters always count toward the semaphore itself.
 func (w Waits) Bottlenecks() []Bottleneck {
 	waits := slices.DeleteFunc(slices.Clone(w.Waits), func(s SlowWait) bool { return s.Expected && s.Kind == "fenced" })
 	slices.SortStableFunc(waits, func(a, b SlowWait) int { return cmp.Compare(b.Age, a.Age) })

@@ -1,7 +1,6 @@
-// Package inspect reads the state of a primitive from Redis: its kind, holders, waiters and remaining lease. That
-// covers Redisson clients too. The reports of holdfast clients add ages, lines and deadlocks.
-// Use it through the methods Inspect, Locks,
-// Watch and Waits of holdfast.Client.
+// Package inspect reads the state of a primitive from Redis: its kind, holders, waiters and remaining lease. The state
+// includes the holders and waiters of Redisson clients. The reports of holdfast clients add ages, source lines and
+// deadlocks. Use the package through the methods Inspect, Locks, Watch and Waits of holdfast.Client.
 package inspect
 
 import (
@@ -39,7 +38,7 @@ const (
 	Counter Kind = "counter"
 	// RateLimiter is a rate limiter.
 	RateLimiter Kind = "rate limiter"
-	// Quota is a quota that is in use or paused. An idle one is Free.
+	// Quota is a quota that is in use or paused. An idle quota is Free.
 	Quota Kind = "quota"
 	// Unknown is any other data.
 	Unknown Kind = "unknown"
@@ -66,30 +65,32 @@ type Info struct {
 	// Queue lists up to Limit waiters for a fair lock, in queue order. QueueLen is their total number.
 	Queue    []Waiter
 	QueueLen int
-	// QueuedClients is the number of clients that are queued for a plain, fenced or write lock, a semaphore or a rate
-	// limiter, however many calls wait in each. A client that has died counts for up to three of its poll intervals.
-	// Redisson, releases without the queue, and clients without the queue's ACL permissions show only in Listeners.
+	// QueuedClients is the number of clients that are queued for a plain, fenced or write lock, a semaphore, a rate
+	// limiter or a quota. A client counts once, however many of its calls are waiting. A client that has died counts for
+	// up to three of its poll intervals. Some waiters don't queue and appear only in Listeners: Redisson, versions of
+	// holdfast without the queue, and clients without the ACL permissions for it.
 	QueuedClients int
-	// Writers and Readers list who waits for a read-write lock, with one element for all such callers of a client.
-	// Redisson's waiters are not included.
+	// Writers and Readers list the waiters for a read-write lock. All waiting writers of a client share one element, and
+	// so do its readers. Redisson's waiters are not included.
 	Writers, Readers []Waiter
-	// Value is the count of a semaphore, latch or counter. Expired permits count as free. An expirable semaphore
-	// whose limit is an argument has no count: its Type is "none", and its Value 0.
+	// Value is the count of a semaphore, latch or counter. Expired permits count as free. An expirable semaphore that is
+	// used only with WithLimit stores no count: its Type is "none", and its Value is 0.
 	Value int64
 	// Permits lists up to Limit acquired permits of an expirable semaphore. PermitCount is their total number.
 	Permits     []Permit
 	PermitCount int
 	// Rate is the configuration of a rate limiter. It is nil for other kinds.
 	Rate *Rate
-	// Usage lists what is used of each limit of a quota, by name. PausedUntil is the end of its pause, or zero.
+	// Usage lists the usage of each limit of a quota, sorted by name. PausedUntil is the end of the quota's pause, or
+	// zero.
 	Usage       []Usage
 	PausedUntil time.Time
 	// Job is the status of the job with this name, whatever the Kind of its lock. It is nil if the name has no record of
 	// a job, or if the ACL user may not read the record.
 	Job *Job
-	// Listeners is the number of connections subscribed to the primitive's channel on the server that replied: those of
-	// clients that watch, or that wait without queuing, such as Redisson. Of the QueuedClients at most the first listens.
-	// Waiters for a fair lock are counted in Queue instead.
+	// Listeners is the number of connections subscribed to the primitive's channel on the server that replied. They belong
+	// to clients that watch the primitive, or that wait without queuing, such as Redisson. Of the QueuedClients, at most
+	// the first is subscribed. Waiters for a fair lock are counted in Queue instead.
 	Listeners int64
 
 	// LongHolds, SlowWaits and Deadlocks are what the clients have reported about this name; see [Waits]. They may be a
@@ -100,9 +101,9 @@ type Info struct {
 	// ReportsErr is why the reports couldn't be read, or nil.
 	ReportsErr error
 
-	// Watchers is how many of the Listeners only watch.
+	// Watchers estimates how many of the Listeners are watching the primitive rather than waiting for it.
 	Watchers int64
-	// HoldEnded means that the reports have a hold that Redis no longer has.
+	// HoldEnded means that a client's report still lists a hold that has since ended in Redis.
 	HoldEnded bool
 
 	isElection bool
@@ -113,7 +114,7 @@ const Limit = 1000
 
 // Holder describes a holder of a lock.
 type Holder struct {
-	// Owner is the holder ID: <client ID>:<owner ID>:<sequence number>. Redisson's have no sequence number.
+	// Owner is the holder ID: <client ID>:<owner ID>:<sequence number>. Redisson's holder IDs have no sequence number.
 	Owner string
 	// Count is its number of holds.
 	Count int64
@@ -177,7 +178,8 @@ type Rate struct {
 // counts as held (see Holder.Done).
 func (i Info) Held() bool { return i.HolderCount > 0 || i.PermitCount > 0 }
 
-// KindName returns the kind for people to read. It calls an election an election, although its Kind is FencedLock.
+// KindName returns a human-readable name of the kind. For an election it returns "election", although the Kind is
+// FencedLock.
 func (i Info) KindName() string {
 	if i.isElection && i.Kind == FencedLock {
 		return "election"

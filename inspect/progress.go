@@ -11,17 +11,18 @@ import (
 
 // Progress tells how far an iteration of holdfast.Client.Locks has come, in SCAN commands.
 type Progress struct {
-	// Done is the number of commands whose keys have been read.
+	// Done is the number of SCAN commands whose keys have been read.
 	Done int
-	// Total is an estimate of their final number, and at least Done. It is 0 if a server doesn't answer DBSIZE,
+	// Total estimates the final number of SCAN commands, and is at least Done. It is 0 if a server doesn't answer DBSIZE,
 	// which the ACL may deny.
 	Total int
 }
 
 type progressKey struct{}
 
-// WithProgress returns a context that makes holdfast.Client.Locks call report between two SCAN commands of one pass
-// over a server. The calls are made on the iterating goroutine. There are none for a small database.
+// WithProgress returns a context that makes holdfast.Client.Locks call report after each SCAN command that doesn't
+// complete its scan of a server. The calls are made on the iterating goroutine. If the database is so small that one
+// command scans it, report is never called.
 func WithProgress(ctx context.Context, report func(Progress)) context.Context {
 	return context.WithValue(ctx, progressKey{}, report)
 }

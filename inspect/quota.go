@@ -23,18 +23,19 @@ var (
 	limitSpec   = regexp.MustCompile(`^([rwc])\d+\.\d+\.(\d+)$`)
 )
 
-// Usage is what is used of one limit of a quota.
+// Usage is the usage of one limit of a quota.
 type Usage struct {
 	// Limit is the name of the limit.
 	Limit string
-	// Used is the amount as of At. That of a Rate falls evenly until Resets, and that of other limits stays until then.
+	// Used is the usage at the time At. The usage of a Rate falls evenly to zero at Resets. The usage of other limits
+	// stays the same until Resets.
 	Used float64
 	// At is the time of the last charge.
 	At time.Time
-	// Resets is when nothing is used any more.
+	// Resets is when the usage returns to zero.
 	Resets time.Time
-	// Capacity is how much fitted at once at the last charge: the burst of a Rate, and n of other limits. It is 0 if an
-	// earlier release made that charge.
+	// Capacity is the limit that applied to the last charge: the burst of a Rate, or the n of any other limit. The limit
+	// may have changed since. Capacity is 0 if the charge was made by a version of holdfast that doesn't store it.
 	Capacity int64
 
 	isRate bool

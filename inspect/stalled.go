@@ -12,12 +12,13 @@ import (
 const StalledAfter = 30 * time.Second
 
 // IsStalled reports whether the name needs attention: it is part of a certain deadlock, it is held without expiry, or
-// somebody waits for it and no hold has ended for longer than d. A name that keeps changing hands isn't stalled, however
-// long its queue is. A watcher doesn't count as a waiter, and the leader of an election may stay for any time.
+// somebody waits for it and no hold has ended for longer than d. A name whose holders keep changing isn't stalled,
+// however long its queue is. A watcher doesn't count as a waiter, and the leader of an election may hold its lock for
+// any length of time.
 //
-// That no hold has ended is inferred from the reports: the exclusive holder, or else every reader or permit, is older than
-// d. A name is also stalled if one reader has kept a writer waiting for d. If ages are missing, the result is false;
-// see [Info.MayBeStalled].
+// IsStalled infers from the reports that no hold has ended: the exclusive hold is older than d, or every read hold or
+// permit is. A name is also stalled if one reader has kept a writer waiting for d. If ages are missing, the result is
+// false; see [Info.MayBeStalled].
 func (i Info) IsStalled(d time.Duration) bool {
 	return i.IsDeadlocked() || i.NeverExpires() || i.hasWaiters() && i.turnover(d) == turnoverStopped
 }
@@ -29,8 +30,9 @@ func (i Info) MayBeStalled(d time.Duration) bool {
 }
 
 // AgeUnknown reports whether a holder or a permit is missing from the reports, so that [Info.Age] and
-// [Info.HeldLongerThan] may understate. It is younger than two seconds, didn't fit into its client's report, or belongs to
-// a client that has another prefix or doesn't report, such as Redisson.
+// [Info.HeldLongerThan] may underestimate the age. A hold can be missing because it is younger than two seconds,
+// because it didn't fit into its client's report, or because its client has a different prefix or publishes no reports,
+// like Redisson.
 func (i Info) AgeUnknown() bool {
 	reported := i.reportedCounts()
 	return i.HolderCount > len(i.Holders) || i.PermitCount > len(i.Permits) ||

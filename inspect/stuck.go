@@ -17,7 +17,7 @@ func (i Info) Age() time.Duration {
 }
 
 // Waiting returns how many calls are known to wait, from the reports or from the queues in Redis.
-// Each queued client has at least one.
+// Each queued client counts as at least one call.
 func (i Info) Waiting() int { return max(i.waitingCalls(), i.QueuedClients) }
 
 // waitingCalls returns the number of waiters that are reported or listed.
@@ -39,14 +39,15 @@ func (i Info) NeverExpires() bool {
 	return i.IsLock() && i.Held() && i.TTL < 0 || slices.ContainsFunc(i.Permits, func(p Permit) bool { return p.Expires.IsZero() })
 }
 
-// HeldLongerThan reports whether a hold or permit is older than d, other than one that is expected to last.
+// HeldLongerThan reports whether a hold or permit is older than d, not counting holds that are expected to last (see
+// [Call]).
 func (i Info) HeldLongerThan(d time.Duration) bool {
 	return slices.ContainsFunc(i.LongHolds, func(h LongHold) bool { return !h.Expected && h.Age > d })
 }
 
-// IsStuck reports whether the name needs attention: it is part of a deadlock, it is held without expiry, or somebody
-// waits or listens while a hold is older than [HungAfter]. A holder that is merely slow looks the same as one that hangs.
-// That includes most busy names; [Info.IsStalled] leaves them out.
+// IsStuck reports whether the name needs attention: it is part of a deadlock, it is held without expiry, or it has a
+// waiter or a listener while a hold is older than [HungAfter]. A holder that is merely slow looks the same as a holder
+// that hangs, so IsStuck also reports many names that are only busy. [Info.IsStalled] leaves those names out.
 func (i Info) IsStuck() bool {
 	return len(i.Deadlocks) > 0 || i.NeverExpires() || i.HeldLongerThan(HungAfter) && (i.Waiting() > 0 || i.Listeners > 0)
 }

@@ -11,15 +11,16 @@
 //	                                       UNSUBSCRIBE, removed
 //
 // One SUBSCRIBE or UNSUBSCRIBE is in flight at a time. It carries all channels that were added since the previous
-// one, in commands of up to 3,000, so a thousand waiters that arrive at once need only a few commands. A channel stays subscribed for 100 ms
-// after its last waiter, so a lock that passes from waiter to waiter doesn't subscribe each time.
+// command, in commands of up to 3,000, so a thousand waiters that arrive at once need only a few commands. A channel
+// stays subscribed for 100 ms after its last waiter, so a lock that passes from waiter to waiter doesn't subscribe each
+// time.
 //
 // # Guarantees
 //
 //   - Ready is closed when the server has confirmed the channel. Messages published after that are delivered, so a
 //     waiter should retry once after Ready.
 //   - A message wakes every waiter on the channel. So does a confirmation after a reconnect. Each waiter buffers one
-//     wake-up and further ones are coalesced, so no waiter can block the receive loop.
+//     wake-up and further wake-ups are coalesced, so no waiter can block the receive loop.
 //   - A channel is unsubscribed within a second after its last subscription is closed. All connections are closed
 //     once the goroutines of the hub's [Tasks] have exited.
 //
@@ -34,19 +35,20 @@
 //     of [Hub.Doubt].
 //   - A failover leaves the connection at the former master. The hub reconnects to the new one. A client that only
 //     waits has no command that could fail and reveal the failover. So with Sentinel, the hub sends CLIENT INFO twice
-//     a second while it has waiters and receives nothing. With sharded pub/sub, it checks the slot map of go-redis as
-//     often, which needs no command.
+//     per second while it has waiters and receives nothing. With sharded pub/sub, it checks the slot map of go-redis at
+//     the same rate, which needs no command.
 //   - SUBSCRIBE is rejected, because the ACL user lacks the channel or the server has no pub/sub. Ready stays open
 //     and waiters fall back to polling. The hub retries every few seconds.
 //
 // # Sharded pub/sub
 //
 // A link is a set of channels with one connection at a time. Without sharding, a hub has one link. On a cluster with
-// sharded pub/sub, it has one for each node that serves a channel.
+// sharded pub/sub, it has a link for each node that serves a channel.
 //
 // The node of a channel can be unknown, as when its slot has moved or the node has failed. Such channels belong to a
-// link without a connection, whose goroutine finds their node and moves them to its link. Their waiters are woken
-// when the channel is confirmed again. Each channel has its own backoff, so a failed node delays no channel of another.
+// link without a connection, whose goroutine finds their node and moves them to its link. Their waiters are woken when
+// the channel is confirmed again. Each channel has its own backoff, so a failed node doesn't delay the channels of
+// other nodes.
 //
 // An SSUBSCRIBE can only carry channels of one slot. So the hub sends one command per slot, and all of them are in
 // flight at the same time.

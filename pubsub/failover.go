@@ -12,8 +12,8 @@ import (
 )
 
 // Doubt tells the hub that commands succeed again after a failure, and makes it probe every connection. Messages may
-// have been lost in the meantime: a stopped server doesn't close its connections, and a former master only forwards
-// what its new master sends, if it has one.
+// have been lost in the meantime: a stopped server doesn't close its connections, and a former master only forwards the
+// messages of its new master, if it has a new master at all.
 //
 // Set moved if connections broke or a server rejected writes, as in a failover. Outside a cluster, the hub then
 // reconnects to the server that commands now go to. In a cluster it ignores moved, and reconnects each sharded link

@@ -15,12 +15,12 @@
 // therefore write after its term. If that is harmful, make the resource check [Term.Token]; see the fence module.
 // Use holdfast.WithClockTokens so that tokens keep growing when Redis loses data.
 //
-// A leader that steps down is replaced immediately. One that dies is replaced when its lease expires
+// A leader that steps down is replaced immediately. A leader that dies is replaced when its lease expires
 // (holdfast.WithLease, 30 s by default).
 //
 // # Cost
 //
 // A waiting candidate sends as few commands as a waiter for a lock. A term costs three commands plus its renewals, and
-// each Proclaim costs one. Two small keys remain for every name that was ever used: the last token and the list of
-// recent changes. With holdfast.WithTokenTTL they expire.
+// each Proclaim costs one command. Two small keys remain for every name that was ever used: the last token and the list
+// of recent changes. With holdfast.WithTokenTTL they expire.
 package relection

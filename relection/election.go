@@ -56,8 +56,8 @@ const deniedLogInterval = 30 * time.Second
 const proclaimGrace = 500 * time.Millisecond
 
 // Run campaigns for leadership until ctx is canceled. It blocks until it is elected, calls lead, and steps down when
-// lead returns. The context passed to lead is canceled with ctx, and also before anyone else can lead. lead should
-// then return.
+// lead returns. The context passed to lead is canceled when ctx is canceled. If the term is lost, it is canceled before
+// anyone else can lead. lead should then return.
 //
 // What happens next depends on how the term ended:
 //
@@ -66,13 +66,13 @@ const proclaimGrace = 500 * time.Millisecond
 //   - If the term was lost, for example because Redis was unreachable for a whole lease, Run logs the loss and
 //     campaigns again, whatever lead returned.
 //
-// Run always waits for lead to return, and keeps renewing the lease until then or until the client is closed.
-// It keeps retrying while Redis is unavailable. Once it has led or has found another leader, it also logs ErrDenied
-// and retries, because a password rotation or full memory passes.
+// Run always waits for lead to return, and keeps renewing the lease until then or until the client is closed. It keeps
+// retrying while Redis is unavailable. After it has led once or has found another leader, it also retries after
+// ErrDenied, and logs the error, because causes such as a password rotation or full memory are temporary.
 //
-// Client.Shutdown cancels the context of lead and waits for lead for the command timeout (3 s by default). After that
-// it leaves the term to expire. It releases other locks that lead holds immediately. For an orderly stop, cancel ctx,
-// wait for Run to return, and then call Shutdown.
+// Client.Shutdown cancels the context of lead and waits up to the command timeout (3 s by default) for lead to return.
+// After that it leaves the term to expire. Other locks that lead holds are released immediately. For an orderly stop,
+// cancel ctx, wait for Run to return, and then call Shutdown.
 //
 // Errors:
 //

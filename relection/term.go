@@ -36,8 +36,8 @@ const maxValue = 4096
 //
 //   - ErrNotHeld and ErrLost if the term has ended.
 //   - ErrInvalid if the value exceeds 4096 bytes.
-//   - ErrUncertain if Redis didn't reply. The value may have been published, or may still be within the command
-//     timeout.
+//   - ErrUncertain if Redis didn't reply. The value may have been published, or may still be published until the
+//     command timeout has passed.
 //   - ErrUnavailable, ErrDenied, ErrClosed, or the context's error.
 func (t Term) Proclaim(ctx context.Context, value string) error {
 	if len(value) > maxValue {

@@ -30,8 +30,8 @@ type Shard struct {
 	term relection.Term
 }
 
-// Token returns the fencing token. It is larger than that of every earlier holder of the shard, on the conditions of
-// [relection.Term.Token].
+// Token returns the fencing token. It is larger than the token of every earlier holder of the shard, under the
+// conditions of [relection.Term.Token].
 func (s Shard) Token() int64 { return s.term.Token() }
 
 // running maps the memberKey of each call of Serve or Run to its *member.
@@ -46,17 +46,19 @@ func (g *Group) memberKey() memberKey { return memberKey{g.obj.Svc, g.Name()} }
 
 // Serve makes this client a member of the group, and blocks until ctx is canceled. For each shard that the member gets,
 // it calls fn on a new goroutine. The context of fn is canceled when the shard must move, when its lock is lost, and
-// with ctx. fn should then return; what it returns after that is only logged. Serve returns after all calls of fn have.
+// when ctx is canceled. fn should then return. An error that it returns after the cancellation is only logged. Serve
+// returns after all calls of fn have returned.
 //
-// If fn returns nil by itself, it is called again after 250 ms. If it returns an error, panics or calls runtime.Goexit,
-// Serve logs that, releases the shard's lock and retries the shard. The other shards keep running. The delay doubles
-// from at most 1 s to at most 30 s, and starts over after a call that has lasted a minute. A failing shard stays with
-// its member, so cancel ctx if the fault lies with this process. Set holdfast.WithLogger: nothing else reports failures.
+// If fn returns nil before its context is canceled, it is called again after 250 ms. If it returns an error, panics or
+// calls runtime.Goexit, Serve logs the failure, releases the shard's lock and retries the shard. The other shards keep
+// running. The backoff is random, with an upper bound that doubles from 1 s to 30 s. It is reset after a call of fn
+// that has lasted a minute. A failing shard stays with its member, so cancel ctx if the fault lies with this process.
+// Set holdfast.WithLogger: nothing else reports failures.
 //
 // shards may be empty, and duplicates are ignored. The limit is 10,000 shards and 1 MiB of names.
 //
-// Serve keeps retrying while Redis is unavailable. Once it has worked, it also logs ErrDenied and retries.
-// Client.Shutdown stops it as it does an election.
+// Serve keeps retrying while Redis is unavailable. After it has joined the group, it also retries after ErrDenied, and
+// logs the error. Client.Shutdown stops Serve in the same way as [relection.Election.Run].
 //
 // Errors:
 //

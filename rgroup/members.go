@@ -16,11 +16,12 @@ import (
 type Member struct {
 	// Label is the human-readable name of the client (see holdfast.WithLabel), and Client is its full ID.
 	Label, Client string
-	// Shards are the shards that the plan assigns to it, sorted. It runs each once the previous holder has stopped.
+	// Shards are the shards that the plan assigns to the member, sorted. The member starts each shard after its previous
+	// holder has stopped.
 	Shards []string
 }
 
-// Members returns the members, sorted by Client. The caller need not be one.
+// Members returns the members, sorted by Client. The caller need not be a member.
 //
 // Errors:
 //

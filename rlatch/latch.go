@@ -121,8 +121,8 @@ func (l *Latch) mutate(ctx context.Context, opName string, op numbered.Operation
 	return reply.N != 0, err
 }
 
-// Count returns the current count, which is 0 for an open latch. If the go-redis client routes reads to
-// replicas, the count comes from a replica.
+// Count returns the current count, which is 0 for an open latch. It reads from the primary, even if a
+// cluster client is configured to read from replicas.
 //
 // Errors:
 //   - ErrInvalid: the name is invalid, or the key holds another kind of value

@@ -28,22 +28,23 @@ const opAcquire = "acquire permits of limiter"
 // Acquire acquires n permits atomically. It blocks until they are available or ctx is done, and keeps
 // retrying while Redis is unavailable. It sends one command, and a few more if it waits.
 //
-// After an error no permits are used up. Any that Redis may have granted are released in the background.
+// After an error no permits are used up. Permits that Redis may have granted are released in the
+// background.
 //
 // Errors:
 //   - the context's error, together with the last error from Redis
 //   - ErrInvalid: n is below 1, above the rate or above 2^32-1; no rate is set; the name is invalid;
 //     or the key holds another kind of value
-//   - ErrDenied, ErrClosed
+//   - ErrNotReplicated, ErrDenied, ErrClosed
 func (l *Limiter) Acquire(ctx context.Context, n int64) error {
 	return l.acquire(ctx, n, wait.Request{Blocking: true})
 }
 
 // TryAcquire acquires n permits if they are available now, or become available within [Wait].
 //
-// If Redis reports that they will not be available in time, it fails immediately instead of waiting.
-// Behind waiters of any client, it can wait until Wait ends. A call without a wait bypasses them, so it can
-// succeed where one with a wait fails.
+// If Redis reports that the permits will not be available in time, TryAcquire fails immediately instead of
+// waiting. If it is queued behind other waiters, of any client, it may block for the whole Wait before it
+// fails. A call without Wait bypasses the queue, so it can succeed where a call with Wait fails.
 //
 // It returns the errors of [Limiter.Acquire], and:
 //   - ErrNotAcquired: too few permits were available. The *NotAcquiredError has the time until there

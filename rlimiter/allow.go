@@ -26,14 +26,16 @@ type Decision struct {
 	Reset time.Duration
 }
 
-// Allow acquires n permits if they are available now, and returns all that a server needs for its reply. It sends one
-// command, which concurrent calls share. It never waits for permits, and a refusal is not an error.
+// Allow acquires n permits if they are available now, and returns the numbers that a server needs for its rate limit
+// headers. It sends one command, which concurrent calls share. It never waits for permits, and a refusal is not an
+// error.
 //
 // Errors:
 //   - ErrUnavailable: Redis did not reply within the command timeout
 //   - ErrUncertain, together with another error: the permits may have been used up
 //   - ErrInvalid as for [Limiter.Acquire]
-//   - ErrNotReplicated, ErrDenied, ErrClosed, or the context's error
+//   - ErrNotReplicated: the permits stay used up
+//   - ErrDenied, ErrClosed, or the context's error
 func (l *Limiter) Allow(ctx context.Context, n int64) (Decision, error) {
 	if err := cmp.Or(l.defaultErr, l.validatePermits(opAcquire, n), l.obj.ValidateOpen(ctx, opAcquire)); err != nil {
 		return Decision{}, err

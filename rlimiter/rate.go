@@ -20,8 +20,8 @@ type Kind int
 const (
 	// Overall uses one window for all clients. Redisson: OVERALL.
 	Overall Kind = 0
-	// PerClient uses a separate window for each Client. It expires a minute after its last grant has left it, or with a
-	// limiter that expires. Redisson: PER_CLIENT.
+	// PerClient uses a separate window for each Client. A window expires a minute after its last grant has left it, or
+	// together with the limiter if the limiter has an expiry. Redisson: PER_CLIENT.
 	PerClient Kind = 1
 )
 

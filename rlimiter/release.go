@@ -13,9 +13,9 @@ import (
 // them. With [PerClient], it uses this client's window. If the window holds fewer than n permits, Release
 // removes them all. It sends the release even if ctx is already done.
 //
-// Release permits only within the interval after acquiring them. Later they have returned by themselves,
-// so Release would remove the grants of other callers, and the rate could be exceeded. The same holds
-// for a release that an outage delays for that long.
+// Release permits only within the interval after acquiring them. After that they have already become
+// available again, so Release would remove the grants of other callers, and the rate could be exceeded.
+// The same holds for a release that an outage delays for that long.
 //
 // If Release removes the grant of a canceled Acquire that is being undone at that moment, a permit
 // stays unavailable for one interval.
@@ -28,7 +28,7 @@ import (
 //   - ErrDenied, ErrClosed
 //
 // After ErrUncertain or ErrUnavailable, the release continues in the background until it succeeds or the
-// client is closed. It then removes at most 200 grants.
+// client is closed. A release in the background removes at most 200 grants.
 func (l *Limiter) Release(ctx context.Context, n int64) error {
 	const opName = "release permits of limiter"
 	if err := l.validatePermits(opName, n); err != nil {

@@ -183,9 +183,9 @@ func (l *composite) releaseExpired(ctx context.Context) {
 // it returns that name.
 func (l *composite) Name() string { return l.name }
 
-// Unlock releases the latest hold that was acquired through this lock with ctx. If there is none, it
-// releases the hold from whose Context ctx derives. It releases that one hold as [Hold.Unlock] does,
-// even if ctx is already done. Concurrent calls release different holds.
+// Unlock releases the latest hold that was acquired through this lock with ctx. If there is no such
+// hold, it releases the hold from whose Context ctx derives. It releases that one hold as [Hold.Unlock]
+// does, even if ctx is already done. Concurrent calls release different holds.
 //
 // If the members were acquired in another way, individually or through another MultiLock or QuorumLock,
 // Unlock calls the Unlock method of each member.

@@ -26,7 +26,7 @@ func (l *composite) ForceUnlock(ctx context.Context) (bool, error) {
 // MultiLock, one held member is enough. For a QuorumLock, it means that no majority is free.
 //
 // It returns ErrUnavailable if too few members reply, and otherwise the members' errors. For a member that doesn't
-// answer, it uses what the client knows, as [Locker.IsLocked] does.
+// reply, it uses what the client knows, as [Locker.IsLocked] does.
 func (l *composite) IsLocked(ctx context.Context) (bool, error) {
 	enough := len(l.members) - l.need + 1
 	n, isConfirmed, err := l.countMembers(ctx, enough, func(member Locker, ctx context.Context) (int, error) {
@@ -45,8 +45,8 @@ func (l *composite) IsLocked(ctx context.Context) (bool, error) {
 // IsHeld reports whether the caller, identified by ctx, holds all members of a MultiLock or a majority
 // of a QuorumLock.
 //
-// Errors are those of IsLocked, and ErrNoOwner if ctx derives from no hold and has no explicit owner. For a member
-// that doesn't answer, it uses what the client knows, as [Locker.IsHeld] does.
+// Errors are those of IsLocked, and ErrNoOwner if ctx derives from no hold and has no explicit owner. For a member that
+// doesn't reply, it uses what the client knows, as [Locker.IsHeld] does.
 func (l *composite) IsHeld(ctx context.Context) (bool, error) {
 	n, err := l.holdCount(ctx, hold.CallSiteAt(1))
 	return n > 0, err

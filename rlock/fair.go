@@ -18,10 +18,11 @@ import (
 // removed if the call times out or is canceled. TryLock without Wait neither joins nor overtakes the
 // queue: it returns ErrNotAcquired if anyone is waiting.
 //
-// Nobody overtakes a ticket. But a waiter gives up its position a moment before the deadline of its
-// context: the lock would come too late for its work. That moment is a few round trips plus twice the
-// recent hold time, and at most a quarter of the time that the call began with. It is that quarter if
-// the client knows no recent hold. Until its deadline, the waiter still gets a lock that nobody else wants.
+// No waiter overtakes another, with one exception. A waiter gives up its position shortly before the
+// deadline of its context, because it would get the lock too late to do its work. That happens when its
+// remaining time is a few round trips plus twice the recent hold time, but not before the last quarter of
+// the time that it started with. If the client knows no recent hold time, it happens at the start of that
+// quarter. Until its deadline, the waiter still gets the lock if nobody else wants it.
 //
 // A waiter keeps its ticket for as long as it can reach Redis. If its process dies, the ticket is
 // skipped within 15 s, or within the time set by holdfast.WithFairTimeout if that is shorter. The
@@ -29,8 +30,8 @@ import (
 // is skipped too, and rejoins at the end of the queue. A dead Redisson waiter is skipped when its
 // ticket expires.
 //
-// A Lock and a FairLock with the same name exclude each other, but the Lock ignores the queue.
-// Waiters of one kind notice a release by the other kind only by polling (see
+// A Lock and a FairLock with the same name exclude each other, but the Lock ignores the queue. The
+// waiters of each kind of lock notice a release by the other kind only by polling (see
 // holdfast.WithPollFallback).
 //
 // A MultiLock waits for one member at a time, and has no ticket in the queues of the others. It can

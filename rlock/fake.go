@@ -13,8 +13,8 @@ import (
 )
 
 // NewFakeHold returns a Hold without a lock behind it, for tests that mock [Locker]. Its context derives from ctx, and
-// [FromContext] finds the hold in it. It lasts until Unlock, or until lose is called, which ends it with ErrLost.
-// It can't be detached.
+// [FromContext] finds the hold in it. The hold lasts until Unlock or lose is called. lose ends it with ErrLost. It
+// can't be detached.
 func NewFakeHold(ctx context.Context, name string, token int64) (h *Hold, lose func()) {
 	f := &fakeHold{name: strings.Clone(name), token: token}
 	f.ctx, f.cancel = context.WithCancelCause(context.WithValue(cmp.Or(ctx, context.Background()), lease.HolderKey{}, f))

@@ -22,9 +22,9 @@ import (
 // differs: it increments the token at every re-entry, which invalidates the enclosing hold's token.
 // Another kind of lock with the same name excludes a FencedLock, but its holds have no token.
 //
-// The last token is stored in a separate key that never expires, unless the client has holdfast.WithTokenTTL.
-// If Redis loses its data, it loses that key too.
-// Use holdfast.WithClockTokens to be safe from that, or [FencedLock.RaiseToken] to recover.
+// The last token is stored in a separate key that never expires, unless the client has holdfast.WithTokenTTL. If Redis
+// loses its data, it loses that key too. Use holdfast.WithClockTokens so that tokens keep growing after a data loss, or
+// [FencedLock.RaiseToken] to recover.
 //
 // The largest token is 2^52 - 1. Lock and TryLock return ErrInvalid after that token has been issued,
 // or if the token key holds another kind of value.

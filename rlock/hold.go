@@ -13,14 +13,15 @@ import (
 // Hold is one acquisition of a lock. Re-entering the lock returns another Hold, and each must be
 // released separately.
 //
-// A Hold that is dropped without Unlock leaks: the lock stays held and renewed until the client
-// is closed or the process exits. The client logs where a leaked hold was acquired. It can do so
-// after the first renewal (a third of the lease, 10 s by default) and a garbage collection.
+// A Hold that is dropped without Unlock leaks: the lock stays held and renewed until the client is closed
+// or the process exits. The client logs where a leaked hold was acquired. It detects the leak at a
+// garbage collection that follows the first renewal (a third of the lease, 10 s by default).
 //
 // The zero Hold is always held and has no name. A mock of [Locker] may return it; see also [NewFakeHold].
 //
-// A leak is not logged for a hold with a fixed lease, which expires, or of an explicit owner, which
-// can still unlock it. Nor is it for a MultiLock or QuorumLock that is still referenced.
+// No leak is logged for a hold with a fixed lease, which expires by itself, or for a hold of an explicit
+// owner, which can still unlock it. No leak is logged either while the hold's MultiLock or QuorumLock is
+// still referenced.
 type Hold struct{ impl hold.Impl }
 
 // FromContext returns the innermost hold from whose Context ctx derives, and reports whether there
@@ -88,8 +89,8 @@ func (h *Hold) ExpiresAt() time.Time { return h.state().ExpiresAt() }
 func (h *Hold) Unlock(ctx context.Context) error { return h.state().Unlock(ctx) }
 
 // Extend makes the lease last at least d from now, and waits for Redis to confirm it. It never
-// shortens a lease. The next holder doesn't inherit the extension. The holds that enclose a
-// re-entry of an exclusive lock do, because they are the same holder in Redis.
+// shortens a lease. The next holder doesn't inherit the extension. Extending a re-entry of an
+// exclusive lock also extends the holds that enclose it, because they are the same holder in Redis.
 //
 // Errors:
 //   - ErrInvalid if d isn't positive.

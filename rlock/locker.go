@@ -34,7 +34,8 @@ type Locker interface {
 	//   - ErrInvalid for an invalid name or option, or if the key holds another kind of value.
 	//   - ErrReentry if the call would re-enter a lock that is not reentrant.
 	//   - ErrUpgrade if the holder of a read lock requests the write lock.
-	//   - ErrDeadlock if the call is part of a deadlock and the client has holdfast.WithDeadlockBreaking.
+	//   - ErrDeadlock if the call is chosen as the victim of a deadlock; see
+	//     holdfast.WithDeadlockBreaking.
 	//   - ErrNotReplicated, ErrDenied, ErrClosed.
 	Lock(ctx context.Context, opts ...Option) (*Hold, error)
 
@@ -47,8 +48,8 @@ type Locker interface {
 	//     timeout (3 s by default, see holdfast.WithCommandTimeout).
 	TryLock(ctx context.Context, opts ...Option) (*Hold, error)
 
-	// Unlock releases the latest hold that was acquired with ctx, or is nested in such a hold. If
-	// there is none, it releases the innermost hold from whose Context ctx derives. It sends the
+	// Unlock releases the latest hold that was acquired with ctx, or that is nested in such a hold. If
+	// there is no such hold, it releases the innermost hold from whose Context ctx derives. It sends the
 	// release even if ctx is already done.
 	//
 	// Errors:
@@ -67,7 +68,7 @@ type Locker interface {
 	// Errors:
 	//   - ErrInvalid if the key holds another kind of value. The key is left unchanged.
 	//   - ErrUncertain if Redis doesn't reply within the command timeout, or if ctx is done first.
-	//   - ErrDenied, ErrClosed, the context's error.
+	//   - ErrUnavailable, ErrDenied, ErrClosed, the context's error.
 	ForceUnlock(ctx context.Context) (bool, error)
 
 	// IsLocked reports whether the lock is held or reserved (see AtLeast).
@@ -75,8 +76,8 @@ type Locker interface {
 	// Without an answer from Redis, as in an outage or if ctx is done, IsLocked returns an error together with
 	// what the client knows: true if this client has a hold whose lease hasn't ended.
 	//
-	// IsLocked, IsHeld, HoldCount and TTL all query Redis. If the go-redis client is configured to
-	// read from replicas, they query a replica.
+	// IsLocked and TTL always query Redis. IsHeld and HoldCount query it only if the client knows of a hold
+	// for ctx. The queries go to the primary, even if a cluster client is configured to read from replicas.
 	//
 	// Errors: ErrUnavailable, ErrDenied, ErrInvalid, ErrClosed, the context's error.
 	IsLocked(ctx context.Context) (bool, error)
@@ -85,11 +86,12 @@ type Locker interface {
 	//
 	// Without an explicit owner, IsHeld is false for the context that was passed to Lock, because another
 	// goroutine may have locked with the same context. The client logs a warning about such a call, once
-	// for each line. Don't use IsHeld to decide whether to unlock: keep the Hold, and defer its Unlock.
+	// per source line. Don't use IsHeld to decide whether to unlock: keep the Hold, and defer its Unlock.
 	//
-	// An answer from Redis wins. Without one, as in an outage or if ctx is done, IsHeld returns an error
-	// together with what the client knows: true until the lease ends. So a caller that ignores the error
-	// still unlocks. The client learns of a loss from its renewals, not from earlier queries.
+	// If Redis replies, its answer is the result. Without a reply, as in an outage or if ctx is done,
+	// IsHeld returns an error together with what the client knows: true until the lease ends. So a caller
+	// that ignores the error still unlocks. The client learns of a loss from its renewals, not from
+	// earlier queries.
 	//
 	// Errors are those of IsLocked, and ErrNoOwner if ctx derives from no hold and has no explicit owner.
 	IsHeld(ctx context.Context) (bool, error)
@@ -110,8 +112,8 @@ type Locker interface {
 	//   - Those of Lock. In that case fn is not called.
 	//   - The error from fn, joined with the error from Unlock. The result matches ErrLost if the
 	//     hold was lost before fn returned.
-	//   - ErrReleaseFailed, together with the error from Unlock, if fn has succeeded under the lock
-	//     and only the release failed. Don't repeat the work.
+	//   - ErrReleaseFailed, together with the error from Unlock, if fn succeeded under the lock and only
+	//     the release failed. Don't repeat the work.
 	Do(ctx context.Context, fn func(ctx context.Context) error, opts ...Option) error
 }
 

@@ -35,13 +35,14 @@ import (
 // Multi locks with overlapping members therefore can't deadlock. They are not fair: a call that needs
 // many contended locks can be overtaken repeatedly by calls that need only one.
 //
-// Calls with the same members queue for the first one, and are served as its other callers are. When
-// it passes over callers whose deadline is near, it allows a round trip for each further member.
+// Calls with the same members queue for the first member, and are served in turn with that member's
+// other waiters. A waiter whose deadline is near is passed over. For a MultiLock, the deadline counts as
+// earlier by one round trip for each further member.
 //
 // # Holding
 //
-// The lease starts when the last member is acquired. A fixed lease expires for all members as soon as
-// it expires for one. The hold's context is canceled as soon as any member is lost or released.
+// The lease starts when the last member is acquired. A hold with a fixed lease expires as soon as the
+// lease of any member does. The hold's context is canceled as soon as any member is lost or released.
 //
 // The fencing token is 0. For fencing, use FencedLock members and take the tokens from their own holds.
 //
@@ -118,7 +119,7 @@ func sortAndDedupe(members []member) ([]member, error) {
 //     a longer lease.
 //   - ErrInvalid if there are no members or more than 10,000, a member is nil, a name or option is
 //     invalid, or a key holds another kind of value.
-//   - ErrDenied, ErrReentry, ErrClosed.
+//   - ErrNotReplicated, ErrDenied, ErrReentry, ErrUpgrade, ErrDeadlock or ErrClosed from a member.
 //   - Any error from your own implementation of Locker.
 func (l *MultiLock) Lock(ctx context.Context, opts ...Option) (*Hold, error) {
 	return l.acquire(ctx, opts, true)
@@ -136,9 +137,10 @@ func (l *MultiLock) TryLock(ctx context.Context, opts ...Option) (*Hold, error) 
 	return l.acquire(ctx, opts, false)
 }
 
-// Do acquires all members as Lock does, calls fn with the hold's Context, and releases them, even if
-// fn panics. If Lock fails, Do returns its error and doesn't call fn. Otherwise it returns the error
-// from fn, joined with the error from Unlock. That matches ErrReleaseFailed if only the release failed.
+// Do acquires all members as Lock does, calls fn with the hold's Context, and releases them, even if fn
+// panics. If Lock fails, Do returns its error and doesn't call fn. Otherwise it returns the error from
+// fn, joined with the error from Unlock. The result matches ErrReleaseFailed if only the release
+// failed.
 func (l *MultiLock) Do(ctx context.Context, fn func(ctx context.Context) error, opts ...Option) error {
 	return do(ctx, l, fn, opts)
 }

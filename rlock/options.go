@@ -62,13 +62,13 @@ func Lease(d time.Duration) Option { return hold.Lease(d) }
 // A read-write lock stays reserved in the mode in which the client last held it.
 func AtLeast(d time.Duration) Option { return hold.AtLeast(d) }
 
-// AtMost sets a maximum hold time, so that a holder that hangs can't keep the lock forever. Unlike with [Lease],
-// the lease is still renewed, so the lock of a process that dies is free as early as without this option.
+// AtMost sets a maximum hold time, so that a holder that hangs can't keep the lock forever. Unlike with [Lease], the
+// lease is still renewed, so if the process dies, the lock is free within one lease, however long d is.
 //
-// d after the grant, the hold and its re-entries end. Their contexts, and all contexts that derive from them, are
-// canceled with ErrHeldTooLong, which matches ErrLost. One safety margin later (1% of the client's lease, 300 ms by default)
-// the lock is released, whether or not the holder has returned. Nobody gets the lock before then, unless the
-// holder calls Hold.Unlock or the client shuts down, which releases it and returns ErrHeldTooLong.
+// When d has passed since the grant, the hold and its re-entries end. Their contexts, and all contexts that derive from
+// them, are canceled with ErrHeldTooLong, which matches ErrLost. One safety margin later (1% of the lease, 300 ms by
+// default) the lock is released, whether or not the holder has returned. It is released earlier only if the client
+// shuts down, or if the holder calls Hold.Unlock, which then returns ErrHeldTooLong.
 //
 // Other holds are not affected, such as other readers, a hold that this one re-entered, or holds of other locks that
 // were acquired inside it. A minimum hold time (see [AtLeast]) still applies. Extend doesn't move the limit, and

@@ -33,24 +33,24 @@ import (
 // lease has expired. To allow for clock drift, the lease is shortened by a safety margin: 1% of the
 // lease or 10 ms, whichever is more, but no more than a quarter of the lease.
 //
-// A failed attempt releases all members. A call that waits then blocks on one member, the gate, as a
-// caller of that lock does. The gate's queue serves the waiting processes in order. Once the call has
-// the gate, it asks the other members. If the gate doesn't answer, or keeps a holder that has no majority,
-// the call repeats the attempt on all members.
+// A failed attempt releases all members. A call that may wait then blocks on one member, called the gate,
+// like any other waiter for that member. The gate's queue serves the waiting processes in order. Once the
+// call has acquired the gate, it tries the other members. If the gate's server doesn't reply, or if the
+// gate stays held by a holder without a majority, the call repeats the attempt on all members.
 //
 // Callers of one process that wait for the same members form a queue, whether or not they share a
-// QuorumLock. Only one at a time goes to Redis. They are served in order of arrival, except that a
-// caller whose context is about to end is passed over while others wait. A call doesn't queue if it
-// doesn't wait, if it already holds a member, or if a member is a read lock.
+// QuorumLock. Only one caller at a time sends commands to Redis. The callers are served in order of
+// arrival, except that a caller whose context is about to end is passed over while others wait. A call
+// doesn't queue if it doesn't wait, if it already holds a member, or if a member is a read lock.
 //
 // If a member is a MultiLock, a QuorumLock or your own Locker, there is neither a queue nor a gate. Each
 // caller then retries after a random backoff of up to 200 ms, or four round trips if that is longer.
 //
 // In a split vote, several callers each get a minority. They release their members without waiting for a
 // server that is down, and retry. Even a call that doesn't wait retries a split vote, after a random
-// backoff. It does so for at most the command timeout, or half of its AtLeast time if that is shorter.
-// It stops as soon as it sees that one owner has a majority, or that a member is reserved by AtLeast. On
-// a slow network with a server down, that time can pass without a winner, and every caller gets
+// backoff. It does so for at most the command timeout, or half of its AtLeast time if that is shorter. It
+// stops as soon as it sees that one owner has a majority, or that a member is reserved by AtLeast. On a
+// slow network with a server down, the retries can end without a winner, and every caller gets
 // ErrNotAcquired. See docs/quorum.md.
 //
 // Members that reply after the majority are acquired in the background, within their command timeout.
@@ -179,7 +179,8 @@ func (l *QuorumLock) TryLock(ctx context.Context, opts ...Option) (*Hold, error)
 
 // Do acquires the lock as Lock does, calls fn with the hold's Context, and releases the lock, even if
 // fn panics. If Lock fails, Do returns its error and doesn't call fn. Otherwise it returns the error
-// from fn, joined with the error from Unlock. That matches ErrReleaseFailed if only the release failed.
+// from fn, joined with the error from Unlock. The result matches ErrReleaseFailed if only the release
+// failed.
 func (l *QuorumLock) Do(ctx context.Context, fn func(ctx context.Context) error, opts ...Option) error {
 	return do(ctx, l, fn, opts)
 }

@@ -19,7 +19,7 @@ import (
 // sends a steady stream of commands. If several goroutines of a client wait for the same name, only
 // one of them polls.
 //
-// Use one kind of lock for each name. A Lock and a SpinLock with the same name exclude each other, but
+// Use only one kind of lock per name. A Lock and a SpinLock with the same name exclude each other, but
 // a waiting Lock isn't notified when the SpinLock is released. It notices only when the holder's lease
 // would have expired, or at its next poll (see holdfast.WithPollFallback).
 type SpinLock struct{ single }

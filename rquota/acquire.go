@@ -29,17 +29,19 @@ const (
 	codeRetry = 2
 )
 
-// Acquire blocks until all limits have room for a call, and charges it. A limit that costs doesn't name costs 1.
-// The callers of a client are served in order, and clients in turn; a distant client has longer turns.
-// Acquire keeps retrying while Redis is unavailable.
+// Acquire blocks until all limits have room for a call, and charges it. The call costs 1 under each limit that is not
+// named in costs. The callers of one client are served in order, and clients take turns. A client with a longer round
+// trip to Redis gets longer turns. Acquire keeps retrying while Redis is unavailable.
 //
-// Waiting costs nothing: a call is charged when it passes. It fails at once if it, or the waiter that blocks it, isn't
-// due before the deadline of ctx. In the last quarter of its time it is passed over while others wait.
+// Waiting costs nothing: a call is charged only when it may proceed. Acquire fails at once if the limits won't have
+// room before the deadline of ctx, either for this call or for the waiter that blocks it. In the last quarter of its
+// time until the deadline, a call is passed over in favor of other waiters.
 //
 // Errors:
 //   - ErrNotAcquired, together with context.DeadlineExceeded: the call can't be served before the deadline. The
 //     *NotAcquiredError has the time until there is room.
 //   - ErrUnavailable, together with the context's error: Redis did not reply before ctx ended
+//   - ErrNotReplicated: unlike with Allow, the charge is refunded, under the rules of [Grant.Settle]
 //   - the other errors of [Quota.Allow]
 func (q *Quota) Acquire(ctx context.Context, costs ...Amount) (*Grant, error) {
 	if err := q.obj.ValidateOpen(ctx, opAcquire); err != nil {

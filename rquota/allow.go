@@ -12,9 +12,11 @@ import (
 
 // Decision is the result of [Quota.Allow] or [Quota.Usage].
 type Decision struct {
-	// Allowed reports whether the call was charged and may proceed. For Usage, it reports whether one would be.
+	// Allowed reports whether the call was charged and may proceed. For Usage, it reports whether a call that costs 1
+	// would be allowed.
 	Allowed bool
-	// RetryAfter is the time until all limits have room for the call, unless others take it first. It is 0 if Allowed.
+	// RetryAfter is the time until all limits have room for the call, unless other calls use that room first. It is 0 if
+	// Allowed.
 	RetryAfter time.Duration
 	// Limits has the state of each limit after the call, in the order of the quota's arguments.
 	Limits []State
@@ -22,27 +24,32 @@ type Decision struct {
 
 // State is the state of one limit.
 type State struct {
-	// Name, Limit and Period are the arguments of the limit. For a [Day] or [Month], Period is the length of the calendar's current period.
+	// Name, Limit and Period are the arguments of the limit. For a [Day] or [Month], Period is the length of the
+	// calendar's current period.
 	Name   string
 	Limit  int64
 	Period time.Duration
-	// Remaining is how much more fits at once. A pause or a waiter can refuse a call all the same.
+	// Remaining is the largest cost for which the limit has room now. A call can still be refused because the quota is
+	// paused, or because another call is waiting.
 	Remaining int64
-	// Reset is the time until a Rate is full again, or until another limit starts again.
+	// Reset is the time until the bucket of a Rate is full again. For other limits, it is the time until the usage is
+	// reset.
 	Reset time.Duration
-	// Used is how much is used, rounded up. After an extra charge or under a lowered limit it can exceed what fits.
+	// Used is the current usage, rounded up. It can exceed the limit, or the burst of a Rate, after Settle has charged
+	// more or the limit has been lowered.
 	Used int64
 }
 
-// Allow charges a call if all limits have room for it now. A limit that costs doesn't name costs 1. Allow sends one
-// command and never waits for room. A refusal costs nothing, and is not an error. It doesn't overtake a call that
-// waits under the same limits.
+// Allow charges a call if all limits have room for it now. The call costs 1 under each limit that is not named in
+// costs. Allow sends one command and never waits for room. A refusal costs nothing, and is not an error. Allow doesn't
+// overtake a call of Acquire that is waiting under the same limits.
 //
 // Errors:
-//   - ErrInvalid: the name, a limit or a cost is invalid, a cost can never fit, or the key holds something else
+//   - ErrInvalid: the name, a limit or a cost is invalid, a cost exceeds its limit or burst, or the key holds something
+//     else
 //   - ErrUnavailable: Redis did not reply within the command timeout
 //   - ErrUncertain, together with another error: the call may have been charged
-//   - ErrNotReplicated: the call stays charged
+//   - ErrNotReplicated: too few replicas acknowledged the charge, which is not refunded
 //   - ErrDenied, ErrClosed, or the context's error
 func (q *Quota) Allow(ctx context.Context, costs ...Amount) (Decision, error) {
 	if err := q.obj.ValidateOpen(ctx, opAcquire); err != nil {

@@ -11,16 +11,21 @@ const (
 	longestMonth = 32 * 24 * time.Hour
 )
 
-// Day returns a limit of n for each calendar day in loc, which must not be nil. It starts again at local midnight, so a
-// day can have 23 or 25 hours. The other arguments are as for [Rate].
+// Day returns a limit of n for each calendar day in loc, which must not be nil. The usage is reset at local midnight,
+// so a day can have 23 or 25 hours. The other arguments are as for [Rate].
 //
-// Changing loc or [Limit.From] keeps the usage. Its reset comes no earlier than the last Allow has announced: the usage
-// lasts until the period of its first call has ended in both calendars. For example, a customer who is billed from the
-// 1st makes a first call on 10 March. After a change to the 20th the reset stays on 1 April, and the next is on 20 April.
-// After a change to the 5th it moves to 5 April, even if that change is made on 3 April before any further call.
+// Changing the zone or the billing date (see [Limit.From]) doesn't clear the usage, and never moves its reset before
+// the time that the last Allow reported. The usage is reset when the period that contains its first call has ended in
+// both the old and the new calendar.
 //
-// A short period has a whole budget, so a customer who may choose the zone or the billing date can average twice the
-// limit. [State.Reset] shows the time until the reset, and [Quota.Reset] clears the usage at once.
+// For example, a customer is billed from the 1st, and makes the month's first call on 10 March. If the billing date
+// changes to the 20th, the reset stays on 1 April, and the next reset is on 20 April. If the date changes to the 5th,
+// the reset moves to 5 April. That is so even if the change is made on 3 April, as long as there has been no call in
+// April.
+//
+// Such a change can create a short period, which still gets the whole limit. So a customer who may choose the zone or
+// the billing date can use up to twice the limit on average. [State.Reset] shows the time until the reset, and
+// [Quota.Reset] clears the usage at once.
 func Day(name string, n int64, loc *time.Location) Limit {
 	return Limit{name: strings.Clone(name), kind: day, n: n, burst: n, period: longestDay, loc: loc}
 }
@@ -31,9 +36,10 @@ func Month(name string, n int64, loc *time.Location) Limit {
 	return Limit{name: strings.Clone(name), kind: month, n: n, burst: n, period: longestMonth, loc: loc}
 }
 
-// From returns a [Month] whose periods begin on the day of the month and at the time of day that start has in the
-// limit's location, to the second. In a month without that day, a period begins on its last. It isn't valid for other limits.
-// A new start doesn't forget what was used; see [Day].
+// From returns a copy of a [Month] limit whose periods begin at a billing date. Each period begins on the same day of
+// the month and at the same time of day as start, in the limit's location and to the second. In a month without that
+// day, the period begins on the last day of the month. From is valid only for a Month. Changing start doesn't clear the
+// usage; see [Day].
 func (l Limit) From(start time.Time) Limit {
 	if l.kind != month {
 		l.misuse = "only a Month has From"

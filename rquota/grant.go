@@ -42,14 +42,17 @@ type correction struct {
 	mark   // of the charge, when the correction was made
 }
 
-// Settle sets what the call has really cost, and refunds or charges the difference. A limit that costs doesn't name
-// stays as it is. A further Settle corrects the last one, so repeating it is harmless.
+// Settle sets the actual cost of the call, and refunds or charges the difference. The charge to a limit that is not
+// named in costs stays unchanged. Settle can be called again to correct the cost. After a successful Settle, a second
+// call with the same costs does nothing. After ErrUncertain, a second call may charge the difference twice.
 //
-// The refund of a busy [Rate] shrinks by what it has refilled since the call, so settle soon. Other limits
-// get it only in the period that was charged. An extra charge may exceed the limit, and delays later calls.
+// Settle soon after the call. While other calls use the bucket of a [Rate], a refund shrinks by up to the number of
+// tokens added since the call. For example, at 100 tokens per second, a refund of 500 can shrink to 200 after 3 s. A
+// [Window], [Day] or [Month] grants a refund only during the period that was charged. An extra charge may take the
+// usage above the limit, which delays later calls.
 //
-// Settle blocks for one command. It is sent even if ctx has ended, and continues in the background until the client
-// is closed.
+// Settle blocks for one command. The command is sent even if ctx is already done. If no reply arrives in time, it is
+// retried in the background until it succeeds or the client is closed.
 //
 // Errors:
 //   - ErrInvalid: a cost is invalid, the key holds something else, or Acquire didn't return this grant

@@ -39,8 +39,9 @@ type Limit struct {
 	misuse string         // what is wrong with a call of Burst or From
 }
 
-// Rate returns a token bucket that is refilled evenly with n per period, as in golang.org/x/time/rate. It starts full
-// and holds n, unless [Limit.Burst] sets another size. So up to n plus the burst can pass in one period.
+// Rate returns a token bucket that is refilled evenly with n tokens per period, as in golang.org/x/time/rate. The
+// bucket starts full and holds n tokens, unless [Limit.Burst] sets another size. So the calls of one period can cost up
+// to n plus the size of the bucket.
 //
 // name has 1 to 64 letters, digits or any of -_. and is unique within the quota. n is at least 1 and below 10^15, and
 // period is between a millisecond and ten years. Otherwise every call on the quota returns ErrInvalid.
@@ -48,14 +49,15 @@ func Rate(name string, n int64, period time.Duration) Limit {
 	return Limit{name: strings.Clone(name), kind: bucket, n: n, burst: n, period: period}
 }
 
-// Window returns a limit of n in each fixed window of the length period. Windows count from the Unix epoch: those of
-// 24 hours begin at midnight UTC, and those of a week on Thursday; see also [Day] and [Month]. The arguments are as for [Rate].
+// Window returns a limit of n in each fixed window of the length period. Windows are aligned to the Unix epoch: a
+// window of 24 hours begins at midnight UTC, and a window of a week begins on Thursday; see also [Day] and [Month]. The
+// arguments are as for [Rate].
 func Window(name string, n int64, period time.Duration) Limit {
 	return Limit{name: strings.Clone(name), kind: window, n: n, burst: n, period: period}
 }
 
-// Burst returns a [Rate] whose bucket holds n, which is the most that can pass at once. n is at least 1. It isn't
-// valid for other limits.
+// Burst returns a copy of a [Rate] limit whose bucket holds n tokens, which is the largest cost that it admits at once.
+// n must be at least 1. Burst is valid only for a Rate.
 func (l Limit) Burst(n int64) Limit {
 	if l.burst = n; l.kind != bucket {
 		l.misuse = "a Window, Day or Month has no burst; use Rate"
@@ -63,7 +65,7 @@ func (l Limit) Burst(n int64) Limit {
 	return l
 }
 
-// String describes the limit. Limits that mean the same have the same text, in every process.
+// String describes the limit. Equivalent limits have the same text, in every process.
 func (l Limit) String() string {
 	switch {
 	case l.kind == bucket:

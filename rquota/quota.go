@@ -44,9 +44,9 @@ const (
 	badValueText = "a string that is not a quota"
 )
 
-// Quota is a name and its limits. Client.Quota returns one. It keeps no state and is cheap to create, so a request
-// can make its own. All quotas with the same name, in any process, share their usage. Its methods are safe for
-// concurrent use.
+// Quota is a name and its limits. Create one with Client.Quota. It keeps no state and is cheap to create, so you can
+// create a Quota for each request. All quotas with the same name, in any process, share their usage. Its methods are
+// safe for concurrent use.
 type Quota struct {
 	obj    *object.Object
 	limits []Limit
@@ -64,13 +64,16 @@ func New(s *core.Services, name string, limits ...Limit) *Quota {
 // Name returns the name of the quota.
 func (q *Quota) Name() string { return q.obj.Name() }
 
-// Pause lets no call pass for d, in any process. Use it when an outside API replies with 429 and Retry-After. It
-// never shortens an earlier pause, and only validates the quota if d isn't positive.
-// It blocks for one command. Calls that were already charged still pass, for up to 10 ms and three round trips.
+// Pause makes the quota admit no calls for d, in any process. Use it when an external API replies with 429 and
+// Retry-After. Pause never shortens an earlier pause. If d is zero or negative, Pause validates the quota's name and
+// limits, and sends nothing. Otherwise it blocks for one command.
+//
+// Acquire charges a call slightly ahead of time. So calls that were already charged can still proceed, for up to 10 ms
+// plus three round trips after the pause begins.
 //
 // Errors:
 //   - ErrUncertain, together with another error: no reply arrived, and the pause may have begun
-//   - ErrInvalid: d is less than a microsecond or more than ten years, or as for [Quota.Allow]
+//   - ErrInvalid: d is positive but less than a microsecond, or is more than ten years, or as for [Quota.Allow]
 //   - ErrUnavailable, ErrDenied, ErrClosed, or the context's error
 func (q *Quota) Pause(ctx context.Context, d time.Duration) error {
 	if err := q.obj.ValidateOpen(ctx, opPause); err != nil || d <= 0 {
@@ -83,8 +86,9 @@ func (q *Quota) Pause(ctx context.Context, d time.Duration) error {
 	return err
 }
 
-// Reset forgets the usage of all limits, also of those that q doesn't have, and ends a pause. Waiters are then served, and
-// earlier grants get no refund. It blocks for one command, which takes effect at most once.
+// Reset clears all usage stored under the quota's name, including the usage of limits that q doesn't have, and ends a
+// pause. Waiters are then served, and earlier grants get no refund. It blocks for one command, which takes effect at
+// most once.
 //
 // Errors:
 //   - ErrUncertain, together with another error: no reply arrived, and the quota may have been reset

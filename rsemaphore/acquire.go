@@ -30,7 +30,7 @@ import (
 // Errors:
 //   - the context's error, together with the last error from Redis
 //   - ErrInvalid: the name or an option is invalid, or the key holds another kind of value
-//   - ErrDenied, ErrClosed
+//   - ErrNotReplicated, ErrDenied, ErrClosed
 //
 // Redisson: acquire(long, TimeUnit). In Redisson, a permit without a lease never expires.
 func (e *Expirable) Acquire(ctx context.Context, opts ...Option) (*Permit, error) {
@@ -60,9 +60,9 @@ func (e *Expirable) TryAcquire(ctx context.Context, opts ...Option) (*Permit, er
 
 // Do acquires a permit, calls fn with [Permit.Context], and releases the permit, even if fn panics.
 //
-// If [Expirable.Acquire] fails, Do returns its error without calling fn. Otherwise it returns fn's error
-// joined with the error of the release, which is ErrLost if the permit was lost before fn returned.
-// If fn has succeeded and only the release failed, that matches ErrReleaseFailed. If fn is nil, Do returns ErrInvalid.
+// If [Expirable.Acquire] fails, Do returns its error without calling fn. Otherwise it returns fn's error joined with
+// the error of the release, which is ErrLost if the permit was lost before fn returned. If fn succeeded and only the
+// release failed, the error matches ErrReleaseFailed. If fn is nil, Do returns ErrInvalid.
 func (e *Expirable) Do(ctx context.Context, fn func(ctx context.Context) error, opts ...Option) error {
 	if fn == nil {
 		return errs.Invalid("run with a permit of %s: the function is nil: pass the work to do", errs.Quote(e.Name()))

@@ -116,10 +116,11 @@ func (s counter) Expire(ctx context.Context, d time.Duration) (bool, error) {
 
 // Delete removes the semaphore and reports whether it existed. The acquired permits of an Expirable are
 // removed with it, and their holders find out at the next renewal. Waiters keep waiting until the number
-// of permits is set again, unless they have a limit.
+// of permits is set again, unless they use WithLimit or WithDefault.
 //
 // Delete a semaphore only when it is not in use. Permits of a plain Semaphore that are released
-// afterwards, including those of a canceled Acquire, are added to the new number.
+// afterwards, including those of a canceled Acquire, are added to the free permits of a semaphore that
+// is set up again.
 //
 // It returns the errors of TrySetPermits.
 func (s counter) Delete(ctx context.Context) (bool, error) {

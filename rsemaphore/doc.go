@@ -9,36 +9,37 @@
 //
 // # The number of permits
 //
-// With [Expirable.WithLimit] the number is an argument. A new one applies to the next acquire, and an idle name has no
-// key in Redis, so there can be a name per customer.
+// With [Expirable.WithLimit], the number of permits is an argument of each acquire. A new limit applies to the next
+// acquire. An idle semaphore has no key in Redis, so you can have a semaphore per customer.
 //
-// TrySetPermits and WithDefault store the number instead, as Java clients need it. That key never expires by itself,
-// and keeps its value when the number in the code changes.
+// TrySetPermits and WithDefault store the number in Redis instead, which Java clients require. Its key never expires by
+// itself, and keeps its value when the number in the code changes.
 //
 // # Order of waiters
 //
-// The callers of one client form a queue, and one command asks for all of them that can be served. Redis grants
-// whole requests in order, and skips those that do not fit. A caller therefore never overtakes an earlier one that
-// wants the same number of permits, not even with a TryAcquire that does not wait. But a caller that waits for five
-// permits does not block callers that want one, and they can starve it. Callers that use WithDefault have a
-// separate queue, and so have those of each limit.
+// The callers of one client form a queue, and one command requests permits for all callers that can be served. Redis
+// grants whole requests in order, and skips those that do not fit. A caller therefore never overtakes an earlier caller
+// that wants the same number of permits, not even with a TryAcquire that does not wait. But a caller that waits for
+// five permits does not block callers that want a single permit, and those callers can starve it. There is a separate
+// queue for the callers that use WithDefault, and for each limit of WithLimit.
 //
-// Waiting clients form a queue in Redis, with one ticket for each. A release notifies only the first clients whose
-// requests fit, and other waiters leave them those permits for 50 ms plus two round trips. So the cost of a grant
-// does not grow with the number of clients. A client that is served goes to the back. For 20 round trips after that
-// (10 to 200 ms), it passes the permits that it releases to its own waiters.
+// Waiting clients form a queue in Redis, with one ticket per client. A release notifies only the first clients whose
+// requests fit. Other waiters leave the released permits to those clients for 50 ms plus two round trips. So the cost
+// of a grant does not grow with the number of clients. A client that is served goes to the back of the queue. For 20
+// round trips after that (10 to 200 ms), it passes the permits that it releases to its own waiters.
 //
-// The order between clients is not strict. Redisson takes whatever is free, and so does a TryAcquire that does not wait,
-// unless callers of its client do. A client loses its place when its last waiter leaves. Clients with different limits wait in different queues, whose
-// first clients race. If the ACL denies the queue, all clients race for each release.
+// The order between clients is not strict. Redisson takes whatever is free. So does a TryAcquire without Wait, unless
+// other callers of its client are waiting. A client loses its place when its last waiter leaves. Clients with different
+// limits wait in different queues, and the first clients of those queues race for free permits. If the ACL denies
+// access to the queue, all clients race for each release.
 //
 // # Overload
 //
-// In a long queue the first caller has almost no time left, so its work would fail. A caller whose context is about
-// to end is therefore passed over, and gets only permits that no other waiter wants. For a Semaphore that is the
-// last quarter of the time that it came with. An Expirable measures how long permits are held, and uses a round trip
-// plus twice that time if it is shorter. Callers without a deadline, and those limited only by [Wait], keep
-// their place.
+// In a long queue the first caller has almost no time left, so its work would fail. A caller whose context is about to
+// end is therefore passed over, and gets only permits that no other waiter wants. For a Semaphore, that happens in the
+// last quarter of the time that the caller's context had left when the call began. An Expirable measures how long
+// permits are held. It passes a caller over only when less than a round trip plus twice the average hold time remains,
+// and never before that last quarter. Callers without a deadline keep their place, even if they use [Wait].
 //
 // Permits that are granted for a caller that has left go to another waiter. Under overload a permit is idle for one
 // to two round trips between holders, and the queue drains as soon as there are enough permits again.
@@ -53,10 +54,9 @@
 //
 // # When Redis loses its data
 //
-// A limit is not affected, but a stored number of permits is lost too.
-// Acquire then blocks, and the first Release of a plain
-// semaphore recreates the key with only the permits that it returns. [Semaphore.WithDefault] and
-// [Expirable.WithDefault] return semaphores that restore their own number.
+// The limit of [Expirable.WithLimit] is not affected, because it isn't stored. A stored number of permits is lost.
+// Acquire then blocks, and the first Release of a plain semaphore recreates the key with only the permits that it
+// returns. [Semaphore.WithDefault] and [Expirable.WithDefault] return semaphores that restore their own number.
 //
 // # Retries
 //

@@ -41,10 +41,11 @@ var (
 // it at that moment. Leases follow the server's clock. Java clients use their own clocks, so all clocks
 // must agree if they share the semaphore.
 //
-// Give the number of permits with [Expirable.WithLimit]. For a name that Java clients share, store it in Redis with
-// [Expirable.WithDefault] or TrySetPermits. Without any of these, Acquire blocks.
-// The number can be up to 2^53 - 1, although Java clients read only 32 bits. The package documentation
-// describes the order in which waiters are served.
+// Set the number of permits with [Expirable.WithLimit]. If Java clients share the semaphore, store the number in Redis
+// with [Expirable.WithDefault] or TrySetPermits. Without any of these, Acquire blocks.
+//
+// The number can be up to 2^53 - 1, although Java clients read only 32 bits. The package documentation describes the
+// order in which waiters are served.
 type Expirable struct {
 	counter
 	registry *registry

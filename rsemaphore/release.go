@@ -15,9 +15,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/task"
 )
 
-// Release releases the permits with the given IDs, all or none. They may have been acquired by any
-// client. Those that this client holds end and are no longer renewed. Release sends its commands even
-// if ctx is already done.
+// Release releases the permits with the given IDs, all or none. They may have been acquired by any client. Permits that
+// this client holds end, and are no longer renewed. Release sends its commands even if ctx is already done.
 //
 // Errors:
 //   - ErrNotHeld: a permit is unknown or has expired, and none was released. If an ID is malformed, the

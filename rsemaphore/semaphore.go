@@ -25,7 +25,8 @@ func Wait(d time.Duration) Option { return hold.Wait(d) }
 // Lease gives a permit of an [Expirable] a fixed lease that is never renewed, whereas holdfast.WithLease sets the
 // lease that a client keeps renewing. The permit expires after d even if its holder is still working.
 //
-// d is rounded up to whole milliseconds and capped at a century. If d is not positive, the call returns ErrInvalid.
+// d is rounded up to whole milliseconds and capped at a century. If d is less than a millisecond, the call returns
+// ErrInvalid.
 func Lease(d time.Duration) Option { return hold.Lease(d) }
 
 var semaphoreScript = numbered.NewScript("semaphore",
@@ -43,7 +44,7 @@ const (
 // Its methods are safe for concurrent use.
 //
 // Permits have no holder: any caller may release a permit that another acquired, and the permits of a
-// process that is killed are lost. Use [Expirable] to get them back automatically.
+// process that is killed are lost. Use [Expirable] to recover such permits automatically.
 //
 // A semaphore has no permits until its number is set, so Acquire blocks (but see [Semaphore.WithDefault]).
 // The number can be up to 2^53 - 1, although Java clients read only 32 bits. The package documentation
@@ -77,12 +78,12 @@ func (s *Semaphore) TrySetPermitsFor(ctx context.Context, n int64, ttl time.Dura
 // Acquire acquires n permits atomically. It blocks until they are free or ctx is done, and keeps
 // retrying while Redis is unavailable. When ctx is done, it returns immediately.
 //
-// After an error the caller holds no permits. Any that Redis may have granted are released in the background.
+// After an error the caller holds no permits. Permits that Redis may have granted are released in the background.
 //
 // Errors:
 //   - the context's error, together with the last error from Redis
 //   - ErrInvalid: n is below 1, the name is invalid, or the key holds another kind of value
-//   - ErrDenied, ErrClosed
+//   - ErrNotReplicated, ErrDenied, ErrClosed
 //
 // Redisson: acquire(int), which treats 0 as a no-op.
 func (s *Semaphore) Acquire(ctx context.Context, n int64) error {
@@ -95,7 +96,8 @@ func (s *Semaphore) Acquire(ctx context.Context, n int64) error {
 //   - ErrNotAcquired: too few permits were free. The *NotAcquiredError has the numbers wanted and
 //     free, or Unset if the number of permits was never set.
 //   - ErrUnavailable: Redis did not reply within Wait or, without Wait, within the command timeout
-//   - ErrInvalid: opts contains Lease, which only [Expirable] supports
+//   - ErrInvalid: opts contains an option other than Wait. Only [Expirable] supports Lease and
+//     holdfast.AtMost.
 //
 // Redisson: tryAcquire.
 func (s *Semaphore) TryAcquire(ctx context.Context, n int64, opts ...Option) error {

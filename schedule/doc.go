@@ -12,7 +12,7 @@
 //	a scheduler that must run in one process, like asynq's holdfast.Client.Election, with Run
 //	anything else that calls a function                    [Once]
 //
-// The rest of this comment is about the ways other than [Run], which only keep a job from running twice.
+// The rest of this comment is about the alternatives to [Run]. They only keep a job from running twice.
 //
 // With locks, the processes share the work: any of them may get each run. If one dies, only the job
 // that it was running is blocked until its lease expires (30 s by default, see holdfast.WithLease).
@@ -21,9 +21,9 @@
 // To run gocron only in the leader, start and stop it in the function passed to Run, as in the election
 // example. The next leader then waits for running jobs to finish, up to gocron.WithStopTimeout.
 //
-// An election also implements gocron.Elector. Call Run to make the process a candidate, with a function that
-// blocks until its context is canceled. If the function returns earlier, the term ends and no job runs.
-// With an Elector, a job may still be running when the next leader starts its own.
+// An election also implements gocron.Elector. Call Run to make the process a candidate, with a function that blocks
+// until its context is canceled. If the function returns earlier, the term ends and no job runs. With an Elector, a job
+// may still be running when the next leader starts its own run.
 //
 // # Clock skew
 //
@@ -32,13 +32,14 @@
 // of the job. Set that time with [AtLeast] if your clock skew exceeds 6 s, or if a job runs more often than
 // every 10 s.
 //
-// gocron's DurationJob and robfig's @every count from the start of each process, so the processes run the
-// job at different times. Use a cron expression, or give all the same start time with gocron.WithStartAt.
+// gocron's DurationJob and robfig's @every count from the start of each process, so the processes run the job at
+// different times. Use a cron expression, or give all processes the same start time with gocron.WithStartAt.
 //
 // # Time zones
 //
-// gocron and robfig/cron use the machine's zone by default. Machines in different zones then each run the job. When the clocks
-// change, a local time that is skipped doesn't run, and one that is repeated runs twice. Start the expression with CRON_TZ=UTC.
+// gocron and robfig/cron use the machine's zone by default. Machines in different zones then each run the job. When the
+// clocks change, a job at a skipped local time doesn't run, and a job at a repeated local time runs twice. Start the
+// expression with CRON_TZ=UTC.
 //
 // # Queued jobs
 //

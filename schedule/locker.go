@@ -21,7 +21,7 @@ const prefix = "gocron:"
 // gocron.WithName. Give its expression a time zone; see the package comment.
 //
 // Don't combine it with gocron.LimitModeWait unless [AtLeast] exceeds the longest wait in the queue. gocron takes the
-// lock only when it dequeues a job, which then runs a second time. Use gocron.LimitModeReschedule.
+// lock only when it dequeues a job, so a job that has waited longer runs a second time. Use gocron.LimitModeReschedule.
 //
 // gocron can't notify a running job that its lock was lost. The loss is logged when the job ends.
 // If the job must stop instead, use [Once].

@@ -9,19 +9,21 @@ import (
 	"github.com/holdfast-go/holdfast"
 )
 
-// Once returns a function that runs job while holding the named lock. If another process is running
-// the job or ran it recently (see [AtLeast]), the function returns nil without waiting or running job.
-// Pass it to gocron.NewTask, or call it directly. A job that uses Once doesn't need [NewLocker] too.
-// A run that fails or is missed isn't made up for, and the scheduler's time zone is a trap; see the package comment and [Run].
+// Once returns a function that runs job while holding the named lock. If another process is running the job or ran it
+// recently (see [AtLeast]), the function returns nil without waiting or running job. Pass it to gocron.NewTask, or call
+// it directly. A job that uses Once doesn't need [NewLocker] too.
 //
-// The job's context is canceled with the caller's, and also when the lock is lost. In that case
-// context.Cause is holdfast.ErrLost, and the job must stop because another process may run it.
+// Once doesn't retry a run that fails, or catch up on a run that is missed; [Run] does. Give the scheduler the same
+// time zone in all processes; see the package comment.
+//
+// The job's context is canceled when the caller's context is, and also when the lock is lost. After a loss,
+// context.Cause matches holdfast.ErrLost, and the job must stop because another process may run it.
 //
 // If job ran, the function returns its error, joined with:
 //   - holdfast.ErrLost if the lock was lost while job ran.
 //   - holdfast.ErrUncertain if Redis didn't reply to the release.
-//   - holdfast.ErrReleaseFailed too, if job has succeeded under the lock. If job returns the ErrReleaseFailed of a
-//     nested call, the result doesn't match ErrReleaseFailed.
+//   - holdfast.ErrReleaseFailed in addition, if job succeeded and the lock wasn't lost, but the release failed. If job
+//     returns the ErrReleaseFailed of a nested call, the result doesn't match ErrReleaseFailed.
 //
 // If job could not run, the function returns:
 //   - holdfast.ErrUnavailable if Redis didn't reply within the command timeout (3 s by default,
@@ -29,7 +31,7 @@ import (
 //   - holdfast.ErrInvalid if it is called inside [Run] or a Lock with the same name. Call job directly there.
 //   - Any other error of rlock.Locker.TryLock.
 //
-// Errors are also logged, except for the job's own and the caller's cancellation.
+// Errors are also logged, except for the job's own error and a cancellation by the caller.
 func Once(client *holdfast.Client, name string, job func(ctx context.Context) error, opts ...Option) func(ctx context.Context) error {
 	name = strings.Clone(name)
 	r := newRunner(client, opts)

@@ -27,13 +27,14 @@ func AtLeast(d time.Duration) Option {
 	return func(r *runner) { r.atLeast, r.notForRun = d, "AtLeast" }
 }
 
-// AtMost releases a job's lock if the job still runs after d, so that a job that hangs doesn't block all later
-// runs. The context that [Run] or [Once] passes to the job is canceled first, with the cause holdfast.ErrHeldTooLong. A job
-// without that context isn't told, and may overlap with the next run. By default, or with 0, there is no limit.
+// AtMost releases a job's lock if the job still runs after d, so that a job that hangs doesn't block all later runs.
+// The context that [Run] or [Once] passes to the job is canceled first, with the cause holdfast.ErrHeldTooLong. A job
+// under [NewLocker] or [JobWrapper] has no such context, so it isn't notified and may overlap with the next run. By
+// default, or with 0, there is no limit.
 func AtMost(d time.Duration) Option { return func(r *runner) { r.atMost = d } }
 
-// StartWithin makes [Run] skip a run or a retry that would start more than d after its due time, and log that.
-// By default, or with 0, there is no limit. It applies only to Run.
+// StartWithin makes [Run] skip a run or a retry that would start more than d after its due time, and log an error. By
+// default, or with 0, there is no limit. It applies only to Run.
 func StartWithin(d time.Duration) Option { return func(r *runner) { r.startWithin = d } }
 
 // RunAnyway runs the job without a lock if Redis is unavailable, rejects the command, or fails to
@@ -41,6 +42,7 @@ func StartWithin(d time.Duration) Option { return func(r *runner) { r.startWithi
 func RunAnyway() Option { return func(r *runner) { r.runAnyway, r.notForRun = true, "RunAnyway" } }
 
 // LogTo sets the logger. It reports jobs that failed under [Run], were skipped or ran without a lock,
-// and locks that were lost while a job ran. By default, or if log is nil, Run uses the logger of
-// holdfast.WithLogger if the client has one. Everything else uses slog.Default().
+// and locks that were lost while a job ran. By default, or if log is nil, Run uses the client's
+// logger (see holdfast.WithLogger), or slog.Default() if the client has no logger. [Once],
+// [NewLocker] and [JobWrapper] use slog.Default() in either case.
 func LogTo(log *slog.Logger) Option { return func(r *runner) { r.log = log } }

@@ -11,15 +11,16 @@ import (
 )
 
 // Run runs job at the times of a cron expression, in one of the processes that call it with the same name. It blocks
-// until ctx is canceled, and then returns its error. A run that fails, is interrupted or is missed is made up for; [holdfast.Client.RunJob] has
-// the rules and the errors.
+// until ctx is canceled, and then returns the context's error. Run retries a run that fails or is interrupted, and
+// catches up on the latest run that was missed. See [holdfast.Client.RunJob] for the rules and the errors.
 //
-// If its context is canceled before the work is done, job must return an error: nil counts as success.
-// A run is repeated if its process dies after the work and before that is recorded. due is the same in every run for
-// one due time, so store it with the work, and do nothing if it is already there.
+// If its context is canceled before the work is done, job must return an error: nil counts as success. A run is
+// repeated if its process dies after the work is done but before the success is recorded. due is the same in every run
+// for one due time. To make the job idempotent, store due together with the work, and skip the work if that value is
+// already stored.
 //
-// While Java or another scheduler still runs the job under the same lock, use [Once]. Run doesn't know of their runs,
-// and would repeat each.
+// While Java or another scheduler still runs the job under the same lock, use [Once]. Run doesn't know about the other
+// scheduler's runs, so the job would run twice for each due time.
 //
 // The expression has five fields, or six with seconds first, or is a descriptor such as @daily:
 //
@@ -29,15 +30,17 @@ import (
 //	0 3 L * *                         the last day of the month
 //	0 3 * * MON#1                     the first Monday; FRIL is the last Friday
 //
-// Sunday is 0 or 7. If both the day and the weekday are restricted, either is enough. For a form that cron, Spring, Quartz
-// or AWS is known to read differently, Run logs a warning when it starts. docs/expressions.md has the syntax.
+// Sunday is 0 or 7. If both the day of the month and the weekday are restricted, the job is due when either matches.
+// For a form that cron, Spring, Quartz or AWS is known to read differently, Run logs a warning when it starts.
+// docs/expressions.md has the syntax.
 //
-// A local time that a change of clocks skips is due right after the change, and a repeated local time is due once.
-// A job that is due in every hour follows the clock: it misses a skipped hour and runs again in a repeated hour.
-// A job that is due more than twice in the repeated hour also runs again.
+// When daylight saving time skips the local time of a job, the job is due right after the change. When a local time is
+// repeated, the job is due only once. There are two exceptions. A job that is due in every hour follows the clock: it
+// misses a skipped hour and runs again in a repeated hour. A job that is due more than twice in the repeated hour also
+// runs again.
 //
-// [AtMost], [StartWithin] and [LogTo] apply. Any other option, a bad expression or zone, and an expression that is never
-// due are holdfast.ErrInvalid.
+// [AtMost], [StartWithin] and [LogTo] apply. Run returns holdfast.ErrInvalid for any other option, an invalid
+// expression or zone, or an expression that is never due.
 func Run(ctx context.Context, client *holdfast.Client, name, expression string,
 	job func(ctx context.Context, due time.Time) error, opts ...Option,
 ) error {

@@ -11,13 +11,13 @@
 //
 // # Unresponsive servers
 //
-// Each server has a few slots for batches in flight. A batch that gets no reply in time, as on a dead connection,
-// gives up its slot, and its leases are retried. Each server of a cluster has its own slots, so an unresponsive one
+// Each server has a few slots for batches in flight. A batch that gets no reply in time, as on a dead connection, gives
+// up its slot, and its leases are retried. Each server of a cluster has its own slots, so an unresponsive server
 // doesn't delay the others.
 //
 // Expiry doesn't depend on any of this. When a deadline is near, the watchdog sets a timer for that lease, and it
-// expires leases only from such timers. At least once a second it also checks whether the wall clock has jumped ahead,
-// as it does after the machine was suspended. If so, it resets the timers.
+// expires leases only from such timers. At least once per second it also checks whether the wall clock has jumped
+// ahead, as it does after the machine was suspended. If so, it resets the timers.
 //
 // # Ownership of state
 //

@@ -103,8 +103,8 @@ func (w *Watchdog) keepLocked(l *Lease) {
 	}
 }
 
-// Stop stops tracking l. No renewal of l starts afterwards, and the reply to one in flight is ignored. Such a renewal
-// is harmless as long as its script changes the key only while the holder's field exists.
+// Stop stops tracking l. No renewal of l starts afterwards, and the reply to a renewal in flight is ignored. Such a
+// renewal is harmless as long as its script changes the key only while the holder's field exists.
 func (w *Watchdog) Stop(l *Lease) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
