@@ -253,7 +253,6 @@ func TestSlowRemovalOfTheReportDoesNotDelayClose(t *testing.T) {
 			require.NoError(s, s.must(c.Lock("y").Lock(s.ctx)).Unlock(s.ctx))
 		}
 		s.Servers[0].Stall(10 * time.Second)
-		defer time.Sleep(11 * time.Second) // the server must finish its commands before it is closed
 		ctx, cancel := context.WithTimeout(s.ctx, 10*time.Millisecond)
 		defer cancel()
 		_, err := c.Lock("y").Lock(ctx) // Close first waits for this command

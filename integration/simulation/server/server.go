@@ -25,8 +25,9 @@ import (
 // Server runs one command after the other, a script as one of them. Its time is the
 // bubble's, or is off by some.
 type Server struct {
-	mini     *miniredis.Miniredis
-	messages atomic.Int64 // see Messages
+	mini       *miniredis.Miniredis
+	dispatcher *mini.Server // of mini, which forgets it at Close while commands may still run
+	messages   atomic.Int64 // see Messages
 
 	busy    sync.Mutex                // one command at a time
 	current atomic.Pointer[mini.Peer] // whose command runs
@@ -51,7 +52,8 @@ func New() (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.mini.Server().SetPreHook(s.hook)
+	s.dispatcher = s.mini.Server()
+	s.dispatcher.SetPreHook(s.hook)
 	return s, first.Close()
 }
 
@@ -60,7 +62,7 @@ func (s *Server) Close() { s.mini.Close() }
 
 // Serve takes the server's end of a connection.
 func (s *Server) Serve(c net.Conn) {
-	s.mini.Server().ServeConn(countingConn{&bookingConn{Conn: c, server: s}, &s.messages})
+	s.dispatcher.ServeConn(countingConn{&bookingConn{Conn: c, server: s}, &s.messages})
 }
 
 // Messages returns the number of pub/sub messages that the server has sent: one for each subscriber of each PUBLISH.
@@ -92,7 +94,7 @@ func (s *Server) hook(c *mini.Peer, cmd string, args ...string) bool {
 	defer s.busy.Unlock()
 	s.setClock()
 	s.ageKeysLocked()
-	call := func(args []string) (any, error) { return s.inner.run(s.mini.Server(), args) }
+	call := func(args []string) (any, error) { return s.inner.run(s.dispatcher, args) }
 	if s.replica != nil {
 		call = s.replica.recordLocked(c, call)
 	}
@@ -112,7 +114,7 @@ func (s *Server) hook(c *mini.Peer, cmd string, args ...string) bool {
 		c.WriteOK()
 	default:
 		s.current.Store(c)
-		s.mini.Server().Dispatch(c, append([]string{cmd}, args...))
+		s.dispatcher.Dispatch(c, append([]string{cmd}, args...))
 		s.current.Store(nil)
 	}
 	if s.after != nil {
@@ -171,7 +173,7 @@ func (s *Server) List(key string) []string {
 
 // Run executes a command that comes on a connection of its own, which is gone already.
 func (s *Server) Run(args []string) {
-	s.mini.Server().Dispatch(mini.NewPeer(bufio.NewWriter(io.Discard)), args)
+	s.dispatcher.Dispatch(mini.NewPeer(bufio.NewWriter(io.Discard)), args)
 }
 
 // MoveClock moves the server's clock. Keys end at a moment on that clock.
