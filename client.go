@@ -322,8 +322,8 @@ func (c *Client) Resume(ctx context.Context, handle string, opts ...rlock.Option
 //
 // Work that is still running is no longer protected. Its hold's context is canceled with the cause [ErrReleased], and
 // its Unlock returns [ErrNotHeld]. The functions of an election, a group, a [Job], [Ensure] and [Client.Idempotent] are
-// an exception: their contexts are canceled with the cause ErrClosed, but they keep their locks, and Shutdown waits up
-// to the command timeout for them to return. See [relection.Election.Run].
+// an exception: their contexts are canceled with the cause ErrClosed, but the locks that they run under stay held, and
+// Shutdown waits up to the command timeout for them to return. See [relection.Election.Run].
 //
 // Shutdown blocks in two stages: first for the releases, then for requests that are still in flight. Each stage waits
 // at most the command timeout, even if ctx allows more. (With more than 1,000 names or requests, the timeout restarts
@@ -350,9 +350,9 @@ func (c *Client) Shutdown(ctx context.Context) error {
 // Waiters get [ErrClosed], and the contexts of holds are canceled with that cause. If the client was created by
 // [Open], Close also closes its go-redis client. Further calls do nothing.
 //
-// Close spends up to a second on the queues in Redis: it removes the client's waiters, and makes sure that the locks
-// and permits that it has just released reach a live waiter. The permits of a plain semaphore leak if their acquisition
-// or release is still in flight after that.
+// Close spends up to a second on the queues in Redis: it removes the client's waiters, and tries to pass the locks and
+// permits that it has just released to a live waiter. The permits of a plain semaphore leak if their acquisition or
+// release is still in flight after that.
 //
 // Close blocks until the client's goroutines have exited, for at most 2.1 s in all. If no sentinel is reachable, it can
 // take as long as the dial timeout instead. Goroutines outlive Close in two cases:

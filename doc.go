@@ -36,10 +36,11 @@
 //
 // The context of a call may be used after the call has returned:
 //
-//   - The context of a hold or a permit derives from it, and is used until the release.
-//   - The functions of [Ensure] keep running with its values after their caller has given up.
-//   - A canceled call may leave a command in flight, which is undone in the background. Both pass the context's values
-//     to go-redis hooks and to observers.
+//   - The context of a hold or a permit derives from the call's context, and is used until the release.
+//   - The functions of [Ensure] keep running with the context's values after their caller has given up.
+//     [Client.Idempotent] uses those values while it retries storing a result.
+//   - A canceled call may leave a command in flight, which is undone in the background. The command and its undo pass
+//     the context's values to go-redis hooks and to observers.
 //
 // So never pass a context that is reused for other requests, such as a *gin.Context or a fiber.Ctx. Pass
 // c.Request.Context() with gin, c.Context() with fiber 3, and c.UserContext() with fiber 2.

@@ -92,7 +92,8 @@ type (
 //
 // Each Acquired is followed by exactly one Released or HoldLost, at the latest during Close. Each member of a MultiLock
 // and each expirable permit has its own events. Plain semaphores, rate limiters and quotas are an exception, because
-// their permits have no holder. No Released event needs to follow, and a Released event of theirs has a Held of zero.
+// their permits have no holder. Their Acquired events may never be followed by a Released event. If a Released event
+// does follow, its Held is zero.
 //
 // For OpenTelemetry, use module holdfastotel, which builds on [WithInstrumentation]. An event's Context is
 // context.Background for background events such as renewals, and for calls without a context such as Hold.Detach.

@@ -23,8 +23,8 @@ import (
 // is localhost. On a cluster, a database other than 0 needs Valkey 9; other servers reject every call.
 //
 // The scheme may be in upper case, and may have valkey in place of redis. White space, quotes and a byte order mark
-// around the URL are ignored. No other part of the URL is ignored: what Open doesn't support is an error.
-// Percent-encode special characters of the password, as [net/url.UserPassword] does.
+// around the URL are ignored. Any other part of the URL that Open doesn't support is an error. Percent-encode
+// special characters of the password, as [net/url.UserPassword] does.
 //
 // Every form accepts the URL parameters of go-redis, such as read_timeout and pool_size. dial_timeout defaults to
 // the command timeout (see [WithCommandTimeout]). read_timeout defaults to half of that (at least 500 ms), which

@@ -178,9 +178,9 @@ func WithReplicas(n int, timeout time.Duration) Option {
 }
 
 // WithClockTokens makes the fencing tokens of fenced locks and elections keep growing when Redis
-// loses data, without FencedLock.RaiseToken. Each token is the larger of the previous one plus one
-// and the server's time in microseconds. By default tokens count from 1, and repeat after a restart
-// or failover that loses the counter.
+// loses data, without FencedLock.RaiseToken. Each token is the larger of the previous token plus
+// one and the server's time in microseconds. By default tokens count from 1, and repeat after a
+// restart or failover that loses the counter.
 //
 // Two conditions apply:
 //

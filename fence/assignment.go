@@ -2,7 +2,7 @@ package fence
 
 import "strings"
 
-// Assignment is a column and its new value. [Set] and [Expr] create one.
+// Assignment is a column and its new value. Create an Assignment with [Set] or [Expr].
 type Assignment struct {
 	column     string
 	value      any

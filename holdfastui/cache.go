@@ -9,10 +9,10 @@ import (
 	"golang.org/x/sync/singleflight"
 )
 
-// restFactor is how many times its own duration a search is reused.
+// restFactor is how long the result of a search is reused, as a multiple of the time that the search took.
 const restFactor = 9
 
-// cache shares the results of searches among all browsers, and so keeps open pages from loading Redis.
+// cache shares the results of searches among all browsers, and so limits the load that open pages put on Redis.
 type cache[T any] struct {
 	running singleflight.Group
 
@@ -25,7 +25,7 @@ type cached[T any] struct {
 	validUntil time.Time
 }
 
-// get returns the recent result for key, or else blocks until search has returned one.
+// get returns the recent result for key, or else blocks until search has returned a new result.
 func (c *cache[T]) get(key string, search func() T) T {
 	result, _, _ := c.running.Do(key, func() (any, error) { // a T has its own errors
 		if value, ok := c.load(key); ok {

@@ -11,12 +11,13 @@ import (
 	"github.com/holdfast-go/holdfast/internal/report"
 )
 
-// abbreviation matches a long name as reports have it. Its group is the beginning of the name.
+// abbreviation matches a long name in the abbreviated form of the reports. Its capture group is the beginning of the
+// name.
 var abbreviation = regexp.MustCompile(`(?s)^(.*)…[0-9a-f]{16}$`)
 
 var errNotFound = errors.New("not found")
 
-// abbreviate returns a name as reports have it.
+// abbreviate returns a name in the form in which reports store it.
 func abbreviate(name string) string { return string(report.Shorten(name)) }
 
 // linkName returns how a link refers to a name. Proxies refuse very long URLs.

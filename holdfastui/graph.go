@@ -133,7 +133,7 @@ func (f figure) layOut() figure {
 	return f
 }
 
-// Arrows returns an arrow from each node to the next. In a cycle, the last one leads back along the right side.
+// Arrows returns an arrow from each node to the next. In a cycle, the last arrow leads back along the right side.
 func (f figure) Arrows() (arrows []arrow) {
 	const x, right = 40, nodeWidth + 1
 	last := f.Nodes[len(f.Nodes)-1]

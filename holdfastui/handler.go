@@ -32,17 +32,18 @@ var pages = template.Must(template.New("").Funcs(template.FuncMap{
 const policy = "default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'; img-src data:; " +
 	"form-action 'self'; base-uri 'none'; frame-ancestors 'self'"
 
-// Handler returns the page for the names of client, with its prefix or name mapper. It shows deadlocks, stuck names and
-// failing or overdue jobs first, then what most calls wait for, and then a table of all names, each with its own page. It
-// updates itself, and only reads.
+// Handler returns a handler that serves a page about the locks and other primitives under the client's prefix or name
+// mapper. The page shows deadlocks, stuck locks and failing or overdue jobs first. Then come the primitives that most
+// calls are waiting for, and a table of all names, each of which links to its own page. The page updates itself, and
+// never changes anything in Redis.
 //
 // The handler has no login. It shows lock names, labels, file names, the server's address and the prefixes of other
 // clients. Mount it behind your own authentication, at any path: its links change only the query.
 //
-// While a browser shows the page, the handler reads the reports every two seconds and scans for locks. A scan stops after
-// 3 s or 20,000 names, and the page then says so. It is shared by all browsers, and repeated so rarely that it takes a tenth
-// of the time at most. Up to 20 names that the reports suggest a problem with are read separately.
-// If Redis is unavailable, the page says so with status 503, and keeps trying.
+// While a browser shows the page, the handler reads the reports every two seconds and scans for locks. A scan stops
+// after 3 s or 20,000 names, and the page then says so. All browsers share the result of a scan, which is reused for
+// nine times as long as the scan took. The handler also inspects up to 20 names for which the reports or the last scan
+// suggest a problem. If Redis is unavailable, the page says so with status 503, and keeps retrying.
 func Handler(client *holdfast.Client) http.Handler {
 	return &handler{client: client, location: sync.OnceValue(client.Location), maxScanTime: maxScanTime, maxNames: maxNames}
 }

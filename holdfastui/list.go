@@ -17,7 +17,7 @@ const (
 	pageSize = 100
 	// maxSuspects is how many names one request inspects in addition to the scan.
 	maxSuspects = 20
-	// staleAfter is the age from which a scan may lack a problem, or show one that has ended.
+	// staleAfter is the age from which a scan may miss a new problem, or show a problem that has ended.
 	staleAfter = 2 * time.Second
 )
 

@@ -74,7 +74,8 @@ func (s *summary) waiters(key string) string {
 	return processes(calls)
 }
 
-// holders is like waiters for those who keep them waiting. It returns "" if none is reported.
+// holders is like waiters, but for the processes that block the waiters for key. It returns "" if no holder is
+// reported.
 func (s *summary) holders(key string) string {
 	var calls []inspect.Call
 	for _, w := range s.byKey[key] {
@@ -107,7 +108,7 @@ func (q queue) IsProbable() bool {
 	return slices.ContainsFunc(q.Behind, func(b inspect.Bottleneck) bool { return b.Inferred })
 }
 
-// HasHolders reports whether the name is of a kind that is held.
+// HasHolders reports whether the name is of a kind that has holders.
 func (q queue) HasHolders() bool { return hasHolders(q.Kind) }
 
 func hasHolders(kind string) bool { return kind != "limiter" && kind != "quota" && kind != "latch" }

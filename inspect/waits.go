@@ -68,8 +68,8 @@ type LongHold struct {
 	// Owner is the holder ID, or the ID of a permit.
 	Owner string
 
-	// Youngest is the age of the client's newest hold of the name, including holds that are too young to be reported. It
-	// is valid only if HasYoungest is set: some versions of holdfast don't report it.
+	// Youngest is the age of the newest of these holds. The client's holds of the same name that are too young to be
+	// reported count too. Youngest is valid only if HasYoungest is set: some versions of holdfast don't report it.
 	Youngest    time.Duration
 	HasYoungest bool
 }

@@ -53,7 +53,7 @@ func (v *view) Poll(ctx context.Context) (states []Info, ttl time.Duration, err 
 	return states, watchEvery - sched.Rounding - time.Since(v.began)%watchEvery, err
 }
 
-// Channels includes that of the first waiter of a fair lock, where its releases are published.
+// Channels includes the channel of a fair lock's first waiter, because the lock's releases are published there.
 func (v *view) Channels() []string {
 	key := v.obj.RedisKey()
 	if len(v.shown.Queue) == 0 {

@@ -10,10 +10,10 @@
 //	                                                   ▼
 //	                                       UNSUBSCRIBE, removed
 //
-// One SUBSCRIBE or UNSUBSCRIBE is in flight at a time. It carries all channels that were added since the previous
-// command, in commands of up to 3,000, so a thousand waiters that arrive at once need only a few commands. A channel
-// stays subscribed for 100 ms after its last waiter, so a lock that passes from waiter to waiter doesn't subscribe each
-// time.
+// One SUBSCRIBE or UNSUBSCRIBE is in flight at a time. The next SUBSCRIBE carries all channels that were added
+// meanwhile, and is split into commands of up to 3,000 channels. So a thousand waiters that arrive at once need only a
+// few commands. A channel stays subscribed for 100 ms after its last waiter, so a lock that passes from waiter to
+// waiter doesn't subscribe each time.
 //
 // # Guarantees
 //

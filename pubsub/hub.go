@@ -50,8 +50,8 @@ type Hub struct {
 
 // New returns a hub that uses rdb. It connects at the first subscription.
 //
-// sharded reports whether to use SSUBSCRIBE on the node of each channel's slot. The hub retries it after an error.
-// If sharded is nil, the hub uses SUBSCRIBE.
+// sharded reports whether to use SSUBSCRIBE on the node of each channel's slot. If sharded returns an error, the
+// hub calls it again. If sharded is nil, the hub uses SUBSCRIBE.
 //
 // The hub runs its goroutines with tasks, and stops when the context of tasks is canceled. A nil log disables logging.
 func New(rdb redis.UniversalClient, sharded func(context.Context) (bool, error), tasks Tasks, log *slog.Logger) *Hub {

@@ -20,7 +20,7 @@ const changesLabel = "leader"
 // changesKey returns the key of the list of recent changes. The channel that announces them has the same name.
 func (e *Election) changesKey() string { return keys.Private(e.lock.Object().RedisKey(), changesLabel) }
 
-// Leader describes the leader of an election. The zero value means that there is none.
+// Leader describes the leader of an election. The zero value means that there is no leader.
 type Leader struct {
 	// Label is the human-readable name of the leader's client (see holdfast.WithLabel), and Client is its full ID
 	// (see holdfast.Client.ID).
@@ -35,7 +35,7 @@ type Leader struct {
 //
 // Errors:
 //
-//   - ErrNoLeader if there is none.
+//   - ErrNoLeader if there is no leader.
 //   - ErrInvalid if the name is invalid or its key holds other data.
 //   - ErrUnavailable if Redis doesn't reply within the command timeout.
 //   - ErrDenied, ErrClosed, or the context's error.

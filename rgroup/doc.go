@@ -17,10 +17,10 @@
 // # Assignment
 //
 // Redis stores the members, the shards that each of them lists, and one plan that assigns each shard to a member. When
-// the members or their lists change, Redis asks one member to compute the next plan from the previous one, and accepts
-// it only if the members are still the same. If that member proposes no plan within a second, Redis asks another
-// member. Members follow only the stored plan, so a member that has given up a shard reclaims it only if a later plan
-// says so.
+// the members or their lists change, Redis asks one member to compute the next plan from the previous plan, and
+// accepts the new plan only if the members are still the same. If that member proposes no plan within a second, Redis
+// asks another member. Members follow only the stored plan, so a member that has given up a shard reclaims it only if
+// a later plan says so.
 //
 // A new plan moves as few shards as possible while making the numbers of shards per member differ by at most one.
 // Members may list different shards, as during a deploy. Every listed shard is then assigned, but only to a member that

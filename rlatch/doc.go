@@ -14,7 +14,7 @@
 // CountDown does nothing.
 //
 // After the count reaches zero or the latch is deleted, setting it again starts a new round. All waiters
-// of the old round return, however soon the new one starts. There is one exception. Redisson does not
+// of the old round return, however soon the new round starts. There is one exception. Redisson does not
 // record the end of a round. If a Java client counts down to zero and the latch is set again before a
 // waiter has checked the latch, that waiter also waits for the new round.
 //

@@ -36,14 +36,14 @@
 // that lock with the same context exclude each other.
 //
 // A call that uses the context of an enclosing hold waits for the nested hold to end. That is a
-// deadlock if the call runs inside the nested hold. The client logs a warning after such a call
-// has waited for one second, at most once an hour for each name.
+// deadlock if the call runs inside the nested hold. The client logs a warning after such a call has
+// waited for one second, at most once per hour for each name.
 //
 // The warning and the call's error name the line that acquired the latest hold. A call with a
 // context from before the first hold deadlocks too, and gets the same warning.
 //
-// To take another lock inside a hold, pass it [Hold.Context] as well. The inner hold's context is
-// then canceled if either lock is lost.
+// To take another lock inside a hold, pass [Hold.Context] to that call as well. The inner hold's
+// context is then canceled if either lock is lost.
 //
 // Code that relies on thread-based ownership can set an explicit owner with holdfast.WithOwner.
 //

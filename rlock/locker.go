@@ -84,9 +84,10 @@ type Locker interface {
 
 	// IsHeld reports whether ctx derives from a hold of the lock, or has an explicit owner that holds it.
 	//
-	// Without an explicit owner, IsHeld is false for the context that was passed to Lock, because another
-	// goroutine may have locked with the same context. The client logs a warning about such a call, once
-	// per source line. Don't use IsHeld to decide whether to unlock: keep the Hold, and defer its Unlock.
+	// Without an explicit owner, IsHeld is false for the context that was passed to Lock, unless that
+	// call was a re-entry. The reason is that another goroutine may have locked with the same context.
+	// The client logs a warning, once for each pair of source lines that call Lock and IsHeld. Don't use
+	// IsHeld to decide whether to unlock: keep the Hold, and defer its Unlock.
 	//
 	// If Redis replies, its answer is the result. Without a reply, as in an outage or if ctx is done,
 	// IsHeld returns an error together with what the client knows: true until the lease ends. So a caller

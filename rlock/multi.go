@@ -27,8 +27,8 @@ import (
 // # Acquiring
 //
 // The members are acquired one at a time, sorted by name. Each costs two commands, an acquire and a
-// release. Each is acquired with the context of the previous one, so the hold's context re-enters all
-// of them.
+// release. Each member is acquired with the context of the previous member's hold, so the hold's
+// context re-enters all of them.
 //
 // A call never blocks on one member while it holds others. If a member stays busy for more than a few
 // round trips, the call releases the others, waits for the busy member, and then tries the others again.

@@ -66,13 +66,14 @@ func AtLeast(d time.Duration) Option { return hold.AtLeast(d) }
 // lease is still renewed, so if the process dies, the lock is free within one lease, however long d is.
 //
 // When d has passed since the grant, the hold and its re-entries end. Their contexts, and all contexts that derive from
-// them, are canceled with ErrHeldTooLong, which matches ErrLost. One safety margin later (1% of the lease, 300 ms by
-// default) the lock is released, whether or not the holder has returned. It is released earlier only if the client
-// shuts down, or if the holder calls Hold.Unlock, which then returns ErrHeldTooLong.
+// them, are canceled with ErrHeldTooLong, which matches ErrLost. One safety margin later (1% of the client's lease or
+// of a shorter fixed lease, 300 ms by default) the lock is released, whether or not the holder has returned. It is
+// released earlier only if the client shuts down, or if the holder calls Hold.Unlock, which then returns
+// ErrHeldTooLong.
 //
-// Other holds are not affected, such as other readers, a hold that this one re-entered, or holds of other locks that
-// were acquired inside it. A minimum hold time (see [AtLeast]) still applies. Extend doesn't move the limit, and
-// Detach returns ErrInvalid. For a MultiLock or QuorumLock, d starts when the whole lock is acquired.
+// Other holds are not affected, such as other readers, a hold that this hold re-entered, or holds of other locks
+// that were acquired inside it. A minimum hold time (see [AtLeast]) still applies. Extend doesn't move the limit,
+// and Detach returns ErrInvalid. For a MultiLock or QuorumLock, d starts when the whole lock is acquired.
 //
 // A holder that ignores its context continues without the lock. Use a fencing token if its writes could do harm.
 //

@@ -7,7 +7,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/errs"
 )
 
-// Amount is what a call costs under one limit. [Cost] returns one.
+// Amount is what a call costs under one limit. Create an Amount with [Cost].
 type Amount struct {
 	limit string
 	n     int64

@@ -19,7 +19,7 @@ import (
 // An acquire, Release, Drain or AddPermits that finds the key missing sets it to n first, even after Delete
 // or Expire. Until then Available returns n and Exists returns false. An existing key keeps its value, and
 // ReleaseIfExists never creates the key. An acquire that finds more than n permits free logs a warning, at
-// most once a minute. A stored number below n causes no warning, because it looks the same as permits in
+// most once per minute. A stored number below n causes no warning, because it looks the same as permits in
 // use.
 //
 // n is also a ceiling for releases through the returned semaphore: a permit that would raise the number of
@@ -46,7 +46,7 @@ func (s *Semaphore) WithDefault(n int64) *Semaphore {
 // An acquire, release, Extend or AddPermits that finds the key missing first sets it to n minus the number
 // of unexpired permits in use, even after Delete or Expire. Until then Available and Permits report as if
 // that had happened, and Exists returns false. An existing key keeps its value: an acquire that finds a
-// total other than n logs a warning, at most once a minute.
+// total other than n logs a warning, at most once per minute.
 //
 // n is also a ceiling for the returned semaphore and the permits acquired through it: while free and
 // acquired permits add up to more than n, a permit that is released or expires is discarded. A permit that

@@ -54,9 +54,9 @@
 //
 // # When Redis is down
 //
-// Without Redis, a process can't tell whether another one is running the job. By default it skips the job
-// and logs an error. With [RunAnyway], every process runs the job. An outage is never mistaken for a job
-// that is running elsewhere, which is skipped silently.
+// Without Redis, a process can't tell whether another process is running the job. By default it skips the
+// job and logs an error. With [RunAnyway], every process runs the job. An outage is never mistaken for a
+// job that is running elsewhere, which is skipped silently.
 //
 // go-redis also logs each failed connection to stderr. To redirect that, call
 // redis.SetLogger(holdfast.RedisLogger(log)).

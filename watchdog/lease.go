@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/lease"
 )
 
-// Lease records until when a key can be assumed to be held. To use one, set its fields, call [Lease.Extend] and
-// pass it to [Watchdog.Keep].
+// Lease records until when a key can be assumed to be held. To use a Lease, set its fields, call [Lease.Extend]
+// and pass it to [Watchdog.Keep].
 //
 // The deadline counts as passed as soon as either the monotonic clock or the wall clock reaches it, because the
 // monotonic clock stops while a machine is suspended.
@@ -73,8 +73,8 @@ func (l *Lease) Extend(sentAt time.Time, d time.Duration) bool {
 	return true
 }
 
-// Shorten moves the deadline back to that of a lease of duration d that was requested at sentAt, but never forward. Call
-// it before the key's expiry is reduced, and then [Watchdog.Reschedule].
+// Shorten moves the deadline back to the deadline of a lease of duration d that was requested at sentAt, but never
+// forward. Call it before the key's expiry is reduced, and then [Watchdog.Reschedule].
 func (l *Lease) Shorten(sentAt time.Time, d time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -10,8 +10,8 @@ import (
 	"github.com/alecthomas/kong"
 )
 
-// completionScripts has one script per shell. Each only calls the command with completeVerb, so none lists commands
-// or flags.
+// completionScripts has one script per shell. Each script only calls the command with completeVerb, so no script
+// lists commands or flags.
 //
 //go:embed completion.bash completion.zsh completion.fish
 var completionScripts embed.FS
@@ -131,7 +131,7 @@ func (c *cursor) flag(word string) *kong.Flag {
 	return nil
 }
 
-// candidates returns the words that are valid at the cursor, given the start of one.
+// candidates returns the words that are valid at the cursor, given the start of the word.
 func (c *cursor) candidates(current string) []candidate {
 	var all []candidate
 	name, _, hasValue := strings.Cut(current, "=")

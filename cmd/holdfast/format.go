@@ -35,7 +35,7 @@ func yesNo(b bool) string {
 	return "no"
 }
 
-// formatTTL formats a time to live. A negative one means no expiry.
+// formatTTL formats a time to live. A negative duration means no expiry.
 func formatTTL(d time.Duration, exists bool) string {
 	switch {
 	case !exists:
@@ -55,7 +55,7 @@ func formatAge(d time.Duration) string {
 	return d.Round(100 * time.Millisecond).String()
 }
 
-// formatUntil formats the time from now until t. It returns zero for the zero time.
+// formatUntil formats the time from now until t. If t is the zero time, it returns the argument zero.
 func formatUntil(t, now time.Time, zero string) string {
 	if t.IsZero() {
 		return zero
@@ -63,7 +63,7 @@ func formatUntil(t, now time.Time, zero string) string {
 	return t.Sub(now).Round(100 * time.Millisecond).String()
 }
 
-// formatDue formats a due time and its distance from now. It returns zero for the zero time.
+// formatDue formats a due time and its distance from now. If t is the zero time, it returns the argument zero.
 func formatDue(t, now time.Time, zero string) string {
 	switch at := t.UTC().Format(time.RFC3339); {
 	case t.IsZero():

@@ -63,7 +63,8 @@ func (c *inspectCmd) Run(p *program) error {
 	})
 }
 
-// isAbsent reports whether a name has no key, holder or job. It may then be from the log of a service with a prefix.
+// isAbsent reports whether a name has no key, holder or job. The user may then have copied the name from the log of a
+// service that uses a prefix.
 func isAbsent(i holdfast.Info) bool { return i.Type == "none" && !i.Held() && i.Job == nil }
 
 // writeInfo writes the full state of a primitive as tables.
@@ -137,7 +138,7 @@ func writeInfo(w io.Writer, i holdfast.Info) error {
 		queue.flushSection(), waiting.flushSection(), permits.flushSection())
 }
 
-// reportedHold returns the columns that the report of a holder or a permit has, or dashes.
+// reportedHold returns the label, age and source line of a holder or a permit, or dashes if it isn't reported.
 func reportedHold(i holdfast.Info, owner string) (label, age, where string) {
 	if h, ok := i.HoldOf(owner); ok {
 		return escape(h.Label()), formatAge(h.Age), escape(h.Where)

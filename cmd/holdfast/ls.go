@@ -107,8 +107,8 @@ func (c *lsCmd) Run(p *program) error {
 	})
 }
 
-// explainReports warns if the flags ask for reports, and those may be missing. err is why they couldn't be read.
-// A wrong prefix may also be why nothing was found.
+// explainReports warns if the flags need reports that may be missing. err is why the reports couldn't be read. A
+// wrong prefix may also be why nothing was found.
 func (c *lsCmd) explainReports(p *program, s *session, err error, foundNothing bool) {
 	needsReports := c.Stuck || c.Longer > 0 || c.Sort == "age"
 	switch {
@@ -153,7 +153,7 @@ func (c *lsCmd) lacksAge(i holdfast.Info) bool {
 	return mayBeStuck && mayBeOld && !c.selects(i)
 }
 
-// explainUnknownAges says what it means for the list that n names lack an age.
+// explainUnknownAges says that n names lack an age, and how that affects the list.
 func (c *lsCmd) explainUnknownAges(n int) string {
 	which, effect := "held", "left out (see --held)"
 	if c.Stuck {
@@ -189,7 +189,7 @@ func (c *lsCmd) write(p *program, shown []holdfast.Info) error {
 }
 
 // explainEmpty explains why nothing was listed. matched is the number of names that matched the pattern, and
-// undecided the number of those that lack an age.
+// undecided is the number of matched names that lack an age.
 func (c *lsCmd) explainEmpty(p *program, s *session, matched, undecided int) string {
 	switch {
 	case undecided > 0 && c.Stuck:

@@ -7,14 +7,14 @@ import (
 	"time"
 )
 
-// withoutPrefix returns a name from the command line as the client takes it. A full key works with --prefix too.
+// withoutPrefix removes the prefix from a name on the command line, so that a full key also works with --prefix.
 func (p *program) withoutPrefix(name string) string { return strings.TrimPrefix(name, p.prefix) }
 
 // prefixSearchTime limits the scan of suggestPrefix.
 const prefixSearchTime = 2 * time.Second
 
 // suggestPrefix warns if clients report under other prefixes, and either no prefix was given or nobody reports under
-// it. Otherwise the output would suggest that all is well.
+// the given prefix. Otherwise the output would suggest that all is well.
 func (p *program) suggestPrefix(s *session) {
 	ctx, cancel := context.WithTimeout(s.ctx, prefixSearchTime)
 	defer cancel()

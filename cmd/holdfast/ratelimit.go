@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast-go/holdfast/holdfasthttp"
 )
 
-// lookUp returns the state of a name. With isKey it returns the counts of that key of the rate limit middleware instead,
-// of which there is at least one. It never prints the key, which may be a secret.
+// lookUp returns the state of a name. If isKey is set, name is a key of the rate limit middleware, and lookUp returns
+// the key's counts, or an error if it has no count. It never prints the key, which may be a secret.
 func (p *program) lookUp(s *session, name string, isKey bool) ([]holdfast.Info, error) {
 	if !isKey {
 		info, err := s.client.Inspect(s.ctx, p.withoutPrefix(name))
@@ -24,7 +24,8 @@ func (p *program) lookUp(s *session, name string, isKey bool) ([]holdfast.Info, 
 	return found, err
 }
 
-// findRateLimits scans for the counts of a key under every policy and prefix. Their names end with its digest.
+// findRateLimits scans for the counts of a key under every policy and prefix. The names of the counts end with the
+// key's digest.
 func findRateLimits(ctx context.Context, c *holdfast.Client, key string) (found []holdfast.Info, err error) {
 	name := holdfasthttp.RateLimitConfig{}.QuotaName(key)
 	for info, err := range c.Locks(ctx, "*ratelimit:*"+name[strings.LastIndexByte(name, ':'):]) {
@@ -50,7 +51,8 @@ func requireOnePrefix(found []holdfast.Info) error {
 	return nil
 }
 
-// suggestKey says so if an absent name is a key of the rate limit middleware. A search that fails has nothing to add.
+// suggestKey suggests --key if an absent name is a key of the rate limit middleware. It prints nothing if the search
+// fails.
 func (p *program) suggestKey(s *session, name string) {
 	ctx, cancel := context.WithTimeout(s.ctx, prefixSearchTime)
 	defer cancel()

@@ -227,8 +227,8 @@ func (c *runCmd) supervise(p *program, cmd *exec.Cmd, hold *holdfast.Hold, signa
 // exit code, because the command ran unprotected for a while.
 func release(p *program, client *holdfast.Client, hold *holdfast.Hold, runErr error) error {
 	err := hold.Unlock(context.Background())
-	// Shutdown waits for a release that runs in the background: one that was rejected, as during a password
-	// rotation, or the one after --at-most.
+	// Shutdown waits for a release that runs in the background. That happens after --at-most, and after
+	// Redis has rejected a release, as during a password rotation.
 	if errors.Is(err, holdfast.ErrDenied) && client.Shutdown(context.Background()) == nil {
 		err = nil
 	} else if errors.Is(err, holdfast.ErrHeldTooLong) {

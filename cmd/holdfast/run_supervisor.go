@@ -100,8 +100,8 @@ func (s *supervisor) stop(cause error) {
 	}
 }
 
-// onExit starts the grace period of the remaining processes, unless the command has exited normally.
-// Those that got a terminating signal get no second one, which many programs take as an order to skip their cleanup.
+// onExit starts the grace period of the remaining processes, unless the command has exited normally. Processes that
+// got a terminating signal aren't signaled again, because many programs skip their cleanup on a second signal.
 func (s *supervisor) onExit() {
 	interrupted := s.run.terminal.withdraw()
 	killedBy := s.run.killedBy()

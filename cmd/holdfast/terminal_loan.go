@@ -25,9 +25,10 @@ const (
 // terminalLoan lets a command in its own process group use the controlling terminal, as for a password prompt.
 //
 // Only the terminal's foreground group may read from it or change its settings. The kernel stops any other
-// group that tries, with SIGTTIN or SIGTTOU. The foreground goes to the command's group when that happens
-// to it, and back to ours when it happens to ours, which may contain a pager. A command that never uses
-// the terminal never gets it. This process doesn't stop, because it has to renew the lock.
+// group that tries, with SIGTTIN or SIGTTOU. When the kernel stops the command's group in that way, that
+// group gets the foreground. Our group, which may contain a pager, gets the foreground back when it is
+// stopped in turn. A command that never uses the terminal never gets it. This process doesn't stop,
+// because it has to renew the lock.
 //
 // A nil *terminalLoan does nothing.
 type terminalLoan struct {
@@ -41,8 +42,8 @@ type terminalLoan struct {
 	quit, done chan struct{}
 }
 
-// offerTerminal lends the controlling terminal to a process group on demand. It returns nil if there is none.
-// It calls warn at most once.
+// offerTerminal lends the controlling terminal to a process group on demand. It returns nil if there is no
+// controlling terminal. It calls warn at most once.
 func offerTerminal(group int, warn func(string)) *terminalLoan {
 	tty, err := unix.Open("/dev/tty", unix.O_RDONLY|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
 	if err != nil {
@@ -149,8 +150,9 @@ func (l *terminalLoan) setForeground(group int) error {
 	return unix.IoctlSetPointerInt(l.tty, unix.TIOCSPGRP, group)
 }
 
-// withdraw stops lending and removes the witness from the command's group, which keeps the foreground if it has it.
-// It reports whether the group has received HUP, INT or QUIT. The terminal sends those only to the foreground.
+// withdraw stops lending and removes the witness from the command's group, which stays in the foreground if it is
+// there. It reports whether the group has received HUP, INT or QUIT. The terminal sends those only to the
+// foreground.
 func (l *terminalLoan) withdraw() (interrupted bool) {
 	if l == nil {
 		return false

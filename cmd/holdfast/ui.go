@@ -59,7 +59,7 @@ func (c *uiCmd) Run(p *program) error {
 	return endedByCtrlC(err)
 }
 
-// endedByCtrlC returns nil if err is SIGINT, for a command that runs until then.
+// endedByCtrlC returns nil if err is SIGINT, which is the normal end of a command that runs until Ctrl-C.
 func endedByCtrlC(err error) error {
 	if sig, ok := errors.AsType[interrupted](err); ok && sig.Signal == syscall.SIGINT {
 		return nil
