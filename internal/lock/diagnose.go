@@ -69,15 +69,15 @@ func (e *entry) deadlockHintLocked(scope *owner.Scope) string {
 // overlookedKey identifies the warning about one pair of lines, whatever the lock's name.
 type overlookedKey struct{ taken, asked hold.CallSite }
 
-// warnOverlookedHold logs that IsHeld is false for the context that a live hold was acquired with. That is the literal
-// port of Java's finally block, which then never unlocks. IsHeld can't be true, because a sibling goroutine with the
-// same context may have acquired the hold.
+// warnOverlookedHold logs that IsHeld is false for a context that a live hold may have been acquired with. That is the
+// literal port of Java's finally block, which then never unlocks. IsHeld can't be true, because a sibling goroutine
+// with the same context may have acquired the hold.
 func (l *Lock) warnOverlookedHold(scope *owner.Scope, asked hold.CallSite) {
 	g := l.acquiredWith(scope)
 	if g == nil || l.table.overlooked.swap(overlookedKey{g.callSite, asked}, true) {
 		return
 	}
-	l.svc.Log.Warn("holdfast: IsHeld is false for the context that acquired the hold, so the lock may leak: "+
+	l.svc.Log.Warn("holdfast: IsHeld is false for a context that may have acquired the hold, so the lock may leak: "+
 		"keep the hold, defer its Unlock, and pass on its Context()", "name", l.Name(), "taken", g.callSite, "asked", asked)
 }
 
@@ -91,10 +91,14 @@ func (l *Lock) acquiredWith(scope *owner.Scope) *grant {
 		return g
 	}
 	// Nothing is within a scope without holds, and a quorum gives its members an owner of its own.
-	if g := e.grants.last(); g != nil && g.isReleasable(l.kind.Mode) && scope.Owner == nil && slices.Equal(g.scope.Holds, scope.Holds) {
-		return g
+	g := e.grants.last()
+	if g == nil || !g.isReleasable(l.kind.Mode) || scope.Owner != nil {
+		return nil
 	}
-	return nil
+	if hasUsersOwner := g.scope.Owner != nil && !g.scope.Owner.IsInternal(); hasUsersOwner || !slices.Equal(g.scope.Holds, scope.Holds) {
+		return nil
+	}
+	return g
 }
 
 // leakCheck logs a hold that is garbage collected without Unlock. Such a hold is renewed until the client is

@@ -195,6 +195,10 @@ func TestIsHeldDoesNotWarnAboutTheHoldOfAnotherRequest(t *testing.T) {
 		take(s, take(s, s.Ctx, p[0].Lock("first")).Context(), l)
 		require.False(s, must(l.IsHeld(take(s, s.Ctx, p[0].Lock("second")).Context())))
 		require.False(s, must(l.IsHeld(holdfast.WithOwner(s.Ctx))))
+		owned := k.lock(p, "owned")
+		take(s, holdfast.WithOwner(s.Ctx), owned)
+		_, err := owned.IsHeld(s.Ctx)
+		require.ErrorIs(s, err, holdfast.ErrNoOwner)
 		require.Empty(s, log.aboutIsHeld())
 	})
 }
