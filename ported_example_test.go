@@ -53,10 +53,11 @@ func ExampleWithOwner_goroutine() {
 		balance -= 30
 		return nil
 	})
-	fmt.Println(err, <-done, balance)
+	err = errors.Join(err, <-done)
+	fmt.Println(err, balance)
 	// Output:
 	// the goroutine must wait: true
-	// <nil> <nil> 75
+	// <nil> 75
 }
 
 // A serverless function is frozen when its handler returns, so its client can't release anything in the background.
@@ -65,9 +66,9 @@ func ExampleWait_serverless() {
 	client := exampleClient(holdfast.WithLease(10 * time.Second))
 	defer client.Close()
 
+	const reserve = 5 * time.Second // for the work and the release
 	handler := func(ctx context.Context) error {
-		const reserve = 5 * time.Second // for the work and the release
-		deadline, _ := ctx.Deadline()   // the platform sets it
+		deadline, _ := ctx.Deadline() // the platform sets it
 		return client.Lock("example:invoice").Do(ctx, func(context.Context) error {
 			fmt.Println("billed")
 			return nil
@@ -76,7 +77,17 @@ func ExampleWait_serverless() {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 	defer cancel()
 	fmt.Println(handler(ctx))
+
+	// While another invocation holds the lock, the handler gives up with time to spare.
+	fmt.Println(client.Lock("example:invoice").Do(ctx, func(context.Context) error {
+		short, cancel := context.WithTimeout(ctx, reserve+10*time.Millisecond)
+		defer cancel()
+		fmt.Println("gave up:", handler(short) != nil, "deadline:", short.Err())
+		return nil
+	}))
 	// Output:
 	// billed
+	// <nil>
+	// gave up: true deadline: <nil>
 	// <nil>
 }

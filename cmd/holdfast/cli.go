@@ -33,7 +33,7 @@ type grammar struct {
 	Waits    waitsCmd      `cmd:"" help:"Show who waits for whom, since when and at which line, and deadlocks."`
 	UI       uiCmd         `cmd:"" name:"ui" help:"Serve a web page with the locks, waits and deadlocks."`
 	Unlock   unlockCmd     `cmd:"" help:"Release a lock by force."`
-	Reset    resetCmd      `cmd:"" help:"Forget what is used of a quota, and end its pause."`
+	Reset    resetCmd      `cmd:"" help:"Clear a quota's usage, and end its pause."`
 	Doctor   doctorCmd     `cmd:"" help:"Check whether locks will work on this Redis, and say what to fix."`
 	Demo     demoCmd       `cmd:"" help:"Demonstrate locking with three processes, one of which is killed."`
 	Complete completionCmd `cmd:"" name:"completion" help:"Print a completion script for bash, zsh or fish."`

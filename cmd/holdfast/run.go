@@ -61,7 +61,7 @@ const runExits = `  64     usage error
   69     Redis did not reply (within about 3 s, or by the end of --wait)
   70     internal error
   75     the lock is held, or reserved by --at-least; 0 with --quiet
-  76     the lock was lost while COMMAND ran
+  76     the lock was lost, or --at-most passed, while COMMAND ran
   77     denied: password, ACL, TLS, out of memory, unknown Sentinel master name
   126    COMMAND is not executable
   127    COMMAND was not found

@@ -66,7 +66,9 @@ func TestNameMapperOfTheOldestVersion(t *testing.T) {
 		theirs.Call("trySetPermits", 1).OK()
 		id := redisson.Get[string](theirs.Call("acquire", time.Hour.Milliseconds(), redisson.Millis))
 		_, err := c.ExpirableSemaphore(name).TryAcquire(t.Context())
-		require.ErrorIs(t, err, holdfast.ErrNotAcquired)
+		var busy *holdfast.NotAcquiredError
+		require.ErrorAs(t, err, &busy)
+		require.False(t, busy.Unset, "Go sees Java's counter")
 		_, err = c.ExpirableSemaphore(name).LeaseOf(t.Context(), id)
 		require.ErrorIs(t, err, holdfast.ErrNotHeld)
 	})
