@@ -68,11 +68,15 @@ func ExampleWait_serverless() {
 
 	const reserve = 5 * time.Second // for the work and the release
 	handler := func(ctx context.Context) error {
-		deadline, _ := ctx.Deadline() // the platform sets it
+		deadline, ok := ctx.Deadline() // the platform sets it
+		left := time.Until(deadline)   // real time: that of the platform
+		if !ok || left <= reserve {
+			return errors.New("the function needs a timeout of over 5 s")
+		}
 		return client.Lock("example:invoice").Do(ctx, func(context.Context) error {
 			fmt.Println("billed")
 			return nil
-		}, holdfast.Wait(time.Until(deadline)-reserve))
+		}, holdfast.Wait(left-reserve))
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 	defer cancel()
@@ -80,7 +84,7 @@ func ExampleWait_serverless() {
 
 	// While another invocation holds the lock, the handler gives up with time to spare.
 	fmt.Println(client.Lock("example:invoice").Do(ctx, func(context.Context) error {
-		short, cancel := context.WithTimeout(ctx, reserve+10*time.Millisecond)
+		short, cancel := context.WithTimeout(ctx, reserve+100*time.Millisecond)
 		defer cancel()
 		fmt.Println("gave up:", handler(short) != nil, "deadline:", short.Err())
 		return nil

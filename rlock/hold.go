@@ -89,8 +89,11 @@ func (h *Hold) ExpiresAt() time.Time { return h.state().ExpiresAt() }
 func (h *Hold) Unlock(ctx context.Context) error { return h.state().Unlock(ctx) }
 
 // Extend makes the lease last at least d from now, and waits for Redis to confirm it. It never
-// shortens a lease. The next holder doesn't inherit the extension. Extending a re-entry of an
-// exclusive lock also extends the holds that enclose it, because they are the same holder in Redis.
+// shortens a lease. The next holder doesn't inherit the extension.
+//
+// The extension of an exclusive lock's re-entry stays in Redis after that re-entry is released,
+// because the holds that enclose it are the same holder there. But an enclosing hold with a fixed
+// lease still ends when its own lease does, and cancels the re-entry's context: extend that hold.
 //
 // Errors:
 //   - ErrInvalid if d isn't positive.
