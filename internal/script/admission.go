@@ -15,6 +15,8 @@ const (
 	waitShare = 10
 	// probeInterval is how often a full window admits one more command. Those in flight may be on a dead connection.
 	probeInterval = 200 * time.Millisecond
+	// coldRoundTrips is about how many round trips a command takes on a new connection, with the handshake.
+	coldRoundTrips = 3
 	// logPause is how long nothing must have been held back before that is logged again.
 	logPause = time.Minute
 )
@@ -163,7 +165,7 @@ func (a *admission) admit(now time.Time, t *Turn) {
 }
 
 // observeLocked passes the outcome of an admitted command to the window. Only a reply and a timeout say how busy the
-// server is.
+// server is. The wait for a batch doesn't count: a smaller window wouldn't shorten it.
 func (s *server) observeLocked(now time.Time, t *Turn, reply Reply) {
 	err := reply.Err
 	if err == nil {
@@ -171,9 +173,13 @@ func (s *server) observeLocked(now time.Time, t *Turn, reply Reply) {
 	} else if !isTimeout(err) {
 		return
 	}
+	latency := now.Sub(later(t.admittedAt, reply.departure.sentAt))
+	if reply.departure.mustConnect && s.admission.window.mode == open && latency < t.budget() {
+		latency /= coldRoundTrips // the first replies of a sudden overload come on new connections too, but miss deadlines
+	}
 	s.admission.window.observe(now, sample{
 		load:       t.load,
-		latency:    now.Sub(t.admittedAt),
+		latency:    latency,
 		budget:     t.budget(),
 		isMissed:   now.After(t.work.Until),
 		isShortcut: s.cfg.Replicas.N > 0 && reply.class != replicated,

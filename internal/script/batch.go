@@ -14,6 +14,9 @@ const (
 	maxUnspaced = 2
 	// maxBatches is how many batches of a class are in flight. They leave that part of a round trip apart.
 	maxBatches = 8
+	// maxOverdue is how many batches are in flight when their replies are overdue. If the round trip has grown, the first
+	// maxBatches have left in a bunch, and may still be connecting. The callers behind them can't wait that long.
+	maxOverdue = 2 * maxBatches
 	// firstRoundTrip is assumed until a batch has returned.
 	firstRoundTrip = 8 * time.Millisecond
 	// stuckTime is how long the batches in flight may be overdue before one more leaves, in case their connections are dead.
@@ -42,10 +45,18 @@ type batch struct {
 	wait     *redis.IntCmd // the WAIT of a replicated batch, once it is sent
 	role     role          // what the HELLO of a batch of queries has said
 
-	queuedAt, sentAt time.Time
-	riders           []*batch      // whose commands it took along
-	carrier          *batch        // that took its commands along, or nil
-	ready            chan struct{} // closed when it may leave, or when its carrier has returned
+	departure
+	queuedAt time.Time
+	riders   []*batch      // whose commands it took along
+	carrier  *batch        // that took its commands along, or nil
+	ready    chan struct{} // closed when it may leave, or when its carrier has returned
+}
+
+// departure is when and how a batch left.
+type departure struct {
+	sentAt time.Time
+	// mustConnect means that it needs a new connection, which takes several round trips.
+	mustConnect bool
 }
 
 // batches is the batches of one server.
@@ -177,6 +188,8 @@ func (s *server) mayLeaveLocked(now time.Time, b *batch) bool {
 	case s.isClosed():
 		return true
 	case b.isUrgent, c.spaced < maxUnspaced:
+	case c.spaced >= maxBatches && s.admission.window.mode == open && s.batches.inFlight() < maxOverdue:
+		pause = c.roundTrip + jamTime
 	case c.spaced >= maxBatches:
 		pause = c.roundTrip + stuckTime
 	case len(c.waiting) < s.batchSizeLocked(c), s.admission.window.mode != open: // a bunch would use up the window

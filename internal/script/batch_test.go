@@ -91,15 +91,15 @@ func TestConcurrentCommandsArePipelined(t *testing.T) {
 
 		call(maxUnspaced) // on connections that hang
 		s.arrived()
-		for range maxBatches {
+		for range maxOverdue {
 			call(3)
-			time.Sleep(firstRoundTrip)
+			time.Sleep(2 * jamTime)
 		}
-		require.Len(t, s.arrived()[3:], maxBatches, "further batches wait for a reply")
+		require.Len(t, s.arrived()[3:], maxOverdue, "further batches wait for a reply")
 		call(2 * maxInFlight / maxBatches)
-		require.Len(t, s.arrived()[3:], maxBatches)
+		require.Len(t, s.arrived()[3:], maxOverdue)
 		calls.Go(func() { r.Batch(t.Context(), slices.Repeat([]Call{NewCall(echo, []string{"key"}, "1")}, 7), 0) })
-		require.Equal(t, []int{7}, s.arrived()[3+maxBatches:], "a renewal doesn't")
+		require.Equal(t, []int{7}, s.arrived()[3+maxOverdue:], "a renewal doesn't")
 		close(s.release)
 		calls.Wait()
 		require.Equal(t, maxInFlight/maxBatches, slices.Max(s.arrived()))

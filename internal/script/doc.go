@@ -33,7 +33,7 @@
 //
 // # Failures
 //
-//	the server stalls       its batches stay in flight, and admission stops until one of them ends
+//	the server stalls       up to 16 batches stay in flight, and admission stops until one of them ends
 //	commands time out       batches get smaller, which limits the retries and releases in flight too
 //	one connection hangs    the other batches go on; see discard.go for idle connections
 //	a replica is down       WAITs block, but never on the last connection, which is for releases

@@ -78,6 +78,19 @@ func isPoolBusy(rdb redis.UniversalClient) bool {
 	return stats.IdleConns == 0 && int(stats.TotalConns) >= mainPoolSize(node.Options()) && stats.PipelineStats != nil
 }
 
+// wouldConnect reports whether go-redis would open a connection for a pipeline or a single command.
+func (s *server) wouldConnect(isPipeline bool) bool {
+	node, _ := s.node.(*redis.Client)
+	if node == nil {
+		return false
+	}
+	stats := node.PoolStats()
+	if own := stats.PipelineStats; isPipeline && own != nil && (own.IdleConns > 0 || int(own.TotalConns) < s.pools.pipelines) {
+		return own.IdleConns == 0
+	}
+	return stats.IdleConns == 0 && int(stats.TotalConns) < mainPoolSize(node.Options())
+}
+
 // isOnlyMainPoolIdle reports whether a single command would find an idle connection, while a pipeline would have to dial.
 func isOnlyMainPoolIdle(rdb redis.UniversalClient) bool {
 	node, _ := rdb.(*redis.Client)

@@ -130,7 +130,7 @@ func (r *Runner) reply(ctx context.Context, c *Call, sentAt time.Time, got outco
 	if got.err == nil {
 		r.lastAnswered.Store(int64(sentAt.Sub(r.createdAt)))
 		r.recovered()
-		reply := Reply{SentAt: sentAt, Val: got.val, class: r.classOf(c)}
+		reply := Reply{SentAt: sentAt, Val: got.val, class: r.classOf(c), departure: got.departure}
 		if want := r.cfg.Replicas; reply.class == replicated && got.acks < int64(want.N) && c.granted(got.val) {
 			reply.Err, reply.MaybeRan = &errs.NotReplicatedError{Acks: int(got.acks), Want: want.N, Timeout: want.Timeout}, true
 		}

@@ -139,7 +139,9 @@ type Reply struct {
 	// a grant. See Call.Replicated.
 	Err error
 
-	class class // of its command, if it succeeded
+	// Those of its command, if that succeeded.
+	class     class
+	departure departure
 }
 
 // ShouldRetry reports whether a retry may succeed: there was no reply, the error is temporary, or replicas

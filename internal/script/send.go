@@ -13,6 +13,8 @@ type outcome struct {
 	val  any
 	acks int64 // how many replicas have acknowledged it
 	err  error
+
+	departure departure // of its batch
 }
 
 // send sends one command, alone or in a batch, and blocks until it has a result. With load it sends the script's source.
@@ -64,6 +66,8 @@ func (r *Runner) sendTo(ctx context.Context, s *server, c *Call, cmds ...redis.C
 			defer cancel()
 			ctx = bound
 		}
+		isPipeline := len(b.cmds) > 1 || b.class == replicated
+		b.mustConnect = !c.Inline && s.wouldConnect(isPipeline)
 		switch cmd := b.cmds[0]; {
 		case b.class == replicated && len(cmds) == 1 && b.ready != nil && b.sentAt.Sub(b.queuedAt) > stuckTime:
 			// Another node may have taken over meanwhile. A command that follows ASKING keeps its node.
@@ -72,7 +76,7 @@ func (r *Runner) sendTo(ctx context.Context, s *server, c *Call, cmds ...redis.C
 				owner = s
 			}
 			r.pipeline(ctx, owner, b)
-		case len(b.cmds) > 1 || b.class == replicated:
+		case isPipeline:
 			r.pipeline(ctx, s, b)
 		case c.Inline: // it fails quickly, and looking at the pool would slow the fast path
 			cmd.SetErr(r.rdb.Process(ctx, cmd))
@@ -133,6 +137,7 @@ func exec(ctx context.Context, pipe redis.Pipeliner, cmds []redis.Cmder) {
 // outcomeOf returns the outcome of a command of b, which has ended.
 func (b *batch) outcomeOf(cmd command) outcome {
 	got := result(cmd, cmd.Err())
+	got.departure = b.departure
 	if got.err == nil && b.wait != nil {
 		got.acks, got.err = b.wait.Val(), Named("wait", mapConnectTimeout(b.wait.Err()))
 	}

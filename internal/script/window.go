@@ -94,7 +94,7 @@ func (w *window) allowance() time.Duration { return queueTime + w.base()/maxBatc
 
 // isPrompt reports whether a reply hardly waited in the server.
 func (w *window) isPrompt(latency time.Duration) bool {
-	return latency <= max(w.idle+w.allowance()/2, w.distance+w.distance/4)
+	return latency <= max(w.idle+w.allowance()/2, w.base()+w.base()/4)
 }
 
 // isSlow reports whether a reply waited in the server for too long.
@@ -211,6 +211,8 @@ func (w *window) endRound(now time.Time) {
 	case !isFailing && w.mode == open && (!isSlow || usual.latency <= maxLatency):
 		const rounds = 16 // that it takes to follow a longer round trip, so that an overload isn't mistaken for one
 		w.idle += (usual.latency - w.idle) / rounds
+	case !isFailing && w.wasFalseAlarm(usual):
+		w.mode, w.limit, w.slow, w.failedAt = open, maxInFlight, sample{}, time.Time{}
 	case w.showsDistance(now, usual, isDoubtful):
 		w.distance, w.slow, w.failedAt = usual.latency, sample{}, time.Time{}
 	case !isFailing && !isSlow:
@@ -232,6 +234,12 @@ func (w *window) learnFrom(usual sample) {
 	}
 	w.pace = max(w.pace, float64(usual.inFlight)/max(usual.latency, time.Microsecond).Seconds())
 	w.distance = min(w.distance, usual.latency)
+}
+
+// wasFalseAlarm reports whether replies have become much faster before a lower limit could take effect. The slow ones
+// then waited for a stall to end or for a connection. In an overload, each command waits longer than the previous one.
+func (w *window) wasFalseAlarm(usual sample) bool {
+	return w.mode == draining && usual.limit == maxInFlight && !usual.isShortcut && !usual.timedOut && 2*usual.latency < w.slow.latency
 }
 
 // showsDistance reports whether less load has left the latency as it was. In doubt, the queues of other clients get

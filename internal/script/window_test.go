@@ -135,3 +135,29 @@ func TestPacedWindowOpensSoonForALoadThatItHasNeverSeen(t *testing.T) {
 		require.GreaterOrEqual(t, r.limit, 300, distance)
 	}
 }
+
+func TestEndOfAStallLeavesTheWindowOpen(t *testing.T) {
+	const distance, stall = 150 * time.Millisecond, 800 * time.Millisecond
+	r := newWindowRun()
+	r.offer(5*time.Second, 50, time.Second, away(distance))
+	r.round = round{}
+	for range 2 { // the replies arrive within one round
+		r.now = r.now.Add(roundTime)
+		r.observe(r.now, sample{load: load{50, r.limit}, latency: stall, budget: time.Second})
+	}
+	for range 2 { // these were sent before the stall's replies arrived
+		r.now = r.now.Add(roundTime)
+		r.observe(r.now, sample{load: load{200, maxInFlight}, latency: distance, budget: time.Second})
+	}
+	require.Equal(t, open, r.mode)
+}
+
+// The idle latency follows the fastest reply, so the usual replies of a distant server are somewhat slower.
+func TestJitterOfADistantServerDoesNotSlowTheRecovery(t *testing.T) {
+	const fastest, usual = 180 * time.Millisecond, 205 * time.Millisecond
+	r := newWindowRun()
+	r.offer(20*time.Second, 100, 2*time.Second, away(fastest))
+	r.offer(3*time.Second, maxInFlight, 2*time.Second, away(3*time.Second))
+	r.offer(10*usual, 60, 2*time.Second, away(usual))
+	require.GreaterOrEqual(t, r.limit, 60)
+}

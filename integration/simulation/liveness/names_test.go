@@ -189,6 +189,23 @@ func TestHealthyServerThatMovesAwayIsNotThrottled(t *testing.T) {
 	}
 }
 
+// A batch that must connect first takes several round trips, which says nothing about the server's load.
+func TestConnectingIsNotTakenForAnOverload(t *testing.T) {
+	for _, c := range []struct{ before, after, deadline time.Duration }{
+		{ms, 70 * ms, 300 * ms},
+		{ms, 200 * ms, time.Second},
+		{ms, 300 * ms, time.Second},
+		{200 * ms, 200 * ms, 5 * time.Second},
+		{550 * ms, 550 * ms, 0},
+	} {
+		t.Run(fmt.Sprint(c), func(t *testing.T) {
+			s := steady(t, 300, c.before)
+			s.newRoundTrip, s.limits, s.length = c.after, []limit{{deadline: c.deadline}}, 4*time.Second
+			requireStream(t, s)
+		})
+	}
+}
+
 func TestOverloadedServerServesItsCapacity(t *testing.T) {
 	for _, clients := range []int{1, 20} {
 		s := steady(t, 0, 2*ms)
