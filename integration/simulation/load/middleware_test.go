@@ -33,7 +33,7 @@ func TestMiddlewareUnderLoad(t *testing.T) {
 					demand: func(s scenario) demand {
 						if s.shape == overload {
 							d := overloaded(time.Millisecond, 0, capacity, 0.9)
-							d.window = 5 * per
+							d.window = 20 * per // permits return in bursts, so the share of single intervals varies
 							return d
 						}
 						return served(time.Millisecond, 0, capacity/2)
