@@ -1,8 +1,8 @@
 package holdfasttest
 
 import (
-	"bufio"
-	"bytes"
+	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -12,32 +12,30 @@ import (
 	"github.com/alicebob/miniredis/v2/server"
 )
 
-// The time between two sweeps grows with the number of keys, so that sweeps take a bounded share of it.
-const (
-	maxExactKeys = 100 // up to this many keys, every command sweeps
-	pausePerKey  = 10 * time.Microsecond
-	maxPause     = 100 * time.Millisecond
-)
+// sweepEvery is the number of commands after which a sweep frees the expired keys that no command names.
+const sweepEvery = 10_000
 
-// clock expires the keys of a miniredis.
+// clock expires the keys of a miniredis, exactly. The cost of most commands doesn't depend on the number of keys.
 //
-// miniredis stores the remaining TTL of each key, so it sweeps all keys whenever its time moves. With many keys,
-// clock lets that time lag, and corrects the TTLs that scripts write and read by the lag. A lease may then expire one
-// pause late, but never early. Commands trigger the sweeps: a goroutine that did could run late.
+// miniredis stores the remaining TTL of each key, so moving its time takes a sweep of all keys. clock instead lets the
+// stored TTLs count from the last sweep. For the duration of a command, it subtracts the time since that sweep from the
+// TTLs of the keys that the command names. It sweeps only where that isn't enough; see needsSweepLocked.
 type clock struct {
-	mini  *miniredis.Miniredis
-	exact bool // never lag; in a bubble, time doesn't move between the commands of a burst anyway
+	mini *miniredis.Miniredis
 
 	conns sync.Map // *server.Peer to *conn
 
-	// mu is locked before the mutex of miniredis. It is held while a script runs, so the script's commands may
-	// use the fields.
-	mu      sync.Mutex
-	skipped time.Duration // by FastForward
-	sweptAt time.Time     // the time of miniredis
-	sweepAt time.Time     // when the next sweep is due
-	lag     int64         // milliseconds from sweptAt to the current command
-	probing bool          // replyPTTLLocked is asking miniredis
+	// mu is locked before the mutex of miniredis. It is held while a command runs, unless the command may block.
+	mu       sync.Mutex
+	skipped  time.Duration   // by FastForward
+	now      time.Time       // of the current command
+	lag      time.Duration   // from the last sweep to now
+	commands int             // since the last sweep
+	dbs      []int           // that a connection has selected
+	aged     map[string]bool // the arguments of the current command; the TTLs of those keys count from now
+	// sweptOnly is the keys that only a sweep can age: a changed TTL would abort a WATCH, fields have their own TTLs,
+	// and a blocked command may access its keys at any time.
+	sweptOnly map[string]bool
 }
 
 // conn is the state of a client connection. Only the connection's goroutine uses it.
@@ -45,58 +43,63 @@ type conn struct {
 	dispatching bool // handle has passed the current command on to miniredis
 }
 
-func newClock(mini *miniredis.Miniredis, exact bool) *clock {
-	c := &clock{mini: mini, exact: exact, sweptAt: time.Now()}
-	mini.SetTime(c.sweptAt)
-	mini.ClockTTL(true)
-	return c
+func newClock(mini *miniredis.Miniredis) *clock {
+	return &clock{mini: mini, now: time.Now(), dbs: []int{0}, aged: make(map[string]bool), sweptOnly: make(map[string]bool)}
 }
 
-// advance moves the time forward by d, which may be 0, and expires all keys that are due.
+// advance moves the time forward by d.
 func (c *clock) advance(d time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.skipped += d
-	c.tickLocked(true)
 }
 
-func (c *clock) nowLocked() time.Time { return time.Now().Add(c.skipped) }
-
-// tickLocked sweeps if that is due or forced, and updates the lag.
-func (c *clock) tickLocked(force bool) {
-	now := c.nowLocked()
-	if now.After(c.sweptAt) && (force || !now.Before(c.sweepAt)) {
-		c.mini.SetTime(now)
-		c.sweptAt, c.sweepAt = now, now
-		if keys := len(c.mini.Keys()); keys > maxExactKeys && !c.exact { // Keys sweeps
-			c.sweepAt = c.nowLocked().Add(min(time.Duration(keys)*pausePerKey, maxPause))
-		}
-	}
-	c.lag = (now.Sub(c.sweptAt) + time.Millisecond - 1).Milliseconds()
+// withKeys calls f between two commands, after a sweep, so that f can access the keys directly.
+func (c *clock) withKeys(f func()) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.tickLocked()
+	c.sweepLocked()
+	f()
 }
 
 // handle sees each command before srv does, and reports whether it has replied.
 func (c *clock) handle(srv *server.Server, peer *server.Peer, cmd string, args []string) bool {
 	conn := c.connOf(peer)
 	if conn == nil {
-		return c.handleInScriptLocked(srv, peer, cmd, args)
+		c.prepareInScriptLocked(cmd, args)
+		return false
 	}
 	if conn.dispatching {
 		return false
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.tickLocked(usesTTL(cmd, args))
-	switch {
-	case cmd == "TIME":
-		return c.replyTimeLocked(peer, args)
-	case cmd == "EXEC" || strings.HasPrefix(cmd, "EVAL"):
-		conn.dispatching = true
-		srv.Dispatch(peer, append([]string{cmd}, args...))
-		conn.dispatching = false
-		return true
+	c.tickLocked()
+	c.noteLocked(cmd, args)
+	c.ageLocked(cmd, args)
+	conn.dispatching = true
+	if words := append([]string{cmd}, args...); mayBlock(cmd) {
+		c.mu.Unlock()
+		srv.Dispatch(peer, words)
+		c.mu.Lock()
+	} else {
+		srv.Dispatch(peer, words)
+		c.restoreLocked()
 	}
-	return false // it may block, so it runs without mu
+	conn.dispatching = false
+	return true
+}
+
+// prepareInScriptLocked ages the keys of a script's command. The script holds the mutex of miniredis, which the
+// accessors need. The script stays atomic without that mutex: c.mu excludes all commands but blocking ones, and there
+// is no lag once the script has named a key of a blocking command.
+func (c *clock) prepareInScriptLocked(cmd string, args []string) {
+	if c.noteLocked(cmd, args); c.lag > 0 {
+		c.mini.Unlock()
+		defer c.mini.Lock()
+		c.ageLocked(cmd, args)
+	}
 }
 
 // connOf returns the connection of peer, or nil if peer belongs to a script. Only a connection starts without a Ctx.
@@ -113,65 +116,106 @@ func (c *clock) connOf(peer *server.Peer) *conn {
 	return fresh
 }
 
-// usesTTL reports whether a command other than a script may read or write a TTL.
-func usesTTL(cmd string, args []string) bool {
-	return strings.Contains(cmd, "EXPIRE") || strings.HasSuffix(cmd, "TTL") || strings.HasSuffix(cmd, "EX") ||
-		cmd == "SET" && len(args) > 2 || cmd == "EXEC"
+// tickLocked sets the time of the next command.
+func (c *clock) tickLocked() {
+	now := time.Now().Add(c.skipped)
+	c.lag, c.now = addDurations(c.lag, now.Sub(c.now)), now
+	c.commands++
+	c.mini.SetTime(now)
 }
 
-// handleInScriptLocked is handle for a command of a script. It corrects the TTL commands that holdfast's scripts use.
-func (c *clock) handleInScriptLocked(srv *server.Server, peer *server.Peer, cmd string, args []string) bool {
-	switch {
-	case cmd == "TIME":
-		return c.replyTimeLocked(peer, args)
-	case c.lag == 0 || c.probing:
-	case cmd == "PTTL":
-		return c.replyPTTLLocked(srv, peer, args)
-	case cmd == "PEXPIRE" && len(args) > 1:
-		c.addLagLocked(&args[1])
-	case cmd == "SET":
-		for i := 2; i+1 < len(args); i++ {
-			if strings.EqualFold(args[i], "PX") {
-				c.addLagLocked(&args[i+1])
+// noteLocked records what a command means for later commands.
+func (c *clock) noteLocked(cmd string, args []string) {
+	if len(args) == 0 {
+		return
+	}
+	if mayBlock(cmd) {
+		for _, key := range args {
+			if _, err := strconv.ParseFloat(key, 64); err != nil { // a timeout such as 0 is an argument of many commands
+				c.sweptOnly[key] = true
 			}
 		}
 	}
-	return false
-}
-
-// addLagLocked lengthens a positive TTL in milliseconds. It leaves any other argument for miniredis to judge.
-func (c *clock) addLagLocked(arg *string) {
-	if ms, err := strconv.ParseInt(*arg, 10, 64); err == nil && ms > 0 {
-		*arg = strconv.FormatInt(ms+c.lag, 10)
+	switch cmd {
+	case "SELECT":
+		if db, err := strconv.Atoi(args[0]); err == nil && !slices.Contains(c.dbs, db) {
+			c.dbs = append(c.dbs, db)
+		}
+	case "WATCH":
+		for _, key := range args {
+			c.sweptOnly[key] = true
+		}
+	case "HEXPIRE", "HEXPIREAT", "HSETEX":
+		c.sweptOnly[args[0]] = true
+	case "RENAME", "RENAMENX", "COPY":
+		if len(args) > 1 && c.sweptOnly[args[0]] {
+			c.sweptOnly[args[1]] = true
+		}
 	}
 }
 
-// replyPTTLLocked replies with the TTL less the lag. It leaves errors and keys without a TTL to miniredis.
-func (c *clock) replyPTTLLocked(srv *server.Server, peer *server.Peer, args []string) bool {
-	var buf bytes.Buffer
-	probe := server.NewPeer(bufio.NewWriter(&buf))
-	probe.Ctx = peer.Ctx
-	c.probing = true
-	srv.Dispatch(probe, append([]string{"PTTL"}, args...))
-	c.probing = false
-	probe.Flush()
-	reply, err := server.ParseReply(bufio.NewReader(&buf))
-	ms, ok := reply.(int)
-	if err != nil || !ok || ms <= 0 {
-		return false
-	}
-	peer.WriteInt(max(ms-int(c.lag), 1))
-	return true
+// mayBlock reports whether a command may wait for another command.
+func mayBlock(cmd string) bool {
+	return strings.HasPrefix(cmd, "B") && !strings.HasPrefix(cmd, "BIT") || strings.HasPrefix(cmd, "XREAD")
 }
 
-// replyTimeLocked replies to TIME, which never lags.
-func (c *clock) replyTimeLocked(peer *server.Peer, args []string) bool {
-	if len(args) > 0 {
-		return false
+// needsSweepLocked reports whether all keys must be aged before a command.
+func (c *clock) needsSweepLocked(cmd string, args []string) bool {
+	switch cmd {
+	case "KEYS", "SCAN", "DBSIZE", "RANDOMKEY", "EXEC": // they use keys that they don't name
+		return true
+	case "SELECT", "SWAPDB", "MOVE", "COPY": // they reach another database
+		return true
 	}
-	now := c.nowLocked()
-	peer.WriteLen(2)
-	peer.WriteBulk(strconv.FormatInt(now.Unix(), 10))
-	peer.WriteBulk(strconv.Itoa(now.Nanosecond() / int(time.Microsecond)))
-	return true
+	return mayBlock(cmd) || c.commands >= sweepEvery ||
+		slices.ContainsFunc(args, func(key string) bool { return c.sweptOnly[key] })
 }
+
+// ageLocked makes the TTLs of a command's keys count from now, and deletes the keys that have expired. It treats every
+// argument as a key.
+func (c *clock) ageLocked(cmd string, args []string) {
+	if c.lag == 0 {
+		return
+	}
+	if c.needsSweepLocked(cmd, args) {
+		c.sweepLocked()
+		return
+	}
+	for _, key := range args {
+		if !c.aged[key] {
+			c.aged[key] = true
+			c.addToTTLLocked(key, -c.lag)
+		}
+	}
+}
+
+// restoreLocked makes all TTLs count from the last sweep again.
+func (c *clock) restoreLocked() {
+	for key := range c.aged {
+		c.addToTTLLocked(key, c.lag)
+	}
+	clear(c.aged)
+}
+
+func (c *clock) addToTTLLocked(key string, d time.Duration) {
+	for _, i := range c.dbs {
+		db := c.mini.DB(i)
+		switch ttl := db.TTL(key); {
+		case ttl == 0: // the key is missing, or doesn't expire
+		case ttl <= -d:
+			db.Del(key)
+		default:
+			db.SetTTL(key, addDurations(ttl, d))
+		}
+	}
+}
+
+// sweepLocked ages all keys.
+func (c *clock) sweepLocked() {
+	c.restoreLocked()
+	c.mini.FastForward(c.lag)
+	c.lag, c.commands = 0, 0
+}
+
+// addDurations returns a+b, or the longest duration if the sum overflows.
+func addDurations(a, b time.Duration) time.Duration { return min(a, math.MaxInt64-max(b, 0)) + b }

@@ -1,32 +1,22 @@
 package holdfasttest
 
 import (
+	"fmt"
+	"math/rand/v2"
 	"strconv"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/rlimiter"
 )
 
-// crowdedServer returns a server in a bubble whose clock lags by up to maxPause, as it does outside of one.
-func crowdedServer(t *testing.T) *Server {
-	s := NewServer(t)
-	s.clock.exact = false
-	for i := range int(maxPause / pausePerKey) {
-		require.NoError(t, s.mini.Set(strconv.Itoa(i), ""))
-	}
-	time.Sleep(time.Second)
-	s.clock.advance(0)
-	return s
-}
-
 func TestCommandsDoNotSweepManyKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := crowdedServer(t)
+		s := NewServer(t)
 		c := s.Client()
 		require.NoError(t, s.Redis().Set(t.Context(), "witness", "", time.Hour).Err())
 		for i := range 20 {
@@ -40,22 +30,88 @@ func TestCommandsDoNotSweepManyKeys(t *testing.T) {
 	})
 }
 
-func TestLagNeverShortensATTL(t *testing.T) {
+// Random commands, alone and in scripts that don't declare their keys, get the same replies as from a server that is
+// swept before each command.
+func TestExpiryIsExact(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		ctx, s := t.Context(), crowdedServer(t)
-		time.Sleep(maxPause / 2)
-		_, err := s.Client().Lock("lock").Lock(ctx, holdfast.Lease(time.Second))
-		require.NoError(t, err)
-		ttls, err := s.Redis().Eval(ctx, `redis.call('SET', 'string', '', 'PX', 1000)
-			return {redis.call('PTTL', 'lock'), redis.call('PTTL', 'string'), redis.call('PTTL', '0'), redis.call('PTTL', 'none')}`,
-			nil).Int64Slice()
-		require.NoError(t, err)
-		require.Equal(t, []int64{1000, 1000, -1, -2}, ttls)
+		const step = time.Millisecond / 4
+		r, lazy, swept := rand.New(rand.NewPCG(1, 1)), NewServer(t), NewServer(t)
+		for i := range 2000 {
+			key, other, ms := fmt.Sprint("k", r.IntN(3)), fmt.Sprint("k", r.IntN(3)), 1+r.IntN(10)
+			commands := [][]any{
+				{"SET", key, i, "PX", ms},
+				{"SET", key, i, "NX", "PX", ms},
+				{"SET", key, i, "KEEPTTL"},
+				{"PEXPIRE", key, ms, "GT"},
+				{"PEXPIREAT", key, time.Now().UnixMilli() + int64(ms)},
+				{"PTTL", key},
+				{"PERSIST", key},
+				{"INCR", key},
+				{"MGET", key, other},
+				{"RENAME", key, other},
+				{"DBSIZE"},
+				{"KEYS", "*"},
+				{"SCAN", 0},
+				{"MOVE", key, r.IntN(2)},
+				{"SELECT", r.IntN(2)},
+			}
+			cmd := commands[r.IntN(len(commands))]
+			if r.IntN(8) == 0 {
+				cmd = append([]any{"EVAL", `return {redis.call('PTTL', 'k0'), redis.call(unpack(ARGV)), redis.call('PTTL', 'k1')}`, 0}, cmd...)
+			}
+			time.Sleep(time.Duration(r.IntN(4)) * step)
+			swept.clock.withKeys(func() {})
+			require.Equal(t, swept.Redis().Do(t.Context(), cmd...).String(), lazy.Redis().Do(t.Context(), cmd...).String())
+		}
+	})
+}
 
-		time.Sleep(time.Second - time.Millisecond)
-		require.EqualValues(t, 2, s.Redis().Exists(ctx, "lock", "string").Val())
-		time.Sleep(maxPause)
-		require.Zero(t, s.Redis().Exists(ctx, "lock", "string").Val())
+func TestAgingDoesNotAbortAWatch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, rdb := t.Context(), NewServer(t).Redis()
+		require.NoError(t, rdb.Set(ctx, "k", 1, time.Minute).Err())
+		require.NoError(t, rdb.Watch(ctx, func(tx *redis.Tx) error {
+			time.Sleep(time.Second)
+			require.Equal(t, 59*time.Second, tx.PTTL(ctx, "k").Val())
+			_, err := tx.TxPipelined(ctx, func(p redis.Pipeliner) error { return p.Incr(ctx, "k").Err() })
+			return err
+		}, "k"))
+	})
+}
+
+func TestTTLInATransactionCountsFromItsEnd(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, rdb := t.Context(), NewServer(t).Redis()
+		time.Sleep(time.Second)
+		_, err := rdb.TxPipelined(ctx, func(p redis.Pipeliner) error { return p.Set(ctx, "k", 1, time.Minute).Err() })
+		require.NoError(t, err)
+		require.Equal(t, time.Minute, rdb.PTTL(ctx, "k").Val())
+	})
+}
+
+func TestFieldsExpire(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, rdb := t.Context(), NewServer(t).Redis()
+		require.NoError(t, rdb.HSet(ctx, "k", "short", 1, "lasting", 1).Err())
+		time.Sleep(time.Minute)
+		require.NoError(t, rdb.HExpire(ctx, "k", time.Second, "short").Err())
+		time.Sleep(time.Second - 1)
+		require.EqualValues(t, 2, rdb.HLen(ctx, "k").Val())
+		time.Sleep(1)
+		require.EqualValues(t, 1, rdb.HLen(ctx, "k").Val())
+	})
+}
+
+func TestBlockedCommandDoesNotInterruptAScript(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, rdb := t.Context(), NewServer(t).Redis()
+		popped := make(chan error)
+		go func() { popped <- rdb.BLPop(ctx, time.Minute, "list").Err() }()
+		time.Sleep(time.Second)
+		n, err := rdb.Eval(ctx, `for i = 1, 1000 do redis.call('RPUSH', 'list', i) end return redis.call('LLEN', 'list')`, nil).Int()
+		require.NoError(t, err)
+		require.NoError(t, <-popped)
+		require.Equal(t, 1000, n)
 	})
 }
 

@@ -8,8 +8,7 @@
 //
 // The server runs in the test process and listens on a free port of 127.0.0.1. Its clock follows real
 // time, so leases expire unless they are renewed. Two clients of one server behave like two processes;
-// see [NewServer]. Servers share nothing, so tests may run in parallel. If a server has more than 100 keys, they may
-// expire late by 10 µs per key, and by 100 ms at most.
+// see [NewServer]. Servers share nothing, so tests may run in parallel.
 //
 // A server that is started inside a [testing/synctest] bubble has no socket and follows the bubble's clock exactly. In
 // a bubble, time.Sleep advances the time of the clients and the server without a real delay, so leases expire, timeouts

@@ -22,14 +22,15 @@ func (s *Server) Lose(ctx context.Context, name string) (bool, error) {
 	s.mu.Lock()
 	clients := slices.Clone(s.clients)
 	s.mu.Unlock()
-	s.clock.advance(0)
 	if lost, err := loseLock(ctx, clients, name); lost || err != nil {
 		return lost, err
 	}
 	if lost, err := s.losePermits(ctx, clients, name); lost || err != nil {
 		return lost, err
 	}
-	return s.mini.Type(name) == "hash" && s.mini.Del(name), nil // a lock of another client
+	var lost bool
+	s.clock.withKeys(func() { lost = s.mini.Type(name) == "hash" && s.mini.Del(name) }) // a lock of another client
+	return lost, nil
 }
 
 // loseLock ends the holds that clients have of a lock.
@@ -65,7 +66,9 @@ const permitsSuffix = ":timeout"
 
 // losePermits ends all permits of a semaphore.
 func (s *Server) losePermits(ctx context.Context, clients []*holdfast.Client, name string) (lost bool, err error) {
-	if !slices.ContainsFunc(s.mini.Keys(), func(key string) bool { return strings.HasSuffix(key, permitsSuffix) }) {
+	var keys []string
+	s.clock.withKeys(func() { keys = s.mini.Keys() })
+	if !slices.ContainsFunc(keys, func(key string) bool { return strings.HasSuffix(key, permitsSuffix) }) {
 		return false, nil
 	}
 	users := map[string][]*holdfast.Client{name: nil} // by the key to which they map name
@@ -102,7 +105,9 @@ func (s *Server) freePermits(ctx context.Context, key string) (freed []string, e
 	if !strings.Contains(key, "{") {
 		set = "{" + key + "}" + permitsSuffix
 	}
-	if s.mini.Type(set) != "zset" {
+	var kind string
+	s.clock.withKeys(func() { kind = s.mini.Type(set) })
+	if kind != "zset" {
 		return nil, nil
 	}
 	members, err := s.rdb.ZRange(ctx, set, 0, -1).Result() // Inspect lists only the first ones

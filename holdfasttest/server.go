@@ -65,7 +65,7 @@ func NewServer(t testing.TB) *Server {
 // The caller must close the server. Start fails only if it can't listen on 127.0.0.1.
 func Start() (*Server, error) {
 	s := &Server{mini: miniredis.NewMiniRedis()}
-	s.clock = newClock(s.mini, inBubble())
+	s.clock = newClock(s.mini)
 	if err := s.serve(!inBubble()); err != nil {
 		return nil, fmt.Errorf("holdfasttest: start the server: %w", err)
 	}
