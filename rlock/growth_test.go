@@ -2,6 +2,7 @@ package rlock
 
 import (
 	"context"
+	"strconv"
 	"testing"
 	"time"
 
@@ -59,7 +60,11 @@ func TestLongFairQueueKeepsScriptsFast(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			c.prepare()
+			require.NoError(t, b.Redis.ConfigResetStat(t.Context()).Err())
 			require.Less(t, meter.MostWork(t, c.call), c.limit)
+			commands, err := strconv.Atoi(b.Redis.InfoMap(t.Context(), "stats").Item("Stats", "total_commands_processed"))
+			require.NoError(t, err)
+			require.Less(t, commands, limit, "the script calls a command for each ticket")
 		})
 	}
 }

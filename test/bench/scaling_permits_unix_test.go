@@ -16,7 +16,7 @@ import (
 
 // Bar: ten times the waiters of a semaphore, limiter or latch take at most 15 times the client's CPU.
 func BenchmarkScalingPermits(b *testing.B) {
-	s, ctx := newSide(b, server.Options()), b.Context()
+	s, ctx := newClient(b, server), b.Context()
 	sem, expirable := s.Semaphore("scaling-semaphore"), s.ExpirableSemaphore("scaling-expirable")
 	limiter, latch := s.RateLimiter("scaling-limiter"), s.Latch("scaling-latch")
 	drain := func() error { _, err := sem.Drain(ctx); return err }

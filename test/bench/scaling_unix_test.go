@@ -8,6 +8,7 @@ import (
 	"runtime"
 	"slices"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -18,6 +19,13 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/rlock"
 )
+
+// clientTime is the processor time that this process has used.
+func clientTime(b *testing.B) time.Duration {
+	var u syscall.Rusage
+	require.NoError(b, syscall.Getrusage(syscall.RUSAGE_SELF, &u))
+	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
+}
 
 // cpuOf returns the processor time that this process uses during f.
 func cpuOf(b *testing.B, f func()) time.Duration {
@@ -76,14 +84,14 @@ func readTogether(b *testing.B, l holdfast.Locker, n int, whileStarting func(sta
 func BenchmarkScalingReaders(b *testing.B) {
 	sizes := []int{2_000, 20_000}
 	b.Run("at_once", func(b *testing.B) {
-		l := newSide(b, server.Options()).RWLock("scaling-readers").Read()
+		l := newClient(b, server).RWLock("scaling-readers").Read()
 		reportScaling(b, sizes, func(n int) time.Duration {
 			return cpuOf(b, func() { readTogether(b, l, n, func(*atomic.Int64) {}) })
 		})
 	})
 	b.Run("after_writer", func(b *testing.B) {
 		const name = "scaling-blocked-readers"
-		l, writer := newSide(b, server.Options()).RWLock(name).Read(), newSide(b, server.Options())
+		l, writer := newClient(b, server).RWLock(name).Read(), newClient(b, server)
 		reportScaling(b, sizes, func(n int) time.Duration {
 			h, err := writer.RWLock(name).Write().Lock(b.Context())
 			require.NoError(b, err)
@@ -106,7 +114,7 @@ func BenchmarkScalingReaders(b *testing.B) {
 
 // Bar: a multi lock of ten times the members takes at most 15 times the client's CPU.
 func BenchmarkScalingMembers(b *testing.B) {
-	s := newSide(b, server.Options())
+	s := newClient(b, server)
 	reportScaling(b, []int{1_000, 10_000}, func(n int) time.Duration {
 		members := make([]rlock.Locker, n)
 		for i := range members {
@@ -124,7 +132,7 @@ func BenchmarkScalingMembers(b *testing.B) {
 
 // Bar: ten times the depth of re-entry takes at most 15 times the client's CPU.
 func BenchmarkScalingDepth(b *testing.B) {
-	s := newSide(b, server.Options())
+	s := newClient(b, server)
 	for _, l := range []holdfast.Locker{s.Lock("plain"), s.RWLock("read").Read()} {
 		b.Run(l.Name(), func(b *testing.B) {
 			reportScaling(b, []int{1_000, 10_000}, func(n int) time.Duration {
@@ -146,17 +154,17 @@ func BenchmarkScalingDepth(b *testing.B) {
 
 // Bar: the client's CPU for a multi lock of quorums is linear in their number: 16 take about 8 times as much as 2.
 func BenchmarkScalingQuorums(b *testing.B) {
-	var sides []*side
+	var clients []*holdfast.Client
 	for range 3 {
-		sides = append(sides, newSide(b, redistest.Start(b).Options()))
+		clients = append(clients, newClient(b, redistest.Start(b)))
 	}
 	reportScaling(b, []int{2, 4, 16}, func(n int) time.Duration {
 		quorums := make([]rlock.Locker, n)
 		for i := range quorums {
 			name := fmt.Sprint("scaling-quorum-", i)
-			quorums[i] = rlock.Quorum(sides[0].Lock(name), sides[1].Lock(name), sides[2].Lock(name))
+			quorums[i] = rlock.Quorum(clients[0].Lock(name), clients[1].Lock(name), clients[2].Lock(name))
 		}
-		multi := sides[0].MultiLock(quorums...)
+		multi := clients[0].MultiLock(quorums...)
 		const pairs = 10 // one is too short to measure
 		return cpuOf(b, func() {
 			for range pairs {

@@ -370,3 +370,23 @@ func TestClientLeavesTheQueueWhenItsLastCallerGivesUp(t *testing.T) {
 		}
 	}
 }
+
+func TestFreeLockCostsTwoCommands(t *testing.T) {
+	t.Parallel()
+	for _, kind := range []string{"Lock", "Fenced", "Fair", "Spin", "Write", "ReadThenWrite"} {
+		play(t, kind, func(s *bubble.Scene) {
+			const pairs = 5
+			rdb, sent := s.Dial(0, bubble.RoundTrip), &redistest.CommandCounter{}
+			rdb.AddHook(sent)
+			l := kinds[kind].lock(process{s.Client(rdb)}, name)
+			unlock(s, take(s, s.Ctx, l)) // connects, and learns the server's time
+			sent.Reset()
+			for range pairs {
+				unlock(s, start(s, s.Ctx, l).granted())
+			}
+			time.Sleep(settle)
+			require.EqualValues(s, 2*pairs, sent.Total())
+			require.EqualValues(s, 2*pairs, sent.Count("evalsha"))
+		})
+	}
+}

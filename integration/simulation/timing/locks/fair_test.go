@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
+	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
@@ -284,4 +285,31 @@ func TestFairOrderIgnoresClockSkew(t *testing.T) {
 			requireServed(s, h, waiters...)
 		})
 	}
+}
+
+// Half a command is for the heartbeats.
+func TestFairWaiterCostsFourCommands(t *testing.T) {
+	t.Parallel()
+	bubble.Play(t, func(s *bubble.Scene) {
+		h, sent := take(s, s.Ctx, s.Connect().FairLock(name)), &redistest.CommandCounter{}
+		var locks [4]rlock.Locker
+		for i := range locks {
+			c := s.Connect()
+			s.Redis(c).AddHook(sent)
+			locks[i] = c.FairLock(name)
+			requireBusy(s, s.Ctx, locks[i]) // connects
+		}
+		sent.Reset()
+		var waiters [48]*waiter
+		for i := range waiters {
+			waiters[i] = start(s, s.Ctx, locks[i%len(locks)])
+			time.Sleep(5 * bubble.RoundTrip)
+		}
+		for _, w := range waiters {
+			unlock(s, h)
+			h = w.granted()
+		}
+		unlock(s, h)
+		require.LessOrEqual(s, float64(sent.Count("evalsha"))/float64(len(waiters)), 4.5)
+	})
 }

@@ -175,7 +175,7 @@ func TestStringWithATTLIsABusyLock(t *testing.T) {
 				require.True(s, must(l.IsLocked(s.Ctx)))
 				require.Greater(s, must(p[0].Lock("n").TTL(s.Ctx)), 59*time.Minute)
 
-				const held = 62 * time.Second // it ends between two fallback polls
+				const held = 7 * time.Second // it ends between two fallback polls
 				start := time.Now()
 				time.AfterFunc(held, func() { send("del", "n") })
 				h := must(l.Lock(s.Ctx))
