@@ -8,6 +8,8 @@
 #
 # The program that writes and reads is in test/compat/testdata. Its folder fleet has the tests of turns, in fake time.
 #
+#   scripts/compat.sh [--last]   --last leaves out the earlier releases
+#
 #   HOLDFAST_REDIS_SERVER   server to use instead of redis-server or valkey-server from PATH
 #   VERBOSE=1               print the shares of turns
 set -euo pipefail
@@ -19,7 +21,16 @@ releases=(
   bdda5fd5cf384eafb3f924fdf993d91212b6c32d
   67c073e044420f976af76990b32c4ba50148439a
   c9a80e6e54d6048a6a0b7b926c97395b3f482bde
+  d2e41a756e50a0c19b23da85b377ffba598ca250
 )
+case $* in
+  '') ;;
+  --last) releases=("${releases[${#releases[@]} - 1]}") ;;
+  *)
+    echo "usage: scripts/compat.sh [--last]" >&2
+    exit 2
+    ;;
+esac
 apidiff=golang.org/x/exp/cmd/apidiff@v0.0.0-20261211212107-2c960c75c82f
 
 server=$(command -v "${HOLDFAST_REDIS_SERVER:-redis-server}" || command -v "${HOLDFAST_REDIS_SERVER:-valkey-server}") || {
@@ -71,9 +82,6 @@ check() {
   [ "$rc" = 0 ] || failed+=("[$*]")
 }
 
-# compile runs a command. In CI it has low priority, because tests run at the same time.
-compile() { if [ "${CI:-}" = true ]; then nice -n 19 "$@"; else "$@"; fi; }
-
 # unpack puts the files of a commit into a directory named by its short hash.
 unpack() {
   if ! git -C "$root" cat-file -e "$1^{commit}" 2>/dev/null && ! git -C "$root" fetch -q origin "$1"; then
@@ -104,9 +112,9 @@ build() {
     [ -z "$later" ] || rm -f "$1.src/since_${release:0:7}.go"
     [ "${release:0:7}" != "$1" ] || later=1
   done
-  compile go build -C "$(tree "$1")" -o "$tmp/$1.program" "$tmp/$1.src"/*.go
+  go build -C "$(tree "$1")" -o "$tmp/$1.program" "$tmp/$1.src"/*.go
   if [ "$1" = "$last" ] || [ "$1" = new ]; then
-    compile go build -C "$(tree "$1")/cmd/holdfast" -o "$tmp/$1.command" .
+    go build -C "$(tree "$1")/cmd/holdfast" -o "$tmp/$1.command" .
   fi
 }
 
@@ -142,12 +150,12 @@ kept() {
 
 api() {
   local packages package changes rc=0
-  GOBIN=$root/.cache/tools compile go install -race=false "$apidiff"
+  GOBIN=$root/.cache/tools go install -race=false "$apidiff"
   packages=$(go list -C "$last" -e -f '{{if and .GoFiles (ne .Name "main")}}{{.ImportPath}}{{end}}' work |
     grep -vE '/(cmd|examples|integration|internal|test)(/|$)')
   for package in $packages; do
-    (cd "$last" && compile "$root/.cache/tools/apidiff" -w "$tmp/old.api" "$package")
-    changes=$(cd "$root" && compile "$root/.cache/tools/apidiff" -incompatible "$tmp/old.api" "$package")
+    (cd "$last" && "$root/.cache/tools/apidiff" -w "$tmp/old.api" "$package")
+    changes=$(cd "$root" && "$root/.cache/tools/apidiff" -incompatible "$tmp/old.api" "$package")
     # Only the root package has a *hold.Services, so no user can call a function that takes one.
     # Nor can a user name the type settings, which apidiff reaches through the parameter of holdfast.Option.
     if grep -vE '^$|changed from func\([^)]*/internal/(hold|core)\.Services|^- settings\.|method set of \*settings:' <<<"$changes" | sed "s|^|$package |" | grep .; then rc=1; fi
@@ -212,7 +220,7 @@ module release' >go.mod
   sed -E "s#(^[[:space:]]|=> )\.#\1$root/.#" "$root/go.work" >go.work
   go work use .
   cp -r "$root/test/compat/testdata/fleet" .
-  compile go test -race=false -count=1 ./fleet -release "$1" ${VERBOSE:+-v}
+  go test -race=false -count=1 ./fleet -release "$1" ${VERBOSE:+-v}
 }
 
 cd "$tmp"
