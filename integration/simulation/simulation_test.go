@@ -175,6 +175,7 @@ func TestFixedHistories(t *testing.T) {
 func TestLateCopies(t *testing.T) {
 	for _, k := range slices.DeleteFunc(slices.Clone(kinds), func(k kind) bool { return k.replicated }) {
 		t.Run(k.name, func(t *testing.T) {
+			t.Parallel()
 			for seed := range uint64(20) {
 				if f := simulate(t, planOf(seed, k, nil)); len(f.violations) > 0 {
 					t.Fatal(f)

@@ -68,6 +68,7 @@ func TestBrokenLinksAreFound(t *testing.T) {
 // instead of asking git, so that it also works in an exported copy.
 func brokenLinks(t *testing.T, tree fs.FS) (broken []string, checked int) {
 	t.Helper()
+	anchorsOf := make(map[string][]string)
 	err := fs.WalkDir(tree, ".", func(name string, entry fs.DirEntry, err error) error {
 		switch {
 		case err != nil:
@@ -87,7 +88,7 @@ func brokenLinks(t *testing.T, tree fs.FS) (broken []string, checked int) {
 		}
 		for _, target := range targets {
 			checked++
-			if err := resolve(tree, name, base, target); err != nil {
+			if err := resolve(tree, anchorsOf, name, base, target); err != nil {
 				broken = append(broken, fmt.Sprintf("%s: %s: %v", name, target, err))
 			}
 		}
@@ -117,7 +118,8 @@ func links(page string) (targets []string) {
 }
 
 // resolve checks a target that the file from names, relative to the directory base. It accepts every absolute URL.
-func resolve(tree fs.FS, from, base, target string) error {
+// anchorsOf caches the anchors of pages.
+func resolve(tree fs.FS, anchorsOf map[string][]string, from, base, target string) error {
 	u, err := url.Parse(target)
 	if err != nil || u.IsAbs() {
 		return err
@@ -132,11 +134,14 @@ func resolve(tree fs.FS, from, base, target string) error {
 	if u.Fragment == "" {
 		return nil
 	}
-	page, err := fs.ReadFile(tree, name)
-	if err != nil {
-		return err
+	if anchorsOf[name] == nil {
+		page, err := fs.ReadFile(tree, name)
+		if err != nil {
+			return err
+		}
+		anchorsOf[name] = anchors(string(page))
 	}
-	if !slices.Contains(anchors(string(page)), u.Fragment) {
+	if !slices.Contains(anchorsOf[name], u.Fragment) {
 		return errors.New("no such heading")
 	}
 	return nil

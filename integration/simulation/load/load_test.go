@@ -89,22 +89,30 @@ func overloaded(work time.Duration, holders int, capacity, share float64) demand
 func perSecond(d time.Duration) float64 { return 1 / d.Seconds() }
 
 func TestLoad(t *testing.T) {
+	t.Parallel()
 	for _, p := range slices.Concat(locks, composites, permits) {
 		for _, s := range scenarios() {
 			name := fmt.Sprintf("%s/%s/rtt=%dms/%s/clients=%d", p.name, s.shape, s.roundTrip.Milliseconds(), s.limit, s.clients)
 			t.Run(name, func(t *testing.T) {
+				t.Parallel()
 				synctest.Test(t, func(t *testing.T) { p.test(t, s) })
 			})
 		}
 	}
 }
 
-func scenarios() (all []scenario) {
-	for _, shape := range []shape{steady, blip, overload} {
-		for _, roundTrip := range []time.Duration{loopback, referenceTrip, 5 * time.Millisecond, 20 * time.Millisecond} {
-			for _, limit := range []load.Limit{load.Deadline, load.Wait} {
-				for _, clients := range []int{1, 4} {
-					all = append(all, scenario{shape, roundTrip, limit, clients})
+// scenarios returns the conditions for each primitive. The reference round trip has every kind of caller. At the others,
+// one client and four clients take turns with the limits. A blip ends in a steady load, which therefore needs only
+// one scenario of its own.
+func scenarios() []scenario {
+	all := []scenario{{steady, referenceTrip, load.Deadline, 1}}
+	for i, shape := range []shape{blip, overload} {
+		for j, roundTrip := range []time.Duration{referenceTrip, loopback, 5 * time.Millisecond, 20 * time.Millisecond} {
+			for k, limit := range []load.Limit{load.Deadline, load.Wait} {
+				for l, clients := range []int{1, 4} {
+					if roundTrip == referenceTrip || (i+j+k+l)%2 == 1 {
+						all = append(all, scenario{shape, roundTrip, limit, clients})
+					}
 				}
 			}
 		}

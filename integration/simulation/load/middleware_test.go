@@ -21,13 +21,15 @@ import (
 func TestMiddlewareUnderLoad(t *testing.T) {
 	const capacity = 600 // a second
 	for _, s := range scenarios() {
-		if s.limit != load.Deadline || s.clients == 1 && s.roundTrip != referenceTrip { // a request has no Wait
+		if s.roundTrip == referenceTrip && s.limit == load.Wait || s.roundTrip != referenceTrip && s.clients == 1 {
 			continue
 		}
+		s.limit = load.Deadline // a request has no Wait
 		// A permit that returns can stay unused for a round trip, so the interval is long against that.
 		per := max(100*time.Millisecond, 25*s.roundTrip)
 		limit := int64(capacity * per.Seconds())
 		t.Run(fmt.Sprintf("%s/rtt=%dms/clients=%d", s.shape, s.roundTrip.Milliseconds(), s.clients), func(t *testing.T) {
+			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
 				primitive{
 					demand: func(s scenario) demand {

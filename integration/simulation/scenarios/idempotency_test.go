@@ -56,7 +56,7 @@ func (s *scene) post(c *holdfast.Client, o *orders) func() *httptest.ResponseRec
 
 func TestHundredCopiesOfARequestRunOnce(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(20) {
+	for seed := range sized[uint64](20, 5) {
 		play(t, func(s *scene) {
 			var mu sync.Mutex
 			r := rand.New(rand.NewPCG(seed, 0))

@@ -134,7 +134,8 @@ var lockKinds = map[string]func(c *holdfast.Client, name string) holdfast.Locker
 	"write":  func(c *holdfast.Client, name string) holdfast.Locker { return c.RWLock(name).Write() },
 }
 
-// sized returns the size of a scenario, which is smaller with the race detector. CI also runs this package without it.
+// sized returns the size of a scenario, which is smaller with the race detector. Only make verify runs this
+// package with the race detector.
 func sized[T any](full, withRace T) T {
 	if info, ok := debug.ReadBuildInfo(); ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
 		return withRace

@@ -218,7 +218,7 @@ func (m *quotaModel) pause(now int64) {
 
 func TestQuotaAgreesWithAnExactModel(t *testing.T) {
 	t.Parallel()
-	for seed := range *quotaSeeds {
+	for seed := range sized(*quotaSeeds, min(*quotaSeeds, 8)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			play(t, func(s *scene) {
 				const instant = 2 * time.Nanosecond // a call ends in the microsecond in which it begins
@@ -273,16 +273,17 @@ func TestSlowRateRefillsBetweenFrequentFreeCalls(t *testing.T) {
 
 func TestBriefStallDoesntCostAWaiterALongPeriod(t *testing.T) {
 	t.Parallel()
-	for _, limit := range []rquota.Limit{rquota.Rate("a", 1, time.Hour), rquota.Window("a", 1, time.Hour)} {
+	period := 5 * time.Minute
+	for _, limit := range []rquota.Limit{rquota.Rate("a", 1, period), rquota.Window("a", 1, period)} {
 		play(t, func(s *scene) {
 			c, start := s.client("a"), time.Now()
-			time.AfterFunc(time.Hour-time.Second, s.Link(c).Freeze)
-			time.AfterFunc(time.Hour+time.Second, func() { s.Link(c).Speak(0) })
+			time.AfterFunc(period-time.Second, s.Link(c).Freeze)
+			time.AfterFunc(period+time.Second, func() { s.Link(c).Speak(0) })
 			for range 2 {
 				_, err := c.Quota("q", limit).Acquire(s.ctx)
 				require.NoError(s, err)
 			}
-			require.Less(s, time.Since(start), time.Hour+2*time.Second)
+			require.Less(s, time.Since(start), period+2*time.Second)
 		})
 	}
 }

@@ -22,7 +22,25 @@ type interpreter struct {
 	call func(args []string) (any, error)
 }
 
-var interpreters = sync.Pool{New: func() any { return newInterpreter() }}
+// idle is the interpreters that run no script. Under the race detector, a sync.Pool would drop every fourth of them.
+var idle = make(chan *interpreter, 64)
+
+func takeInterpreter() *interpreter {
+	select {
+	case it := <-idle:
+		return it
+	default:
+		return newInterpreter()
+	}
+}
+
+func (it *interpreter) putBack() {
+	it.call = nil // or it would keep its server reachable
+	select {
+	case idle <- it:
+	default:
+	}
+}
 
 func newInterpreter() *interpreter {
 	it := &interpreter{state: lua.NewState(lua.Options{SkipOpenLibs: true})}
@@ -210,8 +228,8 @@ func eval(c *mini.Peer, script, sha string, words []string, call func(args []str
 		c.WriteError("ERR Number of keys can't be greater than number of args")
 		return
 	}
-	it := interpreters.Get().(*interpreter)
-	defer interpreters.Put(it)
+	it := takeInterpreter()
+	defer it.putBack()
 	it.sha, it.call = sha, call
 	l := it.state
 	defer l.SetTop(0)

@@ -92,7 +92,7 @@ func TestRunThatHangsIsRetriedAfterAtMost(t *testing.T) {
 
 func TestLongRunIsLoggedAndFollowedByTheLatestDueTime(t *testing.T) {
 	play(t, func(f *fleet) {
-		const duration = 61 * time.Minute
+		const duration = 16 * time.Minute
 		job := func(ctx context.Context, _ time.Time) error {
 			select {
 			case <-time.After(duration):
@@ -104,14 +104,14 @@ func TestLongRunIsLoggedAndFollowedByTheLatestDueTime(t *testing.T) {
 			f.start("*/5 * * * *", job, schedule.StartWithin(2*time.Minute))
 		}
 		r := f.requireRun(5*time.Minute, 5*time.Minute)
-		time.Sleep(time.Hour)
+		time.Sleep(15 * time.Minute)
 		waits, err := r.by.Waits(f.Ctx)
 		require.NoError(f, err)
 		require.Len(f, waits.Waits, 2)
 		for _, w := range waits.Waits {
 			require.True(f, w.Expected)
 		}
-		f.requireRun(65*time.Minute, r.at.Sub(f.begin)+duration)
+		f.requireRun(20*time.Minute, r.at.Sub(f.begin)+duration)
 		f.requireLogged(1, "still runs at its next due time")
 		f.requireLogged(1, "has missed due times")
 		f.requireLogged(2, "level=")

@@ -95,13 +95,14 @@ func TestRetiredScheduleLeavesNoOverdueTime(t *testing.T) {
 // c9a80e6 writes five fields, and runs a job without recording the start.
 func TestRunOfAnEarlierReleaseIsNotOverdue(t *testing.T) {
 	play(t, func(f *fleet) {
-		require.NoError(f, f.Admin.Set(f.Ctx, recordKey, fmt.Sprint(1, 1, 0, f.begin.Add(time.Hour).UnixNano(), 0), 0).Err())
-		_, requireStatus := f.watch(hourly, succeed)
+		const interval = 5 * time.Minute
+		require.NoError(f, f.Admin.Set(f.Ctx, recordKey, fmt.Sprint(1, 1, 0, f.begin.Add(interval).UnixNano(), 0), 0).Err())
+		_, requireStatus := f.watch("*/5 * * * *", succeed)
 		time.Sleep(time.Minute)
 		_, err := f.Connect().Lock(name).Lock(holdfast.WithOwner(f.Ctx), holdfast.Lease(day))
 		require.NoError(f, err)
-		requireStatus(119*time.Minute, times{next: time.Hour})
-		requireStatus(121*time.Minute, times{next: time.Hour, overdue: 2 * time.Hour})
+		requireStatus(2*interval-time.Minute, times{next: interval})
+		requireStatus(2*interval+time.Minute, times{next: interval, overdue: 2 * interval})
 	})
 }
 
