@@ -1,6 +1,6 @@
 SHELL := bash
 .DEFAULT_GOAL := help
-.PHONY: help test integration compat simulate liveness simulate-faults load topologies bench bench-peers bench-load bench-fleet bench-cost demo-svg screenshots llms chaos chaos-long outages redisson redisson-bench redisson-soak trials soak names lint fmt pin install-check tidy
+.PHONY: help test verify compat simulate liveness simulate-faults load bench bench-peers bench-load bench-fleet bench-cost demo-svg screenshots llms chaos chaos-long outages redisson redisson-bench redisson-soak trials soak names lint fmt pin install-check tidy
 
 BENCH ?= .
 BENCHTIME ?= 1x
@@ -12,8 +12,8 @@ help: ## show this list
 test: ## run the tests with the race detector (installs redis-server if possible)
 	@scripts/test.sh
 
-integration: ## test against Sentinel, Cluster, other servers and Redisson, and check the benchmarks (installs servers, a JDK and Maven if possible)
-	@PKGS="./integration/... ./integration/simulation ./test/bench/... ./test/bench/peers/..." scripts/test.sh
+verify: ## run every check; PART="lint faults" selects parts, and scripts/verify.sh --list names them
+	@scripts/verify.sh $(PART)
 
 compat: ## check compatibility with earlier releases: API, flags, JSON, stored data, mixed versions
 	@scripts/test.sh --setup
@@ -31,13 +31,10 @@ liveness: ## check over 5,000 random WORKLOADS from seed FIRST that nothing stan
 simulate-faults: ## check that the tests and the simulation detect known bugs, one patch at a time; FAULTS="NAME…" selects
 	@scripts/faults.sh $(FAULTS)
 
-load: ## test locks, semaphores, limiters and quotas under steady load, a blip and overload, in fake time; RUN=fair/overload selects
+load: ## test locks, semaphores and limiters under steady load, a blip and overload, in fake time; RUN=fair/overload selects
 	@go test -count=1 -v -run '^TestLoad$$/$(RUN)' ./integration/simulation/load
 
-topologies: ## run the contract and fault tests of every lock kind on every topology; CI covers only a cluster
-	@HOLDFAST_EVERYWHERE=1 PKGS=./integration/suites scripts/test.sh -run '^TestTopologies$$'
-
-bench: ## run the benchmarks; BENCH=regexp selects, e.g. make bench BENCH=Uncontended
+bench: ## measure how the client's cost grows, and what a free lock costs; BENCH=regexp selects, e.g. make bench BENCH=Scaling
 	@scripts/test.sh --setup
 	@go test -run '^$$' -bench '$(BENCH)' -benchtime $(BENCHTIME) -timeout 30m ./test/bench
 
@@ -100,7 +97,7 @@ soak: ## run all primitives for 10 minutes (SOAK) and draw docs/soak.svg; fails 
 
 names: ## use a million names (NAMES) each of lock, fenced lock, semaphore and quota; fails if a key without expiry or heap remains
 	@scripts/test.sh --setup
-	@cd integration && go run ./names $(if $(NAMES),-n $(NAMES))
+	@go test -count=1 -timeout 0 ./integration/soak -run '^TestNamesLeave' -names $(or $(NAMES),1000000)
 
 lint: ## check formatting, go vet, go fix, import layers, Lua scripts and known vulnerabilities
 	@scripts/lint.sh

@@ -5,13 +5,13 @@
 #
 # Uses the running Docker engine. If there is none, and the script runs as root in CI (CI=true),
 # it installs docker.io and starts a temporary engine. The image is HOLDFAST_TEST_IMAGE, or is built
-# from the local redis-server; nothing is pulled. If the tests can't run, it prints NOT RUN and succeeds.
+# from the local redis-server; nothing is pulled. If the tests can't run, it prints NOT RUN and fails.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 not_run() {
   echo "NOT RUN: CONTAINERS: ${1^^}"
-  exit 0
+  exit 1
 }
 
 dir=

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs all static checks. Continues after a failure, so that one run reports all of them, and fails
+# Builds every module, and runs all static checks. Continues after a failure, so that one run reports all of them, and fails
 # if any failed. The tools are built from tools.mod into .cache/tools, which takes minutes the first time.
 #
 #   GOVULNDB   vulnerability database (https://vuln.go.dev)
@@ -49,7 +49,7 @@ golangci() {
 
 # outside_workspace lints a module that isn't part of the workspace.
 outside_workspace() {
-  (cd "$1" && export GOWORK=off && go vet ./... &&
+  (cd "$1" && export GOWORK=off && go build ./... && go vet ./... &&
     "$tools/golangci-lint" run --config ../../.golangci.yml --allow-parallel-runners ./...)
 }
 
@@ -114,7 +114,9 @@ echo "--- tools"
 GOWORK=off GOBIN="$tools" go install -buildvcs=false -race=false -modfile=tools.mod tool
 
 check "gofumpt" formatted
+check "go build" go build work
 check "go vet" go vet work
+check "go vet of the root alone" env GOWORK=off go vet ./... # with the versions of its own go.mod
 check "go fix" go fix -diff work
 check "lua" scripts_ok
 check "real time in tests" scripts/realtime.sh

@@ -3,12 +3,13 @@
 # the output directory. Needs JDK 17 or newer and Maven, and installs them if apt-get is available.
 # An earlier build of the same source is reused. Each source has its own directory, so checkouts can share a cache.
 #
-#   scripts/redisson.sh [VERSION...]   default: 4.8.0 3.52.0 3.17.7
+#   scripts/redisson.sh [VERSION...]   default: 4.8.0 3.52.0 3.17.7; with HOLDFAST_REDISSON=newest only the first
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 peer=$PWD/integration/redisson/peer
 [ $# -gt 0 ] || set -- 4.8.0 3.52.0 3.17.7
+[ "${HOLDFAST_REDISSON:-}" != newest ] || set -- "$1"
 
 as_root() {
   if [ "$(id -u)" = 0 ]; then "$@"; else sudo -n "$@"; fi

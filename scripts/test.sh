@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Runs the tests with the race detector. Needs bash, Go and git. If apt-get is available, it installs
+# Runs the tests, with the race detector except for the scenarios of the simulation.
+# Needs bash, Go and git. If apt-get is available, it installs
 # a Redis server and a C compiler, and for the integration module a JDK and Maven.
 # With micromamba, it also installs that module's other servers and databases.
 #
@@ -15,6 +16,7 @@
 #                           valkey-server from PATH
 #   HOLDFAST_WITHOUT_REDISSON=1   skip the tests against a real Redisson, which need a
 #                           JDK and Maven
+#   HOLDFAST_REDISSON=newest      test only the newest Redisson; also pass -skip OldestVersion
 #   HOLDFAST_TEST_SERVERS   servers for the version tests, separated as in PATH,
 #                           instead of those that scripts/programs.sh installs
 set -euo pipefail
@@ -123,24 +125,25 @@ histories=
 if [ -z "${PKGS:-}" ]; then
   histories=1
   PKGS=$(go list work | grep -vE '/holdfast/(integration|test/bench)' | tr '\n' ' ')
-  PKGS+=$(go list ./integration/simulation/... | grep -vE "/(simulation|liveness|load)$" | tr '\n' ' ')
+  PKGS+=$(go list ./integration/simulation/... | grep -vE "/(simulation|scenarios|liveness|load)$" | tr '\n' ' ')
 fi
 read -ra pkgs <<<"$PKGS"
-integration= # the simulation is a module of its own, and needs no other programs
-case ${PKGS//integration\/simulation/} in
-  *integration* | work) integration=1 ;;
-esac
+all=$(go list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' "${pkgs[@]}") # others would only be compiled
+if [ -z "$all" ]; then
+  echo "no tests in PKGS=$PKGS" >&2
+  exit 2
+fi
+
+# tests reports whether a package of the integration module that matches the expression is selected.
+tests() { grep -qE "/integration/($1)\$" <<<"$all"; }
 
 absent=
-if [ -n "$integration" ] && [ -z "${HOLDFAST_TEST_SERVERS:-}" ]; then
-  scripts/programs.sh servers >/dev/null || absent=1 # it prints which are missing
-fi
-if [ -n "$integration" ]; then
-  scripts/programs.sh others >/dev/null || absent=1
-  scripts/programs.sh viewers >/dev/null || absent=1
-  scripts/programs.sh databases >/dev/null || absent=1
-fi
-if [ -n "$integration" ] && [ "${HOLDFAST_WITHOUT_REDISSON:-}" != 1 ]; then
+install() { scripts/programs.sh "$1" >/dev/null || absent=1; } # it prints which programs are missing
+if tests 'suites|trials' && [ -z "${HOLDFAST_TEST_SERVERS:-}" ]; then install servers; fi
+if tests suites; then install others; fi
+if tests observability; then install viewers; fi
+if tests databases; then install databases; fi
+if tests redisson && [ "${HOLDFAST_WITHOUT_REDISSON:-}" != 1 ]; then
   # Fetch now, so that a slow registry can't fail a test. If something is missing,
   # the script prints it and the tests in integration/redisson fail.
   scripts/redisson.sh >/dev/null || echo "NOT READY: SIDE BY SIDE WITH REDISSON"
@@ -163,8 +166,7 @@ echo "build and test with the race detector"
 # Start the slowest packages first, so that they do not finish long after the rest.
 # go test starts packages in the order of its arguments.
 longest='/(test/faults|integration/(suites|simulation|simulation/scenarios))$'
-long='/(examples|cmd/holdfast|integration/(redisson|trials))$'
-all=$(go list "${pkgs[@]}")
+long='/(examples|timing/[a-z]*|cmd/holdfast|integration/(redisson|trials))$'
 # These are too slow with the race detector, so a pattern doesn't select them. See make load and make liveness.
 for slow in simulation/load simulation/liveness; do
   if [[ $PKGS != *$slow* ]]; then
@@ -181,13 +183,12 @@ if [ "$P" -lt "$cpus" ]; then # -p slows compiling down, too
 fi
 go test -count=1 -timeout "${TIMEOUT:-20m}" -p "$P" "${pkgs[@]}" "$@"
 if [ -n "$histories" ]; then
+  echo "the scenarios at full size, without the race detector"
+  go test -race=false -count=1 -timeout "${TIMEOUT:-20m}" ./integration/simulation/scenarios "$@"
+  echo "some histories, with the race detector"
   go test -count=1 -timeout "${TIMEOUT:-20m}" ./integration/simulation -run '^TestFixedHistories$' "$@"
 fi
-if [ "${CI:-}" = true ]; then
-  : # CI has separate steps for the rest
-elif [ -z "$integration" ]; then
-  echo "NOT RUN: MODULE INTEGRATION AND test/bench: RUN make integration, make chaos AND scripts/containers.sh"
-elif [ -z "${HOLDFAST_TEST_IMAGE:-}" ]; then
-  echo "NOT RUN: CONTAINERS: RUN scripts/containers.sh"
+if [ "${CI:-}" != true ] && [ -n "$histories" ]; then
+  echo "NOT RUN: MODULE INTEGRATION AND THE LONG SIMULATIONS: RUN make verify"
 fi
 [ -z "$absent" ] || [ "${CI:-}" != true ]

@@ -17,7 +17,7 @@ concurrency:
 jobs:
   run:
     runs-on: ubuntu-latest
-    timeout-minutes: 30
+    timeout-minutes: 60 # .ci/run stops a hung step before that
     steps:
       - uses: actions/checkout@v6
         with:
@@ -28,4 +28,5 @@ jobs:
           cache-dependency-path: |
             **/go.sum
             tools.sum
+      - uses: mamba-org/setup-micromamba@v2
       - run: .ci/run

@@ -9,21 +9,42 @@ permissions:
   contents: read
 
 jobs:
-  soak:
+  list:
     runs-on: ubuntu-latest
-    timeout-minutes: 25
+    timeout-minutes: 5
+    outputs:
+      parts: ${{ steps.list.outputs.parts }}
     steps:
       - uses: actions/checkout@v6
+      - id: list
+        run: echo "parts=$(scripts/verify.sh --list | jq -Rnc '[inputs]')" >>"$GITHUB_OUTPUT"
+
+  verify:
+    needs: list
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    strategy:
+      fail-fast: false
+      matrix:
+        part: ${{ fromJSON(needs.list.outputs.parts) }}
+    env:
+      CI_MINUTES: 55
+      SOAK: 10m
+      NAMES: 1000000
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          fetch-depth: 0 # the parts compat and install build earlier commits
       - uses: actions/setup-go@v6
         with:
           go-version: stable
           cache-dependency-path: |
             **/go.sum
             tools.sum
-      - run: make soak
-      - uses: actions/upload-artifact@v5
-        if: always()
-        with:
-          name: soak
-          path: docs/soak.svg
-          if-no-files-found: ignore
+      - uses: mamba-org/setup-micromamba@v2
+      - if: matrix.part == 'containers'
+        run: sudo apt-get update && sudo apt-get install -y busybox-static
+      - if: matrix.part == 'integration' || matrix.part == 'examples'
+        name: Remove the runner's MySQL, which conflicts with MariaDB
+        run: sudo apt-get remove -y 'mysql-server*' 'mysql-client*'
+      - run: make verify PART=${{ matrix.part }}

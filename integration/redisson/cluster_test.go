@@ -17,7 +17,7 @@ import (
 
 // On a cluster both sides choose sharded pub/sub automatically and wake each other without polling.
 func TestCluster(t *testing.T) {
-	for _, version := range []string{newest, older} {
+	for _, version := range selected(newest, older) {
 		t.Run(version, func(t *testing.T) {
 			t.Parallel()
 			nodes := redistest.StartCluster(t, 3)

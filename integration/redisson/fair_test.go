@@ -68,7 +68,7 @@ func TestFairQueueOfBothSides(t *testing.T) {
 
 // A JVM that dies in the queue is skipped once its ticket expires. Java waiters send no heartbeat.
 func TestFairQueuePassesADeadJVM(t *testing.T) {
-	for _, version := range []string{newest, older} {
+	for _, version := range selected(newest, older) {
 		t.Run(version, func(t *testing.T) {
 			t.Parallel()
 			victim := redisson.Start(t, home, alone(version))

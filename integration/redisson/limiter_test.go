@@ -225,7 +225,7 @@ func TestLimiterOfBothSides(t *testing.T) {
 // both by grant times and by stamps: grants that had expired by the current time had not expired by the delayed stamp.
 // The window itself never exceeds the rate.
 func TestLimiterStampsOfJava(t *testing.T) {
-	for _, version := range []string{newest, older} {
+	for _, version := range selected(newest, older) {
 		t.Run(version, func(t *testing.T) {
 			proxy := faultproxy.New(t, server.Addr())
 			config := alone(version)

@@ -275,7 +275,7 @@ func hold(addr, name string) error {
 // Each side's renewals keep the other waiting. Go acquires the lock of a killed JVM when its lease expires, and vice
 // versa.
 func TestTheOtherSideDies(t *testing.T) {
-	for _, version := range []string{newest, older} {
+	for _, version := range selected(newest, older) {
 		survivor := shared(t, version)
 		known := slices.DeleteFunc(slices.Clone(kinds), func(k kind) bool { return lacks(version, k.java) })
 		t.Run(version+"/Go", func(t *testing.T) {

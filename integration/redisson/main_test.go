@@ -124,6 +124,15 @@ var lacking = map[string][]string{
 
 func lacks(version, kind string) bool { return slices.Contains(lacking[version], kind) }
 
+// selected returns the given versions, or only the newest if the environment asks for that. Such a run must also pass
+// -skip OldestVersion.
+func selected(all ...string) []string {
+	if os.Getenv("HOLDFAST_REDISSON") == "newest" {
+		return []string{newest}
+	}
+	return all
+}
+
 // versions runs a test against each version. Its subtests may be parallel.
 func versions(t *testing.T, test func(t *testing.T, j *redisson.JVM)) {
 	withVersions(t, []string{newest, older, oldest}, test)
@@ -135,7 +144,7 @@ func recentVersions(t *testing.T, test func(t *testing.T, j *redisson.JVM)) {
 }
 
 func withVersions(t *testing.T, all []string, test func(t *testing.T, j *redisson.JVM)) {
-	for _, v := range all {
+	for _, v := range selected(all...) {
 		t.Run(v, func(t *testing.T) { test(t, shared(t, v)) })
 	}
 }

@@ -16,7 +16,7 @@ import (
 
 // The renewal of a 3.x reader gives the keys of all readers the watchdog timeout, also if they had a longer lease.
 func TestReaderOfVersion3CutsALongerLease(t *testing.T) {
-	for version, isCut := range map[string]bool{newest: false, older: true, oldest: true} {
+	for _, version := range selected(newest, older, oldest) {
 		t.Run(version, func(t *testing.T) {
 			t.Parallel()
 			j := redisson.Start(t, home, renewing(version))
@@ -30,7 +30,7 @@ func TestReaderOfVersion3CutsALongerLease(t *testing.T) {
 			awaitRenewal(t, rdb, keyOf(java.Field()))
 			left, err := rdb.PTTL(t.Context(), keyOf(mine.Owner())).Result()
 			require.NoError(t, err)
-			require.Equal(t, isCut, left <= watched, "%v are left", left)
+			require.Equal(t, version != newest, left <= watched, "%v are left", left)
 		})
 	}
 }

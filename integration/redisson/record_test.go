@@ -255,7 +255,7 @@ var recordedFrom = map[string]string{newest: "4.7.0", older: older}
 // The golden records that holdfast is compared with match what a live Redisson produces: keys, types, fields, members,
 // TTLs, messages and results.
 func TestRecordsMatchALiveRedisson(t *testing.T) {
-	for _, version := range []string{newest, older} {
+	for _, version := range selected(newest, older) {
 		t.Run(version, func(t *testing.T) {
 			own := redistest.Start(t) // each section empties it
 			j := redisson.Start(t, home, redisson.Config{Version: version, Addrs: []string{own.Addr()}})

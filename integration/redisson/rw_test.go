@@ -149,7 +149,8 @@ const lastWithTheirHash = `
 // Redisson 3.52.0 renews the keys of read holds only for the first name of a batch. Those of the other names expire
 // although their hash remains, so the next script, Redisson's or ours, treats those readers as gone.
 func TestOlderRenewsTheFirstReadLockOnly(t *testing.T) {
-	for version, renewed := range map[string]int{newest: 2, older: 1} {
+	for _, version := range selected(newest, older) {
+		renewed := map[string]int{newest: 2, older: 1}[version]
 		t.Run(version, func(t *testing.T) {
 			t.Parallel()
 			j := redisson.Start(t, home, renewing(version))
@@ -175,7 +176,7 @@ func TestOlderRenewsTheFirstReadLockOnly(t *testing.T) {
 // one that just got a busy reply sleeps until the TTL that it saw has passed. Here the reply arrives after the
 // message, on a different connection.
 func TestReleaseOfAWriterIsMissed(t *testing.T) {
-	for _, version := range []string{newest, older} {
+	for _, version := range selected(newest, older) {
 		t.Run(version, func(t *testing.T) {
 			name := t.Name()
 			proxy := faultproxy.New(t, server.Addr())

@@ -504,7 +504,7 @@ func TestSoak(t *testing.T) {
 	_, err = c.RateLimiter(base+"limiter").TrySetRate(t.Context(), 0, soakRate, time.Second)
 	require.NoError(t, err)
 	var jvms []*redisson.JVM
-	for _, v := range []string{newest, older} {
+	for _, v := range []string{newest, selected(older)[0]} {
 		jvms = append(jvms, redisson.Start(t, home, redisson.Config{Version: v, Watchdog: soakLease, Addrs: []string{own.Addr()}}))
 	}
 
@@ -540,7 +540,7 @@ func TestSoak(t *testing.T) {
 	sides := map[string]*tally{"Java": {}, "Go": {}}
 	kinds := make(map[string]bool)
 	for i, did := range tallies {
-		who := []string{newest, older, "Go", "Go"}[i]
+		who := []string{jvms[0].Version(), jvms[1].Version(), "Go", "Go"}[i]
 		sides[[]string{"Java", "Java", "Go", "Go"}[i]].add(did)
 		for kind, n := range did.Kinds {
 			t.Logf("%-7s %-10s granted %6d, refused %5d, unknown %d; %d lasted longer than a lease", who, kind, n.Granted, n.Refused, n.Unknown, n.Long)

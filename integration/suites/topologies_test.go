@@ -24,7 +24,7 @@ func start(t *testing.T, kind topology.Kind) (*topology.Topology, scenario.Place
 	return top, scenario.On(top)
 }
 
-// everywhere runs the lock tests on every topology (make topologies). Topologies differ only in how keys are routed,
+// everywhere runs the lock tests on every topology (make verify). Topologies differ only in how keys are routed,
 // and only on a cluster does that depend on the kind of lock. Elsewhere the plain lock therefore represents all kinds,
 // which their own packages and test/faults cover on a single server.
 var everywhere = os.Getenv("HOLDFAST_EVERYWHERE") == "1"

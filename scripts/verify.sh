@@ -1,0 +1,101 @@
+#!/usr/bin/env bash
+# Runs every check, or the named parts. Each part installs what it needs, with micromamba and with apt-get as root.
+# CONTRIBUTING.md describes the parts, with their times.
+#
+#   scripts/verify.sh [part…]
+#   scripts/verify.sh --list
+#
+#   CI_MINUTES   total time limit, to stop a hung step (240)
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+
+parts=(lint test failovers topologies integration redisson compat install newest examples
+  histories scenarios liveness load faults outages containers chaos soak bench)
+
+part_lint() { step "lint" scripts/lint.sh; }
+
+part_test() { step "test" scripts/test.sh; }
+
+part_failovers() {
+  step "set-up" scripts/programs.sh servers
+  step "failovers on Redis 8" env HOLDFAST_REDIS_SERVER="$redis8" PKGS="$failover_packages" scripts/test.sh
+}
+
+part_topologies() {
+  step "set-up" scripts/programs.sh servers
+  step "topologies on Valkey 9" env HOLDFAST_REDIS_SERVER="$valkey9" HOLDFAST_EVERYWHERE=1 PKGS=./integration/suites scripts/test.sh
+}
+
+# Every package of the module that has no part of its own.
+part_integration() {
+  local packages
+  packages=$(go list ./integration/... | grep -vE '/integration/(simulation|trials|suites|redisson|outages|containers)' | tr '\n' ' ')
+  step "integration" env PKGS="$packages ./test/bench/peers" scripts/test.sh
+}
+
+part_redisson() { step "redisson" env -u HOLDFAST_REDISSON -u HOLDFAST_WITHOUT_REDISSON PKGS=./integration/redisson scripts/test.sh; }
+
+part_compat() { step "compat" scripts/compat.sh; }
+
+part_install() { step "install" env GOFLAGS="$GOFLAGS -race=false" scripts/install.sh; }
+
+part_newest() { step "newest go-redis" scripts/newest.sh; }
+
+part_examples() {
+  step "set-up" scripts/programs.sh databases
+  step "migration locks" env GOWORK=off go test -C examples/migrations -count=1 ./...
+  step "gin and fiber" env GOWORK=off go test -C examples/frameworks -count=1 ./...
+}
+
+part_histories() { step "histories" "${simulate[@]}" ./integration/simulation -for 0 -histories 2000; }
+
+# scripts/test.sh runs the scenarios at full size, without the race detector.
+part_scenarios() {
+  step "scenarios" env PKGS="./integration/simulation ./integration/simulation/scenarios" scripts/test.sh -skip 'Histories|LateCopies'
+}
+
+part_liveness() { step "liveness" "${simulate[@]}" ./integration/simulation/liveness; }
+
+part_load() { step "load" "${simulate[@]}" ./integration/simulation/load -large-fleets; }
+
+part_faults() { step "faults" scripts/faults.sh; }
+
+part_outages() {
+  step "set-up" scripts/programs.sh servers
+  step "outages" env CI= HOLDFAST_REDIS_SERVER="$redis8" scripts/outages.sh
+}
+
+part_containers() { step "containers" scripts/containers.sh; }
+
+part_chaos() {
+  step "set-up" scripts/programs.sh servers
+  step "chaos on Redis 8" env TOPOLOGIES="single sentinel" scripts/chaos.sh -server "$redis8"
+  step "chaos on Valkey 9" env TOPOLOGIES=cluster scripts/chaos.sh -server "$valkey9"
+}
+
+part_soak() {
+  step "soak" go run -race=false ./integration/soak -duration "${SOAK:-2m}"
+  step "names" go test -race=false -count=1 -timeout 40m ./integration/soak -run '^TestNamesLeave' -names "${NAMES:-20000}"
+}
+
+# The benchmarks print their figures, and fail only if a call fails.
+part_bench() { step "bench" go test -race=false -run '^$' -bench . -benchtime 1x ./test/bench; }
+
+if [ "${1:-}" = --list ]; then
+  printf '%s\n' "${parts[@]}"
+  exit
+fi
+[ $# -gt 0 ] || set -- "${parts[@]}"
+for part; do
+  if ! declare -F "part_$part" >/dev/null; then
+    echo "no part is called '$part'. The parts are: ${parts[*]}" >&2
+    exit 2
+  fi
+done
+
+title=verify limit=$((${CI_MINUTES:-240} * 60))
+source scripts/steps.sh
+step "set-up" env PKGS=. scripts/test.sh --setup
+for part; do
+  "part_$part"
+done
