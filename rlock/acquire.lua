@@ -25,10 +25,10 @@ local lock, holder, deadline, lease, count = KEYS[1], ARGV[1], ARGV[2], ARGV[3],
 local time = redis.call('TIME')
 local now = time[1] * 1000 + math.floor(time[2] / 1000)
 if deadline - now < tonumber(lease) then
-  lease = deadline - now
-  if lease <= 0 then
+  if deadline - now <= 0 then
     return { 3, now }
   end
+  lease = string.format('%.0f', deadline - now)
 end
 local holders = redis.call('HLEN', lock)
 local queue = open_queue(5, holders == 1, now)
@@ -48,7 +48,7 @@ elseif holders == 1 then
   elseif tonumber(seq) > tonumber(own_seq) then
     return { 4, now }
   elseif seq == own_seq then
-    lease = math.max(tonumber(lease), ttl)
+    lease = string.format('%.0f', math.max(tonumber(lease), ttl))
   end
   if current ~= holder then -- the order matters; see replace_holder in lib_holder.lua
     redis.call('PEXPIRE', lock, lease)

@@ -57,7 +57,7 @@ elseif queue and queue:share(1) == 0 then
   return { 2, now, 0, '', (queue:settle(1, nil, 0, 1)) }
 else
   redis.call('HSET', lock, holder, count)
-  redis.call('PEXPIRE', lock, ttl)
+  redis.call('PEXPIRE', lock, string.format('%.0f', ttl))
 end
 if queue then
   queue:settle(0, nil, 1)

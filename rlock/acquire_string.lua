@@ -9,10 +9,6 @@
 -- Repeat   see queue.lua
 local string_ttl = redis.call('TYPE', KEYS[1]).ok == 'string' and redis.call('PTTL', KEYS[1]) or -1
 if string_ttl >= 0 then
-  local probe = redis.pcall('HDEL', KEYS[1], 'holdfast:none') -- see require_primary in lib_holder.lua
-  if string.find(probe.err, 'READONLY') or string.find(probe.err, 'cluster is down') then
-    redis.call('HDEL', KEYS[1], 'holdfast:none')
-  end
   local time = redis.call('TIME')
   local now = time[1] * 1000 + math.floor(time[2] / 1000)
   local queue = open_queue(5, true, now)

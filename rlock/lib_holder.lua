@@ -32,7 +32,7 @@ end
 -- lets a script run HSET even at maxmemory. HDEL is last so that the hash is never empty. An empty hash is
 -- deleted, and a script can't recreate a key while its cluster slot is migrating.
 local function replace_holder(lock, from, to, count, ttl)
-  redis.call('PEXPIRE', lock, ttl)
+  redis.call('PEXPIRE', lock, string.format('%.0f', ttl))
   redis.call('HSET', lock, to, count)
   if from ~= to then
     redis.call('HDEL', lock, from)

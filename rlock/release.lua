@@ -32,7 +32,7 @@ if ttl > 0 or redis.call('HDEL', lock, holder) == 0 then
     return { 0, 0 }
   end
   if ttl > 0 then -- the order matters; see replace_holder in lib_holder.lua
-    redis.call('PEXPIRE', lock, ttl)
+    redis.call('PEXPIRE', lock, string.format('%.0f', ttl))
     redis.call('HSET', lock, 'done.' .. holder, 1)
   end
   redis.call('HDEL', lock, current)

@@ -28,7 +28,7 @@ for i, lock in ipairs(KEYS) do
     redis.call('HSET', lock, 'holdfast:none', 0)
     redis.call('HDEL', lock, 'holdfast:none')
   elseif ttl then
-    redis.call('PEXPIRE', lock, ttl > lease and ttl or ARGV[1])
+    redis.call('PEXPIRE', lock, ttl > lease and string.format('%.0f', ttl) or ARGV[1])
   else
     local probe = redis.pcall('HDEL', lock, 'holdfast:none') -- see require_primary in lib_holder.lua
     if type(probe) == 'table' and (string.find(probe.err, 'READONLY') or string.find(probe.err, 'cluster is down')) then

@@ -8,13 +8,13 @@ import (
 
 // stringsKind describes a Lock whose name other libraries may hold as a string. See holdfast.WithStringLocks.
 var stringsKind = func() *lock.Kind {
-	const guard = "string_holder.lua"
+	const primary, guard = "string_primary.lua", "string_holder.lua"
 	k := plainKindOf(plainScripts{
-		acquire:  lock.LoadQueued(lua, "acquire_string.lua", "acquire.lua"),
-		release:  lock.LoadQueued(lua, guard, "release.lua"),
-		update:   script.Load(lua, guard, "lib_holder.lua", "update.lua"),
-		force:    script.Load(lua, guard, "lib_holder.lua", "force.lua"),
-		transfer: script.Load(lua, guard, "lib_holder.lua", "transfer.lua"),
+		acquire:  lock.LoadQueued(lua, primary, "acquire_string.lua", "acquire.lua"),
+		release:  lock.LoadQueued(lua, primary, guard, "release.lua"),
+		update:   script.Load(lua, primary, guard, "lib_holder.lua", "update.lua"),
+		force:    script.Load(lua, primary, guard, "lib_holder.lua", "force.lua"),
+		transfer: script.Load(lua, primary, guard, "lib_holder.lua", "transfer.lua"),
 		holders:  script.Load(lua, guard, "lib_holder.lua", "holders.lua"),
 	})
 	k.IsHeld, k.SharesWithStrings = nil, true

@@ -25,7 +25,7 @@ end
 local key_ttl = redis.call('PTTL', lock)
 if key_ttl >= 0 then -- PEXPIRE first, so that HSET succeeds at maxmemory; see replace_holder in lib_holder.lua
   key_ttl = math.max(key_ttl, ttl)
-  redis.call('PEXPIRE', lock, key_ttl)
+  redis.call('PEXPIRE', lock, string.format('%.0f', key_ttl))
 end
 redis.call('HSET', lock, holder, count)
 return { 1, now, key_ttl < 0 and lease or key_ttl }

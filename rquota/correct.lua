@@ -62,7 +62,7 @@ function operations.reset(cmd)
   if not quota then
     return failure
   end
-  redis.call('PEXPIRE', KEYS[1], 0)
+  redis.call('PEXPIRE', KEYS[1], '0')
   cmd.has_refunded = true
   return 1
 end

@@ -14,7 +14,7 @@ local lease = tonumber(ARGV[1])
 -- extend writes even if the key lasts long enough: replicas may lack that expiry, and WAIT covers only its
 -- connection's writes. Like update.lua, it gives a key without expiry a century.
 local function extend(key)
-  redis.call('PEXPIRE', key, math.max(ttl_of(key), lease))
+  redis.call('PEXPIRE', key, string.format('%.0f', math.max(ttl_of(key), lease)))
 end
 
 local held = {}

@@ -33,7 +33,7 @@ local function collect_expired(expired, set)
   local n = math.min(expired, 1000)
   redis.call('ZREMRANGEBYRANK', permits, 0, n - 1)
   if set then
-    redis.call('INCRBY', KEYS[1], n)
+    redis.call('INCRBY', KEYS[1], format_int(n))
   end
 end
 

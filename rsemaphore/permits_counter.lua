@@ -18,7 +18,7 @@ function operations.set(cmd, ...)
   local is_limited = redis.call('PTTL', permits) >= 0 -- without a counter, a limit has set that
   local reply = set_free(cmd, ...)
   if is_limited and (reply == 1 or reply == 2) then -- collect_expired returns those that have expired
-    redis.call('DECRBY', KEYS[1], redis.call('ZCARD', permits))
+    redis.call('DECRBY', KEYS[1], format_int(redis.call('ZCARD', permits)))
   end
   if type(reply) == 'number' then
     sync_expiry(KEYS[1], permits, now)

@@ -14,6 +14,6 @@ redis.call('HLEN', probe)
 redis.call('HKEYS', probe)
 redis.call('HEXISTS', probe, 'ping')
 redis.call('PTTL', probe)
-redis.call('PEXPIRE', probe, 1000)
+redis.call('PEXPIRE', probe, '1000')
 redis.call('HDEL', probe, 'ping')
 return 1

@@ -10,6 +10,6 @@
 local probe = KEYS[1]
 
 redis.call('HSET', probe, 'ping', 1)
-redis.call('PEXPIRE', probe, 1000)
+redis.call('PEXPIRE', probe, '1000')
 redis.call('HDEL', probe, 'ping')
 return 1

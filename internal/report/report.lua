@@ -71,7 +71,7 @@ end
 -- HSET comes first: Redis checks its memory limit only at the first write of a script.
 for part, value in pairs(parts) do
   redis.call('HSET', key, string.format('report %s %.0f %s %d %s', part, now, ARGV[2], #value, client), value)
-  redis.call('PEXPIRE', key, lifetime)
+  redis.call('PEXPIRE', key, ARGV[3])
 end
 for _, field in ipairs(outdated) do
   redis.call('HDEL', key, field)

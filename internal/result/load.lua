@@ -16,6 +16,6 @@ local lock, result, holder = KEYS[1], KEYS[2], ARGV[1]
 local value = redis.call('GET', result)
 local ttl = value and ARGV[2] == '1' and redis.call('PTTL', result) or 0
 if ttl > 0 then
-  redis.call('PEXPIRE', result, ttl) -- a write, so that WAIT covers the one that stored the result
+  redis.call('PEXPIRE', result, string.format('%.0f', ttl)) -- a write, so that WAIT covers the one that stored the result
 end
 return value or holder ~= '' and redis.call('HEXISTS', lock, holder) or 0

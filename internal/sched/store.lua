@@ -69,7 +69,7 @@ local function list_queue(q)
   end
   redis.call('ZADD', list, 0, q.limit)
   if redis.call('PTTL', list) < ttl then
-    redis.call('PEXPIRE', list, ttl)
+    redis.call('PEXPIRE', list, string.format('%.0f', ttl))
   end
 end
 
@@ -99,8 +99,8 @@ local function insert(q, t, arrival)
   q.head.last, t.arrival = math.max(q.head.last, arrival), string.format('%.0f', arrival)
   redis.call('ZADD', q.key, t.arrival, t.id)
   if q.head.front == '' then -- the keys may be new, and the script may fail before write_header
-    redis.call('PEXPIRE', q.key, max_grace)
-    redis.call('PEXPIRE', q.tickets, max_grace)
+    redis.call('PEXPIRE', q.key, string.format('%.0f', max_grace))
+    redis.call('PEXPIRE', q.tickets, string.format('%.0f', max_grace))
   end
 end
 

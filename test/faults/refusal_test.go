@@ -49,6 +49,18 @@ func (m *movingAddress) client(t *testing.T, n int) *redis.Client {
 	return rdb
 }
 
+// leadAstray leaves a client of the proxy with one connection, which goes to the old primary.
+func (m *movingAddress) leadAstray(t *testing.T, rdb *redis.Client, p *faultproxy.Proxy, old *redistest.Server) {
+	t.Helper()
+	m.pointTo(old.Addr())
+	p.Cut()
+	eventually(t, "no connection to the old primary", func() bool {
+		role, err := rdb.Do(t.Context(), "role").Slice()
+		return err == nil && role[0] == "slave"
+	})
+	m.pointTo(p.Addr())
+}
+
 // setReplica makes a server a replica that keeps its data, or a primary again.
 func setReplica(t *testing.T, admin *redis.Client, on bool) {
 	t.Helper()
@@ -93,19 +105,9 @@ func TestDemotedPrimaryIsNotBelieved(t *testing.T) {
 			h, err := lockOf(newClient(t, rdb), t.Name()).TryLock(t.Context())
 			require.NoError(t, err)
 
-			// leadAstray leaves the client with one connection, which goes to the old primary.
-			leadAstray := func() {
-				address.pointTo(old.Addr())
-				p.Cut()
-				eventually(t, "no connection to the old primary", func() bool {
-					role, err := rdb.Do(t.Context(), "role").Slice()
-					return err == nil && role[0] == "slave"
-				})
-				address.pointTo(p.Addr())
-			}
-			leadAstray()
+			address.leadAstray(t, rdb, p, old)
 			require.NoError(t, h.Extend(t.Context(), 2*redistest.Never))
-			leadAstray()
+			address.leadAstray(t, rdb, p, old)
 			require.NoError(t, h.Unlock(t.Context()))
 			require.False(t, exists(t, redistest.For(t).Client(t), t.Name()))
 		})
@@ -398,4 +400,23 @@ func TestClientsOfACluster(t *testing.T) {
 		c := newClient(t, struct{ hidden }{redistest.For(t).Client(t)})
 		require.NoError(t, errOf(c.Lock(t.Name()).Lock(t.Context())), "one that hides a single server works")
 	})
+}
+
+// The old primary still has the lock of another library, which the new primary has long released.
+func TestStringOnADemotedPrimaryIsNoLoss(t *testing.T) {
+	t.Parallel()
+	ctx, old, p := t.Context(), redistest.Start(t), faultproxy.New(t, redistest.For(t).Addr())
+	require.NoError(t, old.Client(t).Set(ctx, "n", "theirs", redistest.Never).Err())
+	setReplica(t, old.Client(t), true)
+	var address movingAddress
+	address.pointTo(p.Addr())
+	rdb := address.client(t, 1)
+	h, err := newClient(t, rdb, holdfast.WithStringLocks()).Lock("n").TryLock(ctx)
+	require.NoError(t, err)
+
+	address.leadAstray(t, rdb, p, old)
+	require.NoError(t, h.Extend(ctx, 2*redistest.Never))
+	address.leadAstray(t, rdb, p, old)
+	require.NoError(t, h.Unlock(ctx))
+	require.False(t, exists(t, redistest.For(t).Client(t), "n"))
 }

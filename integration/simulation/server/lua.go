@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"fmt"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -99,7 +100,7 @@ func (it *interpreter) redisCall(raise bool) int {
 		case lua.LString:
 			args[i] = string(a)
 		case lua.LNumber:
-			args[i] = strconv.FormatFloat(float64(a), 'g', 17, 64)
+			args[i] = formatNumber(float64(a), args[:i])
 		default:
 			return it.failed(raise, "ERR Lua redis lib command arguments must be strings or integers")
 		}
@@ -114,6 +115,17 @@ func (it *interpreter) redisCall(raise bool) int {
 		text = "ERR Unknown Redis command called from script"
 	}
 	return it.failed(raise, text)
+}
+
+// formatNumber returns the text of a Lua number that follows the given words of a command. Redis 7.2.4 writes round
+// numbers such as 1e8 with an exponent, and then rejects them as integers. Here that happens to every expiry and
+// increment, so that any test finds a script that doesn't format them itself.
+func formatNumber(n float64, before []string) string {
+	isAmount := len(before) == 2 && slices.Contains([]string{"PEXPIRE", "PEXPIREAT", "INCRBY", "DECRBY"}, before[0])
+	if isAmount || len(before) > 3 && before[len(before)-1] == "PX" {
+		return strconv.FormatFloat(n, 'e', -1, 64)
+	}
+	return strconv.FormatFloat(n, 'g', 17, 64)
 }
 
 // failed raises an error of a call, or returns it.
