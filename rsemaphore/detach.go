@@ -42,7 +42,7 @@ func (p *Permit) Detach() (handle string, err error) {
 // Resume takes over a permit, given a handle from [Permit.Detach] or the ID of a permit acquired by any
 // client. The permit gets a new ID, so its previous holder loses it and a handle works only once. This
 // client then renews it, unless [Lease] gives it a fixed lease. If ctx is canceled during the call, the
-// handle stays valid.
+// handle stays valid, and the permit gets its earlier expiry back. That undo must reach Redis within the new lease.
 //
 // It returns the errors of [Expirable.TryAcquire], and:
 //   - ErrInvalid: handle is neither a handle for a permit of this semaphore nor a permit ID
@@ -58,17 +58,18 @@ func (e *Expirable) Resume(ctx context.Context, handle string, opts ...Option) (
 	}
 	options.CallSite = hold.CallSiteAt(1)
 	a := e.newAcquisition(opResume, 1, options)
-	r := resumer{name: e.Name(), from: from, to: newIDs(1)[0], lease: a.lease}
+	r := resumer{name: e.Name(), channel: e.channel, from: from, to: newIDs(1)[0], lease: a.lease}
+	var storedExpiry string
 	acquire := func() error {
 		finish := e.markReleasing(ctx, from) // the ID may be that of a permit this client holds
 		request := wait.Request{What: opResume, Class: wait.Class{Wanted: 1}, Wait: options.Wait, Acquirer: r}
 		grant, err := e.obj.Acquire(ctx, object.Caller{}, request)
-		a.ids, a.sentAt = []id{r.to}, grant.SentAt
+		a.ids, a.sentAt, storedExpiry = []id{r.to}, grant.SentAt, grant.Detail
 		finish(err == nil, err)
 		return err
 	}
 	undo := func() error { // restore the handle, so that it can be resumed elsewhere
-		_, err := e.obj.Mutate(ctx, opResume, r.transfer(r.to, r.from))
+		_, err := e.obj.Mutate(ctx, opResume, r.restore(storedExpiry))
 		return err
 	}
 	return firstPermit(a.run(ctx, acquire, undo))
@@ -76,18 +77,19 @@ func (e *Expirable) Resume(ctx context.Context, handle string, opts ...Option) (
 
 // resumer implements wait.Acquirer with permits_resume.lua.
 type resumer struct {
-	name     string
-	from, to id
-	lease    time.Duration
+	name, channel string
+	from, to      id
+	lease         time.Duration
 }
 
-func (r resumer) transfer(from, to id) numbered.Operation {
-	return numbered.Operation{Verb: "resume", Args: []any{string(from), string(to), r.lease.Milliseconds()}, OnCancel: numbered.Deliver}
+// restore returns the operation that undoes a resume. expiry is the detail of its reply, or empty if there was no reply.
+func (r resumer) restore(expiry string) numbered.Operation {
+	return numbered.Operation{Verb: "restore", Args: []any{string(r.to), string(r.from), expiry, r.channel}, OnCancel: numbered.Deliver}
 }
 
 func (r resumer) Acquire(a *wait.Attempt) numbered.Operation {
 	a.IDs = []id{r.to}
-	return r.transfer(r.from, r.to)
+	return numbered.Operation{Verb: "resume", Args: []any{string(r.from), string(r.to), r.lease.Milliseconds()}}
 }
 
 func (r resumer) Decode(_ *wait.Attempt, reply numbered.Reply) wait.Result {
@@ -97,7 +99,7 @@ func (r resumer) Decode(_ *wait.Attempt, reply numbered.Reply) wait.Result {
 	return wait.Result{Granted: 1}
 }
 
-func (r resumer) Undo(*wait.Attempt, int, int) numbered.Operation { return r.transfer(r.to, r.from) }
+func (r resumer) Undo(a *wait.Attempt, _, _ int) numbered.Operation { return r.restore(a.Detail) }
 
 // parseHandle returns the permit ID in text, which is a handle or an ID.
 func (e *Expirable) parseHandle(text string) (id, error) {

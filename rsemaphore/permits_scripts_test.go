@@ -51,7 +51,7 @@ func TestDuplicatePermitRequestsChangeNothing(t *testing.T) {
 		name      string
 		do        string
 		argv      []any
-		wantReply string // "" for a busy reply, which contains a time
+		wantReply string // "" for a reply that contains a time
 		state     string
 	}{
 		{"a asks for nothing", "acquire", []any{0, 1, m30, channel, a}, "2", "none []"},
@@ -72,7 +72,9 @@ func TestDuplicatePermitRequestsChangeNothing(t *testing.T) {
 		{"three more", "add", []any{3, channel, 0}, "1", "2 [a90 c60]"},
 		{"d enters, and e is to follow", "acquire", []any{0, 2, m30, channel, d}, "1", "1 [a90 c60 d30]"},
 		{"e follows", "acquire", []any{0, 1, m30, channel, e}, "1", "0 [a90 c60 d30 e30]"},
-		{"c passes it to b", "resume", []any{c, letter('B'), m30}, "1", "0 [B60 a90 d30 e30]"},
+		{"c passes it to b", "resume", []any{c, letter('B'), m30}, "", "0 [B60 a90 d30 e30]"},
+		{"d passes it on for longer", "resume", []any{d, letter('D'), m90}, "", "0 [B60 D90 a90 e30]"},
+		{"that is undone", "restore", []any{letter('D'), d, time.Now().UnixMilli() + m30, channel}, "", "0 [B60 a90 d30 e30]"},
 		{"c can't pass it twice", "resume", []any{c, letter('C'), m30}, "0", "0 [B60 a90 d30 e30]"},
 		{"d leaves", "release", []any{channel, 1, d}, "2", "1 [B60 a90 e30]"},
 		{"it all goes in an hour", "expire", []any{60 * minute}, "1", "1 1h0m0s [B60 a90 e30]"},

@@ -47,11 +47,11 @@ part_examples() {
   step "gin and fiber" env GOWORK=off go test -C examples/frameworks -count=1 ./...
 }
 
-part_histories() { step "histories" "${simulate[@]}" ./integration/simulation -for 0 -histories 2000; }
+part_histories() { step "histories" "${simulate[@]}" ./integration/simulation -for 0 -histories 1000 -bursts 100; }
 
 # scripts/test.sh runs the scenarios at full size, without the race detector.
 part_scenarios() {
-  step "scenarios" env PKGS="./integration/simulation ./integration/simulation/scenarios" scripts/test.sh -skip 'Histories|LateCopies'
+  step "scenarios" env PKGS="./integration/simulation ./integration/simulation/scenarios" scripts/test.sh -skip 'Histories|LateCopies|Bursts'
 }
 
 part_liveness() { step "liveness" "${simulate[@]}" ./integration/simulation/liveness; }

@@ -101,6 +101,9 @@ func planOf(seed uint64, k kind, from []action) plan {
 	return p
 }
 
+// hasRetryHook reports whether the clients have a go-redis hook that retries failed commands.
+func (p plan) hasRetryHook() bool { return p.seed%3 == 0 }
+
 func pick[T any](r *rand.Rand, from ...T) T { return from[r.IntN(len(from))] }
 
 // between draws a duration from a log-uniform distribution.
@@ -111,6 +114,9 @@ func between(r *rand.Rand, low, high time.Duration) time.Duration {
 func (p plan) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s, %d clients with %d goroutines each, %d steps, lease %v, command timeout %v", p.kind.name, p.clients, p.actors, p.steps, p.lease, p.timeout)
+	if p.hasRetryHook() {
+		b.WriteString("\n    a hook retries failed commands")
+	}
 	if p.far > 0 {
 		fmt.Fprintf(&b, "\n    replies to client 1 take %v longer", p.far)
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/holdfast-go/holdfast/integration/internal/history"
 	"github.com/holdfast-go/holdfast/integration/simulation/link"
 	"github.com/holdfast-go/holdfast/integration/simulation/server"
+	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
 // world is the clients, links and server of one bubble.
@@ -98,6 +99,9 @@ func (w *world) newClient(process int) (c *client, err error) {
 		DisableIdentity:          true, // saves two commands per connection
 		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
 	})
+	if w.hasRetryHook() {
+		c.rdb.AddHook(redistest.RetryHook{})
+	}
 	opts := []holdfast.Option{
 		holdfast.WithLease(w.lease), holdfast.WithCommandTimeout(w.timeout), holdfast.WithFairTimeout(heartbeatTimeout),
 		holdfast.WithObserver(func(e holdfast.Event) {

@@ -3,6 +3,7 @@ package lock
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"net"
 	"os"
@@ -283,7 +284,7 @@ func (s *fakeRedis) ProcessPipelineHook(redis.ProcessPipelineHook) redis.Process
 }
 
 func (s *fakeRedis) serve(cmd redis.Cmder) error {
-	name, call := cmd.Args()[4].(string), cmd.Args()[5].(int) // after EVALSHA, the hash, 1 and the key
+	name, call := fmt.Sprint(cmd.Args()[4]), cmd.Args()[5].(int) // after EVALSHA, the hash, 1 and the key
 	s.mu.Lock()
 	inject := s.fault
 	s.mu.Unlock()

@@ -126,7 +126,7 @@ func (e *entry) onTransferReplyLocked(now time.Time, reply script.Reply, res res
 			e.claim.transferTimedOut()
 			e.finishTransferLocked(nil)
 		}
-	case t.isDetach() && (t.maybeMoved || reply.PartiallyRan):
+	case t.isDetach() && (t.maybeMoved || reply.MaybeRan || reply.PartiallyRan):
 		e.abortDetachLocked(now)
 		t.done <- fmt.Errorf("%w: %w", errs.ErrUncertain, reply.Err)
 	case t.deferredLoss != nil:

@@ -70,7 +70,7 @@ type Operation struct {
 	// operations behind it.
 	Priority bool
 	// Undoes is Reply.Unreplicated of the grant that the operation undoes. It then does nothing on a server that lacks
-	// that grant. It must have Priority and be enqueued by the function that gets the reply, so that it is in the next command.
+	// that grant. The function that gets the reply must enqueue it, or the client forgets the grant.
 	Undoes uint64
 	// Grants means that replicas must acknowledge the result Granted, if the client requires replicas.
 	Grants bool
@@ -82,7 +82,7 @@ type Operation struct {
 	// OnSend, if set, is called when the operation is put into a command. A Batch that it submits joins that
 	// command. It must not block.
 	OnSend func()
-	// OnUnreplicated, if set, gets a grant that too few replicas acknowledged, in time to enqueue its undo. It must not block.
+	// OnUnreplicated, if set, gets a grant that replicas haven't confirmed, in time to enqueue its undo. It must not block.
 	OnUnreplicated func(Reply)
 	// OnLateResult, if set, is called once with the final result if the caller has stopped waiting
 	// (Reply.Canceled). It must not block on Redis.
@@ -104,7 +104,7 @@ const (
 
 // Reply is the outcome of an operation.
 type Reply struct {
-	// Result is valid if Err is nil or a *errs.NotReplicatedError.
+	// Result is valid if Err is nil or Unreplicated is set.
 	Result
 	// SentAt is the time just before the first attempt that may have run. A lease counts from it.
 	SentAt time.Time
@@ -113,7 +113,7 @@ type Reply struct {
 	Err error
 	// MaybeRan reports that the operation may have run or may still run, although it didn't succeed.
 	MaybeRan bool
-	// Unreplicated is the sequence number of a grant that too few replicas acknowledged, and otherwise 0.
+	// Unreplicated is the sequence number of a grant that replicas haven't confirmed, and otherwise 0.
 	Unreplicated uint64
 	// Retry reports that the operation didn't run, and would have been sent again if a caller were waiting for it.
 	// A new one can be submitted at once, because the client backs off by itself.

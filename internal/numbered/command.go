@@ -2,7 +2,6 @@ package numbered
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -29,7 +28,7 @@ type command struct {
 // certainly didn't run are requeued. It returns false if the command failed and the client is closed.
 // batches are those that some of ops belong to.
 func (q *queue) send(turn *script.Turn, ops []*pendingOp, batches []Batch) bool {
-	c := &command{queue: q, ops: ops, seq: q.client.lastSeq.Add(1)}
+	c := &command{queue: q, ops: q.withRecall(ops), seq: q.client.lastSeq.Add(1)}
 	c.buildCall()
 	for {
 		reply := q.client.cfg.Runner.Once(context.Background(), c.call)
@@ -39,7 +38,8 @@ func (q *queue) send(turn *script.Turn, ops []*pendingOp, batches []Batch) bool 
 			c.sentAt = reply.SentAt
 		}
 		rec, ok := parseRecord(reply.Val)
-		if ok && (reply.Err == nil || errors.Is(reply.Err, errs.ErrNotReplicated)) {
+		if ok && (reply.Err == nil || reply.Unconfirmed) {
+			c.maybeRan = c.maybeRan || reply.Resent
 			q.client.cfg.Runner.Clocks.Observe(q.key, rec.now, reply.SentAt, received)
 			q.backoff = 0
 			if rec.seq == 0 { // the command had no deadlines, because the server's time was unknown
@@ -63,7 +63,7 @@ func (q *queue) send(turn *script.Turn, ops []*pendingOp, batches []Batch) bool 
 		case closed:
 			c.fail(fmt.Errorf("%w: %w", errs.ErrClosed, reply.Err))
 			return false
-		case !c.maybeRan:
+		case !c.maybeRan: // it was never written, or Redis has refused each write, so a new sequence number is safe
 			q.requeue(ops)
 			q.client.cfg.Runner.SleepBackoff(&q.backoff, reply.SentAt, reply.Err, q.key, nil)
 			return true
@@ -97,7 +97,7 @@ func (c *command) buildCall() {
 	argv[0], argv[1] = c.seq, (c.queue.client.recordTTL + c.queue.client.cfg.Timeout).Milliseconds()
 	for _, p := range c.ops {
 		deadline := int64(0)
-		if known && p.Undoes > 0 { // if it were late, the next command would find a newer record
+		if known && p.Verb == verbRecall { // if it were late, the record would lose what it carries
 			deadline = math.MaxInt64
 		} else if known {
 			timeout := c.queue.client.cfg.Timeout
@@ -133,7 +133,7 @@ func (c *command) grants(val any) bool {
 	return false
 }
 
-// deliverResults finishes or requeues each operation. err is nil or a *errs.NotReplicatedError. roundTrip is how
+// deliverResults finishes or requeues each operation. err is why replicas haven't confirmed it, or nil. roundTrip is how
 // long the last attempt took.
 func (c *command) deliverResults(rec record, err error, roundTrip time.Duration) {
 	c.keepRecord()
@@ -146,6 +146,7 @@ func (c *command) deliverResults(rec record, err error, roundTrip time.Duration)
 	for i, p := range c.ops {
 		switch result := rec.results[i]; {
 		case err != nil && p.Grants && result.grants():
+			c.queue.noteUnreplicated(c.seq)
 			reply := Reply{Result: result, SentAt: c.sentAt, Err: err, MaybeRan: true, Unreplicated: c.seq}
 			if p.OnUnreplicated != nil {
 				p.OnUnreplicated(reply)

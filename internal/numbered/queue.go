@@ -52,16 +52,18 @@ type queue struct {
 
 	// Guarded by Client.mu.
 	running    bool
-	waiting    list.List   // of *pendingOp that are not in flight
-	work       script.Work // of those that are new work
-	continuing int         // how many of them are not
-	batches    []Batch     // not built yet
-	lastErr    error       // of the last attempt; only the sending goroutine writes it
+	waiting    list.List      // of *pendingOp that are not in flight
+	work       script.Work    // of those that are new work
+	continuing int            // how many of them are not
+	undos      map[uint64]int // how many of them undo the grants of each command
+	batches    []Batch        // not built yet
+	lastErr    error          // of the last attempt; only the sending goroutine writes it
 
 	// Owned by the sending goroutine, or by the sweeper while there is none.
 	backoff      script.Backoff // before the next attempt
 	seq          uint64         // of the last command that may have run
 	keepUntil    time.Time      // until then a duplicate may arrive, and must find the record
+	unreplicated []uint64       // the commands whose grants may still need an undo
 	batchSkipped bool           // the first batch needs another script than the last command had
 }
 
@@ -130,7 +132,7 @@ func (q *queue) run() {
 
 // fitting returns how many of ops, but at least one, fit into a command of maxWords.
 func fitting(ops []*pendingOp) int {
-	words := commandWords + len(ops[0].Target.keys)
+	words := commandWords + recallWords + len(ops[0].Target.keys)
 	for i, p := range ops {
 		if words += operationWords + len(p.Args); words > maxWords && i > 0 {
 			return i
@@ -145,6 +147,7 @@ func fitting(ops []*pendingOp) int {
 func (q *queue) next(limit int) (ops []*pendingOp, s *script.Script) {
 	q.client.mu.Lock()
 	defer q.client.mu.Unlock()
+	q.forgetUndoneLocked()
 	switch {
 	case len(q.batches) > 0 && (q.batchSkipped || q.waiting.Len() == 0):
 		s = q.batches[0].Target.script
@@ -167,6 +170,7 @@ func (q *queue) next(limit int) (ops []*pendingOp, s *script.Script) {
 // addedLocked records that p has been put into waiting.
 func (q *queue) addedLocked(p *pendingOp, item *list.Element) {
 	p.queued = item
+	q.countUndoLocked(p, 1)
 	if q.work.Add(p.work); !p.work.IsNew() {
 		q.continuing++
 	}
@@ -175,6 +179,7 @@ func (q *queue) addedLocked(p *pendingOp, item *list.Element) {
 func (q *queue) removeLocked(p *pendingOp) {
 	q.waiting.Remove(p.queued)
 	p.queued = nil
+	q.countUndoLocked(p, -1)
 	if !p.work.IsNew() {
 		q.continuing--
 	}

@@ -46,7 +46,7 @@ func (s *slowServer) serve(cmds ...redis.Cmder) {
 	s.mu.Unlock()
 	<-s.release
 	for _, cmd := range cmds {
-		cmd.(command).SetVal(cmd.Args()[len(cmd.Args())-1]) //nolint:forcetypeassert // all are ours
+		cmd.(*command).SetVal(fmt.Sprint(cmd.Args()[len(cmd.Args())-1])) //nolint:forcetypeassert // all are ours
 	}
 }
 

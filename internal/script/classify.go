@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/errs"
 )
 
-// errorClass is what an error says about the command that failed.
+// errorClass is what an error says about the attempt that failed. A command can have had other attempts; see command.
 type errorClass int
 
 const (

@@ -2,7 +2,6 @@ package script
 
 import (
 	"context"
-	"fmt"
 	"sync/atomic"
 
 	"github.com/redis/go-redis/v9"
@@ -40,16 +39,6 @@ func (r *Runner) Server(key string) any {
 // skipCommandInfo keeps a cluster client from sending COMMAND to a random node before cmd, and waiting for that node
 // while it is frozen. go-redis only wants the distance between the keys of cmd, which are all in one slot.
 func skipCommandInfo(cmd redis.Cmder) { cmd.SetStepCount(1) }
-
-// markMaybeRan changes the errors of redirected or undialed commands so that they classify as maybeRan. go-redis
-// resends such commands in a second pipeline, and keeps the first error if that pipeline breaks.
-func markMaybeRan(cmds []redis.Cmder) {
-	for _, cmd := range cmds {
-		if err := cmd.Err(); hasReplyPrefix(err, "MOVED", "ASK") || isDial(err) {
-			cmd.SetErr(fmt.Errorf("no reply after a redirection: %v", err)) //nolint:errorlint // wrapping would classify it as not sent
-		}
-	}
-}
 
 // Sharding selects how notifications are published and subscribed to on a cluster.
 type Sharding int

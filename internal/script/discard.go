@@ -110,7 +110,7 @@ func discardPools(node redis.UniversalClient) {
 func discard(idle func() uint32, process func(context.Context, redis.Cmder) error) {
 	for left := idle(); left > 0 && idle() > 0; left-- {
 		ctx, cancel := context.WithTimeout(context.Background(), discardTimeout)
-		err := process(ctx, command{redis.NewCmd(ctx, "ping", unsendable{})})
+		err := process(ctx, newCommand(ctx, "ping", unsendable{}))
 		cancel()
 		if !errors.Is(err, errDiscard) {
 			return // there was no idle connection, or the client is closed

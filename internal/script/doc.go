@@ -42,6 +42,7 @@
 // # Files
 //
 //	script.go, runner.go        scripts, calls and replies; one attempt
+//	command.go                  the proof that a command hasn't run
 //	retry.go, timeout.go        retries, backoff, and the timeouts of an attempt
 //	send.go, replicas.go        from a call to go-redis, without and with WAIT
 //	server.go                   a server and its mutex

@@ -48,8 +48,8 @@ func (r *Runner) Do(ctx context.Context, deadline time.Time, c Call) Reply {
 		}
 		if !reply.ShouldRetry() || c.Charges && errors.Is(reply.Err, errs.ErrNotReplicated) {
 			reply.SentAt = combined.SentAt
-			reply.Resent = combined.MaybeRan
-			reply.MaybeRan = combined.MaybeRan && reply.Err != nil
+			reply.Resent = reply.Resent || combined.MaybeRan || reply.MaybeRan && reply.isRejected
+			reply.MaybeRan = reply.Resent && reply.Err != nil
 			return reply
 		}
 		combined.MaybeRan = combined.MaybeRan || reply.MaybeRan

@@ -60,7 +60,7 @@ func ParseHello(reply any) map[string]string {
 }
 
 // roleOf returns the role in the outcome of a HELLO.
-func roleOf(hello command) role {
+func roleOf(hello *redis.Cmd) role {
 	switch err, told := hello.Err(), ParseHello(hello.Val())["role"]; {
 	case mayConcernCommand(err): // in whatever words; asking after every write would halve the speed
 		return roleHidden
@@ -89,9 +89,9 @@ func (r *Runner) refuseReplica(ctx context.Context) error {
 	_, err, _ := r.askingRole.Do("", func() (any, error) {
 		ctx, cancel := r.sendContext(context.WithoutCancel(ctx))
 		defer cancel()
-		hello := command{redis.NewCmd(ctx, "hello")}
+		hello := newCommand(ctx, "hello")
 		hello.SetErr(r.process(ctx, r.fallback, hello))
-		r.recordRole(roleOf(hello))
+		r.recordRole(roleOf(hello.Cmd))
 		if r.knownRole() == roleReplica {
 			return nil, errWritableReplica
 		}
@@ -211,7 +211,7 @@ func (r *Runner) readFromShardPrimary(ctx context.Context, key string, cmd redis
 
 // query is readWithRole on a single server. Scripts share batches. Other commands keep their own context, and the retries of go-redis.
 func (r *Runner) query(ctx context.Context, cmd redis.Cmder) role {
-	if _, isScript := cmd.(command); !isScript {
+	if _, isScript := cmd.(*command); !isScript {
 		return readWithRole(ctx, r.rdb.Pipeline(), cmd)
 	}
 	return r.fallback.send(ctx, &batch{class: query, cmds: []redis.Cmder{cmd}}, func(ctx context.Context, b *batch) {
@@ -233,5 +233,5 @@ func readWithRole(ctx context.Context, pipe redis.Pipeliner, cmds ...redis.Cmder
 		}
 		return roleUnknown
 	}
-	return roleOf(command{hello})
+	return roleOf(hello)
 }

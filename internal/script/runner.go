@@ -114,7 +114,7 @@ func (r *Runner) Once(ctx context.Context, c Call) Reply {
 	}
 	got := r.sendToPrimary(ctx, &c, text, false)
 	if isNoScript(got.err) {
-		got = r.sendToPrimary(ctx, &c, text, true)
+		got = r.sendToPrimary(ctx, &c, text, true).after(got)
 	}
 	took := time.Since(sentAt)
 	r.inline.lastWasFast.Store(got.err == nil && took < fastReply)
@@ -130,9 +130,10 @@ func (r *Runner) reply(ctx context.Context, c *Call, sentAt time.Time, got outco
 	if got.err == nil {
 		r.lastAnswered.Store(int64(sentAt.Sub(r.createdAt)))
 		r.recovered()
-		reply := Reply{SentAt: sentAt, Val: got.val, class: r.classOf(c), departure: got.departure}
+		reply := Reply{SentAt: sentAt, Val: got.val, Resent: got.hasUnseenRun, class: r.classOf(c), departure: got.departure}
 		if want := r.cfg.Replicas; reply.class == replicated && got.acks < int64(want.N) && c.granted(got.val) {
 			reply.Err, reply.MaybeRan = &errs.NotReplicatedError{Acks: int(got.acks), Want: want.N, Timeout: want.Timeout}, true
+			reply.Unconfirmed = true
 		}
 		return reply
 	}
@@ -148,10 +149,15 @@ func (r *Runner) reply(ctx context.Context, c *Call, sentAt time.Time, got outco
 		// Otherwise go-redis would keep using a dead node for up to a minute. The reload runs in the background.
 		r.cluster.ReloadState(ctx)
 	}
-	return Reply{
+	reply := Reply{
 		SentAt:       sentAt,
 		Err:          c.explain(err),
-		MaybeRan:     class == maybeRan || (ran && class != rejected),
+		MaybeRan:     got.hasUnseenRun || class == maybeRan || (ran && class != rejected),
 		PartiallyRan: partiallyRan(err) || (ran && class == rejected),
+		isRejected:   class == rejected,
 	}
+	if ran && class == rejected && r.classOf(c) == replicated && !isMisconfigured(err) { // WAIT was rejected
+		reply.Val, reply.Unconfirmed = got.val, true
+	}
+	return reply
 }

@@ -1,7 +1,6 @@
 package script
 
 import (
-	"context"
 	"crypto/fips140"
 	"crypto/sha1"
 	"embed"
@@ -9,8 +8,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/redis/go-redis/v9"
 )
 
 // Script is a Lua script, built from one or more .lua files.
@@ -92,7 +89,8 @@ type Call struct {
 	timeout  time.Duration      // for the reply; 0 means the read timeout
 }
 
-// NewCall returns a call. There must be at least one key.
+// NewCall returns a call. There must be at least one key. If it matters whether the call has run, its first argument
+// must be a string, an int64 or a uint64; see command.
 func NewCall(s *Script, keys []string, argv ...any) Call {
 	return Call{script: s, keys: keys, argv: argv}
 }
@@ -103,28 +101,9 @@ func (c Call) Extended(s *Script, argv ...any) Call {
 	return c
 }
 
-// command builds the command for one attempt. With load it uses EVAL instead of EVALSHA, which also loads the
-// script after a NOSCRIPT error.
-func (c *Call) command(ctx context.Context, t text, load bool) command {
-	args := append(make([]any, 0, 3+len(c.keys)+len(c.argv)), "evalsha", t.sha, len(c.keys))
-	if load {
-		args[0], args[1] = "eval", t.src
-	}
-	for _, key := range c.keys {
-		args = append(args, key)
-	}
-	return command{redis.NewCmd(ctx, append(args, c.argv...)...)}
-}
-
-// command is a redis.Cmd that go-redis doesn't retry.
-type command struct{ *redis.Cmd }
-
-// NoRetry implements redis.Cmder.
-func (command) NoRetry() bool { return true }
-
 // Reply is the outcome of a call.
 type Reply struct {
-	// Val is the script's result, if Err is nil.
+	// Val is the script's result, if Err is nil or Unconfirmed is set.
 	Val any
 	// SentAt is the time just before the first attempt that may have run. A lease counts from it.
 	SentAt time.Time
@@ -135,9 +114,13 @@ type Reply struct {
 	// PartiallyRan reports that the script failed midway, for example on a missing ACL permission. Its earlier
 	// writes remain, so the caller of an acquire must undo them.
 	PartiallyRan bool
-	// Err is why the call failed. It is a *NotReplicatedError, and Val is set, if too few replicas acknowledged
+	// Unconfirmed reports that the script ran, but too few replicas acknowledged its grant, or WAIT was rejected.
+	Unconfirmed bool
+	// Err is why the call failed. It is a *NotReplicatedError if too few replicas acknowledged
 	// a grant. See Call.Replicated.
 	Err error
+
+	isRejected bool // the last attempt was, and a retry would be too
 
 	// Those of its command, if that succeeded.
 	class     class
@@ -146,7 +129,9 @@ type Reply struct {
 
 // ShouldRetry reports whether a retry may succeed: there was no reply, the error is temporary, or replicas
 // didn't acknowledge a grant.
-func (r Reply) ShouldRetry() bool { return r.Err != nil && (r.MaybeRan || Temporary(r.Err)) }
+func (r Reply) ShouldRetry() bool {
+	return r.Err != nil && (r.MaybeRan && !r.isRejected || Temporary(r.Err))
+}
 
 // Int returns the result as an integer, or 0 if it is something else.
 func (r Reply) Int() int64 {

@@ -13,8 +13,17 @@ type outcome struct {
 	val  any
 	acks int64 // how many replicas have acknowledged it
 	err  error
+	// hasUnseenRun means that the command may have run in an attempt whose result isn't val.
+	hasUnseenRun bool
 
 	departure departure // of its batch
+}
+
+// after returns the outcome of a command that was sent again after NOSCRIPT or a redirection. If it has a result, the
+// earlier attempts most likely all got that reply, and must not excuse a missing lock.
+func (o outcome) after(earlier outcome) outcome {
+	o.hasUnseenRun = o.hasUnseenRun || o.err != nil && earlier.hasUnseenRun
+	return o
 }
 
 // send sends one command, alone or in a batch, and blocks until it has a result. With load it sends the script's source.
@@ -38,7 +47,7 @@ func (r *Runner) send(ctx context.Context, c *Call, t text, load bool) (got outc
 	got = r.sendTo(ctx, s, c, c.command(ctx, t, load))
 	if r.classOf(c) == replicated { // go-redis follows the redirections of the other class
 		if node, first := r.redirection(ctx, got.err); node != nil {
-			return r.sendTo(ctx, r.serverAt(node), c, append(first, c.command(ctx, t, load))...)
+			return r.sendTo(ctx, r.serverAt(node), c, append(first, c.command(ctx, t, load))...).after(got)
 		}
 	}
 	return got
@@ -83,7 +92,7 @@ func (r *Runner) sendTo(ctx context.Context, s *server, c *Call, cmds ...redis.C
 		default:
 			cmd.SetErr(r.process(ctx, s, cmd))
 		}
-	}).outcomeOf(cmds[len(cmds)-1].(command))
+	}).outcomeOf(cmds[len(cmds)-1].(*command))
 }
 
 // process sends one command to a server. If the application keeps the main pool busy, as with BLPOP, it uses a
@@ -105,9 +114,6 @@ func (r *Runner) process(ctx context.Context, s *server, cmd redis.Cmder) error 
 func (r *Runner) pipeline(ctx context.Context, s *server, b *batch) {
 	if b.class == plain {
 		exec(ctx, r.rdb.Pipeline(), b.cmds)
-		if r.cluster != nil {
-			markMaybeRan(b.cmds)
-		}
 		return
 	}
 	node := r.rdb
@@ -125,7 +131,7 @@ func exec(ctx context.Context, pipe redis.Pipeliner, cmds []redis.Cmder) {
 	_ = pipe.BatchProcess(ctx, cmds...) // only queues them
 	_, err := pipe.Exec(ctx)
 	for _, cmd := range cmds {
-		switch script, ok := cmd.(command); {
+		switch script, ok := cmd.(*command); {
 		case !ok && len(cmds) == 1 && cmd.Err() == nil, ok && cmd.Err() == nil && script.Val() == nil:
 			cmd.SetErr(err)
 		case ok && script.Val() != nil && errors.Is(mapConnectTimeout(cmd.Err()), errNoConnection):
@@ -135,7 +141,7 @@ func exec(ctx context.Context, pipe redis.Pipeliner, cmds []redis.Cmder) {
 }
 
 // outcomeOf returns the outcome of a command of b, which has ended.
-func (b *batch) outcomeOf(cmd command) outcome {
+func (b *batch) outcomeOf(cmd *command) outcome {
 	got := result(cmd, cmd.Err())
 	got.departure = b.departure
 	if got.err == nil && b.wait != nil {
@@ -148,12 +154,12 @@ func (b *batch) outcomeOf(cmd command) outcome {
 var errEmptyReply = errors.New("go-redis returned neither a reply nor an error: a hook or a proxy suppresses errors")
 
 // result returns the value or error of a command for which go-redis returned err.
-func result(cmd command, err error) outcome {
+func result(cmd *command, err error) outcome {
 	switch {
 	case IsNil(err), err == nil && cmd.Val() == nil:
 		return outcome{err: errEmptyReply}
 	case err != nil:
-		return outcome{err: Named(cmd.Name(), mapConnectTimeout(err))}
+		return outcome{err: Named(cmd.Name(), mapConnectTimeout(err)), hasUnseenRun: cmd.possibleRuns() > 0}
 	}
-	return outcome{val: cmd.Val()}
+	return outcome{val: cmd.Val(), hasUnseenRun: cmd.possibleRuns() > 1}
 }

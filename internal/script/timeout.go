@@ -94,7 +94,7 @@ func (r *Runner) attemptContext(ctx context.Context, least time.Duration) (conte
 	}
 }
 
-// errNoConnection means that connecting timed out, so nothing was sent.
+// errNoConnection means that connecting timed out.
 var errNoConnection = fmt.Errorf("no connection in time: %w", os.ErrDeadlineExceeded)
 
 // mapConnectTimeout returns errNoConnection if err is a timeout while connecting, and err otherwise. go-redis returns

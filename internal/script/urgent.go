@@ -61,7 +61,7 @@ func (r *Runner) sendUrgently(ctx context.Context, s *server, calls []batched, t
 	})
 	var redirected []batched
 	for i, c := range calls {
-		switch got := b.outcomeOf(b.cmds[i].(command)); {
+		switch got := b.outcomeOf(b.cmds[i].(*command)); {
 		case isNoScript(got.err) && !load:
 			unloaded = append(unloaded, c)
 		case r.cluster != nil && hasReplyPrefix(got.err, "MOVED", "ASK"):

@@ -2,7 +2,6 @@ package wait
 
 import (
 	"encoding/hex"
-	"errors"
 	"fmt"
 	"time"
 
@@ -85,7 +84,7 @@ func (a *Attempt) decode(reply numbered.Reply) Result {
 	switch {
 	case reply.Retry:
 		return Result{Retry: true}
-	case errors.Is(reply.Err, errs.ErrNotReplicated):
+	case reply.Unreplicated > 0:
 		reply.MaybeRan, unusable = false, reply.Granted(a.Count)
 	case reply.MaybeRan && a.IDs != nil:
 		reply.MaybeRan, unusable = false, a.Count

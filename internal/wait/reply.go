@@ -71,7 +71,7 @@ func (a *ask) decode(replies []numbered.Reply) {
 		switch unusable := at.result.Unusable; {
 		case unusable == 0:
 			a.onResult()
-		case errors.Is(at.result.Err, errs.ErrNotReplicated): // Redis is reachable, so undo before callers return
+		case at.unreplicated > 0: // Redis is reachable, so undo before callers return
 			at.undo(0, unusable, a.onResult)
 		default:
 			at.undo(0, unusable, func() {})

@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
 	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
+	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
@@ -86,4 +87,19 @@ func TestReleaseDuringAnAttemptCausesARetry(t *testing.T) {
 		w.granted()
 		s.RequireElapsed(replied, bubble.RoundTrip, 1, "the waiter acquired")
 	})
+}
+
+// The hook's retry finds the lock released, which is no loss.
+func TestUnlockSucceedsIfAHookRetriesIt(t *testing.T) {
+	t.Parallel()
+	for _, kind := range []string{"Lock", "Fenced", "Fair", "Write", "ReadThenWrite"} {
+		play(t, kind, func(s *bubble.Scene) {
+			p, c := connectVia(s)
+			s.Redis(c).AddHook(redistest.RetryHook{})
+			h := take(s, s.Ctx, kinds[kind].lock(process{c}, name))
+			p.Add(faultproxy.Rule{Match: faultproxy.Cmd("evalsha"), Times: 1, Do: faultproxy.CloseAfterForward})
+			unlock(s, h)
+			requireNothingLeft(s)
+		})
+	}
 }
