@@ -66,6 +66,10 @@ func (c *clock) withKeys(f func()) {
 // handle sees each command before srv does, and reports whether it has replied.
 func (c *clock) handle(srv *server.Server, peer *server.Peer, cmd string, args []string) bool {
 	conn := c.connOf(peer)
+	if conn == nil && cmd == "TIME" && len(args) == 0 {
+		c.replyTimeLocked(peer)
+		return true
+	}
 	if conn == nil {
 		c.prepareInScriptLocked(cmd, args)
 		return false
@@ -102,6 +106,12 @@ func (c *clock) prepareInScriptLocked(cmd string, args []string) {
 	}
 }
 
+// replyTimeLocked replies to a script's TIME. As in Redis, it advances during the script, while expiry stands still.
+func (c *clock) replyTimeLocked(peer *server.Peer) {
+	now := time.Now().Add(c.skipped)
+	peer.WriteStrings([]string{strconv.FormatInt(now.Unix(), 10), strconv.Itoa(now.Nanosecond() / int(time.Microsecond))})
+}
+
 // connOf returns the connection of peer, or nil if peer belongs to a script. Only a connection starts without a Ctx.
 func (c *clock) connOf(peer *server.Peer) *conn {
 	if known, ok := c.conns.Load(peer); ok {
@@ -130,10 +140,8 @@ func (c *clock) noteLocked(cmd string, args []string) {
 		return
 	}
 	if mayBlock(cmd) {
-		for _, key := range args {
-			if _, err := strconv.ParseFloat(key, 64); err != nil { // a timeout such as 0 is an argument of many commands
-				c.sweptOnly[key] = true
-			}
+		for _, key := range blockingKeys(cmd, args) {
+			c.sweptOnly[key] = true
 		}
 	}
 	switch cmd {
@@ -157,6 +165,19 @@ func (c *clock) noteLocked(cmd string, args []string) {
 // mayBlock reports whether a command may wait for another command.
 func mayBlock(cmd string) bool {
 	return strings.HasPrefix(cmd, "B") && !strings.HasPrefix(cmd, "BIT") || strings.HasPrefix(cmd, "XREAD")
+}
+
+// blockingKeys returns the keys of a command that may block. It leaves out the timeout, which is a frequent argument of
+// other commands. args must not be empty.
+func blockingKeys(cmd string, args []string) []string {
+	switch cmd {
+	case "XREAD", "XREADGROUP":
+		streams := args[slices.IndexFunc(args, func(arg string) bool { return strings.EqualFold(arg, "STREAMS") })+1:]
+		return streams[:len(streams)/2]
+	case "BLMPOP", "BZMPOP":
+		return args[min(2, len(args)):]
+	}
+	return args[:len(args)-1]
 }
 
 // needsSweepLocked reports whether all keys must be aged before a command.
