@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
+	"github.com/holdfast-go/holdfast/integration/simulation/server"
 
 	old "release"
 )
@@ -111,6 +112,7 @@ func play(t *testing.T, title, kind string, f func(s *bubble.Scene)) {
 
 func TestMain(m *testing.M) {
 	bubble.SilenceRedis()
+	server.AcceptLuaNumbers = true
 	m.Run()
 }
 
