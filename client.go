@@ -100,8 +100,8 @@ type Client struct {
 //     sends the command itself. If there is no reply within 50 ms, that connection is closed and the Client retries
 //     in the background.
 //   - Make each hook wait for the next hook and return its result. A command that a hook abandons may still run.
-//   - A hook needn't retry. If it does, a call still takes effect once, but the Client can't see why the earlier attempt
-//     failed. It assumes that the attempt may have run, as after a lost reply.
+//   - Don't retry in a hook. Every call but a quota's Allow would still take effect once. But the Client can't see why
+//     the earlier attempt failed, so errors are less exact: Unlock may overlook a loss, or report one after a failover.
 //
 // go-redis doesn't move subscriptions to the new master after a Sentinel failover. So while a failover client has
 // waiters and receives no messages, it sends CLIENT INFO twice per second to detect a new master.

@@ -214,7 +214,7 @@ func (e *entry) onAcquireErrorLocked(now time.Time, c *command, reply script.Rep
 	switch {
 	case reply.PartiallyRan, errors.Is(err, errs.ErrNotReplicated):
 		for _, w := range c.waiters() {
-			e.undoAcquireLocked(now, w, err)
+			e.undoAcquireLocked(now, w, reply, err)
 		}
 	case reply.ShouldRetry() && !persistent:
 	case w.req.isResume() && w.state == waiterWaiting && e.claim.state(now) == claimUncertain:
@@ -244,13 +244,13 @@ func (e *entry) onAcquireUnconfirmedLocked(c *command, sentAt time.Time) {
 
 // undoAcquireLocked removes what a failed acquire wrote, and then fails its waiter with err. Nothing is left in
 // Redis when the caller gets the error.
-func (e *entry) undoAcquireLocked(now time.Time, w *waiter, err error) {
+func (e *entry) undoAcquireLocked(now time.Time, w *waiter, reply script.Reply, err error) {
 	if w.state != waiterWaiting {
 		return
 	}
 	e.moveWaiterLocked(w, waiterUndoing)
 	switch {
-	case w.req.isResume() && errors.Is(err, errs.ErrNotReplicated):
+	case w.req.isResume() && reply.Unconfirmed:
 		e.restoreHandleLocked(now, w, err)
 	case w.ticket != nil && w.ticket.maybeGranted:
 		w.ticket.errAfterDequeue = err

@@ -122,6 +122,9 @@ func (e *entry) handleReplyLocked(now time.Time, c *command, reply script.Reply,
 	case reply.Err == nil:
 		e.active.retry.onReply()
 		if res.code == codeDeadlinePassed || res.code == codeSuperseded {
+			if c.kind == cmdAcquire && reply.Resent { // this is the reply to a hook's retry, and the original may have been granted
+				e.onAcquireUnconfirmedLocked(c, reply.SentAt)
+			}
 			return // the next command has a better clock estimate and a larger sequence number
 		}
 	case reply.ShouldRetry():

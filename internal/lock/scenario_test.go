@@ -68,7 +68,7 @@ var scenarioErrors = map[string]script.Reply{
 	"timeout":        {Err: errs.ErrUnavailable, MaybeRan: true},
 	"not-sent":       {Err: errs.ErrUnavailable},
 	"rejected":       {Err: errs.ErrDenied},
-	"not-replicated": {Err: &errs.NotReplicatedError{Want: 1}, MaybeRan: true},
+	"not-replicated": {Err: &errs.NotReplicatedError{Want: 1}, MaybeRan: true, Unconfirmed: true},
 }
 
 func runScenarios(t *testing.T, scenarios []scenario) {

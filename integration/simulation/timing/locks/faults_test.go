@@ -1,6 +1,7 @@
 package locks
 
 import (
+	"context"
 	"testing"
 	"time"
 
@@ -99,6 +100,26 @@ func TestUnlockSucceedsIfAHookRetriesIt(t *testing.T) {
 			h := take(s, s.Ctx, kinds[kind].lock(process{c}, name))
 			p.Add(faultproxy.Rule{Match: faultproxy.Cmd("evalsha"), Times: 1, Do: faultproxy.CloseAfterForward})
 			unlock(s, h)
+			requireNothingLeft(s)
+		})
+	}
+}
+
+func TestCanceledAcquireThatAHookRetriesLeavesNothing(t *testing.T) {
+	t.Parallel()
+	for _, kind := range []string{"Lock", "Fenced", "Fair", "Write", "ReadThenWrite"} {
+		play(t, kind, func(s *bubble.Scene) {
+			p, c := connectVia(s)
+			l := kinds[kind].lock(process{c}, name)
+			unlock(s, take(s, s.Ctx, l))
+			ctx, cancel := context.WithCancel(s.Ctx)
+			defer cancel()
+			s.Redis(c).AddHook(redistest.RetryHook{BeforeRetry: cancel})
+			p.Add(faultproxy.Rule{Match: faultproxy.Cmd("evalsha"), Times: 1, Do: faultproxy.CloseAfterForward})
+			if h, err := l.TryLock(ctx); err == nil { // a caller that sends its own command may get the grant
+				unlock(s, h)
+			}
+			time.Sleep(settle)
 			requireNothingLeft(s)
 		})
 	}

@@ -220,3 +220,14 @@ func TestDetachWhoseWaitIsRejectedReleasesTheLock(t *testing.T) {
 		require.False(s, s.Servers[0].DB().Exists("n"))
 	})
 }
+
+func TestResumeWhoseWaitIsRejectedKeepsTheHandle(t *testing.T) {
+	playEach(t, 1, replicatedLocks, func(s scene, locker func(*holdfast.Client) rlock.Locker) {
+		_, p, c := s.replicated()
+		handle, err := s.lock(locker(c)).Detach()
+		require.NoError(s, err)
+		p.Add(faultproxy.Rule{Match: faultproxy.Cmd("wait"), Do: faultproxy.Refusal("NOPERM no permission for 'wait'")})
+		require.ErrorIs(s, bubble.ErrOf(c.Resume(s.Ctx, handle)), holdfast.ErrDenied)
+		require.NoError(s, bubble.ErrOf(s.Connect().Resume(s.Ctx, handle)))
+	})
+}
