@@ -16,6 +16,7 @@ linters:
     - govet
     - ineffassign
     - misspell
+    - modernize        # the suggestions of go fix, without loading all packages again
     - nolintlint       # a nolint names its linter and its reason
     - revive           # a comment on everything exported
     - staticcheck

@@ -99,7 +99,7 @@ names: ## use a million names (NAMES) each of lock, fenced lock, semaphore and q
 	@scripts/test.sh --setup
 	@go test -count=1 -timeout 0 ./integration/soak -run '^TestNamesLeave' -names $(or $(NAMES),1000000)
 
-lint: ## check formatting, go vet, go fix, import layers, Lua scripts and known vulnerabilities
+lint: ## build, and check formatting, go vet, golangci-lint, import layers, Lua scripts and known vulnerabilities
 	@scripts/lint.sh
 
 fmt: ## format all Go files

@@ -95,9 +95,9 @@ func TestFieldsExpire(t *testing.T) {
 		require.NoError(t, rdb.HSet(ctx, "k", "short", 1, "lasting", 1).Err())
 		time.Sleep(time.Minute)
 		require.NoError(t, rdb.HExpire(ctx, "k", time.Second, "short").Err())
-		time.Sleep(time.Second - 1)
+		time.Sleep(time.Second - time.Nanosecond)
 		require.EqualValues(t, 2, rdb.HLen(ctx, "k").Val())
-		time.Sleep(1)
+		time.Sleep(time.Nanosecond)
 		require.EqualValues(t, 1, rdb.HLen(ctx, "k").Val())
 	})
 }

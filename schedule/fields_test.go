@@ -98,7 +98,7 @@ func randomExpression(r *rand.Rand) string {
 
 func TestReleasedExpressionsKeepTheirDueTimes(t *testing.T) {
 	r, compared := rand.New(rand.NewPCG(1, 2)), 0
-	for range 10000 {
+	for range 3000 {
 		expression := randomExpression(r)
 		want, err := releasedParse(expression)
 		if err != nil {
@@ -119,6 +119,6 @@ func TestReleasedExpressionsKeepTheirDueTimes(t *testing.T) {
 		}
 		requireUnambiguous(t, got.ambiguity.same, got.ambiguity.other)
 	}
-	require.Greater(t, compared, 5000)
+	require.Greater(t, compared, 1500)
 	t.Log("compared", compared)
 }

@@ -117,7 +117,6 @@ check "gofumpt" formatted
 check "go build" go build work
 check "go vet" go vet work
 check "go vet of the root alone" env GOWORK=off go vet ./... # with the versions of its own go.mod
-check "go fix" go fix -diff work
 check "lua" scripts_ok
 check "real time in tests" scripts/realtime.sh
 check "faults that the tests must find" git apply --check integration/simulation/testdata/faults/*.patch
