@@ -9,7 +9,7 @@ SOAK ?= 10m
 help: ## show this list
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 17
 
-test: ## run the tests with the race detector (installs redis-server if possible)
+test: ## run the product's tests (installs redis-server if possible)
 	@scripts/test.sh
 
 verify: ## run every check; PART="lint faults" selects parts, and scripts/verify.sh --list names them

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the tests, with the race detector except for the scenarios of the simulation.
+# Runs the tests, with the race detector except for most of the simulation, which it would make seven times slower.
 # Needs bash, Go and git. If apt-get is available, it installs
 # a Redis server and a C compiler, and for the integration module a JDK and Maven.
 # With micromamba, it also installs that module's other servers and databases.
@@ -125,7 +125,6 @@ histories=
 if [ -z "${PKGS:-}" ]; then
   histories=1
   PKGS=$(go list work | grep -vE '/holdfast/(integration|test/bench)' | tr '\n' ' ')
-  PKGS+=$(go list ./integration/simulation/... | grep -vE "/(simulation|scenarios|liveness|load)$" | tr '\n' ' ')
 fi
 read -ra pkgs <<<"$PKGS"
 all=$(go list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' "${pkgs[@]}") # others would only be compiled
@@ -166,7 +165,7 @@ echo "build and test with the race detector"
 # Start the slowest packages first, so that they do not finish long after the rest.
 # go test starts packages in the order of its arguments.
 longest='/(test/faults|integration/(suites|simulation|simulation/scenarios))$'
-long='/(examples|timing/[a-z]*|cmd/holdfast|integration/(redisson|trials))$'
+long='/(examples|cmd/holdfast|integration/(redisson|trials))$'
 # These are too slow with the race detector, so a pattern doesn't select them. See make load and make liveness.
 for slow in simulation/load simulation/liveness; do
   if [[ $PKGS != *$slow* ]]; then
@@ -183,8 +182,8 @@ if [ "$P" -lt "$cpus" ]; then # -p slows compiling down, too
 fi
 go test -count=1 -timeout "${TIMEOUT:-20m}" -p "$P" "${pkgs[@]}" "$@"
 if [ -n "$histories" ]; then
-  echo "the scenarios at full size, without the race detector"
-  go test -race=false -count=1 -timeout "${TIMEOUT:-20m}" ./integration/simulation/scenarios "$@"
+  echo "the simulation's scenarios and tests of time, without the race detector"
+  go test -race=false -count=1 -timeout "${TIMEOUT:-20m}" ./integration/simulation/{scenarios,timing/...,bubble,link,server} "$@"
   echo "some histories, with the race detector"
   go test -count=1 -timeout "${TIMEOUT:-20m}" ./integration/simulation -run '^TestFixedHistories$' "$@"
 fi

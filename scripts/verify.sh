@@ -10,7 +10,7 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 parts=(lint test failovers topologies integration redisson compat install newest examples
-  histories scenarios liveness load faults outages containers chaos soak bench)
+  histories race liveness load faults outages containers chaos soak bench)
 
 part_lint() { step "lint" scripts/lint.sh; }
 
@@ -49,10 +49,8 @@ part_examples() {
 
 part_histories() { step "histories" "${simulate[@]}" ./integration/simulation -for 0 -histories 1000 -bursts 100; }
 
-# scripts/test.sh runs the scenarios at full size, without the race detector.
-part_scenarios() {
-  step "scenarios" env PKGS="./integration/simulation ./integration/simulation/scenarios" scripts/test.sh -skip 'Histories|LateCopies|Bursts'
-}
+# The packages of the simulation that other parts run without the race detector.
+part_race() { step "race" env PKGS=./integration/simulation/... scripts/test.sh -skip '^Test(Histories|FixedHistories|LateCopies|Bursts)'; }
 
 part_liveness() { step "liveness" "${simulate[@]}" ./integration/simulation/liveness; }
 
