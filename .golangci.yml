@@ -25,6 +25,8 @@ linters:
     - usestdlibvars
 
   settings:
+    modernize:
+      disable: [errorsastype, reflecttypeassert, slicesbackward] # not in go fix of Go 1.26
     depguard:
       rules:
         # Allowed dependencies of the root module. Code that needs others goes in a nested module.
