@@ -41,8 +41,9 @@ func (p *Permit) Detach() (handle string, err error) {
 
 // Resume takes over a permit, given a handle from [Permit.Detach] or the ID of a permit acquired by any
 // client. The permit gets a new ID, so its previous holder loses it and a handle works only once. This
-// client then renews it, unless [Lease] gives it a fixed lease. If ctx is canceled during the call, the
-// handle stays valid, and the permit gets its earlier expiry back. That undo must reach Redis within the new lease.
+// client then renews it, unless [Lease] gives it a fixed lease. If ctx is canceled during the call, or after
+// ErrNotReplicated, the handle stays valid, and the permit gets its earlier expiry back. That undo
+// must reach Redis within the new lease.
 //
 // It returns the errors of [Expirable.TryAcquire], and:
 //   - ErrInvalid: handle is neither a handle for a permit of this semaphore nor a permit ID
