@@ -170,7 +170,10 @@ func (e *entry) onUpdateReplyLocked(now time.Time, c *command, reply script.Repl
 	case reply.ShouldRetry():
 		e.claim.updateUnconfirmed(reply.SentAt.Add(c.args.Lease))
 	case reply.Err != nil:
-		e.onUpdateRejectedLocked(c, reply.Err)
+		if reply.MaybeRan {
+			e.claim.updateUnconfirmed(reply.SentAt.Add(c.args.Lease))
+		}
+		e.onUpdateRejectedLocked(c, reply)
 	case res.code == codeOK:
 		e.onUpdatedLocked(now, c, reply.SentAt, res)
 	default:
@@ -206,16 +209,24 @@ func (e *entry) onUpdatedLocked(now time.Time, c *command, sentAt time.Time, res
 }
 
 // onUpdateRejectedLocked fails the operations of an update that Redis rejected.
-func (e *entry) onUpdateRejectedLocked(c *command, err error) {
+func (e *entry) onUpdateRejectedLocked(c *command, reply script.Reply) {
 	e.claim.setSynced(c.args.counts()) // so that it isn't retried at once
 	for _, op := range c.ops {
 		if op.hasReenteringWaiter() {
-			e.rollBackReentryLocked(op, err)
-			e.completeOpLocked(op, nil) // nothing was written
+			e.rollBackReentryLocked(op, reply.Err)
+			e.completeOpLocked(op, nil) // a rollback would be rejected too
 		} else {
-			e.completeOpLocked(op, err)
+			e.completeOpLocked(op, rejectionError(reply))
 		}
 	}
+}
+
+// rejectionError returns the error of a rejected command. A hook may have retried it after an attempt that ran.
+func rejectionError(reply script.Reply) error {
+	if reply.MaybeRan {
+		return fmt.Errorf("%w: %w", errs.ErrUncertain, reply.Err)
+	}
+	return reply.Err
 }
 
 // onUpdateNotReplicatedLocked handles an update that ran, but that too few replicas acknowledged. Operations that
@@ -270,7 +281,7 @@ func (e *entry) onReleaseErrorLocked(now time.Time, c *command, reply script.Rep
 	e.claim.releaseFailed(reply.MaybeRan)
 	if !reply.ShouldRetry() {
 		e.active.retry.onReleaseRejected(now)
-		e.completeOpsLocked(c.ops, reply.Err)
+		e.completeOpsLocked(c.ops, rejectionError(reply))
 		e.failWaitersLocked(reply.Err) // their attempts would wait for this release
 	}
 }

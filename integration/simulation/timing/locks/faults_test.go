@@ -124,3 +124,24 @@ func TestCanceledAcquireThatAHookRetriesLeavesNothing(t *testing.T) {
 		})
 	}
 }
+
+// The command runs, its reply is lost, and the hook's retry is denied.
+func TestExtendAndUnlockAreUncertainIfOnlyTheirRetryIsDenied(t *testing.T) {
+	t.Parallel()
+	for call, send := range map[string]func(context.Context, *holdfast.Hold) error{
+		"Extend": func(ctx context.Context, h *holdfast.Hold) error { return h.Extend(ctx, time.Hour) },
+		"Unlock": func(ctx context.Context, h *holdfast.Hold) error { return h.Unlock(ctx) },
+	} {
+		play(t, call, func(s *bubble.Scene) {
+			p, c := connectVia(s)
+			h := take(s, s.Ctx, c.Lock(name))
+			s.Redis(c).AddHook(redistest.RetryHook{BeforeRetry: func() {
+				p.Add(faultproxy.Rule{Match: faultproxy.Cmd("evalsha"), Times: 1, Do: faultproxy.Refusal("NOPERM no permission")})
+			}})
+			p.Add(faultproxy.Rule{Match: faultproxy.Cmd("evalsha"), Times: 1, Do: faultproxy.CloseAfterForward})
+			err := send(s.Ctx, h)
+			require.ErrorIs(s, err, holdfast.ErrDenied)
+			require.ErrorIs(s, err, holdfast.ErrUncertain)
+		})
+	}
+}
