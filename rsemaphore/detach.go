@@ -43,7 +43,8 @@ func (p *Permit) Detach() (handle string, err error) {
 // client. The permit gets a new ID, so its previous holder loses it and a handle works only once. This
 // client then renews it, unless [Lease] gives it a fixed lease. If ctx is canceled during the call, or after
 // ErrNotReplicated, the handle stays valid, and the permit gets its earlier expiry back. That undo
-// must reach Redis within the new lease.
+// must reach Redis within the new lease. If the reply is lost and Redis rejects the retry, the earlier expiry is
+// unknown, so the permit keeps the new lease.
 //
 // It returns the errors of [Expirable.TryAcquire], and:
 //   - ErrInvalid: handle is neither a handle for a permit of this semaphore nor a permit ID

@@ -219,7 +219,7 @@ func (s *Semaphore) Available(ctx context.Context) (int64, error) {
 // it and resets it to 0.
 //
 // It returns the errors of TrySetPermits. After ErrUncertain the permits may have been acquired. If the error also
-// matches ErrNotReplicated, they are released in the background.
+// matches ErrNotReplicated, or Redis has denied the WAIT of holdfast.WithReplicas, they are released in the background.
 //
 // Redisson: drainPermits.
 func (s *Semaphore) Drain(ctx context.Context) (int64, error) {

@@ -3,6 +3,7 @@ package permits
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -18,6 +19,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/testkit/permittest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
+	"github.com/holdfast-go/holdfast/rlatch"
+	"github.com/holdfast-go/holdfast/rquota"
 )
 
 // In these tests go-redis or a hook sends a command again, so that its error describes only one of its attempts.
@@ -25,8 +28,33 @@ import (
 // readTimeout is the one that holdfast.Open sets.
 const readTimeout = 1500 * time.Millisecond
 
+// withQuota adds a quota to kinds. Its Release refunds a grant.
+func withQuota(kinds []permittest.Kind) []permittest.Kind {
+	return append(slices.Clip(kinds), permittest.Kind{Name: "quota", HasPermits: true, New: func(c *holdfast.Client, name string, size int64) permittest.Gate {
+		q := c.Quota(name, rquota.Window("w", size, permittest.Interval))
+		var last *rquota.Grant
+		acquire := func(ctx context.Context) (err error) {
+			last, err = q.Acquire(ctx)
+			return err
+		}
+		return permittest.Gate{
+			Create:  func(ctx context.Context) error { return q.Pause(ctx, time.Microsecond) },
+			Wait:    acquire,
+			Try:     func(ctx context.Context, _ ...rlatch.Option) error { return acquire(ctx) },
+			Release: func(ctx context.Context) error { return last.Settle(ctx, rquota.Cost("w", 0)) },
+			Taken: func(ctx context.Context) (int64, error) {
+				d, err := q.Usage(ctx)
+				if err != nil {
+					return 0, err
+				}
+				return d.Limits[0].Used, nil
+			},
+		}
+	}})
+}
+
 func TestReleaseRunsOnceIfAHookRetriesInAStall(t *testing.T) {
-	each(t, permittest.Kinds, func(s *bubble.Scene, k permittest.Kind) {
+	each(t, withQuota(permittest.Kinds), func(s *bubble.Scene, k permittest.Kind) {
 		rdb := s.Dial(0, bubble.RoundTrip, func(o *redis.Options) { o.ReadTimeout = readTimeout })
 		rdb.AddHook(redistest.RetryHook{BeforeRetry: func() { time.Sleep(time.Millisecond) }})
 		g := k.Full(s, s.Client(rdb), name, 3)
@@ -50,7 +78,7 @@ func TestReleaseIsUncertainIfOnlyItsRetryIsRefused(t *testing.T) {
 		"command":    refusing(scripts, "LOADING Redis is loading the dataset in memory"),
 	} {
 		t.Run(how, func(t *testing.T) {
-			each(t, permittest.Kinds, func(s *bubble.Scene, k permittest.Kind) {
+			each(t, withQuota(permittest.Kinds), func(s *bubble.Scene, k permittest.Kind) {
 				p, rdb := s.DialVia(0, bubble.RoundTrip, func(o *redis.Options) { o.ClientName, o.DialerRetries = "app", 1 })
 				c := s.Client(rdb, holdfast.WithoutReports())
 				rdb.AddHook(redistest.RetryHook{BeforeRetry: sync.OnceFunc(func() { time.AfterFunc(2*commandTimeout, refuse(s, p, c)) })})
@@ -73,7 +101,7 @@ func refuseConnections(s *bubble.Scene, _ *faultproxy.Proxy, c *holdfast.Client)
 }
 
 func TestRefusedConnectionIsNotUncertain(t *testing.T) {
-	each(t, permittest.Kinds, func(s *bubble.Scene, k permittest.Kind) {
+	each(t, withQuota(permittest.Kinds), func(s *bubble.Scene, k permittest.Kind) {
 		rdb := s.Dial(0, bubble.Instant, func(o *redis.Options) { o.DialerRetries = 1 })
 		rdb.AddHook(redistest.RetryHook{})
 		c := s.Client(rdb)
@@ -85,7 +113,7 @@ func TestRefusedConnectionIsNotUncertain(t *testing.T) {
 }
 
 func TestDenialThatAHookRetriesFailsAtOnce(t *testing.T) {
-	each(t, permittest.Kinds, func(s *bubble.Scene, k permittest.Kind) {
+	each(t, withQuota(permittest.Kinds), func(s *bubble.Scene, k permittest.Kind) {
 		p, c := s.ConnectVia()
 		g := k.Full(s, c, name, 3)
 		s.Redis(c).AddHook(redistest.RetryHook{AfterAnyError: true})
@@ -98,7 +126,7 @@ func TestDenialThatAHookRetriesFailsAtOnce(t *testing.T) {
 
 // A cluster client gets no connection for a pipeline, sends it again, and then gets no reply in time.
 func TestReleasesRunOnceIfAClusterClientResendsTheirPipeline(t *testing.T) {
-	each(t, permittest.Kinds, func(s *bubble.Scene, k permittest.Kind) {
+	each(t, withQuota(permittest.Kinds), func(s *bubble.Scene, k permittest.Kind) {
 		pool := &fullPool{}
 		node := s.Dial(0, bubble.RoundTrip, func(o *redis.Options) { o.ReadTimeout, o.MaxRetries, o.Limiter = readTimeout, -1, pool })
 		pool.onPipeline = sync.OnceFunc(func() {

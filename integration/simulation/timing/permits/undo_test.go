@@ -1,6 +1,7 @@
 package permits
 
 import (
+	"context"
 	"encoding/hex"
 	"testing"
 	"time"
@@ -18,7 +19,7 @@ import (
 var withReplica = holdfast.WithReplicas(1, 100*time.Millisecond)
 
 func TestGrantIsUndoneIfWaitIsRejected(t *testing.T) {
-	each(t, permittest.WithPermits, func(s *bubble.Scene, k permittest.Kind) {
+	each(t, withQuota(permittest.WithPermits), func(s *bubble.Scene, k permittest.Kind) {
 		p, c := s.ConnectVia(withReplica)
 		g := k.New(c, name, 3)
 		require.NoError(s, g.Create(s.Ctx))
@@ -77,5 +78,34 @@ func TestUndoneResumeRestoresTheExpiry(t *testing.T) {
 			time.Sleep(settle)
 			require.EqualValues(s, expiry, bubble.Val(s, s.Admin.ZScore(s.Ctx, set, id)))
 		}
+	})
+}
+
+// A waiter that saw the lease of the undone Resume would sleep past the restored expiry.
+func TestUndoneResumeWakesAWaiter(t *testing.T) {
+	play(t, func(s *bubble.Scene) {
+		sem := s.Connect().ExpirableSemaphore(name)
+		require.NoError(s, sem.SetPermits(s.Ctx, 1))
+		start := time.Now()
+		permit, err := sem.Acquire(s.Ctx, holdfast.Lease(2*time.Second))
+		require.NoError(s, err)
+		resumed := permittest.Start(s.Ctx, func(ctx context.Context) error {
+			return bubble.ErrOf(s.Connect(holdfast.WithReplicas(1, time.Second)).ExpirableSemaphore(name).Resume(ctx, permit.ID()))
+		})
+		time.Sleep(settle)
+		require.NoError(s, bubble.ErrOf(s.Connect().ExpirableSemaphore(name).Acquire(s.Ctx)))
+		s.RequireElapsed(start, 2*time.Second, 5, "the waiter was served")
+		require.ErrorIs(s, <-resumed, holdfast.ErrNotReplicated)
+	})
+}
+
+func TestReleaseOfALostPermitDoesNotCreateADeletedSemaphore(t *testing.T) {
+	play(t, func(s *bubble.Scene) {
+		permit, err := s.Connect(holdfast.WithoutReports()).ExpirableSemaphore(name).WithDefault(3).Acquire(s.Ctx)
+		require.NoError(s, err)
+		require.NoError(s, s.Admin.FlushAll(s.Ctx).Err())
+		<-permit.Context().Done()
+		require.ErrorIs(s, permit.Release(s.Ctx), holdfast.ErrLost)
+		require.Zero(s, bubble.Val(s, s.Admin.Exists(s.Ctx, name)))
 	})
 }
