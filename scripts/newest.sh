@@ -14,3 +14,8 @@ go get -modfile "$tmp/go.mod" github.com/redis/go-redis/v9@latest
 go list -modfile "$tmp/go.mod" -m github.com/redis/go-redis/v9
 go test -modfile "$tmp/go.mod" -tags newest -race=false -count=1 -timeout 10m "$@" \
   . ./internal/dial ./internal/numbered ./internal/redisurl ./internal/script ./pubsub ./test/faults
+
+# Counting the runs of a command depends on how go-redis resends it, which only the simulation shows for a cluster client.
+sed -E "s#(^[[:space:]]+|=> )\.#\1$PWD#" go.work >"$tmp/go.work"
+go work edit -replace="github.com/redis/go-redis/v9=$(go list -modfile "$tmp/go.mod" -m -f '{{.Dir}}' github.com/redis/go-redis/v9)" "$tmp/go.work"
+GOWORK=$tmp/go.work go test -race=false -count=1 -timeout 10m "$@" ./integration/simulation/timing/permits

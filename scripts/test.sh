@@ -180,14 +180,16 @@ read -ra pkgs <<<"$({
 if [ "$P" -lt "$cpus" ]; then # -p slows compiling down, too
   go list -export -test "${pkgs[@]}" >/dev/null
 fi
-go test -count=1 -timeout "${TIMEOUT:-20m}" -p "$P" "${pkgs[@]}" "$@"
+status=0 # a failure doesn't hide the results of the later runs
+go test -count=1 -timeout "${TIMEOUT:-20m}" -p "$P" "${pkgs[@]}" "$@" || status=$?
 if [ -n "$histories" ]; then
   echo "the simulation's scenarios and tests of time, without the race detector"
-  go test -race=false -count=1 -timeout "${TIMEOUT:-20m}" ./integration/simulation/{scenarios,timing/...,bubble,link,server} "$@"
+  go test -race=false -count=1 -timeout "${TIMEOUT:-20m}" ./integration/simulation/{scenarios,timing/...,bubble,link,server} "$@" || status=$?
   echo "some histories, with the race detector"
-  go test -count=1 -timeout "${TIMEOUT:-20m}" ./integration/simulation -run '^TestFixedHistories$' "$@"
+  go test -count=1 -timeout "${TIMEOUT:-20m}" ./integration/simulation -run '^TestFixedHistories$' "$@" || status=$?
 fi
 if [ "${CI:-}" != true ] && [ -n "$histories" ]; then
   echo "NOT RUN: MODULE INTEGRATION AND THE LONG SIMULATIONS: RUN make verify"
 fi
+[ "$status" = 0 ] || exit "$status"
 [ -z "$absent" ] || [ "${CI:-}" != true ]

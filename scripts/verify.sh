@@ -39,7 +39,10 @@ part_compat() { step "compat" scripts/compat.sh; }
 
 part_install() { step "install" env GOFLAGS="$GOFLAGS -race=false" scripts/install.sh; }
 
-part_newest() { step "newest go-redis" scripts/newest.sh; }
+part_newest() {
+  step "set-up" scripts/programs.sh servers
+  step "newest go-redis" env HOLDFAST_REDIS_SERVER="$redis8" scripts/newest.sh
+}
 
 part_examples() {
   step "set-up" scripts/programs.sh databases
@@ -50,7 +53,10 @@ part_examples() {
 part_histories() { step "histories" "${simulate[@]}" ./integration/simulation -for 0 -histories 1000 -bursts 100; }
 
 # The packages of the simulation that other parts run without the race detector.
-part_race() { step "race" env PKGS=./integration/simulation/... scripts/test.sh -skip '^Test(Histories|FixedHistories|LateCopies|Bursts)'; }
+part_race() {
+  step "race" env PKGS=./integration/simulation/... scripts/test.sh -skip '^Test(Histories|FixedHistories|LateCopies|Bursts)'
+  step "histories and bursts" go test -count=1 -timeout 30m ./integration/simulation -run '^Test(Histories|LateCopies|Bursts)' -for 0 -histories 30 -bursts 6
+}
 
 part_liveness() { step "liveness" "${simulate[@]}" ./integration/simulation/liveness; }
 
