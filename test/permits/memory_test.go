@@ -14,8 +14,12 @@ func TestRecordDoesNotGrowWithTheOperations(t *testing.T) {
 	each(t, permittest.Kinds, func(f *fixture) {
 		const operations = 300
 		_, c := f.connectVia()
-		g := f.Full(f, c, f.name, operations)
-		for range operations {
+		g := f.New(c, f.name, operations)
+		require.NoError(f, g.Create(f.Context()))
+		for range operations - 1 {
+			if f.HasPermits {
+				require.NoError(f, g.Try(f.Context()))
+			}
 			require.NoError(f, g.Release(f.Context()))
 		}
 		all, err := f.admin.Keys(f.Context(), "*"+f.name+"*").Result()
