@@ -25,7 +25,7 @@ var lockOutsider = outsider{
 	channel: "redisson_lock__channel:{load}",
 	acquire: `if redis.call('EXISTS', KEYS[1]) == 1 then return 0 end
 		redis.call('HSET', KEYS[1], 'java:1', 1)
-		return redis.call('PEXPIRE', KEYS[1], 30000)`,
+		return redis.call('PEXPIRE', KEYS[1], '30000')`,
 	release: `redis.call('DEL', KEYS[1]) return redis.call('PUBLISH', ARGV[1], 0)`,
 }
 
@@ -36,7 +36,7 @@ var outsiders = map[string]outsider{
 		channel: "redisson_rwlock:{load}",
 		acquire: `if redis.call('EXISTS', KEYS[1]) == 1 then return 0 end
 			redis.call('HSET', KEYS[1], 'mode', 'write', 'java:1:write', 1)
-			return redis.call('PEXPIRE', KEYS[1], 30000)`,
+			return redis.call('PEXPIRE', KEYS[1], '30000')`,
 		release: `redis.call('DEL', KEYS[1]) return redis.call('PUBLISH', ARGV[1], 1)`,
 	},
 	"semaphore": {
