@@ -65,6 +65,13 @@ type serverEnd conn
 
 func (s *serverEnd) Read(p []byte) (int, error) { return s.up.read(p) }
 
+// Buffered returns how many bytes Read would return without blocking.
+func (s *serverEnd) Buffered() int {
+	s.up.mu.Lock()
+	defer s.up.mu.Unlock()
+	return len(s.up.inbox)
+}
+
 func (s *serverEnd) Write(p []byte) (int, error) {
 	s.down.send(packet{data: bytes.Clone(p)}, s.link.AnswersLate)
 	return len(p), nil

@@ -160,6 +160,16 @@ func (l *Link) Speak(late time.Duration) {
 	}
 }
 
+// Drop has nothing arrive any more on the open connections, as if a firewall had forgotten them. New connections work.
+func (l *Link) Drop() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, c := range l.conns {
+		c.up.hold(true)
+		c.down.hold(true)
+	}
+}
+
 // Freeze is what a stopped process does: what it has written arrives, what it writes
 // from now on is sent, and what it is sent is read, when it goes on.
 func (l *Link) Freeze() {

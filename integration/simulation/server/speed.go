@@ -28,8 +28,9 @@ func (s *Server) SetScriptTime(d time.Duration) {
 	s.scriptTime, s.agedAt = d, time.Now()
 }
 
-// Stall keeps the server from running commands for d, as a slow command of another client does. It doesn't block.
-func (s *Server) Stall(d time.Duration) { s.book(0, d) }
+// Stall keeps the server from running commands for d, as a slow command of another client does. It doesn't block, and
+// returns when the stall ends.
+func (s *Server) Stall(d time.Duration) time.Time { return s.book(0, d) }
 
 // book reserves the server for some scripts and for extra, and returns when that ends.
 func (s *Server) book(scripts float64, extra time.Duration) time.Time {
@@ -61,20 +62,50 @@ var cleanupHash = sync.OnceValue(func() []byte {
 	return []byte(hash(script.All[i].Source()))
 })
 
+// readSize is how much Redis reads from one connection at a time.
+const readSize = 16 << 10
+
 // bookingConn passes commands to the server when their time has come.
 type bookingConn struct {
 	net.Conn
 	server *Server
 	seen   []byte // the latest read, after the end of the previous one
+	unread []byte // the part of it that the server has yet to get
 }
 
 func (c *bookingConn) Read(p []byte) (int, error) {
-	n, err := c.Conn.Read(p)
-	if n > 0 {
-		tail := c.seen[max(len(c.seen)-len(scriptName)+1, 0):] // a name may span two reads
-		c.seen = append(append(c.seen[:0], tail...), p[:n]...)
-		scripts, cleanups := bytes.Count(c.seen, scriptName), bytes.Count(c.seen, cleanupHash())
-		time.Sleep(time.Until(c.server.book(max(float64(scripts)-(1-CleanupCost)*float64(cleanups), 0), 0)))
+	if len(c.unread) == 0 {
+		n, err := c.Conn.Read(p)
+		if n == 0 {
+			return 0, err
+		}
+		c.book(p[:n])
 	}
-	return n, err
+	n := copy(p, c.unread)
+	c.unread = c.unread[n:]
+	return n, nil
+}
+
+// book blocks until the server has had the time for the commands in first, and for those that have arrived on the
+// connection meanwhile.
+func (c *bookingConn) book(first []byte) {
+	tail := c.seen[max(len(c.seen)-len(scriptName)+1, 0):] // a name may span two reads
+	c.seen = append(append(c.seen[:0], tail...), first...)
+	booked := costOf(c.seen)
+	time.Sleep(time.Until(c.server.book(booked, 0)))
+	if arrived, ok := c.Conn.(interface{ Buffered() int }); ok && arrived.Buffered() > 0 && len(first) < readSize {
+		end, more := len(c.seen), min(arrived.Buffered(), readSize-len(first))
+		c.seen = slices.Grow(c.seen, more)
+		n, _ := c.Conn.Read(c.seen[end : end+more]) // the next read repeats an error
+		c.seen = c.seen[:end+n]
+		before := c.server.book(0, 0)
+		time.Sleep(c.server.book(max(costOf(c.seen)-booked, 0), 0).Sub(before)) // they don't queue again
+	}
+	c.unread = c.seen[len(tail):]
+}
+
+// costOf returns the time of the commands in data, in scripts.
+func costOf(data []byte) float64 {
+	scripts, cleanups := bytes.Count(data, scriptName), bytes.Count(data, cleanupHash())
+	return max(float64(scripts)-(1-CleanupCost)*float64(cleanups), 0)
 }
