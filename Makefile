@@ -24,9 +24,9 @@ simulate: ## run 2,000 liveness workloads, then short random histories until int
 	@cd integration/simulation && go test -count=1 -v -timeout 0 -run '^TestHistories$$' . \
 		$(if $(SEED),-seed $(SEED),-for 0 -first $$(date +%s)000) $(if $(KIND),-kind $(KIND))
 
-liveness: ## check over 5,000 random WORKLOADS from seed FIRST that nothing stands idle while a caller waits, and over 200 STREAMS of new names that a busy server keeps serving; KIND=limiter selects a kind, SEED=42 replays one
+liveness: ## check over 5,000 random WORKLOADS from seed FIRST that nothing stands idle while a caller waits, and over 200 STREAMS of new names that a busy server keeps serving, and over 100 TROUBLES that a slow server causes no outage; KIND=limiter selects a kind, SEED=42 replays one
 	@cd integration/simulation && go test -count=1 -v -timeout 0 -run '^TestWorkloads' ./liveness \
-		$(if $(SEED),-seed $(SEED),-workloads $(or $(WORKLOADS),5000) -streams $(or $(STREAMS),200) -first $(or $(FIRST),1)) $(if $(KIND),-kind $(KIND))
+		$(if $(SEED),-seed $(SEED),-workloads $(or $(WORKLOADS),5000) -streams $(or $(STREAMS),200) -troubles $(or $(TROUBLES),100) -first $(or $(FIRST),1)) $(if $(KIND),-kind $(KIND))
 
 simulate-faults: ## check that the tests and the simulation detect known bugs, one patch at a time; FAULTS="NAME…" selects
 	@scripts/faults.sh $(FAULTS)

@@ -150,6 +150,8 @@ func newClient(rdb, owned redis.UniversalClient, set settings) *Client {
 		Replicas:       set.replicas,
 		ReadTimeout:    set.connDefaults().ReadTimeout,
 		ReplicaTimeout: s.CommandTimeout,
+		ShedAbove:      set.shedAbove,
+		OnHeldBack:     s.EmitHeldBack,
 		CheckRole:      true,
 		Recovered:      func(disconnected bool) { hub.Doubt(disconnected) },
 	})

@@ -31,12 +31,17 @@ type Instrumentation struct {
 	// and at least once per hour. status doesn't block, and may be called concurrently. If this hook is set, each process
 	// also reads the job's record and lock twice per lease while the job runs.
 	Job func(about Subject, status func() inspect.Job) (end func())
+
+	// HeldBack is called in the background, up to four times per second and server, with the number of calls that the
+	// client has held back since the previous call. It holds new calls back while Redis is slower than they arrive; see
+	// [WithLoadSheddingAbove]. Calls that share a command count as one.
+	HeldBack func(calls int)
 }
 
 // WithInstrumentation adds hooks to the client. Unlike [WithObserver], it can be given several times. Module
 // holdfastotel has the hooks for OpenTelemetry.
 func WithInstrumentation(in Instrumentation) Option {
-	hooks := core.Instrumentation{Observe: in.Observe, Wait: in.Wait, Hold: in.Hold}
+	hooks := core.Instrumentation{Observe: in.Observe, Wait: in.Wait, Hold: in.Hold, HeldBack: in.HeldBack}
 	if in.Job != nil {
 		hooks.Job = func(about Subject, status func() hold.JobStatus) func() {
 			return in.Job(about, func() inspect.Job { return inspect.Job(status()) })

@@ -232,7 +232,7 @@ func requireOpensOrKeepsSecret(t *testing.T, url string, bad bool) {
 func TestOpenRejectsBadOptions(t *testing.T) {
 	t.Parallel()
 	for desc, o := range map[string]holdfast.Option{
-		"lease": holdfast.WithLease(0), "batch": holdfast.WithRenewBatch(0),
+		"lease": holdfast.WithLease(0), "shedding": holdfast.WithLoadSheddingAbove(-1), "batch": holdfast.WithRenewBatch(0),
 		"timeout": holdfast.WithCommandTimeout(0), "poll": holdfast.WithPollFallback(0),
 		"mapper": holdfast.WithNameMapper(nil), "logger": holdfast.WithLogger(nil),
 	} {

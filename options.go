@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/throttle"
 )
 
 // Option configures a Client. [New] and [Open] return [ErrInvalid] if an option is invalid.
@@ -36,13 +37,14 @@ func invalidOption(format string, args ...any) Option {
 
 // settings is the configuration of a client under construction.
 type settings struct {
-	svc      *core.Services
-	batch    int
-	poll     time.Duration
-	idle     time.Duration // of the pub/sub connection; 0 means the default
-	sharding ShardedPubSub
-	replicas script.Replicas
-	label    string
+	svc       *core.Services
+	batch     int
+	poll      time.Duration
+	idle      time.Duration // of the pub/sub connection; 0 means the default
+	sharding  ShardedPubSub
+	replicas  script.Replicas
+	shedAbove int
+	label     string
 
 	hasLogger      bool
 	withoutReports bool
@@ -59,9 +61,10 @@ func parseOptions(opts []Option) (settings, error) {
 			MapName:        func(name string) string { return name },
 			Log:            slog.New(slog.DiscardHandler),
 		},
-		batch: 100,
-		poll:  5 * time.Second,
-		label: defaultLabel,
+		batch:     100,
+		shedAbove: throttle.DefaultRate,
+		poll:      5 * time.Second,
+		label:     defaultLabel,
 	}
 	for _, set := range opts {
 		if set == nil {
@@ -129,6 +132,22 @@ func WithCommandTimeout(d time.Duration) Option {
 		return invalidOption("WithCommandTimeout(%v): the timeout must be between 1ms and 1m", d)
 	}
 	return validOption(func(s *settings) { s.svc.CommandTimeout = d })
+}
+
+// WithLoadSheddingAbove sets the rate of new calls, per second and server, up to which the client never sheds load. The
+// default is 500, which is a few percent of what Redis can serve.
+//
+// If calls arrive faster than that, and callers give up because replies are slow, the client sends fewer calls, so that
+// the others are served in time. It still sends at least that rate, because slow replies may have a cause that sending
+// less doesn't cure. A fixed limit of 1,000 new calls in flight applies at any rate.
+//
+// Use 0 if many clients, each below the rate, can together saturate their Redis. They then shed load at any rate, even
+// if another application makes Redis slow. math.MaxInt turns shedding off. callsPerSecond must not be negative.
+func WithLoadSheddingAbove(callsPerSecond int) Option {
+	if callsPerSecond < 0 {
+		return invalidOption("WithLoadSheddingAbove(%d): the rate must not be negative; math.MaxInt turns shedding off", callsPerSecond)
+	}
+	return validOption(func(s *settings) { s.shedAbove = callsPerSecond })
 }
 
 // WithPollFallback sets how long a waiter waits for a notification before it polls Redis. This limits the delay

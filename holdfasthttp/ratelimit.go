@@ -29,10 +29,12 @@ type RateLimitConfig struct {
 	Name string
 	// Timeout is how long the middleware waits for Redis before it treats Redis as failed. The timeout restarts whenever
 	// any request with the same key gets a reply. It excludes time in which this process is too busy to read a reply, and
-	// time in which the command is queued in the holdfast client while Redis replies to other commands. The first request
-	// needs about six round trips, to connect and to load a script. The default is 250 ms.
+	// time in which the holdfast client works off a burst of calls. While calls keep arriving faster than Redis serves them,
+	// a request waits for at most four times Timeout. The first request needs about six round trips, to connect and to load
+	// a script. The default is 250 ms.
 	Timeout time.Duration
-	// FailClosed refuses requests with 503 while Redis fails or is out of memory. By default they are served without a limit.
+	// FailClosed refuses requests with 503 while Redis fails, is overloaded or is out of memory. By default they are
+	// served without a limit, unless their key is known to be over its limit.
 	FailClosed bool
 	// Log receives the failures of Redis and the invalid results of Limits, at most one of each per second. The default is
 	// slog.Default.
@@ -158,10 +160,10 @@ func (l *rateLimit) check(request context.Context, c counter) (d rquota.Decision
 	if key == nil {
 		return refusal, true
 	}
-	ctx, stop := l.silence.watch(request, &key.replies)
+	ctx, stop := l.silence.watch(request, &key.signs)
 	defer stop()
 	d, err := l.keys.decide(ctx, key, func() (rquota.Decision, error) {
-		return l.allow(task.WithProgress(ctx, func() { key.replies.Add(1) }), c)
+		return l.allow(task.WithProgress(ctx, key.signs.add), c)
 	})
 	if err == nil {
 		return d, true

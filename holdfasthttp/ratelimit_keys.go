@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/task"
 	"github.com/holdfast-go/holdfast/rquota"
 )
 
@@ -25,7 +25,7 @@ type activeKeys struct {
 // keyState is what the requests of one key share.
 type keyState struct {
 	name     string
-	replies  atomic.Uint64 // of Redis
+	signs    signsOfLife
 	commands chan struct{} // a semaphore of maxCommands, or nil
 
 	// Guarded by activeKeys.mu.
@@ -114,7 +114,7 @@ func (a *activeKeys) leaveIfRefusedSince(k *keyState, enteredAt time.Time) (rquo
 
 // leaveDecided ends a check that asked Redis at askedAt.
 func (a *activeKeys) leaveDecided(k *keyState, askedAt time.Time, d rquota.Decision) {
-	k.replies.Add(1)
+	k.signs.add(task.Closer)
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if d.Allowed {

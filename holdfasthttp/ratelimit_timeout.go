@@ -6,11 +6,30 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 // silenceSteps is the number of steps in which a timeout is measured. It exceeds the number of times that goroutines
 // are scheduled for a command on a new connection.
 const silenceSteps = 20
+
+// overloadTimeouts is for how many timeouts a check waits while an overloaded Redis replies only to others.
+const overloadTimeouts = 4
+
+// signsOfLife counts what Redis has done for the checks of one key.
+type signsOfLife struct {
+	closer       atomic.Uint64 // see task.Closer
+	othersServed atomic.Uint64 // see task.OthersServed
+}
+
+func (s *signsOfLife) add(step task.Step) {
+	if step == task.Closer {
+		s.closer.Add(1)
+	} else {
+		s.othersServed.Add(1)
+	}
+}
 
 // silenceTimer cancels the checks that Redis leaves without a reply.
 //
@@ -27,17 +46,33 @@ type silenceTimer struct {
 
 // silenceWatch is one check. silenceTimer.mu guards it.
 type silenceWatch struct {
-	cancel  context.CancelCauseFunc
-	replies *atomic.Uint64
-	seen    uint64    // the last value of replies
-	since   time.Time // when that was first seen
-	steps   int       // since then
+	cancel context.CancelCauseFunc
+	signs  *signsOfLife
+
+	closer, othersServed uint64    // the last values of signs
+	since                time.Time // when one of them was last seen to change
+	steps                int       // since then
+	stepsSinceCloser     int
 }
 
-// watch returns a context that is canceled when replies hasn't changed for the timeout. The caller must call stop.
-func (t *silenceTimer) watch(parent context.Context, replies *atomic.Uint64) (_ context.Context, stop func()) {
+// isOverdue counts a step, and reports whether the check has waited for long enough.
+func (w *silenceWatch) isOverdue(now time.Time) bool {
+	w.steps++
+	w.stepsSinceCloser++
+	if closer := w.signs.closer.Load(); closer != w.closer {
+		w.closer, w.since, w.steps, w.stepsSinceCloser = closer, now, 0, 0
+	}
+	if served := w.signs.othersServed.Load(); served != w.othersServed && w.stepsSinceCloser <= (overloadTimeouts-1)*silenceSteps {
+		w.othersServed, w.since, w.steps = served, now, 0
+	}
+	return w.steps == silenceSteps
+}
+
+// watch returns a context that is canceled when signs haven't changed for the timeout, or when only others have been
+// served for overloadTimeouts. The caller must call stop.
+func (t *silenceTimer) watch(parent context.Context, signs *signsOfLife) (_ context.Context, stop func()) {
 	ctx, cancel := context.WithCancelCause(parent)
-	w := &silenceWatch{cancel: cancel, replies: replies, seen: replies.Load(), since: time.Now()}
+	w := &silenceWatch{cancel: cancel, signs: signs, closer: signs.closer.Load(), othersServed: signs.othersServed.Load(), since: time.Now()}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.watches[w] = struct{}{}
@@ -64,9 +99,7 @@ func (t *silenceTimer) step() {
 	defer t.mu.Unlock()
 	now := time.Now()
 	for w := range t.watches {
-		if replies := w.replies.Load(); replies != w.seen {
-			w.seen, w.since, w.steps = replies, now, 0
-		} else if w.steps++; w.steps == silenceSteps {
+		if w.isOverdue(now) {
 			delete(t.watches, w)
 			// The first step may have been a partial one.
 			time.AfterFunc(t.timeout-now.Sub(w.since), func() { w.cancel(context.DeadlineExceeded) })

@@ -1,7 +1,6 @@
 package holdfasthttp
 
 import (
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -14,7 +13,7 @@ func TestLateStepCountsAsOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const timeout = time.Second
 		timer := silenceTimer{timeout: timeout, watches: make(map[*silenceWatch]struct{}), isRunning: true} // the test runs the first step
-		ctx, stop := timer.watch(t.Context(), new(atomic.Uint64))
+		ctx, stop := timer.watch(t.Context(), new(signsOfLife))
 		defer stop()
 		time.Sleep(10 * timeout)
 		start := time.Now()

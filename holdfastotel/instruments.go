@@ -14,6 +14,7 @@ type instruments struct {
 	waitDuration, holdDuration         metric.Float64Histogram
 	waits, holds                       metric.Int64UpDownCounter
 	losses, renewalFailures, deadlocks metric.Int64Counter
+	callsHeldBack                      metric.Int64Counter
 }
 
 // buckets reach from a local round trip to a nightly job, in seconds.
@@ -36,6 +37,8 @@ func newInstruments(m metric.Meter) instruments {
 			metric.WithDescription("Number of failed renewals of a lease."))),
 		deadlocks: handled(m.Int64Counter("holdfast.deadlocks", metric.WithUnit("{deadlock}"),
 			metric.WithDescription("Number of deadlocks that this client was part of."))),
+		callsHeldBack: handled(m.Int64Counter("holdfast.calls.held_back", metric.WithUnit("{call}"),
+			metric.WithDescription("Number of new calls that waited in the client, because Redis was slower than they arrived."))),
 	}
 }
 

@@ -11,11 +11,14 @@
 //	holdfast.hold.losses       counter          holds that ended without a release, other than by Client.Close
 //	holdfast.renewal.failures  counter          renewals that failed, each of which is retried
 //	holdfast.deadlocks         counter          confirmed deadlocks; each client in a cycle counts it
+//	holdfast.calls.held_back   counter          new calls that waited in the client, because Redis was slower than they arrived
 //	holdfast.job.overdue       gauge, s         since the due time that a scheduled job has missed, or 0
 //	holdfast.job.failing       gauge, s         since the due time from which a job has been failing, or 0
 //
 // Each process that takes part in a job reports the job's gauges, even while Redis is down. The gauges have only the
 // attributes of [WithNameAttributes]. If several jobs have the same attributes, a gauge shows their largest value.
+//
+// holdfast.calls.held_back has no attributes.
 //
 // All other metrics have the attribute holdfast.kind, such as "lock", "permit" or "quota". A failure adds error.type,
 // such as "not_acquired", "timeout" or "held_too_long". A call that a quota refuses is "not_acquired". The waits and
@@ -98,7 +101,7 @@ func Instrument(opts ...Option) holdfast.Option {
 	}
 	meter := c.meters.Meter(scope)
 	r := &recorder{instruments: newInstruments(meter), meter: meter, tracer: c.tracers.Tracer(scope), ofName: c.ofName}
-	return holdfast.WithInstrumentation(holdfast.Instrumentation{Wait: r.wait, Hold: r.hold, Job: r.job, Observe: r.observe})
+	return holdfast.WithInstrumentation(holdfast.Instrumentation{Wait: r.wait, Hold: r.hold, Job: r.job, Observe: r.observe, HeldBack: r.heldBack})
 }
 
 type recorder struct {
@@ -188,6 +191,8 @@ func (r *recorder) job(about holdfast.Subject, status func() inspect.Job) (end f
 	}
 	return watchJob(r.meter, &watchedJob{attribute.NewSet(attrs...), status})
 }
+
+func (r *recorder) heldBack(calls int) { r.callsHeldBack.Add(context.Background(), int64(calls)) }
 
 func (r *recorder) observe(e holdfast.Event) {
 	switch e := e.(type) {

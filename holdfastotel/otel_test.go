@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/codes"
@@ -164,6 +166,45 @@ func TestMetricsOfAQuota(t *testing.T) {
 			require.Equal(t, codes.Unset, s.Status().Code)
 		}
 	})
+}
+
+func TestCallsThatAreHeldBackAreCounted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const inFlight, more = 1000, 7
+		f, server := newFixture(), holdfasttest.NewServer(t)
+		rdb, hang := server.Redis(), hangingHook(make(chan struct{}))
+		rdb.AddHook(hang)
+		client, err := holdfast.New(rdb, f.option)
+		require.NoError(t, err)
+		var calls sync.WaitGroup
+		for i := range inFlight + more {
+			calls.Go(func() { _, _ = client.Quota(fmt.Sprint(i), rquota.Rate("r", 1, time.Hour)).Allow(t.Context()) }) // Close ends it
+		}
+		time.Sleep(time.Second)
+		require.EqualValues(t, more, f.metrics(t)["holdfast.calls.held_back "])
+		close(hang)
+		require.NoError(t, client.Close())
+		calls.Wait()
+	})
+}
+
+// hangingHook delays all commands until it is closed.
+type hangingHook chan struct{}
+
+func (hangingHook) DialHook(next redis.DialHook) redis.DialHook { return next }
+
+func (h hangingHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+	return func(ctx context.Context, cmd redis.Cmder) error {
+		<-h
+		return next(ctx, cmd)
+	}
+}
+
+func (h hangingHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return func(ctx context.Context, cmds []redis.Cmder) error {
+		<-h
+		return next(ctx, cmds)
+	}
 }
 
 func TestOnlyFailuresMarkASpan(t *testing.T) {

@@ -55,8 +55,9 @@ func TestMergeKeepsTheWorstResult(t *testing.T) {
 }
 
 func TestSlowRoundTripIsAWarning(t *testing.T) {
-	require.Equal(t, OK, judgeRoundTrip(300*time.Millisecond, 3*time.Second).Status)
-	require.Equal(t, Warning, judgeRoundTrip(301*time.Millisecond, 3*time.Second).Status)
+	const ms = time.Millisecond
+	require.Equal(t, OK, judgeRoundTrip([]time.Duration{900 * ms, ms, ms, 100 * ms, ms}, 3*time.Second).Status)
+	require.Equal(t, Warning, judgeRoundTrip([]time.Duration{900 * ms, ms, ms, 101 * ms, ms}, 3*time.Second).Status)
 }
 
 func TestClearTextIsAWarningOnlyOnANetwork(t *testing.T) {

@@ -96,7 +96,7 @@ func (c checkup) send(ctx context.Context, call script.Call) error {
 }
 
 // roundTrips is how many commands are timed.
-const roundTrips = 5
+const roundTrips = 9
 
 // checkRoundTrip measures how long the primary that serves key takes to reply to a script.
 func (c checkup) checkRoundTrip(ctx context.Context, key string) Check {
@@ -108,16 +108,17 @@ func (c checkup) checkRoundTrip(ctx context.Context, key string) Check {
 		}
 		times[i] = time.Since(start)
 	}
-	slices.Sort(times)
-	return judgeRoundTrip(times[roundTrips/2], c.svc.CommandTimeout)
+	return judgeRoundTrip(times, c.svc.CommandTimeout)
 }
 
-// judgeRoundTrip warns of a round trip that leaves little of the command timeout for retries.
-func judgeRoundTrip(median, commandTimeout time.Duration) Check {
-	detail := median.Round(10 * time.Microsecond).String()
-	if median > commandTimeout/10 {
-		return advised(RoundTrip, fmt.Sprintf("%s, over a tenth of the command timeout of %v", detail, commandTimeout),
-			"look for slow commands with SLOWLOG GET, use a closer server, or raise WithCommandTimeout")
+// judgeRoundTrip warns if more than one reply took a thirtieth of the command timeout, which is 100 ms by default. One
+// slow reply may be a pause of this process. It sorts times.
+func judgeRoundTrip(times []time.Duration, commandTimeout time.Duration) Check {
+	slices.Sort(times)
+	round := func(i int) time.Duration { return times[i].Round(10 * time.Microsecond) }
+	if times[len(times)-2] > commandTimeout/30 {
+		return advised(RoundTrip, fmt.Sprintf("replies are slow: %v to %v, median %v", round(0), round(len(times)-1), round(len(times)/2)),
+			"look for slow commands with SLOWLOG GET and check the CPU of Redis; if it is only far away, raise WithCommandTimeout")
 	}
-	return passed(RoundTrip, detail)
+	return passed(RoundTrip, round(len(times)/2).String())
 }

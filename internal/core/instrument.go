@@ -14,6 +14,8 @@ type Instrumentation struct {
 	Wait    func(hold.Subject) (end func(blocker string, err error))
 	Hold    func(hold.Subject) (ctx context.Context, end func(hold.Event))
 	Job     func(about hold.Subject, status func() hold.JobStatus) (end func())
+
+	HeldBack func(calls int)
 }
 
 // guard calls f, which runs a hook of the user's. A panic would otherwise end a process that holds locks.
@@ -70,6 +72,15 @@ func (s *Services) BeginJob(about hold.Subject, status func() hold.JobStatus) (e
 			if end != nil {
 				s.guard(about, end)
 			}
+		}
+	}
+}
+
+// EmitHeldBack queues a call of the HeldBack hooks, or drops it if the observer is far behind.
+func (s *Services) EmitHeldBack(calls int) {
+	for _, in := range s.Instruments {
+		if in.HeldBack != nil {
+			s.events.TryAdd(func() { s.guard(hold.Subject{}, func() { in.HeldBack(calls) }) })
 		}
 	}
 }

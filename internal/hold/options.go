@@ -20,7 +20,7 @@ type Options struct {
 	MinHoldDeferred bool          // Unlock ignores MinHold unless Impl.ReserveFor was called; see rlock.MayStay
 	MaxHold         time.Duration // 0: no limit
 	UseBy           time.Time     // see the option
-	CallEnd         time.Time     // of a member: when the whole call gives up; see script.Work
+	CallEnd         time.Time     // of a member: when the whole call gives up; see throttle.Work
 	Continues       bool          // see the option
 	Role            Role
 	CallSite        CallSite // 0 if the user called the lock directly
@@ -90,7 +90,7 @@ func UseBy(t time.Time) Option {
 	return func(o *Options) { o.UseBy = t }
 }
 
-// Continues tells a lock that its caller was admitted already, as with the first member of a multi lock. Its attempt
+// Continues tells a lock that its caller has had its turn, as with the first member of a multi lock. Its attempt
 // then isn't held back as new work.
 func Continues(o *Options) { o.Continues = true }
 

@@ -2,8 +2,6 @@ package lock
 
 import (
 	"time"
-
-	"github.com/holdfast-go/holdfast/internal/script"
 )
 
 // nextAttemptLocked is nextCommandLocked when the claim needs nothing: it serves the waiters. reentrant is a
@@ -45,7 +43,7 @@ func (e *entry) nextAttemptLocked(now time.Time, reentrant *waiter) (*command, t
 	switch {
 	case due == nil:
 		return nil, wakeAt
-	case !e.isAdmittedLocked(due):
+	case !e.hasTurnLocked(due):
 		return nil, earliest(wakeAt, now.Add(e.svc.Waits.Poll))
 	case due.id == lineFair:
 		return e.fairCommandLocked(now, due), time.Time{}
@@ -55,15 +53,16 @@ func (e *entry) nextAttemptLocked(now time.Time, reentrant *waiter) (*command, t
 	return e.acquireCommandLocked(now, due.Next(now, e.needBeforeAcquireLocked())), time.Time{}
 }
 
-// isAdmittedLocked reports whether the attempt of l may be sent now. If not, the sender is woken when it may. An attempt
+// hasTurnLocked reports whether the attempt of l may be sent now. If not, the sender is woken when it may. An attempt
 // is new work unless the client has a claim or a ticket that others wait for.
-func (e *entry) isAdmittedLocked(l *line) bool {
+func (e *entry) hasTurnLocked(l *line) bool {
 	hasTicket := l.ticket != nil || l.contender.IsQueued() || l.id == lineFair && l.blocking > 0 && l.lastSent > 0
 	if e.claim.owned || hasTicket {
 		return true
 	}
 	e.active.wantsTurn = true
-	return e.svc.Runner.Admit(&e.active.turn, e.id.key, script.Work{Until: l.wantedUntil, Continues: l.Any().req.continues}, e.active.wake)
+	l.work.Continues = l.Any().req.work.Continues
+	return e.svc.Runner.Enter(&e.active.turn, e.id.key, l.work, e.active.wake)
 }
 
 // attemptDueLocked returns when l makes its next attempt, and false if it makes none.

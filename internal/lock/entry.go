@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/sched"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
+	"github.com/holdfast-go/holdfast/internal/throttle"
 )
 
 // entry is this client's state for one lock. At most one of its commands is in flight.
@@ -51,12 +52,12 @@ type entry struct {
 type activity struct {
 	wake          chan struct{} // one slot; wakes the sender
 	waiters       waiterSet
-	attempts      uint64      // number of acquires sent
-	awaitsReply   bool        // a command is in flight
-	updateAt      time.Time   // no update is sent before then
-	justUpdated   bool        // the last command was an update, so an attempt may go before the next one
-	turn          script.Turn // of the attempt that is due or in flight, if that is new work
-	wantsTurn     bool        // the latest decision was such an attempt
+	attempts      uint64        // number of acquires sent
+	awaitsReply   bool          // a command is in flight
+	updateAt      time.Time     // no update is sent before then
+	justUpdated   bool          // the last command was an update, so an attempt may go before the next one
+	turn          throttle.Turn // of the attempt that is due or in flight, if that is new work
+	wantsTurn     bool          // the latest decision was such an attempt
 	retry         retryState
 	contention    contention
 	holdTime      sched.HoldTime // of exclusive holds

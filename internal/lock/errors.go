@@ -85,7 +85,11 @@ func (e *entry) errWaitEndedLocked(now time.Time, w *waiter, cancelErr error) er
 		sawBusy = contention.busyCount > 0
 	}
 	var busy error
-	if e.blockedLocallyLocked(w) {
+	isBlockedLocally := e.blockedLocallyLocked(w)
+	if failure == nil && cancelErr != nil && !isBlockedLocally {
+		failure = e.svc.Runner.ServerError(e.id.key)
+	}
+	if isBlockedLocally {
 		busy = e.errBusyLocallyLocked(now, &w.req)
 	} else if failure == nil && sawBusy {
 		busy = &errs.NotAcquiredError{Name: e.name, Remaining: contention.lastBusy.ttl, Holder: contention.lastBusy.holderID}

@@ -38,7 +38,7 @@ func (l *Lock) ForceUnlock(ctx context.Context) (bool, error) {
 	reply, finished := task.RunDetachable(l.svc.Tasks, ctx.Done(), send, func(reply script.Reply) { l.applyForce(holders, reply) })
 	switch {
 	case !finished:
-		return false, errs.Failed(op, l.Name(), l.svc.Runner.CanceledError(ctx, nil), true)
+		return false, errs.Failed(op, l.Name(), l.svc.Runner.CanceledError(ctx, l.svc.Runner.ServerError(l.obj.RedisKey())), true)
 	case reply.Err != nil:
 		return false, errs.Failed(op, l.Name(), reply.Err, reply.MaybeRan)
 	case parseDirect(reply).code == codeWrongLayout:

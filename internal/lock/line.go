@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/sched"
+	"github.com/holdfast-go/holdfast/internal/throttle"
 )
 
 // lineID selects one of an entry's lines.
@@ -40,11 +41,11 @@ type line struct {
 	tries    roster[*waiter] // those that fail if the lock is busy
 	blocking int             // how many are calls that wait
 
-	wantedUntil time.Time // when the last of its callers gives up
-	nextAttempt time.Time // zero: at once
-	lastSent    uint64    // number of its latest attempt
-	lastReplied uint64    // number of its latest attempt that got a reply
-	ticket      *ticket   // that all its waiters share; see Queue.PerClient
+	work        throttle.Work // of all its callers
+	nextAttempt time.Time     // zero: at once
+	lastSent    uint64        // number of its latest attempt
+	lastReplied uint64        // number of its latest attempt that got a reply
+	ticket      *ticket       // that all its waiters share; see Queue.PerClient
 
 	contender *sched.Contender // of lineExclusive, once a caller has waited in it; it has that line's subscriptions
 	listener  *sched.Listener  // of lineReaders or lineFair; nil until an attempt is busy

@@ -79,6 +79,8 @@ func (l *Lock) newRequest(ctx context.Context, site hold.CallSite, opts []hold.O
 		return request{}, err
 	}
 	scope, now := owner.ScopeOf(ctx), time.Now()
+	work := wait.WorkOf(ctx, now, o.Wait)
+	work.Until, work.Continues = earliest(work.Until, o.CallEnd), o.Continues
 	return request{
 		kind:            l.kind,
 		scope:           *scope,
@@ -92,8 +94,7 @@ func (l *Lock) newRequest(ctx context.Context, site hold.CallSite, opts []hold.O
 		blocks:          o.Waits(blocking),
 		start:           now,
 		deadline:        sched.DeadlineOf(ctx, now, o.UseBy),
-		givesUpAt:       earliest(wait.WorkOf(ctx, now, o.Wait).Until, o.CallEnd),
-		continues:       o.Continues,
+		work:            work,
 		role:            o.Role,
 		callSite:        cmp.Or(o.CallSite, site),
 	}, scope.Owner.Check()
@@ -220,7 +221,7 @@ func (e *entry) timeOutWaiter(w *waiter) (extra time.Duration, err error) {
 	if extra := e.beginFinalTryLocked(now, w); extra > 0 {
 		return extra, nil
 	}
-	if extra := e.postponeLocked(now).Sub(now); extra > 0 && w.mode == waitTryOnce && now.Before(w.req.givesUpAt) && !e.blockedLocallyLocked(w) {
+	if extra := e.postponeLocked(now).Sub(now); extra > 0 && w.mode == waitTryOnce && now.Before(w.req.work.Until) && !e.blockedLocallyLocked(w) {
 		return extra, nil
 	}
 	return 0, e.cancelWaiterLocked(now, w, nil)

@@ -116,7 +116,7 @@ func isOK(val any) bool {
 // handleReplyLocked updates the retry state, and passes the outcome of a command to the handler for its kind.
 func (e *entry) handleReplyLocked(now time.Time, c *command, reply script.Reply, res result) {
 	e.active.awaitsReply = false
-	e.active.turn.Done(reply)
+	e.active.turn.Done(reply.Outcome())
 	e.active.justUpdated = c.kind == cmdUpdate && reply.Err == nil
 	switch {
 	case reply.Err == nil:

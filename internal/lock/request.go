@@ -6,6 +6,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/owner"
 	"github.com/holdfast-go/holdfast/internal/sched"
+	"github.com/holdfast-go/holdfast/internal/throttle"
 )
 
 // request is what a caller of Lock, TryLock or Resume asked for. It never changes.
@@ -23,8 +24,7 @@ type request struct {
 	blocks          bool // it waits if the lock is busy
 	start           time.Time
 	deadline        sched.Deadline // of its context
-	givesUpAt       time.Time      // even without a reply; see script.Work
-	continues       bool           // see hold.Continues
+	work            throttle.Work
 	callSite        hold.CallSite
 	resume          resumeState // zero unless the call is Resume
 }

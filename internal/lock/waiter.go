@@ -87,8 +87,10 @@ func (e *entry) enqueueLocked(now time.Time, req *request) *waiter {
 	if l.isEmpty() && !l.listener.IsConfirmed() { // nothing has kept the last busy reply current
 		l.attemptNow()
 	}
-	if l.isEmpty() || req.givesUpAt.After(l.wantedUntil) {
-		l.wantedUntil = req.givesUpAt
+	if l.isEmpty() {
+		l.work = req.work
+	} else {
+		l.work.Add(req.work)
 	}
 	w := &waiter{Caller: sched.Caller{Deadline: req.deadline}, req: *req, line: l, mode: waitTryOnce, firstAttempt: e.active.attempts + 1, done: make(chan struct{})}
 	if req.blocks {

@@ -2,6 +2,7 @@ package numbered
 
 import (
 	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/throttle"
 )
 
 // Batch is a group of operations that are chosen when their command is built. No caller waits for them, and the
@@ -10,7 +11,7 @@ import (
 type Batch struct {
 	Target *Target
 	// Work, unless it is nil, returns what the batch would ask for now, if that is new work. See Client.WorkChanged.
-	Work func() script.Work
+	Work func() throttle.Work
 	// Build returns at most limit operations, possibly none. Only their Verb, Args and Grants are used.
 	Build func(limit int) []Operation
 	// OnReplies is called once, with a reply for each operation.

@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
+	"github.com/holdfast-go/holdfast/internal/throttle"
 )
 
 // recordTTL is how long a record outlives the deadlines of its operations, counted from its last read or write.
@@ -131,7 +132,8 @@ func (c *Client) Do(ctx context.Context, op Operation) Reply {
 	}
 	p := &pendingOp{Operation: op, reply: make(chan Reply, 1)}
 	if op.isNew() {
-		p.work = script.WorkOf(ctx, time.Time{})
+		p.work = throttle.WorkOf(ctx, time.Time{})
+		p.work.Grants = op.Grants
 	}
 	q := c.enqueue(p)
 	if q == nil {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/throttle"
 )
 
 // errMemoryFull stands in for the error of Redis, if the command succeeds because other operations in it are essential.
@@ -27,12 +28,12 @@ type command struct {
 // send sends ops as one command, and retries until the outcome is known or nobody needs it. Operations that
 // certainly didn't run are requeued. It returns false if the command failed and the client is closed.
 // batches are those that some of ops belong to.
-func (q *queue) send(turn *script.Turn, ops []*pendingOp, batches []Batch) bool {
+func (q *queue) send(turn *throttle.Turn, ops []*pendingOp, batches []Batch) bool {
 	c := &command{queue: q, ops: q.withRecall(ops), seq: q.client.lastSeq.Add(1)}
 	c.buildCall()
 	for {
 		reply := q.client.cfg.Runner.Once(context.Background(), c.call)
-		turn.Done(reply)
+		turn.Done(reply.Outcome())
 		received := time.Now()
 		if !c.maybeRan {
 			c.sentAt = reply.SentAt

@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
+	"github.com/holdfast-go/holdfast/internal/throttle"
 )
 
 // Limits of one command, during which Redis does nothing else. One command is in flight at a time, so they also
@@ -37,7 +38,7 @@ func operationLimit(roundTrip time.Duration) int {
 // pendingOp is an operation that is queued or in flight.
 type pendingOp struct {
 	Operation
-	work     script.Work   // zero unless it is new work
+	work     throttle.Work // zero unless it is new work
 	reply    chan Reply    // capacity 1; gets the caller's only reply, under Client.mu
 	canceled bool          // that reply has Canceled set, or the operation belongs to a Batch and has no caller
 	queued   *list.Element // in queue.waiting; nil while it is in flight
@@ -45,15 +46,15 @@ type pendingOp struct {
 
 // queue is a client's pending operations on one key. One goroutine sends them, and exits when there are none.
 type queue struct {
-	client *Client
-	key    string
-	wake   chan struct{} // one slot; what is pending has changed, or is admitted
-	isHeld atomic.Bool   // the next command waits for admission
+	client     *Client
+	key        string
+	wake       chan struct{} // one slot; what is pending has changed, or its turn has started
+	isHeldBack atomic.Bool   // the next command waits for its turn
 
 	// Guarded by Client.mu.
 	running    bool
 	waiting    list.List      // of *pendingOp that are not in flight
-	work       script.Work    // of those that are new work
+	work       throttle.Work  // of those that are new work
 	continuing int            // how many of them are not
 	undos      map[uint64]int // how many of them undo the grants of each command
 	batches    []Batch        // not built yet
@@ -103,9 +104,9 @@ func (c *Client) enqueue(p *pendingOp) *queue {
 
 // run sends commands until the queue is empty.
 func (q *queue) run() {
-	var turn script.Turn
+	var turn throttle.Turn
 	defer turn.Cancel()
-	for open := true; ; turn.Cancel() { // unless a command has used it
+	for open := true; ; turn.Cancel() { // frees the turn if this iteration has sent nothing
 		q.awaitTurn(&turn)
 		limit := operationLimit(q.client.cfg.Runner.RoundTrip())
 		ops, s := q.next(limit)
@@ -184,7 +185,7 @@ func (q *queue) removeLocked(p *pendingOp) {
 		q.continuing--
 	}
 	if q.waiting.Len() == 0 {
-		q.work = script.Work{}
+		q.work = throttle.Work{}
 		task.Wake(q.wake)
 	}
 }

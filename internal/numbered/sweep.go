@@ -28,11 +28,11 @@ func (c *Client) sweep() {
 	idle, done := c.forgetIdle()
 	task.Each(len(idle), min(1+len(idle)/sweepRounds, maxSweepConcurrency), func(i int) error {
 		q := idle[i]
-		var turn script.Turn // otherwise the sweep after one burst would make the next one time out
-		if c.cfg.Runner.AwaitTurn(context.Background(), &turn, q.key) {
-			turn.Done(c.cfg.Runner.Once(context.Background(), script.NewCall(forgetScript, []string{c.recordKey(q.key)}, q.seq)))
+		if task.IsClosed(c.cfg.Tasks.Done()) {
+			return nil
 		}
-		return nil // a record that isn't deleted expires
+		call := script.NewCall(forgetScript, []string{c.recordKey(q.key)}, q.seq)
+		return c.cfg.Runner.Once(context.Background(), call).Err // a record that isn't deleted expires
 	})
 	if !done {
 		c.scheduleSweep()

@@ -1,11 +1,11 @@
 package numbered
 
 import (
-	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
+	"github.com/holdfast-go/holdfast/internal/throttle"
 )
 
-// A command needs admission if all that is pending on its key is new work. Otherwise it is sent at once, and takes the
+// A command needs a turn if all that is pending on its key is new work. Otherwise it is sent at once, and takes the
 // new work along, so the operations on one key keep their order.
 
 // isNew reports whether the operation starts something, as opposed to keeping it or giving it back.
@@ -20,45 +20,45 @@ func (c *Client) WorkChanged(t *Target) {
 	}
 }
 
-// IsHeld reports whether the next command on the target's key waits for admission.
-func (c *Client) IsHeld(t *Target) bool {
+// IsHeldBack reports whether the next command on the target's key waits for its turn.
+func (c *Client) IsHeldBack(t *Target) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	q := c.queues[t.key]
-	return q != nil && q.isHeld.Load()
+	return q != nil && q.isHeldBack.Load()
 }
 
 // awaitTurn blocks until the next command may be built.
-func (q *queue) awaitTurn(turn *script.Turn) {
-	defer q.isHeld.Store(false)
+func (q *queue) awaitTurn(turn *throttle.Turn) {
+	defer q.isHeldBack.Store(false)
 	for work := q.newWork(); work.IsNew(); work = q.newWork() {
-		if q.client.cfg.Runner.Admit(turn, q.key, work, q.wake) {
+		if q.client.cfg.Runner.Enter(turn, q.key, work, q.wake) {
 			return
 		}
-		q.isHeld.Store(true)
+		q.isHeldBack.Store(true)
 		select {
 		case <-q.wake:
-		case <-q.client.cfg.Tasks.Done(): // Admit returns true from now on
+		case <-q.client.cfg.Tasks.Done(): // Enter returns true from now on
 		}
 	}
 	turn.Cancel()
 }
 
 // newWork returns what is pending, if all of it is new work.
-func (q *queue) newWork() script.Work {
+func (q *queue) newWork() throttle.Work {
 	q.client.mu.Lock()
 	work, continuing, batches := q.work, q.continuing, q.batches // only this goroutine removes batches
 	q.client.mu.Unlock()
 	if continuing > 0 {
-		return script.Work{}
+		return throttle.Work{}
 	}
 	for _, b := range batches {
-		var more script.Work
+		var more throttle.Work
 		if b.Work != nil {
 			more = b.Work()
 		}
 		if !more.IsNew() {
-			return script.Work{}
+			return throttle.Work{}
 		}
 		work.Add(more)
 	}

@@ -89,7 +89,7 @@ func (o *Object) logUndelivered(op string, err error) {
 func (o *Object) replyError(ctx context.Context, op string, reply numbered.Reply) error {
 	switch {
 	case reply.Canceled && (ctx.Err() != nil || o.Svc.Tasks.Context().Err() != nil):
-		return errs.Failed(op, o.name, o.Svc.Runner.CanceledError(ctx, reply.Err), reply.MaybeRan)
+		return errs.Failed(op, o.name, o.Svc.Runner.CanceledError(ctx, cmp.Or(reply.Err, o.Svc.Runner.ServerError(o.key))), reply.MaybeRan)
 	case script.IsWrongType(reply.Err):
 		return o.WrongTypeError(ctx, reply.Err)
 	case reply.Canceled || reply.Err != nil:

@@ -22,7 +22,9 @@ func Read[T any](ctx context.Context, o *Object, op string, run func(context.Con
 	if err := o.ValidateOpen(ctx, op); err != nil {
 		return val, err
 	}
-	val, err = core.Query(ctx, o.Svc, run)
+	if val, err = core.Query(ctx, o.Svc, run); err != nil && ctx.Err() != nil {
+		err = errs.WithLastError(err, o.Svc.Runner.ServerError(o.key))
+	}
 	return val, o.failure(ctx, op, err)
 }
 

@@ -36,7 +36,7 @@ func Do(ctx context.Context, l *lock.Lock, watches *Watches, keep time.Duration,
 	if err != nil {
 		return Outcome{}, err
 	}
-	opts = append(slices.Clip(opts), hold.Continues) // the call was admitted with its first read
+	opts = append(slices.Clip(opts), hold.Continues) // the call had its turn with its first read
 	c := call{lock: l, watches: watches, fn: fn, keep: keep}
 	if options.Waits(false) {
 		return c.awaitAndRun(ctx, site, opts)

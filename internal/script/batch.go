@@ -7,22 +7,25 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast-go/holdfast/internal/throttle"
 )
 
 const (
 	// maxUnspaced is how many batches of a class leave without a pause between them.
 	maxUnspaced = 2
-	// maxBatches is how many batches of a class are in flight. They leave that part of a round trip apart.
+	// maxBatches is how many batches of a class are spread over a round trip.
 	maxBatches = 8
-	// maxOverdue is how many batches are in flight when their replies are overdue. If the round trip has grown, the first
-	// maxBatches have left in a bunch, and may still be connecting. The callers behind them can't wait that long.
-	maxOverdue = 2 * maxBatches
+	// usualBatchSize is about how many commands Redis gets with one read of 16 KB. Each further read of a batch would wait
+	// for another slow command of another application.
+	usualBatchSize = 60
 	// firstRoundTrip is assumed until a batch has returned.
 	firstRoundTrip = 8 * time.Millisecond
-	// stuckTime is how long the batches in flight may be overdue before one more leaves, in case their connections are dead.
-	stuckTime = 500 * time.Millisecond
-	// jamTime is how long a batch may be overdue before admission stops adding to those that wait.
-	jamTime = 20 * time.Millisecond
+	// While maxBatches are in flight, the pause between further batches is half of the server's silence, within these
+	// bounds. A few connections then last through a stall, and few commands are still in the client when it ends.
+	minOverduePause, maxOverduePause = 20 * time.Millisecond, 100 * time.Millisecond
+	// slowBatch is the time of a batch that comes close to the read timeout.
+	slowBatch = 500 * time.Millisecond
 )
 
 // class is the commands that may share a batch.
@@ -41,30 +44,25 @@ type batch struct {
 	class class
 	// isUrgent means that it takes no further commands, and leaves as soon as there is a connection.
 	isUrgent bool
+	isInline bool // see Call.Inline
 	cmds     []redis.Cmder
 	wait     *redis.IntCmd // the WAIT of a replicated batch, once it is sent
 	role     role          // what the HELLO of a batch of queries has said
 
-	departure
-	queuedAt time.Time
-	riders   []*batch      // whose commands it took along
-	carrier  *batch        // that took its commands along, or nil
-	ready    chan struct{} // closed when it may leave, or when its carrier has returned
-}
-
-// departure is when and how a batch left.
-type departure struct {
-	sentAt time.Time
-	// mustConnect means that it needs a new connection, which takes several round trips.
-	mustConnect bool
+	route            route
+	queuedAt, sentAt time.Time
+	riders           []*batch      // whose commands it took along
+	carrier          *batch        // that took its commands along, or nil
+	ready            chan struct{} // closed when it may leave, or when its carrier has returned
 }
 
 // batches is the batches of one server.
 type batches struct {
-	urgent  []*batch // that wait for a connection
-	byClass [classCount]classState
-	// size is how many callers may share a batch. It is halved by each timeout: the retries of many clients would
-	// otherwise keep a server so busy that every command times out.
+	urgent   []*batch // that wait for a connection
+	byClass  [classCount]classState
+	isJammed [2]bool // for each of the server's gates
+	// size is how many callers may share a batch. It is halved when a large batch times out: the retries of many clients
+	// would otherwise keep a server so busy that every command times out.
 	size int
 }
 
@@ -81,6 +79,14 @@ type classState struct {
 func (b *batches) inFlight() (n int) {
 	for i := range b.byClass {
 		n += b.byClass[i].inFlight
+	}
+	return n
+}
+
+func (b *batches) waiting() int {
+	n := len(b.urgent)
+	for i := range b.byClass {
+		n += len(b.byClass[i].waiting)
 	}
 	return n
 }
@@ -107,6 +113,7 @@ func (s *server) send(ctx context.Context, b *batch, exec func(context.Context, 
 			b.cmds = append(b.cmds, rider.cmds...)
 		}
 	}
+	s.conns.arrive(b.route)
 	exec(ctx, b)
 	return b
 }
@@ -115,114 +122,137 @@ func (s *server) send(ctx context.Context, b *batch, exec func(context.Context, 
 func (s *server) enqueue(b *batch) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	now, queue := time.Now(), &s.batches.byClass[b.class].waiting
+	now, c := time.Now(), &s.batches.byClass[b.class]
+	queue := &c.waiting
 	if b.isUrgent {
 		queue = &s.batches.urgent
 	}
-	if len(*queue) == 0 && s.mayLeaveLocked(now, b) {
-		s.batches.start(now, b)
-		return
+	b.queuedAt = now
+	if s.batches.waiting() == 0 && (b.isUrgent || !now.Before(c.sentAt.Add(s.pauseLocked(now, b.class, false)))) {
+		if route, ok := s.routeLocked(now, b, false); ok {
+			s.startLocked(now, b, route)
+			return
+		}
 	}
-	b.queuedAt, b.ready = now, make(chan struct{})
+	b.ready = make(chan struct{})
 	*queue = append(*queue, b)
-	s.advanceLocked(now)
+	s.dispatchLocked(now)
 }
 
 // slots returns how many batches of a class are spread over a round trip.
-func (s *server) slots() int { return min(maxBatches, s.pools.total) }
+func (s *server) slots() int { return min(maxBatches, s.conns.total) }
 
-// maxBatchSize returns the size at which the batches in flight have room for all admitted work.
-func (s *server) maxBatchSize() int { return maxInFlight / s.slots() }
+// maxBatchSize returns how many callers may share a batch. Small pools need larger batches to carry all new work.
+func (s *server) maxBatchSize() int { return max(usualBatchSize, throttle.MaxInFlight/s.conns.total) }
 
 func (s *server) spacingLocked(c class) time.Duration {
 	return cmp.Or(s.batches.byClass[c].roundTrip, firstRoundTrip) / time.Duration(s.slots())
 }
 
-// dispatchLocked lets the waiting batches leave that are due: the urgent ones first, and then the oldest.
+// dispatchLocked lets the waiting batches leave that are due and have a connection: the urgent ones first, and then the
+// oldest. It must follow every change.
 func (s *server) dispatchLocked(now time.Time) {
 	all := &s.batches
 	all.urgent = slices.DeleteFunc(all.urgent, func(b *batch) bool {
-		mayLeave := s.mayLeaveLocked(now, b)
-		if mayLeave {
-			all.start(now, b)
+		route, ok := s.routeLocked(now, b, false)
+		if ok {
+			s.startLocked(now, b, route)
 		}
-		return mayLeave
+		return ok
 	})
-	for c := s.dueClassLocked(now); c != nil; c = s.dueClassLocked(now) {
-		b, n := c.waiting[0], min(len(c.waiting), s.batchSizeLocked(c))
-		if b.riders, c.waiting = c.waiting[1:n], c.waiting[n:]; len(c.waiting) == 0 {
-			c.waiting = nil // or its array would keep the commands
+	var isStopped [classCount]bool
+	for {
+		var next *batch
+		for id := range all.byClass {
+			if waiting := all.byClass[id].waiting; len(waiting) > 0 && !isStopped[id] && (next == nil || waiting[0].queuedAt.Before(next.queuedAt)) {
+				next = waiting[0]
+			}
 		}
-		all.start(now, b)
-	}
-}
-
-// batchSizeLocked returns how many callers share the next batch of a class.
-func (s *server) batchSizeLocked(c *classState) int {
-	switch w := &s.admission.window; {
-	case s.isClosed():
-		return s.maxBatchSize()
-	case w.mode != open: // if one batch took all callers, the server would be idle while that travels
-		return min(s.batches.size, max(w.limit, c.callers+len(c.waiting))/s.slots()+1)
-	}
-	return s.batches.size
-}
-
-// dueClassLocked returns the class with the oldest waiting batch that may leave, or nil.
-func (s *server) dueClassLocked(now time.Time) (due *classState) {
-	for i := range s.batches.byClass {
-		c := &s.batches.byClass[i]
-		if len(c.waiting) > 0 && (due == nil || c.waiting[0].queuedAt.Before(due.waiting[0].queuedAt)) && s.mayLeaveLocked(now, c.waiting[0]) {
-			due = c
+		if next == nil {
+			s.pauseJammedGatesLocked(now)
+			return
 		}
+		isStopped[next.class] = !s.dispatchFirstLocked(now, next)
 	}
-	return due
 }
 
-// mayLeaveLocked reports whether b is due, and has a connection. If it only has to keep its distance from the previous
-// batch, it sets the timer.
-func (s *server) mayLeaveLocked(now time.Time, b *batch) bool {
+// dispatchFirstLocked lets the first waiting batch of a class leave with its riders, if it may.
+func (s *server) dispatchFirstLocked(now time.Time, b *batch) bool {
 	c := &s.batches.byClass[b.class]
-	var pause time.Duration
-	switch {
-	case s.isClosed():
-		return true
-	case b.isUrgent, c.spaced < maxUnspaced:
-	case c.spaced >= maxBatches && s.admission.window.mode == open && s.batches.inFlight() < maxOverdue:
-		pause = c.roundTrip + jamTime
-	case c.spaced >= maxBatches:
-		pause = c.roundTrip + stuckTime
-	case len(c.waiting) < s.batchSizeLocked(c), s.admission.window.mode != open: // a bunch would use up the window
-		pause = s.spacingLocked(b.class)
-	}
-	if dueAt := c.sentAt.Add(pause); now.Before(dueAt) {
-		s.advanceAtLocked(now, dueAt)
+	size, leavesIfFull := s.batchSizeLocked(c)
+	n := min(len(c.waiting), size)
+	if !s.isDueLocked(now, c.sentAt.Add(s.pauseLocked(now, b.class, leavesIfFull && n == size))) {
 		return false
 	}
-	return s.hasConnLocked(b)
+	route, ok := s.routeLocked(now, b, n > 1)
+	if !ok {
+		return false
+	}
+	if route.isSingle {
+		n = 1
+	}
+	if b.riders, c.waiting = c.waiting[1:n], c.waiting[n:]; len(c.waiting) == 0 {
+		c.waiting = nil // or its array would keep the commands
+	}
+	s.startLocked(now, b, route)
+	return true
 }
 
-// isJammedLocked reports whether batches wait because those in flight don't return.
-func (s *server) isJammedLocked(now time.Time) bool {
-	for c := range classCount {
-		if waiting := s.batches.byClass[c].waiting; len(waiting) > 0 && now.Sub(waiting[0].queuedAt) > s.spacingLocked(c)+jamTime {
-			return true
+// batchSizeLocked returns how many callers may share the next batch of a class, and whether a batch of that size leaves
+// without a pause. Under a lower limit in flight it doesn't: if all commands left at once, the server would be idle
+// while they travel.
+func (s *server) batchSizeLocked(c *classState) (size int, leavesIfFull bool) {
+	limit, isThrottled := s.gateFor(true).Limit()
+	switch {
+	case s.isClosed():
+		return s.maxBatchSize(), true
+	case isThrottled:
+		return min(s.batches.size, max(limit, c.callers+len(c.waiting))/s.slots()+1), false
+	}
+	return s.batches.size, true
+}
+
+// pauseLocked returns how long after the previous batch of a class the next one may leave.
+func (s *server) pauseLocked(now time.Time, c class, isFull bool) time.Duration {
+	switch spaced := s.batches.byClass[c].spaced; {
+	case spaced < maxUnspaced, isFull && spaced < maxConns, s.isClosed():
+		return 0
+	case spaced < maxBatches:
+		return s.spacingLocked(c)
+	}
+	return max(s.spacingLocked(c), min(max(s.conns.silence(now)/2, minOverduePause), maxOverduePause))
+}
+
+// isJammedLocked reports whether a batch of a class has waited for longer than any pause, and so for a connection.
+func (s *server) isJammedLocked(now time.Time, c class) bool {
+	waiting := s.batches.byClass[c].waiting
+	return len(waiting) > 0 && now.Sub(waiting[0].queuedAt) > s.spacingLocked(c)+maxOverduePause
+}
+
+// pauseJammedGatesLocked keeps new work from joining a jam. A jam of commands whose callers have left would never clear,
+// because each needs an undo.
+func (s *server) pauseJammedGatesLocked(now time.Time) {
+	isJammed := s.isJammedLocked(now, plain) || s.isJammedLocked(now, query)
+	for i, gate := range s.gates {
+		if isJammed = isJammed || i > 0 && s.isJammedLocked(now, replicated); isJammed != s.batches.isJammed[i] {
+			s.batches.isJammed[i] = isJammed
+			gate.SetPaused(isJammed)
 		}
 	}
-	return false
 }
 
-// start counts a batch as in flight, and wakes its caller.
-func (b *batches) start(now time.Time, sent *batch) {
-	c := &b.byClass[sent.class]
+// startLocked counts a batch as in flight, and wakes its caller.
+func (s *server) startLocked(now time.Time, b *batch, r route) {
+	c := &s.batches.byClass[b.class]
 	c.inFlight++
-	c.callers += len(sent.riders) + 1
-	if sent.sentAt = now; !sent.isUrgent {
+	c.callers += len(b.riders) + 1
+	s.conns.take(now, r)
+	if b.route, b.sentAt = r, now; !b.isUrgent {
 		c.spaced++
 		c.sentAt = now
 	}
-	if sent.ready != nil {
-		close(sent.ready)
+	if b.ready != nil {
+		close(b.ready)
 	}
 }
 
@@ -230,16 +260,24 @@ func (b *batches) start(now time.Time, sent *batch) {
 func (s *server) finish(b *batch) {
 	s.mu.Lock()
 	now, c := time.Now(), &s.batches.byClass[b.class]
+	s.conns.release(b.route)
 	c.callers -= len(b.riders) + 1
 	if c.inFlight--; !b.isUrgent {
 		c.spaced--
 		s.resizeLocked(now, b)
 	}
-	if b.cmds[0].Err() == nil {
+	err := mapConnectTimeout(b.cmds[0].Err())
+	s.recordError(err)
+	if err == nil {
 		c.roundTrip = nextRoundTrip(c.roundTrip, now.Sub(b.sentAt))
 		s.repliedLocked(now, b.sentAt)
 	}
-	s.advanceLocked(now)
+	if err == nil || IsReply(err) {
+		if s.conns.silentSince = now; s.batches.inFlight() == 0 {
+			s.conns.silentSince = time.Time{}
+		}
+	}
+	s.dispatchLocked(now)
 	s.mu.Unlock()
 	for _, rider := range b.riders {
 		rider.carrier = b
@@ -253,8 +291,10 @@ func (s *server) resizeLocked(now time.Time, b *batch) {
 	size := s.batches.size
 	switch err, callers := b.cmds[len(b.cmds)-1].Err(), len(b.riders)+1; {
 	case err != nil && isTimeout(mapConnectTimeout(err)):
-		size /= 2
-	case now.Sub(b.sentAt) < maxLatency:
+		if callers > size/2 {
+			size /= 2
+		}
+	case now.Sub(b.sentAt) < slowBatch:
 		size = max(size+1, 2*callers)
 	default:
 		size = max(size, callers+1)

@@ -66,7 +66,7 @@ func TestConcurrentCommandsArePipelined(t *testing.T) {
 		rdb := redis.NewClient(&redis.Options{Addr: "127.0.0.1:0"})
 		defer rdb.Close()
 		rdb.AddHook(s)
-		r := NewRunner(rdb, Config{})
+		r := NewRunner(opaque{rdb}, Config{}) // the hook needs no connection, so the pools must not count
 		var calls sync.WaitGroup
 		call := func(n int) {
 			for i := range n {
@@ -91,18 +91,19 @@ func TestConcurrentCommandsArePipelined(t *testing.T) {
 
 		call(maxUnspaced) // on connections that hang
 		s.arrived()
-		for range maxOverdue {
-			call(3)
-			time.Sleep(2 * jamTime)
+		for range 400 {
+			call(1)
+			time.Sleep(time.Millisecond)
 		}
-		require.Len(t, s.arrived()[3:], maxOverdue, "further batches wait for a reply")
-		call(2 * maxInFlight / maxBatches)
-		require.Len(t, s.arrived()[3:], maxOverdue)
+		inFlight := len(s.arrived()[3:])
+		require.LessOrEqual(t, inFlight, maxConns, "the batches of a stall leave further and further apart")
 		calls.Go(func() { r.Batch(t.Context(), slices.Repeat([]Call{NewCall(echo, []string{"key"}, "1")}, 7), 0) })
-		require.Equal(t, []int{7}, s.arrived()[3+maxOverdue:], "a renewal doesn't")
+		require.Equal(t, []int{7}, s.arrived()[3+inFlight:], "a renewal doesn't wait")
+		call(3 * usualBatchSize)
+		s.arrived()
 		close(s.release)
 		calls.Wait()
-		require.Equal(t, maxInFlight/maxBatches, slices.Max(s.arrived()))
+		require.Equal(t, usualBatchSize, slices.Max(s.arrived()))
 		require.True(t, r.fallback.isIdle())
 	})
 }

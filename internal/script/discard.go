@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"os"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -55,16 +56,28 @@ func (r *Runner) AvoidDeadConns(ctx context.Context, key string, read func(conte
 	if r.cfg.ReadTimeout <= 0 {
 		return read(ctx)
 	}
-	sentAt := time.Now()
-	first, cancel := context.WithTimeout(ctx, r.cfg.ReadTimeout)
-	defer cancel()
-	err := read(first)
-	timedOut := err != nil && (errors.Is(err, context.DeadlineExceeded) || failureOf(err) == failTimeout)
-	if !timedOut || ctx.Err() != nil {
-		return err
+	attempt := func() (timedOut bool, err error) {
+		sentAt := time.Now()
+		bound, cancel := r.sendContext(ctx)
+		defer cancel()
+		err = read(bound)
+		if timedOut = err != nil && !IsReply(err) && time.Since(sentAt) >= r.cfg.ReadTimeout; timedOut {
+			err = os.ErrDeadlineExceeded // go-redis may report the end of bound instead
+		}
+		if IsNil(err) {
+			r.serverOf(key).recordError(nil)
+		} else if timedOut || ctx.Err() == nil {
+			r.serverOf(key).recordError(err)
+		}
+		return timedOut, err
 	}
-	r.discardIdleConns(key, sentAt)
-	return read(ctx)
+	sentAt := time.Now()
+	timedOut, err := attempt()
+	if timedOut && ctx.Err() == nil {
+		r.discardIdleConns(key, sentAt)
+		_, err = attempt()
+	}
+	return err
 }
 
 // discardIdleConns closes the idle connections to the server of key, because of a command that was sent at sentAt.

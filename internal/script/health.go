@@ -3,11 +3,14 @@ package script
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast-go/holdfast/internal/errs"
 )
 
 // health is what recent commands have shown about the connection to Redis.
@@ -56,4 +59,22 @@ func (r *Runner) recovered() {
 	if kinds := r.failures.Swap(failNone); kinds != failNone && r.cfg.Recovered != nil {
 		r.cfg.Recovered(kinds&failDisconnect != 0)
 	}
+}
+
+// recordError records the error of a command, or nil after a reply. A rejection is a reply too.
+func (s *server) recordError(err error) {
+	if err == nil || classify(err) == rejected {
+		s.lastErr.Store(nil)
+	} else {
+		s.lastErr.Store(new(err))
+	}
+}
+
+// ServerError returns an ErrUnavailable if the latest command to the server of key has failed or timed out, with no reply
+// since. Otherwise it returns nil. It explains a call that ends before a command of its own has failed.
+func (r *Runner) ServerError(key string) error {
+	if err := r.serverOf(key).lastErr.Load(); err != nil {
+		return fmt.Errorf("%w: the latest command to the server failed: %v", errs.ErrUnavailable, Redact(*err)) //nolint:errorlint // the cause belongs to another call
+	}
+	return nil
 }

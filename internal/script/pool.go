@@ -11,41 +11,71 @@ import (
 // go-redis has two pools for a server. Single commands use the main pool, which the application may fill. Pipelines have
 // their own pool, and use the main pool when theirs is full.
 
+// poolID selects one of those pools.
+type poolID uint8
+
+const (
+	mainPool poolID = iota
+	pipelinePool
+	poolCount
+)
+
 // pools is how many connections go-redis opens to a server.
 type pools struct {
-	addr             string // as go-redis names it
-	pipelines, total int
+	addr  string // as go-redis names it
+	size  [poolCount]int
+	total int
 }
 
 func poolsOf(rdb redis.UniversalClient) pools {
 	node, _ := rdb.(*redis.Client)
 	if node == nil {
-		return pools{pipelines: math.MaxInt, total: math.MaxInt}
+		return pools{total: math.MaxInt}
 	}
 	o := node.Options()
-	pipelines := max(cmp.Or(o.PipelinePoolSize, redis.DefaultPipelinePoolSize), 0)
-	return pools{addr: o.Addr, pipelines: pipelines, total: max(pipelines+mainPoolSize(o), 1)}
+	main, pipelines := mainPoolSize(o), max(cmp.Or(o.PipelinePoolSize, redis.DefaultPipelinePoolSize), 0)
+	return pools{addr: o.Addr, size: [poolCount]int{mainPool: main, pipelinePool: pipelines}, total: max(main+pipelines, 1)}
 }
 
 func mainPoolSize(o *redis.Options) int { return min(o.PoolSize, cmp.Or(o.MaxActiveConns, o.PoolSize)) }
 
-// hasConnLocked reports whether b would get a connection without waiting, and without taking one that others need.
-func (s *server) hasConnLocked(b *batch) bool {
-	inFlight, ofClass := s.batches.inFlight(), s.batches.byClass[b.class].inFlight
-	switch {
-	case inFlight >= s.pools.total:
-		return false
-	case ofClass == 0:
-		return true
-	case b.class == replicated && ofClass >= s.pools.total-1: // the last one is for releases
-		return false
-	case b.class == replicated && ofClass >= s.pools.pipelines-1:
-		return !isPoolBusy(s.node)
-	}
-	return b.isUrgent || inFlight < s.pools.pipelines-1 || !isPoolBusy(s.node)
+// poolState is one pool at a moment.
+type poolState struct {
+	open, idle int
+	isFull     bool // it opens no further connection
 }
 
-// Send sends the command that add makes to a server, like process. It is for the commands that need no Runner.
+func (p poolState) isExhausted() bool { return p.idle <= 0 && p.isFull }
+
+type poolStates [poolCount]poolState
+
+// forPipeline returns the pool from which go-redis would take the connection of a pipeline.
+func (p poolStates) forPipeline() poolID {
+	if p[pipelinePool].isExhausted() {
+		return mainPool
+	}
+	return pipelinePool
+}
+
+// look returns the state of the pools of node, or false if a wrapper hides them.
+func (p *pools) look(node redis.UniversalClient) (free poolStates, ok bool) {
+	client, ok := node.(*redis.Client)
+	if !ok {
+		return free, false
+	}
+	state := func(id poolID, idle, total uint32) poolState {
+		return poolState{open: int(total), idle: int(idle), isFull: int(total) >= p.size[id]}
+	}
+	stats := client.PoolStats()
+	free[mainPool], free[pipelinePool] = state(mainPool, stats.IdleConns, stats.TotalConns), poolState{isFull: true}
+	if own := stats.PipelineStats; own != nil {
+		free[pipelinePool] = state(pipelinePool, own.IdleConns, own.TotalConns)
+	}
+	return free, true
+}
+
+// Send sends the command that add makes to a server, outside the batches. If the application keeps the main pool busy,
+// as with BLPOP, it uses a pipeline.
 func Send[C redis.Cmder](ctx context.Context, node redis.Cmdable, add func(redis.Cmdable) C) C {
 	if rdb, ok := node.(redis.UniversalClient); !ok || !isPoolBusy(Unwrap(rdb)) {
 		return add(node)
@@ -76,27 +106,4 @@ func isPoolBusy(rdb redis.UniversalClient) bool {
 	}
 	stats := node.PoolStats()
 	return stats.IdleConns == 0 && int(stats.TotalConns) >= mainPoolSize(node.Options()) && stats.PipelineStats != nil
-}
-
-// wouldConnect reports whether go-redis would open a connection for a pipeline or a single command.
-func (s *server) wouldConnect(isPipeline bool) bool {
-	node, _ := s.node.(*redis.Client)
-	if node == nil {
-		return false
-	}
-	stats := node.PoolStats()
-	if own := stats.PipelineStats; isPipeline && own != nil && (own.IdleConns > 0 || int(own.TotalConns) < s.pools.pipelines) {
-		return own.IdleConns == 0
-	}
-	return stats.IdleConns == 0 && int(stats.TotalConns) < mainPoolSize(node.Options())
-}
-
-// isOnlyMainPoolIdle reports whether a single command would find an idle connection, while a pipeline would have to dial.
-func isOnlyMainPoolIdle(rdb redis.UniversalClient) bool {
-	node, _ := rdb.(*redis.Client)
-	if node == nil {
-		return false
-	}
-	stats := node.PoolStats()
-	return stats.IdleConns > 0 && stats.PipelineStats != nil && stats.PipelineStats.IdleConns == 0
 }

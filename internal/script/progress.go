@@ -10,24 +10,14 @@ import (
 
 // A timeout is for a server that doesn't reply. A call that only waits for its turn behind others doesn't time out.
 
-// progressInterval is the least time between two calls of a Work.OnProgress.
-const progressInterval = 2 * time.Millisecond
-
-// repliedLocked records a reply to a command that was sent at sentAt. Calls wait for their turn in this client, or in
-// an overloaded server.
+// repliedLocked records a reply to a batch that was sent at sentAt.
 func (s *server) repliedLocked(now, sentAt time.Time) {
-	a := &s.admission
-	isOverloaded := a.window.mode != open && a.window.isSlow(now.Sub(sentAt))
-	if a.held == 0 && !isOverloaded && !s.isJammedLocked(now) {
-		return
+	callsWait := s.isJammedLocked(now, plain) || s.isJammedLocked(now, replicated) || s.isJammedLocked(now, query)
+	for _, gate := range s.gates {
+		callsWait = gate.Replied(now, now.Sub(sentAt)) || callsWait
 	}
-	s.movedAt = now
-	if now.Before(a.progressAt) {
-		return
-	}
-	a.progressAt = now.Add(progressInterval + time.Duration(len(a.watching))*time.Microsecond) // bounds the cost in a flood
-	for t := range a.watching {
-		t.work.OnProgress()
+	if callsWait {
+		s.movedAt = now
 	}
 }
 

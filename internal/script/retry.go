@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/task"
+	"github.com/holdfast-go/holdfast/internal/throttle"
 )
 
 // Do runs a call and retries until it gets a reply, ctx is canceled, the deadline passes or the client is closed.
@@ -29,9 +30,9 @@ func (r *Runner) Do(ctx context.Context, deadline time.Time, c Call) Reply {
 	defer timeout.stop()
 	var backoff Backoff
 	combined := Reply{SentAt: time.Now()} // the outcome of the attempts so far
+	var turn throttle.Turn
 	for bound.Err() == nil && r.cfg.Tasks.Context().Err() == nil {
-		var turn Turn
-		if c.IsNew && !r.AwaitTurn(bound, &turn, c.keys[0]) {
+		if c.IsNew && !r.awaitTurn(bound, &turn, &c) {
 			break
 		}
 		if !combined.MaybeRan {
@@ -39,7 +40,7 @@ func (r *Runner) Do(ctx context.Context, deadline time.Time, c Call) Reply {
 		}
 		reply, finished := task.RunDetachable(r.cfg.Tasks, bound.Done(), func() Reply {
 			reply := r.Once(context.WithoutCancel(ctx), c)
-			turn.Done(reply)
+			turn.Done(reply.Outcome())
 			return reply
 		}, nil)
 		if !finished {
@@ -57,7 +58,7 @@ func (r *Runner) Do(ctx context.Context, deadline time.Time, c Call) Reply {
 		timeout.setLastErr(reply.Err)
 		r.SleepBackoff(&backoff, reply.SentAt, reply.Err, c.keys[0], bound.Done())
 	}
-	combined.Err = r.CanceledError(bound, combined.Err)
+	combined.Err = r.CanceledError(bound, cmp.Or(combined.Err, r.ServerError(c.keys[0])))
 	return combined
 }
 

@@ -27,6 +27,9 @@ type Config struct {
 	// ReplicaTimeout is how long READONLY is retried if no script has succeeded yet. After that the address counts
 	// as a replica's. 0 means no limit.
 	ReplicaTimeout time.Duration
+	// ShedAbove and OnHeldBack are Rate and OnHeldBack of throttle.Config.
+	ShedAbove  int
+	OnHeldBack func(calls int)
 	// CheckRole makes the runner ask whether the server is a replica. See role.go.
 	CheckRole bool
 	// Recovered is called at the first reply after a failure. disconnected reports that the failure may mean
@@ -130,8 +133,8 @@ func (r *Runner) reply(ctx context.Context, c *Call, sentAt time.Time, got outco
 	if got.err == nil {
 		r.lastAnswered.Store(int64(sentAt.Sub(r.createdAt)))
 		r.recovered()
-		reply := Reply{SentAt: sentAt, Val: got.val, Resent: got.hasUnseenRun, class: r.classOf(c), departure: got.departure}
-		if want := r.cfg.Replicas; reply.class == replicated && got.acks < int64(want.N) && c.granted(got.val) {
+		reply := Reply{SentAt: sentAt, Val: got.val, Resent: got.hasUnseenRun, leftAt: got.leftAt}
+		if want := r.cfg.Replicas; r.classOf(c) == replicated && got.acks < int64(want.N) && c.granted(got.val) {
 			reply.Err, reply.MaybeRan = &errs.NotReplicatedError{Acks: int(got.acks), Want: want.N, Timeout: want.Timeout}, true
 			reply.Unconfirmed = true
 		}
@@ -155,6 +158,10 @@ func (r *Runner) reply(ctx context.Context, c *Call, sentAt time.Time, got outco
 		MaybeRan:     got.hasUnseenRun || class == maybeRan || (ran && class != rejected),
 		PartiallyRan: partiallyRan(err) || (ran && class == rejected),
 		isRejected:   class == rejected,
+		leftAt:       got.leftAt,
+	}
+	if got.leftAt.IsZero() { // it had no batch, which would have recorded that
+		r.serverOf(c.keys[0]).recordError(err)
 	}
 	if ran && class == rejected && r.classOf(c) == replicated && !isMisconfigured(err) { // WAIT was rejected
 		reply.Val, reply.Unconfirmed = got.val, true

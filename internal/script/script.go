@@ -78,7 +78,7 @@ type Call struct {
 	Inline bool
 	// Charges marks a call whose every run has a cost. Do doesn't retry it if too few replicas acknowledge it.
 	Charges bool
-	// IsNew marks a call as new work, for which Do waits for admission.
+	// IsNew marks a call as new work, for which Do waits for a turn.
 	IsNew bool
 
 	script   *Script
@@ -120,11 +120,8 @@ type Reply struct {
 	// a grant. See Call.Replicated.
 	Err error
 
-	isRejected bool // the last attempt was, and a retry would be too
-
-	// Those of its command, if that succeeded.
-	class     class
-	departure departure
+	isRejected bool      // the last attempt was, and a retry would be too
+	leftAt     time.Time // when its batch left; zero if it had none
 }
 
 // ShouldRetry reports whether a retry may succeed: there was no reply, the error is temporary, or replicas

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 )
@@ -16,7 +17,7 @@ type outcome struct {
 	// hasUnseenRun means that the command may have run in an attempt whose result isn't val.
 	hasUnseenRun bool
 
-	departure departure // of its batch
+	leftAt time.Time // when its batch left
 }
 
 // after returns the outcome of a command that was sent again after NOSCRIPT or a redirection. If it has a result, the
@@ -68,42 +69,43 @@ func (r *Runner) locate(ctx context.Context, c *Call) (*server, error) {
 // sendTo sends cmds in one batch, and returns the outcome of the last one, which is that of c.
 func (r *Runner) sendTo(ctx context.Context, s *server, c *Call, cmds ...redis.Cmder) outcome {
 	// A batch for unknown nodes would wait for the slowest of them.
-	b := &batch{class: r.classOf(c), isUrgent: c.hasOwnTimeout() || s.node == nil, cmds: cmds}
+	b := &batch{class: r.classOf(c), isUrgent: c.hasOwnTimeout() || s.node == nil, isInline: c.Inline, cmds: cmds}
 	return s.send(ctx, b, func(ctx context.Context, b *batch) {
 		if !c.hasOwnTimeout() {
 			bound, cancel := r.sendContext(ctx)
 			defer cancel()
 			ctx = bound
 		}
-		isPipeline := len(b.cmds) > 1 || b.class == replicated
-		b.mustConnect = !c.Inline && s.wouldConnect(isPipeline)
-		switch cmd := b.cmds[0]; {
-		case b.class == replicated && len(cmds) == 1 && b.ready != nil && b.sentAt.Sub(b.queuedAt) > stuckTime:
-			// Another node may have taken over meanwhile. A command that follows ASKING keeps its node.
-			owner := r.serverOf(c.keys[0])
-			if owner.node == nil {
-				owner = s
+		owner := s
+		// Another node may have taken over while b waited. A command that follows ASKING keeps its node.
+		if b.class == replicated && len(cmds) == 1 && b.sentAt.Sub(b.queuedAt) > silentTime {
+			if current := r.serverOf(c.keys[0]); current.node != nil {
+				owner = current
 			}
-			r.pipeline(ctx, owner, b)
-		case isPipeline:
-			r.pipeline(ctx, s, b)
-		case c.Inline: // it fails quickly, and looking at the pool would slow the fast path
-			cmd.SetErr(r.rdb.Process(ctx, cmd))
-		default:
-			cmd.SetErr(r.process(ctx, s, cmd))
 		}
+		r.sendOnRoute(ctx, owner, b)
 	}).outcomeOf(cmds[len(cmds)-1].(*command))
 }
 
-// process sends one command to a server. If the application keeps the main pool busy, as with BLPOP, it uses a
+// sendOnRoute sends a batch that has left.
+func (r *Runner) sendOnRoute(ctx context.Context, s *server, b *batch) {
+	if !b.route.isSingle {
+		r.pipeline(ctx, s, b)
+		return
+	}
+	if r.cluster != nil {
+		skipCommandInfo(b.cmds[0])
+	}
+	b.cmds[0].SetErr(r.rdb.Process(ctx, b.cmds[0]))
+}
+
+// process sends one command to a server, outside the batches. If the application keeps the main pool busy, as with BLPOP, it uses a
 // pipeline, for which go-redis has separate connections.
 func (r *Runner) process(ctx context.Context, s *server, cmd redis.Cmder) error {
 	if r.cluster != nil {
 		skipCommandInfo(cmd)
 	}
-	isBusy := isPoolBusy(s.node)
-	r.inline.poolWasBusy.Store(isBusy)
-	if !isBusy {
+	if !isPoolBusy(s.node) {
 		return r.rdb.Process(ctx, cmd)
 	}
 	r.pipeline(ctx, s, &batch{cmds: []redis.Cmder{cmd}})
@@ -143,7 +145,7 @@ func exec(ctx context.Context, pipe redis.Pipeliner, cmds []redis.Cmder) {
 // outcomeOf returns the outcome of a command of b, which has ended.
 func (b *batch) outcomeOf(cmd *command) outcome {
 	got := result(cmd, cmd.Err())
-	got.departure = b.departure
+	got.leftAt = b.sentAt
 	if got.err == nil && b.wait != nil {
 		got.acks, got.err = b.wait.Val(), Named("wait", mapConnectTimeout(b.wait.Err()))
 	}

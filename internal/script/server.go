@@ -2,34 +2,52 @@ package script
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast/internal/task"
+	"github.com/holdfast-go/holdfast/internal/throttle"
 )
 
 // server decides what is sent to one Redis server or cluster node, and when.
 type server struct {
-	cfg   *Config
-	node  redis.UniversalClient // without wrappers; nil while a cluster's topology is unknown
-	pools pools
+	cfg  *Config
+	node redis.UniversalClient // without wrappers; nil while a cluster's topology is unknown
+	// gates has the gate for new work that needs no replica. If the client requires replicas, a second gate follows, so
+	// that a slow replica doesn't hold back that work.
+	gates []*throttle.Gate
 
-	discards discards
+	discards       discards
+	isMainPoolBusy atomic.Bool           // when the latest batch left, the application was using all its connections
+	lastErr        atomic.Pointer[error] // see Runner.ServerError
 
-	// Callers may hold their own mutexes when they take mu. Only that of the log queue is taken under it.
-	mu        sync.Mutex
-	admission admission
-	batches   batches
-	movedAt   time.Time // of the last reply that arrived while others waited for their turn
-	timer     *time.Timer
-	timerAt   time.Time // zero unless the timer is set
+	// Callers may hold their own mutexes when they take mu. Those of the gates and of go-redis are taken under it.
+	mu      sync.Mutex
+	batches batches
+	conns   conns
+	movedAt time.Time // of the last reply that arrived while others waited for their turn
+	timer   *time.Timer
+	timerAt time.Time // zero unless the timer is set
 }
 
 func newServer(cfg *Config, node redis.UniversalClient) *server {
-	s := &server{cfg: cfg, node: node, pools: poolsOf(node), admission: admission{window: newWindow()}}
+	s := &server{cfg: cfg, node: node, conns: conns{pools: poolsOf(node)}}
 	s.batches.size = s.maxBatchSize()
+	gate := throttle.Config{Rate: cfg.ShedAbove, Closed: cfg.Tasks.Done(), Log: cfg.Log.With("server", s.conns.addr), OnHeldBack: cfg.OnHeldBack}
+	if s.gates = append(s.gates, throttle.New(gate)); cfg.Replicas.N > 0 {
+		s.gates = append(s.gates, throttle.New(gate))
+	}
 	return s
+}
+
+// gateFor returns the gate for new work that grants something, or for other new work.
+func (s *server) gateFor(grants bool) *throttle.Gate {
+	if grants {
+		return s.gates[len(s.gates)-1]
+	}
+	return s.gates[0]
 }
 
 // serverOf returns the server of key. It doesn't block.
@@ -55,30 +73,27 @@ func (r *Runner) serverAt(node *redis.Client) *server {
 	return r.nodes[addr]
 }
 
-// advanceLocked sends the batches that are due, and admits the work that fits. It must follow every change.
-func (s *server) advanceLocked(now time.Time) {
-	s.dispatchLocked(now)
-	s.admitLocked(now)
-}
-
-// advanceAtLocked makes advanceLocked run at the given time at the latest. Timers can be a millisecond late, so in a
-// busy client the next command or reply comes first.
-func (s *server) advanceAtLocked(now, at time.Time) {
-	if !s.timerAt.IsZero() && !at.Before(s.timerAt) {
-		return
-	}
-	if s.timerAt = at; s.timer == nil {
-		s.timer = time.AfterFunc(at.Sub(now), s.onTimer)
-	} else {
+// isDueLocked reports whether the given time has come. If not, it makes dispatchLocked run then at the latest. Timers
+// can be a millisecond late, so in a busy client the next command or reply comes first.
+func (s *server) isDueLocked(now, at time.Time) bool {
+	switch {
+	case !now.Before(at):
+		return true
+	case !s.timerAt.IsZero() && !at.Before(s.timerAt):
+	case s.timer == nil:
+		s.timerAt, s.timer = at, time.AfterFunc(at.Sub(now), s.onTimer)
+	default:
+		s.timerAt = at
 		s.timer.Reset(at.Sub(now))
 	}
+	return false
 }
 
 func (s *server) onTimer() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.timerAt = time.Time{}
-	s.advanceLocked(time.Now())
+	s.dispatchLocked(time.Now())
 }
 
 func (s *server) isClosed() bool { return task.IsClosed(s.cfg.Tasks.Done()) }

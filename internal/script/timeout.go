@@ -23,13 +23,12 @@ func (r *Runner) canBound() bool { return r.bounded && r.cfg.Replicas.N == 0 }
 // CanSendInline reports whether the next command is likely to get a prompt reply: the last one did, and none is
 // in flight. The caller may then set Call.Inline and send on its own goroutine.
 func (r *Runner) CanSendInline() bool {
-	return r.inline.lastWasFast.Load() && !r.inline.poolWasBusy.Load() && r.canBound() && r.fallback.isIdle()
+	return r.inline.lastWasFast.Load() && !r.fallback.isMainPoolBusy.Load() && r.canBound() && r.fallback.isIdle()
 }
 
 // inlineState is what inline commands share.
 type inlineState struct {
 	lastWasFast atomic.Bool // the last command got its reply within fastReply
-	poolWasBusy atomic.Bool // at the last command that was sent alone
 
 	mu     sync.Mutex
 	ctx    context.Context    //nolint:containedctx // see context
@@ -65,34 +64,43 @@ func (r *Runner) WithShortTimeout(c Call, waited time.Duration) Call {
 // that connection.
 const connectTimeout = 1500 * time.Millisecond
 
-// sendContext returns the context of one attempt. Its deadline limits the read, if the client applies deadlines.
-// After connectTimeout it is also canceled, which interrupts connecting but not reading. A longer read timeout, which
-// a distant server needs for the handshake, postpones that until the client is closed.
+// sendContext returns the context of one attempt. If the client applies deadlines, each read and write may take the read
+// timeout. After connectTimeout the context is canceled, which interrupts dialing but not reading. A longer read timeout
+// postpones that, unless the client is closed.
 func (r *Runner) sendContext(ctx context.Context) (context.Context, context.CancelFunc) {
-	return r.attemptContext(ctx, 0)
+	return r.cfg.attemptContext(ctx, 0)
 }
 
 // attemptContext is sendContext with a read timeout that is no shorter than least.
-func (r *Runner) attemptContext(ctx context.Context, least time.Duration) (context.Context, context.CancelFunc) {
-	timeout := max(least, r.cfg.ReadTimeout, connectTimeout)
-	ctx, cancel := context.WithTimeout(ctx, timeout+r.cfg.Replicas.Timeout)
-	if timeout+r.cfg.Replicas.Timeout == connectTimeout { // the default of Open needs no second timer
-		return ctx, cancel
-	}
+func (cfg *Config) attemptContext(ctx context.Context, least time.Duration) (context.Context, context.CancelFunc) {
+	timeout := max(least, cfg.ReadTimeout, connectTimeout)
+	ctx, cancel := context.WithCancel(ctx)
 	timer := time.AfterFunc(connectTimeout, func() {
 		if timeout > connectTimeout {
 			select {
+			case <-time.After(timeout - connectTimeout):
 			case <-ctx.Done():
-			case <-r.cfg.Tasks.Done():
+			case <-cfg.Tasks.Done():
 			}
 		}
 		cancel()
 	})
-	return ctx, func() {
+	return stepContext{ctx, timeout + cfg.Replicas.Timeout}, func() {
 		timer.Stop()
 		cancel()
 	}
 }
+
+// stepContext is a context whose deadline is always one timeout away. go-redis asks for the deadline before each read and
+// write. A new connection takes up to four replies, and with one deadline for all of them a slow server would see
+// handshake after handshake, but never a command. It hides the caller's deadline, at which go-redis would close the
+// connection.
+type stepContext struct {
+	context.Context
+	timeout time.Duration
+}
+
+func (c stepContext) Deadline() (time.Time, bool) { return time.Now().Add(c.timeout), true }
 
 // errNoConnection means that connecting timed out.
 var errNoConnection = fmt.Errorf("no connection in time: %w", os.ErrDeadlineExceeded)

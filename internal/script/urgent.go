@@ -51,13 +51,9 @@ func (r *Runner) sendUrgently(ctx context.Context, s *server, calls []batched, t
 		b.cmds = append(b.cmds, c.call.command(ctx, c.text, load))
 	}
 	s.send(ctx, b, func(ctx context.Context, b *batch) {
-		ctx, cancel := r.attemptContext(ctx, timeout)
+		ctx, cancel := r.cfg.attemptContext(ctx, timeout)
 		defer cancel()
-		if len(b.cmds) == 1 && b.class == plain && isOnlyMainPoolIdle(s.node) {
-			b.cmds[0].SetErr(r.process(ctx, s, b.cmds[0]))
-		} else {
-			r.pipeline(ctx, s, b)
-		}
+		r.sendOnRoute(ctx, s, b)
 	})
 	var redirected []batched
 	for i, c := range calls {

@@ -1,203 +1,206 @@
-package script
+package throttle
 
 import (
-	"container/list"
+	"log/slog"
+	"sync"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 const (
-	// shortBudget divides the held work into two lines that alternate. A burst of callers without a deadline then
-	// doesn't use up the time of a request, and a flood of requests doesn't starve those callers.
-	shortBudget = 2 * time.Second
-	// waitShare is the part of its time that a caller waits before it is passed over: one in waitShare.
-	waitShare = 10
-	// probeInterval is how often a full window admits one more command. Those in flight may be on a dead connection.
-	probeInterval = 200 * time.Millisecond
-	// coldRoundTrips is about how many round trips a command takes on a new connection, with the handshake.
-	coldRoundTrips = 3
-	// logPause is how long nothing must have been held back before that is logged again.
-	logPause = time.Minute
+	// MaxInFlight is the most new work that a gate has in flight. Redis runs that many commands in about 100 ms. Without
+	// a limit, those at the end of a burst would time out on a healthy server.
+	MaxInFlight = 1000
+	// DefaultRate is a few percent of what Redis can serve.
+	DefaultRate = 500
 )
 
-// admission holds new work back while the server has enough of it.
-//
-// Held work is admitted in order of arrival as long as that serves everybody. In a longer overload the oldest callers
-// have no time left, so that order would serve nobody. Once a caller has missed its deadline, those that have waited
-// for a part of their time are passed over, and get only what the others can't use.
-type admission struct {
+// Config configures a Gate.
+type Config struct {
+	// Rate is how many calls per second are never shed.
+	Rate int
+	// Closed is closed with the client. From then on every turn starts at once, so that its owner can finish or fail it.
+	Closed <-chan struct{}
+	Log    *slog.Logger
+	// OnHeldBack gets the number of turns that were queued since its last call. It may be nil, and must not block.
+	OnHeldBack func(calls int)
+}
+
+// Gate decides when the new work for one server starts. Callers may hold their own mutexes when they call it or its
+// turns. It calls only the logger and the functions of Config and Work, which must not call back.
+type Gate struct {
+	cfg Config
+
+	mu       sync.Mutex
 	window   window
+	queue    queue
 	inFlight int
+	isPaused bool
 
-	held     int     // turns in the lines
-	lines    [2]line // for short budgets, and for long ones
-	nextLine int     // index of the line that goes next
+	arrivals    bucket    // of Config.Rate; each new call takes a token
+	aboveRateAt time.Time // when a call last found that bucket empty
+	starts      bucket    // likewise; each turn that starts takes a token
+	fullAt      time.Time // when the window last kept a turn waiting
+	timer       *time.Timer
 
-	admittedAt time.Time // of the latest turn
-	missedAt   time.Time // when a caller last missed its deadline
-	fullAt     time.Time // when the window last held work back
-
-	watching   map[*Turn]struct{} // the held turns that have an OnProgress
-	progressAt time.Time          // they aren't called before then
+	episode  episode
+	progress progress
 }
 
-// line is held turns.
-type line struct {
-	waiting    list.List // of *Turn
-	passedOver list.List // of *Turn; the last one goes first
+// New returns a gate.
+func New(cfg Config) *Gate {
+	return &Gate{cfg: cfg, window: newWindow(), arrivals: newBucket(cfg.Rate), starts: newBucket(cfg.Rate)}
 }
 
-// requestLocked admits or holds a new turn, or updates one that is held.
-func (s *server) requestLocked(now time.Time, t *Turn, work Work) {
-	a := &s.admission
-	a.window.reopenIfCalm(now, a.fullAt)
-	hasNewCaller := work.Until.After(t.work.Until)
-	if t.work.Add(work); hasNewCaller {
+// Enter reports whether the command of t may be sent now. It doesn't block. If it returns false, t stays queued, and its
+// owner calls Enter again after a signal on wake, or when the work changes. If it returns true, the owner builds the
+// command, makes one attempt and calls t.Done. An owner that sends nothing calls t.Cancel.
+//
+// t must be idle, or belong to g.
+func (g *Gate) Enter(t *Turn, work Work, wake chan<- struct{}) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	t.wake = nil // the result tells the owner
+	switch now := time.Now(); {
+	case t.gate == nil:
+		t.gate, t.work, t.since = g, work, now
+		g.arriveLocked(now, t)
+	case t.group == nil:
+	case work.Continues:
+		g.startLocked(now, t)
+	case work.Until.After(t.work.Until) || work.Until.Equal(t.work.Until) && work.Canceled != t.work.Canceled:
+		t.work.Add(work)
 		t.since = now
+		g.queue.put(now, t)
+		g.advanceLocked(now)
 	}
-	if work.Continues || a.held == 0 && a.inFlight < a.window.limit && !s.isJammedLocked(now) {
-		a.admit(now, t)
+	t.wake = wake
+	return t.group == nil
+}
+
+// arriveLocked starts or queues a turn that was idle.
+func (g *Gate) arriveLocked(now time.Time, t *Turn) {
+	if !t.work.Continues && !t.isRetry {
+		if g.arrivals.isEmpty(now) {
+			g.aboveRateAt = now
+		}
+		g.arrivals.take(now)
+	}
+	g.reopenIfCalmLocked(now)
+	g.episode.growth++
+	if t.work.Continues || g.queue.len() == 0 && g.inFlight < g.window.limit && !g.isPaused {
+		g.startLocked(now, t)
 		return
 	}
-	l := &a.lines[0]
-	if t.budget() > shortBudget {
-		l = &a.lines[1]
+	g.queue.put(now, t)
+	if g.advanceLocked(now); t.group != nil {
+		g.recordHeldBackLocked(now)
 	}
-	if t.queue == nil || hasNewCaller && t.queue != &l.waiting {
-		a.hold(t, &l.waiting)
-	}
-	s.admitLocked(now)
 }
 
-// admitLocked admits held turns while there is room.
-func (s *server) admitLocked(now time.Time) {
-	a := &s.admission
-	for a.held > 0 && s.hasRoomLocked(now) {
-		t := s.nextTurnLocked(now)
+// reopenIfCalmLocked opens the window if calls arrive below the rate, or if an overload is over.
+func (g *Gate) reopenIfCalmLocked(now time.Time) {
+	isBelowRate := g.cfg.Rate > 0 && now.Sub(g.aboveRateAt) > calmTime
+	if g.window.mode != open && (isBelowRate || now.Sub(later(g.fullAt, g.window.queuedAt)) > calmTime) {
+		g.window.reopen()
+	}
+}
+
+// advanceLocked starts queued turns while there is room. It must follow every change.
+func (g *Gate) advanceLocked(now time.Time) {
+	for g.queue.len() > 0 {
+		t := g.nextLocked(now)
 		if t == nil {
-			return
+			break
 		}
-		a.admit(now, t)
+		g.startLocked(now, t)
 		task.Wake(t.wake)
 	}
-}
-
-// hasRoomLocked reports whether a held turn may be admitted. If time alone can change that, it sets the timer.
-func (s *server) hasRoomLocked(now time.Time) bool {
-	a := &s.admission
-	switch {
-	case s.isClosed(): // the senders finish or fail their work
-		return true
-	case a.inFlight < a.window.limit:
-		return !s.isJammedLocked(now)
-	}
-	if now.Sub(a.fullAt) > logPause {
-		s.cfg.Log.Warn("holdfast: Redis is slower than the calls arrive, so new calls are held back; renewals and releases are not",
-			"server", s.pools.addr, "in_flight", a.inFlight)
-	}
-	a.fullAt = now
-	if a.inFlight >= maxInFlight || s.isJammedLocked(now) {
-		return false
-	}
-	probeAt := a.admittedAt.Add(probeInterval)
-	if now.Before(probeAt) {
-		s.advanceAtLocked(now, probeAt)
-		return false
-	}
-	return true
-}
-
-// nextTurnLocked returns the held turn that goes next. It returns nil if none can finish in time, because other
-// clients can make better use of the server.
-func (s *server) nextTurnLocked(now time.Time) *Turn {
-	a := &s.admission
-	passesOver := now.Sub(a.missedAt) < calmTime
-	for range a.lines {
-		l := &a.lines[a.nextLine]
-		a.nextLine = (a.nextLine + 1) % len(a.lines)
-		for l.waiting.Len() > 0 {
-			t := l.waiting.Front().Value.(*Turn)
-			if !passesOver || now.Sub(t.since) <= t.budget()/waitShare {
-				return t
-			}
-			a.hold(t, &l.passedOver)
-		}
-		if l.passedOver.Len() > 0 {
-			if t := l.passedOver.Back().Value.(*Turn); a.window.canFinish(t.work.Until.Sub(now)) || a.inFlight == 0 || s.isClosed() {
-				return t
-			}
-		}
-	}
-	return nil
-}
-
-// hold moves t to the end of a queue.
-func (a *admission) hold(t *Turn, queue *list.List) {
-	if t.queue != nil {
-		a.release(t)
-	}
-	t.queue, t.item = queue, queue.PushBack(t)
-	a.held++
-	if t.work.OnProgress != nil {
-		if a.watching == nil {
-			a.watching = make(map[*Turn]struct{})
-		}
-		a.watching[t] = struct{}{}
-	}
-}
-
-// release takes t out of its queue.
-func (a *admission) release(t *Turn) {
-	t.queue.Remove(t.item)
-	t.queue, t.item = nil, nil
-	a.held--
-	delete(a.watching, t)
-}
-
-func (a *admission) admit(now time.Time, t *Turn) {
-	if t.queue != nil {
-		a.release(t)
-	}
-	a.inFlight++
-	a.admittedAt = now
-	t.admittedAt, t.load = now, load{inFlight: a.inFlight, limit: a.window.limit}
-}
-
-// observeLocked passes the outcome of an admitted command to the window. Only a reply and a timeout say how busy the
-// server is. The wait for a batch doesn't count: a smaller window wouldn't shorten it.
-func (s *server) observeLocked(now time.Time, t *Turn, reply Reply) {
-	err := reply.Err
-	if err == nil {
-		s.repliedLocked(now, t.admittedAt)
-	} else if !isTimeout(err) {
+	if g.queue.len() == 0 || g.inFlight >= MaxInFlight || g.isPaused || g.cfg.Rate == 0 {
 		return
 	}
-	latency := now.Sub(later(t.admittedAt, reply.departure.sentAt))
-	if reply.departure.mustConnect && s.admission.window.mode == open && latency < t.budget() {
-		latency /= coldRoundTrips // the first replies of a sudden overload come on new connections too, but miss deadlines
+	if wait := g.starts.nextAt.Sub(now); g.timer == nil { // for the next token
+		g.timer = time.AfterFunc(wait, g.onTimer)
+	} else {
+		g.timer.Reset(wait)
 	}
-	s.admission.window.observe(now, sample{
-		load:       t.load,
-		latency:    latency,
-		budget:     t.budget(),
-		isMissed:   now.After(t.work.Until),
-		isShortcut: s.cfg.Replicas.N > 0 && reply.class != replicated,
-		timedOut:   err != nil,
-	})
 }
 
-// endTurnLocked removes a turn that is held or admitted.
-func (s *server) endTurnLocked(now time.Time, t *Turn) {
-	a := &s.admission
-	if !now.Before(t.work.Until) && a.window.isFeasible(t.budget()) {
-		a.missedAt = now
+// nextLocked returns a queued turn that may start now, or nil.
+func (g *Gate) nextLocked(now time.Time) *Turn {
+	isFull := g.inFlight >= g.window.limit
+	if isFull {
+		g.fullAt = now
 	}
-	if t.queue != nil {
-		a.release(t)
+	switch {
+	case g.isPaused && !task.IsClosed(g.cfg.Closed):
+		return nil
+	case task.IsClosed(g.cfg.Closed), g.inFlight == 0, g.inFlight < MaxInFlight && !g.starts.isEmpty(now):
+		return g.queue.next(now, 0)
+	case isFull:
+		return nil
+	}
+	return g.queue.next(now, g.window.timeNeeded())
+}
+
+func (g *Gate) onTimer() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.advanceLocked(time.Now())
+}
+
+func (g *Gate) startLocked(now time.Time, t *Turn) {
+	g.queue.remove(t)
+	g.inFlight++
+	g.episode.growth--
+	if !t.work.Continues {
+		g.starts.take(now)
+	}
+	t.startedAt, t.load = now, load{inFlight: g.inFlight, limit: g.window.limit}
+}
+
+// observeLocked passes the outcome of a turn's command to the window.
+func (g *Gate) observeLocked(now time.Time, t *Turn, o Outcome) {
+	if o.Result == Failed {
+		return
+	}
+	g.window.observe(now, sample{
+		load:     t.load,
+		latency:  now.Sub(later(t.startedAt, o.SentAt)),
+		budget:   t.budget(now),
+		isMissed: t.work.hasGivenUp(now),
+		timedOut: o.Result == TimedOut,
+	})
+	g.reopenIfCalmLocked(now)
+}
+
+// leaveLocked makes a turn idle that is queued or has started.
+func (g *Gate) leaveLocked(now time.Time, t *Turn) {
+	if t.work.hasGivenUp(now) && g.window.isFeasible(t.budget(now)) {
+		g.queue.gaveUpAt = now
+	}
+	if t.group != nil {
+		g.queue.remove(t)
 	} else {
-		a.inFlight--
+		g.inFlight--
 	}
 	*t = Turn{}
-	s.admitLocked(now)
+	g.advanceLocked(now)
+}
+
+// SetPaused stops or resumes the start of turns. Pause while commands can't be sent anyway. Their callers then wait here,
+// where a caller that gives up costs nothing.
+func (g *Gate) SetPaused(isPaused bool) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.isPaused = isPaused
+	g.advanceLocked(time.Now())
+}
+
+// Limit returns how much new work may be in flight, and whether that is less than usual.
+func (g *Gate) Limit() (limit int, isThrottled bool) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.window.limit, g.window.mode != open
 }

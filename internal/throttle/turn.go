@@ -1,4 +1,4 @@
-package script
+package throttle
 
 import (
 	"container/list"
@@ -12,19 +12,23 @@ import (
 type Work struct {
 	// Until is when the last of them gives up.
 	Until time.Time
-	// Continues means that they were admitted for an earlier step. The work isn't held back, but it counts as in flight,
-	// and a missed deadline shows the overload.
+	// Canceled is the Done channel of that caller's context. It may be nil.
+	Canceled <-chan struct{}
+	// Continues means that they had a turn for an earlier step. The work starts at once, but it counts as in flight, and
+	// a caller that gives up shows the overload.
 	Continues bool
-	// OnProgress, unless it is nil, is called when the server replies while the work is held back. It must not block.
-	OnProgress func()
+	// Grants means that replicas must acknowledge the command, if the client requires replicas.
+	Grants bool
+	// OnProgress, unless it is nil, is called when the server replies while the work is queued. It must not block.
+	OnProgress func(task.Step)
 }
 
 // forever is Work.Until of a caller without a deadline.
 var forever = time.Unix(1<<40, 0)
 
-// WorkOf returns the new work of a caller. It gives up at the deadline of ctx, or at limit unless that is zero.
+// WorkOf returns the new work of a caller. It gives up when ctx ends, or at limit unless that is zero.
 func WorkOf(ctx context.Context, limit time.Time) Work {
-	w := Work{Until: forever, OnProgress: task.Progress(ctx)}
+	w := Work{Until: forever, Canceled: ctx.Done(), OnProgress: task.Progress(ctx)}
 	if deadline, ok := ctx.Deadline(); ok {
 		w.Until = deadline
 	}
@@ -35,90 +39,86 @@ func WorkOf(ctx context.Context, limit time.Time) Work {
 }
 
 // IsNew reports whether w is not the zero value.
-func (w Work) IsNew() bool { return !w.Until.IsZero() }
+func (w *Work) IsNew() bool { return !w.Until.IsZero() }
 
-// Add makes w cover the callers of other too.
+// Add makes w cover the callers of other too, which have arrived later.
 func (w *Work) Add(other Work) {
-	w.Until = later(w.Until, other.Until)
+	if !other.Until.Before(w.Until) {
+		w.Until, w.Canceled = other.Until, other.Canceled
+	}
+	w.Grants = w.Grants || other.Grants
 	if other.OnProgress != nil {
 		w.OnProgress = other.OnProgress
 	}
 }
 
-// Turn is the place of one command of new work in the admission of a server. The zero value has no place, and Done
-// and Cancel return to it. Its owner must not use it concurrently.
-type Turn struct {
-	server *server // nil if it has no place
+// hasGivenUp reports whether the last of the callers has given up.
+func (w *Work) hasGivenUp(now time.Time) bool {
+	return !now.Before(w.Until) || task.IsClosed(w.Canceled)
+}
 
-	// Guarded by the server's mutex.
+// Result is how a command ended.
+type Result uint8
+
+// Only Replied and TimedOut say how busy the server is.
+const (
+	Replied Result = iota
+	TimedOut
+	Failed
+)
+
+// Outcome is what became of the command of a turn.
+type Outcome struct {
+	Result Result
+	// SentAt is when the command left the client. Its wait until then doesn't count as latency, because a smaller window
+	// wouldn't shorten it.
+	SentAt time.Time
+}
+
+// Turn is the place of one command of new work at a gate. The zero value is idle. Its owner must not use it concurrently.
+type Turn struct {
+	gate    *Gate // nil while it is idle
+	isRetry bool  // its previous command failed, so the next one doesn't count as a new call
+
+	// Guarded by the gate's mutex.
 	work  Work
 	since time.Time // when its latest caller arrived
 	wake  chan<- struct{}
-	queue *list.List // in which it is held; nil once it is admitted
+	group *list.List // in which it is queued, or nil
 	item  *list.Element
 
-	admittedAt time.Time
-	load       load // as of then
+	startedAt time.Time
+	load      load // as of then
 }
 
-// budget returns how much time its latest caller came with.
-func (t *Turn) budget() time.Duration { return t.work.Until.Sub(t.since) }
+// Gate returns the gate at which t is queued or has started, or nil if t is idle.
+func (t *Turn) Gate() *Gate { return t.gate }
 
-// Admit reports whether a command of new work on key may be sent now. It doesn't block. If it returns false, t keeps
-// its place, and the caller retries after a signal on wake, or when the work changes. If it returns true, the
-// caller decides the command, makes one attempt and calls t.Done. A caller that sends nothing calls t.Cancel.
-func (r *Runner) Admit(t *Turn, key string, work Work, wake chan<- struct{}) bool {
-	isFirst := t.server == nil
-	if isFirst {
-		t.server = r.serverOf(key)
+// budget returns how much time its latest caller came with. For a caller that has canceled, that is the time until now.
+func (t *Turn) budget(now time.Time) time.Duration {
+	if now.Before(t.work.Until) && task.IsClosed(t.work.Canceled) {
+		return now.Sub(t.since)
 	}
-	s := t.server
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	t.wake = nil // the result tells the caller
-	if isFirst || t.queue != nil {
-		s.requestLocked(time.Now(), t, work)
-	}
-	t.wake = wake
-	return t.queue == nil
+	return t.work.Until.Sub(t.since)
 }
 
-// AwaitTurn blocks until the new work of one caller is admitted. It returns false if ctx ends or the client is closed first.
-func (r *Runner) AwaitTurn(ctx context.Context, t *Turn, key string) bool {
-	work := WorkOf(ctx, time.Time{})
-	if r.Admit(t, key, work, nil) {
-		return true
-	}
-	wake := make(chan struct{}, 1)
-	if r.Admit(t, key, work, wake) {
-		return true
-	}
-	select {
-	case <-wake:
-		return true
-	case <-ctx.Done():
-	case <-r.cfg.Tasks.Done():
-	}
-	t.Cancel()
-	return false
-}
-
-// Done records the outcome of an admitted command. It does nothing if t has no place.
-func (t *Turn) Done(reply Reply) {
-	if s := t.server; s != nil {
-		s.mu.Lock()
-		defer s.mu.Unlock()
+// Done records the outcome of the turn's command. It does nothing if t is idle.
+func (t *Turn) Done(o Outcome) {
+	if g := t.gate; g != nil {
+		g.mu.Lock()
+		defer g.mu.Unlock()
 		now := time.Now()
-		s.observeLocked(now, t, reply)
-		s.endTurnLocked(now, t)
+		g.observeLocked(now, t, o)
+		g.leaveLocked(now, t)
+		t.isRetry = o.Result != Replied
 	}
 }
 
-// Cancel gives up the place of t, if it has one, whether or not it was admitted.
+// Cancel gives up the place of t, whether or not it has started. It does nothing if t is idle.
 func (t *Turn) Cancel() {
-	if s := t.server; s != nil {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.endTurnLocked(time.Now(), t)
+	if g := t.gate; g != nil {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		g.leaveLocked(time.Now(), t)
 	}
 }

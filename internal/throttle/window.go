@@ -1,4 +1,4 @@
-package script
+package throttle
 
 import (
 	"cmp"
@@ -7,9 +7,6 @@ import (
 )
 
 const (
-	// maxInFlight is the most new work that a client has in flight to one server. Redis runs that many commands in
-	// about 100 ms. Without a limit, those at the end of a burst would time out on a healthy server.
-	maxInFlight = 1000
 	// maxLatency is the slowest usual reply that leaves a window open. Slower ones come close to the read timeout.
 	maxLatency = 500 * time.Millisecond
 	// queueTime is how long a paced window lets commands wait in a nearby server. It keeps the server busy through the
@@ -25,7 +22,7 @@ const (
 type windowMode uint8
 
 const (
-	// open has the limit maxInFlight. A load that the server keeps up with never leaves this mode.
+	// open has the limit MaxInFlight. A load that the server keeps up with never leaves this mode.
 	open windowMode = iota
 	// draining lowers the limit after callers have failed, until replies aren't slow.
 	draining
@@ -63,18 +60,16 @@ type window struct {
 	queuedAt time.Time     // the end of the last round in which commands waited in the server
 }
 
-// load is the state of a window just after it admitted a command.
+// load is the state of a window just after a turn has started.
 type load struct{ inFlight, limit int }
 
-// sample is the outcome of one admitted command.
+// sample is the outcome of one turn's command.
 type sample struct {
 	load
 	latency  time.Duration
 	budget   time.Duration // that its caller came with
-	isMissed bool          // its caller's deadline has passed
+	isMissed bool          // its caller has given up
 	timedOut bool
-	// isShortcut means that it didn't wait for replicas, as other commands do. It says nothing about their idle latency.
-	isShortcut bool
 }
 
 // round is the samples of at least roundTime.
@@ -84,13 +79,13 @@ type round struct {
 	late    int
 }
 
-func newWindow() window { return window{limit: maxInFlight} }
+func newWindow() window { return window{limit: MaxInFlight} }
 
 // base returns the latency that less load wouldn't shorten.
 func (w *window) base() time.Duration { return max(w.idle, w.distance) }
 
-// allowance returns how much longer than base a reply may take. That includes its wait for the next batch.
-func (w *window) allowance() time.Duration { return queueTime + w.base()/maxBatches }
+// allowance returns how much longer than base a reply may take. It grows with base, as the jitter of a link does.
+func (w *window) allowance() time.Duration { return queueTime + w.base()/8 }
 
 // isPrompt reports whether a reply hardly waited in the server.
 func (w *window) isPrompt(latency time.Duration) bool {
@@ -110,23 +105,19 @@ func (w *window) isFeasible(budget time.Duration) bool {
 	return budget > max(w.base(), queueTime)
 }
 
-// canFinish reports whether a caller with so much time left can expect a reply, and then has time to use it.
-func (w *window) canFinish(left time.Duration) bool {
-	return w.mode == open || left > w.target()+w.allowance()
+// timeNeeded returns how much time a caller must have left to expect a reply, and then to use it.
+func (w *window) timeNeeded() time.Duration {
+	if w.mode == open {
+		return 0
+	}
+	return w.target() + w.allowance()
 }
 
-// reopenIfCalm ends the pacing after an overload. fullAt is when the window last held work back.
-func (w *window) reopenIfCalm(now, fullAt time.Time) {
-	if w.mode != open && now.Sub(later(fullAt, w.queuedAt)) > calmTime {
-		*w = window{limit: maxInFlight, idle: w.base(), pace: w.pace}
-	}
-}
+// reopen ends the pacing.
+func (w *window) reopen() { *w = window{limit: MaxInFlight, idle: w.base(), pace: w.pace} }
 
 // observe records a sample. Each reply can raise the limit, but only the end of a round lowers it.
 func (w *window) observe(now time.Time, s sample) {
-	if s.isShortcut && !w.isSlow(s.latency) && now.Sub(w.queuedAt) < calmTime {
-		return // it would hide how the other commands react to less load
-	}
 	if !s.timedOut {
 		w.lowerBase(s)
 		w.grow(s)
@@ -149,9 +140,6 @@ func (w *window) lowerBase(s sample) {
 	if w.idle == 0 {
 		w.idle = queueTime // the first reply includes connecting, and may come from a server that is busy already
 	}
-	if s.isShortcut {
-		return
-	}
 	if w.idle = min(w.idle, max(s.latency, 1)); s.latency < w.distance/2 {
 		w.distance = 0
 	}
@@ -162,8 +150,8 @@ func (w *window) lowerBase(s sample) {
 func (w *window) grow(s sample) {
 	target := w.target()
 	switch {
-	case s.limit > w.limit: // it was admitted before the limit fell
-	case w.limit >= min(2*s.inFlight, maxInFlight), w.isSlow(s.latency):
+	case s.limit > w.limit: // it started before the limit fell
+	case w.limit >= min(2*s.inFlight, MaxInFlight), w.isSlow(s.latency):
 	case w.isPrompt(s.latency) && w.mayDouble():
 		w.limit++
 	default:
@@ -212,7 +200,7 @@ func (w *window) endRound(now time.Time) {
 		const rounds = 16 // that it takes to follow a longer round trip, so that an overload isn't mistaken for one
 		w.idle += (usual.latency - w.idle) / rounds
 	case !isFailing && w.wasFalseAlarm(usual):
-		w.mode, w.limit, w.slow, w.failedAt = open, maxInFlight, sample{}, time.Time{}
+		w.mode, w.limit, w.slow, w.failedAt = open, MaxInFlight, sample{}, time.Time{}
 	case w.showsDistance(now, usual, isDoubtful):
 		w.distance, w.slow, w.failedAt = usual.latency, sample{}, time.Time{}
 	case !isFailing && !isSlow:
@@ -229,7 +217,7 @@ func (w *window) endRound(now time.Time) {
 
 // learnFrom updates the pace and the distance from the median reply of a round.
 func (w *window) learnFrom(usual sample) {
-	if usual.isShortcut || usual.timedOut {
+	if usual.timedOut {
 		return
 	}
 	w.pace = max(w.pace, float64(usual.inFlight)/max(usual.latency, time.Microsecond).Seconds())
@@ -239,7 +227,7 @@ func (w *window) learnFrom(usual sample) {
 // wasFalseAlarm reports whether replies have become much faster before a lower limit could take effect. The slow ones
 // then waited for a stall to end or for a connection. In an overload, each command waits longer than the previous one.
 func (w *window) wasFalseAlarm(usual sample) bool {
-	return w.mode == draining && usual.limit == maxInFlight && !usual.isShortcut && !usual.timedOut && 2*usual.latency < w.slow.latency
+	return w.mode == draining && usual.limit == MaxInFlight && !usual.timedOut && 2*usual.latency < w.slow.latency
 }
 
 // showsDistance reports whether less load has left the latency as it was. In doubt, the queues of other clients get

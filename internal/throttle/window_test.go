@@ -1,4 +1,4 @@
-package script
+package throttle
 
 import (
 	"testing"
@@ -51,9 +51,9 @@ func TestTinyDeadlinesLeaveTheWindowOpen(t *testing.T) {
 
 func TestWindowFollowsAnOverloadedServer(t *testing.T) {
 	r := newWindowRun()
-	r.offer(3*time.Second, maxInFlight, usualBudget, overloaded)
+	r.offer(3*time.Second, MaxInFlight, usualBudget, overloaded)
 	for range 600 { // it must not drift
-		r.offer(time.Second, maxInFlight, usualBudget, overloaded)
+		r.offer(time.Second, MaxInFlight, usualBudget, overloaded)
 		require.InDelta(t, queueTime, overloaded(r.limit), float64(queueTime/2))
 	}
 }
@@ -61,7 +61,7 @@ func TestWindowFollowsAnOverloadedServer(t *testing.T) {
 func TestPacedWindowFindsThatTheServerIsOnlyFarAway(t *testing.T) {
 	for _, distance := range []time.Duration{70 * time.Millisecond, 150 * time.Millisecond, 700 * time.Millisecond} {
 		r := newWindowRun()
-		r.offer(3*time.Second, maxInFlight, usualBudget, overloaded)
+		r.offer(3*time.Second, MaxInFlight, usualBudget, overloaded)
 		r.offer(16*distance, 300, time.Hour, away(distance))
 		require.GreaterOrEqual(t, r.limit, 300, distance)
 	}
@@ -74,18 +74,6 @@ func TestVerySlowRepliesHalveTheWindowOnce(t *testing.T) {
 	for range 10 {
 		r.offer(distance/2, 300, time.Hour, away(distance))
 		require.GreaterOrEqual(t, r.limit, 150)
-	}
-	require.GreaterOrEqual(t, r.limit, 300)
-}
-
-func TestCommandsWithoutWaitDoNotMakeTheOthersLookSlow(t *testing.T) {
-	const lag = 60 * time.Millisecond
-	r := newWindowRun()
-	r.offer(3*time.Second, maxInFlight, usualBudget, overloaded)
-	r.offer(2*roundTime, 300, usualBudget, away(lag))
-	for range 50 {
-		r.observe(r.now, sample{load: load{1, r.limit}, latency: time.Millisecond, budget: time.Hour, isShortcut: true})
-		r.offer(lag, 300, usualBudget, away(lag))
 	}
 	require.GreaterOrEqual(t, r.limit, 300)
 }
@@ -108,10 +96,10 @@ func overloadedAt(distance time.Duration) func(int) time.Duration {
 func TestWindowKeepsAnOverloadedServerBusyThatMovesAway(t *testing.T) {
 	for distance := 15 * time.Millisecond; distance <= 90*time.Millisecond; distance += time.Millisecond {
 		r := newWindowRun()
-		r.offer(3*time.Second, maxInFlight, usualBudget, overloaded)
-		r.offer(calmTime, maxInFlight, usualBudget, overloadedAt(distance))
+		r.offer(3*time.Second, MaxInFlight, usualBudget, overloaded)
+		r.offer(calmTime, MaxInFlight, usualBudget, overloadedAt(distance))
 		for range 100 {
-			r.offer(distance, maxInFlight, usualBudget, overloadedAt(distance))
+			r.offer(distance, MaxInFlight, usualBudget, overloadedAt(distance))
 			require.Greater(t, overloaded(r.limit), distance*4/5, "the server is idle")
 			require.Less(t, overloaded(r.limit), usualBudget*3/4, "callers have no time left")
 		}
@@ -120,16 +108,16 @@ func TestWindowKeepsAnOverloadedServerBusyThatMovesAway(t *testing.T) {
 
 func TestWindowForgetsADistanceThatWasTheQueueOfOtherClients(t *testing.T) {
 	r := newWindowRun()
-	r.offer(3*time.Second, maxInFlight, usualBudget, overloaded)
+	r.offer(3*time.Second, MaxInFlight, usualBudget, overloaded)
 	r.offer(5*time.Second, 300, time.Hour, away(400*time.Millisecond))
-	r.offer(time.Minute, maxInFlight, time.Hour, overloaded) // this client has taken their place
+	r.offer(time.Minute, MaxInFlight, time.Hour, overloaded) // this client has taken their place
 	require.Less(t, r.distance, 5*queueTime)
 }
 
 func TestPacedWindowOpensSoonForALoadThatItHasNeverSeen(t *testing.T) {
 	for _, distance := range []time.Duration{70 * time.Millisecond, 600 * time.Millisecond} {
 		r := newWindowRun()
-		r.offer(3*time.Second, maxInFlight, usualBudget, overloaded)
+		r.offer(3*time.Second, MaxInFlight, usualBudget, overloaded)
 		r.offer(30*distance, 1, time.Hour, away(distance))
 		r.offer(11*distance, 300, time.Hour, away(distance))
 		require.GreaterOrEqual(t, r.limit, 300, distance)
@@ -147,7 +135,7 @@ func TestEndOfAStallLeavesTheWindowOpen(t *testing.T) {
 	}
 	for range 2 { // these were sent before the stall's replies arrived
 		r.now = r.now.Add(roundTime)
-		r.observe(r.now, sample{load: load{200, maxInFlight}, latency: distance, budget: time.Second})
+		r.observe(r.now, sample{load: load{200, MaxInFlight}, latency: distance, budget: time.Second})
 	}
 	require.Equal(t, open, r.mode)
 }
@@ -157,7 +145,7 @@ func TestJitterOfADistantServerDoesNotSlowTheRecovery(t *testing.T) {
 	const fastest, usual = 180 * time.Millisecond, 205 * time.Millisecond
 	r := newWindowRun()
 	r.offer(20*time.Second, 100, 2*time.Second, away(fastest))
-	r.offer(3*time.Second, maxInFlight, 2*time.Second, away(3*time.Second))
+	r.offer(3*time.Second, MaxInFlight, 2*time.Second, away(3*time.Second))
 	r.offer(10*usual, 60, 2*time.Second, away(usual))
 	require.GreaterOrEqual(t, r.limit, 60)
 }

@@ -7,7 +7,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/sched"
-	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/throttle"
 )
 
 // recentRefusal is how long after a refusal a waiter that times out makes no final attempt. It limits the commands
@@ -87,16 +87,16 @@ func (l *Loop) awaitReply(ctx context.Context, w *waiter, overdue time.Time) {
 }
 
 // awaitLastAttempt is block for a waiter whose Wait has passed. On a slow link replyBy allows several round trips.
-// An overload lengthens those to seconds, so a command that still waits for admission doesn't get them.
+// An overload lengthens those to seconds, so a command that still waits for its turn doesn't get them.
 func (l *Loop) awaitLastAttempt(ctx context.Context, w *waiter, start, replyBy time.Time) {
 	least := max(min(time.Until(replyBy), MinLaterAttempt), MinFirstAttempt-time.Since(start))
-	if !l.block(ctx, w, time.After(least)) && time.Now().Before(replyBy) && !w.Sender.IsHeld() {
+	if !l.block(ctx, w, time.After(least)) && time.Now().Before(replyBy) && !w.Sender.IsHeldBack() {
 		l.block(ctx, w, time.After(time.Until(replyBy)))
 	}
 }
 
 // join appends a waiter to its queue.
-func (l *Loop) join(w *waiter, work script.Work) {
+func (l *Loop) join(w *waiter, work throttle.Work) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	q := l.queueLocked(&w.Request)
@@ -141,6 +141,9 @@ func (l *Loop) timeOut(w *waiter) (replyBy time.Time) {
 // leave ends a wait, unless it has ended. cancelErr is nil if the final reply is overdue.
 func (l *Loop) leave(w *waiter, cancelErr error) {
 	lastErr := w.Sender.LastError()
+	if lastErr == nil && cancelErr != nil {
+		lastErr = w.Sender.ServerError()
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	q := w.queue

@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/sched"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
+	"github.com/holdfast-go/holdfast/internal/throttle"
 )
 
 const (
@@ -22,12 +23,15 @@ const (
 	MinLaterAttempt = 250 * time.Millisecond
 )
 
-// WorkOf returns the new work of a caller that arrives at start. If it has a Wait, it gives up after its last attempt.
-func WorkOf(ctx context.Context, start time.Time, wait time.Duration) script.Work {
-	if wait <= 0 {
-		return script.WorkOf(ctx, time.Time{})
+// WorkOf returns the new work of a caller that starts to acquire something. If it has a Wait, it gives up after its last attempt.
+func WorkOf(ctx context.Context, start time.Time, wait time.Duration) throttle.Work {
+	var limit time.Time
+	if wait > 0 {
+		limit = start.Add(max(wait, MinFirstAttempt-MinLaterAttempt)).Add(MinLaterAttempt)
 	}
-	return script.WorkOf(ctx, start.Add(max(wait, MinFirstAttempt-MinLaterAttempt)).Add(MinLaterAttempt))
+	work := throttle.WorkOf(ctx, limit)
+	work.Grants = true
+	return work
 }
 
 // backoff is the delay after an attempt without a reply. Its command has been retried already, so it starts higher.

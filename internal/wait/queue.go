@@ -7,8 +7,8 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/numbered"
 	"github.com/holdfast-go/holdfast/internal/sched"
-	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
+	"github.com/holdfast-go/holdfast/internal/throttle"
 )
 
 // askState is how far a queue's current ask has come.
@@ -30,11 +30,11 @@ type queue struct {
 	sender       Sender
 
 	line           sched.Line[*waiter]
-	timedOut       list.List   // of *waiter that end at the next refusal
-	singleAttempts int         // how many of those never waited
-	lastSeq        uint64      // of the newest waiter
-	demand         int64       // the permits that all waiters want
-	work           script.Work // of all waiters
+	timedOut       list.List     // of *waiter that end at the next refusal
+	singleAttempts int           // how many of those never waited
+	lastSeq        uint64        // of the newest waiter
+	demand         int64         // the permits that all waiters want
+	work           throttle.Work // of all waiters
 	holdTime       sched.HoldTime
 
 	state       askState
@@ -130,11 +130,11 @@ func (q *queue) advanceLocked() {
 }
 
 // newWork implements numbered.Batch.Work. An ask is new work unless the client has a ticket, for which others would have to wait.
-func (q *queue) newWork() script.Work {
+func (q *queue) newWork() throttle.Work {
 	q.loop.mu.Lock()
 	defer q.loop.mu.Unlock()
 	if q.line.Len() == 0 || q.contender.IsQueued() {
-		return script.Work{}
+		return throttle.Work{}
 	}
 	return q.work
 }

@@ -63,13 +63,15 @@ type Sender interface {
 	Submit(numbered.Batch) bool
 	// WorkChanged is numbered.Client.WorkChanged.
 	WorkChanged()
-	// IsHeld is numbered.Client.IsHeld.
-	IsHeld() bool
+	// IsHeldBack is numbered.Client.IsHeldBack.
+	IsHeldBack() bool
 	// Undo delivers an operation in the background, and calls then when that has succeeded or failed. It passes the reply
 	// to the operation's OnLateResult, if it has one.
 	Undo(what string, op numbered.Operation, then func())
 	// LastError is numbered.Client.LastError.
 	LastError() error
+	// ServerError is script.Runner.ServerError.
+	ServerError() error
 	// Postpone is script.Runner.Postpone for the command timeout.
 	Postpone(deadline time.Time) time.Time
 	// RoundTrip returns how long recent commands took.

@@ -72,7 +72,9 @@ func (*stock) WorkChanged() {}
 
 func (s *stock) Postpone(deadline time.Time) time.Time { return deadline }
 
-func (s *stock) IsHeld() bool { return false }
+func (s *stock) IsHeldBack() bool { return false }
+
+func (*stock) ServerError() error { return nil }
 
 func (s *stock) LastError() (err error) {
 	s.with(func() { err = s.lastErr })

@@ -11,6 +11,9 @@
 // served while the server has room, and at least 0.8 of its capacity in an overload. No renewed hold is lost, and
 // every Wait ends in time.
 //
+// Others have a server that is slow for reasons that shedding doesn't cure (names_slow_test.go). Each is played with the
+// default options, and again with shedding off.
+//
 // A failing workload on one name is shrunk before it is printed. To repeat one:
 //
 //	make liveness SEED=42

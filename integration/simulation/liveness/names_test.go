@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/throttle"
 )
 
 var streamsFlag = flag.Uint64("streams", 18, "how many workloads with many names to run")
@@ -38,6 +39,17 @@ func (h *streamHistory) served(from, to time.Duration) (times []time.Duration) {
 // servedShare returns the served requests as a part of the capacity. It can exceed 1 while their cleanup is outstanding.
 func (h *streamHistory) servedShare(from, to time.Duration) float64 {
 	return float64(len(h.served(from, to))) / (to - from).Seconds() / h.capacity()
+}
+
+// servedShareOfOffered returns the part of the requests between from and to that were served.
+func (h *streamHistory) servedShareOfOffered(from, to time.Duration) float64 {
+	offered := 0
+	for _, v := range h.visits {
+		if v.arrived >= from && v.arrived < to {
+			offered++
+		}
+	}
+	return float64(len(h.served(from, to))) / float64(max(offered, 1))
 }
 
 // usefulShare returns the part of the time between from and to that the server spent on the scripts that successful
@@ -68,7 +80,7 @@ func (h *streamHistory) median(from, to time.Duration) time.Duration {
 }
 
 // longestWait returns how long a request with Wait may take; see holdfast.Wait. A semaphore or limiter also waits for
-// the reply to a command that was admitted in time. That command may first wait for the reply to an earlier batch.
+// the reply to a command whose turn came in time. That command may first wait for the reply to an earlier batch.
 func (h *streamHistory) longestWait(v *visit) time.Duration {
 	const firstAttempt = 500 * ms
 	if h.kind.family == locks {
@@ -164,6 +176,7 @@ func TestWorkloadsWithManyNames(t *testing.T) {
 // steady returns a stream of locks that a fast server keeps up with.
 func steady(t *testing.T, rate float64, roundTrip time.Duration) stream {
 	s := stream{kind: kindNamed(t, "plain"), clients: 1, roundTrip: roundTrip, scriptTime: time.Microsecond, length: time.Second, limits: []limit{usualLimit}}
+	s.shedAbove = throttle.DefaultRate
 	s.load = rate / s.capacity()
 	return s
 }
@@ -210,14 +223,29 @@ func TestOverloadedServerServesItsCapacity(t *testing.T) {
 	for _, clients := range []int{1, 20} {
 		s := steady(t, 0, 2*ms)
 		s.clients, s.scriptTime, s.load, s.length = clients, slowScript, 2, 4*time.Second
+		if clients > 1 { // see stream.shedAbove
+			s.shedAbove = 0
+		}
 		requireStream(t, s)
+	}
+}
+
+func TestFleetKeepsServingInALongOverload(t *testing.T) {
+	for _, clients := range []int{20, 50} {
+		t.Run(fmt.Sprint(clients), func(t *testing.T) {
+			t.Parallel()
+			s := steady(t, 0, 2*ms)
+			s.clients, s.shedAbove, s.settling = clients, 0, 9*time.Second
+			s.scriptTime, s.load, s.length = slowScript, 2, 12*time.Second
+			requireStream(t, s)
+		})
 	}
 }
 
 // Each client takes the queue of the others for distance. That must not lengthen the queue until commands time out.
 func TestFleetWithLongDeadlinesKeepsItsHoldsUnderOverload(t *testing.T) {
 	s := steady(t, 0, 2*ms)
-	s.clients, s.limits, s.settling = 50, []limit{{deadline: 3 * time.Second}}, 7*time.Second
+	s.clients, s.limits, s.settling, s.shedAbove = 50, []limit{{deadline: 3 * time.Second}}, 7*time.Second, 0
 	s.scriptTime, s.load, s.length = slowScript, 2, 12*time.Second
 	requireStream(t, s)
 }

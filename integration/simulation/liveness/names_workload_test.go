@@ -1,6 +1,7 @@
 package liveness
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -8,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -16,6 +18,7 @@ import (
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
 	"github.com/holdfast-go/holdfast/integration/simulation/server"
+	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 const (
@@ -26,6 +29,7 @@ const (
 	slowScript       = 500 * time.Microsecond
 	streamLease      = 6 * time.Second
 	streamAckTimeout = 500 * ms
+	slowAckTimeout   = 1400 * ms // of a stream with troubles
 	// cleanupDelay is how long after its last command the record of a semaphore, limiter or quota is deleted.
 	cleanupDelay = 3500 * ms
 )
@@ -45,10 +49,23 @@ type stream struct {
 
 	// What happens in the middle of the load, unless it is zero.
 	stall, newRoundTrip time.Duration
+
+	// shedAbove is the argument of WithLoadSheddingAbove. Most streams leave it at 0, because their server is slowed so
+	// much that clients below the default rate overload it.
+	shedAbove int
+	troubles  []trouble // one after another
+	isPlain   bool      // the requests use go-redis itself; see plainLock
+	isCold    bool      // the clients have no connection yet, and keep no hold
+	// readTimeout, unless it is zero, is that of a go-redis client that ignores deadlines. Otherwise the clients are set up
+	// as by holdfast.Open.
+	readTimeout time.Duration
 }
 
 // limit is when a request gives up. The zero value never does.
-type limit struct{ deadline, wait time.Duration }
+type limit struct {
+	deadline, wait time.Duration
+	hangUp         time.Duration // its context is canceled then, but has no deadline
+}
 
 var (
 	usualLimit  = limit{deadline: usualDeadline}
@@ -80,7 +97,7 @@ func drawStream(seed uint64, k kind) stream {
 	case 1:
 		s.newRoundTrip, s.length = pick(d, ms, 10*ms, 40*ms), 7*time.Second
 	}
-	if k.family != locks && s.load > 1 && s.load < 2 { // the server's queue grows for seconds before callers fail
+	if s.load > 1 && s.load < 2 { // the server's queue grows for seconds before callers fail
 		s.length = 3 * cleanupDelay
 	}
 	return s
@@ -108,7 +125,7 @@ func (s *stream) eventAt() time.Duration { return leadIn + s.length/2 }
 func (s *stream) loadEnd() time.Duration { return leadIn + s.length }
 
 func (s *stream) rateAt(at time.Duration) float64 {
-	if at < leadIn || at >= s.loadEnd() {
+	if (at < leadIn || at >= s.loadEnd()) && s.troubles == nil {
 		return min(min(lightLoad, s.load)*s.capacity(), 500)
 	}
 	return s.load * s.capacity()
@@ -136,20 +153,29 @@ func runStream(t *testing.T, w stream) *streamHistory {
 	h := &streamHistory{stream: w, cleanedUp: make(map[string]time.Duration)}
 	bubble.Play(t, func(s *bubble.Scene) {
 		s.Servers[0].SetScriptTime(w.scriptTime)
-		opts := []holdfast.Option{holdfast.WithLease(streamLease)}
-		if w.replicated {
-			s.Servers[0].AddReplica(min(w.roundTrip, 5*ms))
-			opts = append(opts, holdfast.WithReplicas(1, streamAckTimeout))
+		on := stage{dice: dice{rand.New(rand.NewPCG(w.seed, 4))}, server: s.Servers[0], roundTrip: w.roundTrip}
+		lease, ackTimeout := streamLease, streamAckTimeout
+		if w.troubles != nil {
+			lease, ackTimeout = 30*time.Second, slowAckTimeout
 		}
-		clients, kept := make([]*holdfast.Client, w.clients), make([]*holdfast.Hold, w.clients)
-		for i := range clients {
-			// The read timeout is that of holdfast.Open.
-			rdb := s.Dial(0, w.roundTrip, func(o *redis.Options) { o.ReadTimeout = 1500 * ms })
+		opts := []holdfast.Option{holdfast.WithLease(lease), holdfast.WithLoadSheddingAbove(w.shedAbove)}
+		if w.replicated {
+			on.replica = s.Servers[0].AddReplica(usualLag(w.roundTrip))
+			opts = append(opts, holdfast.WithReplicas(1, ackTimeout))
+		}
+		var clients []*holdfast.Client
+		var kept []*holdfast.Hold
+		for i := range w.clients {
+			rdb := s.Dial(0, w.roundTrip, func(o *redis.Options) {
+				o.ReadTimeout, o.ContextTimeoutEnabled = cmp.Or(w.readTimeout, 1500*ms), w.readTimeout == 0
+			})
 			rdb.AddHook(&h.replies)
-			clients[i] = s.Client(rdb, opts...)
-			var err error
-			kept[i], err = clients[i].Lock(fmt.Sprint("kept-", i)).Lock(s.Ctx)
-			require.NoError(s, err)
+			c := s.Client(rdb, opts...)
+			if clients, on.links = append(clients, c), append(on.links, s.Link(c)); !w.isCold {
+				hold, err := c.Lock(fmt.Sprint("kept-", i)).Lock(s.Ctx)
+				require.NoError(s, err)
+				kept = append(kept, hold)
+			}
 		}
 		time.AfterFunc(w.eventAt(), func() {
 			s.Servers[0].Stall(w.stall)
@@ -161,7 +187,24 @@ func runStream(t *testing.T, w stream) *streamHistory {
 		})
 		h.start = time.Now()
 		h.recordCleanups(s.Servers[0])
-		h.offer(s.Ctx, clients)
+		ctx, cancel := context.WithCancel(s.Ctx)
+		var troubles sync.WaitGroup
+		troubles.Go(func() {
+			for _, tr := range w.troubles {
+				if task.Sleep(time.Until(h.start.Add(tr.at)), ctx.Done()) {
+					on.play(ctx, tr)
+				}
+			}
+		})
+		synctest.Wait() // for a trouble that begins at once
+		h.offer(s.Ctx, func(client int, name string) primitive {
+			if w.isPlain {
+				return plainLock(s.Redis(clients[client]), name, w.replicated, w.kind.family != limiters)
+			}
+			return w.kind.open(clients[client], name, 1, time.Second)
+		})
+		cancel()
+		troubles.Wait()
 		for _, hold := range kept {
 			if cause := context.Cause(hold.Context()); cause != nil {
 				h.lost = cause
@@ -185,7 +228,7 @@ func (h *streamHistory) recordCleanups(srv *server.Server) {
 }
 
 // offer makes the requests, and blocks until all have ended.
-func (h *streamHistory) offer(ctx context.Context, clients []*holdfast.Client) {
+func (h *streamHistory) offer(ctx context.Context, open func(client int, name string) primitive) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx)) // without a deadline
 	defer time.AfterFunc(h.loadEnd()+30*time.Second, cancel).Stop()
 	defer cancel()
@@ -193,9 +236,9 @@ func (h *streamHistory) offer(ctx context.Context, clients []*holdfast.Client) {
 	var requests sync.WaitGroup
 	for at := time.Duration(0); at < h.loadEnd()+leadOut; at = time.Since(h.start) {
 		v := &visit{limit: pick(d, h.limits...), arrived: at}
-		p := h.kind.open(pick(d, clients...), strconv.Itoa(len(h.visits)), 1, time.Second)
+		p := open(d.IntN(h.clients), strconv.Itoa(len(h.visits)))
 		if h.visits = append(h.visits, v); h.kind.name == "quota" { // it has no Wait
-			v.limit = limit{deadline: max(v.deadline, 2*v.wait)}
+			v.deadline, v.wait = max(v.deadline, 2*v.wait), 0
 		}
 		requests.Go(func() { v.run(ctx, p, h.start) })
 		time.Sleep(time.Duration(d.ExpFloat64() / h.rateAt(at) * float64(time.Second)))
@@ -211,6 +254,11 @@ func (v *visit) run(ctx context.Context, p primitive, start time.Time) {
 		bound, cancel := context.WithTimeout(ctx, v.deadline)
 		defer cancel()
 		ctx = bound
+	} else if v.hangUp > 0 {
+		bound, cancel := context.WithCancel(ctx)
+		defer cancel()
+		defer time.AfterFunc(v.hangUp, cancel).Stop()
+		ctx = bound
 	}
 	release, err := p.acquire(ctx, 1, wait)
 	if v.err, v.returned = err, time.Since(start); err == nil && release != nil {
@@ -225,6 +273,14 @@ func (h *streamHistory) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s, %d clients, replicated %v, %v away, load %.2f, %d limits; at %v: stall %v, new round trip %v\n",
 		h.kind.name, h.clients, h.replicated, h.roundTrip, h.load, len(h.limits), h.eventAt(), h.stall, h.newRoundTrip)
+	if h.troubles != nil {
+		fmt.Fprintf(&b, "%.0f per second, shed above %d, cold %v, %+v; %v\nserved, in %% of the requests of each second:",
+			h.load*h.capacity(), h.shedAbove, h.isCold, h.limits, h.troubles)
+		for at := time.Duration(0); at < h.loadEnd(); at += time.Second {
+			fmt.Fprintf(&b, " %.0f", 100*h.servedShareOfOffered(at, at+time.Second))
+		}
+		return b.String() + "\n"
+	}
 	b.WriteString("served, in % of the capacity / useful time of the server, in % / median time in ms:")
 	for at := time.Duration(0); at < h.loadEnd()+leadOut; at += step {
 		fmt.Fprintf(&b, " %.0f/%.0f/%d", 100*h.servedShare(at, at+step), 100*h.usefulShare(at, at+step), h.median(at, at+step).Milliseconds())

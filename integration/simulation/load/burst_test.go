@@ -10,18 +10,22 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/holdfasthttp"
 	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
+	"github.com/holdfast-go/holdfast/integration/simulation/server"
 	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/testkit/load"
+	"github.com/holdfast-go/holdfast/internal/throttle"
 	"github.com/holdfast-go/holdfast/rlock"
 	"github.com/holdfast-go/holdfast/rquota"
 )
@@ -63,7 +67,7 @@ func TestNoCallOfABurstFails(t *testing.T) {
 				synctest.Wait()
 				require.NoError(s, c.Shutdown(s.Ctx))
 				require.NoError(s, calls.Wait())
-				require.Equal(s, 1, strings.Count(log.String(), "held back"))
+				require.Equal(s, 1, strings.Count(log.String(), "are held back"))
 			})
 		})
 	}
@@ -125,7 +129,7 @@ func TestBurstWithReplicasDelaysNeitherWaitNorExtend(t *testing.T) {
 	})
 }
 
-// A request of the flood waits for admission for longer than Timeout. The server replies to others meanwhile.
+// A request of the flood is held back for longer than Timeout. The server replies to others meanwhile.
 func TestRateLimitFailsOpenOnlyOnASilentServer(t *testing.T) {
 	for kind, cfg := range map[string]holdfasthttp.RateLimitConfig{
 		"limiter": {Limit: 1, Per: time.Hour},
@@ -145,10 +149,10 @@ func TestRateLimitFailsOpenOnlyOnASilentServer(t *testing.T) {
 					return reply.Code
 				}
 				require.Equal(s, http.StatusOK, status())
-				calls, start := burst(s, c, 7000), time.Now()
+				calls, start := burst(s, c, 15_000), time.Now()
 				synctest.Wait()
 				require.Equal(s, http.StatusTooManyRequests, status())
-				require.Greater(s, time.Since(start), 2*timeout)
+				require.Greater(s, time.Since(start), 5*timeout, "a burst may take longer than an overload")
 				require.NoError(s, calls.Wait())
 
 				s.Servers[0].Stall(time.Second)
@@ -163,6 +167,50 @@ func TestRateLimitFailsOpenOnlyOnASilentServer(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Redis keeps replying to others, but calls arrive faster than that for longer than a request may wait.
+func TestRateLimitTreatsALastingOverloadAsAFailure(t *testing.T) {
+	bubble.Play(t, func(s *bubble.Scene) {
+		const timeout, rate = 250 * time.Millisecond, 4000
+		s.Servers[0].SetScriptTime(500 * time.Microsecond)
+		limited, err := holdfasthttp.RateLimit(s.Connect(), holdfasthttp.RateLimitConfig{
+			Limit: 1, Per: time.Hour, Key: func(r *http.Request) string { return r.Host }, Log: slog.New(slog.DiscardHandler),
+		})
+		require.NoError(s, err)
+		send := func(key string) *httptest.ResponseRecorder {
+			reply := httptest.NewRecorder()
+			limited(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})).ServeHTTP(reply, &http.Request{Host: key})
+			return reply
+		}
+		require.Equal(s, http.StatusOK, send("flood").Code)
+		require.Equal(s, http.StatusTooManyRequests, send("flood").Code)
+
+		var decided, unchecked atomic.Int64
+		var requests sync.WaitGroup
+		for i := range 6 * rate {
+			if i%100 == 0 {
+				requests.Go(func() { assert.Equal(s, http.StatusTooManyRequests, send("flood").Code) })
+			}
+			requests.Go(func() {
+				start, reply := time.Now(), send(strconv.Itoa(i))
+				assert.Equal(s, http.StatusOK, reply.Code)
+				if i < 2*rate || i >= 5*rate { // the overload begins, or its queue drains
+					return
+				}
+				assert.LessOrEqual(s, time.Since(start), 4*timeout+timeout/10)
+				if reply.Header().Get("RateLimit") == "" {
+					unchecked.Add(1)
+				} else {
+					decided.Add(1)
+				}
+			})
+			time.Sleep(time.Second / rate)
+		}
+		requests.Wait()
+		require.Positive(s, unchecked.Load())
+		require.Greater(s, float64(decided.Load()), 0.8*3*2000/(1+server.CleanupCost), "80 % of the capacity")
+	})
 }
 
 func TestBurstOfIdempotentCallsNeedsFewConnections(t *testing.T) {
@@ -187,7 +235,7 @@ func TestOverloadedServersServeCompositeLocks(t *testing.T) {
 				for _, server := range s.Servers {
 					server.SetScriptTime(time.Millisecond)
 				}
-				p, capacity := s.Process(bubble.RoundTrip), 250.0
+				p, capacity := s.Process(bubble.RoundTrip, holdfast.WithLoadSheddingAbove(0)), 250.0 // the default exceeds that capacity
 				open := func(name string) rlock.Locker { return p[0].MultiLock(p[0].Lock(name), p[0].Lock(name+"b")) }
 				if kind == "quorum" {
 					capacity = 500
@@ -220,22 +268,34 @@ func TestShutdownEndsHeldCallsAndLeavesNothing(t *testing.T) {
 	})
 }
 
-// Together the clients send more than the server runs within the read timeout, so the first commands time out.
+// Together the clients send more than the slowed server runs within the read timeout, so the first commands time out. All
+// the work gets done. A client that loses all its connections may get no reply for the command timeout, so a release can
+// return early and finish in the background.
 func TestRetriesOfAFleetDoNotKeepTheServerOverloaded(t *testing.T) {
 	const clients, each, cost = 20, 150, time.Millisecond
-	bubble.Play(t, func(s *bubble.Scene) {
-		s.Servers[0].SetScriptTime(cost)
-		ctx, cancel := context.WithTimeout(s.Ctx, 3*2*clients*each*cost) // three times what the server needs
-		defer cancel()
-		var calls errgroup.Group
-		for i := range clients {
-			c := s.Connect(holdfast.WithoutReports())
-			for j := range each {
-				calls.Go(func() error {
-					return c.Lock(strconv.Itoa(i*each+j)).Do(ctx, func(context.Context) error { return nil })
-				})
+	for _, shedAbove := range []int{0, throttle.DefaultRate} {
+		bubble.Play(t, func(s *bubble.Scene) {
+			s.Servers[0].SetScriptTime(cost)
+			ctx, cancel := context.WithTimeout(s.Ctx, 3*2*clients*each*cost) // three times what the server needs
+			defer cancel()
+			var calls errgroup.Group
+			for i := range clients {
+				c := s.Connect(holdfast.WithoutReports(), holdfast.WithLoadSheddingAbove(shedAbove))
+				for j := range each {
+					calls.Go(func() error {
+						err := c.Lock(strconv.Itoa(i*each+j)).Do(ctx, func(context.Context) error { return nil })
+						if errors.Is(err, holdfast.ErrReleaseFailed) {
+							return nil
+						}
+						return err
+					})
+				}
 			}
-		}
-		require.NoError(s, calls.Wait())
-	})
+			require.NoError(s, calls.Wait(), "shedding above %d", shedAbove)
+			<-ctx.Done()
+			for i := range clients * each {
+				require.False(s, s.Servers[0].DB().Exists(strconv.Itoa(i)), "every release has arrived")
+			}
+		})
+	}
 }

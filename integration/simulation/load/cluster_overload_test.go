@@ -32,6 +32,9 @@ func TestOverloadedNodeServesItsCapacityAndSparesTheOthers(t *testing.T) {
 			t.Parallel()
 			bubble.PlayOn(t, 3, func(s *bubble.Scene) {
 				c, opts := newCluster(s), []holdfast.Option{holdfast.WithLease(3 * time.Second)}
+				if tc.clients > 1 { // each is below the default rate, because the node is slowed
+					opts = append(opts, holdfast.WithLoadSheddingAbove(0))
+				}
 				if tc.isReplicated {
 					opts = append(opts, c.replicate())
 				}

@@ -3,6 +3,7 @@
 package load
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,7 +29,7 @@ func (l Limit) String() string {
 	return "deadline"
 }
 
-// Timeout is the deadline or wait limit of every request.
+// Timeout is the default deadline or wait limit of a request.
 const Timeout = 200 * time.Millisecond
 
 // Request is one call of a Target.
@@ -51,6 +52,8 @@ type Plan struct {
 	Rate  float64       // mean arrivals per second, in a Poisson process
 	Work  time.Duration // of each request
 	Limit Limit
+	// Timeout is the time of that limit. Zero means the constant Timeout.
+	Timeout time.Duration
 	// Holders is the number of requests that may work at once. Zero means any number.
 	Holders int
 	// Warmup is the time before the measuring window. Requests arrive from the start, and for Timeout after the
@@ -90,6 +93,7 @@ func Run(ctx context.Context, p Plan, target Target) (Result, error) {
 	if !(p.Rate > 0) || p.Window <= 0 {
 		return Result{}, fmt.Errorf("load: rate %v and window %v must be positive", p.Rate, p.Window)
 	}
+	p.Timeout = cmp.Or(p.Timeout, Timeout)
 	r := &run{Plan: p, target: target}
 	random := rand.New(rand.NewPCG(p.Seed, 0))
 	var requests sync.WaitGroup
@@ -97,7 +101,7 @@ func Run(ctx context.Context, p Plan, target Target) (Result, error) {
 	for i := 0; ; i++ {
 		at += time.Duration(random.ExpFloat64() / p.Rate * float64(time.Second))
 		arrival := start.Add(at) // a generator that is late catches up, and deadlines don't move
-		if at >= p.Warmup+p.Window+Timeout || sleep(ctx, time.Until(arrival)) != nil {
+		if at >= p.Warmup+p.Window+p.Timeout || sleep(ctx, time.Until(arrival)) != nil {
 			break
 		}
 		measured := at >= p.Warmup && at < p.Warmup+p.Window
@@ -133,10 +137,10 @@ type run struct {
 }
 
 func (r *run) request(ctx context.Context, index int, arrival time.Time, measured bool) {
-	deadline := arrival.Add(Timeout)
+	deadline := arrival.Add(r.Timeout)
 	request := Request{Index: index, Work: func(ctx context.Context) error { return r.work(ctx, deadline, measured) }}
 	if r.Limit == Wait {
-		request.Wait = Timeout
+		request.Wait = r.Timeout
 	} else {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithDeadline(ctx, deadline)

@@ -33,6 +33,9 @@ func (d *deployment) start(ctx context.Context, s scenario) error {
 	if s.topology == threeShards {
 		n, args = 3, redistest.NodeArgs(redistest.Hang)
 	}
+	if s.isShared {
+		args = append(args, "--enable-debug-command", "yes")
+	}
 	for range n {
 		srv, stop, err := redistest.StartMain(args...)
 		if err != nil {

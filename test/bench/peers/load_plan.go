@@ -8,8 +8,6 @@ import (
 	"regexp"
 	"slices"
 	"time"
-
-	"github.com/holdfast-go/holdfast/internal/testkit/load"
 )
 
 // loadPlan is what -load measures, in two sections of the page.
@@ -29,7 +27,7 @@ func planLoad(run string, window time.Duration, profiles string) (loadPlan, erro
 	plan := loadPlan{window: cmp.Or(window, time.Second)}
 	for i, s := range scenarios {
 		for e := range s.entrants {
-			j := namesJob{Scenario: i, Entrant: e, Plan: load.Plan{Seed: 1, Rate: s.rate, Warmup: s.warmup(), Window: cmp.Or(window, 1500*time.Millisecond)}}
+			j := namesJob{Scenario: i, Entrant: e, Plan: s.plan(window)}
 			j.Profile = profilePath(profiles, j.id())
 			if selects.MatchString(j.id()) {
 				plan.names = append(plan.names, j)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	_ "embed"
 	"errors"
@@ -60,7 +61,7 @@ func compareNames(ctx context.Context, jobs []namesJob, out string) error {
 		if r.Failed > 0 {
 			fmt.Fprintf(os.Stderr, "%s: first error: %s\n", j.id(), r.FirstFailure)
 		}
-		p.Runs, p.Server, p.Time = append(p.Runs, r), r.Server, j.Plan.Window
+		p.Runs, p.Server, p.Time = append(p.Runs, r), r.Server, min(cmp.Or(p.Time, j.Plan.Window), j.Plan.Window)
 	}
 	text, err := render(namesText, p)
 	if err != nil {

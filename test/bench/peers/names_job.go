@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -63,9 +64,16 @@ func (j namesJob) do() (namesResult, error) {
 		defer rdb.Close()
 		primaries = append(primaries, rdb)
 	}
-	return profiled(j.Profile, func() (namesResult, error) {
+	var neighbor errgroup.Group
+	running, stop := context.WithCancel(ctx)
+	if s.isShared {
+		neighbor.Go(func() error { return blockRedis(running, j.Relay) })
+	}
+	result, err := profiled(j.Profile, func() (namesResult, error) {
 		return run.measure(ctx, func() (figures, error) { return cpuUsed(ctx, primaries...) })
 	})
+	stop()
+	return result, errors.Join(err, neighbor.Wait())
 }
 
 // useName acquires and releases a name. It reports whether the grant came before the deadline and the release
@@ -141,7 +149,7 @@ func (r *namesRun) request(ctx context.Context, request load.Request) error {
 	took := time.Since(start)
 
 	deadline, _ := ctx.Deadline()
-	if arrival := deadline.Sub(r.from) - load.Timeout; arrival < 0 || arrival >= r.plan.Window {
+	if arrival := deadline.Sub(r.from) - cmp.Or(r.plan.Timeout, load.Timeout); arrival < 0 || arrival >= r.plan.Window {
 		return nil
 	}
 	r.mu.Lock()

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"time"
@@ -8,6 +9,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/testkit/load"
 	"github.com/holdfast-go/holdfast/rlimiter"
 )
 
@@ -27,6 +29,7 @@ type scenario struct {
 	scriptTime time.Duration // zero means the server's full speed
 	rate       float64       // offered per second
 	clients    int
+	isShared   bool // another application keeps the server busy; see blockRedis
 }
 
 var scenarios = []scenario{
@@ -36,16 +39,21 @@ var scenarios = []scenario{
 	{id: "replica-8000", title: "with a replica", entrants: allLocks[:1], topology: withReplica, delay: linkDelay, rate: 8000, clients: 1},
 	{id: "replica-5ms", title: "with a replica, 5 ms away", entrants: allLocks[:1], topology: withReplica, delay: 5 * time.Millisecond, rate: 2500, clients: 1},
 	{id: "cluster", title: "cluster of three", entrants: allLocks, topology: threeShards, delay: linkDelay, rate: 4000, clients: 1},
+	{id: "shared", title: "slowed by another application", entrants: allLocks, delay: linkDelay, isShared: true, rate: 150, clients: 1},
 	{id: "overload-1", title: "capacity 1,000, one client", entrants: allLocks, delay: linkDelay, scriptTime: slowScript, rate: 2000, clients: 1},
 	{id: "overload-20", title: "capacity 1,000, 20 clients", entrants: allLocks, delay: linkDelay, scriptTime: slowScript, rate: 2000, clients: 20},
 }
 
-// warmup returns how long the load runs before the measuring window. An overload needs time to build its queues.
-func (s scenario) warmup() time.Duration {
-	if s.scriptTime > 0 {
-		return 2 * time.Second
+// plan returns the load of a run. A zero window means the default.
+func (s scenario) plan(window time.Duration) load.Plan {
+	p := load.Plan{Seed: 1, Rate: s.rate, Warmup: 500 * time.Millisecond, Window: cmp.Or(window, 1500*time.Millisecond)}
+	if s.scriptTime > 0 || s.isShared { // an overload needs time to build its queues
+		p.Warmup = 2 * time.Second
 	}
-	return 500 * time.Millisecond
+	if s.isShared { // the window must span many slow commands
+		p.Timeout, p.Window = time.Second, 10*p.Window
+	}
+	return p
 }
 
 // entrant is one primitive of one library. If there is nothing to release, its lockFunc returns no unlock function.
@@ -88,6 +96,9 @@ func holdfastEntrant(name string, use func(*holdfast.Client) lockFunc) entrant {
 		var options []holdfast.Option
 		if s.topology == withReplica {
 			options = append(options, holdfast.WithReplicas(1, time.Second))
+		}
+		if s.scriptTime > 0 && s.clients > 1 { // each client is below the default rate, but together they overload the slowed server
+			options = append(options, holdfast.WithLoadSheddingAbove(0))
 		}
 		client, err := holdfast.Open(scheme+addr, options...)
 		return use(client), client, err

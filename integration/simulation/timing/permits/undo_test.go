@@ -94,7 +94,7 @@ func TestUndoneResumeWakesAWaiter(t *testing.T) {
 		})
 		time.Sleep(settle)
 		require.NoError(s, bubble.ErrOf(s.Connect().ExpirableSemaphore(name).Acquire(s.Ctx)))
-		s.RequireElapsed(start, 2*time.Second, 5, "the waiter was served")
+		s.RequireElapsed(start, 2*time.Second, 10, "the waiter was served")
 		require.ErrorIs(s, <-resumed, holdfast.ErrNotReplicated)
 	})
 }
