@@ -11,6 +11,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/redis/go-redis/v9"
 
+	"github.com/holdfast-go/holdfast/internal/checkup"
 	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/dial"
 	"github.com/holdfast-go/holdfast/internal/ensure"
@@ -68,10 +69,11 @@ func AtMost(d time.Duration) rlock.Option { return rlock.AtMost(d) }
 // Names, IDs and other strings are copied if they outlive a call. So the caller may reuse their memory afterwards, as
 // fasthttp and fiber do.
 type Client struct {
-	services *core.Services
-	owned    redis.UniversalClient // closed by Close; nil if the caller owns the go-redis client
-	server   string                // see Location
-	logger   *slog.Logger          // see Logger
+	services  *core.Services
+	owned     redis.UniversalClient // closed by Close; nil if the caller owns the go-redis client
+	server    string                // see Location
+	sentinels checkup.Sentinels     // known only from a URL
+	logger    *slog.Logger          // see Logger
 
 	flights ensure.Flights
 	results result.Watches
@@ -98,7 +100,8 @@ type Client struct {
 //   - Set ReadTimeout to 1.5 s, which is half of the default command timeout. See [WithCommandTimeout].
 //   - Set ContextTimeoutEnabled to cut the time of an uncontended lock by about a third. The calling goroutine then
 //     sends the command itself. If there is no reply within 50 ms, that connection is closed and the Client retries
-//     in the background.
+//     in the background. That doesn't apply to a cluster, a failover client or TLSConfig. If a Dialer of your own
+//     does the TLS handshake, set TLSConfig too, so that the Client knows that connections are expensive.
 //   - Make each hook wait for the next hook and return its result. A command that a hook abandons may still run.
 //   - Don't retry in a hook. Every call but a quota's Allow would still take effect once. But the Client can't see why
 //     the earlier attempt failed, so errors are less exact: Unlock may overlook a loss, or report one after a failover.
@@ -151,7 +154,7 @@ func newClient(rdb, owned redis.UniversalClient, set settings) *Client {
 		ReadTimeout:    set.connDefaults().ReadTimeout,
 		ReplicaTimeout: s.CommandTimeout,
 		ShedAbove:      set.shedAbove,
-		OnHeldBack:     s.EmitHeldBack,
+		OnQueued:       s.EmitHeldBack,
 		CheckRole:      true,
 		Recovered:      func(disconnected bool) { hub.Doubt(disconnected) },
 	})

@@ -32,7 +32,7 @@ type Instrumentation struct {
 	// also reads the job's record and lock twice per lease while the job runs.
 	Job func(about Subject, status func() inspect.Job) (end func())
 
-	// HeldBack is called in the background, up to four times per second and server, with the number of calls that the
+	// HeldBack is called in the background, a few times per second, with the number of calls that the
 	// client has held back since the previous call. It holds new calls back while Redis is slower than they arrive; see
 	// [WithLoadSheddingAbove]. Calls that share a command count as one.
 	HeldBack func(calls int)

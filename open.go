@@ -6,6 +6,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/holdfast-go/holdfast/internal/checkup"
 	"github.com/holdfast-go/holdfast/internal/dial"
 	"github.com/holdfast-go/holdfast/internal/redisurl"
 )
@@ -39,7 +40,8 @@ import (
 //
 // For TLS, use the scheme rediss, rediss+sentinel or rediss+cluster. These parameters then apply:
 //
-//   - tls_ca_file is a PEM file of root certificates that replace the system's. Open reads the roots once.
+//   - tls_ca_file is a PEM file of root certificates that replace the system's. It is reloaded for each connection. If
+//     that fails, the last good roots stay in use.
 //   - tls_cert_file and tls_key_file are the client's certificate and key. They are reloaded for each connection.
 //   - tls_server_name is the name that server certificates must match. By default they must match the host being
 //     dialed or a host in the URL, so a cluster or a sentinel may announce IP addresses.
@@ -56,6 +58,10 @@ func Open(url string, opts ...Option) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
+	sentinels, err := dial.SentinelOptions(u)
+	if err != nil {
+		return nil, err
+	}
 	rdb, err := dial.NewClient(url, set.connDefaults())
 	if err != nil {
 		return nil, err
@@ -64,7 +70,7 @@ func Open(url string, opts ...Option) (*Client, error) {
 		return nil, errors.Join(err, rdb.Close())
 	}
 	c := newClient(rdb, rdb, set)
-	c.server = dial.DescribeURL(u)
+	c.server, c.sentinels = dial.DescribeURL(u), checkup.Sentinels{Master: u.Options.MasterName, Options: sentinels}
 	return c, nil
 }
 

@@ -44,7 +44,8 @@ func (c *Client) Ping(ctx context.Context) error {
 // Ping. The command holdfast doctor prints the same results.
 //
 // The checks are, in this order: connection, tls, version, topology, rights, eviction, persistence, replicas, pubsub
-// and round-trip. On a cluster each result is the worst of all primaries. Locks work unless a result is
+// and round-trip. On a cluster each result is the worst of all primaries. A client of [Open] also asks each sentinel in
+// its URL for the primary, and warns if they disagree. Locks work unless a result is
 // [CheckFailed].
 //
 // A failed check is not an error of Diagnose. Its errors are [ErrClosed], the context's error, and [ErrInvalid] if
@@ -53,7 +54,7 @@ func (c *Client) Diagnose(ctx context.Context) ([]Check, error) {
 	if err := checkContext(ctx, "Diagnose"); err != nil {
 		return nil, err
 	}
-	checks, err := checkup.Diagnose(ctx, c.services)
+	checks, err := checkup.Diagnose(ctx, c.services, c.sentinels)
 	if err != nil {
 		return nil, fmt.Errorf("holdfast: diagnose: %w", err)
 	}

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/url"
 	"os"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"sync"
@@ -222,6 +223,40 @@ func TestTLSClientCertificateIsRenewed(t *testing.T) {
 	require.NoError(t, s.Client(t).ConfigSet(t.Context(), "tls-ca-cert-file", successor.file).Err()) // rejects the first one
 	require.NoError(t, s.Client(t).ClientKillByFilter(t.Context(), "skipme", "yes").Err())
 	require.NoError(t, h.Unlock(bounded(t)))
+}
+
+func TestTLSRootsAreReloaded(t *testing.T) {
+	ca, successor := newAuthority(t, "authority"), newAuthority(t, "successor")
+	s := startTLS(t, ca, ca.issue(t, "server", true, tomorrow()), "--requirepass", password)
+	parameters := trusting(ca, ca.issue(t, "client", false, tomorrow()))
+	roots := filepath.Join(t.TempDir(), "roots.pem")
+	parameters["tls_ca_file"] = roots
+	trust := func(authorities ...*authority) {
+		var all []byte
+		for _, a := range authorities {
+			one, err := os.ReadFile(a.file)
+			require.NoError(t, err)
+			all = append(all, one...)
+		}
+		require.NoError(t, os.WriteFile(roots, all, 0o600))
+	}
+	trust(ca)
+	c := open(t, s.url("rediss", s.addr, parameters))
+	reconnect := func() error {
+		require.NoError(t, s.Client(t).ClientKillByFilter(t.Context(), "skipme", "yes").Err())
+		return c.Lock("n").Do(bounded(t), func(context.Context) error { return nil })
+	}
+	require.NoError(t, reconnect())
+
+	cert := successor.issue(t, "next", true, tomorrow())
+	require.NoError(t, s.Client(t).Do(t.Context(), "config", "set", "tls-cert-file", cert.cert, "tls-key-file", cert.key).Err())
+	require.ErrorIs(t, reconnect(), holdfast.ErrDenied)
+	trust(ca, successor)
+	require.NoError(t, reconnect())
+	trust()
+	require.NoError(t, reconnect(), "an empty file leaves the last good roots")
+	require.NoError(t, os.Remove(roots))
+	require.NoError(t, reconnect(), "and so does a missing file")
 }
 
 // Open rejects invalid TLS parameters.

@@ -2,6 +2,7 @@ package trials
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -60,6 +61,28 @@ func connect(top *topology.Topology) redis.UniversalClient {
 		return redis.NewClusterClient(&redis.ClusterOptions{Addrs: e.Addrs, ReadTimeout: timeout})
 	}
 	return e.Client(func(o *topology.ClientOptions) { o.ReadTimeout = timeout })
+}
+
+// listenTLS gives the servers behind sentinels a port with TLS, and returns a function that makes clients of those ports.
+func listenTLS(tb testing.TB, top *topology.Topology) (connect func() redis.UniversalClient) {
+	dialers := make(map[string]topology.Dialer)
+	for _, n := range top.Nodes() {
+		addr, cfg := n.Server().ListenTLS(tb)
+		dialers[n.Addr()] = func(ctx context.Context, network, _ string) (net.Conn, error) {
+			return (&tls.Dialer{Config: cfg}).DialContext(ctx, network, addr)
+		}
+	}
+	return func() redis.UniversalClient {
+		return redis.NewFailoverClient(&redis.FailoverOptions{
+			MasterName: top.Endpoint().MasterName, SentinelAddrs: top.Endpoint().Addrs, TLSConfig: &tls.Config{}, ContextTimeoutEnabled: true,
+			Dialer: func(ctx context.Context, network, addr string) (net.Conn, error) {
+				if dial := dialers[addr]; dial != nil {
+					return dial(ctx, network, addr)
+				}
+				return new(net.Dialer).DialContext(ctx, network, addr) // a sentinel
+			},
+		})
+	}
 }
 
 // connectMany returns n clients that are closed with the test.
@@ -291,11 +314,18 @@ func startFailovers(tb testing.TB, kind topology.Kind, opts ...holdfast.Option) 
 	return top, clients
 }
 
-// Work continues after a failover, and holds acquired long before it survive.
+// Work continues after a failover, and holds acquired long before it survive. With sentinels the clients use TLS.
 func TestWorkResumesAfterFailover(t *testing.T) {
 	for _, kind := range []topology.Kind{topology.Sentinel, topology.Cluster} {
 		t.Run(string(kind), func(t *testing.T) {
 			top, clients := startFailovers(t, kind, patient) // the default lease frees a name whose release is lost
+			if kind == topology.Sentinel {
+				connect := listenTLS(t, top)
+				for i := range clients {
+					clients[i].close()
+					clients[i] = newParty(t, connect(), patient)
+				}
+			}
 			r := failOverUnder(t, top, clients, 4, disasters[0])
 			closeAll(clients...)
 			t.Logf("work goes on after %v to %v; %d of %d holds lost; errors: %v", r.took.min(), r.took.max(), r.lost, r.held, r.errors)

@@ -37,7 +37,13 @@ func TestFailoverDuringMigrationLosesALockOnlyIfTheMigrationIsForgotten(t *testi
 	host, port, err := net.SplitHostPort(target.Addr())
 	require.NoError(t, err)
 	require.NoError(t, src.Migrate(ctx, host, port, name, 0, redistest.Hang).Err())
-	require.NoError(t, redistest.Retry(ctx, func() error { return promoted.ClusterFailover(ctx).Err() }))
+	redistest.Eventually(t, func() bool { return promoted.DBSize(ctx).Val() == src.DBSize(ctx).Val() }, "the replica has caught up")
+	redistest.Eventually(t, func() bool { // so that the new epoch is the highest, and every node accepts the takeover
+		nodes := promoted.ClusterNodes(ctx).Val()
+		return strings.Count(nodes, " connected") == 4 && strings.Count(nodes, "slave") == 2 &&
+			strings.Count(src.ClusterNodes(ctx).Val(), "slave") == 2 && strings.Count(dst.ClusterNodes(ctx).Val(), "slave") == 2
+	}, "the nodes know each other")
+	require.NoError(t, promoted.Do(ctx, "cluster", "failover", "takeover").Err()) // a plain failover has a time limit
 	redistest.Eventually(t, func() bool {
 		return strings.Contains(src.Info(ctx, "replication").Val(), "master_link_status:up") &&
 			strings.Contains(promoted.Info(ctx, "replication").Val(), "state=online")

@@ -131,7 +131,12 @@ func judge(tries []try, ticks int) (j jobs) {
 		if t.Failed == "" || t.Ran {
 			answers[t.Tick]++
 		}
-		if last == nil || t.Asked > max(last.Over, history.After(last.Answered, jobLeast+time.Millisecond)) {
+		// An attempt can hold the lock before its process has the reply, or although it never gets one.
+		mayHaveBlocked := func(other try) bool {
+			return other != t && (other.Ran || other.Failed != "") && other.Asked <= t.Answered &&
+				t.Asked <= max(other.Over, history.After(other.Answered, jobLeast+time.Millisecond))
+		}
+		if !slices.ContainsFunc(tries, mayHaveBlocked) {
 			free[t.Tick] = true
 		}
 		if !t.Ran {

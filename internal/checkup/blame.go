@@ -74,6 +74,22 @@ func blame(err error) Check {
 	return fail(Connection, "check the server's log, and any proxy in front of it")
 }
 
+// blame is the function blame, with the advice for a client that finds its server through sentinels.
+func (c checkup) blame(err error) Check {
+	check := blame(err)
+	if check.Advice == usePrimary {
+		return problem(Topology, Failed, err, c.replicaAdvice())
+	}
+	return check
+}
+
+func (c checkup) replicaAdvice() string {
+	if script.IsFailover(c.svc.Runner.Bare()) {
+		return repairSentinels
+	}
+	return usePrimary
+}
+
 func containsAny(s string, parts ...string) bool {
 	return slices.ContainsFunc(parts, func(part string) bool { return strings.Contains(s, part) })
 }

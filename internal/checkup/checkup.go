@@ -23,7 +23,8 @@ const concurrency = 32
 type checkup struct {
 	svc *core.Services
 	// thorough is false for Ping, which stops at a primary's first failure and omits the checks that only advise.
-	thorough bool
+	thorough  bool
+	sentinels Sentinels
 }
 
 // Ping returns the error of the first check that fails. If none fails, it joins the errors of the warnings, so an
@@ -44,8 +45,8 @@ func Ping(ctx context.Context, s *core.Services) error {
 }
 
 // Diagnose returns the results of all checks. It returns an error only if they couldn't be completed.
-func Diagnose(ctx context.Context, s *core.Services) ([]Check, error) {
-	return checkup{svc: s, thorough: true}.run(ctx)
+func Diagnose(ctx context.Context, s *core.Services, sentinels Sentinels) ([]Check, error) {
+	return checkup{svc: s, thorough: true, sentinels: sentinels}.run(ctx)
 }
 
 func (c checkup) run(ctx context.Context) ([]Check, error) {
@@ -64,6 +65,12 @@ func (c checkup) run(ctx context.Context) ([]Check, error) {
 		return nil
 	})
 	all := slices.Concat(found...)
+	for _, disagreement := range c.checkSentinels(ctx) {
+		if slices.ContainsFunc(all, func(check Check) bool { return check.Name == Topology && check.Status == Failed }) {
+			disagreement.Status = Failed // so that merge adds its detail to the failure that it explains
+		}
+		all = append(all, disagreement)
+	}
 	if ctx.Err() != nil || task.IsClosed(c.svc.Tasks.Done()) {
 		return nil, c.interrupted(ctx, all)
 	}
@@ -90,7 +97,7 @@ func (c checkup) interrupted(ctx context.Context, found []Check) error {
 func (c checkup) checkPrimary(ctx context.Context, key string) (found []Check) {
 	lockErr := c.tryLock(ctx, key)
 	if lockErr != nil {
-		failure := blame(lockErr)
+		failure := c.blame(lockErr)
 		found = append(found, failure)
 		if !c.thorough || failure.Name == Connection || failure.Name == TLS {
 			return found

@@ -160,7 +160,7 @@ func (c checkup) checkTopology(ctx context.Context, srv server) Check {
 		err := fmt.Errorf("%w: the server is a sentinel", errs.ErrDenied)
 		return problem(Topology, Failed, err, "use a redis+sentinel:// URL or a failover client")
 	case srv.isReplica(): // even if it accepts writes: the clients of its primary don't see its locks
-		return problem(Topology, Failed, fmt.Errorf("%w: the server is a replica", errs.ErrUnavailable), usePrimary)
+		return problem(Topology, Failed, fmt.Errorf("%w: the server is a replica", errs.ErrUnavailable), c.replicaAdvice())
 	case script.IsMultiDB(c.svc.Runner.Bare()): // its databases may be clusters, so it isn't checked as a lone node
 		return advised(Topology, script.MultiDBProblem, script.MultiDBAdvice)
 	case c.svc.Runner.Cluster():

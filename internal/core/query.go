@@ -21,7 +21,10 @@ func Query[T any](ctx context.Context, s *Services, run func(context.Context) (T
 	defer cancel()
 	var val T // must not be read after an early return: run may still write it
 	err, finished := task.RunDetachable(s.Tasks, bound.Done(), func() (err error) {
-		val, err = run(bound)
+		err = s.Runner.RetryOnBrokenConns(bound, func() (err error) {
+			val, err = run(bound)
+			return err
+		})
 		return s.Runner.Diagnose(bound, err)
 	}, nil)
 	switch {

@@ -84,3 +84,22 @@ func NewClient(url string, c Defaults) (redis.UniversalClient, error) {
 	}
 	return redis.NewClient(o.Simple()), nil // go-redis takes an address that starts with / for a socket
 }
+
+// SentinelOptions returns the options for asking each sentinel of a URL. It returns nil for other URLs.
+func SentinelOptions(u *redisurl.URL) (all []redis.Options, err error) {
+	if u.Topology != redisurl.Sentinel {
+		return nil, nil
+	}
+	d, err := newDialer(u)
+	if err != nil {
+		return nil, err
+	}
+	for _, addr := range u.Options.Addrs {
+		all = append(all, redis.Options{
+			Addr: addr, Username: u.Options.SentinelUsername, Password: u.Options.SentinelPassword, Protocol: u.Options.Protocol,
+			Dialer: d.dial, DialerRetries: 1, MaxRetries: -1, ContextTimeoutEnabled: true, DisableIdentity: true,
+			MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
+		})
+	}
+	return all, nil
+}

@@ -21,6 +21,7 @@ import (
 // and its connections keep sending after they are closed.
 type dialer struct {
 	tls    *tls.Config // nil without TLS
+	roots  *rootsFile  // nil with the system's roots
 	hosts  []string    // those in the URL
 	scheme schemeCheck
 }
@@ -37,7 +38,17 @@ func newDialer(u *redisurl.URL) (*dialer, error) {
 	if u.Topology == redisurl.Single {
 		d.tls.ServerName = cmp.Or(d.tls.ServerName, d.hosts[0])
 	}
-	return d, loadCertificates(d.tls, u.TLS)
+	if u.TLS.CAFile != "" {
+		d.roots = &rootsFile{path: u.TLS.CAFile}
+		if err := d.roots.load(); err != nil {
+			return nil, err
+		}
+		d.tls.RootCAs = d.roots.last.Load()
+	} else if !u.TLS.SkipVerify {
+		// Load the roots now. Otherwise the first handshake reads hundreds of files within a command's timeout.
+		_, _ = x509.SystemCertPool() // Go caches the result, and a handshake reports the error
+	}
+	return d, loadClientCertificate(d.tls, u.TLS)
 }
 
 // hostOf returns the host of an address that has already been validated or dialed.
@@ -72,11 +83,14 @@ func (d *dialer) dial(ctx context.Context, network, addr string) (net.Conn, erro
 // tlsConfig returns the configuration for a connection to host. Unless the name to verify is fixed, the certificate
 // must match host or a host in the URL: clusters and sentinels often announce IP addresses that no certificate lists.
 func (d *dialer) tlsConfig(host string) *tls.Config {
-	if d.tls.ServerName != "" {
-		return d.tls
+	cfg := d.tls.Clone()
+	if d.roots != nil {
+		cfg.RootCAs = d.roots.current()
+	}
+	if cfg.ServerName != "" {
+		return cfg
 	}
 	names := append([]string{host}, d.hosts...)
-	cfg := d.tls.Clone()
 	isName := func(name string) bool { return net.ParseIP(name) == nil }
 	cfg.ServerName = names[max(0, slices.IndexFunc(names, isName))] // SNI can't carry an IP address
 	if !cfg.InsecureSkipVerify {
@@ -121,21 +135,8 @@ func connectPlain(ctx context.Context, network, addr string) (net.Conn, error) {
 	return conn, nil
 }
 
-// loadCertificates reads the files that f names into cfg.
-func loadCertificates(cfg *tls.Config, f redisurl.TLS) error {
-	if f.CAFile != "" {
-		pem, err := os.ReadFile(f.CAFile)
-		if err != nil {
-			return errs.Invalid("tls_ca_file can't be read: %v", err)
-		}
-		cfg.RootCAs = x509.NewCertPool()
-		if !cfg.RootCAs.AppendCertsFromPEM(pem) {
-			return errs.Invalid("tls_ca_file %q has no certificate in PEM form", f.CAFile)
-		}
-	} else if !cfg.InsecureSkipVerify {
-		// Load the roots now. Otherwise the first handshake reads hundreds of files within a command's timeout.
-		_, _ = x509.SystemCertPool() // Go caches the result, and a handshake reports the error
-	}
+// loadClientCertificate makes cfg use the pair of files that f names, if any.
+func loadClientCertificate(cfg *tls.Config, f redisurl.TLS) error {
 	switch {
 	case f.CertFile == "" && f.KeyFile == "":
 		return nil

@@ -45,9 +45,12 @@ type batch struct {
 	// isUrgent means that it takes no further commands, and leaves as soon as there is a connection.
 	isUrgent bool
 	isInline bool // see Call.Inline
-	cmds     []redis.Cmder
-	wait     *redis.IntCmd // the WAIT of a replicated batch, once it is sent
-	role     role          // what the HELLO of a batch of queries has said
+	// mayOpen means that one connection may be opened for it whatever the limits say. timeout is that of Runner.Batch.
+	mayOpen bool
+	timeout time.Duration
+	cmds    []redis.Cmder
+	wait    *redis.IntCmd // the WAIT of a replicated batch, once it is sent
+	role    role          // what the HELLO of a batch of queries has said
 
 	route            route
 	queuedAt, sentAt time.Time
@@ -113,7 +116,7 @@ func (s *server) send(ctx context.Context, b *batch, exec func(context.Context, 
 			b.cmds = append(b.cmds, rider.cmds...)
 		}
 	}
-	s.conns.arrive(b.route)
+	s.conns.arrive(b)
 	exec(ctx, b)
 	return b
 }
@@ -246,8 +249,8 @@ func (s *server) startLocked(now time.Time, b *batch, r route) {
 	c := &s.batches.byClass[b.class]
 	c.inFlight++
 	c.callers += len(b.riders) + 1
-	s.conns.take(now, r)
-	if b.route, b.sentAt = r, now; !b.isUrgent {
+	b.route, b.sentAt = r, now
+	if s.conns.take(b); !b.isUrgent {
 		c.spaced++
 		c.sentAt = now
 	}
@@ -260,16 +263,18 @@ func (s *server) startLocked(now time.Time, b *batch, r route) {
 func (s *server) finish(b *batch) {
 	s.mu.Lock()
 	now, c := time.Now(), &s.batches.byClass[b.class]
-	s.conns.release(b.route)
 	c.callers -= len(b.riders) + 1
 	if c.inFlight--; !b.isUrgent {
 		c.spaced--
 		s.resizeLocked(now, b)
 	}
 	err := mapConnectTimeout(b.cmds[0].Err())
+	s.conns.release(now, b, err)
 	s.recordError(err)
+	s.checkSentinelLocked(now, err)
 	if err == nil {
 		c.roundTrip = nextRoundTrip(c.roundTrip, now.Sub(b.sentAt))
+		s.conns.handshakes.fastest = min(cmp.Or(s.conns.handshakes.fastest, c.roundTrip), c.roundTrip)
 		s.repliedLocked(now, b.sentAt)
 	}
 	if err == nil || IsReply(err) {

@@ -4,10 +4,12 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"regexp"
 	"slices"
 	"strings"
+	"syscall"
 
 	"github.com/redis/go-redis/v9"
 
@@ -84,6 +86,11 @@ func isNoScript(err error) bool { return err != nil && hasReplyPrefix(err, "NOSC
 func isDial(err error) bool {
 	op, ok := errors.AsType[*net.OpError](err)
 	return ok && op.Op == "dial"
+}
+
+// isBrokenConn reports whether the other side had closed the connection.
+func isBrokenConn(err error) bool {
+	return isAny(err, io.EOF, io.ErrUnexpectedEOF, syscall.ECONNRESET, syscall.EPIPE)
 }
 
 // ErrWrongScheme matches the error of a dialer that has found that only one side uses TLS. No command was sent.
@@ -178,7 +185,7 @@ func wrapError(err error) error {
 		return fmt.Errorf("%w: the underlying go-redis client was closed: %w", errs.ErrClosed, err)
 	case isMisconfigured(err):
 		return wrapMisconfigured(err)
-	case hasReplyPrefix(err, "READONLY"):
+	case hasReplyPrefix(err, "READONLY") && !isBlamedOnSentinel(err):
 		return fmt.Errorf("%w: %w (unless a failover is in progress, use the address of the primary)", errs.ErrUnavailable, err)
 	case replyText(err) == "" && !isTLSFailure(err), hasReplyPrefix(err, temporaryPrefixes...):
 		return fmt.Errorf("%w: %w", errs.ErrUnavailable, err)

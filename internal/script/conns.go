@@ -11,17 +11,16 @@ import (
 // A new connection takes several round trips, so a batch that opens one is slow, and fails if the server refuses
 // connections. So a batch opens a connection only if none of the client's will come free for it. Otherwise the connection
 // is opened in the background, and the batch takes whichever is free first.
+// handshakes.go has further limits for TLS.
 
 const (
-	// maxOpening is how many connections to a server are opened at a time.
+	// maxOpening is how many connections to a server are opened at a time, unless they need a TLS handshake.
 	maxOpening = 4
 	// maxConns is how many batches in flight stop further connections from being opened, unless the server is silent.
 	maxConns = 2 * maxBatches
 	// silentTime is how long a server must have left commands without a reply to count as silent. Its connections may then
 	// be dead, or it may hang, so one new connection at a time finds out.
 	silentTime = 500 * time.Millisecond
-	// staleOpening is how long an attempt to connect keeps others from starting.
-	staleOpening = 2 * connectTimeout
 )
 
 // route is how a batch gets its connection.
@@ -39,9 +38,16 @@ type conns struct {
 	using [poolCount]int // by the batches in flight that didn't have to open theirs
 	// arriving is how many of those have yet to reach go-redis, which still counts their connections as idle.
 	arriving [poolCount]atomic.Int32
-	opening  int
-	openedAt time.Time // when the latest of those began
-	retryAt  time.Time // none is opened in the background before then
+
+	opening    [classCount]int // by the class of the batch for which each is opened
+	openedAt   time.Time       // when the latest of those began
+	growAt     time.Time       // none is opened in the background before then
+	handshakes handshakes
+	// spillsUntil is how long the pipeline pool is assumed to get no new connection. go-redis then uses the main pool.
+	spillsUntil time.Time
+	// sentinelCheckAt is the earliest time of the next checkSentinelLocked.
+	sentinelCheckAt time.Time
+
 	// silentSince is when the server last replied or, if that is later, got its first unanswered batch. It is zero while
 	// every batch has had its reply.
 	silentSince time.Time
@@ -55,12 +61,14 @@ func (c *conns) silence(now time.Time) time.Duration {
 	return now.Sub(c.silentSince)
 }
 
+func (c *conns) allOpening() int { return c.opening[plain] + c.opening[replicated] + c.opening[query] }
+
 // lookUnreserved is look, without the idle connections that batches are about to take.
 func (c *conns) lookUnreserved(node redis.UniversalClient) (poolStates, bool) {
 	arriving := [poolCount]int{int(c.arriving[mainPool].Load()), int(c.arriving[pipelinePool].Load())}
 	free, ok := c.look(node)
 	for id := range free {
-		free[id].idle = min(free[id].idle-arriving[id], free[id].open-c.using[id])
+		free[id].idle -= arriving[id]
 	}
 	return free, ok
 }
@@ -79,21 +87,20 @@ func (s *server) routeLocked(now time.Time, b *batch, hasRiders bool) (_ route, 
 	}
 	isMainBusy := c.size[pipelinePool] > 0 && free[mainPool].isExhausted()
 	s.isMainPoolBusy.Store(isMainBusy)
-	piped := route{pool: free.forPipeline()}
+	piped, hasSingle := route{pool: free.forPipeline()}, maySingle && free[mainPool].idle > 0
 	switch {
 	case !s.isClosed() && !s.maySpareConnLocked(b, isMainBusy):
 		return route{}, false
-	case maySingle && !hasRiders && free[mainPool].idle > 0:
+	case hasSingle && !hasRiders:
 		return single, true
 	case free[piped.pool].idle > 0, free[piped.pool].isFull, s.isClosed():
 		return piped, true
-	}
-	hasSingle := maySingle && free[mainPool].idle > 0
-	if hasSingle || c.using[pipelinePool] > 0 || c.using[piped.pool] > 0 || maySingle && c.using[mainPool] > 0 {
+	case free[mainPool].idle > 0 && now.Before(c.spillsUntil):
+		return route{pool: mainPool}, true
+	case hasSingle, c.using[pipelinePool] > 0, c.using[mainPool] > 0 && (maySingle || piped.pool == mainPool):
 		s.openInBackgroundLocked(now, b)
 		return single, hasSingle && c.using[pipelinePool] == 0 // otherwise it would leave its riders behind, and use up a connection
-	}
-	if maySingle && !hasRiders && s.batches.inFlight() == 0 && !free[mainPool].isFull {
+	case maySingle && !hasRiders && s.batches.inFlight() == 0 && !free[mainPool].isFull && !c.hasTLS:
 		single.opens = true // an inline command needs a connection in the main pool
 		return single, s.mayOpenLocked(now, b)
 	}
@@ -117,78 +124,110 @@ func (s *server) maySpareConnLocked(b *batch, isMainBusy bool) bool {
 	return b.isUrgent || inFlight < c.size[pipelinePool]-1 || !isMainBusy
 }
 
-// mayOpenLocked reports whether a connection may be opened for b now. If not, it sets the timer.
+// mayOpenLocked reports whether a connection may be opened for b now. If not, it sets the timer. Each class may open one
+// connection whatever the others do, because a replicated batch that opens its own also waits for the replicas.
 func (s *server) mayOpenLocked(now time.Time, b *batch) bool {
-	c, most := &s.conns, maxOpening
-	if c.silence(now) >= silentTime {
+	c, most, patience := &s.conns, maxOpening, connectTimeout
+	if c.hasTLS {
+		most, patience = 1, connectTimeout+maxRest
+	} else if c.silence(now) >= silentTime {
 		most = 1
 	}
-	if b.isUrgent {
-		most++
-	}
-	return c.opening < most || s.isDueLocked(now, c.openedAt.Add(staleOpening))
+	return s.isExemptLocked(now, b) || s.isDueLocked(now, c.handshakes.restUntil) &&
+		(c.opening[b.class] == 0 || c.allOpening() < most || s.isDueLocked(now, c.openedAt.Add(patience)))
+}
+
+// isExemptLocked reports whether b is a renewal that gets a new connection whatever the limits say. With TLS it first waits
+// for a part of its time.
+func (s *server) isExemptLocked(now time.Time, b *batch) bool {
+	return b.mayOpen && (!s.conns.hasTLS || s.isDueLocked(now, b.queuedAt.Add(b.timeout/2)))
 }
 
 // openInBackgroundLocked opens a connection for which b waits, if that is allowed.
 func (s *server) openInBackgroundLocked(now time.Time, b *batch) {
-	c := &s.conns
-	isFirstOfItsKind := b.isUrgent || s.batches.byClass[b.class].inFlight == 0
-	if !isFirstOfItsKind && s.batches.inFlight()+c.opening >= maxConns && !s.isDueLocked(now, c.silentSince.Add(silentTime)) {
+	c, ofClass := &s.conns, &s.batches.byClass[b.class]
+	hasEnough := !b.isUrgent && ofClass.inFlight > 0 && s.batches.inFlight()+c.allOpening() >= maxConns
+	switch {
+	case s.isExemptLocked(now, b):
+	case c.opening[b.class] >= len(ofClass.waiting)+len(s.batches.urgent) && !s.isDueLocked(now, c.openedAt.Add(connectTimeout)),
+		hasEnough && !s.isDueLocked(now, c.silentSince.Add(silentTime)),
+		!s.isDueLocked(now, c.growAt),
+		!s.mayOpenLocked(now, b),
+		c.hasTLS && !s.mayAddHandshakeLocked(now, b):
 		return
 	}
-	if c.opening < s.batches.waiting() && s.isDueLocked(now, c.retryAt) && s.mayOpenLocked(now, b) && s.cfg.Tasks.Go(s.open) {
-		c.opening++
+	if s.cfg.Tasks.Go(func() { s.open(b.class, b.timeout) }) {
+		b.mayOpen = false
+		c.opening[b.class]++
 		c.openedAt = now
 	}
 }
 
-// open makes go-redis open a connection, by sending a command that every user may send.
-func (s *server) open() {
-	began, pause := time.Now(), time.Duration(0)
-	if free, _ := s.conns.look(s.node); free[free.forPipeline()].idle > 0 {
-		pause = time.Millisecond // the command would take that connection from a batch that has just left
-	} else {
-		ctx, cancel := s.cfg.attemptContext(context.Background(), 0)
+// open makes go-redis open a connection for a class, by sending a command that every user may send.
+func (s *server) open(forClass class, timeout time.Duration) {
+	began, c := time.Now(), &s.conns
+	before, _ := c.look(s.node)
+	pool := before.forPipeline()
+	var err error
+	if before[pool].idle == 0 { // otherwise the command would take that connection from a batch that has just left
+		ctx, cancel := s.cfg.attemptContext(context.Background(), timeout)
 		defer cancel()
 		hello := newCommand(ctx, "hello")
-		exec(ctx, s.node.Pipeline(), []redis.Cmder{hello})
-		if err := hello.Err(); err != nil && !mayConcernCommand(err) {
-			pause = silentTime
+		if exec(ctx, s.client.Pipeline(), []redis.Cmder{hello}); !mayConcernCommand(hello.Err()) {
+			err = hello.Err()
 		}
 	}
+	after, _ := c.look(s.node)
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.conns.opening--
-	s.conns.retryAt = later(s.conns.retryAt, began.Add(pause))
-	s.dispatchLocked(time.Now())
+	now := time.Now()
+	c.opened(forClass, began, now, err)
+	switch {
+	case before[pool].idle > 0, after[pool].idle > 0 && err == nil:
+		c.growAt = later(c.growAt, began.Add(time.Millisecond))
+	case err != nil && isTimeout(mapConnectTimeout(err)):
+		c.growAt = later(c.growAt, began.Add(silentTime))
+		s.checkSentinelLocked(now, mapConnectTimeout(err))
+	case err != nil, after[pool].open <= before[pool].open: // the server refuses connections, so go-redis has tried the main pool
+		c.growAt, c.spillsUntil = now.Add(silentTime), now.Add(silentTime)
+	}
+	s.dispatchLocked(now)
 }
 
-// take records that a batch leaves on a route.
-func (c *conns) take(now time.Time, r route) {
-	if r.opens {
-		c.opening++
-		c.openedAt = now
+// opened records the end of an attempt to connect.
+func (c *conns) opened(forClass class, began, now time.Time, err error) {
+	if c.opening[forClass]--; c.hasTLS {
+		c.handshakes.ended(now, now.Sub(began), err)
+	}
+}
+
+// take records that a batch leaves.
+func (c *conns) take(b *batch) {
+	if b.route.opens {
+		c.opening[b.class]++
+		c.openedAt = b.sentAt
 	} else {
-		c.using[r.pool]++
-		c.arriving[r.pool].Add(1)
+		c.using[b.route.pool]++
+		c.arriving[b.route.pool].Add(1)
 	}
 	if c.silentSince.IsZero() {
-		c.silentSince = now
+		c.silentSince = b.sentAt
 	}
 }
 
 // arrive records that a batch is about to take its connection. It needs no mutex.
-func (c *conns) arrive(r route) {
-	if !r.opens {
-		c.arriving[r.pool].Add(-1)
+func (c *conns) arrive(b *batch) {
+	if !b.route.opens {
+		c.arriving[b.route.pool].Add(-1)
 	}
 }
 
-// release undoes take.
-func (c *conns) release(r route) {
-	if r.opens {
-		c.opening--
+// release undoes take, after the batch has ended with err.
+func (c *conns) release(now time.Time, b *batch, err error) {
+	if b.route.opens {
+		c.opened(b.class, b.sentAt, now, err)
 	} else {
-		c.using[r.pool]--
+		c.using[b.route.pool]--
 	}
 }

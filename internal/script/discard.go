@@ -22,7 +22,8 @@ import (
 const discardTimeout = 50 * time.Millisecond
 
 // quietPeriod is how long a client must have been without replies for a short timeout to close idle connections.
-// In a busy client such a timeout more likely means a slow server, which new connections would slow down further.
+// In a busy client such a timeout more likely means a slow server, which new connections would slow down further. A client whose
+// connections are costly never closes them for a short timeout.
 const quietPeriod = time.Second
 
 // errDiscard is the error that go-redis hooks see for each connection that is closed.
@@ -47,7 +48,7 @@ func (r *Runner) suggestsDeadConns(c *Call, sentAt time.Time, err error) bool {
 	if _, established := errors.AsType[*net.OpError](err); !established || failureOf(err) != failTimeout {
 		return false
 	}
-	return !c.hasOwnTimeout() || sentAt.Sub(r.createdAt)-time.Duration(r.lastAnswered.Load()) > quietPeriod
+	return !c.hasOwnTimeout() || r.inline.isAllowed && sentAt.Sub(r.createdAt)-time.Duration(r.lastAnswered.Load()) > quietPeriod
 }
 
 // AvoidDeadConns calls read, which sends read-only commands to the server of key. If that takes the read timeout, it
@@ -78,6 +79,26 @@ func (r *Runner) AvoidDeadConns(ctx context.Context, key string, read func(conte
 		_, err = attempt()
 	}
 	return err
+}
+
+// RetryOnBrokenConns calls read again for as long as it fails on idle connections that the other side has closed. With
+// TLS go-redis doesn't notice that before it uses a connection, and it tries only four.
+func (r *Runner) RetryOnBrokenConns(ctx context.Context, read func() error) error {
+	for {
+		before := idleConns(r.bare)
+		if err := read(); !isBrokenConn(err) || ctx.Err() != nil || idleConns(r.bare) >= before {
+			return err
+		}
+	}
+}
+
+func idleConns(rdb redis.UniversalClient) (n uint32) {
+	if stats := rdb.PoolStats(); stats != nil {
+		if n = stats.IdleConns; stats.PipelineStats != nil {
+			n += stats.PipelineStats.IdleConns
+		}
+	}
+	return n
 }
 
 // discardIdleConns closes the idle connections to the server of key, because of a command that was sent at sentAt.

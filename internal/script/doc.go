@@ -26,7 +26,7 @@
 // The oldest caller of a batch sends it.
 //
 // A batch leaves only when go-redis has a connection for it (conns.go, pool.go), because its pools know nothing of
-// priorities, and open any number of connections at once.
+// priorities, and open any number of connections at once. With TLS, connections are opened more slowly (handshakes.go).
 //
 // # Failures
 //

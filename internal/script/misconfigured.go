@@ -77,8 +77,10 @@ func (r *Runner) Diagnose(ctx context.Context, err error) error {
 		if r.needsClusterClient(ctx) {
 			return &misconfiguredError{useCluster, err}
 		}
+	case IsFailover(r.bare):
+		return blameSentinel(err)
 	case hasReplyPrefix(err, "READONLY"):
-		if !r.hasWorked() && !IsFailover(r.bare) && r.hasLongBeenReadOnly() {
+		if !r.hasWorked() && r.hasLongBeenReadOnly() {
 			return &misconfiguredError{usePrimary, err}
 		}
 	}

@@ -22,9 +22,10 @@ const (
 
 // pools is how many connections go-redis opens to a server.
 type pools struct {
-	addr  string // as go-redis names it
-	size  [poolCount]int
-	total int
+	addr   string // as go-redis names it
+	size   [poolCount]int
+	total  int
+	hasTLS bool
 }
 
 func poolsOf(rdb redis.UniversalClient) pools {
@@ -34,7 +35,7 @@ func poolsOf(rdb redis.UniversalClient) pools {
 	}
 	o := node.Options()
 	main, pipelines := mainPoolSize(o), max(cmp.Or(o.PipelinePoolSize, redis.DefaultPipelinePoolSize), 0)
-	return pools{addr: o.Addr, size: [poolCount]int{mainPool: main, pipelinePool: pipelines}, total: max(main+pipelines, 1)}
+	return pools{addr: o.Addr, size: [poolCount]int{mainPool: main, pipelinePool: pipelines}, total: max(main+pipelines, 1), hasTLS: o.TLSConfig != nil}
 }
 
 func mainPoolSize(o *redis.Options) int { return min(o.PoolSize, cmp.Or(o.MaxActiveConns, o.PoolSize)) }

@@ -5,9 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
-	"syscall"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
@@ -105,7 +103,7 @@ type Backoff time.Duration
 func (b *Backoff) Next(sentAt time.Time, err error) time.Duration {
 	d := time.Duration(*b)
 	*b = Backoff(task.Backoff{First: firstBackoff, Max: MaxBackoff}.After(d))
-	if d > 0 && (errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)) {
+	if d > 0 && isBrokenConn(err) {
 		// The pool may hold a hundred more broken connections, and each retry discards only one.
 		*b = Backoff(min(d+time.Millisecond, MaxBackoff))
 	}

@@ -27,9 +27,9 @@ type Config struct {
 	// ReplicaTimeout is how long READONLY is retried if no script has succeeded yet. After that the address counts
 	// as a replica's. 0 means no limit.
 	ReplicaTimeout time.Duration
-	// ShedAbove and OnHeldBack are Rate and OnHeldBack of throttle.Config.
-	ShedAbove  int
-	OnHeldBack func(calls int)
+	// ShedAbove and OnQueued are Rate and OnQueued of throttle.Config.
+	ShedAbove int
+	OnQueued  func(calls int)
 	// CheckRole makes the runner ask whether the server is a replica. See role.go.
 	CheckRole bool
 	// Recovered is called at the first reply after a failure. disconnected reports that the failure may mean
@@ -47,7 +47,6 @@ type Runner struct {
 	rdb     redis.UniversalClient
 	bare    redis.UniversalClient // rdb without its wrappers
 	cluster *redis.ClusterClient  // bare, or nil on a single server
-	bounded bool                  // go-redis applies context deadlines to commands
 	cfg     Config
 
 	fallback *server // the only server; on a cluster, it stands for the nodes until the topology is known
@@ -65,15 +64,12 @@ func NewRunner(rdb redis.UniversalClient, cfg Config) *Runner {
 	cfg.Tasks, cfg.Log = cmp.Or(cfg.Tasks, task.NewGroup()), cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	r := &Runner{rdb: rdb, bare: Unwrap(rdb), cfg: cfg, nodes: make(map[string]*server)}
 	r.createdAt, r.inline.ctx = time.Now(), task.CanceledContext
-	if c, ok := r.bare.(*redis.Client); ok {
-		o := c.Options()
-		r.bounded = o.ContextTimeoutEnabled && o.ReadTimeout >= 0 && o.WriteTimeout >= 0 // else it sets no deadlines
-	}
+	r.inline.isAllowed = allowsInline(r.bare) && cfg.Replicas.N == 0
 	r.cluster, _ = r.bare.(*redis.ClusterClient)
 	if r.Cluster() {
-		r.fallback = newServer(&r.cfg, nil)
+		r.fallback = newServer(&r.cfg, nil, nil)
 	} else {
-		r.fallback = newServer(&r.cfg, r.bare)
+		r.fallback = newServer(&r.cfg, r.bare, rdb)
 	}
 	if r.Cluster() || !cfg.CheckRole {
 		r.recordRole(roleHidden)
@@ -110,6 +106,13 @@ func (r *Runner) CheckClosed(key string) error {
 // Once makes one attempt, and leaves retries to the caller. It blocks until the reply or the read timeout, even if
 // ctx is canceled meanwhile. After an error, Reply.MaybeRan reports whether the script may have run or may still run.
 func (r *Runner) Once(ctx context.Context, c Call) Reply {
+	if c.timeout > 0 {
+		return r.onceWithShortTimeout(ctx, c)
+	}
+	return r.once(ctx, c)
+}
+
+func (r *Runner) once(ctx context.Context, c Call) Reply {
 	sentAt := time.Now()
 	text, err := r.textOf(ctx, &c)
 	if err != nil {

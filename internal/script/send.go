@@ -40,10 +40,6 @@ func (r *Runner) send(ctx context.Context, c *Call, t text, load bool) (got outc
 				got.err = fmt.Errorf("a hook of the go-redis client panicked: %v", p)
 			}
 		}()
-	case c.timeout > 0:
-		bound, cancel := context.WithTimeout(ctx, c.timeout)
-		defer cancel()
-		ctx = bound
 	}
 	got = r.sendTo(ctx, s, c, c.command(ctx, t, load))
 	if r.classOf(c) == replicated { // go-redis follows the redirections of the other class
@@ -71,7 +67,7 @@ func (r *Runner) sendTo(ctx context.Context, s *server, c *Call, cmds ...redis.C
 	// A batch for unknown nodes would wait for the slowest of them.
 	b := &batch{class: r.classOf(c), isUrgent: c.hasOwnTimeout() || s.node == nil, isInline: c.Inline, cmds: cmds}
 	return s.send(ctx, b, func(ctx context.Context, b *batch) {
-		if !c.hasOwnTimeout() {
+		if !c.Inline {
 			bound, cancel := r.sendContext(ctx)
 			defer cancel()
 			ctx = bound

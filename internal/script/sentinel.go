@@ -42,6 +42,30 @@ func SentinelRemedy(err error) string {
 	return ""
 }
 
+// namedBySentinelError is the failure of a server that a sentinel has named as the primary. The client stays with that
+// sentinel, because another may name an old primary that still accepts writes.
+type namedBySentinelError struct{ error }
+
+func (e namedBySentinelError) Error() string {
+	return e.error.Error() + " (a sentinel names this server as the primary; unless a failover is in progress, check that all sentinels agree: holdfast doctor)"
+}
+
+func (e namedBySentinelError) Unwrap() error { return e.error }
+
+// blameSentinel adds that hint to the error of a failover client, if its server is a replica or can't be reached.
+func blameSentinel(err error) error {
+	isUnreachable := isDial(err) && !strings.Contains(err.Error(), allSentinelsFailed)
+	if (isUnreachable || hasReplyPrefix(err, "READONLY", "MASTERDOWN")) && asUnknownMaster(err) == nil && !isBlamedOnSentinel(err) {
+		return namedBySentinelError{err}
+	}
+	return err
+}
+
+func isBlamedOnSentinel(err error) bool {
+	_, ok := errors.AsType[namedBySentinelError](err)
+	return ok
+}
+
 // unknownMasterError replaces the connection error of go-redis that wraps redis.Nil. Nothing was sent.
 type unknownMasterError struct {
 	master string // empty if the go-redis client is the user's, which doesn't reveal it

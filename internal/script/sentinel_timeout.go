@@ -5,6 +5,8 @@ import (
 	"errors"
 	"net"
 	"os"
+	"strings"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 )
@@ -40,4 +42,32 @@ func (c ioDeadlineContext) Err() error {
 		return os.ErrDeadlineExceeded
 	}
 	return err
+}
+
+// sentinelCheckInterval limits checkSentinelLocked, which costs the primary a connection.
+const sentinelCheckInterval = 10 * time.Second
+
+// checkSentinelLocked does the work of SentinelTimeoutHook for a failover client that may lack the hook, if err is a
+// timeout while connecting. It calls the client's dialer, which drops a sentinel that doesn't reply, and only then
+// chooses another. So that takes two calls.
+func (s *server) checkSentinelLocked(now time.Time, err error) {
+	if !errors.Is(err, errNoConnection) || now.Before(s.conns.sentinelCheckAt) || !IsFailover(s.node) {
+		return
+	}
+	s.conns.sentinelCheckAt = now.Add(sentinelCheckInterval)
+	o := s.node.(*redis.Client).Options()
+	dial := func() (hasSentinel bool) {
+		ctx, cancel := context.WithTimeout(context.Background(), connectTimeout)
+		defer cancel()
+		conn, err := o.Dialer(ioDeadlineContext{ctx}, o.Network, o.Addr)
+		if err == nil {
+			_ = conn.Close() // nothing was sent
+		}
+		return err == nil || !strings.Contains(err.Error(), allSentinelsFailed)
+	}
+	s.cfg.Tasks.Go(func() {
+		if !dial() && !s.isClosed() {
+			dial()
+		}
+	})
 }

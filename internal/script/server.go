@@ -13,8 +13,9 @@ import (
 
 // server decides what is sent to one Redis server or cluster node, and when.
 type server struct {
-	cfg  *Config
-	node redis.UniversalClient // without wrappers; nil while a cluster's topology is unknown
+	cfg    *Config
+	node   redis.UniversalClient // without wrappers; nil while a cluster's topology is unknown
+	client redis.UniversalClient // node, or on a single server the wrapper around it
 	// gates has the gate for new work that needs no replica. If the client requires replicas, a second gate follows, so
 	// that a slow replica doesn't hold back that work.
 	gates []*throttle.Gate
@@ -32,10 +33,10 @@ type server struct {
 	timerAt time.Time // zero unless the timer is set
 }
 
-func newServer(cfg *Config, node redis.UniversalClient) *server {
-	s := &server{cfg: cfg, node: node, conns: conns{pools: poolsOf(node)}}
+func newServer(cfg *Config, node, client redis.UniversalClient) *server {
+	s := &server{cfg: cfg, node: node, client: client, conns: conns{pools: poolsOf(node)}}
 	s.batches.size = s.maxBatchSize()
-	gate := throttle.Config{Rate: cfg.ShedAbove, Closed: cfg.Tasks.Done(), Log: cfg.Log.With("server", s.conns.addr), OnHeldBack: cfg.OnHeldBack}
+	gate := throttle.Config{Rate: cfg.ShedAbove, Closed: cfg.Tasks.Done(), Log: cfg.Log.With("server", s.conns.addr), OnQueued: cfg.OnQueued}
 	if s.gates = append(s.gates, throttle.New(gate)); cfg.Replicas.N > 0 {
 		s.gates = append(s.gates, throttle.New(gate))
 	}
@@ -68,7 +69,7 @@ func (r *Runner) serverAt(node *redis.Client) *server {
 	r.nodesMu.Lock()
 	defer r.nodesMu.Unlock()
 	if s := r.nodes[addr]; s == nil || s.node != node {
-		r.nodes[addr] = newServer(&r.cfg, node)
+		r.nodes[addr] = newServer(&r.cfg, node, node)
 	}
 	return r.nodes[addr]
 }

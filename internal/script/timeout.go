@@ -3,10 +3,15 @@ package script
 import (
 	"context"
 	"fmt"
+	"net"
 	"os"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 const (
@@ -16,18 +21,28 @@ const (
 	inlineTimeout = 50 * time.Millisecond
 )
 
-// canBound reports whether a deadline limits the duration of a command. It doesn't on a cluster, where go-redis
-// may query the nodes first, or when the command waits for replicas.
-func (r *Runner) canBound() bool { return r.bounded && r.cfg.Replicas.N == 0 }
+// allowsInline reports whether a client may send commands inline, and so close their connections after inlineTimeout. That
+// needs deadlines that limit a command, which they don't on a cluster, where go-redis may query the nodes first. It also
+// needs a new connection to be cheap. A TLS handshake costs Redis milliseconds, and a failover client needs a sentinel.
+func allowsInline(rdb redis.UniversalClient) bool {
+	c, ok := rdb.(*redis.Client)
+	if !ok {
+		return false
+	}
+	o := c.Options()
+	setsDeadlines := o.ContextTimeoutEnabled && o.ReadTimeout >= 0 && o.WriteTimeout >= 0
+	return setsDeadlines && o.TLSConfig == nil && !IsFailover(c)
+}
 
 // CanSendInline reports whether the next command is likely to get a prompt reply: the last one did, and none is
 // in flight. The caller may then set Call.Inline and send on its own goroutine.
 func (r *Runner) CanSendInline() bool {
-	return r.inline.lastWasFast.Load() && !r.fallback.isMainPoolBusy.Load() && r.canBound() && r.fallback.isIdle()
+	return r.inline.isAllowed && r.inline.lastWasFast.Load() && !r.fallback.isMainPoolBusy.Load() && r.fallback.isIdle()
 }
 
 // inlineState is what inline commands share.
 type inlineState struct {
+	isAllowed   bool
 	lastWasFast atomic.Bool // the last command got its reply within fastReply
 
 	mu     sync.Mutex
@@ -51,12 +66,24 @@ func (s *inlineState) context() context.Context {
 
 // WithShortTimeout returns c with a short timeout, for a caller that prefers a retry to a long wait. The timeout is
 // the longest of waited, 50 ms and twice the last round trip. It returns c unchanged once the caller has waited
-// 250 ms, or if deadlines don't limit commands.
+// 250 ms, or if commands wait for replicas.
 func (r *Runner) WithShortTimeout(c Call, waited time.Duration) Call {
-	if r.canBound() && waited < 5*inlineTimeout {
+	if !r.WaitsForReplicas() && waited < 5*inlineTimeout {
 		c.timeout = max(inlineTimeout, waited, 2*time.Duration(r.lastRoundTrip.Load()))
 	}
 	return c
+}
+
+// onceWithShortTimeout is Once for a call of WithShortTimeout. A late attempt goes on in the background, so that it keeps
+// its connection.
+func (r *Runner) onceWithShortTimeout(ctx context.Context, c Call) Reply {
+	sentAt := time.Now()
+	bound, cancel := context.WithTimeout(ctx, c.timeout) // it interrupts dialing, but not reading
+	defer cancel()
+	if reply, finished := task.RunDetachable(r.cfg.Tasks, bound.Done(), func() Reply { return r.once(bound, c) }, nil); finished {
+		return reply
+	}
+	return r.reply(ctx, &c, sentAt, outcome{err: &net.OpError{Op: "read", Err: os.ErrDeadlineExceeded}})
 }
 
 // connectTimeout is how long one attempt waits for a connection. On its own go-redis dials five times for 5 s

@@ -46,7 +46,7 @@ type batched struct {
 // sendUrgently sends calls as one batch, and sets their replies. It returns those whose script the server lacks.
 // With load it sends the scripts' source.
 func (r *Runner) sendUrgently(ctx context.Context, s *server, calls []batched, timeout time.Duration, load bool) (unloaded []batched) {
-	sentAt, b := time.Now(), &batch{class: r.classOf(calls[0].call), isUrgent: true}
+	sentAt, b := time.Now(), &batch{class: r.classOf(calls[0].call), isUrgent: true, mayOpen: true, timeout: timeout}
 	for _, c := range calls {
 		b.cmds = append(b.cmds, c.call.command(ctx, c.text, load))
 	}

@@ -41,6 +41,6 @@
 //	queue.go     which turn is next
 //	window.go    the limit under overload
 //	bucket.go    rates
-//	episode.go   the log and the count of calls that are held back
+//	episode.go   the log and the count of queued turns
 //	progress.go  what keeps a queued call from timing out
 package throttle

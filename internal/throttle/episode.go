@@ -11,7 +11,7 @@ const (
 	tickInterval = 250 * time.Millisecond
 	// hungTime is how long a server must have been without replies to count as hung instead of slow.
 	hungTime = time.Second
-	// episodeGap is how long nothing must have been queued for an episode to end. It limits the lines in the log.
+	// episodeGap is how long nothing must have been queued for an episode to end. It limits the messages in the log.
 	episodeGap = 10 * time.Second
 )
 
@@ -28,15 +28,15 @@ type episode struct {
 	began    time.Time // zero between episodes
 	queuedAt time.Time // when the queue was last seen with a turn
 	calls    int       // that were queued
-	reported int       // how many of those Config.OnHeldBack has got
+	reported int       // how many of those Config.OnQueued has got
 	logged   cause
 
 	growth       int  // turns that have arrived since the last tick, less those that have started
 	isOverloaded bool // growth was positive at the last tick
 }
 
-// recordHeldBackLocked counts a turn that has to wait, and begins an episode if there is none.
-func (g *Gate) recordHeldBackLocked(now time.Time) {
+// recordQueuedLocked counts a turn that has to wait, and begins an episode if there is none.
+func (g *Gate) recordQueuedLocked(now time.Time) {
 	if g.episode.began.IsZero() {
 		g.episode = episode{began: now}
 		time.AfterFunc(tickInterval, g.tick)
@@ -53,8 +53,8 @@ func (g *Gate) tick() {
 	}
 	now, e := time.Now(), &g.episode
 	e.isOverloaded, e.growth = e.growth > 0, 0
-	if e.calls > e.reported && g.cfg.OnHeldBack != nil {
-		g.cfg.OnHeldBack(e.calls - e.reported)
+	if e.calls > e.reported && g.cfg.OnQueued != nil {
+		g.cfg.OnQueued(e.calls - e.reported)
 	}
 	if e.reported = e.calls; g.queue.len() > 0 {
 		e.queuedAt = now
@@ -71,14 +71,14 @@ func (g *Gate) tick() {
 // logCauseLocked logs each cause once per episode.
 func (g *Gate) logCauseLocked(now time.Time) {
 	e, repliedAt := &g.episode, g.progress.repliedAt
-	switch isQueued := g.queue.len() > 0; {
+	switch {
 	case now.Sub(e.began) < hungTime: // replies may have been on their way when the server hung
-	case isQueued && now.Sub(later(repliedAt, e.began)) >= hungTime:
+	case g.inFlight > 0 && now.Sub(later(repliedAt, e.began)) >= hungTime && now.Sub(e.queuedAt) < hungTime:
 		if e.logged&causeHung == 0 {
 			g.cfg.Log.Warn("holdfast: Redis doesn't reply, so new calls are held back", "in_flight", g.inFlight, "queued", g.queue.len())
 		}
 		e.logged |= causeHung
-	case e.logged == 0, e.logged&causeSlow == 0 && e.isOverloaded && now.Sub(repliedAt) < tickInterval:
+	case e.logged == 0 && repliedAt.After(e.began), e.logged&causeSlow == 0 && e.isOverloaded && now.Sub(repliedAt) < tickInterval:
 		g.cfg.Log.Warn("holdfast: Redis is slower than the calls arrive, so new calls are held back; renewals and releases are not",
 			"in_flight", g.inFlight, "queued", g.queue.len())
 		e.logged |= causeSlow

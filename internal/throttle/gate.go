@@ -23,8 +23,8 @@ type Config struct {
 	// Closed is closed with the client. From then on every turn starts at once, so that its owner can finish or fail it.
 	Closed <-chan struct{}
 	Log    *slog.Logger
-	// OnHeldBack gets the number of turns that were queued since its last call. It may be nil, and must not block.
-	OnHeldBack func(calls int)
+	// OnQueued gets the number of turns that were queued since its last call. It may be nil, and must not block.
+	OnQueued func(calls int)
 }
 
 // Gate decides when the new work for one server starts. Callers may hold their own mutexes when they call it or its
@@ -67,7 +67,7 @@ func (g *Gate) Enter(t *Turn, work Work, wake chan<- struct{}) bool {
 		t.gate, t.work, t.since = g, work, now
 		g.arriveLocked(now, t)
 	case t.group == nil:
-	case work.Continues:
+	case work.Continues, task.IsClosed(g.cfg.Closed):
 		g.startLocked(now, t)
 	case work.Until.After(t.work.Until) || work.Until.Equal(t.work.Until) && work.Canceled != t.work.Canceled:
 		t.work.Add(work)
@@ -95,7 +95,7 @@ func (g *Gate) arriveLocked(now time.Time, t *Turn) {
 	}
 	g.queue.put(now, t)
 	if g.advanceLocked(now); t.group != nil {
-		g.recordHeldBackLocked(now)
+		g.recordQueuedLocked(now)
 	}
 }
 

@@ -3,6 +3,7 @@ package bubble
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -69,6 +70,10 @@ func (w *World) Client(rdb *redis.Client, opts ...holdfast.Option) *holdfast.Cli
 	w.clients, w.rdbs[c] = append(w.clients, c), rdb
 	return c
 }
+
+// WithTLS makes a client take its connections for TLS connections. The link still carries plain text; see
+// server.Server.SetHandshakeTime.
+func WithTLS(o *redis.Options) { o.TLSConfig = &tls.Config{} }
 
 // Instant is the round trip of a link that takes no time.
 const Instant = time.Nanosecond

@@ -24,6 +24,8 @@ var (
 const (
 	// realScript is about what a script takes in a real Redis.
 	realScript = 25 * time.Microsecond
+	// rsaHandshake is about what a TLS handshake with a key of 4,096 bits takes in a real Redis.
+	rsaHandshake = 8 * ms
 	// troubleTime is the length of a stream with troubles.
 	troubleTime = 20 * time.Second
 	// runToRun is the part of the requests by which two runs of one stream can differ. Simultaneous events have no fixed order.
@@ -58,6 +60,7 @@ func drawTroubledStream(seed uint64, k kind) stream {
 		from = 0
 	}
 	s.troubles = drawTroubles(d, from, s.loadEnd(), patience, s.replicated)
+	s.handshake = pick(d, 0, 0, 2*ms, rsaHandshake)
 	return s
 }
 
@@ -157,6 +160,22 @@ func TestNewCallsAreServedSoonAfterConnectionsAreDropped(t *testing.T) {
 				requireServedFrom(t, s, droppedAt+2*time.Second)
 			})
 		}
+	}
+}
+
+// The handshakes of all clients take the server most of the read timeout, or longer.
+func TestHandshakesOfAFleetDoNotProlongAStall(t *testing.T) {
+	const stalledAt = 6 * time.Second
+	for _, c := range []struct {
+		clients         int
+		stall, recovery time.Duration
+	}{{100, 200 * ms, 0}, {100, 2 * time.Second, 3 * time.Second}, {300, 2 * time.Second, 10 * time.Second}} {
+		t.Run(fmt.Sprint(c.clients, "/", c.stall), func(t *testing.T) {
+			t.Parallel()
+			s := troubled(t, float64(5*c.clients), limit{deadline: time.Second}, trouble{kind: stalled, at: stalledAt, length: c.stall})
+			s.clients, s.handshake = c.clients, rsaHandshake
+			requireServedFrom(t, s, stalledAt+c.stall+c.recovery)
+		})
 	}
 }
 

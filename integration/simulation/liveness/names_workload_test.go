@@ -53,9 +53,10 @@ type stream struct {
 	// shedAbove is the argument of WithLoadSheddingAbove. Most streams leave it at 0, because their server is slowed so
 	// much that clients below the default rate overload it.
 	shedAbove int
-	troubles  []trouble // one after another
-	isPlain   bool      // the requests use go-redis itself; see plainLock
-	isCold    bool      // the clients have no connection yet, and keep no hold
+	handshake time.Duration // what a new connection costs the server; unless it is zero, the clients use TLS
+	troubles  []trouble     // one after another
+	isPlain   bool          // the requests use go-redis itself; see plainLock
+	isCold    bool          // the clients have no connection yet, and keep no hold
 	// readTimeout, unless it is zero, is that of a go-redis client that ignores deadlines. Otherwise the clients are set up
 	// as by holdfast.Open.
 	readTimeout time.Duration
@@ -146,13 +147,14 @@ type streamHistory struct {
 	replies     replyTimes
 	cleanedUp   map[string]time.Duration // when the record of a name was deleted
 	lost        error                    // why a hold ended that a client kept throughout
-	connections int                      // that the first client opened
+	connections int                      // that the clients opened
 }
 
 func runStream(t *testing.T, w stream) *streamHistory {
 	h := &streamHistory{stream: w, cleanedUp: make(map[string]time.Duration)}
 	bubble.Play(t, func(s *bubble.Scene) {
 		s.Servers[0].SetScriptTime(w.scriptTime)
+		s.Servers[0].SetHandshakeTime(w.handshake)
 		on := stage{dice: dice{rand.New(rand.NewPCG(w.seed, 4))}, server: s.Servers[0], roundTrip: w.roundTrip}
 		lease, ackTimeout := streamLease, streamAckTimeout
 		if w.troubles != nil {
@@ -168,6 +170,9 @@ func runStream(t *testing.T, w stream) *streamHistory {
 		for i := range w.clients {
 			rdb := s.Dial(0, w.roundTrip, func(o *redis.Options) {
 				o.ReadTimeout, o.ContextTimeoutEnabled = cmp.Or(w.readTimeout, 1500*ms), w.readTimeout == 0
+				if w.handshake > 0 {
+					bubble.WithTLS(o)
+				}
 			})
 			rdb.AddHook(&h.replies)
 			c := s.Client(rdb, opts...)
@@ -210,7 +215,9 @@ func runStream(t *testing.T, w stream) *streamHistory {
 				h.lost = cause
 			}
 		}
-		h.connections = s.Link(clients[0]).Connections()
+		for _, l := range on.links {
+			h.connections += l.Connections()
+		}
 	})
 	return h
 }
@@ -274,8 +281,8 @@ func (h *streamHistory) String() string {
 	fmt.Fprintf(&b, "%s, %d clients, replicated %v, %v away, load %.2f, %d limits; at %v: stall %v, new round trip %v\n",
 		h.kind.name, h.clients, h.replicated, h.roundTrip, h.load, len(h.limits), h.eventAt(), h.stall, h.newRoundTrip)
 	if h.troubles != nil {
-		fmt.Fprintf(&b, "%.0f per second, shed above %d, cold %v, %+v; %v\nserved, in %% of the requests of each second:",
-			h.load*h.capacity(), h.shedAbove, h.isCold, h.limits, h.troubles)
+		fmt.Fprintf(&b, "%.0f per second, shed above %d, cold %v, handshake %v, %d connections, %+v; %v\nserved, in %% of the requests of each second:",
+			h.load*h.capacity(), h.shedAbove, h.isCold, h.handshake, h.connections, h.limits, h.troubles)
 		for at := time.Duration(0); at < h.loadEnd(); at += time.Second {
 			fmt.Fprintf(&b, " %.0f", 100*h.servedShareOfOffered(at, at+time.Second))
 		}

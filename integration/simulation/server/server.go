@@ -40,8 +40,8 @@ type Server struct {
 	scripts map[string]string // by hash
 
 	// See speed.go.
-	scriptTime     time.Duration
-	idleAt, agedAt time.Time
+	scriptTime, handshakeTime time.Duration
+	idleAt, agedAt            time.Time
 }
 
 // New starts a server, without a port.
@@ -62,6 +62,7 @@ func (s *Server) Close() { s.mini.Close() }
 
 // Serve takes the server's end of a connection.
 func (s *Server) Serve(c net.Conn) {
+	s.bookHandshake()
 	s.dispatcher.ServeConn(countingConn{&bookingConn{Conn: c, server: s}, &s.messages})
 }
 

@@ -28,6 +28,22 @@ func (s *Server) SetScriptTime(d time.Duration) {
 	s.scriptTime, s.agedAt = d, time.Now()
 }
 
+// SetHandshakeTime makes each new connection cost the server d, as a TLS handshake does. The client's dial doesn't wait for
+// that, but its first command does.
+func (s *Server) SetHandshakeTime(d time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.handshakeTime = d
+}
+
+// bookHandshake reserves the server for a new connection.
+func (s *Server) bookHandshake() {
+	s.mu.Lock()
+	d := s.handshakeTime
+	s.mu.Unlock()
+	s.book(0, d)
+}
+
 // Stall keeps the server from running commands for d, as a slow command of another client does. It doesn't block, and
 // returns when the stall ends.
 func (s *Server) Stall(d time.Duration) time.Time { return s.book(0, d) }

@@ -33,6 +33,7 @@ type scenario struct {
 }
 
 var scenarios = []scenario{
+	{id: "usual", title: "2 ms away", entrants: allLocks, delay: linkDelay, rate: 500, clients: 1},
 	{id: "2ms", title: "2 ms away", entrants: allLocks, delay: linkDelay, rate: 4000, clients: 1},
 	{id: "kinds", title: "2 ms away", entrants: otherPrimitives, delay: linkDelay, rate: 2000, clients: 1},
 	{id: "replica-4000", title: "with a replica", entrants: allLocks[:1], topology: withReplica, delay: linkDelay, rate: 4000, clients: 1},

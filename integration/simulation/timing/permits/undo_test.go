@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
+	"github.com/holdfast-go/holdfast/internal/sched"
 	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/testkit/permittest"
 	"github.com/holdfast-go/holdfast/internal/testkit/scripttest"
@@ -85,16 +86,20 @@ func TestUndoneResumeRestoresTheExpiry(t *testing.T) {
 func TestUndoneResumeWakesAWaiter(t *testing.T) {
 	play(t, func(s *bubble.Scene) {
 		sem := s.Connect().ExpirableSemaphore(name)
+		unreplicated := s.Connect(holdfast.WithReplicas(1, time.Second)).ExpirableSemaphore(name)
 		require.NoError(s, sem.SetPermits(s.Ctx, 1))
+		require.NoError(s, unreplicated.SetPermits(s.Ctx, 1)) // a client's first command only learns the server's time
 		start := time.Now()
 		permit, err := sem.Acquire(s.Ctx, holdfast.Lease(2*time.Second))
 		require.NoError(s, err)
 		resumed := permittest.Start(s.Ctx, func(ctx context.Context) error {
-			return bubble.ErrOf(s.Connect(holdfast.WithReplicas(1, time.Second)).ExpirableSemaphore(name).Resume(ctx, permit.ID()))
+			return bubble.ErrOf(unreplicated.Resume(ctx, permit.ID()))
 		})
 		time.Sleep(settle)
+		resumedUntil := bubble.Val(s, s.Admin.ZRangeWithScores(s.Ctx, "{"+name+"}:timeout", 0, 0))[0].Score
+		require.Greater(s, int64(resumedUntil), start.Add(10*time.Second).UnixMilli())
 		require.NoError(s, bubble.ErrOf(s.Connect().ExpirableSemaphore(name).Acquire(s.Ctx)))
-		s.RequireElapsed(start, 2*time.Second, 10, "the waiter was served")
+		s.RequireElapsed(start, 2*time.Second+sched.Rounding, 3, "the waiter was served")
 		require.ErrorIs(s, <-resumed, holdfast.ErrNotReplicated)
 	})
 }

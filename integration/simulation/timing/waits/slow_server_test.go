@@ -153,14 +153,20 @@ func TestLogAndHookSayWhenCallsAreHeldBack(t *testing.T) {
 func TestSheddingCanBeTurnedOff(t *testing.T) {
 	play(t, func(s scene) {
 		s.Servers[0].SetScriptTime(500 * time.Microsecond)
-		c := s.Connect(holdfast.WithLoadSheddingAbove(math.MaxInt))
-		var served atomic.Int64
-		s.offer(2000, 2*time.Second, 200*time.Millisecond, func(ctx context.Context, name string) {
-			if lockAndUnlock(ctx, c, name) == nil {
-				served.Add(1)
-			}
-		})
-		require.Less(s, served.Load(), int64(600), "after the first moments, 1,000 calls in flight take too long")
+		servedWith := func(opts ...holdfast.Option) int64 {
+			defer time.Sleep(time.Minute)
+			c := s.Connect(opts...)
+			var served atomic.Int64
+			s.offer(2000, 4*time.Second, 200*time.Millisecond, func(ctx context.Context, name string) {
+				if lockAndUnlock(ctx, c, name) == nil {
+					served.Add(1)
+				}
+			})
+			return served.Load()
+		}
+		off, on := servedWith(holdfast.WithLoadSheddingAbove(math.MaxInt)), servedWith()
+		s.Log(off, on)
+		require.Less(s, off, on/2, "after the first moments, 1,000 calls in flight take too long")
 	})
 }
 

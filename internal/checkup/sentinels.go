@@ -1,0 +1,52 @@
+package checkup
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast-go/holdfast/internal/core"
+	"github.com/holdfast-go/holdfast/internal/task"
+)
+
+// Sentinels is how to ask each sentinel of a URL for the primary. The zero value has none.
+type Sentinels struct {
+	Master  string
+	Options []redis.Options
+}
+
+const repairSentinels = "unless a failover is in progress, repair the sentinel that is wrong; see \"The sentinels disagree\" in docs/oncall.md"
+
+// checkSentinels warns if the sentinels name different primaries. A client believes the first sentinel that answers, so the
+// other checks see that only by chance.
+func (c checkup) checkSentinels(ctx context.Context) []Check {
+	all := c.sentinels.Options
+	primaries := make([]string, len(all))
+	task.Each(len(all), concurrency, func(i int) error {
+		sentinel := redis.NewSentinelClient(new(all[i]))
+		addr, err := core.Query(ctx, c.svc, func(ctx context.Context) ([]string, error) {
+			return sentinel.GetMasterAddrByName(ctx, c.sentinels.Master).Result()
+		})
+		if err == nil && len(addr) == 2 { // a sentinel that doesn't answer misleads no client
+			primaries[i] = net.JoinHostPort(addr[0], addr[1])
+		}
+		return sentinel.Close()
+	})
+	var answers, distinct []string
+	for i, primary := range primaries {
+		if primary == "" {
+			continue
+		}
+		if answers = append(answers, fmt.Sprintf("%s names %q", all[i].Addr, primary)); !slices.Contains(distinct, primary) {
+			distinct = append(distinct, primary)
+		}
+	}
+	if len(distinct) < 2 {
+		return nil
+	}
+	return []Check{advised(Topology, "the sentinels disagree on the primary: "+strings.Join(answers, ", "), repairSentinels)}
+}

@@ -1,0 +1,47 @@
+package script
+
+import (
+	"math/rand/v2"
+	"time"
+)
+
+// A TLS handshake costs Redis milliseconds, during which it serves nobody. Handshakes make replies slow, and slow replies
+// call for more connections, or time out and close them. After one stall, a fleet could keep Redis busy with handshakes
+// forever. So a client spreads the handshakes that it makes while Redis is slow.
+
+const (
+	// maxRest is the longest pause after an attempt to connect has failed.
+	maxRest = 3 * time.Second
+	// maxGrowthDelay is the longest that a further connection is put off while replies are slow.
+	maxGrowthDelay = 10 * time.Second
+	// promptSlack is by how much a prompt reply may exceed twice the fastest.
+	promptSlack = 10 * time.Millisecond
+)
+
+// handshakes is when a client with TLS may connect.
+type handshakes struct {
+	restUntil time.Time
+	slowAddAt time.Time     // when a connection may be added although replies are slow; zero until one is wanted
+	fastest   time.Duration // of all replies
+}
+
+// ended records an attempt to connect. A refused connection costs Redis nothing, and fails too fast to cause a pause.
+func (h *handshakes) ended(now time.Time, took time.Duration, err error) {
+	if h.slowAddAt = (time.Time{}); err != nil {
+		h.restUntil = now.Add(rand.N(min(2*took, maxRest) + 1))
+	}
+}
+
+// mayAddHandshakeLocked reports whether a connection may be opened for b, which can also wait for one that is in use.
+func (s *server) mayAddHandshakeLocked(now time.Time, b *batch) bool {
+	h, c := &s.conns.handshakes, &s.batches.byClass[b.class]
+	isPrompt := max(s.conns.silence(now), c.roundTrip) <= 2*h.fastest+promptSlack
+	if isPrompt || c.inFlight == 0 || len(c.waiting) >= s.maxBatchSize() { // one connection can't carry that many
+		h.slowAddAt = time.Time{}
+		return true
+	}
+	if h.slowAddAt.IsZero() {
+		h.slowAddAt = now.Add(rand.N(maxGrowthDelay))
+	}
+	return s.isDueLocked(now, h.slowAddAt)
+}
