@@ -27,7 +27,7 @@ func (l *sharedLock) Lock(ctx context.Context, opts ...Option) (*Hold, error) {
 
 func (l *sharedLock) TryLock(ctx context.Context, _ ...Option) (*Hold, error) {
 	h := &sharedHold{lock: l, scope: owner.ScopeOf(ctx), end: time.Now().Add(time.Hour)}
-	h.ctx = lease.NewContext(ctx, "shared", &owner.Scope{Holds: []owner.Hold{h}}, h, func() error { return nil })
+	h.ctx = lease.NewContext(ctx, "Hold", "shared", &owner.Scope{Holds: []owner.Hold{h}}, h, func() error { return nil })
 	return &Hold{h}, nil
 }
 

@@ -144,7 +144,7 @@ func (r *round) newContext() context.Context {
 		pending := slices.DeleteFunc(slices.Concat(pendingIn(parent), r.pending), (*request).isDone)
 		parent = context.WithValue(parent, pendingKey{}, pending)
 	}
-	ctx := lease.NewContext(parent, fmt.Sprintf("Hold(%q)", g.Name()), scope, g, r.cause)
+	ctx := lease.NewContext(parent, "Hold", g.Name(), scope, g, r.cause)
 	onEnd := func() {
 		_ = ctx.Err() // calls r.cause, and cancels ctx if there is one
 		r.releaseLate()

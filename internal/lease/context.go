@@ -3,6 +3,7 @@ package lease
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync/atomic"
 	"time"
 
@@ -18,7 +19,7 @@ type Context struct {
 	parent          context.Context //nolint:containedctx // from which it derives
 	values          context.Context //nolint:containedctx // the nearest ancestor that can have other values
 	enclosing       *Context        // the nearest one among its ancestors, or nil
-	name            string          // for String
+	kind, name      string          // for String
 	deadline        time.Time       // of parent
 	hasDeadline     bool
 	scope           *owner.Scope // of the calls that use it
@@ -50,8 +51,8 @@ type HolderKey struct{}
 
 // NewContext derives a Context from parent. check returns why holder has ended, or nil. scope is the scope of calls
 // that use the context, and must not be shared yet. If it is nil, they have the scope of parent.
-func NewContext(parent context.Context, name string, scope *owner.Scope, holder Holder, check func() error) *Context {
-	c := &Context{parent: parent, name: name, scope: scope, scopeHolder: holder, holder: holder, check: check}
+func NewContext(parent context.Context, kind, name string, scope *owner.Scope, holder Holder, check func() error) *Context {
+	c := &Context{parent: parent, kind: kind, name: name, scope: scope, scopeHolder: holder, holder: holder, check: check}
 	c.Context, c.End = context.WithCancelCause(parent)
 	c.deadline, c.hasDeadline = parent.Deadline()
 	c.enclosing, _ = parent.Value(parentKey{}).(*Context)
@@ -233,4 +234,4 @@ func (c *Context) Value(key any) any {
 	return c.values.Value(key)
 }
 
-func (c *Context) String() string { return "holdfast." + c.name }
+func (c *Context) String() string { return fmt.Sprintf("holdfast.%s(%q)", c.kind, c.name) }

@@ -19,11 +19,11 @@ func TestContextNestedInALostHoldIsCanceledAtOnce(t *testing.T) {
 	for name, errOf := range map[string]func(context.Context) error{"Err": context.Context.Err, "Cause": context.Cause} {
 		t.Run(name, func(t *testing.T) {
 			var lost error
-			outer := NewContext(t.Context(), "outer", nil, nil, func() error { return lost })
-			middle := NewContext(outer, "middle", nil, nil, func() error { return nil })
+			outer := NewContext(t.Context(), "Hold", "outer", nil, nil, func() error { return lost })
+			middle := NewContext(outer, "Hold", "middle", nil, nil, func() error { return nil })
 			userCtx, cancel := context.WithTimeout(context.WithValue(middle, t, "a user's"), time.Hour)
 			defer cancel()
-			inner := NewContext(userCtx, "inner", nil, nil, func() error { return nil })
+			inner := NewContext(userCtx, "Hold", "inner", nil, nil, func() error { return nil })
 			require.NoError(t, errOf(inner))
 			lost = errs.ErrLost
 			require.Error(t, errOf(inner))
@@ -52,7 +52,7 @@ func (h *fakeHolder) check() error {
 func nest(t *testing.T, ctx context.Context, levels int, checks *int) context.Context {
 	for range levels {
 		h := &fakeHolder{time.Now().Add(time.Hour), checks}
-		ctx = NewContext(owner.WithInner(ctx, owner.New()), "nested", &owner.Scope{}, h, h.check)
+		ctx = NewContext(owner.WithInner(ctx, owner.New()), "Hold", "nested", &owner.Scope{}, h, h.check)
 		require.NoError(t, ctx.Err())
 	}
 	return ctx
@@ -63,7 +63,7 @@ func TestDeepContextNoticesAnExpiryAtOnce(t *testing.T) {
 		const levels = 2000
 		var checks int
 		short := &fakeHolder{time.Now().Add(time.Second), &checks}
-		middle := NewContext(nest(t, t.Context(), levels/2, &checks), "short", nil, short, short.check)
+		middle := NewContext(nest(t, t.Context(), levels/2, &checks), "Hold", "short", nil, short, short.check)
 		ctx, shielded := nest(t, middle, levels/2, &checks), nest(t, context.WithoutCancel(middle), 50, &checks)
 		require.Less(t, checks, levels*(checkedLevels+2))
 

@@ -80,7 +80,7 @@ func (h *Hold) Context() context.Context {
 	h.once.Do(func() {
 		g, e := h.grant, h.grant.entry
 		scope := &owner.Scope{Holds: []owner.Hold{g}}
-		h.ctx = lease.NewContext(h.parent, fmt.Sprintf("Hold(%q)", e.name), scope, h, h.checkEnded)
+		h.ctx = lease.NewContext(h.parent, "Hold", e.name, scope, h, h.checkEnded)
 		h.ctx.Hooked = len(e.svc.Instruments) > 0
 		e.lock()
 		defer e.unlock()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
 )
 
@@ -124,11 +125,16 @@ func (e *entry) finishInline() {
 }
 
 // roundTrip sends a command once and handles the reply. inline means that it runs on a caller's goroutine.
+// Its two halves have large frames, and are separate functions so that go-redis fits into the stack of growStack.
 func (e *entry) roundTrip(c *command, inline bool) {
-	runner := e.svc.Runner
-	start := time.Now()
+	e.handleReply(c, e.svc.Runner.Once(context.Background(), e.callFor(c, inline)))
+}
+
+// callFor returns the call for an attempt of c that is sent now.
+func (e *entry) callFor(c *command, inline bool) script.Call {
+	now := time.Now()
 	if c.args.Lease > 0 {
-		c.args.Deadline = int64(e.serverTime(start.Add(commandLifetime(c.args.Lease))))
+		c.args.Deadline = int64(e.serverTime(now.Add(commandLifetime(c.args.Lease))))
 	}
 	call := c.build(c.args)
 	if c.grantsLease {
@@ -136,13 +142,16 @@ func (e *entry) roundTrip(c *command, inline bool) {
 	}
 	call.Inline = inline
 	if c.retryEarly && !inline {
-		call = runner.WithShortTimeout(call, start.Sub(c.waiter.req.start))
+		return e.svc.Runner.WithShortTimeout(call, now.Sub(c.waiter.req.start))
 	}
-	reply := runner.Once(context.Background(), call)
+	return call
+}
 
+// handleReply does what needs no mutex, and then calls handleReplyLocked.
+func (e *entry) handleReply(c *command, reply script.Reply) {
 	res := c.parseReply(reply)
 	if res.serverTime > 0 {
-		runner.Clocks.Observe(e.id.key, int64(res.serverTime), reply.SentAt, time.Now())
+		e.svc.Runner.Clocks.Observe(e.id.key, int64(res.serverTime), reply.SentAt, time.Now())
 	}
 	followUp(e.svc, c.args.name(), res.clients)
 	if c.kind == cmdAcquire && res.code == codeBusy {

@@ -55,8 +55,9 @@ type Request struct {
 
 // Append appends the two arguments of r to argv, unless r is zero: the key of the queue, and a text for open in queue.lua.
 func (r *Request) Append(argv ...any) []any {
+	all := append(make([]any, 0, len(argv)+2), argv...) // so that argv stays on the caller's stack
 	if r.Mode == "" {
-		return argv
+		return all
 	}
 	text := append(append(make([]byte, 0, 256), r.Mode...), ' ')
 	for _, n := range [...]int64{r.gap.Milliseconds(), r.Pause.Milliseconds(), bit(r.clustered), r.name.Limit, r.arrival} {
@@ -75,7 +76,7 @@ func (r *Request) Append(argv ...any) []any {
 	if r.name.Limit != 0 {
 		suffix += ":" + strconv.FormatInt(r.name.Limit, 10)
 	}
-	return append(argv, keys.Private(r.name.Key, suffix), string(text))
+	return append(all, keys.Private(r.name.Key, suffix), string(text))
 }
 
 func bit(b bool) int64 {

@@ -13,7 +13,7 @@ import (
 
 const (
 	// maxUnspaced is how many batches of a class leave without a pause between them.
-	maxUnspaced = 2
+	maxUnspaced = 4
 	// maxBatches is how many batches of a class are spread over a round trip.
 	maxBatches = 8
 	// usualBatchSize is about how many commands Redis gets with one read of 16 KB. Each further read of a batch would wait
@@ -49,8 +49,9 @@ type batch struct {
 	mayOpen bool
 	timeout time.Duration
 	cmds    []redis.Cmder
-	wait    *redis.IntCmd // the WAIT of a replicated batch, once it is sent
-	role    role          // what the HELLO of a batch of queries has said
+	own     [1]redis.Cmder // the usual array of cmds, which saves an allocation
+	wait    *redis.IntCmd  // the WAIT of a replicated batch, once it is sent
+	role    role           // what the HELLO of a batch of queries has said
 
 	route            route
 	queuedAt, sentAt time.Time
@@ -98,12 +99,7 @@ func (b *batches) waiting() int {
 // b, send calls exec for it.
 func (s *server) send(ctx context.Context, b *batch, exec func(context.Context, *batch)) *batch {
 	if s.enqueue(b); b.ready != nil {
-		select {
-		case <-b.ready:
-		case <-s.cfg.Tasks.Done():
-			s.onTimer() // all batches of a closed client leave
-			<-b.ready
-		}
+		<-b.ready
 	}
 	if b.carrier != nil {
 		return b.carrier

@@ -15,7 +15,7 @@ import (
 // if it got no connection. The error then describes only one of several attempts. So a command counts how often go-redis
 // writes it to a connection, and subtracts each write whose own reply says that it didn't run.
 type command struct {
-	*redis.Cmd
+	redis.Cmd
 	firstArg []byte // see writeCounter
 
 	mu      sync.Mutex // a hook may pass the arguments on to another goroutine
@@ -35,7 +35,7 @@ const (
 
 // newCommand returns a command that doesn't count its runs.
 func newCommand(ctx context.Context, args ...any) *command {
-	return &command{Cmd: redis.NewCmd(ctx, args...)}
+	return &command{Cmd: *redis.NewCmd(ctx, args...)}
 }
 
 // command builds the command for one attempt. With load it uses EVAL instead of EVALSHA, which also loads the

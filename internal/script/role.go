@@ -91,7 +91,7 @@ func (r *Runner) refuseReplica(ctx context.Context) error {
 		defer cancel()
 		hello := newCommand(ctx, "hello")
 		hello.SetErr(r.process(ctx, r.fallback, hello))
-		r.recordRole(roleOf(hello.Cmd))
+		r.recordRole(roleOf(&hello.Cmd))
 		if r.knownRole() == roleReplica {
 			return nil, errWritableReplica
 		}

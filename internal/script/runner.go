@@ -109,18 +109,18 @@ func (r *Runner) Once(ctx context.Context, c Call) Reply {
 	if c.timeout > 0 {
 		return r.onceWithShortTimeout(ctx, c)
 	}
-	return r.once(ctx, c)
+	return r.once(ctx, &c)
 }
 
-func (r *Runner) once(ctx context.Context, c Call) Reply {
+func (r *Runner) once(ctx context.Context, c *Call) Reply {
 	sentAt := time.Now()
-	text, err := r.textOf(ctx, &c)
+	text, err := r.textOf(ctx, c)
 	if err != nil {
 		return Reply{SentAt: sentAt, Err: WrapError(err)}
 	}
-	got := r.sendToPrimary(ctx, &c, text, false)
+	got := r.sendToPrimary(ctx, c, text, false)
 	if isNoScript(got.err) {
-		got = r.sendToPrimary(ctx, &c, text, true).after(got)
+		got = r.sendToPrimary(ctx, c, text, true).after(got)
 	}
 	took := time.Since(sentAt)
 	r.inline.lastWasFast.Store(got.err == nil && took < fastReply)
@@ -128,7 +128,7 @@ func (r *Runner) once(ctx context.Context, c Call) Reply {
 		r.lastRoundTrip.Store(int64(min(took, connectTimeout/2)))
 		r.roundTrip.Store(int64(nextRoundTrip(r.RoundTrip(), took)))
 	}
-	return r.reply(ctx, &c, sentAt, got)
+	return r.reply(ctx, c, sentAt, got)
 }
 
 // reply builds the Reply of one attempt and updates the server's health.

@@ -44,7 +44,7 @@ func (r *Runner) send(ctx context.Context, c *Call, t text, load bool) (got outc
 	got = r.sendTo(ctx, s, c, c.command(ctx, t, load))
 	if r.classOf(c) == replicated { // go-redis follows the redirections of the other class
 		if node, first := r.redirection(ctx, got.err); node != nil {
-			return r.sendTo(ctx, r.serverAt(node), c, append(first, c.command(ctx, t, load))...).after(got)
+			return r.sendTo(ctx, r.serverAt(node), c, c.command(ctx, t, load), first...).after(got)
 		}
 	}
 	return got
@@ -62,10 +62,11 @@ func (r *Runner) locate(ctx context.Context, c *Call) (*server, error) {
 	return r.serverAt(node), nil
 }
 
-// sendTo sends cmds in one batch, and returns the outcome of the last one, which is that of c.
-func (r *Runner) sendTo(ctx context.Context, s *server, c *Call, cmds ...redis.Cmder) outcome {
+// sendTo sends first and then cmd, which is that of c, in one batch. It returns the outcome of cmd.
+func (r *Runner) sendTo(ctx context.Context, s *server, c *Call, cmd *command, first ...redis.Cmder) outcome {
 	// A batch for unknown nodes would wait for the slowest of them.
-	b := &batch{class: r.classOf(c), isUrgent: c.hasOwnTimeout() || s.node == nil, isInline: c.Inline, cmds: cmds}
+	b := &batch{class: r.classOf(c), isUrgent: c.hasOwnTimeout() || s.node == nil, isInline: c.Inline}
+	b.cmds = append(append(b.own[:0], first...), cmd)
 	return s.send(ctx, b, func(ctx context.Context, b *batch) {
 		if !c.Inline {
 			bound, cancel := r.sendContext(ctx)
@@ -74,13 +75,13 @@ func (r *Runner) sendTo(ctx context.Context, s *server, c *Call, cmds ...redis.C
 		}
 		owner := s
 		// Another node may have taken over while b waited. A command that follows ASKING keeps its node.
-		if b.class == replicated && len(cmds) == 1 && b.sentAt.Sub(b.queuedAt) > silentTime {
+		if b.class == replicated && len(first) == 0 && b.sentAt.Sub(b.queuedAt) > silentTime {
 			if current := r.serverOf(c.keys[0]); current.node != nil {
 				owner = current
 			}
 		}
 		r.sendOnRoute(ctx, owner, b)
-	}).outcomeOf(cmds[len(cmds)-1].(*command))
+	}).outcomeOf(cmd)
 }
 
 // sendOnRoute sends a batch that has left.

@@ -1,6 +1,7 @@
 package script
 
 import (
+	"context"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -19,6 +20,8 @@ type server struct {
 	// gates has the gate for new work that needs no replica. If the client requires replicas, a second gate follows, so
 	// that a slow replica doesn't hold back that work.
 	gates []*throttle.Gate
+
+	stop func() bool // lets the server be collected before the client is closed
 
 	discards       discards
 	isMainPoolBusy atomic.Bool           // when the latest batch left, the application was using all its connections
@@ -40,6 +43,7 @@ func newServer(cfg *Config, node, client redis.UniversalClient) *server {
 	if s.gates = append(s.gates, throttle.New(gate)); cfg.Replicas.N > 0 {
 		s.gates = append(s.gates, throttle.New(gate))
 	}
+	s.stop = context.AfterFunc(cfg.Tasks.Context(), s.onTimer) // all batches of a closed client leave
 	return s
 }
 
@@ -69,6 +73,9 @@ func (r *Runner) serverAt(node *redis.Client) *server {
 	r.nodesMu.Lock()
 	defer r.nodesMu.Unlock()
 	if s := r.nodes[addr]; s == nil || s.node != node {
+		if s != nil {
+			s.stop()
+		}
 		r.nodes[addr] = newServer(&r.cfg, node, node)
 	}
 	return r.nodes[addr]

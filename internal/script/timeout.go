@@ -80,7 +80,7 @@ func (r *Runner) onceWithShortTimeout(ctx context.Context, c Call) Reply {
 	sentAt := time.Now()
 	bound, cancel := context.WithTimeout(ctx, c.timeout) // it interrupts dialing, but not reading
 	defer cancel()
-	if reply, finished := task.RunDetachable(r.cfg.Tasks, bound.Done(), func() Reply { return r.once(bound, c) }, nil); finished {
+	if reply, finished := task.RunDetachable(r.cfg.Tasks, bound.Done(), func() Reply { return r.once(bound, &c) }, nil); finished {
 		return reply
 	}
 	return r.reply(ctx, &c, sentAt, outcome{err: &net.OpError{Op: "read", Err: os.ErrDeadlineExceeded}})

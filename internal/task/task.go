@@ -35,26 +35,34 @@ func (g *Group) Context() context.Context { return g.ctx }
 
 // Go runs f on a new goroutine. After Stop it does nothing and returns false.
 func (g *Group) Go(f func()) bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.ctx.Err() != nil {
+	if !g.add() {
 		return false
 	}
-	g.wg.Go(f)
+	go func() {
+		defer g.wg.Done()
+		f()
+	}()
 	return true
 }
 
 // Do runs f on the caller's goroutine, and makes Wait wait for it. After Stop it does nothing and returns false.
 func (g *Group) Do(f func()) bool {
+	if !g.add() {
+		return false
+	}
+	defer g.wg.Done()
+	f()
+	return true
+}
+
+// add counts a task, unless the group has stopped.
+func (g *Group) add() bool {
 	g.mu.Lock()
+	defer g.mu.Unlock()
 	if g.ctx.Err() != nil {
-		g.mu.Unlock()
 		return false
 	}
 	g.wg.Add(1)
-	g.mu.Unlock()
-	defer g.wg.Done()
-	f()
 	return true
 }
 
