@@ -100,8 +100,8 @@ type Client struct {
 //   - Set ReadTimeout to 1.5 s, which is half of the default command timeout. See [WithCommandTimeout].
 //   - Set ContextTimeoutEnabled to cut the time of an uncontended lock by about a third. The calling goroutine then
 //     sends the command itself. If there is no reply within 50 ms, that connection is closed and the Client retries
-//     in the background. That doesn't apply to a cluster, a failover client or TLSConfig. If a Dialer of your own
-//     does the TLS handshake, set TLSConfig too, so that the Client knows that connections are expensive.
+//     in the background. That doesn't apply to a cluster, a failover client or a client with TLSConfig. If your
+//     own Dialer does the TLS handshake, set TLSConfig too, so that the Client knows that connections are expensive.
 //   - Make each hook wait for the next hook and return its result. A command that a hook abandons may still run.
 //   - Don't retry in a hook. Every call but a quota's Allow would still take effect once. But the Client can't see why
 //     the earlier attempt failed, so errors are less exact: Unlock may overlook a loss, or report one after a failover.
@@ -147,16 +147,17 @@ func newClient(rdb, owned redis.UniversalClient, set settings) *Client {
 	s.Tasks = task.NewGroup()
 	var hub *pubsub.Hub // needs the runner, which calls it only after a command
 	s.Runner = script.NewRunner(rdb, script.Config{
-		Log:            s.Log,
-		Tasks:          s.Tasks,
-		Sharding:       set.sharding,
-		Replicas:       set.replicas,
-		ReadTimeout:    set.connDefaults().ReadTimeout,
-		ReplicaTimeout: s.CommandTimeout,
-		ShedAbove:      set.shedAbove,
-		OnQueued:       s.EmitHeldBack,
-		CheckRole:      true,
-		Recovered:      func(disconnected bool) { hub.Doubt(disconnected) },
+		Log:             s.Log,
+		Tasks:           s.Tasks,
+		Sharding:        set.sharding,
+		Replicas:        set.replicas,
+		ReadTimeout:     set.connDefaults().ReadTimeout,
+		ReplicaTimeout:  s.CommandTimeout,
+		ShedAbove:       set.shedAbove,
+		OnQueued:        s.EmitHeldBack,
+		CheckRole:       true,
+		HasSentinelHook: owned != nil,
+		Recovered:       func(disconnected bool) { hub.Doubt(disconnected) },
 	})
 	sharded := s.Runner.Sharded
 	if !s.Runner.MayShard {

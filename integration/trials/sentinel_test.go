@@ -105,7 +105,7 @@ func TestPlannedFailoverWithAPauseGivesNoSecondHolder(t *testing.T) {
 	_, err = current.Lock("during").Lock(ctx)
 	require.NoError(t, err)
 
-	require.Empty(t, staleResult, "the old primary grants nothing")
+	require.Zero(t, old.Admin().Exists(ctx, "during").Val(), "the old primary grants nothing")
 	require.NoError(t, old.Admin().Do(ctx, "replicaof", "127.0.0.1", portOf(t, top)).Err())
 	require.NoError(t, old.Admin().Do(ctx, "client", "unpause").Err())
 	require.NoError(t, before.Unlock(ctx), "a hold survives")

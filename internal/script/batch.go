@@ -12,8 +12,9 @@ import (
 )
 
 const (
-	// maxUnspaced is how many batches of a class leave without a pause between them.
-	maxUnspaced = 4
+	// maxUnspaced is how many batches of a class leave without a pause between them. Each needs a connection, so with
+	// TLS a large fleet would take longer to recover from a stall.
+	maxUnspaced, maxUnspacedWithTLS = 4, 2
 	// maxBatches is how many batches of a class are spread over a round trip.
 	maxBatches = 8
 	// usualBatchSize is about how many commands Redis gets with one read of 16 KB. Each further read of a batch would wait
@@ -43,8 +44,9 @@ const (
 type batch struct {
 	class class
 	// isUrgent means that it takes no further commands, and leaves as soon as there is a connection.
-	isUrgent bool
-	isInline bool // see Call.Inline
+	isUrgent        bool
+	isInline        bool // see Call.Inline
+	hasShortTimeout bool // see Runner.WithShortTimeout
 	// mayOpen means that one connection may be opened for it whatever the limits say. timeout is that of Runner.Batch.
 	mayOpen bool
 	timeout time.Duration
@@ -214,7 +216,7 @@ func (s *server) batchSizeLocked(c *classState) (size int, leavesIfFull bool) {
 // pauseLocked returns how long after the previous batch of a class the next one may leave.
 func (s *server) pauseLocked(now time.Time, c class, isFull bool) time.Duration {
 	switch spaced := s.batches.byClass[c].spaced; {
-	case spaced < maxUnspaced, isFull && spaced < maxConns, s.isClosed():
+	case spaced < maxUnspacedWithTLS, spaced < maxUnspaced && !s.conns.hasTLS, isFull && spaced < maxConns, s.isClosed():
 		return 0
 	case spaced < maxBatches:
 		return s.spacingLocked(c)
@@ -267,10 +269,12 @@ func (s *server) finish(b *batch) {
 	err := mapConnectTimeout(b.cmds[0].Err())
 	s.conns.release(now, b, err)
 	s.recordError(err)
-	s.checkSentinelLocked(now, err)
+	if !b.hasShortTimeout {
+		s.checkSentinelLocked(now, err)
+	}
 	if err == nil {
 		c.roundTrip = nextRoundTrip(c.roundTrip, now.Sub(b.sentAt))
-		s.conns.handshakes.fastest = min(cmp.Or(s.conns.handshakes.fastest, c.roundTrip), c.roundTrip)
+		s.conns.handshakes.replied(now, c.roundTrip)
 		s.repliedLocked(now, b.sentAt)
 	}
 	if err == nil || IsReply(err) {

@@ -78,14 +78,15 @@ func TestConcurrentCommandsArePipelined(t *testing.T) {
 			}
 		}
 
-		call(2) // both are sent at once, unbatched
-		require.Equal(t, []int{1, 1}, s.arrived())
+		call(maxUnspaced) // all are sent at once, unbatched
+		require.Equal(t, []int{1, 1, 1, 1}, s.arrived())
 		call(5)
-		require.Equal(t, []int{1, 1}, s.arrived())
+		require.Equal(t, []int{1, 1, 1, 1}, s.arrived())
 		s.release <- struct{}{} // the first reply sends the waiting commands as one batch
-		require.Equal(t, []int{1, 1, 5}, s.arrived())
-		s.release <- struct{}{}
-		s.release <- struct{}{}
+		require.Equal(t, []int{1, 1, 1, 1, 5}, s.arrived())
+		for range maxUnspaced {
+			s.release <- struct{}{}
+		}
 		calls.Wait()
 		require.True(t, r.fallback.isIdle())
 
@@ -95,10 +96,10 @@ func TestConcurrentCommandsArePipelined(t *testing.T) {
 			call(1)
 			time.Sleep(time.Millisecond)
 		}
-		inFlight := len(s.arrived()[3:])
+		inFlight := len(s.arrived()[5:])
 		require.LessOrEqual(t, inFlight, maxConns, "the batches of a stall leave further and further apart")
 		calls.Go(func() { r.Batch(t.Context(), slices.Repeat([]Call{NewCall(echo, []string{"key"}, "1")}, 7), 0) })
-		require.Equal(t, []int{7}, s.arrived()[3+inFlight:], "a renewal doesn't wait")
+		require.Equal(t, []int{7}, s.arrived()[5+inFlight:], "a renewal doesn't wait")
 		call(3 * usualBatchSize)
 		s.arrived()
 		close(s.release)

@@ -95,7 +95,7 @@ func (s *server) routeLocked(now time.Time, b *batch, hasRiders bool) (_ route, 
 		return single, true
 	case free[piped.pool].idle > 0, free[piped.pool].isFull, s.isClosed():
 		return piped, true
-	case free[mainPool].idle > 0 && now.Before(c.spillsUntil):
+	case free[mainPool].idle > 0 && now.Before(c.spillsUntil) && !c.hasTLS: // go-redis first tries to connect
 		return route{pool: mainPool}, true
 	case hasSingle, c.using[pipelinePool] > 0, c.using[mainPool] > 0 && (maySingle || piped.pool == mainPool):
 		s.openInBackgroundLocked(now, b)
@@ -137,8 +137,8 @@ func (s *server) mayOpenLocked(now time.Time, b *batch) bool {
 		(c.opening[b.class] == 0 || c.allOpening() < most || s.isDueLocked(now, c.openedAt.Add(patience)))
 }
 
-// isExemptLocked reports whether b is a renewal that gets a new connection whatever the limits say. With TLS it first waits
-// for a part of its time.
+// isExemptLocked reports whether b, a renewal or another batch of Runner.Batch, gets a new connection whatever the limits
+// say. With TLS it first waits for half of its timeout.
 func (s *server) isExemptLocked(now time.Time, b *batch) bool {
 	return b.mayOpen && (!s.conns.hasTLS || s.isDueLocked(now, b.queuedAt.Add(b.timeout/2)))
 }
@@ -198,7 +198,7 @@ func (s *server) open(forClass class, timeout time.Duration) {
 // opened records the end of an attempt to connect.
 func (c *conns) opened(forClass class, began, now time.Time, err error) {
 	if c.opening[forClass]--; c.hasTLS {
-		c.handshakes.ended(now, now.Sub(began), err)
+		c.handshakes.ended(now, now.Sub(began), err != nil && !mayConcernCommand(err))
 	}
 }
 

@@ -22,8 +22,7 @@ import (
 const discardTimeout = 50 * time.Millisecond
 
 // quietPeriod is how long a client must have been without replies for a short timeout to close idle connections.
-// In a busy client such a timeout more likely means a slow server, which new connections would slow down further. A client whose
-// connections are costly never closes them for a short timeout.
+// In a busy client such a timeout more likely means a slow server, which new connections would slow down further.
 const quietPeriod = time.Second
 
 // errDiscard is the error that go-redis hooks see for each connection that is closed.
@@ -48,7 +47,7 @@ func (r *Runner) suggestsDeadConns(c *Call, sentAt time.Time, err error) bool {
 	if _, established := errors.AsType[*net.OpError](err); !established || failureOf(err) != failTimeout {
 		return false
 	}
-	return !c.hasOwnTimeout() || r.inline.isAllowed && sentAt.Sub(r.createdAt)-time.Duration(r.lastAnswered.Load()) > quietPeriod
+	return !c.hasOwnTimeout() || sentAt.Sub(r.createdAt)-time.Duration(r.lastAnswered.Load()) > quietPeriod
 }
 
 // AvoidDeadConns calls read, which sends read-only commands to the server of key. If that takes the read timeout, it
@@ -81,15 +80,17 @@ func (r *Runner) AvoidDeadConns(ctx context.Context, key string, read func(conte
 	return err
 }
 
-// RetryOnBrokenConns calls read again for as long as it fails on idle connections that the other side has closed. With
-// TLS go-redis doesn't notice that before it uses a connection, and it tries only four.
+// RetryOnBrokenConns calls read again if it fails on idle connections that the other side has closed. With TLS go-redis
+// doesn't notice that before it uses a connection, and it tries only four.
 func (r *Runner) RetryOnBrokenConns(ctx context.Context, read func() error) error {
-	for {
-		before := idleConns(r.bare)
-		if err := read(); !isBrokenConn(err) || ctx.Err() != nil || idleConns(r.bare) >= before {
-			return err
-		}
+	err := read()
+	if !isBrokenConn(err) { // don't count before: a cluster client would load its topology for that, without a timeout
+		return err
 	}
+	for left := idleConns(r.bare) + 1; left > 0 && isBrokenConn(err) && ctx.Err() == nil; left = min(left-1, idleConns(r.bare)+1) {
+		err = read()
+	}
+	return err
 }
 
 func idleConns(rdb redis.UniversalClient) (n uint32) {

@@ -22,12 +22,18 @@ const (
 type handshakes struct {
 	restUntil time.Time
 	slowAddAt time.Time     // when a connection may be added although replies are slow; zero until one is wanted
-	fastest   time.Duration // of all replies
+	fastest   time.Duration // of the recent replies
+	repliedAt time.Time
+}
+
+// replied records a round trip. The fastest one grows by a millisecond per second, because the next primary may be further away.
+func (h *handshakes) replied(now time.Time, roundTrip time.Duration) {
+	h.fastest, h.repliedAt = min(h.fastest+now.Sub(h.repliedAt)/1000, roundTrip), now
 }
 
 // ended records an attempt to connect. A refused connection costs Redis nothing, and fails too fast to cause a pause.
-func (h *handshakes) ended(now time.Time, took time.Duration, err error) {
-	if h.slowAddAt = (time.Time{}); err != nil {
+func (h *handshakes) ended(now time.Time, took time.Duration, hasFailed bool) {
+	if h.slowAddAt = (time.Time{}); hasFailed {
 		h.restUntil = now.Add(rand.N(min(2*took, maxRest) + 1))
 	}
 }
@@ -36,7 +42,7 @@ func (h *handshakes) ended(now time.Time, took time.Duration, err error) {
 func (s *server) mayAddHandshakeLocked(now time.Time, b *batch) bool {
 	h, c := &s.conns.handshakes, &s.batches.byClass[b.class]
 	isPrompt := max(s.conns.silence(now), c.roundTrip) <= 2*h.fastest+promptSlack
-	if isPrompt || c.inFlight == 0 || len(c.waiting) >= s.maxBatchSize() { // one connection can't carry that many
+	if isPrompt || b.hasShortTimeout || c.inFlight == 0 || len(c.waiting) >= s.maxBatchSize() { // one connection can't carry that many
 		h.slowAddAt = time.Time{}
 		return true
 	}

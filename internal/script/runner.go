@@ -32,6 +32,8 @@ type Config struct {
 	OnQueued  func(calls int)
 	// CheckRole makes the runner ask whether the server is a replica. See role.go.
 	CheckRole bool
+	// HasSentinelHook means that a failover client is known to have SentinelTimeoutHook.
+	HasSentinelHook bool
 	// Recovered is called at the first reply after a failure. disconnected reports that the failure may mean
 	// that commands now go to another server. It may be nil.
 	Recovered func(disconnected bool)

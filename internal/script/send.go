@@ -65,9 +65,12 @@ func (r *Runner) locate(ctx context.Context, c *Call) (*server, error) {
 // sendTo sends first and then cmd, which is that of c, in one batch. It returns the outcome of cmd.
 func (r *Runner) sendTo(ctx context.Context, s *server, c *Call, cmd *command, first ...redis.Cmder) outcome {
 	// A batch for unknown nodes would wait for the slowest of them.
-	b := &batch{class: r.classOf(c), isUrgent: c.hasOwnTimeout() || s.node == nil, isInline: c.Inline}
+	b := &batch{class: r.classOf(c), isUrgent: c.hasOwnTimeout() || s.node == nil, isInline: c.Inline, hasShortTimeout: c.timeout > 0}
 	b.cmds = append(append(b.own[:0], first...), cmd)
 	return s.send(ctx, b, func(ctx context.Context, b *batch) {
+		if c.timeout > 0 && b.route.opens && s.conns.hasTLS && ctx.Err() == nil {
+			ctx = context.WithoutCancel(ctx) // or the retry would start another handshake
+		}
 		if !c.Inline {
 			bound, cancel := r.sendContext(ctx)
 			defer cancel()

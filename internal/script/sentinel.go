@@ -47,14 +47,18 @@ func SentinelRemedy(err error) string {
 type namedBySentinelError struct{ error }
 
 func (e namedBySentinelError) Error() string {
-	return e.error.Error() + " (a sentinel names this server as the primary; unless a failover is in progress, check that all sentinels agree: holdfast doctor)"
+	cause := "a sentinel names this server as the primary"
+	if errors.Is(e.error, errNoConnection) {
+		cause = "the sentinels don't reply, or the server that one of them names as the primary doesn't"
+	}
+	return fmt.Sprintf("%v (%s; unless a failover is in progress, check that all sentinels agree: holdfast doctor)", e.error, cause)
 }
 
 func (e namedBySentinelError) Unwrap() error { return e.error }
 
 // blameSentinel adds that hint to the error of a failover client, if its server is a replica or can't be reached.
 func blameSentinel(err error) error {
-	isUnreachable := isDial(err) && !strings.Contains(err.Error(), allSentinelsFailed)
+	isUnreachable := errors.Is(err, errNoConnection) || isDial(err) && !isTLSFailure(err) && !strings.Contains(err.Error(), allSentinelsFailed)
 	if (isUnreachable || hasReplyPrefix(err, "READONLY", "MASTERDOWN")) && asUnknownMaster(err) == nil && !isBlamedOnSentinel(err) {
 		return namedBySentinelError{err}
 	}

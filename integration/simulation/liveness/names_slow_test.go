@@ -148,15 +148,15 @@ func TestVaryingRoundTripIsNotShed(t *testing.T) {
 
 func TestNewCallsAreServedSoonAfterConnectionsAreDropped(t *testing.T) {
 	for _, rate := range []float64{5, 300, 1500} {
-		for _, readTimeout := range []time.Duration{0, 5 * time.Second} {
-			t.Run(fmt.Sprint(rate, "/", readTimeout), func(t *testing.T) {
+		for _, c := range []struct{ readTimeout, handshake time.Duration }{{0, 0}, {5 * time.Second, 0}, {0, rsaHandshake}} {
+			t.Run(fmt.Sprint(rate, "/", c), func(t *testing.T) {
 				t.Parallel()
 				const droppedAt = 3 * time.Second
 				s := troubled(t, rate, limit{deadline: 500 * ms},
 					trouble{slowCommands, 0, 2 * time.Second, 30 * ms, 150 * ms}, // so that there are many connections
 					trouble{kind: deadConns, at: droppedAt},
 				)
-				s.length, s.readTimeout = 8*time.Second, readTimeout
+				s.length, s.readTimeout, s.handshake = 8*time.Second, c.readTimeout, c.handshake
 				requireServedFrom(t, s, droppedAt+2*time.Second)
 			})
 		}

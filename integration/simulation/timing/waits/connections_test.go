@@ -79,7 +79,7 @@ func TestSlowReplyCostsNoConnectionWithTLS(t *testing.T) {
 		c := s.Client(rdb, holdfast.WithoutReports())
 		require.NoError(s, call(s.Ctx, c, "first"))
 		require.NoError(s, call(s.Ctx, c, "second"))
-		time.Sleep(5 * time.Second)
+		time.Sleep(500 * time.Millisecond)
 
 		s.Servers[0].Stall(time.Second)
 		start := time.Now()
@@ -103,5 +103,39 @@ func TestLostRefusalIsRetriedWithinAShortMinimumHoldTimeWithTLS(t *testing.T) {
 		s.unlock(s.lock(s.Connect().Lock("job"), least))
 		p.Add(faultproxy.Rule{Match: anyScript, Times: 1, Do: faultproxy.DropReply})
 		require.ErrorIs(s, bubble.ErrOf(c.Lock("job").TryLock(s.Ctx, least)), holdfast.ErrNotAcquired)
+	})
+}
+
+// A NAT drops the connections of a process that only runs a job now and then.
+func TestShortMinimumHoldTimeSurvivesDroppedConnectionsWithTLS(t *testing.T) {
+	play(t, func(s scene) {
+		least, c := holdfast.AtLeast(time.Second), s.Client(s.Dial(0, 20*time.Millisecond, bubble.WithTLS))
+		s.offer(1000, time.Second, time.Second, func(ctx context.Context, name string) {
+			assert.NoError(s, lockAndUnlock(ctx, c, name))
+		})
+		require.Greater(s, s.Link(c).Connections(), 4)
+		time.Sleep(time.Minute)
+		s.Link(c).Drop()
+		s.unlock(s.lock(s.Connect().Lock("job"), least))
+		require.ErrorIs(s, bubble.ErrOf(c.Lock("job").TryLock(s.Ctx, least)), holdfast.ErrNotAcquired)
+	})
+}
+
+func TestEarlyRetriesStartNoFurtherHandshake(t *testing.T) {
+	play(t, func(s scene) {
+		var dials atomic.Int64
+		c := s.Client(s.Dial(0, bubble.RoundTrip, bubble.WithTLS, func(o *redis.Options) {
+			dial := o.Dialer
+			o.Dialer = func(ctx context.Context, network, addr string) (net.Conn, error) {
+				dials.Add(1)
+				time.Sleep(600 * time.Millisecond)
+				return dial(ctx, network, addr)
+			}
+		}), holdfast.WithoutReports())
+		locked := make(chan error)
+		go func() { locked <- bubble.ErrOf(c.Lock("job").TryLock(s.Ctx, holdfast.AtLeast(time.Second))) }()
+		time.Sleep(550 * time.Millisecond)
+		assert.EqualValues(s, 1, dials.Load())
+		require.NoError(s, <-locked)
 	})
 }
