@@ -106,8 +106,8 @@ type Client struct {
 //   - Don't retry in a hook. Every call but a quota's Allow would still take effect once. But the Client can't see why
 //     the earlier attempt failed, so errors are less exact: Unlock may overlook a loss, or report one after a failover.
 //
-// go-redis doesn't move subscriptions to the new master after a Sentinel failover. So while a failover client has
-// waiters and receives no messages, it sends CLIENT INFO twice per second to detect a new master.
+// go-redis doesn't move subscriptions to the new primary after a Sentinel failover. So while a failover client has
+// waiters and receives no messages, it sends CLIENT INFO twice per second to detect a new primary.
 //
 // New returns [ErrInvalid] if rdb is nil or unsupported, or if an option is invalid.
 func New(rdb redis.UniversalClient, opts ...Option) (*Client, error) {

@@ -172,7 +172,7 @@ func WithPubSubIdleTimeout(d time.Duration) Option {
 // WAIT n timeout after each of those scripts. By default it waits for no replicas. (By default Redisson waits
 // up to 1 s for all known replicas, and requires one of them to acknowledge.)
 //
-// If n covers every replica that can be promoted, a lock survives a failover. A former master that is cut off from
+// If n covers every replica that can be promoted, a lock survives a failover. A former primary that is cut off from
 // its replicas can't renew leases either.
 //
 // If too few replicas acknowledge an acquisition in time, it is undone and the call returns a [NotReplicatedError].

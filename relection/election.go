@@ -89,7 +89,7 @@ func (e *Election) Run(ctx context.Context, lead func(ctx context.Context, t Ter
 	if err := e.lock.Object().ValidateOpen(ctx, "run for"); err != nil {
 		return err
 	}
-	hasWorked := false     // so the settings are right
+	hasWorked := false     // once Redis has accepted a command, a later denial is treated as temporary
 	var loggedAt time.Time // when a rejection was last logged; zero after a term
 	for {
 		delay := yieldTime

@@ -65,8 +65,8 @@ func (l *QuorumLock) look(ctx context.Context, i int) (sighting, error) {
 	return sighting{i, holder}, err
 }
 
-// findWitness reports whether the holder of the gate has a majority, and returns another of its members if it needs one.
-// It returns as soon as that is decided.
+// findWitness reports whether the holder of the gate has a majority. It also returns a second member with the same
+// holder, unless the gate alone is a majority. It returns as soon as the result is decided.
 func (l *QuorumLock) findWitness(ctx context.Context, gate sighting) (witness sighting, ok bool) {
 	others := slices.DeleteFunc(slices.Clone(l.gates), func(i int) bool { return i == gate.index })
 	ctx, cancel := context.WithCancel(ctx)

@@ -18,7 +18,7 @@ import (
 
 // This file is the part of a quorum's call that waits: for its turn in the queue, and then at the gate.
 
-// setQueue prepares l for queueing. It doesn't if a member is a custom Locker, which may treat callers differently.
+// setQueue prepares l for queueing. A quorum with a custom Locker has no queue: one caller's result may not apply to the next.
 func (l *QuorumLock) setQueue() {
 	if slices.ContainsFunc(l.members, func(m member) bool { return m.core() == nil }) {
 		return

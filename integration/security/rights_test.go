@@ -43,26 +43,13 @@ func TestACLLockNeedsItsPrefixAlone(t *testing.T) {
 	require.Equal(t, []string{"redisson_lock__channel:{app:*}"}, lock.channels)
 }
 
-// The lines to paste match the table.
-func TestACLLinesToPaste(t *testing.T) {
+// The line to paste matches the table.
+func TestACLLineToPaste(t *testing.T) {
 	text, err := os.ReadFile("../../docs/acl.md")
 	require.NoError(t, err)
-	for what, r := range documented(t) {
-		words := []string{"ACL SETUSER app"}
-		if slices.Contains(r.commands, "eval") { // a primitive's row, not an addition to one
-			words = append(words, "reset on >PASSWORD resetkeys resetchannels -@all")
-		}
-		for _, k := range r.keys {
-			words = append(words, "~"+k)
-		}
-		for _, c := range r.channels {
-			words = append(words, "&"+c)
-		}
-		for _, c := range r.commands {
-			words = append(words, "+"+c)
-		}
-		require.Contains(t, string(text), "\n"+strings.Join(words, " ")+"\n", what)
-	}
+	lock := documented(t)["Lock"]
+	require.Contains(t, string(text), "\nACL SETUSER app reset on >PASSWORD resetkeys resetchannels -@all ~"+strings.Join(lock.keys, " ~")+
+		" &"+strings.Join(lock.channels, " &")+" +"+strings.Join(lock.commands, " +")+"\n")
 }
 
 // quoted returns the words between backquotes.

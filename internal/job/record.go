@@ -9,7 +9,8 @@ import (
 
 // record is what Redis stores about a job. The zero value means that it was never seen.
 //
-// Its text is the fields in this order, separated by spaces. c9a80e6 reads the first five, and drops the others when it writes.
+// Its text is the fields in this order, separated by spaces. An older process may read only the first five, and
+// drop the others when it writes.
 type record struct {
 	// stamp is the server's time from which backoff counts. If it is zero, write.lua sets it.
 	stamp   time.Time

@@ -37,7 +37,7 @@ func (s claimState) String() string {
 type claim struct {
 	owned         bool
 	maybeReleased bool      // a command without a reply may have released it, so a missing key is no loss
-	cleanupUntil  time.Time // leftovers in Redis have expired by then
+	cleanupUntil  time.Time // until then, Redis may still have a key that this client must release
 
 	kind          *Kind         // whose scripts acquired it
 	holderID      string        // of the latest acquire

@@ -37,7 +37,7 @@ type entry struct {
 	lapsed   *lapsedSet   // expired holds within their safety margin; nil if there are none
 	limits   *limitHeap   // of the grants that have a maximum hold time; nil if there are none
 	pending  []*pendingOp // shared with the command in flight, so never modified in place
-	transfer *transfer    // non-nil while the claim moves to a handle; takes priority
+	transfer *transfer    // set during Detach, or while a Resume is undone; its command is sent first
 
 	// Known state of Redis.
 	claim   claim

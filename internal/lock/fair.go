@@ -172,7 +172,7 @@ func (e *entry) onFairBatchLocked(now time.Time, c *command, res result) {
 	e.rejoinLocked(l, res.missing)
 }
 
-// settleFairLineLocked passes over the waiters whose tickets have left with an attempt, and prepares the next
+// settleFairLineLocked passes over each waiter whose ticket c has removed from Redis, and prepares the next
 // attempt. head is the first ticket in Redis if the lock is free.
 func (e *entry) settleFairLineLocked(c *command, head string) {
 	l := c.line

@@ -14,7 +14,8 @@ import (
 // setting is a parameter of the query, or a part of the URL that has an equivalent parameter.
 type setting struct {
 	name, value string
-	// afterPassword means that it follows a password in the query, and so may be the rest of one with an unescaped &.
+	// afterPassword means that it follows a password in the query, so it may be the tail of a password that contains &.
+	// Never print it.
 	afterPassword bool
 }
 
