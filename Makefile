@@ -12,7 +12,7 @@ help: ## show this list
 test: ## run the product's tests (installs redis-server if possible)
 	@scripts/test.sh
 
-verify: ## run every check; PART="lint faults" selects parts, and scripts/verify.sh --list names them
+verify: ## run every check (.ci/run is the shorter gate); PART="lint faults" selects parts, and scripts/verify.sh --list names them
 	@scripts/verify.sh $(PART)
 
 compat: ## check compatibility with earlier releases: API, flags, JSON, stored data, mixed versions

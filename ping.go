@@ -45,7 +45,7 @@ func (c *Client) Ping(ctx context.Context) error {
 //
 // The checks are, in this order: connection, tls, version, topology, rights, eviction, persistence, replicas, pubsub
 // and round-trip. On a cluster each result is the worst of all primaries. A client of [Open] also asks each sentinel in
-// its URL for the primary, and warns if they disagree. Locks work unless a result is
+// its URL for the primary, and topology fails if they disagree. Locks work unless a result is
 // [CheckFailed].
 //
 // A failed check is not an error of Diagnose. Its errors are [ErrClosed], the context's error, and [ErrInvalid] if

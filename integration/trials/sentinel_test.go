@@ -73,6 +73,7 @@ func TestWrongSentinelIsNamed(t *testing.T) {
 			check := checks[slices.IndexFunc(checks, func(c holdfast.Check) bool { return c.Name == "topology" })]
 			require.Contains(t, check.Detail, wrong.SentinelAddr()+` names "`+named.Addr())
 			require.Contains(t, check.Advice, "repair the sentinel")
+			require.Equal(t, holdfast.CheckFailed, check.Status)
 		})
 	}
 }

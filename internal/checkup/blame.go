@@ -56,7 +56,7 @@ func blame(err error) Check {
 		if containsAny(err.Error(), "TLS", "tls: ", "x509: ") && errors.Is(err, errs.ErrDenied) {
 			return fail(TLS, "check the scheme (redis:// or rediss://), the port and the certificates; name a private authority with ?tls_ca_file=")
 		}
-		return fail(Connection, "check the address, that the server is running, and whether it expects TLS")
+		return fail(Connection, "check the address, that the server is running and doesn't hang, and whether it expects TLS")
 	}
 	text := reply.Error()
 	for _, r := range refusals {

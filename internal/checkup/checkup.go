@@ -64,13 +64,7 @@ func (c checkup) run(ctx context.Context) ([]Check, error) {
 		}
 		return nil
 	})
-	all := slices.Concat(found...)
-	for _, disagreement := range c.checkSentinels(ctx) {
-		if slices.ContainsFunc(all, func(check Check) bool { return check.Name == Topology && check.Status == Failed }) {
-			disagreement.Status = Failed // so that merge adds its detail to the failure that it explains
-		}
-		all = append(all, disagreement)
-	}
+	all := append(slices.Concat(found...), c.checkSentinels(ctx)...)
 	if ctx.Err() != nil || task.IsClosed(c.svc.Tasks.Done()) {
 		return nil, c.interrupted(ctx, all)
 	}

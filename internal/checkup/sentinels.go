@@ -21,7 +21,7 @@ type Sentinels struct {
 
 const repairSentinels = "unless a failover is in progress, repair the sentinel that is wrong; see \"The sentinels disagree\" in docs/oncall.md"
 
-// checkSentinels warns if the sentinels name different primaries. A client believes the first sentinel that answers, so the
+// checkSentinels fails if the sentinels name different primaries. A client believes the first sentinel that answers, so the
 // other checks see that only by chance.
 func (c checkup) checkSentinels(ctx context.Context) []Check {
 	all := c.sentinels.Options
@@ -48,5 +48,6 @@ func (c checkup) checkSentinels(ctx context.Context) []Check {
 	if len(distinct) < 2 {
 		return nil
 	}
-	return []Check{advised(Topology, "the sentinels disagree on the primary: "+strings.Join(answers, ", "), repairSentinels)}
+	detail := "the sentinels disagree on the primary, so a lock may have two holders: " + strings.Join(answers, ", ")
+	return []Check{{Name: Topology, Status: Failed, Detail: detail, Advice: repairSentinels}}
 }

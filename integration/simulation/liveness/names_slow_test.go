@@ -29,7 +29,8 @@ const (
 	// troubleTime is the length of a stream with troubles.
 	troubleTime = 20 * time.Second
 	// runToRun is the part of the requests by which two runs of one stream can differ. Simultaneous events have no fixed order.
-	runToRun = 0.03
+	// With TLS, a client also waits for a random time before it adds a connection.
+	runToRun, runToRunWithTLS = 0.03, 0.15
 )
 
 // troubled returns a stream of locks at a constant rate on a fast server, with the default options.
@@ -84,10 +85,14 @@ func TestWorkloadsOnASlowServer(t *testing.T) {
 				off.load, share = most, 0.9
 			}
 			off.shedAbove = math.MaxInt
+			slack := runToRun
+			if s.handshake > 0 {
+				slack = runToRunWithTLS
+			}
 			got, want := runStream(t, s), runStream(t, off)
 			t.Logf("%d served, and %d of %d with shedding off\n%v%v", got.servedInAll(), want.servedInAll(), len(want.visits), got, want)
 			require.NoError(t, got.checkErrors())
-			require.GreaterOrEqual(t, float64(got.servedInAll()), share*float64(want.servedInAll())-runToRun*float64(len(want.visits)),
+			require.GreaterOrEqual(t, float64(got.servedInAll()), share*float64(want.servedInAll())-slack*float64(len(want.visits)),
 				"VIOLATION: fewer requests were served than with shedding off")
 		})
 	}
