@@ -56,7 +56,8 @@ func Lease(d time.Duration) Option { return hold.Lease(d) }
 // If d is below the command timeout, a call that doesn't wait retries early, so that one lost reply
 // does no harm. The retry comes after 50 ms if Redis has been replying quickly. On a slow link, it may
 // delay a client's first call by 500 ms. Early retries need a second connection, and are not available
-// with WithReplicas.
+// with WithReplicas. If the first attempt was only delayed, and arrives after d has passed, the lock
+// stays taken for up to one lease.
 //
 // For a MultiLock or QuorumLock, d applies to each member and starts when the whole lock is acquired.
 // A read-write lock stays reserved in the mode in which the client last held it.

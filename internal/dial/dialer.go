@@ -24,10 +24,12 @@ type dialer struct {
 	roots  *rootsFile  // nil with the system's roots
 	hosts  []string    // those in the URL
 	scheme schemeCheck
+	// hasOwnTimeout means that the URL sets dial_timeout, which then limits the handshake too.
+	hasOwnTimeout bool
 }
 
 func newDialer(u *redisurl.URL) (*dialer, error) {
-	d := new(dialer)
+	d := &dialer{hasOwnTimeout: u.Options.DialTimeout != 0}
 	if !u.UseTLS {
 		return d, nil
 	}
@@ -66,6 +68,11 @@ func (d *dialer) dial(ctx context.Context, network, addr string) (net.Conn, erro
 	if d.tls == nil {
 		return d.scheme.watchFirstReply(plain, addr), nil
 	}
+	if !d.hasOwnTimeout {
+		patient, cancel := handshakeContext(ctx)
+		defer cancel()
+		ctx = patient
+	}
 	conn := tls.Client(plain, d.tlsConfig(hostOf(addr)))
 	if err = d.scheme.handshake(ctx, conn, addr); err == nil {
 		return conn, nil
@@ -78,6 +85,25 @@ func (d *dialer) dial(ctx context.Context, network, addr string) (net.Conn, erro
 		err = os.ErrDeadlineExceeded // must not look like the caller's context error
 	}
 	return nil, &net.OpError{Op: "dial", Net: network, Addr: plain.RemoteAddr(), Err: fmt.Errorf("TLS handshake: %w", err)}
+}
+
+// handshakeTimeout is much longer than any call waits. After a stall, Redis may have seconds of handshakes in its queue. If
+// clients abandoned theirs, it would spend all its time on handshakes that nobody finishes. go-redis keeps a late
+// connection for the next command.
+const handshakeTimeout = 15 * time.Second
+
+// handshakeContext returns a context that ends after handshakeTimeout instead of at the deadline of ctx, or if ctx is canceled before its deadline.
+func handshakeContext(ctx context.Context) (context.Context, context.CancelFunc) {
+	patient, cancel := context.WithTimeout(context.WithoutCancel(ctx), handshakeTimeout)
+	stop := context.AfterFunc(ctx, func() {
+		if errors.Is(ctx.Err(), context.Canceled) {
+			cancel()
+		}
+	})
+	return patient, func() {
+		stop()
+		cancel()
+	}
 }
 
 // tlsConfig returns the configuration for a connection to host. Unless the name to verify is fixed, the certificate

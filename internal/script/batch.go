@@ -35,7 +35,7 @@ type class uint8
 const (
 	plain      class = iota
 	replicated       // the batch ends with WAIT
-	query            // the batch ends with HELLO
+	query            // only reads; on a single server the batch ends with HELLO
 	classCount
 )
 
@@ -47,6 +47,8 @@ type batch struct {
 	isUrgent        bool
 	isInline        bool // see Call.Inline
 	hasShortTimeout bool // see Runner.WithShortTimeout
+	// canceled, unless it is nil, is closed when the caller no longer wants its one command to be sent.
+	canceled <-chan struct{}
 	// mayOpen means that one connection may be opened for it whatever the limits say. timeout is that of Runner.Batch.
 	mayOpen bool
 	timeout time.Duration
@@ -100,8 +102,9 @@ func (b *batches) waiting() int {
 // send blocks until the commands of b have their results, and returns the batch in which they were sent. If that is
 // b, send calls exec for it.
 func (s *server) send(ctx context.Context, b *batch, exec func(context.Context, *batch)) *batch {
-	if s.enqueue(b); b.ready != nil {
-		<-b.ready
+	if s.enqueue(b); b.ready != nil && !s.await(b) {
+		b.cmds[0].SetErr(ctx.Err())
+		return b
 	}
 	if b.carrier != nil {
 		return b.carrier
@@ -117,6 +120,34 @@ func (s *server) send(ctx context.Context, b *batch, exec func(context.Context, 
 	s.conns.arrive(b)
 	exec(ctx, b)
 	return b
+}
+
+// await blocks until b is ready. It returns false if b was canceled while it was still in the queue.
+func (s *server) await(b *batch) bool {
+	if b.canceled != nil {
+		select {
+		case <-b.ready:
+		case <-b.canceled:
+			if s.withdraw(b) {
+				return false
+			}
+		}
+	}
+	<-b.ready
+	return true
+}
+
+// withdraw removes b, which isn't urgent, from the queue. It returns false if b has left.
+func (s *server) withdraw(b *batch) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	c := &s.batches.byClass[b.class]
+	i := slices.Index(c.waiting, b)
+	if i >= 0 {
+		c.waiting = slices.Delete(c.waiting, i, i+1)
+		s.dispatchLocked(time.Now())
+	}
+	return i >= 0
 }
 
 // enqueue counts b as in flight, or else gives it a ready channel and makes it wait.
@@ -267,6 +298,9 @@ func (s *server) finish(b *batch) {
 		s.resizeLocked(now, b)
 	}
 	err := mapConnectTimeout(b.cmds[0].Err())
+	if IsNil(err) { // a read has found no key
+		err = nil
+	}
 	s.conns.release(now, b, err)
 	s.recordError(err)
 	if !b.hasShortTimeout {

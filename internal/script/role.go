@@ -161,7 +161,19 @@ func (r *Runner) read(ctx context.Context, key string, cmd redis.Cmder) error {
 	case r.readsFromReplicas():
 		return r.readFromShardPrimary(ctx, key, cmd)
 	case r.knownRole() == roleHidden:
-		return r.process(ctx, r.serverOf(key), cmd)
+		s := r.serverOf(key)
+		if !s.conns.hasTLS {
+			return r.process(ctx, s, cmd)
+		}
+		r.readInBatch(ctx, s, cmd, func(ctx context.Context, b *batch) {
+			for _, cmd := range b.cmds {
+				if r.cluster != nil {
+					skipCommandInfo(cmd)
+				}
+			}
+			execReads(ctx, r.rdb.Pipeline(), b.cmds)
+		})
+		return cmd.Err()
 	}
 	sentAt := time.Now()
 	got := r.query(ctx, cmd)
@@ -209,29 +221,54 @@ func (r *Runner) readFromShardPrimary(ctx context.Context, key string, cmd redis
 	}
 }
 
-// query is readWithRole on a single server. Scripts share batches. Other commands keep their own context, and the retries of go-redis.
+// query is readWithRole on a single server. Scripts share batches. So do other commands with TLS, where each would
+// otherwise start a handshake while Redis is slow.
 func (r *Runner) query(ctx context.Context, cmd redis.Cmder) role {
-	if _, isScript := cmd.(*command); !isScript {
+	if _, isScript := cmd.(*command); !isScript && !r.fallback.conns.hasTLS {
 		return readWithRole(ctx, r.rdb.Pipeline(), cmd)
 	}
-	return r.fallback.send(ctx, &batch{class: query, cmds: []redis.Cmder{cmd}}, func(ctx context.Context, b *batch) {
-		ctx, cancel := r.sendContext(ctx)
-		defer cancel()
+	return r.readInBatch(ctx, r.fallback, cmd, func(ctx context.Context, b *batch) {
 		b.role = readWithRole(ctx, r.rdb.Pipeline(), b.cmds...)
 	}).role
+}
+
+// readInBatch is server.send for a command that only reads.
+func (r *Runner) readInBatch(ctx context.Context, s *server, cmd redis.Cmder, exec func(context.Context, *batch)) *batch {
+	b := &batch{class: query, cmds: []redis.Cmder{cmd}}
+	if _, isScript := cmd.(*command); !isScript { // no gate limits how many of those wait
+		b.canceled = ctx.Done()
+		cmd.SetErr(nil) // it may be a retry
+		defer func() {
+			if ctx.Err() == nil { // so a context error is that of sendContext
+				cmd.SetErr(mapConnectTimeout(cmd.Err()))
+			}
+		}()
+	}
+	return s.send(ctx, b, func(ctx context.Context, b *batch) {
+		ctx, cancel := r.sendContext(ctx)
+		defer cancel()
+		exec(ctx, b)
+	})
 }
 
 // readWithRole sends cmds and HELLO on one connection.
 func readWithRole(ctx context.Context, pipe redis.Pipeliner, cmds ...redis.Cmder) role {
 	hello := redis.NewCmd(ctx, "hello")
-	all := append(slices.Clip(cmds), hello)
-	_ = pipe.BatchProcess(ctx, all...) // only queues them
-	hasFailed := func(cmd redis.Cmder) bool { return cmd.Err() != nil }
-	if _, err := pipe.Exec(ctx); err != nil && !slices.ContainsFunc(all, hasFailed) { // a hook has blocked them
-		for _, cmd := range all {
-			cmd.SetErr(err)
-		}
+	if !execReads(ctx, pipe, append(slices.Clip(cmds), hello)) {
 		return roleUnknown
 	}
 	return roleOf(hello)
+}
+
+// execReads sends cmds in a pipeline. If a hook blocks them, it gives each the hook's error, and returns false.
+func execReads(ctx context.Context, pipe redis.Pipeliner, cmds []redis.Cmder) bool {
+	_ = pipe.BatchProcess(ctx, cmds...) // only queues them
+	hasFailed := func(cmd redis.Cmder) bool { return cmd.Err() != nil }
+	if _, err := pipe.Exec(ctx); err != nil && !slices.ContainsFunc(cmds, hasFailed) {
+		for _, cmd := range cmds {
+			cmd.SetErr(err)
+		}
+		return false
+	}
+	return true
 }

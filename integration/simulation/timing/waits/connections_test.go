@@ -139,3 +139,27 @@ func TestEarlyRetriesStartNoFurtherHandshake(t *testing.T) {
 		require.NoError(s, <-locked)
 	})
 }
+
+func TestReadsShareConnectionsDuringAStallWithTLS(t *testing.T) {
+	play(t, func(s scene) {
+		c := s.Client(s.Dial(0, bubble.RoundTrip, bubble.WithTLS))
+		s.lock(s.Connect().Lock("held"))
+		read := func(ctx context.Context, _ string) {
+			isLocked, err := c.Lock("held").IsLocked(ctx)
+			assert.NoError(s, err)
+			assert.True(s, isLocked)
+		}
+		read(s.Ctx, "")
+		before := s.Link(c).Connections()
+		s.Servers[0].Stall(time.Second)
+		s.offer(40, 2*time.Second, 3*time.Second, read)
+		require.LessOrEqual(s, s.Link(c).Connections()-before, 3)
+
+		s.Servers[0].Stall(time.Minute)
+		s.offer(100, 30*time.Second, time.Second, func(ctx context.Context, _ string) {
+			assert.Error(s, bubble.ErrOf(c.Lock("held").IsLocked(ctx)))
+		})
+		time.Sleep(30 * time.Second)
+		require.NoError(s, bubble.ErrOf(c.Lock("held").IsLocked(s.Ctx)))
+	})
+}
