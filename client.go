@@ -364,11 +364,12 @@ func (c *Client) Shutdown(ctx context.Context) error {
 // release is still in flight after that.
 //
 // Close blocks until the client's goroutines have exited, for at most 2.1 s in all. If no sentinel is reachable, it can
-// take as long as the dial timeout instead. Goroutines outlive Close in two cases:
+// take as long as the dial timeout instead. Goroutines outlive Close in three cases:
 //
 //   - The client was created by [New] and Redis is unresponsive. Commands in flight can't be interrupted. They
 //     end after the ReadTimeout of the go-redis client (5 s by default), and their results are ignored. Close
 //     logs a warning.
+//   - A connection is being opened. go-redis doesn't interrupt that, and a TLS handshake may take 15 s.
 //   - A logger or an observer blocks. It keeps one goroutine alive until it returns.
 func (c *Client) Close() error { return c.close(context.Background()) }
 

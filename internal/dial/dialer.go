@@ -12,6 +12,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/redisurl"
 	"github.com/holdfast-go/holdfast/internal/script"
@@ -24,12 +26,14 @@ type dialer struct {
 	roots  *rootsFile  // nil with the system's roots
 	hosts  []string    // those in the URL
 	scheme schemeCheck
-	// hasOwnTimeout means that the URL sets dial_timeout, which then limits the handshake too.
-	hasOwnTimeout bool
+	// isPatient means that a handshake has handshakeTimeout instead of the dial timeout.
+	isPatient bool
 }
 
 func newDialer(u *redisurl.URL) (*dialer, error) {
-	d := &dialer{hasOwnTimeout: u.Options.DialTimeout != 0}
+	// In a small pool, handshakes with a frozen primary would leave no connection for the next primary.
+	hasSmallPool := u.Options.MaxActiveConns > 0 && u.Options.MaxActiveConns < redis.DefaultPipelinePoolSize
+	d := &dialer{isPatient: u.Options.DialTimeout == 0 && !hasSmallPool}
 	if !u.UseTLS {
 		return d, nil
 	}
@@ -68,7 +72,7 @@ func (d *dialer) dial(ctx context.Context, network, addr string) (net.Conn, erro
 	if d.tls == nil {
 		return d.scheme.watchFirstReply(plain, addr), nil
 	}
-	if !d.hasOwnTimeout {
+	if d.isPatient {
 		patient, cancel := handshakeContext(ctx)
 		defer cancel()
 		ctx = patient

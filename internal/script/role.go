@@ -237,14 +237,16 @@ func (r *Runner) readInBatch(ctx context.Context, s *server, cmd redis.Cmder, ex
 	b := &batch{class: query, cmds: []redis.Cmder{cmd}}
 	if _, isScript := cmd.(*command); !isScript { // no gate limits how many of those wait
 		b.canceled = ctx.Done()
-		cmd.SetErr(nil) // it may be a retry
 		defer func() {
-			if ctx.Err() == nil { // so a context error is that of sendContext
+			if b.carrier != nil || !b.sentAt.IsZero() { // it has left, so a context error isn't the caller's
 				cmd.SetErr(mapConnectTimeout(cmd.Err()))
 			}
 		}()
 	}
 	return s.send(ctx, b, func(ctx context.Context, b *batch) {
+		if b.canceled != nil { // or the next read would start another handshake
+			ctx = context.WithoutCancel(ctx)
+		}
 		ctx, cancel := r.sendContext(ctx)
 		defer cancel()
 		exec(ctx, b)
@@ -262,6 +264,9 @@ func readWithRole(ctx context.Context, pipe redis.Pipeliner, cmds ...redis.Cmder
 
 // execReads sends cmds in a pipeline. If a hook blocks them, it gives each the hook's error, and returns false.
 func execReads(ctx context.Context, pipe redis.Pipeliner, cmds []redis.Cmder) bool {
+	for _, cmd := range cmds {
+		cmd.SetErr(nil) // of an earlier attempt
+	}
 	_ = pipe.BatchProcess(ctx, cmds...) // only queues them
 	hasFailed := func(cmd redis.Cmder) bool { return cmd.Err() != nil }
 	if _, err := pipe.Exec(ctx); err != nil && !slices.ContainsFunc(cmds, hasFailed) {
