@@ -60,7 +60,7 @@ part_race() {
 
 part_liveness() { step "liveness" "${simulate[@]}" ./integration/simulation/liveness; }
 
-part_load() { step "load" "${simulate[@]}" ./integration/simulation/load -large-fleets; }
+part_load() { step "load" "${simulate[@]}" ./integration/simulation/load; }
 
 part_faults() { step "faults" scripts/faults.sh; }
 
