@@ -70,7 +70,7 @@ func Open(url string, opts ...Option) (*Client, error) {
 		return nil, errors.Join(err, rdb.Close())
 	}
 	c := newClient(rdb, rdb, set)
-	c.server, c.sentinels = dial.DescribeURL(u), checkup.Sentinels{Master: u.Options.MasterName, Options: sentinels}
+	c.server, c.sentinels = dial.DescribeURL(u), checkup.Sentinels{Master: u.Options.MasterName, Options: func() []redis.Options { return sentinels }}
 	return c, nil
 }
 

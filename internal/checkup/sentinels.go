@@ -15,8 +15,9 @@ import (
 
 // Sentinels is how to ask each sentinel of a URL for the primary. The zero value has none.
 type Sentinels struct {
-	Master  string
-	Options []redis.Options
+	Master string
+	// Options is a function, so that fmt prints no password. It may be nil.
+	Options func() []redis.Options
 }
 
 const repairSentinels = "unless a failover is in progress, repair the sentinel that is wrong; see \"The sentinels disagree\" in docs/oncall.md"
@@ -24,7 +25,10 @@ const repairSentinels = "unless a failover is in progress, repair the sentinel t
 // checkSentinels fails if the sentinels name different primaries. A client believes the first sentinel that answers, so the
 // other checks see that only by chance.
 func (c checkup) checkSentinels(ctx context.Context) []Check {
-	all := c.sentinels.Options
+	if c.sentinels.Options == nil {
+		return nil
+	}
+	all := c.sentinels.Options()
 	primaries := make([]string, len(all))
 	task.Each(len(all), concurrency, func(i int) error {
 		sentinel := redis.NewSentinelClient(new(all[i]))
