@@ -119,7 +119,7 @@ func holdMany(tb testing.TB, names int, lease, delay, during time.Duration, opts
 		wg.Go(func() {
 			for i := g; i < names; i += hands {
 				if err := holds[i].Unlock(ctx); err != nil {
-					tb.Log(err)
+					tb.Log(err, "; its context: ", context.Cause(holds[i].Context()))
 					holds[i] = nil
 				}
 			}
