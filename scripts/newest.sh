@@ -17,5 +17,5 @@ go test -modfile "$tmp/go.mod" -tags newest -race=false -count=1 -timeout 10m "$
 
 # Counting the runs of a command depends on how go-redis resends it, which only the simulation shows for a cluster client.
 sed -E "s#(^[[:space:]]+|=> )\.#\1$PWD#" go.work >"$tmp/go.work"
-go work edit -replace="github.com/redis/go-redis/v9=$(go list -modfile "$tmp/go.mod" -m -f '{{.Dir}}' github.com/redis/go-redis/v9)" "$tmp/go.work"
+go work edit -replace="github.com/redis/go-redis/v9=$(go list -modfile "$tmp/go.mod" -m -f '{{.Path}}@{{.Version}}' github.com/redis/go-redis/v9)" "$tmp/go.work"
 GOWORK=$tmp/go.work go test -race=false -count=1 -timeout 10m "$@" ./integration/simulation/timing/permits
