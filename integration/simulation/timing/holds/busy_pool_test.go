@@ -122,3 +122,14 @@ func TestSlowProcessKeepsItsHold(t *testing.T) {
 		require.NoError(s, context.Cause(h.Context()))
 	})
 }
+
+// Other commands would time out after 1.5 s.
+func TestRenewalWaitsForAsLongAsTheClientAllows(t *testing.T) {
+	play(t, func(s scene) {
+		c := s.Client(s.Dial(0, bubble.RoundTrip, func(o *redis.Options) { o.ReadTimeout = 5 * time.Second }))
+		h := s.must(c.Lock("held").Lock(s.Ctx))
+		s.Link(c).SetRoundTrip(2 * time.Second)
+		time.Sleep(2 * time.Minute)
+		require.NoError(s, context.Cause(h.Context()))
+	})
+}
