@@ -26,7 +26,7 @@ type record struct {
 	// those of the last writer, for readers that don't know the schedule. They don't decide what is run.
 	next, afterNext time.Time
 	lease           time.Duration
-	// failingSince is the first due time that has failed or was skipped since the last success, or zero.
+	// failingSince is the first due time that has failed, was skipped or has hung since the last success, or zero.
 	failingSince time.Time
 	// deaths is how many runs in a row have ended without an outcome.
 	deaths int
@@ -98,15 +98,18 @@ func (r *record) interrupt() {
 	}
 }
 
+// flag makes the job failing until a run succeeds.
+func (r *record) flag() { r.failingSince = cmp.Or(r.failingSince, r.earliest) }
+
 // fail notes that a run has failed now.
 func (r *record) fail() {
 	r.stamp, r.backoff, r.runner = time.Time{}, retries.After(r.backoff), ""
-	r.failingSince = cmp.Or(r.failingSince, r.earliest)
+	r.flag()
 }
 
 // skip gives up the due time whose run has started.
 func (r *record) skip() {
-	r.failingSince = cmp.Or(r.failingSince, r.earliest)
+	r.flag()
 	r.await(r.next)
 }
 

@@ -32,8 +32,21 @@ func (p *process) takeOver(s *state) (hasFailed bool) {
 			return true
 		}
 	}
+	if s.plan.action != confirm {
+		p.flagIfOverdue(s)
+	}
 	r.interrupt()
 	return false
+}
+
+// flagIfOverdue makes the job failing if a run has ended without an outcome, well after the next due time. The run that
+// replaces it may hang too, and would hide that until it is overdue itself. A lease is allowed for a takeover.
+func (p *process) flagIfOverdue(s *state) {
+	if r := &s.record; s.now().Sub(r.next) > p.svc.Lease {
+		r.flag()
+		p.Logger.Error("holdfast: a job was stopped after its next due time, and counts as failing until a run succeeds",
+			"due", s.local(r.earliest), "next", s.local(r.next))
+	}
 }
 
 // run records the start of the planned run, calls the job, and records the outcome.
@@ -62,6 +75,8 @@ func (p *process) run(h hold.Impl, s *state) {
 	case errors.Is(context.Cause(h.Context()), errs.ErrLost):
 		p.Logger.Error("holdfast: a job lost its lock while it ran, and will run again", "due", due, "cause", context.Cause(h.Context()))
 	case h.Context().Err() != nil: // this process is stopping
+		p.Logger.Info("holdfast: a job was interrupted, and will run again", "due", due, "cause", err)
+		p.flagIfOverdue(s)
 		p.interrupt(h, s)
 	default:
 		r.deaths = 0

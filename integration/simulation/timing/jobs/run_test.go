@@ -3,6 +3,7 @@ package jobs
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"strings"
 	"testing"
 	"time"
@@ -233,5 +234,15 @@ func TestRecordFromTheFutureIsLogged(t *testing.T) {
 		f.sleepUntil(2 * time.Hour)
 		require.Empty(f, f.runs)
 		require.Contains(f, f.logged(), "record="+recordKey)
+	})
+}
+
+func TestInterruptedRunIsLogged(t *testing.T) {
+	play(t, func(f *fleet) {
+		p := f.start(hourly, untilCanceled, schedule.LogTo(slog.New(slog.NewTextHandler(f, nil))))
+		f.sleepUntil(time.Hour + time.Minute)
+		p.stop()
+		f.requireLogged(1, `level=INFO msg="holdfast: a job was interrupted, and will run again" name=job due=2000-01-01T01:00:00.000Z`)
+		f.requireLogged(1, "\n")
 	})
 }

@@ -156,3 +156,44 @@ func TestHungRunOfAnEarlierReleaseIsOverdue(t *testing.T) {
 		requireStatus(3*time.Minute, times{next: time.Minute, overdue: 2 * time.Minute})
 	})
 }
+
+func TestJobThatHangsAgainStaysFailing(t *testing.T) {
+	for kind, restart := range map[string]func(*fleet, *process){
+		"stopped": func(_ *fleet, p *process) { p.stop() },
+		"killed":  func(f *fleet, p *process) { f.Kill(p.Client) },
+	} {
+		t.Run(kind, func(t *testing.T) {
+			play(t, func(f *fleet) {
+				const h = time.Hour
+				first, requireFirst := f.watch(hourly, untilCanceled)
+				requireFirst(2*h+5*time.Minute, times{next: 2 * h, overdue: 2 * h})
+				restart(f, first)
+				_, requireSecond := f.watch(hourly, f.ignoringContext(30*time.Minute))
+				requireSecond(2*h+30*time.Minute, times{next: 3 * h, failing: h})
+				require.Contains(f, f.logged(), `level=ERROR msg="holdfast: a job was stopped after its next due time`)
+				requireSecond(2*h+40*time.Minute, times{success: 2 * h, next: 3 * h})
+			})
+		})
+	}
+}
+
+// The run that takes over is for the next due time, so the interrupted due time never succeeds.
+func TestDeployDuringAHealthyRunFlagsNothing(t *testing.T) {
+	for kind, stop := range map[string]func(*fleet, *process){
+		"stopped": func(_ *fleet, p *process) { p.stop() },
+		"killed":  func(f *fleet, p *process) { f.Kill(p.Client) },
+	} {
+		t.Run(kind, func(t *testing.T) {
+			play(t, func(f *fleet) {
+				const everyMinute = "* * * * *"
+				old := f.start(everyMinute, untilCanceled)
+				f.sleepUntil(time.Minute + 55*time.Second)
+				stop(f, old)
+				time.Sleep(10 * time.Second)
+				_, requireStatus := f.watch(everyMinute, untilCanceled)
+				requireStatus(2*time.Minute+40*time.Second, times{next: 3 * time.Minute})
+				f.requireLogged(0, "level=ERROR")
+			})
+		})
+	}
+}
