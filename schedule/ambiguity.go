@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -18,6 +19,11 @@ const (
 	causeSpring = "either the day or the weekday is enough here, as in cron, but Spring requires both"
 	causeComma  = "a space beside a comma begins another field, so the first field is the second; remove that space"
 	causeCron   = "either the day or the weekday is enough here, but cron requires both if one starts with *"
+
+	causeLastDay    = "the job is due on the last day of the month, and also on each such weekday; FRIL is the last Friday"
+	causeStep       = "a step is larger than its field, so only the first value matches; use @every for such an interval"
+	causeHiddenLine = "the lines after a comment are ignored; give each expression its own job"
+	causeZone       = "@every counts from 1970 in UTC, whatever the zone; use cron fields for a local time"
 )
 
 // The number of Sunday.
@@ -37,9 +43,12 @@ const (
 var (
 	weekdayNumber     = regexp.MustCompile(`(^|[,-])\+?(\d+)`)    // not a step or an occurrence
 	unnamedOccurrence = regexp.MustCompile(`(?i)(^|,)\+?\d*[L#]`) // 6L, 6#3 or L
+	step              = regexp.MustCompile(`/(\d+)`)
+	hiddenLine        = regexp.MustCompile(`\s#.*\n\s*[^#\s"']`) // text after the line of a comment, other than a closing quote
 )
 
-// ambiguity says why another scheduler runs an expression at other times. It is zero if they agree.
+// ambiguity says why an expression may not mean what its author expects, usually because another scheduler runs it at
+// other times. It is zero if there is no such doubt.
 type ambiguity struct {
 	cause string
 	// Unambiguous spellings of Run's due times and of the other scheduler's. Each is empty if there is none.
@@ -66,7 +75,7 @@ func (t timetable) warnIfAmbiguous(ctx context.Context, log *slog.Logger, name, 
 	if a.other != "" {
 		attrs = append(attrs, slog.String("other_times", a.other))
 	}
-	log.LogAttrs(ctx, slog.LevelWarn, "schedule: other schedulers read this expression differently; check its due times", attrs...)
+	log.LogAttrs(ctx, slog.LevelWarn, "schedule: you or other schedulers may read this expression differently; check its due times", attrs...)
 }
 
 // needsDayName reports whether the weekday is ambiguous and is refused. A weekday that robfig/cron accepts only gets a warning.
@@ -89,6 +98,9 @@ func (f fields) ambiguity(spec *cron.SpecSchedule) ambiguity {
 	if aws, ok := f.asAWS(); ok {
 		return ambiguity{causeAWS, f.withStars().suggestion(), aws.suggestion()}
 	}
+	if f.hasOversizedStep() {
+		return ambiguity{cause: causeStep}
+	}
 	if f.day == "?" && spec.Dow&unrestricted == 0 && weekdayNumber.MatchString(f.weekday) {
 		if quartz, ok := f.withDayNames(quartzSunday); ok {
 			same, named := f.withDayNames(cronSunday)
@@ -101,15 +113,34 @@ func (f fields) ambiguity(spec *cron.SpecSchedule) ambiguity {
 	return f.dayAmbiguity(spec)
 }
 
+// hasOversizedStep reports whether a step exceeds the number of values in its field. An equal step, such as */60 for
+// minutes, has the interval that it suggests.
+func (f fields) hasOversizedStep() bool {
+	exceeds := func(field string, size int) bool {
+		return slices.ContainsFunc(step.FindAllStringSubmatch(field, -1), func(match []string) bool {
+			n, err := strconv.Atoi(match[1])
+			return err == nil && n > size
+		})
+	}
+	return exceeds(f.second, 60) || exceeds(f.minute, 60) || exceeds(f.hour, 24) ||
+		exceeds(f.day, 31) || exceeds(f.month, 12) || exceeds(f.weekday, 7)
+}
+
 // dayAmbiguity covers expressions that restrict both the day and the weekday.
 func (f fields) dayAmbiguity(spec *cron.SpecSchedule) ambiguity {
 	if (spec.Dom|spec.Dow)&unrestricted != 0 || spec.Dom == everyDay && spec.Dow == everyWeekday {
 		return ambiguity{}
 	}
 	a, occurrences := ambiguity{cause: causeSpring}, asOccurrences(spec)
-	if f.day[0] == '*' || f.weekday[0] == '*' {
+	switch {
+	case f.day[0] == '*' || f.weekday[0] == '*':
 		a.cause = causeCron
-	} else if f.second == "" && occurrences == "" { // an ordinary line of a crontab
+	case strings.EqualFold(f.day, "L"):
+		a.cause = causeLastDay
+		if len(f.weekday) == len("FRI") && !strings.ContainsAny(f.weekday, "-,/") {
+			occurrences = f.weekday + "L"
+		}
+	case f.second == "" && occurrences == "" && !hasExtensions(spec): // an ordinary line of a crontab
 		return ambiguity{}
 	}
 	suggest := func(day, weekday string) string {
@@ -128,9 +159,14 @@ func (f fields) dayAmbiguity(spec *cron.SpecSchedule) ambiguity {
 	return a
 }
 
+// hasExtensions reports whether the expression has an L, W or #, which a crontab doesn't accept.
+func hasExtensions(spec *cron.SpecSchedule) bool {
+	return len(spec.DomConstraints)+len(spec.DowConstraints) > 0
+}
+
 // asOccurrences returns a weekday field such as MON#2 if the days are one week of the month, such as 8-14.
 func asOccurrences(spec *cron.SpecSchedule) string {
-	if len(spec.DomConstraints)+len(spec.DowConstraints) > 0 {
+	if hasExtensions(spec) {
 		return ""
 	}
 	var terms []string

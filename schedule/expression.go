@@ -29,6 +29,14 @@ type timetable struct {
 
 // parse reads an expression with its optional quotes, zone and comment.
 func parse(expression string) (timetable, error) {
+	t, err := parseUpToComment(expression)
+	if hiddenLine.MatchString(expression) {
+		t.ambiguity = ambiguity{cause: causeHiddenLine}
+	}
+	return t, err
+}
+
+func parseUpToComment(expression string) (timetable, error) {
 	words := unquotedWords(expression)
 	if i := slices.IndexFunc(words, func(word string) bool { return word[0] == '#' }); i >= 0 {
 		if occurrence.MatchString(words[i]) {
@@ -78,9 +86,13 @@ func parseInterval(duration string, zone *time.Location) (timetable, error) {
 	if err != nil || interval < time.Second {
 		return timetable{}, errInterval
 	}
-	return timetable{next: func(after time.Time) time.Time {
+	t := timetable{next: func(after time.Time) time.Time {
 		return after.Add(interval - time.Duration(after.UnixNano())%interval).Round(0).In(zone)
-	}}, nil
+	}}
+	if !slices.Contains([]string{"UTC", "Etc/UTC", "GMT"}, zone.String()) {
+		t.ambiguity = ambiguity{cause: causeZone}
+	}
+	return t, nil
 }
 
 func unquotedWords(s string) []string { return strings.Fields(unquote(strings.TrimSpace(s))) }

@@ -3,6 +3,7 @@ package schedule
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -31,8 +32,8 @@ import (
 //	0 3 * * MON#1                     the first Monday; FRIL is the last Friday
 //
 // Sunday is 0 or 7. If both the day of the month and the weekday are restricted, the job is due when either matches.
-// For a form that cron, Spring, Quartz or AWS is known to read differently, Run logs a warning when it starts.
-// docs/expressions.md has the syntax.
+// Run logs a warning when it starts if cron, Spring, Quartz or AWS reads the expression differently, or if a part of
+// the expression has no effect. docs/expressions.md has the syntax.
 //
 // When daylight saving time skips the local time of a job, the job is due right after the change. When a local time is
 // repeated, the job is due only once. There are two exceptions. A job that is due in every hour follows the clock: it
@@ -40,18 +41,25 @@ import (
 // runs again.
 //
 // [AtMost], [StartWithin] and [LogTo] apply. Run returns holdfast.ErrInvalid for any other option, an invalid
-// expression or zone, or an expression that is never due.
+// expression or zone, or an expression that is never due. It also logs that error, and holdfast.ErrDenied.
 func Run(ctx context.Context, client *holdfast.Client, name, expression string,
 	job func(ctx context.Context, due time.Time) error, opts ...Option,
-) error {
+) (err error) {
 	r := newRunner(client, opts)
+	if client != nil {
+		r.log = cmp.Or(r.log, client.Logger())
+	}
+	defer func() { // a go statement would discard the error
+		if errors.Is(err, holdfast.ErrInvalid) || errors.Is(err, holdfast.ErrDenied) {
+			r.logger().Error("schedule: a job won't run in this process", "name", name, "cause", err)
+		}
+	}()
 	if r.notForRun != "" {
 		return fmt.Errorf("%w: job %q: schedule.%s doesn't apply to Run; remove it", holdfast.ErrInvalid, name, r.notForRun)
 	}
 	if client == nil {
 		return fmt.Errorf("%w: job %q: the client is nil", holdfast.ErrInvalid, name)
 	}
-	r.log = cmp.Or(r.log, client.Logger())
 	times, err := parse(strings.Clone(expression)) // due times keep the name of its time zone
 	if err != nil {
 		return fmt.Errorf("%w: job %q: expression %q: %w", holdfast.ErrInvalid, name, expression, err)

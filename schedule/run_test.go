@@ -89,3 +89,19 @@ func TestRunWarnsOnceOfAnAmbiguousExpression(t *testing.T) {
 	require.Regexp(t, `^\S+ level=WARN .*=report .*cause=".*Quartz.*" next="(\w{3} \S+T09:00:00Z(, )?){3}" `+
 		`same_times="0 0 9 \? \* TUE-SAT" other_times="0 0 9 \? \* MON-FRI"\n$`, logOf("0 0 9 ? * 2-6"))
 }
+
+// A program that calls "go schedule.Run(…)" never sees the error.
+func TestRunLogsWhyItCannotStart(t *testing.T) {
+	client := holdfasttest.NewServer(t).Client()
+	logOf := func(expression string, option schedule.Option) string {
+		var log strings.Builder
+		require.Error(t, schedule.Run(t.Context(), client, "report", expression, func(context.Context, time.Time) error { return nil },
+			schedule.LogTo(slog.New(slog.NewTextHandler(&log, nil))), option))
+		return log.String()
+	}
+	const line = `^\S+ level=ERROR msg="schedule: a job won't run in this process" name=report cause=.*`
+	require.Regexp(t, line+`above maximum.*\n$`, logOf("0 24 * * *", nil))
+	require.Regexp(t, line+`must not be negative.*\n$`, logOf("@daily", schedule.AtMost(-1)))
+	require.NoError(t, client.Close())
+	require.Empty(t, logOf("@daily", nil))
+}
