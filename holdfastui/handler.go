@@ -41,9 +41,11 @@ const policy = "default-src 'none'; style-src 'self'; script-src 'self'; connect
 // clients. Mount it behind your own authentication, at any path: its links change only the query.
 //
 // While a browser shows the page, the handler reads the reports every two seconds and scans for locks. A scan stops
-// after 3 s or 20,000 names, and the page then says so. All browsers share the result of a scan, which is reused for
-// nine times as long as the scan took. The handler also inspects up to 20 names for which the reports or the last scan
-// suggest a problem. If Redis is unavailable, the page says so with status 503, and keeps retrying.
+// after 3 s or 20,000 names, and the page then says so. A second scan with the same limits then looks only for jobs.
+// All browsers share the result of a scan, which is reused for nine times as long as the scan took. The handler also
+// inspects up to 20 names for which the reports or the last scan suggest a problem.
+//
+// If Redis is unavailable, the page says so with status 503, and keeps retrying.
 func Handler(client *holdfast.Client) http.Handler {
 	return &handler{client: client, location: sync.OnceValue(client.Location), maxScanTime: maxScanTime, maxNames: maxNames}
 }

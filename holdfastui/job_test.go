@@ -3,9 +3,12 @@ package holdfastui
 import (
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/inspect"
 	"github.com/holdfast-go/holdfast/internal/job"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
@@ -33,4 +36,38 @@ func TestBrokenJobsComeFirst(t *testing.T) {
 	page := get(h, "/?lock=job-fine")
 	require.Regexp(t, `Last success<dd>2001-.*ago\)\s+<dt>Next due<dd>2255-.*\(in`, page)
 	require.NotContains(t, page, "broken")
+}
+
+func TestBrokenJobsAreFoundBeyondTheLimitOfTheScan(t *testing.T) {
+	t.Parallel()
+	c, rdb := connect(t, redistest.For(t).URL()), redistest.For(t).Client(t)
+	for i := range 20 {
+		require.NoError(t, rdb.Set(t.Context(), fmt.Sprint(t.Name(), ":counter", i), 1, 0).Err())
+	}
+	jobs := []string{"job0", "job1", "job2", "job3", "job4", "job5"}
+	for _, name := range jobs {
+		require.NoError(t, rdb.Set(t.Context(), job.RecordKey(t.Name()+":"+name), fmt.Sprint(1, 1, 0, int64(1e18), 1), 0).Err())
+	}
+	h := patientHandler(c)
+	h.maxNames = 10
+	page := get(h, "/")
+	require.Contains(t, page, "These are 5 of 6.")
+	require.Equal(t, jobs, listed(page)[:len(jobs)])
+}
+
+func TestStandbysOfAJobAreNotWaiters(t *testing.T) {
+	t.Parallel()
+	standbys := holdfast.SlowWait{Call: inspect.Call{Kind: "lock", Count: 2, Expected: true}}
+	running := holdfast.Info{
+		Kind: holdfast.KindLock, Job: new(inspect.Job), Holders: []inspect.Holder{{Owner: "a:1", Count: 1, TTL: time.Second}}, HolderCount: 1,
+		TTL: time.Second, QueuedClients: 2, SlowWaits: []holdfast.SlowWait{standbys},
+	}
+	var l list
+	l.count(newRow(&running))
+	require.Equal(t, statusHeld, newRow(&running).status)
+	require.Zero(t, l.WaitedFor)
+
+	running.SlowWaits = append(running.SlowWaits, holdfast.SlowWait{Call: inspect.Call{Kind: "lock", Count: 1}})
+	l.count(newRow(&running))
+	require.Equal(t, 1, l.WaitedFor)
 }

@@ -51,14 +51,22 @@ func newRow(i *holdfast.Info) row {
 		return row{i, statusPossibleDeadlock}
 	case isBrokenJob(i):
 		return row{i, statusBrokenJob}
-	case i.MayBeStalled(inspect.StalledAfter):
+	case i.MayBeStalled(inspect.StalledAfter) && (i.Job == nil || isWaitedFor(i)):
 		return row{i, statusMayBeStuck}
-	case i.Waiting() > 0:
+	case isWaitedFor(i):
 		return row{i, statusWaitedFor}
 	case i.Held():
 		return row{i, statusHeld}
 	}
 	return row{i, statusIdle}
+}
+
+// isWaitedFor reports whether a call waits for the name. The standbys of a job don't count.
+func isWaitedFor(i *holdfast.Info) bool {
+	if i.Job != nil {
+		return slices.ContainsFunc(i.SlowWaits, func(w holdfast.SlowWait) bool { return !w.Expected })
+	}
+	return i.Waiting() > 0
 }
 
 func isBrokenJob(i *holdfast.Info) bool {
@@ -98,6 +106,7 @@ type list struct {
 	BrokenJobs []row          // of all pages
 	Oldest     *holdfast.Info // the name with the oldest hold, other than that of a leader or a job; nil if no age is known
 	Incomplete bool
+	LacksJobs  bool
 	Err        error
 	Age        time.Duration // of the scan, if it is stale
 
@@ -108,7 +117,7 @@ type list struct {
 // list returns the given page of the names that match filter, the problems first.
 func (h *handler) list(ctx context.Context, filter string, page int, all holdfast.Waits) *list {
 	s := h.scan(ctx, patternOf(filter))
-	l := &list{Incomplete: s.Incomplete, Err: s.Err}
+	l := &list{Incomplete: s.Incomplete, LacksJobs: s.LacksJobs, Err: s.Err}
 	if age := time.Since(s.Began); age > staleAfter {
 		l.Age = age
 	}
@@ -203,7 +212,7 @@ func (l *list) count(r row) {
 	if r.Held() {
 		l.Held++
 	}
-	if r.Waiting() > 0 {
+	if isWaitedFor(r.Info) {
 		l.WaitedFor++
 	}
 	if r.AgeUnknown() {

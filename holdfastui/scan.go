@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/job"
 )
 
 const (
@@ -16,29 +17,40 @@ const (
 
 // scan is the result of one search for locks. It is shared, and never changes.
 type scan struct {
-	Locks      []holdfast.Info
+	Locks      []holdfast.Info // a job may be there twice; the later element is the newer one
 	Incomplete bool
+	LacksJobs  bool  // the search for jobs has stopped early too
 	Err        error // the first one
 	Began      time.Time
 }
 
-// scan returns a recent search for a glob pattern.
+// scan returns a recent search for a glob pattern. If the search stops early, a second search adds the jobs, because no
+// report points to a job that fails.
 func (h *handler) scan(ctx context.Context, pattern string) *scan {
 	return h.scans.get(pattern, func() *scan {
 		s := &scan{Began: time.Now()}
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), h.maxScanTime)
-		defer cancel()
-		for info, err := range h.client.Locks(ctx, pattern) {
-			if s.Incomplete = ctx.Err() != nil || len(s.Locks) == h.maxNames; s.Incomplete {
-				break
-			}
-			isFreeToken := info.Kind == holdfast.KindFencedLock && !info.Held() && info.Waiting() == 0 && info.Job == nil
-			if s.Err = cmp.Or(s.Err, err); err == nil && !isFreeToken {
-				s.Locks = append(s.Locks, info)
-			}
+		if s.Incomplete = !h.collect(ctx, pattern, s); s.Incomplete {
+			s.LacksJobs = !h.collect(job.WithOnlyJobs(ctx), pattern, s)
 		}
 		return s
 	})
+}
+
+// collect adds the names that match pattern to s, and reports whether it found all of them within its limits.
+func (h *handler) collect(ctx context.Context, pattern string, s *scan) bool {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), h.maxScanTime)
+	defer cancel()
+	limit := len(s.Locks) + h.maxNames
+	for info, err := range h.client.Locks(ctx, pattern) {
+		if ctx.Err() != nil || len(s.Locks) == limit {
+			return false
+		}
+		isFreeToken := info.Kind == holdfast.KindFencedLock && !info.Held() && info.Waiting() == 0 && info.Job == nil
+		if s.Err = cmp.Or(s.Err, err); err == nil && !isFreeToken {
+			s.Locks = append(s.Locks, info)
+		}
+	}
+	return true
 }
 
 // isGlob reports whether a filter is a pattern. Any other filter matches as a substring.

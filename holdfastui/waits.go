@@ -17,7 +17,7 @@ type summary struct {
 	Queues      []queue // each bottleneck, followed by the names behind it
 	MoreQueues  int
 	Calls       int // without Candidates
-	Candidates  int // of elections
+	Candidates  int // of elections, and the standbys of jobs
 
 	byKey map[string][]holdfast.SlowWait // the oldest first
 }

@@ -20,7 +20,8 @@ func TestBottlenecksFollowHolders(t *testing.T) {
 		return slices.Repeat([]LongHold{{Call: Call{Client: client, Key: "jobs", Kind: "permit", Count: 1, Age: age}}}, n)
 	}
 	followers := waitFor("leader", "fenced", 21)
-	followers.Expected = true
+	standbys := waitFor("nightly", "lock", 2)
+	followers.Expected, standbys.Expected = true, true
 	limited := []SlowWait{waitFor("jobs", "permit", 9), waitFor("api", "quota", 3)}
 	const apart = `["jobs" (permit): 9 calls "api" (quota): 3 calls]`
 	for name, c := range map[string]struct {
@@ -28,6 +29,7 @@ func TestBottlenecksFollowHolders(t *testing.T) {
 		want string
 	}{
 		"nothing":   {Waits{}, `[]`},
+		"standbys":  {Waits{Waits: []SlowWait{standbys, waitFor("nightly", "lock", 1)}}, `["nightly" (lock): 1 call]`},
 		"followers": {Waits{Waits: []SlowWait{followers, waitFor("x", "fenced", 1)}}, `["x" (fenced): 1 call]`},
 		"chain": {
 			Waits{Waits: []SlowWait{waitFor("x", "lock", 5), waitFor("y", "lock", 1, "x"), waitFor("z", "lock", 1, "y"), waitFor("other", "lock", 6)}},

@@ -65,8 +65,11 @@ func passesFor(p string) []pass {
 		passes[0].jobs = p
 		return passes
 	}
-	return append(passes, pass{pattern: p + ":holdfast:*job", jobs: p})
+	return append(passes, jobPass(p))
 }
+
+// jobPass finds the jobs whose main keys match p.
+func jobPass(p string) pass { return pass{pattern: p + ":holdfast:*job", jobs: p} }
 
 // permitsSuffix ends the key of the permits of an expirable semaphore.
 const permitsSuffix = ":timeout"

@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/job"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/script"
 )
@@ -66,7 +67,11 @@ func (w *walk) run(pattern string) error {
 	if err := w.checkPrimary(); err != nil {
 		return err
 	}
-	passes := passesFor(w.mapper.pattern(pattern))
+	keyPattern := w.mapper.pattern(pattern)
+	passes := passesFor(keyPattern)
+	if job.ListsOnlyJobs(w.ctx) {
+		passes = []pass{jobPass(keyPattern)}
+	}
 	w.meter.report, _ = w.ctx.Value(progressKey{}).(func(Progress))
 	w.meter.estimate = sync.OnceValue(func() int { return len(passes) * scansPerPass(w.ctx, w.svc, nodes) })
 	for _, node := range nodes {

@@ -19,7 +19,7 @@ type inspectCmd struct {
 
 // Help returns the text that kong prints below the summary.
 func (inspectCmd) Help() string {
-	return `Shows the current state of NAME: its kind, holders, hold counts, remaining lease, waiters, permits, fencing token, rate and usage. It changes nothing. If the service uses WithPrefix, pass --prefix or the full key. If NAME is free and clients report under another prefix, stderr names that prefix.
+	return `Shows the current state of NAME: its kind, holders, hold counts, remaining lease, waiters, permits, fencing token, rate and usage. It changes nothing. If the service uses WithPrefix, pass --prefix or the full key. If NAME is free, stderr names the key that was read, and any other prefix under which clients report.
 
 Holders are shown by label, which is usually <program>.<process id>@<host>. The ID column has the holder ID as stored in Redis.
 
@@ -46,8 +46,8 @@ func (c *inspectCmd) Run(p *program) error {
 			return err
 		}
 		if isAbsent(found[0]) && !c.JSON { // a script may poll, and the searches scan the database
-			defer p.suggestPrefix(s)
 			defer p.suggestKey(s, c.Name)
+			defer p.explainAbsent(s, found[0])
 		}
 		for n, info := range found {
 			if c.JSON {

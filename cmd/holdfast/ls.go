@@ -3,18 +3,19 @@ package main
 import (
 	"cmp"
 	"fmt"
-	"math"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/inspect"
+	"github.com/holdfast-go/holdfast/internal/job"
 )
 
 type lsCmd struct {
 	All     bool           `help:"Also list free fenced locks, whose tokens remain in Redis."`
 	Held    bool           `help:"List only what is held, or reserved for its minimum hold time."`
+	Jobs    bool           `help:"List only scheduled jobs: first the overdue jobs, then the failing jobs."`
 	Stuck   bool           `help:"List only deadlocks, what somebody waits for although no hold has ended for 30s, and what is held without expiry."`
 	After   *time.Duration `name:"stuck-after" placeholder:"D" help:"Like --stuck, with D instead of 30s."`
 	Longer  time.Duration  `name:"longer-than" placeholder:"D" help:"List only what has been held for longer than D, whether or not anybody waits."`
@@ -27,11 +28,11 @@ type lsCmd struct {
 func (lsCmd) Help() string {
 	return `Lists locks, semaphores, latches, rate limiters and quotas, whether Go, Java or holdfast run created them. It uses SCAN and pipelines, so it does not block Redis. Each line is a snapshot of one name; the list as a whole is not a snapshot. If stderr is a terminal, it shows the progress of a long scan.
 
-Names are full keys: a service that uses WithPrefix("app:") matches app:*. Unprintable bytes are escaped, as in \xff. With --json, names are unsorted unless you pass --sort.
+Names are full keys: a service that uses WithPrefix("app:") matches app:*. Unprintable bytes are escaped, as in \xff. With --json, names are unsorted unless you pass --sort or --jobs.
 
 Some kinds look the same in Redis. A fair lock without waiters is listed as a lock. A counter may be a semaphore, a latch or another program's integer.
 
-A job of schedule.Run is listed between runs too, as free. Its state says whether it is FAILING or OVERDUE. --held considers only its lock. A run that hangs is never --stuck, but becomes OVERDUE.
+A job of schedule.Run is listed between runs too, as free. Its state says whether it is FAILING or OVERDUE. --jobs finds jobs quickly among many other names. --held considers only a job's lock. A run that hangs is never --stuck, but --longer-than shows it, and it becomes OVERDUE.
 
 "3 clients queued" means that three processes wait for their turn, and "5 waiting" counts calls. "2 listening" means that two processes are subscribed to the name's channel: those that watch, those that wait without queuing, such as Redisson, and the first of the queue. --held and --stuck omit plain semaphores, which do not record who holds their permits.
 
@@ -48,6 +49,7 @@ Examples:
   holdfast ls 'app:*'
   holdfast ls --held --sort waiting     # the most contended locks first
   holdfast ls --prefix app: --stuck     # hung holders and deadlocks
+  holdfast ls --prefix app: --jobs      # overdue and failing jobs first
   holdfast ls --json | jq -r 'select(.held) | .name'`
 }
 
@@ -62,6 +64,9 @@ func (c *lsCmd) Run(p *program) error {
 	}
 	c.Stuck = c.Stuck || c.After != nil
 	return p.withClient(func(s *session) error {
+		if c.Jobs {
+			s.ctx = job.WithOnlyJobs(s.ctx)
+		}
 		var shown []holdfast.Info
 		var firstErr error // the error of the first unreadable name
 		var reportsErr error
@@ -89,7 +94,7 @@ func (c *lsCmd) Run(p *program) error {
 				shown = append(shown, info)
 			}
 		}
-		slices.SortFunc(shown, c.Sort.compare)
+		slices.SortFunc(shown, c.compare)
 		if err := c.write(p, shown); err != nil {
 			return err
 		}
@@ -120,13 +125,15 @@ func (c *lsCmd) explainReports(p *program, s *session, err error, foundNothing b
 }
 
 // streams reports whether names are printed as they are found. There may be millions of them.
-func (c *lsCmd) streams() bool { return c.JSON && c.Sort == "" }
+func (c *lsCmd) streams() bool { return c.JSON && c.Sort == "" && !c.Jobs }
 
 // selects reports whether i passes the filter flags.
 func (c *lsCmd) selects(i holdfast.Info) bool {
 	switch {
+	case c.Longer > 0 && c.Stuck:
+		return i.HeldLongerThan(c.Longer) && i.IsStalled(c.stuckAfter())
 	case c.Longer > 0:
-		return i.HeldLongerThan(c.Longer) && (!c.Stuck || i.IsStalled(c.stuckAfter()))
+		return i.HeldLongerThan(c.Longer) || i.Job != nil && i.Age() > c.Longer
 	case c.Stuck:
 		return i.IsStalled(c.stuckAfter())
 	case c.Held:
@@ -204,6 +211,8 @@ func (c *lsCmd) explainEmpty(p *program, s *session, matched, undecided int) str
 		return countNames(matched) + " found, none held"
 	case matched > 0:
 		return countNames(matched) + " found, only free fenced locks; use --all to list them"
+	case c.Jobs:
+		return fmt.Sprintf("no scheduled job matches '%s'; %s", escape(p.prefix+c.Pattern), p.prefixAdvice())
 	case c.Pattern == "*" && p.prefix != "":
 		return fmt.Sprintf("no name begins with '%s'", escape(p.prefix))
 	case c.Pattern == "*":
@@ -239,40 +248,4 @@ func state(i holdfast.Info) string {
 		parts = append(parts, fmt.Sprintf("%d listening", i.Listeners))
 	}
 	return strings.Join(parts, ", ")
-}
-
-// lsOrder is the value of --sort: name, age, time or waiting. It is empty if the flag is absent.
-type lsOrder string
-
-// UnmarshalText implements encoding.TextUnmarshaler.
-func (o *lsOrder) UnmarshalText(b []byte) error {
-	*o = lsOrder(b)
-	switch *o {
-	case "name", "age", "time", "waiting":
-		return nil
-	}
-	return fmt.Errorf("unknown order %q: use name, age, time or waiting", b)
-}
-
-// compare sorts by the chosen order, and breaks ties by name.
-func (o lsOrder) compare(a, b holdfast.Info) int {
-	byOrder := 0
-	switch o {
-	case "age":
-		byOrder = cmp.Compare(b.Age(), a.Age())
-	case "time":
-		byOrder = cmp.Compare(timeLeft(b), timeLeft(a))
-	case "waiting":
-		byOrder = cmp.Compare(max(b.Listeners, int64(b.Waiting())), max(a.Listeners, int64(a.Waiting())))
-	}
-	return cmp.Or(byOrder, strings.Compare(a.Name, b.Name))
-}
-
-// timeLeft returns the sort key for --sort time. Holds without expiry sort first.
-// Counters and limiters, which usually have no expiry, sort last.
-func timeLeft(i holdfast.Info) time.Duration {
-	if i.NeverExpires() {
-		return math.MaxInt64
-	}
-	return i.TTL
 }

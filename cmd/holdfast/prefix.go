@@ -5,10 +5,28 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/holdfast-go/holdfast"
 )
 
 // withoutPrefix removes the prefix from a name on the command line, so that a full key also works with --prefix.
 func (p *program) withoutPrefix(name string) string { return strings.TrimPrefix(name, p.prefix) }
+
+// prefixAdvice says what to check if a name isn't found.
+func (p *program) prefixAdvice() string {
+	if p.prefix == "" {
+		return "if the service uses WithPrefix, pass --prefix"
+	}
+	return "check that --prefix is the service's WithPrefix"
+}
+
+// explainAbsent names the key that wasn't found. A free lock has no key either, but a job always has a record.
+func (p *program) explainAbsent(s *session, i holdfast.Info) {
+	if i.Kind == holdfast.KindFree {
+		p.warnf("no lock or job has the key '%s'; %s", escape(i.Key), p.prefixAdvice())
+	}
+	p.suggestPrefix(s)
+}
 
 // prefixSearchTime limits the scan of suggestPrefix.
 const prefixSearchTime = 2 * time.Second
