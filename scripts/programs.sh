@@ -84,16 +84,16 @@ WRAPPER
   chmod +x "$dir/bin/haproxy" && "$dir/bin/haproxy" -v
 }
 
-# prometheus provides bin/prometheus: the one in PATH, or else Debian's, unpacked so that no service starts.
+# prometheus provides bin/prometheus and bin/promtool: those in PATH, or else Debian's, unpacked so that no service starts.
 prometheus() {
   local dir=$cache/prometheus installed
   mkdir -p "$dir/bin"
-  if ! installed=$(type -P prometheus); then
+  if ! type -P promtool || ! installed=$(type -P prometheus); then
     as_root apt-get update -qq && (cd "$dir" && apt-get download -qq prometheus) || return 1
     dpkg-deb --extract "$dir"/prometheus_*.deb "$dir/root" && rm "$dir"/prometheus_*.deb || return 1
     installed=$dir/root/usr/bin/prometheus
   fi
-  ln -s "$installed" "$dir/bin/prometheus" && "$dir/bin/prometheus" --version
+  ln -s "$installed" "$(type -P promtool || echo "$dir/root/usr/bin/promtool")" "$dir/bin" && "$dir/bin/prometheus" --version
 }
 
 # chromium provides bin/chromium: the one in PATH, which it installs if necessary.
@@ -108,6 +108,7 @@ chromium() {
 # here reports whether a program is installed.
 here() {
   [ "$1" != chromium ] || [ -x "$cache/chromium/bin/chromium" ] || return 1 # a link, whose target may be gone
+  [ "$1" != prometheus ] || [ -x "$cache/prometheus/bin/promtool" ] || return 1
   [ -e "$cache/$1/whole" ] || [ -x "$cache/$1/sbin/mariadbd" ]
 }
 

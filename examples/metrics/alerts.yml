@@ -1,14 +1,20 @@
 # Prometheus alert rules for the metrics of holdfastotel. Adjust the thresholds to your locks.
 #
-# A counter has no series until its first event, and increase() misses that event. The "unless … offset" terms catch it.
-# Waits for rate limits, and those of an election's followers, are meant to be long. The rules on waiting leave them out.
+# The scrape interval must be a minute or less.
+#
+# Waits for rate limits, and those of an election's followers and a job's standbys, are meant to be long. The rules on
+# waiting leave them out.
 groups:
   - name: holdfast
     rules:
+      # A counter has no series until its first event, and increase() misses that event. The second line finds a series
+      # that is new. The last two lines ignore a series that only looks new, because it wasn't scraped ten minutes ago.
       - alert: HoldfastHoldLost
         expr: >
           increase(holdfast_hold_losses_total[10m]) > 0
-          or (holdfast_hold_losses_total unless holdfast_hold_losses_total offset 10m)
+          or (holdfast_hold_losses_total unless holdfast_hold_losses_total offset 10m
+            unless (holdfast_hold_losses_total == last_over_time(holdfast_hold_losses_total[1d] offset 10m)
+              unless on (job, instance) up offset 10m == 1))
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} lost a lock while it worked ({{ $labels.error_type }})"
@@ -17,15 +23,29 @@ groups:
       - alert: HoldfastDeadlock
         expr: >
           increase(holdfast_deadlocks_total[10m]) > 0
-          or (holdfast_deadlocks_total unless holdfast_deadlocks_total offset 10m)
+          or (holdfast_deadlocks_total unless holdfast_deadlocks_total offset 10m
+            unless (holdfast_deadlocks_total == last_over_time(holdfast_deadlocks_total[1d] offset 10m)
+              unless on (job, instance) up offset 10m == 1))
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} is or was part of a deadlock"
           action: Run holdfast waits, or search its log for "deadlock".
 
+      # A TryLock that finds the lock busy, and a call that a quota refuses, are "not_acquired". They don't count as failed.
+      - alert: HoldfastCallsFail
+        expr: >
+          sum by (job, holdfast_kind) (rate(holdfast_wait_duration_seconds_count{holdfast_election!="true",
+            error_type=~"timeout|unavailable|uncertain|denied|not_replicated"}[2m]))
+          / sum by (job, holdfast_kind) (rate(holdfast_wait_duration_seconds_count{holdfast_election!="true"}[2m])) > 0.25
+        for: 3m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the {{ $labels.holdfast_kind }} calls of {{ $labels.job }} fail or time out"
+          action: Run holdfast doctor. If Redis is healthy, run holdfast ls --stuck-after 2s to find a holder that hangs.
+
       - alert: HoldfastRenewalsFail
-        expr: sum by (job, instance) (rate(holdfast_renewal_failures_total[1m])) > 0
-        for: 2m
+        expr: sum by (job, instance) (rate(holdfast_renewal_failures_total[2m])) > 0
+        for: 3m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} keeps failing to renew leases"
@@ -49,20 +69,32 @@ groups:
           summary: "1% of the calls of {{ $labels.job }} wait for over {{ $value | humanizeDuration }}"
           action: Run holdfast waits. If no holder hangs, a name is overloaded.
 
-      # To name the job in these alerts, add the attributes of WithNameAttributes to "by". A job that no process has
-      # reports nothing, so also alert on absent(holdfast_job_overdue_seconds{job="your-service"}).
+      # The label "lock" comes from WithNameAttributes in main.go. If your attribute has another name, replace it below.
+      # Without an attribute that differs for each job, the alerts name no job, and HoldfastJobMissing fires only when a
+      # service has lost all of its jobs.
       - alert: HoldfastJobOverdue
-        expr: max by (job) (holdfast_job_overdue_seconds) > 0
+        expr: max by (job, lock) (holdfast_job_overdue_seconds) > 0
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "A scheduled job of {{ $labels.job }} is overdue by {{ $value | humanizeDuration }}"
-          action: Run holdfast ls. If the job's lock is held, its holder hangs. Otherwise search the log for "waits for Redis".
+          summary: "The scheduled job {{ $labels.lock }} of {{ $labels.job }} is overdue by {{ $value | humanizeDuration }}"
+          action: Run holdfast ls --jobs. If the job's lock is held, its holder hangs. Otherwise search the log for "waits for Redis".
 
       - alert: HoldfastJobFailing
-        expr: max by (job) (holdfast_job_failing_seconds) > 0
+        expr: max by (job, lock) (holdfast_job_failing_seconds) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "A scheduled job of {{ $labels.job }} has been failing for {{ $value | humanizeDuration }}"
-          action: Run holdfast ls, and search the log for "a job failed".
+          summary: "The scheduled job {{ $labels.lock }} of {{ $labels.job }} has been failing for {{ $value | humanizeDuration }}"
+          action: Run holdfast ls --jobs, and search the log for "a job failed" and "a job was stopped".
+
+      # A job that no process has reports nothing, so it is never overdue here. This warning lasts for a day.
+      - alert: HoldfastJobMissing
+        expr: >
+          max by (job, lock) (last_over_time(holdfast_job_overdue_seconds[1d]))
+          unless max by (job, lock) (holdfast_job_overdue_seconds)
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "No process of {{ $labels.job }} has the scheduled job {{ $labels.lock }} any more"
+          action: Check that the service is up, and search its log for "won't run". If the job was retired, silence this for a day.

@@ -31,7 +31,7 @@ func main() {
 	stage.Main(run)
 }
 
-// family turns "order:42" into "order". A series for each name would be too many.
+// family turns "order:42" into "order". A series for each name would be too many. Each job here has its own family.
 func family(name string) []attribute.KeyValue {
 	prefix, _, _ := strings.Cut(name, ":")
 	return []attribute.KeyValue{attribute.String("lock", prefix)}
@@ -67,6 +67,8 @@ func run(ctx context.Context, s *stage.Stage) error {
 	}
 	fmt.Printf("http://%s/metrics\n", listener.Addr())
 	go brokenJob(ctx, client)
+	go vanishingJob(ctx, client)
+	go timeouts(ctx, client)
 	go func() {
 		for ctx.Err() == nil {
 			trouble(ctx, client)
@@ -89,6 +91,33 @@ func brokenJob(ctx context.Context, client *holdfast.Client) {
 	})
 	if ctx.Err() == nil {
 		stage.Say("job", "%v", err)
+	}
+}
+
+// vanishingJob is a job that the process has only half of the time.
+func vanishingJob(ctx context.Context, client *holdfast.Client) {
+	const period = 3 * time.Second
+	for stage.Work(ctx, period) == nil {
+		limited, cancel := context.WithTimeout(ctx, period)
+		err := client.RunJob(limited, "cleanup", holdfast.Job{
+			Next: func(after time.Time) time.Time { return after.Truncate(time.Hour).Add(time.Hour) },
+			Func: func(context.Context, time.Time) error { return nil },
+		})
+		if limited.Err() == nil {
+			stage.Say("job", "%v", err)
+		}
+		cancel()
+	}
+}
+
+// timeouts keeps waiting for a semaphore that has no permits.
+func timeouts(ctx context.Context, client *holdfast.Client) {
+	for stage.Work(ctx, time.Second) == nil {
+		limited, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
+		if err := client.Semaphore("exports").Acquire(limited, 1); limited.Err() == nil {
+			stage.Say("export", "%v", err)
+		}
+		cancel()
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -21,7 +22,6 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/internal/testkit/scripttest"
-
 	_ "github.com/holdfast-go/holdfast/rlock" // registers renew.lua
 )
 
@@ -105,6 +105,26 @@ func get[T any](ctx context.Context, p prometheus, path string) (data T, err err
 	return reply.Data, err
 }
 
+func TestEachRuleFiresAndStaysSilent(t *testing.T) {
+	t.Parallel()
+	bin, ok := programs.Find(t, "viewers", "prometheus", "promtool")
+	if !ok {
+		return
+	}
+	const cases = "testdata/alerts_test.yml"
+	out, err := exec.CommandContext(t.Context(), bin, "test", "rules", cases).CombinedOutput()
+	require.NoError(t, err, "%s", out)
+
+	rules, err := os.ReadFile(filepath.Join(example, "alerts.yml"))
+	require.NoError(t, err)
+	tests, err := os.ReadFile(cases)
+	require.NoError(t, err)
+	for _, match := range regexp.MustCompile(`alert: (\w+)`).FindAllSubmatch(rules, -1) {
+		require.Regexp(t, fmt.Sprintf(`alertname="%s".*\n.*exp_samples: \[\{`, match[1]), string(tests), "no case fires")
+		require.Regexp(t, fmt.Sprintf(`alertname="%s".*\n.*exp_samples: \[\]`, match[1]), string(tests), "no case is silent")
+	}
+}
+
 // The example has every kind of trouble. So each alert must become active, and each panel must have data.
 func TestRulesAndDashboardOnPrometheus(t *testing.T) {
 	t.Parallel()
@@ -131,7 +151,7 @@ func TestRulesAndDashboardOnPrometheus(t *testing.T) {
 		}
 		return err
 	}))
-	require.Len(t, wasActive, 7)
+	require.Len(t, wasActive, 9)
 
 	text, err := os.ReadFile(filepath.Join(example, "dashboard.json"))
 	require.NoError(t, err)
@@ -139,7 +159,7 @@ func TestRulesAndDashboardOnPrometheus(t *testing.T) {
 		Panels []struct{ Targets []struct{ Expr string } }
 	}
 	require.NoError(t, json.Unmarshal(text, &dashboard))
-	require.Len(t, dashboard.Panels, 8)
+	require.Len(t, dashboard.Panels, 9)
 	variables := strings.NewReplacer("$job", "shop", "$__rate_interval", "1m")
 	for _, panel := range dashboard.Panels {
 		for _, target := range panel.Targets {
