@@ -40,7 +40,8 @@ type Job struct {
 //     when the lease expires. The second and further deaths in a row count as failed runs.
 //   - A run that returns an error or panics is retried with a backoff that doubles from 1 s to 5 minutes. The retries
 //     for a due time end at the next due time.
-//   - A run that is stopped more than a lease after the next due time marks the job as failing, until a run succeeds.
+//   - If an unfinished run is stopped or taken over more than a lease after the next due time, the job counts as failing
+//     until a run succeeds.
 //   - If due times pass during a run or an outage, the job runs once afterwards, for the latest of those times.
 //   - If Redis has no record of the job, because the job is new or the record has expired or was lost, the job first
 //     runs at its next due time.

@@ -77,10 +77,10 @@ func Open(url string, opts ...Option) (*Client, error) {
 // Dial returns a go-redis client for a URL of the form that [Open] accepts. It doesn't contact Redis. Use it if you
 // also need Redis for your own commands: pass the result to [New], and close it after the holdfast client.
 //
-// Unlike in Open, dial_timeout and read_timeout have the defaults of go-redis, 5 s each, but a TLS handshake may take
-// 15 s here too. Maintenance notifications have
-// the default of go-redis too. On a cluster, read_only, route_by_latency and route_randomly send your read-only
-// commands to replicas. The commands of holdfast still go to primaries.
+// Unlike in Open, dial_timeout and read_timeout have the defaults of go-redis, 5 s each, but a TLS handshake has the
+// same timeout as in Open. Maintenance notifications have the default of go-redis too. On a cluster, read_only,
+// route_by_latency and route_randomly send your read-only commands to replicas. The commands of holdfast still go to
+// primaries.
 //
 // ContextTimeoutEnabled is set, and applies to your commands too. When the deadline of its context passes, even a
 // blocking command returns and its connection is closed. The command may still run on the server.

@@ -53,6 +53,12 @@ func TestBrokenJobsAreFoundBeyondTheLimitOfTheScan(t *testing.T) {
 	page := get(h, "/")
 	require.Contains(t, page, "These are 5 of 6.")
 	require.Equal(t, jobs, listed(page)[:len(jobs)])
+	const warning = "failing jobs may be missing"
+	require.NotContains(t, page, warning)
+
+	h = patientHandler(c)
+	h.maxNames = 3
+	require.Contains(t, get(h, "/"), warning)
 }
 
 func TestStandbysOfAJobAreNotWaiters(t *testing.T) {

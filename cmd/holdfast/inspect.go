@@ -19,7 +19,7 @@ type inspectCmd struct {
 
 // Help returns the text that kong prints below the summary.
 func (inspectCmd) Help() string {
-	return `Shows the current state of NAME: its kind, holders, hold counts, remaining lease, waiters, permits, fencing token, rate and usage. It changes nothing. If the service uses WithPrefix, pass --prefix or the full key. If NAME is free, stderr names the key that was read, and any other prefix under which clients report.
+	return `Shows the current state of NAME: its kind, holders, hold counts, remaining lease, waiters, permits, fencing token, rate and usage. It changes nothing. If the service uses WithPrefix, pass --prefix or the full key. Without --json, if NAME is free, stderr names the key that was read, and any other prefix under which clients report.
 
 Holders are shown by label, which is usually <program>.<process id>@<host>. The ID column has the holder ID as stored in Redis.
 

@@ -9,6 +9,7 @@ groups:
     rules:
       # A counter has no series until its first event, and increase() misses that event. The second line finds a series
       # that is new. The last two lines ignore a series that only looks new, because it wasn't scraped ten minutes ago.
+      # They need the metric "up". If you push metrics, remove them.
       - alert: HoldfastHoldLost
         expr: >
           increase(holdfast_hold_losses_total[10m]) > 0
@@ -31,11 +32,13 @@ groups:
           summary: "{{ $labels.instance }} is or was part of a deadlock"
           action: Run holdfast waits, or search its log for "deadlock".
 
-      # A TryLock that finds the lock busy, and a call that a quota refuses, are "not_acquired". They don't count as failed.
+      # A TryLock that finds the lock busy, and a call that a quota refuses, are "not_acquired". They don't count as failed,
+      # and neither does a call that times out behind a rate limiter. The rule needs a call or more per minute.
       - alert: HoldfastCallsFail
         expr: >
-          sum by (job, holdfast_kind) (rate(holdfast_wait_duration_seconds_count{holdfast_election!="true",
-            error_type=~"timeout|unavailable|uncertain|denied|not_replicated"}[2m]))
+          sum by (job, holdfast_kind) (
+            rate(holdfast_wait_duration_seconds_count{holdfast_election!="true", error_type=~"unavailable|uncertain|denied|not_replicated"}[2m])
+            or rate(holdfast_wait_duration_seconds_count{holdfast_election!="true", holdfast_kind!="limiter", error_type="timeout"}[2m]))
           / sum by (job, holdfast_kind) (rate(holdfast_wait_duration_seconds_count{holdfast_election!="true"}[2m])) > 0.25
         for: 3m
         labels: {severity: critical}
@@ -86,7 +89,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The scheduled job {{ $labels.lock }} of {{ $labels.job }} has been failing for {{ $value | humanizeDuration }}"
-          action: Run holdfast ls --jobs, and search the log for "a job failed" and "a job was stopped".
+          action: Run holdfast ls --jobs, and search the log for "a job failed" and "didn't finish".
 
       # A job that no process has reports nothing, so it is never overdue here. This warning lasts for a day.
       - alert: HoldfastJobMissing

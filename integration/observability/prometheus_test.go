@@ -163,6 +163,9 @@ func TestRulesAndDashboardOnPrometheus(t *testing.T) {
 	variables := strings.NewReplacer("$job", "shop", "$__rate_interval", "1m")
 	for _, panel := range dashboard.Panels {
 		for _, target := range panel.Targets {
+			if strings.Contains(target.Expr, "holdfast_wait_") {
+				require.Contains(t, target.Expr, `holdfast_election!="true"`, "standbys don't count")
+			}
 			require.NoError(t, redistest.Retry(ctx, func() error {
 				data, err := get[struct{ Result []json.RawMessage }](ctx, p, "query?query="+url.QueryEscape(variables.Replace(target.Expr)))
 				if err == nil && (len(data.Result) == 0 || strings.Contains(string(data.Result[0]), "NaN")) {

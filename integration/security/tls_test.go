@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/redis/go-redis/v9"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
@@ -66,6 +67,26 @@ func requireWorks(t *testing.T, url string) {
 }
 
 // A private authority and a client certificate work on all kinds of deployments.
+// requireReadsGetTheirOwnReplies makes concurrent reads, which share batches with TLS. Half of them find no key.
+func requireReadsGetTheirOwnReplies(t *testing.T, url string) {
+	const names = 40
+	c, err := holdfast.Open(url+"&read_timeout="+redistest.Hang.String(), holdfast.WithCommandTimeout(redistest.Hang))
+	require.NoError(t, err)
+	defer func() { require.NoError(t, c.Close()) }()
+	for i := 1; i < names; i += 2 {
+		require.NoError(t, errOf(c.Semaphore(strconv.Itoa(i)).TrySetPermits(t.Context(), int64(i))))
+	}
+	var reads sync.WaitGroup
+	for i := range names {
+		reads.Go(func() {
+			available, err := c.Semaphore(strconv.Itoa(i)).Available(t.Context())
+			assert.NoError(t, err)
+			assert.EqualValues(t, i%2*i, available)
+		})
+	}
+	reads.Wait()
+}
+
 func TestTLS(t *testing.T) {
 	ca := newAuthority(t, "authority")
 	cert, client := ca.issue(t, "server", true, tomorrow()), ca.issue(t, "client", false, tomorrow())
@@ -99,6 +120,7 @@ func TestTLS(t *testing.T) {
 		t.Parallel()
 		s, port := startCluster(t, ca.issue(t, "localhost", false, tomorrow()))
 		requireWorks(t, s.url("rediss+cluster", "localhost:"+port, parameters))
+		requireReadsGetTheirOwnReplies(t, s.url("rediss+cluster", "localhost:"+port, parameters))
 	})
 	t.Run("cluster", func(t *testing.T) {
 		t.Parallel()

@@ -26,7 +26,8 @@ type record struct {
 	// those of the last writer, for readers that don't know the schedule. They don't decide what is run.
 	next, afterNext time.Time
 	lease           time.Duration
-	// failingSince is the first due time that has failed, was skipped or has hung since the last success, or zero.
+	// failingSince is the first due time that has failed or was skipped since the last success, or zero. See also
+	// flagIfOverdue.
 	failingSince time.Time
 	// deaths is how many runs in a row have ended without an outcome.
 	deaths int

@@ -22,15 +22,16 @@ var errDeaths = errors.New("its process has again died, closed its client or los
 // takeOver ends the run that the record shows, whose holder is gone. It reports whether that counts as a failure.
 func (p *process) takeOver(s *state) (hasFailed bool) {
 	r := &s.record
-	if r.runner != p.lastRunner {
+	hasDied := r.runner != p.lastRunner
+	if hasDied {
 		r.deaths++
 		p.Logger.Warn("holdfast: a job is taken over, because its process has died or lost the lock",
 			"due", s.local(r.earliest), "holder", r.runner, "times", r.deaths)
-		p.svc.Flush(time.Now().Add(flushTime))
-		if r.keepsDying() {
-			p.fail(s, errDeaths)
-			return true
-		}
+		defer p.svc.Flush(time.Now().Add(flushTime))
+	}
+	if hasDied && r.keepsDying() {
+		p.fail(s, errDeaths)
+		return true
 	}
 	if s.plan.action != confirm {
 		p.flagIfOverdue(s)
@@ -39,12 +40,12 @@ func (p *process) takeOver(s *state) (hasFailed bool) {
 	return false
 }
 
-// flagIfOverdue makes the job failing if a run has ended without an outcome, well after the next due time. The run that
+// flagIfOverdue makes the job failing if a run has no outcome although the next due time is long past. The run that
 // replaces it may hang too, and would hide that until it is overdue itself. A lease is allowed for a takeover.
 func (p *process) flagIfOverdue(s *state) {
-	if r := &s.record; s.now().Sub(r.next) > p.svc.Lease {
+	if r := &s.record; s.now().Sub(r.next) > max(r.lease, p.svc.Lease) {
 		r.flag()
-		p.Logger.Error("holdfast: a job was stopped after its next due time, and counts as failing until a run succeeds",
+		p.Logger.Error("holdfast: a job is overdue and its run didn't finish, so it counts as failing until a run succeeds",
 			"due", s.local(r.earliest), "next", s.local(r.next))
 	}
 }

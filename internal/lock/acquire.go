@@ -53,7 +53,8 @@ func (e *entry) onGrantedLocked(now time.Time, c *command, sentAt time.Time, res
 	req := &c.waiter.req
 	sharedID := req.kind.sharesHolderID() && !req.isResume()
 	if e.claim.owned && !sharedID && c.args.HolderID != e.claim.holderID {
-		e.onKeyMissingLocked(now) // or Redis would have replied busy
+		// Redis has granted a new holder ID, so the key of the old claim was gone.
+		e.onKeyMissingLocked(now)
 	}
 	if t := c.tickets.attempt; t != nil && t.isWanted() {
 		if t.waiter.isStaleReply(now, sentAt, res.ttl) { // releasing would cost it its position
@@ -188,7 +189,8 @@ func (e *entry) onBusyLocked(now time.Time, c *command, res result) {
 			interval = min(interval, stringPoll(res.clients.Place))
 		}
 	}
-	if l.ticket != nil && res.clients.Place <= sched.Front { // the first writer's ticket keeps readers out for all
+	// The front client must refresh its ticket, which keeps new readers out for every waiting writer.
+	if l.ticket != nil && res.clients.Place <= sched.Front {
 		interval = min(interval, e.heartbeatInterval(kind.Queue))
 	}
 	l.attemptAfter(now, interval, ttl)

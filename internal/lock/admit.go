@@ -44,7 +44,8 @@ func (e *entry) grantInMemoryLocked(now time.Time, req *request, parent *grant) 
 	switch {
 	case parent != nil:
 		return e.reenterLocallyLocked(now, req, parent)
-	case e.active != nil && e.active.awaitsReply: // otherwise its own acquire costs no more than the update would
+	case e.active != nil && e.active.awaitsReply:
+		// Join in memory only while a command is in flight. Otherwise an acquire costs no more than the update for joining.
 		return e.joinReadersLocked(now, req)
 	}
 	return nil
@@ -109,7 +110,8 @@ func (e *entry) recheckWaiterLocked(now time.Time, w *waiter) (parent *grant, gr
 	case !grantable && w.failsIfBusy():
 		err = e.errBusyLocallyLocked(now, req)
 	case grantable && parent != nil && req.isResume() && req.kind.Mode == Write:
-		err = e.errBusyLocallyLocked(now, req) // a valid handle would have blocked parent
+		// This client holds the lock through parent, so the handle can't still hold it exclusively.
+		err = e.errBusyLocallyLocked(now, req)
 	}
 	return parent, grantable, err
 }

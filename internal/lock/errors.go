@@ -81,7 +81,8 @@ func (e *entry) errBusyLocallyLocked(now time.Time, req *request) error {
 func (e *entry) errWaitEndedLocked(now time.Time, w *waiter, cancelErr error) error {
 	failure, contention := e.active.retry.lastErr, &e.active.contention
 	sawBusy := w.hasReply() && !contention.lastBusy.at.Before(w.req.start) // the reply may have been a grant
-	if cancelErr != nil {                                                  // only context for cancelErr, so an earlier reply will do
+	// The busy reply only adds detail to the text of cancelErr, so it may be older than this call.
+	if cancelErr != nil {
 		sawBusy = contention.busyCount > 0
 	}
 	var busy error

@@ -58,7 +58,8 @@ func (l *Lock) applyForce(holders []string, reply script.Reply) bool {
 		return false
 	}
 	l.MarkLost(holders, "was forced open")
-	if key := l.obj.RedisKey(); l.kind.Channel(key) != "" { // only the front listens there, and it may have failed
+	// Only the first client in the queue listens on the channel, and it may be dead. Check that the queue moves on.
+	if key := l.obj.RedisKey(); l.kind.Channel(key) != "" {
 		followUp(l.svc, sched.Name{Key: key, Channel: l.kind.Channel(key)}, sched.Unoffered)
 	}
 	return true

@@ -161,7 +161,8 @@ func (e *entry) updateCommandLocked(now time.Time) *command {
 	c.args.Seq = e.table.seq.Add(1)
 	for _, op := range e.pending {
 		c.grantsLease = c.grantsLease || op.lease > 0
-		if op.grant != nil && op.grant.isLive() { // the other holds must not inherit its lease
+		// Skip the lease of a grant that has ended, or the remaining holds would inherit it.
+		if op.grant != nil && op.grant.isLive() {
 			c.args.add(op.grant.kind.Mode, 0, op.lease)
 		}
 	}

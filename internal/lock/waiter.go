@@ -84,7 +84,8 @@ func (e *entry) enqueueLocked(now time.Time, req *request) *waiter {
 	e.ensureActiveLocked()
 	e.active.retry.onNewWaiter()
 	l := e.active.waiters.line(req.line())
-	if l.isEmpty() && !l.listener.IsConfirmed() { // nothing has kept the last busy reply current
+	// Without a subscription, a release since the last busy reply may have been missed, so try at once.
+	if l.isEmpty() && !l.listener.IsConfirmed() {
 		l.attemptNow()
 	}
 	if l.isEmpty() {

@@ -98,7 +98,8 @@ func (c *command) buildCall() {
 	argv[0], argv[1] = c.seq, (c.queue.client.recordTTL + c.queue.client.cfg.Timeout).Milliseconds()
 	for _, p := range c.ops {
 		deadline := int64(0)
-		if known && p.Verb == verbRecall { // if it were late, the record would lose what it carries
+		// A recall has no deadline. If Redis skipped it as late, the record would forget which grants await an undo.
+		if known && p.Verb == verbRecall {
 			deadline = math.MaxInt64
 		} else if known {
 			timeout := c.queue.client.cfg.Timeout

@@ -231,8 +231,8 @@ func (s *server) dispatchFirstLocked(now time.Time, b *batch) bool {
 }
 
 // batchSizeLocked returns how many callers may share the next batch of a class, and whether a batch of that size leaves
-// without a pause. Under a lower limit in flight it doesn't: if all commands left at once, the server would be idle
-// while they travel.
+// without a pause. While the gate is throttled, even a full batch is spaced. If all admitted commands left at once,
+// the server would be idle while they travel.
 func (s *server) batchSizeLocked(c *classState) (size int, leavesIfFull bool) {
 	limit, isThrottled := s.gateFor(true).Limit()
 	switch {

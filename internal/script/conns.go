@@ -99,7 +99,8 @@ func (s *server) routeLocked(now time.Time, b *batch, hasRiders bool) (_ route, 
 		return route{pool: mainPool}, true
 	case hasSingle, c.using[pipelinePool] > 0, c.using[mainPool] > 0 && (maySingle || piped.pool == mainPool):
 		s.openInBackgroundLocked(now, b)
-		return single, hasSingle && c.using[pipelinePool] == 0 // otherwise it would leave its riders behind, and use up a connection
+		// If a pipeline connection is in use, wait for it. Sent alone, b would take a connection and leave the others waiting.
+		return single, hasSingle && c.using[pipelinePool] == 0
 	case maySingle && !hasRiders && s.batches.inFlight() == 0 && !free[mainPool].isFull && !c.hasTLS:
 		single.opens = true // an inline command needs a connection in the main pool
 		return single, s.mayOpenLocked(now, b)

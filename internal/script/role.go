@@ -62,7 +62,8 @@ func ParseHello(reply any) map[string]string {
 // roleOf returns the role in the outcome of a HELLO.
 func roleOf(hello *redis.Cmd) role {
 	switch err, told := hello.Err(), ParseHello(hello.Val())["role"]; {
-	case mayConcernCommand(err): // in whatever words; asking after every write would halve the speed
+	case mayConcernCommand(err):
+		// HELLO was refused. Stop asking, because a HELLO after every write would halve the speed.
 		return roleHidden
 	case err != nil:
 		return roleUnknown
@@ -235,7 +236,8 @@ func (r *Runner) query(ctx context.Context, cmd redis.Cmder) role {
 // readInBatch is server.send for a command that only reads.
 func (r *Runner) readInBatch(ctx context.Context, s *server, cmd redis.Cmder, exec func(context.Context, *batch)) *batch {
 	b := &batch{class: query, cmds: []redis.Cmder{cmd}}
-	if _, isScript := cmd.(*command); !isScript { // no gate limits how many of those wait
+	// Only scripts pass a gate. Other reads must leave the queue when they are canceled, or it would grow without limit.
+	if _, isScript := cmd.(*command); !isScript {
 		b.canceled = ctx.Done()
 		defer func() {
 			if b.carrier != nil || !b.sentAt.IsZero() { // it has left, so a context error isn't the caller's
@@ -244,7 +246,8 @@ func (r *Runner) readInBatch(ctx context.Context, s *server, cmd redis.Cmder, ex
 		}()
 	}
 	return s.send(ctx, b, func(ctx context.Context, b *batch) {
-		if b.canceled != nil { // or the next read would start another handshake
+		// Ignore a cancellation from here on. It would abandon a TLS handshake that the next read must repeat.
+		if b.canceled != nil {
 			ctx = context.WithoutCancel(ctx)
 		}
 		ctx, cancel := r.sendContext(ctx)

@@ -21,7 +21,7 @@ type outcome struct {
 }
 
 // after returns the outcome of a command that was sent again after NOSCRIPT or a redirection. If it has a result, the
-// earlier attempts most likely all got that reply, and must not excuse a missing lock.
+// earlier attempts most likely didn't run, so a missing lock is a real loss.
 func (o outcome) after(earlier outcome) outcome {
 	o.hasUnseenRun = o.hasUnseenRun || o.err != nil && earlier.hasUnseenRun
 	return o

@@ -139,6 +139,17 @@ tests:
       - {expr: 'sum by (lock) (count_over_time(ALERTS{alertname="HoldfastCallsFail", alertstate="firing"}[1d]))',
          eval_time: 30m, exp_samples: []}
 
+  - name: calls time out behind a rate limiter, and later Redis hangs
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_wait_duration_seconds_count{job="shop", instance="a", holdfast_kind="limiter", error_type="timeout"}', values: '0+600x10 6000x19'}
+      - {series: 'holdfast_wait_duration_seconds_count{job="shop", instance="a", holdfast_kind="limiter", error_type="unavailable"}', values: '_x11 600+600x19'}
+    promql_expr_test:
+      - {expr: 'sum by (lock) (count_over_time(ALERTS{alertname="HoldfastCallsFail", alertstate="firing"}[1d]))',
+         eval_time: 14m, exp_samples: []}
+      - {expr: 'sum by (lock) (count_over_time(ALERTS{alertname="HoldfastCallsFail", alertstate="firing"}[1d]))',
+         eval_time: 15m, exp_samples: [{labels: '{}', value: 1}]}
+
   - name: the only call times out
     interval: 1m
     input_series:

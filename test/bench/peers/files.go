@@ -25,8 +25,8 @@ const (
 )
 
 const (
-	pageTitle     = "# Benchmarks\n\n"       // precedes namesSection
-	afterSections = "## Other differences\n" // follows the other sections
+	pageTitle     = "# Benchmarks\n\n"           // precedes namesSection
+	afterSections = "## Versions and settings\n" // follows the other sections
 )
 
 // pattern matches the section. The submatch is the text between its markers.

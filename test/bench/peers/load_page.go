@@ -2,6 +2,7 @@ package main
 
 import (
 	_ "embed"
+	"slices"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/testkit/load"
@@ -55,6 +56,16 @@ func (p panel) Offered() (rates []float64) {
 		rates = append(rates, r.Offered)
 	}
 	return rates
+}
+
+// MostOffered returns the highest offered rate.
+func (p panel) MostOffered() float64 { return slices.Max(p.Offered()) }
+
+// ServesAll reports whether every subject served every request, so that a table would only repeat the offered rates.
+func (p panel) ServesAll() bool {
+	return !slices.ContainsFunc(p.Curves, func(c curve) bool {
+		return slices.ContainsFunc(c.Results, func(r load.Result) bool { return r.Served < r.Offered })
+	})
 }
 
 // Ahead reports for each rate whether holdfast or the best other library is ahead. It is empty without rivals.

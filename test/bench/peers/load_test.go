@@ -99,6 +99,7 @@ func TestLoadSectionNamesTheLibraryAhead(t *testing.T) {
 			curveOf("holdfast", 1000, 900, 100, 0, 0), curveOf("one", 950, 300, 10, 5, 0), curveOf("two", 1, 1, 250, 0, 0),
 		}},
 		{experiment{Title: "nothing served"}, []curve{curveOf("alone", 0)}},
+		{experiment{Title: "easy"}, []curve{curveOf("alone", 1000, 2000)}},
 	}
 	text, err := loadPage{Panels: panels}.markdown()
 	require.NoError(t, err)
@@ -109,7 +110,7 @@ func TestLoadSectionNamesTheLibraryAhead(t *testing.T) {
 | two | 1 | 1 | 250 | 0 | 0 |
 | ahead | none | holdfast: 3.0 times | two: 2.5 times | one | none |
 `)
-	require.Contains(t, string(text), "| alone | 0 |\n\n")
+	require.Contains(t, string(text), "| alone | 0 |\n\n**easy:** all requests were served, up to 2,000 per second.\n\n###")
 
 	chart := loadChart(panels)
 	require.NotContains(t, string(chart), "NaN")

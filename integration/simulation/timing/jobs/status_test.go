@@ -170,11 +170,23 @@ func TestJobThatHangsAgainStaysFailing(t *testing.T) {
 				restart(f, first)
 				_, requireSecond := f.watch(hourly, f.ignoringContext(30*time.Minute))
 				requireSecond(2*h+30*time.Minute, times{next: 3 * h, failing: h})
-				require.Contains(f, f.logged(), `level=ERROR msg="holdfast: a job was stopped after its next due time`)
+				require.Contains(f, f.logged(), `level=ERROR msg="holdfast: a job is overdue and its run didn't finish`)
 				requireSecond(2*h+40*time.Minute, times{success: 2 * h, next: 3 * h})
 			})
 		})
 	}
+}
+
+func TestTakeoverIsAllowedTheLeaseOfTheDeadProcess(t *testing.T) {
+	play(t, func(f *fleet) {
+		f.options = []holdfast.Option{holdfast.WithLease(5 * time.Minute)}
+		old := f.start("* * * * *", untilCanceled)
+		f.sleepUntil(70 * time.Second)
+		f.Link(old.Client).Refuse(true)
+		f.Link(old.Client).Cut(false)
+		_, requireStatus := f.watch("* * * * *", untilCanceled)
+		requireStatus(6*time.Minute+30*time.Second, times{next: 7 * time.Minute})
+	})
 }
 
 // The run that takes over is for the next due time, so the interrupted due time never succeeds.
