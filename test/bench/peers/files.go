@@ -67,9 +67,9 @@ func (s section) write(dir string, body, chart []byte) error {
 	return os.WriteFile(filepath.Join(dir, "benchmarks-"+string(s)+".svg"), chart, 0o644)
 }
 
-// printTables prints the tables of a section with their titles, and none of its prose.
+// printTables prints the tables of a section with their titles, and its results of one line, but none of its prose.
 func printTables(out io.Writer, text []byte) error {
-	tables := regexp.MustCompile(`(?m)^(\*\*.*\n\n)?(\|.*\n)+\n?`).FindAll(text, -1)
+	tables := regexp.MustCompile(`(?m)^(\*\*.*\n\n)?(\|.*\n)+\n?|^\*\*.*:\*\* .*\n\n?`).FindAll(text, -1)
 	_, err := out.Write(slices.Concat(tables...))
 	return err
 }

@@ -75,7 +75,7 @@ func TestBothTargetsKeepEachOthersSection(t *testing.T) {
 	text := read(pageFile)
 	require.Contains(t, text, "first server")
 	require.NotContains(t, text, "outdated figures")
-	require.Contains(t, text, "| redis_rate |")
+	require.Contains(t, text, "**Limiter, 2,000 per second")
 	require.Contains(t, read("benchmarks-load.svg"), "redis_rate")
 
 	writePeers("second server")
