@@ -115,7 +115,7 @@ func (c *lsCmd) Run(p *program) error {
 // explainReports warns if the flags need reports that may be missing. err is why the reports couldn't be read. A
 // wrong prefix may also be why nothing was found.
 func (c *lsCmd) explainReports(p *program, s *session, err error, foundNothing bool) {
-	needsReports := c.Stuck || c.Longer > 0 || c.Sort == "age"
+	needsReports := c.Stuck || c.Jobs || c.Longer > 0 || c.Sort == "age"
 	switch {
 	case err != nil && (needsReports || p.prefix != ""):
 		p.warnf("ages, lines and deadlocks are missing: %v", err)

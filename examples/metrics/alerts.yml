@@ -1,6 +1,6 @@
 # Prometheus alert rules for the metrics of holdfastotel. Adjust the thresholds to your locks.
 #
-# The scrape interval must be a minute or less.
+# The scrape interval must be a minute or less. If your service uses WithPrefix, add --prefix to the commands below.
 #
 # Waits for rate limits, and those of an election's followers and a job's standbys, are meant to be long. The rules on
 # waiting leave them out.
