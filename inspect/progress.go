@@ -48,7 +48,7 @@ func (m *meter) step(continues bool) {
 }
 
 // scansPerPass estimates how many SCAN commands visit all keys of the nodes once. It returns 0 if that is unknown.
-func scansPerPass(ctx context.Context, s *core.Services, nodes []redis.Cmdable) (scans int) {
+func scansPerPass(ctx context.Context, s *core.Services, nodes []redis.Cmdable, count int64) (scans int) {
 	for _, node := range nodes {
 		size, err := core.Query(ctx, s, func(ctx context.Context) (int64, error) {
 			return script.Send(ctx, node, func(to redis.Cmdable) *redis.IntCmd { return to.DBSize(ctx) }).Result()
@@ -56,7 +56,7 @@ func scansPerPass(ctx context.Context, s *core.Services, nodes []redis.Cmdable) 
 		if err != nil {
 			return 0 // the iteration doesn't need it
 		}
-		scans += int(size/scanCount) + 1
+		scans += int(size/count) + 1
 	}
 	return scans
 }

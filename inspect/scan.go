@@ -21,6 +21,9 @@ import (
 const (
 	// scanCount is the COUNT of each SCAN, which blocks the server for a few tenths of a millisecond.
 	scanCount = 1000
+	// jobScanCount replaces scanCount in a search for jobs only. Its replies are nearly empty, so round trips take most of
+	// its time.
+	jobScanCount = 5000
 	// pageSize is how many names are read with one pipeline.
 	pageSize = 200
 )
@@ -31,7 +34,7 @@ const (
 func All(ctx context.Context, s *core.Services, pattern string) iter.Seq2[Info, error] {
 	pattern = strings.Clone(pattern)
 	return func(yield func(Info, error) bool) {
-		w := &walk{svc: s, ctx: ctx, mapper: newMapper(s.MapName), seen: make(map[string]bool), yield: yield}
+		w := &walk{svc: s, ctx: ctx, mapper: newMapper(s.MapName), count: scanCount, seen: make(map[string]bool), yield: yield}
 		w.reports.svc = s
 		if err := w.run(pattern); err != nil {
 			yield(Info{}, fmt.Errorf("holdfast: list %s: %w", errs.Quote(pattern), err))
@@ -44,6 +47,7 @@ type walk struct {
 	svc     *core.Services
 	ctx     context.Context //nolint:containedctx // lives as long as the call
 	mapper  mapper
+	count   int64           // the COUNT of each SCAN
 	seen    map[string]bool // the inspected keys; SCAN may return a key more than once
 	meter   meter
 	reports reportCache
@@ -70,10 +74,10 @@ func (w *walk) run(pattern string) error {
 	keyPattern := w.mapper.pattern(pattern)
 	passes := passesFor(keyPattern)
 	if job.ListsOnlyJobs(w.ctx) {
-		passes = []pass{jobPass(keyPattern)}
+		passes, w.count = []pass{jobPass(keyPattern)}, jobScanCount
 	}
 	w.meter.report, _ = w.ctx.Value(progressKey{}).(func(Progress))
-	w.meter.estimate = sync.OnceValue(func() int { return len(passes) * scansPerPass(w.ctx, w.svc, nodes) })
+	w.meter.estimate = sync.OnceValue(func() int { return len(passes) * scansPerPass(w.ctx, w.svc, nodes, w.count) })
 	for _, node := range nodes {
 		for _, pass := range passes {
 			if err := w.scan(node, pass); err != nil {
@@ -113,7 +117,7 @@ func (w *walk) scan(node redis.Cmdable, p pass) error {
 	var cursor uint64
 	for {
 		got, err := core.Query(w.ctx, w.svc, func(ctx context.Context) (page, error) {
-			found, next, err := script.Send(ctx, node, func(to redis.Cmdable) *redis.ScanCmd { return to.Scan(ctx, cursor, p.pattern, scanCount) }).Result()
+			found, next, err := script.Send(ctx, node, func(to redis.Cmdable) *redis.ScanCmd { return to.Scan(ctx, cursor, p.pattern, w.count) }).Result()
 			return page{found, next}, script.Named("scan", err)
 		})
 		if err != nil {

@@ -8,14 +8,15 @@ groups:
   - name: holdfast
     rules:
       # A counter has no series until its first event, and increase() misses that event. The second line finds a series
-      # that is new. The last two lines ignore a series that only looks new, because it wasn't scraped ten minutes ago.
+      # that is new. The next two lines ignore a series that only looks new, because it wasn't scraped ten minutes ago.
       # They need the metric "up". If you push metrics, remove them.
       - alert: HoldfastHoldLost
         expr: >
           increase(holdfast_hold_losses_total[10m]) > 0
           or (holdfast_hold_losses_total unless holdfast_hold_losses_total offset 10m
             unless (holdfast_hold_losses_total == last_over_time(holdfast_hold_losses_total[1d] offset 10m)
-              unless on (job, instance) up offset 10m == 1))
+              unless on (job, instance) up offset 10m == 1)
+          )
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} lost a lock while it worked ({{ $labels.error_type }})"
@@ -26,14 +27,16 @@ groups:
           increase(holdfast_deadlocks_total[10m]) > 0
           or (holdfast_deadlocks_total unless holdfast_deadlocks_total offset 10m
             unless (holdfast_deadlocks_total == last_over_time(holdfast_deadlocks_total[1d] offset 10m)
-              unless on (job, instance) up offset 10m == 1))
+              unless on (job, instance) up offset 10m == 1)
+          )
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} is or was part of a deadlock"
           action: Run holdfast waits, or search its log for "deadlock".
 
-      # A TryLock that finds the lock busy, and a call that a quota refuses, are "not_acquired". They don't count as failed,
-      # and neither does a call that times out behind a rate limiter. The rule needs a call or more per minute.
+      # A TryLock that finds the lock busy, and a call that a quota refuses, are "not_acquired", and don't count as failed.
+      # A call that waits until its context's deadline counts, except behind a rate limiter. So if a busy lock is normal,
+      # let Wait end before the deadline. The rule needs a call or more per minute.
       - alert: HoldfastCallsFail
         expr: >
           sum by (job, holdfast_kind) (

@@ -4,8 +4,8 @@ import "context"
 
 type onlyJobsKey struct{}
 
-// WithOnlyJobs returns a context that makes Client.Locks list only jobs. Redis then does the filtering, so the time of
-// the search hardly depends on the number of other names.
+// WithOnlyJobs returns a context that makes Client.Locks list only jobs. The search still visits every key, but only
+// once, and reads no other names.
 func WithOnlyJobs(ctx context.Context) context.Context {
 	return context.WithValue(ctx, onlyJobsKey{}, true)
 }
