@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast"
-	"github.com/holdfast-go/holdfast/internal/job"
+	"github.com/holdfast-go/holdfast/inspect"
 )
 
 const (
@@ -30,7 +30,7 @@ func (h *handler) scan(ctx context.Context, pattern string) *scan {
 	return h.scans.get(pattern, func() *scan {
 		s := &scan{Began: time.Now()}
 		if s.Incomplete = !h.collect(ctx, pattern, s); s.Incomplete {
-			s.LacksJobs = !h.collect(job.WithOnlyJobs(ctx), pattern, s)
+			s.LacksJobs = !h.collect(inspect.WithOnlyJobs(ctx), pattern, s)
 		}
 		return s
 	})

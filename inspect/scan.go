@@ -13,7 +13,6 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
-	"github.com/holdfast-go/holdfast/internal/job"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/script"
 )
@@ -73,7 +72,7 @@ func (w *walk) run(pattern string) error {
 	}
 	keyPattern := w.mapper.pattern(pattern)
 	passes := passesFor(keyPattern)
-	if job.ListsOnlyJobs(w.ctx) {
+	if wantsOnlyJobs(w.ctx) {
 		passes, w.count = []pass{jobPass(keyPattern)}, jobScanCount
 	}
 	w.meter.report, _ = w.ctx.Value(progressKey{}).(func(Progress))

@@ -9,7 +9,6 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/inspect"
-	"github.com/holdfast-go/holdfast/internal/job"
 )
 
 type lsCmd struct {
@@ -65,7 +64,7 @@ func (c *lsCmd) Run(p *program) error {
 	c.Stuck = c.Stuck || c.After != nil
 	return p.withClient(func(s *session) error {
 		if c.Jobs {
-			s.ctx = job.WithOnlyJobs(s.ctx)
+			s.ctx = inspect.WithOnlyJobs(s.ctx)
 		}
 		var shown []holdfast.Info
 		var firstErr error // the error of the first unreadable name

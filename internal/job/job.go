@@ -11,7 +11,6 @@
 //	plan.go, step.go        what to do next; doing it under the lock
 //	run.go, call.go         one run and its outcome; the call of the user's function
 //	status.go, monitor.go   what Inspect shows; what metrics show
-//	list.go                 how the command and the page search for jobs
 package job
 
 import (

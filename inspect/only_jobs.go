@@ -1,0 +1,13 @@
+package inspect
+
+import "context"
+
+type onlyJobsKey struct{}
+
+// WithOnlyJobs returns a context that makes holdfast.Client.Locks yield only scheduled jobs. That is much faster than
+// filtering by Info.Job if there are many other names. Locks then scans the keys once, with a count of 5,000.
+func WithOnlyJobs(ctx context.Context) context.Context {
+	return context.WithValue(ctx, onlyJobsKey{}, true)
+}
+
+func wantsOnlyJobs(ctx context.Context) bool { return ctx.Value(onlyJobsKey{}) != nil }
