@@ -28,9 +28,11 @@ import (
 // special characters of the password, as [net/url.UserPassword] does.
 //
 // Every form accepts the URL parameters of go-redis, such as read_timeout and pool_size. dial_timeout defaults to
-// the command timeout (see [WithCommandTimeout]), and for a TLS handshake to 15 s. read_timeout defaults to half of that (at least 500 ms), which
-// leaves time for a retry. context_timeout_enabled is always on. A cluster URL may have read_only, route_by_latency
-// and route_randomly. They matter only to [Dial], because holdfast sends its commands to primaries.
+// the command timeout (see [WithCommandTimeout]), and for a TLS handshake to 15 s. read_timeout defaults to half of the
+// command timeout (at least 500 ms), which leaves time for a retry. context_timeout_enabled is always on.
+//
+// A cluster URL may have read_only, route_by_latency and route_randomly. They matter only to [Dial], because holdfast
+// sends its commands to primaries.
 //
 // Unless the URL sets pipeline_pool_size, max_active_conns limits all connections to a server except the one for pub/sub.
 //

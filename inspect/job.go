@@ -14,8 +14,8 @@ type Job struct {
 	LastSuccess time.Time
 	// NextDue is the first due time that still awaits a run. A retry of a failed run can come earlier.
 	NextDue time.Time
-	// FailingSince is the first due time since the last success whose run has failed, was skipped, or ended without an
-	// outcome and still had none a lease after the next due time.
+	// FailingSince is the first due time since the last success whose run has failed, was skipped, or was stopped or
+	// taken over, unfinished, more than a lease after the next due time.
 	FailingSince time.Time
 	// OverdueSince is a due time that the job has missed: either no process has run the job for more than a lease after
 	// that time, or an earlier run is still in progress.

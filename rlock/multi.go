@@ -127,7 +127,7 @@ func (l *MultiLock) Lock(ctx context.Context, opts ...Option) (*Hold, error) {
 
 // TryLock makes one attempt to acquire all members. With the option Wait(d), it waits for up to d. As
 // long as Redis replies, it completes the first attempt however short d is. If Redis is unresponsive, a
-// call can take a command timeout longer than d (see holdfast.WithCommandTimeout).
+// call can take two command timeouts longer than d (see holdfast.WithCommandTimeout).
 //
 // Errors are those of Lock, and:
 //   - ErrNotAcquired if a member is busy. The error names that member, and wraps a *NotAcquiredError

@@ -24,9 +24,9 @@ type Option = hold.Option
 //
 // A call can take longer than d:
 //   - If Redis is unresponsive, a call that waits takes at least 500 ms, and may return up to
-//     250 ms or four round trips after d. A MultiLock may return up to one command timeout after d.
+//     250 ms or four round trips after d. A MultiLock may return up to two command timeouts after d.
 //   - A QuorumLock retries a split vote for up to the command timeout, however short d is.
-//     Otherwise it may return a few round trips after d.
+//     Otherwise it may return a few round trips after d, or a second if servers are unresponsive.
 func Wait(d time.Duration) Option { return hold.Wait(d) }
 
 // Lease gives one hold a fixed lease that is never renewed, whereas holdfast.WithLease sets the lease that a client

@@ -123,7 +123,7 @@ func TestFreeNameSuggestsThePrefix(t *testing.T) {
 		require.Contains(t, stderr, hint, args)
 	}
 	_, _, stderr := holdfastCall(t, "inspect", "--prefix", "app:", "other")
-	require.Empty(t, stderr)
+	require.Regexp(t, `^holdfast: no lock or job has the key 'app:other'.*\n$`, stderr, "no other prefix is suggested")
 
 	w := startProgram(t, nil, "watch", "order")
 	require.Regexp(t, `free$`, w.line())

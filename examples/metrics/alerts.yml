@@ -9,7 +9,7 @@ groups:
     rules:
       # A counter has no series until its first event, and increase() misses that event. The second line finds a series
       # that is new. The next two lines ignore a series that only looks new, because it wasn't scraped ten minutes ago.
-      # They need the metric "up". If you push metrics, remove them.
+      # They need the metric "up". If you push metrics, remove them here and in HoldfastDeadlock.
       - alert: HoldfastHoldLost
         expr: >
           increase(holdfast_hold_losses_total[10m]) > 0
@@ -37,6 +37,7 @@ groups:
       # A TryLock that finds the lock busy, and a call that a quota refuses, are "not_acquired", and don't count as failed.
       # A call that waits until its context's deadline counts, except behind a rate limiter. So if a busy lock is normal,
       # let Wait end before the deadline. The rule needs a call or more per minute.
+      # If a service has only rate limiters, it notices a Redis that hangs, but not one that replies after their deadlines.
       - alert: HoldfastCallsFail
         expr: >
           sum by (job, holdfast_kind) (

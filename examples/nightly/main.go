@@ -10,6 +10,8 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"log/slog"
+	"os"
 	"sync/atomic"
 	"time"
 
@@ -42,6 +44,7 @@ func run(ctx context.Context, s *stage.Stage) error {
 	ctx, stopAll := context.WithCancel(ctx)
 	defer stopAll()
 	fleet, ctx := errgroup.WithContext(ctx)
+	log := slog.New(slog.NewTextHandler(os.Stdout, nil))
 	var runs, reports atomic.Int64
 	for i, pod := range pods {
 		fleet.Go(func() error {
@@ -66,7 +69,7 @@ func run(ctx context.Context, s *stage.Stage) error {
 			if *withoutLock { // as with a scheduler in each pod
 				return job(context.WithoutCancel(ctx), time.Unix(0, 0))
 			}
-			if err := schedule.Run(ctx, pod, "nightly", expression, job); !errors.Is(err, context.Canceled) {
+			if err := schedule.Run(ctx, pod, "nightly", expression, job, schedule.LogTo(log)); !errors.Is(err, context.Canceled) {
 				return err
 			}
 			return nil

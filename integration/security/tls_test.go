@@ -66,7 +66,6 @@ func requireWorks(t *testing.T, url string) {
 	require.NoError(t, p.lock(bounded(t), func(c *holdfast.Client) rlock.Locker { return c.Lock("n") }))
 }
 
-// A private authority and a client certificate work on all kinds of deployments.
 // requireReadsGetTheirOwnReplies makes concurrent reads, which share batches with TLS. Half of them find no key.
 func requireReadsGetTheirOwnReplies(t *testing.T, url string) {
 	const names = 40
@@ -87,6 +86,7 @@ func requireReadsGetTheirOwnReplies(t *testing.T, url string) {
 	reads.Wait()
 }
 
+// A private authority and a client certificate work on all kinds of deployments.
 func TestTLS(t *testing.T) {
 	ca := newAuthority(t, "authority")
 	cert, client := ca.issue(t, "server", true, tomorrow()), ca.issue(t, "client", false, tomorrow())

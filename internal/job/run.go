@@ -41,7 +41,8 @@ func (p *process) takeOver(s *state) (hasFailed bool) {
 }
 
 // flagIfOverdue makes the job failing if a run has no outcome although the next due time is long past. The run that
-// replaces it may hang too, and would hide that until it is overdue itself. A lease is allowed for a takeover.
+// replaces it may hang too, and would hide that until it is overdue itself. The takeover of a healthy run waits for
+// the dead process's lease, which may be longer than this client's, so that much delay is allowed.
 func (p *process) flagIfOverdue(s *state) {
 	if r := &s.record; s.now().Sub(r.next) > max(r.lease, p.svc.Lease) {
 		r.flag()

@@ -110,7 +110,7 @@ func TestLoadSectionNamesTheLibraryAhead(t *testing.T) {
 | two | 1 | 1 | 250 | 0 | 0 |
 | ahead | none | holdfast: 3.0 times | two: 2.5 times | one | none |
 `)
-	require.Contains(t, string(text), "| alone | 0 |\n\n**easy:** all requests were served, up to 2,000 per second.\n\n###")
+	require.Contains(t, string(text), "| alone | 0 |\n\n**easy:** all requests were served, up to 2,000 per second (alone).\n\n###")
 
 	chart := loadChart(panels)
 	require.NotContains(t, string(chart), "NaN")
