@@ -77,6 +77,7 @@ func TestPage(t *testing.T) {
 	b.await(`([...document.querySelectorAll("#locks a")].find(a => a.innerText == ` + shown + `).click(), true)`)
 	b.await(`document.querySelector("h1").innerText.startsWith(` + shown + `) && document.body.innerText.includes("held by worker-7") && !document.images.length`)
 
+	b.await(`document.readyState == "complete"`) // the page's script may still be loading
 	incident.site.Close()
 	b.await(`!document.getElementById("offline").hidden`)
 }
