@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -108,9 +109,11 @@ func (tc resend) run(t *testing.T, c *replicatedCluster) {
 		send()
 	}
 	if !tc.pausesReplica {
-		copied, err := c.replicas[runsOn].Client(t).ClusterGetKeysInSlot(t.Context(), slot, 1).Result()
-		require.NoError(t, err)
-		require.Equal(t, calls[tc.position].keys, copied)
+		// A replica of Redis 8 hides a slot's keys until the cluster bus has told it that its primary owns the slot.
+		replica := c.replicas[runsOn].Client(t)
+		redistest.Eventually(t, func() bool {
+			return slices.Equal(calls[tc.position].keys, replica.ClusterGetKeysInSlot(t.Context(), slot, 1).Val())
+		}, "the replica has the key")
 	}
 }
 

@@ -35,9 +35,10 @@ type Server struct {
 	after   func(command []string)    // see AfterCommand
 	replica *Replica                  // nil if it has none
 
-	mu      sync.Mutex
-	off     time.Duration     // of its clock
-	scripts map[string]string // by hash
+	mu       sync.Mutex
+	off      time.Duration     // of its clock
+	scripts  map[string]string // by hash
+	isClosed bool
 
 	// See speed.go.
 	scriptTime, handshakeTime time.Duration
@@ -58,11 +59,23 @@ func New() (*Server, error) {
 }
 
 // Close ends the server. Its connections end with it.
-func (s *Server) Close() { s.mini.Close() }
+func (s *Server) Close() {
+	s.mu.Lock()
+	s.isClosed = true
+	s.mu.Unlock()
+	s.mini.Close()
+}
 
-// Serve takes the server's end of a connection.
+// Serve takes the server's end of a connection. After Close it closes the connection: go-redis dials in the background,
+// so a dial may end after its client was closed.
 func (s *Server) Serve(c net.Conn) {
 	s.bookHandshake()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.isClosed {
+		_ = c.Close() // a simulated connection returns no error
+		return
+	}
 	s.dispatcher.ServeConn(countingConn{&bookingConn{Conn: c, server: s}, &s.messages})
 }
 
