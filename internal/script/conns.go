@@ -85,6 +85,10 @@ func (s *server) routeLocked(now time.Time, b *batch, hasRiders bool) (_ route, 
 	if !ok {
 		return route{isSingle: maySingle && !hasRiders}, true
 	}
+	if now.Before(c.spillsUntil) {
+		// A batch that spills takes its connection only after go-redis has tried to connect. Keep that connection for it.
+		free[mainPool].idle = min(free[mainPool].idle, free[mainPool].open-c.using[mainPool])
+	}
 	isMainBusy := c.size[pipelinePool] > 0 && free[mainPool].isExhausted()
 	s.isMainPoolBusy.Store(isMainBusy)
 	piped, hasSingle := route{pool: free.forPipeline()}, maySingle && free[mainPool].idle > 0
