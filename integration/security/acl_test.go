@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/inspect"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/rlock"
 )
@@ -150,6 +151,8 @@ func TestACLReports(t *testing.T) {
 	ctx := bounded(t)
 	_, err := p.a.ExpirableSemaphore("n").WithDefault(1).Acquire(ctx)
 	require.NoError(t, err)
+	rdb := redistest.For(t).Client(t) // a slow wait is logged once, so its blocker must have reported by then
+	redistest.Eventually(t, func() bool { return rdb.Exists(ctx, p.prefix+inspect.ReportsName).Val() == 1 }, "the permit is not reported")
 	go func() { _, _ = p.b.ExpirableSemaphore("n").Acquire(ctx) }() // until the client is closed
 	redistest.Eventually(t, func() bool { return strings.Contains(p.log.String(), "blocker="+p.a.ID()) }, "no slow wait names its blocker")
 	require.NotContains(t, p.closeAndReadLog(), "refused")
