@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/inspect"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
@@ -65,6 +66,8 @@ func TestLocksWorkIfReportsAreRefused(t *testing.T) {
 				holdfast.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
 			h, err := newClient(t, srv.Client(t)).Lock("a").Lock(t.Context())
 			require.NoError(t, err)
+			admin := srv.Client(t) // the waiter reads the reports only once a minute, so the holder's must be there by then
+			redistest.Eventually(t, func() bool { return exists(t, admin, inspect.ReportsName) }, "the hold is not reported")
 			waiting := async(func() (*holdfast.Hold, error) { return limited.Lock("a").Lock(t.Context()) })
 			redistest.Eventually(t, func() bool {
 				return strings.Contains(log.String(), "slow wait") && strings.Contains(log.String(), c.warning)
