@@ -84,7 +84,11 @@ func TestLimitsHoldInAFloodWithFewCommands(t *testing.T) {
 		})
 		require.NoError(s, err)
 		var served atomic.Int64
-		handler := limit(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { served.Add(1) }))
+		handler := limit(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+			served.Add(1)
+			// Without work, the caller's next request would race with the first refusal, in the same instant of fake time.
+			time.Sleep(10 * bubble.RoundTrip)
+		}))
 		var flood sync.WaitGroup
 		for range callers {
 			flood.Go(func() {
