@@ -22,6 +22,7 @@ import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Semaphore;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.locks.LockSupport;
 import org.redisson.Redisson;
 import org.redisson.api.*; // NameMapper, in 3.x
 import org.redisson.config.*; // NameMapper, in 4.x
@@ -198,11 +199,16 @@ public final class Peer {
     throw new NoSuchMethodException(target.getClass().getSimpleName() + "." + call + args);
   }
 
+  /** A frame of Semaphore isn't enough: the thread may be creating one, or not be in its queue yet. */
   private static boolean parked(String owner) {
     return Thread.getAllStackTraces().entrySet().stream()
         .filter(e -> e.getKey().getName().equals(owner))
-        .flatMap(e -> Arrays.stream(e.getValue()))
-        .anyMatch(f -> f.getClassName().equals(Semaphore.class.getName()));
+        .map(Map.Entry::getValue)
+        .anyMatch(stack -> isIn(stack, Semaphore.class) && isIn(stack, LockSupport.class));
+  }
+
+  private static boolean isIn(StackTraceElement[] stack, Class<?> type) {
+    return Arrays.stream(stack).anyMatch(f -> f.getClassName().equals(type.getName()));
   }
 
   /**
