@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-go/holdfast"
 )
 
-// DB executes statements. *sql.DB, *sql.Tx and *sql.Conn implement it.
+// DB executes statements. *sql.DB, *sql.Tx and *sql.Conn implement it, and [Pgx] adapts the types of pgx.
 // In a transaction, the check protects the whole transaction if you roll back on [ErrStale].
 type DB interface {
 	ExecContext(ctx context.Context, query string, args ...any) (sql.Result, error)

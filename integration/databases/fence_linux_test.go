@@ -16,6 +16,7 @@ import (
 type table struct {
 	*fence.Table
 	db   *sql.DB
+	via  fence.DB                  // for the calls of Table
 	text func(query string) string // translates to the database's dialect
 }
 
@@ -34,7 +35,7 @@ func (d database) table(t *testing.T, db *sql.DB, schema, holder string) table {
 	}
 	ft, err := fence.NewTable(d.dialect, fence.Names{Table: schema + ".order", Key: "id", Fence: "fence", Holder: holder})
 	require.NoError(t, err)
-	return table{ft, db, func(query string) string { return text(strings.ReplaceAll(query, "TABLE", schema+`."order"`)) }}
+	return table{ft, db, db, func(query string) string { return text(strings.ReplaceAll(query, "TABLE", schema+`."order"`)) }}
 }
 
 func (x table) stock(t *testing.T, id string) (stock int) {
@@ -66,32 +67,35 @@ func TestFence(t *testing.T) {
 			t.Run("InsertedDuringUpdate", func(t *testing.T) { insertedDuringUpdate(t, d.table(t, db, "e", "")) })
 			t.Run("DivertingTrigger", func(t *testing.T) { d.divertingTrigger(t, db) })
 			t.Run("MisspeltNames", func(t *testing.T) { d.misspeltNames(t, db) })
+			if d.dialect == fence.Postgres {
+				t.Run("Pgx", func(t *testing.T) { d.withPgx(t, db) })
+			}
 		})
 	}
 }
 
 func tokens(t *testing.T, x table) {
 	ctx := t.Context()
-	require.ErrorIs(t, x.Update(ctx, x.db, 5, "a", fence.Set("stock", 1)), fence.ErrNoRow)
-	require.NoError(t, x.Put(ctx, x.db, 5, "a", fence.Set("stock", 10), fence.Set("group", "x")))
+	require.ErrorIs(t, x.Update(ctx, x.via, 5, "a", fence.Set("stock", 1)), fence.ErrNoRow)
+	require.NoError(t, x.Put(ctx, x.via, 5, "a", fence.Set("stock", 10), fence.Set("group", "x")))
 	for range 2 { // the second time nothing changes
-		require.NoError(t, x.Put(ctx, x.db, 5, "a", fence.Set("stock", 10)))
-		require.NoError(t, x.Update(ctx, x.db, 5, "a", fence.Set("stock", 10)))
-		require.NoError(t, x.Claim(ctx, x.db, 5, "a"))
+		require.NoError(t, x.Put(ctx, x.via, 5, "a", fence.Set("stock", 10)))
+		require.NoError(t, x.Update(ctx, x.via, 5, "a", fence.Set("stock", 10)))
+		require.NoError(t, x.Claim(ctx, x.via, 5, "a"))
 	}
-	requireStale(t, x.Put(ctx, x.db, 4, "a", fence.Set("stock", 0)), 4, 5)
-	requireStale(t, x.Update(ctx, x.db, 4, "a", fence.Set("stock", 10)), 4, 5)
-	require.NoError(t, x.Update(ctx, x.db, 6, "a", fence.Expr("stock", "stock - ? - ?", 4, 2), fence.Set("group", "y")))
-	requireStale(t, x.Update(ctx, x.db, 5, "a", fence.Expr("stock", "stock - ?", 1)), 5, 6)
+	requireStale(t, x.Put(ctx, x.via, 4, "a", fence.Set("stock", 0)), 4, 5)
+	requireStale(t, x.Update(ctx, x.via, 4, "a", fence.Set("stock", 10)), 4, 5)
+	require.NoError(t, x.Update(ctx, x.via, 6, "a", fence.Expr("stock", "stock - ? - ?", 4, 2), fence.Set("group", "y")))
+	requireStale(t, x.Update(ctx, x.via, 5, "a", fence.Expr("stock", "stock - ?", 1)), 5, 6)
 	require.Equal(t, 4, x.stock(t, "a"))
-	seen, err := x.Seen(ctx, x.db, "a")
+	seen, err := x.Seen(ctx, x.via, "a")
 	require.NoError(t, err)
 	require.EqualValues(t, 6, seen)
 
 	_, err = x.db.ExecContext(ctx, x.text(`INSERT INTO TABLE (id, stock) VALUES ('old', 1)`)) // before there were fences: NULL
 	require.NoError(t, err)
-	require.NoError(t, x.Update(ctx, x.db, 1, "old", fence.Set("stock", 1)))
-	require.Error(t, x.Put(ctx, x.db, 1, "bad", fence.Set("group", nil)))
+	require.NoError(t, x.Update(ctx, x.via, 1, "old", fence.Set("stock", 1)))
+	require.Error(t, x.Put(ctx, x.via, 1, "bad", fence.Set("group", nil)))
 }
 
 func holders(t *testing.T, x table) {
@@ -99,10 +103,10 @@ func holders(t *testing.T, x table) {
 	a, b := x.By("a"), x.By("b")
 	for id, write := range map[string]func(ft *fence.Table, token int64) error{
 		"put": func(ft *fence.Table, token int64) error {
-			return ft.Put(ctx, x.db, token, "put", fence.Set("stock", token))
+			return ft.Put(ctx, x.via, token, "put", fence.Set("stock", token))
 		},
 		"update": func(ft *fence.Table, token int64) error {
-			return ft.Update(ctx, x.db, token, "update", fence.Set("stock", token))
+			return ft.Update(ctx, x.via, token, "update", fence.Set("stock", token))
 		},
 	} {
 		if id == "update" {
@@ -122,18 +126,18 @@ func holders(t *testing.T, x table) {
 // A transaction that reads from an older snapshot still finds out why its write was rejected.
 func transaction(t *testing.T, x table) {
 	ctx := t.Context()
-	require.NoError(t, x.Put(ctx, x.db, 1, "a", fence.Set("stock", 10)))
+	require.NoError(t, x.Put(ctx, x.via, 1, "a", fence.Set("stock", 10)))
 	tx, err := x.db.BeginTx(ctx, nil)
 	require.NoError(t, err)
 	seen, err := x.Seen(ctx, tx, "a")
 	require.NoError(t, err)
 	require.EqualValues(t, 1, seen)
 	require.NoError(t, x.Put(ctx, tx, 5, "b", fence.Set("stock", 5)))
-	require.NoError(t, x.Claim(ctx, x.db, 9, "a")) // a newer holder
+	require.NoError(t, x.Claim(ctx, x.via, 9, "a")) // a newer holder
 	requireStale(t, x.Update(ctx, tx, 5, "a", fence.Set("stock", 5)), 5, 9)
 	require.NoError(t, tx.Rollback())
 	require.Equal(t, 10, x.stock(t, "a"))
-	_, err = x.Seen(ctx, x.db, "b")
+	_, err = x.Seen(ctx, x.via, "b")
 	require.ErrorIs(t, err, fence.ErrNoRow)
 }
 
@@ -143,7 +147,7 @@ func atOnce(t *testing.T, x table) {
 	var all sync.WaitGroup
 	for token := range int64(writers) {
 		all.Go(func() {
-			err := x.Put(t.Context(), x.db, token+1, "a", fence.Set("stock", token+1))
+			err := x.Put(t.Context(), x.via, token+1, "a", fence.Set("stock", token+1))
 			if err != nil && !errors.Is(err, fence.ErrStale) {
 				t.Error(err)
 			}

@@ -61,7 +61,7 @@ func (a *afterWrite) ExecContext(ctx context.Context, query string, args ...any)
 
 func insertedDuringUpdate(t *testing.T, x table) {
 	for id, seen := range map[string]string{"unfenced": "NULL", "same token": "1"} {
-		racing := &afterWrite{x.db, func() { x.execute(t, `INSERT INTO TABLE (id, stock, fence) VALUES ('`+id+`', 100, `+seen+`)`) }}
+		racing := &afterWrite{x.via, func() { x.execute(t, `INSERT INTO TABLE (id, stock, fence) VALUES ('`+id+`', 100, `+seen+`)`) }}
 		require.NoError(t, x.Update(t.Context(), racing, 1, id, fence.Expr("stock", "stock - 10")))
 		require.Equal(t, 90, x.stock(t, id))
 	}
