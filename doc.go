@@ -5,7 +5,7 @@
 //
 // Create one [Client] per process: with [Open] from a URL, or with [New] from a go-redis client.
 //
-//	client, err := holdfast.Open("redis://localhost:6379")
+//	client, err := holdfast.Open("redis://localhost:6379", holdfast.WithoutReleaseErrors())
 //	if err != nil {
 //		return err
 //	}

@@ -7,6 +7,10 @@ var (
 	// ErrNotAcquired means that someone else holds the lock, or that too few permits are free. It also means
 	// that a rate limiter or a quota has no room, or that a latch isn't open. It never means that Redis
 	// failed. See [NotAcquiredError] for the details.
+	//
+	// Do, [Guard] and [Client.Idempotent] pass on the error of their function. So their ErrNotAcquired can be about
+	// another lock, which the function wanted after it had done a part of its work. To tell the two apart, compare
+	// NotAcquiredError.Name, or let the function set a flag when it starts.
 	ErrNotAcquired = errs.ErrNotAcquired
 	// ErrNotHeld means that there is no hold to release or extend. See [NotHeldError] for the reason.
 	ErrNotHeld = errs.ErrNotHeld
@@ -18,8 +22,9 @@ var (
 	// ErrReleased is the cause with which Hold.Context is canceled when the hold is released.
 	ErrReleased = errs.ErrReleased
 	// ErrReleaseFailed means that the function passed to a Do method, [Guard] or schedule.Once succeeded under its hold,
-	// and only the release failed. Don't repeat the work. The error also matches its cause, such as [ErrUnavailable], so
-	// test for ErrReleaseFailed first.
+	// and only the release failed. Don't repeat the work. A client with [WithoutReleaseErrors] returns nil instead.
+	// Without that option, turn the error into nil directly after each Do: it also matches its cause, such as
+	// [ErrUnavailable], and an outer Do that gets it from its function reports a failure.
 	ErrReleaseFailed = errs.ErrReleaseFailed
 	// ErrNoOwner means that the call needs a context with an owner, and the context has none.
 	ErrNoOwner = errs.ErrNoOwner

@@ -194,6 +194,22 @@ func ExampleGuard() {
 	// charged 7 for 42 <nil>
 }
 
+// Under a multi lock, each member has its own fencing token.
+func ExampleHoldOf() {
+	client := exampleClient()
+	defer client.Close()
+
+	both := client.MultiLock(client.FencedLock("example:account:17"), client.FencedLock("example:account:42"))
+	fmt.Println(both.Do(context.Background(), func(ctx context.Context) error {
+		hold, ok := holdfast.HoldOf(ctx, "example:account:17")
+		fmt.Println(ok, hold.Name(), hold.Token() > 0)
+		return nil
+	}))
+	// Output:
+	// true example:account:17 true
+	// <nil>
+}
+
 // An observer can track the number of waiters and holds, and their durations.
 func ExampleWithObserver() {
 	waiting, held := int64(0), 0 // in a program: gauges, and histograms for Waited and Held

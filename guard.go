@@ -16,11 +16,11 @@ import (
 // is released after fn returns or panics, so a transaction that fn commits is covered by it.
 //
 // If the lock can't be acquired, the function returns that error without calling fn. Otherwise it returns the
-// results of fn. If the release fails, its error is joined with that of fn:
+// results of fn. It adds these errors, as [rlock.Locker.Do] does:
 //
 //   - [ErrLost] if the lock was lost before fn returned.
-//   - [ErrUncertain] if the release got no reply.
-//   - [ErrReleaseFailed] in addition, if fn succeeded and the lock wasn't lost. The result of fn is then valid.
+//   - The error of a failed release, unless the client has [WithoutReleaseErrors]. If fn has succeeded, that error
+//     matches [ErrReleaseFailed], and the result of fn is valid.
 func Guard[Req, Resp any](c *Client, key func(Req) string, fn func(context.Context, Req) (Resp, error), opts ...rlock.Option) func(context.Context, Req) (Resp, error) {
 	if c == nil || key == nil {
 		return GuardWith[Req, Resp](nil, fn, opts...)

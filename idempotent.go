@@ -46,8 +46,8 @@ type Result struct {
 //
 // Errors:
 //
-//   - [ErrNotAcquired] if another call is running.
-//   - The error of fn.
+//   - [ErrNotAcquired] if another call is running, or if the caller holds the lock with that name.
+//   - The error of fn. That can be the ErrNotAcquired of another lock; NotAcquiredError.Name tells which lock was busy.
 //   - [ErrLost], [ErrUncertain] or another error if storing the result failed. Result.Value is then still the value
 //     that fn returned.
 //   - [ErrNotReplicated] if too few replicas acknowledge a stored result within the command timeout. The result is then

@@ -18,6 +18,10 @@ type Instrumentation struct {
 	// Wait is called when a call starts to acquire a hold or permits. The function that it returns, end, is called when
 	// that call returns. blocker is the ID of the holder that made the call wait. It is empty if the call didn't wait, if
 	// it acquires permits, or if it waited for a read-write lock that another client held.
+	//
+	// A multi lock, a quorum and [Ensure] call Wait for each of their attempts, with Subject.Inner set. They also call it
+	// once for the whole call, with the Kind "multi", "quorum" or "ensure". If the members have several clients, the first
+	// client that has this hook gets that call. For Ensure, the wait ends when its caller begins to create the value.
 	Wait func(Subject) (end func(blocker string, err error))
 
 	// Hold is called for each hold and expirable permit before its caller gets it. It returns a context derived from

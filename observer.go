@@ -20,10 +20,13 @@ type (
 	//	Owner    string           holder ID, or the ID of a permit; empty if there is none
 	//	Permits  int64            number of permits; 1 for a lock
 	//	Election bool             the lock belongs to an election, a group's shard or a Job
+	//	Reentry  bool             the caller already holds the lock
+	//	Inner    bool             a multi lock, a quorum or Ensure makes this attempt for its caller
 	//	Context  context.Context  context of the call, for tracing; it may be canceled
 	//
-	// If Election is set, a long wait or hold is normal. Only Wanted, Acquired, Refused, Released and HoldLost set
-	// Election.
+	// If Election is set, a long wait or hold is normal. One call can make many Inner attempts, so leave them out when
+	// you count calls. The call itself has no events, but it is passed to the Wait hook of [Instrumentation]. Only Wanted,
+	// Acquired, Refused, Released and HoldLost set Election, Reentry and Inner.
 	//
 	// A holder ID identifies the holder in Redis. It has the form <client ID>:<owner ID>:<sequence number>.
 	// Redisson's holder IDs have the form <client ID>:<thread ID>.

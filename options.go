@@ -93,6 +93,22 @@ func WithLease(d time.Duration) Option {
 	return validOption(func(s *settings) { s.svc.Lease = lease.Round(d) })
 }
 
+// WithoutReleaseErrors makes every Do method, [Guard], [GuardWith] and schedule.Once return the very value that their
+// function returned, even if the release then fails. Set it in new code. Without it they return [ErrReleaseFailed] for
+// work that has succeeded, and the layers above take that for a failure.
+//
+// They still return an error if the hold had ended before the function returned, because the work was then not
+// protected: after a loss, [AtMost], an early release, [Client.Shutdown] or [Client.Close].
+//
+// They wait for the release as they do without the option. A release that fails continues in the background, and
+// observers get its error in [Released]. It is logged at most every 10 s, with the number of such releases.
+//
+// A multi lock or a quorum omits the error only if the client of every member has the option. The option doesn't affect
+// Unlock, Release, [Client.Idempotent] or the Do method of your own [Locker].
+func WithoutReleaseErrors() Option {
+	return validOption(func(s *settings) { s.svc.OmitsReleaseErrors = true })
+}
+
 // WithRenewBatch sets the maximum number of leases that one command renews. The default is 100.
 func WithRenewBatch(n int) Option {
 	if n < 1 {

@@ -29,7 +29,8 @@
 // # Requirements
 //
 // All tokens for one row or value must come from the same FencedLock. Holds of other kinds of locks
-// have token 0, which every write rejects with holdfast.ErrInvalid.
+// have token 0, which every write rejects with holdfast.ErrInvalid. So has the hold of a multi
+// lock. Write each row with the token of its own member, which holdfast.HoldOf finds.
 //
 // Tokens must never decrease. After Redis has lost data, call FencedLock.RaiseToken with the largest
 // token that the resource has seen, before the lock is used again. In SQL, that is SELECT max(…) of the

@@ -25,6 +25,10 @@
 // holds of elections, of the shards of groups and of scheduled jobs have the attribute holdfast.election set to true.
 // Leave them out of alerts on waiting.
 //
+// A call whose caller already holds the lock has holdfast.reentry set to true. A multi lock, a quorum and Ensure record
+// one wait for the whole call, of the kind "multi", "quorum" or "ensure". Their attempts, of which there can be many, and
+// the holds of their members have holdfast.inner set to true. To count each call once, leave out both.
+//
 // # Spans
 //
 // Each call that acquires a lock or permits creates a span "holdfast wait". If the call had to wait for a lock, the
@@ -58,6 +62,8 @@ const scope = "github.com/holdfast-go/holdfast/holdfastotel"
 const (
 	kindKey      = attribute.Key("holdfast.kind")
 	electionKey  = attribute.Key("holdfast.election")
+	reentryKey   = attribute.Key("holdfast.reentry")
+	innerKey     = attribute.Key("holdfast.inner")
 	blockerKey   = attribute.Key("holdfast.blocker")
 	holderKey    = attribute.Key("holdfast.holder")
 	errorTypeKey = attribute.Key("error.type")
@@ -80,6 +86,7 @@ func WithTracerProvider(p trace.TracerProvider) Option { return func(c *config) 
 
 // WithNameAttributes adds the attributes that f returns for a lock's name to all metrics and spans. Each distinct value
 // is a time series, so return the family of a name, such as "order" for "order:42". f is called concurrently.
+// The name of a multi lock is the names of its members, joined by commas.
 func WithNameAttributes(f func(name string) []attribute.KeyValue) Option {
 	return func(c *config) { c.ofName = f }
 }
@@ -115,6 +122,12 @@ func (r *recorder) attributes(about holdfast.Subject) []attribute.KeyValue {
 	attrs := []attribute.KeyValue{kindKey.String(about.Kind)}
 	if about.Election {
 		attrs = append(attrs, electionKey.Bool(true))
+	}
+	if about.Reentry {
+		attrs = append(attrs, reentryKey.Bool(true))
+	}
+	if about.Inner {
+		attrs = append(attrs, innerKey.Bool(true))
 	}
 	if r.ofName != nil {
 		attrs = append(attrs, r.ofName(about.Name)...)

@@ -96,6 +96,20 @@ func TestWorkNestsInTheHold(t *testing.T) {
 	}
 }
 
+func TestReentriesAndInnerAttemptsAreMarked(t *testing.T) {
+	f := newFixture()
+	c := holdfasttest.New(t, clienttest.Options(f.option)...)
+	require.NoError(t, c.MultiLock(c.Lock("a"), c.Lock("b")).Do(t.Context(), func(ctx context.Context) error {
+		return c.Lock("a").Do(ctx, func(context.Context) error { return nil })
+	}))
+	require.Subset(t, f.metrics(t), map[string]int64{
+		"holdfast.wait.duration holdfast.kind=multi":                      1,
+		"holdfast.wait.duration holdfast.inner=true,holdfast.kind=lock":   2,
+		"holdfast.hold.duration holdfast.inner=true,holdfast.kind=lock":   2,
+		"holdfast.wait.duration holdfast.kind=lock,holdfast.reentry=true": 1,
+	})
+}
+
 func TestWaitNamesItsBlockerAndNoLock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, server := newFixture(), holdfasttest.NewServer(t)

@@ -102,7 +102,7 @@ func newChain(end inspect.Bottleneck, s *summary) figure {
 	if len(end.Behind) > 1 {
 		f.Title += fmt.Sprintf("; the worst of %d chains", len(end.Behind))
 	}
-	f.Nodes = []node{{Title: count(path[0].Direct, "call") + " in " + s.waiters(path[0].Key), verb: "waiting for"}}
+	f.Nodes = []node{{Title: count(path[0].Direct, "call") + " in " + waiters(s.byKey[path[0].Key]), verb: "waiting for"}}
 	for _, b := range path {
 		f.Nodes = append(f.Nodes, node{Title: b.Name, IsName: true, verb: "held by"})
 		holder := node{Title: s.holders(b.Key), verb: "waiting for"}

@@ -25,9 +25,31 @@ type summary struct {
 // queue is the calls that wait for one name.
 type queue struct {
 	inspect.Bottleneck
+	Rows []queueRow // one for the readers behind a waiting writer, and one for all other calls
+	Next string     // the name that its holders wait for, or ""
+}
+
+// queueRow is calls that wait for one name for the same reason.
+type queueRow struct {
 	Oldest  holdfast.SlowWait
+	Calls   int
 	Waiters string
-	Next    string // the name that its holders wait for, or ""
+}
+
+// newQueueRows returns the rows of waits, which are ordered by age.
+func newQueueRows(waits []holdfast.SlowWait) (rows []queueRow) {
+	for _, behindWriter := range []bool{false, true} {
+		same := slices.DeleteFunc(slices.Clone(waits), func(w holdfast.SlowWait) bool { return w.BehindWriter != behindWriter })
+		if len(same) == 0 {
+			continue
+		}
+		row := queueRow{Oldest: same[0], Waiters: waiters(same)}
+		for _, w := range same {
+			row.Calls += w.Count
+		}
+		rows = append(rows, row)
+	}
+	return rows
 }
 
 func newSummary(all holdfast.Waits) *summary {
@@ -56,7 +78,7 @@ func nextInCycle(waits []holdfast.SlowWait, key string) string {
 
 func (s *summary) add(b inspect.Bottleneck, next string) {
 	if len(s.Queues) < maxQueues {
-		s.Queues = append(s.Queues, queue{Bottleneck: b, Oldest: s.byKey[b.Key][0], Waiters: s.waiters(b.Key), Next: next})
+		s.Queues = append(s.Queues, queue{Bottleneck: b, Rows: newQueueRows(s.byKey[b.Key]), Next: next})
 	} else {
 		s.MoreQueues++
 	}
@@ -65,10 +87,10 @@ func (s *summary) add(b inspect.Bottleneck, next string) {
 	}
 }
 
-// waiters returns the label of the process that waits for key, or the number of processes if there are several.
-func (s *summary) waiters(key string) string {
+// waiters returns the label of the process that has the waits, or the number of processes if there are several.
+func waiters(waits []holdfast.SlowWait) string {
 	var calls []inspect.Call
-	for _, w := range s.byKey[key] {
+	for _, w := range waits {
 		calls = append(calls, w.Call)
 	}
 	return processes(calls)
@@ -102,6 +124,14 @@ func processes(calls []inspect.Call) string {
 
 // Through returns the number of calls that wait for the name only through other names.
 func (q queue) Through() int { return q.Calls - q.Direct }
+
+// BehindWriter returns the number of readers that are behind a waiting writer.
+func (q queue) BehindWriter() int {
+	if last := q.Rows[len(q.Rows)-1]; last.Oldest.BehindWriter {
+		return last.Calls
+	}
+	return 0
+}
 
 // IsProbable reports whether part of Through is inferred.
 func (q queue) IsProbable() bool {

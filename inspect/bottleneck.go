@@ -27,6 +27,8 @@ type Bottleneck struct {
 	// permit. The element is an expirable semaphore, and most of its permits are held by processes that are also waiting
 	// for the rate limiter or quota.
 	Inferred bool
+
+	behindWriter int // how many of Direct are readers behind a waiting writer
 }
 
 // Bottlenecks returns the primitives that the reported calls are ultimately waiting for, in descending order of Calls.
@@ -46,7 +48,9 @@ func (w Waits) Bottlenecks() []Bottleneck {
 		if !ok {
 			b = Bottleneck{Name: s.Name, Key: s.Key, Kind: s.Kind, Age: s.Age}
 		}
-		b.Direct += s.Count
+		if b.Direct += s.Count; s.BehindWriter {
+			b.behindWriter += s.Count
+		}
 		names[s.Key] = b
 	}
 
@@ -165,6 +169,9 @@ func (b Bottleneck) String() string {
 	s := fmt.Sprintf("%s (%s): %d call", errs.Quote(b.Name), text(b.Kind), b.Calls)
 	if b.Calls != 1 {
 		s += "s"
+	}
+	if b.behindWriter > 0 {
+		s += fmt.Sprintf(" (readers behind a waiting writer: %d)", b.behindWriter)
 	}
 	if len(b.Behind) == 0 {
 		return s

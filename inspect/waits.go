@@ -108,6 +108,9 @@ type SlowWait struct {
 	BlockedBy []LongHold
 	// Blocker is the holder ID that Redis last named, if any. It identifies a holder that has no report, such as Redisson.
 	Blocker string
+	// BehindWriter reports that the calls are readers that must let a waiting writer go first. Releases up to ccab8875
+	// don't report that.
+	BehindWriter bool
 }
 
 // Holder describes the holder that blocks w, as far as that is known.
@@ -119,6 +122,8 @@ func (w SlowWait) Holder() string {
 		return w.BlockedBy[0].String() + ", and other processes"
 	case len(w.BlockedBy) > 0:
 		return w.BlockedBy[0].String()
+	case w.BehindWriter:
+		return "readers; this reader is behind a waiting writer"
 	case w.Blocker != "":
 		return text(cmp.Or(label(strings.TrimPrefix(w.Blocker, "done.")), w.Blocker)) + " (no report)"
 	}
@@ -126,7 +131,7 @@ func (w SlowWait) Holder() string {
 }
 
 // mayWaitForItself reports whether one hold of the same client, from another line, has blocked w for its whole wait.
-// That is how a call looks that didn't get the context of its own hold. Contention between goroutines keeps moving.
+// A call that lacks its own hold's context looks like this. Under ordinary contention, the blocking hold changes.
 func (w SlowWait) mayWaitForItself() bool {
 	if len(w.BlockedBy) != 1 || w.Expected {
 		return false

@@ -27,9 +27,10 @@ type (
 	}
 	jsonWait struct {
 		jsonCall
-		Inside    []LongHold `json:"inside"`
-		BlockedBy []LongHold `json:"blockedBy"`
-		Blocker   string     `json:"blocker,omitempty"`
+		Inside       []LongHold `json:"inside"`
+		BlockedBy    []LongHold `json:"blockedBy"`
+		Blocker      string     `json:"blocker,omitempty"`
+		BehindWriter bool       `json:"behindWriter,omitempty"`
 	}
 	jsonDeadlock struct {
 		Possible bool       `json:"possible"`
@@ -63,7 +64,7 @@ func (h LongHold) MarshalJSON() ([]byte, error) {
 
 // MarshalJSON encodes w as described for [Waits].
 func (w SlowWait) MarshalJSON() ([]byte, error) {
-	return json.Marshal(jsonWait{w.json(), notNil(w.Inside), notNil(w.BlockedBy), valid(w.Blocker)})
+	return json.Marshal(jsonWait{w.json(), notNil(w.Inside), notNil(w.BlockedBy), valid(w.Blocker), w.BehindWriter})
 }
 
 // MarshalJSON encodes d as described for [Waits].

@@ -86,7 +86,7 @@ func newLongHold(h report.Holder, now int64) LongHold {
 }
 
 func newSlowWait(w report.Waiter, blockers []report.Holder, now int64) SlowWait {
-	slow := SlowWait{Call: newCall(w.Report, &w.Item, now), Blocker: string(w.Blocker)}
+	slow := SlowWait{Call: newCall(w.Report, &w.Item, now), Blocker: string(w.Blocker), BehindWriter: w.BehindWriter}
 	for _, id := range w.Inside {
 		if h := w.Report.Hold(id); h != nil {
 			slow.Inside = append(slow.Inside, newLongHold(report.Holder{Report: w.Report, Hold: h}, now))

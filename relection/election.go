@@ -132,7 +132,8 @@ func (e *Election) term(ctx context.Context, h hold.Impl, lead func(context.Cont
 	announceCtx, cancelAnnounce := context.WithCancel(context.WithoutCancel(h.Context()))
 	defer cancelAnnounce()
 	defer func() {
-		if cause := context.Cause(h.Context()); errors.Is(cause, errs.ErrLost) || errors.Is(cause, errs.ErrClosed) {
+		// A cause that comes from ctx is about another lock.
+		if cause := context.Cause(h.Context()); !errors.Is(cause, context.Cause(ctx)) && (errors.Is(cause, errs.ErrLost) || errors.Is(cause, errs.ErrClosed)) {
 			ended = cause
 		}
 		timer := time.AfterFunc(proclaimGrace, cancelAnnounce)

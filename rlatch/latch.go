@@ -160,7 +160,7 @@ func (l *Latch) TryAwait(ctx context.Context, opts ...Option) error {
 	}
 	err = l.await(ctx, wait.Spec{Wait: options.Wait})
 	if errors.Is(err, errs.ErrNotAcquired) {
-		return fmt.Errorf("%w: latch %s is not open yet", errs.ErrNotAcquired, errs.Quote(l.obj.Name()))
+		return options.Explain(fmt.Errorf("%w: latch %s is not open yet", errs.ErrNotAcquired, errs.Quote(l.obj.Name())))
 	}
 	return err
 }

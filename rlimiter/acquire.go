@@ -56,7 +56,7 @@ func (l *Limiter) TryAcquire(ctx context.Context, n int64, opts ...Option) error
 	if err != nil {
 		return err
 	}
-	return l.acquire(ctx, n, wait.Request{Wait: options.Wait})
+	return options.Explain(l.acquire(ctx, n, wait.Request{Wait: options.Wait}))
 }
 
 func (l *Limiter) acquire(ctx context.Context, n int64, request wait.Request) error {

@@ -54,6 +54,37 @@ func (l *single) site() lock.Site { return l.lock.Site() }
 
 func (l *single) commandTimeout() time.Duration { return l.lock.Object().Svc.CommandTimeout }
 
+// builtinLock is a lock of this module, or a type that embeds one.
+type builtinLock interface {
+	clients() []*core.Services
+	// encloses reports whether a call from scope is a re-entry.
+	encloses(scope *owner.Scope) bool
+}
+
+func (l *single) encloses(scope *owner.Scope) bool { return l.lock.Encloses(scope) }
+
+func (l *composite) encloses(scope *owner.Scope) bool {
+	held := 0
+	for _, m := range l.members {
+		if builtin, ok := m.lock.(builtinLock); ok && builtin.encloses(scope) {
+			held++
+		}
+	}
+	return held >= l.need
+}
+
+func (l *single) clients() []*core.Services { return []*core.Services{l.lock.Object().Svc} }
+
+// clients returns the client of each member, as far as it is known.
+func (l *composite) clients() (clients []*core.Services) {
+	for _, m := range l.members {
+		if builtin, ok := m.lock.(builtinLock); ok {
+			clients = append(clients, builtin.clients()...)
+		}
+	}
+	return clients
+}
+
 // core returns the lock behind a member, or nil if the member is a composite or a custom Locker. A type that embeds a
 // lock of this module counts as custom, because it may override methods.
 func (m member) core() *lock.Lock {

@@ -8,8 +8,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
+	"github.com/holdfast-go/holdfast/internal/owner"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
 	"github.com/holdfast-go/holdfast/internal/wait"
@@ -28,18 +30,31 @@ type compositeCall struct {
 // maxExpiredRounds is how often the lease may expire during an acquisition before the call fails.
 const maxExpiredRounds = 3
 
-// newCall validates a call and parses its options. blocking is whether it waits without the option Wait.
-func (l *composite) newCall(ctx context.Context, opts []Option, blocking bool) (compositeCall, error) {
+// call validates a call of Lock or TryLock, runs it with acquire, and reports it to the hooks as a call of the given
+// kind. blocking is whether it waits without the option Wait.
+func (l *composite) call(ctx context.Context, kind string, opts []Option, blocking bool, acquire func(compositeCall) (*Hold, error)) (h *Hold, err error) {
 	o, err := hold.ParseOptions(opts)
-	o.CallSite = cmp.Or(o.CallSite, hold.CallSiteAt(3)) // skip acquire and Lock
-	if ctx != nil && o.CallEnd.IsZero() {
+	if err = cmp.Or(l.check(ctx, "lock"), err); err != nil {
+		return nil, err
+	}
+	o.CallSite = cmp.Or(o.CallSite, hold.CallSiteAt(2)) // skip Lock
+	if o.CallEnd.IsZero() {
 		o.CallEnd = wait.WorkOf(ctx, time.Now(), o.Wait).Until
 	}
-	c := compositeCall{opts: o, ctx: ctx, memberOpts: o.ForMember(), waits: o.Waits(blocking)}
+	c := compositeCall{opts: o, ctx: ctx, waits: o.Waits(blocking)}
 	if o.Wait > 0 {
 		c.deadline = time.Now().Add(o.Wait)
 	}
-	return c, cmp.Or(l.check(ctx, "lock"), err)
+	// One client reports the call, so that it counts once. If none can, the attempts have to count in its place.
+	clients := l.clients()
+	if i := slices.IndexFunc(clients, (*core.Services).WatchesWaits); i >= 0 && !o.Inner {
+		end := clients[i].BeginWait(hold.Subject{Name: l.name, Kind: kind, Permits: 1, Reentry: l.encloses(owner.ScopeOf(ctx)), Context: ctx})
+		defer func() { end(errs.HolderIn(err), err) }()
+	}
+	o.Inner = o.Inner || len(clients) > 0
+	c.memberOpts = o.ForMember()
+	h, err = acquire(c)
+	return h, c.opts.Explain(err)
 }
 
 func (c *compositeCall) deadlinePassed() bool {

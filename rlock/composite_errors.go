@@ -21,17 +21,21 @@ func quorumError(need int, results []error) error {
 		switch {
 		case err == nil:
 			succeeded++
-		case errors.Is(err, errs.ErrLost), errors.Is(err, errs.ErrNotHeld):
+		case isNotHeld(err):
 			notHeld++
 		}
 	}
 	if succeeded >= need {
 		return nil
 	}
-	if len(results)-notHeld >= need { // enough members may still be held, so don't report a loss
-		results = slices.DeleteFunc(results, func(err error) bool { return errors.Is(err, errs.ErrLost) })
+	if len(results)-notHeld >= need { // enough members may still be held, so don't report that the hold has ended
+		results = slices.DeleteFunc(results, isNotHeld)
 	}
 	return lossFirst(results)
+}
+
+func isNotHeld(err error) bool {
+	return errors.Is(err, errs.ErrLost) || errors.Is(err, errs.ErrNotHeld)
 }
 
 // lossFirst joins errors so that losses come first, and members that were never held come last. The order

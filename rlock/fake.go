@@ -13,11 +13,12 @@ import (
 )
 
 // NewFakeHold returns a Hold without a lock behind it, for tests that mock [Locker]. Its context derives from ctx, and
-// [FromContext] finds the hold in it. The hold lasts until Unlock or lose is called. lose ends it with ErrLost. It
+// [FromContext] and holdfast.HoldOf find the hold in it. The hold lasts until Unlock or lose is called. lose ends it with ErrLost. It
 // can't be detached.
 func NewFakeHold(ctx context.Context, name string, token int64) (h *Hold, lose func()) {
 	f := &fakeHold{name: strings.Clone(name), token: token}
-	f.ctx, f.cancel = context.WithCancelCause(context.WithValue(cmp.Or(ctx, context.Background()), lease.HolderKey{}, f))
+	ctx = context.WithValue(cmp.Or(ctx, context.Background()), lease.HolderKey{}, f)
+	f.ctx, f.cancel = context.WithCancelCause(context.WithValue(ctx, lease.HolderOfKey(f.name), f))
 	return &Hold{f}, func() { f.end(errs.ErrLost) }
 }
 

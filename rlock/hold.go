@@ -27,8 +27,8 @@ type Hold struct{ impl hold.Impl }
 // FromContext returns the innermost hold from whose Context ctx derives, and reports whether there
 // is one. A function called by Do or Guard can use it to read its fencing token or to call Extend.
 //
-// For a MultiLock it returns the hold of the member that was acquired last. For a QuorumLock it
-// returns the hold of the whole quorum.
+// For a MultiLock it returns the hold of the member that was acquired last; holdfast.HoldOf finds the
+// hold of any member. For a QuorumLock it returns the hold of the whole quorum.
 func FromContext(ctx context.Context) (*Hold, bool) {
 	h, ok := ctx.Value(lease.HolderKey{}).(hold.Impl)
 	if !ok {

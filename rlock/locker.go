@@ -3,9 +3,6 @@ package rlock
 import (
 	"context"
 	"time"
-
-	"github.com/holdfast-go/holdfast/internal/errs"
-	"github.com/holdfast-go/holdfast/internal/hold"
 )
 
 // Locker is the interface that every kind of lock implements.
@@ -111,21 +108,10 @@ type Locker interface {
 	// Errors:
 	//   - ErrInvalid if fn is nil.
 	//   - Those of Lock. In that case fn is not called.
-	//   - The error from fn, joined with the error from Unlock. The result matches ErrLost if the
-	//     hold was lost before fn returned.
-	//   - ErrReleaseFailed, together with the error from Unlock, if fn succeeded under the lock and only
-	//     the release failed. Don't repeat the work.
+	//   - The error from fn. It passes through, so an ErrNotAcquired can also come from a lock that fn
+	//     wanted after it had done a part of its work. NotAcquiredError.Name tells which lock was busy.
+	//   - In addition ErrLost, ErrNotHeld or ErrClosed, if the hold had ended before fn returned.
+	//   - In addition the error of a failed release, unless the client has holdfast.WithoutReleaseErrors.
+	//     If fn has succeeded, that error matches ErrReleaseFailed. Don't repeat the work.
 	Do(ctx context.Context, fn func(ctx context.Context) error, opts ...Option) error
-}
-
-// do implements Do for any Locker. A Do method must call it directly, or the call site is wrong.
-func do(ctx context.Context, l Locker, fn func(ctx context.Context) error, opts []Option) error {
-	if fn == nil {
-		return errs.Invalid("run under lock %s: the function is nil", errs.Quote(l.Name()))
-	}
-	h, err := l.Lock(ctx, hold.CallSiteAt(2).AddTo(opts)...)
-	if err != nil {
-		return errs.NotDone(err)
-	}
-	return hold.Do(h.Context(), fn, func() error { return h.Unlock(ctx) })
 }

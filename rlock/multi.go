@@ -44,7 +44,7 @@ import (
 // The lease starts when the last member is acquired. A hold with a fixed lease expires as soon as the
 // lease of any member does. The hold's context is canceled as soon as any member is lost or released.
 //
-// The fencing token is 0. For fencing, use FencedLock members and take the tokens from their own holds.
+// The fencing token is 0. For fencing, use FencedLock members, and get the hold of each from holdfast.HoldOf.
 //
 // # Releasing
 //
@@ -122,7 +122,7 @@ func sortAndDedupe(members []member) ([]member, error) {
 //   - ErrNotReplicated, ErrDenied, ErrReentry, ErrUpgrade, ErrDeadlock or ErrClosed from a member.
 //   - Any error from your own implementation of Locker.
 func (l *MultiLock) Lock(ctx context.Context, opts ...Option) (*Hold, error) {
-	return l.acquire(ctx, opts, true)
+	return l.call(ctx, "multi", opts, true, l.acquire)
 }
 
 // TryLock makes one attempt to acquire all members. With the option Wait(d), it waits for up to d. As
@@ -134,13 +134,12 @@ func (l *MultiLock) Lock(ctx context.Context, opts ...Option) (*Hold, error) {
 //     with its remaining lease.
 //   - ErrUnavailable if Redis doesn't reply.
 func (l *MultiLock) TryLock(ctx context.Context, opts ...Option) (*Hold, error) {
-	return l.acquire(ctx, opts, false)
+	return l.call(ctx, "multi", opts, false, l.acquire)
 }
 
 // Do acquires all members as Lock does, calls fn with the hold's Context, and releases them, even if fn
-// panics. If Lock fails, Do returns its error and doesn't call fn. Otherwise it returns the error from
-// fn, joined with the error from Unlock. The result matches ErrReleaseFailed if only the release
-// failed.
+// panics. Its errors are those of [Locker.Do]. It omits the error of a failed release only if the client of
+// every member has holdfast.WithoutReleaseErrors.
 func (l *MultiLock) Do(ctx context.Context, fn func(ctx context.Context) error, opts ...Option) error {
 	return do(ctx, l, fn, opts)
 }
@@ -162,11 +161,8 @@ type multiAttempt struct {
 // Two calls could keep taking each other's members that way. To break such a livelock, a call that
 // fails again after waiting backs off for a random, growing time. All calls also use the same order,
 // so among calls that start together, the one that gets the first member makes progress.
-func (l *MultiLock) acquire(ctx context.Context, opts []Option, blocking bool) (*Hold, error) {
-	c, err := l.newCall(ctx, opts, blocking)
-	if err != nil {
-		return nil, err
-	}
+func (l *MultiLock) acquire(c compositeCall) (_ *Hold, err error) {
+	ctx := c.ctx
 	l.releaseExpired(ctx)
 	expiredRounds, failed := 0, l.firstToAwait(&c)
 	var delay time.Duration
@@ -344,10 +340,9 @@ func (l *MultiLock) wrapError(ctx context.Context, failed int, err error) error 
 	case ctx.Err() != nil:
 		return l.errCanceled(ctx, "lock", err)
 	case isBusy && len(l.members) > 1:
-		whole := &errs.NotAcquiredError{Name: l.name, Remaining: busy.Remaining, Holder: busy.Holder}
-		return fmt.Errorf("%w (busy member: %s)", whole, errs.Quote(l.members[failed].lock.Name()))
+		return fmt.Errorf("%w (busy member: %s)", errs.Renamed(*busy, l.name), errs.Quote(l.members[failed].lock.Name()))
 	case isBusy:
-		return &errs.NotAcquiredError{Name: l.name, Remaining: busy.Remaining, Holder: busy.Holder}
+		return errs.Renamed(*busy, l.name)
 	case errors.Is(err, errs.ErrNotAcquired): // from a custom Locker
 		return fmt.Errorf("%w: %w", &errs.NotAcquiredError{Name: l.name, Remaining: -1}, err)
 	}

@@ -22,6 +22,8 @@ type Option = hold.Option
 // Wait limits the time that an acquisition waits to d. If d is zero or negative, the call doesn't
 // wait. Without this option, TryLock doesn't wait and Lock waits until its context is done.
 //
+// Give d a unit. Wait(5) is 5 ns, so the error of a busy lock asks about any d below a millisecond.
+//
 // A call can take longer than d:
 //   - If Redis is unresponsive, a call that waits takes at least 500 ms, and may return up to
 //     250 ms or four round trips after d. A MultiLock may return up to two command timeouts after d.

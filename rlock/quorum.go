@@ -163,7 +163,7 @@ func checkIndependent(members []member) error {
 //   - ErrInvalid, ErrDenied, ErrReentry, ErrClosed, or an error from your own implementation of
 //     Locker, if so many members return such errors that no majority is possible.
 func (l *QuorumLock) Lock(ctx context.Context, opts ...Option) (*Hold, error) {
-	return l.acquire(ctx, opts, true)
+	return l.call(ctx, "quorum", opts, true, l.acquire)
 }
 
 // TryLock makes one attempt to acquire a majority, and retries only after a split vote. With the option
@@ -174,13 +174,12 @@ func (l *QuorumLock) Lock(ctx context.Context, opts ...Option) (*Hold, error) {
 //     reserved (see AtLeast). The error is a *NotAcquiredError.
 //   - ErrUnavailable if the members that didn't reply could have completed a majority.
 func (l *QuorumLock) TryLock(ctx context.Context, opts ...Option) (*Hold, error) {
-	return l.acquire(ctx, opts, false)
+	return l.call(ctx, "quorum", opts, false, l.acquire)
 }
 
 // Do acquires the lock as Lock does, calls fn with the hold's Context, and releases the lock, even if
-// fn panics. If Lock fails, Do returns its error and doesn't call fn. Otherwise it returns the error
-// from fn, joined with the error from Unlock. The result matches ErrReleaseFailed if only the release
-// failed.
+// fn panics. Its errors are those of [Locker.Do]. It omits the error of a failed release only if the client
+// of every member has holdfast.WithoutReleaseErrors.
 func (l *QuorumLock) Do(ctx context.Context, fn func(ctx context.Context) error, opts ...Option) error {
 	return do(ctx, l, fn, opts)
 }
@@ -222,11 +221,8 @@ type quorumCall struct {
 }
 
 // acquire runs rounds until one wins a majority, or the call has no reason or no time to retry.
-func (l *QuorumLock) acquire(ctx context.Context, opts []Option, blocking bool) (*Hold, error) {
-	call, err := l.newCall(ctx, opts, blocking)
-	if err != nil {
-		return nil, err
-	}
+func (l *QuorumLock) acquire(call compositeCall) (_ *Hold, err error) {
+	ctx := call.ctx
 	call.memberOpts = slices.Clip(append(call.memberOpts, hold.As(hold.QuorumMember)))
 	defer l.reportWait(&call)()
 	c := &quorumCall{compositeCall: call, lock: l, parentCtx: ctx, lease: cmp.Or(call.opts.Lease, l.lease)}

@@ -116,8 +116,7 @@ func (l *QuorumLock) classifyFailure(t tally, ownID string, early bool) (outcome
 	case busy > spare:
 		// Report the expiry at which enough members are free. A negative time means no expiry, and sorts last.
 		slices.SortFunc(t.busy, func(a, b busyReply) int { return cmp.Compare(uint64(a.err.Remaining), uint64(b.err.Remaining)) })
-		last := t.busy[min(l.need-t.granted, busy)-1].err
-		err := &errs.NotAcquiredError{Name: l.name, Remaining: last.Remaining, Holder: last.Holder}
+		err := errs.Renamed(t.busy[min(l.need-t.granted, busy)-1].err, l.name)
 		if firstReserved >= 0 || t.hasOwner(l.need, ownID) {
 			return outcomeBusy, err
 		}
@@ -127,8 +126,7 @@ func (l *QuorumLock) classifyFailure(t tally, ownID string, early bool) (outcome
 			errs.ErrUnavailable, errs.Quote(l.name), t.granted+busy, len(l.members),
 			errors.Join(append(t.temporary, t.permanent...)...))
 	case firstReserved >= 0:
-		reserved := t.busy[firstReserved].err
-		return outcomeBusy, &errs.NotAcquiredError{Name: l.name, Remaining: reserved.Remaining, Holder: reserved.Holder}
+		return outcomeBusy, errs.Renamed(t.busy[firstReserved].err, l.name)
 	}
 	err := fmt.Errorf("%w: lock %s: no majority: of its %d members, %d granted it, %d busy (holder %s), the rest failed: %w",
 		errs.ErrUnavailable, errs.Quote(l.name), len(l.members), t.granted, busy, errs.Quote(t.busy[0].err.Holder),

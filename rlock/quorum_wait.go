@@ -70,9 +70,6 @@ func (l *QuorumLock) reportWait(c *compositeCall) (end func()) {
 // waiting for its hold.
 func (l *QuorumLock) holdsMember(ctx context.Context) bool {
 	scope := owner.ScopeOf(ctx)
-	if scope.ID() == (owner.ID{}) {
-		return false
-	}
 	return slices.ContainsFunc(l.members, func(m member) bool { return m.core().Encloses(scope) })
 }
 

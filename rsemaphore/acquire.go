@@ -60,9 +60,9 @@ func (e *Expirable) TryAcquire(ctx context.Context, opts ...Option) (*Permit, er
 
 // Do acquires a permit, calls fn with [Permit.Context], and releases the permit, even if fn panics.
 //
-// If [Expirable.Acquire] fails, Do returns its error without calling fn. Otherwise it returns fn's error joined with
-// the error of the release, which is ErrLost if the permit was lost before fn returned. If fn succeeded and only the
-// release failed, the error matches ErrReleaseFailed. If fn is nil, Do returns ErrInvalid.
+// If [Expirable.Acquire] fails, Do returns its error without calling fn. Otherwise it returns the error of fn, under the
+// same rules as the Do method of a lock: it adds ErrLost if the permit was lost before fn returned, and the error of a
+// failed release unless the client has holdfast.WithoutReleaseErrors. If fn is nil, Do returns ErrInvalid.
 func (e *Expirable) Do(ctx context.Context, fn func(ctx context.Context) error, opts ...Option) error {
 	if fn == nil {
 		return errs.Invalid("run with a permit of %s: the function is nil: pass the work to do", errs.Quote(e.Name()))
@@ -71,7 +71,7 @@ func (e *Expirable) Do(ctx context.Context, fn func(ctx context.Context) error, 
 	if err != nil {
 		return errs.NotDone(err)
 	}
-	return hold.Do(p.Context(), fn, func() error { return p.Release(ctx) })
+	return hold.Do(p, fn, func() error { return p.Release(ctx) }, func(err error) bool { return e.obj.Svc.OmitReleaseError(e.Name(), err) })
 }
 
 // joinErrors is like errors.Join, but does not wrap a single error.
@@ -102,7 +102,7 @@ func (e *Expirable) acquire(ctx context.Context, n int, opts []Option, blocking 
 	}
 	options.CallSite = cmp.Or(options.CallSite, hold.CallSiteAt(2))
 	a := e.newAcquisition(opAcquire, n, options)
-	acquire := func() error { return a.acquireAll(ctx, e.request(int64(n), options, blocking)) }
+	acquire := func() error { return options.Explain(a.acquireAll(ctx, e.request(int64(n), options, blocking))) }
 	undo := func() error { return e.releaseExisting(ctx, a.ids) }
 	return a.run(ctx, acquire, undo)
 }

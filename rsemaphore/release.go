@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"sync/atomic"
 
@@ -105,7 +104,7 @@ func (e *Expirable) releaseDetachable(ctx context.Context, all bool, ids []id) (
 		return err
 	}, nil)
 	if !finished {
-		return 0, fmt.Errorf("%w: %w", errs.ErrUncertain, e.obj.Svc.CanceledError(ctx, opRelease, e.Name(), nil))
+		return 0, errs.Failed(opRelease, e.Name(), e.obj.Svc.Runner.CanceledReleaseError(ctx, nil), true)
 	}
 	return n, err
 }

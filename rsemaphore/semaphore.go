@@ -119,6 +119,7 @@ func (s *Semaphore) acquire(ctx context.Context, n int64, opts []Option, blockin
 	request := s.request(n, options, blocking)
 	request.What, request.Acquirer = opAcquire, countAcquirer{s}
 	_, err := s.obj.Acquire(ctx, object.Caller{Kind: "semaphore", Site: hold.CallSiteAt(2)}, request)
+	err = options.Explain(err)
 	isReported := false
 	defer func() {
 		if err == nil && !isReported { // the observer has called runtime.Goexit, so nobody would release them

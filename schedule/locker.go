@@ -39,7 +39,11 @@ func NewLocker(client *holdfast.Client, opts ...Option) gocron.Locker {
 type locker struct{ runner *runner }
 
 func (l locker) Lock(ctx context.Context, key string) (gocron.Lock, error) {
-	hold, err := l.runner.lock(ctx, prefix+key)
+	var hold *rlock.Hold
+	_, err := l.runner.lock(ctx, prefix+key, func(ctx context.Context, lock *rlock.Lock, opts ...rlock.Option) (err error) {
+		hold, err = lock.TryLock(ctx, opts...)
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -56,5 +60,7 @@ func (r run) Unlock(ctx context.Context) error {
 	if r.hold == nil {
 		return nil
 	}
-	return r.runner.unlock(ctx, r.hold)
+	err := r.hold.Unlock(ctx)
+	r.runner.logRelease(r.hold.Name(), err)
+	return err
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/robfig/cron/v3"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/rlock"
 )
 
 // Once returns a function that runs job while holding the named lock. If another process is running the job or ran it
@@ -19,11 +20,10 @@ import (
 // The job's context is canceled when the caller's context is, and also when the lock is lost. After a loss,
 // context.Cause matches holdfast.ErrLost, and the job must stop because another process may run it.
 //
-// If job ran, the function returns its error, joined with:
+// If job ran, the function returns its error under the rules of [rlock.Locker.Do]. It adds:
 //   - holdfast.ErrLost if the lock was lost while job ran.
-//   - holdfast.ErrUncertain if Redis didn't reply to the release.
-//   - holdfast.ErrReleaseFailed in addition, if job succeeded and the lock wasn't lost, but the release failed. If job
-//     returns the ErrReleaseFailed of a nested call, the result doesn't match ErrReleaseFailed.
+//   - The error of a failed release, unless the client has holdfast.WithoutReleaseErrors. If job has succeeded, that
+//     error matches holdfast.ErrReleaseFailed.
 //
 // If job could not run, the function returns:
 //   - holdfast.ErrUnavailable if Redis didn't reply within the command timeout (3 s by default,
@@ -35,25 +35,35 @@ import (
 func Once(client *holdfast.Client, name string, job func(ctx context.Context) error, opts ...Option) func(ctx context.Context) error {
 	name = strings.Clone(name)
 	r := newRunner(client, opts)
-	return func(ctx context.Context) (err error) {
-		hold, err := r.lock(ctx, name)
-		switch {
-		case isBusy(err):
+	return func(ctx context.Context) error {
+		var result error
+		outcome, err := r.lock(ctx, name, func(ctx context.Context, lock *rlock.Lock, opts ...rlock.Option) error {
+			hasRun, jobErr := false, error(nil)
+			result = lock.Do(ctx, func(ctx context.Context) error {
+				hasRun = true
+				jobErr = job(context.WithValue(ctx, runningOnce{name}, true))
+				return jobErr
+			}, opts...)
+			if !hasRun {
+				return result
+			}
+			r.logRelease(name, releaseError(result, jobErr))
 			return nil
-		case err != nil:
-			return notDone(err)
-		case hold == nil && r.atMost > 0:
+		})
+		switch outcome {
+		case locked:
+			return result
+		case busy:
+			return nil
+		case failed:
+			return err
+		}
+		if r.atMost > 0 {
 			limited, cancel := context.WithTimeoutCause(ctx, r.atMost, holdfast.ErrHeldTooLong)
 			defer cancel()
-			return notDone(job(limited))
-		case hold == nil:
-			return notDone(job(ctx))
+			ctx = limited
 		}
-		defer func() {
-			hadEnded := hold.Context().Err() != nil
-			err = outcome(err, r.unlock(ctx, hold), hadEnded)
-		}()
-		return job(context.WithValue(hold.Context(), runningOnce{name}, true))
+		return notDone(job(ctx))
 	}
 }
 

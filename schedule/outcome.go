@@ -2,28 +2,26 @@ package schedule
 
 import (
 	"errors"
-	"fmt"
+	"reflect"
 
 	"github.com/holdfast-go/holdfast"
 )
 
-// This module can't import the library's internal packages, so this file repeats the rules of its hold.Do and errs.NotDone.
-
-// outcome combines the errors of a job and of its release as Locker.Do does. hadEnded reports that the hold's context
-// had ended before the release.
-func outcome(jobErr, releaseErr error, hadEnded bool) error {
-	switch {
-	case releaseErr == nil:
-		return notDone(jobErr)
-	case jobErr != nil, errors.Is(releaseErr, holdfast.ErrNotHeld), errors.Is(releaseErr, holdfast.ErrLost),
-		hadEnded && errors.Is(releaseErr, holdfast.ErrClosed):
-		return notDone(errors.Join(jobErr, releaseErr))
+// releaseError returns what Do has added to jobErr, the error of its function, or nil.
+func releaseError(result, jobErr error) error {
+	if jobErr == nil {
+		return result
 	}
-	return fmt.Errorf("%w: %w", holdfast.ErrReleaseFailed, releaseErr)
+	var joined interface{ Unwrap() []error }
+	if errors.As(result, &joined) {
+		if parts := joined.Unwrap(); len(parts) == 2 && reflect.DeepEqual(parts[0], jobErr) { // jobErr may not be comparable
+			return parts[1]
+		}
+	}
+	return nil
 }
 
-// notDone returns err as the error of a job that has failed or never ran, so it doesn't match ErrReleaseFailed.
-// err may be nil.
+// notDone hides the ErrReleaseFailed of a nested call, as Do would, for a job that has run without a lock. err may be nil.
 func notDone(err error) error {
 	if errors.Is(err, holdfast.ErrReleaseFailed) {
 		return otherCallError{err}

@@ -3,7 +3,7 @@
 # The scrape interval must be a minute or less. If your service uses WithPrefix, add --prefix to the commands below.
 #
 # Waits for rate limits, and those of an election's followers and a job's standbys, are meant to be long. The rules on
-# waiting leave them out.
+# waiting leave them out. All rules count a multi lock, a quorum or Ensure as one call, and leave out its inner attempts.
 groups:
   - name: holdfast
     rules:
@@ -36,14 +36,14 @@ groups:
 
       # A TryLock that finds the lock busy, and a call that a quota refuses, are "not_acquired", and don't count as failed.
       # A call that waits until its context's deadline counts, except behind a rate limiter. So if a busy lock is normal,
-      # let Wait end before the deadline. The rule needs a call or more per minute.
+      # let Wait end before the deadline. The rule needs a call or more per minute. Re-entries, which nearly always succeed, don't count.
       # If a service has only rate limiters, it notices a Redis that hangs, but not one that replies after their deadlines.
       - alert: HoldfastCallsFail
         expr: >
           sum by (job, holdfast_kind) (
-            rate(holdfast_wait_duration_seconds_count{holdfast_election!="true", error_type=~"unavailable|uncertain|denied|not_replicated"}[2m])
-            or rate(holdfast_wait_duration_seconds_count{holdfast_election!="true", holdfast_kind!="limiter", error_type="timeout"}[2m]))
-          / sum by (job, holdfast_kind) (rate(holdfast_wait_duration_seconds_count{holdfast_election!="true"}[2m])) > 0.25
+            rate(holdfast_wait_duration_seconds_count{holdfast_election!="true", holdfast_inner!="true", holdfast_reentry!="true", error_type=~"unavailable|uncertain|denied|not_replicated"}[2m])
+            or rate(holdfast_wait_duration_seconds_count{holdfast_election!="true", holdfast_inner!="true", holdfast_reentry!="true", holdfast_kind!="limiter", error_type="timeout"}[2m]))
+          / sum by (job, holdfast_kind) (rate(holdfast_wait_duration_seconds_count{holdfast_election!="true", holdfast_inner!="true", holdfast_reentry!="true"}[2m])) > 0.25
         for: 3m
         labels: {severity: critical}
         annotations:
@@ -59,7 +59,7 @@ groups:
           action: Run holdfast doctor. Holds are lost when their leases expire.
 
       - alert: HoldfastWaitersPileUp
-        expr: sum by (job) (holdfast_wait_active{holdfast_kind!~"limiter|quota", holdfast_election!="true"}) > 20
+        expr: sum by (job) (holdfast_wait_active{holdfast_kind!~"limiter|quota", holdfast_election!="true", holdfast_inner!="true"}) > 20
         for: 2m
         labels: {severity: warning}
         annotations:
@@ -69,7 +69,7 @@ groups:
       - alert: HoldfastSlowWaits
         expr: >
           histogram_quantile(0.99,
-            sum by (job, le) (rate(holdfast_wait_duration_seconds_bucket{holdfast_kind!~"limiter|quota", holdfast_election!="true"}[5m]))) > 1
+            sum by (job, le) (rate(holdfast_wait_duration_seconds_bucket{holdfast_kind!~"limiter|quota", holdfast_election!="true", holdfast_inner!="true"}[5m]))) > 1
         for: 10m
         labels: {severity: warning}
         annotations:

@@ -37,8 +37,14 @@ func (s *Services) CombineObservers(all []func(hold.Event)) func(hold.Event) {
 	}
 }
 
-// beginWait calls the Wait hooks, and returns a function that ends them.
-func (s *Services) beginWait(about hold.Subject) (end func(blocker string, err error)) {
+// WatchesWaits reports whether there is a Wait hook.
+func (s *Services) WatchesWaits() bool {
+	return slices.ContainsFunc(s.Instruments, func(in Instrumentation) bool { return in.Wait != nil })
+}
+
+// BeginWait calls the Wait hooks, and returns a function that ends them. BeginAcquire does that too, so this is only for
+// a call that consists of inner attempts and has no events of its own.
+func (s *Services) BeginWait(about hold.Subject) (end func(blocker string, err error)) {
 	var ends []func(string, error)
 	for _, in := range s.Instruments {
 		if in.Wait != nil {

@@ -111,7 +111,7 @@ func (s *Services) BeginAcquire(about hold.Subject) (end func(blocker string, er
 	}
 	start := time.Now()
 	s.Emit(hold.Wanted{Subject: about})
-	endWait := s.beginWait(about)
+	endWait := s.BeginWait(about)
 	return func(blocker string, err error, trackers ...*Tracker) {
 		waited := time.Since(start)
 		endWait(blocker, err)

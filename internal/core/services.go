@@ -45,6 +45,8 @@ type Services struct {
 	TokenTTL time.Duration
 	// StringLocks makes plain locks treat a string with a TTL as a busy lock.
 	StringLocks bool
+	// OmitsReleaseErrors is set by WithoutReleaseErrors. See OmitReleaseError.
+	OmitsReleaseErrors bool
 	// MapName maps a name to its key.
 	MapName func(string) string
 	Log     *slog.Logger
@@ -66,6 +68,7 @@ type Services struct {
 	handles        sync.Map  // handle being resumed -> channel that is closed afterwards
 	publishWarning sync.Once // limits WarnPublishDenied to one log line
 	storedLimits   storedLimitWarnings
+	omitted        omittedErrors
 }
 
 // Key returns the Redis key of a name, or ErrInvalid if the name or the mapped key is invalid.

@@ -53,6 +53,7 @@ func (e *ensurer[T]) attempt(ctx context.Context, loadFirst bool, seal func(), r
 		a.state, a.err = attemptNotLocked, err
 		return
 	}
+	e.endWait(nil) // creating isn't waiting
 	stop := context.AfterFunc(h.Context(), func() {
 		err := fmt.Errorf("holdfast: ensure %s: %w", errs.Quote(e.lock.Name()), context.Cause(h.Context()))
 		results <- attempt[T]{by: e, state: attemptCallerFailed, err: err}
@@ -75,7 +76,7 @@ func (e *ensurer[T]) attempt(ctx context.Context, loadFirst bool, seal func(), r
 // Wait keeps the short timeout that Wait implies for an unresponsive Redis.
 func (e *ensurer[T]) singleAttempt(o *hold.Options) {
 	*o = e.options
-	o.Wait = min(o.Wait, time.Nanosecond)
+	o.Wait, o.Inner = min(o.Wait, time.Nanosecond), true
 }
 
 var errGoexit = errors.New("holdfast: a function of Ensure, or the observer, called runtime.Goexit")

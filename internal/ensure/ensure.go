@@ -54,6 +54,16 @@ type ensurer[T any] struct {
 	options hold.Options
 	waitEnd time.Time   // zero unless the option Wait is set
 	hasLeft atomic.Bool // the call has returned
+
+	endHooks     func(blocker string, err error)
+	hasEndedWait atomic.Bool
+}
+
+// endWait reports the result of the wait to the hooks, unless it has been reported.
+func (e *ensurer[T]) endWait(err error) {
+	if !e.hasEndedWait.Swap(true) {
+		e.endHooks(errs.HolderIn(err), err)
+	}
 }
 
 // await makes an attempt now and after each release of the lock, until one ends the call.
@@ -83,13 +93,16 @@ func (e *ensurer[T]) await(ctx context.Context) (T, error) {
 		Reenters: e.lock.EnclosingID(owner.ScopeOf(withOwnOwner(ctx))),
 		Fail:     breakWait,
 	}
+	e.endHooks = e.lock.Object().Svc.BeginWait(hold.Subject{Name: e.lock.Name(), Kind: report.KindEnsure, Permits: 1, Reentry: caller.Reenters != 0, Context: ctx})
 	err := e.lock.Object().Await(waitCtx, "ensure", caller,
 		wait.Spec{Channel: e.lock.Channel(), Blocking: !e.options.WaitSet, Wait: e.options.Wait, Try: try})
-	if last.panicked {
-		panic(last.err)
-	}
 	if deadlock := context.Cause(waitCtx); err != nil && deadlock != nil && ctx.Err() == nil {
 		err = deadlock
+	}
+	err = e.options.Explain(err)
+	e.endWait(err)
+	if last.panicked {
+		panic(last.err)
 	}
 	if err = cmp.Or(err, last.err); err != nil {
 		var none T

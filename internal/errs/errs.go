@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
-	"strings"
 	"time"
 )
 
@@ -36,52 +35,12 @@ var (
 // ErrHeldTooLong matches ErrLost.
 var ErrHeldTooLong = fmt.Errorf("%w: held too long", ErrLost)
 
-// NotAcquiredError reports that a lock is held by somebody else, or that too few permits are available.
-// It matches ErrNotAcquired. Its fields describe the last attempt.
-type NotAcquiredError struct {
-	// Name is the name of the lock or other primitive.
-	Name string
-	// Remaining is the holder's remaining lease, or the time until enough permits may be free. It is negative
-	// if there is no expiry or the time is unknown.
-	Remaining time.Duration
-	// Holder is the holder ID as stored in Redis: <client id>:<owner id>:<number>, or <client id>:<thread id>
-	// for Redisson. It has the prefix "done." while a released lock stays reserved for its minimum hold time.
-	// It is empty if the holder is unknown.
-	Holder string
-	// Wanted is the number of permits requested, and Free the number that was available. Both are 0 for a lock.
-	Wanted, Free int64
-	// Unset reports that the semaphore's number of permits was never set or was deleted.
-	Unset bool
+// sentinels lists all of the above.
+var sentinels = []error{
+	ErrNotAcquired, ErrNotHeld, ErrLost, ErrReleased, ErrReleaseFailed, ErrNoOwner, ErrReentry, ErrUpgrade, ErrDeadlock,
+	ErrNotReplicated, ErrClosed, ErrNoLeader, ErrNotLeader, ErrEvicts, ErrNoPubSub, ErrUncertain, ErrInvalid,
+	ErrUnavailable, ErrDenied, ErrHeldTooLong,
 }
-
-func (e *NotAcquiredError) Error() string {
-	prefix := fmt.Sprintf("%v: %s", ErrNotAcquired, Quote(e.Name))
-	switch {
-	case e.Unset:
-		return fmt.Sprintf("%s: wanted %d, but the number of permits was never set or was deleted; call TrySetPermits, or use WithLimit on an ExpirableSemaphore",
-			prefix, e.Wanted)
-	case e.Wanted > 0 && e.Remaining < 0:
-		return fmt.Sprintf("%s: wanted %d, free %d", prefix, e.Wanted, e.Free)
-	case e.Wanted > 0:
-		return fmt.Sprintf("%s: wanted %d, free %d; enough may be free in %v", prefix, e.Wanted, e.Free, e.Remaining)
-	}
-	holder, released := strings.CutPrefix(e.Holder, "done.")
-	client, _, hasClient := strings.Cut(holder, ":")
-	switch {
-	case released:
-		return fmt.Sprintf("%s was released by %s and stays reserved for another %v", prefix, client, e.Remaining)
-	case e.Remaining < 0 && hasClient:
-		return fmt.Sprintf("%s is held by %s and has no expiry: the key was written or persisted manually", prefix, client)
-	case e.Remaining < 0:
-		return prefix + " is held"
-	case hasClient:
-		return fmt.Sprintf("%s is held by %s for up to %v, unless its lease is renewed", prefix, client, e.Remaining)
-	}
-	return fmt.Sprintf("%s is held for up to %v, unless its lease is renewed", prefix, e.Remaining)
-}
-
-// Is reports whether target is ErrNotAcquired.
-func (e *NotAcquiredError) Is(target error) bool { return target == ErrNotAcquired }
 
 // Reason is why the caller doesn't hold a lock or permit.
 type Reason int

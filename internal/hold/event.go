@@ -25,6 +25,11 @@ type Subject struct {
 	// Election reports that the lock is that of an election, a group's shard or a job of RunJob, so its waits and holds
 	// are meant to last. Only Wanted, Acquired, Refused, Released and HoldLost set it.
 	Election bool
+	// Reentry reports that the caller already holds the lock. The same events set it as Election.
+	Reentry bool
+	// Inner reports an attempt that a multi lock, a quorum or Ensure makes for its caller. Such a call can make many.
+	// The same events set it as Election.
+	Inner bool
 	// Context is the context of the call that caused the event, for tracing. It may already be canceled.
 	// It is context.Background if no call caused the event.
 	Context context.Context //nolint:containedctx // see above

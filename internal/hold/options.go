@@ -2,6 +2,7 @@ package hold
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"time"
 
@@ -22,6 +23,7 @@ type Options struct {
 	UseBy           time.Time     // see the option
 	CallEnd         time.Time     // of a member: when the whole call gives up; see throttle.Work
 	Continues       bool          // see the option
+	Inner           bool          // see Subject.Inner
 	Role            Role
 	CallSite        CallSite // 0 if the user called the lock directly
 }
@@ -32,6 +34,15 @@ func (o *Options) Waits(blocking bool) bool {
 		return o.Wait > 0
 	}
 	return blocking
+}
+
+// Explain returns err, the error of the acquisition. If the name was busy and Wait is too short to be meant, it asks
+// about the unit: Java's tryLock(5, SECONDS) is easily ported as Wait(5), which works until there is contention.
+func (o *Options) Explain(err error) error {
+	if err == nil || o.Inner || o.Wait <= 0 || o.Wait >= time.Millisecond {
+		return err
+	}
+	return errs.WithNote(err, fmt.Sprintf("Wait was only %v: is a unit missing, as in %d*time.Second?", o.Wait, int64(o.Wait)))
 }
 
 // ForMember returns the options that a multi lock or quorum passes to each of its members.
@@ -49,6 +60,9 @@ func (o *Options) ForMember() []Option {
 	}
 	if end := o.CallEnd; !end.IsZero() {
 		opts = append(opts, func(o *Options) { o.CallEnd = end })
+	}
+	if o.Inner {
+		opts = append(opts, func(o *Options) { o.Inner = true })
 	}
 	if o.Role != Ordinary {
 		opts = append(opts, As(o.Role))

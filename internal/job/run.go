@@ -74,7 +74,7 @@ func (p *process) run(h hold.Impl, s *state) {
 	case err == nil, p.success.take().Equal(due): // an earlier run may have succeeded late
 		r.succeed(due, r.next)
 		p.storeOutcome(h, s)
-	case errors.Is(context.Cause(h.Context()), errs.ErrLost):
+	case errors.Is(context.Cause(h.Context()), errs.ErrLost) && h.EndedError() != nil: // otherwise another lock was lost
 		p.Logger.Error("holdfast: a job lost its lock while it ran, and will run again", "due", due, "cause", context.Cause(h.Context()))
 	case h.Context().Err() != nil: // this process is stopping
 		p.Logger.Info("holdfast: a job was interrupted, and will run again", "due", due, "cause", err)

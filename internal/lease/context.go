@@ -49,6 +49,9 @@ type SharedHolder interface {
 // HolderKey is the context key of the holder that was passed to NewContext. It is set only if there is a scope.
 type HolderKey struct{}
 
+// HolderOfKey is like HolderKey, for the innermost holder that has the given name.
+type HolderOfKey string
+
 // NewContext derives a Context from parent. check returns why holder has ended, or nil. scope is the scope of calls
 // that use the context, and must not be shared yet. If it is nil, they have the scope of parent.
 func NewContext(parent context.Context, kind, name string, scope *owner.Scope, holder Holder, check func() error) *Context {
@@ -152,9 +155,14 @@ func (e expiry) min(other expiry) expiry {
 }
 
 // EndedByHold reports whether ctx ended because a hold or permit from which it derives was released or lost.
+// The cause alone doesn't show that: an errgroup cancels its context with the error of a task that has lost another lock.
 func EndedByHold(ctx context.Context) bool {
 	cause := context.Cause(ctx)
-	return errors.Is(cause, errs.ErrReleased) || errors.Is(cause, errs.ErrLost)
+	if !errors.Is(cause, errs.ErrReleased) && !errors.Is(cause, errs.ErrLost) {
+		return false
+	}
+	enclosing, ok := ctx.Value(parentKey{}).(*Context)
+	return ok && errors.Is(cause, context.Cause(enclosing.Context))
 }
 
 // IgnoreHoldEnd returns a context for releasing a hold with that hold's own context. The result is canceled when
@@ -209,7 +217,8 @@ type hookValues struct {
 
 // Value implements context.Context.
 func (c *hookValues) Value(key any) any {
-	isOwn := key == (owner.ContextKey{}) || key == (HolderKey{}) || key == (parentKey{})
+	_, isOwn := key.(HolderOfKey)
+	isOwn = isOwn || key == (owner.ContextKey{}) || key == (HolderKey{}) || key == (parentKey{})
 	if isOwn || task.CanceledContext.Value(key) != nil {
 		return c.Context.Value(key)
 	}
@@ -221,7 +230,12 @@ type parentKey struct{}
 
 // Value implements context.Context.
 func (c *Context) Value(key any) any {
+	name, isHolderOf := key.(HolderOfKey)
 	switch {
+	case isHolderOf && string(name) == c.name && c.scopeHolder == c.holder: // a permit has the scope of its parent
+		return c.holder
+	case isHolderOf:
+		return c.parent.Value(key)
 	case key == (owner.ContextKey{}):
 		return c.scope
 	case key == (HolderKey{}):

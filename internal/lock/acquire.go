@@ -96,7 +96,7 @@ func (e *entry) onGrantedLocked(now time.Time, c *command, sentAt time.Time, res
 	}
 	for _, w := range c.line.tries.list() { // they shared the acquire with the waiter that won it
 		if w.hasReply() && e.blockedLocallyLocked(w) {
-			e.failWaiterLocked(w, e.errBusyLocked(&w.req, res.ttl, e.claim.holderID))
+			e.failWaiterLocked(w, e.errBusyLocked(&w.req, &errs.NotAcquiredError{Name: e.name, Remaining: res.ttl, Holder: e.claim.holderID}))
 		}
 	}
 }
@@ -151,17 +151,17 @@ func (w *waiter) isStaleReply(now, sentAt time.Time, ttl time.Duration) bool {
 // onBusyLocked handles an acquire that found the lock held by another client, or others ahead in its queue.
 func (e *entry) onBusyLocked(now time.Time, c *command, res result) {
 	w, l := c.waiter, c.line
-	e.active.contention.onBusy(now, res)
+	e.active.contention.onBusy(now, l.id, res)
 	if c.tickets.attempt == nil {
 		e.claim.acquireBusy()
 	}
 	if l.id == lineResume {
-		e.failWaiterLocked(w, e.errBusyLocked(&w.req, res.ttl, res.holderID))
+		e.failWaiterLocked(w, e.errBusyLocked(&w.req, e.active.contention.lastError(e.name, &w.req)))
 		return
 	}
 	for _, try := range l.tries.list() {
 		if try.hasReply() {
-			e.failWaiterLocked(try, e.errBusyLocked(&try.req, res.ttl, res.holderID))
+			e.failWaiterLocked(try, e.errBusyLocked(&try.req, e.active.contention.lastError(e.name, &try.req)))
 		}
 	}
 	if l.id == lineReaders {

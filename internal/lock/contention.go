@@ -4,6 +4,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/sched"
 )
 
@@ -15,6 +16,7 @@ type contention struct {
 	busyCount    int // busy replies since the last grant, or since the lock last changed hands
 	lastBusy     busyReply
 	redissonSeen time.Time
+	writerAhead  bool // the readers' last attempt found them behind a waiting writer
 }
 
 // busyReply is who held the lock at an attempt, and for how long.
@@ -24,17 +26,33 @@ type busyReply struct {
 	at       time.Time
 }
 
-func (c *contention) onGranted() { c.busyCount = 0 }
+func (c *contention) onGranted() { c.busyCount, c.writerAhead = 0, false }
 
-func (c *contention) onBusy(now time.Time, res result) {
+func (c *contention) onBusy(now time.Time, line lineID, res result) {
+	if line == lineReaders {
+		c.writerAhead = res.writerWaits
+	}
 	if res.holderID != c.lastBusy.holderID { // holds are short, so a long backoff would miss every release
 		c.busyCount = 0
 	}
 	c.busyCount++
-	c.lastBusy = busyReply{holderID: res.holderID, ttl: res.ttl, at: now}
+	c.lastBusy = busyReply{holderID: res.holderID, ttl: res.heldFor, at: now}
 	if isRedisson(res.holderID) {
 		c.redissonSeen = now
 	}
+}
+
+// isBehindWriter reports whether req is a reader that Redis has refused because a writer waits.
+func (c *contention) isBehindWriter(req *request) bool {
+	return c.writerAhead && req.line() == lineReaders
+}
+
+// lastError returns the error of req for the last busy reply.
+func (c *contention) lastError(name string, req *request) *errs.NotAcquiredError {
+	if c.isBehindWriter(req) {
+		return errs.BehindWriter(name, c.lastBusy.ttl)
+	}
+	return &errs.NotAcquiredError{Name: name, Remaining: c.lastBusy.ttl, Holder: c.lastBusy.holderID}
 }
 
 // isRedisson reports whether a holder ID is Redisson's. Ours have a label, or belong to a handle.

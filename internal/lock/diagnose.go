@@ -14,6 +14,9 @@ import (
 const (
 	// deadlockWarnAfter is how long a waiter is blocked by a local hold before that is logged.
 	deadlockWarnAfter = time.Second
+	// sameLineWarnAfter replaces deadlockWarnAfter if the hold was acquired at the waiter's own line. That is nearly
+	// always another request, and only rarely a recursion.
+	sameLineWarnAfter = 10 * time.Second
 	// deadlockWarnInterval limits the warnings, because most such waits are legitimate.
 	deadlockWarnInterval = time.Hour
 )
@@ -24,27 +27,52 @@ type warningKey struct {
 	nested bool // the waiter's context derives from a hold of this lock
 }
 
-// warnSlowWaitersLocked warns about the waiters that have been blocked for deadlockWarnAfter.
+// warnSlowWaitersLocked warns about the waiters that look stuck behind a local hold.
 func (e *entry) warnSlowWaitersLocked(now time.Time) {
 	if e.active == nil {
 		return
 	}
-	toWarn := &e.active.waiters.toWarn
+	toWarn, toWarnLater := &e.active.waiters.toWarn, &e.active.waiters.toWarnLater
 	for w := toWarn.first(); w != nil && e.isDueLocked(now, w.req.start.Add(deadlockWarnAfter)); w = toWarn.first() {
 		toWarn.dropFirst()
-		e.warnSelfDeadlockLocked(now, &w.req)
+		if g := e.lastingBlockerLocked(w); g != nil && g.callSite == w.req.callSite {
+			toWarnLater.push(w)
+		} else if g != nil {
+			e.warnSelfDeadlockLocked(now, &w.req, g.callSite)
+		}
+	}
+	for w := toWarnLater.first(); w != nil && e.isDueLocked(now, w.req.start.Add(sameLineWarnAfter)); w = toWarnLater.first() {
+		toWarnLater.dropFirst()
+		if g := e.lastingBlockerLocked(w); g != nil {
+			e.warnSelfDeadlockLocked(now, &w.req, g.callSite)
+		}
 	}
 }
 
+// lastingBlockerLocked returns a local hold that has blocked w for its whole wait, or nil. A call that waits for its own
+// hold has one. Under ordinary contention, the blocking hold changes.
+func (e *entry) lastingBlockerLocked(w *waiter) *grant {
+	if e.grants.len() == 0 || !e.blockedLocallyLocked(w) {
+		return nil
+	}
+	g := e.grants.first()
+	if e.liveEnclosingLocked(&w.req.scope) != nil { // the holds around w don't block it
+		g = e.grants.last()
+	}
+	if g.since.After(w.req.start) {
+		return nil
+	}
+	return g
+}
+
 // warnSelfDeadlockLocked logs that a waiter may be waiting for a hold that can't end until it returns.
-func (e *entry) warnSelfDeadlockLocked(now time.Time, req *request) {
+func (e *entry) warnSelfDeadlockLocked(now time.Time, req *request, blocker hold.CallSite) {
 	hint := e.deadlockHintLocked(&req.scope)
 	key := warningKey{name: e.name, nested: hint != ""}
-	if e.grants.len() == 0 || now.Sub(e.table.warned.get(key)) < deadlockWarnInterval {
+	if now.Sub(e.table.warned.get(key)) < deadlockWarnInterval {
 		return
 	}
 	e.table.warned.set(key, now)
-	blocker := e.grants.last().callSite
 	e.afterUnlockLocked(func() {
 		if key.nested {
 			e.svc.Log.Warn("holdfast: waiting for itself? "+hint, "name", e.name, "waits", req.callSite)

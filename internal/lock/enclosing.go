@@ -28,6 +28,9 @@ func (l *Lock) Encloses(scope *owner.Scope) bool { return l.EnclosingID(scope) !
 
 // EnclosingID returns the ID that reports have for the hold that a call from scope re-enters, or 0 if there is none.
 func (l *Lock) EnclosingID(scope *owner.Scope) uint64 {
+	if scope.ID() == (owner.ID{}) {
+		return 0
+	}
 	e := l.ref()
 	defer e.unref()
 	e.lock()

@@ -46,24 +46,15 @@ func (e *entry) errDetachNested(holds int) error {
 	return errs.Invalid("hold of %s can't be detached: this client has %d holds of the lock; release the others first", errs.Quote(e.name), holds)
 }
 
-// errBusyLocked returns the error for a request that failed because holderID holds the lock for ttl.
-func (e *entry) errBusyLocked(req *request, ttl time.Duration, holderID string) error {
+// errBusyLocked returns the error for a request that failed because the lock is busy, as err describes.
+func (e *entry) errBusyLocked(req *request, err *errs.NotAcquiredError) error {
 	if req.isResume() { // somebody has used the handle before
 		return e.errNotHeld(errs.Lost)
 	}
-	err := &errs.NotAcquiredError{Name: e.name, Remaining: ttl, Holder: holderID}
 	if hint := e.deadlockHintLocked(&req.scope); hint != "" {
-		return fmt.Errorf("%w: %s", err, hint)
+		return errs.WithNote(err, hint)
 	}
 	return err
-}
-
-// holderIn returns the holder ID that a *NotAcquiredError names, or "".
-func holderIn(err error) string {
-	if busy, ok := errors.AsType[*errs.NotAcquiredError](err); ok {
-		return busy.Holder
-	}
-	return ""
 }
 
 // errBusyLocallyLocked is errBusyLocked for a request that a local hold blocks.
@@ -73,7 +64,7 @@ func (e *entry) errBusyLocallyLocked(now time.Time, req *request) error {
 	if e.lapsed != nil {
 		ttl = max(ttl, remaining(e.lapsed.last().margin))
 	}
-	return e.errBusyLocked(req, ttl.Round(time.Millisecond), e.claim.holderID)
+	return e.errBusyLocked(req, &errs.NotAcquiredError{Name: e.name, Remaining: ttl.Round(time.Millisecond), Holder: e.claim.holderID})
 }
 
 // errWaitEndedLocked returns the error of a canceled waiter. cancelErr is the error of its context or of Close, or
@@ -93,7 +84,7 @@ func (e *entry) errWaitEndedLocked(now time.Time, w *waiter, cancelErr error) er
 	if isBlockedLocally {
 		busy = e.errBusyLocallyLocked(now, &w.req)
 	} else if failure == nil && sawBusy {
-		busy = &errs.NotAcquiredError{Name: e.name, Remaining: contention.lastBusy.ttl, Holder: contention.lastBusy.holderID}
+		busy = contention.lastError(e.name, &w.req)
 	}
 	switch {
 	case cancelErr != nil && failure != nil:

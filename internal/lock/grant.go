@@ -72,6 +72,8 @@ func (g *grant) isListed() bool { return g.isLive() }
 
 // addGrantLocked creates a grant. The caller gives it a lease.
 func (e *entry) addGrantLocked(now time.Time, req *request, parent *grant, token int64, state grantState) *grant {
+	about := req.subject(e.name)
+	about.Owner = e.claim.holderID
 	g := &grant{
 		entry:    e,
 		kind:     req.kind,
@@ -83,9 +85,7 @@ func (e *entry) addGrantLocked(now time.Time, req *request, parent *grant, token
 		callSite: req.callSite,
 		role:     req.role,
 		state:    state,
-		tracker: e.svc.NewTracker(hold.Subject{
-			Name: e.name, Kind: req.kind.ID, Owner: e.claim.holderID, Permits: 1, Election: req.role == hold.Standing,
-		}, now),
+		tracker:  e.svc.NewTracker(about, now),
 	}
 	e.grants.add(g)
 	if parent != nil && parent.maxHold().IsSet() { // the parent may be released first

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/lease"
@@ -44,6 +45,9 @@ func (e *entry) newHold(ctx context.Context, g *grant, req *request) *Hold {
 
 // Name implements hold.Impl.
 func (h *Hold) Name() string { return h.grant.entry.name }
+
+// Services returns the services of the hold's client.
+func (h *Hold) Services() *core.Services { return h.grant.entry.svc }
 
 // Owner implements hold.Impl.
 func (h *Hold) Owner() string { return h.grant.holderID }
@@ -123,7 +127,7 @@ func (h *Hold) Extend(ctx context.Context, d time.Duration) error {
 	}
 	if canceled {
 		e.unlock()
-		return e.wrapError("extend", script.ContextError(ctx))
+		return e.wrapError("extend", script.ReleaseContextError(ctx))
 	}
 	op := e.addOpLocked(newExtendOp(g, lease.Round(d)))
 	e.sendAndUnlock()
@@ -255,10 +259,10 @@ func (e *entry) waitForOp(ctx context.Context, op *pendingOp, opName string, can
 		case <-deadline:
 			return e.errUnconfirmed(opName, nil)
 		case <-graceOver:
-			return e.errUnconfirmed(opName, script.ContextError(ctx))
+			return e.errUnconfirmed(opName, script.ReleaseContextError(ctx))
 		case <-ctxDone:
 			if !lease.EndedByHold(ctx) {
-				return e.errUnconfirmed(opName, script.ContextError(ctx))
+				return e.errUnconfirmed(opName, script.ReleaseContextError(ctx))
 			}
 			if at, ok := ctx.Deadline(); ok && deadline == nil {
 				deadline = time.After(time.Until(at))

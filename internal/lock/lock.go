@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/core"
+	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/object"
 	"github.com/holdfast-go/holdfast/internal/owner"
@@ -96,6 +97,8 @@ func (l *Lock) newRequest(ctx context.Context, site hold.CallSite, opts []hold.O
 		deadline:        sched.DeadlineOf(ctx, now, o.UseBy),
 		work:            work,
 		role:            o.Role,
+		inner:           o.Inner,
+		reenters:        l.svc.Observe != nil && l.Encloses(scope),
 		callSite:        cmp.Or(o.CallSite, site),
 	}, scope.Owner.Check()
 }
@@ -114,9 +117,11 @@ func (l *Lock) acquire(ctx context.Context, req *request) (result hold.Impl, err
 				l.svc.WarnUnreleased(l.Name(), e.release(context.WithoutCancel(ctx), granted))
 			}
 		}()
-		endAcquire := l.svc.BeginAcquire(hold.Subject{Name: l.Name(), Kind: l.kind.ID, Permits: 1, Election: req.role == hold.Standing, Context: ctx})
+		about := req.subject(l.Name())
+		about.Context = ctx
+		endAcquire := l.svc.BeginAcquire(about)
 		defer func() {
-			endAcquire(cmp.Or(blocker, holderIn(err)), err, tracker)
+			endAcquire(cmp.Or(blocker, errs.HolderIn(err)), err, tracker)
 			isReported = true
 		}()
 	}
@@ -132,7 +137,8 @@ func (l *Lock) acquire(ctx context.Context, req *request) (result hold.Impl, err
 		panic(p.value)
 	}
 	if err != nil {
-		return nil, l.explain(ctx, err)
+		options := hold.Options{Wait: req.maxWait, Inner: req.inner}
+		return nil, options.Explain(l.explain(ctx, err))
 	}
 	granted, tracker = g, g.tracker
 	h := e.newHold(tracker.Enter(ctx), g, req)
@@ -186,6 +192,9 @@ func (e *entry) waitForGrant(ctx context.Context, w *waiter) (*grant, error) {
 	for {
 		select {
 		case <-w.done:
+			if w.grant != nil && task.IsClosed(ctx.Done()) { // select chooses at random if both are ready
+				return nil, e.cancelWaiter(ctx, w)
+			}
 			return w.grant, w.err
 		case <-ctx.Done():
 			return nil, e.cancelWaiter(ctx, w)

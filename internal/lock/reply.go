@@ -28,14 +28,15 @@ const (
 type result struct {
 	code        replyCode
 	serverTime  serverMillis
-	ttl         time.Duration // of the key; -1 if it has no expiry
+	ttl         time.Duration // of the key; -1 if it has no expiry. If busy, the latest time to retry
+	heldFor     time.Duration // if busy, the holder's remaining lease; differs from ttl for a reader behind a writer
 	subscribers int           // that a release notified; negative if PUBLISH was denied
 	token       int64
 	holderID    string // of a busy lock, if the script knows it
 	isString    bool   // another library holds the lock, and won't announce its release
 
 	// The fifth element is one of these, if the reply has no sixth.
-	writerWaits bool         // after a read-write lock's grant or update
+	writerWaits bool         // after a read-write lock's grant or update, or a reader's busy reply
 	clients     sched.Status // after a busy reply or a release
 	// The fifth and sixth elements of a fair lock's reply.
 	head    string   // the first ticket, if the lock is free
@@ -77,7 +78,10 @@ func parseList(reply script.Reply, kind commandKind) result {
 	if len(list) > 3 {
 		res.holderID, _ = list[3].(string)
 	}
-	res.writerWaits = numberAt(4) == 1
+	res.writerWaits, res.heldFor = numberAt(4) == 1, res.ttl
+	if res.code == codeBusy && res.writerWaits {
+		res.heldFor, res.token = time.Duration(max(numberAt(3), -1))*time.Millisecond, 0
+	}
 	if len(list) == 5 {
 		status, _ := list[4].(string)
 		res.clients = sched.ParseStatus(status)

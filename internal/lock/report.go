@@ -44,6 +44,7 @@ func (e *entry) reportWaits(s *report.Snapshot) {
 			Behind:  w.line != nil && w.line.contender.IsBehind(),
 			Fail:    func(err error) { e.breakWait(w, err) },
 		}
+		local.BehindWriter = e.active.contention.isBehindWriter(&w.req) && !e.blockedLocallyLocked(w)
 		if parent := e.liveEnclosingLocked(&w.req.scope); parent != nil {
 			local.Reenters = parent.seq
 		}

@@ -20,6 +20,8 @@ type request struct {
 	autoRenew       bool
 	minHoldDeferred bool // minHold counts from Hold.ReserveFor; see rlock.MayStay
 	role            hold.Role
+	inner           bool // see hold.Subject
+	reenters        bool // likewise; set only if there is an observer
 	nonReentrant    bool
 	blocks          bool // it waits if the lock is busy
 	start           time.Time
@@ -37,6 +39,11 @@ type resumeState struct {
 }
 
 func (r *request) isResume() bool { return r.resume.holderID != "" }
+
+// subject returns the subject of the events of the request and of its hold.
+func (r *request) subject(name string) hold.Subject {
+	return hold.Subject{Name: name, Kind: r.kind.ID, Permits: 1, Election: r.role == hold.Standing, Reentry: r.reenters, Inner: r.inner}
+}
 
 // waitEnd returns when the call stops waiting, or zero if it has no limit.
 func (r *request) waitEnd() time.Time {

@@ -24,7 +24,7 @@ func (t *table) Drain(ctx context.Context) error {
 func (e *entry) drain(ctx context.Context) (failed error) {
 	for grants := e.grantsToDrain(); len(grants) > 0; grants = e.grantsToDrain() {
 		if ctx.Err() != nil {
-			return errors.Join(failed, fmt.Errorf("%w: %s is left to expire: %w", errs.ErrUncertain, errs.Quote(e.name), script.ContextError(ctx)))
+			return errors.Join(failed, fmt.Errorf("%w: %s is left to expire: %w", errs.ErrUncertain, errs.Quote(e.name), script.ReleaseContextError(ctx)))
 		}
 		results := task.Each(len(grants), len(grants), func(i int) error { return e.release(ctx, grants[i]) })
 		for _, err := range results {

@@ -13,7 +13,8 @@ type waiterSet struct {
 	nested  []*siblings              // those that a grant encloses, and that may therefore re-enter out of turn
 	byScope map[siblingKey]*siblings // the same groups
 	byOwner rosters[*waiter]         // the others that have an explicit owner, by its ID
-	toWarn  roster[*waiter]          // see warnSlowWaitersLocked
+
+	toWarn, toWarnLater roster[*waiter] // see warnSlowWaitersLocked
 }
 
 // siblings are waiters with the same scope and mode. If the local holds block one of them, they block all.

@@ -46,6 +46,13 @@ func (o *Object) Mutate(ctx context.Context, op string, operation numbered.Opera
 			o.logUndelivered(op, reply.Err)
 		}
 	})
+	if reply.Canceled && (ctx.Err() != nil || o.Svc.Tasks.Context().Err() != nil) {
+		canceledError := o.Svc.Runner.CanceledError
+		if operation.OnCancel == numbered.Deliver {
+			canceledError = o.Svc.Runner.CanceledReleaseError
+		}
+		return reply, errs.Failed(op, o.name, canceledError(ctx, cmp.Or(reply.Err, o.Svc.Runner.ServerError(o.key))), reply.MaybeRan)
+	}
 	return reply, o.replyError(ctx, op, reply)
 }
 
@@ -88,8 +95,6 @@ func (o *Object) logUndelivered(op string, err error) {
 // replyError returns the caller's error for a reply, or nil.
 func (o *Object) replyError(ctx context.Context, op string, reply numbered.Reply) error {
 	switch {
-	case reply.Canceled && (ctx.Err() != nil || o.Svc.Tasks.Context().Err() != nil):
-		return errs.Failed(op, o.name, o.Svc.Runner.CanceledError(ctx, cmp.Or(reply.Err, o.Svc.Runner.ServerError(o.key))), reply.MaybeRan)
 	case script.IsWrongType(reply.Err):
 		return o.WrongTypeError(ctx, reply.Err)
 	case reply.Canceled || reply.Err != nil:

@@ -77,13 +77,14 @@ func (s *Snapshot) holdRecord(h *LocalHold) Hold {
 
 func (s *Snapshot) waitRecord(g *waitGroup, breakable bool) Wait {
 	return Wait{
-		Item:      s.item(&g.LocalItem),
-		Began:     g.Since.UnixMicro(),
-		Reenters:  g.Reenters,
-		Breakable: breakable && len(g.fails) == g.count && g.Role == hold.Ordinary,
-		Blocker:   Shorten(g.Blocker),
-		Detached:  g.detached,
-		IsEnsure:  g.Kind == KindEnsure,
+		Item:         s.item(&g.LocalItem),
+		Began:        g.Since.UnixMicro(),
+		Reenters:     g.Reenters,
+		Breakable:    breakable && len(g.fails) == g.count && g.Role == hold.Ordinary,
+		Blocker:      Shorten(g.Blocker),
+		BehindWriter: g.BehindWriter,
+		Detached:     g.detached,
+		IsEnsure:     g.Kind == KindEnsure,
 	}
 }
 

@@ -70,6 +70,8 @@ type Wait struct {
 	Reenters  uint64   `json:"reenters,omitempty"` // the client's holds of this lock up to this one don't block it
 	Breakable bool     `json:"breakable,omitempty"`
 	Blocker   Text     `json:"blocker,omitempty"` // the holder ID in the last busy reply
+	// BehindWriter means that it is a reader whose last attempt was refused because a writer waits.
+	BehindWriter bool `json:"behindWriter,omitempty"`
 	// Detached means that it runs in a creation of Ensure, which the client's other holds don't wait for.
 	Detached bool `json:"detached,omitempty"`
 	// IsEnsure marks a call of Ensure, whose kind is stored as "lock" so that earlier releases find the same cycles.

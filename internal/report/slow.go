@@ -57,6 +57,8 @@ func (l *slowLog) log(log *slog.Logger, now time.Time, view View, own *Report, w
 		if len(blockers) > 0 {
 			h := blockers[0]
 			attrs = append(attrs, slog.String("blocker", h.Client), slog.String("taken", h.Where), slog.Duration("age", h.AgeAt(view.Now)))
+		} else if w.BehindWriter {
+			attrs = append(attrs, slog.String("blocker", "a waiting writer"))
 		} else {
 			attrs = append(attrs, slog.String("blocker", cmp.Or(ClientOf(string(w.Blocker)), "unknown")))
 		}

@@ -42,9 +42,10 @@ type LocalHold struct {
 // LocalWait is a blocked call of this client. The fields are those of Wait.
 type LocalWait struct {
 	LocalItem
-	Scope    *owner.Scope
-	Reenters uint64
-	Blocker  string
+	Scope        *owner.Scope
+	Reenters     uint64
+	Blocker      string
+	BehindWriter bool
 	// Behind means that other clients are ahead in the lock's queue. It isn't stored.
 	Behind bool
 	// Fail makes the call return err, if it still waits. It is nil unless the call waits for a lock.

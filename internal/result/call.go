@@ -20,14 +20,19 @@ type Outcome struct {
 	Replayed bool // Value comes from an earlier call
 }
 
+const ownLockNote = "the caller itself holds the lock of that name, or is inside Idempotent with that name; give Idempotent a name of its own"
+
 // Do returns the stored result of the operation that l guards. If there is none, it calls fn under l and stores its
 // result for the duration keep. Client.Idempotent documents blocking, cancellation and the errors.
 func Do(ctx context.Context, l *lock.Lock, watches *Watches, keep time.Duration,
 	fn func(context.Context) ([]byte, error), site hold.CallSite, opts []hold.Option,
-) (Outcome, error) {
+) (_ Outcome, err error) {
 	options, err := hold.ParseOptions(opts)
 	if value, found, err := loadInTime(ctx, l, options.Wait > 0); found || err != nil {
 		return Outcome{Value: value, Replayed: found}, err
+	}
+	if l.Encloses(owner.ScopeOf(ctx)) { // if only its explicit owner has the lock, another goroutine may release it
+		defer func() { err = errs.WithNote(err, ownLockNote) }()
 	}
 	ctx = WithOwner(ctx, l.Name())
 	if l.Encloses(owner.ScopeOf(ctx)) { // re-entering would run fn twice

@@ -63,11 +63,20 @@ func (r *Runner) Do(ctx context.Context, deadline time.Time, c Call) Reply {
 // CanceledError returns the error of a call that stopped waiting because ctx ended or the client was closed.
 // last is the error of the last attempt, or nil.
 func (r *Runner) CanceledError(ctx context.Context, last error) error {
+	return r.canceledError(ctx, last, ContextError)
+}
+
+// CanceledReleaseError is CanceledError for a release. See ReleaseContextError.
+func (r *Runner) CanceledReleaseError(ctx context.Context, last error) error {
+	return r.canceledError(ctx, last, ReleaseContextError)
+}
+
+func (r *Runner) canceledError(ctx context.Context, last error, errorOf func(context.Context) error) error {
 	switch {
 	case r.cfg.Tasks.Context().Err() != nil:
 		return errs.WithLastError(errs.ErrClosed, last)
-	case !errors.Is(context.Cause(ctx), ErrCommandTimeout):
-		return errs.WithLastError(ContextError(ctx), last)
+	case context.Cause(ctx) != ErrCommandTimeout: //nolint:errorlint // a cause that wraps it is the error of another call
+		return errs.WithLastError(errorOf(ctx), last)
 	}
 	return cmp.Or(last, ErrNoReply)
 }
@@ -79,9 +88,19 @@ var ErrCommandTimeout = errors.New("timed out waiting for a reply")
 // ErrNoReply is the error of a call that timed out without any other failure.
 var ErrNoReply = fmt.Errorf("%w: %w", errs.ErrUnavailable, ErrCommandTimeout)
 
-// ContextError returns an error that matches both the error and the cause of a canceled context.
+// ContextError returns an error that matches both the error and the cause of a canceled context, except for a cause
+// of ErrNotAcquired.
 func ContextError(ctx context.Context) error {
-	err, cause := ctx.Err(), context.Cause(ctx)
+	return withCause(ctx.Err(), errs.NotBusy(context.Cause(ctx)))
+}
+
+// ReleaseContextError is ContextError for a call that releases or extends something. Its caller reads the outcome from
+// the sentinels that the error matches, so the cause of ctx contributes none.
+func ReleaseContextError(ctx context.Context) error {
+	return withCause(ctx.Err(), errs.NotOurs(context.Cause(ctx)))
+}
+
+func withCause(err, cause error) error {
 	if errors.Is(cause, err) {
 		return cause
 	}

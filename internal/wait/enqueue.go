@@ -22,6 +22,7 @@ type waiter struct {
 	queue   *queue
 	seq     uint64    // order of arrival in the queue
 	waitEnd time.Time // zero if it is blocking
+	ctxDone <-chan struct{}
 
 	askedIn  *ask          // the last one
 	timedOut *list.Element // in queue.timedOut, once its Wait has passed
@@ -43,7 +44,7 @@ func (l *Loop) Enqueue(ctx context.Context, r Request) (Grant, error) {
 		return Grant{}, err
 	}
 	start := time.Now()
-	w := &waiter{Request: r, done: make(chan struct{})}
+	w := &waiter{Request: r, ctxDone: ctx.Done(), done: make(chan struct{})}
 	w.Deadline, w.Size = sched.DeadlineOf(ctx, start, time.Time{}), r.Wanted
 	if !r.Blocking {
 		w.waitEnd = start.Add(max(r.Wait, 0))

@@ -143,17 +143,21 @@ func (q *queue) distributeLocked(at *Attempt, now time.Time) (used int) {
 	return used
 }
 
+// accepts reports whether w can use a grant of class c. A caller whose context has ended may still be in the line,
+// because its goroutine has yet to run.
+func (w *waiter) accepts(c Class) bool { return w.Class == c && !task.IsClosed(w.ctxDone) }
+
 // recipientLocked returns the waiter that gets the next grant of a class, or nil.
 func (q *queue) recipientLocked(c Class, now time.Time) *waiter {
 	for w := range q.line.InTime(now, q.needLocked(), c.Wanted) {
 		if w.seq > q.askedSeq {
 			break
-		} else if w.Class == c {
+		} else if w.accepts(c) {
 			return w
 		}
 	}
 	for w := range q.line.PassedOver(c.Wanted) {
-		if w.seq <= q.askedSeq && w.Class == c {
+		if w.seq <= q.askedSeq && w.accepts(c) {
 			return w
 		}
 	}

@@ -171,6 +171,18 @@ func TestLeakedQuorumIsLogged(t *testing.T) {
 	collected(t, "it is logged", func() bool { return log.about("dropped without Unlock", t.Name()) > 0 })
 }
 
+func TestLeakIsLoggedAfterHoldOf(t *testing.T) {
+	t.Parallel()
+	log := &logged{}
+	c := connect(t, holdfast.WithLogger(log.logger()))
+	h, err := c.MultiLock(c.Lock(t.Name()+"a"), c.Lock(t.Name()+"b")).Lock(t.Context())
+	require.NoError(t, err)
+	_, ok := holdfast.HoldOf(h.Context(), t.Name()+"a")
+	require.True(t, ok)
+	require.NoError(t, h.Extend(t.Context(), redistest.Never)) // starts the leak check
+	collected(t, "it is logged", func() bool { return log.about("dropped without Unlock", t.Name()) > 0 })
+}
+
 // The JSON handler doesn't call a value's String method.
 func TestJSONLogHasTheCallSite(t *testing.T) {
 	t.Parallel()

@@ -71,7 +71,8 @@ func setUpAndRun(ctx context.Context, run func(context.Context, *Stage) error) (
 // Pod returns a client that simulates one process of a service. Clients in the same
 // process behave like clients in different processes.
 func (s *Stage) Pod(opts ...holdfast.Option) (*holdfast.Client, error) {
-	return holdfast.Open(s.URL, append([]holdfast.Option{holdfast.WithPrefix(s.Prefix), holdfast.WithCommandTimeout(timeout)}, opts...)...)
+	usual := []holdfast.Option{holdfast.WithPrefix(s.Prefix), holdfast.WithCommandTimeout(timeout), holdfast.WithoutReleaseErrors()}
+	return holdfast.Open(s.URL, append(usual, opts...)...)
 }
 
 // Pods returns n such clients, and a function that closes them.

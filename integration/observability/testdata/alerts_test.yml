@@ -150,6 +150,39 @@ tests:
       - {expr: 'sum by (lock) (count_over_time(ALERTS{alertname="HoldfastCallsFail", alertstate="firing"}[1d]))',
          eval_time: 15m, exp_samples: [{labels: '{}', value: 1}]}
 
+  - name: half of the multi locks time out, among their attempts and many re-entries
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_wait_duration_seconds_count{job="shop", instance="a", holdfast_kind="multi"}', values: '0+600x10'}
+      - {series: 'holdfast_wait_duration_seconds_count{job="shop", instance="a", holdfast_kind="multi", error_type="timeout"}', values: '0+600x10'}
+      - {series: 'holdfast_wait_duration_seconds_count{job="shop", instance="a", holdfast_kind="multi", holdfast_reentry="true"}', values: '0+6000x10'}
+      - {series: 'holdfast_wait_duration_seconds_count{job="shop", instance="a", holdfast_kind="multi", holdfast_inner="true", error_type="not_acquired"}', values: '0+6000x10'}
+    promql_expr_test:
+      - {expr: 'sum by (lock) (count_over_time(ALERTS{alertname="HoldfastCallsFail", alertstate="firing"}[1d]))',
+         eval_time: 4m, exp_samples: [{labels: '{}', value: 1}]}
+
+  - name: a server of a quorum is down, and the calls succeed
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_wait_duration_seconds_count{job="shop", instance="a", holdfast_kind="quorum"}', values: '0+600x10'}
+      - {series: 'holdfast_wait_duration_seconds_count{job="shop", instance="a", holdfast_kind="lock", holdfast_inner="true"}', values: '0+1200x10'}
+      - {series: 'holdfast_wait_duration_seconds_count{job="shop", instance="a", holdfast_kind="lock", holdfast_inner="true", error_type="unavailable"}', values: '0+600x10'}
+    promql_expr_test:
+      - {expr: 'sum by (lock) (count_over_time(ALERTS{alertname="HoldfastCallsFail", alertstate="firing"}[1d]))',
+         eval_time: 10m, exp_samples: []}
+
+  - name: multi locks wait, and later re-entries too
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_wait_active{job="shop", instance="a", holdfast_kind="multi"}', values: '15x20'}
+      - {series: 'holdfast_wait_active{job="shop", instance="a", holdfast_kind="lock", holdfast_inner="true"}', values: '15x20'}
+      - {series: 'holdfast_wait_active{job="shop", instance="a", holdfast_kind="lock", holdfast_reentry="true"}', values: '0x9 6x10'}
+    promql_expr_test:
+      - {expr: 'sum by (lock) (count_over_time(ALERTS{alertname="HoldfastWaitersPileUp", alertstate="firing"}[1d]))',
+         eval_time: 11m, exp_samples: []}
+      - {expr: 'sum by (lock) (count_over_time(ALERTS{alertname="HoldfastWaitersPileUp", alertstate="firing"}[1d]))',
+         eval_time: 12m, exp_samples: [{labels: '{}', value: 1}]}
+
   - name: the only call times out
     interval: 1m
     input_series:

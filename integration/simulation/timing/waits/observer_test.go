@@ -84,11 +84,15 @@ func TestObserverSeesHolds(t *testing.T) {
 		require.NoError(s, l.Unlock(ctx))
 		require.ErrorIs(s, l.Unlock(ctx), holdfast.ErrNotHeld)
 		require.Equal(s, "Acquired Acquired Released Released", d.kinds())
+		var subjects []holdfast.Subject
 		for _, e := range d.all() {
 			if _, ok := e.(holdfast.Wanted); !ok {
-				require.Equal(s, about, subjectOf(e))
+				subjects = append(subjects, subjectOf(e))
 			}
 		}
+		reentry := about
+		reentry.Reentry = true
+		require.Equal(s, []holdfast.Subject{about, reentry, reentry, about}, subjects)
 		for _, e := range of[holdfast.Released](&d) {
 			require.NoError(s, e.Err)
 			require.InDelta(s, time.Second, e.Held, float64(3*bubble.RoundTrip))

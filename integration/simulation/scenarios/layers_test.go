@@ -1,0 +1,386 @@
+package scenarios
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/holdfastui"
+	"github.com/holdfast-go/holdfast/relection"
+	"github.com/holdfast-go/holdfast/rlimiter"
+	"github.com/holdfast-go/holdfast/rlock"
+	"github.com/holdfast-go/holdfast/schedule"
+)
+
+type doFunc = func(context.Context, func(context.Context) error, ...rlock.Option) error
+
+// everyDo returns the Do of each primitive of a process with three clients.
+func everyDo(clients []*holdfast.Client) map[string]doFunc {
+	all := map[string]doFunc{"permit": clients[0].ExpirableSemaphore("permit").WithLimit(1).Do}
+	for _, kind := range []string{"plain", "spin", "fair", "fenced", "read", "write", "multi", "quorum"} {
+		all[kind] = primitive{kind: kind, name: kind}.lock(clients).Do
+	}
+	return all
+}
+
+// duringOutage calls do with a function after which the clients get no replies.
+func (s *scene) duringOutage(clients []*holdfast.Client, do doFunc, result error) error {
+	defer time.Sleep(5 * time.Second)
+	for _, c := range clients {
+		defer s.Link(c).Speak(0)
+	}
+	return do(s.ctx, func(context.Context) error {
+		for _, c := range clients {
+			s.Link(c).Silence()
+		}
+		return result
+	})
+}
+
+func TestOmittedReleaseErrorIsObservedAndLoggedRarely(t *testing.T) {
+	play(t, func(s *scene) {
+		var observed atomic.Int32
+		c := s.client("app", holdfast.WithoutReleaseErrors(), holdfast.WithInstrumentation(holdfast.Instrumentation{Observe: func(e holdfast.Event) {
+			if released, ok := e.(holdfast.Released); ok && errors.Is(released.Err, holdfast.ErrUncertain) {
+				observed.Add(1)
+			}
+		}}))
+		s.Link(c).SetRoundTrip(10 * roundTrip)
+		for i := range 100 {
+			ctx, cancel := context.WithTimeout(s.ctx, time.Second)
+			require.NoError(s, c.Lock(fmt.Sprint(i)).Do(ctx, func(ctx context.Context) error {
+				deadline, _ := ctx.Deadline()
+				time.Sleep(time.Until(deadline) - roundTrip/2)
+				return nil
+			}))
+			cancel()
+		}
+		require.EqualValues(s, 100, observed.Load())
+		lines := s.logged("a release failed")
+		require.Len(s, lines, 10)
+		require.Contains(s, lines[1], "releases=10")
+		require.Len(s, s.logged(""), 10)
+	})
+}
+
+func TestCompositeOmitsReleaseErrorOnlyIfEveryClientDoes(t *testing.T) {
+	type wrapper struct{ holdfast.Locker }
+	playOn(t, 3, func(s *scene) {
+		with, without := s.clients("with", holdfast.WithoutReleaseErrors()), s.clients("without")
+		for last, want := range map[*holdfast.Client]error{with[2]: nil, without[2]: holdfast.ErrReleaseFailed} {
+			a, b, c := with[0].Lock("x"), with[1].Lock("x"), last.Lock("x")
+			for name, l := range map[string]holdfast.Locker{
+				"multi":   with[0].MultiLock(a, b, c),
+				"nested":  with[0].MultiLock(a, with[0].MultiLock(b, c)),
+				"wrapped": with[0].MultiLock(wrapper{a}, wrapper{c}),
+				"quorum":  rlock.Quorum(a, b, c),
+			} {
+				require.ErrorIs(s, s.duringOutage([]*holdfast.Client{with[0], with[1], last}, l.Do, nil), want, name)
+			}
+		}
+	})
+}
+
+func TestDoReportsAHoldThatHadEnded(t *testing.T) {
+	ends := map[error]func(*holdfast.Client) error{
+		holdfast.ErrNotHeld: func(c *holdfast.Client) error { return c.Shutdown(context.Background()) },
+		holdfast.ErrClosed:  (*holdfast.Client).Close,
+	}
+	for want, end := range ends {
+		for _, kind := range []string{"plain", "read", "multi", "quorum", "permit"} {
+			playOn(t, 3, func(s *scene) {
+				clients := s.clients("app", holdfast.WithoutReleaseErrors())
+				err := everyDo(clients)[kind](s.ctx, func(context.Context) error {
+					return errors.Join(end(clients[0]), end(clients[1]), end(clients[2]))
+				})
+				require.ErrorIs(s, err, want, kind)
+				require.NotErrorIs(s, err, holdfast.ErrReleaseFailed, kind)
+			})
+		}
+	}
+}
+
+func TestCauseOfTheContextIsNotTheOutcomeOfARelease(t *testing.T) {
+	own := errors.New("the user's cause")
+	foreign := []error{holdfast.ErrNotAcquired, holdfast.ErrLost, holdfast.ErrNotHeld, holdfast.ErrClosed, holdfast.ErrDenied, holdfast.ErrReleased}
+	cause := errors.Join(append(foreign, own, &holdfast.NotAcquiredError{}, &holdfast.NotHeldError{Reason: holdfast.Lost})...)
+	playOn(t, 3, func(s *scene) {
+		clients := s.clients("app")
+		for kind, do := range everyDo(clients) {
+			for _, delay := range []time.Duration{0, roundTrip} { // before and during the release
+				err := s.duringOutage(clients, func(ctx context.Context, fn func(context.Context) error, _ ...rlock.Option) error {
+					ctx, cancel := context.WithCancelCause(ctx)
+					defer cancel(nil)
+					start := time.Now()
+					defer func() { assert.Less(s, time.Since(start), time.Second/4, kind) }()
+					return do(ctx, func(ctx context.Context) error {
+						if time.AfterFunc(delay, func() { cancel(cause) }); delay == 0 {
+							<-ctx.Done()
+						}
+						return fn(ctx)
+					})
+				}, nil)
+				for _, want := range []error{holdfast.ErrReleaseFailed, context.Canceled, own} {
+					require.ErrorIs(s, err, want, kind)
+				}
+				for _, sentinel := range foreign {
+					require.NotErrorIs(s, err, sentinel, kind)
+				}
+				require.NotErrorAs(s, err, new(*holdfast.NotAcquiredError), kind)
+				require.NotErrorAs(s, err, new(*holdfast.NotHeldError), kind)
+			}
+		}
+		require.Empty(s, s.logged("hold lost"))
+	})
+}
+
+func TestAcquisitionKeepsEveryCauseButABusyLock(t *testing.T) {
+	playOn(t, 3, func(s *scene) {
+		clients := s.clients("app")
+		ctx, cancel := context.WithCancelCause(s.ctx)
+		cancel(errors.Join(&holdfast.NotAcquiredError{Name: "other"}, holdfast.ErrReentry, holdfast.ErrLost))
+		mustNotRun := func(context.Context) error { return errors.New("it has run") }
+		results := map[string]error{
+			"once":      schedule.Once(clients[0], "job", mustNotRun)(ctx),
+			"latch":     clients[0].Latch("latch").TryAwait(ctx),
+			"semaphore": clients[0].Semaphore("semaphore").Acquire(ctx, 1),
+			"limiter":   clients[0].RateLimiter("limiter").Acquire(ctx, 1),
+		}
+		for kind, do := range everyDo(clients) {
+			results[kind] = do(ctx, mustNotRun)
+		}
+		for kind, err := range results {
+			require.ErrorIs(s, err, context.Canceled, kind)
+			require.ErrorIs(s, err, holdfast.ErrLost, kind)
+			require.NotErrorIs(s, err, holdfast.ErrNotAcquired, kind)
+			require.NotErrorAs(s, err, new(*holdfast.NotAcquiredError), kind)
+		}
+	})
+}
+
+func TestLossOfAnotherLockIsNoLossOfATermOrAJob(t *testing.T) {
+	play(t, func(s *scene) {
+		c := s.client("app")
+		for _, run := range []func(context.Context, func(context.Context) error) error{
+			func(ctx context.Context, work func(context.Context) error) error {
+				return c.Election("election").Run(ctx, func(ctx context.Context, _ relection.Term) error { return work(ctx) })
+			},
+			func(ctx context.Context, work func(context.Context) error) error {
+				return schedule.Run(ctx, c, "job", "* * * * *", func(ctx context.Context, _ time.Time) error { return work(ctx) })
+			},
+		} {
+			ctx, cancel := context.WithCancelCause(s.ctx)
+			require.ErrorIs(s, run(ctx, func(ctx context.Context) error {
+				cancel(holdfast.ErrLost)
+				return ctx.Err()
+			}), context.Canceled)
+		}
+		require.Empty(s, s.logged("ended early"))
+		require.Empty(s, s.logged("lost its lock"))
+	})
+}
+
+// slowToNotice is a context whose Err blocks after it has ended, like a goroutine that has yet to be scheduled.
+type slowToNotice struct{ context.Context }
+
+func (c slowToNotice) Err() error {
+	if c.Context.Err() != nil {
+		time.Sleep(moment)
+	}
+	return c.Context.Err()
+}
+
+func TestCallerWhoseContextHasEndedGetsNoPermit(t *testing.T) {
+	play(t, func(s *scene) {
+		pool := s.client("app").ExpirableSemaphore("pool").WithLimit(1)
+		held, err := pool.Acquire(s.ctx)
+		require.NoError(s, err)
+		ctx, cancel := context.WithCancel(s.ctx)
+		var workers sync.WaitGroup
+		for range 5 {
+			workers.Go(func() {
+				assert.ErrorIs(s, pool.Do(slowToNotice{ctx}, func(context.Context) error { return errors.New("it has run") }), context.Canceled)
+			})
+		}
+		time.Sleep(moment)
+		cancel()
+		require.NoError(s, held.Release(s.ctx))
+		workers.Wait()
+		time.Sleep(moment)
+		require.NoError(s, pool.Do(s.ctx, func(context.Context) error { return nil }, holdfast.Wait(0)))
+	})
+}
+
+func TestIdempotentUnderItsOwnLockNamesTheCause(t *testing.T) {
+	play(t, func(s *scene) {
+		c, owned := s.client("app"), holdfast.WithOwner(s.ctx)
+		h := s.must(c.Lock("order").Lock(owned))
+		for ctx, isOwn := range map[context.Context]bool{h.Context(): true, owned: true, s.ctx: false} {
+			_, err := c.Idempotent(ctx, "order", time.Hour, func(context.Context) ([]byte, error) { return nil, nil })
+			require.IsType(s, &holdfast.NotAcquiredError{}, err)
+			require.Equal(s, isOwn, strings.Contains(err.Error(), "the caller itself holds the lock"), err)
+		}
+	})
+}
+
+func TestErrorAsksForTheUnitOfAVeryShortWait(t *testing.T) {
+	playOn(t, 3, func(s *scene) {
+		clients, rival := s.clients("app"), s.clients("rival")
+		c := clients[0]
+		limiter := c.RateLimiter("limiter", rlimiter.Default(rlimiter.Overall, 1, time.Hour))
+		require.NoError(s, limiter.Acquire(s.ctx, 1))
+		_, err := c.Latch("latch").TrySetCount(s.ctx, 1)
+		require.NoError(s, err)
+		calls := map[string]func(rlock.Option) error{
+			"limiter":   func(wait rlock.Option) error { return limiter.TryAcquire(s.ctx, 1, wait) },
+			"latch":     func(wait rlock.Option) error { return c.Latch("latch").TryAwait(s.ctx, wait) },
+			"semaphore": func(wait rlock.Option) error { return c.Semaphore("unset").TryAcquire(s.ctx, 1, wait) },
+			"ensure": func(wait rlock.Option) error {
+				load := func(context.Context) (int, bool, error) { return 0, false, nil }
+				_, err := holdfast.Ensure(s.ctx, c, "plain", load, func(context.Context) (int, error) { return 1, nil }, wait)
+				return err
+			},
+		}
+		for kind, do := range everyDo(clients) {
+			require.NoError(s, primitive{kind: kind, name: kind}.occupy(s.ctx, rival))
+			calls[kind] = func(wait rlock.Option) error { return do(s.ctx, func(context.Context) error { return nil }, wait) }
+		}
+		for kind, call := range calls {
+			for wait, questions := range map[time.Duration]int{5: 1, 0: 0, time.Millisecond: 0, 5 * roundTrip: 0} {
+				err := call(holdfast.Wait(wait))
+				require.ErrorIs(s, err, holdfast.ErrNotAcquired, kind)
+				require.Equal(s, questions, strings.Count(err.Error(), "is a unit missing"), "%s: %v", kind, err)
+			}
+		}
+	})
+}
+
+func TestHooksSeeEachCallOnceBesideItsMarkedAttempts(t *testing.T) {
+	playOn(t, 3, func(s *scene) {
+		var mu sync.Mutex
+		var calls []string
+		inner := 0
+		clients := s.clients("app", holdfast.WithInstrumentation(holdfast.Instrumentation{
+			Wait: func(about holdfast.Subject) func(string, error) {
+				return func(_ string, err error) {
+					mu.Lock()
+					defer mu.Unlock()
+					if about.Inner {
+						inner++
+					} else {
+						calls = append(calls, fmt.Sprintf("%s re-entry=%t timeout=%t", about.Kind, about.Reentry, errors.Is(err, context.DeadlineExceeded)))
+					}
+				}
+			},
+			Observe: func(e holdfast.Event) {
+				if about := e.About(); about.Name == "multia" {
+					assert.NotEqual(s, about.Inner, about.Reentry && about.Kind == "lock", "%T", e)
+				}
+			},
+		}))
+		c, all := clients[0], everyDo(clients)
+		done := func(context.Context) error { return nil }
+		require.NoError(s, all["multi"](s.ctx, func(ctx context.Context) error {
+			return errors.Join(c.Lock("multia").Do(ctx, done), all["multi"](ctx, done), all["quorum"](ctx, done))
+		}))
+		s.must(s.client("rival").Lock("multib").Lock(s.ctx))
+		ensure := func(ctx context.Context, name string) error {
+			_, err := holdfast.Ensure(ctx, c, name, func(context.Context) (int, bool, error) { return 0, false, nil },
+				func(context.Context) (int, error) { return 0, context.DeadlineExceeded })
+			return err
+		}
+		require.Error(s, ensure(s.ctx, "free")) // the error of create isn't that of the wait
+		for _, call := range []func(context.Context) error{
+			func(ctx context.Context) error { return all["multi"](ctx, done) },
+			func(ctx context.Context) error { return ensure(ctx, "multib") },
+		} {
+			ctx, cancel := context.WithTimeout(s.ctx, time.Second)
+			require.ErrorIs(s, call(ctx), context.DeadlineExceeded)
+			cancel()
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		require.Equal(s, []string{
+			"multi re-entry=false timeout=false", "lock re-entry=true timeout=false", "multi re-entry=true timeout=false",
+			"quorum re-entry=false timeout=false", "ensure re-entry=false timeout=false",
+			"multi re-entry=false timeout=true", "ensure re-entry=false timeout=true",
+		}, calls)
+		require.Greater(s, inner, 10)
+	})
+}
+
+func TestReadersBehindAWaitingWriterAreShownAsSuch(t *testing.T) {
+	play(t, func(s *scene) {
+		dead, app := s.client("dead"), s.client("app")
+		s.must(dead.RWLock("books").Read().Lock(s.ctx))
+		s.Kill(dead)
+		ctx, cancel := context.WithTimeout(s.ctx, 5*time.Second)
+		defer cancel()
+		var calls sync.WaitGroup
+		defer calls.Wait()
+		calls.Go(func() {
+			_, err := app.RWLock("books").Write().Lock(ctx)
+			assert.Regexp(s, `held for up to 2\d\.`, err)
+		})
+		time.Sleep(moment)
+		readersLine := lineBelow()
+		read := func(opts ...rlock.Option) error { _, err := app.RWLock("books").Read().Lock(ctx, opts...); return err }
+		for range 50 {
+			calls.Go(func() { assert.ErrorContains(s, read(), "behind a waiting writer") })
+		}
+		time.Sleep(3 * time.Second)
+		var busy *holdfast.NotAcquiredError
+		require.ErrorAs(s, read(holdfast.Wait(0)), &busy)
+		require.Regexp(s, `behind a waiting writer.* up to 26\.9`, busy)
+
+		waits := s.waits(app)
+		require.Len(s, waits.Waits, 2)
+		require.False(s, waits.Waits[0].BehindWriter)
+		require.Contains(s, waits.Waits[1].Holder(), "behind a waiting writer")
+		require.Contains(s, waits.Bottlenecks()[0].String(), "readers behind a waiting writer: 50")
+		response := httptest.NewRecorder()
+		holdfastui.Handler(app).ServeHTTP(response, httptest.NewRequestWithContext(ctx, http.MethodGet, "/", nil))
+		require.Regexp(s, `read lock</span></td>\n.*>50<.*\n.*`+readersLine+`.*\n.*behind a waiting writer`, response.Body.String())
+	})
+}
+
+func TestOnlyAWaitThatLooksStuckWarnsOfAHoldOfThisProcess(t *testing.T) {
+	const warning = "waiting for another hold of this process"
+	play(t, func(s *scene) {
+		c := s.client("app")
+		locked := func(name string, fn func(context.Context) error) error {
+			return c.Lock(name).Do(s.ctx, fn, holdfast.Wait(time.Minute))
+		}
+		work := func(d time.Duration) func(context.Context) error {
+			return func(context.Context) error { time.Sleep(d); return nil }
+		}
+		var requests sync.WaitGroup
+		for range 20 {
+			requests.Go(func() { assert.NoError(s, locked("slow", work(2*time.Second))) })
+			requests.Go(func() { assert.NoError(s, locked("two lines", work(time.Second/4))) })
+			requests.Go(func() { assert.NoError(s, c.Lock("two lines").Do(s.ctx, work(time.Second/4))) })
+		}
+		requests.Wait()
+		require.Empty(s, s.logged(warning))
+
+		recursion := locked("same line", func(context.Context) error { return locked("same line", work(0)) })
+		require.ErrorIs(s, recursion, holdfast.ErrNotAcquired)
+		require.Len(s, s.logged(warning), 1)
+		wrongContext := locked("other line", func(context.Context) error {
+			return c.Lock("other line").Do(s.ctx, work(0), holdfast.Wait(2*time.Second))
+		})
+		require.ErrorIs(s, wrongContext, holdfast.ErrNotAcquired)
+		require.Len(s, s.logged(warning), 2)
+	})
+}
