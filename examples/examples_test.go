@@ -20,7 +20,7 @@ import (
 var programs = map[string]struct{ lastLine, without, failure string }{
 	"api":      {"20 calls, 5 in any 500ms", "limiter", "20 calls took"},
 	"batch":    {"4 pods started, each of them when all were ready", "latch", "were ready"},
-	"layers":   {lastLine: "three layers, one lock; the balance is 70"},
+	"layers":   {lastLine: "3 transfers are booked, each answer matches the ledger, and the accounts still have 300"},
 	"metrics":  {lastLine: "the metrics show 1 deadlock victim and 1 hold that was too long"},
 	"nightly":  {"one report was made", "lock", "the report was made"},
 	"orders":   {"2 tickets, 2 sold", "lock", "2 tickets were there, and"},

@@ -1,6 +1,6 @@
-// Layers shows re-entry. Each layer of a service locks the account, because each can be called on
-// its own. Within a request, the context carries the hold, so the inner layers re-enter the lock.
-// It stays held until the outermost layer releases it.
+// Layers is a wallet service that locks in every layer. A transfer takes a permit, a read lock and a multi lock of two
+// fenced accounts, and the repository locks each account again. Each layer returns the error of its Do, and the handler
+// turns that into a status. The layers are in wallet.go.
 //
 //	go run ./examples/layers
 package main
@@ -9,100 +9,52 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
 
-	"github.com/holdfast-go/holdfast"
+	"golang.org/x/sync/errgroup"
+
 	"github.com/holdfast-go/holdfast/examples/internal/stage"
 )
 
-const account = "account:42"
-
 func main() { stage.Main(run) }
 
-func run(ctx context.Context, s *stage.Stage) error {
-	pods, stop, err := s.Pods(2)
+func run(ctx context.Context, s *stage.Stage) (err error) {
+	pods, stop, err := s.Pods(2) // they have holdfast.WithoutReleaseErrors
 	if err != nil {
 		return err
 	}
 	defer stop()
-	b := &bank{Stage: s, locks: pods[0], other: pods[1]}
-
-	if err := b.handle(ctx); err != nil {
-		return err
-	}
-	balance, err := s.DB.Get(ctx, b.balance()).Int()
+	dir, err := os.MkdirTemp("", "layers")
 	if err != nil {
 		return err
 	}
-	if balance != 70 {
-		return fmt.Errorf("the balance is %d instead of 70", balance)
-	}
-	if err := b.expect(ctx, "after the request", false); err != nil {
+	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+	books, err := openLedger(filepath.Join(dir, "ledger.db"), 100, "ann", "bob", "cid")
+	if err != nil {
 		return err
 	}
-	stage.Say("", "three layers, one lock; the balance is %d", balance)
-	return nil
-}
+	defer books.db.Close()
 
-type bank struct {
-	*stage.Stage
-	locks *holdfast.Client
-	other *holdfast.Client // another process, which wants the same account
-}
-
-func (b *bank) balance() string { return b.Prefix + "balance" }
-
-// handle serves a request with two steps that must not be interleaved with another request.
-func (b *bank) handle(ctx context.Context) error {
-	return b.layer(ctx, "handler", 1, func(ctx context.Context) error {
-		if err := b.book(ctx, 100); err != nil {
-			return err
-		}
-		return b.book(ctx, -30)
-	})
-}
-
-// book is the service.
-func (b *bank) book(ctx context.Context, amount int64) error {
-	return b.layer(ctx, "service", 2, func(ctx context.Context) error { return b.save(ctx, amount) })
-}
-
-// save is the repository.
-func (b *bank) save(ctx context.Context, amount int64) error {
-	return b.layer(ctx, "storage", 3, func(ctx context.Context) error {
-		return b.DB.IncrBy(ctx, b.balance(), amount).Err()
-	})
-}
-
-// layer runs work under the lock, and checks the hold count. Pass on the context that Do provides.
-// With any other context, an inner layer would wait for this hold and deadlock.
-func (b *bank) layer(ctx context.Context, who string, depth int, work func(context.Context) error) error {
-	lock := b.locks.Lock(account)
-	return lock.Do(ctx, func(ctx context.Context) error {
-		holds, err := lock.HoldCount(ctx)
-		if err != nil {
-			return err
-		}
-		stage.Say(who, "%d holds", holds)
-		if holds != depth {
-			return fmt.Errorf("the %s has %d holds instead of %d", who, holds, depth)
-		}
-		if err := work(ctx); err != nil {
-			return err
-		}
-		return b.expect(ctx, "in the "+who, true)
-	})
-}
-
-// expect checks whether the lock is busy for another process.
-func (b *bank) expect(ctx context.Context, when string, taken bool) error {
-	hold, err := b.other.Lock(account).TryLock(holdfast.WithOwner(ctx))
-	switch {
-	case errors.Is(err, holdfast.ErrNotAcquired) && taken:
-		return nil
-	case err != nil:
-		return fmt.Errorf("%s another process tried the lock: %w", when, err)
-	case taken:
-		return fmt.Errorf("%s another process acquired the lock", when)
+	transfers := []transfer{{1, "ann", "bob", 30}, {2, "bob", "ann", 10}, {3, "bob", "cid", 50}, {4, "cid", "ann", 500}}
+	var requests errgroup.Group
+	for i, t := range transfers {
+		requests.Go(func() error {
+			pod := wallet{locks: pods[i%len(pods)], ledger: books}
+			status := pod.handle(ctx, t)
+			stage.Say(fmt.Sprint("pod ", i%len(pods)+1), "%d from %s to %s: %s", t.amount, t.from, t.to, http.StatusText(status))
+			return books.check(ctx, t, status)
+		})
 	}
-	return hold.Unlock(ctx)
+	if err := requests.Wait(); err != nil {
+		return err
+	}
+	var booked, total int
+	err = books.db.QueryRowContext(ctx, `SELECT (SELECT count(*) FROM transfers), sum(balance) FROM accounts`).Scan(&booked, &total)
+	if err != nil {
+		return err
+	}
+	stage.Say("", "%d transfers are booked, each answer matches the ledger, and the accounts still have %d", booked, total)
+	return nil
 }

@@ -1,0 +1,93 @@
+package main
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/examples/internal/stage"
+	"github.com/holdfast-go/holdfast/fence"
+)
+
+type transfer struct {
+	id       int // the client chooses it, so that it can ask for the outcome later
+	from, to string
+	amount   int64
+}
+
+var errNoFunds = errors.New("the balance is too low")
+
+// statusUnknown tells the client to look the transfer up before it tries again.
+const statusUnknown = http.StatusInternalServerError
+
+// wallet is the service in one process. Its client needs holdfast.WithoutReleaseErrors.
+type wallet struct {
+	locks  *holdfast.Client
+	ledger *ledger
+}
+
+// handle is the handler. It limits the transfers of all processes, and returns an HTTP status.
+func (w wallet) handle(ctx context.Context, t transfer) int {
+	err := w.locks.ExpirableSemaphore("transfers").WithLimit(20).Do(ctx, func(ctx context.Context) error {
+		return w.transfer(ctx, t)
+	})
+	switch {
+	case err == nil:
+		return http.StatusOK
+	case errors.Is(err, holdfast.ErrLost), errors.Is(err, holdfast.ErrNotHeld), errors.Is(err, holdfast.ErrClosed):
+		return statusUnknown // a hold ended while its function ran, which may have been after the commit
+	case errors.Is(err, errNoFunds):
+		return http.StatusUnprocessableEntity
+	}
+	return http.StatusServiceUnavailable // nothing was booked, so the client may retry
+}
+
+// transfer is the service. The closing of the day takes the write lock of "books", and so stops all transfers.
+func (w wallet) transfer(ctx context.Context, t transfer) error {
+	return w.locks.RWLock("books").Read().Do(ctx, func(ctx context.Context) error {
+		return w.locks.MultiLock(w.account(t.from), w.account(t.to)).Do(ctx, func(ctx context.Context) error {
+			if err := stage.Work(ctx, 5*time.Millisecond); err != nil { // a check for fraud
+				return err
+			}
+			return w.ledger.inTransaction(ctx, func(tx *sql.Tx) error { // inside the locks, so they cover the commit
+				if err := w.add(ctx, tx, t.from, -t.amount); err != nil {
+					return err
+				}
+				if err := w.add(ctx, tx, t.to, t.amount); err != nil {
+					return err
+				}
+				_, err := tx.ExecContext(ctx, `INSERT INTO transfers (id) VALUES (?)`, t.id)
+				return err
+			})
+		})
+	})
+}
+
+func (w wallet) account(id string) holdfast.Locker { return w.locks.FencedLock("account:" + id) }
+
+// add is the repository. It locks the account, because it can also be called on its own. Under a transfer, that re-enters
+// the lock without a command.
+func (w wallet) add(ctx context.Context, tx *sql.Tx, id string, amount int64) error {
+	lock := w.account(id)
+	return lock.Do(ctx, func(ctx context.Context) error {
+		hold, ok := holdfast.HoldOf(ctx, lock.Name()) // each row has the token of its own lock
+		if !ok {
+			return fmt.Errorf("no hold of %s", lock.Name())
+		}
+		if err := w.ledger.accounts.Update(ctx, tx, hold.Token(), id, fence.Expr("balance", "balance + ?", amount)); err != nil {
+			return err
+		}
+		var balance int64
+		if err := tx.QueryRowContext(ctx, `SELECT balance FROM accounts WHERE id = ?`, id).Scan(&balance); err != nil {
+			return err
+		}
+		if balance < 0 {
+			return errNoFunds
+		}
+		return nil
+	})
+}
