@@ -18,7 +18,7 @@ import (
 
 func ExampleClient() {
 	url := server.URL()
-	client, err := holdfast.Open(url, holdfast.WithCommandTimeout(time.Minute))
+	client, err := holdfast.Open(url, holdfast.WithoutReleaseErrors(), holdfast.WithCommandTimeout(time.Minute))
 	if err != nil {
 		fmt.Println(err)
 		return
@@ -41,7 +41,7 @@ func ExampleClient() {
 
 func ExampleNew() {
 	rdb := redis.NewClient(server.Options()) // you own it: close it after the holdfast client
-	client, err := holdfast.New(rdb, holdfast.WithPrefix("shop:"), holdfast.WithCommandTimeout(time.Minute))
+	client, err := holdfast.New(rdb, holdfast.WithoutReleaseErrors(), holdfast.WithPrefix("shop:"), holdfast.WithCommandTimeout(time.Minute))
 	if err != nil {
 		fmt.Println(err)
 		return

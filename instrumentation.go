@@ -22,6 +22,8 @@ type Instrumentation struct {
 	// A multi lock, a quorum and [Ensure] call Wait for each of their attempts, with Subject.Inner set. They also call it
 	// once for the whole call, with the Kind "multi", "quorum" or "ensure". If the members have several clients, the first
 	// client that has this hook gets that call. For Ensure, the wait ends when its caller begins to create the value.
+	// Such a call has a blocker only if it fails. If every member is your own Locker, its client is unknown, so there is no such
+	// call, and the attempts aren't marked.
 	Wait func(Subject) (end func(blocker string, err error))
 
 	// Hold is called for each hold and expirable permit before its caller gets it. It returns a context derived from

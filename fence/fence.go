@@ -36,7 +36,7 @@ const maxToken = 1<<52 - 1
 func checkToken(token int64) error {
 	switch {
 	case token == 0:
-		return invalid("token 0: the hold has no fencing token; use a FencedLock, and under a multi lock get each member's hold from holdfast.HoldOf")
+		return invalid("token 0: the hold has no fencing token; use a FencedLock, also to re-enter one, and under a multi lock get each member's hold from holdfast.HoldOf")
 	case token < 0, token > maxToken:
 		return invalid("token %d is not between 1 and 2^52 - 1; pass the result of Hold.Token", token)
 	}

@@ -88,7 +88,7 @@ var (
 func (r *storedRow) Connect(context.Context) (driver.Conn, error) { return r, nil }
 func (r *storedRow) Open(string) (driver.Conn, error)             { return r, nil }
 func (r *storedRow) Driver() driver.Driver                        { return r }
-func (r *storedRow) Prepare(string) (driver.Stmt, error) { return nil, errors.ErrUnsupported }
+func (r *storedRow) Prepare(string) (driver.Stmt, error)          { return nil, errors.ErrUnsupported }
 
 func (r *storedRow) Begin() (driver.Tx, error) { return nil, errors.ErrUnsupported }
 

@@ -317,9 +317,22 @@ func (t *Table) run(ctx context.Context, db DB, op string, s *statement, token i
 // wrapError wraps a statement's error. It adds the cause of a canceled ctx, such as holdfast.ErrLost.
 func (t *Table) wrapError(ctx context.Context, op string, err error) error {
 	if cause := context.Cause(ctx); cause != nil && !errors.Is(err, cause) {
-		return fmt.Errorf("fence: %s %s: %w: %w", op, t.table, err, cause)
+		return fmt.Errorf("fence: %s %s: %w: %w", op, t.table, err, contextCause{cause})
 	}
 	return fmt.Errorf("fence: %s %s: %w", op, t.table, err)
+}
+
+// contextCause is the cause of a context, without ErrNotAcquired. In an errgroup that is the error of another task, and
+// would say that the caller's own lock was busy.
+type contextCause struct{ error }
+
+func (c contextCause) Is(target error) bool {
+	return target != holdfast.ErrNotAcquired && errors.Is(c.error, target)
+}
+
+func (c contextCause) As(target any) bool {
+	_, wantsBusy := target.(**holdfast.NotAcquiredError)
+	return !wantsBusy && errors.As(c.error, target)
 }
 
 // maxAttempts limits the attempts of a write that changes no row although its token is not stale.

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/task"
 	"github.com/holdfast-go/holdfast/rquota"
 )
@@ -85,7 +86,7 @@ func (a *activeKeys) decide(ctx context.Context, k *keyState, ask func() (rquota
 		case k.commands <- struct{}{}:
 			defer func() { <-k.commands }()
 		case <-ctx.Done():
-			return rquota.Decision{}, fmt.Errorf("no reply from Redis to earlier requests of the key: %w", context.Cause(ctx))
+			return rquota.Decision{}, fmt.Errorf("no reply from Redis to earlier requests of the key: %w", errs.NotBusy(context.Cause(ctx)))
 		}
 		if d, isRefused := a.leaveIfRefusedSince(k, enteredAt); isRefused {
 			return d, nil

@@ -125,14 +125,6 @@ func processes(calls []inspect.Call) string {
 // Through returns the number of calls that wait for the name only through other names.
 func (q queue) Through() int { return q.Calls - q.Direct }
 
-// BehindWriter returns the number of readers that are behind a waiting writer.
-func (q queue) BehindWriter() int {
-	if last := q.Rows[len(q.Rows)-1]; last.Oldest.BehindWriter {
-		return last.Calls
-	}
-	return 0
-}
-
 // IsProbable reports whether part of Through is inferred.
 func (q queue) IsProbable() bool {
 	return slices.ContainsFunc(q.Behind, func(b inspect.Bottleneck) bool { return b.Inferred })

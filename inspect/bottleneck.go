@@ -27,8 +27,8 @@ type Bottleneck struct {
 	// permit. The element is an expirable semaphore, and most of its permits are held by processes that are also waiting
 	// for the rate limiter or quota.
 	Inferred bool
-
-	behindWriter int // how many of Direct are readers behind a waiting writer
+	// BehindWriter is how many of the Direct calls are readers behind a waiting writer.
+	BehindWriter int
 }
 
 // Bottlenecks returns the primitives that the reported calls are ultimately waiting for, in descending order of Calls.
@@ -49,7 +49,7 @@ func (w Waits) Bottlenecks() []Bottleneck {
 			b = Bottleneck{Name: s.Name, Key: s.Key, Kind: s.Kind, Age: s.Age}
 		}
 		if b.Direct += s.Count; s.BehindWriter {
-			b.behindWriter += s.Count
+			b.BehindWriter += s.Count
 		}
 		names[s.Key] = b
 	}
@@ -170,8 +170,8 @@ func (b Bottleneck) String() string {
 	if b.Calls != 1 {
 		s += "s"
 	}
-	if b.behindWriter > 0 {
-		s += fmt.Sprintf(" (readers behind a waiting writer: %d)", b.behindWriter)
+	if b.BehindWriter > 0 {
+		s += fmt.Sprintf(" (readers behind a waiting writer: %d)", b.BehindWriter)
 	}
 	if len(b.Behind) == 0 {
 		return s

@@ -97,7 +97,7 @@ func (e *Election) Run(ctx context.Context, lead func(ctx context.Context, t Ter
 		h, err := e.lock.Lock(owner.WithInner(ctx, owner.NewInternal()), hold.CallSiteAt(1), hold.As(hold.Standing))
 		hasWorked = hasWorked || err == nil || lock.IsNewDenial(err)
 		switch {
-		case errors.Is(err, errs.ErrNotReplicated): // temporary
+		case ctx.Err() == nil && errors.Is(err, errs.ErrNotReplicated): // temporary
 			e.svc.Log.Warn("holdfast: a term could not begin, campaigning again", "name", e.Name(), "cause", err)
 		case ctx.Err() == nil && !errors.Is(err, errs.ErrClosed) && script.MayPass(err, hasWorked):
 			delay = deniedBackoff

@@ -45,7 +45,8 @@ func (l *composite) call(ctx context.Context, kind string, opts []Option, blocki
 	if o.Wait > 0 {
 		c.deadline = time.Now().Add(o.Wait)
 	}
-	// One client reports the call, so that it counts once. If none can, the attempts have to count in its place.
+	// One client reports the call, so that it counts once. If all members are custom Lockers, no client is known, and the
+	// attempts stay unmarked so that they count in its place.
 	clients := l.clients()
 	if i := slices.IndexFunc(clients, (*core.Services).WatchesWaits); i >= 0 && !o.Inner {
 		end := clients[i].BeginWait(hold.Subject{Name: l.name, Kind: kind, Permits: 1, Reentry: l.encloses(owner.ScopeOf(ctx)), Context: ctx})

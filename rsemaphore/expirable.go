@@ -56,6 +56,7 @@ type Expirable struct {
 // Deprecated: For this module only. Use holdfast.Client.ExpirableSemaphore.
 func NewExpirable(s *core.Services, name string) *Expirable {
 	o := object.New(s, name)
+	o.HasLeases = true
 	// The queue key differs from that of a plain Semaphore with the same name, because the two
 	// run different scripts.
 	permits := permitsKey(o.RedisKey())
@@ -135,7 +136,7 @@ func (e *Expirable) Extend(ctx context.Context, id string, d time.Duration) erro
 
 func (e *Expirable) extend(ctx context.Context, i id, d time.Duration) error {
 	op := numbered.Operation{Verb: "extend", Args: []any{string(i), d.Milliseconds(), e.channel}, Grants: true, Essential: true}
-	reply, err := e.obj.Mutate(ctx, "extend a permit of", e.applyDefault(op))
+	reply, err := e.obj.MutateHeld(ctx, "extend a permit of", e.applyDefault(op))
 	switch g := e.lookup(i); {
 	case err != nil:
 		return err

@@ -49,7 +49,22 @@ func (l *ledger) inTransaction(ctx context.Context, work func(*sql.Tx) error) er
 	if err := work(tx); err != nil {
 		return errors.Join(err, tx.Rollback())
 	}
-	return tx.Commit()
+	if err := tx.Commit(); err != nil {
+		return fmt.Errorf("%w: %w", errCommit, err)
+	}
+	return nil
+}
+
+// errCommit means that the commit failed. It may have taken effect all the same, if only its reply was lost.
+var errCommit = errors.New("commit")
+
+// record stores the ID of a transfer, or returns errBookedBefore.
+func record(ctx context.Context, tx *sql.Tx, t transfer) error {
+	err := tx.QueryRowContext(ctx, `INSERT INTO transfers (id) VALUES (?) ON CONFLICT DO NOTHING RETURNING id`, t.id).Scan(new(int))
+	if errors.Is(err, sql.ErrNoRows) {
+		return errBookedBefore
+	}
+	return err
 }
 
 // check returns an error if the status of a transfer contradicts the ledger.

@@ -14,14 +14,17 @@ import (
 )
 
 type transfer struct {
-	id       int // the client chooses it, so that it can ask for the outcome later
+	id       int // the client chooses it, so that it can repeat the request
 	from, to string
 	amount   int64
 }
 
-var errNoFunds = errors.New("the balance is too low")
+var (
+	errNoFunds      = errors.New("the balance is too low")
+	errBookedBefore = errors.New("the transfer was booked by an earlier request")
+)
 
-// statusUnknown tells the client to look the transfer up before it tries again.
+// statusUnknown tells the client that the transfer may be booked. It may repeat the request only with the same ID.
 const statusUnknown = http.StatusInternalServerError
 
 // wallet is the service in one process. Its client needs holdfast.WithoutReleaseErrors.
@@ -36,8 +39,10 @@ func (w wallet) handle(ctx context.Context, t transfer) int {
 		return w.transfer(ctx, t)
 	})
 	switch {
-	case err == nil:
+	case err == nil, errors.Is(err, errBookedBefore):
 		return http.StatusOK
+	case errors.Is(err, errCommit):
+		return statusUnknown
 	case errors.Is(err, holdfast.ErrLost), errors.Is(err, holdfast.ErrNotHeld), errors.Is(err, holdfast.ErrClosed):
 		return statusUnknown // a hold ended while its function ran, which may have been after the commit
 	case errors.Is(err, errNoFunds):
@@ -54,14 +59,13 @@ func (w wallet) transfer(ctx context.Context, t transfer) error {
 				return err
 			}
 			return w.ledger.inTransaction(ctx, func(tx *sql.Tx) error { // inside the locks, so they cover the commit
+				if err := record(ctx, tx, t); err != nil {
+					return err
+				}
 				if err := w.add(ctx, tx, t.from, -t.amount); err != nil {
 					return err
 				}
-				if err := w.add(ctx, tx, t.to, t.amount); err != nil {
-					return err
-				}
-				_, err := tx.ExecContext(ctx, `INSERT INTO transfers (id) VALUES (?)`, t.id)
-				return err
+				return w.add(ctx, tx, t.to, t.amount)
 			})
 		})
 	})

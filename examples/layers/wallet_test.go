@@ -77,5 +77,11 @@ func TestLostHoldIsAnUnknownOutcome(t *testing.T) {
 		require.NoError(t, err)
 		require.True(t, wasHeld)
 		require.Equal(t, statusUnknown, <-status)
+		for range 2 {
+			require.Equal(t, http.StatusOK, pod.handle(t.Context(), transfer{1, "0", "1", 10}))
+		}
+		var balance int
+		require.NoError(t, pod.ledger.db.QueryRow(`SELECT balance FROM accounts WHERE id = '1'`).Scan(&balance))
+		require.Equal(t, 110, balance)
 	})
 }

@@ -3,7 +3,7 @@
 # The scrape interval must be a minute or less. If your service uses WithPrefix, add --prefix to the commands below.
 #
 # Waits for rate limits, and those of an election's followers and a job's standbys, are meant to be long. The rules on
-# waiting leave them out. All rules count a multi lock, a quorum or Ensure as one call, and leave out its inner attempts.
+# waiting leave them out. The rules on calls count a multi lock, a quorum or Ensure once, and leave out its inner attempts.
 groups:
   - name: holdfast
     rules:

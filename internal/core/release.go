@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 // Releasable is an rlock.Hold or its implementation.
@@ -27,23 +28,48 @@ const omittedLogInterval = 10 * time.Second
 
 // omittedErrors counts the errors of releases that Do didn't return.
 type omittedErrors struct {
-	mu       sync.Mutex
-	count    int // since the last log line
-	loggedAt time.Time
+	mu        sync.Mutex
+	isLogging bool // a goroutine logs them, once per interval
+	count     int  // since the last log line
+	name      string
+	err       error // the latest one
 }
 
-// OmitReleaseError reports whether a Do leaves out err, the error of its release. If so, it logs the error.
+// OmitReleaseError reports whether a Do leaves out err, the error of its release. If so, the error is logged: at once, or
+// else with others at the end of the interval.
 func (s *Services) OmitReleaseError(name string, err error) bool {
 	if !s.OmitsReleaseErrors {
 		return false
 	}
 	o := &s.omitted
 	o.mu.Lock()
-	defer o.mu.Unlock()
-	if o.count++; time.Since(o.loggedAt) >= omittedLogInterval {
-		s.Log.Warn("holdfast: a release failed after its function had returned; at worst the name stays busy until its lease expires",
-			"name", name, "cause", err, "releases", o.count)
-		o.count, o.loggedAt = 0, time.Now()
+	wasLogging := o.isLogging
+	o.isLogging, o.count, o.name, o.err = true, o.count+1, name, err
+	o.mu.Unlock()
+	if !wasLogging {
+		s.logOmitted()
+		s.Tasks.Go(func() {
+			for task.Sleep(omittedLogInterval, s.Tasks.Done()) {
+				if !s.logOmitted() {
+					return
+				}
+			}
+			s.logOmitted()
+		})
 	}
 	return true
+}
+
+// logOmitted logs the errors since the last line, and reports whether there were any.
+func (s *Services) logOmitted() bool {
+	o := &s.omitted
+	o.mu.Lock()
+	count, name, err := o.count, o.name, o.err
+	o.isLogging, o.count, o.err = count > 0, 0, nil
+	o.mu.Unlock()
+	if count > 0 {
+		s.Log.Warn("holdfast: a release failed after its function had returned; at worst the name stays busy until its lease expires",
+			"name", name, "cause", err, "releases", count)
+	}
+	return count > 0
 }

@@ -23,22 +23,15 @@ type NotAcquiredError struct {
 	Wanted, Free int64
 	// Unset reports that the semaphore's number of permits was never set or was deleted.
 	Unset bool
-
-	behindWriter bool   // see BehindWriter
-	note         string // see WithNote
-}
-
-// BehindWriter returns the error of a reader that must let a waiting writer go first. The current readers have a lease
-// of remaining.
-func BehindWriter(name string, remaining time.Duration) *NotAcquiredError {
-	return &NotAcquiredError{Name: name, Remaining: remaining, behindWriter: true}
+	// Note is what else is known about the cause, for people to read. It is usually empty.
+	Note string
 }
 
 // WithNote adds a note to the text of err, if err matches ErrNotAcquired. A *NotAcquiredError keeps its type.
 func WithNote(err error, note string) error {
 	if busy, ok := err.(*NotAcquiredError); ok { //nolint:errorlint // a wrapper has its own text
 		noted := *busy
-		noted.note += "; " + note
+		noted.Note = strings.TrimPrefix(busy.Note+"; "+note, "; ")
 		return &noted
 	}
 	if errors.Is(err, ErrNotAcquired) {
@@ -47,16 +40,16 @@ func WithNote(err error, note string) error {
 	return err
 }
 
-func (e *NotAcquiredError) Error() string { return e.describe() + e.note }
+func (e *NotAcquiredError) Error() string {
+	if e.Note != "" {
+		return e.describe() + "; " + e.Note
+	}
+	return e.describe()
+}
 
 func (e *NotAcquiredError) describe() string {
 	prefix := fmt.Sprintf("%v: %s", ErrNotAcquired, Quote(e.Name))
 	switch {
-	case e.behindWriter && e.Remaining > 0:
-		return fmt.Sprintf("%s: this reader is behind a waiting writer, which waits for readers that hold the lock for up to %v, unless their leases are renewed",
-			prefix, e.Remaining)
-	case e.behindWriter:
-		return prefix + ": this reader is behind a waiting writer"
 	case e.Unset:
 		return fmt.Sprintf("%s: wanted %d, but the number of permits was never set or was deleted; call TrySetPermits, or use WithLimit on an ExpirableSemaphore",
 			prefix, e.Wanted)
@@ -93,6 +86,6 @@ func HolderIn(err error) string {
 
 // Renamed returns a copy of a member's error for the multi lock or quorum with the given name.
 func Renamed(member NotAcquiredError, name string) *NotAcquiredError {
-	member.Name, member.note = name, ""
+	member.Name = name
 	return &member
 }

@@ -42,7 +42,7 @@ func (o *Options) Explain(err error) error {
 	if err == nil || o.Inner || o.Wait <= 0 || o.Wait >= time.Millisecond {
 		return err
 	}
-	return errs.WithNote(err, fmt.Sprintf("Wait was only %v: is a unit missing, as in %d*time.Second?", o.Wait, int64(o.Wait)))
+	return errs.WithNote(err, fmt.Sprintf("Wait was only %v: is a unit missing, such as time.Second?", o.Wait))
 }
 
 // ForMember returns the options that a multi lock or quorum passes to each of its members.

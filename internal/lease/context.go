@@ -13,7 +13,7 @@ import (
 )
 
 // Context is the context of a hold or permit. It derives from the caller's context, and is also canceled when
-// the hold ends. Its methods take constant time, however many holds enclose it.
+// the hold ends. Its methods take constant time, however many holds enclose it, except for a HolderOfKey.
 type Context struct {
 	context.Context                 //nolint:containedctx // it is a context
 	parent          context.Context //nolint:containedctx // from which it derives

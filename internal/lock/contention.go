@@ -49,10 +49,11 @@ func (c *contention) isBehindWriter(req *request) bool {
 
 // lastError returns the error of req for the last busy reply.
 func (c *contention) lastError(name string, req *request) *errs.NotAcquiredError {
+	err := &errs.NotAcquiredError{Name: name, Remaining: c.lastBusy.ttl, Holder: c.lastBusy.holderID}
 	if c.isBehindWriter(req) {
-		return errs.BehindWriter(name, c.lastBusy.ttl)
+		err.Note = "this reader is behind a waiting writer, which waits for the current readers"
 	}
-	return &errs.NotAcquiredError{Name: name, Remaining: c.lastBusy.ttl, Holder: c.lastBusy.holderID}
+	return err
 }
 
 // isRedisson reports whether a holder ID is Redisson's. Ours have a label, or belong to a handle.

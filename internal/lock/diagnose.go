@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/owner"
+	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 const (
@@ -35,7 +36,7 @@ func (e *entry) warnSlowWaitersLocked(now time.Time) {
 	toWarn, toWarnLater := &e.active.waiters.toWarn, &e.active.waiters.toWarnLater
 	for w := toWarn.first(); w != nil && e.isDueLocked(now, w.req.start.Add(deadlockWarnAfter)); w = toWarn.first() {
 		toWarn.dropFirst()
-		if g := e.lastingBlockerLocked(w); g != nil && g.callSite == w.req.callSite {
+		if g := e.lastingBlockerLocked(w); g != nil && g.callSite == w.req.callSite && e.liveEnclosingLocked(&w.req.scope) == nil {
 			toWarnLater.push(w)
 		} else if g != nil {
 			e.warnSelfDeadlockLocked(now, &w.req, g.callSite)
@@ -49,10 +50,21 @@ func (e *entry) warnSlowWaitersLocked(now time.Time) {
 	}
 }
 
+// warnLeavingWaiterLocked warns about a waiter that gives up before sameLineWarnAfter, if the hold that has blocked it looks
+// like its own: it has the same context, or it lasts although its context has ended.
+func (e *entry) warnLeavingWaiterLocked(now time.Time, w *waiter) {
+	if w.state != waiterWaiting || now.Sub(w.req.start) < deadlockWarnAfter {
+		return
+	}
+	if g := e.lastingBlockerLocked(w); g != nil && (g.callerDone == w.req.callerDone || task.IsClosed(g.callerDone)) {
+		e.warnSelfDeadlockLocked(now, &w.req, g.callSite)
+	}
+}
+
 // lastingBlockerLocked returns a local hold that has blocked w for its whole wait, or nil. A call that waits for its own
 // hold has one. Under ordinary contention, the blocking hold changes.
 func (e *entry) lastingBlockerLocked(w *waiter) *grant {
-	if e.grants.len() == 0 || !e.blockedLocallyLocked(w) {
+	if e.grants.len() == 0 || !e.blockedLocallyLocked(w) && !e.active.contention.isBehindWriter(&w.req) {
 		return nil
 	}
 	g := e.grants.first()

@@ -146,6 +146,7 @@ func (l *Lock) BadTokenError() error {
 // explain completes the error of an acquisition. It may query Redis.
 func (l *Lock) explain(ctx context.Context, err error) error {
 	switch {
+	case ctx.Err() != nil && errors.Is(err, ctx.Err()): // what else it matches may be the error of another call
 	case errors.Is(err, errWrongLayout):
 		return l.obj.WrongTypeError(ctx, nil)
 	case errors.Is(err, errBadToken):

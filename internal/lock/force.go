@@ -2,6 +2,7 @@ package lock
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -25,7 +26,13 @@ type DirectCall func(key string, deadline int64) script.Call
 func (l *Lock) ForceUnlock(ctx context.Context) (bool, error) {
 	const op = "force unlock"
 	holders, _, err := l.holders(ctx, op)
-	if err != nil || len(holders) == 0 {
+	canceled := func(maybeRan bool) error {
+		return errs.Failed(op, l.Name(), l.svc.Runner.CanceledReleaseError(ctx, l.svc.Runner.ServerError(l.obj.RedisKey())), maybeRan)
+	}
+	switch {
+	case errors.Is(err, context.Canceled) && ctx.Err() != nil:
+		return false, canceled(false)
+	case err != nil, len(holders) == 0:
 		return false, err
 	}
 	send := func() script.Reply {
@@ -38,7 +45,7 @@ func (l *Lock) ForceUnlock(ctx context.Context) (bool, error) {
 	reply, finished := task.RunDetachable(l.svc.Tasks, ctx.Done(), send, func(reply script.Reply) { l.applyForce(holders, reply) })
 	switch {
 	case !finished:
-		return false, errs.Failed(op, l.Name(), l.svc.Runner.CanceledError(ctx, l.svc.Runner.ServerError(l.obj.RedisKey())), true)
+		return false, canceled(true)
 	case reply.Err != nil:
 		return false, errs.Failed(op, l.Name(), reply.Err, reply.MaybeRan)
 	case parseDirect(reply).code == codeWrongLayout:

@@ -29,17 +29,18 @@ func (s grantState) String() string {
 
 // grant is one hold, as the entry knows it. Every grant begins in addGrantLocked and ends in endGrantLocked.
 type grant struct {
-	entry    *entry
-	kind     *Kind
-	scope    owner.Scope // of the call that acquired it
-	seq      uint64      // orders the grants of all entries
-	root     *grant      // its outermost ancestor, or itself
-	holderID string
-	token    int64
-	since    time.Time
-	callSite hold.CallSite
-	tracker  *core.Tracker // nil if there is no observer
-	role     hold.Role
+	entry      *entry
+	kind       *Kind
+	scope      owner.Scope // of the call that acquired it
+	seq        uint64      // orders the grants of all entries
+	root       *grant      // its outermost ancestor, or itself
+	holderID   string
+	token      int64
+	since      time.Time
+	callSite   hold.CallSite
+	callerDone <-chan struct{} // of the context of that call
+	tracker    *core.Tracker   // nil if there is no observer
+	role       hold.Role
 
 	ended atomic.Bool                // mirrors grantEnded for readers without the mutex
 	limit atomic.Pointer[grantLimit] // nil unless it is live and has one; set under the mutex
@@ -75,17 +76,18 @@ func (e *entry) addGrantLocked(now time.Time, req *request, parent *grant, token
 	about := req.subject(e.name)
 	about.Owner = e.claim.holderID
 	g := &grant{
-		entry:    e,
-		kind:     req.kind,
-		scope:    req.scope,
-		parent:   parent,
-		holderID: e.claim.holderID,
-		token:    token,
-		since:    now,
-		callSite: req.callSite,
-		role:     req.role,
-		state:    state,
-		tracker:  e.svc.NewTracker(about, now),
+		entry:      e,
+		kind:       req.kind,
+		scope:      req.scope,
+		parent:     parent,
+		holderID:   e.claim.holderID,
+		token:      token,
+		since:      now,
+		callSite:   req.callSite,
+		callerDone: req.callerDone,
+		role:       req.role,
+		state:      state,
+		tracker:    e.svc.NewTracker(about, now),
 	}
 	e.grants.add(g)
 	if parent != nil && parent.maxHold().IsSet() { // the parent may be released first

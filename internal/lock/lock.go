@@ -100,6 +100,7 @@ func (l *Lock) newRequest(ctx context.Context, site hold.CallSite, opts []hold.O
 		inner:           o.Inner,
 		reenters:        l.svc.Observe != nil && l.Encloses(scope),
 		callSite:        cmp.Or(o.CallSite, site),
+		callerDone:      ctx.Done(),
 	}, scope.Owner.Check()
 }
 

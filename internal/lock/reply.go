@@ -79,7 +79,7 @@ func parseList(reply script.Reply, kind commandKind) result {
 		res.holderID, _ = list[3].(string)
 	}
 	res.writerWaits, res.heldFor = numberAt(4) == 1, res.ttl
-	if res.code == codeBusy && res.writerWaits {
+	if res.code == codeBusy && res.writerWaits && numberAt(3) != 0 { // otherwise the writer is about to take the free lock
 		res.heldFor, res.token = time.Duration(max(numberAt(3), -1))*time.Millisecond, 0
 	}
 	if len(list) == 5 {

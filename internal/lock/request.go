@@ -28,7 +28,8 @@ type request struct {
 	deadline        sched.Deadline // of its context
 	work            throttle.Work
 	callSite        hold.CallSite
-	resume          resumeState // zero unless the call is Resume
+	callerDone      <-chan struct{} // of its context
+	resume          resumeState     // zero unless the call is Resume
 }
 
 // resumeState is the content of the handle that Resume was given.

@@ -190,6 +190,7 @@ func (e *entry) cancelWaiterLocked(now time.Time, w *waiter, cancelErr error) er
 		}
 		return e.errWaitEndedLocked(now, w, cancelErr)
 	}
+	e.warnLeavingWaiterLocked(now, w)
 	hadOp := w.state != waiterWaiting && e.withdrawFromOpsLocked(now, w)
 	e.moveWaiterLocked(w, waiterCanceled)
 	if w.firstSeq > 0 {

@@ -27,13 +27,25 @@ func (o *Object) SetOperations(s *script.Script, badValueText string, extraKeys 
 //   - ErrDenied, ErrClosed, or the context's error.
 func (o *Object) Mutate(ctx context.Context, op string, operation numbered.Operation) (numbered.Reply, error) {
 	if operation.OnCancel == numbered.Deliver {
+		return o.MutateHeld(ctx, op, operation)
+	}
+	return o.mutate(ctx, op, operation, o.Svc.Runner.CanceledError)
+}
+
+// MutateHeld is Mutate for an operation that releases or extends something. See script.ReleaseContextError.
+func (o *Object) MutateHeld(ctx context.Context, op string, operation numbered.Operation) (numbered.Reply, error) {
+	return o.mutate(ctx, op, operation, o.Svc.Runner.CanceledReleaseError)
+}
+
+func (o *Object) mutate(ctx context.Context, op string, operation numbered.Operation, canceledError func(context.Context, error) error) (numbered.Reply, error) {
+	if operation.OnCancel == numbered.Deliver {
 		ctx = cmp.Or(ctx, context.Background()) // a nil context must not prevent a release
 	}
 	if err := o.ValidateOpen(ctx, op); err != nil {
 		return numbered.Reply{}, err
 	}
 	if ctx.Err() != nil && operation.OnCancel != numbered.Deliver {
-		return numbered.Reply{}, o.Svc.CanceledError(ctx, op, o.name, nil)
+		return numbered.Reply{}, errs.Failed(op, o.name, canceledError(ctx, nil), false)
 	}
 	operation.Deadline = time.Now().Add(o.Svc.CommandTimeout)
 	waitCtx, stop := o.Svc.Runner.WithGrace(ctx)
@@ -42,15 +54,12 @@ func (o *Object) Mutate(ctx context.Context, op string, operation numbered.Opera
 		if operation.OnLateResult != nil {
 			operation.OnLateResult(reply)
 		}
-		if operation.OnCancel == numbered.Deliver {
+		// A permit with a lease can't leak, and Do has logged the failure, at a limited rate.
+		if operation.OnCancel == numbered.Deliver && (!o.HasLeases || !o.Svc.OmitsReleaseErrors) {
 			o.logUndelivered(op, reply.Err)
 		}
 	})
 	if reply.Canceled && (ctx.Err() != nil || o.Svc.Tasks.Context().Err() != nil) {
-		canceledError := o.Svc.Runner.CanceledError
-		if operation.OnCancel == numbered.Deliver {
-			canceledError = o.Svc.Runner.CanceledReleaseError
-		}
 		return reply, errs.Failed(op, o.name, canceledError(ctx, cmp.Or(reply.Err, o.Svc.Runner.ServerError(o.key))), reply.MaybeRan)
 	}
 	return reply, o.replyError(ctx, op, reply)

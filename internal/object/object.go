@@ -16,6 +16,7 @@ import (
 // Object is a named primitive in Redis. It keeps no state, so Objects with the same name are interchangeable.
 type Object struct {
 	Svc       *core.Services
+	HasLeases bool // what its callers acquire expires by itself
 	name, key string
 	err       error // why the name is invalid; every call returns it
 

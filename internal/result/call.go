@@ -26,27 +26,28 @@ const ownLockNote = "the caller itself holds the lock of that name, or is inside
 // result for the duration keep. Client.Idempotent documents blocking, cancellation and the errors.
 func Do(ctx context.Context, l *lock.Lock, watches *Watches, keep time.Duration,
 	fn func(context.Context) ([]byte, error), site hold.CallSite, opts []hold.Option,
-) (_ Outcome, err error) {
+) (Outcome, error) {
 	options, err := hold.ParseOptions(opts)
 	if value, found, err := loadInTime(ctx, l, options.Wait > 0); found || err != nil {
+		if errors.Is(err, errs.ErrUnavailable) || errors.Is(err, errs.ErrDenied) || errors.Is(err, context.DeadlineExceeded) {
+			// The call won't reach its lock, which would report it. Otherwise no metric would show an outage.
+			l.Object().Svc.BeginWait(hold.Subject{Name: l.Name(), Kind: "lock", Permits: 1, Context: ctx})("", err)
+		}
 		return Outcome{Value: value, Replayed: found}, err
 	}
-	if l.Encloses(owner.ScopeOf(ctx)) { // if only its explicit owner has the lock, another goroutine may release it
-		defer func() { err = errs.WithNote(err, ownLockNote) }()
-	}
+	c := call{lock: l, watches: watches, fn: fn, keep: keep, isOwnLock: l.Encloses(owner.ScopeOf(ctx))}
 	ctx = WithOwner(ctx, l.Name())
 	if l.Encloses(owner.ScopeOf(ctx)) { // re-entering would run fn twice
-		return Outcome{}, &errs.NotAcquiredError{Name: l.Name(), Remaining: -1}
+		return Outcome{}, &errs.NotAcquiredError{Name: l.Name(), Remaining: -1, Note: ownLockNote}
 	}
 	if err != nil {
 		return Outcome{}, err
 	}
 	opts = append(slices.Clip(opts), hold.Continues) // the call had its turn with its first read
-	c := call{lock: l, watches: watches, fn: fn, keep: keep}
 	if options.Waits(false) {
 		return c.awaitAndRun(ctx, site, opts)
 	}
-	if c.hold, err = l.TryLock(ctx, site, opts...); err != nil {
+	if c.hold, err = c.tryLock(ctx, site, opts); err != nil {
 		return Outcome{}, err
 	}
 	return c.run(context.WithoutCancel(ctx))
@@ -69,6 +70,16 @@ type call struct {
 	fn      func(context.Context) ([]byte, error)
 	keep    time.Duration
 	hold    hold.Impl // set once the lock is acquired
+	// isOwnLock means that the caller's explicit owner has the lock. Another goroutine of that owner may release it.
+	isOwnLock bool
+}
+
+func (c call) tryLock(ctx context.Context, site hold.CallSite, opts []hold.Option) (hold.Impl, error) {
+	h, err := c.lock.TryLock(ctx, site, opts...)
+	if c.isOwnLock {
+		err = errs.WithNote(err, ownLockNote)
+	}
+	return h, err
 }
 
 // awaitAndRun blocks until another call has stored the result, or until this one has the lock and has run.
@@ -77,7 +88,7 @@ func (c call) awaitAndRun(ctx context.Context, site hold.CallSite, opts []hold.O
 	defer cancel() // not earlier: the context of fn derives from it
 	watch, leave := c.watches.Join(c.lock.Object(), c.lock.Channel())
 	stop := watch.AfterStored(cancel)
-	h, err := c.lock.TryLock(lockCtx, site, opts...)
+	h, err := c.tryLock(lockCtx, site, opts)
 	isStored := !stop()
 	leave()
 	switch {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -17,6 +18,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/holdfastui"
+	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
 	"github.com/holdfast-go/holdfast/relection"
 	"github.com/holdfast-go/holdfast/rlimiter"
 	"github.com/holdfast-go/holdfast/rlock"
@@ -67,10 +69,16 @@ func TestOmittedReleaseErrorIsObservedAndLoggedRarely(t *testing.T) {
 			cancel()
 		}
 		require.EqualValues(s, 100, observed.Load())
-		lines := s.logged("a release failed")
-		require.Len(s, lines, 10)
-		require.Contains(s, lines[1], "releases=10")
-		require.Len(s, s.logged(""), 10)
+		time.Sleep(time.Minute)
+		lines, releases := s.logged(""), 0
+		require.Len(s, lines, 11)
+		for _, line := range lines {
+			_, count, _ := strings.Cut(strings.TrimSpace(line), "releases=")
+			n, err := strconv.Atoi(count)
+			require.NoError(s, err, line)
+			releases += n
+		}
+		require.Equal(s, 100, releases)
 	})
 }
 
@@ -166,6 +174,60 @@ func TestAcquisitionKeepsEveryCauseButABusyLock(t *testing.T) {
 			require.NotErrorIs(s, err, holdfast.ErrNotAcquired, kind)
 			require.NotErrorAs(s, err, new(*holdfast.NotAcquiredError), kind)
 		}
+	})
+}
+
+func TestWaiterKeepsACauseThatLooksLikeItsOwnMistake(t *testing.T) {
+	play(t, func(s *scene) {
+		lock := s.client("app").Lock("n")
+		s.must(lock.Lock(s.ctx))
+		ctx, cancel := context.WithCancelCause(s.ctx)
+		time.AfterFunc(moment, func() { cancel(holdfast.ErrUpgrade) })
+		_, err := lock.Lock(ctx)
+		require.ErrorIs(s, err, context.Canceled)
+	})
+}
+
+func TestLossOfAnotherLockIsNoResultOfExtendOrForceUnlock(t *testing.T) {
+	play(t, func(s *scene) {
+		c := s.client("app")
+		pool := c.ExpirableSemaphore("pool").WithLimit(1)
+		permit, err := pool.Acquire(s.ctx)
+		require.NoError(s, err)
+		h := s.must(c.Lock("n").Lock(s.ctx))
+		ctx, cancel := context.WithCancelCause(s.ctx)
+		cancel(holdfast.ErrLost)
+		_, err = c.Lock("n").ForceUnlock(ctx)
+		for _, err := range []error{err, h.Extend(ctx, time.Minute), pool.Extend(ctx, permit.ID(), time.Minute)} {
+			require.ErrorIs(s, err, context.Canceled)
+			require.NotErrorIs(s, err, holdfast.ErrLost)
+		}
+	})
+}
+
+func TestLeaseThatExpiresDuringTheReleaseIsNoLoss(t *testing.T) {
+	for _, kind := range []string{"plain", "permit"} {
+		playOn(t, 3, func(s *scene) {
+			clients := s.clients("app", holdfast.WithoutReleaseErrors())
+			require.NoError(s, everyDo(clients)[kind](s.ctx, func(context.Context) error {
+				s.Link(clients[0]).SetRoundTrip(time.Second)
+				time.Sleep(900 * time.Millisecond)
+				return nil
+			}, holdfast.Lease(time.Second)), kind)
+		})
+	}
+}
+
+func TestIdempotentCountsWhileRedisHangs(t *testing.T) {
+	play(t, func(s *scene) {
+		var results []error
+		c := s.client("app", holdfast.WithInstrumentation(holdfast.Instrumentation{Wait: func(holdfast.Subject) func(string, error) {
+			return func(_ string, err error) { results = append(results, err) }
+		}}))
+		s.Link(c).Silence()
+		_, err := c.Idempotent(s.ctx, "n", time.Hour, func(context.Context) ([]byte, error) { return nil, nil })
+		require.ErrorIs(s, err, holdfast.ErrUnavailable)
+		require.Equal(s, []error{err}, results)
 	})
 }
 
@@ -342,7 +404,7 @@ func TestReadersBehindAWaitingWriterAreShownAsSuch(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		var busy *holdfast.NotAcquiredError
 		require.ErrorAs(s, read(holdfast.Wait(0)), &busy)
-		require.Regexp(s, `behind a waiting writer.* up to 26\.9`, busy)
+		require.Regexp(s, `up to 26\.9.*behind a waiting writer`, busy)
 
 		waits := s.waits(app)
 		require.Len(s, waits.Waits, 2)
@@ -382,5 +444,43 @@ func TestOnlyAWaitThatLooksStuckWarnsOfAHoldOfThisProcess(t *testing.T) {
 		})
 		require.ErrorIs(s, wrongContext, holdfast.ErrNotAcquired)
 		require.Len(s, s.logged(warning), 2)
+	})
+}
+
+// Every layer locks through one helper, so the line doesn't tell a request from its own hold.
+func TestWaitForOneselfThroughAHelperWarnsWhenItGivesUp(t *testing.T) {
+	const warning = "waiting for another hold of this process"
+	play(t, func(s *scene) {
+		c := s.client("app")
+		locked := func(ctx context.Context, timeout time.Duration, fn func(context.Context) error) error {
+			ctx, cancel := context.WithTimeout(ctx, timeout)
+			defer cancel()
+			return c.Lock("n").Do(ctx, fn)
+		}
+		slow := func(context.Context) error { time.Sleep(4 * time.Second); return nil }
+		var requests sync.WaitGroup
+		requests.Go(func() { assert.NoError(s, locked(s.ctx, 5*time.Second, slow)) })
+		time.Sleep(moment)
+		require.ErrorIs(s, locked(s.ctx, 2*time.Second, slow), context.DeadlineExceeded)
+		requests.Wait()
+		require.Empty(s, s.logged(warning))
+
+		require.ErrorIs(s, locked(s.ctx, 2*time.Second, func(context.Context) error { return locked(s.ctx, 2*time.Second, slow) }), context.DeadlineExceeded)
+		require.Len(s, s.logged(warning), 1)
+	})
+}
+
+func TestReaderBehindAWriterThatWaitsForItsOwnHoldWarns(t *testing.T) {
+	play(t, func(s *scene) {
+		books := s.client("app").RWLock("books").Read()
+		s.must(books.Lock(s.ctx))
+		writer := bubble.Async(func() (*holdfast.Hold, error) {
+			return s.client("other").RWLock("books").Write().Lock(s.ctx, holdfast.Wait(3*time.Second))
+		})
+		time.Sleep(moment)
+		_, err := books.Lock(s.ctx, holdfast.Wait(2*time.Second))
+		require.ErrorIs(s, err, holdfast.ErrNotAcquired)
+		require.Len(s, s.logged("waiting for another hold of this process"), 1)
+		require.ErrorIs(s, (<-writer).Err, holdfast.ErrNotAcquired)
 	})
 }
