@@ -116,7 +116,6 @@ linters:
             - github.com/holdfast-go/holdfast/internal/lease
             - github.com/holdfast-go/holdfast/internal/task
             - github.com/holdfast-go/holdfast/watchdog
-            - github.com/redis/go-redis/v9
             - github.com/stretchr/testify
             - go.uber.org/goleak
             - golang.org/x/sync
@@ -129,9 +128,7 @@ linters:
             - $gostd
             - github.com/google/uuid
             - github.com/holdfast-go/holdfast/internal/
-            - github.com/holdfast-go/holdfast/pubsub
             - github.com/holdfast-go/holdfast/watchdog
-            - github.com/redis/go-redis/v9
             - golang.org/x/sync
         layer-inspect:
           list-mode: strict
@@ -140,7 +137,6 @@ linters:
           allow:
             - $gostd
             - github.com/holdfast-go/holdfast/internal/
-            - github.com/redis/go-redis/v9
         layer-built-on-locks:
           list-mode: strict
           files:
@@ -150,7 +146,6 @@ linters:
             - $gostd
             - github.com/holdfast-go/holdfast/internal/
             - github.com/holdfast-go/holdfast/rlock
-            - github.com/redis/go-redis/v9
         layer-group:
           list-mode: strict
           files:
@@ -177,8 +172,6 @@ linters:
             - $gostd
             - github.com/google/uuid
             - github.com/holdfast-go/holdfast/internal/
-            - github.com/holdfast-go/holdfast/pubsub
-            - github.com/redis/go-redis/v9
             - golang.org/x/sync
         layer-modules: # nested modules are released on their own: only the public API is stable
           list-mode: lax

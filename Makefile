@@ -1,6 +1,6 @@
 SHELL := bash
 .DEFAULT_GOAL := help
-.PHONY: help test verify compat simulate liveness simulate-faults load bench bench-peers bench-load bench-fleet bench-cost demo-svg screenshots llms chaos chaos-long outages redisson redisson-bench redisson-soak trials soak names lint fmt pin install-check tidy
+.PHONY: help test verify compat simulate liveness simulate-faults load bench bench-peers bench-load bench-fleet bench-cost bench-compile demo-svg screenshots llms chaos chaos-long outages redisson redisson-bench redisson-soak trials soak names lint fmt pin install-check tidy
 
 BENCH ?= .
 BENCHTIME ?= 1x
@@ -65,6 +65,9 @@ bench-fleet: ## compare 10, 100 and 500 clients on one name (4 minutes); writes 
 bench-cost: ## count what a free name costs Redis and the client (1 minute; needs valgrind); writes its section of docs/benchmarks.md; RUN=write prints a part instead
 	@scripts/test.sh --setup
 	@go run ./test/bench/peers -cost $(if $(RUN),-run '$(RUN)',-out docs)
+
+bench-compile: ## measure the CPU time of compiling the library and a user's package (3 minutes); AT=commit also measures that commit
+	@scripts/bench-compile.sh $(AT)
 
 chaos: ## run processes under injected faults, 20 s per topology; see scripts/chaos.sh for SEEDS, TOPOLOGIES, DURATION and more
 	@scripts/chaos.sh

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"io"
 	"log/slog"
 	"sync"
 	"time"
@@ -20,8 +21,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/numbered"
 	"github.com/holdfast-go/holdfast/internal/result"
 	"github.com/holdfast-go/holdfast/internal/sched"
-	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
+	"github.com/holdfast-go/holdfast/internal/transport"
 	"github.com/holdfast-go/holdfast/internal/wait"
 	"github.com/holdfast-go/holdfast/pubsub"
 	"github.com/holdfast-go/holdfast/relection"
@@ -69,11 +70,13 @@ func AtMost(d time.Duration) rlock.Option { return rlock.AtMost(d) }
 // Names, IDs and other strings are copied if they outlive a call. So the caller may reuse their memory afterwards, as
 // fasthttp and fiber do.
 type Client struct {
-	services  *core.Services
-	owned     redis.UniversalClient // closed by Close; nil if the caller owns the go-redis client
-	server    string                // see Location
-	sentinels checkup.Sentinels     // known only from a URL
-	logger    *slog.Logger          // see Logger
+	services *core.Services
+	// No go-redis type may be reachable from here, or every package that uses a Client would take seconds longer to compile.
+	// A test checks that.
+	owned   io.Closer // the go-redis client that Close closes; nil if the caller owns it
+	checker checker
+	server  string       // see Location
+	logger  *slog.Logger // see Logger
 
 	flights ensure.Flights
 	results result.Watches
@@ -115,11 +118,11 @@ func New(rdb redis.UniversalClient, opts ...Option) (*Client, error) {
 	if errs.IsNil(rdb) {
 		return nil, errs.Invalid("New was given a nil go-redis client: pass the result of redis.NewClient")
 	}
-	if script.HidesShards(rdb) {
+	if transport.HidesShards(rdb) {
 		return nil, errs.Invalid("New was given a %T, which hides a cluster client or a ring: pass the go-redis client itself, "+
 			"or give the wrapper a method Unwrap() redis.UniversalClient that returns it", rdb)
 	}
-	switch script.Unwrap(rdb).(type) {
+	switch transport.Unwrap(rdb).(type) {
 	case *redis.Ring:
 		return nil, errs.Invalid("New does not support *redis.Ring, which can grant a lock twice when a shard fails; use a cluster, a failover client or a single server")
 	case *redis.AutoPipeliner:
@@ -127,32 +130,32 @@ func New(rdb redis.UniversalClient, opts ...Option) (*Client, error) {
 	}
 	set, err := parseOptions(opts)
 	if err == nil {
-		err = set.checkReplicas(rdb)
+		err = set.checkReplicas(readTimeoutOf(rdb))
 	}
 	if err != nil {
 		return nil, err
 	}
-	c := newClient(rdb, nil, set)
+	c := newClient(rdb, nil, checkup.Sentinels{}, set)
 	c.server = dial.DescribeClient(rdb)
-	if script.IsMultiDB(rdb) {
-		c.services.Log.Error("holdfast: " + script.MultiDBProblem + "; " + script.MultiDBAdvice)
+	if transport.IsMultiDB(rdb) {
+		c.services.Log.Error("holdfast: " + transport.MultiDBProblem + "; " + transport.MultiDBAdvice)
 	}
 	return c, nil
 }
 
-func newClient(rdb, owned redis.UniversalClient, set settings) *Client {
+func newClient(rdb redis.UniversalClient, owned io.Closer, sentinels checkup.Sentinels, set settings) *Client {
 	s := set.svc
 	s.QueueLogs()
 	set.combineObservers()
 	s.ClientID = set.label + "/" + uuid.NewString()
 	s.Tasks = task.NewGroup()
-	var hub *pubsub.Hub // needs the runner, which calls it only after a command
-	s.Runner = script.NewRunner(rdb, script.Config{
+	var hub *pubsub.Hub // needs the transport, which calls it only after a command
+	wire := transport.New(rdb, transport.Config{
 		Log:             s.Log,
 		Tasks:           s.Tasks,
 		Sharding:        set.sharding,
 		Replicas:        set.replicas,
-		ReadTimeout:     set.connDefaults().ReadTimeout,
+		ReadTimeout:     set.readTimeout(),
 		ReplicaTimeout:  s.CommandTimeout,
 		ShedAbove:       set.shedAbove,
 		OnQueued:        s.EmitHeldBack,
@@ -160,7 +163,8 @@ func newClient(rdb, owned redis.UniversalClient, set settings) *Client {
 		HasSentinelHook: owned != nil,
 		Recovered:       func(disconnected bool) { hub.Doubt(disconnected) },
 	})
-	sharded := s.Runner.Sharded
+	s.Runner = wire.Runner()
+	sharded := wire.Sharded
 	if !s.Runner.MayShard {
 		sharded = nil
 	}
@@ -172,7 +176,7 @@ func newClient(rdb, owned redis.UniversalClient, set settings) *Client {
 	closing := make(chan struct{})
 	s.Scheduler = &sched.Scheduler{
 		ClientID:          s.ClientID,
-		Cluster:           s.Runner.Cluster(),
+		Cluster:           s.Runner.IsCluster,
 		Poll:              set.poll,
 		Subscribe:         func(channel string) sched.Subscription { return hub.Subscribe(channel) },
 		RoundTrip:         s.Runner.RoundTrip,
@@ -190,19 +194,24 @@ func newClient(rdb, owned redis.UniversalClient, set settings) *Client {
 		ReplyTime:      s.Runner.ReplyTime,
 	}
 	cfg := watchdog.Config{
-		Lease:  s.Lease,
-		Batch:  set.batch,
-		Renew:  s.Renew,
-		Server: s.Runner.Server,
-		Tasks:  s.Tasks,
-		Log:    s.Log,
+		Lease: s.Lease,
+		Batch: set.batch,
+		Renew: s.Renew,
+		Server: func(key string) any {
+			if addr := s.Runner.Server(key).NodeAddr(); addr != "" {
+				return addr
+			}
+			return nil
+		},
+		Tasks: s.Tasks,
+		Log:   s.Log,
 	}
 	if s.Observe != nil {
 		cfg.Observe = s.EmitRenewal
 	}
 	s.Watchdog = watchdog.New(cfg)
 	s.Reports = set.newReporter()
-	c := &Client{services: s, owned: owned, stopAcquiring: sync.OnceFunc(func() { close(closing) })}
+	c := &Client{services: s, owned: owned, checker: checkup.New(s, wire, sentinels), stopAcquiring: sync.OnceFunc(func() { close(closing) })}
 	c.byName = NamedLocks{client: c}
 	if set.hasLogger {
 		c.logger = s.Log

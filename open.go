@@ -8,7 +8,6 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/checkup"
 	"github.com/holdfast-go/holdfast/internal/dial"
-	"github.com/holdfast-go/holdfast/internal/redisurl"
 )
 
 // Open returns a Client with its own go-redis client, which [Client.Close] closes. It doesn't contact Redis.
@@ -56,7 +55,7 @@ func Open(url string, opts ...Option) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	u, err := redisurl.Parse(url)
+	u, err := dial.ParseURL(url)
 	if err != nil {
 		return nil, err
 	}
@@ -64,15 +63,15 @@ func Open(url string, opts ...Option) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	rdb, err := dial.NewClient(url, set.connDefaults())
+	rdb, err := dial.NewClient(url, dial.Defaults{DialTimeout: set.svc.CommandTimeout, ReadTimeout: set.readTimeout(), Name: set.label, Private: true})
 	if err != nil {
 		return nil, err
 	}
-	if err := set.checkReplicas(rdb); err != nil {
+	if err := set.checkReplicas(readTimeoutOf(rdb)); err != nil {
 		return nil, errors.Join(err, rdb.Close())
 	}
-	c := newClient(rdb, rdb, set)
-	c.server, c.sentinels = dial.DescribeURL(u), checkup.Sentinels{Master: u.Options.MasterName, Options: func() []redis.Options { return sentinels }}
+	c := newClient(rdb, rdb, checkup.Sentinels{Master: u.Options.MasterName, Options: func() []redis.Options { return sentinels }}, set)
+	c.server = dial.DescribeURL(u)
 	return c, nil
 }
 
@@ -93,11 +92,11 @@ func Dial(url string) (redis.UniversalClient, error) { return dial.NewClient(url
 // minReadTimeout keeps a short command timeout from closing connections to a busy server.
 const minReadTimeout = 500 * time.Millisecond
 
-// connDefaults returns the connection defaults for these settings.
-func (s *settings) connDefaults() dial.Defaults {
+// readTimeout returns how long a command waits for its reply.
+func (s *settings) readTimeout() time.Duration {
 	read := max(s.svc.CommandTimeout/2, minReadTimeout)
 	if s.replicas.N > 0 { // WAIT may block for its whole timeout
 		read = max(read, s.replicas.Timeout+minReadTimeout)
 	}
-	return dial.Defaults{DialTimeout: s.svc.CommandTimeout, ReadTimeout: read, Name: s.label, Private: true}
+	return read
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/lease"
-	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/throttle"
+	"github.com/holdfast-go/holdfast/internal/transport"
 )
 
 // Option configures a Client. [New] and [Open] return [ErrInvalid] if an option is invalid.
@@ -42,7 +42,7 @@ type settings struct {
 	poll      time.Duration
 	idle      time.Duration // of the pub/sub connection; 0 means the default
 	sharding  ShardedPubSub
-	replicas  script.Replicas
+	replicas  transport.Replicas
 	shedAbove int
 	label     string
 
@@ -209,7 +209,7 @@ func WithReplicas(n int, timeout time.Duration) Option {
 	if timeout <= 0 {
 		return invalidOption("WithReplicas(%d, %v): the timeout must be positive, or Redis would wait forever", n, timeout)
 	}
-	return validOption(func(s *settings) { s.replicas = script.Replicas{N: n, Timeout: lease.Round(timeout)} })
+	return validOption(func(s *settings) { s.replicas = transport.Replicas{N: n, Timeout: lease.Round(timeout)} })
 }
 
 // WithClockTokens makes the fencing tokens of fenced locks and elections keep growing when Redis
@@ -278,15 +278,9 @@ func WithTokenTTL(d time.Duration) Option {
 	return validOption(func(s *settings) { s.svc.ClockTokens, s.svc.TokenTTL = true, lease.Round(d) })
 }
 
-// checkReplicas validates the timeout of WithReplicas against the lease and the other timeouts.
-func (s *settings) checkReplicas(rdb redis.UniversalClient) error {
-	var read time.Duration
-	switch c := script.Unwrap(rdb).(type) {
-	case *redis.Client:
-		read = c.Options().ReadTimeout
-	case *redis.ClusterClient:
-		read = c.Options().ReadTimeout
-	}
+// checkReplicas validates the timeout of WithReplicas against the lease and the other timeouts. read is
+// that of go-redis.
+func (s *settings) checkReplicas(read time.Duration) error {
 	switch r := s.replicas; { // without replicas the timeout is zero
 	case r.Timeout > s.svc.Lease/3:
 		return errs.Invalid("WithReplicas(%d, %v): the timeout exceeds a third of the lease of %v, which leaves no time to renew; shorten it or raise WithLease", r.N, r.Timeout, s.svc.Lease)
@@ -298,17 +292,28 @@ func (s *settings) checkReplicas(rdb redis.UniversalClient) error {
 	return nil
 }
 
+// readTimeoutOf returns the ReadTimeout of a go-redis client, or 0 if a wrapper hides it.
+func readTimeoutOf(rdb redis.UniversalClient) time.Duration {
+	switch c := transport.Unwrap(rdb).(type) {
+	case *redis.Client:
+		return c.Options().ReadTimeout
+	case *redis.ClusterClient:
+		return c.Options().ReadTimeout
+	}
+	return 0
+}
+
 // ShardedPubSub is a mode of [WithShardedPubSub]. It is an integer type.
-type ShardedPubSub = script.Sharding
+type ShardedPubSub = transport.Sharding
 
 // Modes of [WithShardedPubSub].
 const (
 	// Auto selects On for a cluster that supports sharded pub/sub (Redis 7 or later, Valkey), and Off otherwise.
-	Auto ShardedPubSub = script.Auto
+	Auto ShardedPubSub = transport.Auto
 	// On uses SPUBLISH and SSUBSCRIBE, so a release notification stays within its shard.
-	On ShardedPubSub = script.On
+	On ShardedPubSub = transport.On
 	// Off uses PUBLISH and SUBSCRIBE, so every node of a cluster receives every release notification.
-	Off ShardedPubSub = script.Off
+	Off ShardedPubSub = transport.Off
 )
 
 // WithShardedPubSub sets how waiters are notified of releases. The default is [Auto], which checks one node of the
@@ -409,7 +414,7 @@ type redisLogger struct{ log *slog.Logger }
 
 // Printf implements the logger interface of go-redis.
 func (l redisLogger) Printf(ctx context.Context, format string, v ...any) {
-	l.log.WarnContext(ctx, "go-redis: "+script.RedactText(fmt.Sprintf(format, v...)))
+	l.log.WarnContext(ctx, "go-redis: "+transport.RedactText(fmt.Sprintf(format, v...)))
 }
 
 // checkContext returns an error for a nil context, which would otherwise panic far from the call.

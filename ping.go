@@ -7,6 +7,12 @@ import (
 	"github.com/holdfast-go/holdfast/internal/checkup"
 )
 
+// checker is a *checkup.Checker, without the go-redis types behind it.
+type checker interface {
+	Ping(context.Context) error
+	Diagnose(context.Context) ([]Check, error)
+}
+
 // Ping checks that this client's locks will work. Use it at startup and in readiness probes.
 //
 // It sends the commands that a lock uses to every primary that can store one of the client's locks. It uses the
@@ -34,7 +40,7 @@ func (c *Client) Ping(ctx context.Context) error {
 	if err := checkContext(ctx, "Ping"); err != nil {
 		return err
 	}
-	if err := checkup.Ping(ctx, c.services); err != nil {
+	if err := c.checker.Ping(ctx); err != nil {
 		return fmt.Errorf("holdfast: ping: %w", err)
 	}
 	return nil
@@ -54,7 +60,7 @@ func (c *Client) Diagnose(ctx context.Context) ([]Check, error) {
 	if err := checkContext(ctx, "Diagnose"); err != nil {
 		return nil, err
 	}
-	checks, err := checkup.Diagnose(ctx, c.services, c.sentinels)
+	checks, err := c.checker.Diagnose(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("holdfast: diagnose: %w", err)
 	}

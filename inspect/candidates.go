@@ -2,114 +2,108 @@ package inspect
 
 import (
 	"context"
-	"slices"
+	"strconv"
 	"strings"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/holdfast-go/holdfast/internal/core"
+	"github.com/holdfast-go/holdfast/internal/script"
 )
 
 // longestInteger is the length of the lowest 64-bit integer in decimal.
 const longestInteger = 20
 
-// A check queues the commands that examine a key. Once the pipeline has run, its result function gives the verdict.
+// A check examines one key: judge gets the values of the queries, and gives the verdict.
 //
 // Checks rule out only what readInfo would call Unknown. A key whose command fails, or that has disappeared, remains a
 // candidate: inspect.lua then finds its helper keys, follows a redirection or reports the error.
-type check func(ctx context.Context, pipe redis.Pipeliner, key string) (result func() verdict)
+type check struct {
+	queries []script.Query
+	judge   func([]script.Value) verdict
+}
 
 // verdict is the result of a check. If next is nil, it is final.
 type verdict struct {
 	candidate bool
-	next      check
+	next      func(key string) check
+}
+
+// newCheck returns a check with one query.
+func newCheck(q script.Query, judge func(script.Value) verdict) check {
+	return check{[]script.Query{q}, func(values []script.Value) verdict { return judge(values[0]) }}
 }
 
 // candidates returns those keys of one server that may be the main key of a primitive. It takes up to four
 // pipelines of plain commands, which cost Redis a small fraction of what inspect.lua does.
-func candidates(ctx context.Context, s *core.Services, node redis.Cmdable, keys []string) ([]string, error) {
-	type undecided struct {
-		key   string
-		check check
-	}
-	var found []string
-	open := make([]undecided, len(keys))
+func candidates(ctx context.Context, s *core.Services, node script.Node, keys []string) (found []string, _ error) {
+	open := make([]check, len(keys))
 	for i, key := range keys {
-		open[i] = undecided{key, checkType}
+		open[i] = checkType(key)
 	}
 	for len(open) > 0 {
-		round := open
-		results, err := core.Query(ctx, s, func(ctx context.Context) ([]func() verdict, error) {
-			pipe := node.Pipeline()
-			results := make([]func() verdict, len(round))
-			for i, u := range round {
-				results[i] = u.check(ctx, pipe, u.key)
-			}
-			cmds, err := pipe.Exec(ctx)
-			if slices.ContainsFunc(cmds, func(c redis.Cmder) bool { return c.Err() != nil }) {
-				return results, nil // each check sees its own error
-			}
-			return results, err
-		})
+		var queries []script.Query
+		for _, c := range open {
+			queries = append(queries, c.queries...)
+		}
+		values, err := core.Query(ctx, s, func(ctx context.Context) ([]script.Value, error) { return node.Pipeline(ctx, queries) })
 		if err != nil {
 			return nil, err
 		}
-		open = nil
-		for i, result := range results {
-			switch v := result(); {
+		var next []check
+		for _, c := range open {
+			switch v, key := c.judge(values[:len(c.queries)]), c.queries[0].Key; {
 			case v.next != nil:
-				open = append(open, undecided{round[i].key, v.next})
+				next = append(next, v.next(key))
 			case v.candidate:
-				found = append(found, round[i].key)
+				found = append(found, key)
 			}
+			values = values[len(c.queries):]
 		}
+		open = next
 	}
 	return found, nil
 }
 
-func checkType(ctx context.Context, pipe redis.Pipeliner, key string) func() verdict {
-	kind := pipe.Type(ctx, key)
-	return func() verdict {
-		switch kind.Val() {
+func checkType(key string) check {
+	return newCheck(script.NewQuery(script.Type, key), func(kind script.Value) verdict {
+		switch kind.Text {
 		case "string":
 			return verdict{next: checkStart}
 		case "hash":
 			return verdict{next: checkHash}
 		}
-		return verdict{candidate: kind.Err() != nil || kind.Val() == "none"}
-	}
+		return verdict{candidate: kind.HasFailed || kind.Text == "none"}
+	})
 }
 
 // checkStart looks for a semaphore, a latch or a quota in the first bytes of a string. The permission for GETRANGE
 // is optional, and it doesn't tell an empty string from a missing one.
-func checkStart(ctx context.Context, pipe redis.Pipeliner, key string) func() verdict {
-	start := pipe.GetRange(ctx, key, 0, longestInteger)
-	return func() verdict {
+func checkStart(key string) check {
+	return newCheck(script.NewQuery(script.GetRange, key, "0", strconv.Itoa(longestInteger)), func(start script.Value) verdict {
 		switch {
-		case start.Err() != nil:
+		case start.HasFailed, start.IsNil:
 			return verdict{next: checkLength}
-		case start.Val() == "":
+		case start.Text == "":
 			return verdict{next: checkString}
 		}
-		return verdict{candidate: isCandidateString(start.Val())}
-	}
+		return verdict{candidate: isCandidateString(start.Text)}
+	})
 }
 
 // checkLength keeps long strings from being fetched.
-func checkLength(ctx context.Context, pipe redis.Pipeliner, key string) func() verdict {
-	length := pipe.StrLen(ctx, key)
-	return func() verdict {
-		if length.Err() == nil && length.Val() <= longestQuota {
+func checkLength(key string) check {
+	return newCheck(script.NewQuery(script.StrLen, key), func(length script.Value) verdict {
+		if !length.HasFailed && length.N <= longestQuota {
 			return verdict{next: checkString}
 		}
-		return verdict{candidate: length.Err() != nil}
-	}
+		return verdict{candidate: length.HasFailed}
+	})
 }
 
 // checkString is like checkStart, but fetches the whole string.
-func checkString(ctx context.Context, pipe redis.Pipeliner, key string) func() verdict {
-	text := pipe.Get(ctx, key)
-	return func() verdict { return verdict{candidate: text.Err() != nil || isCandidateString(text.Val())} }
+func checkString(key string) check {
+	return newCheck(script.NewQuery(script.Get, key), func(value script.Value) verdict {
+		return verdict{candidate: value.HasFailed || value.IsNil || isCandidateString(value.Text)}
+	})
 }
 
 func isCandidateString(s string) bool {
@@ -117,29 +111,30 @@ func isCandidateString(s string) bool {
 }
 
 // checkHash looks for a read-write lock or a rate limiter. Any other lock has one field.
-func checkHash(ctx context.Context, pipe redis.Pipeliner, key string) func() verdict {
-	size, config := pipe.HLen(ctx, key), pipe.HMGet(ctx, key, "mode", "rate", "interval")
-	return func() verdict {
-		values := config.Val()
-		if size.Err() != nil || config.Err() != nil || size.Val() == 0 || len(values) != 3 {
+func checkHash(key string) check {
+	queries := []script.Query{script.NewQuery(script.HLen, key), script.NewQuery(script.HMGet, key, "mode", "rate", "interval")}
+	return check{queries, func(values []script.Value) verdict {
+		size, config := values[0], values[1]
+		if size.HasFailed || config.HasFailed || size.N == 0 {
 			return verdict{candidate: true}
 		}
-		if size.Val() == 1 && values[0] == nil {
+		mode, hasMode := config.Fields["mode"]
+		if size.N == 1 && !hasMode {
 			return verdict{next: checkHolder}
 		}
-		mode, rate, interval := values[0], values[1], values[2]
-		return verdict{candidate: mode == read || mode == write || rate != nil && interval != nil}
-	}
+		_, hasRate := config.Fields["rate"]
+		_, hasInterval := config.Fields["interval"]
+		return verdict{candidate: mode == read || mode == write || hasRate && hasInterval}
+	}}
 }
 
 // checkHolder looks for an exclusive lock in a hash that had one field.
-func checkHolder(ctx context.Context, pipe redis.Pipeliner, key string) func() verdict {
-	hash := pipe.HGetAll(ctx, key)
-	return func() verdict {
+func checkHolder(key string) check {
+	return newCheck(script.NewQuery(script.HGetAll, key), func(hash script.Value) verdict {
 		var fields []string
-		for field, value := range hash.Val() {
+		for field, value := range hash.Fields {
 			fields = append(fields, field, value)
 		}
-		return verdict{candidate: hash.Err() != nil || len(fields) != 2 || isLockHash(fields)}
-	}
+		return verdict{candidate: hash.HasFailed || len(fields) != 2 || isLockHash(fields)}
+	})
 }

@@ -6,8 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/script"
 )
@@ -20,7 +18,7 @@ func ReportedPrefixes(ctx context.Context, s *core.Services) ([]string, error) {
 		return nil, core.ErrNilContext("read", ReportsName)
 	}
 	var prefixes []string
-	nodes, err := core.Query(ctx, s, (&walk{svc: s}).nodes)
+	nodes, err := core.Query(ctx, s, s.Runner.Primaries)
 	for i := 0; err == nil && i < len(nodes); i++ {
 		prefixes, err = appendPrefixes(ctx, s, nodes[i], prefixes)
 	}
@@ -32,21 +30,19 @@ func ReportedPrefixes(ctx context.Context, s *core.Services) ([]string, error) {
 }
 
 // appendPrefixes appends the prefixes of the reports on one server.
-func appendPrefixes(ctx context.Context, s *core.Services, node redis.Cmdable, prefixes []string) ([]string, error) {
+func appendPrefixes(ctx context.Context, s *core.Services, node script.Node, prefixes []string) ([]string, error) {
 	var cursor uint64
 	for {
-		reply, err := core.Query(ctx, s, func(ctx context.Context) (*redis.ScanCmd, error) {
-			cmd := script.Send(ctx, node, func(to redis.Cmdable) *redis.ScanCmd { return to.Scan(ctx, cursor, "*"+ReportsName, scanCount) })
-			return cmd, script.Named("scan", cmd.Err())
+		page, err := core.Query(ctx, s, func(ctx context.Context) (script.Page, error) {
+			return node.Scan(ctx, cursor, "*"+ReportsName, scanCount)
 		})
 		if err != nil {
 			return prefixes, err
 		}
-		found, next := reply.Val()
-		for _, key := range found {
+		for _, key := range page.Keys {
 			prefixes = append(prefixes, strings.TrimSuffix(key, ReportsName))
 		}
-		if cursor = next; cursor == 0 {
+		if cursor = page.Next; cursor == 0 {
 			return prefixes, nil
 		}
 	}

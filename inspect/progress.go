@@ -3,8 +3,6 @@ package inspect
 import (
 	"context"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/script"
 )
@@ -48,11 +46,9 @@ func (m *meter) step(continues bool) {
 }
 
 // scansPerPass estimates how many SCAN commands visit all keys of the nodes once. It returns 0 if that is unknown.
-func scansPerPass(ctx context.Context, s *core.Services, nodes []redis.Cmdable, count int64) (scans int) {
+func scansPerPass(ctx context.Context, s *core.Services, nodes []script.Node, count int64) (scans int) {
 	for _, node := range nodes {
-		size, err := core.Query(ctx, s, func(ctx context.Context) (int64, error) {
-			return script.Send(ctx, node, func(to redis.Cmdable) *redis.IntCmd { return to.DBSize(ctx) }).Result()
-		})
+		size, err := core.Query(ctx, s, node.Size)
 		if err != nil {
 			return 0 // the iteration doesn't need it
 		}

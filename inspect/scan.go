@@ -9,8 +9,6 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/keys"
@@ -63,11 +61,8 @@ func (w *walk) run(pattern string) error {
 	case pattern == "":
 		return errs.Invalid("the pattern is empty: use * for all names")
 	}
-	nodes, err := core.Query(w.ctx, w.svc, w.nodes)
+	nodes, err := core.Query(w.ctx, w.svc, w.svc.Runner.Primaries)
 	if err != nil {
-		return err
-	}
-	if err := w.checkPrimary(); err != nil {
 		return err
 	}
 	keyPattern := w.mapper.pattern(pattern)
@@ -78,6 +73,9 @@ func (w *walk) run(pattern string) error {
 	w.meter.report, _ = w.ctx.Value(progressKey{}).(func(Progress))
 	w.meter.estimate = sync.OnceValue(func() int { return len(passes) * scansPerPass(w.ctx, w.svc, nodes, w.count) })
 	for _, node := range nodes {
+		if err := w.checkRole(node); err != nil {
+			return err
+		}
 		for _, pass := range passes {
 			if err := w.scan(node, pass); err != nil {
 				if errors.Is(err, errStopped) {
@@ -90,43 +88,19 @@ func (w *walk) run(pattern string) error {
 	return nil
 }
 
-// nodes returns the servers to scan.
-func (w *walk) nodes(ctx context.Context) ([]redis.Cmdable, error) {
-	cluster, ok := w.svc.Runner.Bare().(*redis.ClusterClient)
-	if !ok {
-		return []redis.Cmdable{w.svc.Runner.Redis()}, nil
-	}
-	var mu sync.Mutex
-	var nodes []redis.Cmdable
-	err := cluster.ForEachMaster(ctx, func(_ context.Context, node *redis.Client) error {
-		mu.Lock()
-		defer mu.Unlock()
-		nodes = append(nodes, node)
-		return nil
-	})
-	return nodes, err
-}
-
 // scan yields the primitives that one pass finds on one server.
-func (w *walk) scan(node redis.Cmdable, p pass) error {
-	type page struct {
-		keys []string
-		next uint64
-	}
+func (w *walk) scan(node script.Node, p pass) error {
 	var cursor uint64
 	for {
-		got, err := core.Query(w.ctx, w.svc, func(ctx context.Context) (page, error) {
-			found, next, err := script.Send(ctx, node, func(to redis.Cmdable) *redis.ScanCmd { return to.Scan(ctx, cursor, p.pattern, w.count) }).Result()
-			return page{found, next}, script.Named("scan", err)
-		})
+		got, err := core.Query(w.ctx, w.svc, func(ctx context.Context) (script.Page, error) { return node.Scan(ctx, cursor, p.pattern, w.count) })
 		if err != nil {
 			return err
 		}
-		if err := w.read(node, p.mainKeys(got.keys), p.jobKeys(got.keys)); err != nil {
+		if err := w.read(node, p.mainKeys(got.Keys), p.jobKeys(got.Keys)); err != nil {
 			return err
 		}
-		w.meter.step(got.next != 0)
-		if cursor = got.next; cursor == 0 {
+		w.meter.step(got.Next != 0)
+		if cursor = got.Next; cursor == 0 {
 			return nil
 		}
 	}
@@ -134,7 +108,7 @@ func (w *walk) scan(node redis.Cmdable, p pass) error {
 
 // read inspects and yields the keys of one server that may be primitives and weren't seen before. jobs are the
 // main keys of jobs, which are inspected whatever they hold: it may be another library's lock.
-func (w *walk) read(node redis.Cmdable, found, jobs []string) error {
+func (w *walk) read(node script.Node, found, jobs []string) error {
 	found = slices.DeleteFunc(found, func(key string) bool { return key == "" || w.seen[key] || keys.Check(key) != nil })
 	found, err := candidates(w.ctx, w.svc, node, found)
 	if err != nil {
@@ -175,7 +149,7 @@ func (w *walk) show(key string, reply script.Reply) error {
 		reply = w.svc.Send(w.ctx, call(key))
 	}
 	if reply.Err != nil {
-		if !script.MayBeKeySpecific(reply.Err) {
+		if !reply.MayBeKeySpecific {
 			return reply.Err
 		}
 		err := fmt.Errorf("holdfast: inspect %s: %w", errs.Quote(name), reply.Err)
@@ -231,10 +205,10 @@ func (w *walk) isLimiterValue(key string) (bool, error) {
 	return readInfo(limiter, limiter, reply.Val, w.svc.Lease).Kind == RateLimiter, nil
 }
 
-// checkPrimary leaves the connections to a demoted primary before the scan uses them.
-func (w *walk) checkPrimary() error {
+// checkRole leaves the connections to a demoted primary before the scan uses them.
+func (w *walk) checkRole(node script.Node) error {
 	_, err := core.Query(w.ctx, w.svc, func(ctx context.Context) (struct{}, error) {
-		return struct{}{}, w.svc.Runner.CheckPrimary(ctx)
+		return struct{}{}, node.CheckRole(ctx)
 	})
 	return err
 }

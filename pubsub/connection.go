@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/sched"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
+	"github.com/holdfast-go/holdfast/internal/transport"
 )
 
 const (
@@ -149,11 +150,11 @@ func (l *link) sendLocked(topics []*topic) [][]string {
 func (l *link) read(ps *redis.PubSub) error {
 	for {
 		msg, err := ps.Receive(noReconnect)
-		if err != nil && !script.IsReply(err) {
+		if err != nil && !transport.IsReply(err) {
 			return err
 		}
 		if rejected := l.receive(msg, err); rejected != "" {
-			l.hub.log.Warn("holdfast: waiting without notifications: SUBSCRIBE was refused", "channel", rejected, "cause", script.Redact(err))
+			l.hub.log.Warn("holdfast: waiting without notifications: SUBSCRIBE was refused", "channel", rejected, "cause", transport.Redact(err))
 		}
 	}
 }
@@ -163,8 +164,8 @@ func (l *link) receive(msg any, replyErr error) (rejected string) {
 	l.hub.mu.Lock()
 	defer l.hub.mu.Unlock()
 	l.conn.markAlive(time.Now())
-	if replyErr != nil && !script.Unsupported(replyErr, "ping") { // a denied ping is as good as a pong
-		return l.handleRejectionLocked(script.Temporary(script.WrapError(replyErr)))
+	if replyErr != nil && !transport.Unsupported(replyErr, "ping") { // a denied ping is as good as a pong
+		return l.handleRejectionLocked(script.Temporary(transport.WrapError(replyErr)))
 	}
 	switch m := msg.(type) {
 	case *redis.Subscription:

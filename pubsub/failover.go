@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
+	"github.com/holdfast-go/holdfast/internal/transport"
 )
 
 // Doubt tells the hub that commands succeed again after a failure, and makes it probe every connection. Messages may
@@ -87,7 +87,7 @@ var errNoLocalAddr = errors.New("CLIENT INFO has no laddr field")
 
 // masterAddr returns the address of the server that commands go to, as that server reports it.
 func (h *Hub) masterAddr(ctx context.Context) (addr string, err error) {
-	info, err := script.SendArgs(ctx, h.rdb, "client", "info").Text()
+	info, err := transport.SendArgs(ctx, h.rdb, "client", "info").Text()
 	if err != nil {
 		return "", err
 	}
@@ -137,7 +137,7 @@ func (l *link) checkMaster(ctx context.Context) bool {
 			l.requestProbeLocked(true)
 		}
 		l.server = at
-	case errors.Is(err, errNoLocalAddr), script.Unsupported(err, "client"):
+	case errors.Is(err, errNoLocalAddr), transport.Unsupported(err, "client"):
 		l.watchingMaster = false // retries would only fill the server's log
 	}
 	return l.watchingMaster

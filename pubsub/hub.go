@@ -10,8 +10,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
+	"github.com/holdfast-go/holdfast/internal/transport"
 )
 
 // Tasks runs the goroutines of a hub, so that its user can wait for them to exit.
@@ -65,7 +65,7 @@ func New(rdb redis.UniversalClient, sharded func(context.Context) (bool, error),
 		routeBackoff: task.Backoff{First: task.Jitter(minReconnect), Max: task.Jitter(maxReconnect)},
 		idleTimeout:  idleAfter,
 	}
-	h.cluster, _ = script.Unwrap(rdb).(*redis.ClusterClient)
+	h.cluster, _ = transport.Unwrap(rdb).(*redis.ClusterClient)
 	h.unrouted = h.linkLocked("unrouted", verbs{})
 	h.unrouted.run = h.route
 	if sharded == nil {
@@ -84,7 +84,7 @@ func (h *Hub) SetIdleTimeout(d time.Duration) {
 // usePlainLocked makes all new channels use one unsharded link.
 func (h *Hub) usePlainLocked() {
 	h.plain = h.linkLocked("plain", plainVerbs)
-	if script.IsFailover(h.rdb) {
+	if transport.IsFailover(h.rdb) {
 		h.plain.masterAddr = h.masterAddr
 	}
 }

@@ -7,8 +7,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
+	"github.com/holdfast-go/holdfast/internal/transport"
 )
 
 const (
@@ -144,9 +144,9 @@ func (l *link) reconnectLoop() {
 		case errors.Is(err, errIdle), l.hub.tasks.Context().Err() != nil:
 			continue
 		case errors.Is(err, errMoved):
-			l.hub.log.Info("holdfast: pub/sub is reconnecting after a possible failover", "cause", script.Redact(err))
+			l.hub.log.Info("holdfast: pub/sub is reconnecting after a possible failover", "cause", transport.Redact(err))
 		default:
-			l.hub.log.Warn("holdfast: pub/sub connection lost, reconnecting", "cause", script.Redact(err))
+			l.hub.log.Warn("holdfast: pub/sub connection lost, reconnecting", "cause", transport.Redact(err))
 		}
 		backoff = l.hub.backOff(backoff)
 	}

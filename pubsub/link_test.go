@@ -13,10 +13,10 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
-	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
 	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
+	"github.com/holdfast-go/holdfast/internal/transport"
 )
 
 // Messages published without a connection are lost, so a reconnect wakes every waiter. It must do so only after the
@@ -295,7 +295,7 @@ func TestRejectedMasterCheckIsNotRetried(t *testing.T) {
 	t.Parallel()
 	b := newFixture(t, redistest.For(t), nil)
 	b.plain.masterAddr = b.masterAddr
-	require.False(t, script.IsFailover(b.rdb))
+	require.False(t, transport.IsFailover(b.rdb))
 	at, err := b.masterAddr(t.Context())
 	require.NoError(t, err)
 	require.Equal(t, redistest.For(t).Addr(), at)

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/transport"
 )
 
 // route is the goroutine of the unrouted link. It moves each of that link's channels to the link that serves it.
@@ -22,7 +22,7 @@ func (h *Hub) route() {
 			case <-ctx.Done():
 			}
 		} else if left, err := h.assignLinks(ctx, due); err != nil {
-			h.log.Warn("holdfast: no shard for a channel, retrying", "cause", script.Redact(err))
+			h.log.Warn("holdfast: no shard for a channel, retrying", "cause", transport.Redact(err))
 			h.mu.Lock()
 			for _, t := range left {
 				h.rerouteLocked(t)

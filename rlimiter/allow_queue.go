@@ -105,7 +105,7 @@ func (s *allowQueues) decide(ctx context.Context, l *Limiter, n int64) (Decision
 		return call.decision, call.err
 	}
 	if ctx.Err() != nil {
-		cause = svc.Runner.CanceledError(ctx, cmp.Or(cause, svc.Runner.ServerError(class.key)))
+		cause = svc.Runner.CanceledError(ctx, cmp.Or(cause, svc.Runner.Server(class.key).Err()))
 	}
 	return Decision{}, errs.Failed(opAcquire, l.Name(), cmp.Or(cause, script.ErrNoReply), wasAsked)
 }

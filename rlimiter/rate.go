@@ -5,12 +5,9 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/numbered"
-	"github.com/holdfast-go/holdfast/internal/object"
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
@@ -48,22 +45,20 @@ type Config struct {
 // Config returns the stored configuration. It returns the errors of [Limiter.Available].
 func (l *Limiter) Config(ctx context.Context) (Config, error) {
 	const opName = "read limiter"
-	vals, err := object.Read(ctx, l.obj, opName, func(ctx context.Context) ([]any, error) {
-		return script.Get(ctx, l.obj.Svc.Runner, redis.NewSliceCmd(ctx, "hmget", l.obj.RedisKey(), "rate", "interval", "type", "keepAliveTime"))
-	})
+	fields := []string{"rate", "interval", "type", "keepAliveTime"}
+	stored, err := l.obj.Read(ctx, opName, script.NewQuery(script.HMGet, l.obj.RedisKey(), fields...))
 	if err != nil {
 		return Config{}, err
 	}
-	if vals[0] == nil {
+	if _, ok := stored.Fields["rate"]; !ok {
 		return Config{}, l.noRateError(opName)
 	}
-	if vals[3] == nil { // older Redisson versions do not store keepAliveTime
-		vals[3] = "0"
+	if _, ok := stored.Fields["keepAliveTime"]; !ok { // older Redisson versions do not store keepAliveTime
+		stored.Fields["keepAliveTime"] = "0"
 	}
 	var nums [4]int64
-	for i, val := range vals {
-		text, _ := val.(string)
-		nums[i], err = strconv.ParseInt(text, 10, 64)
+	for i, field := range fields {
+		nums[i], err = strconv.ParseInt(stored.Fields[field], 10, 64)
 		if err != nil {
 			return Config{}, l.obj.BadValueError(ctx)
 		}

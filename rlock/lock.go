@@ -5,8 +5,6 @@ import (
 	"embed"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/keys"
@@ -63,12 +61,11 @@ func plainKindOf(s plainScripts) *lock.Kind {
 		},
 		Holders: func(key string) script.Call { return script.NewCall(s.holders, []string{key}) },
 		Renewal: lease.RenewBy(renewScript),
-		IsHeld: func(ctx context.Context, r *script.Runner, key, holder string) (bool, error) {
+		HeldQuery: func(key, holder string) script.Query {
 			if holder != "" {
-				return script.Get(ctx, r, redis.NewBoolCmd(ctx, "hexists", key, holder))
+				return script.NewQuery(script.HExists, key, holder)
 			}
-			n, err := script.Get(ctx, r, redis.NewIntCmd(ctx, "hlen", key))
-			return n > 0, err
+			return script.NewQuery(script.HLen, key)
 		},
 	}
 }

@@ -17,7 +17,7 @@ var stringsKind = func() *lock.Kind {
 		transfer: script.Load(lua, primary, guard, "lib_holder.lua", "transfer.lua"),
 		holders:  script.Load(lua, guard, "lib_holder.lua", "holders.lua"),
 	})
-	k.IsHeld, k.SharesWithStrings = nil, true
+	k.HeldQuery, k.SharesWithStrings = nil, true
 	return k
 }()
 

@@ -1,11 +1,8 @@
 package rrwlock
 
 import (
-	"context"
 	"embed"
 	"time"
-
-	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/keys"
@@ -141,19 +138,14 @@ func newKind(id string, mode lock.Mode, heartbeatTimeout time.Duration) *lock.Ki
 		Renewal:   renewal,
 		ExtraKeys: func(key string) []string { return allKeys(key)[1:3] },
 		Holders:   func(key string) script.Call { return script.NewCall(holdersScript, []string{key}, id) },
-		IsHeld: func(ctx context.Context, r *script.Runner, key, holder string) (bool, error) {
+		HeldQuery: func(key, holder string) script.Query {
 			switch {
 			case holder == "":
-				held, err := script.Get(ctx, r, redis.NewStringCmd(ctx, "hget", key, "mode"))
-				if script.IsNil(err) {
-					return false, nil
-				}
-				return held == id, err
+				return script.NewQuery(script.HGet, key, "mode")
 			case mode == lock.Write:
-				return script.Get(ctx, r, redis.NewBoolCmd(ctx, "hexists", key, holder+":write"))
+				return script.NewQuery(script.HExists, key, holder+":write")
 			}
-			n, err := script.Get(ctx, r, redis.NewIntCmd(ctx, "exists", keys.Suffixed(key, holder+":rwlock_timeout:1")))
-			return n == 1, err
+			return script.NewQuery(script.Exists, keys.Suffixed(key, holder+":rwlock_timeout:1"))
 		},
 		Queue: &lock.Queue{
 			HeartbeatTimeout: heartbeatTimeout,

@@ -4,11 +4,8 @@ import (
 	"context"
 	"strconv"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/numbered"
-	"github.com/holdfast-go/holdfast/internal/object"
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
@@ -95,20 +92,14 @@ func (e *Expirable) warnOfStored(total string) {
 
 // availableOrDefault reads the number of free permits, which is the default if the key is missing.
 func (s *Semaphore) availableOrDefault(ctx context.Context) (int64, error) {
-	value, err := object.Read(ctx, s.obj, opRead, func(ctx context.Context) (*string, error) {
-		text, err := script.Get(ctx, s.obj.Svc.Runner, redis.NewStringCmd(ctx, "get", s.obj.RedisKey()))
-		if script.IsNil(err) {
-			return nil, nil // the key is missing
-		}
-		return &text, err
-	})
+	value, err := s.obj.Read(ctx, opRead, script.NewQuery(script.Get, s.obj.RedisKey()))
 	switch {
 	case err != nil:
 		return 0, err
-	case value == nil:
+	case value.IsNil:
 		return s.defaultPermits, nil
 	}
-	return s.obj.ParseNumber(ctx, *value)
+	return s.obj.ParseNumber(ctx, value.Text)
 }
 
 // discardable returns how many of the expired permits, which n.free includes, permits_default.lua

@@ -90,6 +90,15 @@ scripts_ok() {
   [ "$ok" = 1 ]
 }
 
+# without_go_redis checks that go-redis stays behind script.Transport. Otherwise each package would take seconds longer to
+# compile; see internal/transport/doc.go.
+without_go_redis() {
+  local found
+  found=$(go list -f '{{.ImportPath}}{{range .Deps}}{{if eq . "github.com/redis/go-redis/v9"}} depends on go-redis{{end}}{{end}}' \
+    ./inspect ./watchdog ./r*/ ./internal/...) || return 1
+  ! grep -vE '/internal/(transport|dial|checkup|testkit/[a-z/]*) ' <<<"$found" | grep ' depends on '
+}
+
 # known_faults runs govulncheck on all modules. If its online database is unreachable,
 # it prints NOT RUN instead of failing.
 known_faults() {
@@ -117,6 +126,7 @@ check "gofumpt" formatted
 check "go build" go build work
 check "go vet" go vet work
 check "go vet of the root alone" env GOWORK=off go vet ./... # with the versions of its own go.mod
+check "go-redis stays below the primitives" without_go_redis
 check "lua" scripts_ok
 check "real time in tests" scripts/realtime.sh
 check "faults that the tests must find" git apply --check integration/simulation/testdata/faults/*.patch

@@ -13,7 +13,7 @@ export GOWORK=off
 go get -modfile "$tmp/go.mod" github.com/redis/go-redis/v9@latest
 go list -modfile "$tmp/go.mod" -m github.com/redis/go-redis/v9
 go test -modfile "$tmp/go.mod" -tags newest -race=false -count=1 -timeout 10m "$@" \
-  . ./internal/dial ./internal/numbered ./internal/redisurl ./internal/script ./pubsub ./test/faults
+  . ./internal/dial ./internal/numbered ./internal/transport ./pubsub ./test/faults
 
 # Counting the runs of a command depends on how go-redis resends it, which only the simulation shows for a cluster client.
 sed -E "s#(^[[:space:]]+|=> )\.#\1$PWD#" go.work >"$tmp/go.work"

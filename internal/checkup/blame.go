@@ -8,7 +8,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
-	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/transport"
 )
 
 const (
@@ -48,7 +48,7 @@ func blame(err error) Check {
 	if errors.Is(err, errs.ErrNotReplicated) {
 		return fail(Replicas, "add or repair replicas (see INFO replication), or change WithReplicas")
 	}
-	if script.SentinelRemedy(err) != "" { // the error has the details
+	if transport.SentinelRemedy(err) != "" { // the error has the details
 		return fail(Connection, "check sentinel_password; the password before the @ is only for Redis")
 	}
 	reply, isReply := errors.AsType[redis.Error](err)
@@ -84,7 +84,7 @@ func (c checkup) blame(err error) Check {
 }
 
 func (c checkup) replicaAdvice() string {
-	if script.IsFailover(c.svc.Runner.Bare()) {
+	if transport.IsFailover(c.transport.Bare()) {
 		return repairSentinels
 	}
 	return usePrimary

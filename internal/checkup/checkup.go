@@ -14,23 +14,46 @@ import (
 	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/task"
+	"github.com/holdfast-go/holdfast/internal/transport"
 )
 
 // concurrency is how many primaries are checked at a time.
 const concurrency = 32
 
+// Checker checks one client.
+type Checker struct {
+	svc       *core.Services
+	transport *transport.Transport
+	sentinels Sentinels
+}
+
+// New returns the checker of a client.
+func New(s *core.Services, t *transport.Transport, sentinels Sentinels) *Checker {
+	return &Checker{s, t, sentinels}
+}
+
 // checkup is one run of the checks.
 type checkup struct {
-	svc *core.Services
+	*Checker
 	// thorough is false for Ping, which stops at a primary's first failure and omits the checks that only advise.
-	thorough  bool
-	sentinels Sentinels
+	thorough bool
+}
+
+// query is core.Query for read-only commands that the checks send through go-redis themselves.
+func query[T any](ctx context.Context, c checkup, run func(context.Context) (T, error)) (T, error) {
+	return core.Query(ctx, c.svc, func(ctx context.Context) (val T, err error) {
+		err = c.transport.Retry(ctx, func() (err error) {
+			val, err = run(ctx)
+			return err
+		})
+		return val, err
+	})
 }
 
 // Ping returns the error of the first check that fails. If none fails, it joins the errors of the warnings, so an
 // error that matches ErrEvicts or ErrNoPubSub never hides a failure.
-func Ping(ctx context.Context, s *core.Services) error {
-	checks, err := checkup{svc: s}.run(ctx)
+func (c *Checker) Ping(ctx context.Context) error {
+	checks, err := checkup{Checker: c}.run(ctx)
 	if err != nil {
 		return err
 	}
@@ -45,8 +68,8 @@ func Ping(ctx context.Context, s *core.Services) error {
 }
 
 // Diagnose returns the results of all checks. It returns an error only if they couldn't be completed.
-func Diagnose(ctx context.Context, s *core.Services, sentinels Sentinels) ([]Check, error) {
-	return checkup{svc: s, thorough: true, sentinels: sentinels}.run(ctx)
+func (c *Checker) Diagnose(ctx context.Context) ([]Check, error) {
+	return checkup{Checker: c, thorough: true}.run(ctx)
 }
 
 func (c checkup) run(ctx context.Context) ([]Check, error) {
@@ -57,7 +80,7 @@ func (c checkup) run(ctx context.Context) ([]Check, error) {
 	found := make([][]Check, len(probes))
 	task.Each(len(probes), concurrency, func(i int) error {
 		found[i] = c.checkPrimary(ctx, probes[i])
-		if addr, ok := c.svc.Runner.Server(probes[i]).(string); ok {
+		if addr := c.svc.Runner.Server(probes[i]).NodeAddr(); addr != "" {
 			for j := range found[i] {
 				found[i][j].locate(addr)
 			}
@@ -113,7 +136,7 @@ func (c checkup) checkPrimary(ctx context.Context, key string) (found []Check) {
 	if c.thorough {
 		found = append(found, passed(Connection, "Redis replies"), checkTLS(options), c.checkPersistence(ctx, node, srv))
 		if lockErr == nil {
-			found = append(found, srv.checkReplicas(c.svc.Runner.WaitsForReplicas()))
+			found = append(found, srv.checkReplicas(c.svc.Runner.WaitsForReplicas))
 		}
 	}
 	return found

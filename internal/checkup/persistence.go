@@ -5,8 +5,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/holdfast-go/holdfast/internal/core"
-	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/transport"
 )
 
 const (
@@ -23,8 +22,8 @@ func (c checkup) checkPersistence(ctx context.Context, node redis.UniversalClien
 		return advised(Persistence, "the append-only file is off, so a restart can lose "+atRisk, "set appendonly yes"+orWaitItOut)
 	}
 	// INFO doesn't report these settings. If CONFIG is refused, as is common, the result says that they are unknown.
-	config, _ := core.Query(ctx, c.svc, func(ctx context.Context) (map[string]string, error) {
-		return script.Send(ctx, node, func(to redis.Cmdable) *redis.MapStringStringCmd { return to.ConfigGet(ctx, "*appendfsync*") }).Result()
+	config, _ := query(ctx, c, func(ctx context.Context) (map[string]string, error) {
+		return transport.Send(ctx, node, func(to redis.Cmdable) *redis.MapStringStringCmd { return to.ConfigGet(ctx, "*appendfsync*") }).Result()
 	})
 	return judgeFsync(config["appendfsync"], config["no-appendfsync-on-rewrite"] == "yes")
 }

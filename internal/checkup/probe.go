@@ -11,11 +11,11 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
+	"github.com/holdfast-go/holdfast/internal/transport"
 )
 
 //go:embed *.lua
@@ -34,8 +34,8 @@ func (c checkup) tryLock(ctx context.Context, key string) error {
 	if err := c.send(ctx, script.NewCall(commandsScript, []string{key})); err != nil {
 		return err
 	}
-	_, err := core.Query(ctx, c.svc, func(ctx context.Context) (int, error) {
-		return script.Send(ctx, c.svc.Runner.Redis(), func(to redis.Cmdable) *redis.Cmd {
+	_, err := query(ctx, c, func(ctx context.Context) (int, error) {
+		return transport.Send(ctx, c.transport.Redis(), func(to redis.Cmdable) *redis.Cmd {
 			return to.Eval(ctx, evalScript.Source(), []string{key})
 		}).Int()
 	})
@@ -69,7 +69,7 @@ func (c checkup) checkQueue(ctx context.Context, key string) Check {
 func (c checkup) send(ctx context.Context, call script.Call) error {
 	deadline := time.Now().Add(c.svc.CommandTimeout)
 	limit := c.svc.CommandTimeout
-	if c.svc.Runner.WaitsForReplicas() { // WAIT alone may take as long as the command timeout
+	if c.svc.Runner.WaitsForReplicas { // WAIT alone may take as long as the command timeout
 		limit *= 2
 	}
 	bound, cancel := context.WithTimeoutCause(ctx, limit, script.ErrCommandTimeout)

@@ -7,10 +7,10 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/transport"
 )
 
 // errUncounted means that the message arrived, although the reply to PUBLISH was 0.
@@ -23,8 +23,8 @@ func (c checkup) checkPubSub(ctx context.Context, key string) Check {
 		sharded bool
 		err     error // Query would wrap it again
 	}
-	got, err := core.Query(ctx, c.svc, func(ctx context.Context) (outcome, error) {
-		sharded, err := c.svc.Runner.Sharded(ctx)
+	got, err := query(ctx, c, func(ctx context.Context) (outcome, error) {
+		sharded, err := c.transport.Sharded(ctx)
 		if err != nil {
 			return outcome{}, err
 		}
@@ -53,7 +53,7 @@ func (c checkup) checkPubSub(ctx context.Context, key string) Check {
 // notifySelf subscribes to the channel of the lock at key, publishes on it, and waits for the message until ctx ends.
 func (c checkup) notifySelf(ctx context.Context, key string, sharded bool) error {
 	channel := keys.Prefixed("redisson_lock__channel", key)
-	rdb := c.svc.Runner.Redis()
+	rdb := c.transport.Redis()
 	subscribe, publishCommand := rdb.Subscribe, "PUBLISH"
 	if sharded {
 		subscribe, publishCommand = rdb.SSubscribe, "SPUBLISH"
@@ -77,12 +77,12 @@ func (c checkup) notifySelf(ctx context.Context, key string, sharded bool) error
 		return err
 	}
 	if subscribeErr != nil {
-		return fmt.Errorf("subscribe to %s: %w", channel, script.WrapError(subscribeErr))
+		return fmt.Errorf("subscribe to %s: %w", channel, transport.WrapError(subscribeErr))
 	}
 	for {
 		received, err := ps.Receive(ctx)
 		if err != nil {
-			return fmt.Errorf("receive on %s: %w", channel, script.WrapError(err))
+			return fmt.Errorf("receive on %s: %w", channel, transport.WrapError(err))
 		}
 		if _, ok := received.(*redis.Message); !ok {
 			continue

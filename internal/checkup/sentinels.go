@@ -9,7 +9,6 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/task"
 )
 
@@ -25,14 +24,14 @@ const repairSentinels = "unless a failover is in progress, repair the sentinel t
 // checkSentinels fails if the sentinels name different primaries. A client believes the first sentinel that answers, so the
 // other checks see that only by chance.
 func (c checkup) checkSentinels(ctx context.Context) []Check {
-	if c.sentinels.Options == nil {
+	if !c.thorough || c.sentinels.Options == nil {
 		return nil
 	}
 	all := c.sentinels.Options()
 	primaries := make([]string, len(all))
 	task.Each(len(all), concurrency, func(i int) error {
 		sentinel := redis.NewSentinelClient(new(all[i]))
-		addr, err := core.Query(ctx, c.svc, func(ctx context.Context) ([]string, error) {
+		addr, err := query(ctx, c, func(ctx context.Context) ([]string, error) {
 			return sentinel.GetMasterAddrByName(ctx, c.sentinels.Master).Result()
 		})
 		if err == nil && len(addr) == 2 { // a sentinel that doesn't answer misleads no client

@@ -10,9 +10,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
-	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/transport"
 )
 
 // server is what a server says about itself.
@@ -24,14 +23,14 @@ type server struct {
 
 // describe asks a server about itself. Locks need neither command, so their errors fail no check.
 func (c checkup) describe(ctx context.Context, node redis.UniversalClient) server {
-	text, err := core.Query(ctx, c.svc, func(ctx context.Context) (string, error) {
-		return script.Send(ctx, node, func(to redis.Cmdable) *redis.StringCmd { return to.Info(ctx) }).Result()
+	text, err := query(ctx, c, func(ctx context.Context) (string, error) {
+		return transport.Send(ctx, node, func(to redis.Cmdable) *redis.StringCmd { return to.Info(ctx) }).Result()
 	})
 	srv := server{info: parseInfo(text), infoErr: err}
 	if srv.mode() == "" { // every ACL user may send HELLO
-		srv.hello, _ = core.Query(ctx, c.svc, func(ctx context.Context) (map[string]string, error) {
-			reply, err := script.SendArgs(ctx, node, "hello").Result()
-			return script.ParseHello(reply), err
+		srv.hello, _ = query(ctx, c, func(ctx context.Context) (map[string]string, error) {
+			reply, err := transport.SendArgs(ctx, node, "hello").Result()
+			return transport.ParseHello(reply), err
 		})
 	}
 	return srv

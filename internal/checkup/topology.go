@@ -11,10 +11,10 @@ import (
 	"github.com/google/uuid"
 	"github.com/redis/go-redis/v9"
 
-	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/transport"
 )
 
 const (
@@ -90,14 +90,14 @@ func probeName() string { return "holdfast-ping:" + uuid.NewString() }
 
 // readLayout returns the cluster's layout. If it can't be read, exact is false and the layout is a sample.
 func (c checkup) readLayout(ctx context.Context) (l *layout, exact bool) {
-	ranges, err := core.Query(ctx, c.svc, func(ctx context.Context) ([]redis.ClusterSlot, error) {
-		if cluster, ok := c.svc.Runner.Bare().(*redis.ClusterClient); ok {
+	ranges, err := query(ctx, c, func(ctx context.Context) ([]redis.ClusterSlot, error) {
+		if cluster, ok := c.transport.Bare().(*redis.ClusterClient); ok {
 			// This reloads the client's view and waits for it, so that a former primary isn't examined.
 			if err := cluster.ForEachMaster(ctx, func(context.Context, *redis.Client) error { return nil }); err != nil {
 				return nil, err
 			}
 		}
-		return c.svc.Runner.Redis().ClusterSlots(ctx).Result()
+		return c.transport.Redis().ClusterSlots(ctx).Result()
 	})
 	if err != nil { // if it also affects locks, the probes report it
 		return sampledLayout(), false
@@ -108,7 +108,7 @@ func (c checkup) readLayout(ctx context.Context) (l *layout, exact bool) {
 // probeKeys returns a key on each primary that can get this client's locks, and one in a slot without a primary
 // if there is such a slot.
 func (c checkup) probeKeys(ctx context.Context) ([]string, error) {
-	if !c.svc.Runner.Cluster() {
+	if !c.svc.Runner.IsCluster {
 		key, err := c.svc.Key(probeName())
 		return []string{key}, err
 	}
@@ -120,7 +120,7 @@ func (c checkup) probeKeys(ctx context.Context) ([]string, error) {
 	var distinct []string
 	seen := make(map[string]bool)
 	for _, key := range found {
-		if addr, _ := c.svc.Runner.Server(key).(string); !seen[addr] {
+		if addr := c.svc.Runner.Server(key).NodeAddr(); !seen[addr] {
 			seen[addr] = true
 			distinct = append(distinct, key)
 		}
@@ -131,23 +131,23 @@ func (c checkup) probeKeys(ctx context.Context) ([]string, error) {
 // primary returns the client for commands without a key to the primary that serves key, and its options. They are
 // nil if a wrapper hides them.
 func (c checkup) primary(ctx context.Context, key string) (redis.UniversalClient, *redis.Options, error) {
-	switch bare := c.svc.Runner.Bare().(type) {
+	switch bare := c.transport.Bare().(type) {
 	case *redis.Client:
-		return c.svc.Runner.Redis(), bare.Options(), nil
+		return c.transport.Redis(), bare.Options(), nil
 	case *redis.ClusterClient:
-		node, err := core.Query(ctx, c.svc, func(ctx context.Context) (*redis.Client, error) { return bare.MasterForKey(ctx, key) })
+		node, err := query(ctx, c, func(ctx context.Context) (*redis.Client, error) { return bare.MasterForKey(ctx, key) })
 		if err != nil {
 			return nil, nil, err
 		}
 		return node, node.Options(), nil
 	}
-	return c.svc.Runner.Redis(), nil, nil
+	return c.transport.Redis(), nil, nil
 }
 
 // wrongClient returns a permanent error if err is a redirection that this client can't follow, and nil otherwise.
 func (c checkup) wrongClient(err error) error {
 	reply, isReply := errors.AsType[redis.Error](err)
-	if c.svc.Runner.Cluster() || !isReply || !strings.HasPrefix(reply.Error(), "MOVED ") {
+	if c.svc.Runner.IsCluster || !isReply || !strings.HasPrefix(reply.Error(), "MOVED ") {
 		return nil
 	}
 	return fmt.Errorf("%w: the server is one node of a cluster: %w", errs.ErrDenied, reply)
@@ -161,9 +161,9 @@ func (c checkup) checkTopology(ctx context.Context, srv server) Check {
 		return problem(Topology, Failed, err, "use a redis+sentinel:// URL or a failover client")
 	case srv.isReplica(): // even if it accepts writes: the clients of its primary don't see its locks
 		return problem(Topology, Failed, fmt.Errorf("%w: the server is a replica", errs.ErrUnavailable), c.replicaAdvice())
-	case script.IsMultiDB(c.svc.Runner.Bare()): // its databases may be clusters, so it isn't checked as a lone node
-		return advised(Topology, script.MultiDBProblem, script.MultiDBAdvice)
-	case c.svc.Runner.Cluster():
+	case transport.IsMultiDB(c.transport.Bare()): // its databases may be clusters, so it isn't checked as a lone node
+		return advised(Topology, transport.MultiDBProblem, transport.MultiDBAdvice)
+	case c.svc.Runner.IsCluster:
 		return passed(Topology, "a cluster; every primary that can get a lock was checked")
 	case srv.mode() == "cluster":
 		return c.checkLoneNode(ctx)
@@ -183,7 +183,7 @@ func (c checkup) checkLoneNode(ctx context.Context) Check {
 	for i, key := range probes {
 		calls[i] = script.NewCall(commandsScript, []string{key})
 	}
-	replies, err := core.Query(ctx, c.svc, func(ctx context.Context) ([]script.Reply, error) {
+	replies, err := query(ctx, c, func(ctx context.Context) ([]script.Reply, error) {
 		return c.svc.Runner.Batch(ctx, calls, 0), nil
 	})
 	if err != nil {

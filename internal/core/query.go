@@ -4,14 +4,12 @@ import (
 	"cmp"
 	"context"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
 )
 
-// Query runs a read-only command. It returns early if ctx is canceled, the command timeout passes or the client
+// Query calls run, which sends read-only commands through the transport. It returns early if ctx is canceled, the command timeout passes or the client
 // is closed.
 func Query[T any](ctx context.Context, s *Services, run func(context.Context) (T, error)) (zero T, _ error) {
 	if s.Tasks.Context().Err() != nil {
@@ -21,11 +19,8 @@ func Query[T any](ctx context.Context, s *Services, run func(context.Context) (T
 	defer cancel()
 	var val T // must not be read after an early return: run may still write it
 	err, finished := task.RunDetachable(s.Tasks, bound.Done(), func() (err error) {
-		err = s.Runner.RetryOnBrokenConns(bound, func() (err error) {
-			val, err = run(bound)
-			return err
-		})
-		return s.Runner.Diagnose(bound, err)
+		val, err = run(bound)
+		return err
 	}, nil)
 	switch {
 	case finished && err == nil:
@@ -33,15 +28,18 @@ func Query[T any](ctx context.Context, s *Services, run func(context.Context) (T
 	case !finished || bound.Err() != nil:
 		return zero, s.Runner.CanceledError(bound, nil)
 	}
-	return zero, script.WrapError(err)
+	return zero, err
+}
+
+// Read is Query for one plain command.
+func (s *Services) Read(ctx context.Context, q script.Query) (script.Value, error) {
+	return Query(ctx, s, func(ctx context.Context) (script.Value, error) { return s.Runner.Read(ctx, q) })
 }
 
 // TypeOf returns the Redis type of a key for an error text, or "" if the query fails.
 func (s *Services) TypeOf(ctx context.Context, key string) string {
-	t, _ := Query(ctx, s, func(ctx context.Context) (string, error) {
-		return script.Get(ctx, s.Runner, redis.NewStatusCmd(ctx, "type", key))
-	})
-	return t
+	value, _ := s.Read(ctx, script.NewQuery(script.Type, key))
+	return value.Text
 }
 
 // InvalidKey returns the error for a key that holds an unexpected value. found describes the value. If it is

@@ -28,7 +28,7 @@ func (s *Services) Renew(ctx context.Context, leases []*watchdog.Lease) []watchd
 			holder.ArmLeakCheck()
 		}
 		slot := 0
-		if s.Runner.Cluster() {
+		if s.Runner.IsCluster {
 			slot = keys.Slot(l.Key)
 		}
 		bySlot[slot] = append(bySlot[slot], i)
@@ -71,7 +71,7 @@ func (s *Services) renew(
 				results[n].Verdict, results[n].Err = watchdog.Gone, nil
 			case reply.Err == nil:
 				results[n].Verdict = watchdog.Renewed
-			case len(group) > 1 && script.MayBeKeySpecific(reply.Err):
+			case len(group) > 1 && reply.MayBeKeySpecific:
 				retryAlone = append(retryAlone, []int{n})
 			}
 		}
@@ -93,7 +93,7 @@ func (s *Services) renewalTimeout(leases []*watchdog.Lease) time.Duration {
 // share a slot. WithReplicas rules such a proxy out, because WAIT has no key to route by. That matters after a
 // failover: each confirmation would wait for replicas, and delay the report of the loss.
 func (s *Services) mayBeBehindShardingProxy() bool {
-	return !s.Runner.Cluster() && !s.Runner.WaitsForReplicas()
+	return !s.Runner.IsCluster && !s.Runner.WaitsForReplicas
 }
 
 // EmitRenewal queues a Renewed or RenewalFailed event, or drops it if the observer is far behind. It emits

@@ -70,7 +70,7 @@ func (s *Services) Drain(ctx context.Context) error {
 	}
 	failures := task.Each(len(registries), len(registries), func(i int) error { return registries[i].Drain(ctx) })
 	for start := time.Now(); !s.WaitIdle(ctx, s.CommandTimeout); start = time.Now() {
-		if ctx.Err() != nil || !s.Runner.MovedSince(start) {
+		if ctx.Err() != nil || !s.Runner.MovedAt("").After(start) {
 			return errors.Join(append(failures, fmt.Errorf(
 				"%w: a request has no reply yet, or a leader is still running; what it holds is left to expire",
 				errs.ErrUncertain))...)

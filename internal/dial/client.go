@@ -1,5 +1,5 @@
-// Package dial builds the go-redis clients of holdfast.Open and holdfast.Dial, opens their connections, and describes
-// the server of a client.
+// Package dial parses the URLs of holdfast.Open and holdfast.Dial, builds their go-redis clients, opens their
+// connections, and describes the server of a client.
 package dial
 
 import (
@@ -12,8 +12,7 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/go-redis/v9/maintnotifications"
 
-	"github.com/holdfast-go/holdfast/internal/redisurl"
-	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/transport"
 )
 
 // Defaults holds the defaults for settings that the URL omits. A zero timeout means the default of go-redis.
@@ -38,7 +37,7 @@ func (c Defaults) setName(ctx context.Context, conn *redis.Conn) error {
 // NewClient returns a go-redis client for a URL. It doesn't contact Redis. It returns ErrInvalid if the URL or a
 // certificate file that it names is invalid.
 func NewClient(url string, c Defaults) (redis.UniversalClient, error) {
-	u, err := redisurl.Parse(url)
+	u, err := ParseURL(url)
 	if err != nil {
 		return nil, err
 	}
@@ -69,12 +68,12 @@ func NewClient(url string, c Defaults) (redis.UniversalClient, error) {
 		o.PoolSize = min(cmp.Or(o.PoolSize, 10*runtime.GOMAXPROCS(0)), o.MaxActiveConns)
 	}
 	switch u.Topology {
-	case redisurl.Sentinel:
+	case Sentinel:
 		rdb := redis.NewFailoverClient(o.Failover())
-		rdb.AddHook(script.MasterNameHook(o.MasterName))
-		rdb.AddHook(script.SentinelTimeoutHook{})
+		rdb.AddHook(transport.MasterNameHook(o.MasterName))
+		rdb.AddHook(transport.SentinelTimeoutHook{})
 		return rdb, nil
-	case redisurl.Cluster:
+	case Cluster:
 		cluster := o.Cluster()
 		cluster.NewClient = func(node *redis.Options) *redis.Client {
 			node.DB = o.DB // ClusterOptions has no such field
@@ -86,8 +85,8 @@ func NewClient(url string, c Defaults) (redis.UniversalClient, error) {
 }
 
 // SentinelOptions returns the options for asking each sentinel of a URL. It returns nil for other URLs.
-func SentinelOptions(u *redisurl.URL) (all []redis.Options, err error) {
-	if u.Topology != redisurl.Sentinel {
+func SentinelOptions(u *URL) (all []redis.Options, err error) {
+	if u.Topology != Sentinel {
 		return nil, nil
 	}
 	d, err := newDialer(u)

@@ -6,15 +6,14 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/holdfast-go/holdfast/internal/redisurl"
-	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/transport"
 )
 
 // DescribeClient describes the server of a go-redis client, without credentials.
 func DescribeClient(rdb redis.UniversalClient) string {
-	switch c := script.Unwrap(rdb).(type) {
+	switch c := transport.Unwrap(rdb).(type) {
 	case *redis.Client:
-		if script.IsFailover(c) { // it doesn't reveal its sentinels
+		if transport.IsFailover(c) { // it doesn't reveal its sentinels
 			return describeServer("a master found through Sentinel", nil, c.Options().DB)
 		}
 		return describeServer("", []string{c.Options().Addr}, c.Options().DB)
@@ -25,12 +24,12 @@ func DescribeClient(rdb redis.UniversalClient) string {
 }
 
 // DescribeURL describes the server of a URL, without credentials.
-func DescribeURL(u *redisurl.URL) string {
+func DescribeURL(u *URL) string {
 	kind := ""
 	switch u.Topology {
-	case redisurl.Sentinel:
+	case Sentinel:
 		kind = "master " + u.Options.MasterName + " of the sentinels"
-	case redisurl.Cluster:
+	case Cluster:
 		kind = "cluster"
 	}
 	return describeServer(kind, u.Options.Addrs, u.Options.DB)

@@ -15,8 +15,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
-	"github.com/holdfast-go/holdfast/internal/redisurl"
-	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/transport"
 )
 
 // dialer opens the connections of one URL. The default dialer of go-redis ignores the context during the handshake,
@@ -30,7 +29,7 @@ type dialer struct {
 	isPatient bool
 }
 
-func newDialer(u *redisurl.URL) (*dialer, error) {
+func newDialer(u *URL) (*dialer, error) {
 	// In a small pool, handshakes with a frozen primary would leave no connection for the next primary.
 	hasSmallPool := u.Options.MaxActiveConns > 0 && u.Options.MaxActiveConns < redis.DefaultPipelinePoolSize
 	d := &dialer{isPatient: u.Options.DialTimeout == 0 && !hasSmallPool}
@@ -41,7 +40,7 @@ func newDialer(u *redisurl.URL) (*dialer, error) {
 		d.hosts = append(d.hosts, hostOf(addr))
 	}
 	d.tls = &tls.Config{MinVersion: tls.VersionTLS12, ServerName: u.TLS.ServerName, InsecureSkipVerify: u.TLS.SkipVerify}
-	if u.Topology == redisurl.Single {
+	if u.Topology == Single {
 		d.tls.ServerName = cmp.Or(d.tls.ServerName, d.hosts[0])
 	}
 	if u.TLS.CAFile != "" {
@@ -83,7 +82,7 @@ func (d *dialer) dial(ctx context.Context, network, addr string) (net.Conn, erro
 	}
 	_ = plain.Close() // the handshake error matters more
 	switch {
-	case errors.Is(err, script.ErrWrongScheme):
+	case errors.Is(err, transport.ErrWrongScheme):
 		return nil, err // go-redis would retry a dial error
 	case errors.Is(err, context.DeadlineExceeded):
 		err = os.ErrDeadlineExceeded // must not look like the caller's context error
@@ -166,7 +165,7 @@ func connectPlain(ctx context.Context, network, addr string) (net.Conn, error) {
 }
 
 // loadClientCertificate makes cfg use the pair of files that f names, if any.
-func loadClientCertificate(cfg *tls.Config, f redisurl.TLS) error {
+func loadClientCertificate(cfg *tls.Config, f TLS) error {
 	switch {
 	case f.CertFile == "" && f.KeyFile == "":
 		return nil

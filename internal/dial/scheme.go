@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/transport"
 )
 
 // schemeCheck explains a connection that fails because only one side uses TLS. Redis says nothing in either case: a
@@ -36,12 +36,12 @@ const (
 
 var errMayNeedTLS = errors.New("the server closed the connection before its first reply; if it requires TLS, write rediss://")
 
-// schemeError matches script.ErrWrongScheme without wrapping it, because go-redis unwraps the error of a first read.
+// schemeError matches transport.ErrWrongScheme without wrapping it, because go-redis unwraps the error of a first read.
 type schemeError string
 
-func (e schemeError) Error() string { return script.ErrWrongScheme.Error() + ": " + string(e) }
+func (e schemeError) Error() string { return transport.ErrWrongScheme.Error() + ": " + string(e) }
 
-func (schemeError) Is(target error) bool { return target == script.ErrWrongScheme }
+func (schemeError) Is(target error) bool { return target == transport.ErrWrongScheme }
 
 func errNeedsTLS(addr string) error {
 	return schemeError(addr + " requires TLS: write rediss://, rediss+sentinel:// or rediss+cluster://")
@@ -56,7 +56,7 @@ func (s *schemeCheck) hasWorked(addr string) bool {
 	return ok
 }
 
-// handshake runs the TLS handshake. It returns script.ErrWrongScheme if the server replies without TLS.
+// handshake runs the TLS handshake. It returns transport.ErrWrongScheme if the server replies without TLS.
 func (s *schemeCheck) handshake(ctx context.Context, conn *tls.Conn, addr string) error {
 	if s.hasWorked(addr) {
 		return conn.HandshakeContext(ctx)

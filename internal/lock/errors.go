@@ -79,7 +79,7 @@ func (e *entry) errWaitEndedLocked(now time.Time, w *waiter, cancelErr error) er
 	var busy error
 	isBlockedLocally := e.blockedLocallyLocked(w)
 	if failure == nil && cancelErr != nil && !isBlockedLocally {
-		failure = e.svc.Runner.ServerError(e.id.key)
+		failure = e.svc.Runner.Server(e.id.key).Err()
 	}
 	if isBlockedLocally {
 		busy = e.errBusyLocallyLocked(now, &w.req)

@@ -21,6 +21,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/sched"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
+	"github.com/holdfast-go/holdfast/internal/transport"
 	"github.com/holdfast-go/holdfast/internal/wait"
 	"github.com/holdfast-go/holdfast/watchdog"
 )
@@ -61,7 +62,7 @@ func runInBubble(t *testing.T, test func(t *testing.T, s *fakeRedis)) {
 		log, tasks, closed := slog.New(slog.DiscardHandler), task.NewGroup(), make(chan struct{})
 		s.Services = &core.Services{
 			ClientID: "c",
-			Runner:   script.NewRunner(rdb, script.Config{Log: log, Tasks: tasks}),
+			Runner:   transport.New(rdb, transport.Config{Log: log, Tasks: tasks}).Runner(),
 			Tasks:    tasks,
 			Waits: &wait.Loop{
 				Poll:           time.Minute,

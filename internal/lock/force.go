@@ -27,7 +27,7 @@ func (l *Lock) ForceUnlock(ctx context.Context) (bool, error) {
 	const op = "force unlock"
 	holders, _, err := l.holders(ctx, op)
 	canceled := func(maybeRan bool) error {
-		return errs.Failed(op, l.Name(), l.svc.Runner.CanceledReleaseError(ctx, l.svc.Runner.ServerError(l.obj.RedisKey())), maybeRan)
+		return errs.Failed(op, l.Name(), l.svc.Runner.CanceledReleaseError(ctx, l.svc.Runner.Server(l.obj.RedisKey()).Err()), maybeRan)
 	}
 	switch {
 	case errors.Is(err, context.Canceled) && ctx.Err() != nil:

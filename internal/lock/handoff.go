@@ -73,5 +73,5 @@ func (e *entry) handoffCommandLocked(now time.Time) *command {
 // it remains, and no replica has to acknowledge the grant.
 func (e *entry) leaseIsFreshLocked(now time.Time) bool {
 	l := e.claim.renewedLease
-	return e.claim.owned && !e.svc.Runner.WaitsForReplicas() && l != nil && l.Left(now) >= e.svc.Lease/2
+	return e.claim.owned && !e.svc.Runner.WaitsForReplicas && l != nil && l.Left(now) >= e.svc.Lease/2
 }

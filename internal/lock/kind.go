@@ -1,7 +1,6 @@
 package lock
 
 import (
-	"context"
 	"sync"
 	"time"
 
@@ -46,9 +45,9 @@ type Kind struct {
 
 	// Holders lists the holder IDs in Redis: {codeOK, server time, holder ID, …}.
 	Holders func(key string) script.Call
-	// IsHeld reports whether holderID holds the lock in this mode. An empty holderID matches any holder.
-	// It is nil with SharesWithStrings.
-	IsHeld func(ctx context.Context, r *script.Runner, key, holderID string) (bool, error)
+	// HeldQuery returns the query for whether holderID holds the lock in this mode. It does if the result is a positive
+	// number, or the ID of the kind. An empty holderID matches any holder. HeldQuery is nil with SharesWithStrings.
+	HeldQuery func(key, holderID string) script.Query
 
 	// ExtraKeys returns the other keys that the scripts use, for error texts. It may be nil.
 	ExtraKeys func(key string) []string

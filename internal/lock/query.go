@@ -7,12 +7,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
-	"github.com/holdfast-go/holdfast/internal/object"
 	"github.com/holdfast-go/holdfast/internal/owner"
 	"github.com/holdfast-go/holdfast/internal/script"
 )
@@ -49,9 +46,8 @@ func (l *Lock) isHeldBy(ctx context.Context, holderID string) (bool, error) {
 		holders, isString, err := l.holders(ctx, "query")
 		return slices.Contains(holders, holderID) || holderID == "" && (isString || len(holders) > 0), err
 	}
-	return object.Read(ctx, l.obj, "query", func(ctx context.Context) (bool, error) {
-		return l.kind.IsHeld(ctx, l.svc.Runner, l.obj.RedisKey(), holderID)
-	})
+	value, err := l.obj.Read(ctx, "query", l.kind.HeldQuery(l.obj.RedisKey(), holderID))
+	return value.N > 0 || value.Text == l.kind.ID, err
 }
 
 // HoldCount returns the number of nested holds that ctx belongs to. It counts them in memory, and checks in
@@ -93,14 +89,15 @@ func (l *Lock) localCount(scope *owner.Scope) (count int, holderID string) {
 
 // TTL returns the key's time to live: 0 if it doesn't exist, negative if it has no expiry.
 func (l *Lock) TTL(ctx context.Context) (time.Duration, error) {
-	const noSuchKey = -2
-	ttl, err := object.Read(ctx, l.obj, "query", func(ctx context.Context) (time.Duration, error) {
-		return script.Get(ctx, l.svc.Runner, redis.NewDurationCmd(ctx, time.Millisecond, "pttl", l.obj.RedisKey()))
-	})
-	if ttl == noSuchKey {
+	const noExpiry, noSuchKey = -1, -2
+	switch ttl, err := l.obj.Read(ctx, "query", script.NewQuery(script.PTTL, l.obj.RedisKey())); ttl.N {
+	case noSuchKey:
 		return 0, err
+	case noExpiry:
+		return -1, err
+	default:
+		return time.Duration(ttl.N) * time.Millisecond, err
 	}
-	return ttl, err
 }
 
 // Channel returns the channel on which releases are published.
@@ -138,13 +135,8 @@ func (l *Lock) Site() Site {
 		Lease:  l.svc.Lease,
 		Err:    l.obj.Validate(context.Background(), "lock"),
 	}
-	switch c := l.svc.Runner.Bare().(type) {
-	case *redis.Client:
-		if o := c.Options(); o.Addr != "" && !script.IsFailover(c) { // a failover client has no fixed address
-			site.Server, site.DB = o.Addr, o.DB
-		}
-	case *redis.ClusterClient:
-		site.Server = strings.Join(slices.Sorted(slices.Values(c.Options().Addrs)), ",")
+	if setup := l.svc.Runner.Setup; setup.Addr != "" || setup.IsCluster {
+		site.Server, site.DB = setup.Addr, setup.DB
 	}
 	return site
 }

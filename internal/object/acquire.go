@@ -78,7 +78,7 @@ type sender struct{ obj *Object }
 func (s sender) WorkChanged()             { s.obj.Svc.Numbered.WorkChanged(s.obj.target) }
 func (s sender) IsHeldBack() bool         { return s.obj.Svc.Numbered.IsHeldBack(s.obj.target) }
 func (s sender) LastError() error         { return s.obj.Svc.Numbered.LastError(s.obj.target) }
-func (s sender) ServerError() error       { return s.obj.Svc.Runner.ServerError(s.obj.key) }
+func (s sender) ServerError() error       { return s.obj.Svc.Runner.Server(s.obj.key).Err() }
 func (s sender) RoundTrip() time.Duration { return s.obj.Svc.Runner.RoundTrip() }
 
 func (s sender) Postpone(deadline time.Time) time.Time {

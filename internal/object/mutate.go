@@ -60,7 +60,7 @@ func (o *Object) mutate(ctx context.Context, op string, operation numbered.Opera
 		}
 	})
 	if reply.Canceled && (ctx.Err() != nil || o.Svc.Tasks.Context().Err() != nil) {
-		return reply, errs.Failed(op, o.name, canceledError(ctx, cmp.Or(reply.Err, o.Svc.Runner.ServerError(o.key))), reply.MaybeRan)
+		return reply, errs.Failed(op, o.name, canceledError(ctx, cmp.Or(reply.Err, o.Svc.Runner.Server(o.key).Err())), reply.MaybeRan)
 	}
 	return reply, o.replyError(ctx, op, reply)
 }

@@ -6,49 +6,39 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
-	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
-// Read runs a read-only command. It returns early if ctx is canceled.
+// Read runs a query. It returns early if ctx is canceled.
 //
 // Errors:
 //   - ErrInvalid if validation fails or the key holds something else.
 //   - ErrUnavailable, ErrDenied, ErrClosed, or the context's error.
-func Read[T any](ctx context.Context, o *Object, op string, run func(context.Context) (T, error)) (val T, err error) {
+func (o *Object) Read(ctx context.Context, op string, q script.Query) (script.Value, error) {
 	if err := o.ValidateOpen(ctx, op); err != nil {
-		return val, err
+		return script.Value{}, err
 	}
-	if val, err = core.Query(ctx, o.Svc, run); err != nil && ctx.Err() != nil {
-		err = errs.WithLastError(err, o.Svc.Runner.ServerError(o.key))
+	value, err := o.Svc.Read(ctx, q)
+	if err != nil && ctx.Err() != nil {
+		err = errs.WithLastError(err, o.Svc.Runner.Server(o.key).Err())
 	}
-	return val, o.failure(ctx, op, err)
+	return value, o.failure(ctx, op, err)
 }
 
 // KeyExists reports whether the object's key exists. Errors are as for Read.
 func (o *Object) KeyExists(ctx context.Context, op string) (bool, error) {
-	n, err := Read(ctx, o, op, func(ctx context.Context) (int64, error) {
-		return script.Get(ctx, o.Svc.Runner, redis.NewIntCmd(ctx, "exists", o.key))
-	})
-	return n > 0, err
+	value, err := o.Read(ctx, op, script.NewQuery(script.Exists, o.key))
+	return value.N > 0, err
 }
 
 // Number returns the integer stored at the object's key, or 0 if the key is missing. Errors are as for Read.
 func (o *Object) Number(ctx context.Context, op string) (int64, error) {
-	text, err := Read(ctx, o, op, func(ctx context.Context) (string, error) {
-		text, err := script.Get(ctx, o.Svc.Runner, redis.NewStringCmd(ctx, "get", o.key))
-		if script.IsNil(err) {
-			return "0", nil
-		}
-		return text, err
-	})
-	if err != nil {
+	value, err := o.Read(ctx, op, script.NewQuery(script.Get, o.key))
+	if err != nil || value.IsNil {
 		return 0, err
 	}
-	return o.ParseNumber(ctx, text)
+	return o.ParseNumber(ctx, value.Text)
 }
 
 // ParseNumber parses a value of the object's key. It returns ErrInvalid if the value is not an integer.

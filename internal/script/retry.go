@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"time"
 
@@ -24,19 +23,19 @@ import (
 func (r *Runner) Do(ctx context.Context, deadline time.Time, c Call) Reply {
 	bound, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	timeout := r.startTimeout(c.keys[0], deadline, cancel)
+	timeout := r.startTimeout(c.Keys[0], deadline, cancel)
 	defer timeout.stop()
 	var backoff Backoff
 	combined := Reply{SentAt: time.Now()} // the outcome of the attempts so far
 	var turn throttle.Turn
-	for bound.Err() == nil && r.cfg.Tasks.Context().Err() == nil {
+	for bound.Err() == nil && r.Tasks.Context().Err() == nil {
 		if c.IsNew && !r.awaitTurn(bound, &turn, &c) {
 			break
 		}
 		if !combined.MaybeRan {
 			combined.SentAt = time.Now()
 		}
-		reply, finished := task.RunDetachable(r.cfg.Tasks, bound.Done(), func() Reply {
+		reply, finished := task.RunDetachable(r.Tasks, bound.Done(), func() Reply {
 			reply := r.Once(context.WithoutCancel(ctx), c)
 			turn.Done(reply.Outcome())
 			return reply
@@ -47,64 +46,17 @@ func (r *Runner) Do(ctx context.Context, deadline time.Time, c Call) Reply {
 		}
 		if !reply.ShouldRetry() || c.Charges && errors.Is(reply.Err, errs.ErrNotReplicated) {
 			reply.SentAt = combined.SentAt
-			reply.Resent = reply.Resent || combined.MaybeRan || reply.MaybeRan && reply.isRejected
+			reply.Resent = reply.Resent || combined.MaybeRan || reply.MaybeRan && reply.IsRejected
 			reply.MaybeRan = reply.Resent && reply.Err != nil
 			return reply
 		}
 		combined.MaybeRan = combined.MaybeRan || reply.MaybeRan
-		combined.Err = reply.Err
+		combined.Err, combined.MayBeKeySpecific = reply.Err, reply.MayBeKeySpecific
 		timeout.setLastErr(reply.Err)
-		r.SleepBackoff(&backoff, reply.SentAt, reply.Err, c.keys[0], bound.Done())
+		r.SleepBackoff(&backoff, reply.SentAt, reply.Err, c.Keys[0], bound.Done())
 	}
-	combined.Err = r.CanceledError(bound, cmp.Or(combined.Err, r.ServerError(c.keys[0])))
+	combined.Err = r.CanceledError(bound, cmp.Or(combined.Err, r.Server(c.Keys[0]).Err()))
 	return combined
-}
-
-// CanceledError returns the error of a call that stopped waiting because ctx ended or the client was closed.
-// last is the error of the last attempt, or nil.
-func (r *Runner) CanceledError(ctx context.Context, last error) error {
-	return r.canceledError(ctx, last, ContextError)
-}
-
-// CanceledReleaseError is CanceledError for a release. See ReleaseContextError.
-func (r *Runner) CanceledReleaseError(ctx context.Context, last error) error {
-	return r.canceledError(ctx, last, ReleaseContextError)
-}
-
-func (r *Runner) canceledError(ctx context.Context, last error, errorOf func(context.Context) error) error {
-	switch {
-	case r.cfg.Tasks.Context().Err() != nil:
-		return errs.WithLastError(errs.ErrClosed, last)
-	case context.Cause(ctx) != ErrCommandTimeout: //nolint:errorlint // a cause that wraps it is the error of another call
-		return errs.WithLastError(errorOf(ctx), last)
-	}
-	return cmp.Or(last, ErrNoReply)
-}
-
-// ErrCommandTimeout is the context cause of a deadline that this module set. Unlike the caller's deadline, it is
-// not reported as context.DeadlineExceeded.
-var ErrCommandTimeout = errors.New("timed out waiting for a reply")
-
-// ErrNoReply is the error of a call that timed out without any other failure.
-var ErrNoReply = fmt.Errorf("%w: %w", errs.ErrUnavailable, ErrCommandTimeout)
-
-// ContextError returns an error that matches both the error and the cause of a canceled context, except for a cause
-// of ErrNotAcquired.
-func ContextError(ctx context.Context) error {
-	return withCause(ctx.Err(), errs.NotBusy(context.Cause(ctx)))
-}
-
-// ReleaseContextError is ContextError for a call that releases or extends something. Its caller reads the outcome from
-// the sentinels that the error matches, so the cause of ctx contributes none.
-func ReleaseContextError(ctx context.Context) error {
-	return withCause(ctx.Err(), errs.NotOurs(context.Cause(ctx)))
-}
-
-func withCause(err, cause error) error {
-	if errors.Is(cause, err) {
-		return cause
-	}
-	return fmt.Errorf("%w: %w", err, cause)
 }
 
 const (
@@ -122,7 +74,7 @@ type Backoff time.Duration
 func (b *Backoff) Next(sentAt time.Time, err error) time.Duration {
 	d := time.Duration(*b)
 	*b = Backoff(task.Backoff{First: firstBackoff, Max: MaxBackoff}.After(d))
-	if d > 0 && isBrokenConn(err) {
+	if d > 0 && IsBrokenConn(err) {
 		// The pool may hold a hundred more broken connections, and each retry discards only one.
 		*b = Backoff(min(d+time.Millisecond, MaxBackoff))
 	}
@@ -137,10 +89,10 @@ func (r *Runner) SleepBackoff(b *Backoff, sentAt time.Time, cause error, key str
 	if *b == Backoff(MaxBackoff) && before != *b { // once, after a second or so
 		level = slog.LevelWarn
 	}
-	r.cfg.Log.Log(context.Background(), level, "holdfast: no reply, retrying", "key", key, "cause", cause)
+	r.Log.Log(context.Background(), level, "holdfast: no reply, retrying", "key", key, "cause", cause)
 	select {
 	case <-time.After(d):
 	case <-stop:
-	case <-r.cfg.Tasks.Done():
+	case <-r.Tasks.Done():
 	}
 }

@@ -70,7 +70,7 @@ type Sender interface {
 	Undo(what string, op numbered.Operation, then func())
 	// LastError is numbered.Client.LastError.
 	LastError() error
-	// ServerError is script.Runner.ServerError.
+	// ServerError is script.Server.Err.
 	ServerError() error
 	// Postpone is script.Runner.Postpone for the command timeout.
 	Postpone(deadline time.Time) time.Time

@@ -7,9 +7,10 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
+	"github.com/holdfast-go/holdfast/internal/transport"
 )
 
 // New returns a runner for Once and Batch whose attempts time out only if they hang.
 func New(rdb redis.UniversalClient) *script.Runner {
-	return script.NewRunner(rdb, script.Config{ReadTimeout: redistest.Hang, Tasks: task.NewGroup()})
+	return transport.New(rdb, transport.Config{ReadTimeout: redistest.Hang, Tasks: task.NewGroup()}).Runner()
 }

@@ -1,0 +1,113 @@
+package transport
+
+import (
+	"context"
+	"net"
+	"os"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/task"
+)
+
+// Once implements script.Transport.
+func (t *Transport) Once(ctx context.Context, c script.Call) script.Reply {
+	if c.Timeout > 0 {
+		return t.onceWithShortTimeout(ctx, c)
+	}
+	return t.once(ctx, &c)
+}
+
+// onceWithShortTimeout is Once for a call that has its own timeout. A late attempt goes on in the background, so that it
+// keeps its connection.
+func (t *Transport) onceWithShortTimeout(ctx context.Context, c script.Call) script.Reply {
+	sentAt := time.Now()
+	bound, cancel := context.WithTimeout(ctx, c.Timeout) // it interrupts dialing, but not reading
+	defer cancel()
+	if reply, finished := task.RunDetachable(t.cfg.Tasks, bound.Done(), func() script.Reply { return t.once(bound, &c) }, nil); finished {
+		return reply
+	}
+	return t.reply(ctx, &c, sentAt, outcome{err: &net.OpError{Op: "read", Err: os.ErrDeadlineExceeded}})
+}
+
+func (t *Transport) once(ctx context.Context, c *script.Call) script.Reply {
+	sentAt := time.Now()
+	text, err := t.textOf(ctx, c)
+	if err != nil {
+		return script.Reply{SentAt: sentAt, Err: WrapError(err), MayBeKeySpecific: mayBeKeySpecific(err)}
+	}
+	got := t.runOnPrimary(ctx, c, text, false)
+	if isNoScript(got.err) {
+		got = t.runOnPrimary(ctx, c, text, true).after(got)
+	}
+	took := time.Since(sentAt)
+	t.inline.lastWasFast.Store(got.err == nil && took < fastReply)
+	if got.err == nil {
+		t.timing.RecordRoundTrip(took)
+	}
+	return t.reply(ctx, c, sentAt, got)
+}
+
+// runOnPrimary runs one command of a call, and fails if the server has only ever been a replica. With load it sends the
+// script's source.
+func (t *Transport) runOnPrimary(ctx context.Context, c *script.Call, text script.Text, load bool) outcome {
+	if c.IsReadOnly && (t.knownRole() != roleHidden || t.readsFromReplicas()) {
+		ctx, cancel := t.sendContext(ctx)
+		defer cancel()
+		cmd := commandOf(ctx, c, text, load)
+		return result(cmd, t.read(ctx, c.Keys[0], cmd))
+	}
+	if t.knownRole() == roleReplica {
+		if err := t.refuseReplica(ctx); err != nil {
+			return outcome{err: err}
+		}
+	}
+	got := t.send(ctx, c, text, load)
+	if got.err == nil && t.knownRole() == roleUnknown {
+		got.err = t.refuseReplica(ctx) // the script ran, possibly on a primary, so after an error the caller must undo it
+	}
+	return got
+}
+
+// reply builds the Reply of one attempt and updates the server's health.
+func (t *Transport) reply(ctx context.Context, c *script.Call, sentAt time.Time, got outcome) script.Reply {
+	if got.err == nil {
+		t.lastAnswered.Store(int64(sentAt.Sub(t.createdAt)))
+		t.recovered()
+		reply := script.Reply{SentAt: sentAt, Val: got.val, Resent: got.hasUnseenRun, LeftAt: got.leftAt}
+		if want := t.cfg.Replicas; t.classOf(c) == replicated && got.acks < int64(want.N) && c.IsGrant(got.val) {
+			reply.Err, reply.MaybeRan = &errs.NotReplicatedError{Acks: int(got.acks), Want: want.N, Timeout: want.Timeout}, true
+			reply.Unconfirmed = true
+		}
+		return reply
+	}
+	err := t.diagnose(ctx, got.err)
+	if t.isDemoted(err) || t.suggestsDeadConns(c, sentAt, err) {
+		t.discardIdleConns(c.Keys[0], sentAt)
+	}
+	class, ran := classify(err), got.val != nil
+	if class != rejected {
+		t.failed(err)
+	}
+	if t.cluster != nil && (class != rejected || isTLSFailure(err)) {
+		// Otherwise go-redis would keep using a dead node for up to a minute. The reload runs in the background.
+		t.cluster.ReloadState(ctx)
+	}
+	reply := script.Reply{
+		SentAt:           sentAt,
+		Err:              explain(c, err),
+		MaybeRan:         got.hasUnseenRun || class == maybeRan || (ran && class != rejected),
+		PartiallyRan:     partiallyRan(err) || (ran && class == rejected),
+		IsRejected:       class == rejected,
+		MayBeKeySpecific: mayBeKeySpecific(err),
+		LeftAt:           got.leftAt,
+	}
+	if got.leftAt.IsZero() { // it had no batch, which would have recorded that
+		t.serverOf(c.Keys[0]).recordError(err)
+	}
+	if ran && class == rejected && t.classOf(c) == replicated && !isMisconfigured(err) { // WAIT was rejected
+		reply.Val, reply.Unconfirmed = got.val, true
+	}
+	return reply
+}

@@ -1,0 +1,45 @@
+package transport
+
+import (
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// class is the commands that may share a batch.
+type class uint8
+
+const (
+	plain      class = iota
+	replicated       // the batch ends with WAIT
+	query            // only reads; on a single server the batch ends with HELLO
+	classCount
+)
+
+// batch is the commands that are sent together on one connection.
+type batch struct {
+	class class
+	// isUrgent means that it takes no further commands, and leaves as soon as there is a connection.
+	isUrgent        bool
+	isInline        bool // see script.Call.Inline
+	hasShortTimeout bool // see script.Runner.WithShortTimeout
+	// canceled, unless it is nil, is closed when the caller no longer wants its one command to be sent.
+	canceled <-chan struct{}
+	// mayOpen means that one connection may be opened for it whatever the limits say. timeout is that of Transport.Batch.
+	mayOpen bool
+	timeout time.Duration
+	// key, unless it is empty, lets a replicated batch that has waited for long move to the key's new node.
+	key string
+	// asksRole means that a batch of queries ends with HELLO.
+	asksRole bool
+	cmds     []redis.Cmder
+	own      [1]redis.Cmder // the usual array of cmds, which saves an allocation
+	wait     *redis.IntCmd  // the WAIT of a replicated batch, once it is sent
+	role     role           // what the HELLO of a batch of queries has said
+
+	route            route
+	queuedAt, sentAt time.Time
+	followers        []*batch      // whose commands it sends too
+	leader           *batch        // that has sent its commands, or nil
+	ready            chan struct{} // closed when it may leave, or when its leader has returned
+}

@@ -1,0 +1,109 @@
+package transport
+
+import (
+	"context"
+	"sync/atomic"
+
+	"github.com/redis/go-redis/v9"
+	"golang.org/x/sync/singleflight"
+
+	"github.com/holdfast-go/holdfast/internal/script"
+)
+
+// clusterState is what a transport has learned about its cluster.
+type clusterState struct {
+	hasSlotMap   atomic.Bool // see slotmap.go
+	loadingSlots singleflight.Group
+
+	sharding         atomic.Int32 // a Sharding; Auto until the cluster has been queried
+	workedSinceProbe atomic.Bool  // a script has succeeded since the query of Sharded was last refused
+	refusedProbes    atomic.Int32 // how often that query was refused after such a success
+}
+
+// skipCommandInfo keeps a cluster client from sending COMMAND to a random node before each command, and waiting for that node
+// while it is frozen. go-redis only wants the distance between its keys, which are all in one slot.
+func (t *Transport) skipCommandInfo(cmds ...redis.Cmder) {
+	if t.cluster == nil {
+		return
+	}
+	for _, cmd := range cmds {
+		cmd.SetStepCount(1)
+	}
+}
+
+// Sharding selects how notifications are published and subscribed to on a cluster.
+type Sharding int
+
+const (
+	// Auto is On if the cluster supports sharded pub/sub, as Redis 7 and Valkey do, and Off otherwise.
+	Auto Sharding = iota
+	// On uses SPUBLISH and SSUBSCRIBE. Messages stay within the shard.
+	On
+	// Off uses PUBLISH and SUBSCRIBE. Every node of a cluster gets every message.
+	Off
+)
+
+// setSharding sets how scripts publish. Auto means Off for a cluster client with
+// its own ClusterSlots, such as one for sentinels: there is no real cluster, so other clients don't shard either.
+func (t *Transport) setSharding(mode Sharding) {
+	if mode == Auto && (t.cluster == nil || t.cluster.Options().ClusterSlots != nil) {
+		mode = Off
+	}
+	t.sharding.Store(int32(mode))
+}
+
+// Sharded reports whether SPUBLISH is used. In mode Auto it queries the cluster, as Redisson does, so that both
+// decide alike. An error is the unwrapped one of go-redis, and leaves the mode undecided.
+func (t *Transport) Sharded(ctx context.Context) (bool, error) { return t.shardedAt(ctx, "") }
+
+// shardedAt implements Sharded. It queries the node of key, since another may be frozen, or any node if key is empty.
+func (t *Transport) shardedAt(ctx context.Context, key string) (bool, error) {
+	if mode := Sharding(t.sharding.Load()); mode != Auto {
+		return mode == On, nil
+	}
+	ctx, cancel := t.sendContext(ctx)
+	defer cancel()
+	mode := On
+	probe := redis.NewCmd(ctx, "pubsub", "shardnumsub", key)
+	probe.SetFirstKeyPos(2)
+	t.skipCommandInfo(probe)
+	err := mapConnectTimeout(t.cluster.Process(ctx, probe))
+	if Unsupported(err, "pubsub") || t.countRefusedProbe(err) >= maxRefusedProbes {
+		mode = Off
+	} else if err != nil {
+		return false, err
+	}
+	t.sharding.Store(int32(mode))
+	return mode == On, nil
+}
+
+// CountsSubscribers implements script.Transport.
+func (t *Transport) CountsSubscribers() bool {
+	return t.cluster == nil || Sharding(t.sharding.Load()) == On
+}
+
+// maxRefusedProbes is how many refusals in an unknown wording show that sharded pub/sub is unsupported.
+const maxRefusedProbes = 3
+
+// countRefusedProbe counts err if the query of Sharded was refused although a script has succeeded since the previous
+// refusal. That tells a proxy that lacks the command from one whose server is down. It returns the new count, or else 0.
+func (t *Transport) countRefusedProbe(err error) int32 {
+	if !mayConcernCommand(err) || !t.workedSinceProbe.Swap(false) {
+		return 0
+	}
+	return t.refusedProbes.Add(1)
+}
+
+// textOf returns the variant of a call's script that this client sends: plain or sharded. A new cluster client first
+// loads the slot map.
+func (t *Transport) textOf(ctx context.Context, c *script.Call) (script.Text, error) {
+	unsharded := c.Script.Text(false)
+	if err := t.awaitSlotMap(ctx); err != nil || !c.Script.Publishes() {
+		return unsharded, err
+	}
+	sharded, err := t.shardedAt(ctx, c.Keys[0])
+	if mayConcernCommand(err) { // the script may work all the same; waiters may have to poll
+		return unsharded, nil
+	}
+	return c.Script.Text(sharded), err
+}

@@ -1,0 +1,62 @@
+// Package transport implements script.Transport with go-redis. It decides what is sent to Redis and when, and classifies
+// each failure once, so that no package above it looks at an error of go-redis. Its errors still wrap those of go-redis.
+//
+// After a lost reply go-redis would retry a script without telling its caller that it may already have run. So scripts
+// are sent with NoRetry, and script.Reply says whether an attempt may have run.
+//
+// # Keeping go-redis out of other packages
+//
+// Each package from which a go-redis client type is reachable, through any field or method, compiles the wrappers of that
+// type's methods again, which takes seconds. So the primitives get only the script.Runner, and holdfast.Client hides
+// everything else behind interfaces and functions. Besides this package, only dial, checkup, pubsub and the root
+// mention go-redis.
+//
+// This package relies on undocumented behavior of go-redis. goredis_test.go has a test for each assumption.
+//
+// # Terms
+//
+// Package script defines call, command, query, server and new work.
+//
+//   - A batch is the commands that are sent together on one connection. It is in flight until all have their replies.
+//     Each caller brings its own batch. One that had to wait becomes the leader of those behind it, its followers, and its
+//     caller sends the commands of all.
+//   - A class is the commands that may share a batch. Those that replicas must acknowledge have batches of their own, each of
+//     which ends with one WAIT. So do queries, with one HELLO.
+//   - A route is the pool of go-redis from which a batch gets its connection.
+//
+// # The way of a command
+//
+// A command goes down through these steps once, and its result comes back up through them:
+//
+//	attempt.go   Once chooses the script's text, loads it after NOSCRIPT, and builds the Reply.
+//	             urgent.go does that for Batch, and read.go for a query.
+//	send.go      finds the server, makes the batch, and follows a redirection.
+//	queue.go     holds the batch until it may leave. pause.go decides when, and route.go on which connection.
+//	write.go     hands the batch to go-redis, with its timeout and its WAIT or HELLO.
+//
+// A command is sent at once, and alone, while few batches are in flight. Further commands collect in batches that are
+// spread over the round trip, so they don't wait for a reply. A batch leaves only when go-redis has a connection for it,
+// because its pools know nothing of priorities, and open any number of connections at once.
+//
+// # Failures
+//
+//	the server stalls       batches leave further apart, and one connection at a time is opened. When none is left, the
+//	                        gates pause
+//	commands time out       batches get smaller, which limits the retries and releases in flight too
+//	connections are dead    the other batches go on, on new connections if necessary; see discard.go for idle ones
+//	a replica is down       WAITs block, but never on the last connection, which is for releases
+//	the process is slow     a renewal gets the next connection, and has a longer timeout (Transport.Batch)
+//
+// # Other files
+//
+//	transport.go, server.go        the state of a client and of one server
+//	command.go                     the proof that a command hasn't run
+//	query.go, node.go              plain commands as values; scans
+//	timeout.go, inline.go          the timeouts of an attempt; commands on the caller's goroutine
+//	pool.go, conns.go              the pools of go-redis; when a connection is opened
+//	handshakes.go, discard.go      opening connections with TLS; closing idle ones
+//	health.go                      what recent commands say about a server
+//	classify.go, refusal.go        what an error says; redact.go removes secrets from it
+//	misconfigured.go, role.go      wrong addresses, and replicas in place of a primary
+//	cluster.go, redirect.go, slotmap.go, sentinel.go, sentinel_timeout.go, unwrap.go   topologies
+package transport

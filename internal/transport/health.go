@@ -1,0 +1,109 @@
+package transport
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"sync/atomic"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/script"
+)
+
+// health is what recent commands have shown about the connection to Redis.
+type health struct {
+	failures     atomic.Int32 // failure bits of all commands since the last reply
+	timing       script.Timing
+	createdAt    time.Time
+	lastAnswered atomic.Int64 // a time.Duration since createdAt: when the last successful command was sent
+}
+
+// The bits of health.failures: what failed commands indicate about the connection to the server.
+const (
+	failNone int32 = iota
+	// failTimeout means that a reply didn't arrive in time.
+	failTimeout
+	// failDisconnect means that a connection broke or couldn't be made, or that the server isn't a master.
+	failDisconnect
+)
+
+// failureOf returns the failure bit for an error.
+func failureOf(err error) int32 {
+	timeout, ok := errors.AsType[net.Error](err)
+	switch {
+	case hasReplyPrefix(err, "READONLY", "MASTERDOWN"), isDial(err) && !errors.Is(err, context.Canceled):
+		return failDisconnect // before the next case: a dial timeout matches DeadlineExceeded
+	case replyText(err) != "",
+		isAny(err, context.Canceled, context.DeadlineExceeded),
+		isAny(err, redis.ErrClosed, redis.ErrPoolTimeout, redis.ErrPoolExhausted):
+		return failNone // says nothing about the connection
+	case ok && timeout.Timeout():
+		return failTimeout
+	}
+	return failDisconnect
+}
+
+// failed records a command that got no reply or a temporary error.
+func (t *Transport) failed(err error) { t.failures.Or(failureOf(err)) }
+
+// recovered records a successful command, and calls Recovered if it is the first after a failure.
+func (t *Transport) recovered() {
+	t.timing.RecordReply()
+	t.hasSucceeded.Store(true)
+	t.workedSinceProbe.Store(true)
+	if kinds := t.failures.Swap(failNone); kinds != failNone && t.cfg.Recovered != nil {
+		t.cfg.Recovered(kinds&failDisconnect != 0)
+	}
+}
+
+// recordError records the error of a command, or nil after a reply. A rejection is a reply too.
+func (s *server) recordError(err error) {
+	if err == nil || classify(err) == rejected {
+		s.lastErr.Store(nil)
+	} else {
+		s.lastErr.Store(new(err))
+	}
+}
+
+// Err implements script.Server.
+func (s *server) Err() error {
+	if err := s.lastErr.Load(); err != nil {
+		return fmt.Errorf("%w: the latest command to the server failed: %v", errs.ErrUnavailable, Redact(*err)) //nolint:errorlint // the cause belongs to another call
+	}
+	return nil
+}
+
+// repliedLocked records a reply to a batch that was sent at sentAt.
+func (s *server) repliedLocked(now, sentAt time.Time) {
+	callsWait := s.isBackloggedLocked(now, plain) || s.isBackloggedLocked(now, replicated) || s.isBackloggedLocked(now, query)
+	for _, gate := range s.gates {
+		callsWait = gate.Replied(now, now.Sub(sentAt)) || callsWait
+	}
+	if callsWait {
+		s.movedAt = now
+	}
+}
+
+func (s *server) lastMoved() time.Time {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.movedAt
+}
+
+// MovedAt implements script.Transport.
+func (t *Transport) MovedAt(key string) time.Time {
+	at := t.fallback.lastMoved() // the call may be older than a cluster's topology
+	if key != "" {
+		return later(at, t.serverOf(key).lastMoved())
+	}
+	t.nodesMu.Lock()
+	defer t.nodesMu.Unlock()
+	for _, s := range t.nodes {
+		at = later(at, s.lastMoved())
+	}
+	return at
+}

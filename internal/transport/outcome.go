@@ -1,0 +1,48 @@
+package transport
+
+import (
+	"errors"
+	"time"
+)
+
+// outcome is the result of one command. If both val and err are set, the script ran, but a check after it failed.
+type outcome struct {
+	val  any
+	acks int64 // how many replicas have acknowledged it
+	err  error
+	// hasUnseenRun means that the command may have run in an attempt whose result isn't val.
+	hasUnseenRun bool
+
+	leftAt time.Time // when its batch left
+}
+
+// after returns the outcome of a command that was sent again after NOSCRIPT or a redirection. If it has a result, the
+// earlier attempts most likely didn't run, so a missing lock is a real loss.
+func (o outcome) after(earlier outcome) outcome {
+	o.hasUnseenRun = o.hasUnseenRun || o.err != nil && earlier.hasUnseenRun
+	return o
+}
+
+// outcomeOf returns the outcome of a command of b, which has ended.
+func (b *batch) outcomeOf(cmd *command) outcome {
+	got := result(cmd, cmd.Err())
+	got.leftAt = b.sentAt
+	if got.err == nil && b.wait != nil {
+		got.acks, got.err = b.wait.Val(), Named("wait", mapConnectTimeout(b.wait.Err()))
+	}
+	return got
+}
+
+// errEmptyReply means that a go-redis hook or a proxy suppressed an error. No script of this module returns nil.
+var errEmptyReply = errors.New("go-redis returned neither a reply nor an error: a hook or a proxy suppresses errors")
+
+// result returns the value or error of a command for which go-redis returned err.
+func result(cmd *command, err error) outcome {
+	switch {
+	case IsNil(err), err == nil && cmd.Val() == nil:
+		return outcome{err: errEmptyReply}
+	case err != nil:
+		return outcome{err: Named(cmd.Name(), mapConnectTimeout(err)), hasUnseenRun: cmd.possibleRuns() > 0}
+	}
+	return outcome{val: cmd.Val(), hasUnseenRun: cmd.possibleRuns() > 1}
+}

@@ -1,0 +1,110 @@
+package transport
+
+import (
+	"cmp"
+	"context"
+	"math"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// go-redis has two pools for a server. Single commands use the main pool, which the application may fill. Pipelines have
+// their own pool, and use the main pool when theirs is full.
+
+// poolID selects one of those pools.
+type poolID uint8
+
+const (
+	mainPool poolID = iota
+	pipelinePool
+	poolCount
+)
+
+// pools is how many connections go-redis opens to a server.
+type pools struct {
+	addr   string // as go-redis names it
+	size   [poolCount]int
+	total  int
+	hasTLS bool
+}
+
+func poolsOf(rdb redis.UniversalClient) pools {
+	node, _ := rdb.(*redis.Client)
+	if node == nil {
+		return pools{total: math.MaxInt}
+	}
+	o := node.Options()
+	main, pipelines := mainPoolSize(o), max(cmp.Or(o.PipelinePoolSize, redis.DefaultPipelinePoolSize), 0)
+	return pools{addr: o.Addr, size: [poolCount]int{mainPool: main, pipelinePool: pipelines}, total: max(main+pipelines, 1), hasTLS: o.TLSConfig != nil}
+}
+
+func mainPoolSize(o *redis.Options) int { return min(o.PoolSize, cmp.Or(o.MaxActiveConns, o.PoolSize)) }
+
+// poolState is one pool at a moment.
+type poolState struct {
+	open, idle int
+	isFull     bool // it opens no further connection
+}
+
+func (p poolState) isExhausted() bool { return p.idle <= 0 && p.isFull }
+
+type poolStates [poolCount]poolState
+
+// forPipeline returns the pool from which go-redis would take the connection of a pipeline.
+func (p poolStates) forPipeline() poolID {
+	if p[pipelinePool].isExhausted() {
+		return mainPool
+	}
+	return pipelinePool
+}
+
+// look returns the state of the pools of node, or false if a wrapper hides them.
+func (p *pools) look(node redis.UniversalClient) (free poolStates, ok bool) {
+	client, ok := node.(*redis.Client)
+	if !ok {
+		return free, false
+	}
+	state := func(id poolID, idle, total uint32) poolState {
+		return poolState{open: int(total), idle: int(idle), isFull: int(total) >= p.size[id]}
+	}
+	stats := client.PoolStats()
+	free[mainPool], free[pipelinePool] = state(mainPool, stats.IdleConns, stats.TotalConns), poolState{isFull: true}
+	if own := stats.PipelineStats; own != nil {
+		free[pipelinePool] = state(pipelinePool, own.IdleConns, own.TotalConns)
+	}
+	return free, true
+}
+
+// Send sends the command that add makes to a server, outside the batches. If the application keeps the main pool busy,
+// as with BLPOP, it uses a pipeline.
+func Send[C redis.Cmder](ctx context.Context, node redis.UniversalClient, add func(redis.Cmdable) C) C {
+	if !isPoolBusy(Unwrap(node)) {
+		return add(node)
+	}
+	pipe := node.Pipeline()
+	cmd := add(pipe)
+	if _, err := pipe.Exec(ctx); cmd.Err() == nil {
+		cmd.SetErr(err) // of a hook
+	}
+	return cmd
+}
+
+// SendArgs is Send for a command that has no method.
+func SendArgs(ctx context.Context, node redis.UniversalClient, args ...any) *redis.Cmd {
+	return Send(ctx, node, func(to redis.Cmdable) *redis.Cmd {
+		if pipe, ok := to.(redis.Pipeliner); ok {
+			return pipe.Do(ctx, args...)
+		}
+		return node.Do(ctx, args...)
+	})
+}
+
+// isPoolBusy reports whether all connections in the main pool of a single server's client are in use.
+func isPoolBusy(rdb redis.UniversalClient) bool {
+	node, _ := rdb.(*redis.Client)
+	if node == nil {
+		return false
+	}
+	stats := node.PoolStats()
+	return stats.IdleConns == 0 && int(stats.TotalConns) >= mainPoolSize(node.Options()) && stats.PipelineStats != nil
+}

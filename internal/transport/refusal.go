@@ -1,0 +1,86 @@
+package transport
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/script"
+)
+
+// isACLFailure reports whether the user lacks a permission. The wording differs outside a script, inside one up to
+// Redis 7.0, and inside one in later versions.
+func isACLFailure(err error) bool {
+	return IsReply(err) && hasAnyOf(err.Error(), "NOPERM", "The user executing the script can't", "ACL failure in script")
+}
+
+// mayConcernCommand reports whether err may be the refusal of one particular command, as opposed to a reply about
+// the connection, the data or the server's state.
+func mayConcernCommand(err error) bool {
+	if replyText(err) == "" || IsNil(err) {
+		return false
+	}
+	return !hasReplyPrefix(err, temporaryPrefixes...) &&
+		!hasReplyPrefix(err, "WRONGTYPE", "OOM", "NOAUTH", "WRONGPASS", "DENIED", "ERR invalid password", "ERR AUTH", "ERR Client sent AUTH",
+			"ERR Protocol error", "ERR DB index", "ERR SELECT", "ERR This instance has cluster support disabled")
+}
+
+// Unsupported reports whether err says that the server doesn't have the named command, or doesn't allow it to this
+// user. Only such a reply justifies not sending the command again. name is in lower case, without a subcommand.
+func Unsupported(err error, name string) bool {
+	if !mayConcernCommand(err) {
+		return false
+	}
+	text := strings.ToLower(replyText(err))
+	if isACLFailure(err) { // go-redis may have been denied another command first, such as CLUSTER SLOTS
+		return strings.Contains(text, "'"+name)
+	}
+	return hasAnyOf(text, "unknown command", "unknown subcommand", "wrong number of arguments", "unsupported", "not supported",
+		"not allowed", "disabled")
+}
+
+// refusedError adds a command's name to an error reply. Proxies and managed services often omit it.
+type refusedError struct {
+	name  string
+	reply error
+}
+
+func (e *refusedError) Error() string {
+	return fmt.Sprintf("%v (%s)", e.reply, strings.ToUpper(e.name))
+}
+func (e *refusedError) Unwrap() error { return e.reply }
+
+// Named adds the name of a command to its error, if the server refused it without naming it. An error inside
+// a script concerns another command; see explain.
+func Named(name string, err error) error {
+	if !mayConcernCommand(err) || raisedInScript(err) || strings.Contains(strings.ToLower(err.Error()), "'"+name) {
+		return err
+	}
+	return &refusedError{name, err}
+}
+
+// explain is like WrapError, but adds the command that failed inside the script, and the keys that an ACL denied.
+// Servers often name neither.
+func explain(c *script.Call, err error) error {
+	wrapped, text := WrapError(err), err.Error()
+	if !mayConcernCommand(err) {
+		return wrapped
+	}
+	details := []string{c.Script.Name()}
+	if at := raisedAt.FindStringSubmatch(text); at != nil {
+		n, _ := strconv.Atoi(at[1]) // a number out of range is ignored below
+		if lines := strings.Split(c.Script.Source(), "\n"); n >= 1 && n <= len(lines) {
+			for _, command := range called.FindAllStringSubmatch(lines[n-1], -1) {
+				details = append(details, fmt.Sprintf("line %d: %s", n, strings.ToUpper(command[1])))
+			}
+		}
+	}
+	if isACLFailure(err) && strings.Contains(text, "key") {
+		details = append(details, "the keys are "+errs.QuoteAll(c.Keys))
+	}
+	if len(details) == 1 {
+		return wrapped
+	}
+	return fmt.Errorf("%w (%s)", wrapped, strings.Join(details, ", "))
+}

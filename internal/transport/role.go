@@ -1,0 +1,99 @@
+package transport
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// A replica answers reads from data that may be stale, and one with replica-read-only off also accepts writes that
+// no client of the primary sees. Neither shows in the reply, so the transport asks with HELLO, which every user may send:
+// along with each read, and after the first write. A cluster needs no check, because its replicas redirect,
+// unless the go-redis client has enabled reads from them.
+
+// role is what HELLO has said about the server at the client's address.
+type role int32
+
+const (
+	roleUnknown role = iota
+	rolePrimary      // at least once, so a replica at this address means a failover
+	roleReplica      // so far always
+	roleHidden       // the server or proxy doesn't tell
+)
+
+// replicaError stands in for the READONLY reply that a replica didn't give.
+type replicaError string
+
+func (e replicaError) Error() string { return string(e) }
+
+// RedisError implements redis.Error.
+func (replicaError) RedisError() {}
+
+const (
+	errWritableReplica = replicaError("READONLY the server is a replica, although it accepts writes")
+	errDemoted         = replicaError("READONLY the server has become a replica, and its data may be stale")
+)
+
+func (t *Transport) knownRole() role { return role(t.role.Load()) }
+
+// hasWorked reports whether a script has succeeded on a server that isn't known to be a replica.
+func (t *Transport) hasWorked() bool { return t.hasSucceeded.Load() && t.knownRole() != roleReplica }
+
+// ParseHello returns the fields of a reply to HELLO, which is a map in RESP3 and a list of pairs in RESP2.
+func ParseHello(reply any) map[string]string {
+	fields := make(map[string]string)
+	switch reply := reply.(type) {
+	case map[any]any:
+		for name, value := range reply {
+			fields[fmt.Sprint(name)] = fmt.Sprint(value)
+		}
+	case []any:
+		for i := 0; i+1 < len(reply); i += 2 {
+			fields[fmt.Sprint(reply[i])] = fmt.Sprint(reply[i+1])
+		}
+	}
+	return fields
+}
+
+// roleOf returns the role in the outcome of a HELLO.
+func roleOf(hello *redis.Cmd) role {
+	switch err, told := hello.Err(), ParseHello(hello.Val())["role"]; {
+	case mayConcernCommand(err):
+		// HELLO was refused. Stop asking, because a HELLO after every write would halve the speed.
+		return roleHidden
+	case err != nil:
+		return roleUnknown
+	case told == "replica":
+		return roleReplica
+	case told == "master":
+		return rolePrimary
+	}
+	return roleHidden
+}
+
+// recordRole records what one connection has said. Only a primary overrides an earlier answer.
+func (t *Transport) recordRole(got role) {
+	if got == rolePrimary {
+		t.role.Store(int32(got))
+	} else {
+		t.role.CompareAndSwap(int32(roleUnknown), int32(got))
+	}
+}
+
+// refuseReplica returns errWritableReplica if the server is a replica. Concurrent callers share one HELLO. If that
+// fails, the next write checks again.
+func (t *Transport) refuseReplica(ctx context.Context) error {
+	_, err, _ := t.askingRole.Do("", func() (any, error) {
+		ctx, cancel := t.sendContext(context.WithoutCancel(ctx))
+		defer cancel()
+		hello := newCommand(ctx, "hello")
+		hello.SetErr(t.writeAlone(ctx, t.fallback, hello))
+		t.recordRole(roleOf(&hello.Cmd))
+		if t.knownRole() == roleReplica {
+			return nil, errWritableReplica
+		}
+		return nil, nil
+	})
+	return err
+}

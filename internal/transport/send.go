@@ -1,0 +1,90 @@
+package transport
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast-go/holdfast/internal/script"
+)
+
+// send sends one command, alone or in a batch, and blocks until it has a result. With load it sends the script's source.
+func (t *Transport) send(ctx context.Context, c *script.Call, text script.Text, load bool) (got outcome) {
+	s, err := t.locate(ctx, c)
+	switch {
+	case err != nil:
+		return outcome{err: err}
+	case c.Inline:
+		ctx = t.inline.context()
+		defer func() { // the caller might recover a panic, and the reply would never be handled
+			if p := recover(); p != nil {
+				got.err = fmt.Errorf("a hook of the go-redis client panicked: %v", p)
+			}
+		}()
+	}
+	got = t.sendTo(ctx, s, c, commandOf(ctx, c, text, load))
+	if t.classOf(c) == replicated { // go-redis follows the redirections of the other class
+		if node, first := t.redirection(ctx, got.err); node != nil {
+			return t.sendTo(ctx, t.serverAt(node), c, commandOf(ctx, c, text, load), first...).after(got)
+		}
+	}
+	return got
+}
+
+// locate returns the server of a call. It loads a cluster's topology if WAIT needs the node.
+func (t *Transport) locate(ctx context.Context, c *script.Call) (*server, error) {
+	if s := t.serverOf(c.Keys[0]); s.node != nil || t.classOf(c) == plain {
+		return s, nil
+	}
+	node, err := t.cluster.MasterForKey(ctx, c.Keys[0])
+	if err != nil {
+		return nil, err
+	}
+	return t.serverAt(node), nil
+}
+
+// classOf returns the class of the batches that c may join.
+func (t *Transport) classOf(c *script.Call) class {
+	if c.IsGrant != nil && t.cfg.Replicas.N > 0 {
+		return replicated
+	}
+	return plain
+}
+
+// hasOwnTimeout reports whether a call has a short timeout. Such a call is sent alone, as soon as there is a connection.
+func hasOwnTimeout(c *script.Call) bool { return c.Inline || c.Timeout > 0 }
+
+// sendTo sends first and then cmd, which is that of c, in one batch. It returns the outcome of cmd.
+func (t *Transport) sendTo(ctx context.Context, s *server, c *script.Call, cmd *command, first ...redis.Cmder) outcome {
+	// A batch for unknown nodes would wait for the slowest of them.
+	b := &batch{class: t.classOf(c), isUrgent: hasOwnTimeout(c) || s.node == nil, isInline: c.Inline, hasShortTimeout: c.Timeout > 0}
+	b.cmds = append(append(b.own[:0], first...), cmd)
+	if b.class == replicated && len(first) == 0 { // a command that follows ASKING keeps its node
+		b.key = c.Keys[0]
+	}
+	return t.sendBatch(ctx, s, b).outcomeOf(cmd)
+}
+
+// sendBatch blocks until the commands of b have their results, and returns the batch in which they were sent: b or its leader.
+func (t *Transport) sendBatch(ctx context.Context, s *server, b *batch) *batch {
+	s.enqueue(b)
+	if !s.await(b) {
+		b.cmds[0].SetErr(ctx.Err())
+		return b
+	}
+	if b.leader != nil {
+		return b.leader
+	}
+	defer s.finish(b) // even if a hook panics
+	if len(b.followers) > 0 {
+		b.cmds = slices.Grow(b.cmds, len(b.followers)+1) // and WAIT
+		for _, follower := range b.followers {
+			b.cmds = append(b.cmds, follower.cmds...)
+		}
+	}
+	s.conns.arrive(b)
+	t.write(ctx, s, b)
+	return b
+}

@@ -1,0 +1,120 @@
+package transport
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/task"
+	"github.com/holdfast-go/holdfast/internal/throttle"
+)
+
+// server decides what is sent to one Redis server or cluster node, and when.
+type server struct {
+	cfg      *Config
+	nodeAddr string                // empty unless it is a node of a cluster
+	node     redis.UniversalClient // without wrappers; nil while a cluster's topology is unknown
+	client   redis.UniversalClient // node, or on a single server the wrapper around it
+	// gates has the gate for new work that needs no replica. If the client requires replicas, a second gate follows, so
+	// that a slow replica doesn't hold back that work.
+	gates []*throttle.Gate
+
+	stop func() bool // lets the server be collected before the client is closed
+
+	discards       discards
+	isMainPoolBusy atomic.Bool           // when the latest batch left, the application was using all its connections
+	lastErr        atomic.Pointer[error] // see Err
+
+	// Callers may hold their own mutexes when they take mu. Those of the gates and of go-redis are taken under it.
+	mu      sync.Mutex
+	batches batches
+	conns   conns
+	movedAt time.Time // of the last reply that arrived while others waited for their turn
+	timer   *time.Timer
+	timerAt time.Time // zero unless the timer is set
+}
+
+func newServer(cfg *Config, node, client redis.UniversalClient) *server {
+	s := &server{cfg: cfg, node: node, client: client, conns: conns{pools: poolsOf(node)}}
+	s.batches.size = s.maxBatchSize()
+	gate := throttle.Config{Rate: cfg.ShedAbove, Closed: cfg.Tasks.Done(), Log: cfg.Log.With("server", s.conns.addr), OnQueued: cfg.OnQueued}
+	if s.gates = append(s.gates, throttle.New(gate)); cfg.Replicas.N > 0 {
+		s.gates = append(s.gates, throttle.New(gate))
+	}
+	s.stop = context.AfterFunc(cfg.Tasks.Context(), s.onTimer) // all batches of a closed client leave
+	return s
+}
+
+// NodeAddr implements script.Server.
+func (s *server) NodeAddr() string { return s.nodeAddr }
+
+// Gate implements script.Server.
+func (s *server) Gate(grants bool) *throttle.Gate {
+	if grants {
+		return s.gates[len(s.gates)-1]
+	}
+	return s.gates[0]
+}
+
+// Server implements script.Transport.
+func (t *Transport) Server(key string) script.Server { return t.serverOf(key) }
+
+// serverOf returns the server of key. It doesn't block.
+func (t *Transport) serverOf(key string) *server {
+	if t.cluster == nil {
+		return t.fallback
+	}
+	node, err := t.cluster.MasterForKey(task.CanceledContext, key)
+	if err != nil {
+		return t.fallback
+	}
+	return t.serverAt(node)
+}
+
+// serverAt returns the server of a cluster node. go-redis makes a new client for a node that leaves and returns.
+func (t *Transport) serverAt(node *redis.Client) *server {
+	addr := node.Options().Addr
+	t.nodesMu.Lock()
+	defer t.nodesMu.Unlock()
+	if s := t.nodes[addr]; s == nil || s.node != node {
+		if s != nil {
+			s.stop()
+		}
+		t.nodes[addr] = newServer(&t.cfg, node, node)
+		t.nodes[addr].nodeAddr = addr
+	}
+	return t.nodes[addr]
+}
+
+// dispatchAtLocked makes dispatchLocked run at the given time at the latest. Timers can be a millisecond late, so in a busy
+// client the next command or reply comes first.
+func (s *server) dispatchAtLocked(now, at time.Time) {
+	switch {
+	case !s.timerAt.IsZero() && !at.Before(s.timerAt):
+	case s.timer == nil:
+		s.timerAt, s.timer = at, time.AfterFunc(at.Sub(now), s.onTimer)
+	default:
+		s.timerAt = at
+		s.timer.Reset(at.Sub(now))
+	}
+}
+
+func (s *server) onTimer() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.timerAt = time.Time{}
+	s.dispatchLocked(time.Now())
+}
+
+func (s *server) isClosed() bool { return task.IsClosed(s.cfg.Tasks.Done()) }
+
+func later(a, b time.Time) time.Time {
+	if b.After(a) {
+		return b
+	}
+	return a
+}

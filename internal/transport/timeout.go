@@ -1,0 +1,63 @@
+package transport
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"time"
+)
+
+// connectTimeout is how long one attempt waits for a connection. On its own go-redis dials five times for 5 s
+// each, which is longer than callers or Close wait. It keeps dialing in the background, and the next command uses
+// that connection.
+const connectTimeout = 1500 * time.Millisecond
+
+// sendContext returns the context of one attempt. If the client applies deadlines, each read and write may take the read
+// timeout. After connectTimeout the context is canceled, which interrupts dialing but not reading. A longer read timeout
+// postpones that, unless the client is closed.
+func (t *Transport) sendContext(ctx context.Context) (context.Context, context.CancelFunc) {
+	return t.cfg.attemptContext(ctx, 0)
+}
+
+// attemptContext is sendContext with a read timeout that is no shorter than least.
+func (cfg *Config) attemptContext(ctx context.Context, least time.Duration) (context.Context, context.CancelFunc) {
+	timeout := max(least, cfg.ReadTimeout, connectTimeout)
+	ctx, cancel := context.WithCancel(ctx)
+	timer := time.AfterFunc(connectTimeout, func() {
+		if timeout > connectTimeout {
+			select {
+			case <-time.After(timeout - connectTimeout):
+			case <-ctx.Done():
+			case <-cfg.Tasks.Done():
+			}
+		}
+		cancel()
+	})
+	return stepContext{ctx, timeout + cfg.Replicas.Timeout}, func() {
+		timer.Stop()
+		cancel()
+	}
+}
+
+// stepContext is a context whose deadline is always one timeout away. go-redis asks for the deadline before each read and
+// write. A new connection takes up to four replies, and with one deadline for all of them a slow server would see
+// handshake after handshake, but never a command. It hides the caller's deadline, at which go-redis would close the
+// connection.
+type stepContext struct {
+	context.Context
+	timeout time.Duration
+}
+
+func (c stepContext) Deadline() (time.Time, bool) { return time.Now().Add(c.timeout), true }
+
+// errNoConnection means that connecting timed out.
+var errNoConnection = fmt.Errorf("no connection in time: %w", os.ErrDeadlineExceeded)
+
+// mapConnectTimeout returns errNoConnection if err is a timeout while connecting, and err otherwise. go-redis returns
+// the bare context error only while connecting, never for a read.
+func mapConnectTimeout(err error) error {
+	if err == context.Canceled || err == context.DeadlineExceeded { //nolint:errorlint,err113 // see above
+		return errNoConnection
+	}
+	return err
+}

@@ -1,0 +1,67 @@
+package transport
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/task"
+)
+
+// Batch implements script.Transport. The timeouts of go-redis still apply to each step.
+func (t *Transport) Batch(ctx context.Context, calls []script.Call, timeout time.Duration) []script.Reply {
+	replies, byServer := make([]script.Reply, len(calls)), make(map[*server][]batched)
+	for i := range calls {
+		c := batched{call: &calls[i], reply: &replies[i]}
+		c.text, _ = t.textOf(ctx, c.call) // on error this is plain PUBLISH, and waiters may have to poll
+		s, err := t.locate(ctx, c.call)
+		if err != nil {
+			replies[i] = t.reply(ctx, c.call, time.Now(), outcome{err: err})
+			continue
+		}
+		byServer[s] = append(byServer[s], c)
+	}
+	servers := slices.Collect(maps.Keys(byServer))
+	task.Each(len(servers), len(servers), func(i int) error {
+		if unloaded := t.sendUrgently(ctx, servers[i], byServer[servers[i]], timeout, false); len(unloaded) > 0 {
+			t.sendUrgently(ctx, servers[i], unloaded, timeout, true)
+		}
+		return nil
+	})
+	return replies
+}
+
+// batched is one call of Batch.
+type batched struct {
+	call  *script.Call
+	text  script.Text
+	reply *script.Reply
+}
+
+// sendUrgently sends calls as one batch, and sets their replies. It returns those whose script the server lacks.
+// With load it sends the scripts' source.
+func (t *Transport) sendUrgently(ctx context.Context, s *server, calls []batched, timeout time.Duration, load bool) (unloaded []batched) {
+	sentAt, b := time.Now(), &batch{class: t.classOf(calls[0].call), isUrgent: true, mayOpen: true, timeout: timeout}
+	for _, c := range calls {
+		b.cmds = append(b.cmds, commandOf(ctx, c.call, c.text, load))
+	}
+	t.sendBatch(ctx, s, b)
+	var redirected []batched
+	for i, c := range calls {
+		switch got := b.outcomeOf(b.cmds[i].(*command)); {
+		case isNoScript(got.err) && !load:
+			unloaded = append(unloaded, c)
+		case t.cluster != nil && hasReplyPrefix(got.err, "MOVED", "ASK"):
+			redirected = append(redirected, c)
+		default:
+			*c.reply = t.reply(ctx, c.call, sentAt, got)
+		}
+	}
+	task.Each(len(redirected), len(redirected), func(i int) error {
+		*redirected[i].reply = t.Once(ctx, *redirected[i].call)
+		return nil
+	})
+	return unloaded
+}

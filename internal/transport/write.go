@@ -1,0 +1,105 @@
+package transport
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// write hands a batch that has left the queue of s to go-redis, and blocks until each command has its result.
+func (t *Transport) write(ctx context.Context, s *server, b *batch) {
+	// A cancellation must not fail the followers, or abandon a TLS handshake that the next attempt would have to repeat.
+	startsHandshake := b.hasShortTimeout && b.route.opens && s.conns.hasTLS && ctx.Err() == nil
+	if len(b.followers) > 0 || b.canceled != nil || startsHandshake {
+		ctx = context.WithoutCancel(ctx)
+	}
+	if !b.isInline { // its context has its timeout
+		bound, cancel := t.cfg.attemptContext(ctx, b.timeout)
+		defer cancel()
+		ctx = bound
+	}
+	switch {
+	case b.asksRole:
+		b.role = readWithRole(ctx, t.rdb.Pipeline(), b.cmds...)
+	case b.class == query:
+		t.skipCommandInfo(b.cmds...)
+		execReads(ctx, t.rdb.Pipeline(), b.cmds)
+	case b.route.isSingle:
+		t.skipCommandInfo(b.cmds[0])
+		b.cmds[0].SetErr(t.rdb.Process(ctx, b.cmds[0]))
+	case b.class == plain:
+		exec(ctx, t.rdb.Pipeline(), b.cmds)
+	default:
+		// WAIT covers all earlier writes of its connection. A timeout of 0 would wait forever.
+		b.wait = redis.NewIntCmd(ctx, "wait", t.cfg.Replicas.N, max(t.cfg.Replicas.Timeout.Milliseconds(), 1))
+		exec(ctx, t.clientForWait(s, b).Pipeline(), append(b.cmds, b.wait))
+	}
+}
+
+// clientForWait returns the client for a batch that ends with WAIT. A cluster client would send WAIT, which has no key, to
+// any node.
+func (t *Transport) clientForWait(s *server, b *batch) redis.UniversalClient {
+	if t.cluster == nil {
+		return t.rdb
+	}
+	if b.key != "" && b.sentAt.Sub(b.queuedAt) > silentTime { // another node may have taken over while b waited
+		if current := t.serverOf(b.key); current.node != nil {
+			return current.node
+		}
+	}
+	return s.node
+}
+
+// writeAlone sends one command to a server, outside the batches. If the application keeps the main pool busy, as with
+// BLPOP, it uses a pipeline, for which go-redis has separate connections.
+func (t *Transport) writeAlone(ctx context.Context, s *server, cmd redis.Cmder) error {
+	t.skipCommandInfo(cmd)
+	if !isPoolBusy(s.node) {
+		return t.rdb.Process(ctx, cmd)
+	}
+	exec(ctx, t.rdb.Pipeline(), []redis.Cmder{cmd})
+	return cmd.Err()
+}
+
+// exec sends commands in a pipeline and leaves each with its own result. Commands that a hook blocked get the
+// hook's error. When a cluster pipeline is canceled during a redirection, go-redis sets the context's error on
+// all commands, so exec clears it from those that got a reply.
+func exec(ctx context.Context, pipe redis.Pipeliner, cmds []redis.Cmder) {
+	_ = pipe.BatchProcess(ctx, cmds...) // only queues them
+	_, err := pipe.Exec(ctx)
+	for _, cmd := range cmds {
+		switch script, ok := cmd.(*command); {
+		case !ok && len(cmds) == 1 && cmd.Err() == nil, ok && cmd.Err() == nil && script.Val() == nil:
+			cmd.SetErr(err)
+		case ok && script.Val() != nil && errors.Is(mapConnectTimeout(cmd.Err()), errNoConnection):
+			cmd.SetErr(nil)
+		}
+	}
+}
+
+// readWithRole sends cmds and HELLO on one connection.
+func readWithRole(ctx context.Context, pipe redis.Pipeliner, cmds ...redis.Cmder) role {
+	hello := redis.NewCmd(ctx, "hello")
+	if !execReads(ctx, pipe, append(slices.Clip(cmds), hello)) {
+		return roleUnknown
+	}
+	return roleOf(hello)
+}
+
+// execReads sends cmds in a pipeline. If a hook blocks them, it gives each the hook's error, and returns false.
+func execReads(ctx context.Context, pipe redis.Pipeliner, cmds []redis.Cmder) bool {
+	for _, cmd := range cmds {
+		cmd.SetErr(nil) // of an earlier attempt
+	}
+	_ = pipe.BatchProcess(ctx, cmds...) // only queues them
+	hasFailed := func(cmd redis.Cmder) bool { return cmd.Err() != nil }
+	if _, err := pipe.Exec(ctx); err != nil && !slices.ContainsFunc(cmds, hasFailed) {
+		for _, cmd := range cmds {
+			cmd.SetErr(err)
+		}
+		return false
+	}
+	return true
+}
